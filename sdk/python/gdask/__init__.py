@@ -60,10 +60,10 @@ def __getattr__(name: str) -> Any:
     if name == "__version__":
         value = _version()
     elif name == "__all__":
-        value = sorted({*_MODULES, *_names_of_distributed()})
+        value = sorted({*_MODULES, *_distributed_names()})
     elif name in _MODULES:
         value = getattr(importlib.import_module(_module_of(name)), name)
-    elif _is_of_distributed(name):
+    elif _is_distributed_name(name):
         value = getattr(importlib.import_module("distributed"), name)
     else:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
@@ -78,18 +78,18 @@ def _module_of(name: str) -> str:
     return "distributed" if starts_scheduler and not gdask_compat.usable("cluster managers") else _MODULES[name]
 
 
-def _is_of_distributed(name: str) -> bool:
+def _is_distributed_name(name: str) -> bool:
     # `from gdask import x` asks for the attribute before it imports the submodule x.
     if name.startswith("_") or not name.isidentifier() or importlib.util.find_spec(f"{__name__}.{name}"):
         return False
     return bool(importlib.util.find_spec("distributed")) and hasattr(importlib.import_module("distributed"), name)
 
 
-def _names_of_distributed() -> list[str]:
+def _distributed_names() -> list[str]:
     if not importlib.util.find_spec("distributed"):
         return []
     distributed = importlib.import_module("distributed")
-    return getattr(distributed, "__all__", None) or [name for name in dir(distributed) if _is_of_distributed(name)]
+    return getattr(distributed, "__all__", None) or [name for name in dir(distributed) if _is_distributed_name(name)]
 
 
 def _version() -> str:
@@ -102,4 +102,4 @@ def _version() -> str:
 
 
 def __dir__() -> list[str]:
-    return sorted({*globals(), *_MODULES, *_names_of_distributed()})
+    return sorted({*globals(), *_MODULES, *_distributed_names()})

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import IO
 
-_LINES = 10_000  # lines of output to keep, the same as Dask's servers
+_MAX_LINES = 10_000  # lines of output to keep, the same as Dask's servers
 
 _running: weakref.WeakSet[ChildProcess] = weakref.WeakSet()
 
@@ -25,17 +25,17 @@ class ChildProcess:
     The command runs in a separate session so that Ctrl-C in a terminal or notebook does not reach
     it.
 
-    `on_line` is called with each line of output and its stream number (1 or 2). `on_end` is called
+    `on_line` is called with each line of output and its stream number (1 or 2). `on_exit` is called
     with the exit code after the last line. Both run in background threads. The command inherits the
     file descriptors in `files`.
     """
 
     def __init__(
-        self, arguments: Sequence[str], environment: Mapping[str, str], on_line: Callable[[str, int], None], on_end: Callable[[int], None],
+        self, arguments: Sequence[str], environment: Mapping[str, str], on_line: Callable[[str, int], None], on_exit: Callable[[int], None],
         files: Sequence[int] = (),
     ) -> None:
-        self.lines: collections.deque[str] = collections.deque(maxlen=_LINES)
-        self._on_line, self._on_end = on_line, on_end
+        self.lines: collections.deque[str] = collections.deque(maxlen=_MAX_LINES)
+        self._on_line, self._on_exit = on_line, on_exit
         watched, kept = os.pipe()
         try:
             self._process = subprocess.Popen(
@@ -58,7 +58,7 @@ class ChildProcess:
         """The process ID."""
         return self._process.pid
 
-    def end(self) -> None:
+    def stop(self) -> None:
         """Ask the process to exit. A gdask command kills itself if shutdown takes more than a few seconds."""
         with suppress(IndexError):  # pop is atomic, so only one thread closes it
             os.close(self._lifeline.pop())
@@ -67,7 +67,7 @@ class ChildProcess:
         """Kill the process and its process group immediately."""
         with suppress(ProcessLookupError):  # already exited
             os.killpg(self.pid, signal.SIGKILL)
-        self.end()
+        self.stop()
 
     def _read(self, stream: IO[str], number: int) -> None:
         with stream:
@@ -80,15 +80,15 @@ class ChildProcess:
         self._read(output, 1)
         errors.join()
         status = self._process.wait()
-        self.end()
-        self._on_end(status)
+        self.stop()
+        self._on_exit(status)
 
 
-def _let_go() -> None:
+def _close_inherited_lifelines() -> None:
     """Close the lifelines in a forked child, which may outlive its parent."""
     for process in list(_running):
-        process.end()
+        process.stop()
 
 
 if hasattr(os, "register_at_fork"):  # not on Windows
-    os.register_at_fork(after_in_child=_let_go)
+    os.register_at_fork(after_in_child=_close_inherited_lifelines)

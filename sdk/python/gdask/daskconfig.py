@@ -21,7 +21,7 @@ import distributed
 
 VARIABLE = "DASK_INTERNAL_INHERIT_CONFIG"
 
-_MOST_BYTES = 64 << 10  # of JSON in the variable. Linux limits a variable to 128 KiB, and Base64 adds a third.
+_MAX_BYTES = 64 << 10  # of JSON in the variable. Linux limits a variable to 128 KiB, and Base64 adds a third.
 _NANNY = ("distributed", "nanny")
 _ENVIRONS = ((*_NANNY, "environ"), (*_NANNY, "pre-spawn-environ"))
 _READ_BY_PYTHON = (("distributed", "worker", "preload"), ("distributed", "worker", "preload-argv"))  # if the command has none
@@ -79,7 +79,7 @@ class Handover:
         values = dict(_changed((), config, {} if complete else self._defaults, files))
         values |= _unset_variables(config, self._defaults, files)
         values |= {tuple(key.split(".")): [] for key in emptied}
-        self.variable: str = dask.config.serialize(_nested(self._fitting(values, math.inf if complete else _MOST_BYTES)))
+        self.variable: str = dask.config.serialize(_nested(self._within_size(values, math.inf if complete else _MAX_BYTES)))
         self.pickled = [self._pickled(name, section) for name, section in config.items()] if with_python else []
 
     def environment(self) -> dict[str, str]:
@@ -95,8 +95,8 @@ class Handover:
         if keys:
             report(f"gdask cannot pass these values of dask.config to the cluster's processes: {', '.join(keys)}")
 
-    def _fitting(self, values: Mapping[Path, Any], most: float) -> dict[Path, Any]:
-        """Return the values that JSON can hold, up to `most` bytes. The command's keys come first, then the small values."""
+    def _within_size(self, values: Mapping[Path, Any], limit: float) -> dict[Path, Any]:
+        """Return the values that JSON can hold, up to `limit` bytes. The command's keys come first, then the small values."""
         found = []
         for path, value in values.items():
             with suppress(TypeError, ValueError, RecursionError):
@@ -109,10 +109,10 @@ class Handover:
             self._omit(path, "it is not a string, number, list or mapping with string keys")
         fitting = {}
         for _, size, path, plain in sorted(found):
-            if size <= most:
-                fitting[path], most = plain, most - size
+            if size <= limit:
+                fitting[path], limit = plain, limit - size
             else:
-                self._omit(path, f"the settings exceed {_MOST_BYTES >> 10} KiB")
+                self._omit(path, f"the settings exceed {_MAX_BYTES >> 10} KiB")
         return fitting
 
     def _is_for_command(self, path: Path) -> bool:
@@ -160,12 +160,12 @@ def _changed(above: Path, config: Mapping[Any, Any], defaults: Any, files: Any) 
 
 def _unset_variables(config: Mapping[str, Any], defaults: Mapping[str, Any], files: Mapping[str, Any]) -> dict[Path, None]:
     """Return None for the variables of pre-spawn-environ that the program removed, or that `environ` overrides as in Dask."""
-    environ, before_spawn = (_at(config, path) for path in _ENVIRONS)
-    names = {*_at(defaults, _ENVIRONS[1]), *_at(files, _ENVIRONS[1]), *before_spawn}
+    environ, before_spawn = (_section_at(config, path) for path in _ENVIRONS)
+    names = {*_section_at(defaults, _ENVIRONS[1]), *_section_at(files, _ENVIRONS[1]), *before_spawn}
     return {(*_ENVIRONS[1], name): None for name in names if name not in before_spawn or environ.get(name) is not None}
 
 
-def _at(config: Any, path: Path) -> Mapping[Any, Any]:
+def _section_at(config: Any, path: Path) -> Mapping[Any, Any]:
     for name in path:
         config = _get(config, name)
     return config if isinstance(config, Mapping) else {}

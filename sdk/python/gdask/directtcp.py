@@ -191,7 +191,7 @@ class DirectTCP(Comm):
 
     def _receive(self) -> bool:
         """Read the available data. At EOF, return False and have the event loop close the connection."""
-        ended = True
+        disconnected = True
         try:
             if self._missing is None:
                 data = self._socket.recv(CHUNK)
@@ -201,15 +201,15 @@ class DirectTCP(Comm):
                 count = self._socket.recv_into(self._missing)
             if count:
                 self._missing = self._parser.send(count)
-                ended = False
+                disconnected = False
         except NOT_READY:
-            ended = False
+            disconnected = False
         except OSError:
             pass
         finally:  # also runs if Ctrl-C interrupts the parser
-            if ended:
+            if disconnected:
                 self._loop.call_soon_threadsafe(self.abort)
-        return not ended
+        return not disconnected
 
     def _parse(self) -> Generator[memoryview | None, int, None]:
         """Assemble messages from the byte stream.

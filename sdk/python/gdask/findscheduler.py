@@ -32,7 +32,7 @@ async def complete(client: Any) -> None:
     if client.scheduler_file is not None:
         found = await _read_file(client.scheduler_file)
     elif (client._start_arg or "").startswith("tls://") and client.connection_args["ssl_context"] is None:
-        found = await asyncio.to_thread(_ask_command, client._start_arg)
+        found = await asyncio.to_thread(_query_certificates, client._start_arg)
         if found is None:
             await client._close()
             raise ValueError(
@@ -77,10 +77,10 @@ def current_address(path: str) -> str | None:
     return address
 
 
-def _ask_command(address: str) -> Security | None:
+def _query_certificates(address: str) -> Security | None:
     """Return the certificates of a cluster that the current user runs on this machine."""
-    answer = subprocess.run([command.find(), "env", address], capture_output=True, text=True, check=False)  # fails for other clusters
-    variables = dict(word.split("=", 1) for word in shlex.split(answer.stdout) if "=" in word)
+    result = subprocess.run([command.find(), "env", address], capture_output=True, text=True, check=False)  # fails for other clusters
+    variables = dict(word.split("=", 1) for word in shlex.split(result.stdout) if "=" in word)
     ca_file, cert, key = (variables.get(f"DASK_DISTRIBUTED__COMM__TLS__{name}") for name in ("CA_FILE", "CLIENT__CERT", "CLIENT__KEY"))
     return _certificates(ca_file, cert, key)
 

@@ -34,7 +34,7 @@ class Pickled:
         self.token = _deterministic_token(function)  # used to derive task keys
         self.data = dumps(function)
         self._loaded = None if len(self.data) < 200 and b"cloudpickle" not in self.data else Loaded(self.data)
-        self._token_of_calls = _start_of_token(self.token)
+        self._call_token = _token_prefix(self.token)
 
     @property
     def in_calls(self) -> Any:
@@ -53,7 +53,7 @@ class Pickled:
     def key(self, args: tuple[Any, ...], keywords: Mapping[str, Any]) -> str:
         """Return the key that Dask's client would assign to a call of the function."""
         if _TOKENS_ARE_KNOWN and not keywords and PLAIN.issuperset(map(type, args)):
-            return f"{self.name}-{_token(self._token_of_calls, args)}"
+            return f"{self.name}-{_token(self._call_token, args)}"
         return f"{self.name}-{tokenize(Token(self), keywords, *args)}"
 
 
@@ -114,14 +114,14 @@ class _Snapshot:
                 continue
             first = positions.setdefault(id(value), position)
             if first == position:
-                found += self._look_into(value)
+                found += self._inspect(value)
             self.layout.append((position, first, type(value), len(found)))
 
-    def _look_into(self, value: Any) -> tuple[Any, ...]:
+    def _inspect(self, value: Any) -> tuple[Any, ...]:
         """Record an object, and return the objects that are pickled with it."""
         kind = type(value)
         if kind is types.FunctionType:
-            return self._look_into_function(value)
+            return self._inspect_function(value)
         if kind is tuple or kind is frozenset:
             if not PLAIN.issuperset(map(type, value)):
                 return tuple(value)
@@ -135,7 +135,7 @@ class _Snapshot:
         self.values.append(value)
         return ()
 
-    def _look_into_function(self, function: types.FunctionType) -> tuple[Any, ...]:
+    def _inspect_function(self, function: types.FunctionType) -> tuple[Any, ...]:
         module, name = function.__module__, function.__qualname__
         is_found = _is_found(function, module, name)  # some Dask versions tokenize by name even in __main__
         self.layout.append((module, name, function.__name__, is_found))
@@ -218,7 +218,7 @@ def _deterministic_token(function: types.FunctionType) -> Any:
     return tokens[0]
 
 
-def _start_of_token(function: Any) -> str:
+def _token_prefix(function: Any) -> str:
     """Return the string that Dask hashes for a call without keywords, up to the first argument."""
     return str((function, ("dict", ())))[:-1]
 
@@ -230,4 +230,4 @@ def _token(start: str, args: tuple[Any, ...]) -> str:
 
 # Other Dask versions may compute tokens differently.
 _SAMPLES = (1, 2**70, -0.0, float("nan"), 1j, True, "t\xe9xt\ud800", b"\xff", None)
-_TOKENS_ARE_KNOWN = _token(_start_of_token("function"), _SAMPLES) == tokenize("function", {}, *_SAMPLES)
+_TOKENS_ARE_KNOWN = _token(_token_prefix("function"), _SAMPLES) == tokenize("function", {}, *_SAMPLES)

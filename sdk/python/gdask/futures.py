@@ -44,23 +44,23 @@ class State(FutureState):
     def finish(self, type: Any = None) -> None:
         """Mark the task as finished, with its result in memory."""
         super().finish(type)
-        self._call_back()
+        self._run_callbacks()
 
     def cancel(self, reason: Any = None, msg: Any = None) -> None:
         """Mark the future as cancelled."""
         super().cancel(reason=reason, msg=msg)
-        self._call_back()
+        self._run_callbacks()
 
     def set_error(self, exception: Any, traceback: Any) -> None:
         """Mark the task as failed."""
         super().set_error(exception, traceback)
-        self._call_back()
+        self._run_callbacks()
 
     def when_done(self, callback: Callable[[State], None]) -> None:
         """Run `callback` in the thread that marks the task as done, or immediately if it already is."""
         self._callbacks.append(callback)
         if self.done():
-            self._call_back()
+            self._run_callbacks()
 
     def remove_callback(self, callback: Callable[[State], None]) -> None:
         """Undo `when_done`, unless the callback has already run."""
@@ -77,7 +77,7 @@ class State(FutureState):
         finally:
             self.remove_callback(callback)
 
-    def _call_back(self) -> None:
+    def _run_callbacks(self) -> None:
         while self._callbacks:
             with suppress(IndexError):  # another thread ran the last callback
                 self._callbacks.pop()(self)
@@ -85,15 +85,15 @@ class State(FutureState):
     async def wait(self, timeout: Any = None) -> None:
         """Wait until the task is done."""
         if not self.done():
-            self._client._hurry()
+            self._client._flush_now()
             loop = asyncio.get_running_loop()
-            over = loop.create_future()
+            completion = loop.create_future()
 
             def notify(_: State) -> None:
-                in_loop(loop, set_result, over)
+                in_loop(loop, set_result, completion)
 
             with self._calling(notify):
-                await wait_for(over, timeout)
+                await wait_for(completion, timeout)
 
     def wait_in_thread(self, timeout: float | None) -> bool:
         """Block until the task is done, and return False on timeout. Do not call this from the event loop."""
@@ -107,7 +107,7 @@ class State(FutureState):
             self._client._wake_receiver()
 
         with self._calling(notify):
-            self._client._hurry()
+            self._client._flush_now()
             self._client._receive_until(done.is_set, deadline)
             if deadline is not None:
                 return done.wait(max(0, deadline - time.monotonic()))
@@ -160,7 +160,7 @@ class Future(distributed.Future):  # type: ignore[type-arg]  # not generic in th
 async def all_done(states: Collection[State]) -> None:
     """Wait until all tasks have finished, or one of them fails or is cancelled."""
     loop = asyncio.get_running_loop()
-    over = loop.create_future()
+    completion = loop.create_future()
     waiting = [state for state in states if not state.done()]
     if any(state.done() and state.status != "finished" for state in states):
         return
@@ -169,13 +169,13 @@ async def all_done(states: Collection[State]) -> None:
     def count(state: State) -> None:
         unfinished.discard(id(state))
         if not unfinished or state.status != "finished":
-            in_loop(loop, set_result, over)
+            in_loop(loop, set_result, completion)
 
     try:
         for state in waiting:
             state.when_done(count)
         if unfinished:
-            await over
+            await completion
     finally:  # otherwise every gather that times out would leave a callback on each future
         for state in waiting:
             state.remove_callback(count)

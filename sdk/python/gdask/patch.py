@@ -11,7 +11,7 @@ from types import ModuleType
 
 from gdask import command
 
-_on = False
+_enabled = False
 
 
 def patch_dask() -> None:
@@ -24,9 +24,9 @@ def patch_dask() -> None:
     The first three also start workers of the `python` class, like the gdask classes of the same
     names.
     """
-    global _on
+    global _enabled
     command.check_platform("patch_dask")
-    _on = True
+    _enabled = True
     if "distributed" in sys.modules:
         _replace_classes()
     elif not any(isinstance(finder, _Finder) for finder in sys.meta_path):
@@ -35,13 +35,13 @@ def patch_dask() -> None:
 
 def unpatch_dask() -> None:
     """Undo `patch_dask`. Running clusters are not affected."""
-    global _on
-    _on = False
+    global _enabled
+    _enabled = False
 
 
 def is_patched() -> bool:
     """Return whether `patch_dask` is in effect."""
-    return _on
+    return _enabled
 
 
 def _replace_classes() -> None:

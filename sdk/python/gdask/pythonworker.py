@@ -109,19 +109,19 @@ class PythonWorker(ProcessWorker):
         }
         return [command.find(), "worker", self.scheduler, *commandline.flags(flags)], variables
 
-    def _spawn(self, on_line: Callable[[str, int], None], on_end: Callable[[int], None]) -> ChildProcess:
+    def _spawn(self, on_line: Callable[[str, int], None], on_exit: Callable[[int], None]) -> ChildProcess:
         arguments, variables = self.command()
         config = daskconfig.Handover(self.config, with_python=True, emptied=_ONLY_FOR_PYTHON if self.runs_python() else ())
         config.warn(self._owner())
         passed = {"stdout": 1, "stderr": 2, "report": self._report}
         with programinfo.described(config.pickled, passed, self.imports_main, for_worker=True) as (description, files):
-            return ChildProcess(arguments, config.environment() | variables | description, on_line, on_end, files)
+            return ChildProcess(arguments, config.environment() | variables | description, on_line, on_exit, files)
 
     async def _own_address(self, worker_address: str) -> str:
         self._first_address = worker_address
         if self.worker_class == "python":
-            return str((await self._ask(worker_address, "identity"))["nanny"])
-        workers = (await self._ask(self.scheduler, "identity"))["workers"]  # a plugin's worker may not answer that request
+            return str((await self._request(worker_address, "identity"))["nanny"])
+        workers = (await self._request(self.scheduler, "identity"))["workers"]  # a plugin's worker may not answer that request
         return str(workers.get(worker_address, {}).get("nanny") or worker_address)  # threadpool workers have no nanny
 
     def _failure(self, status: int) -> Exception:
@@ -133,7 +133,7 @@ class PythonWorker(ProcessWorker):
             message = message.replace(variable, "worker_config")
         return RuntimeError(message)
 
-    async def _ask(self, address: str, operation: str, **arguments: Any) -> Any:
+    async def _request(self, address: str, operation: str, **arguments: Any) -> Any:
         async with rpc(address, connection_args=self.security.get_connection_args("worker")) as server:
             return await getattr(server, operation)(**arguments)
 
@@ -189,13 +189,13 @@ class PythonWorker(ProcessWorker):
     async def kill(self, timeout: float = 5, reason: str = "nanny-kill") -> None:
         """Kill the worker. The nanny starts a new one."""
         if self.status == Status.running:
-            await self._ask(self._nanny(), "kill", timeout=timeout, reason=reason)
+            await self._request(self._nanny(), "kill", timeout=timeout, reason=reason)
 
     async def restart(self, timeout: float = 30, reason: str = "nanny-restart") -> Any:
         """Restart the worker. Return "OK" once the new worker has registered, or "timed out"."""
         if self.status != Status.running:
             return "OK"  # as in Dask
-        return await self._ask(self._nanny(), "restart", timeout=timeout, reason=reason)
+        return await self._request(self._nanny(), "restart", timeout=timeout, reason=reason)
 
     def _nanny(self) -> str:
         if self.address == self._first_address:
@@ -207,7 +207,7 @@ class PythonWorker(ProcessWorker):
 
         As in Dask, the worker's results are lost. A cluster that is scaling down moves them first.
         """
-        if cluster := self._cluster_that_has_dropped_it():
+        if cluster := self._former_cluster():
             cluster.workers[self.name] = self  # the nanny is running, so the worker will be back
             return
         address = self.worker_address
@@ -215,12 +215,12 @@ class PythonWorker(ProcessWorker):
             self.status = Status.closing
             # Without this request, the worker would try to hand its results to other
             # workers, and log errors if those are shutting down too.
-            leaving: asyncio.Future[Any] = asyncio.ensure_future(self._leave(address, reason))
-            await asyncio.wait([self._ended, leaving], timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+            leaving: asyncio.Future[Any] = asyncio.ensure_future(self._terminate(address, reason))
+            await asyncio.wait([self._exited, leaving], timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
             leaving.cancel()
         await super().close()
 
-    def _cluster_that_has_dropped_it(self) -> SpecCluster | None:
+    def _former_cluster(self) -> SpecCluster | None:
         """Return the cluster that considers this worker lost, if any.
 
         Dask clusters check 15 seconds after a worker dies whether it is back. If it is starting
@@ -232,12 +232,12 @@ class PythonWorker(ProcessWorker):
                 return cluster
         return None
 
-    async def _leave(self, address: str, reason: str) -> None:
+    async def _terminate(self, address: str, reason: str) -> None:
         with suppress(Exception):  # the worker is restarting or has exited, or these handlers are blocked
             if self.address != address:
-                await self._ask(str(self.address), "close_gracefully", reason=reason)
-            await self._ask(address, "terminate", reason=reason)
-            await asyncio.shield(self._ended)
+                await self._request(str(self.address), "close_gracefully", reason=reason)
+            await self._request(address, "terminate", reason=reason)
+            await asyncio.shield(self._exited)
 
 
 class PythonWorkerWithoutMain(PythonWorker):

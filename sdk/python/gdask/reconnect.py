@@ -31,7 +31,7 @@ from gdask_compat import coordination
 logger = logging.getLogger("distributed.client")  # the logger that programs already watch for client events
 
 RESTART_TIMEOUT = 300  # seconds to wait for a scheduler that has a journal or announced a restart; workers wait equally long
-LONGEST_DIAL = 8  # seconds for an attempt to reach the scheduler; within a longer one, Dask pauses for too long
+MAX_DIAL_TIMEOUT = 8  # seconds for an attempt to reach the scheduler; within a longer one, Dask pauses for too long
 KEPT_GRAPHS = "256 MiB"  # default for the gdask.client.kept-graphs setting
 MISSED_HEARTBEATS = 6  # unanswered heartbeats after which the connection is considered dead
 HEARTBEAT_SPACING = 4  # minimum seconds between heartbeats that count as missed; programs may configure a much shorter interval
@@ -40,7 +40,7 @@ UNCONFIRMED_SIZE = 16 * 2**20  # bytes sent before the client requests a confirm
 UNCONFIRMED_MESSAGES = 5000
 NOTICE_TIMEOUT = 2  # seconds allowed after a failed request for the client to detect a lost connection
 
-ENDED = (Status.closing, Status.closed, Status.failed)  # cluster states in which the scheduler will not come back
+STOPPED_STATES = (Status.closing, Status.closed, Status.failed)  # cluster states in which the scheduler will not come back
 
 # Idempotent requests, which the client retries if the connection breaks while they are
 # in flight.
@@ -68,15 +68,15 @@ class _Scheduler(PooledRPCCall):
         )
 
     def __getattr__(self, operation: str) -> Any:
-        ask = super().__getattr__(operation)
+        call = super().__getattr__(operation)
 
-        async def ask_until_answered(**arguments: Any) -> Any:
+        async def call_with_retries(**arguments: Any) -> Any:
             while True:
                 while self.client._link.holding and self.client.status == "connecting":  # the next scheduler may be elsewhere, or outdated
                     await asyncio.sleep(0.02)
                 connection = self.client._link.connection
                 try:
-                    return await ask(**arguments)
+                    return await call(**arguments)
                 except (OSError, asyncio.TimeoutError):
                     if not await self.client._connected_after(connection):
                         raise
@@ -84,8 +84,8 @@ class _Scheduler(PooledRPCCall):
                         raise
 
         if operation in coordination.OPERATIONS:
-            return self._coordinator.method(operation, ask_until_answered)
-        return ask if operation == "identity" else ask_until_answered  # identity is requested while connecting
+            return self._coordinator.method(operation, call_with_retries)
+        return call if operation == "identity" else call_with_retries  # identity is requested while connecting
 
 
 class _Handlers(dict[str, Any]):
@@ -106,8 +106,8 @@ _clients: weakref.WeakKeyDictionary[ReconnectingClient, int] = weakref.WeakKeyDi
 def _confirm_at_exit() -> None:
     for client, process in list(_clients.items()):
         if process == os.getpid() and not client.asynchronous:
-            for pause in client._until_confirmed(client._timeout):
-                time.sleep(pause)
+            for delay in client._until_confirmed(client._timeout):
+                time.sleep(delay)
 
 
 atexit.register(_confirm_at_exit)
@@ -148,13 +148,13 @@ class ReconnectingClient(distributed.Client):
     def _on_gdask(self) -> bool:
         return "gdask" in self._comm.comm.remote_info
 
-    def _why_replaced(self) -> str:
+    def _replacement_reason(self) -> str:
         return f"The gdask scheduler at {self._address} was replaced by a Dask scheduler, which cannot resume futures; submit them again."
 
-    def _cluster_ends(self) -> bool:
-        return self.cluster is not None and self.cluster.status in ENDED
+    def _cluster_is_stopping(self) -> bool:
+        return self.cluster is not None and self.cluster.status in STOPPED_STATES
 
-    def _why_cluster_ends(self) -> str:
+    def _cluster_stop_reason(self) -> str:
         assert self.cluster
         return getattr(self.cluster.scheduler, "why_ended", "") or f"The scheduler of cluster {self.cluster.name} exited"
 
@@ -191,13 +191,13 @@ class ReconnectingClient(distributed.Client):
             self._unsent.popleft()  # do not block the messages behind it
             raise
         except BaseException:  # Ctrl-C mid-send: reconnect to learn what the scheduler received
-            if break_off := getattr(self._comm, "break_off", None):
-                break_off()
+            if abort_threadsafe := getattr(self._comm, "abort_threadsafe", None):
+                abort_threadsafe()
             raise
         self._unsent.popleft()
 
     @contextmanager
-    def _without_other_senders(self) -> Iterator[None]:
+    def _exclusive_send(self) -> Iterator[None]:
         """Prevent other threads from sending. Must be called from the event loop."""
         with self._sending:
             yield
@@ -207,7 +207,7 @@ class ReconnectingClient(distributed.Client):
         sent = self._link.sent  # read once: the event loop can reset it without the lock
         if sent is None or self.status not in ("running", "connecting"):
             if "gdask_tasks" in msg and self.status == "running" and not self._on_gdask():
-                self._cancel_keys(msg["keys"], self._why_replaced())  # encoded for the previous scheduler
+                self._cancel_keys(msg["keys"], self._replacement_reason())  # encoded for the previous scheduler
                 return
             super()._send_to_scheduler_safe(msg)
             return
@@ -215,7 +215,7 @@ class ReconnectingClient(distributed.Client):
         if self.status == "running" and not self._link.holding:
             self._send(msg)
             if sent.unconfirmed_size > UNCONFIRMED_SIZE or len(sent.unconfirmed) > UNCONFIRMED_MESSAGES:
-                self._ask_what_arrived()
+                self._send_confirmation_request()
 
     def _send(self, *messages: Message) -> None:
         try:
@@ -223,17 +223,17 @@ class ReconnectingClient(distributed.Client):
         except CommClosedError:
             pass  # the messages are resent after reconnecting
 
-    def _ask_what_arrived(self) -> None:
+    def _send_confirmation_request(self) -> None:
         sent = self._link.sent
-        if sent and not sent.asked and (question := sent.question()):
-            self._send(question)
+        if sent and not sent.queried and (confirmation_request := sent.confirmation_request()):
+            self._send(confirmation_request)
 
     def _heartbeat(self) -> None:
         super()._heartbeat()
-        if self._sent is None or self.status != "running" or self._link.holding or self._cluster_ends():
+        if self._sent is None or self.status != "running" or self._link.holding or self._cluster_is_stopping():
             return
-        with self._without_other_senders():
-            self._ask_what_arrived()
+        with self._exclusive_send():
+            self._send_confirmation_request()
         now = time.monotonic()
         if now - self._counted_at < HEARTBEAT_SPACING or self._in_event_handler:
             return
@@ -244,7 +244,7 @@ class ReconnectingClient(distributed.Client):
             self._comm.abort()
 
     def _adjust_heartbeat_intervals(self, interval: float) -> None:
-        if self._link.heartbeat_answered():  # older schedulers do not support resume-client
+        if self._link.heartbeat_acknowledged():  # older schedulers do not support resume-client
             if self._link.holding:
                 self._cancel_futures(f"The scheduler at {self._address} now runs an older version that cannot resume futures.")
             self._link.resume_abandoned()
@@ -271,14 +271,14 @@ class ReconnectingClient(distributed.Client):
             await super()._ensure_connected(timeout=timeout)
         if self.scheduler_comm is before or self.scheduler_comm is None:
             return
-        with self._without_other_senders():
+        with self._exclusive_send():
             self._link.connected()
             if self._on_gdask():
-                self._ask_to_resume()
+                self._request_resume()
             elif self._sent is not None:
                 self._link.resume_abandoned()
-                self._cancel_futures(self._why_replaced())
-            self._threads_send = hasattr(self._comm, "break_off")  # a gdask.stream.Stream, whose module may not be importable
+                self._cancel_futures(self._replacement_reason())
+            self._threads_send = hasattr(self._comm, "abort_threadsafe")  # a gdask.stream.Stream, whose module may not be importable
 
     def _check_epoch(self, start: Message) -> None:
         fields = start.get("gdask_epoch", {})
@@ -295,7 +295,7 @@ class ReconnectingClient(distributed.Client):
         self._outdated = True
         raise error
 
-    def _ask_to_resume(self) -> None:
+    def _request_resume(self) -> None:
         """Send the keys of existing futures. After a reconnect, hold messages until the scheduler replies."""
         sent = self._sent
         if sent is None:
@@ -326,37 +326,37 @@ class ReconnectingClient(distributed.Client):
             if state.status == "finished" or state.status not in ("error", "cancelled") and key in self._sent.wanted
         ]
 
-    def _handle_client_resumed(self, **answer: Any) -> None:
-        with self._without_other_senders():
-            self._resume(**answer)
+    def _handle_client_resumed(self, **reply: Any) -> None:
+        with self._exclusive_send():
+            self._resume(**reply)
 
     def _resume(self, known: bool, received: int, unknown: list[Key], unfinished: list[Key]) -> None:
         """Resend the messages that the scheduler is missing."""
         assert self._sent
-        if not self._link.resume_answered():
+        if not self._link.resume_acknowledged():
             return
         confirmed = self._sent.confirmed > 0
         loss = self._link.explain_loss(known, known and self._sent.confirm(received), confirmed)
         if known and not loss:
-            again = self._sent.not_received()
+            resend = self._sent.not_received()
         else:
             failed = [key for key, state in list(self.futures.items()) if state.status in ("error", "cancelled")]
-            again = self._sent.start_again(failed, received)
+            resend = self._sent.replay(failed, received)
         if self._link.resending(received):  # no progress: a message may be breaking the connection
-            again = self._without_unsendable(again)
-        computed = set(self._sent.keys_of(again))
+            resend = self._without_unsendable(resend)
+        computed = set(self._sent.keys_of(resend))
         for key in (*unfinished, *computed.intersection(unknown)):
             if key in self.futures and self.futures[key].status != "pending":
                 self._handle_retried_key(key)
-        ended = ("error", "cancelled")  # a graph that could not be read has an error, but no tasks
-        lost = [key for key in unknown if key not in computed and key in self.futures and self.futures[key].status not in ended]
+        terminal = ("error", "cancelled")  # a graph that could not be read has an error, but no tasks
+        lost = [key for key in unknown if key not in computed and key in self.futures and self.futures[key].status not in terminal]
         self._loss = loss or "The task was cancelled or its data was lost while this client was disconnected from the scheduler"
         self._resubmitted = computed.intersection(unknown)
         self._unrecoverable = set(lost)
         for key in lost:
             self._cancel_as_lost(key)
         self._link.resent()
-        self._send(*again)
+        self._send(*resend)
         seconds = time.monotonic() - self._link.lost_at
         text = "Reconnected to scheduler %s after %.1f s: %d futures resumed (%d resubmitted), %d lost%s"
         why = f". {loss}; datasets, queues, variables and locks may be lost too" if loss else ""
@@ -388,8 +388,8 @@ class ReconnectingClient(distributed.Client):
     def _handle_messages_confirmed(self, received: int, needed: list[Key]) -> None:
         self._link.messages_confirmed()
         if self._sent:
-            with self._without_other_senders():
-                self._sent.answered(received, needed)
+            with self._exclusive_send():
+                self._sent.handle_confirmation(received, needed)
 
     def _handle_cancelled_keys(self, keys: list[Key], reason: str | None = None, msg: str | None = None) -> None:
         if reason == "unknown":  # reply to an in-flight gather; keep the more specific reason on lost futures
@@ -404,7 +404,7 @@ class ReconnectingClient(distributed.Client):
     def _handle_restart(self) -> None:
         super()._handle_restart()
         if self._sent:
-            with self._without_other_senders():
+            with self._exclusive_send():
                 self._sent.forget_tasks()
 
     async def _scatter(self, data: Any, *args: Any, **options: Any) -> Any:
@@ -422,7 +422,7 @@ class ReconnectingClient(distributed.Client):
     def _has_unconfirmed_changes(self) -> bool:
         """Return whether messages whose effect outlives the client may still be lost. Any thread may call this."""
         sent = self._sent
-        if sent is None or self._abandoned_changes or self.status not in ("running", "connecting") or self._cluster_ends():
+        if sent is None or self._abandoned_changes or self.status not in ("running", "connecting") or self._cluster_is_stopping():
             return False
         unsent = list(self._unsent)  # first, since messages move from here to the others
         return any(map(outlives_client, unsent)) or any(outlives_client(message) for message, _ in list(sent.unconfirmed))
@@ -439,9 +439,9 @@ class ReconnectingClient(distributed.Client):
             yield 0.005
 
     def _request_confirmation(self) -> None:
-        with self._without_other_senders():
+        with self._exclusive_send():
             if self.status == "running" and not self._link.holding:
-                self._ask_what_arrived()
+                self._send_confirmation_request()
 
     def _abandon_changes(self) -> None:
         self._abandoned_changes = True
@@ -454,23 +454,23 @@ class ReconnectingClient(distributed.Client):
         close = super().close
         if not self._has_unconfirmed_changes():
             return close(timeout)
-        pauses = self._until_confirmed(self._timeout if timeout in (no_default, None) else parse_timedelta(timeout, "s"))
+        delays = self._until_confirmed(self._timeout if timeout in (no_default, None) else parse_timedelta(timeout, "s"))
 
         async def close_later() -> None:
-            for pause in pauses:
-                await asyncio.sleep(pause)
+            for delay in delays:
+                await asyncio.sleep(delay)
             await close(timeout)
 
         if self.asynchronous:
             return close_later()
-        for pause in pauses:
-            time.sleep(pause)
+        for delay in delays:
+            time.sleep(delay)
         return close(timeout)
 
     async def __aexit__(self, *exception: Any) -> None:
         try:
-            for pause in self._until_confirmed(self._timeout):
-                await asyncio.sleep(pause)
+            for delay in self._until_confirmed(self._timeout):
+                await asyncio.sleep(delay)
         finally:
             await super().__aexit__(*exception)
 
@@ -499,8 +499,8 @@ class ReconnectingClient(distributed.Client):
             await self._close()
 
     async def _close(self, *args: Any, **options: Any) -> None:
-        if self.cluster is not None and self.futures and self._cluster_ends():  # the cluster may notice before the client does
-            self._cancel_futures(self._why_cluster_ends())
+        if self.cluster is not None and self.futures and self._cluster_is_stopping():  # the cluster may notice before the client does
+            self._cancel_futures(self._cluster_stop_reason())
         await super()._close(*args, **options)
 
     def _cancel_futures(self, message: str) -> None:
@@ -517,13 +517,13 @@ class ReconnectingClient(distributed.Client):
         Return the last error on failure, or None on success or if the client is closed in the
         meantime.
         """
-        pause, patience = 0.01, 1.0
+        delay, dial_timeout = 0.01, 1.0
         while self.status == "connecting":
-            if self.cluster is not None and self._cluster_ends():
-                return self._why_cluster_ends()
+            if self.cluster is not None and self._cluster_is_stopping():
+                return self._cluster_stop_reason()
             self._follow_scheduler_file()
             started = time.monotonic()
-            timeout = min(patience, max(deadline - started, 0.1))
+            timeout = min(dial_timeout, max(deadline - started, 0.1))
             try:
                 await self._ensure_connected(timeout=timeout)
                 return None
@@ -532,13 +532,13 @@ class ReconnectingClient(distributed.Client):
             except (OSError, asyncio.TimeoutError) as error:
                 now = time.monotonic()
                 if now > started + timeout + BLOCKED:  # the attempt says nothing about the scheduler
-                    deadline, patience = max(deadline, now + BLOCKED), BLOCKED
-                elif now + pause > deadline:
+                    deadline, dial_timeout = max(deadline, now + BLOCKED), BLOCKED
+                elif now + delay > deadline:
                     return error
                 reached = isinstance(error, asyncio.TimeoutError)  # the scheduler is there, but busy
-                patience = 2 * patience if reached else min(2 * patience, LONGEST_DIAL)
-            await asyncio.sleep(pause)
-            pause = min(2 * pause, 1)
+                dial_timeout = 2 * dial_timeout if reached else min(2 * dial_timeout, MAX_DIAL_TIMEOUT)
+            await asyncio.sleep(delay)
+            delay = min(2 * delay, 1)
         return None
 
     def _follow_scheduler_file(self) -> None:

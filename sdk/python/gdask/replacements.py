@@ -28,10 +28,10 @@ def install() -> None:
     """
     _replace(distributed.Client, Client)
     _replace(distributed.LocalCluster, LocalCluster)
-    _replace(distributed.Scheduler, Scheduler, _warn_of_subclass)
-    _replace(subprocess.SubprocessScheduler, _subprocess_scheduler, _warn_of_subclass)
+    _replace(distributed.Scheduler, Scheduler, _warn_subclass)
+    _replace(subprocess.SubprocessScheduler, _subprocess_scheduler, _warn_subclass)
     _replace(subprocess.SubprocessWorker, _subprocess_worker)
-    _replace(ssh.Scheduler, sshcluster.Scheduler, _warn_of_subclass)
+    _replace(ssh.Scheduler, sshcluster.Scheduler, _warn_subclass)
     _replace(ssh.Worker, sshcluster.Worker)
     _replace(old_ssh.SSHCluster, _old_ssh_cluster)
 
@@ -81,7 +81,7 @@ def _old_ssh_cluster(*args: Any, **kwargs: Any) -> object:
 
 
 @functools.cache  # warn once per class
-def _warn_of_subclass(cls: type) -> None:
+def _warn_subclass(cls: type) -> None:
     warnings.warn(
         f"{cls.__module__}.{cls.__qualname__} is a subclass of Dask's scheduler, so it runs instead of the gdask scheduler; "
         "move its customizations to a SchedulerPlugin, which gdask supports",

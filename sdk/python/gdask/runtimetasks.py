@@ -83,7 +83,7 @@ class RuntimeTasks(shortcalls.ShortCalls):
         try:
             if self.asynchronous:  # the caller occupies the client's event loop, and later tasks must not overtake this one
                 with ThreadPoolExecutor(1) as thread:
-                    reply = thread.submit(asyncio.run, asyncio.wait_for(self._ask_separately(), REQUEST_TIMEOUT)).result()
+                    reply = thread.submit(asyncio.run, asyncio.wait_for(self._request_runtimes(), REQUEST_TIMEOUT)).result()
             else:
                 scheduler: Any = self.scheduler
                 reply = self.sync(scheduler.runtimes, callback_timeout=REQUEST_TIMEOUT)
@@ -92,7 +92,7 @@ class RuntimeTasks(shortcalls.ShortCalls):
             return Runtimes(expires=time.monotonic() + BACKOFF)
         return Runtimes(schemas, reply["complete"], time.monotonic() + INTERVAL)
 
-    async def _ask_separately(self) -> Any:
+    async def _request_runtimes(self) -> Any:
         assert self.scheduler is not None
         async with distributed.rpc(self.scheduler.address, connection_args=self.connection_args) as scheduler:
             return await scheduler.runtimes()

@@ -28,7 +28,7 @@ from gdask.serverprocess import ServerProcess
 
 logger = logging.getLogger("distributed.scheduler")  # so that existing logging configuration applies
 
-_DASHBOARD = 0.1  # seconds to wait for the dashboard URL after the scheduler prints its address
+_DASHBOARD_TIMEOUT = 0.1  # seconds to wait for the dashboard URL after the scheduler prints its address
 
 # Hide worker and nanny preloads from the command, which would warn that it cannot find
 # them although Python runs them.
@@ -83,7 +83,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         """Start the process and wait until clients and workers can connect."""
         self._loop = asyncio.get_running_loop()
         self._started: asyncio.Future[None] = self._loop.create_future()
-        self._ended = self._loop.create_future()
+        self._exited = self._loop.create_future()
         self.options = jobqueue.prepare(self._cluster(), self.options)
         self.security = self.options["security"]
         self.process = self._spawn()
@@ -92,7 +92,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
             await self._announce_workers()
             await self._add_plugins()
         except BaseException:
-            self.process.end()
+            self.process.stop()
             raise
         await super().start()
 
@@ -105,7 +105,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         arguments = [command.find(), "scheduler", *scheduleroptions.arguments(self.options)]
         read = self._in_loop(lambda output: self._read(*output))
         with programinfo.described(config.pickled, {"stdout": 1}) as (variables, files):
-            return ChildProcess(arguments, environment | variables, lambda *output: read(output), self._in_loop(self._end), files)
+            return ChildProcess(arguments, environment | variables, lambda *output: read(output), self._in_loop(self._handle_exit), files)
 
     async def _announce_workers(self) -> None:
         """Tell the scheduler that its cluster starts identical workers, so that tasks which they cannot run fail instead of waiting."""
@@ -133,7 +133,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
             self._in_note = line.startswith(NOTE) or self._in_note and line.startswith("  ")
         if line.startswith("Scheduler at:"):
             self.address = line.split()[-1]
-            self._loop.call_later(_DASHBOARD, self._start)
+            self._loop.call_later(_DASHBOARD_TIMEOUT, self._start)
         elif line.startswith("Dashboard at:"):
             self.dashboard_link = line.split()[-1]
             self._start()
@@ -146,30 +146,30 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         if not self._started.done():
             self._started.set_result(None)
 
-    def _end(self, status: int) -> None:
+    def _handle_exit(self, status: int) -> None:
         """Handle the exit of the process and wake any waiters."""
-        self._ended.set_result(status)
+        self._exited.set_result(status)
         self._event_finished.set()  # wakes programs that wait for the scheduler to exit, such as dask-mpi's
         if not self._started.done():
-            self._started.set_exception(RuntimeError(f"the gdask scheduler failed to start: {self._last_words(status)}"))
+            self._started.set_exception(RuntimeError(f"the gdask scheduler failed to start: {self._describe_exit(status)}"))
             return
         if self.status != Status.running:
             return  # requested shutdown
-        self.why_ended = f"The scheduler at {self.address} exited: {self._last_words(status)}"
+        self.why_ended = f"The scheduler at {self.address} exited: {self._describe_exit(status)}"
         self.status = Status.failed if status else Status.closed
         if status:
             logger.error(self.why_ended)
         if cluster := self._cluster():
             self._closing = asyncio.ensure_future(_without_scheduler(cluster, self.why_ended))
 
-    def _last_words(self, status: int) -> str:
+    def _describe_exit(self, status: int) -> str:
         """Describe why the process exited, based on its final output and exit code."""
         assert self.process
         lines = [line for line in self.process.lines if not line.startswith(("Scheduler at:", "Dashboard at:"))]
         errors = [i for i, line in enumerate(lines) if line.startswith(("Error: ", "panic: ", "fatal error: "))]
-        said = "\n".join(lines[errors[-1]:][:20] if errors else lines[-5:]).removeprefix("Error: ")
+        output = "\n".join(lines[errors[-1]:][:20] if errors else lines[-5:]).removeprefix("Error: ")
         how = f"killed by signal {-status}" if status < 0 else f"exit code {status}"
-        return said if errors else ": ".join(filter(None, [how, said]))
+        return output if errors else ": ".join(filter(None, [how, output]))
 
     # Attributes that programs commonly read from Dask's in-process scheduler
 

@@ -102,7 +102,7 @@ class SchedulerLink:
         self.sent = sent
         self._enter(State.PROBING if self.state is State.PLAIN else State.RESUMING)
 
-    def resume_answered(self) -> bool:
+    def resume_acknowledged(self) -> bool:
         """Record that the scheduler supports resuming. Return whether the client must resend messages."""
         if self.state is not State.PLAIN:
             self._enter(State.SUSPENDED if self.holding else State.ACTIVE)
@@ -128,7 +128,7 @@ class SchedulerLink:
         """Count a heartbeat as missed until a message from the scheduler resets `missed_heartbeats`."""
         self.missed_heartbeats += 1
 
-    def heartbeat_answered(self) -> bool:
+    def heartbeat_acknowledged(self) -> bool:
         """Record a heartbeat reply. Return whether the scheduler ignored resume-client, as older versions do."""
         self.missed_heartbeats = 0
         return self.state in (State.PROBING, State.RESUMING)

@@ -29,7 +29,7 @@ _UNSUPPORTED = {
 }
 
 # Keywords that control internals of Dask's scheduler and are silently ignored.
-_WITHOUT_EFFECT = {
+_IGNORED = {
     "connection_args", "connection_limit", "deserialize", "deserializers", "io_loop", "local_directory", "loop", "needs_workdir",
     "serializers", "timeout",
 }
@@ -39,7 +39,7 @@ _ADDRESS = {"host", "port", "protocol", "dashboard", "dashboard_address", "http_
 # Keywords that are applied from Python once the scheduler is running.
 _AFTER_START = {"contact_address", "plugins"}
 
-_KNOWN = _FLAGS | _KEYS | set(_UNSUPPORTED) | _WITHOUT_EFFECT | _ADDRESS | _AFTER_START
+_KNOWN = _FLAGS | _KEYS | set(_UNSUPPORTED) | _IGNORED | _ADDRESS | _AFTER_START
 
 
 def check(options: Mapping[str, Any]) -> None:

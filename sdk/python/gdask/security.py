@@ -52,9 +52,9 @@ def for_cluster(
 def temporary() -> Security:
     """Generate in-memory certificates for a cluster's scheduler, workers and clients, valid for 30 days."""
     printed = subprocess.run([command.find(), "certificates"], stdout=subprocess.PIPE, check=True).stdout
-    made = json.loads(printed)
-    files = {f"tls_{role}_{part}": made[role][part] for role in _ROLES for part in ("cert", "key")}
-    return Security(require_encryption=True, tls_ca_file=made["ca_file"], **files)
+    generated = json.loads(printed)
+    files = {f"tls_{role}_{part}": generated[role][part] for role in _ROLES for part in ("cert", "key")}
+    return Security(require_encryption=True, tls_ca_file=generated["ca_file"], **files)
 
 
 def scheduler_environment(security: Any) -> dict[str, str]:

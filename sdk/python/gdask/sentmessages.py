@@ -26,7 +26,7 @@ class Graph:
     size: int
     keys: set[Key]  # keys whose definitions the scheduler may still need
 
-    def again(self, without: Collection[Key] = ()) -> Message:
+    def resend(self, without: Collection[Key] = ()) -> Message:
         """Return a copy of the message that requests only the keys still needed."""
         return {**self.message, "keys": list(self.keys.difference(without))}
 
@@ -48,7 +48,7 @@ class SentMessages:
         self.graphs: dict[Graph, None] = {}  # in the order sent
         self.wanted: dict[Key, Graph | None] = {}  # None if created elsewhere, or if the graph was too large to keep
         self.released: list[tuple[Key, Graph]] = []  # released keys that other tasks may still need
-        self.asked: deque[list[tuple[Key, Graph]]] = deque()  # released keys awaiting the scheduler's reply
+        self.queried: deque[list[tuple[Key, Graph]]] = deque()  # released keys awaiting the scheduler's reply
         self.in_background: set[Key] = set()  # keys passed to fire_and_forget
         self.topics: dict[str, Message] = {}
         self.markers: deque[Message] = deque(maxlen=MARKERS)  # requests to publish wait for these, also when they are repeated
@@ -85,7 +85,7 @@ class SentMessages:
         keys = set(message["keys"])
         if all(self.wanted.get(key) for key in keys):
             return message  # the scheduler keeps the existing tasks
-        if self.size + size > self.limit or makes_actors(message):  # a recreated actor would have lost its state
+        if self.size + size > self.limit or creates_actors(message):  # a recreated actor would have lost its state
             self.wanted.update(dict.fromkeys(keys - self.wanted.keys()))
             return message
         message = with_own_data(message)
@@ -103,24 +103,24 @@ class SentMessages:
         self.size = 0
         for kept in (self.graphs, self.wanted, self.released, self.in_background):
             kept.clear()
-        for asked in self.asked:
-            asked.clear()
+        for queried in self.queried:
+            queried.clear()
 
     # While connected
 
-    def question(self) -> Message | None:
+    def confirmation_request(self) -> Message | None:
         """Return a request for what the scheduler has received and still needs, or None if nothing is pending."""
         if not self.unconfirmed and not self.released:
             return None
-        self.asked.append(self.released)
+        self.queried.append(self.released)
         self.released = []
-        return {"op": "confirm-messages", "released": [key for key, _ in self.asked[-1]]}
+        return {"op": "confirm-messages", "released": [key for key, _ in self.queried[-1]]}
 
-    def answered(self, received: int, needed: Collection[Key]) -> None:
+    def handle_confirmation(self, received: int, needed: Collection[Key]) -> None:
         """Drop the messages and graphs confirmed by the reply to the oldest request."""
         self.confirm(received)
         still = set(needed)
-        for key, graph in self.asked.popleft() if self.asked else ():
+        for key, graph in self.queried.popleft() if self.queried else ():
             if key in still:
                 self.released.append((key, graph))
                 continue
@@ -143,31 +143,31 @@ class SentMessages:
 
     def connection_lost(self) -> None:
         """Withdraw the pending requests, which will never be answered."""
-        for asked in self.asked:
-            self.released.extend(asked)
-        self.asked.clear()
+        for queried in self.queried:
+            self.released.extend(queried)
+        self.queried.clear()
 
     def not_received(self) -> list[Message]:
         """Return the messages for a scheduler that has all the confirmed ones."""
         return self._renumber(self.confirmed, [message for message, _ in self.unconfirmed])
 
-    def start_again(self, done: Collection[Key], received: int) -> list[Message]:
+    def replay(self, done: Collection[Key], received: int) -> list[Message]:
         """Return the messages for a scheduler that may lack any of the graphs.
 
         Numbering continues at `received`. Keys in `done` are not resubmitted.
         """
         recent = {id(message) for message, _ in self.unconfirmed}
         graphs = {id(graph.message): graph for graph in self.graphs}
-        messages = [graph.again(done) for number, graph in graphs.items() if number not in recent]
+        messages = [graph.resend(done) for number, graph in graphs.items() if number not in recent]
         for message, _ in self.unconfirmed:
             if graph := graphs.get(id(message)):
-                message = graph.again(done)
+                message = graph.resend(done)
             messages.append(message)
         messages = [message for message in messages if message["op"] not in GRAPHS or message["keys"]]
-        made = set(self.keys_of(messages))
-        if background := list(self.in_background & made):
+        created = set(self.keys_of(messages))
+        if background := list(self.in_background & created):
             messages.append({"op": "client-desires-keys", "keys": background, "client": "fire-and-forget"})
-        if released := [key for key, _ in self.released if key not in self.wanted and key in made]:
+        if released := [key for key, _ in self.released if key not in self.wanted and key in created]:
             messages.append({"op": "client-releases-keys", "keys": released})
         return self._renumber(received, messages)
 
@@ -191,7 +191,7 @@ class SentMessages:
         for graph in [graph for graph in self.graphs if graph.message is unsendable]:
             del self.graphs[graph]
             self.size -= graph.size
-            self.wanted = {key: made_by for key, made_by in self.wanted.items() if made_by is not graph}
+            self.wanted = {key: created_by for key, created_by in self.wanted.items() if created_by is not graph}
 
     @staticmethod
     def keys_of(messages: Collection[Message]) -> Iterator[Key]:
@@ -207,7 +207,7 @@ def outlives_client(message: Message) -> bool:
     return operation in ("variable_delete", "queue-future-release") or operation == "cancel-keys" and bool(message.get("force"))
 
 
-def makes_actors(message: Message) -> bool:
+def creates_actors(message: Message) -> bool:
     """Return whether the message creates an actor."""
     return bool(message.get("actors")) or any(task.get("actor") for task in message.get("gdask_tasks", ()))
 

@@ -12,17 +12,17 @@ from distributed.deploy.spec import ProcessInterface
 
 from gdask.childprocess import ChildProcess
 
-_END = 20  # seconds to wait for a graceful exit before killing the process
+_EXIT_TIMEOUT = 20  # seconds to wait for a graceful exit before killing the process
 
 
 class ServerProcess(ProcessInterface):
     """A scheduler or worker process for a SpecCluster.
 
-    Subclasses start the process, set `_loop`, and complete `_ended` when the process exits.
+    Subclasses start the process, set `_loop`, and complete `_exited` when the process exits.
     """
 
     _loop: asyncio.AbstractEventLoop
-    _ended: asyncio.Future[int]
+    _exited: asyncio.Future[int]
 
     def __init__(self) -> None:
         self.process: ChildProcess | None = None
@@ -32,11 +32,11 @@ class ServerProcess(ProcessInterface):
         """Stop the process."""
         if self.process and self.status != Status.closed:
             self.status = Status.closing
-            self.process.end()
-            await asyncio.wait([self._ended], timeout=_END)
-            if not self._ended.done():
+            self.process.stop()
+            await asyncio.wait([self._exited], timeout=_EXIT_TIMEOUT)
+            if not self._exited.done():
                 self.process.kill()
-                await self._ended
+                await self._exited
         await super().close()
 
     def _in_loop(self, function: Callable[[Any], None]) -> Callable[[Any], None]:

@@ -40,7 +40,7 @@ _bytes = functools.cache(parse_bytes)
 
 
 @contextmanager
-def _without_collections() -> Iterator[None]:
+def _gc_paused() -> Iterator[None]:
     """Pause the garbage collector, which would otherwise run repeatedly while thousands of futures are created."""
     enabled = gc.isenabled()
     gc.disable()
@@ -63,7 +63,7 @@ class ShortCalls(distributed.Client):
     def __init__(self, *args: Any, **options: Any) -> None:
         self._released: deque[tuple[Any, int]] = deque()  # key and client generation of futures whose release is pending
         self._abandoned: set[Any] = set()  # keys released before they finished, whose results may be in flight
-        self._release_planned = False
+        self._release_scheduled = False
         super().__init__(*args, **options)
 
     async def _ensure_connected(self, timeout: Any = None) -> None:
@@ -82,10 +82,10 @@ class ShortCalls(distributed.Client):
             if getattr(self.cluster, "processes", True) and not self._deserializers:
                 self.scheduler_comm.send({"op": "send-small-results"})
 
-    def _hurry(self) -> None:
+    def _flush_now(self) -> None:
         """Flush pending messages because a caller is blocked on them."""
         if isinstance(self.scheduler_comm, Stream):
-            self.scheduler_comm.hurry()
+            self.scheduler_comm.flush_now()
 
     def _wake_receiver(self) -> None:
         """Make the thread that is reading scheduler messages check whether its result has arrived."""
@@ -113,7 +113,7 @@ class ShortCalls(distributed.Client):
     def sync(self, *args: Any, **options: Any) -> Any:
         """Run a coroutine function on the event loop, after sending pending releases."""
         self._release_now()
-        self._hurry()
+        self._flush_now()
         return super().sync(*args, **options)
 
     # Submitting
@@ -131,7 +131,7 @@ class ShortCalls(distributed.Client):
 
     def map(self, func: Any, *iterables: Any, **options: Any) -> Any:
         """Submit a function call for each element. See `distributed.Client.map`."""
-        with _without_collections():
+        with _gc_paused():
             return super().map(func, *iterables, **options)
 
     def _submit_call(self, func: Any, function: functions.Pickled, args: tuple[Any, ...], keywords: dict[str, Any]) -> Any:
@@ -147,7 +147,7 @@ class ShortCalls(distributed.Client):
             encoded, large = tasks.encode(graphs.Graph({key: Task(key, func, *map(parse_input, args), **parsed)}), {}, ())
         except Exception:
             encoded, large = [], 0
-        if not encoded or large and large > _size_to_warn_of():
+        if not encoded or large and large > _large_graph_threshold():
             return super().submit(func, *args, key=key, **keywords)  # reports the error or the warning
         return self._send_tasks(tasks.message(encoded, [key]))[key]
 
@@ -160,14 +160,14 @@ class ShortCalls(distributed.Client):
         tasks.check_keys(keys)
         actors = options.get("actors")
         actors = () if actors is None or actors is False else set(keys if actors is True else self._expand_key(actors))
-        with _without_collections():
+        with _gc_paused():
             try:  # this can take minutes, so it must not hold a lock that the event loop needs
                 graph = graphs.materialize(expr, keys, options.get("internal_priority"))
                 encoded, large = tasks.encode(graph, annotations, actors, self._takes_shared_parts)
             except Exception as error:
                 return self._fail_graph(expr, keys, error)
-            if large > _size_to_warn_of():
-                _warn_of_size(expr)
+            if large > _large_graph_threshold():
+                _warn_large_graph(expr)
             message = tasks.message(encoded, keys, options.get("fifo_timeout", 0), code=self._code(), annotations=annotations)
             return self._send_tasks(message)
 
@@ -207,14 +207,14 @@ class ShortCalls(distributed.Client):
     def _release_soon(self, key: Any) -> None:
         """Release a key before the next call or after a short delay, to avoid waking the event loop for each key."""
         self._released.append((key, self.generation))
-        if not self._release_planned:
-            self._release_planned = True
+        if not self._release_scheduled:
+            self._release_scheduled = True
             loop: Any = self.loop
             with suppress(TypeError):  # raised during interpreter shutdown; distributed ignores it too
-                loop.add_callback(loop.call_later, RELEASE_DELAY, self._release_planned_keys)
+                loop.add_callback(loop.call_later, RELEASE_DELAY, self._release_on_timer)
 
-    def _release_planned_keys(self) -> None:
-        self._release_planned = False
+    def _release_on_timer(self) -> None:
+        self._release_scheduled = False
         self._release_now()
         if isinstance(self.scheduler_comm, Stream):
             self.scheduler_comm.flush()
@@ -246,7 +246,7 @@ class ShortCalls(distributed.Client):
         is_flat = type(futures) is list and {Future}.issuperset(map(type, futures))  # Dask's traversal is slow
         shape, found = (None, futures) if is_flat else unpack_remotedata(futures)
         if all(isinstance(future, distributed.Future) and future._client is self for future in found):
-            self._hurry()
+            self._flush_now()
             states = [future._state for future in found if type(future._state) is State]
             await all_done(states)
             small = {state.key: data for state in states if state.status == "finished" and (data := state.small_result) is not None}
@@ -274,7 +274,7 @@ def _recorded_frames() -> int:
     return int(dask.config.get("distributed.diagnostics.computations.nframes"))
 
 
-def _size_to_warn_of() -> int:
+def _large_graph_threshold() -> int:
     return _bytes(dask.config.get("distributed.admin.large-graph-warning-threshold"))
 
 
@@ -284,8 +284,8 @@ def _pickled_size(expr: Any) -> int:
     return sum(map(nbytes, frames))
 
 
-def _warn_of_size(expr: Any) -> None:
-    if (size := _pickled_size(expr)) > _size_to_warn_of():
+def _warn_large_graph(expr: Any) -> None:
+    if (size := _pickled_size(expr)) > _large_graph_threshold():
         warnings.warn(  # starts like Dask's warning, so that existing filters match
             f"Sending large graph of size {format_bytes(size)}. To avoid the delay, load the data in tasks or use Client.scatter. "
             "The threshold is distributed.admin.large-graph-warning-threshold.",

@@ -101,8 +101,8 @@ class _RemoteWorker(pythonworker.PythonWorkerWithoutMain):
         await super().start()
         print("Started worker at", self.worker_address, flush=True)  # Worker.start waits for this
 
-    def _end(self, status: int) -> None:
-        super()._end(status)
+    def _handle_exit(self, status: int) -> None:
+        super()._handle_exit(status)
         self._event_finished.set()  # there is no cluster here to close it
 
 

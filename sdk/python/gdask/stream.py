@@ -15,7 +15,7 @@ from gdask.directtcp import DirectTCP, take_over
 
 logger = logging.getLogger(__name__)
 
-LONGEST_DELAY = 0.002  # maximum seconds to batch messages while no caller is blocked on them
+MAX_DELAY = 0.002  # maximum seconds to batch messages while no caller is blocked on them
 CLOSE_TIMEOUT = 5  # seconds to flush on close; the scheduler may be unresponsive
 RELEASE_DELAY = 0.01  # seconds to batch releases, which no caller waits for; Dask batches for as long
 
@@ -35,7 +35,7 @@ class Stream:
         self._loop = asyncio.get_running_loop()
         self._next_batch = 0.0  # messages sent after this time are not batched
         self._flush_at = math.inf  # time of the next scheduled flush
-        self._hurried = False
+        self._flush_next = False
         self._broken = False  # a message was lost, so later ones must not be sent
 
     def __repr__(self) -> str:
@@ -52,24 +52,24 @@ class Stream:
         self._unsent.extend(messages)
         now = self._loop.time()
         if all(message["op"] == "client-releases-keys" for message in messages):
-            self._flush_until(now + RELEASE_DELAY)
-        elif self._hurried or now >= self._next_batch:
-            self._hurried = False
+            self._schedule_flush(now + RELEASE_DELAY)
+        elif self._flush_next or now >= self._next_batch:
+            self._flush_next = False
             self.flush()
         else:
-            self._flush_until(now + LONGEST_DELAY)
+            self._schedule_flush(now + MAX_DELAY)
 
-    def hurry(self) -> None:
+    def flush_now(self) -> None:
         """Flush now and after the next message: a caller is blocked, and will probably block again."""
-        self._hurried = True
+        self._flush_next = True
         self.flush()
 
-    def _flush_until(self, deadline: float) -> None:
+    def _schedule_flush(self, deadline: float) -> None:
         if deadline < self._flush_at:
             self._flush_at = deadline
-            self._loop.call_soon_threadsafe(self._loop.call_at, deadline, self._flush_in_time)
+            self._loop.call_soon_threadsafe(self._loop.call_at, deadline, self._flush_on_timer)
 
-    def _flush_in_time(self) -> None:
+    def _flush_on_timer(self) -> None:
         self._flush_at = math.inf
         self.flush()
 
@@ -79,11 +79,11 @@ class Stream:
             done = False
             try:
                 batch = [self._unsent.popleft() for _ in range(len(self._unsent))]
-                self._next_batch = self._loop.time() + LONGEST_DELAY
+                self._next_batch = self._loop.time() + MAX_DELAY
                 unwritten = self.comm.write_now(batch) if isinstance(self.comm, DirectTCP) else None
                 done = unwritten == []
                 if not done:
-                    self._loop.call_soon_threadsafe(self._start_to_write, batch, unwritten)
+                    self._loop.call_soon_threadsafe(self._start_write, batch, unwritten)
             except BaseException as error:  # a partial message may have been sent
                 self._broken = done = True
                 self._loop.call_soon_threadsafe(self._fail, error)
@@ -95,7 +95,7 @@ class Stream:
             if not done:
                 return
 
-    def _start_to_write(self, batch: list[Any], unwritten: list[Any] | None) -> None:
+    def _start_write(self, batch: list[Any], unwritten: list[Any] | None) -> None:
         self._writer = self._loop.create_task(self._write(batch, unwritten))  # the loop holds only a weak reference
 
     async def _write(self, batch: list[Any], unwritten: list[Any] | None) -> None:
@@ -111,7 +111,7 @@ class Stream:
             self._writing.release()
         self.flush()
 
-    def break_off(self) -> None:
+    def abort_threadsafe(self) -> None:
         """Stop sending, and have the event loop close the connection."""
         self._broken = True
         self._loop.call_soon_threadsafe(self.abort)

@@ -17,7 +17,7 @@ from gdask.commandoutput import MESSAGE, NOTE, show
 from gdask.serverprocess import ServerProcess
 
 _JOINED = re.compile(r"Worker at: (\S+) \(process \d+\)$")  # follows any unfinished line that a preload printed
-_MOST_LINES = 200  # of a failed command's error
+_MAX_LINES = 200  # of a failed command's error
 
 
 class ProcessWorker(ServerProcess):
@@ -34,17 +34,17 @@ class ProcessWorker(ServerProcess):
         """Start the process and wait until the worker has registered with the scheduler."""
         self._loop = asyncio.get_running_loop()
         self._started: asyncio.Future[str] = self._loop.create_future()
-        self._ended = self._loop.create_future()
-        self.process = self._spawn(self._read, self._in_loop(self._end))
+        self._exited = self._loop.create_future()
+        self.process = self._spawn(self._read, self._in_loop(self._handle_exit))
         try:
             self.address = await self._own_address(await self._started)
         except BaseException:
-            self.process.end()
+            self.process.stop()
             self.status = Status.failed
             raise
         await super().start()
 
-    def _spawn(self, on_line: Callable[[str, int], None], on_end: Callable[[int], None]) -> ChildProcess:
+    def _spawn(self, on_line: Callable[[str, int], None], on_exit: Callable[[int], None]) -> ChildProcess:
         raise NotImplementedError
 
     async def _own_address(self, worker_address: str) -> str:
@@ -84,8 +84,8 @@ class ProcessWorker(ServerProcess):
         if not self._started.done():
             self._started.set_result(address)
 
-    def _end(self, status: int) -> None:
-        self._ended.set_result(status)
+    def _handle_exit(self, status: int) -> None:
+        self._exited.set_result(status)
         if not self._started.done():
             self._started.set_exception(self._failure(status))
         elif self.status == Status.running:
@@ -96,9 +96,9 @@ class ProcessWorker(ServerProcess):
     def _failure(self, status: int) -> Exception:
         """Return the error for a process that exited before the worker registered."""
         assert self.process
-        lines = self._held if len(self._held) <= _MOST_LINES else [self._held[0], "...", *self._held[-_MOST_LINES:]]
-        said = "\n".join(lines or list(self.process.lines)[-20:]).removeprefix("Error: ")
-        return RuntimeError(f"worker {self.name} failed to start: {said or f'exit code {status}'}")
+        lines = self._held if len(self._held) <= _MAX_LINES else [self._held[0], "...", *self._held[-_MAX_LINES:]]
+        output = "\n".join(lines or list(self.process.lines)[-20:]).removeprefix("Error: ")
+        return RuntimeError(f"worker {self.name} failed to start: {output or f'exit code {status}'}")
 
     def _owner(self) -> SpecCluster | None:
         """Return the cluster that created this worker, even if the worker has not started."""
@@ -130,10 +130,10 @@ class DaskWorker(ProcessWorker):
         super().__init__(scheduler, name, **(worker_kwargs or {}))
         self.worker_class = worker_class
 
-    def _spawn(self, on_line: Callable[[str, int], None], on_end: Callable[[int], None]) -> ChildProcess:
+    def _spawn(self, on_line: Callable[[str, int], None], on_exit: Callable[[int], None]) -> ChildProcess:
         arguments = [*programinfo.python(), "-m", "gdask.workerprocess"]
         config = daskconfig.Handover(daskconfig.current(), with_python=True)
         config.warn(self._owner())
         with workerprocess.encode(config.pickled, self.worker_class, self.scheduler, **{"name": self.name} | self.options) as file:
             environment = config.environment() | {workerprocess.OPTIONS: str(file.fileno())}
-            return ChildProcess(arguments, environment, on_line, on_end, files=[file.fileno()])
+            return ChildProcess(arguments, environment, on_line, on_exit, files=[file.fileno()])

@@ -22,7 +22,7 @@ from gdask_pickle.runspecs import BARRIER_PREFIX, RunSpecs
 from gdask_pickle.single import PLAIN, Call
 
 LARGE_TASK = 10_000  # bytes; a larger task probably embeds data
-LARGEST_GRAPH = 1 << 30  # bytes; the scheduler's limit for the part of a message that it decodes
+MAX_GRAPH_SIZE = 1 << 30  # bytes; the scheduler's limit for the part of a message that it decodes
 TASK_OVERHEAD = 100  # bytes per task in that part, apart from keys
 
 _PLAIN_OR_FUTURE = PLAIN | {Future}
@@ -133,10 +133,10 @@ def check_keys(keys: list[Any]) -> None:
 
 def _make_sendable(tasks: list[dict[str, Any]]) -> None:
     size = _encoded_size([(task["key"], task.get("dependencies")) for task in tasks])
-    if size and (size := size + TASK_OVERHEAD * len(tasks)) > LARGEST_GRAPH:
+    if size and (size := size + TASK_OVERHEAD * len(tasks)) > MAX_GRAPH_SIZE:
         raise ValueError(
             f"the graph's {len(tasks):,} tasks need about {format_bytes(size)} for keys and dependencies, and the limit is "
-            f"{format_bytes(LARGEST_GRAPH)}; use larger chunks, or persist the graph in parts")
+            f"{format_bytes(MAX_GRAPH_SIZE)}; use larger chunks, or persist the graph in parts")
     if size is None:
         for task in tasks:
             task["key"] = _encodable_key(task["key"])

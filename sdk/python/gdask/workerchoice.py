@@ -111,6 +111,6 @@ def _listed(name: str, options: dict[str, Any]) -> dict[str, Any]:
     environment = os.environ | {variable: str(value) for variable, value in (options.get("env") or {}).items()} | programinfo.interpreter()
     arguments = [command.find(), "plugin", "list", "--json", *where]
     listed = subprocess.run(arguments, env=environment, stdin=subprocess.DEVNULL, capture_output=True, check=False, timeout=LIST_TIMEOUT)
-    entries = [one for one in json.loads(listed.stdout or "[]") if (one["kind"], one["name"]) == ("worker", name)]
-    usable = [one for one in entries if not one["problem"] or name == "dask"]  # Dask's worker must not hide a broken plugin
-    return min(usable, key=lambda one: one["builtin"], default={})  # a plugin overrides the built-in class
+    entries = [entry for entry in json.loads(listed.stdout or "[]") if (entry["kind"], entry["name"]) == ("worker", name)]
+    usable = [entry for entry in entries if not entry["problem"] or name == "dask"]  # Dask's worker must not hide a broken plugin
+    return min(usable, key=lambda entry: entry["builtin"], default={})  # a plugin overrides the built-in class

@@ -39,14 +39,14 @@ async def run() -> None:
             warnings.warn(f"ignoring {name} in dask.config, because unpickling it failed: {error!r}", stacklevel=1)
     if isinstance(worker_class, str):
         worker_class = import_term(worker_class)
-    is_alone = asyncio.Event()
-    asyncio.get_running_loop().add_reader(lifeline, is_alone.set)  # only becomes readable at EOF
+    orphaned = asyncio.Event()
+    asyncio.get_running_loop().add_reader(lifeline, orphaned.set)  # only becomes readable at EOF
     level = keywords.get("silence_logs")
     with silence_logging_cmgr(level) if level else nullcontext():
         async with worker_class(*arguments, **keywords) as worker:
             print("Worker at:", getattr(worker, "worker_address", None) or worker.address, f"(process {os.getpid()})", flush=True)
-            ends = [asyncio.ensure_future(worker.finished()), asyncio.ensure_future(is_alone.wait())]
-            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+            exits = [asyncio.ensure_future(worker.finished()), asyncio.ensure_future(orphaned.wait())]
+            await asyncio.wait(exits, return_when=asyncio.FIRST_COMPLETED)
             asyncio.get_running_loop().remove_reader(lifeline)
 
 

@@ -38,8 +38,8 @@ FALSE_ON_TIMEOUT = frozenset([*CLAIMS, "event_wait"])
 TIMED = FALSE_ON_TIMEOUT | {"queue_put", "queue_get", "variable_get"}  # the timeout of variable_set applies only to its future
 
 WATCH_INTERVAL = 2  # seconds between checks for a new scheduler while locks are held
-LONGEST_CONNECT = 16  # seconds after which a scheduler that does not accept a connection counts as unreachable
-LONGEST_OUTAGE = 3600  # seconds; normally the client or worker gives up first
+MAX_DIAL_TIMEOUT = 16  # seconds after which a scheduler that does not accept a connection counts as unreachable
+MAX_OUTAGE = 3600  # seconds; normally the client or worker gives up first
 MAX_DROPS = 5  # times in a row that one scheduler may drop a request's connection
 KEPT_LIMITS = 10_000  # semaphores whose limits are remembered
 
@@ -138,9 +138,9 @@ class Coordinator:
         request.fields |= number
         lanes = self._free
         try:
-            answer = await self._send(request)
-            while request.operation == "queue_get" and answer and not await self._confirm(number):
-                answer = await self._send(request)
+            response = await self._send(request)
+            while request.operation == "queue_get" and response and not await self._confirm(number):
+                response = await self._send(request)
         except (_Unreachable, CommClosedError, asyncio.CancelledError):
             if request.sent:
                 lanes = self._abandoned
@@ -148,15 +148,15 @@ class Coordinator:
             raise
         finally:
             lanes.append(number)
-        if request.operation not in CLAIMS or not answer:
-            return answer
-        fields = request.fields | {"locks": answer} if "locks" in request.fields else request.fields
+        if request.operation not in CLAIMS or not response:
+            return response
+        fields = request.fields | {"locks": response} if "locks" in request.fields else request.fields
         self._held[_lock_id(fields)] = _Request(CLAIMS[request.operation], fields, epoch=request.epoch)
         self._start_watching()
         return True
 
     async def _confirm(self, number: Fields) -> bool:
-        """Take the items of a get for good. Return False if they have gone back to the queue."""
+        """Take the items of a get permanently. Return False if they have gone back to the queue."""
         try:
             return bool(await self._send(_Request("coordination_confirm", number)))
         except _NoJournal:
@@ -164,14 +164,14 @@ class Coordinator:
 
     async def _send(self, request: _Request) -> Any:
         """Repeat a request until a scheduler answers it."""
-        patience, drops, reached = 1.0, 0, time.monotonic()
+        dial_timeout, drops, reached = 1.0, 0, time.monotonic()
         failure: BaseException = CommClosedError("the client lost its connection and did not reconnect")
         while True:
             slow = False
             if self._is_connected():
                 comm, is_new, epoch, started = None, False, request.epoch, time.monotonic()
                 try:
-                    comm = await self._rpc.pool.connect(self._rpc.addr, timeout=patience)
+                    comm = await self._rpc.pool.connect(self._rpc.addr, timeout=dial_timeout)
                     is_new = comm not in self._epochs
                     return await self._send_on(comm, request)
                 except (OSError, asyncio.TimeoutError) as error:
@@ -179,17 +179,17 @@ class Coordinator:
                         raise
                     failure = error
                     if comm is None:
-                        slow = isinstance(error.__cause__, asyncio.TimeoutError) and patience < LONGEST_CONNECT
-                        patience *= 2 if slow else 1
+                        slow = isinstance(error.__cause__, asyncio.TimeoutError) and dial_timeout < MAX_DIAL_TIMEOUT
+                        dial_timeout *= 2 if slow else 1
                     else:
                         comm.abort()
                         reached = time.monotonic()
                         if is_new and comm in self._epochs:  # unlike a pooled connection, it led to a live scheduler
-                            drops = drops + 1 if request.epoch == epoch and reached - started < LONGEST_CONNECT else 0
+                            drops = drops + 1 if request.epoch == epoch and reached - started < MAX_DIAL_TIMEOUT else 0
                 finally:
                     if comm is not None:
                         self._rpc.pool.reuse(self._rpc.addr, comm)
-            if not self._is_open() or drops >= MAX_DROPS or time.monotonic() - reached > LONGEST_OUTAGE:
+            if not self._is_open() or drops >= MAX_DROPS or time.monotonic() - reached > MAX_OUTAGE:
                 raise CommClosedError(f"Scheduler {self._rpc.addr} did not answer {request.operation}: {failure}") from failure
             if not slow and request.is_overdue():
                 raise _Unreachable from failure
@@ -197,7 +197,7 @@ class Coordinator:
 
     async def _send_on(self, comm: Comm, request: _Request) -> Any:
         if comm not in self._epochs:
-            self._epochs[comm] = await self._ask_epoch(comm)
+            self._epochs[comm] = await self._fetch_epoch(comm)
         if not self._epochs[comm]:
             self._held.clear()
             self._abandoned.clear()
@@ -210,7 +210,7 @@ class Coordinator:
         request.sent, request.epoch = True, self._epochs[comm]
         return await self._call(comm, request.operation, request.current_fields())
 
-    async def _ask_epoch(self, comm: Comm) -> str:
+    async def _fetch_epoch(self, comm: Comm) -> str:
         if "gdask" not in comm.remote_info:
             return ""
         try:

@@ -29,7 +29,7 @@ MARK = b"\x80\x05\x8c\x05gdask0J"
 
 SMALL_BUFFER = 4096  # bytes; smaller shared buffers stay in the pickle, because the scheduler lists frames for each task
 SHORT_TEXT = 200  # characters; a task may carry a shorter string that it does not use
-MOST_UNSHARED = 0.75  # the largest part of a task that may be its own for sharing to pay
+MAX_UNSHARED = 0.75  # the largest part of a task that may be its own for sharing to pay
 
 Memo = dict[int, tuple[int, Any]]  # the index and the object, by its id
 
@@ -81,7 +81,7 @@ def template_of(samples: Sequence[Any], by_value: bool) -> Template | None:
     try:
         output = _Output(by_value)
         alone, after_another = (_size(*output.dump(sample)) for sample in samples[:2])
-        return Template(samples, by_value) if after_another <= MOST_UNSHARED * alone else None
+        return Template(samples, by_value) if after_another <= MAX_UNSHARED * alone else None
     except Exception:
         return None
 

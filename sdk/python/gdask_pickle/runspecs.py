@@ -15,7 +15,7 @@ from gdask_pickle import SHARED
 from gdask_pickle.groups import Template, template_of
 from gdask_pickle.single import Definition, TaskPickler
 
-SMALLEST_GROUP = 16  # tasks; finding what they share takes as long as pickling several
+MIN_GROUP_SIZE = 16  # tasks; finding what they share takes as long as pickling several
 # A template pays for larger tasks than these. Without one, a call has the same run spec, and thus
 # the same fingerprint, in every graph.
 SMALL_TASK = 400  # bytes, apart from the definition
@@ -30,10 +30,10 @@ class RunSpecs:
     def __init__(self, nodes: Mapping[Any, GraphNode], shares: bool, cached: Callable[[Any], bytes | None] | None = None) -> None:
         """`shares` says that the scheduler accepts shared parts. `cached` is passed to TaskPickler."""
         self._pickler = TaskPickler(cached)
-        self._shares = shares and len(nodes) >= SMALLEST_GROUP
+        self._shares = shares and len(nodes) >= MIN_GROUP_SIZE
         self._parts: dict[int, int] = {}  # the number of each part that was sent, by the id of its Template or Definition
         self._templates: dict[Any, Template] = {}  # by key
-        if len(nodes) >= SMALLEST_GROUP:
+        if len(nodes) >= MIN_GROUP_SIZE:
             for keys in _groups(nodes):
                 if template := self._template_for(keys, nodes):
                     self._templates.update(dict.fromkeys(keys, template))
@@ -91,7 +91,7 @@ def _groups(nodes: Mapping[Any, GraphNode]) -> Iterator[list[Any]]:
             layers[key[0] if type(key) is tuple and key else None].append(key)
     calls: defaultdict[Any, list[Any]] = defaultdict(list)
     for layer, keys in layers.items():
-        if layer is not None and len(keys) >= SMALLEST_GROUP:
+        if layer is not None and len(keys) >= MIN_GROUP_SIZE:
             yield keys
             continue
         for key in keys:
@@ -99,5 +99,5 @@ def _groups(nodes: Mapping[Any, GraphNode]) -> Iterator[list[Any]]:
             word = name.partition("-")[0].rstrip("0123456789") if type(name) is str else None
             calls[word, id(function if type(function) is types.FunctionType else type(function))].append(key)
     for keys in calls.values():
-        if len(keys) >= SMALLEST_GROUP and not any(map(_is_barrier, keys)):
+        if len(keys) >= MIN_GROUP_SIZE and not any(map(_is_barrier, keys)):
             yield keys

@@ -48,9 +48,9 @@ class TaskPickler:
         except Exception:
             pass
         buffers.clear()
-        return self._as_a_whole(node, buffers), buffers, None
+        return self._pickle_whole(node, buffers), buffers, None
 
-    def _as_a_whole(self, node: GraphNode, buffers: list[Any]) -> bytes:
+    def _pickle_whole(self, node: GraphNode, buffers: list[Any]) -> bytes:
         if self.everything_by_value:
             try:
                 return bytes(cloudpickle.dumps(node, 5, buffer_callback=buffers.append))

@@ -44,7 +44,7 @@ def main() -> None:
     memory.prepare()
     orphans.kill_at_exit()
     if program := localprogram.find():
-        forks.call(program.imitate)
+        forks.call(program.apply)
     import gdask_compat
 
     try:

@@ -14,8 +14,8 @@ from typing import Any
 MARK = b"\x80\x05\x8c\x05gdask0J"  # followed by the size of the constants and a POP opcode
 START = len(MARK) + 5
 
-MOST_CACHED = 128  # pickles
-LARGEST_CACHED = 128 << 10  # bytes
+MAX_CACHE_ENTRIES = 128  # pickles
+MAX_CACHED_SIZE = 128 << 10  # bytes
 
 # The unpickler accepts any object as a buffer, which is the only fast way to fill its memo.
 PROTOCOL, REMEMBER = b"\x80\x05", pickle.NEXT_BUFFER + pickle.MEMOIZE + pickle.POP
@@ -50,14 +50,14 @@ class Constants(pickle.Unpickler):
         return True
 
 
-@functools.lru_cache(MOST_CACHED)
+@functools.lru_cache(MAX_CACHE_ENTRIES)
 def _cached(data: bytes) -> list[Constants]:
     return [Constants(data)]  # a list, so that one entry can be replaced
 
 
 def loads(data: bytes, buffers: Sequence[Any] = ()) -> Any:
     """Return what pickle.loads returns."""
-    if not data.startswith(MARK) or (size := int.from_bytes(data[len(MARK) : START - 1], "little")) > LARGEST_CACHED:
+    if not data.startswith(MARK) or (size := int.from_bytes(data[len(MARK) : START - 1], "little")) > MAX_CACHED_SIZE:
         return pickle.loads(data, buffers=buffers)
     pickled = data[START : START + size]
     entry = _cached(pickled)

@@ -9,7 +9,7 @@ from typing import Any
 import gdask_compat
 
 RESTART_TIMEOUT = 300  # seconds to wait for the next scheduler, as workers do by default
-LONGEST_DIAL = 8  # seconds for an attempt to reconnect; within a longer one, Dask pauses for too long
+MAX_DIAL_TIMEOUT = 8  # seconds for an attempt to reconnect; within a longer one, Dask pauses for too long
 
 
 def wait_through_restarts(worker: Any) -> None:
@@ -21,28 +21,28 @@ def wait_through_restarts(worker: Any) -> None:
     worker.scheduler = WaitingScheduler(worker.scheduler)
     get_client = worker._get_client
 
-    def get_patient_client(timeout: float | None = None) -> Any:
+    def get_reconnecting_client(timeout: float | None = None) -> Any:
         client = get_client(timeout)
         if client.scheduler is worker.scheduler and "_ensure_connected" not in vars(client):
             _keep_reconnecting(client)
         return client
 
-    worker._get_client = get_patient_client
+    worker._get_client = get_reconnecting_client
 
 
 def _keep_reconnecting(client: Any) -> None:
     """Keep a client from closing early in an outage, because the objects that use it would be unusable afterward."""
     connect = client._ensure_connected
 
-    async def connect_patiently(timeout: float | None = None) -> None:
+    async def connect_with_retries(timeout: float | None = None) -> None:
         deadline = time.monotonic() + RESTART_TIMEOUT
         while True:
             try:
-                await connect(timeout=LONGEST_DIAL)
+                await connect(timeout=MAX_DIAL_TIMEOUT)
                 return
             except (OSError, asyncio.TimeoutError):
                 if client.status != "connecting" or time.monotonic() > deadline:
                     raise
             await asyncio.sleep(0.1)
 
-    client._ensure_connected = connect_patiently
+    client._ensure_connected = connect_with_retries

@@ -58,7 +58,7 @@ def start_worker(process: ProcessAPI, preload: list[str], preload_argv: list[Any
 class Worker(distributed.Worker):
     """The worker object returned by `get_worker`."""
 
-    ending = False
+    stopping = False
     watched_client: distributed.Client | None = None
     follows_tasks = False  # a plugin subscribes to task transitions
 
@@ -81,12 +81,12 @@ class Worker(distributed.Worker):
         actors.submit = lambda function, /, *args, **kwargs: submit(forks.call, functools.partial(function, *args, **kwargs))
         self.use_directory(directory)
         wait_through_restarts(self)
-        self.show_tasks()
+        self.install_views()
 
-    def show_tasks(self) -> None:
+    def install_views(self) -> None:
         """Replace the Dask worker's data and task collections with views of the process."""
         process = self.process
-        self.memory_manager.data = self.state.data = Data(process, self.connection_args, self.transitions.ending)
+        self.memory_manager.data = self.state.data = Data(process, self.connection_args, self.transitions.unreported)
         this: Any = self  # the views do not match the types of Dask's attributes
         # The views are read-only, which is safe because a ChainMap writes only to its first mapping.
         running: Any = Transformed(process.running, lambda thread, run: run.key)
@@ -141,7 +141,7 @@ class Worker(distributed.Worker):
     @property
     def status(self) -> Status:
         """The status of the Go worker while this object is running, and its own status otherwise."""
-        return Status[self.process.status] if self._status == Status.running and not self.ending else self._status
+        return Status[self.process.status] if self._status == Status.running and not self.stopping else self._status
 
     @status.setter
     def status(self, status: Status) -> None:
@@ -153,7 +153,7 @@ class Worker(distributed.Worker):
     def _get_client(self, timeout: float | None = None) -> distributed.Client:
         """Return the client for tasks, replacing one that gave up on the scheduler."""
         while self._client is not None and self._client.status in ("connecting", "closing") and threading.get_ident() != self.thread_id:
-            time.sleep(outages.PAUSE)  # it gives up after its own timeout, which would fail a task that started later
+            time.sleep(outages.RETRY_DELAY)  # it gives up after its own timeout, which would fail a task that started later
         if self._client is not None and self._client.status == "closed":
             self._client = None
         client = super()._get_client(timeout)
@@ -178,22 +178,22 @@ class Worker(distributed.Worker):
 
     async def send_metrics(self) -> None:
         """Evaluate the custom metrics added by plugins and preloads, and send them to the Go worker."""
-        figures = {}
+        values = {}
         for name, metric in list(self.metrics.items()):
             with suppress(Exception):  # as in Dask
-                figure = metric(self)
-                figure = await figure if isawaitable(figure) else figure
-                msgpack.packb(figure)
-                figures[name] = figure
-        if figures and not self.ending:
-            self.process.request("change-worker", {"metrics": figures})
+                value = metric(self)
+                value = await value if isawaitable(value) else value
+                msgpack.packb(value)
+                values[name] = value
+        if values and not self.stopping:
+            self.process.request("change-worker", {"metrics": values})
 
     async def get_profile_metadata(self, start: float = 0, stop: float | None = None) -> dict[str, Any]:
         return dict(self.process.profile.counts(start, stop))
 
     def log_event(self, topic: str | Collection[str], msg: Any) -> None:
         """Publish an event. Clients receive it before the result of the calling task."""
-        if self.ending:  # the process no longer reads replies
+        if self.stopping:  # the process no longer reads replies
             return
         try:
             msgpack.packb(msg)
@@ -226,19 +226,19 @@ class Worker(distributed.Worker):
         return executor.submit(contextvars.copy_context().run, call).result()
 
     async def plugin_add(self, plugin: WorkerPlugin | bytes, name: str | None = None, catch_errors: bool = True) -> Any:
-        answer = await super().plugin_add(plugin, name, catch_errors)
-        self.find_followers()
-        return answer
+        response = await super().plugin_add(plugin, name, catch_errors)
+        self.update_subscription()
+        return response
 
     async def plugin_remove(self, name: str) -> Any:
-        answer = await super().plugin_remove(name)
-        self.find_followers()
-        return answer
+        response = await super().plugin_remove(name)
+        self.update_subscription()
+        return response
 
-    def find_followers(self) -> None:
+    def update_subscription(self) -> None:
         """Subscribe to the Go worker's task transitions only while a plugin needs them."""
         follows = any(map(wants_transitions, self.plugins.values()))
-        if follows != self.follows_tasks and not self.ending:
+        if follows != self.follows_tasks and not self.stopping:
             self.follows_tasks = follows
             self.transitions.tasks.clear()
             self.process.request("change-worker", {"transitions": follows})
@@ -251,8 +251,8 @@ class Worker(distributed.Worker):
             await self.rpc(self.address).terminate(reason=reason)
         return "OK"
 
-    def end(self, timeout: float) -> None:
+    def shut_down(self, timeout: float) -> None:
         """Tear down the plugins and close the client used by tasks."""
-        self.ending = True
+        self.stopping = True
         with suppress(TimeoutError, FutureTimeout):
             self.wait_for(super().close(timeout=timeout, executor_wait=False, nanny=False, reason="process shutdown"), timeout)

@@ -117,11 +117,11 @@ def probe(name: str) -> None:
     sys.stdout.flush()
     out = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # modules may print when they are imported
-    answer: dict[str, Any] = {"python": sys.executable, "installed": [] if is_dotted(name) else entry_points()}
-    if is_dotted(name) or any(e["name"] == name for e in answer["installed"]):
+    response: dict[str, Any] = {"python": sys.executable, "installed": [] if is_dotted(name) else entry_points()}
+    if is_dotted(name) or any(e["name"] == name for e in response["installed"]):
         try:
-            answer["class"] = describe(name, config)
+            response["class"] = describe(name, config)
         except BaseException as e:  # includes SystemExit
-            answer["error"] = explain(e)
+            response["error"] = explain(e)
     sys.stdout = out
-    print(json.dumps(answer))
+    print(json.dumps(response))

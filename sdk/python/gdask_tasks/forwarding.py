@@ -32,14 +32,14 @@ NOTICES: dict[str, Callable[[Any, dict[str, Any]], None]] = {
 }
 
 
-class PassedOn(Comm):
+class ForwardedComm(Comm):
     """An in-memory comm that delivers one message and captures the reply."""
 
     def __init__(self, message: dict[str, Any], peer: str) -> None:
         super().__init__()
         self.message: dict[str, Any] | None = message
         self.peer, self.pid = peer, os.getpid()
-        self.answer: Future[tuple[Any, Any]] = Future()  # (reply, serializers)
+        self.response: Future[tuple[Any, Any]] = Future()  # (reply, serializers)
         self.context: contextvars.Context | None = None  # the handler's, when it replied
 
     async def read(self, deserializers: Any = None) -> dict[str, Any]:
@@ -52,18 +52,18 @@ class PassedOn(Comm):
         if os.getpid() != self.pid:  # a child of the handler, whose exception Dask has caught and logged
             forks.exit_with(SystemExit(isinstance(msg, dict) and "exception" in msg))
         self.context = contextvars.copy_context()
-        self.answer.set_result((msg, serializers))
+        self.response.set_result((msg, serializers))
         return 1
 
     async def close(self) -> None:
         self.abort()
 
     def abort(self) -> None:
-        if not self.answer.done():
-            self.answer.set_result((None, None))
+        if not self.response.done():
+            self.response.set_result((None, None))
 
     def closed(self) -> bool:
-        return self.answer.done()
+        return self.response.done()
 
     @property
     def local_address(self) -> str:
@@ -96,7 +96,7 @@ def handle(worker: Any, frames: list[bytes]) -> list[bytes]:
     if message["op"] == "versions":  # does not need the distributed.Worker
         return encode(get_versions(message.get("packages")))
     if message["op"] == "gdask-ping":  # probes the event loop, which refreshes lock leases
-        return encode(worker.made and worker.made.wait_for(asyncio.sleep(0)))
+        return encode(worker.instance and worker.instance.wait_for(asyncio.sleep(0)))
     if message["op"] == "worker-status-change":
         worker.process.status = message["status"]
         return encode(None)
@@ -107,17 +107,17 @@ def handle(worker: Any, frames: list[bytes]) -> list[bytes]:
         outages.end(message["outage"])
         credentials.use_scheduler(worker.process.welcome, message["scheduler"])
     if message["op"] in NOTICES:
-        if worker.made is not None:
-            worker.made.loop.add_callback(NOTICES[message.pop("op")], worker.made, message)
+        if worker.instance is not None:
+            worker.instance.loop.add_callback(NOTICES[message.pop("op")], worker.instance, message)
         return encode(None)
     return encode(*call_handler(worker.get(), message))
 
 
 def call_handler(worker: Any, message: dict[str, Any]) -> tuple[Any, Any]:
     """Run the Dask worker's handler on the event loop. Return its reply and the serializers to use."""
-    comm, shares_context = PassedOn(message, worker.scheduler.address), message["op"] in SHARING_CONTEXT
+    comm, shares_context = ForwardedComm(message, worker.scheduler.address), message["op"] in SHARING_CONTEXT
     worker.handler_context.copy().run(worker.loop.add_callback, worker.handle_comm, comm)
-    reply = comm.answer.result()
+    reply = comm.response.result()
     worker.process.idle.note_activity()
     if shares_context and comm.context is not None:
         worker.handler_context = comm.context

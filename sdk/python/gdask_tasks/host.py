@@ -38,11 +38,11 @@ if TYPE_CHECKING:
     from .contract import Answer, Request, RunSpec, ToHost, Welcome
     from .userclass import UserClass
 
-LOST_PATIENCE = 2.0  # seconds to let running tasks finish after the worker exits
+LOST_WORKER_GRACE = 2.0  # seconds to let running tasks finish after the worker exits
 
 FORWARDED = ("forward", "plugin-add", "plugin-remove")  # requests whose body is a Dask protocol message
 
-MOST_CANCELLED = 10_000  # limit on remembered runs that were cancelled before they arrived
+MAX_CANCELLED = 10_000  # limit on remembered runs that were cancelled before they arrived
 
 
 class Process:
@@ -72,7 +72,7 @@ class Process:
         }
         self.own_handles = itertools.count(1 << 62)  # far above any handle that the worker assigns
         self.request_ids = itertools.count(1)
-        self.answers: dict[int, concurrent.futures.Future[Any]] = {}
+        self.pending_replies: dict[int, concurrent.futures.Future[Any]] = {}
         self.pid = os.getpid()
 
     # API for tasks, documented in processapi.py
@@ -91,13 +91,13 @@ class Process:
         if self.is_forked():
             raise RuntimeError(f"cannot send request {op!r} to the worker from a forked child; do this in the process that runs the task")
         number = next(self.request_ids)
-        answer = self.answers[number] = concurrent.futures.Future()
+        reply = self.pending_replies[number] = concurrent.futures.Future()
         message = messages.Message()
         request: Request = {"id": number, "op": op, "body": body if body is None or type(body) in (dict, list) else message.value(body)}
         if run is not None:
             request["run"] = run
         self.control.send_encoded(message.pack({"request": request}))
-        return answer.result()
+        return reply.result()
 
     def secede(self) -> None:
         run = self.current_run()
@@ -105,7 +105,7 @@ class Process:
             raise ValueError("secede must be called from the thread that runs a task")
         run.seceded = True
         run.thread.report(run.id, "seceded")
-        run.thread.give_back()
+        run.thread.return_unstarted()
 
     def event_loop(self) -> asyncio.AbstractEventLoop:
         """Return the event loop, which runs in the main thread."""
@@ -135,7 +135,7 @@ class Process:
                 message = self.control.receive()
         except ConnectionError:
             pass  # the worker was killed
-        self.stop(LOST_PATIENCE)
+        self.stop(LOST_WORKER_GRACE)
 
     def start(self, welcome: Welcome) -> None:
         self.welcome = welcome
@@ -184,11 +184,11 @@ class Process:
         if request := message.get("request"):
             arguments = request, message["frames"], message.get("files_lost", False)
             if request["id"]:
-                start_thread(self.answer, *arguments)
+                start_thread(self.handle_request, *arguments)
             else:  # one-way request: handle it before the next message
-                self.answer(*arguments)
+                self.handle_request(*arguments)
         if message.get("answer"):
-            self.receive_answer(message["answer"])
+            self.receive_reply(message["answer"])
         if message.get("stop"):
             start_thread(self.stop, message["stop"]["patience"])  # shutdown may send requests to the worker
 
@@ -202,7 +202,7 @@ class Process:
             return
         with self.cancelling:
             self.cancelled[run] = None
-            if len(self.cancelled) > MOST_CANCELLED:
+            if len(self.cancelled) > MAX_CANCELLED:
                 del self.cancelled[next(iter(self.cancelled))]
 
     def take_cancellation(self, run: int) -> bool:
@@ -213,21 +213,21 @@ class Process:
             self.cancelled.pop(run, None)
         return True
 
-    def receive_answer(self, answer: Answer) -> None:
-        future = self.answers.pop(answer["id"], None)
-        if future is not None and answer.get("error"):
-            future.set_exception(RuntimeError(answer["error"]))
+    def receive_reply(self, reply: Answer) -> None:
+        future = self.pending_replies.pop(reply["id"], None)
+        if future is not None and reply.get("error"):
+            future.set_exception(RuntimeError(reply["error"]))
         elif future is not None:
-            future.set_result(answer.get("body"))
+            future.set_result(reply.get("body"))
 
-    def answer(self, request: Request, frames: list[Any], files_lost: bool) -> None:
+    def handle_request(self, request: Request, frames: list[Any], files_lost: bool) -> None:
         """Handle a request from the worker. Some are slow, so those that expect a reply get their own thread."""
         message = messages.Message()
         try:
             if files_lost:
                 raise RuntimeError(FILES_LOST)
             if request["op"] in FORWARDED:
-                body = self.answer_forwarded(message, request, frames)
+                body = self.handle_forwarded(message, request, frames)
             elif request["op"] in self.operations:
                 body = self.operations[request["op"]](request.get("body"))
             else:
@@ -238,29 +238,29 @@ class Process:
         if request["id"]:
             self.control.send_encoded(message)
 
-    def answer_forwarded(self, message: messages.Message, request: Request, frames: list[Any]) -> Any:
+    def handle_forwarded(self, message: messages.Message, request: Request, frames: list[Any]) -> Any:
         """Return the reply to a Dask protocol message, either as frames or as a map that the worker can read."""
         from . import forwarding
 
         place = request["body"][messages.SERIALIZED]
-        answer = forwarding.handle(taskworker.lazy_worker(), frames[place + 1 :])
+        reply = forwarding.handle(taskworker.lazy_worker(), frames[place + 1 :])
         if request["op"] == "forward":
-            return message.framed({"serializer": "frames"}, answer)
-        message.frames += answer[1:]
-        return messages.unpack(answer[0])
+            return message.framed({"serializer": "frames"}, reply)
+        message.frames += reply[1:]
+        return messages.unpack(reply[0])
 
     def watch_groups(self) -> None:
         """Return runs to the worker when they have waited too long behind others in their batch."""
         while True:
             thread, group, deadline = self.groups.get()
             time.sleep(max(0.0, deadline - time.monotonic()))
-            thread.give_back(group)
+            thread.return_unstarted(group)
 
-    def stop(self, patience: float) -> None:
-        """Exit once no tasks are running, or after `patience` seconds."""
-        deadline = time.monotonic() + patience
+    def stop(self, grace: float) -> None:
+        """Exit once no tasks are running, or after `grace` seconds."""
+        deadline = time.monotonic() + grace
         if self.user_class is not None:
-            self.user_class.close(patience)  # the worker has already asked for this, unless it failed to start or was killed
+            self.user_class.close(grace)  # the worker has already asked for this, unless it failed to start or was killed
         while self.running and time.monotonic() < deadline:
             time.sleep(0.01)
         taskworker.stop(self, max(0.1, deadline - time.monotonic()))
@@ -340,7 +340,7 @@ class Process:
 
     def execute(self, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any] | None) -> Any:
         if getattr(task, "is_coro", False):
-            taskworker.make_worker()
+            taskworker.ensure_worker()
             return asyncio.run_coroutine_threadsafe(self.execute_async(task, inputs), self.event_loop()).result()
         if annotations and annotations.get("executor", "default") != "default":
             return taskworker.execute(annotations["executor"], task, inputs)

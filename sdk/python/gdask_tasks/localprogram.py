@@ -25,7 +25,7 @@ class LocalProgram:
         self.parent, self.files = parent, parent.files
         self.log = os.fdopen(os.dup(2), "w", encoding="utf-8")  # read by the Go worker
 
-    def imitate(self) -> None:
+    def apply(self) -> None:
         """Adopt the program's output streams, main module and configuration.
 
         This runs the program's main module, so it must be called from the main thread.

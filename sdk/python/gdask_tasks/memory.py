@@ -18,12 +18,12 @@ import time
 from gdask_program import allocators
 
 M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3  # mallopt parameters in glibc
-OF_NANNIES = "65536"  # Dask's default for MALLOC_TRIM_THRESHOLD_
-OF_WORKER = re.compile(r"(glibc\.malloc\.(arena_max|hugetlb)=0x[0-9a-f]+:?)+")  # GLIBC_TUNABLES, if the worker has set it
+NANNY_TRIM_THRESHOLD = "65536"  # Dask's default for MALLOC_TRIM_THRESHOLD_
+WORKER_TUNABLES = re.compile(r"(glibc\.malloc\.(arena_max|hugetlb)=0x[0-9a-f]+:?)+")  # GLIBC_TUNABLES, if the worker has set it
 REUSED = 16 << 20  # largest block size in bytes that malloc keeps for reuse
 
 HUGE_PAGE = 2 << 20
-MOST_BLOCKS = 64  # limit on the free blocks that are released individually
+MAX_BLOCKS = 64  # limit on the free blocks that are released individually
 
 # Bytes of freed memory per thread above which whole huge pages are released, and all pages. The latter are slow to get back.
 RELEASE_HUGE_ABOVE, RELEASE_ALL_ABOVE = 8 << 20, 28 << 20
@@ -39,7 +39,7 @@ _huge_pages = False  # the worker has enabled them for malloc
 def prepare() -> None:
     """Adjust the environment. Call this before anything imports Arrow."""
     global _huge_pages
-    if OF_WORKER.fullmatch(os.environ.get("GLIBC_TUNABLES", "")):  # not meant for the subprocesses of tasks
+    if WORKER_TUNABLES.fullmatch(os.environ.get("GLIBC_TUNABLES", "")):  # not meant for the subprocesses of tasks
         _huge_pages = "hugetlb" in os.environ.pop("GLIBC_TUNABLES")
     if allocators.glibc() and not any(name.startswith(("MIMALLOC_", "JE_ARROW_")) for name in os.environ):
         # With mimalloc, Arrow's default, only the thread that allocated a block can return it after another
@@ -50,7 +50,7 @@ def prepare() -> None:
 def has_default_thresholds() -> bool:
     """Return whether the user has left it to gdask how much freed memory malloc keeps."""
     is_tuned = "MALLOC_MMAP_THRESHOLD_" in os.environ or re.search("(mmap|trim)_threshold", os.environ.get("GLIBC_TUNABLES", ""))
-    return os.environ.get("MALLOC_TRIM_THRESHOLD_") == OF_NANNIES and not is_tuned
+    return os.environ.get("MALLOC_TRIM_THRESHOLD_") == NANNY_TRIM_THRESHOLD and not is_tuned
 
 
 def tune() -> None:
@@ -139,7 +139,7 @@ class Heap:
                 c.madvise(first, max(end - first, 0), mmap.MADV_DONTNEED)
 
         try:
-            for _ in range(MOST_BLOCKS):
+            for _ in range(MAX_BLOCKS):
                 report = self.report()
                 if report.count(b"<heap ") != 1:  # this thread cannot allocate from other arenas
                     return

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 SERIALIZED, PICKLED = "__Serialized__", "__Pickled__"
 
 PLAIN = frozenset((type(None), bool, int, float, str, bytes))  # types that msgpack represents exactly
-LONGEST_PLAIN = 1000  # characters or bytes; longer values are not inlined in messages
+MAX_PLAIN_LENGTH = 1000  # characters or bytes; longer values are not inlined in messages
 
 
 class Message:
@@ -73,8 +73,8 @@ def is_plain(value: Any) -> bool:
     if kind is int:
         return -1 << 63 <= value < 1 << 63  # type: ignore[no-any-return]  # mypy does not narrow value through kind
     if kind is str:
-        return len(value) <= LONGEST_PLAIN and value.isascii()
-    return kind in PLAIN and (kind is not bytes or len(value) <= LONGEST_PLAIN)
+        return len(value) <= MAX_PLAIN_LENGTH and value.isascii()
+    return kind in PLAIN and (kind is not bytes or len(value) <= MAX_PLAIN_LENGTH)
 
 
 def unpack(data: bytes) -> Any:

@@ -22,8 +22,8 @@ from distributed.utils_comm import unpack_remotedata
 from gdask_tasks.run import Run, context_run
 
 NOTICE_DELAY = 2  # seconds by which a broken connection may precede the worker's notice
-PATIENCE = 60  # seconds for which a request is repeated
-PAUSE = 0.1  # seconds between attempts
+RETRY_TIMEOUT = 60  # seconds for which a request is repeated
+RETRY_DELAY = 0.1  # seconds between attempts
 
 SYMPTOMS = (OSError, CancelledError, asyncio.CancelledError, asyncio.TimeoutError, ClosedClientError)
 
@@ -112,6 +112,6 @@ async def repeat(request: Callable[..., Awaitable[Any]], *args: Any, **kwargs: A
             return await request(*args, **kwargs)
         except OSError:
             first_failure = min(first_failure, time.time())
-            if time.time() - first_failure > (PATIENCE if _end >= start else NOTICE_DELAY):
+            if time.time() - first_failure > (RETRY_TIMEOUT if _end >= start else NOTICE_DELAY):
                 raise
-        await asyncio.sleep(PAUSE)
+        await asyncio.sleep(RETRY_DELAY)

@@ -12,7 +12,7 @@ from typing import Any
 
 from gdask_program import profile
 
-from .results import of_task
+from .results import task_frames
 
 IDLE = 0.25  # seconds between samples while no task is running
 
@@ -48,7 +48,7 @@ class Profile(profile.Profile):
     def add(self, prefix: str, frame: Any) -> None:
         super().add(prefix, frame)
         at, name, stack = self.samples.pop()
-        self.samples.append((at, name, of_task(stack, lambda call: call[0].co_filename)))
+        self.samples.append((at, name, task_frames(stack, lambda call: call[0].co_filename)))
 
 
 def call_stacks(work: dict[int, Any], request: dict[str, Any]) -> dict[Any, list[str]]:
@@ -58,6 +58,6 @@ def call_stacks(work: dict[int, Any], request: dict[str, Any]) -> dict[Any, list
     stacks = {}
     for thread, key in work.items():
         if thread in frames and (keys is None or key in keys):
-            stack = of_task(traceback.extract_stack(frames[thread]), lambda call: call.filename)
+            stack = task_frames(traceback.extract_stack(frames[thread]), lambda call: call.filename)
             stacks[key] = traceback.format_list(stack)
     return stacks

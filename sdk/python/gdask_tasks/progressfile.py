@@ -11,7 +11,7 @@ import msgpack
 
 # The file layout is specified in sdk/programhost/CONTRACT.md. The file starts with three
 # integers.
-BEGUN, WITHDRAWN, RESULTS_SIZE = range(3)
+STARTED, WITHDRAWN, RESULTS_SIZE = range(3)
 KEY_AT, RESULTS_AT, SIZE = 24, 4096, 32768
 
 NO_TASK = msgpack.packb(None)
@@ -39,7 +39,7 @@ class ProgressFile:
 
     def begin(self, run: int, key: Any) -> bool:
         """Record that a run is starting. Return False if the worker has withdrawn it."""
-        self.numbers[BEGUN] = run
+        self.numbers[STARTED] = run
         packed = self.pack(key)
         if len(packed) > RESULTS_AT - KEY_AT:
             packed = UNKNOWN

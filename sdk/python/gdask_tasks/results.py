@@ -82,7 +82,7 @@ def check_spillable(key: Any, value: Any) -> None:
 OWN_FILES = (os.path.dirname(__file__) + os.sep, os.path.join("dask", "_task_spec"))
 
 
-def of_task(stack: list[Any], file_of: Callable[[Any], str]) -> list[Any]:
+def task_frames(stack: list[Any], file_of: Callable[[Any], str]) -> list[Any]:
     """Trim a stack, ordered outermost call first, so that it starts at the task's function.
 
     If the function is not written in Python, return the frame that calls it.

@@ -33,7 +33,7 @@ from gdask_tasks.shardstore import Budget, File, Frames, Segment, Shards, Store,
 
 BATCH = 4 << 20  # bytes of shards to send in one batch
 SMALL_SHARD = 32 << 10  # mean size in bytes below which shards are sent in Dask's format
-GREETING_TIME = 10.0  # seconds to wait for the other workers to say which format they read; Dask's is used until all have
+HANDSHAKE_TIMEOUT = 10.0  # seconds to wait for the other workers to say which format they read; Dask's is used until all have
 
 # Fields in the reply to shuffle_receive
 READS_SEGMENTS = "gdask_segments"  # the value identifies the worker's machine
@@ -108,36 +108,36 @@ class StoringRun(BatchingRun):
     partitions_of: dict[str, list[Any]]
     store: Store
     machines: dict[str, str]  # of the workers that read segments; "" if they cannot open this process's files
-    greetings: list[asyncio.Task[None]] | None = None
-    greeted = False
+    handshakes: list[asyncio.Task[None]] | None = None
+    handshakes_done = False
 
     def all_read_segments(self) -> bool:
-        if not self.greeted:
-            sync(self._loop, self.greet_all)
+        if not self.handshakes_done:
+            sync(self._loop, self.handshake_all)
         return self.machines.keys() >= self.partitions_of.keys()
 
-    async def greet_all(self) -> None:
+    async def handshake_all(self) -> None:
         self.raise_if_closed()
-        if self.greetings is None:
-            self.greetings = [asyncio.create_task(self.greet(address)) for address in self.partitions_of]
-        await asyncio.wait(self.greetings, timeout=GREETING_TIME)
-        self.greeted = True
+        if self.handshakes is None:
+            self.handshakes = [asyncio.create_task(self.handshake(address)) for address in self.partitions_of]
+        await asyncio.wait(self.handshakes, timeout=HANDSHAKE_TIMEOUT)
+        self.handshakes_done = True
 
-    async def greet(self, address: str) -> None:
+    async def handshake(self, address: str) -> None:
         with contextlib.suppress(Exception):  # sending shards reports the failure
             await self.send(address, [])
 
-    def is_near(self, address: str) -> bool:
+    def is_local(self, address: str) -> bool:
         return address == self.local_address or self.machines.get(address) == machine() != ""
 
     def pack(self, partition_id: Any, label: Hashable, shards: Mapping[str, Shards]) -> dict[str, Any]:
         """Return the items for an input partition, given its shards by worker."""
         with disk_errors():
-            return {address: (partition_id, self.store.pack(label, own, self.is_near(address))) for address, own in shards.items()}
+            return {address: (partition_id, self.store.pack(label, own, self.is_local(address))) for address, own in shards.items()}
 
     async def send(self, address: str, shards: list[Any]) -> Any:
-        is_near = self.is_near(address)
-        reply = await super().send(address, shards if address == self.local_address else [encode(item, is_near) for item in shards])
+        is_local = self.is_local(address)
+        reply = await super().send(address, shards if address == self.local_address else [encode(item, is_local) for item in shards])
         if UNREADABLE in reply:
             self.machines[address] = ""
             return await self.send(address, shards)
@@ -179,7 +179,7 @@ class StoringRun(BatchingRun):
             frames = [(self.output_of(index), self.frames_of(shard)) for index, shard in data.items()]
             shards = Shards(frames, len(frames), sum(len(frame) for _, shard in frames for frame in shard))
             with disk_errors():
-                self.store.add(self.store.pack(None, shards, is_near=True))
+                self.store.add(self.store.pack(None, shards, is_local=True))
 
         await self.offload(keep)
 
@@ -196,21 +196,21 @@ class StoringRun(BatchingRun):
         return shards
 
     async def close(self) -> None:
-        for greeting in self.greetings or ():
-            greeting.cancel()
+        for handshake in self.handshakes or ():
+            handshake.cancel()
         try:
             await super().close()
         finally:
             self.store.close()
 
 
-def encode(item: tuple[Any, Any], is_near: bool) -> tuple[Any, ...]:
+def encode(item: tuple[Any, Any], is_local: bool) -> tuple[Any, ...]:
     import numpy
 
     partition_id, segment = item
     if not isinstance(segment, Segment):
         return item
-    if is_near and isinstance(segment.content, File):
+    if is_local and isinstance(segment.content, File):
         return partition_id, pickle.dumps((segment.label, segment.sizes, segment.content.handle(), segment.offset)), b""
     return partition_id, pickle.dumps((segment.label, segment.sizes, None, 0)), numpy.frombuffer(segment.view(), "u1")
 
@@ -359,16 +359,16 @@ class DataFrameRun(StoringRun, DataFrameShuffleRun):
             if all(label for label, _ in shards):
                 ordered = arrowshards.detach(concat_tables([table for _, table in shards]), self.numpy_columns)
             else:
-                ordered = concat_tables(in_dasks_format(shards)).sort_by(INPUT_COLUMN).drop([INPUT_COLUMN])
+                ordered = concat_tables(to_dask_format(shards)).sort_by(INPUT_COLUMN).drop([INPUT_COLUMN])
             output = from_pyarrow_table_dispatch(self.empty_output, ordered, use_threads=False)
             if arrowshards.has_types(output, self.empty_output):
                 return output
             self.keeps_types = False
             del ordered, output
-        return convert_shards(in_dasks_format(shards), self.meta, self.column, self.drop_column)
+        return convert_shards(to_dask_format(shards), self.meta, self.column, self.drop_column)
 
 
-def in_dasks_format(shards: list[tuple[Any, Any]]) -> list[Any]:
+def to_dask_format(shards: list[tuple[Any, Any]]) -> list[Any]:
     """Return tables that have a column with the number of their input partition."""
     import numpy
 

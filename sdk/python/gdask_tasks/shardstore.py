@@ -30,7 +30,7 @@ from gdask_tasks.footprint import footprint
 
 logger = logging.getLogger("distributed.shuffle")
 
-SMALLEST_FILE = 256 << 10  # bytes from which a segment is worth its own shared memory
+MIN_FILE_SIZE = 256 << 10  # bytes from which a segment is worth its own shared memory
 LARGE_SHARD = 128 << 10  # bytes from which a shard is worth its own disk read
 SHARD_OVERHEAD = 300  # bytes of Python objects for each shard in memory
 SHORT_SHARE = 8  # when memory is short, 1/SHORT_SHARE of the budget remains, to gather small shards into large writes
@@ -155,13 +155,13 @@ class Budget:
     shards: int  # bytes that they may use
     process: float  # footprint of the process in bytes above which memory is short
 
-    def room(self) -> int:
+    def headroom(self) -> int:
         is_short = footprint() > self.process
         return self.shards // (SHORT_SHARE if is_short else 1) - sum(store.held_bytes for store in stores())
 
     def enforce(self) -> None:
         for store in sorted(stores(), key=lambda store: -store.held_bytes):
-            if not store.held_bytes or self.room() >= 0:
+            if not store.held_bytes or self.headroom() >= 0:
                 return
             store.spill()
 
@@ -201,11 +201,11 @@ class Store:
     def belongs_on_disk(self, nbytes: int, count: int) -> bool:
         if nbytes < LARGE_SHARD * count:
             return False
-        self.overflowed = self.overflowed or self.budget.room() < nbytes
+        self.overflowed = self.overflowed or self.budget.headroom() < nbytes
         return self.overflowed
 
-    def pack(self, label: Hashable, shards: Shards, is_near: bool) -> Segment:
-        """Write shards to a segment. `is_near` says that its recipient can open this process's files."""
+    def pack(self, label: Hashable, shards: Shards, is_local: bool) -> Segment:
+        """Write shards to a segment. `is_local` says that its recipient can open this process's files."""
         sizes: dict[Hashable, int] = {}
 
         def each_shard() -> Iterator[Frames]:
@@ -213,9 +213,9 @@ class Store:
                 sizes[output] = sum(map(len, frames))
                 yield frames
 
-        if is_near and self.belongs_on_disk(shards.nbytes, shards.outputs):
+        if is_local and self.belongs_on_disk(shards.nbytes, shards.outputs):
             file = self.file()
-        elif is_near and shards.nbytes >= SMALLEST_FILE and machine() and has_descriptors():
+        elif is_local and shards.nbytes >= MIN_FILE_SIZE and machine() and has_descriptors():
             file = File.create(None)
         else:
             content = bytearray()

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 COMM_BUFFER, STORAGE_BUFFER = 1 << 30, 100 << 20  # Dask's defaults in distributed.p2p
 BUFFER_SHARE = 16  # each buffer may use at most 1/BUFFER_SHARE of the memory limit
 SHARD_SHARE = 8  # received shards may use at most 1/SHARD_SHARE of it
-SHORT = 0.5  # fraction of it above which the process gives them up, before the worker has to spill results
+PRESSURE_FRACTION = 0.5  # fraction of it above which the process gives them up, before the worker has to spill results
 
 
 class ShufflePlugin(ShuffleWorkerPlugin):
@@ -39,7 +39,8 @@ class ShufflePlugin(ShuffleWorkerPlugin):
         self.dask_barrier = worker.handlers["shuffle_inputs_done"]
         worker.handlers["shuffle_inputs_done"] = self.check_barrier
         limit, storage = worker.memory_manager.memory_limit, self.memory_limiter_disk.limit
-        self.budget = Budget(limit // SHARD_SHARE if limit and storage == STORAGE_BUFFER else storage, SHORT * (limit or math.inf))
+        shard_limit = limit // SHARD_SHARE if limit and storage == STORAGE_BUFFER else storage
+        self.budget = Budget(shard_limit, PRESSURE_FRACTION * (limit or math.inf))
         if limit:
             for limiter, default in (self.memory_limiter_comms, COMM_BUFFER), (self.memory_limiter_disk, STORAGE_BUFFER):
                 if limiter.limit == default:  # the default may exceed the memory limit, and cannot be spilled

@@ -28,17 +28,17 @@ def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> di
     if os.environ.pop(NUMBERED, "") and welcome["name"].isdecimal():
         welcome["name"] = int(welcome["name"])
     credentials.use_scheduler(welcome, welcome["scheduler"])
-    answer = {"status": "OK", "name": welcome["name"]}
+    response = {"status": "OK", "name": welcome["name"]}
     preload = preload or dask.config.get("distributed.worker.preload")
     worker.preloads = preload, preload_argv
     if set(preload) - {gdask_token.__name__}:  # gdask_token is already imported and needs no worker
         try:
-            answer |= worker.get().registration()
+            response |= worker.get().registration()
             mainthread.task_context = worker.get().preloaded_context
         except Exception as e:
             return {"status": "error", "exception_text": f"preloads {preload}: {error_message(e)['exception_text']}"}
     versions = distributed.worker.get_versions()  # type: ignore[attr-defined]  # looked up the same way as in Dask workers
-    return answer | {"versions": versions, "config": json.loads(json.dumps(dask.config.config, default=repr, skipkeys=True))}
+    return response | {"versions": versions, "config": json.loads(json.dumps(dask.config.config, default=repr, skipkeys=True))}
 
 
 def load_class(process: ClassHost, worker: LazyWorker, request: dict[str, Any]) -> dict[str, Any]:
@@ -56,7 +56,7 @@ def load_class(process: ClassHost, worker: LazyWorker, request: dict[str, Any]) 
         text = str(e) if hasattr(e, "problems") else f"{stage}: {findclass.explain(e)}"  # a ConfigError says it all
         return {"status": "error", "exception_text": sendable(text)}
     resources |= process.request("identity")["resources"] or {}  # as for classes in Go, options take precedence
-    if worker.made is not None:
-        worker.made.state.total_resources.update(resources)
+    if worker.instance is not None:
+        worker.instance.state.total_resources.update(resources)
     changed = {name: os.environ.get(name) for name in {*before, *os.environ} if before.get(name) != os.environ.get(name)}
     return {"status": "OK", "version": version, "resources": resources, "environment": changed}

@@ -28,15 +28,15 @@ if TYPE_CHECKING:
     from .contract import Result, RunSpec, ToHost
     from .memory import Heap
 
-SHORT = 0.002  # maximum seconds that a task may take for others to be queued behind it
-GIVE_BACK = 0.01  # seconds before unstarted runs are returned, since other threads or workers may be idle
+SHORT_TASK = 0.002  # maximum seconds that a task may take for others to be queued behind it
+RETURN_DELAY = 0.01  # seconds before unstarted runs are returned, since other threads or workers may be idle
 
-CONNECT_PAUSE = 0.1  # seconds between connection attempts while this process is out of file descriptors
+CONNECT_DELAY = 0.1  # seconds between connection attempts while this process is out of file descriptors
 
 RESULTS = msgpack.packb({"results": None})[:-1]  # encoded prefix of a results message
 ARRAY = b"\xdd"  # msgpack array32 marker, followed by a four-byte length
 
-MOST_KINDS = 10_000  # limit on the short task prefixes that a thread remembers
+MAX_PREFIXES = 10_000  # limit on the short task prefixes that a thread remembers
 
 
 class ThreadHost(ProcessAPI, Protocol):
@@ -64,9 +64,9 @@ class TaskThread:
         self.group = 0  # sequence number of the current batch
         self.waiting: deque[RunSpec] = deque()  # runs in the batch that have not started
         self.results: deque[bytes] = deque()  # encoded results not yet sent
-        self.at_once = False  # send each result immediately instead of batching
+        self.flush_each = False  # send each result immediately instead of batching
         self.sending = threading.Lock()
-        self.short_kinds: set[Any] = set()  # task prefixes whose last run on this thread was short
+        self.short_prefixes: set[Any] = set()  # task prefixes whose last run on this thread was short
         self.memory_target = process.welcome.get("memory_target") or math.inf
         self.progress = ProgressFile(process.welcome["local_directory"])
         self.pack = msgpack.Packer(unicode_errors="surrogatepass").pack  # not thread-safe
@@ -85,7 +85,7 @@ class TaskThread:
             except OSError as e:
                 if e.errno not in (errno.EMFILE, errno.ENFILE):
                     raise
-                time.sleep(CONNECT_PAUSE)  # the worker keeps waiting, and a task may close files
+                time.sleep(CONNECT_DELAY)  # the worker keeps waiting, and a task may close files
 
     def handle_next(self) -> bool:
         """Handle one message. This is a separate method so that its values are freed before the next receive."""
@@ -126,44 +126,44 @@ class TaskThread:
 
     def run_all(self, runs: tuple[RunSpec, ...], frames: list[Any]) -> None:
         self.group += 1
-        self.at_once = False
+        self.flush_each = False
         self.progress.clear_results()
         self.waiting.extend(runs)
         if len(runs) > 1:
-            self.process.groups.put((self, self.group, time.monotonic() + GIVE_BACK))
+            self.process.groups.put((self, self.group, time.monotonic() + RETURN_DELAY))
         while self.waiting:
             try:
                 message = self.waiting.popleft()
             except IndexError:
                 break  # another thread just returned it to the worker
-            kind = kind_of(message["key"])
-            if kind not in self.short_kinds:
-                self.give_back()  # the task may hold the GIL and keep other threads from doing this
+            prefix = prefix_of(message["key"])
+            if prefix not in self.short_prefixes:
+                self.return_unstarted()  # the task may hold the GIL and keep other threads from doing this
             elif message.get("timeout"):
                 self.flush()  # the worker assumes that the first run without a result is the current one
             result = self.result_of(Run(message, frames, self))
             packed = self.pack(result)
             self.results.append(packed)
-            self.note_duration(kind, result)
-            if self.at_once or not self.progress.add_result(packed):
+            self.note_duration(prefix, result)
+            if self.flush_each or not self.progress.add_result(packed):
                 self.flush()
         self.flush()
 
-    def note_duration(self, kind: Any, result: Result) -> None:
+    def note_duration(self, prefix: Any, result: Result) -> None:
         if "stop" not in result:
             return
-        if result["stop"] - result["start"] > SHORT * 1e9:
-            self.short_kinds.discard(kind)
-        elif kind not in self.short_kinds:
-            if len(self.short_kinds) >= MOST_KINDS:
-                self.short_kinds.clear()
-            self.short_kinds.add(kind)
+        if result["stop"] - result["start"] > SHORT_TASK * 1e9:
+            self.short_prefixes.discard(prefix)
+        elif prefix not in self.short_prefixes:
+            if len(self.short_prefixes) >= MAX_PREFIXES:
+                self.short_prefixes.clear()
+            self.short_prefixes.add(prefix)
 
-    def give_back(self, group: int | None = None) -> None:
+    def return_unstarted(self, group: int | None = None) -> None:
         """Return unstarted runs to the worker and send the queued results. Safe to call from any thread."""
         if group not in (None, self.group):
             return
-        self.at_once = True
+        self.flush_each = True
         while self.waiting:
             try:
                 self.report(self.waiting.pop()["id"], "not-begun")
@@ -202,7 +202,7 @@ class TaskThread:
         return result
 
 
-def kind_of(key: Any) -> Any:
+def prefix_of(key: Any) -> Any:
     """Return the first word of a key, usually the function name. Dask's key_split is slower than a short task."""
     if type(key) is tuple and key:
         key = key[0]

@@ -39,20 +39,20 @@ class LazyWorker:
     def __init__(self, process: ProcessAPI) -> None:
         self.process = process
         self.lock = threading.Lock()
-        self.made: Worker | None = None
+        self.instance: Worker | None = None
         self.preloads: tuple[list[str], list[Any]] = [], []  # (names, arguments)
 
     def get(self) -> Worker:
-        if self.made is not None:
-            return self.made
+        if self.instance is not None:
+            return self.instance
         if self.process.is_forked():  # Dask turns this error into "No worker found"
             raise LookupError("the worker object cannot be created in a forked child")
         with self.lock:
-            if self.made is None:
+            if self.instance is None:
                 from gdask_tasks.daskworker import start_worker
 
-                self.made = start_worker(self.process, *self.preloads)
-            return self.made
+                self.instance = start_worker(self.process, *self.preloads)
+            return self.instance
 
 
 class WorkerVariable:
@@ -111,16 +111,16 @@ def started(process: ProcessAPI) -> None:
 
 def stop(process: ProcessAPI, timeout: float) -> None:
     """Tear down plugins and the client used by tasks. Called before the process exits."""
-    if _worker.made is not None:
-        _worker.made.end(timeout)
+    if _worker.instance is not None:
+        _worker.instance.shut_down(timeout)
 
 
 def begin(process: ProcessAPI, run: Run) -> None:
     """Prepare the calling thread for a task. Called before each one, so it must be fast."""
     thread_state.key, thread_state.start_time, thread_state.execution_state = run.key, run.start, _execution_state
     context_run.set(run)
-    if _worker.made is not None and _worker.made.follows_tasks:
-        _worker.made.transitions.await_beginning(run)
+    if _worker.instance is not None and _worker.instance.follows_tasks:
+        _worker.instance.transitions.wait_for_start(run)
 
 
 def new_context(run: Run) -> Context:
@@ -159,13 +159,13 @@ def end(process: ProcessAPI, run: Run) -> None:
 
 def finished(run: Run, result: Result, outcome: Any) -> None:
     """Report a task's value or exception to subscribed plugins, and add their metadata to the result."""
-    worker = _worker.made
+    worker = _worker.instance
     if worker is not None and worker.follows_tasks and (metadata := worker.wait_for(worker.transitions.end(run, result, outcome))):
         with suppress(TypeError, ValueError):  # metadata must be msgpack serializable to reach the scheduler
             result["metadata"] = msgpack.unpackb(msgpack.packb(metadata, default=msgpack_encode_default), strict_map_key=False)
 
 
-def make_worker() -> None:
+def ensure_worker() -> None:
     """Create the worker before a coroutine task runs. Creating it from within the event loop would deadlock."""
     _worker.get()
 
@@ -189,5 +189,5 @@ def actor(process: ProcessAPI, key: Any, value: Any) -> Any:
 
 def transitions(process: ProcessAPI, transitions: list[Any]) -> None:
     """Pass the worker's task transitions to user plugins."""
-    if _worker.made is not None:
-        _worker.made.loop.add_callback(_worker.made.transitions.tell, transitions)
+    if _worker.instance is not None:
+        _worker.instance.loop.add_callback(_worker.instance.transitions.notify, transitions)

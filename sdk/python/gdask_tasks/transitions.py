@@ -17,7 +17,8 @@ if TYPE_CHECKING:
     from gdask_tasks.contract import Result
     from gdask_tasks.run import Run
 
-PATIENCE = 1.0  # Seconds that a task waits for its transition to executing. A task that started before the plugin was added never gets one.
+# Seconds that a task waits for its transition to executing. A task that started before the plugin was added never gets one.
+START_TIMEOUT = 1.0
 
 RUNNING = ("executing", "long-running")
 
@@ -37,13 +38,13 @@ class Transitions:
     def __init__(self, plugins: Iterable[Any]) -> None:
         self.plugins = plugins  # a live view that includes plugins added later
         self.tasks: dict[Any, TaskState] = {}
-        self.ending: dict[Any, Any] = {}  # results not yet reported to the Go worker
-        self.told = threading.Condition()
+        self.unreported: dict[Any, Any] = {}  # results not yet reported to the Go worker
+        self.notified = threading.Condition()
 
-    def await_beginning(self, run: Run) -> None:
+    def wait_for_start(self, run: Run) -> None:
         """Block the task's thread until plugins have seen the task start."""
-        with self.told:
-            self.told.wait_for(lambda: run.key in self.tasks and self.tasks[run.key].state in RUNNING, PATIENCE)
+        with self.notified:
+            self.notified.wait_for(lambda: run.key in self.tasks and self.tasks[run.key].state in RUNNING, START_TIMEOUT)
 
     async def end(self, run: Run, result: Result, outcome: Any) -> dict[Any, Any]:
         """Notify plugins that a task finished or failed, and return its metadata."""
@@ -57,22 +58,22 @@ class Transitions:
             task.exception, task.traceback = to_serialize(outcome), to_serialize(outcome.__traceback__)
             task.exception_text, task.traceback_text = failure["text"], failure["traceback"]
         else:
-            task.type, self.ending[run.key] = type(outcome), outcome
-        self.tell([(run.key, task.state, "error" if failure else "memory")])
-        self.ending.pop(run.key, None)
+            task.type, self.unreported[run.key] = type(outcome), outcome
+        self.notify([(run.key, task.state, "error" if failure else "memory")])
+        self.unreported.pop(run.key, None)
         return task.metadata
 
-    def tell(self, changes: list[tuple[Any, Any, Any]]) -> None:
+    def notify(self, changes: list[tuple[Any, Any, Any]]) -> None:
         """Pass transitions to the plugins. Must be called from the event loop."""
         plugins = list(filter(wants_transitions, self.plugins))
         for key, start, finish in changes if plugins else ():
             task = self.tasks.setdefault(key, TaskState(key))
             if start in RUNNING and task.state == finish:
                 continue  # already reported by end()
-            with self.told:
+            with self.notified:
                 task.state = finish
                 call_plugins(plugins, key, start, finish)
-                self.told.notify_all()
+                self.notified.notify_all()
             if finish == "forgotten":
                 del self.tasks[key]
 

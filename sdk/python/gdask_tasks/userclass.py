@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from .localprogram import LocalProgram
     from .run import Run
 
-TASK_PATIENCE = 1.0  # seconds that teardown waits for running tasks, which cannot be interrupted
+TEARDOWN_GRACE = 1.0  # seconds that teardown waits for running tasks, which cannot be interrupted
 
 
 class ClassHost(ProcessAPI, Protocol):
@@ -91,18 +91,18 @@ class WorkerTask(Task):
         self._steps: queue.SimpleQueue[dict[str, Any]] = queue.SimpleQueue()  # replies to the worker
         self._outcomes: queue.SimpleQueue[dict[str, Any]] = queue.SimpleQueue()  # of the function's calls
         self._errors: dict[int, BaseException] = {}  # raised by run, by call number
-        self._turn = threading.Lock()  # the function's calls must not overlap
-        self._over = False
+        self._call_lock = threading.Lock()  # the function's calls must not overlap
+        self._finished = False
 
     def run(self, assigned: Mapping[str, str] | None = None) -> OpaqueResult:
-        with self._turn:
-            if self._over:
+        with self._call_lock:
+            if self._finished:
                 raise Cancelled(f"task {self.key!r} was cancelled, or its execute call has returned")
             self._steps.put({"step": "run", "assigned": self._checked(assigned)})
             outcome = self._outcomes.get()
             if not outcome["failure"]:
                 return OpaqueResult(self, outcome["call"])
-            self._over = outcome["failure"] == "cancelled"
+            self._finished = outcome["failure"] == "cancelled"
             kind = {"cancelled": Cancelled, "reschedule": Reschedule}.get(outcome["failure"], RuntimeError)
             error = self._errors[outcome["call"]] = kind(outcome["text"])
             raise error
@@ -118,8 +118,8 @@ class WorkerTask(Task):
             step: dict[str, Any] = {"step": "return", "call": result.number}
         except BaseException as e:  # includes SystemExit, which must only fail the task
             step = self._describe(e)
-        with self._turn:  # another thread may still be in run
-            self._over = True
+        with self._call_lock:  # another thread may still be in run
+            self._finished = True
             self._steps.put(step)
 
     def _describe(self, error: BaseException) -> dict[str, Any]:
@@ -177,7 +177,7 @@ class UserClass:
         self.closer.join(timeout)
 
     def teardown(self) -> None:
-        deadline = time.monotonic() + TASK_PATIENCE
+        deadline = time.monotonic() + TEARDOWN_GRACE
         while (self.process.running or self.tasks) and time.monotonic() < deadline:
             time.sleep(0.01)
         try:

@@ -53,15 +53,15 @@ class Actors(Mapping[Any, Any]):
     """A view of the values that are actors."""
 
     def __init__(self, values: Values) -> None:
-        self.values_here = values
+        self._values = values
 
     def __getitem__(self, key: Any) -> Any:
-        if self.values_here.handles[key] not in self.values_here.actors:
+        if self._values.handles[key] not in self._values.actors:
             raise KeyError(key)
-        return self.values_here[key]
+        return self._values[key]
 
     def __iter__(self) -> Iterator[Any]:
-        return iter([self.values_here.keys_of[handle] for handle in list(self.values_here.actors)])
+        return iter([self._values.keys_of[handle] for handle in list(self._values.actors)])
 
     def __len__(self) -> int:
-        return len(self.values_here.actors)
+        return len(self._values.actors)

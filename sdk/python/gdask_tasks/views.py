@@ -46,13 +46,13 @@ class Transformed(Mapping[Any, Any]):
 class Data(MutableMapping[Any, Any]):
     """All of the worker's results, whether they are in this process or elsewhere, such as on disk."""
 
-    def __init__(self, process: ProcessAPI, connection_args: dict[str, Any], ending: dict[Any, Any]) -> None:
+    def __init__(self, process: ProcessAPI, connection_args: dict[str, Any], unreported: dict[Any, Any]) -> None:
         self.process, self.connection_args = process, connection_args
-        self.set_here = ChainMap({}, ending)  # set by user code, or results being reported to plugins
+        self.overrides = ChainMap({}, unreported)  # set by user code, or results being reported to plugins
 
     def __getitem__(self, key: Any) -> Any:
-        if key in self.set_here:
-            return self.set_here[key]
+        if key in self.overrides:
+            return self.overrides[key]
         if key not in self:
             raise KeyError(key)
         with suppress(KeyError):
@@ -63,27 +63,27 @@ class Data(MutableMapping[Any, Any]):
     async def copy_from_worker(self, key: Any) -> Any:
         pool = await ConnectionPool(connection_args=self.connection_args)
         try:
-            answer: Any = {"status": "busy"}
-            while answer["status"] == "busy":
-                answer = await get_data_from_worker(pool, [key], self.process.welcome["worker"])
-            return answer["data"][key]
+            response: Any = {"status": "busy"}
+            while response["status"] == "busy":
+                response = await get_data_from_worker(pool, [key], self.process.welcome["worker"])
+            return response["data"][key]
         finally:
             await pool.close()
 
     def __setitem__(self, key: Any, value: Any) -> None:
-        self.set_here[key] = value
+        self.overrides[key] = value
 
     def clear(self) -> None:
-        self.set_here.clear()  # task results belong to the Go worker
+        self.overrides.clear()  # task results belong to the Go worker
 
     def __delitem__(self, key: Any) -> None:
-        del self.set_here[key]
+        del self.overrides[key]
 
     def __contains__(self, key: Any) -> bool:
-        return key in self.set_here or any(row[1] == "memory" for row in rows_of(self.process, key))
+        return key in self.overrides or any(row[1] == "memory" for row in rows_of(self.process, key))
 
     def __iter__(self) -> Iterator[Any]:
-        return iter(dict.fromkeys([*self.process.request("keys"), *self.set_here]))
+        return iter(dict.fromkeys([*self.process.request("keys"), *self.overrides]))
 
     def __len__(self) -> int:
         return len(list(iter(self)))

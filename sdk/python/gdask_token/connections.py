@@ -56,7 +56,7 @@ class _ProvingConnector:
                 raise
             if handshake.get("gdask-wants-token") and not comm.peer_address.startswith("tls://"):  # tls peers have certificates
                 tokens.asking.add(comm.peer_address)
-                _pass_on_to_workers(comm.peer_address)
+                _propagate_to_workers(comm.peer_address)
             return handshake
 
         comm.read = read_handshake
@@ -70,7 +70,7 @@ class _ImportOnUnpickling(str):
         return use, ()
 
 
-def _pass_on_to_workers(scheduler: str) -> None:
+def _propagate_to_workers(scheduler: str) -> None:
     """Make this scheduler's nannies load the package in their workers. A nanny connects before it starts one.
 
     A preload would replace those in the worker's configuration.
@@ -87,10 +87,10 @@ async def _prove(comm: Comm, challenge: bytes) -> None:
         raise _refusal(comm, "the server sent an invalid challenge")
     random = secrets.token_bytes(tokens.RANDOM_BYTES)
     await comm.write({"gdask-random": random, "gdask-proof": tokens.proof(token, challenge, random)})
-    answer = await comm.read()
-    if verdict := answer["gdask-verdict"]:
+    response = await comm.read()
+    if verdict := response["gdask-verdict"]:
         raise _refusal(comm, verdict)
-    if not hmac.compare_digest(answer["gdask-proof"] or b"", tokens.confirmation(token, challenge, random)):
+    if not hmac.compare_digest(response["gdask-proof"] or b"", tokens.confirmation(token, challenge, random)):
         raise _refusal(comm, "the server did not prove that it knows the token, so it may not be your cluster")
 
 

@@ -32,10 +32,10 @@ def user_of(connection: socket.socket) -> int | None:
 
 def is_own(user: int | None) -> bool:
     """Return whether a result of `user_of` is the current user or root."""
-    return user is not None and user != UNKNOWN and (user == 0 or user == os.getuid() and not _stands_for_many(user))
+    return user is not None and user != UNKNOWN and (user == 0 or user == os.getuid() and not _is_overflow_uid(user))
 
 
-def _stands_for_many(user: int) -> bool:
+def _is_overflow_uid(user: int) -> bool:
     """Return whether this is the overflow ID, shared by all users not mapped in this user namespace."""
     try:
         with open("/proc/sys/kernel/overflowuid", encoding="ascii") as f:

@@ -15,7 +15,7 @@ from tornado.iostream import StreamClosedError
 
 from gdask_token import peers, tokens
 
-_MOST_BYTES = 2**20  # size limit for messages from unauthenticated peers
+_MAX_BYTES = 2**20  # size limit for messages from unauthenticated peers
 
 
 class CheckingListener:
@@ -71,7 +71,7 @@ async def _read_plain(comm: Any) -> dict[str, Any]:
     """Read a message from an unauthenticated peer. Unlike Dask's reader, this never unpickles anything."""
     try:
         (size,) = struct.unpack("Q", await comm.stream.read_bytes(8))
-        if size > _MOST_BYTES:
+        if size > _MAX_BYTES:
             raise ValueError(f"message is too large ({size} bytes)")
         frames, _ = unpack_frames(await comm.stream.read_bytes(size), partial=True)
         message = msgpack.loads(frames[0], use_list=False, strict_map_key=False)

@@ -13,8 +13,8 @@ from contextlib import suppress
 
 RANDOM_BYTES = 32  # length of the nonce that each side of a connection chooses
 
-_LEAST_CHARACTERS = 20
-_MOST_CHARACTERS = 4096
+_MIN_LENGTH = 20
+_MAX_LENGTH = 4096
 _READ_ONLY_PREFIX = "gdask-read-only-"
 _LOOKUP_SECONDS = 5
 
@@ -92,18 +92,18 @@ def _own_path() -> str:
     directory = os.environ.get("XDG_CONFIG_HOME") or os.path.expanduser("~/.config")
     if not os.path.isabs(directory):
         raise ValueError(f"$XDG_CONFIG_HOME must be an absolute path, got {directory!r}")
-    of_earlier_releases = {"darwin": os.path.expanduser("~/Library/Application Support"), "win32": os.environ.get("APPDATA")}
-    paths = [os.path.join(base, "gdask", "token") for base in (directory, of_earlier_releases.get(sys.platform)) if base]
+    legacy_directories = {"darwin": os.path.expanduser("~/Library/Application Support"), "win32": os.environ.get("APPDATA")}
+    paths = [os.path.join(base, "gdask", "token") for base in (directory, legacy_directories.get(sys.platform)) if base]
     return next(filter(os.path.lexists, paths), paths[0])
 
 
 def _read(path: str) -> str:
     with open(path, encoding="utf-8") as f:
-        token = f.read(_MOST_CHARACTERS).strip()
+        token = f.read(_MAX_LENGTH).strip()
         if os.name == "posix" and stat.S_IMODE(os.fstat(f.fileno()).st_mode) & 0o077 and not token.startswith(_READ_ONLY_PREFIX):
             raise ValueError(f"token file {path} is accessible to other users; run chmod 600 on it")
-    if len(token) < _LEAST_CHARACTERS:
-        raise ValueError(f"token file {path} is invalid: got {len(token)} characters, expected at least {_LEAST_CHARACTERS}")
+    if len(token) < _MIN_LENGTH:
+        raise ValueError(f"token file {path} is invalid: got {len(token)} characters, expected at least {_MIN_LENGTH}")
     return token
 
 

@@ -76,5 +76,5 @@ def test_tasks_are_kept_for_a_new_scheduler():
     task = runtimetasks._encode(Spec("r", {"text": "a"}), {"key": "k", "timeout": None})
     sent = SentMessages(1 << 20)
     sent.add({"op": "update-graph", "gdask_tasks": [task], "keys": ["k"]})
-    [message] = sent.start_again((), 0)
+    [message] = sent.replay((), 0)
     assert message["gdask_tasks"][0]["run_spec"].frames == [msgpack.packb({"text": "a"})]

@@ -91,9 +91,9 @@ Start = Callable[..., Workers]
 
 @pytest.fixture
 def start(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Start]:
-    for module, name in (shards, "SMALL_SHARD"), (shardstore, "SMALLEST_FILE"), (shardstore, "LARGE_SHARD"):
+    for module, name in (shards, "SMALL_SHARD"), (shardstore, "MIN_FILE_SIZE"), (shardstore, "LARGE_SHARD"):
         monkeypatch.setattr(module, name, 0)  # small tables take the path of large ones
-    monkeypatch.setattr(shards, "GREETING_TIME", 600)
+    monkeypatch.setattr(shards, "HANDSHAKE_TIMEOUT", 600)
     loop: Any = IOLoop(make_current=False)
     thread = threading.Thread(target=loop.start)
     thread.start()
@@ -282,10 +282,10 @@ def test_short_writes_and_no_spare_descriptors(start: Start, monkeypatch: pytest
 
 
 def test_a_frozen_worker_does_not_hold_up_transfers(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(shards, "GREETING_TIME", 0)
+    monkeypatch.setattr(shards, "HANDSHAKE_TIMEOUT", 0)
     spec, inputs = shuffle_of(split(PLAIN))
     workers = start(spec, AMPLE, AMPLE)
-    workers.runs["a"].greet = lambda address: asyncio.Event().wait()
+    workers.runs["a"].handshake = lambda address: asyncio.Event().wait()
     assert_same(workers.transfer(inputs).outputs(), start(spec, None, None).transfer(inputs).outputs())
 
 

@@ -93,7 +93,7 @@ def test_tasks_are_computed_again_by_a_scheduler_without_a_journal(client: gdask
 
 def keeps_graphs_of(client: gdask.Client) -> int:
     """Return the number of tasks the client could recompute. It periodically checks which are no longer needed."""
-    client.loop.add_callback(client._ask_what_arrived)
+    client.loop.add_callback(client._send_confirmation_request)
     return sum(len(graph.keys) for graph in list(client._sent.graphs))
 
 

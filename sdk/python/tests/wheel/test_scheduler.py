@@ -109,7 +109,7 @@ def test_a_cluster_ends_with_a_scheduler_that_had_nothing_to_do() -> None:
 def test_output_never_blocks_the_process() -> None:
     ended: list[int] = []
     code = "import sys; [print('x' * 1000, file=stream) for _ in range(1000) for stream in (sys.stdout, sys.stderr)]; sys.exit(4)"
-    process = childprocess.ChildProcess([sys.executable, "-c", code], os.environ, on_line=lambda *_: None, on_end=ended.append)
+    process = childprocess.ChildProcess([sys.executable, "-c", code], os.environ, on_line=lambda *_: None, on_exit=ended.append)
     until(lambda: ended == [4], what="the end of the process")
     assert len(process.lines) == 2000
 

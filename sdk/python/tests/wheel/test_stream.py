@@ -71,26 +71,26 @@ def test_a_scheduler_that_takes_nothing_does_not_keep_the_client_from_closing() 
 
 
 def test_nobody_waits_for_a_timer(monkeypatch: Any) -> None:
-    monkeypatch.setattr(stream, "LONGEST_DELAY", 3600)
+    monkeypatch.setattr(stream, "MAX_DELAY", 3600)
 
     async def run() -> None:
         comm = Comm()
         messages = stream.Stream(comm)  # type: ignore[arg-type]
         for n in range(5):
             messages.send({"op": "client-releases-keys", "n": n}, call(n))
-            messages.hurry()
+            messages.flush_now()
             await asyncio.wait_for(comm.written.wait(), 60)
             comm.written.clear()
         assert len(comm.batches) == 5
         messages.send({"op": "client-releases-keys", "n": 5})
-        messages.hurry()
+        messages.flush_now()
         await asyncio.wait_for(comm.written.wait(), 60)
 
     asyncio.run(run())
 
 
 def test_released_keys_wait_for_the_next_call(monkeypatch: Any) -> None:
-    monkeypatch.setattr(stream, "LONGEST_DELAY", 3600)
+    monkeypatch.setattr(stream, "MAX_DELAY", 3600)
 
     async def run() -> None:
         comm = Comm()
