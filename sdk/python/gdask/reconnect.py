@@ -26,7 +26,7 @@ import gdask_compat
 from gdask import findscheduler, streamstart
 from gdask.schedulerlink import Epoch, SchedulerLink
 from gdask.sentmessages import Key, Message, SentMessages, outlives_client
-from gdask_compat import coordination
+from gdask_compat import coordination  # crashsafequeues.py, by the name that every host has
 
 logger = logging.getLogger("distributed.client")  # the logger that programs already watch for client events
 
@@ -416,6 +416,23 @@ class ReconnectingClient(distributed.Client):
             futures = await super()._scatter(data, *args, **options)
             if not direct or self._link.epoch == epoch:  # a new scheduler makes workers drop the values that it does not know
                 return futures
+
+    async def _retry(self, futures: Any) -> None:
+        """Retry tasks, without losing an outcome that arrives on the stream before the response does."""
+        if self._sent is None:  # Dask's scheduler
+            await super()._retry(futures)
+            return
+
+        # The request names no client, so that the scheduler does not repeat the outcomes on timers.
+        assert self.scheduler is not None
+        keys = list({future.key for future in distributed.futures_of(futures)})
+        retried = await self.scheduler.retry(keys=keys)
+
+        for key in retried:
+            state = self.futures.get(key)
+            if state is not None and state.done():  # with the old outcome or the new one; only the scheduler knows
+                self._handle_retried_key(key)
+                self._send_to_scheduler({"op": "report-key", "key": key})
 
     # Closing
 

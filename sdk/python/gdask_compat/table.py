@@ -109,7 +109,7 @@ PARTS = {
         """
         distributed.batched.BatchedSend: send(*msgs) abort() comm
         distributed.client.Client: _send_to_scheduler(msg) _send_to_scheduler_safe(msg) _ensure_connected(timeout) _reconnect() _close(fast)
-            _heartbeat() _adjust_heartbeat_intervals(interval) _handle_restart() _handle_retried_key(key)
+            _heartbeat() _adjust_heartbeat_intervals(interval) _handle_restart() _handle_retried_key(key) _retry(futures)
             _handle_cancelled_keys(keys, reason, msg) _handle_event(topic, event) _stream_handlers _timeout connection_args
             _scatter(data, workers, broadcast, direct, local_worker, timeout, hash)
         distributed.client: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)

@@ -110,14 +110,17 @@ func story(c *request.Call) (any, error) {
 // retry reruns tasks. The response lists only the keys that are not done, because Dask
 // clients wait for a new result for every key in it.
 func retry(c *request.Call, keys []wire.Key) (any, error) {
-	client, isPython := c.Text("client"), c.FromDask()
+	// gdask.Client names no client, because it sends report-key after the response.
+	client := c.Text("client")
+	mayMissOutcomes := c.FromDask() && client != ""
+
 	err := c.Commit(func(l *loop.Loop) {
 		l.Apply(state.RetryKeys{Keys: keys})
 		keys = slices.DeleteFunc(keys, func(k wire.Key) bool {
 			now, known := l.Machine.State(k)
 			return !known || now == state.Memory || now == state.Erred
 		})
-		if isPython {
+		if mayMissOutcomes {
 			l.AfterSync(false, func() { reportAgain(l, client, keys) })
 		}
 	})

@@ -8,6 +8,7 @@ import dask
 import pytest
 from distributed import CancelledError, Client, Lock, get_client, get_worker
 
+import gdask
 import jobs
 from conftest import START, start_scheduler, start_worker, until
 
@@ -35,6 +36,29 @@ def test_a_retried_task_may_finish_before_the_client_reads_the_response(client, 
     monkeypatch.setattr(client.scheduler, "retry", read_late, raising=False)
     f.retry()
     assert f.result(START) > before
+
+
+def test_retry_reports_outcome_to_gdask_client(client, monkeypatch):
+    with gdask.Client(client.scheduler.address, set_as_default=False) as own:
+        f = own.submit(jobs.now, pure=False)
+        before = f.result(START)
+        retry = own.scheduler.retry
+        handle_outcome = own._stream_handlers["key-in-memory"]
+        finished = asyncio.Event()
+
+        def note_outcome(**fields):
+            handle_outcome(**fields)
+            own.loop.add_callback(finished.set)
+
+        async def read_after_outcome(**fields):
+            response = await retry(**fields)
+            await asyncio.wait_for(finished.wait(), START)
+            return response
+
+        monkeypatch.setitem(own._stream_handlers, "key-in-memory", note_outcome)
+        monkeypatch.setattr(own.scheduler, "retry", read_after_outcome, raising=False)
+        f.retry()
+        assert f.result(START) > before
 
 
 def test_a_worker_that_is_gone_holds_nothing(client):

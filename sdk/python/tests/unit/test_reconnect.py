@@ -225,3 +225,22 @@ async def test_close_waits_until_fire_and_forget_is_confirmed(scheduler: SilentS
     await scheduler.stream.write([{"op": "messages-confirmed", "received": before + count(scheduler), "needed": []}])
     await closing
     assert client.status == "closed"
+
+
+@with_client
+async def test_retry_requests_discarded_outcome(scheduler: SilentScheduler, client: Any, clock: Any) -> None:
+    slow = distributed.Future("slow", client)
+    fast = distributed.Future("fast", client)
+
+    async def respond_after_outcome(**fields: Any) -> list[str]:
+        assert "client" not in fields  # which would start the scheduler's timers
+        await scheduler.stream.write([{"op": "key-in-memory", "key": "fast"}])
+        await until(fast.done)
+        return ["slow", "fast"]
+
+    client.scheduler.retry = respond_after_outcome
+    await client.retry([slow, fast])
+
+    await until(lambda: "report-key" in scheduler.operations())
+    assert [message["key"] for message in scheduler.received if message["op"] == "report-key"] == ["fast"]
+    assert fast.status == slow.status == "pending"
