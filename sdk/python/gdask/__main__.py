@@ -75,7 +75,8 @@ def run_file(path: str) -> None:
 
 def hide_own_frames(error: BaseException) -> None:
     """Hide this module's frames from the traceback of an uncaught exception."""
-    traceback, hook = error.__traceback__, sys.excepthook
+    traceback = error.__traceback__
+    hook = sys.excepthook
     while traceback and traceback.tb_frame.f_code.co_filename == __file__:
         traceback = traceback.tb_next
 

@@ -35,7 +35,8 @@ class ChildProcess:
         files: Sequence[int] = (),
     ) -> None:
         self.lines: collections.deque[str] = collections.deque(maxlen=_MAX_LINES)
-        self._on_line, self._on_exit = on_line, on_exit
+        self._on_line = on_line
+        self._on_exit = on_exit
         watched, kept = os.pipe()
         try:
             self._process = subprocess.Popen(

@@ -47,7 +47,7 @@ def fields_of(cls: type) -> dict[str, Field]:
     fields = {}
     for base in reversed(cls.__mro__):
         for name, annotation in _annotations_of(base).items():
-            if name.startswith("_") or name == "worker" and name not in vars(base) or base.__module__ == "gdask.classes":
+            if name.startswith("_") or (name == "worker" and name not in vars(base)) or base.__module__ == "gdask.classes":
                 continue
             if name in RESERVED:
                 raise TypeError(f"{cls.__name__}.{name} cannot be a configuration field, because WorkerClass uses that name; rename it")
@@ -76,7 +76,9 @@ def _annotations_of(cls: type) -> dict[str, Any]:
 
 def convert(cls: type, config: abc.Mapping[str, Any]) -> dict[str, Any]:
     """Return the configured values as the types of their fields, or raise a ConfigError that lists every problem."""
-    fields, values, problems = fields_of(cls), {}, []
+    fields = fields_of(cls)
+    values = {}
+    problems = []
     for name, value in config.items():
         if name not in fields:
             close = difflib.get_close_matches(name, fields, 1)
@@ -118,7 +120,8 @@ def _choices(kind: Any) -> list[Any] | None:
 
 
 def _schema(kind: Any) -> dict[str, Any]:
-    origin, args = typing.get_origin(kind) or kind, typing.get_args(kind)
+    origin = typing.get_origin(kind) or kind
+    args = typing.get_args(kind)
     if origin is Annotated:
         return _schema(args[0]) | next(({"description": text} for text in args[1:] if isinstance(text, str)), {})
     if kind is Any:
@@ -137,7 +140,8 @@ def _schema(kind: Any) -> dict[str, Any]:
 
 
 def _convert(value: Any, kind: Any) -> Any:
-    origin, args = typing.get_origin(kind) or kind, typing.get_args(kind)
+    origin = typing.get_origin(kind) or kind
+    args = typing.get_args(kind)
     if origin is Annotated:
         return _convert(value, args[0])
     if kind is Any:
@@ -159,7 +163,7 @@ def _convert(value: Any, kind: Any) -> Any:
         return {key: _convert_item(f"entry {key!r}", item, args[1] if args else Any) for key, item in value.items()}
     elif kind is pathlib.Path and isinstance(value, (str, os.PathLike)):
         return pathlib.Path(value)
-    elif kind is float and (type(value) is int or isinstance(value, str) and value.lower().lstrip("+-") in NOT_FINITE):
+    elif kind is float and (type(value) is int or (isinstance(value, str) and value.lower().lstrip("+-") in NOT_FINITE)):
         return float(value.replace(".", "") if isinstance(value, str) else value)
     elif kind in SCALARS and isinstance(value, kind) and isinstance(value, bool) == (kind is bool):
         return value
@@ -174,7 +178,8 @@ def _convert_item(name: str, value: Any, kind: Any) -> Any:
 
 
 def _describe(kind: Any) -> str:
-    origin, args = typing.get_origin(kind) or kind, typing.get_args(kind)
+    origin = typing.get_origin(kind) or kind
+    args = typing.get_args(kind)
     if origin is Annotated:
         return _describe(args[0])
     if origin in UNIONS:

@@ -17,7 +17,9 @@ class CommandError(Exception):
 
     def __init__(self, returncode: int, status: str, detail: str) -> None:
         super().__init__(returncode, status, detail)
-        self.returncode, self.status, self.detail = returncode, status, detail
+        self.returncode = returncode
+        self.status = status
+        self.detail = detail
 
     def __str__(self) -> str:
         return f"{self.status}: {self.detail}" if self.detail else self.status

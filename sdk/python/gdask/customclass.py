@@ -109,7 +109,10 @@ class Task:
 
 class _LocalTask(Task):
     def __init__(self, key: str, call: Callable[[], Any]) -> None:
-        self.key, self.runtime, self.annotations, self._call = key, "python", {}, call
+        self.key = key
+        self.runtime = "python"
+        self.annotations = {}
+        self._call = call
 
     def run(self, assigned: Mapping[str, str] | None = None) -> Any:
         token = _tested.set(CurrentTask(self.key, [], self.annotations, self._checked(assigned)))

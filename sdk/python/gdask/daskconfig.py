@@ -110,7 +110,8 @@ class Handover:
         fitting = {}
         for _, size, path, plain in sorted(found):
             if size <= limit:
-                fitting[path], limit = plain, limit - size
+                fitting[path] = plain
+                limit = limit - size
             else:
                 self._omit(path, f"the settings exceed {_MAX_BYTES >> 10} KiB")
         return fitting

@@ -49,9 +49,13 @@ class DirectTCP(Comm):
 
     def __init__(self, comm: TCP) -> None:
         super().__init__(comm.deserialize)
-        self.name, self.allow_offload = comm.name, comm.allow_offload
-        self.local_info, self.remote_info, self.handshake_options = comm.local_info, comm.remote_info, comm.handshake_options
-        self._local_address, self._peer_address = comm.local_address, comm.peer_address
+        self.name = comm.name
+        self.allow_offload = comm.allow_offload
+        self.local_info = comm.local_info
+        self.remote_info = comm.remote_info
+        self.handshake_options = comm.handshake_options
+        self._local_address = comm.local_address
+        self._peer_address = comm.peer_address
         stream: Any = comm.stream
         read = stream.read_bytes(sys.maxsize, partial=True)  # data still in Tornado's read buffer
         self._bytes = bytearray(read.result() if read.done() else b"")
@@ -109,7 +113,9 @@ class DirectTCP(Comm):
 
     def abandon(self) -> None:
         """Close a forked child's file descriptors. Unlike `abort`, this leaves the parent's connection intact."""
-        was_open, self._closed, self._receiver = not self._closed, True, 0
+        was_open = not self._closed
+        self._closed = True
+        self._receiver = 0
         if was_open:
             self._receiving = threading.Lock()  # a thread of the parent may have held it
             self._close_files()  # keeps the lock, so nothing reads again

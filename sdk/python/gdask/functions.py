@@ -127,7 +127,7 @@ class _Snapshot:
                 return tuple(value)
         elif kind is types.ModuleType and sys.modules.get(name := value.__name__) is value:
             self.layout.append(name)
-        elif kind is types.GenericAlias or kind is types.UnionType or kind.__module__ == "typing" and hasattr(value, "__args__"):
+        elif kind is types.GenericAlias or kind is types.UnionType or (kind.__module__ == "typing" and hasattr(value, "__args__")):
             self.values.append(value)
             return (getattr(value, "__origin__", None), *value.__args__, *getattr(value, "__metadata__", ()))
         elif value is not types.NoneType:
@@ -136,12 +136,14 @@ class _Snapshot:
         return ()
 
     def _inspect_function(self, function: types.FunctionType) -> tuple[Any, ...]:
-        module, name = function.__module__, function.__qualname__
+        module = function.__module__
+        name = function.__qualname__
         is_found = _is_found(function, module, name)  # some Dask versions tokenize by name even in __main__
         self.layout.append((module, name, function.__name__, is_found))
         if is_found and module != "__main__":
             return ()
-        code, scope = function.__code__, function.__globals__
+        code = function.__code__
+        scope = function.__globals__
         self.values.append(code)
         if id(code) not in self.names:
             self.names[id(code)] = code, sorted(_names_in(code) | _MODULE_GLOBALS)
@@ -167,8 +169,9 @@ def _importable_name(value: Any) -> tuple[str, str]:
     """Return the module and name by which a class, built-in function or typing construct is pickled. Raise TypeError for anything else."""
     kind = type(value)
     is_builtin = kind is types.BuiltinFunctionType and type(value.__self__) is types.ModuleType
-    if is_builtin or issubclass(kind, type) and kind not in copyreg.dispatch_table or kind.__module__ == "typing":
-        module, name = value.__module__, getattr(value, "__qualname__", None) or value.__name__
+    if is_builtin or (issubclass(kind, type) and kind not in copyreg.dispatch_table) or kind.__module__ == "typing":
+        module = value.__module__
+        name = getattr(value, "__qualname__", None) or value.__name__
         if module != "__main__" and _is_found(value, module, name):
             return module, name
     raise TypeError(f"cannot track changes to a {kind}")

@@ -34,9 +34,11 @@ def materialize(expr: Any, keys: Collection[Any], order: Mapping[Any, int] | Non
 
 def _materialize(expr: Any, keys: Collection[Any], order: Mapping[Any, int] | None) -> Graph:
     if isinstance(expr, Mapping):  # from recreate_task_locally
-        nodes, annotations = _cull(convert_legacy_graph(expr), keys), {}
+        nodes = _cull(convert_legacy_graph(expr), keys)
+        annotations = {}
     else:
-        nodes, annotations = convert_legacy_graph(expr.__dask_graph__()), expr.__dask_annotations__()
+        nodes = convert_legacy_graph(expr.__dask_graph__())
+        annotations = expr.__dask_annotations__()
         if isinstance(expr, LLGExpr):  # other expressions cull themselves
             nodes = _cull(nodes, keys)
     return Graph(nodes, order or dask.order.order(dsk=nodes), annotations)

@@ -66,7 +66,8 @@ def _redirect(scheme: str) -> None:
 
 class _Connector:
     def __init__(self, scheme: str, network: Any) -> None:
-        self.scheme, self.network = scheme, network
+        self.scheme = scheme
+        self.network = network
 
     async def connect(self, address: str, deserialize: bool = True, **options: Any) -> Any:
         shortcut = _shortcuts.get(f"{self.scheme}://{address}")

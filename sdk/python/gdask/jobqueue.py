@@ -24,7 +24,9 @@ def prepare(cluster: SpecCluster | None, options: Mapping[str, Any]) -> dict[str
     jobqueue = sys.modules.get("dask_jobqueue")
     if not jobqueue or not isinstance(cluster, jobqueue.JobQueueCluster):
         return dict(options)
-    host, interface, protocol = options.get("host"), options.get("interface"), options.get("protocol")
+    host = options.get("host")
+    interface = options.get("interface")
+    protocol = options.get("protocol")
     if not host and not interface:
         host = "0.0.0.0"
     options = {**options, "host": host}

@@ -121,7 +121,8 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
         known = _keywords()
         for name in given:
             commandline.check_keyword("LocalCluster", name, known)
-    protocol, host = given.get("protocol"), given.get("host") or given.get("ip")
+    protocol = given.get("protocol")
+    host = given.get("host") or given.get("ip")
     inproc = _is_inproc_in_dask(given)
     if protocol and protocol.startswith("inproc"):  # cannot cross process boundaries
         protocol = None

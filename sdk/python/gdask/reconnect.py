@@ -312,7 +312,8 @@ class ReconnectingClient(distributed.Client):
             )
         self._link.resume_requested(sent)
         sent.connection_lost()
-        keys, self._stream = self._kept_keys(), self._comm
+        keys = self._kept_keys()
+        self._stream = self._comm
         for key in keys:  # scattered data is kept only while it is finished, and the reply can reset that
             sent.wanted.setdefault(key, None)
         self._send({"op": "resume-client", "keys": keys})
@@ -323,7 +324,7 @@ class ReconnectingClient(distributed.Client):
         return [
             key
             for key, state in list(self.futures.items())
-            if state.status == "finished" or state.status not in ("error", "cancelled") and key in self._sent.wanted
+            if state.status == "finished" or (state.status not in ("error", "cancelled") and key in self._sent.wanted)
         ]
 
     def _handle_client_resumed(self, **reply: Any) -> None:
@@ -534,7 +535,8 @@ class ReconnectingClient(distributed.Client):
         Return the last error on failure, or None on success or if the client is closed in the
         meantime.
         """
-        delay, dial_timeout = 0.01, 1.0
+        delay = 0.01
+        dial_timeout = 1.0
         while self.status == "connecting":
             if self.cluster is not None and self._cluster_is_stopping():
                 return self._cluster_stop_reason()
@@ -549,7 +551,8 @@ class ReconnectingClient(distributed.Client):
             except (OSError, asyncio.TimeoutError) as error:
                 now = time.monotonic()
                 if now > started + timeout + BLOCKED:  # the attempt says nothing about the scheduler
-                    deadline, dial_timeout = max(deadline, now + BLOCKED), BLOCKED
+                    deadline = max(deadline, now + BLOCKED)
+                    dial_timeout = BLOCKED
                 elif now + delay > deadline:
                     return error
                 reached = isinstance(error, asyncio.TimeoutError)  # the scheduler is there, but busy
@@ -560,7 +563,8 @@ class ReconnectingClient(distributed.Client):
 
     def _follow_scheduler_file(self) -> None:
         """Read the scheduler file again, because the next scheduler may have another address."""
-        before, scheduler = self._address, self.scheduler
+        before = self._address
+        scheduler = self.scheduler
         address = findscheduler.current_address(self.scheduler_file) if self.scheduler_file else None
         if address and address != before and isinstance(scheduler, PooledRPCCall):
             scheduler.addr = address

@@ -99,9 +99,10 @@ class Spec:
         self._check(self.value, schema, "")
 
     def _check(self, value: Any, schema: Any, path: str) -> None:
-        if not isinstance(schema, dict) or isinstance(value, dict) and FUTURE in value:
+        if not isinstance(schema, dict) or (isinstance(value, dict) and FUTURE in value):
             return
-        names, form = _strings(schema.get("type")), str(schema.get("format"))
+        names = _strings(schema.get("type"))
+        form = str(schema.get("format"))
         if names and not any(_has_type(value, name, form) for name in names):
             expected = [FORMATS.get(form, TYPES[name]) if name == "string" else TYPES[name] for name in names if name != "null"]
             raise TypeError(f"{self._subject(path)} is {KINDS[type(value)]}, expected {' or '.join(expected) or 'null'}")
@@ -154,7 +155,7 @@ def _has_type(value: Any, name: str, form: str) -> bool:
         return kind in {"binary": (bytes,), "date-time": (str, msgpack.Timestamp), "gdask-bytes": (str, int)}.get(form, (str,))
     if name == "integer" and kind is float:
         return bool(value.is_integer() and abs(value) < MAX_EXACT_FLOAT)
-    return name not in TYPES or TYPES[name] == KINDS[kind] or name == "number" and kind is int
+    return name not in TYPES or TYPES[name] == KINDS[kind] or (name == "number" and kind is int)
 
 
 def did_you_mean(name: str, candidates: Collection[str]) -> str:

@@ -24,7 +24,8 @@ from gdask import runtimespec, shortcalls, tasks
 from gdask.futures import State
 
 REQUEST_TIMEOUT = 10  # seconds for the scheduler to list its runtimes
-INTERVAL, BACKOFF = 2, 60  # seconds until a missing schema is requested again, after a response and after a failure
+INTERVAL = 2  # seconds until a missing schema is requested again
+BACKOFF = 60  # the same, after a request that failed
 
 
 @dataclass

@@ -130,7 +130,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
     def _read(self, line: str, stream: int) -> None:
         """Handle one line of the command's output. The scheduler's Python code prints directly to this program's."""
         if stream == 2:
-            self._in_note = line.startswith(NOTE) or self._in_note and line.startswith("  ")
+            self._in_note = line.startswith(NOTE) or (self._in_note and line.startswith("  "))
         if line.startswith("Scheduler at:"):
             self.address = line.split()[-1]
             self._loop.call_later(_DASHBOARD_TIMEOUT, self._start)

@@ -57,7 +57,8 @@ class SchedulerLink:
         """Record a scheduler's reply to the registration. Return False if a later scheduler has replaced it."""
         if epoch.cluster == self.newest.cluster and epoch.number < self.newest.number:
             return False
-        self.epoch, self._incomplete = epoch, incomplete
+        self.epoch = epoch
+        self._incomplete = incomplete
         if epoch.cluster:
             self.newest = epoch
         if self.state is State.PLAIN:
@@ -74,7 +75,8 @@ class SchedulerLink:
         `known` is whether the scheduler knows the client, `exact` whether its count covers all confirmed
         messages, and `confirmed` whether there are any.
         """
-        before, now = self._resumed_in, self.epoch
+        before = self._resumed_in
+        now = self.epoch
         self._resumed_in = now
         if self._incomplete and now != before:
             return f"The scheduler restarted with an incomplete journal ({self._incomplete})"

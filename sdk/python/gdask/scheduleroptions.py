@@ -52,7 +52,8 @@ def check(options: Mapping[str, Any]) -> None:
 
 def arguments(options: Mapping[str, Any]) -> list[str]:
     """Return the arguments for `gdask scheduler`."""
-    host, protocol = _one("host", options.get("host")), _one("protocol", options.get("protocol"))
+    host = _one("host", options.get("host"))
+    protocol = _one("protocol", options.get("protocol"))
     if host and "://" in host:
         protocol, host = host.split("://", 1)
     protocol = (protocol or "").removesuffix("://")

@@ -55,7 +55,8 @@ class SentMessages:
 
     def add(self, message: Message) -> Message:
         """Record a message and return the version to send."""
-        operation, size = message["op"], OVERHEAD
+        operation = message["op"]
+        size = OVERHEAD
         if operation in GRAPHS:
             size = data_size(message)
             message = self._add_graph(message, size)
@@ -180,7 +181,8 @@ class SentMessages:
             return message["op"] in ("subscribe-topic", "publish_flush_batched_send")
 
         messages = [*self.topics.values(), *(message for message in missing if not is_renewed(message)), *self.markers]
-        self.confirmed, self.unconfirmed = received, deque((message, data_size(message)) for message in messages)
+        self.unconfirmed = deque((message, data_size(message)) for message in messages)
+        self.confirmed = received
         self.unconfirmed_size = sum(size for _, size in self.unconfirmed)
         return messages
 
@@ -204,7 +206,7 @@ def outlives_client(message: Message) -> bool:
     operation = message["op"]
     if operation == "client-desires-keys":
         return message.get("client") == "fire-and-forget"
-    return operation in ("variable_delete", "queue-future-release") or operation == "cancel-keys" and bool(message.get("force"))
+    return operation in ("variable_delete", "queue-future-release") or (operation == "cancel-keys" and bool(message.get("force")))
 
 
 def creates_actors(message: Message) -> bool:

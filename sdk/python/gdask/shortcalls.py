@@ -146,15 +146,17 @@ class ShortCalls(distributed.Client):
             parsed: Any = {name: parse_input(value) for name, value in keywords.items()}
             encoded, large = tasks.encode(graphs.Graph({key: Task(key, func, *map(parse_input, args), **parsed)}), {}, ())
         except Exception:
-            encoded, large = [], 0
-        if not encoded or large and large > _large_graph_threshold():
+            encoded = []
+            large = 0
+        if not encoded or (large and large > _large_graph_threshold()):
             return super().submit(func, *args, key=key, **keywords)  # reports the error or the warning
         return self._send_tasks(tasks.message(encoded, [key]))[key]
 
     def _graph_to_futures(self, expr: Any, keys: Any, *args: Any, **options: Any) -> Any:
         if not self._takes_tasks or args:
             return super()._graph_to_futures(expr, keys, *args, **options)
-        keys, annotations = list(dict.fromkeys(keys)), annotations_of(options)
+        keys = list(dict.fromkeys(keys))
+        annotations = annotations_of(options)
         for key in keys:
             validate_key(key)
         tasks.check_keys(keys)
@@ -251,7 +253,7 @@ class ShortCalls(distributed.Client):
             await all_done(states)
             small = {state.key: data for state in states if state.status == "finished" and (data := state.small_result) is not None}
             others = [future for future in found if future.key not in small or future._state.status != "finished"]
-            if not others or small and errors == "raise":
+            if not others or (small and errors == "raise"):
                 fetched = await super()._gather(others, direct=direct, local_worker=local_worker) if others else []
                 results = {key: pickle.loads(data) for key, data in small.items()}
                 results.update(zip([future.key for future in others], fetched))

@@ -34,7 +34,8 @@ def _wrap_connect() -> None:
     @functools.wraps(connect)
     async def connect_and_check(*args: Any, **options: Any) -> Any:
         comm = await connect(*args, **options)
-        check, read = _check.get(), comm.read
+        check = _check.get()
+        read = comm.read
         if check is None or "gdask" not in comm.remote_info:
             return comm
 

@@ -24,7 +24,9 @@ class ProcessWorker(ServerProcess):
     """A worker that runs in a separate process and is replaced if it dies."""
 
     def __init__(self, scheduler: str, name: Any = None, **options: Any) -> None:
-        self.scheduler, self.name, self.options = scheduler, name, options
+        self.scheduler = scheduler
+        self.name = name
+        self.options = options
         self._reading = threading.Lock()  # guards the fields below, since each stream has its own thread
         self._has_joined = self._in_note = False
         self._held: list[str] = []  # standard error from a line that looks like the command's failure
@@ -74,7 +76,7 @@ class ProcessWorker(ServerProcess):
             return message[2].startswith("gdask: ") and message[1] == "WARN"  # about the machine, so every worker would repeat it
         if not self._has_joined and line.startswith("gdask: no worker has joined scheduler "):  # a slow start is not a problem
             return True
-        self._in_note = not self._has_joined and (line.startswith(NOTE) or self._in_note and line.startswith("  "))
+        self._in_note = not self._has_joined and (line.startswith(NOTE) or (self._in_note and line.startswith("  ")))
         if not self._in_note:
             return False
         scheduler = getattr(getattr(self._owner(), "scheduler", None), "process", None)

@@ -81,7 +81,9 @@ def encode(graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any]
     """
     varying = bool(graph.annotations) or any(map(callable, annotations.values()))
     common = _fields({} if varying else annotations)
-    specs, tasks, large = RunSpecs(graph.nodes, shares, functions.stateless_pickle), [], 0
+    specs = RunSpecs(graph.nodes, shares, functions.stateless_pickle)
+    tasks = []
+    large = 0
     for key, node in graph.nodes.items():
         header, buffers = specs.encode(key, node)
         if (size := size_of(header, buffers)) > LARGE_TASK:

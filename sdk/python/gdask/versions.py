@@ -20,7 +20,8 @@ async def check(client: Any) -> None:
     schedulers do not report their workers' Python versions. The scheduler has already warned about
     any other mismatches.
     """
-    here, there = f"{sys.version_info.major}.{sys.version_info.minor}", client._scheduler_identity.get("gdask_python")
+    here = f"{sys.version_info.major}.{sys.version_info.minor}"
+    there = client._scheduler_identity.get("gdask_python")
     if there and here not in there:
         address = client.scheduler.address
         await client._close()

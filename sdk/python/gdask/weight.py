@@ -32,7 +32,8 @@ def resolve(weight: float | None) -> float:
     """Return the given weight, or else the configured one. Raise ValueError unless it is a positive number."""
     name = "weight"
     if weight is None:
-        name, weight = SETTING, dask.config.get(SETTING, 1)
+        name = SETTING
+        weight = dask.config.get(SETTING, 1)
     if isinstance(weight, bool) or not isinstance(weight, numbers.Real) or not 0 < float(weight) < math.inf:
         raise ValueError(f"{name} must be a positive, finite number, such as 2 for twice the default share of threads; got {weight!r}")
     if weight != 1:
@@ -78,7 +79,8 @@ def _extend_registration() -> None:
 
     async def connect_with_weight(*args: Any, **options: Any) -> Any:
         comm = await connect(*args, **options)
-        weight, write = _registering.get(), comm.write
+        weight = _registering.get()
+        write = comm.write
 
         async def write_first(message: Any, *args: Any, **options: Any) -> Any:
             del comm.write

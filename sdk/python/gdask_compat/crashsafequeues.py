@@ -69,7 +69,7 @@ class _Request:
     def is_overdue(self) -> bool:
         if self.sent and self.operation == "queue_put":  # TimeoutError means that the item was not added, which is not known yet
             return False
-        return time.monotonic() >= self.deadline or self.sent and self.operation == REFRESH  # its list of leases goes stale
+        return time.monotonic() >= self.deadline or (self.sent and self.operation == REFRESH)  # its list of leases goes stale
 
 
 class Coordinator:
@@ -82,7 +82,9 @@ class Coordinator:
     def __init__(
         self, rpc: PooledRPCCall, is_open: Callable[[], bool] = lambda: True, is_connected: Callable[[], bool] = lambda: True
     ) -> None:
-        self._rpc, self._is_open, self._is_connected = rpc, is_open, is_connected
+        self._rpc = rpc
+        self._is_open = is_open
+        self._is_connected = is_connected
         self._epochs: weakref.WeakKeyDictionary[Comm, str] = weakref.WeakKeyDictionary()  # empty for a scheduler without a journal
         self._free: list[Fields] = []  # the latest request ID of each lane that is not in use
         self._abandoned: list[Fields] = []  # request IDs that the scheduler has yet to be told about
@@ -164,12 +166,17 @@ class Coordinator:
 
     async def _send(self, request: _Request) -> Any:
         """Repeat a request until a scheduler answers it."""
-        dial_timeout, drops, reached = 1.0, 0, time.monotonic()
+        dial_timeout = 1.0
+        drops = 0
+        reached = time.monotonic()
         failure: BaseException = CommClosedError("the client lost its connection and did not reconnect")
         while True:
             slow = False
             if self._is_connected():
-                comm, is_new, epoch, started = None, False, request.epoch, time.monotonic()
+                comm = None
+                is_new = False
+                epoch = request.epoch
+                started = time.monotonic()
                 try:
                     comm = await self._rpc.pool.connect(self._rpc.addr, timeout=dial_timeout)
                     is_new = comm not in self._epochs
@@ -207,7 +214,8 @@ class Coordinator:
             if number in self._abandoned:
                 self._abandoned.remove(number)
                 self._free.append(number)
-        request.sent, request.epoch = True, self._epochs[comm]
+        request.sent = True
+        request.epoch = self._epochs[comm]
         return await self._call(comm, request.operation, request.current_fields())
 
     async def _fetch_epoch(self, comm: Comm) -> str:

@@ -58,7 +58,7 @@ class Template:
         self._start.memo = dict(_without_main(memo))
         self._references: list[bytes] = []
         first = self.dumps(samples[0])
-        if first is None or not by_value and b"__main__" in self.data:
+        if first is None or (not by_value and b"__main__" in self.data):
             raise pickle.PicklingError("the tasks have their own functions or classes, which must be pickled by value")
         references = (_reference(index) for index, value in memo.values() if not _is_negligible(value))
         self._references = [reference for reference in references if reference in first[0]]
@@ -98,7 +98,8 @@ class _Output:
                 buffers.append(buffer)
             return small
 
-        self._chunks, self._buffers = chunks, buffers
+        self._chunks = chunks
+        self._buffers = buffers
         file = types.SimpleNamespace(write=chunks.append)
         self.pickler: Any = (cloudpickle.Pickler if by_value else pickle.Pickler)(file, 5, buffer_callback=keeps)
 
@@ -114,7 +115,8 @@ class _Output:
 def _fast_reducers() -> dict[type, Any]:
     """Return a faster way to reduce a Task, provided that it has the same result as Dask's."""
     try:
-        state, new = attrgetter(*Task.get_all_slots()), vars(copyreg)["__newobj__"]
+        state = attrgetter(*Task.get_all_slots())
+        new = vars(copyreg)["__newobj__"]
         probe = Task("key", len, "argument", keyword=1)
         if probe.__reduce_ex__(5) == (new, (Task,), state(probe), None, None):
             return {Task: lambda task: (new, (Task,), state(task))}

@@ -57,10 +57,12 @@ class RunSpecs:
         self, part: Template | Definition, part_buffers: list[Any], offset: int, data: bytes, buffers: list[Any],
     ) -> tuple[dict[str, Any], list[Any]]:
         """Encode a pickle that lacks a part at an offset. The first task that uses the part carries it."""
-        number, carried = self._parts.get(id(part)), 0
+        number = self._parts.get(id(part))
+        carried = 0
         if number is None:
             number = self._parts[id(part)] = len(self._parts)
-            buffers, carried = [part.data, *part_buffers, *buffers], 1 + len(part_buffers)
+            buffers = [part.data, *part_buffers, *buffers]
+            carried = 1 + len(part_buffers)
         return {SHARED: (number, carried, offset, data)}, buffers and list(map(ensure_memoryview, buffers))
 
     def _template_for(self, keys: list[Any], nodes: Mapping[Any, GraphNode]) -> Template | None:
@@ -95,7 +97,8 @@ def _groups(nodes: Mapping[Any, GraphNode]) -> Iterator[list[Any]]:
             yield keys
             continue
         for key in keys:
-            name, function = key if layer is None else layer, nodes[key].func  # type: ignore[attr-defined]
+            name = key if layer is None else layer
+            function = nodes[key].func  # type: ignore[attr-defined]
             word = name.partition("-")[0].rstrip("0123456789") if type(name) is str else None
             calls[word, id(function if type(function) is types.FunctionType else type(function))].append(key)
     for keys in calls.values():

@@ -70,7 +70,8 @@ class TaskPickler:
         pickler = _Pickler(file, 5, buffer_callback=buffers.append)
         pickler.define = self._define
         pickler.dump(value)
-        data, used = file.getvalue(), pickler.used
+        data = file.getvalue()
+        used = pickler.used
         if data.count(b"__main__") != (used.mentions_of_main if used else 0):  # workers have a different __main__
             return None
         if used and used.mutable and not used.mutable.keys().isdisjoint(pickler.memo.copy()):
@@ -109,7 +110,7 @@ class _Pickler(pickle.Pickler):
     used: Definition | None = None
 
     def reducer_override(self, value: Any) -> Any:
-        if value is Task or type(value) is not types.FunctionType and not isinstance(value, type):
+        if value is Task or (type(value) is not types.FunctionType and not isinstance(value, type)):
             return NotImplemented
         definition = self.define(value)
         if definition is None:
@@ -134,7 +135,10 @@ class Call:
     """A wrapper that unpickles to a Task. It is smaller and faster to pickle than the Task itself."""
 
     def __init__(self, key: Any, function: Any, args: tuple[Any, ...], kwargs: dict[str, Any]) -> None:
-        self.key, self.function, self.args, self.kwargs = key, function, args, kwargs
+        self.key = key
+        self.function = function
+        self.args = args
+        self.kwargs = kwargs
 
     def __reduce__(self) -> tuple[Any, ...]:
         if self.kwargs:

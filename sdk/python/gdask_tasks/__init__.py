@@ -33,7 +33,8 @@ process: Process | None = None
 def main() -> None:
     """Run tasks until the worker stops this process. Never returns."""
     # Remove these from the environment so that subprocesses of tasks do not inherit them.
-    path, token = os.environ.pop("GDASK_PROGRAM_SOCKET"), os.environ.pop("GDASK_PROGRAM_TOKEN")
+    path = os.environ.pop("GDASK_PROGRAM_SOCKET")
+    token = os.environ.pop("GDASK_PROGRAM_TOKEN")
     stream: Any  # an io.TextIOWrapper, which typeshed declares as TextIO
     for stream in (sys.stdout, sys.stderr):
         stream.reconfigure(line_buffering=True)

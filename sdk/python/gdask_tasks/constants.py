@@ -18,7 +18,8 @@ MAX_CACHE_ENTRIES = 128  # pickles
 MAX_CACHED_SIZE = 128 << 10  # bytes
 
 # The unpickler accepts any object as a buffer, which is the only fast way to fill its memo.
-PROTOCOL, REMEMBER = b"\x80\x05", pickle.NEXT_BUFFER + pickle.MEMOIZE + pickle.POP
+PROTOCOL = b"\x80\x05"
+REMEMBER = pickle.NEXT_BUFFER + pickle.MEMOIZE + pickle.POP
 
 
 class Constants(pickle.Unpickler):

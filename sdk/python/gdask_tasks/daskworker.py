@@ -74,7 +74,8 @@ class Worker(distributed.Worker):
             resources=dict(worker["resources"] or {}), local_directory=directory, needs_workdir=False, lifetime=0,
             security=options_of(process.welcome).security(), preload=preload, preload_argv=preload_argv,
         )  # fmt: skip
-        self.id, self._listen_address = worker["id"], worker["listen_address"]
+        self.id = worker["id"]
+        self._listen_address = worker["listen_address"]
         self.transitions = Transitions(self.plugins.values())
         actors: Any = self.executors["actor"]
         submit = actors.submit
@@ -96,7 +97,8 @@ class Worker(distributed.Worker):
         this.state.available_resources = FreeResources(process, self.state.total_resources)
         this.executor._threads = ExecutorThreads(process)
         this.state.actors = process.actors
-        this.state.executing, this.state.long_running = Running(process, seceded=False), Running(process, seceded=True)
+        this.state.executing = Running(process, seceded=False)
+        this.state.long_running = Running(process, seceded=True)
 
     def use_directory(self, directory: str) -> None:
         """Use the Go worker's directory instead of the subdirectory that Dask created."""

@@ -38,7 +38,8 @@ class ForwardedComm(Comm):
     def __init__(self, message: dict[str, Any], peer: str) -> None:
         super().__init__()
         self.message: dict[str, Any] | None = message
-        self.peer, self.pid = peer, os.getpid()
+        self.peer = peer
+        self.pid = os.getpid()
         self.response: Future[tuple[Any, Any]] = Future()  # (reply, serializers)
         self.context: contextvars.Context | None = None  # the handler's, when it replied
 
@@ -115,7 +116,8 @@ def handle(worker: Any, frames: list[bytes]) -> list[bytes]:
 
 def call_handler(worker: Any, message: dict[str, Any]) -> tuple[Any, Any]:
     """Run the Dask worker's handler on the event loop. Return its reply and the serializers to use."""
-    comm, shares_context = ForwardedComm(message, worker.scheduler.address), message["op"] in SHARING_CONTEXT
+    comm = ForwardedComm(message, worker.scheduler.address)
+    shares_context = message["op"] in SHARING_CONTEXT
     worker.handler_context.copy().run(worker.loop.add_callback, worker.handle_comm, comm)
     reply = comm.response.result()
     worker.process.idle.note_activity()

@@ -49,7 +49,9 @@ class Process:
     """The task threads of this process, and the values they keep in memory."""
 
     def __init__(self, path: str, token: str, program: LocalProgram | None = None) -> None:
-        self.path, self.token, self.program = path, token, program
+        self.path = path
+        self.token = token
+        self.program = program
         self.welcome: Welcome = {}
         self.values = Values()
         self.actors = Actors(self.values)
@@ -288,7 +290,8 @@ class Process:
 
     def scatter(self, key: Any, value: Any) -> int:
         """Register a value in this process with the worker, and return its size."""
-        handle, nbytes = next(self.own_handles), safe_sizeof(value)
+        handle = next(self.own_handles)
+        nbytes = safe_sizeof(value)
         self.values.add(handle, key, value)
         self.request("scatter", {"key": key, "type": typename(type(value)), "nbytes": nbytes}, run=handle)
         return nbytes
@@ -302,7 +305,8 @@ class Process:
         """Return the reply to a request for values."""
         context = {"sender": {"address": self.welcome["worker"]}, "recipient": {"address": get.get("recipient")}}
         message = messages.Message(get.get("serializers"), context)
-        exact, encoded = get.get("exact", False), []
+        exact = get.get("exact", False)
+        encoded = []
         for handle in get["get"]:
             count = len(message.frames)
             try:

@@ -22,7 +22,8 @@ class LocalProgram:
     """The program whose cluster started the worker."""
 
     def __init__(self, parent: parentprogram.ParentProgram) -> None:
-        self.parent, self.files = parent, parent.files
+        self.parent = parent
+        self.files = parent.files
         self.log = os.fdopen(os.dup(2), "w", encoding="utf-8")  # read by the Go worker
 
     def apply(self) -> None:

@@ -41,7 +41,8 @@ _decoder: int | None = None  # ID of the thread that holds _decoding
 def start() -> asyncio.AbstractEventLoop:
     """Create the event loop. Call this from the main thread, after the program's main module has run."""
     global _loop, startup_context, task_context
-    startup_context, task_context = contextvars.copy_context(), contextvars.copy_context()
+    startup_context = contextvars.copy_context()
+    task_context = contextvars.copy_context()
     loop = _loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)
     # Once the loop handles any signal, every signal wakes it. Otherwise the handler of a

@@ -17,7 +17,9 @@ import time
 
 from gdask_program import allocators
 
-M_TRIM_THRESHOLD, M_MMAP_THRESHOLD = -1, -3  # mallopt parameters in glibc
+# mallopt parameters in glibc
+M_TRIM_THRESHOLD = -1
+M_MMAP_THRESHOLD = -3
 NANNY_TRIM_THRESHOLD = "65536"  # Dask's default for MALLOC_TRIM_THRESHOLD_
 WORKER_TUNABLES = re.compile(r"(glibc\.malloc\.(arena_max|hugetlb)=0x[0-9a-f]+:?)+")  # GLIBC_TUNABLES, if the worker has set it
 REUSED = 16 << 20  # largest block size in bytes that malloc keeps for reuse
@@ -26,10 +28,12 @@ HUGE_PAGE = 2 << 20
 MAX_BLOCKS = 64  # limit on the free blocks that are released individually
 
 # Bytes of freed memory per thread above which whole huge pages are released, and all pages. The latter are slow to get back.
-RELEASE_HUGE_ABOVE, RELEASE_ALL_ABOVE = 8 << 20, 28 << 20
+RELEASE_HUGE_ABOVE = 8 << 20
+RELEASE_ALL_ABOVE = 28 << 20
 
 CHECK_INTERVAL = 0.01  # minimum seconds between checks for freed memory
-CHECK_SHARE, RELEASE_SHARE = 100, 20  # checking takes at most 1/100 of the time, and releasing 1/20
+CHECK_SHARE = 100  # checking takes at most 1/100 of the time
+RELEASE_SHARE = 20  # releasing takes at most 1/20
 
 YOUNG_OBJECTS = 20_000  # allocations between garbage collections, each of which pauses all threads
 
@@ -87,10 +91,13 @@ class Heap:
         if not (allocators.glibc() and hasattr(c, "mallinfo2") and has_default_thresholds() and os.path.exists("/proc/self/statm")):
             self.next_check = float("inf")
             return
-        pointer, size = ctypes.c_void_p, ctypes.c_size_t
+        pointer = ctypes.c_void_p
+        size = ctypes.c_size_t
         c.mallinfo2.restype = Mallinfo
-        c.malloc.restype, c.malloc.argtypes = pointer, [size]
-        c.free.restype, c.free.argtypes = None, [pointer]
+        c.malloc.restype = pointer
+        c.malloc.argtypes = [size]
+        c.free.restype = None
+        c.free.argtypes = [pointer]
         c.madvise.argtypes = [pointer, size, ctypes.c_int]
         c.open_memstream.restype = pointer
         self.after_huge = self.after_all = self.overhead()  # the lowest overhead since each kind of release
@@ -99,7 +106,8 @@ class Heap:
         """Release free memory if much has accumulated. This is fast enough to call before every batch of tasks."""
         if time.monotonic() < self.next_check or not self.lock.acquire(blocking=False):
             return
-        start, share = time.thread_time(), CHECK_SHARE
+        start = time.thread_time()
+        share = CHECK_SHARE
         try:
             overhead = self.overhead()
             if _huge_pages and overhead > self.after_huge + RELEASE_HUGE_ABOVE * self.threads:
@@ -110,7 +118,8 @@ class Heap:
                 allocators.release()
                 overhead = self.after_all = self.overhead()
                 share = RELEASE_SHARE
-            self.after_huge, self.after_all = min(self.after_huge, overhead), min(self.after_all, overhead)
+            self.after_huge = min(self.after_huge, overhead)
+            self.after_all = min(self.after_all, overhead)
         except OSError:
             pass  # tasks have used up the file descriptors
         finally:
@@ -130,12 +139,14 @@ class Heap:
         malloc_trim would also split the huge pages at both ends of each block, making them slow to reuse.
         Each block is allocated first, so that no other thread can use it in the meantime.
         """
-        c, borrowed = self.library, []
+        c = self.library
+        borrowed = []
 
         def borrow(size: int) -> None:
             if address := c.malloc(size):
                 borrowed.append(address)
-                first, end = -(-address // HUGE_PAGE) * HUGE_PAGE, (address + size) // HUGE_PAGE * HUGE_PAGE
+                first = -(-address // HUGE_PAGE) * HUGE_PAGE
+                end = (address + size) // HUGE_PAGE * HUGE_PAGE
                 c.madvise(first, max(end - first, 0), mmap.MADV_DONTNEED)
 
         try:
@@ -155,7 +166,9 @@ class Heap:
 
     def report(self) -> bytes:
         """Return the output of malloc_info, which lists the sizes of free blocks in each arena."""
-        c, text, length = self.library, ctypes.c_void_p(), ctypes.c_size_t()
+        c = self.library
+        text = ctypes.c_void_p()
+        length = ctypes.c_size_t()
         stream = ctypes.c_void_p(c.open_memstream(ctypes.byref(text), ctypes.byref(length)))
         if not stream:
             return b""

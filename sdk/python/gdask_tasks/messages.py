@@ -25,7 +25,8 @@ if TYPE_CHECKING:
 
     from .contract import ToHost
 
-SERIALIZED, PICKLED = "__Serialized__", "__Pickled__"
+SERIALIZED = "__Serialized__"
+PICKLED = "__Pickled__"
 
 PLAIN = frozenset((type(None), bool, int, float, str, bytes))  # types that msgpack represents exactly
 MAX_PLAIN_LENGTH = 1000  # characters or bytes; longer values are not inlined in messages
@@ -35,7 +36,8 @@ class Message:
     """A message to the worker: the encoded frame 0, followed by payload frames."""
 
     def __init__(self, serializers: tuple[str, ...] | None = None, context: dict[str, Any] | None = None) -> None:
-        self.serializers, self.context = serializers, context  # passed to Dask's serialize
+        self.serializers = serializers
+        self.context = context  # passed to Dask's serialize, with the serializers
         self.out = b""
         self.frames: list[Any] = []
 
@@ -107,7 +109,8 @@ class Arrived:
     """A received value that is not decoded until a task needs it."""
 
     def __init__(self, value: Any, parts: list[Any]) -> None:
-        self.value, self.parts = value, parts
+        self.value = value
+        self.parts = parts
 
     def load(self) -> Any:
         return load_value(self.value, self.parts)

@@ -63,7 +63,7 @@ def caused(error: BaseException, run: Run) -> bool:
     """Return whether an outage may have caused a run's error, as opposed to the task's own code."""
     symptoms = [e for e in chain_of(error) if isinstance(e, SYMPTOMS) and raised_by_dask(e)]
     just_broke = any(isinstance(e, CommClosedError) or "scheduler-connection-lost" in str(e) for e in symptoms)
-    return cancelled_futures(run) or bool(symptoms) and happened_during(run, NOTICE_DELAY if just_broke else 0)
+    return cancelled_futures(run) or (bool(symptoms) and happened_during(run, NOTICE_DELAY if just_broke else 0))
 
 
 def chain_of(error: BaseException | None) -> list[BaseException]:
@@ -81,7 +81,9 @@ def raised_by_dask(error: BaseException) -> bool:
 
 def watch(client: Any, running: Mapping[int, Run]) -> None:
     """Make a client mark the runs whose futures it cancels before they have been gathered."""
-    inc_ref, gather, reconnect = client._inc_ref, client._gather, client._reconnect
+    inc_ref = client._inc_ref
+    gather = client._gather
+    reconnect = client._reconnect
 
     def note_future(key: Any) -> None:
         inc_ref(key)
@@ -101,12 +103,15 @@ def watch(client: Any, running: Mapping[int, Run]) -> None:
                 run.lost_futures = True
         await reconnect()
 
-    client._inc_ref, client._gather, client._reconnect = note_future, note_gathered, note_loss
+    client._inc_ref = note_future
+    client._gather = note_gathered
+    client._reconnect = note_loss
 
 
 async def repeat(request: Callable[..., Awaitable[Any]], *args: Any, **kwargs: Any) -> Any:
     """Send an idempotent request to the scheduler, and repeat it if an outage interrupts it."""
-    start, first_failure = time.time(), math.inf
+    start = time.time()
+    first_failure = math.inf
     while True:
         try:
             return await request(*args, **kwargs)

@@ -12,7 +12,9 @@ import msgpack
 # The file layout is specified in sdk/programhost/CONTRACT.md. The file starts with three
 # integers.
 STARTED, WITHDRAWN, RESULTS_SIZE = range(3)
-KEY_AT, RESULTS_AT, SIZE = 24, 4096, 32768
+KEY_AT = 24
+RESULTS_AT = 4096
+SIZE = 32768
 
 NO_TASK = msgpack.packb(None)
 UNKNOWN = b"\xc1"  # invalid in msgpack; makes the worker suspect all of its tasks
@@ -32,7 +34,8 @@ class ProgressFile:
             with open(descriptor, "r+b") as f:
                 f.write(bytes(KEY_AT).ljust(SIZE, NO_TASK))  # on a full disk, writing to a sparse page would crash the process
                 f.flush()
-                self.memory, self.path = mmap.mmap(f.fileno(), SIZE), path
+                self.memory = mmap.mmap(f.fileno(), SIZE)
+                self.path = path
         except OSError:
             pass  # tasks can run without the file
         self.numbers = memoryview(self.memory)[:KEY_AT].cast("Q")

@@ -29,12 +29,15 @@ class Run:
     unreadable: Any  # the key of an input that could not be decoded; otherwise unset
 
     def __init__(self, message: RunSpec, frames: list[Any], thread: RunThread) -> None:
-        self.id, self.key, self.thread = message["id"], message["key"], thread
+        self.id = message["id"]
+        self.key = message["key"]
+        self.thread = thread
         self.start = 0.0  # Unix time
         self.seceded = False
         self.futures: set[Any] | None = None  # keys of the futures that the task has created but not gathered
         self.lost_futures = False  # its client disconnected and cancelled one of them
-        self._message, self._frames = message, frames
+        self._message = message
+        self._frames = frames
 
     @property
     def is_actor(self) -> bool:

@@ -48,7 +48,8 @@ def frames_of(
         _substituting.reset(previous)
     if (type(value) in CONTAINERS or tables.is_arrow(value)) and has_pickled_arrow(header, parts):
         if for_go := tables.pickle_for_go(value):
-            header, parts = {"serializer": "pickle", "writeable": [not part.readonly for part in for_go[1:]]}, for_go
+            header = {"serializer": "pickle", "writeable": [not part.readonly for part in for_go[1:]]}
+            parts = for_go
     return header, [as_bytes(part) for part in parts]
 
 

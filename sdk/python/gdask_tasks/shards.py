@@ -304,7 +304,9 @@ class DataFrameRun(StoringRun, DataFrameShuffleRun):
         numbers = self.worker_numbers.take(outputs.astype("intp"), mode="clip")
         if numbers.min() < 0:  # like Dask, convert only the needed rows, whose values can decide a column's type
             needed = numbers >= 0
-            data, outputs, numbers = data[needed], outputs[needed], numbers[needed]
+            data = data[needed]
+            outputs = outputs[needed]
+            numbers = numbers[needed]
         if not len(data):
             return {}
         counts = numpy.bincount(outputs.astype("intp"))
@@ -332,8 +334,10 @@ class DataFrameRun(StoringRun, DataFrameShuffleRun):
         from gdask_tasks import arrowshards
 
         table = arrowshards.sorted_table(data, outputs, self.column if self.drop_column else None)
-        label, table = arrowshards.label_of(table, partition_id), table.replace_schema_metadata()
-        addresses, counts = list(self.worker_for.cat.categories), counts.tolist()
+        label = arrowshards.label_of(table, partition_id)
+        table = table.replace_schema_metadata()
+        addresses = list(self.worker_for.cat.categories)
+        counts = counts.tolist()
         slices: defaultdict[str, list[tuple[int, int, int]]] = defaultdict(list)
         for output, (count, stop) in enumerate(zip(counts, itertools.accumulate(counts))):
             if count:
@@ -389,7 +393,9 @@ SUBCLASSES: dict[tuple[type, bool], type] = {
 def speed_up(run: Any, directory: str, budget: Budget) -> None:
     """Switch a new run to its faster subclass. The original class is fixed by the scheduler's pickle."""
     if subclass := SUBCLASSES.get((type(run), isinstance(run._disk_buffer, DiskShardsBuffer))):
-        run.__class__, run.batch = subclass, []
+        run.__class__ = subclass
+        run.batch = []
         run._comm_buffer.send = run.send
         if isinstance(run, StoringRun):
-            run.store, run.machines = Store(directory, budget), {}
+            run.store = Store(directory, budget)
+            run.machines = {}

@@ -64,8 +64,10 @@ class File:
     """An append-only file that has no path, so it disappears with its last user."""
 
     def __init__(self, descriptor: int, in_memory: bool) -> None:
-        self.descriptor, self.in_memory = descriptor, in_memory
-        self.end, self.lock = 0, threading.RLock()
+        self.descriptor = descriptor
+        self.in_memory = in_memory
+        self.end = 0
+        self.lock = threading.RLock()
         weakref.finalize(self, os.close, descriptor).atexit = False
         _descriptors.add(self)
 
@@ -173,7 +175,8 @@ class Store:
     """
 
     def __init__(self, directory: str, budget: Budget) -> None:
-        self.directory, self.budget = directory, budget
+        self.directory = directory
+        self.budget = budget
         self.lock = threading.RLock()
         self.closed = False
         self.overflowed = False  # from then on large shards bypass memory, where they would only wait to be copied again
@@ -260,7 +263,8 @@ class Store:
         with self.lock:
             if not self.held:
                 return
-            self.overflowed, file = True, self.file()
+            file = self.file()
+            self.overflowed = True
             offset = file.append([view for shards in self.held.values() for _, view in shards])
             self.files[file.descriptor] = file
             for output, shards in self.held.items():
@@ -278,14 +282,17 @@ class Store:
             numbers = self.written.get(output, ())
             mappings = {descriptor: self.files[descriptor].map() for descriptor in set(numbers[1::4])}
             for label, descriptor, offset, size in zip(*[iter(numbers)] * 4):
-                mapping, skipped = mappings[descriptor], offset % mmap.PAGESIZE
+                mapping = mappings[descriptor]
+                skipped = offset % mmap.PAGESIZE
                 mapping.madvise(mmap.MADV_WILLNEED, offset - skipped, size + skipped)  # a page fault would read other outputs too
                 shards.append((self.labels[label], memoryview(mapping)[offset : offset + size]))
             return shards
 
     def close(self) -> None:
         with self.lock:
-            self.closed, self.held_bytes, self.own_file = True, 0, None
+            self.closed = True
+            self.held_bytes = 0
+            self.own_file = None
             for collection in self.labels, self.held, self.written, self.files, self.opened:
                 collection.clear()
         with _stores_lock:

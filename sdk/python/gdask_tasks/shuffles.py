@@ -20,7 +20,10 @@ from gdask_tasks.shardstore import Budget
 if TYPE_CHECKING:
     from gdask_tasks.processapi import ProcessAPI
 
-COMM_BUFFER, STORAGE_BUFFER = 1 << 30, 100 << 20  # Dask's defaults in distributed.p2p
+# Dask's defaults in distributed.p2p
+COMM_BUFFER = 1 << 30
+STORAGE_BUFFER = 100 << 20
+
 BUFFER_SHARE = 16  # each buffer may use at most 1/BUFFER_SHARE of the memory limit
 SHARD_SHARE = 8  # received shards may use at most 1/SHARD_SHARE of it
 PRESSURE_FRACTION = 0.5  # fraction of it above which the process gives them up, before the worker has to spill results
@@ -38,7 +41,8 @@ class ShufflePlugin(ShuffleWorkerPlugin):
         self.shuffle_runs = RunManager(self)
         self.dask_barrier = worker.handlers["shuffle_inputs_done"]
         worker.handlers["shuffle_inputs_done"] = self.check_barrier
-        limit, storage = worker.memory_manager.memory_limit, self.memory_limiter_disk.limit
+        limit = worker.memory_manager.memory_limit
+        storage = self.memory_limiter_disk.limit
         shard_limit = limit // SHARD_SHARE if limit and storage == STORAGE_BUFFER else storage
         self.budget = Budget(shard_limit, PRESSURE_FRACTION * (limit or math.inf))
         if limit:

@@ -50,7 +50,8 @@ def write_value(encode_values: Callable[[ToHost], messages.Message], request: di
 
 def disk_clock() -> int:
     """Return nanoseconds that exclude this thread's waits for a CPU, so that a busy machine does not look like a slow disk."""
-    now, waited = time.monotonic_ns(), 0
+    now = time.monotonic_ns()
+    waited = 0
     with contextlib.suppress(OSError, IndexError), open("/proc/thread-self/schedstat", "rb", buffering=0) as stats:
         waited = int(stats.read(100).split()[1])
     return now - waited

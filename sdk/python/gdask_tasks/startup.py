@@ -43,7 +43,8 @@ def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> di
 
 def load_class(process: ClassHost, worker: LazyWorker, request: dict[str, Any]) -> dict[str, Any]:
     """Set up the user's gdask.WorkerClass, and return its version and its effects on the worker."""
-    before, stage = dict(os.environ), f"cannot be loaded by {sys.executable} on {socket.gethostname()}"
+    before = dict(os.environ)
+    stage = f"cannot be loaded by {sys.executable} on {socket.gethostname()}"
     try:
         cls, version = mainthread.call(findclass.find, request["name"])
         if not findclass.is_gdask_class(cls):

@@ -93,7 +93,8 @@ class TaskThread:
         if message is None:
             return False
         self.process.handle(self.connection, message)
-        runs, frames = message.get("runs"), message["frames"]
+        runs = message.get("runs")
+        frames = message["frames"]
         if runs and message.get("files_lost"):
             lost = {"outcome": "not-received", "failure": {"text": FILES_LOST}}
             self.send([self.pack({"run": run["id"], **lost}) for run in runs])
@@ -174,7 +175,7 @@ class TaskThread:
     def result_of(self, run: Run) -> Result:
         """Run a task and return its result."""
         process = self.process
-        if process.cancelled and process.take_cancellation(run.id) or not self.progress.begin(run.id, run.key):
+        if (process.cancelled and process.take_cancellation(run.id)) or not self.progress.begin(run.id, run.key):
             return {"run": run.id, "outcome": "not-begun"}
         start = time.time_ns()
         run.start = start / 1e9

@@ -62,7 +62,8 @@ class WorkerVariable:
     """
 
     def __init__(self, variable: ContextVar[Any], worker: LazyWorker) -> None:
-        self.variable, self.worker = variable, worker
+        self.variable = variable
+        self.worker = worker
 
     def get(self) -> Any:
         if (worker := self.variable.get(None)) is not None:  # set by an in-process cluster that a task started
@@ -117,7 +118,9 @@ def stop(process: ProcessAPI, timeout: float) -> None:
 
 def begin(process: ProcessAPI, run: Run) -> None:
     """Prepare the calling thread for a task. Called before each one, so it must be fast."""
-    thread_state.key, thread_state.start_time, thread_state.execution_state = run.key, run.start, _execution_state
+    thread_state.key = run.key
+    thread_state.start_time = run.start
+    thread_state.execution_state = _execution_state
     context_run.set(run)
     if _worker.instance is not None and _worker.instance.follows_tasks:
         _worker.instance.transitions.wait_for_start(run)
@@ -132,7 +135,8 @@ def new_context(run: Run) -> Context:
 
 def current_task() -> gdask_program.Task | None:
     """Return the task that the caller is running in, if any."""
-    run, assigned = context_run.get(), _assigned.get()
+    run = context_run.get()
+    assigned = _assigned.get()
     if run is None:
         return None
     return gdask_program.Task(run.key, run.priority, run.annotations, dict(run.assigned if assigned is None else assigned))

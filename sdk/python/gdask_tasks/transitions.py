@@ -49,16 +49,22 @@ class Transitions:
     async def end(self, run: Run, result: Result, outcome: Any) -> dict[Any, Any]:
         """Notify plugins that a task finished or failed, and return its metadata."""
         task = self.tasks.setdefault(run.key, state_of(run))
-        task.annotations, task.priority = dict(run.annotations), tuple(run.priority)
-        task.start_time, task.stop_time, task.nbytes = run.start, result["stop"] / 1e9, result.get("nbytes")
+        task.annotations = dict(run.annotations)
+        task.priority = tuple(run.priority)
+        task.start_time = run.start
+        task.stop_time = result["stop"] / 1e9
+        task.nbytes = result.get("nbytes")
         task.startstops.append({"action": "compute", "start": task.start_time, "stop": task.stop_time})
         if task.state not in RUNNING or result.get("outcome") == "reschedule":  # the Go worker decides the next state
             return {}
         if failure := result.get("failure"):
-            task.exception, task.traceback = to_serialize(outcome), to_serialize(outcome.__traceback__)
-            task.exception_text, task.traceback_text = failure["text"], failure["traceback"]
+            task.exception = to_serialize(outcome)
+            task.traceback = to_serialize(outcome.__traceback__)
+            task.exception_text = failure["text"]
+            task.traceback_text = failure["traceback"]
         else:
-            task.type, self.unreported[run.key] = type(outcome), outcome
+            task.type = type(outcome)
+            self.unreported[run.key] = outcome
         self.notify([(run.key, task.state, "error" if failure else "memory")])
         self.unreported.pop(run.key, None)
         return task.metadata

@@ -54,7 +54,11 @@ class PythonTask(Task):
     runtime = "python"
 
     def __init__(self, run: Run, call: Callable[..., Any], arguments: tuple[Any, ...]) -> None:
-        self.key, self._run, self._call, self._arguments, self._has_value = run.key, run, call, arguments, False
+        self.key = run.key
+        self._run = run
+        self._call = call
+        self._arguments = arguments
+        self._has_value = False
 
     @property
     def annotations(self) -> dict[str, Any]:  # type: ignore[override]  # decoded on demand
@@ -73,7 +77,8 @@ class OpaqueResult:
     """The result of a task that ran outside of Python. The value stays in the Go worker or its program."""
 
     def __init__(self, task: WorkerTask, number: int) -> None:
-        self.task, self.number = task, number
+        self.task = task
+        self.number = number
 
     def __repr__(self) -> str:
         return f"<result of {self.task.key!r}>"
@@ -86,7 +91,8 @@ class WorkerTask(Task):
     """A task that the Go worker runs when execute asks for it."""
 
     def __init__(self, request: dict[str, Any]) -> None:
-        self.key, self.runtime = request["key"], request["runtime"]
+        self.key = request["key"]
+        self.runtime = request["runtime"]
         self.annotations = messages.load_value(request["annotations"], []) or {}
         self._steps: queue.SimpleQueue[dict[str, Any]] = queue.SimpleQueue()  # replies to the worker
         self._outcomes: queue.SimpleQueue[dict[str, Any]] = queue.SimpleQueue()  # of the function's calls
@@ -145,11 +151,13 @@ class UserClass:
         self.tasks: dict[int, WorkerTask] = {}  # by the worker's ID, until execute returns
         # Threads are reused so that a class can keep thread-local state. The worker limits their number.
         self.threads = ThreadPoolExecutor(sys.maxsize, "gdask-execute")
-        self.closing, self.closer = threading.Lock(), threading.Thread(target=self.teardown, daemon=True)
+        self.closing = threading.Lock()
+        self.closer = threading.Thread(target=self.teardown, daemon=True)
 
     def setup(self, cls: type[WorkerClass], request: dict[str, Any]) -> dict[str, float]:
         """Create and set up the instance, and return its resources. Must be called on the main thread."""
-        config, welcome = json.loads(request["config"] or "{}"), self.process.welcome
+        config = json.loads(request["config"] or "{}")
+        welcome = self.process.welcome
         classconfig.convert(cls, config)  # a subclass's constructor may skip this
         self.instance = cls.__new__(cls)
         self.instance.worker = WorkerInfo(str(welcome["name"]), request["pool"], request["index"], welcome["threads"], self.logger())
@@ -166,7 +174,8 @@ class UserClass:
         logger = logging.getLogger("gdask.worker")
         handler = logging.StreamHandler(self.process.program.log if self.process.program else None)
         handler.setFormatter(WorkerFormat())
-        logger.handlers, logger.propagate = [handler], False
+        logger.handlers = [handler]
+        logger.propagate = False
         logger.setLevel(level_number(self.process.welcome.get("log_level") or "info"))
         return logger
 

@@ -18,7 +18,9 @@ class Values(Mapping[Any, Any]):
         self.actors: set[int] = set()  # handles of actors, which never leave this process
 
     def add(self, handle: int, key: Any, value: Any) -> None:
-        self.by_handle[handle], self.handles[key], self.keys_of[handle] = value, handle, key
+        self.by_handle[handle] = value
+        self.handles[key] = handle
+        self.keys_of[handle] = key
 
     def release(self, handle: int) -> None:
         self.by_handle.pop(handle, None)

@@ -31,7 +31,8 @@ class Transformed(Mapping[Any, Any]):
     """A view of a mapping that applies a function to each value."""
 
     def __init__(self, mapping: Mapping[Any, Any], transform: Callable[[Any, Any], Any]) -> None:
-        self.mapping, self.transform = mapping, transform
+        self.mapping = mapping
+        self.transform = transform
 
     def __getitem__(self, key: Any) -> Any:
         return self.transform(key, self.mapping[key])
@@ -47,7 +48,8 @@ class Data(MutableMapping[Any, Any]):
     """All of the worker's results, whether they are in this process or elsewhere, such as on disk."""
 
     def __init__(self, process: ProcessAPI, connection_args: dict[str, Any], unreported: dict[Any, Any]) -> None:
-        self.process, self.connection_args = process, connection_args
+        self.process = process
+        self.connection_args = connection_args
         self.overrides = ChainMap({}, unreported)  # set by user code, or results being reported to plugins
 
     def __getitem__(self, key: Any) -> Any:
@@ -101,13 +103,15 @@ class TaskStates(Mapping[Any, TaskState]):
     """The worker's tasks. Tasks that plugins follow are in the state last reported to the plugins."""
 
     def __init__(self, process: ProcessAPI, followed: Mapping[Any, TaskState]) -> None:
-        self.process, self.followed = process, followed
+        self.process = process
+        self.followed = followed
 
     def __getitem__(self, key: Any) -> TaskState:
         run = next((run for run in list(self.process.running.values()) if run.key == key), None)
         if followed := self.followed.get(key):
             if run:
-                followed.annotations, followed.priority = dict(run.annotations), tuple(run.priority)
+                followed.annotations = dict(run.annotations)
+                followed.priority = tuple(run.priority)
             return followed
         for _, state, nbytes, priority, resources in rows_of(self.process, key):
             task = state_of(run) if run else TaskState(key, priority=priority, nbytes=nbytes if state == "memory" else None)
@@ -131,7 +135,8 @@ class Running(Set[TaskState]):
     """The set of executing tasks, or of seceded tasks."""
 
     def __init__(self, process: ProcessAPI, seceded: bool) -> None:
-        self.process, self.seceded = process, seceded
+        self.process = process
+        self.seceded = seceded
 
     def __iter__(self) -> Iterator[TaskState]:
         return (state_of(run) for run in list(self.process.running.values()) if run.seceded == self.seceded)
@@ -163,7 +168,8 @@ class FreeResources(Mapping[str, float]):
     """The amount of each worker resource that is not in use by a task."""
 
     def __init__(self, process: ProcessAPI, total: Mapping[str, float]) -> None:
-        self.process, self.total = process, total
+        self.process = process
+        self.total = total
 
     def __getitem__(self, name: str) -> float:
         rows = self.process.request("tasks", {})

@@ -32,7 +32,7 @@ def user_of(connection: socket.socket) -> int | None:
 
 def is_own(user: int | None) -> bool:
     """Return whether a result of `user_of` is the current user or root."""
-    return user is not None and user != UNKNOWN and (user == 0 or user == os.getuid() and not _is_overflow_uid(user))
+    return user is not None and user != UNKNOWN and (user == 0 or (user == os.getuid() and not _is_overflow_uid(user)))
 
 
 def _is_overflow_uid(user: int) -> bool:
