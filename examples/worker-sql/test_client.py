@@ -51,6 +51,7 @@ def test_options(client):
     assert client.who_has(placed)["placed"] == (worker,)
     with pytest.raises(Exception, match="resource licence"):
         select(client, 1, resources={"licence": 1}).result(WAIT)
+
     with pytest.raises(Exception, match=r"timeout of 0\.1 s exceeded"):
         client.submit_runtime("sql", {"sql": ENDLESS}, timeout="100ms").result(WAIT)
 

@@ -67,6 +67,7 @@ def __getattr__(name: str) -> Any:
         value = getattr(importlib.import_module("distributed"), name)
     else:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
     globals()[name] = value
     return value
 

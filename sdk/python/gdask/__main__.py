@@ -30,12 +30,15 @@ def main() -> None:
     if not arguments or arguments[0] in ("-h", "--help"):
         print(USAGE, end="")
         sys.exit(0 if arguments else 2)
+
     is_module = arguments[0] == "-m" and len(arguments) > 1
     if arguments[0].startswith("-") and not is_module:
         sys.exit(f"python -m gdask: invalid option {arguments[0]!r}; specify a script, or -m and a module name")
+
     patch_dask()
     sys.modules["__main__"] = ModuleType("__main__")
     sys.modules["__main__"].__dict__["__builtins__"] = builtins
+
     try:
         if is_module:
             sys.argv = arguments[1:]
@@ -54,12 +57,14 @@ def run_file(path: str) -> None:
     is_safe = getattr(sys.flags, "safe_path", sys.flags.isolated)
     if not is_safe:
         del sys.path[0]  # the working directory, added by -m
+
     if is_archive:
         sys.path.insert(0, os.path.abspath(path))
         runpy._run_module_as_main("__main__", False)  # type: ignore[attr-defined]
         return
     if not is_safe:
         sys.path.insert(0, os.path.dirname(os.path.realpath(path)))
+
     path = os.path.abspath(path)
     try:
         with io.open_code(path) as file:
@@ -67,6 +72,7 @@ def run_file(path: str) -> None:
     except OSError as error:
         print(f"python -m gdask: can't open file {path!r}: {error}", file=sys.stderr)
         sys.exit(2)
+
     code = compile(source, path, "exec", dont_inherit=True)
     names = sys.modules["__main__"].__dict__
     names.update(__file__=path, __cached__=None, __loader__=SourceFileLoader("__main__", path))

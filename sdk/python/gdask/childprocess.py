@@ -37,6 +37,7 @@ class ChildProcess:
         self.lines: collections.deque[str] = collections.deque(maxlen=_MAX_LINES)
         self._on_line = on_line
         self._on_exit = on_exit
+
         watched, kept = os.pipe()
         try:
             self._process = subprocess.Popen(
@@ -47,8 +48,10 @@ class ChildProcess:
             raise
         finally:
             os.close(watched)
+
         self._lifeline = [kept]  # empty once closed
         _running.add(self)
+
         assert self._process.stdout and self._process.stderr
         errors = threading.Thread(target=self._read, args=(self._process.stderr, 2), name=f"stderr of {self.pid}", daemon=True)
         errors.start()

@@ -51,6 +51,7 @@ def fields_of(cls: type) -> dict[str, Field]:
                 continue
             if name in RESERVED:
                 raise TypeError(f"{cls.__name__}.{name} cannot be a configuration field, because WorkerClass uses that name; rename it")
+
             try:
                 holder = type("Holder", (), {"__annotations__": {name: annotation}, "__module__": base.__module__})
                 kind = typing.get_type_hints(holder, include_extras=True)[name]  # one at a time, since private ones may not resolve
@@ -85,10 +86,12 @@ def convert(cls: type, config: abc.Mapping[str, Any]) -> dict[str, Any]:
             valid = f"valid fields are {', '.join(fields)}" if fields else "the class has no annotated attributes"
             problems.append((name, f"unknown field, did you mean {close[0]!r}?" if close else f"unknown field; {valid}"))
             continue
+
         try:
             values[name] = _convert(value, fields[name].type)
         except ConfigError as e:
             problems.append((name, str(e)))
+
     problems += ((name, "required field is missing") for name, field in fields.items() if field.required and name not in config)
     if problems:
         raise ConfigError(f"invalid configuration for {cls.__name__}: " + "; ".join(f"{n}: {text}" for n, text in problems), problems)
@@ -122,6 +125,7 @@ def _choices(kind: Any) -> list[Any] | None:
 def _schema(kind: Any) -> dict[str, Any]:
     origin = typing.get_origin(kind) or kind
     args = typing.get_args(kind)
+
     if origin is Annotated:
         return _schema(args[0]) | next(({"description": text} for text in args[1:] if isinstance(text, str)), {})
     if kind is Any:
@@ -142,10 +146,12 @@ def _schema(kind: Any) -> dict[str, Any]:
 def _convert(value: Any, kind: Any) -> Any:
     origin = typing.get_origin(kind) or kind
     args = typing.get_args(kind)
+
     if origin is Annotated:
         return _convert(value, args[0])
     if kind is Any:
         return value
+
     if origin in UNIONS:
         for arg in sorted(args, key=lambda arg: arg is not type(value)):  # an int stays one in float | int
             try:
@@ -167,6 +173,7 @@ def _convert(value: Any, kind: Any) -> Any:
         return float(value.replace(".", "") if isinstance(value, str) else value)
     elif kind in SCALARS and isinstance(value, kind) and isinstance(value, bool) == (kind is bool):
         return value
+
     raise ConfigError(f"must be {_describe(kind)}" + ("" if _choices(kind) else f", not {type(value).__name__}"))
 
 
@@ -180,6 +187,7 @@ def _convert_item(name: str, value: Any, kind: Any) -> Any:
 def _describe(kind: Any) -> str:
     origin = typing.get_origin(kind) or kind
     args = typing.get_args(kind)
+
     if origin is Annotated:
         return _describe(args[0])
     if origin in UNIONS:

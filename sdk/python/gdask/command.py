@@ -19,6 +19,7 @@ def find() -> str:
     installed = (path for path in _installed() if os.path.isfile(path) and os.access(path, os.X_OK))
     if found := next(installed, None) or shutil.which("gdask"):
         return found
+
     raise FileNotFoundError(
         f"gdask executable not found with the package in {_ROOT} or on PATH; set GDASK_BIN to its path, or reinstall gdask "
         "(with `pip install --target`, add --upgrade)"

@@ -57,6 +57,7 @@ def current_task() -> CurrentTask:
         return tested
     if (program := sys.modules.get("gdask_program")) is not None:  # provided by gdask's workers
         return CurrentTask(*program.current_task())
+
     from distributed import get_worker
 
     try:

@@ -38,6 +38,7 @@ def current(overrides: Mapping[str, Any] | None = None) -> dict[str, Any]:
     with suppress(ValueError):  # no client
         distributed.default_client()
         config.pop("scheduler", None)  # refers to that client; Dask's nannies remove it too
+
     for key, value in (overrides or {}).items():
         nested: dict[str, Any] = {}
         dask.config.set({key: value}, config=nested)
@@ -73,12 +74,15 @@ class Handover:
         self.lost: dict[str, str] = {}  # reasons by key
         self._with_python = with_python
         self._defaults = dask.config.merge(*dask.config.defaults)
+
         files: dict[Any, Any] = {}
         for file in dask.config.collect_yaml(dask.config.paths):
             _merge(files, file)
+
         values = dict(_changed((), config, {} if complete else self._defaults, files))
         values |= _unset_variables(config, self._defaults, files)
         values |= {tuple(key.split(".")): [] for key in emptied}
+
         self.variable: str = dask.config.serialize(_nested(self._within_size(values, math.inf if complete else _MAX_BYTES)))
         self.pickled = [self._pickled(name, section) for name, section in config.items()] if with_python else []
 
@@ -107,6 +111,7 @@ class Handover:
                     found.append((not self._is_for_command(path), len(json.dumps([path, plain])) + 2 * len(path), path, plain))
                     continue
             self._omit(path, "it is not a string, number, list or mapping with string keys")
+
         fitting = {}
         for _, size, path, plain in sorted(found):
             if size <= limit:
@@ -152,6 +157,7 @@ def _changed(above: Path, config: Mapping[Any, Any], defaults: Any, files: Any) 
             yield from _changed(path, value, _get(defaults, name), _get(files, name))
         elif _get(files, name) is not _ABSENT or not _is_same(value, _get(defaults, name)):
             yield path, value
+
     if above[:1] == ("distributed",) and isinstance(files, Mapping):  # the program has replaced a mapping that a file sets
         for name in files:
             if _get(config, name) is _ABSENT:

@@ -56,6 +56,7 @@ class DirectTCP(Comm):
         self.handshake_options = comm.handshake_options
         self._local_address = comm.local_address
         self._peer_address = comm.peer_address
+
         stream: Any = comm.stream
         read = stream.read_bytes(sys.maxsize, partial=True)  # data still in Tornado's read buffer
         self._bytes = bytearray(read.result() if read.done() else b"")
@@ -67,14 +68,17 @@ class DirectTCP(Comm):
         self._incoming: deque[Any] = deque()  # received messages, as frames or Decoded
         self._order = threading.Lock()  # held while taking from _incoming, so messages are handled in order
         self._reader: asyncio.Future[None] | None = None  # awaited by read(); None while the event loop is handling a message
+
         self._parser = self._parse()
         self._missing = next(self._parser)
         self._receiving = threading.Lock()  # held while reading from the socket
         self._receiver = 0  # ID of the thread in receive_until, or 0
+
         self._wakeup = os.pipe()
         self._poll = select.poll()
         self._poll.register(self._socket, select.POLLIN)
         self._poll.register(self._wakeup[0], select.POLLIN)
+
         # The event loop watches this epoll object instead of the socket, so that a
         # thread can suspend the loop's reads while it reads itself.
         self._readiness = select.epoll()
@@ -205,6 +209,7 @@ class DirectTCP(Comm):
                 count = len(data)
             else:
                 count = self._socket.recv_into(self._missing)
+
             if count:
                 self._missing = self._parser.send(count)
                 disconnected = False
@@ -236,6 +241,7 @@ class DirectTCP(Comm):
             if size <= CHUNK:
                 yield None
                 continue
+
             memory = host_array(size)
             missing = memory[len(self._bytes) :]
             memory[: len(self._bytes)] = self._bytes
@@ -243,6 +249,7 @@ class DirectTCP(Comm):
             while len(missing):
                 missing = missing[(yield missing) :]
             return memory
+
         taken = self._bytes[:size]
         del self._bytes[:size]
         return memoryview(taken)
@@ -257,16 +264,19 @@ class DirectTCP(Comm):
         """
         if not self._receiving.acquire(blocking=False):
             return
+
         self._receiver = threading.get_ident()
         try:
             if not self._closed:
                 self._readiness.modify(self._socket, 0)
+
             while not done() and not self._closed:
                 ready = [file for file, _ in self._poll.poll(None if deadline is None else max(0, deadline - time.monotonic()) * 1000)]
                 if not ready:
                     return
                 if self._wakeup[0] in ready:
                     os.read(self._wakeup[0], 100)
+
                 if self._socket.fileno() in ready:
                     if not self._receive():
                         return
@@ -293,6 +303,7 @@ class DirectTCP(Comm):
                     self._incoming.popleft()
                 else:
                     self._incoming[0] = Decoded(message)
+
         if self._incoming:
             self._loop.call_soon_threadsafe(self._wake_reader)
 

@@ -23,11 +23,14 @@ async def complete(client: Any) -> None:
         warnings.warn(
             "gevent has patched threading, so the client's methods return coroutines instead of results; "
             "call gevent.monkey.patch_all(thread=False)", RuntimeWarning, stacklevel=1)
+
     if client.cluster is not None or client.scheduler is not None:
         return
+
     if client._start_arg is None and client.scheduler_file is None and not client._startup_kwargs:
         client._start_arg = os.environ.get("GDASK_SCHEDULER_ADDRESS") or None
         client.scheduler_file = None if client._start_arg else os.environ.get("GDASK_SCHEDULER_FILE")
+
     found = None
     if client.scheduler_file is not None:
         found = await _read_file(client.scheduler_file)
@@ -40,6 +43,7 @@ async def complete(client: Any) -> None:
                 "that `gdask env` prints on the cluster's machine, or set distributed.comm.tls.ca-file, client.cert and client.key "
                 "in the Dask configuration"
             )
+
     if found is not None and client.connection_args["ssl_context"] is None:
         client.security = found
         client.connection_args = client.rpc.connection_args = found.get_connection_args("client")
@@ -57,9 +61,11 @@ async def _read_file(path: str) -> Security | None:
             break
         except (FileNotFoundError, ValueError):
             await asyncio.sleep(0.05)
+
     written = content.get("security", {})  # absent in files written by a Dask scheduler
     if token := written.get("token"):
         gdask_token.remember(content["address"], token)
+
     client = written.get("client", {})
     return _certificates(written.get("ca_file"), client.get("cert"), client.get("key"))
 
@@ -72,6 +78,7 @@ def current_address(path: str) -> str | None:
         address = str(content["address"])
     except (OSError, ValueError, KeyError):
         return None
+
     if token := content.get("security", {}).get("token"):
         gdask_token.remember(address, token)
     return address

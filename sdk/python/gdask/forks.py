@@ -49,6 +49,7 @@ class InheritedClient(distributed.Client):
 def _after_fork() -> None:
     for connection in list(connections):
         connection.abandon()
+
     for client in list(getattr(distributed.Client, "_instances", ())):
         kind = type(client)
         if any(base.__module__ == "gdask.client" for base in kind.__mro__) and not isinstance(client, InheritedClient):
@@ -56,6 +57,7 @@ def _after_fork() -> None:
             client.generation += 1  # futures of an earlier generation release nothing
             client._refcount_lock = threading.RLock()  # a thread of the parent may have held it
             client.__class__ = type(kind.__name__, (InheritedClient, kind), {})
+
     if _inherited:
         for comm in list(getattr(Comm, "_instances", ())):
             if finalizer := getattr(comm, "_finalizer", None):

@@ -74,9 +74,11 @@ def pickled(function: Any) -> Pickled | None:
     """Return the cached pickle of a function, or None if it might differ from the one that Dask would compute now."""
     if type(function) is not types.FunctionType or cloudpickle.list_registry_pickle_by_value() or _has_custom_token(function):
         return None
+
     known = _known.get(function)
     if known is not None and known.is_current(function):
         return known
+
     _known.pop(function, None)
     try:
         known = Pickled(function)
@@ -84,6 +86,7 @@ def pickled(function: Any) -> Pickled | None:
         return None
     if not known.is_current(function):  # another thread changed it while it was being pickled
         return None
+
     _known[function] = known
     return known
 
@@ -108,6 +111,7 @@ class _Snapshot:
         self._scopes: dict[int, int] = {}  # functions with the same globals also share them after unpickling
         positions: dict[int, int] = {}
         found: list[Any] = [function]
+
         for position, value in enumerate(found):  # grows during the loop
             if type(value) in _CONSTANTS:
                 self.values.append(value)
@@ -122,6 +126,7 @@ class _Snapshot:
         kind = type(value)
         if kind is types.FunctionType:
             return self._inspect_function(value)
+
         if kind is tuple or kind is frozenset:
             if not PLAIN.issuperset(map(type, value)):
                 return tuple(value)
@@ -132,6 +137,7 @@ class _Snapshot:
             return (getattr(value, "__origin__", None), *value.__args__, *getattr(value, "__metadata__", ()))
         elif value is not types.NoneType:
             self.layout.append(_importable_name(value))
+
         self.values.append(value)
         return ()
 
@@ -142,23 +148,28 @@ class _Snapshot:
         self.layout.append((module, name, function.__name__, is_found))
         if is_found and module != "__main__":
             return ()
+
         code = function.__code__
         scope = function.__globals__
         self.values.append(code)
         if id(code) not in self.names:
             self.names[id(code)] = code, sorted(_names_in(code) | _MODULE_GLOBALS)
+
         used = tuple(filter(scope.__contains__, self.names[id(code)][1]))
         self.layout.append((used, self._scopes.setdefault(id(scope), len(self._scopes))))
         parts = [function.__doc__, function.__defaults__, *map(scope.__getitem__, used)]
         if function.__closure__:
             parts += [cell.cell_contents for cell in function.__closure__]
+
         if function.__dict__ or function.__annotations__ or function.__kwdefaults__ is not None:
             for mapping in (function.__dict__, function.__annotations__, function.__kwdefaults__ or {}):
                 self.layout.append(len(mapping))
                 parts += (*mapping, *mapping.values()) if type(mapping) is dict else [mapping]
+
         if PLAIN.issuperset(map(type, parts)):
             self.values += parts
             return ()
+
         for package in [part for part in parts if type(part) is types.ModuleType and part.__package__]:
             self.layout.append((len(sys.modules), next(reversed(sys.modules))))  # submodules are pickled in import order
             parts += _submodules(package.__name__, code.co_names)

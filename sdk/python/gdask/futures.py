@@ -99,6 +99,7 @@ class State(FutureState):
         """Block until the task is done, and return False on timeout. Do not call this from the event loop."""
         if self.done():
             return True
+
         deadline = None if timeout is None else time.monotonic() + timeout
         done = threading.Event()
 
@@ -164,6 +165,7 @@ async def all_done(states: Collection[State]) -> None:
     waiting = [state for state in states if not state.done()]
     if any(state.done() and state.status != "finished" for state in states):
         return
+
     unfinished = set(map(id, waiting))
 
     def count(state: State) -> None:

@@ -41,6 +41,7 @@ class ShareObjects(distributed.WorkerPlugin):
         await worker.listen("inproc://")
         _redirect(address.partition("://")[0])
         _shortcuts[address] = _Shortcut(worker.listeners[-1].contact_address.removeprefix("inproc://"), worker.scheduler.address)
+
         send = worker.batched_send
 
         def send_without_copy(message: dict[str, Any]) -> None:

@@ -24,20 +24,24 @@ def prepare(cluster: SpecCluster | None, options: Mapping[str, Any]) -> dict[str
     jobqueue = sys.modules.get("dask_jobqueue")
     if not jobqueue or not isinstance(cluster, jobqueue.JobQueueCluster):
         return dict(options)
+
     host = options.get("host")
     interface = options.get("interface")
     protocol = options.get("protocol")
     if not host and not interface:
         host = "0.0.0.0"
     options = {**options, "host": host}
+
     if given := cluster._job_kwargs["security"]:  # configured by the user
         if not given.require_encryption:
             _enable_token(cluster)
         return options
+
     chosen = security.for_cluster(None, host, interface, protocol)
     if not chosen.require_encryption:
         _enable_token(cluster)
         return options
+
     if not cluster.shared_temp_directory:
         cluster.shared_temp_directory = _shared_directory()
     cluster.security = chosen

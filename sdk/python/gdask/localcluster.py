@@ -106,6 +106,7 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
     if (port := given.pop("diagnostics_port", None)) is not None:
         warnings.warn("The `diagnostics_port` parameter is deprecated; use `dashboard_address`", DeprecationWarning, stacklevel=3)
         given.setdefault("dashboard_address", port)
+
     for name in ("n_workers", "threads_per_worker"):
         if (number := given.get(name)) is not None and number < 0:
             raise ValueError(f"{name} must be at least 0, got {number}")
@@ -113,28 +114,35 @@ def _for_dask(given: dict[str, Any]) -> dict[str, Any]:
         given["threads_per_worker"] = CPU_COUNT if given.get("n_workers") else None
     if given.get("worker_dashboard_address") is False:
         given["worker_dashboard_address"] = None
+
     if given.get("worker_config") is None:
         given.pop("worker_config", None)
     elif given.get("worker_class") in _KNOWN_CLASSES:
         raise TypeError("worker_config requires a custom worker class; pass worker_class too")
+
     if given.get("worker_class") in _KNOWN_CLASSES:  # custom classes may accept any keyword
         known = _keywords()
         for name in given:
             commandline.check_keyword("LocalCluster", name, known)
+
     protocol = given.get("protocol")
     host = given.get("host") or given.get("ip")
     inproc = _is_inproc_in_dask(given)
     if protocol and protocol.startswith("inproc"):  # cannot cross process boundaries
         protocol = None
+
     given["security"] = security.for_cluster(given.get("security"), host, given.get("interface"), protocol)
     if protocol is None and not (host and "://" in host):
         given["protocol"] = "tls://" if given["security"].require_encryption else "tcp://"
+
     given["worker_class"] = _worker_class(given)
     if issubclass(given["worker_class"], PythonWorker) and given.get("processes") is None:
         given["processes"] = True
+
     in_threads = not given.get("processes") and issubclass(given["worker_class"], distributed.Worker)
     if inproc and in_threads and gdask_compat.usable("in-process workers"):
         given["plugins"] = (*(given.get("plugins") or ()), inprocess.ShareObjects())
+
     if issubclass(given["worker_class"], PythonWorker) and given["worker_class"].imports_main and given.get("n_workers") != 0:
         programinfo.main_module()  # in a worker that imports a script without a guard, fail before starting anything
     return given
@@ -153,10 +161,12 @@ def _worker_class(given: dict[str, Any]) -> type:
     in_threads = given.get("processes") is not None and not given["processes"]
     if in_threads and wanted in (None, "dask"):
         return distributed.Worker
+
     own = {*inspect.signature(distributed.LocalCluster).parameters, "dashboard"}  # Dask warns about "dashboard" and overrides it
     options = {name: value for name, value in given.items() if name not in own or name in ("host", "protocol", "security")}
     if given.get("worker_services"):
         options["worker_services"] = True
+
     if wanted in (None, "python"):
         if in_threads:
             options["processes=False"] = True

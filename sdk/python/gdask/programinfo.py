@@ -68,12 +68,14 @@ def described(
         file = stack.enter_context(tempfile.TemporaryFile())
         pickle.dump(description, file)
         file.flush()
+
         copies = {"description": fcntl.fcntl(file, fcntl.F_DUPFD_CLOEXEC, _FIRST_FILE)}
         for name, number in files.items():
             with suppress(OSError):  # a closed output stream
                 copies[name] = fcntl.fcntl(number, fcntl.F_DUPFD_CLOEXEC, _FIRST_FILE)
         for number in copies.values():
             stack.callback(os.close, number)
+
         passed = {name: [number, os.fstat(number).st_dev, os.fstat(number).st_ino] for name, number in copies.items()}
         inline = _inline(description, passed) if for_worker else None
         yield {"GDASK_PYTHON_WORKER_PROGRAM": inline or json.dumps(passed)}, list(copies.values())

@@ -56,6 +56,7 @@ class PythonWorker(ProcessWorker):
             for name in pythonoptions.unknown_keywords(options):
                 commandline.check_keyword(f"worker class {cls.worker_class}", name, pythonoptions.KEYWORDS | pythonoptions.NOT_FOR_PYTHON)
             found = [*pythonoptions.values_for_dask(options), *(pythonoptions.settings_for_dask(options) if cls.runs_python() else ())]
+
         if found:
             raise TypeError(
                 f"the {cls.worker_class} worker class does not support {', '.join(found)}; omit it, "
@@ -68,10 +69,12 @@ class PythonWorker(ProcessWorker):
         config = options.get("worker_config")
         if not isinstance(config, Mapping | None):
             raise TypeError(f"worker_config must be a dict, got {type(config).__name__}")
+
         try:
             text = json.dumps(dict(config or {}), default=as_json, ensure_ascii=False, allow_nan=False)  # YAML rejects surrogate pairs
         except (TypeError, ValueError) as error:
             raise TypeError(f"worker_config for worker class {cls.worker_class} cannot be sent as JSON: {error}") from None
+
         if "." in cls.worker_class or ":" in cls.worker_class:
             return {"GDASK_PYTHON_CLASS_CONFIG": text}  # also tells the command that the class exists
         return {f"GDASK_PLUGINS__WORKER__{cls.worker_class.upper()}__CONFIG": text} if config else {}
@@ -79,6 +82,7 @@ class PythonWorker(ProcessWorker):
     def __init__(self, scheduler: str, name: Any = None, **options: Any) -> None:
         self.check(options)
         super().__init__(scheduler, name, **options)
+
         self.scheduler_addr = scheduler
         self.nthreads: int = options.get("nthreads") or CPU_COUNT
         self.resources = options.get("resources")
@@ -88,6 +92,7 @@ class PythonWorker(ProcessWorker):
         limit = parse_memory_limit(options.get("memory_limit", "auto"), self.nthreads, logger=logger)
         self.memory_manager = SimpleNamespace(memory_limit=limit)
         self._first_address: str | None = None
+
         # Each new task process writes its identity to this file before the worker
         # registers, so the file is never staler than the scheduler.
         self._report = programinfo.unnamed_file()
@@ -103,6 +108,7 @@ class PythonWorker(ProcessWorker):
             "memory-limit": self.memory_manager.memory_limit or 0,
             "runtimes": ",".join(self.runtimes) if self.runs_python() else "",  # listing python starts it before the worker joins
         }
+
         variables = self.env | self._config_variable(self.options) | security.scheduler_environment(self.security)
         variables |= programinfo.interpreter() | {
             "GDASK_PYTHON_WORKER_NUMBERED": "1" if isinstance(self.name, int) else "",
@@ -151,6 +157,7 @@ class PythonWorker(ProcessWorker):
         """The worker's address, which changes on every restart."""
         if self.status != Status.running:
             return None
+
         # There is no current report if the class runs no Python, its wrapper has closed
         # the file, or a nanny plugin has switched to a Dask worker.
         address: str | None = self._reported("address")
@@ -210,6 +217,7 @@ class PythonWorker(ProcessWorker):
         if cluster := self._former_cluster():
             cluster.workers[self.name] = self  # the nanny is running, so the worker will be back
             return
+
         address = self.worker_address
         if address is not None and self.is_alive():
             self.status = Status.closing

@@ -74,6 +74,7 @@ class _Scheduler(PooledRPCCall):
             while True:
                 while self.client._link.holding and self.client.status == "connecting":  # the next scheduler may be elsewhere, or outdated
                     await asyncio.sleep(0.02)
+
                 connection = self.client._link.connection
                 try:
                     return await call(**arguments)
@@ -122,15 +123,18 @@ class ReconnectingClient(distributed.Client):
         self._unsent: deque[Message] = deque()  # in submission order across all threads
         self._sending = threading.Lock()  # the holder sends for all threads, and may access _sent
         self._threads_send = False  # threads send directly, bypassing the event loop
+
         self._link = SchedulerLink()
         self._counted_at = 0.0  # time of the last heartbeat that counted as missed
         self._in_event_handler = False  # no messages are read until the program's handler returns
         self._stream: Any = None  # the connection on which resume-client was sent; set only with the send lock
         self._outdated = False  # the client has refused a scheduler since it last connected
         self._abandoned_changes = False  # the client has given up waiting for a confirmation
+
         self._loss = ""  # why the scheduler lacked the tasks of _resubmitted
         self._resubmitted: set[Key] = set()
         self._unrecoverable: set[Key] = set()  # lost in the last reconnect
+
         super().__init__(*args, **options)
 
     @property
@@ -164,6 +168,7 @@ class ReconnectingClient(distributed.Client):
         if self.status not in ("running", "closing", "connecting", "newly-created"):
             super()._send_to_scheduler(msg)  # raises the usual error
             return
+
         self._unsent.append(msg)
         if self._threads_send:
             self._send_unsent()
@@ -211,6 +216,7 @@ class ReconnectingClient(distributed.Client):
                 return
             super()._send_to_scheduler_safe(msg)
             return
+
         msg = sent.add(msg)
         if self.status == "running" and not self._link.holding:
             self._send(msg)
@@ -232,11 +238,14 @@ class ReconnectingClient(distributed.Client):
         super()._heartbeat()
         if self._sent is None or self.status != "running" or self._link.holding or self._cluster_is_stopping():
             return
+
         with self._exclusive_send():
             self._send_confirmation_request()
+
         now = time.monotonic()
         if now - self._counted_at < HEARTBEAT_SPACING or self._in_event_handler:
             return
+
         self._counted_at = now
         self._link.heartbeat_sent()
         if self._link.missed_heartbeats > MISSED_HEARTBEATS:
@@ -266,11 +275,13 @@ class ReconnectingClient(distributed.Client):
             arguments: Any
             for arguments in (self.connection_args, self.rpc.connection_args):
                 arguments["handshake_overrides"] = {**arguments.get("handshake_overrides", {}), "gdask-sends-tasks": True}
+
         before = self.scheduler_comm
         with streamstart.checked_by(self._check_epoch):
             await super()._ensure_connected(timeout=timeout)
         if self.scheduler_comm is before or self.scheduler_comm is None:
             return
+
         with self._exclusive_send():
             self._link.connected()
             if self._on_gdask():
@@ -286,6 +297,7 @@ class ReconnectingClient(distributed.Client):
         if self._link.stream_started(epoch, start.get("gdask_lost", "")):
             self._outdated = False
             return
+
         error = ConnectionError(
             f"its epoch is {epoch.number}, but this client has seen {self._link.newest.number}: the scheduler has been replaced by a "
             "later one; stop it, or start it with the current state directory"
@@ -310,6 +322,7 @@ class ReconnectingClient(distributed.Client):
                     "close-stream": self._link.shutdown_announced,
                 }
             )
+
         self._link.resume_requested(sent)
         sent.connection_lost()
         keys = self._kept_keys()
@@ -336,6 +349,7 @@ class ReconnectingClient(distributed.Client):
         assert self._sent
         if not self._link.resume_acknowledged():
             return
+
         confirmed = self._sent.confirmed > 0
         loss = self._link.explain_loss(known, known and self._sent.confirm(received), confirmed)
         if known and not loss:
@@ -345,10 +359,12 @@ class ReconnectingClient(distributed.Client):
             resend = self._sent.replay(failed, received)
         if self._link.resending(received):  # no progress: a message may be breaking the connection
             resend = self._without_unsendable(resend)
+
         computed = set(self._sent.keys_of(resend))
         for key in (*unfinished, *computed.intersection(unknown)):
             if key in self.futures and self.futures[key].status != "pending":
                 self._handle_retried_key(key)
+
         terminal = ("error", "cancelled")  # a graph that could not be read has an error, but no tasks
         lost = [key for key in unknown if key not in computed and key in self.futures and self.futures[key].status not in terminal]
         self._loss = loss or "The task was cancelled or its data was lost while this client was disconnected from the scheduler"
@@ -356,8 +372,10 @@ class ReconnectingClient(distributed.Client):
         self._unrecoverable = set(lost)
         for key in lost:
             self._cancel_as_lost(key)
+
         self._link.resent()
         self._send(*resend)
+
         seconds = time.monotonic() - self._link.lost_at
         text = "Reconnected to scheduler %s after %.1f s: %d futures resumed (%d resubmitted), %d lost%s"
         why = f". {loss}; datasets, queues, variables and locks may be lost too" if loss else ""
@@ -472,6 +490,7 @@ class ReconnectingClient(distributed.Client):
         close = super().close
         if not self._has_unconfirmed_changes():
             return close(timeout)
+
         delays = self._until_confirmed(self._timeout if timeout in (no_default, None) else parse_timedelta(timeout, "s"))
 
         async def close_later() -> None:
@@ -500,17 +519,21 @@ class ReconnectingClient(distributed.Client):
         if not link.connection_lost(time.monotonic()):  # hold messages before other threads can see the new connection
             await super()._reconnect()
             return
+
         limit = parse_timedelta(dask.config.get("gdask.client.reconnect-timeout", None), "s")
         if limit is None:
             limit = max(self._timeout, RESTART_TIMEOUT) if link.expects_successor() else self._timeout
+
         address = self._address
         logger.warning("Lost connection to scheduler %s; keeping futures and trying to reconnect for %g s", address, limit)
         self.scheduler_comm = None
         self.rpc.remove(address, reason="lost connection to the scheduler")
+
         if error := await self._connect_until(link.lost_at + limit):
             tried = time.monotonic() - link.lost_at
             message = f"The client lost its connection to scheduler {address} and could not reconnect within {tried:.1f} s: {error}"
             logger.error(message)
+
             if self._has_unconfirmed_changes():
                 self._abandon_changes()
             self._cancel_futures(message)
@@ -540,6 +563,7 @@ class ReconnectingClient(distributed.Client):
         while self.status == "connecting":
             if self.cluster is not None and self._cluster_is_stopping():
                 return self._cluster_stop_reason()
+
             self._follow_scheduler_file()
             started = time.monotonic()
             timeout = min(dial_timeout, max(deadline - started, 0.1))
@@ -557,6 +581,7 @@ class ReconnectingClient(distributed.Client):
                     return error
                 reached = isinstance(error, asyncio.TimeoutError)  # the scheduler is there, but busy
                 dial_timeout = 2 * dial_timeout if reached else min(2 * dial_timeout, MAX_DIAL_TIMEOUT)
+
             await asyncio.sleep(delay)
             delay = min(2 * delay, 1)
         return None

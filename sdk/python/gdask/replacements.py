@@ -63,6 +63,7 @@ def _subprocess_scheduler(scheduler_kwargs: dict[str, Any] | None = None, timeou
 def _subprocess_worker(scheduler: str, worker_class: Any = None, name: Any = None, worker_kwargs: dict[str, Any] | None = None) -> object:
     default = inspect.signature(subprocess.SubprocessCluster).parameters["worker_class"].default
     options = {"name": name} | (worker_kwargs or {})
+
     # Compare by identity: if the program asked for Dask's Nanny explicitly, the string
     # is equal to the default but is a different object.
     if worker_class is default or workerchoice.is_for_gdask(worker_class):

@@ -50,6 +50,7 @@ class Spec:
         if isinstance(value, distributed.Future):
             self.dependencies[value.key] = value
             return {FUTURE: value.key}
+
         value = _unwrapped(value)
         if isinstance(value, (list, tuple, range)):
             return [self._plain(item, f"{path}[{i}]", depth + 1) for i, item in enumerate(value)]
@@ -91,6 +92,7 @@ class Spec:
         if isinstance(value, datetime.timedelta):
             seconds, rest = divmod(abs(total := _nanoseconds(value)), 10**9)
             return f"{'-' if total < 0 else ''}{seconds}.{rest:09}".rstrip("0").rstrip(".") + "s"
+
         advice = "pass a future for it from client.compute" if hasattr(value, "__dask_graph__") else "convert it to plain values"
         raise TypeError(f"{self._subject(path)} is a {type(value).__name__}, which cannot be sent; {advice}")
 
@@ -101,11 +103,13 @@ class Spec:
     def _check(self, value: Any, schema: Any, path: str) -> None:
         if not isinstance(schema, dict) or (isinstance(value, dict) and FUTURE in value):
             return
+
         names = _strings(schema.get("type"))
         form = str(schema.get("format"))
         if names and not any(_has_type(value, name, form) for name in names):
             expected = [FORMATS.get(form, TYPES[name]) if name == "string" else TYPES[name] for name in names if name != "null"]
             raise TypeError(f"{self._subject(path)} is {KINDS[type(value)]}, expected {' or '.join(expected) or 'null'}")
+
         if isinstance(value, list) and "prefixItems" not in schema:
             for i, item in enumerate(value):
                 self._check(item, schema.get("items"), f"{path}[{i}]")
@@ -120,6 +124,7 @@ class Spec:
                 valid = f"; valid fields: {', '.join(sorted(properties))}" if properties else "; it takes no fields"
                 raise ValueError(f'{self._subject(path)} has an unknown field "{name}"{did_you_mean(name, properties) or valid}')
             self._check(item, properties.get(name, others), f"{path}.{name}")
+
         for name in _strings(schema.get("required")):
             if name not in value:
                 raise ValueError(f'{self._subject(path)} is missing the required field "{name}"')
@@ -133,6 +138,7 @@ def _unwrapped(value: Any) -> Any:
         return os.fspath(value)
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+
     numpy = sys.modules.get("numpy")
     if numpy and isinstance(value, (numpy.generic, numpy.ndarray)) and value.dtype.kind in "biufUO":  # times would become integers
         return value.tolist()

@@ -57,9 +57,11 @@ class RuntimeTasks(shortcalls.ShortCalls):
                 raise RuntimeError(f"cannot submit to runtime {runtime}: the client is {self.status}; await it first if it is asynchronous")
             raise RuntimeError(
                 f"cannot submit to runtime {runtime}: the scheduler is Dask's or an early gdask's; run a current `gdask scheduler`")
+
         spec = runtimespec.Spec(runtime, value)
         if self.status == "running":  # otherwise the client is reconnecting or closed
             self._check_spec(spec)
+
         task = _encode(spec, options)
         key = task["key"]
         with self._refcount_lock:
@@ -123,12 +125,16 @@ def _encode(spec: runtimespec.Spec, options: Mapping[str, Any]) -> dict[str, Any
         key = f"{prefix}-{hashlib.sha256(data).hexdigest()[:32] if options['pure'] else uuid.uuid4().hex}"
     validate_key(key)
     tasks.check_keys([key])
+
     task = {**tasks.fields_of(key, shortcalls.annotations_of(options)), "key": key, "runtime": spec.runtime}
+
     # The scheduler unwraps this frame, so workers receive plain msgpack.
     task["run_spec"] = Serialized({"serializer": "gdask", "type": "msgpack"}, [data])
     task["dependencies"] = msgpack.unpackb(msgpack.packb(list(spec.dependencies), default=int), use_list=False)
+
     if task.get("retries", 0) < 0:
         raise ValueError(f"invalid retries {task['retries']}: must not be negative")
+
     if (timeout := parse_timedelta(options["timeout"], "s")) is not None:
         if not 0 < timeout < math.inf:
             raise ValueError(f"invalid timeout {options['timeout']!r}: must be positive, or None for no limit")

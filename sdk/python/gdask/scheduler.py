@@ -70,6 +70,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
     def __init__(self, **options: Any) -> None:
         command.check_platform("gdask.Scheduler")
         scheduleroptions.check(options)
+
         given = options.get("security")
         self.security = security.for_cluster(Security(**given) if isinstance(given, Mapping) else given)
         self.options = {**options, "security": self.security}
@@ -84,8 +85,10 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         self._loop = asyncio.get_running_loop()
         self._started: asyncio.Future[None] = self._loop.create_future()
         self._exited = self._loop.create_future()
+
         self.options = jobqueue.prepare(self._cluster(), self.options)
         self.security = self.options["security"]
+
         self.process = self._spawn()
         try:
             await self._started
@@ -101,6 +104,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         cluster = self._cluster()
         shares_config = not getattr(cluster, "processes", True)  # tasks see every value, so the program works as it does with Dask
         config.warn(cluster, logger.warning if shares_config else warnings.warn)
+
         environment = config.environment() | _interpreter() | scheduleroptions.environment(self.options)
         arguments = [command.find(), "scheduler", *scheduleroptions.arguments(self.options)]
         read = self._in_loop(lambda output: self._read(*output))
@@ -131,6 +135,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         """Handle one line of the command's output. The scheduler's Python code prints directly to this program's."""
         if stream == 2:
             self._in_note = line.startswith(NOTE) or (self._in_note and line.startswith("  "))
+
         if line.startswith("Scheduler at:"):
             self.address = line.split()[-1]
             self._loop.call_later(_DASHBOARD_TIMEOUT, self._start)
@@ -155,6 +160,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
             return
         if self.status != Status.running:
             return  # requested shutdown
+
         self.why_ended = f"The scheduler at {self.address} exited: {self._describe_exit(status)}"
         self.status = Status.failed if status else Status.closed
         if status:
@@ -236,10 +242,12 @@ async def _without_scheduler(cluster: SpecCluster, why: str) -> None:
     """
     if cluster.status != Status.running:
         return
+
     failed = cluster.scheduler is not None and cluster.scheduler.status == Status.failed
     for client in list(distributed.Client._instances):
         if client.cluster is cluster and client.loop is not None:
             client.loop.add_callback(_close_client, client, why)
+
     if cluster.scheduler_comm:
         await cluster.scheduler_comm.close_rpc()  # otherwise requests would wait for a new scheduler at this address
     if failed:

@@ -42,6 +42,7 @@ class SchedulerLink:
         self.restarted_on: int | None = None  # last connection on which the scheduler announced a restart
         self.missed_heartbeats = 0
         self.lost_at = 0.0
+
         self.epoch = Epoch()  # of the latest connection
         self.newest = Epoch()  # of the latest scheduler that had a journal
         self._resumed_in = Epoch()  # of the scheduler whose state the futures reflect
@@ -57,6 +58,7 @@ class SchedulerLink:
         """Record a scheduler's reply to the registration. Return False if a later scheduler has replaced it."""
         if epoch.cluster == self.newest.cluster and epoch.number < self.newest.number:
             return False
+
         self.epoch = epoch
         self._incomplete = incomplete
         if epoch.cluster:
@@ -78,6 +80,7 @@ class SchedulerLink:
         before = self._resumed_in
         now = self.epoch
         self._resumed_in = now
+
         if self._incomplete and now != before:
             return f"The scheduler restarted with an incomplete journal ({self._incomplete})"
         if known:

@@ -59,6 +59,7 @@ def arguments(options: Mapping[str, Any]) -> list[str]:
     protocol = (protocol or "").removesuffix("://")
     if protocol == "inproc":  # cannot cross process boundaries
         protocol = "tcp"
+
     flags = {
         "host": host, "protocol": protocol, "port": _one("port", options.get("port")) or 0,
         "dashboard-address": _dashboard_address(options, host), "dashboard-prefix": _dashboard_prefix(options),
@@ -82,14 +83,17 @@ def _dashboard_address(options: Mapping[str, Any], host: str | None) -> str:
     address = options.get("dashboard_address")
     if address is False:
         return "none"
+
     if isinstance(address, str):
         address = address.split(",")
     if isinstance(address, (list, tuple)) and len(address) > 1:
         warnings.warn(f"the gdask dashboard supports only one address; using the first of {address}", stacklevel=5)
     if isinstance(address, (list, tuple)):
         address = address[0]
+
     if address is None:
         return "none" if options.get("dashboard") is False else ":8787"
+
     text = str(address)
     text = ":" + text if text.isdigit() else text
     return (host or "") + text if text.startswith(":") else text

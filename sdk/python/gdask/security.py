@@ -34,16 +34,19 @@ def for_cluster(
         return temporary()
     if security:
         raise TypeError(f"security must be True or a distributed.Security object, got {security!r}")
+
     configured = Security()
     if host and "://" in host:
         scheme, host = host.split("://", 1)
         protocol = protocol or scheme
+
     if protocol and protocol.removesuffix("://") != "tls":
         return configured
     if not protocol and not configured.require_encryption and not _is_reachable(host, interface):
         return configured
     if not all(configured.get_tls_config_for_role(role)["cert"] for role in _ROLES):
         return temporary()
+
     configured = copy.copy(configured)
     configured.require_encryption = True  # makes cluster managers choose the tls protocol
     return configured
@@ -66,9 +69,11 @@ def scheduler_environment(security: Any) -> dict[str, str]:
     for role in _ROLES:
         of_role = security.get_tls_config_for_role(role)
         values.update({f"{role.upper()}__CERT": of_role["cert"], f"{role.upper()}__KEY": of_role["key"]})
+
     if security.tls_ca_file:
         versions = {ssl.TLSVersion.TLSv1_2: "1.2", ssl.TLSVersion.TLSv1_3: "1.3"}
         values.update(MIN_VERSION=versions.get(security.tls_min_version), MAX_VERSION=versions.get(security.tls_max_version))
+
     variables = {f"GDASK_DISTRIBUTED__COMM__TLS__{name}": value for name, value in values.items() if value}
     if security.require_encryption:
         variables["GDASK_DISTRIBUTED__COMM__REQUIRE_ENCRYPTION"] = "true"
@@ -81,6 +86,7 @@ def _is_reachable(host: str | None, interface: str | None) -> bool:
         host = get_ip_interface(interface)
     elif host is None:  # local cluster managers default to loopback
         return False
+
     if host.count(":") < 2 or host.startswith("["):  # otherwise it is a bare IPv6 address
         host, _ = parse_host_port(host, 0)
     try:

@@ -42,13 +42,16 @@ class SentMessages:
     def __init__(self, limit: int) -> None:
         self.limit = limit  # maximum total size of the graphs, in bytes
         self.size = 0
+
         self.confirmed = 0  # number of messages known to have arrived
         self.unconfirmed: deque[tuple[Message, int]] = deque()  # (message, size)
         self.unconfirmed_size = 0
+
         self.graphs: dict[Graph, None] = {}  # in the order sent
         self.wanted: dict[Key, Graph | None] = {}  # None if created elsewhere, or if the graph was too large to keep
         self.released: list[tuple[Key, Graph]] = []  # released keys that other tasks may still need
         self.queried: deque[list[tuple[Key, Graph]]] = deque()  # released keys awaiting the scheduler's reply
+
         self.in_background: set[Key] = set()  # keys passed to fire_and_forget
         self.topics: dict[str, Message] = {}
         self.markers: deque[Message] = deque(maxlen=MARKERS)  # requests to publish wait for these, also when they are repeated
@@ -78,6 +81,7 @@ class SentMessages:
             self.topics[message["topic"]] = message
         elif operation == "unsubscribe-topic":
             self.topics.pop(message["topic"], None)
+
         self.unconfirmed.append((message, size))
         self.unconfirmed_size += size
         return message
@@ -89,10 +93,12 @@ class SentMessages:
         if self.size + size > self.limit or creates_actors(message):  # a recreated actor would have lost its state
             self.wanted.update(dict.fromkeys(keys - self.wanted.keys()))
             return message
+
         message = with_own_data(message)
         graph = Graph(message, size, keys)
         self.graphs[graph] = None
         self.size += size
+
         for key in keys:
             if before := self.wanted.get(key):
                 self.released.append((key, before))
@@ -125,6 +131,7 @@ class SentMessages:
             if key in still:
                 self.released.append((key, graph))
                 continue
+
             graph.keys.discard(key)
             self.in_background.discard(key)
             if not graph.keys and graph in self.graphs:
@@ -164,6 +171,7 @@ class SentMessages:
             if graph := graphs.get(id(message)):
                 message = graph.resend(done)
             messages.append(message)
+
         messages = [message for message in messages if message["op"] not in GRAPHS or message["keys"]]
         created = set(self.keys_of(messages))
         if background := list(self.in_background & created):

@@ -72,9 +72,11 @@ class ShortCalls(distributed.Client):
         stream = self.scheduler_comm
         if stream is before or not isinstance(stream, BatchedSend):
             return
+
         comm: Any = stream.comm
         self._takes_tasks = bool(comm.remote_info.get("gdask-takes-tasks"))
         self._takes_shared_parts = bool(self._scheduler_identity.get("gdask_shared_parts"))
+
         if self._takes_tasks:
             stream.please_stop = True  # it has not started sending yet
             self.scheduler_comm: Any = Stream(comm)
@@ -101,6 +103,7 @@ class ShortCalls(distributed.Client):
         """Handle a batch that only reports finished tasks. Return False to leave it to the event loop."""
         if any(message["op"] != "key-in-memory" for message in messages):
             return False
+
         handle: Any = self._stream_handlers["key-in-memory"]
         for message in messages:
             del message["op"]
@@ -140,14 +143,17 @@ class ShortCalls(distributed.Client):
         with self._refcount_lock:
             if key in self.futures:
                 return Future(key, self)
+
         if not keywords and (task := tasks.encode_plain_call(key, function, args)):
             return self._send_tasks(tasks.message([task], [key]))[key]
+
         try:
             parsed: Any = {name: parse_input(value) for name, value in keywords.items()}
             encoded, large = tasks.encode(graphs.Graph({key: Task(key, func, *map(parse_input, args), **parsed)}), {}, ())
         except Exception:
             encoded = []
             large = 0
+
         if not encoded or (large and large > _large_graph_threshold()):
             return super().submit(func, *args, key=key, **keywords)  # reports the error or the warning
         return self._send_tasks(tasks.message(encoded, [key]))[key]
@@ -155,13 +161,16 @@ class ShortCalls(distributed.Client):
     def _graph_to_futures(self, expr: Any, keys: Any, *args: Any, **options: Any) -> Any:
         if not self._takes_tasks or args:
             return super()._graph_to_futures(expr, keys, *args, **options)
+
         keys = list(dict.fromkeys(keys))
         annotations = annotations_of(options)
         for key in keys:
             validate_key(key)
         tasks.check_keys(keys)
+
         actors = options.get("actors")
         actors = () if actors is None or actors is False else set(keys if actors is True else self._expand_key(actors))
+
         with _gc_paused():
             try:  # this can take minutes, so it must not hold a lock that the event loop needs
                 graph = graphs.materialize(expr, keys, options.get("internal_priority"))
@@ -170,6 +179,7 @@ class ShortCalls(distributed.Client):
                 return self._fail_graph(expr, keys, error)
             if large > _large_graph_threshold():
                 _warn_large_graph(expr)
+
             message = tasks.message(encoded, keys, options.get("fifo_timeout", 0), code=self._code(), annotations=annotations)
             return self._send_tasks(message)
 
@@ -224,6 +234,7 @@ class ShortCalls(distributed.Client):
     def _release_now(self) -> None:
         if not self._released:
             return
+
         with self._refcount_lock:  # a key leaves the queue and `futures` in one step, as seen by threads that submit
             while self._released:
                 key, generation = self._released.popleft()
@@ -251,6 +262,7 @@ class ShortCalls(distributed.Client):
             self._flush_now()
             states = [future._state for future in found if type(future._state) is State]
             await all_done(states)
+
             small = {state.key: data for state in states if state.status == "finished" and (data := state.small_result) is not None}
             others = [future for future in found if future.key not in small or future._state.status != "finished"]
             if not others or (small and errors == "raise"):
@@ -258,6 +270,7 @@ class ShortCalls(distributed.Client):
                 results = {key: pickle.loads(data) for key, data in small.items()}
                 results.update(zip([future.key for future in others], fetched))
                 return [results[future.key] for future in found] if is_flat else pack_data(shape, results)
+
         return await super()._gather(futures, errors=errors, direct=direct, local_worker=local_worker)
 
 

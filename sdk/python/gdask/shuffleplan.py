@@ -21,6 +21,7 @@ def add(header: dict[str, Any], barrier: Any) -> None:
     spec = getattr(barrier, "spec", None)
     if spec is None or not gdask_compat.usable("shuffle plans"):
         return
+
     partitions = list(spec.output_partitions)
     header["gdask-shuffle"] = {
         "run": dumps(spec.create_new_run(worker_for={}, span_id=None).run_spec),

@@ -54,11 +54,13 @@ class Scheduler(ClosesWithCluster, ssh.Scheduler):
         options["security"] = security.for_cluster(given, options["host"], options.get("interface"), options.get("protocol"))
         if cluster:
             cluster.security = options["security"]
+
         config = daskconfig.Handover(daskconfig.current(), with_python=False)
         config.warn(cluster)
         environment = {daskconfig.VARIABLE: config.variable}
         await _run(self, "-m gdask.remotescheduler", {
             "arguments": scheduleroptions.arguments(options), "environment": environment | scheduleroptions.environment(options)})
+
         line = await _wait_for(self, "Scheduler at:", host)
         self.address = line.split()[-1]
         self.log = asyncio.create_task(_log(self))
@@ -74,13 +76,16 @@ class Worker(ssh.Worker):
         settings = daskconfig.current(_certificates(cluster.security if cluster else Security()))
         config = daskconfig.Handover(settings, with_python=False, complete=True)
         config.warn(cluster)
+
         worker = {"cls": self.worker_class, "opts": self.kwargs}
         if workerchoice.is_for_gdask(self.worker_class):
             worker = {"cls": "gdask.sshcluster.remote_worker", "opts": {**self.kwargs, "worker_class": _name_of(self.worker_class)}}
+
         spec = dict.fromkeys(range(self.n_workers), worker)
         await _run(self, f'-c "{_WORKER}"', {
             "arguments": [self.scheduler, "--spec", json.dumps(spec, default=pythonworker.as_json)],
             "environment": {daskconfig.VARIABLE: config.variable}})
+
         for _ in range(self.n_workers):
             await _wait_for(self, "worker at", str(self.address))
         self.log = asyncio.create_task(_log(self))
@@ -145,6 +150,7 @@ def _certificates(given: Security) -> dict[str, Any]:
     roles = {role: given.get_tls_config_for_role(role) for role in ("worker", "client")}
     if not roles["worker"]["cert"]:
         return {}
+
     tls: dict[str, Any] = {role: {"cert": text(of_role["cert"]), "key": text(of_role["key"])} for role, of_role in roles.items()}
     tls["ca-file"] = text(roles["worker"]["ca_file"])
     return {"distributed": {"comm": {"require-encryption": given.require_encryption, "tls": tls}}}

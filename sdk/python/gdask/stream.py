@@ -30,6 +30,7 @@ class Stream:
     def __init__(self, comm: Comm) -> None:
         self.comm = comm = take_over(comm)
         comm.allow_offload = False  # skip distributed's size check; large payloads are already pickled
+
         self._unsent: deque[Any] = deque()
         self._writing = threading.Lock()  # never waited on: the holder writes for all threads
         self._loop = asyncio.get_running_loop()
@@ -49,6 +50,7 @@ class Stream:
         """Send messages now or with the next batch."""
         if self.closed():
             raise CommClosedError(f"{self.comm!r} is already closed")
+
         self._unsent.extend(messages)
         now = self._loop.time()
         if all(message["op"] == "client-releases-keys" for message in messages):
@@ -92,6 +94,7 @@ class Stream:
             finally:
                 if done:
                     self._writing.release()
+
             if not done:
                 return
 

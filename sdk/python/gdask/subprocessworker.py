@@ -37,6 +37,7 @@ class ProcessWorker(ServerProcess):
         self._loop = asyncio.get_running_loop()
         self._started: asyncio.Future[str] = self._loop.create_future()
         self._exited = self._loop.create_future()
+
         self.process = self._spawn(self._read, self._in_loop(self._handle_exit))
         try:
             self.address = await self._own_address(await self._started)
@@ -76,9 +77,11 @@ class ProcessWorker(ServerProcess):
             return message[2].startswith("gdask: ") and message[1] == "WARN"  # about the machine, so every worker would repeat it
         if not self._has_joined and line.startswith("gdask: no worker has joined scheduler "):  # a slow start is not a problem
             return True
+
         self._in_note = not self._has_joined and (line.startswith(NOTE) or (self._in_note and line.startswith("  ")))
         if not self._in_note:
             return False
+
         scheduler = getattr(getattr(self._owner(), "scheduler", None), "process", None)
         return isinstance(scheduler, ChildProcess) and line in list(scheduler.lines)  # every worker would repeat the note
 

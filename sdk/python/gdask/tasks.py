@@ -64,10 +64,12 @@ def encode_plain_call(key: str, function: functions.Pickled, args: tuple[Any, ..
     """Encode a call without options. Return None unless all arguments are futures or small, plain values."""
     if not key.isascii() or not _PLAIN_OR_FUTURE.issuperset(map(type, args)):
         return None
+
     task: dict[str, Any] = {"key": key, "runtime": "python"}
     if not PLAIN.issuperset(map(type, args)):
         task["dependencies"] = list({arg.key for arg in args if type(arg) is Future})
         args = tuple(map(parse_input, args))
+
     data = pickle.dumps(Call(key, function.in_calls, args, {}), 5)
     task["run_spec"] = Pickled({"pickled-obj": data, "compression": []}, [])
     return task if len(data) <= LARGE_TASK else None
@@ -84,12 +86,14 @@ def encode(graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any]
     specs = RunSpecs(graph.nodes, shares, functions.stateless_pickle)
     tasks = []
     large = 0
+
     for key, node in graph.nodes.items():
         header, buffers = specs.encode(key, node)
         if (size := size_of(header, buffers)) > LARGE_TASK:
             large += size
         if type(key) is str and key.startswith(BARRIER_PREFIX):
             shuffleplan.add(header, node)
+
         fields = _fields(_annotations_of(key, annotations, graph)) if varying else common
         task = {"key": key, "run_spec": Pickled(header, buffers), **fields}
         if dependencies := node.dependencies:
@@ -99,6 +103,7 @@ def encode(graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any]
         if actors and key in actors:
             task["actor"] = True
         tasks.append(task)
+
     _make_sendable(tasks)
     return tasks, large
 
@@ -139,6 +144,7 @@ def _make_sendable(tasks: list[dict[str, Any]]) -> None:
         raise ValueError(
             f"the graph's {len(tasks):,} tasks need about {format_bytes(size)} for keys and dependencies, and the limit is "
             f"{format_bytes(MAX_GRAPH_SIZE)}; use larger chunks, or persist the graph in parts")
+
     if size is None:
         for task in tasks:
             task["key"] = _encodable_key(task["key"])

@@ -36,6 +36,7 @@ def resolve(weight: float | None) -> float:
         weight = dask.config.get(SETTING, 1)
     if isinstance(weight, bool) or not isinstance(weight, numbers.Real) or not 0 < float(weight) < math.inf:
         raise ValueError(f"{name} must be a positive, finite number, such as 2 for twice the default share of threads; got {weight!r}")
+
     if weight != 1:
         gdask_compat.require("client weights", f"Remove {name} to use the default weight.")
     if not gdask_compat.problem("client weights"):
@@ -54,6 +55,7 @@ def describe_program(client_id: str = "") -> str:
         name = os.path.basename(os.environ.get("JPY_SESSION_NAME", "")) or "notebook"
     if named := re.fullmatch(r"(\w+-.+)-[0-9a-f-]{36}", client_id):  # Dask's IDs are CLASS-NAME-UUID or CLASS-UUID
         name += f" as {named[1]}"
+
     try:
         user = getpass.getuser()
     except (KeyError, OSError, ImportError):  # the user ID has no name, as in many containers

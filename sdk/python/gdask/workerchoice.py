@@ -31,12 +31,14 @@ def choose(wanted: str | type | None, options: dict[str, Any], python: type[Pyth
         if options.get("worker_config") is not None:
             raise TypeError("worker_config requires a custom worker class; pass worker_class too")
         return distributed.Nanny if pythonoptions.only_for_dask(options) or not gdask_compat.usable("python workers") else python
+
     if not isinstance(wanted, (str, type)):
         raise TypeError(f"worker_class must be a class or its name, not {wanted!r}; pass its configuration as worker_config={{...}}")
     if wanted in ("Nanny", "Worker"):
         return distributed.Nanny if wanted == "Nanny" else distributed.Worker
     if isinstance(wanted, str) and _is_dotted(wanted):
         wanted = _import(wanted)
+
     if not isinstance(wanted, str):
         if not is_for_gdask(wanted):
             return wanted
@@ -48,11 +50,13 @@ def choose(wanted: str | type | None, options: dict[str, Any], python: type[Pyth
         if wanted == "dask" and listed.get("builtin", True):  # an installed plugin takes precedence
             return distributed.Nanny
         worker = _worker_of(python, wanted, tuple(listed.get("runtimes") or ()))
+
     if worker.runs_python():
         gdask_compat.require("python workers", _USE_DASK)
     worker.check(options)
     if isinstance(wanted, type):
         wanted(**(options.get("worker_config") or {}))  # validates it
+
     if worker.runtimes == ("go",):
         warnings.warn(
             f"worker class {wanted} runs only Go functions, so Python tasks will wait; rebuild it with the current gdask SDK, "
@@ -97,6 +101,7 @@ def _worker_of(python: type[PythonWorker], name: str, runtimes: tuple[str, ...])
         if not programinfo.main_module().keys() & {"init_main_from_name", "init_main_from_path"}:
             raise TypeError(f"workers cannot import worker class {name} from a notebook or interactive session; move it to a module")
         imports_main = True
+
     attributes = {"worker_class": name, "runtimes": runtimes, "imports_main": imports_main, "__module__": python.__module__}
     return type(python.__name__, (python,), attributes)
 

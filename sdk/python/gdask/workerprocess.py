@@ -32,15 +32,19 @@ async def run() -> None:
     lifeline = int(os.environ.pop("GDASK_LIFELINE"))
     with open(int(os.environ.pop(OPTIONS)), "rb") as file:
         config, worker_class, arguments, keywords = pickle.load(file)
+
     for name, section in config:
         try:
             dask.config.config.update(pickle.loads(section))
         except Exception as error:
             warnings.warn(f"ignoring {name} in dask.config, because unpickling it failed: {error!r}", stacklevel=1)
+
     if isinstance(worker_class, str):
         worker_class = import_term(worker_class)
+
     orphaned = asyncio.Event()
     asyncio.get_running_loop().add_reader(lifeline, orphaned.set)  # only becomes readable at EOF
+
     level = keywords.get("silence_logs")
     with silence_logging_cmgr(level) if level else nullcontext():
         async with worker_class(*arguments, **keywords) as worker:

@@ -72,6 +72,7 @@ def _untested() -> str:
     releases = _releases().values()
     if all(_numbers(OLDEST) <= _numbers(release) <= newest for release in releases):
         return ""
+
     effects = _effects(name for name, part in PARTS.items() if not part.essential)
     accept = f", or set {ACCEPT}={max(releases, key=_numbers)} to use the faster code anyway" * (max(map(_numbers, releases)) > newest)
     return (
@@ -122,6 +123,7 @@ def _difference(owner: str, name: str, parameters: str | None) -> str:
         return "is missing"
     except (TypeError, ValueError):
         return "is not a function"
+
     stars: dict[Any, str] = {inspect.Parameter.VAR_POSITIONAL: "*", inspect.Parameter.VAR_KEYWORD: "**"}
     actual = [stars.get(p.kind, "") + p.name for p in signature.parameters.values() if p.name != "self"]
     expected = [p.rstrip("?") for p in parameters.replace(",", " ").split() if not p.endswith("?") or p[:-1] in actual]

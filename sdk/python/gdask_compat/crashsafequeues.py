@@ -104,9 +104,11 @@ class Coordinator:
     async def _request(self, operation: str, plain: Method, fields: Fields) -> Any:
         if not self._is_open():
             return await plain(**fields)
+
         request = _Request(operation, fields | self._prepare(operation, fields))
         if operation in TIMED and (timeout := parse_timedelta(fields.get("timeout"))) is not None:
             request.deadline = time.monotonic() + timeout
+
         try:
             return await (self._send_numbered(request) if operation in NUMBERED else self._send(request))
         except _Unreachable as unreachable:
@@ -138,6 +140,7 @@ class Coordinator:
         last: Fields = self._free.pop() if self._free else {"gdask_lane": uuid.uuid4().hex, "gdask_number": 0}
         number = {**last, "gdask_number": last["gdask_number"] + 1}
         request.fields |= number
+
         lanes = self._free
         try:
             response = await self._send(request)
@@ -150,8 +153,10 @@ class Coordinator:
             raise
         finally:
             lanes.append(number)
+
         if request.operation not in CLAIMS or not response:
             return response
+
         fields = request.fields | {"locks": response} if "locks" in request.fields else request.fields
         self._held[_lock_id(fields)] = _Request(CLAIMS[request.operation], fields, epoch=request.epoch)
         self._start_watching()
@@ -170,6 +175,7 @@ class Coordinator:
         drops = 0
         reached = time.monotonic()
         failure: BaseException = CommClosedError("the client lost its connection and did not reconnect")
+
         while True:
             slow = False
             if self._is_connected():
@@ -177,6 +183,7 @@ class Coordinator:
                 is_new = False
                 epoch = request.epoch
                 started = time.monotonic()
+
                 try:
                     comm = await self._rpc.pool.connect(self._rpc.addr, timeout=dial_timeout)
                     is_new = comm not in self._epochs
@@ -184,6 +191,7 @@ class Coordinator:
                 except (OSError, asyncio.TimeoutError) as error:
                     if comm is not None and not _is_lost(comm, error):
                         raise
+
                     failure = error
                     if comm is None:
                         slow = isinstance(error.__cause__, asyncio.TimeoutError) and dial_timeout < MAX_DIAL_TIMEOUT
@@ -196,6 +204,7 @@ class Coordinator:
                 finally:
                     if comm is not None:
                         self._rpc.pool.reuse(self._rpc.addr, comm)
+
             if not self._is_open() or drops >= MAX_DROPS or time.monotonic() - reached > MAX_OUTAGE:
                 raise CommClosedError(f"Scheduler {self._rpc.addr} did not answer {request.operation}: {failure}") from failure
             if not slow and request.is_overdue():
@@ -209,11 +218,13 @@ class Coordinator:
             self._held.clear()
             self._abandoned.clear()
             raise _NoJournal
+
         for number in list(self._abandoned):  # first, because they may give back the items or locks that this request wants
             await self._call(comm, "coordination_abandon", number)
             if number in self._abandoned:
                 self._abandoned.remove(number)
                 self._free.append(number)
+
         request.sent = True
         request.epoch = self._epochs[comm]
         return await self._call(comm, request.operation, request.current_fields())
@@ -242,6 +253,7 @@ class Coordinator:
             await asyncio.sleep(0 if self._abandoned else WATCH_INTERVAL)
             if not self._is_open():
                 return
+
             try:
                 with suppress(_NoJournal):
                     await self._claim(await self._send(_Request("coordination_epoch", {})))

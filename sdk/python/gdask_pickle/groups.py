@@ -53,6 +53,7 @@ class Template:
         self._checks_main = not registered
         if registered:
             self._own.pickler.globals_ref = shared.pickler.globals_ref  # functions of one module keep sharing their globals
+
         memo: Memo = shared.pickler.memo.copy()
         self._start = _Output(False).pickler
         self._start.memo = dict(_without_main(memo))
@@ -60,6 +61,7 @@ class Template:
         first = self.dumps(samples[0])
         if first is None or (not by_value and b"__main__" in self.data):
             raise pickle.PicklingError("the tasks have their own functions or classes, which must be pickled by value")
+
         references = (_reference(index) for index, value in memo.values() if not _is_negligible(value))
         self._references = [reference for reference in references if reference in first[0]]
 
@@ -70,6 +72,7 @@ class Template:
             data, buffers = self._own.dump(node)
         except Exception:
             return None
+
         if self._checks_main and b"__main__" in data:  # workers have a different __main__
             return None
         # A task must not load objects that it does not use: they may be large, or need modules that its worker lacks.

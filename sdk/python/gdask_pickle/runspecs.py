@@ -46,6 +46,7 @@ class RunSpecs:
             if self._shares:
                 return self._without(template, template.buffers, 0, data, buffers)
             return _whole(template.data + data, template.buffers + buffers)
+
         data, buffers, definition = self._pickler.dumps(node)
         if definition and self._shares and not _is_barrier(key):
             start = data.find(definition.data[:16])  # searching for all of it would take longer than pickling a short call
@@ -70,6 +71,7 @@ class RunSpecs:
         defined = len(definition.data) if definition else 0
         if len(data) - defined <= SMALL_TASK and defined <= SMALL_DEFINITION and not buffers:
             return None
+
         try:  # the order of a graph's tasks varies between processes, but its run specs should not
             chosen = [*heapq.nsmallest(2, keys), max(keys)]
         except TypeError:
@@ -91,6 +93,7 @@ def _groups(nodes: Mapping[Any, GraphNode]) -> Iterator[list[Any]]:
     for key, node in nodes.items():
         if isinstance(node, Task):
             layers[key[0] if type(key) is tuple and key else None].append(key)
+
     calls: defaultdict[Any, list[Any]] = defaultdict(list)
     for layer, keys in layers.items():
         if layer is not None and len(keys) >= MIN_GROUP_SIZE:
@@ -101,6 +104,7 @@ def _groups(nodes: Mapping[Any, GraphNode]) -> Iterator[list[Any]]:
             function = nodes[key].func  # type: ignore[attr-defined]
             word = name.partition("-")[0].rstrip("0123456789") if type(name) is str else None
             calls[word, id(function if type(function) is types.FunctionType else type(function))].append(key)
+
     for keys in calls.values():
         if len(keys) >= MIN_GROUP_SIZE and not any(map(_is_barrier, keys)):
             yield keys

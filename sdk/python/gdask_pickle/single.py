@@ -66,6 +66,7 @@ class TaskPickler:
                 definition = self._define(node.func)
                 return pickle.dumps(Call(node.key, Loaded(definition.data) if definition else node.func, node.args, {}), 5), definition
             value = Call(node.key, node.func, node.args, node.kwargs)
+
         file = io.BytesIO()
         pickler = _Pickler(file, 5, buffer_callback=buffers.append)
         pickler.define = self._define
@@ -112,6 +113,7 @@ class _Pickler(pickle.Pickler):
     def reducer_override(self, value: Any) -> Any:
         if value is Task or (type(value) is not types.FunctionType and not isinstance(value, type)):
             return NotImplemented
+
         definition = self.define(value)
         if definition is None:
             return NotImplemented

@@ -46,6 +46,7 @@ def sorted_table(data: Any, keys: Any, without: Any) -> Any:
     omitted = [] if without is None else [without]
     if not all(has_fixed_type(column.dtype) for column in columns):
         return to_arrow(data).drop(omitted).take(order)
+
     places = numpy.empty_like(order)
     places[order] = numpy.arange(len(order))
     schema = to_arrow(data.iloc[:1]).schema

@@ -89,6 +89,7 @@ class Worker(distributed.Worker):
         process = self.process
         self.memory_manager.data = self.state.data = Data(process, self.connection_args, self.transitions.unreported)
         this: Any = self  # the views do not match the types of Dask's attributes
+
         # The views are read-only, which is safe because a ChainMap writes only to its first mapping.
         running: Any = Transformed(process.running, lambda thread, run: run.key)
         tasks: Any = TaskStates(process, self.transitions.tasks)
@@ -115,6 +116,7 @@ class Worker(distributed.Worker):
         setproctitle(f"dask worker [{self.address}]")
         self.periodic_callbacks.clear()  # the Go worker does this work
         self.periodic_callbacks["metrics"] = PeriodicCallback(self.send_metrics, METRICS_INTERVAL)
+
         # As in Dask, context variables that dask_setup sets reach tasks, but not Client.run.
         self.handler_context = contextvars.copy_context()
         await self.preloads.start()
@@ -158,6 +160,7 @@ class Worker(distributed.Worker):
             time.sleep(outages.RETRY_DELAY)  # it gives up after its own timeout, which would fail a task that started later
         if self._client is not None and self._client.status == "closed":
             self._client = None
+
         client = super()._get_client(timeout)
         if client is not self.watched_client:
             self.watched_client = client
@@ -187,6 +190,7 @@ class Worker(distributed.Worker):
                 value = await value if isawaitable(value) else value
                 msgpack.packb(value)
                 values[name] = value
+
         if values and not self.stopping:
             self.process.request("change-worker", {"metrics": values})
 
@@ -201,6 +205,7 @@ class Worker(distributed.Worker):
             msgpack.packb(msg)
         except Exception:
             raise TypeError(f"Message must be msgpack serializable. Got {type(msg)=} instead.") from None
+
         if isinstance(msg, dict) and topic != self.address:  # Dask's scheduler adds this field too
             msg = {**msg, "worker": self.address}
         with suppress(RuntimeError):  # like Dask, drop the event while the scheduler is unreachable

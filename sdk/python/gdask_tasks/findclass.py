@@ -40,6 +40,7 @@ def find(name: str) -> tuple[Any, str]:
         cls = import_class(name)
         version = getattr(sys.modules.get(name.partition(".")[0]), "__version__", None)
         return cls, version if isinstance(version, str) else "0.0.0"
+
     found = [e for e in entry_points() if e["name"] == name]
     if len(found) > 1:
         raise ClassError(f"the packages {' and '.join(e['package'] for e in found)} both provide it; uninstall one, or use a dotted name")
@@ -62,6 +63,7 @@ def import_class(path: str) -> type:
             if not hasattr(sys.modules.get(module), outer):  # otherwise it is a nested class
                 raise ClassError(f"no module named {e.name!r}; install its package for this interpreter, or add it to PYTHONPATH") from None
             attributes = f"{outer}.{attributes}"
+
     for attribute in attributes.split("."):
         if not hasattr(found, attribute):
             raise ClassError(f"{getattr(found, '__file__', None) or found.__name__} has no class {attribute!r}")
@@ -117,11 +119,13 @@ def probe(name: str) -> None:
     sys.stdout.flush()
     out = os.fdopen(os.dup(1), "w")
     os.dup2(2, 1)  # modules may print when they are imported
+
     response: dict[str, Any] = {"python": sys.executable, "installed": [] if is_dotted(name) else entry_points()}
     if is_dotted(name) or any(e["name"] == name for e in response["installed"]):
         try:
             response["class"] = describe(name, config)
         except BaseException as e:  # includes SystemExit
             response["error"] = explain(e)
+
     sys.stdout = out
     print(json.dumps(response))

@@ -86,6 +86,7 @@ def handle(worker: Any, frames: list[bytes]) -> list[bytes]:
         message = mainthread.decode(loads, frames) if len(frames) > 1 else loads(frames)  # pickles are in the later frames
     except Exception as e:
         return encode(error_message(e, status="uncaught-error"))
+
     if message["op"] == "gdask-start":
         return encode(startup.start(worker, list(message["preload"] or ()), list(message["preload_argv"] or ())))
     if message["op"] == "gdask-load-class":
@@ -104,9 +105,11 @@ def handle(worker: Any, frames: list[bytes]) -> list[bytes]:
     if message["op"] == "gdask-outage-began":
         outages.begin()
         return encode(None)
+
     if message["op"] == "gdask-connected":
         outages.end(message["outage"])
         credentials.use_scheduler(worker.process.welcome, message["scheduler"])
+
     if message["op"] in NOTICES:
         if worker.instance is not None:
             worker.instance.loop.add_callback(NOTICES[message.pop("op")], worker.instance, message)

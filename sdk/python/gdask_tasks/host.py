@@ -92,12 +92,14 @@ class Process:
     def request(self, op: str, body: Any = None, run: int | None = None) -> Any:
         if self.is_forked():
             raise RuntimeError(f"cannot send request {op!r} to the worker from a forked child; do this in the process that runs the task")
+
         number = next(self.request_ids)
         reply = self.pending_replies[number] = concurrent.futures.Future()
         message = messages.Message()
         request: Request = {"id": number, "op": op, "body": body if body is None or type(body) in (dict, list) else message.value(body)}
         if run is not None:
             request["run"] = run
+
         self.control.send_encoded(message.pack({"request": request}))
         return reply.result()
 
@@ -125,6 +127,7 @@ class Process:
         message = self.control.receive()
         if message is None:
             exit_now("the worker rejected the connection; see the worker's log for details")
+
         self.start(message["welcome"])
         start_thread(self.read_control, message)
         mainthread.run(self.loop)
@@ -142,6 +145,7 @@ class Process:
     def start(self, welcome: Welcome) -> None:
         self.welcome = welcome
         self.shares_memory = self.control.shares_memory = AVAILABLE and welcome.get("shared_memory", False)
+
         if self.program:
             self.program.started(welcome)
         else:
@@ -149,10 +153,12 @@ class Process:
                 logging.getLogger(name).handlers.clear()
                 logging.getLogger(name).propagate = True
             log_to_worker(welcome.get("log_level") or "info")
+
         start_thread(self.watch_groups)
         start_thread(self.idle.watch)
         if welcome.get("profile_interval"):
             start_thread(self.profile.record, welcome["profile_interval"])
+
         taskworker.started(self)
         self.loop = mainthread.start()
         memory.tune()
@@ -177,18 +183,21 @@ class Process:
             self.idle.note_activity()
         for cancel in message.get("cancel") or ():
             self.cancel(cancel["run"])
+
         if message.get("no_files"):
             connection.paused_until = time.monotonic() + SENDING_TIME
         if message.get("heap_limit"):
             pool.limit = message["heap_limit"]
         if message.get("connect"):
             self.add_threads(message["connect"])
+
         if request := message.get("request"):
             arguments = request, message["frames"], message.get("files_lost", False)
             if request["id"]:
                 start_thread(self.handle_request, *arguments)
             else:  # one-way request: handle it before the next message
                 self.handle_request(*arguments)
+
         if message.get("answer"):
             self.receive_reply(message["answer"])
         if message.get("stop"):
@@ -228,6 +237,7 @@ class Process:
         try:
             if files_lost:
                 raise RuntimeError(FILES_LOST)
+
             if request["op"] in FORWARDED:
                 body = self.handle_forwarded(message, request, frames)
             elif request["op"] in self.operations:
@@ -237,6 +247,7 @@ class Process:
             message.pack({"answer": {"id": request["id"], "body": body}})
         except Exception as e:
             message = messages.Message().pack({"answer": {"id": request["id"], "error": text_of(e)}})
+
         if request["id"]:
             self.control.send_encoded(message)
 
@@ -266,6 +277,7 @@ class Process:
         while self.running and time.monotonic() < deadline:
             time.sleep(0.01)
         taskworker.stop(self, max(0.1, deadline - time.monotonic()))
+
         # Skip interpreter finalization, which takes a third of a second with large
         # libraries loaded.
         atexit._run_exitfuncs()
@@ -307,6 +319,7 @@ class Process:
         message = messages.Message(get.get("serializers"), context)
         exact = get.get("exact", False)
         encoded = []
+
         for handle in get["get"]:
             count = len(message.frames)
             try:
@@ -331,6 +344,7 @@ class Process:
             except Exception:
                 run.unreadable = i["key"]
                 raise
+
         annotations = run.annotations if run._message.get("annotations") else None
         context = taskworker.new_context(run)  # after unpickling, since a module may set context variables when it is imported
         execute: Any = self.execute_in_span if annotations and "span" in annotations else self.execute

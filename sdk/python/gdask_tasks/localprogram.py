@@ -35,6 +35,7 @@ class LocalProgram:
             if name in self.files:
                 os.dup2(self.files[name], number)
                 os.close(self.files[name])
+
         try:
             self.import_main()
             self.parent.take_config()
@@ -53,6 +54,7 @@ class LocalProgram:
         # A program without an `if __name__ == "__main__"` guard gets the usual
         # multiprocessing error instead of starting clusters recursively.
         this._inheriting = True
+
         try:
             spawn.prepare(main)
         except RuntimeError as error:

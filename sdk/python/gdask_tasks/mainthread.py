@@ -45,6 +45,7 @@ def start() -> asyncio.AbstractEventLoop:
     task_context = contextvars.copy_context()
     loop = _loop = asyncio.new_event_loop()
     asyncio.set_event_loop(loop)
+
     # Once the loop handles any signal, every signal wakes it. Otherwise the handler of a
     # signal that another thread received would not run while the loop is idle.
     if signal.getsignal(signal.SIGURG) == signal.SIG_DFL:
@@ -70,6 +71,7 @@ def decode(load: Callable[..., T], /, *args: Any) -> T:
     thread = threading.get_ident()
     if _loop is None or thread == _main:  # the main thread must not wait for the lock, whose holder may be waiting for it
         return load(*args)
+
     with _decoding:
         outer, _decoder = _decoder, thread
         try:

@@ -91,6 +91,7 @@ class Heap:
         if not (allocators.glibc() and hasattr(c, "mallinfo2") and has_default_thresholds() and os.path.exists("/proc/self/statm")):
             self.next_check = float("inf")
             return
+
         pointer = ctypes.c_void_p
         size = ctypes.c_size_t
         c.mallinfo2.restype = Mallinfo
@@ -106,6 +107,7 @@ class Heap:
         """Release free memory if much has accumulated. This is fast enough to call before every batch of tasks."""
         if time.monotonic() < self.next_check or not self.lock.acquire(blocking=False):
             return
+
         start = time.thread_time()
         share = CHECK_SHARE
         try:
@@ -114,10 +116,12 @@ class Heap:
                 self.release_huge_pages()
                 overhead = self.after_huge = self.overhead()
                 share = RELEASE_SHARE
+
             if overhead > self.after_all + RELEASE_ALL_ABOVE * self.threads:
                 allocators.release()
                 overhead = self.after_all = self.overhead()
                 share = RELEASE_SHARE
+
             self.after_huge = min(self.after_huge, overhead)
             self.after_all = min(self.after_all, overhead)
         except OSError:
@@ -158,6 +162,7 @@ class Heap:
                 if largest < HUGE_PAGE * 3 // 2:
                     break
                 borrow(largest - 24)  # less the block's header
+
             if (top := c.mallinfo2().keepcost) >= 2 * HUGE_PAGE:  # the report omits the free end of the heap
                 borrow(top - 64)
         finally:
@@ -172,6 +177,7 @@ class Heap:
         stream = ctypes.c_void_p(c.open_memstream(ctypes.byref(text), ctypes.byref(length)))
         if not stream:
             return b""
+
         c.malloc_info(0, stream)
         c.fclose(stream)
         report = ctypes.string_at(text, length.value)

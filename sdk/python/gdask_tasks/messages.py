@@ -123,6 +123,7 @@ def load_value(value: Any, parts: list[Any]) -> Any:
         return [load_value(item, parts) for item in value]
     if kind is not dict:
         return value
+
     if len(value) == 1:
         [(mark, place)] = value.items()
         if mark == SERIALIZED:
@@ -140,6 +141,7 @@ def load_serialized(parts: list[Any], place: int) -> Any:
             return load_value(unpack(own[0]), own[1:])
         value = decode(Framed(parts, place).load)
         return value.copy() if "shape" in header and not value.flags.writeable else value
+
     if "compression" in header:
         own = decompress(header, own)
     return decode(merge_and_deserialize, header, own)
@@ -151,6 +153,7 @@ def load_pickled(parts: list[Any], place: int) -> Any:
     count = header["num-sub-frames"]
     if not count:
         return decode(constants.loads, header["pickled-obj"])
+
     own = parts[place + 1 : place + 1 + count]
     if any(header.get("compression") or ()):
         own = decompress(header, own)

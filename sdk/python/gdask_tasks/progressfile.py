@@ -27,6 +27,7 @@ class ProgressFile:
         self.pack = msgpack.Packer(unicode_errors="surrogateescape").pack
         self.path = ""
         self.memory: Any = bytearray(SIZE)
+
         try:
             directory = os.path.join(local_directory, "python", "running")
             os.makedirs(directory, exist_ok=True)

@@ -60,12 +60,14 @@ def describe(run: Run, value: Any, start: int, memory_target: float) -> Result:
     if run.is_actor:
         result["kept"] = True
         return result
+
     if result["nbytes"] > memory_target:
         check_spillable(run.key, value)
     if messages.is_plain(value):
         result["value"] = value
     else:
         result["kept"] = True
+
     if result["nbytes"] <= LARGEST and pickles_wholly(value):
         result["pickled"] = pickle.dumps(value, 5)
     return result
@@ -107,18 +109,22 @@ def describe_error(run: int, error: BaseException, start: int) -> Result:
         return {**result, "outcome": "reschedule"}
     if isinstance(error, (SystemExit, KeyboardInterrupt)):  # re-raising these would exit the client
         error = RuntimeError(f"the task raised {error!r}").with_traceback(error.__traceback__)
+
     message = error_message(error)
     traceback = error.__traceback__
     while traceback is not None and is_internal(traceback.tb_frame.f_code.co_filename):
         traceback = traceback.tb_next
+
     failure: Failure = {"text": message["exception_text"], "exception": message["exception"].data, "errors": errors_for_go(error)}
     limit = dask.config.get("distributed.admin.max-error-length")
     if omitted := str(error)[limit:]:  # Dask cuts the message there without saying how much is missing
         failure["text"] += f" ... ({len(omitted.encode(errors='replace'))} B more)"
+
     try:
         if len(pickled := dask_pickle.dumps(traceback)) <= limit:
             failure["pickled_traceback"] = pickled
     except Exception:  # the formatted traceback is still sent
         pass
+
     failure["traceback"] = "".join(format_tb(traceback))
     return {**result, "outcome": "failed", "failure": failure}

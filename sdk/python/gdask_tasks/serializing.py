@@ -41,11 +41,13 @@ def frames_of(
     """
     if not serializers and (known := _streams.get(id(value))):
         return dict(known[0]), known[1]
+
     previous = _substituting.set(not exact)
     try:
         header, parts = serialize(value, serializers, on_error="raise" if exact else "message", context=context)
     finally:
         _substituting.reset(previous)
+
     if (type(value) in CONTAINERS or tables.is_arrow(value)) and has_pickled_arrow(header, parts):
         if for_go := tables.pickle_for_go(value):
             header = {"serializer": "pickle", "writeable": [not part.readonly for part in for_go[1:]]}
@@ -78,16 +80,19 @@ def move(value: Any, header: dict[str, Any], parts: list[Any]) -> tuple[Any, lis
         return value, parts
     if large[0] == 0 and (header["serializer"] != "dask" or header["sub-header"].get("pickle")):
         return value, parts  # mostly Python objects, which cannot be shared
+
     shared = list(parts)
     for i in large:
         if sharedmemory.place_of(parts[i]) is None:
             shared[i] = sharedmemory.private_copy(parts[i]) or parts[i]
     if all(new is old for new, old in zip(shared, parts)):
         return value, parts
+
     try:
         moved = deserialize(header, shared)
     except Exception:  # the recipient will get the same error
         return value, shared
+
     if tables.is_arrow(moved):
         _streams[id(moved)] = dict(header), shared
         weakref.finalize(moved, _streams.pop, id(moved)).atexit = False

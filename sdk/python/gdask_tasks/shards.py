@@ -159,6 +159,7 @@ class StoringRun(BatchingRun):
             if isinstance(segment, Segment) and partition_id not in self.received:  # a transfer task may run twice
                 self.received.add(partition_id)
                 segments.append(segment)
+
         if segments:
             try:
                 await self.offload(self.keep, segments)
@@ -234,6 +235,7 @@ class ArrayRun(StoringRun, ArrayRechunkRun):
         is_plain = type(data) is numpy.ndarray and not data.dtype.hasobject
         if not is_plain or data.nbytes < SMALL_SHARD * math.prod(map(len, splits)) or not self.all_read_segments():
             return super()._shard_partition(data, partition_id)
+
         views: defaultdict[str, list[tuple[Hashable, Any, Any]]] = defaultdict(list)
         for split in itertools.product(*splits):
             output, position, region = zip(*split)
@@ -301,14 +303,17 @@ class DataFrameRun(StoringRun, DataFrameShuffleRun):
         outputs = data[self.column].to_numpy() if is_plain else None
         if outputs is None or outputs.ndim != 1 or outputs.dtype.kind not in "iu" or outputs.min() < 0:
             return super()._shard_partition(data, partition_id, **kwargs)
+
         numbers = self.worker_numbers.take(outputs.astype("intp"), mode="clip")
         if numbers.min() < 0:  # like Dask, convert only the needed rows, whose values can decide a column's type
             needed = numbers >= 0
             data = data[needed]
             outputs = outputs[needed]
             numbers = numbers[needed]
+
         if not len(data):
             return {}
+
         counts = numpy.bincount(outputs.astype("intp"))
         if arrowshards.estimate_size(data) < SMALL_SHARD * numpy.count_nonzero(counts) or not self.all_read_segments():
             return self.split_by_worker(data, numbers, partition_id)
@@ -339,6 +344,7 @@ class DataFrameRun(StoringRun, DataFrameShuffleRun):
         addresses = list(self.worker_for.cat.categories)
         counts = counts.tolist()
         slices: defaultdict[str, list[tuple[int, int, int]]] = defaultdict(list)
+
         for output, (count, stop) in enumerate(zip(counts, itertools.accumulate(counts))):
             if count:
                 slices[addresses[self.worker_numbers[output]]].append((output, stop - count, count))
@@ -358,6 +364,7 @@ class DataFrameRun(StoringRun, DataFrameShuffleRun):
         shards = [(label, arrowshards.load(label, view)) for label, view in self.stored(partition_id)]
         if not shards:
             return self.empty_output.copy()
+
         shards.sort(key=lambda shard: shard[0].partition if shard[0] else -1)
         if self.keeps_types:
             if all(label for label, _ in shards):
@@ -367,6 +374,7 @@ class DataFrameRun(StoringRun, DataFrameShuffleRun):
             output = from_pyarrow_table_dispatch(self.empty_output, ordered, use_threads=False)
             if arrowshards.has_types(output, self.empty_output):
                 return output
+
             self.keeps_types = False
             del ordered, output
         return convert_shards(to_dask_format(shards), self.meta, self.column, self.drop_column)

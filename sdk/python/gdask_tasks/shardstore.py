@@ -183,6 +183,7 @@ class Store:
         self.labels: list[Hashable] = []
         self.held: defaultdict[Hashable, list[tuple[int, memoryview]]] = defaultdict(list)  # label number and content, by output
         self.held_bytes = 0
+
         # Four numbers per shard: label, descriptor, offset and size. Objects would take too much memory in a large shuffle.
         self.written: defaultdict[Hashable, array[int]] = defaultdict(lambda: array("q"))
         self.files: dict[int, File] = {}  # by descriptor
@@ -225,6 +226,7 @@ class Store:
             for frame in itertools.chain.from_iterable(each_shard()):
                 content += frame
             return Segment(label, sizes, memoryview(content))
+
         with file.lock:
             offset = file.end
             for frames in each_shard():
@@ -235,8 +237,10 @@ class Store:
         with self.lock:
             if self.closed:
                 return
+
             label = len(self.labels)
             self.labels.append(segment.label)
+
             if isinstance(segment.content, File) and not segment.content.in_memory:
                 self.record(label, segment, segment.content, segment.offset)
             elif self.belongs_on_disk(segment.nbytes, len(segment.sizes)):
@@ -263,14 +267,17 @@ class Store:
         with self.lock:
             if not self.held:
                 return
+
             file = self.file()
             self.overflowed = True
             offset = file.append([view for shards in self.held.values() for _, view in shards])
             self.files[file.descriptor] = file
+
             for output, shards in self.held.items():
                 for label, view in shards:
                     self.written[output].extend((label, file.descriptor, offset, len(view)))
                     offset += len(view)
+
             self.held.clear()
             self.held_bytes = 0
 

@@ -45,6 +45,7 @@ class ShufflePlugin(ShuffleWorkerPlugin):
         storage = self.memory_limiter_disk.limit
         shard_limit = limit // SHARD_SHARE if limit and storage == STORAGE_BUFFER else storage
         self.budget = Budget(shard_limit, PRESSURE_FRACTION * (limit or math.inf))
+
         if limit:
             for limiter, default in (self.memory_limiter_comms, COMM_BUFFER), (self.memory_limiter_disk, STORAGE_BUFFER):
                 if limiter.limit == default:  # the default may exceed the memory limit, and cannot be spilled
@@ -104,6 +105,7 @@ class RunManager(_ShuffleRunManager):
     async def _refresh(self, *args: Any, **kwargs: Any) -> Any:
         run = await outages.repeat(super()._refresh, *args, **kwargs)
         run.scheduler = RepeatingScheduler(self._plugin.worker.scheduler)
+
         if problem := gdask_compat.problem("batched shards"):
             self._plugin.worker.log_event("warn", problem)  # for each run, because clients come and go
         else:

@@ -33,6 +33,7 @@ def write_value(encode_values: Callable[[ToHost], messages.Message], request: di
     [encoded] = messages.unpack(message.out)["values"]
     if encoded != {"value": {messages.SERIALIZED: 1}}:
         raise ValueError(encoded.get("error", "the value has no frames"))
+
     buffers = lay_out([msgpack.packb({messages.SERIALIZED: 0}), *message.frames])
     start = disk_clock()
     file = os.open(request["path"], os.O_WRONLY)

@@ -27,16 +27,19 @@ def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> di
     welcome = worker.process.welcome
     if os.environ.pop(NUMBERED, "") and welcome["name"].isdecimal():
         welcome["name"] = int(welcome["name"])
+
     credentials.use_scheduler(welcome, welcome["scheduler"])
     response = {"status": "OK", "name": welcome["name"]}
     preload = preload or dask.config.get("distributed.worker.preload")
     worker.preloads = preload, preload_argv
+
     if set(preload) - {gdask_token.__name__}:  # gdask_token is already imported and needs no worker
         try:
             response |= worker.get().registration()
             mainthread.task_context = worker.get().preloaded_context
         except Exception as e:
             return {"status": "error", "exception_text": f"preloads {preload}: {error_message(e)['exception_text']}"}
+
     versions = distributed.worker.get_versions()  # type: ignore[attr-defined]  # looked up the same way as in Dask workers
     return response | {"versions": versions, "config": json.loads(json.dumps(dask.config.config, default=repr, skipkeys=True))}
 
@@ -56,6 +59,7 @@ def load_class(process: ClassHost, worker: LazyWorker, request: dict[str, Any]) 
     except BaseException as e:  # includes SystemExit
         text = str(e) if hasattr(e, "problems") else f"{stage}: {findclass.explain(e)}"  # a ConfigError says it all
         return {"status": "error", "exception_text": sendable(text)}
+
     resources |= process.request("identity")["resources"] or {}  # as for classes in Go, options take precedence
     if worker.instance is not None:
         worker.instance.state.total_resources.update(resources)

@@ -92,6 +92,7 @@ class TaskThread:
         message = self.connection.receive()
         if message is None:
             return False
+
         self.process.handle(self.connection, message)
         runs = message.get("runs")
         frames = message["frames"]
@@ -102,8 +103,10 @@ class TaskThread:
             self.process.heap.release_excess()
             self.process.keep_inputs(runs, frames)
             self.run_all(runs, frames)
+
         if message.get("get"):
             self.connection.send_encoded(self.process.encode_values(message))
+
         self.process.idle.note_activity()
         return True
 
@@ -132,16 +135,19 @@ class TaskThread:
         self.waiting.extend(runs)
         if len(runs) > 1:
             self.process.groups.put((self, self.group, time.monotonic() + RETURN_DELAY))
+
         while self.waiting:
             try:
                 message = self.waiting.popleft()
             except IndexError:
                 break  # another thread just returned it to the worker
+
             prefix = prefix_of(message["key"])
             if prefix not in self.short_prefixes:
                 self.return_unstarted()  # the task may hold the GIL and keep other threads from doing this
             elif message.get("timeout"):
                 self.flush()  # the worker assumes that the first run without a result is the current one
+
             result = self.result_of(Run(message, frames, self))
             packed = self.pack(result)
             self.results.append(packed)
@@ -164,6 +170,7 @@ class TaskThread:
         """Return unstarted runs to the worker and send the queued results. Safe to call from any thread."""
         if group not in (None, self.group):
             return
+
         self.flush_each = True
         while self.waiting:
             try:
@@ -177,10 +184,12 @@ class TaskThread:
         process = self.process
         if (process.cancelled and process.take_cancellation(run.id)) or not self.progress.begin(run.id, run.key):
             return {"run": run.id, "outcome": "not-begun"}
+
         start = time.time_ns()
         run.start = start / 1e9
         ident = threading.get_ident()
         process.running[ident] = run
+
         try:
             taskworker.begin(process, run)
             try:
@@ -188,8 +197,10 @@ class TaskThread:
             finally:
                 taskworker.end(process, run)
                 del process.running[ident]
+
             if run.lost_futures and outages.cancelled_futures(run):  # the task may have skipped their results
                 raise Reschedule
+
             result = results.describe(run, value, start, self.memory_target)
             if "kept" in result:
                 process.keep(run, value)
@@ -199,6 +210,7 @@ class TaskThread:
             if "failure" in result and hasattr(run, "unreadable"):
                 result["failure"]["input"] = run.unreadable
             taskworker.finished(run, result, e)
+
         self.progress.end()
         return result
 

@@ -47,6 +47,7 @@ class LazyWorker:
             return self.instance
         if self.process.is_forked():  # Dask turns this error into "No worker found"
             raise LookupError("the worker object cannot be created in a forked child")
+
         with self.lock:
             if self.instance is None:
                 from gdask_tasks.daskworker import start_worker

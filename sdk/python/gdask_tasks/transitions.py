@@ -57,6 +57,7 @@ class Transitions:
         task.startstops.append({"action": "compute", "start": task.start_time, "stop": task.stop_time})
         if task.state not in RUNNING or result.get("outcome") == "reschedule":  # the Go worker decides the next state
             return {}
+
         if failure := result.get("failure"):
             task.exception = to_serialize(outcome)
             task.traceback = to_serialize(outcome.__traceback__)
@@ -65,6 +66,7 @@ class Transitions:
         else:
             task.type = type(outcome)
             self.unreported[run.key] = outcome
+
         self.notify([(run.key, task.state, "error" if failure else "memory")])
         self.unreported.pop(run.key, None)
         return task.metadata
@@ -76,6 +78,7 @@ class Transitions:
             task = self.tasks.setdefault(key, TaskState(key))
             if start in RUNNING and task.state == finish:
                 continue  # already reported by end()
+
             with self.notified:
                 task.state = finish
                 call_plugins(plugins, key, start, finish)

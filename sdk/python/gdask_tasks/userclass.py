@@ -108,6 +108,7 @@ class WorkerTask(Task):
             outcome = self._outcomes.get()
             if not outcome["failure"]:
                 return OpaqueResult(self, outcome["call"])
+
             self._finished = outcome["failure"] == "cancelled"
             kind = {"cancelled": Cancelled, "reschedule": Reschedule}.get(outcome["failure"], RuntimeError)
             error = self._errors[outcome["call"]] = kind(outcome["text"])
@@ -124,6 +125,7 @@ class WorkerTask(Task):
             step: dict[str, Any] = {"step": "return", "call": result.number}
         except BaseException as e:  # includes SystemExit, which must only fail the task
             step = self._describe(e)
+
         with self._call_lock:  # another thread may still be in run
             self._finished = True
             self._steps.put(step)
@@ -214,6 +216,7 @@ class UserClass:
             if abandoned := self.tasks.pop(request["id"], None):
                 abandoned._outcomes.put({"call": -1, "failure": "cancelled", "text": "the worker abandoned the task"})
             return None
+
         step = task._steps.get()
         if step["step"] != "run":
             self.tasks.pop(request["id"], None)

@@ -113,6 +113,7 @@ class TaskStates(Mapping[Any, TaskState]):
                 followed.annotations = dict(run.annotations)
                 followed.priority = tuple(run.priority)
             return followed
+
         for _, state, nbytes, priority, resources in rows_of(self.process, key):
             task = state_of(run) if run else TaskState(key, priority=priority, nbytes=nbytes if state == "memory" else None)
             task.resource_restrictions = resources or {}

@@ -54,6 +54,7 @@ class _ProvingConnector:
             except BaseException:
                 comm.abort()
                 raise
+
             if handshake.get("gdask-wants-token") and not comm.peer_address.startswith("tls://"):  # tls peers have certificates
                 tokens.asking.add(comm.peer_address)
                 _propagate_to_workers(comm.peer_address)
@@ -85,6 +86,7 @@ async def _prove(comm: Comm, challenge: bytes) -> None:
     token = _token_for(comm)
     if len(challenge) != tokens.RANDOM_BYTES:
         raise _refusal(comm, "the server sent an invalid challenge")
+
     random = secrets.token_bytes(tokens.RANDOM_BYTES)
     await comm.write({"gdask-random": random, "gdask-proof": tokens.proof(token, challenge, random)})
     response = await comm.read()
@@ -102,6 +104,7 @@ def _token_for(comm: Any) -> str:
     except (OSError, ValueError) as error:
         raise _refusal(comm, str(error)) from None
     user = _user_of(comm)
+
     # Another user's server could relay the proof to one of this user's clusters.
     if user not in (None, peers.UNKNOWN) and not peers.is_own(user) and token == tokens.own():
         raise _refusal(comm, f"the server belongs to another user (UID {user}), so your default token is not used")

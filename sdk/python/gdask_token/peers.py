@@ -17,6 +17,7 @@ def user_of(connection: socket.socket) -> int | None:
         return None
     if sys.platform != "linux" or not os.path.exists("/proc/net/tcp"):
         return UNKNOWN
+
     own, peer = (_as_in_proc(*address[:2]) for address in (connection.getsockname(), connection.getpeername()))
     for table in ("/proc/net/tcp", "/proc/net/tcp6"):
         try:

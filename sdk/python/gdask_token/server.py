@@ -27,6 +27,7 @@ class CheckingListener:
         if scheduler not in tokens.asking or peers.is_own(peers.user_of(comm.stream.socket)):
             await accept(comm, handshake_overrides)
             return
+
         comm.read = lambda: _read_plain(comm)
         challenge = secrets.token_bytes(tokens.RANDOM_BYTES)
         try:
@@ -51,9 +52,11 @@ async def _check(comm: Comm, scheduler: str, challenge: bytes) -> None:
     except (OSError, ValueError) as error:
         await comm.write({"gdask-verdict": "the server cannot verify tokens; see its log for details", "gdask-proof": None})
         raise CommClosedError(f"cannot verify the peer's token: {error}") from None
+
     if "gdask-proof" not in message:  # an ordinary request from a peer without token support
         await comm.write(error_message(PermissionError(_REFUSAL), status="uncaught-error"))
         raise CommClosedError("the peer did not authenticate with the token")
+
     random, proof = (value if isinstance(value, bytes) else b"" for value in (message.get("gdask-random"), message["gdask-proof"]))
     if len(random) != tokens.RANDOM_BYTES or not hmac.compare_digest(proof, tokens.proof(token, challenge, random)):
         await comm.write({"gdask-verdict": "this program uses a different token", "gdask-proof": None})

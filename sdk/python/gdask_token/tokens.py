@@ -53,6 +53,7 @@ def look_up(scheduler: str) -> None:
     """Remember the token that one of the user's local schedulers has published, in case it is not the default one."""
     if scheduler in _looked_up or scheduler in _remembered or os.environ.get("GDASK_TOKEN") or os.environ.get("GDASK_TOKEN_FILE"):
         return
+
     with suppress(ImportError, OSError, subprocess.TimeoutExpired):  # the default token needs neither the package nor the command
         from gdask import command
 
