@@ -48,7 +48,7 @@ STATIC  := $(if $(filter linux,$(shell $(GO) env GOOS)),CGO_ENABLED=0)
 FAST_BUILD := GOGC=off GOMEMLIMIT=1GiB
 TEST_ENV   := env -u GOGC -u GOMEMLIMIT
 # This unit test downloads packages and compiles gdask again, so it runs with the wheel's tests.
-PIP_BUILD_TEST := test_pip_builds_the_package_from_the_repositorys_address
+PIP_BUILD_TEST := test_pip_builds_from_repository_url
 
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
@@ -97,7 +97,7 @@ test-python: $(VENV)/.unit-ready ## run only the Python part of make test
 	$(FAST_BUILD) $(GO) build -ldflags -w -o $(BIN)/test/ ./cmd/gdask
 	$(FAST_BUILD) $(WORKSPACE) $(GO) build -ldflags -w -o $(BIN)/test/plugins/gdask-plugin-worker-mycustom ./examples/worker-minimal
 	$(VENV)/bin/python -m pytest -q sdk/python/tests/unit -k 'not $(PIP_BUILD_TEST)'
-	GDASK_BIN=$(BIN)/test/gdask $(VENV)/bin/python -m pytest -q sdk/python/tests/interop/test_localcluster_plugins.py::test_tasks_see_the_program_as_under_the_python_class
+	GDASK_BIN=$(BIN)/test/gdask $(VENV)/bin/python -m pytest -q sdk/python/tests/interop/test_localcluster_plugins.py::test_plugin_class_inherits_program_environment
 
 # A process built with -race sleeps for a second on exit unless GORACE says otherwise. Programs that
 # tests build use the same cgo setting as `make build`, so that they share its build cache.

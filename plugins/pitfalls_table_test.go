@@ -100,7 +100,7 @@ var pitfalls = []pitfall{
 		[]string{"plugins/workerplugin.TestThePluginHasTheConfiguredLogLevel", "plugins/launch.TestMalformedLogEntriesAreLoggedAsText"}, ""},
 	{29, "plugins in other languages do not have go-plugin's own services",
 		"The Python graph reader implements them, and the test suite runs it against unmodified clients.",
-		[]string{"sdk/python/tests/interop.test_delayed", "sdk/python/tests/interop.test_an_unreadable_graph_is_an_error_of_its_futures"}, ""},
+		[]string{"sdk/python/tests/interop.test_delayed", "sdk/python/tests/interop.test_graph_unreadable_fails_futures"}, ""},
 	{30, "other platforms have no Unix sockets and share ports",
 		"Plugin processes start only on Unix; elsewhere, the error names an alternative.",
 		[]string{"plugins.TestOtherSystemsAreRefused"}, ""},

@@ -30,7 +30,7 @@ def test_values_arrive_unchanged(client):
     assert select(client, noon).result(WAIT) == [{"v": "2030-01-01T12:00:00Z"}]
 
 
-def test_futures_are_ordinary(client):
+def test_futures_basic_api(client):
     rows = select(client, client.submit(lambda: 2**62, key=("number", 1)), retries=2, priority=1)
     expected = [{"v": 2**62}]
     assert wait([rows], WAIT).done == {rows}
@@ -67,7 +67,7 @@ def test_errors(client):
         select(client, client.submit(lambda: {1})).result(WAIT)
 
 
-def test_tasks_are_sent_after_reconnecting(client):
+def test_reconnect_resends_tasks(client):
     async def submit_while_disconnected():
         client.scheduler_comm.abort()
         while client.status == "running":

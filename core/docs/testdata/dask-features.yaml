@@ -42,18 +42,18 @@ sections:
     - name: Version checks
       status: differs
       note: gdask rejects peers with an incompatible protocol version or an [unsupported Dask release](dask.md). Dask only warns.
-      tests: sdk/wire.TestVersionsAgreeOrRefuse sdk/wire.TestPeersOfOtherVersionsAreRefusedInASentence test_versions.py::test_an_old_client_is_refused_with_the_reason
+      tests: sdk/wire.TestVersionsAgreeOrRefuse sdk/wire.TestPeersOfOtherVersionsAreRefusedInASentence test_versions.py::test_client_too_old_rejected
     - name: Client heartbeats
       status: same
       tests: core/scheduler.TestHeartbeats sdk/internal/client.TestClientReconnectsToASilentScheduler
     - name: Lost connections
       status: differs
       note: Go clients and `gdask.Client` keep their futures and resend in-flight messages if they reconnect within 30 s (`scheduler.client-grace`). Dask's client cancels its futures.
-      tests: TestClientResumesAfterALostConnection TestFuturesFailWhenTheClientCannotReconnect sdk/internal/client.TestLostMessagesAreResentInOrderExactlyOnce test_lost_connections.py::test_whoever_waits_goes_on_after_the_connection_is_back
+      tests: TestClientResumesAfterALostConnection TestFuturesFailWhenTheClientCannotReconnect sdk/internal/client.TestLostMessagesAreResentInOrderExactlyOnce test_lost_connections.py::test_reconnect_resumes_waiters
     - name: Scheduler restarts
       status: differs
       note: After a crash or restart, the next scheduler at the same address continues with the tasks, results, queues, locks and datasets. Go clients and `gdask.Client` keep their futures; Dask's client loses them.
-      tests: cmd/gdask.TestRestartsAndCrashesOfTheSchedulerLoseNothing cmd/gdask.TestWorkersEndWhenNoSchedulerFollows core/scheduler/state.TestRecoveryRunsNothingTwice test_restarted_schedulers.py::test_nothing_is_lost_when_a_scheduler_restarts
+      tests: cmd/gdask.TestRestartsAndCrashesOfTheSchedulerLoseNothing cmd/gdask.TestWorkersEndWhenNoSchedulerFollows core/scheduler/state.TestRecoveryRunsNothingTwice test_restarted_schedulers.py::test_restart_preserves_state
     - name: '`close`'
       status: same
       tests: sdk/internal/client.TestCloseFailsFutures test_interop.py::test_clean_close
@@ -79,7 +79,7 @@ sections:
   features:
     - name: '`submit`'
       status: same
-      tests: TestEndToEnd test_interop.py::test_submit test_interop.py::test_a_future_is_an_argument
+      tests: TestEndToEnd test_interop.py::test_submit test_interop.py::test_submit_future_argument
     - name: Task keys
       status: differs
       note: In Go, the key is derived from the program, the function and the arguments, so the same call gets a new key after a rebuild.
@@ -111,10 +111,10 @@ sections:
       tests: core/scheduler/state.TestTasksWaitForResources sdk/worker/state.TestTasksWaitForTheirOwnResourcesOnly TestTasksRunInTheRightProcesses
     - name: Annotations
       status: same
-      tests: ExampleClient_Annotate TestTasks test_annotations.py::test_annotations_nest_and_reach_the_worker test_annotations.py::test_values_that_are_functions_of_the_key
+      tests: ExampleClient_Annotate TestTasks test_annotations.py::test_annotations_nested test_annotations.py::test_annotations_callable
     - name: '`actor=True`'
       status: same
-      tests: TestActors TestActorsAreArgumentsOfDelayedCalls test_actors.py::test_an_actor_keeps_its_state
+      tests: TestActors TestActorsAreArgumentsOfDelayedCalls test_actors.py::test_actor_keeps_state
     - name: Large graph warning
       status: differs
       note: The warning names the largest argument.
@@ -132,7 +132,7 @@ sections:
     - name: '`result`, `exception`, `traceback`'
       status: same
       note: In Go, `errors.Is` and `errors.As` match the error that the function returned.
-      tests: TestEndToEnd sdk/internal/client.TestErrorsHaveTypes TestErrorsOfTasksAreFoundByErrorsIs test_interop.py::test_errors_arrive_as_they_are
+      tests: TestEndToEnd sdk/internal/client.TestErrorsHaveTypes TestErrorsOfTasksAreFoundByErrorsIs test_interop.py::test_errors_preserved
     - name: '`done`, `cancelled`, `cancel`, `retry`, `release`'
       status: same
       tests: TestEndToEnd TestTasks sdk/internal/client.TestCancelAndSubmitAgain
@@ -160,7 +160,7 @@ sections:
       tests: TestTasks ExampleAsCompleted test_interop.py::test_as_completed
     - name: '`progress`'
       status: same
-      tests: ExampleProgress TestTasks test_progress.py::test_the_bar_of_a_persisted_array
+      tests: ExampleProgress TestTasks test_progress.py::test_progress_persisted_array
     - name: '`fire_and_forget`'
       status: same
       tests: TestTasks
@@ -187,11 +187,11 @@ sections:
     - name: '`scatter(broadcast=True)`'
       status: differs
       note: The replicas are kept. Dask's active memory manager drops them.
-      tests: TestTheMemoryManagerKeepsRequestedCopies test_data.py::test_broadcast_sticks
+      tests: TestTheMemoryManagerKeepsRequestedCopies test_data.py::test_broadcast_keeps_replicas
     - name: '`replicate`'
       status: differs
       note: The replica count is maintained, even if a worker that holds a replica dies. Dask's active memory manager drops the replicas.
-      tests: core/scheduler/state.TestReplicateCopiesFromEachHolderAndSetsTheTarget TestTheMemoryManagerKeepsRequestedCopies core/scheduler/state.TestLostReplicasAreReplaced test_data.py::test_replicate_sticks_until_fewer_are_asked_for
+      tests: core/scheduler/state.TestReplicateCopiesFromEachHolderAndSetsTheTarget TestTheMemoryManagerKeepsRequestedCopies core/scheduler/state.TestLostReplicasAreReplaced test_data.py::test_replicate_keeps_replicas_until_reduced
     - name: '`rebalance`'
       status: same
       tests: core/scheduler/state.TestRebalanceMovesToTheMean TestRebalance test_data.py::test_rebalance
@@ -208,7 +208,7 @@ sections:
     - name: P2P shuffles (`merge`, `set_index`, `groupby`, `rechunk`)
       status: same
       note: Requires Python workers.
-      tests: core/scheduler/state.TestALostWorkerRestartsItsShuffles test_shuffle.py::test_what_shuffles test_shuffle.py::test_a_worker_killed_in_the_middle
+      tests: core/scheduler/state.TestALostWorkerRestartsItsShuffles test_shuffle.py::test_shuffle_operations test_shuffle.py::test_shuffle_worker_killed
 
 - section: Coordination primitives and actors
   features:
@@ -222,7 +222,7 @@ sections:
     - name: '`Lock`'
       status: differs
       note: The lock does not expire while the Go program that holds it is alive, or while a Python holder is too busy to respond.
-      tests: ExampleLock TestCoordination TestLockOfAKilledWorkerIsReleased core/scheduler/coord.TestLeaseLivesWithItsHolder core/scheduler/coord.TestLeasesOfSilentHostsDoNotExpire test_coordination.py::test_a_killed_worker_gives_its_lock_on
+      tests: ExampleLock TestCoordination TestLockOfAKilledWorkerIsReleased core/scheduler/coord.TestLeaseLivesWithItsHolder core/scheduler/coord.TestLeasesOfSilentHostsDoNotExpire test_coordination.py::test_lock_released_on_worker_death
     - name: '`Semaphore`'
       status: differs
       note: Waiters are served in FIFO order.
@@ -237,7 +237,7 @@ sections:
     - name: '`Actor`, `ActorFuture`'
       status: differs
       note: Each Go actor has a dedicated goroutine. Dask runs all actors on a worker in one thread.
-      tests: TestActors TestLostActors sdk/worker/internal/engine.TestActorsAnswerCalls test_actors.py::test_a_lost_actor_is_an_error
+      tests: TestActors TestLostActors sdk/worker/internal/engine.TestActorsAnswerCalls test_actors.py::test_actor_lost_raises
 
 - section: Cluster inspection and administration
   features:
@@ -257,27 +257,27 @@ sections:
     - name: '`retire_workers`'
       status: differs
       note: If a worker cannot retire because no other worker can take its results, gdask reports the worker and the reason.
-      tests: TestRetiringWorkersKeepsResults core/scheduler/state.TestAWorkerStaysIfItsDataCannotBeCopied test_data.py::test_retired_workers_leave_their_data_behind
+      tests: TestRetiringWorkersKeepsResults core/scheduler/state.TestAWorkerStaysIfItsDataCannotBeCopied test_data.py::test_retire_workers_preserves_data
     - name: '`run`'
       status: differs
       note: In Go, it calls registered functions and returns both results and errors.
-      tests: ExampleRun TestRunReachesWorkersNanniesAndScheduler TestRunReturnsResultsAndErrors test_lifecycle.py::test_run test_nannies.py::test_functions_run_in_the_nanny
+      tests: ExampleRun TestRunReachesWorkersNanniesAndScheduler TestRunReturnsResultsAndErrors test_lifecycle.py::test_run test_nannies.py::test_run_on_nanny
     - name: '`run_on_scheduler`'
       status: differs
       note: Python functions run in the scheduler's Python subprocess, with a read-only copy of the scheduler state.
-      tests: TestRunReachesWorkersNanniesAndScheduler test_scheduler_plugins.py::test_a_function_sees_the_scheduler test_scheduler_plugins.py::test_a_function_sees_limits_and_what_workers_run
+      tests: TestRunReachesWorkersNanniesAndScheduler test_scheduler_plugins.py::test_run_on_scheduler_reads_state test_scheduler_plugins.py::test_run_on_scheduler_reads_limits_and_processing
     - name: '`upload_file`'
       status: differs
       note: The scheduler keeps the file for its Python subprocess, which imports it if it ever starts.
-      tests: TestUploadFileReachesPresentAndFutureWorkers test_operations.py::test_upload_file_reaches_workers_and_the_reader_of_graphs
+      tests: TestUploadFileReachesPresentAndFutureWorkers test_operations.py::test_upload_file_reaches_workers_and_graph_reader
     - name: '`register_plugin`, `unregister_*`'
       status: differs
       note: Go plugins are registered functions. Python scheduler plugins run in the scheduler's Python subprocess. They can add `handlers` and `stream_handlers`, but not dashboard pages.
-      tests: TestWorkerPlugins TestSchedulerPlugins TestNannyPluginRestartsItsWorker test_interop.py::test_worker_plugins test_interop.py::test_nanny_plugins test_scheduler_plugins.py::test_a_plugin_is_told_what_happens test_scheduler_plugins.py::test_a_plugin_answers_requests
+      tests: TestWorkerPlugins TestSchedulerPlugins TestNannyPluginRestartsItsWorker test_interop.py::test_worker_plugins test_interop.py::test_nanny_plugins test_scheduler_plugins.py::test_plugin_receives_events test_scheduler_plugins.py::test_plugin_handles_requests
     - name: '`get_versions`'
       status: differs
       note: Python clients do not see Go workers in the result, because Go workers have no packages to compare. `gdask.Client` needs no Python on the scheduler, so its `scheduler` entry repeats the versions of a worker or client, unless `packages` is given.
-      tests: TestOperations test_interop.py::test_versions test_operations.py::test_logs_and_versions test_operations.py::test_everything_works_with_a_go_worker_in_the_cluster
+      tests: TestOperations test_interop.py::test_versions test_operations.py::test_logs_and_versions test_operations.py::test_operations_with_go_worker
     - name: '`get_scheduler_logs`, `get_worker_logs`'
       status: same
       tests: TestOperations core/scheduler.TestLogsAreNewestFirst test_operations.py::test_logs_and_versions
@@ -296,11 +296,11 @@ sections:
     - name: '`dump_cluster_state`'
       status: differs
       note: The scheduler writes dumps only to `scheduler.dump-directory`. Clients can write them anywhere.
-      tests: TestOperations core/scheduler.TestDumpIsWrittenOnlyWhereAllowed test_operations.py::test_dump_is_read_by_dasks_own_tools
+      tests: TestOperations core/scheduler.TestDumpIsWrittenOnlyWhereAllowed test_operations.py::test_cluster_dump_readable_by_dask
     - name: '`call_stack`'
       status: differs
       note: Shows the goroutines of a Go task.
-      tests: TestOperations sdk/worker/internal/engine.TestCallStackShowsTheTaskAndItsGoroutines test_operations.py::test_call_stack_shows_where_a_task_is
+      tests: TestOperations sdk/worker/internal/engine.TestCallStackShowsTheTaskAndItsGoroutines test_operations.py::test_call_stack
     - name: '`get_task_stream`'
       status: same
       tests: TestOperations core/scheduler.TestTaskStream test_operations.py::test_task_stream
@@ -310,21 +310,21 @@ sections:
       tests: TestOperations core/scheduler.TestPerformanceReportStandsAlone test_operations.py::test_performance_report test_progress.py::test_performance_report
     - name: '`amm.start`, `amm.stop`, `amm.run_once`, `amm.running`'
       status: same
-      tests: TestMemoryManagerIsControlled test_data.py::test_the_memory_manager_is_controlled_and_drops_what_nobody_asked_for
+      tests: TestMemoryManagerIsControlled test_data.py::test_memory_manager_drops_unrequested_replicas
     - name: '`recreate_task_locally`, `recreate_error_locally`'
       status: same
       tests: TestTasks test_recreate.py::test_recreate_task_locally test_recreate.py::test_recreate_error_locally
     - name: '`profile`'
       status: same
       note: A single profile covers both Go and Python workers.
-      tests: TestProfileNamesTheFunctionsOfTasks core/scheduler.TestProfilesOfWorkersAreAddedUp test_measurements.py::test_profile_of_workers
+      tests: TestProfileNamesTheFunctionsOfTasks core/scheduler.TestProfilesOfWorkersAreAddedUp test_measurements.py::test_profile_workers
     - name: '`benchmark_hardware`'
       status: differs
       note: Measures only Python workers.
       tests: test_measurements.py::test_benchmark_hardware
     - name: '`get_task_metadata`'
       status: same
-      tests: test_measurements.py::test_metadata_of_tasks
+      tests: test_measurements.py::test_task_metadata
     - name: '`MemorySampler`'
       status: same
       tests: core/scheduler.TestMemorySamplersKnowAllMeasures test_measurements.py::test_memory_sampler
@@ -337,7 +337,7 @@ sections:
       tests: TestSharedState test_coordination.py::test_print_and_warn
     - name: '`Environ`, `UploadFile`, `UploadDirectory`, `PipInstall`, `ForwardOutput`'
       status: same
-      tests: test_scheduler_plugins.py::test_pip_install test_scheduler_plugins.py::test_upload_directory test_nannies.py::test_variables_are_there_before_the_process_starts test_nannies.py::test_uploaded_directories_can_be_imported test_nannies.py::test_packages_are_installed_before_a_restart TestSetEnviron TestForwardOutput TestUploadFileReachesPresentAndFutureWorkers
+      tests: test_scheduler_plugins.py::test_pip_install test_scheduler_plugins.py::test_upload_directory test_nannies.py::test_environment_set_before_start test_nannies.py::test_upload_directory_importable test_nannies.py::test_package_install_precedes_restart TestSetEnviron TestForwardOutput TestUploadFileReachesPresentAndFutureWorkers
 
 - section: Scheduling
   features:
@@ -366,10 +366,10 @@ sections:
       tests: sdk/worker/state.TestTransitionsOfDasksWorkers core/scheduler/state.TestReplicateCopiesFromEachHolderAndSetsTheTarget
     - name: Task order within a graph (`dask.order`)
       status: same
-      tests: sdk/internal/client.TestPlanOrdersDepthFirst sdk/internal/client.TestPlanKeepsFewResultsInMemory test_reader.py::test_a_chain_is_culled_ordered_and_runs
+      tests: sdk/internal/client.TestPlanOrdersDepthFirst sdk/internal/client.TestPlanKeepsFewResultsInMemory test_reader.py::test_chain_culled_and_ordered
     - name: Culling, ordering and adding a graph in one step
       status: same
-      tests: core/scheduler.TestGraphsAreReadInOrderWithoutDelayingOtherClients core/scheduler.TestKeysOfUnreadableGraphsFail test_reader.py::test_an_unreadable_graph_is_a_clear_error
+      tests: core/scheduler.TestGraphsAreReadInOrderWithoutDelayingOtherClients core/scheduler.TestKeysOfUnreadableGraphsFail test_reader.py::test_graph_unreadable_error
     - name: Root ("root-ish") tasks
       status: differs
       note: gdask does not detect root tasks by name. Any task is queued if no thread is free.
@@ -393,7 +393,7 @@ sections:
     - name: Dependencies that a worker cannot deserialize, such as Go values in Python
       status: differs
       note: The task runs on the worker that holds the dependency, or fails with the error if it cannot run there. In Dask, it waits indefinitely.
-      tests: core/scheduler/state.TestAnInputThatCannotBeReadFailsItsTasks core/scheduler/state.TestTasksRunWhereTheirInputCanBeRead core/scheduler/state.TestGoodInputsOutliveTheFailureOfOthers test_unreadable.py::test_only_the_tasks_fail_that_need_them
+      tests: core/scheduler/state.TestAnInputThatCannotBeReadFailsItsTasks core/scheduler/state.TestTasksRunWhereTheirInputCanBeRead core/scheduler/state.TestGoodInputsOutliveTheFailureOfOthers test_unreadable.py::test_unreadable_values_fail_only_dependents
     - name: Start time estimates
       status: same
       tests: core/scheduler/state.TestTheWorkerWithMoreBytesOfInputIsChosen core/scheduler/state.TestOfEqualWorkersTheOneWithFewerBytesIsChosen core/scheduler/state.TestActorsGoToTheWorkerWithTheFewest
@@ -412,7 +412,7 @@ sections:
       tests: core/scheduler/state.TestStealLevels core/scheduler/state.TestAnIdleWorkerGetsTheLastTaskOfABusyOne core/scheduler/state.TestTasksThatAreNotStolen
     - name: Stolen tasks run only once
       status: same
-      tests: core/scheduler/state.TestWhatHappensAfterEachAnswerToAStealRequest core/scheduler/state.TestEventsBetweenStealRequestAndAnswer sdk/worker/state.TestAnswersToStealRequests test_stealing.py::test_an_idle_worker_gets_what_a_busy_one_has_not_begun
+      tests: core/scheduler/state.TestWhatHappensAfterEachAnswerToAStealRequest core/scheduler/state.TestEventsBetweenStealRequestAndAnswer sdk/worker/state.TestAnswersToStealRequests test_stealing.py::test_steal_unstarted_tasks
     - name: Combined `workers` and `resources` restrictions
       status: same
       tests: core/scheduler/state.TestAWorkerMustBeNamedAndHaveTheResources core/scheduler/state.TestOnlyRunningWorkersGetTasks
@@ -435,7 +435,7 @@ sections:
   features:
     - name: '`target` threshold'
       status: same
-      tests: sdk/worker/state.TestOldestValuesGoToDiskBeyondTheTarget sdk/worker/internal/engine.TestValuesGoToDiskAndComeBack TestMoreDataThanMemory test_spill.py::test_spilled_values_come_back
+      tests: sdk/worker/state.TestOldestValuesGoToDiskBeyondTheTarget sdk/worker/internal/engine.TestValuesGoToDiskAndComeBack TestMoreDataThanMemory test_spill.py::test_spill_round_trip
     - name: '`spill` threshold'
       status: same
       note: Tasks use large spilled values directly from their files, without copying. File-backed pages are not counted, so a worker reports slightly less memory than `top`.
@@ -486,23 +486,23 @@ sections:
     - name: '`KilledWorker`'
       status: differs
       note: The error lists the worker, host, exit code or signal, memory use and last log lines for each death.
-      tests: core/scheduler/state.TestATaskFailsAfterItsFourthWorkerDeath core/scheduler/state.TestKilledWorkerErrorsContainTheDeathsAsData TestTaskThatKillsWorkersIsBlamed test_interop.py::test_a_task_that_kills_workers_is_blamed
+      tests: core/scheduler/state.TestATaskFailsAfterItsFourthWorkerDeath core/scheduler/state.TestKilledWorkerErrorsContainTheDeathsAsData TestTaskThatKillsWorkersIsBlamed test_interop.py::test_killed_worker_blames_task
     - name: Graceful worker exits
       status: same
       tests: core/scheduler/state.TestExpectedDeathsAreNotHeldAgainstTasks TestStoppingAFrozenWorkerDoesNotCountAgainstItsTask sdk/helper/supervise.TestExpectedExitsAreReportedFirst sdk/helper/supervise.TestExitCodeZeroIsRestarted
     - name: Detection of lost workers
       status: same
-      tests: TestFrozenWorkerIsReplaced core/scheduler.TestASilentWorkerIsRemovedAndOthersStay core/scheduler.TestASilentWorkerIsReplacedByItsNanny test_busy_workers.py::test_worker_ttl_replaces_a_silent_worker
+      tests: TestFrozenWorkerIsReplaced core/scheduler.TestASilentWorkerIsRemovedAndOthersStay core/scheduler.TestASilentWorkerIsReplacedByItsNanny test_busy_workers.py::test_worker_ttl_replaces_unresponsive_worker
     - name: Workers too busy to respond
       status: same
       note: They stay in the cluster. A worker is replaced immediately only if the operating system has suspended it for 30 s.
-      tests: test_busy_workers.py::test_busy_and_stopped_workers_keep_their_results sdk/helper/supervise.TestAProcessThatGoesOnIsNotFrozen
+      tests: test_busy_workers.py::test_unresponsive_worker_keeps_results sdk/helper/supervise.TestAProcessThatGoesOnIsNotFrozen
     - name: Rejection of duplicate worker names
       status: same
-      tests: core/scheduler.TestASecondWorkerOfTheSameNameIsRefused test_lifecycle.py::test_duplicate_names_are_refused
+      tests: core/scheduler.TestASecondWorkerOfTheSameNameIsRefused test_lifecycle.py::test_register_rejects_duplicate_name
     - name: Rejection of duplicate worker addresses
       status: same
-      tests: core/scheduler/state.TestAddressesAndNamesAreUnique test_lifecycle.py::test_duplicate_addresses_are_refused
+      tests: core/scheduler/state.TestAddressesAndNamesAreUnique test_lifecycle.py::test_register_rejects_duplicate_address
     - name: Workers unknown to the scheduler
       status: differs
       note: gdask workers register again and keep their data.
@@ -528,7 +528,7 @@ sections:
       tests: core/scheduler.TestAnIdleSchedulerCloses
     - name: '`scheduler.no-workers-timeout`'
       status: same
-      tests: core/scheduler/state.TestNoWorkersTimeout test_lifecycle.py::test_tasks_that_no_worker_can_run_in_time
+      tests: core/scheduler/state.TestNoWorkersTimeout test_lifecycle.py::test_unrunnable_tasks_time_out
     - name: '`scheduler.events-cleanup-delay`'
       status: same
       tests: core/scheduler.TestTopicsOfPeersThatLeftAreRemoved
@@ -577,19 +577,19 @@ sections:
       tests: TestSchedulerPlugins TestSchedulerPluginsAreCalledForEveryEvent core/scheduler/loop.TestAPluginThatHangsDelaysNothingElse core/scheduler.TestPluginsAreInstalledOnConnectedWorkers
     - name: '`WorkerPlugin`'
       status: same
-      tests: TestWorkerPlugins sdk/worker/internal/engine.TestPluginsAreSetUpReplacedAndTornDown core/scheduler.TestPluginsTakeAsLongAsTheyNeed sdk/helper/supervise.TestAProcessMayWaitForOthers test_interop.py::test_worker_plugins test_nannies.py::test_other_requests_wait_for_a_plugin_that_holds_the_interpreter
+      tests: TestWorkerPlugins sdk/worker/internal/engine.TestPluginsAreSetUpReplacedAndTornDown core/scheduler.TestPluginsTakeAsLongAsTheyNeed sdk/helper/supervise.TestAProcessMayWaitForOthers test_interop.py::test_worker_plugins test_nannies.py::test_requests_wait_for_plugin_holding_gil
     - name: '`NannyPlugin`'
       status: same
       note: Python nanny plugins work with every worker class that runs Python tasks without isolating them.
-      tests: TestNannyPluginRestartsItsWorker TestUnregisteringANannyPluginUndoesIt core/scheduler.TestAStartingNannyGetsNewPlugins plugins/nanny.TestPluginsChangeTheEnvironmentAndRestart test_interop.py::test_nanny_plugins test_nannies.py::test_plugins_come_and_go test_nannies.py::test_later_workers_get_the_plugins test_nannies.py::test_the_next_python_process_of_a_nanny_has_the_same_plugins
+      tests: TestNannyPluginRestartsItsWorker TestUnregisteringANannyPluginUndoesIt core/scheduler.TestAStartingNannyGetsNewPlugins plugins/nanny.TestPluginsChangeTheEnvironmentAndRestart test_interop.py::test_nanny_plugins test_nannies.py::test_plugin_add_and_remove test_nannies.py::test_plugins_reach_late_workers test_nannies.py::test_plugins_survive_nanny_process_restart
     - name: Scheduler preloads
       status: same
       note: A preload can be an executable, a registered function or a Python module. Modules run in the scheduler's Python subprocess.
-      tests: test_graph_reader.py::test_preloads_run_in_each_reader test_graph_reader.py::test_a_preload_that_cannot_be_imported_is_an_error
+      tests: test_graph_reader.py::test_preloads_run_in_each_reader test_graph_reader.py::test_preload_import_error
     - name: Scheduler extensions and services
       status: differs
       note: They run in the scheduler's Python subprocess, with [some limits](dask-libraries.md#scheduler-extensions). Add them from a plugin, a preload or `run_on_scheduler`.
-      tests: test_scheduler_plugins.py::test_an_extension_keeps_state_for_clients_and_tasks test_scheduler_plugins.py::test_extensions_and_services_are_stopped_with_the_scheduler
+      tests: test_scheduler_plugins.py::test_extension_keeps_state test_scheduler_plugins.py::test_shutdown_stops_extensions_and_services
     - name: Custom worker metrics
       status: same
       note: Numeric values are also exported at `/metrics`.
@@ -722,7 +722,7 @@ sections:
     - name: '`preload`'
       status: differs
       note: A preload is a Python module, an executable or a registered function. For the `python` and `dask` worker classes, it cannot be an executable.
-      tests: test_worker_class.py::test_preloads_run_before_the_worker_joins TestPreloads sdk/hook.TestPreloadsThatFailAreLogged
+      tests: test_worker_class.py::test_preloads_run_before_registration TestPreloads sdk/hook.TestPreloadsThatFailAreLogged
     - name: '`local_directory`'
       status: differs
       note: Each worker creates its own directory under `gdask-<uid>` in this directory.
@@ -777,11 +777,11 @@ sections:
     - name: Go workers that run Python tasks
       status: only in gdask
       note: This is the default for every worker class. They also work with Dask's scheduler.
-      tests: test_task_worker.py::test_tasks_and_functions_see_their_worker test_task_faults.py::test_only_the_task_that_crashes_fails test_dask_scheduler.py::test_workers_for_python_tasks_join
+      tests: test_task_worker.py::test_get_worker_in_tasks_and_run test_task_faults.py::test_crash_fails_only_its_task test_dask_scheduler.py::test_python_worker_joins
     - name: Dask workers supervised by gdask
       status: only in gdask
       note: Use the `dask` worker class.
-      tests: test_worker_class.py::test_the_options_of_workers_reach_them test_worker_class.py::test_killed_workers_are_replaced test_worker_class.py::test_workers_find_a_scheduler_that_has_restarted sdk/python/gdask_worker.TestConformance
+      tests: test_worker_class.py::test_worker_options_applied test_worker_class.py::test_worker_replaced_after_kill test_worker_class.py::test_worker_reconnects_after_scheduler_restart sdk/python/gdask_worker.TestConformance
     - name: Running any program's functions on a third-party worker class
       status: only in gdask
       note: See `worker.OneCallPerThread`.
@@ -789,7 +789,7 @@ sections:
     - name: Running Python tasks on a third-party worker class
       status: only in gdask
       note: See [Write a worker class](write-a-worker-class.md).
-      tests: sdk/worker/internal/engine.TestPythonStartsOnceWhenItIsFirstNeeded test_example_classes.py::test_each_worker_has_its_own_gpu
+      tests: sdk/worker/internal/engine.TestPythonStartsOnceWhenItIsFirstNeeded test_example_classes.py::test_gpu_class_assigns_distinct_devices
     - name: Passing per-thread state, such as a GPU, from a worker class to functions
       status: only in gdask
       note: See `worker.Task.RunWith`.
@@ -841,7 +841,7 @@ sections:
     - name: Nanny process
       status: differs
       note: The process that starts a worker process acts as its nanny, for every worker class.
-      tests: plugins/nanny.TestOperationsReachTheSupervisor test_lifecycle.py::test_both_kinds_have_a_nanny
+      tests: plugins/nanny.TestOperationsReachTheSupervisor test_lifecycle.py::test_nanny_for_both_worker_types
     - name: Worker startup errors
       status: same
       tests: sdk/helper/supervise.TestFirstStartIsNotRetried plugins.TestStartErrorsSayWhatToDo
@@ -872,7 +872,7 @@ sections:
       tests: plugins/configjson.TestAValueGetsTheTypeThatTheSchemaWants cmd/gdask.TestConfigurationsOfPluginsAreReadLikeGdasksOwnKeys cmd/gdask.TestAllMistakesInTheConfigurationOfAPluginHaveALine cmd/gdask/settings.TestTheSchemaHasTheConfigurationsOfPlugins
     - name: Nanny requests
       status: same
-      tests: plugins/nanny.TestOperationsReachTheSupervisor plugins/nanny.TestBlockedOperationsAreRefusedAsInDask test_lifecycle.py::test_logs_of_nannies
+      tests: plugins/nanny.TestOperationsReachTheSupervisor plugins/nanny.TestBlockedOperationsAreRefusedAsInDask test_lifecycle.py::test_nanny_logs
 
 - section: Connections and security
   features:
@@ -881,14 +881,14 @@ sections:
       tests: sdk/comm.TestTCPConformance
     - name: '`tls://` with per-role certificates'
       status: same
-      tests: sdk/comm.TestTLSConformance TestEncryptedClusters cmd/gdask.TestCommandsConnectWithCertificates test_tls.py::test_dask_connects_with_the_same_certificates
+      tests: sdk/comm.TestTLSConformance TestEncryptedClusters cmd/gdask.TestCommandsConnectWithCertificates test_tls.py::test_tls_dask_uses_same_certificates
     - name: Read-only access
       status: only in gdask
       note: A [read-only token](security.md#give-read-only-access) shows status, history, logs and the dashboard.
       tests: cmd/gdask.TestTheReadOnlyTokenShowsAClusterAndChangesNothing
     - name: '`ws://`, `wss://`'
       status: same
-      tests: sdk/comm/websocket.TestWSConformance sdk/comm/websocket.TestWSSConformance sdk/comm/websocket.TestMessagesOfDaskPeersAreReadAsBytes test_websockets.py::test_client_and_worker_share_the_port_of_the_dashboard
+      tests: sdk/comm/websocket.TestWSConformance sdk/comm/websocket.TestWSSConformance sdk/comm/websocket.TestMessagesOfDaskPeersAreReadAsBytes test_websockets.py::test_websocket_shares_dashboard_port
     - name: WebSocket connections on the dashboard port
       status: same
       tests: cmd/gdask.TestAClusterIsReachableThroughOnePortAndAProxy core/scheduler.TestPagesShareThePortOfTheScheduler
@@ -1103,7 +1103,7 @@ sections:
     - name: '`scheduler_sync_interval`'
       status: differs
       note: The `cluster-manager-info` metadata is computed on request, so it is never stale.
-      tests: TestMetadataDescribeTheCluster test_speccluster.py::test_what_dask_tells_of_its_cluster
+      tests: TestMetadataDescribeTheCluster test_speccluster.py::test_cluster_info
     - name: '`worker_kwargs`'
       status: same
       note: Use `Worker`. An unknown key is reported as an error.
@@ -1261,7 +1261,7 @@ sections:
     - name: Results on stopped workers
       status: differs
       note: Results are moved to other workers first. This also applies to Dask's `SpecCluster`.
-      tests: core/cluster.TestWorkersRetireBeforeTheyEnd TestFewerWorkersKeepAllResults test_speccluster.py::test_scaling_down_keeps_all_results
+      tests: core/cluster.TestWorkersRetireBeforeTheyEnd TestFewerWorkersKeepAllResults test_speccluster.py::test_scale_down_keeps_results
     - name: Worker failures
       status: differs
       note: Dead workers are replaced.
@@ -1305,7 +1305,7 @@ sections:
       tests: core/cluster/adaptive.TestWorkersFollowTheWork core/scheduler/state.TestClosableWorkersOfPools
     - name: Moving results off workers before they stop
       status: same
-      tests: core/cluster.TestWorkersFollowTheLoad test_speccluster.py::test_adaptive_scaling_of_dask
+      tests: core/cluster.TestWorkersFollowTheLoad test_speccluster.py::test_adaptive_scaling
     - name: Decision log
       status: same
       note: Includes the reason for each decision, which `gdask explain` prints.
@@ -1316,7 +1316,7 @@ sections:
       tests: core/cluster.TestAdaptAndScale
     - name: '`adaptive_target`'
       status: same
-      tests: core/scheduler/state.TestLoadOfPools test_speccluster.py::test_adaptive_scaling_of_dask
+      tests: core/scheduler/state.TestLoadOfPools test_speccluster.py::test_adaptive_scaling
     - name: '`workers_to_close`'
       status: same
       tests: core/scheduler.TestTheSchedulerChoosesWhichWorkersToRetire core/scheduler/state.TestClosableWorkersOfPools

@@ -12,7 +12,7 @@ from sklearn.model_selection import GridSearchCV
 import gdask
 
 
-def test_calls_run_on_the_workers_with_scattered_data(client: gdask.Client) -> None:
+def test_parallel_with_scattered_data(client: gdask.Client) -> None:
     table = np.arange(200_000.0).reshape(20, -1)
     with joblib.parallel_config(backend="dask", scatter=[table]):
         results = joblib.Parallel()(joblib.delayed(lambda t, i: (t[i].sum(), os.getpid()))(table, i) for i in range(20))
@@ -20,7 +20,7 @@ def test_calls_run_on_the_workers_with_scattered_data(client: gdask.Client) -> N
     assert {pid for _, pid in results} <= set(client.run(os.getpid).values())
 
 
-def test_a_grid_search_with_nested_parallelism(client: gdask.Client, samples: tuple[np.ndarray, np.ndarray]) -> None:
+def test_grid_search_nested_parallelism(client: gdask.Client, samples: tuple[np.ndarray, np.ndarray]) -> None:
     def search(jobs: int) -> GridSearchCV:
         forest = RandomForestRegressor(n_estimators=4, random_state=0, n_jobs=jobs)
         return GridSearchCV(forest, {"max_depth": [2, 4, 6]}, cv=3, n_jobs=jobs, error_score="raise").fit(*samples)

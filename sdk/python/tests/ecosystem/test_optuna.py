@@ -10,7 +10,7 @@ from optuna_integration import DaskStorage
 import gdask
 
 
-def test_workers_share_a_study(client: gdask.Client) -> None:
+def test_study_shared_by_workers(client: gdask.Client) -> None:
     def objective(trial: optuna.Trial) -> float:
         x, y = trial.suggest_int("x", 0, 3), trial.suggest_int("y", 0, 2)
         trial.set_user_attr("sum", x + y)

@@ -8,7 +8,7 @@ import dask.array as da
 import pytest
 
 
-def test_a_flow_starts_its_own_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: pathlib.Path) -> None:
+def test_flow_starts_cluster(monkeypatch: pytest.MonkeyPatch, tmp_path: pathlib.Path) -> None:
     # Prefect reads its settings when it is imported.
     monkeypatch.setenv("PREFECT_HOME", str(tmp_path))
     monkeypatch.setenv("PREFECT_SERVER_ANALYTICS_ENABLED", "false")

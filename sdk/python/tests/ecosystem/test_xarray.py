@@ -30,13 +30,13 @@ def weather() -> xr.Dataset:
 
 
 @pytest.mark.parametrize("name", OPERATIONS)
-def test_an_operation_matches_numpy(client: gdask.Client, weather: xr.Dataset, name: str) -> None:
+def test_operation_matches_numpy(client: gdask.Client, weather: xr.Dataset, name: str) -> None:
     lazy = OPERATIONS[name](weather.chunk(time=100, station=6).persist())
     assert lazy.chunks
     xr.testing.assert_allclose(lazy.compute(), OPERATIONS[name](weather))
 
 
-def test_netcdf_files_are_read_in_parallel(client: gdask.Client, weather: xr.Dataset, tmp_path: pathlib.Path) -> None:
+def test_netcdf_parallel_read(client: gdask.Client, weather: xr.Dataset, tmp_path: pathlib.Path) -> None:
     for quarter, part in weather.groupby("time.quarter"):
         part.to_netcdf(tmp_path / f"{quarter}.nc", engine="scipy")
     with xr.open_mfdataset(sorted(tmp_path.iterdir()), engine="scipy", parallel=True) as files:

@@ -22,7 +22,7 @@ def test_training_on_arrays(client: gdask.Client, samples: tuple[np.ndarray, np.
     np.testing.assert_allclose(xgboost.dask.predict(client, model, features).compute(), serial.inplace_predict(x), atol=1e-3)
 
 
-def test_a_classifier_on_dataframes(client: gdask.Client, samples: tuple[np.ndarray, np.ndarray]) -> None:
+def test_classifier_on_dataframes(client: gdask.Client, samples: tuple[np.ndarray, np.ndarray]) -> None:
     x, y = pd.DataFrame(samples[0], columns=list("abcde")), pd.Series(samples[1] > 0, dtype=int)
     features = dd.from_pandas(x, npartitions=8)
     model = xgboost.dask.DaskXGBClassifier(n_estimators=10, max_depth=3).fit(features, dd.from_pandas(y, npartitions=8))

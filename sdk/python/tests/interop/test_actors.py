@@ -39,7 +39,7 @@ def make(start):
         return counter.increment(start).result(timeout=LIMIT)
 
 
-def test_an_actor_keeps_its_state(client):
+def test_actor_keeps_state(client):
     future = client.submit(Counter, actor=True)
     counter = future.result(timeout=LIMIT)
     assert isinstance(counter, Actor) and counter.key == future.key
@@ -49,7 +49,7 @@ def test_an_actor_keeps_its_state(client):
         counter.fail().result(timeout=LIMIT)
 
 
-def test_actors_by_way_of_the_scheduler(cluster):
+def test_actor_via_scheduler(cluster):
     with Client(cluster.address, timeout=START, direct_to_workers=False) as client:
         counter = client.submit(Counter, actor=True).result(timeout=LIMIT)
         assert counter.increment(5).result(timeout=LIMIT) == 5
@@ -63,7 +63,7 @@ def test_actors_spread(client):
     assert len({w for ws in holders.values() for w in ws}) == 2
 
 
-def test_tasks_use_actors_from_any_worker(client):
+def test_actor_called_from_any_worker(client):
     future = client.submit(Counter, actor=True)
     counter = future.result(timeout=LIMIT)
     tasks = [client.submit(use, future, 1, workers=[w], pure=False) for w in client.nthreads()]
@@ -72,7 +72,7 @@ def test_tasks_use_actors_from_any_worker(client):
     assert client.submit(make, 7, pure=False).result(timeout=LIMIT) == 7
 
 
-def test_a_lost_actor_is_an_error():
+def test_actor_lost_raises():
     scheduler = start_scheduler()
     worker = start_worker(scheduler.address, "home", "--no-nanny")
     try:
@@ -101,7 +101,7 @@ def test_a_lost_actor_is_an_error():
         scheduler.stop()
 
 
-def test_a_worker_with_an_actor_is_not_retired(client):
+def test_retire_skips_actor_worker(client):
     future = client.submit(Counter, actor=True)
     counter = future.result(timeout=LIMIT)
     [home] = client.who_has([future])[future.key]

@@ -27,7 +27,7 @@ def third_time(path):
     return n + 1
 
 
-def test_annotations_nest_and_reach_the_worker(client):
+def test_annotations_nested(client):
     with dask.annotate(colour="red", priority=1), dask.annotate(size=[1, 2], priority=3):
         lazy = delayed(annotations, pure=False)()
         [future] = client.compute([lazy], optimize_graph=False)
@@ -35,14 +35,14 @@ def test_annotations_nest_and_reach_the_worker(client):
     assert value["colour"] == "red" and list(value["size"]) == [1, 2] and value["priority"] == 3
 
 
-def test_annotations_of_submit(client):
+def test_annotations_from_submit(client):
     with dask.annotate(colour="blue", retries=2):
         future = client.submit(annotations, pure=False)
     value = future.result(timeout=LIMIT)
     assert value["colour"] == "blue" and value["retries"] == 2
 
 
-def test_values_that_are_functions_of_the_key(client):
+def test_annotations_callable(client):
     addresses = sorted(client.nthreads())
     with dask.annotate(workers=lambda key: addresses[int(key[-1])], tag=lambda key: key.upper()):
         lazy = [delayed(annotations)(dask_key_name=f"note-{i}") for i in range(2)]

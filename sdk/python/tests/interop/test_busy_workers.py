@@ -51,7 +51,7 @@ def begin(*options, **env):
     return p, Client(address, timeout=START)
 
 
-def test_busy_and_stopped_workers_keep_their_results(starved):
+def test_unresponsive_worker_keeps_results(starved):
     p, client = begin("--n-workers", "3")
     try:
         pids = [client.submit(os.getpid, workers=[str(i)], pure=False).result(timeout=LIMIT) for i in range(3)]
@@ -73,7 +73,7 @@ def test_busy_and_stopped_workers_keep_their_results(starved):
         assert p.stop(60) == 0, p.text()
 
 
-def test_worker_ttl_replaces_a_silent_worker():
+def test_worker_ttl_replaces_unresponsive_worker():
     p, client = begin("--n-workers", "1", worker_class="dask",  # python workers would stay responsive
                       GDASK_DISTRIBUTED__SCHEDULER__WORKER_TTL="10s", GDASK_DISTRIBUTED__SCHEDULER__ALLOWED_FAILURES="0")
     try:

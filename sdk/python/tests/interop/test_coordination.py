@@ -40,7 +40,7 @@ def test_queue_of_values(client):
     q.close()
 
 
-def test_queue_with_a_limit(client):
+def test_queue_maxsize(client):
     q = Queue("limited", maxsize=2)
     q.put(1)
     q.put(2)
@@ -176,7 +176,7 @@ def test_multi_lock(client, tmp_path):
         b.release()
 
 
-def test_a_killed_worker_gives_its_lock_on(tmp_path, monkeypatch):
+def test_lock_released_on_worker_death(tmp_path, monkeypatch):
     monkeypatch.setenv("DASK_DISTRIBUTED__SCHEDULER__LOCKS__LEASE_TIMEOUT", "5s")
     monkeypatch.setenv("GDASK_DISTRIBUTED__SCHEDULER__LOCKS__LEASE_VALIDATION_INTERVAL", "200ms")
     processes = [start_scheduler()]
@@ -264,7 +264,7 @@ def test_print_and_warn(client, capsys):
         until(lambda: "hello|42" in capsys.readouterr().out, what="the line")
 
 
-def test_a_go_program_takes_part(client, cluster):
+def test_coordination_with_go_program(client, cluster):
     numbers, squares, done = Queue("numbers"), Queue("squares"), Variable("done")
     done.set(0)
     binary = pathlib.Path(os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")).parent / "coordinate"

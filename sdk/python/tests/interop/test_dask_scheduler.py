@@ -24,7 +24,7 @@ def scheduler():
 
 
 @pytest.mark.parametrize("option", ["--nanny", "--no-nanny"])
-def test_workers_for_go_functions_refuse_to_join(scheduler, option):
+def test_go_worker_refuses_to_join(scheduler, option):
     worker = Process("gdask worker", BINARY, "worker", scheduler.address, "--host", "127.0.0.1", "--runtimes=go", option)
     try:
         assert worker.popen.wait(START) == 1, worker.text()
@@ -45,7 +45,7 @@ def fail():
     raise KeyError("missing")
 
 
-def test_workers_for_python_tasks_join(scheduler):
+def test_python_worker_joins(scheduler):
     with Client(scheduler.address, timeout=START) as client:
         client.register_plugin(Marking())
         worker = Process("gdask worker", BINARY, "worker", scheduler.address, "--host", "127.0.0.1",

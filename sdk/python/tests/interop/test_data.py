@@ -47,7 +47,7 @@ def holders(client, future):
     return client.who_has(future)[future.key]
 
 
-def test_replicate_sticks_until_fewer_are_asked_for(client):
+def test_replicate_keeps_replicas_until_reduced(client):
     x = client.submit(jobs.inc, 1, pure=False)
     client.replicate(x)
     assert len(holders(client, x)) == 3
@@ -67,7 +67,7 @@ def test_replicate_sticks_until_fewer_are_asked_for(client):
     assert x.result(timeout=LIMIT) == 2
 
 
-def test_broadcast_sticks(client):
+def test_broadcast_keeps_replicas(client):
     x = client.scatter([1, 2, 3], broadcast=True)
     y = client.scatter({"some": 5}, broadcast=2)["some"]
     for _ in range(3):
@@ -77,7 +77,7 @@ def test_broadcast_sticks(client):
     assert client.submit(sum, x).result(timeout=LIMIT) == 6
 
 
-def test_the_memory_manager_is_controlled_and_drops_what_nobody_asked_for(client):
+def test_memory_manager_drops_unrequested_replicas(client):
     assert client.amm.running() is True
     client.amm.stop()
     assert client.amm.running() is False
@@ -120,7 +120,7 @@ def test_inspection(client):
     assert set(client.processing()) == set(client.nthreads())
 
 
-def test_what_a_cluster_manager_asks(client):
+def test_cluster_manager_requests(client):
     def ask(op, **fields):
         return client.sync(getattr(client.scheduler, op), **fields)
 
@@ -136,7 +136,7 @@ def test_what_a_cluster_manager_asks(client):
         ask("workers_to_close", n=2, key="colour")
 
 
-def test_retired_workers_leave_their_data_behind(client):  # must run last: removes a worker
+def test_retire_workers_preserves_data(client):  # must run last: removes a worker
     made = client.map(jobs.inc, range(30), pure=False)
     sent = client.scatter(list(range(12)), hash=False)
     wait(made, timeout=LIMIT)

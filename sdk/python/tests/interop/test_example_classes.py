@@ -38,13 +38,13 @@ def cluster_of(plugins, worker_class, workers=1, **env):
         p.stop()
 
 
-def test_each_worker_has_its_own_gpu(plugins):
+def test_gpu_class_assigns_distinct_devices(plugins):
     with cluster_of(plugins, "gpu", workers=2, CUDA_VISIBLE_DEVICES="5,7") as client:
         futures = [client.submit(os.getenv, "CUDA_VISIBLE_DEVICES", workers=name, resources={"GPU": 1}, pure=False) for name in "01"]
         assert sorted(future.result(timeout=START) for future in futures) == ["5", "7"]
 
 
-def test_transient_errors_are_retried(plugins, tmp_path):
+def test_retry_class_transient_errors(plugins, tmp_path):
     def connect(path, error):
         with path.open("a") as attempts:
             attempts.write("x")
@@ -61,14 +61,14 @@ def test_transient_errors_are_retried(plugins, tmp_path):
             client.submit(connect, tmp_path / "b", KeyError("table")).result(timeout=START)
 
 
-def test_python_tasks_do_not_bypass_containers(plugins, tmp_path):
+def test_container_class_not_bypassed(plugins, tmp_path):
     with cluster_of(plugins, "container", GDASK_SCHEDULER__UNSUPPORTED_TASKS="fail") as client:
         with pytest.raises(Exception, match=r"(?i)python"):
             client.submit((tmp_path / "escaped").touch).result(timeout=START)
         assert not (tmp_path / "escaped").exists()
 
 
-def test_the_conformance_suite_runs_python_tasks(plugins):
+def test_conformance_suite_python_tasks(plugins):
     command = [BINARY, "plugin", "test", "retry", "--plugin-dir", plugins, "--run", "worker/python"]
     done = subprocess.run(command, capture_output=True, text=True, env=os.environ | {"GDASK_PYTHON": PYTHON}, check=False)
     assert "all 1 cases passed" in done.stdout, done

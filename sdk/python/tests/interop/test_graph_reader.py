@@ -10,14 +10,14 @@ from distributed import Client
 from conftest import START, start_scheduler, start_worker, until
 
 
-def test_a_graph_of_any_size_is_read(client):
+def test_reader_large_graph(client):
     large = np.arange(300 << 20, dtype="u1")  # exceeds the gRPC message size limit
     with pytest.warns(UserWarning, match="Sending large graph"):
         total = client.submit(lambda a: (len(a), int(a[-1]), a[1 << 28] == 0), large)
     assert total.result(START) == (len(large), int(large[-1]), True)
 
 
-def test_a_function_may_take_and_return_much(client):
+def test_run_on_scheduler_large_payload(client):
     size = 5 << 20
     assert client.run_on_scheduler(lambda data: data[::-1], b"a" + bytes(size)) == bytes(size) + b"a"
 
@@ -62,7 +62,7 @@ def answers(client, function):
         return None
 
 
-def test_a_preload_that_cannot_be_imported_is_an_error(tmp_path):
+def test_preload_import_error(tmp_path):
     module = tmp_path / "broken.py"
     module.write_text("import no_such_module\n")
     with pytest.raises(AssertionError, match="--preload.*broken.py.*no_such_module"):

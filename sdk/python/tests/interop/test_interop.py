@@ -42,7 +42,7 @@ def test_submit(client):
     assert local.result(timeout=LIMIT) == 15
 
 
-def test_a_future_is_an_argument(client):
+def test_submit_future_argument(client):
     x = client.submit(jobs.inc, 10, pure=False)
     y = client.submit(jobs.inc, x, pure=False)
     z = client.submit(lambda *xs: sum(xs), x, [y, 100][0], pure=False)
@@ -118,7 +118,7 @@ def test_dask_bag(client):
     assert bag.map(jobs.inc).filter(lambda x: x % 2).sum().compute() == sum(range(1, 1001, 2))
 
 
-def test_errors_arrive_as_they_are(client):
+def test_errors_preserved(client):
     f = client.submit(jobs.middle, 1, 0, pure=False)
     with pytest.raises(ZeroDivisionError, match="division by zero") as info:
         f.result(timeout=LIMIT)
@@ -127,7 +127,7 @@ def test_errors_arrive_as_they_are(client):
     assert [frame.name for frame in traceback.extract_tb(f.traceback(timeout=LIMIT))][-1] == "divide"
 
 
-def test_errors_of_own_classes(client):
+def test_errors_custom_class(client):
     f = client.submit(jobs.odd, 7, pure=False)
     error = f.exception(timeout=LIMIT)
     assert type(error) is jobs.OddError and error.code == 7
@@ -153,7 +153,7 @@ def test_retries(client, tmp_path):
     assert client.submit(flaky, str(tmp_path / "n"), retries=3).result(timeout=LIMIT) == "fine"
 
 
-def test_an_unreadable_graph_is_an_error_of_its_futures(client):
+def test_graph_unreadable_fails_futures(client):
     class Unreadable:
         def __reduce__(self):
             return jobs.divide, (1, 0)
@@ -197,7 +197,7 @@ def test_keys_of_every_type(client):
     assert list(client.get(graph, [("t", ("n", -3)), ("t", 0, 1.5)])) == [3, 2]
 
 
-def test_two_clients_share_results(client, cluster):
+def test_results_shared_between_clients(client, cluster):
     f = client.submit(jobs.inc, 99, key="shared")
     assert f.result(timeout=LIMIT) == 100
     with Client(cluster.address, timeout=START, set_as_default=False) as other:
@@ -241,7 +241,7 @@ def test_versions(client):
     assert len(versions["workers"]) == 2
 
 
-def test_a_killed_worker_is_made_good(client, cluster):
+def test_worker_killed_recovers(client, cluster):
     """Results are recomputed when a nanny's worker is killed mid-computation."""
     held = client.map(jobs.inc, range(200), pure=False)
     wait(held, timeout=LIMIT)
@@ -255,7 +255,7 @@ def test_a_killed_worker_is_made_good(client, cluster):
     assert client.submit(jobs.inc, 1, pure=False).result(timeout=LIMIT) == 2
 
 
-def test_a_lost_bare_worker_is_forgotten(client, cluster):
+def test_worker_without_nanny_removed_when_lost(client, cluster):
     extra = start_worker(cluster.address, "extra", "--no-nanny")
     try:
         until(lambda: "extra" in workers_named(client), START, "the third worker")
@@ -268,7 +268,7 @@ def test_a_lost_bare_worker_is_forgotten(client, cluster):
         extra.stop()
 
 
-def test_a_task_that_kills_workers_is_blamed(cluster):
+def test_killed_worker_blames_task(cluster):
     """The scheduler itself creates an exception that the client receives as KilledWorker."""
     from distributed import KilledWorker
 

@@ -61,7 +61,7 @@ def calls(tmp_path):
 
 
 @pytest.mark.parametrize("scheduler", SCHEDULERS)
-def test_tasks_for_other_threads_go_to_another_worker_and_run_once(scheduler, tmp_path):
+def test_gil_held_queued_tasks_move_and_run_once(scheduler, tmp_path):
     with cluster(scheduler, threads=2) as client:
         with holding(tmp_path) as call:
             holder = client.submit(call, -1, workers="a")
@@ -78,7 +78,7 @@ def test_tasks_for_other_threads_go_to_another_worker_and_run_once(scheduler, tm
         assert calls(tmp_path) == [*range(-1, 410)]
 
 
-def test_tasks_that_need_its_results_hold_up_no_others(tmp_path):
+def test_gil_held_dependents_do_not_block_others(tmp_path):
     with cluster("gdask", threads=2) as client:
         with holding(tmp_path) as call:
             kept = client.map(lambda n: [n] * 1000, range(6), workers="a")
@@ -92,7 +92,7 @@ def test_tasks_that_need_its_results_hold_up_no_others(tmp_path):
         assert client.gather([holder, *sums]) == [-1, *range(0, 6000, 1000)]
 
 
-def test_calls_of_the_same_function_before_and_after_it_do_not_wait(tmp_path):
+def test_gil_held_same_prefix_not_delayed(tmp_path):
     with cluster("gdask", threads=1) as client:
         with holding(tmp_path) as call:
             client.gather(client.map(call, range(2000)))  # from now on, these calls are sent in batches

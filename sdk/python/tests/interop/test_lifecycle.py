@@ -46,7 +46,7 @@ def old(mixed):
     return addresses(mixed)
 
 
-def test_both_kinds_have_a_nanny(mixed, old):
+def test_nanny_for_both_worker_types(mixed, old):
     for w in info(mixed).values():
         assert w["nanny"].startswith("tcp://127.0.0.1:")
 
@@ -70,7 +70,7 @@ def test_restart_workers_by_name_and_address(mixed, old):
     assert new["golang"] != old["golang"] and new["python"] != old["python"]
 
 
-def test_a_frozen_go_worker_is_killed_for_its_restart(mixed, old):
+def test_restart_kills_frozen_go_worker(mixed, old):
     pid = mixed.scheduler.broadcast  # the raw operation behind Client.run
     answer = mixed.sync(pid, msg={"op": "identity"}, workers=[old["golang"]])
     os.kill(answer[old["golang"]]["pid"], signal.SIGSTOP)
@@ -92,7 +92,7 @@ def test_run(mixed, old):
         mixed.run(jobs.pid, workers=[old["golang"]])
 
 
-def test_plugins_are_for_their_own_kind_of_worker(mixed, old):
+def test_plugins_match_worker_type(mixed, old):
     mixed.register_plugin(jobs.Marker())  # the Go worker is skipped
     assert mixed.run(jobs.mark, workers=[old["python"]]) == {old["python"]: "set up"}
     with pytest.raises(jobs.OddError):
@@ -109,7 +109,7 @@ def test_plugins_are_for_their_own_kind_of_worker(mixed, old):
         mixed.unregister_worker_plugin("marker")
 
 
-def test_logs_of_nannies(mixed, old):
+def test_nanny_logs(mixed, old):
     mixed.restart_workers(["golang"], timeout=LIMIT)
     until(lambda: len(info(mixed)) == 2, what="two workers")
     address = addresses(mixed)["golang"]
@@ -118,7 +118,7 @@ def test_logs_of_nannies(mixed, old):
 
 
 @pytest.mark.skipif(ALL_HAVE_NANNIES, reason="all workers of the tested class have one")
-def test_workers_without_a_nanny_are_removed():
+def test_workers_without_nanny_removed():
     s = start_scheduler()
     w = start_worker(s.address, "bare", "--no-nanny")
     try:
@@ -135,7 +135,7 @@ def test_workers_without_a_nanny_are_removed():
         s.stop()
 
 
-def test_duplicate_names_are_refused():
+def test_register_rejects_duplicate_name():
     s = start_scheduler()
     first = start_worker(s.address, "same", "--no-nanny")
     try:
@@ -151,7 +151,7 @@ def test_duplicate_names_are_refused():
         s.stop()
 
 
-def test_duplicate_addresses_are_refused():
+def test_register_rejects_duplicate_address():
     s = start_scheduler()
     first = start_worker(s.address, "first", "--no-nanny")
     try:
@@ -170,7 +170,7 @@ def test_duplicate_addresses_are_refused():
         s.stop()
 
 
-def test_tasks_that_no_worker_can_run_in_time():
+def test_unrunnable_tasks_time_out():
     s = start_scheduler("--config", os.fspath(ROOT / "sdk/python/tests/interop/no_workers.yaml"))
     try:
         with Client(s.address, timeout=START, set_as_default=False) as client:

@@ -13,7 +13,7 @@ import jobs
 from conftest import START, start_scheduler, start_worker, until
 
 
-def test_a_finished_task_runs_again(client):
+def test_retry_finished_task(client):
     f = client.submit(jobs.now, pure=False)
     before = f.result(START)
     f.retry()
@@ -23,7 +23,7 @@ def test_a_finished_task_runs_again(client):
     assert data.result(START) == "data"
 
 
-def test_a_retried_task_may_finish_before_the_client_reads_the_response(client, monkeypatch):
+def test_retry_reports_outcome_to_dask_client(client, monkeypatch):
     f = client.submit(jobs.now, pure=False)
     before = f.result(START)
     retry = client.scheduler.retry
@@ -61,7 +61,7 @@ def test_retry_reports_outcome_to_gdask_client(client, monkeypatch):
         assert f.result(START) > before
 
 
-def test_a_worker_that_is_gone_holds_nothing(client):
+def test_has_what_unknown_worker(client):
     assert client.has_what(["tcp://127.0.0.1:1"]) == {"tcp://127.0.0.1:1": ()}
 
 
@@ -80,7 +80,7 @@ def take():
 
 
 @pytest.mark.parametrize("worker_class", ["", "python"], ids=["of Dask", "python"])
-def test_a_lock_stays_with_a_holder_that_is_busy(worker_class, monkeypatch):
+def test_lock_kept_by_busy_holder(worker_class, monkeypatch):
     monkeypatch.setenv("GDASK_TESTED_CLASS", worker_class)
     timeouts = {
         "DASK_DISTRIBUTED__SCHEDULER__LOCKS__LEASE_TIMEOUT": "4s",
@@ -102,7 +102,7 @@ def test_a_lock_stays_with_a_holder_that_is_busy(worker_class, monkeypatch):
             p.stop()
 
 
-def test_futures_are_cancelled_when_the_scheduler_ends(caplog):
+def test_scheduler_exit_cancels_futures(caplog):
     scheduler = start_scheduler()
     with Client(scheduler.address, timeout=START, set_as_default=False) as client:
         waits = client.submit(jobs.inc, 1)
@@ -114,7 +114,7 @@ def test_futures_are_cancelled_when_the_scheduler_ends(caplog):
     assert "close-stream" not in caplog.text  # clients do not recognize this message and log a traceback
 
 
-def test_tasks_wait_for_workers_that_join_later(client, cluster):
+def test_tasks_wait_for_late_workers(client, cluster):
     f = client.submit(jobs.inc, 1, resources={"LATE": 1}, key="waits-for-its-worker")
     worker = start_worker(cluster.address, "late", "--no-nanny", "--resources", "LATE=1")
     try:
@@ -123,7 +123,7 @@ def test_tasks_wait_for_workers_that_join_later(client, cluster):
         worker.stop()
 
 
-def test_metadata_end_with_their_task(client):
+def test_metadata_removed_with_task(client):
     f = client.submit(jobs.inc, 1, key="has-metadata")
     f.result(START)
     client.set_metadata(f.key, 123)
@@ -132,14 +132,14 @@ def test_metadata_end_with_their_task(client):
     until(lambda: client.get_metadata("has-metadata", None) is None, what="the end of the metadata")
 
 
-def test_functions_on_the_scheduler_answer_without_pickle(cluster, client):
+def test_run_on_scheduler_without_pickle(cluster, client):
     with Client(cluster.address, serializers=["dask", "msgpack"], set_as_default=False, timeout=START) as plain:
         assert plain.run_on_scheduler(lambda: 1) == 1
         with pytest.raises(TypeError):
             plain.run_on_scheduler(lambda: jobs.inc)
 
 
-def test_computations_have_the_code_of_their_client(client):
+def test_computations_record_client_code(client):
     with dask.config.set({"distributed.diagnostics.computations.nframes": 1}), dask.annotate(job="important"):
         assert client.submit(jobs.inc, 1, key="computed-1").result(START) == 2
 
@@ -156,7 +156,7 @@ def log_event():
     return get_worker().address
 
 
-def test_events_name_their_worker(client):
+def test_events_include_worker(client):
     address = client.submit(log_event, pure=False).result(START)
     until(lambda: client.get_events("by-worker"), what="the event")
     assert client.get_events("by-worker")[-1][1] == {"text": "hello", "worker": address}

@@ -26,7 +26,7 @@ def run(directory: pathlib.Path, script: str) -> str:
     return done.stdout
 
 
-def test_tasks_see_the_program_as_under_the_python_class(tmp_path):
+def test_plugin_class_inherits_program_environment(tmp_path):
     (tmp_path / "beside.py").write_text("def one(): return 1")
     assert "printed by a task" in run(tmp_path, f"""
 import os, sys
@@ -51,7 +51,7 @@ if __name__ == "__main__":
 """)
 
 
-def test_a_class_behind_a_wrapper_that_closes_files_gets_its_configuration(tmp_path):
+def test_plugin_config_survives_closed_descriptors(tmp_path):
     wrapper = tmp_path / "wrapper"
     wrapper.write_text(f"#!{sys.executable}\nimport os\nos.closerange(50, 500)\nos.execv({str(PLUGIN)!r}, ['plugin'])\n")
     wrapper.chmod(0o700)
@@ -70,7 +70,7 @@ if __name__ == "__main__":
 """)
 
 
-def test_python_tasks_fail_if_the_class_cannot_run_them(tmp_path):
+def test_plugin_without_python_fails_tasks(tmp_path):
     command = tmp_path / "gdask"  # makes the plugin look like one from an earlier SDK
     command.write_text(f"""#!{sys.executable}
 import json, os, sys

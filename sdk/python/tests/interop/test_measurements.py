@@ -30,7 +30,7 @@ def profiled_periods(client, n):
     return min(periods.values()) >= n
 
 
-def test_profile_of_workers(client):
+def test_profile_workers(client):
     until(lambda: profiled_periods(client, 1), what="a period without the task")
     began = time.time()
     wait(client.map(jobs.spin, [0.5] * 4, pure=False), timeout=LIMIT)
@@ -47,7 +47,7 @@ def test_profile_of_workers(client):
     assert client.profile(server=True)["identifier"] == "root"
 
 
-def test_the_dashboard_names_the_kind_of_task_in_profiles(client):
+def test_profile_dashboard_shows_prefix(client):
     wait([client.submit(jobs.spin, 0.3, key=f"{kind}-{i}") for i in range(2) for kind in ("polish", "grind")], timeout=LIMIT)
 
     def page():
@@ -57,7 +57,7 @@ def test_the_dashboard_names_the_kind_of_task_in_profiles(client):
     until(lambda: all(f">{name}</b>" in page() for name in ("polish", "grind")), what="both kinds in the flame graph")
 
 
-def test_profile_of_the_scheduler(client, tmp_path):
+def test_profile_scheduler(client, tmp_path):
     profile, _ = client.profile(scheduler=True, filename=str(tmp_path / "profile.html"))
     assert profile["identifier"] == "root"
     assert "Dask Profile" in (tmp_path / "profile.html").read_text()
@@ -73,7 +73,7 @@ def test_memory_sampler(client, measure):
     assert samples.min() > 0 if measure == "process" else samples.min() >= 0
 
 
-def test_memory_sampler_names_a_wrong_measure(client):
+def test_memory_sampler_invalid_measure(client):
     with pytest.raises(AttributeError, match="unmanaged_old"):
         with MemorySampler().sample(client=client, measure="resident"):
             pass
@@ -96,7 +96,7 @@ class Noting(WorkerPlugin):
             self.worker.state.tasks[key].metadata["noted"] = [1, "two"]
 
 
-def test_metadata_of_tasks(client):
+def test_task_metadata(client):
     client.register_plugin(Noting(), name="noting")
     try:
         with get_task_metadata() as tasks:
@@ -108,7 +108,7 @@ def test_metadata_of_tasks(client):
     assert tasks.metadata == {good.key: {"noted": (1, "two")}, bad.key: None}
 
 
-def test_states_of_tasks(client):
+def test_task_states(client):
     future = client.submit(jobs.inc, 1, key="states-1")
     wait(future, timeout=LIMIT)
     assert client.sync(client.scheduler.get_task_status, keys=["states-1", "nowhere"]) == {"states-1": "memory", "nowhere": None}

@@ -15,7 +15,7 @@ BINARY = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
 MISSING = "/nonexistent/python"
 
 
-def test_python_work_avoids_workers_that_cannot_start_python(caplog):
+def test_placement_avoids_workers_without_python(caplog):
     with contextlib.ExitStack() as stack:
         scheduler = start_scheduler("--dashboard-address=none", GDASK_SCHEDULER__UNSUPPORTED_TASKS="fail")
         stack.callback(scheduler.stop)

@@ -127,7 +127,7 @@ LAYOUTS = {
 
 
 @both_classes
-def test_arrays_keep_their_shape_and_numbers(mixed, worker):
+def test_arrays_round_trip(mixed, worker):
     for make in LAYOUTS.values():
         assert_same_array(mixed.there_and_back("float64", make, worker), make(), "float64")
         in_pickle = mixed.there_and_back("report", lambda make=make: {"count": 2, "numbers": make()}, worker)
@@ -137,7 +137,7 @@ def test_arrays_keep_their_shape_and_numbers(mixed, worker):
 
 
 @both_classes
-def test_arrays_get_the_type_that_go_names(mixed, worker):
+def test_arrays_use_go_type(mixed, worker):
     for command, dtype, array in [
         ("bool", "bool", np.array([[True], [False]])), ("uint8", "uint8", np.arange(4, dtype="u1").reshape(2, 2)),
         ("int", "int64", np.arange(-2, 2, dtype=">i2")), ("float32", "float32", np.array([1.5, 2])),
@@ -147,7 +147,7 @@ def test_arrays_get_the_type_that_go_names(mixed, worker):
 
 
 @both_classes
-def test_tasks_may_write_into_arrays_of_go(mixed, worker):
+def test_arrays_from_go_writable(mixed, worker):
     for n in (3, 100_000):
         of_go = mixed.go("float64", mixed.make(np.zeros(n), worker))
         assert mixed.client.submit(lambda a: np.add(a, 1, out=a), of_go, workers=[worker]).result(timeout=START).sum() == n
@@ -174,7 +174,7 @@ TABLES = {
 
 
 @both_classes
-def test_go_has_the_stream_of_a_table(mixed, worker):
+def test_table_as_stream_in_go(mixed, worker):
     for name, make in TABLES.items():
         assert pa.ipc.open_stream(mixed.result("stream", make, worker)).read_all().equals(make(), check_metadata=True), name
         assert mixed.there_and_back("open", as_stream(make()), worker).equals(make(), check_metadata=True), name
@@ -184,7 +184,7 @@ def test_go_has_the_stream_of_a_table(mixed, worker):
     assert mixed.result("text", [varied()], worker).startswith("[]interface {} [[255 255 255 255 ")
 
 
-def test_arrow_arrays_are_a_column_and_tables_may_be_anywhere(mixed):
+def test_arrow_arrays_and_nested_tables(mixed):
     for column in (*varied().slice(1).columns, pa.array([1, None, 3]).slice(1), pa.array([], pa.string()), pa.chunked_array([[1], [2]])):
         assert mixed.there_and_back("table", column, IN_GO).equals(pa.table({"values": column}))
         in_python = mixed.make((1, column), IN_GO).result(timeout=START)
@@ -193,7 +193,7 @@ def test_arrow_arrays_are_a_column_and_tables_may_be_anywhere(mixed):
 
 
 @both_classes
-def test_clients_in_go_fetch_and_scatter(mixed, worker):
+def test_go_client_gather_and_scatter(mixed, worker):
     for name in ("Fortran", "large"):
         assert_same_array(mixed.there_and_back("client-float64", LAYOUTS[name], worker), LAYOUTS[name](), "float64")
     for name in ("varied", "large"):
@@ -202,7 +202,7 @@ def test_clients_in_go_fetch_and_scatter(mixed, worker):
     assert got["count"] == 3 and got["table"].equals(varied()) and np.array_equal(got["numbers"], cube())
 
 
-def test_values_come_back_from_disk(mixed):
+def test_values_unspilled(mixed):
     def on_disk(name):
         [worker] = (w for w in mixed.client.scheduler_info(n_workers=-1)["workers"].values() if w["name"] == name)
         return worker["metrics"]["spilled_bytes"]["memory"] >= 96_000_000
@@ -238,7 +238,7 @@ REFUSED = [
 
 
 @both_classes
-def test_errors_name_what_cannot_be_converted(mixed, worker):
+def test_conversion_errors(mixed, worker):
     only_dask = [
         ("table", pa.array([1]), "pyarrow.Array; return a top-level pyarrow.Table"),
         ("any", [[1, varied()]], "pyarrow.Table nested in a pickle; return a top-level pyarrow.Table"),

@@ -49,24 +49,24 @@ def python(client):
     return sorted(a for a, w in client.scheduler_info()["workers"].items() if w["name"] != "threadpool")
 
 
-def test_functions_and_plugins_reach_all_workers_that_run_python(client, python):
+def test_run_and_plugins_reach_python_workers(client, python):
     assert client.run(lambda dask_worker: dask_worker.marked) == {a: a for a in python}
     assert sorted(client.unregister_worker_plugin("marking")) == python
     assert set(client.run(lambda dask_worker: dask_worker.marked).values()) == {None}
 
 
-def test_all_workers_that_run_python_tell_their_versions(client, python):
+def test_versions_from_python_workers(client, python):
     assert sorted(client.get_versions(check=True)["workers"]) == python
 
 
-def test_results_are_passed_between_the_kinds_of_workers(client, python):
+def test_transfer_between_worker_types(client, python):
     x = client.scatter(np.arange(1000), workers=python[:1])
     for address in python * 2:  # round trip
         x = client.submit(lambda x: x + 1, x, workers=[address], pure=False)
     assert x.result(timeout=START).sum() == 499_500 + 4000
 
 
-def test_a_shuffle_uses_both_kinds(client, python):
+def test_shuffle_mixed_workers(client, python):
     df = dd.from_pandas(pd.DataFrame({"a": [i % 10 for i in range(1000)], "b": range(1000)}), npartitions=8)
     with dask.config.set({"dataframe.shuffle.method": "p2p"}):
         sums = df.shuffle("a").map_partitions(lambda part: part.b.groupby(part.a).sum(), meta=("b", "int64"))
@@ -74,7 +74,7 @@ def test_a_shuffle_uses_both_kinds(client, python):
     assert sorted(sums) == [sum(range(i, 1000, 10)) for i in range(10)]
 
 
-def test_events_of_tasks_name_their_worker(client, python):
+def test_events_include_worker(client, python):
     for address in python:
         client.submit(lambda: get_worker().log_event("seen", {"x": 1}), workers=[address], pure=False).result(timeout=START)
     until(lambda: sorted(e["worker"] for _, e in client.get_events("seen") or ()) == python)

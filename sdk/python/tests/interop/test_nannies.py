@@ -84,7 +84,7 @@ class Mark(NannyPlugin):
             os.unlink(self.path)
 
 
-def test_variables_are_there_before_the_process_starts(workers):
+def test_environment_set_before_start(workers):
     workers.client.register_plugin(Environ({"COLOUR": "red", "PYTHONUTF8": 1}), name="colour")
     assert workers(variable, "COLOUR") == "red"
     if workers.nannies == GDASK:  # Dask nannies set the variables too late for this
@@ -95,7 +95,7 @@ def test_variables_are_there_before_the_process_starts(workers):
     assert workers(variable, "COLOUR") == "red"
 
 
-def test_uploaded_directories_can_be_imported(workers, tmp_path):
+def test_upload_directory_importable(workers, tmp_path):
     package = tmp_path / f"uploaded_{workers.nannies[3:].lower()}"
     package.mkdir()
     (package / "__init__.py").write_text("colour = 'green'")
@@ -109,7 +109,7 @@ def test_uploaded_directories_can_be_imported(workers, tmp_path):
     assert workers(os.getpid) != pid
 
 
-def test_plugins_come_and_go(workers, tmp_path):
+def test_plugin_add_and_remove(workers, tmp_path):
     workers.client.register_plugin(Mark(tmp_path / "mark"), name="mark")
     assert (tmp_path / "mark").read_text() == "0\n"
     workers.client.unregister_worker_plugin("mark", nanny=True)
@@ -119,7 +119,7 @@ def test_plugins_come_and_go(workers, tmp_path):
     workers.client.unregister_worker_plugin("fails", nanny=True)
 
 
-def test_packages_are_installed_before_a_restart(workers, tmp_path):
+def test_package_install_precedes_restart(workers, tmp_path):
     def install(path=str(tmp_path / "installed")) -> None:
         with open(path, "a") as f:
             print(os.getpid(), file=f)
@@ -130,7 +130,7 @@ def test_packages_are_installed_before_a_restart(workers, tmp_path):
     assert len(set((tmp_path / "installed").read_text().split())) == 2  # in the scheduler and in the nanny
 
 
-def test_functions_run_in_the_nanny(workers):
+def test_run_on_nanny(workers):
     async def look(dask_worker):
         return dask_worker.worker_address, dask_worker.pid, os.path.isdir(dask_worker.worker_dir), dask_worker.is_alive()
 
@@ -141,7 +141,7 @@ def test_functions_run_in_the_nanny(workers):
         workers.client.run(lambda: 1 / 0, nanny=True)
 
 
-def test_later_workers_get_the_plugins(workers, tmp_path):
+def test_plugins_reach_late_workers(workers, tmp_path):
     workers.client.register_plugin(Environ({"SIZE": "large"}), name="size")
     workers.client.register_plugin(Mark(tmp_path / "mark"), name="mark")
     workers.add()
@@ -152,7 +152,7 @@ def test_later_workers_get_the_plugins(workers, tmp_path):
     until(lambda: len(workers.client.scheduler_info()["workers"]) == 1, what="the end of worker 1")
 
 
-def test_the_next_python_process_of_a_nanny_has_the_same_plugins(nanny_of_gdask, tmp_path):
+def test_plugins_survive_nanny_process_restart(nanny_of_gdask, tmp_path):
     workers = nanny_of_gdask
     workers.client.register_plugin(Environ({"SHAPE": "round"}), name="shape")
     worker = workers(os.getpid)
@@ -172,7 +172,7 @@ def test_the_next_python_process_of_a_nanny_has_the_same_plugins(nanny_of_gdask,
     workers.client.unregister_worker_plugin("shape", nanny=True)
 
 
-def test_other_requests_wait_for_a_plugin_that_holds_the_interpreter(workers, tmp_path):
+def test_requests_wait_for_plugin_holding_gil(workers, tmp_path):
     class Slow(WorkerPlugin):
         def setup(self, worker, path=str(tmp_path / "begun")) -> None:
             open(path, "w").close()
@@ -189,7 +189,7 @@ def test_other_requests_wait_for_a_plugin_that_holds_the_interpreter(workers, tm
     workers.client.unregister_worker_plugin("slow")
 
 
-def test_plugins_change_the_options_of_the_worker():
+def test_plugin_changes_worker_options():
     class MoreThreads(NannyPlugin):
         restart = True
 
@@ -205,7 +205,7 @@ def test_plugins_change_the_options_of_the_worker():
 
 
 @pytest.mark.parametrize("worker_class", ["subprocess", "mycustom"])
-def test_other_classes_have_python_nannies_but_are_never_replaced(worker_class, tmp_path):
+def test_custom_class_not_replaced_by_nanny(worker_class, tmp_path):
     if worker_class == "mycustom" and not PLUGIN.exists():
         pytest.skip("make plugins builds the plugin mycustom")
 
@@ -234,7 +234,7 @@ def test_other_classes_have_python_nannies_but_are_never_replaced(worker_class, 
         workers.close()
 
 
-def test_a_nanny_without_python_skips_plugins():
+def test_nanny_without_python_skips_plugins():
     workers = Workers(GDASK, "subprocess", GDASK_PYTHON="/nonexistent/python")
     try:
         before = set(workers.client.nthreads())

@@ -31,7 +31,7 @@ def shows(stacks):
     return any("until_there" in line for s in stacks.values() for line in s.get("stack-1", ()))
 
 
-def test_call_stack_shows_where_a_task_is(client, tmp_path):
+def test_call_stack(client, tmp_path):
     go = tmp_path / "go"
     future = client.submit(jobs.until_there, go, key="stack-1")
     try:
@@ -58,7 +58,7 @@ def test_task_stream(client):
     assert [d["key"] for d in client.get_task_stream(count=2)] == [d["key"] for d in recent[-2:]]
 
 
-def test_dump_is_read_by_dasks_own_tools(client, tmp_path):
+def test_cluster_dump_readable_by_dask(client, tmp_path):
     future = client.submit(jobs.inc, 1, key="dump-1")
     future.result(timeout=LIMIT)
     for form in ("msgpack", "yaml"):
@@ -114,7 +114,7 @@ def test_performance_report(client):
     assert "<rect" in html and "&lt;the code&gt;" in html and "src=" not in html
 
 
-def test_everything_works_with_a_go_worker_in_the_cluster(tmp_path):
+def test_operations_with_go_worker(tmp_path):
     processes = [start_scheduler()]
     address = processes[0].address
     try:
@@ -141,7 +141,7 @@ def test_everything_works_with_a_go_worker_in_the_cluster(tmp_path):
             p.stop()
 
 
-def test_upload_file_reaches_workers_and_the_reader_of_graphs(client, tmp_path):
+def test_upload_file_reaches_workers_and_graph_reader(client, tmp_path):
     module = tmp_path / "uploaded_to_gdask.py"
     module.write_text("def answer(x): return x + 40\n")
     sys.path.insert(0, str(tmp_path))

@@ -28,7 +28,7 @@ def client() -> Iterator[Client]:
     assert p.stop() == 0, p.text()
 
 
-def test_only_tasks_that_do_not_fit_alone_fail(client: Client) -> None:
+def test_oom_fails_only_oversized_tasks(client: Client) -> None:
     def hold(i: int, mebibytes: int, seconds: float) -> int:
         time.sleep(0.5)  # so that the worker cannot foresee the need
         taken = np.ones(mebibytes << 20, "u1")

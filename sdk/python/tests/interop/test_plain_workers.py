@@ -37,14 +37,14 @@ async def runs_python(address):
 
 
 @pytest.mark.parametrize("environments", [(NOBODY, {}), ({}, NOBODY)], ids=["scheduler", "worker"])
-def test_senders_nobody_also_holds_for_direct_connections(environments):
+def test_senders_nobody_applies_to_direct_connections(environments):
     with cluster({"plain": [], "listed": ["--runtimes=go,python"]}, *environments) as client:
         for address, worker in client.scheduler_info()["workers"].items():
             for server in (address, worker["nanny"]):
                 assert client.sync(runs_python, server) == (worker["name"] == "listed")
 
 
-def test_a_plain_worker_leaves_python_to_a_python_worker():
+def test_plain_worker_skips_python_tasks():
     def name(_):
         return get_worker().name
 

@@ -19,7 +19,7 @@ def run(directory, *command, modules=()):
     return done.returncode, done.stdout + done.stderr
 
 
-def test_a_new_package_passes_its_tests_and_the_suite(tmp_path):
+def test_new_package_passes_tests_and_conformance(tmp_path):
     code, output = run(tmp_path, BINARY, "plugin", "new", "slow-log", "--language", "python")
     assert code == 0 and "pip install -e" in output and "gdask --worker-class=slow-log" in output, output
     package = tmp_path / "gdask-plugin-worker-slow-log"
@@ -48,7 +48,7 @@ class Lossy(gdask.WorkerClass):
 """
 
 
-def test_a_class_that_alters_python_results_fails(tmp_path):
+def test_conformance_rejects_altered_results(tmp_path):
     (tmp_path / "lossy.py").write_text(LOSSY)
     (tmp_path / "c.yaml").write_text("{worker-class: lossy.Lossy, worker-config: {lists: true}}")
     code, output = run(tmp_path, BINARY, "--config", "c.yaml", "plugin", "test", "lossy.Lossy", "--run", "worker/python")

@@ -21,7 +21,7 @@ def slow(i):
     return i
 
 
-def test_the_text_bar_ends_with_the_tasks(client, capsys, monkeypatch, tmp_path):
+def test_progress_text_bar_completes(client, capsys, monkeypatch, tmp_path):
     draw = TextProgressBar._draw_bar
 
     def draw_and_release_tasks(bar, **response):
@@ -36,7 +36,7 @@ def test_the_text_bar_ends_with_the_tasks(client, capsys, monkeypatch, tmp_path)
     assert "100% Completed" in printed and printed.count("% Completed") > 1
 
 
-def test_the_bar_of_a_persisted_array(client, capsys):
+def test_progress_persisted_array(client, capsys):
     da = pytest.importorskip("dask.array")
     x = da.ones((100, 100), chunks=10)
     y = (x + x.T).sum(axis=0).persist()
@@ -45,21 +45,21 @@ def test_the_bar_of_a_persisted_array(client, capsys):
     assert "100% Completed" in capsys.readouterr().out
 
 
-def test_a_bar_of_finished_tasks_ends_at_once(client, capsys):
+def test_progress_already_finished(client, capsys):
     future = client.submit(slow, 1, pure=False)
     future.result()
     bar = TextProgressBar([future], complete=True)
     assert bar.status == "finished"
 
 
-def test_a_failed_task_ends_the_bar(client):
+def test_progress_stops_on_error(client):
     future = client.submit(lambda: 1 / 0, pure=False)
     bar = TextProgressBar([future], complete=True)
     assert bar.status == "error" and bar._last_response["key"] == future.key
 
 
 @pytest.mark.parametrize("group_by", ["prefix", "spans", lambda key: "odd"])
-def test_several_bars(client, group_by):
+def test_progress_multiple_bars(client, group_by):
     """Run the notebook progress bars without their widgets."""
     drawn = []
 
@@ -95,7 +95,7 @@ def test_progress_stream(cluster, client):
     until(lambda: "all-progress" not in client.run_on_scheduler(lambda dask_scheduler: list(dask_scheduler.plugins)))
 
 
-def test_a_feed_sees_a_task_that_finishes_during_its_setup(cluster, client, tmp_path):
+def test_feed_task_finishes_during_setup(cluster, client, tmp_path):
     future = client.submit(jobs.gated_inc, 1, gate=tmp_path / "go", key="late")
     until(lambda: any("late" in keys for keys in client.processing().values()))
 

@@ -30,6 +30,6 @@ def test_recreate_error_locally(client):
     assert info.traceback[-1].name == "divide"
 
 
-def test_an_unknown_key_is_an_error(client):
+def test_recreate_unknown_key(client):
     with pytest.raises(KeyError):
         client.recreate_task_locally("nobody")

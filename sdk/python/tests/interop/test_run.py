@@ -24,7 +24,7 @@ sys.exit(9)
 """
 
 
-def test_a_python_program_finds_its_cluster():
+def test_run_python_program_finds_cluster():
     p = Process(
         "gdask run", BINARY, "run", "--no-processes", "--n-workers", "1", "--dashboard-address", "none",
         "--", sys.executable, "-c", PROGRAM,

@@ -88,7 +88,7 @@ def killed(tmp_path_factory):
         yield cluster
 
 
-def test_only_tasks_that_lost_their_futures_run_again(killed, tmp_path):
+def test_scheduler_kill_reruns_only_tasks_with_lost_futures(killed, tmp_path):
     gates, client = Gates(tmp_path), killed.client
 
     def fail():
@@ -119,7 +119,7 @@ def test_only_tasks_that_lost_their_futures_run_again(killed, tmp_path):
 
 
 @pytest.mark.parametrize("disk", [True, False])
-def test_a_rechunk_survives_kills_in_both_phases(killed, tmp_path, disk):
+def test_rechunk_survives_kills_in_both_phases(killed, tmp_path, disk):
     gates, values = Gates(tmp_path), np.arange(36).reshape(6, 6)
 
     def stage(name, axis):

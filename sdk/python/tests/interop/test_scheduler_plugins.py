@@ -20,7 +20,7 @@ def scheduler(client: Client, function, *args):
     return client.run_on_scheduler(function, *args)
 
 
-def test_a_function_sees_the_scheduler(client):
+def test_run_on_scheduler_reads_state(client):
     futures = client.map(lambda i: bytes(1000 + i), range(4), key="sized")
     total = client.submit(lambda parts: sum(map(len, parts)), futures, key="total")
     wait(total)
@@ -63,7 +63,7 @@ def test_a_function_sees_the_scheduler(client):
     assert seen["nanny"] == {not ALL_HAVE_NANNIES, False} and seen["hosts"] == {"127.0.0.1": (2, workers)}
 
 
-def test_a_function_sees_limits_and_what_workers_run(client):
+def test_run_on_scheduler_reads_limits_and_processing(client):
     def look(dask_scheduler):
         running = {t.key: seconds for w in dask_scheduler.workers.values() for t, seconds in w.executing.items()}
         return dask_scheduler.allowed_failures, dask_scheduler.idle_timeout, dask_scheduler.worker_ttl, running
@@ -78,7 +78,7 @@ def test_a_function_sees_limits_and_what_workers_run(client):
     assert future.result(START)
 
 
-def test_what_a_function_returns_and_raises(client):
+def test_run_on_scheduler_results_and_errors(client):
     [worker, *_] = scheduler(client, lambda dask_scheduler: list(dask_scheduler.workers.values()))
     assert worker.nthreads == 1 and worker.status.name == "running" and worker.address in repr(worker)
     with pytest.raises(ZeroDivisionError):
@@ -93,7 +93,7 @@ def test_what_a_function_returns_and_raises(client):
         scheduler(client, change)
 
 
-def test_a_function_has_the_scheduler_do_something(client):
+def test_run_on_scheduler_calls_methods(client):
     async def act(dask_scheduler):
         dask_scheduler.log_event("from-python", {"n": 1})
         pids = await dask_scheduler.broadcast(msg={"op": "identity"})
@@ -104,7 +104,7 @@ def test_a_function_has_the_scheduler_do_something(client):
     assert client.get_events("from-python")[-1][1] == {"n": 1}
 
 
-def test_user_code_runs_on_the_main_thread(client, tmp_path):
+def test_user_code_on_main_thread(client, tmp_path):
     def install():
         signal.signal(signal.SIGUSR1, signal.signal(signal.SIGUSR1, signal.SIG_IGN))
         return threading.current_thread() is threading.main_thread()
@@ -166,7 +166,7 @@ def recorded(client, kind):
     return [c[1:] for c in calls if c[0] == kind]
 
 
-def test_a_plugin_is_told_what_happens(cluster, client):
+def test_plugin_receives_events(cluster, client):
     client.register_plugin(Recorder())
     try:
         assert recorded(client, "start") == [(2,)]
@@ -208,7 +208,7 @@ class Answering(SchedulerPlugin):
         return factor * len(await self.scheduler.broadcast(msg={"op": "identity"}))
 
 
-def test_a_plugin_answers_requests(client):
+def test_plugin_handles_requests(client):
     client.register_plugin(Answering())
     assert client.sync(client.scheduler.count_workers, factor=10) == 20
     scheduler(client, lambda dask_scheduler: dask_scheduler.handlers.pop("count_workers") and None)
@@ -217,13 +217,13 @@ def test_a_plugin_answers_requests(client):
     client.unregister_scheduler_plugin("answering")
 
 
-def test_replacing_a_built_in_handler_is_reported(client):
+def test_handler_override_reported(client):
     scheduler(client, lambda dask_scheduler: dask_scheduler.handlers.update(who_has=len))
     scheduler(client, lambda dask_scheduler: dask_scheduler.handlers.pop("who_has") and None)
     assert "built-in operations cannot be replaced" in str(client.get_scheduler_logs())
 
 
-def test_an_extension_keeps_state_for_clients_and_tasks(client):
+def test_extension_keeps_state(client):
     class Counter:
         def __init__(self, scheduler):
             self.count = 0
@@ -256,7 +256,7 @@ def test_an_extension_keeps_state_for_clients_and_tasks(client):
         scheduler(client, lambda dask_scheduler: dask_scheduler.extensions["stealing"])
 
 
-def test_stream_handlers_get_the_messages_of_clients_and_workers_in_order(client):
+def test_stream_handlers_preserve_order(client):
     def install(dask_scheduler):
         seen = dask_scheduler.extensions["notes"] = {}
 
@@ -281,7 +281,7 @@ def test_stream_handlers_get_the_messages_of_clients_and_workers_in_order(client
     until(lambda: scheduler(client, lambda dask_scheduler: dask_scheduler.extensions["notes"]) == expected, what="all messages")
 
 
-def test_a_function_sees_when_the_scheduler_became_idle(client):
+def test_run_on_scheduler_idle_since(client):
     def idle_since():
         return scheduler(client, lambda dask_scheduler: dask_scheduler.idle_since)
 
@@ -292,7 +292,7 @@ def test_a_function_sees_when_the_scheduler_became_idle(client):
     assert idle_since() <= time.time()
 
 
-def test_extensions_and_services_are_stopped_with_the_scheduler(tmp_path):
+def test_shutdown_stops_extensions_and_services(tmp_path):
     def install(dask_scheduler):
         ticked = (tmp_path / "ticked").touch
         dask_scheduler.extensions["mine"] = types.SimpleNamespace(teardown=(tmp_path / "extension").touch)
@@ -314,7 +314,7 @@ def test_extensions_and_services_are_stopped_with_the_scheduler(tmp_path):
     assert sorted(p.name for p in tmp_path.iterdir()) == ["extension", "service", "ticked"]
 
 
-def test_an_idempotent_plugin_is_kept(client):
+def test_plugin_idempotent(client):
     class Once(SchedulerPlugin):
         name, idempotent = "once", True
 
@@ -327,7 +327,7 @@ def test_an_idempotent_plugin_is_kept(client):
     client.unregister_scheduler_plugin("once")
 
 
-def test_a_plugin_that_does_not_start_is_an_error(client):
+def test_plugin_start_error(client):
     class Broken(SchedulerPlugin):
         name = "broken"
 
@@ -339,7 +339,7 @@ def test_a_plugin_that_does_not_start_is_an_error(client):
     assert scheduler(client, lambda dask_scheduler: "broken" in dask_scheduler.plugins) is False
 
 
-def test_the_death_of_the_process_is_told_and_mended(client, tmp_path):
+def test_plugin_process_crash_reported_and_recovered(client, tmp_path):
     module = tmp_path / "uploaded_constant.py"
     module.write_text("value = 42\n")
     client.upload_file(str(module))
@@ -363,7 +363,7 @@ def test_the_death_of_the_process_is_told_and_mended(client, tmp_path):
         client.unregister_scheduler_plugin("recorder")
 
 
-def test_a_frozen_function_delays_no_graph(cluster, client, tmp_path):
+def test_run_on_scheduler_does_not_block_graphs(cluster, client, tmp_path):
     started, gate = tmp_path / "started", tmp_path / "go"
 
     def block():
@@ -439,7 +439,7 @@ def test_environ(client):
     assert list(client.run(lambda: os.environ.get("GDASK_INTEROP"), workers=nursed).values()) == ["yes"] * len(nursed) != []
 
 
-def test_plugins_are_told_the_end(tmp_path):
+def test_shutdown_notifies_plugins(tmp_path):
     class Last(SchedulerPlugin):
         name = "last"
 

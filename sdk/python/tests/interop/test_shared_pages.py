@@ -58,7 +58,7 @@ VALUES = {
 
 
 @pytest.mark.parametrize("kind", VALUES)
-def test_both_workers_have_the_same_pages(on, kind):
+def test_pages_shared_between_workers(on, kind):
     make, numbers_of = VALUES[kind]
     value = on[0](make)
     there = on[1](place_finder(numbers_of), value).result(timeout=START)
@@ -67,12 +67,12 @@ def test_both_workers_have_the_same_pages(on, kind):
     assert on[0](place_finder(numbers_of), value).result(timeout=START) == there
 
 
-def test_arrays_inside_of_other_values_are_mapped(on):
+def test_nested_arrays_mapped(on):
     value = on[0](lambda: {"count": 1, "numbers": np.arange(N)})
     assert on[1](place_finder(lambda v: v["numbers"]), value).result(timeout=START) is not None
 
 
-def test_a_part_of_an_input_is_passed_on_without_a_copy(on):
+def test_input_slice_not_copied(on):
     whole = on[0](np.arange, N)
     half = on[1](lambda a: a[N // 2 :], whole)
     file, offset = on[0](place_finder(lambda a: a), half).result(timeout=START)
@@ -83,7 +83,7 @@ def test_a_part_of_an_input_is_passed_on_without_a_copy(on):
 
 
 @pytest.mark.parametrize("make", [lambda: np.zeros(N), lambda: pd.Series(np.zeros(N))], ids=["array", "Series"])
-def test_what_a_task_writes_is_in_its_result_and_nowhere_else(on, make):
+def test_writes_private_to_task(on, make):
     def write(numbers, x):
         numbers[N - 1] = x
         return numbers
@@ -100,7 +100,7 @@ def test_what_a_task_writes_is_in_its_result_and_nowhere_else(on, make):
     assert on[1](last, value).result(timeout=START) == 1
 
 
-def test_memory_is_not_used_again_while_a_worker_has_it(client, on):
+def test_pages_not_reused_while_mapped(client, on):
     first = on[0](np.full, N, 1)
     view = on[1](lambda a: a[1:], first)
     assert on[1](np.sum, view).result(timeout=START) == N - 1

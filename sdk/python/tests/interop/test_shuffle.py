@@ -64,7 +64,7 @@ def runs(client) -> int:
     return sum("shuffle started" in line for _, line in client.get_scheduler_logs())
 
 
-def test_what_shuffles(client, people, cities):
+def test_shuffle_operations(client, people, cities):
     df, other = dd.from_pandas(people, npartitions=12), dd.from_pandas(cities, npartitions=5)
     joined = df.merge(other, on="id")
     for _ in range(2):  # recomputing the graph starts a new run of the same shuffle
@@ -82,7 +82,7 @@ def test_what_shuffles(client, people, cities):
     assert np.array_equal(y.compute(), x)
 
 
-def test_a_worker_killed_in_the_middle(client, cluster, people, cities, tmp_path):
+def test_shuffle_worker_killed(client, cluster, people, cities, tmp_path):
     """When a worker's shuffle data is lost, everything is resent without losing or duplicating rows."""
     df = dd.from_map(jobs.gated_partition, range(20), frame=people, parts=20, gate=str(tmp_path / "go"), meta=people)
     joined = df.merge(dd.from_pandas(cities, npartitions=5), on="id").persist()

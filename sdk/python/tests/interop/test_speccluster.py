@@ -57,7 +57,7 @@ def unharmed(client, computed, scattered):
     return all(sum(row[3] == "memory" for row in client.story(f.key) if row[0] == "scheduler") == 1 for f in computed)
 
 
-def test_scaling_down_keeps_all_results(managed):
+def test_scale_down_keeps_results(managed):
     with Client(managed, timeout=START) as client:
         client.wait_for_workers(3, timeout=START)
         data = results(client)
@@ -68,7 +68,7 @@ def test_scaling_down_keeps_all_results(managed):
         client.wait_for_workers(2, timeout=START)
 
 
-def test_adaptive_scaling_of_dask(managed, tmp_path):
+def test_adaptive_scaling(managed, tmp_path):
     with Client(managed, timeout=START) as client:
         client.wait_for_workers(3, timeout=START)
         data = results(client)
@@ -82,7 +82,7 @@ def test_adaptive_scaling_of_dask(managed, tmp_path):
         until(lambda: len(managed.plan) == 1 and len(client.scheduler_info()["workers"]) == 1, what="a single worker again")
 
 
-def test_what_dask_tells_of_its_cluster(managed):
+def test_cluster_info(managed):
     with Client(managed, timeout=START) as client:
         until(lambda: client.get_metadata(["cluster-manager-info"], {}).get("name") == "mixed", what="the cluster's name")
         logs = managed.get_logs()

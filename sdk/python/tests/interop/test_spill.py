@@ -33,7 +33,7 @@ def files(directory):
     return list(directory.rglob("worker-*/storage/*"))
 
 
-def test_spilled_values_come_back(small):
+def test_spill_round_trip(small):
     client, directory = small
     values = [os.urandom(400_000) for _ in range(6)] + [{"a": list(range(100_000))}]
     futures = client.scatter(values)

@@ -12,7 +12,7 @@ pytestmark = pytest.mark.usefixtures("background_policies")
 LIMIT = scaled(60)  # timeout for each wait, in seconds
 
 
-def test_an_idle_worker_gets_what_a_busy_one_has_not_begun(tmp_path):
+def test_steal_unstarted_tasks(tmp_path):
     processes = [start_scheduler("--worker-saturation", "inf")]
     address = processes[0].address
     try:

@@ -36,7 +36,7 @@ def client(cluster):
         yield c
 
 
-def test_only_the_task_that_crashes_fails(client):
+def test_crash_fails_only_its_task(client):
     def crash_at_300(i):
         return ctypes.string_at(0) if i == 300 else i
 
@@ -47,7 +47,7 @@ def test_only_the_task_that_crashes_fails(client):
         futures[300].result()
 
 
-def test_memory_of_the_python_process_counts_for_its_worker(client):
+def test_worker_memory_includes_python_process(client):
     def take_memory():
         taken = np.ones(700_000_000, "u1")
         Event("never").wait()
@@ -57,7 +57,7 @@ def test_memory_of_the_python_process_counts_for_its_worker(client):
         client.submit(take_memory).result(timeout=LIMIT)
 
 
-def test_a_result_that_must_go_to_disk_and_cannot_is_an_error(client):
+def test_spill_failure_fails_task(client):
     class Huge:
         def __sizeof__(self):
             return 10**12
@@ -69,7 +69,7 @@ def test_a_result_that_must_go_to_disk_and_cannot_is_an_error(client):
         client.submit(Huge, key="huge").result(timeout=LIMIT)
 
 
-def test_the_buffers_of_shuffles_fit_into_the_memory_limit(client):
+def test_shuffle_buffers_within_memory_limit(client):
     def buffers(dask_worker):
         plugin = dask_worker.plugins["shuffle"]
         return plugin.memory_limiter_comms.limit + plugin.memory_limiter_disk.limit
@@ -77,7 +77,7 @@ def test_the_buffers_of_shuffles_fit_into_the_memory_limit(client):
     assert set(client.run(buffers).values()) == {75 << 20}
 
 
-def test_a_shuffle_begins_again_when_a_python_process_dies(client, tmp_path):
+def test_shuffle_restarts_after_process_crash(client, tmp_path):
     def die_once(part, partition_info, path=str(tmp_path / "died")):
         if partition_info["number"] == 7 and not os.path.exists(path):  # after this worker has received shuffle data
             open(path, "w").close()

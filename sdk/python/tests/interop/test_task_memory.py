@@ -58,7 +58,7 @@ def in_cycle():
 
 
 @pytest.mark.parametrize("allocate", [in_arrow, in_malloc, in_cycle])
-def test_collect_garbage_returns_memory_while_a_task_runs(client, allocate):
+def test_collect_garbage_during_task(client, allocate):
     def task():
         import gdask_tasks
 
@@ -72,14 +72,14 @@ def test_collect_garbage_returns_memory_while_a_task_runs(client, allocate):
 
 
 @pytest.mark.parametrize("allocate", [in_arrow, in_malloc])
-def test_an_idle_process_returns_the_memory_of_released_results(client, allocate):
+def test_memory_returned_when_idle(client, allocate):
     result = client.submit(allocate, pure=False)
     pid, held = client.submit(lambda _: (os.getpid(), resident()), result).result(timeout=START)
     del result
     until(lambda: resident(pid) < held - FREED / 2, what="the memory to be returned")
 
 
-def test_freed_memory_is_returned_between_tasks(client):
+def test_memory_returned_between_tasks(client):
     def task():
         import gdask_tasks
 
@@ -96,7 +96,7 @@ def test_freed_memory_is_returned_between_tasks(client):
     assert huge > FREED / 4 and everything > FREED * 3 / 4 and intact
 
 
-def test_the_workers_malloc_settings_do_not_reach_subprocesses(client):
+def test_malloc_settings_not_inherited(client):
     def task():
         with open("/proc/self/environ", "rb") as f:
             return b"glibc.malloc.arena_max" in f.read(), os.environ.get("GLIBC_TUNABLES")

@@ -17,7 +17,7 @@ pytestmark = [
 ]
 
 
-def test_room_is_made_before_a_task_starts(monkeypatch, tmp_path):
+def test_headroom_freed_before_task(monkeypatch, tmp_path):
     def hog(_):
         start, spilled = time.monotonic(), len(list(tmp_path.glob("**/storage/*")))
         len(b"x" * 250_000_000)

@@ -110,18 +110,18 @@ def precision():
 
 
 @pytest.mark.parametrize("how", [task, coroutine, run, plugin, method])
-def test_context_variables_of_preloads_reach_tasks_and_others_do_not(client, how):
+def test_contextvars_inherited_only_from_preloads(client, how):
     how(client, lambda: decimal.setcontext(decimal.Context(prec=3)))
     assert [task(client, precision) for _ in range(4)] == [50] * 4
     assert coroutine(client, precision) == 50
 
 
-def test_client_run_sees_the_context_variables_of_the_previous_call(client):
+def test_contextvars_persist_across_client_run(client):
     run(client, lambda: decimal.setcontext(decimal.Context(prec=7)))
     assert run(client, precision) == 7
 
 
-def test_threads_with_the_context_of_a_task_find_the_worker(client):
+def test_get_worker_with_copied_context(client):
     def in_thread():
         found = []
         thread = threading.Thread(target=contextvars.copy_context().run, args=[lambda: found.append(distributed.get_worker())])
@@ -150,7 +150,7 @@ class Loaded:
         return (lambda pid, function, args: function(*args) if os.getpid() == pid else Loaded(pid, function, *args)), self.call
 
 
-def test_modules_of_tasks_and_inputs_are_imported_on_the_main_thread(client, directory, monkeypatch):
+def test_imports_on_main_thread(client, directory, monkeypatch):
     pickled = cloudpickle.dumps(new_module(client, directory, monkeypatch, "of_task").report)
     assert task(client, lambda f: f(), Loaded(run(client, os.getpid), cloudpickle.loads, pickled)) == (True, 5)
     thing = client.scatter(new_module(client, directory, monkeypatch, "of_input").Thing(), direct=True)
@@ -159,7 +159,7 @@ def test_modules_of_tasks_and_inputs_are_imported_on_the_main_thread(client, dir
     assert method(client, lambda thing: sys.modules[type(thing).__module__].on_main, thing)
 
 
-def test_unpickling_may_need_the_main_thread(client):
+def test_unpickle_on_main_thread(client):
     def ignore():
         signal.signal(signal.SIGUSR1, signal.SIG_IGN)
         return "installed"
@@ -188,12 +188,12 @@ def fork(leave):
 
 
 @pytest.mark.parametrize("how", [task, coroutine, run, plugin, method])
-def test_a_forked_child_exits_instead_of_answering(client, how):
+def test_fork_child_exits_without_reply(client, how):
     assert [how(client, fork, leave) for leave in (lambda: "child", lambda: sys.exit(7), lambda: 1 / 0)] == [0, 7, 1]
     assert task(client, abs, -1) == 1
 
 
-def test_a_forked_child_can_print_and_has_no_connection_to_the_worker(client):
+def test_fork_child_prints_without_worker_connection(client):
     def child():
         distributed.print("printed by a child")
         tasks = sys.modules["gdask_tasks"].process
@@ -202,7 +202,7 @@ def test_a_forked_child_can_print_and_has_no_connection_to_the_worker(client):
     assert task(client, fork, child) == 0
 
 
-def test_pools_of_forked_processes_work(client):
+def test_fork_process_pools(client):
     def in_pool():
         import multiprocessing
 
@@ -212,7 +212,7 @@ def test_pools_of_forked_processes_work(client):
     assert task(client, in_pool) == run(client, in_pool) == [1, 2]
 
 
-def test_cancellations_of_running_tasks_are_not_remembered(client):
+def test_cancel_running_task_leaves_no_record(client):
     def cancel_itself():
         tasks = sys.modules["gdask_tasks"].process
         tasks.handle(None, {"cancel": [{"run": tasks.current_run().id, "cause": "cancelled"}]})
@@ -221,7 +221,7 @@ def test_cancellations_of_running_tasks_are_not_remembered(client):
     assert not task(client, cancel_itself)
 
 
-def test_lines_that_look_like_logs_are_shown(client, command):
+def test_output_resembling_logs_shown(client, command):
     lines = ["[DEBUG] bracket-line", '{"@timestamp": "now", "message": "json-line"}', "panic: panic-line", "last-line"]
     task(client, lambda: print(*lines, sep="\n", file=sys.stderr))
     command.wait_for("last-line")

@@ -50,7 +50,7 @@ async def double(x):
     return 2 * x
 
 
-def test_tasks_share_values_and_workers_exchange_them(client):
+def test_values_shared_and_transferred(client):
     here, there = client.scheduler_info(n_workers=-1)["workers"]
     large = client.submit(np.ones, 1_000_000, workers=[here])
     ids = client.map(lambda i, a: id(a), range(8), a=large, workers=[here])
@@ -78,7 +78,7 @@ def fail(directory, error):
     return calls
 
 
-def test_errors_arrive_as_they_are(client, tmp_path):
+def test_errors_preserved(client, tmp_path):
     for name in ("failed", "retried", "rescheduled"):
         (tmp_path / name).mkdir()
     failed = client.submit(fail, tmp_path / "failed", OddError(7, "no luck"), pure=False)
@@ -93,7 +93,7 @@ def test_errors_arrive_as_they_are(client, tmp_path):
         client.submit(lambda: (i for i in "ab"), pure=False).result(timeout=LIMIT)
 
 
-def test_results_go_to_disk(client):
+def test_results_spill(client):
     worker = next(iter(client.scheduler_info(n_workers=-1)["workers"]))
     parts = client.map(lambda i: np.full(2_000_000, i), range(12), workers=[worker], pure=False)  # 192 MB
     wait(parts, timeout=LIMIT)

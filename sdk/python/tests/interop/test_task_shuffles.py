@@ -48,7 +48,7 @@ def client():
 
 
 @pytest.mark.parametrize("name", TABLES)
-def test_partitions_have_the_rows_order_and_types_of_dasks(client, name):
+def test_shuffle_partitions_match_dask(client, name):
     def shuffled(workers):
         table = TABLES[name].assign(key=NUMBERS % 5, unique=len(str(workers)))  # new task keys prevent reuse
         parts = dd.from_pandas(table, npartitions=6).shuffle("key", npartitions=8).to_delayed()  # some partitions stay empty
@@ -60,7 +60,7 @@ def test_partitions_have_the_rows_order_and_types_of_dasks(client, name):
             pd.testing.assert_frame_equal(found, part)
 
 
-def test_large_shards_go_to_disk_when_the_worker_needs_memory(client):
+def test_shards_spill_under_memory_pressure(client):
     def release_before_reading(dask_worker):  # a later task could find the store closed
         from gdask_tasks.shardstore import Store
 
@@ -90,20 +90,20 @@ def test_large_shards_go_to_disk_when_the_worker_needs_memory(client):
         assert not segments or reads == {(True, 0)}
 
 
-def test_some_of_the_outputs(client):
+def test_shuffle_output_subset(client):
     table = pd.DataFrame({"x": NUMBERS})
     chosen = dd.from_pandas(table, npartitions=6).shuffle("x", npartitions=8).partitions[[1, 4]]
     expected = dd.from_pandas(table, npartitions=6).shuffle("x", npartitions=8, shuffle_method="tasks").partitions[[1, 4]]
     assert sorted(chosen.compute().x) == sorted(expected.compute(scheduler="sync").x) != []
 
 
-def test_a_rechunk_with_several_batches_of_shards(client):
+def test_rechunk_multiple_batches(client):
     values = np.arange(3_000_000, dtype="f8").reshape(1000, 3000)
     rows = da.arange(3_000_000, chunks=75_000, dtype="f8").reshape(1000, 3000)
     assert (rows.rechunk((1000, 500)).compute() == values).all()
 
 
-def test_no_connection_waits_for_a_worker_that_has_left(client):
+def test_connect_aborted_for_removed_worker(client):
     def note_removals(dask_worker):
         dask_worker.removed, remove = [], dask_worker.rpc.remove
         dask_worker.rpc.remove = lambda address: (dask_worker.removed.append(address), remove(address))
@@ -151,7 +151,7 @@ class Relay:
 
 
 @pytest.mark.parametrize("phase", ["transfer", "output"])
-def test_a_shuffle_begins_again_when_a_worker_loses_only_its_connection(client, tmp_path, phase):
+def test_shuffle_restarts_after_disconnect(client, tmp_path, phase):
     def gate(part, name, partition_info, directory=tmp_path):
         if name == phase and partition_info["number"] >= 3:
             (directory / "reached").touch()
@@ -176,7 +176,7 @@ def test_a_shuffle_begins_again_when_a_worker_loses_only_its_connection(client, 
         relay.listener.close()
 
 
-def test_the_barrier_fails_if_shards_are_unsent(client):
+def test_barrier_fails_with_unsent_shards(client):
     def swap_flush():
         from gdask_tasks.shards import BatchingRun
 

@@ -20,7 +20,7 @@ N = 300_000
 
 
 @pytest.mark.parametrize("compression", ["none", "lz4"])
-def test_spilling_needs_no_copy(monkeypatch, tmp_path, compression):
+def test_spill_without_copy(monkeypatch, tmp_path, compression):
     def shared_files():
         from gdask_program import sharedmemory
 

@@ -52,11 +52,11 @@ def count(n, how):
 
 
 @pytest.mark.parametrize("how", ["worker_client", "secede", "compute"])
-def test_tasks_wait_for_tasks(client, how):
+def test_nested_tasks(client, how):
     assert client.submit(count, 3, how, pure=False).result(timeout=LIMIT) == 8
 
 
-def test_tasks_and_functions_see_their_worker(client):
+def test_get_worker_in_tasks_and_run(client):
     def task(x):
         w = get_worker()
         ts = w.state.tasks[w.get_current_task()]
@@ -165,7 +165,7 @@ def test_actors(client):
         assert counter.n == 4
 
 
-def test_methods_of_actors_are_in_stacks_and_profiles(client):
+def test_actor_methods_in_stacks_and_profiles(client):
     class Waiter:
         def wait_for_event(self):
             distributed.Event("actor-goes-on").wait()
@@ -180,7 +180,7 @@ def test_methods_of_actors_are_in_stacks_and_profiles(client):
     assert "waiter.wait_for_event" in str(stacks)
 
 
-def test_plugins_read_the_exceptions_of_tasks(client):
+def test_plugin_reads_task_exception(client):
     class ErrorLogger(WorkerPlugin):
         def setup(self, worker):
             self.worker, worker.errors = worker, []
@@ -196,7 +196,7 @@ def test_plugins_read_the_exceptions_of_tasks(client):
     assert key == "wrong" and text.startswith("ValueError(")
 
 
-def test_tasks_run_in_the_executor_of_their_annotation(client):
+def test_executor_annotation(client):
     client.run(lambda dask_worker: dask_worker.executors.update(gpu=ThreadPoolExecutor(1, "of-the-gpu")))
     with dask.annotate(executor="gpu"):
         found = client.submit(lambda: (threading.current_thread().name, get_worker().address), pure=False)
@@ -208,7 +208,7 @@ def test_tasks_run_in_the_executor_of_their_annotation(client):
         wrong.result(timeout=LIMIT)
 
 
-def test_functions_give_workers_resources(client):
+def test_set_resources(client):
     async def add(dask_worker):
         await dask_worker.set_resources(ADDED=1)
 
@@ -217,7 +217,7 @@ def test_functions_give_workers_resources(client):
     assert waiting.result(timeout=LIMIT) == 5
 
 
-def test_what_tasks_scatter_stays_where_it_is_and_reaches_others(client):
+def test_scatter_from_task(client):
     def task(other):
         with worker_client() as c:
             numbers = [1, 2, 3]
@@ -236,14 +236,14 @@ def test_tasks_spawn_processes(client):
     assert client.submit(in_another_process).result(timeout=LIMIT)
 
 
-def test_empty_arrays_and_tables_travel(client):
+def test_transfer_empty_arrays_and_tables(client):
     here, there = client.nthreads()
     empty = client.submit(lambda: (np.zeros((0, 3)), pd.DataFrame({"x": np.zeros(0), "y": np.zeros(0)})), workers=[here])
     assert client.submit(lambda both: [v.shape for v in both], empty, workers=[there]).result(timeout=LIMIT) == [(0, 3), (0, 2)]
 
 
 @pytest.mark.parametrize("shape", ["whole", "element"])
-def test_tasks_run_where_an_input_that_cannot_be_pickled_is(client, shape):
+def test_placement_follows_unpicklable_input(client, shape):
     def make(*_):
         return [np.ones(3) if shape == "element" else 1, threading.Lock()]  # a list with an array is serialized by element
 
@@ -263,7 +263,7 @@ def test_tasks_run_where_an_input_that_cannot_be_pickled_is(client, shape):
     assert list(client.who_has([made])[made.key]) == [here] and client.submit(len, made).result(LIMIT) == 2
 
 
-def test_tasks_run_where_an_input_that_cannot_be_unpickled_is(client):
+def test_placement_follows_unloadable_input(client):
     class Broken:
         def __reduce__(self):
             return int, ("no unpickling here",)

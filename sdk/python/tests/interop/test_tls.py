@@ -38,7 +38,7 @@ def flags(directory, role):
     )
 
 
-def test_dask_connects_with_the_same_certificates(certificates):
+def test_tls_dask_uses_same_certificates(certificates):
     scheduler = start_scheduler(*flags(certificates, "scheduler"))
     worker = start_worker(scheduler.address, "encrypted", "--no-nanny", *flags(certificates, "worker"))
     security = Security(

@@ -31,7 +31,7 @@ def use(*values):
     return len(values)
 
 
-def test_only_the_tasks_fail_that_need_them(client):
+def test_unreadable_values_fail_only_dependents(client):
     for f in (make, use, classes):
         f.__module__ = "__main__"  # pickled by value, too
     workers = client.scheduler_info(n_workers=-1)["workers"]

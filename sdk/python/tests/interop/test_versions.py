@@ -31,7 +31,7 @@ def pretend(monkeypatch):
     return change
 
 
-def test_an_old_client_is_refused_with_the_reason(cluster, pretend):
+def test_client_too_old_rejected(cluster, pretend):
     pretend("distributed", "2024.12.1")
     with pytest.raises(ImportError, match="2024.12.1.*2025.4.0 or newer.*pip install"):
         Client(cluster.address, timeout=START, set_as_default=False)
@@ -39,7 +39,7 @@ def test_an_old_client_is_refused_with_the_reason(cluster, pretend):
 
 
 @pytest.mark.parametrize("nanny", ["--no-nanny", "--nanny"])
-def test_an_old_worker_is_refused_with_the_reason(cluster, tmp_path, nanny):
+def test_worker_too_old_rejected(cluster, tmp_path, nanny):
     preload = tmp_path / "old.py"
     preload.write_text(PRELOAD)
     worker = start_worker(cluster.address, f"old{nanny}", nanny, "--preload", preload)
@@ -51,14 +51,14 @@ def test_an_old_worker_is_refused_with_the_reason(cluster, tmp_path, nanny):
         worker.stop()
 
 
-def test_a_newer_client_is_welcome_and_warned_of_other_versions(cluster, pretend):
+def test_client_newer_accepted_with_warning(cluster, pretend):
     pretend("distributed", "2031.5.0")
     with pytest.warns(VersionMismatchWarning, match=r"distributed +\| 2031.5.0"):
         with Client(cluster.address, timeout=START, set_as_default=False) as other:
             assert other.submit(sum, [1, 2]).result(timeout=START) == 3
 
 
-def test_versions_are_those_of_the_packages_that_read_graphs(client):
+def test_versions_from_graph_reader(client):
     with warnings.catch_warnings():
         warnings.simplefilter("error")
         versions = client.get_versions(check=True, packages=["pytest", "no-such-package"])

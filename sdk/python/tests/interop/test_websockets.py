@@ -30,7 +30,7 @@ def certificate(tmp_path):
 
 
 @pytest.mark.parametrize("protocol", ["ws", "wss"])
-def test_client_and_worker_share_the_port_of_the_dashboard(protocol, certificate):
+def test_websocket_shares_dashboard_port(protocol, certificate):
     files = ["--tls-ca-file", certificate, "--tls-cert", certificate]
     encrypted = protocol == "wss"
     port = str(free_port())

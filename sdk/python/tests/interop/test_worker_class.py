@@ -48,7 +48,7 @@ def cluster_of_class(tmp_path_factory, request):
     assert not list(directory.iterdir())
 
 
-def test_the_options_of_workers_reach_them(cluster_of_class):
+def test_worker_options_applied(cluster_of_class):
     p, client = cluster_of_class
     assert "dask worker" not in p.text() and "--worker-class" not in p.text()  # no hint to start more workers
     workers = info(client).values()
@@ -58,26 +58,26 @@ def test_the_options_of_workers_reach_them(cluster_of_class):
     assert all(w["local_directory"].startswith(str(p.directory)) and w["nanny"] for w in workers)
 
 
-def test_the_class_has_its_own_workers(cluster_of_class):
+def test_worker_class_selects_implementation(cluster_of_class):
     p, client = cluster_of_class
     modules = client.run(lambda dask_worker: type(dask_worker).__module__.partition(".")[0])
     assert set(modules.values()) == {"gdask_tasks" if p.worker_class == "python" else "gdask_worker"}
 
 
-def test_preloads_run_before_the_worker_joins(cluster_of_class):
+def test_preloads_run_before_registration(cluster_of_class):
     _, client = cluster_of_class
     assert [w["rack"] for w in info(client).values()] == ["r7", "r7"]
     until(lambda: [w["metrics"].get("temperature") for w in info(client).values()] == [60, 60], what="the preload's metric")
 
 
-def test_tasks_print_after_the_name_of_their_worker(cluster_of_class):
+def test_output_prefixed_with_worker_name(cluster_of_class):
     p, client = cluster_of_class
     assert client.submit(jobs.inc, 1, resources={"LICENSE": 1}).result(timeout=LIMIT) == 2
     client.submit(print, "a line of a task", pure=False, workers=["1"]).result(timeout=LIMIT)
     p.wait_for("^worker 1: a line of a task$")
 
 
-def test_killed_workers_are_replaced(cluster_of_class):
+def test_worker_replaced_after_kill(cluster_of_class):
     _, client = cluster_of_class
     before = info(client)
     pid = client.submit(os.getpid, workers=["0"], pure=False).result(timeout=LIMIT)
@@ -95,7 +95,7 @@ def test_restart_and_retirement(cluster_of_class):
     until(lambda: [w["name"] for w in info(client).values()] == ["0"], what="the end of worker 1")
 
 
-def test_workers_find_a_scheduler_that_has_restarted():
+def test_worker_reconnects_after_scheduler_restart():
     scheduler = start_scheduler()
     workers = start("worker", scheduler.address, "--name", "again", GDASK_PLUGINS__WORKER__PYTHON__CONFIG='{"class": "workerclass.Worker"}')
     try:

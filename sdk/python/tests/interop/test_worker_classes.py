@@ -87,7 +87,7 @@ def configure(tmp_path, text):
     return "--config", "cluster.yaml"
 
 
-def test_an_entry_point_wraps_every_task(scheduler, env, tmp_path):
+def test_entry_point_wraps_tasks(scheduler, env, tmp_path):
     def tag():
         import gdask
 
@@ -123,7 +123,7 @@ def test_an_entry_point_wraps_every_task(scheduler, env, tmp_path):
     assert code == 0 and (tmp_path / "torn-down").exists(), worker.text()
 
 
-def test_a_checked_class_takes_its_configuration_from_the_environment(scheduler, env):
+def test_class_config_from_environment(scheduler, env):
     worker = start(scheduler, env | {"GDASK_PYTHON_CLASS_CONFIG": '{"tag": "given"}'}, "local.Tagged")
     try:
         worker.wait_for("Worker at")
@@ -134,12 +134,12 @@ def test_a_checked_class_takes_its_configuration_from_the_environment(scheduler,
         worker.stop()
 
 
-def test_a_failed_setup_stops_the_worker_with_its_traceback(scheduler, env):
+def test_setup_failure_stops_worker(scheduler, env):
     done = command(env | {"GDASK_PLUGINS__WORKER__TAGGED__CONFIG__TAG": "broken"}, "worker", scheduler.address, "--worker-class=tagged")
     assert done.returncode and "OSError: no device" in done.stderr and 'acme.py", line 15, in setup' in done.stderr, done.stderr
 
 
-def test_a_subclass_of_dasks_worker_is_found_in_the_working_directory(scheduler, env):
+def test_dask_subclass_in_working_directory(scheduler, env):
     worker = start(scheduler, env, "local.Greeter")
     try:
         worker.wait_for("Worker at")
@@ -156,7 +156,7 @@ def test_plugin_list_shows_entry_points(env):
     assert "no module named 'acme.gone'" in listed["gone"]["problem"]
 
 
-def test_config_check_names_each_mistake(env, tmp_path):
+def test_config_check_reports_all_errors(env, tmp_path):
     config = """worker-class: missing.Class
 plugins:
   worker:

@@ -71,7 +71,7 @@ def http_status(url):
             return error.code
 
 
-def test_only_the_owner_needs_no_setup(owner, stranger):
+def test_default_access_owner_only(owner, stranger):
     with scheduler(owner) as (address, link):
         assert link in succeeds(owner, GDASK, "status", address)
         assert "requires the cluster token" in fails(stranger, GDASK, "status", address)
@@ -84,19 +84,19 @@ def test_only_the_owner_needs_no_setup(owner, stranger):
         assert "/key-" not in succeeds(reader, GDASK, "status", address) + succeeds(reader, GDASK, "logs", address)
 
 
-def test_the_owners_programs_find_a_configured_token(owner):
+def test_configured_token_found_by_owner(owner):
     with scheduler(owner | {"GDASK_TOKEN": "a-token-that-is-in-no-file"}) as (address, link):
         succeeds(owner, GDASK, "status", address)
         assert link in succeeds(owner, sys.executable, "-c", f"import gdask; print(gdask.Client({address!r})._repr_html_())")
 
 
-def test_a_worker_refuses_a_scheduler_that_proves_nothing(owner, stranger):
+def test_worker_rejects_unauthenticated_scheduler(owner, stranger):
     with scheduler(stranger | {"GDASK_ALLOW_UNAUTHENTICATED": "true"}) as (address, _):
         assert "did not prove that it knows your token" in fails(owner, GDASK, "worker", address, "--worker-class=threadpool")
         succeeds(stranger, GDASK, "status", address)
 
 
-def test_the_conformance_suite_needs_no_setup(owner):
+def test_conformance_suite_without_setup(owner):
     succeeds(owner, GDASK, "plugin", "test", "mycustom", "--run=^lifecycle/")
 
 
@@ -124,5 +124,5 @@ with gdask.LocalCluster(n_workers=2, threads_per_worker=1, worker_class=WORKER_C
 
 
 @pytest.mark.parametrize("worker_class", ["None", "'dask'", "distributed.Nanny"])
-def test_a_local_cluster_needs_no_setup_and_its_workers_check_the_token(owner, worker_class):
+def test_local_cluster_checks_token_without_setup(owner, worker_class):
     succeeds(owner, sys.executable, "-c", LOCAL_CLUSTER.replace("WORKER_CLASS", worker_class))

@@ -55,7 +55,7 @@ def linux_features():
     return found
 
 
-def test_the_command_is_the_portable_build():
+def test_command_is_portable_build():
     program = pathlib.Path(os.environ["GDASK_BIN"]).read_bytes()  # it contains the names of its source files
     assert b"/sharedmemory_other.go" in program and b"/segment_linux.go" not in program
 
@@ -77,7 +77,7 @@ def test_workers_see_macos(client):
     assert (resource.getrlimit(resource.RLIMIT_NOFILE)[0], seen["files"]) == (256, 1024)
 
 
-def test_large_values_move_between_workers_and_spill(client, spill_directory):
+def test_large_values_transfer_and_spill(client, spill_directory):
     first, second = client.nthreads()
     values = client.map(lambda i: np.arange(i, i + 3_000_000), range(6), workers=[first])
     sums = client.map(np.sum, values, workers=[second])
@@ -106,7 +106,7 @@ def test_shuffle(client):
     pd.testing.assert_frame_equal(sums.sort_index(), source.groupby("key").sum())
 
 
-def test_a_crashed_task_process_is_replaced(client, tmp_path):
+def test_task_process_replaced_after_crash(client, tmp_path):
     def crash_once(mark):
         if not mark.exists():
             mark.touch()
@@ -124,7 +124,7 @@ def test_restart(client):
     assert len(after) == 2 and not before & after
 
 
-def test_a_plugin_worker_class():
+def test_plugin_worker_class():
     with gdask.LocalCluster(worker_class="mycustom", n_workers=1, dashboard_address=None) as cluster, gdask.Client(cluster) as client:
         def worker_executable():
             return psutil.Process().parent().exe()
@@ -166,5 +166,5 @@ for start in (gdask.Client, gdask.LocalCluster, gdask.SubprocessCluster, gdask.S
 """
 
 
-def test_a_client_works_without_what_windows_lacks(client):
+def test_client_without_posix_features(client):
     subprocess.run([sys.executable, "-c", ON_WINDOWS, client.scheduler.address], check=True, timeout=TIMEOUT)

@@ -28,7 +28,7 @@ def test_versions_follow_tags(release: str, version: str) -> None:
     assert hatch_build.python_version(release) == version
 
 
-def test_without_tags_later_commits_have_later_versions(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_versions_increase_without_tags(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(hatch_build, "git", lambda *_: "1475")
     assert hatch_build.python_version("3307081c") == "0.dev1475+g3307081c"
 
@@ -37,14 +37,14 @@ def test_without_tags_later_commits_have_later_versions(monkeypatch: pytest.Monk
     ("linux", "amd64", "manylinux_2_17_x86_64.manylinux2014_x86_64.musllinux_1_1_x86_64"),
     ("linux", "arm64", "manylinux_2_17_aarch64.manylinux2014_aarch64.musllinux_1_1_aarch64"),
 ])
-def test_wheels_are_for_the_system_that_go_builds_for(monkeypatch: pytest.MonkeyPatch, system: str, processor: str, tag: str) -> None:
+def test_wheel_platform_matches_go_target(monkeypatch: pytest.MonkeyPatch, system: str, processor: str, tag: str) -> None:
     monkeypatch.setenv("GOOS", system)
     monkeypatch.setenv("GOARCH", processor)
     assert hatch_build.target() == (system, tag)
 
 
 @pytest.mark.parametrize(("go", "macos"), [("go1.26.8", 12), ("go1.26.1-X:nodwarf5", 12), ("go1.27rc1", 13), ("go1.27.3", 13)])
-def test_the_macos_tag_follows_the_go_release(monkeypatch: pytest.MonkeyPatch, go: str, macos: int) -> None:
+def test_macos_tag_follows_go_release(monkeypatch: pytest.MonkeyPatch, go: str, macos: int) -> None:
     monkeypatch.setenv("GOOS", "darwin")
     monkeypatch.setenv("GOARCH", "arm64")
     monkeypatch.setattr(hatch_build, "go_version", lambda _: go)
@@ -52,7 +52,7 @@ def test_the_macos_tag_follows_the_go_release(monkeypatch: pytest.MonkeyPatch, g
 
 
 @pytest.mark.parametrize(("version", "problem"), [(None, "go was not found on PATH"), ("go1.24.1", "the version on PATH is go1.24.1")])
-def test_one_sentence_says_which_go_is_needed(
+def test_go_requirement_message(
     monkeypatch: pytest.MonkeyPatch, tmp_path: pathlib.Path, version: str | None, problem: str
 ) -> None:
     if version:
@@ -63,7 +63,7 @@ def test_one_sentence_says_which_go_is_needed(
         hatch_build.check_go()
 
 
-def test_an_sdist_has_the_package_and_the_source_text_of_the_command(tmp_path: pathlib.Path) -> None:
+def test_sdist_contents(tmp_path: pathlib.Path) -> None:
     command = [sys.executable, "-m", "hatchling", "build", "--target", "sdist", "--directory", tmp_path]
     subprocess.run(command, cwd=ROOT / "sdk" / "python", check=True)
     (sdist,) = tmp_path.glob("*.tar.gz")
@@ -73,7 +73,7 @@ def test_an_sdist_has_the_package_and_the_source_text_of_the_command(tmp_path: p
     assert packages | {"go/go.mod", "go/VERSION", "go/cmd/gdask/main.go", "go/sdk/python/gdask_token/__init__.py"} <= names
 
 
-def test_pip_builds_the_package_from_the_repositorys_address(tmp_path: pathlib.Path) -> None:
+def test_pip_builds_from_repository_url(tmp_path: pathlib.Path) -> None:
     subprocess.run(["git", "clone", "--quiet", "--bare", ROOT, tmp_path / "gdask.git"], check=True)
     address = f"git+file://{tmp_path}/gdask.git#subdirectory=sdk/python"
     subprocess.run([sys.executable, "-m", "pip", "wheel", "--quiet", "--no-deps", "--wheel-dir", tmp_path, address], check=True)

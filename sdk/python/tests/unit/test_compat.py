@@ -114,7 +114,7 @@ def inherited(module: str) -> Iterator[tuple[type, str]]:
                         yield base, name
 
 
-def test_the_table_has_every_private_name() -> None:
+def test_table_lists_all_private_names() -> None:
     ours = {name for tree in SOURCES.values() for name in defined(tree)} | NOT_OF_DASK
     missing = set()
     for module, tree in SOURCES.items():
@@ -132,7 +132,7 @@ def test_the_table_has_every_private_name() -> None:
     assert not missing, "add these to gdask_compat/table.py, or the module to GUARDS:\n" + "\n".join(sorted(missing))
 
 
-def test_the_range_is_that_of_the_tested_releases() -> None:
+def test_release_range_matches_requirements() -> None:
     for name, release in ("requirements.txt", NEWEST), ("requirements-oldest.txt", OLDEST):
         assert f"\ndistributed=={release}\n" in (ROOT / name).read_text()
 
@@ -177,12 +177,12 @@ def add_parameter(patch: pytest.MonkeyPatch, owner: Any, name: str) -> None:
     patch.setattr(owner, name, changed)
 
 
-def test_everything_is_on_with_the_installed_release() -> None:
+def test_installed_release_enables_all_parts() -> None:
     assert check(PARTS) == (set(), [])
 
 
 @pytest.mark.parametrize("part", PARTS)
-def test_any_change_switches_the_part_off_with_one_warning(part: str) -> None:
+def test_mismatch_disables_part(part: str) -> None:
     for owner, name, parameters in gdask_compat.entries(part):
         for change in [rename] if parameters is None else [rename, add_parameter]:
             with pytest.MonkeyPatch.context() as patch:
@@ -192,7 +192,7 @@ def test_any_change_switches_the_part_off_with_one_warning(part: str) -> None:
             assert name in messages[0] and all(effect in messages[0] for effect in PARTS[part].without.split("; "))
 
 
-def test_a_change_that_affects_two_parts_gives_one_warning(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_mismatch_in_two_parts_warns_once(monkeypatch: pytest.MonkeyPatch) -> None:
     add_parameter(monkeypatch, distributed.Client, "_ensure_connected")
     off, (message,) = check(PARTS)
     assert {"short calls", "reconnection"} <= off and all(PARTS[part].without in message for part in off)
@@ -200,14 +200,14 @@ def test_a_change_that_affects_two_parts_gives_one_warning(monkeypatch: pytest.M
 
 @pytest.mark.parametrize("package", [dask, distributed])
 @pytest.mark.parametrize("release", ["2099.1.0", "2099.1.1.dev3+gabc", "2024.1.0", "0+unknown"])
-def test_an_untested_release_keeps_only_essential_parts(package: Any, release: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_untested_release_keeps_essential_parts(package: Any, release: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(package, "__version__", release)
     off, (message,) = check(PARTS)
     assert off == {name for name, part in PARTS.items() if not part.essential} and release in message
     assert "token authentication" not in off
 
 
-def test_an_accepted_release_is_still_checked(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_accepted_release_still_checked(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(dask.config.config, "gdask", dask.config.collect_env({gdask_compat.ACCEPT: "2099.1.0"})["gdask"])
     monkeypatch.setattr(distributed, "__version__", "2099.1.0")
     rename(monkeypatch, distributed.Client, "_reconnect")
@@ -216,12 +216,12 @@ def test_an_accepted_release_is_still_checked(monkeypatch: pytest.MonkeyPatch) -
     assert "short calls" in check(PARTS)[0]
 
 
-def test_a_part_of_another_version_of_gdask_is_off() -> None:
+def test_unknown_part_disabled() -> None:
     off, (message,) = check(["a future part"])
     assert off == {"a future part"} and "gdask version" in message
 
 
-def test_python_workers_must_be_asked_for_in_an_untested_release(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_untested_release_python_workers_opt_in(monkeypatch: pytest.MonkeyPatch) -> None:
     from gdask.pythonworker import PythonWorker
     from gdask.workerchoice import choose
 
@@ -235,7 +235,7 @@ def test_python_workers_must_be_asked_for_in_an_untested_release(monkeypatch: py
         choose("python", {})
 
 
-def test_cluster_managers_are_dasks_if_their_names_have_changed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cluster_managers_fall_back_on_mismatch(monkeypatch: pytest.MonkeyPatch) -> None:
     import gdask
 
     rename(monkeypatch, distributed.SpecCluster, "_correct_state")

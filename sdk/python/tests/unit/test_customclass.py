@@ -36,7 +36,7 @@ class Configured(gdask.WorkerClass):
         return task.prefix, task.run({"account": self.account})
 
 
-def test_configuration_is_converted_and_described():
+def test_config_conversion_and_schema():
     made = Configured(account="a", slow=2, directory="/x", color="red", devices=(1,))
     assert (made.slow, type(made.slow), made.directory, made.color, made.devices) == (2, float, Path("/x"), Color.RED, [1])
     assert Configured(account="a", slow="+Inf").slow == math.inf  # as gdask encodes it
@@ -46,7 +46,7 @@ def test_configuration_is_converted_and_described():
     assert schema["properties"]["slow"] == {"type": "number", "description": "seconds", "default": 1.0}
 
 
-def test_every_problem_is_reported_without_its_value():
+def test_config_errors_omit_values():
     with pytest.raises(TypeError) as raised:
         Configured(slwo=1, devices=[0, "secret"], mode="secret", limit=True)
     assert raised.value.problems == [
@@ -58,7 +58,7 @@ def test_every_problem_is_reported_without_its_value():
     ]
 
 
-def test_mistakes_in_a_class_are_explained():
+def test_class_definition_errors():
     class Stateful(gdask.WorkerClass):
         done: threading.Event
 
@@ -70,7 +70,7 @@ def test_mistakes_in_a_class_are_explained():
             async def execute(self, task): ...
 
 
-def test_a_class_runs_without_a_cluster():
+def test_class_runs_without_cluster():
     def account(suffix):
         return gdask.current_task().assigned["account"] + suffix
 
@@ -81,7 +81,7 @@ def test_a_class_runs_without_a_cluster():
         gdask.current_task()
 
 
-def test_names_neither_hide_nor_import_dask():
+def test_exports_do_not_shadow_or_import_dask():
     assert not {"Task", "WorkerClass", "WorkerInfo", "current_task"} & set(dir(distributed))
     script = "import gdask, sys; gdask.WorkerClass(); assert 'dask' not in sys.modules"
     subprocess.run([sys.executable, "-c", script], cwd=Path(gdask.__file__).parents[1], check=True)

@@ -6,7 +6,7 @@ from gdask_tasks.results import describe_error
 
 
 @pytest.mark.parametrize("length, end", [(10_000, "é')"), (10_500, "é') ... (1000 B more)")])
-def test_a_truncated_message_says_how_much_is_missing(length, end):
+def test_truncated_message_reports_omitted_size(length, end):
     try:
         raise ValueError("é" * length)
     except ValueError as error:

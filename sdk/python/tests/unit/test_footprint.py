@@ -8,7 +8,7 @@ import types
 from gdask_tasks import footprint
 
 
-def test_touched_memory_is_counted():
+def test_footprint_counts_touched_memory():
     size = 64 << 20
     before = footprint.footprint()
     with mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE) as block:
@@ -16,7 +16,7 @@ def test_touched_memory_is_counted():
         assert footprint.footprint() > before + size // 2
 
 
-def test_macos_reports_the_physical_footprint(monkeypatch):
+def test_footprint_macos(monkeypatch):
     names = "user_time system_time pkg_idle_wkups interrupt_wkups pageins wired_size resident_size phys_footprint start exit"
 
     class RusageInfoV0(ctypes.Structure):

@@ -26,7 +26,7 @@ def checked_size(buffers):
 
 
 @pytest.mark.parametrize("sizes", [[5 * GIB], [2 * GIB], [16, GIB - 1, GIB - 1, GIB - 1], [4 << 20] * 3000])
-def test_large_values_are_written_in_pieces(monkeypatch, sizes):
+def test_write_large_values_in_chunks(monkeypatch, sizes):
     calls = []
 
     def sendmsg(buffers, control):
@@ -45,13 +45,13 @@ def test_large_values_are_written_in_pieces(monkeypatch, sizes):
     assert file.end == sum(sizes)
 
 
-def test_large_values_are_read_in_pieces():
+def test_read_large_values_in_chunks():
     socket = types.SimpleNamespace(recvmsg_into=lambda buffers, *_: (checked_size(buffers), [], 0, None))
     assert frames.Input(socket).readinto(untouched(3 * GIB)) > 0
 
 
 @pytest.mark.parametrize("accepted", [1, 3, 7, 100])
-def test_pieces_and_partial_writes_keep_the_order(monkeypatch, accepted):
+def test_write_partial_preserves_order(monkeypatch, accepted):
     def write(buffers):
         data = b"".join(buffers)[:accepted]
         written.extend(data)

@@ -28,7 +28,7 @@ def read(file):
     return pickle.loads(os.pread(number, found.st_size, 0))
 
 
-def test_a_worker_gets_the_variables_and_the_fields_of_version_1(monkeypatch):
+def test_worker_environment_has_version_1_fields(monkeypatch):
     monkeypatch.setattr("gdask.command.find", lambda: "gdask")
     monkeypatch.setattr("gdask.pythonworker.ChildProcess", lambda arguments, environment, *_: environment)
     environment = PythonWorker("tcp://127.0.0.1:1", name=0)._spawn(None, None)
@@ -46,7 +46,7 @@ def test_a_worker_gets_the_variables_and_the_fields_of_version_1(monkeypatch):
     assert any("distributed" in pickle.loads(base64.b64decode(section)) for section in passed["config"])
 
 
-def test_a_large_description_is_version_2():
+def test_description_large_uses_version_2():
     config = [("large", pickle.dumps({"large": "x" * 100_000}))]
     with programinfo.described(config, {}, for_worker=True) as (variables, _):
         passed = json.loads(variables[VARIABLE])
@@ -56,7 +56,7 @@ def test_a_large_description_is_version_2():
 
 
 @pytest.mark.parametrize("version", [1, 2, 3])
-def test_the_host_reads_every_version(version, monkeypatch):
+def test_host_reads_every_version(version, monkeypatch):
     passed = INLINE
     if version > 1:
         number = programinfo.unnamed_file()
@@ -75,7 +75,7 @@ def test_the_host_reads_every_version(version, monkeypatch):
 
 
 @pytest.mark.parametrize("count", [1, 100])
-def test_run_specs_are_plain_pickles_that_name_no_gdask_module(count):
+def test_run_specs_reference_no_gdask_module(count):
     shared = "x" * 1000
     nodes = {("t", i): Task(("t", i), lambda i, text: i + len(text), i, shared) for i in range(count)}
     specs = RunSpecs(nodes, shares=False)
@@ -86,12 +86,12 @@ def test_run_specs_are_plain_pickles_that_name_no_gdask_module(count):
         assert pickle.loads(header["pickled-obj"], buffers=buffers)() == key[1] + 1000
 
 
-def test_the_fields_of_the_current_task():
+def test_current_task_fields():
     assert gdask_program.Task._fields == ("key", "priority", "annotations", "assigned")
 
 
 @pytest.mark.parametrize(("source", "imported"), [("start()", False), ("if __name__ == '__main__': start()", True)])
-def test_a_plugin_imports_only_a_guarded_script(source, imported, tmp_path, monkeypatch):
+def test_plugin_imports_only_guarded_script(source, imported, tmp_path, monkeypatch):
     from gdask import workerchoice
 
     script = tmp_path / "script.py"

@@ -22,7 +22,7 @@ sys.stdin.read()
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="processes are found in /proc")
-def test_subprocesses_do_not_outlive_a_killed_worker() -> None:
+def test_subprocesses_exit_with_killed_worker() -> None:
     worker, lifeline = socket.socketpair()
     environment = os.environ | {
         "GDASK_LIFELINE": str(lifeline.fileno()), "GDASK_DESCENDANT_OF": f"test-{os.getpid()}",

@@ -11,7 +11,7 @@ from gdask_plugin import server
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="processes are found in /proc")
-def test_daemons_end_with_the_process_that_has_started_them(monkeypatch):
+def test_daemons_exit_with_parent(monkeypatch):
     monkeypatch.setenv("GDASK_DESCENDANT_OF", f"test-{os.getpid()}")
     mine = subprocess.Popen(["sleep", "100"], start_new_session=True)
     monkeypatch.setenv("GDASK_DESCENDANT_OF", "another")
@@ -25,7 +25,7 @@ def test_daemons_end_with_the_process_that_has_started_them(monkeypatch):
         other.wait()
 
 
-def test_spill_files_are_removed_once_the_nanny_is_gone(monkeypatch, tmp_path):
+def test_spill_files_removed_after_nanny_exit(monkeypatch, tmp_path):
     (tmp_path / "nanny" / "storage").mkdir(parents=True)
     monkeypatch.setattr(server, "_NANNY_DIRECTORY", str(tmp_path / "nanny"))
     monkeypatch.delenv("GDASK_RUN_DIR", raising=False)

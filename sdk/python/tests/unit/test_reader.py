@@ -47,7 +47,7 @@ def inc(x):
     return x + 1
 
 
-def test_a_chain_is_culled_ordered_and_runs():
+def test_chain_culled_and_ordered():
     graph = {
         "a": Task("a", inc, 1),
         ("b", 0, 1.5): Task(("b", 0, 1.5), operator.add, TaskRef("a"), 10),
@@ -61,7 +61,7 @@ def test_a_chain_is_culled_ordered_and_runs():
     assert run_spec(last)({"a": run_spec(tasks["a"])({})}) == 12
 
 
-def test_collections_keep_their_tuple_keys():
+def test_collections_keep_tuple_keys():
     da = pytest.importorskip("dask.array")
     x = da.ones((4, 4), chunks=2).sum()
     tasks = by_key(reader.read(message(dask._expr.HLGExpr(x.dask), x.__dask_keys__())))
@@ -69,14 +69,14 @@ def test_collections_keep_their_tuple_keys():
     assert set(x.__dask_keys__()) <= set(tasks)
 
 
-def test_big_arrays_are_buffers_apart():
+def test_large_arrays_out_of_band():
     array = np.arange(1_000_000)
     [task] = reader.read(message({"a": Task("a", np.sum, array)}, ["a"]))
     assert len(task.run_spec) == 2 and len(task.run_spec[1]) == array.nbytes
     assert run_spec(task)() == array.sum()
 
 
-def test_annotations_are_evaluated():
+def test_annotations_evaluated():
     graph = {"a": Task("a", inc, 1), "b": Task("b", inc, 2)}
     annotations = {
         "priority": lambda key: {"a": 3, "b": 4}[key],
@@ -95,21 +95,21 @@ def test_annotations_are_evaluated():
     assert (a.actor, b.actor) == (False, True)
 
 
-def test_annotations_of_a_layer_win():
+def test_annotations_layer_precedence():
     with dask.annotate(retries=5):
         x = dask.delayed(inc)(1)
     tasks = reader.read(message(dask._expr.HLGExpr(x.dask), [x.key], annotations={"retries": 1}))
     assert [t.retries for t in tasks if msgpack.unpackb(t.key) == x.key] == [5]
 
 
-def test_annotations_that_are_no_msgpack_travel_beside():
+def test_annotations_non_msgpack():
     graph = {"a": Task("a", inc, 1)}
     [task] = reader.read(message(graph, ["a"], annotations={"odd": complex(1, 2)}))
     assert msgpack.unpackb(task.annotations[0]) == {"odd": {"__Pickled__": 0}}
     assert len(task.annotations) > 1
 
 
-def test_an_unreadable_graph_is_a_clear_error():
+def test_graph_unreadable_error():
     frames = message({"a": Task("a", inc, 1)}, ["a"])
     frames = [f.replace(b"LLGExpr", b"NoSuchX") for f in frames]
     with pytest.raises(RuntimeError, match="GDASK_PYTHON"):
@@ -122,14 +122,14 @@ def main_function(text="def f(x):\n    return x * 2\n"):
     return space["f"]
 
 
-def test_functions_of_main_are_pickled_once():
+def test_main_function_pickled_once():
     f = main_function()
     graph = {f"k{i}": Task(f"k{i}", f, i) for i in range(3)}
     tasks = by_key(reader.read(message(graph, graph)))
     assert [run_spec(tasks[f"k{i}"])() for i in range(3)] == [0, 2, 4]
 
 
-def test_a_function_of_main_in_fused_tasks_is_sent_once():
+def test_main_function_sent_once_when_fused():
     f = main_function()
     graph = {("k", i): Task.fuse(Task(("f", i), f, i), Task(("k", i), inc, TaskRef(("f", i)))) for i in range(20)}
     frames = [bytes(frame) for task in reader.read(message(graph, graph)) for frame in task.run_spec]
@@ -143,7 +143,7 @@ def decode(data):
     return out
 
 
-def test_the_response_has_the_fields_of_the_contract():
+def test_response_fields():
     t = reader.Task(b"k", [b"d1", b"d2"], [b"h", b""], order=-3, priority=1.5, retries=300,
                     workers=["w"], allow_other_workers=True, resources={"GPU": 2.0}, actor=True)
     got = decode(decode(b"".join(codec.read_responses([t])))[1][0])
@@ -153,12 +153,12 @@ def test_the_response_has_the_fields_of_the_contract():
 
 
 @pytest.mark.parametrize("bad", [b"\x0a\x05ab", b"\xff" * 11, b"\x0b", b"\x0a"])
-def test_broken_messages_are_refused(bad):
+def test_malformed_messages_rejected(bad):
     with pytest.raises(ValueError):
         list(codec.fields(bad))
 
 
-def test_errors_carry_the_true_class():
+def test_errors_preserve_class():
     from gdask_graph.server import pickled
 
     try:
@@ -179,25 +179,25 @@ def joined(frames, size):
 
 
 @pytest.mark.parametrize("sizes", [[], [0], [7], [10], [11], [2, 1], [10, 0, 1], [0, 23, 0, 0, 10, 7], [30]])
-def test_parts_make_the_same_frames(sizes):
+def test_parts_reassemble_frames(sizes):
     frames = [bytes([i + 1]) * n for i, n in enumerate(sizes)]
     assert joined(frames, 10) == frames
 
 
-def test_parts_of_an_array_are_counted_in_bytes():
+def test_parts_sized_in_bytes():
     array = np.arange(12.0).reshape(3, 4)
     assert joined([memoryview(array)], 10) == [array.tobytes()]
 
 
 @pytest.mark.parametrize("parts", [[([b"a"], 1), ([b"ab"], 0)], [([b"a"], 2), ([b"a"], 0)], [([], 2)], [([b"a"], 3), ([b"a"], 1)]])
-def test_parts_that_do_not_fit_are_refused(parts):
+def test_parts_mismatch_rejected(parts):
     joiner = codec.Joiner()
     with pytest.raises((ValueError, IndexError)):
         for part, rest in parts:
             joiner.add([memoryview(f) for f in part], rest)
 
 
-def test_large_tasks_travel_in_parts():
+def test_parts_large_tasks():
     graph = {"a": Task("a", np.sum, np.arange(2 * codec.PART, dtype="u1"))}
     [whole] = reader.read(message(graph, graph))
     joiner = codec.Joiner()

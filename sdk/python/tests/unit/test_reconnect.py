@@ -100,14 +100,14 @@ def survives(client: Any, clock: SimpleNamespace, heartbeats: int, interval: flo
 
 
 @with_client
-async def test_a_frozen_scheduler_is_detected_but_not_sooner_with_frequent_heartbeats(_: Any, client: Any, clock: Any) -> None:
+async def test_heartbeat_detects_frozen_scheduler(_: Any, client: Any, clock: Any) -> None:
     assert survives(client, clock, 100, interval=0.1)
     assert not survives(client, clock, reconnect.MISSED_HEARTBEATS)
     await until(lambda: client._link.connection == 2)
 
 
 @with_client
-async def test_any_message_is_a_sign_of_life(scheduler: SilentScheduler, client: Any, clock: Any) -> None:
+async def test_heartbeat_reset_by_any_message(scheduler: SilentScheduler, client: Any, clock: Any) -> None:
     future = distributed.Future("x", client)
     assert survives(client, clock, reconnect.MISSED_HEARTBEATS)
     await scheduler.stream.write([{"op": "key-in-memory", "key": "x"}])
@@ -116,7 +116,7 @@ async def test_any_message_is_a_sign_of_life(scheduler: SilentScheduler, client:
 
 
 @with_client
-async def test_a_slow_event_handler_is_not_the_schedulers_fault(scheduler: SilentScheduler, client: Any, clock: Any) -> None:
+async def test_heartbeat_ignores_slow_event_handler(scheduler: SilentScheduler, client: Any, clock: Any) -> None:
     entered, leave = asyncio.Event(), asyncio.Event()
 
     async def handle(_: object) -> None:
@@ -132,7 +132,7 @@ async def test_a_slow_event_handler_is_not_the_schedulers_fault(scheduler: Silen
 
 
 @with_client
-async def test_a_blocked_event_loop_does_not_use_up_the_time_to_reconnect(scheduler: SilentScheduler, client: Any, clock: Any) -> None:
+async def test_reconnect_timeout_excludes_blocked_loop(scheduler: SilentScheduler, client: Any, clock: Any) -> None:
     async def blocked(timeout: float) -> None:
         del client._ensure_connected
         clock.now += 10 * WAIT
@@ -145,7 +145,7 @@ async def test_a_blocked_event_loop_does_not_use_up_the_time_to_reconnect(schedu
 
 
 @with_client
-async def test_futures_are_cancelled_if_a_dask_scheduler_takes_over(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+async def test_reconnect_to_dask_cancels_futures(scheduler: SilentScheduler, client: Any, _: Any) -> None:
     before = client.submit(abs, -1)
     scheduler.handshake.clear()
     scheduler.stream.abort()
@@ -168,7 +168,7 @@ def count(scheduler: SilentScheduler) -> int:
 
 
 @with_client
-async def test_a_thread_cannot_send_on_a_new_connection_before_the_resume(_: Any, client: Any, clock: Any) -> None:
+async def test_resume_precedes_other_messages(_: Any, client: Any, clock: Any) -> None:
     old, early = client.scheduler_comm, list[Any]()
     for new in (None, SimpleNamespace(send=early.append)):
         client.scheduler_comm = new
@@ -178,7 +178,7 @@ async def test_a_thread_cannot_send_on_a_new_connection_before_the_resume(_: Any
 
 
 @with_client
-async def test_subscriptions_and_markers_are_renewed_although_they_were_counted(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+async def test_resume_renews_subscriptions_and_markers(scheduler: SilentScheduler, client: Any, _: Any) -> None:
     client._send_to_scheduler({"op": "publish_flush_batched_send", "uid": "1"})
     await until(lambda: "publish_flush_batched_send" in scheduler.operations())
     await scheduler.restart(known=True, received=count(scheduler))
@@ -187,7 +187,7 @@ async def test_subscriptions_and_markers_are_renewed_although_they_were_counted(
 
 
 @with_client
-async def test_graphs_are_resubmitted_if_confirmed_changes_were_lost(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+async def test_resume_resubmits_lost_graphs(scheduler: SilentScheduler, client: Any, _: Any) -> None:
     future, data = client.submit(abs, -1), distributed.Future("data", client)
     client.futures["data"].finish()
     await until(lambda: "update-graph" in scheduler.operations())
@@ -201,7 +201,7 @@ async def test_graphs_are_resubmitted_if_confirmed_changes_were_lost(scheduler: 
 
 
 @with_client
-async def test_an_outdated_scheduler_is_refused(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+async def test_reconnect_rejects_outdated_scheduler(scheduler: SilentScheduler, client: Any, _: Any) -> None:
     scheduler.epoch["number"] = 1
     scheduler.received.clear()
     scheduler.stream.abort()
@@ -213,7 +213,7 @@ async def test_an_outdated_scheduler_is_refused(scheduler: SilentScheduler, clie
 
 
 @with_client
-async def test_close_waits_until_fire_and_forget_is_confirmed(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+async def test_close_waits_for_fire_and_forget(scheduler: SilentScheduler, client: Any, _: Any) -> None:
     before = count(scheduler)
     distributed.fire_and_forget(client.submit(abs, -1))
     closing = asyncio.ensure_future(client.close())

@@ -88,41 +88,41 @@ class Encoded:
             return [loads(data, buffers=list(map(bytearray, frames)))({}) for data, frames in self.pickles]
 
 
-def test_tasks_do_not_see_each_others_changes(main: Any, loads: Loads) -> None:
+def test_mutations_isolated_between_tasks(main: Any, loads: Loads) -> None:
     box, options = [], {"items": [], "text": "x" * 5000}
     layer = Encoded(lambda i: Task(None, main.count, i, box, options=options))
     assert layer.results(loads) == [(1, 1, [i], [i], [i]) for i in range(COUNT)]
     assert layer.size < 8000 + COUNT * 300
 
 
-def test_objects_keep_their_identity_within_a_task(main: Any, loads: Loads) -> None:
+def test_object_identity_within_task(main: Any, loads: Loads) -> None:
     assert all(Encoded(lambda i: Task(None, main.is_seen, main.seen)).results(loads))
     assert all(Encoded(lambda i: Task(None, main.is_point, main.Point(i))).results(loads))
     assert Encoded(lambda i: Task(None, main.get_calls, Task(None, main.set_calls, i))).results(loads) == list(range(COUNT))
 
 
-def test_arrays_are_sent_once_and_copied_for_each_task(loads: Loads) -> None:
+def test_arrays_sent_once_copied_per_task(loads: Loads) -> None:
     large, small = numpy.ones(100_000), numpy.ones(1)
     layer = Encoded(lambda i: Task(None, operator.iadd, large, Task(None, operator.iadd, small, numpy.full(1, float(i)))))
     assert [result[-1] for result in layer.results(loads)] == [i + 2 for i in range(COUNT)]
     assert layer.size < 1.1 * large.nbytes
 
 
-def test_a_task_with_another_function_of_main_gets_it_by_value(main: Any, loads: Loads) -> None:
+def test_main_function_differing_sent_by_value(main: Any, loads: Loads) -> None:
     layer = Encoded(lambda i: Task(None, main.name, Task(None, main.name if i == 20 else str, "a/b")))
     assert layer.results(loads) == ["b"] * COUNT
     layer = Encoded(lambda i: Task(None, main.is_point, Task(None, main.name if i == 20 else str, "a/b")))
     assert layer.results(loads) == [False] * COUNT
 
 
-def test_a_task_does_not_get_objects_that_only_others_use(loads: Loads) -> None:
+def test_run_spec_omits_unused_objects(loads: Loads) -> None:
     data = b"large" * 1000
     layer = Encoded(lambda i: Task(None, len, b"" if i == 20 else data))
     assert layer.results(loads) == [0 if i == 20 else len(data) for i in range(COUNT)]
     assert data not in layer.pickles[20][0] and layer.size < 2 * len(data) + COUNT * 300
 
 
-def test_short_calls_share_their_function_and_keep_their_run_specs(main: Any, loads: Loads) -> None:
+def test_short_calls_share_function(main: Any, loads: Loads) -> None:
     nodes = {f"name-{i}": Task(f"name-{i}", main.name, f"a/{i}") for i in range(COUNT)}
     layer = Encoded.__new__(Encoded)
     layer.encode(nodes)
@@ -139,7 +139,7 @@ def library(monkeypatch: pytest.MonkeyPatch) -> Any:
     return module
 
 
-def test_workers_reuse_constants_until_a_module_changes(library: Any) -> None:
+def test_constants_cached_until_module_changes(library: Any) -> None:
     assert constants.MARK == groups.MARK
     table = tuple(map(str, range(100)))
     first, *others = Encoded(lambda i: Task(None, operator.getitem, [table], 0)).results(constants.loads)
@@ -151,7 +151,7 @@ def test_workers_reuse_constants_until_a_module_changes(library: Any) -> None:
     assert layer.results(constants.loads) == [2] * COUNT
 
 
-def test_registered_modules_are_pickled_by_value(library: Any, loads: Loads) -> None:
+def test_registered_modules_pickled_by_value(library: Any, loads: Loads) -> None:
     exec("def other(_): return 3", vars(library))
     cloudpickle.register_pickle_by_value(library)
     try:

@@ -40,7 +40,7 @@ class Mode(str, enum.Enum):
     ([datetime.timedelta(seconds=100), -datetime.timedelta(microseconds=1), datetime.timedelta()], ["100s", "-0.000001s", "0s"]),
     (datetime.datetime(1969, 12, 31, 23, 59, 59, 999_999, UTC), msgpack.Timestamp(-1, 999_999_000)),
 ])
-def test_values_become_plain(value, plain):
+def test_spec_value_conversion(value, plain):
     assert Spec("r", value).value == plain
 
 
@@ -62,17 +62,17 @@ def test_invalid_specs(value, message):
         Spec("r", value).check(SCHEMA)
 
 
-def test_only_known_mistakes_are_rejected():
+def test_schema_rejects_only_known_errors():
     Spec("r", {"text": "", "data": None, "other": 1}).check(SCHEMA)
     runtimetasks.Runtimes({"other": SCHEMA}, complete=False).check(Spec("r", {}))
     runtimetasks.Runtimes({"r": None}, complete=True).check(Spec("r", "any spec"))
 
 
-def test_results_have_lists_and_datetimes():
+def test_result_conversion():
     assert result_of(({"at": msgpack.Timestamp(1), "tags": ()},)) == [{"at": datetime.datetime.fromtimestamp(1, UTC), "tags": []}]
 
 
-def test_tasks_are_kept_for_a_new_scheduler():
+def test_tasks_kept_for_replay():
     task = runtimetasks._encode(Spec("r", {"text": "a"}), {"key": "k", "timeout": None})
     sent = SentMessages(1 << 20)
     sent.add({"op": "update-graph", "gdask_tasks": [task], "keys": ["k"]})

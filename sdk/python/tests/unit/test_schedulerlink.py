@@ -120,7 +120,7 @@ def test_sequences(events: str, result: bool | None, fields: dict[str, object]) 
         (Epoch(), "", False, False, False, "without a journal"),
     ],
 )
-def test_losses_are_explained_once(epoch: Epoch, incomplete: str, known: bool, exact: bool, confirmed: bool, loss: str) -> None:
+def test_explain_loss_once(epoch: Epoch, incomplete: str, known: bool, exact: bool, confirmed: bool, loss: str) -> None:
     link = SchedulerLink()
     assert link.stream_started(Epoch("x", 2), "")
     play(link, PATHS[SUSPENDED])

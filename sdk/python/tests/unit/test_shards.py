@@ -173,23 +173,23 @@ TABLES = {
 
 
 @pytest.mark.parametrize("name", TABLES)
-def test_outputs_equal_dasks(start: Start, name: str) -> None:
+def test_outputs_match_dask(start: Start, name: str) -> None:
     spec, inputs = shuffle_of(TABLES[name])
     assert_same(start(spec, AMPLE, NO_ROOM).transfer(inputs).outputs(), start(spec, None, None).transfer(inputs).outputs())
 
 
-def test_a_dask_worker_gets_dasks_format(start: Start) -> None:
+def test_dask_worker_gets_dask_format(start: Start) -> None:
     spec, inputs = shuffle_of(split(PLAIN))
     assert_same(start(spec, AMPLE, None).transfer(inputs).outputs(), start(spec, None, None).transfer(inputs).outputs())
 
 
 @pytest.mark.parametrize("options", [{"wanted": (0, 4)}, {"wanted": (2,)}, {"drop": False}])
-def test_some_outputs_and_a_kept_column(start: Start, options: dict[str, Any]) -> None:
+def test_output_subset_with_kept_column(start: Start, options: dict[str, Any]) -> None:
     spec, inputs = shuffle_of(split(PLAIN), **options)
     assert_same(start(spec, AMPLE, AMPLE).transfer(inputs).outputs(), start(spec, None, None).transfer(inputs).outputs())
 
 
-def test_schemas_that_differ_between_partitions(start: Start) -> None:
+def test_schemas_differ_between_partitions(start: Start) -> None:
     first = pd.DataFrame({"x": N, "y": pd.Series([None] * ROWS, dtype=object), "z": pd.Categorical(["a"] * ROWS)})
     second = pd.DataFrame({"z": pd.Categorical(WORDS), "x": np.array(some(N / 2), float), "y": pd.Series(WORDS, dtype=object)})
     spec, inputs = shuffle_of([first, second])
@@ -198,7 +198,7 @@ def test_schemas_that_differ_between_partitions(start: Start) -> None:
         pd.testing.assert_frame_equal(output, wanted, check_like=True, check_categorical=False)
 
 
-def test_small_and_large_inputs_and_duplicates(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_inputs_mixed_sizes_and_duplicates(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shards, "SMALL_SHARD", 300)
     spec, inputs = shuffle_of([PLAIN, PLAIN[:4], PLAIN[::-1], PLAIN[:1], PLAIN[:8]])
     workers = start(spec, AMPLE, AMPLE).transfer(inputs + inputs)  # each is sent by both workers
@@ -217,7 +217,7 @@ def open_files() -> int:
 
 @pytest.mark.parametrize("budget", [AMPLE, NO_ROOM])
 @pytest.mark.parametrize("place", ["same machine", "other machine", "other container"])
-def test_content_is_sent_only_if_files_cannot_be_opened(start: Start, monkeypatch: pytest.MonkeyPatch, place: str, budget: Budget) -> None:
+def test_content_sent_if_files_inaccessible(start: Start, monkeypatch: pytest.MonkeyPatch, place: str, budget: Budget) -> None:
     spec, inputs = shuffle_of([LARGE, LARGE])
     workers = start(spec, budget, budget)
     if place == "other machine":
@@ -229,7 +229,7 @@ def test_content_is_sent_only_if_files_cannot_be_opened(start: Start, monkeypatc
     assert (workers.held() > 0) == (budget is AMPLE)
 
 
-def test_memory_is_given_up_and_outputs_can_be_read_again(start: Start) -> None:
+def test_release_memory_keeps_outputs_readable(start: Start) -> None:
     before = open_files()
     for table in LARGE, LARGE.assign(kind=pd.Categorical(WORDS * 200)):
         spec, inputs = shuffle_of([table, table[:1]])
@@ -248,7 +248,7 @@ def test_memory_is_given_up_and_outputs_can_be_read_again(start: Start) -> None:
 
 
 @pytest.mark.parametrize("budget", [Budget(LARGE_BYTES, math.inf), Budget(LARGE_BYTES * shardstore.SHORT_SHARE, 0)])
-def test_small_shards_stay_within_the_budget(start: Start, monkeypatch: pytest.MonkeyPatch, budget: Budget) -> None:
+def test_small_shards_within_budget(start: Start, monkeypatch: pytest.MonkeyPatch, budget: Budget) -> None:
     monkeypatch.setattr(shardstore, "LARGE_SHARD", 1 << 30)
     spec, inputs = shuffle_of([LARGE] * 4)
     workers = start(spec, budget, budget).transfer(inputs)
@@ -256,7 +256,7 @@ def test_small_shards_stay_within_the_budget(start: Start, monkeypatch: pytest.M
     assert_same(workers.outputs(), start(spec, None, None).transfer(inputs).outputs())
 
 
-def test_a_full_disk(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_disk_full(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(*_: Any) -> int:
         raise OSError(errno.ENOSPC, "full")
 
@@ -281,7 +281,7 @@ def test_short_writes_and_no_spare_descriptors(start: Start, monkeypatch: pytest
     assert open_files() <= before
 
 
-def test_a_frozen_worker_does_not_hold_up_transfers(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_transfer_not_blocked_by_frozen_worker(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shards, "HANDSHAKE_TIMEOUT", 0)
     spec, inputs = shuffle_of(split(PLAIN))
     workers = start(spec, AMPLE, AMPLE)
@@ -298,7 +298,7 @@ ARRAYS = {
 
 @pytest.mark.parametrize("new", [((2, 0, 4), (8,)), ((3, 3), (4, 4))])
 @pytest.mark.parametrize("name", ARRAYS)
-def test_rechunks_equal_dasks(start: Start, name: str, new: Any) -> None:
+def test_rechunk_matches_dask(start: Start, name: str, new: Any) -> None:
     inputs = [((0, i), ARRAYS[name][:, 4 * i : 4 * i + 4]) for i in range(2)]
     spec, in_memory = (ArrayRechunkSpec("id", disk, new, ((6,), (4, 4))) for disk in (True, False))  # type: ignore[arg-type]
     expected = start(spec, None, None).transfer(inputs).outputs()

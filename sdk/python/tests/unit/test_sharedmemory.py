@@ -18,7 +18,7 @@ def pool(monkeypatch):
     return pool
 
 
-def test_memory_is_reused_only_for_similar_sizes(pool):
+def test_pool_reuses_similar_sizes(pool):
     first = pool.copy(b"a" * 2 * MB)
     pool.give_back(first)
     assert pool.copy(b"b" * (2 * MB - MB // 5)) is not first
@@ -27,7 +27,7 @@ def test_memory_is_reused_only_for_similar_sizes(pool):
 
 
 @pytest.mark.parametrize("limit, kept", [(160 * MB, 10), (103 * MB, 3), (99 * MB, 0)])
-def test_unused_memory_is_limited(pool, limit, kept):
+def test_pool_limits_unused_memory(pool, limit, kept):
     taken = [pool.take(MB) for _ in range(12)]
     pool.limit = limit
     while taken:
@@ -36,7 +36,7 @@ def test_unused_memory_is_limited(pool, limit, kept):
     assert bool(pool.free) == bool(kept)
 
 
-def test_ledger_counts_what_is_allocated(pool):
+def test_ledger_counts_allocations(pool):
     before = ledger._fields[ledger.ALLOCATED]
     memory = pool.copy(bytes(MB + 4096))
     assert ledger._fields[ledger.ALLOCATED] - before == MB + 4096

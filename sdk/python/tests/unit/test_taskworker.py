@@ -115,7 +115,7 @@ def process(tmp_path_factory):
             taskworker.stop(p, 10)
 
 
-def test_a_task_finds_its_worker_with_its_values_and_tasks(process):
+def test_get_worker_exposes_data_and_tasks(process):
     process.values["x"] = [1, 2]
 
     def task():
@@ -131,7 +131,7 @@ def test_a_task_finds_its_worker_with_its_values_and_tasks(process):
         distributed.get_worker()
 
 
-def test_tasks_share_a_client_and_leave_their_slots_while_they_wait(process):
+def test_worker_client_shared_and_secedes(process):
     def with_worker_client():
         with distributed.worker_client() as c, distributed.worker_client():
             return c.submit(sum, [1, 2]).result(), c
@@ -157,7 +157,7 @@ def test_tasks_share_a_client_and_leave_their_slots_while_they_wait(process):
     assert len({client for _, client in results}) == 1
 
 
-def test_functions_of_client_run_get_the_worker(process):
+def test_client_run_passes_worker(process):
     async def on_loop(n, dask_worker):
         await asyncio.sleep(0)
         return dask_worker.name, n
@@ -169,7 +169,7 @@ def test_functions_of_client_run_get_the_worker(process):
     assert process.send("versions")["packages"]["dask"] == dask.__version__
 
 
-def test_async_functions_run_beside_each_other_and_have_the_worker(process):
+def test_async_task_runs_on_worker_loop(process):
     async def task():
         return distributed.get_worker().name, threading.get_ident()
 
@@ -177,7 +177,7 @@ def test_async_functions_run_beside_each_other_and_have_the_worker(process):
     assert name == "w1" and thread == process.call(distributed.get_worker).thread_id
 
 
-def test_plugins_begin_and_end_and_learn_what_becomes_of_tasks(process):
+def test_plugin_lifecycle_and_transitions(process):
     class Plugin(WorkerPlugin):
         def setup(self, worker):
             worker.seen = []
@@ -198,14 +198,14 @@ def test_plugins_begin_and_end_and_learn_what_becomes_of_tasks(process):
     assert process.requests[-1] == ("change-worker", {"transitions": False}, None)
 
 
-def test_uploaded_modules_can_be_imported(process):
+def test_upload_file_importable(process):
     plugin = UploadFile.__new__(UploadFile)
     plugin.name, plugin.filename, plugin.load, plugin.data = "upload", "uploaded_module.py", True, b"answer = 42"
     assert process.send("plugin-add", plugin=pickle(plugin), name="upload")["status"] == "OK"
     assert process.call(lambda: importlib.import_module("uploaded_module").answer) == 42
 
 
-def test_prints_and_warnings_are_events_in_their_order(process, capsys):
+def test_print_and_warn_event_order(process, capsys):
     def task():
         distributed.print("one", 2)
         with warnings.catch_warnings(record=True):

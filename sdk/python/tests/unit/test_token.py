@@ -26,7 +26,7 @@ def write_token(directory, token):
 
 @pytest.mark.parametrize(("platform", "earlier"), [("darwin", "Library/Application Support"), ("win32", "Roaming")])
 @pytest.mark.parametrize("current", [".config", "xdg"])
-def test_the_token_of_an_earlier_release_is_found_until_replaced(home, monkeypatch, platform, earlier, current):
+def test_token_legacy_path(home, monkeypatch, platform, earlier, current):
     if current == "xdg":
         monkeypatch.setenv("XDG_CONFIG_HOME", str(home / current))
     write_token(home / earlier, "e" * 20)
@@ -38,7 +38,7 @@ def test_the_token_of_an_earlier_release_is_found_until_replaced(home, monkeypat
     assert tokens.own() == "c" * 20
 
 
-def test_a_relative_base_directory_is_an_error(monkeypatch):
+def test_token_relative_directory_rejected(monkeypatch):
     monkeypatch.setenv("XDG_CONFIG_HOME", "relative")
     with pytest.raises(ValueError, match="XDG_CONFIG_HOME must be an absolute path"):
         tokens.find("tcp://127.0.0.1:1")

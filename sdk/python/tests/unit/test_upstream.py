@@ -19,7 +19,7 @@ def run(python, *arguments):
     return subprocess.run([python, *arguments], capture_output=True, text=True, timeout=60, check=False)
 
 
-def test_a_fast_python_is_like_another(python, tmp_path):
+def test_fast_python_matches_interpreter(python, tmp_path):
     script = tmp_path / "script.py"
     script.write_text("import sys, beside\nprint(sys.argv[1:], sys.executable, beside.name)")
     (tmp_path / "beside.py").write_text("name = __name__")
@@ -30,7 +30,7 @@ def test_a_fast_python_is_like_another(python, tmp_path):
     assert ended.returncode == 1 and "ZeroDivisionError" in ended.stderr
 
 
-def test_a_fast_python_ends_with_the_program_that_asked_for_it(python):
+def test_fast_python_exits_with_parent(python):
     program = subprocess.Popen([python, "-c", "print(1, flush=True)\nwhile True: pass"], stdout=subprocess.PIPE)
     assert program.stdout.readline() == b"1\n"
     program.kill()
@@ -38,7 +38,7 @@ def test_a_fast_python_ends_with_the_program_that_asked_for_it(python):
     program.wait(60)
 
 
-def test_the_table_keeps_causes_of_what_still_fails(tmp_path):
+def test_table_keeps_failure_causes(tmp_path):
     file = tmp_path / "results.txt"
     failed = table.Result("failed", "KeyError: 'x'")
     table.write(file, table.HEAD, "1.2", {"a.py::one": failed, "a.py::two": failed, "b.py::three": table.Result()})
@@ -51,7 +51,7 @@ def test_the_table_keeps_causes_of_what_still_fails(tmp_path):
     assert "2 of 3 tests pass, 66.7 %" in file.read_text()
 
 
-def test_results_are_those_of_the_last_run_of_a_test(tmp_path):
+def test_results_use_last_run(tmp_path):
     reports = [
         {"test": "t", "when": "setup", "outcome": "passed"},
         {"test": "t", "when": "call", "outcome": "failed", "error": "TimeoutError: 0x7f00aa11bb22 after 30.1s\nmore"},

@@ -37,13 +37,13 @@ from gdask import security
         ({"security": Security(), "host": "0.0.0.0"}, False),
     ],
 )
-def test_only_clusters_that_others_can_reach_get_certificates(arguments: dict[str, object], encrypted: bool) -> None:
+def test_certificates_only_for_reachable_clusters(arguments: dict[str, object], encrypted: bool) -> None:
     made = security.for_cluster(**arguments)  # type: ignore[arg-type]
     assert made.require_encryption is encrypted
     assert bool(made.tls_ca_file) is encrypted
 
 
-def test_configured_certificates_are_used_before_new_ones(tmp_path: Path) -> None:
+def test_certificates_configured_take_precedence(tmp_path: Path) -> None:
     with dask.config.set(_files(security.temporary(), tmp_path)):
         made = security.for_cluster(host="0.0.0.0")
         assert made.tls_worker_key == str(tmp_path / "worker_key")
@@ -51,13 +51,13 @@ def test_configured_certificates_are_used_before_new_ones(tmp_path: Path) -> Non
         assert not security.for_cluster().require_encryption  # as in Dask
 
 
-def test_something_else_in_place_of_a_security_object_is_refused() -> None:
+def test_security_invalid_type() -> None:
     with pytest.raises(TypeError, match="must be True or a distributed.Security object"):
         security.for_cluster("cert.pem")  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("in_files", [False, True])
-def test_all_parts_of_a_cluster_connect_by_the_certificates(gdask_command: str, tmp_path: Path, in_files: bool) -> None:
+def test_certificates_used_by_all_components(gdask_command: str, tmp_path: Path, in_files: bool) -> None:
     made = security.temporary()
     if in_files:
         with dask.config.set(_files(made, tmp_path)):

@@ -36,7 +36,7 @@ def client(scheduler: Scheduler) -> Iterator[gdask.Client]:
         yield c
 
 
-def test_no_item_is_lost_or_duplicated_and_no_lock_is_shared(scheduler: Scheduler, client: gdask.Client) -> None:
+def test_queues_and_locks_consistent_after_crashes(scheduler: Scheduler, client: gdask.Client) -> None:
     queue, stop = Queue("numbers", client, maxsize=3), threading.Event()
     got: list[int] = []
 
@@ -111,7 +111,7 @@ def test_timeouts_and_lost_locks(scheduler: Scheduler, client: gdask.Client, tmp
         queue.put(3)
 
 
-def test_a_task_keeps_its_locks_and_waits(scheduler: Scheduler, client: gdask.Client, tmp_path: pathlib.Path) -> None:
+def test_task_keeps_locks_through_crash(scheduler: Scheduler, client: gdask.Client, tmp_path: pathlib.Path) -> None:
     def hold(directory: str) -> tuple[Any, ...]:
         path = pathlib.Path(directory)
         lock, locks, inbox, outbox = Lock("lock"), MultiLock(["a", "b"]), Queue("in"), Queue("out")

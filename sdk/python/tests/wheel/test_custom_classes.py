@@ -36,14 +36,14 @@ class Sized(WorkerClass):
     size: int = 1
 
 
-def test_a_class_in_the_script_wraps_tasks(tmp_path: Path) -> None:
+def test_class_in_script_wraps_tasks(tmp_path: Path) -> None:
     (tmp_path / "main.py").write_text(SCRIPT)
     done = subprocess.run([sys.executable, tmp_path / "main.py"], capture_output=True, text=True, timeout=TEST, check=False)
     assert (done.returncode, done.stdout) == (0, "hidden b 0 9\n" * 2), done.stderr
 
 
 @pytest.mark.parametrize("start", [LocalCluster, SubprocessCluster])
-def test_mistakes_are_found_before_anything_starts(start: Any) -> None:
+def test_class_errors_raised_before_start(start: Any) -> None:
     class Local(WorkerClass):
         pass
 

@@ -62,13 +62,13 @@ def plain(cell: nbformat.NotebookNode) -> str:
 
 
 @pytest.mark.parametrize("number", range(len(CELLS)), ids=[code.splitlines()[-1][:40] for code, _ in CELLS])
-def test_each_line_of_dasks_page_works_in_a_notebook(notebook: nbformat.NotebookNode, number: int) -> None:
+def test_dask_page_runs_in_notebook(notebook: nbformat.NotebookNode, number: int) -> None:
     code, wanted = CELLS[number]
     printed = plain(notebook.cells[number])
     assert re.fullmatch(wanted, printed, re.DOTALL), f"{code}\n\nprinted\n\n{printed}"
 
 
-def test_notebooks_show_clusters_in_html(notebook: nbformat.NotebookNode) -> None:
+def test_cluster_html_repr(notebook: nbformat.NotebookNode) -> None:
     [cell] = [cell for cell in notebook.cells if cell.source.startswith("cluster.scale(10)")]
     [shown] = [output for output in cell.outputs if "data" in output]
     assert "application/vnd.jupyter.widget-view+json" in shown.data or "Workers" in shown.data["text/html"]

@@ -19,7 +19,7 @@ def client() -> Iterator[gdask.Client]:
         yield client
 
 
-def test_generated_programs_have_dasks_results(client: gdask.Client, tmp_path: Path) -> None:
+def test_generated_programs_match_dask(client: gdask.Client, tmp_path: Path) -> None:
     hypothesis = pytest.importorskip("hypothesis")  # make package-test installs it
     hypothesis.configuration.set_hypothesis_home_dir(tmp_path / "hypothesis")
     from hypothesis.stateful import run_state_machine_as_test

@@ -48,7 +48,7 @@ def leave(message: Any) -> bool:
     return False
 
 
-def test_messages_of_all_sizes_travel_both_ways() -> None:
+def test_round_trip_all_sizes() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
         for size in (0, 1, 2**16 - 9, 2**16, 5_000_000):
             for sender, reader in ((near, other), (other, near)):
@@ -62,7 +62,7 @@ def test_messages_of_all_sizes_travel_both_ways() -> None:
     with_connection(test)
 
 
-def test_what_the_socket_does_not_take_is_written_later() -> None:
+def test_write_partial_completes_later() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
         messages = ["x" * 50_000 + str(n) for n in range(1000)]
         rest = await asyncio.to_thread(near.write_now, messages)
@@ -74,7 +74,7 @@ def test_what_the_socket_does_not_take_is_written_later() -> None:
     with_connection(test)
 
 
-def test_no_message_follows_one_that_cannot_be_sent() -> None:
+def test_write_failure_blocks_later_messages() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
         messages = Stream(near)
         messages.send({"op": "unsendable", "lock": threading.Lock()})
@@ -86,7 +86,7 @@ def test_no_message_follows_one_that_cannot_be_sent() -> None:
     with_connection(test)
 
 
-def test_a_thread_reads_what_it_waits_for() -> None:
+def test_receive_in_waiting_thread() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
         reader = asyncio.create_task(near.read())  # a client always has a read pending
         await asyncio.sleep(0)
@@ -109,7 +109,7 @@ def test_a_thread_reads_what_it_waits_for() -> None:
     with_connection(test)
 
 
-def test_messages_behind_one_of_the_event_loop_wait_for_it() -> None:
+def test_receive_preserves_order_with_event_loop() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
         await other.write("busy")
         read = [await near.read()]  # the event loop is handling this message until its next read
@@ -131,7 +131,7 @@ def test_messages_behind_one_of_the_event_loop_wait_for_it() -> None:
     with_connection(test)
 
 
-def test_threads_that_wait_notice_the_deadline_and_the_end() -> None:
+def test_receive_deadline_and_disconnect() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
         await asyncio.to_thread(near.receive_until, lambda: False, leave, 0.0)
         waiting = asyncio.create_task(asyncio.to_thread(near.receive_until, lambda: False, leave, None))
@@ -146,7 +146,7 @@ def test_threads_that_wait_notice_the_deadline_and_the_end() -> None:
     with_connection(test)
 
 
-def test_the_connection_can_be_closed_while_a_thread_waits() -> None:
+def test_close_during_receive() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
         waiting = asyncio.create_task(asyncio.to_thread(near.receive_until, lambda: False, leave, None))
         while not near._receiver:
@@ -162,7 +162,7 @@ def test_the_connection_can_be_closed_while_a_thread_waits() -> None:
 
 
 @pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
-def test_a_forked_child_cannot_read_write_or_close_the_connection() -> None:
+def test_fork_child_cannot_use_connection() -> None:
     async def test(near: DirectTCP, other: Comm) -> None:
         await other.write("for the parent")
         if not (child := os.fork()):

@@ -66,7 +66,7 @@ main(sys.argv[1])
 
 
 @pytest.mark.parametrize("protocol", ["tcp", "tls", "ws"])
-def test_a_child_needs_its_own_client(protocol: str, tmp_path: Path) -> None:
+def test_fork_child_needs_own_client(protocol: str, tmp_path: Path) -> None:
     if protocol == "tls":
         pytest.importorskip("cryptography")
     (tmp_path / "program.py").write_text(PROGRAM)

@@ -111,7 +111,7 @@ def check(function: Any) -> functions.Pickled | None:
 
 
 @pytest.mark.parametrize("name", CHANGES)
-def test_changes_are_detected(scope: dict[str, Any], name: str) -> None:
+def test_cache_detects_changes(scope: dict[str, Any], name: str) -> None:
     program, change = CHANGES[name]
     run(program, scope)
     before = check(scope["f"])
@@ -120,7 +120,7 @@ def test_changes_are_detected(scope: dict[str, Any], name: str) -> None:
     assert check(scope["f"]) is not before
 
 
-def test_a_function_that_main_no_longer_names_has_dasks_key(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_key_matches_dask_for_unbound_function(monkeypatch: pytest.MonkeyPatch) -> None:
     main = types.ModuleType("__main__")
     monkeypatch.setitem(sys.modules, "__main__", main)
     run("def f(): pass", vars(main))
@@ -130,7 +130,7 @@ def test_a_function_that_main_no_longer_names_has_dasks_key(monkeypatch: pytest.
     assert check(function)
 
 
-def test_a_change_during_pickling_is_not_cached(scope: dict[str, Any], monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cache_skips_change_during_pickling(scope: dict[str, Any], monkeypatch: pytest.MonkeyPatch) -> None:
     run("n = 1\ndef f(): n", scope)
     with monkeypatch.context() as patch:
         patch.setattr(functions, "dumps", lambda function: scope.update(n=2) or dumps(function))
@@ -139,14 +139,14 @@ def test_a_change_during_pickling_is_not_cached(scope: dict[str, Any], monkeypat
     assert check(scope["f"])
 
 
-def test_a_registered_tokenizer_is_always_called(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_registered_tokenizer_always_called(monkeypatch: pytest.MonkeyPatch) -> None:
     assert check(run)
     monkeypatch.setitem(normalize_token._lookup, types.FunctionType, lambda function: "custom")
     assert functions.pickled(run) is None
 
 
 @pytest.mark.parametrize("strict", [False, True])
-def test_random_tokens_are_not_cached(scope: dict[str, Any], monkeypatch: pytest.MonkeyPatch, strict: bool) -> None:
+def test_cache_skips_random_tokens(scope: dict[str, Any], monkeypatch: pytest.MonkeyPatch, strict: bool) -> None:
     run("def f(): pass", scope)
     monkeypatch.setattr("pickle.loads", lambda *_, **__: 1 // 0)  # Dask checks that a pickle loads before it hashes it
     monkeypatch.setattr("cloudpickle.loads", lambda *_, **__: 1 // 0)
@@ -154,7 +154,7 @@ def test_random_tokens_are_not_cached(scope: dict[str, Any], monkeypatch: pytest
         assert functions.pickled(scope["f"]) is None
 
 
-def test_arguments_have_dasks_keys() -> None:
+def test_key_matches_dask_for_arguments() -> None:
     known = functions.pickled(run)
     assert known
     shared = [1]
@@ -164,7 +164,7 @@ def test_arguments_have_dasks_keys() -> None:
     assert known.key((), {}) == dasks_key(run)
 
 
-def test_the_cache_keeps_no_function_alive(scope: dict[str, Any]) -> None:
+def test_cache_holds_weak_references(scope: dict[str, Any]) -> None:
     program = {"__name__": "__main__"}
     run("def f(): g()\ndef g(): f()\nfrom cached import helper", program)
     assert check(program["f"]) and check(program["helper"])

@@ -44,7 +44,7 @@ def annotations(*_):
     return [dict(worker.state.tasks[worker.get_current_task()].annotations or {})]
 
 
-def test_modules_can_be_added_and_reloaded(client, tmp_path, monkeypatch):
+def test_modules_added_and_reloaded(client, tmp_path, monkeypatch):
     def load():
         sys.path.insert(0, str(tmp_path))
         importlib.invalidate_caches()
@@ -58,7 +58,7 @@ def test_modules_can_be_added_and_reloaded(client, tmp_path, monkeypatch):
         assert dask.array.ones(4, chunks=2).map_blocks(sys.modules["edited_model"].Line(2, 5)).sum().compute() == wanted
 
 
-def test_settings_apply_when_a_graph_is_submitted(client):
+def test_config_applied_at_submit(client):
     def first_step_is_a_task(name):
         first = dask.array.ones(4, chunks=4, name=name)
         first[1:].sum().compute()
@@ -69,7 +69,7 @@ def test_settings_apply_when_a_graph_is_submitted(client):
         assert first_step_is_a_task("unfused")
 
 
-def test_shuffles_need_no_python_on_the_scheduler(client):
+def test_shuffle_without_scheduler_python(client):
     table = pandas.DataFrame({"x": range(1000), "y": [i % 7 for i in range(1000)]})
     left, right = (dask.dataframe.from_pandas(table, npartitions=n) for n in (5, 3))
     values = numpy.arange(600).reshape(10, 6, 10)
@@ -81,7 +81,7 @@ def test_shuffles_need_no_python_on_the_scheduler(client):
     assert len({worker for workers in client.who_has(distributed.futures_of(rechunked)).values() for worker in workers}) == 2
 
 
-def test_layer_annotations_override_options_which_override_the_enclosing_block(client):
+def test_annotations_precedence(client):
     with dask.annotate(priority=1, shade=lambda key: key[1]):
         layered = dask.bag.from_sequence([1, 2], npartitions=2).map_partitions(annotations)
     plain = dask.bag.from_sequence([3], npartitions=1).map_partitions(annotations)
@@ -91,7 +91,7 @@ def test_layer_annotations_override_options_which_override_the_enclosing_block(c
     assert plain.compute() == [{"priority": 2, "team": "blue"}]
 
 
-def test_a_graph_that_cannot_be_built_fails_its_futures(client):
+def test_graph_build_error_fails_futures(client):
     future = client.get({"a": (abs, "b"), "b": (abs, "a")}, "a", sync=False)
     with pytest.raises(RuntimeError, match="Cycle"):
         future.result()
@@ -100,7 +100,7 @@ def test_a_graph_that_cannot_be_built_fails_its_futures(client):
     assert client.submit(abs, -2).result() == 2
 
 
-def test_many_small_tasks_do_not_count_as_a_large_graph(client, recwarn):
+def test_large_graph_warning_ignores_small_tasks(client, recwarn):
     with dask.config.set({"distributed.admin.large-graph-warning-threshold": "20 kB"}):
         assert dask.array.ones(200, chunks=1).sum().compute() == 200
         assert not recwarn
@@ -108,7 +108,7 @@ def test_many_small_tasks_do_not_count_as_a_large_graph(client, recwarn):
     assert "Sending large graph" in str(recwarn.pop().message)
 
 
-def test_computations_record_the_code_of_the_program(client):
+def test_computations_record_code(client):
     with dask.config.set({"distributed.diagnostics.computations.nframes": 1}):
         [frame] = client._code()
-    assert "def test_computations_record_the_code_of_the_program" in frame.code
+    assert "def test_computations_record_code" in frame.code

@@ -59,7 +59,7 @@ if __name__ == "__main__":
 """
 
 
-def test_processes_get_the_interpreter_path_and_configuration_of_the_program(tmp_path: Path) -> None:
+def test_processes_inherit_interpreter_path_and_config(tmp_path: Path) -> None:
     root = str(Path(gdask.__file__).parent.parent)
     (tmp_path / "program.py").write_text(f"import sys\nif {root!r} not in sys.path:\n    sys.path.append({root!r})" + PROGRAM)
     (tmp_path / "beside.py").write_text("NAME = 'beside'")
@@ -81,12 +81,12 @@ def handover(values: dict[str, Any], with_python: bool = True) -> tuple[daskconf
     (np.int64(7), 7), (np.float32(0.5), 0.5), (np.bool_(True), True), (float("inf"), "inf"), (None, None), (Path("/a"), "/a"),
     (("a", Path("b")), ["a", "b"]),
 ])
-def test_the_command_gets_values_as_in_a_file(value: Any, written: Any) -> None:
+def test_config_encoded_for_command(value: Any, written: Any) -> None:
     made, sent = handover({"distributed.scheduler.allowed-failures": value})
     assert sent["distributed"]["scheduler"]["allowed-failures"] == written and not made.lost
 
 
-def test_the_program_overrides_what_files_set(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_config_overrides_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "site.yaml").write_text("distributed: {scheduler: {worker_ttl: null}, worker: {resources: {GPU: 1}}}")
     monkeypatch.setattr(dask.config, "paths", [str(tmp_path)])
     _, sent = handover({"distributed.worker.resources": {}})
@@ -94,7 +94,7 @@ def test_the_program_overrides_what_files_set(tmp_path: Path, monkeypatch: pytes
     assert sent["distributed"]["worker"]["resources"] == {"GPU": None}
 
 
-def test_values_that_cannot_be_passed_are_named_once() -> None:
+def test_config_unserializable_warns_once() -> None:
     values = {"mine": {"lock": threading.Lock(), "kept": 1, "large": "x" * 200_000}, "distributed.scheduler.preload": ["y" * 200_000]}
     made, _ = handover(values)
     assert pickle.loads(dict(made.pickled)["mine"])["mine"].keys() == {"kept", "large"}
@@ -107,7 +107,7 @@ def test_values_that_cannot_be_passed_are_named_once() -> None:
 
 
 @pytest.mark.parametrize("record", ["../../bin/gdask", "../tools/gdask"])
-def test_the_command_that_came_with_the_package_is_found(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, record: str) -> None:
+def test_find_bundled_command(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, record: str) -> None:
     root = tmp_path / "lib" / "packages"
     (root / "gdask-1.dist-info").mkdir(parents=True)
     (root / "gdask-1.dist-info" / "RECORD").write_text(f"{record},,\n")
@@ -119,7 +119,7 @@ def test_the_command_that_came_with_the_package_is_found(tmp_path: Path, monkeyp
         assert command.find() == str(path)
 
 
-def test_a_frozen_program_gets_dask_workers_or_one_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_frozen_program_uses_dask_workers_or_raises(monkeypatch: pytest.MonkeyPatch) -> None:
     from gdask import workerchoice
 
     monkeypatch.setattr(sys, "frozen", True, raising=False)
@@ -129,18 +129,18 @@ def test_a_frozen_program_gets_dask_workers_or_one_sentence(monkeypatch: pytest.
 
 
 @pytest.mark.parametrize("name", ["LocalCluster", "SubprocessCluster", "SSHCluster", "Scheduler", "patch_dask"])
-def test_windows_is_told_what_works(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
+def test_windows_unsupported_message(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
     function = getattr(gdask, name)
     monkeypatch.delattr(os, "register_at_fork")
     with pytest.raises(NotImplementedError, match=r"on Windows, connect to a running cluster with gdask.Client\(address\)"):
         function()
 
 
-def test_port_zero_still_gets_a_dashboard() -> None:
+def test_dashboard_port_zero() -> None:
     assert "--dashboard-address=:0" in scheduleroptions.arguments({"dashboard_address": 0})
 
 
-def test_lines_of_preloads_are_shown_whatever_they_look_like(capfd: pytest.CaptureFixture[str]) -> None:
+def test_preload_output_always_shown(capfd: pytest.CaptureFixture[str]) -> None:
     worker: Any = subprocessworker.ProcessWorker.__new__(subprocessworker.ProcessWorker)
     worker.__dict__.update(_reading=threading.Lock(), _has_joined=False, _in_note=False, _held=[], _in_loop=lambda _: joined.append)
     joined: list[str] = []

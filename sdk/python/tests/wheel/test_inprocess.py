@@ -27,14 +27,14 @@ def held(client: Client, future: distributed.Future[Any]) -> list[Any]:
     return [w.data[future.key] for w in client.cluster.workers.values() if future.key in w.data]
 
 
-def test_workers_hand_each_other_objects(client: Client) -> None:
+def test_transfer_shares_objects(client: Client) -> None:
     first, second = client.nthreads()
     made = client.submit(threading.Lock, workers=[first], pure=False)
     passed = client.submit(lambda lock: lock, made, workers=[second])
     assert passed.result(LIMIT) is made.result(LIMIT) is client.gather({"a": [made]}, direct=False)["a"][0]
 
 
-def test_a_small_mutable_result_is_not_a_copy(client: Client) -> None:
+def test_small_mutable_result_not_copied(client: Client) -> None:
     first, second = client.nthreads()
     items = client.submit(list, workers=[first], pure=False)
     client.submit(list.append, items, 1, workers=[second]).result(LIMIT)
@@ -42,7 +42,7 @@ def test_a_small_mutable_result_is_not_a_copy(client: Client) -> None:
 
 
 @pytest.mark.parametrize("how", ["plain", "workers", "broadcast", "replicate"])
-def test_scattered_objects_are_not_copied(client: Client, how: str) -> None:
+def test_scatter_not_copied(client: Client, how: str) -> None:
     lock, last = threading.Lock(), list(client.nthreads())[-1]
     options = {"workers": {"workers": [last]}, "broadcast": {"broadcast": True}}.get(how, {})
     futures = [client.scatter(lock, hash=False, **options), *client.scatter([lock], hash=False, **options)]
@@ -54,7 +54,7 @@ def test_scattered_objects_are_not_copied(client: Client, how: str) -> None:
         assert how != "workers" or list(client.who_has([future])[future.key]) == [last]
 
 
-def test_actors_and_tasks_with_a_client_share_objects(client: Client) -> None:
+def test_actors_and_worker_clients_share_objects(client: Client) -> None:
     class Echo:
         def echo(self, value: Any) -> Any:
             return value
@@ -70,7 +70,7 @@ def test_actors_and_tasks_with_a_client_share_objects(client: Client) -> None:
 
 
 @pytest.mark.parametrize("cluster_class", [LocalCluster, distributed.LocalCluster])
-def test_clusters_that_ask_for_tcp_still_copy(client: Client, cluster_class: Any) -> None:
+def test_tcp_protocol_copies(client: Client, cluster_class: Any) -> None:
     with cluster_class(n_workers=1, protocol="tcp", **THREADS) as cluster, Client(cluster, timeout=LIMIT, set_as_default=False) as other:
         value = bytearray(b"a")
         result = other.gather(other.scatter(value, direct=True), direct=True)

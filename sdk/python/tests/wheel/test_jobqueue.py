@@ -43,7 +43,7 @@ def jobs() -> list[str]:
 NODE = (os.getenv, "SLURMD_NODENAME")  # returns the node that a task or worker runs on
 
 
-def test_jobs_work_for_a_scheduler_of_gdask_and_end_with_the_cluster(home: Path) -> None:
+def test_jobs_connect_and_exit_with_cluster(home: Path) -> None:
     with warnings.catch_warnings():
         warnings.simplefilter("error", UserWarning)  # e.g. a warning about shared_temp_directory
         cluster = start(scheduler_cls=gdask.Scheduler)
@@ -61,7 +61,7 @@ def test_jobs_work_for_a_scheduler_of_gdask_and_end_with_the_cluster(home: Path)
     until(lambda: not jobs(), what="the end of all jobs")
 
 
-def test_unchanged_programs_get_workers_when_they_need_them() -> None:
+def test_jobs_on_demand_for_unmodified_program() -> None:
     gdask.patch_dask()
     try:
         with start() as cluster, Client(cluster) as client:
@@ -73,14 +73,14 @@ def test_unchanged_programs_get_workers_when_they_need_them() -> None:
         gdask.unpatch_dask()
 
 
-def test_the_manual_starts_jobs() -> None:
+def test_manual_example() -> None:
     cluster = SLURMCluster(cores=1, memory="1GB", scheduler_cls=gdask.Scheduler)
     cluster.scale(jobs=2)
     with cluster, Client(cluster) as client:
         client.wait_for_workers(2, timeout=60)
 
 
-def test_certificates_of_the_user_count(home: Path) -> None:
+def test_user_certificates(home: Path) -> None:
     with start(scheduler_cls=gdask.Scheduler, security=True, shared_temp_directory=str(home)) as cluster, Client(cluster) as client:
         cluster.scale(jobs=1)
         assert client.submit(*NODE).result(timeout=60).startswith("node")

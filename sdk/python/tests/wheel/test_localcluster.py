@@ -34,16 +34,16 @@ def cluster(request: pytest.FixtureRequest) -> Iterator[LocalCluster]:
         yield c
 
 
-def test_tasks_of_unsupported_runtimes_fail_instead_of_waiting(cluster: LocalCluster) -> None:
+def test_unsupported_runtime_fails_task(cluster: LocalCluster) -> None:
     assert cluster.sync(cluster.scheduler_comm.runtimes)["complete"]
 
 
-def test_the_name_is_shown_once(cluster: LocalCluster) -> None:
+def test_name_shown_once(cluster: LocalCluster) -> None:
     assert repr(cluster) == f"LocalCluster(mine, '{cluster.scheduler_address}', workers=1, threads=1, memory=1.00 GiB)"
     assert "mine" in cluster._repr_html_() and cluster.dashboard_link in cluster._repr_html_()
 
 
-def test_workers_get_their_options(cluster: LocalCluster) -> None:
+def test_worker_options(cluster: LocalCluster) -> None:
     [worker] = workers(cluster)
     assert (worker["name"], worker["nthreads"], worker["memory_limit"], worker["resources"]) == (0, 1, 1 << 30, {"GPU": 2})
     assert worker["nanny"] == cluster.workers[0].address
@@ -53,13 +53,13 @@ def test_workers_get_their_options(cluster: LocalCluster) -> None:
         assert worker["gdask_class"] == "python"
 
 
-def test_clusters_have_a_client(cluster: LocalCluster) -> None:
+def test_get_client(cluster: LocalCluster) -> None:
     with cluster.get_client() as client:
         assert type(client) is Client and cluster.get_client() is client
         cluster.wait_for_workers(1, timeout=WAIT)
 
 
-def test_programs_can_read_some_of_the_scheduler(cluster: LocalCluster) -> None:
+def test_scheduler_attributes(cluster: LocalCluster) -> None:
     scheduler = cluster.scheduler
     assert scheduler.address == cluster.scheduler_address == f"tcp://{scheduler.ip}:{scheduler.port}"
     [(address, worker)] = scheduler.workers.items()
@@ -69,14 +69,14 @@ def test_programs_can_read_some_of_the_scheduler(cluster: LocalCluster) -> None:
         _ = scheduler.tasks
 
 
-def test_logs_come_in_the_order_of_dask(cluster: LocalCluster) -> None:
+def test_logs_order_matches_dask(cluster: LocalCluster) -> None:
     [address] = cluster.scheduler_info["workers"]
     assert list(cluster.get_logs()) == ["Cluster", "Scheduler", address]
     assert list(cluster.get_logs(cluster=False, scheduler=False, workers=[address])) == [address]
     assert "worker joined" in cluster.get_logs(workers=False)["Scheduler"]
 
 
-def test_clusters_scale_by_cores_and_memory(cluster: LocalCluster) -> None:
+def test_scale_by_cores_and_memory(cluster: LocalCluster) -> None:
     with Client(cluster) as client:
         kept = client.scatter("kept")
         cluster.scale(memory="2 GiB")
@@ -86,7 +86,7 @@ def test_clusters_scale_by_cores_and_memory(cluster: LocalCluster) -> None:
         assert kept.result() == "kept"
 
 
-def test_clusters_adapt_to_the_work(cluster: LocalCluster) -> None:
+def test_adapt(cluster: LocalCluster) -> None:
     with Client(cluster) as client:
         cluster.adapt(minimum=0, maximum_cores=2, interval="100ms", wait_count=1, target_duration="10ms")
         futures = client.map(lambda i: distributed.Event("go").wait(WAIT), range(4), pure=False)
@@ -100,17 +100,17 @@ def test_clusters_adapt_to_the_work(cluster: LocalCluster) -> None:
 
 
 @pytest.mark.parametrize("address", [0, "0", ":0", "127.0.0.1:0", "localhost:0"])
-def test_the_address_of_the_dashboard_has_the_forms_of_dask(address: str | int) -> None:
+def test_dashboard_address_formats(address: str | int) -> None:
     with LocalCluster(n_workers=0, dashboard_address=address) as c:
         assert c.dashboard_link.startswith("http://127.0.0.1:") and urlopen(c.dashboard_link).status == 200
 
 
-def test_the_dashboard_can_be_switched_off() -> None:
+def test_dashboard_disabled() -> None:
     with LocalCluster(n_workers=0, dashboard_address=None) as c:
         assert c.dashboard_link == ""
 
 
-def test_the_link_of_the_dashboard_follows_its_template(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dashboard_link_template(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HUB_USER", "me")
     with LocalCluster(**EMPTY) as c, dask.config.set({"distributed.dashboard.link": "https://hub/{HUB_USER}/proxy/{port}/status"}):
         port = c.scheduler.services["dashboard"].port
@@ -118,30 +118,30 @@ def test_the_link_of_the_dashboard_follows_its_template(monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("keywords", [{"service_kwargs": {"dashboard": {"prefix": "/foo"}}}, {"scheduler_kwargs": {"http_prefix": "foo/"}}])
-def test_the_dashboard_can_be_below_a_path(keywords: dict[str, Any]) -> None:
+def test_dashboard_path_prefix(keywords: dict[str, Any]) -> None:
     with LocalCluster(**EMPTY, **keywords) as c:
         assert c.dashboard_link.endswith("/foo/status") and urlopen(c.dashboard_link).status == 200
 
 
-def test_the_protocol_and_the_interface_can_be_chosen() -> None:
+def test_protocol_and_interface() -> None:
     with LocalCluster(**SMALL, protocol="ws", interface="lo") as c, Client(c) as client:
         assert c.scheduler_address.startswith("ws://127.0.0.1:") and client.submit(int, "3").result() == 3
     with LocalCluster(**EMPTY, host="tcp://127.0.0.1") as c:
         assert c.scheduler_address.startswith("tcp://127.0.0.1:")
 
 
-def test_security_is_a_word_away() -> None:
+def test_security_shorthand() -> None:
     with LocalCluster(**SMALL, security=True) as c, Client(c) as client:
         assert c.scheduler_address.startswith("tls://") and client.submit(int, "3").result() == 3
 
 
-def test_requests_can_be_blocked() -> None:
+def test_blocked_handlers() -> None:
     with LocalCluster(**EMPTY, blocked_handlers=["run_function"]) as c, Client(c) as client:
         with pytest.raises(ValueError, match="run_function"):
             client.run_on_scheduler(os.getpid)
 
 
-def test_workers_can_be_threads_of_the_program() -> None:
+def test_workers_in_process() -> None:
     with Client(processes=False, dashboard_address=":0") as client:
         assert client.submit(os.getpid).result() == os.getpid() and len(client.nthreads()) == 1
         lock = threading.Lock()  # cannot be copied
@@ -150,7 +150,7 @@ def test_workers_can_be_threads_of_the_program() -> None:
         assert c.scheduler_address.startswith("tcp://") and client.submit(sum, client.map(abs, range(-9, 0))).result() == 45
 
 
-def test_a_class_of_the_user_runs_as_before() -> None:
+def test_worker_class_dask_subclass() -> None:
     class Own(distributed.Worker):
         greeting = "hello"
 
@@ -158,7 +158,7 @@ def test_a_class_of_the_user_runs_as_before() -> None:
         assert client.submit(lambda: distributed.get_worker().greeting).result() == "hello"
 
 
-def test_an_installed_plugin_with_the_name_dask_goes_first(tmp_path: Any) -> None:
+def test_plugin_named_dask_takes_precedence(tmp_path: Any) -> None:
     plugin = tmp_path / "gdask-plugin-worker-dask"
     plugin.write_text("#!/bin/sh\nexit 3\n")
     plugin.chmod(0o755)
@@ -177,27 +177,27 @@ def test_an_installed_plugin_with_the_name_dask_goes_first(tmp_path: Any) -> Non
     ({"interface": "nosuch"}, "nosuch"),
     ({"n_workers": 1, "worker_class": "nosuch"}, "no worker plugin \"nosuch\""),
 ])  # fmt: skip
-def test_mistakes_are_named(keywords: dict[str, Any], text: str) -> None:
+def test_invalid_options(keywords: dict[str, Any], text: str) -> None:
     with pytest.raises((TypeError, ValueError, RuntimeError), match=text):
         LocalCluster(**{"n_workers": 0, "dashboard_address": ":0"} | keywords)
 
 
 @pytest.mark.filterwarnings("ignore:.*`ip`")
-def test_old_keywords_work() -> None:
+def test_deprecated_keywords() -> None:
     with pytest.warns(DeprecationWarning, match="dashboard_address"), LocalCluster(n_workers=0, diagnostics_port=0) as c:
         assert c.dashboard_link
     with LocalCluster(**EMPTY, ip="127.0.0.1") as c:
         assert c.scheduler.ip == "127.0.0.1"
 
 
-def test_a_port_that_is_taken_is_named() -> None:
+def test_port_in_use() -> None:
     with LocalCluster(**EMPTY) as c:
         port = c.scheduler.port
         with pytest.raises(RuntimeError, match=f"(?s){port}.*in use"):
             LocalCluster(**EMPTY, scheduler_port=port)
 
 
-def test_async_code_awaits_clusters() -> None:
+def test_asynchronous_cluster() -> None:
     async def main() -> None:
         async with LocalCluster(**SMALL, asynchronous=True) as c, Client(c, asynchronous=True) as client:
             assert await client.submit(int, "3") == 3
@@ -208,7 +208,7 @@ def test_async_code_awaits_clusters() -> None:
     asyncio.run(main())
 
 
-def test_a_client_without_an_address_starts_a_cluster_that_ends_with_it() -> None:
+def test_client_owns_implicit_cluster() -> None:
     client = Client(**SMALL)
     started = client.cluster
     assert isinstance(started, LocalCluster) and client.submit(int, "3").result() == 3
@@ -216,7 +216,7 @@ def test_a_client_without_an_address_starts_a_cluster_that_ends_with_it() -> Non
     assert started.status == Status.closed
 
 
-def test_a_cluster_that_closes_does_not_wait_for_tasks(tmp_path: Path) -> None:
+def test_close_does_not_wait_for_tasks(tmp_path: Path) -> None:
     with LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=None) as cluster, Client(cluster) as client:
         begun = tmp_path / "begun"
 

@@ -45,7 +45,7 @@ def gate(tmp_path: pathlib.Path) -> Iterator[Gate]:
     g.open()
 
 
-def test_whoever_waits_goes_on_after_the_connection_is_back(client: gdask.Client, network: Network, gate: Gate) -> None:
+def test_reconnect_resumes_waiters(client: gdask.Client, network: Network, gate: Gate) -> None:
     done = client.submit(sum, [1, 2])
     assert done.result() == 3
     futures = client.map(gate.task(), range(2), pure=False)
@@ -77,7 +77,7 @@ def test_whoever_waits_goes_on_after_the_connection_is_back(client: gdask.Client
     assert gate.run() == [0, 1]  # no task ran twice
 
 
-def test_errors_and_cancelled_futures_stay_what_they_are(client: gdask.Client, network: Network, gate: Gate) -> None:
+def test_reconnect_keeps_errors_and_cancellations(client: gdask.Client, network: Network, gate: Gate) -> None:
     fails, cancelled, released = client.map(gate.task(), [-1, 5, 6], pure=False)
     until(lambda: len(gate.run()) == 2, what="the start of the tasks")
     network.down()
@@ -95,7 +95,7 @@ def test_errors_and_cancelled_futures_stay_what_they_are(client: gdask.Client, n
     until(lambda: key not in client.run_on_scheduler(lambda dask_scheduler: list(dask_scheduler.tasks)), what="the release of a key")
 
 
-def test_no_message_is_lost_or_handled_twice_under_load(client: gdask.Client, network: Network, tmp_path: pathlib.Path) -> None:
+def test_reconnect_exactly_once_under_load(client: gdask.Client, network: Network, tmp_path: pathlib.Path) -> None:
     runs = str(tmp_path / "runs")
 
     def note(n: int) -> int:
@@ -123,7 +123,7 @@ def test_no_message_is_lost_or_handled_twice_under_load(client: gdask.Client, ne
     assert sorted(map(int, pathlib.Path(runs).read_text().split())) == list(range(400))
 
 
-def test_two_clients_share_a_key_though_one_loses_its_connection(
+def test_reconnect_keeps_shared_key(
     client: gdask.Client, network: Network, scheduler: Scheduler, gate: Gate
 ) -> None:
     mine = client.submit(gate.task(), 3, key="shared")
@@ -138,7 +138,7 @@ def test_two_clients_share_a_key_though_one_loses_its_connection(
     assert gate.run() == [3]
 
 
-def test_the_client_notices_a_connection_that_has_gone_silent(
+def test_heartbeat_detects_dead_connection(
     client: gdask.Client, network: Network, gate: Gate, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     future = client.submit(gate.task(), 4)
@@ -152,7 +152,7 @@ def test_the_client_notices_a_connection_that_has_gone_silent(
     assert future.result(WAIT) == 8
 
 
-def test_a_task_that_cannot_be_sent_fails_alone(client: gdask.Client, gate: Gate) -> None:
+def test_unsendable_task_fails_alone(client: gdask.Client, gate: Gate) -> None:
     before = client.submit(gate.task(), 1)
     with dask.annotate(note=threading.Lock()):
         bad = client.submit(gate.task(), 2)
@@ -163,7 +163,7 @@ def test_a_task_that_cannot_be_sent_fails_alone(client: gdask.Client, gate: Gate
     assert client.gather([before, after]) == [2, 6]
 
 
-def test_a_client_gives_up_after_its_timeout(network: Network, gate: Gate, caplog: pytest.LogCaptureFixture) -> None:
+def test_reconnect_timeout(network: Network, gate: Gate, caplog: pytest.LogCaptureFixture) -> None:
     client = gdask.Client(network.address, timeout=WAIT)
     future = client.submit(gate.task(), 1)
     until(gate.run, what="the start of the task")
@@ -180,7 +180,7 @@ def test_a_client_gives_up_after_its_timeout(network: Network, gate: Gate, caplo
     ]
 
 
-def test_a_client_can_be_closed_while_it_has_no_connection(network: Network, gate: Gate) -> None:
+def test_close_while_disconnected(network: Network, gate: Gate) -> None:
     client = gdask.Client(network.address, timeout=WAIT)
     future = client.submit(gate.task(), 1)
     until(gate.run, what="the start of the task")

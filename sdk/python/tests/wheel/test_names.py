@@ -16,7 +16,7 @@ import gdask
 REPLACED = {"Client", "LocalCluster", "SSHCluster", "Scheduler", "SubprocessCluster"}
 
 
-def test_a_star_import_gives_the_names_of_distributed() -> None:
+def test_star_import_includes_distributed() -> None:
     ours: dict[str, Any] = {}
     theirs: dict[str, Any] = {}
     exec("from gdask import *", ours)
@@ -25,7 +25,7 @@ def test_a_star_import_gives_the_names_of_distributed() -> None:
     assert {"patch_dask", "as_completed"} <= set(dir(gdask)) & set(ours)
 
 
-def test_modules_of_distributed_do_not_hide_those_of_gdask() -> None:
+def test_modules_not_shadowed_by_distributed() -> None:
     from gdask import diagnostics, security
 
     assert (diagnostics.__name__, security.__name__) == ("distributed.diagnostics", "gdask.security")
@@ -40,7 +40,7 @@ def test_generated_modules_do_not_import_dask(tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-c", program], env={**os.environ, "PYTHONPATH": path}, check=True)
 
 
-def test_the_clients_that_dask_creates_are_instances_of_client() -> None:
+def test_isinstance_accepts_dask_clients() -> None:
     class Mine(gdask.Client):
         pass
 
@@ -48,6 +48,6 @@ def test_the_clients_that_dask_creates_are_instances_of_client() -> None:
     assert not issubclass(distributed.Client, Mine) and not isinstance(None, gdask.Client)
 
 
-def test_a_scheduler_without_a_dashboard_has_an_empty_link() -> None:
+def test_dashboard_link_empty_when_disabled() -> None:
     with gdask.LocalCluster(n_workers=0, dashboard_address=None) as cluster, gdask.Client(cluster.scheduler_address) as client:
         assert client.dashboard_link == cluster.dashboard_link == ""

@@ -61,7 +61,7 @@ def run_with(directory: Path, changes: dict[str, str], processes: bool) -> tuple
     return found, found.pop("warnings")
 
 
-def test_changed_methods_give_right_results_and_one_warning_each(tmp_path: Path) -> None:
+def test_changed_methods_fall_back_with_warning(tmp_path: Path) -> None:
     found, warnings = run_with(tmp_path, {
         "_flush_comm": "_flush_shards",
         r"def finish\(self, type=None": r"\g<0>, worker=None",
@@ -75,7 +75,7 @@ def test_changed_methods_give_right_results_and_one_warning_each(tmp_path: Path)
     assert "FreeKeysEvent.__init__ is missing" in warnings[2]  # from Dask's workers
 
 
-def test_an_untested_release_gives_right_results_and_one_warning(tmp_path: Path) -> None:
+def test_untested_release_falls_back_with_warning(tmp_path: Path) -> None:
     found, warnings = run_with(tmp_path, {f"(?<=['\"]){re.escape(distributed.__version__)}(?=['\"])": "2099.1.0"}, processes=False)
     assert found == RIGHT | {"workers": "Worker"}
     assert len(warnings) == 1 and "distributed 2099.1.0: it was tested with" in warnings[0], warnings
@@ -88,7 +88,7 @@ def address() -> Iterator[str]:
 
 
 @pytest.mark.parametrize("part", ["client startup", "in-process workers", "reconnection", "short calls", "shuffle plans"])
-def test_the_client_works_without(part: str, address: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_with_part_disabled(part: str, address: str, monkeypatch: pytest.MonkeyPatch) -> None:
     import dask.array as da
 
     monkeypatch.setattr(gdask_compat, "_reported", set())

@@ -70,7 +70,7 @@ def token_file(home: Path) -> Path:
 
 
 @pytest.mark.parametrize("place", ["GDASK_TOKEN", "GDASK_TOKEN_FILE", "home", "scheduler file"])
-def test_a_client_shows_the_token(start: Start, home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, place: str) -> None:
+def test_client_presents_token(start: Start, home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, place: str) -> None:
     address: str | None = start(f"--scheduler-file={tmp_path / 'scheduler.json'}")
     arguments = {}
     if place == "GDASK_TOKEN":
@@ -85,7 +85,7 @@ def test_a_client_shows_the_token(start: Start, home: Path, tmp_path: Path, monk
         assert client.scheduler_info()["type"] == "Scheduler"
 
 
-def test_a_client_without_the_token_learns_what_to_do(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_client_missing_token_error(start: Start, monkeypatch: pytest.MonkeyPatch) -> None:
     address = start()
     with pytest.raises(gdask_token.TokenError, match="no token found.*set GDASK_TOKEN to the token that the cluster printed"):
         gdask.Client(address)
@@ -96,7 +96,7 @@ def test_a_client_without_the_token_learns_what_to_do(start: Start, monkeypatch:
 
 
 @pytest.mark.parametrize("scheme", ["tcp", "tls"])
-def test_the_read_only_token_is_refused_for_the_same_user_too(
+def test_read_only_token_rejected_for_same_user(
     start: Start, gdask_command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, scheme: str
 ) -> None:
     scheduler_file = tmp_path / "scheduler.json"
@@ -166,7 +166,7 @@ asyncio.run(ask())
 """
 
 
-def test_dask_on_two_machines_needs_only_the_token(
+def test_token_authenticates_remote_dask(
     gdask_command: str, home: Path, installed: None, machines: tuple[list[str], list[str], str]
 ) -> None:
     here, there, host = machines
@@ -201,7 +201,7 @@ exec %s sh -c "$*"
 """
 
 
-def test_workers_that_gdask_starts_on_another_machine_get_the_token(
+def test_token_passed_to_remote_workers(
     gdask_command: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, machines: tuple[list[str], list[str], str]
 ) -> None:
     here, there, host = machines
@@ -232,7 +232,7 @@ class Worker:
 
 
 @pytest.mark.parametrize("first", ["proof", "other token", "request", "pickle"])
-def test_a_worker_asks_strangers_for_the_token(monkeypatch: pytest.MonkeyPatch, home: Path, first: str) -> None:
+def test_worker_challenges_unknown_peers(monkeypatch: pytest.MonkeyPatch, home: Path, first: str) -> None:
     monkeypatch.setattr(peers, "user_of", lambda connection: None)  # simulate a remote peer
     monkeypatch.setattr(tokens, "asking", {Worker.scheduler.address})
     monkeypatch.setattr(tokens, "_remembered", {Worker.scheduler.address: TOKEN})
@@ -277,7 +277,7 @@ class Explosive:
         return setattr, (Explosive, "exploded", True)
 
 
-def test_a_worker_without_the_token_ends_and_says_why(start: Start, installed: None) -> None:
+def test_worker_missing_token_exits(start: Start, installed: None) -> None:
     worker = dask_worker(start(), "--no-nanny")
     _, log = worker.communicate()
     assert "set GDASK_TOKEN to the token that the cluster printed" in log
@@ -297,13 +297,13 @@ asyncio.run(join())
 
 
 @pytest.mark.parametrize("server", ["Worker", "Nanny"])
-def test_a_worker_in_a_program_needs_only_the_token(start: Start, installed: None, monkeypatch: pytest.MonkeyPatch, server: str) -> None:
+def test_worker_in_process_uses_token(start: Start, installed: None, monkeypatch: pytest.MonkeyPatch, server: str) -> None:
     monkeypatch.setenv("GDASK_TOKEN", TOKEN)
     done = run([sys.executable, "-c", JOIN, server, start()], timeout=WAIT)
     assert done.returncode == 0, done.stderr
 
 
-def test_a_nanny_passes_token_support_on_and_keeps_the_preloads(start: Start, installed: None, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_nanny_propagates_token_and_preloads(start: Start, installed: None, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("GDASK_TOKEN", TOKEN)
     address = start()
     monkeypatch.setenv("DASK_DISTRIBUTED__WORKER__PRELOAD", "['colorsys']")
@@ -325,7 +325,7 @@ def test_jobs_without_certificates_load_token_support(home: Path) -> None:
     assert "--nthreads" in run([sys.executable, "-m", "gdask_token", "-m", "distributed.cli.dask_worker", "--help"]).stdout
 
 
-def test_a_client_finds_the_certificates_of_a_cluster_of_its_user(start: Start) -> None:
+def test_client_finds_own_certificates(start: Start) -> None:
     made = security.temporary()
     address = start(knows_user=True, **security.scheduler_environment(made))
     with gdask.Client(address) as client:
@@ -336,7 +336,7 @@ def test_a_client_finds_the_certificates_of_a_cluster_of_its_user(start: Start) 
 
 
 @pytest.mark.parametrize("with_certificates", [False, True])
-def test_the_environment_names_the_scheduler(
+def test_scheduler_from_environment(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, with_certificates: bool
 ) -> None:
     file = tmp_path / "scheduler.json"
@@ -351,7 +351,7 @@ def test_the_environment_names_the_scheduler(
         assert client.scheduler_info()["address"] == address
 
 
-def test_a_server_of_another_user_gets_no_proof_by_the_token_of_this_one(start: Start, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_token_proof_withheld_from_other_user(start: Start, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("GDASK_TOKEN", TOKEN)
     address = start()
     token_file(home).parent.mkdir(parents=True, exist_ok=True)
@@ -366,7 +366,7 @@ def test_a_server_of_another_user_gets_no_proof_by_the_token_of_this_one(start: 
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1", "::ffff:127.0.0.1"])
-def test_the_system_tells_whose_server_it_is(host: str) -> None:
+def test_server_user_lookup(host: str) -> None:
     family = {"family": socket.AF_INET6, "dualstack_ipv6": True} if ":" in host else {}
     with socket.create_server(("", 0), **family) as server, socket.create_connection((host, server.getsockname()[1])) as connection:
         accepted, _ = server.accept()
@@ -377,7 +377,7 @@ def test_the_system_tells_whose_server_it_is(host: str) -> None:
 @pytest.mark.parametrize(("text", "mode", "problem"), [
     ("short", 0o600, "is invalid: got 5 characters"), ("x" * 32, 0o644, "is accessible to other users"),
 ])
-def test_a_token_file_that_cannot_be_right_is_named(
+def test_token_file_invalid(
     start: Start, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, text: str, mode: int, problem: str
 ) -> None:
     path = tmp_path / "token"

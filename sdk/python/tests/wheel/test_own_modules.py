@@ -17,7 +17,7 @@ if __name__ == "__main__":
 """
 
 
-def test_graphs_name_modules_beside_the_program(tmp_path: Path) -> None:
+def test_graphs_use_local_modules(tmp_path: Path) -> None:
     (tmp_path / "prices.py").write_text("def double(x):\n    return 2 * x\n")
     (tmp_path / "program.py").write_text(PROGRAM)
     done = subprocess.run([sys.executable, str(tmp_path / "program.py")], check=False, capture_output=True, text=True)

@@ -31,20 +31,20 @@ def run(*arguments: str, **env: str) -> str:
 
 
 @installed
-def test_the_package_and_its_command_come_from_the_wheel(gdask_command: str) -> None:
+def test_wheel_provides_package_and_command(gdask_command: str) -> None:
     assert pathlib.Path(gdask.__file__).parent == pathlib.Path(sysconfig.get_path("purelib"), "gdask")
     assert gdask_command == os.path.join(sysconfig.get_path("scripts"), "gdask")
     assert gdask.__version__ == importlib.metadata.version("gdask")
 
 
 @installed
-def test_the_command_names_the_release_that_it_was_built_from(gdask_command: str) -> None:
+def test_command_reports_release(gdask_command: str) -> None:
     about = json.loads(subprocess.run([gdask_command, "version", "--json"], check=True, capture_output=True, text=True).stdout)
     assert about["version"] == RELEASE
 
 
 @installed
-def test_the_wheel_has_nothing_that_only_tests_need() -> None:
+def test_wheel_excludes_test_files() -> None:
     files = importlib.metadata.files("gdask") or []
     packages = {f.parts[0] for f in files if ".." not in f.parts and ".dist-info" not in f.parts[0]} - {"__pycache__"}
     assert packages == {"gdask", "gdask_autoload.pth", "gdask_autoload.py", "gdask_compat", "gdask_pickle", "gdask_token"}
@@ -53,7 +53,7 @@ def test_the_wheel_has_nothing_that_only_tests_need() -> None:
 
 
 @installed
-def test_the_program_in_the_description_runs(tmp_path: pathlib.Path) -> None:
+def test_description_example_runs(tmp_path: pathlib.Path) -> None:
     text = importlib.metadata.metadata("gdask")["Description"]
     (program,) = re.findall("```python\n(.*?)```", text, re.DOTALL)
     (tmp_path / "program.py").write_text(program)
@@ -61,7 +61,7 @@ def test_the_program_in_the_description_runs(tmp_path: pathlib.Path) -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems have other files")
-def test_the_command_needs_no_c_library(gdask_command: str) -> None:
+def test_command_needs_no_libc(gdask_command: str) -> None:
     """A portable Linux wheel must not specify a dynamic loader, which would tie it to one C library."""
     with open(gdask_command, "rb") as f:
         elf = f.read(64)
@@ -72,7 +72,7 @@ def test_the_command_needs_no_c_library(gdask_command: str) -> None:
     assert headers and interpreter not in headers
 
 
-def test_importing_gdask_loads_little_more_than_dask() -> None:
+def test_import_loads_few_modules() -> None:
     """Large, rarely needed modules are imported lazily."""
     loaded = "print(*{m.partition('.')[0] for m in sys.modules})"
     ours = set(run("-c", f"import sys; from gdask import Client, LocalCluster, SubprocessCluster; {loaded}").split())
@@ -94,12 +94,12 @@ def generated(tmp_path: pathlib.Path) -> pathlib.Path:
     "sys.path.append(directory); import gdask",
     "import gdask; sys.path.append(directory)",
 ])
-def test_generated_modules_import_beside_the_package(generated: pathlib.Path, start: str) -> None:
+def test_generated_modules_importable(generated: pathlib.Path, start: str) -> None:
     use = "from gdask.plugin.v1 import plugin_pb2; print(plugin_pb2.NAME, gdask.Client)"
     assert run("-c", f"import sys; directory = {str(generated)!r}; {start}; {use}") == f"a generated module {gdask.Client}"
 
 
-def test_generated_packages_import_behind_the_package(generated: pathlib.Path) -> None:
+def test_generated_packages_later_on_path(generated: pathlib.Path) -> None:
     """The directory must come later on sys.path, or its `__init__.py` would shadow the whole package."""
     for directory in ("gdask", "gdask/plugin", "gdask/plugin/v1"):
         (generated / directory / "__init__.py").touch()

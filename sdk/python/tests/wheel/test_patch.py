@@ -48,13 +48,13 @@ CLUSTERS: dict[str, Callable[[], Any]] = {
 
 
 @pytest.mark.parametrize("name", CLUSTERS)
-def test_clusters_of_dask_start_the_scheduler_of_gdask(patched: None, name: str) -> None:
+def test_patch_clusters(patched: None, name: str) -> None:
     with CLUSTERS[name]() as cluster, Client(cluster) as client:
         assert uses_gdask(client)
 
 
 @pytest.mark.parametrize("options", [{"n_workers": 1}, {"n_workers": 1, "processes": False}], ids=str)
-def test_a_client_without_an_address_starts_the_scheduler_of_gdask(patched: None, options: dict[str, Any]) -> None:
+def test_patch_implicit_cluster(patched: None, options: dict[str, Any]) -> None:
     with Client(dashboard_address=":0", **options) as client:
         assert uses_gdask(client)
         assert type(client) is gdask.Client
@@ -64,14 +64,14 @@ def test_a_client_without_an_address_starts_the_scheduler_of_gdask(patched: None
 @pytest.mark.parametrize(("start", "options", "in_go"), [
     (LocalCluster, {}, True), (SubprocessCluster, {}, True), (SubprocessCluster, {"worker_class": "distributed.Nanny"}, False),
 ])  # fmt: skip
-def test_workers_are_of_the_class_python_unless_another_is_named(patched: None, start: Any, options: dict[str, Any], in_go: bool) -> None:
+def test_patch_default_worker_class(patched: None, start: Any, options: dict[str, Any], in_go: bool) -> None:
     with start(n_workers=1, dashboard_address=":0", **options) as cluster, Client(cluster) as client:
         assert uses_gdask(client)
         [worker] = client.scheduler_info()["workers"].values()
         assert (worker.get("gdask_class") == "python") == in_go
 
 
-def test_a_scheduler_that_a_program_starts_itself_is_that_of_gdask(patched: None) -> None:
+def test_patch_scheduler(patched: None) -> None:
     async def start() -> Any:
         async with Scheduler(port=0, dashboard_address=":0") as scheduler, Worker(scheduler.address):
             async with Client(scheduler.address, asynchronous=True) as client:
@@ -81,7 +81,7 @@ def test_a_scheduler_that_a_program_starts_itself_is_that_of_gdask(patched: None
     assert "gdask_cluster" in asyncio.run(start())
 
 
-def test_unpatch_dask_brings_the_scheduler_of_dask_back() -> None:
+def test_unpatch_restores_scheduler() -> None:
     gdask.patch_dask()
     gdask.unpatch_dask()
     with Client(n_workers=1, processes=False, dashboard_address=":0") as client:
@@ -90,7 +90,7 @@ def test_unpatch_dask_brings_the_scheduler_of_dask_back() -> None:
         assert type(client.cluster) is LocalCluster
 
 
-def test_one_warning_says_that_a_scheduler_of_the_user_runs_in_place_of_gdask(patched: None) -> None:
+def test_patch_warns_for_scheduler_subclass(patched: None) -> None:
     class OwnScheduler(Scheduler):  # type: ignore[misc]
         pass
 
@@ -105,12 +105,12 @@ async def start_and_close(scheduler: type[Scheduler]) -> None:
         assert isinstance(running, distributed.Scheduler)
 
 
-def test_classes_keep_their_signatures(patched: None) -> None:
+def test_patch_preserves_signatures(patched: None) -> None:
     for cls in (Client, LocalCluster, Scheduler, SubprocessScheduler):
         assert list(inspect.signature(cls).parameters) == list(inspect.signature(cls.__init__).parameters)[1:]
 
 
-def test_dask_reads_variables_that_the_program_sets_after_the_patch(tmp_path: Path) -> None:
+def test_patch_honors_later_environment(tmp_path: Path) -> None:
     program = tmp_path / "program.py"
     program.write_text(textwrap.dedent("""
         import os, sys
@@ -127,7 +127,7 @@ def test_dask_reads_variables_that_the_program_sets_after_the_patch(tmp_path: Pa
     assert out.split() == ["/somewhere", "Client", "gdask.client"]
 
 
-def test_patching_twice_does_no_harm(patched: None) -> None:
+def test_patch_idempotent(patched: None) -> None:
     gdask.patch_dask()
     with warnings.catch_warnings():
         warnings.simplefilter("error")

@@ -82,21 +82,21 @@ def run(folder: Path, *arguments: str) -> tuple[int, str, str]:
     "exits.py", "exits.py 3", "fails.py KeyError", "fails.py KeyboardInterrupt", "hook.py", "wrong.py", "-m fails KeyError", "-m missing",
     "processes.py", "-m processes", "later.py", "-m later",
 ])
-def test_a_program_runs_as_without_gdask(programs: Path, command: str) -> None:
+def test_main_matches_plain_python(programs: Path, command: str) -> None:
     wanted = run(programs, *command.split())
     assert run(programs, "-m", "gdask", *command.split()) == wanted
 
 
-def test_options_of_python_count(programs: Path) -> None:
+def test_main_honors_interpreter_options(programs: Path) -> None:
     if sys.version_info >= (3, 11):
         assert run(programs, "-P", "-m", "gdask", "state.py") == run(programs, "-P", "state.py")
 
 
-def test_an_interrupt_ends_the_program_by_its_signal(programs: Path) -> None:
+def test_main_exits_by_signal_on_interrupt(programs: Path) -> None:
     assert run(programs, "-m", "gdask", "fails.py", "KeyboardInterrupt")[0] == -signal.SIGINT
 
 
-def test_an_unchanged_program_uses_gdask(tmp_path: Path) -> None:
+def test_main_patches_dask(tmp_path: Path) -> None:
     (tmp_path / "program.py").write_text(textwrap.dedent("""
         from dask.distributed import Client, LocalCluster
 
@@ -114,7 +114,7 @@ def test_an_unchanged_program_uses_gdask(tmp_path: Path) -> None:
     assert (code, out) == (0, "3 True\n"), err
 
 
-def test_without_a_program_it_says_what_it_does(tmp_path: Path) -> None:
+def test_main_usage(tmp_path: Path) -> None:
     code, out, _ = run(tmp_path, "-m", "gdask")
     assert code == 2
     assert "python -m gdask program.py" in out
@@ -123,7 +123,7 @@ def test_without_a_program_it_says_what_it_does(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("argument", "words"), [
     ("no.py", "can't open file"), ("-x", "invalid option '-x'"), ("-m", "invalid option '-m'"),
 ])
-def test_what_cannot_be_run_is_named(tmp_path: Path, argument: str, words: str) -> None:
+def test_main_invalid_program(tmp_path: Path, argument: str, words: str) -> None:
     code, _, err = run(tmp_path, "-m", "gdask", argument)
     assert code != 0
     assert words in err

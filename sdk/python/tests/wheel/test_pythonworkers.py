@@ -63,21 +63,21 @@ def check_members(client: Client) -> int:
     return int(pid)
 
 
-def test_workers_get_the_keywords_of_nannies(client: Client, directory: Path) -> None:
+def test_nanny_keywords(client: Client, directory: Path) -> None:
     info = client.scheduler_info()["workers"][names(client)[1]]
     assert (info["gdask_class"], info["memory_limit"], info["resources"]) == ("python", 10**9, {"GPU_memory": 1e16})
     assert info["nanny"].startswith("tls://") and info["local_directory"].startswith(str(directory))
     assert client.submit(lambda: distributed.get_worker().words, workers=[1]).result() == ("a, b", 1)
 
 
-def test_tasks_have_the_settings_of_the_program(client: Client) -> None:
+def test_tasks_inherit_config(client: Client) -> None:
     assert client.submit(dask.config.get, "team").result() == {"colour": "blue", "shape": (2, 3), "size": None}
     assert client.submit(dask.config.get, "array.chunk-size").result() == "3 MiB"
     variables = client.submit(lambda: dict(os.environ)).result()
     assert variables["TEAM"] == "7" and variables.get("PYTHONPATH") == os.environ.get("PYTHONPATH")
 
 
-def test_tasks_have_clients(client: Client) -> None:
+def test_client_in_tasks(client: Client) -> None:
     def both() -> tuple[int, int]:
         with distributed.worker_client() as own:
             first = own.submit(abs, -1).result()
@@ -86,12 +86,12 @@ def test_tasks_have_clients(client: Client) -> None:
     assert client.submit(both).result(WAIT) == (1, 2)
 
 
-def test_the_log_of_a_worker_has_what_tasks_add(client: Client) -> None:
+def test_worker_log_includes_task_logs(client: Client) -> None:
     client.submit(lambda: logging.getLogger("distributed.worker").info("of a task"), workers=[1]).result()
     until(lambda: "of a task" in str(client.get_worker_logs()), what="the line in the log")
 
 
-def test_the_members_of_nannies_follow_restarts(client: Client) -> None:
+def test_nanny_attributes_after_restart(client: Client) -> None:
     nanny, pids = client.cluster.workers[0], [check_members(client)]
     assert client.sync(nanny.restart) == "OK"
     assert nanny.pid != pids[0]
@@ -105,7 +105,7 @@ def test_the_members_of_nannies_follow_restarts(client: Client) -> None:
     assert len(set(pids)) == 5 and client.cluster.workers[0] is nanny
 
 
-def test_workers_end_by_their_numbers(client: Client) -> None:
+def test_workers_stopped_by_number(client: Client) -> None:
     first, second = client.cluster.workers[0], client.cluster.workers[1]
     kept, pid = client.scatter("kept", workers=[0]), second.pid
     client.retire_workers(names=[0])
@@ -116,7 +116,7 @@ def test_workers_end_by_their_numbers(client: Client) -> None:
 
 
 @pytest.mark.parametrize(("limit", "wanted"), [(None, 0), (0, 0), ("0", 0), ("1.5 GiB", 3 << 29), (0.25, None), ("auto", None)])
-def test_limits_of_memory_are_read_as_in_dask(limit: Any, wanted: int | None) -> None:
+def test_memory_limit_matches_dask(limit: Any, wanted: int | None) -> None:
     if wanted is None:
         wanted = distributed.worker_memory.parse_memory_limit(limit, 1, logger=logging.getLogger())
     assert f"--memory-limit={wanted}" in PythonWorker("tcp://127.0.0.1:1", 0, nthreads=1, memory_limit=limit).command()[0]
@@ -130,7 +130,7 @@ ONLY_OF_DASK = [
 
 
 @pytest.mark.parametrize("keywords", ONLY_OF_DASK, ids=lambda keywords: next(iter(keywords)))
-def test_what_only_dasks_workers_have_gets_them_or_is_named(keywords: dict[str, Any]) -> None:
+def test_dask_only_options_fall_back_or_raise(keywords: dict[str, Any]) -> None:
     with LocalCluster(**EMPTY, **keywords) as cluster:
         assert cluster.new_spec["cls"] is (distributed.Worker if "processes" in keywords else distributed.Nanny)
     named = "resource name" if "resources" in keywords else next(iter(keywords))
@@ -146,19 +146,19 @@ def test_what_only_dasks_workers_have_gets_them_or_is_named(keywords: dict[str, 
     ({}, {"distributed.nanny.preload": ["gdask_token", "os"]}, distributed.Nanny),
     ({}, {"distributed.worker.multiprocessing-method": "fork"}, distributed.Nanny),
 ])  # fmt: skip
-def test_the_class_follows_the_keywords_and_settings(keywords: dict[str, Any], settings: dict[str, Any], wanted: type) -> None:
+def test_worker_class_selection(keywords: dict[str, Any], settings: dict[str, Any], wanted: type) -> None:
     with dask.config.set(settings), LocalCluster(**EMPTY, **keywords) as cluster:
         assert cluster.new_spec["cls"] is wanted
 
 
-def test_a_subprocess_cluster_chooses_in_the_same_way() -> None:
+def test_worker_class_selection_subprocess_cluster() -> None:
     with SubprocessCluster(**EMPTY, worker_kwargs={"validate": True}) as cluster:
         assert cluster.new_spec["options"]["worker_class"] is distributed.Nanny
     with pytest.raises(TypeError, match="python worker class does not support validate"):
         SubprocessCluster(**EMPTY, worker_kwargs={"validate": True}, worker_class="python")
 
 
-def test_a_worker_keeps_its_number_when_a_nanny_plugin_needs_one_of_dask() -> None:
+def test_worker_number_kept_after_dask_fallback() -> None:
     class Validate(distributed.NannyPlugin):
         restart = True
 
@@ -171,7 +171,7 @@ def test_a_worker_keeps_its_number_when_a_nanny_plugin_needs_one_of_dask() -> No
         until(lambda: client.cluster.workers[0].worker_address == names(client)[0], what="the new address")
 
 
-def test_preloads_of_the_configuration_run_without_a_warning(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_preloads_from_config(caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(logging.getLogger("distributed"), "propagate", True)
     settings = {"distributed.worker.preload": [PRELOAD], "distributed.worker.preload-argv": ["--words", "set"]}
     with dask.config.set(settings), Client(n_workers=1, dashboard_address=None) as client:
@@ -179,7 +179,7 @@ def test_preloads_of_the_configuration_run_without_a_warning(caplog: pytest.LogC
     assert "preload" not in caplog.text
 
 
-def test_a_worker_that_is_slow_to_restart_stays_in_its_cluster() -> None:
+def test_slow_restart_keeps_worker() -> None:
     with dask.config.set({"distributed.deploy.lost-worker-timeout": 0}), LocalCluster(**EMPTY | {"n_workers": 1}) as cluster:
         with Client(cluster) as client:
             first, pid = cluster.workers[0], client.submit(os.getpid, pure=False).result(WAIT)

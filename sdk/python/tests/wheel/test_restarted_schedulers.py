@@ -45,7 +45,7 @@ def gate(tmp_path: Path) -> Iterator[Gate]:
 
 
 @pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
-def test_nothing_is_lost_when_a_scheduler_restarts(
+def test_restart_preserves_state(
     client: gdask.Client, scheduler: Scheduler, gate: Gate, tmp_path: Path, how: signal.Signals
 ) -> None:
     done = Gate(tmp_path / "done")
@@ -69,7 +69,7 @@ def test_nothing_is_lost_when_a_scheduler_restarts(
     assert done.run() == [0, 1, 2]  # the worker kept the results
 
 
-def test_tasks_are_computed_again_by_a_scheduler_without_a_journal(client: gdask.Client, scheduler: Scheduler, gate: Gate) -> None:
+def test_restart_without_journal_recomputes(client: gdask.Client, scheduler: Scheduler, gate: Gate) -> None:
     first = client.submit(gate.task(), 1)
     second = client.submit(gate.task(), first)
     third = client.submit(gate.task(), second)
@@ -97,7 +97,7 @@ def keeps_graphs_of(client: gdask.Client) -> int:
     return sum(len(graph.keys) for graph in list(client._sent.graphs))
 
 
-def test_results_that_nobody_wants_any_more_are_not_computed_again(client: gdask.Client, scheduler: Scheduler, gate: Gate) -> None:
+def test_restart_skips_released_results(client: gdask.Client, scheduler: Scheduler, gate: Gate) -> None:
     gate.open()
     futures = client.map(gate.task(), range(10), pure=False)
     wait(futures, WAIT)
@@ -110,7 +110,7 @@ def test_results_that_nobody_wants_any_more_are_not_computed_again(client: gdask
 
 
 @pytest.mark.parametrize("how", [signal.SIGTERM, signal.SIGKILL])
-def test_all_results_come_though_the_scheduler_ends_again_and_again(
+def test_restart_repeatedly(
     client: gdask.Client, scheduler: Scheduler, how: signal.Signals
 ) -> None:
     finished = threading.Event()
@@ -151,7 +151,7 @@ print("exiting", flush=True)
 """
 
 
-def test_a_program_exits_only_once_its_fire_and_forget_tasks_are_safe(tmp_path: Path) -> None:
+def test_exit_waits_for_fire_and_forget(tmp_path: Path) -> None:
     file, ran = tmp_path / "scheduler.json", tmp_path / "ran"
     scheduler = Scheduler(tmp_path, f"--scheduler-file={file}")
     program = subprocess.Popen([sys.executable, "-c", FIRE_AND_FORGET, file, ran, str(int(WAIT))], stdout=subprocess.PIPE, text=True)
@@ -171,7 +171,7 @@ def test_a_program_exits_only_once_its_fire_and_forget_tasks_are_safe(tmp_path: 
         scheduler.end(signal.SIGKILL)
 
 
-def test_the_death_of_a_local_scheduler_is_an_error_soon() -> None:
+def test_local_scheduler_death_fails_fast() -> None:
     with gdask.LocalCluster(n_workers=1, dashboard_address=None) as cluster, gdask.Client(cluster, timeout=10 * WAIT) as client:
         future = client.submit(time.sleep, 10 * WAIT)
         os.kill(cluster.scheduler.process.pid, signal.SIGKILL)
@@ -179,7 +179,7 @@ def test_the_death_of_a_local_scheduler_is_an_error_soon() -> None:
             future.result(WAIT)
 
 
-def test_an_actor_does_not_start_anew_without_a_word(client: gdask.Client, scheduler: Scheduler) -> None:
+def test_actor_not_silently_recreated(client: gdask.Client, scheduler: Scheduler) -> None:
     class Counter:
         """An actor."""
 
@@ -209,7 +209,7 @@ def test_an_actor_does_not_start_anew_without_a_word(client: gdask.Client, sched
         future.result(WAIT)
 
 
-def test_large_arguments_are_not_kept_for_ever(client: gdask.Client, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_arguments_released(client: gdask.Client, scheduler: Scheduler, monkeypatch: pytest.MonkeyPatch) -> None:
     assert client._sent
     monkeypatch.setattr(client._sent, "limit", 1_000_000)
     changing = numpy.ones(10_000)
@@ -226,7 +226,7 @@ def test_large_arguments_are_not_kept_for_ever(client: gdask.Client, scheduler: 
         large.result(WAIT)
 
 
-def test_with_a_scheduler_of_dask_it_is_a_plain_client() -> None:
+def test_dask_scheduler_disables_resume() -> None:
     with distributed.LocalCluster(n_workers=1, processes=False, dashboard_address=None) as cluster:
         with gdask.Client(cluster.scheduler_address, timeout=WAIT) as client:
             future = client.submit(time.sleep, 0.01)

@@ -44,7 +44,7 @@ def run(last_words: str) -> subprocess.Popen[str]:
     "", "os._exit(3)", "os.kill(os.getpid(), signal.SIGKILL)", "raise SystemExit(1)",
     "os.fork() or time.sleep(60); os._exit(0)",  # the forked child keeps running
 ])  # fmt: skip
-def test_the_scheduler_ends_with_the_program(last_words: str) -> None:
+def test_scheduler_exits_with_program(last_words: str) -> None:
     with run(last_words) as program:
         assert program.stdout
         pid = int(program.stdout.readline())
@@ -53,7 +53,7 @@ def test_the_scheduler_ends_with_the_program(last_words: str) -> None:
             os.killpg(program.pid, signal.SIGKILL)  # the forked child
 
 
-def test_a_program_can_run_a_scheduler_until_a_client_ends_it() -> None:
+def test_scheduler_runs_until_shutdown() -> None:
     async def program() -> None:  # as dask-mpi does
         async with Scheduler(dashboard=False) as scheduler:
             async with Client(scheduler.address, asynchronous=True) as client:
@@ -63,7 +63,7 @@ def test_a_program_can_run_a_scheduler_until_a_client_ends_it() -> None:
     asyncio.run(program())
 
 
-def test_an_interrupt_in_the_terminal_does_not_reach_the_scheduler() -> None:
+def test_scheduler_ignores_terminal_interrupt() -> None:
     # Python runs no handler for a signal that arrives just before a blocking read, so the program polls.
     code = """
 import select
@@ -82,7 +82,7 @@ while not select.select([sys.stdin], [], [], 0.05)[0]:
         program.stdin.close()
 
 
-def test_a_scheduler_that_dies_is_missed() -> None:
+def test_scheduler_death_detected() -> None:
     with LocalCluster(**EMPTY) as cluster:
         os.kill(cluster.scheduler.process.pid, signal.SIGKILL)
         until(lambda: cluster.status == Status.failed, what="the cluster's failure")
@@ -91,7 +91,7 @@ def test_a_scheduler_that_dies_is_missed() -> None:
     assert cluster.status == Status.closed
 
 
-def test_clients_are_told_that_their_scheduler_has_died() -> None:
+def test_scheduler_death_notifies_clients() -> None:
     with LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=":0") as cluster, Client(cluster, timeout=3600) as client:
         never = client.submit(lambda: distributed.Event("never").wait())
         until(lambda: any(client.processing().values()), what="the start of the task")
@@ -100,13 +100,13 @@ def test_clients_are_told_that_their_scheduler_has_died() -> None:
             never.result()
 
 
-def test_a_cluster_ends_with_a_scheduler_that_had_nothing_to_do() -> None:
+def test_idle_timeout_closes_cluster() -> None:
     cluster = LocalCluster(**EMPTY, scheduler_kwargs={"idle_timeout": "10s"})  # includes the cluster's startup
     until(lambda: cluster.status == Status.closed, what="the end of the cluster")
     cluster.close()
 
 
-def test_output_never_blocks_the_process() -> None:
+def test_output_never_blocks() -> None:
     ended: list[int] = []
     code = "import sys; [print('x' * 1000, file=stream) for _ in range(1000) for stream in (sys.stdout, sys.stderr)]; sys.exit(4)"
     process = childprocess.ChildProcess([sys.executable, "-c", code], os.environ, on_line=lambda *_: None, on_exit=ended.append)
@@ -114,14 +114,14 @@ def test_output_never_blocks_the_process() -> None:
     assert len(process.lines) == 2000
 
 
-def test_values_that_the_program_has_set_reach_the_scheduler() -> None:
+def test_config_reaches_scheduler() -> None:
     with dask.config.set({"distributed.scheduler.blocked-handlers": ["run_function"]}):
         with LocalCluster(**EMPTY) as cluster, Client(cluster) as client:
             with pytest.raises(ValueError, match="run_function"):
                 client.run_on_scheduler(os.getpid)
 
 
-def test_the_scheduler_file_has_the_address(tmp_path: pathlib.Path) -> None:
+def test_scheduler_file(tmp_path: pathlib.Path) -> None:
     file = tmp_path / "scheduler.json"
     with LocalCluster(**EMPTY, scheduler_kwargs={"scheduler_file": file}) as cluster:
         assert json.loads(file.read_text())["address"] == cluster.scheduler_address
@@ -129,7 +129,7 @@ def test_the_scheduler_file_has_the_address(tmp_path: pathlib.Path) -> None:
             assert client.scheduler.address == cluster.scheduler_address
 
 
-def test_plugins_can_be_given_at_the_start() -> None:
+def test_plugins_keyword() -> None:
     class Named(SchedulerPlugin):
         name = "named"
 
@@ -151,19 +151,19 @@ def test_options_become_flags_and_variables() -> None:
         ]  # fmt: skip
 
 
-def test_what_gdask_cannot_do_is_said() -> None:
+def test_unsupported_options() -> None:
     with pytest.warns(UserWarning, match="jupyter=True"):
         Scheduler(jupyter=True)
     with pytest.raises(TypeError, match="did you mean 'preload'"):
         Scheduler(preloads="a")
 
 
-def test_a_missing_command_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_command_missing(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("GDASK_BIN", "/nowhere/gdask")
     with pytest.raises(RuntimeError, match="/nowhere/gdask"):
         LocalCluster(**EMPTY)
 
 
-def test_a_wrong_setting_is_told_at_the_start() -> None:
+def test_invalid_setting_fails_start() -> None:
     with pytest.raises(RuntimeError, match="worker-saturation"):
         LocalCluster(**EMPTY, scheduler_kwargs={"worker_saturation": "much"})

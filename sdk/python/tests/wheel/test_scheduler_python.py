@@ -19,7 +19,7 @@ from conftest import WAIT
 from lostschedulers import Scheduler, worker
 
 
-def test_python_starts_only_for_dasks_own_client(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_python_starts_only_for_dask_client(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     python, started, installed = tmp_path / "python", tmp_path / "started", tmp_path / "installed"
     python.write_text(f'#!/bin/sh\n: > "{started}"\ntest -e "{installed}" && exec {shlex.quote(sys.executable)} "$@"\n')
     python.chmod(0o700)

@@ -55,7 +55,7 @@ def run(folder: Path, text: str, *arguments: str) -> subprocess.CompletedProcess
 
 
 @pytest.mark.parametrize("worker_class", ["python", "dask"])
-def test_tasks_have_the_imports_and_the_output_of_the_script(tmp_path: Path, worker_class: str) -> None:
+def test_tasks_inherit_imports_and_output(tmp_path: Path, worker_class: str) -> None:
     (tmp_path / "accessor.py").write_text("import os\nos.accessor = 'registered'\n")
     done = run(tmp_path, TALKS, worker_class)
     assert sorted(done.stdout.replace("out", "out\n").split()) == ["out", "put", "registered"]
@@ -63,7 +63,7 @@ def test_tasks_have_the_imports_and_the_output_of_the_script(tmp_path: Path, wor
     assert [line for line in done.stderr.splitlines() if slow_exit not in line] == ["err", "logged"]
 
 
-def test_a_script_that_would_start_clusters_without_end_is_told_why_not(tmp_path: Path) -> None:
+def test_script_missing_main_guard(tmp_path: Path) -> None:
     done = run(tmp_path, "import gdask\ngdask.Client(n_workers=2, dashboard_address=None)\n")
     *traceback, sentence = done.stderr.splitlines()
     assert done.returncode == 1 and len(traceback) < 10, done.stderr
@@ -77,7 +77,7 @@ def runs(process: psutil.Process) -> bool:
 
 
 @pytest.mark.parametrize("end", [signal.SIGINT, signal.SIGKILL], ids=["interrupted", "killed"])
-def test_a_script_that_is_ended_leaves_nothing_behind(tmp_path: Path, end: int) -> None:
+def test_script_killed_cleans_up(tmp_path: Path, end: int) -> None:
     (tmp_path / "program.py").write_text(WAITS)
     arguments = [sys.executable, tmp_path / "program.py", tmp_path / "files"]
     with subprocess.Popen(arguments, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, start_new_session=True) as program:

@@ -15,7 +15,7 @@ from conftest import until
 pytestmark = pytest.mark.usefixtures("background_policies")  # fair sharing takes tasks back by stealing
 
 
-def test_small_graphs_overtake_a_large_one() -> None:
+def test_fair_share_small_graphs_overtake() -> None:
     with gdask.LocalCluster(n_workers=1, threads_per_worker=2) as cluster, gdask.Client(cluster) as large:
         parts = large.persist([dask.delayed(time.sleep)(0.5, dask_key_name=f"part-{i}") for i in range(1000)])
 
@@ -38,6 +38,6 @@ def test_small_graphs_overtake_a_large_one() -> None:
 
 
 @pytest.mark.parametrize("weight", [0, -1, float("nan"), float("inf"), "2", True])
-def test_an_invalid_weight_is_rejected(weight: Any) -> None:
+def test_weight_invalid(weight: Any) -> None:
     with pytest.raises(ValueError, match="weight must be a positive, finite number"):
         gdask.Client(weight=weight)

@@ -70,7 +70,7 @@ def double(x: Any) -> Any:
     return 2 * x
 
 
-def test_calls_are_sent_without_a_graph(client: gdask.Client, sent: Sent) -> None:
+def test_submit_without_graph(client: gdask.Client, sent: Sent) -> None:
     assert client.submit(double, 4).result() == 8
     assert client.gather(client.map(double, range(100))) == list(range(0, 200, 2))
     assert client.submit(lambda x, *, y: x - y, 5, y=3).result() == 2
@@ -81,25 +81,25 @@ def test_calls_are_sent_without_a_graph(client: gdask.Client, sent: Sent) -> Non
     None, True, 1.5, "text", b"bytes", (1, (2, 3)), [1, [2]], {"a": 1, "b": (2,)}, {1, 2}, frozenset([3]), 2**100, numpy.float32(1.5),
     "long" * 1000, double, ValueError("a value"), range(3),
 ], ids=repr)  # fmt: skip
-def test_results_keep_their_type(client: gdask.Client, value: Any) -> None:
+def test_result_type_preserved(client: gdask.Client, value: Any) -> None:
     result = client.submit(lambda: value, pure=False).result()
     assert type(result) is type(value)
     assert repr(result) == repr(value) or callable(value)
 
 
-def test_arrays_come_back(client: gdask.Client) -> None:
+def test_result_arrays(client: gdask.Client) -> None:
     for shape in [(), (3,), (300, 300)]:
         result = client.submit(numpy.ones, shape, "i2").result()
         assert result.dtype == "i2" and result.shape == shape and result.flags.writeable and result.sum() == result.size
 
 
-def test_each_caller_gets_his_own_result(client: gdask.Client) -> None:
+def test_result_copied_per_caller(client: gdask.Client) -> None:
     future = client.submit(list, (1, 2))
     future.result().append(3)
     assert future.result() == client.gather([future])[0] == client.gather(future) == [1, 2]
 
 
-def test_large_and_small_results_are_gathered_in_order(client: gdask.Client) -> None:
+def test_gather_order_mixed_sizes(client: gdask.Client) -> None:
     results = client.gather(client.map(lambda i: "x" * i, [3, 5000, 0, 6000, 1]))
     assert [len(result) for result in results] == [3, 5000, 0, 6000, 1]
     nested = client.submit(double, 21)
@@ -114,12 +114,12 @@ Pair = collections.namedtuple("Pair", "left right")
 @pytest.mark.parametrize("shape", [
     Pair, lambda a, b: [("a", a), ("b", b)], lambda a, b: [[a], [b]], lambda a, b: {"k": Pair([a], {b})}, lambda a, b: [a, 7, b, a],
 ])  # fmt: skip
-def test_gather_keeps_the_shape_whatever_the_size_of_the_results(client: gdask.Client, shape: Any, sizes: tuple[int, int]) -> None:
+def test_gather_preserves_shape(client: gdask.Client, shape: Any, sizes: tuple[int, int]) -> None:
     result, wanted = client.gather(shape(*client.map(bytes, sizes))), shape(*map(bytes, sizes))
     assert (result, type(result)) == (wanted, type(wanted))
 
 
-def test_gathers_that_time_out_leave_no_callbacks(client: gdask.Client) -> None:
+def test_gather_timeout_removes_callbacks(client: gdask.Client) -> None:
     future = client.submit(double, 5, resources={"missing": 1}, pure=False)
 
     async def poll() -> None:
@@ -130,7 +130,7 @@ def test_gathers_that_time_out_leave_no_callbacks(client: gdask.Client) -> None:
     assert not future._state._callbacks
 
 
-def test_a_released_call_runs_again(client: gdask.Client, tmp_path: Any) -> None:
+def test_release_then_resubmit(client: gdask.Client, tmp_path: Any) -> None:
     def read(path: str) -> str:
         with open(path) as file:
             return file.read()
@@ -146,21 +146,21 @@ def test_a_released_call_runs_again(client: gdask.Client, tmp_path: Any) -> None
         assert call() == str(number)
 
 
-def test_a_report_about_a_task_that_was_released_early_has_no_result(client: gdask.Client) -> None:
+def test_release_ignores_stale_result(client: gdask.Client) -> None:
     client.submit(double, 1, key="reused", resources={"missing": 1}).release()
     future = client.submit(double, 2, key="reused", resources={"missing": 1})
     client._handle_key_in_memory(key="reused", gdask_value=cloudpickle.dumps(2))
     assert not future._state.has_small_result()
 
 
-def test_a_function_and_its_arguments_share_objects(client: gdask.Client) -> None:
+def test_submit_preserves_shared_objects(client: gdask.Client) -> None:
     scope: dict[str, Any] = {"__name__": "__main__", "MISSING": object(), "flag": 0}
     exec("def is_missing(x): return x is MISSING\ndef get(): return flag\ndef put(g):\n global flag\n flag = 1\n return g()", scope)
     assert client.gather(client.map(scope["is_missing"], [scope["MISSING"], object()], pure=False)) == [True, False]
     assert client.submit(scope["put"], scope["get"]).result() == 1
 
 
-def test_arguments_from_registered_modules_are_sent_by_value(client: gdask.Client, tmp_path: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_submit_registered_modules_by_value(client: gdask.Client, tmp_path: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "only_on_the_client.py").write_text("class Thing:\n    size = 7\n")
     monkeypatch.syspath_prepend(tmp_path)
     module = importlib.import_module("only_on_the_client")
@@ -172,7 +172,7 @@ def test_arguments_from_registered_modules_are_sent_by_value(client: gdask.Clien
         cloudpickle.unregister_pickle_by_value(module)
 
 
-def test_keys_that_cannot_be_sent_are_refused(client: gdask.Client) -> None:
+def test_submit_rejects_unsendable_keys(client: gdask.Client) -> None:
     for key in ("name-\udcff", ("name", 2**70)):
         with pytest.raises(ValueError, match="invalid key"):
             client.submit(double, 1, key=key)
@@ -180,7 +180,7 @@ def test_keys_that_cannot_be_sent_are_refused(client: gdask.Client) -> None:
     assert client.get({inner: (double, 4), "outer": (double, dask.task_spec.TaskRef(inner))}, "outer") == 16
 
 
-def test_small_results_of_graphs_come_with_their_reports(client: gdask.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_graph_small_results_inlined(client: gdask.Client, monkeypatch: pytest.MonkeyPatch) -> None:
     async def fail(*_: Any, **__: Any) -> None:
         raise AssertionError("a result was fetched")
 
@@ -190,13 +190,13 @@ def test_small_results_of_graphs_come_with_their_reports(client: gdask.Client, m
     assert client.compute(dask.delayed(lambda: "text")()).result() == "text"
 
 
-def test_graphs_that_are_refused_leave_no_futures(client: gdask.Client) -> None:
+def test_graph_rejected_leaves_no_futures(client: gdask.Client) -> None:
     with pytest.raises(TypeError, match="key"):
         client.get({b"x": 1}, b"x")
     assert b"x" not in client.futures
 
 
-def test_futures_are_dependencies_wherever_they_are(client: gdask.Client, sent: Sent) -> None:
+def test_submit_nested_futures(client: gdask.Client, sent: Sent) -> None:
     one, two = client.submit(double, 0.5), client.submit(double, 1)
     assert client.submit(add, one, two).result() == 3
     assert client.submit(lambda nested: sum(nested["a"][0]) + nested["b"], {"a": [(one, two)], "b": one}).result() == 4
@@ -205,14 +205,14 @@ def test_futures_are_dependencies_wherever_they_are(client: gdask.Client, sent: 
     assert all(sent.were_short())
 
 
-def test_collections_are_arguments(client: gdask.Client) -> None:
+def test_submit_collection_arguments(client: gdask.Client) -> None:
     def compute(lazy: Any) -> Any:
         return lazy.compute(scheduler="synchronous")
 
     assert client.submit(compute, dask.delayed(double)(3)).result() == 6
 
 
-def test_delayed_calls_are_sent_without_a_graph(client: gdask.Client, sent: Sent) -> None:
+def test_delayed_without_graph(client: gdask.Client, sent: Sent) -> None:
     future, shared = client.submit(double, 1), dask.delayed({"a": [1, 2]})
     first, second = dask.delayed(lambda x: (x, -x), nout=2)(future)
     unused, total = dask.delayed(pytest.fail)(), dask.delayed(sum)([first, double(second), shared["a"][1]])
@@ -222,7 +222,7 @@ def test_delayed_calls_are_sent_without_a_graph(client: gdask.Client, sent: Sent
     assert all(sent.were_short()) and not client.story(unused.key)
 
 
-def test_delayed_calls_run_in_dasks_order(client: gdask.Client, sent: Sent) -> None:
+def test_delayed_order_matches_dask(client: gdask.Client, sent: Sent) -> None:
     level = [dask.delayed(double)(i) for i in range(16)]
     while len(level) > 1:
         level = [dask.delayed(add)(*level[i : i + 2]) for i in range(0, len(level), 2)]
@@ -231,14 +231,14 @@ def test_delayed_calls_run_in_dasks_order(client: gdask.Client, sent: Sent) -> N
     assert {task["key"]: task.get("order", 0) for task in message["gdask_tasks"]} == dask.order.order(dict(level[0].dask))
 
 
-def test_delayed_calls_keep_their_annotations(client: gdask.Client, sent: Sent) -> None:
+def test_delayed_annotations(client: gdask.Client, sent: Sent) -> None:
     with dask.annotate(color="red"):
         annotated = dask.delayed(lambda: distributed.get_worker().state.tasks[distributed.get_worker().get_current_task()].annotations)()
     assert dask.delayed(dict)(annotated).compute(scheduler=client) == {"color": "red"}
     assert sent.were_short() == [True]
 
 
-def test_delayed_partitions_of_a_shuffle(client: gdask.Client) -> None:
+def test_delayed_shuffle_partitions(client: gdask.Client) -> None:
     import dask.array
 
     with dask.config.set({"array.rechunk.method": "p2p"}):
@@ -246,7 +246,7 @@ def test_delayed_partitions_of_a_shuffle(client: gdask.Client) -> None:
     assert dask.compute(*(column.sum() for column in columns), scheduler=client) == (24, 28, 32, 36)
 
 
-def test_pure_calls_have_the_same_key(client: gdask.Client) -> None:
+def test_keys_deterministic_when_pure(client: gdask.Client) -> None:
     assert client.submit(double, 1).key == client.submit(double, 1).key != client.submit(double, 1, pure=False).key
     assert client.submit(double, 1, key="my-key").key == "my-key"
     assert [f.key for f in client.map(double, range(2), key=["a-1", ("b", 2)])] == ["a-1", ("b", 2)]
@@ -261,7 +261,7 @@ def with_global(x: int) -> int:
     return FACTOR * x
 
 
-def test_keys_are_those_of_dasks_client(client: gdask.Client, cluster: gdask.LocalCluster) -> None:
+def test_keys_match_dask(client: gdask.Client, cluster: gdask.LocalCluster) -> None:
     functions = [double, with_global, add, lambda x=1, *y, key2=3: x, lambda *x, **y: len(x), numpy.sum]
     with distributed.Client(cluster, set_as_default=False) as other:
         for function in functions:
@@ -270,7 +270,7 @@ def test_keys_are_those_of_dasks_client(client: gdask.Client, cluster: gdask.Loc
                 assert keys[0] == keys[1] == keys[2]
 
 
-def test_functions_are_sent_as_they_are_now(client: gdask.Client, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_function_current_state_sent(client: gdask.Client, monkeypatch: pytest.MonkeyPatch) -> None:
     scope: dict[str, Any] = {"__name__": "__main__", "factor": 2}
     exec("def scale(x): return factor * x\ndef same(x): return x\ndef other(x): return -x", scope)
     assert client.submit(scope["scale"], 4).result() == 8 and client.submit(scope["same"], 4).result() == 4
@@ -300,7 +300,7 @@ def shift(x):
 """
 
 
-def test_functions_are_pickled_again_when_anything_that_they_use_has_changed(client: gdask.Client) -> None:
+def test_function_repickled_on_change(client: gdask.Client) -> None:
     scope: dict[str, Any] = {"__name__": "__main__"}
     exec(NOTEBOOK, scope)
     scale, call, recurse, shift = (scope[name] for name in ("scale", "call", "recurse", "shift"))
@@ -320,7 +320,7 @@ def test_functions_are_pickled_again_when_anything_that_they_use_has_changed(cli
         assert client.submit(call, 4).key == f"call-{dask.base.tokenize(call, {}, 4)}"
 
 
-def test_forgotten_functions_leave_no_pickles() -> None:
+def test_function_pickle_freed() -> None:
     scope: dict[str, Any] = {"__name__": "__main__"}
     exec(NOTEBOOK, scope)
     assert all(functions.pickled(scope[name]) for name in ("scale", "call", "recurse"))
@@ -330,7 +330,7 @@ def test_forgotten_functions_leave_no_pickles() -> None:
     assert [function() for function in alive] == [None] * 3
 
 
-def test_keywords_reach_the_scheduler(client: gdask.Client, sent: Sent, tmp_path: Any) -> None:
+def test_submit_options(client: gdask.Client, sent: Sent, tmp_path: Any) -> None:
     addresses = list(client.scheduler_info()["workers"])
     for address in addresses:
         assert client.submit(lambda: distributed.get_worker().address, workers=address, pure=False).result() == address
@@ -350,7 +350,7 @@ def test_keywords_reach_the_scheduler(client: gdask.Client, sent: Sent, tmp_path
     assert all(sent.were_short())
 
 
-def test_a_higher_priority_comes_first(client: gdask.Client) -> None:
+def test_priority_order(client: gdask.Client) -> None:
     start = distributed.Event("start")
     worker = next(iter(client.scheduler_info()["workers"]))
     busy = client.submit(lambda: distributed.Event("start").wait(), workers=worker, pure=False)
@@ -360,7 +360,7 @@ def test_a_higher_priority_comes_first(client: gdask.Client) -> None:
     assert busy.result() and sorted(order).index(order[3]) <= 1  # the worker had already been sent one task
 
 
-def test_annotations_are_those_of_dasks_client(client: gdask.Client, cluster: gdask.LocalCluster, sent: Sent) -> None:
+def test_annotations_match_dask(client: gdask.Client, cluster: gdask.LocalCluster, sent: Sent) -> None:
     def read() -> Any:
         worker = distributed.get_worker()
         return worker.state.tasks[worker.get_current_task()].annotations
@@ -378,7 +378,7 @@ def test_annotations_are_those_of_dasks_client(client: gdask.Client, cluster: gd
         assert client.submit(read, pure=False).result()["priority"] == 5
 
 
-def test_actors_live_on_a_worker(client: gdask.Client) -> None:
+def test_actors(client: gdask.Client) -> None:
     class Counter:
         n = 0
 
@@ -393,7 +393,7 @@ def test_actors_live_on_a_worker(client: gdask.Client) -> None:
     assert values.copy().result() == [1, 2]
 
 
-def test_coroutine_functions_run_on_the_event_loop(client: gdask.Client) -> None:
+def test_coroutine_functions(client: gdask.Client) -> None:
     async def sleep(x: int) -> tuple[int, bool]:
         await asyncio.sleep(0)
         return x, asyncio.get_running_loop() is distributed.get_worker().loop.asyncio_loop
@@ -401,7 +401,7 @@ def test_coroutine_functions_run_on_the_event_loop(client: gdask.Client) -> None
     assert client.submit(sleep, 3).result() == (3, True)
 
 
-def test_batches_are_sent_one_after_the_other(client: gdask.Client, sent: Sent) -> None:
+def test_batches_sent_sequentially(client: gdask.Client, sent: Sent) -> None:
     assert client.gather(client.map(double, range(10), batch_size=4)) == list(range(0, 20, 2))
     assert [len(message["keys"]) for message in sent.graphs] == [4, 4, 2]
 
@@ -411,12 +411,12 @@ def test_large_arguments_warn(client: gdask.Client) -> None:
         assert client.submit(len, b"x" * 2_000_000).result() == 2_000_000
 
 
-def test_a_large_keyword_of_a_map_is_sent_once(client: gdask.Client, sent: Sent) -> None:
+def test_map_large_keyword_sent_once(client: gdask.Client, sent: Sent) -> None:
     assert client.gather(client.map(lambda i, *, text: len(text) + i, range(20), text="x" * 200_000)) == list(range(200_000, 200_020))
     assert sum(size_of(task["run_spec"].header, task["run_spec"].frames) for task in sent.graphs[0]["gdask_tasks"]) < 300_000
 
 
-def test_what_the_tasks_of_a_graph_share_is_sent_once(client: gdask.Client, cluster: gdask.LocalCluster, sent: Sent) -> None:
+def test_graph_shared_objects_sent_once(client: gdask.Client, cluster: gdask.LocalCluster, sent: Sent) -> None:
     table = numpy.zeros(10_000)
 
     def count(block: Any) -> Any:
@@ -432,7 +432,7 @@ def test_what_the_tasks_of_a_graph_share_is_sent_once(client: gdask.Client, clus
         assert other.compute(blocks + 1).result().tolist() == list(range(2, 42))
 
 
-def test_what_cannot_be_pickled_has_the_error_of_dask(client: gdask.Client, cluster: gdask.LocalCluster) -> None:
+def test_pickle_error_matches_dask(client: gdask.Client, cluster: gdask.LocalCluster) -> None:
     with distributed.Client(cluster, set_as_default=False) as other, socket.socket() as unsendable:
         errors = []
         for c in (other, client):
@@ -442,7 +442,7 @@ def test_what_cannot_be_pickled_has_the_error_of_dask(client: gdask.Client, clus
         assert errors[0] == errors[1]
 
 
-def test_errors_have_their_traceback(client: gdask.Client) -> None:
+def test_error_traceback(client: gdask.Client) -> None:
     failed = client.submit(lambda: 1 // 0, pure=False)
     with pytest.raises(ZeroDivisionError) as info:
         failed.result()
@@ -454,14 +454,14 @@ def test_errors_have_their_traceback(client: gdask.Client) -> None:
     assert client.gather(futures, errors="skip") == [4]
 
 
-def test_gather_ends_with_the_first_error(client: gdask.Client) -> None:
+def test_gather_stops_at_first_error(client: gdask.Client) -> None:
     never = client.submit(lambda: distributed.Event("never").wait(), pure=False)
     with pytest.raises(ZeroDivisionError):
         client.gather([never, client.submit(lambda: 1 // 0, pure=False)])
     distributed.Event("never").set()
 
 
-def test_cancelled_futures_end_those_who_wait(client: gdask.Client) -> None:
+def test_cancel_wakes_waiters(client: gdask.Client) -> None:
     future = client.submit(lambda: distributed.Event("later").wait(), pure=False)
     threading.Timer(0.2, future.cancel).start()
     with pytest.raises(distributed.CancelledError if hasattr(distributed, "CancelledError") else asyncio.CancelledError):
@@ -469,7 +469,7 @@ def test_cancelled_futures_end_those_who_wait(client: gdask.Client) -> None:
     distributed.Event("later").set()
 
 
-def test_a_timeout_ends_the_wait(client: gdask.Client) -> None:
+def test_wait_timeout(client: gdask.Client) -> None:
     future = client.submit(lambda: distributed.Event("timeout").wait(), pure=False)
     with pytest.raises(distributed.TimeoutError):
         future.result(timeout="50 ms")
@@ -477,7 +477,7 @@ def test_a_timeout_ends_the_wait(client: gdask.Client) -> None:
     assert future.result(timeout=60) is True
 
 
-def test_tasks_submit_tasks(client: gdask.Client) -> None:
+def test_submit_from_task(client: gdask.Client) -> None:
     def double(x: Any) -> Any:
         return 2 * x
 
@@ -492,7 +492,7 @@ def test_tasks_submit_tasks(client: gdask.Client) -> None:
     assert client.submit(outer2, 4.5).result() == 9
 
 
-def test_waiting_for_futures(client: gdask.Client) -> None:
+def test_wait_for_futures(client: gdask.Client) -> None:
     futures = client.map(double, range(100, 150))
     done, not_done = distributed.wait(futures)
     assert len(done) == 50 and not not_done
@@ -511,7 +511,7 @@ def test_asynchronous_clients(cluster: gdask.LocalCluster) -> None:
     asyncio.run(run())
 
 
-def test_results_are_forgotten_with_their_futures(client: gdask.Client) -> None:
+def test_results_freed_with_futures(client: gdask.Client) -> None:
     future = client.submit(double, 1234)
     key = future.key
     assert future.result() == 2468
@@ -537,7 +537,7 @@ def test_scheduler_plugins_see_short_calls(client: gdask.Client) -> None:
     client.unregister_scheduler_plugin("seen")
 
 
-def test_dasks_scheduler_gets_graphs(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dask_scheduler_gets_graphs(monkeypatch: pytest.MonkeyPatch) -> None:
     dask_cluster = distributed.LocalCluster(n_workers=1, processes=False, dashboard_address=None)
     with dask_cluster, gdask.Client(dask_cluster, set_as_default=False) as client:
         sent = Sent(client, monkeypatch)
@@ -564,7 +564,7 @@ if __name__ == "__main__":
 """
 
 
-def test_calls_go_as_graphs_with_a_release_of_distributed_that_is_not_known(tmp_path: Any) -> None:
+def test_untested_release_sends_graphs(tmp_path: Any) -> None:
     program = tmp_path / "program.py"
     program.write_text(OTHER_RELEASE)
     done = subprocess.run([sys.executable, str(program)], check=False, capture_output=True, text=True)

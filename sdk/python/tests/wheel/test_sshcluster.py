@@ -45,7 +45,7 @@ def processes(login: dict[str, Any]) -> list[str]:
 
 
 @pytest.mark.parametrize("start", [gdask.SSHCluster, SSHCluster], ids=["gdask.SSHCluster", "Dask's SSHCluster, patched"])
-def test_the_first_host_has_the_scheduler_and_the_others_have_workers(
+def test_host_roles(
         patched: None, login: dict[str, Any], start: Callable[..., SpecCluster], recwarn: pytest.WarningsRecorder) -> None:
     with start(HOSTS, connect_options=login, **OPTIONS) as cluster, Client(cluster) as client:
         client.wait_for_workers(2, timeout=60)
@@ -65,7 +65,7 @@ def test_hosts_run_gdask_worker_classes(login: dict[str, Any]) -> None:
     until(lambda: not processes(login), what="the end of all processes")
 
 
-def test_a_host_without_gdask_is_named(login: dict[str, Any], tmp_path: Path) -> None:
+def test_host_missing_gdask(login: dict[str, Any], tmp_path: Path) -> None:
     python = tmp_path / "python"
     python.write_text("#!/bin/sh\necho No module named gdask >&2\nexit 1\n")
     python.chmod(0o700)
@@ -73,14 +73,14 @@ def test_a_host_without_gdask_is_named(login: dict[str, Any], tmp_path: Path) ->
         gdask.SSHCluster(HOSTS, connect_options=login, remote_python=str(python), **OPTIONS)
 
 
-def test_workers_end_with_their_connection(login: dict[str, Any]) -> None:
+def test_workers_exit_on_disconnect(login: dict[str, Any]) -> None:
     with gdask.SSHCluster(HOSTS, connect_options=login, **OPTIONS) as cluster:
         for worker in cluster.workers.values():
             worker.connection.abort()
         until(lambda: not any("given" in command for command in processes(login)), what="the end of the workers")
 
 
-def test_workers_end_with_their_connection_when_the_scheduler_is_gone(login: dict[str, Any]) -> None:
+def test_workers_exit_on_disconnect_without_scheduler(login: dict[str, Any]) -> None:
     cluster = gdask.SSHCluster(HOSTS, connect_options=login, **OPTIONS)
     try:
         cluster.scheduler.connection.abort()
@@ -93,14 +93,14 @@ def test_workers_end_with_their_connection_when_the_scheduler_is_gone(login: dic
             cluster.close(timeout=10)
 
 
-def test_unknown_keywords_are_named(login: dict[str, Any]) -> None:
+def test_unknown_keywords(login: dict[str, Any]) -> None:
     with pytest.raises(TypeError, match="does not support \\['nthreads'\\]"):
         gdask.SSHCluster(HOSTS, connect_options=login, nthreads=2)
     with pytest.raises(RuntimeError, match="unexpected keyword argument 'prot'; did you mean 'port'"):
         gdask.SSHCluster(HOSTS, connect_options=login, scheduler_options={"prot": 0})
 
 
-def test_keys_are_not_in_arguments_that_others_can_read(login: dict[str, Any]) -> None:
+def test_keys_absent_from_command_line(login: dict[str, Any]) -> None:
     hosts = HOSTS
     cluster = gdask.SSHCluster(hosts, connect_options=login)
     with cluster:

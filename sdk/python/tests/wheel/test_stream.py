@@ -42,7 +42,7 @@ def call(n: int) -> dict[str, Any]:
     return {"op": "update-graph", "n": n}
 
 
-def test_many_messages_travel_together() -> None:
+def test_send_batches_messages() -> None:
     async def run() -> None:
         comm = Comm()
         messages = stream.Stream(comm)  # type: ignore[arg-type]
@@ -55,7 +55,7 @@ def test_many_messages_travel_together() -> None:
     asyncio.run(run())
 
 
-def test_a_scheduler_that_takes_nothing_does_not_keep_the_client_from_closing() -> None:
+def test_close_with_stalled_scheduler() -> None:
     class Frozen(Comm):
         async def write(self, batch: list[Any], on_error: str) -> None:
             await asyncio.Event().wait()
@@ -70,7 +70,7 @@ def test_a_scheduler_that_takes_nothing_does_not_keep_the_client_from_closing() 
     asyncio.run(asyncio.wait_for(run(), 60))
 
 
-def test_nobody_waits_for_a_timer(monkeypatch: Any) -> None:
+def test_flush_now_skips_timer(monkeypatch: Any) -> None:
     monkeypatch.setattr(stream, "MAX_DELAY", 3600)
 
     async def run() -> None:
@@ -89,7 +89,7 @@ def test_nobody_waits_for_a_timer(monkeypatch: Any) -> None:
     asyncio.run(run())
 
 
-def test_released_keys_wait_for_the_next_call(monkeypatch: Any) -> None:
+def test_releases_deferred_to_next_call(monkeypatch: Any) -> None:
     monkeypatch.setattr(stream, "MAX_DELAY", 3600)
 
     async def run() -> None:
@@ -105,7 +105,7 @@ def test_released_keys_wait_for_the_next_call(monkeypatch: Any) -> None:
     asyncio.run(run())
 
 
-def test_a_broken_message_closes_the_connection() -> None:
+def test_send_failure_closes_connection() -> None:
     async def run() -> None:
         comm = Comm()
         messages = stream.Stream(comm)  # type: ignore[arg-type]

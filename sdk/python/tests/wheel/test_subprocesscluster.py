@@ -26,13 +26,13 @@ def info(cluster: Any) -> dict[Any, Any]:
     return {worker["name"]: worker for worker in cluster.scheduler_info["workers"].values()}
 
 
-def test_workers_have_the_names_that_the_cluster_gives_them(cluster: SubprocessCluster) -> None:
+def test_worker_names(cluster: SubprocessCluster) -> None:
     assert set(info(cluster)) == cluster.plan == {0, 1}
     assert {worker["memory_limit"] for worker in info(cluster).values()} == {1 << 30}
     assert repr(cluster).startswith("SubprocessCluster(")
 
 
-def test_scaling_down_keeps_results(cluster: SubprocessCluster) -> None:
+def test_scale_down_keeps_results(cluster: SubprocessCluster) -> None:
     with Client(cluster) as client:
         data = client.scatter(list(range(20)), hash=False)
         cluster.scale(1)
@@ -42,7 +42,7 @@ def test_scaling_down_keeps_results(cluster: SubprocessCluster) -> None:
         client.wait_for_workers(2, timeout=WAIT)
 
 
-def test_a_worker_that_dies_is_replaced(cluster: SubprocessCluster) -> None:
+def test_worker_replaced_after_death(cluster: SubprocessCluster) -> None:
     killed = cluster.workers[0]
     os.kill(killed.process.pid, signal.SIGKILL)
     until(lambda: cluster.workers.get(0, killed) is not killed, what="another process")
@@ -53,7 +53,7 @@ def test_a_worker_that_dies_is_replaced(cluster: SubprocessCluster) -> None:
 
 @pytest.mark.parametrize(
     ("start", "worker_class"), [(LocalCluster, "threadpool"), (SubprocessCluster, "subprocess"), (LocalCluster, "mycustom")])
-def test_workers_can_be_of_a_class_of_gdask(start: Any, worker_class: str, gdask_command: str, capfd: pytest.CaptureFixture[str]) -> None:
+def test_worker_class_gdask(start: Any, worker_class: str, gdask_command: str, capfd: pytest.CaptureFixture[str]) -> None:
     plugin = pathlib.Path(gdask_command).parent / "plugins/gdask-plugin-worker-mycustom"
     if worker_class == "mycustom" and not plugin.exists():
         pytest.skip("make plugins builds the plugin mycustom")
@@ -69,6 +69,6 @@ def test_workers_can_be_of_a_class_of_gdask(start: Any, worker_class: str, gdask
     assert capfd.readouterr().err == ""
 
 
-def test_options_of_gdasks_workers_are_checked() -> None:
+def test_worker_options_validated() -> None:
     with pytest.raises(TypeError, match="unexpected keyword argument 'resource'; did you mean 'resources'"):
         LocalCluster(n_workers=1, worker_class="threadpool", resource={"GPU": 1}, dashboard_address=":0")

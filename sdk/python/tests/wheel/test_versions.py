@@ -15,7 +15,7 @@ from conftest import WAIT
 from gdask import versions
 
 
-def test_a_client_with_another_python_than_the_workers_is_refused(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_python_version_mismatch_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     here = f"{sys.version_info.major}.{sys.version_info.minor}"
     with gdask.LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=":0") as cluster:
         cluster.wait_for_workers(1, timeout=WAIT)
@@ -27,7 +27,7 @@ def test_a_client_with_another_python_than_the_workers_is_refused(monkeypatch: p
             assert client.submit(pow, 3, 2).result() == 9
 
 
-def test_another_release_of_dask_is_explained_in_one_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dask_version_mismatch_message(monkeypatch: pytest.MonkeyPatch) -> None:
     own = distributed.versions.get_versions()
     other = copy.deepcopy(own)
     other["packages"]["distributed"] = "2031.5.0"
