@@ -56,7 +56,8 @@ type facts struct {
 func Latest(m *state.Machine, now time.Time) Diagnosis {
 	last := m.History().LastWork()
 	f := newFacts(m, now, afterLastPause(m.Timeline(last.Add(-workTime), now)))
-	f.eventsSince, f.lately = now.Add(-eventTime), " in the last 10 minutes"
+	f.eventsSince = now.Add(-eventTime)
+	f.lately = " in the last 10 minutes"
 	work := m.Work()
 	f.workStart = work.Start()
 	f.goesOn = now.Sub(last) < endedAfter || len(m.History().Reading()) > 0
@@ -95,10 +96,12 @@ func (f *facts) readRuns(since time.Time) {
 // afterLastPause returns the steps from the start of the most recent stretch of work. It
 // returns none if every step is quiet.
 func afterLastPause(steps []history.Step) []history.Step {
-	start, pause := len(steps), 0.0
+	start := len(steps)
+	pause := 0.0
 	for i := range slices.Backward(steps) {
 		if !steps[i].Quiet() {
-			start, pause = i, 0
+			start = i
+			pause = 0
 			continue
 		}
 		pause += steps[i].Length()
@@ -110,7 +113,8 @@ func afterLastPause(steps []history.Step) []history.Step {
 }
 
 func (f *facts) diagnose() Diagnosis {
-	speeds, whole := map[string]Speed{}, sumSteps(f.steps)
+	speeds := map[string]Speed{}
+	whole := sumSteps(f.steps)
 	reasons := slices.Concat(f.unrunnable(), f.exits(), f.slowWorkers(speeds), f.threadTime(whole), f.memory(), f.failures())
 	Sort(reasons)
 	d := Diagnosis{Reasons: reasons, Speeds: speeds, Seconds: whole.span, Shares: map[string]float64{}}
@@ -212,8 +216,9 @@ func percent(part, whole float64) string { return fmt.Sprintf("%.0f%%", 100*frac
 // largest returns the name with the largest amount, breaking ties alphabetically.
 func largest[N int64 | float64](amounts map[string]N) (name string, amount N) {
 	for n, a := range amounts {
-		if a > amount || a == amount && n < name {
-			name, amount = n, a
+		if a > amount || (a == amount && n < name) {
+			name = n
+			amount = a
 		}
 	}
 	return name, amount

@@ -181,7 +181,9 @@ func TestResultsGoToDisk(t *testing.T) {
 	for _, spills := range []bool{false, true} {
 		c := newCluster(t, 2, func(_ int, w *worker) {
 			if spills {
-				w.diskSeconds, w.metrics.SpilledDisk, w.metrics.SpilledMem = 0.5, 1<<20, 175<<20
+				w.diskSeconds = 0.5
+				w.metrics.SpilledDisk = 1 << 20
+				w.metrics.SpilledMem = 175 << 20
 			}
 		})
 		c.submit("sum", 40, work{seconds: 0.5}, c.submit("snapshot", 40, work{seconds: 0.01, bytes: 25 << 20})...)
@@ -328,7 +330,8 @@ func TestDeathsAreToldForTenMinutes(t *testing.T) {
 	c := newCluster(t, 4)
 	c.submit("load", 8, work{seconds: 20})
 	c.wait(5)
-	c.workers[2].dead, c.workers[3].dead = true, true
+	c.workers[2].dead = true
+	c.workers[3].dead = true
 	c.apply(state.RemoveWorker{Address: "tcp://w2", Expected: true, Reason: "retired"})
 	c.saysNot("deaths")
 	c.apply(state.RemoveWorker{Address: "tcp://w3", Reason: "connection closed"})
@@ -370,7 +373,8 @@ func TestAReportIsAboutItsOwnTime(t *testing.T) {
 
 func TestOnlyTheLatestWorkIsDiagnosed(t *testing.T) {
 	work := history.Step{End: 1, Runs: 1}
-	gap, pause := history.Step{End: 1}, history.Step{End: pauseSeconds}
+	gap := history.Step{End: 1}
+	pause := history.Step{End: pauseSeconds}
 	for name, c := range map[string]struct {
 		steps []history.Step
 		want  int

@@ -59,7 +59,8 @@ func (f *facts) deaths(events []status.Event) []status.Reason {
 	if len(events) == 0 {
 		return nil
 	}
-	verb, counts := "died", map[string]int{}
+	verb := "died"
+	counts := map[string]int{}
 	for _, e := range events {
 		counts[cmp.Or(causeNames[e.Cause], "of unknown cause")]++ // earlier releases stored no cause
 		if e.Type == status.WorkerLost {

@@ -30,7 +30,9 @@ type generated struct {
 
 func generate(t *testing.T, seed uint64) *generated {
 	g := &generated{cluster: newCluster(t, 0), Rand: rand.New(rand.NewPCG(seed, 43))}
-	g.start, g.steals, g.latency = g.now, true, 0.001
+	g.start = g.now
+	g.steals = true
+	g.latency = 0.001
 	g.startScheduler()
 	g.note("seed %d", seed)
 	for range 2 + g.IntN(4) {
@@ -47,8 +49,11 @@ func (g *generated) between(low, high float64) float64 { return low + (high-low)
 
 func (g *generated) addWorker() {
 	g.join(func(_ int, w *worker) {
-		w.NThreads, w.warmUp, w.clockAhead = 1+g.IntN(3), g.between(0, 1.5), float64(g.IntN(3)-1)*600
-		w.slowdown, w.fetchSeconds = g.between(0.95, 1.1), 0.002
+		w.NThreads = 1 + g.IntN(3)
+		w.warmUp = g.between(0, 1.5)
+		w.clockAhead = float64(g.IntN(3)-1) * 600
+		w.slowdown = g.between(0.95, 1.1)
+		w.fetchSeconds = 0.002
 		g.note("%s joins with %d threads", w.Name, w.NThreads)
 	})
 }
@@ -71,7 +76,8 @@ func (g *generated) tasks(seconds float64, size func() float64) (tasks []work) {
 
 // submitMixed submits a job with a random distribution of task sizes. All jobs share one prefix.
 func (g *generated) submitMixed() {
-	scale, shape := math.Exp(g.between(-2, 0.5)), g.IntN(7)
+	scale := math.Exp(g.between(-2, 0.5))
+	shape := g.IntN(7)
 	tasks := g.tasks(g.between(4, 12), func() float64 {
 		switch {
 		case shape == 0:
@@ -88,10 +94,12 @@ func (g *generated) submitMixed() {
 	case 2, 4: // the large tasks come last
 		slices.SortFunc(tasks, func(a, b work) int { return int(1e6 * (a.seconds - b.seconds)) })
 	case 5, 6: // one worker holds the large inputs, and the results reveal nothing
-		large, loads := g.anyWorker(), make([]work, len(tasks))
+		large := g.anyWorker()
+		loads := make([]work, len(tasks))
 		for i := range tasks {
 			w := g.anyWorker()
-			if tasks[i].seconds = scale / 2; w == large {
+			tasks[i].seconds = scale / 2
+			if w == large {
 				tasks[i].seconds *= 4
 			}
 			loads[i] = work{seconds: 0.002, bytes: int64(tasks[i].seconds * 100e6), on: w.Name}
@@ -157,7 +165,8 @@ func (g *generated) runHealthy() {
 			g.note("the scheduler restarts")
 			g.restartScheduler()
 		case n == 4 && others == 0:
-			others, g.client = 1, g.client+"'"
+			others = 1
+			g.client = g.client + "'"
 			g.submitMixed()
 		}
 		g.expectNothing(Latest(g.m, g.now))

@@ -28,20 +28,24 @@ const (
 
 // memory reports what is using memory and how that affects the cluster.
 func (f *facts) memory() []status.Reason {
-	sizes, all := map[string]int64{}, int64(0)
+	sizes := map[string]int64{}
+	all := int64(0)
 	for _, p := range f.m.Prefixes() {
 		sizes[p.Name] = p.Nbytes
 		all += p.Nbytes
 	}
-	spilled, workers := int64(0), 0
+	spilled := int64(0)
+	workers := 0
 	for i := range f.workers {
 		if n := f.workers[i].OnDisk; n > 0 {
-			spilled, workers = spilled+n, workers+1
+			spilled = spilled + n
+			workers = workers + 1
 		}
 	}
 	peak, period := f.memoryPeak()
 	reasons := append(f.spilling(spilled, workers, peak.Spilled), f.unmanaged()...)
-	if kind, size := largest(sizes); all >= minResults {
+	kind, size := largest(sizes)
+	if all >= minResults {
 		r := status.NewReason("most-memory", status.Note, "%v results use the most memory: %v, or %v of all results", kindPart(kind),
 			status.Part{Text: digits.Bytes(size), Page: TasksPage(state.TaskFilter{Prefix: kind, State: "memory"})}, percent(float64(size), float64(all)))
 		if spilled > 0 {
@@ -63,7 +67,8 @@ func (f *facts) memoryPeak() (history.Memory, time.Duration) {
 	if len(f.steps) == 0 {
 		return history.Memory{}, 0
 	}
-	from, to := f.steps[0].Start, f.steps[len(f.steps)-1].End
+	from := f.steps[0].Start
+	to := f.steps[len(f.steps)-1].End
 	if !f.workStart.IsZero() {
 		from = min(from, f.workStart.Unix())
 	}

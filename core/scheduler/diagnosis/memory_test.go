@@ -30,7 +30,8 @@ func TestThePeakOfALongJobIsReportedAfterIt(t *testing.T) {
 func TestATinySpillAndAPartialLimitAreNotReported(t *testing.T) {
 	c := newCluster(t, 2, func(i int, w *worker) {
 		w.MemoryLimit *= int64(i)
-		w.diskSeconds, w.metrics = 0.5, wire.Metrics{Memory: 100 << 20, SpilledMem: 1178}
+		w.diskSeconds = 0.5
+		w.metrics = wire.Metrics{Memory: 100 << 20, SpilledMem: 1178}
 	})
 	c.submit("sum", 40, work{seconds: 0.5}, c.submit("load", 4, work{seconds: 0.01, bytes: 28})...)
 	c.wait(60)

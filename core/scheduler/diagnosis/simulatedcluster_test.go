@@ -73,7 +73,7 @@ type run struct {
 func newCluster(t *testing.T, workers int, change ...func(i int, w *worker)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, now: time.Unix(1_700_000_000, 0), work: map[wire.Key]work{}, client: "c", journal: &record.State{}}
-	c.events = heap.New(func(a, b event) bool { return a.at.Before(b.at) || a.at.Equal(b.at) && a.serial < b.serial })
+	c.events = heap.New(func(a, b event) bool { return a.at.Before(b.at) || (a.at.Equal(b.at) && a.serial < b.serial) })
 	c.startScheduler()
 	for range workers {
 		c.join(change...)
@@ -85,7 +85,9 @@ func newCluster(t *testing.T, workers int, change ...func(i int, w *worker)) *cl
 // startScheduler replaces the scheduler with one that recovers from the journal.
 func (c *cluster) startScheduler() {
 	config := state.DefaultConfig()
-	config.FailFast, config.WorkStealing, config.MemoryManager.Start = false, c.steals, false
+	config.FailFast = false
+	config.WorkStealing = c.steals
+	config.MemoryManager.Start = false
 	c.m = state.New(config)
 	c.apply(state.Recover{State: c.journal, Epoch: int64(c.serial + 1)})
 }
@@ -141,7 +143,8 @@ func (c *cluster) submitEach(kind string, tasks []work) []wire.Key {
 		if w.on != "" {
 			d.Workers = []string{w.on}
 		}
-		g.Tasks, g.Keys = append(g.Tasks, d), append(g.Keys, k)
+		g.Tasks = append(g.Tasks, d)
+		g.Keys = append(g.Keys, k)
 	}
 	c.apply(g)
 	return g.Keys
@@ -166,7 +169,8 @@ func (c *cluster) apply(e state.Event) {
 func (c *cluster) giveUp(w *worker, m *wire.StealRequest) {
 	response := &wire.StealResponse{Key: m.Key, State: "executing", StimulusID: m.StimulusID}
 	if i := slices.IndexFunc(w.ready, func(r *run) bool { return r.Key == m.Key }); i >= 0 {
-		w.ready, response.State = slices.Delete(w.ready, i, i+1), "ready"
+		w.ready = slices.Delete(w.ready, i, i+1)
+		response.State = "ready"
 	}
 	c.apply(state.StealResponse{Worker: w.Address, StealResponse: response})
 }
@@ -231,8 +235,11 @@ func (c *cluster) fetch(w *worker, r *run) {
 func (c *cluster) start(w *worker) {
 	for len(w.running) < w.NThreads && len(w.ready) > 0 {
 		r := w.ready[0]
-		w.ready, w.running, r.began = w.ready[1:], append(w.running, r), c.now
-		disk, seconds := 0.0, c.work[r.Key].seconds*w.slowdown+w.warmUp
+		w.ready = w.ready[1:]
+		w.running = append(w.running, r)
+		r.began = c.now
+		disk := 0.0
+		seconds := c.work[r.Key].seconds*w.slowdown + w.warmUp
 		if len(r.WhoHas) > 0 && w.diskSeconds > 0 {
 			disk = w.diskSeconds
 			r.phases = append(r.phases, c.phase(w, "disk-read", 0, disk))
@@ -252,7 +259,8 @@ func (c *cluster) finish(w *worker, r *run) {
 		c.apply(state.TaskErred{Worker: w.Address, TaskErred: &wire.TaskErred{Key: r.Key, RunID: r.RunID, ExceptionText: text, StartStops: r.phases}})
 		return
 	}
-	w.has[r.Key], w.warmUp = true, 0
+	w.has[r.Key] = true
+	w.warmUp = 0
 	c.apply(state.TaskFinished{Worker: w.Address, TaskFinished: &wire.TaskFinished{Key: r.Key, RunID: r.RunID, Nbytes: c.work[r.Key].bytes, StartStops: r.phases}})
 }
 

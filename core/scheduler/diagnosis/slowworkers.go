@@ -108,7 +108,8 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 	}
 	type group struct{ kind, client string } // programs may use one function for different work
 	var groups []group
-	samples, warm := map[group][]sample{}, map[process]float64{}
+	samples := map[group][]sample{}
+	warm := map[process]float64{}
 	for i := range timings {
 		t := &timings[i]
 		if t.Pinned != pinned {
@@ -134,8 +135,12 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 		for address, p := range pairings {
 			c := cmp.Or(sums[address], &comparison{})
 			sums[address] = c
-			taken, expected := p.runs*p.seconds(0), p.runs*p.seconds(1)
-			c.runs, c.peers, c.taken, c.expected = c.runs+p.runs, c.peers+p.peers, c.taken+taken, c.expected+expected
+			taken := p.runs * p.seconds(0)
+			expected := p.runs * p.seconds(1)
+			c.runs = c.runs + p.runs
+			c.peers = c.peers + p.peers
+			c.taken = c.taken + taken
+			c.expected = c.expected + expected
 			if taken >= minSlowdown*expected {
 				c.slowRuns += p.runs
 			}
@@ -143,7 +148,9 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 			c.longer += expected * p.longer / p.runs
 			c.variance += expected * expected * variance * (1/p.runs + 1/p.peers)
 			if taken-expected > c.mostLost {
-				c.mostLost, c.kind, c.worst = taken-expected, g.kind, p
+				c.mostLost = taken - expected
+				c.kind = g.kind
+				c.worst = p
 			}
 		}
 	}
@@ -156,26 +163,31 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 func pair(runs []sample) (pairings map[string]*pairing, variance float64) {
 	slices.SortFunc(runs, func(a, b sample) int { return cmp.Compare(a.start, b.start) })
 	for i, j := 1, len(runs)-2; j >= 0; i, j = i+1, j-1 {
-		if runs[i].before = i - 1; runs[i-1].Worker == runs[i].Worker {
+		runs[i].before = i - 1
+		if runs[i-1].Worker == runs[i].Worker {
 			runs[i].before = runs[i-1].before
 		}
-		if runs[j].after = j + 1; runs[j+1].Worker == runs[j].Worker {
+		runs[j].after = j + 1
+		if runs[j+1].Worker == runs[j].Worker {
 			runs[j].after = runs[j+1].after
 		}
 	}
-	pairings, previous := map[string]*pairing{}, map[*history.Worker]float64{}
+	pairings = map[string]*pairing{}
+	previous := map[*history.Worker]float64{}
 	squares, differences := 0.5, 1.0 // a prior, since few runs underestimate the variance
 	for i := range runs {
 		r := &runs[i]
 		if log, ok := previous[r.Worker]; ok {
-			squares, differences = squares+(r.log-log)*(r.log-log)/2, differences+1
+			squares = squares + (r.log-log)*(r.log-log)/2
+			differences = differences + 1
 		}
 		previous[r.Worker] = r.log
 		peers := slices.DeleteFunc([]int{r.before, r.after}, func(j int) bool {
 			return j < 0 || max(r.start, runs[j].start)-min(r.End, runs[j].End) > maxGapSeconds
 		})
 		for _, j := range peers {
-			p, weight := pairings[r.Worker.Address], 1/float64(len(peers))
+			p := pairings[r.Worker.Address]
+			weight := 1 / float64(len(peers))
 			if p == nil {
 				p = &pairing{lastPeer: -1, first: max(min(i, j)-margin, 0)}
 				pairings[r.Worker.Address] = p
@@ -183,7 +195,8 @@ func pair(runs []sample) (pairings map[string]*pairing, variance float64) {
 			p.runs += weight
 			p.nearby = runs[p.first:min(max(i, j)+margin, len(runs))]
 			if j > p.lastPeer {
-				p.peers, p.lastPeer = p.peers+1, j
+				p.peers = p.peers + 1
+				p.lastPeer = j
 			}
 			if r.log > runs[j].log {
 				p.longer += weight
@@ -227,7 +240,8 @@ func compareOverTime(timings []history.Timing, pinned bool) (whole, slow map[str
 		recent := compareWorkers(timings[first:], pinned)
 		for address, c := range outliers(recent) {
 			if old := slow[address]; old == nil || c.slowdown() > noticeable*old.slowdown() {
-				c.window, slow[address] = window, c
+				c.window = window
+				slow[address] = c
 			}
 		}
 		for address, old := range slow {
@@ -262,14 +276,16 @@ func (f *facts) slowWorkers(speeds map[string]Speed) []status.Reason {
 			r := c.describe(w)
 			switch why := f.whyUneven(w, c, pinned); {
 			case why != "":
-				r.Code, r.Level = "uneven-tasks", status.Note
+				r.Code = "uneven-tasks"
+				r.Level = status.Note
 				uneven = append(uneven, r.And("%v", why))
 			case c.recovered:
 				slow = append(slow, r.And(", but its latest runs were as fast as theirs"))
 			default:
 				why, advice := f.whySlow(w, c)
 				r.Level = f.problemWhileWorking()
-				slow, speeds[w.Name] = append(slow, r.And("%v", why).WithAdvice(advice)), Speed{c.slowdown(), true}
+				slow = append(slow, r.And("%v", why).WithAdvice(advice))
+				speeds[w.Name] = Speed{c.slowdown(), true}
 			}
 		}
 	}

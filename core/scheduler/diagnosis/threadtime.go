@@ -54,7 +54,8 @@ func sumSteps(steps []history.Step) *threadTime {
 func (t *threadTime) add(s *history.Step, trickle bool) {
 	compute, transfer, disk, idle := s.Time()
 	free := fraction(idle, s.Sum()) // sampling misses short tasks
-	few, pause := free*(s.AllRun+s.Waiting), free*(s.NoTasks+s.Recovery)
+	few := free * (s.AllRun + s.Waiting)
+	pause := free * (s.NoTasks + s.Recovery)
 	if trickle {
 		t.client += few + free*s.NoTasks
 		t.submitted += float64(s.Submitted)
@@ -78,7 +79,10 @@ func (t *threadTime) add(s *history.Step, trickle bool) {
 	t.runs += s.Runs
 	for _, k := range s.Kinds {
 		sum := t.kinds[k.Kind]
-		sum.Compute, sum.Transfer, sum.Runs, sum.RunSeconds = sum.Compute+k.Compute, sum.Transfer+k.Transfer, sum.Runs+k.Runs, sum.RunSeconds+k.RunSeconds
+		sum.Compute = sum.Compute + k.Compute
+		sum.Transfer = sum.Transfer + k.Transfer
+		sum.Runs = sum.Runs + k.Runs
+		sum.RunSeconds = sum.RunSeconds + k.RunSeconds
 		t.kinds[k.Kind] = sum
 	}
 }
@@ -109,20 +113,24 @@ func dominantPrefix(s *history.Step) (most history.KindTime) {
 // trickles reports for each step whether clients kept submitting too little to occupy the threads.
 func trickles(steps []history.Step) []bool {
 	in := make([]bool, len(steps))
-	first, last, count := 0, 0, 0
+	first := 0
+	last := 0
+	count := 0
 	for i := range steps {
 		s := &steps[i]
 		threads := max(s.Threads/s.Length(), 2)
 		// Many small graphs are a burst, such as a loop in a notebook cell, unless they keep coming.
 		steady := i > 0 && i+1 < len(steps) && steps[i-1].Graphs > 0 && steps[i+1].Graphs > 0
-		small := float64(s.Submitted) < threads || steady && float64(s.Submitted) < threads*float64(s.Graphs)
+		small := float64(s.Submitted) < threads || (steady && float64(s.Submitted) < threads*float64(s.Graphs))
 		if !small || float64(s.Graphs*submitSeconds) < s.Length() {
 			continue
 		}
 		if count == 0 || s.Start-steps[last].End >= submitSeconds {
-			first, count = i, 0
+			first = i
+			count = 0
 		}
-		last, count = i, count+1
+		last = i
+		count = count + 1
 		for ; count >= minSubmissions && first <= i; first++ {
 			in[first] = true
 		}
@@ -184,7 +192,8 @@ func (f *facts) fewTasks(t *threadTime, least float64) []status.Reason {
 		return nil
 	}
 	kind, idle := largest(t.idleBeside)
-	threads, assigned := t.all/t.length, t.tasksBeside[kind]/idle
+	threads := t.all / t.length
+	assigned := t.tasksBeside[kind] / idle
 	if limit := f.m.BatchLimit(kind); limit > 0 && float64(limit) < threads && assigned > 0.75*float64(limit) {
 		r := f.share("batch-limit", t, idle).And(" is idle because --limit lets %v run only %v at a time", kindPart(kind), units.Count(limit, "task"))
 		r.Level = status.Note // the user asked for it

@@ -99,7 +99,8 @@ func TestValuesOfAnySizeSpanFrames(t *testing.T) {
 }
 
 func chain(first, n int) (*record.Graph, []wire.Key) {
-	g, keys := &record.Graph{Client: "Client-0123456789abcdef", Generation: 1, Tasks: make([]wire.TaskDef, n)}, make([]wire.Key, n)
+	g := &record.Graph{Client: "Client-0123456789abcdef", Generation: 1, Tasks: make([]wire.TaskDef, n)}
+	keys := make([]wire.Key, n)
 	spec := opaque(strings.Repeat("s", 40))
 	for i := range n {
 		keys[i] = wire.StrKey(fmt.Sprintf("noop-%032d", first+i))
@@ -183,11 +184,13 @@ func FuzzRead(f *testing.F) {
 
 // sharingGraph returns records of n tasks that share a part. testdata/v2 holds them, so they must not change.
 func sharingGraph(n int, part []byte) []record.Record {
-	graph, want := &record.Graph{Client: "sharing"}, &record.Want{Client: "sharing"}
+	graph := &record.Graph{Client: "sharing"}
+	want := &record.Want{Client: "sharing"}
 	for i := range n {
 		key := wire.StrKey(fmt.Sprint("sharing-", i))
 		spec := opaque("spec", []byte("\x81\xacgdask-shared\x94"+key), part, []byte{}, []byte(key))
-		graph.Tasks, want.Keys = append(graph.Tasks, wire.TaskDef{Key: key, RunSpec: spec}), append(want.Keys, key)
+		graph.Tasks = append(graph.Tasks, wire.TaskDef{Key: key, RunSpec: spec})
+		want.Keys = append(want.Keys, key)
 	}
 	return []record.Record{graph, want}
 }
@@ -195,7 +198,8 @@ func sharingGraph(n int, part []byte) []record.Record {
 func TestASharedPartIsStoredAndLoadedOnce(t *testing.T) {
 	part := bytes.Repeat([]byte("part"), 1000)
 	records := sharingGraph(2*graphPart, part)
-	files, copies := stored(t, append(records, &record.Data{}, &record.Data{})...), 0
+	files := stored(t, append(records, &record.Data{}, &record.Data{})...)
+	copies := 0
 	for _, data := range files {
 		copies += bytes.Count(data, part)
 	}
@@ -215,10 +219,12 @@ func TestTheLogOfALargeGraphIsCompactedOnlyOnceItsTasksAreGone(t *testing.T) {
 	const tasks = 1_000_000
 	for _, released := range []bool{false, true} {
 		w := writer{journal: &Journal{}, files: []file{{size: 300 * tasks}}, compactor: compactor{released: released}}
-		if w.journal.SetTasks(tasks); w.compactionIsDue() {
+		w.journal.SetTasks(tasks)
+		if w.compactionIsDue() {
 			t.Error("a compaction is due while the scheduler has the tasks")
 		}
-		if w.journal.SetTasks(10); !w.compactionIsDue() {
+		w.journal.SetTasks(10)
+		if !w.compactionIsDue() {
 			t.Error("no compaction is due after the tasks were forgotten")
 		}
 	}

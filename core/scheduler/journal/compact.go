@@ -58,7 +58,9 @@ func releases(r record.Record) bool {
 }
 
 func (w *writer) compactionIsDue() bool {
-	total, snapshot, now := totalSize(w.files), int64(0), time.Now()
+	total := totalSize(w.files)
+	snapshot := int64(0)
+	now := time.Now()
 	if w.files[0].kind == snapshotFile {
 		snapshot = w.files[0].size
 	}
@@ -69,7 +71,7 @@ func (w *writer) compactionIsDue() bool {
 		return true
 	}
 	return total > bytesPerTask*w.journal.tasks.Load() &&
-		(total-snapshot > max(compactionSize, 2*snapshot) || total > compactionSize && w.released && now.After(w.nextByTime))
+		(total-snapshot > max(compactionSize, 2*snapshot) || (total > compactionSize && w.released && now.After(w.nextByTime)))
 }
 
 func (w *writer) compactIfDue() {
@@ -83,10 +85,13 @@ func (w *writer) compactIfDue() {
 		}
 	}
 	n := len(w.files) - 1
-	if w.suspect, w.released = false, false; n == 0 || w.files[n-1].kind == snapshotFile {
+	w.suspect = false
+	w.released = false
+	if n == 0 || w.files[n-1].kind == snapshotFile {
 		return
 	}
-	files, number := w.files[:n], w.files[n].number
+	files := w.files[:n]
+	number := w.files[n].number
 	ctx, cancel := context.WithCancel(w.ctx)
 	c := &compaction{cancel: cancel, began: time.Now()}
 	c.job = w.spawn(func() error {
@@ -114,9 +119,11 @@ func (w *writer) finishCompaction() {
 		if w.notBefore.IsZero() {
 			w.log.Warn("could not compact the journal; will try again", "directory", w.journal.Status().Directory, "error", c.err)
 		}
-		w.notBefore, w.released = time.Now().Add(pauseAfterFailure), true
+		w.notBefore = time.Now().Add(pauseAfterFailure)
+		w.released = true
 	default:
-		w.notBefore, w.nextByTime = time.Time{}, time.Now().Add(max(minCompactionPause, pausePerDuration*time.Since(c.began)))
+		w.notBefore = time.Time{}
+		w.nextByTime = time.Now().Add(max(minCompactionPause, pausePerDuration*time.Since(c.began)))
 		replaced := w.disk.adopt(c.snapshot)
 		w.noteFiles()
 		w.spawn(func() error { // freeing their blocks takes time
@@ -130,7 +137,8 @@ func (w *writer) finishCompaction() {
 // close it once it has finished.
 func (w *writer) abandonCompaction() *compaction {
 	c := w.compaction
-	if w.compaction = nil; c != nil {
+	w.compaction = nil
+	if c != nil {
 		c.cancel()
 	}
 	return c

@@ -180,7 +180,8 @@ func TestACrashAtEveryStepLosesNothingSilently(t *testing.T) {
 				mu.Lock()
 				defer mu.Unlock()
 				for _, c := range []memoryfs.Crash{memoryfs.Killed, memoryfs.LostAll, memoryfs.LostContents} {
-					if e, a := epoch.Load(), acknowledged.Load(); failing == 0 || n > failing && n < failing+20 {
+					e, a := epoch.Load(), acknowledged.Load()
+					if failing == 0 || (n > failing && n < failing+20) {
 						images = append(images, image{m.After(c), e, a})
 					}
 				}
@@ -193,7 +194,7 @@ func TestACrashAtEveryStepLosesNothingSilently(t *testing.T) {
 			more = changes.Load() > failing
 			for _, im := range append(images, image{m.After(memoryfs.LostAll), epoch.Load(), acknowledged.Load()}) {
 				j, r, err := tryOpen(t, memoryfs.New(im.files))
-				if err != nil || int64(steps(t, r)) < im.acknowledged && r.Incomplete == "" || failing == 0 && r.Incomplete != "" {
+				if err != nil || (int64(steps(t, r)) < im.acknowledged && r.Incomplete == "") || (failing == 0 && r.Incomplete != "") {
 					t.Fatalf("operation %d failed, %d steps acknowledged: %v, %+v, %v", failing, im.acknowledged, slices.Sorted(maps.Keys(im.files)), r, err)
 				}
 				if e := j.Begin(); e.Number <= im.epoch || j.Status().Problem != "" {

@@ -59,7 +59,9 @@ type decoder struct {
 // group returns the records of the next group. The slice is valid until the next call.
 func (d *decoder) group() ([]record.Record, error) {
 	clear(d.records)
-	d.records, d.shared, d.last = d.records[:0], nil, false
+	d.records = d.records[:0]
+	d.shared = nil
+	d.last = false
 	for d.advance(); d.tag != 0; {
 		d.record()
 	}
@@ -75,7 +77,8 @@ func (d *decoder) fill() bool {
 }
 
 func (d *decoder) fail(err error) {
-	if d.tag = 0; d.err == nil {
+	d.tag = 0
+	if d.err == nil {
 		d.err = fmt.Errorf("%w: %w", errMalformed, err)
 	}
 }
@@ -83,11 +86,15 @@ func (d *decoder) fail(err error) {
 // advance reads the next field.
 func (d *decoder) advance() {
 	if b := d.b; len(b) >= 2 && b[0] != 0 && b[0] < firstNumberTag && b[1] < 128 && int(b[1])+2 <= len(b) && d.err == nil { // a short value
-		d.tag, d.data, d.own = b[0], b[2:2+b[1]], false
+		d.tag = b[0]
+		d.data = b[2 : 2+b[1]]
+		d.own = false
 		d.b = d.b[2+b[1]:]
 		return
 	}
-	if d.tag, d.own = 0, false; !d.fill() {
+	d.tag = 0
+	d.own = false
+	if !d.fill() {
 		return
 	}
 	var err error
@@ -99,7 +106,8 @@ func (d *decoder) advance() {
 	case d.tag == 0 || d.n < 0:
 		d.fail(fmt.Errorf("field %d has length %d", d.tag, d.n))
 	case d.n <= int64(len(d.b)):
-		d.data, d.b = d.b[:d.n], d.b[d.n:]
+		d.data = d.b[:d.n]
+		d.b = d.b[d.n:]
 	default:
 		d.readAcrossFrames()
 	}
@@ -107,14 +115,16 @@ func (d *decoder) advance() {
 
 func (d *decoder) readAcrossFrames() {
 	// The length is not trusted beyond the size of the file.
-	d.data, d.own = make([]byte, 0, min(d.n, int64(len(d.b))+d.size-d.at.offset)), true
+	d.data = make([]byte, 0, min(d.n, int64(len(d.b))+d.size-d.at.offset))
+	d.own = true
 	for int64(len(d.data)) < d.n {
 		if !d.fill() {
 			d.fail(errors.New("the group ends within a value"))
 			return
 		}
 		n := min(int64(len(d.b)), d.n-int64(len(d.data)))
-		d.data, d.b = append(d.data, d.b[:n]...), d.b[n:]
+		d.data = append(d.data, d.b[:n]...)
+		d.b = d.b[n:]
 	}
 }
 
@@ -234,7 +244,8 @@ func (d *decoder) keyList() (keys []wire.Key) {
 
 func (d *decoder) put() *record.Put {
 	p := &record.Put{Table: d.name()}
-	if p.Value = record.NewValue(p.Table); p.Value != nil {
+	p.Value = record.NewValue(p.Table)
+	if p.Value != nil {
 		p.Key = d.entry(p.Value)
 		return p
 	}
@@ -279,7 +290,8 @@ func (d *decoder) graph() *record.Graph {
 	for ; d.tag == tagTask; remaining-- {
 		if len(g.Tasks) == cap(g.Tasks) {
 			if len(g.Tasks) > 0 {
-				d.records, g = append(d.records, g), new(*g)
+				d.records = append(d.records, g)
+				g = new(*g)
 			}
 			g.Tasks = carve(&d.tasks, int(max(min(remaining, graphPart), 1)), 16)[:0]
 		}
@@ -303,7 +315,8 @@ func (d *decoder) sharedFrame() []byte {
 }
 
 func (d *decoder) task(t *wire.TaskDef) {
-	t.Key, d.deps = d.key(), d.deps[:0]
+	t.Key = d.key()
+	d.deps = d.deps[:0]
 	var resource string
 	for d.inRecord() && d.tag != tagTask {
 		switch d.tag {

@@ -154,7 +154,8 @@ func (d *directory) locks() (self, lockFile *os.File) {
 func (d *directory) setLocks(self, lockFile *os.File) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.self, d.lockFile = self, lockFile
+	d.self = self
+	d.lockFile = lockFile
 }
 
 func (d *directory) Unlock() {

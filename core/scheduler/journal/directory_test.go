@@ -164,7 +164,8 @@ func TestADirectoryThatCannotBeCreatedIsAProblemUntilItCan(t *testing.T) {
 		must(t, err)
 		j.Begin()
 		save(j, step(0)...)
-		if pass(time.Minute); len(log) != 1 || !strings.Contains(j.Status().Problem, "not a directory") {
+		pass(time.Minute)
+		if len(log) != 1 || !strings.Contains(j.Status().Problem, "not a directory") {
 			t.Errorf("%d log lines, %+v", len(log), j.Status())
 		}
 		must(t, errors.Join(os.Remove(obstacle), j.Close(t.Context())))

@@ -57,7 +57,9 @@ func (d *disk) claim() error {
 	}
 	if isNew {
 		closeAll(d.files)
-		d.files, d.unused, d.leftovers = nil, false, nil
+		d.files = nil
+		d.unused = false
+		d.leftovers = nil
 	}
 	if len(d.leftovers) == 0 {
 		return nil
@@ -151,7 +153,9 @@ func (d *disk) createLog(ctx context.Context) error {
 	}
 	d.progress.Add(1)
 	f.size = e.at.offset
-	d.files, d.writer, d.unused = append(d.files, f), e, true
+	d.files = append(d.files, f)
+	d.writer = e
+	d.unused = true
 	return d.fs.Sync()
 }
 
@@ -170,7 +174,8 @@ func (d *disk) checkUnused(number uint64) error {
 // append writes and syncs a group.
 func (d *disk) append(records []record.Record) error {
 	d.unused = false
-	e, f := d.writer, d.current()
+	e := d.writer
+	f := d.current()
 	if err := e.group(records); err != nil {
 		return err
 	}
@@ -178,7 +183,8 @@ func (d *disk) append(records []record.Record) error {
 		return err
 	}
 	// An empty frame tells readers that the group was synced, so damage to it is not taken for a torn tail.
-	if e.flush(frameLast, nil); e.err != nil {
+	e.flush(frameLast, nil)
+	if e.err != nil {
 		return e.err
 	}
 	f.size = e.at.offset
@@ -242,7 +248,8 @@ func (d *disk) removeBefore(number uint64) {
 // adopt replaces the files before a snapshot with it, and returns them.
 func (d *disk) adopt(snapshot file) (replaced []file) {
 	n := slices.IndexFunc(d.files, func(f file) bool { return f.kind != snapshotFile && f.number >= snapshot.number })
-	replaced, d.files = d.files[:n], append([]file{snapshot}, d.files[n:]...)
+	replaced = d.files[:n]
+	d.files = append([]file{snapshot}, d.files[n:]...)
 	return replaced
 }
 

@@ -93,7 +93,8 @@ func idOf(frame []byte) frameID {
 
 // begin writes the version line and the group that identifies the file.
 func (e *encoder) begin(epoch wire.Epoch) {
-	e.b, e.values = make([]byte, headerSize), msgpack.NewEncoder(&e.value)
+	e.b = make([]byte, headerSize)
+	e.values = msgpack.NewEncoder(&e.value)
 	e.values.UseCompactInts(true)
 	e.write([]byte(versionLine))
 	e.text(tagCluster, epoch.Cluster)
@@ -220,7 +221,8 @@ func (e *encoder) marshal(what string, v any) {
 		e.err = fmt.Errorf("encode %s: %w", what, err)
 	}
 	e.bytes(tagValue, e.value.Bytes())
-	if e.value.Reset(); e.value.Cap() > maxPayload {
+	e.value.Reset()
+	if e.value.Cap() > maxPayload {
 		e.value = bytes.Buffer{}
 	}
 }

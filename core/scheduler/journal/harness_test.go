@@ -63,7 +63,8 @@ func step(i int) []record.Record {
 // steps returns how many groups of the series r has, and fails unless they are the first ones, and whole.
 func steps(t testing.TB, r Recovered) int {
 	t.Helper()
-	tasks, entries := r.State.Tasks(), record.Platforms.All(r.State)
+	tasks := r.State.Tasks()
+	entries := record.Platforms.All(r.State)
 	if len(tasks) != len(entries) {
 		t.Fatalf("%d tasks, but %d entries", len(tasks), len(entries))
 	}

@@ -126,7 +126,8 @@ func (j *Journal) Begin() wire.Epoch {
 		return wire.Epoch{}
 	}
 	epoch := &j.writer.disk.epoch
-	if epoch.Number++; epoch.Cluster == "" {
+	epoch.Number++
+	if epoch.Cluster == "" {
 		epoch.Cluster = rand.Text()
 	}
 	j.writer.begin()
@@ -182,7 +183,8 @@ func (j *Journal) take() (batch, ending) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	b := j.queue
-	j.queue, j.writing = batch{}, true
+	j.queue = batch{}
+	j.writing = true
 	j.due.Stop()
 	return b, j.ending
 }
@@ -206,7 +208,8 @@ func (j *Journal) queued() []record.Record {
 // exit releases the callers that came after the last batch.
 func (j *Journal) exit(err error) {
 	j.mu.Lock()
-	j.stopped, j.err = true, err
+	j.stopped = true
+	j.err = err
 	for len(j.queue.records)+len(j.queue.waiters) > 0 {
 		j.mu.Unlock()
 		b, _ := j.take()
@@ -262,7 +265,8 @@ func (j *Journal) Remove(ctx context.Context) error {
 func (j *Journal) end(ctx context.Context, how ending) bool {
 	j.mu.Lock()
 	if j.ending == running {
-		if j.ending = how; !j.begun {
+		j.ending = how
+		if !j.begun {
 			go func() { j.exit(j.writer.end(how)) }()
 		}
 	}

@@ -55,7 +55,9 @@ func (o *outage) finished() <-chan struct{} {
 // takeBacklog returns the backlog and stops collecting it.
 func (o *outage) takeBacklog() []record.Record {
 	backlog := o.backlog
-	o.backlog, o.backlogSize, o.collecting = nil, 0, false
+	o.backlog = nil
+	o.backlogSize = 0
+	o.collecting = false
 	return backlog
 }
 
@@ -86,14 +88,19 @@ func (w *writer) reportOutage(advice string) {
 	o := w.outage
 	problem := fmt.Sprintf("the scheduler cannot save its state in %s (%v), so a restart would lose recent changes; %s",
 		w.journal.Status().Directory, o.cause, advice)
-	w.journal.updateStatus(func(s *Status) { s.Problem, s.Since = problem, o.marker.since })
+	w.journal.updateStatus(func(s *Status) {
+		s.Problem = problem
+		s.Since = o.marker.since
+	})
 	w.log.Error(problem)
 }
 
 // giveUp stops keeping records.
 func (w *writer) giveUp(cause error) {
 	o := w.outage
-	o.cause, o.hopeless, o.job = cause, true, nil
+	o.cause = cause
+	o.hopeless = true
+	o.job = nil
 	o.takeBacklog()
 	o.cancel()
 	o.retry.Stop()
@@ -112,7 +119,8 @@ func (w *writer) keep(records []record.Record) {
 	}
 	// One large graph must not count as a backlog, and reading a large journal takes time.
 	if len(o.backlog) > 0 && o.backlogSize+memoryOf(records) > maxBacklog+4*totalSize(w.files) && time.Since(o.began) > stallTicks*tick {
-		if o.takeBacklog(); o.state == nil {
+		o.takeBacklog()
+		if o.state == nil {
 			w.giveUp(fmt.Errorf("%w, and the journal could not be read either", o.cause))
 		}
 		return
@@ -126,7 +134,8 @@ func (w *writer) keep(records []record.Record) {
 // retry starts an attempt to end the outage.
 func (w *writer) retry() {
 	o := w.outage
-	if o.began = time.Now(); o.state != nil {
+	o.began = time.Now()
+	if o.state != nil {
 		w.createEmptyLog()
 		return
 	}
@@ -154,7 +163,8 @@ func (w *writer) createEmptyLog() {
 	o.then = func() error {
 		records := o.state.Records()
 		o.collecting = true
-		o.job, o.then = w.spawn(func() error { return w.disk.startOver(o.ctx, records) }), w.endOutage
+		o.job = w.spawn(func() error { return w.disk.startOver(o.ctx, records) })
+		o.then = w.endOutage
 		return nil
 	}
 }
@@ -176,8 +186,14 @@ func (w *writer) endOutage() error {
 		return err
 	}
 	o.cancel()
-	w.outage, w.suspect, w.released, w.notBefore = nil, false, true, time.Time{}
-	w.journal.updateStatus(func(s *Status) { s.Problem, s.Since = "", time.Time{} })
+	w.outage = nil
+	w.suspect = false
+	w.released = true
+	w.notBefore = time.Time{}
+	w.journal.updateStatus(func(s *Status) {
+		s.Problem = ""
+		s.Since = time.Time{}
+	})
 	w.log.Info("the scheduler is saving its state again, and nothing was lost", "after", time.Since(o.marker.since).Round(time.Millisecond).String())
 	return nil
 }
@@ -186,13 +202,15 @@ func (w *writer) endOutage() error {
 func (w *writer) continueOutage() {
 	o := w.outage
 	err := o.job.err
-	if o.job = nil; err == nil {
+	o.job = nil
+	if err == nil {
 		err = o.then()
 	}
 	if err == nil {
 		return
 	}
-	if o.cause = err; o.state == nil && errors.Is(err, errDamaged) {
+	o.cause = err
+	if o.state == nil && errors.Is(err, errDamaged) {
 		w.giveUp(err)
 		return
 	}

@@ -91,7 +91,8 @@ func TestTheDiskFillsUpAtEveryOffset(t *testing.T) {
 			}
 			pass(time.Second)
 			r := recovered(t, m.After(memoryfs.LostAll))
-			if full = j.Status().Problem != ""; full != strings.Contains(r.Incomplete, "the disk was full") || !full && steps(t, r) != 3 {
+			full = j.Status().Problem != ""
+			if full != strings.Contains(r.Incomplete, "the disk was full") || (!full && steps(t, r) != 3) {
 				t.Fatalf("capacity %d: %+v, %+v", capacity, j.Status(), r)
 			}
 			m.SetFaults(0, nil)
@@ -174,7 +175,8 @@ func TestAFailedSyncIsNotRepeated(t *testing.T) {
 		save(j, step(0)...)
 		synctest.Wait()
 		wantSaved(t, j, m, 1)
-		if must(t, j.Close(t.Context())); tries.Load() != 1 {
+		must(t, j.Close(t.Context()))
+		if tries.Load() != 1 {
 			t.Errorf("%d tries", tries.Load())
 		}
 	})

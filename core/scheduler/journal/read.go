@@ -114,8 +114,10 @@ func (d *disk) load(ctx context.Context) (Recovered, error) {
 		if size < f.size {
 			d.log.Info("ignoring the unfinished last write in the journal", "file", f.name(), "offset", size, "bytes", f.size-size)
 		}
-		d.epoch, f.size = epoch, size
-		r.Found, r.Clean = true, f.kind == closedLog
+		d.epoch = epoch
+		f.size = size
+		r.Found = true
+		r.Clean = f.kind == closedLog
 	}
 	for _, e := range entries { // oldest marker first
 		if m, ok := parseMarker(e.Name()); ok {
@@ -125,7 +127,9 @@ func (d *disk) load(ctx context.Context) (Recovered, error) {
 			if m.epoch.Number > d.epoch.Number {
 				d.epoch = m.epoch
 			}
-			r.Found, r.Clean, d.oldMarkers = true, false, append(d.oldMarkers, e.Name())
+			r.Found = true
+			r.Clean = false
+			d.oldMarkers = append(d.oldMarkers, e.Name())
 			if m.since.After(r.Last) {
 				r.Last = m.since
 			}
@@ -153,7 +157,8 @@ func (d *disk) findFiles(entries []fs.FileInfo) error {
 			if len(d.files) > 0 {
 				d.leftovers = append(d.leftovers, d.files[0].name())
 			}
-			d.files, next = []file{f}, f.number
+			d.files = []file{f}
+			next = f.number
 		default:
 			logs = append(logs, f)
 		}
@@ -185,7 +190,8 @@ func (d *disk) refuseNewerFormat(entries []fs.FileInfo) error {
 				return err
 			}
 			err = checkVersion(name, h)
-			if _ = h.Close(); errors.Is(err, errNewer) {
+			_ = h.Close()
+			if errors.Is(err, errNewer) {
 				return err
 			}
 		}

@@ -44,14 +44,15 @@ func fill(t *testing.T, v reflect.Value, depth int) {
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		fill(t, v.Index(0), depth+1)
 	case kind == reflect.Map:
-		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		key := reflect.New(v.Type().Key()).Elem()
+		value := reflect.New(v.Type().Elem()).Elem()
 		fill(t, key, depth+1)
 		fill(t, value, depth+1)
 		v.Set(reflect.MakeMap(v.Type()))
 		v.SetMapIndex(key, value)
 	case kind == reflect.Struct:
 		for field, value := range v.Fields() {
-			if !field.IsExported() || field.Tag.Get("msgpack") == "" && !field.Anonymous {
+			if !field.IsExported() || (field.Tag.Get("msgpack") == "" && !field.Anonymous) {
 				t.Fatalf("%s.%s must be exported and have a msgpack tag", v.Type(), field.Name)
 			}
 			fill(t, value, depth+1)
@@ -93,7 +94,8 @@ func TestAllRecordsSurviveACompaction(t *testing.T) {
 func TestAJournalOfVersion1IsRead(t *testing.T) { wantSample(t, sampleFiles(t, 1), sample()) }
 
 func TestAJournalOfVersion1IsContinued(t *testing.T) {
-	files, added := sampleFiles(t, 1), sharingGraph(3, []byte("part"))
+	files := sampleFiles(t, 1)
+	added := sharingGraph(3, []byte("part"))
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(files)
 		j := start(t, m)

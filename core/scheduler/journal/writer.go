@@ -92,16 +92,22 @@ func (w *writer) spawnLast(fn func() error) *job {
 func (w *writer) await(j *job) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
-	for ticks, idle, progress := 1, 0, w.disk.progress.Load(); ; ticks++ {
+	idle := 0
+	progress := w.disk.progress.Load()
+	for ticks := 1; ; ticks++ {
 		select {
 		case <-j.done:
 			return j.err
 		case <-ticker.C:
 		}
 		if now := w.disk.progress.Load(); now != progress {
-			idle, progress = 0, now
-		} else if idle++; idle >= stallTicks && !j.finished() {
-			return errStalled
+			idle = 0
+			progress = now
+		} else {
+			idle++
+			if idle >= stallTicks && !j.finished() {
+				return errStalled
+			}
 		}
 		if ticks%backlogTicks == 0 && memoryOf(w.journal.queued()) > maxBacklog {
 			return errBehind
@@ -143,7 +149,8 @@ func (w *writer) run() error {
 			w.compactIfDue()
 		}
 		if o := w.outage; o != nil {
-			retry, finished = o.retry.C, o.finished()
+			retry = o.retry.C
+			finished = o.finished()
 		} else if w.compaction != nil {
 			finished = w.compaction.done
 		}

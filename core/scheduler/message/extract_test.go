@@ -13,7 +13,8 @@ func TestClonesShareNoMemoryWithTheMessage(t *testing.T) {
 	frame := []byte("frame")
 	o := wire.Opaque{Raw: batch[:4], Frames: [][]byte{frame}}
 	own := Clone(o)
-	batch[1], frame[0] = 'X', 'X'
+	batch[1] = 'X'
+	frame[0] = 'X'
 	if !bytes.Equal(own.Raw, []byte("\xa3one")) || cap(own.Raw) > 64 {
 		t.Errorf("%q of capacity %d", own.Raw, cap(own.Raw))
 	}

@@ -39,7 +39,9 @@ func FuzzFields(f *testing.F) {
 		for name, o := range fields {
 			_, _ = r.Keys(name)
 			_, _ = r.Texts(name)
-			_, _, _ = r.Text(name), r.Float(name, 0), r.Bool(name, false)
+			_ = r.Text(name)
+			_ = r.Float(name, 0)
+			_ = r.Bool(name, false)
 			_ = r.Duration(name, 0)
 			_, _ = dump.Decode(o.Raw)
 			c, err := Extract(o)

@@ -25,7 +25,8 @@ func CompletePrefix(text string) (string, error) {
 	if text == "" {
 		return "", nil
 	}
-	if text = "/" + text; !prefixPattern().MatchString(text) {
+	text = "/" + text
+	if !prefixPattern().MatchString(text) {
 		return "", fmt.Errorf("invalid dashboard prefix %q: must be a path such as /foo, containing only letters, digits, -, ., _ and ~", text)
 	}
 	return text, nil

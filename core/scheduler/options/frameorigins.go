@@ -21,7 +21,7 @@ var originHost = lazyregexp.New(`^[a-z0-9-]+(\.[a-z0-9-]+)*\.?(:\d{1,5})?$`)
 // becomes http://localhost:8888.
 func CompleteOrigin(text string) (string, error) {
 	u, err := url.Parse(strings.ToLower(strings.TrimSpace(text)))
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || !originHost().MatchString(u.Host) {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || !originHost().MatchString(u.Host) {
 		text, _, _ = strings.Cut(text, "?") // Jupyter prints its URL with its token
 		return "", fmt.Errorf("invalid origin %q: must be http:// or https:// and one host name or IPv4 address, such as http://localhost:8888", text)
 	}

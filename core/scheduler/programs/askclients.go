@@ -45,7 +45,8 @@ func (p *Programs) ask(ctx context.Context, id, executable string) error {
 	defer p.mu.Unlock()
 	if err != nil { // this worker may have left; let another one retry
 		if e := p.entries[id]; e != nil && e.question == q {
-			e.question, e.askedAt = nil, time.Time{}
+			e.question = nil
+			e.askedAt = time.Time{}
 		}
 	} else {
 		q.sentTo(clients)
@@ -66,18 +67,22 @@ func (p *Programs) nextQuestion(id, executable string) (*question, error) {
 	if u := p.uploads[executable]; u != nil && time.Since(u.lastPiece) < answerTimeout { // an upload is in progress
 		return nil, nil
 	}
-	now, q := time.Now(), e.question
+	now := time.Now()
+	q := e.question
 	switch {
 	case q == nil:
 		q = &question{first: now}
-		e.question, e.askedAt = q, now
+		e.question = q
+		e.askedAt = now
 	case q.isAnswered() || now.Sub(q.first) > answerTimeout:
 		e.question = nil
 		return nil, q.failure(id)
 	case now.Sub(q.last) < repeatAfter:
 		return nil, nil
 	}
-	q.last, q.waitingFor, q.early = now, nil, nil
+	q.last = now
+	q.waitingFor = nil
+	q.early = nil
 	return q, nil
 }
 

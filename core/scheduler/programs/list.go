@@ -35,7 +35,7 @@ func (p *Programs) List() []delivery.Info {
 			}
 			i.Platforms = append(i.Platforms, platform)
 			i.Size += x.Size
-			i.Stored = i.Stored || err == nil && store.Has(x.ID)
+			i.Stored = i.Stored || (err == nil && store.Has(x.ID))
 		}
 		list = append(list, i)
 	}
@@ -51,7 +51,7 @@ func (p *Programs) List() []delivery.Info {
 func (p *Programs) Remove(name string) (delivery.Info, error) {
 	var found []delivery.Info
 	for _, i := range p.List() {
-		if i.Name == name || len(name) >= minShortID && strings.HasPrefix(i.ID, name) {
+		if i.Name == name || (len(name) >= minShortID && strings.HasPrefix(i.ID, name)) {
 			found = append(found, i)
 		}
 	}

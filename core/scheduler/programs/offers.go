@@ -28,7 +28,7 @@ func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*
 		return &delivery.OfferReply{}, nil
 	}
 	needed, err := p.neededLater(ctx, m)
-	if err != nil || m.Leaving && len(needed) == 0 {
+	if err != nil || (m.Leaving && len(needed) == 0) {
 		return &delivery.OfferReply{}, err
 	}
 	var reply *delivery.OfferReply

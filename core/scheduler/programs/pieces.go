@@ -130,5 +130,7 @@ func (c *pieceCache) clear() {
 	if c.idle != nil {
 		c.idle.Stop()
 	}
-	c.pieces, c.order, c.idle = nil, nil, nil
+	c.pieces = nil
+	c.order = nil
+	c.idle = nil
 }

@@ -112,7 +112,8 @@ func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindRe
 	}
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
-	start, platform := time.Now(), m.OS+"/"+m.Arch
+	start := time.Now()
+	platform := m.OS + "/" + m.Arch
 	p.wait(m.Program, platform, 1)
 	defer p.wait(m.Program, platform, -1)
 	for {
@@ -177,7 +178,8 @@ func (p *Programs) wait(id, platform string, change int) {
 		e = &entry{id: id, waiting: map[string]int{}}
 		p.entries[id] = e
 	}
-	if e.waiting[platform] += change; e.waiting[platform] <= 0 {
+	e.waiting[platform] += change
+	if e.waiting[platform] <= 0 {
 		delete(e.waiting, platform)
 	}
 	if len(e.waiting) == 0 && e.since.IsZero() {

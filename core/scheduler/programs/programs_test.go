@@ -60,10 +60,12 @@ func TestInterruptedUploadContinues(t *testing.T) {
 		c := newCluster(t, options.Programs{})
 		x := c.addClient("a")
 		ctx, end := context.WithCancel(t.Context())
-		call, pieces := x.Call, 0
+		call := x.Call
+		pieces := 0
 		x.Call = func(ctx context.Context, request wire.Msg, reply wire.Body) error {
 			if u, ok := request.(*delivery.Upload); ok && len(u.Data) > 0 {
-				switch pieces++; pieces {
+				pieces++
+				switch pieces {
 				case 2:
 					return errors.New("the connection is lost for a moment")
 				case 4:

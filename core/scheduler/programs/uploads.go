@@ -68,7 +68,8 @@ func (p *Programs) Upload(ctx context.Context, m *delivery.Upload) (*delivery.Up
 	}
 	piece, err := delivery.Decompress(m.Data)
 	if len(m.Data) == 0 {
-		piece, err = nil, nil
+		piece = nil
+		err = nil
 	}
 	if err != nil {
 		return nil, err
@@ -145,7 +146,8 @@ func (p *Programs) endUpload(id string, failure error) {
 	delete(p.uploads, id)
 	for _, e := range p.entries {
 		if failure != nil && slices.ContainsFunc(e.executables, func(x delivery.Executable) bool { return x.ID == id }) {
-			e.failure, e.failedAt = failure, time.Now()
+			e.failure = failure
+			e.failedAt = time.Now()
 		}
 	}
 	p.changed.Notify()

@@ -13,9 +13,11 @@ import (
 
 func TestCoordinationStateIsConverted(t *testing.T) {
 	x, task := wire.StrKey("x"), wire.StrKey("task")
-	ann, anonymous := savedOwner{Client: "ann", Conn: 1, Host: "h"}, savedOwner{Conn: 2, Host: "h"}
+	ann := savedOwner{Client: "ann", Conn: 1, Host: "h"}
+	anonymous := savedOwner{Conn: 2, Host: "h"}
 	var value savedItem
-	value.Value.Raw, value.Value.Frames = []byte{1}, [][]byte{{2}}
+	value.Value.Raw = []byte{1}
+	value.Value.Frames = [][]byte{{2}}
 	var file bytes.Buffer
 	err := gob.NewEncoder(&file).Encode(savedCoordination{
 		Queues:     []savedQueue{{Name: x, Max: 2, Items: []savedItem{{Key: task}, value}, Users: map[savedOwner]int{ann: 2, anonymous: 1}}},
@@ -31,7 +33,8 @@ func TestCoordinationStateIsConverted(t *testing.T) {
 	if err := gob.NewDecoder(&file).Decode(&saved); err != nil {
 		t.Fatal(err)
 	}
-	client, host := record.Owner{Client: "ann"}, record.Owner{Host: "h"}
+	client := record.Owner{Client: "ann"}
+	host := record.Owner{Host: "h"}
 	item := record.Item{Value: record.Value{Raw: []byte{1}, Frames: [][]byte{{2}}}}
 	want := []record.Record{
 		record.Queues.Put(string(x), record.Queue{Max: 2, Users: []record.User{{Owner: host, Count: 1}, {Owner: client, Count: 2}}}),

@@ -56,7 +56,8 @@ func ReadOld(given string, journal *record.State, addresses ...string) (*Old, er
 		if err != nil {
 			return nil, fmt.Errorf("read the previous scheduler's state in %s: %w; to start without it, move the file away", path, err)
 		}
-		old, id := &Old{Path: path, Saved: s.Saved}, strconv.FormatUint(sum, 16)
+		old := &Old{Path: path, Saved: s.Saved}
+		id := strconv.FormatUint(sum, 16)
 		if _, converted := record.Migrations.Get(journal, id); !converted {
 			old.Records = append(s.records(), record.Migrations.Put(id, true))
 		}
@@ -129,7 +130,8 @@ func decode(f *io.SectionReader) (*savedState, error) {
 			if _, err := io.ReadFull(r, b); err != nil {
 				return nil, err
 			}
-			if spec := &t.Task.Definition.RunSpec; i == 0 {
+			spec := &t.Task.Definition.RunSpec
+			if i == 0 {
 				spec.Raw = b
 			} else {
 				spec.Frames = append(spec.Frames, b)

@@ -90,9 +90,13 @@ func TestStateFileIsConvertedOnce(t *testing.T) {
 
 func TestDefinitionsKeepTheirOrderAndDependencies(t *testing.T) {
 	s := savedState{tasks: make([]savedTask, 2)}
-	s.tasks[0].Definition.Key, s.tasks[0].PureData = "a", true
+	s.tasks[0].Definition.Key = "a"
+	s.tasks[0].PureData = true
 	b := &s.tasks[1]
-	b.Definition.Key, b.Definition.Dependencies, b.Priority, b.Clients = "b", []wire.Key{"a"}, [3]float64{-5, 2, 7}, []string{"c"}
+	b.Definition.Key = "b"
+	b.Definition.Dependencies = []wire.Key{"a"}
+	b.Priority = [3]float64{-5, 2, 7}
+	b.Clients = []string{"c"}
 	var journal record.State
 	journal.Apply(s.records()...)
 	tasks := journal.Tasks()

@@ -24,14 +24,17 @@ func (e environment) tlsConfig(u *url.URL) (*tls.Config, error) {
 		}
 		return pemFile{variable, path}
 	}
-	authority, certificate, key := file("CERTIFICATE"), file("CLIENT_CERTIFICATE"), file("CLIENT_KEY")
+	authority := file("CERTIFICATE")
+	certificate := file("CLIENT_CERTIFICATE")
+	key := file("CLIENT_KEY")
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if authority.path != "" {
 		data, err := authority.read()
 		if err != nil {
 			return nil, err
 		}
-		if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM(data) {
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM(data) {
 			return nil, fmt.Errorf("%s: %s contains no PEM certificate", authority.variable, authority.path)
 		}
 	}

@@ -62,8 +62,10 @@ type outcome struct {
 }
 
 func newClient(o *Options, version string) *client {
-	headers, u := o.headers.Clone(), *o.url
-	if password, _ := u.User.Password(); u.User != nil && headers.Get("Authorization") == "" {
+	headers := o.headers.Clone()
+	u := *o.url
+	password, _ := u.User.Password()
+	if u.User != nil && headers.Get("Authorization") == "" {
 		headers.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(u.User.Username()+":"+password)))
 	}
 	redactor := newRedactor(&u, headers)
@@ -112,7 +114,7 @@ func checkRedirect(r *http.Request, via []*http.Request) error {
 	from, to := via[len(via)-1].URL, r.URL
 	sameOrigin := to.Scheme == from.Scheme && to.Host == from.Host
 	upgrade := from.Scheme == "http" && to.Scheme == "https" && to.Hostname() == from.Hostname()
-	if r.Method != http.MethodPost || !sameOrigin && !upgrade || len(via) > maxRedirects {
+	if r.Method != http.MethodPost || (!sameOrigin && !upgrade) || len(via) > maxRedirects {
 		return http.ErrUseLastResponse
 	}
 	return nil
@@ -132,7 +134,8 @@ func (c *client) exchange(ctx context.Context, body []byte) outcome {
 	if err != nil {
 		return outcome{message: err.Error()}
 	}
-	request.Header, request.Host = c.headers.Clone(), c.headers.Get("Host")
+	request.Header = c.headers.Clone()
+	request.Host = c.headers.Get("Host")
 	response, err := c.http.Do(request)
 	if err != nil {
 		if urlErr, ok := errors.AsType[*url.Error](err); ok {
@@ -220,7 +223,8 @@ func printable(s string) string {
 
 // truncate returns s as valid UTF-8 of at most limit bytes.
 func truncate(s string, limit int) string {
-	if s = strings.ToValidUTF8(s[:min(len(s), limit+utf8.UTFMax)], "\uFFFD"); len(s) > limit {
+	s = strings.ToValidUTF8(s[:min(len(s), limit+utf8.UTFMax)], "\uFFFD")
+	if len(s) > limit {
 		return strings.ToValidUTF8(s[:limit-len("…")], "") + "…"
 	}
 	return s

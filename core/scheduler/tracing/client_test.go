@@ -176,7 +176,7 @@ func FuzzResponse(f *testing.F) {
 			Header: http.Header{"Content-Type": {contentType}, "Retry-After": {header}, "Location": {header}},
 		})
 		shown := printable(out.message)
-		if out.accepted && (code/100 != 2 || out.retry) || !out.accepted && shown == "" || out.rejected < 0 ||
+		if (out.accepted && (code/100 != 2 || out.retry)) || (!out.accepted && shown == "") || out.rejected < 0 ||
 			out.retryAfter < 0 || out.retryAfter > maxRetryAfter || !utf8.ValidString(shown) || strings.ContainsAny(shown, "\n\r\x1b") {
 			t.Errorf("%+v", out)
 		}

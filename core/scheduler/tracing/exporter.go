@@ -154,7 +154,7 @@ func (e *Exporter) deliver(ctx context.Context, closing <-chan struct{}, body []
 		e.failures++
 		e.throttled = time.Now().Add(last.retryAfter)
 		e.backoffEnd = time.Now().Add(max(delay, last.retryAfter))
-		if ctx.Err() != nil || lastAttempt && last.retryAfter == 0 {
+		if ctx.Err() != nil || (lastAttempt && last.retryAfter == 0) {
 			break
 		}
 		if e.backoffEnd.After(deadline) {
@@ -175,7 +175,8 @@ func (e *Exporter) pause(ctx context.Context, closing <-chan struct{}) bool {
 		select {
 		case <-time.After(d):
 		case <-closing:
-			if d = time.Until(e.throttled); d >= closeTimeout || wait.Sleep(ctx, d) != nil {
+			d = time.Until(e.throttled)
+			if d >= closeTimeout || wait.Sleep(ctx, d) != nil {
 				return false
 			}
 		}
@@ -218,7 +219,8 @@ func (e *Exporter) warn(message, reason string, dropped int) {
 		w = &warning{}
 		e.warnings[message] = w
 	}
-	w.reason, w.dropped = reason, w.dropped+dropped
+	w.reason = reason
+	w.dropped = w.dropped + dropped
 	if time.Since(w.logged) >= warnInterval {
 		e.write(message, w)
 	}
@@ -226,5 +228,6 @@ func (e *Exporter) warn(message, reason string, dropped int) {
 
 func (e *Exporter) write(message string, w *warning) {
 	e.log.Warn(message, "url", RedactEndpoint(e.client.url), "error", w.reason, "dropped", w.dropped)
-	w.logged, w.dropped = time.Now(), 0
+	w.logged = time.Now()
+	w.dropped = 0
 }

@@ -54,7 +54,10 @@ func simulate(t *testing.T, handler http.HandlerFunc, env ...string) *simulation
 	s.client.http.Transport = s
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
-	go func() { s.Run(ctx); close(done) }()
+	go func() {
+		s.Run(ctx)
+		close(done)
+	}()
 	s.stop = func() time.Duration {
 		start := time.Now()
 		cancel()
@@ -65,9 +68,11 @@ func simulate(t *testing.T, handler http.HandlerFunc, env ...string) *simulation
 }
 
 func (s *simulation) RoundTrip(r *http.Request) (*http.Response, error) {
-	s.times, s.requests = append(s.times, time.Now()), append(s.requests, readSpans(s.t, r))
+	s.times = append(s.times, time.Now())
+	s.requests = append(s.requests, readSpans(s.t, r))
 	w := httptest.NewRecorder()
-	if s.handler(w, r); r.Context().Err() != nil {
+	s.handler(w, r)
+	if r.Context().Err() != nil {
 		return nil, r.Context().Err()
 	}
 	return w.Result(), nil
@@ -88,13 +93,15 @@ func TestRetriesBackOffWithJitterUntilTheExportTimeout(t *testing.T) {
 			s := simulate(t, respond(code, "", "Retry-After", "0"))
 			s.addRuns(3, time.Hour)
 			s.stop()
-			want, jittered := firstBackoff, false
+			want := firstBackoff
+			jittered := false
 			for i := 1; i < len(s.times); i++ {
 				gap := s.times[i].Sub(s.times[i-1])
 				if gap < want*3/4 || gap > want*5/4 || !proto.Equal(s.requests[i][0], s.requests[0][0]) {
 					t.Errorf("%d: retry %d came after %s, want the same spans after about %s", code, i, gap, want)
 				}
-				want, jittered = min(2*want, maxBackoff), jittered || gap != want
+				jittered = jittered || gap != want
+				want = min(2*want, maxBackoff)
 			}
 			total := s.times[len(s.times)-1].Sub(s.times[0])
 			if log := s.output.String(); !jittered || total < 4*time.Minute || total > 5*time.Minute ||
@@ -162,7 +169,8 @@ func TestShutdownIsBoundedAndCountsLostSpans(t *testing.T) {
 			s := simulate(t, test.handler, otlp+"TIMEOUT=0", "OTEL_BSP_MAX_QUEUE_SIZE=10", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE=4")
 			s.addRuns(4, 500*time.Millisecond)
 			s.addRuns(17, 0)
-			took, log := s.stop(), s.output.String()
+			took := s.stop()
+			log := s.output.String()
 			if took > test.most || len(s.requests) != test.requests || !strings.Contains(log, "dropped=14") || !strings.Contains(log, "dropped=7") {
 				t.Errorf("%s: took %s and %d requests; log:\n%s", name, took, len(s.requests), log)
 			}

@@ -53,7 +53,7 @@ func CheckEndpoint(endpoint string) error {
 
 func parseEndpoint(endpoint string) (*url.URL, error) {
 	u, err := url.Parse(endpoint)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" {
+	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || u.Host == "" {
 		return nil, fmt.Errorf("must be the URL of an OTLP/HTTP collector, such as http://localhost:4318, or %s", Off)
 	}
 	return u, nil
@@ -64,7 +64,8 @@ func parseEndpoint(endpoint string) (*url.URL, error) {
 func RedactEndpoint(endpoint string) string {
 	shown := endpoint
 	if i := strings.IndexAny(endpoint, "?#"); i >= 0 {
-		if shown = endpoint[:i]; strings.Contains(endpoint[i:], "@") {
+		shown = endpoint[:i]
+		if strings.Contains(endpoint[i:], "@") {
 			return secrets.Redacted
 		}
 	}
@@ -100,10 +101,12 @@ func (e environment) endpoint(configured string) (*url.URL, error) {
 		return nil, nil
 	}
 	name, endpoint := e.first(exporterVariables("ENDPOINT"))
-	exporter, disabledBy := e.exporter(), ""
+	exporter := e.exporter()
+	disabledBy := ""
 	switch {
 	case configured != "":
-		name, endpoint = "scheduler.otlp-endpoint", configured
+		name = "scheduler.otlp-endpoint"
+		endpoint = configured
 	case endpoint == "" && exporter == "otlp":
 		endpoint = "http://localhost:4318"
 	case endpoint == "", endpoint == Off:
@@ -136,7 +139,9 @@ func (e environment) endpoint(configured string) (*url.URL, error) {
 		withPath := func(base string) string {
 			return strings.TrimSuffix(strings.TrimSuffix(base, "/"), "/v1/traces") + "/v1/traces"
 		}
-		u.Path, u.RawPath = withPath(u.Path), withPath(u.EscapedPath())
+		escaped := u.EscapedPath()
+		u.Path = withPath(u.Path)
+		u.RawPath = withPath(escaped)
 	}
 	return u, nil
 }
@@ -145,16 +150,19 @@ func (e environment) endpoint(configured string) (*url.URL, error) {
 // other exporters, and "" if it selects nothing.
 func (e environment) exporter() string {
 	const name = "OTEL_TRACES_EXPORTER"
-	selected, unsupported := "", false
+	selected := ""
+	unsupported := false
 	for item := range strings.SplitSeq(strings.ToLower(e.get(name)), ",") {
-		switch item = strings.TrimSpace(item); item {
+		item = strings.TrimSpace(item)
+		switch item {
 		case "":
 		case "otlp":
 			selected = item
 		case "none":
 			selected = cmp.Or(selected, item)
 		case "zipkin", "jaeger", "console", "logging", "otlp/stdout":
-			selected, unsupported = cmp.Or(selected, "none"), true
+			selected = cmp.Or(selected, "none")
+			unsupported = true
 		default:
 			unsupported = true
 		}

@@ -73,7 +73,7 @@ func TestTheEndpointComesFromTheOptionOrTheEnvironment(t *testing.T) {
 	} {
 		t.Run(test.endpoint+" "+test.env, func(t *testing.T) {
 			o, _, log := configure(test.endpoint, strings.Fields(test.env)...)
-			if (o == nil) != (test.want == "") || o != nil && o.url.String() != test.want {
+			if (o == nil) != (test.want == "") || (o != nil && o.url.String() != test.want) {
 				t.Errorf("got %+v, want the URL %q", o, test.want)
 			}
 			if test.warning == "" {
@@ -129,9 +129,13 @@ func FuzzEnvironment(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, value string) {
-		got, want := map[string]string{}, map[string]string{"k" + value: value}
+		got := map[string]string{}
+		want := map[string]string{"k" + value: value}
 		escaped := strings.ReplaceAll(url.QueryEscape(value), "+", "%20")
-		invalid := parsePairs("k"+escaped+"="+escaped, func(k, v string) bool { got[k] = v; return true })
+		invalid := parsePairs("k"+escaped+"="+escaped, func(k, v string) bool {
+			got[k] = v
+			return true
+		})
 		if len(invalid) > 0 || !maps.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}

@@ -39,10 +39,11 @@ func (q *queue) add(graphs []state.GraphSpan, runs []state.RunSpan, sampled func
 		case n > q.limit-q.runSpans:
 			q.dropped += n
 		default:
-			q.runs, q.runSpans = append(q.runs, runs[i]), q.runSpans+n
+			q.runs = append(q.runs, runs[i])
+			q.runSpans = q.runSpans + n
 		}
 	}
-	if after := len(q.graphs) + q.runSpans; before == 0 && after > 0 || after >= q.batch || q.dropped > 0 {
+	if after := len(q.graphs) + q.runSpans; (before == 0 && after > 0) || after >= q.batch || q.dropped > 0 {
 		select {
 		case q.wake <- struct{}{}:
 		default:
@@ -62,7 +63,8 @@ func (q *queue) take() (graphs []state.GraphSpan, runs []state.RunSpan) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	graphs = shift(&q.graphs, min(len(q.graphs), q.batch))
-	spans, n := len(graphs), 0
+	spans := len(graphs)
+	n := 0
 	for ; n < len(q.runs) && (spans == 0 || spans+spanCount(&q.runs[n]) <= q.batch); n++ {
 		spans += spanCount(&q.runs[n])
 	}
@@ -75,7 +77,9 @@ func (q *queue) discard() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n := len(q.graphs) + q.runSpans
-	q.graphs, q.runs, q.runSpans = nil, nil, 0
+	q.graphs = nil
+	q.runs = nil
+	q.runSpans = 0
 	return n
 }
 
@@ -83,7 +87,8 @@ func (q *queue) discard() int {
 func (q *queue) takeDropped() (n int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	n, q.dropped = q.dropped, 0
+	n = q.dropped
+	q.dropped = 0
 	return n
 }
 

@@ -76,7 +76,8 @@ func newEncoder(o *Options, ids ids, version string) *encoder {
 // request encodes the first n spans: as many as fit in one request, and at least one.
 func (e *encoder) request(spans []*tracepb.Span) (body []byte, n int, err error) {
 	for size := 0; n < min(len(spans), e.options.batchSize); n++ {
-		if size += proto.Size(spans[n]); size > maxRequestSize && n > 0 {
+		size += proto.Size(spans[n])
+		if size > maxRequestSize && n > 0 {
 			break
 		}
 	}
@@ -140,7 +141,8 @@ func (e *encoder) runSpans(r *state.RunSpan) []*tracepb.Span {
 	spans := []*tracepb.Span{run}
 	for _, p := range r.Phases {
 		start, stop := uint64(p.Start*1e9), uint64(p.Stop*1e9)
-		run.StartTimeUnixNano, run.EndTimeUnixNano = min(run.StartTimeUnixNano, start), max(run.EndTimeUnixNano, stop)
+		run.StartTimeUnixNano = min(run.StartTimeUnixNano, start)
+		run.EndTimeUnixNano = max(run.EndTimeUnixNano, stop)
 		if len(r.Phases) > 1 {
 			spans = append(spans, &tracepb.Span{
 				TraceId: run.TraceId, SpanId: newSpanID(), ParentSpanId: run.SpanId, Name: valid(p.Action), Kind: run.Kind,
@@ -149,7 +151,8 @@ func (e *encoder) runSpans(r *state.RunSpan) []*tracepb.Span {
 		}
 	}
 	if len(r.Phases) == 0 {
-		run.StartTimeUnixNano, run.EndTimeUnixNano = uint64(r.At.UnixNano()), uint64(r.At.UnixNano())
+		run.StartTimeUnixNano = uint64(r.At.UnixNano())
+		run.EndTimeUnixNano = uint64(r.At.UnixNano())
 	}
 	return spans
 }

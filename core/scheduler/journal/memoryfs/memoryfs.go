@@ -51,7 +51,8 @@ func New(files map[string][]byte) *FS {
 func (m *FS) SetFaults(capacity int, hook func(op, name string) error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.capacity, m.hook = capacity, hook
+	m.capacity = capacity
+	m.hook = hook
 }
 
 // Crash is a way in which a process stops writing.
@@ -68,12 +69,14 @@ const (
 func (m *FS) After(c Crash) map[string][]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	files, names := map[string][]byte{}, m.names
+	files := map[string][]byte{}
+	names := m.names
 	if c == LostAll {
 		names = m.durable
 	}
 	for name, f := range names {
-		if files[name] = f.synced; c == Killed {
+		files[name] = f.synced
+		if c == Killed {
 			files[name] = f.data
 		}
 	}
@@ -154,7 +157,10 @@ func (m *FS) Stat(name string) error { return m.with("stat", name, func(*file) {
 
 // Truncate implements journal.FileSystem.
 func (m *FS) Truncate(name string, size int64) error {
-	return m.with("truncate", name, func(f *file) { f.data, f.synced = f.data[:size:size], f.data[:size:size] })
+	return m.with("truncate", name, func(f *file) {
+		f.data = f.data[:size:size]
+		f.synced = f.data
+	})
 }
 
 // Rename implements journal.FileSystem.
@@ -202,10 +208,12 @@ func (f *file) ReadAt(b []byte, offset int64) (n int, err error) {
 
 func (f *file) Write(b []byte) (n int, err error) {
 	err = f.fs.do("write", f.name, func() error {
-		if n = len(b); f.fs.capacity > 0 {
+		n = len(b)
+		if f.fs.capacity > 0 {
 			n = max(min(n, f.fs.capacity-f.fs.used()), 0)
 		}
-		if f.data = append(f.data, b[:n]...); n < len(b) {
+		f.data = append(f.data, b[:n]...)
+		if n < len(b) {
 			return syscall.ENOSPC
 		}
 		return nil

@@ -35,7 +35,8 @@ func (x *taskIndex) find(k wire.Key, add bool) *Task {
 	if 2*len(x.order) >= len(x.slots) {
 		x.rebuild(2 * len(x.order))
 	}
-	hash, mask := uint32(maphash.String(seed, string(k))), uint32(len(x.slots)-1)
+	hash := uint32(maphash.String(seed, string(k)))
+	mask := uint32(len(x.slots) - 1)
 	i := hash & mask
 	for ; x.slots[i].position != 0; i = (i + 1) & mask {
 		if s := x.slots[i]; s.hash == hash && x.order[s.position-1].Key == k {
@@ -50,8 +51,11 @@ func (x *taskIndex) find(k wire.Key, add bool) *Task {
 		x.spare = make([]Task, 32)
 	}
 	t := &x.spare[0]
-	t.Key, t.hash = k, hash
-	x.spare, x.last, x.order = x.spare[1:], len(x.order), append(x.order, t)
+	t.Key = k
+	t.hash = hash
+	x.spare = x.spare[1:]
+	x.last = len(x.order)
+	x.order = append(x.order, t)
 	x.slots[i] = slot{hash, uint32(len(x.order))}
 	return t
 }

@@ -28,7 +28,8 @@ func (s *State) Records() []Record {
 		for n < len(rest) && rest[n].Graph == rest[0].Graph {
 			n++
 		}
-		records, rest = append(records, define(rest[:n])), rest[n:]
+		records = append(records, define(rest[:n]))
+		rest = rest[n:]
 	}
 	var want *Want
 	for _, t := range tasks {

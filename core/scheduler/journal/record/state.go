@@ -30,7 +30,7 @@ type Task struct {
 
 // Dependencies returns the keys of the tasks that t needs in order to run.
 func (t *Task) Dependencies() []wire.Key {
-	if t.Definition == nil || t.Amendment != nil && t.Amendment.Lost != "" {
+	if t.Definition == nil || (t.Amendment != nil && t.Amendment.Lost != "") {
 		return nil
 	}
 	return t.Definition.Dependencies
@@ -49,14 +49,19 @@ func (s *State) task(k wire.Key) *Task { return s.find(k, true) }
 func (r *Graph) apply(s *State) {
 	for i := range r.Tasks {
 		t := s.task(r.Tasks[i].Key)
-		t.Definition, t.Graph, t.Amendment, t.index = &r.Tasks[i], r, nil, int32(i)
+		t.Definition = &r.Tasks[i]
+		t.Graph = r
+		t.Amendment = nil
+		t.index = int32(i)
 	}
 }
 
 func (r *Data) apply(s *State) {
 	for _, k := range r.Keys {
 		t := s.task(k)
-		t.Definition, t.Graph, t.Amendment = nil, nil, nil
+		t.Definition = nil
+		t.Graph = nil
+		t.Amendment = nil
 	}
 }
 
@@ -103,7 +108,8 @@ func (r *Amend) apply(s *State) {
 func (s *State) Tasks() []*Task {
 	var stack []*Task
 	for _, t := range s.order {
-		if t.reached = len(t.Clients) > 0; t.reached {
+		t.reached = len(t.Clients) > 0
+		if t.reached {
 			stack = append(stack, t)
 		}
 	}
@@ -112,7 +118,8 @@ func (s *State) Tasks() []*Task {
 		stack = stack[:len(stack)-1]
 		for _, k := range t.Dependencies() {
 			if d := s.task(k); !d.reached {
-				d.reached, stack = true, append(stack, d)
+				d.reached = true
+				stack = append(stack, d)
 			}
 		}
 	}
@@ -123,7 +130,8 @@ func (s *State) Tasks() []*Task {
 		}
 		return !t.reached
 	})
-	if s.kept = len(s.order); s.kept < before {
+	s.kept = len(s.order)
+	if s.kept < before {
 		s.rebuild(2 * min(before, max(2*s.kept, minTrim)))
 	}
 	return s.order

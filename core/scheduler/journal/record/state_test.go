@@ -13,10 +13,12 @@ import (
 // The model knows only who wants what, which shows lost lookups and lists that are wrongly shared.
 func TestRandomRecordsAddUpAndSurviveSnapshots(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
-	s, model := &State{}, map[wire.Key][]string{}
+	s := &State{}
+	model := map[wire.Key][]string{}
 	for round := range 50 {
 		for range 200 {
-			client, first := fmt.Sprint(r.IntN(3)), r.IntN(500)
+			client := fmt.Sprint(r.IntN(3))
+			first := r.IntN(500)
 			keys := []wire.Key{wire.IntKey(int64(first)), wire.IntKey(int64(first + 1))}
 			wants := r.IntN(3) == 0
 			if wants {
