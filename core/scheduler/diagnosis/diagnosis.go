@@ -23,8 +23,10 @@ const (
 	// it from earlier work.
 	workTime     = 5 * time.Minute
 	pauseSeconds = 30
+
 	// eventTime is how long crashes and failures continue to be reported.
 	eventTime = 10 * time.Minute
+
 	// endedAfter is how long the cluster must be idle before the work is considered finished.
 	endedAfter = 3 * time.Second
 )
@@ -58,15 +60,19 @@ func Latest(m *state.Machine, now time.Time) Diagnosis {
 	f := newFacts(m, now, afterLastPause(m.Timeline(last.Add(-workTime), now)))
 	f.eventsSince = now.Add(-eventTime)
 	f.lately = " in the last 10 minutes"
+
 	work := m.Work()
 	f.workStart = work.Start()
 	f.goesOn = now.Sub(last) < endedAfter || len(m.History().Reading()) > 0
+
 	if len(f.steps) > 0 {
 		f.readRuns(time.Unix(f.steps[0].Start, 0))
 	}
+
 	d := f.diagnose()
 	if !f.goesOn && len(f.steps) > 0 {
-		d.Reasons = append(d.Reasons, status.NewReason("ended", status.Note, "the cluster is idle; timings refer to work that finished %v ago",
+		d.Reasons = append(d.Reasons, status.NewReason("ended", status.Note,
+			"the cluster is idle; timings refer to work that finished %v ago",
 			units.FormatDuration(now.Sub(last).Truncate(time.Second))))
 	}
 	return d
@@ -78,6 +84,7 @@ func Since(m *state.Machine, since, now time.Time) Diagnosis {
 	for len(steps) > 0 && steps[0].Quiet() {
 		steps = steps[1:]
 	}
+
 	f := newFacts(m, now, steps)
 	f.eventsSince = since
 	f.readRuns(since)
@@ -104,19 +111,23 @@ func afterLastPause(steps []history.Step) []history.Step {
 			pause = 0
 			continue
 		}
+
 		pause += steps[i].Length()
 		if pause >= pauseSeconds && start < len(steps) {
 			break
 		}
 	}
+
 	return steps[start:]
 }
 
 func (f *facts) diagnose() Diagnosis {
 	speeds := map[string]Speed{}
 	whole := sumSteps(f.steps)
-	reasons := slices.Concat(f.unrunnable(), f.exits(), f.slowWorkers(speeds), f.threadTime(whole), f.memory(), f.failures())
+	reasons := slices.Concat(f.unrunnable(), f.exits(), f.slowWorkers(speeds), f.threadTime(whole),
+		f.memory(), f.failures())
 	Sort(reasons)
+
 	d := Diagnosis{Reasons: reasons, Speeds: speeds, Seconds: whole.span, Shares: map[string]float64{}}
 	for kind, k := range whole.kinds {
 		d.Shares[kind] = fraction(k.Compute, whole.compute)
@@ -150,6 +161,7 @@ func (f *facts) unrunnable() (reasons []status.Reason) {
 		if h.Missing == "" || len(f.workers) == 0 || len(reasons) == maxOfOneSort {
 			continue
 		}
+
 		example := status.Part{Text: h.Prefix, Page: TaskPage(h.Example.Short())}
 		if batch := f.m.BatchOf(h.Example); batch != "" {
 			example.Text = state.BatchProgramPrefix + batch
@@ -163,6 +175,7 @@ func (f *facts) unrunnable() (reasons []status.Reason) {
 				WithAdvice("Start a matching worker, or submit the tasks without this restriction."))
 		}
 	}
+
 	return reasons
 }
 
@@ -171,12 +184,15 @@ func (f *facts) failures() []status.Reason {
 	if len(groups) == 0 {
 		return nil
 	}
+
 	g := slices.MaxFunc(groups, func(a, b status.ErrorGroup) int { return cmp.Compare(a.Count, b.Count) })
 	const page = "info/main/exceptions.html"
-	r := status.NewReason("failures", status.Slow, "%v tasks failed %v", kindPart(g.Kind), status.Part{Text: units.Count(int(g.Count), "time"), Page: page})
+	r := status.NewReason("failures", status.Slow, "%v tasks failed %v",
+		kindPart(g.Kind), status.Part{Text: units.Count(int(g.Count), "time"), Page: page})
 	if g.First.Before(f.eventsSince) { // the count is not limited to the period
 		r = r.And(" in the last %v", units.FormatDuration(f.now.Sub(g.First).Truncate(time.Second)))
 	}
+
 	r = r.And(", most recently with: %v", secrets.RedactText(g.Latest[0].Message))
 	if len(groups) > 1 {
 		r = r.And(" (and %v)", status.Part{Text: units.Count(len(groups)-1, "other error"), Page: page})

@@ -28,6 +28,7 @@ func TestAHealthyClusterHasOnlyNotes(t *testing.T) {
 	if reasons := Latest(c.m, c.now).Reasons; len(reasons) > 0 {
 		t.Errorf("before the first task: %v", reasons)
 	}
+
 	c.submit("load", 400, work{seconds: 0.1, bytes: 1 << 20})
 	c.submit("train", 400, work{seconds: 0.9, bytes: 1 << 10})
 	c.wait(30)
@@ -63,14 +64,19 @@ func TestASlowWorkerIsNamedWithItsCause(t *testing.T) {
 		"short of memory": {func(w *worker) { w.metrics.Memory = 900 << 20 }, 1, "it is low on memory"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := newCluster(t, 4, func(_ int, w *worker) { w.cores = test.others }, lastWorker(func(w *worker) { w.slowdown = 5 }), lastWorker(test.change))
+			c := newCluster(t, 4, func(_ int, w *worker) { w.cores = test.others },
+				lastWorker(func(w *worker) { w.slowdown = 5 }), lastWorker(test.change))
 			c.submit("load", 100, work{seconds: 0.05})
 			c.submit("features", 2000, work{seconds: 0.2})
 			c.wait(40)
-			r := c.says("slow-worker", "worker w3 takes 5.0 times as long as the others for the same task prefixes (features: typically 1s instead of 200ms)", test.why)
-			if r.Level != status.Problem || !slices.Contains(r.Parts, status.Part{Text: "w3", Page: "info/worker/tcp:%2F%2Fw3.html"}) {
+
+			r := c.says("slow-worker", "worker w3 takes 5.0 times as long as the others for the same task prefixes (features: typically 1s instead of 200ms)",
+				test.why)
+			if r.Level != status.Problem ||
+				!slices.Contains(r.Parts, status.Part{Text: "w3", Page: "info/worker/tcp:%2F%2Fw3.html"}) {
 				t.Errorf("%+v", r)
 			}
+
 			c.wait(3600)
 			if r := c.says("slow-worker", "w3"); r.Level != status.Slow {
 				t.Errorf("long after the work it is still a %s", r.Level)
@@ -126,6 +132,7 @@ func TestChanceMakesNoWorkerSlow(t *testing.T) {
 		for range 50 + 20*seed {
 			c.submit("search", 1, work{seconds: 0.3 * math.Exp(1.2*random.NormFloat64())})
 		}
+
 		for range 5 {
 			c.wait(3)
 			c.saysNot("slow-worker")
@@ -188,10 +195,12 @@ func TestResultsGoToDisk(t *testing.T) {
 		})
 		c.submit("sum", 40, work{seconds: 0.5}, c.submit("snapshot", 40, work{seconds: 0.01, bytes: 25 << 20})...)
 		c.wait(60)
+
 		if !spills {
 			c.saysOnly()
 			continue
 		}
+
 		c.says("spilling", "350 MiB of results spilled to disk on 2 workers due to memory pressure; disk I/O takes 50%")
 		c.says("most-memory", "snapshot results")
 	}
@@ -219,11 +228,13 @@ func TestTransfersOfOneKindTakeTheTime(t *testing.T) {
 				}
 			}
 		}
+
 		c.wait(100)
 		if seconds < 1 {
 			c.saysOnly()
 			continue
 		}
+
 		c.says("transfers", "% of thread time is spent waiting for transfers between workers, probably 95% of it for rotate results (100 MiB on average)")
 		if r, _ := c.reason("transfers"); r.Text < "45" || r.Text > "52" {
 			t.Errorf("half of the time is transfers: %s", r.Text)
@@ -268,10 +279,12 @@ func TestTheClientIsSlowToSubmit(t *testing.T) {
 			c := newCluster(t, 4)
 			c.every(test.every, func() { c.submit("score", 1, work{seconds: test.seconds}) })
 			c.wait(60.6)
+
 			if test.says == "" {
 				c.saysOnly()
 				return
 			}
+
 			c.says("slow-client", "is idle, probably because the client is submitting slowly", test.says)
 			c.saysOnly("slow-client")
 		})
@@ -283,12 +296,17 @@ func TestABatchsLimitIsNoSlowClient(t *testing.T) {
 	for i := range 20 {
 		key := wire.StrKey(fmt.Sprint("scans#3-", i))
 		c.work[key] = work{seconds: 1}
+
 		c.apply(state.AddBatchTasks{
-			Client: "batch-3", Batch: "scans", Limit: 1, Items: []*wire.BatchItem{{Attempt: 1}},
-			Tasks: []wire.TaskDef{{Key: key, RunSpec: wire.StringOpaque("spec")}},
+			Client: "batch-3",
+			Batch:  "scans",
+			Limit:  1,
+			Items:  []*wire.BatchItem{{Attempt: 1}},
+			Tasks:  []wire.TaskDef{{Key: key, RunSpec: wire.StringOpaque("spec")}},
 		})
 		c.wait(1)
 	}
+
 	c.says("batch-limit", "is idle because --limit lets scans#3 run only 1 task at a time")
 	c.saysOnly()
 }
@@ -309,6 +327,7 @@ func TestTasksAreTooShort(t *testing.T) {
 		c.latency = 0.01
 		c.submit("inc", 5000, work{seconds: seconds})
 		c.wait(10)
+
 		if !short {
 			c.saysOnly()
 			continue
@@ -361,10 +380,12 @@ func TestAReportIsAboutItsOwnTime(t *testing.T) {
 	c.submit("before", 400, work{seconds: 0.1})
 	c.wait(12)
 	c.workers[3].slowdown = 1
+
 	since := c.now.Add(-time.Millisecond)
 	c.apply(state.ReportBegins{})
 	c.submit("measured", 80, work{seconds: 0.5})
 	c.wait(10)
+
 	reasons := Since(c.m, since, c.now).Reasons
 	if len(reasons) != 1 || reasons[0].Text != "measured tasks take the most time: 100% of all compute time, over 80 runs averaging 500ms" {
 		t.Errorf("%+v", reasons)

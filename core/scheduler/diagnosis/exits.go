@@ -34,6 +34,7 @@ func (f *facts) exits() []status.Reason {
 			lost = append(lost, e)
 		}
 	}
+
 	return slices.Concat(f.losses(lost), f.schedulerRestarts(crashed, restarted), f.leaks(replaced), f.deaths(died))
 }
 
@@ -51,14 +52,21 @@ func countEvents(events []status.Event, noun string) string {
 
 // causeNames maps each of failure.Kinds that is a death to the words that follow its count.
 var causeNames = map[string]string{
-	"out-of-memory": "out of memory", "killed": "killed by a signal", "exited": "exited unexpectedly", failure.Frozen: "frozen",
-	failure.Preempted: "preempted", "host-lost": "on a lost host", "given-up": "unresponsive", "connection-lost": "disconnected",
+	"out-of-memory":   "out of memory",
+	"killed":          "killed by a signal",
+	"exited":          "exited unexpectedly",
+	failure.Frozen:    "frozen",
+	failure.Preempted: "preempted",
+	"host-lost":       "on a lost host",
+	"given-up":        "unresponsive",
+	"connection-lost": "disconnected",
 }
 
 func (f *facts) deaths(events []status.Event) []status.Reason {
 	if len(events) == 0 {
 		return nil
 	}
+
 	verb := "died"
 	counts := map[string]int{}
 	for _, e := range events {
@@ -67,15 +75,19 @@ func (f *facts) deaths(events []status.Event) []status.Reason {
 			verb = "died or disconnected"
 		}
 	}
+
 	r := status.NewReason("deaths", status.Problem, "%v %v%v",
 		status.Part{Text: countEvents(events, "process"), Page: "info/main/events.html?type=deaths"}, verb, f.lately)
 	if len(events) > 1 {
-		causes := slices.SortedFunc(maps.Keys(counts), func(a, b string) int { return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b)) })
+		causes := slices.SortedFunc(maps.Keys(counts), func(a, b string) int {
+			return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b))
+		})
 		for i, cause := range causes {
 			causes[i] = fmt.Sprint(counts[cause], " ", cause)
 		}
 		r = r.And(" (%v)", strings.Join(causes, ", "))
 	}
+
 	last := &events[len(events)-1]
 	return []status.Reason{r.And("; most recently, %v: %v", f.ago(last), secrets.RedactText(last.Text))}
 }
@@ -85,9 +97,13 @@ func (f *facts) leaks(events []status.Event) []status.Reason {
 	if len(events) == 0 {
 		return nil
 	}
+
 	last := &events[len(events)-1]
 	return []status.Reason{status.NewReason("memory-leak", status.Problem, "memory is probably leaking, which caused %v%v; most recently, %v: %v",
-		status.Part{Text: countEvents(events, "worker replacement"), Page: "info/main/events.html?type=deaths"}, f.lately, f.ago(last),
+		status.Part{
+			Text: countEvents(events, "worker replacement"),
+			Page: "info/main/events.html?type=deaths",
+		}, f.lately, f.ago(last),
 		secrets.RedactText(last.Text)).
 		WithAdvice("Look for caches and global variables that tasks or plugins keep filling, or raise the memory limit.")}
 }
@@ -101,12 +117,18 @@ func (f *facts) schedulerRestarts(crashed, planned []status.Event) (reasons []st
 		}
 		return status.Part{Text: text, Page: changesPage}
 	}
+
 	if len(crashed) > 0 {
-		reasons = append(reasons, status.NewReason("scheduler-crash", status.Problem, "the scheduler restarted after a crash or kill %v", when(crashed)).
+		reasons = append(reasons, status.NewReason("scheduler-crash", status.Problem,
+			"the scheduler restarted after a crash or kill %v",
+			when(crashed)).
 			WithAdvice("Check the previous scheduler's log, and whether its machine restarted or was short of memory."))
 	}
+
 	if len(planned) > 0 {
-		reasons = append(reasons, status.NewReason("scheduler-restart", status.Note, "the scheduler restarted after a clean stop %v", when(planned)))
+		reasons = append(reasons, status.NewReason("scheduler-restart", status.Note,
+			"the scheduler restarted after a clean stop %v",
+			when(planned)))
 	}
 	return reasons
 }

@@ -13,18 +13,26 @@ import (
 
 func TestDeathsAreCountedByCause(t *testing.T) {
 	c := newCluster(t, 6)
-	for i, exit := range []state.WorkerExit{{Signal: "killed", OOM: true}, {Signal: "killed"}, {Signal: "killed"}, {Signal: "killed", Reason: failure.Frozen}} {
+	for i, exit := range []state.WorkerExit{
+		{Signal: "killed", OOM: true},
+		{Signal: "killed"},
+		{Signal: "killed"},
+		{Signal: "killed", Reason: failure.Frozen},
+	} {
 		exit.Address = c.workers[i].Address
 		c.apply(state.RemoveWorker{Address: exit.Address})
 		c.apply(exit)
 	}
+
 	c.says("deaths", "4 processes died in the last 10 minutes (2 killed by a signal, 1 frozen, 1 out of memory)")
 	c.apply(state.RemoveWorker{Address: "tcp://w4"})
 	c.apply(state.Happened{Type: status.WorkerDied, Text: "stored by an earlier release"})
 	c.says("deaths", "6 processes died or disconnected", "1 disconnected", "1 of unknown cause")
+
 	for range history.MaxEvents {
 		c.apply(state.Happened{Type: status.WorkerDied})
 	}
+
 	c.says("deaths", "at least 500 processes died")
 	for _, kind := range failure.Kinds() {
 		if causeNames[kind] == "" && kind != failure.Replaced {
@@ -42,6 +50,7 @@ func TestAKillIsJudgedByTheLastMeasurement(t *testing.T) {
 		for _, c.workers[0].metrics.Memory = range []int64{1020 << 20, last} {
 			c.wait(1)
 		}
+
 		c.apply(state.RemoveWorker{Address: "tcp://w0"})
 		c.apply(state.WorkerExit{Address: "tcp://w0", Signal: "killed"})
 		if r := c.says("deaths"); !strings.HasSuffix(r.Text, want) {
@@ -53,6 +62,7 @@ func TestAKillIsJudgedByTheLastMeasurement(t *testing.T) {
 func TestALeakIsNamedWithItsReplacementsAndPrefix(t *testing.T) {
 	c := newCluster(t, 3)
 	c.wait(1)
+
 	for i, w := range c.workers[:2] {
 		for range 7 {
 			c.submit("leak", 1, work{seconds: 0.1, on: w.Name})
@@ -62,14 +72,17 @@ func TestALeakIsNamedWithItsReplacementsAndPrefix(t *testing.T) {
 			c.submit("innocent", 1, work{seconds: 0.1, on: w.Name})
 			c.wait(1)
 		}
+
 		c.apply(state.Retire{ID: int64(i + 1), Address: w.Address, Replaced: true, Timeout: time.Second})
 		c.apply(state.RemoveWorker{Address: w.Address, Expected: true})
 	}
+
 	r := c.says("memory-leak", "probably leaking, which caused 2 worker replacements in the last 10 minutes",
 		"worker w1 was replaced because 245 MiB of its memory were not results")
 	if r.Level != status.Problem || !strings.HasSuffix(r.Text, "grew mostly while it ran leak") {
 		t.Errorf("%+v", r)
 	}
+
 	c.saysNot("deaths")
 	c.wait(601)
 	c.saysNot("memory-leak")
@@ -81,6 +94,7 @@ func TestOnlyAnUnplannedSchedulerRestartIsAProblem(t *testing.T) {
 	c.wait(5)
 	c.says("scheduler-restart", "the scheduler restarted after a clean stop 5s ago")
 	c.saysOnly()
+
 	for range 2 {
 		c.apply(state.Happened{Type: status.Recovered, Cause: history.Crashed})
 		c.wait(5)

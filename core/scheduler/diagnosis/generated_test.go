@@ -17,7 +17,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-var clusters = flag.Uint64("clusters", 200, "number of healthy clusters to generate; each cause is planted in a twentieth as many")
+var clusters = flag.Uint64("clusters", 200,
+	"number of healthy clusters to generate; each cause is planted in a twentieth as many")
 
 // generated is a cluster whose shape and work follow from a seed.
 type generated struct {
@@ -35,6 +36,7 @@ func generate(t *testing.T, seed uint64) *generated {
 	g.latency = 0.001
 	g.startScheduler()
 	g.note("seed %d", seed)
+
 	for range 2 + g.IntN(4) {
 		g.addWorker()
 	}
@@ -90,9 +92,11 @@ func (g *generated) submitMixed() {
 		return scale / 4
 	})
 	g.note("%s submits %d tasks of shape %d around %.2fs", g.client, len(tasks), shape, scale)
+
 	switch shape {
 	case 2, 4: // the large tasks come last
 		slices.SortFunc(tasks, func(a, b work) int { return int(1e6 * (a.seconds - b.seconds)) })
+
 	case 5, 6: // one worker holds the large inputs, and the results reveal nothing
 		large := g.anyWorker()
 		loads := make([]work, len(tasks))
@@ -104,14 +108,17 @@ func (g *generated) submitMixed() {
 			}
 			loads[i] = work{seconds: 0.002, bytes: int64(tasks[i].seconds * 100e6), on: w.Name}
 		}
+
 		g.pinned = true
 		for i, key := range g.submitEach("load", loads) {
 			tasks[i].inputs = []wire.Key{key}
 		}
+
 		for g.m.Counts()[state.Queued] > 0 { // pinned tasks rightly count as restricted
 			g.wait(0.1)
 		}
 	}
+
 	g.submitEach("nap", tasks)
 }
 
@@ -150,10 +157,13 @@ func (g *generated) runHealthy() {
 	if g.IntN(2) == 0 {
 		g.client += "'"
 	}
+
 	g.readGraph(g.between(0, 0.3))
 	g.submitMixed()
+
 	for others := 0; g.busy(); {
 		g.wait(g.between(0.5, 4))
+
 		switch n := g.IntN(20); {
 		case n < 2 && len(g.alive()) < 8:
 			g.addWorker()
@@ -169,8 +179,10 @@ func (g *generated) runHealthy() {
 			g.client = g.client + "'"
 			g.submitMixed()
 		}
+
 		g.expectNothing(Latest(g.m, g.now))
 	}
+
 	g.releaseAll()
 }
 
@@ -182,6 +194,7 @@ func (g *generated) releaseAll() {
 		clear(w.has)
 	}
 	slices.Sort(keys)
+
 	for n := range len(g.client) {
 		g.apply(state.ClientReleasesKeys{Client: g.client[:n+1], Keys: keys})
 	}
@@ -190,6 +203,7 @@ func (g *generated) releaseAll() {
 
 func TestGeneratedHealthyClustersHaveNoFindings(t *testing.T) {
 	t.Parallel()
+
 	for seed := range *clusters {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			g := generate(t, seed)
@@ -278,6 +292,7 @@ var causes = map[string]func(g *generated) (code, words string){
 
 func TestAPlantedCauseIsTheOnlyFinding(t *testing.T) {
 	t.Parallel()
+
 	for name, plant := range causes {
 		for seed := range *clusters / 20 {
 			t.Run(fmt.Sprint(name, "/", seed), func(t *testing.T) {
@@ -285,8 +300,10 @@ func TestAPlantedCauseIsTheOnlyFinding(t *testing.T) {
 				g.runHealthy()
 				g.wait(g.between(0, 45))
 				g.note("planting: %s", name)
+
 				code, words := plant(g)
-				if found := g.findings(Latest(g.m, g.now)); len(found) != 1 || found[0].Code != code || !strings.Contains(found[0].Text, words) {
+				if found := g.findings(Latest(g.m, g.now)); len(found) != 1 || found[0].Code != code ||
+					!strings.Contains(found[0].Text, words) {
 					g.fail(fmt.Sprintf("want only %s with %q", code, words), found...)
 				}
 			})

@@ -15,12 +15,15 @@ const (
 	// highMemory is the fraction of its memory limit at which a worker starts spilling by
 	// default.
 	highMemory = 0.7
+
 	// muchUnmanaged is the fraction of the memory limit at which unmanaged memory is reported.
 	muchUnmanaged = 0.5
+
 	// minResults is the total result size at which memory use is reported. minDisk is the
 	// fraction of thread time at which disk I/O is reported.
 	minResults = 1 << 20
 	minDisk    = 0.01
+
 	// minSpilled is the size at which spilled results are reported. A worker that is short
 	// of memory for another reason also spills the few small results that it has.
 	minSpilled = 10 << 20
@@ -34,6 +37,7 @@ func (f *facts) memory() []status.Reason {
 		sizes[p.Name] = p.Nbytes
 		all += p.Nbytes
 	}
+
 	spilled := int64(0)
 	workers := 0
 	for i := range f.workers {
@@ -42,20 +46,26 @@ func (f *facts) memory() []status.Reason {
 			workers = workers + 1
 		}
 	}
+
 	peak, period := f.memoryPeak()
 	reasons := append(f.spilling(spilled, workers, peak.Spilled), f.unmanaged()...)
 	kind, size := largest(sizes)
 	if all >= minResults {
 		r := status.NewReason("most-memory", status.Note, "%v results use the most memory: %v, or %v of all results", kindPart(kind),
-			status.Part{Text: digits.Bytes(size), Page: TasksPage(state.TaskFilter{Prefix: kind, State: "memory"})}, percent(float64(size), float64(all)))
+			status.Part{
+				Text: digits.Bytes(size),
+				Page: TasksPage(state.TaskFilter{Prefix: kind, State: "memory"}),
+			}, percent(float64(size), float64(all)))
 		if spilled > 0 {
 			r = r.And(", counting those on disk")
 		}
 		reasons = append(reasons, r)
 	}
+
 	if !f.goesOn && peak.Process > 0 && (period >= minPeakTime || peak.Spilled >= minSpilled) {
 		reasons = append(reasons, peakNote(&peak, period))
 	}
+
 	return reasons
 }
 
@@ -67,11 +77,13 @@ func (f *facts) memoryPeak() (history.Memory, time.Duration) {
 	if len(f.steps) == 0 {
 		return history.Memory{}, 0
 	}
+
 	from := f.steps[0].Start
 	to := f.steps[len(f.steps)-1].End
 	if !f.workStart.IsZero() {
 		from = min(from, f.workStart.Unix())
 	}
+
 	measured, peak := f.m.History().MemorySteps(from, to+int64(endedAfter.Seconds())) // the last heartbeats arrive after the last task
 	if len(measured) > 0 {
 		from = min(measured[0].Start, to) // the work may have begun under an earlier scheduler
@@ -101,13 +113,16 @@ func (f *facts) spilling(spilled int64, workers int, peak int64) []status.Reason
 	var r status.Reason
 	switch {
 	case spilled >= minSpilled:
-		r = status.NewReason("spilling", status.Slow, "%v of results spilled to disk on %v due to memory pressure", digits.Bytes(spilled),
+		r = status.NewReason("spilling", status.Slow, "%v of results spilled to disk on %v due to memory pressure",
+			digits.Bytes(spilled),
 			status.Part{Text: units.Count(workers, "worker"), Page: "info/main/workers.html"})
 	case slowed && peak >= minSpilled:
-		r = status.NewReason("spilling", status.Slow, "up to %v of results were spilled to disk due to memory pressure", digits.Bytes(peak))
+		r = status.NewReason("spilling", status.Slow, "up to %v of results were spilled to disk due to memory pressure",
+			digits.Bytes(peak))
 	default:
 		return nil
 	}
+
 	if slowed {
 		r = r.And("; disk I/O takes %v of thread time", percent(t.disk, t.all))
 	}
@@ -124,9 +139,11 @@ func (f *facts) unmanaged() []status.Reason {
 			worst = w
 		}
 	}
+
 	if worst == nil {
 		return nil
 	}
+
 	return []status.Reason{status.NewReason("unmanaged-memory", status.Slow, "worker %v has %v of unmanaged memory (%v of its "+
 		"limit), which cannot be spilled to disk",
 		status.WorkerPart(worst.Name, worst.Address), digits.Bytes(worst.Memory.UnmanagedOld),

@@ -35,6 +35,7 @@ func TestATinySpillAndAPartialLimitAreNotReported(t *testing.T) {
 	})
 	c.submit("sum", 40, work{seconds: 0.5}, c.submit("load", 4, work{seconds: 0.01, bytes: 28})...)
 	c.wait(60)
+
 	c.saysNot("spilling")
 	if r := c.says("peak-memory"); !strings.HasSuffix(r.Text, "peaked at 200 MiB") {
 		t.Error(r.Text)

@@ -72,12 +72,15 @@ type run struct {
 // newCluster starts workers named w0, w1 and so on, each with two threads.
 func newCluster(t *testing.T, workers int, change ...func(i int, w *worker)) *cluster {
 	t.Helper()
+
 	c := &cluster{t: t, now: time.Unix(1_700_000_000, 0), work: map[wire.Key]work{}, client: "c", journal: &record.State{}}
 	c.events = heap.New(func(a, b event) bool { return a.at.Before(b.at) || (a.at.Equal(b.at) && a.serial < b.serial) })
 	c.startScheduler()
+
 	for range workers {
 		c.join(change...)
 	}
+
 	c.every(0.25, func() { c.apply(state.Tick{}) })
 	return c
 }
@@ -96,11 +99,14 @@ func (c *cluster) join(change ...func(i int, w *worker)) {
 	name := fmt.Sprint("w", len(c.workers))
 	w := &worker{
 		AddWorker: state.AddWorker{Name: name, Address: "tcp://" + name, NThreads: 2, Status: "running", MemoryLimit: 1 << 30},
-		slowdown:  1, cores: 1, has: map[wire.Key]bool{},
+		slowdown:  1,
+		cores:     1,
+		has:       map[wire.Key]bool{},
 	}
 	for _, f := range change {
 		f(len(c.workers), w)
 	}
+
 	c.workers = append(c.workers, w)
 	c.apply(w.AddWorker)
 	c.every(0.5, func() { c.heartbeat(w) })
@@ -139,13 +145,22 @@ func (c *cluster) submitEach(kind string, tasks []work) []wire.Key {
 	for _, w := range tasks {
 		k := wire.StrKey(fmt.Sprint(kind, "-", len(c.work)))
 		c.work[k] = w
-		d := wire.TaskDef{Key: k, RunSpec: wire.StringOpaque("f"), Dependencies: w.inputs, Resources: w.resources, Retries: w.retries}
+
+		d := wire.TaskDef{
+			Key:          k,
+			RunSpec:      wire.StringOpaque("f"),
+			Dependencies: w.inputs,
+			Resources:    w.resources,
+			Retries:      w.retries,
+		}
 		if w.on != "" {
 			d.Workers = []string{w.on}
 		}
+
 		g.Tasks = append(g.Tasks, d)
 		g.Keys = append(g.Keys, k)
 	}
+
 	c.apply(g)
 	return g.Keys
 }
@@ -155,6 +170,7 @@ func (c *cluster) apply(e state.Event) {
 	for _, r := range c.m.TakeRecords() {
 		c.journal.Apply(r)
 	}
+
 	for _, msg := range c.m.Drain().WorkerMessages {
 		w := c.workers[slices.IndexFunc(c.workers, func(w *worker) bool { return w.Address == msg.Address })]
 		switch m := msg.Msg.(type) {
@@ -188,15 +204,18 @@ func (c *cluster) remove(w *worker, retired bool) {
 func (c *cluster) restartScheduler() {
 	c.journal.Apply(c.m.TakeHistoryRecords()...)
 	c.startScheduler()
+
 	for _, w := range c.workers {
 		w.ready = nil
 		if w.dead {
 			continue
 		}
+
 		e := w.AddWorker
 		for _, k := range slices.Sorted(maps.Keys(w.has)) {
 			e.Held = append(e.Held, wire.KeySize{Key: k, Nbytes: c.work[k].bytes})
 		}
+
 		for _, r := range w.running {
 			e.Running = append(e.Running, wire.RunningTask{Key: r.Key, RunID: r.RunID})
 		}
@@ -226,6 +245,7 @@ func (c *cluster) fetch(w *worker, r *run) {
 			r.phases[0].Source = input.Addresses[0]
 		}
 	}
+
 	c.after(took, func() {
 		w.ready = append(w.ready, r)
 		c.start(w)
@@ -240,10 +260,12 @@ func (c *cluster) start(w *worker) {
 		r.began = c.now
 		disk := 0.0
 		seconds := c.work[r.Key].seconds*w.slowdown + w.warmUp
+
 		if len(r.WhoHas) > 0 && w.diskSeconds > 0 {
 			disk = w.diskSeconds
 			r.phases = append(r.phases, c.phase(w, "disk-read", 0, disk))
 		}
+
 		r.phases = append(r.phases, c.phase(w, "compute", disk, seconds))
 		c.after(disk+seconds, func() { c.finish(w, r) })
 	}
@@ -253,21 +275,32 @@ func (c *cluster) finish(w *worker, r *run) {
 	if w.dead {
 		return
 	}
+
 	w.running = slices.DeleteFunc(w.running, func(x *run) bool { return x == r })
 	c.start(w)
+
 	if text := c.work[r.Key].error; text != "" {
-		c.apply(state.TaskErred{Worker: w.Address, TaskErred: &wire.TaskErred{Key: r.Key, RunID: r.RunID, ExceptionText: text, StartStops: r.phases}})
+		c.apply(state.TaskErred{
+			Worker:    w.Address,
+			TaskErred: &wire.TaskErred{Key: r.Key, RunID: r.RunID, ExceptionText: text, StartStops: r.phases},
+		})
 		return
 	}
+
 	w.has[r.Key] = true
 	w.warmUp = 0
-	c.apply(state.TaskFinished{Worker: w.Address, TaskFinished: &wire.TaskFinished{Key: r.Key, RunID: r.RunID, Nbytes: c.work[r.Key].bytes, StartStops: r.phases}})
+
+	c.apply(state.TaskFinished{
+		Worker:       w.Address,
+		TaskFinished: &wire.TaskFinished{Key: r.Key, RunID: r.RunID, Nbytes: c.work[r.Key].bytes, StartStops: r.phases},
+	})
 }
 
 func (c *cluster) heartbeat(w *worker) {
 	if w.dead {
 		return
 	}
+
 	beat := state.Heartbeat{Address: w.Address, Metrics: w.metrics}
 	beat.Metrics.CPU = 100 * w.cores * float64(len(w.running))
 	for _, r := range w.running {
@@ -288,10 +321,12 @@ func (c *cluster) reason(code string) (status.Reason, bool) {
 // contains all of words.
 func (c *cluster) says(code string, words ...string) status.Reason {
 	c.t.Helper()
+
 	r, found := c.reason(code)
 	if !found {
 		c.t.Fatalf("no reason %s among\n%s", code, c.sentences())
 	}
+
 	for _, w := range words {
 		if !strings.Contains(r.Text, w) {
 			c.t.Errorf("no %q in: %s", w, r.Text)

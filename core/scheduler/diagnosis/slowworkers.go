@@ -21,19 +21,26 @@ const (
 	minSlowdown    = 1.5
 	minRuns        = 4
 	minLostSeconds = 1.0
+
 	// minDeviations is the required difference in standard deviations. Among hundreds of
 	// workers, some differ by three purely by chance.
 	minDeviations = 5
+
 	// maxGapSeconds is the longest time between two runs that count as simultaneous.
 	maxGapSeconds = 1.0
+
 	// shortestSeconds is the duration below which differences between runs are noise.
 	shortestSeconds = 1e-3
+
 	// smallestBytes is the size below which inputs and results say nothing about a task's work.
 	smallestBytes = 10_000
+
 	// noticeable is the ratio from which two sizes or slowdowns differ.
 	noticeable = 1.2
+
 	// maxChance is the highest probability of drawing long tasks at which a worker counts as slow.
 	maxChance = 1e-6
+
 	// margin is the number of runs before and after the compared ones that show the mix of task sizes.
 	margin = 10
 )
@@ -96,7 +103,8 @@ type comparison struct {
 func (c *comparison) slowdown() float64 { return c.taken / c.expected }
 
 func (c *comparison) significant() bool {
-	return c.slowdown() >= minSlowdown && min(c.slowRuns, c.peers) >= minRuns && c.longer > c.expected/2 && c.taken-c.expected >= minLostSeconds &&
+	return c.slowdown() >= minSlowdown && min(c.slowRuns, c.peers) >= minRuns && c.longer > c.expected/2 &&
+		c.taken-c.expected >= minLostSeconds &&
 		c.logs > minDeviations*math.Sqrt(c.variance)
 }
 
@@ -106,6 +114,7 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 		kind   string
 		worker *history.Worker
 	}
+
 	type group struct{ kind, client string } // programs may use one function for different work
 	var groups []group
 	samples := map[group][]sample{}
@@ -115,6 +124,7 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 		if t.Pinned != pinned {
 			continue
 		}
+
 		// Until a worker has finished a task of a prefix, its runs may wait for imports or caches.
 		if since, ok := warm[process{t.Kind, t.Worker}]; !ok {
 			warm[process{t.Kind, t.Worker}] = t.End
@@ -123,12 +133,14 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 			if samples[g] == nil {
 				groups = append(groups, g)
 			}
+
 			samples[g] = append(samples[g], sample{
 				t, t.End - t.Seconds, math.Log(max(t.Seconds, shortestSeconds)),
 				math.Log(float64(max(t.InputBytes, smallestBytes))), math.Log(float64(max(t.Bytes, smallestBytes))), -1, -1,
 			})
 		}
 	}
+
 	sums := map[string]*comparison{}
 	for _, g := range groups {
 		pairings, variance := pair(samples[g])
@@ -141,12 +153,15 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 			c.peers = c.peers + p.peers
 			c.taken = c.taken + taken
 			c.expected = c.expected + expected
+
 			if taken >= minSlowdown*expected {
 				c.slowRuns += p.runs
 			}
+
 			c.logs += expected * math.Log(taken/expected)
 			c.longer += expected * p.longer / p.runs
 			c.variance += expected * expected * variance * (1/p.runs + 1/p.peers)
+
 			if taken-expected > c.mostLost {
 				c.mostLost = taken - expected
 				c.kind = g.kind
@@ -154,6 +169,7 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 			}
 		}
 	}
+
 	return sums
 }
 
@@ -162,17 +178,21 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 // variance of the log durations, from successive runs on the same worker.
 func pair(runs []sample) (pairings map[string]*pairing, variance float64) {
 	slices.SortFunc(runs, func(a, b sample) int { return cmp.Compare(a.start, b.start) })
+
 	for i, j := 1, len(runs)-2; j >= 0; i, j = i+1, j-1 {
 		runs[i].before = i - 1
 		if runs[i-1].Worker == runs[i].Worker {
 			runs[i].before = runs[i-1].before
 		}
+
 		runs[j].after = j + 1
 		if runs[j+1].Worker == runs[j].Worker {
 			runs[j].after = runs[j+1].after
 		}
 	}
+
 	pairings = map[string]*pairing{}
+
 	previous := map[*history.Worker]float64{}
 	squares, differences := 0.5, 1.0 // a prior, since few runs underestimate the variance
 	for i := range runs {
@@ -182,18 +202,23 @@ func pair(runs []sample) (pairings map[string]*pairing, variance float64) {
 			differences = differences + 1
 		}
 		previous[r.Worker] = r.log
+
 		peers := slices.DeleteFunc([]int{r.before, r.after}, func(j int) bool {
 			return j < 0 || max(r.start, runs[j].start)-min(r.End, runs[j].End) > maxGapSeconds
 		})
+
 		for _, j := range peers {
 			p := pairings[r.Worker.Address]
 			weight := 1 / float64(len(peers))
+
 			if p == nil {
 				p = &pairing{lastPeer: -1, first: max(min(i, j)-margin, 0)}
 				pairings[r.Worker.Address] = p
 			}
+
 			p.runs += weight
 			p.nearby = runs[p.first:min(max(i, j)+margin, len(runs))]
+
 			if j > p.lastPeer {
 				p.peers = p.peers + 1
 				p.lastPeer = j
@@ -201,6 +226,7 @@ func pair(runs []sample) (pairings map[string]*pairing, variance float64) {
 			if r.log > runs[j].log {
 				p.longer += weight
 			}
+
 			for side, s := range [...]*sample{r, &runs[j]} {
 				p.logs[side] += weight * s.log
 				p.inputs[side] += weight * s.inputs
@@ -209,6 +235,7 @@ func pair(runs []sample) (pairings map[string]*pairing, variance float64) {
 			}
 		}
 	}
+
 	return pairings, squares / differences
 }
 
@@ -219,6 +246,7 @@ func outliers(sums map[string]*comparison) map[string]*comparison {
 		all = append(all, c.slowdown())
 	}
 	slices.Sort(all)
+
 	slow := maps.Clone(sums)
 	maps.DeleteFunc(slow, func(address string, c *comparison) bool { // the median keeps one fast worker from making all others slow
 		return !c.significant() || c.slowdown() < minSlowdown*all[(len(all)-1)/2] || c.worst.chance(address) > maxChance
@@ -232,11 +260,15 @@ func outliers(sums map[string]*comparison) map[string]*comparison {
 func compareOverTime(timings []history.Timing, pinned bool) (whole, slow map[string]*comparison) {
 	whole = compareWorkers(timings, pinned)
 	slow = outliers(whole)
+
 	for _, window := range []float64{90, 20} {
-		first := sort.Search(len(timings), func(i int) bool { return timings[i].End >= timings[len(timings)-1].End-window })
+		first := sort.Search(len(timings), func(i int) bool {
+			return timings[i].End >= timings[len(timings)-1].End-window
+		})
 		if first == 0 || len(whole) == 0 {
 			continue
 		}
+
 		recent := compareWorkers(timings[first:], pinned)
 		for address, c := range outliers(recent) {
 			if old := slow[address]; old == nil || c.slowdown() > noticeable*old.slowdown() {
@@ -244,12 +276,14 @@ func compareOverTime(timings []history.Timing, pinned bool) (whole, slow map[str
 				slow[address] = c
 			}
 		}
+
 		for address, old := range slow {
 			if c := recent[address]; c != nil && c.runs >= 2*minRuns {
 				old.recovered = c.slowdown() < noticeable
 			}
 		}
 	}
+
 	return whole, slow
 }
 
@@ -268,9 +302,11 @@ func (f *facts) slowWorkers(speeds map[string]Speed) []status.Reason {
 				workers = append(workers, w)
 			}
 		}
+
 		slices.SortStableFunc(workers, func(a, b *state.WorkerInfo) int {
 			return cmp.Compare(found[b.Address].slowdown(), found[a.Address].slowdown())
 		})
+
 		for _, w := range workers {
 			c := found[w.Address]
 			r := c.describe(w)
@@ -289,11 +325,17 @@ func (f *facts) slowWorkers(speeds map[string]Speed) []status.Reason {
 			}
 		}
 	}
+
 	Sort(slow)
+
 	if more := len(slow) - maxOfOneSort; more > 0 {
 		slow = slow[:maxOfOneSort]
-		slow[maxOfOneSort-1] = slow[maxOfOneSort-1].And("; also slow: %v", status.Part{Text: units.Count(more, "more worker"), Page: "info/main/workers.html"})
+		slow[maxOfOneSort-1] = slow[maxOfOneSort-1].And("; also slow: %v", status.Part{
+			Text: units.Count(more, "more worker"),
+			Page: "info/main/workers.html",
+		})
 	}
+
 	return append(slow, uneven[:min(len(uneven), maxOfOneSort)]...)
 }
 
@@ -305,6 +347,7 @@ func (c *comparison) describe(w *state.WorkerInfo) status.Reason {
 	if c.window > 0 {
 		period = " in the last " + digits.Seconds(c.window) + " of work"
 	}
+
 	return status.NewReason("slow-worker", status.Slow,
 		"worker %v %v %v times as long as the others for the same task prefixes%v (%v: typically %v instead of %v)",
 		status.WorkerPart(w.Name, w.Address), verb, fmt.Sprintf("%.1f", c.slowdown()), period,
@@ -314,21 +357,26 @@ func (c *comparison) describe(w *state.WorkerInfo) status.Reason {
 // whyUneven returns a sentence suffix if differences between tasks may explain a worker's longer runs.
 func (f *facts) whyUneven(w *state.WorkerInfo, c *comparison, pinned bool) string {
 	p := c.worst
+
 	// Run time can grow faster than size, as in sorting or matrix multiplication.
 	explains := func(size float64) bool {
 		return size >= noticeable && p.ratio(p.logs) < minSlowdown*math.Pow(size, 1.5)
 	}
+
 	own, others, known := f.coresPerTask(w.Name)
 	switch {
 	case explains(p.ratio(p.inputs)):
 		return fmt.Sprintf(", probably because its tasks are larger, with inputs %.1f times the size", p.ratio(p.inputs))
 	case explains(p.ratio(p.results)):
-		return fmt.Sprintf(", probably because its tasks are larger, producing results %.1f times the size", p.ratio(p.results))
+		return fmt.Sprintf(", probably because its tasks are larger, producing results %.1f times the size",
+			p.ratio(p.results))
 	case pinned:
 		return "; these tasks are pinned to workers, so either it is slow or its tasks do more work"
-	case c.slowdown() < minSlowdown*p.threads[0]/p.threads[1] && known && others >= busyCores && own < others*minSlowdown/c.slowdown():
+	case c.slowdown() < minSlowdown*p.threads[0]/p.threads[1] && known && others >= busyCores &&
+		own < others*minSlowdown/c.slowdown():
 		return fmt.Sprintf(", probably because its %d threads compete for CPU cores or the GIL", w.NThreads)
 	}
+
 	return ""
 }
 
@@ -342,16 +390,19 @@ func (f *facts) whySlow(w *state.WorkerInfo, c *comparison) (why, advice string)
 	own, others, known := f.coresPerTask(w.Name)
 	switch {
 	case w.MemoryLimit > 0 && float64(w.Memory.Process) > highMemory*float64(w.MemoryLimit):
-		return fmt.Sprintf(", probably because it is low on memory, using %s of %s", digits.Bytes(w.Memory.Process), digits.Bytes(w.MemoryLimit)),
+		return fmt.Sprintf(", probably because it is low on memory, using %s of %s",
+				digits.Bytes(w.Memory.Process), digits.Bytes(w.MemoryLimit)),
 			"Give it more memory."
 	case !known || c.window > 0: // CPU time is known only for the whole period
 		return "", "Compare its profile with another worker's. " + retire
 	case others >= busyCores && own < min(others, 1)/minSlowdown:
-		return fmt.Sprintf(": its tasks get %s of a CPU core each, compared with %s on other workers", percent(own, 1), percent(others, 1)),
+		return fmt.Sprintf(": its tasks get %s of a CPU core each, compared with %s on other workers",
+				percent(own, 1), percent(others, 1)),
 			"Check whether other processes are using its machine or its tasks are blocked. " + retire
 	case own >= busyCores:
 		return fmt.Sprintf(": its tasks use %s of a CPU core each, so probably its CPU is slower or its tasks do more work", percent(own, 1)), retire
 	}
+
 	return fmt.Sprintf(": its tasks use only %s of a CPU core each, so they are probably waiting", percent(own, 1)),
 		"Check its machine's disk and network; its profile shows where tasks are blocked. " + retire
 }
@@ -367,6 +418,7 @@ func (f *facts) coresPerTask(worker string) (own, others float64, known bool) {
 			otherTime += c.ComputeSeconds
 		}
 	}
+
 	for name, seconds := range f.cpu {
 		if name != worker {
 			otherCPU += seconds

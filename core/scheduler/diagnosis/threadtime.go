@@ -16,14 +16,18 @@ import (
 const (
 	// minSeconds is the minimum duration of work before idle threads are reported.
 	minSeconds = 3
+
 	// Fractions of thread time: idle time and transfers are reported from minIdle and
 	// minTransfer, and all threads count as busy below maxIdle.
 	minIdle, minTransfer, maxIdle = 0.25, 0.15, 0.15
+
 	// A condition that accounts for half of the last few seconds is reported even if it
 	// is a small part of the whole.
 	lastSeconds, minLastIdle = 15, 0.5
+
 	// A trickle is at least minSubmissions seconds with small graphs, at most submitSeconds apart.
 	minSubmissions, submitSeconds = 5, 3
+
 	// shortTask is the mean task duration below which scheduling overhead can matter.
 	shortTask = 0.01
 )
@@ -33,18 +37,24 @@ const (
 type threadTime struct {
 	span, length, all                 float64
 	compute, reserved, transfer, disk float64
+
 	// Idle time by cause. overhead is the idle time of threads that had a task assigned.
 	client, reading, fewTasks, notForAll, overhead float64
 	runs                                           int64
 	submitted, submitting                          float64 // tasks and wall time of trickles
 	kinds                                          map[string]history.KindTime
+
 	// Idle time while there were too few tasks, and the number of tasks weighted by that
 	// time, keyed by the dominant task prefix.
 	idleBeside, tasksBeside map[string]float64
 }
 
 func sumSteps(steps []history.Step) *threadTime {
-	t := &threadTime{kinds: map[string]history.KindTime{}, idleBeside: map[string]float64{}, tasksBeside: map[string]float64{}}
+	t := &threadTime{
+		kinds:       map[string]history.KindTime{},
+		idleBeside:  map[string]float64{},
+		tasksBeside: map[string]float64{},
+	}
 	for i, trickle := range trickles(steps) {
 		t.add(&steps[i], trickle)
 	}
@@ -66,6 +76,7 @@ func (t *threadTime) add(s *history.Step, trickle bool) {
 		t.idleBeside[most.Kind] += few
 		t.tasksBeside[most.Kind] += few * (s.Threads - s.Sum() - s.Reserved) / s.Busy
 	}
+
 	t.span += s.Length()
 	t.length += s.Length() * fraction(s.Threads-pause, s.Threads)
 	t.all += compute + s.Reserved + transfer + disk + idle - pause
@@ -77,6 +88,7 @@ func (t *threadTime) add(s *history.Step, trickle bool) {
 	t.notForAll += free * s.NotForAll
 	t.overhead += idle - s.Sum() // signed, so that sampling errors cancel out
 	t.runs += s.Runs
+
 	for _, k := range s.Kinds {
 		sum := t.kinds[k.Kind]
 		sum.Compute = sum.Compute + k.Compute
@@ -96,6 +108,7 @@ func (t *threadTime) most(amount func(history.KindTime) float64) (kind string, k
 			amounts[name] = amount(k)
 		}
 	}
+
 	kind, _ = largest(amounts)
 	return kind, t.kinds[kind], total
 }
@@ -119,22 +132,26 @@ func trickles(steps []history.Step) []bool {
 	for i := range steps {
 		s := &steps[i]
 		threads := max(s.Threads/s.Length(), 2)
+
 		// Many small graphs are a burst, such as a loop in a notebook cell, unless they keep coming.
 		steady := i > 0 && i+1 < len(steps) && steps[i-1].Graphs > 0 && steps[i+1].Graphs > 0
 		small := float64(s.Submitted) < threads || (steady && float64(s.Submitted) < threads*float64(s.Graphs))
 		if !small || float64(s.Graphs*submitSeconds) < s.Length() {
 			continue
 		}
+
 		if count == 0 || s.Start-steps[last].End >= submitSeconds {
 			first = i
 			count = 0
 		}
+
 		last = i
 		count = count + 1
 		for ; count >= minSubmissions && first <= i; first++ {
 			in[first] = true
 		}
 	}
+
 	return in
 }
 
@@ -144,17 +161,20 @@ func (f *facts) threadTime(whole *threadTime) (reasons []status.Reason) {
 	for recent > 0 && f.steps[recent-1].Start >= f.steps[len(f.steps)-1].End-lastSeconds {
 		recent--
 	}
+
 	last := sumSteps(f.steps[recent:])
 	for _, explain := range []func(*threadTime, float64) []status.Reason{f.readGraphs, f.fewTasks, f.transfers, f.slowClient, f.restricted, f.betweenTasks} {
 		if whole.length < minSeconds {
 			break
 		}
+
 		found := explain(whole, minIdle)
 		if found == nil && f.goesOn && last.length >= minSeconds {
 			found = explain(last, minLastIdle)
 		}
 		reasons = append(reasons, found...)
 	}
+
 	return slices.Concat(reasons, f.readingNow(), f.mostTime(whole), f.allBusy(last))
 }
 
@@ -171,7 +191,8 @@ func (f *facts) readingNow() []status.Reason {
 	if len(starts) == 0 || f.now.Sub(starts[0]) < time.Second {
 		return nil
 	}
-	return []status.Reason{status.NewReason("reading-now", status.Note, "the scheduler is reading and building %v, for %v so far",
+	return []status.Reason{status.NewReason("reading-now", status.Note,
+		"the scheduler is reading and building %v, for %v so far",
 		units.Count(len(starts), "graph"), units.FormatDuration(f.now.Sub(starts[0]).Truncate(time.Second)))}
 }
 
@@ -191,14 +212,17 @@ func (f *facts) fewTasks(t *threadTime, least float64) []status.Reason {
 	if t.fewTasks < least*t.all {
 		return nil
 	}
+
 	kind, idle := largest(t.idleBeside)
 	threads := t.all / t.length
 	assigned := t.tasksBeside[kind] / idle
 	if limit := f.m.BatchLimit(kind); limit > 0 && float64(limit) < threads && assigned > 0.75*float64(limit) {
-		r := f.share("batch-limit", t, idle).And(" is idle because --limit lets %v run only %v at a time", kindPart(kind), units.Count(limit, "task"))
+		r := f.share("batch-limit", t, idle).And(" is idle because --limit lets %v run only %v at a time",
+			kindPart(kind), units.Count(limit, "task"))
 		r.Level = status.Note // the user asked for it
 		return []status.Reason{r}
 	}
+
 	var r status.Reason
 	switch n := math.Round(assigned); {
 	case idle < least*t.all:
@@ -207,13 +231,20 @@ func (f *facts) fewTasks(t *threadTime, least float64) []status.Reason {
 	case n <= 1:
 		r = f.share("few-tasks", t, idle).And(" is idle because a single %v task is running alone", kindPart(kind))
 	default:
-		r = f.share("few-tasks", t, idle).And(" is idle because only about %v tasks run at a time, mostly %v", n, kindPart(kind))
+		r = f.share("few-tasks", t, idle).And(" is idle because only about %v tasks run at a time, mostly %v",
+			n, kindPart(kind))
 	}
-	if running := f.m.Running(f.now); f.goesOn && len(running) > 0 && running[0].Kind == kind && running[0].Seconds >= minSeconds {
+
+	if running := f.m.Running(f.now); f.goesOn && len(running) > 0 && running[0].Kind == kind &&
+		running[0].Seconds >= minSeconds {
 		longest := running[0]
-		r = r.And("; %v has been running for %v on worker %v", status.Part{Text: longest.Key.Short(), Page: TaskPage(longest.Key.Short())},
+		r = r.And("; %v has been running for %v on worker %v", status.Part{
+			Text: longest.Key.Short(),
+			Page: TaskPage(longest.Key.Short()),
+		},
 			digits.Seconds(longest.Seconds), status.WorkerPart(longest.Worker, longest.Address))
 	}
+
 	return []status.Reason{r.WithAdvice("Split this work into more tasks, or use fewer workers.")}
 }
 
@@ -221,6 +252,7 @@ func (f *facts) transfers(t *threadTime, least float64) []status.Reason {
 	if t.transfer < least*minTransfer/minIdle*t.all {
 		return nil
 	}
+
 	r := f.share("transfers", t, t.transfer).And(" is spent waiting for transfers between workers")
 	if kind, k, all := t.most(func(k history.KindTime) float64 { return k.Transfer }); kind != "" {
 		r = r.And(", probably %v of it for %v results", percent(k.Transfer, all), kindPart(kind))
@@ -235,10 +267,12 @@ func (f *facts) slowClient(t *threadTime, least float64) []status.Reason {
 	if t.client < least*t.all {
 		return nil
 	}
+
 	rate := fmt.Sprintf("%.0f", t.submitted/t.submitting)
 	if t.submitted < 10*t.submitting {
 		rate = fmt.Sprintf("%.2g", t.submitted/t.submitting)
 	}
+
 	return []status.Reason{f.share("slow-client", t, t.client).
 		And(" is idle, probably because the client is submitting slowly, at %v per second",
 			status.Part{Text: rate + " tasks", Page: "tasks"}).
@@ -253,9 +287,11 @@ func (f *facts) restricted(t *threadTime, least float64) []status.Reason {
 	if t.notForAll < least*t.all || i < 0 {
 		return nil
 	}
+
 	h := held[i]
 	return []status.Reason{f.share("restricted-tasks", t, t.notForAll).
-		And(" is idle, probably because tasks such as %v wait for %v, which other tasks are using (%v queued)", kindPart(h.Prefix), h.Needs,
+		And(" is idle, probably because tasks such as %v wait for %v, which other tasks are using (%v queued)",
+			kindPart(h.Prefix), h.Needs,
 			status.Part{Text: units.Count(h.Tasks, "task"), Page: TasksPage(state.TaskFilter{State: "queued"})}).
 		WithAdvice("Add workers that can run these tasks.")}
 }
@@ -267,11 +303,13 @@ func (f *facts) betweenTasks(t *threadTime, least float64) []status.Reason {
 	if t.overhead < max(least, 2/t.length)*t.all || t.runs < minRuns || float64(t.runs) < minRunsOfThread*t.all/t.length {
 		return nil
 	}
+
 	kind, k, _ := t.most(func(k history.KindTime) float64 { return float64(k.Runs) })
 	if k.RunSeconds < shortTask*float64(k.Runs) && t.compute < shortTask*float64(t.runs) {
 		return []status.Reason{f.share("short-tasks", t, t.overhead).And(" is lost between tasks, probably because %v tasks take only %v on average",
 			kindPart(kind), digits.Seconds(k.RunSeconds/float64(k.Runs))).WithAdvice("Use fewer, longer tasks.")}
 	}
+
 	return []status.Reason{f.share("slow-starts", t, t.overhead).And(" is lost between tasks, %v per task on average",
 		digits.Seconds(t.overhead/float64(t.runs))).WithAdvice("Check for large arguments, overloaded machines or a slow connection to the scheduler.")}
 }
@@ -281,7 +319,9 @@ func (f *facts) mostTime(t *threadTime) []status.Reason {
 	if kind == "" {
 		return nil
 	}
-	r := status.NewReason("most-time", status.Note, "%v tasks take the most time: %v of all compute time", kindPart(kind), percent(k.Compute, t.compute))
+
+	r := status.NewReason("most-time", status.Note, "%v tasks take the most time: %v of all compute time",
+		kindPart(kind), percent(k.Compute, t.compute))
 	if f.lately != "" { // a report states its own period
 		r = r.And(" in the last %v of work", digits.Seconds(t.span))
 	}
@@ -296,11 +336,16 @@ func (f *facts) allBusy(t *threadTime) []status.Reason {
 	if queued > 0 {
 		queued += f.m.Backlog()
 	}
+
 	busy := t.compute + t.reserved
 	if queued == 0 || t.length < minSeconds || t.length < 0.9*t.span || busy < (1-maxIdle)*t.all {
 		return nil
 	}
+
 	return []status.Reason{status.NewReason("all-busy", status.Note, "threads were computing for %v of the last %v, with %v for a free thread",
 		percent(busy, t.all), digits.Seconds(t.span),
-		status.Part{Text: units.Count(queued, "task") + " waiting", Page: TasksPage(state.TaskFilter{State: "queued"})}).WithAdvice("Add workers to finish sooner.")}
+		status.Part{
+			Text: units.Count(queued, "task") + " waiting",
+			Page: TasksPage(state.TaskFilter{State: "queued"}),
+		}).WithAdvice("Add workers to finish sooner.")}
 }

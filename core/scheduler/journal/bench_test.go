@@ -13,14 +13,18 @@ func BenchmarkAppend(b *testing.B) {
 	for i := range g.Tasks {
 		g.Tasks[i].Dependencies = nil
 	}
+
 	j, _, err := Open(b.Context(), Options{Directory: b.TempDir()})
 	must(b, err)
 	j.Begin()
+
 	var records []record.Record
 	for n := 0; b.Loop(); n++ {
 		i := n % len(keys)
-		records = append(records, &record.Graph{Client: g.Client, Tasks: g.Tasks[i : i+1]}, &record.Want{Client: g.Client, Keys: keys[i : i+1]},
+		records = append(records, &record.Graph{Client: g.Client, Tasks: g.Tasks[i : i+1]},
+			&record.Want{Client: g.Client, Keys: keys[i : i+1]},
 			&record.Release{Client: g.Client, Keys: keys[i : i+1]})
+
 		if n%batch == 0 {
 			j.Append(append(records, record.Clients.Put(g.Client, record.Client{Received: int64(n)})))
 			records = nil
@@ -29,6 +33,7 @@ func BenchmarkAppend(b *testing.B) {
 			save(j)
 		}
 	}
+
 	must(b, j.Close(b.Context()))
 }
 
@@ -41,6 +46,7 @@ func BenchmarkRead(b *testing.B) {
 			must(b, e.group([]record.Record{g, &record.Want{Client: g.Client, Keys: keys}}))
 		}
 	})}
+
 	b.ReportAllocs()
 	for b.Loop() {
 		if got := len(recovered(b, files).State.Tasks()); got != n*n {

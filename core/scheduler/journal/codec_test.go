@@ -21,9 +21,20 @@ func opaque(raw string, frames ...[]byte) wire.Opaque {
 
 func fullGraph() *record.Graph {
 	return &record.Graph{Client: "c", Program: "p", Generation: 2.5, Tasks: []wire.TaskDef{{
-		Key: "\xff\x00a", RunSpec: opaque("spec", []byte("header"), []byte{}, []byte("frame")), Runtime: "go", Program: "q",
-		Dependencies: []wire.Key{"data", "b"}, Order: -3, Priority: -0.5, Retries: 4, Workers: []string{"w", ""}, AllowOther: true,
-		Resources: wire.Resources{"GPU": 1.5, "none": 0}, Actor: true, Timeout: 60, Annotations: opaque("notes", []byte("x")),
+		Key:          "\xff\x00a",
+		RunSpec:      opaque("spec", []byte("header"), []byte{}, []byte("frame")),
+		Runtime:      "go",
+		Program:      "q",
+		Dependencies: []wire.Key{"data", "b"},
+		Order:        -3,
+		Priority:     -0.5,
+		Retries:      4,
+		Workers:      []string{"w", ""},
+		AllowOther:   true,
+		Resources:    wire.Resources{"GPU": 1.5, "none": 0},
+		Actor:        true,
+		Timeout:      60,
+		Annotations:  opaque("notes", []byte("x")),
 	}, {Key: "b", RunSpec: opaque("plain")}, {Key: "released", RunSpec: opaque("plain")}}}
 }
 
@@ -44,8 +55,21 @@ func sample() []record.Record {
 		&record.Data{Keys: []wire.Key{"data"}}, fullGraph(),
 		&record.Want{Client: "c", Keys: []wire.Key{"\xff\x00a", "released", "data"}}, &record.Want{Client: "d", Keys: []wire.Key{"data"}},
 		&record.Amend{Key: "b", Amendment: record.Amendment{
-			Retries: 1, Deaths: 2, Workers: []string{"w"}, AllowOther: true, Replicas: 3, ActorHome: "tcp://w", Lost: "lost", Failure: &record.Failure{
-				Origin: "\xffb", Exception: value, Traceback: value, ExceptionText: "e", TracebackText: "t", KnownErrors: []byte("k"), Deaths: [][]byte{{1}},
+			Retries:    1,
+			Deaths:     2,
+			Workers:    []string{"w"},
+			AllowOther: true,
+			Replicas:   3,
+			ActorHome:  "tcp://w",
+			Lost:       "lost",
+			Failure: &record.Failure{
+				Origin:        "\xffb",
+				Exception:     value,
+				Traceback:     value,
+				ExceptionText: "e",
+				TracebackText: "t",
+				KnownErrors:   []byte("k"),
+				Deaths:        [][]byte{{1}},
 			},
 		}},
 		record.Platforms.Put("z", []string{"linux/amd64"}), record.Platforms.Put("gone", nil), record.Platforms.Put("\xff", []string{}),
@@ -56,12 +80,15 @@ func sample() []record.Record {
 
 func wantState(t *testing.T, got *record.State, records ...record.Record) {
 	t.Helper()
+
 	var want record.State
 	want.Apply(records...)
+
 	g, w := got.Records(), want.Records()
 	if len(g) != len(w) {
 		t.Fatalf("got %d records, want %d", len(g), len(w))
 	}
+
 	for i := range w {
 		if !reflect.DeepEqual(g[i], w[i]) {
 			t.Errorf("got %.500s\nwant %.500s", fmt.Sprintf("%+v", g[i]), fmt.Sprintf("%+v", w[i]))
@@ -72,6 +99,7 @@ func wantState(t *testing.T, got *record.State, records ...record.Record) {
 // stored returns a journal with the last two records in a log, and the others in a snapshot.
 func stored(t *testing.T, records ...record.Record) (files map[string][]byte) {
 	t.Helper()
+
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(nil)
 		for _, group := range [][]record.Record{records[:len(records)-2], maxFiles + 1: records[len(records)-2:]} {
@@ -82,6 +110,7 @@ func stored(t *testing.T, records ...record.Record) (files map[string][]byte) {
 		}
 		files = m.After(memoryfs.Killed)
 	})
+
 	only(t, files, snapshotFile)
 	return files
 }
@@ -91,9 +120,13 @@ func TestValuesOfAnySizeSpanFrames(t *testing.T) {
 	for i, size := range []int{blockSize, bufferSize - 1, bufferSize, maxPayload, 2*maxPayload + 1} {
 		b := bytes.Repeat([]byte("0123456"), size/7+1)[:size]
 		k := wire.Key(b)
-		records = append(records, &record.Graph{Generation: float64(i), Tasks: []wire.TaskDef{{Key: k, RunSpec: opaque("x", b, b[1:])}}},
+		records = append(records, &record.Graph{
+			Generation: float64(i),
+			Tasks:      []wire.TaskDef{{Key: k, RunSpec: opaque("x", b, b[1:])}},
+		},
 			&record.Want{Keys: []wire.Key{k}}, record.SchedulerPlugins.Put(fmt.Sprint(i), record.Value{Raw: b}))
 	}
+
 	records = append(records, &record.Data{}, &record.Data{})
 	wantState(t, recovered(t, stored(t, records...)).State, records...)
 }
@@ -118,6 +151,7 @@ func TestALargeGraphKeepsItsOrder(t *testing.T) {
 	if len(tasks) != len(keys) {
 		t.Fatalf("%d tasks", len(tasks))
 	}
+
 	for i, task := range tasks {
 		if !reflect.DeepEqual(*task.Definition, g.Tasks[i]) || task.Graph.Client != g.Client || task.Graph.Generation != 1 {
 			t.Fatalf("task %d is %+v", i, task)
@@ -131,9 +165,11 @@ func (r byReference) Encode() (wire.Opaque, error) { return opaque("encoded"), r
 
 func TestARunSpecThatCannotBeEncodedMakesItsTaskLost(t *testing.T) {
 	tasks := recovered(t, stored(t, &record.Graph{Tasks: []wire.TaskDef{
-		{Key: "bad", RunSpec: wire.Opaque{Ref: byReference{errors.New("it holds a channel")}}}, {Key: "good", RunSpec: wire.Opaque{Ref: byReference{}}},
+		{Key: "bad", RunSpec: wire.Opaque{Ref: byReference{errors.New("it holds a channel")}}},
+		{Key: "good", RunSpec: wire.Opaque{Ref: byReference{}}},
 	}}, &record.Want{Keys: []wire.Key{"bad", "good"}}, &record.Amend{Key: "bad", Amendment: record.Amendment{Retries: 1}}, &record.Data{})).State.Tasks()
-	if a := tasks[0].Amendment; !strings.Contains(a.Lost, "it holds a channel") || a.Retries != 1 || string(tasks[1].Definition.RunSpec.Raw) != "encoded" {
+	if a := tasks[0].Amendment; !strings.Contains(a.Lost, "it holds a channel") || a.Retries != 1 ||
+		string(tasks[1].Definition.RunSpec.Raw) != "encoded" {
 		t.Errorf("%+v, %+v", a, tasks[1].Definition)
 	}
 }
@@ -171,6 +207,7 @@ func FuzzRead(f *testing.F) {
 			f.Add(bytes.Clone(e.b[headerSize:]))
 		}
 	}))
+
 	f.Fuzz(func(t *testing.T, input []byte) {
 		for _, data := range [][]byte{input, encoded(t, func(e *encoder) { e.b = append(e.b, input...) })} {
 			if _, r, err := tryOpen(t, memoryfs.New(map[string][]byte{"0000000001.open": data})); err == nil {
@@ -203,9 +240,11 @@ func TestASharedPartIsStoredAndLoadedOnce(t *testing.T) {
 	for _, data := range files {
 		copies += bytes.Count(data, part)
 	}
+
 	if copies != 1 {
 		t.Errorf("the files hold %d copies of the part", copies)
 	}
+
 	tasks := recovered(t, files).State.Tasks()
 	for i, want := range records[0].(*record.Graph).Tasks {
 		got := tasks[i].Definition
@@ -223,6 +262,7 @@ func TestTheLogOfALargeGraphIsCompactedOnlyOnceItsTasksAreGone(t *testing.T) {
 		if w.compactionIsDue() {
 			t.Error("a compaction is due while the scheduler has the tasks")
 		}
+
 		w.journal.SetTasks(10)
 		if !w.compactionIsDue() {
 			t.Error("no compaction is due after the tasks were forgotten")

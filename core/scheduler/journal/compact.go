@@ -61,63 +61,76 @@ func (w *writer) compactionIsDue() bool {
 	total := totalSize(w.files)
 	snapshot := int64(0)
 	now := time.Now()
+
 	if w.files[0].kind == snapshotFile {
 		snapshot = w.files[0].size
 	}
+
 	if w.compaction != nil || now.Before(w.notBefore) {
 		return false
 	}
 	if w.suspect || len(w.files) > maxFiles {
 		return true
 	}
+
 	return total > bytesPerTask*w.journal.tasks.Load() &&
-		(total-snapshot > max(compactionSize, 2*snapshot) || (total > compactionSize && w.released && now.After(w.nextByTime)))
+		(total-snapshot > max(compactionSize, 2*snapshot) ||
+			(total > compactionSize && w.released && now.After(w.nextByTime)))
 }
 
 func (w *writer) compactIfDue() {
 	if !w.compactionIsDue() {
 		return
 	}
+
 	if !w.disk.unused && w.notBefore.IsZero() { // failed attempts must not pile up logs
 		if err := w.do(func() error { return w.disk.rotate(w.ctx) }); err != nil {
 			w.beginOutage(err)
 			return
 		}
 	}
+
 	n := len(w.files) - 1
 	w.suspect = false
 	w.released = false
+
 	if n == 0 || w.files[n-1].kind == snapshotFile {
 		return
 	}
+
 	files := w.files[:n]
 	number := w.files[n].number
 	ctx, cancel := context.WithCancel(w.ctx)
 	c := &compaction{cancel: cancel, began: time.Now()}
 	c.job = w.spawn(func() error {
 		defer cancel()
+
 		var progress atomic.Int64 // not the disk's, so that it cannot hide a sync that hangs
 		state, err := fold(ctx, &progress, files)
 		if err != nil {
 			return err
 		}
+
 		if c.snapshot, err = w.disk.writeSnapshot(ctx, &progress, number, state.Records()); err == nil {
 			w.disk.removeBefore(number)
 		}
 		return err
 	})
+
 	w.compaction = c
 }
 
 func (w *writer) finishCompaction() {
 	c := w.compaction
 	w.compaction = nil
+
 	switch {
 	case errors.Is(c.err, errDamaged): // the next scheduler could not start
 		w.beginOutage(c.err)
 	case c.err != nil:
 		if w.notBefore.IsZero() {
-			w.log.Warn("could not compact the journal; will try again", "directory", w.journal.Status().Directory, "error", c.err)
+			w.log.Warn("could not compact the journal; will try again",
+				"directory", w.journal.Status().Directory, "error", c.err)
 		}
 		w.notBefore = time.Now().Add(pauseAfterFailure)
 		w.released = true

@@ -19,6 +19,7 @@ import (
 // restarted returns a directory in which n schedulers have each saved one step.
 func restarted(t *testing.T, n int) *memoryfs.FS {
 	t.Helper()
+
 	m := memoryfs.New(nil)
 	for i := range n {
 		j := start(t, m)
@@ -33,15 +34,18 @@ func restarted(t *testing.T, n int) *memoryfs.FS {
 // of its log, and the size of that log at each sync.
 func crashedLog(t *testing.T) (files map[string][]byte, name string, syncs []int) {
 	t.Helper()
+
 	m := memoryfs.New(nil)
 	j := start(t, m)
 	name = only(t, m.After(memoryfs.Killed), openLog)
+
 	for i := range 4 {
 		if i > 0 {
 			save(j, step(i-1)...)
 		}
 		syncs = append(syncs, len(m.After(memoryfs.LostAll)[name]))
 	}
+
 	files = m.After(memoryfs.Killed)
 	must(t, j.Close(t.Context()))
 	return files, name, syncs
@@ -64,11 +68,14 @@ func TestATornTailIsCutOffAtEveryOffset(t *testing.T) {
 					want++
 				}
 			}
+
 			m := memoryfs.New(edited(files, name, torn))
 			j, r, err := tryOpen(t, m)
-			if err != nil || steps(t, r) != want || r.Clean || r.Incomplete != "" || !bytes.Equal(m.After(memoryfs.Killed)[name], torn) {
+			if err != nil || steps(t, r) != want || r.Clean || r.Incomplete != "" ||
+				!bytes.Equal(m.After(memoryfs.Killed)[name], torn) {
 				t.Fatalf("cut at %d: want %d steps, got %+v, %v", end, want, r, err)
 			}
+
 			j.Begin()
 			save(j, step(want)...)
 			if got := steps(t, recovered(t, m.After(memoryfs.LostAll))); got != want+1 {
@@ -92,6 +99,7 @@ func TestAPowerFailureMayLoseAnyPartOfTheLastWrite(t *testing.T) {
 
 func wantRefused(t *testing.T, files map[string][]byte, words ...string) {
 	t.Helper()
+
 	m := memoryfs.New(files)
 	_, _, err := tryOpen(t, m)
 	for _, w := range append(words, "move the directory aside") {
@@ -99,6 +107,7 @@ func wantRefused(t *testing.T, files map[string][]byte, words ...string) {
 			t.Fatalf("want %q, got %v", w, err)
 		}
 	}
+
 	if !maps.EqualFunc(m.After(memoryfs.Killed), files, bytes.Equal) {
 		t.Fatal("the files were changed")
 	}
@@ -111,6 +120,7 @@ func TestDamageToAcknowledgedDataIsRefusedAtEveryOffset(t *testing.T) {
 			wantRefused(t, edited(files, name, bad), name, "damaged at offset")
 		}
 	}
+
 	synctest.Test(t, func(t *testing.T) {
 		files := restarted(t, maxFiles+2).After(memoryfs.Killed)
 		for _, kind := range []string{snapshotFile, sealedLog, closedLog} {
@@ -148,9 +158,11 @@ func TestMissingFilesAndNewerFormatsAreRefused(t *testing.T) {
 // lifetime starts a scheduler that compacts its predecessors' logs, saves steps and stops.
 func lifetime(t *testing.T, m *memoryfs.FS, epoch, acknowledged *atomic.Int64) {
 	t.Helper()
+
 	j, _, err := tryOpen(t, m)
 	must(t, err)
 	epoch.Store(j.Begin().Number)
+
 	for range 4 {
 		save(j, step(int(acknowledged.Load()))...)
 		acknowledged.Add(1)
@@ -165,43 +177,54 @@ func TestACrashAtEveryStepLosesNothingSilently(t *testing.T) {
 		files               map[string][]byte
 		epoch, acknowledged int64
 	}
+
 	for failing, more := int64(0), true; more; failing++ {
 		synctest.Test(t, func(t *testing.T) {
 			m := restarted(t, maxFiles)
 			var epoch, acknowledged, changes atomic.Int64
 			acknowledged.Store(maxFiles)
+
 			var mu sync.Mutex
 			var images []image
 			m.SetFaults(0, func(op, _ string) error {
 				if op == "read" || op == "open" || op == "list" || op == "stat" {
 					return nil
 				}
+
 				n := changes.Add(1)
+
 				mu.Lock()
 				defer mu.Unlock()
+
 				for _, c := range []memoryfs.Crash{memoryfs.Killed, memoryfs.LostAll, memoryfs.LostContents} {
 					e, a := epoch.Load(), acknowledged.Load()
 					if failing == 0 || (n > failing && n < failing+20) {
 						images = append(images, image{m.After(c), e, a})
 					}
 				}
+
 				if n == failing {
 					return syscall.EIO
 				}
 				return nil
 			})
+
 			lifetime(t, m, &epoch, &acknowledged)
 			more = changes.Load() > failing
+
 			for _, im := range append(images, image{m.After(memoryfs.LostAll), epoch.Load(), acknowledged.Load()}) {
 				j, r, err := tryOpen(t, memoryfs.New(im.files))
-				if err != nil || (int64(steps(t, r)) < im.acknowledged && r.Incomplete == "") || (failing == 0 && r.Incomplete != "") {
-					t.Fatalf("operation %d failed, %d steps acknowledged: %v, %+v, %v", failing, im.acknowledged, slices.Sorted(maps.Keys(im.files)), r, err)
+				if err != nil || (int64(steps(t, r)) < im.acknowledged && r.Incomplete == "") ||
+					(failing == 0 && r.Incomplete != "") {
+					t.Fatalf("operation %d failed, %d steps acknowledged: %v, %+v, %v",
+						failing, im.acknowledged, slices.Sorted(maps.Keys(im.files)), r, err)
 				}
 				if e := j.Begin(); e.Number <= im.epoch || j.Status().Problem != "" {
 					t.Fatalf("operation %d failed: epoch %d after %d, %+v", failing, e.Number, im.epoch, j.Status())
 				}
 				must(t, j.Close(t.Context()))
 			}
+
 			if got := steps(t, recovered(t, m.After(memoryfs.LostAll))); got != maxFiles+4 {
 				t.Fatalf("operation %d failed: %d steps after Close", failing, got)
 			}
@@ -226,9 +249,11 @@ func TestTheJournalShrinksWithTheState(t *testing.T) {
 		for _, key := range []string{"a", "b", "c"} {
 			save(j, record.SchedulerPlugins.Put(key, large))
 		}
+
 		synctest.Wait()
 		only(t, m.After(memoryfs.Killed), snapshotFile)
 		save(j, record.SchedulerPlugins.Delete("a"), record.SchedulerPlugins.Delete("b"), record.SchedulerPlugins.Delete("c"))
+
 		pass(2 * minCompactionPause)
 		if s := j.Status(); s.Bytes > 1000 || s.Problem != "" {
 			t.Errorf("%+v", s)
@@ -245,10 +270,13 @@ func TestACompactionThatHangsDoesNotDelaySyncs(t *testing.T) {
 		resume := make(chan struct{})
 		m.SetFaults(0, hang(resume, "read"))
 		j.Begin()
+
 		synctest.Wait()
-		if took := timed(func() { save(j, step(maxFiles)...) }); took > 0 || steps(t, recovered(t, m.After(memoryfs.LostAll))) != maxFiles+1 {
+		if took := timed(func() { save(j, step(maxFiles)...) }); took > 0 ||
+			steps(t, recovered(t, m.After(memoryfs.LostAll))) != maxFiles+1 {
 			t.Errorf("took %s", took)
 		}
+
 		close(resume)
 		must(t, j.Close(t.Context()))
 	})
@@ -259,10 +287,12 @@ func TestDamageThatACompactionFindsIsAProblem(t *testing.T) {
 		m := restarted(t, maxFiles)
 		j, _, err := tryOpen(t, m)
 		must(t, err)
+
 		files := m.After(memoryfs.Killed)
 		files[only(t, files, closedLog)][100]++
 		j.Begin()
 		synctest.Wait()
+
 		save(j, step(maxFiles)...)
 		if p := j.Status().Problem; !strings.Contains(p, "damaged") || !strings.Contains(p, "cannot resume") {
 			t.Error(p)

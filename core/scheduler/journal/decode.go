@@ -23,6 +23,7 @@ const (
 	// Small values share blocks of blockSize bytes. That saves allocations, and a value
 	// that stays alive pins little else.
 	blockSize = 4 << 10
+
 	// A large graph is read as several graphs of graphPart tasks, for the same reasons.
 	graphPart = 1024
 )
@@ -92,13 +93,16 @@ func (d *decoder) advance() {
 		d.b = d.b[2+b[1]:]
 		return
 	}
+
 	d.tag = 0
 	d.own = false
 	if !d.fill() {
 		return
 	}
+
 	var err error
 	d.tag = d.b[0]
+
 	switch d.n, d.b, err = msgp.ReadInt64Bytes(d.b[1:]); {
 	case err != nil:
 		d.fail(err)
@@ -117,6 +121,7 @@ func (d *decoder) readAcrossFrames() {
 	// The length is not trusted beyond the size of the file.
 	d.data = make([]byte, 0, min(d.n, int64(len(d.b))+d.size-d.at.offset))
 	d.own = true
+
 	for int64(len(d.data)) < d.n {
 		if !d.fill() {
 			d.fail(errors.New("the group ends within a value"))
@@ -142,6 +147,7 @@ func (d *decoder) name() string {
 	if *recent == string(d.data) {
 		return *recent
 	}
+
 	s, ok := d.names[string(d.data)]
 	if !ok {
 		if d.names == nil || len(d.names) > 4096 {
@@ -150,6 +156,7 @@ func (d *decoder) name() string {
 		s = string(d.data)
 		d.names[s] = s
 	}
+
 	*recent = s
 	return s
 }
@@ -161,10 +168,12 @@ func (d *decoder) key() wire.Key {
 	if len(d.data) > blockSize/8 {
 		return wire.Key(d.data)
 	}
+
 	if d.texts.Cap()-d.texts.Len() < len(d.data) {
 		d.texts.Reset()
 		d.texts.Grow(blockSize)
 	}
+
 	start := d.texts.Len()
 	d.texts.Write(d.data)
 	d.lastKey = wire.Key(d.texts.String()[start:])
@@ -183,9 +192,11 @@ func carve[T any](block *[]T, n, size int) []T {
 	if n == 0 || n > size/8 {
 		return make([]T, n)
 	}
+
 	if len(*block) < n {
 		*block = make([]T, size)
 	}
+
 	c := (*block)[:n:n]
 	*block = (*block)[n:]
 	return c
@@ -225,9 +236,11 @@ func (d *decoder) record() {
 		case tagEpoch:
 			d.epoch.Number = d.n
 		}
+
 		d.advance()
 		return
 	}
+
 	d.records = append(d.records, r)
 }
 
@@ -249,6 +262,7 @@ func (d *decoder) put() *record.Put {
 		p.Key = d.entry(p.Value)
 		return p
 	}
+
 	var v unknownValue
 	p.Key = d.entry(&v)
 	p.Value = v
@@ -270,6 +284,7 @@ func (d *decoder) entry(value any) (key string) {
 			d.fail(fmt.Errorf("%T: %w", value, err))
 		}
 	}
+
 	return key
 }
 
@@ -287,6 +302,7 @@ func (d *decoder) graph() *record.Graph {
 			remaining = d.n
 		}
 	}
+
 	for ; d.tag == tagTask; remaining-- {
 		if len(g.Tasks) == cap(g.Tasks) {
 			if len(g.Tasks) > 0 {
@@ -295,9 +311,11 @@ func (d *decoder) graph() *record.Graph {
 			}
 			g.Tasks = carve(&d.tasks, int(max(min(remaining, graphPart), 1)), 16)[:0]
 		}
+
 		g.Tasks = g.Tasks[:len(g.Tasks)+1]
 		d.task(&g.Tasks[len(g.Tasks)-1])
 	}
+
 	return g
 }
 
@@ -317,6 +335,7 @@ func (d *decoder) sharedFrame() []byte {
 func (d *decoder) task(t *wire.TaskDef) {
 	t.Key = d.key()
 	d.deps = d.deps[:0]
+
 	var resource string
 	for d.inRecord() && d.tag != tagTask {
 		switch d.tag {
@@ -346,6 +365,7 @@ func (d *decoder) task(t *wire.TaskDef) {
 			if t.Resources == nil {
 				t.Resources = wire.Resources{}
 			}
+
 			if d.tag == tagAmount {
 				t.Resources[resource] = d.float()
 			} else {
@@ -362,6 +382,7 @@ func (d *decoder) task(t *wire.TaskDef) {
 			t.Annotations.Frames = append(t.Annotations.Frames, d.bytes())
 		}
 	}
+
 	if len(d.deps) > 0 {
 		t.Dependencies = carve(&d.keys, len(d.deps), blockSize/16)[:len(d.deps)]
 		copy(t.Dependencies, d.deps)

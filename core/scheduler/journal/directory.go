@@ -68,9 +68,12 @@ func (d *directory) waitForLock(ctx context.Context) error {
 		if !errors.Is(err, errLocked) {
 			return err
 		}
+
 		if !logged {
-			d.log.Info("waiting for the previous scheduler to release the journal", "directory", d.path, "holder", d.holder())
+			d.log.Info("waiting for the previous scheduler to release the journal",
+				"directory", d.path, "holder", d.holder())
 		}
+
 		if wait.Sleep(ctx, 20*time.Millisecond) != nil {
 			return fmt.Errorf("the journal in %s is still in use by %s; stop that scheduler, or use another state directory: %w",
 				d.path, d.holder(), context.Cause(ctx))
@@ -93,6 +96,7 @@ func (d *directory) lock() error {
 	if err := checkDirectories(d.path); err != nil {
 		return err
 	}
+
 	if _, err := os.Lstat(d.path); err != nil {
 		if err := os.MkdirAll(d.path, 0o700); err != nil {
 			return fmt.Errorf("%w: %w", errCannotCreate, err)
@@ -101,21 +105,25 @@ func (d *directory) lock() error {
 			return err
 		}
 	}
+
 	self, err := os.Open(d.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return errLocked // its holder has just removed it
 	} else if err != nil {
 		return err
 	}
+
 	if !tryLock(self, fsutil.Exclusive) || !fsutil.IsAt(self, d.path) {
 		unlockAndClose(self)
 		return errLocked
 	}
+
 	lockFile, err := d.openFile(lockName, os.O_RDWR)
 	if err == nil && !tryLock(lockFile, fsutil.Exclusive) {
 		unlockAndClose(self, lockFile)
 		return errLocked
 	}
+
 	d.setLocks(self, lockFile)
 	return nil
 }
@@ -179,18 +187,22 @@ func (d *directory) Claim() (isNew bool, err error) {
 		}
 		isNew = true
 	}
+
 	self, lockFile := d.locks()
 	if lockFile == nil { // if it cannot be created, neither can a log
-		if lockFile, err = d.openFile(lockName, os.O_RDWR|os.O_CREATE); err == nil && !tryLock(lockFile, fsutil.Exclusive) {
+		if lockFile, err = d.openFile(lockName, os.O_RDWR|os.O_CREATE); err == nil &&
+			!tryLock(lockFile, fsutil.Exclusive) {
 			unlockAndClose(lockFile)
 			return isNew, errLocked
 		}
 		d.setLocks(self, lockFile)
 	}
+
 	if lockFile != nil {
 		host, _ := os.Hostname() // for messages only
 		_, _ = lockFile.WriteAt(fmt.Appendf(nil, "process %d on %s\n", os.Getpid(), host), 0)
 	}
+
 	_ = fsutil.SyncDir(filepath.Dir(d.path)) // it need not be readable
 	_ = os.RemoveAll(d.removedPath())        // left by a crash in Destroy
 	return isNew, nil
@@ -199,15 +211,18 @@ func (d *directory) Claim() (isNew bool, err error) {
 // lockNew locks a directory that did not exist in Open or has been deleted since.
 func (d *directory) lockNew() error {
 	d.Unlock()
+
 	if err := d.lock(); err != nil {
 		return err
 	}
+
 	entries, err := d.List()
 	for _, e := range entries {
 		if _, ok := parseName(e.Name()); ok {
 			err = errReplaced
 		}
 	}
+
 	if err != nil {
 		d.Unlock()
 	}
@@ -230,6 +245,7 @@ func (d *directory) List() ([]fs.FileInfo, error) {
 	if self, _ := d.locks(); self == nil {
 		return nil, nil
 	}
+
 	entries, err := os.ReadDir(d.path)
 	infos := make([]fs.FileInfo, 0, len(entries))
 	for _, e := range entries {
@@ -295,8 +311,10 @@ func (d *directory) Destroy() error {
 	if err := os.Rename(d.path, d.removedPath()); err != nil {
 		return err
 	}
+
 	_ = fsutil.SyncDir(filepath.Dir(d.path)) // it need not be readable
 	d.Unlock()                               // NFS cannot delete open files
-	_ = os.RemoveAll(d.removedPath())        // the next scheduler tries again
+
+	_ = os.RemoveAll(d.removedPath()) // the next scheduler tries again
 	return nil
 }

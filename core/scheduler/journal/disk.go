@@ -55,18 +55,21 @@ func (d *disk) claim() error {
 	if err != nil {
 		return err
 	}
+
 	if isNew {
 		closeAll(d.files)
 		d.files = nil
 		d.unused = false
 		d.leftovers = nil
 	}
+
 	if len(d.leftovers) == 0 {
 		return nil
 	}
 	if err := d.fs.Sync(); err != nil { // the snapshot that replaces them may not be durable yet
 		return err
 	}
+
 	d.leftovers = slices.DeleteFunc(d.leftovers, func(name string) bool {
 		err := d.fs.Remove(name)
 		return err == nil || errors.Is(err, fs.ErrNotExist)
@@ -80,6 +83,7 @@ func (d *disk) rotate(ctx context.Context) error {
 	if err := d.createLog(ctx); err != nil {
 		return err
 	}
+
 	for i := range d.files[:len(d.files)-1] {
 		if f := &d.files[i]; f.kind == openLog || f.kind == closedLog {
 			if err := d.seal(f, sealedLog); err != nil {
@@ -119,6 +123,7 @@ func (d *disk) create(ctx context.Context, progress *atomic.Int64, number uint64
 		return f, nil, err
 	}
 	f.handle = h
+
 	e := &encoder{frameWriter: frameWriter{ctx: ctx, to: h, progress: progress, at: position{file: number}}}
 	e.begin(d.epoch)
 	return f, e, nil
@@ -135,22 +140,26 @@ func (d *disk) createLog(ctx context.Context) error {
 	if len(d.files) > 0 {
 		number = d.current().number + 1
 	}
+
 	f, e, err := d.create(ctx, &d.progress, number)
 	if err != nil {
 		return err
 	}
 	e.sync()
+
 	if err = e.err; err == nil {
 		err = d.checkUnused(number)
 	}
 	if err == nil {
 		err = d.rename(&f, openLog)
 	}
+
 	if err != nil {
 		d.discard(f)
 		d.leftovers = append(d.leftovers, f.name())
 		return err
 	}
+
 	d.progress.Add(1)
 	f.size = e.at.offset
 	d.files = append(d.files, f)
@@ -176,17 +185,20 @@ func (d *disk) append(records []record.Record) error {
 	d.unused = false
 	e := d.writer
 	f := d.current()
+
 	if err := e.group(records); err != nil {
 		return err
 	}
 	if err := d.checkInPlace(); err != nil {
 		return err
 	}
+
 	// An empty frame tells readers that the group was synced, so damage to it is not taken for a torn tail.
 	e.flush(frameLast, nil)
 	if e.err != nil {
 		return e.err
 	}
+
 	f.size = e.at.offset
 	if f.size > reserveSize && !d.reserved {
 		d.reserve()
@@ -220,9 +232,11 @@ func (d *disk) writeSnapshot(ctx context.Context, progress *atomic.Int64, number
 	if err != nil {
 		return file{}, err
 	}
+
 	if err = e.group(records); err == nil {
 		err = d.rename(&f, snapshotFile)
 	}
+
 	if err != nil {
 		d.discard(f)
 		return file{}, err
@@ -230,6 +244,7 @@ func (d *disk) writeSnapshot(ctx context.Context, progress *atomic.Int64, number
 	if err := d.fs.Sync(); err != nil {
 		return file{}, errors.Join(err, f.handle.Close())
 	}
+
 	f.size = e.at.offset
 	return f, nil
 }
@@ -260,6 +275,7 @@ func (d *disk) startOver(ctx context.Context, records []record.Record) error {
 	if err != nil {
 		return err
 	}
+
 	closeAll(d.adopt(snapshot))
 	d.removeBefore(number)
 	return nil
@@ -270,6 +286,7 @@ func (d *disk) prepareToStartOver(ctx context.Context) error {
 	if err := d.claim(); err != nil {
 		return err
 	}
+
 	_ = d.fs.Remove(reserveName) // there may be none
 	d.reserved = false
 	if d.unused && d.checkInPlace() == nil {
@@ -283,6 +300,7 @@ func (d *disk) mark(m marker) error {
 	if d.fs.Stat(m.name()) == nil {
 		return nil
 	}
+
 	if d.fs.Rename(spareName, m.name()) != nil {
 		h, err := d.fs.Create(m.name())
 		if err != nil {

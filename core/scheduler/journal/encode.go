@@ -105,12 +105,14 @@ func (e *encoder) begin(epoch wire.Epoch) {
 // group writes and syncs records.
 func (e *encoder) group(records []record.Record) error {
 	defer func() { e.shared = nil }()
+
 	for _, r := range records {
 		if e.err != nil {
 			return e.err
 		}
 		e.record(r)
 	}
+
 	e.flush(frameLast, nil)
 	e.sync()
 	return e.err
@@ -125,6 +127,7 @@ func (e *encoder) field(tag byte, n int64) {
 	if len(e.b) >= bufferSize {
 		e.flush(frameMore, nil)
 	}
+
 	if n >= 0 && n < 128 {
 		e.b = append(e.b, tag, byte(n))
 	} else {
@@ -168,6 +171,7 @@ func (e *encoder) bytes(tag byte, b []byte) {
 		e.b = append(e.b, b...)
 		return
 	}
+
 	for len(b) > 0 {
 		n := min(len(b), maxPayload-len(e.b))
 		e.flush(frameMore, b[:n])
@@ -213,6 +217,7 @@ func (e *encoder) marshal(what string, v any) {
 		e.bytes(tagValue, unknown)
 		return
 	}
+
 	err := e.values.Encode(v)
 	if size := int64(e.value.Len()); size > math.MaxUint32 { // msgpack lengths would overflow
 		err = fmt.Errorf("its size of %d bytes exceeds the limit of 4 GiB", size)
@@ -220,6 +225,7 @@ func (e *encoder) marshal(what string, v any) {
 	if err != nil && e.err == nil {
 		e.err = fmt.Errorf("encode %s: %w", what, err)
 	}
+
 	e.bytes(tagValue, e.value.Bytes())
 	e.value.Reset()
 	if e.value.Cap() > maxPayload {
@@ -232,6 +238,7 @@ func (e *encoder) graph(g *record.Graph) {
 	e.optionalText(tagGraphProgram, g.Program)
 	e.float(tagGeneration, g.Generation)
 	e.number(tagCount, int64(len(g.Tasks)))
+
 	var lost []*record.Amend
 	for i := range g.Tasks {
 		if err := e.task(&g.Tasks[i]); err != nil {
@@ -239,6 +246,7 @@ func (e *encoder) graph(g *record.Graph) {
 			lost = append(lost, &record.Amend{Key: g.Tasks[i].Key, Amendment: record.Amendment{Lost: why}})
 		}
 	}
+
 	for _, a := range lost {
 		e.record(a)
 	}
@@ -249,15 +257,19 @@ func (e *encoder) task(t *wire.TaskDef) error {
 	e.text(tagTask, string(t.Key))
 	e.optionalText(tagRuntime, t.Runtime)
 	e.optionalText(tagProgram, t.Program)
+
 	for _, k := range t.Dependencies {
 		e.text(tagDependency, string(k))
 	}
+
 	e.number(tagOrder, t.Order)
 	e.float(tagPriority, t.Priority)
 	e.number(tagRetries, int64(t.Retries))
+
 	for _, w := range t.Workers {
 		e.text(tagWorker, w)
 	}
+
 	e.flag(tagAllowOther, t.AllowOther)
 	if len(t.Resources) > 0 {
 		for _, name := range slices.Sorted(maps.Keys(t.Resources)) {
@@ -265,15 +277,18 @@ func (e *encoder) task(t *wire.TaskDef) error {
 			e.float(tagAmount, t.Resources[name])
 		}
 	}
+
 	e.flag(tagActor, t.Actor)
 	e.float(tagTimeout, t.Timeout)
 	if err := e.opaque(tagAnnotations, tagAnnotationFrame, t.Annotations); err != nil {
 		return err
 	}
+
 	if sharedspec.Is(t.RunSpec) {
 		e.sharedSpec(t.RunSpec)
 		return nil
 	}
+
 	return e.opaque(tagRunSpec, tagRunSpecFrame, t.RunSpec)
 }
 
@@ -284,6 +299,7 @@ func (e *encoder) sharedSpec(spec wire.Opaque) {
 	if e.shared == nil {
 		e.shared = map[frameID]int64{}
 	}
+
 	for _, f := range spec.Frames[1:] {
 		if n, ok := e.shared[idOf(f)]; ok {
 			e.field(tagSameFrame, n)
@@ -302,6 +318,7 @@ func (e *encoder) opaque(rawTag, frameTag byte, o wire.Opaque) error {
 	if len(o.Raw) > 0 {
 		e.bytes(rawTag, o.Raw)
 	}
+
 	for _, f := range o.Frames {
 		e.bytes(frameTag, f)
 	}

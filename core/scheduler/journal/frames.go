@@ -16,6 +16,7 @@ const (
 	formatVersion = 2
 	versionPrefix = "gdask journal "
 	versionLine   = versionPrefix + "2\n"
+
 	// Version 1 lacks only the fields for shared frames, so it needs no conversion.
 	version1Line = versionPrefix + "1\n"
 
@@ -67,9 +68,13 @@ func parseHeader(b []byte, at position) (h frameHeader, ok bool) {
 	if b[0] != frameMore && b[0] != frameLast {
 		return h, false
 	}
+
 	h = frameHeader{
-		kind: b[0], length: binary.LittleEndian.Uint32(b[1:]), sequence: binary.LittleEndian.Uint64(b[5:]),
-		synced: int64(binary.LittleEndian.Uint64(b[13:])), checksum: binary.LittleEndian.Uint32(b[21:]),
+		kind:     b[0],
+		length:   binary.LittleEndian.Uint32(b[1:]),
+		sequence: binary.LittleEndian.Uint64(b[5:]),
+		synced:   int64(binary.LittleEndian.Uint64(b[13:])),
+		checksum: binary.LittleEndian.Uint32(b[21:]),
 	}
 	return h, h.length <= maxPayload && binary.LittleEndian.Uint32(b[25:]) == at.checksum(b)
 }
@@ -90,6 +95,7 @@ func (w *frameWriter) write(b []byte) {
 	if w.err == nil {
 		w.err = w.ctx.Err()
 	}
+
 	if w.err == nil {
 		_, w.err = w.to.Write(b)
 		w.at.offset += int64(len(b))
@@ -103,6 +109,7 @@ func (w *frameWriter) frame(kind byte, b, rest []byte) {
 	sum := crc32.Update(crc32.Checksum(b[headerSize:], castagnoli), castagnoli, rest)
 	frameHeader{kind, uint32(len(b) - headerSize + len(rest)), w.sequence, w.synced, sum}.put(b, w.at)
 	w.write(b)
+
 	if len(rest) > 0 {
 		w.write(rest)
 	}
@@ -139,6 +146,7 @@ func (r *frameReader) next() (payload []byte, last bool, err error) {
 	if err := r.read(r.header[:], r.at.offset); err != nil {
 		return nil, false, err
 	}
+
 	h, ok := parseHeader(r.header[:], r.at)
 	if !ok || h.sequence != r.sequence+1 {
 		return nil, false, errBadFrame
@@ -146,6 +154,7 @@ func (r *frameReader) next() (payload []byte, last bool, err error) {
 	if int(h.length) > cap(r.buffer) {
 		r.buffer = make([]byte, min(2*h.length, maxPayload))
 	}
+
 	payload = r.buffer[:h.length]
 	if err := r.read(payload, r.at.offset+headerSize); err != nil {
 		return nil, false, err
@@ -153,6 +162,7 @@ func (r *frameReader) next() (payload []byte, last bool, err error) {
 	if crc32.Checksum(payload, castagnoli) != h.checksum {
 		return nil, false, errBadFrame
 	}
+
 	r.sequence++
 	r.at.offset += headerSize + int64(h.length)
 	r.progress.Add(1)
@@ -163,6 +173,7 @@ func (r *frameReader) read(b []byte, offset int64) error {
 	if offset+int64(len(b)) > r.size {
 		return errBadFrame
 	}
+
 	_, err := io.ReadFull(r.from, b)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return errBadFrame
@@ -183,11 +194,13 @@ func wasSynced(f io.ReaderAt, bad position, size int64) (bool, error) {
 		if len(b) < headerSize {
 			return false, nil
 		}
+
 		for ; len(b) >= headerSize; b, at.offset = b[1:], at.offset+1 {
 			if h, ok := parseHeader(b, at); ok && h.synced > bad.offset {
 				return true, nil
 			}
 		}
+
 		if _, err := r.Discard(r.Buffered() - len(b)); err != nil {
 			return false, fmt.Errorf("skip to offset %d: %w", at.offset, err)
 		}

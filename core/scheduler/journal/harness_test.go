@@ -63,11 +63,13 @@ func step(i int) []record.Record {
 // steps returns how many groups of the series r has, and fails unless they are the first ones, and whole.
 func steps(t testing.TB, r Recovered) int {
 	t.Helper()
+
 	tasks := r.State.Tasks()
 	entries := record.Platforms.All(r.State)
 	if len(tasks) != len(entries) {
 		t.Fatalf("%d tasks, but %d entries", len(tasks), len(entries))
 	}
+
 	for i, task := range tasks {
 		if task.Key != wire.IntKey(int64(i)) || task.Definition.RunSpec.Text() != "spec" || entries[i].Key != fmt.Sprint(i) {
 			t.Fatalf("step %d is %v, %v", i, task, entries[i])
@@ -79,7 +81,10 @@ func steps(t testing.TB, r Recovered) int {
 // only returns the name of the one file of a kind.
 func only(t testing.TB, files map[string][]byte, kind string) string {
 	t.Helper()
-	names := slices.DeleteFunc(slices.Collect(maps.Keys(files)), func(name string) bool { return !strings.HasSuffix(name, "."+kind) })
+
+	names := slices.DeleteFunc(slices.Collect(maps.Keys(files)), func(name string) bool {
+		return !strings.HasSuffix(name, "."+kind)
+	})
 	if len(names) != 1 {
 		t.Fatalf("files of kind %s: %v", kind, names)
 	}

@@ -69,6 +69,7 @@ type Recovered struct {
 	Found bool          // there was a journal
 	Last  time.Time     // when it was last written
 	Clean bool          // the previous scheduler closed it, so it did not crash
+
 	// Incomplete explains why changes that were acknowledged may be missing. It is empty
 	// if the journal holds them all.
 	Incomplete string
@@ -82,15 +83,18 @@ func Open(ctx context.Context, o Options) (*Journal, Recovered, error) {
 	if o.Log == nil {
 		o.Log = hclog.NewNullLogger()
 	}
+
 	dir := &directory{path: filepath.Clean(o.Directory), log: o.Log}
 	if err := dir.waitForLock(ctx); err != nil {
 		return nil, Recovered{}, err
 	}
+
 	repair, err := dir.checkFiles()
 	if err != nil {
 		dir.Unlock()
 		return nil, Recovered{}, err
 	}
+
 	j, r, err := OpenFS(context.WithoutCancel(ctx), dir, o)
 	if err == nil {
 		repair()
@@ -107,8 +111,11 @@ func OpenFS(ctx context.Context, fs FileSystem, o Options) (*Journal, Recovered,
 		return nil, Recovered{}, fmt.Errorf("cannot read the journal in %s: %w. Nothing was changed; to start without the saved state, "+
 			"move the directory aside", o.Directory, err)
 	}
+
 	j := &Journal{
-		due: time.NewTimer(syncDelay), urgent: make(chan struct{}, 1), done: make(chan struct{}),
+		due:    time.NewTimer(syncDelay),
+		urgent: make(chan struct{}, 1),
+		done:   make(chan struct{}),
 		status: Status{Directory: o.Directory, Bytes: totalSize(d.files)},
 	}
 	j.due.Stop()
@@ -122,14 +129,17 @@ func (j *Journal) Begin() wire.Epoch {
 	ended := j.ending != running
 	j.begun = true
 	j.mu.Unlock()
+
 	if ended {
 		return wire.Epoch{}
 	}
+
 	epoch := &j.writer.disk.epoch
 	epoch.Number++
 	if epoch.Cluster == "" {
 		epoch.Cluster = rand.Text()
 	}
+
 	j.writer.begin()
 	go func() { j.exit(j.writer.run()) }()
 	return *epoch
@@ -140,9 +150,11 @@ func (j *Journal) Begin() wire.Epoch {
 func (j *Journal) Append(records []record.Record) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	if j.stopped || len(records) == 0 {
 		return
 	}
+
 	if len(j.queue.records) == 0 {
 		j.due.Reset(syncDelay)
 	}
@@ -164,8 +176,10 @@ func (j *Journal) AfterSync(urgent bool, fn func()) {
 		fn()
 		return
 	}
+
 	j.queue.waiters = append(j.queue.waiters, fn)
 	j.mu.Unlock()
+
 	if urgent || !queued {
 		j.wake()
 	}
@@ -182,6 +196,7 @@ func (j *Journal) wake() {
 func (j *Journal) take() (batch, ending) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
+
 	b := j.queue
 	j.queue = batch{}
 	j.writing = true
@@ -193,6 +208,7 @@ func (j *Journal) acknowledge(b batch) {
 	for _, fn := range b.waiters {
 		fn()
 	}
+
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.writing = false
@@ -217,6 +233,7 @@ func (j *Journal) exit(err error) {
 		j.mu.Lock()
 	}
 	j.mu.Unlock()
+
 	close(j.done)
 }
 
@@ -271,6 +288,7 @@ func (j *Journal) end(ctx context.Context, how ending) bool {
 		}
 	}
 	j.mu.Unlock()
+
 	j.wake()
 	select {
 	case <-j.done:

@@ -22,8 +22,10 @@ const (
 
 const (
 	lockName = "lock"
+
 	// spareName is an empty file that is renamed to a marker, which needs no free space.
 	spareName = "marker"
+
 	// reserveName takes up space that is given back when the disk is full.
 	reserveName = "reserve"
 )
@@ -33,6 +35,7 @@ type file struct {
 	number uint64
 	kind   string
 	size   int64 // of the part that counts
+
 	// handle stays open, so that the state can be read even if the file has been deleted.
 	handle handle
 }
@@ -94,6 +97,7 @@ func parseMarker(name string) (marker, bool) {
 	if len(parts) != 5 {
 		return marker{}, false
 	}
+
 	since, _ := strconv.ParseInt(parts[1], 10, 64) // an error shows in the comparison
 	number, _ := strconv.ParseInt(parts[3], 10, 64)
 	m := marker{time.Unix(since, 0), wire.Epoch{Cluster: parts[2], Number: number}, parts[4]}

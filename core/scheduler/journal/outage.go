@@ -31,6 +31,7 @@ type outage struct {
 	cancel context.CancelFunc
 
 	state *record.State // nil until the files have been read
+
 	// backlog holds the records that the running job does not know: those that are not in
 	// the files that it reads, or in the snapshot that it writes.
 	backlog     []record.Record
@@ -63,10 +64,16 @@ func (o *outage) takeBacklog() []record.Record {
 
 // beginOutage leaves a marker, so that records can be acknowledged without being saved.
 func (w *writer) beginOutage(cause error) {
-	o := &outage{marker: marker{time.Now(), w.disk.epoch, reasonFor(cause)}, cause: cause, collecting: true, retry: time.NewTimer(maxRetryPause)}
+	o := &outage{
+		marker:     marker{time.Now(), w.disk.epoch, reasonFor(cause)},
+		cause:      cause,
+		collecting: true,
+		retry:      time.NewTimer(maxRetryPause),
+	}
 	o.ctx, o.cancel = context.WithCancel(w.ctx)
 	o.retry.Stop()
 	w.outage = o
+
 	if c := w.abandonCompaction(); c != nil {
 		w.spawn(func() error {
 			<-c.done
@@ -74,9 +81,11 @@ func (w *writer) beginOutage(cause error) {
 			return nil
 		})
 	}
+
 	w.reportOutage(reasons[o.marker.reason].advice + ", and saving resumes by itself")
 	timeout := time.NewTimer(markerTimeout)
 	defer timeout.Stop()
+
 	select {
 	case <-w.spawn(func() error { return w.disk.mark(o.marker) }).done: // each attempt repeats it
 	case <-timeout.C:
@@ -101,6 +110,7 @@ func (w *writer) giveUp(cause error) {
 	o.cause = cause
 	o.hopeless = true
 	o.job = nil
+
 	o.takeBacklog()
 	o.cancel()
 	o.retry.Stop()
@@ -117,14 +127,17 @@ func (w *writer) keep(records []record.Record) {
 	if !o.collecting {
 		return
 	}
+
 	// One large graph must not count as a backlog, and reading a large journal takes time.
-	if len(o.backlog) > 0 && o.backlogSize+memoryOf(records) > maxBacklog+4*totalSize(w.files) && time.Since(o.began) > stallTicks*tick {
+	if len(o.backlog) > 0 && o.backlogSize+memoryOf(records) > maxBacklog+4*totalSize(w.files) &&
+		time.Since(o.began) > stallTicks*tick {
 		o.takeBacklog()
 		if o.state == nil {
 			w.giveUp(fmt.Errorf("%w, and the journal could not be read either", o.cause))
 		}
 		return
 	}
+
 	if len(o.backlog) > 0 {
 		o.backlogSize += memoryOf(records)
 	}
@@ -135,16 +148,19 @@ func (w *writer) keep(records []record.Record) {
 func (w *writer) retry() {
 	o := w.outage
 	o.began = time.Now()
+
 	if o.state != nil {
 		w.createEmptyLog()
 		return
 	}
+
 	var state *record.State
 	files := w.files
 	o.job = w.spawn(func() (err error) {
 		state, err = fold(o.ctx, &w.disk.progress, files)
 		return err
 	})
+
 	o.then = func() error {
 		state.Apply(o.takeBacklog()...)
 		o.state = state
@@ -160,6 +176,7 @@ func (w *writer) createEmptyLog() {
 		_ = w.disk.mark(o.marker) // in case the first try failed
 		return err
 	})
+
 	o.then = func() error {
 		records := o.state.Records()
 		o.collecting = true
@@ -175,6 +192,7 @@ func (w *writer) endOutage() error {
 	if !o.collecting {
 		return errBehind
 	}
+
 	backlog := o.takeBacklog()
 	err := w.do(func() error {
 		if err := w.disk.append(backlog); err != nil {
@@ -185,16 +203,20 @@ func (w *writer) endOutage() error {
 	if err != nil {
 		return err
 	}
+
 	o.cancel()
 	w.outage = nil
 	w.suspect = false
 	w.released = true
 	w.notBefore = time.Time{}
+
 	w.journal.updateStatus(func(s *Status) {
 		s.Problem = ""
 		s.Since = time.Time{}
 	})
-	w.log.Info("the scheduler is saving its state again, and nothing was lost", "after", time.Since(o.marker.since).Round(time.Millisecond).String())
+
+	w.log.Info("the scheduler is saving its state again, and nothing was lost",
+		"after", time.Since(o.marker.since).Round(time.Millisecond).String())
 	return nil
 }
 
@@ -236,11 +258,13 @@ func (w *writer) lastTry() error {
 			again = false
 			w.retry()
 		}
+
 		if err := w.await(o.job); err != nil && !o.job.finished() {
 			return err
 		}
 		w.continueOutage()
 	}
+
 	return nil
 }
 
@@ -250,11 +274,13 @@ func memoryOf(records []record.Record) (size int64) {
 	counted := map[frameID]bool{}
 	for _, r := range records {
 		size += perRecord
+
 		switch r := r.(type) {
 		case *record.Graph:
 			for i := range r.Tasks {
 				t := &r.Tasks[i]
 				size += int64(perTask + perKey*len(t.Dependencies) + len(t.RunSpec.Raw))
+
 				for n, f := range t.RunSpec.Frames {
 					if n > 0 && sharedspec.Is(t.RunSpec) {
 						if counted[idOf(f)] {
@@ -277,6 +303,7 @@ func memoryOf(records []record.Record) (size int64) {
 			size += bytesIn(reflect.ValueOf(r.Value))
 		}
 	}
+
 	return size
 }
 
@@ -302,5 +329,6 @@ func bytesIn(v reflect.Value) (size int64) {
 			size += bytesIn(field)
 		}
 	}
+
 	return size
 }

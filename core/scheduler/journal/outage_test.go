@@ -57,6 +57,7 @@ func TestRecordsAreSyncedTogetherUnlessUrgent(t *testing.T) {
 			}
 			return nil
 		})
+
 		order := make(chan int, 10)
 		for i := range 10 {
 			j.Append(step(i))
@@ -66,15 +67,18 @@ func TestRecordsAreSyncedTogetherUnlessUrgent(t *testing.T) {
 		if len(order) > 0 {
 			t.Error("acknowledged before the sync")
 		}
+
 		pass(syncDelay)
 		for i := range 10 {
 			if got := <-order; got != i {
 				t.Errorf("call %d came in place of %d", got, i)
 			}
 		}
-		if took := timed(func() { save(j, step(10)...) }); took > 0 || syncs.Load() != 2 || steps(t, recovered(t, m.After(memoryfs.LostAll))) != 11 {
+		if took := timed(func() { save(j, step(10)...) }); took > 0 || syncs.Load() != 2 ||
+			steps(t, recovered(t, m.After(memoryfs.LostAll))) != 11 {
 			t.Errorf("%d syncs, the urgent one after %s", syncs.Load(), took)
 		}
+
 		must(t, j.Close(t.Context()))
 		save(j, step(11)...) // must not block
 	})
@@ -85,16 +89,19 @@ func TestTheDiskFillsUpAtEveryOffset(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m := memoryfs.New(nil)
 			m.SetFaults(capacity, nil)
+
 			j := start(t, m)
 			for i := range 3 {
 				save(j, step(i)...)
 			}
+
 			pass(time.Second)
 			r := recovered(t, m.After(memoryfs.LostAll))
 			full = j.Status().Problem != ""
 			if full != strings.Contains(r.Incomplete, "the disk was full") || (!full && steps(t, r) != 3) {
 				t.Fatalf("capacity %d: %+v, %+v", capacity, j.Status(), r)
 			}
+
 			m.SetFaults(0, nil)
 			pass(maxRetryPause)
 			save(j, step(3)...)
@@ -108,23 +115,29 @@ func TestALossIsReportedUntilASchedulerHasRunForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := restarted(t, 1)
 		m.SetFaults(1, nil)
+
 		j := start(t, m)
 		if s := j.Status(); !strings.Contains(s.Problem, "free some space") || s.Since != time.Now() {
 			t.Errorf("%+v", s)
 		}
+
 		save(j, step(1)...)
 		if err := j.Close(t.Context()); !errors.Is(err, ErrNotSaved) || !errors.Is(err, syscall.ENOSPC) {
 			t.Error(err)
 		}
+
 		m.SetFaults(0, nil)
 		j, r, err := tryOpen(t, m)
+
 		must(t, err)
-		if e := j.Begin(); e.Number != 3 || steps(t, r) != 1 || !strings.Contains(r.Incomplete, "after 2000-01-01T00:00:00Z because the disk was full") {
+		if e := j.Begin(); e.Number != 3 || steps(t, r) != 1 ||
+			!strings.Contains(r.Incomplete, "after 2000-01-01T00:00:00Z because the disk was full") {
 			t.Errorf("%+v, %+v", e, r)
 		}
 		if recovered(t, m.After(memoryfs.Killed)).Incomplete == "" {
 			t.Error("another crash would hide the loss")
 		}
+
 		pass(lossReportPeriod + choreInterval)
 		wantSaved(t, j, m, 1)
 		must(t, j.Close(t.Context()))
@@ -139,6 +152,7 @@ func TestCloseTriesALastTime(t *testing.T) {
 		save(j, step(0)...)
 		pass(time.Minute)
 		m.SetFaults(0, nil)
+
 		must(t, j.Close(t.Context()))
 		if r := recovered(t, m.After(memoryfs.LostAll)); steps(t, r) != 1 || !r.Clean || r.Incomplete != "" {
 			t.Errorf("%+v", r)
@@ -150,6 +164,7 @@ func TestAJournalThatFillsItsDiskMakesRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(nil)
 		m.SetFaults(3*reserveSize, nil)
+
 		j := start(t, m)
 		for range 100 {
 			save(j, record.SchedulerPlugins.Put("key", record.Value{Raw: make([]byte, reserveSize/10)}))
@@ -172,9 +187,11 @@ func TestAFailedSyncIsNotRepeated(t *testing.T) {
 			}
 			return nil
 		})
+
 		save(j, step(0)...)
 		synctest.Wait()
 		wantSaved(t, j, m, 1)
+
 		must(t, j.Close(t.Context()))
 		if tries.Load() != 1 {
 			t.Errorf("%d tries", tries.Load())
@@ -188,8 +205,10 @@ func TestADiskThatHangsIsGivenUpOnAndUsedAgain(t *testing.T) {
 			m := restarted(t, 1)
 			j := start(t, m)
 			resume := make(chan struct{})
+
 			m.SetFaults(0, hang(resume, ops...))
-			if took := timed(func() { save(j, step(1)...) }); took > 5*time.Second || !strings.Contains(j.Status().Problem, "did not respond") {
+			if took := timed(func() { save(j, step(1)...) }); took > 5*time.Second ||
+				!strings.Contains(j.Status().Problem, "did not respond") {
 				t.Errorf("%v: %+v after %s", ops, j.Status(), took)
 			}
 			if r := recovered(t, m.After(memoryfs.Killed)); ops != nil && !strings.Contains(r.Incomplete, "too slow") {
@@ -198,6 +217,7 @@ func TestADiskThatHangsIsGivenUpOnAndUsedAgain(t *testing.T) {
 			if took := timed(func() { save(j, step(2)...) }); took > 0 {
 				t.Errorf("%v: waited again for %s", ops, took)
 			}
+
 			pass(time.Hour)
 			close(resume)
 			synctest.Wait()
@@ -214,6 +234,7 @@ func TestRecordsThatArriveWhileTheSnapshotIsWrittenAreKept(t *testing.T) {
 		m.SetFaults(1, nil)
 		save(j, step(0)...)
 		synctest.Wait()
+
 		resume := make(chan struct{})
 		var created atomic.Int64
 		m.SetFaults(0, func(op, _ string) error {
@@ -222,6 +243,7 @@ func TestRecordsThatArriveWhileTheSnapshotIsWrittenAreKept(t *testing.T) {
 			}
 			return nil
 		})
+
 		pass(maxRetryPause)
 		save(j, step(1)...)
 		close(resume)
@@ -240,6 +262,7 @@ func TestALargeWriteThatProgressesIsNoProblem(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(nil)
 		j := start(t, m)
+
 		m.SetFaults(0, func(string, string) error {
 			<-time.After(3 * time.Second)
 			return nil
@@ -247,6 +270,7 @@ func TestALargeWriteThatProgressesIsNoProblem(t *testing.T) {
 		if took := timed(func() { save(j, heavy(6)) }); took < 30*time.Second || j.Status().Problem != "" {
 			t.Errorf("%+v after %s", j.Status(), took)
 		}
+
 		m.SetFaults(0, nil)
 		must(t, j.Close(t.Context()))
 	})
@@ -258,6 +282,7 @@ func TestMemoryIsBoundedIfEvenReadsHang(t *testing.T) {
 		j := start(t, m)
 		resume := make(chan struct{})
 		m.SetFaults(0, hang(resume))
+
 		for range 10 {
 			save(j, heavy(100))
 			pass(time.Second)
@@ -265,8 +290,10 @@ func TestMemoryIsBoundedIfEvenReadsHang(t *testing.T) {
 		if p := j.Status().Problem; !strings.Contains(p, "cannot resume") || j.writer.outage.backlog != nil {
 			t.Errorf("%s", p)
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
+
 		if took := timed(func() {
 			if err := j.Close(ctx); !errors.Is(err, ErrNotSaved) {
 				t.Error(err)
@@ -274,6 +301,7 @@ func TestMemoryIsBoundedIfEvenReadsHang(t *testing.T) {
 		}); took > time.Second {
 			t.Errorf("Close took %s", took)
 		}
+
 		m.SetFaults(1, nil)
 		close(resume)
 	})
@@ -286,10 +314,12 @@ func TestASchedulerThatWasReplacedStopsWriting(t *testing.T) {
 		save(old, step(0)...)
 		j := start(t, m)
 		save(j, step(1)...)
+
 		save(old, step(7)...)
 		if err := old.Close(t.Context()); !errors.Is(err, errReplaced) {
 			t.Error(err)
 		}
+
 		must(t, j.Close(t.Context()))
 		if r := recovered(t, m.After(memoryfs.Killed)); steps(t, r) != 2 || r.Incomplete == "" {
 			t.Errorf("%+v", r)

@@ -27,6 +27,7 @@ func checkPrivate(path string, info fs.FileInfo, want fs.FileMode) error {
 	default:
 		return nil
 	}
+
 	return fmt.Errorf("%s %s, and the journal holds code that workers run; if you trust its content, make it private (chown, chmod go-rwx), "+
 		"or else move it aside to start without it", path, problem)
 }
@@ -60,27 +61,33 @@ func (d *directory) checkFiles() (repair func(), err error) {
 	if err != nil {
 		return nil, err
 	}
+
 	for _, e := range entries {
 		_, numbered := parseName(e.Name())
-		if _, marks := parseMarker(e.Name()); !numbered && !marks && e.Name() != lockName && e.Name() != spareName && e.Name() != reserveName {
+		if _, marks := parseMarker(e.Name()); !numbered && !marks && e.Name() != lockName && e.Name() != spareName &&
+			e.Name() != reserveName {
 			continue
 		}
+
 		if err := checkPrivate(d.join(e.Name()), e, 0); err != nil {
 			return nil, err
 		}
 		paths, infos = append(paths, d.join(e.Name())), append(infos, e)
 	}
+
 	return func() {
 		var repaired []string
 		for i, p := range paths {
 			if mode := infos[i].Mode().Perm(); mode&0o077 == 0 || process.OwnerUID(infos[i]) < 0 {
 				continue
 			} else if err := os.Chmod(p, mode&0o700); err != nil {
-				d.log.Warn("other users have access to the journal, and its permissions could not be changed", "error", err)
+				d.log.Warn("other users have access to the journal, and its permissions could not be changed",
+					"error", err)
 				return
 			}
 			repaired = append(repaired, p)
 		}
+
 		if len(repaired) > 0 {
 			d.log.Info("removed the access of other users to the journal", "path", repaired[0], "files", len(repaired))
 		}

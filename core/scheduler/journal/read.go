@@ -33,9 +33,11 @@ func checkVersion(name string, f io.ReaderAt) error {
 	if strings.HasPrefix(string(b[:n]), versionLine) || strings.HasPrefix(string(b[:n]), version1Line) {
 		return nil
 	}
+
 	line, _, _ := strings.Cut(string(b[:n]), "\n")
 	if v, err := strconv.Atoi(strings.TrimPrefix(line, versionPrefix)); err == nil && v > formatVersion {
-		return fmt.Errorf("%s has format version %d, but this release reads up to version %d; %w", name, v, formatVersion, errNewer)
+		return fmt.Errorf("%s has format version %d, but this release reads up to version %d; %w",
+			name, v, formatVersion, errNewer)
 	}
 	return damaged(name, 0, errors.New("the version line is missing"))
 }
@@ -46,15 +48,21 @@ func (f file) read(ctx context.Context, progress *atomic.Int64, mayBeTorn bool, 
 	if err := checkVersion(f.name(), f.handle); err != nil {
 		return wire.Epoch{}, 0, err
 	}
+
 	end := int64(len(versionLine))
 	d := decoder{frameReader: frameReader{
-		ctx: ctx, progress: progress, at: position{f.number, end}, size: f.size,
-		from: bufio.NewReaderSize(io.NewSectionReader(f.handle, end, f.size-end), int(min(f.size, 64<<10))),
+		ctx:      ctx,
+		progress: progress,
+		at:       position{f.number, end},
+		size:     f.size,
+		from:     bufio.NewReaderSize(io.NewSectionReader(f.handle, end, f.size-end), int(min(f.size, 64<<10))),
 	}}
+
 	required := 1 // the first group is synced before the file gets its name
 	if f.kind == snapshotFile {
 		required = 2
 	}
+
 	for ; end < f.size || required > 0; required-- {
 		records, err := d.group()
 		if errors.Is(err, errBadFrame) && mayBeTorn && required <= 0 {
@@ -62,15 +70,19 @@ func (f file) read(ctx context.Context, progress *atomic.Int64, mayBeTorn bool, 
 				return d.epoch, end, err
 			}
 		}
+
 		if errors.Is(err, errBadFrame) || errors.Is(err, errMalformed) {
 			err = damaged(f.name(), d.at.offset, err)
 		}
+
 		if err != nil {
 			return d.epoch, end, err
 		}
+
 		apply(records...)
 		end = d.at.offset
 	}
+
 	return d.epoch, end, nil
 }
 
@@ -99,9 +111,11 @@ func (d *disk) load(ctx context.Context) (Recovered, error) {
 	if err := d.refuseNewerFormat(entries); err != nil {
 		return r, err
 	}
+
 	if err := d.findFiles(entries); err != nil {
 		return r, err
 	}
+
 	for i := range d.files {
 		f := &d.files[i]
 		epoch, size, err := f.read(ctx, &d.progress, f.kind == openLog, r.State.Apply)
@@ -111,14 +125,18 @@ func (d *disk) load(ctx context.Context) (Recovered, error) {
 		if i > 0 && epoch.Cluster != d.epoch.Cluster {
 			return r, fmt.Errorf("%s belongs to another journal than %s", f.name(), d.files[0].name())
 		}
+
 		if size < f.size {
-			d.log.Info("ignoring the unfinished last write in the journal", "file", f.name(), "offset", size, "bytes", f.size-size)
+			d.log.Info("ignoring the unfinished last write in the journal",
+				"file", f.name(), "offset", size, "bytes", f.size-size)
 		}
+
 		d.epoch = epoch
 		f.size = size
 		r.Found = true
 		r.Clean = f.kind == closedLog
 	}
+
 	for _, e := range entries { // oldest marker first
 		if m, ok := parseMarker(e.Name()); ok {
 			if len(d.oldMarkers) == 0 {
@@ -127,9 +145,11 @@ func (d *disk) load(ctx context.Context) (Recovered, error) {
 			if m.epoch.Number > d.epoch.Number {
 				d.epoch = m.epoch
 			}
+
 			r.Found = true
 			r.Clean = false
 			d.oldMarkers = append(d.oldMarkers, e.Name())
+
 			if m.since.After(r.Last) {
 				r.Last = m.since
 			}
@@ -137,6 +157,7 @@ func (d *disk) load(ctx context.Context) (Recovered, error) {
 			r.Last = e.ModTime()
 		}
 	}
+
 	return r, nil
 }
 
@@ -149,6 +170,7 @@ func (d *disk) findFiles(entries []fs.FileInfo) error {
 		if f.kind == openLog || f.kind == snapshotFile {
 			f.size = e.Size()
 		}
+
 		switch {
 		case !ok:
 		case f.kind == unfinishedFile:
@@ -163,6 +185,7 @@ func (d *disk) findFiles(entries []fs.FileInfo) error {
 			logs = append(logs, f)
 		}
 	}
+
 	for _, f := range logs {
 		if len(d.files) > 0 && f.number < d.files[0].number {
 			d.leftovers = append(d.leftovers, f.name())
@@ -170,6 +193,7 @@ func (d *disk) findFiles(entries []fs.FileInfo) error {
 			d.files = append(d.files, f)
 		}
 	}
+
 	for i := range d.files {
 		h, err := d.fs.Open(d.files[i].name())
 		if err != nil {
@@ -177,6 +201,7 @@ func (d *disk) findFiles(entries []fs.FileInfo) error {
 		}
 		d.files[i].handle = h
 	}
+
 	return checkSequence(d.files, next)
 }
 
@@ -189,6 +214,7 @@ func (d *disk) refuseNewerFormat(entries []fs.FileInfo) error {
 			if err != nil {
 				return err
 			}
+
 			err = checkVersion(name, h)
 			_ = h.Close()
 			if errors.Is(err, errNewer) {
@@ -196,6 +222,7 @@ func (d *disk) refuseNewerFormat(entries []fs.FileInfo) error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -213,6 +240,7 @@ func checkSequence(files []file, next uint64) error {
 		}
 		next++
 	}
+
 	if n := len(files); n > 0 && files[n-1].kind != openLog && files[n-1].kind != closedLog {
 		return fmt.Errorf("log number %d, which follows %s, is missing", next, files[n-1].name())
 	}

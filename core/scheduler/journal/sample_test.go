@@ -18,11 +18,13 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 )
 
-var writeSample = flag.Bool("write-sample", false, "write the current version to testdata; never replace the sample of a released format")
+var writeSample = flag.Bool("write-sample", false,
+	"write the current version to testdata; never replace the sample of a released format")
 
 // fill sets everything in v, and checks that the stored names of fields do not depend on their names in Go.
 func fill(t *testing.T, v reflect.Value, depth int) {
 	t.Helper()
+
 	switch kind := v.Kind(); {
 	case depth > 8: // a recursive type
 	case v.Type() == reflect.TypeFor[time.Time]():
@@ -68,12 +70,14 @@ const copies = "copies"
 // tableSamples returns a full entry for each table, and a copy of it.
 func tableSamples(t *testing.T) (records []record.Record) {
 	t.Helper()
+
 	for _, name := range record.TableNames() {
 		v := record.NewValue(name)
 		fill(t, reflect.ValueOf(v).Elem(), 0)
 		raw, err := msgpack.Marshal(v)
 		must(t, err)
-		records = append(records, &record.Put{Table: name, Key: copies, Value: v}, &record.Put{Table: copies, Key: name, Value: unknownValue(raw)})
+		records = append(records, &record.Put{Table: name, Key: copies, Value: v},
+			&record.Put{Table: copies, Key: name, Value: unknownValue(raw)})
 	}
 	return records
 }
@@ -82,6 +86,7 @@ func TestAllRecordsSurviveACompaction(t *testing.T) {
 	records := slices.Concat(tableSamples(t), sample(), sharingGraph(3, []byte("part")))
 	files := stored(t, records...)
 	wantState(t, recovered(t, files).State, records...)
+
 	if *writeSample {
 		directory := fmt.Sprintf("testdata/v%d", formatVersion)
 		must(t, os.Mkdir(directory, 0o755))
@@ -112,9 +117,11 @@ func TestAJournalOfVersion2IsRead(t *testing.T) {
 
 func sampleFiles(t *testing.T, version int) map[string][]byte {
 	t.Helper()
+
 	directory := fmt.Sprintf("testdata/v%d", version)
 	entries, err := os.ReadDir(directory)
 	must(t, err)
+
 	files := map[string][]byte{}
 	for _, e := range entries {
 		files[e.Name()], err = os.ReadFile(filepath.Join(directory, e.Name()))
@@ -127,6 +134,7 @@ func sampleFiles(t *testing.T, version int) map[string][]byte {
 // decoded from their copies, so that tables may gain fields but not lose any.
 func wantSample(t *testing.T, files map[string][]byte, records []record.Record) {
 	t.Helper()
+
 	state := recovered(t, files).State
 	var want []record.Record
 	for _, r := range state.Records() {
@@ -140,6 +148,7 @@ func wantSample(t *testing.T, files map[string][]byte, records []record.Record) 
 			want = append(want, &record.Put{Table: p.Key, Key: copies, Value: v}, p)
 		}
 	}
+
 	if len(want) == 0 {
 		t.Fatal("the sample has no tables")
 	}

@@ -25,6 +25,7 @@ const (
 
 	// choreInterval is how often an idle journal checks whether it should be compacted.
 	choreInterval = 5 * time.Second
+
 	// lossReportPeriod is how long a scheduler must run for a loss to count as reported.
 	// If it crashes earlier, its clients may not have reconnected, and the next one reports it again.
 	lossReportPeriod = time.Minute
@@ -92,6 +93,7 @@ func (w *writer) spawnLast(fn func() error) *job {
 func (w *writer) await(j *job) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
+
 	idle := 0
 	progress := w.disk.progress.Load()
 	for ticks := 1; ; ticks++ {
@@ -100,6 +102,7 @@ func (w *writer) await(j *job) error {
 			return j.err
 		case <-ticker.C:
 		}
+
 		if now := w.disk.progress.Load(); now != progress {
 			idle = 0
 			progress = now
@@ -109,6 +112,7 @@ func (w *writer) await(j *job) error {
 				return errStalled
 			}
 		}
+
 		if ticks%backlogTicks == 0 && memoryOf(w.journal.queued()) > maxBacklog {
 			return errBehind
 		}
@@ -142,18 +146,21 @@ func (w *writer) begin() {
 func (w *writer) run() error {
 	chores := time.NewTicker(choreInterval)
 	defer chores.Stop()
+
 	for {
 		var retry <-chan time.Time
 		var finished <-chan struct{}
 		if w.outage == nil {
 			w.compactIfDue()
 		}
+
 		if o := w.outage; o != nil {
 			retry = o.retry.C
 			finished = o.finished()
 		} else if w.compaction != nil {
 			finished = w.compaction.done
 		}
+
 		select {
 		case <-w.journal.due.C:
 		case <-w.journal.urgent:
@@ -171,11 +178,13 @@ func (w *writer) run() error {
 			w.doChores()
 			continue
 		}
+
 		b, how := w.journal.take()
 		if how != removing {
 			w.save(b.records)
 		}
 		w.journal.acknowledge(b)
+
 		if how != running {
 			return w.end(how)
 		}
@@ -187,7 +196,9 @@ func (w *writer) save(records []record.Record) {
 	if len(records) == 0 {
 		return
 	}
+
 	w.used = true
+
 	if w.outage == nil {
 		w.released = w.released || slices.ContainsFunc(records, releases)
 		err := w.do(func() error { return w.disk.append(records) })
@@ -203,6 +214,7 @@ func (w *writer) doChores() {
 	if w.outage != nil {
 		return
 	}
+
 	err := w.do(func() error {
 		if time.Since(w.began) >= lossReportPeriod {
 			w.disk.forgetLosses()
@@ -225,11 +237,14 @@ func (w *writer) end(how ending) error {
 		}
 		o.cancel()
 	}
+
 	c := w.abandonCompaction()
 	finish := !w.began.IsZero() && unsaved == nil
 	err := w.await(w.spawnLast(func() error {
 		defer w.disk.release()
+
 		c.close()
+
 		if remove {
 			closeAll(w.disk.files)
 			w.disk.files = nil
@@ -239,6 +254,7 @@ func (w *writer) end(how ending) error {
 		}
 		return nil
 	}))
+
 	switch {
 	case unsaved != nil:
 		return fmt.Errorf("%w in %s: %w", ErrNotSaved, directory, unsaved)
@@ -247,5 +263,6 @@ func (w *writer) end(how ending) error {
 	case err != nil && !remove:
 		w.log.Warn("the state is saved, but the journal could not be closed", "directory", directory, "error", err)
 	}
+
 	return nil
 }

@@ -39,11 +39,13 @@ func Failure(err error) *wire.Failure {
 	case errors.Is(err, context.DeadlineExceeded):
 		class = "TimeoutError"
 	}
+
 	exception := pickle.Error(class, err.Error())
 	var pickler wire.Pickler
 	if errors.As(err, &pickler) {
 		exception = pickler.Pickle()
 	}
+
 	f := failure(wire.BytesOpaque(exception), err.Error(), "")
 	f.KnownErrors = knownerrors.Encode(err)
 	return f

@@ -25,6 +25,7 @@ func Extract(o wire.Opaque) (wire.Opaque, error) {
 	if len(o.Frames) == 0 || len(o.Raw) == 0 {
 		return o, nil
 	}
+
 	c := &extractor{from: o.Frames, out: make([]byte, 0, len(o.Raw))}
 	if _, err := c.value(o.Raw, 0); err != nil {
 		return o, err
@@ -36,6 +37,7 @@ func (c *extractor) value(b []byte, depth int) ([]byte, error) {
 	if depth > maxNesting {
 		return b, fmt.Errorf("msgpack value nested deeper than %d levels", maxNesting)
 	}
+
 	switch msgp.NextType(b) {
 	case msgp.ArrayType:
 		n, rest, err := msgp.ReadArrayHeaderBytes(b)
@@ -47,6 +49,7 @@ func (c *extractor) value(b []byte, depth int) ([]byte, error) {
 	case msgp.MapType:
 		return c.mapping(b, depth)
 	}
+
 	v, rest, err := NextValue(b)
 	c.out = append(c.out, v...)
 	return rest, err
@@ -66,7 +69,9 @@ func (c *extractor) mapping(b []byte, depth int) ([]byte, error) {
 	if err != nil {
 		return b, err
 	}
+
 	c.out = append(c.out, b[:len(b)-len(rest)]...)
+
 	if n == 1 && msgp.NextType(rest) == msgp.StrType {
 		name, after, err := msgp.ReadStringZC(rest)
 		if err != nil {
@@ -77,6 +82,7 @@ func (c *extractor) mapping(b []byte, depth int) ([]byte, error) {
 			return c.placeholder(after)
 		}
 	}
+
 	return c.values(rest, 2*int(n), depth)
 }
 
@@ -90,10 +96,12 @@ func (c *extractor) placeholder(b []byte) ([]byte, error) {
 	if i < 0 || i >= int64(len(c.from)) {
 		return b, fmt.Errorf("placeholder frame index %d out of range: message has %d frames", i, len(c.from))
 	}
+
 	header, err := SplitMap(wire.Opaque{Raw: c.from[i]})
 	if err != nil {
 		return b, fmt.Errorf("header frame %d: %w", i, err)
 	}
+
 	subs, _, err := msgp.ReadInt64Bytes(header["num-sub-frames"].Raw)
 	if err != nil {
 		return b, fmt.Errorf("header frame %d: num-sub-frames: %w", i, err)
@@ -101,6 +109,7 @@ func (c *extractor) placeholder(b []byte) ([]byte, error) {
 	if subs < 0 || i+1+subs > int64(len(c.from)) {
 		return b, fmt.Errorf("header frame %d declares %d frames, but only %d remain", i, subs, int64(len(c.from))-i-1)
 	}
+
 	c.out = msgp.AppendInt(c.out, len(c.frames))
 	c.frames = append(c.frames, c.from[i:i+1+subs]...)
 	return rest, nil
@@ -113,6 +122,7 @@ func Clone(o wire.Opaque) wire.Opaque {
 	if own, err := Extract(o); err == nil {
 		o = own
 	}
+
 	var frames [][]byte
 	for _, f := range o.Frames {
 		frames = append(frames, bytes.Clone(f))

@@ -29,6 +29,7 @@ func (f *Fields) Parse(m wire.Msg) error {
 	if err != nil {
 		return err
 	}
+
 	f.Operation = m.Op()
 	if f.fields, err = SplitMap(whole); err != nil {
 		return fmt.Errorf("operation %s: %w", f.Operation, err)
@@ -70,6 +71,7 @@ func (f *Fields) Bool(name string, absent bool) bool {
 	if !f.Has(name) {
 		return absent
 	}
+
 	v, _, err := msgp.ReadBoolBytes(f.Raw(name))
 	if err != nil {
 		return f.Float(name, 0) != 0
@@ -116,6 +118,7 @@ func (f *Fields) Keys(name string) ([]wire.Key, error) {
 	if err != nil {
 		return nil, fmt.Errorf("operation %s: field %s: %w", f.Operation, name, err)
 	}
+
 	keys := make([]wire.Key, len(items))
 	for i, o := range items {
 		if keys[i], _, err = wire.ParseKey(o.Raw); err != nil {
@@ -132,6 +135,7 @@ func (f *Fields) Texts(name string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("operation %s: field %s: %w", f.Operation, name, err)
 	}
+
 	out := make([]string, len(items))
 	for i, o := range items {
 		out[i] = Text(o)

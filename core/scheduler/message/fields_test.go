@@ -29,12 +29,15 @@ func FuzzFields(f *testing.F) {
 		}
 		f.Add(b)
 	}
+
 	f.Add([]byte("\x81\xa4keys\x81\xa7__Set__\xc3"))
+
 	f.Fuzz(func(t *testing.T, b []byte) {
 		fields, err := SplitMap(wire.Opaque{Raw: b, Frames: frames})
 		if err != nil {
 			return
 		}
+
 		r := &Fields{Operation: "fuzz", fields: fields}
 		for name, o := range fields {
 			_, _ = r.Keys(name)
@@ -44,6 +47,7 @@ func FuzzFields(f *testing.F) {
 			_ = r.Bool(name, false)
 			_ = r.Duration(name, 0)
 			_, _ = dump.Decode(o.Raw)
+
 			c, err := Extract(o)
 			if err == nil && len(c.Raw) != 0 {
 				if _, rest, err := NextValue(c.Raw); err != nil || len(rest) != 0 {
@@ -78,10 +82,12 @@ func TestWithText(t *testing.T) {
 		if err := json.Unmarshal([]byte(in), &v); err != nil {
 			t.Fatal(err)
 		}
+
 		o, err := wire.OpaqueOf(v)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		var out bytes.Buffer
 		if _, err := msgp.UnmarshalAsJSON(&out, WithText(o, "worker", "w").Raw); err != nil || out.String() != want {
 			t.Errorf("%s becomes %s, %v, want %s", in, out.String(), err, want)

@@ -110,26 +110,32 @@ func eachOpaque(v any, f func(*wire.Opaque)) {
 func (o OrderedMap) MarshalJSON() ([]byte, error) {
 	var b bytes.Buffer
 	b.WriteByte('{')
+
 	for i := range o {
 		if i > 0 {
 			b.WriteByte(',')
 		}
+
 		name, err := json.Marshal(o[i].Name)
 		if err != nil {
 			return nil, err
 		}
+
 		shown := JSONValue(o[i].Value)
 		if secrets.IsSecret(o[i].Name) {
 			shown = secrets.Redacted
 		}
+
 		value, err := json.Marshal(shown)
 		if err != nil {
 			return nil, fmt.Errorf("field %s: %w", o[i].Name, err)
 		}
+
 		b.Write(name)
 		b.WriteByte(':')
 		b.Write(value)
 	}
+
 	b.WriteByte('}')
 	return b.Bytes(), nil
 }
@@ -141,6 +147,7 @@ func JSONValue(v any) any {
 		if len(v.Raw) == 0 {
 			return v.Ref
 		}
+
 		x, err := dump.Decode(v.WithoutNotes().Raw)
 		if err != nil {
 			return nil
@@ -149,6 +156,7 @@ func JSONValue(v any) any {
 	case wire.Key:
 		return v.String()
 	}
+
 	return v
 }
 

@@ -18,18 +18,21 @@ func SplitMap(o wire.Opaque) (map[string]wire.Opaque, error) {
 	if err != nil {
 		return nil, fmt.Errorf("not a map: %w", err)
 	}
+
 	fields := make(map[string]wire.Opaque, min(n, 64))
 	for range n {
 		var key []byte
 		if key, b, err = msgp.ReadMapKeyZC(b); err != nil {
 			return nil, fmt.Errorf("field name: %w", err)
 		}
+
 		var value []byte
 		if value, b, err = NextValue(b); err != nil {
 			return nil, fmt.Errorf("field %q: %w", key, err)
 		}
 		fields[string(key)] = wire.Opaque{Raw: value, Frames: o.Frames}
 	}
+
 	return fields, nil
 }
 
@@ -49,11 +52,13 @@ func WithText(o wire.Opaque, key, text string) wire.Opaque {
 	if _, has := fields[key]; err != nil || has {
 		return o
 	}
+
 	for name := range fields {
 		if strings.HasPrefix(name, "__") {
 			return o
 		}
 	}
+
 	_, rest, _ := msgp.ReadMapHeaderBytes(o.Raw) // validated by SplitMap
 	b := append(msgp.AppendMapHeader(nil, uint32(len(fields)+1)), rest...)
 	o.Raw = msgp.AppendString(msgp.AppendString(b, key), text)
@@ -71,6 +76,7 @@ func Elements(o wire.Opaque) ([]wire.Opaque, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		list, ok := fields["as-list"]
 		if !ok {
 			return nil, fmt.Errorf("expected a list or set, got a map")
@@ -82,10 +88,12 @@ func Elements(o wire.Opaque) ([]wire.Opaque, error) {
 	default:
 		return []wire.Opaque{o}, nil
 	}
+
 	n, b, err := msgp.ReadArrayHeaderBytes(b)
 	if err != nil {
 		return nil, err
 	}
+
 	out := make([]wire.Opaque, 0, min(int(n), len(b)))
 	for range n {
 		var v []byte
@@ -114,6 +122,7 @@ func Host(address string) string {
 	if !ok {
 		rest = address
 	}
+
 	if host, _, err := net.SplitHostPort(rest); err == nil {
 		return host
 	}

@@ -25,6 +25,7 @@ func CompletePrefix(text string) (string, error) {
 	if text == "" {
 		return "", nil
 	}
+
 	text = "/" + text
 	if !prefixPattern().MatchString(text) {
 		return "", fmt.Errorf("invalid dashboard prefix %q: must be a path such as /foo, containing only letters, digits, -, ., _ and ~", text)
@@ -40,13 +41,16 @@ func CompleteDashboardAddress(text string) (string, error) {
 	if text == "" || strings.EqualFold(text, "none") {
 		return "", nil
 	}
+
 	address, err := comm.ReadWebAddress(text)
 	if wrong := (*comm.AddressError)(nil); errors.As(err, &wrong) {
 		return "", errors.New(wrong.Reason())
 	}
+
 	if _, err := strconv.Atoi(address); err == nil {
 		address = ":" + address
 	}
+
 	host, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return "", errors.New("expected host:port, :port or none")
@@ -69,11 +73,13 @@ func (s DashboardServer) Link(template string) (string, error) {
 	var link strings.Builder
 	text, rest, found := strings.Cut(template, "{")
 	link.WriteString(text)
+
 	for found {
 		name, after, closed := strings.Cut(rest, "}")
 		if !closed {
 			return "", fmt.Errorf("invalid dashboard link %q: missing }", template)
 		}
+
 		value, known := fields[name]
 		if !known {
 			value, known = os.LookupEnv(name)
@@ -82,8 +88,10 @@ func (s DashboardServer) Link(template string) (string, error) {
 			return "", fmt.Errorf("invalid dashboard link %q: environment variable %s is not set; set it, or use only "+
 				"{scheme}, {host}, {port} and {prefix}", template, name)
 		}
+
 		text, rest, found = strings.Cut(after, "{")
 		link.WriteString(value + text)
 	}
+
 	return link.String(), nil
 }

@@ -32,6 +32,7 @@ func completeFrameOrigins(given []string) (origins []string, err error) {
 	if len(given) == 0 {
 		return jupyterOrigins(), nil
 	}
+
 	origins = make([]string, len(given))
 	for i, text := range given {
 		if origins[i], err = CompleteOrigin(text); err != nil {
@@ -49,13 +50,17 @@ func jupyterOrigins() (origins []string) {
 	if err != nil || u.Port() == "" {
 		return nil
 	}
+
 	hosts := []string{u.Hostname()}
+
 	// A server that listens on all interfaces reports the machine's name.
 	if machine, _ := os.Hostname(); slices.Contains([]string{"localhost", "127.0.0.1", "0.0.0.0", machine}, u.Hostname()) {
 		hosts = append(hosts, "localhost", "127.0.0.1")
 	}
+
 	for _, host := range hosts {
-		if origin, err := CompleteOrigin(u.Scheme + "://" + net.JoinHostPort(host, u.Port())); err == nil && !slices.Contains(origins, origin) {
+		if origin, err := CompleteOrigin(u.Scheme + "://" + net.JoinHostPort(host, u.Port())); err == nil &&
+			!slices.Contains(origins, origin) {
 			origins = append(origins, origin)
 		}
 	}
@@ -70,22 +75,27 @@ func kernelServerURL() string {
 	if pid == "" {
 		return ""
 	}
+
 	home, _ := os.UserHomeDir()
 	for _, directory := range []string{
 		os.Getenv("JUPYTER_RUNTIME_DIR"), filepath.Join(os.Getenv("JUPYTER_DATA_DIR"), "runtime"),
 		filepath.Join(cmp.Or(os.Getenv("XDG_DATA_HOME"), filepath.Join(home, ".local", "share")), "jupyter", "runtime"),
-		filepath.Join(home, "Library", "Jupyter", "runtime"), filepath.Join(home, "Library", "Application Support", "jupyter", "runtime"),
+		filepath.Join(home, "Library", "Jupyter", "runtime"), filepath.Join(home, "Library", "Application Support",
+			"jupyter", "runtime"),
 	} {
 		if !filepath.IsAbs(directory) { // its environment variable is not set
 			continue
 		}
+
 		var server struct {
 			URL string `json:"url"`
 		}
+
 		text, err := os.ReadFile(filepath.Join(directory, "jpserver-"+pid+".json"))
 		if err == nil && json.Unmarshal(text, &server) == nil {
 			return server.URL
 		}
 	}
+
 	return ""
 }

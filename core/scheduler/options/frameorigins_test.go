@@ -9,12 +9,14 @@ import (
 
 func TestFrameOriginsNameOneHostEach(t *testing.T) {
 	for in, want := range map[string]string{
-		"http://localhost:8888": "http://localhost:8888", "HTTPS://Hub.example.org/user/ada/lab?token=secret": "https://hub.example.org",
+		"http://localhost:8888":                             "http://localhost:8888",
+		"HTTPS://Hub.example.org/user/ada/lab?token=secret": "https://hub.example.org",
 	} {
 		if got, err := CompleteOrigin(" " + in); err != nil || got != want {
 			t.Errorf("%q: %q %v, want %q", in, got, err, want)
 		}
 	}
+
 	for _, in := range []string{"", "*", "http:", "http://*", "https://*.example.org", "http://localhost:*", "localhost:8888/?token=secret", "'self'",
 		"http://a;script-src", "http://a,b", "http://a http://b", "http://[::1]:8888", "file:///a"} {
 		if got, err := completeFrameOrigins([]string{in}); err == nil || strings.Contains(err.Error(), "secret") {
@@ -29,10 +31,13 @@ func TestFrameOriginsDefaultToTheParentJupyterServer(t *testing.T) {
 	if err := os.MkdirAll(runtime, 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := os.WriteFile(filepath.Join(runtime, "jpserver-7.json"), []byte(`{"url": "http://localhost:8889/base/"}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	t.Setenv("XDG_DATA_HOME", home)
+
 	for _, c := range []struct{ parent, terminal, given, want string }{
 		{},
 		{parent: "0"},

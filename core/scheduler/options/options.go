@@ -28,70 +28,89 @@ type Options struct {
 	// State configures task placement, work stealing and failure limits. If nil,
 	// [state.DefaultConfig] is used.
 	State *state.Config
+
 	// Listen lists the addresses to listen on, such as "tcp://127.0.0.1:8786". The first
 	// is advertised to workers and clients. If empty, the scheduler uses a free loopback
 	// port with the default protocol.
 	Listen []string
+
 	// DashboardAddress is the HTTP server's address: host:port, or :port for loopback
 	// only. The default is :8787, and "none" disables the server. If the port is in use,
 	// the system picks a free one.
 	DashboardAddress string
+
 	// DashboardPrefix is an optional path, such as /foo, under which all pages are served.
 	DashboardPrefix string
+
 	// DashboardLink is the template for the status page URL shown to users. It may
 	// contain {scheme}, {host}, {port}, {prefix} and environment variable names in
 	// braces. The default is {scheme}://{host}:{port}{prefix}/status.
 	DashboardLink string
+
 	// DashboardHandlers adds handlers to the HTTP server, keyed by a path such as
 	// /models/. Like the built-in pages, they are protected against cross-site requests
 	// and other local users, but not against other hosts that can reach the server.
 	DashboardHandlers httpserver.Pages
+
 	// DashboardHosts lists the host names under which the HTTP server is reached through
 	// proxies or DNS. Requests for unknown host names are rejected.
 	DashboardHosts []string
+
 	// DashboardFrameOrigins lists the origins, such as http://localhost:8888, whose pages
 	// may show the dashboard's panels in frames. If it is empty and the process was started
 	// from a Jupyter kernel or terminal, it defaults to that Jupyter server.
 	DashboardFrameOrigins []string
+
 	// DashboardAllowOtherUsers serves all pages to other users on the same machine, such
 	// as a proxy running under its own account. By default they can access only /health,
 	// /ready and /metrics.
 	DashboardAllowOtherUsers bool
+
 	// DashboardTLS holds the HTTP server's certificates. The zero value means plain HTTP.
 	DashboardTLS security.WebServer
+
 	// HTTPAPI enables /api/v1. Mutating endpoints require the token, unless the caller is
 	// a local process of the scheduler's user.
 	HTTPAPI bool
+
 	// Preload lists functions and executables to run when the scheduler starts and stops.
 	Preload hook.Preload
+
 	// BlockedHandlers lists the operations that the scheduler rejects.
 	BlockedHandlers []string
 
 	// IdleTimeout shuts down the scheduler and its workers once no task has run or
 	// changed state for this long. Zero means no timeout.
 	IdleTimeout time.Duration
+
 	// UnsupportedTasks decides what happens to a task whose runtime no worker or pool
 	// supports: "fail" fails it immediately, and "wait" keeps it pending and warns its
 	// client. If empty, such tasks fail in a cluster that starts its own workers, unless
 	// State.NoWorkersTimeout is set or State.FailFast is not. Otherwise those two decide.
 	// Python tasks wait by default.
 	UnsupportedTasks string
+
 	// ClientGrace is how long a gdask client's futures are kept after it loses its
 	// connection. Zero means 30 seconds, which is how long clients try to reconnect. A
 	// negative value disables the grace period.
 	ClientGrace time.Duration
+
 	// ClientTTL is how long a gdask client may be unresponsive before its connection is
 	// considered lost. Zero means six heartbeats. A negative value means no limit.
 	ClientTTL time.Duration
+
 	// GDaskWorkerTTL is how long a gdask worker may be unresponsive before it is
 	// considered lost. Zero means State.WorkerTTL, which applies to all other workers. A
 	// negative value means no limit.
 	GDaskWorkerTTL time.Duration
+
 	// RequestTimeout is how long a worker or nanny has to respond to a request. Zero
 	// means 30 seconds.
 	RequestTimeout time.Duration
+
 	// ConnectTimeout is the timeout for connecting to a worker or nanny. Zero means 5 seconds.
 	ConnectTimeout time.Duration
+
 	// Wire configures connections. Its WriteTimeout is how long a peer may leave a
 	// message unread before it is considered lost; zero means 60 seconds.
 	Wire wire.Settings
@@ -100,11 +119,14 @@ type Options struct {
 	// scheduler at the same address continues after a restart or a crash. If empty, it is
 	// the gdask directory in the user's cache directory.
 	StateDirectory string
+
 	// DisableJournal keeps the state in memory only, so it does not outlive the scheduler.
 	DisableJournal bool
+
 	// StartEmpty moves the journal and the batches aside instead of continuing from them. It
 	// has no effect without a journal.
 	StartEmpty bool
+
 	// BatchDirectory is where the scheduler keeps batches and their output. If empty, it is
 	// next to the journal, or a temporary directory if there is no journal.
 	BatchDirectory string
@@ -117,25 +139,32 @@ type Options struct {
 	// Go clients. Other leases held by Go clients last as long as the client is
 	// connected.
 	LeaseTimeout time.Duration
+
 	// Coord holds the remaining timing settings for locks, queues and variables.
 	Coord coord.Config
 
 	// EventLength is the number of events kept per topic. Zero means 1000.
 	EventLength int
+
 	// EventsCleanupDelay is how long the events of a worker or client are kept after it
 	// leaves. Zero means one hour.
 	EventsCleanupDelay time.Duration
+
 	// LogLength is the number of log lines kept for clients to fetch. Zero means 10,000.
 	LogLength int
+
 	// TaskStreamLength is the number of task runs kept once a client has requested the
 	// task stream. Zero means 100,000.
 	TaskStreamLength int
+
 	// OTLPEndpoint is the URL of an OpenTelemetry collector that receives graph and task
 	// traces, such as http://localhost:4318. If empty, the OTEL_EXPORTER_OTLP_ENDPOINT
 	// environment variable is used. "none" disables tracing.
 	OTLPEndpoint string
+
 	// Programs controls which client programs may run on workers.
 	Programs Programs
+
 	// DumpDirectory is the directory in which clients may have the scheduler write state
 	// dumps. If empty, such requests are rejected.
 	DumpDirectory string
@@ -144,14 +173,18 @@ type Options struct {
 
 	// Transports is the set of comm protocols available in this process.
 	Transports *comm.Set
+
 	// Functions holds the functions that clients may run on the scheduler, and the
 	// constructors of scheduler plugins. It may be nil.
 	Functions *task.Registry
+
 	// GraphReader reads graphs from Python clients. If nil, such graphs are rejected with
 	// an error that explains what to install.
 	GraphReader GraphReader
+
 	// Version is the version that the scheduler reports. The default is "dev".
 	Version string
+
 	// Logger receives the scheduler's log. If nil, the log is discarded.
 	Logger hclog.Logger
 }
@@ -166,12 +199,23 @@ type GraphReader interface {
 // DefaultOptions returns the values used for fields that are left unset.
 func DefaultOptions() Options {
 	return Options{
-		State: new(state.DefaultConfig()), DashboardAddress: ":8787",
-		ClientGrace: 30 * time.Second, RequestTimeout: 30 * time.Second, ConnectTimeout: 5 * time.Second,
-		Wire:         wire.Settings{WriteTimeout: time.Minute},
-		LeaseTimeout: 30 * time.Second, Coord: coord.DefaultConfig(),
-		EventLength: 1000, EventsCleanupDelay: time.Hour, LogLength: 10_000, TaskStreamLength: 100_000,
-		Programs: Programs{Senders: Authenticated, MaxSize: 1 << 30, Store: program.StoreOptions{Size: program.DefaultStoreSize}},
+		State:              new(state.DefaultConfig()),
+		DashboardAddress:   ":8787",
+		ClientGrace:        30 * time.Second,
+		RequestTimeout:     30 * time.Second,
+		ConnectTimeout:     5 * time.Second,
+		Wire:               wire.Settings{WriteTimeout: time.Minute},
+		LeaseTimeout:       30 * time.Second,
+		Coord:              coord.DefaultConfig(),
+		EventLength:        1000,
+		EventsCleanupDelay: time.Hour,
+		LogLength:          10_000,
+		TaskStreamLength:   100_000,
+		Programs: Programs{
+			Senders: Authenticated,
+			MaxSize: 1 << 30,
+			Store:   program.StoreOptions{Size: program.DefaultStoreSize},
+		},
 	}
 }
 
@@ -183,7 +227,9 @@ func (o Options) WithDefaults() (_ Options, err error) {
 	if o.Transports, err = o.Transports.WithSecurity(o.Security, security.Scheduler); err != nil {
 		return o, fmt.Errorf("scheduler: %w", err)
 	}
+
 	o.Wire.Access = o.Transports.Access()
+
 	if len(o.Listen) == 0 {
 		address, err := o.Transports.ListenAddressFor(comm.Join(o.Transports.Default(), "127.0.0.1:0"))
 		if err != nil {
@@ -191,9 +237,11 @@ func (o Options) WithDefaults() (_ Options, err error) {
 		}
 		o.Listen = []string{address}
 	}
+
 	if o.Logger == nil {
 		o.Logger = hclog.NewNullLogger()
 	}
+
 	d := DefaultOptions()
 	setDefault(&o.State, d.State)
 	setDefault(&o.DashboardAddress, d.DashboardAddress)
@@ -207,6 +255,7 @@ func (o Options) WithDefaults() (_ Options, err error) {
 	setDefault(&o.LogLength, d.LogLength)
 	setDefault(&o.TaskStreamLength, d.TaskStreamLength)
 	setDefault(&o.Version, "dev")
+
 	if o.Programs, err = o.Programs.withDefaults(d.Programs); err != nil {
 		return o, err
 	}
@@ -222,21 +271,27 @@ func (o Options) WithDefaults() (_ Options, err error) {
 	if _, err = (DashboardServer{}).Link(o.DashboardLink); err != nil {
 		return o, fmt.Errorf("scheduler: %w", err)
 	}
+
 	if e := o.OTLPEndpoint; e != "" && e != tracing.Off {
 		if err := tracing.CheckEndpoint(e); err != nil {
-			return o, field.Errorf("scheduler: invalid %s %q: %w", field.Name("OTLPEndpoint"), tracing.RedactEndpoint(e), err)
+			return o, field.Errorf("scheduler: invalid %s %q: %w",
+				field.Name("OTLPEndpoint"), tracing.RedactEndpoint(e), err)
 		}
 	}
+
 	if o.LogLength < 0 || o.TaskStreamLength < 0 {
 		return o, field.Errorf("scheduler: %s (%d) and %s (%d) must not be negative; use 0 for the default",
 			field.Name("LogLength"), o.LogLength, field.Name("TaskStreamLength"), o.TaskStreamLength)
 	}
 	if u := o.UnsupportedTasks; u != "" && u != state.FailUnsupported && u != state.AwaitUnsupported {
-		return o, field.Errorf("scheduler: invalid %s %q: must be %s or %s", field.Name("UnsupportedTasks"), u, state.FailUnsupported, state.AwaitUnsupported)
+		return o, field.Errorf("scheduler: invalid %s %q: must be %s or %s",
+			field.Name("UnsupportedTasks"), u, state.FailUnsupported, state.AwaitUnsupported)
 	}
+
 	if o.Functions == nil {
 		o.Functions = task.NewRegistry()
 	}
+
 	return o, nil
 }
 

@@ -10,17 +10,23 @@ import (
 type Pools interface {
 	// Name returns the name of the cluster.
 	Name() string
+
 	// Pools returns the state of all pools.
 	Pools() []scaling.Pool
+
 	// Scale sets the pool's target size and returns immediately. It disables adaptive scaling.
 	Scale(pool string, target scaling.Target) error
+
 	// Adapt enables adaptive scaling, or disables it if o is nil.
 	Adapt(pool string, o *scaling.Adaptive) error
+
 	// JobLogs returns the last lines of output from a worker's job, oldest first. It
 	// works even if the worker never joined the scheduler.
 	JobLogs(ctx context.Context, worker string, lines int) ([]string, error)
+
 	// ClusterLogs returns the cluster's own log lines, oldest first.
 	ClusterLogs() []string
+
 	// WorkersRetired reports that a client retired the named workers, which must not be
 	// replaced. It returns immediately.
 	WorkersRetired(names []string)

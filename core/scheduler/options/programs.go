@@ -13,6 +13,7 @@ const (
 	// Authenticated accepts programs from all clients, since only authenticated clients
 	// can connect.
 	Authenticated = "authenticated"
+
 	// Nobody accepts no programs, so workers run only their built-in functions.
 	Nobody = "nobody"
 )
@@ -21,8 +22,10 @@ const (
 type Programs struct {
 	// Senders controls who may send programs: [Authenticated], the default, or [Nobody].
 	Senders string
+
 	// MaxSize is the maximum size of an executable, in bytes. Zero means 1 GiB.
 	MaxSize int64
+
 	// Store configures where executables are stored.
 	Store program.StoreOptions
 }
@@ -32,7 +35,8 @@ func (p Programs) withDefaults(d Programs) (Programs, error) {
 	setDefault(&p.MaxSize, d.MaxSize)
 	setDefault(&p.Store.Size, d.Store.Size)
 	if who := SendersOfPrograms(); !slices.Contains(who, p.Senders) {
-		return p, field.Errorf("scheduler: invalid %s %q: must be one of %s", field.Name("Programs.Senders"), p.Senders, strings.Join(who, ", "))
+		return p, field.Errorf("scheduler: invalid %s %q: must be one of %s",
+			field.Name("Programs.Senders"), p.Senders, strings.Join(who, ", "))
 	}
 	return p, nil
 }

@@ -12,6 +12,7 @@ const (
 	// repeatAfter is the interval at which the request is repeated, since some clients
 	// may have been reconnecting.
 	repeatAfter = 3 * time.Second
+
 	// answerTimeout is how long clients have to respond. It is shorter than findTimeout.
 	answerTimeout = 15 * time.Second
 )
@@ -40,9 +41,12 @@ func (p *Programs) ask(ctx context.Context, id, executable string) error {
 	if q == nil || err != nil {
 		return err
 	}
+
 	clients, err := p.cluster.AskClients(ctx, &delivery.Wanted{Program: id})
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if err != nil { // this worker may have left; let another one retry
 		if e := p.entries[id]; e != nil && e.question == q {
 			e.question = nil
@@ -51,6 +55,7 @@ func (p *Programs) ask(ctx context.Context, id, executable string) error {
 	} else {
 		q.sentTo(clients)
 	}
+
 	p.changed.Notify()
 	return err
 }
@@ -59,14 +64,17 @@ func (p *Programs) ask(ctx context.Context, id, executable string) error {
 func (p *Programs) nextQuestion(id, executable string) (*question, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	e := p.entries[id]
 	if e == nil {
 		return nil, fmt.Errorf("program %.12s was removed from the scheduler while a worker was waiting for it; resubmit its "+
 			"tasks to upload it again", id)
 	}
+
 	if u := p.uploads[executable]; u != nil && time.Since(u.lastPiece) < answerTimeout { // an upload is in progress
 		return nil, nil
 	}
+
 	now := time.Now()
 	q := e.question
 	switch {
@@ -80,6 +88,7 @@ func (p *Programs) nextQuestion(id, executable string) (*question, error) {
 	case now.Sub(q.last) < repeatAfter:
 		return nil, nil
 	}
+
 	q.last = now
 	q.waitingFor = nil
 	q.early = nil
@@ -92,6 +101,7 @@ func (q *question) sentTo(clients []string) {
 	for _, c := range clients {
 		q.waitingFor[c] = true
 	}
+
 	for _, c := range q.early {
 		delete(q.waitingFor, c)
 	}
@@ -108,9 +118,11 @@ func (e *entry) answered(client string, refusal error) {
 	if q == nil {
 		return
 	}
+
 	if refusal != nil {
 		q.refusal = refusal
 	}
+
 	if q.waitingFor == nil {
 		q.early = append(q.early, client)
 		return

@@ -16,8 +16,10 @@ func BenchmarkProgramForManyMachines(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
+
 	c := newCluster(b, options.Programs{})
 	c.addClient("a")
+
 	for i := 0; b.Loop(); i++ {
 		var machines sync.WaitGroup
 		for j := range 20 {

@@ -33,6 +33,7 @@ type cluster struct {
 	workers   []string // platforms of connected workers that run a different executable
 	connected int      // number of other connected workers
 	used      []string // argument of the last UsePlatforms call
+
 	// beforeAsking, if non-nil, is called before clients are asked.
 	beforeAsking func(context.Context) error
 	answers      sync.WaitGroup
@@ -47,13 +48,16 @@ type client struct {
 
 func newCluster(t testing.TB, o options.Programs) *cluster {
 	t.Helper()
+
 	c := &cluster{t: t, dir: t.TempDir()}
 	if o.Senders == "" {
 		o.Senders = options.Authenticated
 	}
+
 	if o.MaxSize == 0 {
 		o.MaxSize = 1 << 30
 	}
+
 	o.Store.Directory = c.path("scheduler")
 	c.programs = New(o, c, hclog.NewNullLogger())
 	t.Cleanup(func() {
@@ -72,6 +76,7 @@ func (c *cluster) AskClients(ctx context.Context, m *delivery.Wanted) (ids []str
 			return nil, err
 		}
 	}
+
 	for _, client := range c.clients {
 		ids = append(ids, client.Client)
 		if !client.frozen.Load() {
@@ -101,13 +106,16 @@ func (c *cluster) Address() string { return "tcp://10.0.0.1:8786" }
 func (c *cluster) addClient(name string) *client {
 	x := new(client)
 	x.Sender = &delivery.Sender{
-		Call: c.call, Client: name, Store: program.StoreOptions{Directory: c.path("client")},
+		Call:   c.call,
+		Client: name,
+		Store:  program.StoreOptions{Directory: c.path("client")},
 		Report: func(text string) {
 			x.mu.Lock()
 			defer x.mu.Unlock()
 			x.reports = append(x.reports, text)
 		},
 	}
+
 	c.clients = append(c.clients, x)
 	return x
 }
@@ -127,12 +135,14 @@ func (c *cluster) call(ctx context.Context, request wire.Msg, reply wire.Body) e
 	case *delivery.Read:
 		answer, err = c.programs.Read(m)
 	}
+
 	if err != nil {
 		if ctx.Err() != nil {
 			return err
 		}
 		return &wire.RemoteError{Op: request.Op(), ExceptionText: err.Error()}
 	}
+
 	reflect.ValueOf(reply).Elem().Set(reflect.ValueOf(answer).Elem())
 	return nil
 }
@@ -153,10 +163,12 @@ var lastProgram int
 // provide gives the clients an incompressible program of the given size.
 func provide(t *testing.T, size int) (content, id string) {
 	t.Helper()
+
 	lastProgram++
 	b := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{byte(lastProgram)}).Read(b) // never fails
 	copy(b, "#!/bin/sh\nexit\n")
+
 	id, err := program.Provide(fmt.Sprintf("program-%d", lastProgram), b)
 	if err != nil {
 		t.Fatal(err)
@@ -165,5 +177,10 @@ func provide(t *testing.T, size int) (content, id string) {
 }
 
 func (c *cluster) fetcher(store string) *delivery.Fetcher {
-	return &delivery.Fetcher{Call: c.call, Worker: "tcp://worker", Store: program.StoreOptions{Directory: c.path(store)}, Logger: hclog.NewNullLogger()}
+	return &delivery.Fetcher{
+		Call:   c.call,
+		Worker: "tcp://worker",
+		Store:  program.StoreOptions{Directory: c.path(store)},
+		Logger: hclog.NewNullLogger(),
+	}
 }

@@ -17,17 +17,24 @@ import (
 // no longer be connected.
 func (p *Programs) List() []delivery.Info {
 	store, err := p.openStore()
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	list := make([]delivery.Info, 0, len(p.entries))
 	for _, e := range p.entries {
 		if e.since.IsZero() {
 			continue
 		}
+
 		i := delivery.Info{
-			ID: e.id, Name: e.executables[0].Name, Since: message.UnixSeconds(e.since),
-			Clients: slices.Clone(e.clients), Workers: slices.Clone(e.workers),
+			ID:      e.id,
+			Name:    e.executables[0].Name,
+			Since:   message.UnixSeconds(e.since),
+			Clients: slices.Clone(e.clients),
+			Workers: slices.Clone(e.workers),
 		}
+
 		for _, x := range e.executables {
 			platform := x.OS + "/" + x.Arch
 			if x.OS == "" {
@@ -37,11 +44,14 @@ func (p *Programs) List() []delivery.Info {
 			i.Size += x.Size
 			i.Stored = i.Stored || (err == nil && store.Has(x.ID))
 		}
+
 		list = append(list, i)
 	}
+
 	slices.SortFunc(list, func(a, b delivery.Info) int {
 		return cmp.Or(cmp.Compare(b.Since, a.Since), strings.Compare(a.ID, b.ID))
 	})
+
 	return list
 }
 
@@ -55,30 +65,38 @@ func (p *Programs) Remove(name string) (delivery.Info, error) {
 			found = append(found, i)
 		}
 	}
+
 	switch {
 	case len(found) == 0:
 		return delivery.Info{}, fmt.Errorf("program %q not found; run `gdask programs` to list programs", name)
 	case len(found) > 1:
-		return delivery.Info{}, fmt.Errorf("%d programs match %q; specify an ID, such as %.12s", len(found), name, found[0].ID)
+		return delivery.Info{}, fmt.Errorf("%d programs match %q; specify an ID, such as %.12s",
+			len(found), name, found[0].ID)
 	}
+
 	store, err := p.openStore()
 	if err != nil {
 		return delivery.Info{}, err
 	}
+
 	p.mu.Lock()
 	e := p.entries[found[0].ID]
 	delete(p.entries, found[0].ID)
 	p.cluster.Record(record.Programs.Delete(found[0].ID))
 	p.changed.Notify()
 	p.mu.Unlock()
+
 	if e == nil {
 		return found[0], nil
 	}
+
 	for _, x := range e.executables {
-		if removeErr := store.Remove(x.ID); removeErr != nil && !errors.Is(removeErr, program.ErrNotStored) && !errors.Is(removeErr, program.ErrInUse) {
+		if removeErr := store.Remove(x.ID); removeErr != nil && !errors.Is(removeErr, program.ErrNotStored) &&
+			!errors.Is(removeErr, program.ErrInUse) {
 			err = errors.Join(err, removeErr)
 		}
 	}
+
 	return found[0], err
 }
 

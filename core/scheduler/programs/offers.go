@@ -27,19 +27,24 @@ func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*
 		}
 		return &delivery.OfferReply{}, nil
 	}
+
 	needed, err := p.neededLater(ctx, m)
 	if err != nil || (m.Leaving && len(needed) == 0) {
 		return &delivery.OfferReply{}, err
 	}
+
 	var reply *delivery.OfferReply
 	if err = p.checkExecutables(m); err == nil {
 		reply, err = p.accept(m, needed)
 	}
+
 	if err != nil {
 		p.log.Warn("client program rejected", "client", m.Client, "host", host, "program", m.Program, "reason", err)
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if e := p.entries[m.Program]; e != nil {
 		if err != nil {
 			e.answered(m.Client, err)
@@ -48,6 +53,7 @@ func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*
 		}
 		p.changed.Notify()
 	}
+
 	return reply, err
 }
 
@@ -57,10 +63,12 @@ func (p *Programs) neededLater(ctx context.Context, m *delivery.Offer) ([]string
 	if !m.Leaving {
 		return nil, nil
 	}
+
 	platforms, connected, err := p.cluster.WorkerPlatforms(ctx, m.Program)
 	if err != nil || connected > 0 {
 		return platforms, err
 	}
+
 	for _, x := range m.Executables { // future workers could be on any platform
 		platforms = append(platforms, x.OS+"/"+x.Arch)
 	}
@@ -81,10 +89,12 @@ func (p *Programs) checkExecutables(m *delivery.Offer) error {
 		return fmt.Errorf("program %.12s has %d executables, exceeding the limit of %d; list fewer in ClientOptions.Executables",
 			m.Program, len(m.Executables), maxExecutables)
 	}
+
 	for _, x := range m.Executables {
 		switch {
 		case !program.ValidID(x.ID) || x.Size <= 0 || !isLabel(x.OS) || !isLabel(x.Arch):
-			return fmt.Errorf("program %.12s has an invalid executable: ID %q, size %d, platform %q", m.Program, x.ID, x.Size, x.OS+"/"+x.Arch)
+			return fmt.Errorf("program %.12s has an invalid executable: ID %q, size %d, platform %q",
+				m.Program, x.ID, x.Size, x.OS+"/"+x.Arch)
 		case !isLabel(x.Name):
 			return fmt.Errorf("invalid program file name %.50q: must be at most %d bytes and contain only printable "+
 				"characters; rename the file", x.Name, maxLabel)
@@ -94,6 +104,7 @@ func (p *Programs) checkExecutables(m *delivery.Offer) error {
 				x.Name, units.FormatBytes(x.Size), units.FormatBytes(p.options.MaxSize))
 		}
 	}
+
 	return nil
 }
 
@@ -112,6 +123,7 @@ func (p *Programs) accept(m *delivery.Offer, needed []string) (*delivery.OfferRe
 	if err != nil {
 		return nil, err
 	}
+
 	wanted := p.add(m, needed)
 	reply := &delivery.OfferReply{Store: store.ID()}
 	for _, x := range wanted {
@@ -119,6 +131,7 @@ func (p *Programs) accept(m *delivery.Offer, needed []string) (*delivery.OfferRe
 			reply.Missing = append(reply.Missing, x.ID)
 		}
 	}
+
 	for _, x := range wanted {
 		if slices.Contains(reply.Missing, x.ID) {
 			reply.Ticket = p.allowUpload(x, reply.Ticket)
@@ -134,28 +147,34 @@ func (p *Programs) accept(m *delivery.Offer, needed []string) (*delivery.OfferRe
 func (p *Programs) add(m *delivery.Offer, needed []string) (wanted []delivery.Executable) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	e := p.entries[m.Program]
 	if e == nil {
 		e = &entry{id: m.Program, waiting: map[string]int{}}
 		p.entries[m.Program] = e
 		p.forgetOldest()
 	}
+
 	if e.since.IsZero() {
 		e.since = time.Now()
 		p.log.Info("program accepted", "program", m.Executables[0].Name, "id", m.Program, "client", m.Client)
 	}
+
 	for _, x := range m.Executables {
 		if !slices.Contains(e.executables, x) && len(e.executables) < maxExecutables {
 			e.executables = append(e.executables, x)
 		}
 	}
+
 	e.clients = remember(e.clients, m.Client)
 	p.cluster.Record(e.record())
+
 	for _, platform := range slices.Concat(needed, slices.Collect(maps.Keys(e.waiting))) {
 		if x, ok := choose(e.executables, platform); ok && !slices.Contains(wanted, x) {
 			wanted = append(wanted, x)
 		}
 	}
+
 	return wanted
 }
 
@@ -165,12 +184,14 @@ func (p *Programs) forgetOldest() {
 	if len(p.entries) <= maxPrograms {
 		return
 	}
+
 	var oldest *entry
 	for _, e := range p.entries {
 		if len(e.waiting) == 0 && !e.since.IsZero() && (oldest == nil || e.since.Before(oldest.since)) {
 			oldest = e
 		}
 	}
+
 	if oldest != nil {
 		delete(p.entries, oldest.id)
 		p.cluster.Record(record.Programs.Delete(oldest.id))

@@ -14,7 +14,10 @@ func (p *Programs) Read(m *delivery.Read) (*delivery.ReadReply, error) {
 	if err != nil {
 		return nil, err
 	}
-	data, err := p.pieces.get(pieceName{m.ID, m.Offset}, func() ([]byte, error) { return read(m.Offset, delivery.PieceSize) })
+
+	data, err := p.pieces.get(pieceName{m.ID, m.Offset}, func() ([]byte, error) {
+		return read(m.Offset, delivery.PieceSize)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -37,12 +40,14 @@ func (p *Programs) readerOf(id string) (Reader, error) {
 	p.mu.Lock()
 	read := p.plugins[id]
 	p.mu.Unlock()
+
 	if read != nil {
 		return read, nil
 	}
 	if !p.mayRead(id) {
 		return nil, fmt.Errorf("program %.12s has not been accepted by the scheduler", id)
 	}
+
 	store, err := p.openStore()
 	if err != nil {
 		return nil, err
@@ -54,6 +59,7 @@ func (p *Programs) readerOf(id string) (Reader, error) {
 func (p *Programs) mayRead(id string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	for _, e := range p.entries {
 		for _, x := range e.executables {
 			if x.ID == id {
@@ -81,6 +87,7 @@ type pieceName struct {
 const (
 	// maxPieces is the cache's capacity in chunks of about 2 MiB each.
 	maxPieces = 16
+
 	// cacheTimeout is the idle time after which the cache is cleared.
 	cacheTimeout = time.Minute
 )
@@ -100,6 +107,7 @@ func (c *pieceCache) get(name pieceName, read func() ([]byte, error)) ([]byte, e
 		c.add(name, piece)
 	}
 	c.mu.Unlock()
+
 	data, err := piece()
 	if err != nil { // let the next request retry
 		c.mu.Lock()
@@ -114,11 +122,13 @@ func (c *pieceCache) add(name pieceName, piece func() ([]byte, error)) {
 		c.pieces = make(map[pieceName]func() ([]byte, error))
 		c.idle = time.AfterFunc(cacheTimeout, c.clear)
 	}
+
 	c.idle.Reset(cacheTimeout)
 	if len(c.order) == maxPieces {
 		delete(c.pieces, c.order[0])
 		c.order = c.order[1:]
 	}
+
 	c.pieces[name] = piece
 	c.order = append(c.order, name)
 }
@@ -127,9 +137,11 @@ func (c *pieceCache) add(name pieceName, piece func() ([]byte, error)) {
 func (c *pieceCache) clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.idle != nil {
 		c.idle.Stop()
 	}
+
 	c.pieces = nil
 	c.order = nil
 	c.idle = nil

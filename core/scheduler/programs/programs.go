@@ -22,15 +22,19 @@ import (
 type Cluster interface {
 	// AskClients sends m to all clients that support it and returns their IDs.
 	AskClients(ctx context.Context, m *delivery.Wanted) ([]string, error)
+
 	// WorkerPlatforms returns the platforms, such as "linux/amd64", of the connected
 	// workers whose own executable is not this program. It also returns the total number
 	// of connected workers.
 	WorkerPlatforms(ctx context.Context, program string) (platforms []string, connected int, err error)
+
 	// UsePlatforms restricts a program's tasks to workers on the given platforms. It
 	// reports whether any such worker is running; if none is, it has no effect.
 	UsePlatforms(ctx context.Context, program string, platforms []string) (possible bool, err error)
+
 	// Record adds a record to the journal without blocking.
 	Record(r record.Record)
+
 	// Address returns the scheduler's address.
 	Address() string
 }
@@ -78,8 +82,10 @@ func remember(names []string, name string) []string {
 const (
 	// findTimeout is how long a worker waits before it is told to retry.
 	findTimeout = 20 * time.Second
+
 	// maxExecutables is the maximum number of executables per program.
 	maxExecutables = 100
+
 	// maxPrograms is the maximum number of programs remembered.
 	maxPrograms = 1000
 )
@@ -87,8 +93,12 @@ const (
 // New returns an empty Programs.
 func New(o options.Programs, cluster Cluster, log hclog.Logger) *Programs {
 	return &Programs{
-		options: o, cluster: cluster, log: log,
-		entries: make(map[string]*entry), uploads: make(map[string]*upload), plugins: make(map[string]Reader),
+		options: o,
+		cluster: cluster,
+		log:     log,
+		entries: make(map[string]*entry),
+		uploads: make(map[string]*upload),
+		plugins: make(map[string]Reader),
 	}
 }
 
@@ -106,16 +116,20 @@ func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindRe
 	if !program.ValidID(m.Program) {
 		return nil, fmt.Errorf("invalid program ID %q", m.Program)
 	}
+
 	store, err := p.openStore()
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)
 	defer cancel()
+
 	start := time.Now()
 	platform := m.OS + "/" + m.Arch
 	p.wait(m.Program, platform, 1)
 	defer p.wait(m.Program, platform, -1)
+
 	for {
 		changed := p.changed.Next()
 		x, err := p.accepted(m, start)
@@ -130,12 +144,14 @@ func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindRe
 			p.delivered(m)
 			return &delivery.FindReply{Executable: x}, nil
 		}
+
 		if err := p.ask(ctx, m.Program, x.ID); err != nil && ctx.Err() == nil {
 			if isMismatch {
 				return p.findElsewhere(ctx, m, mismatch)
 			}
 			return nil, err
 		}
+
 		again := time.NewTimer(repeatAfter)
 		select {
 		case <-changed:
@@ -143,6 +159,7 @@ func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindRe
 		case <-ctx.Done():
 		}
 		again.Stop()
+
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return &delivery.FindReply{Pending: true}, nil
 		}
@@ -159,6 +176,7 @@ func (p *Programs) findElsewhere(ctx context.Context, m *delivery.Find, mismatch
 	for i, x := range mismatch.Program {
 		platforms[i] = x.OS + "/" + x.Arch
 	}
+
 	possible, err := p.cluster.UsePlatforms(ctx, m.Program, platforms)
 	if err != nil || !possible {
 		return nil, errors.Join(mismatch, err)
@@ -170,6 +188,7 @@ func (p *Programs) findElsewhere(ctx context.Context, m *delivery.Find, mismatch
 func (p *Programs) wait(id, platform string, change int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	e := p.entries[id]
 	if e == nil {
 		if change < 0 {
@@ -178,10 +197,12 @@ func (p *Programs) wait(id, platform string, change int) {
 		e = &entry{id: id, waiting: map[string]int{}}
 		p.entries[id] = e
 	}
+
 	e.waiting[platform] += change
 	if e.waiting[platform] <= 0 {
 		delete(e.waiting, platform)
 	}
+
 	if len(e.waiting) == 0 && e.since.IsZero() {
 		delete(p.entries, id)
 	}
@@ -192,6 +213,7 @@ func (p *Programs) wait(id, platform string, change int) {
 func (p *Programs) accepted(m *delivery.Find, start time.Time) (x delivery.Executable, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	e := p.entries[m.Program]
 	if e == nil || e.since.IsZero() {
 		return x, nil
@@ -199,6 +221,7 @@ func (p *Programs) accepted(m *delivery.Find, start time.Time) (x delivery.Execu
 	if e.failure != nil && !e.failedAt.Before(start) {
 		return x, e.failure
 	}
+
 	x, ok := choose(e.executables, m.OS+"/"+m.Arch)
 	if !ok {
 		return x, &PlatformError{Worker: m.Worker, Platform: m.OS + "/" + m.Arch, Program: e.executables}

@@ -25,12 +25,14 @@ func TestProgramReachesWorkers(t *testing.T) {
 	c := newCluster(t, options.Programs{})
 	c.addClient("without")
 	c.addClient("with")
+
 	content, id := provide(t, twoPieces)
 	for _, store := range []string{"worker-1", "worker-2", "scheduler"} { // the last one shares the scheduler's machine
 		if got, err := c.open(store, id); err != nil || got != content {
 			t.Errorf("%s: got %d bytes, %v", store, len(got), err)
 		}
 	}
+
 	list := c.programs.List()
 	if len(list) != 1 || list[0].ID != id || list[0].Size != int64(len(content)) || !list[0].Stored ||
 		list[0].Platforms[0] != "any" || len(list[0].Clients) == 0 || list[0].Workers[0] != "tcp://worker" {
@@ -42,6 +44,7 @@ func TestClientWithTheSameStoreCopies(t *testing.T) {
 	c := newCluster(t, options.Programs{})
 	x := c.addClient("a")
 	x.Store.Directory = c.path("scheduler")
+
 	call := x.Call
 	x.Call = func(ctx context.Context, request wire.Msg, reply wire.Body) error {
 		if _, sent := request.(*delivery.Upload); sent {
@@ -49,6 +52,7 @@ func TestClientWithTheSameStoreCopies(t *testing.T) {
 		}
 		return call(ctx, request, reply)
 	}
+
 	content, id := provide(t, twoPieces)
 	if got, err := c.open("worker", id); err != nil || got != content {
 		t.Errorf("got %d bytes, %v", len(got), err)
@@ -75,16 +79,19 @@ func TestInterruptedUploadContinues(t *testing.T) {
 			}
 			return call(ctx, request, reply)
 		}
+
 		content, id := provide(t, 3*delivery.PieceSize)
 		if err := x.Leave(ctx, id); !errors.Is(err, context.Canceled) {
 			t.Fatalf("the error is %v", err)
 		}
+
 		if err := x.Leave(t.Context(), id); err != nil {
 			t.Fatal(err)
 		}
 		if pieces != 5 { // two were lost
 			t.Errorf("%d pieces were sent, want 5", pieces)
 		}
+
 		c.clients = nil // the client has left
 		if got, err := c.open("worker", id); err != nil || got != content {
 			t.Errorf("got %d bytes, %v", len(got), err)
@@ -103,6 +110,7 @@ func TestUserSeesThatSendingTakesLong(t *testing.T) {
 			}
 			return call(ctx, request, reply)
 		}
+
 		_, id := provide(t, 3*delivery.PieceSize)
 		if err := x.Leave(t.Context(), id); err != nil {
 			t.Fatal(err)
@@ -126,6 +134,7 @@ func TestTwoClientsSendTogether(t *testing.T) {
 			}
 		})
 	}
+
 	both.Wait()
 	if got, err := c.open("worker", id); err != nil || got != content {
 		t.Errorf("got %d bytes, %v", len(got), err)
@@ -137,13 +146,17 @@ func TestProgramThatNobodyHas(t *testing.T) {
 		c := newCluster(t, options.Programs{})
 		id := strings.Repeat("ab", 32)
 		start := time.Now()
-		if _, err := c.open("worker", id); err == nil || !strings.Contains(err.Error(), "no connected client has program abababababab") || time.Since(start) > 0 {
+		if _, err := c.open("worker", id); err == nil ||
+			!strings.Contains(err.Error(), "no connected client has program abababababab") || time.Since(start) > 0 {
 			t.Errorf("without clients, after %v: %v", time.Since(start), err)
 		}
+
 		c.addClient("a")
-		if _, err := c.open("worker", id); err == nil || !strings.Contains(err.Error(), "no connected client") || time.Since(start) > 0 {
+		if _, err := c.open("worker", id); err == nil || !strings.Contains(err.Error(), "no connected client") ||
+			time.Since(start) > 0 {
 			t.Errorf("after all clients have answered, after %v: %v", time.Since(start), err)
 		}
+
 		frozen := c.addClient("b")
 		frozen.frozen.Store(true)
 		if _, err := c.open("worker", id); err == nil || time.Since(start) > 2*answerTimeout {
@@ -161,12 +174,14 @@ func TestNothingIsSentToWorkersThatAreTheProgram(t *testing.T) {
 	x := c.addClient("a")
 	_, id := provide(t, 100)
 	c.connected = 2 // all run this same program
+
 	if err := x.Leave(t.Context(), id); err != nil {
 		t.Fatal(err)
 	}
 	if files, err := os.ReadDir(c.dir); err != nil || len(files) != 0 {
 		t.Errorf("files were made: %v, %v", files, err)
 	}
+
 	c.workers = []string{runtime.GOOS + "/" + runtime.GOARCH}
 	if err := x.Leave(t.Context(), id); err != nil || !c.programs.List()[0].Stored {
 		t.Errorf("a worker of another program will not get it: %v", err)
@@ -191,11 +206,13 @@ func TestAWorkerThatLeavesWhileClientsAreAskedFailsNoOther(t *testing.T) {
 		c := newCluster(t, options.Programs{})
 		c.addClient("a")
 		content, id := provide(t, 100)
+
 		c.beforeAsking = func(ctx context.Context) error {
 			c.beforeAsking = nil
 			<-ctx.Done()
 			return ctx.Err()
 		}
+
 		ctx, leave := context.WithCancel(t.Context())
 		var workers sync.WaitGroup
 		workers.Go(func() {
@@ -203,12 +220,14 @@ func TestAWorkerThatLeavesWhileClientsAreAskedFailsNoOther(t *testing.T) {
 				t.Errorf("the worker that left got %v", err)
 			}
 		})
+
 		synctest.Wait()
 		workers.Go(func() {
 			if got, err := c.open("second", id); err != nil || got != content {
 				t.Errorf("the other worker got %q, %v", got, err)
 			}
 		})
+
 		synctest.Wait()
 		leave()
 		workers.Wait()
@@ -229,9 +248,12 @@ func TestHostileUploads(t *testing.T) {
 	ctx := t.Context()
 	_, id := provide(t, 100)
 	_, large := provide(t, 1001)
+
 	offer := func(x delivery.Executable) (*delivery.OfferReply, error) {
-		return c.programs.Offer(ctx, "10.0.0.5", &delivery.Offer{Client: "a", Program: id, Executables: []delivery.Executable{x}, Leaving: true})
+		return c.programs.Offer(ctx,
+			"10.0.0.5", &delivery.Offer{Client: "a", Program: id, Executables: []delivery.Executable{x}, Leaving: true})
 	}
+
 	for _, c := range []struct {
 		x    delivery.Executable
 		want string
@@ -246,10 +268,12 @@ func TestHostileUploads(t *testing.T) {
 			t.Errorf("%+v: the error lacks %q: %v", c.x, c.want, err)
 		}
 	}
+
 	reply, err := offer(delivery.Executable{ID: id, Name: "a", Size: 100})
 	if err != nil || !slices.Equal(reply.Missing, []string{id}) {
 		t.Fatalf("got %+v, %v", reply, err)
 	}
+
 	for name, u := range map[string]*delivery.Upload{
 		"no ticket":             {ID: id},
 		"wrong ticket":          {ID: id, Ticket: "guessed", Data: delivery.Compress([]byte("#!"))},
@@ -269,9 +293,11 @@ func TestHostileUploads(t *testing.T) {
 			t.Errorf("%s: accepted: %+v", name, got)
 		}
 	}
+
 	if _, err := c.programs.Read(&delivery.Read{ID: large}); err == nil {
 		t.Error("a file was read that belongs to no accepted program")
 	}
+
 	files, err := os.ReadDir(c.path("scheduler"))
 	if err != nil || len(files) != 1 { // only the store's ID file
 		t.Errorf("left behind: %v, %v", files, err)
@@ -284,7 +310,8 @@ func TestFailedUploadFailsTheWorkersAtOnce(t *testing.T) {
 		c.addClient("a")
 		_, id := provide(t, 1001)
 		start := time.Now()
-		if _, err := c.open("worker", id); err == nil || !strings.Contains(err.Error(), "programs.store-size") || time.Since(start) > 0 {
+		if _, err := c.open("worker", id); err == nil || !strings.Contains(err.Error(), "programs.store-size") ||
+			time.Since(start) > 0 {
 			t.Errorf("after %v: %v", time.Since(start), err)
 		}
 	})
@@ -295,15 +322,20 @@ func TestAbandonedUploadIsDiscarded(t *testing.T) {
 		c := newCluster(t, options.Programs{})
 		content, id := provide(t, twoPieces)
 		reply, err := c.programs.Offer(t.Context(), "10.0.0.5", &delivery.Offer{
-			Client: "a", Program: id, Executables: []delivery.Executable{{ID: id, Name: "a", Size: twoPieces}}, Leaving: true,
+			Client:      "a",
+			Program:     id,
+			Executables: []delivery.Executable{{ID: id, Name: "a", Size: twoPieces}},
+			Leaving:     true,
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		piece := delivery.Compress([]byte(content[:delivery.PieceSize]))
 		if got, err := c.programs.Upload(t.Context(), &delivery.Upload{ID: id, Ticket: reply.Ticket, Data: piece}); err != nil || got.Next != delivery.PieceSize {
 			t.Fatalf("got %+v, %v", got, err)
 		}
+
 		<-time.After(idleTimeout + time.Second)
 		synctest.Wait()
 		if files, err := os.ReadDir(c.path("scheduler")); err != nil || len(files) != 1 {
@@ -328,19 +360,23 @@ func TestProgramForAnotherPlatform(t *testing.T) {
 		}
 		return call(ctx, request, reply)
 	}
+
 	content, id := provide(t, 100)
 	platform := runtime.GOOS + "/" + runtime.GOARCH
 	platforms = []string{"plan9/arm"}
+
 	_, err := c.open("worker", id)
 	for _, part := range []string{"worker tcp://worker runs on " + platform, "was built for plan9/arm;", "ClientOptions.Executables"} {
 		if !strings.Contains(fmt.Sprint(err), part) {
 			t.Errorf("the error lacks %q: %v", part, err)
 		}
 	}
+
 	c.workers = []string{platform, "plan9/arm"}
 	if _, err := c.open("worker", id); !errors.Is(err, delivery.ErrElsewhere) || !slices.Equal(c.used, platforms) {
 		t.Errorf("with another worker: %v", err)
 	}
+
 	platforms = append(platforms, platform) // the client restarted with different options
 	if got, err := c.open("worker", id); err != nil || got != content {
 		t.Errorf("with an executable for the worker: %q, %v", got, err)
@@ -350,10 +386,12 @@ func TestProgramForAnotherPlatform(t *testing.T) {
 func TestRemove(t *testing.T) {
 	c := newCluster(t, options.Programs{})
 	c.addClient("a")
+
 	_, id := provide(t, 100)
 	if _, err := c.open("worker", id); err != nil {
 		t.Fatal(err)
 	}
+
 	for _, wrong := range []string{"", "abc", "other", id[:3], id + "0"} {
 		if _, err := c.programs.Remove(wrong); err == nil || !strings.Contains(err.Error(), "gdask programs") {
 			t.Errorf("%q: %v", wrong, err)
@@ -362,6 +400,7 @@ func TestRemove(t *testing.T) {
 	if removed, err := c.programs.Remove(id[:12]); err != nil || removed.ID != id {
 		t.Errorf("got %+v, %v", removed, err)
 	}
+
 	c.clients = nil
 	if _, err := c.open("worker", id); err == nil {
 		t.Error("the removed program still runs")

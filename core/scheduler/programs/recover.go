@@ -20,13 +20,21 @@ func (e *entry) record() record.Record {
 // them too.
 func (p *Programs) Recover(s *record.State) {
 	for _, saved := range record.Programs.All(s) {
-		e := &entry{id: saved.Key, since: saved.Value.Since, clients: slices.Clone(saved.Value.Clients), waiting: map[string]int{}}
+		e := &entry{
+			id:      saved.Key,
+			since:   saved.Value.Since,
+			clients: slices.Clone(saved.Value.Clients),
+			waiting: map[string]int{},
+		}
 		for _, x := range saved.Value.Executables {
 			e.executables = append(e.executables, delivery.Executable(x))
 		}
-		if len(e.executables) == 0 || p.checkExecutables(&delivery.Offer{Program: e.id, Executables: e.executables}) != nil {
+
+		if len(e.executables) == 0 ||
+			p.checkExecutables(&delivery.Offer{Program: e.id, Executables: e.executables}) != nil {
 			continue
 		}
+
 		p.mu.Lock()
 		p.entries[e.id] = e
 		p.mu.Unlock()

@@ -32,6 +32,7 @@ const (
 	// idleTimeout is how long an upload may stall before it is abandoned. Until then,
 	// clients can resume it on another connection.
 	idleTimeout = 2 * time.Minute
+
 	// storeTimeout limits the wait for another process that is storing the same executable.
 	storeTimeout = time.Minute
 )
@@ -41,6 +42,7 @@ const (
 func (p *Programs) allowUpload(x delivery.Executable, ticket string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	u := p.uploads[x.ID]
 	if u == nil {
 		u = &upload{executable: x, tickets: make(map[string]bool)}
@@ -48,9 +50,11 @@ func (p *Programs) allowUpload(x delivery.Executable, ticket string) string {
 		u.idle = time.AfterFunc(idleTimeout, func() { p.endUpload(id, nil) })
 		p.uploads[id] = u
 	}
+
 	if ticket == "" {
 		ticket = rand.Text()
 	}
+
 	u.tickets[ticket] = true
 	u.lastPiece = time.Now()
 	return ticket
@@ -66,6 +70,7 @@ func (p *Programs) Upload(ctx context.Context, m *delivery.Upload) (*delivery.Up
 		}
 		return nil, errors.Join(errors.New("unexpected executable upload; offer the program to the scheduler again"), err)
 	}
+
 	piece, err := delivery.Decompress(m.Data)
 	if len(m.Data) == 0 {
 		piece = nil
@@ -74,6 +79,7 @@ func (p *Programs) Upload(ctx context.Context, m *delivery.Upload) (*delivery.Up
 	if err != nil {
 		return nil, err
 	}
+
 	reply, err := u.write(ctx, p, m.Offset, piece)
 	if err != nil || reply.Done {
 		p.endUpload(m.ID, err)
@@ -85,17 +91,21 @@ func (p *Programs) Upload(ctx context.Context, m *delivery.Upload) (*delivery.Up
 func (p *Programs) findUpload(m *delivery.Upload) *upload {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	u := p.uploads[m.ID]
 	if u == nil {
 		return nil
 	}
+
 	allowed := false
 	for t := range u.tickets {
 		allowed = hmac.Equal([]byte(t), []byte(m.Ticket)) || allowed
 	}
+
 	if !allowed {
 		return nil
 	}
+
 	u.lastPiece = time.Now()
 	u.idle.Reset(idleTimeout)
 	return u
@@ -105,16 +115,20 @@ func (p *Programs) findUpload(m *delivery.Upload) *upload {
 func (u *upload) write(ctx context.Context, p *Programs, offset int64, piece []byte) (*delivery.UploadReply, error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	if u.done { // another client just finished it
 		return &delivery.UploadReply{Done: true}, nil
 	}
+
 	if u.writer == nil {
 		store, err := p.openStore()
 		if err != nil {
 			return nil, err
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
+
 		if u.writer, err = store.Create(ctx, u.executable.ID, u.executable.Size); err != nil {
 			return nil, fmt.Errorf("failed to store program on the scheduler: %w", err)
 		}
@@ -122,17 +136,20 @@ func (u *upload) write(ctx context.Context, p *Programs, offset int64, piece []b
 			return &delivery.UploadReply{Done: true}, nil
 		}
 	}
+
 	if offset == u.writer.Written() {
 		if _, err := u.writer.Write(piece); err != nil {
 			return nil, fmt.Errorf("failed to store program on the scheduler: %w", err)
 		}
 	}
+
 	if u.writer.Written() < u.executable.Size {
 		return &delivery.UploadReply{Next: u.writer.Written()}, nil
 	}
 	if err := u.writer.Commit(ctx); err != nil {
 		return nil, err
 	}
+
 	u.done = true
 	return &delivery.UploadReply{Done: true}, nil
 }
@@ -150,14 +167,19 @@ func (p *Programs) endUpload(id string, failure error) {
 			e.failedAt = time.Now()
 		}
 	}
+
 	p.changed.Notify()
 	p.mu.Unlock()
+
 	if u == nil {
 		return
 	}
+
 	u.idle.Stop()
+
 	u.mu.Lock()
 	defer u.mu.Unlock()
+
 	if u.writer != nil {
 		if err := u.writer.Close(); err != nil {
 			p.log.Warn("failed to remove incomplete program", "program", u.executable.Name, "error", err)
@@ -171,6 +193,7 @@ func (p *Programs) Close() {
 	p.mu.Lock()
 	ids := slices.Collect(maps.Keys(p.uploads))
 	p.mu.Unlock()
+
 	for _, id := range ids {
 		p.endUpload(id, nil)
 	}

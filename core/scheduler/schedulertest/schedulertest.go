@@ -23,7 +23,8 @@ func ApplyProfile(s *scheduler.Options, w *options.Options) {
 	setTimeouts("GDASK_SCHEDULER__CLIENT_GRACE", &s.ClientGrace)
 
 	// RequestTimeout and ClientTTL have no key, and the same default as this one.
-	setTimeouts("GDASK_DISTRIBUTED__COMM__TIMEOUTS__TCP", &s.Wire.WriteTimeout, &w.Tuning.PeerTimeout, &s.RequestTimeout, &s.ClientTTL)
+	setTimeouts("GDASK_DISTRIBUTED__COMM__TIMEOUTS__TCP", &s.Wire.WriteTimeout, &w.Tuning.PeerTimeout,
+		&s.RequestTimeout, &s.ClientTTL)
 }
 
 func setPolicy(enabled *bool, variable string) {

@@ -46,6 +46,7 @@ func parse(spec wire.Opaque) (r reference, err error) {
 			return r, err
 		}
 	}
+
 	if r.rest, _, err = msgp.ReadBytesZC(b); err != nil {
 		return r, err
 	}
@@ -63,6 +64,7 @@ func Link(tasks []wire.TaskDef) error {
 		if !Is(*spec) {
 			continue
 		}
+
 		r, err := parse(*spec)
 		switch {
 		case err != nil:
@@ -72,9 +74,11 @@ func Link(tasks []wire.TaskDef) error {
 		case r.carried == 0 && r.number < len(parts):
 			spec.Frames = slices.Concat(spec.Frames[:1], parts[r.number], spec.Frames[1:])
 		default:
-			return fmt.Errorf("task %s uses shared part %d out of order: the graph has sent %d so far", tasks[i].Key, r.number, len(parts))
+			return fmt.Errorf("task %s uses shared part %d out of order: the graph has sent %d so far",
+				tasks[i].Key, r.number, len(parts))
 		}
 	}
+
 	return nil
 }
 
@@ -84,19 +88,23 @@ func Expand(spec wire.Opaque) wire.Opaque {
 	if !Is(spec) || len(spec.Frames) < 2 {
 		return spec
 	}
+
 	r, err := parse(spec)
 	if err != nil {
 		return spec // Link rejects these
 	}
+
 	part, buffers := spec.Frames[1], spec.Frames[2:]
 	size := len(part) + len(r.rest)
 	b := append(make([]byte, 0, size+len(buffers)+64), "\x83\xabpickled-obj"...)
 	b = msgp.AppendBytesHeader(b, uint32(size))
 	b = append(append(append(b, r.rest[:r.offset]...), part...), r.rest[r.offset:]...)
 	b = msgp.AppendArrayHeader(append(b, "\xabcompression"...), uint32(len(buffers)))
+
 	for range buffers {
 		b = msgp.AppendNil(b)
 	}
+
 	b = msgp.AppendUint(append(b, "\xaenum-sub-frames"...), uint(len(buffers)))
 	return wire.Opaque{Raw: spec.Raw, Frames: append([][]byte{b}, buffers...)}
 }

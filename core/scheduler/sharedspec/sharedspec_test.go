@@ -25,6 +25,7 @@ func TestTasksShareTheFramesOfAPartAndExpandToOrdinaryRunSpecs(t *testing.T) {
 		task(header(0, 2, 0, "a"), "PART", "shared buffer"), task("ordinary"), task(header(1, 1, 1, "bc"), "X"),
 		task(header(0, 0, 0, "d"), "own buffer"), task(header(1, 0, 2, "ef")), {},
 	}
+
 	want := []wire.TaskDef{
 		task("\x83\xabpickled-obj\xc4\x05PARTa\xabcompression\x91\xc0\xaenum-sub-frames\x01", "shared buffer"),
 		task("ordinary"),
@@ -33,12 +34,14 @@ func TestTasksShareTheFramesOfAPartAndExpandToOrdinaryRunSpecs(t *testing.T) {
 		task("\x83\xabpickled-obj\xc4\x03efX\xabcompression\x90\xaenum-sub-frames\x00"),
 		{},
 	}
+
 	if err := Link(tasks); err != nil {
 		t.Fatal(err)
 	}
 	if &tasks[0].RunSpec.Frames[1][0] != &tasks[3].RunSpec.Frames[1][0] {
 		t.Error("the part was copied")
 	}
+
 	for i := range tasks {
 		if got := Expand(tasks[i].RunSpec); !reflect.DeepEqual(got, want[i].RunSpec) {
 			t.Errorf("task %d: got %q, want %q", i, got.Frames, want[i].RunSpec.Frames)

@@ -106,11 +106,17 @@ func (s *savedState) records() (all []record.Record) {
 			all = append(all, record.Workers.Put(w.Address, w.record()))
 		}
 	}
+
 	for _, c := range s.Loop.Clients {
 		all = append(all, record.Clients.Put(c.ID, record.Client{
-			Host: c.Host, TaskWorker: c.TaskWorker, Go: !c.Resumes, Resumes: c.Resumes, Received: c.Received,
+			Host:       c.Host,
+			TaskWorker: c.TaskWorker,
+			Go:         !c.Resumes,
+			Resumes:    c.Resumes,
+			Received:   c.Received,
 		}))
 	}
+
 	for program, platforms := range s.Loop.Tasks.Platforms {
 		all = append(all, record.Platforms.Put(program, platforms))
 	}
@@ -133,22 +139,36 @@ func (s *savedState) taskRecords() []record.Record {
 			}
 			graph.Tasks = append(graph.Tasks, t.definition())
 		}
+
 		for _, client := range t.Clients {
 			changes = append(changes, &record.Want{Client: client, Keys: key})
 		}
+
 		if a := t.amendment(s.Loop.Tasks.Failures); a != nil {
 			changes = append(changes, a)
 		}
 	}
+
 	return slices.Concat([]record.Record{data}, graphs, changes)
 }
 
 func (t *savedTask) definition() wire.TaskDef {
 	d := &t.Definition
 	return wire.TaskDef{
-		Key: d.Key, RunSpec: d.RunSpec.Opaque(), Runtime: d.Runtime, Program: d.Program, Dependencies: d.Dependencies,
-		Priority: -t.Priority[0], Order: int64(t.Priority[2]), Retries: d.Retries, Workers: d.Workers, AllowOther: d.AllowOther,
-		Resources: d.Resources, Actor: d.Actor, Timeout: d.Timeout, Annotations: d.Annotations.Opaque(),
+		Key:          d.Key,
+		RunSpec:      d.RunSpec.Opaque(),
+		Runtime:      d.Runtime,
+		Program:      d.Program,
+		Dependencies: d.Dependencies,
+		Priority:     -t.Priority[0],
+		Order:        int64(t.Priority[2]),
+		Retries:      d.Retries,
+		Workers:      d.Workers,
+		AllowOther:   d.AllowOther,
+		Resources:    d.Resources,
+		Actor:        d.Actor,
+		Timeout:      d.Timeout,
+		Annotations:  d.Annotations.Opaque(),
 	}
 }
 
@@ -156,13 +176,20 @@ func (t *savedTask) definition() wire.TaskDef {
 func (t *savedTask) amendment(failures []savedFailure) *record.Amend {
 	d := &t.Definition
 	a := record.Amendment{
-		Retries: d.Retries, Deaths: int(t.Suspicious), Workers: d.Workers, AllowOther: d.AllowOther,
-		Replicas: t.Replicas, ActorHome: t.ActorHome, Lost: t.Lost,
+		Retries:    d.Retries,
+		Deaths:     int(t.Suspicious),
+		Workers:    d.Workers,
+		AllowOther: d.AllowOther,
+		Replicas:   t.Replicas,
+		ActorHome:  t.ActorHome,
+		Lost:       t.Lost,
 	}
+
 	// The failure of a dependency reaches the task again during the recovery.
 	if t.Failure > 0 && t.Failure <= len(failures) && (failures[t.Failure-1].Key == d.Key || t.Lost != "") {
 		a.Failure = failures[t.Failure-1].record()
 	}
+
 	if a.Failure == nil && a.Deaths+a.Replicas == 0 && a.ActorHome+a.Lost == "" {
 		return nil
 	}
@@ -171,8 +198,12 @@ func (t *savedTask) amendment(failures []savedFailure) *record.Amend {
 
 func (f *savedFailure) record() *record.Failure {
 	r := &record.Failure{
-		Origin: f.Key, Exception: f.Exception, Traceback: f.Traceback,
-		ExceptionText: f.ExceptionText, TracebackText: f.TracebackText, KnownErrors: f.KnownErrors,
+		Origin:        f.Key,
+		Exception:     f.Exception,
+		Traceback:     f.Traceback,
+		ExceptionText: f.ExceptionText,
+		TracebackText: f.TracebackText,
+		KnownErrors:   f.KnownErrors,
 	}
 	for _, d := range f.Deaths {
 		b, _ := d.WorkerDeath.MarshalMsg(nil) // never fails
@@ -185,9 +216,11 @@ func (s *savedRequests) records() (all []record.Record) {
 	for _, d := range s.Data.Datasets {
 		all = append(all, record.Datasets.Put(string(d.Name), record.Dataset{Data: d.Data, Keys: d.Keys}))
 	}
+
 	for _, a := range s.Data.Metadata {
 		all = append(all, record.Metadata.Put(a.Key(), a))
 	}
+
 	addPlugins := func(table record.Table[record.Plugin], plugins []savedPlugin) {
 		for _, p := range plugins {
 			all = append(all, table.Put(p.Name, record.Plugin{Program: p.Program, Plugin: p.Plugin}))
@@ -197,11 +230,18 @@ func (s *savedRequests) records() (all []record.Record) {
 	addPlugins(record.PythonWorkerPlugins, s.Workers.DaskPlugins)
 	addPlugins(record.GoNannyPlugins, s.Workers.NannyPlugins)
 	addPlugins(record.PythonNannyPlugins, s.Workers.DaskNannyPlugins)
+
 	for _, p := range s.Workers.Programs {
-		all = append(all, record.Programs.Put(p.ID, record.Program{Executables: p.Executables, Since: p.Since, Clients: p.Clients}))
+		all = append(all, record.Programs.Put(p.ID, record.Program{
+			Executables: p.Executables,
+			Since:       p.Since,
+			Clients:     p.Clients,
+		}))
 	}
+
 	for _, p := range s.SchedulerPlugins {
 		all = append(all, record.SchedulerPlugins.Put(p.Name, p.Request))
 	}
+
 	return all
 }

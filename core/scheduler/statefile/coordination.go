@@ -68,28 +68,41 @@ func (s *savedCoordination) records() (all []record.Record) {
 		all = append(all, record.Queues.Put(string(q.Name), record.Queue{Max: q.Max, Users: savedUsers(q.Users)}))
 		for _, item := range q.Items {
 			number++
-			all = append(all, record.QueueItems.Put(record.QueueItemKey(number), record.QueueItem{Queue: q.Name, Number: number, Item: item.item()}))
+			all = append(all, record.QueueItems.Put(record.QueueItemKey(number),
+				record.QueueItem{Queue: q.Name, Number: number, Item: item.item()}))
 		}
 	}
+
 	for _, v := range s.Variables {
 		all = append(all, record.Variables.Put(string(v.Name), v.Record.item()))
 	}
+
 	for _, name := range s.Flags {
 		all = append(all, record.Events.Put(string(name), true))
 	}
+
 	for _, x := range s.Semaphores {
 		users := map[savedOwner]int{}
 		for _, o := range x.Users {
 			users[o] = 1
 		}
-		all = append(all, record.Semaphores.Put(string(x.Name), record.Semaphore{Max: x.Max, Timeout: x.Timeout, Users: savedUsers(users)}))
+
+		all = append(all, record.Semaphores.Put(string(x.Name), record.Semaphore{
+			Max:     x.Max,
+			Timeout: x.Timeout,
+			Users:   savedUsers(users),
+		}))
+
 		for _, id := range slices.Sorted(maps.Keys(x.Leases)) {
-			all = append(all, record.Leases.Put(record.LeaseKey(x.Name, id), record.Lease{Semaphore: x.Name, ID: id, Owner: x.Leases[id].owner()}))
+			all = append(all, record.Leases.Put(record.LeaseKey(x.Name, id),
+				record.Lease{Semaphore: x.Name, ID: id, Owner: x.Leases[id].owner()}))
 		}
 	}
+
 	for _, l := range s.MultiLocks {
 		all = append(all, record.MultiLocks.Put(l.ID, record.MultiLock{Locks: l.Locks, Owner: l.Owner.owner()}))
 	}
+
 	return all
 }
 
@@ -108,8 +121,10 @@ func savedUsers(counts map[savedOwner]int) (users []record.User) {
 	for o, n := range counts {
 		users = append(users, record.User{Owner: o.owner(), Count: n})
 	}
+
 	slices.SortFunc(users, func(a, b record.User) int {
-		return cmp.Or(cmp.Compare(a.Owner.Client, b.Owner.Client), cmp.Compare(a.Owner.Host, b.Owner.Host), cmp.Compare(a.Count, b.Count))
+		return cmp.Or(cmp.Compare(a.Owner.Client, b.Owner.Client),
+			cmp.Compare(a.Owner.Host, b.Owner.Host), cmp.Compare(a.Count, b.Count))
 	})
 	return users
 }

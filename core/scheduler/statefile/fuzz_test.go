@@ -13,10 +13,13 @@ func FuzzDecode(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
+
 	_, body, _ := bytes.Cut(file, []byte("\n"))
 	f.Add(body)
+
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if s, err := decode(io.NewSectionReader(bytes.NewReader(b), 0, int64(len(b)))); err == nil && len(s.records()) > 2*len(b) {
+		if s, err := decode(io.NewSectionReader(bytes.NewReader(b), 0, int64(len(b)))); err == nil &&
+			len(s.records()) > 2*len(b) {
 			t.Errorf("%d bytes became %d records", len(b), len(s.records()))
 		}
 	})

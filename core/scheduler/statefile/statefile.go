@@ -23,7 +23,8 @@ func Directory(given string) (string, error) {
 			given, err = process.UserDir(process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))...)
 		}
 		if err != nil {
-			return "", field.Errorf("find a directory for the scheduler state: %w; set %s", err, field.Name("Scheduler.StateDirectory"))
+			return "", field.Errorf("find a directory for the scheduler state: %w; set %s",
+				err, field.Name("Scheduler.StateDirectory"))
 		}
 	}
 	return filepath.Join(given, "schedulers"), nil
@@ -36,12 +37,14 @@ func JournalDirectory(given string, addresses ...string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	// Hosts often share a home directory and use the same port. A directory that the user
 	// chose, in contrast, may be a volume that moves from host to host.
 	prefix := ""
 	if host, err := os.Hostname(); given == "" && err == nil {
 		prefix = host + "+"
 	}
+
 	paths := make([]string, len(addresses))
 	for i, a := range addresses {
 		paths[i] = filepath.Join(directory, url.PathEscape(prefix+a)+".journal")

@@ -27,6 +27,7 @@ type Old struct {
 	Path    string
 	Saved   time.Time
 	Records []record.Record // empty if the journal already has them
+
 	// Workers holds all workers by address, including those that tasks do not wait for.
 	Workers map[string]record.Worker
 }
@@ -54,7 +55,8 @@ func ReadOld(given string, journal *record.State, addresses ...string) (*Old, er
 		}
 		s, sum, err := read(path)
 		if err != nil {
-			return nil, fmt.Errorf("read the previous scheduler's state in %s: %w; to start without it, move the file away", path, err)
+			return nil, fmt.Errorf("read the previous scheduler's state in %s: %w; to start without it, move the file away",
+				path, err)
 		}
 		old := &Old{Path: path, Saved: s.Saved}
 		id := strconv.FormatUint(sum, 16)
@@ -77,6 +79,7 @@ func read(path string) (s *savedState, sum uint64, err error) {
 		return nil, 0, err
 	}
 	defer func() { _ = f.Close() }()
+
 	line, err := bufio.NewReader(io.LimitReader(f, 100)).ReadString('\n')
 	version, isState := strings.CutPrefix(strings.TrimSuffix(line, "\n"), magic)
 	if err != nil || !isState {
@@ -85,6 +88,7 @@ func read(path string) (s *savedState, sum uint64, err error) {
 	if version != "1" {
 		return nil, 0, fmt.Errorf("file was written by a newer release of gdask: format version is %s, but this release supports 1", version)
 	}
+
 	if sum, err = checkSum(io.NewSectionReader(f, 0, size)); err != nil {
 		return nil, 0, err
 	}
@@ -99,7 +103,8 @@ var errDamaged = errors.New("file is corrupt or truncated")
 // checkSum verifies the file's content against its trailing checksum, and returns that.
 func checkSum(f *io.SectionReader) (want uint64, err error) {
 	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
-	if _, err := io.CopyN(sum, f, f.Size()-8); err != nil || binary.Read(f, binary.BigEndian, &want) != nil || want != sum.Sum64() {
+	if _, err := io.CopyN(sum, f, f.Size()-8); err != nil || binary.Read(f, binary.BigEndian, &want) != nil ||
+		want != sum.Sum64() {
 		return 0, errDamaged
 	}
 	return want, nil
@@ -113,6 +118,7 @@ func decode(f *io.SectionReader) (*savedState, error) {
 	if err := d.Decode(s); err != nil {
 		return nil, err
 	}
+
 	for {
 		var t struct {
 			Task  savedTask
@@ -122,14 +128,17 @@ func decode(f *io.SectionReader) (*savedState, error) {
 		if err := d.Decode(&t); err != nil || t.Last {
 			return s, err
 		}
+
 		for i, n := range t.Parts {
 			if n < 0 || int64(n) > f.Size() {
 				return nil, fmt.Errorf("run spec of %d bytes", n)
 			}
+
 			b := make([]byte, n)
 			if _, err := io.ReadFull(r, b); err != nil {
 				return nil, err
 			}
+
 			spec := &t.Task.Definition.RunSpec
 			if i == 0 {
 				spec.Raw = b
@@ -137,6 +146,7 @@ func decode(f *io.SectionReader) (*savedState, error) {
 				spec.Frames = append(spec.Frames, b)
 			}
 		}
+
 		s.tasks = append(s.tasks, t.Task)
 	}
 }

@@ -16,15 +16,18 @@ import (
 // install puts the sample state file, in which every field is set, into a new state directory.
 func install(t *testing.T, change func([]byte) []byte) (given, path string) {
 	t.Helper()
+
 	b, err := os.ReadFile("testdata/version1.state")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	given = t.TempDir()
 	path = filepath.Join(given, "schedulers", "text.state")
 	if err := os.Mkdir(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
 	}
+
 	if err := os.WriteFile(path, change(b), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -54,6 +57,7 @@ func TestEveryFieldMatchesTheSample(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	missing := append(unset("state", reflect.ValueOf(*s)), unset("task", reflect.ValueOf(s.tasks))...)
 	if newer := []string{"state.Loop.Clients.Resumes", "state.Loop.Clients.Received"}; !slices.Equal(missing, newer) { // added after the sample was written
 		t.Errorf("these fields were not read: %v", missing)
@@ -68,21 +72,30 @@ func TestStateFileIsConvertedOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Apply(old.Records...)
+
 	tasks := s.Tasks()
 	if len(tasks) != 1 || tasks[0].Amendment.Failure.ExceptionText != "text" || tasks[0].Amendment.ActorHome != "text" {
 		t.Errorf("tasks = %+v", tasks)
 	}
+
 	for name, n := range map[string]int{
-		"clients": len(record.Clients.All(&s)), "workers": len(record.Workers.All(&s)), "platforms": len(record.Platforms.All(&s)),
-		"datasets": len(record.Datasets.All(&s)), "metadata": len(record.Metadata.All(&s)), "programs": len(record.Programs.All(&s)),
-		"Go worker plugins": len(record.GoWorkerPlugins.All(&s)), "Python worker plugins": len(record.PythonWorkerPlugins.All(&s)),
-		"Go nanny plugins": len(record.GoNannyPlugins.All(&s)), "Python nanny plugins": len(record.PythonNannyPlugins.All(&s)),
-		"scheduler plugins": len(record.SchedulerPlugins.All(&s)),
+		"clients":               len(record.Clients.All(&s)),
+		"workers":               len(record.Workers.All(&s)),
+		"platforms":             len(record.Platforms.All(&s)),
+		"datasets":              len(record.Datasets.All(&s)),
+		"metadata":              len(record.Metadata.All(&s)),
+		"programs":              len(record.Programs.All(&s)),
+		"Go worker plugins":     len(record.GoWorkerPlugins.All(&s)),
+		"Python worker plugins": len(record.PythonWorkerPlugins.All(&s)),
+		"Go nanny plugins":      len(record.GoNannyPlugins.All(&s)),
+		"Python nanny plugins":  len(record.PythonNannyPlugins.All(&s)),
+		"scheduler plugins":     len(record.SchedulerPlugins.All(&s)),
 	} {
 		if n != 1 {
 			t.Errorf("%d %s, want 1", n, name)
 		}
 	}
+
 	if again, err := ReadOld(given, &s, "text"); err != nil || len(again.Records) > 0 {
 		t.Errorf("second conversion = %+v, %v", again, err)
 	}
@@ -92,6 +105,7 @@ func TestDefinitionsKeepTheirOrderAndDependencies(t *testing.T) {
 	s := savedState{tasks: make([]savedTask, 2)}
 	s.tasks[0].Definition.Key = "a"
 	s.tasks[0].PureData = true
+
 	b := &s.tasks[1]
 	b.Definition.Key = "b"
 	b.Definition.Dependencies = []wire.Key{"a"}
@@ -99,6 +113,7 @@ func TestDefinitionsKeepTheirOrderAndDependencies(t *testing.T) {
 	b.Clients = []string{"c"}
 	var journal record.State
 	journal.Apply(s.records()...)
+
 	tasks := journal.Tasks()
 	if len(tasks) != 2 || tasks[0].Definition != nil {
 		t.Fatalf("tasks = %+v", tasks)

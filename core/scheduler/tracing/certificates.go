@@ -24,6 +24,7 @@ func (e environment) tlsConfig(u *url.URL) (*tls.Config, error) {
 		}
 		return pemFile{variable, path}
 	}
+
 	authority := file("CERTIFICATE")
 	certificate := file("CLIENT_CERTIFICATE")
 	key := file("CLIENT_KEY")
@@ -33,19 +34,25 @@ func (e environment) tlsConfig(u *url.URL) (*tls.Config, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(data) {
 			return nil, fmt.Errorf("%s: %s contains no PEM certificate", authority.variable, authority.path)
 		}
 	}
+
 	if certificate.path == "" && key.path == "" {
 		return config, nil
 	}
 	if certificate.path == "" || key.path == "" {
 		return nil, errors.New("OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and OTEL_EXPORTER_OTLP_CLIENT_KEY must be set together")
 	}
+
 	// Each connection reloads the files, so that renewing them needs no restart.
-	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return loadKeyPair(certificate, key) }
+	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		return loadKeyPair(certificate, key)
+	}
+
 	_, err := loadKeyPair(certificate, key)
 	return config, err
 }
@@ -55,10 +62,12 @@ func loadKeyPair(certificate, key pemFile) (*tls.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	keyPEM, err := key.read()
 	if err != nil {
 		return nil, err
 	}
+
 	pair, err := tls.X509KeyPair(certificatePEM, keyPEM)
 	if err != nil {
 		return nil, fmt.Errorf("%s and %s: %w", certificate.variable, key.variable, err)
@@ -76,11 +85,13 @@ func (f pemFile) read() (data []byte, err error) {
 	if err == nil && (!info.Mode().IsRegular() || info.Size() > maxPEMSize) {
 		err = fmt.Errorf("not a regular file of at most %d MiB", maxPEMSize>>20)
 	}
+
 	if err == nil {
 		if data, err = os.ReadFile(f.path); err == nil {
 			return data, nil
 		}
 	}
+
 	if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
 		err = pathErr.Err
 	}

@@ -32,10 +32,13 @@ const (
 	maxResponseSize = 4 << 20 // after decompression
 	maxMessage      = 500     // bytes of an error or a collector's message to log
 	maxRedirects    = 5
+
 	// maxRetryAfter keeps one wrong header from disabling tracing permanently.
 	maxRetryAfter = time.Hour
+
 	// connectTimeout limits connection attempts, which can outlive their request.
 	connectTimeout = 30 * time.Second
+
 	// minSecret is the length below which a header value is too likely to occur by chance
 	// to be redacted from a message.
 	minSecret = 4
@@ -68,22 +71,33 @@ func newClient(o *Options, version string) *client {
 	if u.User != nil && headers.Get("Authorization") == "" {
 		headers.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(u.User.Username()+":"+password)))
 	}
+
 	redactor := newRedactor(&u, headers)
 	u.User = nil
 	headers.Set("User-Agent", cmp.Or(headers.Get("User-Agent"), "gdask-OTLP-Exporter-Go/"+url.PathEscape(version)))
 	headers.Set("Content-Type", protobufType)
+
 	if o.gzip {
 		headers.Set("Content-Encoding", "gzip")
 	}
+
 	transport := &http.Transport{
-		Proxy: http.ProxyFromEnvironment, DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext,
-		TLSClientConfig: o.tls, TLSHandshakeTimeout: connectTimeout, MaxResponseHeaderBytes: 1 << 20,
+		Proxy:                  http.ProxyFromEnvironment,
+		DialContext:            (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		TLSClientConfig:        o.tls,
+		TLSHandshakeTimeout:    connectTimeout,
+		MaxResponseHeaderBytes: 1 << 20,
 		// Without pings, a dead HTTP/2 connection would be reused for every retry.
-		ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{SendPingTimeout: connectTimeout},
+		ForceAttemptHTTP2: true,
+		HTTP2:             &http.HTTP2Config{SendPingTimeout: connectTimeout},
 	}
+
 	return &client{
-		http: http.Client{Transport: transport, CheckRedirect: checkRedirect},
-		url:  u.String(), headers: headers, timeout: o.requestTimeout, secrets: redactor,
+		http:    http.Client{Transport: transport, CheckRedirect: checkRedirect},
+		url:     u.String(),
+		headers: headers,
+		timeout: o.requestTimeout,
+		secrets: redactor,
 	}
 }
 
@@ -93,11 +107,13 @@ func newRedactor(u *url.URL, headers http.Header) *strings.Replacer {
 	for _, values := range u.Query() {
 		hidden = append(hidden, values...)
 	}
+
 	for name := range headers {
 		value := headers.Get(name)
 		_, token, _ := strings.Cut(value, " ") // Bearer TOKEN
 		hidden = append(hidden, value, token)
 	}
+
 	slices.SortFunc(hidden, func(a, b string) int { return len(b) - len(a) }) // one may be a prefix of another
 	var pairs []string
 	for _, s := range hidden {
@@ -122,8 +138,10 @@ func checkRedirect(r *http.Request, via []*http.Request) error {
 
 // post sends one request. The outcome's message is safe to log.
 func (c *client) post(ctx context.Context, body []byte) outcome {
-	ctx, cancel := context.WithTimeoutCause(ctx, c.timeout, fmt.Errorf("no response within %s (OTEL_EXPORTER_OTLP_TIMEOUT)", c.timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, c.timeout,
+		fmt.Errorf("no response within %s (OTEL_EXPORTER_OTLP_TIMEOUT)", c.timeout))
 	defer cancel()
+
 	out := c.exchange(ctx, body)
 	out.message = printable(c.secrets.Replace(out.message))
 	return out
@@ -134,8 +152,10 @@ func (c *client) exchange(ctx context.Context, body []byte) outcome {
 	if err != nil {
 		return outcome{message: err.Error()}
 	}
+
 	request.Header = c.headers.Clone()
 	request.Host = c.headers.Get("Host")
+
 	response, err := c.http.Do(request)
 	if err != nil {
 		if urlErr, ok := errors.AsType[*url.Error](err); ok {
@@ -164,27 +184,32 @@ func readResponse(r *http.Response) outcome {
 	case len(body) > maxResponseSize:
 		return outcome{message: fmt.Sprintf("%s with a body larger than %d MiB", returned, maxResponseSize>>20)}
 	case class == 3:
-		return outcome{message: fmt.Sprintf("%s, a redirect to %q; check the endpoint and its credentials", returned, RedactEndpoint(r.Header.Get("Location")))}
+		return outcome{message: fmt.Sprintf("%s, a redirect to %q; check the endpoint and its credentials",
+			returned, RedactEndpoint(r.Header.Get("Location")))}
 	case class == 2 && err != nil: // a retry could duplicate the spans
 		return outcome{message: fmt.Sprintf("%s with an incomplete body: %v", returned, err)}
 	case class == 2:
 		var response collectorpb.ExportTraceServiceResponse
 		if !decode(mediaType, body, &response) {
-			return outcome{message: fmt.Sprintf("%s with %q content instead of an OTLP response; check the endpoint and its credentials", returned, mediaType)}
+			return outcome{message: fmt.Sprintf("%s with %q content instead of an OTLP response; check the endpoint and its credentials",
+				returned, mediaType)}
 		}
 		partial := response.GetPartialSuccess()
 		return outcome{accepted: true, rejected: max(partial.GetRejectedSpans(), 0), message: partial.GetErrorMessage()}
 	}
+
 	var status statuspb.Status
 	if decode(mediaType, body, &status) && status.GetMessage() != "" {
 		returned += ": " + status.GetMessage()
 	} else if (mediaType == "text/plain" || mediaType == "application/json") && len(body) > 0 { // from a proxy
 		returned += ": " + string(body)
 	}
+
 	switch r.StatusCode {
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return outcome{retry: true, retryAfter: retryAfter(r.Header, time.Now()), message: returned}
 	}
+
 	return outcome{message: returned}
 }
 
@@ -206,10 +231,12 @@ func retryAfter(h http.Header, now time.Time) time.Duration {
 	if seconds, err := strconv.ParseUint(value, 10, 32); err == nil || errors.Is(err, strconv.ErrRange) {
 		return min(time.Duration(seconds)*time.Second, maxRetryAfter)
 	}
+
 	date, err := http.ParseTime(value)
 	if err != nil {
 		return 0
 	}
+
 	if sent, err := http.ParseTime(h.Get("Date")); err == nil {
 		now = sent // the server's clock may differ from ours
 	}

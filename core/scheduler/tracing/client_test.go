@@ -51,12 +51,15 @@ func respond(code int, body string, headers ...string) http.HandlerFunc {
 // exportOnce exports three spans, without timeouts that a loaded machine could exceed.
 func exportOnce(t *testing.T, endpoint string, env ...string) *bytes.Buffer {
 	t.Helper()
+
 	o, log, output := configure(endpoint, append(env, otlp+"TIMEOUT=0")...)
 	if o == nil {
 		t.Fatal(output)
 	}
+
 	e := NewExporter(o, "v1", log)
 	defer e.client.http.CloseIdleConnections()
+
 	e.Add(nil, make([]state.RunSpan, 3))
 	e.flush(t.Context(), nil)
 	return output
@@ -67,8 +70,12 @@ func TestFinalResponsesAreReportedAndNotRetried(t *testing.T) {
 	w := gzip.NewWriter(&bomb)
 	w.Write(make([]byte, 2*maxResponseSize))
 	w.Close()
-	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("followed a redirect to another origin") }))
+
+	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		t.Error("followed a redirect to another origin")
+	}))
 	defer other.Close()
+
 	for name, test := range map[string]struct {
 		handler  http.HandlerFunc
 		requests int32
@@ -98,20 +105,24 @@ func TestFinalResponsesAreReportedAndNotRetried(t *testing.T) {
 			collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				requests.Add(1)
 				_, password, _ := r.BasicAuth()
-				if len(readSpans(t, r)) != 3 || r.Method != http.MethodPost || password != "hunter2-p" || r.Header.Get("X-Key") != "Key hunter2-h" ||
+				if len(readSpans(t, r)) != 3 || r.Method != http.MethodPost || password != "hunter2-p" ||
+					r.Header.Get("X-Key") != "Key hunter2-h" ||
 					r.UserAgent() != "gdask-OTLP-Exporter-Go/v1" || r.Header.Get("Content-Encoding") != "gzip" {
 					t.Errorf("%s with %v", r.Method, r.Header)
 				}
+
 				if r.URL.Path != "/moved" {
 					test.handler(w, r)
 				}
 			}))
 			defer collector.Close()
+
 			endpoint := strings.Replace(collector.URL, "//", "//me:hunter2-p@", 1) + "?k=hunter2-q"
 			log := exportOnce(t, endpoint, otlp+"HEADERS=x-key=Key%20hunter2-h", otlp+"COMPRESSION=GZIP")
 			if requests.Load() != test.requests {
 				t.Errorf("%d requests, want %d", requests.Load(), test.requests)
 			}
+
 			if test.warning == "" {
 				checkLog(t, log)
 			} else {
@@ -124,6 +135,7 @@ func TestFinalResponsesAreReportedAndNotRetried(t *testing.T) {
 func TestConnectionErrorsAreTransient(t *testing.T) {
 	collector := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer collector.Close()
+
 	o, _, _ := configure(collector.URL + "?k=hunter2")
 	if out := newClient(o, "v1").post(t.Context(), nil); !out.retry || strings.Contains(out.message, "hunter2") {
 		t.Errorf("%+v", out)
@@ -140,7 +152,10 @@ func TestMutualTLS(t *testing.T) {
 		return path
 	}
 	public, private, _ := ed25519.GenerateKey(nil)
-	template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour), ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
+	template := &x509.Certificate{
+		NotAfter:    time.Now().Add(time.Hour),
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	}
 	der, _ := x509.CreateCertificate(rand.Reader, template, template, public, private)
 	certificate, err := x509.ParseCertificate(der)
 	if err != nil {
@@ -148,9 +163,15 @@ func TestMutualTLS(t *testing.T) {
 	}
 	key, _ := x509.MarshalPKCS8PrivateKey(private)
 	var spans atomic.Int32
-	collector := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { spans.Add(int32(len(readSpans(t, r)))) }))
+	collector := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		spans.Add(int32(len(readSpans(t, r))))
+	}))
 	// With TLS 1.2, the client learns during the handshake that it was refused.
-	collector.TLS = &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: x509.NewCertPool(), MaxVersion: tls.VersionTLS12}
+	collector.TLS = &tls.Config{
+		ClientAuth: tls.RequireAndVerifyClientCert,
+		ClientCAs:  x509.NewCertPool(),
+		MaxVersion: tls.VersionTLS12,
+	}
 	collector.TLS.ClientCAs.AddCert(certificate)
 	collector.EnableHTTP2 = true
 	collector.StartTLS()
@@ -160,7 +181,8 @@ func TestMutualTLS(t *testing.T) {
 	checkLog(t, exportOnce(t, collector.URL), "failed to verify certificate")
 	checkLog(t, exportOnce(t, collector.URL, authority), "remote error: tls")
 	checkLog(t, exportOnce(t, collector.URL, authority, otlp+"CERTIFICATE=overridden.pem",
-		otlp+"CLIENT_CERTIFICATE="+write("client.pem", "CERTIFICATE", der), otlp+"CLIENT_KEY="+write("key.pem", "PRIVATE KEY", key)))
+		otlp+"CLIENT_CERTIFICATE="+write("client.pem", "CERTIFICATE", der),
+		otlp+"CLIENT_KEY="+write("key.pem", "PRIVATE KEY", key)))
 	if spans.Load() != 3 {
 		t.Errorf("the collector received %d spans, want 3", spans.Load())
 	}
@@ -170,14 +192,18 @@ func FuzzResponse(f *testing.F) {
 	f.Add(200, protobufType, "", partialSuccess(1, "no"))
 	f.Add(429, "application/json", "60", `{"message":"slow down"}`)
 	f.Add(503, "text/plain", "Fri, 31 Dec 9999 23:59:59 GMT", "a\nb\xff")
+
 	f.Fuzz(func(t *testing.T, code int, contentType, header, body string) {
 		out := readResponse(&http.Response{
-			StatusCode: code, Body: io.NopCloser(strings.NewReader(body)),
-			Header: http.Header{"Content-Type": {contentType}, "Retry-After": {header}, "Location": {header}},
+			StatusCode: code,
+			Body:       io.NopCloser(strings.NewReader(body)),
+			Header:     http.Header{"Content-Type": {contentType}, "Retry-After": {header}, "Location": {header}},
 		})
+
 		shown := printable(out.message)
 		if (out.accepted && (code/100 != 2 || out.retry)) || (!out.accepted && shown == "") || out.rejected < 0 ||
-			out.retryAfter < 0 || out.retryAfter > maxRetryAfter || !utf8.ValidString(shown) || strings.ContainsAny(shown, "\n\r\x1b") {
+			out.retryAfter < 0 || out.retryAfter > maxRetryAfter || !utf8.ValidString(shown) ||
+			strings.ContainsAny(shown, "\n\r\x1b") {
 			t.Errorf("%+v", out)
 		}
 		if short := truncate(body, 8); len(short) > 8 || !utf8.ValidString(short) {

@@ -89,7 +89,8 @@ func (e environment) headers() http.Header {
 	reserved := []string{"Content-Type", "Content-Encoding", "Content-Length", "Accept-Encoding", "Transfer-Encoding", "Connection"}
 	headers := http.Header{}
 	invalid := parsePairs(list, func(key, value string) bool {
-		ok := httpguts.ValidHeaderFieldName(key) && httpguts.ValidHeaderFieldValue(value) && !slices.Contains(reserved, http.CanonicalHeaderKey(key))
+		ok := httpguts.ValidHeaderFieldName(key) && httpguts.ValidHeaderFieldValue(value) &&
+			!slices.Contains(reserved, http.CanonicalHeaderKey(key))
 		if ok {
 			headers.Set(key, value)
 		}
@@ -114,6 +115,7 @@ func (e environment) resource() map[string]string {
 		e.log.Warn("ignoring environment variable", "variable", name, "entry", invalid[0], "reason", pairSyntax)
 		clear(attributes)
 	}
+
 	attributes["service.name"] = cmp.Or(e.get("OTEL_SERVICE_NAME"), attributes["service.name"], "gdask")
 	return attributes
 }
@@ -127,6 +129,7 @@ func parsePairs(list string, accept func(key, value string) bool) (invalid []int
 		if strings.TrimSpace(entry) == "" {
 			continue
 		}
+
 		key, value, ok := strings.Cut(entry, "=")
 		key, keyErr := url.PathUnescape(strings.TrimSpace(key))
 		value, valueErr := url.PathUnescape(strings.TrimSpace(value))

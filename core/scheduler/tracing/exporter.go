@@ -61,31 +61,41 @@ const (
 func NewExporter(o *Options, version string, log hclog.Logger) *Exporter {
 	ids := newIDs()
 	return &Exporter{
-		options: o, log: log, ids: ids, queue: queue{limit: o.queueSize, batch: o.batchSize, wake: make(chan struct{}, 1)},
-		encoder: newEncoder(o, ids, version), client: newClient(o, version), warnings: map[string]*warning{},
+		options:  o,
+		log:      log,
+		ids:      ids,
+		queue:    queue{limit: o.queueSize, batch: o.batchSize, wake: make(chan struct{}, 1)},
+		encoder:  newEncoder(o, ids, version),
+		client:   newClient(o, version),
+		warnings: map[string]*warning{},
 	}
 }
 
 // Add queues the spans of sampled traces. It never waits for the collector: if the queue
 // is full, the spans are dropped.
 func (e *Exporter) Add(graphs []state.GraphSpan, runs []state.RunSpan) {
-	e.queue.add(graphs, runs, func(graph uint64) bool { return e.options.ratio == 1 || sampled(e.ids.trace(graph), e.options.ratio) })
+	e.queue.add(graphs, runs, func(graph uint64) bool {
+		return e.options.ratio == 1 || sampled(e.ids.trace(graph), e.options.ratio)
+	})
 }
 
 // Run sends spans until ctx is done, and then spends at most closeTimeout on any that remain.
 func (e *Exporter) Run(ctx context.Context) {
 	defer e.client.http.CloseIdleConnections()
+
 	sending, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
 	defer context.AfterFunc(ctx, func() {
 		time.AfterFunc(closeTimeout, func() { cancel(fmt.Errorf("no response within %s of shutdown", closeTimeout)) })
 	})()
+
 	for ctx.Err() == nil || e.queue.len() > 0 {
 		e.waitForBatch(ctx.Done())
 		if !e.flush(sending, ctx.Done()) {
 			break
 		}
 	}
+
 	e.warnOfFullQueue()
 	for message, w := range e.warnings {
 		if w.dropped > 0 {
@@ -102,6 +112,7 @@ func (e *Exporter) waitForBatch(closing <-chan struct{}) {
 		if n > 0 && due == nil {
 			due = time.After(e.options.delay)
 		}
+
 		select {
 		case <-e.queue.wake:
 		case <-due:
@@ -127,6 +138,7 @@ func (e *Exporter) flush(ctx context.Context, closing <-chan struct{}) bool {
 			spans = spans[n:]
 		}
 	}
+
 	return true
 }
 
@@ -140,31 +152,39 @@ func (e *Exporter) deliver(ctx context.Context, closing <-chan struct{}, body []
 		if deadline.IsZero() {
 			deadline = time.Now().Add(e.options.exportTimeout)
 		}
+
 		lastAttempt := isClosed(closing)
 		attempt, cancel := context.WithDeadlineCause(ctx, deadline, errors.New("no response"))
 		last = e.client.post(attempt, body)
 		cancel()
+
 		if !last.retry {
 			e.failures = 0
 			e.report(last, n)
 			return nil
 		}
+
 		// The delays outlast this request, so dropping it does not speed up the next one.
 		delay := exportBackoff.Jittered(exportBackoff.Delay(e.failures), rand.Float64())
 		e.failures++
 		e.throttled = time.Now().Add(last.retryAfter)
 		e.backoffEnd = time.Now().Add(max(delay, last.retryAfter))
+
 		if ctx.Err() != nil || (lastAttempt && last.retryAfter == 0) {
 			break
 		}
+
 		if e.backoffEnd.After(deadline) {
-			e.warn(warnFailed, fmt.Sprintf("%s; cannot retry within %s (OTEL_BSP_EXPORT_TIMEOUT)", last.message, e.options.exportTimeout), n)
+			e.warn(warnFailed, fmt.Sprintf("%s; cannot retry within %s (OTEL_BSP_EXPORT_TIMEOUT)",
+				last.message, e.options.exportTimeout), n)
 			return nil
 		}
+
 		if !isClosed(closing) {
 			e.warn(warnRetrying, last.message, 0)
 		}
 	}
+
 	return fmt.Errorf("%s; not retrying because the scheduler is shutting down", last.message)
 }
 
@@ -207,7 +227,8 @@ func (e *Exporter) report(out outcome, n int) {
 
 func (e *Exporter) warnOfFullQueue() {
 	if n := e.queue.takeDropped(); n > 0 {
-		e.warn(warnQueueFull, fmt.Sprintf("limit of %d spans reached; raise OTEL_BSP_MAX_QUEUE_SIZE or set OTEL_TRACES_SAMPLER", e.options.queueSize), n)
+		e.warn(warnQueueFull, fmt.Sprintf("limit of %d spans reached; raise OTEL_BSP_MAX_QUEUE_SIZE or set OTEL_TRACES_SAMPLER",
+			e.options.queueSize), n)
 	}
 }
 
@@ -219,6 +240,7 @@ func (e *Exporter) warn(message, reason string, dropped int) {
 		w = &warning{}
 		e.warnings[message] = w
 	}
+
 	w.reason = reason
 	w.dropped = w.dropped + dropped
 	if time.Since(w.logged) >= warnInterval {

@@ -23,10 +23,12 @@ import (
 
 func readSpans(t *testing.T, r *http.Request) []*tracepb.Span {
 	t.Helper()
+
 	reader := io.Reader(r.Body)
 	if r.Header.Get("Content-Encoding") == "gzip" {
 		reader, _ = gzip.NewReader(reader)
 	}
+
 	var data tracepb.TracesData
 	body, _ := io.ReadAll(reader)
 	if err := proto.Unmarshal(body, &data); err != nil || len(data.GetResourceSpans()) != 1 || len(body) > 4<<20 {
@@ -49,15 +51,18 @@ type simulation struct {
 
 func simulate(t *testing.T, handler http.HandlerFunc, env ...string) *simulation {
 	t.Helper()
+
 	o, log, output := configure("http://collector.invalid", env...)
 	s := &simulation{Exporter: NewExporter(o, "v1", log), t: t, handler: handler, output: output}
 	s.client.http.Transport = s
+
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
 		s.Run(ctx)
 		close(done)
 	}()
+
 	s.stop = func() time.Duration {
 		start := time.Now()
 		cancel()
@@ -93,6 +98,7 @@ func TestRetriesBackOffWithJitterUntilTheExportTimeout(t *testing.T) {
 			s := simulate(t, respond(code, "", "Retry-After", "0"))
 			s.addRuns(3, time.Hour)
 			s.stop()
+
 			want := firstBackoff
 			jittered := false
 			for i := 1; i < len(s.times); i++ {
@@ -103,6 +109,7 @@ func TestRetriesBackOffWithJitterUntilTheExportTimeout(t *testing.T) {
 				jittered = jittered || gap != want
 				want = min(2*want, maxBackoff)
 			}
+
 			total := s.times[len(s.times)-1].Sub(s.times[0])
 			if log := s.output.String(); !jittered || total < 4*time.Minute || total > 5*time.Minute ||
 				strings.Count(log, "\n") > 6 || !strings.Contains(log, `(OTEL_BSP_EXPORT_TIMEOUT)" dropped=3`) {
@@ -134,8 +141,10 @@ func TestRetryAfterDelaysEveryRequest(t *testing.T) {
 			})
 			s.addRuns(1, 5*time.Second)
 			s.addRuns(2, 2*time.Hour)
+
 			s.stop()
-			if gap := s.times[1].Sub(s.times[0]); gap != test.want || (len(s.requests[1]) == 1) != test.retried || len(s.requests[len(s.requests)-1]) != 2 {
+			if gap := s.times[1].Sub(s.times[0]); gap != test.want || (len(s.requests[1]) == 1) != test.retried ||
+				len(s.requests[len(s.requests)-1]) != 2 {
 				t.Errorf("%+v: %d requests, the second after %s", test, len(s.requests), gap)
 			}
 		})
@@ -169,9 +178,11 @@ func TestShutdownIsBoundedAndCountsLostSpans(t *testing.T) {
 			s := simulate(t, test.handler, otlp+"TIMEOUT=0", "OTEL_BSP_MAX_QUEUE_SIZE=10", "OTEL_BSP_MAX_EXPORT_BATCH_SIZE=4")
 			s.addRuns(4, 500*time.Millisecond)
 			s.addRuns(17, 0)
+
 			took := s.stop()
 			log := s.output.String()
-			if took > test.most || len(s.requests) != test.requests || !strings.Contains(log, "dropped=14") || !strings.Contains(log, "dropped=7") {
+			if took > test.most || len(s.requests) != test.requests || !strings.Contains(log, "dropped=14") ||
+				!strings.Contains(log, "dropped=7") {
 				t.Errorf("%s: took %s and %d requests; log:\n%s", name, took, len(s.requests), log)
 			}
 		})
@@ -198,6 +209,7 @@ func TestBatchesAreSentWhenFullOrDueOrOnShutdown(t *testing.T) {
 		s.addRuns(2, 9*time.Second)
 		s.addRuns(1, time.Second)
 		s.stop()
+
 		var got [][2]int // second and size of each request
 		for i, spans := range s.requests {
 			got = append(got, [2]int{int(s.times[i].Sub(start).Seconds()), len(spans)})
@@ -217,10 +229,12 @@ func TestSamplingKeepsWholeTraces(t *testing.T) {
 			s.Add([]state.GraphSpan{{Number: n}}, nil)
 		}
 		s.stop()
+
 		traces := map[string]int{}
 		for _, span := range slices.Concat(s.requests...) {
 			traces[string(span.GetTraceId())]++
 		}
+
 		for id, spans := range traces {
 			if spans != 3 || id[8] >= 0x40 {
 				t.Errorf("trace %x has %d spans", id, spans)
@@ -235,10 +249,19 @@ func TestSamplingKeepsWholeTraces(t *testing.T) {
 func TestOddStringsLoseNoSpans(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		odd := "a\xff" + strings.Repeat("é", 50_000)
-		s := simulate(t, respond(200, ""), "OTEL_SERVICE_NAME="+odd, "OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT=3", "OTEL_ATTRIBUTE_COUNT_LIMIT=1")
-		run := state.RunSpan{Key: odd, Kind: odd, Worker: odd, Error: "\xff", Phases: slices.Repeat([]wire.StartStop{{Action: odd}}, 1500)}
+		s := simulate(t, respond(200, ""), "OTEL_SERVICE_NAME="+odd,
+			"OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT=3", "OTEL_ATTRIBUTE_COUNT_LIMIT=1")
+
+		run := state.RunSpan{
+			Key:    odd,
+			Kind:   odd,
+			Worker: odd,
+			Error:  "\xff",
+			Phases: slices.Repeat([]wire.StartStop{{Action: odd}}, 1500),
+		}
 		s.Add([]state.GraphSpan{{Kind: odd, Client: odd, Program: odd}}, []state.RunSpan{run})
 		s.stop()
+
 		spans := slices.Concat(s.requests...)
 		if len(spans) != 1502 || len(s.requests) < 2 {
 			t.Fatalf("%d spans in %d requests", len(spans), len(s.requests))

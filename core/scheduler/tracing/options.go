@@ -69,6 +69,7 @@ func RedactEndpoint(endpoint string) string {
 			return secrets.Redacted
 		}
 	}
+
 	if at := strings.LastIndexByte(shown, '@'); at >= 0 {
 		if scheme, _, _ := strings.Cut(shown, "://"); scheme == "http" || scheme == "https" {
 			return scheme + "://" + shown[at+1:]
@@ -100,9 +101,11 @@ func (e environment) endpoint(configured string) (*url.URL, error) {
 	if configured == Off {
 		return nil, nil
 	}
+
 	name, endpoint := e.first(exporterVariables("ENDPOINT"))
 	exporter := e.exporter()
 	disabledBy := ""
+
 	switch {
 	case configured != "":
 		name = "scheduler.otlp-endpoint"
@@ -112,18 +115,21 @@ func (e environment) endpoint(configured string) (*url.URL, error) {
 	case endpoint == "", endpoint == Off:
 		return nil, nil
 	}
+
 	if exporter == "none" {
 		disabledBy = "OTEL_TRACES_EXPORTER"
 	}
 	if _, disabled := e.choice([]string{"OTEL_SDK_DISABLED"}, "true", "false"); disabled == "true" {
 		disabledBy = "OTEL_SDK_DISABLED"
 	}
+
 	if disabledBy != "" {
 		if configured == "" {
 			return nil, nil
 		}
 		e.ignore(disabledBy, "scheduler.otlp-endpoint takes precedence; set it to none to disable tracing")
 	}
+
 	switch variable, protocol := e.choice(exporterVariables("PROTOCOL"), "http/protobuf", "http/json", "grpc"); {
 	case protocol == "grpc" && configured == "": // the endpoint is a gRPC port
 		return nil, fmt.Errorf("%s is grpc, but gdask only supports OTLP over HTTP; set "+
@@ -131,10 +137,12 @@ func (e environment) endpoint(configured string) (*url.URL, error) {
 	case protocol == "grpc", protocol == "http/json":
 		e.ignore(variable, "gdask only supports http/protobuf")
 	}
+
 	u, err := parseEndpoint(endpoint)
 	if err != nil {
 		return nil, fmt.Errorf("invalid %s %q: %w", name, RedactEndpoint(endpoint), err)
 	}
+
 	if name != "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT" {
 		withPath := func(base string) string {
 			return strings.TrimSuffix(strings.TrimSuffix(base, "/"), "/v1/traces") + "/v1/traces"
@@ -143,6 +151,7 @@ func (e environment) endpoint(configured string) (*url.URL, error) {
 		u.Path = withPath(u.Path)
 		u.RawPath = withPath(escaped)
 	}
+
 	return u, nil
 }
 
@@ -154,6 +163,7 @@ func (e environment) exporter() string {
 	unsupported := false
 	for item := range strings.SplitSeq(strings.ToLower(e.get(name)), ",") {
 		item = strings.TrimSpace(item)
+
 		switch item {
 		case "":
 		case "otlp":
@@ -167,9 +177,12 @@ func (e environment) exporter() string {
 			unsupported = true
 		}
 	}
+
 	if unsupported {
-		e.log.Warn("unsupported trace exporter; gdask only supports otlp and none", "variable", name, "value", e.get(name))
+		e.log.Warn("unsupported trace exporter; gdask only supports otlp and none",
+			"variable", name, "value", e.get(name))
 	}
+
 	return selected
 }
 
@@ -182,24 +195,35 @@ func (e environment) options(u *url.URL) (*Options, error) {
 			e.ignore(name, "gdask does not read OpenTelemetry configuration files; use environment variables")
 		}
 	}
+
 	ratio := e.samplingRatio()
 	if ratio == 0 {
 		return nil, nil
 	}
+
 	config, err := e.tlsConfig(u)
 	if err != nil {
 		return nil, err
 	}
+
 	_, compression := e.choice(exporterVariables("COMPRESSION"), "gzip", "none")
 	o := &Options{
-		url: u, headers: e.headers(), tls: config, gzip: compression == "gzip", resource: e.resource(), ratio: ratio,
-		requestTimeout:  e.timeout(10_000, exporterVariables("TIMEOUT")...),
-		exportTimeout:   e.timeout(300_000, "OTEL_BSP_EXPORT_TIMEOUT"),
-		delay:           time.Duration(e.integer(1000, 0, math.MaxInt32, "OTEL_BSP_SCHEDULE_DELAY")) * time.Millisecond,
-		queueSize:       e.integer(50_000, 1, math.MaxInt32, "OTEL_BSP_MAX_QUEUE_SIZE"),
-		attributeCount:  e.integer(128, 0, math.MaxInt32, "OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT", "OTEL_ATTRIBUTE_COUNT_LIMIT"),
-		attributeLength: e.integer(maxString, 0, math.MaxInt32, "OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT", "OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT"),
+		url:            u,
+		headers:        e.headers(),
+		tls:            config,
+		gzip:           compression == "gzip",
+		resource:       e.resource(),
+		ratio:          ratio,
+		requestTimeout: e.timeout(10_000, exporterVariables("TIMEOUT")...),
+		exportTimeout:  e.timeout(300_000, "OTEL_BSP_EXPORT_TIMEOUT"),
+		delay:          time.Duration(e.integer(1000, 0, math.MaxInt32, "OTEL_BSP_SCHEDULE_DELAY")) * time.Millisecond,
+		queueSize:      e.integer(50_000, 1, math.MaxInt32, "OTEL_BSP_MAX_QUEUE_SIZE"),
+		attributeCount: e.integer(128, 0, math.MaxInt32,
+			"OTEL_SPAN_ATTRIBUTE_COUNT_LIMIT", "OTEL_ATTRIBUTE_COUNT_LIMIT"),
+		attributeLength: e.integer(maxString, 0, math.MaxInt32,
+			"OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT", "OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT"),
 	}
+
 	o.batchSize = e.integer(min(2000, o.queueSize), 1, o.queueSize, "OTEL_BSP_MAX_EXPORT_BATCH_SIZE")
 	return o, nil
 }
@@ -215,9 +239,11 @@ func (e environment) samplingRatio() float64 {
 	if slices.Contains(ratioSamplers, sampler) {
 		return e.fraction(argument)
 	}
+
 	if e.get(argument) != "" {
 		e.ignore(argument, "it only applies if OTEL_TRACES_SAMPLER is "+strings.Join(ratioSamplers, " or "))
 	}
+
 	if strings.HasSuffix(sampler, "always_off") {
 		return 0
 	}

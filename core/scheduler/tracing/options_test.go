@@ -20,6 +20,7 @@ func configure(endpoint string, variables ...string) (*Options, hclog.Logger, *b
 		name, value, _ := strings.Cut(pair, "=")
 		env[name] = value
 	}
+
 	var output bytes.Buffer
 	log := hclog.New(&hclog.LoggerOptions{Output: &output, DisableTime: true})
 	return NewOptions(endpoint, func(name string) string { return env[name] }, log), log, &output
@@ -28,6 +29,7 @@ func configure(endpoint string, variables ...string) (*Options, hclog.Logger, *b
 // checkLog checks that the log has one line for each of want, and no secret.
 func checkLog(t *testing.T, log *bytes.Buffer, want ...string) {
 	t.Helper()
+
 	lines := strings.FieldsFunc(log.String(), func(r rune) bool { return r == '\n' })
 	ok := len(lines) == len(want) && !strings.Contains(log.String(), "hunter2")
 	for i := 0; ok && i < len(want); i++ {
@@ -76,6 +78,7 @@ func TestTheEndpointComesFromTheOptionOrTheEnvironment(t *testing.T) {
 			if (o == nil) != (test.want == "") || (o != nil && o.url.String() != test.want) {
 				t.Errorf("got %+v, want the URL %q", o, test.want)
 			}
+
 			if test.warning == "" {
 				checkLog(t, log)
 			} else {
@@ -86,7 +89,8 @@ func TestTheEndpointComesFromTheOptionOrTheEnvironment(t *testing.T) {
 }
 
 func describe(o *Options) string {
-	return fmt.Sprint(o.headers, o.gzip, o.resource, o.ratio, o.requestTimeout, o.exportTimeout, o.delay, o.queueSize, o.batchSize,
+	return fmt.Sprint(o.headers, o.gzip, o.resource, o.ratio, o.requestTimeout, o.exportTimeout,
+		o.delay, o.queueSize, o.batchSize,
 		o.attributeCount, o.attributeLength)
 }
 
@@ -114,9 +118,11 @@ func TestAnInvalidVariableIsIgnoredWithOneWarning(t *testing.T) {
 func TestTheMostSpecificValidVariableTakesPrecedence(t *testing.T) {
 	o, _, log := configure("http://a",
 		otlp+"HEADERS=a=1", otlp+"TRACES_HEADERS= b = x%20y+z= ,", otlp+"COMPRESSION=gzip", otlp+"TRACES_COMPRESSION=none",
-		otlp+"TIMEOUT=250", otlp+"TRACES_TIMEOUT=soon", "OTEL_BSP_EXPORT_TIMEOUT=0", "OTEL_BSP_SCHEDULE_DELAY=0", "OTEL_BSP_MAX_QUEUE_SIZE=7",
+		otlp+"TIMEOUT=250", otlp+"TRACES_TIMEOUT=soon",
+		"OTEL_BSP_EXPORT_TIMEOUT=0", "OTEL_BSP_SCHEDULE_DELAY=0", "OTEL_BSP_MAX_QUEUE_SIZE=7",
 		"OTEL_RESOURCE_ATTRIBUTES=service.name=a,k%2C=v", "OTEL_SERVICE_NAME=etl", "OTEL_TRACES_SAMPLER=parentbased_traceidratio", "OTEL_TRACES_SAMPLER_ARG=0.25",
 		"OTEL_ATTRIBUTE_COUNT_LIMIT=3", "OTEL_ATTRIBUTE_VALUE_LENGTH_LIMIT=9", "OTEL_SPAN_ATTRIBUTE_VALUE_LENGTH_LIMIT=5")
+
 	const want = "map[B:[x y+z=]] false map[k,:v service.name:etl] 0.25 250ms 596h31m23.647s 0s 7 7 3 5"
 	if describe(o) != want {
 		t.Errorf("got  %s\nwant %s", describe(o), want)
@@ -128,6 +134,7 @@ func FuzzEnvironment(f *testing.F) {
 	for _, seed := range []string{"a=1,b=x%20y", "http://u:p@h/x?k=v", "0.5", "gzip", "%", ",=,"} {
 		f.Add(seed)
 	}
+
 	f.Fuzz(func(t *testing.T, value string) {
 		got := map[string]string{}
 		want := map[string]string{"k" + value: value}
@@ -139,11 +146,13 @@ func FuzzEnvironment(f *testing.F) {
 		if len(invalid) > 0 || !maps.Equal(got, want) {
 			t.Errorf("got %q, want %q", got, want)
 		}
+
 		for _, endpoint := range []string{"http://me:" + value + "hunter2@host", "http://me:hunter2" + value + "@host", "http://host?hunter2" + value} {
 			if shown := RedactEndpoint(endpoint); strings.Contains(shown, "hunter2") {
 				t.Errorf("%q is shown as %q", endpoint, shown)
 			}
 		}
+
 		for _, endpoint := range []string{"", "http://a"} {
 			log := hclog.NewNullLogger()
 			if o := NewOptions(endpoint, func(name string) string {

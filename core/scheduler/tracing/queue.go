@@ -23,6 +23,7 @@ type queue struct {
 func (q *queue) add(graphs []state.GraphSpan, runs []state.RunSpan, sampled func(graph uint64) bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	before := len(q.graphs) + q.runSpans
 	for i := range graphs {
 		switch {
@@ -33,6 +34,7 @@ func (q *queue) add(graphs []state.GraphSpan, runs []state.RunSpan, sampled func
 			q.graphs = append(q.graphs, graphs[i])
 		}
 	}
+
 	for i := range runs {
 		switch n := spanCount(&runs[i]); {
 		case !sampled(runs[i].Graph):
@@ -43,6 +45,7 @@ func (q *queue) add(graphs []state.GraphSpan, runs []state.RunSpan, sampled func
 			q.runSpans = q.runSpans + n
 		}
 	}
+
 	if after := len(q.graphs) + q.runSpans; (before == 0 && after > 0) || after >= q.batch || q.dropped > 0 {
 		select {
 		case q.wake <- struct{}{}:
@@ -62,12 +65,14 @@ func (q *queue) len() int {
 func (q *queue) take() (graphs []state.GraphSpan, runs []state.RunSpan) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	graphs = shift(&q.graphs, min(len(q.graphs), q.batch))
 	spans := len(graphs)
 	n := 0
 	for ; n < len(q.runs) && (spans == 0 || spans+spanCount(&q.runs[n]) <= q.batch); n++ {
 		spans += spanCount(&q.runs[n])
 	}
+
 	q.runSpans -= spans - len(graphs)
 	return graphs, shift(&q.runs, n)
 }
@@ -76,6 +81,7 @@ func (q *queue) take() (graphs []state.GraphSpan, runs []state.RunSpan) {
 func (q *queue) discard() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	n := len(q.graphs) + q.runSpans
 	q.graphs = nil
 	q.runs = nil

@@ -28,6 +28,7 @@ const (
 	// maxString is the maximum size of any string in a request. Strings are also made valid
 	// UTF-8, so that one odd task key cannot fail an entire request.
 	maxString = 4096
+
 	// maxRequestSize limits the spans of a request, in bytes before compression. It leaves
 	// room below 4 MiB, gRPC's default limit, because collectors often forward requests.
 	maxRequestSize = 3 << 20
@@ -70,7 +71,11 @@ func newEncoder(o *Options, ids ids, version string) *encoder {
 	for _, name := range slices.Sorted(maps.Keys(o.resource)) {
 		resource.Attributes = append(resource.Attributes, text(name, o.resource[name]))
 	}
-	return &encoder{o, ids, resource, &commonpb.InstrumentationScope{Name: "github.com/gdask/gdask", Version: valid(version)}}
+
+	return &encoder{o, ids, resource, &commonpb.InstrumentationScope{
+		Name:    "github.com/gdask/gdask",
+		Version: valid(version),
+	}}
 }
 
 // request encodes the first n spans: as many as fit in one request, and at least one.
@@ -81,12 +86,14 @@ func (e *encoder) request(spans []*tracepb.Span) (body []byte, n int, err error)
 			break
 		}
 	}
+
 	body, err = proto.Marshal(&collectorpb.ExportTraceServiceRequest{ResourceSpans: []*tracepb.ResourceSpans{
 		{Resource: e.resource, ScopeSpans: []*tracepb.ScopeSpans{{Scope: e.scope, Spans: spans[:n]}}},
 	}})
 	if err != nil || !e.options.gzip {
 		return body, n, err
 	}
+
 	var compressed bytes.Buffer
 	w := gzip.NewWriter(&compressed)
 	_, err = w.Write(body)
@@ -101,6 +108,7 @@ func (e *encoder) spans(graphs []state.GraphSpan, runs []state.RunSpan) []*trace
 	for i := range runs {
 		spans = append(spans, e.runSpans(&runs[i])...)
 	}
+
 	for i := range graphs {
 		spans = append(spans, e.graphSpan(&graphs[i]))
 	}
@@ -109,11 +117,17 @@ func (e *encoder) spans(graphs []state.GraphSpan, runs []state.RunSpan) []*trace
 
 func (e *encoder) graphSpan(g *state.GraphSpan) *tracepb.Span {
 	s := &tracepb.Span{
-		TraceId: e.ids.trace(g.Number), SpanId: e.ids.root(g.Number), Name: valid("graph " + g.Kind), Kind: tracepb.Span_SPAN_KIND_SERVER,
-		StartTimeUnixNano: uint64(g.Start.UnixNano()), EndTimeUnixNano: uint64(g.End.UnixNano()),
+		TraceId:           e.ids.trace(g.Number),
+		SpanId:            e.ids.root(g.Number),
+		Name:              valid("graph " + g.Kind),
+		Kind:              tracepb.Span_SPAN_KIND_SERVER,
+		StartTimeUnixNano: uint64(g.Start.UnixNano()),
+		EndTimeUnixNano:   uint64(g.End.UnixNano()),
 	}
 	e.setAttributes(s,
-		text("gdask.client", g.Client), text("gdask.program", g.Program), number("gdask.tasks", int64(g.Tasks)), number("gdask.tasks.failed", int64(g.Failed)))
+		text("gdask.client", g.Client), text("gdask.program", g.Program),
+		number("gdask.tasks", int64(g.Tasks)), number("gdask.tasks.failed", int64(g.Failed)))
+
 	if g.Failed > 0 {
 		s.Status = failed(fmt.Sprintf("%d of %d tasks failed", g.Failed, g.Tasks))
 	}
@@ -130,30 +144,45 @@ func spanCount(r *state.RunSpan) int {
 
 func (e *encoder) runSpans(r *state.RunSpan) []*tracepb.Span {
 	run := &tracepb.Span{
-		TraceId: e.ids.trace(r.Graph), SpanId: newSpanID(), ParentSpanId: e.ids.root(r.Graph), Name: valid(r.Kind), Kind: tracepb.Span_SPAN_KIND_INTERNAL,
+		TraceId:           e.ids.trace(r.Graph),
+		SpanId:            newSpanID(),
+		ParentSpanId:      e.ids.root(r.Graph),
+		Name:              valid(r.Kind),
+		Kind:              tracepb.Span_SPAN_KIND_INTERNAL,
 		StartTimeUnixNano: math.MaxUint64,
 	}
 	e.setAttributes(run,
-		text("gdask.task.key", r.Key), text("gdask.worker", r.Worker), number("gdask.task.attempt", int64(r.Attempt)), number("gdask.task.result_bytes", r.Bytes))
+		text("gdask.task.key", r.Key), text("gdask.worker", r.Worker),
+		number("gdask.task.attempt", int64(r.Attempt)), number("gdask.task.result_bytes", r.Bytes))
+
 	if r.Error != "" {
 		run.Status = failed(secrets.RedactText(r.Error))
 	}
+
 	spans := []*tracepb.Span{run}
 	for _, p := range r.Phases {
 		start, stop := uint64(p.Start*1e9), uint64(p.Stop*1e9)
 		run.StartTimeUnixNano = min(run.StartTimeUnixNano, start)
 		run.EndTimeUnixNano = max(run.EndTimeUnixNano, stop)
+
 		if len(r.Phases) > 1 {
 			spans = append(spans, &tracepb.Span{
-				TraceId: run.TraceId, SpanId: newSpanID(), ParentSpanId: run.SpanId, Name: valid(p.Action), Kind: run.Kind,
-				StartTimeUnixNano: start, EndTimeUnixNano: stop,
+				TraceId:           run.TraceId,
+				SpanId:            newSpanID(),
+				ParentSpanId:      run.SpanId,
+				Name:              valid(p.Action),
+				Kind:              run.Kind,
+				StartTimeUnixNano: start,
+				EndTimeUnixNano:   stop,
 			})
 		}
 	}
+
 	if len(r.Phases) == 0 {
 		run.StartTimeUnixNano = uint64(r.At.UnixNano())
 		run.EndTimeUnixNano = uint64(r.At.UnixNano())
 	}
+
 	return spans
 }
 
@@ -162,7 +191,8 @@ func (e *encoder) setAttributes(s *tracepb.Span, attributes ...*commonpb.KeyValu
 	s.Attributes = attributes[:min(len(attributes), e.options.attributeCount)]
 	s.DroppedAttributesCount = uint32(len(attributes) - len(s.Attributes))
 	for _, a := range s.Attributes {
-		if v, ok := a.Value.Value.(*commonpb.AnyValue_StringValue); ok && utf8.RuneCountInString(v.StringValue) > e.options.attributeLength {
+		if v, ok := a.Value.Value.(*commonpb.AnyValue_StringValue); ok &&
+			utf8.RuneCountInString(v.StringValue) > e.options.attributeLength {
 			v.StringValue = string([]rune(v.StringValue)[:e.options.attributeLength])
 		}
 	}
@@ -175,7 +205,10 @@ func failed(message string) *tracepb.Status {
 func valid(s string) string { return truncate(s, maxString) }
 
 func text(key, value string) *commonpb.KeyValue {
-	return &commonpb.KeyValue{Key: valid(key), Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: valid(value)}}}
+	return &commonpb.KeyValue{
+		Key:   valid(key),
+		Value: &commonpb.AnyValue{Value: &commonpb.AnyValue_StringValue{StringValue: valid(value)}},
+	}
 }
 
 func number(key string, value int64) *commonpb.KeyValue {

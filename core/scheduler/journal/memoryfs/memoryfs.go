@@ -69,11 +69,13 @@ const (
 func (m *FS) After(c Crash) map[string][]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	files := map[string][]byte{}
 	names := m.names
 	if c == LostAll {
 		names = m.durable
 	}
+
 	for name, f := range names {
 		files[name] = f.synced
 		if c == Killed {
@@ -94,11 +96,13 @@ func (m *FS) do(op, name string, fn func() error) error {
 	m.mu.Lock()
 	hook := m.hook
 	m.mu.Unlock()
+
 	if hook != nil {
 		if err := hook(op, name); err != nil {
 			return err
 		}
 	}
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return fn()
@@ -213,6 +217,7 @@ func (f *file) Write(b []byte) (n int, err error) {
 			n = max(min(n, f.fs.capacity-f.fs.used()), 0)
 		}
 		f.data = append(f.data, b[:n]...)
+
 		if n < len(b) {
 			return syscall.ENOSPC
 		}

@@ -6,10 +6,13 @@ import "time"
 var (
 	// LastBatch holds the highest batch number so far, under the empty key.
 	LastBatch = newTable[int64]("batch-last")
+
 	// Batches holds the definitions, by decimal number.
 	Batches = newTable[Batch]("batch")
+
 	// BatchEnvironments holds the environments that batches share, by digest.
 	BatchEnvironments = newTable[[]byte]("batch-environment")
+
 	// BatchEvents holds what has happened to the batches, in order. The key is the batch's
 	// number, a slash and the event's number.
 	BatchEvents = newTable[BatchEvent]("batch-event")
@@ -93,6 +96,7 @@ type BatchAttempt struct {
 	ExitCode int16   `msgpack:"exit_code,omitempty"`
 	Status   string  `msgpack:"status,omitempty"`
 	Detail   string  `msgpack:"detail,omitempty"`
+
 	// Offset and Length locate the output in the batch's file. Offset is 0 if there was
 	// none, and -1 if the file was full.
 	Offset int32 `msgpack:"offset,omitempty"`

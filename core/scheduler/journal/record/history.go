@@ -7,14 +7,19 @@ import "time"
 var (
 	// HistoryStart holds the time at which the history began, under the empty key.
 	HistoryStart = newTable[time.Time]("history-start")
+
 	// HistoryEvents holds the worker events and cluster changes, by decimal sequence number.
 	HistoryEvents = newTable[HistoryEvent]("history-event")
+
 	// ErrorGroups holds the groups of similar failures, by task prefix and cause.
 	ErrorGroups = newTable[ErrorGroup]("history-error")
+
 	// PrefixTotals holds the runs of all closed minutes, by task prefix.
 	PrefixTotals = newTable[Total]("history-prefix")
+
 	// WorkerTotals holds the runs of all closed minutes, by task prefix and worker.
 	WorkerTotals = newTable[Total]("history-worker")
+
 	// Minutes holds the runs of recent minutes, by decimal sequence number.
 	Minutes = newTable[Minute]("history-minute")
 )

@@ -32,9 +32,11 @@ func (x *taskIndex) find(k wire.Key, add bool) *Task {
 			return x.order[i]
 		}
 	}
+
 	if 2*len(x.order) >= len(x.slots) {
 		x.rebuild(2 * len(x.order))
 	}
+
 	hash := uint32(maphash.String(seed, string(k)))
 	mask := uint32(len(x.slots) - 1)
 	i := hash & mask
@@ -44,12 +46,15 @@ func (x *taskIndex) find(k wire.Key, add bool) *Task {
 			return x.order[x.last]
 		}
 	}
+
 	if !add {
 		return nil
 	}
+
 	if len(x.spare) == 0 {
 		x.spare = make([]Task, 32)
 	}
+
 	t := &x.spare[0]
 	t.Key = k
 	t.hash = hash
@@ -63,6 +68,7 @@ func (x *taskIndex) find(k wire.Key, add bool) *Task {
 // rebuild fills a table of more than size slots from order.
 func (x *taskIndex) rebuild(size int) {
 	x.slots = make([]slot, 1<<bits.Len(uint(max(size, 8))))
+
 	mask := uint32(len(x.slots) - 1)
 	for position, t := range x.order {
 		i := t.hash & mask

@@ -10,6 +10,7 @@ type Pool struct {
 	Name      string `msgpack:"name"`
 	Manager   string `msgpack:"manager"`
 	Scheduler string `msgpack:"scheduler"` // the address that its jobs connect to
+
 	// Size is the current size, and Configured the size in the cluster's options.
 	Size       PoolSize `msgpack:"size"`
 	Configured PoolSize `msgpack:"configured"`

@@ -21,6 +21,7 @@ type Graph struct {
 	Client     string  // the program that the tasks belong to
 	Program    string  // default for Go tasks that name no program
 	Generation float64 // earlier graphs have lower values and run first
+
 	// Tasks may hold run specs by reference. A task whose run spec cannot be encoded is
 	// read back with Amendment.Lost set.
 	Tasks []wire.TaskDef
@@ -56,6 +57,7 @@ type Amendment struct {
 	Replicas   int      `msgpack:"replicas,omitempty"`
 	ActorHome  string   `msgpack:"actor_home,omitempty"` // address of the worker that hosts the actor
 	Failure    *Failure `msgpack:"failure,omitempty"`
+
 	// Lost explains why the task can never run again. Its dependencies no longer count.
 	Lost string `msgpack:"lost,omitempty"`
 }
@@ -70,6 +72,7 @@ type Failure struct {
 	KnownErrors   []byte   `msgpack:"known_errors"`
 	Deaths        [][]byte `msgpack:"deaths"`                // each is a wire.WorkerDeath, encoded as in the protocol
 	MemoryNote    string   `msgpack:"memory_note,omitempty"` // how much memory the task needs
+
 	// These describe the failure for the history, if known.
 	Time    time.Time `msgpack:"time,omitempty"`
 	Client  string    `msgpack:"client,omitempty"`
@@ -102,6 +105,7 @@ func Encoded(o wire.Opaque) (wire.Opaque, error) {
 	if e, ok := o.Ref.(interface{ Encode() (wire.Opaque, error) }); ok {
 		return e.Encode()
 	}
+
 	raw, err := wire.AppendValue(nil, o.Ref)
 	if err != nil {
 		return wire.Opaque{}, err

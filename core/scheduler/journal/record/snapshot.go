@@ -31,11 +31,13 @@ func (s *State) Records() []Record {
 		records = append(records, define(rest[:n]))
 		rest = rest[n:]
 	}
+
 	var want *Want
 	for _, t := range tasks {
 		if t.Amendment != nil {
 			records = append(records, &Amend{t.Key, *t.Amendment})
 		}
+
 		for _, c := range t.Clients {
 			if want == nil || want.Client != c {
 				want = &Want{Client: c}
@@ -44,12 +46,14 @@ func (s *State) Records() []Record {
 			want.Keys = append(want.Keys, t.Key)
 		}
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
 		table := s.tables[name]
 		for _, key := range slices.SortedFunc(maps.Keys(table), func(a, b string) int { return cmp.Compare(table[a].added, table[b].added) }) {
 			records = append(records, &Put{name, key, table[key].value})
 		}
 	}
+
 	return records
 }
 
@@ -62,8 +66,10 @@ func define(tasks []*Task) Record {
 		}
 		return &Data{keys}
 	}
+
 	g := *tasks[0].Graph
-	if len(g.Tasks) != len(tasks) || !slices.IsSortedFunc(tasks, func(a, b *Task) int { return cmp.Compare(a.index, b.index) }) {
+	if len(g.Tasks) != len(tasks) ||
+		!slices.IsSortedFunc(tasks, func(a, b *Task) int { return cmp.Compare(a.index, b.index) }) {
 		g.Tasks = make([]wire.TaskDef, len(tasks))
 		for i, t := range tasks {
 			g.Tasks[i] = *t.Definition

@@ -69,6 +69,7 @@ func (r *Want) apply(s *State) {
 	if len(s.single) == 0 || s.single[0] != r.Client {
 		s.single = []string{r.Client}
 	}
+
 	for _, k := range r.Keys {
 		if t := s.task(k); len(t.Clients) == 0 {
 			t.Clients = s.single
@@ -95,8 +96,10 @@ func (r *Amend) apply(s *State) {
 	if t == nil {
 		return
 	}
+
 	a := r.Amendment
-	if t.Amendment != nil && t.Definition != nil && len(t.Definition.RunSpec.Raw) == 0 && t.Definition.RunSpec.Ref == nil {
+	if t.Amendment != nil && t.Definition != nil && len(t.Definition.RunSpec.Raw) == 0 &&
+		t.Definition.RunSpec.Ref == nil {
 		a.Lost = cmp.Or(a.Lost, t.Amendment.Lost) // the scheduler does not know that the run spec could not be saved
 	}
 	t.Amendment = &a
@@ -113,6 +116,7 @@ func (s *State) Tasks() []*Task {
 			stack = append(stack, t)
 		}
 	}
+
 	for len(stack) > 0 {
 		t := stack[len(stack)-1]
 		stack = stack[:len(stack)-1]
@@ -123,6 +127,7 @@ func (s *State) Tasks() []*Task {
 			}
 		}
 	}
+
 	before := len(s.order)
 	s.order = slices.DeleteFunc(s.order, func(t *Task) bool {
 		if !t.reached {
@@ -130,10 +135,12 @@ func (s *State) Tasks() []*Task {
 		}
 		return !t.reached
 	})
+
 	s.kept = len(s.order)
 	if s.kept < before {
 		s.rebuild(2 * min(before, max(2*s.kept, minTrim)))
 	}
+
 	return s.order
 }
 
@@ -147,11 +154,13 @@ func (r *Put) apply(s *State) {
 	if s.tables == nil {
 		s.tables = map[string]map[string]tableEntry{}
 	}
+
 	table := s.tables[r.Table]
 	if table == nil {
 		table = map[string]tableEntry{}
 		s.tables[r.Table] = table
 	}
+
 	s.puts++
 	table[r.Key] = tableEntry{r.Value, cmp.Or(table[r.Key].added, s.puts)}
 }
@@ -198,6 +207,7 @@ func (t Table[T]) All(s *State) []Entry[T] {
 		v, _ := t.Get(s, key)
 		all = append(all, Entry[T]{key, v})
 	}
+
 	slices.SortFunc(all, func(a, b Entry[T]) int { return cmp.Compare(table[a.Key].added, table[b.Key].added) })
 	return all
 }

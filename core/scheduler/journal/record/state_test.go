@@ -26,28 +26,34 @@ func TestRandomRecordsAddUpAndSurviveSnapshots(t *testing.T) {
 			} else {
 				s.Apply(&Release{client, keys})
 			}
+
 			for _, k := range keys {
 				if !wants {
 					model[k] = slices.DeleteFunc(model[k], func(c string) bool { return c == client })
 				} else if !slices.Contains(model[k], client) {
 					model[k] = append(model[k], client)
 				}
+
 				if len(model[k]) == 0 {
 					delete(model, k)
 				}
 			}
 		}
+
 		copied := &State{}
 		copied.Apply(s.Records()...)
+
 		got, want := copied.Tasks(), s.Tasks()
 		if len(got) != len(model) || len(want) != len(model) {
 			t.Fatalf("round %d: %d tasks, %d in the copy, want %d", round, len(want), len(got), len(model))
 		}
+
 		for i, task := range got {
 			if !slices.Equal(task.Clients, model[task.Key]) || !reflect.DeepEqual(task.Definition, want[i].Definition) {
 				t.Fatalf("round %d: got %+v, want %+v", round, task, want[i])
 			}
 		}
+
 		if round%5 == 0 {
 			s = copied
 		}

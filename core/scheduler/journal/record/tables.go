@@ -34,6 +34,7 @@ type Worker struct {
 	Nanny string `msgpack:"nanny,omitempty"`
 	Pid   int    `msgpack:"pid,omitempty"`
 	ID    string `msgpack:"id,omitempty"` // unique to the worker's lifetime
+
 	// Python is set if the worker's class exists to run Python tasks.
 	Python bool `msgpack:"python,omitempty"`
 }
