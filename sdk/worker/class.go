@@ -169,10 +169,11 @@ func (c *Class) Describe() Description {
 		RuntimeSchemas: runtimes.Schemas(),
 		ConfigSchema:   c.core.Schema(),
 	}
-	if _, wraps := ex.(ProgramCommand); known && !wraps && slices.Contains(d.Runtimes, exec.RuntimePython) {
+
+	_, wrapsPrograms := ex.(ProgramCommand)
+	if known && !wrapsPrograms && slices.Contains(d.Runtimes, exec.RuntimePython) {
 		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonNanny)
 	}
-
 	if c.RequiresPython() {
 		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonTasks)
 	}

@@ -2,7 +2,6 @@ package worker
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -65,7 +64,8 @@ func (c *commands) call(ctx context.Context, run *exec.Run) (any, error) {
 	cmd := &command.Command{Started: run.AwaitAfterTimeout}
 	defer run.StopAwaiting()
 
-	if err := runtimespec.Decode(run.Spec(), reflect.ValueOf(&cmd.Spec).Elem(), inputLoader(run)); err != nil {
+	spec := reflect.ValueOf(&cmd.Spec).Elem()
+	if err := runtimespec.Decode(run.Spec(), spec, inputLoader(run)); err != nil {
 		return nil, fmt.Errorf("runtime %s: %w", command.Runtime, err)
 	}
 	if err := c.prepare(ctx, run, cmd); err != nil {
@@ -86,11 +86,18 @@ func (c *commands) call(ctx context.Context, run *exec.Run) (any, error) {
 	cmd.Err = stderr
 
 	err := c.run(ctx, cmd)
-	if err = cmp.Or(stdout.err, stderr.err, err); err != nil {
+	if stdout.err != nil {
+		return nil, stdout.err
+	}
+	if stderr.err != nil {
+		return nil, stderr.err
+	}
+	if err != nil {
 		return nil, err
 	}
 
-	return encodedResult(command.Runtime, run, command.Result{Stdout: stdout.data.Bytes(), Stderr: stderr.data.Bytes()})
+	result := command.Result{Stdout: stdout.data.Bytes(), Stderr: stderr.data.Bytes()}
+	return encodedResult(command.Runtime, run, result)
 }
 
 // prepare sets the command's environment and applies the class's ProgramCommand.
@@ -101,18 +108,21 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 	}
 
 	var submitted []byte
-	own := map[string]string{"PWD": dir, "GDASK_THREADS": strconv.Itoa(run.ThreadCount())}
+	taskEnv := map[string]string{"PWD": dir, "GDASK_THREADS": strconv.Itoa(run.ThreadCount())}
 	if item := run.Item(); item != nil {
 		submitted = item.Environment
-		own["GDASK_BATCH"] = strconv.FormatInt(item.Task.Batch, 10)
-		own["GDASK_INDEX"] = strconv.Itoa(item.Task.Index)
-		own["GDASK_ITEM"] = strings.Join(item.Fields, ",")
-		own["GDASK_ATTEMPT"] = strconv.Itoa(item.Attempt)
+		taskEnv["GDASK_BATCH"] = strconv.FormatInt(item.Task.Batch, 10)
+		taskEnv["GDASK_INDEX"] = strconv.Itoa(item.Task.Index)
+		taskEnv["GDASK_ITEM"] = strings.Join(item.Fields, ",")
+		taskEnv["GDASK_ATTEMPT"] = strconv.Itoa(item.Attempt)
 	}
 
-	cmd.Environment, err = c.environments.Build(submitted, run.ThreadCount(), cmd.Env, own, exec.AssignedFrom(ctx))
-	if err != nil || c.wrapper == nil || len(cmd.Args) == 0 {
+	cmd.Environment, err = c.environments.Build(submitted, run.ThreadCount(), cmd.Env, taskEnv, exec.AssignedFrom(ctx))
+	if err != nil {
 		return err
+	}
+	if c.wrapper == nil || len(cmd.Args) == 0 {
+		return nil
 	}
 
 	program := cmd.Args[0] // not looked up, since it may exist only in a container
@@ -124,13 +134,17 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 	cmd.Args = wrapped.Args
 	cmd.Environment = wrapped.Env
 
-	if wrapped.Path != program || (len(cmd.Args) > 0 && cmd.Args[0] != program) {
-		// The submitter's PATH and directory must not decide which wrapper runs.
-		if cmd.Path, err = osexec.LookPath(wrapped.Path); err == nil {
-			cmd.Path, err = filepath.Abs(cmd.Path)
-		}
+	programChanged := wrapped.Path != program || (len(cmd.Args) > 0 && cmd.Args[0] != program)
+	if !programChanged {
+		return nil
 	}
 
+	// The submitter's PATH and directory must not decide which wrapper runs.
+	cmd.Path, err = osexec.LookPath(wrapped.Path)
+	if err != nil {
+		return err
+	}
+	cmd.Path, err = filepath.Abs(cmd.Path)
 	return err
 }
 
@@ -143,7 +157,8 @@ func (c *commands) run(ctx context.Context, cmd *command.Command) error {
 		return err
 	}
 
-	if c.stopping.Load() { // the command may have handled the signal, and exited with any code
+	// The command may have handled the signal and exited with any code.
+	if c.stopping.Load() {
 		return task.ErrReschedule
 	}
 
@@ -170,8 +185,8 @@ type resultStream struct {
 
 func (s *resultStream) Write(p []byte) (int, error) {
 	if s.err == nil && s.data.Len()+len(p) > command.MaxOutput {
-		s.err = fmt.Errorf("the command wrote more than %s to %s, which is the limit for a result; set %[2]s to the name of a file",
-			units.FormatBytes(command.MaxOutput), s.name)
+		s.err = fmt.Errorf("the command wrote more than %s to %s, which is the limit for a result; "+
+			"set %[2]s to the name of a file", units.FormatBytes(command.MaxOutput), s.name)
 		s.stop()
 	}
 

@@ -299,14 +299,14 @@ func (t Task) Annotations() wire.Opaque { return t.run.Annotations() }
 // Python tuples and NumPy arrays are converted to slices. An input that Go cannot read,
 // such as a DataFrame, is nil in the map, and the error describes the first such input.
 func (t Task) Inputs() (map[wire.Key]any, error) {
-	in := make(map[wire.Key]any)
-	var first error
+	inputs := make(map[wire.Key]any)
+	var firstErr error
 	t.run.Inputs(func(k wire.Key, decode func(reflect.Type) (any, error)) {
 		v, err := decode(reflect.TypeFor[any]())
-		if err != nil && first == nil {
-			first = fmt.Errorf("worker: cannot decode input %s of task %s: %w", k, t, err)
+		if err != nil && firstErr == nil {
+			firstErr = fmt.Errorf("worker: cannot decode input %s of task %s: %w", k, t, err)
 		}
-		in[k] = v
+		inputs[k] = v
 	})
-	return in, first
+	return inputs, firstErr
 }

@@ -36,9 +36,10 @@ type Info struct {
 // reports whether it is set. Unlike os.LookupEnv, it sees all of the user's variables, such
 // as CUDA_VISIBLE_DEVICES. To change a variable for tasks, call os.Setenv in [Setup].
 func (i Info) LookupEnv(name string) (value string, ok bool) {
-	if value, ok = os.LookupEnv(name); !ok {
-		value, ok = i.Environment[name]
+	if value, ok := os.LookupEnv(name); ok {
+		return value, true
 	}
+	value, ok = i.Environment[name]
 	return value, ok
 }
 

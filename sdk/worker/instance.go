@@ -18,7 +18,7 @@ func (c *Class) Instance(ctx context.Context) (*instance.Instance, error) {
 
 	commands := newCommands(ex, InfoFrom(ctx).Environment)
 	table := c.runtimes(ex, commands)
-	i := &instance.Instance{
+	inst := &instance.Instance{
 		OneCallPerThread: c.opts.oneCall,
 		Runtimes:         table.Names(),
 		Table:            table,
@@ -27,16 +27,16 @@ func (c *Class) Instance(ctx context.Context) (*instance.Instance, error) {
 			return teardown(ex)
 		},
 	}
-	if ex != nil {
-		i.Execute = func(ctx context.Context, run *exec.Run) (any, error) { return c.execute(ctx, ex, run) }
-	}
 
+	if ex != nil {
+		inst.Execute = func(ctx context.Context, run *exec.Run) (any, error) { return c.execute(ctx, ex, run) }
+	}
 	if p, ok := ex.(Pause); ok {
-		i.Pause = p.Pause
+		inst.Pause = p.Pause
 	}
 	if m, ok := ex.(Metrics); ok {
-		i.Metrics = func(ctx context.Context) []usermetrics.Metric { return metricsOf(ctx, m) }
+		inst.Metrics = func(ctx context.Context) []usermetrics.Metric { return metricsOf(ctx, m) }
 	}
 
-	return i, nil
+	return inst, nil
 }

@@ -27,9 +27,12 @@ func (l *lossyCopies) check(run *exec.Run, r Result) (Result, error) {
 	original := run.LossyCopyOf.Load()
 	if original != nil {
 		l.add(run.Key())
-		l.warning.Do(func() { // a cache that outlives this process cannot be checked
-			run.Worker().Logger().Warn("HostedValue.Decode lost the types of a Python result; if the worker class stores results, "+
-				"it must use Result.MarshalBinary", "key", run.Key(), "type", original.Type)
+
+		// A cache that outlives this process cannot be checked, so a warning has to do.
+		l.warning.Do(func() {
+			run.Worker().Logger().Warn("HostedValue.Decode lost the types of a Python result; "+
+				"if the worker class stores results, it must use Result.MarshalBinary",
+				"key", run.Key(), "type", original.Type)
 		})
 	}
 
@@ -48,8 +51,10 @@ func (l *lossyCopies) check(run *exec.Run, r Result) (Result, error) {
 	}
 
 	if holdsSlice(reflect.ValueOf(r.Value), maxValueDepth) {
-		return Result{}, fmt.Errorf("worker: Execute returned a %T for Python task %s, whose result cannot be decoded into an interface "+
-			"without changing it; decode into a concrete type such as []float64, or use Result.MarshalBinary to keep the value", r.Value, run.Key())
+		return Result{}, fmt.Errorf("worker: Execute returned a %T for Python task %s, "+
+			"whose result cannot be decoded into an interface without changing it; "+
+			"decode into a concrete type such as []float64, or use Result.MarshalBinary to keep the value",
+			r.Value, run.Key())
 	}
 	return r, nil
 }

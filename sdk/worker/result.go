@@ -106,7 +106,8 @@ func (v *HostedValue) Decode(into any) error {
 			"type such as []float64, or use Result.MarshalBinary to keep the value", v.Type(), t)
 	}
 
-	if lossy || v.result.Run == nil { // decoded slices alias the frames, which here are read again
+	// Decoded slices alias the frames, so copy any frames that will be read again.
+	if lossy || v.result.Run == nil {
 		encoded.Frames = slices.Clone(encoded.Frames)
 		for i, f := range encoded.Frames {
 			encoded.Frames[i] = bytes.Clone(f)
@@ -132,22 +133,21 @@ func (v *HostedValue) Decode(into any) error {
 }
 
 // holdsInterface reports whether t is or contains an interface type. The enclosing types
-// are in open.
-func holdsInterface(t reflect.Type, open []reflect.Type) bool {
-	if slices.Contains(open, t) {
+// end the search in a recursive type.
+func holdsInterface(t reflect.Type, enclosing []reflect.Type) bool {
+	if slices.Contains(enclosing, t) {
 		return false
 	}
-
-	open = append(open, t)
+	enclosing = append(enclosing, t)
 
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array:
-		return holdsInterface(t.Elem(), open)
+		return holdsInterface(t.Elem(), enclosing)
 	case reflect.Map:
-		return holdsInterface(t.Key(), open) || holdsInterface(t.Elem(), open)
+		return holdsInterface(t.Key(), enclosing) || holdsInterface(t.Elem(), enclosing)
 	case reflect.Struct:
 		for f := range t.Fields() {
-			if f.IsExported() && holdsInterface(f.Type, open) {
+			if f.IsExported() && holdsInterface(f.Type, enclosing) {
 				return true
 			}
 		}

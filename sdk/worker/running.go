@@ -46,14 +46,15 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 	}
 
 	logger := c.logger()
-	ex, err := c.executor(WithInfo(ctx, Info{
+	info := Info{
 		Name:        o.Name,
 		Pool:        o.Pool,
 		Index:       o.Index,
 		Threads:     max(o.NThreads, 1),
 		Logger:      logger,
 		Environment: o.Environment,
-	}))
+	}
+	ex, err := c.executor(WithInfo(ctx, info))
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +69,8 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 	settings.Logger = logger
 
 	r := &Running{executor: ex, commands: commands, done: make(chan struct{})}
-	if r.worker, err = engine.Start(ctx, settings); err != nil {
+	r.worker, err = engine.Start(ctx, settings)
+	if err != nil {
 		return nil, errors.Join(fmt.Errorf("worker class %s: %w", c.Name(), err), teardown(ex))
 	}
 
@@ -167,13 +169,14 @@ func resources(o StartOptions, ex Executor) map[string]float64 {
 func (r *Running) followStatus() {
 	defer close(r.done)
 
-	p, _ := r.executor.(Pause)
-	paused := false
+	listener, _ := r.executor.(Pause)
+	wasPaused := false
 	for {
 		status, changed := r.worker.StatusChange()
-		if now := status == "paused"; p != nil && now != paused {
-			paused = now
-			r.notifyPause(p, now)
+		paused := status == "paused"
+		if listener != nil && paused != wasPaused {
+			wasPaused = paused
+			r.notifyPause(listener, paused)
 		}
 
 		select {
@@ -255,7 +258,9 @@ func (r *Running) Watch(ctx context.Context) iter.Seq[string] {
 // an error.
 func (r *Running) Drain(ctx context.Context) error {
 	r.commands.leave()
-	return errors.Join(r.worker.Drain(ctx), r.wait(ctx))
+	drainErr := r.worker.Drain(ctx)
+	waitErr := r.wait(ctx)
+	return errors.Join(drainErr, waitErr)
 }
 
 // Stop shuts the worker down within the deadline of ctx. It spends at most half of that
@@ -263,7 +268,10 @@ func (r *Running) Drain(ctx context.Context) error {
 func (r *Running) Stop(ctx context.Context, reason string) error {
 	r.commands.stopping.Store(true)
 	r.commands.leave()
-	return errors.Join(r.worker.Stop(ctx, reason), r.wait(ctx))
+
+	stopErr := r.worker.Stop(ctx, reason)
+	waitErr := r.wait(ctx)
+	return errors.Join(stopErr, waitErr)
 }
 
 func (r *Running) wait(ctx context.Context) error {

@@ -72,7 +72,8 @@ func newRuntimeFunction(name string, fn any) (*runtimeFunction, error) {
 	case !pluginhandshake.ValidName(name):
 		return nil, errors.New("invalid name: must be a lowercase letter followed by up to 62 letters, digits and dashes")
 	case f.fn.Kind() != reflect.Func || f.fn.IsNil() || !isRuntimeSignature(f.fn.Type()):
-		return nil, fmt.Errorf("got %T, want a non-nil func(context.Context, worker.Task, SPEC) (RESULT, error), or such a method of the executor", fn)
+		return nil, fmt.Errorf("got %T, want a non-nil func(context.Context, worker.Task, SPEC) (RESULT, error), "+
+			"or such a method of the executor", fn)
 	}
 
 	t := f.fn.Type()
@@ -92,9 +93,12 @@ func newRuntimeFunction(name string, fn any) (*runtimeFunction, error) {
 
 func isRuntimeSignature(t reflect.Type) bool {
 	n := t.NumIn()
-	return (n == 3 || n == 4) && t.In(n-3) == reflect.TypeFor[context.Context]() &&
+	if (n != 3 && n != 4) || t.NumOut() != 2 {
+		return false
+	}
+	return t.In(n-3) == reflect.TypeFor[context.Context]() &&
 		t.In(n-2) == reflect.TypeFor[Task]() &&
-		t.NumOut() == 2 && t.Out(1) == reflect.TypeFor[error]()
+		t.Out(1) == reflect.TypeFor[error]()
 }
 
 // receiverError reports that a runtime's method does not belong to the executor.
@@ -104,7 +108,8 @@ type receiverError struct {
 }
 
 func (e *receiverError) Error() string {
-	return fmt.Sprintf("runtime %q is a method of %s, but the class's executor is %T; return a %[2]s from the function passed to worker.New",
+	return fmt.Sprintf("runtime %q is a method of %s, but the class's executor is %T; "+
+		"return a %[2]s from the function passed to worker.New",
 		e.function.name, e.function.receiver, e.executor)
 }
 
@@ -112,7 +117,7 @@ func (e *receiverError) Error() string {
 func (o *classOptions) checkReceivers(ex Executor) error {
 	for _, f := range o.functions {
 		if f.receiver != nil && (ex == nil || !reflect.TypeOf(ex).AssignableTo(f.receiver)) {
-			return &receiverError{f, ex}
+			return &receiverError{function: f, executor: ex}
 		}
 	}
 	return nil
@@ -127,8 +132,8 @@ func (c *Class) Err() error {
 
 	defer func() { _ = recover() }() // see sampleExecutor
 
-	if wrong, ok := errors.AsType[*receiverError](c.Validate(nil)); ok {
-		return wrong
+	if receiverErr, ok := errors.AsType[*receiverError](c.Validate(nil)); ok {
+		return receiverErr
 	}
 	return nil
 }
@@ -147,7 +152,8 @@ type runningKey struct{}
 
 func (f *runtimeFunction) call(ctx context.Context, ex Executor, run *exec.Run) (any, error) {
 	if ctx.Value(runningKey{}) == run {
-		return nil, fmt.Errorf("runtime %s: its function called Task.Run, which would call the function again; only Execute may call it", f.name)
+		return nil, fmt.Errorf("runtime %s: its function called Task.Run, which would call the function again; "+
+			"only Execute may call it", f.name)
 	}
 
 	spec := reflect.New(f.spec).Elem()
@@ -155,8 +161,13 @@ func (f *runtimeFunction) call(ctx context.Context, ex Executor, run *exec.Run) 
 		return nil, fmt.Errorf("runtime %s: %w", f.name, err)
 	}
 
-	args := []reflect.Value{reflect.ValueOf(ex), reflect.ValueOf(context.WithValue(ctx, runningKey{}, run)), reflect.ValueOf(Task{run: run}), spec}
-	out := f.fn.Call(args[len(args)-f.fn.Type().NumIn():])
+	ctx = context.WithValue(ctx, runningKey{}, run)
+	args := []reflect.Value{reflect.ValueOf(ex), reflect.ValueOf(ctx), reflect.ValueOf(Task{run: run}), spec}
+	if f.receiver == nil {
+		args = args[1:]
+	}
+
+	out := f.fn.Call(args)
 	if err, _ := reflect.TypeAssert[error](out[1]); err != nil {
 		return nil, err
 	}

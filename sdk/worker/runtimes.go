@@ -47,7 +47,9 @@ func Runtimes(names ...string) ClassOption {
 //
 // If script is not nil, it replaces the process: it writes any files that the process
 // needs under dir and returns the command to run in the environment env.
-func PythonTasks(script func(ctx context.Context, dir string, env []string) (path string, args []string, err error)) ClassOption {
+func PythonTasks(
+	script func(ctx context.Context, dir string, env []string) (path string, args []string, err error),
+) ClassOption {
 	return func(o *classOptions) {
 		o.python = engine.PythonSettings{Command: script, Required: true, Dedicated: true}
 		o.runtimes = append(o.runtimes, exec.RuntimeGo, exec.RuntimePython)
@@ -78,7 +80,7 @@ func (c *Class) runtimes(ex Executor, commands *commands) exec.Runtimes {
 	var table exec.Runtimes
 	for _, name := range names {
 		switch {
-		case table.Find(name) != nil:
+		case table.Find(name) != nil: // listed twice
 		case name == exec.RuntimeGo:
 			table = append(table, exec.GoRuntime())
 		case name == exec.RuntimePython:
@@ -104,7 +106,9 @@ func (c *Class) runtimes(ex Executor, commands *commands) exec.Runtimes {
 // sampleExecutor returns a value with the same methods as the class's executors, which
 // must not be called. If the configuration is incomplete, their type may be unknown.
 func (c *Class) sampleExecutor() (ex Executor, known bool) {
-	defer func() { _ = recover() }() // Validate reports the panic if the user's configuration causes it
+	// If building an executor panics, the results keep the values set below. Validate
+	// reports the panic if the user's configuration causes it.
+	defer func() { _ = recover() }()
 
 	ex = c.configured
 	known = c.configured != nil
@@ -128,7 +132,9 @@ func (c *Class) chooseRuntimes(s *engine.Settings, ex Executor, commands *comman
 	s.Runtimes = slices.DeleteFunc(all, func(r exec.Runtime) bool {
 		return len(wanted) > 0 && !slices.Contains(wanted, r.Name)
 	})
-	if s.Runtimes.Find(exec.RuntimePython) == nil { // otherwise preloads may name Python modules
+
+	// With Python, preloads may name Python modules, which are not in the registry.
+	if s.Runtimes.Find(exec.RuntimePython) == nil {
 		if err := s.Preload.Check(s.Registry); err != nil {
 			return fmt.Errorf("preload %w", err)
 		}

@@ -15,8 +15,8 @@ func (m *Machine) Check() error {
 	var errs []error
 	report := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 
-	users := make(map[*Task]int)
-	var slots, extra, long, fetching, missing, memory int
+	dependents := make(map[*Task]int)
+	var slots, extra, longRunning, fetching, missing, memory int
 	var managed int64
 	var held valueCounts
 	for t := range m.tasks.All() {
@@ -25,12 +25,12 @@ func (m *Machine) Check() error {
 		}
 
 		for _, d := range t.Deps {
-			users[d]++
+			dependents[d]++
 		}
 
 		if t.hasSlot {
-			slots = slots + 1
-			extra = extra + int(t.extraSlots)
+			slots++
+			extra += int(t.extraSlots)
 		}
 
 		switch t.State {
@@ -43,10 +43,10 @@ func (m *Machine) Check() error {
 			managed += t.Nbytes
 			held.add(t)
 		case LongRunning:
-			long++
+			longRunning++
 		case Cancelled, Resumed:
 			if t.previous == LongRunning {
-				long++
+				longRunning++
 			}
 		}
 
@@ -57,8 +57,8 @@ func (m *Machine) Check() error {
 
 	for _, o := range m.slots.overdue {
 		if o.hasSlot {
-			slots = slots + 1
-			extra = extra + int(o.extraSlots)
+			slots++
+			extra += int(o.extraSlots)
 		}
 	}
 
@@ -67,15 +67,15 @@ func (m *Machine) Check() error {
 	}
 
 	for t := range m.tasks.All() {
-		if users[t] != int(t.dependents) {
-			report("task %q has %d dependents, but its counter is %d", t.Key, users[t], t.dependents)
+		if dependents[t] != int(t.dependents) {
+			report("task %q has %d dependents, but its counter is %d", t.Key, dependents[t], t.dependents)
 		}
 	}
 
-	if slots != m.slots.executing || long != m.slots.longRunning || fetching != m.copies.fetching ||
-		missing != m.copies.missing {
+	if slots != m.slots.executing || longRunning != m.slots.longRunning ||
+		fetching != m.copies.fetching || missing != m.copies.missing {
 		report("slots %d/%d, long-running %d/%d, fetch %d/%d, missing %d/%d",
-			slots, m.slots.executing, long, m.slots.longRunning,
+			slots, m.slots.executing, longRunning, m.slots.longRunning,
 			fetching, m.copies.fetching, missing, m.copies.missing)
 	}
 
@@ -109,7 +109,6 @@ func (m *Machine) checkResources(report func(format string, args ...any)) {
 	for t := range m.tasks.All() {
 		use(t.usedResources)
 	}
-
 	for _, o := range m.slots.overdue {
 		use(o.usedResources)
 	}
@@ -163,9 +162,8 @@ func (m *Machine) checkRuns(report func(format string, args ...any)) {
 // checkPeers verifies each peer's value count and the consistency of the peer list.
 func (m *Machine) checkPeers() error {
 	values := make(map[*peer]int)
-	asked := 0
+	inFlight := 0
 	inFlightBytes := int64(0)
-
 	for t := range m.tasks.All() {
 		for _, p := range t.whoHas {
 			values[p]++
@@ -178,7 +176,7 @@ func (m *Machine) checkPeers() error {
 		}
 
 		if p.inFlight {
-			asked++
+			inFlight++
 			inFlightBytes += p.inFlightBytes
 		}
 		delete(values, p)
@@ -188,9 +186,9 @@ func (m *Machine) checkPeers() error {
 		return fmt.Errorf("%d forgotten peers still hold values; %d/%d peers are listed",
 			len(values), len(m.copies.peerList), len(m.copies.peers))
 	}
-	if asked != m.copies.inFlight || inFlightBytes != m.copies.inFlightBytes {
+	if inFlight != m.copies.inFlight || inFlightBytes != m.copies.inFlightBytes {
 		return fmt.Errorf("in-flight peers %d/%d, bytes %d/%d",
-			asked, m.copies.inFlight, inFlightBytes, m.copies.inFlightBytes)
+			inFlight, m.copies.inFlight, inFlightBytes, m.copies.inFlightBytes)
 	}
 
 	return nil
@@ -291,32 +289,36 @@ func (t *Task) waitsFor(d *Task) bool {
 
 // valueCounts holds per-location totals, recomputed from scratch.
 type valueCounts struct {
-	spillable, onDisk                  int
-	writingBytes, spilledMemory, files int64
+	spillable     int
+	onDisk        int
+	writingBytes  int64
+	spilledMemory int64
+	files         int64
 }
 
-func (h *valueCounts) add(t *Task) {
+func (c *valueCounts) add(t *Task) {
 	switch t.location {
 	case spillable:
-		h.spillable++
+		c.spillable++
 	case beingWritten:
-		h.writingBytes += t.Nbytes
+		c.writingBytes += t.Nbytes
 	case onDisk:
-		h.onDisk++
-		h.spilledMemory += t.Nbytes
-		h.files += t.diskBytes
+		c.onDisk++
+		c.spilledMemory += t.Nbytes
+		c.files += t.diskBytes
 	}
 }
 
 // checkMemory verifies the spill list and the size totals.
-func (m *Machine) checkMemory(h valueCounts) error {
+func (m *Machine) checkMemory(want valueCounts) error {
 	n := 0
 	var newer *Task
-	for t := m.memory.head; t != nil; newer, t = t, t.older {
+	for t := m.memory.head; t != nil; t = t.older {
 		n++
 		if t.location != spillable || t.newer != newer || t.State != Memory || t.needed || t.isNeeded() {
 			return fmt.Errorf("task %q, %s: invalid spill list entry", t.Key, t.State)
 		}
+		newer = t
 	}
 
 	for i, t := range m.memory.needed.Items() {
@@ -326,16 +328,16 @@ func (m *Machine) checkMemory(h valueCounts) error {
 		}
 	}
 
-	if m.memory.tail != newer || n != h.spillable {
-		return fmt.Errorf("spill list has %d values, expected %d", n, h.spillable)
+	if m.memory.tail != newer || n != want.spillable {
+		return fmt.Errorf("spill list has %d values, expected %d", n, want.spillable)
 	}
 
 	s := &m.stats
-	if h.writingBytes != m.memory.writingBytes || h.onDisk != s.OnDisk || h.spilledMemory != s.SpilledMemory ||
-		h.files != s.SpilledDisk {
+	if want.writingBytes != m.memory.writingBytes || want.onDisk != s.OnDisk ||
+		want.spilledMemory != s.SpilledMemory || want.files != s.SpilledDisk {
 		return fmt.Errorf("bytes being written %d/%d, values on disk %d/%d, spilled bytes %d/%d, file bytes %d/%d",
-			h.writingBytes, m.memory.writingBytes, h.onDisk, s.OnDisk,
-			h.spilledMemory, s.SpilledMemory, h.files, s.SpilledDisk)
+			want.writingBytes, m.memory.writingBytes, want.onDisk, s.OnDisk,
+			want.spilledMemory, s.SpilledMemory, want.files, s.SpilledDisk)
 	}
 
 	return nil

@@ -43,14 +43,14 @@ func (m *Machine) toWaiting(t *Task, msg *wire.ComputeTask) {
 	t.replicaWanted = false
 	t.Actor = msg.Actor
 	t.transfers = nil
-
 	m.setState(t, Waiting)
+
 	m.sequence++
 	t.priority = Priority{3: m.sequence}
 	copy(t.priority[:3], msg.Priority)
+
 	t.epoch++
 	t.missingInputs = 0
-
 	if len(msg.WhoHas) > 0 {
 		m.addInputs(t, msg)
 	}
@@ -64,28 +64,28 @@ func (m *Machine) addInputs(t *Task, msg *wire.ComputeTask) {
 
 	for i := range msg.WhoHas {
 		entry := &msg.WhoHas[i]
-		d := m.getOrCreateTask(entry.Key)
-		if d == t {
+		dep := m.getOrCreateTask(entry.Key)
+		if dep == t {
 			continue
 		}
 
-		t.Deps = append(t.Deps, d)
-		d.dependents++
+		t.Deps = append(t.Deps, dep)
+		dep.dependents++
 
-		if d.State == Memory {
-			m.markNeeded(d, &t.priority)
+		if dep.State == Memory {
+			m.markNeeded(dep, &t.priority)
 			continue
 		}
 
 		if i < len(msg.InputSizes) {
-			d.Nbytes = msg.InputSizes[i]
+			dep.Nbytes = msg.InputSizes[i]
 		} else if n := sizeOf(msg.Nbytes, i, entry.Key); n > 0 {
-			d.Nbytes = n
+			dep.Nbytes = n
 		}
 
 		t.missingInputs++
-		d.waiters = append(d.waiters, waiter{t, t.epoch})
-		m.ensureFetch(d, entry.Addresses, &t.priority)
+		dep.waiters = append(dep.waiters, waiter{task: t, epoch: t.epoch})
+		m.ensureFetch(dep, entry.Addresses, &t.priority)
 	}
 }
 
@@ -127,9 +127,15 @@ func (m *Machine) startTasks() {
 		m.out.Rejoined = append(m.out.Rejoined, t.Key)
 	}
 
-	// The executor counts one slot per task, so it would start a prefetched task on a thread
-	// that belongs to a task with several.
-	for !m.paused && !m.blocked && (m.freeSlots() > 0 || (m.slots.extra == 0 && m.freeSlots()+m.slots.prefetch > 0)) {
+	for !m.paused && !m.blocked {
+		// Nothing is prefetched while a task uses several slots. The executor counts one slot
+		// per task, so it would start the prefetched task on one of that task's threads.
+		free := m.freeSlots()
+		canPrefetch := m.slots.extra == 0 && free+m.slots.prefetch > 0
+		if free <= 0 && !canPrefetch {
+			return
+		}
+
 		t := m.slots.ready.first()
 		var from *resourceQueue
 		if len(m.slots.constrained) > 0 {
@@ -162,8 +168,8 @@ func (m *Machine) startTasks() {
 func (m *Machine) waitForLostInputs(t *Task) bool {
 	t.missingInputs = 0
 
-	for _, d := range t.Deps {
-		if d.State == Memory {
+	for _, dep := range t.Deps {
+		if dep.State == Memory {
 			continue
 		}
 
@@ -173,8 +179,8 @@ func (m *Machine) waitForLostInputs(t *Task) bool {
 		}
 
 		t.missingInputs++
-		d.waiters = append(d.waiters, waiter{t, t.epoch})
-		m.ensureFetch(d, nil, &t.priority)
+		dep.waiters = append(dep.waiters, waiter{task: t, epoch: t.epoch})
+		m.ensureFetch(dep, nil, &t.priority)
 	}
 
 	return t.missingInputs > 0
@@ -227,7 +233,8 @@ func (m *Machine) handleDone(e *Done) {
 	}
 
 	previous := t.State
-	if previous == LongRunning || (previous != Executing && t.previous == LongRunning) {
+	seceded := previous == LongRunning || (previous != Executing && t.previous == LongRunning)
+	if seceded {
 		m.slots.longRunning--
 		m.stopRejoining(t)
 	}
@@ -241,8 +248,10 @@ func (m *Machine) handleDone(e *Done) {
 	m.endRun(t)
 	m.handleLost(e.Lost)
 
-	if e.Outcome != nil && !e.Reschedule && len(e.Lost) == 0 && m.endBatchRun(t, e, freed) {
-		return
+	if e.Outcome != nil && !e.Reschedule && len(e.Lost) == 0 {
+		if completed := m.endBatchRun(t, e, freed); completed {
+			return
+		}
 	}
 
 	if t.foreign {
@@ -258,7 +267,8 @@ func (m *Machine) handleDone(e *Done) {
 	case replacement != nil && (previous == Cancelled || !e.succeeded()):
 		m.discardResult(e)
 		m.storeItem(t, replacement)
-		if previous != Cancelled && (previous != Resumed || t.next == Waiting) { // the scheduler is still waiting for the task
+		schedulerIsWaiting := previous != Cancelled && (previous != Resumed || t.next == Waiting)
+		if schedulerIsWaiting {
 			m.sendFinished(t, nil)
 		}
 	case previous == Cancelled:
@@ -314,9 +324,9 @@ func (m *Machine) storeResumedResult(t *Task, e *Done) {
 	m.out.Send = append(m.out.Send, &wire.AddKeys{Keys: []wire.Key{t.Key}})
 }
 
-func (m *Machine) fail(t *Task, why *Failure, e *Done) *wire.TaskErred {
+func (m *Machine) fail(t *Task, failure *Failure, e *Done) *wire.TaskErred {
 	m.dropInputs(t)
-	t.Failure = why
+	t.Failure = failure
 	t.Msg = nil
 	t.hasOutcome = false
 	m.setState(t, Error)
@@ -339,9 +349,9 @@ func (m *Machine) toMemory(t *Task, data any, nbytes, diskBytes int64, typ strin
 
 	m.setState(t, Memory)
 	m.addValue(t, diskBytes)
+
 	waiting := t.waiters
 	t.waiters = nil
-
 	for _, w := range waiting {
 		if w.outdated() {
 			continue

@@ -175,8 +175,9 @@ type Output struct {
 
 // Empty reports whether o contains no instructions.
 func (o *Output) Empty() bool {
-	return len(o.Execute)+len(o.Cancel)+len(o.Rejoined)+len(o.Gather)+len(o.Send)+len(o.Timers)+
-		len(o.Spill)+len(o.DropFiles)+len(o.EndedActors)+len(o.FreedValues) == 0 && o.Memory == MemoryOrders{}
+	count := len(o.Execute) + len(o.Cancel) + len(o.Rejoined) + len(o.Gather) + len(o.Send) +
+		len(o.Timers) + len(o.Spill) + len(o.DropFiles) + len(o.EndedActors) + len(o.FreedValues)
+	return count == 0 && o.Memory == MemoryOrders{}
 }
 
 // Gather instructs the worker to fetch Keys from Peer. The worker must respond with a

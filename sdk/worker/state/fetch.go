@@ -9,43 +9,43 @@ import (
 
 // ensureFetch starts fetching an input if it is not being fetched already. The addresses
 // are the holders named by the scheduler, or nil if it named none this time.
-func (m *Machine) ensureFetch(d *Task, addresses []string, priority *Priority) {
-	switch d.State {
+func (m *Machine) ensureFetch(dep *Task, addresses []string, priority *Priority) {
+	switch dep.State {
 	case Released, Error:
-		d.priority = *priority
-		d.Failure = nil
-		m.setWhoHas(d, addresses)
-		m.toFetch(d)
+		dep.priority = *priority
+		dep.Failure = nil
+		m.setWhoHas(dep, addresses)
+		m.toFetch(dep)
 
 	case Missing:
-		m.addWhoHas(d, addresses)
-		if len(d.whoHas) > 0 {
-			m.stopMissing(d)
-			m.toFetch(d)
+		m.addWhoHas(dep, addresses)
+		if len(dep.whoHas) > 0 {
+			m.stopMissing(dep)
+			m.toFetch(dep)
 		}
 
 	case Fetch:
-		known := len(d.whoHas)
-		m.addWhoHas(d, addresses)
-		if !priority.less(&d.priority) && len(d.whoHas) == known {
+		knownHolders := len(dep.whoHas)
+		m.addWhoHas(dep, addresses)
+		moreUrgent := priority.less(&dep.priority)
+		if !moreUrgent && len(dep.whoHas) == knownHolders {
 			return
 		}
-
-		if priority.less(&d.priority) {
-			d.priority = *priority
+		if moreUrgent {
+			dep.priority = *priority
 		}
 
 		m.copies.fetching--
-		m.toFetch(d) // requeue with the new holders and priority
+		m.toFetch(dep) // requeue with the new holders and priority
 
 	case Cancelled:
-		if d.previous == Flight {
-			m.setState(d, Flight)
+		if dep.previous == Flight {
+			m.setState(dep, Flight)
 			return
 		}
-		d.next = Fetch
-		m.setState(d, Resumed)
-		m.setWhoHas(d, addresses)
+		dep.next = Fetch
+		m.setState(dep, Resumed)
+		m.setWhoHas(dep, addresses)
 	}
 }
 
@@ -152,7 +152,7 @@ func (m *Machine) handleGathered(e *Gathered) {
 	switch {
 	case e.Busy && !p.busy:
 		p.busy = true
-		m.out.Timers = append(m.out.Timers, Timer{m.config.BusyRetry, &PeerRetry{p.address}})
+		m.out.Timers = append(m.out.Timers, Timer{After: m.config.BusyRetry, Event: &PeerRetry{Peer: p.address}})
 	case e.Err != nil:
 		m.removePeer(p.address)
 	}
@@ -211,21 +211,20 @@ const maxSendFailures = 3
 // scheduler itself requested a replica, it is sent a task-erred message for the value's
 // key, as in Dask.
 func (m *Machine) failWaiters(t *Task, item *Item) {
-	why := &Failure{Text: item.Err.Error(), Exception: wire.StringOpaque(item.Err.Error()), Input: t.Key}
+	failure := &Failure{Text: item.Err.Error(), Exception: wire.StringOpaque(item.Err.Error()), Input: t.Key}
 	if p, ok := item.Err.(wire.Pickler); ok {
-		why.Exception = wire.BytesOpaque(p.Pickle())
+		failure.Exception = wire.BytesOpaque(p.Pickle())
 	}
 
 	if t.replicaWanted {
 		m.sequence++
-
 		m.out.Send = append(m.out.Send, &wire.TaskErred{
 			Key:           t.Key,
 			RunID:         -1,
 			Status:        "error",
 			StimulusID:    fmt.Sprintf("copy-failed-%v", m.sequence),
-			ExceptionText: why.Text,
-			Exception:     why.Exception,
+			ExceptionText: failure.Text,
+			Exception:     failure.Exception,
 		})
 	}
 
@@ -233,14 +232,13 @@ func (m *Machine) failWaiters(t *Task, item *Item) {
 	t.sendFailures = 0
 	waiting := t.waiters
 	t.waiters = nil
-	t.dependents++ // keep t alive until all waiters have failed
 
+	t.dependents++ // keep t alive until all waiters have failed
 	for _, w := range waiting {
 		if !w.outdated() {
-			m.fail(w.task, why, nil)
+			m.fail(w.task, failure, nil)
 		}
 	}
-
 	t.dependents--
 	m.forget(t)
 }
@@ -273,7 +271,8 @@ func (m *Machine) copyFailed(t *Task, p *peer, e *Gathered) {
 		m.setState(t, Released)
 		m.toFetch(t)
 		if e.Busy && len(t.whoHas) == 1 {
-			m.copies.keysToLocate = append(m.copies.keysToLocate, t.Key) // the scheduler may know of other holders now
+			// The scheduler may know of other holders by now.
+			m.copies.keysToLocate = append(m.copies.keysToLocate, t.Key)
 		}
 	}
 }

@@ -50,7 +50,6 @@ func (c Config) withDefaults() Config {
 	if c.Host == nil {
 		c.Host = func(string) string { return "" }
 	}
-
 	if c.MaxPeers <= 0 {
 		c.MaxPeers = 50
 	}
@@ -122,7 +121,13 @@ type copies struct {
 
 // Stats holds the current counts of tasks and values.
 type Stats struct {
-	Executing, Ready, InFlight, Fetching, LongRunning, Missing, Tasks int
+	Executing   int
+	Ready       int
+	InFlight    int
+	Fetching    int
+	LongRunning int
+	Missing     int
+	Tasks       int
 
 	// InMemory is the number of tasks that have a value, and OnDisk is how many of those
 	// values are spilled.

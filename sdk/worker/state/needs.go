@@ -50,14 +50,16 @@ type estimate struct {
 
 // needFor returns the expected need of a task whose inputs have the given total size.
 func (e *estimate) needFor(inputs int64) int64 {
-	more := inputs - e.inputs
+	extraInputs := inputs - e.inputs
 	switch {
-	case more < large:
+	case extraInputs < large:
 		return e.need
 	case e.inputs < large:
 		return max(e.need, inputFactor*inputs)
 	}
-	return e.need + int64(float64(more)*min(float64(e.need)/float64(e.inputs), maxInputFactor))
+
+	needPerByte := min(float64(e.need)/float64(e.inputs), maxInputFactor)
+	return e.need + int64(float64(extraInputs)*needPerByte)
 }
 
 // lower moves the estimate toward a run that needed at most need bytes.
@@ -81,10 +83,21 @@ type run struct {
 	probe    bool
 	measured bool // at least one sample was taken during the run
 
-	start, unmanaged, garbage         int64 // the process when the run started
-	arrived, readBack, written, freed int64 // the monitor's counters when the run started
-	peak                              int64 // highest process memory since then
-	othersNeed, concurrency           int64 // highest values at any sample
+	// The memory of the process when the run started.
+	start     int64
+	unmanaged int64
+	garbage   int64
+
+	// The monitor's counters when the run started.
+	arrived  int64
+	readBack int64
+	written  int64
+	freed    int64
+
+	// The highest values at any sample since then.
+	peak        int64 // process memory
+	othersNeed  int64
+	concurrency int64
 
 	probePeak int64         // peak when the probe last grew
 	grewAt    time.Duration // time of that growth
@@ -116,7 +129,9 @@ func (m *Machine) estimateFor(t *Task) *estimate {
 	}
 
 	unused := time.Duration(m.now - e.lastUse)
-	if e.running == 0 && (unused > estimateLifetime || (!e.long && e.need < large && unused > shortEstimateLifetime)) {
+	cheapToProbe := !e.long && e.need < large
+	expired := unused > estimateLifetime || (cheapToProbe && unused > shortEstimateLifetime)
+	if e.running == 0 && expired {
 		*e = estimate{}
 	}
 
@@ -157,11 +172,11 @@ func (m *Machine) trackRun(r *run) {
 	r.freed = mem.freed
 	r.garbage = max(mem.unmanaged-mem.baseline-mem.reserved, 0)
 	r.peak = r.start
+
 	mem.runs = append(mem.runs, *r)
 	r.task.run = int32(len(mem.runs))
 	r.estimate.running++
 	mem.reserved += r.need
-
 	if r.alone {
 		mem.alone++
 	}
@@ -176,16 +191,16 @@ func (m *Machine) untrackRun(t *Task) {
 
 	n := &m.memory.needs
 	r := &n.runs[t.run-1]
-	last := len(n.runs) - 1
 	r.endProbe()
 	r.estimate.running--
 	r.estimate.lastUse = m.now
 	n.reserved -= r.need
-
 	if r.alone {
 		n.alone--
 	}
 
+	// Move the last run into the gap.
+	last := len(n.runs) - 1
 	*r = n.runs[last]
 	r.task.run = t.run
 	t.run = 0
@@ -203,12 +218,14 @@ func (r *run) endProbe() {
 // untrackSeceded ends the reservation of a task that has seceded, since it may be waiting
 // for the tasks that it would hold back.
 func (m *Machine) untrackSeceded(t *Task) {
-	if t.run != 0 {
-		e := m.memory.runs[t.run-1].estimate
-		e.known = true
-		e.long = true
-		m.untrackRun(t)
+	if t.run == 0 {
+		return
 	}
+
+	e := m.memory.runs[t.run-1].estimate
+	e.known = true
+	e.long = true
+	m.untrackRun(t)
 }
 
 // observeRuns records the peak of the process since the previous sample.
@@ -222,8 +239,10 @@ func (m *Machine) observeRuns(peak int64) {
 		r.othersNeed = max(r.othersNeed, reserved-r.need)
 		r.concurrency = max(r.concurrency, concurrency)
 
-		if r.measured { // otherwise the growth may predate a run that has only just started
-			m.raiseEstimate(r, r.peak-r.start-(mem.arrived-r.arrived))
+		// At a run's first sample, the growth may predate the run.
+		if r.measured {
+			arrived := mem.arrived - r.arrived
+			m.raiseEstimate(r, r.peak-r.start-arrived)
 		}
 		if r.probe {
 			m.observeProbe(r)
@@ -259,7 +278,8 @@ func (m *Machine) raiseEstimate(r *run, growth int64) {
 			need = expected + excess/r.concurrency
 		case e.finished > 1 && r.inputs <= e.inputs:
 			return
-		default: // the estimates are guesses or lower bounds, so split the growth in proportion to them
+		default:
+			// The estimates are guesses or lower bounds, so split the growth in proportion to them.
 			need = int64(float64(growth) * float64(r.need) / float64(max(r.need+r.othersNeed, 1)))
 		}
 	}
@@ -329,6 +349,7 @@ func (m *Machine) learnFromPeak(r *run, done *Done) {
 	mem := &m.memory
 	e := r.estimate
 	e.long = true
+
 	rise := r.peak - r.start
 	fall := r.peak - done.Memory.Process + done.Nbytes
 	reused := r.garbage + mem.freed - r.freed // the result may also be a view, which takes no memory
@@ -337,9 +358,15 @@ func (m *Machine) learnFromPeak(r *run, done *Done) {
 	if rise >= large { // otherwise the peak is just the level at the start
 		least = max(least, fall-(mem.written-r.written))
 	}
-	m.raiseEstimate(r, max(rise-(mem.arrived-r.arrived), min(least, rise+reused)))
+	arrived := mem.arrived - r.arrived
+	growth := max(rise-arrived, min(least, rise+reused))
+	m.raiseEstimate(r, growth)
 
-	if done.Failure == nil { // the first runs also pay for imports, so the estimate falls faster then
-		e.lower(min(max(rise, fall)+r.garbage, rise+reused), r.inputs, min(e.finished, slowestDecay))
+	if done.Failure == nil {
+		most := min(max(rise, fall)+r.garbage, rise+reused)
+
+		// The first runs also pay for imports, so the estimate falls faster then.
+		decay := min(e.finished, slowestDecay)
+		e.lower(most, r.inputs, decay)
 	}
 }

@@ -41,12 +41,15 @@ func (s *outcomes) add(o *wire.Outcome) {
 
 func (s *outcomes) forget(numbers []uint64) {
 	for _, n := range numbers {
-		if o := s.unsaved[n]; o != nil {
-			delete(s.unsaved, n)
-			s.bytes -= outcomeBytes(o)
-			if s.final[o.Task] == o {
-				delete(s.final, o.Task)
-			}
+		o := s.unsaved[n]
+		if o == nil {
+			continue
+		}
+
+		delete(s.unsaved, n)
+		s.bytes -= outcomeBytes(o)
+		if s.final[o.Task] == o {
+			delete(s.final, o.Task)
 		}
 	}
 }
@@ -79,6 +82,7 @@ func (m *Machine) UnlistedOutcomes() (messages []wire.Msg) {
 // outcomes say all that a scheduler needs to know.
 func (m *Machine) listOutcomes() {
 	m.outcomes.listed = m.outcomes.last
+
 	var finished []*Task
 	for t := range m.tasks.All() {
 		if t.hasOutcome && (t.State == Memory || t.State == Error) {
@@ -135,9 +139,12 @@ func (m *Machine) repeatOutcome(t *Task, item *wire.BatchItem) bool {
 func (m *Machine) reportOutcome(t *Task, o *wire.Outcome, e *Done) {
 	if o.Status == "" {
 		m.storeResult(t, &Done{Type: "nil"})
-		m.sendFinished(t, e).Outcome = o
+		report := m.sendFinished(t, e)
+		report.Outcome = o
 	} else {
-		m.fail(t, &Failure{Text: o.Status, Exception: wire.StringOpaque(o.Status)}, e).Outcome = o
+		failure := &Failure{Text: o.Status, Exception: wire.StringOpaque(o.Status)}
+		report := m.fail(t, failure, e)
+		report.Outcome = o
 	}
 	t.hasOutcome = true
 }

@@ -40,7 +40,7 @@ func (p *peer) addRequest(t *Task) {
 		p.newest = r
 		p.queue.Push(r)
 	}
-	r.values = append(r.values, requestedValue{t, t.epoch})
+	r.values = append(r.values, requestedValue{task: t, epoch: t.epoch})
 }
 
 // nextRequested returns the most urgent task to fetch from p, or nil. It discards stale
@@ -48,10 +48,11 @@ func (p *peer) addRequest(t *Task) {
 func (p *peer) nextRequested() *Task {
 	for p.queue.Len() > 0 {
 		r := p.queue.First()
-		for ; len(r.values) > 0; r.values = r.values[1:] {
+		for len(r.values) > 0 {
 			if v := r.values[0]; v.task.State == Fetch && v.task.epoch == v.epoch {
 				return v.task
 			}
+			r.values = r.values[1:]
 		}
 
 		p.queue.Pop()
@@ -82,7 +83,15 @@ func (m *Machine) getOrCreatePeer(address string) *peer {
 func (m *Machine) startCopies() {
 	for m.copies.fetching > 0 && !m.throttled() {
 		p := m.bestPeer()
-		if p == nil || (m.paused && !m.takesWhilePaused(p.nextRequested())) || m.holdsBackFetch(p.nextRequested()) {
+		if p == nil {
+			return
+		}
+
+		next := p.nextRequested()
+		if m.paused && !m.takesWhilePaused(next) {
+			return
+		}
+		if m.holdsBackFetch(next) {
 			return
 		}
 		m.startGather(p)
@@ -104,8 +113,10 @@ func (m *Machine) throttled() bool {
 	if m.copies.inFlight == 0 {
 		return false
 	}
-	return (m.copies.inFlight >= m.config.MaxPeers && m.copies.inFlightBytes >= m.config.ThrottleFrom) ||
-		(m.config.TransferLimit > 0 && m.copies.inFlightBytes >= m.config.TransferLimit)
+
+	atPeerLimit := m.copies.inFlight >= m.config.MaxPeers && m.copies.inFlightBytes >= m.config.ThrottleFrom
+	atByteLimit := m.config.TransferLimit > 0 && m.copies.inFlightBytes >= m.config.TransferLimit
+	return atPeerLimit || atByteLimit
 }
 
 // bestPeer returns the peer with the most urgent request. Ties go to a peer on this host,
@@ -118,16 +129,16 @@ func (m *Machine) bestPeer() *peer {
 			continue
 		}
 
-		c := 1
+		order := 1
 		if best != nil {
-			c = m.comparePeers(p, best)
+			order = m.comparePeers(p, best)
 		}
 
 		switch {
-		case c > 0:
+		case order > 0:
 			best = p
 			ties = 1
-		case c == 0:
+		case order == 0:
 			ties++
 			if m.rng.IntN(ties) == 0 {
 				best = p
@@ -149,10 +160,10 @@ func (m *Machine) comparePeers(p, q *peer) int {
 		return -1
 	}
 
-	x := p.host == m.host
-	y := q.host == m.host
-	if x != y {
-		if x {
+	pIsLocal := p.host == m.host
+	qIsLocal := q.host == m.host
+	if pIsLocal != qIsLocal {
+		if pIsLocal {
 			return 1
 		}
 		return -1
@@ -167,7 +178,7 @@ const maxGatheredTogether = 128
 
 // startGather requests one batch of p's most urgent values.
 func (m *Machine) startGather(p *peer) {
-	g := Gather{Peer: p.address}
+	gather := Gather{Peer: p.address}
 	limit := m.config.BatchBytes
 	if l := m.config.TransferLimit; l > 0 {
 		limit = min(limit, l-m.copies.inFlightBytes)
@@ -176,10 +187,15 @@ func (m *Machine) startGather(p *peer) {
 	var last Priority // values needed by the same task share a priority
 	for t := p.nextRequested(); t != nil; t = p.nextRequested() {
 		size := max(t.Nbytes, 1)
-		if (len(g.Keys) > 0 && g.Nbytes+size > limit) || (len(g.Keys) >= maxGatheredTogether && t.priority != last) {
+		if len(gather.Keys) > 0 && gather.Nbytes+size > limit {
 			break
 		}
-		if len(g.Keys) > 0 && t.priority != last && size >= orderedSize && m.memoryIsTight(g.Nbytes+size) {
+
+		forAnotherTask := len(gather.Keys) > 0 && t.priority != last
+		if forAnotherTask && len(gather.Keys) >= maxGatheredTogether {
+			break
+		}
+		if forAnotherTask && size >= orderedSize && m.memoryIsTight(gather.Nbytes+size) {
 			break
 		}
 
@@ -187,32 +203,34 @@ func (m *Machine) startGather(p *peer) {
 		m.copies.fetching--
 		t.source = p
 		m.setState(t, Flight)
-		g.Keys = append(g.Keys, t.Key)
-		g.Nbytes += size
+		gather.Keys = append(gather.Keys, t.Key)
+		gather.Nbytes += size
 	}
 
-	if len(g.Keys) == 1 {
-		g.Program = programOfWaiters(m.tasks.Get(g.Keys[0]))
+	if len(gather.Keys) == 1 {
+		gather.Program = programOfWaiters(m.tasks.Get(gather.Keys[0]))
 	}
 
 	p.inFlight = true
-	p.inFlightBytes = g.Nbytes
+	p.inFlightBytes = gather.Nbytes
 	m.copies.inFlight++
-	m.copies.inFlightBytes += g.Nbytes
-	m.out.Gather = append(m.out.Gather, g)
+	m.copies.inFlightBytes += gather.Nbytes
+	m.out.Gather = append(m.out.Gather, gather)
 }
 
 // programOfWaiters returns the program of the tasks waiting for t, or "" if they do not
 // all share one.
 func programOfWaiters(t *Task) (program string) {
 	for _, w := range t.waiters {
-		switch {
-		case w.outdated():
-		case program != "" && program != w.task.Msg.Program, w.task.Msg.Program == "":
-			return ""
-		default:
-			program = w.task.Msg.Program
+		if w.outdated() {
+			continue
 		}
+
+		next := w.task.Msg.Program
+		if next == "" || (program != "" && next != program) {
+			return ""
+		}
+		program = next
 	}
 	return program
 }

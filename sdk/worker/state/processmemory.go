@@ -46,38 +46,43 @@ const (
 
 // monitor tracks the memory use of the worker process.
 type monitor struct {
-	now                 time.Duration
-	process             int64 // process memory at the last sample, in bytes
-	added               int64 // bytes of values added since the last sample
-	unmanaged           int64 // the part of process that was not values
-	baseline            int64 // lowest unmanaged since the last collection
-	arrived             int64 // total size of the values that were received or read back
-	readBack            int64 // the part of arrived that was read back
-	written             int64 // total size of the values that were spilled
-	freed               int64 // total size of the values that left memory, including those
-	sampled             bool  // at least one sample has arrived
-	freesAtOnce         bool  // see MemoryLimits.FreesAtOnce
-	starting            bool  // see MemorySample.Starting
-	dirty               bool  // a task finished or a value was freed since the last collection began
-	holding             bool  // the last Schedule held back a task or transfer
-	makingRoom          bool  // the last Schedule held back a task to make room for it
-	sampleOrdered       bool  // MemoryOrders.Sample has not been answered
-	stall               stall
+	now       time.Duration
+	process   int64 // process memory at the last sample, in bytes
+	added     int64 // bytes of values added since the last sample
+	unmanaged int64 // the part of process that was not values
+	baseline  int64 // lowest unmanaged since the last collection
+	arrived   int64 // total size of the values that were received or read back
+	readBack  int64 // the part of arrived that was read back
+	written   int64 // total size of the values that were spilled
+	freed     int64 // total size of the values that left memory, including those
+
+	sampled       bool // at least one sample has arrived
+	freesAtOnce   bool // see MemoryLimits.FreesAtOnce
+	starting      bool // see MemorySample.Starting
+	dirty         bool // a task finished or a value was freed since the last collection began
+	holding       bool // the last Schedule held back a task or transfer
+	makingRoom    bool // the last Schedule held back a task to make room for it
+	sampleOrdered bool // MemoryOrders.Sample has not been answered
+	stall         stall
+
 	nextRelease         time.Duration // earliest time of a collection that avoids a spill
 	spilling            bool          // memory exceeded Spill and is not yet below Floor
 	collecting          bool          // a garbage collection is in progress
 	collectedSinceWrite bool          // nothing has been spilled since the last collection
 	nextCollection      time.Duration // earliest time of the next collection
 	heapRaised          bool          // see MemoryOrders.HeapLimit
-	pausedSince         time.Duration // start of the most recent pause
-	warned              bool
-	nextWarning         time.Duration
-	nextSlowdown        time.Duration // earliest time of the next MemoryOrders.Slowdown
-	nextWrite           time.Duration // earliest time to retry after a failed write
-	failedWrites        int           // consecutive failed writes
-	awaited             int64         // expected result size of a task that waits for disk space
-	stuckSince          time.Duration // last time the worker was running or could free memory
-	pauseDisabled       bool          // set by ForceResume until memory recovers
+
+	pausedSince  time.Duration // start of the most recent pause
+	warned       bool
+	nextWarning  time.Duration
+	nextSlowdown time.Duration // earliest time of the next MemoryOrders.Slowdown
+
+	nextWrite    time.Duration // earliest time to retry after a failed write
+	failedWrites int           // consecutive failed writes
+	awaited      int64         // expected result size of a task that waits for disk space
+
+	stuckSince    time.Duration // last time the worker was running or could free memory
+	pauseDisabled bool          // set by ForceResume until memory recovers
 }
 
 // A MemorySample is a measurement of process memory.
@@ -194,28 +199,30 @@ func (m *Machine) endStuckPause(e *MemorySample) {
 
 // pauseOrResume updates the paused status. It pauses only if garbage collection does not help.
 func (m *Machine) pauseOrResume(e *MemorySample) {
-	l := &m.config.Memory
-	if e.Process < l.Resume {
+	limits := &m.config.Memory
+	if e.Process < limits.Resume {
 		m.memory.pauseDisabled = false
 	}
 
 	needed := e.Process + m.memory.awaited
+	pausedLongEnough := m.memory.freesAtOnce || e.Now-m.memory.pausedSince >= minPause
+	recovered := needed < limits.Floor || (needed < limits.Resume && pausedLongEnough)
+
 	switch {
-	case l.Pause <= 0:
-	case needed > l.Pause:
+	case limits.Pause <= 0:
+	case needed > limits.Pause:
 		m.orderCollection()
 		if e.Status == "running" && !m.releases(m.garbage(), true) && !m.memory.pauseDisabled {
 			m.out.Memory.Status = "paused"
 			m.memory.pausedSince = e.Now
 		}
-	case e.Status == "paused" &&
-		(needed < l.Floor || (needed < l.Resume && (m.memory.freesAtOnce || e.Now-m.memory.pausedSince >= minPause))):
+	case e.Status == "paused" && recovered:
 		m.out.Memory.Status = "running"
 	case e.Status == "paused":
 		m.orderCollection() // so that garbage does not prolong the pause
 	}
 
-	if e.Status == "running" && needed <= l.Pause {
+	if e.Status == "running" && needed <= limits.Pause {
 		m.memory.awaited = 0 // set again if a task still waits
 	}
 }
@@ -242,10 +249,10 @@ func (m *Machine) collect() {
 // effect.
 func (m *Machine) spillForProcess(e *MemorySample) {
 	mem := &m.memory
-	l := &m.config.Memory
-	mem.spilling = l.Spill > 0 && (e.Process > l.Spill || (mem.spilling && e.Process > l.Floor))
+	limits := &m.config.Memory
+	mem.spilling = limits.Spill > 0 && (e.Process > limits.Spill || (mem.spilling && e.Process > limits.Floor))
 
-	if mem.heapRaised && e.Process <= l.Floor {
+	if mem.heapRaised && e.Process <= limits.Floor {
 		mem.heapRaised = false
 		m.out.Memory.HeapLimit = HeapNormal
 	}
@@ -253,11 +260,11 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 	if mem.spilling && mem.freesAtOnce && mem.hasSpillable() {
 		// Allocators keep freed memory, and releasing that is cheaper than spilling.
 		garbage := m.garbage()
-		if garbage < l.Limit/garbageShare || l.Limit <= 0 {
+		if garbage < limits.Limit/garbageShare || limits.Limit <= 0 {
 			garbage = 0
 		}
-		if mem.writingBytes > 0 || !m.releases(garbage, true) || l.Limit <= 0 {
-			m.spillBytes(e.Process-garbage-l.Floor-mem.writingBytes, nil)
+		if mem.writingBytes > 0 || !m.releases(garbage, true) || limits.Limit <= 0 {
+			m.spillBytes(e.Process-garbage-limits.Floor-mem.writingBytes, nil)
 		}
 		return
 	}
@@ -277,7 +284,7 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 		m.warnNothingToSpill()
 		return
 	}
-	m.spillBytes(e.Process-l.Floor, nil)
+	m.spillBytes(e.Process-limits.Floor, nil)
 }
 
 func (m *Machine) warnNothingToSpill() {

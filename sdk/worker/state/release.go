@@ -102,7 +102,11 @@ func (t *Task) hasWaiters() bool {
 }
 
 func (m *Machine) forget(t *Task) {
-	if t.State == Released && t.dependents == 0 && m.tasks.Remove(t) {
+	if t.State != Released || t.dependents != 0 {
+		return
+	}
+
+	if removed := m.tasks.Remove(t); removed {
 		m.setState(t, Forgotten)
 		t.waiters = nil
 	}
@@ -115,27 +119,27 @@ func (m *Machine) dropInputs(t *Task) {
 	deps := t.Deps
 	t.Deps = nil
 
-	for _, d := range deps {
-		d.dependents--
-		if d.dependents == 0 {
-			m.markUnneeded(d)
+	for _, dep := range deps {
+		dep.dependents--
+		if dep.dependents == 0 {
+			m.markUnneeded(dep)
 		}
-		if d.dependents > 0 || d.replicaWanted {
+		if dep.dependents > 0 || dep.replicaWanted {
 			continue
 		}
 
-		switch d.State {
+		switch dep.State {
 		case Fetch, Missing:
-			m.release(d)
+			m.release(dep)
 		case Flight:
-			d.previous = Flight
-			m.setState(d, Cancelled)
+			dep.previous = Flight
+			m.setState(dep, Cancelled)
 		case Resumed:
-			if d.next == Fetch {
-				m.setState(d, Cancelled)
+			if dep.next == Fetch {
+				m.setState(dep, Cancelled)
 			}
 		case Released:
-			m.forget(d)
+			m.forget(dep)
 		}
 	}
 }
@@ -166,14 +170,14 @@ func (m *Machine) removeReplicas(e *wire.RemoveReplicas) {
 
 // answerStealRequest gives up a task if it has not started, and replies with its state.
 func (m *Machine) answerStealRequest(e *wire.StealRequest) {
-	answer := &wire.StealResponse{Key: e.Key, StimulusID: e.StimulusID}
+	response := &wire.StealResponse{Key: e.Key, StimulusID: e.StimulusID}
 	if t := m.tasks.Get(e.Key); t != nil {
-		answer.State = t.State.String()
+		response.State = t.State.String()
 		if t.queued() {
 			m.release(t)
 		}
 	}
-	m.out.Send = append(m.out.Send, answer)
+	m.out.Send = append(m.out.Send, response)
 }
 
 // updateData stores values scattered by a client.

@@ -43,25 +43,25 @@ func (s *slabs) startStop(e *Done) []wire.StartStop {
 // sendFinished reports t's value to the scheduler. If the value was not just produced by
 // a run, e is nil.
 func (m *Machine) sendFinished(t *Task, e *Done) *wire.TaskFinished {
-	f := m.slabs.taskFinished()
-	f.Key = t.Key
-	f.RunID = t.RunID
-	f.Nbytes = t.Nbytes
-	f.Typename = t.Type
-	f.Status = "OK"
+	msg := m.slabs.taskFinished()
+	msg.Key = t.Key
+	msg.RunID = t.RunID
+	msg.Nbytes = t.Nbytes
+	msg.Typename = t.Type
+	msg.Status = "OK"
 
 	if e != nil {
-		f.StartStops = t.withTransfers(m.slabs.startStop(e))
-		f.Value = e.Encoded
+		msg.StartStops = t.withTransfers(m.slabs.startStop(e))
+		msg.Value = e.Encoded
 		if p := e.Python; p != nil {
-			f.Type = p.Class
-			f.Thread = p.Thread
-			f.Metadata = p.Metadata
+			msg.Type = p.Class
+			msg.Thread = p.Thread
+			msg.Metadata = p.Metadata
 		}
 	}
 
-	m.out.Send = append(m.out.Send, f)
-	return f
+	m.out.Send = append(m.out.Send, msg)
+	return msg
 }
 
 func (m *Machine) sendErred(t *Task, e *Done) *wire.TaskErred {
@@ -111,7 +111,7 @@ func (m *Machine) recordTransfer(e *Gathered) {
 		for _, w := range t.waiters {
 			if !w.outdated() {
 				phase := wire.StartStop{Action: "transfer", Start: e.Start, Stop: e.Stop, Source: e.Peer}
-				w.task.transfers = &transferList{phase, w.task.transfers}
+				w.task.transfers = &transferList{StartStop: phase, previous: w.task.transfers}
 				return
 			}
 		}

@@ -50,7 +50,6 @@ func (m *Machine) resourceQueueFor(needs wire.Resources) *resourceQueue {
 	m.slots.constrained = slices.DeleteFunc(m.slots.constrained, func(c *resourceQueue) bool {
 		return c.queue.len() == 0
 	})
-
 	m.slots.constrained = append(m.slots.constrained, c)
 	return c
 }
@@ -63,13 +62,17 @@ func (m *Machine) bestConstrained(ready *Task) (*Task, *resourceQueue) {
 	var best *resourceQueue
 	for _, c := range m.slots.constrained {
 		head := c.queue.first()
-		if head == nil || (best != nil && !head.priority.less(&best.queue.first().priority)) ||
-			(!c.weighted && m.freeSlots() <= 0) {
+		if head == nil || (!c.weighted && m.freeSlots() <= 0) {
+			continue
+		}
+		if best != nil && !head.priority.less(&best.queue.first().priority) {
 			continue
 		}
 
-		// Without executing tasks, the memory is held by seceded ones, which may be waiting for other tasks.
-		if lacksMemory, lacksOthers := m.lacks(c); !lacksOthers && (!lacksMemory || m.slots.executing > 0) {
+		// Waiting for memory is safe only while tasks are executing. Otherwise seceded tasks
+		// hold it, and they may be waiting for the tasks that would be held back.
+		lacksMemory, lacksOthers := m.lacks(c)
+		if !lacksOthers && (!lacksMemory || m.slots.executing > 0) {
 			best = c
 		}
 	}
@@ -88,7 +91,8 @@ func (m *Machine) bestConstrained(ready *Task) (*Task, *resourceQueue) {
 }
 
 func (m *Machine) setResources(amounts SetResources) {
-	all := make(map[string]float64, len(m.config.Resources)+len(amounts)) // the original map belongs to the caller of New
+	// The original map belongs to the caller of New, so change a copy.
+	all := make(map[string]float64, len(m.config.Resources)+len(amounts))
 	maps.Copy(all, m.config.Resources)
 
 	for name, n := range amounts {

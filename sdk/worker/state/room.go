@@ -30,11 +30,12 @@ const (
 
 // A stall is a period in which work is held back and no task finishes.
 type stall struct {
-	began      bool
-	since, cpu time.Duration
-	process    int64
-	doubted    bool // guessTimeout has passed
-	over       bool // the next task starts without waiting for running tasks
+	began   bool
+	since   time.Duration
+	cpu     time.Duration
+	process int64
+	doubted bool // guessTimeout has passed
+	over    bool // the next task starts without waiting for running tasks
 }
 
 // thresholds returns the expected process memory above which the worker frees memory, the
@@ -50,7 +51,8 @@ func (l *MemoryLimits) thresholds() (ceiling, floor, hard int64) {
 	}
 
 	ceiling = min(max(l.Floor, l.Spill-libraryAllowance), hard)
-	return ceiling, min(l.Floor, ceiling-l.Limit/garbageShare), hard
+	floor = min(l.Floor, ceiling-l.Limit/garbageShare)
+	return ceiling, floor, hard
 }
 
 // resident returns the size of the values in memory, including those being written.
@@ -60,7 +62,9 @@ func (m *Machine) resident() int64 { return m.stats.Managed - m.stats.SpilledMem
 // about to be stored.
 func (m *Machine) measure(e *MemorySample, pending int64) {
 	mem := &m.memory
-	if e.Now >= mem.now || e.Collected > 0 { // samples from different goroutines can overtake each other
+
+	// Samples from different goroutines can overtake each other.
+	if e.Now >= mem.now || e.Collected > 0 {
 		mem.now = max(mem.now, e.Now)
 		mem.process = e.Process
 		mem.added = -pending
@@ -83,14 +87,16 @@ func (m *Machine) measure(e *MemorySample, pending int64) {
 	case !s.began || e.Process > s.process+m.config.Memory.Limit/runningShare:
 		*s = stall{began: true, since: e.Now, cpu: e.CPU, process: e.Process}
 	case e.Now-s.since >= stallTimeout:
-		*s = stall{began: true, since: e.Now, cpu: e.CPU, process: e.Process, over: e.CPU-s.cpu < stallTimeout/idleShare}
-		s.doubted = true
+		idle := e.CPU-s.cpu < stallTimeout/idleShare
+		*s = stall{began: true, since: e.Now, cpu: e.CPU, process: e.Process, doubted: true, over: idle}
 	case e.Now-s.since >= guessTimeout:
 		s.doubted = true
 	}
 
-	for i := 0; mem.stall.doubted && i < len(mem.runs); i++ {
-		mem.reserve(&mem.runs[i], mem.runs[i].proven)
+	if mem.stall.doubted {
+		for i := range mem.runs {
+			mem.reserve(&mem.runs[i], mem.runs[i].proven)
+		}
 	}
 }
 
@@ -123,8 +129,9 @@ func (m *Machine) garbage() int64 {
 func (m *Machine) releases(garbage int64, urgent bool) bool {
 	mem := &m.memory
 	limit := m.config.Memory.Limit
-	if !mem.collecting && mem.dirty && limit > 0 && garbage >= limit/garbageShare &&
-		(urgent || mem.now >= mem.nextRelease) {
+	worthwhile := mem.dirty && limit > 0 && garbage >= limit/garbageShare
+	due := urgent || mem.now >= mem.nextRelease
+	if !mem.collecting && worthwhile && due {
 		m.collect()
 	}
 	return mem.collecting
@@ -143,7 +150,9 @@ func (m *Machine) admit(t *Task) bool {
 		m.hold()
 		return false
 	}
-	if (r.need >= large || r.alone || (r.probe && mem.reserved >= large)) && m.taskWaits(&r) {
+
+	significant := r.need >= large || r.alone || (r.probe && mem.reserved >= large)
+	if significant && m.taskWaits(&r) {
 		return false
 	}
 
@@ -156,18 +165,21 @@ func (m *Machine) admit(t *Task) bool {
 func (m *Machine) taskWaits(r *run) bool {
 	mem := &m.memory
 	ceiling, _, hard := m.config.Memory.thresholds()
-	if m.slots.executing >= m.config.NThreads { // memory is not freed for a task that would only be prefetched
+
+	// Memory is not freed for a task that would only be prefetched.
+	if m.slots.executing >= m.config.NThreads {
 		return r.alone || m.expected()+r.need > ceiling
 	}
 
-	if m.diskIsFull() && r.estimate.result >= large && m.config.Memory.Pause > 0 &&
-		mem.process+mem.added+r.estimate.result > hard {
+	resultOverflows := r.estimate.result >= large && mem.process+mem.added+r.estimate.result > hard
+	if m.diskIsFull() && m.config.Memory.Pause > 0 && resultOverflows {
 		mem.awaited = r.estimate.result // the worker pauses instead of filling up with results
 		return true
 	}
 
-	if (r.alone && !mem.stall.over && (m.slots.executing > 0 || m.copies.inFlightBytes >= large)) ||
-		m.waitsForRoom(r.need, r.proven, r.task) {
+	othersActive := m.slots.executing > 0 || m.copies.inFlightBytes >= large
+	waitsToRunAlone := r.alone && !mem.stall.over && othersActive
+	if waitsToRunAlone || m.waitsForRoom(r.need, r.proven, r.task) {
 		mem.makingRoom = true
 		m.hold()
 		return true
@@ -191,18 +203,22 @@ func (m *Machine) hold() {
 // worth a long wait; a received value that does not fit goes to disk.
 func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
 	mem := &m.memory
-	l := &m.config.Memory
+	limits := &m.config.Memory
 
-	ceiling, floor, hard := l.thresholds()
+	ceiling, floor, hard := limits.thresholds()
 	expected := m.expected() + need
-	freed := max(mem.process+mem.added-mem.unmanaged-m.resident(), 0) // since the last sample, so perhaps still resident
+
+	// Values that were freed since the last sample may still be resident.
+	freed := max(mem.process+mem.added-mem.unmanaged-m.resident(), 0)
 	urgent := expected+freed > hard
 	if expected <= ceiling && !urgent {
 		return false
 	}
 
-	othersHold := (mem.reserved >= l.Limit/runningShare ||
-		(t != nil && m.copies.inFlightBytes >= l.Limit/runningShare)) && !mem.stall.over
+	// Decide whether the work in progress holds enough memory to be worth waiting for.
+	runsHold := mem.reserved >= limits.Limit/runningShare
+	transfersHold := t != nil && m.copies.inFlightBytes >= limits.Limit/runningShare
+	othersHold := (runsHold || transfersHold) && !mem.stall.over
 	if mem.stall.doubted && (proven < large || expected-need+proven <= hard) {
 		othersHold = false
 	}
@@ -211,7 +227,7 @@ func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
 	if othersHold && expected-m.resident()-garbage > hard {
 		return true // spilling would not be enough
 	}
-	if garbage < l.Limit/garbageShare {
+	if garbage < limits.Limit/garbageShare {
 		garbage = 0
 	}
 
@@ -219,20 +235,19 @@ func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
 	if urgent {
 		garbage += freed
 	}
-
-	if proven >= l.Limit { // the estimates have proved wrong, so release everything
-		garbage = l.Limit
+	if proven >= limits.Limit { // the estimates have proved wrong, so release everything
+		garbage = limits.Limit
 	}
 
 	// Go's runtime keeps its heap below the spill threshold, but Python's allocators have no limit.
-	overshoots := urgent || (mem.freesAtOnce && expected > ceiling+l.Limit/garbageShare)
+	overshoots := urgent || (mem.freesAtOnce && expected > ceiling+limits.Limit/garbageShare)
 	if mem.writingBytes == 0 && (overshoots || live > ceiling) && m.releases(garbage, overshoots) {
 		return true
 	}
 
-	if l.Spill > 0 && (live > ceiling || proven >= l.Limit) {
+	if limits.Spill > 0 && (live > ceiling || proven >= limits.Limit) {
 		m.spillFor(live-floor, t)
-		if t != nil && live-mem.writingBytes > l.Limit {
+		if t != nil && live-mem.writingBytes > limits.Limit {
 			m.spillInputs(t)
 		}
 	}
@@ -287,7 +302,8 @@ func (m *Machine) holdsBackFetch(d *Task) bool {
 		return false
 	}
 
-	if next := m.slots.ready.first(); mem.makingRoom || (next != nil && !d.priority.less(&next.priority)) {
+	next := m.slots.ready.first()
+	if mem.makingRoom || (next != nil && !d.priority.less(&next.priority)) {
 		return true
 	}
 	if m.waitsForRoom(d.Nbytes, 0, nil) {

@@ -15,9 +15,12 @@ const orderedSize = 32 << 10
 //
 // Inputs of running tasks are not spilled, because that would free nothing.
 type spillOrder struct {
-	head, tail *Task            // list of values that are not needed, linked through their tasks; most recently used first
-	needed     heap.Heap[*Task] // least urgent first
-	finished   uint32           // number of runs; see Task.usedAt
+	// head and tail are the ends of the list of values that are not needed. It is linked
+	// through their tasks, most recently used first.
+	head, tail *Task
+
+	needed   heap.Heap[*Task] // least urgent first
+	finished uint32           // number of runs; see Task.usedAt
 }
 
 func newSpillOrder() spillOrder {
@@ -111,6 +114,7 @@ func (m *Machine) spillBytes(need int64, next *Task) {
 		need -= max(t.Nbytes, 1)
 		m.spill(t)
 	}
+
 	for need > 0 && mem.tail != nil && m.canWrite() && !m.isFresh(mem.tail) {
 		spill(mem.tail)
 	}

@@ -19,15 +19,18 @@ func (m *Machine) SetNow(now int64) { m.now = now }
 
 // setState changes a task's state and logs the transition.
 func (m *Machine) setState(t *Task, s State) {
-	if t.State != s {
-		r := m.log.Next()
-		r.Key = t.Key
-		r.Stimulus = m.stimulus
-		r.At = m.now
-		r.From = t.State
-		r.To = s
-		t.State = s
+	if t.State == s {
+		return
 	}
+
+	entry := m.log.Next()
+	entry.Key = t.Key
+	entry.Stimulus = m.stimulus
+	entry.At = m.now
+	entry.From = t.State
+	entry.To = s
+
+	t.State = s
 }
 
 // TransitionsSince returns the retained transitions after the first n, oldest first, and

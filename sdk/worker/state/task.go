@@ -62,13 +62,14 @@ type Task struct {
 
 	// Scattered indicates that a client sent the value, so it cannot be recomputed.
 	Scattered bool
-	RunID     int64
-	Msg       *wire.ComputeTask // nil for inputs and after the run
-	Needs     wire.Resources    // resources required by Msg; kept after the run
-	Deps      []*Task           // inputs; nil after the run
-	Data      any               // the value; opaque to the machine
-	Nbytes    int64
-	Run       any // for the worker's use while the task is executing
+
+	RunID  int64
+	Msg    *wire.ComputeTask // nil for inputs and after the run
+	Needs  wire.Resources    // resources required by Msg; kept after the run
+	Deps   []*Task           // inputs; nil after the run
+	Data   any               // the value; opaque to the machine
+	Nbytes int64
+	Run    any // for the worker's use while the task is executing
 
 	// Type is the name of the value's type, or "" if unknown.
 	Type string

@@ -30,24 +30,27 @@ type heldReports struct {
 
 // send sends messages to the scheduler in order, unless they can wait.
 func (w *Worker) send(s *taskState, stream *wire.Stream, messages []wire.Msg) {
-	h := &s.held
-	waiting := len(h.messages)
+	held := &s.held
+	waiting := len(held.messages)
 	if waiting > 0 {
-		h.messages = append(h.messages, messages...)
+		held.messages = append(held.messages, messages...)
 	}
 
+	canWait := !held.due && !slices.ContainsFunc(messages, isUrgent) && !w.leaving.Load()
+
 	// Half of the queue is left for the time until the scheduler has refilled it.
-	hold := !h.due && !slices.ContainsFunc(messages, isUrgent) && !w.leaving.Load() &&
-		s.machine.Stats().Ready >= max(waiting+len(messages), 2*w.settings.NThreads)
+	minReady := max(waiting+len(messages), 2*w.settings.NThreads)
+	hold := canWait && s.machine.Stats().Ready >= minReady
+
 	switch {
 	case !hold && waiting > 0:
-		stream.Send(h.messages...)
-		h.drop()
+		stream.Send(held.messages...)
+		held.drop()
 	case !hold:
 		stream.Send(messages...)
 	case waiting == 0:
-		h.messages = append(h.messages, messages...)
-		h.timer = time.AfterFunc(maxReportDelay, func() {
+		held.messages = append(held.messages, messages...)
+		held.timer = time.AfterFunc(maxReportDelay, func() {
 			w.inbox.Post(func(s *taskState) { s.held.due = len(s.held.messages) > 0 })
 		})
 	}
@@ -78,10 +81,14 @@ func (w *Worker) liveOutput(request wire.Opaque) (any, error) {
 
 	var offsets [2]int64
 	for i, name := range []string{"stdout", "stderr"} {
-		if field, ok := request.Field(name); ok {
-			if offsets[i], _, err = msgp.ReadInt64Bytes(field.Raw); err != nil {
-				return nil, fmt.Errorf("worker: %s: invalid %s offset: %w", wire.LiveOutputOp, name, err)
-			}
+		field, ok := request.Field(name)
+		if !ok {
+			continue
+		}
+
+		offsets[i], _, err = msgp.ReadInt64Bytes(field.Raw)
+		if err != nil {
+			return nil, fmt.Errorf("worker: %s: invalid %s offset: %w", wire.LiveOutputOp, name, err)
 		}
 	}
 
@@ -119,7 +126,10 @@ func (w *Worker) awaitSavedOutcomes(tasksEnded <-chan struct{}) {
 			})
 		})
 
-		if !pending || wait.Sleep(ctx, 5*time.Millisecond) != nil {
+		if !pending {
+			return
+		}
+		if err := wait.Sleep(ctx, 5*time.Millisecond); err != nil {
 			return
 		}
 	}

@@ -31,8 +31,9 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 	}
 
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /health", func(rw http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(rw, "ok") })
-
+	mux.HandleFunc("GET /health", func(rw http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(rw, "ok")
+	})
 	mux.HandleFunc("GET /ready", func(rw http.ResponseWriter, _ *http.Request) {
 		if status := w.Status(); status != "running" {
 			http.Error(rw, "not ready: the worker's status is "+status, http.StatusServiceUnavailable)
@@ -40,7 +41,6 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 		}
 		_, _ = io.WriteString(rw, "ok")
 	})
-
 	mux.HandleFunc("GET /metrics", func(rw http.ResponseWriter, r *http.Request) {
 		page := newMetricsPage()
 		(&collector{w}).collect(page)

@@ -31,7 +31,8 @@ func (w *Worker) checkScheduler(ctx context.Context, peer wire.Peer) error {
 
 	err := w.python.start(ctx)
 	if w.python.hasFailed() {
-		return &comm.FatalError{Err: fmt.Errorf("the scheduler is a Dask scheduler, which supports only Python tasks: %w", err)}
+		err = fmt.Errorf("the scheduler is a Dask scheduler, which supports only Python tasks: %w", err)
+		return &comm.FatalError{Err: err}
 	}
 	return err
 }
@@ -92,15 +93,25 @@ func taskErredForDask(m *wire.TaskErred) wire.Msg {
 		phases[i] = &m.StartStops[i]
 	}
 
-	return replaceBy(m, "task-erred", "key", m.Key, "run_id", m.RunID, "exception", exception, "traceback", m.Traceback,
-		"exception_text", m.ExceptionText, "traceback_text", m.TracebackText, "thread", m.Thread, "startstops", phases,
-		"status", "error", "stimulus_id", cmp.Or(m.StimulusID, "task-erred"))
+	return replaceBy(m, "task-erred",
+		"key", m.Key,
+		"run_id", m.RunID,
+		"exception", exception,
+		"traceback", m.Traceback,
+		"exception_text", m.ExceptionText,
+		"traceback_text", m.TracebackText,
+		"thread", m.Thread,
+		"startstops", phases,
+		"status", "error",
+		"stimulus_id", cmp.Or(m.StimulusID, "task-erred"),
+	)
 }
 
 // replaceBy returns a message with the given op and fields, or m if they cannot be encoded.
 func replaceBy(m wire.Msg, op string, fields ...any) wire.Msg {
-	if other, err := wire.NewRequest(op, fields...); err == nil {
-		return other
+	replacement, err := wire.NewRequest(op, fields...)
+	if err != nil {
+		return m
 	}
-	return m
+	return replacement
 }

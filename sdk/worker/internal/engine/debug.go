@@ -66,14 +66,16 @@ func storyRows(transitions []state.Transition) []any {
 	rows := make([]any, len(transitions))
 	for i := range transitions {
 		t := &transitions[i]
-		rows[i] = []any{t.Key, t.From.String(), t.To.String(), t.To.String(), map[string]any{}, t.Stimulus, float64(t.At) / 1e9}
+		to := t.To.String()
+		seconds := float64(t.At) / 1e9
+		rows[i] = []any{t.Key, t.From.String(), to, to, map[string]any{}, t.Stimulus, seconds}
 	}
 	return rows
 }
 
 // callStacks returns the call stacks of tasks running in this process and in program hosts.
 func (w *Worker) callStacks(request wire.Opaque) (any, error) {
-	own, err := exec.AnswerCallStack(request, w.executor)
+	local, err := exec.AnswerCallStack(request, w.executor)
 	if err != nil {
 		return nil, err
 	}
@@ -81,17 +83,16 @@ func (w *Worker) callStacks(request wire.Opaque) (any, error) {
 	ctx, cancel := context.WithTimeout(w.ctx, callStackTimeout)
 	defer cancel()
 
-	total, entries, err := msgp.ReadMapHeaderBytes(own.Raw)
+	total, entries, err := msgp.ReadMapHeaderBytes(local.Raw)
 	if err != nil {
 		return nil, err
 	}
-
 	entries = slices.Clip(entries)
 
-	for _, a := range w.programs.RequestAll(ctx, programhost.OpCallStack, request) {
-		n, stacks, err := msgp.ReadMapHeaderBytes(a.Body.Raw)
-		if a.Err != nil || err != nil {
-			w.logs.Debug("failed to get call stacks from program host", "program", a.Program, "error", a.Err)
+	for _, reply := range w.programs.RequestAll(ctx, programhost.OpCallStack, request) {
+		n, stacks, err := msgp.ReadMapHeaderBytes(reply.Body.Raw)
+		if reply.Err != nil || err != nil {
+			w.logs.Debug("failed to get call stacks from program host", "program", reply.Program, "error", reply.Err)
 			continue
 		}
 		total += n
@@ -124,7 +125,8 @@ func (w *Worker) dumpState(request wire.Opaque) (any, error) {
 	})
 	dump["log"] = storyRows(log)
 
-	if dump["tasks"], err = encodeTasks(tasks, exclude); err != nil {
+	dump["tasks"], err = encodeTasks(tasks, exclude)
+	if err != nil {
 		return nil, fmt.Errorf("worker: dump_state: %w", err)
 	}
 
@@ -142,6 +144,7 @@ func (w *Worker) taskStates(request wire.Opaque) (wire.Opaque, error) {
 		resources := maps.Clone(map[string]float64(t.Needs))
 		delete(resources, wire.ThreadsResource)
 		delete(resources, wire.MemoryResource)
+
 		row := []any{t.Key, t.State.String(), t.Nbytes, nil, resources}
 		if t.Msg != nil {
 			row[3] = []float64(t.Msg.Priority)
@@ -149,10 +152,10 @@ func (w *Worker) taskStates(request wire.Opaque) (wire.Opaque, error) {
 		rows = append(rows, row)
 	}
 
-	field, one := request.Field("key")
+	field, hasKey := request.Field("key")
 	key, _, err := wire.ParseKey(field.Raw)
 	w.inbox.Do(func(s *taskState) {
-		if !one {
+		if !hasKey {
 			s.machine.Each(add)
 		} else if t := s.machine.Task(key); err == nil && t != nil {
 			add(t)
@@ -187,7 +190,7 @@ type taskDump struct {
 func dumpTasks(m *state.Machine) []taskDump {
 	tasks := make([]taskDump, 0, m.Stats().Tasks)
 	m.Each(func(t *state.Task) {
-		d := taskDump{t.Key, t.State, t.Nbytes, t.RunID, t.Type, t.Failure, nil}
+		d := taskDump{key: t.Key, state: t.State, nbytes: t.Nbytes, runID: t.RunID, typ: t.Type, failure: t.Failure}
 		for _, dep := range t.Deps {
 			d.deps = append(d.deps, dep.Key)
 		}

@@ -45,8 +45,8 @@ func (w *Worker) handle(s *taskState, event any) {
 			w.handleMessage(s, msg)
 		}
 	case []state.Event: // events from several runs
-		for _, one := range e {
-			w.handle(s, one)
+		for _, inner := range e {
+			w.handle(s, inner)
 		}
 	case func():
 		e()
@@ -123,51 +123,54 @@ func (w *Worker) afterBatch(s *taskState) {
 	}
 
 	s.machine.Schedule()
-	o := s.machine.Drain()
+	out := s.machine.Drain()
 	if s.sendTransitions {
 		w.queueTransitions(s)
 	}
 
-	w.updateRuns(s, o)
-	o.Send = w.reportAlone(o.Send, o.Execute)
+	w.updateRuns(s, out)
+	out.Send = w.reportAlone(out.Send, out.Execute)
 
 	if stream := w.session.stream.Load(); stream == nil {
 		s.held.drop() // the next registration lists their outcomes
 		if s.registering {
-			s.unsent = append(s.unsent, o.Send...)
+			s.unsent = append(s.unsent, out.Send...)
 		}
-	} else if len(o.Send)+len(s.held.messages) > 0 {
+	} else if len(out.Send)+len(s.held.messages) > 0 {
 		if !w.schedulerIsGDask() {
-			adaptForDask(o.Send)
+			adaptForDask(out.Send)
 		}
-		w.send(s, stream, o.Send)
+		w.send(s, stream, out.Send)
 	}
 
-	for _, g := range o.Gather {
+	for _, g := range out.Gather {
 		w.startGather(s, g)
 	}
 
-	for _, t := range o.Timers {
+	for _, t := range out.Timers {
 		w.startTimer(t)
 	}
 
-	if len(o.Spill) > 0 || len(o.DropFiles) > 0 {
-		w.spiller.Add(o.Spill, o.DropFiles)
+	if len(out.Spill) > 0 || len(out.DropFiles) > 0 {
+		w.spiller.Add(out.Spill, out.DropFiles)
 	}
 
-	for _, v := range o.EndedActors {
+	for _, v := range out.EndedActors {
 		if a, ok := v.(*actors.Actor); ok {
 			w.actors.Remove(a)
 		}
 	}
 
-	for _, v := range o.FreedValues { // late, because the steps above may retain them
+	// Hosted values are released late, because the steps above may retain them.
+	for _, v := range out.FreedValues {
 		if hosted, ok := v.(values.Hosted); ok {
 			hosted.Release()
 		}
 	}
 
-	w.applyMemoryOrders(&o.Memory) // after the releases, so that a collection finds their memory
+	// This follows the releases, so that a collection finds their memory.
+	w.applyMemoryOrders(&out.Memory)
+
 	if stats := s.machine.Stats(); *w.stats.Load() != stats {
 		changed := stats // copy so that the allocation happens only on a change
 		w.stats.Store(&changed)
@@ -176,24 +179,24 @@ func (w *Worker) afterBatch(s *taskState) {
 }
 
 // updateRuns cancels runs, grants slots to rejoining runs, and submits new ones.
-func (w *Worker) updateRuns(s *taskState, o *state.Output) {
-	for _, k := range o.Cancel {
+func (w *Worker) updateRuns(s *taskState, out *state.Output) {
+	for _, k := range out.Cancel {
 		if r := runOf(s, k); r != nil {
 			r.Cancel(context.Canceled)
 		}
 	}
 
-	for _, k := range o.Rejoined {
+	for _, k := range out.Rejoined {
 		if r := runOf(s, k); r != nil {
 			r.GrantSlot()
 		}
 	}
 
-	if len(o.Execute) == 0 {
+	if len(out.Execute) == 0 {
 		return
 	}
 
-	for _, t := range o.Execute {
+	for _, t := range out.Execute {
 		r := w.executor.NewRun(t)
 		t.Run = r
 		s.runs = append(s.runs, r)
@@ -205,11 +208,12 @@ func (w *Worker) updateRuns(s *taskState, o *state.Output) {
 }
 
 func runOf(s *taskState, key wire.Key) *exec.Run {
-	if t := s.machine.Task(key); t != nil {
-		r, _ := t.Run.(*exec.Run)
-		return r
+	t := s.machine.Task(key)
+	if t == nil {
+		return nil
 	}
-	return nil
+	r, _ := t.Run.(*exec.Run)
+	return r
 }
 
 // startTimer posts the timer's event after its delay.

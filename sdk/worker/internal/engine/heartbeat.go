@@ -34,7 +34,7 @@ func (w *Worker) sendHeartbeats() {
 
 	var files fileWatch
 	var stats *state.Stats
-	lastAnswer := time.Now()
+	lastReply := time.Now()
 	lastKeepAlive := time.Now()
 	lastFindMissing := time.Now()
 	for {
@@ -55,13 +55,14 @@ func (w *Worker) sendHeartbeats() {
 			return
 		}
 
-		if w.sendHeartbeat(interval) || w.session.stream.Load() == nil {
-			lastAnswer = time.Now()
-		} else if time.Since(lastAnswer) > heartbeatTimeout {
+		replied := w.sendHeartbeat(interval)
+		if replied || w.session.stream.Load() == nil {
+			lastReply = time.Now()
+		} else if time.Since(lastReply) > heartbeatTimeout {
 			w.logs.Warn("scheduler is not responding to heartbeats; reconnecting",
-				"silent for", time.Since(lastAnswer).Round(time.Second))
+				"silent for", time.Since(lastReply).Round(time.Second))
 			w.closeSession()
-			lastAnswer = time.Now()
+			lastReply = time.Now()
 		}
 
 		if stream := w.session.stream.Load(); stream != nil && now.Sub(lastKeepAlive) >= keepAliveInterval {
@@ -86,15 +87,15 @@ func (w *Worker) sendHeartbeat(interval time.Duration) bool {
 	ctx, cancel := context.WithTimeout(w.ctx, max(5*time.Second, 3*interval))
 	defer cancel()
 
-	var reply wire.HeartbeatReply
-	err := w.pool.Call(ctx, w.settings.Scheduler, &wire.HeartbeatWorker{
+	heartbeat := &wire.HeartbeatWorker{
 		Address:    w.address,
 		Now:        state.UnixSeconds(now),
 		Metrics:    w.heartbeatMetrics(),
 		Executing:  w.executor.Durations(now),
 		Extensions: mapOpaque(nil),
-	}, &reply)
-	if err != nil {
+	}
+	var reply wire.HeartbeatReply
+	if err := w.pool.Call(ctx, w.settings.Scheduler, heartbeat, &reply); err != nil {
 		w.logs.Debug("heartbeat failed", "error", err)
 		return false
 	}
@@ -118,42 +119,43 @@ func (w *Worker) sendHeartbeat(interval time.Duration) bool {
 
 // heartbeatMetrics returns the load metrics to include in a heartbeat.
 func (w *Worker) heartbeatMetrics() wire.Metrics {
-	s := w.stats.Load()
+	stats := w.stats.Load()
 	usage := w.settings.Process.usage
-	t := &w.transfers
+	transfers := &w.transfers
 	_, tick := w.memory.ticks.last()
-	m := wire.Metrics{
+
+	metrics := wire.Metrics{
 		CPU:         usage.cpu() + w.programsCPU.percent(w.programs.Usage().CPU, time.Now()),
 		Memory:      w.memoryInUse(),
-		Managed:     s.Managed,
-		SpilledMem:  s.SpilledMemory,
-		SpilledDisk: s.SpilledDisk,
-		Executing:   s.Executing,
-		LongRunning: s.LongRunning,
-		Ready:       s.Ready,
-		Fetching:    s.Fetching,
-		Missing:     s.Missing,
-		InMemory:    s.InMemory,
+		Managed:     stats.Managed,
+		SpilledMem:  stats.SpilledMemory,
+		SpilledDisk: stats.SpilledDisk,
+		Executing:   stats.Executing,
+		LongRunning: stats.LongRunning,
+		Ready:       stats.Ready,
+		Fetching:    stats.Fetching,
+		Missing:     stats.Missing,
+		InMemory:    stats.InMemory,
 		Bandwidth:   w.bandwidth(),
 		Tick:        tick.Seconds(),
 		FDs:         sysusage.OpenFiles(),
 		Time:        state.UnixSeconds(time.Now()),
 		Transfer: wire.Transfer{
-			InBytes:       s.InFlightBytes,
-			InCount:       s.InFlight,
-			InCountTotal:  t.received.Load(),
-			OutBytes:      t.sendingBytes.Load(),
-			OutCount:      int(t.sending.Load()),
-			OutCountTotal: t.sent.Load(),
+			InBytes:       stats.InFlightBytes,
+			InCount:       stats.InFlight,
+			InCountTotal:  transfers.received.Load(),
+			OutBytes:      transfers.sendingBytes.Load(),
+			OutCount:      int(transfers.sending.Load()),
+			OutCountTotal: transfers.sent.Load(),
 		},
 		Extra: w.plugins.userMetrics.latest(w.ctx, w.wg.Go),
 	}
 
-	w.python.addMetrics(&m)
-	m.Net, m.Disk = w.hostIO.rates()
-	addText(&m, wire.DiskProblem, w.spiller.Problem())
-	addText(&m, wire.OverdueFunctions, w.executor.OverdueFunctions(time.Now()))
-	return m
+	w.python.addMetrics(&metrics)
+	metrics.Net, metrics.Disk = w.hostIO.rates()
+	addText(&metrics, wire.DiskProblem, w.spiller.Problem())
+	addText(&metrics, wire.OverdueFunctions, w.executor.OverdueFunctions(time.Now()))
+	return metrics
 }
 
 // addText adds a string-valued entry to m unless text is empty.
