@@ -75,18 +75,18 @@ func (s *Scheduler) shutdown(ctx context.Context, leavePeers func(context.Contex
 
 // endSession tells the workers to exit and the clients that their futures are gone.
 func (s *Scheduler) endSession(ctx context.Context) error {
-	s.loop.CancelBatches(ctx)
-	s.loop.SchedulerPlugins.BeforeClose(ctx)
+	_ = s.loop.Do(ctx, s.loop.Session().CancelBatches) // if the loop has stopped, the next scheduler continues them
+	s.loop.Plugins().BeforeClose(ctx)
 	s.sessionEnded = s.loop.FlushAndClose(ctx)
-	s.loop.SchedulerPlugins.Close(ctx)
+	s.loop.Plugins().Close(ctx)
 	s.preloads.End(ctx, s.info)
 	return nil
 }
 
 // keepSession tells the workers and clients to wait for the next scheduler.
 func (s *Scheduler) keepSession(ctx context.Context) error {
-	s.loop.SchedulerPlugins.BeforeClose(ctx)
-	s.loop.SchedulerPlugins.Close(ctx)
+	s.loop.Plugins().BeforeClose(ctx)
+	s.loop.Plugins().Close(ctx)
 	s.preloads.End(ctx, s.info)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout) // user code may have used up the time
 	defer cancel()

@@ -91,7 +91,7 @@ func TestQueueOfFutures(t *testing.T) {
 			t.Fatalf("put: %v", v)
 		}
 		c.send(&wire.ClientReleasesKeys{Keys: keysOf("x-1"), Client: "c"})
-		eventually(t, s, "the client lets go", func() bool { i, _ := s.loop.Machine.Task(wire.StrKey("x-1")); return len(i.WhoWants) == 1 })
+		eventually(t, s, "the client lets go", func() bool { i, _ := s.loop.Machine().Task(wire.StrKey("x-1")); return len(i.WhoWants) == 1 })
 		got, _ := a.must("queue_get", "name", "q").(map[string]any)
 		if got["type"] != "Future" || got["value"] != "x-1" || got["state"] != "memory" {
 			t.Fatalf("got %v", got)
@@ -102,7 +102,7 @@ func TestQueueOfFutures(t *testing.T) {
 		}
 		c.send(received)
 		eventually(t, s, "only the client wants it", func() bool {
-			i, _ := s.loop.Machine.Task(wire.StrKey("x-1"))
+			i, _ := s.loop.Machine().Task(wire.StrKey("x-1"))
 			return len(i.WhoWants) == 1 && i.WhoWants[0] == "c"
 		})
 		_, err = a.ask(t.Context(), "queue_put", "name", "q", "key", "nowhere", "timeout", 0.01)
@@ -326,7 +326,7 @@ func TestSemaphoresUseTheLeaseTimeoutOfTheScheduler(t *testing.T) {
 			a.must("semaphore_acquire", "name", name, "lease_id", "of nobody")
 		}
 		eventually(t, s, "one lease ends, and the other stays", func() bool {
-			f := s.loop.CoordinationMachine().Semaphores()
+			f := s.loop.Session().CoordinationMachine().Semaphores()
 			return len(f) == 2 && f[0].Active == 0 && f[1].Active == 1
 		})
 	})

@@ -93,7 +93,7 @@ func TestPagesShowThatAWorkerIsSilent(t *testing.T) {
 		const address = "tcp://127.0.0.1:1001"
 		newWorker(t, s, address, 2)
 		for silence, unresponsive := range map[time.Duration]bool{-time.Hour: false, time.Hour: true} {
-			if err := s.loop.Do(t.Context(), func() { s.loop.Workers[address].SetLastSeen(time.Now().Add(-silence)) }); err != nil {
+			if err := s.loop.Do(t.Context(), func() { s.loop.Session().Worker(address).SetLastSeen(time.Now().Add(-silence)) }); err != nil {
 				t.Fatal(err)
 			}
 			var status status.Cluster
@@ -160,7 +160,7 @@ func TestCountsTellHowManyTasksOthersNeed(t *testing.T) {
 		}
 		w.send(finish(&wire.ComputeTask{Key: wire.StrKey("x"), RunID: 1}))
 		w.send(finish(next[*wire.ComputeTask](w)))
-		eventually(t, s, "y is done", func() bool { y, _ := s.loop.Machine.State(wire.StrKey("y")); return y == state.Memory })
+		eventually(t, s, "y is done", func() bool { y, _ := s.loop.Machine().State(wire.StrKey("y")); return y == state.Memory })
 		if got := waitingData(); got != 0.0 {
 			t.Errorf("%v after the end of y", got)
 		}
@@ -220,7 +220,7 @@ func TestMetricsCountFailuresAndDeaths(t *testing.T) {
 		next[*wire.TaskErred](c)
 		next[*wire.ComputeTask](w)
 		_ = w.conn.Close()
-		eventually(t, s, "the worker is gone", func() bool { return len(s.loop.Workers) == 0 })
+		eventually(t, s, "the worker is gone", func() bool { return s.loop.Session().NumWorkers() == 0 })
 		_, body := get(t, s, "/metrics")
 		for _, want := range []string{
 			`dask_scheduler_tasks{state="erred"} 1`, "dask_scheduler_workers_removed_total 1",
@@ -244,7 +244,7 @@ func TestPagesOfWorkersAndTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, address, w, c := startRunning(t, withDashboard)
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("bad")}, Keys: keysOf("bad")})
-		eventually(t, s, "bad is known", func() bool { _, known := s.loop.Machine.State(wire.StrKey("bad")); return known })
+		eventually(t, s, "bad is known", func() bool { _, known := s.loop.Machine().State(wire.StrKey("bad")); return known })
 		tuple := wire.TupleKey(wire.StrKey("t"), wire.IntKey(1))
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{{Key: tuple, RunSpec: wire.StringOpaque("s"), Runtime: "go"}}, Keys: []wire.Key{tuple}})
 		w.send(finish(&wire.ComputeTask{Key: wire.StrKey("x"), RunID: 1}))

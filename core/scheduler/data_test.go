@@ -154,7 +154,7 @@ func TestRetiringMovesDataThatOnlyTheWorkerHas(t *testing.T) {
 			t.Errorf("reason %q", m.Reason)
 		}
 		eventually(t, s, "the copy is known and the worker gone", func() bool {
-			return s.loop.Workers[gone] == nil && len(s.loop.Machine.HasWhat(leaves)) == 1
+			return s.loop.Session().Worker(gone) == nil && len(s.loop.Machine().HasWhat(leaves)) == 1
 		})
 	})
 }
@@ -204,14 +204,14 @@ func TestTheLastWorkerWithDataDoesNotRetire(t *testing.T) {
 		if !strings.Contains(events, "could-not-retire") || !strings.Contains(events, "retire-workers") {
 			t.Errorf("events %s", events)
 		}
-		eventually(t, s, "it runs", func() bool { return s.loop.Workers[address].Status == "running" })
+		eventually(t, s, "it runs", func() bool { return s.loop.Session().Worker(address).Status == "running" })
 	})
 }
 
 // onlyAddress returns the address of the only worker.
 func onlyAddress(t testing.TB, s *Scheduler) (a string) {
 	t.Helper()
-	if err := s.loop.Do(t.Context(), func() { a = s.loop.ListWorkers()[0].Address }); err != nil {
+	if err := s.loop.Do(t.Context(), func() { a = s.loop.Session().ListWorkers()[0].Address }); err != nil {
 		t.Fatal(err)
 	}
 	return a

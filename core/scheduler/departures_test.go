@@ -15,7 +15,7 @@ import (
 func awaitEvent(t *testing.T, s *Scheduler, text string) (e status.Event) {
 	t.Helper()
 	eventually(t, s, "the event "+text, func() bool {
-		return slices.ContainsFunc(s.loop.Machine.History().Events(time.Time{}), func(x status.Event) bool {
+		return slices.ContainsFunc(s.loop.Machine().History().Events(time.Time{}), func(x status.Event) bool {
 			e = x
 			return strings.HasPrefix(x.Text, text)
 		})
@@ -64,7 +64,7 @@ func TestLostClientsAreInTheHistory(t *testing.T) {
 		resume(t, s, "c")
 		awaitEvent(t, s, "client c lost its connection and reconnected")
 		eventually(t, s, "only those three events", func() bool {
-			return s.loop.Clients["polite"] == nil && len(s.loop.Machine.History().Events(time.Time{})) == 3
+			return s.loop.Session().Client("polite") == nil && len(s.loop.Machine().History().Events(time.Time{})) == 3
 		})
 
 		for grace, want := range map[time.Duration]string{

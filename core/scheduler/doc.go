@@ -2,9 +2,9 @@
 // protocol with clients and workers.
 //
 // This package handles listening and shutdown. Package state decides where tasks run, and
-// package coord implements locks and queues; both are pure state machines. Package loop
-// connects them to workers and clients, package requests handles RPCs, and package
-// dashboard serves the web UI.
+// package coord implements locks and queues; both are pure state machines. Package session,
+// which is pure too, connects them and tracks workers and clients. Package loop does its I/O,
+// package requests handles RPCs, and package dashboard serves the web UI.
 //
 // # Restarts and shutdown
 //

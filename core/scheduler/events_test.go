@@ -12,7 +12,7 @@ func TestTopicsOfPeersThatLeftAreRemoved(t *testing.T) {
 		s := start(t, func(s *Options) { s.EventsCleanupDelay, s.ClientGrace = time.Nanosecond, -1 })
 		const address = "tcp://127.0.0.1:1001"
 		w, c := newWorker(t, s, address, 1), newClient(t, s, "c")
-		eventually(t, s, "the client is known", func() bool { return s.loop.Clients["c"] != nil })
+		eventually(t, s, "the client is known", func() bool { return s.loop.Session().Client("c") != nil })
 		for _, topic := range []string{address, "c"} {
 			if got := mustRequest(t, s, "events", "topic", topic).([]any); len(got) == 0 {
 				t.Errorf("no events of %s", topic)
@@ -21,7 +21,7 @@ func TestTopicsOfPeersThatLeftAreRemoved(t *testing.T) {
 		w.stop()
 		c.stop()
 		eventually(t, s, "the topics are gone", func() bool {
-			return len(s.loop.Topics.Events(address)[address])+len(s.loop.Topics.Events("c")["c"]) == 0
+			return len(s.loop.Topics().Events(address)[address])+len(s.loop.Topics().Events("c")["c"]) == 0
 		})
 		if got := mustRequest(t, s, "events", "topic", "all").([]any); len(got) < 4 {
 			t.Errorf("all: %v", got)

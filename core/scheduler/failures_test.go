@@ -69,7 +69,7 @@ func TestFailuresLeaveATraceWhenTheirProgramHasEnded(t *testing.T) {
 		part := wire.TupleKey(wire.StrKey("read-1a2b"), wire.IntKey(0))
 		failAll(w, c, []wire.Key{wire.StrKey("bad-1"), part}, func(i int) string { return fmt.Sprintf("bad input %d: password=secret1", i) })
 		c.send(&wire.CloseClient{})
-		eventually(t, s, "the client has left", func() bool { return s.loop.Clients["prog"] == nil })
+		eventually(t, s, "the client has left", func() bool { return s.loop.Session().Client("prog") == nil })
 
 		var list status.FailedTasks
 		if _, body := get(t, s, "/json/exceptions.json"); json.Unmarshal([]byte(body), &list) != nil || len(list.Tasks) != 2 {
@@ -138,7 +138,7 @@ func TestUnexpectedEndsOfWorkersAreCounted(t *testing.T) {
 			w := newWorker(t, s, address, 1)
 			if i == 0 {
 				_ = w.conn.Close()
-				eventually(t, s, "the worker is gone", func() bool { return s.loop.Workers[address] == nil })
+				eventually(t, s, "the worker is gone", func() bool { return s.loop.Session().Worker(address) == nil })
 				mustRequest(t, s, "worker_exited", "address", address, "pid", 5, "code", 3, "last_log", []string{"out of luck"}, "reason", "exit")
 			}
 		}
@@ -159,7 +159,7 @@ func TestCommandsDoNotFillTheLog(t *testing.T) {
 		for _, id := range []string{"Client-command-1a2b", "Client-load-1a2b"} {
 			c := newClient(t, s, id)
 			c.send(&wire.CloseClient{})
-			eventually(t, s, "the client has left", func() bool { return s.loop.Clients[id] == nil })
+			eventually(t, s, "the client has left", func() bool { return s.loop.Session().Client(id) == nil })
 		}
 		lines := strings.Join(s.Logs(), "\n")
 		if strings.Contains(lines, "Client-command") || strings.Count(lines, "Client-load") != 2 {

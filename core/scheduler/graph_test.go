@@ -54,7 +54,7 @@ func TestGraphsAreReadInOrderWithoutDelayingOtherClients(t *testing.T) {
 		}
 		next[*wire.KeyInMemory](slow)
 		eventually(t, s, "the release came after its graph", func() bool {
-			return strings.Join(texts(s.loop.Machine.Wants("slow")), " ") == "later"
+			return strings.Join(texts(s.loop.Machine().Wants("slow")), " ") == "later"
 		})
 	})
 }

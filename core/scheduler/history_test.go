@@ -31,7 +31,7 @@ func afterAJob(t *testing.T, change func(*Options)) *Scheduler {
 	w.send(ran(next[*wire.ComputeTask](w), now-1, now))
 	next[*wire.KeyInMemory](c)
 	c.send(&wire.CloseClient{})
-	eventually(t, s, "the client has left", func() bool { return s.loop.Clients["prog"] == nil })
+	eventually(t, s, "the client has left", func() bool { return s.loop.Session().Client("prog") == nil })
 	return s
 }
 
@@ -85,7 +85,7 @@ func TestSearchFindsTasksKindsWorkersAndPrograms(t *testing.T) {
 		c := newClient(t, s, "nightly-report")
 		part := wire.TupleKey(wire.StrKey("read-1a2b"), wire.IntKey(0))
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{{Key: part, RunSpec: wire.StringOpaque("s"), Runtime: "go"}}, Keys: []wire.Key{part}})
-		eventually(t, s, "the task is known", func() bool { _, known := s.loop.Machine.State(part); return known })
+		eventually(t, s, "the task is known", func() bool { _, known := s.loop.Machine().State(part); return known })
 		for text, want := range map[string]string{
 			// Exact matches.
 			"('read-1a2b', 0)": "is processing on", "load-1": "<h1>Task load-1", "SUM": "<h1>Task prefix sum", firstWorker: "<h1>Worker ",

@@ -20,7 +20,7 @@ func TestHistoryAndLossesAreShownAfterARestart(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := s.loop.Do(t.Context(), func() { s.loop.ReportLoss("a value is missing") }); err != nil {
+		if err := s.loop.Do(t.Context(), func() { s.loop.Session().ReportLoss("a value is missing") }); err != nil {
 			t.Fatal(err)
 		}
 		next := after(s, directory)

@@ -48,7 +48,7 @@ func TestHugeKeysAreShortenedAndStillFound(t *testing.T) {
 			}
 		}
 		isShort("the log", log.String())
-		eventually(t, s, "each key has its own prefix", func() bool { return len(s.loop.Machine.Prefixes()) == 4 })
+		eventually(t, s, "each key has its own prefix", func() bool { return len(s.loop.Machine().Prefixes()) == 4 })
 		if _, body := get(t, s, "/json/exceptions.json"); !strings.Contains(body, fmt.Sprint(" ", 100_000-32<<10, " bytes omitted")) {
 			t.Errorf("the error does not state how much was omitted: %s", strings.ReplaceAll(body, "e ", ""))
 		}

@@ -87,7 +87,7 @@ func TestClusterStateHasDasksFormat(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.loop.Post(func() { s.loop.Workers[address].Metrics.Raw = digests })
+		s.loop.Post(func() { s.loop.Session().Worker(address).Metrics.Raw = digests })
 		got := mustRequest(t, s, "get_cluster_state", "exclude", []string{"run_spec", "nbytes"})
 		if v := at(t, got, "scheduler", "tasks", "x", "state"); v != "processing" {
 			t.Errorf("x is %v", v)
@@ -399,7 +399,7 @@ func TestClientsCanChangeRestrictions(t *testing.T) {
 		x, y, z := noop("x"), noop("y"), noop("z")
 		x.Workers, y.Workers, z.Resources = []string{"nobody"}, []string{"nobody"}, wire.Resources{"GPU": 1}
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{x, y, z}, Keys: keysOf("x", "y", "z")})
-		eventually(t, s, "tasks known", func() bool { return len(s.loop.Machine.Keys()) == 3 })
+		eventually(t, s, "tasks known", func() bool { return len(s.loop.Machine().Keys()) == 3 })
 		mustRequest(t, s, "set_restrictions", "worker", message.OrderedMap{{"x", []string{two}}})
 		m := next[*wire.ComputeTask](w2)
 		if m.Key != wire.StrKey("x") {

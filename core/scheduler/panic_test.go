@@ -60,3 +60,28 @@ func TestAPanicWhileTheStateChangesClosesTheScheduler(t *testing.T) {
 		})
 	}
 }
+
+func TestSync_FailsAfterPanic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := launch(t, nil)
+
+		// Block the loop, so that the sync and the panic share the next turn.
+		release := make(chan struct{})
+		s.loop.Post(func() { <-release })
+		synctest.Wait()
+
+		result := make(chan error)
+		go func() { result <- s.loop.Sync() }()
+		synctest.Wait()
+		s.loop.Post(func() { panic("odd") })
+		close(release)
+
+		if err := <-result; err == nil {
+			t.Error("a sync succeeded although its turn was discarded")
+		}
+		if err := s.loop.Sync(); err == nil {
+			t.Error("a sync succeeded after the panic")
+		}
+		<-s.Done()
+	})
+}

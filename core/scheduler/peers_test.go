@@ -250,9 +250,9 @@ func TestMessagesOfAWorkersStream(t *testing.T) {
 			t.Errorf("lost %v", m.Key)
 		}
 		w.send(&wire.WorkerStatusChange{Status: "paused"})
-		eventually(t, s, "the worker is paused", func() bool { i, _ := s.loop.Machine.Worker(address); return i.Status == "paused" })
+		eventually(t, s, "the worker is paused", func() bool { i, _ := s.loop.Machine().Worker(address); return i.Status == "paused" })
 		w.send(&wire.CloseStream{})
-		eventually(t, s, "the worker is gone", func() bool { return len(s.loop.Workers) == 0 })
+		eventually(t, s, "the worker is gone", func() bool { return s.loop.Session().NumWorkers() == 0 })
 	})
 }
 
@@ -281,7 +281,7 @@ func TestTheErrorOfAKilledWorkerSaysHowItsProcessEnded(t *testing.T) {
 				t.Errorf("%q does not say %q", m.ExceptionText, want)
 			}
 		}
-		eventually(t, s, "the error is logged", func() bool { return len(s.loop.Workers) == 0 })
+		eventually(t, s, "the error is logged", func() bool { return s.loop.Session().NumWorkers() == 0 })
 		if logged := fmt.Sprint(mustRequest(t, s, "get_logs")); !strings.Contains(logged, "1 worker died while processing task a") {
 			t.Errorf("the log does not tell operators which task killed the worker: %s", logged)
 		}
@@ -313,7 +313,7 @@ func TestRunSpecsOfThisProcessAreEncodedForOtherProcesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 3), newClient(t, s, "c")
-		eventually(t, s, "the client is known", func() bool { return s.loop.Clients["c"] != nil })
+		eventually(t, s, "the client is known", func() bool { return s.loop.Session().Client("c") != nil })
 		for key, ref := range map[string]any{"good": spec{}, "bad": spec{context.DeadlineExceeded}, "odd": 5} {
 			d := noop(key)
 			d.RunSpec = wire.Opaque{Ref: ref}
@@ -376,8 +376,8 @@ func TestLookupsOfSelectedWorkersAndKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.send(m) // repeat over the client's stream
-		eventually(t, s, "e is there", func() bool { return len(s.loop.Machine.HasWhat(two)) == 3 })
-		eventually(t, s, "the scheduler notices that it is idle", func() bool { return s.loop.IdleSince() != nil })
+		eventually(t, s, "e is there", func() bool { return len(s.loop.Machine().HasWhat(two)) == 3 })
+		eventually(t, s, "the scheduler notices that it is idle", func() bool { return s.loop.Session().IdleSince() != nil })
 		if since, ok := mustRequest(t, s, "check_idle").(float64); !ok || int64(since) < s.info.Started.Unix() {
 			t.Errorf("check_idle %v", since)
 		}

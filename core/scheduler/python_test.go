@@ -157,7 +157,7 @@ func TestPythonReadsTheState(t *testing.T) {
 		newWorker(t, s, "tcp://127.0.0.1:1001", 2)
 		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b", "a"), noop("c", "b")}, Keys: wire.KeySet{wire.StrKey("c")}})
-		eventually(t, s, "the tasks are there", func() bool { return len(s.loop.Machine.Keys()) == 3 })
+		eventually(t, s, "the tasks are there", func() bool { return len(s.loop.Machine().Keys()) == 3 })
 		if keys := p.askScheduler(t, "state_keys").([]any); len(keys) != 3 {
 			t.Errorf("keys: %v", keys)
 		}
@@ -179,7 +179,7 @@ func TestPythonReadsTheState(t *testing.T) {
 			}
 		}
 		p.askScheduler(t, "client_releases_keys", "client", "c", "keys", []string{"c"})
-		eventually(t, s, "the tasks are forgotten", func() bool { return len(s.loop.Machine.Keys()) == 0 })
+		eventually(t, s, "the tasks are forgotten", func() bool { return len(s.loop.Machine().Keys()) == 0 })
 	})
 }
 

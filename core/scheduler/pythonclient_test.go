@@ -3,6 +3,7 @@ package scheduler
 import (
 	"context"
 	"reflect"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -67,7 +68,10 @@ func TestReadyMadeTasksAreDescribedLikeGraphs(t *testing.T) {
 			eventually(t, s, "the plugin receives the graph", func() bool { return len(watcher) == 1 })
 			g := <-watcher
 			var c loop.Computation
-			if err := s.loop.Do(t.Context(), func() { c = *s.loop.Computations.Newest(1)[0] }); err != nil {
+			if err := s.loop.Do(t.Context(), func() {
+				all := slices.Collect(s.loop.Computations())
+				c = *all[len(all)-1]
+			}); err != nil {
 				t.Fatal(err)
 			}
 			got := []any{g.Keys, g.Tasks, g.Annotations[0].IsNil(), g.Annotations[1].Raw, len(c.Groups), c.Code[0].Raw, c.Annotations[0].Raw}

@@ -13,6 +13,8 @@ import (
 	"github.com/gdask/gdask/core/scheduler/batch/store"
 	"github.com/gdask/gdask/core/scheduler/journal"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/core/scheduler/statefile"
@@ -117,20 +119,37 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 
 	var needed []*uploads.Upload
 	err = s.loop.Do(context.WithoutCancel(ctx), func() {
-		needed = s.loop.Recover(j, epoch, found, oldWorkers)
+		if c := s.cluster(); c != nil {
+			s.loop.Apply(state.SetWorkerPools{Pools: c.ExpectedPools()})
+			c.Recover(j, found, func(e state.Event) { s.loop.Push(e) })
+		}
+
+		saved := session.Saved{State: found.State, Last: found.Last, Incomplete: found.Incomplete, OtherWorkers: oldWorkers}
+		needed = s.loop.Recover(j, epoch, saved)
 		s.reportRestart(found)
 	})
 	err = errors.Join(err, s.requests.Recover(ctx, found.State, needed))
 	if err != nil || old == nil {
 		return err
 	}
-	if s.loop.Sync(); j.Status().Problem != "" { //nolint:contextcheck // the journal limits the wait
+
+	err = s.loop.Sync() //nolint:contextcheck // the journal limits the wait
+	if err != nil {
+		return err
+	}
+	if j.Status().Problem != "" {
 		return nil // the file is still the only copy
 	}
 	if err := os.Remove(old.Path); err != nil {
 		s.log.Warn("failed to remove a state file that is now part of the journal", "error", err)
 	}
 	return nil
+}
+
+// cluster returns the pools that keep their state in the journal, or nil for a standalone scheduler.
+func (s *Scheduler) cluster() loop.Cluster {
+	c, _ := s.info.Pools().(loop.Cluster)
+	return c
 }
 
 // recoverBatches continues the batches in the configured directory, or else in the one next to
@@ -197,7 +216,7 @@ func (s *Scheduler) reportRestart(found journal.Recovered) {
 		how, age, s.describeRestored(found.State), startEmptyAdvice))
 	l.Apply(state.Happened{Type: status.Recovered, By: "scheduler", Cause: cause, Text: "the scheduler restarted after it " + how})
 	if found.Incomplete != "" {
-		l.ReportLoss(found.Incomplete)
+		l.Session().ReportLoss(found.Incomplete)
 	}
 }
 
@@ -213,17 +232,17 @@ func (s *Scheduler) reportBatches() {
 }
 
 func (s *Scheduler) restoredBatches() []batch.Summary {
-	if s.loop.Batches == nil {
+	if s.loop.Session().Batches() == nil {
 		return nil
 	}
-	batches, _ := s.loop.Batches.List(s.loop.Machine, nil) // fails only for an unknown name
+	batches, _ := s.loop.Session().Batches().List(s.loop.Machine(), nil) // fails only for an unknown name
 	return batches
 }
 
 // describeRestored counts what programs can find in the restored state.
 func (s *Scheduler) describeRestored(saved *record.State) string {
 	files, plugins := 0, 0
-	for _, u := range uploads.Describe(time.Now(), s.loop.Uploads.All()) {
+	for _, u := range uploads.Describe(time.Now(), s.loop.Session().Uploads().All()) {
 		if u.File != "" {
 			files++
 		} else {

@@ -135,7 +135,7 @@ func TestAllOfDasksSchedulerMetrics(t *testing.T) {
 		newWorker(t, s, "tcp://127.0.0.1:1002", 1)
 		compute(w, c, "inc-1")
 		w.send(&wire.WorkerStatusChange{Status: "paused"})
-		eventually(t, s, "it is paused", func() bool { return s.loop.Workers["tcp://127.0.0.1:1001"].Status == "paused" })
+		eventually(t, s, "it is paused", func() bool { return s.loop.Session().Worker("tcp://127.0.0.1:1001").Status == "paused" })
 		_, body := get(t, s, "/metrics")
 		for _, want := range []string{
 			"clients ", "desired_workers ", `workers{state="idle"} 1`, `workers{state="partially_saturated"} 0`,

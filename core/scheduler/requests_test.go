@@ -172,7 +172,7 @@ func TestEventsReachSubscribers(t *testing.T) {
 		s := start(t, nil)
 		c := newClient(t, s, "c")
 		c.send(&wire.SubscribeTopic{Topic: "x", Client: "c"})
-		eventually(t, s, "subscribed", func() bool { return len(s.loop.Topics.Subscribers["x"]) == 1 })
+		eventually(t, s, "subscribed", func() bool { return s.loop.Topics().NumSubscribers("x") == 1 })
 		mustRequest(t, s, "log_event", "topic", []string{"x", "y"}, "msg", message.OrderedMap{{"n", 5}})
 		e := next[*wire.Event](c)
 		pair, _ := decode(t, e.Event).([]any)
@@ -187,7 +187,7 @@ func TestEventsReachSubscribers(t *testing.T) {
 			t.Errorf("events %v", all)
 		}
 		c.send(&wire.UnsubscribeTopic{Topic: "x", Client: "c"})
-		eventually(t, s, "unsubscribed", func() bool { return len(s.loop.Topics.Subscribers) == 0 })
+		eventually(t, s, "unsubscribed", func() bool { return s.loop.Topics().NumSubscribers("x") == 0 })
 	})
 }
 

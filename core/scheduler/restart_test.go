@@ -63,7 +63,7 @@ func newWorkerWithNanny(t *testing.T, s *Scheduler, address, successor string) (
 		once.Do(func() {
 			defer close(done)
 			_ = (<-joined).conn.Close()
-			eventually(t, s, "end of the old worker", func() bool { return s.loop.Workers[address] == nil })
+			eventually(t, s, "end of the old worker", func() bool { return s.loop.Session().Worker(address) == nil })
 			if successor != "" {
 				register(t, s, reg(successor))
 			}
@@ -82,7 +82,7 @@ func TestRestartBringsNewWorkers(t *testing.T) {
 		newWorkerWithNanny(t, s, "tcp://127.0.0.1:1002", "tcp://127.0.0.1:2002")
 		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
-		eventually(t, s, "the task is known", func() bool { return len(s.loop.Machine.Keys()) == 1 })
+		eventually(t, s, "the task is known", func() bool { return len(s.loop.Machine().Keys()) == 1 })
 		mustRequest(t, s, "restart") // the task is forgotten, not rerun
 		next[*wire.Restart](c)
 		got := mustRequest(t, s, "identity", "n_workers", -1).(map[string]any)["workers"].(map[string]any)
@@ -90,7 +90,7 @@ func TestRestartBringsNewWorkers(t *testing.T) {
 			t.Errorf("workers after the restart: %v", got)
 		}
 		var tasks int
-		if err := s.loop.Do(t.Context(), func() { tasks = len(s.loop.Machine.Keys()) }); err != nil || tasks > 0 {
+		if err := s.loop.Do(t.Context(), func() { tasks = len(s.loop.Machine().Keys()) }); err != nil || tasks > 0 {
 			t.Errorf("%d tasks are left, %v", tasks, err)
 		}
 	})
@@ -163,9 +163,9 @@ func TestTheExitOfARestartedWorkerIsExpected(t *testing.T) {
 			w.send(&wire.WorkerStatusChange{Status: "paused"}, &wire.WorkerStatusChange{Status: "running"}, &wire.LogEvent{
 				Topic: wire.StringOpaque("said"), Msg: wire.StringOpaque("all"),
 			})
-			eventually(t, s, "what it says is heard", func() bool { return len(s.loop.Topics.Events("said")["said"]) == 1 })
+			eventually(t, s, "what it says is heard", func() bool { return len(s.loop.Topics().Events("said")["said"]) == 1 })
 			w.stop()
-			eventually(t, s, "end of the worker", func() bool { return s.loop.Workers[address] == nil })
+			eventually(t, s, "end of the worker", func() bool { return s.loop.Session().Worker(address) == nil })
 			return nil
 		})
 		w, _ = register(t, s, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Nanny: wire.StringOpaque(nanny), Runtimes: []string{"go"}})
@@ -174,7 +174,7 @@ func TestTheExitOfARestartedWorkerIsExpected(t *testing.T) {
 		next[*wire.ComputeTask](w)
 		mustRequest(t, s, "restart_workers", "timeout", "1 s", "on_error", "return")
 		var x state.TaskInfo
-		if err := s.loop.Do(t.Context(), func() { x, _ = s.loop.Machine.Task(wire.StrKey("x")) }); err != nil {
+		if err := s.loop.Do(t.Context(), func() { x, _ = s.loop.Machine().Task(wire.StrKey("x")) }); err != nil {
 			t.Fatal(err)
 		}
 		if x.Suspicious != 0 || x.State == state.Erred {

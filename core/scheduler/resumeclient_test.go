@@ -34,7 +34,7 @@ func TestAClientLearnsWhichMessagesWereLostWithItsConnection(t *testing.T) {
 		}
 		task := next[*wire.ComputeTask](w)
 		_ = first.conn.Close()
-		eventually(t, s, "the loss of the client", func() bool { return s.loop.Clients["c"].Conn == nil })
+		eventually(t, s, "the loss of the client", func() bool { return s.loop.Session().Client("c").Link() == nil })
 		w.send(finish(task))
 		next[*wire.ComputeTask](w) // b
 
@@ -70,7 +70,7 @@ func TestAClientThatWasAwayForTooLongBeginsAnew(t *testing.T) {
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")}, &wire.ConfirmMessages{})
 		next[*wire.MessagesConfirmed](c)
 		_ = c.conn.Close()
-		eventually(t, s, "the end of the client", func() bool { return s.loop.Clients["c"] == nil })
+		eventually(t, s, "the end of the client", func() bool { return s.loop.Session().Client("c") == nil })
 		if _, answer := resume(t, s, "c", "a"); answer.Known || answer.Received != 0 || !slices.Equal(answer.Unknown, keysOf("a")) {
 			t.Errorf("the client gets %+v", answer)
 		}
@@ -94,7 +94,7 @@ func TestAllMessagesOfTheOldConnectionCountBeforeTheAnswer(t *testing.T) {
 			t.Errorf("%d of %d messages count, and the task of the last one is known: %t", answer.Received, messages+1, known)
 		}
 		var tasks int
-		if err := s.loop.Do(t.Context(), func() { tasks = s.loop.Machine.Counts()[state.NoWorker] }); err != nil || (tasks == 1) != arrived {
+		if err := s.loop.Do(t.Context(), func() { tasks = s.loop.Machine().Counts()[state.NoWorker] }); err != nil || (tasks == 1) != arrived {
 			t.Errorf("%d tasks, though %d of %d messages count, %v", tasks, answer.Received, messages+1, err)
 		}
 	})
@@ -173,6 +173,34 @@ func TestTheCountSurvivesARestartWithTheChangesThatItCovers(t *testing.T) {
 		}
 		newWorker(t, s, "tcp://127.0.0.1:1001", 1)
 		if err := s.loop.AwaitRecovered(t.Context(), keysOf("a", "unknown")); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+func TestAwaitRecovered_WakesWhenWorkerReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const address = "tcp://127.0.0.1:1001"
+		s, directory := withState(t)
+		w := newWorker(t, s, address, 1)
+		newClient(t, s, "c").send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
+		next[*wire.ComputeTask](w)
+		suspend(t, s)
+		s = start(t, after(s, directory))
+
+		result := make(chan error, 1)
+		go func() { result <- s.loop.AwaitRecovered(t.Context(), keysOf("a")) }()
+		synctest.Wait()
+		if len(result) > 0 {
+			t.Fatal("the request did not wait for the worker")
+		}
+
+		newWorker(t, s, address, 1)
+		synctest.Wait()
+		if len(result) == 0 {
+			t.Error("the request still waits after the worker has returned")
+		}
+		if err := <-result; err != nil {
 			t.Error(err)
 		}
 	})

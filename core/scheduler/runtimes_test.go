@@ -163,7 +163,7 @@ func TestALateStartCompletesTheRegistration(t *testing.T) {
 
 		joinLazily(t, s, "tcp://127.0.0.1:2", nil)
 		mustRequest(t, s, "worker_runtime", "address", "tcp://127.0.0.1:2", "runtime", "python", "versions", packages(t, "2020.1.0", "3.12"))
-		eventually(t, s, "an unsupported release withdraws Python", func() bool { return !s.loop.Workers["tcp://127.0.0.1:2"].Runs("python") })
+		eventually(t, s, "an unsupported release withdraws Python", func() bool { return !s.loop.Session().Worker("tcp://127.0.0.1:2").Runs("python") })
 	})
 }
 

@@ -104,7 +104,6 @@ func New(o Options) (*Scheduler, error) {
 		o.State.Trace = true
 	}
 	s.loop = loop.New(s.ctx, &s.wg, o, s.log, s.closeWithTimeout)
-	s.loop.Traces = s.traces
 	s.info = &requests.Scheduler{
 		ID: "Scheduler-" + randomID(), Started: time.Now(), Address: s.Address, Close: s.closeWithTimeout,
 		Options: o, Log: s.log, Loop: s.loop, Peers: s.pool, Lifetime: s.ctx, Background: &s.wg,
@@ -112,7 +111,7 @@ func New(o Options) (*Scheduler, error) {
 	if s.requests, err = requests.New(s.info); err != nil {
 		return nil, err
 	}
-	s.loop.Requests = s.requests
+	s.loop.Attach(s.requests, s.traces)
 	return s, nil
 }
 

@@ -70,7 +70,7 @@ func TestTheAnswerToAWorkerIsAPlainMapBeforeAnyBatch(t *testing.T) {
 		s := start(t, nil)
 		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
-		eventually(t, s, "the graph is there", func() bool { return len(s.loop.Machine.Keys()) == 1 })
+		eventually(t, s, "the graph is there", func() bool { return len(s.loop.Machine().Keys()) == 1 })
 		w, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Runtimes: []string{"go"}})
 		if reply["status"] != "OK" || reply["heartbeat-interval"] != 0.5 || reply["worker-plugins"] == nil {
 			t.Fatalf("reply %v", reply)
@@ -93,7 +93,7 @@ func TestASecondWorkerOfTheSameNameIsRefused(t *testing.T) {
 			t.Fatalf("reply %v", reply)
 		}
 		p.waitEnd()
-		eventually(t, s, "only the first is there", func() bool { return len(s.loop.Workers) == 1 })
+		eventually(t, s, "only the first is there", func() bool { return s.loop.Session().NumWorkers() == 1 })
 	})
 }
 
@@ -114,7 +114,7 @@ func TestHeartbeats(t *testing.T) {
 				t.Errorf("%s: status %q, want %q", address, r.Status, want)
 			}
 		}
-		eventually(t, s, "the metrics are kept", func() bool { return s.loop.Workers["tcp://127.0.0.1:1001"].Metrics.Memory == 77 })
+		eventually(t, s, "the metrics are kept", func() bool { return s.loop.Session().Worker("tcp://127.0.0.1:1001").Metrics.Memory == 77 })
 	})
 }
 
@@ -125,7 +125,7 @@ func TestHeartbeatsOfARetiredWorker(t *testing.T) {
 		const address = "tcp://127.0.0.1:1001"
 		s := start(t, nil)
 		w := newWorker(t, s, address, 1)
-		if err := s.loop.Do(t.Context(), func() { s.loop.Workers[address].GDask = false }); err != nil {
+		if err := s.loop.Do(t.Context(), func() { s.loop.Session().Worker(address).GDask = false }); err != nil {
 			t.Fatal(err)
 		}
 		mustRequest(t, s, "retire_workers", "workers", []string{address}, "close_workers", true)
@@ -162,10 +162,10 @@ func TestHeartbeatOfAnUnknownWorkerAnswersMissing(t *testing.T) {
 		w := newWorker(t, s, address, 1)
 		beat("OK")
 		w.stop()
-		eventually(t, s, "the end of the worker", func() bool { return s.loop.Workers[address] == nil })
+		eventually(t, s, "the end of the worker", func() bool { return s.loop.Session().Worker(address) == nil })
 		beat("missing")
 		if err := s.loop.Do(t.Context(), func() {
-			if n := len(s.loop.Workers); n != 0 {
+			if n := s.loop.Session().NumWorkers(); n != 0 {
 				t.Errorf("%d workers", n)
 			}
 		}); err != nil {
@@ -185,14 +185,14 @@ func TestASilentWorkerIsRemovedAndOthersStay(t *testing.T) {
 		alive := newWorker(t, s, other, 1)
 		silent := func(address string, since time.Duration) {
 			t.Helper()
-			if err := s.loop.Do(t.Context(), func() { s.loop.Workers[address].SetLastSeen(time.Now().Add(-since)) }); err != nil {
+			if err := s.loop.Do(t.Context(), func() { s.loop.Session().Worker(address).SetLastSeen(time.Now().Add(-since)) }); err != nil {
 				t.Fatal(err)
 			}
 		}
 		silent(other, time.Minute) // it may just be busy
 		sent := time.Now().UnixNano()
 		alive.send(&wire.KeepAlive{})
-		eventually(t, s, "a sign of life counts", func() bool { return s.loop.Workers[other].LastSeen.Load() >= sent })
+		eventually(t, s, "a sign of life counts", func() bool { return s.loop.Session().Worker(other).LastSeen().UnixNano() >= sent })
 		silent("tcp://127.0.0.1:1001", time.Hour)
 		frozen.waitEnd()
 		alive.send(finish(next[*wire.ComputeTask](alive)))
@@ -213,13 +213,13 @@ func TestAFrozenClientIsDisconnectedAndOthersAreServed(t *testing.T) {
 		if err := frozen.SendBatch([]wire.Msg{&wire.SubscribeTopic{Topic: "x", Client: "frozen"}}); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, s, "the subscription is there", func() bool { return len(s.loop.Topics.Subscribers["x"]) == 1 })
+		eventually(t, s, "the subscription is there", func() bool { return s.loop.Topics().NumSubscribers("x") == 1 })
 		c := newClient(t, s, "c")
 		large := wire.BytesOpaque(make([]byte, 1<<16))
 		for range 600 {
 			c.send(&wire.LogEvent{Topic: wire.StringOpaque("x"), Msg: large})
 		}
-		eventually(t, s, "the frozen client is forgotten", func() bool { return s.loop.Clients["frozen"] == nil })
+		eventually(t, s, "the frozen client is forgotten", func() bool { return s.loop.Session().Client("frozen") == nil })
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
 		w.send(finish(next[*wire.ComputeTask](w)))
@@ -235,9 +235,9 @@ func TestAClientCanReconnectWithinItsGracePeriod(t *testing.T) {
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
 		m := next[*wire.ComputeTask](w)
 		_ = c.conn.Close()
-		eventually(t, s, "the client is away", func() bool { return s.loop.Clients["c"].Conn == nil })
+		eventually(t, s, "the client is away", func() bool { return s.loop.Session().Client("c").Link() == nil })
 		w.send(finish(m))
-		eventually(t, s, "the result is there", func() bool { return len(s.loop.Machine.HasWhat("tcp://127.0.0.1:1001")) == 1 })
+		eventually(t, s, "the result is there", func() bool { return len(s.loop.Machine().HasWhat("tcp://127.0.0.1:1001")) == 1 })
 		back := newClient(t, s, "c")
 		back.send(&wire.ClientDesiresKeys{Client: "c", Keys: keysOf("a")})
 		if m := next[*wire.KeyInMemory](back); m.Key.String() != "a" {
@@ -276,14 +276,14 @@ func TestOnlyLossesOfClientsThatMayComeBackAreWarnings(t *testing.T) {
 				t.Fatal(err)
 			}
 			_ = c.Close()
-			eventually(t, s, id+" is away", func() bool { return s.loop.Clients[id].Conn == nil })
+			eventually(t, s, id+" is away", func() bool { return s.loop.Session().Client(id).Link() == nil })
 		}
 		lose("of-a-running-worker")
 		w.send(&wire.WorkerStatusChange{Status: "closing"})
-		eventually(t, s, "the worker closes", func() bool { return s.loop.Workers[address].Status == "closing" })
+		eventually(t, s, "the worker closes", func() bool { return s.loop.Session().Worker(address).Status == "closing" })
 		lose("of-a-closing-worker")
 		w.stop()
-		eventually(t, s, "the worker has left", func() bool { return s.loop.Workers[address] == nil })
+		eventually(t, s, "the worker has left", func() bool { return s.loop.Session().Worker(address) == nil })
 		lose("of-a-worker-that-has-left")
 		if text := log.String(); strings.Count(text, "client connection lost") != 1 || !strings.Contains(text, "client=of-a-running-worker") {
 			t.Error(text)
@@ -340,10 +340,10 @@ func TestPeersThatAreRegisteringAreToldThatTheSchedulerCloses(t *testing.T) {
 		const address = "tcp://127.0.0.1:1001"
 		worker := registeringConn(t, s, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Runtimes: []string{"go"}})
 		client := registeringConn(t, s, &wire.RegisterClient{Client: "c"})
-		eventually(t, s, "both are known", func() bool { return s.loop.Workers[address] != nil && s.loop.Clients["c"] != nil })
+		eventually(t, s, "both are known", func() bool { return s.loop.Session().Worker(address) != nil && s.loop.Session().Client("c") != nil })
 		closed := make(chan error, 1)
 		go func() { closed <- s.Close(t.Context()) }()
-		eventually(t, s, "the scheduler says that it closes", func() bool { return s.loop.Workers[address].ExpectedExit })
+		eventually(t, s, "the scheduler says that it closes", func() bool { return s.loop.Session().Worker(address).ExpectedExit })
 
 		if in, err := worker.Recv(); err != nil || len(in.Msgs) > 0 {
 			t.Fatalf("registration of the worker: %v, %v", in, err)

@@ -47,7 +47,7 @@ func startShuffle(t *testing.T) *shuffling {
 	f.client = newClient(t, f.Scheduler, "c")
 	f.client.send(&wire.UpdateGraph{Keys: keysOf("out"), Tasks: []wire.TaskDef{noop("in"), noop("shuffle-barrier-s", "in"), noop("out", "shuffle-barrier-s")}})
 	eventually(t, f.Scheduler, "the input runs", func() bool {
-		in, _ := f.loop.Machine.State(wire.StrKey("in"))
+		in, _ := f.loop.Machine().State(wire.StrKey("in"))
 		return in == state.Processing
 	})
 	return f

@@ -76,7 +76,7 @@ func (s *Scheduler) moveStateAside(ctx context.Context) ([]record.Record, error)
 
 // savedPools returns the pools and jobs in a cluster's journal, if that is readable.
 func (s *Scheduler) savedPools(ctx context.Context, directory string) (records []record.Record) {
-	if s.loop.Cluster == nil || !exists(directory) {
+	if s.cluster() == nil || !exists(directory) {
 		return nil
 	}
 

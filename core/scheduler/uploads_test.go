@@ -151,7 +151,7 @@ func TestUploads_DeadProgramDelaysRecoveryOnlyForItsGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := restartWithPlugin(t, submitAsProgram)
 		joinOldWorker(t, s)
-		eventually(t, s, "the end of the recovery", func() bool { return !s.loop.Machine.Recovering() })
+		eventually(t, s, "the end of the recovery", func() bool { return !s.loop.Machine().Recovering() })
 		wantMentions(t, mustRequest(t, s, "uploads"), "disabled")
 	})
 }

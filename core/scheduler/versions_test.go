@@ -75,7 +75,7 @@ func TestOldClientsAndWorkersAreRefused(t *testing.T) {
 		if refusals != 2 {
 			t.Errorf("%d lines of the log say so", refusals)
 		}
-		eventually(t, s, "nobody joined", func() bool { return len(s.loop.Clients)+len(s.loop.Workers) == 0 })
+		eventually(t, s, "nobody joined", func() bool { return s.loop.Session().NumClients()+s.loop.Session().NumWorkers() == 0 })
 	})
 }
 
@@ -133,7 +133,7 @@ func TestPythonClientsOfAClusterOfGoWorkers(t *testing.T) {
 		c := newClient(t, s, "c")
 		for _, key := range keysOf("x", "y") {
 			c.send(&wire.UpdateGraph{Keys: []wire.Key{key}, Tasks: []wire.TaskDef{{Key: key, RunSpec: wire.StringOpaque("pickle")}}})
-			eventually(t, s, "the task waits", func() bool { _, known := s.loop.Machine.State(key); return known })
+			eventually(t, s, "the task waits", func() bool { _, known := s.loop.Machine().State(key); return known })
 		}
 		c.send(&wire.HeartbeatClient{})
 		var warnings []string

@@ -28,12 +28,12 @@ type ConnectedWorker struct {
 // leaves or changes status.
 func (s *Scheduler) Workers(ctx context.Context) (workers []ConnectedWorker, changed <-chan struct{}, err error) {
 	err = s.loop.Read(ctx, func() {
-		changed = s.loop.WorkersChanged.Next()
-		for _, w := range s.loop.Workers {
+		changed = s.loop.PeersChanged()
+		for w := range s.loop.Session().Workers() {
 			workers = append(workers, ConnectedWorker{Name: w.Name, Address: w.Address, Pid: w.Registration.Pid, Ready: w.Status != "init" && w.Status != "",
 				MemoryLimit: int64(w.Registration.MemoryLimit)})
 		}
-		for _, name := range s.loop.PreparingWorkers() {
+		for _, name := range s.loop.Session().PreparingWorkers() {
 			workers = append(workers, ConnectedWorker{Name: name, Preparing: true})
 		}
 	})
@@ -62,8 +62,8 @@ func (s *Scheduler) WorkerExited(e state.WorkerExit) { s.loop.Push(e) }
 // stay open for minutes, stalling its tasks.
 func (s *Scheduler) RemoveWorker(address string) {
 	s.loop.Post(func() {
-		if w := s.loop.Workers[address]; w != nil {
-			s.loop.RemoveWorker(w, "machine lost")
+		if w := s.loop.Session().Worker(address); w != nil {
+			s.loop.Session().RemoveWorker(w, "machine lost")
 		}
 	})
 }
@@ -92,10 +92,10 @@ func (s *Scheduler) SkipRetirement() { s.requests.SkipRetirement.Store(true) }
 func (s *Scheduler) Assigned(ctx context.Context) map[string][]string {
 	tasks := map[string][]string{}
 	err := s.loop.Do(ctx, func() {
-		for address := range s.loop.Workers {
-			keys := s.loop.Machine.Processing(address)
+		for w := range s.loop.Session().Workers() {
+			keys := s.loop.Machine().Processing(w.Address)
 			for _, k := range keys[:min(len(keys), maxAssignedKeys)] {
-				tasks[address] = append(tasks[address], k.String())
+				tasks[w.Address] = append(tasks[w.Address], k.String())
 			}
 		}
 	})

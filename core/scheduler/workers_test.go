@@ -36,7 +36,7 @@ func TestASecondWorkerWithTheAddressOfAConnectedOneIsRefused(t *testing.T) {
 		back.send(finish(next[*wire.ComputeTask](back)))
 		next[*wire.KeyInMemory](c)
 		back.stop()
-		eventually(t, s, "the first worker is gone", func() bool { return len(s.loop.Workers) == 0 })
+		eventually(t, s, "the first worker is gone", func() bool { return s.loop.Session().NumWorkers() == 0 })
 		if _, reply := register(t, s, registration("second")); reply["status"] != "OK" {
 			t.Errorf("the address is free, and the second worker was answered %v", reply)
 		}
@@ -48,7 +48,7 @@ func TestAWorkerTakesTheAddressOfOneThatWasToldToClose(t *testing.T) {
 		const address = "tcp://127.0.0.1:1001"
 		s := start(t, nil)
 		old := newWorker(t, s, address, 1)
-		if err := s.loop.Do(t.Context(), func() { s.loop.Workers[address].ExpectedExit = true }); err != nil {
+		if err := s.loop.Do(t.Context(), func() { s.loop.Session().Worker(address).ExpectedExit = true }); err != nil {
 			t.Fatal(err)
 		}
 		_, reply := register(t, s, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Runtimes: []string{"go"}, ServerID: "new"})

@@ -519,7 +519,7 @@ sections:
   features:
     - name: Heartbeat interval
       status: same
-      tests: core/scheduler/loop.TestHeartbeatsGrowRarerWithMorePeers
+      tests: core/scheduler/session.TestHeartbeatsGrowRarerWithMorePeers
     - name: '`scheduler.worker-ttl`'
       status: same
       tests: core/scheduler/state.TestSilentWorkersAreClosedOnce core/scheduler.TestASilentWorkerIsReplacedByItsNanny

@@ -42,6 +42,7 @@ type batch struct {
 	unsynced  int  // requests that are not on disk yet
 	recovered bool // workers may be running tasks for an earlier scheduler
 	isFeeding bool
+	isWaiting bool // counted in Machine.waiting
 }
 
 // The states of a task, as stored in record.BatchAttempt.

@@ -32,6 +32,7 @@ type Machine struct {
 	last         int64 // highest number so far
 	environments map[string]*environment
 	feeding      []*batch // batches that may have tasks to start
+	waiting      int      // batches whose tasks wait for another batch that can still succeed
 	out          Output
 }
 
@@ -269,6 +270,8 @@ func (m *Machine) update(b *batch) {
 	}
 	blocked := slices.ContainsFunc(b.awaits, func(p *batch) bool { return p.settled })
 	settled := b.cancelled != "" || blocked || b.unfinished() == 0 && len(b.awaits) == 0
+	m.setWaiting(b, !settled && len(b.awaits) > 0 && b.unfinished() > 0)
+
 	succeeded := b.succeeded()
 	if settled == b.settled && !(succeeded && len(b.awaitedBy) > 0) {
 		return
@@ -290,6 +293,16 @@ func (m *Machine) update(b *batch) {
 		}
 		m.update(d)
 	}
+}
+
+func (m *Machine) setWaiting(b *batch, waiting bool) {
+	switch {
+	case waiting && !b.isWaiting:
+		m.waiting++
+	case !waiting && b.isWaiting:
+		m.waiting--
+	}
+	b.isWaiting = waiting
 }
 
 // Expire forgets the batches that settled more than MaxAge ago. A batch stays for as long as

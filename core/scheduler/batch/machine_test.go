@@ -69,6 +69,19 @@ func (r *rig) turn(recovering bool) {
 			r.tasks[d.Key] = e.Items[i]
 		}
 	}
+	r.checkBacklog()
+}
+
+// checkBacklog compares HasBacklog with a count over all batches.
+func (r *rig) checkBacklog() {
+	backlog := 0
+	for _, c := range r.Counts() {
+		backlog += c.Queued + c.Waiting
+	}
+
+	if r.HasBacklog() != (backlog > 0) {
+		r.Fatalf("HasBacklog is %t with a backlog of %d", r.HasBacklog(), backlog)
+	}
 }
 
 func request(name string, tasks int, o Options, after ...string) *SubmitRequest {

@@ -65,6 +65,10 @@ func (m *Machine) Starting() bool {
 	return slices.ContainsFunc(m.feeding, func(b *batch) bool { return b.unfinished() > len(b.active) })
 }
 
+// HasBacklog reports whether some batch will add more tasks to the scheduler. It is called on every
+// tick, so its cost does not depend on the number of settled batches.
+func (m *Machine) HasBacklog() bool { return m.waiting > 0 || m.Starting() }
+
 // nextIndex returns the next task to start. There must be one.
 func (b *batch) nextIndex() int {
 	for {

@@ -23,10 +23,10 @@ func (d *Dashboard) addAPIRoutes(mux *pageMux) {
 	})
 	mux.Handle("GET /api/v1/get_workers", d.jsonPage(func() any { return d.workerList() }))
 	mux.Handle("GET /api/v1/adaptive_target", d.jsonPage(func() any {
-		return message.OrderedMap{{"workers", d.loop.Machine.AdaptiveTarget(0)}}
+		return message.OrderedMap{{"workers", d.loop.Machine().AdaptiveTarget(0)}}
 	}))
 	mux.Handle("GET /api/v1/check_idle", d.jsonPage(func() any {
-		return message.OrderedMap{{"idle_since", d.loop.IdleSince()}}
+		return message.OrderedMap{{"idle_since", d.loop.Session().IdleSince()}}
 	}))
 	mux.HandleFunc("POST /api/v1/remove_program", d.authenticated(d.removeProgram))
 	mux.HandleFunc("POST /api/v1/retire_workers", d.authenticated(d.retireWorkers))
@@ -58,7 +58,7 @@ func isOwnUser(r *http.Request) bool {
 
 func (d *Dashboard) workerList() message.OrderedMap {
 	workers := []any{}
-	for _, w := range d.loop.ListWorkers() {
+	for _, w := range d.loop.Session().ListWorkers() {
 		workers = append(workers, message.OrderedMap{{"name", w.Name}, {"address", w.Address}})
 	}
 	return message.OrderedMap{{"num_workers", len(workers)}, {"workers", workers}}

@@ -116,7 +116,7 @@ func TestPagesCannotBeChangedOrShownInFramesOfOtherSites(t *testing.T) {
 
 func TestPagesHideSecretsInsideOfTexts(t *testing.T) {
 	d, l := newDashboard(t)
-	l.Log.Warn("no connection", "address", "redis://me:swordfish@store/1")
+	l.Log().Warn("no connection", "address", "redis://me:swordfish@store/1")
 	if text := request(t, d, http.MethodGet, "/info/main/logs.html").Body.String(); strings.Contains(text, "swordfish") || !strings.Contains(text, "redis://me:") {
 		t.Error(text)
 	}

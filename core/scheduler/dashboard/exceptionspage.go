@@ -22,7 +22,7 @@ type errorGroup struct {
 func (d *Dashboard) withClients(groups []status.ErrorGroup) (all []errorGroup) {
 	for i := range groups {
 		last := groups[i].Latest[0]
-		all = append(all, errorGroup{groups[i], d.loop.Clients[last.Client] == nil && !batch.IsClient(last.Client), batch.OutputArguments(last)})
+		all = append(all, errorGroup{groups[i], d.loop.Session().Client(last.Client) == nil && !batch.IsClient(last.Client), batch.OutputArguments(last)})
 	}
 	return all
 }
@@ -34,7 +34,7 @@ func (d *Dashboard) exceptionsPage(ctx context.Context, _ pageRequest) (page, er
 	}
 	e, err := d.Errors(ctx, 0)
 	if err == nil {
-		err = d.loop.Read(ctx, func() { data.Groups, data.Erred = d.withClients(e.Groups), d.loop.Machine.Counts()[state.Erred] })
+		err = d.loop.Read(ctx, func() { data.Groups, data.Erred = d.withClients(e.Groups), d.loop.Machine().Counts()[state.Erred] })
 	}
 	return page{"exceptions", "Errors", data}, err
 }
@@ -43,7 +43,7 @@ func (d *Dashboard) exceptionsPage(ctx context.Context, _ pageRequest) (page, er
 // the scheduler still knows.
 func (d *Dashboard) failedTasks(ctx context.Context) (failed []state.FailedTask, err error) {
 	err = d.loop.Read(ctx, func() {
-		m := d.loop.Machine
+		m := d.loop.Machine()
 		failed = m.Failures()
 		listed := make(map[wire.Key]bool, len(failed))
 		for i := range failed {

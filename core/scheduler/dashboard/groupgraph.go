@@ -39,7 +39,7 @@ type taskGroup struct {
 
 // readGroups runs on the loop.
 func readGroups(l *loop.Loop) []state.GroupNode {
-	nodes, batches := l.Machine.GroupNodes(), l.BatchCounts()
+	nodes, batches := l.Machine().GroupNodes(), l.Session().BatchCounts()
 	for i := range nodes {
 		n := &nodes[i]
 		if b, ok := batches[n.Name]; ok { // the state machine holds only a window of a batch
@@ -122,7 +122,7 @@ func (l *live) graphJSON(ctx context.Context, _ *http.Request) (any, error) {
 	if start := time.Now(); !start.Before(l.graphExpires) {
 		var nodes []state.GroupNode
 		var threads int
-		err := l.d.loop.Read(ctx, func() { start, nodes, threads = time.Now(), readGroups(l.d.loop), l.d.loop.Machine.Threads() })
+		err := l.d.loop.Read(ctx, func() { start, nodes, threads = time.Now(), readGroups(l.d.loop), l.d.loop.Machine().Threads() })
 		if err != nil {
 			return nil, err
 		}

@@ -30,7 +30,7 @@ func (d *Dashboard) serveReady(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	running := 0
 	err := d.loop.Read(ctx, func() {
-		for _, worker := range d.loop.Workers {
+		for worker := range d.loop.Session().Workers() {
 			if worker.Status == "running" {
 				running++
 			}

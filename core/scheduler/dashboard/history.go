@@ -23,7 +23,7 @@ func ago(last time.Duration) time.Time {
 func (d *Dashboard) History(ctx context.Context, last time.Duration) (*status.History, error) {
 	h, since := &status.History{Since: d.options.Started}, ago(last)
 	err := d.loop.Read(ctx, func() {
-		all := d.loop.Machine.History()
+		all := d.loop.Machine().History()
 		if start := all.Start(); !start.IsZero() && start.Before(h.Since) {
 			h.Since = start
 		}
@@ -48,7 +48,7 @@ func redactEvents(events []status.Event) []status.Event {
 // or all groups if last is 0.
 func (d *Dashboard) Errors(ctx context.Context, last time.Duration) (*status.Errors, error) {
 	e := new(status.Errors)
-	err := d.loop.Read(ctx, func() { e.Groups = d.loop.Machine.History().Errors(ago(last)) })
+	err := d.loop.Read(ctx, func() { e.Groups = d.loop.Machine().History().Errors(ago(last)) })
 	redactErrors(e.Groups)
 	return e, err
 }
@@ -81,7 +81,7 @@ func sinceLast[T any](read func(context.Context, time.Duration) (T, error)) json
 
 func (d *Dashboard) eventsPage(ctx context.Context, r pageRequest) (page, error) {
 	var events []status.Event
-	err := d.loop.Read(ctx, func() { events = d.loop.Machine.History().Events(time.Time{}) })
+	err := d.loop.Read(ctx, func() { events = d.loop.Machine().History().Events(time.Time{}) })
 	title := "Events"
 	switch r.query.Get("type") {
 	case "deaths":

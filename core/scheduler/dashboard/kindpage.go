@@ -51,7 +51,7 @@ func (d *Dashboard) kindPage(ctx context.Context, r pageRequest) (page, error) {
 
 // readKind returns the page data for a task prefix, or nil if it is unknown.
 func (d *Dashboard) readKind(name string) *kindPage {
-	m := d.loop.Machine
+	m := d.loop.Machine()
 	tasks := taskStatsOf(d.loop)
 	prefixes := prefixStatuses(m, tasks, latestSteps(m, time.Now()), 0, len(tasks.prefixes))
 	i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == name })
@@ -64,7 +64,7 @@ func (d *Dashboard) readKind(name string) *kindPage {
 			data.States = append(data.States, stateCount{s.String(), n})
 		}
 	}
-	if data.Explain = d.loop.ExplainBatch(wire.StrKey(name)); data.Explain == nil && data.Tasks.Unfinished() > 0 {
+	if data.Explain = d.loop.Session().ExplainBatch(wire.StrKey(name)); data.Explain == nil && data.Tasks.Unfinished() > 0 {
 		data.Explain = m.ExplainPrefix(name)
 	}
 	for j := range prefixes {
@@ -79,10 +79,10 @@ func (d *Dashboard) readKind(name string) *kindPage {
 
 func (d *Dashboard) workersOfKind(name string) (rows []workerRuns) {
 	addresses := map[string]string{}
-	for _, w := range d.loop.Workers {
+	for w := range d.loop.Session().Workers() {
 		addresses[w.Name] = w.Address
 	}
-	for _, k := range d.loop.Machine.History().Kinds(time.Time{}) {
+	for _, k := range d.loop.Machine().History().Kinds(time.Time{}) {
 		for i := 0; k.Name == name && i < min(len(k.Workers), maxRows); i++ {
 			rows = append(rows, workerRuns{k.Workers[i], addresses[k.Workers[i].Name]})
 		}

@@ -104,8 +104,8 @@ func (l *live) latest(ctx context.Context) (*sharedSnapshot, error) {
 func (l *live) version(ctx context.Context, now time.Time) (v version, err error) {
 	const afterWork = 5 * time.Second // time for rates to drop to 0 and the diagnosis to catch up
 	err = l.d.loop.Read(ctx, func() {
-		m := l.d.loop.Machine
-		v = version{m.Transitions(), m.History().Changes() + m.History().MemoryChanges(), len(l.d.loop.Clients), now.Sub(m.History().LastWork()) < afterWork}
+		m := l.d.loop.Machine()
+		v = version{m.Transitions(), m.History().Changes() + m.History().MemoryChanges(), l.d.loop.Session().NumClients(), now.Sub(m.History().LastWork()) < afterWork}
 	})
 	return v, err
 }

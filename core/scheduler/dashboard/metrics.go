@@ -18,6 +18,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/sdk/helper/textutil"
@@ -126,7 +127,7 @@ type metricsSnapshot struct {
 	clients    int
 	desired    int            // desired number of workers
 	workers    map[string]int // worker count by Dask worker state
-	totals     loop.Totals
+	totals     session.Totals
 	exits      map[string]int64 // unexpected worker exits by reason
 	tasks      *taskStats
 	cluster    *status.Cluster // excludes task prefixes
@@ -137,21 +138,21 @@ type metricsSnapshot struct {
 
 func (s *metricsSnapshot) read(d *Dashboard) {
 	l := d.loop
-	exits, _ := l.Machine.UnexpectedExits()
+	exits, _ := l.Machine().UnexpectedExits()
 	*s = metricsSnapshot{
 		exits: exits, cluster: d.status(time.Now(), nil, 0),
-		load: l.Load(), clients: len(l.Clients), desired: l.Machine.AdaptiveTarget(0), workers: countWorkers(l), totals: l.Totals,
-		tasks: taskStatsOf(l), stealing: l.Machine.StealingStats(), semaphores: l.CoordinationMachine().Semaphores(),
-		heartbeats: make(map[string]wire.Metrics, len(l.Workers)),
+		load: l.Load(), clients: l.Session().NumClients(), desired: l.Machine().AdaptiveTarget(0), workers: countWorkers(l), totals: l.Session().Totals(),
+		tasks: taskStatsOf(l), stealing: l.Machine().StealingStats(), semaphores: l.Session().CoordinationMachine().Semaphores(),
+		heartbeats: make(map[string]wire.Metrics, l.Session().NumWorkers()),
 	}
-	for _, w := range l.Workers {
+	for w := range l.Session().Workers() {
 		s.heartbeats[w.Name] = w.Metrics
 	}
 }
 
 func countWorkers(l *loop.Loop) map[string]int {
 	n := map[string]int{}
-	for _, w := range l.Workers {
+	for w := range l.Session().Workers() {
 		switch w.Status {
 		case "running":
 			n["partially_saturated"]++
@@ -161,7 +162,7 @@ func countWorkers(l *loop.Loop) map[string]int {
 			n["retiring"]++
 		}
 	}
-	idle, saturated := l.Machine.Idle(), l.Machine.Saturated()
+	idle, saturated := l.Machine().Idle(), l.Machine().Saturated()
 	// A worker with many very short tasks can be both idle and saturated. Count it as idle.
 	saturated = slices.DeleteFunc(saturated, func(address string) bool { return slices.Contains(idle, address) })
 	n["idle"], n["saturated"] = len(idle), len(saturated)

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -22,7 +22,7 @@ type pluginPage struct {
 
 // classWithPage returns the name of w's worker class if the class provides a page, or ""
 // otherwise.
-func classWithPage(w *loop.Worker) string {
+func classWithPage(w *session.Worker) string {
 	if _, has := w.Registration.Extra.Field(wire.WorkerPage); !has {
 		return ""
 	}
@@ -33,9 +33,9 @@ func classWithPage(w *loop.Worker) string {
 // pluginsWithPages returns the names of the plugins to link in the page header. Worker
 // classes are omitted if the scheduler is unresponsive.
 func (d *Dashboard) pluginsWithPages(ctx context.Context) []string {
-	names := slices.Collect(maps.Keys(d.loop.SchedulerPlugins.Pagers()))
+	names := slices.Collect(maps.Keys(d.loop.Plugins().Pagers()))
 	_ = d.loop.Read(ctx, func() {
-		for _, w := range d.loop.Workers {
+		for w := range d.loop.Session().Workers() {
 			if name := classWithPage(w); name != "" {
 				names = append(names, name)
 			}
@@ -48,7 +48,7 @@ func (d *Dashboard) pluginsWithPages(ctx context.Context) []string {
 func (d *Dashboard) pluginPage(ctx context.Context, r pageRequest) (page, error) {
 	data := pluginPage{Name: r.name, Workers: choice{Name: "worker", Label: "Worker"}}
 	var html string
-	if p := d.loop.SchedulerPlugins.Pagers()[r.name]; p != nil {
+	if p := d.loop.Plugins().Pagers()[r.name]; p != nil {
 		html, data.Error = hook.CallPage(ctx, p.Page)
 	} else {
 		address, err := d.chooseWorker(ctx, &data, r.query.Get("worker"))

@@ -81,7 +81,7 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 		for _, w := range workersByName(d.loop) {
 			workers.add(w.Address, "worker "+w.Name, worker)
 		}
-		for _, p := range d.loop.Machine.Prefixes() {
+		for _, p := range d.loop.Machine().Prefixes() {
 			if p.Name != history.Others { // workers know only the real names
 				keys.add(p.Name, p.Name, key)
 			}
@@ -114,7 +114,7 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 func (d *Dashboard) colourProfile(ctx context.Context, calls []profiledCall, prefix string) error {
 	return d.loop.Read(ctx, func() {
 		for i := range calls {
-			colour := d.loop.Machine.History().Colour(cmp.Or(prefix, calls[i].Name))
+			colour := d.loop.Machine().History().Colour(cmp.Or(prefix, calls[i].Name))
 			calls[i].Style += template.CSS(fmt.Sprintf(";--colour:var(--kind-%d)", colour)) //nolint:gosec // numbers only
 		}
 	})

@@ -22,7 +22,7 @@ type programsPage struct {
 func (d *Dashboard) programsPage(ctx context.Context, _ pageRequest) (p page, err error) {
 	var data programsPage
 	if data.Programs, err = d.requests.Programs(ctx); err == nil {
-		err = d.loop.Read(ctx, func() { data.Clients, data.Loads = d.clients(), d.loop.Machine.ProgramLoads() })
+		err = d.loop.Read(ctx, func() { data.Clients, data.Loads = d.clients(), d.loop.Machine().ProgramLoads() })
 	}
 	return page{"programs", "Programs", data}, err
 }
@@ -30,7 +30,7 @@ func (d *Dashboard) programsPage(ctx context.Context, _ pageRequest) (p page, er
 // clients returns the real client processes, excluding pseudo-clients such as queues. It
 // must be called on the loop.
 func (d *Dashboard) clients() []state.ClientInfo {
-	return slices.DeleteFunc(d.loop.Machine.Clients(), func(c state.ClientInfo) bool { return d.loop.Clients[c.ID] == nil })
+	return slices.DeleteFunc(d.loop.Machine().Clients(), func(c state.ClientInfo) bool { return d.loop.Session().Client(c.ID) == nil })
 }
 
 // programsJSON serves the list of programs as JSON.

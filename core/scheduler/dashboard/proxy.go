@@ -11,7 +11,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
-	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/sdk/comm"
 )
 
@@ -22,7 +22,7 @@ var toWorkers = &http.Transport{
 
 // workerDashboard returns the host and port of a worker's own dashboard, or zero values
 // if it has none.
-func workerDashboard(w *loop.Worker) (host string, port int) {
+func workerDashboard(w *session.Worker) (host string, port int) {
 	service, ok := w.Registration.Services.Field("dashboard")
 	if !ok {
 		return "", 0
@@ -39,7 +39,7 @@ func workerDashboard(w *loop.Worker) (host string, port int) {
 }
 
 // proxyLink returns the path at which a worker's dashboard is proxied, or "" if it has none.
-func proxyLink(w *loop.Worker) string {
+func proxyLink(w *session.Worker) string {
 	host, port := workerDashboard(w)
 	if port == 0 {
 		return ""
@@ -55,7 +55,7 @@ func (d *Dashboard) serveWorkerDashboard(w http.ResponseWriter, r *http.Request)
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
 	err := d.loop.Read(ctx, func() {
-		for _, worker := range d.loop.Workers {
+		for worker := range d.loop.Session().Workers() {
 			host, port := workerDashboard(worker)
 			known = known || port != 0 && net.JoinHostPort(host, strconv.Itoa(port)) == target
 		}

@@ -86,7 +86,7 @@ func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
 	var runs streamRuns
 	var s *status.Cluster
 	err = d.loop.Read(ctx, func() {
-		m := d.loop.Machine
+		m := d.loop.Machine()
 		p.To = time.Now()
 		steps = m.Timeline(p.From, p.To)
 		memory, _ = m.History().MemorySteps(p.From.Unix(), p.To.Unix()+1)
@@ -144,14 +144,14 @@ func (d *Dashboard) limitRuns(s *streamRuns, since time.Time, recorded []state.F
 		run := &history.Run{Key: r.Key, Kind: history.KindName(r.Key.Prefix()), Phases: r.StartStops, Failed: r.Erred}
 		s.ended = append(s.ended, history.NewStreamRun(r.At, w, run))
 	}
-	s.readColours(d.loop.Machine)
+	s.readColours(d.loop.Machine())
 }
 
 // bandwidths returns transfer rates: the cluster average, the rate to each worker, and
 // each worker's own measurements by sender and result type.
 func bandwidths(l *loop.Loop) []fact {
 	perSecond := func(bytes float64) string { return digits.Bytes(int64(bytes)) + "/s" }
-	facts := []fact{{"all workers", perSecond(l.Machine.Bandwidth())}}
+	facts := []fact{{"all workers", perSecond(l.Machine().Bandwidth())}}
 	for _, w := range workersByName(l) {
 		if w.Metrics.Bandwidth >= 1 {
 			facts = append(facts, fact{"to worker " + w.Name, perSecond(w.Metrics.Bandwidth)})

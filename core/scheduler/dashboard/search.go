@@ -61,7 +61,7 @@ func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error)
 	var keys []wire.Key
 	err := d.loop.Read(ctx, func() {
 		d.searchNames(s, kinds, workers, programs)
-		keys = rememberedKeys(d.loop.Machine)
+		keys = rememberedKeys(d.loop.Machine())
 	})
 	if err != nil {
 		return page{}, err
@@ -83,7 +83,7 @@ func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error)
 }
 
 func (d *Dashboard) searchNames(s *search, kinds, workers, programs *searchResults) {
-	m := d.loop.Machine
+	m := d.loop.Machine()
 	for _, p := range m.Prefixes() {
 		s.offer(kinds, status.Part{Text: p.Name, Page: diagnosis.KindPage(p.Name)}, p.Name)
 	}

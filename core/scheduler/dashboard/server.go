@@ -132,7 +132,7 @@ func (d *Dashboard) Start(ctx context.Context, address string, scheduler ...http
 	}
 	d.serving.Go(func() {
 		if err := d.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			d.loop.Log.Warn("dashboard server failed", "error", err)
+			d.loop.Log().Warn("dashboard server failed", "error", err)
 		}
 	})
 	return nil
@@ -199,7 +199,7 @@ func (d *Dashboard) listen(ctx context.Context, address string) (net.Listener, e
 	if err != nil {
 		return nil, fmt.Errorf("scheduler: dashboard address %s: %w", address, inUse)
 	}
-	d.loop.Log.Warn("dashboard address already in use, using another port", "wanted", address, "used", listener.Addr().String())
+	d.loop.Log().Warn("dashboard address already in use, using another port", "wanted", address, "used", listener.Addr().String())
 	return listener, nil
 }
 
@@ -250,7 +250,7 @@ func (d *Dashboard) Link(host string) string {
 	}
 	link, err := s.Link(d.options.Link)
 	if err != nil { // an environment variable was unset after startup
-		d.loop.Log.Warn("failed to build dashboard link", "error", err)
+		d.loop.Log().Warn("failed to build dashboard link", "error", err)
 	}
 	return link
 }

@@ -19,7 +19,7 @@ func TestAnotherPortIsUsedWhenTheFirstIsTaken(t *testing.T) {
 	if link := d.Link(""); link == "" || strings.Contains(link, l.Addr().String()) || d.Port() == 0 {
 		t.Errorf("link %q", link)
 	}
-	if lines := loop.Log.Lines(); len(lines) != 1 || !strings.Contains(lines[0], "dashboard address already in use") {
+	if lines := loop.Log().Lines(); len(lines) != 1 || !strings.Contains(lines[0], "dashboard address already in use") {
 		t.Errorf("logged %q", lines)
 	}
 	if err := d.Close(t.Context()); err != nil {

@@ -62,10 +62,10 @@ func (d *Dashboard) newSnapshot(ctx context.Context, n uint64) (*snapshot, error
 	now := time.Now()
 	err := d.loop.Read(ctx, func() {
 		now = time.Now()
-		steps = latestSteps(d.loop.Machine, now)
-		memory = latestMemory(d.loop.Machine, steps, now)
+		steps = latestSteps(d.loop.Machine(), now)
+		memory = latestMemory(d.loop.Machine(), steps, now)
 		s.Cluster = d.status(now, steps, maxSnapshotPrefixes)
-		runs.read(d.loop.Machine, n, maxNewRuns, now)
+		runs.read(d.loop.Machine(), n, maxNewRuns, now)
 		s.took = time.Since(now)
 	})
 	if err != nil {
@@ -142,7 +142,7 @@ func unixSeconds(t time.Time) float64 { return float64(t.UnixMicro()) / 1e6 }
 // latestRuns returns up to limit runs, skipping the first n.
 func (d *Dashboard) latestRuns(ctx context.Context, n uint64, limit int) (taskStream, error) {
 	var runs streamRuns
-	err := d.loop.Read(ctx, func() { runs.read(d.loop.Machine, n, limit, time.Now()) })
+	err := d.loop.Read(ctx, func() { runs.read(d.loop.Machine(), n, limit, time.Now()) })
 	return runs.describe(), err
 }
 

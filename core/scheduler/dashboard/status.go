@@ -9,6 +9,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/diagnosis"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
@@ -31,7 +32,7 @@ func (d *Dashboard) Status(ctx context.Context) (s *status.Cluster, err error) {
 	pools := status.NewPools(d.requests.Pools())
 	err = d.loop.Read(ctx, func() {
 		now := time.Now()
-		s = d.status(now, latestSteps(d.loop.Machine, now), maxPrefixes)
+		s = d.status(now, latestSteps(d.loop.Machine(), now), maxPrefixes)
 		s.Pools = pools
 	})
 	return s, err
@@ -40,15 +41,15 @@ func (d *Dashboard) Status(ctx context.Context) (s *status.Cluster, err error) {
 // status builds the cluster status, including a diagnosis of the most recent work. It
 // must be called on the loop.
 func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *status.Cluster {
-	m := d.loop.Machine
+	m := d.loop.Machine()
 	load, tasks := d.loop.Load(), taskStatsOf(d.loop)
 	s := &status.Cluster{
 		Address: d.options.Address(), Version: d.options.Version, TimeSeconds: message.UnixSeconds(now), Uptime: now.Sub(d.options.Started).Seconds(),
-		Clients: len(d.loop.Clients), Saturation: load.Saturation, LongestTurn: load.Longest.Seconds(),
+		Clients: d.loop.Session().NumClients(), Saturation: load.Saturation, LongestTurn: load.Longest.Seconds(),
 		ResultBytes: tasks.bytes, Finished: tasks.finished, Tasks: tasks.states, TasksPerSecond: runsPerSecond(steps, now),
 		Workers: workerStatuses(d.loop, now), Exits: exitsOf(d.loop, now), Events: latestEvents(m.History().Events(time.Time{})),
 	}
-	s.Journal, s.Batches = journalStatus(d.loop, now), d.loop.BatchOverview()
+	s.Journal, s.Batches = journalStatus(d.loop, now), d.loop.Session().BatchOverview()
 	s.Dashboard = d.Link(message.Host(s.Address))
 	for i := range s.Workers {
 		s.Threads += s.Workers[i].Threads
@@ -57,18 +58,18 @@ func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *s
 	setWork(s, m, tasks, now)
 	s.Programs = m.ProgramLoads()
 	found := diagnosis.Latest(m, now)
-	found.Reasons = slices.Concat(d.loop.BatchProblems(), found.Reasons, d.loop.UploadReasons())
+	found.Reasons = slices.Concat(d.loop.Session().BatchProblems(), found.Reasons, d.loop.Session().UploadReasons())
 	setDiagnosis(s, found)
 	return s
 }
 
 // journalStatus returns nil if the scheduler has no journal.
 func journalStatus(l *loop.Loop, now time.Time) *status.Journal {
-	if l.Journal == nil {
+	if l.Journal() == nil {
 		return nil
 	}
-	s := l.Journal.Status()
-	j := &status.Journal{Directory: s.Directory, Bytes: s.Bytes, Problem: s.Problem, AbsentWorkers: append([]string{}, l.Machine.AbsentWorkers()...)}
+	s := l.Journal().Status()
+	j := &status.Journal{Directory: s.Directory, Bytes: s.Bytes, Problem: s.Problem, AbsentWorkers: append([]string{}, l.Machine().AbsentWorkers()...)}
 	if s.Problem != "" {
 		j.ProblemSeconds = max(now.Sub(s.Since), 0).Seconds()
 	}
@@ -117,11 +118,11 @@ func latestEvents(all []status.Event) []status.Event {
 
 // workerStatuses returns the status of each worker, ordered as in workersByName.
 func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
-	workers, usual := []status.Worker{}, loop.UsualSilence(len(l.Workers))
+	workers, usual := []status.Worker{}, session.UsualSilence(l.Session().NumWorkers())
 	for _, w := range workersByName(l) {
-		info, _ := l.Machine.Worker(w.Address)
-		silent := max(0, now.Sub(time.Unix(0, w.LastSeen.Load())))
-		restarts := l.Machine.RestartsOf(w.Address)
+		info, _ := l.Machine().Worker(w.Address)
+		silent := max(0, now.Sub(w.LastSeen()))
+		restarts := l.Machine().RestartsOf(w.Address)
 		class, version := w.Class()
 		workers = append(workers, status.Worker{
 			Address: w.Address, Name: w.Name, Status: w.Status, Class: class, ClassVersion: version, Threads: w.Registration.NThreads,
@@ -140,7 +141,7 @@ func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
 // exitsOf returns the unexpected worker exits, including workers that were not
 // restarted.
 func exitsOf(l *loop.Loop, now time.Time) status.Exits {
-	reasons, latest := l.Machine.UnexpectedExits()
+	reasons, latest := l.Machine().UnexpectedExits()
 	exits := status.Exits{Latest: make([]status.Exit, len(latest))}
 	for _, n := range reasons {
 		exits.Count += int(n)
@@ -160,9 +161,9 @@ func newExit(e *state.WorkerEnd, now time.Time) *status.Exit {
 	}
 }
 
-func workersByName(l *loop.Loop) []*loop.Worker {
-	workers := l.ListWorkers()
-	slices.SortStableFunc(workers, func(a, b *loop.Worker) int { return compareNames(a.Name, b.Name) })
+func workersByName(l *loop.Loop) []*session.Worker {
+	workers := l.Session().ListWorkers()
+	slices.SortStableFunc(workers, func(a, b *session.Worker) int { return compareNames(a.Name, b.Name) })
 	return workers
 }
 
@@ -174,7 +175,7 @@ func countsOf(l *loop.Loop) message.OrderedMap {
 	tasks := taskStatsOf(l)
 	hosts := map[string]bool{}
 	cores := 0
-	for _, w := range l.Workers {
+	for w := range l.Session().Workers() {
 		hosts[message.Host(w.Address)] = true
 		cores += w.Registration.NThreads
 	}
@@ -183,11 +184,11 @@ func countsOf(l *loop.Loop) message.OrderedMap {
 		total += n
 	}
 	return message.OrderedMap{
-		{"bytes", tasks.bytes}, {"clients", len(l.Clients)}, {"cores", cores}, {"erred", tasks.states["erred"]},
-		{"hosts", len(hosts)}, {"idle", len(l.Machine.Idle())}, {"memory", tasks.states["memory"]},
+		{"bytes", tasks.bytes}, {"clients", l.Session().NumClients()}, {"cores", cores}, {"erred", tasks.states["erred"]},
+		{"hosts", len(hosts)}, {"idle", len(l.Machine().Idle())}, {"memory", tasks.states["memory"]},
 		{"processing", tasks.states["processing"]}, {"released", tasks.states["released"]},
-		{"saturated", len(l.Machine.Saturated())}, {"tasks", total}, {"unrunnable", tasks.states["no-worker"]},
-		{"waiting", tasks.states["waiting"]}, {"queued", tasks.states["queued"]}, {"waiting_data", l.Machine.CountNeeded()},
-		{"workers", len(l.Workers)}, {"desired_workers", l.Machine.AdaptiveTarget(0)},
+		{"saturated", len(l.Machine().Saturated())}, {"tasks", total}, {"unrunnable", tasks.states["no-worker"]},
+		{"waiting", tasks.states["waiting"]}, {"queued", tasks.states["queued"]}, {"waiting_data", l.Machine().CountNeeded()},
+		{"workers", l.Session().NumWorkers()}, {"desired_workers", l.Machine().AdaptiveTarget(0)},
 	}
 }

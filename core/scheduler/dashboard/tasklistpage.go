@@ -32,7 +32,7 @@ func (d *Dashboard) taskListPage(ctx context.Context, r pageRequest) (page, erro
 	title := []string{"Tasks"}
 	err := d.loop.Read(ctx, func() {
 		var keys []wire.Key
-		keys, data.Count = d.loop.Machine.FindTasks(data.Filter, maxTaskRows)
+		keys, data.Count = d.loop.Machine().FindTasks(data.Filter, maxTaskRows)
 		if data.Filter.Worker == "" {
 			data.InBatches = max(taskStatsOf(d.loop).count(data.Filter)-data.Count, 0)
 		}
@@ -40,7 +40,7 @@ func (d *Dashboard) taskListPage(ctx context.Context, r pageRequest) (page, erro
 			data.Rows = append(data.Rows, d.taskRow(k))
 		}
 		if len(keys) > 0 && data.Rows[0].Bytes < 0 {
-			data.Explain = d.loop.Machine.Explain(keys[0])
+			data.Explain = d.loop.Machine().Explain(keys[0])
 		}
 		for _, part := range [][2]string{{"with prefix", data.Filter.Prefix}, {"in state", data.Filter.State}, {"on worker", d.workerPart(data.Filter.Worker).Text}} {
 			if part[1] != "" {
@@ -52,7 +52,7 @@ func (d *Dashboard) taskListPage(ctx context.Context, r pageRequest) (page, erro
 }
 
 func (d *Dashboard) taskRow(k wire.Key) taskRow {
-	t, _ := d.loop.Machine.TaskSummary(k)
+	t, _ := d.loop.Machine().TaskSummary(k)
 	row := taskRow{Key: k.Short(), State: t.State.String(), Bytes: -1}
 	if t.State == state.Memory {
 		row.Bytes = max(t.Nbytes, 0)
@@ -70,7 +70,7 @@ func (d *Dashboard) taskRow(k wire.Key) taskRow {
 // workerPart returns a link to a worker, labeled with its name if that is still known. It
 // must be called on the loop.
 func (d *Dashboard) workerPart(address string) status.Part {
-	if w := d.loop.Workers[address]; w != nil {
+	if w := d.loop.Session().Worker(address); w != nil {
 		return status.WorkerPart(w.Name, address)
 	}
 	return status.WorkerPart(address, address)

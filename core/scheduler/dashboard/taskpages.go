@@ -47,8 +47,8 @@ func (d *Dashboard) taskPage(ctx context.Context, r pageRequest) (page, error) {
 	var groups []status.ErrorGroup
 	err = d.loop.Read(ctx, func() {
 		d.readTask(&data, key)
-		runs, _ = d.loop.Machine.History().Stream(0, history.StreamLength)
-		groups = d.loop.Machine.History().Errors(time.Time{})
+		runs, _ = d.loop.Machine().History().Stream(0, history.StreamLength)
+		groups = d.loop.Machine().History().Errors(time.Time{})
 	})
 	data.addPast(runs, redactErrors(groups))
 	if err == nil && data.Kind == "" {
@@ -59,7 +59,7 @@ func (d *Dashboard) taskPage(ctx context.Context, r pageRequest) (page, error) {
 
 // readTask fills in the scheduler's record of a task or of its failure.
 func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
-	m := d.loop.Machine
+	m := d.loop.Machine()
 	var workers []string
 	if t, known := m.Task(key); known {
 		data.setTask(&t)
@@ -74,7 +74,7 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 		if f.Key != key {
 			data.Blame = f.Key.Short()
 		}
-	} else if !strings.Contains(data.Key, "#") || d.loop.ExplainBatch(key) == nil { // a batch remembers all of its tasks
+	} else if !strings.Contains(data.Key, "#") || d.loop.Session().ExplainBatch(key) == nil { // a batch remembers all of its tasks
 		return
 	}
 	for _, address := range workers {
@@ -84,7 +84,7 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 		}
 		data.Workers = append(data.Workers, link)
 	}
-	data.Kind, data.Explain, data.Story = history.KindName(key.Prefix()), d.loop.Explain(key), m.Story(key)
+	data.Kind, data.Explain, data.Story = history.KindName(key.Prefix()), d.loop.Session().Explain(key), m.Story(key)
 }
 
 // addPast fills in the task's history, which is available even after the task is forgotten.
@@ -147,7 +147,7 @@ func (d *Dashboard) taskStackPage(ctx context.Context, r pageRequest) (page, err
 		return page{}, err
 	}
 	known := false
-	err = d.loop.Read(ctx, func() { _, known = d.loop.Machine.State(key) })
+	err = d.loop.Read(ctx, func() { _, known = d.loop.Machine().State(key) })
 	if err == nil && !known {
 		err = noTask(key.Short())
 	}

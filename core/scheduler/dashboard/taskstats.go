@@ -39,7 +39,7 @@ type prefixStats struct {
 
 // taskStatsOf includes the tasks of batches, of which the state machine holds only a window.
 func taskStatsOf(l *loop.Loop) *taskStats {
-	m, batches := l.Machine, l.BatchCounts()
+	m, batches := l.Machine(), l.Session().BatchCounts()
 	counts := m.Counts()
 	for _, b := range batches {
 		counts[state.Queued] += b.Queued

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/units/digits"
@@ -27,7 +27,7 @@ func (d *Dashboard) schedulerLogPage(context.Context, pageRequest) (page, error)
 
 // logLines returns the scheduler's log lines since the given time, newest first.
 func (d *Dashboard) logLines(since time.Time) (lines []LogLine) {
-	for _, line := range d.loop.Log.Newest(0) {
+	for _, line := range d.loop.Log().Newest(0) {
 		if line.Time.Before(since) {
 			break
 		}
@@ -69,7 +69,7 @@ func (d *Dashboard) workerPage(ctx context.Context, r pageRequest) (page, error)
 	data := workerPage{Address: r.name}
 	err := d.loop.Read(ctx, func() {
 		d.readWorker(&data)
-		data.addPast(d.loop.Machine.History())
+		data.addPast(d.loop.Machine().History())
 	})
 	if err == nil && data.Name == "" {
 		err = noWorker(r.name)
@@ -78,7 +78,7 @@ func (d *Dashboard) workerPage(ctx context.Context, r pageRequest) (page, error)
 }
 
 func (d *Dashboard) readWorker(p *workerPage) {
-	w, m := d.loop.Workers[p.Address], d.loop.Machine
+	w, m := d.loop.Session().Worker(p.Address), d.loop.Machine()
 	if w == nil {
 		return
 	}
@@ -115,7 +115,7 @@ func (p *workerPage) addPast(h *history.History) {
 	}
 }
 
-func workerFacts(w *loop.Worker, info *state.WorkerInfo) []fact {
+func workerFacts(w *session.Worker, info *state.WorkerInfo) []fact {
 	var resources []string
 	for _, name := range slices.Sorted(maps.Keys(info.Resources)) {
 		resources = append(resources, fmt.Sprintf("%s %g of %g used", name, info.Used[name], info.Resources[name]))
@@ -141,8 +141,8 @@ func (d *Dashboard) workerStacksPage(ctx context.Context, r pageRequest) (page, 
 	address, known := r.name, false
 	var keys []wire.Key
 	err := d.loop.Read(ctx, func() {
-		if _, known = d.loop.Machine.Worker(address); known {
-			keys = d.loop.Machine.Processing(address)
+		if _, known = d.loop.Machine().Worker(address); known {
+			keys = d.loop.Machine().Processing(address)
 		}
 	})
 	if err == nil && !known {

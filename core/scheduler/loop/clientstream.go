@@ -5,13 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
-	"sync/atomic"
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/graph"
@@ -23,34 +23,31 @@ import (
 // ServeClient registers a client and reads its stream until the stream closes.
 func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	if refusal := cmp.Or(l.refuseRelease("client", m.Versions), refuseLongName("client name", m.Client)); refusal != "" {
-		l.Log.Warn("client rejected", "client", loggedName(m.Client), "address", c.NetConn().RemoteAddr(), "reason", refusal)
+		l.log.Warn("client rejected", "client", loggedName(m.Client), "address", c.NetConn().RemoteAddr(), "reason", refusal)
 		if err := c.SendBatch([]wire.Msg{&wire.StreamStart{Error: refusal}}); err != nil {
-			l.Log.Debug("client disconnected during registration", "client", m.Client, "error", err)
+			l.log.Debug("client disconnected during registration", "client", m.Client, "error", err)
 		}
 		return
 	}
-	seen := new(atomic.Int64)
-	seen.Store(time.Now().UnixNano())
+
 	// Add the client before replying, since its next requests arrive on other connections.
 	var onWorkers []wire.Opaque
 	var uploadsGate gate
-	r := &clientReader{l: l, conn: c, id: m.Client}
+	r := &clientReader{l: l, conn: c, id: m.Client, link: &clientLink{link: link{l: l, conn: c}}}
 	ended := make(chan struct{})
 	defer func() {
 		r.awaitPrevious()
 		close(ended)
 	}()
 	err := l.Do(l.ctx, func() {
-		r.returns = l.Clients[m.Client] != nil
-		client := l.addClient(m, c)
-		client.lastSeen, onWorkers = seen, l.workerVersions()
-		r.client, r.previous, client.reading = client, client.reading, ended
-		uploadsGate = l.programs
+		r.register(m, ended)
+		onWorkers = l.workerVersions()
+		uploadsGate = l.programGate
 	})
 	if err != nil {
 		return
 	}
-	start := &wire.StreamStart{Epoch: l.Epoch, Lost: l.Incomplete}
+	start := &wire.StreamStart{Epoch: l.session.Epoch(), Lost: l.session.Incomplete()}
 	if !r.returns && !m.Versions.IsNil() { // a client that returns has been warned, and must not be delayed
 		start.Warning = l.warnOfVersions(c.Peer(), m.Versions, onWorkers)
 		// That can take seconds. If the scheduler has begun to restart since, it can no longer
@@ -61,8 +58,8 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	}
 	// Dask requires the first batch to contain exactly one message, so bypass the stream.
 	if err := c.SendBatch([]wire.Msg{start}); err != nil {
-		l.Log.Debug("client disconnected during registration", "client", m.Client, "error", err)
-		l.Post(func() { l.clientDisconnected(m.Client, c, false) })
+		l.log.Debug("client disconnected during registration", "client", m.Client, "error", err)
+		l.Post(func() { r.disconnected(false) })
 		return
 	}
 	if c.Peer().GDask == 0 { // a Python client reads nothing while its program holds the GIL
@@ -71,16 +68,16 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	r.stream = wire.NewStream(c)
 	defer r.stream.Abort()
 	l.Post(func() {
-		if client := l.Clients[m.Client]; client != nil && client.Conn == c {
-			client.out.attach(r.stream)
-			l.WorkersChanged.Notify()
+		if r.isCurrent() {
+			r.link.out.attach(r.stream)
+			l.peersChanged.Notify()
 		}
 	})
-	if r.client.isProgram() { // a plugin's setup may be waiting for its worker's client
+	if r.client.IsProgram() { // a plugin's setup may be waiting for its worker's client
 		l.pass(uploadsGate)
 	}
-	closed := l.readClient(r, seen)
-	l.Post(func() { l.clientDisconnected(m.Client, c, closed) })
+	closed := l.readClient(r)
+	l.Post(func() { r.disconnected(closed) })
 }
 
 // pythonWriteTimeout is effectively unlimited, since Dask never drops a client that is busy.
@@ -92,22 +89,42 @@ type clientReader struct {
 	conn   *wire.Conn
 	stream *wire.Stream
 	id     string
-	client *Client // owned by the loop
+	client *session.Client // owned by the loop
+	link   *clientLink     // owned by the loop
 	items  []item
 	closed bool // the client closed its stream
 	resumedReader
 }
 
+// register adds the client to the session. The caller must close done once it has read the whole
+// connection. It must be called on the loop.
+func (r *clientReader) register(m *wire.RegisterClient, done <-chan struct{}) {
+	l := r.l
+	r.returns = l.session.Client(r.id) != nil
+	r.client = l.session.AddClient(m, originOf(r.conn), r.link)
+	r.link.client = r.client
+
+	r.previous = l.clientReaders[r.id]
+	l.clientReaders[r.id] = done
+}
+
+// disconnected reports the end of the connection. It must be called on the loop.
+func (r *clientReader) disconnected(closed bool) {
+	r.link.out.drop()
+	r.l.session.ClientDisconnected(r.client, r.link, closed)
+	r.l.peersChanged.Notify()
+}
+
 // readClient reads a client's stream until it closes. It reports whether the client
 // closed it deliberately.
-func (l *Loop) readClient(r *clientReader, lastSeen *atomic.Int64) (closed bool) {
+func (l *Loop) readClient(r *clientReader) (closed bool) {
 	for {
 		in, err := r.conn.Recv()
 		if err != nil {
 			l.LogDisconnect(r.conn.NetConn(), err)
 			return false
 		}
-		lastSeen.Store(time.Now().UnixNano())
+		r.client.SetLastSeen(time.Now())
 		for _, m := range in.Msgs {
 			r.handle(m)
 			r.count(m)
@@ -135,7 +152,7 @@ func (r *clientReader) do(fn func())        { r.items = append(r.items, item{fn:
 
 // isCurrent reports whether the client still uses this connection. A reply to a heartbeat
 // or a resume request would be misread on a later one. It must be called on the loop.
-func (r *clientReader) isCurrent() bool { return r.client.Conn == r.conn }
+func (r *clientReader) isCurrent() bool { return r.client.Link() == r.link }
 
 // clientOr returns the client ID named in a message, defaulting to the sender's.
 func (r *clientReader) clientOr(id string) string {
@@ -160,21 +177,21 @@ func (r *clientReader) handle(m wire.Msg) {
 		r.apply(state.ReportKey{Client: r.id, Key: m.Key})
 	case *wire.HeartbeatClient:
 		r.do(func() {
-			l.AfterSync(false, func() { // the reply acknowledges the earlier messages
+			l.session.AfterSync(func() { // the reply acknowledges the earlier messages
 				if r.isCurrent() {
-					l.toClient(r.id, r.nextHeartbeat())
+					l.session.SendToClient(r.id, r.nextHeartbeat())
 				}
 			})
 		})
 	case *wire.SubscribeTopic:
 		r.do(func() {
-			if l.Clients[r.id] != nil { // a removed client's subscription would never be cleaned up
-				l.Topics.subscribe(m.Topic, r.id)
-				l.warnOfDisabledUploads(l.Clients[r.id], m.Topic)
+			if l.session.Client(r.id) != nil { // a removed client's subscription would never be cleaned up
+				l.topics.subscribe(m.Topic, r.id)
+				l.session.WarnOfDisabledUploads(l.session.Client(r.id), m.Topic)
 			}
 		})
 	case *wire.UnsubscribeTopic:
-		r.do(func() { l.Topics.unsubscribe(m.Topic, r.id) })
+		r.do(func() { l.topics.unsubscribe(m.Topic, r.id) })
 	case *wire.LogEvent:
 		msg := message.Clone(m.Msg)
 		r.do(func() { l.RecordEventIn(m.Topic, msg) })
@@ -191,9 +208,9 @@ func (r *clientReader) handle(m wire.Msg) {
 
 // handleUntyped handles messages that have no Go type.
 func (r *clientReader) handleUntyped(m wire.Msg) {
-	if u, ok := m.(*wire.UnknownMsg); ok && r.l.Requests.HandlesOnStream(u.Name) {
+	if u, ok := m.(*wire.UnknownMsg); ok && r.l.requests.HandlesOnStream(u.Name) {
 		r.push() // the handler must see the effects of earlier messages
-		r.l.Requests.HandleOnStream("client", r.id, u)
+		r.l.requests.HandleOnStream("client", r.id, u)
 		return
 	}
 	req, err := message.ParseFields(m)
@@ -201,7 +218,7 @@ func (r *clientReader) handleUntyped(m wire.Msg) {
 		err = r.handleFields(req)
 	}
 	if err != nil {
-		r.l.Log.Warn("invalid message from client", "client", r.id, "op", m.Op(), "error", err)
+		r.l.log.Warn("invalid message from client", "client", r.id, "op", m.Op(), "error", err)
 	}
 }
 
@@ -210,11 +227,11 @@ func (r *clientReader) handleFields(req *message.Fields) error {
 	switch req.Operation {
 	case "publish_flush_batched_send":
 		// Go through the loop so that all earlier messages have been applied.
-		r.do(func() { l.Requests.StreamReached(string(req.Raw("uid"))) })
+		r.do(func() { l.requests.StreamReached(string(req.Raw("uid"))) })
 	case "send-small-results":
 		r.do(func() {
-			if c := l.Clients[r.id]; c != nil {
-				c.smallResults = true
+			if c := l.session.Client(r.id); c != nil {
+				c.SmallResults = true
 			}
 		})
 	case "update-data":
@@ -226,7 +243,7 @@ func (r *clientReader) handleFields(req *message.Fields) error {
 	case "queue-future-release", "queue_release", "variable-future-received-confirm", "variable_delete":
 		return r.coordinate(req)
 	default:
-		l.Log.Warn("ignoring unknown message from client", "client", r.id, "op", req.Operation)
+		l.log.Warn("ignoring unknown message from client", "client", r.id, "op", req.Operation)
 	}
 	return nil
 }
@@ -259,7 +276,7 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 		stimulus = fmt.Sprintf("update-graph-%f", message.UnixNow())
 		r.recordComputation(m, tasks)
 	}
-	if l.SchedulerPlugins.Registered.Load() {
+	if l.plugins.Registered.Load() {
 		r.notifyGraph(m.Keys, tasks)
 	}
 	r.apply(state.UpdateGraph{
@@ -278,7 +295,7 @@ const hugeGraph = 250_000
 func (r *clientReader) collectOnceSaved() {
 	l := r.l
 	r.do(func() {
-		l.AfterSync(false, func() {
+		l.session.AfterSync(func() {
 			l.Post(func() { l.background.Go(runtime.GC) }) // the current batch refers to the definitions too
 		})
 	})
@@ -296,7 +313,7 @@ func (r *clientReader) readGraph(m *wire.UpdateGraph) ([]wire.TaskDef, error) {
 
 // failGraph reports err for every requested key of a graph that could not be read.
 func (r *clientReader) failGraph(keys wire.KeySet, err error) {
-	r.l.Log.Warn("failed to read graph", "client", r.id, "keys", len(keys), "error", err)
+	r.l.log.Warn("failed to read graph", "client", r.id, "keys", len(keys), "error", err)
 	failure := wire.TaskErred{
 		Exception: wire.BytesOpaque(pickle.Error("RuntimeError", err.Error())), ExceptionText: err.Error(),
 	}
@@ -311,7 +328,7 @@ func (r *clientReader) failGraph(keys wire.KeySet, err error) {
 		for _, k := range keys {
 			one := failure
 			one.Key = k
-			r.l.toClient(r.id, &one)
+			r.l.session.SendToClient(r.id, &one)
 		}
 	})
 }
@@ -335,13 +352,13 @@ func (r *clientReader) coordinate(req *message.Fields) error {
 	token := req.Text("token")
 	switch req.Operation {
 	case "queue-future-release":
-		r.do(func() { l.coordinate(coord.FutureReceived{Client: r.id, Name: name, Key: key}) })
+		r.do(func() { l.session.Coordinate(coord.FutureReceived{Client: r.id, Name: name, Key: key}) })
 	case "variable-future-received-confirm":
-		r.do(func() { l.coordinate(coord.VariableReceived{Token: token}) })
+		r.do(func() { l.session.Coordinate(coord.VariableReceived{Token: token}) })
 	case "queue_release":
-		r.do(func() { l.coordinate(coord.QueueRelease{Owner: coord.Owner{Client: r.id}, Name: name}) })
+		r.do(func() { l.session.Coordinate(coord.QueueRelease{Owner: coord.Owner{Client: r.id}, Name: name}) })
 	case "variable_delete":
-		r.do(func() { l.coordinate(coord.VariableDelete{Name: name}) })
+		r.do(func() { l.session.Coordinate(coord.VariableDelete{Name: name}) })
 	}
 	return nil
 }

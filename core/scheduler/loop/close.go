@@ -3,7 +3,6 @@ package loop
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -27,17 +26,17 @@ func (l *Loop) FlushAndClose(ctx context.Context) (notified bool) {
 		var nannies []string
 		err := l.Do(ctx, func() {
 			if !notified {
-				nannies = l.restartingNannies()
+				nannies = l.session.RestartingNannies()
 			}
 			streams, registering = l.closeStreams()
-			changed = l.WorkersChanged.Next()
+			changed = l.peersChanged.Next()
 		})
 		if err != nil {
-			l.Log.Warn("failed to notify workers and clients of shutdown", "error", err)
+			l.log.Warn("failed to notify workers and clients of shutdown", "error", err)
 			return notified || !errors.Is(err, ErrClosed)
 		}
 		if len(nannies) > 0 {
-			wg.Go(func() { l.Requests.StopNannies(ctx, nannies) })
+			wg.Go(func() { l.requests.StopNannies(ctx, nannies) })
 		}
 		for _, st := range streams {
 			wg.Go(func() { _ = st.Close(ctx, st.notify) })
@@ -53,18 +52,6 @@ func (l *Loop) FlushAndClose(ctx context.Context) (notified bool) {
 	}
 }
 
-// restartingNannies returns the gdask nannies that have no worker to learn of a shutdown from.
-func (l *Loop) restartingNannies() []string {
-	nannies := slices.Concat(l.NanniesWithoutWorker(true), l.Machine.RestartingNannies())
-	for _, w := range l.Workers {
-		if w.Status != "init" {
-			nannies = slices.DeleteFunc(nannies, func(address string) bool { return address == w.Nanny })
-		}
-	}
-	slices.Sort(nannies)
-	return slices.Compact(nannies)
-}
-
 // closingStream is a stream to be closed once its messages have been written.
 type closingStream struct {
 	*wire.Stream
@@ -76,52 +63,32 @@ type closingStream struct {
 // closeStreams queues the final messages and returns the streams to close. It also
 // reports whether any connected peer is still waiting for its stream.
 func (l *Loop) closeStreams() (streams []closingStream, registering bool) {
-	l.Flush()
-	for _, w := range l.Workers {
-		w.ExpectedExit = true
-		if st := w.out.stream; st != nil {
-			st.Send(&wire.CloseWorker{Reason: "scheduler-close"})
-			streams = append(streams, closingStream{st, true})
-			w.out.drop()
+	l.session.Flush()
+	l.session.ExpectDisconnects()
+
+	for w := range l.session.Workers() {
+		out := &workerLinkOf(w).out
+		if out.stream != nil {
+			out.stream.Send(&wire.CloseWorker{Reason: "scheduler-close"})
+			streams = append(streams, closingStream{out.stream, true})
+			out.drop()
 		}
-		registering = registering || !w.out.closed
+		registering = registering || !out.closed
 	}
-	for _, c := range l.Clients {
-		c.closeSent = true
-		if c.out.stream != nil {
-			streams = append(streams, closingStream{c.out.stream, c.comesBack()})
-			c.out.drop()
+
+	for k := range l.clientLinks() {
+		if k.out.stream != nil {
+			streams = append(streams, closingStream{k.out.stream, k.client.Reconnects()})
+			k.out.drop()
 		}
-		registering = registering || c.Conn != nil && !c.out.closed
+		registering = registering || !k.out.closed
 	}
+
 	for w := range l.statusWatchers {
 		w.close()
 	}
 	return streams, registering
 }
-
-// closeFlushed closes a stream once its messages have been written.
-func (l *Loop) closeFlushed(st *wire.Stream) {
-	ctx, cancel := context.WithTimeout(l.ctx, flushTimeout)
-	defer cancel()
-	_ = st.Close(ctx, true)
-}
-
-// closeAfterWorker closes an exiting worker's stream once the worker has closed its end
-// or endTimeout has passed.
-func (l *Loop) closeAfterWorker(st *wire.Stream) {
-	late := time.NewTimer(endTimeout)
-	defer late.Stop()
-	select {
-	case <-st.Done():
-	case <-late.C:
-	case <-l.ctx.Done():
-	}
-	st.Abort()
-}
-
-// endTimeout is how long a retired worker may take to exit.
-const endTimeout = time.Minute
 
 // flushTimeout limits the time spent writing the final messages to a worker or client.
 const flushTimeout = 2 * time.Second

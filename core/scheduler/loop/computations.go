@@ -2,6 +2,7 @@ package loop
 
 import (
 	"bytes"
+	"iter"
 	"slices"
 	"strings"
 	"time"
@@ -44,10 +45,10 @@ func (r *clientReader) recordComputation(m *wire.UpdateGraph, tasks []wire.TaskD
 }
 
 func (l *Loop) addToComputation(groups map[string]struct{}, code, annotations wire.Opaque) {
-	if l.Computations.Len() == 0 || l.countBusy() == 0 {
-		l.Computations.Add(&Computation{Start: l.now, Groups: map[string]struct{}{}})
+	if l.computations.Len() == 0 || l.session.CountBusy() == 0 {
+		l.computations.Add(&Computation{Start: l.session.Now(), Groups: map[string]struct{}{}})
 	}
-	c := l.Computations.Newest(1)[0]
+	c := l.computations.Newest(1)[0]
 	for g := range groups {
 		if len(c.Groups) < history.MaxKinds {
 			c.Groups[g] = struct{}{}
@@ -66,3 +67,6 @@ func addPart(parts []wire.Opaque, o wire.Opaque) []wire.Opaque {
 	}
 	return append(parts, o)
 }
+
+// Computations iterates over the recent computations of Python clients, oldest first.
+func (l *Loop) Computations() iter.Seq[*Computation] { return l.computations.All() }

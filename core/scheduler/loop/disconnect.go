@@ -10,7 +10,7 @@ import (
 // LogDisconnect logs why a connection was lost, unless the peer closed it normally.
 func (l *Loop) LogDisconnect(nc net.Conn, err error) {
 	if l.ctx.Err() == nil && !isNormalDisconnect(err) {
-		l.Log.Debug("connection lost", "peer", nc.RemoteAddr(), "error", err)
+		l.log.Debug("connection lost", "peer", nc.RemoteAddr(), "error", err)
 	}
 }
 

@@ -16,14 +16,14 @@ import (
 // RecordEvent records an event and sends it to the topic's subscribers. Task output is
 // sent but not recorded.
 func (l *Loop) RecordEvent(topic string, msg wire.Opaque) {
-	e := Event{l.now, msg}
+	e := Event{l.session.Now(), msg}
 	if wire.IsOutputTopic(topic) {
 		l.sendEvent(topic, e)
 		return
 	}
-	if !l.Topics.add(topic, e) && !l.Topics.fullLogged {
-		l.Topics.fullLogged = true // log only once
-		l.Log.Warn("too many topics; events for new topics are sent to subscribers but not recorded", "limit", maxTopics, "topic", topic)
+	if !l.topics.add(topic, e) && !l.topics.fullLogged {
+		l.topics.fullLogged = true // log only once
+		l.log.Warn("too many topics; events for new topics are sent to subscribers but not recorded", "limit", maxTopics, "topic", topic)
 	}
 	if len(l.pluginRunners) > 0 && topic != pluginsTopic { // plugin error events could otherwise loop forever
 		NotifyPlugins(l, "log_event", func(p hook.EventLogger) { p.LogEvent(topic, msg) })
@@ -33,9 +33,9 @@ func (l *Loop) RecordEvent(topic string, msg wire.Opaque) {
 
 // sendEvent sends an event to the topic's subscribers.
 func (l *Loop) sendEvent(topic string, e Event) {
-	for _, id := range l.Topics.Subscribers[topic] {
-		if c := l.Clients[id]; c != nil && l.keepsUp(c) {
-			l.toClient(id, &wire.Event{Topic: topic, Event: e.Encode()})
+	for _, id := range l.topics.subscribers[topic] {
+		if c := l.session.Client(id); c != nil && c.Link() != nil && clientLinkOf(c).keepsUp() {
+			l.session.SendToClient(id, &wire.Event{Topic: topic, Event: e.Encode()})
 		}
 	}
 }
@@ -45,12 +45,12 @@ func (l *Loop) sendEvent(topic string, e Event) {
 const maxQueuedEvents = 10_000
 
 // keepsUp reports whether a client is reading fast enough to receive events.
-func (l *Loop) keepsUp(c *Client) bool {
-	behind := c.out.waiting() >= maxQueuedEvents
-	if behind && !c.missesEvents { // log once per episode
-		l.Log.Warn("client is reading too slowly, dropping events", "client", c.id, "waiting", maxQueuedEvents)
+func (k *clientLink) keepsUp() bool {
+	behind := k.out.waiting() >= maxQueuedEvents
+	if behind && !k.missesEvents { // log once per episode
+		k.l.log.Warn("client is reading too slowly, dropping events", "client", k.client.ID, "waiting", maxQueuedEvents)
 	}
-	c.missesEvents = behind
+	k.missesEvents = behind
 	return !behind
 }
 
@@ -81,7 +81,7 @@ func (e Event) Encode() wire.Opaque {
 func (l *Loop) RecordFields(topic string, fields message.OrderedMap) {
 	msg, err := wire.OpaqueOf(fields)
 	if err != nil {
-		l.Log.Warn("failed to encode event", "topic", topic, "error", err)
+		l.log.Warn("failed to encode event", "topic", topic, "error", err)
 		return
 	}
 	l.RecordEvent(topic, msg)
@@ -95,10 +95,8 @@ func (l *Loop) recordPeerEvent(action, kind, name string, fields ...message.Entr
 	l.RecordFields("all", append(event, message.Entry{kind, name}))
 }
 
-// removeExpiredTopics removes the topics of workers and clients that left long ago.
-func (l *Loop) removeExpiredTopics() {
-	l.Topics.removeExpired(l.now)
-}
+// Topics returns the recorded events.
+func (l *Loop) Topics() *Topics { return &l.topics }
 
 // maxTopics is the maximum number of topics for which events are recorded.
 const maxTopics = 10000
@@ -108,7 +106,7 @@ type Topics struct {
 	maxEvents   int           // per topic
 	delay       time.Duration // how long a topic is kept after its worker or client leaves
 	events      map[string][]Event
-	Subscribers map[string][]string // client IDs by topic
+	subscribers map[string][]string // client IDs by topic
 	departures  []departure         // oldest first
 	fullLogged  bool                // the "too many topics" warning was logged
 	// isHere reports whether a topic belongs to a connected worker or client, including
@@ -130,7 +128,7 @@ type departure struct {
 
 // newTopics returns an empty Topics. The caller must set isHere.
 func newTopics(maxEvents int, delay time.Duration) Topics {
-	return Topics{maxEvents: maxEvents, delay: delay, events: map[string][]Event{}, Subscribers: map[string][]string{}}
+	return Topics{maxEvents: maxEvents, delay: delay, events: map[string][]Event{}, subscribers: map[string][]string{}}
 }
 
 // CheckRecorded returns an error if events for topic are not being recorded because there
@@ -143,23 +141,26 @@ func (t *Topics) CheckRecorded(topic string) error {
 		"before events are logged", topic, maxTopics)
 }
 
+// NumSubscribers returns the number of clients that subscribe to topic.
+func (t *Topics) NumSubscribers(topic string) int { return len(t.subscribers[topic]) }
+
 func (t *Topics) subscribe(topic, client string) {
-	if !slices.Contains(t.Subscribers[topic], client) {
-		t.Subscribers[topic] = append(t.Subscribers[topic], client)
+	if !slices.Contains(t.subscribers[topic], client) {
+		t.subscribers[topic] = append(t.subscribers[topic], client)
 	}
 }
 
 func (t *Topics) unsubscribe(topic, client string) {
-	left := slices.DeleteFunc(t.Subscribers[topic], func(c string) bool { return c == client })
+	left := slices.DeleteFunc(t.subscribers[topic], func(c string) bool { return c == client })
 	if len(left) == 0 {
-		delete(t.Subscribers, topic)
+		delete(t.subscribers, topic)
 		return
 	}
-	t.Subscribers[topic] = left
+	t.subscribers[topic] = left
 }
 
 func (t *Topics) unsubscribeAll(client string) {
-	for topic := range t.Subscribers {
+	for topic := range t.subscribers {
 		t.unsubscribe(topic, client)
 	}
 }

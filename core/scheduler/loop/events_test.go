@@ -55,7 +55,7 @@ func TestOutputOfTasksIsNotRecorded(t *testing.T) {
 		l.RecordEvent(wire.OutputTopic("abc"), wire.Opaque{})
 		l.RecordEvent("abc", wire.Opaque{})
 	})
-	if all := l.Topics.Events(""); len(all) != 1 || len(all["abc"]) != 1 {
+	if all := l.topics.Events(""); len(all) != 1 || len(all["abc"]) != 1 {
 		t.Errorf("recorded %v", all)
 	}
 }
@@ -69,18 +69,5 @@ func TestTopicsOfPeersThatReconnectedAreKept(t *testing.T) {
 	tp.removeExpired(time.Time{}.Add(2 * time.Hour))
 	if tp.events["back"] == nil || len(tp.departures) != 0 {
 		t.Error("the topic of a peer that is here was cleaned")
-	}
-}
-
-func TestHeartbeatsGrowRarerWithMorePeers(t *testing.T) {
-	last := 0.0
-	for n, want := range map[int]float64{1: 0.5, 10: 0.5, 11: 1, 49: 1, 50: 2, 199: 2, 200: 2, 1000: 6} {
-		if got := WorkerHeartbeat(n); got != want {
-			t.Errorf("%d peers: every %v s, want %v", n, got, want)
-		}
-		last = max(last, clientHeartbeat(n))
-	}
-	if last != 60 {
-		t.Errorf("clients are at most at %v s", last)
 	}
 }

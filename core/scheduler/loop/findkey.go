@@ -14,11 +14,11 @@ func (l *Loop) FindKey(ctx context.Context, text string) (wire.Key, error) {
 	key := wire.StrKey(text)
 	var others []wire.Key
 	err := l.Read(ctx, func() {
-		if _, known := l.Machine.State(key); known {
+		if _, known := l.Machine().State(key); known {
 			return
 		}
-		others = l.Machine.UnsortedKeys()
-		for _, f := range l.Machine.Failures() {
+		others = l.Machine().UnsortedKeys()
+		for _, f := range l.Machine().Failures() {
 			others = append(append(others, f.Key), f.Dependents...)
 		}
 	})

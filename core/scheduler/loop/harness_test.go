@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/gdask/gdask/core/scheduler/options"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/wire"
@@ -16,13 +17,13 @@ import (
 // noRequests is a no-op RequestServer.
 type noRequests struct{}
 
-func (noRequests) AssignPlugins(*Worker, *wire.RegisterWorkerReply) {}
-func (noRequests) HandlesOnStream(string) bool                      { return false }
-func (noRequests) HandleOnStream(string, string, *wire.UnknownMsg)  {}
-func (noRequests) StreamReached(string)                             {}
-func (noRequests) TaskForgotten(wire.Key)                           {}
-func (noRequests) ReplaceWorker(*Worker)                            {}
-func (noRequests) StopNannies(context.Context, []string)            {}
+func (noRequests) AssignPlugins(*session.Worker, *wire.RegisterWorkerReply) {}
+func (noRequests) HandlesOnStream(string) bool                              { return false }
+func (noRequests) HandleOnStream(string, string, *wire.UnknownMsg)          {}
+func (noRequests) StreamReached(string)                                     {}
+func (noRequests) TaskForgotten(wire.Key)                                   {}
+func (noRequests) ReplaceWorker(*session.Worker)                            {}
+func (noRequests) StopNannies(context.Context, []string)                    {}
 
 // runLoop runs a loop without a scheduler until the test finishes. The returned channel
 // is closed when the loop asks the scheduler to shut down.
@@ -40,7 +41,7 @@ func runLoop(t *testing.T, o options.Options) (l *Loop, closed chan struct{}) {
 	var background sync.WaitGroup
 	closed = make(chan struct{})
 	l = New(ctx, &background, o, logs.New(o.Logger, "test", 100, nil), func() { close(closed) })
-	l.Requests = noRequests{}
+	l.requests = noRequests{}
 	go l.Run()
 	t.Cleanup(func() {
 		cancel()

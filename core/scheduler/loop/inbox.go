@@ -3,6 +3,7 @@ package loop
 import (
 	"sync"
 
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 )
 
@@ -12,7 +13,7 @@ type item struct {
 	fn func()
 	// from is the worker that sent the event. Messages from a removed worker are dropped,
 	// since its address may have been reused.
-	from *Worker
+	from *session.Worker
 }
 
 // inbox passes batches of items to the loop. Adding a batch costs one lock acquisition,

@@ -24,7 +24,7 @@ func (l *Loop) logFailure(m *failure.Message) {
 	client := cmp.Or(m.Task.Client, "unknown")
 	workers := cmp.Or(strings.Join(m.Task.Workers(), ", "), "none")
 	if m.Count == 1 && m.Since == 0 {
-		l.Log.Log(level, "task failed", "key", m.Task.Name(), "client", client, "worker", workers, "error", m.Task.Summary())
+		l.log.Log(level, "task failed", "key", m.Task.Name(), "client", client, "worker", workers, "error", m.Task.Summary())
 		return
 	}
 	message, fields := "more tasks failed", []any{"count", m.Count, "within", m.Since.Round(time.Millisecond)}
@@ -33,12 +33,12 @@ func (l *Loop) logFailure(m *failure.Message) {
 	} else {
 		fields = append(fields, "function", history.KindName(m.Task.Key.Prefix()))
 	}
-	l.Log.Log(level, message, append(fields, "latest key", m.Task.Name(), "client", client, "worker", workers, "error", m.Task.Summary())...)
+	l.log.Log(level, message, append(fields, "latest key", m.Task.Name(), "client", client, "worker", workers, "error", m.Task.Summary())...)
 }
 
 // logDueFailures logs the number of failures for each task prefix since its last log message.
 func (l *Loop) logDueFailures() {
-	for _, m := range l.failures.Due(l.now) {
+	for _, m := range l.failures.Due(l.session.Now()) {
 		l.logFailure(m)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/helper/shorten"
 )
@@ -19,7 +20,7 @@ func refuseLongName(what, name string) string {
 }
 
 // refuseLongNames applies refuseLongName to the names that a worker registers with.
-func (w *Worker) refuseLongNames() string {
+func refuseLongNames(w *session.Worker) string {
 	class, version := w.Class()
 	refusal := cmp.Or(refuseLongName("worker address", w.Address), refuseLongName("worker name", w.Name), refuseLongName("nanny address", w.Nanny),
 		refuseLongName("worker class", class), refuseLongName("worker class version", version))

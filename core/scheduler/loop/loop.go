@@ -9,7 +9,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/batch/store"
+	"github.com/gdask/gdask/core/scheduler/journal"
 	"github.com/gdask/gdask/core/scheduler/options"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/failure"
 	"github.com/gdask/gdask/core/scheduler/tracing"
@@ -37,63 +40,64 @@ func (e closedError) Pickle() []byte { return pickle.Error("ConnectionError", e.
 // Is matches ErrNotHandled, so that clients know they can retry with the next scheduler.
 func (closedError) Is(target error) bool { return target == knownerrors.ErrNotHandled }
 
-// fireAndForget is the client that owns fire_and_forget tasks, as in Dask.
-const fireAndForget = "fire-and-forget"
-
 // flushEvery is the number of items between flushes of outgoing messages. It lets workers
 // start while a long batch is still being processed.
 const flushEvery = 512
 
-// Loop owns the state machine and all state that changes with it. Unless documented
-// otherwise, its fields and methods may be used only from functions passed to Do, Read or
-// Post.
+// Loop drives a session. Unless documented otherwise, its methods and the session may be used only
+// from functions passed to Do, Read or Post.
 type Loop struct {
-	Machine *state.Machine
+	session *session.Session
 	inbox   *inbox
-	now     time.Time // start time of the current batch
-
-	peers
-	subscribers
-	coordination coordination
-	operations   pendingOperations
-	shuffleRuns  map[int64]runContext // shuffle runs that requests are waiting on
-	statistics
 	environment
-	journaling
-	uploadState
-	batches
+	connections
+	subscribers
+
+	journal     *journal.Journal // nil if the scheduler has none; set before any peer connects
+	syncWaiters []func()         // callers of Sync in the current turn
+	batchStore  *store.Store
+
+	// What requests are waiting for.
+	operations   pendingOperations
+	shuffleRuns  map[int64]runContext
+	recovery     recoveryWaiters
+	batchSettled wait.Notifier
+	peersChanged wait.Notifier
+
+	stats        loopStats
 	packages     schedulerPackages
 	failures     failure.Logger
-	Computations ring.Ring[*Computation] // recent computations of Python clients
+	computations ring.Ring[*Computation]
 
 	done      chan struct{}
 	suspended bool  // see Suspend
 	panicked  error // panic that stopped the loop; valid once done is closed
 }
 
-// statistics tracks the scheduler's load.
-type statistics struct {
-	loopStats
-	Totals    Totals
-	idleTimer idleTimer
-	lastTick  time.Time // used to detect that the process was suspended
+// connections holds what the loop knows about connections, apart from the links in the session.
+type connections struct {
+	unsent        []*batchedSend
+	retired       map[string]*wire.Stream    // Dask workers that were asked to exit but are still running, by address
+	clientReaders map[string]<-chan struct{} // by client; closed when its latest connection has been fully read
+
+	workerGate, programGate gate // see session.AdmissionChanged
 }
 
 // environment holds the dependencies that the scheduler passes to New.
 type environment struct {
 	options        options.Options
-	Log            *logs.Logger
+	log            *logs.Logger
 	ctx            context.Context // cancelled when the scheduler closes
 	background     *sync.WaitGroup // goroutines that the scheduler waits for on close
 	closeScheduler func()          // closes the scheduler and blocks until it is done
-	Requests       RequestServer
-	Traces         *tracing.Exporter // nil if tracing is disabled
+	requests       RequestServer
+	traces         *tracing.Exporter // nil if tracing is disabled
 }
 
 // RequestServer is the part of the scheduler that handles requests.
 type RequestServer interface {
 	// AssignPlugins adds the plugins that a new worker must install to its registration reply.
-	AssignPlugins(w *Worker, answer *wire.RegisterWorkerReply)
+	AssignPlugins(w *session.Worker, answer *wire.RegisterWorkerReply)
 	// StreamReached is called when a client's stream reaches a marker that a request is
 	// waiting for.
 	StreamReached(mark string)
@@ -105,67 +109,78 @@ type RequestServer interface {
 	// TaskForgotten is called for keys that were passed to Machine.ReportForgotten.
 	TaskForgotten(k wire.Key)
 	// ReplaceWorker asks an unresponsive worker's nanny to start a replacement.
-	ReplaceWorker(w *Worker)
+	ReplaceWorker(w *session.Worker)
 	// StopNannies asks nannies to exit. It blocks, so it must not be called on the loop.
 	StopNannies(ctx context.Context, addresses []string)
 }
 
-// peers holds the workers and clients, and their outgoing messages.
-type peers struct {
-	Workers map[string]*Worker
-	Clients map[string]*Client
-	unsent  []*batchedSend
-	// Cached recipients of the last message, which usually receive the next one too.
-	lastWorker *Worker
-	lastClient *Client
-
-	startingNannies map[string]startingNanny
-	retired         map[string]*wire.Stream // Dask workers that were asked to exit but are still running, by address
-	rejected        []state.RejectedWorker  // workers rejected by the state machine
-	WorkersChanged  wait.Notifier           // signaled when a worker or client joins, leaves or changes status
-}
-
 // subscribers holds the plugins, clients and cluster managers that receive notifications.
 type subscribers struct {
-	SchedulerPlugins SchedulerPlugins
-	pluginRunners    []*PluginRunner // scheduler plugins that receive notifications
-	seenTransitions  uint64          // number of transitions delivered to plugins
-	seenRuns         int64           // number of finished runs delivered to plugins
-	Topics           Topics
-	statusWatchers   map[*statusWatcher]struct{}
+	plugins         SchedulerPlugins
+	pluginRunners   []*PluginRunner // scheduler plugins that receive notifications
+	seenTransitions uint64          // number of transitions delivered to plugins
+	seenRuns        int64           // number of finished runs delivered to plugins
+	topics          Topics
+	statusWatchers  map[*statusWatcher]struct{}
 }
 
-// Totals holds cumulative counts since startup.
-type Totals struct {
-	WorkersAdded, WorkersRemoved int64
-	ClientsAdded, ClientsRemoved int64
-}
-
-// New returns a loop that is ready to be started with Run. Requests must be set first.
-// When the loop needs to shut down the scheduler, it calls closeScheduler in a new
-// goroutine.
+// New returns a loop that is ready for Attach and Run. When the loop needs to shut down the
+// scheduler, it calls closeScheduler in a new goroutine.
 func New(ctx context.Context, background *sync.WaitGroup, o options.Options, log *logs.Logger, closeScheduler func()) *Loop {
-	rules := *o.State
-	rules.UnsupportedTasks = cmp.Or(o.UnsupportedTasks, rules.UnsupportedTasks)
-	rules.RefusesCommands = o.Programs.Senders == options.Nobody
-	rules.WorkerTTL = 0 // enforced by checkWorkers, which sees all messages, not just heartbeats
 	l := &Loop{
-		Machine: state.New(rules), inbox: newInbox(), coordination: newCoordination(o),
-		peers: peers{
-			Workers: map[string]*Worker{}, Clients: map[string]*Client{},
-			startingNannies: map[string]startingNanny{}, retired: map[string]*wire.Stream{},
+		inbox:       newInbox(),
+		environment: environment{options: o, log: log, ctx: ctx, background: background, closeScheduler: closeScheduler},
+		connections: connections{retired: map[string]*wire.Stream{}, clientReaders: map[string]<-chan struct{}{}},
+		subscribers: subscribers{
+			topics:         newTopics(o.EventLength, o.EventsCleanupDelay),
+			statusWatchers: map[*statusWatcher]struct{}{},
 		},
-		subscribers: subscribers{Topics: newTopics(o.EventLength, o.EventsCleanupDelay), statusWatchers: map[*statusWatcher]struct{}{}},
-		operations:  pendingOperations{waiting: map[int64]chan<- state.OperationResult{}},
-		shuffleRuns: map[int64]runContext{},
-		statistics:  statistics{idleTimer: idleTimer{limit: o.IdleTimeout}},
-		environment: environment{options: o, Log: log, ctx: ctx, background: background, closeScheduler: closeScheduler},
-		packages:    schedulerPackages{known: make(chan struct{})},
-		done:        make(chan struct{}), Computations: ring.New[*Computation](maxComputations),
+		operations:   pendingOperations{waiting: map[int64]chan<- state.OperationResult{}},
+		shuffleRuns:  map[int64]runContext{},
+		packages:     schedulerPackages{known: make(chan struct{})},
+		computations: ring.New[*Computation](maxComputations),
+		done:         make(chan struct{}),
 	}
-	l.Topics.isHere = func(topic string) bool { return l.Workers[topic] != nil || l.Clients[topic] != nil }
+
+	l.session = session.New(time.Now(), sessionConfig(o), driver{l})
+	l.topics.isHere = func(topic string) bool { return l.session.Worker(topic) != nil || l.session.Client(topic) != nil }
 	return l
 }
+
+func sessionConfig(o options.Options) session.Config {
+	c := session.Config{
+		State:          *o.State,
+		Coord:          o.Coord,
+		GDaskWorkerTTL: o.GDaskWorkerTTL,
+		ClientTTL:      o.ClientTTL,
+		ClientGrace:    o.ClientGrace,
+		IdleTimeout:    o.IdleTimeout,
+		Journaled:      !o.DisableJournal,
+		RefusesCode:    o.Programs.Senders == options.Nobody,
+	}
+	c.State.UnsupportedTasks = cmp.Or(o.UnsupportedTasks, c.State.UnsupportedTasks)
+	c.State.RefusesCommands = c.RefusesCode
+	return c
+}
+
+// Attach sets the request server, which needs the loop to be created, and the exporter of traces, if
+// any. It must be called before Run.
+func (l *Loop) Attach(requests RequestServer, traces *tracing.Exporter) {
+	l.requests = requests
+	l.traces = traces
+}
+
+// Session returns the scheduler's state.
+func (l *Loop) Session() *session.Session { return l.session }
+
+// Machine returns the session's task state machine, for queries.
+func (l *Loop) Machine() *state.Machine { return l.session.Machine() }
+
+// Log returns the scheduler's logger. It may be called from any goroutine.
+func (l *Loop) Log() *logs.Logger { return l.log }
+
+// PeersChanged returns a channel that is closed when a worker or client next joins, leaves or changes status.
+func (l *Loop) PeersChanged() <-chan struct{} { return l.peersChanged.Next() }
 
 // RunFunction is the name of Run as it appears in stack traces.
 const RunFunction = "github.com/gdask/gdask/core/scheduler/loop.(*Loop).Run"
@@ -175,21 +190,23 @@ func (l *Loop) Run() {
 	defer close(l.done)
 	defer l.closeAfterPanic()
 	defer l.logRemainingFailures()
-	l.now = time.Now()
-	l.Apply(state.AddClient{ID: fireAndForget})
+
 	var spare []item
 	for {
 		items, ok := l.inbox.take(spare)
 		if !ok {
 			return
 		}
-		l.now = time.Now()
+
+		start := time.Now()
+		l.session.BeginTurn(start)
 		l.processBatch(items)
 		l.commit()
 		if l.suspended {
 			return
 		}
-		l.recordBatch(time.Since(l.now), len(items))
+
+		l.stats.recordBatch(time.Since(start), len(items))
 		clear(items)
 		spare = items
 		if cap(spare) > maxKeptBatch {
@@ -204,34 +221,23 @@ func (l *Loop) processBatch(items []item) {
 		switch {
 		case it.from != nil && it.from.Removed:
 		case it.ev != nil:
-			l.Machine.Apply(l.now, it.ev)
+			l.session.Apply(it.ev)
 		default:
-			if it.fn(); l.suspended {
+			it.fn()
+			if l.suspended {
 				return
 			}
 		}
 		if i%flushEvery == flushEvery-1 {
-			l.Flush()
+			l.session.Flush()
 		}
 	}
-	l.runBatches()
-	l.Flush()
-	if len(l.coordination.awaitingTasks) > 0 {
-		l.submitForKnownTasks()
-	}
+
+	l.session.FinishTurn()
 }
 
 // Apply passes an event to the state machine.
-func (l *Loop) Apply(e state.Event) { l.Machine.Apply(l.now, e) }
-
-// Flush sends the messages that the state machine has produced since the last flush.
-func (l *Loop) Flush() {
-	out := l.Machine.Drain()
-	if len(l.pluginRunners) > 0 {
-		l.notifyTransitions()
-	}
-	l.deliver(&out)
-}
+func (l *Loop) Apply(e state.Event) { l.session.Apply(e) }
 
 // Push queues an event for the state machine and returns immediately. It returns false if
 // the loop has stopped. It may be called from any goroutine.
@@ -291,7 +297,7 @@ func (l *Loop) Read(ctx context.Context, fn func()) error {
 	err := l.Do(ctx, func() {
 		defer func() {
 			if r := recover(); r != nil {
-				l.Log.Error(MachineDefect, "problem", "panic while reading state", "panic", r, "stack", string(debug.Stack()))
+				l.log.Error(MachineDefect, "problem", "panic while reading state", "panic", r, "stack", string(debug.Stack()))
 				failed = fmt.Errorf("internal scheduler error: %v; see the scheduler log for the stack trace", r)
 			}
 		}()
@@ -304,15 +310,14 @@ func (l *Loop) Read(ctx context.Context, fn func()) error {
 }
 
 // closeAfterPanic shuts down the scheduler after a panic, since the state may be
-// inconsistent. Close then returns the panic as an error.
+// inconsistent. So may the turn's records, which are dropped. Close then returns the panic as an error.
 func (l *Loop) closeAfterPanic() {
 	r := recover()
 	if r == nil {
 		return
 	}
-	l.Log.Error("panic while updating state, shutting down scheduler", "panic", r, "stack", string(debug.Stack()))
+	l.log.Error("panic while updating state, shutting down scheduler", "panic", r, "stack", string(debug.Stack()))
 	l.panicked = fmt.Errorf("scheduler: shut down after a panic while updating state: %v; see the scheduler log for the stack trace", r)
 	l.inbox.close()
-	l.notifyAfterSync() // the batch's records are dropped, since they may be inconsistent too
 	go l.closeScheduler()
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -14,6 +13,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/options"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
@@ -75,7 +75,7 @@ func TestThePluginThatWasRegisteredLastReplacesTheOther(t *testing.T) {
 			t.Errorf("plugins %v", rs)
 		}
 	})
-	l.SchedulerPlugins.Close(t.Context())
+	l.plugins.Close(t.Context())
 	<-second.closed
 	if err := l.AddSchedulerPlugin(t.Context(), "late", closable{}, nil); !errors.Is(err, ErrClosed) {
 		t.Errorf("a scheduler that ends took a plugin: %v", err)
@@ -89,30 +89,8 @@ func TestARemovedClientCannotSubscribe(t *testing.T) {
 	r.handle(&wire.SubscribeTopic{Topic: "x"})
 	r.push()
 	err := l.Do(t.Context(), func() {
-		if n := len(l.Topics.Subscribers); n > 0 {
+		if n := len(l.topics.subscribers); n > 0 {
 			t.Errorf("%d topics have subscribers", n)
-		}
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// Clients cannot reconnect while the scheduler process is suspended.
-func TestTheGracePeriodDoesNotRunWhileTheSchedulerIsStopped(t *testing.T) {
-	l, _ := runLoop(t, options.Options{})
-	err := l.Do(t.Context(), func() {
-		ses := &Client{id: "c", GDask: true, lastSeen: new(atomic.Int64), disconnectedAt: l.now}
-		l.Clients["c"] = ses
-		l.now = l.now.Add(time.Hour)
-		l.checkClients(time.Hour)
-		if l.Clients["c"] == nil {
-			t.Error("forgotten for the time in which it could not come back")
-		}
-		l.now = l.now.Add(time.Hour)
-		l.checkClients(tickInterval)
-		if l.Clients["c"] != nil {
-			t.Error("remembered for ever")
 		}
 	})
 	if err != nil {
@@ -124,49 +102,12 @@ func TestShortLivedPeersLeaveLittleBehind(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	onLoop(t, l, func() {
 		for i := range 5 * maxTopics {
-			l.Topics.peerLeft(fmt.Sprint("client ", i), l.now)
+			l.topics.peerLeft(fmt.Sprint("client ", i), l.session.Now())
 		}
-		if n := len(l.Topics.departures); n > 2*maxTopics {
+		if n := len(l.topics.departures); n > 2*maxTopics {
 			t.Errorf("%d departures are remembered", n)
 		}
-		l.startingNannies["early"], l.startingNannies["late"] = startingNanny{since: l.now}, startingNanny{since: l.now.Add(time.Minute)}
-		l.now = l.now.Add(startingNannyTimeout + time.Second)
-		l.removeLateNannies()
-		if _, late := l.startingNannies["late"]; len(l.startingNannies) != 1 || !late {
-			t.Errorf("nannies %v", l.startingNannies)
-		}
 	})
-}
-
-func TestWorkersAreKeptAfterTheSchedulerWasStopped(t *testing.T) {
-	l, _ := runLoop(t, options.Options{GDaskWorkerTTL: time.Minute})
-	serve(t, func(c *wire.Conn) {
-		l.ServeWorker(c, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Runtimes: []string{"go"}})
-	})
-	onLoop(t, l, func() {
-		l.now = l.now.Add(time.Hour) // simulate an hour-long suspension
-		l.checkWorkers(time.Hour)
-		if len(l.Workers) != 1 {
-			t.Error("the worker is blamed for the time in which nobody listened")
-		}
-		l.now = l.now.Add(2 * time.Minute)
-		l.checkWorkers(tickInterval)
-		if len(l.Workers) != 0 {
-			t.Error("a silent worker stays")
-		}
-	})
-}
-
-// On a busy machine any worker can go silent for a long time, whatever its language.
-func TestWorkersInGoFollowWorkerTTL(t *testing.T) {
-	for own, want := range map[time.Duration]time.Duration{0: 5 * time.Minute, -1: 0, time.Second: time.Second} {
-		l, _ := runLoop(t, options.Options{GDaskWorkerTTL: own})
-		onLoop(t, l, func() {
-			if got, dask := l.workerTTL(true), l.workerTTL(false); got != want || dask != 5*time.Minute {
-				t.Errorf("with %v they may be silent for %v, want %v, and those of Dask for %v", own, got, want, dask)
-			}
-		})
-	}
 }
 
 // duringRegistration calls do while a worker is waiting for its registration reply.
@@ -175,13 +116,13 @@ type duringRegistration struct {
 	do func()
 }
 
-func (d duringRegistration) AssignPlugins(*Worker, *wire.RegisterWorkerReply) { d.do() }
+func (d duringRegistration) AssignPlugins(*session.Worker, *wire.RegisterWorkerReply) { d.do() }
 
 // Otherwise it would register again.
 func TestAWorkerThatIsRetiredWhileItJoinsIsToldSo(t *testing.T) {
 	const address = "tcp://127.0.0.1:1001"
 	l, _ := runLoop(t, options.Options{})
-	l.Requests = duringRegistration{do: func() { onLoop(t, l, func() { l.CloseWorker(l.Workers[address], true, true) }) }}
+	l.requests = duringRegistration{do: func() { onLoop(t, l, func() { l.CloseWorker(l.session.Worker(address), true, true) }) }}
 	worker := serve(t, func(c *wire.Conn) {
 		l.ServeWorker(c, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1})
 	})
@@ -190,7 +131,7 @@ func TestAWorkerThatIsRetiredWhileItJoinsIsToldSo(t *testing.T) {
 		t.Errorf("got %+v, %v", in.Msgs, err)
 	}
 	onLoop(t, l, func() {
-		if len(l.Workers) > 0 {
+		if l.session.NumWorkers() > 0 {
 			t.Error("the worker is still there")
 		}
 	})
@@ -200,19 +141,19 @@ func TestAWorkerThatIsRetiredWhileItJoinsIsToldSo(t *testing.T) {
 func TestAClientThatDoesNotReadMissesEvents(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	serve(t, func(c *wire.Conn) { l.ServeClient(c, &wire.RegisterClient{Client: "frozen"}) })
-	onLoop(t, l, func() { l.Topics.subscribe("x", "frozen") })
+	onLoop(t, l, func() { l.topics.subscribe("x", "frozen") })
 	for range 20 {
 		onLoop(t, l, func() {
 			for range maxQueuedEvents / 4 {
 				l.RecordEvent("x", wire.StringOpaque("y"))
 			}
-			if n := l.Clients["frozen"].out.waiting(); n > maxQueuedEvents {
+			if n := clientLinkOf(l.session.Client("frozen")).out.waiting(); n > maxQueuedEvents {
 				t.Errorf("%d messages wait", n)
 			}
 		})
 	}
 	onLoop(t, l, func() {
-		if !l.Clients["frozen"].missesEvents {
+		if !clientLinkOf(l.session.Client("frozen")).missesEvents {
 			t.Error("the client is not known to miss events")
 		}
 	})
@@ -226,7 +167,7 @@ func TestClientsLearnInTheirOwnWordsThatTheSchedulerCloses(t *testing.T) {
 	for _, id := range []string{"dask", "gdask"} {
 		peers[id] = serve(t, func(c *wire.Conn) { l.ServeClient(c, &wire.RegisterClient{Client: id}) })
 	}
-	onLoop(t, l, func() { l.Clients["dask"].GDask = false })
+	onLoop(t, l, func() { l.session.Client("dask").GDask = false })
 	var closing sync.WaitGroup
 	defer closing.Wait()
 	closing.Go(func() { l.FlushAndClose(context.Background()) })
@@ -268,7 +209,7 @@ func TestAPluginThatHangsDelaysNothingElse(t *testing.T) {
 		}
 	})
 	lines := 0
-	for _, line := range l.Log.Newest(0) {
+	for _, line := range l.log.Newest(0) {
 		if strings.Contains(line.Text, "too slow") {
 			lines++
 		}
@@ -277,10 +218,10 @@ func TestAPluginThatHangsDelaysNothingElse(t *testing.T) {
 		t.Errorf("%d lines about a plugin that hangs", lines)
 	}
 	close(p.open)
-	for r := l.SchedulerPlugins.Get("stuck"); len(r.queue) > 0; {
+	for r := l.plugins.Get("stuck"); len(r.queue) > 0; {
 		onLoop(t, l, func() {})
 	}
-	l.SchedulerPlugins.Close(t.Context())
+	l.plugins.Close(t.Context())
 	if p.heard != maxPluginCalls+1 {
 		t.Errorf("it heard %d calls, want %d: those that waited, and the first", p.heard, maxPluginCalls+1)
 	}
@@ -320,7 +261,7 @@ func TestBrokenInvariantsAreLoggedAndRecordedAsEvents(t *testing.T) {
 			{What: "wrong sums"},
 		}})
 	})
-	events := l.Topics.Events(transitionsTopic)[transitionsTopic]
+	events := l.topics.Events(transitionsTopic)[transitionsTopic]
 	if len(events) != 2 {
 		t.Fatalf("%d events", len(events))
 	}
@@ -341,7 +282,7 @@ func TestBrokenInvariantsAreLoggedAndRecordedAsEvents(t *testing.T) {
 			t.Errorf("%d transitions, %v", len(rows), err)
 		}
 	}
-	for i, line := range l.Log.Newest(2) {
+	for i, line := range l.log.Newest(2) {
 		if line.Level != "ERROR" || !strings.HasPrefix(line.Text, MachineDefect) {
 			t.Errorf("line %d: %v", i, line)
 		}

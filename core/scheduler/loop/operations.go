@@ -71,3 +71,7 @@ func (l *Loop) abandonOperations(first int64, n int) {
 		}
 	})
 }
+
+// WaitingRequests returns the number of requests waiting on coordination primitives or
+// data replication.
+func (l *Loop) WaitingRequests() int { return l.session.WaitingRequests() + len(l.operations.waiting) }

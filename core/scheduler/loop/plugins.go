@@ -55,6 +55,9 @@ type pluginCall struct {
 	f      func()
 }
 
+// Plugins returns the scheduler plugins. It may be called from any goroutine.
+func (l *Loop) Plugins() *SchedulerPlugins { return &l.plugins }
+
 // Get returns the named plugin, or nil if there is none.
 func (s *SchedulerPlugins) Get(name string) *PluginRunner {
 	s.mu.Lock()
@@ -97,20 +100,20 @@ func (l *Loop) AddSchedulerPlugin(ctx context.Context, name string, p hook.Sched
 		l: l, host: host, name: name, plugin: p, failed: map[string]bool{},
 		queue: make(chan pluginCall, maxPluginCalls), stop: make(chan struct{}), done: make(chan struct{}),
 	}
-	old, err := l.SchedulerPlugins.add(r)
+	old, err := l.plugins.add(r)
 	if err != nil {
 		return err
 	}
 	if old != nil {
 		l.RemoveSchedulerPlugin(ctx, old)
 	}
-	l.Log.Info("scheduler plugin started", "plugin", name)
+	l.log.Info("scheduler plugin started", "plugin", name)
 	return l.Do(ctx, func() {
-		if l.SchedulerPlugins.Get(name) != r { // replaced concurrently
+		if l.plugins.Get(name) != r { // replaced concurrently
 			return
 		}
 		if len(l.pluginRunners) == 0 {
-			l.seenTransitions = l.Machine.Transitions()
+			l.seenTransitions = l.Machine().Transitions()
 		}
 		l.pluginRunners = append(l.pluginRunners, r)
 	})
@@ -118,7 +121,7 @@ func (l *Loop) AddSchedulerPlugin(ctx context.Context, name string, p hook.Sched
 
 // RemoveSchedulerPlugin unregisters and closes a plugin. It may block until ctx is done.
 func (l *Loop) RemoveSchedulerPlugin(ctx context.Context, r *PluginRunner) {
-	l.SchedulerPlugins.remove(r)
+	l.plugins.remove(r)
 	_ = l.Do(ctx, func() {
 		l.pluginRunners = slices.DeleteFunc(slices.Clone(l.pluginRunners), func(x *PluginRunner) bool { return x == r })
 	})
@@ -234,7 +237,7 @@ func (s *SchedulerPlugins) each(ctx context.Context, f func(context.Context, *Pl
 
 // LogPluginError logs a plugin error and records it as an event.
 func (l *Loop) LogPluginError(plugin, method string, err error) {
-	l.Log.Warn("scheduler plugin failed", "plugin", plugin, "hook", method, "error", err)
+	l.log.Warn("scheduler plugin failed", "plugin", plugin, "hook", method, "error", err)
 	l.Post(func() {
 		l.RecordFields(pluginsTopic, message.OrderedMap{
 			{"action", "scheduler-plugin-error"}, {"plugin", plugin}, {"hook", method}, {"error", err.Error()},
@@ -267,7 +270,7 @@ func NotifyPlugins[M any](l *Loop, method string, call func(plugin M)) {
 
 // WaitForPlugin waits until the named plugin has handled all events so far.
 func (l *Loop) WaitForPlugin(ctx context.Context, name string) error {
-	r := l.SchedulerPlugins.Get(name)
+	r := l.plugins.Get(name)
 	if r == nil {
 		return nil
 	}
@@ -339,11 +342,11 @@ func (r *clientReader) notifyGraph(wanted []wire.Key, tasks []wire.TaskDef) {
 // notifyTransitions sends plugins the transitions since the previous call.
 func (l *Loop) notifyTransitions() {
 	if !slices.ContainsFunc(l.pluginRunners, func(r *PluginRunner) bool { return r.wants("transition") }) {
-		l.seenTransitions = l.Machine.Transitions()
+		l.seenTransitions = l.Machine().Transitions()
 		return
 	}
 	var ts []state.Transition
-	ts, l.seenTransitions = l.Machine.TransitionsSince(l.seenTransitions)
+	ts, l.seenTransitions = l.Machine().TransitionsSince(l.seenTransitions)
 	if len(ts) == 0 {
 		return
 	}
@@ -369,18 +372,18 @@ func (l *Loop) notifyTransitions() {
 // RecordRuns starts including finished runs in each TransitionBatch. It must be called on
 // the loop.
 func (l *Loop) RecordRuns() {
-	l.Machine.StartTaskStream(l.options.TaskStreamLength)
-	l.seenRuns = l.Machine.TaskStreamTotal()
+	l.Machine().StartTaskStream(l.options.TaskStreamLength)
+	l.seenRuns = l.Machine().TaskStreamTotal()
 }
 
 func (l *Loop) transitionBatch(ts []state.Transition) *TransitionBatch {
-	b := &TransitionBatch{Transitions: ts, Runs: l.Machine.TaskStream(l.seenRuns)}
-	l.seenRuns = l.Machine.TaskStreamTotal()
+	b := &TransitionBatch{Transitions: ts, Runs: l.Machine().TaskStream(l.seenRuns)}
+	l.seenRuns = l.Machine().TaskStreamTotal()
 	for i := range ts {
 		if ts[i].To != state.Erred {
 			continue
 		}
-		if t, known := l.Machine.Task(ts[i].Key); known {
+		if t, known := l.Machine().Task(ts[i].Key); known {
 			if b.Failures == nil {
 				b.Failures = map[wire.Key]state.TaskFailure{}
 			}
@@ -392,7 +395,7 @@ func (l *Loop) transitionBatch(ts []state.Transition) *TransitionBatch {
 
 // ApproveScaleDown returns the subset of addresses that all plugins agree to close.
 func (l *Loop) ApproveScaleDown(ctx context.Context, addresses []string) []string {
-	for _, r := range l.SchedulerPlugins.sorted() {
+	for _, r := range l.plugins.sorted() {
 		h, ok := r.plugin.(hook.Downscaler)
 		if !ok || !r.wants("valid_workers_downscaling") {
 			continue

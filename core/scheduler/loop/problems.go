@@ -17,10 +17,10 @@ func (l *Loop) reportAlarm(a *state.Alarm) {
 	action := "slow-task"
 	if a.Stuck {
 		action = "stuck-task"
-		l.Log.Warn("task is not making progress", "key", key, "state", a.Task.State, "worker", on,
+		l.log.Warn("task is not making progress", "key", key, "state", a.Task.State, "worker", on,
 			"since", a.Since.UTC().Format("15:04:05"), "reason", a.Reason, "story", storyText(a.Story))
 	} else {
-		l.Log.Info("task is running unusually long", "key", key, "worker", on, "reason", a.Reason)
+		l.log.Info("task is running unusually long", "key", key, "worker", on, "reason", a.Reason)
 	}
 	l.RecordFields(watchdogTopic, message.OrderedMap{
 		{"action", action}, {"key", key}, {"state", a.Task.State.String()}, {"worker", on},
@@ -47,7 +47,7 @@ const (
 // reportDefect logs a state machine invariant violation and records it as an event.
 // Failed transitions use the same event as Dask. The scheduler keeps running.
 func (l *Loop) reportDefect(d *state.Defect) {
-	l.Log.Error(MachineDefect, "problem", d.String(), "stimulus", d.Stimulus, "story", storyText(d.Story))
+	l.log.Error(MachineDefect, "problem", d.String(), "stimulus", d.Stimulus, "story", storyText(d.Story))
 	event := message.OrderedMap{
 		{"action", "scheduler-invariant-failed"}, {"problem", d.What}, {"stimulus_id", d.Stimulus},
 		{"transition_log", StoryRows(d.Story)},

@@ -3,119 +3,64 @@ package loop
 import (
 	"fmt"
 
-	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// deliver dispatches the state machine's output: messages to workers and clients, results
-// to requests, and reports to the log.
-func (l *Loop) deliver(out *state.Output) {
-	for _, k := range out.ForgottenKeys { // before any peer is notified
-		l.Requests.TaskForgotten(k)
+// Send implements session.Link.
+func (k *workerLink) Send(m wire.Msg) {
+	if ct, ok := m.(*wire.ComputeTask); ok {
+		err := k.prepareTask(ct)
+		if err != nil {
+			k.l.failUnsent(k.worker, ct, err)
+			return
+		}
 	}
-	for i := range out.WorkerMessages {
-		l.toWorker(out.WorkerMessages[i].Address, out.WorkerMessages[i].Msg)
-	}
-	for i := range out.ClientMessages {
-		l.toClient(out.ClientMessages[i].Client, out.ClientMessages[i].Msg)
-	}
-	if out.StandbyChanged {
-		l.updateStandby()
-	}
-	for _, u := range out.UnsupportedTasks {
-		l.warnOfUnsupported(u)
-	}
+
+	k.queue(m)
+}
+
+// Send implements session.Link.
+func (k *clientLink) Send(m wire.Msg) {
+	dropClientExtensions(k.client, m)
+	k.queue(m)
+}
+
+// sendQueued passes the queued messages of all links to their streams.
+func (l *Loop) sendQueued() {
 	for _, b := range l.unsent {
 		b.send()
 	}
 	clear(l.unsent)
 	l.unsent = l.unsent[:0]
-	l.rejected = append(l.rejected, out.RejectedWorkers...)
-	for i := range out.Alarms {
-		l.reportAlarm(&out.Alarms[i])
-	}
-	for _, st := range out.StatusChanges {
-		if w := l.Workers[st.Address]; w != nil {
-			l.statusChanged(w, st.Status)
-		}
-	}
-	for _, d := range out.OperationResults {
-		l.operations.finish(d)
-	}
-	if len(out.EndedShuffles)+len(out.FailedShuffles) > 0 {
-		l.shufflesChanged(out)
-	}
-	if r := out.Recovery; r != nil {
-		l.Post(func() { l.reportRecovery(r) })
-	}
-	for _, e := range out.Errors {
-		l.reportDefect(&e)
-	}
-	for _, w := range out.Warnings {
-		l.Log.Warn("problem in submitted graph", "problem", w)
-	}
-	for _, t := range out.FailedTasks {
-		l.logFailure(l.failures.Add(t))
-	}
-	if l.Traces != nil && len(out.GraphSpans)+len(out.RunSpans) > 0 {
-		l.Traces.Add(out.GraphSpans, out.RunSpans)
-	}
-	for _, c := range out.CloseWorkers {
-		if w := l.Workers[c.Address]; w != nil {
-			l.RemoveWorker(w, c.Reason)
-		}
-	}
-	if len(out.CloseWorkers) > 0 {
-		l.Flush() // the removals produced more messages
-	}
 }
 
-// toWorker queues a state machine message for a worker.
-func (l *Loop) toWorker(address string, m wire.Msg) {
-	w := l.lastWorker
-	if w == nil || w.Address != address || w.Removed {
-		if w = l.Workers[address]; w == nil {
-			return
-		}
-		l.lastWorker = w
+// prepareTask converts a task into the form that the worker can read.
+func (k *workerLink) prepareTask(ct *wire.ComputeTask) error {
+	if !k.worker.GDask {
+		dropWorkerExtensions(ct)
 	}
-	if ct, ok := m.(*wire.ComputeTask); ok {
-		ct.RunSpec = sharedspec.Expand(ct.RunSpec)
-	}
-	if !w.byRef && !l.encodeRunSpec(w, m) {
-		return
-	}
-	if !w.GDask {
-		dropWorkerExtensions(m)
-	}
-	if w.out.add(m) {
-		l.unsent = append(l.unsent, &w.out)
-	}
-}
 
-// encodeRunSpec serializes a run spec that an in-process client passed by reference, so
-// that it can be sent to a worker in another process. If that is not possible, it fails
-// the task and returns false.
-func (l *Loop) encodeRunSpec(w *Worker, m wire.Msg) bool {
-	ct, ok := m.(*wire.ComputeTask)
-	if !ok || ct.RunSpec.Ref == nil || len(ct.RunSpec.Raw) > 0 {
-		return true
+	ct.RunSpec = sharedspec.Expand(ct.RunSpec)
+	if k.byRef || ct.RunSpec.Ref == nil || len(ct.RunSpec.Raw) > 0 {
+		return nil
 	}
+
+	// An in-process client passed the run spec by reference, and the worker is in another process.
 	spec, ok := ct.RunSpec.Ref.(interface{ Encode() (wire.Opaque, error) })
-	err := fmt.Errorf("run spec of type %T cannot be serialized", ct.RunSpec.Ref)
-	if ok {
-		if ct.RunSpec, err = spec.Encode(); err == nil {
-			return true
-		}
+	if !ok {
+		return fmt.Errorf("run spec of type %T cannot be serialized", ct.RunSpec.Ref)
 	}
-	l.failUnsent(w, ct, err)
-	return false
+
+	var err error
+	ct.RunSpec, err = spec.Encode()
+	return err
 }
 
 // failUnsent fails a task that cannot be sent to its worker.
-func (l *Loop) failUnsent(w *Worker, ct *wire.ComputeTask, err error) {
+func (l *Loop) failUnsent(w *session.Worker, ct *wire.ComputeTask, err error) {
 	text := fmt.Sprintf("cannot send task %s to worker %s: %v", ct.Key, w.Address, err)
 	l.inbox.push(item{from: w, ev: state.TaskErred{Worker: w.Address, TaskErred: &wire.TaskErred{
 		Key: ct.Key, RunID: ct.RunID, Status: "error", Exception: wire.StringOpaque(text), ExceptionText: text,
@@ -123,37 +68,12 @@ func (l *Loop) failUnsent(w *Worker, ct *wire.ComputeTask, err error) {
 }
 
 // tooLarge handles a message that a worker running an older release would reject for its size.
-func (l *Loop) tooLarge(w *Worker, m wire.Msg, err error) {
+func (l *Loop) tooLarge(w *session.Worker, m wire.Msg, err error) {
 	if ct, ok := m.(*wire.ComputeTask); ok {
 		l.failUnsent(w, ct, err)
 		return
 	}
-	l.Log.Error("dropping message that is too large for worker", "worker", w.Address, "op", m.Op(), "error", err)
-}
-
-// toClient queues a message for a client.
-func (l *Loop) toClient(id string, m wire.Msg) {
-	c := l.lastClient
-	if c == nil || c.id != id || c.removed {
-		if c = l.Clients[id]; c == nil {
-			if l.Batches != nil && batch.IsClient(id) {
-				l.batchMessages = append(l.batchMessages, m)
-			}
-			return
-		}
-		l.lastClient = c
-	}
-	c.dropExtensions(m)
-	if c.out.add(m) {
-		l.unsent = append(l.unsent, &c.out)
-	}
-}
-
-// SendToWorker queues a message that did not originate in the state machine.
-func (l *Loop) SendToWorker(w *Worker, m wire.Msg) {
-	if !w.Removed && w.out.add(m) {
-		l.unsent = append(l.unsent, &w.out)
-	}
+	l.log.Error("dropping message that is too large for worker", "worker", w.Address, "op", m.Op(), "error", err)
 }
 
 // batchedSend collects the messages for one worker or client while the loop processes a
@@ -218,13 +138,11 @@ func (b *batchedSend) drop() {
 	b.stream, b.batch = nil, nil
 }
 
-// dropExtensions strips gdask-only fields from a message, because Dask clients and
-// workers reject unknown fields.
-
-func (c *Client) dropExtensions(m wire.Msg) {
+// dropClientExtensions strips gdask-only fields from a message, because Dask clients reject unknown fields.
+func dropClientExtensions(c *session.Client, m wire.Msg) {
 	if k, ok := m.(*wire.KeyInMemory); ok && k.Value != nil {
 		pickled := !k.Type.IsNil() // only Python workers report the class
-		if pickled && !c.smallResults || !pickled && !c.GDask {
+		if pickled && !c.SmallResults || !pickled && !c.GDask {
 			k.Value = nil
 		}
 	}
@@ -242,11 +160,13 @@ func (c *Client) dropExtensions(m wire.Msg) {
 	}
 }
 
-func dropWorkerExtensions(m wire.Msg) {
-	if m, ok := m.(*wire.ComputeTask); ok {
-		m.Runtime, m.Program, m.Timeout = "", "", 0
-		if m.Annotations.IsNil() { // Dask requires a map
-			m.Annotations = wire.Opaque{Raw: []byte{0x80}}
-		}
+// dropWorkerExtensions is like dropClientExtensions, for Dask workers.
+func dropWorkerExtensions(m *wire.ComputeTask) {
+	m.Runtime = ""
+	m.Program = ""
+	m.Timeout = 0
+
+	if m.Annotations.IsNil() { // Dask requires a map
+		m.Annotations = wire.Opaque{Raw: []byte{0x80}}
 	}
 }

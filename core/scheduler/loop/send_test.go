@@ -3,6 +3,7 @@ package loop
 import (
 	"testing"
 
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -11,12 +12,12 @@ import (
 func TestSmallResultsGoOnlyToClientsThatReadThem(t *testing.T) {
 	class := wire.StringOpaque("pickled class")
 	for name, c := range map[string]struct {
-		client       Client
+		client       *session.Client
 		python, goes bool // whether the client gets results from Dask and gdask workers
 	}{
-		"Dask's client":         {client: Client{}},
-		"gdask's Python client": {client: Client{smallResults: true}, python: true},
-		"a client in Go":        {client: Client{GDask: true}, goes: true},
+		"Dask's client":         {client: &session.Client{}},
+		"gdask's Python client": {client: &session.Client{SmallResults: true}, python: true},
+		"a client in Go":        {client: &session.Client{GDask: true}, goes: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for worker, want := range map[string]bool{"Dask": c.python, "gdask": c.goes} {
@@ -25,7 +26,8 @@ func TestSmallResultsGoOnlyToClientsThatReadThem(t *testing.T) {
 				if worker == "Dask" {
 					m.Type = class
 				}
-				if c.client.dropExtensions(m); (m.Value != nil) != want {
+				dropClientExtensions(c.client, m)
+				if (m.Value != nil) != want {
 					t.Errorf("the result of a worker of %s is sent: %t, want %t", worker, m.Value != nil, want)
 				}
 			}

@@ -38,7 +38,7 @@ func (l *Loop) shufflesChanged(out *state.Output) {
 		}
 	}
 	for _, f := range out.FailedShuffles {
-		l.Log.Warn("shuffle task failed", "shuffle", f.ID, "stimulus", f.Stimulus)
+		l.log.Warn("shuffle task failed", "shuffle", f.ID, "stimulus", f.Stimulus)
 		l.RecordFields("p2p", message.OrderedMap{{"action", "p2p-failed"}, {"shuffle", f.ID}, {"stimulus", f.Stimulus}})
 	}
 }

@@ -58,3 +58,6 @@ func (s *loopStats) updateSaturation(now time.Time) {
 		s.windowStart, s.longestBefore, s.longestNow = now, s.longestNow, 0
 	}
 }
+
+// Load returns how busy the loop is.
+func (l *Loop) Load() Load { return l.stats.Load() }

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -61,7 +62,7 @@ func withoutFigures(identity message.OrderedMap) message.OrderedMap {
 	return append(identity.Without("workers"), message.Entry{"workers", plain})
 }
 
-func (w *statusWatcher) workerAdded(p *Worker) {
+func (w *statusWatcher) workerAdded(p *session.Worker) {
 	w.add([]any{"add", message.OrderedMap{{"workers", message.OrderedMap{{p.Address, p.Identity().Without("metrics", "last_seen")}}}}})
 }
 

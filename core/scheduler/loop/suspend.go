@@ -19,20 +19,20 @@ func (l *Loop) Suspend(ctx context.Context) error {
 	l.awaitRegistrations(ctx)
 	var streams []*wire.Stream
 	err = l.Do(ctx, func() {
-		l.RefusesBatches = true
-		l.runBatches()
-		l.Flush()
-		for _, w := range l.Workers {
-			streams = append(streams, w.out.stream)
-			w.out.drop()
+		l.session.Suspend()
+
+		for w := range l.session.Workers() {
+			k := workerLinkOf(w)
+			streams = append(streams, k.out.stream)
+			k.out.drop()
 		}
-		for _, c := range l.Clients {
-			if c.comesBack() {
-				c.out.add(restarts)
+		for k := range l.clientLinks() {
+			if k.client.Reconnects() {
+				k.out.add(restarts)
 			}
-			c.out.send()
-			streams = append(streams, c.out.stream)
-			c.out.drop()
+			k.out.send()
+			streams = append(streams, k.out.stream)
+			k.out.drop()
 		}
 		for w := range l.statusWatchers {
 			w.close()
@@ -61,9 +61,9 @@ func (l *Loop) awaitRegistrations(ctx context.Context) {
 		var changed <-chan struct{}
 		registering = false
 		err := l.Do(ctx, func() {
-			changed = l.WorkersChanged.Next()
-			for _, c := range l.Clients {
-				registering = registering || c.Conn != nil && c.out.stream == nil
+			changed = l.peersChanged.Next()
+			for k := range l.clientLinks() {
+				registering = registering || k.out.stream == nil
 			}
 		})
 		if err != nil || !registering {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -46,7 +47,7 @@ func (l *Loop) findPackageVersions(of wire.Opaque) {
 			defer cancel()
 			versions, err := reader.PackageVersions(ctx, names)
 			if err != nil {
-				l.Log.Debug("failed to get graph reader package versions", "error", err)
+				l.log.Debug("failed to get graph reader package versions", "error", err)
 			}
 			l.packages.versions = versions
 		})
@@ -65,7 +66,7 @@ func (l *Loop) PackageVersions(ctx context.Context, of wire.Opaque, more []strin
 	if len(more) > 0 {
 		versions, err := reader.PackageVersions(ctx, append(slices.Sorted(maps.Keys(names)), more...))
 		if err != nil {
-			l.Log.Debug("failed to get graph reader package versions", "error", err)
+			l.log.Debug("failed to get graph reader package versions", "error", err)
 		}
 		return versions
 	}
@@ -90,7 +91,7 @@ func (l *Loop) refuseRelease(who string, versions wire.Opaque) string {
 // workerVersions returns the distinct versions fields of all Python workers.
 func (l *Loop) workerVersions() (different []wire.Opaque) {
 	seen := map[string]bool{}
-	for _, w := range l.Workers {
+	for w := range l.session.Workers() {
 		v := w.Registration.Versions
 		if seen[string(v.Raw)] {
 			continue
@@ -163,17 +164,40 @@ func (l *Loop) warnOfVersions(peer wire.Peer, client wire.Opaque, workers []wire
 	return describeMismatch(peer, own, scheduler, workers)
 }
 
+// StartedRuntime handles a runtime that started after its worker registered, and checks the
+// versions as a registration would.
+func (l *Loop) StartedRuntime(w *session.Worker, runtime string, versions, extra wire.Opaque) error {
+	if !w.Runs(runtime) {
+		return nil
+	}
+	if refusal := l.refuseRelease("worker", versions); refusal != "" {
+		l.session.WithdrawRuntime(w, runtime, refusal)
+		return nil
+	}
+
+	err := l.session.StartedRuntime(w, runtime, versions, extra)
+	if err != nil {
+		return err
+	}
+
+	if w.StartedPython() {
+		l.warnOfLateVersions(w.Registration.Versions)
+	}
+	return nil
+}
+
 // warnOfLateVersions warns the connected Python clients whose package versions differ from
 // those of a Python process that has just started.
 func (l *Loop) warnOfLateVersions(started wire.Opaque) {
-	for _, c := range l.Clients {
+	for k := range l.clientLinks() {
+		c := k.client
 		own := wire.PackageVersions(c.Versions)
-		if c.GDask || c.Conn == nil || len(own) == 0 {
+		if c.GDask || len(own) == 0 {
 			continue
 		}
-		peer := c.Conn.Peer()
+		peer := k.conn.Peer()
 		mismatch := describeMismatch(peer, own, nil, []wire.Opaque{started})
-		if mismatch == "" || c.warned[mismatch] {
+		if mismatch == "" || c.WasWarned(mismatch) {
 			continue
 		}
 		var scheduler map[string]string
@@ -184,7 +208,7 @@ func (l *Loop) warnOfLateVersions(started wire.Opaque) {
 			}
 		default: // the loop must not wait for the graph reader
 		}
-		l.warnOnce(c, mismatch, describeMismatch(peer, own, scheduler, l.workerVersions()))
+		l.session.WarnOnce(c, mismatch, describeMismatch(peer, own, scheduler, l.workerVersions()))
 	}
 }
 

@@ -36,11 +36,11 @@ func runRequests(t testing.TB) *Server {
 	var background sync.WaitGroup
 	l := loop.New(ctx, &background, o, logs.New(o.Logger, "test", 100, nil), func() {})
 	pool := wire.NewPool(transports.Dial, wire.Settings{}, 0)
-	s, err := New(&Scheduler{Options: o, Log: l.Log, Loop: l, Peers: pool, Lifetime: ctx, Background: &background, Address: func() string { return "" }})
+	s, err := New(&Scheduler{Options: o, Log: l.Log(), Loop: l, Peers: pool, Lifetime: ctx, Background: &background, Address: func() string { return "" }})
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.Requests = s
+	l.Attach(s, nil)
 	go l.Run()
 	t.Cleanup(func() {
 		cancel()
@@ -137,4 +137,26 @@ func TestItemsThatALostCallerHasTakenReturnToTheQueue(t *testing.T) {
 	if n := size(); n != 1 {
 		t.Errorf("%d items after the caller disconnected", n)
 	}
+}
+
+func TestServer_WakesAfterLastResponse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var s Server
+		s.answering.Add(2)
+
+		returned := make(chan struct{}, 1)
+		go func() {
+			s.AwaitAnswers(t.Context())
+			returned <- struct{}{}
+		}()
+		synctest.Wait()
+
+		for want := range 2 {
+			s.finishRequest()
+			synctest.Wait()
+			if len(returned) != want {
+				t.Fatalf("after %d of 2 responses, returned: %t", want+1, len(returned) > 0)
+			}
+		}
+	})
 }

@@ -5,6 +5,7 @@
 package requests
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -12,10 +13,8 @@ import (
 	"runtime/debug"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
-	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/requests/batches"
@@ -26,6 +25,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/tasks"
 	"github.com/gdask/gdask/core/scheduler/requests/usercode"
 	"github.com/gdask/gdask/core/scheduler/requests/workers"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/suggest"
@@ -47,6 +47,7 @@ type Server struct {
 	handlers       request.Handlers
 	pythonHandlers request.Handlers // available only to Python code running in the scheduler
 	answering      atomic.Int64     // number of requests awaiting a response
+	idle           wait.Notifier    // signaled when that number drops to zero
 }
 
 // New returns a server that handles requests for the given scheduler.
@@ -79,13 +80,30 @@ func (s *Server) Recover(ctx context.Context, saved *record.State, needed []*upl
 	}
 
 	s.continueSession(ctx, func() []*uploads.Upload { return needed })
-	return l.Do(ctx, l.AdmitNewWorkers)
+	return l.Do(ctx, l.Session().AdmitNewWorkers)
 }
 
 // AwaitAnswers waits until all pending responses have been sent or ctx is done. The
 // scheduler must already be rejecting new requests.
 func (s *Server) AwaitAnswers(ctx context.Context) {
-	for s.answering.Load() > 0 && wait.Sleep(ctx, 5*time.Millisecond) == nil {
+	for {
+		idle := s.idle.Next()
+		if s.answering.Load() == 0 {
+			return
+		}
+
+		select {
+		case <-idle:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *Server) finishRequest() {
+	remaining := s.answering.Add(-1)
+	if remaining == 0 {
+		s.idle.Notify()
 	}
 }
 
@@ -118,7 +136,8 @@ func (s *Server) answer(conn *request.Conn, m wire.Msg) (answer any, undo func()
 	}
 	value, err := h(c)
 	if c.AwaitSync {
-		s.scheduler.Loop.Sync()
+		syncErr := s.scheduler.Loop.Sync()
+		err = cmp.Or(err, syncErr)
 	}
 	if c.CallerGone && c.Undo != nil {
 		c.Undo()
@@ -216,7 +235,7 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 		s.scheduler.Loop.ServeClient(c, m)
 		return true
 	case *wire.RegisterWorker:
-		s.recognizeSurvivor(loop.WorkerPeer(m))
+		s.recognizeSurvivor(session.WorkerPeer(m))
 		s.scheduler.Loop.AwaitSurvivors()
 		s.scheduler.Loop.ServeWorker(c, m)
 		return true
@@ -234,7 +253,7 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 		return true
 	}
 	s.answering.Add(1)
-	defer s.answering.Add(-1)
+	defer s.finishRequest()
 	r.ReplyExpected = in.Reply
 	value, undo, confirm := s.answer(r, in.Msgs[0])
 	if r.AfterAnswer != nil {

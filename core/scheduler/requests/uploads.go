@@ -27,7 +27,9 @@ func (s *Server) uploadHandlers() request.Handlers {
 }
 
 func listUploads(c *request.Call) (any, error) {
-	list, err := request.Ask(c, func(l *loop.Loop) []status.Upload { return uploads.Describe(l.Now(), l.Uploads.All()) })
+	list, err := request.Ask(c, func(l *loop.Loop) []status.Upload {
+		return uploads.Describe(l.Session().Now(), l.Session().Uploads().All())
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -43,8 +45,8 @@ func (s *Server) enableUploads(c *request.Call) (any, error) {
 
 	if len(job.uploads) > 0 {
 		err = s.install(c.Ctx, job)
-		c.Loop.Post(c.Loop.AdmitNewWorkers)
-		c.Loop.Post(c.Loop.EndInstallation)
+		c.Loop.Post(c.Loop.Session().AdmitNewWorkers)
+		c.Loop.Post(c.Loop.Session().EndInstallation)
 	}
 	if err != nil {
 		return nil, err
@@ -56,7 +58,7 @@ func (s *Server) removeUploads(c *request.Call) (any, error) {
 	var active []*uploads.Upload
 	list, err := changeUploads(c, "unregister", func(selected []*uploads.Upload) {
 		for _, u := range selected {
-			wasDisabled := c.Loop.Uploads.Remove(u.ID)
+			wasDisabled := c.Loop.Session().Uploads().Remove(u.ID)
 			if wasDisabled {
 				continue
 			}
@@ -92,7 +94,7 @@ func changeUploads(c *request.Call, verb string, change func([]*uploads.Upload))
 	var refusal error
 	err = c.Commit(func(l *loop.Loop) {
 		var selected []*uploads.Upload
-		selected, refusal = l.Uploads.Select(selection)
+		selected, refusal = l.Session().Uploads().Select(selection)
 		if refusal != nil {
 			return
 		}
@@ -104,7 +106,7 @@ func changeUploads(c *request.Call, verb string, change func([]*uploads.Upload))
 		}
 
 		change(selected)
-		list = uploads.Describe(l.Now(), selected)
+		list = uploads.Describe(l.Session().Now(), selected)
 	})
 	if err != nil {
 		return nil, err
@@ -124,10 +126,10 @@ type installation struct {
 }
 
 // enable gives uploads to the peers that register from now on. It must be called on the loop.
-// If the result has uploads, the caller must install them and call Loop.EndInstallation.
+// If the result has uploads, the caller must install them and call Session.EndInstallation.
 func (s *Server) enable(list []*uploads.Upload) installation {
 	l := s.scheduler.Loop
-	enabled := l.Uploads.Enable(list)
+	enabled := l.Session().Uploads().Enable(list)
 	if len(enabled) == 0 {
 		return installation{}
 	}
@@ -137,7 +139,7 @@ func (s *Server) enable(list []*uploads.Upload) installation {
 			s.OfferPlugin(u)
 		}
 	}
-	return installation{enabled, l.BeginInstallation()}
+	return installation{enabled, l.Session().BeginInstallation()}
 }
 
 func (s *Server) install(ctx context.Context, job installation) error {
@@ -145,7 +147,7 @@ func (s *Server) install(ctx context.Context, job installation) error {
 	var failures []error
 	for _, u := range job.uploads {
 		active := false
-		err := l.Read(ctx, func() { active = l.Uploads.IsActive(u) })
+		err := l.Read(ctx, func() { active = l.Session().Uploads().IsActive(u) })
 		if err != nil {
 			return err
 		}
@@ -183,7 +185,7 @@ func (s *Server) tearDown(ctx context.Context, u *uploads.Upload) {
 
 // recognizeSurvivor applies the uploads of the sessions that a registering peer has survived.
 func (s *Server) recognizeSurvivor(p uploads.Peer) {
-	s.continueSession(s.scheduler.Lifetime, func() []*uploads.Upload { return s.scheduler.Loop.Uploads.AwaitedBy(p) })
+	s.continueSession(s.scheduler.Lifetime, func() []*uploads.Upload { return s.scheduler.Loop.Session().Uploads().AwaitedBy(p) })
 }
 
 // continueSession applies the uploads that choose returns on the loop. It waits only for Go
@@ -208,16 +210,16 @@ func (s *Server) continueSession(ctx context.Context, choose func() []*uploads.U
 
 	s.scheduler.Log.Warn("the previous session continues, so its uploaded files and plugins apply; list them with `gdask uploads`")
 	s.reportFailedInstallation(s.install(ctx, first))
-	l.Post(l.AdmitNewWorkers)
+	l.Post(l.Session().AdmitNewWorkers)
 
 	s.scheduler.Background.Go(func() {
 		s.reportFailedInstallation(s.install(s.scheduler.Lifetime, rest))
-		l.Post(l.EndInstallation)
+		l.Post(l.Session().EndInstallation)
 	})
 }
 
 func (s *Server) reportFailedInstallation(err error) {
 	if err != nil && s.scheduler.Lifetime.Err() == nil {
-		s.scheduler.Loop.Post(func() { s.scheduler.Loop.ReportLoss(err.Error()) })
+		s.scheduler.Loop.Post(func() { s.scheduler.Loop.Session().ReportLoss(err.Error()) })
 	}
 }

@@ -93,7 +93,7 @@ func (b *Batches) open(ctx context.Context) (err error) {
 		return err
 	}
 	l := b.scheduler.Loop
-	return l.Do(context.WithoutCancel(ctx), func() { l.Batches, l.BatchStore = m, b.store })
+	return l.Do(context.WithoutCancel(ctx), func() { l.OpenBatches(m, b.store) })
 }
 
 // Close closes the store. The loop must have stopped.
@@ -114,8 +114,8 @@ func (b *Batches) Close(ctx context.Context) (err error) {
 
 // machine returns the loop's batches, or else an empty machine.
 func machine(l *loop.Loop) *batch.Machine {
-	if l.Batches != nil {
-		return l.Batches
+	if l.Session().Batches() != nil {
+		return l.Session().Batches()
 	}
 	m, _ := batch.New(new(record.State)) // cannot fail without batches
 	return m
@@ -135,7 +135,9 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 	if err := b.open(c.Ctx); err != nil {
 		return s, err
 	}
-	s, err = start(c, func(l *loop.Loop) (batch.Submitted, error) { return l.Batches.Submit(l.Now(), r, items) })
+	s, err = start(c, func(l *loop.Loop) (batch.Submitted, error) {
+		return l.Session().Batches().Submit(l.Session().Now(), r, items)
+	})
 	if err == nil && s.Resumed {
 		recordChange(c, "resumed", &s, s.Changed)
 	} else if err == nil && s.Batch.Tasks > 1 { // single commands would push everything else out of the history
@@ -145,7 +147,7 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 }
 
 func retry(c *request.Call, r batch.RetryRequest) (batch.Submitted, error) {
-	s, err := start(c, func(l *loop.Loop) (batch.Submitted, error) { return machine(l).Retry(l.Now(), r) })
+	s, err := start(c, func(l *loop.Loop) (batch.Submitted, error) { return machine(l).Retry(l.Session().Now(), r) })
 	recordChange(c, "retried", &s, s.Changed)
 	return s, err
 }
@@ -160,12 +162,11 @@ func recordChange(c *request.Call, verb string, s *batch.Submitted, tasks int) {
 func start(c *request.Call, change func(*loop.Loop) (batch.Submitted, error)) (s batch.Submitted, err error) {
 	var refusal error
 	if err := c.Change(func(l *loop.Loop) {
-		if refusal = loop.ErrClosed; l.RefusesBatches {
+		if refusal = loop.ErrClosed; l.Session().RefusesBatches() {
 			return
 		}
 		if s, refusal = change(l); refusal == nil {
-			number := s.Batch.Number
-			l.AfterBatchesSync(func() { l.Batches.Synced(number) })
+			l.Session().StartBatch(s.Batch.Number)
 		}
 	}); err != nil || refusal != nil {
 		return batch.Submitted{}, errors.Join(err, refusal)
@@ -177,7 +178,7 @@ func start(c *request.Call, change func(*loop.Loop) (batch.Submitted, error)) (s
 
 func cancel(c *request.Call, batches []string) (all []batch.Submitted, err error) {
 	var refusal error
-	if err = c.Change(func(l *loop.Loop) { all, refusal = machine(l).Cancel(l.Now(), batches) }); err != nil || refusal != nil {
+	if err = c.Change(func(l *loop.Loop) { all, refusal = machine(l).Cancel(l.Session().Now(), batches) }); err != nil || refusal != nil {
 		return nil, errors.Join(err, refusal)
 	}
 	err = describe(c, all)
@@ -197,7 +198,7 @@ func describe(c *request.Call, all []batch.Submitted) error {
 	if err != nil || len(all) == 0 {
 		return err
 	}
-	summaries, err := ask(c, func(l *loop.Loop) ([]batch.Summary, error) { return l.Batches.List(l.Machine, numbers) })
+	summaries, err := ask(c, func(l *loop.Loop) ([]batch.Summary, error) { return l.Session().Batches().List(l.Machine(), numbers) })
 	if err != nil {
 		return err
 	}
@@ -213,11 +214,11 @@ func describe(c *request.Call, all []batch.Submitted) error {
 func awaitSync(c *request.Call) (problem string, err error) {
 	synced := make(chan string, 1)
 	err = c.Change(func(l *loop.Loop) {
-		if l.Batches == nil {
+		if l.Session().Batches() == nil {
 			synced <- ""
 			return
 		}
-		l.AfterBatchesSync(func() { synced <- l.BatchStore.Problem() })
+		l.Session().AfterBatchesSync(func() { synced <- l.BatchStore().Problem() })
 	})
 	if err != nil {
 		return "", err
@@ -250,10 +251,10 @@ func list(c *request.Call, r batch.ListRequest) ([]batch.Summary, error) {
 		all, err := ask(c, func(l *loop.Loop) ([]batch.Summary, error) {
 			m := machine(l)
 			if settled = r.Wait > 0 && m.Settled(r.Batches); waits && !settled {
-				changed = l.BatchesSettled.Next() // in the same turn, so that no change is missed
+				changed = l.BatchSettled() // in the same turn, so that no change is missed
 				return nil, nil
 			}
-			return m.List(l.Machine, r.Batches)
+			return m.List(l.Machine(), r.Batches)
 		})
 		if settled && err == nil { // a script must not learn of an outcome that a crash could undo
 			_, _ = awaitSync(c) // a closing scheduler syncs too
@@ -275,8 +276,8 @@ func tasks(c *request.Call, r batch.TasksRequest) (batch.TasksPage, error) {
 	var number int64
 	var s *store.Store
 	page, err := ask(c, func(l *loop.Loop) (page batch.TasksPage, err error) {
-		s = l.BatchStore
-		page, number, err = machine(l).Tasks(l.Machine, r)
+		s = l.BatchStore()
+		page, number, err = machine(l).Tasks(l.Machine(), r)
 		return page, err
 	})
 	if err != nil || !r.Output || len(page.Tasks) == 0 {
@@ -294,7 +295,7 @@ func live(c *request.Call, r batch.LiveRequest) (out wire.LiveOutput, err error)
 	var key wire.Key
 	address, err := ask(c, func(l *loop.Loop) (address string, err error) {
 		key, err = machine(l).ActiveKey(r.Batch, r.Index)
-		return l.Machine.CurrentRun(key).Worker, err
+		return l.Machine().CurrentRun(key).Worker, err
 	})
 	if address == "" || err != nil {
 		return out, err

@@ -3,14 +3,18 @@
 package coordination
 
 import (
+	"errors"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/sdk/wire"
 )
+
+var errCallerLeft = errors.New("caller disconnected")
 
 // Handlers returns the package's request handlers.
 func Handlers() []request.Handlers {
@@ -19,7 +23,7 @@ func Handlers() []request.Handlers {
 
 // submit submits a request and waits until it completes or times out, the caller
 // disconnects, or the scheduler closes.
-func submit(c *request.Call, r loop.CoordinationRequest) (a coord.Answer, err error) {
+func submit(c *request.Call, r session.CoordinationRequest) (a coord.Answer, err error) {
 	defer func() { c.AwaitSync = a.Unsynced }()
 	c.Conn.MayOwn = true
 	ch := make(chan coord.Answer, 1)
@@ -27,12 +31,12 @@ func submit(c *request.Call, r loop.CoordinationRequest) (a coord.Answer, err er
 	caller.Owner.Client = c.Text("client")
 	unknown := false
 	err = c.Change(func(l *loop.Loop) {
-		if n := caller.Owner.Client; n != "" && l.Clients[n] == nil {
+		if n := caller.Owner.Client; n != "" && l.Session().Client(n) == nil {
 			caller.Owner.Client = ""
 			unknown = !c.FromDask()
 		}
 		if !unknown {
-			caller.Ticket = l.SubmitRequest(caller, ch, r)
+			caller.Ticket = l.Session().SubmitRequest(caller, r, func(a coord.Answer) { ch <- a })
 		}
 	})
 	if unknown { // anything it acquired would be released immediately
@@ -64,7 +68,7 @@ func awaitAnswer(c *request.Call, t coord.Ticket, ch chan coord.Answer, timeout 
 		c.CallerGone = ctx.Err() != nil
 		return a, answerError(a)
 	case <-over:
-		if err := c.Change(func(l *loop.Loop) { l.ExpireRequest(t) }); err != nil {
+		if err := c.Change(func(l *loop.Loop) { l.Session().ExpireRequest(t) }); err != nil {
 			return coord.Answer{}, err
 		}
 		a := <-ch // ExpireRequest guarantees a response
@@ -77,10 +81,10 @@ func awaitAnswer(c *request.Call, t coord.Ticket, ch chan coord.Answer, timeout 
 // giveUp cancels a request whose caller has disconnected. If the request was granted in
 // the meantime, the function calling giveUp must undo it.
 func giveUp(c *request.Call, t coord.Ticket, ch chan coord.Answer) (coord.Answer, error) {
-	err := c.Change(func(l *loop.Loop) { l.AbandonRequest(t) })
+	err := c.Change(func(l *loop.Loop) { l.Session().AbandonRequest(t) })
 	if err == nil {
 		c.CallerGone = true
-		err = loop.ErrCallerLeft
+		err = errCallerLeft
 	}
 	select {
 	case a := <-ch: // even if the scheduler closed right afterward
@@ -117,7 +121,7 @@ func submitNamed(c *request.Call, timeout time.Duration, event func(by coord.Cal
 	if err != nil {
 		return coord.Answer{}, err
 	}
-	return submit(c, loop.CoordinationRequest{Timeout: timeout, Make: func(by coord.Caller) coord.Event { return event(by, name) }})
+	return submit(c, session.CoordinationRequest{Timeout: timeout, Make: func(by coord.Caller) coord.Event { return event(by, name) }})
 }
 
 // coordinate is like submitNamed, for requests that return only an error.

@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/coord"
-	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -114,7 +114,7 @@ func multiLockAcquire(c *request.Call) (any, error) {
 		return nil, err
 	}
 	e := coord.MultiAcquire{Locks: locks, ID: c.Text("id"), Need: int(c.Float("num_locks", float64(len(locks))))}
-	a, err := submit(c, loop.CoordinationRequest{Timeout: timeoutField(c, noTimeout), Make: func(by coord.Caller) coord.Event {
+	a, err := submit(c, session.CoordinationRequest{Timeout: timeoutField(c, noTimeout), Make: func(by coord.Caller) coord.Event {
 		e.Caller = by
 		return e
 	}})
@@ -137,7 +137,7 @@ func multiLockClaim(c *request.Call) (any, error) {
 }
 
 func multiLockRelease(c *request.Call) (any, error) {
-	_, err := submit(c, loop.CoordinationRequest{Timeout: noTimeout, Make: func(by coord.Caller) coord.Event {
+	_, err := submit(c, session.CoordinationRequest{Timeout: noTimeout, Make: func(by coord.Caller) coord.Event {
 		return coord.MultiRelease{Caller: by, ID: c.Text("id")}
 	}})
 	return nil, err

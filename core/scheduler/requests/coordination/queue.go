@@ -2,9 +2,9 @@ package coordination
 
 import (
 	"github.com/gdask/gdask/core/scheduler/coord"
-	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -31,7 +31,7 @@ func queuePut(c *request.Call) (any, error) {
 		return nil, err
 	}
 	timeout := timeoutField(c, noTimeout)
-	a, err := submit(c, loop.CoordinationRequest{Key: r.Key, Timeout: timeout, Make: func(by coord.Caller) coord.Event {
+	a, err := submit(c, session.CoordinationRequest{Key: r.Key, Timeout: timeout, Make: func(by coord.Caller) coord.Event {
 		return coord.QueuePut{Caller: by, Name: name, Record: r}
 	}})
 	if err == nil && a.TimedOut {
@@ -54,7 +54,7 @@ func queueGet(c *request.Call) (any, error) {
 			"for all available items", e.Batch, name)
 	}
 	timeout := timeoutField(c, noTimeout)
-	a, err := submit(c, loop.CoordinationRequest{Timeout: timeout, Make: func(by coord.Caller) coord.Event {
+	a, err := submit(c, session.CoordinationRequest{Timeout: timeout, Make: func(by coord.Caller) coord.Event {
 		e.Caller = by
 		return e
 	}})

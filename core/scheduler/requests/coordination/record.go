@@ -36,7 +36,7 @@ func recordReplies(c *request.Call, rs []coord.Record, token string) ([]any, err
 	out := make([]any, len(rs))
 	format := func() {
 		for i := range rs {
-			out[i] = recordReply(c.Loop.Machine, rs[i], token)
+			out[i] = recordReply(c.Loop.Machine(), rs[i], token)
 		}
 	}
 	if slices.ContainsFunc(rs, func(r coord.Record) bool { return r.Key != "" }) {
@@ -76,7 +76,7 @@ func recordReply(m *state.Machine, r coord.Record, token string) message.Ordered
 func timeoutError(c *request.Call, timeout time.Duration, what string, name, key wire.Key) error {
 	known := key == ""
 	if !known {
-		if err := c.Read(func(l *loop.Loop) { _, known = l.Machine.State(key) }); err != nil {
+		if err := c.Read(func(l *loop.Loop) { _, known = l.Machine().State(key) }); err != nil {
 			return err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 )
 
@@ -19,10 +20,10 @@ var repeatHandlers = request.Handlers{
 
 // epochText identifies this scheduler among its successors. It is empty without a journal.
 func epochText(l *loop.Loop) string {
-	if l.Epoch.IsZero() {
+	if l.Session().Epoch().IsZero() {
 		return ""
 	}
-	return fmt.Sprintf("%s/%d", l.Epoch.Cluster, l.Epoch.Number)
+	return fmt.Sprintf("%s/%d", l.Session().Epoch().Cluster, l.Session().Epoch().Number)
 }
 
 // requestID returns the ID of a request that its sender may repeat, or else the zero value.
@@ -45,7 +46,7 @@ func withRequestID(event func(coord.Caller) coord.Event) request.Handler {
 
 // ask submits a request that is answered immediately, and returns whether it succeeded.
 func ask(c *request.Call, event func(coord.Caller) coord.Event) (any, error) {
-	a, err := submit(c, loop.CoordinationRequest{Timeout: noTimeout, Make: event})
+	a, err := submit(c, session.CoordinationRequest{Timeout: noTimeout, Make: event})
 	return a.OK, err
 }
 
@@ -55,7 +56,7 @@ func undoIfUnsent(c *request.Call, by coord.Caller, undo coord.Event) {
 	if by.Request != (coord.Request{}) {
 		undo = coord.Undo{Caller: by}
 	}
-	c.Undo = func() { c.Loop.CoordinateLater(undo) }
+	c.Undo = func() { c.CoordinateLater(undo) }
 }
 
 // notHandledError tells a Go client that it can repeat the request once it has reconnected.

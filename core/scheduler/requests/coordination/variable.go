@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/coord"
-	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 )
 
 var variableHandlers = request.Handlers{
@@ -24,7 +24,7 @@ func variableSet(c *request.Call) (any, error) {
 		return nil, err
 	}
 	timeout := timeoutField(c, 30*time.Second)
-	a, err := submit(c, loop.CoordinationRequest{Key: r.Key, Timeout: timeout, Make: func(by coord.Caller) coord.Event {
+	a, err := submit(c, session.CoordinationRequest{Key: r.Key, Timeout: timeout, Make: func(by coord.Caller) coord.Event {
 		return coord.VariableSet{Caller: by, Name: name, Record: r}
 	}})
 	if err == nil && a.TimedOut {
@@ -39,7 +39,7 @@ func variableGet(c *request.Call) (any, error) {
 		return nil, err
 	}
 	timeout := timeoutField(c, noTimeout)
-	a, err := submit(c, loop.CoordinationRequest{Timeout: timeout, Make: func(by coord.Caller) coord.Event {
+	a, err := submit(c, session.CoordinationRequest{Timeout: timeout, Make: func(by coord.Caller) coord.Event {
 		return coord.VariableGet{Caller: by, Name: name}
 	}})
 	if err == nil && a.TimedOut {
@@ -48,7 +48,7 @@ func variableGet(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.Undo = func() { c.Loop.CoordinateLater(coord.VariableReceived{Token: a.Token}) }
+	c.Undo = func() { c.CoordinateLater(coord.VariableReceived{Token: a.Token}) }
 	records, err := recordReplies(c, a.Records, a.Token)
 	if err != nil {
 		return nil, err

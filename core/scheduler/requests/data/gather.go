@@ -10,6 +10,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/task"
@@ -100,7 +101,7 @@ func (g *gatherRun) run(keys []wire.Key) error {
 func (g *gatherRun) plan(keys []wire.Key) (map[string][]wire.Key, map[string]context.Context, error) {
 	plan, ctxs := map[string][]wire.Key{}, map[string]context.Context{}
 	err := g.Read(func(l *loop.Loop) {
-		for _, k := range l.Machine.WhoHas(keys) {
+		for _, k := range l.Machine().WhoHas(keys) {
 			holders := g.usableHolders(&k)
 			if len(holders) == 0 {
 				g.failed = append(g.failed, k.Key)
@@ -108,7 +109,7 @@ func (g *gatherRun) plan(keys []wire.Key) (map[string][]wire.Key, map[string]con
 			}
 			w := holders[rand.IntN(len(holders))]
 			plan[w.Address] = append(plan[w.Address], k.Key)
-			ctxs[w.Address] = w.Context
+			ctxs[w.Address] = loop.WorkerContext(w)
 		}
 	})
 	return plan, ctxs, err
@@ -116,9 +117,9 @@ func (g *gatherRun) plan(keys []wire.Key) (map[string][]wire.Key, map[string]con
 
 // usableHolders returns the connected workers that hold the key, excluding those that
 // already failed to provide it.
-func (g *gatherRun) usableHolders(k *wire.KeyAddress) (holders []*loop.Worker) {
+func (g *gatherRun) usableHolders(k *wire.KeyAddress) (holders []*session.Worker) {
 	for _, a := range k.Addresses {
-		if w := g.Loop.Workers[a]; w != nil && !g.failedWorkers[a] && !g.missingKeys[a][k.Key] {
+		if w := g.Loop.Session().Worker(a); w != nil && !g.failedWorkers[a] && !g.missingKeys[a][k.Key] {
 			holders = append(holders, w)
 		}
 	}

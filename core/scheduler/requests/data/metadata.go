@@ -69,7 +69,7 @@ func (m *metadata) assign(path []wire.Key, value wire.Opaque) (replaced *metadat
 	m.mu.Lock()
 	node.recorded = true
 	m.mu.Unlock()
-	m.loop.Machine.ReportForgotten(path[0])
+	m.loop.Machine().ReportForgotten(path[0])
 	return replaced
 }
 
@@ -80,7 +80,7 @@ func (m *metadata) unrecord(key string, n *metadataNode) {
 		return
 	}
 	if n.recorded {
-		m.loop.Record(record.Metadata.Delete(key))
+		m.loop.Session().Record(record.Metadata.Delete(key))
 	}
 	for k, child := range n.children {
 		m.unrecord(key+string(k), child)
@@ -164,7 +164,7 @@ func (m *metadata) setMetadata(c *request.Call, path []wire.Key) (any, error) {
 	assignment := record.Assignment{Path: path, Value: record.ValueOf(value)}
 	return nil, c.Commit(func(l *loop.Loop) {
 		m.unrecord(assignment.Key(), m.assign(path, value))
-		l.Record(record.Metadata.Put(assignment.Key(), assignment))
+		l.Session().Record(record.Metadata.Put(assignment.Key(), assignment))
 	})
 }
 

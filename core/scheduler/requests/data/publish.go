@@ -130,7 +130,7 @@ func (p *published) publish(c *request.Call, name wire.Key, d dataset, override 
 			return
 		}
 		p.byName[name] = d
-		l.Record(record.Datasets.Put(string(name), record.Dataset{Data: record.ValueOf(d.data), Keys: d.keys, UID: []byte(d.uid)}))
+		l.Session().Record(record.Datasets.Put(string(name), record.Dataset{Data: record.ValueOf(d.data), Keys: d.keys, UID: []byte(d.uid)}))
 		owner := publishingClient(name)
 		l.Apply(state.AddClient{ID: owner})
 		l.Apply(state.ClientDesiresKeys{Client: owner, Keys: d.keys})
@@ -161,7 +161,7 @@ func (p *published) delete(c *request.Call) (any, error) {
 			name := wire.Key(n.Raw)
 			if _, ok := p.byName[name]; ok {
 				delete(p.byName, name)
-				l.Record(record.Datasets.Delete(string(name)))
+				l.Session().Record(record.Datasets.Delete(string(name)))
 				l.Apply(state.RemoveClient{ID: publishingClient(name)})
 			}
 		}

@@ -53,7 +53,7 @@ func addressesOf(c *request.Call, name string) ([]string, error) {
 	addresses, unknown := []string{}, ""
 	err = c.Read(func(l *loop.Loop) {
 		for _, n := range names {
-			found := l.FindWorkers([]string{n})
+			found := l.Session().FindWorkers([]string{n})
 			if len(found) == 0 {
 				unknown = n
 			}
@@ -76,7 +76,7 @@ func manageMemory(c *request.Call) (any, error) {
 	case state.ManagerStart, state.ManagerStop, state.ManagerRunOnce:
 		return nil, c.Apply(state.ManageMemory{Method: method})
 	case "running":
-		return request.Ask(c, func(l *loop.Loop) any { return l.Machine.ManagesMemory() })
+		return request.Ask(c, func(l *loop.Loop) any { return l.Machine().ManagesMemory() })
 	}
 	return nil, message.PythonError("ValueError", "amm_handler: unknown method %q: must be start, stop, run_once or running", method)
 }

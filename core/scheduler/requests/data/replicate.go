@@ -61,7 +61,7 @@ func replicateFields(c *request.Call) (e state.Replicate, err error) {
 		if names != nil {
 			e.Workers = []string{}
 		}
-		for _, w := range l.FindWorkers(names) {
+		for _, w := range l.Session().FindWorkers(names) {
 			if names != nil {
 				e.Workers = append(e.Workers, w.Address)
 			}

@@ -113,7 +113,7 @@ func scatterTargets(c *request.Call) ([]request.Target, error) {
 	for {
 		var found []request.Target
 		err := c.Loop.Do(ctx, func() {
-			for _, w := range c.Loop.ScatterTargets(names, c.FromDask()) {
+			for _, w := range c.Loop.Session().ScatterTargets(names, c.FromDask()) {
 				found = append(found, request.ToWorker(w))
 			}
 		})
@@ -158,21 +158,21 @@ func undoScatter(c *request.Call, shares []scatterShare) {
 	l := c.Loop
 	l.Post(func() {
 		for i := range shares {
-			w := l.Workers[shares[i].to.Address] // the worker may have reconnected
+			w := l.Session().Worker(shares[i].to.Address) // the worker may have reconnected
 			if w == nil {
 				continue
 			}
 			m := &wire.FreeKeys{StimulusID: "scatter-failed"}
 			for _, d := range shares[i].data {
-				if _, known := l.Machine.State(d.Key); !known {
+				if _, known := l.Machine().State(d.Key); !known {
 					m.Keys = append(m.Keys, d.Key)
 				}
 			}
 			if len(m.Keys) > 0 {
-				l.SendToWorker(w, m)
+				l.Session().SendToWorker(w, m)
 			}
 		}
-		l.Flush()
+		l.Session().Flush()
 	})
 }
 

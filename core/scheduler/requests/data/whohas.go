@@ -22,7 +22,7 @@ var whoHasHandlers = request.Handlers{
 
 func whoHas(c *request.Call, keys []wire.Key) (_ any, err error) {
 	if !c.Has("keys") {
-		if keys, err = request.Ask(c, func(l *loop.Loop) []wire.Key { return l.Machine.UnsortedKeys() }); err != nil {
+		if keys, err = request.Ask(c, func(l *loop.Loop) []wire.Key { return l.Machine().UnsortedKeys() }); err != nil {
 			return nil, err
 		}
 		slices.Sort(keys)
@@ -31,7 +31,7 @@ func whoHas(c *request.Call, keys []wire.Key) (_ any, err error) {
 		return nil, err
 	}
 	answer := wire.KeyAddresses{}
-	err = c.ReadChunks(keys, func(l *loop.Loop, chunk []wire.Key) { answer = append(answer, l.Machine.WhoHas(chunk)...) })
+	err = c.ReadChunks(keys, func(l *loop.Loop, chunk []wire.Key) { answer = append(answer, l.Machine().WhoHas(chunk)...) })
 	return &answer, err
 }
 
@@ -43,11 +43,11 @@ func hasWhat(c *request.Call) (any, error) {
 	}
 	out := message.OrderedMap{}
 	err = c.Read(func(l *loop.Loop) {
-		for _, w := range l.FindWorkers(names) {
-			out = append(out, message.Entry{w.Address, l.Machine.HasWhat(w.Address)})
+		for _, w := range l.Session().FindWorkers(names) {
+			out = append(out, message.Entry{w.Address, l.Machine().HasWhat(w.Address)})
 		}
 		for _, n := range names {
-			if len(l.FindWorkers([]string{n})) == 0 {
+			if len(l.Session().FindWorkers([]string{n})) == 0 {
 				out = append(out, message.Entry{n, []wire.Key{}})
 			}
 		}
@@ -64,10 +64,10 @@ func nbytes(c *request.Call, keys []wire.Key) (_ any, err error) {
 	var sizes wire.KeySizes
 	sums := map[string]int64{}
 	err = c.Read(func(l *loop.Loop) {
-		sizes = l.Machine.NBytes(keys)
+		sizes = l.Machine().NBytes(keys)
 		for i := range sizes {
 			if summary {
-				t, _ := l.Machine.Task(sizes[i].Key)
+				t, _ := l.Machine().Task(sizes[i].Key)
 				sums[t.Prefix] += sizes[i].Nbytes
 			}
 		}

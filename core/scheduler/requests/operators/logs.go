@@ -95,7 +95,7 @@ func logEvent(c *request.Call) (any, error) {
 	var notRecorded error
 	err := c.Change(func(l *loop.Loop) {
 		l.RecordEventIn(c.Opaque("topic"), msg)
-		notRecorded = l.Topics.CheckRecorded(c.Text("topic"))
+		notRecorded = l.Topics().CheckRecorded(c.Text("topic"))
 	})
 	return nil, cmp.Or(err, notRecorded)
 }
@@ -105,8 +105,8 @@ func events(c *request.Call) (any, error) {
 	topic := c.Text("topic")
 	var notRecorded error
 	known, err := request.Ask(c, func(l *loop.Loop) map[string][]loop.Event {
-		notRecorded = l.Topics.CheckRecorded(topic)
-		return l.Topics.Events(topic)
+		notRecorded = l.Topics().CheckRecorded(topic)
+		return l.Topics().Events(topic)
 	})
 	if err = cmp.Or(err, notRecorded); err != nil {
 		return nil, err

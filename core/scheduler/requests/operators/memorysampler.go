@@ -127,7 +127,7 @@ func (s *memorySamplers) run(scheduler *request.Scheduler, key string, m *memory
 func (s *memorySamplers) sample(scheduler *request.Scheduler, m *memorySampler) (clientConnected bool, err error) {
 	var use state.MemoryUse
 	err = scheduler.NewCall(scheduler.Lifetime).Read(func(l *loop.Loop) {
-		use, clientConnected = l.Machine.Memory(), l.Clients[m.client] != nil
+		use, clientConnected = l.Machine().Memory(), l.Session().Client(m.client) != nil
 	})
 	if err != nil || !clientConnected {
 		return clientConnected, err

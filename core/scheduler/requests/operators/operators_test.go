@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/tinylib/msgp/msgp"
 	"go.uber.org/goleak"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -63,10 +65,10 @@ func TestMemorySamplersAreBounded(t *testing.T) {
 
 func TestMemorySamplersEndWithTheirClients(t *testing.T) {
 	var background sync.WaitGroup
-	l := loop.New(t.Context(), &background, options.DefaultOptions(), logs.New(nil, "test", 100, nil), func() {})
+	l := loop.New(t.Context(), &background, options.DefaultOptions(), logs.New(hclog.NewNullLogger(), "test", 100, nil), func() {})
 	go l.Run()
 	defer func() { l.Close(); _ = l.Wait(context.Background()) }()
-	l.Post(func() { l.Clients["c"] = new(loop.Client) })
+	l.Post(func() { l.Session().AddClient(&wire.RegisterClient{Client: "c"}, session.Origin{}, nil) })
 	m, err := wire.NewRequest("memory_sampler_start", "client", "c", "measure", "process", "interval", 0.001)
 	if err != nil {
 		t.Fatal(err)
@@ -83,7 +85,7 @@ func TestMemorySamplersEndWithTheirClients(t *testing.T) {
 	if n := len(samplers.running); n != 1 {
 		t.Fatalf("%d samplers run", n)
 	}
-	l.Post(func() { delete(l.Clients, "c") })
+	l.Post(func() { l.Session().ClientDisconnected(l.Session().Client("c"), nil, true) })
 	background.Wait()
 	if n := len(samplers.running); n != 0 {
 		t.Errorf("%d samplers run without their clients", n)

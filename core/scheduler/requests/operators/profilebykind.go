@@ -23,7 +23,7 @@ const maxProfiledKinds = 12
 func profileByKind(c *request.Call, names []string, start time.Time, fields []any) (*profile.Tree, error) {
 	python, others, kinds := []string{}, []string{}, []string(nil)
 	err := c.Read(func(l *loop.Loop) {
-		for _, w := range l.FindWorkers(names) {
+		for _, w := range l.Session().FindWorkers(names) {
 			if w.StartedPython() {
 				python = append(python, w.Address)
 			} else {
@@ -31,7 +31,7 @@ func profileByKind(c *request.Call, names []string, start time.Time, fields []an
 			}
 		}
 		if len(python) > 0 {
-			kinds, _ = history.ComputeByKind(l.Machine.Timeline(start, time.Now()))
+			kinds, _ = history.ComputeByKind(l.Machine().Timeline(start, time.Now()))
 			kinds = kinds[:min(len(kinds), maxProfiledKinds)]
 		}
 	})

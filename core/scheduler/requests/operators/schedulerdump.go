@@ -25,11 +25,11 @@ func (d *dumps) dumpScheduler(c *request.Call, exclude []string) (message.Ordere
 	var semaphores []coord.SemaphoreStats
 	err := c.Change(func(l *loop.Loop) { // copy only what must be consistent; convert it afterward
 		o = append(Identity(c.Scheduler, -1).Without("workers"), message.Entry{"status", "running"})
-		o = append(o, message.Entry{"transition_counter", int64(l.Machine.Transitions())},
+		o = append(o, message.Entry{"transition_counter", int64(l.Machine().Transitions())},
 			message.Entry{"workers", dumpWorkers(l, exclude)}, message.Entry{"clients", dumpClients(l)},
-			message.Entry{"task_groups", GroupFields(l)}, message.Entry{"erred_tasks", failureRows(l.Machine.Failures())})
-		keys, story, events = l.Machine.UnsortedKeys(), l.Machine.Story(), l.Topics.Events("")
-		semaphores = l.CoordinationMachine().Semaphores()
+			message.Entry{"task_groups", GroupFields(l)}, message.Entry{"erred_tasks", failureRows(l.Machine().Failures())})
+		keys, story, events = l.Machine().UnsortedKeys(), l.Machine().Story(), l.Topics().Events("")
+		semaphores = l.Session().CoordinationMachine().Semaphores()
 	})
 	if err != nil {
 		return nil, err
@@ -60,7 +60,7 @@ func dumpTasks(c *request.Call, keys []wire.Key, exclude []string) (message.Orde
 	tasks := make(message.OrderedMap, 0, len(keys))
 	err := c.ReadChunks(keys, func(l *loop.Loop, chunk []wire.Key) {
 		for _, k := range chunk {
-			if t, known := l.Machine.Task(k); known {
+			if t, known := l.Machine().Task(k); known {
 				tasks = append(tasks, message.Entry{k.String(), TaskFields(&t).Without(exclude...)})
 			}
 		}
@@ -99,14 +99,14 @@ func SortedMap(m map[string]float64) message.OrderedMap {
 // dumpWorkers returns the scheduler's view of the workers.
 func dumpWorkers(l *loop.Loop, exclude []string) message.OrderedMap {
 	out := message.OrderedMap{}
-	for _, w := range l.ListWorkers() {
-		n, _ := l.Machine.Worker(w.Address)
+	for _, w := range l.Session().ListWorkers() {
+		n, _ := l.Machine().Worker(w.Address)
 		o := w.Identity()
 		if len(w.Metrics.Raw) > 0 {
 			o = append(o.Without("metrics"), message.Entry{"metrics", readableValue(w.Metrics.Raw)})
 		}
-		o = append(o, message.Entry{"address", w.Address}, message.Entry{"processing", keyList(l.Machine.Processing(w.Address))},
-			message.Entry{"has_what", keyList(l.Machine.HasWhat(w.Address))}, message.Entry{"nbytes", n.Nbytes}, message.Entry{"occupancy", n.Occupancy},
+		o = append(o, message.Entry{"address", w.Address}, message.Entry{"processing", keyList(l.Machine().Processing(w.Address))},
+			message.Entry{"has_what", keyList(l.Machine().HasWhat(w.Address))}, message.Entry{"nbytes", n.Nbytes}, message.Entry{"occupancy", n.Occupancy},
 			message.Entry{"used_resources", SortedMap(n.Used)}, message.Entry{"server_id", n.ServerID}, message.Entry{"pid", n.Pid})
 		out = append(out, message.Entry{w.Address, o.Without(exclude...)})
 	}
@@ -141,9 +141,9 @@ func (l keyList) MarshalMsg(b []byte) ([]byte, error) {
 
 func dumpClients(l *loop.Loop) message.OrderedMap {
 	out := message.OrderedMap{}
-	for _, c := range l.Machine.Clients() {
+	for _, c := range l.Machine().Clients() {
 		out = append(out, message.Entry{c.ID, message.OrderedMap{
-			{"client_key", c.ID}, {"since", message.UnixSeconds(c.Since)}, {"wants_what", keyList(l.Machine.Wants(c.ID))},
+			{"client_key", c.ID}, {"since", message.UnixSeconds(c.Since)}, {"wants_what", keyList(l.Machine().Wants(c.ID))},
 		}})
 	}
 	return out
@@ -157,7 +157,7 @@ var ShownStates = [...]state.State{
 // GroupFields describes the task groups using Dask's field names.
 func GroupFields(l *loop.Loop) message.OrderedMap {
 	out := message.OrderedMap{}
-	for _, g := range l.Machine.Groups() {
+	for _, g := range l.Machine().Groups() {
 		states := message.OrderedMap{}
 		for _, s := range ShownStates {
 			states = append(states, message.Entry{s.String(), g.Counts[s]})

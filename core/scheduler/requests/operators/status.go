@@ -30,7 +30,7 @@ var statusHandlers = request.Handlers{
 
 // Identity describes the scheduler and up to limit workers. A limit of -1 includes all workers.
 func Identity(s *request.Scheduler, limit int) message.OrderedMap {
-	workers := s.Loop.ListWorkers()
+	workers := s.Loop.Session().ListWorkers()
 	threads, memory := 0, int64(0)
 	for _, w := range workers {
 		threads += w.Registration.NThreads
@@ -145,12 +145,12 @@ func ownVersions(s *request.Scheduler) message.OrderedMap {
 }
 
 func pythonVersions(l *loop.Loop) wire.Opaque {
-	for _, w := range l.ListWorkers() {
+	for _, w := range l.Session().ListWorkers() {
 		if v := w.Registration.Versions; wire.PackageVersions(v)["distributed"] != "" {
 			return v
 		}
 	}
-	for _, c := range l.Clients {
+	for c := range l.Session().Clients() {
 		if !c.GDask && message.HasEntries(c.Versions) {
 			return c.Versions
 		}
@@ -160,7 +160,7 @@ func pythonVersions(l *loop.Loop) wire.Opaque {
 
 // checkIdle returns the Unix time since which no task has been running or waiting for a worker.
 func checkIdle(c *request.Call) (any, error) {
-	return request.Ask(c, func(l *loop.Loop) any { return l.IdleSince() })
+	return request.Ask(c, func(l *loop.Loop) any { return l.Session().IdleSince() })
 }
 
 // status returns the cluster status as shown on the dashboard.

@@ -42,9 +42,9 @@ func taskStream(c *request.Call, s *loopSampler) (any, error) {
 func taskStreamIndex(c *request.Call) (any, error) {
 	var n int64
 	err := c.Change(func(l *loop.Loop) {
-		l.Machine.StartTaskStream(c.Options.TaskStreamLength)
+		l.Machine().StartTaskStream(c.Options.TaskStreamLength)
 		l.Apply(state.ReportBegins{}) // Go clients start a report this way
-		n = l.Machine.TaskStreamTotal()
+		n = l.Machine().TaskStreamTotal()
 	})
 	return n, err
 }
@@ -93,9 +93,9 @@ func timeField(c *request.Call, name string) (float64, error) {
 // taskRuns returns the selected runs, oldest first.
 func taskRuns(c *request.Call, q streamQuery) (runs []state.FinishedRun, err error) {
 	err = c.Change(func(l *loop.Loop) {
-		l.Machine.StartTaskStream(c.Options.TaskStreamLength)
+		l.Machine().StartTaskStream(c.Options.TaskStreamLength)
 		if !q.none {
-			runs = l.Machine.TaskStream(q.first)
+			runs = l.Machine().TaskStream(q.first)
 		}
 	})
 	from, to := 0, len(runs)

@@ -38,7 +38,7 @@ func (s *Scheduler) Finish(c *Conn) {
 		<-c.next
 	}
 	if c.MayOwn {
-		s.Loop.CoordinateLater(coord.ConnEnded{Owner: c.Owner})
+		s.CoordinateLater(coord.ConnEnded{Owner: c.Owner})
 	}
 }
 

@@ -30,7 +30,7 @@ func (c *Call) RecordChange(t status.EventType, text string) {
 // self-reported identity.
 func withClient(l *loop.Loop, ids []string, conn string) string {
 	for _, id := range ids {
-		switch client := l.Clients[id]; {
+		switch client := l.Session().Client(id); {
 		case client == nil:
 		case client.Program != "":
 			return client.Program + ", " + conn

@@ -10,6 +10,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -66,7 +67,7 @@ func WithKeys(h func(c *Call, keys []wire.Key) (any, error)) Handler {
 // PerWorker returns a handler that responds with a value for each worker listed in the
 // workers field, or for all workers if there is none. Workers whose value is nil are
 // omitted.
-func PerWorker(value func(l *loop.Loop, w *loop.Worker) any) Handler {
+func PerWorker(value func(l *loop.Loop, w *session.Worker) any) Handler {
 	return func(c *Call) (any, error) {
 		names, err := c.WorkerNames()
 		if err != nil {
@@ -74,7 +75,7 @@ func PerWorker(value func(l *loop.Loop, w *loop.Worker) any) Handler {
 		}
 		out := message.OrderedMap{}
 		err = c.Read(func(l *loop.Loop) {
-			for _, w := range l.FindWorkers(names) {
+			for _, w := range l.Session().FindWorkers(names) {
 				if v := value(l, w); v != nil {
 					out = append(out, message.Entry{w.Address, v})
 				}
@@ -122,7 +123,7 @@ func (c *Call) Commit(change func(l *loop.Loop)) error {
 
 // Record adds records to the journal. The response waits until they are synced.
 func (c *Call) Record(records ...record.Record) error {
-	return c.Commit(func(l *loop.Loop) { l.Record(records...) })
+	return c.Commit(func(l *loop.Loop) { l.Session().Record(records...) })
 }
 
 // FromDask reports whether the request came from a Dask peer rather than a gdask peer.

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/dashboard"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
@@ -37,11 +38,11 @@ type Scheduler struct {
 func (s *Scheduler) NewCall(ctx context.Context) *Call { return &Call{Scheduler: s, Ctx: ctx} }
 
 // SetPools lets clients list and scale the worker pools of the scheduler's cluster.
-func (s *Scheduler) SetPools(p options.Pools) {
-	s.pools.Store(&p)
-	if c, ok := p.(loop.Cluster); ok {
-		s.Loop.Cluster = c
-	}
+func (s *Scheduler) SetPools(p options.Pools) { s.pools.Store(&p) }
+
+// CoordinateLater queues an event for the coordination state machine and returns immediately.
+func (s *Scheduler) CoordinateLater(e coord.Event) {
+	s.Loop.Post(func() { s.Loop.Session().Coordinate(e) })
 }
 
 // Pools returns the cluster's worker pools, or nil for a standalone scheduler.

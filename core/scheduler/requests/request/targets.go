@@ -8,6 +8,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -21,21 +22,21 @@ type Target struct {
 	Go       bool // runs Go functions
 	Python   bool // runs Python functions
 
-	PythonBanned bool // see loop.Worker
-	Standby      bool // see loop.Worker
+	PythonBanned bool // see session.Worker
+	Standby      bool // see session.Worker
 	nanny        bool
 }
 
 // ToWorker returns the target for a worker.
-func ToWorker(w *loop.Worker) Target {
+func ToWorker(w *session.Worker) Target {
 	return Target{
-		Name: w.Address, Address: w.Address, Ctx: w.Context, Go: w.GDask, Python: w.SpeaksPython() && !w.Standby,
+		Name: w.Address, Address: w.Address, Ctx: loop.WorkerContext(w), Go: w.GDask, Python: w.SpeaksPython() && !w.Standby,
 		PythonBanned: w.PythonBanned, Standby: w.Standby,
 	}
 }
 
 // ToNanny returns the target for a worker's nanny.
-func (s *Scheduler) ToNanny(w *loop.Worker) Target {
+func (s *Scheduler) ToNanny(w *session.Worker) Target {
 	python := !w.GDask || (w.NannyOfBoth && !w.PythonBanned && !w.Standby)
 	return Target{
 		Name: w.Address, Address: w.Nanny, Ctx: s.Lifetime, Go: w.GDask || w.NannyOfBoth, Python: python,
@@ -47,7 +48,7 @@ func (s *Scheduler) ToNanny(w *loop.Worker) Target {
 // names is nil, it returns all of them.
 func (c *Call) FindTargets(names []string, nanny bool) ([]Target, error) {
 	return Ask(c, func(l *loop.Loop) (targets []Target) {
-		for _, w := range l.FindWorkers(names) {
+		for _, w := range l.Session().FindWorkers(names) {
 			if !nanny {
 				targets = append(targets, ToWorker(w))
 			} else if w.Nanny != "" {
@@ -73,7 +74,7 @@ func (c *Call) TargetsFromFields() ([]Target, error) {
 		return c.FindTargets(nil, c.Bool("nanny", false))
 	}
 	err = c.Read(func(l *loop.Loop) {
-		for _, w := range l.ListWorkers() {
+		for _, w := range l.Session().ListWorkers() {
 			if slices.Contains(hosts, message.Host(w.Address)) {
 				names = append(names, w.Address)
 			}
@@ -88,7 +89,7 @@ func (c *Call) TargetsFromFields() ([]Target, error) {
 // WorkerAddresses returns the addresses of all workers.
 func (c *Call) WorkerAddresses() ([]string, error) {
 	return Ask(c, func(l *loop.Loop) (addresses []string) {
-		for _, w := range l.ListWorkers() {
+		for _, w := range l.Session().ListWorkers() {
 			addresses = append(addresses, w.Address)
 		}
 		return addresses
@@ -99,24 +100,24 @@ func (c *Call) WorkerAddresses() ([]string, error) {
 // yet, and returns those where it is running.
 func (c *Call) StartPython(targets []Target) ([]Target, error) {
 	targets = slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return !t.Python })
-	without := func(drop func(w *loop.Worker) bool) ([]Target, error) {
+	without := func(drop func(w *session.Worker) bool) ([]Target, error) {
 		return Ask(c, func(l *loop.Loop) []Target {
-			return slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return drop(l.Workers[t.Address]) }) // nil for a nanny
+			return slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return drop(l.Session().Worker(t.Address)) }) // nil for a nanny
 		})
 	}
-	idle, err := without(func(w *loop.Worker) bool { return w == nil || w.StartedPython() })
+	idle, err := without(func(w *session.Worker) bool { return w == nil || w.StartedPython() })
 	if err != nil {
 		return nil, err
 	}
 	c.CallAll(c.Ctx, idle, "gdask-ping") // a worker that fails withdraws the runtime before it responds
-	return without(func(w *loop.Worker) bool { return w != nil && !w.SpeaksPython() })
+	return without(func(w *session.Worker) bool { return w != nil && !w.SpeaksPython() })
 }
 
 // MissingPython returns the reason that a worker could not start Python, if no other
 // worker supports it.
 func (c *Call) MissingPython() (missing error) {
 	err := c.Read(func(l *loop.Loop) {
-		for _, w := range l.ListWorkers() {
+		for _, w := range l.Session().ListWorkers() {
 			if w.SpeaksPython() {
 				missing = nil
 				return

@@ -57,11 +57,11 @@ func stackRequests(c *request.Call, keys []wire.Key, selected bool) (asks []stac
 	err = c.Read(func(l *loop.Loop) {
 		var on map[string][]wire.Key
 		if selected {
-			on, unknown = l.Machine.ProcessingFor(keys)
+			on, unknown = l.Machine().ProcessingFor(keys)
 		}
-		for _, w := range l.ListWorkers() {
+		for _, w := range l.Session().ListWorkers() {
 			if !selected {
-				asks = append(asks, stackRequest{request.ToWorker(w), nil, l.Machine.Processing(w.Address)})
+				asks = append(asks, stackRequest{request.ToWorker(w), nil, l.Machine().Processing(w.Address)})
 			} else if running := on[w.Address]; len(running) > 0 {
 				asks = append(asks, stackRequest{request.ToWorker(w), running, running})
 			}

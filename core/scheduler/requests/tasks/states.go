@@ -4,6 +4,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -22,7 +23,7 @@ func taskStatus(c *request.Call, keys []wire.Key) (any, error) {
 	err := c.ReadChunks(keys, func(l *loop.Loop, chunk []wire.Key) {
 		for _, k := range chunk {
 			var name any
-			if s, known := l.Machine.State(k); known {
+			if s, known := l.Machine().State(k); known {
 				name = s.String()
 			}
 			out = append(out, message.KeyEntry{k, name})
@@ -35,7 +36,7 @@ func taskStatus(c *request.Call, keys []wire.Key) (any, error) {
 // prefixes with no such tasks.
 func prefixStates(l *loop.Loop) any {
 	out := message.OrderedMap{}
-	for _, p := range l.Machine.Prefixes() {
+	for _, p := range l.Machine().Prefixes() {
 		counts, n := message.OrderedMap{}, 0
 		for _, s := range []state.State{state.Memory, state.Erred, state.Released, state.Processing, state.Waiting} {
 			counts = append(counts, message.Entry{s.String(), p.Counts[s]})
@@ -49,7 +50,7 @@ func prefixStates(l *loop.Loop) any {
 }
 
 // processing returns the unfinished tasks assigned to a worker.
-func processing(l *loop.Loop, w *loop.Worker) any { return l.Machine.Processing(w.Address) }
+func processing(l *loop.Loop, w *session.Worker) any { return l.Machine().Processing(w.Address) }
 
 // startMetadata starts recording the final state of subsequently submitted tasks, along
 // with any metadata that worker plugins attach to them.
@@ -58,7 +59,7 @@ func startMetadata(c *request.Call) (any, error) {
 		return nil, message.PythonError("TypeError", "start_task_metadata: missing name field")
 	}
 	name := c.Text("name")
-	return nil, c.Change(func(l *loop.Loop) { l.Machine.CollectTasks(name) })
+	return nil, c.Change(func(l *loop.Loop) { l.Machine().CollectTasks(name) })
 }
 
 // stopMetadata stops the recording and responds with the metadata and state of each
@@ -67,7 +68,7 @@ func stopMetadata(c *request.Call) (any, error) {
 	name := c.Text("name")
 	var finished []state.FinishedTask
 	var known bool
-	err := c.Change(func(l *loop.Loop) { finished, known = l.Machine.StopCollectingTasks(name) })
+	err := c.Change(func(l *loop.Loop) { finished, known = l.Machine().StopCollectingTasks(name) })
 	if err != nil {
 		return nil, err
 	}

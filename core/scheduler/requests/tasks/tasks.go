@@ -57,7 +57,7 @@ func explain(c *request.Call, keys []wire.Key) (any, error) {
 				return nil, fmt.Errorf("explain %v: %w", k, err)
 			}
 		}
-		why, err := request.Ask(c, func(l *loop.Loop) []string { return l.Explain(meant) })
+		why, err := request.Ask(c, func(l *loop.Loop) []string { return l.Session().Explain(meant) })
 		if err != nil {
 			return nil, fmt.Errorf("explain %v: %w", k, err)
 		}
@@ -74,7 +74,7 @@ func runSpec(c *request.Call) (any, error) {
 	}
 	var spec wire.Opaque
 	var known bool
-	if err := c.Read(func(l *loop.Loop) { spec, known = l.Machine.RunSpec(k) }); err != nil {
+	if err := c.Read(func(l *loop.Loop) { spec, known = l.Machine().RunSpec(k) }); err != nil {
 		return nil, err
 	}
 	if !known {
@@ -91,7 +91,7 @@ func runSpec(c *request.Call) (any, error) {
 
 // errorCause returns the key of the task whose failure caused the given keys to fail.
 func errorCause(c *request.Call, keys []wire.Key) (any, error) {
-	blame, err := request.Ask(c, func(l *loop.Loop) wire.Key { return l.Machine.Blame(keys) })
+	blame, err := request.Ask(c, func(l *loop.Loop) wire.Key { return l.Machine().Blame(keys) })
 	if err != nil || blame == "" {
 		return nil, err
 	}
@@ -103,7 +103,7 @@ func story(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	story, err := request.Ask(c, func(l *loop.Loop) []state.Transition { return l.Machine.Story(keys...) })
+	story, err := request.Ask(c, func(l *loop.Loop) []state.Transition { return l.Machine().Story(keys...) })
 	return message.NewResponse(loop.StoryRows(story)), err
 }
 
@@ -117,11 +117,11 @@ func retry(c *request.Call, keys []wire.Key) (any, error) {
 	err := c.Commit(func(l *loop.Loop) {
 		l.Apply(state.RetryKeys{Keys: keys})
 		keys = slices.DeleteFunc(keys, func(k wire.Key) bool {
-			now, known := l.Machine.State(k)
+			now, known := l.Machine().State(k)
 			return !known || now == state.Memory || now == state.Erred
 		})
 		if mayMissOutcomes {
-			l.AfterSync(false, func() { reportAgain(l, client, keys) })
+			l.Session().AfterSync(func() { reportAgain(l, client, keys) })
 		}
 	})
 	return message.NewResponse(keys), err
@@ -133,7 +133,7 @@ func retry(c *request.Call, keys []wire.Key) (any, error) {
 func reportAgain(l *loop.Loop, client string, keys []wire.Key) {
 	report := func() {
 		for _, k := range keys {
-			if _, known := l.Machine.State(k); known {
+			if _, known := l.Machine().State(k); known {
 				l.Apply(state.ReportKey{Client: client, Key: k})
 			}
 		}
@@ -153,7 +153,7 @@ func setRestrictions(c *request.Call) (any, error) {
 	var refusal error
 	err = c.Commit(func(l *loop.Loop) {
 		for k := range e.Workers {
-			if _, known := l.Machine.State(k); !known {
+			if _, known := l.Machine().State(k); !known {
 				refusal = message.PythonError("KeyError", "set_restrictions: unknown key %v; no restrictions were changed", k)
 				return
 			}

@@ -106,7 +106,7 @@ func (u *Code) changeMethods(c *request.Call) (any, error) {
 func (u *Code) setMethods(ctx context.Context, m *pythonMethods) error {
 	u.registering.Lock()
 	defer u.registering.Unlock()
-	if len(m.names) > 0 && u.Loop.SchedulerPlugins.Get(pythonPluginsName) == nil {
+	if len(m.names) > 0 && u.Loop.Plugins().Get(pythonPluginsName) == nil {
 		if err := u.Loop.AddSchedulerPlugin(ctx, pythonPluginsName, &u.plugins, SchedulerFor(u.Scheduler)); err != nil {
 			return err
 		}

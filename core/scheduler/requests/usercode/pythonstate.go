@@ -33,7 +33,7 @@ var stateHandlers = request.Handlers{
 }
 
 // stateKeys returns the keys of all tasks.
-func stateKeys(l *loop.Loop) any { return keyRows(l.Machine.UnsortedKeys()) }
+func stateKeys(l *loop.Loop) any { return keyRows(l.Machine().UnsortedKeys()) }
 
 // keyRows is a list of keys that, unlike []wire.Key, is encoded as a list rather than a set.
 type keyRows []wire.Key
@@ -59,7 +59,7 @@ func stateTasks(c *request.Call, keys []wire.Key) (any, error) {
 	for next := 0; next < len(keys); {
 		err := c.Read(func(l *loop.Loop) {
 			for end := min(next+request.Chunk, len(keys)); next < end; next++ {
-				t, known := l.Machine.TaskSummary(keys[next])
+				t, known := l.Machine().TaskSummary(keys[next])
 				if !known {
 					continue
 				}
@@ -105,7 +105,7 @@ func stateDetails(c *request.Call, keys []wire.Key) (any, error) {
 	out := message.KeyMap{}
 	err := c.ReadChunks(keys, func(l *loop.Loop, chunk []wire.Key) {
 		for _, k := range chunk {
-			if t, known := l.Machine.Task(k); known {
+			if t, known := l.Machine().Task(k); known {
 				out = append(out, message.KeyEntry{Key: t.Key, Value: detailFields(&t)})
 			}
 		}
@@ -131,8 +131,8 @@ func detailFields(t *state.TaskInfo) message.OrderedMap {
 // stateWorkers returns all workers by address, without their tasks.
 func stateWorkers(l *loop.Loop) any {
 	out := message.OrderedMap{}
-	for _, w := range l.ListWorkers() {
-		n, _ := l.Machine.Worker(w.Address)
+	for _, w := range l.Session().ListWorkers() {
+		n, _ := l.Machine().Worker(w.Address)
 		o := w.Identity()
 		if len(w.Metrics.Raw) > 0 {
 			o = append(o.Without("metrics"), message.Entry{"metrics", &wire.Opaque{Raw: w.Metrics.Raw}})
@@ -150,7 +150,7 @@ func stateWorkers(l *loop.Loop) any {
 func executing(l *loop.Loop, w *state.WorkerInfo) message.KeyMap {
 	running := message.KeyMap{}
 	for _, t := range w.Executing {
-		if _, known := l.Machine.State(t.Key); known {
+		if _, known := l.Machine().State(t.Key); known {
 			running = append(running, message.KeyEntry{Key: t.Key, Value: t.Seconds})
 		}
 	}
@@ -160,8 +160,8 @@ func executing(l *loop.Loop, w *state.WorkerInfo) message.KeyMap {
 // stateClients returns all clients and the keys they want.
 func stateClients(l *loop.Loop) any {
 	out := message.OrderedMap{}
-	for _, i := range l.Machine.Clients() {
-		out = append(out, message.Entry{i.ID, message.OrderedMap{{"since", message.UnixSeconds(i.Since)}, {"wants_what", keyRows(l.Machine.Wants(i.ID))}}})
+	for _, i := range l.Machine().Clients() {
+		out = append(out, message.Entry{i.ID, message.OrderedMap{{"since", message.UnixSeconds(i.Since)}, {"wants_what", keyRows(l.Machine().Wants(i.ID))}}})
 	}
 	return out
 }
@@ -170,7 +170,7 @@ func stateClients(l *loop.Loop) any {
 func stateGroups(l *loop.Loop) any {
 	var groups, prefixes message.OrderedMap
 	groups = operators.GroupFields(l)
-	for _, p := range l.Machine.Prefixes() {
+	for _, p := range l.Machine().Prefixes() {
 		entered := message.OrderedMap{}
 		for _, s := range operators.ShownStates {
 			entered = append(entered, message.Entry{s.String(), p.Entered[s]})
@@ -186,7 +186,7 @@ func stateGroups(l *loop.Loop) any {
 // stateComputations returns the computations of Python clients, oldest first.
 func stateComputations(l *loop.Loop) any {
 	rows := []any{}
-	for x := range l.Computations.All() {
+	for x := range l.Computations() {
 		rows = append(rows, message.OrderedMap{
 			{"start", message.UnixSeconds(x.Start)}, {"groups", slices.Sorted(maps.Keys(x.Groups))},
 			{"code", opaqueValues(x.Code)}, {"annotations", opaqueValues(x.Annotations)},
@@ -207,12 +207,12 @@ func opaqueValues(all []wire.Opaque) []any {
 func stateSummary(c *request.Call) (any, error) {
 	var o message.OrderedMap
 	err := c.Read(func(l *loop.Loop) {
-		m := l.Machine
+		m := l.Machine()
 		counts := m.Counts()
 		o = append(operators.Identity(c.Scheduler, 0).Without("workers"), message.Entry{"n_tasks", counts.Total()},
 			message.Entry{"total_occupancy", m.TotalOccupancy()},
 			message.Entry{"bandwidth", m.Bandwidth()}, message.Entry{"transition_counter", int64(m.Transitions())},
-			message.Entry{"idle", m.Idle()}, message.Entry{"saturated", m.Saturated()}, message.Entry{"idle_since", l.IdleSince()},
+			message.Entry{"idle", m.Idle()}, message.Entry{"saturated", m.Saturated()}, message.Entry{"idle_since", l.Session().IdleSince()},
 			message.Entry{"allowed_failures", c.Options.State.AllowedFailures},
 			message.Entry{"idle_timeout", secondsOrNone(c.Options.IdleTimeout)}, message.Entry{"worker_ttl", secondsOrNone(c.Options.State.WorkerTTL)})
 	})
@@ -243,7 +243,7 @@ func cancelKeys(c *request.Call, keys []wire.Key) (any, error) {
 func closeWorker(c *request.Call) (any, error) {
 	name, known := c.Text("worker"), false
 	err := c.Change(func(l *loop.Loop) {
-		for _, w := range l.FindWorkers([]string{name}) {
+		for _, w := range l.Session().FindWorkers([]string{name}) {
 			known = true
 			l.CloseWorker(w, true, true)
 		}

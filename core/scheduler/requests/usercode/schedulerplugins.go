@@ -46,7 +46,7 @@ func (u *Code) startSchedulerPlugin(c *request.Call) (any, error) {
 		return nil, fmt.Errorf("a scheduler plugin requires a name and a constructor call: %w", err)
 	}
 	defer c.EndWithCaller()()
-	if old := c.Loop.SchedulerPlugins.Get(name); old != nil {
+	if old := c.Loop.Plugins().Get(name); old != nil {
 		if c.Bool("idempotent", false) {
 			return nil, nil
 		}
@@ -69,12 +69,12 @@ func (u *Code) startSchedulerPlugin(c *request.Call) (any, error) {
 func (u *Code) unregisterSchedulerPlugin(c *request.Call) (any, error) {
 	id := uploads.ID{Role: uploads.Scheduler, Name: c.Text("name")}
 	wasDisabled := false
-	err := c.Commit(func(l *loop.Loop) { wasDisabled = l.Uploads.Remove(id) })
+	err := c.Commit(func(l *loop.Loop) { wasDisabled = l.Session().Uploads().Remove(id) })
 	if err != nil || wasDisabled {
 		return nil, err
 	}
 
-	r := c.Loop.SchedulerPlugins.Get(c.Text("name"))
+	r := c.Loop.Plugins().Get(c.Text("name"))
 	if r == nil || c.Text("name") == pythonPluginsName {
 		return nil, u.unregisterPythonPlugin(c)
 	}

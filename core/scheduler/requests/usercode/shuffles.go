@@ -34,22 +34,16 @@ func shuffleHandlers() request.Handlers {
 	}
 }
 
-// recoveryPoll is how often a request checks whether its shuffle's workers have reconnected.
-const recoveryPoll = 50 * time.Millisecond
-
 // afterRecovery delays h until a restarted scheduler knows whether the shuffle named by
 // field continues, which takes no longer than the recovery.
 func afterRecovery(field string, h request.Handler) request.Handler {
 	return func(c *request.Call) (any, error) {
-		for id := c.Text(field); c.Loop.Epoch.Number > 1; {
-			waiting, err := request.Ask(c, func(l *loop.Loop) bool { return l.Machine.AwaitsShuffleWorkers(id) })
-			if err == nil && !waiting {
-				break
-			}
-			if err = errors.Join(err, wait.Sleep(c.Ctx, recoveryPoll)); err != nil {
-				return nil, err
-			}
+		id := c.Text(field)
+		err := c.Loop.AwaitRecovery(c.Ctx, func() bool { return c.Loop.Machine().AwaitsShuffleWorkers(id) })
+		if err != nil {
+			return nil, err
 		}
+
 		return h(c)
 	}
 }
@@ -98,11 +92,11 @@ func inconsistentShuffle(err error) any {
 func joinShuffle(c *request.Call, id, worker string) (run state.ShuffleRun, err error) {
 	failed := c.Commit(func(l *loop.Loop) {
 		var active bool
-		run, active = l.Machine.Shuffle(id)
+		run, active = l.Machine().Shuffle(id)
 		switch {
 		case !active:
 			err = fmt.Errorf("shuffle %s: %w", id, errNoShuffle)
-		case l.Workers[worker] == nil:
+		case l.Session().Worker(worker) == nil:
 			err = fmt.Errorf("shuffle %s: unknown worker %q", id, worker)
 		default:
 			l.Apply(state.JoinShuffle{ID: id, Worker: worker})
@@ -128,7 +122,7 @@ func (s *shuffles) start(c *request.Call, id, worker string, key wire.Key) (run 
 			return run, err
 		}
 		var plan state.ShufflePlan
-		failed := c.Change(func(l *loop.Loop) { plan, err = l.Machine.PlanShuffle(id, key) })
+		failed := c.Change(func(l *loop.Loop) { plan, err = l.Machine().PlanShuffle(id, key) })
 		if err = errors.Join(failed, err); err != nil {
 			return run, err
 		}
@@ -161,7 +155,7 @@ func shuffleRestrictTask(c *request.Call) (any, error) {
 	id, runID, worker := c.Text("id"), int64(c.Float("run_id", 0)), c.Text("worker")
 	ended := false
 	err = c.Change(func(l *loop.Loop) {
-		run, active := l.Machine.Shuffle(id)
+		run, active := l.Machine().Shuffle(id)
 		if ended = !active || run.RunID != runID; !ended {
 			l.Apply(state.BindShuffleOutput{Key: key, Worker: worker})
 		}
@@ -185,7 +179,7 @@ func shuffleBarrier(c *request.Call) (any, error) {
 	var runContext context.Context // nil if the run is no longer active
 	err := c.Change(func(l *loop.Loop) {
 		var active bool
-		if run, active = l.Machine.Shuffle(id); !active || run.RunID != runID {
+		if run, active = l.Machine().Shuffle(id); !active || run.RunID != runID {
 			return
 		}
 		runContext = l.ShuffleContext(runID)

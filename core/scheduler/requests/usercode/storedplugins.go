@@ -21,7 +21,7 @@ func recordPlugin(c *request.Call) error {
 	}
 
 	plugin := uploads.ForScheduler(c.Text("name"), record.ValueOf(message.Clone(fields)))
-	return c.Commit(func(l *loop.Loop) { l.Uploads.Register(l.Now(), plugin) })
+	return c.Commit(func(l *loop.Loop) { l.Session().Uploads().Register(l.Session().Now(), plugin) })
 }
 
 // StartPlugin starts a stored scheduler plugin, and disables it if that fails.
@@ -34,7 +34,7 @@ func (u *Code) StartPlugin(ctx context.Context, plugin *uploads.Upload) error {
 	}
 
 	if err != nil && ctx.Err() == nil && !errors.Is(err, loop.ErrClosed) {
-		u.Loop.Post(func() { u.Loop.Uploads.Disable(plugin) })
+		u.Loop.Post(func() { u.Loop.Session().Uploads().Disable(plugin) })
 	}
 	return err
 }
@@ -42,7 +42,7 @@ func (u *Code) StartPlugin(ctx context.Context, plugin *uploads.Upload) error {
 // StopPlugin stops a stored scheduler plugin if it is running.
 func (u *Code) StopPlugin(ctx context.Context, plugin *uploads.Upload) error {
 	if plugin.Go {
-		runner := u.Loop.SchedulerPlugins.Get(plugin.Name)
+		runner := u.Loop.Plugins().Get(plugin.Name)
 		if runner != nil {
 			u.Loop.RemoveSchedulerPlugin(ctx, runner)
 		}

@@ -109,7 +109,7 @@ func withoutPython(c *request.Call, targets []request.Target, errs []error) []bo
 	_ = c.Read(func(l *loop.Loop) { // if the request is cancelled, the errors are reported
 		for i, t := range targets {
 			_, rejected := errors.AsType[*wire.RemoteError](errs[i])
-			w := l.Workers[t.Address]
+			w := l.Session().Worker(t.Address)
 			omitted[i] = rejected && w != nil && w.Withdrawn[runtimes.Python] != ""
 		}
 	})

@@ -35,14 +35,14 @@ func (p *plugins) registerNanny(c *request.Call) (any, error) {
 	var withheld bool
 	err := c.Change(func(l *loop.Loop) {
 		if address != "" {
-			l.AddNanny(address, c.Text(hook.WorkerField), gdask, both)
+			l.Session().AddNanny(address, c.Text(hook.WorkerField), gdask, both)
 		}
 		if dedicated {
 			l.Apply(state.AwaitDedicatedPython{})
 		}
-		withheld = unverified || (start == wire.PythonOnDemand && l.Machine.PythonStandby())
+		withheld = unverified || (start == wire.PythonOnDemand && l.Machine().PythonStandby())
 		if withheld {
-			l.WithholdPythonPlugins(address)
+			l.Session().WithholdPythonPlugins(address)
 		}
 	})
 	if err != nil {
@@ -87,8 +87,8 @@ func awaitWorkerOf(ctx context.Context, s *request.Scheduler, nanny string) (req
 		var target request.Target
 		var changed <-chan struct{}
 		err := s.Loop.Do(ctx, func() {
-			changed = s.Loop.WorkersChanged.Next()
-			for _, w := range s.Loop.Workers {
+			changed = s.Loop.PeersChanged()
+			for w := range s.Loop.Session().Workers() {
 				if w.Nanny == nanny {
 					target = s.ToNanny(w)
 				}

@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/pickle"
@@ -57,7 +58,7 @@ func pickleWithSource(source, class string) []byte {
 
 // AssignPlugins adds the plugins that a new worker must install to its registration
 // reply. Dask workers get some additional ones, such as the peer-to-peer shuffle plugin.
-func (w *Workers) AssignPlugins(worker *loop.Worker, answer *wire.RegisterWorkerReply) {
+func (w *Workers) AssignPlugins(worker *session.Worker, answer *wire.RegisterWorkerReply) {
 	if !worker.GDask {
 		ours := map[string][]byte{"shuffle": shufflePlugin, "small-results": smallResultsPlugin(), "returning": returningPlugin()}
 		answer.WorkerPlugins = w.plugins.python.message(ours, nil)
@@ -175,7 +176,7 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...
 	var targets []request.Target
 	gdask := to.gdask
 	err := c.Read(func(l *loop.Loop) {
-		for _, w := range l.ListWorkers() {
+		for _, w := range l.Session().ListWorkers() {
 			switch {
 			case p.nannies && !gdask && (w.PythonBanned || w.Standby):
 			case p.nannies && w.Nanny != "" && (w.GDask == gdask || w.NannyOfBoth):
@@ -185,7 +186,7 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...
 			}
 		}
 		if p.nannies {
-			for _, address := range l.NanniesWithoutWorker(gdask) {
+			for _, address := range l.Session().NanniesWithoutWorker(gdask) {
 				targets = append(targets, request.Target{Name: address, Address: address, Ctx: c.Lifetime, Starting: true})
 			}
 		}
@@ -220,7 +221,7 @@ func hasLeft(c *request.Call, t request.Target, err error) bool {
 		return false
 	}
 	here, err := request.Ask(c, func(l *loop.Loop) bool {
-		return slices.ContainsFunc(l.ListWorkers(), func(w *loop.Worker) bool { return w.Nanny == t.Address })
+		return slices.ContainsFunc(l.Session().ListWorkers(), func(w *session.Worker) bool { return w.Nanny == t.Address })
 	})
 	return err == nil && !here
 }
@@ -275,7 +276,7 @@ func (p *pluginList) register(c *request.Call, name string, plugin []byte, progr
 	err = c.Commit(func(l *loop.Loop) {
 		added = p.add(name, u.Plugin.Plugin, program, idempotent)
 		if added {
-			l.Uploads.Register(l.Now(), u)
+			l.Session().Uploads().Register(l.Session().Now(), u)
 		}
 	})
 	return added, err
@@ -288,7 +289,7 @@ func (p *pluginList) unregister(c *request.Call, name string) (active, disabled 
 
 	err = c.Commit(func(l *loop.Loop) {
 		active = p.remove(name)
-		disabled = l.Uploads.Remove(id)
+		disabled = l.Session().Uploads().Remove(id)
 	})
 	return active, disabled, err
 }

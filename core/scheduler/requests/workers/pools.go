@@ -26,7 +26,7 @@ func PoolLoads(c *request.Call, pools []state.WorkerPool) (loads []state.PoolLoa
 	}
 	err = c.Change(func(l *loop.Loop) {
 		l.Apply(state.SetWorkerPools{Pools: pools})
-		loads = l.Machine.PoolLoads(mayClose)
+		loads = l.Machine().PoolLoads(mayClose)
 	})
 	return loads, err
 }

@@ -19,7 +19,7 @@ type programCluster struct{ s *request.Scheduler }
 // AskClients implements programs.Cluster.
 func (p programCluster) AskClients(ctx context.Context, m *delivery.Wanted) (ids []string, err error) {
 	err = p.s.NewCall(ctx).Change(func(l *loop.Loop) {
-		ids = l.AskClients(func() wire.Msg { return &delivery.Wanted{Program: m.Program} })
+		ids = l.Session().AskClients(func() wire.Msg { return &delivery.Wanted{Program: m.Program} })
 	})
 	return ids, err
 }
@@ -27,8 +27,8 @@ func (p programCluster) AskClients(ctx context.Context, m *delivery.Wanted) (ids
 // WorkerPlatforms implements programs.Cluster.
 func (p programCluster) WorkerPlatforms(ctx context.Context, program string) (platforms []string, connected int, err error) {
 	err = p.s.NewCall(ctx).Read(func(l *loop.Loop) {
-		connected = len(l.Workers)
-		for _, w := range l.Workers {
+		connected = l.Session().NumWorkers()
+		for w := range l.Session().Workers() {
 			if r := w.Registration; r.Program != program && !slices.Contains(platforms, r.Platform) {
 				platforms = append(platforms, r.Platform)
 			}
@@ -40,7 +40,7 @@ func (p programCluster) WorkerPlatforms(ctx context.Context, program string) (pl
 // UsePlatforms implements programs.Cluster.
 func (p programCluster) UsePlatforms(ctx context.Context, program string, platforms []string) (possible bool, err error) {
 	err = p.s.NewCall(ctx).Change(func(l *loop.Loop) {
-		for _, w := range l.Workers {
+		for w := range l.Session().Workers() {
 			possible = possible || w.Status == "running" && slices.Contains(platforms, w.Registration.Platform)
 		}
 		if possible {
@@ -51,7 +51,9 @@ func (p programCluster) UsePlatforms(ctx context.Context, program string, platfo
 }
 
 // Record implements programs.Cluster.
-func (p programCluster) Record(r record.Record) { p.s.Loop.Post(func() { p.s.Loop.Record(r) }) }
+func (p programCluster) Record(r record.Record) {
+	p.s.Loop.Post(func() { p.s.Loop.Session().Record(r) })
+}
 
 // Address implements programs.Cluster.
 func (p programCluster) Address() string { return p.s.Address() }
@@ -126,8 +128,8 @@ func (w *Workers) ListPrograms(c *request.Call) ([]delivery.Info, error) {
 	list := w.Programs.List()
 	err := c.Read(func(l *loop.Loop) {
 		for i := range list {
-			list[i].Clients = slices.DeleteFunc(list[i].Clients, func(id string) bool { return l.Clients[id] == nil })
-			list[i].Workers = slices.DeleteFunc(list[i].Workers, func(address string) bool { return l.Workers[address] == nil })
+			list[i].Clients = slices.DeleteFunc(list[i].Clients, func(id string) bool { return l.Session().Client(id) == nil })
+			list[i].Workers = slices.DeleteFunc(list[i].Workers, func(address string) bool { return l.Session().Worker(address) == nil })
 		}
 	})
 	return list, err

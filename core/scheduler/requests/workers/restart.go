@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -40,9 +41,9 @@ type workerRestart struct {
 	timeout time.Duration // covers stopping the old workers and starting the new ones
 	strict  bool          // fail if a worker does not stop or start in time
 
-	workers      []*loop.Worker // workers with a nanny to restart them
-	expected     int            // number of workers before the restart
-	withoutNanny []string       // closed and not restarted
+	workers      []*session.Worker // workers with a nanny to restart them
+	expected     int               // number of workers before the restart
+	withoutNanny []string          // closed and not restarted
 	outcomes     map[string]string
 }
 
@@ -109,9 +110,9 @@ func restartAndWait(c *request.Call, names []string, strict bool) (map[string]st
 // restarted, so they are closed. It must be called on the loop.
 func (r *workerRestart) selectWorkers(names []string) {
 	l := r.Loop
-	r.expected = len(l.Workers)
+	r.expected = l.Session().NumWorkers()
 	var restarted []string
-	for _, w := range l.FindWorkers(names) {
+	for _, w := range l.Session().FindWorkers(names) {
 		restarted = append(restarted, w.Address)
 		w.ExpectedExit, w.Departure = true, "it was asked to restart"
 		if w.Nanny != "" {
@@ -141,9 +142,9 @@ func (r *workerRestart) saveResults(ctx context.Context) {
 	l, copied := r.Loop, time.Now()
 	for again := true; again && time.Since(copied) < r.Options.RequestTimeout; {
 		ends, err := l.RunOperations(ctx, func() (events []func(int64) state.Event) {
-			silence := time.Duration(2*loop.WorkerHeartbeat(len(l.Workers))*float64(time.Second)) + 3*saveRound
+			silence := time.Duration(2*session.WorkerHeartbeat(l.Session().NumWorkers())*float64(time.Second)) + 3*saveRound
 			for _, w := range r.workers {
-				if w.GDask && len(l.Workers) > len(r.workers) && time.Since(time.Unix(0, w.LastSeen.Load())) < silence {
+				if w.GDask && l.Session().NumWorkers() > len(r.workers) && time.Since(w.LastSeen()) < silence {
 					events = append(events, func(id int64) state.Event {
 						return state.Retire{ID: id, Address: w.Address, Timeout: saveRound, Leaves: true, WhileCopying: true, StimulusID: "restart-workers"}
 					})
@@ -185,7 +186,7 @@ func (r *workerRestart) killWorkers(ctx context.Context) error {
 	}
 	err := r.Loop.Do(r.Lifetime, func() { //nolint:contextcheck // must run even after the timeout
 		for _, w := range r.workers {
-			r.Loop.RemoveWorker(w, "restarted")
+			r.Loop.Session().RemoveWorker(w, "restarted")
 		}
 	})
 	if err = errors.Join(append(failed, err)...); err == nil && len(late) > 0 && r.strict {
@@ -213,8 +214,8 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 		var changed <-chan struct{}
 		err := r.Loop.Do(r.Lifetime, func() { //nolint:contextcheck // must run even after the timeout
 			l := r.Loop
-			changed, have, nannies = l.WorkersChanged.Next(), len(l.Workers), nannies[:0]
-			for _, w := range l.Workers {
+			changed, have, nannies = l.PeersChanged(), l.Session().NumWorkers(), nannies[:0]
+			for w := range l.Session().Workers() {
 				nannies = append(nannies, w.Nanny)
 			}
 		})
@@ -235,7 +236,7 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 const watchPause = time.Second
 
 // watchNanny sends an error to givenUp if a gdask nanny stops trying to start its worker.
-func (r *workerRestart) watchNanny(ctx context.Context, w *loop.Worker, givenUp chan<- error) {
+func (r *workerRestart) watchNanny(ctx context.Context, w *session.Worker, givenUp chan<- error) {
 	for pause := time.Duration(0); wait.Sleep(ctx, pause) == nil; pause = watchPause {
 		_, errs := r.CallAll(ctx, []request.Target{r.ToNanny(w)}, "instantiate") // only waits for the process
 		remote, answered := errors.AsType[*wire.RemoteError](errs[0])
@@ -280,7 +281,7 @@ func (r *workerRestart) reportMissing(have int, nannies []string) error {
 }
 
 // ReplaceWorker asks the nanny to replace a worker that was removed for being unresponsive.
-func (w *Workers) ReplaceWorker(silent *loop.Worker) {
+func (w *Workers) ReplaceWorker(silent *session.Worker) {
 	s := w.scheduler
 	if silent.Nanny == "" {
 		return

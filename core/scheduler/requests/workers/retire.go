@@ -12,6 +12,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
@@ -129,7 +130,7 @@ type retirement struct {
 	byPool        bool                 // requested by a pool, which reports kept workers itself and waits while results are being copied
 	beforeEnd     func(names []string) // if non-nil, called with the workers that are about to exit
 
-	workers       []*loop.Worker
+	workers       []*session.Worker
 	retired, kept message.OrderedMap // by address: the worker's identity, or the reason it was kept
 }
 
@@ -146,7 +147,7 @@ func (w *Workers) retire(c *request.Call, r *retirement) (err error) {
 		}
 	}()
 	ends, err := c.Loop.RunOperations(c.Ctx, func() (events []func(int64) state.Event) {
-		r.workers = c.Loop.FindWorkers(r.names)
+		r.workers = c.Loop.Session().FindWorkers(r.names)
 		for _, w := range r.workers {
 			events = append(events, func(id int64) state.Event {
 				return state.Retire{ID: id, Address: w.Address, Timeout: r.timeout, Leaves: r.workerLeaves, WhileCopying: r.byPool, StimulusID: r.stimulus}
@@ -186,7 +187,7 @@ func (r *retirement) awaitEnd(ctx context.Context) {
 	for _, w := range r.workers {
 		if !w.GDask && slices.ContainsFunc(r.retired, func(e message.Entry) bool { return e.Name == w.Address }) {
 			select {
-			case <-w.Ended:
+			case <-loop.WorkerDisconnected(w):
 			case <-ctx.Done():
 			}
 		}
@@ -203,8 +204,8 @@ func (r *retirement) awaitRetiring(c *request.Call) {
 		var changed <-chan struct{}
 		unaware := false
 		err := c.Loop.Read(ctx, func() {
-			changed = c.Loop.WorkersChanged.Next()
-			unaware = slices.ContainsFunc(r.workers, func(w *loop.Worker) bool { return !w.GDask && !w.Removed && !strings.HasPrefix(w.Reported, "clos") })
+			changed = c.Loop.PeersChanged()
+			unaware = slices.ContainsFunc(r.workers, func(w *session.Worker) bool { return !w.GDask && !w.Removed && !strings.HasPrefix(w.Reported, "clos") })
 		})
 		if err != nil || !unaware {
 			return
@@ -239,17 +240,17 @@ func (r *retirement) finish(l *loop.Loop, ends []state.OperationResult) {
 }
 
 // finishWorker handles the result for one worker.
-func (r *retirement) finishWorker(l *loop.Loop, w *loop.Worker, d state.OperationResult) {
+func (r *retirement) finishWorker(l *loop.Loop, w *session.Worker, d state.OperationResult) {
 	if d.Status != state.OperationOK && d.Status != state.OperationWorkerGone {
 		level := hclog.Warn
 		if r.byPool {
 			level = hclog.Debug
 		}
-		l.Log.Log(level, "failed to retire worker", "address", w.Address, "name", w.Name, "reason", d.Reason)
+		l.Log().Log(level, "failed to retire worker", "address", w.Address, "name", w.Name, "reason", d.Reason)
 		r.kept = append(r.kept, message.Entry{w.Address, d.Reason})
 		return
 	}
-	if back := l.Workers[w.Address]; w.Removed && back != nil && d.Status == state.OperationOK {
+	if back := l.Session().Worker(w.Address); w.Removed && back != nil && d.Status == state.OperationOK {
 		w = back // the worker reconnected in the meantime; retire it anyway
 	}
 	r.retired = append(r.retired, message.Entry{w.Address, w.Identity()})
@@ -312,7 +313,7 @@ const maxNamedWorkers = 10
 // recordWorkers records the caller's action on the named workers in the history. Nil
 // names means all workers.
 func recordWorkers(c *request.Call, t status.EventType, verb string, names []string) {
-	found, err := request.Ask(c, func(l *loop.Loop) []*loop.Worker { return l.FindWorkers(names) })
+	found, err := request.Ask(c, func(l *loop.Loop) []*session.Worker { return l.Session().FindWorkers(names) })
 	if err != nil || len(found) == 0 {
 		return
 	}

@@ -24,7 +24,7 @@ func (w *Workers) runtimeHandlers() request.Handlers {
 // listRuntimes describes the cluster's runtimes, so that clients can check a task before
 // they send it.
 func listRuntimes(l *loop.Loop) any {
-	all, complete := l.Machine.Runtimes()
+	all, complete := l.Machine().Runtimes()
 	described := message.OrderedMap{}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		described = append(described, message.Entry{name, message.OrderedMap{{"schema", all[name].Schema}, {"workers", all[name].Workers}}})
@@ -45,10 +45,10 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 	var started *request.Target // set if the worker has just started Python
 	withheld := forwardsLogs
 	err := c.Change(func(l *loop.Loop) {
-		switch worker := l.Workers[address]; {
+		switch worker := l.Session().Worker(address); {
 		case worker == nil:
 		case c.Has("error"):
-			l.WithdrawRuntime(worker, runtime, cmp.Or(c.Text("error"), "no reason given"))
+			l.Session().WithdrawRuntime(worker, runtime, cmp.Or(c.Text("error"), "no reason given"))
 		default:
 			before := worker.StartedPython()
 			if invalid = l.StartedRuntime(worker, runtime, versions, extra); !before && worker.StartedPython() {

@@ -8,6 +8,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/wire"
@@ -33,7 +34,7 @@ func workersToClose(c *request.Call) (any, error) {
 	}
 	out := []any{}
 	err = c.Read(func(l *loop.Loop) {
-		for _, w := range l.FindWorkers(addresses) {
+		for _, w := range l.Session().FindWorkers(addresses) {
 			out = append(out, workerAttribute(w, attribute))
 		}
 	})
@@ -47,7 +48,7 @@ func isAttribute(name string) bool { return slices.Contains(workerAttributes[:],
 
 // workerAttribute returns an attribute of the worker. Numeric names stay numeric, as
 // cluster managers expect.
-func workerAttribute(w *loop.Worker, name string) any {
+func workerAttribute(w *session.Worker, name string) any {
 	switch name {
 	case "name":
 		if n := w.Registration.Name; !n.IsNil() {
@@ -76,9 +77,9 @@ func chooseWorkersToClose(c *request.Call) (addresses []string, err error) {
 		if c.Has("n") {
 			want.N = max(0, int(c.Float("n", 0)))
 		} else if c.Has("target") {
-			want.N = max(0, len(l.Workers)-int(c.Float("target", 0)))
+			want.N = max(0, l.Session().NumWorkers()-int(c.Float("target", 0)))
 		}
-		addresses = append([]string{}, l.Machine.WorkersToClose(want)...) // nil would mean all workers
+		addresses = append([]string{}, l.Machine().WorkersToClose(want)...) // nil would mean all workers
 	})
 	if err != nil {
 		return nil, fmt.Errorf("operation %s: %w", c.Operation, err)
@@ -90,13 +91,13 @@ func chooseWorkersToClose(c *request.Call) (addresses []string, err error) {
 // them. The sort is stable.
 func CheapestToClose(c *request.Call, names []string, n int) (cheapest []string, err error) {
 	err = c.Read(func(l *loop.Loop) {
-		workers := l.FindWorkers(names)
+		workers := l.Session().FindWorkers(names)
 		addresses := make([]string, len(workers))
 		for i, w := range workers {
 			addresses[i] = w.Address
 		}
-		for _, a := range l.Machine.WorkersToClose(state.ScaleDown{N: n, Valid: addresses}) {
-			cheapest = append(cheapest, l.Workers[a].Name)
+		for _, a := range l.Machine().WorkersToClose(state.ScaleDown{N: n, Valid: addresses}) {
+			cheapest = append(cheapest, l.Session().Worker(a).Name)
 		}
 	})
 	return cheapest, err
@@ -105,7 +106,7 @@ func CheapestToClose(c *request.Call, names []string, n int) (cheapest []string,
 // mayClose returns the workers that the scheduler plugins allow to be closed, or nil if
 // there are no plugins.
 func mayClose(c *request.Call) ([]string, error) {
-	if !c.Loop.SchedulerPlugins.Registered.Load() {
+	if !c.Loop.Plugins().Registered.Load() {
 		return nil, nil
 	}
 	all, err := c.WorkerAddresses()
@@ -127,7 +128,7 @@ func groupBy(c *request.Call) (func(state.WorkerInfo) string, error) {
 	}
 	l := c.Loop
 	return func(w state.WorkerInfo) string {
-		p := l.Workers[w.Address]
+		p := l.Session().Worker(w.Address)
 		if p == nil || name == "name" {
 			return w.Name
 		}
@@ -178,5 +179,5 @@ func attributeFromPickle(o wire.Opaque) string {
 // adaptiveTarget returns the number of workers needed for the current workload.
 func adaptiveTarget(c *request.Call) (any, error) {
 	duration := c.Duration("target_duration", state.DefaultTargetDuration)
-	return request.Ask(c, func(l *loop.Loop) any { return l.Machine.AdaptiveTarget(duration) })
+	return request.Ask(c, func(l *loop.Loop) any { return l.Machine().AdaptiveTarget(duration) })
 }

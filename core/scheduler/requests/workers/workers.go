@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"sync/atomic"
-	"time"
 
 	"github.com/tinylib/msgp/msgp"
 
@@ -14,6 +13,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/programs"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/wire"
@@ -70,18 +70,16 @@ func heartbeat(c *request.Call) (any, error) {
 	running := readDurations(m.Executing)
 	l := c.Loop
 	err := l.Do(c.Ctx, func() {
-		w := l.Workers[m.Address]
+		w := l.Session().Worker(m.Address)
 		if w == nil {
 			if l.IsRetired(m.Address) {
-				reply.Status, reply.HeartbeatInterval = "OK", loop.WorkerHeartbeat(len(l.Workers))
+				reply.Status, reply.HeartbeatInterval = "OK", session.WorkerHeartbeat(l.Session().NumWorkers())
 			}
 			return
 		}
 		reply.Status = "OK"
-		w.SetLastSeen(time.Now())
-		w.Metrics = m.Metrics
-		l.Apply(state.Heartbeat{Address: m.Address, Metrics: m.Metrics, Executing: running})
-		reply.HeartbeatInterval = loop.WorkerHeartbeat(len(l.Workers))
+		l.Session().Heartbeat(w, m.Metrics, running)
+		reply.HeartbeatInterval = session.WorkerHeartbeat(l.Session().NumWorkers())
 	})
 	reply.Time = message.UnixNow()
 	return reply, err
@@ -115,9 +113,9 @@ func readDurations(o wire.Opaque) []state.KeyDuration {
 func unregister(c *request.Call) (any, error) {
 	answer := "already-removed"
 	err := c.Change(func(l *loop.Loop) {
-		for _, w := range l.FindWorkers([]string{c.Text("address")}) {
+		for _, w := range l.Session().FindWorkers([]string{c.Text("address")}) {
 			w.ExpectedExit = true
-			l.RemoveWorker(w, "unregistered")
+			l.Session().RemoveWorker(w, "unregistered")
 			answer = "OK"
 		}
 	})
@@ -160,7 +158,7 @@ func setResources(c *request.Call) (any, error) {
 	name := c.Text("worker")
 	known := false
 	err = c.Change(func(l *loop.Loop) {
-		for _, w := range l.FindWorkers([]string{name}) {
+		for _, w := range l.Session().FindWorkers([]string{name}) {
 			known = true
 			reg := *w.Registration
 			reg.Resources = wire.Resources{}
@@ -176,7 +174,7 @@ func setResources(c *request.Call) (any, error) {
 	return "OK", err
 }
 
-func ncores(_ *loop.Loop, w *loop.Worker) any { return w.Registration.NThreads }
+func ncores(_ *loop.Loop, w *session.Worker) any { return w.Registration.NThreads }
 
 // runningCores responds with the workers to which a client may scatter data directly.
 func runningCores(c *request.Call) (any, error) {
@@ -186,7 +184,7 @@ func runningCores(c *request.Call) (any, error) {
 	}
 	out := message.OrderedMap{}
 	err = c.Read(func(l *loop.Loop) {
-		for _, w := range l.ScatterTargets(names, c.FromDask()) {
+		for _, w := range l.Session().ScatterTargets(names, c.FromDask()) {
 			out = append(out, message.Entry{w.Address, w.Registration.NThreads})
 		}
 	})

@@ -3,12 +3,15 @@ package workers
 import (
 	"sync"
 	"testing"
+	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/options"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/wire"
@@ -53,10 +56,12 @@ func TestPluginsAreStoredByName(t *testing.T) {
 // A retirement may have to wait for others. A worker that reconnects during the wait is
 // still retired.
 func TestAWorkerThatReconnectedIsRetired(t *testing.T) {
-	l := loop.New(t.Context(), new(sync.WaitGroup), options.DefaultOptions(), logs.New(nil, "test", 100, nil), func() {})
-	lost := &loop.Worker{Address: "tcp://127.0.0.1:1", Removed: true}
-	back := &loop.Worker{Address: lost.Address, Registration: new(wire.RegisterWorker)}
-	l.Workers[back.Address] = back
+	l := loop.New(t.Context(), new(sync.WaitGroup), options.DefaultOptions(), logs.New(hclog.NewNullLogger(), "test", 100, nil), func() {})
+	lost := &session.Worker{Address: "tcp://127.0.0.1:1", Removed: true}
+	back := session.NewWorker(time.Now(), &wire.RegisterWorker{Address: lost.Address}, session.Origin{}, nil)
+	if refusal := l.Session().AddWorker(back); refusal != "" {
+		t.Fatal(refusal)
+	}
 	new(retirement).finishWorker(l, lost, state.OperationResult{Status: state.OperationOK})
 	if !back.ExpectedExit {
 		t.Error("the worker stays")

@@ -1,9 +1,10 @@
-package loop
+package session
 
 import (
 	"slices"
 
-	"github.com/gdask/gdask/core/scheduler/options"
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -39,7 +40,7 @@ func pythonStartOf(w *Worker) string {
 
 // limitPython decides which Python work a new worker gets. It changes the registration in place,
 // because the plugins in the reply depend on it.
-func (l *Loop) limitPython(w *Worker) {
+func (s *Session) limitPython(w *Worker) {
 	w.pythonStart = pythonStartOf(w)
 	onDemand := w.pythonStart == wire.PythonOnDemand
 
@@ -47,7 +48,7 @@ func (l *Loop) limitPython(w *Worker) {
 	// did not offer to.
 	onlyPython := w.Runs(runtimes.Python) && len(w.Registration.Runtimes) < 2
 	chosen := onlyPython || (w.StartedPython() && !onDemand)
-	if l.options.Programs.Senders == options.Nobody && !chosen {
+	if s.config.RefusesCode && !chosen {
 		w.PythonBanned = true
 		w.pythonStart = ""
 		w.Registration.Python = false
@@ -55,16 +56,16 @@ func (l *Loop) limitPython(w *Worker) {
 		return
 	}
 
-	if onDemand && l.Machine.PythonStandby() {
+	if onDemand && s.machine.PythonStandby() {
 		w.setStandby(true)
 	}
 }
 
 // updateStandby follows the state machine when it has begun or ended the standby.
-func (l *Loop) updateStandby() {
-	standby := l.Machine.PythonStandby()
+func (s *Session) updateStandby() {
+	standby := s.machine.PythonStandby()
 	count := 0
-	for _, w := range l.Workers {
+	for _, w := range s.workers {
 		if w.pythonStart == wire.PythonOnDemand && w.Runs(runtimes.Python) {
 			w.Registration = new(*w.Registration) // requests may be reading it
 			w.setStandby(standby)
@@ -73,7 +74,7 @@ func (l *Loop) updateStandby() {
 	}
 
 	if standby && count > 0 {
-		l.Log.Warn("the cluster has workers of class python or dask, so other workers run only the Python tasks that are restricted to them; " +
+		s.log(hclog.Warn, "the cluster has workers of class python or dask, so other workers run only the Python tasks that are restricted to them; "+
 			"to share all Python work, start them with --runtimes=go,python,command (cluster.runtimes)")
 	}
 }

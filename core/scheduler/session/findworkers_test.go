@@ -1,4 +1,4 @@
-package loop
+package session
 
 import (
 	"testing"
@@ -6,15 +6,15 @@ import (
 
 func TestWorkersAreFoundByTheirAddressesAsPeopleWriteThem(t *testing.T) {
 	a, b := &Worker{Address: "tls://10.0.0.1:1234", Name: "Alice"}, &Worker{Address: "tcp://[::1]:1", Name: "alice"}
-	p := peers{Workers: map[string]*Worker{a.Address: a, b.Address: b}}
+	s := Session{workers: map[string]*Worker{a.Address: a, b.Address: b}}
 	for name, want := range map[string]*Worker{
 		"tls://10.0.0.1:1234": a, "10.0.0.1:1234": a, "TLS://10.0.0.1:1234/": a, "10.0.0.1": a, "Alice": a, "alice": b, "[::1]:1": b, "'tcp://[::1]:1'": b,
 	} {
-		if found := p.FindWorkers([]string{name}); len(found) != 1 || found[0] != want {
+		if found := s.FindWorkers([]string{name}); len(found) != 1 || found[0] != want {
 			t.Errorf("%q: found %d workers, want %s", name, len(found), want.Address)
 		}
 	}
-	if found := p.FindWorkers([]string{"", "::1:1", "10.0.0.1:12"}); len(found) > 0 {
+	if found := s.FindWorkers([]string{"", "::1:1", "10.0.0.1:12"}); len(found) > 0 {
 		t.Errorf("found %s", found[0].Address)
 	}
 }

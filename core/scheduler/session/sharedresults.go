@@ -1,4 +1,4 @@
-package loop
+package session
 
 import (
 	"slices"
@@ -19,8 +19,8 @@ type sharedResults struct {
 }
 
 // recoverSharedResults reports whether the journal has unfinished tasks that need no program.
-func (l *Loop) recoverSharedResults(saved *record.State) (unfinished bool) {
-	s := &l.sharedResults
+func (s *Session) recoverSharedResults(saved *record.State) (unfinished bool) {
+	shared := &s.sharedResults
 	isShared := func(owner string) bool {
 		_, isClient := record.Clients.Get(saved, owner)
 		return !isClient
@@ -32,56 +32,56 @@ func (l *Loop) recoverSharedResults(saved *record.State) (unfinished bool) {
 		case slices.Contains(t.Clients, fireAndForget): // it releases each task that finishes
 			unfinished = true
 		case slices.ContainsFunc(t.Clients, isShared):
-			s.recovered = append(s.recovered, t.Key)
+			shared.recovered = append(shared.recovered, t.Key)
 		}
 	}
 
-	s.recorded, _ = record.UnfinishedResults.Get(saved, "")
-	if s.recorded {
-		s.pending = slices.Clone(s.recovered)
+	shared.recorded, _ = record.UnfinishedResults.Get(saved, "")
+	if shared.recorded {
+		shared.pending = slices.Clone(shared.recovered)
 	}
-	return unfinished || len(s.pending) > 0
+	return unfinished || len(shared.pending) > 0
 }
 
 // recordSharedResults updates record.UnfinishedResults, given the state machine's latest
 // records. It runs after every batch, so it takes amortized constant time per result.
-func (l *Loop) recordSharedResults(records []record.Record) {
-	s := &l.sharedResults
+func (s *Session) recordSharedResults(records []record.Record) {
+	shared := &s.sharedResults
 	for _, r := range records {
 		want, ok := r.(*record.Want)
-		if ok && want.Client != fireAndForget && l.Clients[want.Client] == nil {
-			s.pending = append(s.pending, want.Keys...)
+		if ok && want.Client != fireAndForget && s.clients[want.Client] == nil {
+			shared.pending = append(shared.pending, want.Keys...)
 		}
 	}
 
-	if len(s.pending) > 2*s.swept {
-		s.pending = slices.DeleteFunc(s.pending, l.isFinished)
-		s.swept = len(s.pending)
+	if len(shared.pending) > 2*shared.swept {
+		shared.pending = slices.DeleteFunc(shared.pending, s.isFinished)
+		shared.swept = len(shared.pending)
 	}
-	for len(s.pending) > 0 && l.isFinished(s.pending[len(s.pending)-1]) {
-		s.pending = s.pending[:len(s.pending)-1]
+	for len(shared.pending) > 0 && s.isFinished(shared.pending[len(shared.pending)-1]) {
+		shared.pending = shared.pending[:len(shared.pending)-1]
 	}
 
-	unfinished := len(s.pending) > 0
-	if unfinished != s.recorded {
-		s.recorded = unfinished
-		l.Record(record.UnfinishedResults.Put("", unfinished))
+	unfinished := len(shared.pending) > 0
+	if unfinished != shared.recorded {
+		shared.recorded = unfinished
+		s.Record(record.UnfinishedResults.Put("", unfinished))
 	}
 }
 
-func (l *Loop) isFinished(k wire.Key) bool {
-	s, known := l.Machine.State(k)
-	return !known || s == state.Memory || s == state.Erred || (s == state.Released && !l.Machine.Recovering())
+func (s *Session) isFinished(k wire.Key) bool {
+	current, known := s.machine.State(k)
+	return !known || current == state.Memory || current == state.Erred || (current == state.Released && !s.machine.Recovering())
 }
 
 // retrySharedResults retries the recovered results that have failed since the restart.
-func (l *Loop) retrySharedResults() {
+func (s *Session) retrySharedResults() {
 	var failed []wire.Key
-	for _, k := range l.sharedResults.recovered {
-		s, known := l.Machine.State(k)
-		if known && s == state.Erred {
+	for _, k := range s.sharedResults.recovered {
+		current, known := s.machine.State(k)
+		if known && current == state.Erred {
 			failed = append(failed, k)
 		}
 	}
-	l.Apply(state.RetryKeys{Keys: failed})
+	s.Apply(state.RetryKeys{Keys: failed})
 }

@@ -1,0 +1,84 @@
+package loop
+
+import (
+	"context"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/session"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// CloseWorker marks a worker's departure as intentional. If tell is set, the worker is
+// asked to close. If remove is set, the scheduler forgets it immediately.
+func (l *Loop) CloseWorker(w *session.Worker, tell, remove bool) {
+	if w.Removed {
+		return
+	}
+
+	if tell && workerLinkOf(w).out.stream == nil { // still registering; without the message it would just reconnect
+		workerLinkOf(w).joined = func() { l.CloseWorker(w, tell, remove) }
+		return
+	}
+
+	w.ExpectedExit = true
+	if tell {
+		l.session.SendToWorker(w, &wire.CloseWorker{Reason: "scheduler-retire"})
+	}
+	l.session.Flush()
+	if !remove {
+		return
+	}
+
+	st := workerLinkOf(w).out.stream
+	switch {
+	case !w.GDask && st != nil: // Dask workers do not exit cleanly if the scheduler closes the connection
+		l.session.DetachWorker(w, "retired")
+		l.keepUntilExit(w.Address, st)
+	case tell: // keep the connection open until the message is written
+		l.session.DetachWorker(w, "retired")
+		l.background.Go(func() { l.closeFlushed(st) })
+	default:
+		l.session.RemoveWorker(w, "retired")
+	}
+}
+
+func (l *Loop) keepUntilExit(address string, st *wire.Stream) {
+	l.retired[address] = st
+
+	l.background.Go(func() {
+		l.closeAfterWorker(st)
+		l.Post(func() {
+			if l.retired[address] == st {
+				delete(l.retired, address)
+			}
+		})
+	})
+}
+
+// IsRetired reports whether a Dask worker was asked to exit but is still running. Such a
+// worker keeps sending heartbeats and would otherwise warn that the scheduler does not
+// know it.
+func (l *Loop) IsRetired(address string) bool { return l.retired[address] != nil }
+
+// closeFlushed closes a stream once its messages have been written.
+func (l *Loop) closeFlushed(st *wire.Stream) {
+	ctx, cancel := context.WithTimeout(l.ctx, flushTimeout)
+	defer cancel()
+	_ = st.Close(ctx, true)
+}
+
+// closeAfterWorker closes an exiting worker's stream once the worker has closed its end
+// or endTimeout has passed.
+func (l *Loop) closeAfterWorker(st *wire.Stream) {
+	late := time.NewTimer(endTimeout)
+	defer late.Stop()
+	select {
+	case <-st.Done():
+	case <-late.C:
+	case <-l.ctx.Done():
+	}
+	st.Abort()
+}
+
+// endTimeout is how long a retired worker may take to exit.
+const endTimeout = time.Minute

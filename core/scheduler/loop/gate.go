@@ -1,0 +1,35 @@
+package loop
+
+// gate makes goroutines wait while it is shut. The zero value is open.
+type gate struct{ opened chan struct{} }
+
+func (g *gate) isShut() bool { return g.opened != nil }
+
+func (g *gate) setShut(shut bool) {
+	switch {
+	case shut && !g.isShut():
+		g.opened = make(chan struct{})
+	case !shut && g.isShut():
+		close(g.opened)
+		g.opened = nil
+	}
+}
+
+// pass waits at a copy of a gate. Ticks open the gates at their deadlines.
+func (l *Loop) pass(g gate) {
+	if !g.isShut() {
+		return
+	}
+	select {
+	case <-g.opened:
+	case <-l.ctx.Done():
+	}
+}
+
+// AwaitSurvivors delays a new worker or nanny just after a restart, so that it starts with
+// the uploads that a survivor is about to enable. It must not be called on the loop.
+func (l *Loop) AwaitSurvivors() {
+	var g gate
+	_ = l.Read(l.ctx, func() { g = l.workerGate }) // if the loop has stopped, the registration fails too
+	l.pass(g)
+}

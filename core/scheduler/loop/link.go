@@ -1,0 +1,107 @@
+package loop
+
+import (
+	"context"
+	"errors"
+	"iter"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/session"
+	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// link is the sending side of a connection to a worker or client. It is owned by the loop.
+type link struct {
+	l    *Loop
+	conn *wire.Conn
+	out  batchedSend
+
+	readsAgain func() // restores the normal timeout once a busy peer responds; nil if not suspended
+}
+
+// Close implements session.Link.
+func (k *link) Close() {
+	k.out.drop()
+	_ = k.conn.Close()
+}
+
+func (k *link) queue(m wire.Msg) {
+	first := k.out.add(m)
+	if first {
+		k.l.unsent = append(k.l.unsent, &k.out)
+	}
+}
+
+func originOf(c *wire.Conn) session.Origin {
+	return session.Origin{Host: comm.PeerHost(c.NetConn()), GDask: c.Peer().GDask > 0}
+}
+
+// busyAfter is how long a peer must be silent before it is presumed too busy to read.
+const busyAfter = 5 * time.Second
+
+// awaitReader keeps the connection open while the peer is too busy to read pending data,
+// such as the arguments of a worker's next task or a client's small results. The wait is
+// bounded by worker-ttl for a worker, and by the length of the stream's queue for a client.
+func (k *link) awaitReader(silent time.Duration) {
+	switch {
+	case silent > busyAfter && k.readsAgain == nil:
+		k.readsAgain = comm.AwaitReader(k.conn.NetConn())
+	case silent <= busyAfter && k.readsAgain != nil:
+		k.readsAgain()
+		k.readsAgain = nil
+	}
+}
+
+// workerLink implements session.WorkerLink.
+type workerLink struct {
+	link
+	worker *session.Worker
+	byRef  bool // in-process worker; messages are passed by reference
+
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	closed chan struct{}
+	joined func() // if non-nil, it is called once messages can be sent
+}
+
+func workerLinkOf(w *session.Worker) *workerLink { return w.Link().(*workerLink) }
+
+// Detach implements session.WorkerLink.
+func (k *workerLink) Detach(reason string) {
+	k.out.drop()
+	k.cancel(errors.New("worker " + k.worker.Address + " was removed: " + reason))
+}
+
+// WorkerContext returns a context for requests to a worker, which is cancelled when the worker is
+// removed. It may be called from any goroutine.
+func WorkerContext(w *session.Worker) context.Context { return workerLinkOf(w).ctx }
+
+// WorkerDisconnected returns a channel that is closed with the worker's connection, which may be
+// after its removal. It may be called from any goroutine.
+func WorkerDisconnected(w *session.Worker) <-chan struct{} { return workerLinkOf(w).closed }
+
+// clientLink implements session.Link.
+type clientLink struct {
+	link
+	client       *session.Client
+	missesEvents bool // reading too slowly, so events are dropped
+}
+
+// clientLinkOf returns nil if the client is disconnected.
+func clientLinkOf(c *session.Client) *clientLink {
+	k, _ := c.Link().(*clientLink)
+	return k
+}
+
+// clientLinks iterates over the links of the connected clients.
+func (l *Loop) clientLinks() iter.Seq[*clientLink] {
+	return func(yield func(*clientLink) bool) {
+		for c := range l.session.Clients() {
+			k := clientLinkOf(c)
+			if k != nil && !yield(k) {
+				return
+			}
+		}
+	}
+}

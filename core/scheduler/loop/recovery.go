@@ -1,0 +1,76 @@
+package loop
+
+import (
+	"context"
+
+	"github.com/gdask/gdask/core/scheduler/journal"
+	"github.com/gdask/gdask/core/scheduler/session"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/uploads"
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Recover continues from what the previous scheduler left in j, and records all later changes there.
+// See [session.Session.Recover].
+func (l *Loop) Recover(j *journal.Journal, epoch wire.Epoch, saved session.Saved) []*uploads.Upload {
+	l.journal = j
+	return l.session.Recover(epoch, saved)
+}
+
+// recoveryWaiters wakes the requests that wait for the workers of the previous scheduler.
+type recoveryWaiters struct {
+	progressed  wait.Notifier
+	transitions uint64 // as of the last notification
+}
+
+// notifyRecoveryProgress wakes the waiting requests if tasks or shuffles have changed. It must not do so
+// in every turn, because their checks are turns too.
+func (l *Loop) notifyRecoveryProgress(out *state.Output) {
+	finished := out.Recovery != nil
+	if !finished && !l.Machine().Recovering() {
+		return
+	}
+
+	transitions := l.Machine().Transitions()
+	if finished || transitions != l.recovery.transitions || len(out.EndedShuffles) > 0 {
+		l.recovery.transitions = transitions
+		l.recovery.progressed.Notify()
+	}
+}
+
+// AwaitRecovery waits for as long as pending returns true, but no longer than the recovery, which has
+// a time limit. It calls pending on the loop whenever workers, tasks or shuffles have changed. It must
+// not be called on the loop.
+func (l *Loop) AwaitRecovery(ctx context.Context, pending func() bool) error {
+	if l.session.Epoch().Number <= 1 {
+		return nil
+	}
+
+	for {
+		var progressed <-chan struct{}
+		err := l.Read(ctx, func() {
+			if l.Machine().Recovering() && pending() {
+				progressed = l.recovery.progressed.Next()
+			}
+		})
+		if err != nil || progressed == nil {
+			return err
+		}
+
+		select {
+		case <-progressed:
+		case <-l.done:
+			return ErrClosed
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// AwaitRecovered waits while any of the keys may be held by a worker that has not
+// reconnected since the scheduler restarted. Callers would otherwise take the result for
+// lost. It must not be called on the loop.
+func (l *Loop) AwaitRecovered(ctx context.Context, keys []wire.Key) error {
+	return l.AwaitRecovery(ctx, func() bool { return l.session.AwaitsResults(keys) })
+}

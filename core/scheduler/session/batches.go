@@ -1,0 +1,186 @@
+package session
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// expiryInterval is how often old batches are deleted.
+const expiryInterval = 10 * time.Minute
+
+// BatchStore keeps batches across restarts. The rules for a [Driver] apply to it.
+type BatchStore interface {
+	// Save queues changes. Once they are synced, synced must be called during a later turn.
+	Save(out batch.Output, urgent bool, synced func())
+	// Behind reports whether so much is unwritten that no more tasks should start.
+	Behind() bool
+	// Problem explains why changes are not being saved, or is empty if they are.
+	Problem() string
+}
+
+// batches connects the batch machine to the task state machine and to its store.
+type batches struct {
+	machine *batch.Machine // nil until OpenBatches
+	store   BatchStore
+	refused bool // the scheduler is shutting down
+
+	messages    []wire.Msg           // from the task state machine, not handled yet
+	unconfirmed map[*Worker][]uint64 // outcomes that are not in the store yet
+	waiters     []func()
+	nextExpiry  time.Time
+}
+
+// OpenBatches starts running the batches of m. It is called when the first one is submitted or recovered.
+func (s *Session) OpenBatches(m *batch.Machine, store BatchStore) {
+	s.batches.machine = m
+	s.batches.store = store
+}
+
+// Batches returns the batch machine, or nil before OpenBatches.
+func (s *Session) Batches() *batch.Machine { return s.batches.machine }
+
+// RefusesBatches reports whether the scheduler is shutting down, and starts no more tasks of batches.
+func (s *Session) RefusesBatches() bool { return s.batches.refused }
+
+// AfterBatchesSync runs fn once all changes to batches so far are on disk.
+func (s *Session) AfterBatchesSync(fn func()) { s.batches.waiters = append(s.batches.waiters, fn) }
+
+// StartBatch lets the tasks of a submitted or retried batch start once that request is on disk.
+func (s *Session) StartBatch(number int64) {
+	s.AfterBatchesSync(func() { s.batches.machine.Synced(number) })
+}
+
+// reportOutcome passes the outcome of a batch's task, if any, to the batch machine.
+func (s *Session) reportOutcome(w *Worker, o *wire.Outcome) {
+	if o == nil {
+		return
+	}
+
+	b := &s.batches
+	if b.machine == nil {
+		s.SendToWorker(w, &wire.OutcomesSaved{Numbers: []uint64{o.Number}})
+		return
+	}
+
+	b.machine.Report(s.now, w.Name, o)
+	if b.unconfirmed == nil {
+		b.unconfirmed = map[*Worker][]uint64{}
+	}
+	b.unconfirmed[w] = append(b.unconfirmed[w], o.Number)
+}
+
+// adoptBatchTasks takes over what a worker did for batches while it had no scheduler. It must
+// precede the worker's registration with the state machine.
+func (s *Session) adoptBatchTasks(w *Worker, running []wire.RunningTask) {
+	for _, o := range w.Registration.Outcomes {
+		s.reportOutcome(w, o)
+	}
+	w.Registration.Outcomes = nil
+
+	if s.batches.machine == nil {
+		return
+	}
+	s.saveBatches()
+
+	if s.machine.Recovering() {
+		for _, e := range s.batches.machine.Adopt(running) {
+			s.Apply(e)
+		}
+	}
+}
+
+// runBatches exchanges the changes of the current turn between the two machines.
+func (s *Session) runBatches() {
+	b := &s.batches
+	if b.machine == nil {
+		return
+	}
+
+	for {
+		for _, m := range b.messages {
+			b.machine.Notify(s.now, m)
+		}
+		b.messages = nil
+
+		s.saveBatches()
+		s.startBatchTasks()
+		s.Flush()
+
+		if len(b.messages) == 0 {
+			return
+		}
+	}
+}
+
+func (s *Session) startBatchTasks() {
+	if s.batches.refused || s.batches.store.Behind() {
+		return
+	}
+
+	beforeRecover := s.config.Journaled && !s.journal.enabled
+	for _, e := range s.batches.machine.Start(s.machine.Threads(), beforeRecover || s.machine.Recovering()) {
+		s.Apply(e)
+	}
+}
+
+// saveBatches carries out the batch machine's output.
+func (s *Session) saveBatches() {
+	b := &s.batches
+	out := b.machine.Drain()
+
+	for _, r := range out.Release {
+		if r.Last {
+			s.Apply(state.RemoveClient{ID: r.Client})
+		} else {
+			s.Apply(state.ClientReleasesKeys{Client: r.Client, Keys: r.Keys})
+		}
+	}
+	if out.Settled {
+		s.driver.Notify(BatchSettled{})
+	}
+
+	outcomes := b.unconfirmed
+	waiters := b.waiters
+	if len(out.Records)+len(outcomes)+len(waiters) == 0 {
+		return
+	}
+	b.unconfirmed = nil
+	b.waiters = nil
+
+	b.store.Save(out, len(waiters) > 0, func() {
+		for _, w := range slices.SortedFunc(maps.Keys(outcomes), compareWorkers) {
+			s.SendToWorker(w, &wire.OutcomesSaved{Numbers: outcomes[w]})
+		}
+		for _, fn := range waiters {
+			fn()
+		}
+	})
+}
+
+// tickBatches records the running attempts, and deletes old batches from time to time.
+func (s *Session) tickBatches() {
+	b := &s.batches
+	if b.machine == nil {
+		return
+	}
+
+	b.machine.NoteRuns(s.now, s.machine.BatchRuns())
+
+	if s.now.After(b.nextExpiry) {
+		b.machine.Expire(s.now)
+		b.nextExpiry = s.now.Add(expiryInterval)
+	}
+}
+
+func (s *Session) hasBatchBacklog() bool {
+	return s.batches.machine != nil && s.batches.machine.HasBacklog()
+}
+
+func (s *Session) hasUnfinishedBatches() bool {
+	return s.batches.machine != nil && !s.batches.machine.Settled(nil)
+}

@@ -1,0 +1,51 @@
+package session
+
+import (
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// BatchOverview returns the batches for the cluster's status.
+func (s *Session) BatchOverview() []status.Batch {
+	if s.batches.machine == nil {
+		return []status.Batch{}
+	}
+	return s.batches.machine.Overview(s.machine, 20)
+}
+
+// BatchCounts returns the tasks of batches that the state machine does not hold, by task prefix.
+func (s *Session) BatchCounts() map[string]batch.Counts {
+	if s.batches.machine == nil {
+		return nil
+	}
+	return s.batches.machine.Counts()
+}
+
+// BatchProblems returns the problems with batches that the state machine does not know of.
+func (s *Session) BatchProblems() (problems []status.Reason) {
+	if s.batches.machine == nil {
+		return nil
+	}
+	if p := s.batches.store.Problem(); p != "" {
+		problems = append(problems, status.NewReason("batch-directory", status.Problem, "batches are not being saved: %v", p).
+			WithAdvice("Do not restart the scheduler until this is resolved, or finished commands run again."))
+	}
+	return append(problems, s.batches.machine.Problems()...)
+}
+
+// ExplainBatch explains the batch or the batch's task that k refers to. It returns nil if there is none.
+func (s *Session) ExplainBatch(k wire.Key) []string {
+	if s.batches.machine == nil {
+		return nil
+	}
+	return s.batches.machine.Explain(s.machine, k)
+}
+
+// Explain explains a task, a task prefix or a batch.
+func (s *Session) Explain(k wire.Key) []string {
+	if lines := s.ExplainBatch(k); lines != nil {
+		return lines
+	}
+	return s.machine.Explain(k)
+}

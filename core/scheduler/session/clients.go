@@ -1,0 +1,206 @@
+package session
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/core/scheduler/coord"
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Client is a registered client. Clients that can reconnect are kept for a grace period
+// after losing their connection.
+type Client struct {
+	ID           string
+	Program      string // description of the client's process, if provided
+	GDask        bool
+	Versions     wire.Opaque
+	SmallResults bool // Python client that accepts results inlined in Python workers' reports
+
+	taskWorker string // if the client was created inside a task, the worker running that task
+	weight     float64
+	warned     map[string]bool // subjects of the warnings it has received
+
+	link           Link      // nil while disconnected
+	host           string    // of the latest connection; see Origin
+	disconnectedAt time.Time // valid while link is nil
+	restored       bool      // restored from the previous scheduler and not yet reconnected
+	closeSent      bool      // notified of shutdown, so it will not reconnect
+	removed        bool
+	liveness
+
+	resumes  bool  // it numbers its messages, and asked to be kept across disconnects
+	received int64 // numbered messages handled, across all connections
+}
+
+// Link returns the client's current connection, or nil if it is disconnected.
+func (c *Client) Link() Link { return c.link }
+
+// Reconnects reports whether the client reconnects after a connection failure and expects
+// its tasks to have kept running. Dask clients abandon their futures instead.
+func (c *Client) Reconnects() bool { return c.GDask || c.resumes }
+
+// IsProgram reports whether the client belongs to neither a command nor a task. It may be
+// called from any goroutine.
+func (c *Client) IsProgram() bool {
+	return !isCommand(c.ID) && c.taskWorker == "" && !strings.HasPrefix(c.ID, "Client-worker-")
+}
+
+func isCommand(client string) bool {
+	return strings.HasPrefix(client, "Client-"+status.CommandClient+"-")
+}
+
+// levelFor returns the log level for a client's connect and disconnect messages. Commands
+// such as `gdask status` log at debug level, because monitoring tools run them
+// constantly.
+func levelFor(client string) hclog.Level {
+	if isCommand(client) {
+		return hclog.Debug
+	}
+	return hclog.Info
+}
+
+// Client returns the client with an ID, or nil if there is none.
+func (s *Session) Client(id string) *Client { return s.clients[id] }
+
+// NumClients returns the number of clients, including those that may still reconnect.
+func (s *Session) NumClients() int { return len(s.clients) }
+
+// Clients iterates over the clients in no particular order.
+func (s *Session) Clients() iter.Seq[*Client] { return maps.Values(s.clients) }
+
+// selectClients returns the matching clients, sorted so that changes to them are reproducible.
+func (s *Session) selectClients(matches func(*Client) bool) []*Client {
+	var selected []*Client
+	for _, c := range s.clients {
+		if matches(c) {
+			selected = append(selected, c)
+		}
+	}
+
+	slices.SortFunc(selected, func(a, b *Client) int { return strings.Compare(a.ID, b.ID) })
+	return selected
+}
+
+// AddClient registers a new client, or attaches a new connection to a known one.
+func (s *Session) AddClient(m *wire.RegisterClient, from Origin, link Link) *Client {
+	if old := s.clients[m.Client]; old != nil {
+		if (old.GDask && from.GDask) || old.resumes {
+			s.reconnectClient(old, from, link)
+			s.describeClient(old, m) // a restarted scheduler knows only the ID
+			return old
+		}
+		s.removeClient(old, "registered again")
+	}
+
+	c := &Client{ID: m.Client, GDask: from.GDask, Versions: m.Versions, taskWorker: m.Worker, link: link, host: from.Host}
+	c.SetLastSeen(s.now)
+	s.clients[c.ID] = c
+	s.totals.ClientsAdded++
+	s.describeClient(c, m)
+
+	s.driver.Notify(ClientAdded{c})
+	s.log(levelFor(c.ID), "client connected", "client", c.ID)
+	return c
+}
+
+// maxProcessText is the length, in bytes, to which a client's process description is
+// truncated.
+const maxProcessText = 200
+
+func (s *Session) describeClient(client *Client, m *wire.RegisterClient) {
+	client.Program = shorten.Name(m.Process, maxProcessText)
+	client.weight = m.Weight
+	s.Apply(state.AddClient{ID: m.Client, Program: client.Program, Weight: m.Weight})
+	s.recordClient(client)
+}
+
+// ClientDisconnected removes a client that closed its connection. If the connection
+// failed instead, the client is kept until the grace period expires.
+func (s *Session) ClientDisconnected(c *Client, link Link, closed bool) {
+	if c.link != link { // it has reconnected or was removed
+		return
+	}
+	c.link = nil
+
+	if closed || c.closeSent {
+		s.removeClient(c, "closed")
+		return
+	}
+	if !c.Reconnects() || s.config.ClientGrace < 0 {
+		s.addClientEvent(c, status.ClientLost, lostConnection+s.released(c))
+		s.removeClient(c, "closed")
+		return
+	}
+
+	c.disconnectedAt = s.now
+	s.addClientEvent(c, status.ClientLost, lostConnection)
+
+	level := hclog.Warn
+	if s.exitsWithWorker(c) {
+		level = hclog.Debug
+	}
+	s.log(level, "client connection lost", "client", c.ID, "kept for", s.config.ClientGrace)
+}
+
+// lostConnection names both causes, since the scheduler cannot tell them apart.
+const lostConnection = "lost its connection, or exited without closing it"
+
+// addClientEvent adds to the history what happened to a client's connection. It skips commands,
+// and the clients of tasks, which disconnect whenever their worker exits.
+func (s *Session) addClientEvent(client *Client, t status.EventType, what string) {
+	if client.IsProgram() {
+		s.Apply(state.Happened{Type: t, Text: "client " + cmp.Or(client.Program, client.ID) + " " + what})
+	}
+}
+
+// released describes the futures that removing the client will release, or returns "" if it has none.
+func (s *Session) released(client *Client) string {
+	if n := len(s.machine.Wants(client.ID)); n > 0 {
+		return "; released " + units.Count(n, "future")
+	}
+	return ""
+}
+
+// exitsWithWorker reports whether the client was created inside a task whose worker is
+// exiting or has exited, in which case losing its connection is expected.
+func (s *Session) exitsWithWorker(client *Client) bool {
+	w := s.workers[client.taskWorker]
+	return client.taskWorker != "" && (w == nil || w.isLeaving())
+}
+
+func (s *Session) removeClient(c *Client, reason string) {
+	if c.link != nil {
+		c.link.Close()
+		c.link = nil
+	}
+	c.removed = true
+	delete(s.clients, c.ID)
+	s.totals.ClientsRemoved++
+
+	s.Record(record.Clients.Delete(c.ID))
+	s.Apply(state.RemoveClient{ID: c.ID})
+	s.Coordinate(coord.ClientGone{Client: c.ID, Host: c.host})
+
+	s.driver.Notify(ClientRemoved{c})
+	s.log(levelFor(c.ID), "client removed", "client", c.ID, "reason", reason)
+}
+
+// removeTaskClients removes the clients created by tasks on a lost worker. The tasks are
+// rerun elsewhere.
+func (s *Session) removeTaskClients(worker string) {
+	for _, c := range s.selectClients(func(c *Client) bool { return c.taskWorker == worker }) {
+		s.removeClient(c, "worker removed")
+	}
+}

@@ -1,0 +1,48 @@
+package session
+
+import (
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+func TestClientGrace_ExcludesSuspension(t *testing.T) {
+	h := newHarness(t, Config{ClientGrace: time.Minute})
+	c, link := h.connect("c")
+	h.ClientDisconnected(c, link, false)
+
+	h.tickAfter(time.Hour)
+	if h.Client("c") == nil {
+		t.Error("the suspension counted against the client")
+	}
+
+	h.run(2 * time.Minute)
+	if h.Client("c") != nil {
+		t.Error("the client outlasts its grace period")
+	}
+}
+
+func TestConfirmMessages_OnlyAfterSyncOnSameLink(t *testing.T) {
+	h := newHarness(t, Config{Journaled: true})
+	h.Recover(wire.Epoch{Cluster: "a", Number: 1}, Saved{State: new(record.State)})
+
+	c, old := h.connect("c")
+	h.ConfirmMessages(c, old, nil)
+	_, current := h.connect("c")
+	h.ClientDisconnected(c, old, false)
+	h.ConfirmMessages(c, current, nil)
+
+	_, afterSync := h.Commit()
+	if len(current.sent) > 0 {
+		t.Fatalf("sent %v before the sync", current.sent)
+	}
+
+	for _, fn := range afterSync {
+		fn()
+	}
+	if len(old.sent) != 0 || len(current.sent) != 1 {
+		t.Errorf("sent %d replies on the old link and %d on the current one, want 0 and 1", len(old.sent), len(current.sent))
+	}
+}

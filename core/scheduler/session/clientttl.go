@@ -1,0 +1,68 @@
+package session
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/status"
+)
+
+// restoredGrace is the minimum time a client has to reconnect after a scheduler restart,
+// regardless of the configured grace period.
+const restoredGrace = 30 * time.Second
+
+// clientGrace returns how long a disconnected client is kept.
+func (s *Session) clientGrace(c *Client) time.Duration {
+	if c.restored {
+		return max(s.config.ClientGrace, restoredGrace)
+	}
+	return s.config.ClientGrace
+}
+
+// clientTTL returns how long a gdask client's connection may be silent. Zero means no limit.
+func (s *Session) clientTTL() time.Duration {
+	switch {
+	case s.config.ClientTTL < 0:
+		return 0
+	case s.config.ClientTTL > 0:
+		return s.config.ClientTTL
+	}
+	return time.Duration(6 * ClientHeartbeat(len(s.clients)) * float64(time.Second))
+}
+
+// expireClients disconnects gdask clients whose heartbeats have timed out, and removes clients
+// whose grace period has passed.
+func (s *Session) expireClients() {
+	ttl := s.clientTTL()
+	isOverdue := func(c *Client) bool {
+		if c.link == nil {
+			return s.now.Sub(c.disconnectedAt) > s.clientGrace(c)
+		}
+		return c.GDask && ttl > 0 && s.now.Sub(c.LastSeen()) > ttl
+	}
+
+	for _, c := range s.selectClients(isOverdue) {
+		if c.link == nil {
+			s.expireClient(c)
+			continue
+		}
+
+		s.log(hclog.Warn, "closing connection to unresponsive client", "client", c.ID, "silent for", s.now.Sub(c.LastSeen()))
+		c.link.Close() // the driver reports the disconnect
+	}
+}
+
+// expireClient removes a client whose grace period has passed.
+func (s *Session) expireClient(client *Client) {
+	if client.restored && levelFor(client.ID) != hclog.Debug {
+		s.ReportLoss(fmt.Sprintf("client %s did not reconnect within %v after the scheduler restarted, so its %s and any locks were released",
+			cmp.Or(client.Program, client.ID), s.clientGrace(client), units.Count(len(s.machine.Wants(client.ID)), "future")))
+	} else if released := s.released(client); released != "" {
+		s.addClientEvent(client, status.ClientLost, fmt.Sprintf("did not reconnect within %v%s", s.clientGrace(client), released))
+	}
+	s.removeClient(client, "did not reconnect in time")
+}

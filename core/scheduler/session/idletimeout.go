@@ -1,0 +1,60 @@
+package session
+
+import (
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/state"
+)
+
+// idleTimer measures how long the scheduler has been idle, as defined by Dask's
+// distributed.scheduler.idle-timeout: no task has changed state, and none is running or
+// waiting for a worker. Connected clients and results in memory do not count as activity.
+type idleTimer struct {
+	limit       time.Duration // 0 means no limit
+	since       time.Time     // time of the last activity
+	transitions uint64        // transition count at that time
+}
+
+// expired reports whether the idle limit has been reached. The busy argument is the
+// number of tasks that are running or waiting for a worker.
+func (i *idleTimer) expired(now time.Time, transitions uint64, busy int) bool {
+	if i.since.IsZero() || busy > 0 || transitions != i.transitions {
+		i.since, i.transitions = now, transitions
+	}
+	return i.limit > 0 && now.Sub(i.since) >= i.limit
+}
+
+// IdleSince returns the Unix time at which a task last ran or changed state, as in Dask.
+// It returns nil while any task is running or waiting for a worker.
+func (s *Session) IdleSince() any {
+	if s.CountBusy() > 0 || s.idleTimer.since.IsZero() {
+		return nil
+	}
+	return message.UnixSeconds(s.idleTimer.since)
+}
+
+// CountBusy returns the number of tasks that are running or waiting for a worker.
+func (s *Session) CountBusy() int {
+	n := s.machine.Counts()
+	busy := n[state.Processing] + n[state.Queued] + n[state.NoWorker] + s.machine.CountRecovering()
+	if s.batches.machine != nil && s.batches.machine.Starting() {
+		busy++
+	}
+	return busy
+}
+
+// checkIdle shuts down the scheduler if the idle timeout has expired.
+func (s *Session) checkIdle() {
+	expired := s.idleTimer.expired(s.now, s.machine.Transitions(), s.CountBusy())
+	if !expired {
+		return
+	}
+
+	s.log(hclog.Info, "idle timeout reached, shutting down scheduler", "idle-timeout", s.idleTimer.limit)
+	s.idleTimer.limit = 0
+	s.batches.refused = true
+	s.driver.Notify(IdleTimeout{})
+}

@@ -1,0 +1,80 @@
+package session
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// startingNanny is a nanny that has registered but whose worker has not.
+type startingNanny struct {
+	gdask bool
+	both  bool   // see Worker.NannyOfBoth
+	name  string // worker name, if the nanny reported it
+	since time.Time
+
+	withheld bool // see WithholdPythonPlugins
+}
+
+// startingNannyTimeout is how long a startingNanny is remembered.
+const startingNannyTimeout = time.Minute
+
+// AddNanny remembers a nanny until its worker joins.
+func (s *Session) AddNanny(address, worker string, gdask, both bool) {
+	_, known := s.startingNannies[address]
+	s.startingNannies[address] = startingNanny{gdask: gdask, both: both, name: worker, since: s.now}
+	if !known {
+		s.driver.Notify(NanniesChanged{})
+	}
+}
+
+// WithholdPythonPlugins keeps Python plugins from a nanny until its worker joins.
+func (s *Session) WithholdPythonPlugins(nanny string) {
+	if n, ok := s.startingNannies[nanny]; ok {
+		n.withheld = true
+		s.startingNannies[nanny] = n
+	}
+}
+
+// PreparingWorkers returns the names of workers that have not joined yet but whose
+// nannies have registered.
+func (s *Session) PreparingWorkers() (names []string) {
+	for _, n := range s.startingNannies {
+		if n.name != "" {
+			names = append(names, n.name)
+		}
+	}
+	return names
+}
+
+// NanniesWithoutWorker returns the addresses of nannies whose workers have not joined yet.
+func (s *Session) NanniesWithoutWorker(gdask bool) (addresses []string) {
+	for _, address := range slices.Sorted(maps.Keys(s.startingNannies)) {
+		if n := s.startingNannies[address]; n.gdask == gdask || (n.both && !n.withheld) {
+			addresses = append(addresses, address)
+		}
+	}
+	return addresses
+}
+
+// removeLateNannies forgets nannies whose workers did not join in time.
+func (s *Session) removeLateNannies() {
+	for address, n := range s.startingNannies {
+		if s.now.Sub(n.since) > startingNannyTimeout {
+			delete(s.startingNannies, address)
+			s.driver.Notify(NanniesChanged{})
+		}
+	}
+}
+
+// RestartingNannies returns the gdask nannies that have no worker to learn of a shutdown from.
+func (s *Session) RestartingNannies() []string {
+	nannies := slices.Concat(s.NanniesWithoutWorker(true), s.machine.RestartingNannies())
+	for _, w := range s.workers {
+		if w.Status != "init" {
+			nannies = slices.DeleteFunc(nannies, func(address string) bool { return address == w.Nanny })
+		}
+	}
+	slices.Sort(nannies)
+	return slices.Compact(nannies)
+}

@@ -1,0 +1,122 @@
+package session
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/core/scheduler/coord"
+	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// AddWorker registers a worker. If the worker is rejected, it returns the reason.
+func (s *Session) AddWorker(w *Worker) (refusal string) {
+	if w.Address == "" {
+		return "missing worker address"
+	}
+	if old := s.workers[w.Address]; old != nil {
+		refusal = old.refuseReplacement(w)
+		if refusal != "" {
+			return refusal
+		}
+		s.RemoveWorker(old, "registered again")
+	}
+
+	s.limitPython(w)
+	s.Flush() // messages for an earlier worker at this address must not reach w
+	s.rejected = s.rejected[:0]
+	s.workers[w.Address] = w // the state machine may send to it immediately
+
+	event := addWorkerEvent(w)
+	event.GDaskNanny = s.startingNannies[w.Nanny].gdask
+	s.checkLastEpoch(w, &event)
+	s.adoptBatchTasks(w, event.Running)
+	s.Apply(event)
+	s.Flush()
+
+	if len(s.rejected) > 0 {
+		w.Removed = true
+		delete(s.workers, w.Address)
+		return s.rejected[0].Reason
+	}
+
+	s.workerAdded(w)
+	return ""
+}
+
+func (s *Session) workerAdded(w *Worker) {
+	info, _ := s.machine.Worker(w.Address)
+	w.Withdrawn = info.Withdrawn // from before it reconnected
+	w.NannyOfBoth = s.startingNannies[w.Nanny].both
+	delete(s.startingNannies, w.Nanny)
+	s.totals.WorkersAdded++
+
+	class, version := w.Class()
+	s.log(hclog.Info, "worker joined",
+		"address", w.Address, "name", w.Name, "threads", w.Registration.NThreads, "class", class, "version", version)
+	s.driver.Notify(WorkerAdded{w})
+}
+
+func addWorkerEvent(w *Worker) state.AddWorker {
+	m := w.Registration
+	class, _ := w.Class()
+	_, runsAlone := m.Extra.Field("gdask_runs_alone")
+	_, runsBatches := m.Extra.Field(wire.WorkerRunsBatches)
+	return state.AddWorker{
+		Address: m.Address, Name: w.Name, Host: message.Host(m.Address), NThreads: m.NThreads,
+		MemoryLimit: int64(m.MemoryLimit), Resources: m.Resources, Runtimes: m.Runtimes,
+		Nanny: w.Nanny, Status: m.Status, LocalDirectory: m.LocalDirectory, ServerID: m.ServerID,
+		Pid: m.Pid, Services: m.Services, Versions: m.Versions, Held: m.Held, Running: m.Running, StimulusID: m.StimulusID,
+		Program: m.Program, Platform: m.Platform, GDask: w.GDask, Class: class, Schemas: runtimeSchemas(m), Withdrawn: withdrawnRuntimes(m),
+		PythonStart: w.pythonStart,
+		RunsAlone:   runsAlone, RunsBatches: runsBatches, ReservableMemory: int64(extraNumber(m, "gdask_reservable_memory", 1)),
+		Lifetime: time.Duration(extraNumber(m, "gdask_lifetime", 1e9)), TimeLeft: time.Duration(extraNumber(m, "gdask_seconds_left", 1e9)),
+	}
+}
+
+// extraNumber returns a registration's extra field multiplied by scale, or 0 unless it is a positive number.
+func extraNumber(m *wire.RegisterWorker, name string, scale float64) float64 {
+	field, _ := m.Extra.Field(name)
+	var n wire.Number
+	if _, err := n.UnmarshalMsg(field.Raw); err != nil || !(n > 0) {
+		return 0
+	}
+	return min(float64(n)*scale, 1<<62)
+}
+
+// RemoveWorker removes a worker and closes its connection. Its tasks are marked as
+// suspicious, unless ExpectedExit is set or the worker reported that it is closing.
+func (s *Session) RemoveWorker(w *Worker, reason string) {
+	if w.Removed {
+		return
+	}
+
+	s.DetachWorker(w, reason)
+	w.link.Close()
+}
+
+// DetachWorker is like RemoveWorker but leaves the connection open. The worker must be registered.
+func (s *Session) DetachWorker(w *Worker, reason string) {
+	w.link.Detach(reason)
+	w.Removed = true
+	delete(s.workers, w.Address)
+	s.totals.WorkersRemoved++
+
+	removal := state.RemoveWorker{Address: w.Address, Expected: w.isLeaving(), Cause: w.expiry, Reason: reason}
+	if removal.Expected { // how its connection closed explains nothing
+		removal.Reason = cmp.Or(w.Departure, w.expiry)
+	}
+	s.Apply(removal)
+	s.removeTaskClients(w.Address)
+	s.Coordinate(coord.WorkerGone{Host: w.host})
+
+	s.driver.Notify(WorkerRemoved{Worker: w, Reason: reason})
+	if removal.Expected {
+		s.log(hclog.Info, "worker left", "address", w.Address, "name", w.Name, "reason", reason)
+	} else {
+		s.log(hclog.Warn, "worker lost", "address", w.Address, "name", w.Name, "reason", reason)
+	}
+}

@@ -1,0 +1,100 @@
+package session
+
+import (
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Flush sends the messages that were produced since the last flush.
+func (s *Session) Flush() {
+	out := s.machine.Drain()
+
+	for _, m := range out.WorkerMessages {
+		s.sendToAddress(m.Address, m.Msg)
+	}
+	for _, m := range out.ClientMessages {
+		s.SendToClient(m.Client, m.Msg)
+	}
+
+	if out.StandbyChanged {
+		s.updateStandby()
+	}
+	for _, u := range out.UnsupportedTasks {
+		s.warnOfUnsupported(u)
+	}
+	for _, change := range out.StatusChanges {
+		if w := s.workers[change.Address]; w != nil {
+			s.statusChanged(w, change.Status)
+		}
+	}
+	if out.Recovery != nil {
+		s.journal.finishedRecovery = out.Recovery
+	}
+	s.rejected = append(s.rejected, out.RejectedWorkers...)
+
+	s.driver.Flush(out)
+}
+
+func (s *Session) sendToAddress(address string, m wire.Msg) {
+	w := s.lastWorker
+	if w == nil || w.Address != address || w.Removed {
+		w = s.workers[address]
+		s.lastWorker = w
+	}
+
+	if w != nil {
+		w.link.Send(m)
+	}
+}
+
+// SendToWorker queues a message for a worker, unless it has been removed.
+func (s *Session) SendToWorker(w *Worker, m wire.Msg) {
+	if !w.Removed {
+		w.link.Send(m)
+	}
+}
+
+// SendToClient queues a message for a client. A disconnected client misses it, and asks for the
+// state of its futures when it returns.
+func (s *Session) SendToClient(id string, m wire.Msg) {
+	c := s.lastClient
+	if c == nil || c.ID != id || c.removed {
+		c = s.clients[id]
+		s.lastClient = c
+	}
+
+	switch {
+	case c != nil && c.link != nil:
+		c.link.Send(m)
+	case c == nil && s.batches.machine != nil && batch.IsClient(id):
+		s.batches.messages = append(s.batches.messages, m)
+	}
+}
+
+// AskClients sends a message to every gdask client and returns their IDs.
+func (s *Session) AskClients(newMessage func() wire.Msg) (ids []string) {
+	for _, c := range s.selectClients(func(c *Client) bool { return c.GDask }) {
+		s.SendToClient(c.ID, newMessage())
+		ids = append(ids, c.ID)
+	}
+	return ids
+}
+
+// WarnOnce sends a client a warning, unless it has received one on the same subject. It
+// reports whether it did. Dask clients show the text as a Python warning.
+func (s *Session) WarnOnce(c *Client, subject, text string) bool {
+	if c.WasWarned(subject) {
+		return false
+	}
+
+	if c.warned == nil {
+		c.warned = map[string]bool{}
+	}
+	c.warned[subject] = true
+
+	s.driver.Notify(ClientWarning{Client: c, Text: text})
+	return true
+}
+
+// WasWarned reports whether the client has received a warning on the subject.
+func (c *Client) WasWarned(subject string) bool { return c.warned[subject] }

@@ -1,0 +1,126 @@
+// Package session decides how the scheduler treats its workers and clients: who may register,
+// what a returning peer keeps, and when a silent one is removed. It also connects the state
+// machines of packages state, coord, batch and uploads, and collects their journal records.
+//
+// A [Session] performs no I/O, never reads the clock and starts no goroutines, and the same calls
+// always have the same effects. It leaves those effects to a [Driver] and to each peer's link.
+// Package loop implements them with sockets and files, and package simulate in memory.
+//
+// The driver works in turns:
+//
+//  1. [Session.BeginTurn] sets the time.
+//  2. Any number of calls report what happened.
+//  3. [Session.FinishTurn] lets the machines react to each other, and sends the messages.
+//  4. [Session.Commit] returns the records, which the journal must append as one group.
+package session
+
+import (
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/core/scheduler/coord"
+	"github.com/gdask/gdask/core/scheduler/state"
+)
+
+// fireAndForget is the client that owns fire_and_forget tasks, as in Dask.
+const fireAndForget = "fire-and-forget"
+
+// Config holds a session's settings. Package options documents those with the same names.
+type Config struct {
+	State state.Config
+	Coord coord.Config
+
+	GDaskWorkerTTL time.Duration
+	ClientTTL      time.Duration
+	ClientGrace    time.Duration
+	IdleTimeout    time.Duration
+
+	Journaled   bool // Recover will be called
+	RefusesCode bool // clients may not send code to workers
+}
+
+// Session is the state of one scheduler. It must be owned by a single goroutine.
+type Session struct {
+	config  Config
+	driver  Driver
+	machine *state.Machine
+	now     time.Time // start of the current turn
+
+	workers         map[string]*Worker // by address
+	clients         map[string]*Client // by ID
+	startingNannies map[string]startingNanny
+	rejected        []state.RejectedWorker // by the state machine, during a registration
+	totals          Totals
+
+	// The recipients of the last messages, which usually receive the next ones too.
+	lastWorker *Worker
+	lastClient *Client
+
+	coordination  coordination
+	batches       batches
+	uploads       uploadState
+	sharedResults sharedResults
+	journal       journalState
+	idleTimer     idleTimer
+	lastTick      time.Time
+}
+
+// Totals holds cumulative counts since startup.
+type Totals struct {
+	WorkersAdded, WorkersRemoved int64
+	ClientsAdded, ClientsRemoved int64
+}
+
+// New returns a session without workers or clients.
+func New(now time.Time, c Config, d Driver) *Session {
+	rules := c.State
+	rules.WorkerTTL = 0 // enforced by expireWorkers
+
+	s := &Session{
+		config:          c,
+		driver:          d,
+		machine:         state.New(rules),
+		now:             now,
+		workers:         map[string]*Worker{},
+		clients:         map[string]*Client{},
+		startingNannies: map[string]startingNanny{},
+		coordination:    coordination{machine: coord.New(c.Coord), waiting: map[coord.Ticket]func(coord.Answer){}},
+		idleTimer:       idleTimer{limit: c.IdleTimeout},
+	}
+	s.Apply(state.AddClient{ID: fireAndForget})
+	return s
+}
+
+// BeginTurn sets the time of the following calls.
+func (s *Session) BeginTurn(now time.Time) { s.now = now }
+
+// FinishTurn passes the turn's changes between the state machines, and sends the resulting messages.
+func (s *Session) FinishTurn() {
+	s.runBatches()
+	s.Flush()
+
+	if len(s.coordination.awaitingTasks) > 0 {
+		s.submitForKnownTasks()
+	}
+	if s.journal.finishedRecovery != nil {
+		s.reportRecovery(s.journal.finishedRecovery)
+		s.journal.finishedRecovery = nil
+	}
+}
+
+// Apply passes an event to the task state machine.
+func (s *Session) Apply(e state.Event) { s.machine.Apply(s.now, e) }
+
+// Machine returns the task state machine, for queries.
+func (s *Session) Machine() *state.Machine { return s.machine }
+
+// Now returns the time at which the current turn began.
+func (s *Session) Now() time.Time { return s.now }
+
+// Totals returns the numbers of peers that have joined and left.
+func (s *Session) Totals() Totals { return s.totals }
+
+func (s *Session) log(level hclog.Level, text string, fields ...any) {
+	s.driver.Notify(LogLine{Level: level, Text: text, Fields: fields})
+}

@@ -1,0 +1,48 @@
+package session
+
+import (
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/coord"
+	"github.com/gdask/gdask/core/scheduler/state"
+)
+
+// TickInterval is how often the driver must call [Session.Tick].
+const TickInterval = 250 * time.Millisecond
+
+// maxTickGap is the longest time between ticks for which the scheduler is assumed to have been running.
+const maxTickGap = 8 * TickInterval
+
+// Tick enforces all timeouts.
+func (s *Session) Tick() {
+	var suspended time.Duration
+	if gap := s.now.Sub(s.lastTick); !s.lastTick.IsZero() && gap > maxTickGap {
+		suspended = gap
+		s.extendDeadlines(suspended)
+	}
+	s.lastTick = s.now
+
+	s.expireWorkers()
+	s.expireClients()
+	s.tickUploads()
+
+	s.Apply(state.Tick{BatchBacklog: s.hasBatchBacklog()})
+	s.Coordinate(coord.Tick{Stopped: suspended, SilentHosts: s.silentHosts()})
+
+	s.removeLateNannies()
+	s.tickBatches()
+	s.checkIdle()
+}
+
+// extendDeadlines accounts for time during which the scheduler was suspended or too busy to read.
+// Peers could not reconnect then, and the messages that they sent are still unread.
+func (s *Session) extendDeadlines(d time.Duration) {
+	for _, w := range s.workers {
+		w.excuseSilence(d)
+	}
+	for _, c := range s.clients {
+		c.excuseSilence(d)
+		c.disconnectedAt = c.disconnectedAt.Add(d)
+	}
+	s.uploads.survivorDeadline = s.uploads.survivorDeadline.Add(d)
+}

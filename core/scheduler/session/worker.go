@@ -1,0 +1,143 @@
+package session
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/state/runtimes"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Origin describes the other end of a connection.
+type Origin struct {
+	Host  string // empty if the transport has no hosts
+	GDask bool   // it supports gdask's protocol extensions
+}
+
+// Worker is one registration of a worker. A worker that reconnects gets a new one.
+type Worker struct {
+	Address      string
+	Name         string
+	Nanny        string // nanny address, if any
+	NannyOfBoth  bool   // the nanny runs both Go and Python code
+	Registration *wire.RegisterWorker
+	GDask        bool // supports gdask's protocol extensions and reconnects after a disconnect
+	Joined       time.Time
+	Metrics      wire.Metrics      // from the last heartbeat
+	Withdrawn    map[string]string // runtimes that the worker could not start, with the reasons
+	pythonAccess
+
+	Status       string
+	Reported     string // last status reported by the worker itself since registering
+	ExpectedExit bool   // asked to close or restart, so a disconnect is expected
+	Departure    string // why it was asked to, for the history; may be empty
+	Removed      bool
+	closing      bool   // reported that it is closing, so a disconnect is expected
+	expiry       string // how it exceeded its TTL, if it did
+
+	link WorkerLink
+	host string // see Origin
+	liveness
+}
+
+// NewWorker returns a worker to pass to [Session.AddWorker].
+func NewWorker(now time.Time, m *wire.RegisterWorker, from Origin, link WorkerLink) *Worker {
+	w := &Worker{
+		Address:      m.Address,
+		Name:         cmp.Or(message.Text(m.Name), m.Address),
+		Nanny:        message.Text(m.Nanny),
+		Registration: m,
+		GDask:        from.GDask,
+		Joined:       now,
+		Metrics:      m.Metrics,
+		Status:       m.Status,
+		link:         link,
+		host:         from.Host,
+	}
+	w.SetLastSeen(now)
+	return w
+}
+
+// Link returns the worker's connection, which never changes.
+func (w *Worker) Link() WorkerLink { return w.link }
+
+func (w *Worker) isLeaving() bool { return w.closing || w.ExpectedExit }
+
+// Class returns the name and version of the worker's class. Both are empty if the worker
+// did not report them, as is the case for Dask workers.
+func (w *Worker) Class() (name, version string) {
+	text := func(field string) string {
+		value, _ := w.Registration.Extra.Field(field)
+		return value.Text()
+	}
+	return text(wire.WorkerClass), text(wire.WorkerClassVersion)
+}
+
+// Runs reports whether the worker supports the given runtime, such as "go" or "python".
+func (w *Worker) Runs(runtime string) bool {
+	if _, withdrawn := w.Withdrawn[runtime]; withdrawn {
+		return false
+	}
+	if r := w.Registration.Runtimes; len(r) > 0 {
+		return slices.Contains(r, runtime)
+	}
+	return runtime == runtimes.Python
+}
+
+// SpeaksPython reports whether the worker accepts Python plugins and handles requests
+// from Dask clients, such as running a function. A gdask worker may do so in addition to
+// serving Go.
+func (w *Worker) SpeaksPython() bool { return !w.GDask || w.Registration.Python }
+
+// StartedPython reports whether the worker has a running Python process. Many workers
+// start theirs only when it is first needed, and report Go's versions until then.
+func (w *Worker) StartedPython() bool {
+	return !w.GDask || w.Runs(runtimes.Python) && wire.PackageVersions(w.Registration.Versions)["distributed"] != ""
+}
+
+// Identity describes the worker using Dask's field names.
+func (w *Worker) Identity() message.OrderedMap {
+	name, services := w.Registration.Name, w.Registration.Services
+	var named any = &name
+	if name.IsNil() {
+		named = w.Name
+	}
+	var served any = &services
+	if services.IsNil() {
+		served = message.OrderedMap{}
+	}
+	var nanny any
+	if w.Nanny != "" {
+		nanny = w.Nanny
+	}
+	measured, _ := w.Metrics.MarshalMsg(nil) // never fails
+	resources := message.OrderedMap{}
+	for _, r := range slices.Sorted(maps.Keys(w.Registration.Resources)) {
+		resources = append(resources, message.Entry{r, w.Registration.Resources[r]})
+	}
+	out := message.OrderedMap{
+		{"type", "Worker"}, {"id", named}, {"host", message.Host(w.Address)}, {"resources", resources},
+		{"local_directory", w.Registration.LocalDirectory}, {"name", named}, {"nthreads", w.Registration.NThreads},
+		{"memory_limit", int64(w.Registration.MemoryLimit)}, {"last_seen", message.UnixSeconds(w.LastSeen())},
+		{"services", served}, {"metrics", &wire.Opaque{Raw: measured}}, {"status", w.Status}, {"nanny", nanny},
+	}
+	return append(out, w.extra(out)...)
+}
+
+// extra returns the fields of the worker's registration that are not in known.
+func (w *Worker) extra(known message.OrderedMap) (more message.OrderedMap) {
+	fields, err := message.SplitMap(message.Encode(w.Registration.Extra))
+	if err != nil {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		if known.Get(name) == nil && name != runtimeSchemasField && name != lastEpochField && name != withdrawnField && name != wire.WorkerPythonStart {
+			v := fields[name]
+			more = append(more, message.Entry{name, &v})
+		}
+	}
+	return more
+}
