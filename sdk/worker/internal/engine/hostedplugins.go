@@ -13,28 +13,32 @@ import (
 
 // changeHostedPlugin handles plugin-add and plugin-remove for plugins that run in a
 // program host. It returns false if the plugin belongs to this process.
-func (w *Worker) changeHostedPlugin(ctx context.Context, op, name string, request wire.Opaque) (answer any, other bool) {
+func (w *Worker) changeHostedPlugin(ctx context.Context, op, name string, request wire.Opaque) (reply any, hosted bool) {
+	program, isOther := w.otherProgram(request)
+
 	var err error
-	switch program, isOther := w.otherProgram(request); {
+	switch {
 	case op == "plugin-remove":
-		answer, other, err = w.programs.RemovePlugin(ctx, name, request)
+		reply, hosted, err = w.programs.RemovePlugin(ctx, name, request)
 	case isOther:
-		answer, err = w.programs.AddPlugin(ctx, program, name, request)
-		other = true
+		reply, err = w.programs.AddPlugin(ctx, program, name, request)
+		hosted = true
 	}
 
 	if err != nil {
-		return wire.FailureOf(err), other
+		return wire.FailureOf(err), hosted
 	}
-	return answer, other
+	return reply, hosted
 }
 
 // installPlugin sets up a plugin assigned by the scheduler, in the program that defines it.
 func (w *Worker) installPlugin(ctx context.Context, name string, constructor []byte, program string) error {
-	request, err := wire.OpaqueOf(map[string]any{"name": name, hook.PluginField: constructor, hook.ProgramField: program})
+	fields := map[string]any{"name": name, hook.PluginField: constructor, hook.ProgramField: program}
+	request, err := wire.OpaqueOf(fields)
 	if err != nil {
 		return err
 	}
+
 	if _, other := w.otherProgram(request); !other {
 		_, err = w.plugins.installed.Add(ctx, name, constructor)
 		return err
@@ -44,17 +48,17 @@ func (w *Worker) installPlugin(ctx context.Context, name string, constructor []b
 		return nil
 	}
 
-	answer, err := w.programs.AddPlugin(ctx, program, name, request)
+	reply, err := w.programs.AddPlugin(ctx, program, name, request)
 	if err != nil {
 		return err
 	}
-	return pluginError(answer)
+	return pluginError(reply)
 }
 
 // pluginError extracts the error, if any, from a process's reply to a plugin setup request.
-func pluginError(answer wire.Opaque) error {
-	if status, _ := answer.Field("status"); status.Text() != "OK" {
-		text, _ := answer.Field("exception_text")
+func pluginError(reply wire.Opaque) error {
+	if status, _ := reply.Field("status"); status.Text() != "OK" {
+		text, _ := reply.Field("exception_text")
 		return errors.New(text.Text())
 	}
 	return nil
@@ -65,8 +69,10 @@ func transitionsBody(transitions []state.Transition) wire.Opaque {
 	raw := msgp.AppendArrayHeader(nil, uint32(len(transitions)))
 	for i := range transitions {
 		t := &transitions[i]
-		raw = append(msgp.AppendArrayHeader(raw, 3), t.Key...)
-		raw = msgp.AppendString(msgp.AppendString(raw, t.From.String()), t.To.String())
+		raw = msgp.AppendArrayHeader(raw, 3)
+		raw = append(raw, t.Key...)
+		raw = msgp.AppendString(raw, t.From.String())
+		raw = msgp.AppendString(raw, t.To.String())
 	}
 	return wire.Opaque{Raw: raw}
 }

@@ -38,26 +38,33 @@ func (r *rest) woken() <-chan struct{} {
 
 // isIdle reports whether the worker's stats are unchanged since last and no work is in progress.
 func (w *Worker) isIdle(last *state.Stats) bool {
-	return w.python.isRunning() && w.stats.Load() == last && last.Executing+last.LongRunning+last.InFlight == 0 &&
-		w.memory.used.Load() <= w.settings.MemoryLimit/2
+	if !w.python.isRunning() || w.stats.Load() != last {
+		return false
+	}
+	inProgress := last.Executing + last.LongRunning + last.InFlight
+	return inProgress == 0 && w.memory.used.Load() <= w.settings.MemoryLimit/2
 }
 
 // restWhileIdle sleeps for up to restInterval if the worker is idle. It returns the stats
 // to pass to the next call.
 func (w *Worker) restWhileIdle(last *state.Stats) *state.Stats {
+	if !w.isIdle(last) {
+		return w.stats.Load()
+	}
+
+	wake := w.rest.woken()
+
+	// Align the timers so that all goroutines wake up together.
+	wakeAt := time.Now().Truncate(restInterval).Add(restInterval)
+	timer := time.NewTimer(time.Until(wakeAt))
+	defer timer.Stop()
+
+	// Check again, since work may have arrived before the channel existed.
 	if w.isIdle(last) {
-		wake := w.rest.woken()
-
-		// Align the timers so that all goroutines wake up together.
-		timer := time.NewTimer(time.Until(time.Now().Truncate(restInterval).Add(restInterval)))
-		defer timer.Stop()
-
-		if w.isIdle(last) { // work may have arrived before the channel existed
-			select {
-			case <-wake:
-			case <-timer.C:
-			case <-w.ctx.Done():
-			}
+		select {
+		case <-wake:
+		case <-timer.C:
+		case <-w.ctx.Done():
 		}
 	}
 

@@ -46,7 +46,6 @@ func (b *inbox[S]) Post(event any) {
 	}
 
 	b.inUse = true
-
 	for len(b.queue) > 0 {
 		batch := b.queue
 		b.queue = b.spare[:0]
@@ -68,7 +67,6 @@ func (b *inbox[S]) Post(event any) {
 
 func (b *inbox[S]) handleBatch(batch []any) {
 	b.handler.BeforeBatch(&b.state)
-
 	for _, e := range batch {
 		if f, ok := e.(func(*S)); ok {
 			f(&b.state)

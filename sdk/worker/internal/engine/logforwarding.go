@@ -69,7 +69,6 @@ func (w *Worker) forwardLine(line logs.Line) {
 			topics = append(topics, forwardTopic+name)
 		}
 	}
-
 	if len(topics) == 0 {
 		return
 	}
@@ -85,7 +84,8 @@ func (w *Worker) forwardLine(line logs.Line) {
 		"process":   os.Getpid(),
 		"worker":    w.address,
 	})
-	if err == nil {
-		_ = w.PublishEvent(record, topics...) // lines are dropped while disconnected
+	if err != nil {
+		return
 	}
+	_ = w.PublishEvent(record, topics...) // lines are dropped while disconnected
 }

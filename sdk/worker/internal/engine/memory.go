@@ -31,20 +31,20 @@ func (w *Worker) memoryLimits() state.MemoryLimits {
 		return state.MemoryLimits{}
 	}
 
-	m := w.settings.Memory
+	fractions := w.settings.Memory
 	bytes := func(fraction float64) int64 { return int64(math.Ceil(fraction * float64(w.settings.MemoryLimit))) }
-	l := state.MemoryLimits{
+	limits := state.MemoryLimits{
 		Limit:  w.settings.MemoryLimit,
-		Target: bytes(m.Target),
-		Spill:  bytes(m.Spill),
-		Floor:  bytes(m.Target),
-		Pause:  bytes(m.Pause),
-		Resume: bytes(resumeFraction * m.Pause),
+		Target: bytes(fractions.Target),
+		Spill:  bytes(fractions.Spill),
+		Floor:  bytes(fractions.Target),
+		Pause:  bytes(fractions.Pause),
+		Resume: bytes(resumeFraction * fractions.Pause),
 	}
-	if l.Floor == 0 || l.Floor > l.Spill {
-		l.Floor = l.Spill
+	if limits.Floor == 0 || limits.Floor > limits.Spill {
+		limits.Floor = limits.Spill
 	}
-	return l
+	return limits
 }
 
 // memoryIsShort reports whether memory use exceeds the pause threshold.
@@ -74,8 +74,8 @@ func (w *Worker) heapLimit() int64 {
 // elsewhere. The remainder, up to the terminate threshold, is headroom for running tasks.
 func (w *Worker) room() int64 {
 	fraction := 0.85
-	if end := w.settings.Memory.Terminate; end > 0 {
-		fraction = min(fraction, end-0.1)
+	if terminate := w.settings.Memory.Terminate; terminate > 0 {
+		fraction = min(fraction, terminate-0.1)
 	}
 	return int64(max(fraction, 0.1) * float64(w.settings.MemoryLimit))
 }
@@ -111,7 +111,7 @@ const (
 // sampleMemory measures the worker and its program hosts. This process's short peaks need
 // no attention, since the Go runtime is slow to return memory.
 func (w *Worker) sampleMemory() *state.MemorySample {
-	above, starting := w.programs.TakePeak()
+	peakExcess, starting := w.programs.TakePeak()
 	w.settings.Process.usage.forgetMemory()
 
 	hosts := w.programs.Usage()
@@ -119,7 +119,7 @@ func (w *Worker) sampleMemory() *state.MemorySample {
 	return &state.MemorySample{
 		Now:         time.Since(w.memory.start),
 		Process:     process,
-		Peak:        process + above,
+		Peak:        process + peakExcess,
 		FreesAtOnce: w.python.isRunning(),
 		CPU:         time.Duration(hosts.CPU*float64(time.Second)) + w.settings.Process.usage.totalCPU(),
 		Starting:    starting || w.python.isStarting(),
@@ -142,8 +142,8 @@ func (w *Worker) addSamples(event state.Event) {
 			e.Memory = w.sampleMemory()
 		}
 	case []state.Event:
-		for _, one := range e {
-			w.addSamples(one)
+		for _, inner := range e {
+			w.addSamples(inner)
 		}
 	}
 }
@@ -161,7 +161,6 @@ func (w *Worker) watchMemory() {
 		if w.isIdle(stats) {
 			w.memory.ticks.interrupt()
 		}
-
 		stats = w.restWhileIdle(stats)
 
 		var collected time.Duration
@@ -197,8 +196,8 @@ func (w *Worker) watchMemory() {
 		w.memory.used.Store(sample.Process)
 		w.post(sample)
 
-		if sample.Status == "running" && sample.Process < w.memoryLimits().Floor &&
-			w.bytesInMemory() < w.memoryLimits().Floor {
+		floor := w.memoryLimits().Floor
+		if sample.Status == "running" && sample.Process < floor && w.bytesInMemory() < floor {
 			w.spiller.ForgetProblem()
 		}
 		if w.memory.hasFreedMuch(w.bytesInMemory(), sample.Process, w.settings.MemoryLimit) {
@@ -240,13 +239,17 @@ func (w *Worker) watchPrograms() {
 		case <-ticker.C:
 		}
 
-		own := w.settings.Process.memoryOf(w)
-		heap := w.programs.LimitMemory(own, w.heapLimit())
-		if change := heap - w.memory.lastHeapLimit; w.settings.OwnProcess && (change > heap/20 || change < -heap/20) {
-			w.memory.lastHeapLimit = heap // skip small changes, since setting the limit stops the world
+		ownBytes := w.settings.Process.memoryOf(w)
+		heap := w.programs.LimitMemory(ownBytes, w.heapLimit())
+
+		// Skip small changes, since setting the limit stops the world.
+		change := heap - w.memory.lastHeapLimit
+		if w.settings.OwnProcess && (change > heap/20 || change < -heap/20) {
+			w.memory.lastHeapLimit = heap
 			limitHeap(heap)
 		}
-		w.endLargestProgramHost(own, time.Now())
+
+		w.endLargestProgramHost(ownBytes, time.Now())
 	}
 }
 
@@ -255,15 +258,15 @@ func (w *Worker) watchPrograms() {
 const maxExcess = time.Second
 
 // endLargestProgramHost kills the largest program host if the program hosts and this
-// process, which uses own bytes, together exceed the terminate threshold. It does so
+// process, which uses ownBytes, together exceed the terminate threshold. It does so
 // immediately if they also exceed the memory limit, and otherwise only if garbage
 // collection does not help.
-func (w *Worker) endLargestProgramHost(own int64, now time.Time) {
+func (w *Worker) endLargestProgramHost(ownBytes int64, now time.Time) {
 	m := &w.memory
 	limit := w.settings.MemoryLimit
 	allowed := int64(w.settings.Memory.Terminate * float64(limit))
-	programHosts := w.programs.Usage().Memory
-	if allowed <= 0 || programHosts == 0 || own+programHosts <= allowed {
+	hostBytes := w.programs.Usage().Memory
+	if allowed <= 0 || hostBytes == 0 || ownBytes+hostBytes <= allowed {
 		m.excessSince = time.Time{}
 		return
 	}
@@ -272,8 +275,8 @@ func (w *Worker) endLargestProgramHost(own int64, now time.Time) {
 		m.excessSince = now
 		w.orderCollection()
 	}
-	if own+programHosts > limit || now.Sub(m.excessSince) >= maxExcess {
-		w.programs.EndLargest(own, allowed)
+	if ownBytes+hostBytes > limit || now.Sub(m.excessSince) >= maxExcess {
+		w.programs.EndLargest(ownBytes, allowed)
 	}
 }
 
@@ -291,6 +294,7 @@ func (w *Worker) collectGarbage() {
 	defer cancel()
 
 	w.programs.ReleaseUnusedInputs()
+
 	var others sync.WaitGroup
 	others.Go(func() { w.programs.CollectGarbage(ctx) })
 	w.settings.Process.collectGarbage()
@@ -304,58 +308,60 @@ func (w *Worker) bytesInMemory() int64 {
 }
 
 // applyMemoryOrders carries out the state machine's response to a memory sample.
-func (w *Worker) applyMemoryOrders(o *state.MemoryOrders) {
-	if *o == (state.MemoryOrders{}) { // common case
+func (w *Worker) applyMemoryOrders(orders *state.MemoryOrders) {
+	if *orders == (state.MemoryOrders{}) { // common case
 		return
 	}
 
-	if o.Collect {
+	if orders.Collect {
 		w.orderCollection()
 	}
 
-	if o.Sample {
+	if orders.Sample {
 		select {
 		case w.memory.sample <- struct{}{}:
 		default: // already requested
 		}
 	}
 
-	if o.Collect || o.Sample {
+	if orders.Collect || orders.Sample {
 		w.rest.end()
 	}
-	if o.HeapLimit != "" {
-		w.memory.heapRaised.Store(o.HeapLimit == state.HeapRaised)
+	if orders.HeapLimit != "" {
+		w.memory.heapRaised.Store(orders.HeapLimit == state.HeapRaised)
 	}
 
 	used := units.FormatBytes(w.memory.used.Load())
 	limit := units.FormatBytes(w.settings.MemoryLimit)
-	if o.Warn {
-		w.logs.Warn("unmanaged memory use is high and there is nothing left to spill; tasks may be leaking memory or holding it while they run",
+	if orders.Warn {
+		w.logs.Warn("unmanaged memory use is high and there is nothing left to spill; "+
+			"tasks may be leaking memory or holding it while they run",
 			"process", used, "values", units.FormatBytes(w.bytesInMemory()), "limit", limit)
 	}
-	if o.Slowdown {
-		w.logs.Info("tasks are producing large values faster than they can be spilled; throttling tasks to avoid running out of memory",
+	if orders.Slowdown {
+		w.logs.Info("tasks are producing large values faster than they can be spilled; "+
+			"throttling tasks to avoid running out of memory",
 			"process", used, "values", units.FormatBytes(w.bytesInMemory()), "limit", limit)
 	}
 
-	if o.Restart && !w.memory.restarting.Swap(true) {
+	if orders.Restart && !w.memory.restarting.Swap(true) {
 		w.wg.Go(w.restartProcess)
 	}
 
 	switch {
-	case o.Status == "":
+	case orders.Status == "":
 		return
-	case o.Status == "paused":
+	case orders.Status == "paused":
 		w.logs.Warn("pausing worker: memory is low", "process", used, "limit", limit)
-	case o.MemoryShort:
-		w.logs.Warn("resuming worker despite low memory: pausing longer would not free any; find what is holding the memory "+
-			"or raise the memory limit",
+	case orders.MemoryShort:
+		w.logs.Warn("resuming worker despite low memory: pausing longer would not free any; "+
+			"find what is holding the memory or raise the memory limit",
 			"process", used, "values", units.FormatBytes(w.bytesInMemory()), "limit", limit)
 	default:
 		w.logs.Warn("resuming worker: enough memory is available", "process", used, "limit", limit)
 	}
 
-	w.setStatus(o.Status)
+	w.setStatus(orders.Status)
 }
 
 var (
@@ -371,7 +377,8 @@ func (w *Worker) restartProcess() {
 
 	err := errNoNanny
 	if w.settings.Nanny != "" {
-		w.logs.Warn("asking nanny to restart the process: memory is low and there are no tasks, values or garbage left to free",
+		w.logs.Warn("asking nanny to restart the process: "+
+			"memory is low and there are no tasks, values or garbage left to free",
 			"process", units.FormatBytes(w.memory.used.Load()), "limit", units.FormatBytes(w.settings.MemoryLimit))
 		err = w.requestRestart()
 	}
@@ -387,26 +394,28 @@ func (w *Worker) restartProcess() {
 // which the nanny limits.
 func (w *Worker) requestRestart() error {
 	op := "kill"
-	var risk error
+	var dataLossErr error
 	if w.hasScatteredValues() {
 		if others, err := w.otherWorkersRun(); err != nil || !others {
 			op = "replace" // refused unless a successor can take the values
-			risk = errors.Join(errNoOtherWorker, err)
+			dataLossErr = errors.Join(errNoOtherWorker, err)
 		}
 	}
 
-	m, err := wire.NewRequest(op, "reason", "worker-memory", "timeout", restartTimeout.Seconds())
+	request, err := wire.NewRequest(op, "reason", "worker-memory", "timeout", restartTimeout.Seconds())
 	if err != nil {
 		return err
 	}
-	if _, err = w.pool.CallRaw(w.ctx, w.settings.Nanny, m); err != nil {
-		return errors.Join(risk, err)
+	if _, err = w.pool.CallRaw(w.ctx, w.settings.Nanny, request); err != nil {
+		return errors.Join(dataLossErr, err)
 	}
 	return nil
 }
 
 func (w *Worker) hasScatteredValues() (found bool) {
-	w.inbox.Do(func(s *taskState) { s.machine.Each(func(t *state.Task) { found = found || t.Scattered }) })
+	w.inbox.Do(func(s *taskState) {
+		s.machine.Each(func(t *state.Task) { found = found || t.Scattered })
+	})
 	return found
 }
 
@@ -416,12 +425,12 @@ func (w *Worker) otherWorkersRun() (bool, error) {
 	ctx, cancel := context.WithTimeout(w.ctx, heartbeatTimeout)
 	defer cancel()
 
-	o, err := w.pool.CallRaw(ctx, w.settings.Scheduler, &wire.UnknownMsg{Name: "ncores_running"})
+	reply, err := w.pool.CallRaw(ctx, w.settings.Scheduler, &wire.UnknownMsg{Name: "ncores_running"})
 	if err != nil {
 		return false, err
 	}
 
-	n, _, err := msgp.ReadMapHeaderBytes(o.Raw)
+	n, _, err := msgp.ReadMapHeaderBytes(reply.Raw)
 	return n > 0, err
 }
 

@@ -12,7 +12,8 @@ import (
 type collector struct{ worker *Worker }
 
 func (c *collector) collect(out *metricsPage) {
-	for _, m := range usermetrics.OnPage(map[string][]usermetrics.Metric{"": c.worker.plugins.userMetrics.metrics()}) {
+	custom := map[string][]usermetrics.Metric{"": c.worker.plugins.userMetrics.metrics()}
+	for _, m := range usermetrics.OnPage(custom) {
 		out.add(m)
 	}
 
@@ -37,7 +38,9 @@ func (c *collector) collect(out *metricsPage) {
 // separate state.
 func (c *collector) collectTasks(out *metricsPage) {
 	counts := make(map[string]int)
-	c.worker.inbox.Do(func(s *taskState) { s.machine.Each(func(t *state.Task) { counts[t.State.String()]++ }) })
+	c.worker.inbox.Do(func(s *taskState) {
+		s.machine.Each(func(t *state.Task) { counts[t.State.String()]++ })
+	})
 
 	if disk := c.worker.stats.Load().OnDisk; disk > 0 {
 		counts["disk"] = disk
@@ -53,7 +56,9 @@ func (c *collector) collectMemory(out *metricsPage) {
 	process := c.worker.memoryInUse()
 	s := c.worker.stats.Load()
 	managed := min(process, c.worker.bytesInMemory())
-	for typ, n := range map[string]int64{"managed": managed, "unmanaged": process - managed, "spilled": s.SpilledDisk} {
+
+	breakdown := map[string]int64{"managed": managed, "unmanaged": process - managed, "spilled": s.SpilledDisk}
+	for typ, n := range breakdown {
 		out.gauge("dask_worker_memory_bytes", "Memory breakdown", float64(n), "type", typ)
 	}
 }
@@ -61,19 +66,25 @@ func (c *collector) collectMemory(out *metricsPage) {
 func (c *collector) collectTransfers(out *metricsPage) {
 	s := c.worker.stats.Load()
 	t := &c.worker.transfers
+
 	out.gauge("dask_worker_transfer_incoming_bytes", "Total size of open data transfers from other workers",
 		float64(s.InFlightBytes))
 	out.gauge("dask_worker_transfer_incoming_count", "Number of open data transfers from other workers",
 		float64(s.InFlight))
-	out.counter("dask_worker_transfer_incoming_count_total", "Total number of data transfers from other workers since the worker was started",
+	out.counter("dask_worker_transfer_incoming_count_total",
+		"Total number of data transfers from other workers since the worker was started",
 		float64(t.received.Load()))
+
 	out.gauge("dask_worker_transfer_outgoing_bytes", "Total size of open data transfers to other workers",
 		float64(t.sendingBytes.Load()))
 	out.gauge("dask_worker_transfer_outgoing_count", "Number of open data transfers to other workers",
 		float64(t.sending.Load()))
-	out.counter("dask_worker_transfer_outgoing_bytes_total", "Total size of data transfers to other workers since the worker was started "+
-		"(including in-progress and failed transfers)", float64(t.sentBytes.Load()))
-	out.counter("dask_worker_transfer_outgoing_count_total", "Total number of data transfers to other workers since the worker was started",
+	out.counter("dask_worker_transfer_outgoing_bytes_total",
+		"Total size of data transfers to other workers since the worker was started "+
+			"(including in-progress and failed transfers)",
+		float64(t.sentBytes.Load()))
+	out.counter("dask_worker_transfer_outgoing_count_total",
+		"Total number of data transfers to other workers since the worker was started",
 		float64(t.sent.Load()))
 }
 
@@ -84,18 +95,19 @@ func (c *collector) collectSpilling(out *metricsPage) {
 		return
 	}
 
-	const cause = " memory and disk accesses caused by managed data since the latest worker restart"
+	const helpSuffix = " memory and disk accesses caused by managed data since the latest worker restart"
 	s := c.worker.stats.Load()
 
 	report := func(activity string, bytes, count int64) {
-		out.counter("dask_worker_spill_bytes_total", "Total size of"+cause, float64(bytes), "activity", activity)
-		out.counter("dask_worker_spill_count_total", "Total number of"+cause, float64(count), "activity", activity)
+		out.counter("dask_worker_spill_bytes_total", "Total size of"+helpSuffix, float64(bytes), "activity", activity)
+		out.counter("dask_worker_spill_count_total", "Total number of"+helpSuffix, float64(count), "activity", activity)
 	}
 	report("memory-read", s.ReadBytes, s.Reads)
 
 	for _, a := range c.worker.spiller.Stats() {
 		report(a.Activity, a.Bytes, a.Count)
-		out.counter("dask_worker_spill_time_seconds_total", "Total time spent spilling/unspilling since the latest worker restart",
+		out.counter("dask_worker_spill_time_seconds_total",
+			"Total time spent spilling/unspilling since the latest worker restart",
 			a.Duration.Seconds(), "activity", a.Activity)
 	}
 }
@@ -103,7 +115,8 @@ func (c *collector) collectSpilling(out *metricsPage) {
 func (c *collector) collectTicks(out *metricsPage) {
 	ticks := &c.worker.memory.ticks
 	count, _ := ticks.last()
-	out.gauge("dask_worker_tick_duration_maximum_seconds", "Maximum tick duration observed since Prometheus last scraped metrics",
+	out.gauge("dask_worker_tick_duration_maximum_seconds",
+		"Maximum tick duration observed since Prometheus last scraped metrics",
 		ticks.takeLongest(time.Now()).Seconds())
 	out.counter("dask_worker_tick_count_total", "Total number of ticks observed since the server started", float64(count))
 }

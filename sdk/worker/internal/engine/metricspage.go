@@ -43,8 +43,8 @@ func (p *metricsPage) add(m usermetrics.Metric) {
 }
 
 // labelPairs builds labels from alternating names and values.
-func labelPairs(texts []string) (pairs []*dto.LabelPair) {
-	for pair := range slices.Chunk(texts, 2) {
+func labelPairs(namesAndValues []string) (pairs []*dto.LabelPair) {
+	for pair := range slices.Chunk(namesAndValues, 2) {
 		pairs = append(pairs, &dto.LabelPair{Name: &pair[0], Value: &pair[1]})
 	}
 	return pairs

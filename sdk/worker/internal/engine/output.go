@@ -55,19 +55,20 @@ func (l *outputLimit) add(n int, now time.Time) (ok, first bool) {
 // printHosted writes a program host's output to stderr and sends it to the program's clients.
 func (w *Worker) printHosted(program string, lines []string) {
 	w.output.printer.Print(w.output.title, lines)
+
 	size := 0
 	for _, l := range lines {
 		size += len(l) + 1
 	}
 
 	ok, first := w.output.toClients.add(size, time.Now())
-	switch {
-	case ok:
-	case first:
-		lines = []string{fmt.Sprintf("gdask: task output on worker %s exceeds %s per second; the rest appears only on the "+
-			"worker's terminal", w.name, units.FormatBytes(maxOutput))}
-	default:
-		return
+	if !ok {
+		if !first {
+			return
+		}
+		notice := fmt.Sprintf("gdask: task output on worker %s exceeds %s per second; "+
+			"the rest appears only on the worker's terminal", w.name, units.FormatBytes(maxOutput))
+		lines = []string{notice}
 	}
 
 	// While disconnected from the scheduler, the lines appear only on stderr.

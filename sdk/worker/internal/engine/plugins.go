@@ -111,8 +111,8 @@ func (w *Worker) changePlugin(ctx context.Context, op string, request wire.Opaqu
 
 	defer w.updateTransitionPlugins()
 
-	if answer, there := w.changeHostedPlugin(ctx, op, name.Text(), request); there {
-		return answer
+	if reply, hosted := w.changeHostedPlugin(ctx, op, name.Text(), request); hosted {
+		return reply
 	}
 	if op == "plugin-remove" {
 		return hook.RemovePlugin(ctx, w.plugins.installed, request)
@@ -196,7 +196,9 @@ func (w *Worker) notifyTransitions() {
 }
 
 // notifyPlugin calls one plugin, abandoning the call if ctx is done first.
-func (w *Worker) notifyPlugin(ctx context.Context, name string, plugin hook.WorkerTransition, transitions []state.Transition) {
+func (w *Worker) notifyPlugin(
+	ctx context.Context, name string, plugin hook.WorkerTransition, transitions []state.Transition,
+) {
 	err := hook.Guard(ctx, "transition", func(context.Context) error {
 		for _, t := range transitions {
 			plugin.Transition(t.Key, t.From.String(), t.To.String())

@@ -69,15 +69,15 @@ func (p *Process) memoryOf(w *Worker) int64 {
 		allLimited = allLimited && other.settings.MemoryLimit > 0
 	}
 
-	part := 1 / float64(len(p.workers))
+	share := 1 / float64(len(p.workers))
 	if allLimited {
-		part = float64(w.settings.MemoryLimit) / float64(limits)
+		share = float64(w.settings.MemoryLimit) / float64(limits)
 	}
 
 	if values > total { // value sizes are estimates
 		return int64(float64(total) * float64(w.bytesInMemory()) / float64(values))
 	}
-	return w.bytesInMemory() + int64(part*float64(total-values))
+	return w.bytesInMemory() + int64(share*float64(total-values))
 }
 
 // collectGarbage runs a garbage collection and returns memory to the OS. Concurrent
@@ -193,9 +193,9 @@ func (r *cpuRate) percent(seconds float64, now time.Time) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	passed := now.Sub(r.time).Seconds()
-	rate := 100 * (seconds - r.seconds) / passed
-	if r.time.IsZero() || passed <= 0 {
+	elapsed := now.Sub(r.time).Seconds()
+	rate := 100 * (seconds - r.seconds) / elapsed
+	if r.time.IsZero() || elapsed <= 0 {
 		rate = 0
 	}
 
@@ -222,29 +222,29 @@ func (h *hostIO) rates() (network, disks wire.Rates) {
 	defer h.mu.Unlock()
 
 	now := time.Now()
-	passed := now.Sub(h.measured)
-	if passed < maxHostIOAge {
+	elapsed := now.Sub(h.measured)
+	if elapsed < maxHostIOAge {
 		return h.net.rates, h.disk.rates
 	}
 
 	first := h.measured.IsZero()
 	h.measured = now
 	if received, sent, err := sysusage.HostNetwork(); err == nil {
-		h.net.update(received, sent, passed, first)
+		h.net.update(received, sent, elapsed, first)
 	}
 	if read, written, err := sysusage.HostDisk(); err == nil {
-		h.disk.update(read, written, passed, first)
+		h.disk.update(read, written, elapsed, first)
 	}
 	return h.net.rates, h.disk.rates
 }
 
 // update records new counter values. If they have decreased, the system reset them, and
 // the previous rates are kept.
-func (c *ioCounters) update(read, written uint64, passed time.Duration, first bool) {
+func (c *ioCounters) update(read, written uint64, elapsed time.Duration, first bool) {
 	if !first && read >= c.read && written >= c.written {
 		c.rates = wire.Rates{
-			Read:  float64(read-c.read) / passed.Seconds(),
-			Write: float64(written-c.written) / passed.Seconds(),
+			Read:  float64(read-c.read) / elapsed.Seconds(),
+			Write: float64(written-c.written) / elapsed.Seconds(),
 		}
 	}
 

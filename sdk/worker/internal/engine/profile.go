@@ -22,13 +22,16 @@ func (w *Worker) profileInterval() time.Duration {
 
 // profileTasks samples the tasks in this process until the worker stops.
 func (w *Worker) profileTasks() {
-	if interval := w.profileInterval(); interval > 0 {
-		var stats *state.Stats
-		taskprofile.Repeat(w.ctx, func() time.Duration {
-			stats = w.restWhileIdle(stats)
-			return w.settings.Process.sampleTasks(interval)
-		})
+	interval := w.profileInterval()
+	if interval <= 0 {
+		return
 	}
+
+	var stats *state.Stats
+	taskprofile.Repeat(w.ctx, func() time.Duration {
+		stats = w.restWhileIdle(stats)
+		return w.settings.Process.sampleTasks(interval)
+	})
 }
 
 // sampleTasks takes one sample of every worker's tasks and returns the delay until the
@@ -49,20 +52,20 @@ func (p *Process) sampleTasks(interval time.Duration) time.Duration {
 // answerProfile returns the combined profile of the tasks in this process and in program hosts.
 func (w *Worker) answerProfile(request wire.Opaque) *profile.Tree {
 	sum := w.profile.Answer(request)
+
 	ctx, cancel := context.WithTimeout(w.ctx, callStackTimeout)
 	defer cancel()
 
-	for _, a := range w.programs.RequestAll(ctx, programhost.OpProfile, request) {
-		var t *profile.Tree
-		if a.Err == nil {
-			t, a.Err = profile.Decode(a.Body)
+	for _, reply := range w.programs.RequestAll(ctx, programhost.OpProfile, request) {
+		var tree *profile.Tree
+		if reply.Err == nil {
+			tree, reply.Err = profile.Decode(reply.Body)
 		}
-
-		if a.Err != nil {
-			w.logs.Debug("failed to get profile from program host", "program", a.Program, "error", a.Err)
+		if reply.Err != nil {
+			w.logs.Debug("failed to get profile from program host", "program", reply.Program, "error", reply.Err)
 			continue
 		}
-		sum.Add(t)
+		sum.Add(tree)
 	}
 
 	return sum

@@ -73,7 +73,7 @@ func (w *Worker) openAnyProgram(ctx context.Context, id string) (*program.Execut
 // openProgram opens the executable of a client program that the scheduler has accepted.
 // The caller must close it.
 func (w *Worker) openProgram(ctx context.Context, id string) (*program.Executable, error) {
-	f := delivery.Fetcher{
+	fetcher := delivery.Fetcher{
 		Worker: w.address,
 		Store:  w.settings.Programs,
 		Logger: w.logs,
@@ -83,11 +83,11 @@ func (w *Worker) openProgram(ctx context.Context, id string) (*program.Executabl
 	}
 
 	start := time.Now()
-	e, err := f.Open(ctx, id)
+	executable, err := fetcher.Open(ctx, id)
 	if errors.Is(err, delivery.ErrElsewhere) || (err != nil && w.hadOutageSince(state.UnixSeconds(start))) {
 		err = fmt.Errorf("%w: %w", task.ErrReschedule, err)
 	}
-	return e, err
+	return executable, err
 }
 
 // giveUpLostValues reports to the scheduler the results that were lost when a program
@@ -108,6 +108,7 @@ func (w *Worker) giveUpLostValues() {
 // their context.
 func (w *Worker) closePrograms() {
 	w.python.tearDownClass()
+
 	ctx, cancel := context.WithTimeout(context.Background(), closeProgramsTimeout)
 	defer cancel()
 	w.programs.Close(ctx)
@@ -140,11 +141,11 @@ func (w *Worker) borrowProgramHost(ctx context.Context, program string, near *pa
 		}
 	}
 
-	s, err := w.programs.Borrow(ctx, program, near)
+	conn, err := w.programs.Borrow(ctx, program, near)
 	if err != nil {
 		return nil, err // avoid a non-nil interface holding a nil *Connection
 	}
-	return s, nil
+	return conn, nil
 }
 
 // answerProgram handles a request from a program host.
@@ -182,11 +183,11 @@ func (w *Worker) answerProgram(ctx context.Context, program string, r *programho
 
 // callProgram forwards a request to one of the program's processes.
 func (w *Worker) callProgram(program, op string, request wire.Opaque) any {
-	answer, err := w.programs.Request(w.ctx, program, op, request)
+	reply, err := w.programs.Request(w.ctx, program, op, request)
 	if err != nil {
 		return wire.FailureOf(err)
 	}
-	return answer
+	return reply
 }
 
 // hostedActor returns the actor named in request if it lives in a program host, or nil
@@ -219,9 +220,9 @@ func (w *Worker) callActor(op string, request wire.Opaque) any {
 	}
 	defer v.Release()
 
-	answer, err := v.Request(w.ctx, op, request)
+	reply, err := v.Request(w.ctx, op, request)
 	if err != nil {
 		return wire.FailureOf(err)
 	}
-	return answer
+	return reply
 }

@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,23 +33,26 @@ type PythonClass struct {
 // routes all tasks through it.
 func (p *pythonProcess) loadClass(ctx context.Context, class *PythonClass, started *pythonStart) error {
 	w := p.w
-	answer, err := p.ask(ctx, "gdask-load-class", "name", class.Name, "config", string(class.Config),
+	reply, err := p.ask(ctx, "gdask-load-class", "name", class.Name, "config", string(class.Config),
 		"pool", w.settings.Pool, "index", w.settings.Index)
-	if err == nil {
-		err = pluginError(answer)
-	}
 	if err != nil {
+		return err
+	}
+	if err := pluginError(reply); err != nil {
 		return err
 	}
 
 	if started.extra == nil {
 		started.extra = map[string]any{}
 	}
-
-	version, _ := answer.Field("version")
+	version, _ := reply.Field("version")
 	started.extra[wire.WorkerClassVersion] = version.Text()
+
 	w.calls.ExecuteExcept(PythonHost, p.execute)
-	return errors.Join(adoptEnvironment(answer), w.setResources(answer))
+
+	envErr := adoptEnvironment(reply)
+	resourcesErr := w.setResources(reply)
+	return errors.Join(envErr, resourcesErr)
 }
 
 // classTeardownTimeout limits the teardown of a Python class, as for a class in Go.
@@ -72,8 +74,8 @@ func (p *pythonProcess) tearDownClass() {
 
 // adoptEnvironment repeats the changes that the class made to its environment, so that Go
 // functions and their program hosts see them too.
-func adoptEnvironment(answer wire.Opaque) error {
-	changed, err := mapField(answer, "environment")
+func adoptEnvironment(reply wire.Opaque) error {
+	changed, err := mapField(reply, "environment")
 	for name, value := range changed {
 		if text, isSet := value.(string); isSet {
 			err = errors.Join(err, os.Setenv(name, text))
@@ -107,10 +109,13 @@ func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
 	id := p.lastExecution.Add(1)
 	returned := false
 	defer func() {
-		if !returned { // the worker is stopping, or the function called runtime.Goexit
-			if m, err := wire.NewRequest("gdask-abandon", "id", id); err == nil {
-				p.notify(m)
-			}
+		if returned {
+			return
+		}
+
+		// The worker is stopping, or the function called runtime.Goexit.
+		if m, err := wire.NewRequest("gdask-abandon", "id", id); err == nil {
+			p.notify(m)
 		}
 	}()
 
@@ -126,7 +131,7 @@ func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
 		call := callFor(ctx, r, step)
 		calls = append(calls, call)
 
-		failure, text := "", ""
+		var failure, text string
 		switch {
 		case call.err == nil:
 		case ctx.Err() != nil:
@@ -157,7 +162,10 @@ func callFor(ctx context.Context, r *exec.Run, step wire.Opaque) (call callOutco
 	}()
 
 	values, err := mapField(step, "assigned")
-	if err = cmp.Or(ctx.Err(), err); err != nil {
+	if ctxErr := ctx.Err(); ctxErr != nil {
+		return callOutcome{err: ctxErr}
+	}
+	if err != nil {
 		return callOutcome{err: err}
 	}
 

@@ -21,9 +21,11 @@ const (
 // Python process and then calls next, if it is non-nil.
 func withMallocSettings(threads int, next func(*osexec.Cmd) error) func(*osexec.Cmd) error {
 	return func(cmd *osexec.Cmd) error {
-		if isPython := len(cmd.Args) > 1; isPython && runtime.GOOS == "linux" { // other program hosts have no arguments
+		isPython := len(cmd.Args) > 1 // other program hosts have no arguments
+		if isPython && runtime.GOOS == "linux" {
 			size, _ := os.ReadFile(hugePageSizeFile) // absent if the kernel has no transparent huge pages
-			if tunables := mallocTunables(cmd.Env, threads, strings.TrimSpace(string(size)) == hugePageSize); tunables != "" {
+			hasHugePages := strings.TrimSpace(string(size)) == hugePageSize
+			if tunables := mallocTunables(cmd.Env, threads, hasHugePages); tunables != "" {
 				cmd.Env = append(cmd.Env, "GLIBC_TUNABLES="+tunables)
 			}
 		}
@@ -50,7 +52,8 @@ func mallocTunables(env []string, threads int, hasHugePages bool) string {
 	var tunables []string
 
 	// A freed block is reused only within its arena, and only the first arena has huge pages.
-	// Each has one lock, so few threads share it. Their number is unknown if libraries start more.
+	// Each arena has one lock, so only two threads share it. That requires knowing the number
+	// of threads, which is impossible if libraries start their own.
 	if !isSet("MALLOC_ARENA_MAX") && slices.Contains(env, "OMP_NUM_THREADS=1") {
 		tunables = append(tunables, fmt.Sprintf("glibc.malloc.arena_max=%#x", (threads+1)/2))
 	}

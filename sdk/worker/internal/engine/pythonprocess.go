@@ -161,7 +161,8 @@ func (p *pythonProcess) endIfExited() {
 		w.logs.Warn("Python process exited; shutting down worker", "error", exit)
 	}
 
-	stream := w.session.stream.Swap(nil) // make it look like a crash and suppress per-task errors
+	// Detach the stream so that this looks like a crash and no per-task errors are sent.
+	stream := w.session.stream.Swap(nil)
 	if stream != nil && w.schedulerIsGDask() && !w.leaving.Load() {
 		if err := p.reportExit(exit); err != nil {
 			w.logs.Debug("failed to report Python process exit to scheduler", "error", err)
@@ -178,11 +179,19 @@ func (p *pythonProcess) endIfExited() {
 // worker, plus the tasks that were running.
 func (p *pythonProcess) reportExit(exit *parent.ExitError) error {
 	w := p.w
-	d := exit.Death()
-	m, err := wire.NewRequest("worker_exited", "address", w.address, "pid", exit.Pid,
-		"code", d.ExitCode, "signal", d.Signal,
-		"out_of_memory", d.OutOfMemory, "last_log", d.LastLog, "cause", d.Cause, "reason", string(exit.Reason),
-		"running", parent.RunningKeys(filepath.Join(w.directory.Path(), runningDirectory)))
+	death := exit.Death()
+	running := parent.RunningKeys(filepath.Join(w.directory.Path(), runningDirectory))
+	m, err := wire.NewRequest("worker_exited",
+		"address", w.address,
+		"pid", exit.Pid,
+		"code", death.ExitCode,
+		"signal", death.Signal,
+		"out_of_memory", death.OutOfMemory,
+		"last_log", death.LastLog,
+		"cause", death.Cause,
+		"reason", string(exit.Reason),
+		"running", running,
+	)
 	if err != nil {
 		return err
 	}

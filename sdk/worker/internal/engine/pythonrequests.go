@@ -100,27 +100,28 @@ func (p *pythonProcess) answer(ctx context.Context, m wire.Msg) any {
 		send = p.changePlugin
 	}
 
-	answer, err := send(ctx, m)
+	reply, err := send(ctx, m)
 	if err != nil {
 		return wire.FailureOf(err)
 	}
-	return answer
+	return reply
 }
 
 // send sends m to the process and returns the reply. Neither is modified.
-func (p *pythonProcess) send(ctx context.Context, m wire.Msg) (answer wire.Opaque, err error) {
+func (p *pythonProcess) send(ctx context.Context, m wire.Msg) (wire.Opaque, error) {
 	body, err := framesOf(m)
-	if err == nil {
-		answer, err = p.w.programs.Request(ctx, PythonHost, programhost.OpForward, body)
-	}
 	if err != nil {
-		return answer, err
+		return wire.Opaque{}, err
 	}
 
-	if len(answer.Frames) < 2 {
-		return answer, fmt.Errorf("worker: invalid response to %s from Python process: missing frames", m.Op())
+	reply, err := p.w.programs.Request(ctx, PythonHost, programhost.OpForward, body)
+	if err != nil {
+		return reply, err
 	}
-	return wire.DecodeFrames(answer.Frames[1:])
+	if len(reply.Frames) < 2 {
+		return reply, fmt.Errorf("worker: invalid response to %s from Python process: missing frames", m.Op())
+	}
+	return wire.DecodeFrames(reply.Frames[1:])
 }
 
 // notify forwards a scheduler message specific to Dask workers, such as shuffle-fail,
@@ -151,15 +152,15 @@ func (p *pythonProcess) notifyStatus() {
 
 // changePlugin adds or removes a Python plugin. The worker tracks installed plugins by
 // name so that it does not reinstall them after reconnecting.
-func (p *pythonProcess) changePlugin(ctx context.Context, m wire.Msg) (answer wire.Opaque, err error) {
+func (p *pythonProcess) changePlugin(ctx context.Context, m wire.Msg) (wire.Opaque, error) {
 	request, err := wire.MapOf(m)
 	if err != nil {
-		return answer, err
+		return wire.Opaque{}, err
 	}
 
 	body, err := framesOf(m)
 	if err != nil {
-		return answer, err
+		return wire.Opaque{}, err
 	}
 
 	name, _ := request.Field("name")
@@ -167,11 +168,11 @@ func (p *pythonProcess) changePlugin(ctx context.Context, m wire.Msg) (answer wi
 		return p.w.programs.AddPlugin(ctx, PythonHost, name.Text(), body)
 	}
 
-	answer, found, err := p.w.programs.RemovePlugin(ctx, name.Text(), body)
+	reply, found, err := p.w.programs.RemovePlugin(ctx, name.Text(), body)
 	if err == nil && !found { // Dask also keeps plugins whose setup failed
 		return p.send(ctx, m)
 	}
-	return answer, err
+	return reply, err
 }
 
 // storeFromPython handles programhost.OpScatter.
@@ -180,29 +181,34 @@ func (w *Worker) storeFromPython(handle uint64, body wire.Opaque) error {
 	typ, _ := body.Field("type")
 	size, _ := body.Field("nbytes")
 	nbytes, _, _ := msgp.ReadInt64Bytes(size.Raw)
+
 	v, err := w.programs.Adopt(PythonHost, handle, typ.Text(), nbytes)
 	if err != nil {
 		return err
 	}
 
 	key, _, err := wire.ParseKey(keyField.Raw)
-	if err == nil && !w.storeItems([]state.Item{{Key: key, Data: v, Nbytes: nbytes, Type: v.Type, Hosted: true}}) {
-		err = errNoScheduler
-	}
 	if err != nil {
 		v.Release()
+		return err
 	}
-	return err
+
+	items := []state.Item{{Key: key, Data: v, Nbytes: nbytes, Type: v.Type, Hosted: true}}
+	if stored := w.storeItems(items); !stored {
+		v.Release()
+		return errNoScheduler
+	}
+	return nil
 }
 
 // assignPlugins records the Python plugins listed in the registration reply.
-func (p *pythonProcess) assignPlugins(scheduler wire.Peer, answer *wire.RegisterWorkerReply) {
+func (p *pythonProcess) assignPlugins(scheduler wire.Peer, reply *wire.RegisterWorkerReply) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	p.plugins = answer.PythonPlugins
+	p.plugins = reply.PythonPlugins
 	if scheduler.GDask == 0 { // Dask has only Python plugins
-		p.plugins = answer.WorkerPlugins
+		p.plugins = reply.WorkerPlugins
 	}
 }
 
@@ -243,19 +249,26 @@ func (p *pythonProcess) installPlugin(name string, pickled []byte) error {
 		return err
 	}
 
-	answer, err := p.changePlugin(p.w.ctx, m)
+	reply, err := p.changePlugin(p.w.ctx, m)
 	if err != nil {
 		return err
 	}
-	return pluginError(answer)
+	return pluginError(reply)
 }
 
 // framesOf wraps the frames of m in a single value, preceded by a header frame.
 func framesOf(m wire.Msg) (wire.Opaque, error) {
 	frames, err := wire.EncodeFrames(m)
+
 	header := msgp.AppendMapHeader(nil, 2)
-	header = msgp.AppendString(msgp.AppendString(header, "serializer"), "frames")
-	header = msgp.AppendInt(msgp.AppendString(header, "num-sub-frames"), len(frames))
-	raw := msgp.AppendInt(msgp.AppendString(msgp.AppendMapHeader(nil, 1), "__Serialized__"), 0)
+	header = msgp.AppendString(header, "serializer")
+	header = msgp.AppendString(header, "frames")
+	header = msgp.AppendString(header, "num-sub-frames")
+	header = msgp.AppendInt(header, len(frames))
+
+	raw := msgp.AppendMapHeader(nil, 1)
+	raw = msgp.AppendString(raw, "__Serialized__")
+	raw = msgp.AppendInt(raw, 0)
+
 	return wire.Opaque{Raw: raw, Frames: append([][]byte{header}, frames...)}, err
 }

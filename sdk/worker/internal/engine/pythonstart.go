@@ -95,7 +95,8 @@ type pythonStart struct {
 func (s *PythonSettings) takePreloads(p *hook.Preload, registry *task.Registry) {
 	var inGo []string
 	for _, name := range p.Names {
-		if registry.Lookup(name) != nil || (!s.Required && (hook.Preload{Names: []string{name}}).Check(registry) == nil) {
+		single := hook.Preload{Names: []string{name}}
+		if registry.Lookup(name) != nil || (!s.Required && single.Check(registry) == nil) {
 			inGo = append(inGo, name)
 		} else {
 			s.preloads = append(s.preloads, name)
@@ -141,8 +142,9 @@ func (p *pythonProcess) startReason() string {
 	return wire.PythonOnDemand
 }
 
-var errPythonRefused = errors.New("worker: this worker runs no Python code, because the scheduler has programs.senders: nobody or is of " +
-	"an earlier release; to allow it, start the worker with --runtimes=go,python")
+var errPythonRefused = errors.New("worker: this worker runs no Python code, " +
+	"because the scheduler has programs.senders: nobody or is of an earlier release; " +
+	"to allow it, start the worker with --runtimes=go,python")
 
 // checkAllowed returns an error if clients may not use the process. They can connect to the worker
 // directly, so the scheduler cannot enforce its ban on their code alone.
@@ -162,7 +164,8 @@ func (p *pythonProcess) checkAllowed() error {
 // startIfRequired starts the process if the worker must not register without it.
 func (p *pythonProcess) startIfRequired(ctx context.Context) error {
 	s := &p.w.settings.Python
-	if s.Class == nil && (!p.isEnabled() || (!s.Required && len(s.preloads) == 0)) {
+	required := s.Class != nil || (p.isEnabled() && (s.Required || len(s.preloads) > 0))
+	if !required {
 		return nil
 	}
 
@@ -200,8 +203,8 @@ func (p *pythonProcess) start(ctx context.Context) error {
 // launch starts the process and runs its preloads.
 func (p *pythonProcess) launch(ctx context.Context) error {
 	w := p.w
-	path, args, err := w.settings.Python.Command(ctx,
-		filepath.Join(w.directory.Path(), pythonDirectory), w.taskEnvironment())
+	dir := filepath.Join(w.directory.Path(), pythonDirectory)
+	path, args, err := w.settings.Python.Command(ctx, dir, w.taskEnvironment())
 	if err != nil {
 		return fmt.Errorf("worker: failed to prepare Python process: %w", err)
 	}
@@ -225,7 +228,8 @@ func (p *pythonProcess) launch(ctx context.Context) error {
 	p.notifyStatus()
 
 	if w.schedulerTakesRuntimeUpdates() {
-		_ = p.report(ctx, "versions", started.versions, "extra", mapOpaque(started.extra)) // informational, and logged
+		// The report is only informational, and logs its own failure.
+		_ = p.report(ctx, "versions", started.versions, "extra", mapOpaque(started.extra))
 	}
 
 	p.endIfExited() //nolint:contextcheck // shutdown uses its own timeouts
@@ -235,23 +239,25 @@ func (p *pythonProcess) launch(ctx context.Context) error {
 // prepare sends the initial request to the process.
 func (p *pythonProcess) prepare(ctx context.Context) (*pythonStart, error) {
 	s := &p.w.settings
-	answer, err := p.ask(ctx, "gdask-start", "preload", s.Python.preloads, "preload_argv", s.Preload.Args)
-	if err == nil {
-		err = pluginError(answer)
-	}
+	reply, err := p.ask(ctx, "gdask-start", "preload", s.Python.preloads, "preload_argv", s.Preload.Args)
 	if err != nil {
+		return nil, err
+	}
+	if err := pluginError(reply); err != nil {
 		return nil, err
 	}
 
 	started := &pythonStart{}
-	started.versions, _ = answer.Field("versions")
-	started.config, _ = answer.Field("config")
-	started.name, _ = answer.Field("name")
-
-	if started.extra, err = mapField(answer, "extra"); err != nil {
+	started.versions, _ = reply.Field("versions")
+	started.config, _ = reply.Field("config")
+	started.name, _ = reply.Field("name")
+	started.extra, err = mapField(reply, "extra")
+	if err != nil {
 		return nil, err
 	}
-	return started, p.w.setResources(answer)
+
+	err = p.w.setResources(reply)
+	return started, err
 }
 
 // open returns the executable of the process.
@@ -274,7 +280,11 @@ func (p *pythonProcess) startOrWithdraw(ctx context.Context) error {
 	if err == nil || !p.hasFailed() || p.w.leaving.Load() || !p.w.schedulerTakesRuntimeUpdates() {
 		return err
 	}
-	if p.report(ctx, "error", err.Error()) != nil && p.w.session.stream.Load() != nil { // otherwise the next registration says it
+
+	// While the worker is disconnected, a failed report is harmless: the next registration
+	// withdraws the runtime.
+	reportErr := p.report(ctx, "error", err.Error())
+	if reportErr != nil && p.w.session.stream.Load() != nil {
 		return err
 	}
 	return &withdrawnError{err}
@@ -288,7 +298,8 @@ func (e *withdrawnError) Unwrap() []error { return []error{e.error, task.ErrResc
 // report tells the scheduler the outcome of a start that happened after registration.
 func (p *pythonProcess) report(ctx context.Context, fields ...any) error {
 	w := p.w
-	m, err := wire.NewRequest("worker_runtime", append([]any{"address", w.address, "runtime", exec.RuntimePython}, fields...)...)
+	fields = append([]any{"address", w.address, "runtime", exec.RuntimePython}, fields...)
+	m, err := wire.NewRequest("worker_runtime", fields...)
 	if err == nil {
 		ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 		defer cancel()

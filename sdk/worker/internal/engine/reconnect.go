@@ -47,6 +47,8 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 		"scheduler", w.Scheduler(), "error", cause, "timeout", timeout.String())
 
 	running := w.disconnect()
+
+	// The timeout starts only once the tasks that kept running are done.
 	ctx, cancel := context.WithCancelCause(w.ctx)
 	w.wg.Go(func() {
 		w.awaitTasks(ctx, running)
@@ -56,7 +58,6 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 
 	err := w.join(ctx)
 	cancel(nil)
-
 	if err != nil {
 		w.startLeaving(fmt.Errorf("worker: %w (%w); the connection %s %v: %w",
 			knownerrors.ErrSchedulerLost, cause, options.GaveUp, timeout, err))
@@ -92,7 +93,11 @@ func (w *Worker) disconnect() (running []wire.Key) {
 // awaitTasks waits until each task has finished or seceded, or ctx is done. Seceded tasks
 // usually wait for the scheduler themselves, so they would keep the worker alive forever.
 func (w *Worker) awaitTasks(ctx context.Context, keys []wire.Key) {
-	for len(keys) > 0 && wait.Sleep(ctx, time.Second) == nil {
+	for len(keys) > 0 {
+		if err := wait.Sleep(ctx, time.Second); err != nil {
+			return
+		}
+
 		w.inbox.Do(func(s *taskState) {
 			keys = slices.DeleteFunc(keys, func(k wire.Key) bool {
 				t := s.machine.Task(k)
@@ -106,7 +111,9 @@ func (w *Worker) awaitTasks(ctx context.Context, keys []wire.Key) {
 func (w *Worker) enterEpoch(s *taskState, epoch wire.Epoch) {
 	last := w.lastEpoch()
 	w.session.epoch.Store(&epoch)
-	if m, err := wire.NewRequest("gdask-connected", "scheduler", w.Scheduler(), "outage", !last.IsZero()); err == nil {
+
+	m, err := wire.NewRequest("gdask-connected", "scheduler", w.Scheduler(), "outage", !last.IsZero())
+	if err == nil {
 		w.python.notify(m)
 	}
 	if last.IsZero() {

@@ -14,7 +14,9 @@ func (w *Worker) reportAlone(send []wire.Msg, started []*state.Task) []wire.Msg 
 		if limit <= 0 || t.Msg.Memory < limit {
 			continue
 		}
-		if m, err := wire.NewRequest("gdask-started-alone", "run_id", t.Msg.RunID); err == nil { // a number can always be encoded
+
+		m, err := wire.NewRequest("gdask-started-alone", "run_id", t.Msg.RunID)
+		if err == nil { // a number can always be encoded
 			send = append(send, m)
 		}
 	}

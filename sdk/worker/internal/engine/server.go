@@ -13,26 +13,30 @@ import (
 
 // serveRequest handles one request and reports whether the connection should be closed.
 func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
-	var reply any
 	if err := hook.Blocked(in.Msgs[0].Op(), "Worker", w.settings.BlockedHandlers); err != nil {
-		return in.Reply && c.SendValue(wire.FailureOf(err)) != nil
+		if !in.Reply {
+			return false
+		}
+		sendErr := c.SendValue(wire.FailureOf(err))
+		return sendErr != nil
 	}
 
+	var reply any
 	switch m := in.Msgs[0].(type) {
 	case *wire.GetData:
-		if w.transfers.sending.Add(1) > w.maxSending(isSameHost(c)) {
+		sending := w.transfers.sending.Add(1)
+		if sending > w.maxSending(isSameHost(c)) {
 			w.transfers.sending.Add(-1)
 			reply = &wire.GetDataReply{Status: "busy"}
 			break
 		}
-
 		defer w.transfers.sending.Add(-1) // after the values are sent
-
 		w.transfers.sent.Add(1)
-		var nbytes int64
+
 		var lent loans
 		defer lent.giveBack()
 
+		var nbytes int64
 		reply, nbytes = w.getData(c, m, &lent)
 		w.transfers.sentBytes.Add(nbytes)
 		w.transfers.sendingBytes.Add(nbytes)

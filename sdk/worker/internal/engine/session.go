@@ -26,7 +26,10 @@ type session struct {
 	latency           latency
 	epoch             atomic.Pointer[wire.Epoch] // of the most recent scheduler; nil before the first
 	address           atomic.Pointer[string]     // from the scheduler file; nil until it has been read
-	outageEnd         atomic.Int64               // when the last outage of a scheduler with a journal ended, in Unix nanoseconds; the maximum while it lasts
+
+	// outageEnd is when the last outage of a scheduler with a journal ended, in Unix
+	// nanoseconds. It is math.MaxInt64 while the outage lasts.
+	outageEnd atomic.Int64
 }
 
 func newSession() session { return session{heartbeatInterval: make(chan time.Duration, 1)} }
@@ -46,7 +49,7 @@ var joinBackoff = retry.Policy{Initial: 50 * time.Millisecond, Max: maxJoinPause
 // join registers with the scheduler and starts a session. It retries until it succeeds,
 // the scheduler rejects the worker, or ctx is done.
 func (w *Worker) join(ctx context.Context) error {
-	var logged time.Time
+	var lastWarning time.Time
 	for attempt := 0; ; attempt++ {
 		c, epoch, err := w.register(ctx)
 		if err == nil {
@@ -64,8 +67,8 @@ func (w *Worker) join(ctx context.Context) error {
 			return fmt.Errorf("worker: failed to join %s: %w", w.Scheduler(), errors.Join(err, context.Cause(ctx)))
 		}
 
-		if time.Since(logged) >= joinWarningInterval {
-			logged = time.Now()
+		if time.Since(lastWarning) >= joinWarningInterval {
+			lastWarning = time.Now()
 			w.logs.Warn("failed to join scheduler; retrying", "scheduler", w.Scheduler(), "error", err)
 		}
 		_ = joinBackoff.Wait(ctx, attempt)
@@ -73,29 +76,31 @@ func (w *Worker) join(ctx context.Context) error {
 }
 
 // register connects to the scheduler and registers the worker.
-func (w *Worker) register(ctx context.Context) (_ *wire.Conn, epoch wire.Epoch, _ error) {
+func (w *Worker) register(ctx context.Context) (*wire.Conn, wire.Epoch, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, registerTimeout, errSlowRegistration)
 	defer cancel()
 
-	nc, err := w.dialScheduler(ctx)
+	netConn, err := w.dialScheduler(ctx)
 	if err != nil {
-		return nil, epoch, err
+		return nil, wire.Epoch{}, err
 	}
 
 	settings := w.settings.Wire
 	settings.WriteTimeout = schedulerWriteTimeout
 
-	c, err := wire.NewConn(ctx, nc, settings)
+	conn, err := wire.NewConn(ctx, netConn, settings)
 	if err != nil {
-		return nil, epoch, err
+		return nil, wire.Epoch{}, err
 	}
-	if err := w.checkScheduler(ctx, c.Peer()); err != nil {
-		return nil, epoch, errors.Join(err, c.Close())
+	if err := w.checkScheduler(ctx, conn.Peer()); err != nil {
+		return nil, wire.Epoch{}, errors.Join(err, conn.Close())
 	}
 
-	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
-	reply, err := w.sendRegistration(c)
-	if !stop() && err == nil {
+	// Closing the connection is what interrupts the exchange when ctx is done.
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
+	reply, err := w.sendRegistration(conn)
+	interrupted := !stop()
+	if interrupted && err == nil {
 		err = context.Cause(ctx)
 	}
 	if last := w.lastEpoch(); err == nil && reply.Epoch.Precedes(last) {
@@ -103,16 +108,16 @@ func (w *Worker) register(ctx context.Context) (_ *wire.Conn, epoch wire.Epoch, 
 			reply.Epoch.Number, last.Number)
 	}
 	if err != nil {
-		return nil, epoch, errors.Join(err, c.Close())
+		return nil, wire.Epoch{}, errors.Join(err, conn.Close())
 	}
 
 	if reply.HeartbeatInterval > 0 {
 		w.setHeartbeatInterval(reply.HeartbeatInterval)
 	}
 
-	w.assignPlugins(c.Peer(), reply.WorkerPlugins, reply.PluginPrograms)
-	w.python.assignPlugins(c.Peer(), reply)
-	return c, reply.Epoch, nil
+	w.assignPlugins(conn.Peer(), reply.WorkerPlugins, reply.PluginPrograms)
+	w.python.assignPlugins(conn.Peer(), reply)
+	return conn, reply.Epoch, nil
 }
 
 func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, error) {
@@ -151,10 +156,11 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 
 // parseRegistrationReply decodes the reply and returns a refusedError unless its status is OK.
 func parseRegistrationReply(o wire.Opaque) (*wire.RegisterWorkerReply, error) {
-	reply, failure := new(wire.RegisterWorkerReply), new(wire.Failure)
 	if f, ok := o.Ref.(*wire.Failure); ok {
 		return nil, &refusedError{f.ExceptionText}
 	}
+
+	reply := new(wire.RegisterWorkerReply)
 	if err := wire.DecodeBody(o, reply); err != nil {
 		return nil, &refusedError{"invalid response: " + err.Error()}
 	}
@@ -163,8 +169,11 @@ func parseRegistrationReply(o wire.Opaque) (*wire.RegisterWorkerReply, error) {
 	}
 
 	reason := reply.Message + reply.Error
-	if reason == "" && wire.DecodeBody(o, failure) == nil {
-		reason = failure.ExceptionText
+	if reason == "" {
+		var failure wire.Failure
+		if err := wire.DecodeBody(o, &failure); err == nil {
+			reason = failure.ExceptionText
+		}
 	}
 	if reason == "" {
 		reason = "status " + strconv.Quote(reply.Status)
@@ -196,22 +205,23 @@ func (w *Worker) registration() *wire.RegisterWorker {
 // startupInformation returns the extra fields that schedulers display for this worker:
 // its class and the results of the user's startup functions.
 func (w *Worker) startupInformation() map[string]any {
-	all := map[string]any{
+	info := map[string]any{
 		"gdask_runs_alone":        true,
 		wire.WorkerRunsBatches:    true,
 		"gdask_reservable_memory": w.reservableMemory(),
 	}
-	if end := w.settings.StopsAt; !end.IsZero() { // a duration, since the scheduler's clock may differ
-		all["gdask_lifetime"] = w.settings.Lifetime.Seconds()
-		all["gdask_seconds_left"] = max(time.Until(end), time.Millisecond).Seconds()
+
+	// The time left is sent as a duration, since the scheduler's clock may differ.
+	if end := w.settings.StopsAt; !end.IsZero() {
+		info["gdask_lifetime"] = w.settings.Lifetime.Seconds()
+		info["gdask_seconds_left"] = max(time.Until(end), time.Millisecond).Seconds()
 	}
 	if w.settings.Class != "" {
-		all[wire.WorkerClass] = w.settings.Class
-		all[wire.WorkerClassVersion] = w.settings.ClassVersion
+		info[wire.WorkerClass] = w.settings.Class
+		info[wire.WorkerClassVersion] = w.settings.ClassVersion
 	}
-
 	if w.settings.Page != nil {
-		all[wire.WorkerPage] = true
+		info[wire.WorkerPage] = true
 	}
 
 	if schemas := w.settings.Runtimes.Schemas(); schemas != nil {
@@ -219,22 +229,22 @@ func (w *Worker) startupInformation() map[string]any {
 		for name, schema := range schemas {
 			texts[name] = string(schema)
 		}
-		all["gdask_runtime_schemas"] = texts
+		info["gdask_runtime_schemas"] = texts
 	}
 
 	if last := w.lastEpoch(); !last.IsZero() {
-		all["gdask_last_epoch"] = map[string]any{"cluster": last.Cluster, "number": last.Number}
+		info["gdask_last_epoch"] = map[string]any{"cluster": last.Cluster, "number": last.Number}
 	}
 	if w.python.isEnabled() {
-		all[wire.WorkerPythonStart] = w.python.startReason()
+		info[wire.WorkerPythonStart] = w.python.startReason()
 	}
 	if w.python.isEnabled() && w.python.hasFailed() {
-		all["gdask_withdrawn"] = map[string]any{exec.RuntimePython: w.python.err.Error()}
+		info["gdask_withdrawn"] = map[string]any{exec.RuntimePython: w.python.err.Error()}
 	}
 
-	maps.Copy(all, w.plugins.userMetrics.startup)
-	maps.Copy(all, w.python.startupInformation())
-	return all
+	maps.Copy(info, w.plugins.userMetrics.startup)
+	maps.Copy(info, w.python.startupInformation())
+	return info
 }
 
 // mapOpaque encodes a map of strings and numbers.
@@ -300,12 +310,14 @@ func (w *Worker) closeSession() {
 // readStream posts the scheduler's messages until the connection closes.
 func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
 	// Shutdown closes the connection in w.session, but that may still be the previous one.
-	defer context.AfterFunc(w.ctx, func() { _ = c.Close() })()
+	stop := context.AfterFunc(w.ctx, func() { _ = c.Close() })
+	defer stop()
 
 	var err error
 	for {
 		var in wire.Incoming
-		if in, err = c.Recv(); err != nil {
+		in, err = c.Recv()
+		if err != nil {
 			break
 		}
 		if len(in.Msgs) > 0 {

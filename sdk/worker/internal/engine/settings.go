@@ -72,23 +72,34 @@ type Settings struct {
 
 // Intervals and timeouts that are not configurable.
 const (
-	schedulerWriteTimeout = 30 * time.Second // a scheduler that stops reading for this long is considered lost
-	keepAliveInterval     = 60 * time.Second
-	findMissingInterval   = time.Second // between lookups of missing inputs
-	defaultHeartbeat      = 500 * time.Millisecond
-	registerTimeout       = 30 * time.Second       // per registration attempt
-	maxJoinPause          = 500 * time.Millisecond // between registration attempts; recovered tasks wait for the slowest worker
-	joinWarningInterval   = 10 * time.Second       // between warnings about failed attempts
-	heartbeatTimeout      = 30 * time.Second       // a scheduler unresponsive for this long is considered lost
-	retireTimeout         = 30 * time.Second       // for handing off data during Stop
-	restartTimeout        = time.Minute            // for the nanny to stop this process
-	closeStreamTimeout    = 2 * time.Second        // for flushing the final messages to the scheduler
-	slowDirectory         = time.Second            // a disk that takes longer to create a directory is too slow for spilling
-	transferTimeout       = time.Minute            // per fetch, plus the payload's transfer time at slowestTransfer
-	callStackTimeout      = 5 * time.Second        // for program hosts to return call stacks
-	collectionTimeout     = 5 * time.Second        // for program hosts to collect garbage
-	closeProgramsTimeout  = 5 * time.Second        // for program hosts to exit
-	slowestTransfer       = 1e6                    // bytes per second
+	// A scheduler is considered lost if it stops reading, or stops replying, for this long.
+	schedulerWriteTimeout = 30 * time.Second
+	heartbeatTimeout      = 30 * time.Second
+
+	keepAliveInterval   = 60 * time.Second
+	findMissingInterval = time.Second // between lookups of missing inputs
+	defaultHeartbeat    = 500 * time.Millisecond
+
+	registerTimeout     = 30 * time.Second // per registration attempt
+	joinWarningInterval = 10 * time.Second // between warnings about failed attempts
+
+	// The delay between registration attempts stays short, because recovered tasks wait for
+	// the slowest worker.
+	maxJoinPause = 500 * time.Millisecond
+
+	retireTimeout      = 30 * time.Second // for handing off data during Stop
+	restartTimeout     = time.Minute      // for the nanny to stop this process
+	closeStreamTimeout = 2 * time.Second  // for flushing the final messages to the scheduler
+
+	// A disk that takes longer than this to create a directory is too slow for spilling.
+	slowDirectory = time.Second
+
+	transferTimeout = time.Minute // per fetch, plus the payload's transfer time at slowestTransfer
+	slowestTransfer = 1e6         // bytes per second
+
+	callStackTimeout     = 5 * time.Second // for program hosts to return call stacks
+	collectionTimeout    = 5 * time.Second // for program hosts to collect garbage
+	closeProgramsTimeout = 5 * time.Second // for program hosts to exit
 )
 
 func (s Settings) withDefaults() (Settings, error) {
@@ -112,7 +123,6 @@ func (s Settings) withDefaults() (Settings, error) {
 	if s.Registry == nil {
 		s.Registry = task.NewRegistry()
 	}
-
 	if len(s.Runtimes) == 0 {
 		s.Runtimes = exec.Runtimes{exec.GoRuntime()}
 	}
@@ -128,14 +138,13 @@ func (s Settings) withDefaults() (Settings, error) {
 		memory = *s.Memory
 	}
 	s.Memory = &memory
-
 	if err := memory.Check(); err != nil {
 		return s, err
 	}
-
 	if memory.Interval <= 0 {
 		memory.Interval = options.DefaultMemory().Interval
 	}
+
 	if s.Rejoin == 0 {
 		s.Rejoin = cmp.Or(s.DeathTimeout, options.DefaultDeathTimeout)
 	}

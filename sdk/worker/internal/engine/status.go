@@ -89,8 +89,9 @@ func (s *status) set(status string) (previous string, changed bool) {
 	defer s.mu.Unlock()
 
 	previous = s.current
-	back := leavingStage(status) < leavingStage(previous)
-	if status == previous || (back && !(s.cancelRetirement && previous == "closing_gracefully")) {
+	reversesShutdown := leavingStage(status) < leavingStage(previous)
+	mayReverse := s.cancelRetirement && previous == "closing_gracefully"
+	if status == previous || (reversesShutdown && !mayReverse) {
 		return previous, false
 	}
 

@@ -14,8 +14,9 @@ import (
 // ctx is done before the handoff completes, the worker still shuts down and Drain returns
 // an error.
 func (w *Worker) Drain(ctx context.Context) error {
-	err := w.retire(ctx)
-	return errors.Join(err, w.leave(ctx, nil))
+	retireErr := w.retire(ctx)
+	leaveErr := w.leave(ctx, nil)
+	return errors.Join(retireErr, leaveErr)
 }
 
 // Stop shuts the worker down within the deadline of ctx. It spends at most half of that
@@ -23,10 +24,11 @@ func (w *Worker) Drain(ctx context.Context) error {
 func (w *Worker) Stop(ctx context.Context, reason string) error {
 	w.logs.Info("stopping", "reason", reason)
 
-	// The results of a replaced worker have been moved, and retiring would start its queued tasks without memory for them.
+	// A worker that was replaced does not retire. Its results have already been moved, and
+	// retiring would unpause it, so queued tasks would start although memory is low.
 	if reason != "worker-replaced" && w.stats.Load().Tasks > 0 && w.session.stream.Load() != nil {
-		half, cancel := withHalfTheTime(ctx)
-		if err := w.retire(half); err != nil {
+		retireCtx, cancel := withHalfTheTime(ctx)
+		if err := w.retire(retireCtx); err != nil {
 			w.logs.Warn("failed to hand off some data to other workers", "error", err)
 		}
 		cancel()
@@ -106,7 +108,12 @@ func (w *Worker) hasLeft() bool { return w.ctx.Err() != nil }
 // retireRequest builds a retire_workers request with a timeout slightly shorter than that
 // of ctx. The timeout is omitted for Dask schedulers, which do not accept one.
 func retireRequest(ctx context.Context, address string, gdask bool) (wire.Msg, error) {
-	fields := []any{"workers", []string{address}, "close_workers", false, "remove", false, "stimulus_id", "worker-retire"}
+	fields := []any{
+		"workers", []string{address},
+		"close_workers", false,
+		"remove", false,
+		"stimulus_id", "worker-retire",
+	}
 	if !gdask {
 		return wire.NewRequest("retire_workers", fields...)
 	}
@@ -115,7 +122,8 @@ func retireRequest(ctx context.Context, address string, gdask bool) (wire.Msg, e
 	if deadline, ok := ctx.Deadline(); ok {
 		seconds = 0.9 * time.Until(deadline).Seconds()
 	}
-	return wire.NewRequest("retire_workers", append(fields, "timeout", fmt.Sprintf("%.3f s", seconds))...)
+	fields = append(fields, "timeout", fmt.Sprintf("%.3f s", seconds))
+	return wire.NewRequest("retire_workers", fields...)
 }
 
 // leave shuts the worker down and waits until it has exited or ctx is done.
@@ -159,13 +167,14 @@ func (w *Worker) close(reason error) {
 	w.closeSession()
 	w.server.Close()
 	_ = w.pool.Close()
-
 	w.dashboard.close()
+
 	w.closePrograms()
 	<-tasksEnded
 	w.wg.Wait()
 	w.actors.Close()
 	w.settings.Process.remove(w)
+
 	w.err = errors.Join(reason, w.directory.Close())
 	w.setStatus("closed")
 	close(w.done)
@@ -177,11 +186,9 @@ func (w *Worker) undoStart(reason error) {
 	if w.listener != nil {
 		_ = w.listener.Close() // the address has not been advertised yet
 	}
-
 	w.server.Close()
 	_ = w.pool.Close()
 	w.dashboard.close()
-
 	if w.programs != nil {
 		w.closePrograms()
 	}

@@ -34,8 +34,8 @@ type transfers struct {
 // startGather starts fetching values from a peer. The fetch is cancelled if the scheduler
 // removes the peer, and has a timeout that scales with its size.
 func (w *Worker) startGather(s *taskState, g state.Gather) {
-	timeout := transferTimeout + time.Duration(float64(g.Nbytes)/slowestTransfer*float64(time.Second))
-	ctx, cancel := context.WithTimeout(w.ctx, timeout)
+	payloadTime := time.Duration(float64(g.Nbytes) / slowestTransfer * float64(time.Second))
+	ctx, cancel := context.WithTimeout(w.ctx, transferTimeout+payloadTime)
 	s.gathers[g.Peer] = cancel
 
 	w.wg.Go(func() {
@@ -112,7 +112,6 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	}
 
 	took := time.Since(start)
-	nbytes := int64(0)
 	result.Start = state.UnixSeconds(start)
 	result.Stop = state.UnixSeconds(start.Add(took))
 	result.Items = make([]state.Item, len(reply.Data))
@@ -120,19 +119,23 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	// Values for Python tasks only pass through this process. A peer in this process would
 	// still use the memory that it sent.
 	relays := w.settings.OwnProcess && w.python.isRunning() && !strings.HasPrefix(peer, "inproc://")
+
+	var nbytes int64
 	for i := range reply.Data {
-		if err := values.CheckReceived(reply.Data[i].Value); err != nil {
-			result.Items[i] = state.Item{Key: reply.Data[i].Key, Err: err, Permanent: true}
+		received := &reply.Data[i]
+		if err := values.CheckReceived(received.Value); err != nil {
+			result.Items[i] = state.Item{Key: received.Key, Err: err, Permanent: true}
 			continue
 		}
 
-		result.Items[i] = values.NewItem(reply.Data[i].Key, reply.Data[i].Value)
-		if relays && values.HasSharedFrames(reply.Data[i].Value) {
-			result.Items[i].Data = values.NewMapped(reply.Data[i].Value)
-			result.Items[i].Hosted = true
-			result.Items[i].Mapped = true
+		item := values.NewItem(received.Key, received.Value)
+		if relays && values.HasSharedFrames(received.Value) {
+			item.Data = values.NewMapped(received.Value)
+			item.Hosted = true
+			item.Mapped = true
 		}
-		nbytes += result.Items[i].Nbytes
+		result.Items[i] = item
+		nbytes += item.Nbytes
 	}
 
 	w.transfers.bandwidth.add(nbytes, took)
@@ -212,7 +215,10 @@ func (w *Worker) gatherFromHolders(ctx context.Context, whoHas wire.KeyAddresses
 // the keys that were not received.
 func (w *Worker) gatherWhenFree(ctx context.Context, peer string, keys []wire.Key) (missing []wire.Key) {
 	result := w.gather(ctx, peer, keys)
-	for result.Busy && wait.Sleep(ctx, 50*time.Millisecond) == nil {
+	for result.Busy {
+		if err := wait.Sleep(ctx, 50*time.Millisecond); err != nil {
+			break
+		}
 		result = w.gather(ctx, peer, keys)
 	}
 
@@ -257,7 +263,8 @@ func (w *Worker) updateData(data wire.DataMap) any {
 // listed the worker's values and the scheduler would never learn of these.
 func (w *Worker) storeItems(items []state.Item) (ok bool) {
 	w.inbox.Do(func(s *taskState) {
-		if ok = w.session.stream.Load() != nil; ok {
+		ok = w.session.stream.Load() != nil
+		if ok {
 			w.apply(s, &state.UpdateData{Items: items})
 		}
 	})
@@ -304,11 +311,9 @@ func (w *Worker) getData(c *wire.Conn, m *wire.GetData, lent *loans) (reply any,
 		} else {
 			o, ok, err = w.encodeForPeer(v, c, lent)
 		}
-
 		if err != nil {
 			return wire.FailureOf(fmt.Errorf("worker %s: result of %s: %w", w.address, v.key, err)), 0
 		}
-
 		if ok {
 			out.Data = append(out.Data, wire.DataItem{Key: v.key, Value: o})
 		}
@@ -333,8 +338,8 @@ func retainValues(m *state.Machine, keys []wire.Key) (found []storedValue, nbyte
 			v.Retain()
 		}
 
-		found = append(found, storedValue{k, t.Data})
-		nbytes = nbytes + t.Nbytes
+		found = append(found, storedValue{key: k, data: t.Data})
+		nbytes += t.Nbytes
 	}
 
 	return found, nbytes
@@ -381,7 +386,8 @@ func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn, lent *loans) (o wire
 	switch {
 	case lends && !c.ByReference(): // includes spilled values
 		var giveBack func()
-		if o, giveBack, err = lender.Lend(); err == nil {
+		o, giveBack, err = lender.Lend()
+		if err == nil {
 			*lent = append(*lent, giveBack)
 		}
 	case !onDisk && isPlainBytes(v.data):
@@ -397,12 +403,14 @@ func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn, lent *loans) (o wire
 		return o, true, err
 	default:
 		var loaded any
-		if loaded, err = spilled.Load(); err == nil {
+		loaded, err = spilled.Load()
+		if err == nil {
 			o, err = values.EncodeByReference(loaded)
 		}
 	}
 
-	if _, noRoom := errors.AsType[*sharedmemory.NoRoomError](err); err != nil && onDisk && !noRoom {
+	_, noRoom := errors.AsType[*sharedmemory.NoRoomError](err)
+	if err != nil && onDisk && !noRoom {
 		w.post([]state.Lost{spilled.Lost(v.key, err)})
 		return o, false, nil
 	}

@@ -45,9 +45,9 @@ type metricSource struct {
 func newUserMetrics(worker hook.Worker, s Settings) *userMetrics {
 	m := &userMetrics{worker: worker, registry: s.Registry, warned: make(map[string]bool)}
 	if s.Metrics != nil {
-		m.sources = append(m.sources, &metricSource{call: func(ctx context.Context) (any, error) {
-			return s.Metrics(ctx), nil
-		}})
+		m.sources = append(m.sources, &metricSource{
+			call: func(ctx context.Context) (any, error) { return s.Metrics(ctx), nil },
+		})
 	}
 
 	for _, f := range functionsWithPrefix(s.Registry, hook.MetricPrefix) {
@@ -75,9 +75,10 @@ func functionsWithPrefix(registry *task.Registry, prefix string) (found []*task.
 // start collects the startup information and the initial metrics.
 func (m *userMetrics) start(ctx context.Context) {
 	m.startup = m.startupInformation(ctx)
-	var first sync.WaitGroup
-	m.collect(ctx, first.Go)
-	first.Wait()
+
+	var wg sync.WaitGroup
+	m.collect(ctx, wg.Go)
+	wg.Wait()
 }
 
 // startupInformation returns the results of the startup functions, keyed by name without
@@ -88,13 +89,13 @@ func (m *userMetrics) startupInformation(ctx context.Context) map[string]any {
 		return nil
 	}
 
-	limited, cancel := context.WithTimeout(hook.WithHost(ctx, m.worker), startupTimeout)
+	callCtx, cancel := context.WithTimeout(hook.WithHost(ctx, m.worker), startupTimeout)
 	defer cancel()
 
 	results := make(map[string]any, len(functions))
 	for _, f := range functions {
 		var v any
-		err := hook.Guard(limited, f.Name(), func(ctx context.Context) (err error) {
+		err := hook.Guard(callCtx, f.Name(), func(ctx context.Context) (err error) {
 			v, err = f.Invoke(ctx, nil)
 			return err
 		})
@@ -115,6 +116,7 @@ func (m *userMetrics) latest(ctx context.Context, startGoroutine func(func())) m
 	}
 
 	m.collect(ctx, startGoroutine)
+
 	results := make(map[string]any, len(m.sources))
 	if metrics := m.metrics(); len(metrics) > 0 {
 		results[usermetrics.Field] = usermetrics.Encode(metrics)
@@ -124,8 +126,8 @@ func (m *userMetrics) latest(ctx context.Context, startGoroutine func(func())) m
 	defer m.mu.Unlock()
 
 	for _, s := range m.sources {
-		if ofClass, ok := s.latest.([]usermetrics.Metric); ok {
-			for _, metric := range ofClass {
+		if classMetrics, ok := s.latest.([]usermetrics.Metric); ok {
+			for _, metric := range classMetrics {
 				if len(metric.Labels) == 0 {
 					results[metric.Name] = metric.Value
 				}
@@ -154,20 +156,17 @@ func (m *userMetrics) collect(ctx context.Context, startGoroutine func(func())) 
 // call invokes s with a timeout. A function that times out remains marked as running
 // until it returns.
 func (m *userMetrics) call(ctx context.Context, s *metricSource) {
-	what := "worker class metrics"
+	description := "worker class metrics"
 	if s.name != "" {
-		what = hook.MetricPrefix + s.name
+		description = hook.MetricPrefix + s.name
 	}
 
-	limited, cancel := context.WithTimeout(hook.WithHost(ctx, m.worker), metricsTimeout)
+	callCtx, cancel := context.WithTimeout(hook.WithHost(ctx, m.worker), metricsTimeout)
 	defer cancel()
 
+	var abandoned, returned bool // guarded by m.mu
 	var v any
-
-	// Guarded by m.mu.
-	abandoned := false
-	returned := false
-	err := hook.Guard(limited, what, func(ctx context.Context) (err error) {
+	err := hook.Guard(callCtx, description, func(ctx context.Context) (err error) {
 		defer func() {
 			m.mu.Lock()
 			defer m.mu.Unlock()
@@ -200,11 +199,11 @@ func (m *userMetrics) call(ctx context.Context, s *metricSource) {
 
 // warn logs each distinct error only once, since metric functions run on every heartbeat.
 func (m *userMetrics) warn(msg string, err error) {
-	const most = 100 // error messages may vary without bound
+	const maxWarnings = 100 // error messages may vary without bound
 	text := err.Error()
 
 	m.mu.Lock()
-	known := m.warned[text] || len(m.warned) >= most
+	known := m.warned[text] || len(m.warned) >= maxWarnings
 	if !known {
 		m.warned[text] = true
 	}
@@ -234,11 +233,11 @@ func (m *userMetrics) metrics() []usermetrics.Metric {
 	}
 	m.mu.Unlock()
 
-	good, wrong := usermetrics.Select(all)
-	for _, err := range wrong {
+	valid, errs := usermetrics.Select(all)
+	for _, err := range errs {
 		m.warn("skipping invalid metric", err)
 	}
-	return good
+	return valid
 }
 
 // numberOf converts v to a Prometheus sample value. Durations become seconds, and true

@@ -54,10 +54,11 @@ type Worker struct {
 
 	// programUnknown is set once the failure to identify this process's program has been logged.
 	programUnknown atomic.Bool
-	output         *hostedOutput
-	actors         *actors.Actors
-	actorCaller    *actor.Caller
-	pool           *wire.Pool // request connections to the scheduler, peers and the nanny
+
+	output      *hostedOutput
+	actors      *actors.Actors
+	actorCaller *actor.Caller
+	pool        *wire.Pool // request connections to the scheduler, peers and the nanny
 
 	session   session
 	status    status
@@ -90,8 +91,8 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 
 	if s.DeathTimeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, s.DeathTimeout,
-			fmt.Errorf("worker: failed to join within the death timeout of %v", s.DeathTimeout))
+		cause := fmt.Errorf("worker: failed to join within the death timeout of %v", s.DeathTimeout)
+		ctx, cancel = context.WithTimeoutCause(ctx, s.DeathTimeout, cause)
 		defer cancel()
 	}
 
@@ -119,6 +120,7 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 	w.wg.Go(w.watchPrograms)
 	w.wg.Go(w.profileTasks)
 	w.wg.Go(w.notifyTransitions)
+
 	w.installPlugins()
 	w.setStatus("running")
 	w.python.endIfExited() //nolint:contextcheck // a plugin may have crashed it; shutdown uses its own timeouts
@@ -181,10 +183,10 @@ func (w *Worker) open(ctx context.Context) (err error) {
 	}
 
 	start := time.Now()
-	if w.directory, err = localdir.Open(w.settings.LocalDirectory); err != nil {
+	w.directory, err = localdir.Open(w.settings.LocalDirectory)
+	if err != nil {
 		return err
 	}
-
 	if took := time.Since(start); took > slowDirectory {
 		slowDirectoryWarning.Do(func() {
 			w.logs.Warn("creating the local directory was slow, so spilling will be too; use a local disk",
@@ -197,14 +199,15 @@ func (w *Worker) open(ctx context.Context) (err error) {
 	}
 
 	w.openTasks(w.directory.Path())
-	if w.dashboard, err = w.serveDashboard(ctx); err != nil {
+
+	w.dashboard, err = w.serveDashboard(ctx)
+	if err != nil {
 		return err
 	}
 
 	if w.settings.OwnProcess {
 		garbage.AllowMinimum()
 	}
-
 	if w.settings.OwnProcess && w.settings.MemoryLimit > 0 {
 		limitHeap(w.heapLimit())
 		sharedmemory.UseDisk(w.spiller.Disk(w.room()))
@@ -286,7 +289,9 @@ func (w *Worker) listen(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if w.listener, err = w.settings.Transports.Listen(ctx, address); err != nil {
+
+	w.listener, err = w.settings.Transports.Listen(ctx, address)
+	if err != nil {
 		return fmt.Errorf("worker: listen on %s: %w", address, err)
 	}
 

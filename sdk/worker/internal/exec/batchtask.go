@@ -85,7 +85,11 @@ func (r *Run) LiveOutput(stdout, stderr int64) wire.LiveOutput {
 
 	// A retry by the worker class restarts the streams, so followers must see another run.
 	retries := max(b.calls.Load()-1, 0)
-	return wire.LiveOutput{Run: r.msg.RunID ^ retries<<48, Stdout: b.stdout.since(stdout), Stderr: b.stderr.since(stderr)}
+	return wire.LiveOutput{
+		Run:    r.msg.RunID ^ (retries << 48),
+		Stdout: b.stdout.since(stdout),
+		Stderr: b.stderr.since(stderr),
+	}
 }
 
 // printResult appends the result of a batch's task to its output, instead of storing it.
@@ -121,33 +125,34 @@ func (r *Run) addOutcome(d *state.Done, err error) {
 		return
 	}
 
-	o := &wire.Outcome{Task: r.msg.Item.Task, Start: d.Start, Stop: d.Stop}
+	outcome := &wire.Outcome{Task: r.msg.Item.Task, Start: d.Start, Stop: d.Stop}
 	if f := d.Failure; f != nil {
-		o.Interrupted = errors.Is(r.ctx.Err(), context.Canceled)
+		outcome.Interrupted = errors.Is(r.ctx.Err(), context.Canceled)
 
-		known := r.commandError(err)
+		cmdErr := r.commandError(err)
 		switch {
-		case known.Status != "":
-		case o.Interrupted:
-			known = command.Error{ExitCode: 1, Status: "cancelled"}
+		case cmdErr.Status != "": // a time limit or a failed command
+		case outcome.Interrupted:
+			cmdErr = command.Error{ExitCode: 1, Status: "cancelled"}
 		default:
-			known = command.Error{ExitCode: 1, Status: "error", Detail: f.Text}
+			cmdErr = command.Error{ExitCode: 1, Status: "error", Detail: f.Text}
 			b.stderr.writeLine([]byte(f.Text + "\n" + f.TracebackText))
 		}
 
-		o.ExitCode = known.ExitCode
-		o.Status = known.Status
-		o.Detail = firstLine(known.Detail)
+		outcome.ExitCode = cmdErr.ExitCode
+		outcome.Status = cmdErr.Status
+		outcome.Detail = firstLine(cmdErr.Detail)
 	}
 
-	o.Stdout = b.stdout.close()
-	o.Stderr = b.stderr.close()
-	d.Outcome = o
+	outcome.Stdout = b.stdout.close()
+	outcome.Stderr = b.stderr.close()
+	d.Outcome = outcome
 }
 
 // commandError returns the description of a time limit or a failed command, and otherwise zero.
-func (r *Run) commandError(err error) (known command.Error) {
-	defer func() { _ = recover() }() // in a user-defined method of err; setResult has reported it
+func (r *Run) commandError(err error) command.Error {
+	// A user-defined method of err may panic. setResult has already reported that.
+	defer func() { _ = recover() }()
 
 	if _, timedOut := errors.AsType[*timeoutError](err); timedOut {
 		limit := strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(seconds(r.msg.Timeout).String())
@@ -156,7 +161,7 @@ func (r *Run) commandError(err error) (known command.Error) {
 	if failed, ok := errors.AsType[*command.Error](err); ok {
 		return *failed
 	}
-	return known
+	return command.Error{}
 }
 
 // firstLine returns the first line of text, as valid UTF-8 of at most maxDetail bytes.

@@ -65,11 +65,14 @@ func (e *Executor) CallStacks(keys map[wire.Key]bool) map[wire.Key][]string {
 	}
 
 	stacks := stacksOf(dumpGoroutines(), ids)
+
+	// Keep only the runs that had the same goroutine before and after the dump.
 	after := e.goroutines()
 	found := map[wire.Key][]string{}
 	for r, id := range before {
-		now, running := after[r]
-		if s := stacks[id]; len(s) > 0 && running && now == id && (keys == nil || keys[r.key]) {
+		idAfter, running := after[r]
+		selected := keys == nil || keys[r.key]
+		if s := stacks[id]; len(s) > 0 && running && idAfter == id && selected {
 			found[r.key] = s
 		}
 	}
@@ -80,7 +83,8 @@ func (e *Executor) CallStacks(keys map[wire.Key]bool) map[wire.Key][]string {
 // slow, so each slot calls it only once.
 func goroutineID() uint64 {
 	var header [64]byte
-	id, _ := parseGoroutineID(string(header[:runtime.Stack(header[:], false)]))
+	n := runtime.Stack(header[:], false)
+	id, _ := parseGoroutineID(string(header[:n]))
 	return id
 }
 
@@ -112,10 +116,11 @@ func parseParentID(stack string) (uint64, bool) {
 
 // dumpGoroutines returns the stacks of all goroutines in the process.
 func dumpGoroutines() []string {
-	for n := 1 << 20; ; n *= 2 {
-		b := make([]byte, n)
-		if got := runtime.Stack(b, true); got < n || n >= maxDumpBytes {
-			return splitDump(b[:got])
+	for size := 1 << 20; ; size *= 2 {
+		buf := make([]byte, size)
+		n := runtime.Stack(buf, true)
+		if n < size || size >= maxDumpBytes {
+			return splitDump(buf[:n])
 		}
 	}
 }
@@ -154,12 +159,18 @@ func stacksOf(dump []string, ids map[uint64]bool) map[uint64][]string {
 		}
 	}
 
+	// Attribute every other goroutine to its nearest ancestor in ids.
 	for _, id := range order {
-		for p, ok := parents[id]; ok && !ids[id]; p, ok = parents[p] {
-			if ids[p] {
-				found[p] = append(found[p], stacks[id])
-				break
-			}
+		if ids[id] {
+			continue
+		}
+
+		ancestor, ok := parents[id]
+		for ok && !ids[ancestor] {
+			ancestor, ok = parents[ancestor]
+		}
+		if ok {
+			found[ancestor] = append(found[ancestor], stacks[id])
 		}
 	}
 

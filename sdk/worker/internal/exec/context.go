@@ -87,7 +87,6 @@ func (c *taskContext) AfterFunc(f func()) (stop func() bool) {
 	if c.afterFuncs == nil {
 		c.afterFuncs = make(map[*afterFunc]struct{})
 	}
-
 	c.afterFuncs[a] = struct{}{}
 
 	return func() bool {

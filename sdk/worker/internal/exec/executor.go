@@ -44,8 +44,9 @@ type Settings struct {
 	// AwaitFunctions makes a task complete only when its function returns, even after a
 	// timeout. Program hosts set it because their worker enforces the timeout.
 	AwaitFunctions bool
-	Spiller        *spill.Spiller
-	Worker         hook.Worker // the worker as exposed to tasks
+
+	Spiller *spill.Spiller
+	Worker  hook.Worker // the worker as exposed to tasks
 }
 
 // An Executor runs tasks in slots, which are goroutines that consume a shared queue.
@@ -120,10 +121,10 @@ func (e *Executor) runSlot() {
 	}()
 
 	for {
-		ended := last
+		previous := last
 		last = nil // an idle slot must not keep values reachable
 
-		r := e.next(ended, id)
+		r := e.next(previous, id)
 		if r == nil {
 			returned = true
 			return
@@ -159,7 +160,6 @@ func (e *Executor) next(last *Run, id uint64) *Run {
 		if e.head < len(e.queue) {
 			r := e.queue[e.head]
 			e.queue[e.head] = nil
-
 			e.head++
 			if e.head == len(e.queue) {
 				e.queue = e.queue[:0]
@@ -281,7 +281,8 @@ func (e *Executor) Durations(now time.Time) wire.Opaque {
 			seconds = float64(now.UnixNano()-started) / 1e9
 		}
 
-		entries = msgp.AppendFloat64(append(entries, r.key...), seconds)
+		entries = append(entries, r.key...)
+		entries = msgp.AppendFloat64(entries, seconds)
 		n++
 	}
 
@@ -312,6 +313,7 @@ func (e *Executor) Close(err error) <-chan struct{} {
 	e.closed = true
 	e.queue = nil
 	e.head = 0
+
 	running := make([]*Run, 0, len(e.running))
 	for r := range e.running {
 		running = append(running, r)

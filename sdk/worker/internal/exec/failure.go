@@ -21,10 +21,12 @@ func NewFailure(text string, err error) *state.Failure {
 		f.TracebackText = p.Stack
 	}
 
-	if e, ok := errors.AsType[interface {
+	// An error from a program host describes itself.
+	type describer interface {
 		error
 		Describe(f *state.Failure)
-	}](err); ok { // error from a program host
+	}
+	if e, ok := errors.AsType[describer](err); ok {
 		e.Describe(f)
 	}
 
@@ -45,10 +47,10 @@ const maxErrorText = 16 << 20
 func shortenFailure(f *state.Failure) {
 	f.Text = shorten(f.Text)
 	f.TracebackText = shorten(f.TracebackText)
+
 	if f.Exception.Nbytes() > 2*maxErrorText { // a pickled exception cannot be truncated
 		f.Exception = wire.StringOpaque(f.Text)
 	}
-
 	if f.Traceback.Nbytes() > 2*maxErrorText {
 		f.Traceback = wire.Opaque{}
 	}
@@ -78,10 +80,12 @@ func shorten(text string) string {
 	missing := int64(len(text) - end)
 	from := maxErrorText - utf8.UTFMax
 	if missing <= maxWrapping {
-		if at := cutMark().FindStringSubmatchIndex(text[from:]); at != nil {
-			earlier, _ := units.ParseBytes(text[from+at[2] : from+at[3]]) // 0 if it only looks like a size
-			end = min(end, from+at[0])
-			missing = int64(len(text)-end-(at[1]-at[0])) + earlier
+		tail := text[from:]
+		if match := cutMark().FindStringSubmatchIndex(tail); match != nil {
+			earlier, _ := units.ParseBytes(tail[match[2]:match[3]]) // 0 if it only looks like a size
+			markLen := match[1] - match[0]
+			end = min(end, from+match[0])
+			missing = int64(len(text)-end-markLen) + earlier
 		}
 	}
 	return fmt.Sprintf("%s ... (%s more)", text[:end], units.FormatBytes(missing))

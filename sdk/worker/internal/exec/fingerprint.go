@@ -39,7 +39,8 @@ func (r *Run) Fingerprint() (string, error) {
 	h := sha256.New()
 	hashParts(h, []byte(r.msg.Runtime), []byte(r.Program()), []byte(r.key))
 
-	if r.msg.Runtime == RuntimePython { // the keys of other runtimes are verified hashes of the run spec
+	// Only Python's run spec is hashed. The keys of other runtimes are verified hashes of theirs.
+	if r.msg.Runtime == RuntimePython {
 		hashParts(h, partsOf(r.msg.RunSpec)...)
 	} else if r.Program() == "" {
 		_, err := program.Self()
@@ -52,8 +53,9 @@ func (r *Run) Fingerprint() (string, error) {
 	}
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(r.inputs[a].key, r.inputs[b].key) })
 
+	addToHash := func(key wire.Key, value any) error { return hashInput(h, key, value) }
 	for _, i := range order {
-		if err := r.EncodeInput(i, func(key wire.Key, value any) error { return hashInput(h, key, value) }); err != nil {
+		if err := r.EncodeInput(i, addToHash); err != nil {
 			return "", fmt.Errorf("input %s: %w", r.inputs[i].key, err)
 		}
 	}

@@ -48,25 +48,32 @@ func (l *lostInputs) get() []state.Lost {
 
 // diskRead accumulates the time a run spends reading spilled inputs. It is safe for
 // concurrent use.
-type diskRead struct{ began, took atomic.Int64 } // nanoseconds
+type diskRead struct {
+	began atomic.Int64 // Unix nanoseconds
+	took  atomic.Int64 // nanoseconds
+}
 
-func (d *diskRead) add(began time.Time) {
-	d.began.CompareAndSwap(0, began.UnixNano())
-	d.took.Add(int64(time.Since(began)))
+func (d *diskRead) add(start time.Time) {
+	d.began.CompareAndSwap(0, start.UnixNano())
+	d.took.Add(int64(time.Since(start)))
 }
 
 // report moves the read time out of the run's compute time, to match Dask, which unspills
 // inputs before a task starts.
 func (d *diskRead) report(done *state.Done) {
-	began, took := d.began.Load(), d.took.Load()
-	if began == 0 {
+	startNanos := d.began.Load()
+	tookNanos := d.took.Load()
+	if startNanos == 0 {
 		return
 	}
 
-	start := float64(began) / 1e9
-	done.DiskRead = &wire.StartStop{Action: "disk-read", Start: start, Stop: start + float64(took)/1e9}
-	if done.DiskRead.Stop > done.Start { // in a program host, the function starts after the read anyway
-		done.Start = min(done.Start+float64(took)/1e9, done.DiskRead.Stop, done.Stop)
+	start := float64(startNanos) / 1e9
+	took := float64(tookNanos) / 1e9
+	done.DiskRead = &wire.StartStop{Action: "disk-read", Start: start, Stop: start + took}
+
+	// In a program host, the function starts after the read, so there is nothing to move.
+	if done.DiskRead.Stop > done.Start {
+		done.Start = min(done.Start+took, done.DiskRead.Stop, done.Stop)
 	}
 }
 
@@ -136,10 +143,9 @@ func (r *Run) readInput(in *input) (any, error) {
 		return in.value, nil
 	}
 
-	began := time.Now()
+	start := time.Now()
 	v, err := spilled.Load()
-	r.diskRead.add(began)
-
+	r.diskRead.add(start)
 	if err != nil {
 		if _, noRoom := errors.AsType[*sharedmemory.NoRoomError](err); !noRoom {
 			r.lostInputs.add(spilled.Lost(in.key, err))
@@ -163,7 +169,8 @@ func (r *Run) addUnreadableInputs(err error) {
 	// Programs in other languages cannot recover from a fault in mapped memory and are
 	// killed by a signal.
 	death := DeathOf(err)
-	if !errors.Is(err, sharedmemory.ErrUnreadable) && (death == nil || death.Signal != syscall.SIGBUS.String()) {
+	faulted := death != nil && death.Signal == syscall.SIGBUS.String()
+	if !errors.Is(err, sharedmemory.ErrUnreadable) && !faulted {
 		return
 	}
 

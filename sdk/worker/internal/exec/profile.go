@@ -15,7 +15,8 @@ import (
 // labels.
 func labelGoroutine() (uint64, context.Context) {
 	id := goroutineID()
-	ctx := pprof.WithLabels(context.Background(), pprof.Labels(taskprofile.Label, strconv.FormatUint(id, 10)))
+	labels := pprof.Labels(taskprofile.Label, strconv.FormatUint(id, 10))
+	ctx := pprof.WithLabels(context.Background(), labels)
 	pprof.SetGoroutineLabels(ctx)
 	return id, ctx
 }
@@ -31,8 +32,8 @@ func (e *Executor) ProfileActor(actor wire.Key) (end func()) {
 	if e.actors == nil {
 		e.actors = map[uint64]wire.Key{}
 	}
-
 	e.actors[id] = actor
+
 	return func() {
 		e.mu.Lock()
 		defer e.mu.Unlock()

@@ -29,7 +29,8 @@ type CallHasher interface {
 	HashCall(ctx context.Context) (string, error)
 }
 
-var errKeyNotDerived = errors.New("its key was not derived from its function and arguments, so the call is impure or its key was chosen by the user")
+var errKeyNotDerived = errors.New("its key was not derived from its function and arguments, " +
+	"so the call is impure or its key was chosen by the user")
 
 // CheckPure returns nil if the client submitted the task as a pure call, and otherwise
 // the reason why it cannot be assumed to be one.
@@ -111,7 +112,9 @@ func HashCall(registry *task.Registry, c *task.Call, program string) (string, er
 		}
 	}
 
-	bound, err := f.Bind(&typed, func(wire.Key, reflect.Type) (any, error) { return nil, nil }) //nolint:nilnil // only the keys are hashed
+	bound, err := f.Bind(&typed, func(wire.Key, reflect.Type) (any, error) {
+		return nil, nil //nolint:nilnil // only the keys are hashed
+	})
 	if err != nil {
 		return "", err
 	}
@@ -154,7 +157,8 @@ var impureName = lazyregexp.New(`-[0-9a-f]{8}-[0-9a-f]{4}-[14][0-9a-f]{3}-[89ab]
 // daskWriters holds the names of Dask's functions and classes that write data, although
 // their tasks have the keys of pure calls.
 var daskWriters = []string{
-	"load_store_chunk", "ToParquetFunctionWrapper", "write_metadata", "write_partition", "_to_textfiles_chunk", "_write_avro_part", "_pd_to_hdf",
+	"load_store_chunk", "ToParquetFunctionWrapper", "write_metadata", "write_partition",
+	"_to_textfiles_chunk", "_write_avro_part", "_pd_to_hdf",
 }
 
 // shuffleMarks holds the names that identify the tasks of a shuffle, which exchange
@@ -163,8 +167,8 @@ var shuffleMarks = []string{"distributed.shuffle", "shuffle_transfer", "merge_tr
 
 func (r *Run) checkPurePython() error {
 	name := keyName(r.key)
-	if !isToken(name[strings.LastIndexByte(name, '-')+1:]) || !strings.Contains(name, "-") ||
-		impureName().MatchString(name) {
+	dash := strings.LastIndexByte(name, '-')
+	if dash < 0 || !isToken(name[dash+1:]) || impureName().MatchString(name) {
 		return errKeyNotDerived
 	}
 
@@ -181,7 +185,10 @@ func (r *Run) checkPurePython() error {
 
 	for _, part := range partsOf(spec) {
 		for _, found := range impureName().FindAll(part, -1) {
-			if !slices.ContainsFunc(r.inputs, func(in input) bool { return strings.Contains(string(in.key), string(found)) }) {
+			isInput := slices.ContainsFunc(r.inputs, func(in input) bool {
+				return strings.Contains(string(in.key), string(found))
+			})
+			if !isInput {
 				return errors.New("it was fused with an impure call")
 			}
 		}
@@ -191,7 +198,9 @@ func (r *Run) checkPurePython() error {
 }
 
 // handleMarks holds the strings that identify encoded handles to mutable cluster state.
-var handleMarks = []string{"gdask-actor", "distributed.actor", "distributed.event", "distributed.queues", "distributed.variable"}
+var handleMarks = []string{
+	"gdask-actor", "distributed.actor", "distributed.event", "distributed.queues", "distributed.variable",
+}
 
 // checkStateless returns an error if a run spec or value refers to an actor or to other
 // state that can change between calls.

@@ -19,14 +19,16 @@ func (r *Run) convertForPython() {
 	}
 
 	o, err := values.Encode(d.Data)
-	if err != nil { // Python does not need the Go types, which may have no names
+	if err != nil {
+		// The Go types may have no names. Python does not need them, so encode without them.
 		var value any
-		if value, err = values.As(d.Data, nil); err == nil {
+		value, err = values.As(d.Data, nil)
+		if err == nil {
 			o, err = task.EncodeValue(value)
 		}
 	}
-
-	if err != nil { // Dask's client would retry the fetch forever
+	if err != nil {
+		// Fail the task, because Dask's client would retry the fetch forever.
 		d.Data = nil
 		d.Failure = failureOf(fmt.Errorf("worker: Execute returned a %s for Python task %s: %w", d.Type, r.key, err))
 		d.Nbytes = 0

@@ -13,7 +13,8 @@ import (
 // ErrCalledLater is returned to Execute when a function was not called because it was
 // queued behind slow ones. The result of Execute is then ignored, and Execute is called
 // again for the task.
-var ErrCalledLater = errors.New("worker: function call deferred by the program; Execute will be called again for this task")
+var ErrCalledLater = errors.New("worker: function call deferred by the program; " +
+	"Execute will be called again for this task")
 
 // A Remote calls functions in other programs. Workers have one (see package calls), but
 // program hosts do not.
@@ -72,10 +73,13 @@ func (e *Executor) TakeWaiting(r *Run) []*Run {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 
-	share := (len(e.queue) - e.head + e.slots - 1) / e.slots
-	taken := append(make([]*Run, 0, share+1), r)
+	waiting := len(e.queue) - e.head
+	share := (waiting + e.slots - 1) / e.slots
+	taken := make([]*Run, 0, share+1)
+	taken = append(taken, r)
+
 	goroutine := e.running[r]
-	for ; share > 0; share-- {
+	for range share {
 		next := e.queue[e.head]
 		if next.remote == nil || next.msg.Program != r.msg.Program {
 			break
@@ -128,10 +132,10 @@ func (r *Run) SetStart(at int64) { r.startedAt.Store(at) }
 func (r *Run) setRemoteResult(v *Result) {
 	d := &r.result
 	if v.Run == nil && r.msg.Actor {
-		d.Failure = failureOf(fmt.Errorf("worker: Execute returned a restored result for task %s, which creates an actor; call Task.Run instead", r.key))
+		d.Failure = failureOf(fmt.Errorf("worker: Execute returned a restored result for task %s, "+
+			"which creates an actor; call Task.Run instead", r.key))
 		return
 	}
-
 	if v.Run != nil && v.Run != r {
 		d.Failure = failureOf(fmt.Errorf("worker: Execute returned the result of task %s for task %s; return the result of "+
 			"the task's own Run call, or copy it with Result.MarshalBinary", v.Run.key, r.key))
@@ -169,21 +173,24 @@ func (r *Run) setRemoteResult(v *Result) {
 // dropResult releases the run's result in its program host. If err is non-nil, the caller
 // is responsible for that.
 func (r *Run) dropResult(value any, err error) {
-	if v, ok := value.(*Result); ok && v != nil && v.Run == r && err == nil {
-		if hosted, ok := v.Data.(values.Hosted); ok {
-			hosted.Release()
-		}
+	v, ok := value.(*Result)
+	if !ok || v == nil || v.Run != r || err != nil {
+		return
+	}
+	if hosted, ok := v.Data.(values.Hosted); ok {
+		hosted.Release()
 	}
 }
 
 // DeathOf returns the program host exit that caused err, or nil if there was none. The
 // scheduler retries such tasks a limited number of times.
 func DeathOf(err error) *wire.WorkerDeath {
-	if ended, ok := errors.AsType[interface {
+	type exitError interface {
 		error
 		Death() *wire.WorkerDeath
-	}](err); ok {
-		return ended.Death()
+	}
+	if exit, ok := errors.AsType[exitError](err); ok {
+		return exit.Death()
 	}
 	return nil
 }

@@ -37,10 +37,11 @@ type Run struct {
 	// overdueSince is the time, in Unix nanoseconds, at which the task was failed with
 	// its function still running. It is 0 otherwise.
 	overdueSince atomic.Int64
-	phase        atomic.Int32
-	call         atomic.Pointer[task.Call] // decoded run spec; accessed concurrently
-	result       state.Done
-	seceded      atomic.Bool
+
+	phase   atomic.Int32
+	call    atomic.Pointer[task.Call] // decoded run spec; accessed concurrently
+	result  state.Done
+	seceded atomic.Bool
 
 	// returnedNothing is set if the function was called and returned nil or no value.
 	returnedNothing atomic.Bool
@@ -48,11 +49,12 @@ type Run struct {
 	// slotGranted is closed when a task waiting in Rejoin gets a slot. It may be accessed
 	// only with exclusive access to the state machine.
 	slotGranted chan struct{}
-	lostInputs  *lostInputs // nil unless some inputs are on disk or in program hosts
-	diskRead    diskRead
-	remote      RemoteCall        // nil unless the function is in another program
-	batch       *batchRun         // nil unless the task belongs to a batch
-	assigned    map[string]string // set only in program hosts; see WithAssigned
+
+	lostInputs *lostInputs // nil unless some inputs are on disk or in program hosts
+	diskRead   diskRead
+	remote     RemoteCall        // nil unless the function is in another program
+	batch      *batchRun         // nil unless the task belongs to a batch
+	assigned   map[string]string // set only in program hosts; see WithAssigned
 }
 
 // Run phases. A queued run is either started by a slot or revoked by the state machine,
@@ -72,16 +74,17 @@ func (e *Executor) NewRun(t *state.Task) *Run {
 	} else {
 		r = e.newBatchRun(t.Msg)
 	}
-	r.executor, r.key, r.ctx.run = e, t.Key, r
+	r.executor = e
+	r.key = t.Key
+	r.ctx.run = r
 
 	if len(t.Deps) == 0 {
 		return r
 	}
 
 	r.inputs = make([]input, len(t.Deps))
-
 	for i, d := range t.Deps {
-		r.inputs[i] = input{d.Key, d.Data}
+		r.inputs[i] = input{key: d.Key, value: d.Data}
 		if v, ok := d.Data.(values.Retained); ok {
 			v.Retain()
 			if r.lostInputs == nil {
@@ -178,7 +181,8 @@ func (r *Run) Args() ([]any, error) {
 		if err != nil {
 			return nil, err
 		}
-		return c.Values((&inputFinder{run: r}).load)
+		finder := &inputFinder{run: r}
+		return c.Values(finder.load)
 	}
 
 	_, args, err := r.bind()
@@ -196,7 +200,8 @@ func (r *Run) bind() (*task.Function, []any, error) {
 		return nil, nil, err
 	}
 
-	args, err := f.Bind(c, (&inputFinder{run: r}).load)
+	finder := &inputFinder{run: r}
+	args, err := f.Bind(c, finder.load)
 	return f, args, err
 }
 
@@ -271,16 +276,16 @@ func (r *Run) callExecute() (value any, err error) {
 }
 
 // finish reports the run's outcome to the state machine.
-func (r *Run) finish(start time.Time, value any, err error) {
-	began := state.UnixSeconds(start)
-	ended := state.UnixSeconds(time.Now())
+func (r *Run) finish(startedAt time.Time, value any, err error) {
+	start := state.UnixSeconds(startedAt)
+	stop := state.UnixSeconds(time.Now())
 	if r.remote != nil {
-		r.remote.Finish(began, ended, value, err)
+		r.remote.Finish(start, stop, value, err)
 		return
 	}
 
-	if d := r.Complete(began, ended, value, err); d != nil {
-		r.executor.settings.Post(d)
+	if done := r.Complete(start, stop, value, err); done != nil {
+		r.executor.settings.Post(done)
 	}
 }
 
@@ -291,7 +296,7 @@ func (r *Run) FinishGoexit() { r.finish(time.Unix(0, r.startedAt.Load()), nil, E
 // post to the state machine, or nil if there is none.
 func (r *Run) Complete(start, stop float64, value any, err error) *state.Done {
 	if r.limit != nil {
-		if r.limit.end() {
+		if overdue := r.limit.end(); overdue {
 			r.endOverdue(value, err)
 			return nil
 		}
@@ -308,6 +313,7 @@ func (r *Run) Complete(start, stop float64, value any, err error) *state.Done {
 	r.setResult(value, err)
 	r.addOutcome(&r.result, err)
 	r.encodeSmallResult()
+
 	r.call.Store(nil)
 	r.ReleaseInputs()
 

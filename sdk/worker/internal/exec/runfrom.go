@@ -15,7 +15,9 @@ func (e *Executor) NewRunOfMessage(msg *wire.ComputeTask, inputs int) *Run {
 func (r *Run) SetAssigned(values map[string]string) { r.assigned = values }
 
 // AddInput adds the value of a dependency. It must be called before the run is submitted.
-func (r *Run) AddInput(key wire.Key, value any) { r.inputs = append(r.inputs, input{key, value}) }
+func (r *Run) AddInput(key wire.Key, value any) {
+	r.inputs = append(r.inputs, input{key: key, value: value})
+}
 
 // RunFrom repeatedly calls next and executes the returned runs in order, until next
 // returns false. It uses a single goroutine, which avoids wakeups for short runs, and
@@ -40,9 +42,11 @@ func (e *Executor) runFrom(runs []*Run, next func() ([]*Run, bool)) {
 	}()
 
 	id, labels := labelGoroutine()
-	for ok := true; ok; {
+	more := true
+	for more {
 		for len(runs) > 0 {
-			current, runs = runs[0], runs[1:]
+			current = runs[0]
+			runs = runs[1:]
 			current.labels = labels
 
 			e.mu.Lock()
@@ -63,7 +67,7 @@ func (e *Executor) runFrom(runs []*Run, next func() ([]*Run, bool)) {
 		// Do not keep values reachable while waiting.
 		current = nil
 		runs = nil
-		runs, ok = next()
+		runs, more = next()
 	}
 
 	returned = true

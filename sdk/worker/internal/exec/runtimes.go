@@ -104,7 +104,10 @@ func (t Runtimes) call(ctx context.Context, r *Run) (any, error) {
 // interprets the run spec itself.
 func (r *Run) CallsFunction() bool {
 	runtime := r.executor.settings.Runtimes.Find(r.msg.Runtime)
-	return runtime != nil && ((runtime.Call != nil && !runtime.CallIsOptional) || runtime.Host != "")
+	if runtime == nil {
+		return false
+	}
+	return runtime.Host != "" || (runtime.Call != nil && !runtime.CallIsOptional)
 }
 
 // callFunction calls a Go function of this process.

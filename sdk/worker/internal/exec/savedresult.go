@@ -46,17 +46,18 @@ func SaveResult(value any) (saved []byte, err error) {
 		report.Pickled = v.Pickled.Raw
 	}
 
-	text, err := json.Marshal(report)
+	reportJSON, err := json.Marshal(report)
 	if err != nil {
 		return nil, err
 	}
 
 	err = sharedmemory.CatchReadError(func() error {
 		o, err := values.Export(v.Data)
-		if err == nil {
-			saved = spill.Pack([]byte(savedLine), wire.Opaque{Raw: text, Frames: append([][]byte{o.Raw}, o.Frames...)})
+		if err != nil {
+			return err
 		}
-		return err
+		saved = spill.Pack([]byte(savedLine), wire.Opaque{Raw: reportJSON, Frames: partsOf(o)})
+		return nil
 	})
 	return saved, err
 }

@@ -15,8 +15,8 @@ func (r *Run) Secede() {
 	if r.callChain != nil || r.seceded.Swap(true) {
 		return
 	}
-	ran := time.Since(time.Unix(0, r.startedAt.Load())).Seconds()
-	r.post(&state.Secede{Key: r.key, Seconds: ran})
+	elapsed := time.Since(time.Unix(0, r.startedAt.Load())).Seconds()
+	r.post(&state.Secede{Key: r.key, Seconds: elapsed})
 	r.executor.addSlot()
 }
 

@@ -19,7 +19,8 @@ func (r *Run) encodeSmallResult() {
 		return
 	}
 
-	if o, err := values.Encode(d.Data); err == nil && len(o.Frames) == 0 && len(o.Raw) <= maxSentResult {
+	o, err := values.Encode(d.Data)
+	if err == nil && len(o.Frames) == 0 && len(o.Raw) <= maxSentResult {
 		d.Encoded = &o
 	}
 }

@@ -122,7 +122,9 @@ func (l *timeLimit) failTask() {
 	}
 	r.addOutcome(done, err)
 	r.executor.settings.Post(done)
-	l.timer = time.AfterFunc(min(max(l.timeout, minKeptSlot), maxKeptSlot), l.giveSlotAway)
+
+	keepSlotFor := min(max(l.timeout, minKeptSlot), maxKeptSlot)
+	l.timer = time.AfterFunc(keepSlotFor, l.giveSlotAway)
 }
 
 // AwaitAfterTimeout keeps a timeout from failing the task before [Run.StopAwaiting]. It is for
@@ -133,12 +135,14 @@ func (r *Run) AwaitAfterTimeout() { r.limit.setAwaited(true) }
 func (r *Run) StopAwaiting() { r.limit.setAwaited(false) }
 
 func (l *timeLimit) setAwaited(awaited bool) {
-	if l != nil {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.awaited = awaited
-		l.awaitedUntil = time.Now()
+	if l == nil {
+		return
 	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.awaited = awaited
+	l.awaitedUntil = time.Now()
 }
 
 // giveSlotAway frees the slot, by killing the function's process if possible.
@@ -196,7 +200,11 @@ func (r *Run) PauseTimeLimit() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if left := time.Until(l.deadline); left > 0 && !l.ended && l.timer.Stop() {
+	left := time.Until(l.deadline)
+	if left <= 0 || l.ended {
+		return
+	}
+	if stopped := l.timer.Stop(); stopped {
 		l.remaining = left
 	}
 }
@@ -233,7 +241,8 @@ func (r *Run) post(event state.Event) {
 
 // GivenBack returns the event to post for a run whose function was not called.
 func (r *Run) GivenBack() state.Event {
-	if r.limit == nil || !r.limit.end() {
+	overdue := r.limit != nil && r.limit.end()
+	if !overdue {
 		return &state.Revoked{Key: r.key}
 	}
 	if r.seceded.Load() {
@@ -276,20 +285,21 @@ func (e *Executor) OverdueFunctions(now time.Time) string {
 	e.mu.Lock()
 	for r := range e.running {
 		if since := r.overdueSince.Load(); since > 0 {
-			overdue = append(overdue, function{r.key, since})
+			overdue = append(overdue, function{key: r.key, since: since})
 		}
 	}
 	e.mu.Unlock()
 
 	slices.SortFunc(overdue, func(a, b function) int { return cmp.Compare(a.since, b.since) })
 
-	var texts []string
+	var descriptions []string
 	for i, f := range overdue {
 		if i == maxListedOverdue {
-			texts = append(texts, fmt.Sprintf("%d more", len(overdue)-i))
+			descriptions = append(descriptions, fmt.Sprintf("%d more", len(overdue)-i))
 			break
 		}
-		texts = append(texts, fmt.Sprintf("%s (for %v)", f.key, now.Sub(time.Unix(0, f.since)).Round(time.Second)))
+		elapsed := now.Sub(time.Unix(0, f.since)).Round(time.Second)
+		descriptions = append(descriptions, fmt.Sprintf("%s (for %v)", f.key, elapsed))
 	}
-	return strings.Join(texts, ", ")
+	return strings.Join(descriptions, ", ")
 }

@@ -93,9 +93,9 @@ func (s *store) shouldCompress(data []byte) bool {
 	saved := 0
 	fastest := time.Duration(math.MaxInt64) // the others may have been preempted
 	for i := range count {
-		at := (len(data) - size) / max(count-1, 1) * i
+		offset := (len(data) - size) / max(count-1, 1) * i
 		start := time.Now()
-		saved += size - len(s2.Encode(buffer, data[at:at+size]))
+		saved += size - len(s2.Encode(buffer, data[offset:offset+size]))
 		fastest = min(fastest, time.Since(start))
 	}
 
@@ -103,7 +103,9 @@ func (s *store) shouldCompress(data []byte) bool {
 		return false
 	}
 
-	return float64(saved/count)*s.speed.secondsPerByte() > compressionPasses*fastest.Seconds() || s.savesSpace()
+	secondsSaved := float64(saved/count) * s.speed.secondsPerByte()
+	secondsSpent := compressionPasses * fastest.Seconds()
+	return secondsSaved > secondsSpent || s.savesSpace()
 }
 
 // speed measures how fast files are written. That is the speed of the page cache until the
@@ -128,8 +130,8 @@ func (s *speed) add(bytes int64, took time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.bytes = s.bytes + bytes
-	s.took = s.took + took
+	s.bytes += bytes
+	s.took += took
 
 	if s.bytes >= speedWindow {
 		s.last = s.took.Seconds() / float64(s.bytes)
@@ -147,8 +149,8 @@ func (s *speed) secondsPerByte() float64 {
 
 // compressBlock returns the compressed block with a length prefix, reusing buffer.
 func compressBlock(buffer, block []byte) []byte {
-	most := lengthSize + s2.MaxEncodedLen(len(block))
-	buffer = slices.Grow(buffer[:0], most)[:most]
+	maxSize := lengthSize + s2.MaxEncodedLen(len(block))
+	buffer = slices.Grow(buffer[:0], maxSize)[:maxSize]
 	size := len(s2.Encode(buffer[lengthSize:], block))
 	binary.LittleEndian.PutUint32(buffer, uint32(size))
 	return buffer[:lengthSize+size]
@@ -173,7 +175,8 @@ func decompressPart(packed []byte, size uint64) ([]byte, error) {
 		return nil, err
 	}
 
-	for rest := part; len(packed) > 0; {
+	rest := part
+	for len(packed) > 0 {
 		if len(packed) < lengthSize {
 			return nil, errors.New("compressed block is missing its length prefix")
 		}
@@ -185,17 +188,17 @@ func decompressPart(packed []byte, size uint64) ([]byte, error) {
 		}
 
 		length, err := s2.DecodedLen(packed[:n])
-		if err == nil && length > len(rest) {
-			err = fmt.Errorf("decompressed block exceeds the remaining %d bytes", size)
-		}
-		if err == nil {
-			_, err = s2.Decode(rest[:length], packed[:n])
-		}
 		if err != nil {
 			return nil, err
 		}
+		if length > len(rest) {
+			return nil, fmt.Errorf("decompressed block exceeds the remaining %d bytes", size)
+		}
+		if _, err := s2.Decode(rest[:length], packed[:n]); err != nil {
+			return nil, err
+		}
 
-		size = size - uint64(length)
+		size -= uint64(length)
 		rest = rest[length:]
 		packed = packed[n:]
 	}

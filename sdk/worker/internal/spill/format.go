@@ -57,20 +57,20 @@ func (p part) head() ([]byte, error) {
 // eachBlock calls f with consecutive blocks, which are small enough to stay in the CPU
 // cache between checksum and write.
 func (p part) eachBlock(f func(block []byte) error) error {
-	for at := 0; at < p.size; at += blockSize {
-		n := min(p.size-at, blockSize)
+	for offset := 0; offset < p.size; offset += blockSize {
+		n := min(p.size-offset, blockSize)
 		if p.stream == nil {
-			if err := f(p.data[at : at+n]); err != nil {
+			if err := f(p.data[offset : offset+n]); err != nil {
 				return err
 			}
 			continue
 		}
 
 		block, err := p.stream.Peek(n)
-		if err == nil {
-			err = f(block)
-		}
 		if err != nil {
+			return err
+		}
+		if err := f(block); err != nil {
 			return err
 		}
 		_, _ = p.stream.Discard(n) // cannot fail after Peek
@@ -100,8 +100,13 @@ func (w *fileWriter) write(parts []part, mayCompress bool) (err error) {
 	if slices.ContainsFunc(parts, func(p part) bool { return p.size >= minMeasured }) {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
-		before := waitedForCPU() // a busy machine must not look like a slow disk
-		defer func() { w.writing = max(0, w.writing-(waitedForCPU()-before)) }()
+
+		// Subtract the time spent waiting for a CPU, so that a busy machine does not look like a slow disk.
+		before := waitedForCPU()
+		defer func() {
+			waited := waitedForCPU() - before
+			w.writing = max(0, w.writing-waited)
+		}()
 	}
 
 	header := make([]byte, fixedSize+len(parts)*entrySize)
@@ -109,7 +114,8 @@ func (w *fileWriter) write(parts []part, mayCompress bool) (err error) {
 		return err
 	}
 
-	if w.file, err = os.OpenFile(w.path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, readOnly); err != nil {
+	w.file, err = os.OpenFile(w.path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, readOnly)
+	if err != nil {
 		return err
 	}
 	if _, err := w.file.Seek(int64(len(header)), io.SeekStart); err != nil {
@@ -134,19 +140,23 @@ func (w *fileWriter) write(parts []part, mayCompress bool) (err error) {
 
 // writeHeader completes a header that has its entries, and writes it.
 func (w *fileWriter) writeHeader(header []byte) error {
+	entries := header[fixedSize:]
+	sum := crc32.Update(w.sum, checksumTable(), entries)
+
 	copy(header, magic)
-	binary.LittleEndian.PutUint32(header[8:], uint32((len(header)-fixedSize)/entrySize))
-	binary.LittleEndian.PutUint32(header[12:], crc32.Update(w.sum, checksumTable(), header[fixedSize:]))
+	binary.LittleEndian.PutUint32(header[8:], uint32(len(entries)/entrySize))
+	binary.LittleEndian.PutUint32(header[12:], sum)
+
 	_, err := w.file.WriteAt(header, 0)
 	return err
 }
 
 func (w *fileWriter) reserve(n int) error {
-	err := w.store.reserve(w.size, int64(n))
-	if err == nil {
-		w.size += int64(n)
+	if err := w.store.reserve(w.size, int64(n)); err != nil {
+		return err
 	}
-	return err
+	w.size += int64(n)
+	return nil
 }
 
 // writePart writes a part and fills in its header entry.
@@ -156,10 +166,12 @@ func (w *fileWriter) writePart(entry []byte, p part, compressed bool) (err error
 	if compressed {
 		codec = codecS2
 		size, err = w.writeCompressed(p)
-	} else if err = w.reserve(paddedSize(size)); err == nil {
+	} else {
+		if err := w.reserve(paddedSize(size)); err != nil {
+			return err
+		}
 		err = p.eachBlock(w.append)
 	}
-
 	if err != nil {
 		return err
 	}
@@ -178,6 +190,7 @@ func (w *fileWriter) writeCompressed(p part) (size int, err error) {
 		start := time.Now()
 		buffer = compressBlock(buffer, block)
 		took += time.Since(start)
+
 		size += len(buffer)
 		if err := w.reserve(len(buffer)); err != nil {
 			return err
@@ -190,7 +203,9 @@ func (w *fileWriter) writeCompressed(p part) (size int, err error) {
 	if err != nil {
 		return 0, err
 	}
-	return size, w.reserve(paddedSize(size) - size)
+
+	err = w.reserve(paddedSize(size) - size)
+	return size, err
 }
 
 func (w *fileWriter) append(b []byte) error {
@@ -213,11 +228,12 @@ func readFile(path string, size int64) ([]byte, error) {
 	}
 
 	content := make([]byte, size)
-	_, err = io.ReadFull(f, content)
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = checkContent(content)
+	_, readErr := io.ReadFull(f, content)
+	closeErr := f.Close()
+	if err := errors.Join(readErr, closeErr); err != nil {
+		return content, err
 	}
-	return content, err
+	return content, checkContent(content)
 }
 
 // checkContent verifies the header and checksum of a spill file's contents.
@@ -238,15 +254,18 @@ func checkFile(r io.Reader, size int64) error {
 	}
 
 	entries := make([]byte, n*entrySize)
-	sum := crc32.New(checksumTable())
-	_, err := io.ReadFull(r, entries)
-	if err == nil {
-		_, err = io.Copy(sum, r)
-	}
-	if err != nil {
+	if _, err := io.ReadFull(r, entries); err != nil {
 		return err
 	}
-	if crc32.Update(sum.Sum32(), checksumTable(), entries) != binary.LittleEndian.Uint32(start[12:]) {
+
+	// The checksum covers the parts first, and then the entries.
+	sum := crc32.New(checksumTable())
+	if _, err := io.Copy(sum, r); err != nil {
+		return err
+	}
+	got := crc32.Update(sum.Sum32(), checksumTable(), entries)
+	want := binary.LittleEndian.Uint32(start[12:])
+	if got != want {
 		return errors.New("checksum mismatch: file was modified or corrupted")
 	}
 	return nil
@@ -263,12 +282,13 @@ func (s *store) unpack(content []byte) (data wire.Opaque, err error) {
 	rest := content[fixedSize+int(n)*entrySize:]
 	parts := make([][]byte, n)
 	for i := range parts {
-		if parts[i], rest, err = s.unpackPart(entries[i*entrySize:], rest); err != nil {
+		parts[i], rest, err = s.unpackPart(entries[i*entrySize:], rest)
+		if err != nil {
 			return data, fmt.Errorf("part %d: %w", i, err)
 		}
 	}
-	data.Raw = parts[0]
 
+	data.Raw = parts[0]
 	if n > 1 {
 		data.Frames = parts[1:]
 	}

@@ -2,7 +2,6 @@ package spill
 
 import (
 	"bufio"
-	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -25,7 +24,12 @@ import (
 // writeHosted writes v. The error wraps [errors.ErrUnsupported] if v must be fetched instead.
 func (s *store) writeHosted(v values.FileWriter) (*file, error) {
 	mayCompress := s.mayCompress()
-	if s.maxBytes == 0 && (!mayCompress || (s.unsampled.Add(-1) >= 0 && !s.savesSpace())) {
+	direct := s.maxBytes == 0
+	if direct && mayCompress {
+		skipsSample := s.unsampled.Add(-1) >= 0
+		direct = skipsSample && !s.savesSpace()
+	}
+	if direct {
 		return s.create(func(w *fileWriter) error { return w.writeDirectly(v) })
 	}
 
@@ -45,17 +49,19 @@ const skippedSamples = 8
 
 func (w *fileWriter) writeDirectly(v values.FileWriter) error {
 	path, err := filepath.Abs(w.path) // tasks may change their working directory
-	if err == nil {
-		err = w.reserve(0) // creates the directory
-	}
 	if err != nil {
 		return err
 	}
-
-	if w.file, err = os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600); err != nil {
+	if err := w.reserve(0); err != nil { // creates the directory
 		return err
 	}
-	if w.writing, err = v.WriteFile(path); err != nil {
+
+	w.file, err = os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_RDWR, 0o600)
+	if err != nil {
+		return err
+	}
+	w.writing, err = v.WriteFile(path)
+	if err != nil {
 		return err
 	}
 
@@ -75,15 +81,17 @@ func (w *fileWriter) writeDirectly(v values.FileWriter) error {
 
 	sum := crc32.New(checksumTable())
 	n, err := io.CopyBuffer(sum, struct{ io.Reader }{w.file}, buffer[:]) // File.WriteTo would ignore the buffer
-	if err == nil && n != int64(size) {
-		err = fmt.Errorf("program wrote %d bytes to %s, expected %d", n, path, size)
-	}
 	if err != nil {
 		return err
 	}
+	if n != int64(size) {
+		return fmt.Errorf("program wrote %d bytes to %s, expected %d", n, path, size)
+	}
 	w.sum = sum.Sum32()
 
-	if err := errors.Join(w.writeHeader(header), w.reserve(len(header)+size)); err != nil {
+	headerErr := w.writeHeader(header)
+	reserveErr := w.reserve(len(header) + size)
+	if err := errors.Join(headerErr, reserveErr); err != nil {
 		return err
 	}
 	if err := w.file.Chmod(readOnly); err != nil { // some file systems allow a mode only on creation
@@ -102,13 +110,16 @@ var (
 )
 
 func (w *fileWriter) writeThroughPipe(v values.FileWriter, mayCompress bool) error {
-	from, to, err := os.Pipe()
+	readEnd, writeEnd, err := os.Pipe()
 	if err != nil {
 		return err
 	}
-	defer func() { _, _ = from.Close(), to.Close() }() // no data can be lost
+	defer func() { // no data can be lost
+		_ = readEnd.Close()
+		_ = writeEnd.Close()
+	}()
 
-	path, err := pathOfPipe(to)
+	path, err := pathOfPipe(writeEnd)
 	if err != nil {
 		return err
 	}
@@ -116,17 +127,18 @@ func (w *fileWriter) writeThroughPipe(v values.FileWriter, mayCompress bool) err
 	var hostErr error
 	var host sync.WaitGroup
 	host.Go(func() {
-		// Close instead of waiting for the end of the pipe, which a forked process may have open.
-		if _, hostErr = v.WriteFile(path); hostErr != nil {
-			_ = from.Close()
+		_, hostErr = v.WriteFile(path)
+		if hostErr != nil {
+			// Do not wait for EOF, because a forked process may keep the pipe open.
+			_ = readEnd.Close()
 		}
-		_ = to.Close()
+		_ = writeEnd.Close()
 	})
 
 	stream := pipeReaders.Get().(*bufio.Reader)
 	defer pipeReaders.Put(stream)
 
-	counted := &io.LimitedReader{R: from, N: math.MaxInt64} // N tells how much has been read
+	counted := &io.LimitedReader{R: readEnd, N: math.MaxInt64} // N tells how much has been read
 	stream.Reset(counted)
 
 	header, parts, err := readHeader(stream)
@@ -134,18 +146,22 @@ func (w *fileWriter) writeThroughPipe(v values.FileWriter, mayCompress bool) err
 		size := len(header)
 		for i := range parts {
 			parts[i].stream = stream
-			size = size + paddedSize(parts[i].size)
+			size += paddedSize(parts[i].size)
 		}
 
 		err = w.write(parts, mayCompress)
 
 		// After a failure, read the rest so that the program host neither blocks nor gets SIGPIPE.
-		_, _ = io.CopyN(io.Discard, from, int64(size)-(math.MaxInt64-counted.N))
+		consumed := math.MaxInt64 - counted.N
+		_, _ = io.CopyN(io.Discard, readEnd, int64(size)-consumed)
 	}
 
-	_ = from.Close()
+	_ = readEnd.Close()
 	host.Wait()
-	return cmp.Or(hostErr, err)
+	if hostErr != nil {
+		return hostErr
+	}
+	return err
 }
 
 // readHeader reads the header that a program host has written, and returns it with the
@@ -168,7 +184,8 @@ func readHeader(r io.Reader) (header []byte, parts []part, err error) {
 
 	parts = make([]part, n)
 	for i := range parts {
-		parts[i].size = int(binary.LittleEndian.Uint64(header[fixedSize+i*entrySize+8:]) & math.MaxInt)
+		entry := header[fixedSize+i*entrySize:]
+		parts[i].size = int(binary.LittleEndian.Uint64(entry[8:]) & math.MaxInt)
 	}
 	return header, parts, nil
 }

@@ -18,31 +18,34 @@ import (
 // mapped memory-maps the file. This avoids copying large values, lets other processes
 // share the pages, and allows the kernel to evict them under memory pressure.
 func (f *file) mapped() ([]byte, error) {
-	number, err := unix.Open(f.path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	fd, err := unix.Open(f.path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return nil, err
 	}
-	_ = fsutil.TryLockFD(number, fsutil.Shared) // see hasReaders; not all file systems support locks
+	_ = fsutil.TryLockFD(fd, fsutil.Shared) // see hasReaders; not all file systems support locks
 
-	unchanged := isCached(number, f.size)
-	content, err := sharedmemory.Map(number)
-	if err == nil && int64(len(content)) != f.size {
-		err = fmt.Errorf("file size is %d bytes, expected %d", len(content), f.size)
-	}
-	if err == nil && !unchanged {
-		err = checkContent(content)
-	}
+	unchanged := isCached(fd, f.size)
+	content, err := sharedmemory.Map(fd)
 	if err != nil {
 		return nil, err
+	}
+	if int64(len(content)) != f.size {
+		return nil, fmt.Errorf("file size is %d bytes, expected %d", len(content), f.size)
+	}
+
+	if !unchanged {
+		if err := checkContent(content); err != nil {
+			return nil, err
+		}
 	}
 	return content, nil
 }
 
 // isCached reports whether all pages of a file written by this process are still in the
 // page cache. If so, they were never read from disk and need no verification.
-func isCached(file int, size int64) bool {
+func isCached(fd int, size int64) bool {
 	var stat unix.Cachestat_t
-	if unix.Cachestat(uint(file), &unix.CachestatRange{Len: uint64(size)}, &stat, 0) != nil {
+	if err := unix.Cachestat(uint(fd), &unix.CachestatRange{Len: uint64(size)}, &stat, 0); err != nil {
 		return false // cachestat requires Linux 6.5
 	}
 	return int64(stat.Cache)*int64(os.Getpagesize()) >= size
@@ -57,9 +60,13 @@ func hasReaders(file *os.File) bool {
 // isScarce reports whether the file system of dir is in memory, or has less than free
 // bytes available.
 func isScarce(dir string, free int64) bool {
-	var system unix.Statfs_t
-	return unix.Statfs(dir, &system) == nil &&
-		(system.Type == unix.TMPFS_MAGIC || system.Type == unix.RAMFS_MAGIC || int64(system.Bavail)*system.Bsize < free)
+	var stat unix.Statfs_t
+	if err := unix.Statfs(dir, &stat); err != nil {
+		return false
+	}
+
+	inMemory := stat.Type == unix.TMPFS_MAGIC || stat.Type == unix.RAMFS_MAGIC
+	return inMemory || int64(stat.Bavail)*stat.Bsize < free
 }
 
 // pipeSize is the capacity of a pipe in bytes. The default of 64 KiB needs many more
@@ -78,9 +85,9 @@ func pathOfPipe(pipe *os.File) (path string, err error) {
 		return "", err
 	}
 
-	err = raw.Control(func(number uintptr) {
-		_, _ = unix.FcntlInt(number, unix.F_SETPIPE_SZ, pipeSize) // a small pipe works too
-		path = fmt.Sprintf("/proc/%s/fd/%d", self, number)
+	err = raw.Control(func(fd uintptr) {
+		_, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, pipeSize) // a small pipe works too
+		path = fmt.Sprintf("/proc/%s/fd/%d", self, fd)
 	})
 	return path, err
 }

@@ -43,7 +43,12 @@ func (m *meter) stats() []ActivityStats {
 	all := make([]ActivityStats, numActivities)
 	for a := range all {
 		s := &m.sums[a]
-		all[a] = ActivityStats{activityNames[a], s.count.Load(), s.bytes.Load(), time.Duration(s.nanoseconds.Load())}
+		all[a] = ActivityStats{
+			Activity: activityNames[a],
+			Count:    s.count.Load(),
+			Bytes:    s.bytes.Load(),
+			Duration: time.Duration(s.nanoseconds.Load()),
+		}
 	}
 	return all
 }

@@ -19,17 +19,20 @@ func Pack(b []byte, data wire.Opaque) []byte {
 		for _, field := range []int{codecNone, len(p), len(p)} {
 			entries = binary.LittleEndian.AppendUint64(entries, uint64(field))
 		}
-		sum = crc32.Update(crc32.Update(sum, checksumTable(), p), checksumTable(), paddingOf(p))
+		sum = crc32.Update(sum, checksumTable(), p)
+		sum = crc32.Update(sum, checksumTable(), paddingOf(p))
 		size += entrySize + paddedSize(len(p))
 	}
 
-	b = append(slices.Grow(b, size), magic...)
+	b = slices.Grow(b, size)
+	b = append(b, magic...)
 	b = binary.LittleEndian.AppendUint32(b, uint32(len(parts)))
 	b = binary.LittleEndian.AppendUint32(b, crc32.Update(sum, checksumTable(), entries))
 	b = append(b, entries...)
 
 	for _, p := range parts {
-		b = append(append(b, p...), paddingOf(p)...)
+		b = append(b, p...)
+		b = append(b, paddingOf(p)...)
 	}
 	return b
 }

@@ -128,7 +128,11 @@ func (s *Spiller) Run(ctx context.Context) {
 			return
 		case <-s.wake:
 		}
-		for ctx.Err() == nil && s.runNext() {
+
+		for ctx.Err() == nil {
+			if didWork := s.runNext(); !didWork {
+				break
+			}
 		}
 	}
 }
@@ -169,7 +173,7 @@ func (s *Spiller) spill(order *state.Spill) {
 	}
 
 	v, err := s.write(order.Data, order.Type, order.Nbytes)
-	_, impossible := errors.AsType[*task.CodecError](err)
+	_, permanent := errors.AsType[*task.CodecError](err)
 	switch {
 	case err != nil && hosted != nil && hosted.Lost() != nil:
 		s.settings.Post([]state.Lost{{Key: order.Key, From: order.Data}})
@@ -177,12 +181,13 @@ func (s *Spiller) spill(order *state.Spill) {
 	case err == nil:
 		s.problem.Store(nil)
 		s.settings.Post(&state.Spilled{Spill: *order, Data: v, DiskBytes: v.file.size})
-	case impossible:
+	case permanent:
 		s.logOnce(order, err)
 		s.settings.Post(&state.SpillFailed{Spill: *order, Permanent: true})
 	default:
+		// Log only the first failure, since retries continue for as long as the disk is full.
 		text := err.Error()
-		if s.problem.Swap(&text) == nil { // retries continue for as long as the disk is full
+		if previous := s.problem.Swap(&text); previous == nil {
 			s.settings.Logger.Error("failed to spill value; keeping it in memory and retrying later",
 				"key", order.Key.Short(), "bytes", order.Nbytes, "error", err)
 		}
@@ -210,7 +215,8 @@ func (s *Spiller) write(v any, typ string, nbytes int64) (*Value, error) {
 	var data wire.Opaque
 	var err error
 	if hosted, ok := v.(values.FileWriter); ok && nbytes >= wire.MinShared {
-		if spilled.file, err = s.store.writeHosted(hosted); !errors.Is(err, errors.ErrUnsupported) {
+		spilled.file, err = s.store.writeHosted(hosted)
+		if !errors.Is(err, errors.ErrUnsupported) {
 			return spilled, err
 		}
 	}
@@ -220,7 +226,8 @@ func (s *Spiller) write(v any, typ string, nbytes int64) (*Value, error) {
 		data, err = v.Encode()
 	case values.Hosted:
 		var giveBack func()
-		if data, giveBack, err = borrow(v); err == nil {
+		data, giveBack, err = borrow(v)
+		if err == nil {
 			defer giveBack()
 		} else if v.Lost() == nil {
 			err = &task.CodecError{Type: typ, Why: err.Error()}
@@ -235,7 +242,6 @@ func (s *Spiller) write(v any, typ string, nbytes int64) (*Value, error) {
 		spilled.typ = task.RoundTripType(v)
 		data, err = s.encode(v, spilled.typ, typ)
 	}
-
 	if err != nil {
 		return nil, err
 	}
@@ -289,7 +295,7 @@ func (s *Spiller) SpillLarge(d *state.Done) error {
 		return nil
 	}
 
-	if _, impossible := errors.AsType[*task.CodecError](err); !impossible {
+	if _, permanent := errors.AsType[*task.CodecError](err); !permanent {
 		s.settings.Logger.Error("failed to spill large result; keeping it in memory",
 			"key", d.Key.Short(), "bytes", d.Nbytes, "error", err)
 		return nil
@@ -297,7 +303,8 @@ func (s *Spiller) SpillLarge(d *state.Done) error {
 
 	if _, err := values.Encode(d.Data); err != nil {
 		return fmt.Errorf("worker: result of %d bytes exceeds the in-memory limit of %d bytes "+
-			"(distributed.worker.memory.target) and cannot be spilled: %w; raise the memory limit or split the result", d.Nbytes, limit, err)
+			"(distributed.worker.memory.target) and cannot be spilled: %w; raise the memory limit or split the result",
+			d.Nbytes, limit, err)
 	}
 	return nil
 }

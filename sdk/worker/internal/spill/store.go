@@ -73,7 +73,9 @@ func (s *store) write(data wire.Opaque) (*file, error) {
 // create returns the new file that fill writes. It leaves nothing behind if that fails.
 func (s *store) create(fill func(w *fileWriter) error) (*file, error) {
 	start := time.Now()
-	w := &fileWriter{store: s, path: filepath.Join(s.dir, strconv.FormatInt(s.lastFile.Add(1), 10))}
+	name := strconv.FormatInt(s.lastFile.Add(1), 10)
+	w := &fileWriter{store: s, path: filepath.Join(s.dir, name)}
+
 	err := sharedmemory.CatchReadError(func() error { return fill(w) })
 	if w.file != nil {
 		err = errors.Join(err, w.file.Close())
@@ -126,7 +128,7 @@ func (s *store) free(size int64) {
 func (s *store) freeWhenUnmapped(removed *os.File, size int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.removed = append(s.removed, removedFile{removed, size})
+	s.removed = append(s.removed, removedFile{file: removed, size: size})
 	s.freeUnmapped()
 }
 

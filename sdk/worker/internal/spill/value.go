@@ -79,7 +79,8 @@ func (v *Value) Drop() {
 }
 
 func (v *Value) removeFile() {
-	if err := v.file.remove(); err != nil && !errors.Is(err, os.ErrNotExist) { // the janitor may have been first
+	// The janitor may have removed the file already.
+	if err := v.file.remove(); err != nil && !errors.Is(err, os.ErrNotExist) {
 		v.spiller.settings.Logger.Warn("failed to remove spill file", "error", err)
 	}
 }
@@ -90,7 +91,10 @@ func (v *Value) Check() error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(checkFile(f, v.file.size), f.Close())
+
+	checkErr := checkFile(f, v.file.size)
+	closeErr := f.Close()
+	return errors.Join(checkErr, closeErr)
 }
 
 // Lend implements [values.Lender].
@@ -143,11 +147,12 @@ func (v *Value) decode(data wire.Opaque) (any, error) {
 	start := time.Now()
 	var decoded any
 	var err error
-	if unreadable := sharedmemory.CatchReadError(func() error {
+	readErr := sharedmemory.CatchReadError(func() error {
 		decoded, err = task.DecodeValue(data, v.typ)
 		return nil
-	}); unreadable != nil {
-		return nil, unreadable
+	})
+	if readErr != nil {
+		return nil, readErr
 	}
 
 	v.spiller.store.meter.add(deserialize, v.file.size, time.Since(start))
