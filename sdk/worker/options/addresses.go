@@ -8,7 +8,7 @@ import (
 // WithReadAddresses returns a copy of o with its addresses normalized for use by comm
 // protocols. See [comm.ReadAddress].
 func (o StartOptions) WithReadAddresses() (StartOptions, error) {
-	for _, a := range []struct {
+	addresses := []struct {
 		option  field.Name
 		address *string
 		read    func(string) (string, error)
@@ -18,9 +18,12 @@ func (o StartOptions) WithReadAddresses() (StartOptions, error) {
 		{"ContactAddress", &o.ContactAddress, comm.ReadAddress},
 		{"NannyListen", &o.NannyListen, comm.ReadAddress},
 		{"DashboardAddress", &o.DashboardAddress, ReadDashboardAddress},
-	} {
+	}
+
+	for _, a := range addresses {
 		var err error
-		if *a.address, err = a.read(*a.address); err != nil {
+		*a.address, err = a.read(*a.address)
+		if err != nil {
 			return o, field.Errorf("worker: %s: %w", a.option, err)
 		}
 	}

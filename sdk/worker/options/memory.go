@@ -59,15 +59,17 @@ func DefaultMemory() Memory {
 
 // Check returns an error that lists every invalid field.
 func (m Memory) Check() error {
-	var errs []error
-	for name, f := range map[string]float64{
+	fractions := map[string]float64{
 		"Target":    m.Target,
 		"Spill":     m.Spill,
 		"Pause":     m.Pause,
 		"Terminate": m.Terminate,
 		"Transfer":  m.Transfer,
-	} {
-		if !(f >= 0 && f <= 1) {
+	}
+
+	var errs []error
+	for name, f := range fractions {
+		if !(f >= 0 && f <= 1) { // also rejects NaN
 			errs = append(errs, field.Errorf("%s is %v; must be a fraction of the memory limit up to 1, or 0 to disable",
 				field.Name("Memory."+name), f))
 		}

@@ -42,6 +42,7 @@ type StartOptions struct {
 	// Environment holds the environment variables that tasks get in addition to those of
 	// the worker's process. A plugin's own environment is minimal.
 	Environment map[string]string `json:",omitempty"`
+
 	Options
 }
 

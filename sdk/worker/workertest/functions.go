@@ -78,19 +78,18 @@ func (h *programHost) call(sent *programhost.Run) programhost.Result {
 		},
 	})
 
-	run = executor.NewRunOfMessage(&wire.ComputeTask{
+	msg := &wire.ComputeTask{
 		Key:         sent.Key,
 		RunSpec:     sent.Call,
 		Runtime:     exec.RuntimeGo,
 		Timeout:     sent.Timeout,
 		Priority:    sent.Priority,
 		Annotations: sent.Annotations,
-	}, len(sent.Inputs))
-
+	}
+	run = executor.NewRunOfMessage(msg, len(sent.Inputs))
 	for _, in := range sent.Inputs {
 		run.AddInput(in.Key, values.NewEncoded(in.Value))
 	}
-
 	run.SetAssigned(sent.Assigned)
 
 	h.mu.Lock()
@@ -110,6 +109,7 @@ func (h *programHost) call(sent *programhost.Run) programhost.Result {
 	h.mu.Lock()
 	delete(h.running, sent.ID)
 	h.mu.Unlock()
+
 	return resultOf(sent.ID, d)
 }
 
@@ -162,7 +162,7 @@ func (h *programHost) IsStarting() bool { return false }
 // Stored implements calls.Connection.
 func (h *programHost) Stored(r *programhost.Result) any {
 	v, err := valueOf(r.Value.Ref)
-	return &hostedValue{v, err}
+	return &hostedValue{value: v, err: err}
 }
 
 // Return implements calls.Connection.

@@ -39,8 +39,9 @@ var _ hook.Worker = (*host)(nil)
 func newHost(threads int, to io.Writer) (*host, error) {
 	h := &host{threads: threads, output: &output{to: to}}
 	h.logger = logs.NewOutput(hclog.LoggerOptions{Output: h.output, Level: hclog.Debug, DisableTime: true})
-	h.pool = wire.NewPool(func(context.Context, string) (net.Conn, error) { return nil, errNoCluster },
-		wire.Settings{}, 0)
+
+	dial := func(context.Context, string) (net.Conn, error) { return nil, errNoCluster }
+	h.pool = wire.NewPool(dial, wire.Settings{}, 0)
 
 	var err error
 	if h.transports, err = comm.NewSet(); err != nil {
@@ -51,7 +52,8 @@ func newHost(threads int, to io.Writer) (*host, error) {
 	return h, err
 }
 
-var errNoCluster = errors.New("workertest: no cluster available; test this against a cluster, for example with gdask.ClientOptions.Cluster")
+var errNoCluster = errors.New("workertest: no cluster available; " +
+	"test this against a cluster, for example with gdask.ClientOptions.Cluster")
 
 func (h *host) close() error {
 	h.goroutines.Wait()
@@ -68,6 +70,7 @@ func (h *host) Keys() []wire.Key       { return nil }
 func (h *host) Logger() hclog.Logger   { return h.logger }
 func (h *host) Transports() *comm.Set  { return h.transports }
 func (h *host) Actors() *actor.Caller  { return &actor.Caller{Pool: h.pool, Scheduler: address} }
+
 func (h *host) Go(f func()) bool {
 	h.goroutines.Go(f)
 	return true

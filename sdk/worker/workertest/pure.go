@@ -16,7 +16,8 @@ import (
 // impure. An invalid task is returned unchanged, for [Worker.Run] to report.
 func Pure(t Task) Task {
 	if t.Runtime != "" && t.Runtime != exec.RuntimeGo {
-		if s := (&startedTask{msg: &wire.ComputeTask{}}); s.setSpec(t.Spec) == nil {
+		s := &startedTask{msg: &wire.ComputeTask{}}
+		if err := s.setSpec(t.Spec); err == nil {
 			t.Key = exec.PureSpecKey(t.Runtime, s.msg.RunSpec).String()
 		}
 		return t

@@ -41,38 +41,38 @@ type startedTask struct {
 }
 
 // add prepares a task without running it.
-func (w *Worker) add(ctx context.Context, o Task) (*startedTask, error) {
+func (w *Worker) add(ctx context.Context, submitted Task) (*startedTask, error) {
 	t := &startedTask{ctx: ctx, functions: task.NewRegistry(), outcome: make(chan Outcome, 1)}
-	t.msg = &wire.ComputeTask{Timeout: o.Timeout.Seconds()}
-	if err := t.setWork(o, w.instance.Runtimes); err != nil {
+	t.msg = &wire.ComputeTask{Timeout: submitted.Timeout.Seconds()}
+	if err := t.setWork(submitted, w.instance.Runtimes); err != nil {
 		return nil, err
 	}
 
-	if len(o.Annotations) > 0 {
+	if len(submitted.Annotations) > 0 {
 		var err error
-		if t.msg.Annotations, err = task.EncodeValue(o.Annotations); err != nil {
+		if t.msg.Annotations, err = task.EncodeValue(submitted.Annotations); err != nil {
 			return nil, fmt.Errorf("invalid annotations: %w", err)
 		}
 	}
 
-	if o.CalledLater && t.msg.Program != "" && !w.instance.OneCallPerThread {
+	if submitted.CalledLater && t.msg.Program != "" && !w.instance.OneCallPerThread {
 		t.msg.Program = busyProgram
 	}
 
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	if o.Key == "" {
+	if submitted.Key == "" {
 		w.keys++
-		o.Key = fmt.Sprint("task-", w.keys)
+		submitted.Key = fmt.Sprint("task-", w.keys)
 	}
 
-	if w.tasks[o.Key] != nil {
-		return nil, fmt.Errorf("a task with key %q is already running; use a unique key for each task", o.Key)
+	if w.tasks[submitted.Key] != nil {
+		return nil, fmt.Errorf("a task with key %q is already running; use a unique key for each task", submitted.Key)
 	}
 
-	w.tasks[o.Key] = t
-	t.msg.Key = wire.StrKey(o.Key)
+	w.tasks[submitted.Key] = t
+	t.msg.Key = wire.StrKey(submitted.Key)
 	t.run = w.newRun(t)
 	return t, nil
 }
@@ -84,7 +84,7 @@ func (w *Worker) newRun(t *startedTask) *exec.Run {
 // ResultOf returns a task argument that simulates a dependency: value is treated as the
 // result of the task with the given key. Execute can read it with [worker.Task.Args] or
 // [worker.Task.Inputs].
-func ResultOf(key string, value any) any { return &result{key, value} }
+func ResultOf(key string, value any) any { return &result{key: key, value: value} }
 
 type result struct {
 	key   string
@@ -100,35 +100,35 @@ func (r *result) TaskKey() wire.Key { return wire.StrKey(r.key) }
 func (r *result) TaskType() reflect.Type { return reflect.TypeOf(r.value) }
 
 // setWork sets the task's runtime and run spec.
-func (t *startedTask) setWork(o Task, runtimes []string) (err error) {
-	if o.Runtime != "" && o.Runtime != exec.RuntimeGo {
-		if !slices.Contains(runtimes, o.Runtime) {
+func (t *startedTask) setWork(submitted Task, runtimes []string) (err error) {
+	if submitted.Runtime != "" && submitted.Runtime != exec.RuntimeGo {
+		if !slices.Contains(runtimes, submitted.Runtime) {
 			return fmt.Errorf("unsupported runtime %q: the class supports %s; see worker.Runtimes",
-				o.Runtime, strings.Join(runtimes, ", "))
+				submitted.Runtime, strings.Join(runtimes, ", "))
 		}
-		t.msg.Runtime = o.Runtime
-		return t.setSpec(o.Spec)
+		t.msg.Runtime = submitted.Runtime
+		return t.setSpec(submitted.Spec)
 	}
 
-	if reflect.ValueOf(o.Function).Kind() != reflect.Func {
-		return fmt.Errorf("task requires a function, got %T", o.Function)
+	if reflect.ValueOf(submitted.Function).Kind() != reflect.Func {
+		return fmt.Errorf("task requires a function, got %T", submitted.Function)
 	}
 
-	if o.Name == "" {
-		o.Name = nameOf(o.Function)
+	if submitted.Name == "" {
+		submitted.Name = nameOf(submitted.Function)
 	}
 
-	f, err := t.functions.Add(o.Name, o.Function)
+	f, err := t.functions.Add(submitted.Name, submitted.Function)
 	if err != nil {
 		return err
 	}
 
-	call, err := f.NewCall(o.Args...)
+	call, err := f.NewCall(submitted.Args...)
 	if err != nil {
 		return err
 	}
 
-	for _, a := range o.Args {
+	for _, a := range submitted.Args {
 		if r, ok := a.(*result); ok {
 			t.inputs = append(t.inputs, &state.Task{Key: r.TaskKey(), Data: &hostedValue{value: r.value}})
 		}
@@ -164,7 +164,8 @@ func (t *startedTask) setSpec(value any) (err error) {
 // nameOf returns a function's name without its package, such as "ToUpper".
 func nameOf(function any) string {
 	name := runtime.FuncForPC(reflect.ValueOf(function).Pointer()).Name()
-	_, name, _ = strings.Cut(name[strings.LastIndex(name, "/")+1:], ".")
+	name = name[strings.LastIndex(name, "/")+1:]
+	_, name, _ = strings.Cut(name, ".")
 	return name
 }
 
@@ -196,9 +197,11 @@ func (w *Worker) cancel(tasks []*startedTask) {
 // end delivers a task's outcome to the caller of Run.
 func (w *Worker) end(t *startedTask, o Outcome) {
 	o.Key = t.msg.Key.String()
+
 	w.mu.Lock()
 	delete(w.tasks, o.Key)
 	w.mu.Unlock()
+
 	t.outcome <- o
 }
 
@@ -228,8 +231,8 @@ func (w *Worker) execute(ctx context.Context, r *exec.Run) (any, error) {
 func (w *Worker) post(event state.Event) {
 	switch e := event.(type) {
 	case []state.Event:
-		for _, one := range e {
-			w.post(one)
+		for _, inner := range e {
+			w.post(inner)
 		}
 	case *state.Done:
 		if t := w.find(e.Key); t != nil {
@@ -259,16 +262,17 @@ func (w *Worker) runAgain(t *startedTask) {
 
 func (w *Worker) outcomeOf(t *startedTask, d *state.Done) (o Outcome) {
 	w.mu.Lock()
-	returned := t.err
+	executeErr := t.err
 	w.mu.Unlock()
 
 	switch {
-	case d.Failure != nil && returned != nil && returned.Error() == d.Failure.Text:
-		o.Err = returned
+	case d.Failure != nil && executeErr != nil && executeErr.Error() == d.Failure.Text:
+		o.Err = executeErr
 	case d.Failure != nil:
-		o.Err = &failure{d.Failure, append(knownerrors.Decode(d.Failure.KnownErrors), returned)}
-	case d.Reschedule && returned != nil:
-		o.Err = returned
+		causes := append(knownerrors.Decode(d.Failure.KnownErrors), executeErr)
+		o.Err = &failure{failure: d.Failure, causes: causes}
+	case d.Reschedule && executeErr != nil:
+		o.Err = executeErr
 	case d.Reschedule:
 		o.Err = task.ErrReschedule
 	default:

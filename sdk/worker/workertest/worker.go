@@ -61,7 +61,8 @@ func Start(ctx context.Context, class *worker.Class, o Options) (*Worker, error)
 	}
 
 	w := &Worker{host: host, tasks: make(map[string]*startedTask)}
-	if w.instance, err = class.Instance(ctx); err != nil {
+	w.instance, err = class.Instance(ctx)
+	if err != nil {
 		return nil, errors.Join(err, host.close())
 	}
 	w.functions = &programHost{worker: w, running: make(map[uint64]*exec.Run)}
@@ -82,7 +83,7 @@ func Start(ctx context.Context, class *worker.Class, o Options) (*Worker, error)
 			return w.functions, nil
 		},
 	})
-	w.executor.SetRemote(&remote{sender, w})
+	w.executor.SetRemote(&remote{Sender: sender, worker: w})
 	return w, nil
 }
 
@@ -101,19 +102,22 @@ func (w *Worker) Metrics(ctx context.Context) ([]worker.Metric, error) {
 		return nil, nil
 	}
 
-	good, wrong := usermetrics.Select(w.instance.Metrics(ctx))
-	metrics := make([]worker.Metric, len(good))
-	for i, m := range good {
+	valid, errs := usermetrics.Select(w.instance.Metrics(ctx))
+	metrics := make([]worker.Metric, len(valid))
+	for i, m := range valid {
 		metrics[i] = worker.Metric(m)
 	}
-	return metrics, errors.Join(wrong...)
+	return metrics, errors.Join(errs...)
 }
 
 // Close cancels any running tasks, waits for them to finish, and calls the executor's
 // Teardown method. It returns the error from Teardown.
 func (w *Worker) Close() error {
 	<-w.executor.Close(context.Canceled)
-	return errors.Join(w.instance.Teardown(), w.host.close())
+
+	teardownErr := w.instance.Teardown()
+	closeErr := w.host.close()
+	return errors.Join(teardownErr, closeErr)
 }
 
 // A Task describes a task for [Worker.Run]. It is either a function call or a
@@ -134,7 +138,8 @@ type Task struct {
 
 	// Timeout is the time after which the contexts of Execute and the function expire.
 	// Zero means no timeout.
-	Timeout     time.Duration
+	Timeout time.Duration
+
 	Annotations map[string]any
 
 	// CalledLater simulates a call that is queued behind slow functions: the first

@@ -84,8 +84,10 @@ func (as *Actors) Create(key wire.Key, object any) (any, error) {
 // Add makes an actor callable once its task has finished. If the actor is no longer
 // needed, Add stops it instead, or leaves that to Close if the worker is shutting down.
 func (as *Actors) Add(a *Actor, needed bool) {
-	if !needed && a.end() {
-		return
+	if !needed {
+		if stopped := a.end(); stopped {
+			return
+		}
 	}
 
 	as.mu.Lock()
@@ -100,7 +102,7 @@ func (as *Actors) Add(a *Actor, needed bool) {
 // Remove stops an actor that is no longer needed by any client. If the worker is shutting
 // down, it leaves that to Close.
 func (as *Actors) Remove(a *Actor) {
-	if !a.end() {
+	if stopped := a.end(); !stopped {
 		return
 	}
 
@@ -150,8 +152,8 @@ func (a *Actor) As(t reflect.Type) (any, error) {
 
 	v, err := task.DecodeValue(a.ref().Opaque(), t)
 	if err != nil {
-		return nil, fmt.Errorf("worker: %s is an actor of type %T; tasks receive a handle to it, which cannot be converted to %s: %w",
-			a.key, a.object, t, err)
+		return nil, fmt.Errorf("worker: %s is an actor of type %T; "+
+			"tasks receive a handle to it, which cannot be converted to %s: %w", a.key, a.object, t, err)
 	}
 	return v, nil
 }
@@ -192,7 +194,8 @@ func (a *Actor) submit(c *call) error {
 // runCalls runs the queued calls in order. If a method calls runtime.Goexit, only that
 // call fails, and a new goroutine takes over the queue.
 func (a *Actor) runCalls() {
-	defer a.actors.settings.Executor.ProfileActor(a.key)()
+	stopProfiling := a.actors.settings.Executor.ProfileActor(a.key)
+	defer stopProfiling()
 
 	var c *call
 	returned := false
@@ -266,10 +269,13 @@ func (a *Actor) end() bool {
 	if a.current != nil {
 		a.current.Cancel(context.Canceled)
 	}
-
-	idle := !a.running
+	running := a.running
 	a.mu.Unlock()
-	return !idle || a.actors.settings.Executor.Go(a.closeObject)
+
+	if running {
+		return true // runCalls closes the object after the current call
+	}
+	return a.actors.settings.Executor.Go(a.closeObject)
 }
 
 // failQueued fails all calls that have not started. The caller must hold a.mu.

@@ -51,7 +51,8 @@ func (as *Actors) parse(op string, request wire.Opaque) (*Actor, *call, error) {
 
 	name, _ := request.Field("function")
 	c := &call{name: name.Text()}
-	if c.chain, err = parseChain(request); err != nil {
+	c.chain, err = parseChain(request)
+	if err != nil {
 		return nil, nil, err
 	}
 	if slices.Contains(c.chain, key) {
@@ -99,8 +100,8 @@ func (a *Actor) callMethod(ctx context.Context, name string, request wire.Opaque
 
 // decodeArgs decodes the request's arguments into the method's parameter types.
 func decodeArgs(method *task.Function, request wire.Opaque) ([]any, error) {
-	if byName, ok := request.Field("kwargs"); ok {
-		if n, _, err := msgp.ReadMapHeaderBytes(byName.Raw); err == nil && n > 0 {
+	if kwargs, ok := request.Field("kwargs"); ok {
+		if n, _, err := msgp.ReadMapHeaderBytes(kwargs.Raw); err == nil && n > 0 {
 			return nil, errors.New("keyword arguments are supported only by Python actors; use positional arguments")
 		}
 	}
@@ -127,7 +128,8 @@ func decodeArgs(method *task.Function, request wire.Opaque) ([]any, error) {
 			return nil, fmt.Errorf("argument %d: %w", i+1, err)
 		}
 
-		v, err := task.DecodeValue(wire.Opaque{Raw: b[:len(b)-len(rest)], Frames: field.Frames}, t)
+		encoded := wire.Opaque{Raw: b[:len(b)-len(rest)], Frames: field.Frames}
+		v, err := task.DecodeValue(encoded, t)
 		if err != nil {
 			return nil, fmt.Errorf("argument %d: %w", i+1, err)
 		}
@@ -168,18 +170,20 @@ func encodeReply(v any, err error) (reply any) {
 		}
 	}()
 
-	var result wire.Opaque
-	if err == nil {
-		result, err = task.EncodeLarge(v)
+	if err != nil {
+		return encodeFailure(err)
 	}
 
+	result, err := task.EncodeLarge(v)
 	if err != nil {
 		return encodeFailure(err)
 	}
 
 	raw := msgp.AppendMapHeader(nil, 2)
-	raw = msgp.AppendString(msgp.AppendString(raw, "status"), "OK")
-	raw = append(msgp.AppendString(raw, "result"), result.Raw...)
+	raw = msgp.AppendString(raw, "status")
+	raw = msgp.AppendString(raw, "OK")
+	raw = msgp.AppendString(raw, "result")
+	raw = append(raw, result.Raw...)
 	return wire.Opaque{Raw: raw, Frames: result.Frames}
 }
 
@@ -191,13 +195,18 @@ func encodeFailure(err error) wire.Opaque {
 	}
 
 	raw := msgp.AppendMapHeader(nil, size)
-	raw = msgp.AppendString(msgp.AppendString(raw, "status"), "error")
-	raw = append(msgp.AppendString(raw, "exception"), f.Exception.Raw...)
-	raw = msgp.AppendString(msgp.AppendString(raw, "exception_text"), f.Text)
-	raw = msgp.AppendString(msgp.AppendString(raw, "traceback_text"), f.TracebackText)
+	raw = msgp.AppendString(raw, "status")
+	raw = msgp.AppendString(raw, "error")
+	raw = msgp.AppendString(raw, "exception")
+	raw = append(raw, f.Exception.Raw...)
+	raw = msgp.AppendString(raw, "exception_text")
+	raw = msgp.AppendString(raw, f.Text)
+	raw = msgp.AppendString(raw, "traceback_text")
+	raw = msgp.AppendString(raw, f.TracebackText)
 
 	if f.KnownErrors != nil {
-		raw = msgp.AppendBytes(msgp.AppendString(raw, wire.KnownErrorsField), f.KnownErrors)
+		raw = msgp.AppendString(raw, wire.KnownErrorsField)
+		raw = msgp.AppendBytes(raw, f.KnownErrors)
 	}
 	return wire.Opaque{Raw: raw, Frames: f.Exception.Frames}
 }

@@ -85,7 +85,7 @@ func (s *Scheduler) request(c *wire.Conn, in wire.Incoming) any {
 		if r, ok := reply.(*wire.RegisterWorkerReply); !ok || r.Status != "OK" {
 			return reply
 		}
-		if c.SendValue(reply) != nil {
+		if err := c.SendValue(reply); err != nil {
 			return context.Canceled
 		}
 
@@ -130,10 +130,10 @@ func (s *Scheduler) request(c *wire.Conn, in wire.Incoming) any {
 		}
 	}
 
-	var answer any
-	s.Configure(func() { answer = s.Answers[in.Msgs[0].Op()] })
-	if answer != nil {
-		return answer
+	var reply any
+	s.Configure(func() { reply = s.Answers[in.Msgs[0].Op()] })
+	if reply != nil {
+		return reply
 	}
 
 	return wire.FailureOf(fmt.Errorf("fake scheduler: unexpected %s", in.Msgs[0].Op()))
@@ -197,7 +197,7 @@ func (ss *Session) Send(ms ...wire.Msg) {
 func (ss *Session) WaitFor(what string, ok func(wire.Msg) bool) {
 	ss.s.t.Helper()
 
-	late := time.After(Timeout)
+	timeout := time.After(Timeout)
 	for {
 		ss.mu.Lock()
 		for i, m := range ss.queue {
@@ -209,17 +209,17 @@ func (ss *Session) WaitFor(what string, ok func(wire.Msg) bool) {
 		}
 
 		seen := OpsOf(ss.queue)
-		ended := ss.closed
-		change := ss.changes.Next()
+		closed := ss.closed
+		changed := ss.changes.Next()
 		ss.mu.Unlock()
 
-		if ended {
+		if closed {
 			ss.s.t.Fatalf("worker stream closed before %s; received %v", what, seen)
 		}
 
 		select {
-		case <-change:
-		case <-late:
+		case <-changed:
+		case <-timeout:
 			ss.s.t.Fatalf("timed out waiting for %s; received %v", what, seen)
 		}
 	}
@@ -229,21 +229,21 @@ func (ss *Session) WaitFor(what string, ok func(wire.Msg) bool) {
 func (ss *Session) WaitClosed() []wire.Msg {
 	ss.s.t.Helper()
 
-	late := time.After(Timeout)
+	timeout := time.After(Timeout)
 	for {
 		ss.mu.Lock()
 		queue := ss.queue
-		ended := ss.closed
-		change := ss.changes.Next()
+		closed := ss.closed
+		changed := ss.changes.Next()
 		ss.mu.Unlock()
 
-		if ended {
+		if closed {
 			return queue
 		}
 
 		select {
-		case <-change:
-		case <-late:
+		case <-changed:
+		case <-timeout:
 			ss.s.t.Fatal("timed out waiting for the worker stream to close")
 		}
 	}

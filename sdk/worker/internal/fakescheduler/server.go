@@ -89,11 +89,11 @@ func (s *Server) serveConn(nc net.Conn) {
 			return
 		case Delayed:
 			<-reply.Until
-			if c.SendValue(reply.Reply) != nil {
+			if err := c.SendValue(reply.Reply); err != nil {
 				return
 			}
 		default:
-			if c.SendValue(reply) != nil {
+			if err := c.SendValue(reply); err != nil {
 				return
 			}
 		}
@@ -120,7 +120,6 @@ func (s *Server) Kill() {
 	for c := range s.conns {
 		_ = c.Close()
 	}
-
 	s.conns = nil
 	s.mu.Unlock()
 

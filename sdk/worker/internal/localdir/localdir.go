@@ -74,8 +74,8 @@ func openFirstAllowed(parents []string, open func(parent string) (*lockeddir.Dir
 		if err == nil {
 			return d, nil
 		}
-		errs = errors.Join(errs, err)
 
+		errs = errors.Join(errs, err)
 		if !errors.Is(err, fs.ErrPermission) {
 			break
 		}

@@ -36,8 +36,9 @@ const (
 type Recorder struct {
 	running func() map[uint64]wire.Key
 
-	mu            sync.Mutex
-	tasks, beside *profile.Samples
+	mu     sync.Mutex
+	tasks  *profile.Samples
+	beside *profile.Samples // the process's other activity while tasks were running
 }
 
 // NewRecorder returns a Recorder for a worker with the given number of threads. The
@@ -64,7 +65,7 @@ func (r *Recorder) Answer(request wire.Opaque) *profile.Tree {
 	defer r.mu.Unlock()
 
 	start, stop := timeOf(field("start")), timeOf(field("stop"))
-	if beside, _ := field("server").(bool); beside {
+	if server, _ := field("server").(bool); server {
 		return r.beside.Tree(start, stop, "")
 	}
 
@@ -155,6 +156,7 @@ func (s *Sampler) Sample(interval time.Duration, recorders []*Recorder) (wait ti
 			}
 		}
 
+		// The estimate rises slowly, because a sample may have been delayed by other goroutines.
 		s.cost = min(time.Since(start), s.cost+s.cost/4+time.Microsecond)
 		wait = max(interval, maxShare*s.cost)
 	}
@@ -198,8 +200,8 @@ func callsOfTask(stack []uintptr) []profile.Call {
 		switch calls[i].Function {
 		case invokeFunction, executeFunction:
 			calls = calls[:i]
-			for n := len(calls); n > 0 && isOfInvoke(calls[n-1].Function); n-- {
-				calls = calls[:n-1]
+			for len(calls) > 0 && isOfInvoke(calls[len(calls)-1].Function) {
+				calls = calls[:len(calls)-1]
 			}
 			return calls
 		}

@@ -66,22 +66,25 @@ func isPlainPickle(b []byte) bool {
 		b = b[1:]
 
 		switch op {
-		case '.':
+		case '.': // STOP
 			return true
-		case 'N', '(', ']', '}', 'a', 'e', 's', 'u', 0x88, 0x89, 0x94:
-		case 'K', 'h', 0x80:
+		case 'N', 0x88, 0x89: // NONE, NEWTRUE, NEWFALSE
+		case ']', 'a', 'e': // EMPTY_LIST, APPEND, APPENDS
+		case '}', 's', 'u': // EMPTY_DICT, SETITEM, SETITEMS
+		case '(', 0x94: // MARK, MEMOIZE
+		case 'K', 'h', 0x80: // BININT1, BINGET, PROTO
 			skip = 1
-		case 'M':
+		case 'M': // BININT2
 			skip = 2
-		case 'J', 'j':
+		case 'J', 'j': // BININT, LONG_BINGET
 			skip = 4
-		case 'G', 0x95:
+		case 'G', 0x95: // BINFLOAT, FRAME
 			skip = 8
-		case 'C', 0x8a, 0x8c:
+		case 'C', 0x8a, 0x8c: // SHORT_BINBYTES, LONG1, SHORT_BINUNICODE
 			lengthSize = 1
-		case 'B', 'X':
+		case 'B', 'X': // BINBYTES, BINUNICODE
 			lengthSize = 4
-		case 0x8d, 0x8e:
+		case 0x8d, 0x8e: // BINUNICODE8, BINBYTES8
 			lengthSize = 8
 		default:
 			return false
@@ -89,7 +92,8 @@ func isPlainPickle(b []byte) bool {
 
 		if lengthSize > 0 {
 			var length [8]byte
-			b = b[copy(length[:lengthSize], b):]
+			n := copy(length[:lengthSize], b)
+			b = b[n:]
 			skip = binary.LittleEndian.Uint64(length[:])
 		}
 		b = b[min(skip, uint64(len(b))):]
@@ -133,27 +137,38 @@ func appendPickle(b, raw []byte, depth int) (out, rest []byte, err error) {
 	case msgp.BoolType:
 		v, rest, err := msgp.ReadBoolBytes(raw)
 		if v {
-			return append(b, 0x88), rest, err
+			return append(b, 0x88), rest, err // NEWTRUE
 		}
-		return append(b, 0x89), rest, err
+		return append(b, 0x89), rest, err // NEWFALSE
 	case msgp.IntType:
 		v, rest, err := msgp.ReadInt64Bytes(raw)
-		return binary.LittleEndian.AppendUint64(append(b, 0x8a, 8), uint64(v)), rest, err
+		b = append(b, 0x8a, 8) // LONG1
+		return binary.LittleEndian.AppendUint64(b, uint64(v)), rest, err
 	case msgp.UintType:
 		v, rest, err := msgp.ReadUint64Bytes(raw)
 		if v <= math.MaxInt64 {
-			return binary.LittleEndian.AppendUint64(append(b, 0x8a, 8), v), rest, err
+			b = append(b, 0x8a, 8) // LONG1
+			return binary.LittleEndian.AppendUint64(b, v), rest, err
 		}
-		return append(binary.LittleEndian.AppendUint64(append(b, 0x8a, 9), v), 0), rest, err
+
+		// LONG1 is signed, so a ninth byte keeps the value positive.
+		b = append(b, 0x8a, 9)
+		b = binary.LittleEndian.AppendUint64(b, v)
+		return append(b, 0), rest, err
 	case msgp.Float32Type, msgp.Float64Type:
 		v, rest, err := msgp.ReadFloat64Bytes(raw)
-		return binary.BigEndian.AppendUint64(append(b, 'G'), math.Float64bits(v)), rest, err
+		b = append(b, 'G') // BINFLOAT
+		return binary.BigEndian.AppendUint64(b, math.Float64bits(v)), rest, err
 	case msgp.StrType:
 		v, rest, err := msgp.ReadStringZC(raw)
-		return append(binary.LittleEndian.AppendUint32(append(b, 'X'), uint32(len(v))), v...), rest, err
+		b = append(b, 'X') // BINUNICODE
+		b = binary.LittleEndian.AppendUint32(b, uint32(len(v)))
+		return append(b, v...), rest, err
 	case msgp.BinType:
 		v, rest, err := msgp.ReadBytesZC(raw)
-		return append(binary.LittleEndian.AppendUint32(append(b, 'B'), uint32(len(v))), v...), rest, err
+		b = append(b, 'B') // BINBYTES
+		b = binary.LittleEndian.AppendUint32(b, uint32(len(v)))
+		return append(b, v...), rest, err
 	case msgp.ArrayType, msgp.MapType:
 		return appendCollection(b, raw, depth)
 	default:
@@ -167,13 +182,13 @@ func appendCollection(b, raw []byte, depth int) (out, rest []byte, err error) {
 	}
 
 	read := msgp.ReadArrayHeaderBytes
-	empty := byte(']')
-	fill := byte('e')
+	empty := byte(']') // EMPTY_LIST
+	fill := byte('e')  // APPENDS
 	perItem := 1
 	if msgp.NextType(raw) == msgp.MapType {
 		read = msgp.ReadMapHeaderBytes
-		empty = '}'
-		fill = 'u'
+		empty = '}' // EMPTY_DICT
+		fill = 'u'  // SETITEMS
 		perItem = 2
 	}
 
@@ -181,7 +196,8 @@ func appendCollection(b, raw []byte, depth int) (out, rest []byte, err error) {
 	b = append(b, empty, '(')
 
 	for i := 0; i < perItem*int(n) && err == nil; i++ {
-		if t := msgp.NextType(raw); perItem == 2 && i%2 == 0 && (t == msgp.ArrayType || t == msgp.MapType) {
+		isKey := perItem == 2 && i%2 == 0
+		if t := msgp.NextType(raw); isKey && (t == msgp.ArrayType || t == msgp.MapType) {
 			return b, raw, errors.New("a list or dict cannot be a dict key")
 		}
 		b, raw, err = appendPickle(b, raw, depth-1)
@@ -192,10 +208,20 @@ func appendCollection(b, raw []byte, depth int) (out, rest []byte, err error) {
 
 // NewPickled returns the stored form of a pickle, as Dask's serializer would write it.
 func NewPickled(pickled []byte) *Encoded {
-	h := msgp.AppendString(msgp.AppendString(msgp.AppendMapHeader(nil, 4), "serializer"), "pickle")
-	h = msgp.AppendInt(msgp.AppendString(h, "num-sub-frames"), 1)
-	h = msgp.AppendArrayHeader(msgp.AppendString(h, "writeable"), 0)
-	h = msgp.AppendNil(msgp.AppendArrayHeader(msgp.AppendString(h, "compression"), 1))
-	placeholder := msgp.AppendInt(msgp.AppendString(msgp.AppendMapHeader(nil, 1), "__Serialized__"), 0)
-	return NewEncoded(wire.Opaque{Raw: placeholder, Frames: [][]byte{h, pickled}})
+	header := msgp.AppendMapHeader(nil, 4)
+	header = msgp.AppendString(header, "serializer")
+	header = msgp.AppendString(header, "pickle")
+	header = msgp.AppendString(header, "num-sub-frames")
+	header = msgp.AppendInt(header, 1)
+	header = msgp.AppendString(header, "writeable")
+	header = msgp.AppendArrayHeader(header, 0)
+	header = msgp.AppendString(header, "compression")
+	header = msgp.AppendArrayHeader(header, 1)
+	header = msgp.AppendNil(header)
+
+	placeholder := msgp.AppendMapHeader(nil, 1)
+	placeholder = msgp.AppendString(placeholder, "__Serialized__")
+	placeholder = msgp.AppendInt(placeholder, 0)
+
+	return NewEncoded(wire.Opaque{Raw: placeholder, Frames: [][]byte{header, pickled}})
 }

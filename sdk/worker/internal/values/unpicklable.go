@@ -63,7 +63,8 @@ func describeSubstitute(frames [][]byte) string {
 		}
 
 		traceback := strings.TrimSpace(string(frames[i+1]))
-		return string(f) + " (" + traceback[strings.LastIndexByte(traceback, '\n')+1:] + ")"
+		lastLine := traceback[strings.LastIndexByte(traceback, '\n')+1:]
+		return string(f) + " (" + lastLine + ")"
 	}
 	return ""
 }

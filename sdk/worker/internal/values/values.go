@@ -89,7 +89,8 @@ func (e *Encoded) EncodeShared() (wire.Opaque, error) {
 	if !e.shared {
 		e.shared = true
 		var ok bool
-		if e.data, ok = e.data.Share(); ok {
+		e.data, ok = e.data.Share()
+		if ok {
 			e.decoded = nil // it may pin the old frames, which are no longer needed
 			e.typ = nil
 		}
@@ -162,10 +163,10 @@ func Export(v any) (o wire.Opaque, err error) {
 		return e.Export()
 	}
 
-	if o, err = Encode(v); err == nil && o.Ref != nil {
+	o, err = Encode(v)
+	if err == nil && o.Ref != nil {
 		o, err = Encode(o.Ref)
 	}
-
 	if err != nil {
 		return o, err
 	}

@@ -54,9 +54,12 @@ func (c *call) Cancel(err error) {
 func (c *call) Kill() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.connection != nil &&
-		c.connection.Kill(fmt.Errorf("task %s was still running long after its timeout of %v s",
-			c.run.Key(), c.run.Message().Timeout))
+
+	if c.connection == nil {
+		return false
+	}
+	cause := fmt.Errorf("task %s was still running long after its timeout of %v s", c.run.Key(), c.run.Message().Timeout)
+	return c.connection.Kill(cause)
 }
 
 // returned records that the program host has finished with the call.
@@ -67,7 +70,7 @@ func (c *call) returned() {
 }
 
 // begin binds the call to a connection. It returns false if the run has already been cancelled.
-func (c *call) begin(on Connection) bool {
+func (c *call) begin(conn Connection) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -75,8 +78,8 @@ func (c *call) begin(on Connection) bool {
 		return false
 	}
 
-	c.connection = on
-	c.id = on.NewID()
+	c.connection = conn
+	c.id = conn.NewID()
 	return true
 }
 
@@ -114,7 +117,6 @@ func (s *Sender) call(runs []*exec.Run) {
 			calls = append(calls, callOf(r))
 		}
 	}
-
 	if len(calls) == 0 {
 		return
 	}
@@ -126,11 +128,11 @@ func (s *Sender) call(runs []*exec.Run) {
 // finish reports outcomes to the state machine. Other calls in the same group may still
 // be running.
 func (s *Sender) finish(outcomes []outcome) {
-	ended := make([]*exec.Run, len(outcomes))
+	finished := make([]*exec.Run, len(outcomes))
 	for i := range outcomes {
-		ended[i] = &outcomes[i].call.run
+		finished[i] = &outcomes[i].call.run
 	}
-	s.executor.Forget(ended...)
+	s.executor.Forget(finished...)
 
 	events := make([]state.Event, 0, len(outcomes))
 	for i := range outcomes {

@@ -94,19 +94,18 @@ func (s *Sender) sendFor(g *executions) {
 	defer timer.Stop()
 
 	for {
-		functions, events, ended := g.next()
+		functions, events, finished := g.next()
 		s.executor.Post(events)
 
 		switch {
 		case len(functions) > 0:
 			s.send(functions[0].run.Context(), functions, g.answer)
 			continue
-		case ended:
+		case finished:
 			return
 		}
 
 		timer.Reset(maxCallDelay)
-
 		select {
 		case <-g.wake:
 		case <-timer.C:
@@ -118,7 +117,7 @@ func (s *Sender) sendFor(g *executions) {
 }
 
 // next returns the work that is ready for the slot.
-func (g *executions) next() (functions []*call, events []state.Event, ended bool) {
+func (g *executions) next() (functions []*call, events []state.Event, finished bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -135,9 +134,11 @@ func (g *executions) next() (functions []*call, events []state.Event, ended bool
 
 // changedLocked wakes the slot if it has work to do.
 func (g *executions) changedLocked() {
-	if !g.hurry && g.open > 0 && (g.preparing > 0 || len(g.waiting) == 0) {
+	readyToSend := g.preparing <= 0 && len(g.waiting) > 0
+	if !g.hurry && g.open > 0 && !readyToSend {
 		return
 	}
+
 	select {
 	case g.wake <- struct{}{}:
 	default: // a wakeup is already pending
@@ -191,7 +192,7 @@ func (g *executions) call(c *call) bool {
 func (g *executions) answer(outcomes []outcome) {
 	for i := range outcomes {
 		o := &outcomes[i]
-		x := outcomes[i].call.execution
+		x := o.call.execution
 		if o.notBegun {
 			o.err = exec.ErrCalledLater
 			x.givenBack = true
@@ -213,12 +214,12 @@ func (g *executions) add(event state.Event) {
 // Invoke implements exec.RemoteCall. It backs Task.Run, and cancels the function when ctx
 // is done.
 func (c *call) Invoke(ctx context.Context) (*exec.Result, error) {
-	x := c.execution
+	execution := c.execution
 
-	x.calling.Lock() // Execute may call the function repeatedly, but not concurrently
-	defer x.calling.Unlock()
+	execution.calling.Lock() // Execute may call the function repeatedly, but not concurrently
+	defer execution.calling.Unlock()
 
-	if x.givenBack { // the task's next run will call the function
+	if execution.givenBack { // the task's next run will call the function
 		return nil, exec.ErrCalledLater
 	}
 
@@ -230,40 +231,45 @@ func (c *call) Invoke(ctx context.Context) (*exec.Result, error) {
 		defer stop()
 	}
 
-	if x.group == nil || !x.group.call(c) {
-		for again := true; again; again = x.outcome.notBegun {
-			c.sender.send(ctx, []*call{c}, func(outcomes []outcome) { x.outcome = outcomes[0] })
+	sentWithGroup := execution.group != nil && execution.group.call(c)
+	if !sentWithGroup {
+		// Send the call by itself, until a program host starts it.
+		for {
+			c.sender.send(ctx, []*call{c}, func(outcomes []outcome) { execution.outcome = outcomes[0] })
+			if !execution.outcome.notBegun {
+				break
+			}
 		}
 	}
 
-	if err := x.outcome.err; err != nil {
+	if err := execution.outcome.err; err != nil {
 		if f, ok := errors.AsType[*functionError](err); ok && f.ended == nil {
 			f.ended = ctx.Err()
 		}
 		return nil, err
 	}
 
-	result := x.outcome.result
-	x.results = append(x.results, &result)
+	result := execution.outcome.result
+	execution.results = append(execution.results, &result)
 	return &result, nil
 }
 
 // Finish implements exec.RemoteCall.
 func (c *call) Finish(start, stop float64, value any, err error) {
-	x := c.execution
+	execution := c.execution
 	c.forgetSeceded()
 
-	if x.givenBack {
+	if execution.givenBack {
 		c.run.ReleaseInputs()
 		return
 	}
 
-	if o := &x.outcome; o.stop > 0 { // exclude the time spent waiting for the rest of the group
+	if o := &execution.outcome; o.stop > 0 { // exclude the time spent waiting for the rest of the group
 		start, stop = seconds(o.start), seconds(o.stop)
 	}
 
 	done := c.run.Complete(start, stop, value, err)
-	for _, result := range x.results {
+	for _, result := range execution.results {
 		if v, ok := result.Data.(values.Hosted); ok && (err != nil || value != any(result)) {
 			v.Release()
 		}
@@ -271,8 +277,8 @@ func (c *call) Finish(start, stop float64, value any, err error) {
 
 	switch {
 	case done == nil:
-	case x.group != nil:
-		x.group.add(done)
+	case execution.group != nil:
+		execution.group.add(done)
 	default:
 		c.sender.executor.Post([]state.Event{done})
 	}

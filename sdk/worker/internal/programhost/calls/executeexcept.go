@@ -11,7 +11,7 @@ import (
 // never sees [exec.ErrCalledLater]. ExecuteExcept must be called before the first run.
 func (s *Sender) ExecuteExcept(program string, execute func(ctx context.Context, r *exec.Run) (any, error)) {
 	s.executor.SetExecute(execute)
-	s.executor.SetRemote(exceptProgram{s, program})
+	s.executor.SetRemote(exceptProgram{Sender: s, program: program})
 }
 
 // exceptProgram is a Sender that skips Execute for one program.

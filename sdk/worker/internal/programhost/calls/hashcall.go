@@ -20,11 +20,9 @@ func (c *call) HashCall(ctx context.Context) (string, error) {
 	c.run.PauseTimeLimit() // the program may have to start
 	connection, err := c.sender.settings.Borrow(ctx, c.run.Message().Program, nil)
 	c.run.ResumeTimeLimit()
-
 	if err != nil {
 		return "", err
 	}
-
 	defer connection.Return()
 
 	hashing, ok := connection.(HashingConnection)

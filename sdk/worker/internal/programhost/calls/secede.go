@@ -32,6 +32,7 @@ func (c *call) secede() {
 	s.mu.Lock()
 	s.seceded[c.id] = c
 	s.mu.Unlock()
+
 	c.run.Secede()
 }
 
@@ -61,21 +62,21 @@ func (s *Sender) Rejoin(ctx context.Context, id uint64) error {
 	defer cancel()
 
 	c.mu.Lock()
-	own := c.secession
-	if own.stopRejoin != nil {
+	secession := c.secession
+	if secession.stopRejoin != nil {
 		c.mu.Unlock()
 		return fmt.Errorf("worker: task %s is already waiting for a slot", c.run.Key())
 	}
 
-	own.stopRejoin = cancel
-	own.gaveUp = false
+	secession.stopRejoin = cancel
+	secession.gaveUp = false
 	c.mu.Unlock()
 
 	err := c.run.Rejoin(ctx)
 
 	c.mu.Lock()
-	own.stopRejoin = nil
-	gaveUp := own.gaveUp
+	secession.stopRejoin = nil
+	gaveUp := secession.gaveUp
 	c.mu.Unlock()
 
 	if gaveUp && err == nil { // the slot was granted too late

@@ -41,7 +41,7 @@ type Connection interface {
 
 	// Kill kills the program host if it runs only one function at a time, and reports
 	// whether it did.
-	Kill(why error) bool
+	Kill(cause error) bool
 
 	// IsStarting reports whether the program host may still be loading its functions.
 	IsStarting() bool

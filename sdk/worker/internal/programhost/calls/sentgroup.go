@@ -68,19 +68,17 @@ func (s *Sender) send(ctx context.Context, calls []*call, report func([]outcome)
 	for _, c := range calls {
 		c.run.ResumeTimeLimit()
 	}
-
 	if err != nil {
 		g.fail(calls, err)
 		return
 	}
-
 	defer g.connection.Return()
 
 	for _, c := range calls {
 		g.add(c)
 	}
-
 	g.flush()
+
 	g.calls = g.sent
 	if len(g.calls) == 0 {
 		return
@@ -98,14 +96,14 @@ func (s *Sender) send(ctx context.Context, calls []*call, report func([]outcome)
 // them may have been running, since short ones may have finished unreported. In that case
 // all are retried, one per message.
 func (g *sentGroup) fail(calls []*call, err error) {
-	unclear := len(calls) > 1 && exec.DeathOf(err) != nil
-	if unclear {
+	culpritUnknown := len(calls) > 1 && exec.DeathOf(err) != nil
+	if culpritUnknown {
 		g.sender.sendAlone(calls[0].run.Message().Program)
 	}
 
 	now := time.Now().UnixNano()
 	for i, c := range calls {
-		notBegun := i > 0 || unclear || errors.Is(err, parent.ErrNotBegun)
+		notBegun := i > 0 || culpritUnknown || errors.Is(err, parent.ErrNotBegun)
 		g.outcomes = append(g.outcomes, outcome{call: c, err: err, notBegun: notBegun, start: now, stop: now})
 	}
 	g.flush()
@@ -127,7 +125,8 @@ func (g *sentGroup) add(c *call) {
 
 	if err == nil {
 		var m programhost.Run
-		if m, err = c.message(); err == nil {
+		m, err = c.message()
+		if err == nil {
 			g.sent = append(g.sent, c)
 			g.messages = append(g.messages, m)
 			return
@@ -163,7 +162,6 @@ func (c *call) message() (m programhost.Run, err error) {
 	}
 
 	m.Inputs = make([]programhost.Input, c.run.NumInputs())
-
 	for i := range m.Inputs {
 		err := c.run.EncodeInput(i, func(key wire.Key, value any) (err error) {
 			m.Inputs[i], err = c.connection.Input(key, value)
@@ -179,24 +177,24 @@ func (c *call) message() (m programhost.Run, err error) {
 
 // handle processes one message from the program host.
 func (g *sentGroup) handle(results []programhost.Result) {
-	last := int64(0)
+	lastStop := int64(0)
 	for i := range results {
 		result := &results[i]
-		at := slices.IndexFunc(g.calls, func(c *call) bool { return c.id == result.Run }) // usually 0
-		if at < 0 {
+		index := slices.IndexFunc(g.calls, func(c *call) bool { return c.id == result.Run }) // usually 0
+		if index < 0 {
 			continue // ignore results for unknown runs
 		}
 
-		c := g.calls[at]
+		c := g.calls[index]
 		if result.Outcome == programhost.Seceded {
 			c.secede()
 			continue
 		}
 
-		if at == 0 {
+		if index == 0 {
 			g.calls = g.calls[1:]
 		} else {
-			g.calls = slices.Delete(g.calls, at, at+1)
+			g.calls = slices.Delete(g.calls, index, index+1)
 		}
 
 		g.outcomes = append(g.outcomes, g.outcomeOf(c, result))
@@ -204,11 +202,11 @@ func (g *sentGroup) handle(results []programhost.Result) {
 			c.returned()
 			g.checkTime(&g.outcomes[len(g.outcomes)-1])
 		}
-		last = max(last, result.Stop)
+		lastStop = max(lastStop, result.Stop)
 	}
 
-	if len(g.calls) > 0 && last > 0 {
-		g.calls[0].run.SetStart(last) // the next call has started
+	if len(g.calls) > 0 && lastStop > 0 {
+		g.calls[0].run.SetStart(lastStop) // the next call has started
 		g.awaitFirst()
 	}
 	g.flush()

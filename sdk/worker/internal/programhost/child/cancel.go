@@ -30,9 +30,12 @@ func (h *programHost) cancelRuns(cancels []programhost.Cancel) {
 func (w *workConnection) cancelRun(id uint64, cause error) {
 	w.mu.Lock()
 	for i := w.first; i < len(w.runs); i++ {
-		if r := &w.runs[i]; r.id != id || r.run == nil {
+		r := &w.runs[i]
+		if r.id != id || r.run == nil {
 			continue
-		} else if r.run.Revoke() {
+		}
+
+		if r.run.Revoke() {
 			w.endLocked(i, programhost.Result{Outcome: programhost.NotBegun})
 		} else {
 			r.run.Cancel(cause)

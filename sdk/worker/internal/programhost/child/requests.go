@@ -29,19 +29,20 @@ type requests struct {
 
 // request sends a request to the worker and waits for the response.
 func (h *programHost) request(ctx context.Context, op string, run uint64, body wire.Opaque) (wire.Opaque, error) {
-	id, answered := h.requests.begin()
+	id, replyCh := h.requests.begin()
 	defer h.requests.end(id)
 
-	if err := h.control.SendValue(&programhost.ToWorker{Request: &programhost.Request{ID: id, Op: op, Run: run, Body: body}}); err != nil {
+	request := &programhost.Request{ID: id, Op: op, Run: run, Body: body}
+	if err := h.control.SendValue(&programhost.ToWorker{Request: request}); err != nil {
 		return wire.Opaque{}, fmt.Errorf("worker: %s: %w", op, err)
 	}
 
 	select {
-	case a := <-answered:
-		if a.Error != "" {
-			return a.Body, errors.New(a.Error)
+	case reply := <-replyCh:
+		if reply.Error != "" {
+			return reply.Body, errors.New(reply.Error)
 		}
-		return a.Body, nil
+		return reply.Body, nil
 	case <-ctx.Done():
 		return wire.Opaque{}, fmt.Errorf("worker: %s: %w", op, context.Cause(ctx))
 	case <-h.ctx.Done():
@@ -58,9 +59,9 @@ func (r *requests) begin() (uint64, chan *programhost.Answer) {
 	}
 
 	r.last++
-	answered := make(chan *programhost.Answer, 1)
-	r.waiting[r.last] = answered
-	return r.last, answered
+	replyCh := make(chan *programhost.Answer, 1)
+	r.waiting[r.last] = replyCh
+	return r.last, replyCh
 }
 
 func (r *requests) end(id uint64) {
@@ -209,7 +210,7 @@ func (h *programHost) notifyPlugins(changes wire.Opaque) (any, error) {
 	ctx, cancel := context.WithTimeout(h.ctx, transitionsTimeout)
 	defer cancel()
 
-	return nil, h.plugins.Each(ctx, func(name string, p hook.Plugin[hook.Worker]) {
+	err = h.plugins.Each(ctx, func(name string, p hook.Plugin[hook.Worker]) {
 		follower, ok := p.(hook.WorkerTransition)
 		if !ok {
 			return
@@ -225,6 +226,7 @@ func (h *programHost) notifyPlugins(changes wire.Opaque) (any, error) {
 			h.worker.logger.Error("plugin failed", "plugin", name, "error", err)
 		}
 	})
+	return nil, err
 }
 
 type transition struct {
@@ -232,28 +234,36 @@ type transition struct {
 	from, to string
 }
 
-func decodeTransitions(b []byte) (all []transition, err error) {
+func decodeTransitions(b []byte) ([]transition, error) {
 	n, b, err := msgp.ReadArrayHeaderBytes(b)
-	for i := uint32(0); i < n && err == nil; i++ {
-		var t transition
+	if err != nil {
+		return nil, err
+	}
+
+	var transitions []transition
+	for range n {
 		var fields uint32
-		if fields, b, err = msgp.ReadArrayHeaderBytes(b); err == nil && fields != 3 {
+		if fields, b, err = msgp.ReadArrayHeaderBytes(b); err != nil {
+			return nil, err
+		}
+		if fields != 3 {
 			return nil, fmt.Errorf("entry has %d fields, expected a key and two states", fields)
 		}
 
-		if err == nil {
-			t.key, b, err = wire.ParseKey(b)
+		var t transition
+		if t.key, b, err = wire.ParseKey(b); err != nil {
+			return nil, err
 		}
-		if err == nil {
-			t.from, b, err = msgp.ReadStringBytes(b)
+		if t.from, b, err = msgp.ReadStringBytes(b); err != nil {
+			return nil, err
 		}
-		if err == nil {
-			t.to, b, err = msgp.ReadStringBytes(b)
+		if t.to, b, err = msgp.ReadStringBytes(b); err != nil {
+			return nil, err
 		}
-		all = append(all, t)
+		transitions = append(transitions, t)
 	}
 
-	return all, err
+	return transitions, nil
 }
 
 // callStack returns the call stacks of the running tasks.

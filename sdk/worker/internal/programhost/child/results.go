@@ -41,7 +41,8 @@ func (w *workConnection) findLocked(key wire.Key) int {
 func (w *workConnection) finish(d *state.Done) {
 	w.mu.Lock()
 	if i := w.findLocked(d.Key); i >= 0 {
-		w.endLocked(i, w.programHost.resultOf(w.runs[i].id, d))
+		result := w.programHost.resultOf(w.runs[i].id, d)
+		w.endLocked(i, result)
 	}
 
 	ready := w.unfinished == 0 || w.early
@@ -140,7 +141,8 @@ func (w *workConnection) send() {
 // answerEarly is called when the runs in a message are taking too long.
 func (w *workConnection) answerEarly() {
 	w.mu.Lock()
-	if w.unfinished > 0 && !time.Now().Before(w.answerAt) { // otherwise the timer belongs to an earlier message
+	due := w.unfinished > 0 && !time.Now().Before(w.answerAt)
+	if due { // otherwise the timer belongs to an earlier message
 		w.giveBackLocked()
 	}
 	w.mu.Unlock()
@@ -155,11 +157,15 @@ func (w *workConnection) giveBackLocked() {
 
 	busy := false
 	for i := w.first; i < len(w.runs); i++ {
-		switch r := &w.runs[i]; {
-		case r.run == nil || r.seceded:
-		case !busy:
+		r := &w.runs[i]
+		if r.run == nil || r.seceded {
+			continue
+		}
+		if !busy {
 			busy = true
-		case r.run.Revoke():
+			continue
+		}
+		if r.run.Revoke() {
 			w.endLocked(i, programhost.Result{Outcome: programhost.NotBegun})
 		}
 	}

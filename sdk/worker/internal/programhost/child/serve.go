@@ -88,7 +88,9 @@ func Serve(ctx context.Context, s Settings) error {
 		return err
 	}
 	defer func() { _ = control.Close() }()
-	defer context.AfterFunc(ctx, func() { _ = control.Close() })()
+
+	stop := context.AfterFunc(ctx, func() { _ = control.Close() })
+	defer stop()
 
 	welcome, err := receiveWelcome(control)
 	if err != nil {
@@ -101,7 +103,8 @@ func Serve(ctx context.Context, s Settings) error {
 		control.ReadLargeValues()
 	}
 
-	if s.Transports, err = withSecurityOf(welcome, s.Transports); err != nil {
+	s.Transports, err = withSecurityOf(welcome, s.Transports)
+	if err != nil {
 		return err
 	}
 
@@ -125,8 +128,8 @@ func Serve(ctx context.Context, s Settings) error {
 		h.openWork()
 	}
 
-	patience := h.serveControl()
-	return h.close(patience)
+	grace := h.serveControl()
+	return h.close(grace)
 }
 
 // connect opens a connection to the worker and sends hello.
@@ -142,11 +145,11 @@ func connect(ctx context.Context, s Settings, hello *programhost.Hello) (*wire.C
 
 	c := wire.NewPlainConn(nc, wire.Settings{})
 	c.ReadNotes() // the worker relays values
+
 	hello.Token = s.Token
 	hello.SharedMemory = c.CanShareMemory()
 	hello.LargeValues = true
 	hello.Notes = true
-
 	if err := c.SendValue(&programhost.ToWorker{Hello: hello}); err != nil {
 		return nil, errors.Join(fmt.Errorf("program host: %w", err), c.Close())
 	}
@@ -301,27 +304,27 @@ func (h *programHost) runningTasks() map[uint64]wire.Key {
 
 // close stops all functions, actors and plugins. It returns an error if any of them do
 // not stop in time.
-func (h *programHost) close(patience time.Duration) error {
+func (h *programHost) close(grace time.Duration) error {
 	h.mu.Lock()
 	h.stopped = true
 	h.mu.Unlock()
 
 	h.cancel(errStopping)
 	connections := h.workConnections()
-	ended := make([]<-chan struct{}, 0, len(connections)+1)
+	stopped := make([]<-chan struct{}, 0, len(connections)+1)
 	for _, w := range connections {
-		ended = append(ended, w.close())
+		stopped = append(stopped, w.close())
 	}
-	ended = append(ended, h.executor.Close(errStopping))
+	stopped = append(stopped, h.executor.Close(errStopping))
 
-	timeout := time.NewTimer(patience)
+	timeout := time.NewTimer(grace)
 	defer timeout.Stop()
 
-	for _, done := range ended {
+	for _, done := range stopped {
 		select {
 		case <-done:
 		case <-timeout.C:
-			return fmt.Errorf("program host: some functions did not return within %v of being cancelled", patience)
+			return fmt.Errorf("program host: some functions did not return within %v of being cancelled", grace)
 		}
 	}
 
@@ -330,9 +333,9 @@ func (h *programHost) close(patience time.Duration) error {
 
 	return hook.Guard(ctx, "program host: shutdown", func(ctx context.Context) error {
 		h.actors.Close()
-		err := h.plugins.Close(ctx)
-		err = errors.Join(err, h.worker.pool.Close())
+		pluginsErr := h.plugins.Close(ctx)
+		poolErr := h.worker.pool.Close()
 		h.wg.Wait()
-		return err
+		return errors.Join(pluginsErr, poolErr)
 	})
 }

@@ -60,7 +60,8 @@ func hasNoMethods(t reflect.Type, depth int) bool {
 			}
 		}
 		return true
-	case reflect.Interface, reflect.Pointer, reflect.Chan, reflect.Func, reflect.UnsafePointer, reflect.Uintptr, reflect.Invalid:
+	case reflect.Interface, reflect.Pointer, reflect.Chan, reflect.Func,
+		reflect.UnsafePointer, reflect.Uintptr, reflect.Invalid:
 		return false
 	}
 

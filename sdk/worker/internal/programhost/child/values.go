@@ -44,18 +44,18 @@ func (s *storedValues) release(handles []uint64, as *actors.Actors) {
 		return
 	}
 
-	var ended []*actors.Actor
+	var released []*actors.Actor
 
 	s.mu.Lock()
 	for _, h := range handles {
 		if a, ok := s.byHandle[h].(*actors.Actor); ok {
-			ended = append(ended, a)
+			released = append(released, a)
 		}
 		delete(s.byHandle, h)
 	}
 	s.mu.Unlock()
 
-	for _, a := range ended {
+	for _, a := range released {
 		as.Remove(a)
 	}
 }

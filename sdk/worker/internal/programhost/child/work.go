@@ -93,8 +93,8 @@ var connectBackoff = retry.Policy{Initial: 10 * time.Millisecond, Max: time.Seco
 // temporarily out of file descriptors, and the worker is waiting for the connection.
 func (w *workConnection) connect() (*wire.Conn, error) {
 	for attempt := 0; ; attempt++ {
-		c, err := connect(w.programHost.ctx, w.programHost.settings,
-			&programhost.Hello{Connection: programhost.WorkConnection})
+		hello := &programhost.Hello{Connection: programhost.WorkConnection}
+		c, err := connect(w.programHost.ctx, w.programHost.settings, hello)
 		if err == nil || w.programHost.ctx.Err() != nil {
 			return c, err
 		}
@@ -125,11 +125,10 @@ func (w *workConnection) next() ([]*exec.Run, bool) {
 		if err == nil {
 			w.programHost.values.release(m.Release, w.programHost.actors)
 			if len(m.Get) > 0 {
-				err = w.conn.SendValue(&programhost.ToWorker{Values: w.programHost.values.encode(m.Get,
-					m.Exact, w.conn.SharesMemory())})
+				encoded := w.programHost.values.encode(m.Get, m.Exact, w.conn.SharesMemory())
+				err = w.conn.SendValue(&programhost.ToWorker{Values: encoded})
 			}
 		}
-
 		if err != nil {
 			w.end(err)
 			return nil, false
@@ -147,16 +146,16 @@ func (w *workConnection) next() ([]*exec.Run, bool) {
 }
 
 // refuse asks the worker to resend runs.
-func (w *workConnection) refuse(runs []programhost.Run, why error) {
-	w.programHost.worker.logger.Warn("program has too many open files, so large task inputs must be resent, which is slower; " +
-		"close files or raise the limit (ulimit -n)")
+func (w *workConnection) refuse(runs []programhost.Run, cause error) {
+	w.programHost.worker.logger.Warn("program has too many open files, so large task inputs must be resent, " +
+		"which is slower; close files or raise the limit (ulimit -n)")
 
 	w.mu.Lock()
 	for i := range runs {
 		w.results = append(w.results, programhost.Result{
 			Run:     runs[i].ID,
 			Outcome: programhost.NotReceived,
-			Failure: &programhost.Failure{Text: why.Error()},
+			Failure: &programhost.Failure{Text: cause.Error()},
 		})
 	}
 	w.mu.Unlock()
@@ -184,11 +183,11 @@ func (w *workConnection) close() <-chan struct{} {
 	w.mu.Unlock()
 
 	w.timer.Stop()
-	ended := w.executor.Close(errStopping)
+	done := w.executor.Close(errStopping)
 	if c != nil {
 		_ = c.Close()
 	}
-	return ended
+	return done
 }
 
 // prepare registers the runs in a message and returns those that can be executed.
@@ -206,7 +205,6 @@ func (w *workConnection) prepare(sent []programhost.Run) []*exec.Run {
 		w.first = 0
 		w.early = false
 	}
-
 	w.unfinished += len(sent)
 
 	for i := range sent {

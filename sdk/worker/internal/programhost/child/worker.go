@@ -38,12 +38,14 @@ var _ hook.Worker = (*Worker)(nil)
 func newWorker(h *programHost, welcome *programhost.Welcome) *Worker {
 	w := &Worker{programHost: h, welcome: welcome}
 	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
+
+	// Workers retain info and above, regardless of their log level.
 	level := hclog.LevelFromString(welcome.LogLevel)
-	if level == hclog.NoLevel || level > hclog.Info { // workers retain info and above regardless of their log level
+	if level == hclog.NoLevel || level > hclog.Info {
 		level = hclog.Info
 	}
+	logger.RegisterSink(&workerLog{programHost: h, level: level})
 
-	logger.RegisterSink(&workerLog{h, level})
 	w.logger = logger
 	w.pool = wire.NewPool(w.dial, wire.Settings{Access: h.settings.Transports.Access()}, 0)
 	w.caller = &actor.Caller{Pool: w.pool, Scheduler: welcome.Scheduler}
@@ -67,10 +69,13 @@ func (l *workerLog) Accept(_ string, level hclog.Level, msg string, args ...any)
 	if level < l.level {
 		return
 	}
-	if body, err := wire.OpaqueOf(map[string]any{"level": level.String(), "text": logs.Text(msg, args)}); err == nil {
-		line := &programhost.Request{Op: programhost.OpLog, Body: body} // no ID, so there is no response
-		_ = l.programHost.control.SendValue(&programhost.ToWorker{Request: line})
+
+	body, err := wire.OpaqueOf(map[string]any{"level": level.String(), "text": logs.Text(msg, args)})
+	if err != nil {
+		return
 	}
+	line := &programhost.Request{Op: programhost.OpLog, Body: body} // no ID, so there is no response
+	_ = l.programHost.control.SendValue(&programhost.ToWorker{Request: line})
 }
 
 // Address returns the worker's contact address.
@@ -118,9 +123,9 @@ func (w *Worker) Status() string {
 // Keys returns the keys of the worker's stored results.
 func (w *Worker) Keys() []wire.Key {
 	var keys wire.KeySet
-	answer, err := w.ask(programhost.OpKeys, wire.Opaque{})
+	reply, err := w.ask(programhost.OpKeys, wire.Opaque{})
 	if err == nil {
-		_, err = keys.UnmarshalMsg(answer.Raw)
+		_, err = keys.UnmarshalMsg(reply.Raw)
 	}
 	if err != nil {
 		w.logger.Warn("failed to get keys from worker", "error", err)
@@ -159,8 +164,9 @@ func (w *Worker) PublishEvent(msg wire.Opaque, topics ...string) error {
 
 func (w *Worker) sendEvent(topic, msg wire.Opaque) error {
 	body, err := wire.BodyOpaque(&wire.LogEvent{Topic: topic, Msg: msg})
-	if err == nil {
-		_, err = w.ask(programhost.OpLogEvent, body)
+	if err != nil {
+		return err
 	}
+	_, err = w.ask(programhost.OpLogEvent, body)
 	return err
 }

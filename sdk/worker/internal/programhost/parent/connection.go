@@ -103,9 +103,9 @@ func (h *programHost) awaitConnection(ctx context.Context, found <-chan *Connect
 
 		// A task can hold the GIL indefinitely. A response to the ping means that it has
 		// been released.
-		asked := time.Now()
+		pingStart := time.Now()
 		_, _ = h.control.request(ctx, "ping", 0, wire.Opaque{})
-		mayBeBlocked = time.Since(asked) > limit/10
+		mayBeBlocked = time.Since(pingStart) > limit/10
 	}
 }
 
@@ -170,19 +170,19 @@ func (c *Connection) Cancel(run uint64, cause string) {
 
 // Kill kills the program host if it runs only one function at a time, as Python program
 // hosts do, and reports whether it did. Any results it held are recomputed on demand.
-func (c *Connection) Kill(why error) bool {
+func (c *Connection) Kill(cause error) bool {
 	h := c.programHost
 
 	h.programs.mu.Lock()
-	alone := h.program.maxRuns == 1
+	singleRun := h.program.maxRuns == 1
 	h.programs.mu.Unlock()
 
-	if alone {
+	if singleRun {
 		h.logger.Warn("killing program; the next task will restart it",
-			"program", h.name, "pid", h.process.Pid(), "cause", why)
-		h.kill(process.ReasonShutdown, why)
+			"program", h.name, "pid", h.process.Pid(), "cause", cause)
+		h.kill(process.ReasonShutdown, cause)
 	}
-	return alone
+	return singleRun
 }
 
 // IsStarting reports whether the program host has neither listed its functions nor sent a
@@ -211,7 +211,8 @@ func (c *Connection) Run(runs []programhost.Run, report func([]programhost.Resul
 	}
 
 	if c.progressFile != "" {
-		defer c.watchProgress(report)()
+		stopWatching := c.watchProgress(report)
+		defer stopWatching()
 	}
 
 	for len(c.pending) > 0 {
@@ -294,7 +295,8 @@ func (c *Connection) send(runs []programhost.Run) error {
 		return nil
 	}
 	if _, lost := errors.AsType[*wire.WriteError](err); lost {
-		return fmt.Errorf("%w: %v", ErrNotBegun, c.programHost.connectionLost(err)) //nolint:errorlint // no run is to blame for the exit
+		exitErr := c.programHost.connectionLost(err)
+		return fmt.Errorf("%w: %v", ErrNotBegun, exitErr) //nolint:errorlint // no run is to blame for the exit
 	}
 
 	for _, handle := range c.out.Release { // encoding failed, so nothing was sent

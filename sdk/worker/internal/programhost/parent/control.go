@@ -41,6 +41,7 @@ func (c *control) open(conn *wire.Conn) {
 	c.mu.Lock()
 	c.conn = conn
 	c.mu.Unlock()
+
 	c.programHost.programs.wg.Go(c.write)
 	c.programHost.programs.wg.Go(c.read)
 }
@@ -159,9 +160,9 @@ func (c *control) deliver(a *programhost.Answer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if answer := c.answers[a.ID]; answer != nil {
+	if replyCh := c.answers[a.ID]; replyCh != nil {
 		delete(c.answers, a.ID)
-		answer <- a
+		replyCh <- a
 	}
 }
 
@@ -183,47 +184,47 @@ func (c *control) serve(r *programhost.Request) {
 	}
 	c.mu.Unlock()
 
-	answer := &programhost.Answer{ID: r.ID}
+	reply := &programhost.Answer{ID: r.ID}
 	if tooMany {
-		answer.Error = fmt.Sprintf("too many concurrent requests from this program (limit %d); wait for some to complete",
+		reply.Error = fmt.Sprintf("too many concurrent requests from this program (limit %d); wait for some to complete",
 			maxRequests)
-		c.send(&programhost.ToHost{Answer: answer})
+		c.send(&programhost.ToHost{Answer: reply})
 		return
 	}
 
 	h.programs.wg.Go(func() {
 		body, err := h.programs.settings.Answer(h.ctx, h.program.id, r)
 		if err != nil {
-			answer.Error = err.Error()
+			reply.Error = err.Error()
 		}
-
-		answer.Body = body
+		reply.Body = body
 
 		c.mu.Lock()
 		c.serving--
 		c.mu.Unlock()
-		c.send(&programhost.ToHost{Answer: answer})
+
+		c.send(&programhost.ToHost{Answer: reply})
 	})
 }
 
 // request sends a request to the program host and waits for the response.
 func (c *control) request(ctx context.Context, op string, run uint64, body wire.Opaque) (wire.Opaque, error) {
-	answer := make(chan *programhost.Answer, 1)
+	replyCh := make(chan *programhost.Answer, 1)
 
 	c.mu.Lock()
 	c.lastRequest++
 	id := c.lastRequest
-	c.answers[id] = answer
+	c.answers[id] = replyCh
 	c.mu.Unlock()
 
 	c.send(&programhost.ToHost{Request: &programhost.Request{ID: id, Op: op, Run: run, Body: body}})
 
 	select {
-	case a := <-answer:
-		if a.Error != "" {
-			return wire.Opaque{}, errors.New(a.Error)
+	case reply := <-replyCh:
+		if reply.Error != "" {
+			return wire.Opaque{}, errors.New(reply.Error)
 		}
-		return a.Body, nil
+		return reply.Body, nil
 	case <-c.programHost.gone:
 		return wire.Opaque{}, c.programHost.exit
 	case <-ctx.Done():

@@ -39,10 +39,10 @@ func (h *programHost) connectionForRuns(ctx context.Context) (*Connection, error
 		return h.connection(ctx)
 	}
 
-	soon, cancel := context.WithTimeoutCause(ctx, h.programs.settings.BlockedAfter/2, errBlocked)
+	shortCtx, cancel := context.WithTimeoutCause(ctx, h.programs.settings.BlockedAfter/2, errBlocked)
 	defer cancel()
 
-	c, err := h.connection(soon)
+	c, err := h.connection(shortCtx)
 	if errors.Is(err, errBlocked) && !h.findBlocked() {
 		return h.connection(ctx)
 	}
@@ -53,18 +53,18 @@ func (h *programHost) connectionForRuns(ctx context.Context) (*Connection, error
 // as blocked until it responds.
 func (h *programHost) findBlocked() bool {
 	p := h.programs
-	answered := make(chan struct{})
+	replied := make(chan struct{})
 	blocked := make(chan bool, 1)
 	p.wg.Go(func() {
 		_, _ = h.control.request(h.ctx, "ping", 0, wire.Opaque{})
-		close(answered)
+		close(replied)
 		if <-blocked {
 			p.countBlocked(false)
 		}
 	})
 
 	select {
-	case <-answered:
+	case <-replied:
 		blocked <- false
 		return false
 	case <-time.After(p.settings.BlockedAfter / 2):

@@ -91,10 +91,9 @@ func (e *StartError) Unwrap() error { return e.Err }
 // Death returns a report for the scheduler if the program might start later or on another
 // worker. Otherwise it returns nil.
 func (e *StartError) Death() *wire.WorkerDeath {
-	passing := slices.ContainsFunc([]error{context.DeadlineExceeded, syscall.EAGAIN, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE}, func(target error) bool {
-		return errors.Is(e.Err, target)
-	})
-	if !passing && !e.notProgram {
+	transientErrs := []error{context.DeadlineExceeded, syscall.EAGAIN, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE}
+	transient := slices.ContainsFunc(transientErrs, func(target error) bool { return errors.Is(e.Err, target) })
+	if !transient && !e.notProgram {
 		return nil
 	}
 
@@ -127,9 +126,9 @@ func (h *programHost) describeExit() *ExitError {
 		Output:  exit.Stderr,
 	}
 
-	if by := h.killedBy.Load(); by != nil {
-		e.Reason = by.reason
-		e.Err = by.err
+	if kill := h.killedBy.Load(); kill != nil {
+		e.Reason = kill.reason
+		e.Err = kill.err
 	}
 
 	e.OOM = e.Reason == process.ReasonOOM || exit.OutOfMemory(0)

@@ -24,11 +24,11 @@ func (p *Programs) Gather(ctx context.Context, program, peer string, key wire.Ke
 		err   error
 	}
 
-	answer := make(chan gathered)
+	resultCh := make(chan gathered)
 	started := p.useGatherer(program, func(h *programHost) {
 		v, err := h.gather(ctx, peer, key)
 		select {
-		case answer <- gathered{v, err}:
+		case resultCh <- gathered{value: v, err: err}:
 		case <-ctx.Done():
 			if err == nil {
 				v.Release()
@@ -40,8 +40,8 @@ func (p *Programs) Gather(ctx context.Context, program, peer string, key wire.Ke
 	}
 
 	select {
-	case a := <-answer:
-		return a.value, a.err
+	case result := <-resultCh:
+		return result.value, result.err
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -87,12 +87,12 @@ func (h *programHost) gather(ctx context.Context, peer string, key wire.Key) (*V
 		return nil, err
 	}
 
-	answer, err := h.control.request(h.ctx, programhost.OpGather, 0, body) //nolint:contextcheck // the response is needed even if ctx is done
+	reply, err := h.control.request(h.ctx, programhost.OpGather, 0, body) //nolint:contextcheck // the response is needed even if ctx is done
 	if err != nil {
 		return nil, err
 	}
 
-	nbytes, _, err := msgp.ReadInt64Bytes(answer.Raw)
+	nbytes, _, err := msgp.ReadInt64Bytes(reply.Raw)
 	if err != nil {
 		h.handles.release(handle)
 		return nil, fmt.Errorf("worker: invalid response from program %s to %s: %w", h.name, programhost.OpGather, err)

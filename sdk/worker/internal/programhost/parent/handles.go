@@ -156,10 +156,10 @@ func (c *Connection) attachInputs(runs []programhost.Run) {
 			}
 
 			in := &runs[i].Inputs[j]
-			at := slices.IndexFunc(c.unsent, func(k *keptInput) bool { return k.handle == in.Handle })
-			if at >= 0 {
-				in.Value, _ = c.encode(c.unsent[at].value) // Input verified that it encodes
-				c.unsent = slices.Delete(c.unsent, at, at+1)
+			index := slices.IndexFunc(c.unsent, func(k *keptInput) bool { return k.handle == in.Handle })
+			if index >= 0 {
+				in.Value, _ = c.encode(c.unsent[index].value) // Input verified that it encodes
+				c.unsent = slices.Delete(c.unsent, index, index+1)
 			}
 		}
 	}

@@ -21,6 +21,7 @@ func (h *programHost) watchIdle() {
 
 	ticker := time.NewTicker(idleInterval)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case now := <-ticker.C:
@@ -42,8 +43,8 @@ func (h *programHost) endIfIdle(now time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	busy := h.reserved != [2]int{} || len(h.idle) < len(h.conns) || h.handles.results.Load() > 0 ||
-		len(h.program.plugins) > 0
+	inUse := h.reserved != [2]int{} || len(h.idle) < len(h.conns)
+	busy := inUse || h.handles.results.Load() > 0 || len(h.program.plugins) > 0
 	if busy || h.isWorkers || now.Sub(h.lastUse) < p.settings.IdleTimeout || p.closed {
 		return false
 	}
@@ -52,8 +53,9 @@ func (h *programHost) endIfIdle(now time.Time) bool {
 		return false // already shutting down
 	}
 
-	h.program.programHosts = slices.DeleteFunc(h.program.programHosts,
-		func(other *programHost) bool { return other == h })
+	h.program.programHosts = slices.DeleteFunc(h.program.programHosts, func(other *programHost) bool {
+		return other == h
+	})
 
 	p.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)

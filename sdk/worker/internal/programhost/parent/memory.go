@@ -30,7 +30,9 @@ type Usage struct {
 	CPU    float64 // cumulative CPU time in seconds
 }
 
-func (u Usage) plus(other Usage) Usage { return Usage{u.Memory + other.Memory, u.CPU + other.CPU} }
+func (u Usage) plus(other Usage) Usage {
+	return Usage{Memory: u.Memory + other.Memory, CPU: u.CPU + other.CPU}
+}
 
 // meter measures the resource usage of a worker's program hosts.
 type meter struct {
@@ -80,7 +82,9 @@ func (p *Programs) measure() map[*programHost]Usage {
 	}
 
 	hasWorked := idleID == 0 || idleID != m.groupedID
-	if age := now.Sub(m.grouped); len(programHosts) > 0 && ((hasWorked && age >= maxGroupAge) || age >= maxIdleGroupAge) {
+	age := now.Sub(m.grouped)
+	groupsAreStale := (hasWorked && age >= maxGroupAge) || age >= maxIdleGroupAge
+	if len(programHosts) > 0 && groupsAreStale {
 		m.groups = sysusage.ProcessGroups()
 		m.grouped = now
 		m.groupedID = idleID
@@ -127,7 +131,7 @@ func (p *Programs) idleID(programHosts []*programHost) uint64 {
 func usageOf(pid int) Usage {
 	memory, _ := sysusage.Memory(pid)
 	cpu, _ := sysusage.CPUTime(pid)
-	return Usage{memory, cpu.Seconds()}
+	return Usage{Memory: memory, CPU: cpu.Seconds()}
 }
 
 // pid returns the program host's process ID, or 0 if it has not started.
@@ -143,21 +147,22 @@ func (h *programHost) pid() int {
 }
 
 // LimitMemory divides limit, the combined heap budget, between the program hosts and the
-// worker process, which uses own bytes. Each process may grow into whatever the others
+// worker process, which uses ownBytes. Each process may grow into whatever the others
 // leave. LimitMemory sends each program host its limit and returns the limit for the
 // worker process.
-func (p *Programs) LimitMemory(own, limit int64) int64 {
+func (p *Programs) LimitMemory(ownBytes, limit int64) int64 {
 	programHosts := p.measure()
-	total := own
+	total := ownBytes
 	for _, u := range programHosts {
 		total += u.Memory
 	}
 
-	least := limit / int64(len(programHosts)+1) // if all are too large, all collect garbage
+	// Each process gets at least an equal share. If all exceed theirs, all collect garbage.
+	equalShare := limit / int64(len(programHosts)+1)
 	for h, u := range programHosts {
-		h.limitHeap(max(limit-(total-u.Memory), least))
+		h.limitHeap(max(limit-(total-u.Memory), equalShare))
 	}
-	return max(limit-(total-own), least)
+	return max(limit-(total-ownBytes), equalShare)
 }
 
 // limitHeap sends the program host its heap limit if it has changed by more than 5%.
@@ -180,13 +185,13 @@ func (e *memoryLimitError) Error() string {
 }
 
 // EndLargest kills the program host that uses the most memory if the combined usage of
-// the program hosts and the worker process exceeds limit. It does nothing if own, the
+// the program hosts and the worker process exceeds limit. It does nothing if ownBytes, the
 // usage of the worker process, exceeds limit by itself. It reports whether it killed a
 // program host.
-func (p *Programs) EndLargest(own, limit int64) bool {
+func (p *Programs) EndLargest(ownBytes, limit int64) bool {
 	var largest *programHost
 	programHosts := p.measure()
-	total := own
+	total := ownBytes
 	for h, u := range programHosts {
 		total += u.Memory
 		if largest == nil || u.Memory > programHosts[largest].Memory {
@@ -194,7 +199,7 @@ func (p *Programs) EndLargest(own, limit int64) bool {
 		}
 	}
 
-	if largest == nil || total <= limit || own > limit {
+	if largest == nil || total <= limit || ownBytes > limit {
 		return false
 	}
 
@@ -211,6 +216,7 @@ func (p *Programs) EndLargest(own, limit int64) bool {
 // It waits until they finish or ctx is done.
 func (p *Programs) CollectGarbage(ctx context.Context) {
 	p.RequestAll(ctx, programhost.OpCollectGarbage, wire.Opaque{})
+
 	p.meter.mu.Lock()
 	defer p.meter.mu.Unlock()
 	p.meter.measured = time.Time{}

@@ -28,7 +28,12 @@ func (m *peakMeter) take(pid int) int64 {
 
 	above := status.Bytes("VmHWM") - status.Bytes("VmRSS")
 	mapped := status.Bytes("RssFile") + status.Bytes("RssShmem")
-	stuck := above >= minPeak && proc.ResetPeakMemory() != nil
+
+	stuck := false
+	if above >= minPeak {
+		err := proc.ResetPeakMemory()
+		stuck = err != nil
+	}
 
 	m.mu.Lock()
 	defer m.mu.Unlock()

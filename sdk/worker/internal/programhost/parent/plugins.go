@@ -25,15 +25,16 @@ type plugin struct {
 // AddPlugin installs a worker plugin in all current and future hosts of a program,
 // starting one if none is running. The body is a plugin-add request. AddPlugin
 // returns the last program host's response.
-func (p *Programs) AddPlugin(ctx context.Context, program, name string, body wire.Opaque) (answer wire.Opaque, err error) {
+func (p *Programs) AddPlugin(ctx context.Context, program, name string, body wire.Opaque) (reply wire.Opaque, err error) {
 	h, err := p.reserve(ctx, program, forRequest, nil) // starts a program host if necessary
 	if err != nil {
-		return answer, err
+		return reply, err
 	}
 	defer p.unreserve(h, forRequest)
 
-	if err := h.awaitReady(ctx); err != nil { // a starting program host installs everything in prog.plugins
-		return answer, err
+	// Wait before adding the plugin, because a starting program host installs all of prog.plugins.
+	if err := h.awaitReady(ctx); err != nil {
+		return reply, err
 	}
 
 	p.mu.Lock()
@@ -42,9 +43,10 @@ func (p *Programs) AddPlugin(ctx context.Context, program, name string, body wir
 	prog.plugins = append(prog.plugins, plugin{name: name, add: body})
 	p.mu.Unlock()
 
-	for _, h := range p.programHosts(program) { // a starting host may get it twice, which just replaces it
-		answer, err = h.addPlugin(ctx, name, body)
-		if status, _ := answer.Field("status"); err != nil || status.Text() != "OK" {
+	// A starting host may get the plugin twice, which just replaces it.
+	for _, h := range p.programHosts(program) {
+		reply, err = h.addPlugin(ctx, name, body)
+		if status, _ := reply.Field("status"); err != nil || status.Text() != "OK" {
 			p.mu.Lock()
 			prog.removePlugin(name)
 			p.mu.Unlock()
@@ -52,7 +54,7 @@ func (p *Programs) AddPlugin(ctx context.Context, program, name string, body wir
 		}
 	}
 
-	return answer, err
+	return reply, err
 }
 
 // HasPlugin reports whether the program has a plugin with the given name.
@@ -69,12 +71,12 @@ func (prog *startedProgram) removePlugin(name string) {
 
 // addPlugin installs a plugin in h and records whether it observes task transitions.
 func (h *programHost) addPlugin(ctx context.Context, name string, body wire.Opaque) (wire.Opaque, error) {
-	answer, err := h.request(ctx, programhost.OpPluginAdd, 0, body)
+	reply, err := h.request(ctx, programhost.OpPluginAdd, 0, body)
 	if err != nil {
-		return answer, err
+		return reply, err
 	}
 
-	transitions, _ := answer.Field("transitions")
+	transitions, _ := reply.Field("transitions")
 	follows := string(transitions.Raw) == "\xc3" // msgpack true
 	p := h.programs
 
@@ -86,7 +88,7 @@ func (h *programHost) addPlugin(ctx context.Context, name string, body wire.Opaq
 			h.program.plugins[i].follows = follows
 		}
 	}
-	return answer, nil
+	return reply, nil
 }
 
 // addPlugins installs the program's plugins in a new program host. Plugins that fail are
@@ -102,27 +104,29 @@ func (h *programHost) addPlugins() {
 		return
 	}
 
-	running, stop := context.WithCancel(h.ctx) // cancelled when the process exits
+	ctx, stop := context.WithCancel(h.ctx) // cancelled when the process exits
 	defer stop()
 
 	p.wg.Go(func() {
 		select {
 		case <-h.process.Done():
 			stop()
-		case <-running.Done():
+		case <-ctx.Done():
 		}
 	})
 
-	for _, prog := range plugins {
-		if _, err := h.control.request(running, programhost.OpPluginAdd, 0, prog.add); err != nil {
-			h.logger.Error("plugin failed", "plugin", prog.name, "program", h.name, "error", err)
+	for _, plugin := range plugins {
+		if _, err := h.control.request(ctx, programhost.OpPluginAdd, 0, plugin.add); err != nil {
+			h.logger.Error("plugin failed", "plugin", plugin.name, "program", h.name, "error", err)
 		}
 	}
 }
 
 // RemovePlugin removes the named worker plugin from all hosts of the program that has it,
 // and reports whether any program did. The body is a plugin-remove request.
-func (p *Programs) RemovePlugin(ctx context.Context, name string, body wire.Opaque) (answer wire.Opaque, found bool, err error) {
+func (p *Programs) RemovePlugin(
+	ctx context.Context, name string, body wire.Opaque,
+) (reply wire.Opaque, found bool, err error) {
 	p.mu.Lock()
 	var programHosts []*programHost
 	for _, prog := range p.started {
@@ -135,11 +139,12 @@ func (p *Programs) RemovePlugin(ctx context.Context, name string, body wire.Opaq
 	p.mu.Unlock()
 
 	for _, h := range programHosts {
-		if answer, err = h.request(ctx, programhost.OpPluginRemove, 0, body); err != nil {
-			return answer, true, err
+		reply, err = h.request(ctx, programhost.OpPluginRemove, 0, body)
+		if err != nil {
+			return reply, true, err
 		}
 	}
-	return answer, found, nil
+	return reply, found, nil
 }
 
 // FollowsTasks reports whether any program has a plugin that observes task transitions.

@@ -92,8 +92,8 @@ func shortID(id string) string { return id[:min(len(id), 12)] }
 func (h *programHost) run() {
 	p := h.programs
 	token := p.socket.allow(h)
-	err := h.start(token)
-	if err == nil {
+	startErr := h.start(token)
+	if startErr == nil {
 		p.wg.Go(h.killWhenFrozen)
 		h.addPlugins()
 		p.wg.Go(h.watchIdle)
@@ -111,18 +111,17 @@ func (h *programHost) run() {
 	default:
 	}
 
-	h.exit = err
-	if err == nil {
+	h.exit = startErr
+	if startErr == nil {
 		exit := h.describeExit()
 		h.exit = exit
 		h.reportExit(exit)
 	}
 
 	h.cancel(h.exit)
-	p.removeProgramHost(h, err)
+	p.removeProgramHost(h, startErr)
 	close(h.gone)
-
-	if err != nil {
+	if startErr != nil {
 		close(h.ready)
 	}
 
@@ -149,9 +148,11 @@ func (h *programHost) start(token string) (err error) {
 	h.started = time.Now()
 
 	command, err := h.command(exe, token)
-	if err == nil {
-		h.process, err = process.Start(command)
+	if err != nil {
+		return &StartError{Program: h.program.id, Name: h.name, Err: err}
 	}
+
+	h.process, err = process.Start(command)
 	if err != nil {
 		return &StartError{Program: h.program.id, Name: h.name, Err: err}
 	}
@@ -161,14 +162,15 @@ func (h *programHost) start(token string) (err error) {
 // awaitHello waits for the process's hello and responds to it. Any error is a *[StartError].
 func (h *programHost) awaitHello(exe *program.Executable) error {
 	p := h.programs
-	starting, cancel := supervise.WithIdleTimeout(h.ctx, p.settings.StartTimeout, h.process.Pid)
+	startCtx, cancel := supervise.WithIdleTimeout(h.ctx, p.settings.StartTimeout, h.process.Pid)
 	defer cancel()
 
 	var err error
 	notProgram := false
 	select {
 	case first := <-h.hellos:
-		if err = h.welcome(first); err == nil {
+		err = h.welcome(first)
+		if err == nil {
 			return nil
 		}
 	case <-h.process.Done():
@@ -183,8 +185,8 @@ func (h *programHost) awaitHello(exe *program.Executable) error {
 		case !h.process.Exit().Panicked: // a panic's output already explains the exit
 			err = fmt.Errorf("%w%s", err, mainHint(exe))
 		}
-	case <-starting.Done():
-		err = context.Cause(starting)
+	case <-startCtx.Done():
+		err = context.Cause(startCtx)
 		if h.ctx.Err() == nil {
 			err = fmt.Errorf("process did not connect: %w%s", err, mainHint(exe))
 		}
@@ -236,8 +238,8 @@ func (h *programHost) welcome(first hello) error {
 	h.hashes.Store(slices.Contains(m.Operations, exec.OpHashCall))
 	h.writes.Store(slices.Contains(m.Operations, opWriteValue))
 	h.loading.Store(len(m.Functions) == 0)
-	p := h.programs
 
+	p := h.programs
 	p.mu.Lock()
 	h.program.maxRuns = max(m.MaxRuns, 0)
 	h.asked = p.settings.Slots
@@ -272,7 +274,7 @@ func (h *programHost) accept(c *wire.Conn, m *programhost.Hello) error {
 		if h.connected.Swap(true) {
 			return errors.New("program host opened a second control connection")
 		}
-		h.hellos <- hello{c, m}
+		h.hellos <- hello{conn: c, message: m}
 		return nil
 	}
 	return fmt.Errorf("program host opened a connection of unknown type %q", m.Connection)
@@ -290,7 +292,7 @@ func (h *programHost) awaitReady(ctx context.Context) error {
 
 // kill kills the process group. Only the first cause is reported.
 func (h *programHost) kill(reason process.Reason, err error) {
-	h.killedBy.CompareAndSwap(nil, &killCause{reason, err})
+	h.killedBy.CompareAndSwap(nil, &killCause{reason: reason, err: err})
 	h.process.Kill()
 }
 
@@ -322,7 +324,7 @@ func (h *programHost) end(ctx context.Context, reason string) {
 	}
 
 	if h.process != nil {
-		h.killedBy.CompareAndSwap(nil, &killCause{process.ReasonShutdown, errors.New(reason)})
+		h.killedBy.CompareAndSwap(nil, &killCause{reason: process.ReasonShutdown, err: errors.New(reason)})
 		supervise.EndProcess(ctx, h, reason)
 		h.process.Kill()
 	}

@@ -145,7 +145,7 @@ const maxBorrowTries = 3
 // necessary. If near is non-nil, it is a value that the next runs need, and the program
 // host holding it is preferred. The caller must call [Connection.Return].
 func (p *Programs) Borrow(ctx context.Context, program string, near *Value) (*Connection, error) {
-	for try := 1; ; try++ {
+	for attempt := 1; ; attempt++ {
 		h, err := p.reserve(ctx, program, forRun, near)
 		if err != nil {
 			return nil, err
@@ -158,7 +158,7 @@ func (p *Programs) Borrow(ctx context.Context, program string, near *Value) (*Co
 		}
 
 		p.unreserve(h, forRun)
-		if _, ended := errors.AsType[*ExitError](err); !ended || try == maxBorrowTries {
+		if _, exited := errors.AsType[*ExitError](err); !exited || attempt == maxBorrowTries {
 			return nil, err
 		}
 	}
@@ -175,28 +175,30 @@ const (
 
 // reserve reserves a program host, starting one if necessary. A run needs a host with
 // spare capacity, whereas a request can use any host.
-func (p *Programs) reserve(ctx context.Context, program string, why purpose, near *Value) (*programHost, error) {
+func (p *Programs) reserve(ctx context.Context, program string, use purpose, near *Value) (*programHost, error) {
 	for {
-		h, ready, err := p.tryReserve(program, why, near)
+		h, waitReady, err := p.tryReserve(program, use, near)
 		if h != nil || err != nil {
 			return h, err
 		}
-		if err := ready(ctx); err != nil {
+		if err := waitReady(ctx); err != nil {
 			return nil, err
 		}
 	}
 }
 
-func (p *Programs) unreserve(h *programHost, why purpose) {
+func (p *Programs) unreserve(h *programHost, use purpose) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	h.reserved[why]--
+	h.reserved[use]--
 	h.lastUse = time.Now()
 }
 
 // tryReserve returns either a program host or a function that waits until the next
 // attempt is worthwhile.
-func (p *Programs) tryReserve(program string, why purpose, near *Value) (h *programHost, ready func(context.Context) error, err error) {
+func (p *Programs) tryReserve(
+	program string, use purpose, near *Value,
+) (h *programHost, waitReady func(context.Context) error, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -205,8 +207,8 @@ func (p *Programs) tryReserve(program string, why purpose, near *Value) (h *prog
 	}
 
 	prog := p.programLocked(program)
-	if h := prog.free(why, near); h != nil {
-		h.reserved[why]++
+	if h := prog.free(use, near); h != nil {
+		h.reserved[use]++
 		return h, nil, nil
 	}
 	if prog.maxRuns == unknownMaxRuns && len(prog.programHosts) > 0 {
@@ -225,7 +227,7 @@ func (p *Programs) tryReserve(program string, why purpose, near *Value) (h *prog
 		return nil, nil, err
 	}
 
-	h.reserved[why]++
+	h.reserved[use]++
 	return h, nil, nil
 }
 
@@ -240,9 +242,9 @@ func (p *Programs) programLocked(program string) *startedProgram {
 
 // free returns a program host with capacity for another run or request. It returns nil if
 // there is none or the capacity is not yet known.
-func (prog *startedProgram) free(why purpose, near *Value) (free *programHost) {
+func (prog *startedProgram) free(use purpose, near *Value) (free *programHost) {
 	for _, h := range prog.programHosts {
-		if why == forRequest || prog.maxRuns == 0 || h.reserved[forRun] < prog.maxRuns {
+		if use == forRequest || prog.maxRuns == 0 || h.reserved[forRun] < prog.maxRuns {
 			if near == nil || near.programHost == h {
 				return h
 			}
@@ -279,20 +281,21 @@ func (p *Programs) removeProgramHost(h *programHost, startErr error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	h.program.programHosts = slices.DeleteFunc(h.program.programHosts,
-		func(other *programHost) bool { return other == h })
-	for s := range h.conns {
-		_ = s.conn.Close()
+	prog := h.program
+	prog.programHosts = slices.DeleteFunc(prog.programHosts, func(other *programHost) bool { return other == h })
+	for c := range h.conns {
+		_ = c.conn.Close()
 	}
 
-	if by := h.killedBy.Load(); by != nil && by.reason == process.ReasonShutdown {
+	if kill := h.killedBy.Load(); kill != nil && kill.reason == process.ReasonShutdown {
 		return
 	}
 
-	h.program.backoff.exited(time.Now(), time.Since(h.started), startErr)
-	if len(h.program.programHosts) == 0 && len(h.program.plugins) > 0 &&
-		h.program.backoff.failures <= maxPluginRestarts && !p.closed {
-		p.wg.Go(func() { p.restartForPlugins(h.program.id) })
+	prog.backoff.exited(time.Now(), time.Since(h.started), startErr)
+
+	pluginsNeedHost := len(prog.programHosts) == 0 && len(prog.plugins) > 0
+	if pluginsNeedHost && prog.backoff.failures <= maxPluginRestarts && !p.closed {
+		p.wg.Go(func() { p.restartForPlugins(prog.id) })
 	}
 }
 
@@ -316,12 +319,11 @@ func (p *Programs) Close(ctx context.Context) {
 	p.closed = true
 	p.mu.Unlock()
 
-	var ends sync.WaitGroup
+	var stopping sync.WaitGroup
 	for _, h := range p.programHosts("") {
-		ends.Go(func() { h.end(ctx, "worker is shutting down") })
+		stopping.Go(func() { h.end(ctx, "worker is shutting down") })
 	}
-
-	ends.Wait()
+	stopping.Wait()
 	p.cancel(ErrClosed)
 
 	p.mu.Lock()

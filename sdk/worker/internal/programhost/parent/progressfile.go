@@ -47,8 +47,12 @@ func readProgress(path string) (p progress, err error) {
 		return p, fmt.Errorf("progress file %s is truncated", path)
 	}
 
-	results := data[resultsAt:][:binary.NativeEndian.Uint64(data[resultsSizeAt:])]
-	return progress{begun: binary.NativeEndian.Uint64(data[begunAt:]), key: data[keyAt:resultsAt], results: results}, nil
+	resultsSize := binary.NativeEndian.Uint64(data[resultsSizeAt:])
+	return progress{
+		begun:   binary.NativeEndian.Uint64(data[begunAt:]),
+		key:     data[keyAt:resultsAt],
+		results: data[resultsAt:][:resultsSize],
+	}, nil
 }
 
 // withdraw prevents a thread from starting runs with IDs up to last, and returns its progress.
@@ -68,10 +72,12 @@ func withdraw(path string, last uint64) (progress, error) {
 // resultsOf returns the recorded results of runs, plus a NotBegun result for each run
 // that has not started.
 func (p progress) resultsOf(runs []uint64) (results []programhost.Result) {
-	for rest := p.results; len(rest) > 0; {
+	rest := p.results
+	for len(rest) > 0 {
 		var r programhost.Result
 		var err error
-		if rest, err = r.UnmarshalMsg(rest); err != nil {
+		rest, err = r.UnmarshalMsg(rest)
+		if err != nil {
 			break // the thread will send the remaining results itself
 		}
 		if slices.Contains(runs, r.Run) {
@@ -120,6 +126,7 @@ func (c *Connection) watchProgress(report func([]programhost.Result)) (stop func
 
 	return func() {
 		timer.Stop()
+
 		c.reporting.Lock()
 		defer c.reporting.Unlock()
 		stopped = true

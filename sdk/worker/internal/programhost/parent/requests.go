@@ -48,8 +48,8 @@ func (c *Connection) HashCall(ctx context.Context, msg *wire.ComputeTask) (strin
 		return "", err
 	}
 
-	answer, err := c.programHost.request(ctx, exec.OpHashCall, 0, body)
-	return answer.Text(), err
+	reply, err := c.programHost.request(ctx, exec.OpHashCall, 0, body)
+	return reply.Text(), err
 }
 
 func (h *programHost) request(ctx context.Context, op string, run uint64, body wire.Opaque) (wire.Opaque, error) {
@@ -71,15 +71,15 @@ type Answer struct {
 // responded or ctx is done. It does not start any program hosts.
 func (p *Programs) RequestAll(ctx context.Context, op string, body wire.Opaque) []Answer {
 	programHosts := slices.DeleteFunc(p.programHosts(""), func(h *programHost) bool { return h.pid() == 0 })
-	answers := make([]Answer, len(programHosts))
+	replies := make([]Answer, len(programHosts))
 	var wg sync.WaitGroup
 	for i, h := range programHosts {
 		wg.Go(func() {
-			answers[i].Program = h.program.id
-			answers[i].Body, answers[i].Err = h.request(ctx, op, 0, body)
+			replies[i].Program = h.program.id
+			replies[i].Body, replies[i].Err = h.request(ctx, op, 0, body)
 		})
 	}
 
 	wg.Wait()
-	return answers
+	return replies
 }

@@ -70,7 +70,8 @@ func listen(p *Programs) (*socket, error) {
 	}
 
 	var config net.ListenConfig
-	if s.listener, err = config.Listen(p.ctx, "unix", s.path); err != nil {
+	s.listener, err = config.Listen(p.ctx, "unix", s.path)
+	if err != nil {
 		return nil, errors.Join(err, remove())
 	}
 
@@ -81,6 +82,7 @@ func listen(p *Programs) (*socket, error) {
 // allow authorizes h's process to connect and returns its token.
 func (s *socket) allow(h *programHost) (token string) {
 	token = rand.Text()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.programHosts[token] = h
@@ -103,7 +105,7 @@ func (s *socket) accept() {
 
 		if err != nil { // probably out of file descriptors, which may be temporary
 			s.programs.settings.Logger.Error("failed to accept program host connection", "error", err)
-			if wait.Sleep(s.programs.ctx, 100*time.Millisecond) != nil {
+			if err := wait.Sleep(s.programs.ctx, 100*time.Millisecond); err != nil {
 				return
 			}
 			continue
@@ -112,6 +114,7 @@ func (s *socket) accept() {
 		s.mu.Lock()
 		s.fresh[c] = struct{}{}
 		s.mu.Unlock()
+
 		s.programs.wg.Go(func() { s.handle(c) })
 	}
 }

@@ -32,28 +32,29 @@ func (h *programHost) command(exe *program.Executable, token string) (process.Co
 		c.Args = args(h.program.id)
 	}
 
-	if own := h.programs.settings.OwnLogger; exe.File == nil && own != nil {
-		c.Logger = own
+	if logger := h.programs.settings.OwnLogger; exe.File == nil && logger != nil {
+		c.Logger = logger
 	}
-	if show := h.programs.settings.Print; show != nil {
-		c.Print = func(lines []string) { show(h.program.id, lines) }
+	if printLines := h.programs.settings.Print; printLines != nil {
+		c.Print = func(lines []string) { printLines(h.program.id, lines) }
 	}
 
 	if h.programs.settings.Command == nil {
 		return c, nil
 	}
 
-	return c, change(&c, h.programs.settings.Command)
+	err := change(&c, h.programs.settings.Command)
+	return c, err
 }
 
 // change applies the worker class's ProgramCommand to c.
-func change(c *process.Command, by func(*exec.Cmd) error) error {
+func change(c *process.Command, programCommand func(*exec.Cmd) error) error {
 	cmd := &exec.Cmd{Path: c.Path, Args: append([]string{c.Path}, c.Args...), Env: slices.Clone(c.Env)}
-	if err := ApplyProgramCommand(cmd, by); err != nil {
+	if err := ApplyProgramCommand(cmd, programCommand); err != nil {
 		return err
 	}
-	c.Env = cmd.Env
 
+	c.Env = cmd.Env
 	if len(cmd.Args) > 1 {
 		c.Args = cmd.Args[1:]
 	}
@@ -67,7 +68,7 @@ func change(c *process.Command, by func(*exec.Cmd) error) error {
 }
 
 // ApplyProgramCommand calls a worker class's ProgramCommand and checks its changes.
-func ApplyProgramCommand(cmd *exec.Cmd, by func(*exec.Cmd) error) (err error) {
+func ApplyProgramCommand(cmd *exec.Cmd, programCommand func(*exec.Cmd) error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = task.NewPanicError(p)
@@ -75,14 +76,15 @@ func ApplyProgramCommand(cmd *exec.Cmd, by func(*exec.Cmd) error) (err error) {
 	}()
 
 	dir := cmd.Dir
-	if err = by(cmd); err == nil {
-		if cmd.Dir == dir {
-			cmd.Dir = ""
-		}
-		err = checkCommand(cmd)
+	if err := programCommand(cmd); err != nil {
+		return fmt.Errorf("worker class rejected the command: %w", err)
 	}
 
-	if err != nil {
+	// A directory that the worker set itself is not a change.
+	if cmd.Dir == dir {
+		cmd.Dir = ""
+	}
+	if err := checkCommand(cmd); err != nil {
 		return fmt.Errorf("worker class rejected the command: %w", err)
 	}
 	return nil
@@ -95,8 +97,8 @@ func checkCommand(cmd *exec.Cmd) error {
 	}
 
 	for field, value := range reflect.ValueOf(cmd).Elem().Fields() {
-		if known := field.Name == "Path" || field.Name == "Args" ||
-			field.Name == "Env"; !known && field.IsExported() && !value.IsZero() {
+		mayChange := field.Name == "Path" || field.Name == "Args" || field.Name == "Env"
+		if !mayChange && field.IsExported() && !value.IsZero() {
 			return fmt.Errorf("ProgramCommand set cmd.%s; only Path, Args and Env may be changed", field.Name)
 		}
 	}

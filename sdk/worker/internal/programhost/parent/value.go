@@ -62,29 +62,32 @@ func (h *programHost) newValue(handle uint64, typ string, nbytes int64) *Value {
 
 // plainValue decodes values of simple types and leaves all others encoded.
 func plainValue(r *programhost.Result) any {
-	raw := r.Value.Raw
-	if len(r.Value.Frames) == 0 {
-		var v any
-		err := errors.ErrUnsupported
-		switch r.Type {
-		case "nil":
-			return nil
-		case "int":
-			v, _, err = msgp.ReadIntBytes(raw)
-		case "float64":
-			v, _, err = msgp.ReadFloat64Bytes(raw)
-		case "bool":
-			v, _, err = msgp.ReadBoolBytes(raw)
-		case "string":
-			v, _, err = msgp.ReadStringBytes(raw)
-		}
-
-		if err == nil {
-			return v
-		}
+	if len(r.Value.Frames) > 0 {
+		return values.NewEncoded(r.Value)
 	}
 
-	return values.NewEncoded(r.Value)
+	raw := r.Value.Raw
+	var v any
+	var err error
+	switch r.Type {
+	case "nil":
+		return nil
+	case "int":
+		v, _, err = msgp.ReadIntBytes(raw)
+	case "float64":
+		v, _, err = msgp.ReadFloat64Bytes(raw)
+	case "bool":
+		v, _, err = msgp.ReadBoolBytes(raw)
+	case "string":
+		v, _, err = msgp.ReadStringBytes(raw)
+	default:
+		return values.NewEncoded(r.Value)
+	}
+
+	if err != nil {
+		return values.NewEncoded(r.Value)
+	}
+	return v
 }
 
 // Program returns the ID of the program that holds the value.
@@ -163,46 +166,46 @@ func Fetch(vs []*Value, request *wire.GetData) []Fetched {
 	}
 
 	for h, positions := range byProgramHost {
-		var how programhost.ToHost
+		var template programhost.ToHost
 		if request != nil && h.isWorkers {
-			how.Recipient = request.Who
-			how.Serializers = request.Serializers
+			template.Recipient = request.Who
+			template.Serializers = request.Serializers
 		}
 
 		for len(positions) > 0 {
-			var next []*Value
+			var chunk []*Value
 			size := int64(0)
-			for _, at := range positions {
-				size += vs[at].Nbytes
-				if size > maxFetch && len(next) > 0 {
+			for _, pos := range positions {
+				size += vs[pos].Nbytes
+				if size > maxFetch && len(chunk) > 0 {
 					break
 				}
-				next = append(next, vs[at])
+				chunk = append(chunk, vs[pos])
 			}
 
-			for i, f := range h.fetch(next, how) {
+			for i, f := range h.fetch(chunk, template) {
 				fetched[positions[i]] = f
 			}
-			positions = positions[len(next):]
+			positions = positions[len(chunk):]
 		}
 	}
 
 	return fetched
 }
 
-// fetch requests vs from the program host, using how as the template for the message.
-func (h *programHost) fetch(vs []*Value, how programhost.ToHost) []Fetched {
+// fetch requests vs from the program host, in a message based on template.
+func (h *programHost) fetch(vs []*Value, template programhost.ToHost) []Fetched {
 	fetched := make([]Fetched, len(vs))
-	answers, err := h.get(vs, &how)
+	received, err := h.get(vs, &template)
 	for i, v := range vs {
 		switch {
 		case err != nil:
 			fetched[i].Err = err
-		case answers[i].Error != "":
+		case received[i].Error != "":
 			fetched[i].Err = fmt.Errorf("worker: cannot send value of type %s from program %s: %s",
-				v.Type, h.name, answers[i].Error)
+				v.Type, h.name, received[i].Error)
 		default:
-			fetched[i].Value = answers[i].Value
+			fetched[i].Value = received[i].Value
 		}
 	}
 
@@ -240,12 +243,11 @@ func (h *programHost) get(vs []*Value, m *programhost.ToHost) ([]programhost.Val
 	if err == nil && len(c.in.Values) != len(vs) {
 		err = fmt.Errorf("requested %d values, received %d", len(vs), len(c.in.Values))
 	}
-
 	if err != nil {
 		return nil, h.connectionLost(err)
 	}
 
-	answers := c.in.Values
+	received := c.in.Values
 	c.in.Values = nil // ownership passes to the caller
-	return answers, nil
+	return received, nil
 }

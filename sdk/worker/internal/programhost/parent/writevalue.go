@@ -28,18 +28,18 @@ func (v *Value) WriteFile(path string) (time.Duration, error) {
 		return 0, err
 	}
 
-	answer, err := h.control.request(h.programs.ctx, opWriteValue, 0, body)
+	reply, err := h.control.request(h.programs.ctx, opWriteValue, 0, body)
 	if err != nil { // fetching the value tells whether it is lost or cannot be serialized
 		return 0, fmt.Errorf("%w: %w", errors.ErrUnsupported, err)
 	}
 
-	number := func(name string) int64 {
-		field, _ := answer.Field(name)
+	intField := func(name string) int64 {
+		field, _ := reply.Field(name)
 		n, _, _ := msgp.ReadInt64Bytes(field.Raw) // a missing field is 0
 		return n
 	}
-	if errno := number("errno"); errno != 0 {
+	if errno := intField("errno"); errno != 0 {
 		return 0, &fs.PathError{Op: "write", Path: path, Err: syscall.Errno(errno)}
 	}
-	return time.Duration(number("nanoseconds")), nil
+	return time.Duration(intField("nanoseconds")), nil
 }
