@@ -113,6 +113,8 @@ func (q *Queue[T]) Name() string { return q.q.Name() }
 
 // Put appends an item to the queue, blocking until there is room.
 func (q *Queue[T]) Put(ctx context.Context, v T) error {
+	defer runtime.KeepAlive(v)
+
 	e, err := encodeEntry(v)
 	if err == nil {
 		err = q.q.Put(ctx, e)
@@ -212,6 +214,8 @@ func (v *Variable[T]) Name() string { return v.v.Name() }
 
 // Set stores value in the variable. The caller must not modify value afterward.
 func (v *Variable[T]) Set(ctx context.Context, value T) error {
+	defer runtime.KeepAlive(value)
+
 	e, err := encodeEntry(value)
 	if err == nil {
 		err = v.v.Set(ctx, e)

@@ -3,6 +3,7 @@ package gdask
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"slices"
 
 	"github.com/gdask/gdask/sdk/internal/client"
@@ -21,6 +22,8 @@ const Override PublishOption = 1
 // even after this client closes. If the name is already in use, Publish returns
 // [ErrExists] unless [Override] is given.
 func Publish[F AnyFuture](ctx context.Context, c *Client, name string, fs []F, options ...PublishOption) error {
+	defer runtime.KeepAlive(fs)
+
 	dataset := client.Dataset{Keys: make([]wire.Key, len(fs))}
 	keyStrings := make([]string, len(fs))
 	for i, f := range fs {

@@ -3,6 +3,7 @@ package gdask
 import (
 	"context"
 	"errors"
+	"runtime"
 
 	"github.com/tinylib/msgp/msgp"
 
@@ -28,6 +29,8 @@ type ReplicateOptions struct {
 // result has the requested number. The scheduler maintains that number until the futures
 // are released or Replicate is called again.
 func (a Admin) Replicate(ctx context.Context, o ReplicateOptions, fs ...AnyFuture) error {
+	defer runtime.KeepAlive(fs)
+
 	keys, err := a.c.waitForKeys(ctx, fs)
 	if err != nil {
 		return err
@@ -50,6 +53,8 @@ type RebalanceOptions struct {
 // Rebalance moves results from workers with high memory use to workers with low memory
 // use. If futures are given, it waits for them and moves only their results.
 func (a Admin) Rebalance(ctx context.Context, o RebalanceOptions, fs ...AnyFuture) error {
+	defer runtime.KeepAlive(fs)
+
 	if o.Workers != nil && len(o.Workers) == 0 {
 		return errors.New("gdask: Rebalance called with an empty Workers list; list some workers, or use nil for all")
 	}

@@ -31,8 +31,10 @@ const (
 // If the arguments are invalid, Submit returns a future that has already failed. The
 // client logs the error if the program does not retrieve it.
 func (f *Function[R]) Submit(c *Client, args ...any) *Future[R] {
+	// The garbage collector must not release an input before the task is sent.
+	defer runtime.KeepAlive(args)
+
 	def, err := f.taskDef(c, args, nil)
-	runtime.KeepAlive(args)
 	if err != nil {
 		return f.refused(c, def.Key, err)
 	}

@@ -202,6 +202,8 @@ func (d *Completed[F]) next(ctx context.Context, limit int) ([]F, error) {
 func Cancel[F AnyFuture](fs ...F) { cancelFutures(fs, false) }
 
 func cancelFutures[F AnyFuture](fs []F, force bool) {
+	defer runtime.KeepAlive(fs)
+
 	byClient := map[*client.Client][]*client.Future{}
 	for _, f := range fs {
 		untyped := f.untyped()
@@ -224,6 +226,8 @@ func Release[F AnyFuture](fs ...F) {
 // FireAndForget makes the cluster run the futures' tasks to completion even if the
 // futures are released first, in which case the results are discarded.
 func FireAndForget[F AnyFuture](fs ...F) {
+	defer runtime.KeepAlive(fs)
+
 	for _, f := range fs {
 		f.untyped().Client().FireAndForget(f.untyped())
 	}
