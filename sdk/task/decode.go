@@ -197,11 +197,16 @@ func (c *codec) readFrame(d *decoder, i int, v reflect.Value) error {
 
 	if c.typ.Kind() == reflect.Interface && c.typ != errType {
 		x, err := d.anyInFrame(i)
-		if err == nil && x != nil {
-			x, err = asType(x, c.typ)
-			v.Set(reflect.ValueOf(x))
+		if err != nil || x == nil {
+			return err
 		}
-		return err
+
+		x, err = asType(x, c.typ)
+		if err != nil {
+			return err
+		}
+		v.Set(reflect.ValueOf(x))
+		return nil
 	}
 
 	if o, isPython, err := fromPython(d.frames, i); isPython {

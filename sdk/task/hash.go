@@ -318,12 +318,19 @@ func (h *hasher) composite(v reflect.Value, depth int) error {
 		return h.reflectValue(v.Elem(), depth-1)
 	case reflect.Map:
 		h.length(v)
-		keys := v.MapKeys()
+
+		// NaN keys cannot be looked up, so the values are collected with them.
+		var keys, values []reflect.Value
+		for key, value := range v.Seq2() {
+			keys = append(keys, key)
+			values = append(values, value)
+		}
+
 		return h.entries(len(keys), func(h *hasher, i int) error {
 			if err := h.reflectValue(keys[i], depth-1); err != nil {
 				return err
 			}
-			return h.reflectValue(v.MapIndex(keys[i]), depth-1)
+			return h.reflectValue(values[i], depth-1)
 		})
 	}
 

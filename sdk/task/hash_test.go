@@ -3,6 +3,7 @@ package task
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"net/netip"
 	"reflect"
 	"strings"
@@ -134,5 +135,19 @@ func TestArgumentsWithoutAHash(t *testing.T) {
 			!strings.Contains(err.Error(), `argument 1 of "f"`) {
 			t.Errorf("got %v, want %s", err, text)
 		}
+	}
+}
+
+func TestHash_NaNMapKey(t *testing.T) {
+	var hashers [2]hasher
+	for i := range hashers {
+		value := reflect.ValueOf(map[float64]int{math.NaN(): i})
+		if err := hashers[i].reflectValue(value, maxDepth); err != nil {
+			t.Fatal(err)
+		}
+	}
+
+	if hashers[0].sum() == hashers[1].sum() {
+		t.Error("maps with different values have the same hash")
 	}
 }
