@@ -146,8 +146,20 @@ func (f *File) Write(path string, place func() error) error {
 		return err
 	}
 
-	options := fsutil.WriteOptions{Mode: 0o644, BeforeCommit: place}
-	if err := fsutil.WriteAtomic(path, options, fsutil.Content(text.Bytes())); err != nil {
+	var placeErr error
+	options := fsutil.WriteOptions{Mode: 0o644}
+	if place != nil {
+		options.BeforeCommit = func() error {
+			placeErr = place()
+			return placeErr
+		}
+	}
+
+	err := fsutil.WriteAtomic(path, options, fsutil.Content(text.Bytes()))
+	if placeErr != nil { // it is about the plugin's file, not the lock file
+		return placeErr
+	}
+	if err != nil {
 		return fmt.Errorf("writing plugin lock file: %w", err)
 	}
 
