@@ -53,12 +53,12 @@ func FindClass(kind, name string, reg *task.Registry, set *comm.Set) (sdk.Plugin
 		return nil, fmt.Errorf("this program has no built-in worker class %q", name)
 
 	case comm.Kind:
-		own, err := Transports() // set may depend on the process being started
+		builtins, err := Transports() // set may depend on the process being started
 		if err != nil {
 			return nil, err
 		}
 
-		t, _, err := own.Lookup(comm.Join(name, ""))
+		t, _, err := builtins.Lookup(comm.Join(name, ""))
 		if err != nil || name == "inproc" {
 			return nil, fmt.Errorf("this program has no built-in comm protocol %q that can run in a separate process", name)
 		}

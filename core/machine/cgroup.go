@@ -90,9 +90,9 @@ func groupMounts(root fs.FS) (mounts []groupMount) {
 
 	if len(mounts) == 0 {
 		mounts = []groupMount{
-			{[]string{unified}, "/", defaultMount},
-			{[]string{"memory"}, "/", defaultMount + "/memory"},
-			{[]string{"cpu"}, "/", defaultMount + "/cpu"},
+			{controllers: []string{unified}, top: "/", dir: defaultMount},
+			{controllers: []string{"memory"}, top: "/", dir: defaultMount + "/memory"},
+			{controllers: []string{"cpu"}, top: "/", dir: defaultMount + "/cpu"},
 		}
 	}
 
@@ -103,14 +103,14 @@ func groupMounts(root fs.FS) (mounts []groupMount) {
 // cgroup may be outside the mounted hierarchy, in which case the root of the mount is
 // used.
 func (m *groupMount) dirs(group string) (dirs []string) {
-	below, inside := strings.CutPrefix(path.Clean("/"+group), strings.TrimRight(m.top, "/"))
+	relative, inside := strings.CutPrefix(path.Clean("/"+group), strings.TrimRight(m.top, "/"))
 	if !inside || strings.HasPrefix(group, "/..") {
-		below = ""
+		relative = ""
 	}
 
-	for below = path.Clean("/" + below); ; below = path.Dir(below) {
-		dirs = append(dirs, path.Join(m.dir, below))
-		if below == "/" {
+	for relative = path.Clean("/" + relative); ; relative = path.Dir(relative) {
+		dirs = append(dirs, path.Join(m.dir, relative))
+		if relative == "/" {
 			return dirs
 		}
 	}
@@ -120,8 +120,11 @@ func (m *groupMount) dirs(group string) (dirs []string) {
 func (g controlGroups) limitCores(cpus int) int {
 	cores := max(cpus, 1)
 	for _, dir := range g.cpu {
-		cores = withQuota(cores, readNumber(g.root, dir+"/cpu.cfs_quota_us"),
-			readNumber(g.root, dir+"/cpu.cfs_period_us"))
+		// cgroup v1 has a file for each number, and v2 has one for both.
+		quota := readNumber(g.root, dir+"/cpu.cfs_quota_us")
+		period := readNumber(g.root, dir+"/cpu.cfs_period_us")
+		cores = withQuota(cores, quota, period)
+
 		if f := strings.Fields(read(g.root, dir+"/cpu.max")); len(f) == 2 {
 			cores = withQuota(cores, parseNumber(f[0]), parseNumber(f[1]))
 		}

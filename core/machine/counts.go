@@ -29,18 +29,18 @@ func WorkersFor(cores, workers, threads int, processes bool) (Counts, error) {
 
 	switch {
 	case workers > 0 && threads > 0:
-		return Counts{workers, threads}, nil
+		return Counts{Workers: workers, Threads: threads}, nil
 	case workers > 0:
-		return Counts{workers, ceilDiv(cores, workers)}, nil
+		return Counts{Workers: workers, Threads: ceilDiv(cores, workers)}, nil
 	case threads > 0 && processes:
-		return Counts{max(1, cores/threads), threads}, nil
+		return Counts{Workers: max(1, cores/threads), Threads: threads}, nil
 	case threads > 0:
-		return Counts{1, threads}, nil
+		return Counts{Workers: 1, Threads: threads}, nil
 	case processes:
 		return nearSquare(cores), nil
 	}
 
-	return Counts{1, cores}, nil
+	return Counts{Workers: 1, Threads: cores}, nil
 }
 
 func ceilDiv(a, b int) int { return (a + b - 1) / b }
@@ -50,12 +50,12 @@ func ceilDiv(a, b int) int { return (a + b - 1) / b }
 // its square root.
 func nearSquare(n int) Counts {
 	if n <= 4 {
-		return Counts{n, 1}
+		return Counts{Workers: n, Threads: 1}
 	}
 
-	p := int(math.Ceil(math.Sqrt(float64(n))))
-	for n%p != 0 {
-		p++
+	workers := int(math.Ceil(math.Sqrt(float64(n))))
+	for n%workers != 0 {
+		workers++
 	}
-	return Counts{p, n / p}
+	return Counts{Workers: workers, Threads: n / workers}
 }

@@ -20,7 +20,10 @@ type Capacity struct {
 // resource limits, cgroups and Slurm allocation.
 func LocalCapacity() Capacity {
 	g := findControlGroups(os.DirFS("/"))
-	c := Capacity{Cores: g.limitCores(runtime.NumCPU()), Memory: g.limitMemory(lowerLimit(physicalMemory(), rssLimit()))}
+	c := Capacity{
+		Cores:  g.limitCores(runtime.NumCPU()),
+		Memory: g.limitMemory(lowerLimit(physicalMemory(), rssLimit())),
+	}
 	return c.withinSlurm(os.Getenv)
 }
 

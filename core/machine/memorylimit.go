@@ -46,10 +46,10 @@ func memoryLimit(text string, share int64, m Capacity) (limit int64, lowered boo
 		return 0, false, nil
 	}
 
-	x, err := units.ParseFraction(text)
+	fraction, err := units.ParseFraction(text)
 	switch {
-	case err == nil && x >= 0 && x <= 1:
-		limit = int64(x * float64(m.Memory))
+	case err == nil && fraction >= 0 && fraction <= 1:
+		limit = int64(fraction * float64(m.Memory))
 		return limit, false, checkMinimum(text, limit)
 	case strings.HasSuffix(text, "%"):
 		return 0, false, fmt.Errorf("invalid percentage %q: must be between 0%% and 100%%", text)
@@ -87,8 +87,8 @@ func checkMinimum(text string, limit int64) error {
 }
 
 // WarnOfLowered logs that a worker's memory limit is lower than the user requested.
-func WarnOfLowered(l hclog.Logger, asked string, limit int64) {
-	l.Warn("memory limit capped at the machine's memory", "asked", asked, "limit", units.FormatBytes(limit))
+func WarnOfLowered(l hclog.Logger, requested string, limit int64) {
+	l.Warn("memory limit capped at the machine's memory", "asked", requested, "limit", units.FormatBytes(limit))
 }
 
 // WarnOfTotal logs a warning if the workers' combined memory limits exceed the machine's memory.

@@ -27,19 +27,21 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 		return err
 	}
 
-	answer, err := m.config.kubectl(ctx, text, "create", "--dry-run=server", "--output=json", "--filename=-")
+	out, err := m.config.kubectl(ctx, text, "create", "--dry-run=server", "--output=json", "--filename=-")
 	if err != nil {
-		if _, unreachable := m.config.kubectl(ctx, "", "get", "--raw=/version"); unreachable != nil {
+		if _, pingErr := m.config.kubectl(ctx, "", "get", "--raw=/version"); pingErr != nil {
 			return clustermanager.Warning{Err: err}
 		}
 		return err
 	}
 
-	limited, err := hasMemoryLimit(answer)
-	if err == nil && !limited {
-		err = errors.New("pods have no memory limit, so each worker will assume it can use all of its node's memory; set memory-limit")
-	}
+	limited, err := hasMemoryLimit(out)
 	if err != nil {
+		return clustermanager.Warning{Err: err}
+	}
+	if !limited {
+		err = errors.New("pods have no memory limit, so each worker will assume it can use all of its node's memory; " +
+			"set memory-limit")
 		return clustermanager.Warning{Err: err}
 	}
 
@@ -48,12 +50,13 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 
 // hasMemoryLimit reports whether the pod returned by the dry run limits the worker's
 // memory. The API server has applied the namespace's defaults to it.
-func hasMemoryLimit(answer []byte) (bool, error) {
+func hasMemoryLimit(out []byte) (bool, error) {
 	type resources struct {
 		Limits map[string]any `json:"limits"`
 	}
 
-	for d := json.NewDecoder(bytes.NewReader(answer)); ; {
+	decoder := json.NewDecoder(bytes.NewReader(out))
+	for {
 		var object struct {
 			Kind string `json:"kind"`
 			Spec struct {
@@ -65,9 +68,11 @@ func hasMemoryLimit(answer []byte) (bool, error) {
 			} `json:"spec"`
 		}
 
-		if err := d.Decode(&object); errors.Is(err, io.EOF) {
+		err := decoder.Decode(&object)
+		if errors.Is(err, io.EOF) {
 			return false, errors.New("kubectl create output contains no pod")
-		} else if err != nil {
+		}
+		if err != nil {
 			return false, fmt.Errorf("parsing kubectl create output: %w", err)
 		}
 

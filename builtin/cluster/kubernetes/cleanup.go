@@ -22,9 +22,9 @@ const (
 )
 
 // tidy deletes the objects that a pool no longer needs: its Secret once no pod is
-// pending, and pods that finished a while ago. asked is when the pod list was requested.
+// pending, and pods that finished a while ago. listedAt is when the pod list was requested.
 // Failed deletions are retried on the next call.
-func (m *manager) tidy(ctx context.Context, pool string, asked time.Time) {
+func (m *manager) tidy(ctx context.Context, pool string, listedAt time.Time) {
 	select {
 	case m.submitting <- struct{}{}: // block pod creation
 		defer func() { <-m.submitting }()
@@ -34,24 +34,26 @@ func (m *manager) tidy(ctx context.Context, pool string, asked time.Time) {
 
 	m.mu.Lock()
 	s := m.pool(pool)
-	var old []string
-	removeSecret := s.hasSecret && asked.After(s.submitted)
+	var expired []string
+	removeSecret := s.hasSecret && listedAt.After(s.submitted)
 	for _, j := range s.jobs {
 		if j.status.State != clustermanager.Ended && j.pod.waits() {
 			removeSecret = false
 		}
-		if j.pod.endedBefore(time.Now().Add(-remembered)) && j.seen.After(asked) {
-			old = append(old, j.pod.Metadata.Name)
+		if j.pod.endedBefore(time.Now().Add(-remembered)) && j.seen.After(listedAt) {
+			expired = append(expired, j.pod.Metadata.Name)
 		}
 	}
 	m.mu.Unlock()
 
-	if removeSecret && m.deleteObjects(ctx, "secrets", []string{secretName(pool)}) == nil {
-		m.mu.Lock()
-		s.hasSecret = false
-		m.mu.Unlock()
+	if removeSecret {
+		if err := m.deleteObjects(ctx, "secrets", []string{secretName(pool)}); err == nil {
+			m.mu.Lock()
+			s.hasSecret = false
+			m.mu.Unlock()
+		}
 	}
-	_ = m.deleteObjects(ctx, "pods", old)
+	_ = m.deleteObjects(ctx, "pods", expired)
 }
 
 // cleanUp removes objects left behind by killed clusters. Anything it fails to remove is
@@ -66,7 +68,8 @@ func (m *manager) cleanUp(ctx context.Context, now time.Time) {
 	names, needed := abandoned(pods, now)
 	_ = m.deleteObjects(ctx, "pods", names)
 
-	const format = `--output=jsonpath={range .items[*]}{.metadata.name} {.metadata.creationTimestamp}{"\n"}{end}` // omit the Secrets' contents
+	// The format omits the Secrets' contents.
+	const format = `--output=jsonpath={range .items[*]}{.metadata.name} {.metadata.creationTimestamp}{"\n"}{end}`
 	out, err := m.config.kubectl(ctx, "", "get", "secrets", "--selector="+selector, format)
 	if err != nil {
 		return
@@ -116,7 +119,8 @@ func (m *manager) Close(ctx context.Context) error {
 		return nil
 	}
 
-	_, err := m.config.kubectl(ctx,
-		"", "delete", "pods", "--wait=false", "--selector="+poolLabel+" in ("+strings.Join(pools, ",")+")")
-	return errors.Join(err, m.deleteObjects(ctx, "secrets", secrets))
+	selector := poolLabel + " in (" + strings.Join(pools, ",") + ")"
+	_, podsErr := m.config.kubectl(ctx, "", "delete", "pods", "--wait=false", "--selector="+selector)
+	secretsErr := m.deleteObjects(ctx, "secrets", secrets)
+	return errors.Join(podsErr, secretsErr)
 }

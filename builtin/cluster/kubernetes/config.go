@@ -51,7 +51,8 @@ func (c *config) check() error {
 	}
 
 	if c.Image == "" && len(c.Pools) == 0 {
-		errs = append(errs, sdk.FieldErrorf("image", "required; specify a container image that contains gdask or this program"))
+		errs = append(errs, sdk.FieldErrorf("image",
+			"required; specify a container image that contains gdask or this program"))
 	}
 	return errors.Join(errs...)
 }
@@ -63,15 +64,15 @@ func (s *jobSettings) check() error {
 		fields, isObject := s.Pod[part].(map[string]any)
 		remedies, known := reserved[part]
 		if !known || !isObject {
-			errs = append(errs, sdk.FieldErrorf("pod."+part, "invalid pod field; only metadata and spec are allowed, and both "+
-				"must be mappings, as in a manifest"))
+			errs = append(errs, sdk.FieldErrorf("pod."+part,
+				"invalid pod field; only metadata and spec are allowed, and both must be mappings, as in a manifest"))
 			continue
 		}
 
 		for _, name := range slices.Sorted(maps.Keys(remedies)) {
 			if _, ok := fields[name]; ok {
-				errs = append(errs, sdk.FieldErrorf("pod."+part+"."+name, "reserved by gdask; remove it: %s",
-					remedies[name]))
+				errs = append(errs, sdk.FieldErrorf("pod."+part+"."+name,
+					"reserved by gdask; remove it: %s", remedies[name]))
 			}
 		}
 	}
@@ -80,16 +81,17 @@ func (s *jobSettings) check() error {
 	labels, _ := metadata["labels"].(map[string]any)
 	for _, name := range []string{ownLabel, poolLabel, jobLabel} {
 		if _, ok := labels[name]; ok {
-			errs = append(errs, sdk.FieldErrorf("pod.metadata.labels", "label %s is reserved by gdask to identify its pods; remove it", name))
+			errs = append(errs, sdk.FieldErrorf("pod.metadata.labels",
+				"label %s is reserved by gdask to identify its pods; remove it", name))
 		}
 	}
 
 	spec, _ := s.Pod["spec"].(map[string]any)
 	containers, _ := spec["containers"].([]any)
-	if areObjects(containers) &&
-		slices.ContainsFunc(containers, func(c any) bool { return c.(map[string]any)["name"] == nil }) {
-		errs = append(errs, sdk.FieldErrorf("pod.spec.containers", "every container must have a name; the gdask container is named %s",
-			container))
+	isUnnamed := func(c any) bool { return c.(map[string]any)["name"] == nil }
+	if areObjects(containers) && slices.ContainsFunc(containers, isUnnamed) {
+		errs = append(errs, sdk.FieldErrorf("pod.spec.containers",
+			"every container must have a name; the gdask container is named %s", container))
 	}
 
 	return errors.Join(errs...)
@@ -98,15 +100,15 @@ func (s *jobSettings) check() error {
 // settingsOf returns the pod settings for a pool.
 func (c *config) settingsOf(pool string) (jobSettings, error) {
 	s := c.jobSettings
-	own := c.Pools[pool]
-	if own.Image != "" {
-		s.Image = own.Image
+	override := c.Pools[pool]
+	if override.Image != "" {
+		s.Image = override.Image
 	}
-	if own.Executable != "" {
-		s.Executable = own.Executable
+	if override.Executable != "" {
+		s.Executable = override.Executable
 	}
-	if own.Pod != nil {
-		s.Pod = merge(s.Pod, own.Pod)
+	if override.Pod != nil {
+		s.Pod = merge(s.Pod, override.Pod)
 	}
 	if s.Executable == "" {
 		s.Executable = defaultExecutable
@@ -118,16 +120,16 @@ func (c *config) settingsOf(pool string) (jobSettings, error) {
 	return s, nil
 }
 
-// merge returns below with the fields of over merged in. Lists of objects are
+// merge returns base with the fields of overlay merged in. Lists of objects are
 // concatenated, and entries with the same name are merged. Other values are replaced, and
 // null deletes a field.
-func merge(below, over map[string]any) map[string]any {
-	merged := maps.Clone(below)
+func merge(base, overlay map[string]any) map[string]any {
+	merged := maps.Clone(base)
 	if merged == nil {
 		merged = map[string]any{}
 	}
 
-	for name, value := range over {
+	for name, value := range overlay {
 		switch value := value.(type) {
 		case nil:
 			delete(merged, name)
@@ -150,9 +152,9 @@ func merge(below, over map[string]any) map[string]any {
 	return merged
 }
 
-func mergeLists(below, over []any) []any {
-	merged := slices.Clone(below)
-	for _, item := range over {
+func mergeLists(base, overlay []any) []any {
+	merged := slices.Clone(base)
+	for _, item := range overlay {
 		object, _ := item.(map[string]any)
 		key := "name"
 		if object["mountPath"] != nil { // a volume can be mounted at several paths

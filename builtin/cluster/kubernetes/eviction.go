@@ -39,9 +39,10 @@ func usedTooMuch(message string) bool {
 	// A pod-level request takes precedence, as it does when the kubelet ranks pods. Unlike a
 	// container's request, it is reported even if it was not exceeded.
 	usage := podUsageMessage().FindStringSubmatch(message)
-	own := usageMessage().FindStringSubmatch(message + " ")
-	if usage == nil || (own == nil && strings.Contains(message, ". Container ")) { // only sidecars exceeded their requests
-		usage = own
+	workerUsage := usageMessage().FindStringSubmatch(message + " ")
+	onlySidecarsExceeded := workerUsage == nil && strings.Contains(message, ". Container ")
+	if usage == nil || onlySidecarsExceeded {
+		usage = workerUsage
 	}
 	if usage == nil {
 		return false // usage was below the request
@@ -55,7 +56,11 @@ func usedTooMuch(message string) bool {
 	// Without a request, the kubelet reports any usage. Blame the worker only if the node
 	// would otherwise have had enough.
 	shortage := shortageMessage().FindStringSubmatch(message)
-	return shortage != nil && quantity(shortage[2])+used >= quantity(shortage[1])
+	if shortage == nil {
+		return false
+	}
+	threshold, available := quantity(shortage[1]), quantity(shortage[2])
+	return available+used >= threshold
 }
 
 // quantity parses a Kubernetes quantity. It returns 0 if text is invalid.

@@ -62,8 +62,11 @@ func plainText(text string) string {
 			line = strings.TrimPrefix(line, prefix)
 		}
 
-		for _, noise := range []string{`error when creating "STDIN": `, `error validating "STDIN": error validating data: `,
-			"; if you choose to ignore these errors, turn validation off with --validate=false"} {
+		for _, noise := range []string{
+			`error when creating "STDIN": `,
+			`error validating "STDIN": error validating data: `,
+			"; if you choose to ignore these errors, turn validation off with --validate=false",
+		} {
 			line = strings.Replace(line, noise, "", 1)
 		}
 
@@ -84,7 +87,7 @@ func explain(text string) error {
 		return errNoCluster
 	}
 
-	for _, r := range []struct{ said, remedy string }{
+	hints := []struct{ match, remedy string }{
 		{"connection refused", "the API server is down or unreachable from this machine"},
 		{"Unable to connect to the server", "the API server is unreachable from this machine"},
 		{`context "`, "run \"kubectl config get-contexts\" to list the available contexts"},
@@ -95,9 +98,10 @@ func explain(text string) error {
 		{"strict decoding error", "fix pod in the kubernetes manager's configuration"},
 		{"cannot be handled as a Pod", "fix pod in the kubernetes manager's configuration"},
 		{"is invalid", "fix the kubernetes manager's configuration"},
-	} {
-		if strings.Contains(text, r.said) {
-			return fmt.Errorf("kubectl: %s; %s", text, r.remedy)
+	}
+	for _, hint := range hints {
+		if strings.Contains(text, hint.match) {
+			return fmt.Errorf("kubectl: %s; %s", text, hint.remedy)
 		}
 	}
 

@@ -102,7 +102,8 @@ func newManager(c *config) (*manager, error) {
 // pool returns the state of a pool. The caller must hold m.mu.
 func (m *manager) pool(id string) *poolState {
 	if m.pools[id] == nil {
-		m.pools[id] = &poolState{jobs: map[string]*knownJob{}, hasSecret: true} // an earlier process may have created it
+		// An earlier process may have created the Secret.
+		m.pools[id] = &poolState{jobs: map[string]*knownJob{}, hasSecret: true}
 	}
 	return m.pools[id]
 }
@@ -125,7 +126,7 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 		return err
 	}
 
-	for try := 1; ; try++ {
+	for attempt := 1; ; attempt++ {
 		known, err := m.listJobs(ctx, pool.ID)
 		if err != nil {
 			return err
@@ -145,7 +146,7 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 			m.cleanUpOnce.Do(func() { m.cleanUp(ctx, time.Now()) })
 			return nil
 		}
-		if try == maxTries || !strings.Contains(err.Error(), "(AlreadyExists)") {
+		if attempt == maxTries || !strings.Contains(err.Error(), "(AlreadyExists)") {
 			return err
 		}
 	}
@@ -203,19 +204,19 @@ func (m *manager) Render(_ context.Context, pool clustermanager.Pool, job cluste
 
 // List implements clustermanager.Manager.
 func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobStatus, error) {
-	asked := time.Now()
+	listedAt := time.Now()
 	jobs, err := m.listJobs(ctx, pool)
 	if err != nil {
 		return nil, err
 	}
-	m.tidy(ctx, pool, asked)
+	m.tidy(ctx, pool, listedAt)
 	return jobs, nil
 }
 
 // listJobs returns a pool's jobs, including those whose pods were deleted in the last few
 // minutes.
 func (m *manager) listJobs(ctx context.Context, pool string) ([]clustermanager.JobStatus, error) {
-	asked := time.Now()
+	listedAt := time.Now()
 	pods, err := m.getPods(ctx, poolLabel+"="+pool)
 	if err != nil {
 		return nil, err
@@ -223,7 +224,7 @@ func (m *manager) listJobs(ctx context.Context, pool string) ([]clustermanager.J
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.pool(pool).update(pods, asked, time.Now()), nil
+	return m.pool(pool).update(pods, listedAt, time.Now()), nil
 }
 
 // getPods returns the pods that match a label selector.
@@ -242,10 +243,10 @@ func (m *manager) getPods(ctx context.Context, selector string) ([]pod, error) {
 	return list.Items, nil
 }
 
-// update applies a pod list that was requested at asked and received at now, and returns
+// update applies a pod list that was requested at listedAt and received at now, and returns
 // the status of all jobs.
-func (s *poolState) update(pods []pod, asked, now time.Time) []clustermanager.JobStatus {
-	s.listed = asked
+func (s *poolState) update(pods []pod, listedAt, now time.Time) []clustermanager.JobStatus {
+	s.listed = listedAt
 
 	listed := map[string]bool{}
 	for _, p := range pods {
@@ -259,7 +260,7 @@ func (s *poolState) update(pods []pod, asked, now time.Time) []clustermanager.Jo
 	for _, id := range slices.Sorted(maps.Keys(s.jobs)) {
 		j := s.jobs[id]
 		switch {
-		case listed[id] || !j.seen.Before(asked): // lists can arrive out of order
+		case listed[id] || !j.seen.Before(listedAt): // lists can arrive out of order
 		case j.status.State != clustermanager.Ended: // restart the retention period, since the last list may be old
 			j.status = j.pod.deleted()
 			j.seen = now
@@ -286,7 +287,8 @@ func (m *manager) Cancel(ctx context.Context, pool string, ids []string, grace t
 	}
 	m.mu.Unlock()
 
-	return m.deleteObjects(ctx, "pods", names, "--grace-period="+strconv.Itoa(max(int(math.Ceil(grace.Seconds())), 1)))
+	graceSeconds := max(int(math.Ceil(grace.Seconds())), 1)
+	return m.deleteObjects(ctx, "pods", names, "--grace-period="+strconv.Itoa(graceSeconds))
 }
 
 // deleteObjects starts deleting objects of the given kind. It ignores objects that do not exist.

@@ -33,12 +33,13 @@ func secretName(pool string) string { return strings.ToLower(pool) }
 
 // podManifest returns the pod manifest for a job.
 func podManifest(s jobSettings, pool clustermanager.Pool, job clustermanager.Job) map[string]any {
-	var command, env []any
+	var command []any
 	command = append(command, literal(s.Executable))
 	for _, arg := range pool.Command[min(1, len(pool.Command)):] {
 		command = append(command, literal(arg))
 	}
 
+	var env []any
 	for _, name := range slices.Sorted(maps.Keys(job.Env)) {
 		env = append(env, map[string]any{"name": name, "value": literal(job.Env[name])})
 	}
@@ -68,7 +69,7 @@ func podManifest(s jobSettings, pool clustermanager.Pool, job clustermanager.Job
 		spec["activeDeadlineSeconds"] = max(int64(pool.TimeLimit.Seconds()), 1)
 	}
 
-	return merge(map[string]any{
+	generated := map[string]any{
 		"apiVersion": "v1",
 		"kind":       "Pod",
 		"metadata": map[string]any{
@@ -82,7 +83,8 @@ func podManifest(s jobSettings, pool clustermanager.Pool, job clustermanager.Job
 			},
 		},
 		"spec": spec,
-	}, s.Pod)
+	}
+	return merge(generated, s.Pod)
 }
 
 // secretManifest returns the manifest of the Secret that holds a pool's environment variables.

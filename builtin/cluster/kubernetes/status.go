@@ -79,9 +79,9 @@ func (p *pod) waits() bool { return p.Status.Phase == "Pending" || p.worker().St
 // jobStatus converts a pod's status to a job status.
 func (p *pod) jobStatus(now time.Time) clustermanager.JobStatus {
 	s := clustermanager.JobStatus{ID: p.Metadata.Labels[jobLabel], Host: p.Spec.NodeName}
-	ended := p.worker().State.Terminated // the pod's other containers may still be running
+	exit := p.worker().State.Terminated // the pod's other containers may still be running
 	switch {
-	case p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" || ended != nil:
+	case p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" || exit != nil:
 		s.State = clustermanager.Ended
 		s.Cause, s.ExitCode, s.Reason = p.end()
 	case !p.Metadata.DeletionTimestamp.IsZero() && now.After(p.Metadata.DeletionTimestamp.Add(deletionDelay)):
@@ -153,9 +153,9 @@ func join(parts ...string) string {
 
 // end reports why a pod terminated.
 func (p *pod) end() (cause clustermanager.Cause, exitCode int, reason string) {
-	ended := cmp.Or(p.worker().State.Terminated, &terminated{ExitCode: -1})
+	exit := cmp.Or(p.worker().State.Terminated, &terminated{ExitCode: -1})
 	reason = join(p.Status.Reason, p.Status.Message)
-	disruption, why := p.disruption()
+	disruption, disruptionReason := p.disruption()
 
 	if cause := evictedFor(p.Status.Message); p.Status.Reason == "Evicted" && cause != "" {
 		return cause, 0, reason
@@ -164,23 +164,24 @@ func (p *pod) end() (cause clustermanager.Cause, exitCode int, reason string) {
 	switch {
 	case p.Status.Reason == "DeadlineExceeded":
 		return clustermanager.TimeLimit, 0, reason
-	case ended.Reason == "OOMKilled":
-		return clustermanager.OutOfMemory, 0, join(ended.Reason, ended.Message)
+	case exit.Reason == "OOMKilled":
+		return clustermanager.OutOfMemory, 0, join(exit.Reason, exit.Message)
 	case disruption != "":
-		return disruption, 0, cmp.Or(reason, why, "deleted")
+		return disruption, 0, cmp.Or(reason, disruptionReason, "deleted")
 	// The pod made room for others, or the node was full.
 	case p.Status.Reason == "Evicted" || p.Status.Reason == "Preempting" || strings.HasPrefix(p.Status.Reason, "OutOf"):
 		return clustermanager.Preempted, 0, reason
 	case p.Status.Reason == "NodeLost" || p.Status.Reason == "NodeShutdown" || p.Status.Reason == "Terminated" ||
 		p.Status.Reason == "Shutdown":
 		return clustermanager.NodeLost, 0, reason
-	case ended.ExitCode == 0 || p.Status.Phase == "Succeeded":
-		return clustermanager.Succeeded, 0, cmp.Or(reason, ended.Reason)
-	case ended.Reason == "StartError" || ended.Reason == "ContainerCannotRun":
-		return clustermanager.Failed, ended.ExitCode, join(ended.Reason, ended.Message) + "; set executable to the path of gdask or this program in the image"
+	case exit.ExitCode == 0 || p.Status.Phase == "Succeeded":
+		return clustermanager.Succeeded, 0, cmp.Or(reason, exit.Reason)
+	case exit.Reason == "StartError" || exit.Reason == "ContainerCannotRun":
+		const hint = "; set executable to the path of gdask or this program in the image"
+		return clustermanager.Failed, exit.ExitCode, join(exit.Reason, exit.Message) + hint
 	}
 
-	return clustermanager.Failed, ended.ExitCode, cmp.Or(reason, join(ended.Reason, ended.Message))
+	return clustermanager.Failed, exit.ExitCode, cmp.Or(reason, join(exit.Reason, exit.Message))
 }
 
 // disruption reports why the pod is being terminated externally. cause is "" if it is not.

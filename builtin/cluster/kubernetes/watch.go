@@ -34,12 +34,12 @@ func (m *manager) Watch(ctx context.Context, changed func()) error {
 			return err
 		}
 
-		pause := watchPause
+		delay := watchPause
 		if time.Since(started) > watchPause {
-			pause = 0
+			delay = 0
 		}
 
-		if err := wait.Sleep(ctx, pause); err != nil {
+		if err := wait.Sleep(ctx, delay); err != nil {
 			return nil //nolint:nilerr // the caller cancelled the watch
 		}
 	}

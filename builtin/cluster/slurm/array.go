@@ -32,7 +32,8 @@ func parseName(name, index string) (pool, id string) {
 	pool, first, ok := strings.Cut(name, ".")
 	first, isArray := strings.CutSuffix(first, "+")
 	n, err := strconv.Atoi(index)
-	if !ok || isArray != (err == nil) {
+	hasIndex := err == nil
+	if !ok || isArray != hasIndex {
 		return "", ""
 	}
 	return pool, idAt(first, n)

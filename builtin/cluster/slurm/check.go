@@ -21,17 +21,18 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 		return err
 	}
 
-	if _, err := run(ctx, jobEnvironment(os.Environ(), nil), s.script(), "sbatch", append([]string{"--test-only"}, s.arguments()...)...); err != nil {
-		if _, unreachable := run(ctx, queryEnvironment(m.config.clusters()), "", "sinfo"); unreachable != nil {
+	testArgs := append([]string{"--test-only"}, s.arguments()...)
+	if _, err := run(ctx, jobEnvironment(os.Environ(), nil), s.script(), "sbatch", testArgs...); err != nil {
+		if _, pingErr := run(ctx, queryEnvironment(m.config.clusters()), "", "sinfo"); pingErr != nil {
 			return clustermanager.Warning{Err: err}
 		}
 		return err
 	}
 
 	args := []string{"--noheader", "--format=%P|%a|%l"}
-	given := s.settings.allOptions()
-	partition, isGiven := partitionOptions.last(given)
-	if !isGiven {
+	userOptions := s.settings.allOptions()
+	partition, isSet := partitionOptions.last(userOptions)
+	if !isSet {
 		partition = cmp.Or(s.settings.Partition, os.Getenv("SBATCH_PARTITION"))
 	}
 	if partition != "" {
@@ -44,18 +45,22 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	}
 
 	timeLimit := pool.TimeLimit
-	if text, ok := timeOptions.last(given); ok {
+	if text, ok := timeOptions.last(userOptions); ok {
 		timeLimit, _ = units.ParseSlurmTime(text) // already validated by sbatch
 	}
 
 	var problems []error
 	for line := range strings.Lines(out) {
 		f := strings.Split(strings.TrimSpace(line), "|")
-		if len(f) != 3 || (partition == "" && !strings.HasSuffix(f[0], "*")) { // an asterisk marks the default partition
+		if len(f) != 3 {
+			continue
+		}
+		name, isDefault := strings.CutSuffix(f[0], "*")
+		if partition == "" && !isDefault {
 			continue
 		}
 
-		problem := checkPartition(strings.TrimSuffix(f[0], "*"), f[1], f[2], timeLimit)
+		problem := checkPartition(name, f[1], f[2], timeLimit)
 		if problem == nil {
 			return nil // one usable partition is enough
 		}
@@ -70,9 +75,9 @@ func checkPartition(name, state, limit string, wanted time.Duration) error {
 		return fmt.Errorf("partition %s is unavailable (%s); choose another partition or wait until it is up",
 			name, state)
 	}
-	if most, _ := units.ParseSlurmTime(limit); most > 0 && wanted > most {
+	if maxTime, _ := units.ParseSlurmTime(limit); maxTime > 0 && wanted > maxTime {
 		return fmt.Errorf("partition %s allows at most %v, but the workers' time limit is %v; lower the limit or choose "+
-			"another partition", name, most, wanted)
+			"another partition", name, maxTime, wanted)
 	}
 	return nil
 }

@@ -51,19 +51,22 @@ func plainError(name string, err error) string {
 
 // remedyFor returns a hint for errors where Slurm gives none.
 func remedyFor(text string) string {
-	for _, r := range []struct{ text, remedy string }{
+	hints := []struct{ match, remedy string }{
 		{"Invalid partition", "run sinfo to list partitions, and set partition in the slurm manager's configuration"},
 		{"Invalid account", "set account in the slurm manager's configuration"},
 		{"Invalid qos", "set qos in the slurm manager's configuration"},
 		{"ime limit", "set the pool's time-limit to a value that the partition allows"}, // missing or too long
-		{"Invalid feature", "run \"sinfo --Format=nodelist,features\" to list features, and set constraint in the slurm manager's configuration"},
+		{"Invalid feature", "run \"sinfo --Format=nodelist,features\" to list features, " +
+			"and set constraint in the slurm manager's configuration"},
 		{"node configuration is not available", "no node has enough CPUs or memory; reduce the workers' threads or memory " +
 			"limit, or choose another partition"},
 		{"Socket timed out", "the Slurm controller is not responding; running workers are not affected"},
-		{"Unable to contact slurm controller", "the Slurm controller is down or unreachable from this machine; running workers are not affected"},
-	} {
-		if strings.Contains(text, r.text) {
-			return "; " + r.remedy
+		{"Unable to contact slurm controller", "the Slurm controller is down or unreachable from this machine; " +
+			"running workers are not affected"},
+	}
+	for _, hint := range hints {
+		if strings.Contains(text, hint.match) {
+			return "; " + hint.remedy
 		}
 	}
 
@@ -88,12 +91,12 @@ func queryEnvironment(clusters string) []string {
 // jobEnvironment returns the environment for sbatch, which the job inherits. As usual
 // with Slurm, this is the user's environment, minus variables that are meaningful only on
 // this machine.
-func jobEnvironment(parent []string, own map[string]string) []string {
+func jobEnvironment(parent []string, extra map[string]string) []string {
 	kept := slices.DeleteFunc(slices.Clone(parent), func(kv string) bool {
 		name, _, _ := strings.Cut(kv, "=")
 		return isLocalVariable(name)
 	})
-	return process.FullEnvironment(kept, maps.Clone(own))
+	return process.FullEnvironment(kept, maps.Clone(extra))
 }
 
 func isLocalVariable(name string) bool {

@@ -35,7 +35,8 @@ func (c *config) check() error {
 	for name, s := range c.Pools {
 		err := s.check()
 		if _, hasCluster := clusterOptions.last(s.allOptions()); hasCluster {
-			err = errors.Join(err, sdk.FieldErrorf("options", "the Slurm cluster cannot be set per pool; set it in the top-level options"))
+			err = errors.Join(err, sdk.FieldErrorf("options",
+				"the Slurm cluster cannot be set per pool; set it in the top-level options"))
 		}
 		if err != nil {
 			errs = append(errs, sdk.FieldErrorf("pools."+name, "%w", err))
@@ -89,13 +90,13 @@ func optionWords(option string) []string {
 // settingsOf returns the job settings for a pool.
 func (c *config) settingsOf(pool string) jobSettings {
 	s := c.jobSettings
-	own := c.Pools[pool]
-	s.Partition = cmp.Or(own.Partition, s.Partition)
-	s.Account = cmp.Or(own.Account, s.Account)
-	s.QOS = cmp.Or(own.QOS, s.QOS)
-	s.Constraint = cmp.Or(own.Constraint, s.Constraint)
-	s.Executable = cmp.Or(own.Executable, s.Executable)
-	s.Options = slices.Concat(s.Options, own.Options)
-	s.Prologue = slices.Concat(s.Prologue, own.Prologue)
+	override := c.Pools[pool]
+	s.Partition = cmp.Or(override.Partition, s.Partition)
+	s.Account = cmp.Or(override.Account, s.Account)
+	s.QOS = cmp.Or(override.QOS, s.QOS)
+	s.Constraint = cmp.Or(override.Constraint, s.Constraint)
+	s.Executable = cmp.Or(override.Executable, s.Executable)
+	s.Options = slices.Concat(s.Options, override.Options)
+	s.Prologue = slices.Concat(s.Prologue, override.Prologue)
 	return s
 }

@@ -22,14 +22,14 @@ func parseExit(text string) exit {
 		if codeErr != nil || signalErr != nil {
 			return exit{}
 		}
-		return exit{c, s}
+		return exit{code: c, signal: s}
 	}
 
 	status, err := strconv.Atoi(text)
 	if err != nil || status < 0 { // -2 if the script did not exit on its own
 		return exit{}
 	}
-	return exit{status >> 8, status & 0x7f}
+	return exit{code: status >> 8, signal: status & 0x7f}
 }
 
 // Exit codes and signals with a special meaning.

@@ -105,16 +105,17 @@ func (j slurmJob) jobStatus(now time.Time) clustermanager.JobStatus {
 			break
 		}
 		fallthrough
-	case "BOOT_FAIL", "CANCELLED", "COMPLETED", "DEADLINE", "FAILED", "LAUNCH_FAILED", "NODE_FAIL", "OUT_OF_MEMORY", "PREEMPTED", "REVOKED", "TIMEOUT":
+	case "BOOT_FAIL", "CANCELLED", "COMPLETED", "DEADLINE", "FAILED", "LAUNCH_FAILED",
+		"NODE_FAIL", "OUT_OF_MEMORY", "PREEMPTED", "REVOKED", "TIMEOUT":
 		s.State = clustermanager.Ended
 		s.Cause, s.ExitCode, s.Reason = j.cause()
 		s.Reason = j.describe(s.Reason)
 		return s
 	}
 
-	s.State = clustermanager.Running // includes unknown states, so a worker is replaced only if it has definitely exited
+	// Unknown states count as running, so that a worker is replaced only if it has definitely exited.
+	s.State = clustermanager.Running
 	s.Reason = j.describe(j.state)
-
 	if j.state == "RUNNING" {
 		s.Deadline = j.end
 		s.Reason = "Slurm job " + j.number

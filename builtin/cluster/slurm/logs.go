@@ -151,10 +151,10 @@ func (c *config) removeOldLogs(jobs []slurmJob, now time.Time) {
 }
 
 // removeLogs removes the selected job output files, and then the directory if it is empty.
-func removeLogs(dir string, which func(path string) bool) {
+func removeLogs(dir string, shouldRemove func(path string) bool) {
 	files, _ := os.ReadDir(dir) // skip anything unreadable
 	for _, f := range files {
-		if path := filepath.Join(dir, f.Name()); logID(f.Name()) != "" && which(path) {
+		if path := filepath.Join(dir, f.Name()); logID(f.Name()) != "" && shouldRemove(path) {
 			_ = os.Remove(path)
 		}
 	}

@@ -132,7 +132,9 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 	if len(missing) == 0 {
 		return nil
 	}
-	if pool, err = m.prepare(ctx, pool); err != nil {
+
+	pool, err = m.prepare(ctx, pool)
+	if err != nil {
 		return err
 	}
 
@@ -227,7 +229,9 @@ func (m *manager) follow(pool string, jobs []clustermanager.Job) {
 		return
 	}
 	for _, j := range jobs {
-		m.output.add(pool, j, filepath.Join(dir, pool, outputName(jobs[0].ID, strconv.Itoa(indexOf(j.ID, jobs[0].ID)))))
+		index := indexOf(j.ID, jobs[0].ID)
+		name := outputName(jobs[0].ID, strconv.Itoa(index))
+		m.output.add(pool, j, filepath.Join(dir, pool, name))
 	}
 }
 
@@ -248,7 +252,7 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 	}
 
 	var list []clustermanager.JobStatus
-	var twice []slurmJob
+	var duplicates []slurmJob
 	now := m.now()
 	for _, j := range jobs {
 		if j.pool != pool {
@@ -272,7 +276,7 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 		case !slices.ContainsFunc(list, func(l clustermanager.JobStatus) bool { return l.ID == j.id }):
 			list = append(list, s)
 		case s.State != clustermanager.Ended:
-			twice = append(twice, j)
+			duplicates = append(duplicates, j)
 		}
 	}
 
@@ -284,7 +288,8 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 
 	// A hung controller may accept a job after the submission was retried. Keep the first
 	// and cancel the duplicates.
-	return list, cancelJobs(ctx, twice)
+	err = cancelJobs(ctx, duplicates)
+	return list, err
 }
 
 // Cancel implements clustermanager.Manager. Slurm sends SIGTERM, followed by SIGKILL
@@ -296,14 +301,14 @@ func (m *manager) Cancel(ctx context.Context, pool string, ids []string, _ time.
 		return err
 	}
 
-	var living []slurmJob
+	var active []slurmJob
 	for _, j := range jobs {
 		if j.pool == pool && slices.Contains(ids, j.id) && j.state != "COMPLETING" &&
 			j.jobStatus(m.now()).State != clustermanager.Ended {
-			living = append(living, j)
+			active = append(active, j)
 		}
 	}
-	return cancelJobs(ctx, living)
+	return cancelJobs(ctx, active)
 }
 
 // cancelJobs cancels jobs. Jobs that finish concurrently do not cause an error.
@@ -314,8 +319,9 @@ func cancelJobs(ctx context.Context, jobs []slurmJob) error {
 	}
 
 	var errs []error
-	for cluster, those := range numbers {
-		_, err := run(ctx, queryEnvironment(cluster), "", "scancel", append([]string{"--quiet"}, those...)...)
+	for cluster, jobNumbers := range numbers {
+		args := append([]string{"--quiet"}, jobNumbers...)
+		_, err := run(ctx, queryEnvironment(cluster), "", "scancel", args...)
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)

@@ -31,7 +31,8 @@ var (
 	constraintOptions = optionKind{names: []string{"constraint"}}
 
 	optionKinds = []optionKind{
-		taskOptions, cpuOptions, memoryOptions, timeOptions, clusterOptions, partitionOptions, accountOptions, qosOptions, constraintOptions,
+		taskOptions, cpuOptions, memoryOptions, timeOptions, clusterOptions,
+		partitionOptions, accountOptions, qosOptions, constraintOptions,
 		{names: []string{"array"}, remedy: "gdask submits one job per worker"},
 		{names: []string{"output", "error"}, remedy: "use log-directory instead"},
 		{names: []string{"job-name"}, remedy: "gdask identifies its jobs by name"},
@@ -80,14 +81,14 @@ func parseOption(text string) []option {
 		if fullName(name) == cpusOfTRES && !strings.Contains(strings.ToLower(value), "cpu") {
 			return nil
 		}
-		return []option{{fullName(name), value}}
+		return []option{{name: fullName(name), value: value}}
 	}
 
 	var options []option
 	for letters := strings.TrimPrefix(words[0], "-"); letters != ""; letters = letters[1:] {
 		name := shortNames[letters[0]]
 		if !strings.Contains(lettersAlone, letters[:1]) {
-			return append(options, option{name, cmp.Or(letters[1:], words[1])})
+			return append(options, option{name: name, value: cmp.Or(letters[1:], words[1])})
 		}
 		options = append(options, option{name: name})
 	}
@@ -97,18 +98,18 @@ func parseOption(text string) []option {
 // fullName expands an abbreviated option name, as in --part=main. sbatch itself rejects
 // ambiguous abbreviations.
 func fullName(name string) string {
-	beginning := ""
+	firstMatch := ""
 	for _, k := range optionKinds {
 		for _, full := range k.names {
 			if full == name {
 				return name
 			}
-			if beginning == "" && strings.HasPrefix(full, name) {
-				beginning = full
+			if firstMatch == "" && strings.HasPrefix(full, name) {
+				firstMatch = full
 			}
 		}
 	}
-	return cmp.Or(beginning, name)
+	return cmp.Or(firstMatch, name)
 }
 
 // remedyForOption returns the hint for an option reserved by gdask, or "" if users may
@@ -122,7 +123,7 @@ func remedyForOption(o option) string {
 }
 
 // last returns the value of the last option of this kind, which takes precedence.
-func (k optionKind) last(options []option) (value string, given bool) {
+func (k optionKind) last(options []option) (value string, ok bool) {
 	for _, o := range slices.Backward(options) {
 		if slices.Contains(k.names, o.name) {
 			return o.value, true

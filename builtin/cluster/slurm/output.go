@@ -78,7 +78,8 @@ func (f *follower) run(closed chan<- struct{}) {
 	defer close(closed)
 
 	for isClosing := false; !isClosing; {
-		timer := time.NewTimer(followInterval + time.Duration(len(f.current()))*followShare)
+		interval := followInterval + time.Duration(len(f.current()))*followShare
+		timer := time.NewTimer(interval)
 		select {
 		case <-timer.C:
 		case <-f.closing:
@@ -132,7 +133,8 @@ func (j *followedJob) printNews() {
 	}
 	defer func() { _ = file.Close() }()
 
-	for buffer := make([]byte, maxRead); ; {
+	buffer := make([]byte, maxRead)
+	for {
 		n, err := file.ReadAt(buffer, j.offset)
 		text := buffer[:n]
 		if end := bytes.LastIndexByte(text, '\n'); end >= 0 {

@@ -22,7 +22,9 @@ type submission struct {
 // arguments returns the sbatch arguments. The user's options take precedence.
 func (s submission) arguments() []string {
 	args := []string{
-		"--parsable", "--job-name=" + jobName(s.pool.ID, s.jobs[0].ID, len(s.jobs) > 1), "--output=" + s.output,
+		"--parsable",
+		"--job-name=" + jobName(s.pool.ID, s.jobs[0].ID, len(s.jobs) > 1),
+		"--output=" + s.output,
 		"--export=ALL", // other users cannot see the environment, in Slurm or in process listings
 		"--no-requeue", // gdask replaces workers on lost nodes; a requeued one would duplicate the name
 	}
@@ -42,15 +44,22 @@ func (s submission) arguments() []string {
 		timeLimit = strconv.Itoa(int(math.Ceil(s.pool.TimeLimit.Minutes())))
 	}
 
-	given := s.settings.allOptions()
-	for _, o := range []struct {
+	userOptions := s.settings.allOptions()
+	defaults := []struct {
 		kind  optionKind
 		value string
 	}{
-		{taskOptions, "1"}, {cpuOptions, strconv.Itoa(max(s.pool.Threads, 1))}, {memoryOptions, memory}, {timeOptions, timeLimit},
-		{partitionOptions, s.settings.Partition}, {accountOptions, s.settings.Account}, {qosOptions, s.settings.QOS}, {constraintOptions, s.settings.Constraint},
-	} {
-		if _, isGiven := o.kind.last(given); o.value != "" && !isGiven {
+		{taskOptions, "1"},
+		{cpuOptions, strconv.Itoa(max(s.pool.Threads, 1))},
+		{memoryOptions, memory},
+		{timeOptions, timeLimit},
+		{partitionOptions, s.settings.Partition},
+		{accountOptions, s.settings.Account},
+		{qosOptions, s.settings.QOS},
+		{constraintOptions, s.settings.Constraint},
+	}
+	for _, o := range defaults {
+		if _, overridden := o.kind.last(userOptions); o.value != "" && !overridden {
 			args = append(args, "--"+o.kind.names[0]+"="+o.value)
 		}
 	}
@@ -69,8 +78,8 @@ func (s submission) script() string {
 	for _, line := range s.settings.Prologue {
 		b.WriteString(strings.TrimRight(line, "\n") + "\n")
 	}
-	b.WriteString("case ${SLURM_ARRAY_TASK_ID:-0} in\n")
 
+	b.WriteString("case ${SLURM_ARRAY_TASK_ID:-0} in\n")
 	for _, j := range s.jobs {
 		fmt.Fprintf(&b, "%d)", indexOf(j.ID, s.jobs[0].ID))
 		for _, name := range slices.Sorted(maps.Keys(j.Env)) {
@@ -78,9 +87,10 @@ func (s submission) script() string {
 		}
 		b.WriteString(";\n")
 	}
-
 	b.WriteString("esac\n")
-	b.WriteString("exec " + quoteAll(s.pool.Command) + "\n") // exec so that the worker receives signals and sets the job's exit code
+
+	// With exec, the worker receives signals and sets the job's exit code.
+	b.WriteString("exec " + quoteAll(s.pool.Command) + "\n")
 	return b.String()
 }
 

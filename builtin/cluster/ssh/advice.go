@@ -11,21 +11,21 @@ import (
 
 // explain adds the host name and a troubleshooting hint to an error.
 func (c client) explain(host string, err error) error {
-	said, ok := errors.AsType[sshError](err)
+	lines, ok := errors.AsType[sshError](err)
 	if !ok {
 		return fmt.Errorf("host %s: %w", host, err)
 	}
 
 	server := "the host"
-	if first := slices.DeleteFunc(slices.Clone(said), isAboutClosing); len(first) > 0 && len(first) < len(said) {
+	causes := slices.DeleteFunc(slices.Clone(lines), isAboutClosing)
+	if len(causes) > 0 && len(causes) < len(lines) {
 		// The jump host's error caused the disconnect.
-		said = first
+		lines = causes
 		server = "a jump host"
 	}
 
-	text := strings.TrimPrefix(strings.TrimPrefix(said.Error(), "ssh: "), host+": ")
-	advice := ""
-	for _, a := range []struct{ said, advice string }{
+	text := strings.TrimPrefix(strings.TrimPrefix(lines.Error(), "ssh: "), host+": ")
+	hints := []struct{ match, advice string }{
 		{"IDENTIFICATION HAS CHANGED", "if " + server + " was reinstalled, remove its old key with ssh-keygen -R and accept " +
 			"the new one by running: " + c.command(host)},
 		{"Host key verification failed", "the key for " + server + " is unknown; verify and accept it by running: " + c.command(host)},
@@ -36,9 +36,12 @@ func (c client) explain(host string, err error) error {
 		{"timed out", server + " is down or a firewall is dropping connections; try: " + c.command(host)},
 		{"No route to host", server + " is down or on another network; try: " + c.command(host)},
 		{"onnection closed by", "the host or a jump host is not accepting logins; try: " + c.command(host)},
-	} {
-		if strings.Contains(text, a.said) {
-			advice = a.advice
+	}
+
+	advice := ""
+	for _, hint := range hints {
+		if strings.Contains(text, hint.match) {
+			advice = hint.advice
 			break
 		}
 	}

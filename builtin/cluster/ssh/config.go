@@ -70,7 +70,8 @@ func (c *config) options() (options []string, err error) {
 // check validates the configuration and normalizes host names.
 func (c *config) check() error {
 	if len(c.Hosts) == 0 && len(c.Pools) == 0 {
-		return sdk.FieldErrorf("hosts", "required; list the hosts to run workers on, such as [node1, me@node2], or run \"gdask ssh node1 me@node2\"")
+		return sdk.FieldErrorf("hosts", "required; list the hosts to run workers on, such as [node1, me@node2], "+
+			"or run \"gdask ssh node1 me@node2\"")
 	}
 
 	c.readHosts()
@@ -110,7 +111,8 @@ func (s *jobSettings) check() error {
 	for _, h := range s.Hosts {
 		if h == "" || strings.HasPrefix(h, "-") ||
 			strings.ContainsFunc(h, func(r rune) bool { return r <= ' ' || r == 0x7f }) {
-			errs = append(errs, sdk.FieldErrorf("hosts", "invalid host name %q; use an ssh destination such as node1 or me@node1", h))
+			errs = append(errs, sdk.FieldErrorf("hosts",
+				"invalid host name %q; use an ssh destination such as node1 or me@node1", h))
 		}
 	}
 	return errors.Join(errs...)
@@ -119,12 +121,12 @@ func (s *jobSettings) check() error {
 // settingsOf returns the job settings for a pool.
 func (c *config) settingsOf(pool string) (jobSettings, error) {
 	s := c.jobSettings
-	own := c.Pools[pool]
-	if len(own.Hosts) > 0 {
-		s.Hosts = own.Hosts
+	override := c.Pools[pool]
+	if len(override.Hosts) > 0 {
+		s.Hosts = override.Hosts
 	}
-	if own.Executable != "" {
-		s.Executable = own.Executable
+	if override.Executable != "" {
+		s.Executable = override.Executable
 	}
 	if len(s.Hosts) == 0 {
 		return s, fmt.Errorf("pool %q has no hosts; list them in plugins.cluster.ssh.config.pools.%[1]s.hosts", pool)

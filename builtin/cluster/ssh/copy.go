@@ -61,7 +61,8 @@ func (m *manager) pathOnHost(j *job, s *session, h *host) (string, error) {
 		return path, err
 	}
 
-	if err = errors.Join(copyErr, err); err == nil {
+	err = errors.Join(copyErr, err)
+	if err == nil {
 		err = errors.New("host cannot execute files in ~/.cache/gdask/programs; copy this program to another directory on the " +
 			"host and set the executable option")
 	}
@@ -81,7 +82,7 @@ func sourceFor(command, platform string, builds []string) (*program.Source, erro
 	}
 
 	system, machine, _ := strings.Cut(strings.ToLower(platform), " ")
-	arch, ok := map[string]string{
+	goArch := map[string]string{
 		"x86_64":  "amd64",
 		"amd64":   "amd64",
 		"aarch64": "arm64",
@@ -90,11 +91,13 @@ func sourceFor(command, platform string, builds []string) (*program.Source, erro
 		"i686":    "386",
 		"armv6l":  "arm",
 		"armv7l":  "arm",
-	}[machine]
+	}
+	arch, ok := goArch[machine]
 	if !ok {
 		arch = machine // other architectures have the same name in Go
 	}
 
+	// Load the other builds one at a time, until one matches.
 	for {
 		sources, err := program.Sources(id)
 		if err != nil {
@@ -133,13 +136,16 @@ func (m *manager) copyProgram(ctx context.Context, h *host, source *program.Sour
 		return err
 	}
 	defer s.close()
-	defer context.AfterFunc(ctx, s.process.Kill)()
 
-	if err = s.send(receiveProgram(source.ID, source.Size)); err == nil {
+	stop := context.AfterFunc(ctx, s.process.Kill)
+	defer stop()
+
+	err = s.send(receiveProgram(source.ID, source.Size))
+	if err == nil {
 		_, err = io.CopyBuffer(patientWriter{s.input}, content, make([]byte, 256<<10))
 	}
-
 	_ = s.input.Close() // signal EOF
+
 	ctx, cancel := context.WithTimeoutCause(ctx, arrivalTimeout, fmt.Errorf("timed out after %v", arrivalTimeout))
 	defer cancel()
 

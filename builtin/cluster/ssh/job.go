@@ -67,13 +67,13 @@ func (j *job) Kill() {
 }
 
 // End implements clustermanager.TableJob.
-func (j *job) End(why clustermanager.Cause, grace time.Duration) {
+func (j *job) End(cause clustermanager.Cause, grace time.Duration) {
 	at := time.Now().Add(grace)
 	if j.cause != "" && !at.Before(j.killAt) {
 		return // already requested
 	}
 
-	j.cause = cmp.Or(j.cause, why)
+	j.cause = cmp.Or(j.cause, cause)
 	j.killAt = at
 	j.cancel()
 
@@ -89,11 +89,11 @@ func (m *manager) run(j *job) {
 	defer j.cancel()
 
 	h, s, err := m.startAnywhere(j)
-	end := clustermanager.JobStatus{Cause: clustermanager.Failed}
+	result := clustermanager.JobStatus{Cause: clustermanager.Failed}
 	if err != nil {
-		end.Reason = err.Error()
+		result.Reason = err.Error()
 	} else {
-		end = m.await(j, s)
+		result = m.await(j, s)
 		s.close()
 	}
 
@@ -102,15 +102,15 @@ func (m *manager) run(j *job) {
 
 	if h != nil {
 		h.jobs--
-		if end.Cause == clustermanager.NodeLost && j.cause == "" {
+		if result.Cause == clustermanager.NodeLost && j.cause == "" {
 			h.avoidUntil = time.Now().Add(avoidTime)
 		}
 	}
 
 	j.status.State = clustermanager.Ended
-	j.status.Reason = end.Reason
-	j.status.Cause = cmp.Or(j.cause, end.Cause)
-	j.status.ExitCode = end.ExitCode
+	j.status.Reason = result.Reason
+	j.status.Cause = cmp.Or(j.cause, result.Cause)
+	j.status.ExitCode = result.ExitCode
 
 	if j.cause != "" {
 		j.status.ExitCode = 0
@@ -144,7 +144,8 @@ func (m *manager) startAnywhere(j *job) (*host, *session, error) {
 			m.log.Warn("failed to start worker on host, temporarily preferring other hosts",
 				"for", avoidTime, "error", err)
 		}
-		tried, reasons = append(tried, h), append(reasons, err.Error())
+		tried = append(tried, h)
+		reasons = append(reasons, err.Error())
 	}
 
 	return nil, nil, errors.New(strings.Join(reasons, "; "))
@@ -187,14 +188,15 @@ func (m *manager) startOn(j *job, h *host) (*session, error) {
 		return nil, j.start.Err()
 	}
 
-	s, err := m.client.open(h.name, clustermanager.JobLogger(m.output, j.job.Worker),
-		clustermanager.JobPrinter(m.output, j.job.Worker))
+	logger := clustermanager.JobLogger(m.output, j.job.Worker)
+	printer := clustermanager.JobPrinter(m.output, j.job.Worker)
+	s, err := m.client.open(h.name, logger, printer)
 	if err == nil {
 		m.Change(func() { j.session = s })
 		_, err = s.ask(j.start, askReady)
 	}
-
 	<-h.logins
+
 	if err == nil {
 		err = m.execute(j, h, s)
 	}
@@ -218,7 +220,9 @@ func (m *manager) execute(j *job, h *host, s *session) error {
 	}
 
 	s.working.Store(true)
-	reply, err := s.ask(context.WithoutCancel(j.start), line) // from here on, the job is stopped by signaling its process
+
+	// From here on, the job is stopped by signaling its process.
+	reply, err := s.ask(context.WithoutCancel(j.start), line)
 	if err != nil {
 		return err
 	}
@@ -243,6 +247,7 @@ func (m *manager) execute(j *job, h *host, s *session) error {
 // await waits for a job's process to exit and returns its status. It stops the process on
 // request or when the time limit expires.
 func (m *manager) await(j *job, s *session) clustermanager.JobStatus {
+	// The timers start out stopped, and are armed when they are needed.
 	limit := time.NewTimer(time.Hour)
 	kill := time.NewTimer(time.Hour)
 	abandon := time.NewTimer(time.Hour)

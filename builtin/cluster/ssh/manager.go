@@ -53,8 +53,8 @@ var (
 )
 
 func newManager(c *config) (*manager, error) {
-	options, err := c.options()
-	if err = errors.Join(c.check(), err); err != nil {
+	options, optionsErr := c.options()
+	if err := errors.Join(c.check(), optionsErr); err != nil {
 		return nil, err
 	}
 

@@ -40,15 +40,24 @@ const (
 // ownOptions returns the ssh options that a session needs. The user's options come first
 // and take precedence.
 func ownOptions() []string {
-	options := []string{"-T", "-x", "-a"}
-	for _, o := range []string{
+	settings := []string{
 		"BatchMode=yes", "LogLevel=ERROR", "ConnectTimeout=10", "ServerAliveInterval=10", "ServerAliveCountMax=3",
-		"ControlMaster=no", "ClearAllForwardings=yes", // reuse the user's shared connection, but never become the master
+
+		// Reuse the user's shared connection, but never become the master.
+		"ControlMaster=no", "ClearAllForwardings=yes",
+
+		// Clients before OpenSSH 8.7 lack some of the options below. Ignoring all unknown options is
+		// safe, because the user's configuration already works with "ssh HOST".
+		"IgnoreUnknown=*",
+
 		// Override interactive settings from ~/.ssh/config that would run something other
 		// than the job or consume its input.
-		"IgnoreUnknown=*", // clients before OpenSSH 8.7 lack some of these; the rest of the file already works with "ssh HOST"
-		"RemoteCommand=none", "SessionType=default", "StdinNull=no", "ForkAfterAuthentication=no", "PermitLocalCommand=no", "Tunnel=no",
-	} {
+		"RemoteCommand=none", "SessionType=default", "StdinNull=no",
+		"ForkAfterAuthentication=no", "PermitLocalCommand=no", "Tunnel=no",
+	}
+
+	options := []string{"-T", "-x", "-a"}
+	for _, o := range settings {
 		options = append(options, "-o", o)
 	}
 	return options
@@ -59,7 +68,8 @@ func ownOptions() []string {
 // startup would hang for no visible reason, with one prompt per worker.
 func environment() []string {
 	return process.FullEnvironment(os.Environ(), map[string]string{
-		"SSH_ASKPASS_REQUIRE": "never", "SSH_ASKPASS": "false", // clients before OpenSSH 8.4 support only the latter
+		"SSH_ASKPASS_REQUIRE": "never",
+		"SSH_ASKPASS":         "false", // clients before OpenSSH 8.4 support only this one
 	})
 }
 

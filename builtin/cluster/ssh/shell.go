@@ -65,9 +65,9 @@ func startJob(path string, pool clustermanager.Pool, j clustermanager.Job) (stri
 	if variables == nil {
 		variables = map[string]string{}
 	}
-
 	maps.Copy(variables, j.Env)
 	variables[process.LifelineEnv] = "3"
+
 	var b strings.Builder
 	b.WriteString(`newline=$(printf '\n.'); newline=${newline%.}; `)
 

@@ -55,12 +55,14 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 
 	return m.Start(pool.ID, jobs, func(j clustermanager.Job) (*clustermanager.Process, error) {
 		p, err := clustermanager.StartProcess(pool, j, m.output)
-		if err == nil {
-			go func() { // Close waits for the process
-				<-p.Done()
-				m.Notify()
-			}()
+		if err != nil {
+			return p, err
 		}
-		return p, err
+
+		go func() { // Close waits for the process
+			<-p.Done()
+			m.Notify()
+		}()
+		return p, nil
 	})
 }

@@ -25,18 +25,18 @@ func (d *deadline) set(at time.Time) {
 		return
 	}
 
-	left := time.Until(at)
-	if left <= 0 {
+	remaining := time.Until(at)
+	if remaining <= 0 {
 		d.expired = true
 		d.cond.Broadcast()
 		return
 	}
 
-	setting := d.generation
-	d.timer = time.AfterFunc(left, func() {
+	generation := d.generation
+	d.timer = time.AfterFunc(remaining, func() {
 		d.cond.L.Lock()
 		defer d.cond.L.Unlock()
-		if setting == d.generation {
+		if generation == d.generation {
 			d.expired = true
 			d.cond.Broadcast()
 		}
@@ -149,7 +149,8 @@ func (s *stream) write(p []byte) (n int, err error) {
 // compact moves the unread bytes to the front once more than half the buffer is consumed.
 func (s *stream) compact() {
 	if s.off > len(s.bytes)/2 {
-		s.bytes = s.bytes[:copy(s.bytes, s.bytes[s.off:])]
+		n := copy(s.bytes, s.bytes[s.off:])
+		s.bytes = s.bytes[:n]
 		s.off = 0
 	}
 }

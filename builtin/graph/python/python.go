@@ -52,8 +52,8 @@ print(json.dumps({name: version(name) for name in sys.argv[1:]} | own))`
 // environment, and the interpreter's version under "python". A package that is not
 // installed has the version "".
 func (p Program) PackageVersions(ctx context.Context, names []string) (map[string]string, error) {
-	if told := p.toldVersions(names); told != nil {
-		return told, nil
+	if inherited := p.toldVersions(names); inherited != nil {
+		return inherited, nil
 	}
 
 	out, err := interpreter.Ask(ctx, p.Python, interpreterKey, Environment(os.Environ()), versionsScript, names...)
@@ -78,8 +78,12 @@ const packagesEnv = "GDASK_PYTHON_PACKAGES"
 // toldVersions returns the package versions passed by the parent program, or nil if any
 // of names is missing.
 func (p Program) toldVersions(names []string) map[string]string {
+	if p.Python != "" {
+		return nil
+	}
+
 	var versions map[string]string
-	if p.Python != "" || json.Unmarshal([]byte(os.Getenv(packagesEnv)), &versions) != nil {
+	if err := json.Unmarshal([]byte(os.Getenv(packagesEnv)), &versions); err != nil {
 		return nil
 	}
 

@@ -22,10 +22,11 @@ type Program struct {
 // environment env. If there is no usable interpreter, it returns an
 // *interpreter.MissingError.
 func (p Program) Script(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
-	return interpreter.Plugin(ctx, p.Python, interpreter.WorkerKey, env, dir, gdaskworker.Name+".server", map[string]fs.FS{
+	packages := map[string]fs.FS{
 		gdaskworker.Name: gdaskworker.Source,
 		gdaskplugin.Name: gdaskplugin.Source,
 		gdasktoken.Name:  gdasktoken.Source,
 		gdaskcompat.Name: gdaskcompat.Source,
-	})
+	}
+	return interpreter.Plugin(ctx, p.Python, interpreter.WorkerKey, env, dir, gdaskworker.Name+".server", packages)
 }

@@ -3,6 +3,8 @@
 package threadpool
 
 import (
+	"slices"
+
 	"github.com/gdask/gdask/sdk"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/task"
@@ -12,6 +14,7 @@ import (
 // New returns the threadpool class. Its workers can run the functions in reg, and connect
 // using transports. If transports is nil, the defaults from package transports are used.
 func New(reg *task.Registry, transports *comm.Set, options ...worker.ClassOption) *worker.Class {
-	options = append([]worker.ClassOption{worker.Functions(reg), worker.Transports(transports), worker.Version(sdk.Version)}, options...)
+	defaults := []worker.ClassOption{worker.Functions(reg), worker.Transports(transports), worker.Version(sdk.Version)}
+	options = slices.Concat(defaults, options)
 	return worker.New[struct{}](worker.Threadpool, nil, options...)
 }
