@@ -101,7 +101,9 @@ func (k *Keys) Number(name, meaning string, targets ...*float64) *Key {
 // Fraction adds a key for a fraction of a worker's memory limit, from 0 to 1. false is
 // read as 0, which disables the threshold.
 func (k *Keys) Fraction(name, meaning string, targets ...*float64) *Key {
-	return Var(k, name, meaning, fraction, targets...).Accepts(accepted("", "number", "boolean", "string")).Check(func(v any) string {
+	key := Var(k, name, meaning, fraction, targets...)
+	key.Accepts(accepted("", "number", "boolean", "string"))
+	return key.Check(func(v any) string {
 		if f := v.(float64); f >= 0 && f <= 1 {
 			return ""
 		}
@@ -149,27 +151,27 @@ func (k *Keys) Named(name, meaning string, bind func(name string, below *Keys)) 
 
 // Short allows a single value as shorthand for a mapping. expand returns the equivalent mapping.
 func (k *Keys) Short(name, meaning string, expand func(v any) (map[string]any, error)) {
-	at := &k.root
+	n := &k.root
 	for part := range strings.SplitSeq(name, ".") {
-		at = at.children[part]
+		n = n.children[part]
 	}
-	at.meaning = meaning
-	at.short = expand
+	n.meaning = meaning
+	n.short = expand
 }
 
 // add inserts a node at a dotted path, creating intermediate mappings.
 func (k *Keys) add(name string, n *node) {
-	at := &k.root
+	current := &k.root
 	parts := strings.Split(name, ".")
 	for _, p := range parts[:len(parts)-1] {
-		next := at.children[p]
+		next := current.children[p]
 		if next == nil {
 			next = &node{}
-			at.put(p, next)
+			current.put(p, next)
 		}
-		at = next
+		current = next
 	}
-	at.put(parts[len(parts)-1], n)
+	current.put(parts[len(parts)-1], n)
 }
 
 func (n *node) put(name string, child *node) {
@@ -197,8 +199,8 @@ func (n *node) defaults() map[string]any {
 	m := map[string]any{}
 	for name, c := range n.children {
 		if c.key == nil {
-			if below := c.defaults(); len(below) > 0 {
-				m[name] = below
+			if nested := c.defaults(); len(nested) > 0 {
+				m[name] = nested
 			}
 		} else if c.key.initial != nil {
 			m[name] = c.key.initial

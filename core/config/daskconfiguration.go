@@ -45,14 +45,13 @@ var variableInText = lazyregexp.New(`\$(\w+|\{[^}]*\}?)`)
 // configuration, as Dask does. Unknown variables are left unchanged.
 func expandVariables(m map[string]any, environ []string) error {
 	values := map[string]string{}
-	added := 0
-
 	for _, e := range slices.Backward(environ) {
 		name, value, _ := strings.Cut(e, "=")
 		values["$"+name] = value
 		values["${"+name+"}"] = value
 	}
 
+	added := 0 // bytes of expanded values
 	replaceStrings(m, func(text string) string {
 		return variableInText().ReplaceAllStringFunc(text, func(found string) string {
 			value, known := values[found]
@@ -90,13 +89,13 @@ func replaceStrings(v any, replace func(string) string) any {
 // remove deletes a key from nested mappings, along with the mappings that it leaves empty.
 func remove(m map[string]any, path []string) {
 	if len(path) > 1 {
-		below, ok := m[path[0]].(map[string]any)
-		if !ok || len(below) == 0 {
+		nested, ok := m[path[0]].(map[string]any)
+		if !ok || len(nested) == 0 {
 			return
 		}
-		remove(below, path[1:])
 
-		if len(below) > 0 {
+		remove(nested, path[1:])
+		if len(nested) > 0 {
 			return
 		}
 	}

@@ -92,7 +92,10 @@ var daskReplacements = map[string]string{
 
 // daskLibraries lists the top-level keys, other than "distributed", that configure Dask's
 // Python libraries.
-var daskLibraries = []string{"array", "bag", "coiled", "dask", "dataframe", "gateway", "optimization", "sizeof", "tokenize", "visualization", "yarn"}
+var daskLibraries = []string{
+	"array", "bag", "coiled", "dask", "dataframe", "gateway",
+	"optimization", "sizeof", "tokenize", "visualization", "yarn",
+}
 
 // adviceForDaskKey returns advice for a Dask key that gdask does not use, and "" for any
 // other key.
@@ -104,8 +107,8 @@ func adviceForDaskKey(path string) string {
 	}
 
 	top, _, _ := strings.Cut(path, ".")
-	if below, ok := strings.CutPrefix(path, "distributed."); (ok && isUnusedDaskKey(below)) ||
-		slices.Contains(daskLibraries, top) {
+	rest, isDistributed := strings.CutPrefix(path, "distributed.")
+	if (isDistributed && isUnusedDaskKey(rest)) || slices.Contains(daskLibraries, top) {
 		return "remove it here (it can stay in Dask's own files)"
 	}
 	return ""

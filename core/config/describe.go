@@ -32,14 +32,14 @@ func (n *node) describe(path string) (all []Description) {
 
 	for _, name := range n.names() {
 		c := n.children[name]
-		at := join(path, name)
+		childPath := join(path, name)
 		if c.key == nil {
-			all = append(all, c.describe(at)...)
+			all = append(all, c.describe(childPath)...)
 			continue
 		}
 
 		d := Description{
-			Name:    at,
+			Name:    childPath,
 			Meaning: c.meaning,
 			Type:    c.key.typeName(c.meaning),
 			Default: defaultText(c.key.initial),
@@ -166,10 +166,14 @@ func shortDuration(d time.Duration) string {
 
 // sizeText formats a size, using a unit if it is a round number.
 func sizeText(n int64) string {
-	for _, unit := range []struct {
+	sizes := []struct {
 		bytes int64
 		name  string
-	}{{1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"}, {1e9, "GB"}, {1e6, "MB"}, {1e3, "kB"}} {
+	}{
+		{1 << 30, "GiB"}, {1 << 20, "MiB"}, {1 << 10, "KiB"},
+		{1e9, "GB"}, {1e6, "MB"}, {1e3, "kB"},
+	}
+	for _, unit := range sizes {
 		if n > 0 && n%unit.bytes == 0 {
 			return strconv.FormatInt(n/unit.bytes, 10) + unit.name
 		}

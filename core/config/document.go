@@ -52,7 +52,8 @@ func parseDocument(path string, text []byte, lastWins bool) (*document, error) {
 		text = quoteNumbers(text)
 	}
 
-	switch line, problem := jsonProblem(text); {
+	line, problem := jsonProblem(text)
+	switch {
 	case line == 0: // YAML parsers do not accept all JSON
 		return d, d.readJSON(text)
 	case isJSON && len(bytes.TrimSpace(text)) > 0:
@@ -81,11 +82,12 @@ func (d *document) exceeds(line int, limit error) *Mistake {
 // Dask's files.
 func (d *document) set(m map[string]any, prefix, name string, line int, value func() any) {
 	key := join(prefix, name)
-	if old, twice := m[name]; twice && !d.lastWins {
-		d.mistakes = append(d.mistakes,
-			d.mistake(line, "%s is already defined on line %d; merge the two entries", key, d.firstLine[key]))
-		return
-	} else if twice {
+	if old, exists := m[name]; exists {
+		if !d.lastWins {
+			d.mistakes = append(d.mistakes,
+				d.mistake(line, "%s is already defined on line %d; merge the two entries", key, d.firstLine[key]))
+			return
+		}
 		d.forgetLines(key, old)
 	}
 
@@ -128,7 +130,8 @@ func (d *document) forgetLines(key string, old any) {
 // reported with the file's line numbers.
 func (l *Loaded) ReadMapping(path, key string) (map[string]any, error) {
 	d, err := readDocument(path, false)
-	if m, ok := errors.AsType[*Mistake](err); ok && m.err != nil { // an unreadable file is an error in the key that names it
+	// An unreadable file is reported as an error in the key that names it.
+	if m, ok := errors.AsType[*Mistake](err); ok && m.err != nil {
 		return nil, m.err
 	}
 
@@ -137,8 +140,8 @@ func (l *Loaded) ReadMapping(path, key string) (map[string]any, error) {
 		return nil, err
 	}
 
-	for below, line := range d.lines {
-		l.setOrigin(join(key, below), origin{source: fromFile, name: path, line: line})
+	for subkey, line := range d.lines {
+		l.setOrigin(join(key, subkey), origin{source: fromFile, name: path, line: line})
 	}
 
 	var errs []error

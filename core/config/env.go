@@ -15,12 +15,10 @@ import (
 // also returns each key's variable name. For example, GDASK_CLUSTER__N_WORKERS sets
 // cluster.n-workers. Keys for which isKey returns false are skipped, and so are those
 // that exceed a limit, with an error.
-func (k *Keys) variables(environ []string, prefix string, isKey func(key string) bool) (values map[string]any, names map[string]string, errs []error) {
-	values = map[string]any{}
-	names = map[string]string{}
+func (k *Keys) variables(
+	environ []string, prefix string, isKey func(key string) bool,
+) (values map[string]any, names map[string]string, errs []error) {
 	texts := map[string]string{}
-	b := new(budget)
-
 	for _, e := range environ {
 		name, value, _ := strings.Cut(e, "=")
 		if strings.HasPrefix(name, prefix) {
@@ -34,14 +32,17 @@ func (k *Keys) variables(environ []string, prefix string, isKey func(key string)
 	}
 	slices.Sort(sorted) // GDASK_CLUSTER__NAME overrides GDASK_CLUSTER
 
+	values = map[string]any{}
+	names = map[string]string{}
+	b := new(budget)
 	for _, name := range sorted {
 		if !isKey(keyOfVariable(name, prefix)) {
 			continue
 		}
 
-		path, of := k.root.pathOf(strings.TrimPrefix(name, prefix), prefix == "DASK_")
+		path, binding := k.root.pathOf(strings.TrimPrefix(name, prefix), prefix == "DASK_")
 		key := strings.Join(path, ".")
-		value, err := variableValue(key, texts[name], of, b)
+		value, err := variableValue(key, texts[name], binding, b)
 		if len(path) > maxDepth {
 			err = errTooDeep
 		} else if err == nil {
@@ -67,7 +68,7 @@ func keyOfVariable(name, prefix string) string {
 
 // pathOf returns the key path that an environment variable sets, and the key if it
 // exists. Names are canonicalized unless they are user-defined.
-func (n *node) pathOf(variable string, ofDask bool) (path []string, of *Key) {
+func (n *node) pathOf(variable string, fromDask bool) (path []string, key *Key) {
 	words := strings.Split(variable, "__")
 	for i, word := range words {
 		if n == nil || n.key == nil || !n.key.mapping {
@@ -83,7 +84,7 @@ func (n *node) pathOf(variable string, ofDask bool) (path []string, of *Key) {
 			continue
 		}
 
-		if n.key.caseSensitive && !(ofDask && n.key.lowerInDask) {
+		if n.key.caseSensitive && !(fromDask && n.key.lowerInDask) {
 			return append(path, strings.Join(words[i:], "__")), n.key
 		}
 		path = append(path, strings.ToLower(word))
@@ -99,12 +100,12 @@ func (n *node) pathOf(variable string, ofDask bool) (path []string, of *Key) {
 // setBelow sets a value in nested mappings.
 func setBelow(m map[string]any, path []string, value any) {
 	for _, name := range path[:len(path)-1] {
-		below, ok := mappingOf(m[name])
+		nested, ok := mappingOf(m[name])
 		if !ok {
-			below = map[string]any{}
+			nested = map[string]any{}
 		}
-		m[name] = below
-		m = below
+		m[name] = nested
+		m = nested
 	}
 	m[path[len(path)-1]] = value
 }
@@ -121,21 +122,23 @@ func mappingOf(v any) (map[string]any, bool) {
 // variableValue parses an environment variable. It returns a string, or an
 // [unquoted.Value] if the type depends on the key, as for a number or a YAML list. Quotes
 // around a string are removed.
-func variableValue(key, text string, of *Key, b *budget) (any, error) {
-	isMapping := of != nil && of.mapping && of.name == key
+func variableValue(key, text string, binding *Key, b *budget) (any, error) {
+	isMapping := binding != nil && binding.mapping && binding.name == key
 	if secrets.IsSecret(key) && !isMapping {
 		return text, nil
 	}
 
 	value, err := textValue(text, b)
-	if _, isText := value.(string); isText && isMapping && json.Valid([]byte(text)) { // YAML parsers do not accept all JSON
+
+	// YAML parsers do not accept all JSON, so try again as JSON.
+	if _, isText := value.(string); isText && isMapping && json.Valid([]byte(text)) {
 		d := &document{lines: map[string]int{}, lastWins: true, budget: b}
 		if err := d.readJSON([]byte(text)); err == nil || isLimit(err) {
 			return unquoted.Value{Text: text, YAML: d.values}, err
 		}
 	}
 
-	if s, ok := value.(string); ok && (of == nil || !of.mapping) {
+	if s, ok := value.(string); ok && (binding == nil || !binding.mapping) {
 		return strings.TrimSpace(s), nil
 	}
 	return value, err
@@ -165,16 +168,18 @@ func textValue(text string, b *budget) (any, error) {
 			return text, nil
 		}
 
-		if err := d.checkExpansion(n); isLimit(err) {
+		err := d.checkExpansion(n)
+		if isLimit(err) {
 			return nil, err
-		} else if err != nil {
+		}
+		if err != nil {
 			return text, nil //nolint:nilerr // as above
 		}
 		return unquoted.Value{Text: text, YAML: d.yamlValue("", n)}, nil
 	case n.Kind != yaml.ScalarNode || n.Anchor != "" || n.Style&yaml.TaggedStyle != 0:
 		return text, nil
-	case n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle) == 0 && n.Value != strings.TrimSpace(text): // part of it looks like a comment
-		return text, nil
+	case n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle) == 0 && n.Value != strings.TrimSpace(text):
+		return text, nil // part of it looks like a comment
 	}
 
 	return scalar(n), nil

@@ -13,10 +13,14 @@ import (
 // which Windows uses. line is the first line with an invalid encoding, or 0 if there is
 // none.
 func toUTF8(text []byte) (utf8Text []byte, line int) {
-	for _, order := range []struct {
+	orders := []struct {
 		mark  string
 		bytes binary.ByteOrder
-	}{{"\xff\xfe", binary.LittleEndian}, {"\xfe\xff", binary.BigEndian}} {
+	}{
+		{"\xff\xfe", binary.LittleEndian},
+		{"\xfe\xff", binary.BigEndian},
+	}
+	for _, order := range orders {
 		if rest, ok := bytes.CutPrefix(text, []byte(order.mark)); ok {
 			units := make([]uint16, len(rest)/2)
 			for i := range units {
@@ -28,7 +32,6 @@ func toUTF8(text []byte) (utf8Text []byte, line int) {
 
 	text = bytes.TrimPrefix(text, []byte("\ufeff"))
 	line = 1
-
 	for part := range bytes.Lines(text) {
 		if !utf8.Valid(part) {
 			return nil, line

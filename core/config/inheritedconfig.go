@@ -49,18 +49,18 @@ func takeNulls(prefix string, m map[string]any, n *node) (keys []string) {
 	for written, v := range m {
 		name := canonical(written)
 		c := n.children[name]
-		below, isMapping := v.(map[string]any)
+		nested, isMapping := v.(map[string]any)
 		switch {
 		case c == nil:
 		case v == nil:
 			keys = append(keys, join(prefix, name))
 		case isMapping && c.key == nil:
-			keys = append(keys, takeNulls(join(prefix, name), below, c)...)
+			keys = append(keys, takeNulls(join(prefix, name), nested, c)...)
 		case isMapping:
-			for entry, value := range below {
+			for entry, value := range nested {
 				if value == nil && !c.key.nullRemoves {
 					keys = append(keys, join(prefix, name+"."+entry))
-					delete(below, entry)
+					delete(nested, entry)
 				}
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"strconv"
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
@@ -60,9 +61,9 @@ type jsonReader struct {
 
 // line returns the decoder's current line.
 func (r *jsonReader) line() int {
-	now := r.decoder.InputOffset()
-	r.breaks += bytes.Count(r.text[r.offset:now], []byte("\n"))
-	r.offset = now
+	offset := r.decoder.InputOffset()
+	r.breaks += bytes.Count(r.text[r.offset:offset], []byte("\n"))
+	r.offset = offset
 	return r.breaks + 1
 }
 
@@ -70,8 +71,8 @@ func (r *jsonReader) line() int {
 func (d *document) readJSON(text []byte) error {
 	r := &jsonReader{document: d, text: text, decoder: json.NewDecoder(bytes.NewReader(text))}
 	r.decoder.UseNumber()
-	v := r.value("")
 
+	v := r.value("")
 	if r.err != nil {
 		return r.err
 	}
@@ -109,7 +110,7 @@ func (r *jsonReader) value(prefix string) any {
 	case json.Number:
 		return unquoted.Value{Text: x.String(), YAML: jsonNumber(x)}
 	case bool:
-		return unquoted.Value{Text: map[bool]string{true: "true", false: "false"}[x], YAML: x}
+		return unquoted.Value{Text: strconv.FormatBool(x), YAML: x}
 	}
 
 	return token

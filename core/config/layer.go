@@ -35,19 +35,19 @@ type unknownKey struct {
 
 // originOf returns the origin of a key's value, and the part of the key below the
 // ancestor that has a known line or name.
-func (l *layer) originOf(key string) (o origin, below string) {
+func (l *layer) originOf(key string) (o origin, subkey string) {
 	o = origin{source: l.source, name: l.file, ofDask: l.ofDask}
 
-	for at := key; at != ""; at = parent(at) { // a variable or flag may hold a whole mapping
-		below = strings.TrimPrefix(key[len(at):], ".")
-		if line, ok := l.lines[at]; ok {
+	for ancestor := key; ancestor != ""; ancestor = parent(ancestor) { // a variable or flag may hold a whole mapping
+		subkey = strings.TrimPrefix(key[len(ancestor):], ".")
+		if line, ok := l.lines[ancestor]; ok {
 			o.line = line
-			return o, below
+			return o, subkey
 		}
 
-		if name, ok := l.names[at]; ok {
+		if name, ok := l.names[ancestor]; ok {
 			o.name = name
-			return o, below
+			return o, subkey
 		}
 	}
 	return o, ""
@@ -58,8 +58,8 @@ func (l *layer) nameOf(key string) string {
 	if l.source != fromVariable && l.source != fromFlag {
 		return key
 	}
-	o, below := l.originOf(key)
-	return strings.TrimSuffix(o.name+": "+below, ": ")
+	o, subkey := l.originOf(key)
+	return strings.TrimSuffix(o.name+": "+subkey, ": ")
 }
 
 // fail records an error whose message starts with the key's name.
@@ -131,7 +131,7 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 			continue // null keeps a lower layer's value
 		}
 
-		if _, twice := out[key]; twice {
+		if _, exists := out[key]; exists {
 			l.fail(path, " is defined twice, with - and with _; remove one of them")
 		}
 		out[key] = v
@@ -159,7 +159,8 @@ func (l *layer) value(path string, v any, c *node) any {
 
 	m, ok := v.(map[string]any)
 	if text, isText := v.(string); isText && c.key != nil {
-		if m, ok = pairs(text); !ok {
+		m, ok = pairs(text)
+		if !ok {
 			l.failValue(path, v, Advice("must be space-separated NAME=VALUE pairs"))
 			return nil
 		}
@@ -167,7 +168,8 @@ func (l *layer) value(path string, v any, c *node) any {
 
 	if c.short != nil && len(m) == 0 {
 		var err error
-		if m, err = c.short(v); err != nil {
+		m, err = c.short(v)
+		if err != nil {
 			l.failValue(path, v, err)
 			return nil
 		}
@@ -210,9 +212,10 @@ func (k *Key) orNull(v any) any {
 			return k.none()
 		}
 
-		if isContainer(x.YAML) && k.isText {
-			return x.Text
-		} else if isContainer(x.YAML) {
+		if isContainer(x.YAML) {
+			if k.isText {
+				return x.Text
+			}
 			return x.YAML
 		}
 	case string:
@@ -260,10 +263,13 @@ func (l *layer) failMapping(path string, v any, c *node) {
 		}
 	}
 
-	if _, isList := v.([]any); isList && c.named != nil {
-		l.fail(path, " is a list, but must be a mapping; replace each - with the item's name and a colon, and indent its keys below it")
+	_, isList := v.([]any)
+	if isList && c.named != nil {
+		l.fail(path, " is a list, but must be a mapping; replace each - with the item's name and a colon, "+
+			"and indent its keys below it")
 		return
-	} else if isList {
+	}
+	if isList {
 		l.fail(path, " is a list, but must be a mapping, such as {NAME: VALUE}")
 		return
 	}
@@ -278,8 +284,8 @@ func (l *layer) failMapping(path string, v any, c *node) {
 // addUnknown notes a key that node n does not have. A section of Dask's that gdask does not
 // use is reported key by key, since the advice differs.
 func (l *layer) addUnknown(path string, n *node, v any) {
-	below, ofDask := strings.CutPrefix(path, "distributed.")
-	if m, ok := v.(map[string]any); ok && ofDask && adviceForDaskKey(path) == "" && hasUnusedDaskKeys(below) {
+	rest, isDistributed := strings.CutPrefix(path, "distributed.")
+	if m, ok := v.(map[string]any); ok && isDistributed && adviceForDaskKey(path) == "" && hasUnusedDaskKeys(rest) {
 		for _, k := range slices.Sorted(maps.Keys(m)) {
 			l.addUnknown(join(path, canonical(k)), &node{}, m[k])
 		}
@@ -287,7 +293,7 @@ func (l *layer) addUnknown(path string, n *node, v any) {
 	}
 
 	o, _ := l.originOf(path)
-	l.extra = append(l.extra, unknownKey{path, n, o.line})
+	l.extra = append(l.extra, unknownKey{path: path, parent: n, line: o.line})
 }
 
 // reportUnknown records errors for the first unknown keys that normalize found. It only
@@ -305,8 +311,9 @@ func (l *layer) reportUnknown() {
 
 // unknown records an error for a key that node n does not have.
 func (l *layer) unknown(path string, n *node) {
-	if c := n.children["config"]; c != nil && c.key != nil && c.key.mapping && strings.HasPrefix(path, "plugins.") &&
-		!n.isLike(path) {
+	c := n.children["config"]
+	inPlugin := c != nil && c.key != nil && c.key.mapping && strings.HasPrefix(path, "plugins.")
+	if inPlugin && !n.isLike(path) {
 		l.fail(path, " is not a gdask key; if it belongs to the plugin, move it under %s", join(parent(path), "config"))
 		return
 	}
@@ -343,8 +350,8 @@ func (n *node) isLike(path string) bool { return textutil.Closest(lastName(path)
 // none.
 func (k *Keys) similar(path string, n *node) string {
 	name := lastName(path)
-	if near := textutil.Closest(name, n.names()); near != "" {
-		return join(parent(path), near)
+	if closest := textutil.Closest(name, n.names()); closest != "" {
+		return join(parent(path), closest)
 	}
 
 	for _, known := range n.names() { // such as min for minimum, or Dask's nthreads for threads-per-worker
@@ -353,10 +360,11 @@ func (k *Keys) similar(path string, n *node) string {
 		}
 	}
 
-	for _, end := range []string{path, name} {
+	// Look for the same name elsewhere, and prefer the least nested key.
+	for _, suffix := range []string{path, name} {
 		found := ""
 		k.root.all("", func(key string) {
-			if strings.HasSuffix("."+key, "."+end) &&
+			if strings.HasSuffix("."+key, "."+suffix) &&
 				(found == "" || strings.Count(key, ".") < strings.Count(found, ".")) {
 				found = key
 			}

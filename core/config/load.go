@@ -75,41 +75,44 @@ func Load(keys *Keys, s Sources) (*Loaded, error) {
 // merge merges a layer over the layers below it.
 func (l *loader) merge(top *layer, m map[string]any) {
 	top.keys = l.keys
-	normal := top.normalize("", m, &l.keys.root)
+	normalized := top.normalize("", m, &l.keys.root)
 	top.reportUnknown()
 
 	if top.ofDask {
 		for _, key := range l.withoutOfDask {
-			remove(normal, strings.Split(key, "."))
+			remove(normalized, strings.Split(key, "."))
 		}
 	}
 
-	// Edit normal before loading it: koanf indexes all of its keys again after each change.
-	l.keys.root.each(normal, func(k *Key, v any) { // validate now, since a higher layer may hide the error
-		if n, err := Int(v); top.ofDask && k.atLeastOne && n == 0 && err == nil { // Dask users set 0 to save memory
-			setBelow(normal, strings.Split(k.name, "."), 1)
+	// Edit the mapping before loading it: koanf indexes all of its keys again after each change.
+	// Validate now, since a higher layer may hide the error.
+	l.keys.root.each(normalized, func(k *Key, v any) {
+		// Dask users set some limits to 0 to save memory, so use the lowest valid value.
+		if n, err := Int(v); top.ofDask && k.atLeastOne && n == 0 && err == nil {
+			setBelow(normalized, strings.Split(k.name, "."), 1)
 			return
 		}
 
 		if _, err := k.read(v); err != nil && v != nil {
-			if valid := k.validItems(v); valid != nil && (top.ofDask || (top.source == fromVariable && l.inProgram)) {
+			fromDask := top.ofDask || (top.source == fromVariable && l.inProgram)
+			if valid := k.validItems(v); valid != nil && fromDask {
 				l.unused = append(l.unused, &Mistake{text: "the invalid items of " + k.name + ": " + err.Error()})
-				setBelow(normal, strings.Split(k.name, "."), valid)
+				setBelow(normalized, strings.Split(k.name, "."), valid)
 				return
 			}
 			top.failValue(k.name, v, err)
-			remove(normal, strings.Split(k.name, "."))
+			remove(normalized, strings.Split(k.name, "."))
 		}
 	})
 
-	if len(normal) > 0 {
-		if err := l.values.Load(confmap.Provider(normal, ""), nil); err != nil {
+	if len(normalized) > 0 {
+		if err := l.values.Load(confmap.Provider(normalized, ""), nil); err != nil {
 			l.errs = append(l.errs, err)
 		}
 	}
 
 	if top.source != fromDefault {
-		l.noteOrigins(top, "", normal)
+		l.noteOrigins(top, "", normalized)
 	}
 
 	if top.ofDask {
@@ -140,8 +143,8 @@ func (l *loader) noteOrigins(top *layer, prefix string, m map[string]any) {
 
 func (l *Loaded) setOrigin(key string, o origin) {
 	l.origin[key] = o
-	for above := parent(key); above != "" && l.below[above] == ""; above = parent(above) {
-		l.below[above] = key
+	for ancestor := parent(key); ancestor != "" && l.below[ancestor] == ""; ancestor = parent(ancestor) {
+		l.below[ancestor] = key
 	}
 }
 
@@ -155,16 +158,16 @@ func (l *Loaded) Given(key string) bool { return l.originOf(key).source != fromD
 // GivenValues returns the values that a file, environment variable or flag sets, by key.
 // They are meant for comparisons, and include secrets.
 func (l *Loaded) GivenValues() map[string]string {
-	given := map[string]string{}
+	values := map[string]string{}
 	for key, v := range l.values.All() {
 		if l.Given(key) {
 			if text, ok := v.(string); ok {
 				v = unquoted.Value{Text: text}
 			}
-			given[key] = valueText(v)
+			values[key] = valueText(v)
 		}
 	}
-	return given
+	return values
 }
 
 // GivenByFlag reports whether a flag sets key.
@@ -199,6 +202,8 @@ func (l *loader) setVariables() {
 	}
 
 	merged := l.values.Raw()
+
+	// A key without a value takes the first one in its chain of fallbacks.
 	l.keys.root.unset(merged, func(k *Key) {
 		for from := l.keys.root.find(k.other); from != nil; from = l.keys.root.find(from.other) {
 			if v := l.values.Get(from.name); v != nil {
@@ -217,17 +222,17 @@ func (l *loader) mergeDask(s Sources) {
 	l.inProgram = inherited != nil
 	l.withoutOfDask = slices.Concat(s.WithoutOfDask, takeNulls("", inherited, &l.keys.root))
 
-	for _, place := range s.DaskDirs {
-		for _, path := range configFiles(place) {
+	for _, dir := range s.DaskDirs {
+		for _, path := range configFiles(dir) {
 			l.mergeFile(path, true, s.Env)
 		}
 	}
 
 	l.withoutOfDask = s.WithoutOfDask
 	l.merge(&layer{source: fromFile, file: inheritedName, ofDask: true}, inherited)
+
 	m, names, errs := l.keys.variables(s.Env, "DASK_", isDaskKey)
 	l.unused = append(l.unused, errs...)
-
 	if err := expandVariables(m, s.Env); err != nil {
 		l.unused = append(l.unused, &Mistake{text: "DASK_* environment variables: " + err.Error()})
 		return
@@ -235,12 +240,12 @@ func (l *loader) mergeDask(s Sources) {
 	l.merge(&layer{source: fromVariable, names: names, ofDask: true}, m)
 }
 
-func (l *loader) mergeFile(path string, ofDask bool, environ []string) {
+func (l *loader) mergeFile(path string, fromDask bool, environ []string) {
 	l.files = append(l.files, path)
 
-	d, err := readDocument(path, ofDask)
+	d, err := readDocument(path, fromDask)
 	if err != nil {
-		if !ofDask {
+		if !fromDask {
 			l.errs = append(l.errs, err)
 		} else if !errors.Is(err, os.ErrPermission) {
 			l.unused = append(l.unused, err)
@@ -249,14 +254,14 @@ func (l *loader) mergeFile(path string, ofDask bool, environ []string) {
 	}
 
 	for _, m := range d.mistakes {
-		if ofDask {
+		if fromDask {
 			l.unused = append(l.unused, m)
 		} else {
 			l.errs = append(l.errs, m)
 		}
 	}
 
-	if ofDask {
+	if fromDask {
 		d.values = onlyDistributed(d.values)
 		if err := expandVariables(d.values, environ); err != nil {
 			l.unused = append(l.unused, d.exceeds(0, err))
@@ -265,9 +270,9 @@ func (l *loader) mergeFile(path string, ofDask bool, environ []string) {
 	}
 
 	for key, line := range d.lines {
-		l.groups[key] = origin{source: fromFile, name: path, line: line, ofDask: ofDask}
+		l.groups[key] = origin{source: fromFile, name: path, line: line, ofDask: fromDask}
 	}
-	l.merge(&layer{source: fromFile, file: path, lines: d.lines, ofDask: ofDask}, d.values)
+	l.merge(&layer{source: fromFile, file: path, lines: d.lines, ofDask: fromDask}, d.values)
 }
 
 // onlyDistributed returns the part of Dask's configuration that applies to gdask. The

@@ -82,9 +82,11 @@ func (l *Loaded) explain(err error, keyOf func(field.Name) string) error {
 		}
 
 		named = true
-		if o := l.originOf(key); o.source == fromVariable || o.source == fromFlag {
+		o := l.originOf(key)
+		if o.source == fromVariable || o.source == fromFlag {
 			return o.name
-		} else if o.source == fromFile {
+		}
+		if o.source == fromFile {
 			return key
 		}
 
@@ -154,11 +156,13 @@ func (l *Loaded) join(errs []error) error {
 
 	errs = slices.CompactFunc(errs, func(a, b error) bool { return a.Error() == b.Error() })
 	if len(errs) > field.MaxErrors {
-		errs, more = errs[:field.MaxErrors], more+len(errs)-field.MaxErrors
+		more += len(errs) - field.MaxErrors
+		errs = errs[:field.MaxErrors]
 	}
 
 	for i, err := range errs {
-		if errors.Unwrap(err) == nil { // errors from plugins may quote secrets that the caller has yet to redact
+		// Wrapped errors stay whole: those from plugins may quote secrets that the caller has yet to redact.
+		if errors.Unwrap(err) == nil {
 			errs[i] = Shorten(err)
 		}
 	}

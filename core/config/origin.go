@@ -56,5 +56,7 @@ func (o origin) nameOf(key string, flags map[string]string) string {
 
 // variableName returns the environment variable that sets key.
 func variableName(key string) string {
-	return "GDASK_" + strings.ToUpper(strings.ReplaceAll(strings.ReplaceAll(key, ".", "__"), "-", "_"))
+	name := strings.ReplaceAll(key, ".", "__")
+	name = strings.ReplaceAll(name, "-", "_")
+	return "GDASK_" + strings.ToUpper(name)
 }

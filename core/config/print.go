@@ -47,40 +47,40 @@ func (p *printer) mapping(path string, depth int, m map[string]any, n *node) {
 	slices.Sort(names)
 
 	for _, name := range slices.Compact(names) {
-		var c *node
+		var child *node
 		if n != nil {
-			c = n.children[name]
+			child = n.children[name]
 		}
 
-		v, set := m[name]
-		set = set && v != nil && (c == nil || c.named == nil)
-		if c != nil && c.meaning != "" {
-			p.printf("%s# %s\n", indent(depth), c.meaning)
+		v, isSet := m[name]
+		isSet = isSet && v != nil && (child == nil || child.named == nil)
+		if child != nil && child.meaning != "" {
+			p.printf("%s# %s\n", indent(depth), child.meaning)
 		}
 
-		below := join(path, name)
+		childPath := join(path, name)
 		inner, _ := v.(map[string]any)
-		if c != nil && c.key != nil && c.key.mapping && c.key.isNumber {
+		if child != nil && child.key != nil && child.key.mapping && child.key.isNumber {
 			inner = maps.Clone(inner)
 			for name := range inner {
-				inner[name] = c.key.understood(inner[name])
+				inner[name] = child.key.understood(inner[name])
 			}
 		}
 
 		switch {
-		case len(inner) > 0 || (c != nil && c.key == nil && c.named == nil):
+		case len(inner) > 0 || (child != nil && child.key == nil && child.named == nil):
 			p.printf("%s%s:\n", indent(depth), scalarText(name))
-			p.mapping(below, depth+1, inner, c)
-		case set:
-			if c != nil && c.key != nil && !c.key.mapping {
-				v = c.key.understood(v)
+			p.mapping(childPath, depth+1, inner, child)
+		case isSet:
+			if child != nil && child.key != nil && !child.key.mapping {
+				v = child.key.understood(v)
 			}
-			p.printf("%-48s # %s\n", indent(depth)+scalarText(name)+": "+p.value(below, v), p.origin[below])
+			p.printf("%-48s # %s\n", indent(depth)+scalarText(name)+": "+p.value(childPath, v), p.origin[childPath])
 		default:
 			p.printf("%-48s # not set\n", indent(depth)+"# "+scalarText(name)+":")
-			if c != nil && c.named != nil {
+			if child != nil && child.named != nil {
 				p.printf("%s#   NAME:\n", indent(depth))
-				p.keysOf(c.named("NAME"), indent(depth)+"#     ")
+				p.keysOf(child.named("NAME"), indent(depth)+"#     ")
 			}
 		}
 	}

@@ -21,15 +21,16 @@ import (
 // accepts, plus a few invalid strings.
 func (k *Keys) Schema(title string) ([]byte, error) {
 	s := k.root.schema("#")
-	others, _ := s["patternProperties"].(map[string]any)
-	if others == nil {
-		others = map[string]any{}
+	patterns, _ := s["patternProperties"].(map[string]any)
+	if patterns == nil {
+		patterns = map[string]any{}
 	}
 
-	others["^x-"] = map[string]any{"description": "arbitrary content, such as a mapping with a YAML anchor"}
-	s["patternProperties"] = others
+	patterns["^x-"] = map[string]any{"description": "arbitrary content, such as a mapping with a YAML anchor"}
+	s["patternProperties"] = patterns
 	s["$schema"] = "http://json-schema.org/draft-07/schema#"
 	s["title"] = title
+
 	text, err := json.MarshalIndent(s, "", " ")
 	return append(text, '\n'), err
 }
@@ -148,7 +149,8 @@ const byteUnit = `([kmgtpe]?i?b?|(kilo|mega|giga|tera|peta|exa|kibi|mebi|gibi|te
 
 // AcceptsBytes returns the schema of the values that [Bytes] accepts.
 func AcceptsBytes() map[string]any {
-	return accepted(`^[^a-z]*[0-9][^a-z]*(e[-+]?[0-9]+\s*)?`+byteUnit+`\s*$|^\s*`+byteUnit+`\s*$|^(false|no|off)$`, "string", "number", "boolean")
+	pattern := `^[^a-z]*[0-9][^a-z]*(e[-+]?[0-9]+\s*)?` + byteUnit + `\s*$|^\s*` + byteUnit + `\s*$|^(false|no|off)$`
+	return accepted(pattern, "string", "number", "boolean")
 }
 
 // AcceptsList returns the schema of the values that [List] accepts.

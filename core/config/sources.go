@@ -63,8 +63,8 @@ func FromEnvironment(environ []string) Sources {
 		s.DaskDirs = append(s.DaskDirs, filepath.Join(home, ".config", "dask"))
 	}
 
-	if own := get("DASK_CONFIG"); own != "" {
-		s.DaskDirs = append(s.DaskDirs, own)
+	if path := get("DASK_CONFIG"); path != "" {
+		s.DaskDirs = append(s.DaskDirs, path)
 	}
 
 	if xdg := get("XDG_CONFIG_HOME"); xdg != "" {

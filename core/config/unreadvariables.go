@@ -21,27 +21,27 @@ var otherVariables = []string{
 
 func isOtherVariable(name string) bool {
 	return slices.ContainsFunc(otherVariables, func(other string) bool {
-		begin, isPattern := strings.CutSuffix(other, "*")
-		return name == other || (isPattern && strings.HasPrefix(name, begin))
+		prefix, isPattern := strings.CutSuffix(other, "*")
+		return name == other || (isPattern && strings.HasPrefix(name, prefix))
 	})
 }
 
 // misnamedVariables returns an error for each unused GDASK_* variable that was probably
 // meant to set a key, because it matches or resembles a flag or key name.
 func (l *loader) misnamedVariables(environ []string) []error {
-	meant := map[string]string{"plugin-dir": "plugins.dirs"} // likely misspellings and their keys
+	keyByWord := map[string]string{"plugin-dir": "plugins.dirs"} // likely misspellings and their keys
 	l.keys.root.all("", func(key string) {
 		if l.keys.root.find(key) != nil {
-			meant[strings.ReplaceAll(key, ".", "-")] = key
+			keyByWord[strings.ReplaceAll(key, ".", "-")] = key
 		}
 	})
 
 	for key, flag := range l.flags {
-		meant[flag] = key
+		keyByWord[flag] = key
 	}
 
 	var errs []error
-	words := slices.Sorted(maps.Keys(meant))
+	words := slices.Sorted(maps.Keys(keyByWord))
 	for _, e := range environ {
 		name, _, _ := strings.Cut(e, "=")
 		rest, ok := strings.CutPrefix(name, "GDASK_")
@@ -54,9 +54,9 @@ func (l *loader) misnamedVariables(environ []string) []error {
 			continue
 		}
 
-		if near := textutil.Closest(word, words); near != "" {
+		if closest := textutil.Closest(word, words); closest != "" {
 			errs = append(errs, &Mistake{text: fmt.Sprintf("%s is not a gdask environment variable; did you mean %s?",
-				name, variableName(meant[near]))})
+				name, variableName(keyByWord[closest]))})
 		}
 	}
 
@@ -84,7 +84,10 @@ func (k *Keys) withoutServices(environ []string) []string {
 		if m := servicePort().FindStringSubmatch(e); m != nil {
 			return k.isService(m[1], environ)
 		}
-		return serviceDetails().MatchString(e) || slices.ContainsFunc(links, func(link string) bool {
+		if serviceDetails().MatchString(e) {
+			return true
+		}
+		return slices.ContainsFunc(links, func(link string) bool {
 			return strings.HasPrefix(e, link+"_ENV_") || strings.HasPrefix(e, link+"_NAME=/")
 		})
 	})
@@ -93,7 +96,10 @@ func (k *Keys) withoutServices(environ []string) []string {
 // isService reports whether name_PORT belongs to a service. If it is also a gdask key,
 // other variables of the service must be present.
 func (k *Keys) isService(name string, environ []string) bool {
-	return !k.Has(keyOfVariable(name+"_PORT", "GDASK_")) || slices.ContainsFunc(environ, func(e string) bool {
+	if !k.Has(keyOfVariable(name+"_PORT", "GDASK_")) {
+		return true
+	}
+	return slices.ContainsFunc(environ, func(e string) bool {
 		return strings.HasPrefix(e, name+"_SERVICE_HOST=") || strings.HasPrefix(e, name+"_PORT_")
 	})
 }

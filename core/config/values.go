@@ -206,13 +206,15 @@ func mapping[T any](v any, parse func(v any) (T, error), nullRemoves bool) (map[
 
 	out := make(map[string]T, len(m))
 	for name, item := range m {
-		if x, ok := item.(unquoted.Value); nullRemoves && (item == nil || (ok && x.YAML == nil && x.Text != "")) {
+		x, ok := item.(unquoted.Value)
+		isNull := item == nil || (ok && x.YAML == nil && x.Text != "")
+		if nullRemoves && isNull {
 			continue
 		}
 
 		value, err := parse(item)
 		if err != nil {
-			return nil, &entryError{name, item, err}
+			return nil, &entryError{name: name, value: item, err: err}
 		}
 		out[name] = value
 	}

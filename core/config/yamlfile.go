@@ -59,7 +59,8 @@ func (d *document) readYAML(text []byte) error {
 // separatorAbove returns the last --- line at or above the given line.
 func separatorAbove(text []byte, line int) int {
 	lines := bytes.Split(text, []byte("\n"))
-	for line = min(line, len(lines)); line > 1 && !bytes.HasPrefix(lines[line-1], []byte("---")); {
+	line = min(line, len(lines))
+	for line > 1 && !bytes.HasPrefix(lines[line-1], []byte("---")) {
 		line--
 	}
 	return line
@@ -68,20 +69,21 @@ func separatorAbove(text []byte, line int) int {
 // checkExpansion rejects values that contain themselves or that exceed a limit once their
 // aliases and merge keys are expanded. It runs before anything is expanded.
 func (d *document) checkExpansion(top *yaml.Node) error {
-	open := map[*yaml.Node]bool{}
-	var check func(n, alias *yaml.Node, depth, key int) error
-	check = func(n, alias *yaml.Node, depth, key int) error {
+	visiting := map[*yaml.Node]bool{}
+	var check func(n, alias *yaml.Node, depth, keyLen int) error
+	check = func(n, alias *yaml.Node, depth, keyLen int) error {
 		if n.Kind == yaml.AliasNode {
 			alias = n
 			n = n.Alias
-			if open[n] {
+			if visiting[n] {
 				return d.mistake(alias.Line, "anchor '%s' value contains itself; remove the alias", alias.Value)
 			}
 		}
 
-		if err := d.budget.spend(key, len(n.Value)); err != nil && alias != nil {
-			return d.exceeds(alias.Line, fmt.Errorf("excessive aliasing: %w", err))
-		} else if err != nil {
+		if err := d.budget.spend(keyLen, len(n.Value)); err != nil {
+			if alias != nil {
+				return d.exceeds(alias.Line, fmt.Errorf("excessive aliasing: %w", err))
+			}
 			return d.exceeds(n.Line, err)
 		}
 
@@ -92,19 +94,19 @@ func (d *document) checkExpansion(top *yaml.Node) error {
 			return d.exceeds(n.Line, errTooDeep)
 		}
 
-		open[n] = true
-		defer delete(open, n)
+		visiting[n] = true
+		defer delete(visiting, n)
 
 		for i, child := range n.Content {
-			below := key
+			childKeyLen := keyLen
 			if n.Kind == yaml.MappingNode {
 				if i%2 == 0 { // a key is never expanded
 					continue
 				}
-				below += min(key, 1) + len(n.Content[i-1].Value)
+				childKeyLen += min(keyLen, 1) + len(n.Content[i-1].Value)
 			}
 
-			if err := check(child, alias, depth+1, below); err != nil {
+			if err := check(child, alias, depth+1, childKeyLen); err != nil {
 				return err
 			}
 		}
@@ -173,7 +175,7 @@ func (d *document) merge(m map[string]any, prefix string, n *yaml.Node) {
 
 	other := &document{path: d.path, lastWins: true, lines: map[string]int{}}
 	for name, v := range other.yamlMapping(prefix, n) {
-		if _, own := m[name]; !own {
+		if _, exists := m[name]; !exists {
 			m[name] = v
 		}
 	}

@@ -16,7 +16,8 @@ const maxReparsed = 2 * maxFileSize
 // firstInvalidLine returns the line that follows the longest valid start of a file, searching
 // upward from the given line. If that is too far away, it returns the line that err names.
 func firstInvalidLine(lines [][]byte, from int, err error) int {
-	for line, parsed := from, 0; parsed < maxReparsed; line-- {
+	parsed := 0
+	for line := from; parsed < maxReparsed; line-- {
 		start := bytes.Join(lines[:line-1], nil)
 		if line == 1 || yaml.Unmarshal(start, new(yaml.Node)) == nil {
 			return line
@@ -44,15 +45,16 @@ func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 		return line, errTooDeep.Error()
 	}
 
-	at := func(n int) string { return strings.TrimRight(string(lines[n-1]), " \r\n") }
+	lineAt := func(n int) string { return strings.TrimRight(string(lines[n-1]), " \r\n") }
 	problem := strings.TrimPrefix(err.Error(), "yaml: ")
 
-	if line > 1 && (missingBlank().MatchString(at(line-1)) || noKey().MatchString(at(line-1))) &&
-		!strings.Contains(at(line), "\t") {
+	// The parser notices a missing colon or space only on the next line.
+	if line > 1 && (missingBlank().MatchString(lineAt(line-1)) || noKey().MatchString(lineAt(line-1))) &&
+		!strings.Contains(lineAt(line), "\t") {
 		line--
 	}
 
-	now := at(line)
+	current := lineAt(line)
 	has := func(words ...string) bool {
 		for _, w := range words {
 			if strings.Contains(problem, w) {
@@ -62,15 +64,17 @@ func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 		return false
 	}
 
-	switch indentation := now[:len(now)-len(strings.TrimLeft(now, " \t"))]; {
+	indentation := current[:len(current)-len(strings.TrimLeft(current, " \t"))]
+	switch {
 	case strings.Contains(indentation, "\t"):
 		return line, "line is indented with a tab; use spaces"
-	case missingBlank().MatchString(now):
-		return line, "missing space after the colon; write " + missingBlank().ReplaceAllString(now, "$1: $2")
-	case assignment().MatchString(now) || section().MatchString(now):
+	case missingBlank().MatchString(current):
+		return line, "missing space after the colon; write " + missingBlank().ReplaceAllString(current, "$1: $2")
+	case assignment().MatchString(current) || section().MatchString(current):
 		return line, otherFormat
-	case beginsWithColon().MatchString(now) && has("expected node content"):
-		return line, "a value that starts with a colon must be quoted here; write " + beginsWithColon().ReplaceAllString(now, `$1 "$2"$3`)
+	case beginsWithColon().MatchString(current) && has("expected node content"):
+		return line, "a value that starts with a colon must be quoted here; write " +
+			beginsWithColon().ReplaceAllString(current, `$1 "$2"$3`)
 	case has("control characters"):
 		return line, "file contains control characters; save it as UTF-8"
 	case has("',' or"):
@@ -79,9 +83,9 @@ func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 		return line, "unterminated string; add the closing quote"
 	case has("cannot start any token"):
 		return line, "value starts with a character that is reserved in YAML; quote the value"
-	case has("mapping values are not allowed") && strings.Count(now, ": ") > 1:
+	case has("mapping values are not allowed") && strings.Count(current, ": ") > 1:
 		return line, "value contains a colon followed by a space; quote the value"
-	case has("expected ':'") || noKey().MatchString(now):
+	case has("expected ':'") || noKey().MatchString(current):
 		return line, "missing colon; write the line as key: value"
 	case has("mapping values are not allowed", "did not find expected key", "block"):
 		return line, "inconsistent indentation; indent all keys of a mapping by the same number of spaces"

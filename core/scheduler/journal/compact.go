@@ -60,12 +60,11 @@ func releases(r record.Record) bool {
 func (w *writer) compactionIsDue() bool {
 	total := totalSize(w.files)
 	snapshot := int64(0)
-	now := time.Now()
-
 	if w.files[0].kind == snapshotFile {
 		snapshot = w.files[0].size
 	}
 
+	now := time.Now()
 	if w.compaction != nil || now.Before(w.notBefore) {
 		return false
 	}
@@ -73,9 +72,13 @@ func (w *writer) compactionIsDue() bool {
 		return true
 	}
 
-	return total > bytesPerTask*w.journal.tasks.Load() &&
-		(total-snapshot > max(compactionSize, 2*snapshot) ||
-			(total > compactionSize && w.released && now.After(w.nextByTime)))
+	if total <= bytesPerTask*w.journal.tasks.Load() {
+		return false
+	}
+
+	logsAreLarge := total-snapshot > max(compactionSize, 2*snapshot)
+	mayShrink := total > compactionSize && w.released && now.After(w.nextByTime)
+	return logsAreLarge || mayShrink
 }
 
 func (w *writer) compactIfDue() {
@@ -90,10 +93,11 @@ func (w *writer) compactIfDue() {
 		}
 	}
 
-	n := len(w.files) - 1
 	w.suspect = false
 	w.released = false
 
+	// Compact all files but the last, which is still being written.
+	n := len(w.files) - 1
 	if n == 0 || w.files[n-1].kind == snapshotFile {
 		return
 	}
@@ -111,10 +115,12 @@ func (w *writer) compactIfDue() {
 			return err
 		}
 
-		if c.snapshot, err = w.disk.writeSnapshot(ctx, &progress, number, state.Records()); err == nil {
-			w.disk.removeBefore(number)
+		c.snapshot, err = w.disk.writeSnapshot(ctx, &progress, number, state.Records())
+		if err != nil {
+			return err
 		}
-		return err
+		w.disk.removeBefore(number)
+		return nil
 	})
 
 	w.compaction = c
@@ -136,7 +142,9 @@ func (w *writer) finishCompaction() {
 		w.released = true
 	default:
 		w.notBefore = time.Time{}
-		w.nextByTime = time.Now().Add(max(minCompactionPause, pausePerDuration*time.Since(c.began)))
+		delay := max(minCompactionPause, pausePerDuration*time.Since(c.began))
+		w.nextByTime = time.Now().Add(delay)
+
 		replaced := w.disk.adopt(c.snapshot)
 		w.noteFiles()
 		w.spawn(func() error { // freeing their blocks takes time

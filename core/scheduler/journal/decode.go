@@ -63,7 +63,9 @@ func (d *decoder) group() ([]record.Record, error) {
 	d.records = d.records[:0]
 	d.shared = nil
 	d.last = false
-	for d.advance(); d.tag != 0; {
+
+	d.advance()
+	for d.tag != 0 {
 		d.record()
 	}
 	return d.records, d.err
@@ -86,7 +88,9 @@ func (d *decoder) fail(err error) {
 
 // advance reads the next field.
 func (d *decoder) advance() {
-	if b := d.b; len(b) >= 2 && b[0] != 0 && b[0] < firstNumberTag && b[1] < 128 && int(b[1])+2 <= len(b) && d.err == nil { // a short value
+	// Fast path: a value of under 128 bytes that lies within the current frame.
+	b := d.b
+	if len(b) >= 2 && b[0] != 0 && b[0] < firstNumberTag && b[1] < 128 && int(b[1])+2 <= len(b) && d.err == nil {
 		d.tag = b[0]
 		d.data = b[2 : 2+b[1]]
 		d.own = false
@@ -102,8 +106,9 @@ func (d *decoder) advance() {
 
 	var err error
 	d.tag = d.b[0]
+	d.n, d.b, err = msgp.ReadInt64Bytes(d.b[1:])
 
-	switch d.n, d.b, err = msgp.ReadInt64Bytes(d.b[1:]); {
+	switch {
 	case err != nil:
 		d.fail(err)
 	case d.tag >= firstNumberTag:
@@ -184,7 +189,8 @@ func (d *decoder) bytes() []byte {
 	if d.own {
 		return d.data
 	}
-	return append(carve(&d.block, len(d.data), blockSize)[:0], d.data...)
+	buf := carve(&d.block, len(d.data), blockSize)
+	return append(buf[:0], d.data...)
 }
 
 // carve returns n zero values. If they are few, they are taken from a block of the given size.
@@ -247,7 +253,8 @@ func (d *decoder) record() {
 func (d *decoder) keyList() (keys []wire.Key) {
 	for d.inRecord() {
 		if d.tag == tagCount && keys == nil {
-			keys = carve(&d.keys, int(max(min(d.n, d.size/2), 0)), blockSize/16)[:0]
+			count := int(max(min(d.n, d.size/2), 0)) // not trusted beyond the size of the file
+			keys = carve(&d.keys, count, blockSize/16)[:0]
 		} else if d.tag == tagKey {
 			keys = append(keys, d.key())
 		}
@@ -274,13 +281,22 @@ func (d *decoder) entry(value any) (key string) {
 	for d.inRecord() {
 		if d.tag == tagKey {
 			key = string(d.data)
-		} else if d.tag != tagValue || value == nil {
 			continue
-		} else if v, ok := value.(*unknownValue); ok {
+		}
+		if d.tag != tagValue || value == nil {
+			continue
+		}
+		if v, ok := value.(*unknownValue); ok {
 			*v = d.bytes()
-		} else if _, err := msgp.Skip(d.data); err != nil { // Unmarshal would allocate whatever a length claims
+			continue
+		}
+
+		// Check the lengths first, since Unmarshal would allocate whatever they claim.
+		if _, err := msgp.Skip(d.data); err != nil {
 			d.fail(err)
-		} else if err := msgpack.Unmarshal(d.data, value); err != nil {
+			continue
+		}
+		if err := msgpack.Unmarshal(d.data, value); err != nil {
 			d.fail(fmt.Errorf("%T: %w", value, err))
 		}
 	}
@@ -309,7 +325,8 @@ func (d *decoder) graph() *record.Graph {
 				d.records = append(d.records, g)
 				g = new(*g)
 			}
-			g.Tasks = carve(&d.tasks, int(max(min(remaining, graphPart), 1)), 16)[:0]
+			count := int(max(min(remaining, graphPart), 1))
+			g.Tasks = carve(&d.tasks, count, 16)[:0]
 		}
 
 		g.Tasks = g.Tasks[:len(g.Tasks)+1]

@@ -109,7 +109,8 @@ func (d *directory) lock() error {
 	self, err := os.Open(d.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return errLocked // its holder has just removed it
-	} else if err != nil {
+	}
+	if err != nil {
 		return err
 	}
 
@@ -130,7 +131,8 @@ func (d *directory) lock() error {
 
 // IsLocked reports whether a process has the journal in directory open.
 func IsLocked(directory string) bool {
-	f, err := os.Open(filepath.Clean(directory) + string(filepath.Separator)) // fails for anything but a directory
+	// The trailing separator makes Open fail for anything but a directory.
+	f, err := os.Open(filepath.Clean(directory) + string(filepath.Separator))
 	if err != nil {
 		return false
 	}
@@ -190,8 +192,8 @@ func (d *directory) Claim() (isNew bool, err error) {
 
 	self, lockFile := d.locks()
 	if lockFile == nil { // if it cannot be created, neither can a log
-		if lockFile, err = d.openFile(lockName, os.O_RDWR|os.O_CREATE); err == nil &&
-			!tryLock(lockFile, fsutil.Exclusive) {
+		lockFile, err = d.openFile(lockName, os.O_RDWR|os.O_CREATE)
+		if err == nil && !tryLock(lockFile, fsutil.Exclusive) {
 			unlockAndClose(lockFile)
 			return isNew, errLocked
 		}
@@ -249,11 +251,14 @@ func (d *directory) List() ([]fs.FileInfo, error) {
 	entries, err := os.ReadDir(d.path)
 	infos := make([]fs.FileInfo, 0, len(entries))
 	for _, e := range entries {
-		if info, err := e.Info(); err == nil {
-			infos = append(infos, info)
-		} else if !errors.Is(err, fs.ErrNotExist) {
+		info, err := e.Info()
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
 			return nil, err
 		}
+		infos = append(infos, info)
 	}
 	return infos, err
 }
@@ -288,7 +293,10 @@ func (d *directory) Truncate(name string, size int64) error {
 		if err != nil {
 			return err
 		}
-		return errors.Join(f.Truncate(size), f.Sync(), f.Close())
+
+		truncateErr := f.Truncate(size)
+		syncErr := f.Sync()
+		return errors.Join(truncateErr, syncErr, f.Close())
 	})
 }
 
@@ -313,8 +321,8 @@ func (d *directory) Destroy() error {
 	}
 
 	_ = fsutil.SyncDir(filepath.Dir(d.path)) // it need not be readable
-	d.Unlock()                               // NFS cannot delete open files
 
+	d.Unlock()                        // NFS cannot delete open files
 	_ = os.RemoveAll(d.removedPath()) // the next scheduler tries again
 	return nil
 }

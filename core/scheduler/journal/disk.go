@@ -108,11 +108,11 @@ func (d *disk) seal(f *file, kind string) error {
 func (d *disk) rename(f *file, kind string) error {
 	renamed := *f
 	renamed.kind = kind
-	err := d.fs.Rename(f.name(), renamed.name())
-	if err == nil {
-		*f = renamed
+	if err := d.fs.Rename(f.name(), renamed.name()); err != nil {
+		return err
 	}
-	return err
+	*f = renamed
+	return nil
 }
 
 // create creates an unfinished file and writes its first group.
@@ -145,15 +145,15 @@ func (d *disk) createLog(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	e.sync()
 
-	if err = e.err; err == nil {
+	e.sync()
+	err = e.err
+	if err == nil {
 		err = d.checkUnused(number)
 	}
 	if err == nil {
 		err = d.rename(&f, openLog)
 	}
-
 	if err != nil {
 		d.discard(f)
 		d.leftovers = append(d.leftovers, f.name())
@@ -226,17 +226,19 @@ func (d *disk) reserve() {
 }
 
 // writeSnapshot writes the snapshot that precedes a log. It may run beside other calls.
-func (d *disk) writeSnapshot(ctx context.Context, progress *atomic.Int64, number uint64, records []record.Record) (file, error) {
+func (d *disk) writeSnapshot(
+	ctx context.Context, progress *atomic.Int64, number uint64, records []record.Record,
+) (file, error) {
 	_ = d.fs.Remove(file{number: number, kind: unfinishedFile}.name()) // from a failed attempt
 	f, e, err := d.create(ctx, progress, number)
 	if err != nil {
 		return file{}, err
 	}
 
-	if err = e.group(records); err == nil {
+	err = e.group(records)
+	if err == nil {
 		err = d.rename(&f, snapshotFile)
 	}
-
 	if err != nil {
 		d.discard(f)
 		return file{}, err
@@ -276,7 +278,8 @@ func (d *disk) startOver(ctx context.Context, records []record.Record) error {
 		return err
 	}
 
-	closeAll(d.adopt(snapshot))
+	replaced := d.adopt(snapshot)
+	closeAll(replaced)
 	d.removeBefore(number)
 	return nil
 }
@@ -301,7 +304,8 @@ func (d *disk) mark(m marker) error {
 		return nil
 	}
 
-	if d.fs.Rename(spareName, m.name()) != nil {
+	// Renaming the spare file works even on a full disk.
+	if err := d.fs.Rename(spareName, m.name()); err != nil {
 		h, err := d.fs.Create(m.name())
 		if err != nil {
 			return err

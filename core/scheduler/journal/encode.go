@@ -88,7 +88,7 @@ func idOf(frame []byte) frameID {
 	if len(frame) == 0 {
 		return frameID{}
 	}
-	return frameID{&frame[0], len(frame)}
+	return frameID{start: &frame[0], size: len(frame)}
 }
 
 // begin writes the version line and the group that identifies the file.
@@ -96,6 +96,7 @@ func (e *encoder) begin(epoch wire.Epoch) {
 	e.b = make([]byte, headerSize)
 	e.values = msgpack.NewEncoder(&e.value)
 	e.values.UseCompactInts(true)
+
 	e.write([]byte(versionLine))
 	e.text(tagCluster, epoch.Cluster)
 	e.number(tagEpoch, epoch.Number)
@@ -242,8 +243,8 @@ func (e *encoder) graph(g *record.Graph) {
 	var lost []*record.Amend
 	for i := range g.Tasks {
 		if err := e.task(&g.Tasks[i]); err != nil {
-			why := fmt.Sprintf("the scheduler restarted, and task %s could not be saved: %v", g.Tasks[i].Key, err)
-			lost = append(lost, &record.Amend{Key: g.Tasks[i].Key, Amendment: record.Amendment{Lost: why}})
+			reason := fmt.Sprintf("the scheduler restarted, and task %s could not be saved: %v", g.Tasks[i].Key, err)
+			lost = append(lost, &record.Amend{Key: g.Tasks[i].Key, Amendment: record.Amendment{Lost: reason}})
 		}
 	}
 

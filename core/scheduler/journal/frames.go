@@ -107,9 +107,16 @@ func (w *frameWriter) write(b []byte) {
 func (w *frameWriter) frame(kind byte, b, rest []byte) {
 	w.sequence++
 	sum := crc32.Update(crc32.Checksum(b[headerSize:], castagnoli), castagnoli, rest)
-	frameHeader{kind, uint32(len(b) - headerSize + len(rest)), w.sequence, w.synced, sum}.put(b, w.at)
-	w.write(b)
+	header := frameHeader{
+		kind:     kind,
+		length:   uint32(len(b) - headerSize + len(rest)),
+		sequence: w.sequence,
+		synced:   w.synced,
+		checksum: sum,
+	}
+	header.put(b, w.at)
 
+	w.write(b)
 	if len(rest) > 0 {
 		w.write(rest)
 	}
@@ -186,7 +193,8 @@ func (r *frameReader) read(b []byte, offset int64) error {
 // write and lose its beginning.
 func wasSynced(f io.ReaderAt, bad position, size int64) (bool, error) {
 	r := bufio.NewReaderSize(io.NewSectionReader(f, bad.offset, size-bad.offset), 64<<10)
-	for at := bad; ; {
+	at := bad
+	for {
 		b, err := r.Peek(r.Size())
 		if err != nil && !errors.Is(err, io.EOF) {
 			return false, err
@@ -195,10 +203,13 @@ func wasSynced(f io.ReaderAt, bad position, size int64) (bool, error) {
 			return false, nil
 		}
 
-		for ; len(b) >= headerSize; b, at.offset = b[1:], at.offset+1 {
+		// Frame boundaries are unknown after a bad frame, so try every offset.
+		for len(b) >= headerSize {
 			if h, ok := parseHeader(b, at); ok && h.synced > bad.offset {
 				return true, nil
 			}
+			b = b[1:]
+			at.offset++
 		}
 
 		if _, err := r.Discard(r.Buffered() - len(b)); err != nil {

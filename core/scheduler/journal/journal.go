@@ -108,8 +108,8 @@ func OpenFS(ctx context.Context, fs FileSystem, o Options) (*Journal, Recovered,
 	r, err := d.load(ctx)
 	if err != nil {
 		d.release()
-		return nil, Recovered{}, fmt.Errorf("cannot read the journal in %s: %w. Nothing was changed; to start without the saved state, "+
-			"move the directory aside", o.Directory, err)
+		return nil, Recovered{}, fmt.Errorf("cannot read the journal in %s: %w. "+
+			"Nothing was changed; to start without the saved state, move the directory aside", o.Directory, err)
 	}
 
 	j := &Journal{
@@ -126,11 +126,11 @@ func OpenFS(ctx context.Context, fs FileSystem, o Options) (*Journal, Recovered,
 // Begin starts the next epoch. It must be called once, before Append.
 func (j *Journal) Begin() wire.Epoch {
 	j.mu.Lock()
-	ended := j.ending != running
+	closed := j.ending != running
 	j.begun = true
 	j.mu.Unlock()
 
-	if ended {
+	if closed {
 		return wire.Epoch{}
 	}
 
@@ -279,12 +279,12 @@ func (j *Journal) Remove(ctx context.Context) error {
 }
 
 // end tells the writer to exit, and reports whether it did before ctx was done.
-func (j *Journal) end(ctx context.Context, how ending) bool {
+func (j *Journal) end(ctx context.Context, mode ending) bool {
 	j.mu.Lock()
 	if j.ending == running {
-		j.ending = how
+		j.ending = mode
 		if !j.begun {
-			go func() { j.exit(j.writer.end(how)) }()
+			go func() { j.exit(j.writer.end(mode)) }()
 		}
 	}
 	j.mu.Unlock()

@@ -40,7 +40,7 @@ type file struct {
 	handle handle
 }
 
-// name returns the file's name. That of a finished log includes its size, so that damage
+// name returns the file's name. A finished log's name includes its size, so that damage
 // at its end cannot pass for a torn tail.
 func (f file) name() string {
 	if f.kind == sealedLog || f.kind == closedLog {
@@ -55,7 +55,9 @@ func parseName(name string) (f file, ok bool) {
 	switch kind {
 	case openLog, sealedLog, closedLog, snapshotFile, unfinishedFile:
 		f.kind = kind
-		f.number, _ = strconv.ParseUint(number, 10, 64) // an error shows in the comparison
+
+		// Invalid numbers are caught below, because the name does not round-trip.
+		f.number, _ = strconv.ParseUint(number, 10, 64)
 		f.size, _ = strconv.ParseInt(size, 10, 64)
 	}
 	return f, f.kind != "" && f.size >= 0 && f.name() == name
@@ -98,9 +100,14 @@ func parseMarker(name string) (marker, bool) {
 		return marker{}, false
 	}
 
-	since, _ := strconv.ParseInt(parts[1], 10, 64) // an error shows in the comparison
+	// Invalid numbers are caught below, because the name does not round-trip.
+	since, _ := strconv.ParseInt(parts[1], 10, 64)
 	number, _ := strconv.ParseInt(parts[3], 10, 64)
-	m := marker{time.Unix(since, 0), wire.Epoch{Cluster: parts[2], Number: number}, parts[4]}
+	m := marker{
+		since:  time.Unix(since, 0),
+		epoch:  wire.Epoch{Cluster: parts[2], Number: number},
+		reason: parts[4],
+	}
 	return m, m.name() == name
 }
 
@@ -110,5 +117,6 @@ func (m marker) explain() string {
 		reason = reasons["error"]
 	}
 	return fmt.Sprintf("the previous scheduler could not save its state after %s because %s; "+
-		"later changes, such as submitted tasks, queue items and locks, may be lost", m.since.UTC().Format(time.RFC3339), reason.what)
+		"later changes, such as submitted tasks, queue items and locks, may be lost",
+		m.since.UTC().Format(time.RFC3339), reason.what)
 }

@@ -65,7 +65,7 @@ func (o *outage) takeBacklog() []record.Record {
 // beginOutage leaves a marker, so that records can be acknowledged without being saved.
 func (w *writer) beginOutage(cause error) {
 	o := &outage{
-		marker:     marker{time.Now(), w.disk.epoch, reasonFor(cause)},
+		marker:     marker{since: time.Now(), epoch: w.disk.epoch, reason: reasonFor(cause)},
 		cause:      cause,
 		collecting: true,
 		retry:      time.NewTimer(maxRetryPause),
@@ -83,11 +83,14 @@ func (w *writer) beginOutage(cause error) {
 	}
 
 	w.reportOutage(reasons[o.marker.reason].advice + ", and saving resumes by itself")
+
 	timeout := time.NewTimer(markerTimeout)
 	defer timeout.Stop()
 
+	// A failure or timeout is ignored, because each retry writes the marker again.
+	marking := w.spawn(func() error { return w.disk.mark(o.marker) })
 	select {
-	case <-w.spawn(func() error { return w.disk.mark(o.marker) }).done: // each attempt repeats it
+	case <-marking.done:
 	case <-timeout.C:
 	}
 	w.retry()
@@ -114,7 +117,8 @@ func (w *writer) giveUp(cause error) {
 	o.takeBacklog()
 	o.cancel()
 	o.retry.Stop()
-	w.reportOutage("saving cannot resume; let the running work finish, then stop the cluster with `gdask stop` and start it again")
+	w.reportOutage("saving cannot resume; let the running work finish, " +
+		"then stop the cluster with `gdask stop` and start it again")
 }
 
 // keep holds records in memory.
@@ -231,6 +235,7 @@ func (w *writer) continueOutage() {
 	if err == nil {
 		return
 	}
+
 	o.cause = err
 	if o.state == nil && errors.Is(err, errDamaged) {
 		w.giveUp(err)
@@ -250,12 +255,13 @@ func (w *writer) continueOutage() {
 // lastTry finishes the running attempt, and makes one more if that fails.
 func (w *writer) lastTry() error {
 	o := w.outage
-	for again := true; w.outage != nil; {
+	mayRetry := true
+	for w.outage != nil {
 		if o.job == nil {
-			if !again || o.hopeless {
+			if !mayRetry || o.hopeless {
 				return o.cause
 			}
-			again = false
+			mayRetry = false
 			w.retry()
 		}
 

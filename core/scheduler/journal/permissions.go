@@ -28,8 +28,8 @@ func checkPrivate(path string, info fs.FileInfo, want fs.FileMode) error {
 		return nil
 	}
 
-	return fmt.Errorf("%s %s, and the journal holds code that workers run; if you trust its content, make it private (chown, chmod go-rwx), "+
-		"or else move it aside to start without it", path, problem)
+	return fmt.Errorf("%s %s, and the journal holds code that workers run; if you trust its content, "+
+		"make it private (chown, chmod go-rwx), or else move it aside to start without it", path, problem)
 }
 
 // ownDirectories returns a journal's directory and its parent, as far as they exist. It
@@ -37,7 +37,8 @@ func checkPrivate(path string, info fs.FileInfo, want fs.FileMode) error {
 func ownDirectories(path string) (paths []string, infos []fs.FileInfo) {
 	for _, p := range []string{filepath.Dir(path), path} {
 		if info, err := os.Lstat(p); err == nil && (p == path || info.Mode()&fs.ModeSticky == 0) {
-			paths, infos = append(paths, p), append(infos, info)
+			paths = append(paths, p)
+			infos = append(infos, info)
 		}
 	}
 	return paths, infos
@@ -63,24 +64,28 @@ func (d *directory) checkFiles() (repair func(), err error) {
 	}
 
 	for _, e := range entries {
-		_, numbered := parseName(e.Name())
-		if _, marks := parseMarker(e.Name()); !numbered && !marks && e.Name() != lockName && e.Name() != spareName &&
-			e.Name() != reserveName {
+		name := e.Name()
+		_, isNumbered := parseName(name)
+		_, isMarker := parseMarker(name)
+		if !isNumbered && !isMarker && name != lockName && name != spareName && name != reserveName {
 			continue
 		}
 
-		if err := checkPrivate(d.join(e.Name()), e, 0); err != nil {
+		if err := checkPrivate(d.join(name), e, 0); err != nil {
 			return nil, err
 		}
-		paths, infos = append(paths, d.join(e.Name())), append(infos, e)
+		paths = append(paths, d.join(name))
+		infos = append(infos, e)
 	}
 
 	return func() {
 		var repaired []string
 		for i, p := range paths {
-			if mode := infos[i].Mode().Perm(); mode&0o077 == 0 || process.OwnerUID(infos[i]) < 0 {
+			mode := infos[i].Mode().Perm()
+			if mode&0o077 == 0 || process.OwnerUID(infos[i]) < 0 {
 				continue
-			} else if err := os.Chmod(p, mode&0o700); err != nil {
+			}
+			if err := os.Chmod(p, mode&0o700); err != nil {
 				d.log.Warn("other users have access to the journal, and its permissions could not be changed",
 					"error", err)
 				return

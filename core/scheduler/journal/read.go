@@ -18,8 +18,8 @@ import (
 // errDamaged is wrapped by errors about files that do not hold what was written.
 var errDamaged = errors.New("damaged")
 
-func damaged(name string, offset int64, why error) error {
-	return fmt.Errorf("%s is %w at offset %d: %w", name, errDamaged, offset, why)
+func damaged(name string, offset int64, cause error) error {
+	return fmt.Errorf("%s is %w at offset %d: %w", name, errDamaged, offset, cause)
 }
 
 var errNewer = errors.New("use the newer release of gdask that wrote it")
@@ -44,7 +44,9 @@ func checkVersion(name string, f io.ReaderAt) error {
 
 // read passes each group of f to apply. It returns the epoch that wrote f, and the size of
 // f without a torn tail, which it accepts only if mayBeTorn is set.
-func (f file) read(ctx context.Context, progress *atomic.Int64, mayBeTorn bool, apply func(...record.Record)) (wire.Epoch, int64, error) {
+func (f file) read(
+	ctx context.Context, progress *atomic.Int64, mayBeTorn bool, apply func(...record.Record),
+) (wire.Epoch, int64, error) {
 	if err := checkVersion(f.name(), f.handle); err != nil {
 		return wire.Epoch{}, 0, err
 	}
@@ -53,12 +55,14 @@ func (f file) read(ctx context.Context, progress *atomic.Int64, mayBeTorn bool, 
 	d := decoder{frameReader: frameReader{
 		ctx:      ctx,
 		progress: progress,
-		at:       position{f.number, end},
+		at:       position{file: f.number, offset: end},
 		size:     f.size,
 		from:     bufio.NewReaderSize(io.NewSectionReader(f.handle, end, f.size-end), int(min(f.size, 64<<10))),
 	}}
 
-	required := 1 // the first group is synced before the file gets its name
+	// Count the groups that must be present. The first is synced before the file gets its name,
+	// and so is a snapshot's content.
+	required := 1
 	if f.kind == snapshotFile {
 		required = 2
 	}
@@ -209,17 +213,20 @@ func (d *disk) findFiles(entries []fs.FileInfo) error {
 // format may have other kinds of files and other rules.
 func (d *disk) refuseNewerFormat(entries []fs.FileInfo) error {
 	for _, e := range entries {
-		if name := e.Name(); name[0] >= '0' && name[0] <= '9' && e.Mode().IsRegular() {
-			h, err := d.fs.Open(name)
-			if err != nil {
-				return err
-			}
+		name := e.Name()
+		if name[0] < '0' || name[0] > '9' || !e.Mode().IsRegular() {
+			continue
+		}
 
-			err = checkVersion(name, h)
-			_ = h.Close()
-			if errors.Is(err, errNewer) {
-				return err
-			}
+		h, err := d.fs.Open(name)
+		if err != nil {
+			return err
+		}
+
+		err = checkVersion(name, h)
+		_ = h.Close()
+		if errors.Is(err, errNewer) {
+			return err
 		}
 	}
 

@@ -94,7 +94,7 @@ func (w *writer) await(j *job) error {
 	ticker := time.NewTicker(tick)
 	defer ticker.Stop()
 
-	idle := 0
+	idleTicks := 0
 	progress := w.disk.progress.Load()
 	for ticks := 1; ; ticks++ {
 		select {
@@ -103,12 +103,12 @@ func (w *writer) await(j *job) error {
 		case <-ticker.C:
 		}
 
-		if now := w.disk.progress.Load(); now != progress {
-			idle = 0
-			progress = now
+		if current := w.disk.progress.Load(); current != progress {
+			idleTicks = 0
+			progress = current
 		} else {
-			idle++
-			if idle >= stallTicks && !j.finished() {
+			idleTicks++
+			if idleTicks >= stallTicks && !j.finished() {
 				return errStalled
 			}
 		}
@@ -144,16 +144,16 @@ func (w *writer) begin() {
 
 // run saves records until the journal is closed or removed.
 func (w *writer) run() error {
-	chores := time.NewTicker(choreInterval)
-	defer chores.Stop()
+	maintenance := time.NewTicker(choreInterval)
+	defer maintenance.Stop()
 
 	for {
-		var retry <-chan time.Time
-		var finished <-chan struct{}
 		if w.outage == nil {
 			w.compactIfDue()
 		}
 
+		var retry <-chan time.Time
+		var finished <-chan struct{}
 		if o := w.outage; o != nil {
 			retry = o.retry.C
 			finished = o.finished()
@@ -174,19 +174,19 @@ func (w *writer) run() error {
 				w.finishCompaction()
 			}
 			continue
-		case <-chores.C:
+		case <-maintenance.C:
 			w.doChores()
 			continue
 		}
 
-		b, how := w.journal.take()
-		if how != removing {
+		b, mode := w.journal.take()
+		if mode != removing {
 			w.save(b.records)
 		}
 		w.journal.acknowledge(b)
 
-		if how != running {
-			return w.end(how)
+		if mode != running {
+			return w.end(mode)
 		}
 	}
 }
@@ -227,9 +227,12 @@ func (w *writer) doChores() {
 }
 
 // end closes or deletes the journal.
-func (w *writer) end(how ending) error {
+func (w *writer) end(mode ending) error {
 	directory := w.journal.Status().Directory
-	remove := how == removing || !w.used // no peer depends on the epoch of a journal without records
+
+	// A journal without records is deleted too, since no peer depends on its epoch.
+	remove := mode == removing || !w.used
+
 	var unsaved error
 	if o := w.outage; o != nil {
 		if !remove {
@@ -240,7 +243,7 @@ func (w *writer) end(how ending) error {
 
 	c := w.abandonCompaction()
 	finish := !w.began.IsZero() && unsaved == nil
-	err := w.await(w.spawnLast(func() error {
+	last := w.spawnLast(func() error {
 		defer w.disk.release()
 
 		c.close()
@@ -249,16 +252,18 @@ func (w *writer) end(how ending) error {
 			closeAll(w.disk.files)
 			w.disk.files = nil
 			return w.disk.fs.Destroy()
-		} else if finish {
+		}
+		if finish {
 			return w.disk.finish()
 		}
 		return nil
-	}))
+	})
+	err := w.await(last)
 
 	switch {
 	case unsaved != nil:
 		return fmt.Errorf("%w in %s: %w", ErrNotSaved, directory, unsaved)
-	case err != nil && how == removing:
+	case err != nil && mode == removing:
 		return fmt.Errorf("delete the journal in %s: %w", directory, err)
 	case err != nil && !remove:
 		w.log.Warn("the state is saved, but the journal could not be closed", "directory", directory, "error", err)

@@ -40,7 +40,7 @@ func New(files map[string][]byte) *FS {
 	m := &FS{names: map[string]*file{}}
 	for name, data := range files {
 		data = slices.Clip(data)
-		m.names[name] = &file{m, name, data, data}
+		m.names[name] = &file{fs: m, name: name, data: data, synced: data}
 	}
 	m.durable = maps.Clone(m.names)
 	return m
@@ -145,15 +145,17 @@ func (m *FS) Open(name string) (h Handle, err error) {
 // Create implements journal.FileSystem.
 func (m *FS) Create(name string) (Handle, error) {
 	f := &file{fs: m, name: name}
-	return f, m.do("create", name, func() error {
+	err := m.do("create", name, func() error {
 		if m.names[name] != nil {
 			return fs.ErrExist
-		} else if m.capacity > 0 && m.used() >= m.capacity {
+		}
+		if m.capacity > 0 && m.used() >= m.capacity {
 			return syscall.ENOSPC
 		}
 		m.names[name] = f
 		return nil
 	})
+	return f, err
 }
 
 // Stat implements journal.FileSystem.

@@ -56,12 +56,13 @@ func (x *taskIndex) find(k wire.Key, add bool) *Task {
 	}
 
 	t := &x.spare[0]
+	x.spare = x.spare[1:]
 	t.Key = k
 	t.hash = hash
-	x.spare = x.spare[1:]
+
 	x.last = len(x.order)
 	x.order = append(x.order, t)
-	x.slots[i] = slot{hash, uint32(len(x.order))}
+	x.slots[i] = slot{hash: hash, position: uint32(len(x.order))}
 	return t
 }
 
@@ -75,6 +76,6 @@ func (x *taskIndex) rebuild(size int) {
 		for x.slots[i].position != 0 {
 			i = (i + 1) & mask
 		}
-		x.slots[i] = slot{t.hash, uint32(position + 1)}
+		x.slots[i] = slot{hash: t.hash, position: uint32(position + 1)}
 	}
 }

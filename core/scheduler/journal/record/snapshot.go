@@ -22,6 +22,8 @@ func (s *State) Trim() {
 // Records returns records that add up to the state. Later changes do not affect them.
 func (s *State) Records() []Record {
 	tasks := s.Tasks()
+
+	// Consecutive tasks of the same graph share a record.
 	var records []Record
 	for rest := tasks; len(rest) > 0; {
 		n := 1
@@ -35,7 +37,7 @@ func (s *State) Records() []Record {
 	var want *Want
 	for _, t := range tasks {
 		if t.Amendment != nil {
-			records = append(records, &Amend{t.Key, *t.Amendment})
+			records = append(records, &Amend{Key: t.Key, Amendment: *t.Amendment})
 		}
 
 		for _, c := range t.Clients {
@@ -49,8 +51,9 @@ func (s *State) Records() []Record {
 
 	for _, name := range slices.Sorted(maps.Keys(s.tables)) {
 		table := s.tables[name]
-		for _, key := range slices.SortedFunc(maps.Keys(table), func(a, b string) int { return cmp.Compare(table[a].added, table[b].added) }) {
-			records = append(records, &Put{name, key, table[key].value})
+		byInsertion := func(a, b string) int { return cmp.Compare(table[a].added, table[b].added) }
+		for _, key := range slices.SortedFunc(maps.Keys(table), byInsertion) {
+			records = append(records, &Put{Table: name, Key: key, Value: table[key].value})
 		}
 	}
 

@@ -71,7 +71,8 @@ func (r *Want) apply(s *State) {
 	}
 
 	for _, k := range r.Keys {
-		if t := s.task(k); len(t.Clients) == 0 {
+		t := s.task(k)
+		if len(t.Clients) == 0 {
 			t.Clients = s.single
 		} else if !slices.Contains(t.Clients, r.Client) {
 			t.Clients = append(t.Clients, r.Client)
@@ -81,9 +82,12 @@ func (r *Want) apply(s *State) {
 
 func (r *Release) apply(s *State) {
 	for _, k := range r.Keys {
-		if t := s.find(k, false); t == nil {
+		t := s.find(k, false)
+		if t == nil {
 			continue
-		} else if len(t.Clients) == 1 && t.Clients[0] == r.Client {
+		}
+
+		if len(t.Clients) == 1 && t.Clients[0] == r.Client {
 			t.Clients = nil // the list may be shared
 		} else {
 			t.Clients = slices.DeleteFunc(t.Clients, func(c string) bool { return c == r.Client })
@@ -100,7 +104,8 @@ func (r *Amend) apply(s *State) {
 	a := r.Amendment
 	if t.Amendment != nil && t.Definition != nil && len(t.Definition.RunSpec.Raw) == 0 &&
 		t.Definition.RunSpec.Ref == nil {
-		a.Lost = cmp.Or(a.Lost, t.Amendment.Lost) // the scheduler does not know that the run spec could not be saved
+		// Keep Lost, because the scheduler does not know that the run spec could not be saved.
+		a.Lost = cmp.Or(a.Lost, t.Amendment.Lost)
 	}
 	t.Amendment = &a
 }
@@ -162,7 +167,7 @@ func (r *Put) apply(s *State) {
 	}
 
 	s.puts++
-	table[r.Key] = tableEntry{r.Value, cmp.Or(table[r.Key].added, s.puts)}
+	table[r.Key] = tableEntry{value: r.Value, added: cmp.Or(table[r.Key].added, s.puts)}
 }
 
 func (r *Delete) apply(s *State) { delete(s.tables[r.Table], r.Key) }
@@ -180,10 +185,10 @@ func newTable[T any](name string) Table[T] {
 }
 
 // Put returns a record that stores v under key.
-func (t Table[T]) Put(key string, v T) Record { return &Put{t.name, key, &v} }
+func (t Table[T]) Put(key string, v T) Record { return &Put{Table: t.name, Key: key, Value: &v} }
 
 // Delete returns a record that removes key.
-func (t Table[T]) Delete(key string) Record { return &Delete{t.name, key} }
+func (t Table[T]) Delete(key string) Record { return &Delete{Table: t.name, Key: key} }
 
 // Entry is a key in a table, and its value.
 type Entry[T any] struct {
@@ -205,7 +210,7 @@ func (t Table[T]) All(s *State) []Entry[T] {
 	all := make([]Entry[T], 0, len(table))
 	for key := range table {
 		v, _ := t.Get(s, key)
-		all = append(all, Entry[T]{key, v})
+		all = append(all, Entry[T]{Key: key, Value: v})
 	}
 
 	slices.SortFunc(all, func(a, b Entry[T]) int { return cmp.Compare(table[a.Key].added, table[b.Key].added) })
