@@ -20,6 +20,7 @@ func BenchmarkTransports(b *testing.B) {
 				b.Fatal(err)
 			}
 			defer ln.Close()
+
 			received := make(chan error, 1)
 			go func() {
 				c, err := ln.Accept()
@@ -32,17 +33,21 @@ func BenchmarkTransports(b *testing.B) {
 				}
 				received <- err
 			}()
+
 			c, err := t.Dial(b.Context(), ln.Addr().String())
 			if err != nil {
 				b.Fatal(err)
 			}
+
 			data := make([]byte, 16<<20)
 			b.SetBytes(int64(len(data)))
+
 			for b.Loop() {
 				if _, err := c.Write(data); err != nil {
 					b.Fatal(err)
 				}
 			}
+
 			_ = c.Close()
 			if err := <-received; !errors.Is(err, io.EOF) {
 				b.Error(err)

@@ -25,12 +25,15 @@ func TestTheFirstOfTwoClosesSucceeds(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ln.Close()
+
 	nc, err := net.Dial("tcp", ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	below := &whileWriting{Conn: nc}
 	c := newConn(below, nil, ws.StateClientSide)
+
 	below.call = func() { _ = c.Close() }
 	if err := c.Close(); err != nil {
 		t.Error(err)

@@ -19,16 +19,20 @@ func TestWSConformance(t *testing.T) {
 
 func TestWSSConformance(t *testing.T) {
 	certificates := temporary(t)
-	conformance.Transport(t, func(*testing.T) (comm.Transport, string) { return websocket.WSS().WithTLS(certificates), "127.0.0.1:0" })
+	conformance.Transport(t, func(*testing.T) (comm.Transport, string) {
+		return websocket.WSS().WithTLS(certificates), "127.0.0.1:0"
+	})
 }
 
 // temporary returns freshly generated certificates.
 func temporary(t testing.TB) *security.TLS {
 	t.Helper()
+
 	o, err := security.Temporary()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	certificates, err := o.TLS(security.Worker)
 	if err != nil {
 		t.Fatal(err)

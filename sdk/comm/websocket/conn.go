@@ -18,6 +18,7 @@ const (
 	// pingInterval is the interval between server pings. Proxies close connections that
 	// are idle for a minute.
 	pingInterval = 30 * time.Second
+
 	// closeTimeout limits how long sending the close frame may block on a peer that is
 	// not reading.
 	closeTimeout = time.Second
@@ -49,6 +50,7 @@ func newConn(nc net.Conn, buffered *bufio.Reader, side ws.State) *conn {
 		early, _ := buffered.Peek(buffered.Buffered()) // cannot fail, since it does no I/O
 		c.in.src = &earlyReader{early: *bytes.NewReader(bytes.Clone(early)), next: nc}
 	}
+
 	c.out = frameWriter{dst: nc, masks: side.ClientSide()}
 	return c
 }
@@ -82,6 +84,7 @@ func (c *conn) PeerAuthenticated() bool {
 func (c *conn) Read(p []byte) (int, error) {
 	c.readMu.Lock()
 	defer c.readMu.Unlock()
+
 	for c.in.left == 0 {
 		if err := c.in.nextFrame(); err != nil {
 			return 0, err
@@ -94,6 +97,7 @@ func (c *conn) Read(p []byte) (int, error) {
 func (c *conn) Write(p []byte) (n int, err error) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
+
 	for n < len(p) && err == nil {
 		if c.out.left == 0 {
 			c.out.begin(ws.OpBinary, len(p)-n)
@@ -109,9 +113,11 @@ func (c *conn) Write(p []byte) (n int, err error) {
 func (c *conn) sendPings() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	if c.closed {
 		return
 	}
+
 	c.pings = time.AfterFunc(pingInterval, func() {
 		c.sendControl(ws.OpPing, nil)
 		c.sendPings()
@@ -137,9 +143,11 @@ type control struct {
 func (c *conn) sendControl(op ws.OpCode, payload []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.closed || c.unsent != nil && op == ws.OpPing {
+
+	if c.closed || (c.unsent != nil && op == ws.OpPing) {
 		return
 	}
+
 	c.unsent = &control{op, payload}
 	if !c.replying {
 		c.replying = true
@@ -151,9 +159,11 @@ func (c *conn) writeControls() {
 	for {
 		c.mu.Lock()
 		next := c.unsent
-		c.unsent, c.replying = nil, next != nil && !c.closed
+		c.unsent = nil
+		c.replying = next != nil && !c.closed
 		stop := !c.replying
 		c.mu.Unlock()
+
 		if stop {
 			return
 		}
@@ -164,6 +174,7 @@ func (c *conn) writeControls() {
 func (c *conn) writeControl(f *control) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
+
 	if c.out.left == 0 { // otherwise a write failed mid-frame
 		c.out.add(f.op, f.payload)
 		_ = c.out.flush() // the next write reports the error
@@ -179,6 +190,7 @@ func (c *conn) Close() error {
 		c.pings.Stop()
 	}
 	c.mu.Unlock()
+
 	if first && c.out.mu.TryLock() { // otherwise a write is in progress, and closing interrupts it
 		if c.out.left == 0 {
 			_ = c.Conn.SetWriteDeadline(time.Now().Add(closeTimeout))
@@ -187,10 +199,12 @@ func (c *conn) Close() error {
 		}
 		c.out.mu.Unlock()
 	}
+
 	err := c.Conn.Close()
 	if first && errors.Is(err, net.ErrClosed) { // closed by a concurrent Close
 		err = nil
 	}
+
 	c.controls.Wait()
 	return err
 }

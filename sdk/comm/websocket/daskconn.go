@@ -13,15 +13,20 @@ const (
 	// maxMessage is the largest binary message accepted from a Dask peer. It matches
 	// Dask's own limit.
 	maxMessage = 10_000_000_000
+
 	// maxGreeting is the limit for the first message, which arrives before the peer is
 	// authenticated.
 	maxGreeting = 64 << 10
+
 	// maxFrames is the maximum number of frames in a Dask message.
 	maxFrames = 1 << 20
+
 	// allocationStep limits how much memory is allocated ahead of the data.
 	allocationStep = 64 << 20
+
 	// joinBytes is the size below which frames are batched into one write.
 	joinBytes = 16 << 10
+
 	// flushBytes is the batch size at which those frames are flushed.
 	flushBytes = 64 << 10
 )
@@ -47,13 +52,16 @@ func newDaskConn(c *conn) *daskConn { return &daskConn{conn: c, limit: maxGreeti
 func (c *daskConn) Read(p []byte) (int, error) {
 	c.readMu.Lock()
 	defer c.readMu.Unlock()
+
 	if len(c.received) == 0 {
 		if err := c.readMessage(); err != nil {
 			return 0, err
 		}
 	}
+
 	n := copy(p, c.received[0])
 	c.received[0] = c.received[0][n:]
+
 	for len(c.received) > 0 && len(c.received[0]) == 0 {
 		c.received[0] = nil // release the frame's memory
 		c.received = c.received[1:]
@@ -68,11 +76,13 @@ func (c *daskConn) readMessage() error {
 	if c.readError != nil {
 		return c.readError
 	}
+
 	if c.in.left == 0 {
 		if err := c.in.nextFrame(); err != nil {
 			return err
 		}
 	}
+
 	c.received, c.readError = c.readFrames()
 	c.limit = maxMessage
 	return c.readError
@@ -85,25 +95,31 @@ func (c *daskConn) readFrames() ([][]byte, error) {
 		return nil, err
 	}
 	if len(count) != 8 {
-		return nil, fmt.Errorf("comm: websocket: expected a frame count, got a %d-byte message; the peer does not speak Dask's protocol", len(count))
+		return nil, fmt.Errorf("comm: websocket: expected a frame count, got a %d-byte message; the peer does not speak Dask's protocol",
+			len(count))
 	}
+
 	n := binary.LittleEndian.Uint64(count)
 	if n == 0 || n > maxFrames {
 		return nil, fmt.Errorf("comm: websocket: invalid frame count %d: must be between 1 and %d", n, maxFrames)
 	}
+
 	head := append(make([]byte, 8), count...)
 	frames := [][]byte{nil}
 	for range n {
 		if err := c.in.nextFrame(); err != nil {
 			return nil, c.in.cut(err)
 		}
+
 		frame, err := c.readBinary(c.limit)
 		if err != nil {
 			return nil, err
 		}
+
 		head = binary.LittleEndian.AppendUint64(head, uint64(len(frame)))
 		frames = append(frames, frame)
 	}
+
 	binary.LittleEndian.PutUint64(head, uint64(len(head)-8)) // the leading region ends before the first frame
 	frames[0] = head
 	return frames, nil
@@ -114,18 +130,22 @@ func (c *daskConn) readBinary(limit int64) ([]byte, error) {
 	var b []byte
 	for {
 		if size := int64(len(b)) + c.in.left; size > limit {
-			return nil, fmt.Errorf("comm: websocket: binary message too large: at least %d bytes, the limit is %d", size, limit)
+			return nil, fmt.Errorf("comm: websocket: binary message too large: at least %d bytes, the limit is %d",
+				size, limit)
 		}
+
 		for c.in.left > 0 {
 			if len(b) == cap(b) {
 				b = slices.Grow(b, int(min(c.in.left, allocationStep)))
 			}
+
 			n, err := c.in.readPayload(b[len(b):cap(b)])
 			if err != nil {
 				return nil, err
 			}
 			b = b[:len(b)+n]
 		}
+
 		if c.in.header.Fin {
 			return b, nil
 		}
@@ -139,12 +159,15 @@ func (c *daskConn) readBinary(limit int64) ([]byte, error) {
 func (c *daskConn) Write(p []byte) (int, error) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
+
 	for rest := p; len(rest) > 0 && c.writeError == nil; {
 		rest, c.writeError = c.writePiece(rest)
 	}
+
 	if c.writeError == nil {
 		c.writeError = c.out.flush()
 	}
+
 	if c.writeError != nil {
 		return 0, c.writeError
 	}
@@ -155,15 +178,18 @@ func (c *daskConn) Write(p []byte) (int, error) {
 func (c *daskConn) writePiece(p []byte) ([]byte, error) {
 	if c.out.left > 0 {
 		n, err := c.out.writePayload(p)
-		if p = p[n:]; err != nil || c.out.left > 0 {
+		p = p[n:]
+		if err != nil || c.out.left > 0 {
 			return p, err
 		}
 		return c.beginFrames(p)
 	}
+
 	p, err := c.sending.read(p)
 	if err != nil || len(c.sending.lengths) == 0 {
 		return p, err
 	}
+
 	c.out.add(ws.OpBinary, binary.LittleEndian.AppendUint64(nil, uint64(len(c.sending.lengths))))
 	return c.beginFrames(p)
 }
@@ -174,18 +200,22 @@ func (c *daskConn) beginFrames(p []byte) ([]byte, error) {
 	for len(c.sending.lengths) > 0 {
 		n := c.sending.lengths[0]
 		c.sending.lengths = c.sending.lengths[1:]
+
 		if n > joinBytes || n > len(p) {
 			c.out.begin(ws.OpBinary, n)
 			break
 		}
+
 		c.out.add(ws.OpBinary, p[:n])
 		p = p[n:]
+
 		if len(c.out.head) >= flushBytes {
 			if err := c.out.flush(); err != nil {
 				return p, err
 			}
 		}
 	}
+
 	return p, nil
 }
 
@@ -204,21 +234,27 @@ func (h *messageHead) read(p []byte) ([]byte, error) {
 	if len(h.bytes) < 16 {
 		return p, nil
 	}
+
 	n := binary.LittleEndian.Uint64(h.bytes[8:])
 	if n == 0 || n > maxFrames {
 		return p, errHead
 	}
+
 	size := 16 + 8*int(n)
-	if p = h.take(p, size); len(h.bytes) < size {
+	p = h.take(p, size)
+	if len(h.bytes) < size {
 		return p, nil
 	}
+
 	for b := h.bytes[16:]; len(b) > 0; b = b[8:] {
 		length := binary.LittleEndian.Uint64(b)
 		if length > maxMessage {
-			return p, fmt.Errorf("comm: websocket: frame too large: %d bytes, Dask's limit is %d", length, int64(maxMessage))
+			return p, fmt.Errorf("comm: websocket: frame too large: %d bytes, Dask's limit is %d",
+				length, int64(maxMessage))
 		}
 		h.lengths = append(h.lengths, int(length))
 	}
+
 	h.bytes = h.bytes[:0]
 	return p, nil
 }

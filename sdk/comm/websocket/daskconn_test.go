@@ -20,22 +20,27 @@ import (
 // connection accepted by the transport.
 func connectDask(t *testing.T) (dask io.ReadWriteCloser, accepted net.Conn) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	t.Cleanup(cancel)
+
 	ln, err := websocket.WS().Listen(ctx, "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = ln.Close() })
+
 	dask, _, _, err = ws.Dial(ctx, "ws://"+ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	accepted, err = ln.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _, _ = accepted.Close(), dask.Close() })
+
 	_ = accepted.SetDeadline(time.Now().Add(20 * time.Second))
 	return dask, accepted
 }
@@ -65,6 +70,7 @@ func TestDaskPeersGetEachFrameAsAMessage(t *testing.T) {
 				rest = rest[n:]
 			}
 		}()
+
 		want := append([][]byte{binary.LittleEndian.AppendUint64(nil, uint64(len(frames)))}, frames...)
 		for i := range want {
 			if got, err := wsutil.ReadServerBinary(dask); err != nil || !bytes.Equal(got, want[i]) {
@@ -87,10 +93,12 @@ func TestMessagesOfDaskPeersAreReadAsBytes(t *testing.T) {
 				_ = ws.WriteFrame(dask, ws.MaskFrame(ws.NewFrame(ws.OpContinuation, true, f[half:])))
 			}
 		}()
+
 		got := make([]byte, len(tcp))
 		if _, err := io.ReadFull(accepted, got); err != nil || !bytes.Equal(got, tcp) {
 			t.Fatalf("frames of %v bytes came as other bytes: %v", sizes, err)
 		}
+
 		if h, err := ws.ReadHeader(dask); err != nil || h.OpCode != ws.OpPong {
 			t.Fatalf("answer to a ping: %v, %v", h, err)
 		} else if _, err := io.CopyN(io.Discard, dask, h.Length); err != nil {
@@ -115,12 +123,14 @@ func TestWhatIsNotDasksProtocolIsRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+
 		for range 2 { // the error is sticky
 			if n, err := accepted.Read(make([]byte, 100)); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%d bytes, %v; want an error with %q", n, err, c.want)
 			}
 		}
 	}
+
 	_, accepted := connectDask(t)
 	if _, err := accepted.Write(make([]byte, 16)); err == nil {
 		t.Error("a message without frames was sent")

@@ -13,6 +13,7 @@ const (
 	// readBuffer is the size of the per-connection buffer for reading headers. Larger
 	// payloads bypass it.
 	readBuffer = 4 << 10
+
 	// writeBuffer is the size of the buffers used to join header and payload and to apply
 	// the mask.
 	writeBuffer = 256 << 10
@@ -40,19 +41,24 @@ func (f *frameReader) nextFrame() error {
 		if err != nil {
 			return err
 		}
+
 		if !h.OpCode.IsControl() {
-			f.header, f.left, f.offset = h, h.Length, 0
+			f.header = h
+			f.left = h.Length
+			f.offset = 0
 			f.state = f.state.Clear(ws.StateFragmented)
 			if !h.Fin {
 				f.state = f.state.Set(ws.StateFragmented)
 			}
 			return nil
 		}
+
 		payload := f.buf[f.r : f.r+int(h.Length)]
 		f.r += len(payload)
 		if h.Masked {
 			ws.Cipher(payload, h.Mask, 0)
 		}
+
 		if h.OpCode == ws.OpClose {
 			f.src = closedReader{}
 			return io.EOF
@@ -65,6 +71,7 @@ func (f *frameReader) nextFrame() error {
 func (f *frameReader) readHeader() (ws.Header, error) {
 	for {
 		f.parser.Reset(f.buf[f.r:f.w])
+
 		h, err := ws.ReadHeaderBuffer(&f.parser, f.scratch[:])
 		switch {
 		case err == nil:
@@ -78,6 +85,7 @@ func (f *frameReader) readHeader() (ws.Header, error) {
 		case !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF):
 			return h, err
 		}
+
 		if err := f.fill(); err != nil {
 			if f.w > f.r && errors.Is(err, io.EOF) {
 				err = io.ErrUnexpectedEOF
@@ -93,6 +101,7 @@ func (f *frameReader) fill() error {
 		f.w = copy(f.buf, f.buf[f.r:f.w])
 		f.r = 0
 	}
+
 	n, err := f.src.Read(f.buf[f.w:])
 	f.w += n
 	if n > 0 {
@@ -109,15 +118,18 @@ func (f *frameReader) readPayload(p []byte) (n int, err error) {
 			return 0, f.cut(err)
 		}
 	}
+
 	if f.r < f.w {
 		n = copy(p, f.buf[f.r:f.w])
 		f.r += n
 	} else if n, err = f.src.Read(p); n > 0 {
 		err = nil // any error recurs on the next read
 	}
+
 	if f.header.Masked {
 		ws.Cipher(p[:n], f.header.Mask, f.offset)
 	}
+
 	f.left -= int64(n)
 	f.offset = (f.offset + n) % len(f.header.Mask)
 	return n, f.cut(err)
@@ -149,7 +161,10 @@ type frameWriter struct {
 	offset int // mask offset of the next byte
 }
 
-var buffers = sync.Pool{New: func() any { b := make([]byte, 0, writeBuffer); return &b }}
+var buffers = sync.Pool{New: func() any {
+	b := make([]byte, 0, writeBuffer)
+	return &b
+}}
 
 // begin starts a frame.
 func (w *frameWriter) begin(op ws.OpCode, length int) {
@@ -157,7 +172,10 @@ func (w *frameWriter) begin(op ws.OpCode, length int) {
 	if w.masks {
 		h.Mask = ws.NewMask()
 	}
-	w.left, w.mask, w.offset = h.Length, h.Mask, 0
+
+	w.left = h.Length
+	w.mask = h.Mask
+	w.offset = 0
 	_ = ws.WriteHeader((*appender)(&w.head), h) // an appender never fails
 }
 
@@ -187,6 +205,7 @@ func (w *frameWriter) dropHead(n int) { w.head = w.head[:copy(w.head, w.head[n:]
 // writePayload sends as much of p as belongs to the current frame.
 func (w *frameWriter) writePayload(p []byte) (n int, err error) {
 	p = p[:min(int64(len(p)), w.left)]
+
 	for n < len(p) && err == nil {
 		var sent int
 		if w.masks || len(w.head) > 0 {
@@ -194,6 +213,7 @@ func (w *frameWriter) writePayload(p []byte) (n int, err error) {
 		} else {
 			sent, err = w.dst.Write(p[n:])
 		}
+
 		n += sent
 		w.left -= int64(sent)
 	}
@@ -205,13 +225,16 @@ func (w *frameWriter) writePayload(p []byte) (n int, err error) {
 func (w *frameWriter) writeJoined(p []byte) (int, error) {
 	buffer := buffers.Get().(*[]byte)
 	defer buffers.Put(buffer)
+
 	b := (*buffer)[:0]
 	b = append(b, w.head...)
 	head := len(b)
 	b = append(b, p[:min(len(p), max(writeBuffer-head, 0))]...)
+
 	if w.masks {
 		ws.Cipher(b[head:], w.mask, w.offset)
 	}
+
 	n, err := w.dst.Write(b)
 	w.dropHead(min(n, head))
 	n = max(n-head, 0)

@@ -43,21 +43,26 @@ func (l *listener) admitBrowsers(certificates *security.TLS) *security.TLS {
 	if certificates.Check() != nil {
 		return certificates
 	}
+
 	server := certificates.Server
 	changed := *certificates
 	changed.Server = server.Clone()
+
 	changed.Server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (config *tls.Config, err error) {
 		config = server
 		if server.GetConfigForClient != nil {
 			config, err = server.GetConfigForClient(hello)
 		}
+
 		if err != nil || l.pages.Load() == nil {
 			return config, err
 		}
+
 		config = config.Clone()
 		config.ClientAuth = tls.VerifyClientCertIfGiven
 		return config, nil
 	}
+
 	return &changed
 }
 
@@ -104,6 +109,7 @@ func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			"\"Dashboard at\".", http.StatusUpgradeRequired)
 		return
 	}
+
 	if r.Header.Get("Origin") != "" || r.Header.Get("Sec-Fetch-Site") != "" {
 		http.Error(w, "Web pages are not allowed to connect to a cluster.", http.StatusForbidden)
 		return
@@ -112,6 +118,7 @@ func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "A cluster certificate is required to connect.", http.StatusForbidden)
 		return
 	}
+
 	upgrader := ws.HTTPUpgrader{Protocol: func(p string) bool { return p == subprotocol }}
 	nc, buffered, handshake, err := upgrader.Upgrade(r, w)
 	if err != nil {
@@ -120,10 +127,12 @@ func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
+
 	c := newConn(withoutCheck(nc), buffered.Reader, ws.StateServerSide)
 	if peer, yes := httpserver.Forwarded(r); yes {
 		c.remote = forwarded{peer, nc.RemoteAddr().String()}
 	}
+
 	c.sendPings()
 	l.hand(c, handshake.Protocol == subprotocol)
 }
@@ -141,6 +150,7 @@ func (l *listener) hand(c *conn, gdask bool) {
 	if !gdask {
 		nc = newDaskConn(c)
 	}
+
 	select {
 	case l.accepted <- nc:
 	case <-l.closed:

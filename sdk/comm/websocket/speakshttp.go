@@ -67,6 +67,7 @@ func (l httpListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	return &httpConn{nc, func(first []byte) error {
 		if beginsRequest(first) {
 			return nil

@@ -49,7 +49,8 @@ func (*secureTransport) Encrypted() bool { return true }
 // WithTLS implements comm.SecureTransport.
 func (t *secureTransport) WithTLS(certificates *security.TLS) comm.Transport {
 	changed := *t
-	changed.Transport, changed.certificates = comm.TLS().WithTLS(certificates), certificates
+	changed.Transport = comm.TLS().WithTLS(certificates)
+	changed.certificates = certificates
 	return &changed
 }
 
@@ -85,30 +86,38 @@ func (t *transport) Dial(ctx context.Context, address string) (net.Conn, error) 
 	if err != nil {
 		return nil, err
 	}
+
 	headers := maps.Clone(t.headers)
 	virtual := headers.Get("Host")
 	headers.Del("Host")
+
 	refusal := ""
 	d := ws.Dialer{
-		Protocols: []string{subprotocol}, Header: ws.HandshakeHeaderHTTP(headers), Host: virtual,
+		Protocols: []string{subprotocol},
+		Header:    ws.HandshakeHeaderHTTP(headers),
+		Host:      virtual,
 		NetDial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return t.Transport.Dial(ctx, comm.JoinHostPort(name, port))
 		},
 		WrapConn:      expectAnswer,
 		OnStatusError: func(_ int, _ []byte, answer io.Reader) { refusal = readRefusal(answer) },
 	}
+
 	// Always use the ws scheme, since the underlying connection provides any encryption.
 	nc, early, handshake, err := d.Dial(ctx, "ws://"+host+"/"+path)
 	if err != nil {
 		return nil, t.dialError(address, refusal, err)
 	}
+
 	c := newConn(withoutCheck(nc), early, ws.StateClientSide)
 	if early != nil {
 		ws.PutReader(early)
 	}
+
 	if handshake.Protocol == subprotocol {
 		return c, nil
 	}
+
 	return newDaskConn(c), nil
 }
 
@@ -132,10 +141,12 @@ func (t *transport) dialError(address, refusal string, err error) error {
 	var status ws.StatusError
 	switch {
 	case errors.As(err, &status):
-		err = fmt.Errorf("comm: %s: server rejected the WebSocket upgrade: %d %s", comm.Join(t.scheme, address), int(status), http.StatusText(int(status)))
+		err = fmt.Errorf("comm: %s: server rejected the WebSocket upgrade: %d %s",
+			comm.Join(t.scheme, address), int(status), http.StatusText(int(status)))
 		if refusal != "" {
 			err = fmt.Errorf("%w: %s", err, refusal)
 		}
+
 		if status >= http.StatusInternalServerError || status == http.StatusTooManyRequests {
 			return err
 		}
@@ -144,6 +155,7 @@ func (t *transport) dialError(address, refusal string, err error) error {
 		return &comm.FatalError{Err: fmt.Errorf("comm: %s: server does not speak HTTP; use the protocol shown in the address "+
 			"that the scheduler prints", comm.Join(t.scheme, address))}
 	}
+
 	return err
 }
 
@@ -171,10 +183,12 @@ func (t *transport) Listen(ctx context.Context, address string) (net.Listener, e
 	if t.certificates != nil {
 		below = comm.TLS().WithTLS(l.admitBrowsers(t.certificates))
 	}
+
 	var err error
 	if l.Listener, err = below.Listen(ctx, strings.TrimSuffix(address, "/")); err != nil {
 		return nil, err
 	}
+
 	go l.serve() // Close waits for it
 	return l, nil
 }

@@ -21,6 +21,7 @@ import (
 
 func listen(t *testing.T) net.Listener {
 	t.Helper()
+
 	ln, err := websocket.WS().Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -36,7 +37,10 @@ func TestPagesAndConnectionsShareAPortAndPassAProxy(t *testing.T) {
 	}))
 	target := &url.URL{Scheme: "http", Host: ln.Addr().String()}
 	forward := &httputil.ReverseProxy{
-		Rewrite:   func(r *httputil.ProxyRequest) { r.SetURL(target); r.SetXForwarded() },
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.SetURL(target)
+			r.SetXForwarded()
+		},
 		Transport: &http.Transport{DisableKeepAlives: true},
 	}
 	proxy := httptest.NewServer(http.StripPrefix("/cluster", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -89,7 +93,8 @@ func TestPagesAndConnectionsShareAPortAndPassAProxy(t *testing.T) {
 	if _, err := io.ReadFull(far, got); err != nil || string(got) != "hello" {
 		t.Errorf("%q, %v", got, err)
 	}
-	if a, isTCP := far.RemoteAddr().(*net.TCPAddr); isTCP || !strings.HasPrefix(far.RemoteAddr().String(), "127.0.0.1 via proxy") {
+	if a, isTCP := far.RemoteAddr().(*net.TCPAddr); isTCP ||
+		!strings.HasPrefix(far.RemoteAddr().String(), "127.0.0.1 via proxy") {
 		t.Errorf("the peer has the address %v of the proxy", a)
 	}
 	if far.(interface{ PeerAuthenticated() bool }).PeerAuthenticated() {
@@ -110,11 +115,13 @@ func TestBrowsersCannotConnect(t *testing.T) {
 func TestServersWithoutWebsockets(t *testing.T) {
 	pages := httptest.NewServer(http.NotFoundHandler())
 	defer pages.Close()
+
 	binary, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer binary.Close()
+
 	go func() {
 		if c, err := binary.Accept(); err == nil {
 			defer c.Close()
@@ -122,6 +129,7 @@ func TestServersWithoutWebsockets(t *testing.T) {
 			_, _ = io.Copy(io.Discard, c)
 		}
 	}()
+
 	for address, want := range map[string]string{
 		strings.TrimPrefix(pages.URL, "http://"): "404 Not Found: 404 page not found",
 		binary.Addr().String():                   "does not speak HTTP",
@@ -142,6 +150,7 @@ func TestPeersThatDoNotSpeakHTTPAreToldAtOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
+
 	if _, err := c.Write([]byte("O\x00\x00")); err != nil { // a greeting's length prefix can look like a letter
 		t.Fatal(err)
 	}
