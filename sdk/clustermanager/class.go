@@ -46,17 +46,19 @@ func Version(v string) ClassOption { return func(c *Class) { c.core.SetVersion(v
 // M should be the manager's concrete type, not an interface, because gdask inspects it to
 // find out which optional interfaces the manager implements.
 func New[C any, M Manager](name string, build func(cfg *C) (M, error), options ...ClassOption) *Class {
+	checkedBuild := func(cfg *C) (Manager, error) {
+		if build == nil {
+			return nil, errors.New("clustermanager.New was called with a nil build function")
+		}
+		return build(cfg)
+	}
+
 	c := &Class{
 		manager: reflect.TypeFor[M](),
-		core: pluginclass.New("cluster manager", name, func(cfg *C) (Manager, error) {
-			if build == nil {
-				return nil, errors.New("clustermanager.New was called with a nil build function")
-			}
-			return build(cfg)
-		}),
+		core:    pluginclass.New("cluster manager", name, checkedBuild),
 	}
-	for _, o := range options {
-		o(c)
+	for _, option := range options {
+		option(c)
 	}
 	return c
 }
@@ -77,17 +79,19 @@ type Description struct {
 // Describe returns the manager's description.
 func (c *Class) Describe() Description {
 	d := Description{Version: c.core.Version(), ConfigSchema: c.core.Schema()}
-	for _, o := range []struct {
-		name string
-		has  bool
+
+	capabilities := []struct {
+		name  string
+		iface reflect.Type
 	}{
-		{"check", c.manager.Implements(reflect.TypeFor[Checker]())},
-		{"render", c.manager.Implements(reflect.TypeFor[Renderer]())},
-		{"logs", c.manager.Implements(reflect.TypeFor[LogReader]())},
-		{"watch", c.manager.Implements(reflect.TypeFor[Watcher]())},
-	} {
-		if o.has {
-			d.Capabilities = append(d.Capabilities, o.name)
+		{"check", reflect.TypeFor[Checker]()},
+		{"render", reflect.TypeFor[Renderer]()},
+		{"logs", reflect.TypeFor[LogReader]()},
+		{"watch", reflect.TypeFor[Watcher]()},
+	}
+	for _, capability := range capabilities {
+		if c.manager.Implements(capability.iface) {
+			d.Capabilities = append(d.Capabilities, capability.name)
 		}
 	}
 

@@ -38,7 +38,7 @@ type TableJob interface {
 
 	// End asks the job to stop, and kills it after the grace period. It may be called
 	// more than once, including after the job has finished.
-	End(why Cause, grace time.Duration)
+	End(cause Cause, grace time.Duration)
 
 	// Kill terminates the job immediately.
 	Kill()
@@ -71,7 +71,7 @@ func (t *JobTable[J]) Start(pool string, jobs []Job, start func(Job) (J, error))
 	}
 
 	for _, j := range jobs {
-		key := jobKey{pool, j.ID}
+		key := jobKey{pool: pool, id: j.ID}
 		if t.jobs[key] != nil { // retried after a lost response
 			continue
 		}
@@ -92,7 +92,7 @@ func (t *JobTable[J]) Start(pool string, jobs []Job, start func(Job) (J, error))
 
 // Find returns a job and reports whether it is in the table. The caller must hold the lock.
 func (t *JobTable[J]) Find(pool, id string) (job J, ok bool) {
-	if e := t.jobs[jobKey{pool, id}]; e != nil {
+	if e := t.jobs[jobKey{pool: pool, id: id}]; e != nil {
 		return e.job, true
 	}
 	return job, false
@@ -124,14 +124,16 @@ func (t *JobTable[J]) List(_ context.Context, pool string) ([]JobStatus, error) 
 
 	var list []JobStatus
 	for key, e := range t.jobs {
-		if key.pool == pool {
-			status := e.job.Status()
-			status.ID = key.id
-			if status.State == Ended && e.ended.IsZero() {
-				e.ended = time.Now()
-			}
-			list = append(list, status)
+		if key.pool != pool {
+			continue
 		}
+
+		status := e.job.Status()
+		status.ID = key.id
+		if status.State == Ended && e.ended.IsZero() {
+			e.ended = time.Now()
+		}
+		list = append(list, status)
 	}
 
 	return list, nil
@@ -161,7 +163,8 @@ func (t *JobTable[J]) Logs(_ context.Context, pool, id string, lines int) ([]str
 	}
 
 	last := j.LastLines()
-	return last[max(0, len(last)-max(0, lines)):], nil
+	count := min(max(lines, 0), len(last))
+	return last[len(last)-count:], nil
 }
 
 // Close implements [Closer]. It stops the jobs that are still running, and kills them

@@ -91,8 +91,11 @@ func (p Pool) JobMemory() int64 {
 	if p.Memory <= 0 {
 		return 0
 	}
+
 	const mebibyte = 1 << 20
-	return (p.Memory + max(p.Memory/10, 128*mebibyte) + mebibyte - 1) / mebibyte * mebibyte
+	headroom := max(p.Memory/10, 128*mebibyte)
+	mebibytes := (p.Memory + headroom + mebibyte - 1) / mebibyte
+	return mebibytes * mebibyte
 }
 
 // Job is one process started by a manager.

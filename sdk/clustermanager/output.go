@@ -13,7 +13,8 @@ import (
 // an [OutputPrinter]; gdask recognizes the entries in that stream. With package process,
 // use the result as a command's Logger and the result of [JobPrinter] as its Print.
 func JobLogger(out io.Writer, worker string) hclog.Logger {
-	return hclog.New(&hclog.LoggerOptions{Level: hclog.Trace, Output: out, JSONFormat: true}).With("worker", worker)
+	logger := hclog.New(&hclog.LoggerOptions{Level: hclog.Trace, Output: out, JSONFormat: true})
+	return logger.With("worker", worker)
 }
 
 // JobPrinter returns a function that writes a worker job's other output to out. It

@@ -43,16 +43,16 @@ func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
 		return nil, errors.New("pool " + pool.ID + " has no command")
 	}
 
-	own := map[string]string{}
-	maps.Copy(own, pool.Env)
-	maps.Copy(own, job.Env)
+	env := map[string]string{}
+	maps.Copy(env, pool.Env)
+	maps.Copy(env, job.Env)
 
 	worker := cmp.Or(job.Worker, job.ID)
 	started, err := process.Start(process.Command{
 		Name:   "job for worker " + worker,
 		Path:   pool.Command[0],
 		Args:   pool.Command[1:],
-		Env:    process.FullEnvironment(os.Environ(), own),
+		Env:    process.FullEnvironment(os.Environ(), env),
 		Logger: JobLogger(out, worker),
 		Print:  JobPrinter(out, worker),
 	})
@@ -86,20 +86,20 @@ func (p *Process) endInTime() {
 // End sends SIGTERM to the process and its children, and kills them after the grace
 // period. Later calls can only shorten the grace period. End does nothing once the
 // process has exited.
-func (p *Process) End(why Cause, grace time.Duration) {
+func (p *Process) End(cause Cause, grace time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	at := time.Now().Add(grace)
+	killAt := time.Now().Add(grace)
 	switch {
 	case p.process.HasEnded():
 	case p.kill == nil:
-		p.cause = why
-		p.killAt = at
+		p.cause = cause
+		p.killAt = killAt
 		p.process.Signal(syscall.SIGTERM)
 		p.kill = time.AfterFunc(grace, p.Kill)
-	case at.Before(p.killAt):
-		p.killAt = at
+	case killAt.Before(p.killAt):
+		p.killAt = killAt
 		p.kill.Reset(grace)
 	}
 }

@@ -47,12 +47,12 @@ func SchemeName(protocol string) string {
 // stripped from the returned host.
 func SplitHostPort(address string, defaultPort int) (host string, port int, err error) {
 	_, rest := Split(address, "")
-	host, text, err := splitHost(address, rest)
+	host, portText, err := splitHost(address, rest)
 	if err != nil {
 		return "", 0, err
 	}
 
-	if text == "" {
+	if portText == "" {
 		if defaultPort == NoPort {
 			return "", 0, &AddressError{
 				Address: address,
@@ -63,7 +63,7 @@ func SplitHostPort(address string, defaultPort int) (host string, port int, err 
 		return host, defaultPort, nil
 	}
 
-	port, err = parsePort(address, text)
+	port, err = parsePort(address, portText)
 	return host, port, err
 }
 

@@ -22,14 +22,23 @@ func AwaitReader(c net.Conn) (undo func()) {
 	changed := false
 	err := raw.Control(func(fd uintptr) {
 		info, err := unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO)
-		if err != nil || info.Unacked > 0 || info.Notsent_bytes == 0 { // a live host acknowledges everything that fits in its window
+		if err != nil {
 			return
 		}
-		if timeout, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT); err != nil ||
-			timeout == 0 {
+
+		// A live host acknowledges everything that fits in its window, so a busy peer leaves
+		// data unsent but none unacknowledged.
+		if info.Unacked > 0 || info.Notsent_bytes == 0 {
 			return
 		}
-		changed = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, 0) == nil
+
+		timeout, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT)
+		if err != nil || timeout == 0 {
+			return
+		}
+
+		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, 0)
+		changed = err == nil
 	})
 	if err != nil || !changed {
 		return nil

@@ -39,7 +39,7 @@ func Version(v string) ClassOption { return func(c *Class) { c.core.SetVersion(v
 // build creates the protocol from a configuration. It is also called for validation, so
 // it must not listen or connect. It can report an invalid field with sdk.FieldErrorf.
 func New[C any](name string, build func(cfg *C) (Protocol, error), options ...ClassOption) *Class {
-	c := &Class{pluginclass.New("comm protocol", name, func(cfg *C) (Protocol, error) {
+	checkedBuild := func(cfg *C) (Protocol, error) {
 		if build == nil {
 			return nil, errors.New("comm.New called with a nil build function")
 		}
@@ -49,10 +49,11 @@ func New[C any](name string, build func(cfg *C) (Protocol, error), options ...Cl
 			err = errors.New("build function returned a nil protocol and no error")
 		}
 		return p, err
-	})}
+	}
 
-	for _, o := range options {
-		o(c)
+	c := &Class{core: pluginclass.New("comm protocol", name, checkedBuild)}
+	for _, option := range options {
+		option(c)
 	}
 	return c
 }
@@ -73,7 +74,9 @@ type Description struct {
 // Describe returns the protocol's description.
 func (c *Class) Describe() Description {
 	d := Description{Version: c.core.Version(), ConfigSchema: c.core.Schema()}
-	if p, err := c.core.MakeDefault(); err == nil && NewTransport(c.Name(), p).(Encrypted).Encrypted() {
+
+	p, err := c.core.MakeDefault()
+	if err == nil && NewTransport(c.Name(), p).(Encrypted).Encrypted() {
 		d.Capabilities = []string{"encrypted"}
 	}
 	return d

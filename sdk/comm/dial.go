@@ -113,7 +113,9 @@ func (d *dialer) pause(ctx context.Context, left time.Duration) bool {
 	if ctx.Err() != nil || bound <= 0 {
 		return false
 	}
-	return wait.Sleep(ctx, max(rand.N(bound), minPause)) == nil
+
+	delay := max(rand.N(bound), minPause)
+	return wait.Sleep(ctx, delay) == nil
 }
 
 // timeoutError returns the error for a Dial whose context is done. Cancellation by the
@@ -140,7 +142,7 @@ func isOutOfFiles(err error) bool {
 }
 
 func isFatal(err error) bool {
-	var f *FatalError
-	var a *AddressError
-	return errors.As(err, &f) || errors.As(err, &a)
+	var fatalErr *FatalError
+	var addressErr *AddressError
+	return errors.As(err, &fatalErr) || errors.As(err, &addressErr)
 }

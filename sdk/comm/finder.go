@@ -18,10 +18,10 @@ type Finder interface {
 // WithFinder returns a copy of s that also uses the plugin transports from f. The set's
 // own transports take precedence.
 func (s *Set) WithFinder(f Finder) *Set {
-	with := *s
-	with.finder = f
-	with.found = new(sync.Map)
-	return &with
+	clone := *s
+	clone.finder = f
+	clone.found = new(sync.Map)
+	return &clone
 }
 
 // find returns the plugin transport for scheme, or nil if there is none.

@@ -56,8 +56,8 @@ func (a ListenArgs) Address() (string, error) {
 		return Join(scheme, rest), nil
 	}
 
-	loc, err := a.withPort(host, strings.TrimSuffix(rest, "/"))
-	return Join(scheme, loc), err
+	hostPort, err := a.withPort(host, strings.TrimSuffix(rest, "/"))
+	return Join(scheme, hostPort), err
 }
 
 func (a ListenArgs) host() (string, error) {
@@ -84,12 +84,12 @@ func (a ListenArgs) host() (string, error) {
 }
 
 // withPort appends Port or the default port to a host, unless it already includes one.
-func (a ListenArgs) withPort(given, rest string) (string, error) {
+func (a ListenArgs) withPort(address, rest string) (string, error) {
 	host, port, err := SplitHostPort(rest, NoPort)
 	if err == nil {
 		if a.Port != "" && port != 0 && a.Port != strconv.Itoa(port) {
 			return "", &AddressError{
-				Address: given,
+				Address: address,
 				Problem: "port in address conflicts with port " + a.Port,
 				Fix:     "specify only one",
 			}
@@ -102,16 +102,16 @@ func (a ListenArgs) withPort(given, rest string) (string, error) {
 		return "", err
 	}
 
-	text := a.Port
-	if text == "" {
-		text = strconv.Itoa(a.DefaultPort)
+	portText := a.Port
+	if portText == "" {
+		portText = strconv.Itoa(a.DefaultPort)
 	}
 
-	if _, _, err := portRange(given, text); err != nil {
+	if _, _, err := portRange(address, portText); err != nil {
 		return "", err
 	}
 
-	return JoinHostPort(host, NoPort) + ":" + text, nil
+	return JoinHostPort(host, NoPort) + ":" + portText, nil
 }
 
 // ListenAddresses is like [ListenArgs.Address] for multiple listeners. Host, Port,
@@ -184,22 +184,22 @@ func InterfaceIP(name string) (string, error) {
 // preferIPv4 returns the first IPv4 address accepted by ok, falling back to the first
 // IPv6 address.
 func preferIPv4(addrs []net.Addr, ok func(net.IP) bool) net.IP {
-	var second net.IP
+	var ipv6 net.IP
 	for _, a := range addrs {
-		n, is := a.(*net.IPNet)
-		if !is || !ok(n.IP) {
+		ipNet, isIPNet := a.(*net.IPNet)
+		if !isIPNet || !ok(ipNet.IP) {
 			continue
 		}
-		if n.IP.To4() != nil {
-			return n.IP
+		if ipNet.IP.To4() != nil {
+			return ipNet.IP
 		}
 
-		if second == nil {
-			second = n.IP
+		if ipv6 == nil {
+			ipv6 = ipNet.IP
 		}
 	}
 
-	return second
+	return ipv6
 }
 
 // portRange parses a port such as "8000" or an inclusive range such as "8000:8200".
@@ -250,6 +250,6 @@ type OwnAddresses interface {
 }
 
 func hasOwnAddresses(t Transport) bool {
-	own, ok := t.(OwnAddresses)
-	return ok && own.OwnAddresses()
+	custom, ok := t.(OwnAddresses)
+	return ok && custom.OwnAddresses()
 }

@@ -25,10 +25,10 @@ func localName(address string) string {
 	if err != nil {
 		return ""
 	}
+
 	if host == "localhost" {
 		host = "127.0.0.1"
 	}
-
 	if ip, err := netip.ParseAddr(host); err != nil || ip.IsUnspecified() {
 		return ""
 	}
@@ -43,7 +43,8 @@ func PeerHost(c net.Conn) string {
 	case *net.TCPAddr:
 		return a.IP.String()
 	case *net.UnixAddr:
-		for _, name := range []string{a.String(), c.LocalAddr().String()} { // only the listening side is named
+		// Only the listening side has a name, and it may be either end.
+		for _, name := range []string{a.String(), c.LocalAddr().String()} {
 			if address, ok := strings.CutPrefix(name, localPrefix); ok {
 				host, _, _ := net.SplitHostPort(address) // see localName
 				return host
@@ -93,7 +94,9 @@ func isGreeted(ctx context.Context, c net.Conn) bool {
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	first := []byte{0}
 	_, err := c.Read(first)
-	return stop() && err == nil && first[0] == greeting
+
+	interrupted := !stop()
+	return !interrupted && err == nil && first[0] == greeting
 }
 
 // localListener accepts connections over TCP and over the corresponding Unix sockets.
@@ -130,7 +133,9 @@ func listenLocal(ctx context.Context, tcp net.Listener, contact string) net.List
 		if name == "" {
 			continue
 		}
-		if socket, err := config.Listen(ctx, "unix", name); err == nil { // on failure, peers fall back to TCP
+
+		// On failure, peers fall back to TCP.
+		if socket, err := config.Listen(ctx, "unix", name); err == nil {
 			l.sockets = append(l.sockets, socket)
 		}
 	}
@@ -139,22 +144,22 @@ func listenLocal(ctx context.Context, tcp net.Listener, contact string) net.List
 		return tcp
 	}
 
-	for _, from := range append(l.sockets, tcp) {
-		l.accepting.Go(func() { l.acceptFrom(from) })
+	for _, listener := range append(l.sockets, tcp) {
+		l.accepting.Go(func() { l.acceptFrom(listener) })
 	}
 
 	return l
 }
 
-func (l *localListener) acceptFrom(from net.Listener) {
+func (l *localListener) acceptFrom(listener net.Listener) {
 	for {
-		c, err := from.Accept()
-		if err == nil && from != l.Listener {
+		c, err := listener.Accept()
+		if err == nil && listener != l.Listener {
 			_, _ = c.Write([]byte{greeting}) // any error resurfaces on the first read
 		}
 
 		select {
-		case l.accepted <- accepted{c, err}:
+		case l.accepted <- accepted{conn: c, err: err}:
 		case <-l.closing:
 			if err == nil {
 				_ = c.Close()

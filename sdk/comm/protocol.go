@@ -105,9 +105,10 @@ func (t *protocolTransport) WithHeaders(headers map[string]string) Transport {
 	if !ok {
 		return t
 	}
-	with := *t
-	with.protocol = p.WithHeaders(headers)
-	return &with
+
+	clone := *t
+	clone.protocol = p.WithHeaders(headers)
+	return &clone
 }
 
 func (t *protocolTransport) withCertificates(ctx context.Context) context.Context {
@@ -155,11 +156,12 @@ func (t *protocolTransport) Contact(bound net.Addr) (string, error) {
 
 	host, port, err := SplitHostPort(bound.String(), NoPort)
 	if err != nil {
-		return "", fmt.Errorf("comm: protocol %s: listener address is not host:port, so the protocol must implement Contact: %w",
-			t.name, err)
+		return "", fmt.Errorf("comm: protocol %s: listener address is not host:port, "+
+			"so the protocol must implement Contact: %w", t.name, err)
 	}
 
-	if ip, err := netip.ParseAddr(host); host == "" || (err == nil && ip.IsUnspecified()) {
+	ip, err := netip.ParseAddr(host)
+	if host == "" || (err == nil && ip.IsUnspecified()) {
 		host = RoutableIP()
 	}
 	return JoinHostPort(host, port), nil
@@ -184,6 +186,7 @@ func (t *protocolTransport) OwnAddresses() bool {
 	if p, ok := t.protocol.(Transport); ok { // a Transport always has all three methods
 		return hasOwnAddresses(p)
 	}
+
 	_, resolve := t.protocol.(Resolve)
 	_, contact := t.protocol.(Contact)
 	_, host := t.protocol.(Host)

@@ -62,8 +62,9 @@ func NewSet(ts ...Transport) (*Set, error) {
 		if scheme == "" || SchemeName(scheme) != scheme {
 			return nil, fmt.Errorf("comm: transport %T has invalid scheme %q: must be a name without \"://\"", t, scheme)
 		}
-		if have, twice := s.byScheme[scheme]; twice {
-			return nil, fmt.Errorf("comm: duplicate transports for scheme %q: %T and %T; remove one", scheme, have, t)
+		if existing, ok := s.byScheme[scheme]; ok {
+			return nil, fmt.Errorf("comm: duplicate transports for scheme %q: %T and %T; remove one",
+				scheme, existing, t)
 		}
 
 		if s.defaultScheme == "" {
@@ -126,7 +127,6 @@ func (s *Set) WithSecurity(o security.Options, role security.Role) (*Set, error)
 	secured.secure = secure
 	secured.found = new(sync.Map)
 	secured.byScheme = make(map[string]Transport, len(s.byScheme))
-
 	for scheme, t := range s.byScheme {
 		secured.byScheme[scheme] = secure(t)
 	}
@@ -146,23 +146,22 @@ func (s *Set) With(ts ...Transport) (*Set, error) {
 		return s, nil
 	}
 
-	more, err := NewSet(ts...)
+	added, err := NewSet(ts...)
 	if err != nil {
 		return nil, err
 	}
 
-	with := *s
-	with.byScheme = maps.Clone(s.byScheme)
-
-	for scheme, t := range more.byScheme {
+	clone := *s
+	clone.byScheme = maps.Clone(s.byScheme)
+	for scheme, t := range added.byScheme {
 		if s.secure != nil {
 			t = s.secure(t)
 		}
-		with.byScheme[scheme] = t
+		clone.byScheme[scheme] = t
 	}
 
-	with.schemes = slices.Sorted(maps.Keys(with.byScheme))
-	return &with, nil
+	clone.schemes = slices.Sorted(maps.Keys(clone.byScheme))
+	return &clone, nil
 }
 
 // Access returns the access policy for this set's servers and the credentials for
@@ -187,20 +186,21 @@ func (s *Set) Lookup(address string) (Transport, string, error) {
 	}
 
 	t, err := s.find(scheme)
-	if (err != nil || t == nil) && (scheme == "http" || scheme == "https") {
-		err = &AddressError{
+	if err == nil && t != nil {
+		return t, rest, nil
+	}
+
+	if scheme == "http" || scheme == "https" {
+		return nil, "", &AddressError{
 			Address: address,
 			Problem: "this is the URL of a web page, such as the dashboard",
 			Fix:     "use the scheduler's address, such as " + schedulerBeside(rest),
 		}
-	} else if err == nil && t == nil {
-		err = unknownScheme(address, scheme, s.knownSchemes())
 	}
-
 	if err != nil {
 		return nil, "", err
 	}
-	return t, rest, nil
+	return nil, "", unknownScheme(address, scheme, s.knownSchemes())
 }
 
 // schedulerBeside returns an example scheduler address on the same host as a web page.

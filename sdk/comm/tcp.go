@@ -120,8 +120,10 @@ func (t *tcp) Listen(ctx context.Context, address string) (net.Listener, error) 
 // splitListen splits a listen address into a host and a port range.
 func splitListen(address string) (host string, first, last int, err error) {
 	if i := strings.LastIndexByte(address, ':'); i > 0 && isNumber(address[i+1:]) {
-		if j := strings.LastIndexByte(address[:i], ':'); j >= 0 && isNumber(address[j+1:i]) &&
-			!strings.Contains(address[j:], "]") {
+		// Two trailing numbers are a range, unless the first is part of an IPv6 address.
+		j := strings.LastIndexByte(address[:i], ':')
+		isRange := j >= 0 && isNumber(address[j+1:i]) && !strings.Contains(address[j:], "]")
+		if isRange {
 			if first, last, err = portRange(address, address[j+1:]); err != nil {
 				return "", 0, 0, err
 			}
@@ -145,10 +147,10 @@ func bindError(address string, first, last int, err error) error {
 	case !errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("comm: cannot listen on tcp address %q: %w", address, err)
 	case first != last:
-		return fmt.Errorf("comm: cannot listen on tcp address %q: all %d ports in the range are in use; use a wider range or port 0: %w",
-			address, last-first+1, err)
+		return fmt.Errorf("comm: cannot listen on tcp address %q: all %d ports in the range are in use; "+
+			"use a wider range or port 0: %w", address, last-first+1, err)
 	}
-	return &portInUseError{address, err}
+	return &portInUseError{address: address, err: err}
 }
 
 // portInUseError wraps EADDRINUSE, replacing its message with a more helpful one.
@@ -158,8 +160,8 @@ type portInUseError struct {
 }
 
 func (e *portInUseError) Error() string {
-	return fmt.Sprintf("comm: cannot listen on tcp address %q: port is already in use; stop the other process, choose a "+
-		"different port, or use 0 for any free port", e.address)
+	return fmt.Sprintf("comm: cannot listen on tcp address %q: port is already in use; "+
+		"stop the other process, choose a different port, or use 0 for any free port", e.address)
 }
 
 func (e *portInUseError) Unwrap() error { return e.err }
@@ -170,10 +172,10 @@ func (*tcp) Resolve(ctx context.Context, address string) (string, error) {
 	if err != nil {
 		return "", err
 	}
+
 	if host == "" {
 		host = "localhost"
 	}
-
 	if _, err := netip.ParseAddr(host); err == nil {
 		return JoinHostPort(host, port), nil
 	}

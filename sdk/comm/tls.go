@@ -70,7 +70,7 @@ func (t *tlsTransport) Listen(ctx context.Context, address string) (net.Listener
 	if err != nil {
 		return nil, err
 	}
-	return &tlsListener{l, t.certificates.Server}, nil
+	return &tlsListener{Listener: l, config: t.certificates.Server}, nil
 }
 
 type tlsListener struct {
@@ -84,6 +84,7 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c := newTLSConn(nc, l.config, tls.Server)
 	go c.acceptHandshake() // Close waits for it
 	return c, nil

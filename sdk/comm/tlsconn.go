@@ -60,24 +60,30 @@ func (c *tlsConn) acceptHandshake() {
 		return
 	}
 
-	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok { // crypto/tls sends nothing to non-TLS peers
-		answer := "\x15\x03\x03\x00\x02\x02\x0a" // fatal unexpected_message alert, which gdask peers recognize
-		if string(plain.RecordHeader[:]) == "GET /" {
-			answer = "HTTP/1.1 400 Bad Request\r\n" +
+	// crypto/tls sends nothing to a peer that does not speak TLS, so explain the failure here.
+	if headerErr, ok := errors.AsType[tls.RecordHeaderError](err); ok {
+		response := "\x15\x03\x03\x00\x02\x02\x0a" // fatal unexpected_message alert, which gdask peers recognize
+		if string(headerErr.RecordHeader[:]) == "GET /" {
+			response = "HTTP/1.1 400 Bad Request\r\n" +
 				"Connection: close\r\n" +
 				"Content-Type: text/plain\r\n" +
 				"\r\n" +
 				"This server requires TLS: use https:// or wss:// in the URL.\n"
 		}
-		_, _ = io.WriteString(c.below.Conn, answer)
+		_, _ = io.WriteString(c.below.Conn, response)
 	}
 
 	// Drain the connection, since closing it with unread data would reset it and discard
 	// our reply.
-	if half, ok := c.below.Conn.(interface{ CloseWrite() error }); ok && half.CloseWrite() == nil {
-		_ = c.below.Conn.SetReadDeadline(time.Now().Add(refusalTimeout))
-		_, _ = io.Copy(io.Discard, c.below.Conn)
+	half, ok := c.below.Conn.(interface{ CloseWrite() error })
+	if !ok {
+		return
 	}
+	if err := half.CloseWrite(); err != nil {
+		return
+	}
+	_ = c.below.Conn.SetReadDeadline(time.Now().Add(refusalTimeout))
+	_, _ = io.Copy(io.Discard, c.below.Conn)
 }
 
 // HandshakeContext waits for the handshake to finish and returns its error.
@@ -127,15 +133,18 @@ func (c *tlsConn) Write(p []byte) (n int, err error) {
 		if deadline := c.writeDeadline.Load(); deadline != 0 && time.Now().UnixNano() >= deadline {
 			return n, os.ErrDeadlineExceeded
 		}
-		if err := c.below.flush(); err != nil || n == len(p) {
+		if err := c.below.flush(); err != nil {
 			return n, err
 		}
+		if n == len(p) {
+			return n, nil
+		}
 
-		step := p[n:min(len(p), n+tlsWriteStep)]
-		c.below.collect(len(step) > maxTLSRecord)
-		k, err := c.Conn.Write(step)
+		chunk := p[n:min(len(p), n+tlsWriteStep)]
+		c.below.collect(len(chunk) > maxTLSRecord)
+		written, err := c.Conn.Write(chunk)
 		c.below.collect(false)
-		n += k
+		n += written
 
 		if err != nil {
 			return n, explainTLS(c.below, err)
@@ -179,7 +188,8 @@ func (c *tlsConn) Close() error {
 		return err
 	}
 
-	defer time.AfterFunc(tlsCloseTimeout, func() { _ = c.below.Conn.Close() }).Stop()
+	timer := time.AfterFunc(tlsCloseTimeout, func() { _ = c.below.Conn.Close() })
+	defer timer.Stop()
 
 	_ = c.Conn.Close()
 	return nil
@@ -255,7 +265,9 @@ func (c *recordConn) flush() error {
 	}
 
 	n, err := c.Conn.Write(c.unsent)
-	c.unsent = c.unsent[:copy(c.unsent, c.unsent[n:])]
+	remaining := copy(c.unsent, c.unsent[n:])
+	c.unsent = c.unsent[:remaining]
+
 	if len(c.unsent) == 0 && cap(c.unsent) == len(writeBuffer{}) {
 		writeBuffers.Put((*writeBuffer)(c.unsent[:cap(c.unsent)]))
 		c.unsent = nil
@@ -264,6 +276,6 @@ func (c *recordConn) flush() error {
 }
 
 func isTimeout(err error) bool {
-	var n net.Error
-	return errors.As(err, &n) && n.Timeout()
+	var netErr net.Error
+	return errors.As(err, &netErr) && netErr.Timeout()
 }

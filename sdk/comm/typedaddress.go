@@ -42,14 +42,15 @@ func ReadAddress(text string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if hasPath && (path != "" || strings.HasPrefix(scheme, "ws")) { // proxies may route WebSockets by path
+
+	// Keep even an empty path for WebSockets, since proxies may route them by path.
+	if hasPath && (path != "" || strings.HasPrefix(scheme, "ws")) {
 		address += "/" + path
 	}
 
 	if scheme == "" {
 		return address, nil
 	}
-
 	return Join(scheme, address), nil
 }
 
@@ -58,13 +59,20 @@ func schemesWithHosts() []string { return []string{"tcp", "tls", "ws", "wss", "h
 
 // withoutQuotes strips surrounding whitespace, quotes and brackets from an address.
 func withoutQuotes(text string) string {
-	const opening, closing = "\"'`<(“„«", "\"'`>)”“»"
+	const (
+		opening = "\"'`<(“„«"
+		closing = "\"'`>)”“»"
+	)
+
 	text = strings.TrimFunc(text, isInvisible)
 	if text == "" || strings.IndexAny(text, opening) != 0 {
 		return text
 	}
+
 	_, size := utf8.DecodeRuneInString(text)
-	return strings.TrimSpace(strings.TrimRight(strings.TrimRight(text[size:], ",;."), closing))
+	text = strings.TrimRight(text[size:], ",;.")
+	text = strings.TrimRight(text, closing)
+	return strings.TrimSpace(text)
 }
 
 func isInvisible(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
@@ -82,10 +90,12 @@ func readHostPort(text, s string) (string, error) {
 		s = cleaned
 	}
 
-	s = blankBeforePort().ReplaceAllString(blanksAtColon().ReplaceAllString(s, ":"), "$1:$2")
+	s = blanksAtColon().ReplaceAllString(s, ":")
+	s = blankBeforePort().ReplaceAllString(s, "$1:$2")
+	s = strings.ReplaceAll(s, "%25", "%") // URLs escape the % before an IPv6 zone
 
-	s = strings.ReplaceAll(s, "%25", "%")     // URLs escape the % before an IPv6 zone
-	if hasHost && strings.HasPrefix(s, ":") { // would otherwise mean all interfaces
+	// If cleaning removed the host, the rest must not be taken to mean all interfaces.
+	if hasHost && strings.HasPrefix(s, ":") {
 		return "", &AddressError{
 			Address: text,
 			Problem: "missing host before port",

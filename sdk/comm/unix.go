@@ -37,7 +37,8 @@ func maxSocketPath() int {
 // checkSocketPath returns a descriptive error for paths that the kernel would reject with
 // "invalid argument".
 func checkSocketPath(path string) error {
-	switch limit := maxSocketPath(); {
+	limit := maxSocketPath()
+	switch {
 	case path == "":
 		return &AddressError{Address: path, Problem: "missing path", Fix: "use unix:///path/to/socket"}
 	case path[0] == '@' || path[0] == 0:
@@ -62,6 +63,7 @@ func (unixTransport) Dial(ctx context.Context, address string) (net.Conn, error)
 	if err := checkSocketPath(address); err != nil {
 		return nil, err
 	}
+
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "unix", address)
 	socketbuffer.Enlarge(c)

@@ -26,32 +26,35 @@ const coreVersion = "1"
 // ParseLine parses a handshake line. Errors describe the expected format. If the line has
 // an unsupported core version, only the version fields are returned.
 func ParseLine(text string) (Line, error) {
-	f := strings.Split(strings.TrimSpace(text), "|")
-	if _, err := strconv.Atoi(f[0]); err == nil && len(f) > 1 && f[0] != coreVersion {
-		return Line{Core: f[0], Version: f[1]}, nil
+	fields := strings.Split(strings.TrimSpace(text), "|")
+	if _, err := strconv.Atoi(fields[0]); err == nil && len(fields) > 1 && fields[0] != coreVersion {
+		return Line{Core: fields[0], Version: fields[1]}, nil
 	}
-	if len(f) < 5 || len(f) > 7 {
+	if len(fields) < 5 || len(fields) > 7 {
 		return Line{}, fmt.Errorf("invalid handshake line %q on stdout: expected "+
-			"core|app|network|address|protocol[|certificate[|multiplex]], such as 1|1|unix|/run/x/plugin1|grpc", shorten(text))
+			"core|app|network|address|protocol[|certificate[|multiplex]], such as 1|1|unix|/run/x/plugin1|grpc",
+			shorten(text))
 	}
 
-	l := Line{Core: f[0], Version: f[1], Network: f[2], Address: f[3], Protocol: f[4]}
-	if len(f) > 5 {
+	line := Line{Core: fields[0], Version: fields[1], Network: fields[2], Address: fields[3], Protocol: fields[4]}
+	if len(fields) > 5 {
+		encoded := strings.TrimRight(fields[5], "=")
 		var err error
-		if l.Certificate, err = base64.RawStdEncoding.DecodeString(strings.TrimRight(f[5], "=")); err != nil {
-			return l, fmt.Errorf("field 6 of the handshake line is not valid base64: %w", err)
+		if line.Certificate, err = base64.RawStdEncoding.DecodeString(encoded); err != nil {
+			return line, fmt.Errorf("field 6 of the handshake line is not valid base64: %w", err)
 		}
 	}
 
-	if len(f) > 6 {
-		l.Multiplex = f[6]
+	if len(fields) > 6 {
+		line.Multiplex = fields[6]
 	}
-	return l, nil
+	return line, nil
 }
 
 // String formats the line for go-plugin, without a trailing newline.
 func (l Line) String() string {
-	fields := []string{l.Core, l.Version, l.Network, l.Address, l.Protocol, base64.RawStdEncoding.EncodeToString(l.Certificate)}
+	certificate := base64.RawStdEncoding.EncodeToString(l.Certificate)
+	fields := []string{l.Core, l.Version, l.Network, l.Address, l.Protocol, certificate}
 	if l.Multiplex != "" {
 		fields = append(fields, l.Multiplex)
 	}
@@ -73,9 +76,9 @@ func (l Line) PeerCertificate() (*x509.Certificate, error) {
 
 // shorten truncates text for use in an error message.
 func shorten(text string) string {
-	const most = 200
-	if len(text) > most {
-		return text[:most] + "..."
+	const maxLength = 200
+	if len(text) > maxLength {
+		return text[:maxLength] + "..."
 	}
 	return text
 }

@@ -45,7 +45,8 @@ func NewIdentity() (*Identity, error) {
 		return nil, err
 	}
 
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
+	serialLimit := new(big.Int).Lsh(big.NewInt(1), 127)
+	serial, err := rand.Int(rand.Reader, serialLimit)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +82,11 @@ func (i *Identity) DER() []byte { return i.certificate.Certificate[0] }
 // ClientTLS returns the parent's TLS configuration, which only trusts the given plugin
 // certificate. If plugin is nil, the caller can set RootCAs later.
 func (i *Identity) ClientTLS(plugin *x509.Certificate) *tls.Config {
-	c := &tls.Config{Certificates: []tls.Certificate{i.certificate}, ServerName: serverName, MinVersion: tls.VersionTLS12}
+	c := &tls.Config{
+		Certificates: []tls.Certificate{i.certificate},
+		ServerName:   serverName,
+		MinVersion:   tls.VersionTLS12,
+	}
 	if plugin != nil {
 		c.RootCAs = x509.NewCertPool()
 		c.RootCAs.AddCert(plugin)

@@ -34,21 +34,21 @@ func (e *Executable) Close() error {
 // GOARCH values. Both are empty for a script that starts with "#!". ELF
 // executables that do not identify a BSD system are treated as Linux executables.
 func Platform(file io.ReaderAt) (system, arch string, err error) {
-	start := make([]byte, 4)
-	if _, err := file.ReadAt(start, 0); err != nil && !errors.Is(err, io.EOF) {
+	magic := make([]byte, 4)
+	if _, err := file.ReadAt(magic, 0); err != nil && !errors.Is(err, io.EOF) {
 		return "", "", err
 	}
 
 	switch {
-	case bytes.HasPrefix(start, []byte("#!")):
+	case bytes.HasPrefix(magic, []byte("#!")):
 		return "", "", nil
-	case string(start) == elf.ELFMAG:
+	case string(magic) == elf.ELFMAG:
 		f, err := elf.NewFile(file)
 		if err != nil {
 			return "", "", err
 		}
 		return elfSystem(f.OSABI), elfArch(f), nil
-	case bytes.HasPrefix(start, []byte("MZ")):
+	case bytes.HasPrefix(magic, []byte("MZ")):
 		f, err := pe.NewFile(file)
 		if err != nil {
 			return "", "", err

@@ -22,7 +22,7 @@ func cachedHash(f *os.File) (string, error) {
 	if version == "" || err != nil {
 		return Hash(f)
 	}
-	if fsutil.MakePrivateDir(dir) != nil { // owned by another user, or cannot be created
+	if err := fsutil.MakePrivateDir(dir); err != nil { // owned by another user, or cannot be created
 		return Hash(f)
 	}
 
@@ -34,11 +34,14 @@ func cachedHash(f *os.File) (string, error) {
 	}
 
 	id, err := Hash(f)
-	if err == nil {
-		lines = append(lines[max(0, len(lines)-maxCachedHashes+1):], id+" "+version)
-		writeHashCache(dir, lines)
+	if err != nil {
+		return "", err
 	}
-	return id, err
+
+	evicted := max(0, len(lines)-maxCachedHashes+1)
+	lines = append(lines[evicted:], id+" "+version)
+	writeHashCache(dir, lines)
+	return id, nil
 }
 
 // readHashCache returns the cache entries, each of which holds a file's hash and version.

@@ -34,13 +34,17 @@ var provided struct {
 // in this process send it to the workers that need it. The caller must not modify content
 // afterwards.
 func Provide(name string, content []byte) (id string, err error) {
-	s := &Source{Name: name, Size: int64(len(content)), open: func() (io.ReadSeekCloser, error) {
-		return nopCloser{bytes.NewReader(content)}, nil
-	}}
-	if s.ID, err = Hash(bytes.NewReader(content)); err == nil {
-		s.OS, s.Arch, err = Platform(bytes.NewReader(content))
+	s := &Source{
+		Name: name,
+		Size: int64(len(content)),
+		open: func() (io.ReadSeekCloser, error) { return nopCloser{bytes.NewReader(content)}, nil },
 	}
 
+	s.ID, err = Hash(bytes.NewReader(content))
+	if err != nil {
+		return "", fmt.Errorf("program %s: %w", name, err)
+	}
+	s.OS, s.Arch, err = Platform(bytes.NewReader(content))
 	if err != nil {
 		return "", fmt.Errorf("program %s: %w", name, err)
 	}
@@ -72,10 +76,14 @@ func ProvideOtherBuild(path string) error {
 	}
 
 	s, err := fileSource(path)
-	if err == nil && s.ID != id {
+	if err != nil {
+		return err
+	}
+
+	if s.ID != id {
 		addSource(id, s)
 	}
-	return err
+	return nil
 }
 
 func fileSource(path string) (*Source, error) {
@@ -95,11 +103,17 @@ func fileSource(path string) (*Source, error) {
 		return nil, fmt.Errorf("program %s: %w", path, err)
 	}
 
-	s := &Source{ID: id, Name: filepath.Base(path), open: func() (io.ReadSeekCloser, error) { return os.Open(path) }}
-	if s.Size, err = f.Seek(0, io.SeekEnd); err == nil {
-		s.OS, s.Arch, err = Platform(f)
+	s := &Source{
+		ID:   id,
+		Name: filepath.Base(path),
+		open: func() (io.ReadSeekCloser, error) { return os.Open(path) },
 	}
 
+	s.Size, err = f.Seek(0, io.SeekEnd)
+	if err != nil {
+		return nil, fmt.Errorf("program %s: %w", path, err)
+	}
+	s.OS, s.Arch, err = Platform(f)
 	if err != nil {
 		return nil, fmt.Errorf("program %s: %w", path, err)
 	}

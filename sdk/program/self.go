@@ -64,7 +64,8 @@ func SetSelf(id string) {
 // Hash returns the ID of an executable with the given contents.
 func Hash(content io.Reader) (string, error) {
 	h := sha256.New()
-	if _, err := io.CopyBuffer(onlyWriter{h}, content, make([]byte, 256<<10)); err != nil {
+	buf := make([]byte, 256<<10)
+	if _, err := io.CopyBuffer(onlyWriter{h}, content, buf); err != nil {
 		return "", err
 	}
 	return hex.EncodeToString(h.Sum(nil)), nil

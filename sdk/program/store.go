@@ -134,24 +134,26 @@ func (s *Store) Open(ctx context.Context, id string) (*Executable, error) {
 		return nil, err
 	}
 
-	e := &Executable{ID: id, Name: id[:12], Path: f.Name(), File: f}
-	found, err := Hash(f)
-	if err == nil && found != id {
-		err = fmt.Errorf("removing %s, whose hash has changed to %s: %w", f.Name(), found, ErrNotStored)
+	hash, err := Hash(f)
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	if hash != id {
+		err = fmt.Errorf("removing %s, whose hash has changed to %s: %w", f.Name(), hash, ErrNotStored)
 		err = errors.Join(err, os.Remove(f.Name()))
+		return nil, errors.Join(err, f.Close())
 	}
-	if err == nil {
-		_, err = f.Seek(0, io.SeekStart)
+
+	if _, err := f.Seek(0, io.SeekStart); err != nil {
+		return nil, errors.Join(err, f.Close())
 	}
-	if err == nil {
-		e.OS, _, err = Platform(f)
-	}
+	system, _, err := Platform(f)
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 
 	s.markUsed(id)
-	return e, nil
+	return &Executable{ID: id, Name: id[:12], Path: f.Name(), File: f, OS: system}, nil
 }
 
 // markUsed updates the program's last-used time.
@@ -203,23 +205,23 @@ type storedFile struct {
 
 // files returns the store's files in eviction order.
 func (s *Store) files() ([]storedFile, error) {
-	found, err := os.ReadDir(s.dir)
+	entries, err := os.ReadDir(s.dir)
 	if err != nil {
 		return nil, err
 	}
 
 	var files []storedFile
-	for _, d := range found {
-		info, err := d.Info()
+	for _, entry := range entries {
+		info, err := entry.Info()
 		if err != nil || !info.Mode().IsRegular() {
 			continue // removed concurrently, or not a store file
 		}
 
 		switch {
-		case ValidID(d.Name()):
-			files = append(files, storedFile{d.Name(), info.Size(), info.ModTime()})
-		case strings.HasSuffix(d.Name(), partSuffix):
-			files = append(files, storedFile{name: d.Name(), size: info.Size()})
+		case ValidID(entry.Name()):
+			files = append(files, storedFile{name: entry.Name(), size: info.Size(), lastUsed: info.ModTime()})
+		case strings.HasSuffix(entry.Name(), partSuffix):
+			files = append(files, storedFile{name: entry.Name(), size: info.Size()})
 		}
 	}
 

@@ -19,6 +19,7 @@ import (
 const (
 	// partSuffix is the file name suffix of programs that are being written.
 	partSuffix = ".part"
+
 	// unlockedSuffix replaces partSuffix on a file system without locks. Hosts that do have
 	// locks would take an unlocked partial file for abandoned.
 	unlockedSuffix = ".unlocked"
@@ -62,12 +63,18 @@ func (s *Store) Create(ctx context.Context, id string, size int64) (*Writer, err
 	}
 
 	w := &Writer{store: s, file: f, id: id, size: size, hash: sha256.New(), unlocked: unlocked}
-	err = errors.Join(f.Truncate(0), f.Truncate(size)) // let other processes see the full size immediately
-	if err == nil && !unlocked {
-		err = s.makeRoom(size)
-	}
-	if err != nil {
+
+	// Discard any earlier contents, and let other processes see the full size immediately.
+	clearErr := f.Truncate(0)
+	growErr := f.Truncate(size)
+	if err := errors.Join(clearErr, growErr); err != nil {
 		return nil, errors.Join(err, w.Close())
+	}
+
+	if !unlocked {
+		if err := s.makeRoom(size); err != nil {
+			return nil, errors.Join(err, w.Close())
+		}
 	}
 	return w, nil
 }
@@ -75,8 +82,10 @@ func (s *Store) Create(ctx context.Context, id string, size int64) (*Writer, err
 // createPart creates and locks a partial file for a program. It returns nil if the
 // program is already in the store.
 func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
-	for n := 0; !s.Has(id); {
-		if s.lacksLocks() { // find out first, because a partial file could not be removed safely
+	n := 0
+	for !s.Has(id) {
+		// Check before creating a partial file, which could not be removed safely without locks.
+		if s.lacksLocks() {
 			return nil, fsutil.ErrLockUnsupported
 		}
 
@@ -97,6 +106,7 @@ func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
 			return nil, errors.Join(os.Remove(path), f.Close())
 		}
 
+		// Another process holds this partial file. Wait for it, or use the next name if it has stalled.
 		st, err := f.Stat()
 		_ = f.Close()
 
@@ -120,6 +130,7 @@ func (w *Writer) Write(b []byte) (int, error) {
 	if int64(len(b)) > w.size-w.written {
 		return 0, fmt.Errorf("received more than the expected %d bytes for program %s", w.size, w.id)
 	}
+
 	n, err := w.file.Write(b)
 	w.written += int64(n)
 	_, _ = w.hash.Write(b[:n]) // never fails
@@ -129,9 +140,10 @@ func (w *Writer) Write(b []byte) (int, error) {
 // Commit verifies the size and hash and adds the program to the store, ready to execute.
 // On error, the partial file is removed.
 func (w *Writer) Commit(ctx context.Context) error {
-	if found := hex.EncodeToString(w.hash.Sum(nil)); w.written != w.size || found != w.id {
+	sum := hex.EncodeToString(w.hash.Sum(nil))
+	if w.written != w.size || sum != w.id {
 		err := fmt.Errorf("program %s was corrupted in transit: received %d of %d bytes, with hash %s",
-			w.id, w.written, w.size, found)
+			w.id, w.written, w.size, sum)
 		return errors.Join(err, w.Close())
 	}
 	return w.commit(ctx)
@@ -146,11 +158,10 @@ func (w *Writer) commit(ctx context.Context) error {
 		return w.Close()
 	}
 
-	err := w.file.Chmod(0o500)
-	if err == nil {
-		err = os.Rename(w.file.Name(), w.store.path(w.id))
+	if err := w.file.Chmod(0o500); err != nil {
+		return errors.Join(fmt.Errorf("store program %s: %w", w.id, err), w.Close())
 	}
-	if err != nil {
+	if err := os.Rename(w.file.Name(), w.store.path(w.id)); err != nil {
 		return errors.Join(fmt.Errorf("store program %s: %w", w.id, err), w.Close())
 	}
 
@@ -166,6 +177,7 @@ func (w *Writer) Close() error {
 	if w.closed {
 		return nil
 	}
+
 	w.closed = true
 	return errors.Join(os.Remove(w.file.Name()), w.file.Close())
 }

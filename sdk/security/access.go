@@ -96,6 +96,7 @@ func (a *Access) MayRead(c net.Conn) bool {
 	if a.Authenticated(c) {
 		return true
 	}
+
 	_, err := peerUser(c)
 	return err != nil && !peeruid.IsLocal(c)
 }
@@ -104,14 +105,16 @@ func (a *Access) MayRead(c net.Conn) bool {
 // recognize other processes of the same user. It returns "" if it can.
 func WhyOwnUserIsUnknown() string {
 	if !peeruid.IdentifiesTCP() {
-		return "; this operating system does not identify the user of a TCP connection, so your own programs need the token too"
+		return "; this operating system does not identify the user of a TCP connection, " +
+			"so your own programs need the token too"
 	}
 	if peeruid.IsOwn(os.Getuid()) {
 		return ""
 	}
 
-	return fmt.Sprintf("; the current user cannot be identified because UID %d is shared by all unmapped users in this user "+
-		"namespace: run the cluster as a mapped user, for example with docker run --user 1000", os.Getuid())
+	return fmt.Sprintf("; the current user cannot be identified "+
+		"because UID %d is shared by all unmapped users in this user namespace: "+
+		"run the cluster as a mapped user, for example with docker run --user 1000", os.Getuid())
 }
 
 func peerUser(c net.Conn) (int, error) {
@@ -140,5 +143,8 @@ const reportInterval = time.Minute
 func (a *Access) ShouldReport() bool {
 	now := time.Now().Unix()
 	last := a.lastReport.Load()
-	return now-last >= int64(reportInterval/time.Second) && a.lastReport.CompareAndSwap(last, now)
+	if now-last < int64(reportInterval/time.Second) {
+		return false
+	}
+	return a.lastReport.CompareAndSwap(last, now)
 }

@@ -19,12 +19,12 @@ func (o Options) CheckCertificate(role Role) error {
 		return err
 	}
 
-	own, err := t.Client.GetClientCertificate(nil)
+	cert, err := t.Client.GetClientCertificate(nil)
 	if err != nil {
 		return err
 	}
 
-	leaf := own.Leaf
+	leaf := cert.Leaf
 	name := fieldOf(role) + ".Cert"
 	source := describe(o.certificateOf(role).Cert)
 	if now := time.Now(); now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
@@ -34,11 +34,11 @@ func (o Options) CheckCertificate(role Role) error {
 
 	switch {
 	case role != Client && !isFor(leaf, x509.ExtKeyUsageServerAuth):
-		return field.Errorf("%s (%s) is a client-only certificate; a %s also accepts connections, so it needs the serverAuth "+
-			"extended key usage or no usage restrictions", name, source, role)
+		return field.Errorf("%s (%s) is a client-only certificate; a %s also accepts connections, "+
+			"so it needs the serverAuth extended key usage or no usage restrictions", name, source, role)
 	case !isFor(leaf, x509.ExtKeyUsageClientAuth):
-		return field.Errorf("%s (%s) is a server-only certificate; a %s also opens connections, so it needs the clientAuth "+
-			"extended key usage or no usage restrictions", name, source, role)
+		return field.Errorf("%s (%s) is a server-only certificate; a %s also opens connections, "+
+			"so it needs the clientAuth extended key usage or no usage restrictions", name, source, role)
 	}
 
 	return nil
@@ -53,13 +53,13 @@ func (o Options) CheckAuthority(role Role) error {
 		return nil //nolint:nilerr // reported by CheckCertificate
 	}
 
-	own, err := t.Client.GetClientCertificate(nil)
+	cert, err := t.Client.GetClientCertificate(nil)
 	if err != nil {
 		return err
 	}
 
-	chain := make([]*x509.Certificate, len(own.Certificate))
-	for i, der := range own.Certificate {
+	chain := make([]*x509.Certificate, len(cert.Certificate))
+	for i, der := range cert.Certificate {
 		if chain[i], err = x509.ParseCertificate(der); err != nil {
 			return err
 		}
@@ -77,6 +77,8 @@ func (o Options) CheckAuthority(role Role) error {
 // isFor reports whether c permits the given usage. A certificate with no extended key
 // usages permits all.
 func isFor(c *x509.Certificate, use x509.ExtKeyUsage) bool {
-	return len(c.ExtKeyUsage)+len(c.UnknownExtKeyUsage) == 0 || slices.Contains(c.ExtKeyUsage, use) ||
-		slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
+	if len(c.ExtKeyUsage) == 0 && len(c.UnknownExtKeyUsage) == 0 {
+		return true
+	}
+	return slices.Contains(c.ExtKeyUsage, use) || slices.Contains(c.ExtKeyUsage, x509.ExtKeyUsageAny)
 }

@@ -54,8 +54,8 @@ func (c *certificates) latest() loadedCertificates {
 	if slices.EqualFunc(files, c.files, isSameFile) {
 		return c.loaded
 	}
-	c.files = files
 
+	c.files = files
 	loaded, err := c.read()
 	if err != nil {
 		hclog.L().Error("failed to reload certificates, continuing to use the old ones", "role", c.role, "error", err)
@@ -120,7 +120,8 @@ func (c Certificate) read(name field.Name) (tls.Certificate, error) {
 		return pair, field.Errorf("%s (%s) must include the private key unless %s is set: %w",
 			name+".Cert", describe(c.Cert), name+".Key", err)
 	case err != nil:
-		return pair, field.Errorf("%s (%s) and %s (%s) are not a valid key pair: %w; use the private key that matches the certificate",
+		return pair, field.Errorf("%s (%s) and %s (%s) are not a valid key pair: %w; "+
+			"use the private key that matches the certificate",
 			name+".Cert", describe(c.Cert), name+".Key", describe(c.Key), err)
 	}
 
@@ -154,12 +155,13 @@ func (o Options) WithText(role Role) (Options, error) {
 		MaxVersion:        o.MaxVersion,
 	}
 
-	own := o.certificateOf(role)
-	for name, source := range map[field.Name]*string{
+	cert := o.certificateOf(role)
+	sources := map[field.Name]*string{
 		authoritiesField:        &out.CAFile,
-		fieldOf(role) + ".Cert": &own.Cert,
-		fieldOf(role) + ".Key":  &own.Key,
-	} {
+		fieldOf(role) + ".Cert": &cert.Cert,
+		fieldOf(role) + ".Key":  &cert.Key,
+	}
+	for name, source := range sources {
 		if *source == "" {
 			continue
 		}
@@ -173,11 +175,11 @@ func (o Options) WithText(role Role) (Options, error) {
 
 	switch role {
 	case Client:
-		out.Client = own
+		out.Client = cert
 	case Scheduler:
-		out.Scheduler = own
+		out.Scheduler = cert
 	case Worker:
-		out.Worker = own
+		out.Worker = cert
 	}
 
 	return out, nil
@@ -186,7 +188,13 @@ func (o Options) WithText(role Role) (Options, error) {
 // WithAbsolutePaths returns a copy of o with absolute certificate paths, for use by
 // processes with a different working directory.
 func (o Options) WithAbsolutePaths() Options {
-	for _, source := range []*string{&o.CAFile, &o.Client.Cert, &o.Client.Key, &o.Scheduler.Cert, &o.Scheduler.Key, &o.Worker.Cert, &o.Worker.Key} {
+	sources := []*string{
+		&o.CAFile,
+		&o.Client.Cert, &o.Client.Key,
+		&o.Scheduler.Cert, &o.Scheduler.Key,
+		&o.Worker.Cert, &o.Worker.Key,
+	}
+	for _, source := range sources {
 		if *source == "" || isPEM(*source) {
 			continue
 		}

@@ -34,20 +34,20 @@ const renewBefore = 24 * time.Hour
 // and renewed reports why. It is nil if the certificates were reused or are being
 // generated for the first time.
 func KeptTemporary(path string) (o Options, renewed, err error) {
-	o, unusable := readKept(path)
-	if unusable == nil {
+	o, readErr := readKept(path)
+	if readErr == nil {
 		return o, nil, nil
 	}
+
 	if o, err = Temporary(); err != nil {
 		return o, nil, err
 	}
-
 	if err = writeKept(path, o); err != nil {
 		return o, nil, fmt.Errorf("save certificates: %w", err)
 	}
 
-	if !errors.Is(unusable, fs.ErrNotExist) {
-		renewed = fmt.Errorf("regenerated the certificates in %s: %w", path, unusable)
+	if !errors.Is(readErr, fs.ErrNotExist) {
+		renewed = fmt.Errorf("regenerated the certificates in %s: %w", path, readErr)
 	}
 	return o, renewed, nil
 }
@@ -78,12 +78,13 @@ func (o Options) checkKept(now time.Time) error {
 			return fmt.Errorf("file is corrupt: missing %s certificate", role)
 		}
 
-		x, err := x509.ParseCertificate(block.Bytes)
+		parsed, err := x509.ParseCertificate(block.Bytes)
 		if err != nil {
 			return fmt.Errorf("file is corrupt: %s certificate: %w", role, err)
 		}
-		if x.NotAfter.Sub(now) < renewBefore {
-			return fmt.Errorf("the old ones expire at %s; restart workers and programs", x.NotAfter.Format(time.RFC3339))
+		if parsed.NotAfter.Sub(now) < renewBefore {
+			return fmt.Errorf("the old ones expire at %s; restart workers and programs",
+				parsed.NotAfter.Format(time.RFC3339))
 		}
 	}
 
@@ -91,5 +92,7 @@ func (o Options) checkKept(now time.Time) error {
 }
 
 func writeKept(path string, o Options) error {
-	return fsutil.WritePrivate(path, func(w io.Writer) error { return json.NewEncoder(w).Encode(kept{keptVersion, o}) })
+	return fsutil.WritePrivate(path, func(w io.Writer) error {
+		return json.NewEncoder(w).Encode(kept{Version: keptVersion, Security: o})
+	})
 }

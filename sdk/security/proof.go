@@ -62,7 +62,12 @@ func (a *Access) Confirm(challenge []byte, p Proof) []byte {
 // IsConfirmed reports whether a server that accepted a proof also knows the token.
 func (a *Access) IsConfirmed(challenge []byte, p Proof, confirmation []byte) bool {
 	token, err := a.options.ReadToken()
-	return err == nil && hmac.Equal(confirmation, authenticate(token, confirmPurpose, challenge, p.Random))
+	if err != nil {
+		return false
+	}
+
+	expected := authenticate(token, confirmPurpose, challenge, p.Random)
+	return hmac.Equal(confirmation, expected)
 }
 
 const confirmPurpose = "gdask: accept a connection\n"
@@ -101,7 +106,9 @@ func checkOwnToken(server net.Conn, token string) error {
 	if err != nil || uid <= 0 || uid == os.Getuid() {
 		return nil //nolint:nilerr // the server is remote
 	}
-	if own, err := (Options{}).ReadToken(); err != nil || own != token {
+
+	personal, err := Options{}.ReadToken()
+	if err != nil || personal != token {
 		return nil //nolint:nilerr // not the user's personal token
 	}
 	return fmt.Errorf("refusing to use your personal token with a server owned by UID %d", uid)
@@ -132,7 +139,8 @@ type TokenError struct {
 
 // Error implements error.
 func (e *TokenError) Error() string {
-	return fmt.Sprintf("the server requires the cluster token: %s; set %s to the token that the cluster printed, set %s to a "+
-		"copy of the scheduler user's ~/.config/gdask/token, or configure the cluster with allow-unauthenticated: true "+
-		"to let anyone who can connect run code", e.Problem, TokenEnv, TokenFileEnv)
+	return fmt.Sprintf("the server requires the cluster token: %s; set %s to the token that the cluster printed, "+
+		"set %s to a copy of the scheduler user's ~/.config/gdask/token, "+
+		"or configure the cluster with allow-unauthenticated: true to let anyone who can connect run code",
+		e.Problem, TokenEnv, TokenFileEnv)
 }

@@ -27,7 +27,9 @@ func ReadOnlyToken(token string) string {
 	if IsReadOnlyToken(token) {
 		return token
 	}
-	return readOnlyPrefix + hex.EncodeToString(authenticate(token, "gdask: derive the read-only token\n", nil, nil)[:readOnlyBytes])
+
+	mac := authenticate(token, "gdask: derive the read-only token\n", nil, nil)
+	return readOnlyPrefix + hex.EncodeToString(mac[:readOnlyBytes])
 }
 
 // IsReadOnlyToken reports whether text has the form of a read-only token. Only the prefix
@@ -70,8 +72,8 @@ type ReadOnlyError struct {
 
 // Error implements error.
 func (e *ReadOnlyError) Error() string {
-	return fmt.Sprintf("%s is not allowed: the token is read-only; use the cluster's full token, or, as the user who runs "+
-		"the cluster, unset %s and %s", e.Operation, TokenEnv, TokenFileEnv)
+	return fmt.Sprintf("%s is not allowed: the token is read-only; use the cluster's full token, "+
+		"or, as the user who runs the cluster, unset %s and %s", e.Operation, TokenEnv, TokenFileEnv)
 }
 
 // Is reports whether target is [fs.ErrPermission].
@@ -86,7 +88,8 @@ const readOnlyProtocol = "gdask-read-only"
 // for transports that pass their TLS connections directly to package wire, which
 // recognizes such connections with [IsAnonymous].
 func (a *Access) TLSForReaders(t *TLS, role Role) (*TLS, error) {
-	switch usable := t.Check() == nil; {
+	usable := t.Check() == nil
+	switch {
 	case role == Scheduler && usable:
 		return t.admittingReaders(), nil
 	case role == Client && a.options.Client.Cert == "" && a.ReadOnly():
@@ -96,10 +99,10 @@ func (a *Access) TLSForReaders(t *TLS, role Role) (*TLS, error) {
 }
 
 func (t *TLS) admittingReaders() *TLS {
-	changed := *t
-	changed.Server = t.Server.Clone()
+	clone := *t
+	clone.Server = t.Server.Clone()
 
-	changed.Server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+	clone.Server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 		config, err := t.Server.GetConfigForClient(hello)
 		if err != nil || !slices.Contains(hello.SupportedProtos, readOnlyProtocol) {
 			return config, err
@@ -110,7 +113,7 @@ func (t *TLS) admittingReaders() *TLS {
 		config.ClientAuth = tls.NoClientCert
 		return config, nil
 	}
-	return &changed
+	return &clone
 }
 
 // anonymousTLS returns the configuration of a client without a certificate. Without a CA

@@ -28,18 +28,22 @@ func (a *Access) CheckServer(c net.Conn) error {
 	}
 
 	uid, err := peerUser(c)
-	if (err == nil && peeruid.IsOwn(uid)) || (err != nil && !peeruid.IsLocal(c)) {
+	if err == nil {
+		if peeruid.IsOwn(uid) {
+			return nil
+		}
+		return &OtherUserError{Server: c.RemoteAddr().String(), UID: uid}
+	}
+	if !peeruid.IsLocal(c) {
 		return nil
 	}
-	if err != nil && isClosedByPeer(c) { // so its owner cannot be looked up; the next server may be ours
+
+	// A closed socket has no owner to look up. Let the caller retry, since the next server at
+	// this address may belong to this user.
+	if isClosedByPeer(c) {
 		return fmt.Errorf("server %s closed the connection during the handshake: %w", c.RemoteAddr(), io.EOF)
 	}
-
-	e := &OtherUserError{Server: c.RemoteAddr().String(), UID: uid}
-	if err != nil {
-		e.UID = peeruid.Unknown
-	}
-	return e
+	return &OtherUserError{Server: c.RemoteAddr().String(), UID: peeruid.Unknown}
 }
 
 // isClosedByPeer reports whether the other end has closed c. It may consume data, so c
@@ -63,7 +67,9 @@ func (e *OtherUserError) Error() string {
 	if e.UID >= 0 {
 		user = fmt.Sprintf("UID %d", e.UID)
 	}
-	return fmt.Sprintf("server %s is run by %s on this machine and did not prove that it knows your token; your cluster may "+
-		"have stopped and another user may have taken its port. If you trust that user, set %s to the cluster's token, "+
-		"or set allow-unauthenticated: true (in Go: Security.AllowUnauthenticated) if the cluster requires no authentication", e.Server, user, TokenEnv)
+
+	return fmt.Sprintf("server %s is run by %s on this machine and did not prove that it knows your token; "+
+		"your cluster may have stopped and another user may have taken its port. "+
+		"If you trust that user, set %s to the cluster's token, or set allow-unauthenticated: true "+
+		"(in Go: Security.AllowUnauthenticated) if the cluster requires no authentication", e.Server, user, TokenEnv)
 }

@@ -31,15 +31,16 @@ func Temporary() (Options, error) {
 	}
 	o.CAFile = encodePEM("CERTIFICATE", authority.cert.Raw)
 
-	both := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}
-	if o.Scheduler, err = authority.sign(Scheduler, both); err != nil {
+	clientAndServer := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth}
+	if o.Scheduler, err = authority.sign(Scheduler, clientAndServer); err != nil {
 		return o, err
 	}
-	if o.Worker, err = authority.sign(Worker, both); err != nil {
+	if o.Worker, err = authority.sign(Worker, clientAndServer); err != nil {
 		return o, err
 	}
 
-	o.Client, err = authority.sign(Client, both[:1])
+	clientOnly := []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}
+	o.Client, err = authority.sign(Client, clientOnly)
 	return o, err
 }
 
@@ -55,18 +56,18 @@ func newAuthority() (*authority, error) {
 		return nil, fmt.Errorf("security: generate key: %w", err)
 	}
 
-	t := newTemplate("gdask temporary authority")
-	t.IsCA = true
-	t.BasicConstraintsValid = true
-	t.KeyUsage = x509.KeyUsageCertSign
+	template := newTemplate("gdask temporary authority")
+	template.IsCA = true
+	template.BasicConstraintsValid = true
+	template.KeyUsage = x509.KeyUsageCertSign
 
-	der, err := x509.CreateCertificate(rand.Reader, t, t, key.Public(), key)
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("security: create CA certificate: %w", err)
 	}
 
 	cert, err := x509.ParseCertificate(der)
-	return &authority{cert, key}, err
+	return &authority{cert: cert, key: key}, err
 }
 
 // sign generates a key and certificate for a role.
@@ -76,12 +77,12 @@ func (a *authority) sign(role Role, usages []x509.ExtKeyUsage) (Certificate, err
 		return Certificate{}, fmt.Errorf("security: generate key: %w", err)
 	}
 
-	t := newTemplate("gdask " + string(role))
-	t.DNSNames = []string{"gdask-" + string(role)}
-	t.KeyUsage = x509.KeyUsageDigitalSignature
-	t.ExtKeyUsage = usages
+	template := newTemplate("gdask " + string(role))
+	template.DNSNames = []string{"gdask-" + string(role)}
+	template.KeyUsage = x509.KeyUsageDigitalSignature
+	template.ExtKeyUsage = usages
 
-	der, err := x509.CreateCertificate(rand.Reader, t, a.cert, key.Public(), a.key)
+	der, err := x509.CreateCertificate(rand.Reader, template, a.cert, key.Public(), a.key)
 	if err != nil {
 		return Certificate{}, fmt.Errorf("security: create certificate: %w", err)
 	}
@@ -94,7 +95,9 @@ func (a *authority) sign(role Role, usages []x509.ExtKeyUsage) (Certificate, err
 // clock skew.
 func newTemplate(name string) *x509.Certificate {
 	now := time.Now()
-	serial, _ := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127)) // never fails
+	serialLimit := new(big.Int).Lsh(big.NewInt(1), 127)
+	serial, _ := rand.Int(rand.Reader, serialLimit) // never fails
+
 	return &x509.Certificate{
 		SerialNumber: serial.Add(serial, big.NewInt(1)),
 		Subject:      pkix.Name{CommonName: name},

@@ -29,33 +29,35 @@ type TLS struct {
 // explains what to set. It may be called on a nil *TLS.
 func (t *TLS) Check() error {
 	if t == nil {
-		return field.Errorf("TLS requires certificates, but none are configured; set %s and the related options, or generate "+
-			"certificates for a local cluster with --security, security: true in a config file, or security.Temporary in Go", authoritiesField)
+		return field.Errorf("TLS requires certificates, but none are configured; set %s and the related options, "+
+			"or generate certificates for a local cluster with --security, security: true in a config file, "+
+			"or security.Temporary in Go", authoritiesField)
 	}
 	return t.missing
 }
 
 // WithProtocols returns a copy of t that negotiates the given ALPN protocols, as QUIC requires.
 func (t *TLS) WithProtocols(names ...string) *TLS {
-	changed := *t
-	changed.Client = t.Client.Clone()
-	changed.Server = t.Server.Clone()
-	changed.Client.NextProtos = names
-	changed.Server.NextProtos = names
+	clone := *t
+	clone.Client = t.Client.Clone()
+	clone.Server = t.Server.Clone()
+	clone.Client.NextProtos = names
+	clone.Server.NextProtos = names
 
-	if latest := t.Server.GetConfigForClient; latest != nil {
-		changed.Server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
-			config, err := latest(hello)
+	if getConfig := t.Server.GetConfigForClient; getConfig != nil {
+		clone.Server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+			config, err := getConfig(hello)
 			if err != nil || config == nil {
 				return config, err
 			}
+
 			config = config.Clone()
 			config.NextProtos = names
 			return config, nil
 		}
 	}
 
-	return &changed
+	return &clone
 }
 
 // TLS returns the TLS configurations for a role, or nil if the options contain no
@@ -71,16 +73,19 @@ func (o Options) TLS(role Role) (*TLS, error) {
 		return nil, nil //nolint:nilnil // TLS is optional
 	}
 
-	own := o.certificateOf(role)
+	cert := o.certificateOf(role)
 	switch {
 	case o.CAFile == "":
-		return &TLS{missing: field.Errorf("%s requires the cluster's CA certificates; set %s",
-			fieldOf(role)+".Cert", authoritiesField)}, nil
-	case own.Cert == "":
-		return &TLS{missing: field.Errorf("%s is set, but TLS also requires a %s certificate; set %s", authoritiesField, role, fieldOf(role)+".Cert")}, nil
+		missing := field.Errorf("%s requires the cluster's CA certificates; set %s",
+			fieldOf(role)+".Cert", authoritiesField)
+		return &TLS{missing: missing}, nil
+	case cert.Cert == "":
+		missing := field.Errorf("%s is set, but TLS also requires a %s certificate; set %s",
+			authoritiesField, role, fieldOf(role)+".Cert")
+		return &TLS{missing: missing}, nil
 	}
 
-	c := &certificates{role: role, authorities: o.CAFile, own: own, base: base}
+	c := &certificates{role: role, authorities: o.CAFile, own: cert, base: base}
 	if err := c.load(); err != nil {
 		return nil, err
 	}

@@ -24,7 +24,8 @@ func ExplainTLS(err error) error {
 	var problem error
 	switch {
 	case errors.Is(err, errNoReaders):
-		problem = errors.New("check that the address is a scheduler's, and upgrade the scheduler if it is of an older release")
+		problem = errors.New("check that the address is a scheduler's, " +
+			"and upgrade the scheduler if it is of an older release")
 	case errors.As(err, &plain):
 		problem = errors.New("peer is not using TLS; use tls:// on both sides, or tcp:// on both sides")
 	case errors.As(err, &authority):
@@ -33,8 +34,8 @@ func ExplainTLS(err error) error {
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		problem = errors.New("peer certificate has expired or is not yet valid; renew it, or check this machine's clock")
 	case errors.As(err, &invalid) && invalid.Reason == x509.IncompatibleUsage:
-		problem = errors.New("peer certificate is for a different role; schedulers and workers need both the serverAuth and " +
-			"clientAuth extended key usages")
+		problem = errors.New("peer certificate is for a different role; " +
+			"schedulers and workers need both the serverAuth and clientAuth extended key usages")
 	case errors.As(err, &invalid):
 		problem = errors.New("peer certificate is invalid; replace it")
 	default:
@@ -64,7 +65,8 @@ func explainAlert(err error) error {
 	case "expired certificate":
 		return errors.New("local certificate has expired or is not yet valid; renew it, or check the peer's clock")
 	case "bad certificate", "unsupported certificate", "unknown certificate", "revoked certificate":
-		return errors.New("peer rejected the local certificate; check that it is for this role and is signed by a CA that the peer trusts")
+		return errors.New("peer rejected the local certificate; " +
+			"check that it is for this role and is signed by a CA that the peer trusts")
 	case "protocol version not supported":
 		return field.Errorf("no TLS version in common with the peer; compare %s and %s on both sides",
 			field.Name("Security.MinVersion"), field.Name("Security.MaxVersion"))

@@ -65,11 +65,12 @@ func (o Options) Check() error {
 
 // configuredToken returns o.Token, which must not be empty.
 func (o Options) configuredToken() (string, error) {
-	err := o.Check()
-	if err == nil {
-		secrets.Hide(o.Token)
+	if err := o.Check(); err != nil {
+		return o.Token, err
 	}
-	return o.Token, err
+
+	secrets.Hide(o.Token)
+	return o.Token, nil
 }
 
 // ReadToken returns the token with which a cluster component authenticates to others.
@@ -109,11 +110,17 @@ func (o Options) ReadOrCreateToken() (string, error) {
 	}
 
 	text, owner, err := readTokenFile(path)
-	if err == nil && owner > 0 && owner != os.Getuid() { // the owner chose the token and could run code as this user
-		return "", fmt.Errorf("token file %s is owned by UID %d, which would let that user run code as UID %d; chown the "+
-			"file, or choose another with %s or the token-file configuration key", path, owner, os.Getuid(), TokenFileEnv)
+	if err != nil {
+		return "", err
 	}
-	return text, err
+
+	// The file's owner chose the token, and could use it to run code as this user.
+	if owner > 0 && owner != os.Getuid() {
+		return "", fmt.Errorf("token file %s is owned by UID %d, which would let that user run code as UID %d; "+
+			"chown the file, or choose another with %s or the token-file configuration key",
+			path, owner, os.Getuid(), TokenFileEnv)
+	}
+	return text, nil
 }
 
 // TokenPath returns the path of the token file, which is used if Token is empty. The file
@@ -150,13 +157,16 @@ func readTokenFile(path string) (text string, owner int, err error) {
 	}
 
 	text = strings.TrimSpace(string(b))
-	if st.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows" && !IsReadOnlyToken(text) { // a read-only token is meant to be shared
+
+	// Only a read-only token is meant to be shared.
+	accessibleByOthers := st.Mode().Perm()&0o077 != 0 && runtime.GOOS != "windows"
+	if accessibleByOthers && !IsReadOnlyToken(text) {
 		return "", -1, fmt.Errorf("token file %s is accessible by other users (mode %04o); run chmod 600 on it",
 			path, st.Mode().Perm())
 	}
 	if len(text) < minToken {
-		return "", -1, fmt.Errorf("token in %s is too short: got %d characters, need at least %d; remove the file to generate a new token",
-			path, len(text), minToken)
+		return "", -1, fmt.Errorf("token in %s is too short: got %d characters, need at least %d; "+
+			"remove the file to generate a new token", path, len(text), minToken)
 	}
 
 	secrets.Hide(text)

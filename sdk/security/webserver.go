@@ -47,12 +47,12 @@ func (w WebServer) TLS() (*tls.Config, error) {
 }
 
 func (w WebServer) read() (*tls.Config, error) {
-	own, err := Certificate{Cert: w.Cert, Key: w.Key}.read(webServerField)
+	cert, err := Certificate{Cert: w.Cert, Key: w.Key}.read(webServerField)
 	if err != nil {
 		return nil, err
 	}
 
-	config := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{own}}
+	config := &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{cert}}
 	if w.CAFile != "" {
 		config.ClientAuth = tls.VerifyClientCertIfGiven
 		config.ClientCAs, err = readAuthorities(webServerField+".CAFile", w.CAFile)

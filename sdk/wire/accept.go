@@ -28,18 +28,18 @@ func AcceptConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 	}
 
 	c := NewPlainConn(nc, s)
-	c.connections = s.Connections
 	c.readers.admits = s.AdmitsReaders && s.Access != nil
-
+	c.connections = s.Connections
 	if c.connections == nil {
 		c.connections = connectionsOfProcess()
 	}
 
 	handshakes := &c.connections.handshakes
-	place := handshakes.enter(nc)
-	err := c.establish(ctx, s.HandshakeTimeout, func(ctx context.Context) error { return c.accept(ctx, s.Access) })
-	handshakes.leave(place)
-
+	entry := handshakes.enter(nc)
+	err := c.establish(ctx, s.HandshakeTimeout, func(ctx context.Context) error {
+		return c.accept(ctx, s.Access)
+	})
+	handshakes.leave(entry)
 	if err != nil {
 		return nil, err
 	}
@@ -62,8 +62,9 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 		return &UnauthenticatedError{Reason: errReader}
 	}
 
+	// Only schedulers offer a proof, since only they are reached through tunnels.
 	c.asksForProof = !access.AdmitsAll()
-	c.serverProof.offers = c.asksForProof && c.readers.admits // only schedulers are reached through tunnels
+	c.serverProof.offers = c.asksForProof && c.readers.admits
 
 	var challenge []byte
 	if anonymous || !access.Authenticated(c.nc) {
@@ -75,13 +76,18 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 	}
 
 	c.readers.readOnly = anonymous || c.readers.peerAsks
-
-	switch {
-	case c.readers.readOnly && !c.readers.admits:
+	if c.readers.readOnly && !c.readers.admits {
 		return &UnauthenticatedError{Reason: errReader}
-	case challenge == nil && !c.readers.readOnly && (!c.serverProof.offers || !c.serverProof.peerAsks):
-		return nil
-	case challenge == nil: // no token is required, but a read-only token is verified, and a client may ask for proof
+	}
+
+	if challenge == nil {
+		// The peer needs no token to be admitted. It is challenged anyway if it announced the
+		// read-only token, or if it wants this server to prove the token in return.
+		wantsServerProof := c.serverProof.offers && c.serverProof.peerAsks
+		if !c.readers.readOnly && !wantsServerProof {
+			return nil
+		}
+
 		challenge = access.Challenge()
 		if err := c.SendValue(map[string]any{challengeField: challenge}); err != nil {
 			return err
@@ -97,7 +103,6 @@ func (c *Conn) awaitProof(access *security.Access, challenge []byte) error {
 	if err != nil {
 		return &UnauthenticatedError{Reason: err}
 	}
-
 	defer c.reader.release()
 
 	proof, isProof := parseProof(b)
@@ -120,12 +125,15 @@ func (c *Conn) awaitProof(access *security.Access, challenge []byte) error {
 		err = &UnauthenticatedError{Reason: err}
 	}
 
-	return errors.Join(err, c.SendValue(map[string]any{verdictField: verdict, macField: confirmation}))
+	sendErr := c.SendValue(map[string]any{verdictField: verdict, macField: confirmation})
+	return errors.Join(err, sendErr)
 }
 
 // checkProof verifies a proof of the token or the read-only token, and returns the
 // server's own proof. Older releases prove a read-only token without announcing it.
-func (c *Conn) checkProof(access *security.Access, challenge []byte, proof security.Proof) (confirmation []byte, err error) {
+func (c *Conn) checkProof(
+	access *security.Access, challenge []byte, proof security.Proof,
+) (confirmation []byte, err error) {
 	if !c.readers.readOnly {
 		if err = access.CheckProof(challenge, proof); err == nil {
 			return access.Confirm(challenge, proof), nil
@@ -136,13 +144,13 @@ func (c *Conn) checkProof(access *security.Access, challenge []byte, proof secur
 	if access, err = access.ForReaders(); err != nil {
 		return nil, err
 	}
-
 	if challenge, err = security.BindChallenge(c.nc, challenge); err != nil {
 		return nil, err
 	}
 	if err = access.CheckProof(challenge, proof); err != nil {
 		return nil, err
 	}
+
 	if !c.readers.admits {
 		return nil, errReader
 	}
@@ -166,7 +174,9 @@ func (c *Conn) ReadOnly() bool { return c.readers.readOnly }
 // might not restrict the connection, since the token's holder relies on changing nothing.
 func (c *Conn) proveReadOnly(access *security.Access) error {
 	if !c.readers.peerAdmits {
-		return &security.ReadOnlyError{Operation: "connecting to a worker, a nanny, a Dask scheduler or a scheduler of an older release"}
+		return &security.ReadOnlyError{
+			Operation: "connecting to a worker, a nanny, a Dask scheduler or a scheduler of an older release",
+		}
 	}
 
 	challenge := c.challenge
@@ -183,13 +193,16 @@ func (c *Conn) proveReadOnly(access *security.Access) error {
 	}
 
 	confirmed, err := c.prove(access, challenge)
-	if err == nil && !confirmed {
-		err = &security.TokenError{
+	if err != nil {
+		return err
+	}
+	if !confirmed {
+		return &security.TokenError{
 			Server:  c.nc.RemoteAddr().String(),
 			Problem: "the server did not prove that it knows the token",
 		}
 	}
-	return err
+	return nil
 }
 
 // Message fields used for token authentication between a server and a gdask peer.
@@ -253,8 +266,9 @@ func (c *Conn) authenticate(access *security.Access, mayBeWorker bool) (err erro
 	}
 
 	err = access.CheckServer(c.nc)
-	if other, ok := errors.AsType[*security.OtherUserError](err); ok && mayBeWorker && c.serverProof.asks &&
-		other.UID == peeruid.Unknown {
+	other, ok := errors.AsType[*security.OtherUserError](err)
+	unidentified := ok && other.UID == peeruid.Unknown
+	if unidentified && mayBeWorker && c.serverProof.asks {
 		if _, proven := provenServers.Load(address); !proven {
 			return nil
 		}
@@ -268,8 +282,8 @@ func (c *Conn) readChallenge() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-
 	defer c.reader.release()
+
 	challenge, _, _ := msgp.ReadBytesBytes(fieldOf(b, challengeField), nil) // prove rejects an invalid one
 	return challenge, nil
 }
@@ -288,6 +302,7 @@ func (c *Conn) prove(access *security.Access, challenge []byte) (confirmed bool,
 	if err != nil {
 		return false, err
 	}
+
 	if err := c.SendValue(map[string]any{randomField: proof.Random, macField: proof.MAC}); err != nil {
 		return false, err
 	}
@@ -296,7 +311,6 @@ func (c *Conn) prove(access *security.Access, challenge []byte) (confirmed bool,
 	if err != nil {
 		return false, err
 	}
-
 	defer c.reader.release()
 
 	verdict, _, err := msgp.ReadStringBytes(fieldOf(b, verdictField))
@@ -316,10 +330,11 @@ func parseProof(b []byte) (p security.Proof, ok bool) {
 	if msgp.NextType(b) != msgp.MapType {
 		return p, false
 	}
-	var err1, err2 error
-	p.Random, _, err1 = msgp.ReadBytesBytes(fieldOf(b, randomField), nil)
-	p.MAC, _, err2 = msgp.ReadBytesBytes(fieldOf(b, macField), nil)
-	return p, err1 == nil && err2 == nil
+
+	var randomErr, macErr error
+	p.Random, _, randomErr = msgp.ReadBytesBytes(fieldOf(b, randomField), nil)
+	p.MAC, _, macErr = msgp.ReadBytesBytes(fieldOf(b, macField), nil)
+	return p, randomErr == nil && macErr == nil
 }
 
 // UnauthenticatedError is returned on the server side when a peer fails to authenticate.
@@ -327,9 +342,9 @@ type UnauthenticatedError struct{ Reason error }
 
 // Error implements error.
 func (e *UnauthenticatedError) Error() string {
-	return fmt.Sprintf("peer is not a local process of the same user, has no cluster certificate, and did not present a valid token: %v",
-		e.Reason) +
-		security.WhyOwnUserIsUnknown()
+	message := fmt.Sprintf("peer is not a local process of the same user, has no cluster certificate, "+
+		"and did not present a valid token: %v", e.Reason)
+	return message + security.WhyOwnUserIsUnknown()
 }
 
 // Unwrap returns e.Reason.
@@ -373,7 +388,8 @@ func (c *Conn) refuseRequest(b []byte) error {
 	// Dask's nanny does not display errors from this call, but it does display the error
 	// of the worker that it starts next.
 	if m.Op() == "register_nanny" {
-		return errors.Join(refused, c.SendValue(map[string]any{"status": "OK", "nanny-plugins": map[string]any{}}))
+		err = c.SendValue(map[string]any{"status": "OK", "nanny-plugins": map[string]any{}})
+		return errors.Join(refused, err)
 	}
 
 	switch m.(type) {
@@ -397,6 +413,7 @@ func (c *Conn) WaitForRequest(receive func() (Incoming, error)) (Incoming, error
 	if c.connections == nil {
 		return receive()
 	}
+
 	c.waiting.Store(c.connections.idle.enter(c.nc))
 	defer c.endWaiting()
 	return receive()
@@ -413,8 +430,8 @@ func (c *Conn) requestBegins() {
 }
 
 func (c *Conn) endWaiting() {
-	if place := c.waiting.Swap(nil); place != nil {
-		c.connections.idle.leave(place)
+	if entry := c.waiting.Swap(nil); entry != nil {
+		c.connections.idle.leave(entry)
 	}
 }
 

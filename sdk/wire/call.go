@@ -13,10 +13,12 @@ import (
 
 // RemoteError is a request failure reported by the peer.
 type RemoteError struct {
-	Op, Address              string
-	ExceptionText, Traceback string
-	Exception                Opaque
-	KnownErrors              []byte // see package knownerrors
+	Op            string
+	Address       string
+	ExceptionText string
+	Traceback     string
+	Exception     Opaque
+	KnownErrors   []byte // see package knownerrors
 }
 
 // Error implements error.
@@ -59,11 +61,11 @@ func (c *Conn) Answer(v any) (tooLarge bool, err error) {
 }
 
 func call(c *Conn, address string, req Msg, into Body) error {
-	got, err := callRaw(c, address, req)
+	response, err := callRaw(c, address, req)
 	if err != nil || into == nil {
 		return err
 	}
-	if err := DecodeBody(got, into); err != nil {
+	if err := DecodeBody(response, into); err != nil {
 		return fmt.Errorf("wire: response to %q from %s: %w", req.Op(), address, err)
 	}
 	return nil
@@ -87,16 +89,16 @@ func DecodeBody(o Opaque, into Body) error {
 }
 
 // assign copies a reply that was passed by reference.
-func assign(into Body, got any) error {
-	dst, src := reflect.ValueOf(into), reflect.ValueOf(got)
+func assign(into Body, response any) error {
+	dst, src := reflect.ValueOf(into), reflect.ValueOf(response)
 	if dst.Type() == src.Type() {
 		dst.Elem().Set(src.Elem())
 		return nil
 	}
 
-	body, ok := got.(Body)
+	body, ok := response.(Body)
 	if !ok {
-		return fmt.Errorf("wire: got %T, expected %T", got, into)
+		return fmt.Errorf("wire: got %T, expected %T", response, into)
 	}
 
 	o, err := BodyOpaque(body)
@@ -134,7 +136,6 @@ func callRaw(c *Conn, address string, req Msg) (Opaque, error) {
 	if err != nil {
 		return Opaque{}, fmt.Errorf("wire: response to %q from %s: %w", req.Op(), address, err)
 	}
-
 	defer c.reader.release()
 
 	if isFailure(b) {

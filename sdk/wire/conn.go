@@ -98,7 +98,8 @@ func NewConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 // newConn implements NewConn. For mayBeWorker, see [Conn.authenticate].
 func newConn(ctx context.Context, nc net.Conn, s Settings, mayBeWorker bool) (*Conn, error) {
 	if v, ok := nc.(ValueConn); ok {
-		if s.Access.ReadOnly() { // there is no handshake that could restrict the connection
+		// There is no handshake that could restrict the connection to reading.
+		if s.Access.ReadOnly() {
 			return nil, errors.Join(&security.ReadOnlyError{Operation: "an in-process connection"}, nc.Close())
 		}
 		return &Conn{nc: nc, values: v, peer: Peer{GDask: protocolVersion}}, nil
@@ -121,7 +122,8 @@ func newConn(ctx context.Context, nc net.Conn, s Settings, mayBeWorker bool) (*C
 		return nil, err
 	}
 
-	if c.peer.GDask > 0 { // even releases that cannot read notes forward values unchanged
+	// Even releases that cannot read notes forward values unchanged.
+	if c.peer.GDask > 0 {
 		c.ReadNotes()
 	}
 
@@ -271,14 +273,15 @@ func (o *opaqueReply) MarshalMsg(b []byte) ([]byte, error) { return o.o.MarshalM
 func (c *Conn) finish(b []byte, err error) error {
 	defer c.writer.reset()
 
-	if err == nil {
-		err = c.writer.check(b)
-	}
-
 	if err != nil {
 		return err
 	}
-	if c.broken != nil { // the peer would mistake this message for the rest of the partial one
+	if err := c.writer.check(b); err != nil {
+		return err
+	}
+
+	// After a partial write, the peer would mistake this message for the rest of that one.
+	if c.broken != nil {
 		return c.broken
 	}
 

@@ -25,7 +25,9 @@ func NewConnections(handshakes, idle int) *Connections {
 // compete for the same file descriptors.
 var connectionsOfProcess = sync.OnceValue(func() *Connections {
 	files := maxOpenFiles()
-	return NewConnections(min(max(files/8, 16), 1024), min(max(files/4, 32), 8192))
+	handshakes := min(max(files/8, 16), 1024)
+	idle := min(max(files/4, 32), 8192)
+	return NewConnections(handshakes, idle)
 })
 
 // waitingConns is a bounded queue of connections that are waiting for their peers.
@@ -42,8 +44,8 @@ func (w *waitingConns) enter(c net.Conn) *list.Element {
 	defer w.mu.Unlock()
 
 	if w.queue.Len() >= w.limit {
-		first, _ := w.queue.Remove(w.queue.Front()).(net.Conn)
-		_ = first.SetReadDeadline(past) // may already be closed
+		oldest, _ := w.queue.Remove(w.queue.Front()).(net.Conn)
+		_ = oldest.SetReadDeadline(past) // may already be closed
 	}
 	return w.queue.PushBack(c)
 }

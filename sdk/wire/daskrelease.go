@@ -20,15 +20,16 @@ type DaskReleaseError struct {
 
 // Error returns a message with both versions and upgrade instructions.
 func (e *DaskReleaseError) Error() string {
-	return fmt.Sprintf("this %s has distributed %s, but this gdask cluster requires %s or newer; upgrade it, for example with "+
-		"`pip install --upgrade dask distributed`", e.Who, e.Release, OldestDask)
+	return fmt.Sprintf("this %s has distributed %s, but this gdask cluster requires %s or newer; "+
+		"upgrade it, for example with `pip install --upgrade dask distributed`", e.Who, e.Release, OldestDask)
 }
 
 // CheckDaskRelease returns a *DaskReleaseError if the given release of distributed is too
 // old. Empty and non-numeric releases are accepted.
 func CheckDaskRelease(who, release string) error {
-	if numbers := releaseNumbers(release); len(numbers) > 0 && slices.Compare(numbers, releaseNumbers(OldestDask)) < 0 {
-		return &DaskReleaseError{who, release}
+	numbers := releaseNumbers(release)
+	if len(numbers) > 0 && slices.Compare(numbers, releaseNumbers(OldestDask)) < 0 {
+		return &DaskReleaseError{Who: who, Release: release}
 	}
 	return nil
 }

@@ -95,8 +95,8 @@ func (d *decoder) attachFrames(o *Opaque) (bool, error) {
 		if isFramed(group) && group[1] != nil { // a nil frame means that its file was lost
 			return true, d.attachFramed(o, group)
 		}
-		o.Frames = append(make([][]byte, 0, len(group)), group...)
 
+		o.Frames = append(make([][]byte, 0, len(group)), group...)
 		if mark == serializedFirst {
 			o.Raw = placeholders[:len(serializedFirst):len(serializedFirst)]
 		} else {
@@ -109,19 +109,20 @@ func (d *decoder) attachFrames(o *Opaque) (bool, error) {
 		return false, nil
 	}
 
-	var mine [][]byte
+	// The placeholders are nested in the value. Collect their frames, and renumber them from 0.
+	var frames [][]byte
 	raw, _, err := rebase(make([]byte, 0, len(o.Raw)), o.Raw, func(i int) (int, error) {
 		group, err := d.framesOfPlaceholder(i)
-		at := len(mine)
-		mine = append(mine, group...)
-		return at, err
+		index := len(frames)
+		frames = append(frames, group...)
+		return index, err
 	}, 0)
-	if err != nil || len(mine) == 0 {
+	if err != nil || len(frames) == 0 {
 		return false, err
 	}
 
 	o.Raw = raw
-	o.Frames = mine
+	o.Frames = frames
 	return true, nil
 }
 
@@ -154,14 +155,19 @@ var placeholders = []byte(serializedFirst + pickledFirst)
 
 // onlyPlaceholder reports whether b is a single placeholder, which is the common case.
 func onlyPlaceholder(b []byte) (i int, mark string, ok bool) {
-	const s, p = len(serializedFirst) - 1, len(pickledFirst) - 1
+	// The lengths exclude the last byte, which is the frame index.
+	const (
+		serializedLen = len(serializedFirst) - 1
+		pickledLen    = len(pickledFirst) - 1
+	)
+
 	switch {
-	case len(b) > s && string(b[:s]) == serializedFirst[:s]:
+	case len(b) > serializedLen && string(b[:serializedLen]) == serializedFirst[:serializedLen]:
 		mark = serializedFirst
-		b = b[s:]
-	case len(b) > p && string(b[:p]) == pickledFirst[:p]:
+		b = b[serializedLen:]
+	case len(b) > pickledLen && string(b[:pickledLen]) == pickledFirst[:pickledLen]:
 		mark = pickledFirst
-		b = b[p:]
+		b = b[pickledLen:]
 	default:
 		return 0, "", false
 	}

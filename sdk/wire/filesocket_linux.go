@@ -72,9 +72,12 @@ func (s *fileSocket) Read(b []byte) (int, error) {
 		n, controlBytes, flags, _, err = s.socket.ReadMsgUnix(b, s.control)
 	}
 
-	messagesWritten.Load()
-	if controlBytes > 0 || flags&unix.MSG_CTRUNC != 0 {
-		err = errors.Join(err, s.keep(s.control[:controlBytes], flags&unix.MSG_CTRUNC != 0))
+	messagesWritten.Load() // for the race detector
+
+	truncated := flags&unix.MSG_CTRUNC != 0
+	if controlBytes > 0 || truncated {
+		keepErr := s.keep(s.control[:controlBytes], truncated)
+		err = errors.Join(err, keepErr)
 	}
 
 	if errors.Is(err, io.EOF) {
@@ -133,7 +136,8 @@ func (s *fileSocket) take(n int) ([]int, error) {
 		return nil, s.failed
 	}
 
-	if lost := slices.Index(s.received[:min(n, len(s.received))], lostFile); lost >= 0 {
+	waiting := s.received[:min(n, len(s.received))]
+	if lost := slices.Index(waiting, lostFile); lost >= 0 {
 		closeFiles(s.received[:lost])
 		s.received = append(s.received[:0], s.received[lost+1:]...)
 		return nil, ErrFilesLost

@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,15 +69,18 @@ func (c *Conn) establish(ctx context.Context, timeout time.Duration, exchange fu
 	err := exchange(ctx)
 	c.reader.limits = limits
 
+	interrupted := !stop()
 	switch {
-	case !stop() && err != nil:
+	case interrupted && err != nil:
 		err = fmt.Errorf("%w (%w)", context.Cause(ctx), err)
 	case err == nil:
 		err = c.nc.SetDeadline(time.Time{})
 	}
 
 	if err != nil {
-		return errors.Join(&HandshakeError{c.nc.RemoteAddr().String(), err}, ignoreClosed(c.Close()))
+		handshakeErr := &HandshakeError{Peer: c.nc.RemoteAddr().String(), Err: err}
+		closeErr := ignoreClosed(c.Close())
+		return errors.Join(handshakeErr, closeErr)
 	}
 
 	return nil
@@ -104,17 +106,19 @@ var past = time.Unix(1, 0)
 // IsFinal reports whether an error from a transport or NewConn is permanent, so that
 // retrying is pointless.
 func IsFinal(err error) bool {
-	var fatal *comm.FatalError
-	var token *security.TokenError
-	var user *security.OtherUserError
-	var readOnly *security.ReadOnlyError
-	var version *VersionError
-
+	// An address error with a cause, such as an unresponsive plugin, may be temporary.
 	var address *comm.AddressError
-	if errors.As(err, &address) && address.Err == nil { // a cause, such as an unresponsive plugin, may be temporary
+	if errors.As(err, &address) && address.Err == nil {
 		return true
 	}
 
+	var (
+		fatal    *comm.FatalError
+		token    *security.TokenError
+		user     *security.OtherUserError
+		readOnly *security.ReadOnlyError
+		version  *VersionError
+	)
 	return errors.As(err, &fatal) || errors.As(err, &token) || errors.As(err, &user) || errors.As(err, &readOnly) ||
 		errors.As(err, &version)
 }
@@ -125,19 +129,21 @@ func (c *Conn) exchangeHandshakes(challenge []byte) error {
 	// Both sides send first, so on an unbuffered transport each must read while it writes.
 	written := make(chan error, 1)
 	go func() { written <- c.writeHandshake(challenge) }()
-	readError := c.readHandshake()
-	if readError != nil {
-		_ = c.nc.SetDeadline(past) // interrupt the write
-	}
 
-	writeError := <-written
-	return cmp.Or(readError, writeError)
+	if err := c.readHandshake(); err != nil {
+		_ = c.nc.SetDeadline(past) // interrupt the write
+		<-written
+		return err
+	}
+	return <-written
 }
 
 // writeHandshake sends this side's handshake.
 func (c *Conn) writeHandshake(challenge []byte) error {
 	w := newFrameWriter()
-	w.end(c.appendHandshake(w.begin(), challenge))
+	b := c.appendHandshake(w.begin(), challenge)
+	w.end(b)
+
 	_, err := c.nc.Write(w.out)
 	return err
 }
@@ -148,50 +154,53 @@ func (c *Conn) readHandshake() error {
 	if err != nil {
 		return err
 	}
-
 	defer c.reader.release()
 
-	if c.peer, err = parseHandshake(b); err == nil {
-		c.peer.SharesMemory = c.files != nil && fieldOf(b, sharesMemoryField) != nil
-		if c.peer.SharesMemory {
-			c.ShareMemory()
-		}
-
-		c.writer.peer = readerFor(&c.peer, b)
-		c.writer.notes = fieldOf(b, notesField) != nil
-		c.runtimeUpdates = fieldOf(b, runtimeUpdatesField) != nil
-		c.readers.peerAsks = fieldOf(b, readOnlyField) != nil
-		c.readers.peerAdmits = fieldOf(b, admitsReadersField) != nil
-		c.serverProof.peerAsks = fieldOf(b, wantsProofField) != nil
-		c.serverProof.peerOffers = fieldOf(b, offersProofField) != nil
-
-		// A server only sends a challenge if it cannot otherwise authenticate this side.
-		c.challenge, _, _ = msgp.ReadBytesBytes(fieldOf(b, challengeField), nil)
+	c.peer, err = parseHandshake(b)
+	if err != nil {
+		return err
 	}
 
-	return err
+	c.peer.SharesMemory = c.files != nil && fieldOf(b, sharesMemoryField) != nil
+	if c.peer.SharesMemory {
+		c.ShareMemory()
+	}
+
+	c.writer.peer = readerFor(&c.peer, b)
+	c.writer.notes = fieldOf(b, notesField) != nil
+	c.runtimeUpdates = fieldOf(b, runtimeUpdatesField) != nil
+	c.readers.peerAsks = fieldOf(b, readOnlyField) != nil
+	c.readers.peerAdmits = fieldOf(b, admitsReadersField) != nil
+	c.serverProof.peerAsks = fieldOf(b, wantsProofField) != nil
+	c.serverProof.peerOffers = fieldOf(b, offersProofField) != nil
+
+	// A server only sends a challenge if it cannot otherwise authenticate this side.
+	c.challenge, _, _ = msgp.ReadBytesBytes(fieldOf(b, challengeField), nil)
+	return nil
 }
 
 // appendHandshake appends this side's handshake. It offers no compression, and includes a
 // Python version because Python peers require one.
 func (c *Conn) appendHandshake(b, challenge []byte) []byte {
-	fields := uint32(8)
 	flags := [...]struct {
 		field string
 		set   bool
 	}{
 		{runtimeUpdatesField, !c.refusesRuntimeUpdates},
-		{sharesMemoryField, c.files != nil && canReceiveFiles()}, {asksForProofField, c.asksForProof},
-		{readOnlyField, c.readers.readOnly}, {admitsReadersField, c.readers.admits},
-		{wantsProofField, c.serverProof.asks}, {offersProofField, c.serverProof.offers},
+		{sharesMemoryField, c.files != nil && canReceiveFiles()},
+		{asksForProofField, c.asksForProof},
+		{readOnlyField, c.readers.readOnly},
+		{admitsReadersField, c.readers.admits},
+		{wantsProofField, c.serverProof.asks},
+		{offersProofField, c.serverProof.offers},
 	}
 
+	fields := uint32(8) // those that are always sent
 	for _, f := range flags {
 		if f.set {
 			fields++
 		}
 	}
-
 	if challenge != nil {
 		fields++
 	}
@@ -228,19 +237,20 @@ type VersionError struct {
 
 // Error implements error.
 func (e *VersionError) Error() string {
-	which := "upgrade the peer"
+	advice := "upgrade the peer"
 	if e.TheirOldest > e.Ours {
-		which = "upgrade this program"
+		advice = "upgrade this program"
 	}
-	return fmt.Sprintf("wire: incompatible gdask protocol versions: the peer supports %d to %d, this program supports %d to %d; %s",
-		e.TheirOldest, e.Theirs, e.OurOldest, e.Ours, which)
+	return fmt.Sprintf("wire: incompatible gdask protocol versions: "+
+		"the peer supports %d to %d, this program supports %d to %d; %s",
+		e.TheirOldest, e.Theirs, e.OurOldest, e.Ours, advice)
 }
 
 // negotiateVersion returns the older of two protocol versions, or a *VersionError if the
 // newer side no longer supports it.
 func negotiateVersion(theirs, theirOldest, ours, ourOldest int) (int, error) {
 	if theirs < ourOldest || theirOldest > ours {
-		return 0, &VersionError{theirs, theirOldest, ours, ourOldest}
+		return 0, &VersionError{Theirs: theirs, TheirOldest: theirOldest, Ours: ours, OurOldest: ourOldest}
 	}
 	return min(theirs, ours), nil
 }
@@ -254,7 +264,7 @@ func parseHandshake(b []byte) (Peer, error) {
 		return Peer{}, fmt.Errorf("wire: handshake: %w", err)
 	}
 
-	num := func(name string) int {
+	intField := func(name string) int {
 		v := fieldOf(b, name)
 		if v == nil {
 			return 0
@@ -267,12 +277,13 @@ func parseHandshake(b []byte) (Peer, error) {
 		return int(f)
 	}
 
-	p := Peer{GDask: num("gdask"), SendsTasks: fieldOf(b, sendsTasksField) != nil}
+	p := Peer{GDask: intField("gdask"), SendsTasks: fieldOf(b, sendsTasksField) != nil}
 	if p.GDask == 0 {
 		return p, nil
 	}
 
+	theirOldest := max(intField("gdask-oldest"), 1)
 	var err error
-	p.GDask, err = negotiateVersion(p.GDask, max(num("gdask-oldest"), 1), protocolVersion, oldestVersion)
+	p.GDask, err = negotiateVersion(p.GDask, theirOldest, protocolVersion, oldestVersion)
 	return p, err
 }

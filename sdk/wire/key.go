@@ -21,14 +21,14 @@ const maxKeyDepth = 32
 
 // StrKey returns the key for a Python str, the most common form.
 func StrKey(s string) Key {
-	var space [96]byte // stack buffer, so the key is the only allocation
-	return Key(msgp.AppendString(space[:0], s))
+	var buf [96]byte // stack buffer, so the key is the only allocation
+	return Key(msgp.AppendString(buf[:0], s))
 }
 
 // StrKeyBytes is like StrKey but takes a byte slice.
 func StrKeyBytes(s []byte) Key {
-	var space [96]byte
-	return Key(msgp.AppendStringFromBytes(space[:0], s))
+	var buf [96]byte
+	return Key(msgp.AppendStringFromBytes(buf[:0], s))
 }
 
 // BytesKey returns the key for a Python bytes object.
@@ -207,19 +207,17 @@ func (k Key) print(b *strings.Builder, raw []byte) ([]byte, error) {
 
 func (k Key) printTuple(b *strings.Builder, raw []byte) ([]byte, error) {
 	n, rest, err := msgp.ReadArrayHeaderBytes(raw)
-	b.WriteByte('(')
 
+	b.WriteByte('(')
 	for i := uint32(0); i < n && err == nil; i++ {
 		if i > 0 {
 			b.WriteString(", ")
 		}
 		rest, err = k.print(b, rest)
 	}
-
 	if n == 1 {
 		b.WriteByte(',')
 	}
-
 	b.WriteByte(')')
 	return rest, err
 }
@@ -227,7 +225,10 @@ func (k Key) printTuple(b *strings.Builder, raw []byte) ([]byte, error) {
 // pythonQuote quotes s for display, approximating Python's repr.
 func pythonQuote(s string) string {
 	q := strconv.Quote(s)
-	return "'" + strings.ReplaceAll(strings.ReplaceAll(q[1:len(q)-1], `\"`, `"`), "'", `\'`) + "'"
+	q = q[1 : len(q)-1]
+	q = strings.ReplaceAll(q, `\"`, `"`)
+	q = strings.ReplaceAll(q, "'", `\'`)
+	return "'" + q + "'"
 }
 
 func pythonFloat(f float64) string {

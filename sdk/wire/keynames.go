@@ -12,7 +12,8 @@ import (
 // for a tuple key but not for a str key.
 func (k Key) Group() string {
 	s := k.firstText()
-	if len(k) > 0 && (k[0]&0xf0 == 0x90 || k[0] == 0xdc) && s != "" {
+	isTuple := len(k) > 0 && (k[0]&0xf0 == 0x90 || k[0] == 0xdc)
+	if isTuple && s != "" {
 		return s
 	}
 	return PrefixOfGroup(s)
@@ -35,14 +36,16 @@ func PrefixOfGroup(s string) string {
 		return "Other"
 	}
 
+	// A name that does not start with a letter may be a printed tuple, such as "('x', 1)".
 	if c := s[0]; c < 0x80 && !isAlpha(c) && c != '<' {
-		r := s[:end]
-		if i := strings.IndexByte(r, ','); i >= 0 {
-			r = r[:i]
+		name := s[:end]
+		if i := strings.IndexByte(name, ','); i >= 0 {
+			name = name[:i]
 		}
-		return cmp.Or(strings.Trim(r, "_'()\""), "Other")
+		return cmp.Or(strings.Trim(name, "_'()\""), "Other")
 	}
 
+	// Extend the prefix word by word, up to the first word that looks like a token.
 	for end < len(s) {
 		next := strings.IndexByte(s[end+1:], '-')
 		if next < 0 {
@@ -51,7 +54,7 @@ func PrefixOfGroup(s string) string {
 			next += end + 1
 		}
 
-		if w := s[end+1 : next]; !allAlpha(w) || (len(w) == 8 && allHex(w)) {
+		if word := s[end+1 : next]; !allAlpha(word) || (len(word) == 8 && allHex(word)) {
 			break
 		}
 		end = next
@@ -60,19 +63,19 @@ func PrefixOfGroup(s string) string {
 	return finishName(s[:end])
 }
 
-func finishName(r string) string {
-	if len(r) == 32 && allHex(r) {
+func finishName(name string) string {
+	if len(name) == 32 && allHex(name) {
 		return "data"
 	}
 
-	if r[0] == '<' {
-		r = strings.Trim(r, "<>")
-		if i := strings.IndexByte(r, ' '); i >= 0 {
-			r = r[:i]
+	if name[0] == '<' {
+		name = strings.Trim(name, "<>")
+		if i := strings.IndexByte(name, ' '); i >= 0 {
+			name = name[:i]
 		}
-		r = r[strings.LastIndexByte(r, '.')+1:]
+		name = name[strings.LastIndexByte(name, '.')+1:]
 	}
-	return cmp.Or(r, "Other")
+	return cmp.Or(name, "Other")
 }
 
 func isAlpha(c byte) bool { return c|0x20 >= 'a' && c|0x20 <= 'z' }

@@ -76,11 +76,13 @@ func (w *frameWriter) addValue(o *Opaque) {
 	if n >= minFramed || (w.small > maxSmall && n >= minSmallFramed) {
 		o.base = -(1 + len(w.frames))
 		w.framed = true
-		w.frames = append(append(w.frames, msgp.AppendInt([]byte(framedHeader), 1+len(o.Frames)), o.Raw), o.Frames...)
+		header := msgp.AppendInt([]byte(framedHeader), 1+len(o.Frames))
+		w.frames = append(w.frames, header, o.Raw)
+		w.frames = append(w.frames, o.Frames...)
 		return
 	}
-	w.small += n
 
+	w.small += n
 	if len(o.Frames) > 0 {
 		o.base = 1 + len(w.frames)
 		w.frames = append(w.frames, o.Frames...)
@@ -89,7 +91,11 @@ func (w *frameWriter) addValue(o *Opaque) {
 
 // addWhole is like addValue for a value that makes up a whole message, which stays in frame 0.
 func (w *frameWriter) addWhole(o *Opaque) {
-	if w.makeReadable(o) && len(o.Frames) > 0 {
+	if !w.makeReadable(o) {
+		return
+	}
+
+	if len(o.Frames) > 0 {
 		o.base = 1 + len(w.frames)
 		w.frames = append(w.frames, o.Frames...)
 	}
@@ -98,7 +104,8 @@ func (w *frameWriter) addWhole(o *Opaque) {
 // makeReadable converts the parts of o that the peer cannot read. It returns false if the
 // result would be too large.
 func (w *frameWriter) makeReadable(o *Opaque) bool {
-	if o.base != 0 { // avoid a write: small values may be shared by messages to several peers
+	// Write only if necessary, since messages to several peers may share a small value.
+	if o.base != 0 {
 		o.base = 0
 	}
 
@@ -147,6 +154,7 @@ func (d *decoder) attachFramed(o *Opaque, group [][]byte) error {
 
 	o.Raw = group[1]
 	o.Frames = nil
+
 	inner := decoder{frames: group[2:], inFrame: true, mayHavePlaceholders: len(group) > 2 || hasPlaceholder(o.Raw)}
 	inner.detach(o)
 	return inner.err
@@ -187,7 +195,10 @@ func frameKind(group [][]byte) string {
 // isPlainFor reports whether a frame of the given kind must be converted to msgpack for
 // the peer.
 func isPlainFor(kind string, peer reader) bool {
-	return (peer != readsAll && (kind == "string" || kind == "msgpack")) || (kind != "" && peer == readsMsgpack)
+	if kind == "string" || kind == "msgpack" {
+		return peer != readsAll
+	}
+	return kind != "" && peer == readsMsgpack
 }
 
 // Plain returns the value with string and msgpack frames inlined as plain msgpack, which
@@ -256,6 +267,7 @@ func (p *plainWriter) value(b []byte, frames [][]byte, depth int) (rest []byte, 
 		}
 	}
 
+	// A placeholder is a map with one entry, from a marker to a frame index.
 	if items == 2 && size == 1 && msgp.NextType(b[1:]) == msgp.StrType {
 		if mark, after, err := msgp.ReadStringZC(b[1:]); err == nil && isMark(mark) {
 			if i, rest, err := msgp.ReadIntBytes(after); err == nil {
@@ -313,14 +325,14 @@ func (p *plainWriter) placeholder(mark []byte, i int, frames [][]byte, depth int
 // appendNumbers appends the raw memory of a numeric slice as a msgpack array. kind is the
 // slice's Go type.
 func appendNumbers(b []byte, kind string, data []byte) ([]byte, error) {
-	size, number := numberOf(kind)
+	size, appendFirst := numberOf(kind)
 	if size == 0 || len(data)%size != 0 {
 		return b, fmt.Errorf("wire: %d bytes are not a valid %s", len(data), kind)
 	}
 
 	b = msgp.AppendArrayHeader(b, uint32(len(data)/size))
 	for ; len(data) > 0; data = data[size:] {
-		b = number(b, data)
+		b = appendFirst(b, data)
 	}
 	return b, nil
 }
@@ -390,28 +402,33 @@ func (w *frameWriter) check(b []byte) error {
 		return w.err
 	}
 
-	first := int64(len(b) - w.headBytes())
+	headerBytes := int64(len(b) - w.headBytes())
 	for _, p := range w.large {
-		first += int64(len(p))
+		headerBytes += int64(len(p))
 	}
 
-	if first > w.limits.MaxHeaderBytes {
-		return &TooLargeError{What: "a message", Size: first, Limit: w.limits.MaxHeaderBytes, Old: w.peer != readsAll}
+	if headerBytes > w.limits.MaxHeaderBytes {
+		return &TooLargeError{
+			What:  "a message",
+			Size:  headerBytes,
+			Limit: w.limits.MaxHeaderBytes,
+			Old:   w.peer != readsAll,
+		}
 	}
 	if n := 1 + len(w.frames); n > w.limits.MaxFrames {
 		return &TooLargeError{What: whatFrames, Size: int64(n), Limit: int64(w.limits.MaxFrames)}
 	}
 
-	sum := first
+	totalBytes := headerBytes
 	for _, f := range w.frames {
 		if int64(len(f)) > w.limits.MaxFrameBytes {
 			return &TooLargeError{What: "a value", Size: int64(len(f)), Limit: w.limits.MaxFrameBytes}
 		}
-		sum += int64(len(f))
+		totalBytes += int64(len(f))
 	}
 
-	if sum > w.limits.MaxBytes {
-		return &TooLargeError{What: "a message", Size: sum, Limit: w.limits.MaxBytes}
+	if totalBytes > w.limits.MaxBytes {
+		return &TooLargeError{What: "a message", Size: totalBytes, Limit: w.limits.MaxBytes}
 	}
 
 	return nil

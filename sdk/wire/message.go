@@ -56,13 +56,13 @@ func appendMsg(b []byte, m Msg) ([]byte, error) {
 	}
 
 	b = appendOp(b, m.Op())
-	fields := len(b)
+	fieldsStart := len(b)
 	b, err := m.MarshalMsg(b)
 	if err != nil {
 		return b[:start], fmt.Errorf("wire: encode %q: %w", m.Op(), err)
 	}
 
-	if b, err = spliceOp(b, start, fields); err != nil {
+	if b, err = spliceOp(b, start, fieldsStart); err != nil {
 		return b[:start], fmt.Errorf("wire: encode %q: %w", m.Op(), err)
 	}
 	return b, nil
@@ -81,14 +81,17 @@ func spliceOp(b []byte, start, fields int) ([]byte, error) {
 		return b, err
 	}
 
-	old := len(b) - len(rest) - fields
-	var head [5]byte
-	header := msgp.AppendMapHeader(head[:0], n+1)
-	if grow := len(header) - old; grow > 0 {
-		b = append(b, header[:grow]...)
-		copy(b[fields+old+grow:], b[fields+old:])
-	} else if grow < 0 {
+	oldSize := len(b) - len(rest) - fields
+	var buf [5]byte
+	header := msgp.AppendMapHeader(buf[:0], n+1)
+
+	grow := len(header) - oldSize
+	if grow < 0 {
 		return b, fmt.Errorf("map header of %d entries is not in its shortest form", n)
+	}
+	if grow > 0 {
+		b = append(b, header[:grow]...)
+		copy(b[fields+oldSize+grow:], b[fields+oldSize:])
 	}
 
 	copy(b[start+len(header):], b[start:fields])
@@ -98,8 +101,9 @@ func spliceOp(b []byte, start, fields int) ([]byte, error) {
 
 // head holds the fields common to all requests.
 type head struct {
-	op           []byte
-	reply, close bool
+	op    []byte
+	reply bool
+	close bool
 }
 
 // opOf returns the op of a message in a batch, or nil if it has none.
@@ -117,6 +121,7 @@ func readHead(b []byte) (head, error) {
 	n, rest, err := msgp.ReadMapHeaderBytes(b)
 	for i := uint32(0); i < n && err == nil; i++ {
 		if msgp.NextType(rest) != msgp.StrType {
+			// Skip the key and its value.
 			if rest, err = skip(rest); err == nil {
 				rest, err = skip(rest)
 			}
@@ -140,12 +145,12 @@ func (h *head) field(k, v []byte) ([]byte, error) {
 		h.op = op
 		return rest, err
 	case string(k) == "reply" && msgp.NextType(v) == msgp.BoolType:
-		f, rest, err := msgp.ReadBoolBytes(v)
-		h.reply = f
+		flag, rest, err := msgp.ReadBoolBytes(v)
+		h.reply = flag
 		return rest, err
 	case string(k) == "close" && msgp.NextType(v) == msgp.BoolType:
-		f, rest, err := msgp.ReadBoolBytes(v)
-		h.close = f
+		flag, rest, err := msgp.ReadBoolBytes(v)
+		h.close = flag
 		return rest, err
 	default:
 		return skip(v)
@@ -171,7 +176,9 @@ func (d *decoder) decodeMsg(b, op []byte) (Msg, []byte, error) {
 // value may be an [Opaque] with frames.
 func NewRequest(op string, fields ...any) (*UnknownMsg, error) {
 	m := &UnknownMsg{Name: op}
-	b := appendOp(msgp.AppendMapHeader(nil, uint32(1+len(fields)/2)), op)
+	b := msgp.AppendMapHeader(nil, uint32(1+len(fields)/2))
+	b = appendOp(b, op)
+
 	for pair := range slices.Chunk(fields, 2) {
 		name, ok := pair[0].(string)
 		if !ok || len(pair) < 2 {
@@ -182,8 +189,9 @@ func NewRequest(op string, fields ...any) (*UnknownMsg, error) {
 			m.Map.Frames = o.Frames
 		}
 
+		b = msgp.AppendString(b, name)
 		var err error
-		if b, err = AppendValue(msgp.AppendString(b, name), pair[1]); err != nil {
+		if b, err = AppendValue(b, pair[1]); err != nil {
 			return nil, fmt.Errorf("wire: field %s of %s: %w", name, op, err)
 		}
 	}

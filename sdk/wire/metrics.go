@@ -20,15 +20,19 @@ func (z Metrics) MarshalMsg(b []byte) ([]byte, error) {
 	b = msgp.AppendFloat64(msgp.AppendString(b, "cpu"), z.CPU)
 	b = msgp.AppendInt64(msgp.AppendString(b, "memory"), z.Memory)
 	b = msgp.AppendInt64(msgp.AppendString(b, "managed_bytes"), z.Managed)
+
 	b = msgp.AppendMapHeader(msgp.AppendString(b, "spilled_bytes"), 2)
 	b = msgp.AppendInt64(msgp.AppendString(b, "memory"), z.SpilledMem)
 	b = msgp.AppendInt64(msgp.AppendString(b, "disk"), z.SpilledDisk)
+
 	b = z.appendCounts(msgp.AppendString(b, "task_counts"))
 	b = z.Transfer.append(msgp.AppendString(b, "transfer"))
+
 	b = msgp.AppendMapHeader(msgp.AppendString(b, "bandwidth"), 3)
 	b = msgp.AppendFloat64(msgp.AppendString(b, "total"), z.Bandwidth)
 	b = msgp.AppendMapHeader(msgp.AppendString(b, "workers"), 0)
 	b = msgp.AppendMapHeader(msgp.AppendString(b, "types"), 0)
+
 	b = msgp.AppendMapHeader(msgp.AppendString(b, "digests_total_since_heartbeat"), 0)
 	b = msgp.AppendFloat64(msgp.AppendString(b, "event_loop_interval"), z.Tick)
 	b = msgp.AppendInt(msgp.AppendString(b, "num_fds"), z.FDs)
@@ -99,6 +103,7 @@ func (z *Metrics) ExtraText(name string) string {
 	if text, ok := z.Extra[name].(string); ok {
 		return text
 	}
+
 	value, _ := Opaque{Raw: z.Raw}.Field(name)
 	text, _, _ := msgp.ReadStringBytes(value.Raw)
 	return text
@@ -106,8 +111,8 @@ func (z *Metrics) ExtraText(name string) string {
 
 // ownMetrics lists the names of Dask's built-in metrics.
 var ownMetrics = []string{
-	"cpu", "memory", "managed_bytes", "spilled_bytes", "task_counts", "transfer", "bandwidth", "digests_total_since_heartbeat",
-	"event_loop_interval", "num_fds", "time", "host_net_io", "host_disk_io",
+	"cpu", "memory", "managed_bytes", "spilled_bytes", "task_counts", "transfer", "bandwidth",
+	"digests_total_since_heartbeat", "event_loop_interval", "num_fds", "time", "host_net_io", "host_disk_io",
 }
 
 // extra returns the encoded entries of Extra, sorted by name. Values of unsupported types
@@ -143,6 +148,7 @@ func (z *Metrics) UnmarshalMsg(b []byte) ([]byte, error) {
 	}
 	z.Raw = append([]byte(nil), raw...)
 
+	// num returns the number at a path of nested map keys, or 0.
 	num := func(m []byte, names ...string) float64 {
 		for _, n := range names {
 			m = fieldOf(m, n)
@@ -163,18 +169,20 @@ func (z *Metrics) UnmarshalMsg(b []byte) ([]byte, error) {
 	z.Managed = int64(num(raw, "managed_bytes"))
 	z.SpilledMem = int64(num(raw, "spilled_bytes", "memory"))
 	z.SpilledDisk = int64(num(raw, "spilled_bytes", "disk"))
+
 	z.Executing = int(num(raw, "task_counts", "executing"))
 	z.LongRunning = int(num(raw, "task_counts", "long-running"))
 	z.Ready = int(num(raw, "task_counts", "ready"))
 	z.InMemory = int(num(raw, "task_counts", "memory"))
 	z.Fetching = int(num(raw, "task_counts", "fetch"))
 	z.Missing = int(num(raw, "task_counts", "missing"))
+
 	z.Bandwidth = num(raw, "bandwidth", "total")
 	z.Tick = num(raw, "event_loop_interval")
 	z.FDs = int(num(raw, "num_fds"))
 	z.Time = num(raw, "time")
-	z.Net = Rates{num(raw, "host_net_io", "read_bps"), num(raw, "host_net_io", "write_bps")}
-	z.Disk = Rates{num(raw, "host_disk_io", "read_bps"), num(raw, "host_disk_io", "write_bps")}
+	z.Net = Rates{Read: num(raw, "host_net_io", "read_bps"), Write: num(raw, "host_net_io", "write_bps")}
+	z.Disk = Rates{Read: num(raw, "host_disk_io", "read_bps"), Write: num(raw, "host_disk_io", "write_bps")}
 
 	z.Transfer = Transfer{
 		InBytes:       int64(num(raw, "transfer", "incoming_bytes")),

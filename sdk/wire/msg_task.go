@@ -206,9 +206,11 @@ type WorkerDeath struct {
 	// ProgramName names the program whose process died. It is "" if the worker itself died.
 	ProgramName string `msg:"program_name,omitempty"`
 	Cause       string `msg:"cause,omitempty"` // why the worker killed the program, if it did
+
 	// UsedBytes is the memory use of the worker and its programs when it killed the program for lack of memory.
 	// It is 0 if unknown.
 	UsedBytes int64 `msg:"used_bytes,omitempty"`
+
 	// Inferred is true if OutOfMemory was not reported, but concluded from the worker's last memory use.
 	Inferred bool `msg:"inferred,omitempty"`
 }

@@ -192,7 +192,8 @@ func fieldOf(b []byte, name string) []byte {
 	for i := uint32(0); i < n && err == nil; i++ {
 		if msgp.NextType(rest) == msgp.StrType {
 			var k []byte
-			if k, rest, err = msgp.ReadStringZC(rest); err == nil && string(k) == name {
+			k, rest, err = msgp.ReadStringZC(rest)
+			if err == nil && string(k) == name {
 				return rest
 			}
 		} else {
@@ -251,10 +252,12 @@ func skipDepth(b []byte, depth int) ([]byte, error) {
 	for range items {
 		// Fast path: most items are short strings or small numbers.
 		if len(b) > 0 {
-			if c := b[0]; c < 0x80 || c >= 0xe0 || c == 0xc0 {
+			c := b[0]
+			if c < 0x80 || c >= 0xe0 || c == 0xc0 { // fixint or nil
 				b = b[1:]
 				continue
-			} else if c&0xe0 == 0xa0 {
+			}
+			if c&0xe0 == 0xa0 { // fixstr
 				if n := 1 + int(c&0x1f); n <= len(b) {
 					b = b[n:]
 					continue
@@ -279,13 +282,13 @@ func valueHead(b []byte) (size int, items uint64, err error) {
 
 	c := b[0]
 	switch {
-	case c < 0x80 || c >= 0xe0:
+	case c < 0x80 || c >= 0xe0: // fixint
 		return 1, 0, nil
-	case c < 0x90:
+	case c < 0x90: // fixmap
 		return 1, 2 * uint64(c&0x0f), nil
-	case c < 0xa0:
+	case c < 0xa0: // fixarray
 		return 1, uint64(c & 0x0f), nil
-	case c < 0xc0:
+	case c < 0xc0: // fixstr
 		size = 1 + int(c&0x1f)
 	default:
 		return longHead(b, c)
@@ -312,9 +315,9 @@ func longHead(b []byte, c byte) (size int, items uint64, err error) {
 
 	n := length(b[1 : 1+width])
 	switch {
-	case c >= 0xde:
+	case c >= 0xde: // map
 		return fixed, 2 * n, nil
-	case c >= 0xdc:
+	case c >= 0xdc: // array
 		return fixed, n, nil
 	case n > uint64(len(b)-fixed):
 		return 0, 0, errTruncated
@@ -326,29 +329,29 @@ func longHead(b []byte, c byte) (size int, items uint64, err error) {
 // form returns the size of a value's fixed part and the width of the length field within it.
 func form(c byte) (fixed, width int) {
 	switch c {
-	case 0xc0, 0xc2, 0xc3:
+	case 0xc0, 0xc2, 0xc3: // nil, false, true
 		return 1, 0
-	case 0xc4, 0xd9:
+	case 0xc4, 0xd9: // bin 8, str 8
 		return 2, 1
-	case 0xc5, 0xda, 0xdc, 0xde:
+	case 0xc5, 0xda, 0xdc, 0xde: // bin 16, str 16, array 16, map 16
 		return 3, 2
-	case 0xc6, 0xdb, 0xdd, 0xdf:
+	case 0xc6, 0xdb, 0xdd, 0xdf: // bin 32, str 32, array 32, map 32
 		return 5, 4
-	case 0xc7: // extensions have a type byte after the length
+	case 0xc7: // ext 8; extensions have a type byte after the length
 		return 3, 1
-	case 0xc8:
+	case 0xc8: // ext 16
 		return 4, 2
-	case 0xc9:
+	case 0xc9: // ext 32
 		return 6, 4
-	case 0xcc, 0xd0:
+	case 0xcc, 0xd0: // uint 8, int 8
 		return 2, 0
-	case 0xcd, 0xd1:
+	case 0xcd, 0xd1: // uint 16, int 16
 		return 3, 0
-	case 0xca, 0xce, 0xd2:
+	case 0xca, 0xce, 0xd2: // float 32, uint 32, int 32
 		return 5, 0
-	case 0xcb, 0xcf, 0xd3:
+	case 0xcb, 0xcf, 0xd3: // float 64, uint 64, int 64
 		return 9, 0
-	case 0xd4, 0xd5, 0xd6, 0xd7, 0xd8:
+	case 0xd4, 0xd5, 0xd6, 0xd7, 0xd8: // fixext 1 to 16
 		return 2 + 1<<(c-0xd4), 0
 	}
 
@@ -370,7 +373,8 @@ func length(b []byte) uint64 {
 // can trust the counts in it.
 func checkValue(b []byte, depth int) error {
 	rest, err := skipDepth(b, depth)
-	if limit := (*LimitError)(nil); errors.As(err, &limit) {
+	var limitErr *LimitError
+	if errors.As(err, &limitErr) {
 		return &LimitError{What: "or more levels of nesting", Value: uint64(depth) + 1, Limit: uint64(depth)}
 	}
 	if err != nil {

@@ -12,7 +12,6 @@ import (
 // express, such as a time's zone. A note is a single-entry map whose key is notePrefix
 // followed by the note's text, and whose value is the annotated value. Peers that do not
 // read notes receive the bare value.
-
 const notePrefix = "__Go__"
 
 // notesField is the handshake field that advertises support for notes.
@@ -22,8 +21,9 @@ const notesField = "gdask-notes"
 func AppendNote(b []byte, note string) []byte {
 	b = msgp.AppendMapHeader(b, 1)
 
+	// This is msgp.AppendString, without the allocation for concatenating prefix and note.
 	n := len(notePrefix) + len(note)
-	switch { // like msgp.AppendString, but without concatenating
+	switch {
 	case n < 32:
 		b = append(b, 0xa0|byte(n))
 	case n < 1<<8:
@@ -33,13 +33,20 @@ func AppendNote(b []byte, note string) []byte {
 	default:
 		b = append(b, 0xdb, byte(n>>24), byte(n>>16), byte(n>>8), byte(n))
 	}
-	return append(append(b, notePrefix...), note...)
+
+	b = append(b, notePrefix...)
+	return append(b, note...)
 }
 
 // ReadNote returns the note on the first value in b, and the bytes starting at the
 // annotated value. It returns false if the value has no note.
 func ReadNote(b []byte) (note, value []byte, ok bool) {
-	if len(b) < 2+len(notePrefix) || b[0] != 0x81 || b[1] < 0xa0 || (b[1] > 0xbf && b[1] < 0xd9) || b[1] > 0xdb {
+	// A note is a map with one entry, whose key is a string.
+	if len(b) < 2+len(notePrefix) || b[0] != 0x81 {
+		return nil, b, false
+	}
+	isStr := (b[1] >= 0xa0 && b[1] <= 0xbf) || (b[1] >= 0xd9 && b[1] <= 0xdb)
+	if !isStr {
 		return nil, b, false
 	}
 

@@ -43,7 +43,8 @@ var errByReference = errors.New("wire: cannot send a Go value by reference to an
 // the message being written.
 func (o Opaque) MarshalMsg(b []byte) ([]byte, error) {
 	if o.base < 0 {
-		return msgp.AppendInt(append(b, serializedFirst[:len(serializedFirst)-1]...), -o.base), nil
+		b = append(b, serializedFirst[:len(serializedFirst)-1]...)
+		return msgp.AppendInt(b, -o.base), nil
 	}
 
 	if len(o.Raw) == 0 {
@@ -60,7 +61,8 @@ func (o Opaque) MarshalMsg(b []byte) ([]byte, error) {
 		return append(b, o.Raw...), nil
 	}
 	if i, mark, ok := onlyPlaceholder(o.Raw); ok {
-		return msgp.AppendInt(append(b, mark[:len(mark)-1]...), o.base+i), nil
+		b = append(b, mark[:len(mark)-1]...)
+		return msgp.AppendInt(b, o.base+i), nil
 	}
 
 	b, rest, err := rebase(b, o.Raw, func(i int) (int, error) { return o.base + i, nil }, 0)
@@ -148,6 +150,7 @@ func rebaseMap(dst, src []byte, f func(int) (int, error), depth int) (out, rest 
 
 	dst = append(dst, src[:len(src)-len(rest)]...)
 
+	// A placeholder is a map with one entry, from a marker to a frame index.
 	if n == 1 && msgp.NextType(rest) == msgp.StrType {
 		if k, after, err := msgp.ReadStringZC(rest); err == nil && isMark(k) {
 			if i, tail, err := msgp.ReadIntBytes(after); err == nil {
@@ -251,9 +254,9 @@ func (o Opaque) Each(f func(key string, v Opaque)) error {
 			break
 		}
 
-		rest, failed := skip(b)
-		if failed != nil {
-			return failed
+		rest, skipErr := skip(b)
+		if skipErr != nil {
+			return skipErr
 		}
 
 		f(key, Opaque{Raw: b[:len(b)-len(rest)], Frames: o.Frames}.narrow())
@@ -271,9 +274,9 @@ func (o Opaque) narrow() Opaque {
 
 	d := newDecoder()
 	d.startValue(o)
-	n := Opaque{Raw: o.Raw}
-	d.detach(&n)
-	return n
+	narrowed := Opaque{Raw: o.Raw}
+	d.detach(&narrowed)
+	return narrowed
 }
 
 // AppendValue appends v as msgpack. It supports nil, bools, numbers, strings, []byte,

@@ -11,7 +11,8 @@ import (
 // maxOpenFiles returns the process's file descriptor limit.
 func maxOpenFiles() int {
 	var limit unix.Rlimit
-	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil || uint64(limit.Cur) > math.MaxInt32 {
+	err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit)
+	if err != nil || uint64(limit.Cur) > math.MaxInt32 {
 		return math.MaxInt32
 	}
 	return int(limit.Cur)

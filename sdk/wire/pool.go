@@ -101,8 +101,11 @@ func (p *Pool) CallConfirmed(ctx context.Context, address string, req Msg) (Opaq
 func (p *Pool) GetData(ctx context.Context, address string, req *GetData) (*GetDataReply, error) {
 	out := new(GetDataReply)
 	err := p.withConn(ctx, address, req.Op(), func(c *Conn) error {
-		if err := call(c, address, req, out); err != nil || out.Status != "OK" {
+		if err := call(c, address, req, out); err != nil {
 			return err
+		}
+		if out.Status != "OK" {
+			return nil
 		}
 		return c.SendValue("OK")
 	})
@@ -122,35 +125,39 @@ func (p *Pool) withConn(ctx context.Context, address, op string, f func(*Conn) e
 
 func (p *Pool) tryWithConn(ctx context.Context, address, op string, once bool, f func(*Conn) error) error {
 	for {
-		c, kept, err := p.acquire(ctx, address)
+		c, reused, err := p.acquire(ctx, address)
 		if err != nil {
 			return fmt.Errorf("wire: %s to %s: %w", op, address, err)
 		}
 
 		stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 		err = f(c)
-		ended := !stop()
+		cancelled := !stop()
+
 		var remote *RemoteError
-		healthy := !ended && (err == nil || errors.As(err, &remote))
+		healthy := !cancelled && (err == nil || errors.As(err, &remote))
 		p.release(address, c, healthy)
 
 		switch {
 		case err == nil:
 			return nil
-		case ended:
+		case cancelled:
 			return fmt.Errorf("wire: %s to %s: %w", op, address, context.Cause(ctx))
 		case !healthy && p.isClosed():
 			return fmt.Errorf("wire: %s to %s: %w", op, address, ErrPoolClosed)
 		}
 
-		if !once && !healthy && ((kept && isConnectionLost(err)) || errors.Is(err, ErrFilesLost)) {
-			continue
+		if once || healthy {
+			return err
 		}
-		return err
+		retryable := (reused && isConnectionLost(err)) || errors.Is(err, ErrFilesLost)
+		if !retryable {
+			return err
+		}
 	}
 }
 
-func (p *Pool) acquire(ctx context.Context, address string) (c *Conn, kept bool, err error) {
+func (p *Pool) acquire(ctx context.Context, address string) (c *Conn, reused bool, err error) {
 	select {
 	case p.slots <- struct{}{}:
 	case <-ctx.Done():
@@ -168,9 +175,9 @@ func (p *Pool) acquire(ctx context.Context, address string) (c *Conn, kept bool,
 
 	p.calls.Add(1)
 
-	if cs := p.idle[address]; len(cs) > 0 {
-		c = cs[len(cs)-1]
-		p.setIdleLocked(address, cs[:len(cs)-1])
+	if conns := p.idle[address]; len(conns) > 0 {
+		c = conns[len(conns)-1]
+		p.setIdleLocked(address, conns[:len(conns)-1])
 		p.inUse[c] = struct{}{}
 		p.mu.Unlock()
 		return c, true, nil
@@ -261,31 +268,31 @@ func (p *Pool) makeRoomLocked() *Conn {
 		return nil
 	}
 
-	for address, cs := range p.idle {
-		p.setIdleLocked(address, cs[1:])
-		return cs[0]
+	for address, conns := range p.idle {
+		p.setIdleLocked(address, conns[1:])
+		return conns[0]
 	}
 	return nil
 }
 
 // setIdleLocked replaces the idle connections to an address.
-func (p *Pool) setIdleLocked(address string, cs []*Conn) {
-	p.idleCount += len(cs) - len(p.idle[address])
-	if len(cs) == 0 {
+func (p *Pool) setIdleLocked(address string, conns []*Conn) {
+	p.idleCount += len(conns) - len(p.idle[address])
+	if len(conns) == 0 {
 		delete(p.idle, address)
 		return
 	}
-	p.idle[address] = cs
+	p.idle[address] = conns
 }
 
 // Forget closes the idle connections to an address that no longer exists.
 func (p *Pool) Forget(address string) {
 	p.mu.Lock()
-	cs := p.idle[address]
+	conns := p.idle[address]
 	p.setIdleLocked(address, nil)
 	p.mu.Unlock()
 
-	for _, c := range cs {
+	for _, c := range conns {
 		_ = c.Close()
 	}
 }
@@ -297,13 +304,13 @@ func (p *Pool) Close() error {
 	p.mu.Lock()
 	p.closed = true
 	p.close(ErrPoolClosed)
-	var cs []*Conn
-	for _, idle := range p.idle {
-		cs = append(cs, idle...)
-	}
 
+	var conns []*Conn
+	for _, idle := range p.idle {
+		conns = append(conns, idle...)
+	}
 	for c := range p.inUse {
-		cs = append(cs, c)
+		conns = append(conns, c)
 	}
 
 	p.idle = nil
@@ -311,7 +318,7 @@ func (p *Pool) Close() error {
 	p.mu.Unlock()
 
 	var errs []error
-	for _, c := range cs {
+	for _, c := range conns {
 		errs = append(errs, ignoreClosed(c.Close()))
 	}
 

@@ -24,9 +24,15 @@ type rawRead struct {
 	raw syscall.RawConn
 	try func(fd uintptr) bool // r.receive, cached to avoid an allocation
 
-	b, control             []byte
-	n, controlBytes, flags int
-	errno                  syscall.Errno
+	// Arguments of the current call.
+	b       []byte
+	control []byte
+
+	// Its results.
+	n            int
+	controlBytes int
+	flags        int
+	errno        syscall.Errno
 }
 
 func (r *rawRead) run(b, control []byte) (n, controlBytes, flags int, err error) {

@@ -73,31 +73,36 @@ func (fr *frameReader) next() (frames [][]byte, reused bool, err error) {
 		fr.begun()
 	}
 
-	total := binary.LittleEndian.Uint64(fr.buf[fr.r:])
-	n := binary.LittleEndian.Uint64(fr.buf[fr.r+8:])
-	if n > uint64(fr.limits.MaxFrames) && speaksHTTP(fr.buf[fr.r:]) {
-		return nil, false, errSpeaksHTTP
-	}
-	if n > uint64(fr.limits.MaxFrames) && speaksTLS(fr.buf[fr.r:]) {
-		return nil, false, errSpeaksTLS
+	regionBytes := binary.LittleEndian.Uint64(fr.buf[fr.r:])
+	frameCount := binary.LittleEndian.Uint64(fr.buf[fr.r+8:])
+	if frameCount > uint64(fr.limits.MaxFrames) {
+		// An implausible frame count often means that the peer speaks another protocol.
+		if speaksHTTP(fr.buf[fr.r:]) {
+			return nil, false, errSpeaksHTTP
+		}
+		if speaksTLS(fr.buf[fr.r:]) {
+			return nil, false, errSpeaksTLS
+		}
 	}
 
 	fr.r += 16
-	if err := fr.readLengths(n); err != nil {
+	if err := fr.readLengths(frameCount); err != nil {
 		return nil, false, asUnexpectedEOF(err)
 	}
-
-	if err := checkRegion(total, fr.lengths); err != nil {
+	if err := checkRegion(regionBytes, fr.lengths); err != nil {
 		return nil, false, err
 	}
 
 	fr.frames = fr.frames[:0]
-	if reused, err = fr.readFirst(); err == nil {
-		err = fr.readRest()
+	reused, err = fr.readFirst()
+	if err != nil {
+		return fr.frames, reused, asUnexpectedEOF(err)
 	}
-	if err == nil {
-		err = fr.shared.replacePlaces(fr.frames, fr.limits)
+	if err := fr.readRest(); err != nil {
+		return fr.frames, reused, asUnexpectedEOF(err)
 	}
+
+	err = fr.shared.replacePlaces(fr.frames, fr.limits)
 	return fr.frames, reused, asUnexpectedEOF(err)
 }
 
@@ -109,7 +114,9 @@ func speaksHTTP(b []byte) bool {
 	return bytes.HasPrefix(b, []byte("HTTP/1.")) || bytes.HasPrefix(b, []byte("GET /"))
 }
 
-var errSpeaksTLS = &comm.FatalError{Err: errors.New("wire: the peer speaks TLS; use tls:// instead of tcp:// in its address")}
+var errSpeaksTLS = &comm.FatalError{
+	Err: errors.New("wire: the peer speaks TLS; use tls:// instead of tcp:// in its address"),
+}
 
 // speaksTLS reports whether b looks like the start of a TLS 1.0 to 1.3 alert or handshake.
 func speaksTLS(b []byte) bool {
@@ -140,43 +147,44 @@ func (fr *frameReader) readLengths(n uint64) error {
 
 	sum := uint64(0)
 	for n > 0 {
-		k := min(n, maxBuffer/8)
-		if err := fr.fill(int(8 * k)); err != nil {
+		count := min(n, maxBuffer/8)
+		if err := fr.fill(int(8 * count)); err != nil {
 			return err
 		}
 
-		for range k {
-			v := binary.LittleEndian.Uint64(fr.buf[fr.r:])
+		for range count {
+			size := binary.LittleEndian.Uint64(fr.buf[fr.r:])
 			fr.r += 8
 
-			if v == isPlace|placeBytes && fr.shared.socket != nil && len(fr.lengths) > 0 {
-				v = placeBytes
+			// Any frame but the first may have been replaced by its location in shared memory.
+			if size == isPlace|placeBytes && fr.shared.socket != nil && len(fr.lengths) > 0 {
+				size = placeBytes
 				fr.shared.frames = append(fr.shared.frames, len(fr.lengths))
 			}
 
-			if err := fr.checkLength(v, &sum); err != nil {
+			if err := fr.checkLength(size, &sum); err != nil {
 				return err
 			}
-			fr.lengths = append(fr.lengths, v)
+			fr.lengths = append(fr.lengths, size)
 		}
 
-		n -= k
+		n -= count
 	}
 
 	fr.bytes = int(sum)
 	return nil
 }
 
-func (fr *frameReader) checkLength(v uint64, sum *uint64) error {
+func (fr *frameReader) checkLength(size uint64, sum *uint64) error {
 	limit := uint64(fr.limits.MaxFrameBytes)
 	if len(fr.lengths) == 0 {
 		limit = min(limit, uint64(fr.limits.MaxHeaderBytes))
 	}
-	if v > limit {
-		return &LimitError{What: fmt.Sprintf("bytes in frame %d", len(fr.lengths)), Value: v, Limit: limit}
+	if size > limit {
+		return &LimitError{What: fmt.Sprintf("bytes in frame %d", len(fr.lengths)), Value: size, Limit: limit}
 	}
 
-	*sum += v
+	*sum += size
 	if *sum > uint64(fr.limits.MaxBytes) {
 		return &LimitError{What: "bytes", Value: *sum, Limit: uint64(fr.limits.MaxBytes)}
 	}
@@ -221,6 +229,7 @@ func (fr *frameReader) readRest() error {
 			continue
 		}
 
+		// Consecutive small frames share one allocation.
 		end := i
 		sum := uint64(0)
 		for end < len(fr.lengths) && fr.lengths[end] < slabFrame && sum < slabBytes {
@@ -246,20 +255,26 @@ func (fr *frameReader) readRest() error {
 // readFrame reads n bytes into a new allocation.
 func (fr *frameReader) readFrame(n uint64) ([]byte, error) {
 	buf, err := frameMemory(int(min(n, readStep)), fr.bytes)
-	if err == nil {
-		err = fr.readTo(buf)
-	}
-	if err != nil || uint64(len(buf)) == n {
+	if err != nil {
 		return buf, err
 	}
+	if err := fr.readTo(buf); err != nil {
+		return buf, err
+	}
+	if uint64(len(buf)) == n {
+		return buf, nil
+	}
 
+	// The peer has really sent readStep bytes, so allocate the size that it declared.
 	whole, err := frameMemory(int(n), fr.bytes)
-	if err == nil {
-		err = sharedmemory.Fill(whole[:len(buf)], bytes.NewReader(buf))
+	if err != nil {
+		return whole, err
 	}
-	if err == nil {
-		err = fr.readTo(whole[len(buf):])
+	if err := sharedmemory.Fill(whole[:len(buf)], bytes.NewReader(buf)); err != nil {
+		return whole, err
 	}
+
+	err = fr.readTo(whole[len(buf):])
 	return whole, err
 }
 
@@ -267,8 +282,8 @@ func (fr *frameReader) readFrame(n uint64) ([]byte, error) {
 func (fr *frameReader) readTo(dst []byte) error {
 	n := copy(dst, fr.buf[fr.r:fr.w])
 	fr.r += n
-
 	dst = dst[n:]
+
 	if len(dst) >= maxBuffer/4 {
 		return sharedmemory.Fill(dst, fr.src)
 	}
@@ -294,9 +309,10 @@ func (fr *frameReader) fill(n int) error {
 		fr.grow(max(n, firstBuffer))
 	}
 
-	for empty := 0; fr.w < n; {
-		k, err := fr.src.Read(fr.buf[fr.w:])
-		fr.w += k
+	emptyReads := 0
+	for fr.w < n {
+		read, err := fr.src.Read(fr.buf[fr.w:])
+		fr.w += read
 		if fr.w >= n {
 			break
 		}
@@ -304,9 +320,12 @@ func (fr *frameReader) fill(n int) error {
 			return err
 		}
 
-		if k > 0 {
-			empty = 0
-		} else if empty++; empty == 100 {
+		if read > 0 {
+			emptyReads = 0
+			continue
+		}
+		emptyReads++
+		if emptyReads == 100 {
 			return io.ErrNoProgress
 		}
 	}
@@ -324,20 +343,20 @@ func (fr *frameReader) grow(n int) {
 
 // checkRegion verifies that the leading region ends on a frame boundary.
 func checkRegion(total uint64, lengths []uint64) error {
-	at := uint64(8 + 8*len(lengths))
-	if total == at {
+	offset := uint64(8 + 8*len(lengths))
+	if total == offset {
 		return nil
 	}
 
-	for _, v := range lengths {
-		at += v
-		if at == total {
+	for _, size := range lengths {
+		offset += size
+		if offset == total {
 			return nil
 		}
 	}
 
-	return fmt.Errorf("wire: leading region of %d bytes does not end on a frame boundary; the peer does not speak the Dask "+
-		"protocol on this port", total)
+	return fmt.Errorf("wire: leading region of %d bytes does not end on a frame boundary; "+
+		"the peer does not speak the Dask protocol on this port", total)
 }
 
 // asUnexpectedEOF converts io.EOF to io.ErrUnexpectedEOF, for use in the middle of a message.

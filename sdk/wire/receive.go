@@ -33,8 +33,8 @@ func (c *Conn) Recv() (Incoming, error) {
 	if err != nil {
 		return Incoming{}, asEOF(err)
 	}
-
 	defer c.reader.release()
+
 	return c.decoder.incoming(b)
 }
 
@@ -76,11 +76,14 @@ func decodeKnown(m Msg) Msg {
 		return m
 	}
 
-	t := newMsg([]byte(u.Name))
-	if t == nil || DecodeBody(u.Map, t) != nil {
+	typed := newMsg([]byte(u.Name))
+	if typed == nil {
 		return m
 	}
-	return t
+	if err := DecodeBody(u.Map, typed); err != nil {
+		return m
+	}
+	return typed
 }
 
 // wantsReply reports whether the sender of a request expects a response.
@@ -171,17 +174,16 @@ func (d *decoder) batch(b []byte) (Incoming, error) {
 // error is [ErrFilesLost], v is complete except for its large values, and the connection
 // remains usable.
 func (c *Conn) RecvValue(v Body) error {
-	b, missing := c.next()
-	if missing != nil && !errors.Is(missing, ErrFilesLost) {
-		return asEOF(missing)
+	b, readErr := c.next()
+	if readErr != nil && !errors.Is(readErr, ErrFilesLost) {
+		return asEOF(readErr)
 	}
-
 	defer c.reader.release()
 
 	if _, err := c.decoder.decode(b, v); err != nil {
 		return fmt.Errorf("wire: decode %T: %w", v, err)
 	}
-	return missing
+	return readErr
 }
 
 // DecodeFrames decodes a message or value from comm protocol frames that were received by

@@ -36,14 +36,17 @@ const (
 // A connection that uses Dask's handshake is closed after this error, and the next
 // connection sends large values without shared memory. A plain connection remains usable;
 // call [Conn.PauseSharing] before resending the values.
-var ErrFilesLost = errors.New("failed to receive a large value: this process has too many open files; close some files or " +
-	"raise the limit (ulimit -n)")
+var ErrFilesLost = errors.New("failed to receive a large value: this process has too many open files; " +
+	"close some files or raise the limit (ulimit -n)")
 
 // lastLostFiles is the time when descriptors from a peer were last lost, in Unix nanoseconds.
 var lastLostFiles atomic.Int64
 
 // canReceiveFiles reports whether peers may send file descriptors.
-func canReceiveFiles() bool { return time.Since(time.Unix(0, lastLostFiles.Load())) > sendingTime }
+func canReceiveFiles() bool {
+	lostAt := time.Unix(0, lastLostFiles.Load())
+	return time.Since(lostAt) > sendingTime
+}
 
 // sharedWriter places a message's frames in shared memory.
 type sharedWriter struct {
@@ -65,11 +68,12 @@ func (w *sharedWriter) place(frame []byte) (place []byte, ok bool) {
 
 	file, offset, err := sharedmemory.Open(frame)
 	if errors.Is(err, sharedmemory.ErrUnsupported) {
-		if frame, err = sharedmemory.Copy(frame); err == nil {
+		// The frame is not in shared memory yet.
+		frame, err = sharedmemory.Copy(frame)
+		if err == nil {
 			file, offset, err = sharedmemory.Open(frame)
 		}
 	}
-
 	if err != nil {
 		return nil, false // fall back to the slower socket
 	}
@@ -112,10 +116,10 @@ func (r *sharedReader) replacePlaces(frames [][]byte, limits Limits) error {
 
 	sum := uint64(0)
 	for n, i := range r.frames {
-		memory, failed := sharedmemory.Map(files[n])
-		if failed != nil {
+		memory, mapErr := sharedmemory.Map(files[n])
+		if mapErr != nil {
 			closeFiles(files[n+1:])
-			return failed
+			return mapErr
 		}
 
 		offset := binary.LittleEndian.Uint64(frames[i])

@@ -23,7 +23,7 @@ func (c *Conn) PauseSharing() {
 // memory is unavailable.
 func (o Opaque) Share() (shared Opaque, ok bool) {
 	frames := slices.Clone(o.Frames) // the original slice may have other readers
-	whole := int(o.Nbytes())
+	totalBytes := int(o.Nbytes())
 	for i, f := range frames {
 		if len(f) < MinShared {
 			continue
@@ -31,7 +31,7 @@ func (o Opaque) Share() (shared Opaque, ok bool) {
 
 		if !isShared(f) {
 			var err error
-			if frames[i], err = sharedmemory.CopyPart(f, whole); err != nil {
+			if frames[i], err = sharedmemory.CopyPart(f, totalBytes); err != nil {
 				return o, false
 			}
 		}

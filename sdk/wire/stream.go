@@ -72,9 +72,9 @@ func (s *Stream) Send(ms ...Msg) {
 		return
 	}
 
-	first := len(s.queue) == 0
+	wasEmpty := len(s.queue) == 0
 	s.queue = append(s.queue, ms...)
-	if first {
+	if wasEmpty {
 		s.wake.Signal()
 	}
 }
@@ -126,11 +126,11 @@ func (s *Stream) write(ms []Msg) error {
 		return err
 	}
 
-	if n := len(ms) / 2; n > 0 {
-		if err := s.write(ms[:n:n]); err != nil {
+	if half := len(ms) / 2; half > 0 {
+		if err := s.write(ms[:half:half]); err != nil {
 			return err
 		}
-		return s.write(ms[n:])
+		return s.write(ms[half:])
 	}
 
 	s.mu.Lock()
@@ -176,7 +176,6 @@ func (s *Stream) Close(ctx context.Context, notify bool) error {
 		s.closing = true
 		s.notifyPeer = notify
 	}
-
 	s.wake.Signal()
 	s.mu.Unlock()
 
@@ -187,9 +186,9 @@ func (s *Stream) Close(ctx context.Context, notify bool) error {
 		err = fmt.Errorf("wire: close stream: %w", context.Cause(ctx))
 	}
 
-	cerr := s.c.Close()
+	closeErr := s.c.Close()
 	if err == nil {
-		err = ignoreClosed(cerr)
+		err = ignoreClosed(closeErr)
 	}
 
 	<-s.done

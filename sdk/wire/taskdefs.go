@@ -33,7 +33,6 @@ func (z *TaskDefs) UnmarshalMsg(b []byte) ([]byte, error) {
 	}
 
 	*z = make(TaskDefs, 0, min(int(n), len(rest)/minTaskBytes+1))
-
 	for i := range int(n) {
 		*z = append(*z, TaskDef{})
 		t := &(*z)[i]

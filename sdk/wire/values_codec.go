@@ -20,7 +20,9 @@ func (z KeyAddresses) MarshalMsg(b []byte) ([]byte, error) {
 // UnmarshalMsg implements msgp.Unmarshaler. Nil is read as empty.
 func (z *KeyAddresses) UnmarshalMsg(b []byte) ([]byte, error) {
 	out := slices.Grow((*z)[:0], entries(b))
-	var encoded []byte // the previous entry's addresses, which the next entry usually shares
+
+	// Consecutive entries usually have the same addresses, which are then decoded only once.
+	var encoded []byte
 	var addresses []string
 	rest, err := eachEntry(b, func(k Key, v []byte) (rest []byte, err error) {
 		if len(v) > 0 && v[0] == 0x90 { // an empty list; see ComputeTask
@@ -30,8 +32,11 @@ func (z *KeyAddresses) UnmarshalMsg(b []byte) ([]byte, error) {
 
 		if len(encoded) > 0 && bytes.HasPrefix(v, encoded) {
 			rest = v[len(encoded):]
-		} else if addresses, rest, err = readStrings(v); err == nil {
-			encoded = v[:len(v)-len(rest)]
+		} else {
+			addresses, rest, err = readStrings(v)
+			if err == nil {
+				encoded = v[:len(v)-len(rest)]
+			}
 		}
 
 		out = append(out, KeyAddress{Key: k, Addresses: addresses})

@@ -71,7 +71,8 @@ func (w *frameWriter) collect(v any) {
 	}
 }
 
-// sent resets a message or value so that it can be sent on another connection.
+// sent must be called once v has been encoded. It unmarks the values whose msgpack collect
+// moved to frames, so that v can be sent on another connection.
 func (w *frameWriter) sent(v any) {
 	if !w.framed {
 		return
@@ -139,30 +140,28 @@ func (w *frameWriter) end(b []byte) {
 	head := w.headBytes()
 	w.firstEnd = len(b)
 
-	first := len(b) - head
+	firstBytes := len(b) - head
 	for _, p := range w.large {
-		first += len(p)
+		firstBytes += len(p)
 	}
 
 	binary.LittleEndian.PutUint64(b[8:], uint64(1+len(w.frames)))
-	binary.LittleEndian.PutUint64(b[16:], uint64(first))
+	binary.LittleEndian.PutUint64(b[16:], uint64(firstBytes))
 
-	region := head - 8 + first
-	open := true
+	// The leading region covers frame 0 and the frames before the first large one.
+	region := head - 8 + firstBytes
+	inRegion := true
 	for i, f := range w.frames {
+		length := uint64(len(f))
 		place, isShared := w.shared.place(f)
 		if isShared {
 			f = place
+			length = uint64(len(place)) | isPlace
 		}
-
-		length := uint64(len(f))
-		if isShared {
-			length |= isPlace
-		}
-
 		binary.LittleEndian.PutUint64(b[24+8*i:], length)
-		open = open && len(f) < splitBytes
-		if open {
+
+		inRegion = inRegion && len(f) < splitBytes
+		if inRegion {
 			region += len(f)
 		}
 
@@ -183,10 +182,12 @@ func (w *frameWriter) reset() {
 	clear(w.frames)
 	clear(w.large)
 	clear(w.iov)
+
 	w.frames = w.frames[:0]
 	w.large = w.large[:0]
 	w.iov = w.iov[:0]
 	w.cuts = w.cuts[:0]
+
 	w.bufs = nil
 	w.inFirst = 0
 	w.small = 0
@@ -196,7 +197,6 @@ func (w *frameWriter) reset() {
 	if cap(w.out) > keepBuffer {
 		w.out = nil
 	}
-
 	if max(cap(w.frames), cap(w.large)) > maxBuffer {
 		w.frames = nil
 		w.large = nil
@@ -240,9 +240,11 @@ func (w *frameWriter) flushShared(nc net.Conn, timeout time.Duration) error {
 		return err
 	}
 
-	const first = 16
-	n, err := w.shared.socket.write(w.out[:first], w.shared.files)
-	if n == 0 && err != nil { // perhaps too many descriptors in flight; a broken connection fails again
+	const prefixBytes = 16
+	n, err := w.shared.socket.write(w.out[:prefixBytes], w.shared.files)
+	if n == 0 && err != nil {
+		// Too many descriptors may be in flight, so retry without them. If the connection is
+		// broken, the retry reports that.
 		w.endWithoutFiles()
 		return w.flush(nc, timeout)
 	}
@@ -265,8 +267,8 @@ func (w *frameWriter) endWithoutFiles() {
 }
 
 func (w *frameWriter) flushPieces(nc net.Conn, timeout time.Duration) error {
-	for at := 0; at < len(w.iov); {
-		end := at
+	for start := 0; start < len(w.iov); {
+		end := start
 		sum := 0
 		for end < len(w.iov) && sum < writeStep {
 			sum += len(w.iov[end])
@@ -277,11 +279,11 @@ func (w *frameWriter) flushPieces(nc net.Conn, timeout time.Duration) error {
 			return err
 		}
 
-		w.bufs = w.iov[at:end]
+		w.bufs = w.iov[start:end]
 		if _, err := w.bufs.WriteTo(nc); err != nil {
 			return err
 		}
-		at = end
+		start = end
 	}
 
 	return nil
@@ -334,6 +336,7 @@ func EncodeAnswer(v any) ([][]byte, error) {
 	if o, ok := v.(Opaque); ok {
 		v = &opaqueReply{o}
 	}
+
 	frames := outOfBandFrames(v)
 	body, err := AppendValue(nil, v)
 	frames[0] = body
@@ -346,7 +349,8 @@ func outOfBandFrames(v any) [][]byte {
 	frames := [][]byte{nil}
 	if c, ok := v.(Carrier); ok {
 		c.EachOpaque(func(o *Opaque) {
-			if needsPlain(o.Frames, readsMsgpack) || hasNotes(o.Raw) { // these frames are read by Python code
+			// Python code reads these frames, and it supports neither gdask frames nor notes.
+			if needsPlain(o.Frames, readsMsgpack) || hasNotes(o.Raw) {
 				if plain, err := o.plain(readsMsgpack, false, math.MaxInt64); err == nil {
 					*o = plain
 				}

@@ -68,7 +68,7 @@ func (s *Server) listen(ctx context.Context, c *net.UnixConn, r *Request, gone <
 		case errors.Is(err, net.ErrClosed), listening.Err() != nil:
 			return nil
 		default:
-			if out.send(&Answer{Error: newError(err)}) != nil {
+			if sendErr := out.send(&Answer{Error: newError(err)}); sendErr != nil {
 				_ = c.Close()
 			}
 			_ = acceptBackoff.Wait(listening, failures) // the next attempt detects cancellation
@@ -84,10 +84,10 @@ func (s *Server) openListener(ctx context.Context, r *Request) (ln net.Listener,
 	if err != nil {
 		return nil, "", err
 	}
+
 	if ln, err = t.Listen(ctx, r.Address); err != nil {
 		return nil, "", err
 	}
-
 	if contact, err = t.Contact(ln.Addr()); err != nil {
 		return nil, "", errors.Join(err, ln.Close())
 	}
@@ -103,16 +103,16 @@ type answers struct {
 	conn *net.UnixConn
 }
 
-func (a *answers) send(answer *Answer) error {
+func (a *answers) send(response *Answer) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return send(a.conn, answer, -1)
+	return send(a.conn, response, -1)
 }
 
 // prepare performs an accepted connection's handshake, if any, and then hands it off to
 // the client.
 func (s *Server) prepare(conn net.Conn, out *answers) {
-	hand := func() {
+	handOff := func() {
 		out.mu.Lock()
 		defer out.mu.Unlock()
 		if err := s.hand(out.conn, conn); err != nil && s.ctx.Err() == nil {
@@ -120,28 +120,27 @@ func (s *Server) prepare(conn net.Conn, out *answers) {
 		}
 	}
 
-	h, ok := conn.(interface {
+	handshaker, ok := conn.(interface {
 		HandshakeContext(ctx context.Context) error
 	})
 	if !ok {
-		hand()
+		handOff()
 		return
 	}
 
 	s.handshakes.Add(conn)
-
 	out.handshakes.Go(func() {
-		defer s.handshakes.Remove(conn) // after hand, which blocks while the client is frozen
+		defer s.handshakes.Remove(conn) // after handOff, which blocks while the client is frozen
 
 		ctx, cancel := context.WithTimeout(out.ctx, handshakeTimeout)
 		defer cancel()
 
-		if err := h.HandshakeContext(ctx); err != nil {
+		if err := handshaker.HandshakeContext(ctx); err != nil {
 			s.logger.Debug("handshake failed on accepted connection", "peer", conn.RemoteAddr(), "error", err)
 			_ = conn.Close()
 			return
 		}
-		hand()
+		handOff()
 	})
 }
 
@@ -158,7 +157,9 @@ func (s *Server) hand(to *net.UnixConn, conn net.Conn) error {
 
 	ours, theirs, err := socketPair()
 	if err != nil {
-		return errors.Join(err, conn.Close(), send(to, &Answer{Error: newError(err)}, -1))
+		closeErr := conn.Close()
+		sendErr := send(to, &Answer{Error: newError(err)}, -1)
+		return errors.Join(err, closeErr, sendErr)
 	}
 	defer closeDescriptor(theirs)
 
@@ -167,12 +168,12 @@ func (s *Server) hand(to *net.UnixConn, conn net.Conn) error {
 		return errors.Join(errors.New("plugin is shutting down"), r.Close())
 	}
 
-	answer := &Answer{Connection: describe(conn)}
-	answer.Connection.Relayed = true
-	_, answer.Connection.HalfClose = conn.(halfCloser)
-	answer.Connection.PeerAuthenticated = security.IsAuthenticated(conn) // the client sees only the relay socket
+	response := &Answer{Connection: describe(conn)}
+	response.Connection.Relayed = true
+	_, response.Connection.HalfClose = conn.(halfCloser)
+	response.Connection.PeerAuthenticated = security.IsAuthenticated(conn) // the client sees only the relay socket
 
-	if err := send(to, answer, theirs); err != nil {
+	if err := send(to, response, theirs); err != nil {
 		s.remove(r)
 		return err
 	}
@@ -196,9 +197,11 @@ func handOver(to *net.UnixConn, conn socket) error {
 
 	fd, err := duplicate(conn)
 	if err != nil {
-		return errors.Join(err, send(to, &Answer{Error: newError(err)}, -1))
+		sendErr := send(to, &Answer{Error: newError(err)}, -1)
+		return errors.Join(err, sendErr)
 	}
 	defer closeDescriptor(fd)
+
 	return send(to, &Answer{Connection: describe(conn)}, fd)
 }
 

@@ -24,13 +24,14 @@ func rights(descriptor int) []byte { return unix.UnixRights(descriptor) }
 func parseRights(control []byte, flags int) (descriptors []int, err error) {
 	messages, err := unix.ParseSocketControlMessage(control)
 	for _, m := range messages {
-		got, rightsErr := unix.ParseUnixRights(&m)
-		descriptors = append(descriptors, got...)
+		fds, rightsErr := unix.ParseUnixRights(&m)
+		descriptors = append(descriptors, fds...)
 		err = errors.Join(err, rightsErr)
 	}
 
 	if flags&unix.MSG_CTRUNC != 0 {
-		err = errors.Join(err, errors.New("failed to receive file descriptor: this process may have too many open files (ulimit -n)"))
+		lost := errors.New("failed to receive file descriptor: this process may have too many open files (ulimit -n)")
+		err = errors.Join(err, lost)
 	}
 	return descriptors, err
 }
@@ -46,7 +47,9 @@ func duplicate(c syscall.Conn) (int, error) {
 
 	fd := -1
 	var dupErr error
-	err = raw.Control(func(own uintptr) { fd, dupErr = unix.FcntlInt(own, unix.F_DUPFD_CLOEXEC, 0) })
+	err = raw.Control(func(original uintptr) {
+		fd, dupErr = unix.FcntlInt(original, unix.F_DUPFD_CLOEXEC, 0)
+	})
 	return fd, errors.Join(err, dupErr)
 }
 
@@ -57,11 +60,13 @@ func connectionOf(fd int) (net.Conn, error) {
 	defer func() { _ = f.Close() }()
 
 	c, err := net.FileConn(f)
-	if err == nil {
-		restore(fd)
-		socketbuffer.Enlarge(c)
+	if err != nil {
+		return nil, err
 	}
-	return c, err
+
+	restore(fd)
+	socketbuffer.Enlarge(c)
+	return c, nil
 }
 
 // socketPair creates a socket pair, returning our end as a connection and the other as a
@@ -94,9 +99,10 @@ func isHungUp(c *net.UnixConn) bool {
 	if err != nil {
 		return true
 	}
-	gone := false
-	err = raw.Control(func(fd uintptr) { gone = hasHangUp(fd) })
-	return gone || err != nil
+
+	hungUp := false
+	err = raw.Control(func(fd uintptr) { hungUp = hasHangUp(fd) })
+	return hungUp || err != nil
 }
 
 // awaitHangUp blocks until either end is closed. c must not be read from again.
@@ -112,6 +118,7 @@ func hasHangUp(fd uintptr) bool {
 	if _, err := unix.Getpeername(int(fd)); err != nil {
 		return true
 	}
+
 	files := []unix.PollFd{{Fd: int32(fd)}}
 	n, err := unix.Poll(files, 0)
 	return err == nil && n > 0 && files[0].Revents&(unix.POLLHUP|unix.POLLERR|unix.POLLNVAL) != 0

@@ -41,7 +41,7 @@ func (l *listener) listen(ctx context.Context, address string) error {
 		return err
 	}
 
-	answer, in, _, err := l.transport.ask(ctx, r)
+	response, in, _, err := l.transport.ask(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -51,8 +51,8 @@ func (l *listener) listen(ctx context.Context, address string) error {
 
 	if l.address == nil {
 		l.address = &listenerAddress{
-			address: connectionAddress{l.transport.name, answer.Address},
-			contact: answer.Contact,
+			address: connectionAddress{network: l.transport.name, text: response.Address},
+			contact: response.Contact,
 		}
 	}
 
@@ -72,8 +72,8 @@ func (l *listener) Accept() (net.Conn, error) {
 	defer l.accepting.Unlock()
 
 	for l.ctx.Err() == nil {
-		var a Answer
-		fd, err := l.in.receive(&a)
+		var response Answer
+		fd, err := l.in.receive(&response)
 		_, lost := errors.AsType[*lostError](err)
 		switch {
 		case l.ctx.Err() != nil:
@@ -86,10 +86,10 @@ func (l *listener) Accept() (net.Conn, error) {
 			if err := l.listenAgain(); err != nil && l.ctx.Err() == nil {
 				return nil, err
 			}
-		case a.Error != nil:
-			return nil, a.Error.received()
+		case response.Error != nil:
+			return nil, response.Error.received()
 		default:
-			return a.connection(fd)
+			return response.connection(fd)
 		}
 	}
 
@@ -120,9 +120,10 @@ func (l *listener) Close() error {
 	l.accepting.Lock() // Accept returns once the plugin closes the connection
 	defer l.accepting.Unlock()
 
+	// Discard the connections that the plugin accepted in the meantime.
 	for {
-		var a Answer
-		fd, err := l.in.receive(&a)
+		var response Answer
+		fd, err := l.in.receive(&response)
 		if fd >= 0 {
 			closeDescriptor(fd)
 		}

@@ -183,7 +183,9 @@ func send(c *net.UnixConn, message any, descriptor int) error {
 		return fmt.Errorf("message too large: %d bytes, the limit is %d", len(text), maxMessage)
 	}
 
-	data := append(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text...)
+	data := binary.BigEndian.AppendUint32(nil, uint32(len(text)))
+	data = append(data, text...)
+
 	if descriptor >= 0 {
 		n, _, err := c.WriteMsgUnix(data, rights(descriptor), nil)
 		if err != nil {
@@ -216,11 +218,14 @@ func newReader(c *net.UnixConn) *reader { return &reader{conn: c, control: make(
 
 // Read implements io.Reader.
 func (r *reader) Read(b []byte) (int, error) {
-	n, control, flags, _, err := r.conn.ReadMsgUnix(b, r.control)
-	if got, lost := parseRights(r.control[:control], flags); lost != nil || len(got) > 0 {
-		r.descriptors = append(r.descriptors, got...)
+	n, controlBytes, flags, _, err := r.conn.ReadMsgUnix(b, r.control)
+
+	fds, lost := parseRights(r.control[:controlBytes], flags)
+	if lost != nil || len(fds) > 0 {
+		r.descriptors = append(r.descriptors, fds...)
 		r.lost = lost
 	}
+
 	if err == nil && n == 0 && len(b) > 0 {
 		return 0, io.EOF
 	}

@@ -37,7 +37,9 @@ type halfCloser interface{ CloseWrite() error }
 // end and its remaining data has been sent to the peer.
 func (r *relay) run() {
 	defer func() { _ = r.Close() }()
-	defer r.limitLastBytes()()
+
+	stopWatching := r.limitLastBytes()
+	defer stopWatching()
 
 	received := make(chan struct{})
 	var wg sync.WaitGroup
@@ -50,6 +52,8 @@ func (r *relay) run() {
 	})
 
 	copyBytes(r.peer, r.user)
+
+	// The client has stopped writing. Without a half-close, only a full close can tell the peer.
 	half, ok := r.peer.(halfCloser)
 	if !ok || half.CloseWrite() != nil {
 		_ = r.peer.Close()
@@ -78,13 +82,13 @@ func copyBytes(to io.Writer, from io.Reader) {
 func (r *relay) limitLastBytes() (stop func()) {
 	var mu sync.Mutex
 	var timer *time.Timer
-	ended := false
+	stopped := false
 	check := func() {
 		mu.Lock()
 		defer mu.Unlock()
 
 		switch {
-		case ended:
+		case stopped:
 		case isHungUp(r.user):
 			_ = r.peer.SetWriteDeadline(time.Now().Add(lastBytesTimeout))
 		default:
@@ -99,7 +103,7 @@ func (r *relay) limitLastBytes() (stop func()) {
 	return func() {
 		mu.Lock()
 		defer mu.Unlock()
-		ended = true
+		stopped = true
 		timer.Stop()
 	}
 }

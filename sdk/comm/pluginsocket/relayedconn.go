@@ -19,7 +19,8 @@ func (a *Answer) connection(fd int) (net.Conn, error) {
 
 	pair, ok := c.(*net.UnixConn)
 	if !ok {
-		return nil, errors.Join(errors.New("comm: plugin sent a relayed connection that is not a unix socket"), c.Close())
+		err := errors.New("comm: plugin sent a relayed connection that is not a unix socket")
+		return nil, errors.Join(err, c.Close())
 	}
 
 	description := relayed{
@@ -86,7 +87,7 @@ func parseAddress(network, text string) net.Addr {
 			return net.UDPAddrFromAddrPort(a)
 		}
 	}
-	return connectionAddress{network, text}
+	return connectionAddress{network: network, text: text}
 }
 
 // connectionAddress is an address exactly as reported by the plugin.

@@ -36,7 +36,8 @@ const (
 // directory, and hash covers everything that can differ between processes of the plugin,
 // such as their configuration.
 func SocketPath(runDir, name string, hash []byte) string {
-	return filepath.Join(runDir, socketDir, name+"-"+hex.EncodeToString(hash[:hashLength])+socketSuffix)
+	file := name + "-" + hex.EncodeToString(hash[:hashLength]) + socketSuffix
+	return filepath.Join(runDir, socketDir, file)
 }
 
 // FormatSockets formats socket paths, keyed by plugin name, as a value for [SocketsEnv].
@@ -45,6 +46,7 @@ func FormatSockets(byName map[string]string) string {
 	for name, path := range byName {
 		pairs = append(pairs, name+"="+path)
 	}
+
 	slices.Sort(pairs)
 	return strings.Join(pairs, string(os.PathListSeparator))
 }
@@ -142,8 +144,9 @@ func (r *Running) connect(ctx context.Context, scheme string) (*net.UnixConn, er
 		}
 
 		if wait.Sleep(ctx, retryPause) != nil {
-			return nil, fmt.Errorf("comm: plugin %s is not running on this machine: %w (%w); it is started by gdask, gdask "+
-				"scheduler, gdask worker, and programs that call cluster.Main", scheme, ctx.Err(), err)
+			return nil, fmt.Errorf("comm: plugin %s is not running on this machine: %w (%w); "+
+				"it is started by gdask, gdask scheduler, gdask worker, and programs that call cluster.Main",
+				scheme, ctx.Err(), err)
 		}
 	}
 }
@@ -161,8 +164,8 @@ func (r *Running) Socket(ctx context.Context, name string) string {
 // dial connects to the socket specified by the parent, falling back to the newest one.
 func (r *Running) dial(ctx context.Context, scheme string) (c *net.UnixConn, err error) {
 	paths := r.sockets(scheme)
-	if told := r.told[scheme]; told != "" {
-		paths = append([]string{told}, paths...)
+	if inherited := r.told[scheme]; inherited != "" {
+		paths = append([]string{inherited}, paths...)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
@@ -190,7 +193,8 @@ func (r *Running) sockets(name string) []string {
 
 		found, _ := filepath.Glob(filepath.Join(dir, name+"-*"+socketSuffix))
 		for _, path := range found {
-			if info, err := os.Lstat(path); err == nil && (name == "*" || schemeOf(path) == name) {
+			info, err := os.Lstat(path)
+			if err == nil && (name == "*" || schemeOf(path) == name) {
 				paths = append(paths, path)
 				modified[path] = info.ModTime().UnixNano()
 			}

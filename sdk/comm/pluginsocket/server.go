@@ -30,8 +30,8 @@ const (
 
 // errUnsupported is returned on platforms where processes cannot pass file descriptors to
 // each other.
-var errUnsupported = errors.New("comm plugins are not supported on this platform, which cannot pass connections between " +
-	"processes; use a built-in protocol such as tcp or tls")
+var errUnsupported = errors.New("comm plugins are not supported on this platform, " +
+	"which cannot pass connections between processes; use a built-in protocol such as tcp or tls")
 
 // Server is the plugin side of the socket.
 type Server struct {
@@ -79,8 +79,11 @@ func Serve(path, name string, protocol comm.Protocol, logger hclog.Logger) (*Ser
 	}
 
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+
+	// Listen replaces a stale socket left by a killed process.
 	var err error
-	if s.listener, err = comm.Unix().Listen(s.ctx, path); err != nil { // replaces a stale socket left by a killed process
+	s.listener, err = comm.Unix().Listen(s.ctx, path)
+	if err != nil {
 		return nil, fmt.Errorf("comm protocol %s: %w", name, err)
 	}
 
@@ -108,15 +111,15 @@ func (s *Server) accept() {
 		}
 
 		failures = 0
-		unix, ok := c.(*net.UnixConn)
-		if !ok || !s.add(unix) {
+		client, ok := c.(*net.UnixConn)
+		if !ok || !s.add(client) {
 			_ = c.Close()
 			continue
 		}
 
 		s.wg.Go(func() {
-			defer s.remove(unix)
-			if err := s.handle(unix); err != nil && s.ctx.Err() == nil {
+			defer s.remove(client)
+			if err := s.handle(client); err != nil && s.ctx.Err() == nil {
 				s.logger.Debug("request failed", "error", err)
 			}
 		})
@@ -128,14 +131,16 @@ func (s *Server) add(c io.Closer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if !s.closed {
-		s.open[c] = struct{}{}
+	if s.closed {
+		return false
 	}
-	return !s.closed
+	s.open[c] = struct{}{}
+	return true
 }
 
 func (s *Server) remove(c io.Closer) {
 	_ = c.Close()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.open, c)
@@ -147,17 +152,18 @@ func (s *Server) remove(c io.Closer) {
 func (s *Server) AwaitUnused(ctx context.Context) {
 	for {
 		s.mu.Lock()
-		s.closed = s.closed || len(s.open) == 0
+		if len(s.open) == 0 {
+			s.closed = true
+		}
 		if s.closed {
 			s.mu.Unlock()
 			return
 		}
-
-		ended := s.ended.Next()
+		removed := s.ended.Next()
 		s.mu.Unlock()
 
 		select {
-		case <-ended:
+		case <-removed:
 		case <-ctx.Done():
 			return
 		}
@@ -200,11 +206,11 @@ func (s *Server) handle(c *net.UnixConn) error {
 		return err
 	}
 
-	var r Request
+	var request Request
 	in := newReader(c)
 	defer in.dropDescriptors()
 
-	if _, err := in.receive(&r); err != nil {
+	if _, err := in.receive(&request); err != nil {
 		if errors.Is(err, io.EOF) { // the client was only probing for the plugin
 			return nil
 		}
@@ -216,8 +222,8 @@ func (s *Server) handle(c *net.UnixConn) error {
 	}
 
 	timeout := longestRequest
-	if r.TimeoutMs > 0 {
-		timeout = time.Duration(r.TimeoutMs) * time.Millisecond
+	if request.TimeoutMs > 0 {
+		timeout = time.Duration(request.TimeoutMs) * time.Millisecond
 	}
 
 	ctx, cancel := context.WithTimeout(s.ctx, timeout)
@@ -229,12 +235,12 @@ func (s *Server) handle(c *net.UnixConn) error {
 		close(gone)
 	})
 
-	switch r.Operation {
+	switch request.Operation {
 	case opUse:
 		<-gone
 		return nil
 	case opListen:
-		return s.listen(ctx, c, &r, gone)
+		return s.listen(ctx, c, &request, gone)
 	}
 
 	s.wg.Go(func() {
@@ -245,19 +251,19 @@ func (s *Server) handle(c *net.UnixConn) error {
 		}
 	})
 
-	return s.answer(ctx, c, &r)
+	return s.answer(ctx, c, &request)
 }
 
 // answer serves a request that has a single response.
 func (s *Server) answer(ctx context.Context, c *net.UnixConn, r *Request) (err error) {
-	var a Answer
+	var response Answer
 	switch r.Operation {
 	case opInfo:
-		a.Info = &s.info
+		response.Info = &s.info
 	case opResolve:
-		a.Address, err = s.transport.Resolve(ctx, r.Address)
+		response.Address, err = s.transport.Resolve(ctx, r.Address)
 	case opHost:
-		a.Address = s.transport.Host(r.Address)
+		response.Address = s.transport.Host(r.Address)
 	case opDial:
 		var conn net.Conn
 		if conn, err = s.dial(ctx, r); err == nil {
@@ -269,9 +275,9 @@ func (s *Server) answer(ctx context.Context, c *net.UnixConn, r *Request) (err e
 	}
 
 	if err != nil {
-		a = Answer{Error: newError(err)}
+		response = Answer{Error: newError(err)}
 	}
-	return send(c, &a, -1)
+	return send(c, &response, -1)
 }
 
 // transportFor returns the transport configured with the requesting component's certificates.
@@ -300,7 +306,8 @@ func (s *Server) transportFor(r *Request) (comm.Transport, error) {
 		s.certificates[string(key)] = certificates
 	}
 
-	return secure.WithTLS(certificates).(comm.HeaderTransport).WithHeaders(r.Security.Headers), nil
+	secured := secure.WithTLS(certificates)
+	return secured.(comm.HeaderTransport).WithHeaders(r.Security.Headers), nil
 }
 
 // maxCertificates is the number of certificate sets cached to avoid parsing them for each

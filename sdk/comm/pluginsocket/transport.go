@@ -72,12 +72,13 @@ func (t *Transport) Dial(ctx context.Context, address string) (net.Conn, error) 
 		return nil, err
 	}
 
-	answer, in, fd, err := t.ask(ctx, r)
+	response, in, fd, err := t.ask(ctx, r)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { _ = in.close() }()
-	return answer.connection(fd)
+
+	return response.connection(fd)
 }
 
 // addSecurity adds the certificates to a request. It rereads the files each time, since
@@ -99,11 +100,11 @@ func (t *Transport) addSecurity(r *Request) error {
 
 // Resolve implements comm.Transport.
 func (t *Transport) Resolve(ctx context.Context, address string) (string, error) {
-	answer, in, _, err := t.ask(ctx, &Request{Operation: opResolve, Address: address})
+	response, in, _, err := t.ask(ctx, &Request{Operation: opResolve, Address: address})
 	if err != nil {
 		return "", err
 	}
-	return answer.Address, in.close()
+	return response.Address, in.close()
 }
 
 // Contact implements comm.Transport.
@@ -121,14 +122,14 @@ const hostTimeout = time.Second
 
 // Host implements comm.Transport.
 func (t *Transport) Host(address string) string {
-	k := t.shared
 	if info, err := t.Info(context.Background()); err != nil || !info.OwnAddresses {
 		return comm.TCP().Host(address)
 	}
 
-	k.mu.Lock()
-	host, ok := k.hosts[address]
-	k.mu.Unlock()
+	cache := t.shared
+	cache.mu.Lock()
+	host, ok := cache.hosts[address]
+	cache.mu.Unlock()
 
 	if ok {
 		return host
@@ -137,22 +138,21 @@ func (t *Transport) Host(address string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), hostTimeout)
 	defer cancel()
 
-	answer, in, _, err := t.ask(ctx, &Request{Operation: opHost, Address: address})
+	response, in, _, err := t.ask(ctx, &Request{Operation: opHost, Address: address})
 	if err != nil {
 		return address
 	}
-
 	_ = in.close()
 
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
 
-	if len(k.hosts) >= maxHostNames {
-		clear(k.hosts)
+	if len(cache.hosts) >= maxHostNames {
+		clear(cache.hosts)
 	}
 
-	k.hosts[address] = answer.Address
-	return answer.Address
+	cache.hosts[address] = response.Address
+	return response.Address
 }
 
 // Encrypted reports whether connections are protected from eavesdropping. It returns
@@ -171,11 +171,11 @@ func (t *Transport) OwnAddresses() bool {
 
 // Info returns the plugin's description of itself.
 func (t *Transport) Info(ctx context.Context) (Info, error) {
-	k := t.shared
+	cache := t.shared
 
-	k.mu.Lock()
-	info := k.info
-	k.mu.Unlock()
+	cache.mu.Lock()
+	info := cache.info
+	cache.mu.Unlock()
 
 	if info != nil {
 		return *info, nil
@@ -184,27 +184,27 @@ func (t *Transport) Info(ctx context.Context) (Info, error) {
 	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
 	defer cancel()
 
-	answer, in, _, err := t.ask(ctx, &Request{Operation: opInfo})
+	response, in, _, err := t.ask(ctx, &Request{Operation: opInfo})
 	if err != nil {
 		return Info{}, err
 	}
 	_ = in.close()
 
-	if answer.Info == nil {
+	if response.Info == nil {
 		return Info{}, fmt.Errorf("comm: plugin %s sent an empty info response", t.name)
 	}
 
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	cache.mu.Lock()
+	defer cache.mu.Unlock()
 
-	k.info = answer.Info
-	return *answer.Info, nil
+	cache.info = response.Info
+	return *response.Info, nil
 }
 
 // ask sends a request and returns the first response, the connection, and the attached
 // file descriptor or -1. The caller must close the connection. If the plugin process dies
 // during the request, ask retries with its replacement.
-func (t *Transport) ask(ctx context.Context, r *Request) (answer *Answer, in *reader, fd int, err error) {
+func (t *Transport) ask(ctx context.Context, r *Request) (response *Answer, in *reader, fd int, err error) {
 	if !supported {
 		return nil, nil, -1, &comm.FatalError{Err: errUnsupported}
 	}
@@ -215,14 +215,13 @@ func (t *Transport) ask(ctx context.Context, r *Request) (answer *Answer, in *re
 			return nil, nil, -1, err
 		}
 
-		answer, in, fd, err = exchange(ctx, c, r)
-
+		response, in, fd, err = exchange(ctx, c, r)
 		switch {
-		case err == nil && answer.Error == nil:
-			return answer, in, fd, nil
+		case err == nil && response.Error == nil:
+			return response, in, fd, nil
 		case err == nil:
 			_ = in.close()
-			return nil, nil, -1, answer.Error.received()
+			return nil, nil, -1, response.Error.received()
 		case ctx.Err() != nil:
 			return nil, nil, -1, fmt.Errorf("comm: plugin %s did not respond: %w", t.name, ctx.Err())
 		case !HasEnded(err) || deaths == maxDeaths:
@@ -266,8 +265,8 @@ func exchange(ctx context.Context, c *net.UnixConn, r *Request) (_ *Answer, _ *r
 		return nil, nil, -1, err
 	}
 
-	var a Answer
-	if fd, err = in.receive(&a); err != nil {
+	var response Answer
+	if fd, err = in.receive(&response); err != nil {
 		return nil, nil, -1, err
 	}
 
@@ -278,7 +277,7 @@ func exchange(ctx context.Context, c *net.UnixConn, r *Request) (_ *Answer, _ *r
 		return nil, nil, -1, ctx.Err()
 	}
 
-	return &a, in, fd, nil
+	return &response, in, fd, nil
 }
 
 // DialSocket connects to the socket at path and verifies that the listener runs as the

@@ -23,5 +23,6 @@ func Use(ctx context.Context, path string) (io.ReadCloser, error) {
 // Check requests info from the process serving the socket at path. It fails if the
 // process does not respond before ctx is done.
 func Check(ctx context.Context, path string) (Info, error) {
-	return NewTransport("", func(ctx context.Context) (*net.UnixConn, error) { return DialSocket(ctx, path) }).Info(ctx)
+	connect := func(ctx context.Context) (*net.UnixConn, error) { return DialSocket(ctx, path) }
+	return NewTransport("", connect).Info(ctx)
 }

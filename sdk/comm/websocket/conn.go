@@ -102,6 +102,7 @@ func (c *conn) Write(p []byte) (n int, err error) {
 		if c.out.left == 0 {
 			c.out.begin(ws.OpBinary, len(p)-n)
 		}
+
 		var sent int
 		sent, err = c.out.writePayload(p[n:])
 		n += sent
@@ -148,7 +149,7 @@ func (c *conn) sendControl(op ws.OpCode, payload []byte) {
 		return
 	}
 
-	c.unsent = &control{op, payload}
+	c.unsent = &control{op: op, payload: payload}
 	if !c.replying {
 		c.replying = true
 		c.controls.Go(c.writeControls)
@@ -191,7 +192,8 @@ func (c *conn) Close() error {
 	}
 	c.mu.Unlock()
 
-	if first && c.out.mu.TryLock() { // otherwise a write is in progress, and closing interrupts it
+	// If a write holds the lock, skip the close frame. Closing the connection interrupts that write.
+	if first && c.out.mu.TryLock() {
 		if c.out.left == 0 {
 			_ = c.Conn.SetWriteDeadline(time.Now().Add(closeTimeout))
 			c.out.add(ws.OpClose, ws.NewCloseFrameBody(ws.StatusNormalClosure, ""))

@@ -95,8 +95,8 @@ func (c *daskConn) readFrames() ([][]byte, error) {
 		return nil, err
 	}
 	if len(count) != 8 {
-		return nil, fmt.Errorf("comm: websocket: expected a frame count, got a %d-byte message; the peer does not speak Dask's protocol",
-			len(count))
+		return nil, fmt.Errorf("comm: websocket: expected a frame count, got a %d-byte message; "+
+			"the peer does not speak Dask's protocol", len(count))
 	}
 
 	n := binary.LittleEndian.Uint64(count)
@@ -160,10 +160,10 @@ func (c *daskConn) Write(p []byte) (int, error) {
 	c.out.mu.Lock()
 	defer c.out.mu.Unlock()
 
-	for rest := p; len(rest) > 0 && c.writeError == nil; {
+	rest := p
+	for len(rest) > 0 && c.writeError == nil {
 		rest, c.writeError = c.writePiece(rest)
 	}
-
 	if c.writeError == nil {
 		c.writeError = c.out.flush()
 	}
@@ -190,7 +190,8 @@ func (c *daskConn) writePiece(p []byte) ([]byte, error) {
 		return p, err
 	}
 
-	c.out.add(ws.OpBinary, binary.LittleEndian.AppendUint64(nil, uint64(len(c.sending.lengths))))
+	count := binary.LittleEndian.AppendUint64(nil, uint64(len(c.sending.lengths)))
+	c.out.add(ws.OpBinary, count)
 	return c.beginFrames(p)
 }
 

@@ -122,8 +122,11 @@ func (f *frameReader) readPayload(p []byte) (n int, err error) {
 	if f.r < f.w {
 		n = copy(p, f.buf[f.r:f.w])
 		f.r += n
-	} else if n, err = f.src.Read(p); n > 0 {
-		err = nil // any error recurs on the next read
+	} else {
+		n, err = f.src.Read(p)
+		if n > 0 {
+			err = nil // any error recurs on the next read
+		}
 	}
 
 	if f.header.Masked {
@@ -182,10 +185,10 @@ func (w *frameWriter) begin(op ws.OpCode, length int) {
 // add queues a complete frame, to be sent by flush or ahead of the next payload.
 func (w *frameWriter) add(op ws.OpCode, payload []byte) {
 	w.begin(op, len(payload))
-	at := len(w.head)
+	start := len(w.head)
 	w.head = append(w.head, payload...)
 	if w.masks {
-		ws.Cipher(w.head[at:], w.mask, 0)
+		ws.Cipher(w.head[start:], w.mask, 0)
 	}
 	w.left = 0
 }
@@ -195,17 +198,20 @@ func (w *frameWriter) flush() error {
 	if len(w.head) == 0 {
 		return nil
 	}
+
 	n, err := w.dst.Write(w.head)
 	w.dropHead(n)
 	return err
 }
 
-func (w *frameWriter) dropHead(n int) { w.head = w.head[:copy(w.head, w.head[n:])] }
+func (w *frameWriter) dropHead(n int) {
+	remaining := copy(w.head, w.head[n:])
+	w.head = w.head[:remaining]
+}
 
 // writePayload sends as much of p as belongs to the current frame.
 func (w *frameWriter) writePayload(p []byte) (n int, err error) {
 	p = p[:min(int64(len(p)), w.left)]
-
 	for n < len(p) && err == nil {
 		var sent int
 		if w.masks || len(w.head) > 0 {
@@ -228,16 +234,17 @@ func (w *frameWriter) writeJoined(p []byte) (int, error) {
 
 	b := (*buffer)[:0]
 	b = append(b, w.head...)
-	head := len(b)
-	b = append(b, p[:min(len(p), max(writeBuffer-head, 0))]...)
+	headLen := len(b)
 
+	free := max(writeBuffer-headLen, 0)
+	b = append(b, p[:min(len(p), free)]...)
 	if w.masks {
-		ws.Cipher(b[head:], w.mask, w.offset)
+		ws.Cipher(b[headLen:], w.mask, w.offset)
 	}
 
 	n, err := w.dst.Write(b)
-	w.dropHead(min(n, head))
-	n = max(n-head, 0)
+	w.dropHead(min(n, headLen))
+	n = max(n-headLen, 0)
 	w.offset = (w.offset + n) % len(w.mask)
 	return n, err
 }

@@ -45,10 +45,10 @@ func (l *listener) admitBrowsers(certificates *security.TLS) *security.TLS {
 	}
 
 	server := certificates.Server
-	changed := *certificates
-	changed.Server = server.Clone()
+	clone := *certificates
+	clone.Server = server.Clone()
 
-	changed.Server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (config *tls.Config, err error) {
+	clone.Server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (config *tls.Config, err error) {
 		config = server
 		if server.GetConfigForClient != nil {
 			config, err = server.GetConfigForClient(hello)
@@ -63,7 +63,7 @@ func (l *listener) admitBrowsers(certificates *security.TLS) *security.TLS {
 		return config, nil
 	}
 
-	return &changed
+	return &clone
 }
 
 // serve handles requests until the underlying listener is closed.
@@ -100,13 +100,14 @@ func (l *listener) Close() error {
 
 // ServeHTTP implements http.Handler.
 func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if !strings.EqualFold(r.Header.Get("Upgrade"), "websocket") || strings.HasSuffix(r.URL.Path, httpserver.LivePath) {
+	isUpgrade := strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
+	if !isUpgrade || strings.HasSuffix(r.URL.Path, httpserver.LivePath) {
 		if pages := l.pages.Load(); pages != nil {
 			(*pages).ServeHTTP(w, r)
 			return
 		}
-		http.Error(w, "This port accepts only ws protocol connections. The scheduler prints the dashboard URL on the line "+
-			"\"Dashboard at\".", http.StatusUpgradeRequired)
+		http.Error(w, "This port accepts only ws protocol connections. "+
+			"The scheduler prints the dashboard URL on the line \"Dashboard at\".", http.StatusUpgradeRequired)
 		return
 	}
 
@@ -129,8 +130,8 @@ func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	c := newConn(withoutCheck(nc), buffered.Reader, ws.StateServerSide)
-	if peer, yes := httpserver.Forwarded(r); yes {
-		c.remote = forwarded{peer, nc.RemoteAddr().String()}
+	if peer, ok := httpserver.Forwarded(r); ok {
+		c.remote = forwarded{peer: peer, proxy: nc.RemoteAddr().String()}
 	}
 
 	c.sendPings()

@@ -20,8 +20,8 @@ type httpConn struct {
 func (c *httpConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	if n > 0 && c.check != nil {
-		if refused := c.check(p[:n]); refused != nil {
-			return 0, refused
+		if checkErr := c.check(p[:n]); checkErr != nil {
+			return 0, checkErr
 		}
 		c.check = nil
 	}
@@ -38,13 +38,14 @@ func withoutCheck(nc net.Conn) net.Conn {
 
 // expectAnswer makes the handshake fail immediately if the server's response is not HTTP.
 func expectAnswer(nc net.Conn) net.Conn {
-	return &httpConn{nc, func(first []byte) error {
+	check := func(first []byte) error {
 		const version = "HTTP/"
 		if n := min(len(first), len(version)); !bytes.Equal(first[:n], []byte(version[:n])) {
 			return ws.ErrMalformedResponse
 		}
 		return nil
-	}}
+	}
+	return &httpConn{Conn: nc, check: check}
 }
 
 // beginsRequest reports whether first could be the start of an HTTP method such as GET.
@@ -68,11 +69,12 @@ func (l httpListener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 
-	return &httpConn{nc, func(first []byte) error {
+	check := func(first []byte) error {
 		if beginsRequest(first) {
 			return nil
 		}
 		_, _ = nc.Write([]byte("HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"))
 		return errors.New("peer does not speak HTTP")
-	}}, nil
+	}
+	return &httpConn{Conn: nc, check: check}, nil
 }

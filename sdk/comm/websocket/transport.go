@@ -48,17 +48,17 @@ func (*secureTransport) Encrypted() bool { return true }
 
 // WithTLS implements comm.SecureTransport.
 func (t *secureTransport) WithTLS(certificates *security.TLS) comm.Transport {
-	changed := *t
-	changed.Transport = comm.TLS().WithTLS(certificates)
-	changed.certificates = certificates
-	return &changed
+	clone := *t
+	clone.Transport = comm.TLS().WithTLS(certificates)
+	clone.certificates = certificates
+	return &clone
 }
 
 // WithHeaders implements comm.HeaderTransport.
 func (t *secureTransport) WithHeaders(headers map[string]string) comm.Transport {
-	changed := *t
-	changed.headers = newHeaders(headers)
-	return &changed
+	clone := *t
+	clone.headers = newHeaders(headers)
+	return &clone
 }
 
 // Scheme implements comm.Transport.
@@ -66,9 +66,9 @@ func (t *transport) Scheme() string { return t.scheme }
 
 // WithHeaders implements comm.HeaderTransport.
 func (t *transport) WithHeaders(headers map[string]string) comm.Transport {
-	changed := *t
-	changed.headers = newHeaders(headers)
-	return &changed
+	clone := *t
+	clone.headers = newHeaders(headers)
+	return &clone
 }
 
 func newHeaders(headers map[string]string) http.Header {
@@ -88,30 +88,30 @@ func (t *transport) Dial(ctx context.Context, address string) (net.Conn, error) 
 	}
 
 	headers := maps.Clone(t.headers)
-	virtual := headers.Get("Host")
+	virtualHost := headers.Get("Host")
 	headers.Del("Host")
 
 	refusal := ""
 	d := ws.Dialer{
 		Protocols: []string{subprotocol},
 		Header:    ws.HandshakeHeaderHTTP(headers),
-		Host:      virtual,
+		Host:      virtualHost,
 		NetDial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return t.Transport.Dial(ctx, comm.JoinHostPort(name, port))
 		},
 		WrapConn:      expectAnswer,
-		OnStatusError: func(_ int, _ []byte, answer io.Reader) { refusal = readRefusal(answer) },
+		OnStatusError: func(_ int, _ []byte, response io.Reader) { refusal = readRefusal(response) },
 	}
 
 	// Always use the ws scheme, since the underlying connection provides any encryption.
-	nc, early, handshake, err := d.Dial(ctx, "ws://"+host+"/"+path)
+	nc, buffered, handshake, err := d.Dial(ctx, "ws://"+host+"/"+path)
 	if err != nil {
 		return nil, t.dialError(address, refusal, err)
 	}
 
-	c := newConn(withoutCheck(nc), early, ws.StateClientSide)
-	if early != nil {
-		ws.PutReader(early)
+	c := newConn(withoutCheck(nc), buffered, ws.StateClientSide)
+	if buffered != nil {
+		ws.PutReader(buffered)
 	}
 
 	if handshake.Protocol == subprotocol {
@@ -125,12 +125,13 @@ func (t *transport) Dial(ctx context.Context, address string) (net.Conn, error) 
 const maxRefusal = 1 << 10
 
 // readRefusal returns the body of an error response.
-func readRefusal(answer io.Reader) string {
-	r, err := http.ReadResponse(bufio.NewReader(answer), nil)
+func readRefusal(response io.Reader) string {
+	r, err := http.ReadResponse(bufio.NewReader(response), nil)
 	if err != nil {
 		return ""
 	}
 	defer func() { _ = r.Body.Close() }()
+
 	text, _ := io.ReadAll(io.LimitReader(r.Body, maxRefusal)) // a partial body is still useful
 	return strings.TrimSpace(string(text))
 }
@@ -152,8 +153,9 @@ func (t *transport) dialError(address, refusal string, err error) error {
 		}
 		return &comm.FatalError{Err: err}
 	case errors.Is(err, ws.ErrMalformedResponse):
-		return &comm.FatalError{Err: fmt.Errorf("comm: %s: server does not speak HTTP; use the protocol shown in the address "+
-			"that the scheduler prints", comm.Join(t.scheme, address))}
+		err = fmt.Errorf("comm: %s: server does not speak HTTP; "+
+			"use the protocol shown in the address that the scheduler prints", comm.Join(t.scheme, address))
+		return &comm.FatalError{Err: err}
 	}
 
 	return err
@@ -179,13 +181,13 @@ func (t *transport) Host(address string) string {
 // Listen implements comm.Transport. The listener is an [httpserver.PageListener].
 func (t *transport) Listen(ctx context.Context, address string) (net.Listener, error) {
 	l := newListener()
-	below := t.Transport
+	underlying := t.Transport
 	if t.certificates != nil {
-		below = comm.TLS().WithTLS(l.admitBrowsers(t.certificates))
+		underlying = comm.TLS().WithTLS(l.admitBrowsers(t.certificates))
 	}
 
 	var err error
-	if l.Listener, err = below.Listen(ctx, strings.TrimSuffix(address, "/")); err != nil {
+	if l.Listener, err = underlying.Listen(ctx, strings.TrimSuffix(address, "/")); err != nil {
 		return nil, err
 	}
 

@@ -60,7 +60,9 @@ func isOwn(c net.Conn) func(uid int) bool {
 
 // check accepts a peer that is root or the current user. Tests replace peer and isOwn,
 // since they cannot run as a second user.
-func check(c net.Conn, peer func(net.Conn) (int, error), isOwn func(uid int) bool) (net.Conn, credentials.AuthInfo, error) {
+func check(
+	c net.Conn, peer func(net.Conn) (int, error), isOwn func(uid int) bool,
+) (net.Conn, credentials.AuthInfo, error) {
 	uid, err := peer(c)
 	if err != nil {
 		return nil, nil, fmt.Errorf("identify plugin socket peer: %w", err)

@@ -36,19 +36,23 @@ type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
-// retry is like untilAnswered, but gives up once the scheduler has been unreachable for patience.
-func (c Call) retry(ctx context.Context, patience time.Duration, request wire.Msg, reply wire.Body) error {
-	for start := time.Now(); ; {
+// retry is like untilAnswered, but gives up once the scheduler has been unreachable for timeout.
+func (c Call) retry(ctx context.Context, timeout time.Duration, request wire.Msg, reply wire.Body) error {
+	start := time.Now()
+	for {
 		err := c.once(ctx, request, reply)
-		if answer, ok := errors.AsType[*wire.RemoteError](err); ok && answer.ExceptionText != "" {
-			return refusal(answer.ExceptionText)
+		if remote, ok := errors.AsType[*wire.RemoteError](err); ok && remote.ExceptionText != "" {
+			return refusal(remote.ExceptionText)
 		}
 		if err == nil {
 			return nil
 		}
-		if ctx.Err() != nil || errors.Is(err, wire.ErrPoolClosed) || wire.IsFinal(err) || time.Since(start) > patience {
+
+		permanent := ctx.Err() != nil || errors.Is(err, wire.ErrPoolClosed) || wire.IsFinal(err)
+		if permanent || time.Since(start) > timeout {
 			return fmt.Errorf("request to scheduler failed: %w", err)
 		}
+
 		_ = wait.Sleep(ctx, lostPause) // the next attempt reports cancellation
 	}
 }

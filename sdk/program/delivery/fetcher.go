@@ -22,26 +22,27 @@ type Fetcher struct {
 
 // ErrElsewhere is returned for a program that was built for other workers' platforms but
 // not this one's. Its tasks should be rescheduled.
-var ErrElsewhere = errors.New("program was built for the platforms of other workers, but not for this worker's operating system and architecture")
+var ErrElsewhere = errors.New("program was built for the platforms of other workers, " +
+	"but not for this worker's operating system and architecture")
 
 // Open returns a program's executable, with the hash of the open file verified. It
 // contacts the scheduler even if the program is already in the store, because only the
 // scheduler knows whether the program is allowed to run. The caller must close the
 // executable.
 func (f *Fetcher) Open(ctx context.Context, id string) (*program.Executable, error) {
-	for try := 1; ; try++ {
+	for attempt := 1; ; attempt++ {
 		found, err := f.find(ctx, id)
 		if err != nil {
 			return nil, err
 		}
 
-		e, err := f.OpenFound(ctx, found)
+		executable, err := f.OpenFound(ctx, found)
 		if err == nil {
-			e.Name = found.Name
-			return e, nil
+			executable.Name = found.Name
+			return executable, nil
 		}
 
-		if try == maxTries || ctx.Err() != nil {
+		if attempt == maxTries || ctx.Err() != nil {
 			return nil, fmt.Errorf("fetch program %s: %w", found.Name, err)
 		}
 		f.Logger.Warn("failed to open program, fetching it again", "program", found.Name, "id", found.ID, "error", err)
@@ -53,17 +54,19 @@ func (f *Fetcher) Open(ctx context.Context, id string) (*program.Executable, err
 const maxTries = 3
 
 // FindPlugin asks which file to run for a worker class, retrying for the duration of
-// patience while the scheduler is unreachable. It returns nil if the scheduler does not
+// timeout while the scheduler is unreachable. It returns nil if the scheduler does not
 // start jobs of that class, or rejects the request, as older releases do.
-func (f *Fetcher) FindPlugin(ctx context.Context, class, version string, patience time.Duration) (*Plugin, error) {
-	reply := new(FindReply)
-	err := f.Call.retry(ctx, patience, &Find{
+func (f *Fetcher) FindPlugin(ctx context.Context, class, version string, timeout time.Duration) (*Plugin, error) {
+	request := &Find{
 		Class:   class,
 		Version: version,
 		Worker:  f.Worker,
 		OS:      runtime.GOOS,
 		Arch:    runtime.GOARCH,
-	}, reply)
+	}
+	reply := new(FindReply)
+
+	err := f.Call.retry(ctx, timeout, request, reply)
 	if _, refused := errors.AsType[refusal](err); refused {
 		f.Logger.Warn("scheduler does not provide plugins", "class", class, "error", err)
 		return nil, nil
@@ -83,6 +86,7 @@ func (f *Fetcher) OpenFound(ctx context.Context, x Executable) (*program.Executa
 	if !errors.Is(err, program.ErrNotStored) {
 		return e, err
 	}
+
 	if err := f.download(ctx, store, x); err != nil {
 		return nil, err
 	}
@@ -92,8 +96,9 @@ func (f *Fetcher) OpenFound(ctx context.Context, x Executable) (*program.Executa
 // find waits until the scheduler has the program.
 func (f *Fetcher) find(ctx context.Context, id string) (Executable, error) {
 	for {
+		request := &Find{Program: id, Worker: f.Worker, OS: runtime.GOOS, Arch: runtime.GOARCH}
 		reply := new(FindReply)
-		if err := f.Call.untilAnswered(ctx, &Find{Program: id, Worker: f.Worker, OS: runtime.GOOS, Arch: runtime.GOARCH}, reply); err != nil {
+		if err := f.Call.untilAnswered(ctx, request, reply); err != nil {
 			return Executable{}, err
 		}
 		if reply.Elsewhere {
@@ -121,14 +126,14 @@ func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executab
 			return fmt.Errorf("download from scheduler: %w", err)
 		}
 
-		piece, err := Decompress(reply.Data)
-		if err == nil && len(piece) == 0 {
-			err = fmt.Errorf("the scheduler has only %d of %d bytes", w.Written(), e.Size)
-		}
-		if err == nil {
-			_, err = w.Write(piece)
-		}
+		chunk, err := Decompress(reply.Data)
 		if err != nil {
+			return fmt.Errorf("download from scheduler: %w", err)
+		}
+		if len(chunk) == 0 {
+			return fmt.Errorf("download from scheduler: the scheduler has only %d of %d bytes", w.Written(), e.Size)
+		}
+		if _, err := w.Write(chunk); err != nil {
 			return fmt.Errorf("download from scheduler: %w", err)
 		}
 	}

@@ -34,7 +34,6 @@ func (s *Sender) Answer(ctx context.Context, id string) {
 	if !s.begin(id) {
 		return
 	}
-
 	defer s.end(id)
 
 	if err := s.offer(ctx, id, false); err != nil && ctx.Err() == nil {
@@ -46,11 +45,11 @@ func (s *Sender) Answer(ctx context.Context, id string) {
 // workers hit the same problem.
 func (s *Sender) reportOnce(text string) {
 	s.mu.Lock()
-	known := s.reported == text
+	repeated := s.reported == text
 	s.reported = text
 	s.mu.Unlock()
 
-	if !known {
+	if !repeated {
 		s.Report(text)
 	}
 }
@@ -98,17 +97,21 @@ func (s *Sender) offer(ctx context.Context, id string, leaving bool) error {
 		return err
 	}
 
-	if s.copyToStore(ctx, reply, sources) {
-		if reply, err = s.sendOffer(ctx, o); err != nil { // report that they have been copied
+	copied := s.copyToStore(ctx, reply, sources)
+	if copied {
+		// Repeating the offer tells the scheduler to look in the store again.
+		if reply, err = s.sendOffer(ctx, o); err != nil {
 			return err
 		}
 	}
 
 	for _, missing := range reply.Missing {
-		if x := find(sources, missing); x != nil {
-			if err := s.upload(ctx, x, reply.Ticket); err != nil {
-				return fmt.Errorf("upload program %s to scheduler: %w", x.Name, err)
-			}
+		source := find(sources, missing)
+		if source == nil {
+			continue
+		}
+		if err := s.upload(ctx, source, reply.Ticket); err != nil {
+			return fmt.Errorf("upload program %s to scheduler: %w", source.Name, err)
 		}
 	}
 
@@ -116,7 +119,7 @@ func (s *Sender) offer(ctx context.Context, id string, leaving bool) error {
 }
 
 func find(sources []*program.Source, id string) *program.Source {
-	i := slices.IndexFunc(sources, func(x *program.Source) bool { return x.ID == id })
+	i := slices.IndexFunc(sources, func(source *program.Source) bool { return source.ID == id })
 	if i < 0 {
 		return nil
 	}
@@ -127,7 +130,8 @@ func find(sources []*program.Source, id string) *program.Source {
 func (s *Sender) sendOffer(ctx context.Context, o *Offer) (*OfferReply, error) {
 	m := *o // sending a message transfers its ownership
 	reply := new(OfferReply)
-	return reply, s.Call.untilAnswered(ctx, &m, reply)
+	err := s.Call.untilAnswered(ctx, &m, reply)
+	return reply, err
 }
 
 // copyToStore copies the missing executables into this user's store if the scheduler
@@ -139,7 +143,11 @@ func (s *Sender) copyToStore(ctx context.Context, reply *OfferReply, sources []*
 	}
 
 	for _, missing := range reply.Missing {
-		if x := find(sources, missing); x != nil && store.Add(ctx, x) != nil {
+		source := find(sources, missing)
+		if source == nil {
+			continue
+		}
+		if err := store.Add(ctx, source); err != nil {
 			return false
 		}
 	}
@@ -152,19 +160,23 @@ const reportAfter = 3 * time.Second
 
 // upload sends an executable in chunks. The scheduler chooses each offset, so several
 // clients can cooperate on the same program and an interrupted upload can resume.
-func (s *Sender) upload(ctx context.Context, x *program.Source, ticket string) error {
-	content, err := x.Open()
+func (s *Sender) upload(ctx context.Context, source *program.Source, ticket string) error {
+	content, err := source.Open()
 	if err != nil {
 		return err
 	}
 	defer func() { _ = content.Close() }()
 
+	// The first request has no data. It only asks where to start.
+	var offset int64
 	var data []byte
-	piece := make([]byte, PieceSize)
-	reported := time.Now()
-	for offset := int64(0); ; {
+	chunk := make([]byte, PieceSize)
+	lastReport := time.Now()
+
+	for {
+		request := &Upload{ID: source.ID, Ticket: ticket, Offset: offset, Data: data}
 		reply := new(UploadReply)
-		if err := s.Call.untilAnswered(ctx, &Upload{ID: x.ID, Ticket: ticket, Offset: offset, Data: data}, reply); err != nil {
+		if err := s.Call.untilAnswered(ctx, request, reply); err != nil {
 			return err
 		}
 		if reply.Done {
@@ -172,24 +184,24 @@ func (s *Sender) upload(ctx context.Context, x *program.Source, ticket string) e
 		}
 
 		offset = reply.Next
-		if offset < 0 || offset >= x.Size {
-			return fmt.Errorf("scheduler requested invalid offset %d of %d bytes", offset, x.Size)
+		if offset < 0 || offset >= source.Size {
+			return fmt.Errorf("scheduler requested invalid offset %d of %d bytes", offset, source.Size)
 		}
 
-		if time.Since(reported) > reportAfter {
-			reported = time.Now()
+		if time.Since(lastReport) > reportAfter {
+			lastReport = time.Now()
 			s.Report(fmt.Sprintf("uploading program %s to the scheduler: %s of %s",
-				x.Name, units.FormatBytes(offset), units.FormatBytes(x.Size)))
+				source.Name, units.FormatBytes(offset), units.FormatBytes(source.Size)))
 		}
 
 		if _, err = content.Seek(offset, io.SeekStart); err != nil {
 			return err
 		}
 
-		n, err := io.ReadFull(content, piece)
+		n, err := io.ReadFull(content, chunk)
 		if n == 0 || (err != nil && !errors.Is(err, io.ErrUnexpectedEOF)) {
 			return fmt.Errorf("read executable: %w", err)
 		}
-		data = Compress(piece[:n])
+		data = Compress(chunk[:n])
 	}
 }

@@ -23,22 +23,27 @@ import (
 // calling main in module. It uses the interpreter chosen by [Find], with the same
 // environment as when the user starts it, including anything set by a wrapper script that
 // loads environment modules.
-func Plugin(ctx context.Context, named, key string, env []string, dir, module string, packages map[string]fs.FS) (path string, args []string, err error) {
-	i, err := find(ctx, named, key, env)
+func Plugin(
+	ctx context.Context, configured, key string, env []string, dir, module string, packages map[string]fs.FS,
+) (path string, args []string, err error) {
+	python, err := find(ctx, configured, key, env)
 	if err != nil {
 		return "", nil, err
 	}
 
 	script, err := Install(filepath.Join(dir, "src"), module, packages)
-	if err != nil || len(i.set) == 0 || runtime.GOOS == "windows" {
-		return i.path, append(flagsOf(i.path, env), script), err
+	if err != nil || len(python.set) == 0 || runtime.GOOS == "windows" {
+		return python.path, append(flagsOf(python.path, env), script), err
 	}
 
 	launcher := filepath.Join(dir, "src", "python.sh")
-	if err := os.WriteFile(launcher, []byte(launcherText(i)), 0o600); err != nil {
+	if err := os.WriteFile(launcher, []byte(launcherText(python)), 0o600); err != nil {
 		return "", nil, fmt.Errorf("write Python launcher script: %w", err)
 	}
-	return "/bin/sh", slices.Concat([]string{launcher}, flagsOf(i.path, env), []string{script}), nil // the directory may be mounted noexec
+
+	// Run the launcher through the shell, since its directory may be mounted noexec.
+	args = slices.Concat([]string{launcher}, flagsOf(python.path, env), []string{script})
+	return "/bin/sh", args, nil
 }
 
 // commandEnv holds an interpreter and its flags as a JSON list. The Python package sets it,
@@ -48,9 +53,16 @@ const commandEnv = "GDASK_PYTHON_WORKER_COMMAND"
 // flagsOf returns the flags that env specifies for the interpreter at path.
 func flagsOf(path string, env []string) []string {
 	for _, e := range env {
+		text, ok := strings.CutPrefix(e, commandEnv+"=")
+		if !ok {
+			continue
+		}
+
 		var words []string
-		if text, ok := strings.CutPrefix(e, commandEnv+"="); ok && json.Unmarshal([]byte(text), &words) == nil &&
-			slices.Index(words, path) == 0 {
+		if err := json.Unmarshal([]byte(text), &words); err != nil {
+			continue
+		}
+		if len(words) > 0 && words[0] == path {
 			return words[1:]
 		}
 	}
@@ -58,13 +70,14 @@ func flagsOf(path string, env []string) []string {
 }
 
 // launcherText returns a shell script that starts an interpreter with its environment variables.
-func launcherText(i found) string {
+func launcherText(python found) string {
 	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
+
 	var text strings.Builder
-	for _, name := range slices.Sorted(maps.Keys(i.set)) {
-		text.WriteString("export " + name + "=" + quote(i.set[name]) + "\n")
+	for _, name := range slices.Sorted(maps.Keys(python.set)) {
+		text.WriteString("export " + name + "=" + quote(python.set[name]) + "\n")
 	}
-	return text.String() + "exec " + quote(i.path) + ` "$@"` + "\n"
+	return text.String() + "exec " + quote(python.path) + ` "$@"` + "\n"
 }
 
 // variableName matches valid shell variable names.
@@ -73,18 +86,22 @@ var variableName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*$`)
 // changedVariables returns the variables in after, an interpreter's environment as JSON,
 // that were added or changed relative to before.
 func changedVariables(before []string, after string) map[string]string {
-	var now map[string]string
-	if json.Unmarshal([]byte(after), &now) != nil { // the script printed something else
+	var variables map[string]string
+	if err := json.Unmarshal([]byte(after), &variables); err != nil { // the script printed something else
 		return nil
 	}
 
-	own := []string{"_", "SHLVL", "PWD", "OLDPWD", "LC_CTYPE"} // set by the shell or by Python itself
-	maps.DeleteFunc(now, func(name, value string) bool {
-		return slices.Contains(own, name) || slices.Contains(before, name+"="+value) ||
-			!variableName().MatchString(name) || strings.HasPrefix(name, "__") ||
-			strings.ContainsRune(value, '\uFFFD') // not valid UTF-8
+	automatic := []string{"_", "SHLVL", "PWD", "OLDPWD", "LC_CTYPE"} // set by the shell or by Python itself
+	maps.DeleteFunc(variables, func(name, value string) bool {
+		if slices.Contains(automatic, name) || slices.Contains(before, name+"="+value) {
+			return true
+		}
+		if !variableName().MatchString(name) || strings.HasPrefix(name, "__") {
+			return true
+		}
+		return strings.ContainsRune(value, '\uFFFD') // not valid UTF-8
 	})
-	return now
+	return variables
 }
 
 // callMain includes the guard that multiprocessing requires, since processes spawned by
@@ -118,11 +135,12 @@ with parentprogram.own_modules_first():
 // Install writes Python packages, keyed by name, under dir. It returns the path of a
 // script that calls main in module.
 func Install(dir, module string, packages map[string]fs.FS) (script string, err error) {
-	if packages[gdaskplugin.Name] != nil && packages[gdaskcompat.Name] == nil { // callers from earlier releases do not list it
+	// Add the dependencies that callers from earlier releases do not list.
+	if packages[gdaskplugin.Name] != nil && packages[gdaskcompat.Name] == nil {
 		packages = maps.Clone(packages)
 		packages[gdaskcompat.Name] = gdaskcompat.Source
 	}
-	if packages[gdaskgraph.Name] != nil && packages[gdaskpickle.Name] == nil { // nor this one
+	if packages[gdaskgraph.Name] != nil && packages[gdaskpickle.Name] == nil {
 		packages = maps.Clone(packages)
 		packages[gdaskpickle.Name] = gdaskpickle.Source
 	}

@@ -70,13 +70,13 @@ if sys.version_info >= (3, 8):
         print(m.version("distributed"))
         print(json.dumps(dict(os.environ)))`
 
-// Find returns the path of the first usable interpreter, or a *MissingError. named is the
-// path or name configured under key. If it is empty, Find uses GDASK_PYTHON, or else
+// Find returns the path of the first usable interpreter, or a *MissingError. configured is the
+// path or name set under key. If it is empty, Find uses GDASK_PYTHON, or else
 // python3 or python from PATH, or else the virtual environment that gdask is installed in.
 // env is the interpreter's environment.
-func Find(ctx context.Context, named, key string, env []string) (path string, err error) {
-	i, err := find(ctx, named, key, env)
-	return i.path, err
+func Find(ctx context.Context, configured, key string, env []string) (path string, err error) {
+	python, err := find(ctx, configured, key, env)
+	return python.path, err
 }
 
 // found is a usable interpreter.
@@ -85,23 +85,23 @@ type found struct {
 	set  map[string]string // environment variables set by a wrapper script
 }
 
-func find(ctx context.Context, named, key string, env []string) (found, error) {
+func find(ctx context.Context, configured, key string, env []string) (found, error) {
 	candidates := append([]string{"python3", "python"}, ownEnvironment()...)
-	if named := cmp.Or(named, os.Getenv(PythonEnv)); named != "" {
-		if slices.Contains(env, checkedEnv+"="+named) {
-			return found{path: named}, nil
+	if selected := cmp.Or(configured, os.Getenv(PythonEnv)); selected != "" {
+		if slices.Contains(env, checkedEnv+"="+selected) {
+			return found{path: selected}, nil
 		}
-		candidates = []string{named}
+		candidates = []string{selected}
 	}
 
 	missing := &MissingError{Key: key}
-	for _, c := range candidates {
-		i, err := check(ctx, c, env)
+	for _, candidate := range candidates {
+		python, err := check(ctx, candidate, env)
 		if err == nil {
-			return i, nil
+			return python, nil
 		}
-		missing.Reasons = append(missing.Reasons, c+": "+err.Error())
 
+		missing.Reasons = append(missing.Reasons, candidate+": "+err.Error())
 		if lacking, ok := errors.AsType[*lackingError](err); ok && missing.Install == "" {
 			missing.Install = lacking.python + " -m pip install " + strings.Join(lacking.packages, " ")
 		}
@@ -145,6 +145,7 @@ func check(ctx context.Context, name string, env []string) (found, error) {
 		return found{}, err
 	}
 
+	// The script prints fewer than five lines for an unusable interpreter, so pad its output.
 	lines := append(strings.Split(out, "\n"), "", "", "", "")
 	for i := range lines {
 		lines[i] = strings.TrimSpace(lines[i])
@@ -152,16 +153,19 @@ func check(ctx context.Context, name string, env []string) (found, error) {
 
 	executable := lines[0]
 	version := lines[1]
-	lacks := lines[2]
+	missing := lines[2]
 	release := lines[3]
+	environment := lines[4]
 
 	if isOlder(version) {
 		return found{}, fmt.Errorf("%s is Python %s, but Dask requires %s or newer", executable, version, OldestPython)
 	}
-	if lacks != "" {
-		return found{}, &lackingError{executable, strings.Fields(lacks)}
+	if missing != "" {
+		return found{}, &lackingError{python: executable, packages: strings.Fields(missing)}
 	}
-	return found{executable, changedVariables(env, lines[4])}, wire.CheckDaskRelease("Python ("+executable+")", release)
+
+	python := found{path: executable, set: changedVariables(env, environment)}
+	return python, wire.CheckDaskRelease("Python ("+executable+")", release)
 }
 
 // isOlder reports whether a Python version is older than OldestPython.
@@ -187,46 +191,48 @@ const end = "\nprint(\"\\n" + Marker + "\")\n"
 
 // Output runs a short script with the given interpreter and returns its output.
 func Output(ctx context.Context, python string, env []string, script string, args ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, python, append([]string{"-c", prelude + script + end}, args...)...)
+	args = append([]string{"-c", prelude + script + end}, args...)
+	cmd := exec.CommandContext(ctx, python, args...)
 	cmd.Env = env
 	cmd.WaitDelay = time.Second
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 
 	out, err := cmd.Output()
-	before, answer, found := strings.Cut(string(out), Marker+"\n")
-	answer, _, complete := strings.Cut(answer, "\n"+Marker)
+
+	before, output, started := strings.Cut(string(out), Marker+"\n")
+	output, _, complete := strings.Cut(output, "\n"+Marker)
 	switch {
 	case err != nil && complete: // the script completed; the wrapper or interpreter shutdown failed later
 	case err != nil && stderr.Len() > 0:
 		return "", fmt.Errorf("%w: %s", err, problem(stderr.String()))
 	case err != nil:
 		return "", explainStart(python, err)
-	case !found:
+	case !started:
 		return "", fmt.Errorf("not a Python interpreter: it printed %q instead of the script's output", lastLine(before))
 	}
 
-	return answer, nil
+	return output, nil
 }
 
 // Ask runs a short script with the interpreter chosen by [Find] and returns its output.
-func Ask(ctx context.Context, named, key string, env []string, script string, args ...string) (string, error) {
-	i, err := find(ctx, named, key, env)
+func Ask(ctx context.Context, configured, key string, env []string, script string, args ...string) (string, error) {
+	python, err := find(ctx, configured, key, env)
 	if err != nil {
 		return "", err
 	}
 
 	env = slices.Clip(env)
-	for name, value := range i.set {
+	for name, value := range python.set {
 		env = append(env, name+"="+value)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 
-	out, err := Output(ctx, i.path, env, script, args...)
+	out, err := Output(ctx, python.path, env, script, args...)
 	if err != nil {
-		return "", fmt.Errorf("%s: %w", i.path, err)
+		return "", fmt.Errorf("%s: %w", python.path, err)
 	}
 	return out, nil
 }
@@ -235,11 +241,11 @@ func Ask(ctx context.Context, named, key string, env []string, script string, ar
 // line. Otherwise it is the whole output, such as a wrapper script's report that it found
 // no interpreter.
 func problem(stderr string) string {
-	const most = 2000
+	const maxLength = 2000
 	if strings.Contains(stderr, "Traceback (most recent call last)") || strings.Contains(stderr, "Error: ") {
-		return textutil.Shorten(lastLine(stderr), most)
+		return textutil.Shorten(lastLine(stderr), maxLength)
 	}
-	return textutil.Shorten(strings.Join(strings.Fields(stderr), " "), most)
+	return textutil.Shorten(strings.Join(strings.Fields(stderr), " "), maxLength)
 }
 
 func lastLine(s string) string {
@@ -254,15 +260,15 @@ func explainStart(python string, err error) error {
 		err = e.Err
 	}
 
-	path, lookup := exec.LookPath(python)
-	if lookup != nil {
+	path, lookupErr := exec.LookPath(python)
+	if lookupErr != nil {
 		path = python
 	}
 
-	if _, exists := os.Lstat(path); exists != nil || !errors.Is(err, fs.ErrNotExist) {
+	if _, statErr := os.Lstat(path); statErr != nil || !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if target, link := os.Readlink(path); link == nil {
+	if target, linkErr := os.Readlink(path); linkErr == nil {
 		return fmt.Errorf("symlink target %s does not exist; recreate the virtual environment", target)
 	}
 	return fmt.Errorf("the interpreter in its #! line does not exist; recreate its environment")

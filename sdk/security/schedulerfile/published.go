@@ -33,12 +33,12 @@ func bases() []string {
 // locate it. The returned function removes the files. Files left behind by a crashed
 // process are cleaned up by later ones.
 func Publish(addresses []string, identity []byte, s security.Options) (remove func() error, err error) {
-	user, err := process.UserDir(bases()...)
+	userDir, err := process.UserDir(bases()...)
 	if err != nil {
 		return nil, err
 	}
 
-	parent := filepath.Join(user, directory)
+	parent := filepath.Join(userDir, directory)
 	if err := fsutil.MakePrivateDir(parent); err != nil {
 		return nil, fmt.Errorf("publish scheduler address: %w", err)
 	}
@@ -48,8 +48,9 @@ func Publish(addresses []string, identity []byte, s security.Options) (remove fu
 		return nil, fmt.Errorf("publish scheduler address: %w", err)
 	}
 
-	for _, a := range addresses {
-		if err := Write(filepath.Join(dir.Path(), url.PathEscape(a)+fileSuffix), identity, s); err != nil {
+	for _, address := range addresses {
+		path := filepath.Join(dir.Path(), url.PathEscape(address)+fileSuffix)
+		if err := Write(path, identity, s); err != nil {
 			return nil, errors.Join(err, dir.Close())
 		}
 	}
@@ -63,8 +64,9 @@ func Find(address string) *File {
 	if !strings.Contains(address, "://") {
 		address = "tcp://" + address
 	}
+	address = strings.Replace(address, "://localhost:", "://127.0.0.1:", 1)
 
-	name := url.PathEscape(strings.Replace(address, "://localhost:", "://127.0.0.1:", 1)) + fileSuffix
+	name := url.PathEscape(address) + fileSuffix
 	if found := readPublished(name); len(found) > 0 {
 		return found[0]
 	}
@@ -89,8 +91,9 @@ func RemoveAbandoned() {
 // parents returns the directories that contain the per-scheduler directories.
 func parents() (all []string) {
 	for _, base := range bases() {
+		// Either directory may be missing or owned by another user.
 		parent := filepath.Join(base, directory)
-		if fsutil.CheckPrivateDir(base) == nil && fsutil.CheckPrivateDir(parent) == nil { // may be missing or owned by another user
+		if fsutil.CheckPrivateDir(base) == nil && fsutil.CheckPrivateDir(parent) == nil {
 			all = append(all, parent)
 		}
 	}
@@ -116,8 +119,10 @@ func readPublished(pattern string) (files []*File) {
 // DASK_SCHEDULER_ADDRESS or, if neither is set, the scheduler file path from
 // GDASK_SCHEDULER_FILE. It looks up the environment variables with getenv.
 func FromEnvironment(getenv func(name string) string) (address, path string) {
-	address = cmp.Or(strings.TrimSpace(getenv("GDASK_SCHEDULER_ADDRESS")),
-		strings.TrimSpace(getenv("DASK_SCHEDULER_ADDRESS")))
+	address = cmp.Or(
+		strings.TrimSpace(getenv("GDASK_SCHEDULER_ADDRESS")),
+		strings.TrimSpace(getenv("DASK_SCHEDULER_ADDRESS")),
+	)
 	if address != "" {
 		return address, ""
 	}
@@ -135,18 +140,19 @@ func Locate(ctx context.Context, address, path string, getenv func(name string) 
 
 	if path != "" {
 		f, err := Wait(ctx, path)
-		if err == nil {
-			f.Path = path
+		if err != nil {
+			return nil, err
 		}
-		return f, err
+		f.Path = path
+		return f, nil
 	}
 
-	f := new(File)
 	address, err := comm.ReadAddress(address)
 	if err != nil {
 		return nil, err
 	}
 
+	f := new(File)
 	if address != "" {
 		if found := Find(address); found != nil {
 			f = found

@@ -37,16 +37,16 @@ type File struct {
 // certificate, the user's settings take precedence instead. A read-only token in others
 // always does, so that a client that presents it never gets full access.
 func (f *File) ForClient(others security.Options) security.Options {
-	written := f.Security.ForClients()
-	if written.Client == (security.Certificate{}) {
-		return others.WithDefaults(written)
+	fromFile := f.Security.ForClients()
+	if fromFile.Client == (security.Certificate{}) {
+		return others.WithDefaults(fromFile)
 	}
 
 	if (others.Token != "" || others.TokenFile != "") && others.Access().ReadOnly() {
-		written.Token = ""
-		written.TokenFile = ""
+		fromFile.Token = ""
+		fromFile.TokenFile = ""
 	}
-	return written.WithDefaults(others)
+	return fromFile.WithDefaults(others)
 }
 
 // Unreachable annotates a connection error with the scheduler file that the address came
@@ -55,8 +55,8 @@ func Unreachable(path string, err error) error {
 	if path == "" || err == nil {
 		return err
 	}
-	return fmt.Errorf("%w; the address comes from scheduler file %s, which may have been left behind by a killed scheduler: "+
-		"restart the scheduler or remove the file", err, path)
+	return fmt.Errorf("%w; the address comes from scheduler file %s, "+
+		"which may have been left behind by a killed scheduler: restart the scheduler or remove the file", err, path)
 }
 
 // errIncomplete is returned for a file that may still be being written.
@@ -73,7 +73,7 @@ func Read(path string) (*File, error) {
 	}
 
 	f := new(File)
-	if json.Unmarshal(b, f) != nil || f.Address == "" {
+	if err := json.Unmarshal(b, f); err != nil || f.Address == "" {
 		return nil, errIncomplete
 	}
 
@@ -87,8 +87,8 @@ const pollInterval = 50 * time.Millisecond
 // Wait waits for a scheduler file to exist and be complete, then reads it.
 func Wait(ctx context.Context, path string) (*File, error) {
 	start := time.Now()
-	again := time.NewTicker(pollInterval)
-	defer again.Stop()
+	ticker := time.NewTicker(pollInterval)
+	defer ticker.Stop()
 
 	for {
 		f, err := Read(path)
@@ -100,9 +100,10 @@ func Wait(ctx context.Context, path string) (*File, error) {
 		}
 
 		select {
-		case <-again.C:
+		case <-ticker.C:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("scheduler file %s has no address after %v (%w): %w; was a scheduler started with --scheduler-file?",
+			return nil, fmt.Errorf("scheduler file %s has no address after %v (%w): %w; "+
+				"was a scheduler started with --scheduler-file?",
 				path, time.Since(start).Round(time.Millisecond), err, context.Cause(ctx))
 		}
 	}
@@ -121,21 +122,22 @@ func (f *File) UntilReplaced(ctx context.Context) (_ context.Context, stop func(
 	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
-	watched := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(watched)
+		defer close(done)
 
-		again := time.NewTicker(pollInterval)
-		defer again.Stop()
+		ticker := time.NewTicker(pollInterval)
+		defer ticker.Stop()
 
 		for {
 			select {
-			case <-again.C:
+			case <-ticker.C:
 			case <-ctx.Done():
 				return
 			}
 
-			if now, err := Read(f.Path); err == nil && (now.Address != f.Address || now.ID != f.ID) {
+			current, err := Read(f.Path)
+			if err == nil && (current.Address != f.Address || current.ID != f.ID) {
 				cancel(ErrReplaced)
 				return
 			}
@@ -144,30 +146,33 @@ func (f *File) UntilReplaced(ctx context.Context) (_ context.Context, stop func(
 
 	return ctx, func() {
 		cancel(nil)
-		<-watched
+		<-done
 	}
 }
 
 // Write atomically writes a scheduler file that only the current user can read. The
 // identity argument is the scheduler's identity as JSON.
 func Write(path string, identity []byte, s security.Options) (err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("scheduler file %s: %w", path, err)
+		}
+	}()
+
 	content := map[string]json.RawMessage{}
-	if err = json.Unmarshal(identity, &content); err == nil {
-		content["security"], err = json.Marshal(forPeers(s))
+	if err := json.Unmarshal(identity, &content); err != nil {
+		return err
 	}
-
-	var b []byte
-	if err == nil {
-		b, err = json.MarshalIndent(content, "", "  ")
-	}
-	if err == nil {
-		err = fsutil.WriteAtomic(path, fsutil.WriteOptions{}, fsutil.Content(b))
-	}
-
+	content["security"], err = json.Marshal(forPeers(s))
 	if err != nil {
-		return fmt.Errorf("scheduler file %s: %w", path, err)
+		return err
 	}
-	return nil
+
+	b, err := json.MarshalIndent(content, "", "  ")
+	if err != nil {
+		return err
+	}
+	return fsutil.WriteAtomic(path, fsutil.WriteOptions{}, fsutil.Content(b))
 }
 
 // forPeers returns the options that clients and workers need to connect to a scheduler
@@ -178,6 +183,7 @@ func forPeers(o security.Options) security.Options {
 	if token, err := o.ReadToken(); err == nil {
 		o.Token = token
 	}
+
 	o.TokenFile = ""
 	o.Scheduler = security.Certificate{}
 	return o.WithAbsolutePaths()
