@@ -57,7 +57,8 @@ type facts struct {
 // Latest diagnoses the work in progress or, if the cluster is idle, the most recent work.
 func Latest(m *state.Machine, now time.Time) Diagnosis {
 	last := m.History().LastWork()
-	f := newFacts(m, now, afterLastPause(m.Timeline(last.Add(-workTime), now)))
+	steps := m.Timeline(last.Add(-workTime), now)
+	f := newFacts(m, now, afterLastPause(steps))
 	f.eventsSince = now.Add(-eventTime)
 	f.lately = " in the last 10 minutes"
 
@@ -104,16 +105,16 @@ func (f *facts) readRuns(since time.Time) {
 // returns none if every step is quiet.
 func afterLastPause(steps []history.Step) []history.Step {
 	start := len(steps)
-	pause := 0.0
+	idleSeconds := 0.0
 	for i := range slices.Backward(steps) {
 		if !steps[i].Quiet() {
 			start = i
-			pause = 0
+			idleSeconds = 0
 			continue
 		}
 
-		pause += steps[i].Length()
-		if pause >= pauseSeconds && start < len(steps) {
+		idleSeconds += steps[i].Length()
+		if idleSeconds >= pauseSeconds && start < len(steps) {
 			break
 		}
 	}
@@ -165,15 +166,20 @@ func (f *facts) unrunnable() (reasons []status.Reason) {
 		example := status.Part{Text: h.Prefix, Page: TaskPage(h.Example.Short())}
 		if batch := f.m.BatchOf(h.Example); batch != "" {
 			example.Text = state.BatchProgramPrefix + batch
-			reasons = append(reasons, status.NewReason("no-worker-fits", status.Problem, "%v cannot run on any connected worker: its tasks need %v, and %v",
-				example, h.Needs, h.Missing).WithAdvice("Start a matching worker, or run `gdask cancel` and then `gdask retry` with other requirements."))
-		} else {
-			reasons = append(reasons, status.NewReason("no-worker-fits", status.Problem, "%v cannot run on any connected worker: "+
-				"tasks such as %v need %v, and %v",
-				status.Part{Text: units.Count(h.Tasks, "task"), Page: TasksPage(state.TaskFilter{State: "no-worker"})},
-				example, h.Needs, h.Missing).
-				WithAdvice("Start a matching worker, or submit the tasks without this restriction."))
+			r := status.NewReason("no-worker-fits", status.Problem,
+				"%v cannot run on any connected worker: its tasks need %v, and %v",
+				example, h.Needs, h.Missing)
+			r = r.WithAdvice("Start a matching worker, or run `gdask cancel` and then `gdask retry` with other requirements.")
+			reasons = append(reasons, r)
+			continue
 		}
+
+		tasks := status.Part{Text: units.Count(h.Tasks, "task"), Page: TasksPage(state.TaskFilter{State: "no-worker"})}
+		r := status.NewReason("no-worker-fits", status.Problem,
+			"%v cannot run on any connected worker: tasks such as %v need %v, and %v",
+			tasks, example, h.Needs, h.Missing)
+		r = r.WithAdvice("Start a matching worker, or submit the tasks without this restriction.")
+		reasons = append(reasons, r)
 	}
 
 	return reasons

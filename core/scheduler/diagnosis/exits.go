@@ -99,13 +99,12 @@ func (f *facts) leaks(events []status.Event) []status.Reason {
 	}
 
 	last := &events[len(events)-1]
-	return []status.Reason{status.NewReason("memory-leak", status.Problem, "memory is probably leaking, which caused %v%v; most recently, %v: %v",
-		status.Part{
-			Text: countEvents(events, "worker replacement"),
-			Page: "info/main/events.html?type=deaths",
-		}, f.lately, f.ago(last),
-		secrets.RedactText(last.Text)).
-		WithAdvice("Look for caches and global variables that tasks or plugins keep filling, or raise the memory limit.")}
+	count := status.Part{Text: countEvents(events, "worker replacement"), Page: "info/main/events.html?type=deaths"}
+	r := status.NewReason("memory-leak", status.Problem,
+		"memory is probably leaking, which caused %v%v; most recently, %v: %v",
+		count, f.lately, f.ago(last), secrets.RedactText(last.Text))
+	r = r.WithAdvice("Look for caches and global variables that tasks or plugins keep filling, or raise the memory limit.")
+	return []status.Reason{r}
 }
 
 // schedulerRestarts reports crashes of the scheduler as a problem, and planned restarts as a note.
@@ -119,26 +118,27 @@ func (f *facts) schedulerRestarts(crashed, planned []status.Event) (reasons []st
 	}
 
 	if len(crashed) > 0 {
-		reasons = append(reasons, status.NewReason("scheduler-crash", status.Problem,
-			"the scheduler restarted after a crash or kill %v",
-			when(crashed)).
-			WithAdvice("Check the previous scheduler's log, and whether its machine restarted or was short of memory."))
+		r := status.NewReason("scheduler-crash", status.Problem,
+			"the scheduler restarted after a crash or kill %v", when(crashed))
+		r = r.WithAdvice("Check the previous scheduler's log, and whether its machine restarted or was short of memory.")
+		reasons = append(reasons, r)
 	}
 
 	if len(planned) > 0 {
 		reasons = append(reasons, status.NewReason("scheduler-restart", status.Note,
-			"the scheduler restarted after a clean stop %v",
-			when(planned)))
+			"the scheduler restarted after a clean stop %v", when(planned)))
 	}
 	return reasons
 }
 
 // losses reports what did not survive a recent scheduler restart.
 func (f *facts) losses(events []status.Event) (reasons []status.Reason) {
-	for _, e := range slices.Backward(events[max(len(events)-maxOfOneSort, 0):]) {
-		reasons = append(reasons, status.NewReason("state-lost", status.Problem, "%v (%v)", secrets.RedactText(e.Text),
-			status.Part{Text: f.ago(&e), Page: changesPage}).
-			WithAdvice("Check the programs that were running, and scatter or submit again whatever they are missing."))
+	latest := events[max(len(events)-maxOfOneSort, 0):]
+	for _, e := range slices.Backward(latest) {
+		when := status.Part{Text: f.ago(&e), Page: changesPage}
+		r := status.NewReason("state-lost", status.Problem, "%v (%v)", secrets.RedactText(e.Text), when)
+		r = r.WithAdvice("Check the programs that were running, and scatter or submit again whatever they are missing.")
+		reasons = append(reasons, r)
 	}
 	return reasons
 }

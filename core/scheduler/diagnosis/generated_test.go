@@ -176,7 +176,7 @@ func (g *generated) runHealthy() {
 			g.restartScheduler()
 		case n == 4 && others == 0:
 			others = 1
-			g.client = g.client + "'"
+			g.client += "'"
 			g.submitMixed()
 		}
 

@@ -32,30 +32,31 @@ const (
 // memory reports what is using memory and how that affects the cluster.
 func (f *facts) memory() []status.Reason {
 	sizes := map[string]int64{}
-	all := int64(0)
+	total := int64(0)
 	for _, p := range f.m.Prefixes() {
 		sizes[p.Name] = p.Nbytes
-		all += p.Nbytes
+		total += p.Nbytes
 	}
 
 	spilled := int64(0)
 	workers := 0
 	for i := range f.workers {
 		if n := f.workers[i].OnDisk; n > 0 {
-			spilled = spilled + n
-			workers = workers + 1
+			spilled += n
+			workers++
 		}
 	}
 
 	peak, period := f.memoryPeak()
 	reasons := append(f.spilling(spilled, workers, peak.Spilled), f.unmanaged()...)
 	kind, size := largest(sizes)
-	if all >= minResults {
-		r := status.NewReason("most-memory", status.Note, "%v results use the most memory: %v, or %v of all results", kindPart(kind),
-			status.Part{
-				Text: digits.Bytes(size),
-				Page: TasksPage(state.TaskFilter{Prefix: kind, State: "memory"}),
-			}, percent(float64(size), float64(all)))
+	if total >= minResults {
+		results := status.Part{
+			Text: digits.Bytes(size),
+			Page: TasksPage(state.TaskFilter{Prefix: kind, State: "memory"}),
+		}
+		r := status.NewReason("most-memory", status.Note, "%v results use the most memory: %v, or %v of all results",
+			kindPart(kind), results, percent(float64(size), float64(total)))
 		if spilled > 0 {
 			r = r.And(", counting those on disk")
 		}
@@ -84,7 +85,8 @@ func (f *facts) memoryPeak() (history.Memory, time.Duration) {
 		from = min(from, f.workStart.Unix())
 	}
 
-	measured, peak := f.m.History().MemorySteps(from, to+int64(endedAfter.Seconds())) // the last heartbeats arrive after the last task
+	// The last heartbeats arrive after the last task.
+	measured, peak := f.m.History().MemorySteps(from, to+int64(endedAfter.Seconds()))
 	if len(measured) > 0 {
 		from = min(measured[0].Start, to) // the work may have begun under an earlier scheduler
 	}
@@ -144,9 +146,9 @@ func (f *facts) unmanaged() []status.Reason {
 		return nil
 	}
 
-	return []status.Reason{status.NewReason("unmanaged-memory", status.Slow, "worker %v has %v of unmanaged memory (%v of its "+
-		"limit), which cannot be spilled to disk",
+	r := status.NewReason("unmanaged-memory", status.Slow,
+		"worker %v has %v of unmanaged memory (%v of its limit), which cannot be spilled to disk",
 		status.WorkerPart(worst.Name, worst.Address), digits.Bytes(worst.Memory.UnmanagedOld),
-		percent(float64(worst.Memory.UnmanagedOld), float64(worst.MemoryLimit))).
-		WithAdvice("Check for caches, memory leaks and large variables in running tasks.")}
+		percent(float64(worst.Memory.UnmanagedOld), float64(worst.MemoryLimit)))
+	return []status.Reason{r.WithAdvice("Check for caches, memory leaks and large variables in running tasks.")}
 }

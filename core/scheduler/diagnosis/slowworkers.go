@@ -91,7 +91,15 @@ func (p *pairing) chance(address string) float64 {
 // comparison aggregates one worker's task prefixes, each weighted by the time the other
 // workers would have needed for the same runs.
 type comparison struct {
-	runs, slowRuns, peers, longer, expected, taken, logs, variance, mostLost float64
+	runs     float64 // compared runs of this worker
+	slowRuns float64 // runs of the prefixes on which it is slow
+	peers    float64 // runs of other workers that they were compared with
+	longer   float64 // weighted fraction of its runs that took longer
+	expected float64 // seconds that the other workers would have needed
+	taken    float64 // seconds that it needed
+	logs     float64 // weighted sum of the log slowdowns
+	variance float64 // variance of logs
+	mostLost float64 // seconds lost on its worst prefix
 
 	kind  string // task prefix on which it lost the most time
 	worst *pairing
@@ -103,7 +111,9 @@ type comparison struct {
 func (c *comparison) slowdown() float64 { return c.taken / c.expected }
 
 func (c *comparison) significant() bool {
-	return c.slowdown() >= minSlowdown && min(c.slowRuns, c.peers) >= minRuns && c.longer > c.expected/2 &&
+	return c.slowdown() >= minSlowdown &&
+		min(c.slowRuns, c.peers) >= minRuns &&
+		c.longer > c.expected/2 &&
 		c.taken-c.expected >= minLostSeconds &&
 		c.logs > minDeviations*math.Sqrt(c.variance)
 }
@@ -126,33 +136,47 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 		}
 
 		// Until a worker has finished a task of a prefix, its runs may wait for imports or caches.
-		if since, ok := warm[process{t.Kind, t.Worker}]; !ok {
-			warm[process{t.Kind, t.Worker}] = t.End
-		} else if t.End-t.Seconds/2 >= since {
-			g := group{t.Kind, t.Client}
-			if samples[g] == nil {
-				groups = append(groups, g)
-			}
-
-			samples[g] = append(samples[g], sample{
-				t, t.End - t.Seconds, math.Log(max(t.Seconds, shortestSeconds)),
-				math.Log(float64(max(t.InputBytes, smallestBytes))), math.Log(float64(max(t.Bytes, smallestBytes))), -1, -1,
-			})
+		key := process{kind: t.Kind, worker: t.Worker}
+		since, ok := warm[key]
+		if !ok {
+			warm[key] = t.End
 		}
+		isWarm := ok && t.End-t.Seconds/2 >= since
+		if !isWarm {
+			continue
+		}
+
+		g := group{kind: t.Kind, client: t.Client}
+		if samples[g] == nil {
+			groups = append(groups, g)
+		}
+		samples[g] = append(samples[g], sample{
+			Timing: t,
+			start:  t.End - t.Seconds,
+			log:    math.Log(max(t.Seconds, shortestSeconds)),
+			inputs: math.Log(float64(max(t.InputBytes, smallestBytes))),
+			result: math.Log(float64(max(t.Bytes, smallestBytes))),
+			before: -1,
+			after:  -1,
+		})
 	}
 
 	sums := map[string]*comparison{}
 	for _, g := range groups {
 		pairings, variance := pair(samples[g])
 		for address, p := range pairings {
-			c := cmp.Or(sums[address], &comparison{})
-			sums[address] = c
+			c := sums[address]
+			if c == nil {
+				c = &comparison{}
+				sums[address] = c
+			}
+
 			taken := p.runs * p.seconds(0)
 			expected := p.runs * p.seconds(1)
-			c.runs = c.runs + p.runs
-			c.peers = c.peers + p.peers
-			c.taken = c.taken + taken
-			c.expected = c.expected + expected
+			c.runs += p.runs
+			c.peers += p.peers
+			c.taken += taken
+			c.expected += expected
 
 			if taken >= minSlowdown*expected {
 				c.slowRuns += p.runs
@@ -179,12 +203,14 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 func pair(runs []sample) (pairings map[string]*pairing, variance float64) {
 	slices.SortFunc(runs, func(a, b sample) int { return cmp.Compare(a.start, b.start) })
 
-	for i, j := 1, len(runs)-2; j >= 0; i, j = i+1, j-1 {
+	// Link each run to its nearest neighbors on other workers.
+	for i := 1; i < len(runs); i++ {
 		runs[i].before = i - 1
 		if runs[i-1].Worker == runs[i].Worker {
 			runs[i].before = runs[i-1].before
 		}
-
+	}
+	for j := len(runs) - 2; j >= 0; j-- {
 		runs[j].after = j + 1
 		if runs[j+1].Worker == runs[j].Worker {
 			runs[j].after = runs[j+1].after
@@ -198,8 +224,8 @@ func pair(runs []sample) (pairings map[string]*pairing, variance float64) {
 	for i := range runs {
 		r := &runs[i]
 		if log, ok := previous[r.Worker]; ok {
-			squares = squares + (r.log-log)*(r.log-log)/2
-			differences = differences + 1
+			squares += (r.log - log) * (r.log - log) / 2
+			differences++
 		}
 		previous[r.Worker] = r.log
 
@@ -209,18 +235,17 @@ func pair(runs []sample) (pairings map[string]*pairing, variance float64) {
 
 		for _, j := range peers {
 			p := pairings[r.Worker.Address]
-			weight := 1 / float64(len(peers))
-
 			if p == nil {
 				p = &pairing{lastPeer: -1, first: max(min(i, j)-margin, 0)}
 				pairings[r.Worker.Address] = p
 			}
 
+			weight := 1 / float64(len(peers))
 			p.runs += weight
 			p.nearby = runs[p.first:min(max(i, j)+margin, len(runs))]
 
 			if j > p.lastPeer {
-				p.peers = p.peers + 1
+				p.peers++
 				p.lastPeer = j
 			}
 			if r.log > runs[j].log {
@@ -248,8 +273,10 @@ func outliers(sums map[string]*comparison) map[string]*comparison {
 	slices.Sort(all)
 
 	slow := maps.Clone(sums)
-	maps.DeleteFunc(slow, func(address string, c *comparison) bool { // the median keeps one fast worker from making all others slow
-		return !c.significant() || c.slowdown() < minSlowdown*all[(len(all)-1)/2] || c.worst.chance(address) > maxChance
+	maps.DeleteFunc(slow, func(address string, c *comparison) bool {
+		// Comparing with the median keeps one fast worker from making all others slow.
+		median := all[(len(all)-1)/2]
+		return !c.significant() || c.slowdown() < minSlowdown*median || c.worst.chance(address) > maxChance
 	})
 	return slow
 }
@@ -310,18 +337,19 @@ func (f *facts) slowWorkers(speeds map[string]Speed) []status.Reason {
 		for _, w := range workers {
 			c := found[w.Address]
 			r := c.describe(w)
-			switch why := f.whyUneven(w, c, pinned); {
-			case why != "":
+			cause := f.whyUneven(w, c, pinned)
+			switch {
+			case cause != "":
 				r.Code = "uneven-tasks"
 				r.Level = status.Note
-				uneven = append(uneven, r.And("%v", why))
+				uneven = append(uneven, r.And("%v", cause))
 			case c.recovered:
 				slow = append(slow, r.And(", but its latest runs were as fast as theirs"))
 			default:
-				why, advice := f.whySlow(w, c)
+				cause, advice := f.whySlow(w, c)
 				r.Level = f.problemWhileWorking()
-				slow = append(slow, r.And("%v", why).WithAdvice(advice))
-				speeds[w.Name] = Speed{c.slowdown(), true}
+				slow = append(slow, r.And("%v", cause).WithAdvice(advice))
+				speeds[w.Name] = Speed{Slowdown: c.slowdown(), Slow: true}
 			}
 		}
 	}
@@ -363,7 +391,7 @@ func (f *facts) whyUneven(w *state.WorkerInfo, c *comparison, pinned bool) strin
 		return size >= noticeable && p.ratio(p.logs) < minSlowdown*math.Pow(size, 1.5)
 	}
 
-	own, others, known := f.coresPerTask(w.Name)
+	cores, otherCores, known := f.coresPerTask(w.Name)
 	switch {
 	case explains(p.ratio(p.inputs)):
 		return fmt.Sprintf(", probably because its tasks are larger, with inputs %.1f times the size", p.ratio(p.inputs))
@@ -372,8 +400,8 @@ func (f *facts) whyUneven(w *state.WorkerInfo, c *comparison, pinned bool) strin
 			p.ratio(p.results))
 	case pinned:
 		return "; these tasks are pinned to workers, so either it is slow or its tasks do more work"
-	case c.slowdown() < minSlowdown*p.threads[0]/p.threads[1] && known && others >= busyCores &&
-		own < others*minSlowdown/c.slowdown():
+	case c.slowdown() < minSlowdown*p.threads[0]/p.threads[1] && known && otherCores >= busyCores &&
+		cores < otherCores*minSlowdown/c.slowdown():
 		return fmt.Sprintf(", probably because its %d threads compete for CPU cores or the GIL", w.NThreads)
 	}
 
@@ -385,9 +413,9 @@ const busyCores = 0.3
 
 // whySlow returns the likely cause of a worker's slowness, as a sentence suffix, and
 // advice for fixing it.
-func (f *facts) whySlow(w *state.WorkerInfo, c *comparison) (why, advice string) {
+func (f *facts) whySlow(w *state.WorkerInfo, c *comparison) (cause, advice string) {
 	retire := "Run `gdask retire " + w.Name + "` to move its work to the other workers."
-	own, others, known := f.coresPerTask(w.Name)
+	cores, otherCores, known := f.coresPerTask(w.Name)
 	switch {
 	case w.MemoryLimit > 0 && float64(w.Memory.Process) > highMemory*float64(w.MemoryLimit):
 		return fmt.Sprintf(", probably because it is low on memory, using %s of %s",
@@ -395,21 +423,22 @@ func (f *facts) whySlow(w *state.WorkerInfo, c *comparison) (why, advice string)
 			"Give it more memory."
 	case !known || c.window > 0: // CPU time is known only for the whole period
 		return "", "Compare its profile with another worker's. " + retire
-	case others >= busyCores && own < min(others, 1)/minSlowdown:
+	case otherCores >= busyCores && cores < min(otherCores, 1)/minSlowdown:
 		return fmt.Sprintf(": its tasks get %s of a CPU core each, compared with %s on other workers",
-				percent(own, 1), percent(others, 1)),
+				percent(cores, 1), percent(otherCores, 1)),
 			"Check whether other processes are using its machine or its tasks are blocked. " + retire
-	case own >= busyCores:
-		return fmt.Sprintf(": its tasks use %s of a CPU core each, so probably its CPU is slower or its tasks do more work", percent(own, 1)), retire
+	case cores >= busyCores:
+		return fmt.Sprintf(": its tasks use %s of a CPU core each, "+
+			"so probably its CPU is slower or its tasks do more work", percent(cores, 1)), retire
 	}
 
-	return fmt.Sprintf(": its tasks use only %s of a CPU core each, so they are probably waiting", percent(own, 1)),
+	return fmt.Sprintf(": its tasks use only %s of a CPU core each, so they are probably waiting", percent(cores, 1)),
 		"Check its machine's disk and network; its profile shows where tasks are blocked. " + retire
 }
 
 // coresPerTask returns the CPU time per second of run time, for the given worker and for
 // all others.
-func (f *facts) coresPerTask(worker string) (own, others float64, known bool) {
+func (f *facts) coresPerTask(worker string) (cores, otherCores float64, known bool) {
 	var ownTime, otherTime, otherCPU float64
 	for i := range f.cells {
 		if c := &f.cells[i]; c.Worker == worker {
@@ -424,5 +453,7 @@ func (f *facts) coresPerTask(worker string) (own, others float64, known bool) {
 			otherCPU += seconds
 		}
 	}
-	return f.cpu[worker] / ownTime, otherCPU / otherTime, len(f.cpu) > 0 && ownTime > 0 && otherTime > 0
+
+	known = len(f.cpu) > 0 && ownTime > 0 && otherTime > 0
+	return f.cpu[worker] / ownTime, otherCPU / otherTime, known
 }

@@ -19,14 +19,18 @@ const (
 
 	// Fractions of thread time: idle time and transfers are reported from minIdle and
 	// minTransfer, and all threads count as busy below maxIdle.
-	minIdle, minTransfer, maxIdle = 0.25, 0.15, 0.15
+	minIdle     = 0.25
+	minTransfer = 0.15
+	maxIdle     = 0.15
 
 	// A condition that accounts for half of the last few seconds is reported even if it
 	// is a small part of the whole.
-	lastSeconds, minLastIdle = 15, 0.5
+	lastSeconds = 15
+	minLastIdle = 0.5
 
 	// A trickle is at least minSubmissions seconds with small graphs, at most submitSeconds apart.
-	minSubmissions, submitSeconds = 5, 3
+	minSubmissions = 5
+	submitSeconds  = 3
 
 	// shortTask is the mean task duration below which scheduling overhead can matter.
 	shortTask = 0.01
@@ -40,9 +44,10 @@ type threadTime struct {
 
 	// Idle time by cause. overhead is the idle time of threads that had a task assigned.
 	client, reading, fewTasks, notForAll, overhead float64
-	runs                                           int64
-	submitted, submitting                          float64 // tasks and wall time of trickles
-	kinds                                          map[string]history.KindTime
+
+	runs                  int64
+	submitted, submitting float64 // tasks and wall time of trickles
+	kinds                 map[string]history.KindTime
 
 	// Idle time while there were too few tasks, and the number of tasks weighted by that
 	// time, keyed by the dominant task prefix.
@@ -91,10 +96,10 @@ func (t *threadTime) add(s *history.Step, trickle bool) {
 
 	for _, k := range s.Kinds {
 		sum := t.kinds[k.Kind]
-		sum.Compute = sum.Compute + k.Compute
-		sum.Transfer = sum.Transfer + k.Transfer
-		sum.Runs = sum.Runs + k.Runs
-		sum.RunSeconds = sum.RunSeconds + k.RunSeconds
+		sum.Compute += k.Compute
+		sum.Transfer += k.Transfer
+		sum.Runs += k.Runs
+		sum.RunSeconds += k.RunSeconds
 		t.kinds[k.Kind] = sum
 	}
 }
@@ -125,7 +130,7 @@ func dominantPrefix(s *history.Step) (most history.KindTime) {
 
 // trickles reports for each step whether clients kept submitting too little to occupy the threads.
 func trickles(steps []history.Step) []bool {
-	in := make([]bool, len(steps))
+	inTrickle := make([]bool, len(steps))
 	first := 0
 	last := 0
 	count := 0
@@ -146,13 +151,13 @@ func trickles(steps []history.Step) []bool {
 		}
 
 		last = i
-		count = count + 1
+		count++
 		for ; count >= minSubmissions && first <= i; first++ {
-			in[first] = true
+			inTrickle[first] = true
 		}
 	}
 
-	return in
+	return inTrickle
 }
 
 // threadTime reports where thread time is spent.
@@ -163,7 +168,10 @@ func (f *facts) threadTime(whole *threadTime) (reasons []status.Reason) {
 	}
 
 	last := sumSteps(f.steps[recent:])
-	for _, explain := range []func(*threadTime, float64) []status.Reason{f.readGraphs, f.fewTasks, f.transfers, f.slowClient, f.restricted, f.betweenTasks} {
+	explainers := []func(*threadTime, float64) []status.Reason{
+		f.readGraphs, f.fewTasks, f.transfers, f.slowClient, f.restricted, f.betweenTasks,
+	}
+	for _, explain := range explainers {
 		if whole.length < minSeconds {
 			break
 		}
@@ -178,12 +186,16 @@ func (f *facts) threadTime(whole *threadTime) (reasons []status.Reason) {
 	return slices.Concat(reasons, f.readingNow(), f.mostTime(whole), f.allBusy(last))
 }
 
-func (f *facts) readGraphs(t *threadTime, least float64) []status.Reason {
-	if t.reading < least*t.all || t.reading/t.all*t.length < minSeconds { // starting Python alone takes a second or two
+func (f *facts) readGraphs(t *threadTime, minShare float64) []status.Reason {
+	// Short reads are not reported, since starting Python alone takes a second or two.
+	if t.reading < minShare*t.all || t.reading/t.all*t.length < minSeconds {
 		return nil
 	}
-	return []status.Reason{f.share("graph-reading", t, t.reading).And(" is idle while the scheduler reads and builds graphs from Python clients").
-		WithAdvice("Use fewer, larger partitions, and load data inside tasks instead of embedding it in the graph.")}
+
+	r := f.share("graph-reading", t, t.reading).
+		And(" is idle while the scheduler reads and builds graphs from Python clients").
+		WithAdvice("Use fewer, larger partitions, and load data inside tasks instead of embedding it in the graph.")
+	return []status.Reason{r}
 }
 
 func (f *facts) readingNow() []status.Reason {
@@ -208,8 +220,8 @@ func (f *facts) share(code string, t *threadTime, part float64) status.Reason {
 	return r
 }
 
-func (f *facts) fewTasks(t *threadTime, least float64) []status.Reason {
-	if t.fewTasks < least*t.all {
+func (f *facts) fewTasks(t *threadTime, minShare float64) []status.Reason {
+	if t.fewTasks < minShare*t.all {
 		return nil
 	}
 
@@ -225,7 +237,7 @@ func (f *facts) fewTasks(t *threadTime, least float64) []status.Reason {
 
 	var r status.Reason
 	switch n := math.Round(assigned); {
-	case idle < least*t.all:
+	case idle < minShare*t.all:
 		r = f.share("few-tasks", t, t.fewTasks).And(" is idle because too few tasks are ready to run, %v of it while %v runs",
 			percent(idle, t.fewTasks), kindPart(kind))
 	case n <= 1:
@@ -235,21 +247,19 @@ func (f *facts) fewTasks(t *threadTime, least float64) []status.Reason {
 			n, kindPart(kind))
 	}
 
-	if running := f.m.Running(f.now); f.goesOn && len(running) > 0 && running[0].Kind == kind &&
-		running[0].Seconds >= minSeconds {
+	running := f.m.Running(f.now)
+	if f.goesOn && len(running) > 0 && running[0].Kind == kind && running[0].Seconds >= minSeconds {
 		longest := running[0]
-		r = r.And("; %v has been running for %v on worker %v", status.Part{
-			Text: longest.Key.Short(),
-			Page: TaskPage(longest.Key.Short()),
-		},
-			digits.Seconds(longest.Seconds), status.WorkerPart(longest.Worker, longest.Address))
+		task := status.Part{Text: longest.Key.Short(), Page: TaskPage(longest.Key.Short())}
+		r = r.And("; %v has been running for %v on worker %v",
+			task, digits.Seconds(longest.Seconds), status.WorkerPart(longest.Worker, longest.Address))
 	}
 
 	return []status.Reason{r.WithAdvice("Split this work into more tasks, or use fewer workers.")}
 }
 
-func (f *facts) transfers(t *threadTime, least float64) []status.Reason {
-	if t.transfer < least*minTransfer/minIdle*t.all {
+func (f *facts) transfers(t *threadTime, minShare float64) []status.Reason {
+	if t.transfer < minShare*minTransfer/minIdle*t.all {
 		return nil
 	}
 
@@ -260,11 +270,14 @@ func (f *facts) transfers(t *threadTime, least float64) []status.Reason {
 			r = r.And(" (%v on average)", digits.Bytes(runs.Bytes/(runs.Count-runs.Failed)))
 		}
 	}
-	return []status.Reason{r.WithAdvice("Make these results smaller, merge the tasks with their dependents, or use fewer workers with more threads.")}
+
+	r = r.WithAdvice("Make these results smaller, merge the tasks with their dependents, " +
+		"or use fewer workers with more threads.")
+	return []status.Reason{r}
 }
 
-func (f *facts) slowClient(t *threadTime, least float64) []status.Reason {
-	if t.client < least*t.all {
+func (f *facts) slowClient(t *threadTime, minShare float64) []status.Reason {
+	if t.client < minShare*t.all {
 		return nil
 	}
 
@@ -273,45 +286,53 @@ func (f *facts) slowClient(t *threadTime, least float64) []status.Reason {
 		rate = fmt.Sprintf("%.2g", t.submitted/t.submitting)
 	}
 
-	return []status.Reason{f.share("slow-client", t, t.client).
+	r := f.share("slow-client", t, t.client).
 		And(" is idle, probably because the client is submitting slowly, at %v per second",
 			status.Part{Text: rate + " tasks", Page: "tasks"}).
-		WithAdvice("Submit many tasks before waiting for a result, for example with map, and load data inside tasks.")}
+		WithAdvice("Submit many tasks before waiting for a result, for example with map, and load data inside tasks.")
+	return []status.Reason{r}
 }
 
 // restricted reports threads that are idle because restrictions keep them from running
 // the ready tasks.
-func (f *facts) restricted(t *threadTime, least float64) []status.Reason {
+func (f *facts) restricted(t *threadTime, minShare float64) []status.Reason {
 	held := f.m.HeldBack()
 	i := slices.IndexFunc(held, func(h state.HeldBack) bool { return h.Missing == "" })
-	if t.notForAll < least*t.all || i < 0 {
+	if t.notForAll < minShare*t.all || i < 0 {
 		return nil
 	}
 
 	h := held[i]
-	return []status.Reason{f.share("restricted-tasks", t, t.notForAll).
+	r := f.share("restricted-tasks", t, t.notForAll).
 		And(" is idle, probably because tasks such as %v wait for %v, which other tasks are using (%v queued)",
 			kindPart(h.Prefix), h.Needs,
 			status.Part{Text: units.Count(h.Tasks, "task"), Page: TasksPage(state.TaskFilter{State: "queued"})}).
-		WithAdvice("Add workers that can run these tasks.")}
+		WithAdvice("Add workers that can run these tasks.")
+	return []status.Reason{r}
 }
 
 // betweenTasks reports threads that have a task assigned but are not running it.
-func (f *facts) betweenTasks(t *threadTime, least float64) []status.Reason {
+func (f *facts) betweenTasks(t *threadTime, minShare float64) []status.Reason {
 	// With few runs, the time may belong to tasks or transfers that have not been reported yet.
 	const minRuns, minRunsOfThread = 100, 10
-	if t.overhead < max(least, 2/t.length)*t.all || t.runs < minRuns || float64(t.runs) < minRunsOfThread*t.all/t.length {
+	if t.overhead < max(minShare, 2/t.length)*t.all || t.runs < minRuns ||
+		float64(t.runs) < minRunsOfThread*t.all/t.length {
 		return nil
 	}
 
 	kind, k, _ := t.most(func(k history.KindTime) float64 { return float64(k.Runs) })
 	if k.RunSeconds < shortTask*float64(k.Runs) && t.compute < shortTask*float64(t.runs) {
-		return []status.Reason{f.share("short-tasks", t, t.overhead).And(" is lost between tasks, probably because %v tasks take only %v on average",
-			kindPart(kind), digits.Seconds(k.RunSeconds/float64(k.Runs))).WithAdvice("Use fewer, longer tasks.")}
+		r := f.share("short-tasks", t, t.overhead).
+			And(" is lost between tasks, probably because %v tasks take only %v on average",
+				kindPart(kind), digits.Seconds(k.RunSeconds/float64(k.Runs))).
+			WithAdvice("Use fewer, longer tasks.")
+		return []status.Reason{r}
 	}
 
-	return []status.Reason{f.share("slow-starts", t, t.overhead).And(" is lost between tasks, %v per task on average",
-		digits.Seconds(t.overhead/float64(t.runs))).WithAdvice("Check for large arguments, overloaded machines or a slow connection to the scheduler.")}
+	r := f.share("slow-starts", t, t.overhead).
+		And(" is lost between tasks, %v per task on average", digits.Seconds(t.overhead/float64(t.runs))).
+		WithAdvice("Check for large arguments, overloaded machines or a slow connection to the scheduler.")
+	return []status.Reason{r}
 }
 
 func (f *facts) mostTime(t *threadTime) []status.Reason {
@@ -342,10 +363,12 @@ func (f *facts) allBusy(t *threadTime) []status.Reason {
 		return nil
 	}
 
-	return []status.Reason{status.NewReason("all-busy", status.Note, "threads were computing for %v of the last %v, with %v for a free thread",
-		percent(busy, t.all), digits.Seconds(t.span),
-		status.Part{
-			Text: units.Count(queued, "task") + " waiting",
-			Page: TasksPage(state.TaskFilter{State: "queued"}),
-		}).WithAdvice("Add workers to finish sooner.")}
+	waiting := status.Part{
+		Text: units.Count(queued, "task") + " waiting",
+		Page: TasksPage(state.TaskFilter{State: "queued"}),
+	}
+	r := status.NewReason("all-busy", status.Note,
+		"threads were computing for %v of the last %v, with %v for a free thread",
+		percent(busy, t.all), digits.Seconds(t.span), waiting)
+	return []status.Reason{r.WithAdvice("Add workers to finish sooner.")}
 }

@@ -20,7 +20,7 @@ func (e *pythonError) Error() string { return e.text }
 // class. The class is either a builtin such as "ValueError" or a name qualified by its
 // module.
 func PythonError(class, format string, args ...any) error {
-	return &pythonError{class, fmt.Sprintf(format, args...)}
+	return &pythonError{class: class, text: fmt.Sprintf(format, args...)}
 }
 
 // Failure converts an error to Dask's response for a failed request. Errors from another

@@ -119,8 +119,8 @@ func (c *extractor) placeholder(b []byte) ([]byte, error) {
 // otherwise a few bytes keep the whole message in memory.
 func Clone(o wire.Opaque) wire.Opaque {
 	o = Encode(o)
-	if own, err := Extract(o); err == nil {
-		o = own
+	if extracted, err := Extract(o); err == nil {
+		o = extracted
 	}
 
 	var frames [][]byte

@@ -20,7 +20,8 @@ type Fields struct {
 // ParseFields returns the fields of m, regardless of its Go type.
 func ParseFields(m wire.Msg) (*Fields, error) {
 	f := new(Fields)
-	return f, f.Parse(m)
+	err := f.Parse(m)
+	return f, err
 }
 
 // Parse is like ParseFields but stores the result in f.

@@ -60,8 +60,10 @@ func WithText(o wire.Opaque, key, text string) wire.Opaque {
 	}
 
 	_, rest, _ := msgp.ReadMapHeaderBytes(o.Raw) // validated by SplitMap
-	b := append(msgp.AppendMapHeader(nil, uint32(len(fields)+1)), rest...)
-	o.Raw = msgp.AppendString(msgp.AppendString(b, key), text)
+	b := msgp.AppendMapHeader(nil, uint32(len(fields)+1))
+	b = append(b, rest...)
+	b = msgp.AppendString(b, key)
+	o.Raw = msgp.AppendString(b, text)
 	return o
 }
 

@@ -28,7 +28,8 @@ func CompletePrefix(text string) (string, error) {
 
 	text = "/" + text
 	if !prefixPattern().MatchString(text) {
-		return "", fmt.Errorf("invalid dashboard prefix %q: must be a path such as /foo, containing only letters, digits, -, ., _ and ~", text)
+		return "", fmt.Errorf("invalid dashboard prefix %q: must be a path such as /foo, "+
+			"containing only letters, digits, -, ., _ and ~", text)
 	}
 	return text, nil
 }
@@ -43,8 +44,8 @@ func CompleteDashboardAddress(text string) (string, error) {
 	}
 
 	address, err := comm.ReadWebAddress(text)
-	if wrong := (*comm.AddressError)(nil); errors.As(err, &wrong) {
-		return "", errors.New(wrong.Reason())
+	if addressErr, ok := errors.AsType[*comm.AddressError](err); ok {
+		return "", errors.New(addressErr.Reason())
 	}
 
 	if _, err := strconv.Atoi(address); err == nil {

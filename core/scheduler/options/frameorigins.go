@@ -23,18 +23,19 @@ func CompleteOrigin(text string) (string, error) {
 	u, err := url.Parse(strings.ToLower(strings.TrimSpace(text)))
 	if err != nil || (u.Scheme != "http" && u.Scheme != "https") || !originHost().MatchString(u.Host) {
 		text, _, _ = strings.Cut(text, "?") // Jupyter prints its URL with its token
-		return "", fmt.Errorf("invalid origin %q: must be http:// or https:// and one host name or IPv4 address, such as http://localhost:8888", text)
+		return "", fmt.Errorf("invalid origin %q: must be http:// or https:// and one host name or IPv4 address, "+
+			"such as http://localhost:8888", text)
 	}
 	return u.Scheme + "://" + u.Host, nil
 }
 
-func completeFrameOrigins(given []string) (origins []string, err error) {
-	if len(given) == 0 {
+func completeFrameOrigins(configured []string) (origins []string, err error) {
+	if len(configured) == 0 {
 		return jupyterOrigins(), nil
 	}
 
-	origins = make([]string, len(given))
-	for i, text := range given {
+	origins = make([]string, len(configured))
+	for i, text := range configured {
 		if origins[i], err = CompleteOrigin(text); err != nil {
 			return nil, err
 		}
@@ -54,13 +55,14 @@ func jupyterOrigins() (origins []string) {
 	hosts := []string{u.Hostname()}
 
 	// A server that listens on all interfaces reports the machine's name.
-	if machine, _ := os.Hostname(); slices.Contains([]string{"localhost", "127.0.0.1", "0.0.0.0", machine}, u.Hostname()) {
+	machine, _ := os.Hostname()
+	if slices.Contains([]string{"localhost", "127.0.0.1", "0.0.0.0", machine}, u.Hostname()) {
 		hosts = append(hosts, "localhost", "127.0.0.1")
 	}
 
 	for _, host := range hosts {
-		if origin, err := CompleteOrigin(u.Scheme + "://" + net.JoinHostPort(host, u.Port())); err == nil &&
-			!slices.Contains(origins, origin) {
+		origin, err := CompleteOrigin(u.Scheme + "://" + net.JoinHostPort(host, u.Port()))
+		if err == nil && !slices.Contains(origins, origin) {
 			origins = append(origins, origin)
 		}
 	}
@@ -77,12 +79,14 @@ func kernelServerURL() string {
 	}
 
 	home, _ := os.UserHomeDir()
-	for _, directory := range []string{
-		os.Getenv("JUPYTER_RUNTIME_DIR"), filepath.Join(os.Getenv("JUPYTER_DATA_DIR"), "runtime"),
+	directories := []string{
+		os.Getenv("JUPYTER_RUNTIME_DIR"),
+		filepath.Join(os.Getenv("JUPYTER_DATA_DIR"), "runtime"),
 		filepath.Join(cmp.Or(os.Getenv("XDG_DATA_HOME"), filepath.Join(home, ".local", "share")), "jupyter", "runtime"),
-		filepath.Join(home, "Library", "Jupyter", "runtime"), filepath.Join(home, "Library", "Application Support",
-			"jupyter", "runtime"),
-	} {
+		filepath.Join(home, "Library", "Jupyter", "runtime"),
+		filepath.Join(home, "Library", "Application Support", "jupyter", "runtime"),
+	}
+	for _, directory := range directories {
 		if !filepath.IsAbs(directory) { // its environment variable is not set
 			continue
 		}

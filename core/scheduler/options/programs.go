@@ -34,9 +34,9 @@ func (p Programs) withDefaults(d Programs) (Programs, error) {
 	setDefault(&p.Senders, d.Senders)
 	setDefault(&p.MaxSize, d.MaxSize)
 	setDefault(&p.Store.Size, d.Store.Size)
-	if who := SendersOfPrograms(); !slices.Contains(who, p.Senders) {
+	if valid := SendersOfPrograms(); !slices.Contains(valid, p.Senders) {
 		return p, field.Errorf("scheduler: invalid %s %q: must be one of %s",
-			field.Name("Programs.Senders"), p.Senders, strings.Join(who, ", "))
+			field.Name("Programs.Senders"), p.Senders, strings.Join(valid, ", "))
 	}
 	return p, nil
 }

@@ -27,7 +27,7 @@ func (p *Programs) List() []delivery.Info {
 			continue
 		}
 
-		i := delivery.Info{
+		info := delivery.Info{
 			ID:      e.id,
 			Name:    e.executables[0].Name,
 			Since:   message.UnixSeconds(e.since),
@@ -40,12 +40,12 @@ func (p *Programs) List() []delivery.Info {
 			if x.OS == "" {
 				platform = "any"
 			}
-			i.Platforms = append(i.Platforms, platform)
-			i.Size += x.Size
-			i.Stored = i.Stored || (err == nil && store.Has(x.ID))
+			info.Platforms = append(info.Platforms, platform)
+			info.Size += x.Size
+			info.Stored = info.Stored || (err == nil && store.Has(x.ID))
 		}
 
-		list = append(list, i)
+		list = append(list, info)
 	}
 
 	slices.SortFunc(list, func(a, b delivery.Info) int {
@@ -60,9 +60,9 @@ func (p *Programs) List() []delivery.Info {
 // offers it.
 func (p *Programs) Remove(name string) (delivery.Info, error) {
 	var found []delivery.Info
-	for _, i := range p.List() {
-		if i.Name == name || (len(name) >= minShortID && strings.HasPrefix(i.ID, name)) {
-			found = append(found, i)
+	for _, info := range p.List() {
+		if info.Name == name || (len(name) >= minShortID && strings.HasPrefix(info.ID, name)) {
+			found = append(found, info)
 		}
 	}
 
@@ -91,8 +91,8 @@ func (p *Programs) Remove(name string) (delivery.Info, error) {
 	}
 
 	for _, x := range e.executables {
-		if removeErr := store.Remove(x.ID); removeErr != nil && !errors.Is(removeErr, program.ErrNotStored) &&
-			!errors.Is(removeErr, program.ErrInUse) {
+		removeErr := store.Remove(x.ID)
+		if removeErr != nil && !errors.Is(removeErr, program.ErrNotStored) && !errors.Is(removeErr, program.ErrInUse) {
 			err = errors.Join(err, removeErr)
 		}
 	}

@@ -34,10 +34,10 @@ func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*
 	}
 
 	var reply *delivery.OfferReply
-	if err = p.checkExecutables(m); err == nil {
+	err = p.checkExecutables(m)
+	if err == nil {
 		reply, err = p.accept(m, needed)
 	}
-
 	if err != nil {
 		p.log.Warn("client program rejected", "client", m.Client, "host", host, "program", m.Program, "reason", err)
 	}
@@ -79,8 +79,8 @@ func (p *Programs) neededLater(ctx context.Context, m *delivery.Offer) ([]string
 // are disabled.
 func (p *Programs) checkExecutables(m *delivery.Offer) error {
 	if p.options.Senders == options.Nobody {
-		return fmt.Errorf("scheduler %s does not accept programs (programs.senders: %s); its workers run only their built-in functions",
-			p.cluster.Address(), options.Nobody)
+		return fmt.Errorf("scheduler %s does not accept programs (programs.senders: %s); "+
+			"its workers run only their built-in functions", p.cluster.Address(), options.Nobody)
 	}
 	if !program.ValidID(m.Program) {
 		return fmt.Errorf("invalid program ID %q", m.Program)

@@ -15,7 +15,7 @@ func (p *Programs) Read(m *delivery.Read) (*delivery.ReadReply, error) {
 		return nil, err
 	}
 
-	data, err := p.pieces.get(pieceName{m.ID, m.Offset}, func() ([]byte, error) {
+	data, err := p.pieces.get(pieceName{executable: m.ID, offset: m.Offset}, func() ([]byte, error) {
 		return read(m.Offset, delivery.PieceSize)
 	})
 	if err != nil {

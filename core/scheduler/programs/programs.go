@@ -132,7 +132,7 @@ func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindRe
 
 	for {
 		changed := p.changed.Next()
-		x, err := p.accepted(m, start)
+		executable, err := p.accepted(m, start)
 		mismatch, isMismatch := errors.AsType[*PlatformError](err)
 		if isMismatch && p.wasAsked(m.Program, start) {
 			return p.findElsewhere(ctx, m, mismatch)
@@ -140,25 +140,25 @@ func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindRe
 		if err != nil && !isMismatch { // on a mismatch, a client may have more executables by now
 			return nil, err
 		}
-		if x.ID != "" && store.Has(x.ID) {
+		if executable.ID != "" && store.Has(executable.ID) {
 			p.delivered(m)
-			return &delivery.FindReply{Executable: x}, nil
+			return &delivery.FindReply{Executable: executable}, nil
 		}
 
-		if err := p.ask(ctx, m.Program, x.ID); err != nil && ctx.Err() == nil {
+		if err := p.ask(ctx, m.Program, executable.ID); err != nil && ctx.Err() == nil {
 			if isMismatch {
 				return p.findElsewhere(ctx, m, mismatch)
 			}
 			return nil, err
 		}
 
-		again := time.NewTimer(repeatAfter)
+		timer := time.NewTimer(repeatAfter)
 		select {
 		case <-changed:
-		case <-again.C:
+		case <-timer.C:
 		case <-ctx.Done():
 		}
-		again.Stop()
+		timer.Stop()
 
 		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 			return &delivery.FindReply{Pending: true}, nil
@@ -185,20 +185,20 @@ func (p *Programs) findElsewhere(ctx context.Context, m *delivery.Find, mismatch
 }
 
 // wait adjusts the number of workers on a platform that are waiting for a program.
-func (p *Programs) wait(id, platform string, change int) {
+func (p *Programs) wait(id, platform string, delta int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	e := p.entries[id]
 	if e == nil {
-		if change < 0 {
+		if delta < 0 {
 			return // already removed
 		}
 		e = &entry{id: id, waiting: map[string]int{}}
 		p.entries[id] = e
 	}
 
-	e.waiting[platform] += change
+	e.waiting[platform] += delta
 	if e.waiting[platform] <= 0 {
 		delete(e.waiting, platform)
 	}

@@ -97,6 +97,7 @@ func (p *Programs) findUpload(m *delivery.Upload) *upload {
 		return nil
 	}
 
+	// Compare with every ticket, so that the timing does not depend on which one matches.
 	allowed := false
 	for t := range u.tickets {
 		allowed = hmac.Equal([]byte(t), []byte(m.Ticket)) || allowed
@@ -129,7 +130,8 @@ func (u *upload) write(ctx context.Context, p *Programs, offset int64, piece []b
 		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 		defer cancel()
 
-		if u.writer, err = store.Create(ctx, u.executable.ID, u.executable.Size); err != nil {
+		u.writer, err = store.Create(ctx, u.executable.ID, u.executable.Size)
+		if err != nil {
 			return nil, fmt.Errorf("failed to store program on the scheduler: %w", err)
 		}
 		if u.writer == nil {
@@ -190,6 +192,7 @@ func (p *Programs) endUpload(id string, failure error) {
 // Close discards all incomplete uploads. No other method may be called afterward.
 func (p *Programs) Close() {
 	p.pieces.clear()
+
 	p.mu.Lock()
 	ids := slices.Collect(maps.Keys(p.uploads))
 	p.mu.Unlock()

@@ -96,15 +96,22 @@ func Expand(spec wire.Opaque) wire.Opaque {
 
 	part, buffers := spec.Frames[1], spec.Frames[2:]
 	size := len(part) + len(r.rest)
-	b := append(make([]byte, 0, size+len(buffers)+64), "\x83\xabpickled-obj"...)
-	b = msgp.AppendBytesHeader(b, uint32(size))
-	b = append(append(append(b, r.rest[:r.offset]...), part...), r.rest[r.offset:]...)
-	b = msgp.AppendArrayHeader(append(b, "\xabcompression"...), uint32(len(buffers)))
 
+	// The header is a msgpack map with three fields.
+	b := make([]byte, 0, size+len(buffers)+64)
+	b = append(b, "\x83\xabpickled-obj"...)
+	b = msgp.AppendBytesHeader(b, uint32(size))
+	b = append(b, r.rest[:r.offset]...)
+	b = append(b, part...)
+	b = append(b, r.rest[r.offset:]...)
+
+	b = append(b, "\xabcompression"...)
+	b = msgp.AppendArrayHeader(b, uint32(len(buffers)))
 	for range buffers {
 		b = msgp.AppendNil(b)
 	}
 
-	b = msgp.AppendUint(append(b, "\xaenum-sub-frames"...), uint(len(buffers)))
+	b = append(b, "\xaenum-sub-frames"...)
+	b = msgp.AppendUint(b, uint(len(buffers)))
 	return wire.Opaque{Raw: spec.Raw, Frames: append([][]byte{b}, buffers...)}
 }

@@ -190,7 +190,7 @@ func (t *savedTask) amendment(failures []savedFailure) *record.Amend {
 		a.Failure = failures[t.Failure-1].record()
 	}
 
-	if a.Failure == nil && a.Deaths+a.Replicas == 0 && a.ActorHome+a.Lost == "" {
+	if a.Failure == nil && a.Deaths+a.Replicas == 0 && a.ActorHome == "" && a.Lost == "" {
 		return nil
 	}
 	return &record.Amend{Key: d.Key, Amendment: a}

@@ -13,27 +13,27 @@ import (
 )
 
 // Directory returns the private directory for schedulers' files, which is a subdirectory of
-// given. If given is empty, it uses the user's cache directory or, if that is not
+// base. If base is empty, it uses the user's cache directory or, if that is not
 // writable (as in many containers), the user's socket directory.
-func Directory(given string) (string, error) {
-	if given == "" {
+func Directory(base string) (string, error) {
+	if base == "" {
 		cached, err := userdirs.Cache("schedulers")
-		given = filepath.Dir(cached)
-		if err != nil || !process.CanMake(given) {
-			given, err = process.UserDir(process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))...)
+		base = filepath.Dir(cached)
+		if err != nil || !process.CanMake(base) {
+			base, err = process.UserDir(process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))...)
 		}
 		if err != nil {
 			return "", field.Errorf("find a directory for the scheduler state: %w; set %s",
 				err, field.Name("Scheduler.StateDirectory"))
 		}
 	}
-	return filepath.Join(given, "schedulers"), nil
+	return filepath.Join(base, "schedulers"), nil
 }
 
 // JournalDirectory returns the directory of the journal for a scheduler with the given
 // addresses: the first one that exists, or else the one for the first address.
-func JournalDirectory(given string, addresses ...string) (string, error) {
-	directory, err := Directory(given)
+func JournalDirectory(base string, addresses ...string) (string, error) {
+	directory, err := Directory(base)
 	if err != nil {
 		return "", err
 	}
@@ -41,7 +41,7 @@ func JournalDirectory(given string, addresses ...string) (string, error) {
 	// Hosts often share a home directory and use the same port. A directory that the user
 	// chose, in contrast, may be a volume that moves from host to host.
 	prefix := ""
-	if host, err := os.Hostname(); given == "" && err == nil {
+	if host, err := os.Hostname(); base == "" && err == nil {
 		prefix = host + "+"
 	}
 

@@ -43,21 +43,24 @@ const magic = "gdask scheduler state "
 // ReadOld converts the state file for the first of the addresses that has one, and returns
 // nil if none does. journal is the state that the records will be added to. The file is
 // never changed.
-func ReadOld(given string, journal *record.State, addresses ...string) (*Old, error) {
-	directory, err := Directory(given)
+func ReadOld(base string, journal *record.State, addresses ...string) (*Old, error) {
+	directory, err := Directory(base)
 	if err != nil {
 		return nil, err
 	}
+
 	for _, address := range addresses {
 		path := OldPath(directory, address)
 		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 			continue
 		}
+
 		s, sum, err := read(path)
 		if err != nil {
 			return nil, fmt.Errorf("read the previous scheduler's state in %s: %w; to start without it, move the file away",
 				path, err)
 		}
+
 		old := &Old{Path: path, Saved: s.Saved}
 		id := strconv.FormatUint(sum, 16)
 		if _, converted := record.Migrations.Get(journal, id); !converted {
@@ -86,7 +89,8 @@ func read(path string) (s *savedState, sum uint64, err error) {
 		return nil, 0, errDamaged
 	}
 	if version != "1" {
-		return nil, 0, fmt.Errorf("file was written by a newer release of gdask: format version is %s, but this release supports 1", version)
+		return nil, 0, fmt.Errorf("file was written by a newer release of gdask: "+
+			"format version is %s, but this release supports 1", version)
 	}
 
 	if sum, err = checkSum(io.NewSectionReader(f, 0, size)); err != nil {
@@ -103,8 +107,13 @@ var errDamaged = errors.New("file is corrupt or truncated")
 // checkSum verifies the file's content against its trailing checksum, and returns that.
 func checkSum(f *io.SectionReader) (want uint64, err error) {
 	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
-	if _, err := io.CopyN(sum, f, f.Size()-8); err != nil || binary.Read(f, binary.BigEndian, &want) != nil ||
-		want != sum.Sum64() {
+	if _, err := io.CopyN(sum, f, f.Size()-8); err != nil {
+		return 0, errDamaged
+	}
+	if err := binary.Read(f, binary.BigEndian, &want); err != nil {
+		return 0, errDamaged
+	}
+	if want != sum.Sum64() {
 		return 0, errDamaged
 	}
 	return want, nil

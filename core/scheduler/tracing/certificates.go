@@ -22,12 +22,13 @@ func (e environment) tlsConfig(u *url.URL) (*tls.Config, error) {
 			e.log.Warn("ignoring environment variable", "variable", variable, "reason", "the endpoint does not use https")
 			return pemFile{}
 		}
-		return pemFile{variable, path}
+		return pemFile{variable: variable, path: path}
 	}
 
 	authority := file("CERTIFICATE")
 	certificate := file("CLIENT_CERTIFICATE")
 	key := file("CLIENT_KEY")
+
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if authority.path != "" {
 		data, err := authority.read()
@@ -87,7 +88,8 @@ func (f pemFile) read() (data []byte, err error) {
 	}
 
 	if err == nil {
-		if data, err = os.ReadFile(f.path); err == nil {
+		data, err = os.ReadFile(f.path)
+		if err == nil {
 			return data, nil
 		}
 	}

@@ -69,7 +69,8 @@ func newClient(o *Options, version string) *client {
 	u := *o.url
 	password, _ := u.User.Password()
 	if u.User != nil && headers.Get("Authorization") == "" {
-		headers.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(u.User.Username()+":"+password)))
+		credentials := u.User.Username() + ":" + password
+		headers.Set("Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(credentials)))
 	}
 
 	redactor := newRedactor(&u, headers)
@@ -114,7 +115,8 @@ func newRedactor(u *url.URL, headers http.Header) *strings.Replacer {
 		hidden = append(hidden, value, token)
 	}
 
-	slices.SortFunc(hidden, func(a, b string) int { return len(b) - len(a) }) // one may be a prefix of another
+	// Replace the longest secrets first, since one may be a prefix of another.
+	slices.SortFunc(hidden, func(a, b string) int { return len(b) - len(a) })
 	var pairs []string
 	for _, s := range hidden {
 		if len(s) >= minSecret {
@@ -177,22 +179,22 @@ func isTLSRefusal(err error) bool {
 }
 
 func readResponse(r *http.Response) outcome {
-	returned := strings.TrimSpace(fmt.Sprintf("collector returned %d %s", r.StatusCode, http.StatusText(r.StatusCode)))
+	summary := strings.TrimSpace(fmt.Sprintf("collector returned %d %s", r.StatusCode, http.StatusText(r.StatusCode)))
 	body, err := io.ReadAll(io.LimitReader(r.Body, maxResponseSize+1))
 	mediaType, _, _ := mime.ParseMediaType(r.Header.Get("Content-Type"))
 	switch class := r.StatusCode / 100; {
 	case len(body) > maxResponseSize:
-		return outcome{message: fmt.Sprintf("%s with a body larger than %d MiB", returned, maxResponseSize>>20)}
+		return outcome{message: fmt.Sprintf("%s with a body larger than %d MiB", summary, maxResponseSize>>20)}
 	case class == 3:
 		return outcome{message: fmt.Sprintf("%s, a redirect to %q; check the endpoint and its credentials",
-			returned, RedactEndpoint(r.Header.Get("Location")))}
+			summary, RedactEndpoint(r.Header.Get("Location")))}
 	case class == 2 && err != nil: // a retry could duplicate the spans
-		return outcome{message: fmt.Sprintf("%s with an incomplete body: %v", returned, err)}
+		return outcome{message: fmt.Sprintf("%s with an incomplete body: %v", summary, err)}
 	case class == 2:
 		var response collectorpb.ExportTraceServiceResponse
 		if !decode(mediaType, body, &response) {
-			return outcome{message: fmt.Sprintf("%s with %q content instead of an OTLP response; check the endpoint and its credentials",
-				returned, mediaType)}
+			return outcome{message: fmt.Sprintf("%s with %q content instead of an OTLP response; "+
+				"check the endpoint and its credentials", summary, mediaType)}
 		}
 		partial := response.GetPartialSuccess()
 		return outcome{accepted: true, rejected: max(partial.GetRejectedSpans(), 0), message: partial.GetErrorMessage()}
@@ -200,17 +202,17 @@ func readResponse(r *http.Response) outcome {
 
 	var status statuspb.Status
 	if decode(mediaType, body, &status) && status.GetMessage() != "" {
-		returned += ": " + status.GetMessage()
+		summary += ": " + status.GetMessage()
 	} else if (mediaType == "text/plain" || mediaType == "application/json") && len(body) > 0 { // from a proxy
-		returned += ": " + string(body)
+		summary += ": " + string(body)
 	}
 
 	switch r.StatusCode {
 	case http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
-		return outcome{retry: true, retryAfter: retryAfter(r.Header, time.Now()), message: returned}
+		return outcome{retry: true, retryAfter: retryAfter(r.Header, time.Now()), message: summary}
 	}
 
-	return outcome{message: returned}
+	return outcome{message: summary}
 }
 
 // decode reports whether body is a valid message. Some services respond in JSON or omit

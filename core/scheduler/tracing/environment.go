@@ -47,21 +47,24 @@ func (e environment) ignore(name, reason string) {
 // choice returns the first variable that holds one of the allowed values, in lower case.
 func (e environment) choice(names []string, allowed ...string) (name, value string) {
 	for _, name := range names {
-		if value := strings.ToLower(e.get(name)); slices.Contains(allowed, value) {
+		value := strings.ToLower(e.get(name))
+		if slices.Contains(allowed, value) {
 			return name, value
-		} else if value != "" {
+		}
+		if value != "" {
 			e.ignore(name, "must be one of "+strings.Join(allowed, ", "))
 		}
 	}
 	return "", ""
 }
 
-func (e environment) integer(fallback, least, most int, names ...string) int {
+func (e environment) integer(fallback, minimum, maximum int, names ...string) int {
 	for _, name := range names {
-		if n, err := strconv.Atoi(e.get(name)); err == nil && least <= n && n <= most {
+		if n, err := strconv.Atoi(e.get(name)); err == nil && minimum <= n && n <= maximum {
 			return n
-		} else if e.get(name) != "" {
-			e.ignore(name, fmt.Sprintf("must be an integer from %d to %d, without a unit", least, most))
+		}
+		if e.get(name) != "" {
+			e.ignore(name, fmt.Sprintf("must be an integer from %d to %d, without a unit", minimum, maximum))
 		}
 	}
 	return fallback
@@ -69,14 +72,16 @@ func (e environment) integer(fallback, least, most int, names ...string) int {
 
 // timeout parses milliseconds. Zero means no limit, which is represented as 24 days.
 func (e environment) timeout(fallback int, names ...string) time.Duration {
-	return time.Duration(cmp.Or(e.integer(fallback, 0, math.MaxInt32, names...), math.MaxInt32)) * time.Millisecond
+	millis := e.integer(fallback, 0, math.MaxInt32, names...)
+	return time.Duration(cmp.Or(millis, math.MaxInt32)) * time.Millisecond
 }
 
 // fraction parses a number from 0 to 1. The default is 1.
 func (e environment) fraction(name string) float64 {
 	if f, err := strconv.ParseFloat(e.get(name), 64); err == nil && 0 <= f && f <= 1 {
 		return f
-	} else if e.get(name) != "" {
+	}
+	if e.get(name) != "" {
 		e.ignore(name, "must be a number from 0 to 1")
 	}
 	return 1
@@ -86,7 +91,10 @@ func (e environment) fraction(name string) float64 {
 // them by position, because any part of a malformed entry may be a secret.
 func (e environment) headers() http.Header {
 	name, list := e.first(exporterVariables("HEADERS"))
-	reserved := []string{"Content-Type", "Content-Encoding", "Content-Length", "Accept-Encoding", "Transfer-Encoding", "Connection"}
+	reserved := []string{
+		"Content-Type", "Content-Encoding", "Content-Length", "Accept-Encoding", "Transfer-Encoding", "Connection",
+	}
+
 	headers := http.Header{}
 	invalid := parsePairs(list, func(key, value string) bool {
 		ok := httpguts.ValidHeaderFieldName(key) && httpguts.ValidHeaderFieldValue(value) &&

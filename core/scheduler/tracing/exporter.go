@@ -85,9 +85,10 @@ func (e *Exporter) Run(ctx context.Context) {
 
 	sending, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer cancel(nil)
-	defer context.AfterFunc(ctx, func() {
+	stop := context.AfterFunc(ctx, func() {
 		time.AfterFunc(closeTimeout, func() { cancel(fmt.Errorf("no response within %s of shutdown", closeTimeout)) })
-	})()
+	})
+	defer stop()
 
 	for ctx.Err() == nil || e.queue.len() > 0 {
 		e.waitForBatch(ctx.Done())
@@ -125,14 +126,18 @@ func (e *Exporter) waitForBatch(closing <-chan struct{}) {
 
 // flush sends the spans that are queued now. It returns false if it gave up because of shutdown.
 func (e *Exporter) flush(ctx context.Context, closing <-chan struct{}) bool {
-	for left := e.queue.len(); left > 0; {
+	remaining := e.queue.len()
+	for remaining > 0 {
 		spans := e.encoder.spans(e.queue.take())
-		for left -= len(spans); len(spans) > 0; {
+		remaining -= len(spans)
+
+		for len(spans) > 0 {
 			body, n, err := e.encoder.request(spans)
 			if err != nil {
 				e.warn(warnFailed, err.Error(), n)
 			} else if err := e.deliver(ctx, closing, body, n); err != nil {
-				e.warn(warnFailed, err.Error(), len(spans)+e.queue.discard())
+				dropped := len(spans) + e.queue.discard()
+				e.warn(warnFailed, err.Error(), dropped)
 				return false
 			}
 			spans = spans[n:]
@@ -242,7 +247,7 @@ func (e *Exporter) warn(message, reason string, dropped int) {
 	}
 
 	w.reason = reason
-	w.dropped = w.dropped + dropped
+	w.dropped += dropped
 	if time.Since(w.logged) >= warnInterval {
 		e.write(message, w)
 	}

@@ -84,7 +84,7 @@ func RedactEndpoint(endpoint string) string {
 // from the environment. Invalid variables cause a warning instead of an error, since they
 // may be intended for other programs.
 func NewOptions(endpoint string, getenv func(string) string, log hclog.Logger) *Options {
-	env := environment{getenv, log}
+	env := environment{getenv: getenv, log: log}
 	u, err := env.endpoint(endpoint)
 	var o *Options
 	if u != nil {
@@ -104,8 +104,6 @@ func (e environment) endpoint(configured string) (*url.URL, error) {
 
 	name, endpoint := e.first(exporterVariables("ENDPOINT"))
 	exporter := e.exporter()
-	disabledBy := ""
-
 	switch {
 	case configured != "":
 		name = "scheduler.otlp-endpoint"
@@ -116,6 +114,7 @@ func (e environment) endpoint(configured string) (*url.URL, error) {
 		return nil, nil
 	}
 
+	disabledBy := ""
 	if exporter == "none" {
 		disabledBy = "OTEL_TRACES_EXPORTER"
 	}
@@ -130,7 +129,8 @@ func (e environment) endpoint(configured string) (*url.URL, error) {
 		e.ignore(disabledBy, "scheduler.otlp-endpoint takes precedence; set it to none to disable tracing")
 	}
 
-	switch variable, protocol := e.choice(exporterVariables("PROTOCOL"), "http/protobuf", "http/json", "grpc"); {
+	variable, protocol := e.choice(exporterVariables("PROTOCOL"), "http/protobuf", "http/json", "grpc")
+	switch {
 	case protocol == "grpc" && configured == "": // the endpoint is a gRPC port
 		return nil, fmt.Errorf("%s is grpc, but gdask only supports OTLP over HTTP; set "+
 			"scheduler.otlp-endpoint to the collector's HTTP endpoint, or to %s", variable, Off)

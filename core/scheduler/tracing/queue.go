@@ -42,7 +42,7 @@ func (q *queue) add(graphs []state.GraphSpan, runs []state.RunSpan, sampled func
 			q.dropped += n
 		default:
 			q.runs = append(q.runs, runs[i])
-			q.runSpans = q.runSpans + n
+			q.runSpans += n
 		}
 	}
 
@@ -74,7 +74,8 @@ func (q *queue) take() (graphs []state.GraphSpan, runs []state.RunSpan) {
 	}
 
 	q.runSpans -= spans - len(graphs)
-	return graphs, shift(&q.runs, n)
+	runs = shift(&q.runs, n)
+	return graphs, runs
 }
 
 // discard empties the queue and returns the number of spans that it held.

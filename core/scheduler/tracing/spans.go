@@ -72,15 +72,17 @@ func newEncoder(o *Options, ids ids, version string) *encoder {
 		resource.Attributes = append(resource.Attributes, text(name, o.resource[name]))
 	}
 
-	return &encoder{o, ids, resource, &commonpb.InstrumentationScope{
+	scope := &commonpb.InstrumentationScope{
 		Name:    "github.com/gdask/gdask",
 		Version: valid(version),
-	}}
+	}
+	return &encoder{options: o, ids: ids, resource: resource, scope: scope}
 }
 
 // request encodes the first n spans: as many as fit in one request, and at least one.
 func (e *encoder) request(spans []*tracepb.Span) (body []byte, n int, err error) {
-	for size := 0; n < min(len(spans), e.options.batchSize); n++ {
+	size := 0
+	for ; n < min(len(spans), e.options.batchSize); n++ {
 		size += proto.Size(spans[n])
 		if size > maxRequestSize && n > 0 {
 			break
@@ -191,8 +193,8 @@ func (e *encoder) setAttributes(s *tracepb.Span, attributes ...*commonpb.KeyValu
 	s.Attributes = attributes[:min(len(attributes), e.options.attributeCount)]
 	s.DroppedAttributesCount = uint32(len(attributes) - len(s.Attributes))
 	for _, a := range s.Attributes {
-		if v, ok := a.Value.Value.(*commonpb.AnyValue_StringValue); ok &&
-			utf8.RuneCountInString(v.StringValue) > e.options.attributeLength {
+		v, ok := a.Value.Value.(*commonpb.AnyValue_StringValue)
+		if ok && utf8.RuneCountInString(v.StringValue) > e.options.attributeLength {
 			v.StringValue = string([]rune(v.StringValue)[:e.options.attributeLength])
 		}
 	}
