@@ -38,7 +38,7 @@ func (d *Dashboard) addAPIRoutes(mux *pageMux) {
 func (d *Dashboard) authenticated(next http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		token, hasToken := strings.CutPrefix(r.Header.Get("Authorization"), "Bearer ")
-		if hasToken && d.options.Access.CheckToken(token) || !hasToken && isOwnUser(r) {
+		if (hasToken && d.options.Access.CheckToken(token)) || (!hasToken && isOwnUser(r)) {
 			next(w, r)
 			return
 		}
@@ -71,7 +71,7 @@ func (d *Dashboard) retireWorkers(w http.ResponseWriter, r *http.Request) {
 		Workers []string `json:"workers"`
 	}
 	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAPIBody)).Decode(&body)
-	if err == nil && (body.N < 0 || body.N == 0 && body.Workers == nil) {
+	if err == nil && (body.N < 0 || (body.N == 0 && body.Workers == nil)) {
 		err = errors.New(`expected {"n": count} or {"workers": [address, ...]}`)
 	}
 	if err != nil {

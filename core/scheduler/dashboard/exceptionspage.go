@@ -34,7 +34,10 @@ func (d *Dashboard) exceptionsPage(ctx context.Context, _ pageRequest) (page, er
 	}
 	e, err := d.Errors(ctx, 0)
 	if err == nil {
-		err = d.loop.Read(ctx, func() { data.Groups, data.Erred = d.withClients(e.Groups), d.loop.Machine().Counts()[state.Erred] })
+		err = d.loop.Read(ctx, func() {
+			data.Groups = d.withClients(e.Groups)
+			data.Erred = d.loop.Machine().Counts()[state.Erred]
+		})
 	}
 	return page{"exceptions", "Errors", data}, err
 }

@@ -39,13 +39,16 @@ type taskGroup struct {
 
 // readGroups runs on the loop.
 func readGroups(l *loop.Loop) []state.GroupNode {
-	nodes, batches := l.Machine().GroupNodes(), l.Session().BatchCounts()
+	nodes := l.Machine().GroupNodes()
+	batches := l.Session().BatchCounts()
 	for i := range nodes {
 		n := &nodes[i]
 		if b, ok := batches[n.Name]; ok { // the state machine holds only a window of a batch
 			n.Counts[state.Queued] += b.Queued
 			n.Counts[state.Waiting] += b.Waiting
-			n.Done, n.Erred, n.Unfinished = max(n.Done, b.Done), max(n.Erred, b.Failed), n.Unfinished+b.Queued+b.Waiting
+			n.Done = max(n.Done, b.Done)
+			n.Erred = max(n.Erred, b.Failed)
+			n.Unfinished = n.Unfinished + b.Queued + b.Waiting
 		}
 	}
 	return nodes
@@ -58,18 +61,22 @@ func newGroupGraph(nodes []state.GroupNode, threads int) *groupGraph {
 		return cmp.Or(cmp.Compare(b.Counts[state.Processing], a.Counts[state.Processing]), cmp.Compare(min(b.Unfinished, 1), min(a.Unfinished, 1)),
 			b.Changed.Compare(a.Changed), cmp.Compare(a.ID, b.ID))
 	})
-	byID, neighbors := make(map[uint64]*state.GroupNode, len(nodes)), map[uint64][]uint64{}
+	byID := make(map[uint64]*state.GroupNode, len(nodes))
+	neighbors := map[uint64][]uint64{}
 	for i := range nodes {
 		n := &nodes[i]
 		byID[n.ID] = n
 		for _, input := range n.Inputs {
-			neighbors[input], neighbors[n.ID] = append(neighbors[input], n.ID), append(neighbors[n.ID], input)
+			neighbors[input] = append(neighbors[input], n.ID)
+			neighbors[n.ID] = append(neighbors[n.ID], input)
 		}
 	}
-	shown, ids := map[uint64]bool{}, []uint64{}
+	shown := map[uint64]bool{}
+	ids := []uint64{}
 	show := func(id uint64) {
 		if byID[id] != nil && !shown[id] && len(ids) < maxGraphGroups {
-			shown[id], ids = true, append(ids, id)
+			shown[id] = true
+			ids = append(ids, id)
 		}
 	}
 	for i, visited := 0, 0; i < len(nodes); i++ {
@@ -81,12 +88,14 @@ func newGroupGraph(nodes []state.GroupNode, threads int) *groupGraph {
 		show(nodes[i].ID)
 	}
 	slices.Sort(ids)
-	graph, edges := &groupGraph{Groups: []taskGroup{}, Total: len(nodes)}, 0
+	graph := &groupGraph{Groups: []taskGroup{}, Total: len(nodes)}
+	edges := 0
 	for _, id := range ids {
 		g := newTaskGroup(byID[id], threads)
 		for _, input := range byID[id].Inputs {
 			if shown[input] && edges < maxGraphEdges {
-				g.Inputs, edges = append(g.Inputs, input), edges+1
+				g.Inputs = append(g.Inputs, input)
+				edges++
 			} else if byID[input] != nil {
 				g.MoreInputs = true
 			}
@@ -103,7 +112,8 @@ func newTaskGroup(n *state.GroupNode, threads int) taskGroup {
 	}
 	p.Tasks = max(n.Tasks, p.Done+p.Erred+n.Unfinished)
 	tasks := byState(&n.Counts)
-	tasks["erred"], tasks["cancelled"] = p.Erred, p.Tasks-p.Done-p.Erred-n.Unfinished
+	tasks["erred"] = p.Erred
+	tasks["cancelled"] = p.Tasks - p.Done - p.Erred - n.Unfinished
 	return taskGroup{
 		ID: n.ID, Name: textutil.ShortenName(n.Name, maxTooltip), Prefix: n.Prefix, Colour: n.Colour,
 		Progress: p, Tasks: tasks, Inputs: []uint64{}, MoreInputs: n.MoreInputs,
@@ -122,7 +132,11 @@ func (l *live) graphJSON(ctx context.Context, _ *http.Request) (any, error) {
 	if start := time.Now(); !start.Before(l.graphExpires) {
 		var nodes []state.GroupNode
 		var threads int
-		err := l.d.loop.Read(ctx, func() { start, nodes, threads = time.Now(), readGroups(l.d.loop), l.d.loop.Machine().Threads() })
+		err := l.d.loop.Read(ctx, func() {
+			start = time.Now()
+			nodes = readGroups(l.d.loop)
+			threads = l.d.loop.Machine().Threads()
+		})
 		if err != nil {
 			return nil, err
 		}

@@ -10,7 +10,9 @@ func TestLargeGraphShowsWhatRunsAndItsNeighbors(t *testing.T) {
 	chain := make([]state.GroupNode, 5000)
 	for i := range chain {
 		n := &chain[i]
-		n.ID, n.Inputs, n.Unfinished = uint64(i+1), []uint64{uint64(i)}, 1
+		n.ID = uint64(i + 1)
+		n.Inputs = []uint64{uint64(i)}
+		n.Unfinished = 1
 	}
 	chain[2999].Counts[state.Processing] = 1
 	g := newGroupGraph(chain, 1)

@@ -21,13 +21,16 @@ func ago(last time.Duration) time.Time {
 
 // History returns the cluster's history for the period last, or all of it if last is 0.
 func (d *Dashboard) History(ctx context.Context, last time.Duration) (*status.History, error) {
-	h, since := &status.History{Since: d.options.Started}, ago(last)
+	h := &status.History{Since: d.options.Started}
+	since := ago(last)
 	err := d.loop.Read(ctx, func() {
 		all := d.loop.Machine().History()
 		if start := all.Start(); !start.IsZero() && start.Before(h.Since) {
 			h.Since = start
 		}
-		h.Kinds, h.Minutes, h.Events = all.Kinds(since), all.Minutes(since), all.Events(since)
+		h.Kinds = all.Kinds(since)
+		h.Minutes = all.Minutes(since)
+		h.Events = all.Events(since)
 	})
 	if since.After(h.Since) {
 		h.Since = since
@@ -56,7 +59,8 @@ func (d *Dashboard) Errors(ctx context.Context, last time.Duration) (*status.Err
 func redactErrors(groups []status.ErrorGroup) []status.ErrorGroup {
 	for i := range groups {
 		g := &groups[i]
-		g.Error, g.Traceback = secrets.RedactText(g.Error), secrets.RedactText(g.Traceback)
+		g.Error = secrets.RedactText(g.Error)
+		g.Traceback = secrets.RedactText(g.Traceback)
 		for j := range g.Latest {
 			g.Latest[j].Message = secrets.RedactText(g.Latest[j].Message)
 		}
@@ -85,9 +89,11 @@ func (d *Dashboard) eventsPage(ctx context.Context, r pageRequest) (page, error)
 	title := "Events"
 	switch r.query.Get("type") {
 	case "deaths":
-		title, events = "Crashes", slices.DeleteFunc(events, func(e status.Event) bool { return !isUnplanned(&e) })
+		title = "Crashes"
+		events = slices.DeleteFunc(events, func(e status.Event) bool { return !isUnplanned(&e) })
 	case "changes":
-		title, events = "Cluster changes", slices.DeleteFunc(events, func(e status.Event) bool { return e.By == "" })
+		title = "Cluster changes"
+		events = slices.DeleteFunc(events, func(e status.Event) bool { return e.By == "" })
 	}
 	slices.Reverse(events)
 	return page{"events", title, redactEvents(events)}, err

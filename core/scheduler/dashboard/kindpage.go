@@ -64,7 +64,8 @@ func (d *Dashboard) readKind(name string) *kindPage {
 			data.States = append(data.States, stateCount{s.String(), n})
 		}
 	}
-	if data.Explain = d.loop.Session().ExplainBatch(wire.StrKey(name)); data.Explain == nil && data.Tasks.Unfinished() > 0 {
+	data.Explain = d.loop.Session().ExplainBatch(wire.StrKey(name))
+	if data.Explain == nil && data.Tasks.Unfinished() > 0 {
 		data.Explain = m.ExplainPrefix(name)
 	}
 	for j := range prefixes {
@@ -72,7 +73,8 @@ func (d *Dashboard) readKind(name string) *kindPage {
 			data.NeededBy = append(data.NeededBy, prefixes[j].Name)
 		}
 	}
-	data.Workers, data.Minutes = d.workersOfKind(name), minutesOfKind(m.History().Minutes(time.Time{}), name)
+	data.Workers = d.workersOfKind(name)
+	data.Minutes = minutesOfKind(m.History().Minutes(time.Time{}), name)
 	data.Errors = d.withClients(redactErrors(slices.DeleteFunc(m.History().Errors(time.Time{}), func(g status.ErrorGroup) bool { return g.Kind != name })))
 	return data
 }

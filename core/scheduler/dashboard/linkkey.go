@@ -53,7 +53,8 @@ func (d *Dashboard) withLinkKey(pages http.Handler) http.Handler {
 			ctx = context.WithValue(ctx, linkKeyContext{}, true)
 		}
 		r = r.Clone(ctx)
-		r.URL.Path, r.URL.RawPath = prefix+"/"+path, strings.Replace(r.URL.RawPath, keyMarker+secret, "", 1)
+		r.URL.Path = prefix + "/" + path
+		r.URL.RawPath = strings.Replace(r.URL.RawPath, keyMarker+secret, "", 1)
 		pages.ServeHTTP(w, r)
 	})
 }

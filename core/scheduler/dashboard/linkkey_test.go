@@ -14,13 +14,17 @@ func TestOnlyTheOwnersLinkOpensTheDashboardWhereUsersAreUnknown(t *testing.T) {
 	defer peeruid.DisableTCP()()
 	for _, prefix := range []string{"", "/below"} {
 		d, _ := newDashboard(t)
-		d.options.Prefix, d.options.API, d.options.Access = prefix, true, security.Options{Token: clusterToken}.Access()
+		d.options.Prefix = prefix
+		d.options.API = true
+		d.options.Access = security.Options{Token: clusterToken}.Access()
 		d.linkKey = newLinkKey(d.options)
 		if err := d.Start(t.Context(), "127.0.0.1:0"); err != nil {
 			t.Fatal(err)
 		}
-		plain, keyed := strings.TrimSuffix(d.Link(""), "/status"), strings.TrimSuffix(d.OwnersLink(""), "/status")
-		outdated, readOnly := plain+newLinkKey(d.options), security.ReadOnlyToken(clusterToken)
+		plain := strings.TrimSuffix(d.Link(""), "/status")
+		keyed := strings.TrimSuffix(d.OwnersLink(""), "/status")
+		outdated := plain + newLinkKey(d.options)
+		readOnly := security.ReadOnlyToken(clusterToken)
 		for _, k := range []struct {
 			method, url, token string
 			want               int
@@ -40,7 +44,8 @@ func TestOnlyTheOwnersLinkOpensTheDashboardWhereUsersAreUnknown(t *testing.T) {
 			{"POST", keyed + "/api/v1/retire_workers", "", http.StatusUnauthorized},
 		} {
 			r, _ := http.NewRequestWithContext(t.Context(), k.method, k.url, nil)
-			if r.Close = true; k.token != "" {
+			r.Close = true
+			if k.token != "" {
 				r.Header.Set("Authorization", "Bearer "+k.token)
 			}
 			response, err := http.DefaultClient.Do(r)

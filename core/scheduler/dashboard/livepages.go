@@ -137,7 +137,8 @@ func (l *live) page(view, title string) pageMaker {
 	return func(ctx context.Context, _ pageRequest) (page, error) {
 		data := livePage{View: view}
 		if s, err := l.latest(ctx); err == nil {
-			data.Snapshot, data.Reasons = template.JS(s.text), s.reasons //nolint:gosec // encoding/json escapes <
+			data.Snapshot = template.JS(s.text) //nolint:gosec // encoding/json escapes <
+			data.Reasons = s.reasons
 		}
 		return page{"live", title, data}, nil
 	}
@@ -197,7 +198,8 @@ func (l *live) push(ctx context.Context, conn net.Conn) {
 			if conn.SetWriteDeadline(time.Now().Add(2*pageTimeout)) != nil || ws.WriteFrame(conn, ws.NewTextFrame(text)) != nil {
 				return
 			}
-			sent, sentAt = s, time.Now()
+			sent = s
+			sentAt = time.Now()
 		}
 		if wait.Sleep(ctx, time.Until(time.Now().Truncate(time.Second).Add(time.Second))) != nil {
 			return

@@ -24,9 +24,11 @@ type memoryChart struct {
 // visible on an idle cluster.
 func latestMemory(m *state.Machine, steps []history.Step, now time.Time) []history.MemoryStep {
 	const minAfterWork = 10 // seconds
-	from, to := now.Add(-chartTime).Unix(), now.Unix()+1
+	from := now.Add(-chartTime).Unix()
+	to := now.Unix() + 1
 	if len(steps) > 0 {
-		from, to = steps[0].Start, steps[len(steps)-1].End
+		from = steps[0].Start
+		to = steps[len(steps)-1].End
 		if work := m.Work(); work.Number > 0 {
 			from = min(from, work.Start().Unix())
 		}
@@ -41,7 +43,8 @@ func newMemoryChart(steps []history.MemoryStep) memoryChart {
 	if len(steps) == 0 {
 		return c
 	}
-	c.Start, c.End = steps[0].Start, steps[len(steps)-1].End
+	c.Start = steps[0].Start
+	c.End = steps[len(steps)-1].End
 	c.Step = int64(math.Ceil(roundInterval(float64(c.End-c.Start) / (maxPoints - 1))))
 	first := c.Start / c.Step
 	points := make([]history.Memory, (c.End-1)/c.Step-first+1)
@@ -51,8 +54,10 @@ func newMemoryChart(steps []history.MemoryStep) memoryChart {
 		}
 	}
 	for _, p := range points {
-		c.Process, c.Managed = append(c.Process, p.Process), append(c.Managed, p.Managed)
-		c.Spilled, c.Limit = append(c.Spilled, p.Spilled), append(c.Limit, p.Limit)
+		c.Process = append(c.Process, p.Process)
+		c.Managed = append(c.Managed, p.Managed)
+		c.Spilled = append(c.Spilled, p.Spilled)
+		c.Limit = append(c.Limit, p.Limit)
 	}
 	return c
 }

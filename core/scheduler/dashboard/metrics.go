@@ -162,10 +162,12 @@ func countWorkers(l *loop.Loop) map[string]int {
 			n["retiring"]++
 		}
 	}
-	idle, saturated := l.Machine().Idle(), l.Machine().Saturated()
+	idle := l.Machine().Idle()
+	saturated := l.Machine().Saturated()
 	// A worker with many very short tasks can be both idle and saturated. Count it as idle.
 	saturated = slices.DeleteFunc(saturated, func(address string) bool { return slices.Contains(idle, address) })
-	n["idle"], n["saturated"] = len(idle), len(saturated)
+	n["idle"] = len(idle)
+	n["saturated"] = len(saturated)
 	n["partially_saturated"] -= len(idle) + len(saturated)
 	return n
 }

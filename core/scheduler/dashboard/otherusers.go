@@ -37,7 +37,7 @@ func (d *Dashboard) withoutOtherUsers(pages http.Handler) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := strings.TrimPrefix(r.URL.Path, d.options.Prefix)
-		forAll := path == "/health" || path == "/metrics" || path == "/ready" && d.options.Handlers[path] == nil
+		forAll := path == "/health" || path == "/metrics" || (path == "/ready" && d.options.Handlers[path] == nil)
 		switch {
 		case forAll || hasLinkKey(r.Context()) || d.mayRead(r):
 			pages.ServeHTTP(w, r)
@@ -50,7 +50,7 @@ func (d *Dashboard) withoutOtherUsers(pages http.Handler) http.Handler {
 }
 
 func (d *Dashboard) mayRead(r *http.Request) bool {
-	if token := presentedToken(r); isReadOnly(r.Context()) || token != "" && d.options.Access.CheckToken(token) {
+	if token := presentedToken(r); isReadOnly(r.Context()) || (token != "" && d.options.Access.CheckToken(token)) {
 		return true
 	}
 	c := httpserver.Conn(r)

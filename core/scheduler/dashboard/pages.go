@@ -85,10 +85,13 @@ func (d *Dashboard) htmlPage(makePage pageMaker) http.HandlerFunc {
 			http.NotFound(w, r)
 			return
 		}
-		code, frame := http.StatusOK, d.newFrame(ctx, r.URL)
+		code := http.StatusOK
+		frame := d.newFrame(ctx, r.URL)
 		p, err := makePage(ctx, pageRequest{name, r.URL.Query()})
 		if missing, ok := errors.AsType[*notFoundError](err); ok {
-			code, p, err = http.StatusNotFound, page{"missing", "Not found", missing.text}, nil
+			code = http.StatusNotFound
+			p = page{"missing", "Not found", missing.text}
+			err = nil
 		}
 		if other, ok := errors.AsType[*redirectError](err); ok {
 			redirect(frame.Root+other.page)(w, r)
@@ -127,8 +130,10 @@ func (d *Dashboard) newFrame(ctx context.Context, address *url.URL) *frame {
 		{Text: "Errors", Page: errorsPath}, {Text: "Events", Page: eventsPath}, {Text: "Profile", Page: "profile"},
 		{Text: "Programs", Page: programsPath}, {Text: "Logs", Page: "info/main/logs.html"},
 	}}
-	f.Root, f.Self = "./"+strings.Repeat("../", strings.Count(f.Path, "/")), strings.TrimSuffix(f.Path+"?"+address.RawQuery, "?")
-	if f.ReadOnly = isReadOnly(ctx); f.ReadOnly {
+	f.Root = "./" + strings.Repeat("../", strings.Count(f.Path, "/"))
+	f.Self = strings.TrimSuffix(f.Path+"?"+address.RawQuery, "?")
+	f.ReadOnly = isReadOnly(ctx)
+	if f.ReadOnly {
 		f.Links = slices.DeleteFunc(f.Links, func(l status.Part) bool { return !slices.Contains(readOnlyPages, l.Page) })
 		return f
 	}
@@ -143,7 +148,9 @@ func (d *Dashboard) renderIn(f *frame, p page) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	f.Title, f.TitleHidden, f.Body = p.title, f.Path == "status", template.HTML(body) //nolint:gosec // escaped by the template
+	f.Title = p.title
+	f.TitleHidden = f.Path == "status"
+	f.Body = template.HTML(body) //nolint:gosec // escaped by the template
 	return d.render("frame", f)
 }
 

@@ -27,13 +27,15 @@ func firstKeys(keys []wire.Key) []string {
 // local time zone.
 func timeElement(t time.Time) template.HTML {
 	t = t.UTC()
-	attribute, text := t.Format("2006-01-02T15:04:05.000Z"), t.Format("2006-01-02 15:04:05 UTC")
+	attribute := t.Format("2006-01-02T15:04:05.000Z")
+	text := t.Format("2006-01-02 15:04:05 UTC")
 	return template.HTML(fmt.Sprintf(`<time datetime="%s">%s</time>`, attribute, text)) //nolint:gosec // contains no user input
 }
 
 // formatSeconds formats a duration with three significant digits, such as "283ms".
 func formatSeconds(seconds float64) string {
-	d, unit := time.Duration(seconds*float64(time.Second)), time.Nanosecond
+	d := time.Duration(seconds * float64(time.Second))
+	unit := time.Nanosecond
 	for unit < time.Second && d >= 1000*unit {
 		unit *= 10
 	}

@@ -13,7 +13,8 @@ import (
 
 func TestEveryListedPanelHasAView(t *testing.T) {
 	d, _ := newDashboard(t)
-	d.options.Prefix, d.options.OtherUsers = "/below", true
+	d.options.Prefix = "/below"
+	d.options.OtherUsers = true
 	send := serverWithToken(t, d)
 	var plots map[string]string
 	if err := json.Unmarshal(send(http.MethodGet, "/individual-plots.json").Body.Bytes(), &plots); err != nil {
@@ -45,7 +46,9 @@ func TestOnlyNamedOriginsMayFramePanels(t *testing.T) {
 	frame := []string{"Sec-Fetch-Site", "same-site", "Sec-Fetch-Mode", "navigate", "Sec-Fetch-Dest", "iframe"}
 	for _, origins := range []string{"", " http://localhost:8888 https://hub.example.org"} {
 		d, _ := newDashboard(t)
-		d.options.Prefix, d.options.OtherUsers, d.options.FrameOrigins = "/below", true, strings.Fields(origins)
+		d.options.Prefix = "/below"
+		d.options.OtherUsers = true
+		d.options.FrameOrigins = strings.Fields(origins)
 		d.options.Handlers = httpserver.Pages{"/individual-cpu": http.NotFoundHandler()}
 		send := serverWithToken(t, d)
 		h := send(http.MethodGet, "/individual-progress").Header()

@@ -68,7 +68,8 @@ func (d *Dashboard) chooseWorker(ctx context.Context, data *pluginPage, wanted s
 		for _, w := range workersByName(d.loop) {
 			if classWithPage(w) == data.Name {
 				data.Workers.add(w.Address, w.Name, wanted)
-				if address = cmp.Or(address, w.Address); w.Address == wanted {
+				address = cmp.Or(address, w.Address)
+				if w.Address == wanted {
 					address = wanted
 				}
 			}

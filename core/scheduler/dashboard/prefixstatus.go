@@ -86,13 +86,18 @@ func setWork(s *status.Cluster, m *state.Machine, tasks *taskStats, now time.Tim
 	for _, r := range m.Running(now) {
 		running[r.Kind] = append(running[r.Kind], r.Seconds)
 	}
-	tracker, w := m.Work(), &s.Work
-	w.Tasks, w.Running, w.ElapsedSeconds = tasks.unstarted, min(tasks.states["processing"], s.Threads), tracker.Elapsed(now)
+	tracker := m.Work()
+	w := &s.Work
+	w.Tasks = tasks.unstarted
+	w.Running = min(tasks.states["processing"], s.Threads)
+	w.ElapsedSeconds = tracker.Elapsed(now)
 	prefixes := []progress.Prefix{{Unfinished: tasks.unstarted}}
 	for i := range tasks.prefixes {
 		p := &tasks.prefixes[i]
 		c := p.progress(s.Threads)
-		w.Tasks, w.Done, w.Erred = w.Tasks+c.Tasks, w.Done+c.Done, w.Erred+c.Erred
+		w.Tasks += c.Tasks
+		w.Done += c.Done
+		w.Erred += c.Erred
 		prefixes = append(prefixes, progress.Prefix{
 			Tally: p.work, Unfinished: c.Tasks - c.Done - c.Erred, Running: running[p.name], Earlier: p.computeSeconds / float64(max(p.runs, 1)),
 		})

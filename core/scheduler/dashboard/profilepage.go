@@ -66,7 +66,9 @@ const schedulerChoice = "scheduler"
 
 // profilePage shows where tasks spend their time, filtered by the query parameters.
 func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error) {
-	worker, key, last := r.query.Get("worker"), r.query.Get("key"), r.query.Get("last")
+	worker := r.query.Get("worker")
+	key := r.query.Get("key")
+	last := r.query.Get("last")
 	q := ProfileQuery{Worker: worker, Prefix: key}
 	if worker == schedulerChoice {
 		q = ProfileQuery{Scheduler: true}
@@ -74,7 +76,9 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 	if period, err := time.ParseDuration(last); err == nil {
 		q.Start = time.Now().Add(-period)
 	}
-	workers, keys, periods := choice{Name: "worker", Label: "Source"}, choice{Name: "key", Label: "Tasks"}, choice{Name: "last", Label: "Period"}
+	workers := choice{Name: "worker", Label: "Source"}
+	keys := choice{Name: "key", Label: "Tasks"}
+	periods := choice{Name: "last", Label: "Period"}
 	workers.add("", "all workers", worker)
 	keys.add("", "all tasks", key)
 	err := d.loop.Read(ctx, func() {

@@ -22,7 +22,10 @@ type programsPage struct {
 func (d *Dashboard) programsPage(ctx context.Context, _ pageRequest) (p page, err error) {
 	var data programsPage
 	if data.Programs, err = d.requests.Programs(ctx); err == nil {
-		err = d.loop.Read(ctx, func() { data.Clients, data.Loads = d.clients(), d.loop.Machine().ProgramLoads() })
+		err = d.loop.Read(ctx, func() {
+			data.Clients = d.clients()
+			data.Loads = d.loop.Machine().ProgramLoads()
+		})
 	}
 	return page{"programs", "Programs", data}, err
 }

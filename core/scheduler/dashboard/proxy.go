@@ -57,7 +57,7 @@ func (d *Dashboard) serveWorkerDashboard(w http.ResponseWriter, r *http.Request)
 	err := d.loop.Read(ctx, func() {
 		for worker := range d.loop.Session().Workers() {
 			host, port := workerDashboard(worker)
-			known = known || port != 0 && net.JoinHostPort(host, strconv.Itoa(port)) == target
+			known = known || (port != 0 && net.JoinHostPort(host, strconv.Itoa(port)) == target)
 		}
 	})
 	switch {

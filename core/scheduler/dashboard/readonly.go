@@ -47,7 +47,7 @@ func isReadOnly(ctx context.Context) bool { return ctx.Value(readOnlyKey{}) != n
 func (m *pageMux) openToReaders(r *http.Request) bool {
 	_, pattern := m.mux.Handler(r)
 	path, builtIn := strings.CutPrefix(pattern, "GET "+m.prefix+"/")
-	return pattern == "" || pattern == "GET /{$}" || builtIn && slices.Contains(readOnlyPages, path) // "" is "not found"
+	return pattern == "" || pattern == "GET /{$}" || (builtIn && slices.Contains(readOnlyPages, path)) // "" is "not found"
 }
 
 func refuseReader(w http.ResponseWriter, r *http.Request) {
@@ -74,7 +74,7 @@ func askForToken(w http.ResponseWriter, text string) {
 
 // serveLogin prompts for a token even if the browser has access without one.
 func (d *Dashboard) serveLogin(w http.ResponseWriter, r *http.Request) {
-	if token := presentedToken(r); isReadOnly(r.Context()) || token != "" && d.options.Access.CheckToken(token) {
+	if token := presentedToken(r); isReadOnly(r.Context()) || (token != "" && d.options.Access.CheckToken(token)) {
 		redirect("status")(w, r)
 		return
 	}

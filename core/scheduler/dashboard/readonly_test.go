@@ -26,7 +26,8 @@ func serverWithToken(t *testing.T, d *Dashboard) func(method, path string, heade
 		t.Fatal(err)
 	}
 	return func(method, path string, header ...string) *httptest.ResponseRecorder {
-		w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), method, "http://127.0.0.1"+d.options.Prefix+path, nil)
+		w := httptest.NewRecorder()
+		r := httptest.NewRequestWithContext(t.Context(), method, "http://127.0.0.1"+d.options.Prefix+path, nil)
 		for pair := range slices.Chunk(header, 2) {
 			r.Header.Set(pair[0], pair[1])
 		}
@@ -39,7 +40,9 @@ func TestTheReadOnlyTokenReachesOnlyTheListedRoutes(t *testing.T) {
 	for _, options := range []Options{{}, {Prefix: "/below", OtherUsers: true}} {
 		d, _ := newDashboard(t)
 		added := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("%s was served", r.URL) })
-		d.options.Prefix, d.options.OtherUsers, d.options.API = options.Prefix, options.OtherUsers, true
+		d.options.Prefix = options.Prefix
+		d.options.OtherUsers = options.OtherUsers
+		d.options.API = true
 		d.options.Handlers = httpserver.Pages{"/models/": added, "/json/taskstream.json": added}
 		send := serverWithToken(t, d)
 		check := func(method, route string, allowed bool) {

@@ -62,13 +62,15 @@ func (d *Dashboard) PerformanceReport(ctx context.Context, since time.Time, code
 	if err != nil {
 		return "", err
 	}
-	data.Profile, data.SchedulerProfile = newProfileParts(tasks, noTaskSamples), newProfileParts(scheduler, noSchedulerSamples)
+	data.Profile = newProfileParts(tasks, noTaskSamples)
+	data.SchedulerProfile = newProfileParts(scheduler, noSchedulerSamples)
 	if err := d.colourProfile(ctx, data.Profile.Calls, ""); err != nil {
 		return "", err
 	}
 	style, _ := web.ReadFile("web/assets/dashboard.css") // embedded, so cannot fail
 	script, _ := web.ReadFile("web/assets/dashboard.js")
-	data.Style, data.Script = template.CSS(style), template.JS(script) //nolint:gosec // our own embedded files
+	data.Style = template.CSS(style)  //nolint:gosec // our own embedded files
+	data.Script = template.JS(script) //nolint:gosec // our own embedded files
 	html, err := d.render("report", &data)
 	if err != nil {
 		return "", fmt.Errorf("performance report: %w", err)
@@ -92,7 +94,9 @@ func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
 		memory, _ = m.History().MemorySteps(p.From.Unix(), p.To.Unix()+1)
 		s = d.status(p.To, steps, maxSnapshotPrefixes)
 		setDiagnosis(s, diagnosis.Since(m, p.From, p.To))
-		s.Events, p.Errors, p.Bandwidth = latestEvents(m.History().Events(p.From)), redactErrors(m.History().Errors(p.From)), bandwidths(d.loop)
+		s.Events = latestEvents(m.History().Events(p.From))
+		p.Errors = redactErrors(m.History().Errors(p.From))
+		p.Bandwidth = bandwidths(d.loop)
 		p.Runs = limitPrefixes(s, m.History().Kinds(p.From))
 		runs.read(m, 0, history.StreamLength, p.To)
 		d.limitRuns(&runs, p.From, recorded)
@@ -123,7 +127,8 @@ func limitPrefixes(s *status.Cluster, kinds []status.KindHistory) (sum status.Ru
 		p := &s.Prefixes[i]
 		p.Runs = runs[p.Name]
 		p.Finished = p.Runs.Count - p.Runs.Failed
-		p.Progress.Done, p.Progress.Erred = int(p.Finished), p.Tasks["erred"]
+		p.Progress.Done = int(p.Finished)
+		p.Progress.Erred = p.Tasks["erred"]
 		p.Progress.Tasks = p.Progress.Done + p.Progress.Erred + p.Tasks.Unfinished()
 	}
 	s.Prefixes = slices.DeleteFunc(s.Prefixes, func(p status.Prefix) bool { return p.Runs.Count == 0 && p.Tasks.Unfinished() == 0 })

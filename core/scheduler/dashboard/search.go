@@ -43,7 +43,8 @@ func (s *search) offer(sort *searchResults, link status.Part, names ...string) {
 		sort.More++
 		return
 	}
-	s.seen[link.Page+link.Text], sort.Links = true, append(sort.Links, link)
+	s.seen[link.Page+link.Text] = true
+	sort.Links = append(sort.Links, link)
 }
 
 func (s *search) matches(name string) bool { return strings.Contains(strings.ToLower(name), s.text) }
@@ -55,8 +56,10 @@ func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error)
 	if text == "" {
 		return page{"search", "Search", nil}, nil
 	}
-	kinds, workers := &searchResults{Title: "Task prefixes"}, &searchResults{Title: "Workers"}
-	programs, tasks := &searchResults{Title: "Programs"}, &searchResults{Title: "Tasks"}
+	kinds := &searchResults{Title: "Task prefixes"}
+	workers := &searchResults{Title: "Workers"}
+	programs := &searchResults{Title: "Programs"}
+	tasks := &searchResults{Title: "Tasks"}
 	s := &search{text: strings.ToLower(text), sorts: []*searchResults{kinds, workers, programs, tasks}, seen: map[string]bool{}}
 	var keys []wire.Key
 	err := d.loop.Read(ctx, func() {

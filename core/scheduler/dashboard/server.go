@@ -163,7 +163,8 @@ func (d *Dashboard) share(l httpserver.PageListener, address string, pages http.
 func (d *Dashboard) setAddress(a *net.TCPAddr, https bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.address, d.https = a, https
+	d.address = a
+	d.https = https
 }
 
 // handler returns the root handler for a server at the given address.
@@ -237,7 +238,8 @@ func (d *Dashboard) Link(host string) string {
 	}
 	ip := d.address.IP
 	if ip.IsUnspecified() {
-		if ip = net.ParseIP(host); ip == nil {
+		ip = net.ParseIP(host)
+		if ip == nil {
 			ip = net.IPv4(127, 0, 0, 1)
 		}
 	}

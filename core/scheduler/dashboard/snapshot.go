@@ -71,8 +71,10 @@ func (d *Dashboard) newSnapshot(ctx context.Context, n uint64) (*snapshot, error
 	if err != nil {
 		return nil, err
 	}
-	s.Cluster.Pools, s.Memory = pools, newMemoryChart(memory)
-	s.Chart, s.Stream = newThreadChart(steps, s.Cluster.Prefixes, now), runs.describe()
+	s.Cluster.Pools = pools
+	s.Memory = newMemoryChart(memory)
+	s.Chart = newThreadChart(steps, s.Cluster.Prefixes, now)
+	s.Stream = runs.describe()
 	return s, nil
 }
 
@@ -88,7 +90,8 @@ type streamRuns struct {
 
 func (s *streamRuns) read(m *state.Machine, after uint64, limit int, now time.Time) {
 	s.ended, s.total = m.History().Stream(after, limit)
-	s.events, s.now = m.History().Events(time.Time{}), now
+	s.events = m.History().Events(time.Time{})
+	s.now = now
 	running := m.Running(now)
 	for _, r := range running[:min(len(running), maxNewRuns)] {
 		end := unixSeconds(now)

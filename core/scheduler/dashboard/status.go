@@ -42,14 +42,16 @@ func (d *Dashboard) Status(ctx context.Context) (s *status.Cluster, err error) {
 // must be called on the loop.
 func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *status.Cluster {
 	m := d.loop.Machine()
-	load, tasks := d.loop.Load(), taskStatsOf(d.loop)
+	load := d.loop.Load()
+	tasks := taskStatsOf(d.loop)
 	s := &status.Cluster{
 		Address: d.options.Address(), Version: d.options.Version, TimeSeconds: message.UnixSeconds(now), Uptime: now.Sub(d.options.Started).Seconds(),
 		Clients: d.loop.Session().NumClients(), Saturation: load.Saturation, LongestTurn: load.Longest.Seconds(),
 		ResultBytes: tasks.bytes, Finished: tasks.finished, Tasks: tasks.states, TasksPerSecond: runsPerSecond(steps, now),
 		Workers: workerStatuses(d.loop, now), Exits: exitsOf(d.loop, now), Events: latestEvents(m.History().Events(time.Time{})),
 	}
-	s.Journal, s.Batches = journalStatus(d.loop, now), d.loop.Session().BatchOverview()
+	s.Journal = journalStatus(d.loop, now)
+	s.Batches = d.loop.Session().BatchOverview()
 	s.Dashboard = d.Link(message.Host(s.Address))
 	for i := range s.Workers {
 		s.Threads += s.Workers[i].Threads
@@ -81,7 +83,8 @@ func setDiagnosis(s *status.Cluster, d diagnosis.Diagnosis) {
 	s.ShareSeconds = d.Seconds
 	for i := range s.Workers {
 		w := &s.Workers[i]
-		w.Slowdown, w.Slow = d.Speeds[w.Name].Slowdown, d.Speeds[w.Name].Slow
+		w.Slowdown = d.Speeds[w.Name].Slowdown
+		w.Slow = d.Speeds[w.Name].Slow
 	}
 	for i := range s.Prefixes {
 		s.Prefixes[i].RecentShare = d.Shares[s.Prefixes[i].Name]
@@ -104,12 +107,13 @@ func isUnplanned(e *status.Event) bool { return e.Type.IsDeath() || e.Cause != "
 
 // latestEvents returns the most recent events, newest first. Its input is ordered oldest first.
 func latestEvents(all []status.Event) []status.Event {
-	latest, deaths := []status.Event{}, 0
+	latest := []status.Event{}
+	deaths := 0
 	for _, e := range slices.Backward(all) {
 		if isUnplanned(&e) {
 			deaths++
 		}
-		if len(latest) < maxEvents || isUnplanned(&e) && deaths <= maxEvents {
+		if len(latest) < maxEvents || (isUnplanned(&e) && deaths <= maxEvents) {
 			latest = append(latest, e)
 		}
 	}
@@ -118,7 +122,8 @@ func latestEvents(all []status.Event) []status.Event {
 
 // workerStatuses returns the status of each worker, ordered as in workersByName.
 func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
-	workers, usual := []status.Worker{}, session.UsualSilence(l.Session().NumWorkers())
+	workers := []status.Worker{}
+	usual := session.UsualSilence(l.Session().NumWorkers())
 	for _, w := range workersByName(l) {
 		info, _ := l.Machine().Worker(w.Address)
 		silent := max(0, now.Sub(w.LastSeen()))

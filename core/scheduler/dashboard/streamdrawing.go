@@ -89,7 +89,8 @@ func newTaskStreamPlot(runs []streamRun) taskStreamPlot {
 	for i := range runs {
 		for _, p := range runs[i].phases() {
 			byWorker[runs[i].Worker] = append(byWorker[runs[i].Worker], p)
-			first, last = min(first, p.Start), max(last, p.Stop)
+			first = min(first, p.Start)
+			last = max(last, p.Stop)
 		}
 	}
 	p := taskStreamPlot{Width: plotWidth}

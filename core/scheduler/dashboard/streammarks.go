@@ -30,12 +30,15 @@ var markTypes = map[status.EventType]string{
 
 // streamMarks returns the latest marks, newest first, for events given oldest first.
 func streamMarks(events []status.Event, now time.Time) []streamMark {
-	marks, counts := []streamMark{}, map[string]int{}
+	marks := []streamMark{}
+	counts := map[string]int{}
 	pauseEnds := map[string]time.Time{} // by address
 	for _, e := range slices.Backward(events) {
-		stop, paused := e.Time, e.Type == status.WorkerPaused
+		stop := e.Time
+		paused := e.Type == status.WorkerPaused
 		if paused {
-			if stop = pauseEnds[e.Address]; stop.IsZero() {
+			stop = pauseEnds[e.Address]
+			if stop.IsZero() {
 				stop = now
 			}
 		}

@@ -66,11 +66,14 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 		if name := m.BatchOf(key); name != "" { // it has neither a result nor retries of its own
 			data.Facts = []fact{{"State", t.State.String()}, {"Batch", name}, {"Runtime", t.Runtime}, {"Worker deaths while running", fmt.Sprint(t.Suspicious)}}
 		}
-		if workers = t.WhoHas; t.ProcessingOn != "" {
+		workers = t.WhoHas
+		if t.ProcessingOn != "" {
 			workers = append([]string{t.ProcessingOn}, workers...)
 		}
 	} else if f, failed := m.Failure(key); failed {
-		workers, data.Text, data.Traceback = f.Workers(), f.Text(), f.TracebackText
+		workers = f.Workers()
+		data.Text = f.Text()
+		data.Traceback = f.TracebackText
 		if f.Key != key {
 			data.Blame = f.Key.Short()
 		}
@@ -84,7 +87,9 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 		}
 		data.Workers = append(data.Workers, link)
 	}
-	data.Kind, data.Explain, data.Story = history.KindName(key.Prefix()), d.loop.Session().Explain(key), m.Story(key)
+	data.Kind = history.KindName(key.Prefix())
+	data.Explain = d.loop.Session().Explain(key)
+	data.Story = m.Story(key)
 }
 
 // addPast fills in the task's history, which is available even after the task is forgotten.
@@ -99,7 +104,8 @@ func (p *taskPage) addPast(runs []history.StreamRun, groups []status.ErrorGroup)
 	for i := range groups {
 		for _, a := range groups[i].Latest {
 			if a.Key == p.Key {
-				p.Kind, p.Attempts = groups[i].Kind, append(p.Attempts, a)
+				p.Kind = groups[i].Kind
+				p.Attempts = append(p.Attempts, a)
 			}
 		}
 	}
@@ -111,9 +117,12 @@ func (p *taskPage) addPast(runs []history.StreamRun, groups []status.ErrorGroup)
 func noTask(name string) error { return &notFoundError{"no task " + name} }
 
 func (p *taskPage) setTask(t *state.TaskInfo) {
-	p.NDependencies, p.NDependents = len(t.Dependencies), len(t.Dependents)
-	p.Dependencies, p.Dependents = firstKeys(t.Dependencies), firstKeys(t.Dependents)
-	p.Text, p.Traceback = t.ExceptionText, t.TracebackText
+	p.NDependencies = len(t.Dependencies)
+	p.NDependents = len(t.Dependents)
+	p.Dependencies = firstKeys(t.Dependencies)
+	p.Dependents = firstKeys(t.Dependents)
+	p.Text = t.ExceptionText
+	p.Traceback = t.TracebackText
 	if t.State == state.Erred && t.Blame != t.Key {
 		p.Blame = t.Blame.Short()
 	}

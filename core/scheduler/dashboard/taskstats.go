@@ -39,7 +39,8 @@ type prefixStats struct {
 
 // taskStatsOf includes the tasks of batches, of which the state machine holds only a window.
 func taskStatsOf(l *loop.Loop) *taskStats {
-	m, batches := l.Machine(), l.Session().BatchCounts()
+	m := l.Machine()
+	batches := l.Session().BatchCounts()
 	counts := m.Counts()
 	for _, b := range batches {
 		counts[state.Queued] += b.Queued
@@ -61,7 +62,8 @@ func taskStatsOf(l *loop.Loop) *taskStats {
 			p.Counts[state.Erred] += b.Failed
 			p.Finished = max(p.Finished, int64(b.Done)) // some may have finished under another scheduler
 			if status.Tasks(byState(&p.Counts)).Unfinished() > 0 {
-				p.Work.Done, p.Work.Erred = max(p.Work.Done, b.Done), max(p.Work.Erred, b.Failed)
+				p.Work.Done = max(p.Work.Done, b.Done)
+				p.Work.Erred = max(p.Work.Erred, b.Failed)
 			}
 		}
 		s.bytes += p.Nbytes

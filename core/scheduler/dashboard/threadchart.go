@@ -56,18 +56,23 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 	if len(steps) == 0 {
 		return c
 	}
-	first, end := steps[0].Start, steps[len(steps)-1].End
+	first := steps[0].Start
+	end := steps[len(steps)-1].End
 	c.Step = int64(math.Ceil(roundInterval(float64(end-first) / (maxPoints - 1))))
 	c.Start = first - first%c.Step // keep period boundaries stable across snapshots
 	points := int((end-1-c.Start)/c.Step) + 1
-	c.Transfer, c.Disk, c.Idle = make([]float64, points), make([]float64, points), make([]float64, points)
-	c.Reading, c.Reserved = make([]float64, points), make([]float64, points)
+	c.Transfer = make([]float64, points)
+	c.Disk = make([]float64, points)
+	c.Idle = make([]float64, points)
+	c.Reading = make([]float64, points)
+	c.Reserved = make([]float64, points)
 	series := c.addSeries(steps, prefixes, points)
 	for i := range steps {
 		s := &steps[i]
 		_, transfer, disk, idle := s.Time()
 		for p := (s.Start - c.Start) / c.Step; c.Start+p*c.Step < s.End; p++ {
-			from, to := max(c.Start+p*c.Step, first), min(c.Start+(p+1)*c.Step, end)
+			from := max(c.Start+p*c.Step, first)
+			to := min(c.Start+(p+1)*c.Step, end)
 			part := float64(min(to, s.End)-max(from, s.Start)) / s.Length() / float64(to-from)
 			c.Transfer[p] += part * transfer
 			c.Disk[p] += part * disk
@@ -88,7 +93,8 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 // addSeries creates the chart's series and maps each task prefix to the one it contributes to.
 func (c *threadChart) addSeries(steps []history.Step, prefixes []status.Prefix, points int) map[string][]float64 {
 	names, _ := history.ComputeByKind(steps)
-	series, others := map[string][]float64{}, []float64(nil)
+	series := map[string][]float64{}
+	var others []float64
 	for _, name := range names {
 		if i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == name }); i >= 0 && len(c.Kinds) < maxSeries {
 			series[name] = make([]float64, points)

@@ -78,17 +78,24 @@ func (d *Dashboard) workerPage(ctx context.Context, r pageRequest) (page, error)
 }
 
 func (d *Dashboard) readWorker(p *workerPage) {
-	w, m := d.loop.Session().Worker(p.Address), d.loop.Machine()
+	w := d.loop.Session().Worker(p.Address)
+	m := d.loop.Machine()
 	if w == nil {
 		return
 	}
 	info, _ := m.Worker(p.Address)
-	s, link := d.status(time.Now(), nil, 0), status.WorkerPart(w.Name, w.Address)
-	p.Name, p.Facts, p.Dashboard, p.Plugin = w.Name, workerFacts(w, &info), proxyLink(w), classWithPage(w)
+	s := d.status(time.Now(), nil, 0)
+	link := status.WorkerPart(w.Name, w.Address)
+	p.Name = w.Name
+	p.Facts = workerFacts(w, &info)
+	p.Dashboard = proxyLink(w)
+	p.Plugin = classWithPage(w)
 	p.Table = slices.DeleteFunc(s.Workers, func(w status.Worker) bool { return w.Address != p.Address })
 	p.Reasons = slices.DeleteFunc(s.Reasons, func(r status.Reason) bool { return !slices.Contains(r.Parts, link) })
-	p.NProcessing, p.NInMemory = info.Processing, info.HasWhat
-	p.Processing, p.InMemory = firstKeys(m.Processing(p.Address)), firstKeys(m.HasWhat(p.Address))
+	p.NProcessing = info.Processing
+	p.NInMemory = info.HasWhat
+	p.Processing = firstKeys(m.Processing(p.Address))
+	p.InMemory = firstKeys(m.HasWhat(p.Address))
 }
 
 // addPast fills in the history of all workers with this name, which is available even
@@ -138,10 +145,12 @@ func workerFacts(w *session.Worker, info *state.WorkerInfo) []fact {
 }
 
 func (d *Dashboard) workerStacksPage(ctx context.Context, r pageRequest) (page, error) {
-	address, known := r.name, false
+	address := r.name
+	known := false
 	var keys []wire.Key
 	err := d.loop.Read(ctx, func() {
-		if _, known = d.loop.Machine().Worker(address); known {
+		_, known = d.loop.Machine().Worker(address)
+		if known {
 			keys = d.loop.Machine().Processing(address)
 		}
 	})
