@@ -21,13 +21,16 @@ func (d *Dashboard) addAPIRoutes(mux *pageMux) {
 	mux.HandleFunc("GET /api/v1", func(w http.ResponseWriter, _ *http.Request) {
 		write(w, http.StatusOK, plainText, []byte("API V1"))
 	})
+
 	mux.Handle("GET /api/v1/get_workers", d.jsonPage(func() any { return d.workerList() }))
 	mux.Handle("GET /api/v1/adaptive_target", d.jsonPage(func() any {
 		return message.OrderedMap{{"workers", d.loop.Machine().AdaptiveTarget(0)}}
 	}))
+
 	mux.Handle("GET /api/v1/check_idle", d.jsonPage(func() any {
 		return message.OrderedMap{{"idle_since", d.loop.Session().IdleSince()}}
 	}))
+
 	mux.HandleFunc("POST /api/v1/remove_program", d.authenticated(d.removeProgram))
 	mux.HandleFunc("POST /api/v1/retire_workers", d.authenticated(d.retireWorkers))
 }
@@ -42,6 +45,7 @@ func (d *Dashboard) authenticated(next http.HandlerFunc) http.HandlerFunc {
 			next(w, r)
 			return
 		}
+
 		w.Header().Set("WWW-Authenticate", "Bearer")
 		writeJSON(w, http.StatusUnauthorized, message.OrderedMap{{"Error", "authentication required: send the cluster token " +
 			"in an \"Authorization: Bearer TOKEN\" header; on Linux, local processes of the scheduler's user are exempt"}})
@@ -70,6 +74,7 @@ func (d *Dashboard) retireWorkers(w http.ResponseWriter, r *http.Request) {
 		N       int      `json:"n"`
 		Workers []string `json:"workers"`
 	}
+
 	err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAPIBody)).Decode(&body)
 	if err == nil && (body.N < 0 || (body.N == 0 && body.Workers == nil)) {
 		err = errors.New(`expected {"n": count} or {"workers": [address, ...]}`)
@@ -78,7 +83,9 @@ func (d *Dashboard) retireWorkers(w http.ResponseWriter, r *http.Request) {
 		writeJSON(w, http.StatusBadRequest, message.OrderedMap{{"Error", err.Error()}})
 		return
 	}
+
 	answer, err := d.requests.RetireWorkers(r.Context(), httpserver.Conn(r), body.N, body.Workers)
+
 	// The server's write timeout may have expired by now.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(pageTimeout)) // or the response is lost
 	if err != nil {

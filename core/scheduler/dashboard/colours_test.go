@@ -36,10 +36,12 @@ func oklab(colour string, sight *matrix) (v [3]float64) {
 		n, _ := strconv.ParseUint(colour[1+2*i:3+2*i], 16, 8)
 		v[i] = math.Pow((float64(n)/255+0.055)/1.055, 2.4)
 	}
+
 	v = sight.times(v)
 	for i := range v {
 		v[i] = min(max(v[i], 0), 1)
 	}
+
 	v = (&matrix{{0.4122215, 0.5363325, 0.0514460}, {0.2119035, 0.6806995, 0.1073970}, {0.0883025, 0.2817188, 0.6299787}}).times(v)
 	v = [3]float64{math.Cbrt(v[0]), math.Cbrt(v[1]), math.Cbrt(v[2])}
 	return (&matrix{{0.2104543, 0.7936178, -0.0040720}, {1.9779985, -2.4285922, 0.4505937}, {0.0259040, 0.7827718, -0.8086758}}).times(v)
@@ -52,6 +54,7 @@ func TestTheColourBlindCanTellKindsAndFailuresApart(t *testing.T) {
 			if name != "normal" && i > history.SafeColours {
 				break
 			}
+
 			for _, b := range colours[:i] {
 				x, y := oklab(a, sight), oklab(b, sight)
 				if d := math.Hypot(math.Hypot(x[0]-y[0], x[1]-y[1]), x[2]-y[2]); d < 0.1 {
@@ -67,10 +70,12 @@ func TestPagesHaveTheseColours(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	wanted := []string{"--failed: " + failedColour}
 	for i, c := range kindColours {
 		wanted = append(wanted, fmt.Sprintf("--kind-%d: %s", i, c))
 	}
+
 	for _, want := range wanted {
 		if !strings.Contains(strings.ReplaceAll(string(style), "\n", " "), want) {
 			t.Errorf("the styles have no %s", want)

@@ -18,25 +18,34 @@ import (
 type Requests interface {
 	// Identity describes the scheduler and its workers. It is called on the loop.
 	Identity() message.OrderedMap
+
 	// Pools returns the worker pools managed by the cluster. It must not be called on the loop.
 	Pools() []scaling.Pool
+
 	// TaskRuns returns the task runs completed since the given time, oldest first.
 	// Recording starts with the first call.
 	TaskRuns(ctx context.Context, since time.Time) ([]state.FinishedRun, error)
+
 	// Profile returns a sampling profile of the workers or the scheduler.
 	Profile(ctx context.Context, q ProfileQuery) (*profile.Tree, error)
+
 	// WorkerLog fetches a worker's most recent log lines, newest first. If there is no
 	// such worker, known is false.
 	WorkerLog(ctx context.Context, address string) (lines []LogLine, known bool, err error)
+
 	// WorkerPage fetches the page provided by a worker's class.
 	WorkerPage(ctx context.Context, address string) (html string, err error)
+
 	// CallStacks fetches call stacks from the workers that are running the given tasks or
 	// their dependencies.
 	CallStacks(ctx context.Context, keys []wire.Key) ([]CallStack, error)
+
 	// Programs returns the client programs available to workers, newest first.
 	Programs(ctx context.Context) ([]delivery.Info, error)
+
 	// RemoveProgram removes the program with the given ID, ID prefix or name.
 	RemoveProgram(name string) (delivery.Info, error)
+
 	// RetireWorkers retires the workers with the given addresses or, if n > 0, n workers
 	// chosen by the scheduler. It returns a JSON-encodable response once their results
 	// are safe. The history attributes the change to the peer of the connection by.

@@ -29,7 +29,11 @@ import (
 type noRequests struct{}
 
 func (noRequests) Pools() []scaling.Pool {
-	return []scaling.Pool{{Name: "gpu", Target: 1, Workers: []scaling.Worker{{Name: "gpu-0", State: scaling.Queued, Reason: "the queue is long"}}}}
+	return []scaling.Pool{{
+		Name:    "gpu",
+		Target:  1,
+		Workers: []scaling.Worker{{Name: "gpu-0", State: scaling.Queued, Reason: "the queue is long"}},
+	}}
 }
 
 func (noRequests) Identity() message.OrderedMap { return message.OrderedMap{{"type", "Scheduler"}} }
@@ -57,14 +61,17 @@ func (noRequests) RetireWorkers(context.Context, net.Conn, int, []string) (any, 
 // newDashboard returns a dashboard and its loop, which runs until the test finishes.
 func newDashboard(t *testing.T) (*Dashboard, *loop.Loop) {
 	t.Helper()
+
 	transports, err := comm.NewSet(comm.TCP())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o, err := options.Options{Transports: transports}.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l := loop.New(t.Context(), new(sync.WaitGroup), o, logs.New(o.Logger, "test", 10, nil), func() {})
 	go l.Run()
 	t.Cleanup(func() {
@@ -79,11 +86,13 @@ func newDashboard(t *testing.T) (*Dashboard, *loop.Loop) {
 // request serves a request directly, without a connection, and returns the response.
 func request(t *testing.T, d *Dashboard, method, path string) *httptest.ResponseRecorder {
 	t.Helper()
+
 	w := httptest.NewRecorder()
 	pages, err := d.routes()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	pages.ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, path, nil))
 	return w
 }
@@ -91,11 +100,16 @@ func request(t *testing.T, d *Dashboard, method, path string) *httptest.Response
 func TestPagesSayThatTheSchedulerIsClosing(t *testing.T) {
 	d, l := newDashboard(t)
 	l.Close()
+
 	for path, want := range map[string]int{
-		"/health": http.StatusOK, "/json/counts.json": http.StatusServiceUnavailable, "/json/status.json": http.StatusServiceUnavailable,
-		"/json/identity.json": http.StatusServiceUnavailable, "/info/main/workers.html": http.StatusServiceUnavailable,
-		"/info/task/x.html": http.StatusServiceUnavailable, "/info/worker/x.html": http.StatusServiceUnavailable,
-		"/metrics": http.StatusInternalServerError,
+		"/health":                 http.StatusOK,
+		"/json/counts.json":       http.StatusServiceUnavailable,
+		"/json/status.json":       http.StatusServiceUnavailable,
+		"/json/identity.json":     http.StatusServiceUnavailable,
+		"/info/main/workers.html": http.StatusServiceUnavailable,
+		"/info/task/x.html":       http.StatusServiceUnavailable,
+		"/info/worker/x.html":     http.StatusServiceUnavailable,
+		"/metrics":                http.StatusInternalServerError,
 	} {
 		if w := request(t, d, http.MethodGet, path); w.Code != want {
 			t.Errorf("%s: %d %s, want %d", path, w.Code, w.Body, want)
@@ -127,6 +141,7 @@ func TestMetricsReadTheStateOnce(t *testing.T) {
 	if w := request(t, d, http.MethodGet, "/metrics"); w.Code != http.StatusOK {
 		t.Errorf("%d %s", w.Code, w.Body)
 	}
+
 	var before int64
 	if err := l.Read(t.Context(), func() { before = l.Load().Items }); err != nil || before != 1 {
 		t.Errorf("the state was read %d times: %v", before, err)
@@ -139,7 +154,8 @@ func TestTheStatusHasThePools(t *testing.T) {
 	if err := json.Unmarshal(request(t, d, http.MethodGet, "/json/status.json").Body.Bytes(), &s); err != nil {
 		t.Fatal(err)
 	}
-	if len(s.Pools) != 1 || s.Pools[0].Running != 0 || s.Pools[0].Desired != 1 || s.Pools[0].Reason != "1 queued (the queue is long)" {
+	if len(s.Pools) != 1 || s.Pools[0].Running != 0 || s.Pools[0].Desired != 1 ||
+		s.Pools[0].Reason != "1 queued (the queue is long)" {
 		t.Errorf("%+v", s.Pools)
 	}
 }

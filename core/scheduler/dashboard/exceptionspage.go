@@ -22,7 +22,8 @@ type errorGroup struct {
 func (d *Dashboard) withClients(groups []status.ErrorGroup) (all []errorGroup) {
 	for i := range groups {
 		last := groups[i].Latest[0]
-		all = append(all, errorGroup{groups[i], d.loop.Session().Client(last.Client) == nil && !batch.IsClient(last.Client), batch.OutputArguments(last)})
+		all = append(all, errorGroup{groups[i], d.loop.Session().Client(last.Client) == nil &&
+			!batch.IsClient(last.Client), batch.OutputArguments(last)})
 	}
 	return all
 }
@@ -32,6 +33,7 @@ func (d *Dashboard) exceptionsPage(ctx context.Context, _ pageRequest) (page, er
 		Groups []errorGroup
 		Erred  int
 	}
+
 	e, err := d.Errors(ctx, 0)
 	if err == nil {
 		err = d.loop.Read(ctx, func() {
@@ -48,10 +50,12 @@ func (d *Dashboard) failedTasks(ctx context.Context) (failed []state.FailedTask,
 	err = d.loop.Read(ctx, func() {
 		m := d.loop.Machine()
 		failed = m.Failures()
+
 		listed := make(map[wire.Key]bool, len(failed))
 		for i := range failed {
 			listed[failed[i].Key] = true
 		}
+
 		for _, k := range m.Erred(maxRows) {
 			if len(failed) >= maxRows {
 				return
@@ -76,7 +80,14 @@ func (d *Dashboard) failedTasksJSON(ctx context.Context, _ *http.Request) (any, 
 // newFailedTask converts f for display, redacting any secrets in its error.
 func newFailedTask(f *state.FailedTask) status.FailedTask {
 	return status.FailedTask{
-		Key: f.Key.Short(), Time: f.At, Client: f.Client, ClientConnected: !f.ClientLeft, Workers: f.Workers(), Forgotten: !f.Known,
-		Error: secrets.RedactText(f.Text()), Traceback: secrets.RedactText(f.TracebackText), Dependents: firstKeys(f.Dependents),
+		Key:             f.Key.Short(),
+		Time:            f.At,
+		Client:          f.Client,
+		ClientConnected: !f.ClientLeft,
+		Workers:         f.Workers(),
+		Forgotten:       !f.Known,
+		Error:           secrets.RedactText(f.Text()),
+		Traceback:       secrets.RedactText(f.TracebackText),
+		Dependents:      firstKeys(f.Dependents),
 	}
 }

@@ -58,9 +58,11 @@ func readGroups(l *loop.Loop) []state.GroupNode {
 // their nearest neighbors, so that an excerpt of a large graph is connected.
 func newGroupGraph(nodes []state.GroupNode, threads int) *groupGraph {
 	slices.SortFunc(nodes, func(a, b state.GroupNode) int {
-		return cmp.Or(cmp.Compare(b.Counts[state.Processing], a.Counts[state.Processing]), cmp.Compare(min(b.Unfinished, 1), min(a.Unfinished, 1)),
+		return cmp.Or(cmp.Compare(b.Counts[state.Processing], a.Counts[state.Processing]),
+			cmp.Compare(min(b.Unfinished, 1), min(a.Unfinished, 1)),
 			b.Changed.Compare(a.Changed), cmp.Compare(a.ID, b.ID))
 	})
+
 	byID := make(map[uint64]*state.GroupNode, len(nodes))
 	neighbors := map[uint64][]uint64{}
 	for i := range nodes {
@@ -71,6 +73,7 @@ func newGroupGraph(nodes []state.GroupNode, threads int) *groupGraph {
 			neighbors[n.ID] = append(neighbors[n.ID], input)
 		}
 	}
+
 	shown := map[uint64]bool{}
 	ids := []uint64{}
 	show := func(id uint64) {
@@ -79,6 +82,7 @@ func newGroupGraph(nodes []state.GroupNode, threads int) *groupGraph {
 			ids = append(ids, id)
 		}
 	}
+
 	for i, visited := 0, 0; i < len(nodes); i++ {
 		for ; nodes[i].Counts[state.Processing] == 0 && visited < len(ids); visited++ {
 			for _, id := range neighbors[ids[visited]] {
@@ -87,7 +91,9 @@ func newGroupGraph(nodes []state.GroupNode, threads int) *groupGraph {
 		}
 		show(nodes[i].ID)
 	}
+
 	slices.Sort(ids)
+
 	graph := &groupGraph{Groups: []taskGroup{}, Total: len(nodes)}
 	edges := 0
 	for _, id := range ids {
@@ -102,6 +108,7 @@ func newGroupGraph(nodes []state.GroupNode, threads int) *groupGraph {
 		}
 		graph.Groups = append(graph.Groups, g)
 	}
+
 	return graph
 }
 
@@ -111,12 +118,20 @@ func newTaskGroup(n *state.GroupNode, threads int) taskGroup {
 		p.Done = n.Counts[state.Memory]
 	}
 	p.Tasks = max(n.Tasks, p.Done+p.Erred+n.Unfinished)
+
 	tasks := byState(&n.Counts)
 	tasks["erred"] = p.Erred
 	tasks["cancelled"] = p.Tasks - p.Done - p.Erred - n.Unfinished
+
 	return taskGroup{
-		ID: n.ID, Name: textutil.ShortenName(n.Name, maxTooltip), Prefix: n.Prefix, Colour: n.Colour,
-		Progress: p, Tasks: tasks, Inputs: []uint64{}, MoreInputs: n.MoreInputs,
+		ID:         n.ID,
+		Name:       textutil.ShortenName(n.Name, maxTooltip),
+		Prefix:     n.Prefix,
+		Colour:     n.Colour,
+		Progress:   p,
+		Tasks:      tasks,
+		Inputs:     []uint64{},
+		MoreInputs: n.MoreInputs,
 	}
 }
 
@@ -129,6 +144,7 @@ func (l *live) graphJSON(ctx context.Context, _ *http.Request) (any, error) {
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+
 	if start := time.Now(); !start.Before(l.graphExpires) {
 		var nodes []state.GroupNode
 		var threads int
@@ -140,10 +156,12 @@ func (l *live) graphJSON(ctx context.Context, _ *http.Request) (any, error) {
 		if err != nil {
 			return nil, err
 		}
+
 		if l.graph, err = json.Marshal(newGroupGraph(nodes, threads)); err != nil {
 			return nil, err
 		}
 		l.graphExpires = start.Add(min(max(maxLoopShare*time.Since(start), time.Second), idleInterval))
 	}
+
 	return l.graph, nil
 }

@@ -15,6 +15,7 @@ func TestLargeGraphShowsWhatRunsAndItsNeighbors(t *testing.T) {
 		n.Unfinished = 1
 	}
 	chain[2999].Counts[state.Processing] = 1
+
 	g := newGroupGraph(chain, 1)
 	first, last := g.Groups[0], g.Groups[len(g.Groups)-1]
 	if g.Total != 5000 || len(g.Groups) != maxGraphGroups || first.ID != 2950 || last.ID != 3049 {

@@ -26,8 +26,10 @@ func (d *Dashboard) serveReady(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
+
 	running := 0
 	err := d.loop.Read(ctx, func() {
 		for worker := range d.loop.Session().Workers() {
@@ -36,6 +38,7 @@ func (d *Dashboard) serveReady(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 	})
+
 	switch {
 	case err != nil:
 		writeUnavailable(w, err)

@@ -32,9 +32,11 @@ func (d *Dashboard) History(ctx context.Context, last time.Duration) (*status.Hi
 		h.Minutes = all.Minutes(since)
 		h.Events = all.Events(since)
 	})
+
 	if since.After(h.Since) {
 		h.Since = since
 	}
+
 	redactEvents(h.Events)
 	return h, err
 }
@@ -75,6 +77,7 @@ func sinceLast[T any](read func(context.Context, time.Duration) (T, error)) json
 		if text == "" {
 			return read(ctx, 0)
 		}
+
 		last, err := units.ParseDuration(text)
 		if err != nil || last < 0 {
 			return nil, &badRequestError{"invalid last parameter " + text + ": use a duration such as 10m, or omit it for the full history"}
@@ -95,6 +98,7 @@ func (d *Dashboard) eventsPage(ctx context.Context, r pageRequest) (page, error)
 		title = "Cluster changes"
 		events = slices.DeleteFunc(events, func(e status.Event) bool { return e.By == "" })
 	}
+
 	slices.Reverse(events)
 	return page{"events", title, redactEvents(events)}, err
 }

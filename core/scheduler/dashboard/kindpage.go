@@ -58,24 +58,31 @@ func (d *Dashboard) readKind(name string) *kindPage {
 	if i < 0 {
 		return nil
 	}
+
 	data := &kindPage{Prefix: prefixes[i]}
 	for s := range state.Forgotten {
 		if n := data.Tasks[s.String()]; n > 0 {
 			data.States = append(data.States, stateCount{s.String(), n})
 		}
 	}
+
 	data.Explain = d.loop.Session().ExplainBatch(wire.StrKey(name))
 	if data.Explain == nil && data.Tasks.Unfinished() > 0 {
 		data.Explain = m.ExplainPrefix(name)
 	}
+
 	for j := range prefixes {
 		if slices.Contains(prefixes[j].Inputs, name) {
 			data.NeededBy = append(data.NeededBy, prefixes[j].Name)
 		}
 	}
+
 	data.Workers = d.workersOfKind(name)
 	data.Minutes = minutesOfKind(m.History().Minutes(time.Time{}), name)
-	data.Errors = d.withClients(redactErrors(slices.DeleteFunc(m.History().Errors(time.Time{}), func(g status.ErrorGroup) bool { return g.Kind != name })))
+	data.Errors = d.withClients(redactErrors(slices.DeleteFunc(m.History().Errors(time.Time{}), func(g status.ErrorGroup) bool {
+		return g.Kind != name
+	})))
+
 	return data
 }
 
@@ -84,6 +91,7 @@ func (d *Dashboard) workersOfKind(name string) (rows []workerRuns) {
 	for w := range d.loop.Session().Workers() {
 		addresses[w.Name] = w.Address
 	}
+
 	for _, k := range d.loop.Machine().History().Kinds(time.Time{}) {
 		for i := 0; k.Name == name && i < min(len(k.Workers), maxRows); i++ {
 			rows = append(rows, workerRuns{k.Workers[i], addresses[k.Workers[i].Name]})
@@ -94,7 +102,8 @@ func (d *Dashboard) workersOfKind(name string) (rows []workerRuns) {
 
 func minutesOfKind(minutes []status.Minute, name string) (rows []minuteRuns) {
 	for _, m := range slices.Backward(minutes) {
-		if i := slices.IndexFunc(m.Kinds, func(k status.NamedRuns) bool { return k.Name == name }); i >= 0 && len(rows) < maxMinuteRows {
+		if i := slices.IndexFunc(m.Kinds, func(k status.NamedRuns) bool { return k.Name == name }); i >= 0 &&
+			len(rows) < maxMinuteRows {
 			rows = append(rows, minuteRuns{m.Start, m.Kinds[i].Runs})
 		}
 	}

@@ -40,6 +40,7 @@ func (d *Dashboard) withLinkKey(pages http.Handler) http.Handler {
 	if d.linkKey == "" {
 		return pages
 	}
+
 	prefix := d.options.Prefix
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rest, hasKey := strings.CutPrefix(r.URL.Path, prefix+keyMarker)
@@ -48,10 +49,12 @@ func (d *Dashboard) withLinkKey(pages http.Handler) http.Handler {
 			pages.ServeHTTP(w, r)
 			return
 		}
+
 		ctx := r.Context()
 		if subtle.ConstantTimeCompare([]byte(keyMarker+secret), []byte(d.linkKey)) == 1 {
 			ctx = context.WithValue(ctx, linkKeyContext{}, true)
 		}
+
 		r = r.Clone(ctx)
 		r.URL.Path = prefix + "/" + path
 		r.URL.RawPath = strings.Replace(r.URL.RawPath, keyMarker+secret, "", 1)

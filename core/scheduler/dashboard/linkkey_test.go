@@ -12,15 +12,18 @@ import (
 
 func TestOnlyTheOwnersLinkOpensTheDashboardWhereUsersAreUnknown(t *testing.T) {
 	defer peeruid.DisableTCP()()
+
 	for _, prefix := range []string{"", "/below"} {
 		d, _ := newDashboard(t)
 		d.options.Prefix = prefix
 		d.options.API = true
 		d.options.Access = security.Options{Token: clusterToken}.Access()
 		d.linkKey = newLinkKey(d.options)
+
 		if err := d.Start(t.Context(), "127.0.0.1:0"); err != nil {
 			t.Fatal(err)
 		}
+
 		plain := strings.TrimSuffix(d.Link(""), "/status")
 		keyed := strings.TrimSuffix(d.OwnersLink(""), "/status")
 		outdated := plain + newLinkKey(d.options)
@@ -48,16 +51,20 @@ func TestOnlyTheOwnersLinkOpensTheDashboardWhereUsersAreUnknown(t *testing.T) {
 			if k.token != "" {
 				r.Header.Set("Authorization", "Bearer "+k.token)
 			}
+
 			response, err := http.DefaultClient.Do(r)
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			body, _ := io.ReadAll(response.Body)
 			_ = response.Body.Close()
 			if response.StatusCode != k.want || strings.Contains(string(body), d.linkKey) {
-				t.Errorf("%s %s: got %s, want %d without the key in the body: %.200s", k.method, k.url, response.Status, k.want, body)
+				t.Errorf("%s %s: got %s, want %d without the key in the body: %.200s",
+					k.method, k.url, response.Status, k.want, body)
 			}
 		}
+
 		if err := d.Close(t.Context()); err != nil {
 			t.Error(err)
 		}

@@ -20,12 +20,15 @@ const (
 	// idleInterval is the time between snapshots on an idle cluster. Worker memory and
 	// last-seen times still need refreshing.
 	idleInterval = 10 * time.Second
+
 	// aliveInterval is the maximum time between messages. Empty messages show the page
 	// that the scheduler is responsive.
 	aliveInterval = 2 * time.Second
+
 	// maxLoopShare limits snapshots to 1/maxLoopShare of the loop's time, which matters
 	// with 100,000 task groups.
 	maxLoopShare = 25
+
 	// maxLivePages is the maximum number of WebSocket connections. Additional pages poll
 	// once per second.
 	maxLivePages = 200
@@ -84,19 +87,23 @@ func (l *live) latest(ctx context.Context) (*sharedSnapshot, error) {
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
+
 	now := time.Now()
 	if s := l.current; s != nil && (l.checked == now.Unix() || now.Sub(s.made) < s.pause) {
 		return l.current, nil
 	}
+
 	v, err := l.version(ctx, now)
 	if err != nil {
 		return nil, err
 	}
+
 	if old := l.current; old == nil || v.working || v != old.version || now.Sub(old.made) >= idleInterval {
 		if err := l.renew(ctx, v, now); err != nil {
 			return nil, err
 		}
 	}
+
 	l.checked = now.Unix()
 	return l.current, nil
 }
@@ -115,10 +122,12 @@ func (l *live) renew(ctx context.Context, v version, now time.Time) error {
 	if l.current != nil {
 		runs = l.current.runs
 	}
+
 	s, err := l.d.newSnapshot(ctx, runs)
 	if err != nil {
 		return err
 	}
+
 	text, err := json.Marshal(s)
 	if err == nil {
 		l.current = &sharedSnapshot{text, s.Cluster.Reasons, now, min(maxLoopShare*s.took, idleInterval), s.Stream.Total, v}
@@ -147,10 +156,13 @@ func (l *live) page(view, title string) pageMaker {
 // serve pushes snapshots to a page until either the page or the dashboard closes.
 func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 	if !l.addPage() {
-		http.Error(w, "too many open pages, or the scheduler is shutting down; poll json/snapshot.json instead", http.StatusServiceUnavailable)
+		http.Error(w, "too many open pages, or the scheduler is shutting down; poll json/snapshot.json instead",
+			http.StatusServiceUnavailable)
 		return
 	}
+
 	defer l.removePage()
+
 	conn, buffered, _, err := ws.UpgradeHTTP(r, w)
 	if err != nil { // UpgradeHTTP has already responded
 		if conn != nil {
@@ -158,9 +170,11 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
+
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context())) // the connection is hijacked
 	defer cancel()
-	defer context.AfterFunc(l.ctx, cancel)()            //nolint:contextcheck // also stop with the dashboard
+	defer context.AfterFunc(l.ctx, cancel)() //nolint:contextcheck // also stop with the dashboard
+
 	context.AfterFunc(ctx, func() { _ = conn.Close() }) // unblocks reads and writes
 	l.serving.Go(func() {
 		defer cancel()
@@ -190,17 +204,21 @@ func (l *live) push(ctx context.Context, conn net.Conn) {
 		if err != nil {
 			return
 		}
+
 		if s != sent || time.Since(sentAt) >= aliveInterval {
 			text := s.text
 			if s == sent {
 				text = nil
 			}
-			if conn.SetWriteDeadline(time.Now().Add(2*pageTimeout)) != nil || ws.WriteFrame(conn, ws.NewTextFrame(text)) != nil {
+			if conn.SetWriteDeadline(time.Now().Add(2*pageTimeout)) != nil ||
+				ws.WriteFrame(conn, ws.NewTextFrame(text)) != nil {
 				return
 			}
+
 			sent = s
 			sentAt = time.Now()
 		}
+
 		if wait.Sleep(ctx, time.Until(time.Now().Truncate(time.Second).Add(time.Second))) != nil {
 			return
 		}
@@ -210,9 +228,11 @@ func (l *live) push(ctx context.Context, conn net.Conn) {
 func (l *live) addPage() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+
 	if l.pages == maxLivePages || l.ctx.Err() != nil {
 		return false
 	}
+
 	l.pages++
 	l.serving.Add(1)
 	return true

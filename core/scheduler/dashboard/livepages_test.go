@@ -15,6 +15,7 @@ func TestAllPagesShareOneSnapshotASecondAndFewerWhileNothingHappens(t *testing.T
 			snapshots := map[*sharedSnapshot]bool{}
 			for range seconds {
 				<-time.After(time.Second)
+
 				for range 10 { // simulate 10 open pages
 					each()
 					s, err := d.live.latest(t.Context())
@@ -26,6 +27,7 @@ func TestAllPagesShareOneSnapshotASecondAndFewerWhileNothingHappens(t *testing.T
 			}
 			return len(snapshots)
 		}
+
 		if n := made(30, func() {}); n != 3 {
 			t.Errorf("%d snapshots in 30 s of an idle cluster", n)
 		}

@@ -34,6 +34,7 @@ func latestMemory(m *state.Machine, steps []history.Step, now time.Time) []histo
 		}
 		to += max((to-from)/10, minAfterWork)
 	}
+
 	memory, _ := m.History().MemorySteps(from, to)
 	return memory
 }
@@ -43,9 +44,11 @@ func newMemoryChart(steps []history.MemoryStep) memoryChart {
 	if len(steps) == 0 {
 		return c
 	}
+
 	c.Start = steps[0].Start
 	c.End = steps[len(steps)-1].End
 	c.Step = int64(math.Ceil(roundInterval(float64(c.End-c.Start) / (maxPoints - 1))))
+
 	first := c.Start / c.Step
 	points := make([]history.Memory, (c.End-1)/c.Step-first+1)
 	for i := range steps {
@@ -53,6 +56,7 @@ func newMemoryChart(steps []history.MemoryStep) memoryChart {
 			points[p-first].Raise(&steps[i].Memory)
 		}
 	}
+
 	for _, p := range points {
 		c.Process = append(c.Process, p.Process)
 		c.Managed = append(c.Managed, p.Managed)

@@ -31,7 +31,8 @@ import (
 // run in one process.
 func (d *Dashboard) metricsHandler() http.Handler {
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(newCollector(d), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	registry.MustRegister(newCollector(d), collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{Registry: registry, Timeout: pageTimeout})
 }
 
@@ -106,11 +107,13 @@ func (c *collector) Describe(chan<- *prometheus.Desc) {}
 func (c *collector) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), pageTimeout)
 	defer cancel()
+
 	var s metricsSnapshot
 	if err := c.d.loop.Read(ctx, func() { s.read(c.d) }); err != nil {
 		out <- prometheus.NewInvalidMetric(c.descriptions["dask_scheduler_tasks"], err)
 		return
 	}
+
 	e := emitter{out, c.descriptions}
 	e.load(&s.load)
 	e.peers(&s)
@@ -140,11 +143,19 @@ func (s *metricsSnapshot) read(d *Dashboard) {
 	l := d.loop
 	exits, _ := l.Machine().UnexpectedExits()
 	*s = metricsSnapshot{
-		exits: exits, cluster: d.status(time.Now(), nil, 0),
-		load: l.Load(), clients: l.Session().NumClients(), desired: l.Machine().AdaptiveTarget(0), workers: countWorkers(l), totals: l.Session().Totals(),
-		tasks: taskStatsOf(l), stealing: l.Machine().StealingStats(), semaphores: l.Session().CoordinationMachine().Semaphores(),
+		exits:      exits,
+		cluster:    d.status(time.Now(), nil, 0),
+		load:       l.Load(),
+		clients:    l.Session().NumClients(),
+		desired:    l.Machine().AdaptiveTarget(0),
+		workers:    countWorkers(l),
+		totals:     l.Session().Totals(),
+		tasks:      taskStatsOf(l),
+		stealing:   l.Machine().StealingStats(),
+		semaphores: l.Session().CoordinationMachine().Semaphores(),
 		heartbeats: make(map[string]wire.Metrics, l.Session().NumWorkers()),
 	}
+
 	for w := range l.Session().Workers() {
 		s.heartbeats[w.Name] = w.Metrics
 	}
@@ -162,8 +173,10 @@ func countWorkers(l *loop.Loop) map[string]int {
 			n["retiring"]++
 		}
 	}
+
 	idle := l.Machine().Idle()
 	saturated := l.Machine().Saturated()
+
 	// A worker with many very short tasks can be both idle and saturated. Count it as idle.
 	saturated = slices.DeleteFunc(saturated, func(address string) bool { return slices.Contains(idle, address) })
 	n["idle"] = len(idle)
@@ -196,6 +209,7 @@ func (e emitter) emit(name string, kind prometheus.ValueType, value float64, lab
 
 func (e emitter) cluster(s *status.Cluster) {
 	e.gauge("gdask_scheduler_threads", float64(s.Threads))
+
 	memory := map[string]int64{"managed": 0, "unmanaged": 0, "spilled": 0, "limit": 0}
 	for i := range s.Workers {
 		w := &s.Workers[i]
@@ -204,16 +218,20 @@ func (e emitter) cluster(s *status.Cluster) {
 		memory["spilled"] += w.Spilled
 		memory["limit"] += w.MemoryLimit
 	}
+
 	for name, n := range memory {
 		e.gauge("gdask_scheduler_memory_bytes", float64(n), name)
 	}
+
 	reasons := map[[2]string]int{}
 	for _, r := range s.Reasons {
 		reasons[[2]string{r.Code, string(r.Level)}]++
 	}
+
 	for labels, n := range reasons {
 		e.gauge("gdask_scheduler_reasons", float64(n), labels[:]...)
 	}
+
 	j := cmp.Or(s.Journal, &status.Journal{})
 	e.gauge("gdask_scheduler_journal_bytes", float64(j.Bytes))
 	e.gauge("gdask_scheduler_journal_problem_seconds", j.ProblemSeconds)
@@ -227,6 +245,7 @@ func (e emitter) load(l *loop.Load) {
 	e.counter("dask_scheduler_loop_events_total", float64(l.Items))
 	e.counter("dask_scheduler_tick_count_total", float64(l.Batches))
 	e.counter("dask_scheduler_last_time_total", message.UnixNow())
+
 	var gc debug.GCStats
 	debug.ReadGCStats(&gc)
 	e.counter("dask_scheduler_gc_collection_seconds_total", gc.PauseTotal.Seconds())
@@ -238,10 +257,12 @@ func (e emitter) peers(s *metricsSnapshot) {
 	for _, status := range []string{"idle", "partially_saturated", "saturated", "paused", "retiring"} {
 		e.gauge("dask_scheduler_workers", float64(s.workers[status]), status)
 	}
+
 	e.counter("dask_scheduler_client_connections_added_total", float64(s.totals.ClientsAdded))
 	e.counter("dask_scheduler_client_connections_removed_total", float64(s.totals.ClientsRemoved))
 	e.counter("dask_scheduler_workers_added_total", float64(s.totals.WorkersAdded))
 	e.counter("dask_scheduler_workers_removed_total", float64(s.totals.WorkersRemoved))
+
 	for _, reason := range failure.Kinds() { // emit zeros so that the first exit shows as an increase
 		e.counter("gdask_scheduler_worker_exits_total", float64(s.exits[reason]), reason)
 	}
@@ -251,8 +272,10 @@ func (e emitter) tasks(s *taskStats) {
 	for name, n := range s.states {
 		e.gauge("dask_scheduler_tasks", float64(n), name)
 	}
+
 	e.gauge("dask_scheduler_task_groups", float64(s.groups))
 	e.counter("dask_scheduler_tasks_forgotten_total", float64(s.forgotten))
+
 	for i := range s.prefixes {
 		p := &s.prefixes[i]
 		e.gauge("dask_scheduler_tasks_output_bytes", float64(p.bytes), p.name)
@@ -261,6 +284,7 @@ func (e emitter) tasks(s *taskStats) {
 		e.counter("dask_scheduler_tasks_transfer_seconds_total", p.transferSeconds, p.name)
 		e.counter("gdask_scheduler_runs_total", float64(p.runs), p.name)
 		e.counter("gdask_scheduler_failed_runs_total", float64(p.failedRuns), p.name)
+
 		for _, name := range slices.Sorted(maps.Keys(p.entered)) {
 			e.counter("dask_scheduler_prefix_state_totals_total", float64(p.entered[name]), p.name, name)
 		}
@@ -285,6 +309,7 @@ func (e emitter) ofWorkers(heartbeats map[string]wire.Metrics) {
 	for name, m := range heartbeats {
 		byWorker[name] = usermetrics.Of(&m)
 	}
+
 	for _, m := range usermetrics.OnPage(byWorker) {
 		kind := prometheus.GaugeValue
 		if m.IsCounter() {
@@ -301,6 +326,7 @@ func (e emitter) semaphores(all []coord.SemaphoreStats) {
 		if seen[name] { // 1 and "1" format identically, and Prometheus rejects duplicates
 			continue
 		}
+
 		seen[name] = true
 		e.gauge("dask_semaphore_max_leases", float64(s.Max), name)
 		e.gauge("dask_semaphore_active_leases", float64(s.Active), name)

@@ -31,10 +31,12 @@ func (d *Dashboard) withoutOtherUsers(pages http.Handler) http.Handler {
 	if d.options.OtherUsers {
 		return pages
 	}
+
 	text := refusal
 	if d.linkKey != "" {
 		text = refusalWithoutKey
 	}
+
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := strings.TrimPrefix(r.URL.Path, d.options.Prefix)
 		forAll := path == "/health" || path == "/metrics" || (path == "/ready" && d.options.Handlers[path] == nil)

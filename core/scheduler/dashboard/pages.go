@@ -56,6 +56,7 @@ func parseTemplates() (*template.Template, error) {
 	link := func(kind string) func(string) string {
 		return func(name string) string { return "info/" + kind + "/" + url.PathEscape(name) + ".html" }
 	}
+
 	return template.New("pages").Funcs(template.FuncMap{
 		"notShown": func(all int, shown []string) int { return all - len(shown) },
 		"bytes":    digits.Bytes,
@@ -69,9 +70,13 @@ func parseTemplates() (*template.Template, error) {
 		"tasksLink": func(kind, in, worker string) string {
 			return diagnosis.TasksPage(state.TaskFilter{Prefix: kind, State: in, Worker: worker})
 		},
-		"taskLink": diagnosis.TaskPage, "kindLink": diagnosis.KindPage, "pluginLink": link("plugin"),
-		"workerLink": link("worker"), "logsLink": link("logs"),
-		"stacksLink": link("call-stacks"), "stackLink": link("call-stack"),
+		"taskLink":   diagnosis.TaskPage,
+		"kindLink":   diagnosis.KindPage,
+		"pluginLink": link("plugin"),
+		"workerLink": link("worker"),
+		"logsLink":   link("logs"),
+		"stacksLink": link("call-stacks"),
+		"stackLink":  link("call-stack"),
 	}).ParseFS(web, "web/*.html")
 }
 
@@ -80,11 +85,13 @@ func (d *Dashboard) htmlPage(makePage pageMaker) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 		defer cancel()
+
 		name, isHTML := strings.CutSuffix(r.PathValue("name"), ".html")
 		if r.PathValue("name") != "" && !isHTML {
 			http.NotFound(w, r)
 			return
 		}
+
 		code := http.StatusOK
 		frame := d.newFrame(ctx, r.URL)
 		p, err := makePage(ctx, pageRequest{name, r.URL.Query()})
@@ -93,6 +100,7 @@ func (d *Dashboard) htmlPage(makePage pageMaker) http.HandlerFunc {
 			p = page{"missing", "Not found", missing.text}
 			err = nil
 		}
+
 		if other, ok := errors.AsType[*redirectError](err); ok {
 			redirect(frame.Root+other.page)(w, r)
 			return
@@ -101,11 +109,13 @@ func (d *Dashboard) htmlPage(makePage pageMaker) http.HandlerFunc {
 			writeUnavailable(w, err)
 			return
 		}
+
 		html, err := d.renderIn(frame, p)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}
+
 		w.Header().Set("Content-Security-Policy", pagePolicy)
 		write(w, code, htmlText, html)
 	}
@@ -126,20 +136,29 @@ type frame struct {
 
 func (d *Dashboard) newFrame(ctx context.Context, address *url.URL) *frame {
 	f := &frame{Path: strings.TrimPrefix(address.EscapedPath(), d.options.Prefix+"/"), Links: []status.Part{
-		{Text: "Status", Page: "status"}, {Text: "Task stream", Page: "tasks"}, {Text: "Graph", Page: graphPath}, {Text: "Workers", Page: workersPath},
-		{Text: "Errors", Page: errorsPath}, {Text: "Events", Page: eventsPath}, {Text: "Profile", Page: "profile"},
-		{Text: "Programs", Page: programsPath}, {Text: "Logs", Page: "info/main/logs.html"},
+		{Text: "Status", Page: "status"},
+		{Text: "Task stream", Page: "tasks"},
+		{Text: "Graph", Page: graphPath},
+		{Text: "Workers", Page: workersPath},
+		{Text: "Errors", Page: errorsPath},
+		{Text: "Events", Page: eventsPath},
+		{Text: "Profile", Page: "profile"},
+		{Text: "Programs", Page: programsPath},
+		{Text: "Logs", Page: "info/main/logs.html"},
 	}}
 	f.Root = "./" + strings.Repeat("../", strings.Count(f.Path, "/"))
 	f.Self = strings.TrimSuffix(f.Path+"?"+address.RawQuery, "?")
+
 	f.ReadOnly = isReadOnly(ctx)
 	if f.ReadOnly {
 		f.Links = slices.DeleteFunc(f.Links, func(l status.Part) bool { return !slices.Contains(readOnlyPages, l.Page) })
 		return f
 	}
+
 	for _, name := range d.pluginsWithPages(ctx) {
 		f.Links = append(f.Links, status.Part{Text: name, Page: "info/plugin/" + url.PathEscape(name) + ".html"})
 	}
+
 	return f
 }
 
@@ -148,6 +167,7 @@ func (d *Dashboard) renderIn(f *frame, p page) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	f.Title = p.title
 	f.TitleHidden = f.Path == "status"
 	f.Body = template.HTML(body) //nolint:gosec // escaped by the template
@@ -159,8 +179,10 @@ func (d *Dashboard) render(name string, data any) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	var b bytes.Buffer
 	err = templates.ExecuteTemplate(&b, name, data)
+
 	// html/template passes bidirectional controls, which reorder the text around a name.
 	// Attributes are left alone, because forms send them back.
 	return textNode().ReplaceAllFunc(b.Bytes(), func(text []byte) []byte {

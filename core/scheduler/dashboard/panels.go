@@ -48,10 +48,12 @@ func (d *Dashboard) panelPages() map[string]http.Handler {
 				http.Error(w, err.Error(), http.StatusInternalServerError)
 				return
 			}
+
 			w.Header().Del("X-Frame-Options") // cannot name origins
 			w.Header().Set("Content-Security-Policy", pagePolicy+"; "+ancestors)
 			write(w, http.StatusOK, htmlText, html)
 		})
 	}
+
 	return pages
 }

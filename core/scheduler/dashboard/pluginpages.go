@@ -41,6 +41,7 @@ func (d *Dashboard) pluginsWithPages(ctx context.Context) []string {
 			}
 		}
 	})
+
 	slices.Sort(names)
 	return slices.Compact(names)
 }
@@ -57,6 +58,7 @@ func (d *Dashboard) pluginPage(ctx context.Context, r pageRequest) (page, error)
 		}
 		html, data.Error = d.requests.WorkerPage(ctx, address)
 	}
+
 	data.HTML = template.HTML(html) //nolint:gosec // plugins can run code anyway, and the CSP blocks their scripts
 	return page{"plugin", r.name, data}, nil
 }

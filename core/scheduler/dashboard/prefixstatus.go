@@ -27,7 +27,8 @@ func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, th
 	totals := m.History().Totals()
 	top := slices.Clone(tasks.prefixes)
 	slices.SortStableFunc(top, func(a, b prefixStats) int {
-		return cmp.Or(cmp.Compare(min(b.unfinished, 1), min(a.unfinished, 1)), cmp.Compare(seconds[b.name], seconds[a.name]), cmp.Compare(b.tasks, a.tasks))
+		return cmp.Or(cmp.Compare(min(b.unfinished, 1), min(a.unfinished, 1)),
+			cmp.Compare(seconds[b.name], seconds[a.name]), cmp.Compare(b.tasks, a.tasks))
 	})
 
 	recent := steps[max(len(steps)-rateSteps, 0):]
@@ -35,8 +36,13 @@ func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, th
 	for i := range prefixes {
 		p := &top[i]
 		prefixes[i] = status.Prefix{
-			Name: p.name, Tasks: p.states, Finished: p.finished, Runs: totals[p.name],
-			ResultBytes: p.bytes, Inputs: append([]string{}, p.inputs...), Colour: m.History().Colour(p.name),
+			Name:        p.name,
+			Tasks:       p.states,
+			Finished:    p.finished,
+			Runs:        totals[p.name],
+			ResultBytes: p.bytes,
+			Inputs:      append([]string{}, p.inputs...),
+			Colour:      m.History().Colour(p.name),
 		}
 		prefixes[i].Progress = p.progress(threads)
 		prefixes[i].Share = seconds[p.name] / max(allSeconds, 1e-9)
@@ -75,8 +81,10 @@ func prefixSecondsLeft(p *status.Prefix, steps []history.Step, threads int) *flo
 // progress returns the prefix's part of the current work.
 func (p *prefixStats) progress(threads int) status.Progress {
 	return status.Progress{
-		Tasks: p.work.Done + p.work.Erred + status.Tasks(p.states).Unfinished(),
-		Done:  p.work.Done, Erred: p.work.Erred, Running: min(p.states["processing"], threads),
+		Tasks:   p.work.Done + p.work.Erred + status.Tasks(p.states).Unfinished(),
+		Done:    p.work.Done,
+		Erred:   p.work.Erred,
+		Running: min(p.states["processing"], threads),
 	}
 }
 
@@ -86,11 +94,13 @@ func setWork(s *status.Cluster, m *state.Machine, tasks *taskStats, now time.Tim
 	for _, r := range m.Running(now) {
 		running[r.Kind] = append(running[r.Kind], r.Seconds)
 	}
+
 	tracker := m.Work()
 	w := &s.Work
 	w.Tasks = tasks.unstarted
 	w.Running = min(tasks.states["processing"], s.Threads)
 	w.ElapsedSeconds = tracker.Elapsed(now)
+
 	prefixes := []progress.Prefix{{Unfinished: tasks.unstarted}}
 	for i := range tasks.prefixes {
 		p := &tasks.prefixes[i]
@@ -98,21 +108,29 @@ func setWork(s *status.Cluster, m *state.Machine, tasks *taskStats, now time.Tim
 		w.Tasks += c.Tasks
 		w.Done += c.Done
 		w.Erred += c.Erred
+
 		prefixes = append(prefixes, progress.Prefix{
-			Tally: p.work, Unfinished: c.Tasks - c.Done - c.Erred, Running: running[p.name], Earlier: p.computeSeconds / float64(max(p.runs, 1)),
+			Tally:      p.work,
+			Unfinished: c.Tasks - c.Done - c.Erred,
+			Running:    running[p.name],
+			Earlier:    p.computeSeconds / float64(max(p.runs, 1)),
 		})
 	}
+
 	if w.Running > 0 && tasks.states["no-worker"] == 0 {
 		w.SecondsLeft, w.Guess = tracker.SecondsLeft(now, prefixes, s.Threads)
 	}
+
 	if w.SecondsLeft == 0 {
 		return
 	}
+
 	for i := range s.Prefixes {
 		if s.Prefixes[i].Tasks.Unfinished() > 0 {
 			s.Prefixes[i].WorkSecondsLeft = new(w.SecondsLeft)
 		}
 	}
+
 	for i := range s.Batches {
 		s.Batches[i].SecondsLeft = min(s.Batches[i].SecondsLeft, w.SecondsLeft)
 	}

@@ -76,15 +76,18 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 	if period, err := time.ParseDuration(last); err == nil {
 		q.Start = time.Now().Add(-period)
 	}
+
 	workers := choice{Name: "worker", Label: "Source"}
 	keys := choice{Name: "key", Label: "Tasks"}
 	periods := choice{Name: "last", Label: "Period"}
 	workers.add("", "all workers", worker)
 	keys.add("", "all tasks", key)
+
 	err := d.loop.Read(ctx, func() {
 		for _, w := range workersByName(d.loop) {
 			workers.add(w.Address, "worker "+w.Name, worker)
 		}
+
 		for _, p := range d.loop.Machine().Prefixes() {
 			if p.Name != history.Others { // workers know only the real names
 				keys.add(p.Name, p.Name, key)
@@ -94,18 +97,22 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 	if err != nil {
 		return page{}, err
 	}
+
 	workers.add(schedulerChoice, "scheduler", worker)
 	periods.add("", "all recorded", last)
 	periods.add("1m", "last minute", last)
 	periods.add("10s", "last 10 seconds", last)
+
 	tree, err := d.requests.Profile(ctx, q)
 	if err != nil {
 		return page{}, err
 	}
+
 	empty := noTaskSamples
 	if q.Scheduler {
 		empty = noSchedulerSamples
 	}
+
 	parts := newProfileParts(tree, empty)
 	if !q.Scheduler {
 		err = d.colourProfile(ctx, parts.Calls, key)
@@ -133,7 +140,8 @@ func newProfileParts(t *profile.Tree, empty string) profileParts {
 	p := profileParts{Samples: t.Count(), Empty: empty, Calls: profiledCalls(t, t.Count(), 0)}
 	functions := t.Functions()
 	for _, f := range functions[:min(len(functions), maxFunctionRows)] {
-		p.Functions = append(p.Functions, functionRow{f.Name, placeOf(f.File), share(f.Own, p.Samples), share(f.Total, p.Samples)})
+		p.Functions = append(p.Functions,
+			functionRow{f.Name, placeOf(f.File), share(f.Own, p.Samples), share(f.Total, p.Samples)})
 	}
 	return p
 }
@@ -144,13 +152,16 @@ func profiledCalls(t *profile.Tree, all int64, depth int) (calls []profiledCall)
 	if depth == maxProfileDepth {
 		return nil
 	}
+
 	for _, c := range t.Callees() {
 		if c.Count()*minProfileShare < all || c.Count() == 0 {
 			break // the remaining callees have even fewer samples
 		}
+
 		name, file, _ := c.Describe()
 		call := profiledCall{Name: name, Place: placeOf(file), Share: share(c.Count(), all)}
 		call.Style = template.CSS(fmt.Sprintf("width:%.3f%%", 100*float64(c.Count())/float64(t.Count()))) //nolint:gosec // numbers only
+
 		// Each nested Python import adds six frames, so draw an import as one.
 		if strings.HasPrefix(file, "<frozen importlib") {
 			call.Name = "import"
@@ -159,6 +170,7 @@ func profiledCalls(t *profile.Tree, all int64, depth int) (calls []profiledCall)
 		}
 		calls = append(calls, call)
 	}
+
 	return calls
 }
 

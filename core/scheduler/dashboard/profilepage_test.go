@@ -15,10 +15,12 @@ func TestProfileDrawsAnImportAsOneFrame(t *testing.T) {
 		frame["description"] = map[string]any{"filename": file, "name": "f"}
 		frame = map[string]any{"count": 1, "children": map[string]any{file: frame}}
 	}
+
 	raw, err := msgp.AppendIntf(nil, frame)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	tree, err := profile.Decode(wire.Opaque{Raw: raw})
 	if err != nil {
 		t.Fatal(err)

@@ -33,7 +33,9 @@ func (d *Dashboard) programsPage(ctx context.Context, _ pageRequest) (p page, er
 // clients returns the real client processes, excluding pseudo-clients such as queues. It
 // must be called on the loop.
 func (d *Dashboard) clients() []state.ClientInfo {
-	return slices.DeleteFunc(d.loop.Machine().Clients(), func(c state.ClientInfo) bool { return d.loop.Session().Client(c.ID) == nil })
+	return slices.DeleteFunc(d.loop.Machine().Clients(), func(c state.ClientInfo) bool {
+		return d.loop.Session().Client(c.ID) == nil
+	})
 }
 
 // programsJSON serves the list of programs as JSON.
@@ -48,9 +50,11 @@ func (d *Dashboard) removeProgram(w http.ResponseWriter, r *http.Request) {
 		Program string `json:"program"`
 	}
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAPIBody)).Decode(&body); err != nil {
-		writeJSON(w, http.StatusBadRequest, message.OrderedMap{{"Error", `expected {"program": ID or name}: ` + err.Error()}})
+		writeJSON(w, http.StatusBadRequest,
+			message.OrderedMap{{"Error", `expected {"program": ID or name}: ` + err.Error()}})
 		return
 	}
+
 	removed, err := d.requests.RemoveProgram(body.Program)
 	if err != nil {
 		writeJSON(w, http.StatusNotFound, message.OrderedMap{{"Error", err.Error()}})

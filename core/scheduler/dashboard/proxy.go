@@ -17,7 +17,9 @@ import (
 
 // toWorkers is the transport for requests to worker dashboards.
 var toWorkers = &http.Transport{
-	DialContext: (&net.Dialer{Timeout: pageTimeout}).DialContext, ResponseHeaderTimeout: 2 * pageTimeout, DisableKeepAlives: true,
+	DialContext:           (&net.Dialer{Timeout: pageTimeout}).DialContext,
+	ResponseHeaderTimeout: 2 * pageTimeout,
+	DisableKeepAlives:     true,
 }
 
 // workerDashboard returns the host and port of a worker's own dashboard, or zero values
@@ -27,10 +29,12 @@ func workerDashboard(w *session.Worker) (host string, port int) {
 	if !ok {
 		return "", 0
 	}
+
 	port, _, err := msgp.ReadIntBytes(service.Raw)
 	if err != nil {
 		return "", 0
 	}
+
 	_, address := comm.Split(w.Address, "")
 	if host, _, err = net.SplitHostPort(address); err != nil {
 		return "", 0
@@ -54,12 +58,14 @@ func (d *Dashboard) serveWorkerDashboard(w http.ResponseWriter, r *http.Request)
 	known := false
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
+
 	err := d.loop.Read(ctx, func() {
 		for worker := range d.loop.Session().Workers() {
 			host, port := workerDashboard(worker)
 			known = known || (port != 0 && net.JoinHostPort(host, strconv.Itoa(port)) == target)
 		}
 	})
+
 	switch {
 	case err != nil:
 		writeUnavailable(w, err)
@@ -68,7 +74,9 @@ func (d *Dashboard) serveWorkerDashboard(w http.ResponseWriter, r *http.Request)
 		http.Error(w, fmt.Sprintf("no worker dashboard at %s", target), http.StatusNotFound)
 		return
 	}
+
 	w.Header().Del("Content-Security-Policy") // worker pages load different scripts
+
 	proxy := httputil.ReverseProxy{Transport: toWorkers, Rewrite: func(p *httputil.ProxyRequest) {
 		p.Out.URL = &url.URL{Scheme: "http", Host: target, Path: "/" + r.PathValue("path"), RawQuery: p.In.URL.RawQuery}
 		p.Out.Host = target

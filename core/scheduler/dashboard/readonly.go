@@ -51,7 +51,8 @@ func (m *pageMux) openToReaders(r *http.Request) bool {
 }
 
 func refuseReader(w http.ResponseWriter, r *http.Request) {
-	text := fmt.Sprintf("%s %s is not allowed: the token is read-only. Use the cluster's full token.\n", r.Method, r.URL.Path)
+	text := fmt.Sprintf("%s %s is not allowed: the token is read-only. Use the cluster's full token.\n",
+		r.Method, r.URL.Path)
 	write(w, http.StatusForbidden, plainText, []byte(text))
 }
 

@@ -54,23 +54,28 @@ func (d *Dashboard) PerformanceReport(ctx context.Context, since time.Time, code
 	if err := d.readReport(ctx, &data); err != nil {
 		return "", err
 	}
+
 	tasks, err := d.requests.Profile(ctx, ProfileQuery{Start: since})
 	if err != nil {
 		return "", err
 	}
+
 	scheduler, err := d.requests.Profile(ctx, ProfileQuery{Scheduler: true, Start: since})
 	if err != nil {
 		return "", err
 	}
+
 	data.Profile = newProfileParts(tasks, noTaskSamples)
 	data.SchedulerProfile = newProfileParts(scheduler, noSchedulerSamples)
 	if err := d.colourProfile(ctx, data.Profile.Calls, ""); err != nil {
 		return "", err
 	}
+
 	style, _ := web.ReadFile("web/assets/dashboard.css") // embedded, so cannot fail
 	script, _ := web.ReadFile("web/assets/dashboard.js")
 	data.Style = template.CSS(style)  //nolint:gosec // our own embedded files
 	data.Script = template.JS(script) //nolint:gosec // our own embedded files
+
 	html, err := d.render("report", &data)
 	if err != nil {
 		return "", fmt.Errorf("performance report: %w", err)
@@ -83,6 +88,7 @@ func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
 	if err != nil {
 		return err
 	}
+
 	var steps []history.Step
 	var memory []history.MemoryStep
 	var runs streamRuns
@@ -93,6 +99,7 @@ func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
 		steps = m.Timeline(p.From, p.To)
 		memory, _ = m.History().MemorySteps(p.From.Unix(), p.To.Unix()+1)
 		s = d.status(p.To, steps, maxSnapshotPrefixes)
+
 		setDiagnosis(s, diagnosis.Since(m, p.From, p.To))
 		s.Events = latestEvents(m.History().Events(p.From))
 		p.Errors = redactErrors(m.History().Errors(p.From))
@@ -104,12 +111,19 @@ func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
 	if err != nil {
 		return err
 	}
+
 	for i := range s.Workers {
 		p.Memory += s.Workers[i].MemoryLimit
 	}
+
 	s.Pools = status.NewPools(d.requests.Pools())
-	p.Snapshot = &snapshot{Cluster: s, Chart: newThreadChart(steps, s.Prefixes, p.To.Add(time.Minute)), Stream: runs.describe()}
+	p.Snapshot = &snapshot{
+		Cluster: s,
+		Chart:   newThreadChart(steps, s.Prefixes, p.To.Add(time.Minute)),
+		Stream:  runs.describe(),
+	}
 	p.Snapshot.Memory = newMemoryChart(memory)
+
 	ended := p.Snapshot.Stream.Runs
 	p.Drawing = newTaskStreamPlot(ended[max(len(ended)-maxDrawnRuns, 0):])
 	return nil
@@ -123,6 +137,7 @@ func limitPrefixes(s *status.Cluster, kinds []status.KindHistory) (sum status.Ru
 		runs[kinds[i].Name] = kinds[i].Runs
 		sum.Add(&kinds[i].Runs)
 	}
+
 	for i := range s.Prefixes {
 		p := &s.Prefixes[i]
 		p.Runs = runs[p.Name]
@@ -131,7 +146,10 @@ func limitPrefixes(s *status.Cluster, kinds []status.KindHistory) (sum status.Ru
 		p.Progress.Erred = p.Tasks["erred"]
 		p.Progress.Tasks = p.Progress.Done + p.Progress.Erred + p.Tasks.Unfinished()
 	}
-	s.Prefixes = slices.DeleteFunc(s.Prefixes, func(p status.Prefix) bool { return p.Runs.Count == 0 && p.Tasks.Unfinished() == 0 })
+
+	s.Prefixes = slices.DeleteFunc(s.Prefixes, func(p status.Prefix) bool {
+		return p.Runs.Count == 0 && p.Tasks.Unfinished() == 0
+	})
 	return sum
 }
 
@@ -142,6 +160,7 @@ func (d *Dashboard) limitRuns(s *streamRuns, since time.Time, recorded []state.F
 	if len(recorded) <= len(s.ended) {
 		return
 	}
+
 	s.ended = nil
 	for i := max(len(recorded)-maxReportRuns, 0); i < len(recorded); i++ {
 		r := &recorded[i]
@@ -161,11 +180,13 @@ func bandwidths(l *loop.Loop) []fact {
 		if w.Metrics.Bandwidth >= 1 {
 			facts = append(facts, fact{"to worker " + w.Name, perSecond(w.Metrics.Bandwidth)})
 		}
+
 		field, _ := wire.Opaque{Raw: w.Metrics.Raw}.Field("bandwidth")
 		decoded, err := dump.Decode(field.Raw)
 		if err != nil {
 			continue // other Dask versions may use a different format
 		}
+
 		measured, _ := decoded.(map[string]any)
 		for _, group := range []struct{ field, label string }{{"workers", "from"}, {"types", "type"}} {
 			rates, _ := measured[group.field].(map[string]any)
@@ -176,5 +197,6 @@ func bandwidths(l *loop.Loop) []fact {
 			}
 		}
 	}
+
 	return facts
 }

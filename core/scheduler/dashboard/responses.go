@@ -80,6 +80,7 @@ func (e *badRequestError) Error() string { return e.text }
 func (f jsonMaker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
+
 	v, err := f(ctx, r)
 	switch _, bad := errors.AsType[*badRequestError](err); {
 	case bad:
@@ -111,6 +112,7 @@ func serveAsset(w http.ResponseWriter, r *http.Request) {
 		http.NotFound(w, r)
 		return
 	}
+
 	w.Header().Set("Cache-Control", "no-cache")
 	w.Header().Set("ETag", fmt.Sprintf(`"%x"`, crc32.ChecksumIEEE(content)))
 	http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(content))

@@ -69,17 +69,21 @@ func (d *Dashboard) routes() (*pageMux, error) {
 	if d.options.Prefix != "" {
 		mux.mux.Handle("GET /{$}", redirect(strings.TrimPrefix(d.options.Prefix, "/")+"/status"))
 	}
+
 	for path, h := range d.fixedPages() {
 		mux.Handle("GET /"+path, h)
 	}
+
 	if d.options.API {
 		d.addAPIRoutes(mux)
 	}
+
 	for path, h := range d.options.Handlers {
 		if err := mux.addHandler(path, h); err != nil {
 			return nil, err
 		}
 	}
+
 	for path, h := range d.replaceablePages() {
 		if mux.patternOf("/"+path) == "" {
 			mux.Handle("GET /"+path, h)
@@ -145,12 +149,14 @@ func (d *Dashboard) replaceablePages() map[string]http.Handler {
 		"json/taskstream.json":  jsonMaker(d.taskStreamJSON),
 		httpserver.LivePath[1:]: http.HandlerFunc(d.live.serve),
 	}
+
 	maps.Copy(pages, d.panelPages())
 	for to, paths := range morePagesOfDask {
 		for path := range strings.FieldsSeq(paths) {
 			pages[path] = redirect(to)
 		}
 	}
+
 	return pages
 }
 
@@ -170,11 +176,13 @@ func (m *pageMux) addHandler(path string, h http.Handler) (err error) {
 		return fmt.Errorf("scheduler: invalid Handlers entry %q: need a non-nil handler and a path such as /models/, which "+
 			"also matches all paths below it", path)
 	}
+
 	defer func() {
 		if r := recover(); r != nil { // http.ServeMux panics on invalid patterns
 			err = fmt.Errorf("scheduler: cannot register dashboard handler for %s: %v", path, r)
 		}
 	}()
+
 	m.mux.Handle(m.prefix+path, http.StripPrefix(m.prefix, h))
 	if m.patternOf(path) != m.prefix+path {
 		return fmt.Errorf("scheduler: dashboard page %s already exists; use a different path in Handlers", path)
@@ -189,6 +197,7 @@ func (m *pageMux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, fmt.Sprintf("This dashboard is served under %s. Open %s/status.", m.prefix, m.prefix), http.StatusNotFound)
 		return
 	}
+
 	// Some proxies, such as Jupyter's, unescape the slashes in worker addresses and keys.
 	for _, folder := range []string{"worker", "logs", "call-stacks", "task", "call-stack", "kind", "plugin"} {
 		if name, ok := strings.CutPrefix(path, "/info/"+folder+"/"); ok && strings.HasSuffix(name, ".html") {
@@ -196,6 +205,7 @@ func (m *pageMux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			r.URL.RawPath = m.prefix + "/info/" + folder + "/" + url.PathEscape(name)
 		}
 	}
+
 	if isReadOnly(r.Context()) && !m.openToReaders(r) {
 		refuseReader(w, r)
 		return
@@ -210,8 +220,10 @@ func (d *Dashboard) sitemap() []string {
 		/json/index.html /json/counts.json /json/identity.json /json/status.json /json/history.json /json/errors.json /json/programs.json
 		/json/exceptions.json /sitemap.json /individual-plots.json`)
 	if d.options.API {
-		paths = slices.Concat(paths, []string{"/api/v1", "/api/v1/get_workers", "/api/v1/adaptive_target", "/api/v1/check_idle"})
+		paths = slices.Concat(paths,
+			[]string{"/api/v1", "/api/v1/get_workers", "/api/v1/adaptive_target", "/api/v1/check_idle"})
 	}
+
 	paths = slices.AppendSeq(paths, maps.Keys(d.options.Handlers))
 	for i := range paths {
 		paths[i] = d.options.Prefix + paths[i]

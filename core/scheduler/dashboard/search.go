@@ -37,12 +37,15 @@ func (s *search) offer(sort *searchResults, link status.Part, names ...string) {
 	if !slices.ContainsFunc(names, s.matches) || s.seen[link.Page+link.Text] {
 		return
 	}
-	if slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, s.text) }) && !slices.Contains(s.exact, link.Page) {
+
+	if slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, s.text) }) &&
+		!slices.Contains(s.exact, link.Page) {
 		s.exact = append(s.exact, link.Page)
 	} else if len(sort.Links) >= maxResults {
 		sort.More++
 		return
 	}
+
 	s.seen[link.Page+link.Text] = true
 	sort.Links = append(sort.Links, link)
 }
@@ -56,11 +59,17 @@ func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error)
 	if text == "" {
 		return page{"search", "Search", nil}, nil
 	}
+
 	kinds := &searchResults{Title: "Task prefixes"}
 	workers := &searchResults{Title: "Workers"}
 	programs := &searchResults{Title: "Programs"}
 	tasks := &searchResults{Title: "Tasks"}
-	s := &search{text: strings.ToLower(text), sorts: []*searchResults{kinds, workers, programs, tasks}, seen: map[string]bool{}}
+	s := &search{
+		text:  strings.ToLower(text),
+		sorts: []*searchResults{kinds, workers, programs, tasks},
+		seen:  map[string]bool{},
+	}
+
 	var keys []wire.Key
 	err := d.loop.Read(ctx, func() {
 		d.searchNames(s, kinds, workers, programs)
@@ -69,19 +78,23 @@ func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error)
 	if err != nil {
 		return page{}, err
 	}
+
 	for _, k := range keys { // off the loop, since there may be a million
 		if name := k.String(); s.matches(name) {
 			s.offer(tasks, status.Part{Text: k.Short(), Page: diagnosis.TaskPage(k.Short())}, name)
 		}
 	}
+
 	slices.SortFunc(tasks.Links, func(a, b status.Part) int { return cmp.Compare(a.Text, b.Text) })
 	sent, err := d.requests.Programs(ctx)
 	for i := range sent {
 		s.offer(programs, status.Part{Text: sent[i].Name, Page: programsPath}, sent[i].Name, sent[i].ID)
 	}
+
 	if len(s.exact) == 1 {
 		return page{}, &redirectError{s.exact[0]}
 	}
+
 	return page{"search", fmt.Sprintf("Search results for “%s”", text), slices.DeleteFunc(s.sorts, func(r *searchResults) bool { return len(r.Links) == 0 })}, err
 }
 
@@ -90,16 +103,19 @@ func (d *Dashboard) searchNames(s *search, kinds, workers, programs *searchResul
 	for _, p := range m.Prefixes() {
 		s.offer(kinds, status.Part{Text: p.Name, Page: diagnosis.KindPage(p.Name)}, p.Name)
 	}
+
 	present := map[string]bool{}
 	for _, w := range workersByName(d.loop) {
 		present[w.Name] = true
 		s.offer(workers, status.WorkerPart(w.Name, w.Address), w.Name, w.Address)
 	}
+
 	for _, e := range m.History().Events(time.Time{}) {
 		if e.Worker != "" && !present[e.Worker] {
 			s.offer(workers, status.WorkerPart(e.Worker+" (disconnected)", e.Address), e.Worker, e.Address)
 		}
 	}
+
 	for _, c := range d.clients() {
 		s.offer(programs, status.Part{Text: cmp.Or(c.Program, c.ID), Page: programsPath}, c.ID, c.Program)
 	}
@@ -115,6 +131,7 @@ func rememberedKeys(m *state.Machine) []wire.Key {
 			keys = append(keys, runs[i].Key)
 		}
 	}
+
 	for _, f := range m.Failures() {
 		if !f.Known {
 			keys = append(keys, f.Key)

@@ -24,27 +24,38 @@ import (
 type Options struct {
 	// Address returns the scheduler's contact address.
 	Address func() string
+
 	// Started is the time the scheduler was created.
 	Started time.Time
+
 	// Version is the gdask version shown in the performance report.
 	Version string
+
 	// API enables /api/v1, which lets authenticated callers retire workers.
 	API bool
+
 	// Access authenticates requests.
 	Access *security.Access
+
 	// OtherUsers allows other users on this machine to view the dashboard.
 	OtherUsers bool
+
 	// Hosts lists additional host names that browsers may use to reach the server.
 	Hosts []string
+
 	// FrameOrigins lists the origins that may show panels in frames. See [options.CompleteOrigin].
 	FrameOrigins []string
+
 	// TLS enables HTTPS.
 	TLS security.WebServer
+
 	// Prefix is the path under which all pages are served, such as /foo. See
 	// [options.CompletePrefix].
 	Prefix string
+
 	// Link is the template for the status page URL. See [options.DashboardServer].
 	Link string
+
 	// Handlers holds additional pages, keyed by path.
 	Handlers httpserver.Pages
 }
@@ -73,6 +84,7 @@ const (
 	// another. The process holding it may be about to exit.
 	bindAttempts = 3
 	bindInterval = 2 * time.Millisecond
+
 	// shutdownTimeout is how long in-flight requests have to finish when the server closes.
 	shutdownTimeout = 2 * time.Second
 )
@@ -80,8 +92,13 @@ const (
 // New returns a dashboard that shows the state of l. It does not serve until Start is called.
 func New(l *loop.Loop, requests Requests, o Options) *Dashboard {
 	d := &Dashboard{
-		loop: l, requests: requests, options: o, templates: sync.OnceValues(parseTemplates),
-		server: httpserver.New(nil), linkKey: newLinkKey(o), Listen: new(net.ListenConfig).Listen,
+		loop:      l,
+		requests:  requests,
+		options:   o,
+		templates: sync.OnceValues(parseTemplates),
+		server:    httpserver.New(nil),
+		linkKey:   newLinkKey(o),
+		Listen:    new(net.ListenConfig).Listen,
 	}
 	d.live = newLive(d)
 	return d
@@ -103,38 +120,46 @@ func (d *Dashboard) Start(ctx context.Context, address string, scheduler ...http
 	if address == "" {
 		return nil
 	}
+
 	certificates, err := d.options.TLS.TLS()
 	if err != nil {
 		return fmt.Errorf("scheduler: dashboard: %w", err)
 	}
+
 	pages, err := d.handler(address) //nolint:contextcheck // all requests share the host name lookup
 	if err != nil {
 		return err
 	}
+
 	pages = d.withLinkKey(pages)
 	for _, l := range scheduler {
 		if hasPort(address, l.Addr()) {
 			return d.share(l, address, pages)
 		}
 	}
+
 	listener, err := d.listen(ctx, address)
 	if err != nil {
 		return err
 	}
+
 	tcp, ok := listener.Addr().(*net.TCPAddr)
 	if !ok {
 		return errors.Join(fmt.Errorf("scheduler: dashboard address %s is not a TCP address", listener.Addr()), listener.Close())
 	}
+
 	d.setAddress(tcp, certificates != nil)
 	d.server.Handler = pages
 	if certificates != nil {
 		listener = tls.NewListener(listener, certificates)
 	}
+
 	d.serving.Go(func() {
 		if err := d.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			d.loop.Log().Warn("dashboard server failed", "error", err)
 		}
 	})
+
 	return nil
 }
 
@@ -151,10 +176,12 @@ func (d *Dashboard) share(l httpserver.PageListener, address string, pages http.
 	if !ok {
 		return fmt.Errorf("scheduler: dashboard address %s belongs to a non-TCP listener", address)
 	}
+
 	if d.options.TLS.Cert != "" {
 		return fmt.Errorf("scheduler: dashboard address %s shares the scheduler's port, so it cannot have its own "+
 			"certificate; unset distributed.scheduler.dashboard.tls or use a different port", address)
 	}
+
 	d.setAddress(tcp, l.Encrypted())
 	l.ServePages(pages)
 	return nil
@@ -174,8 +201,11 @@ func (d *Dashboard) handler(address string) (http.Handler, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	policy := httpserver.Policy{
-		Hosts: append([]string{host}, d.options.Hosts...), Health: d.options.Prefix + "/health", Monitoring: pages.builtIn("ready", "metrics"),
+		Hosts:      append([]string{host}, d.options.Hosts...),
+		Health:     d.options.Prefix + "/health",
+		Monitoring: pages.builtIn("ready", "metrics"),
 	}
 	if len(d.options.FrameOrigins) > 0 {
 		policy.Frames = pages.builtIn(panels...)
@@ -191,16 +221,20 @@ func (d *Dashboard) listen(ctx context.Context, address string) (net.Listener, e
 			return listener, nil
 		}
 		inUse = err
+
 		if err := wait.Sleep(ctx, bindInterval); err != nil {
 			return nil, err
 		}
 	}
+
 	host, _, _ := net.SplitHostPort(address) // validated by CompleteDashboardAddress
 	listener, err := d.Listen(ctx, "tcp", net.JoinHostPort(host, "0"))
 	if err != nil {
 		return nil, fmt.Errorf("scheduler: dashboard address %s: %w", address, inUse)
 	}
-	d.loop.Log().Warn("dashboard address already in use, using another port", "wanted", address, "used", listener.Addr().String())
+
+	d.loop.Log().Warn("dashboard address already in use, using another port",
+		"wanted", address, "used", listener.Addr().String())
 	return listener, nil
 }
 
@@ -210,6 +244,7 @@ func (d *Dashboard) Close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
 	defer d.serving.Wait()
+
 	d.live.close()
 	if err := d.server.Shutdown(ctx); err != nil {
 		return d.server.Close()
@@ -221,6 +256,7 @@ func (d *Dashboard) Close(ctx context.Context) error {
 func (d *Dashboard) Port() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.address == nil {
 		return 0
 	}
@@ -233,9 +269,11 @@ func (d *Dashboard) Port() int {
 func (d *Dashboard) Link(host string) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	if d.address == nil {
 		return ""
 	}
+
 	ip := d.address.IP
 	if ip.IsUnspecified() {
 		ip = net.ParseIP(host)
@@ -243,13 +281,20 @@ func (d *Dashboard) Link(host string) string {
 			ip = net.IPv4(127, 0, 0, 1)
 		}
 	}
-	s := options.DashboardServer{Scheme: "http", Host: ip.String(), Port: strconv.Itoa(d.address.Port), Prefix: d.options.Prefix}
+
+	s := options.DashboardServer{
+		Scheme: "http",
+		Host:   ip.String(),
+		Port:   strconv.Itoa(d.address.Port),
+		Prefix: d.options.Prefix,
+	}
 	if d.https {
 		s.Scheme = "https"
 	}
 	if strings.Contains(s.Host, ":") {
 		s.Host = "[" + s.Host + "]"
 	}
+
 	link, err := s.Link(d.options.Link)
 	if err != nil { // an environment variable was unset after startup
 		d.loop.Log().Warn("failed to build dashboard link", "error", err)

@@ -12,6 +12,7 @@ func TestAnotherPortIsUsedWhenTheFirstIsTaken(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = l.Close() }()
+
 	d, loop := newDashboard(t)
 	if err := d.Start(t.Context(), l.Addr().String()); err != nil {
 		t.Fatal(err)
@@ -30,7 +31,11 @@ func TestAnotherPortIsUsedWhenTheFirstIsTaken(t *testing.T) {
 func TestTheLinkNamesTheSchedulersHost(t *testing.T) {
 	d, _ := newDashboard(t)
 	d.address = &net.TCPAddr{IP: net.IPv4zero, Port: 8787}
-	for host, want := range map[string]string{"10.0.0.7": "http://10.0.0.7:8787/status", "inproc": "http://127.0.0.1:8787/status"} {
+
+	for host, want := range map[string]string{
+		"10.0.0.7": "http://10.0.0.7:8787/status",
+		"inproc":   "http://127.0.0.1:8787/status",
+	} {
 		if got := d.Link(host); got != want {
 			t.Errorf("%s: %s, want %s", host, got, want)
 		}

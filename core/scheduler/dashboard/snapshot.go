@@ -56,6 +56,7 @@ const (
 func (d *Dashboard) newSnapshot(ctx context.Context, n uint64) (*snapshot, error) {
 	s := &snapshot{Started: unixSeconds(d.options.Started)}
 	pools := status.NewPools(d.requests.Pools())
+
 	var steps []history.Step
 	var memory []history.MemoryStep
 	var runs streamRuns
@@ -71,6 +72,7 @@ func (d *Dashboard) newSnapshot(ctx context.Context, n uint64) (*snapshot, error
 	if err != nil {
 		return nil, err
 	}
+
 	s.Cluster.Pools = pools
 	s.Memory = newMemoryChart(memory)
 	s.Chart = newThreadChart(steps, s.Cluster.Prefixes, now)
@@ -92,11 +94,19 @@ func (s *streamRuns) read(m *state.Machine, after uint64, limit int, now time.Ti
 	s.ended, s.total = m.History().Stream(after, limit)
 	s.events = m.History().Events(time.Time{})
 	s.now = now
+
 	running := m.Running(now)
 	for _, r := range running[:min(len(running), maxNewRuns)] {
 		end := unixSeconds(now)
-		s.running = append(s.running, history.StreamRun{Key: r.Key, Kind: r.Kind, Worker: r.Worker, Address: r.Address, Compute: [2]float64{end - r.Seconds, end}})
+		s.running = append(s.running, history.StreamRun{
+			Key:     r.Key,
+			Kind:    r.Kind,
+			Worker:  r.Worker,
+			Address: r.Address,
+			Compute: [2]float64{end - r.Seconds, end},
+		})
 	}
+
 	s.readColours(m)
 }
 
@@ -117,16 +127,30 @@ func (s *streamRuns) describe() taskStream {
 		for i := range runs {
 			r := &runs[i]
 			all[i] = streamRun{
-				Kind: r.Kind, Colour: s.colours[r.Kind], Worker: r.Worker, Address: r.Address, Failed: r.Failed,
-				Compute: toMicroseconds(r.Compute), Transfer: optionalPhase(r.Transfer), Disk: optionalPhase(r.Disk),
+				Kind:     r.Kind,
+				Colour:   s.colours[r.Kind],
+				Worker:   r.Worker,
+				Address:  r.Address,
+				Failed:   r.Failed,
+				Compute:  toMicroseconds(r.Compute),
+				Transfer: optionalPhase(r.Transfer),
+				Disk:     optionalPhase(r.Disk),
 			}
+
 			if r.Key != "" {
 				all[i].Key = r.Key.Short()
 			}
 		}
+
 		return all
 	}
-	return taskStream{Total: s.total, Runs: describe(s.ended), Running: describe(s.running), Marks: streamMarks(s.events, s.now)}
+
+	return taskStream{
+		Total:   s.total,
+		Runs:    describe(s.ended),
+		Running: describe(s.running),
+		Marks:   streamMarks(s.events, s.now),
+	}
 }
 
 func optionalPhase(p [2]float64) *[2]float64 {

@@ -21,8 +21,10 @@ import (
 const (
 	// maxPrefixes is the maximum number of task prefixes in the status.
 	maxPrefixes = 50
+
 	// maxEvents limits the recent events in the status and, separately, the recent crashes.
 	maxEvents = 20
+
 	// rateSeconds is the window over which the task rate is measured.
 	rateSeconds = 3
 )
@@ -45,20 +47,34 @@ func (d *Dashboard) status(now time.Time, steps []history.Step, prefixes int) *s
 	load := d.loop.Load()
 	tasks := taskStatsOf(d.loop)
 	s := &status.Cluster{
-		Address: d.options.Address(), Version: d.options.Version, TimeSeconds: message.UnixSeconds(now), Uptime: now.Sub(d.options.Started).Seconds(),
-		Clients: d.loop.Session().NumClients(), Saturation: load.Saturation, LongestTurn: load.Longest.Seconds(),
-		ResultBytes: tasks.bytes, Finished: tasks.finished, Tasks: tasks.states, TasksPerSecond: runsPerSecond(steps, now),
-		Workers: workerStatuses(d.loop, now), Exits: exitsOf(d.loop, now), Events: latestEvents(m.History().Events(time.Time{})),
+		Address:        d.options.Address(),
+		Version:        d.options.Version,
+		TimeSeconds:    message.UnixSeconds(now),
+		Uptime:         now.Sub(d.options.Started).Seconds(),
+		Clients:        d.loop.Session().NumClients(),
+		Saturation:     load.Saturation,
+		LongestTurn:    load.Longest.Seconds(),
+		ResultBytes:    tasks.bytes,
+		Finished:       tasks.finished,
+		Tasks:          tasks.states,
+		TasksPerSecond: runsPerSecond(steps, now),
+		Workers:        workerStatuses(d.loop, now),
+		Exits:          exitsOf(d.loop, now),
+		Events:         latestEvents(m.History().Events(time.Time{})),
 	}
+
 	s.Journal = journalStatus(d.loop, now)
 	s.Batches = d.loop.Session().BatchOverview()
 	s.Dashboard = d.Link(message.Host(s.Address))
+
 	for i := range s.Workers {
 		s.Threads += s.Workers[i].Threads
 	}
+
 	s.Prefixes = prefixStatuses(m, tasks, steps, s.Threads, prefixes)
 	setWork(s, m, tasks, now)
 	s.Programs = m.ProgramLoads()
+
 	found := diagnosis.Latest(m, now)
 	found.Reasons = slices.Concat(d.loop.Session().BatchProblems(), found.Reasons, d.loop.Session().UploadReasons())
 	setDiagnosis(s, found)
@@ -70,8 +86,14 @@ func journalStatus(l *loop.Loop, now time.Time) *status.Journal {
 	if l.Journal() == nil {
 		return nil
 	}
+
 	s := l.Journal().Status()
-	j := &status.Journal{Directory: s.Directory, Bytes: s.Bytes, Problem: s.Problem, AbsentWorkers: append([]string{}, l.Machine().AbsentWorkers()...)}
+	j := &status.Journal{
+		Directory:     s.Directory,
+		Bytes:         s.Bytes,
+		Problem:       s.Problem,
+		AbsentWorkers: append([]string{}, l.Machine().AbsentWorkers()...),
+	}
 	if s.Problem != "" {
 		j.ProblemSeconds = max(now.Sub(s.Since), 0).Seconds()
 	}
@@ -81,11 +103,13 @@ func journalStatus(l *loop.Loop, now time.Time) *status.Journal {
 func setDiagnosis(s *status.Cluster, d diagnosis.Diagnosis) {
 	s.Reasons = append(append([]status.Reason{}, s.Problems()...), d.Reasons...)
 	s.ShareSeconds = d.Seconds
+
 	for i := range s.Workers {
 		w := &s.Workers[i]
 		w.Slowdown = d.Speeds[w.Name].Slowdown
 		w.Slow = d.Speeds[w.Name].Slow
 	}
+
 	for i := range s.Prefixes {
 		s.Prefixes[i].RecentShare = d.Shares[s.Prefixes[i].Name]
 	}
@@ -130,16 +154,32 @@ func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
 		restarts := l.Machine().RestartsOf(w.Address)
 		class, version := w.Class()
 		workers = append(workers, status.Worker{
-			Address: w.Address, Name: w.Name, Status: w.Status, Class: class, ClassVersion: version, Threads: w.Registration.NThreads,
-			CPU: w.Metrics.CPU, Memory: w.Metrics.Memory, MemoryLimit: int64(w.Registration.MemoryLimit),
-			Managed: info.Memory.Managed, Unmanaged: info.Memory.Unmanaged(), Spilled: info.OnDisk, Occupancy: info.Occupancy,
-			Processing: info.Processing, InMemory: info.HasWhat,
-			Silent: silent.Seconds(), Unresponsive: silent > usual,
-			Restarts: restarts.Count, LastExit: newExit(restarts.Last, now), DiskProblem: w.Metrics.ExtraText(wire.DiskProblem),
-			SilentPython: w.Metrics.ExtraText(wire.SilentPython), OverdueFunctions: w.Metrics.ExtraText(wire.OverdueFunctions),
-			RuntimeProblem: secrets.RedactText(runtimes.Describe(w.Withdrawn)),
+			Address:          w.Address,
+			Name:             w.Name,
+			Status:           w.Status,
+			Class:            class,
+			ClassVersion:     version,
+			Threads:          w.Registration.NThreads,
+			CPU:              w.Metrics.CPU,
+			Memory:           w.Metrics.Memory,
+			MemoryLimit:      int64(w.Registration.MemoryLimit),
+			Managed:          info.Memory.Managed,
+			Unmanaged:        info.Memory.Unmanaged(),
+			Spilled:          info.OnDisk,
+			Occupancy:        info.Occupancy,
+			Processing:       info.Processing,
+			InMemory:         info.HasWhat,
+			Silent:           silent.Seconds(),
+			Unresponsive:     silent > usual,
+			Restarts:         restarts.Count,
+			LastExit:         newExit(restarts.Last, now),
+			DiskProblem:      w.Metrics.ExtraText(wire.DiskProblem),
+			SilentPython:     w.Metrics.ExtraText(wire.SilentPython),
+			OverdueFunctions: w.Metrics.ExtraText(wire.OverdueFunctions),
+			RuntimeProblem:   secrets.RedactText(runtimes.Describe(w.Withdrawn)),
 		})
 	}
+
 	return workers
 }
 
@@ -151,6 +191,7 @@ func exitsOf(l *loop.Loop, now time.Time) status.Exits {
 	for _, n := range reasons {
 		exits.Count += int(n)
 	}
+
 	for i := range latest {
 		exits.Latest[i] = *newExit(latest[i], now)
 	}
@@ -161,8 +202,14 @@ func newExit(e *state.WorkerEnd, now time.Time) *status.Exit {
 	if e == nil {
 		return nil
 	}
+
 	return &status.Exit{
-		Worker: e.Name, Address: e.Address, Time: e.At, SecondsAgo: max(0, now.Sub(e.At)).Seconds(), Reason: e.Kind(), Cause: secrets.RedactText(e.Summary()),
+		Worker:     e.Name,
+		Address:    e.Address,
+		Time:       e.At,
+		SecondsAgo: max(0, now.Sub(e.At)).Seconds(),
+		Reason:     e.Kind(),
+		Cause:      secrets.RedactText(e.Summary()),
 	}
 }
 
@@ -184,10 +231,12 @@ func countsOf(l *loop.Loop) message.OrderedMap {
 		hosts[message.Host(w.Address)] = true
 		cores += w.Registration.NThreads
 	}
+
 	total := 0
 	for _, n := range tasks.states {
 		total += n
 	}
+
 	return message.OrderedMap{
 		{"bytes", tasks.bytes}, {"clients", l.Session().NumClients()}, {"cores", cores}, {"erred", tasks.states["erred"]},
 		{"hosts", len(hosts)}, {"idle", len(l.Machine().Idle())}, {"memory", tasks.states["memory"]},

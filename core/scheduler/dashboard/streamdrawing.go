@@ -30,13 +30,16 @@ func (d *Dashboard) serveStreamDrawing(w http.ResponseWriter, r *http.Request) {
 	if err != nil || n < 1 {
 		n = history.StreamLength
 	}
+
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
+
 	stream, err := d.latestRuns(ctx, 0, n)
 	if err != nil {
 		writeUnavailable(w, err)
 		return
 	}
+
 	html, err := d.render("taskstream", newTaskStreamPlot(stream.Runs))
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -93,10 +96,12 @@ func newTaskStreamPlot(runs []streamRun) taskStreamPlot {
 			last = max(last, p.Stop)
 		}
 	}
+
 	p := taskStreamPlot{Width: plotWidth}
 	if len(runs) == 0 {
 		return p
 	}
+
 	seconds := max(last-first, 1e-6)
 	pixelsPerSecond := (plotWidth - labelWidth) / seconds
 	lanes := 0
@@ -104,6 +109,7 @@ func newTaskStreamPlot(runs []streamRun) taskStreamPlot {
 		p.Lanes = append(p.Lanes, label{4, lanes*laneHeight + laneHeight - 3, worker})
 		lanes += p.addBars(byWorker[worker], lanes, first, pixelsPerSecond)
 	}
+
 	p.Height = lanes*laneHeight + axisHeight
 	p.addTicks(seconds, pixelsPerSecond)
 	return p
@@ -114,6 +120,7 @@ func newTaskStreamPlot(runs []streamRun) taskStreamPlot {
 // different lanes.
 func (p *taskStreamPlot) addBars(phases []phase, firstLane int, start, pixelsPerSecond float64) int {
 	slices.SortStableFunc(phases, func(a, b phase) int { return cmp.Compare(a.Start, b.Start) })
+
 	var ends []float64 // end of the last bar in each lane
 	for _, ph := range phases {
 		lane := slices.IndexFunc(ends, func(end float64) bool { return end <= ph.Start })
@@ -122,12 +129,17 @@ func (p *taskStreamPlot) addBars(phases []phase, firstLane int, start, pixelsPer
 			ends = append(ends, 0)
 		}
 		ends[lane] = ph.Stop
+
 		p.Bars = append(p.Bars, bar{
-			X: labelWidth + (ph.Start-start)*pixelsPerSecond, Width: max((ph.Stop-ph.Start)*pixelsPerSecond, 0.5),
-			Y: (firstLane+lane)*laneHeight + 1, Height: laneHeight - 2, Fill: ph.colour(),
+			X:       labelWidth + (ph.Start-start)*pixelsPerSecond,
+			Width:   max((ph.Stop-ph.Start)*pixelsPerSecond, 0.5),
+			Y:       (firstLane+lane)*laneHeight + 1,
+			Height:  laneHeight - 2,
+			Fill:    ph.colour(),
 			Tooltip: fmt.Sprintf("%s: %s, %s", ph.run.Key, ph.Action, formatSeconds(ph.Stop-ph.Start)),
 		})
 	}
+
 	return len(ends)
 }
 

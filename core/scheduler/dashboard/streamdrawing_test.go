@@ -6,8 +6,10 @@ func TestRunsThatOverlapAreDrawnInDifferentLanes(t *testing.T) {
 	run := func(key string, start, stop float64) streamRun {
 		return streamRun{Key: key, Worker: "w", Compute: [2]float64{start, stop}}
 	}
+
 	p := newTaskStreamPlot([]streamRun{run("a", 1, 3), run("b", 2, 4), run("c", 3, 5)})
-	if len(p.Bars) != 3 || p.Bars[0].Y != p.Bars[2].Y || p.Bars[0].Y == p.Bars[1].Y || len(p.Lanes) != 1 || p.Height != 2*laneHeight+axisHeight {
+	if len(p.Bars) != 3 || p.Bars[0].Y != p.Bars[2].Y || p.Bars[0].Y == p.Bars[1].Y || len(p.Lanes) != 1 ||
+		p.Height != 2*laneHeight+axisHeight {
 		t.Errorf("%+v", p)
 	}
 }

@@ -24,8 +24,12 @@ type streamMark struct {
 }
 
 var markTypes = map[status.EventType]string{
-	status.WorkerDied: "death", status.ProgramDied: "death", status.WorkerLost: "disconnect", status.WorkerPaused: "pause", status.Recovered: "restart",
-	status.ClientLost: "client",
+	status.WorkerDied:   "death",
+	status.ProgramDied:  "death",
+	status.WorkerLost:   "disconnect",
+	status.WorkerPaused: "pause",
+	status.Recovered:    "restart",
+	status.ClientLost:   "client",
 }
 
 // streamMarks returns the latest marks, newest first, for events given oldest first.
@@ -42,6 +46,7 @@ func streamMarks(events []status.Event, now time.Time) []streamMark {
 				stop = now
 			}
 		}
+
 		switch e.Type {
 		case status.WorkerPaused, status.WorkerResumed, status.WorkerLeft, status.WorkerLost, status.WorkerDied:
 			pauseEnds[e.Address] = e.Time
@@ -50,15 +55,18 @@ func streamMarks(events []status.Event, now time.Time) []streamMark {
 			clear(pauseEnds)
 		default:
 		}
+
 		name := markTypes[e.Type]
 		if e.Cause == failure.Replaced {
 			name = "replacement"
 		}
+
 		if name != "" && counts[name] < maxMarks {
 			counts[name]++
 			period := [2]float64{unixSeconds(e.Time), unixSeconds(stop)}
 			marks = append(marks, streamMark{name, e.Worker, period, textutil.Shorten(secrets.RedactText(e.Text), maxTooltip)})
 		}
 	}
+
 	return marks
 }

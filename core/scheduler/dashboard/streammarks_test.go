@@ -11,7 +11,12 @@ import (
 func TestPausesEndWithTheirWorkerOrScheduler(t *testing.T) {
 	var events []status.Event
 	add := func(kind status.EventType, worker string) {
-		events = append(events, status.Event{Time: time.Unix(int64(len(events)+1), 0), Type: kind, Worker: worker, Address: worker})
+		events = append(events, status.Event{
+			Time:    time.Unix(int64(len(events)+1), 0),
+			Type:    kind,
+			Worker:  worker,
+			Address: worker,
+		})
 	}
 	add(status.WorkerPaused, "c")
 	add(status.Recovered, "")
@@ -24,6 +29,7 @@ func TestPausesEndWithTheirWorkerOrScheduler(t *testing.T) {
 	add(status.WorkerLeft, "d")
 	events[len(events)-1].Cause = "replaced"
 	add(status.ClientLost, "")
+
 	want := []streamMark{
 		{"client", "", [2]float64{10, 10}, ""}, {"replacement", "d", [2]float64{9, 9}, ""},
 		{"pause", "a", [2]float64{7, 20}, ""}, {"death", "b", [2]float64{6, 6}, ""}, {"pause", "b", [2]float64{4, 6}, ""},

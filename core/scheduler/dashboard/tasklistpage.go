@@ -28,7 +28,12 @@ type taskRow struct {
 const maxTaskRows = 200
 
 func (d *Dashboard) taskListPage(ctx context.Context, r pageRequest) (page, error) {
-	data := taskListPage{Filter: state.TaskFilter{Prefix: r.query.Get("kind"), State: r.query.Get("state"), Worker: r.query.Get("worker")}}
+	data := taskListPage{Filter: state.TaskFilter{
+		Prefix: r.query.Get("kind"),
+		State:  r.query.Get("state"),
+		Worker: r.query.Get("worker"),
+	}}
+
 	title := []string{"Tasks"}
 	err := d.loop.Read(ctx, func() {
 		var keys []wire.Key
@@ -36,12 +41,15 @@ func (d *Dashboard) taskListPage(ctx context.Context, r pageRequest) (page, erro
 		if data.Filter.Worker == "" {
 			data.InBatches = max(taskStatsOf(d.loop).count(data.Filter)-data.Count, 0)
 		}
+
 		for _, k := range keys {
 			data.Rows = append(data.Rows, d.taskRow(k))
 		}
+
 		if len(keys) > 0 && data.Rows[0].Bytes < 0 {
 			data.Explain = d.loop.Machine().Explain(keys[0])
 		}
+
 		for _, part := range [][2]string{{"with prefix", data.Filter.Prefix}, {"in state", data.Filter.State}, {"on worker", d.workerPart(data.Filter.Worker).Text}} {
 			if part[1] != "" {
 				title = append(title, part[:]...)
@@ -60,6 +68,7 @@ func (d *Dashboard) taskRow(k wire.Key) taskRow {
 	if t.ProcessingOn != "" {
 		t.WhoHas = []string{t.ProcessingOn}
 	}
+
 	const maxHolders = 5
 	for _, address := range t.WhoHas[:min(len(t.WhoHas), maxHolders)] {
 		row.Workers = append(row.Workers, d.workerPart(address))

@@ -42,6 +42,7 @@ func (d *Dashboard) taskPage(ctx context.Context, r pageRequest) (page, error) {
 	if err != nil {
 		return page{}, err
 	}
+
 	data := taskPage{Key: key.Short()}
 	var runs []history.StreamRun
 	var groups []status.ErrorGroup
@@ -51,6 +52,7 @@ func (d *Dashboard) taskPage(ctx context.Context, r pageRequest) (page, error) {
 		groups = d.loop.Machine().History().Errors(time.Time{})
 	})
 	data.addPast(runs, redactErrors(groups))
+
 	if err == nil && data.Kind == "" {
 		err = noTask(data.Key)
 	}
@@ -66,6 +68,7 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 		if name := m.BatchOf(key); name != "" { // it has neither a result nor retries of its own
 			data.Facts = []fact{{"State", t.State.String()}, {"Batch", name}, {"Runtime", t.Runtime}, {"Worker deaths while running", fmt.Sprint(t.Suspicious)}}
 		}
+
 		workers = t.WhoHas
 		if t.ProcessingOn != "" {
 			workers = append([]string{t.ProcessingOn}, workers...)
@@ -80,6 +83,7 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 	} else if !strings.Contains(data.Key, "#") || d.loop.Session().ExplainBatch(key) == nil { // a batch remembers all of its tasks
 		return
 	}
+
 	for _, address := range workers {
 		link := d.workerPart(address)
 		if link.Text != address {
@@ -87,6 +91,7 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 		}
 		data.Workers = append(data.Workers, link)
 	}
+
 	data.Kind = history.KindName(key.Prefix())
 	data.Explain = d.loop.Session().Explain(key)
 	data.Story = m.Story(key)
@@ -101,6 +106,7 @@ func (p *taskPage) addPast(runs []history.StreamRun, groups []status.ErrorGroup)
 			p.Runs = append(p.Runs, taskRun{r.Compute[0], status.WorkerPart(r.Worker, r.Address), length(r.Compute), length(r.Transfer), length(r.Disk), r.Failed})
 		}
 	}
+
 	for i := range groups {
 		for _, a := range groups[i].Latest {
 			if a.Key == p.Key {
@@ -109,6 +115,7 @@ func (p *taskPage) addPast(runs []history.StreamRun, groups []status.ErrorGroup)
 			}
 		}
 	}
+
 	if p.Explain == nil {
 		p.Explain = []string{p.Key + " completed and was forgotten: no client holds a future for it"}
 	}
@@ -123,17 +130,21 @@ func (p *taskPage) setTask(t *state.TaskInfo) {
 	p.Dependents = firstKeys(t.Dependents)
 	p.Text = t.ExceptionText
 	p.Traceback = t.TracebackText
+
 	if t.State == state.Erred && t.Blame != t.Key {
 		p.Blame = t.Blame.Short()
 	}
+
 	size := ""
 	if t.State == state.Memory {
 		size = digits.Bytes(t.Nbytes)
 	}
+
 	allowed := strings.Join(t.Workers, ", ")
 	if allowed == "" {
 		allowed = "all"
 	}
+
 	p.Facts = []fact{
 		{"State", t.State.String()},
 		{"Group", textutil.ShortenName(t.Group, history.MaxName)},
@@ -155,6 +166,7 @@ func (d *Dashboard) taskStackPage(ctx context.Context, r pageRequest) (page, err
 	if err != nil {
 		return page{}, err
 	}
+
 	known := false
 	err = d.loop.Read(ctx, func() { _, known = d.loop.Machine().State(key) })
 	if err == nil && !known {

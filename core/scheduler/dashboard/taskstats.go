@@ -47,9 +47,11 @@ func taskStatsOf(l *loop.Loop) *taskStats {
 		counts[state.Waiting] += b.Waiting
 		counts[state.Erred] += b.Failed
 	}
+
 	s := &taskStats{forgotten: int64(counts[state.Forgotten]), groups: m.CountGroups()}
 	for _, p := range m.Prefixes() {
 		s.finished += p.Finished
+
 		if b, ok := batches[p.Name]; ok {
 			ready := state.Queued
 			if p.Counts[state.NoWorker] > 0 { // the rest would fare no better
@@ -57,29 +59,46 @@ func taskStatsOf(l *loop.Loop) *taskStats {
 				counts[state.Queued] -= b.Queued
 				counts[state.NoWorker] += b.Queued
 			}
+
 			p.Counts[ready] += b.Queued
 			p.Counts[state.Waiting] += b.Waiting
 			p.Counts[state.Erred] += b.Failed
 			p.Finished = max(p.Finished, int64(b.Done)) // some may have finished under another scheduler
+
 			if status.Tasks(byState(&p.Counts)).Unfinished() > 0 {
 				p.Work.Done = max(p.Work.Done, b.Done)
 				p.Work.Erred = max(p.Work.Erred, b.Failed)
 			}
 		}
+
 		s.bytes += p.Nbytes
+
 		tasks := p.Counts.Total()
 		s.prefixes = append(s.prefixes, prefixStats{
-			work: p.Work, name: p.Name, states: byState(&p.Counts), entered: enteredStates(&p.Entered),
-			bytes: p.Nbytes, suspicious: p.Suspected, runs: p.Runs, failedRuns: p.FailedRuns,
-			computeSeconds: p.ComputeTotal.Seconds(), transferSeconds: p.TransferTotal.Seconds(),
-			finished: p.Finished, tasks: tasks, unfinished: tasks - p.Counts[state.Memory] - p.Counts[state.Released], inputs: p.Inputs,
+			work:            p.Work,
+			name:            p.Name,
+			states:          byState(&p.Counts),
+			entered:         enteredStates(&p.Entered),
+			bytes:           p.Nbytes,
+			suspicious:      p.Suspected,
+			runs:            p.Runs,
+			failedRuns:      p.FailedRuns,
+			computeSeconds:  p.ComputeTotal.Seconds(),
+			transferSeconds: p.TransferTotal.Seconds(),
+			finished:        p.Finished,
+			tasks:           tasks,
+			unfinished:      tasks - p.Counts[state.Memory] - p.Counts[state.Released],
+			inputs:          p.Inputs,
 		})
 	}
+
 	for name, b := range batches { // batches that have not had a task yet
-		if b.Queued+b.Waiting > 0 && !slices.ContainsFunc(s.prefixes, func(p prefixStats) bool { return p.name == name }) {
+		if b.Queued+b.Waiting > 0 &&
+			!slices.ContainsFunc(s.prefixes, func(p prefixStats) bool { return p.name == name }) {
 			s.unstarted += b.Queued + b.Waiting
 		}
 	}
+
 	s.states = byState(&counts)
 	return s
 }
@@ -114,6 +133,7 @@ func (s *taskStats) count(f state.TaskFilter) int {
 		}
 		states = s.prefixes[i].states
 	}
+
 	if f.State != "" {
 		return states[f.State]
 	}

@@ -13,6 +13,7 @@ import (
 const (
 	// chartTime is how much recent activity the status page covers.
 	chartTime = 15 * time.Minute
+
 	// maxPoints is the length of a series, and maxSeries is the number of task prefixes
 	// that get their own.
 	maxPoints = 181
@@ -52,20 +53,32 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 	for len(steps) > 1 && steps[len(steps)-1].End > now.Add(-lastSample).Unix() {
 		steps = steps[:len(steps)-1] // drop the incomplete step
 	}
-	c := threadChart{Step: 1, Kinds: []kindSeries{}, Transfer: []float64{}, Disk: []float64{}, Idle: []float64{}, Reading: []float64{}, Reserved: []float64{}}
+
+	c := threadChart{
+		Step:     1,
+		Kinds:    []kindSeries{},
+		Transfer: []float64{},
+		Disk:     []float64{},
+		Idle:     []float64{},
+		Reading:  []float64{},
+		Reserved: []float64{},
+	}
 	if len(steps) == 0 {
 		return c
 	}
+
 	first := steps[0].Start
 	end := steps[len(steps)-1].End
 	c.Step = int64(math.Ceil(roundInterval(float64(end-first) / (maxPoints - 1))))
 	c.Start = first - first%c.Step // keep period boundaries stable across snapshots
+
 	points := int((end-1-c.Start)/c.Step) + 1
 	c.Transfer = make([]float64, points)
 	c.Disk = make([]float64, points)
 	c.Idle = make([]float64, points)
 	c.Reading = make([]float64, points)
 	c.Reserved = make([]float64, points)
+
 	series := c.addSeries(steps, prefixes, points)
 	for i := range steps {
 		s := &steps[i]
@@ -79,6 +92,7 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 			c.Idle[p] += part * idle
 			c.Reading[p] += part * min(s.Reading, idle)
 			c.Reserved[p] += part * s.Reserved
+
 			for _, k := range s.Kinds {
 				if k.Compute > 0 {
 					series[k.Kind][p] += part * k.Compute
@@ -86,6 +100,7 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 			}
 		}
 	}
+
 	c.round()
 	return c
 }
@@ -96,16 +111,19 @@ func (c *threadChart) addSeries(steps []history.Step, prefixes []status.Prefix, 
 	series := map[string][]float64{}
 	var others []float64
 	for _, name := range names {
-		if i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == name }); i >= 0 && len(c.Kinds) < maxSeries {
+		if i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == name }); i >= 0 &&
+			len(c.Kinds) < maxSeries {
 			series[name] = make([]float64, points)
 			c.Kinds = append(c.Kinds, kindSeries{name, prefixes[i].Colour, series[name]})
 			continue
 		}
+
 		if others == nil {
 			others = make([]float64, points)
 		}
 		series[name] = others
 	}
+
 	if others != nil {
 		c.Kinds = append(c.Kinds, kindSeries{history.Others, -1, others})
 	}
@@ -118,6 +136,7 @@ func (c *threadChart) round() {
 	for _, k := range c.Kinds {
 		all = append(all, k.Threads)
 	}
+
 	for _, values := range all {
 		for i, v := range values {
 			values[i] = math.Round(v*1000) / 1000

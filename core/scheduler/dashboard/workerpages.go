@@ -83,6 +83,7 @@ func (d *Dashboard) readWorker(p *workerPage) {
 	if w == nil {
 		return
 	}
+
 	info, _ := m.Worker(p.Address)
 	s := d.status(time.Now(), nil, 0)
 	link := status.WorkerPart(w.Name, w.Address)
@@ -102,11 +103,14 @@ func (d *Dashboard) readWorker(p *workerPage) {
 // after the worker has left.
 func (p *workerPage) addPast(h *history.History) {
 	events := h.Events(time.Time{})
-	if i := slices.IndexFunc(events, func(e status.Event) bool { return e.Address == p.Address }); i >= 0 && p.Name == "" {
+	if i := slices.IndexFunc(events, func(e status.Event) bool { return e.Address == p.Address }); i >= 0 &&
+		p.Name == "" {
 		p.Name = events[i].Worker
 	}
+
 	p.Events = redactEvents(slices.DeleteFunc(events, func(e status.Event) bool { return e.Worker != p.Name }))
 	slices.Reverse(p.Events)
+
 	for _, k := range h.Kinds(time.Time{}) {
 		row := kindOnWorker{NamedRuns: status.NamedRuns{Name: k.Name}}
 		for i := range k.Workers {
@@ -116,6 +120,7 @@ func (p *workerPage) addPast(h *history.History) {
 				row.Others.Add(&k.Workers[i].Runs)
 			}
 		}
+
 		if row.Runs.Count > 0 && len(p.Kinds) < maxPrefixes {
 			p.Kinds = append(p.Kinds, row)
 		}
@@ -127,6 +132,7 @@ func workerFacts(w *session.Worker, info *state.WorkerInfo) []fact {
 	for _, name := range slices.Sorted(maps.Keys(info.Resources)) {
 		resources = append(resources, fmt.Sprintf("%s %g of %g used", name, info.Used[name], info.Resources[name]))
 	}
+
 	return []fact{
 		{"Runtimes", strings.Join(info.Runtimes, ", ")},
 		{"Host", info.Host},
