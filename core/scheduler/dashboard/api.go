@@ -47,8 +47,9 @@ func (d *Dashboard) authenticated(next http.HandlerFunc) http.HandlerFunc {
 		}
 
 		w.Header().Set("WWW-Authenticate", "Bearer")
-		writeJSON(w, http.StatusUnauthorized, message.OrderedMap{{"Error", "authentication required: send the cluster token " +
-			"in an \"Authorization: Bearer TOKEN\" header; on Linux, local processes of the scheduler's user are exempt"}})
+		const text = "authentication required: send the cluster token " +
+			"in an \"Authorization: Bearer TOKEN\" header; on Linux, local processes of the scheduler's user are exempt"
+		writeJSON(w, http.StatusUnauthorized, message.OrderedMap{{"Error", text}})
 	}
 }
 
@@ -84,13 +85,13 @@ func (d *Dashboard) retireWorkers(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 
-	answer, err := d.requests.RetireWorkers(r.Context(), httpserver.Conn(r), body.N, body.Workers)
+	response, err := d.requests.RetireWorkers(r.Context(), httpserver.Conn(r), body.N, body.Workers)
 
-	// The server's write timeout may have expired by now.
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(pageTimeout)) // or the response is lost
+	// The server's write timeout may have expired by now, which would lose the response.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(pageTimeout))
 	if err != nil {
 		writeJSON(w, http.StatusInternalServerError, message.OrderedMap{{"Error", err.Error()}})
 		return
 	}
-	writeJSON(w, http.StatusOK, answer)
+	writeJSON(w, http.StatusOK, response)
 }

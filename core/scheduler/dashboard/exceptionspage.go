@@ -22,8 +22,12 @@ type errorGroup struct {
 func (d *Dashboard) withClients(groups []status.ErrorGroup) (all []errorGroup) {
 	for i := range groups {
 		last := groups[i].Latest[0]
-		all = append(all, errorGroup{groups[i], d.loop.Session().Client(last.Client) == nil &&
-			!batch.IsClient(last.Client), batch.OutputArguments(last)})
+		clientLeft := d.loop.Session().Client(last.Client) == nil && !batch.IsClient(last.Client)
+		all = append(all, errorGroup{
+			ErrorGroup: groups[i],
+			ClientLeft: clientLeft,
+			Output:     batch.OutputArguments(last),
+		})
 	}
 	return all
 }
@@ -41,7 +45,7 @@ func (d *Dashboard) exceptionsPage(ctx context.Context, _ pageRequest) (page, er
 			data.Erred = d.loop.Machine().Counts()[state.Erred]
 		})
 	}
-	return page{"exceptions", "Errors", data}, err
+	return page{template: "exceptions", title: "Errors", data: data}, err
 }
 
 // failedTasks returns the most recent task failures, followed by older erred tasks that

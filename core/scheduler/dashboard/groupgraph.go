@@ -48,7 +48,7 @@ func readGroups(l *loop.Loop) []state.GroupNode {
 			n.Counts[state.Waiting] += b.Waiting
 			n.Done = max(n.Done, b.Done)
 			n.Erred = max(n.Erred, b.Failed)
-			n.Unfinished = n.Unfinished + b.Queued + b.Waiting
+			n.Unfinished += b.Queued + b.Waiting
 		}
 	}
 	return nodes
@@ -58,9 +58,12 @@ func readGroups(l *loop.Loop) []state.GroupNode {
 // their nearest neighbors, so that an excerpt of a large graph is connected.
 func newGroupGraph(nodes []state.GroupNode, threads int) *groupGraph {
 	slices.SortFunc(nodes, func(a, b state.GroupNode) int {
-		return cmp.Or(cmp.Compare(b.Counts[state.Processing], a.Counts[state.Processing]),
+		return cmp.Or(
+			cmp.Compare(b.Counts[state.Processing], a.Counts[state.Processing]),
 			cmp.Compare(min(b.Unfinished, 1), min(a.Unfinished, 1)),
-			b.Changed.Compare(a.Changed), cmp.Compare(a.ID, b.ID))
+			b.Changed.Compare(a.Changed),
+			cmp.Compare(a.ID, b.ID),
+		)
 	})
 
 	byID := make(map[uint64]*state.GroupNode, len(nodes))
@@ -83,7 +86,9 @@ func newGroupGraph(nodes []state.GroupNode, threads int) *groupGraph {
 		}
 	}
 
-	for i, visited := 0, 0; i < len(nodes); i++ {
+	// Before adding a group that is not running, add the neighbors of those shown, breadth first.
+	visited := 0
+	for i := range nodes {
 		for ; nodes[i].Counts[state.Processing] == 0 && visited < len(ids); visited++ {
 			for _, id := range neighbors[ids[visited]] {
 				show(id)
@@ -157,10 +162,13 @@ func (l *live) graphJSON(ctx context.Context, _ *http.Request) (any, error) {
 			return nil, err
 		}
 
-		if l.graph, err = json.Marshal(newGroupGraph(nodes, threads)); err != nil {
+		l.graph, err = json.Marshal(newGroupGraph(nodes, threads))
+		if err != nil {
 			return nil, err
 		}
-		l.graphExpires = start.Add(min(max(maxLoopShare*time.Since(start), time.Second), idleInterval))
+
+		lifetime := min(max(maxLoopShare*time.Since(start), time.Second), idleInterval)
+		l.graphExpires = start.Add(lifetime)
 	}
 
 	return l.graph, nil

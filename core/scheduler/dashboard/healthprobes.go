@@ -21,8 +21,10 @@ func (d *Dashboard) serveReady(w http.ResponseWriter, r *http.Request) {
 	wanted := 1
 	if text := r.URL.Query().Get("workers"); text != "" {
 		var err error
-		if wanted, err = strconv.Atoi(text); err != nil || wanted < 0 {
-			http.Error(w, fmt.Sprintf("invalid workers parameter %q: must be a non-negative integer", text), http.StatusBadRequest)
+		wanted, err = strconv.Atoi(text)
+		if err != nil || wanted < 0 {
+			msg := fmt.Sprintf("invalid workers parameter %q: must be a non-negative integer", text)
+			http.Error(w, msg, http.StatusBadRequest)
 			return
 		}
 	}
@@ -43,7 +45,8 @@ func (d *Dashboard) serveReady(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 		writeUnavailable(w, err)
 	case running < wanted:
-		http.Error(w, fmt.Sprintf("not ready: %s running, %d required", units.Count(running, "worker"), wanted), http.StatusServiceUnavailable)
+		msg := fmt.Sprintf("not ready: %s running, %d required", units.Count(running, "worker"), wanted)
+		http.Error(w, msg, http.StatusServiceUnavailable)
 	default:
 		write(w, http.StatusOK, plainText, []byte("ok"))
 	}

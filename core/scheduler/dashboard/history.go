@@ -80,7 +80,8 @@ func sinceLast[T any](read func(context.Context, time.Duration) (T, error)) json
 
 		last, err := units.ParseDuration(text)
 		if err != nil || last < 0 {
-			return nil, &badRequestError{"invalid last parameter " + text + ": use a duration such as 10m, or omit it for the full history"}
+			return nil, &badRequestError{"invalid last parameter " + text +
+				": use a duration such as 10m, or omit it for the full history"}
 		}
 		return read(ctx, last)
 	}
@@ -100,5 +101,5 @@ func (d *Dashboard) eventsPage(ctx context.Context, r pageRequest) (page, error)
 	}
 
 	slices.Reverse(events)
-	return page{"events", title, redactEvents(events)}, err
+	return page{template: "events", title: title, data: redactEvents(events)}, err
 }

@@ -44,9 +44,10 @@ func (d *Dashboard) kindPage(ctx context.Context, r pageRequest) (page, error) {
 	var data *kindPage
 	err := d.loop.Read(ctx, func() { data = d.readKind(r.name) })
 	if err == nil && data == nil {
-		err = &notFoundError{"no task prefix " + r.name + "; if the cluster has had very many, it may be part of " + history.Others}
+		err = &notFoundError{"no task prefix " + r.name +
+			"; if the cluster has had very many, it may be part of " + history.Others}
 	}
-	return page{"kind", "Task prefix " + r.name, data}, err
+	return page{template: "kind", title: "Task prefix " + r.name, data: data}, err
 }
 
 // readKind returns the page data for a task prefix, or nil if it is unknown.
@@ -62,7 +63,7 @@ func (d *Dashboard) readKind(name string) *kindPage {
 	data := &kindPage{Prefix: prefixes[i]}
 	for s := range state.Forgotten {
 		if n := data.Tasks[s.String()]; n > 0 {
-			data.States = append(data.States, stateCount{s.String(), n})
+			data.States = append(data.States, stateCount{State: s.String(), Count: n})
 		}
 	}
 
@@ -79,9 +80,10 @@ func (d *Dashboard) readKind(name string) *kindPage {
 
 	data.Workers = d.workersOfKind(name)
 	data.Minutes = minutesOfKind(m.History().Minutes(time.Time{}), name)
-	data.Errors = d.withClients(redactErrors(slices.DeleteFunc(m.History().Errors(time.Time{}), func(g status.ErrorGroup) bool {
-		return g.Kind != name
-	})))
+
+	groups := m.History().Errors(time.Time{})
+	groups = slices.DeleteFunc(groups, func(g status.ErrorGroup) bool { return g.Kind != name })
+	data.Errors = d.withClients(redactErrors(groups))
 
 	return data
 }
@@ -93,8 +95,11 @@ func (d *Dashboard) workersOfKind(name string) (rows []workerRuns) {
 	}
 
 	for _, k := range d.loop.Machine().History().Kinds(time.Time{}) {
-		for i := 0; k.Name == name && i < min(len(k.Workers), maxRows); i++ {
-			rows = append(rows, workerRuns{k.Workers[i], addresses[k.Workers[i].Name]})
+		if k.Name != name {
+			continue
+		}
+		for i := range min(len(k.Workers), maxRows) {
+			rows = append(rows, workerRuns{NamedRuns: k.Workers[i], Address: addresses[k.Workers[i].Name]})
 		}
 	}
 	return rows
@@ -102,9 +107,9 @@ func (d *Dashboard) workersOfKind(name string) (rows []workerRuns) {
 
 func minutesOfKind(minutes []status.Minute, name string) (rows []minuteRuns) {
 	for _, m := range slices.Backward(minutes) {
-		if i := slices.IndexFunc(m.Kinds, func(k status.NamedRuns) bool { return k.Name == name }); i >= 0 &&
-			len(rows) < maxMinuteRows {
-			rows = append(rows, minuteRuns{m.Start, m.Kinds[i].Runs})
+		i := slices.IndexFunc(m.Kinds, func(k status.NamedRuns) bool { return k.Name == name })
+		if i >= 0 && len(rows) < maxMinuteRows {
+			rows = append(rows, minuteRuns{Start: m.Start, Runs: m.Kinds[i].Runs})
 		}
 	}
 	return rows

@@ -112,7 +112,12 @@ func (l *live) version(ctx context.Context, now time.Time) (v version, err error
 	const afterWork = 5 * time.Second // time for rates to drop to 0 and the diagnosis to catch up
 	err = l.d.loop.Read(ctx, func() {
 		m := l.d.loop.Machine()
-		v = version{m.Transitions(), m.History().Changes() + m.History().MemoryChanges(), l.d.loop.Session().NumClients(), now.Sub(m.History().LastWork()) < afterWork}
+		v = version{
+			transitions: m.Transitions(),
+			changes:     m.History().Changes() + m.History().MemoryChanges(),
+			clients:     l.d.loop.Session().NumClients(),
+			working:     now.Sub(m.History().LastWork()) < afterWork,
+		}
 	})
 	return v, err
 }
@@ -129,10 +134,19 @@ func (l *live) renew(ctx context.Context, v version, now time.Time) error {
 	}
 
 	text, err := json.Marshal(s)
-	if err == nil {
-		l.current = &sharedSnapshot{text, s.Cluster.Reasons, now, min(maxLoopShare*s.took, idleInterval), s.Stream.Total, v}
+	if err != nil {
+		return err
 	}
-	return err
+
+	l.current = &sharedSnapshot{
+		text:    text,
+		reasons: s.Cluster.Reasons,
+		made:    now,
+		pause:   min(maxLoopShare*s.took, idleInterval),
+		runs:    s.Stream.Total,
+		version: v,
+	}
+	return nil
 }
 
 // livePage is the template data for a page rendered in the browser.
@@ -149,7 +163,7 @@ func (l *live) page(view, title string) pageMaker {
 			data.Snapshot = template.JS(s.text) //nolint:gosec // encoding/json escapes <
 			data.Reasons = s.reasons
 		}
-		return page{"live", title, data}, nil
+		return page{template: "live", title: title, data: data}, nil
 	}
 }
 
@@ -160,7 +174,6 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 			http.StatusServiceUnavailable)
 		return
 	}
-
 	defer l.removePage()
 
 	conn, buffered, _, err := ws.UpgradeHTTP(r, w)
@@ -173,7 +186,8 @@ func (l *live) serve(w http.ResponseWriter, r *http.Request) {
 
 	ctx, cancel := context.WithCancel(context.WithoutCancel(r.Context())) // the connection is hijacked
 	defer cancel()
-	defer context.AfterFunc(l.ctx, cancel)() //nolint:contextcheck // also stop with the dashboard
+	stop := context.AfterFunc(l.ctx, cancel) //nolint:contextcheck // also stop with the dashboard
+	defer stop()
 
 	context.AfterFunc(ctx, func() { _ = conn.Close() }) // unblocks reads and writes
 	l.serving.Go(func() {
@@ -210,8 +224,10 @@ func (l *live) push(ctx context.Context, conn net.Conn) {
 			if s == sent {
 				text = nil
 			}
-			if conn.SetWriteDeadline(time.Now().Add(2*pageTimeout)) != nil ||
-				ws.WriteFrame(conn, ws.NewTextFrame(text)) != nil {
+			if err := conn.SetWriteDeadline(time.Now().Add(2 * pageTimeout)); err != nil {
+				return
+			}
+			if err := ws.WriteFrame(conn, ws.NewTextFrame(text)); err != nil {
 				return
 			}
 
@@ -219,7 +235,8 @@ func (l *live) push(ctx context.Context, conn net.Conn) {
 			sentAt = time.Now()
 		}
 
-		if wait.Sleep(ctx, time.Until(time.Now().Truncate(time.Second).Add(time.Second))) != nil {
+		nextSecond := time.Now().Truncate(time.Second).Add(time.Second)
+		if err := wait.Sleep(ctx, time.Until(nextSecond)); err != nil {
 			return
 		}
 	}

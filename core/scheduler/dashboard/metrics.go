@@ -46,11 +46,23 @@ var metrics = []struct {
 	{"dask_scheduler_workers", "Number of workers by state.", []string{"state"}},
 	{"dask_scheduler_tasks", "Number of tasks by state.", []string{"state"}},
 	{"dask_scheduler_task_groups", "Number of known task groups.", nil},
-	{"dask_scheduler_tasks_output_bytes", "Size of in-memory results in bytes, by task prefix.", []string{"task_prefix_name"}},
-	{"dask_scheduler_tick_duration_maximum_seconds", "Maximum time the scheduler loop spent on one message batch in the last minute.", nil},
+	{
+		"dask_scheduler_tasks_output_bytes",
+		"Size of in-memory results in bytes, by task prefix.",
+		[]string{"task_prefix_name"},
+	},
+	{
+		"dask_scheduler_tick_duration_maximum_seconds",
+		"Maximum time the scheduler loop spent on one message batch in the last minute.",
+		nil,
+	},
 	{"dask_scheduler_loop_saturation_ratio", "Fraction of the last 250ms that the scheduler loop was busy.", nil},
 	{"dask_scheduler_loop_busy_seconds_total", "Total time the scheduler loop was busy.", nil},
-	{"dask_scheduler_loop_events_total", "Total number of messages and other events handled by the scheduler loop.", nil},
+	{
+		"dask_scheduler_loop_events_total",
+		"Total number of messages and other events handled by the scheduler loop.",
+		nil,
+	},
 	{"dask_scheduler_tick_count_total", "Total number of message batches handled by the scheduler loop.", nil},
 	{"dask_scheduler_last_time_total", "Time of the scrape in seconds since the Unix epoch.", nil},
 	{"dask_scheduler_client_connections_added_total", "Total number of client connections added.", nil},
@@ -59,22 +71,70 @@ var metrics = []struct {
 	{"dask_scheduler_workers_removed_total", "Total number of workers removed.", nil},
 	{"gdask_scheduler_worker_exits_total", "Total number of unexpected worker exits, by reason.", []string{"reason"}},
 	{"gdask_scheduler_threads", "Number of threads across all workers.", nil},
-	{"gdask_scheduler_memory_bytes", "Memory across all workers in bytes, by type: managed, unmanaged, spilled or limit.", []string{"type"}},
-	{"gdask_scheduler_reasons", "Number of current bottlenecks and problems shown on the status page, by code and level.", []string{"code", "level"}},
+	{
+		"gdask_scheduler_memory_bytes",
+		"Memory across all workers in bytes, by type: managed, unmanaged, spilled or limit.",
+		[]string{"type"},
+	},
+	{
+		"gdask_scheduler_reasons",
+		"Number of current bottlenecks and problems shown on the status page, by code and level.",
+		[]string{"code", "level"},
+	},
 	{"gdask_scheduler_journal_bytes", "Size of the journal's files in bytes.", nil},
-	{"gdask_scheduler_journal_problem_seconds", "How long the journal has been unable to save changes, or 0 if it is saving them.", nil},
+	{
+		"gdask_scheduler_journal_problem_seconds",
+		"How long the journal has been unable to save changes, or 0 if it is saving them.",
+		nil,
+	},
 	{"gdask_scheduler_absent_workers", "Number of workers that recovered tasks are waiting for after a restart.", nil},
-	{"gdask_scheduler_runs_total", "Total number of completed task runs, including failed attempts, by task prefix.", []string{"task_prefix_name"}},
-	{"gdask_scheduler_failed_runs_total", "Total number of failed task runs, by task prefix.", []string{"task_prefix_name"}},
-	{"dask_scheduler_tasks_forgotten_total", "Total number of tasks forgotten because they were no longer needed.", nil},
-	{"dask_scheduler_tasks_suspicious_total", "Total number of times a worker died while running a task, by task prefix.", []string{"task_prefix_name"}},
-	{"dask_scheduler_tasks_compute_seconds_total", "Total time spent running tasks, by task prefix.", []string{"task_prefix_name"}},
-	{"dask_scheduler_tasks_transfer_seconds_total", "Total time spent fetching task inputs, by task prefix.", []string{"task_prefix_name"}},
+	{
+		"gdask_scheduler_runs_total",
+		"Total number of completed task runs, including failed attempts, by task prefix.",
+		[]string{"task_prefix_name"},
+	},
+	{
+		"gdask_scheduler_failed_runs_total",
+		"Total number of failed task runs, by task prefix.",
+		[]string{"task_prefix_name"},
+	},
+	{
+		"dask_scheduler_tasks_forgotten_total",
+		"Total number of tasks forgotten because they were no longer needed.",
+		nil,
+	},
+	{
+		"dask_scheduler_tasks_suspicious_total",
+		"Total number of times a worker died while running a task, by task prefix.",
+		[]string{"task_prefix_name"},
+	},
+	{
+		"dask_scheduler_tasks_compute_seconds_total",
+		"Total time spent running tasks, by task prefix.",
+		[]string{"task_prefix_name"},
+	},
+	{
+		"dask_scheduler_tasks_transfer_seconds_total",
+		"Total time spent fetching task inputs, by task prefix.",
+		[]string{"task_prefix_name"},
+	},
 	{"dask_scheduler_gc_collection_seconds_total", "Total time the scheduler was paused for garbage collection.", nil},
-	{"dask_scheduler_prefix_state_totals_total", "Total number of task transitions into each state, by task prefix.", []string{"task_prefix_name", "state"}},
+	{
+		"dask_scheduler_prefix_state_totals_total",
+		"Total number of task transitions into each state, by task prefix.",
+		[]string{"task_prefix_name", "state"},
+	},
 
-	{"dask_stealing_request_count_total", "Total number of stealing requests per cost multiplier.", []string{"cost_multiplier"}},
-	{"dask_stealing_request_cost_total", "Total cost of stealing requests per cost multiplier.", []string{"cost_multiplier"}},
+	{
+		"dask_stealing_request_count_total",
+		"Total number of stealing requests per cost multiplier.",
+		[]string{"cost_multiplier"},
+	},
+	{
+		"dask_stealing_request_cost_total",
+		"Total cost of stealing requests per cost multiplier.",
+		[]string{"cost_multiplier"},
+	},
 
 	{"dask_semaphore_max_leases", "Maximum number of leases per semaphore.", []string{"name"}},
 	{"dask_semaphore_active_leases", "Number of leases currently held per semaphore.", []string{"name"}},
@@ -92,7 +152,7 @@ type collector struct {
 }
 
 func newCollector(d *Dashboard) *collector {
-	c := &collector{d, map[string]*prometheus.Desc{}}
+	c := &collector{d: d, descriptions: map[string]*prometheus.Desc{}}
 	for _, m := range metrics {
 		c.descriptions[m.name] = prometheus.NewDesc(m.name, m.help, m.labels, nil)
 	}
@@ -114,7 +174,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 		return
 	}
 
-	e := emitter{out, c.descriptions}
+	e := emitter{out: out, descriptions: c.descriptions}
 	e.load(&s.load)
 	e.peers(&s)
 	e.tasks(s.tasks)
@@ -315,7 +375,8 @@ func (e emitter) ofWorkers(heartbeats map[string]wire.Metrics) {
 		if m.IsCounter() {
 			kind = prometheus.CounterValue
 		}
-		e.out <- prometheus.MustNewConstMetric(prometheus.NewDesc(m.Name, m.Help, nil, m.Labels), kind, m.Value) // already validated
+		desc := prometheus.NewDesc(m.Name, m.Help, nil, m.Labels)
+		e.out <- prometheus.MustNewConstMetric(desc, kind, m.Value) // already validated
 	}
 }
 

@@ -25,7 +25,8 @@ import (
 const maxRows = 500
 
 // pagePolicy is the Content-Security-Policy of the built-in pages.
-const pagePolicy = "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; form-action 'self'; base-uri 'self'"
+const pagePolicy = "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; " +
+	"form-action 'self'; base-uri 'self'"
 
 // page names a template in the web directory, along with its title and data.
 type page struct {
@@ -94,10 +95,10 @@ func (d *Dashboard) htmlPage(makePage pageMaker) http.HandlerFunc {
 
 		code := http.StatusOK
 		frame := d.newFrame(ctx, r.URL)
-		p, err := makePage(ctx, pageRequest{name, r.URL.Query()})
+		p, err := makePage(ctx, pageRequest{name: name, query: r.URL.Query()})
 		if missing, ok := errors.AsType[*notFoundError](err); ok {
 			code = http.StatusNotFound
-			p = page{"missing", "Not found", missing.text}
+			p = page{template: "missing", title: "Not found", data: missing.text}
 			err = nil
 		}
 
@@ -185,9 +186,10 @@ func (d *Dashboard) render(name string, data any) ([]byte, error) {
 
 	// html/template passes bidirectional controls, which reorder the text around a name.
 	// Attributes are left alone, because forms send them back.
-	return textNode().ReplaceAllFunc(b.Bytes(), func(text []byte) []byte {
+	html := textNode().ReplaceAllFunc(b.Bytes(), func(text []byte) []byte {
 		return []byte(textutil.Escape(strings.ReplaceAll(string(text), "\r\n", "\n")))
-	}), err
+	})
+	return html, err
 }
 
 var textNode = lazyregexp.New(`>[^<]+`)

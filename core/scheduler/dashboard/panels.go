@@ -8,12 +8,14 @@ import (
 )
 
 // panels lists the paths of the pages that show a single view, for Dask's JupyterLab
-// extension. Its saved layouts refer to Dask's paths, which all but the last two are.
+// extension. Its saved layouts refer to Dask's paths, so all but the last two match Dask.
 // ui/src/singlepanels.tsx defines their contents.
-var panels = strings.Fields(`individual-task-stream individual-progress individual-graph individual-groups individual-group-progress
-	individual-workers individual-workers-memory individual-cluster-memory individual-cpu individual-nprocessing individual-occupancy
-	individual-memory-by-key individual-compute-time-per-key individual-aggregate-time-per-action individual-exceptions
-	individual-profile individual-profile-server individual-bottlenecks individual-memory-over-time`)
+var panels = strings.Fields(`
+	individual-task-stream individual-progress individual-graph individual-groups individual-group-progress
+	individual-workers individual-workers-memory individual-cluster-memory individual-cpu individual-nprocessing
+	individual-occupancy individual-memory-by-key individual-compute-time-per-key
+	individual-aggregate-time-per-action individual-exceptions individual-profile individual-profile-server
+	individual-bottlenecks individual-memory-over-time`)
 
 // panelTitle returns a title such as "Individual Task Stream".
 func panelTitle(path string) string {
@@ -42,7 +44,8 @@ func (d *Dashboard) panelPages() map[string]http.Handler {
 	for _, path := range panels {
 		pages[path] = http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			html, err := d.render("panel", struct{ Name, Title string }{
-				strings.TrimPrefix(path, "individual-"), strings.TrimPrefix(panelTitle(path), "Individual "),
+				Name:  strings.TrimPrefix(path, "individual-"),
+				Title: strings.TrimPrefix(panelTitle(path), "Individual "),
 			})
 			if err != nil {
 				http.Error(w, err.Error(), http.StatusInternalServerError)

@@ -60,7 +60,7 @@ func (d *Dashboard) pluginPage(ctx context.Context, r pageRequest) (page, error)
 	}
 
 	data.HTML = template.HTML(html) //nolint:gosec // plugins can run code anyway, and the CSP blocks their scripts
-	return page{"plugin", r.name, data}, nil
+	return page{template: "plugin", title: r.name, data: data}, nil
 }
 
 // chooseWorker lists the workers of a class in data and returns the address of the wanted

@@ -27,8 +27,11 @@ func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, th
 	totals := m.History().Totals()
 	top := slices.Clone(tasks.prefixes)
 	slices.SortStableFunc(top, func(a, b prefixStats) int {
-		return cmp.Or(cmp.Compare(min(b.unfinished, 1), min(a.unfinished, 1)),
-			cmp.Compare(seconds[b.name], seconds[a.name]), cmp.Compare(b.tasks, a.tasks))
+		return cmp.Or(
+			cmp.Compare(min(b.unfinished, 1), min(a.unfinished, 1)),
+			cmp.Compare(seconds[b.name], seconds[a.name]),
+			cmp.Compare(b.tasks, a.tasks),
+		)
 	})
 
 	recent := steps[max(len(steps)-rateSteps, 0):]
@@ -96,18 +99,18 @@ func setWork(s *status.Cluster, m *state.Machine, tasks *taskStats, now time.Tim
 	}
 
 	tracker := m.Work()
-	w := &s.Work
-	w.Tasks = tasks.unstarted
-	w.Running = min(tasks.states["processing"], s.Threads)
-	w.ElapsedSeconds = tracker.Elapsed(now)
+	work := &s.Work
+	work.Tasks = tasks.unstarted
+	work.Running = min(tasks.states["processing"], s.Threads)
+	work.ElapsedSeconds = tracker.Elapsed(now)
 
 	prefixes := []progress.Prefix{{Unfinished: tasks.unstarted}}
 	for i := range tasks.prefixes {
 		p := &tasks.prefixes[i]
 		c := p.progress(s.Threads)
-		w.Tasks += c.Tasks
-		w.Done += c.Done
-		w.Erred += c.Erred
+		work.Tasks += c.Tasks
+		work.Done += c.Done
+		work.Erred += c.Erred
 
 		prefixes = append(prefixes, progress.Prefix{
 			Tally:      p.work,
@@ -117,21 +120,21 @@ func setWork(s *status.Cluster, m *state.Machine, tasks *taskStats, now time.Tim
 		})
 	}
 
-	if w.Running > 0 && tasks.states["no-worker"] == 0 {
-		w.SecondsLeft, w.Guess = tracker.SecondsLeft(now, prefixes, s.Threads)
+	if work.Running > 0 && tasks.states["no-worker"] == 0 {
+		work.SecondsLeft, work.Guess = tracker.SecondsLeft(now, prefixes, s.Threads)
 	}
 
-	if w.SecondsLeft == 0 {
+	if work.SecondsLeft == 0 {
 		return
 	}
 
 	for i := range s.Prefixes {
 		if s.Prefixes[i].Tasks.Unfinished() > 0 {
-			s.Prefixes[i].WorkSecondsLeft = new(w.SecondsLeft)
+			s.Prefixes[i].WorkSecondsLeft = new(work.SecondsLeft)
 		}
 	}
 
 	for i := range s.Batches {
-		s.Batches[i].SecondsLeft = min(s.Batches[i].SecondsLeft, w.SecondsLeft)
+		s.Batches[i].SecondsLeft = min(s.Batches[i].SecondsLeft, work.SecondsLeft)
 	}
 }

@@ -58,7 +58,7 @@ type option struct {
 }
 
 func (c *choice) add(value, text, selected string) {
-	c.Options = append(c.Options, option{value, text, value == selected})
+	c.Options = append(c.Options, option{Value: value, Text: text, Selected: value == selected})
 }
 
 // schedulerChoice is the value that selects the scheduler in the worker drop-down.
@@ -117,7 +117,9 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 	if !q.Scheduler {
 		err = d.colourProfile(ctx, parts.Calls, key)
 	}
-	return page{"profile", "Profile", profilePage{[]choice{keys, workers, periods}, parts}}, err
+
+	data := profilePage{Choices: []choice{keys, workers, periods}, profileParts: parts}
+	return page{template: "profile", title: "Profile", data: data}, err
 }
 
 // colourProfile gives top-level functions the color of the given task prefix, or else of
@@ -140,8 +142,12 @@ func newProfileParts(t *profile.Tree, empty string) profileParts {
 	p := profileParts{Samples: t.Count(), Empty: empty, Calls: profiledCalls(t, t.Count(), 0)}
 	functions := t.Functions()
 	for _, f := range functions[:min(len(functions), maxFunctionRows)] {
-		p.Functions = append(p.Functions,
-			functionRow{f.Name, placeOf(f.File), share(f.Own, p.Samples), share(f.Total, p.Samples)})
+		p.Functions = append(p.Functions, functionRow{
+			Name:       f.Name,
+			Place:      placeOf(f.File),
+			OwnShare:   share(f.Own, p.Samples),
+			TotalShare: share(f.Total, p.Samples),
+		})
 	}
 	return p
 }
@@ -160,7 +166,8 @@ func profiledCalls(t *profile.Tree, all int64, depth int) (calls []profiledCall)
 
 		name, file, _ := c.Describe()
 		call := profiledCall{Name: name, Place: placeOf(file), Share: share(c.Count(), all)}
-		call.Style = template.CSS(fmt.Sprintf("width:%.3f%%", 100*float64(c.Count())/float64(t.Count()))) //nolint:gosec // numbers only
+		width := 100 * float64(c.Count()) / float64(t.Count())
+		call.Style = template.CSS(fmt.Sprintf("width:%.3f%%", width)) //nolint:gosec // numbers only
 
 		// Each nested Python import adds six frames, so draw an import as one.
 		if strings.HasPrefix(file, "<frozen importlib") {

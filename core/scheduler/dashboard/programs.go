@@ -21,13 +21,14 @@ type programsPage struct {
 
 func (d *Dashboard) programsPage(ctx context.Context, _ pageRequest) (p page, err error) {
 	var data programsPage
-	if data.Programs, err = d.requests.Programs(ctx); err == nil {
+	data.Programs, err = d.requests.Programs(ctx)
+	if err == nil {
 		err = d.loop.Read(ctx, func() {
 			data.Clients = d.clients()
 			data.Loads = d.loop.Machine().ProgramLoads()
 		})
 	}
-	return page{"programs", "Programs", data}, err
+	return page{template: "programs", title: "Programs", data: data}, err
 }
 
 // clients returns the real client processes, excluding pseudo-clients such as queues. It

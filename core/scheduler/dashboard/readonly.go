@@ -47,7 +47,9 @@ func isReadOnly(ctx context.Context) bool { return ctx.Value(readOnlyKey{}) != n
 func (m *pageMux) openToReaders(r *http.Request) bool {
 	_, pattern := m.mux.Handler(r)
 	path, builtIn := strings.CutPrefix(pattern, "GET "+m.prefix+"/")
-	return pattern == "" || pattern == "GET /{$}" || (builtIn && slices.Contains(readOnlyPages, path)) // "" is "not found"
+
+	// An empty pattern means that the response is "not found".
+	return pattern == "" || pattern == "GET /{$}" || (builtIn && slices.Contains(readOnlyPages, path))
 }
 
 func refuseReader(w http.ResponseWriter, r *http.Request) {
@@ -91,7 +93,8 @@ func (d *Dashboard) withReaders(pages http.Handler) http.Handler {
 		case d.options.Access.CheckReadOnlyToken(token):
 			pages.ServeHTTP(w, asReadOnly(r))
 		default:
-			askForToken(w, "This is not the cluster's read-only token. Ask the cluster's owner for the output of `gdask token --read-only`.\n")
+			askForToken(w, "This is not the cluster's read-only token. "+
+				"Ask the cluster's owner for the output of `gdask token --read-only`.\n")
 		}
 	})
 }

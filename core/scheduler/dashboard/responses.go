@@ -82,8 +82,9 @@ func (f jsonMaker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 
 	v, err := f(ctx, r)
-	switch _, bad := errors.AsType[*badRequestError](err); {
-	case bad:
+	_, isBadRequest := errors.AsType[*badRequestError](err)
+	switch {
+	case isBadRequest:
 		http.Error(w, err.Error(), http.StatusBadRequest)
 	case err != nil:
 		writeUnavailable(w, err)

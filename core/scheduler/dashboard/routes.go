@@ -65,7 +65,7 @@ func redirect(to string) http.HandlerFunc {
 // routes returns the dashboard's root handler. It fails if a handler supplied by the
 // embedding program is invalid or conflicts with a built-in page.
 func (d *Dashboard) routes() (*pageMux, error) {
-	mux := &pageMux{http.NewServeMux(), d.options.Prefix}
+	mux := &pageMux{mux: http.NewServeMux(), prefix: d.options.Prefix}
 	if d.options.Prefix != "" {
 		mux.mux.Handle("GET /{$}", redirect(strings.TrimPrefix(d.options.Prefix, "/")+"/status"))
 	}
@@ -94,11 +94,21 @@ func (d *Dashboard) routes() (*pageMux, error) {
 
 // fixedPages returns the pages whose paths programs cannot override.
 func (d *Dashboard) fixedPages() map[string]http.Handler {
-	jsonIndex := d.htmlPage(func(context.Context, pageRequest) (page, error) { return page{"json", "JSON", nil}, nil })
+	jsonIndex := d.htmlPage(func(context.Context, pageRequest) (page, error) {
+		return page{template: "json", title: "JSON"}, nil
+	})
+
 	return map[string]http.Handler{
-		"{$}": redirect("status"), "info": redirect(workersPath), "info/{$}": redirect("main/workers.html"),
-		"workers": redirect(workersPath), "exceptions": redirect(errorsPath), "graph": redirect(graphPath), "groups": redirect(graphPath),
-		"system": redirect("status"), "hardware": redirect("status"), "profile-server": redirect("profile?worker=" + schedulerChoice),
+		"{$}":            redirect("status"),
+		"info":           redirect(workersPath),
+		"info/{$}":       redirect("main/workers.html"),
+		"workers":        redirect(workersPath),
+		"exceptions":     redirect(errorsPath),
+		"graph":          redirect(graphPath),
+		"groups":         redirect(graphPath),
+		"system":         redirect("status"),
+		"hardware":       redirect("status"),
+		"profile-server": redirect("profile?worker=" + schedulerChoice),
 
 		"status":                        d.htmlPage(d.live.page("status", "Status")),
 		"tasks":                         d.htmlPage(d.live.page("stream", "Task stream")),
@@ -115,9 +125,11 @@ func (d *Dashboard) fixedPages() map[string]http.Handler {
 		"info/call-stack/{name}":        d.htmlPage(d.taskStackPage),
 		"proxy/{port}/{host}/{path...}": http.HandlerFunc(d.serveWorkerDashboard),
 
-		"health": http.HandlerFunc(serveHealth), "metrics": d.metricsHandler(),
+		"health":  http.HandlerFunc(serveHealth),
+		"metrics": d.metricsHandler(),
 
-		"json/{$}": jsonIndex, "json/index.html": jsonIndex,
+		"json/{$}":              jsonIndex,
+		"json/index.html":       jsonIndex,
 		"json/counts.json":      d.jsonPage(func() any { return countsOf(d.loop) }),
 		"json/identity.json":    d.jsonPage(func() any { return d.requests.Identity() }),
 		"json/status.json":      jsonMaker(func(ctx context.Context, _ *http.Request) (any, error) { return d.Status(ctx) }),
@@ -192,9 +204,10 @@ func (m *pageMux) addHandler(path string, h http.Handler) (err error) {
 
 // ServeHTTP implements http.Handler.
 func (m *pageMux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	path, below := strings.CutPrefix(r.URL.Path, m.prefix)
-	if !below && r.URL.Path != "/" {
-		http.Error(w, fmt.Sprintf("This dashboard is served under %s. Open %s/status.", m.prefix, m.prefix), http.StatusNotFound)
+	path, hasPrefix := strings.CutPrefix(r.URL.Path, m.prefix)
+	if !hasPrefix && r.URL.Path != "/" {
+		msg := fmt.Sprintf("This dashboard is served under %s. Open %s/status.", m.prefix, m.prefix)
+		http.Error(w, msg, http.StatusNotFound)
 		return
 	}
 
@@ -215,9 +228,11 @@ func (m *pageMux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // sitemap returns the paths that do not contain a worker or task name.
 func (d *Dashboard) sitemap() []string {
-	paths := strings.Fields(`/ /status /tasks /tasks/stream.html /profile /health /metrics /info /info/main/workers.html /info/main/graph.html
-		/info/main/tasks.html /info/main/programs.html /info/main/exceptions.html /info/main/events.html /info/main/logs.html /info/main/search.html
-		/json/index.html /json/counts.json /json/identity.json /json/status.json /json/history.json /json/errors.json /json/programs.json
+	paths := strings.Fields(`
+		/ /status /tasks /tasks/stream.html /profile /health /metrics /info /info/main/workers.html
+		/info/main/graph.html /info/main/tasks.html /info/main/programs.html /info/main/exceptions.html
+		/info/main/events.html /info/main/logs.html /info/main/search.html /json/index.html /json/counts.json
+		/json/identity.json /json/status.json /json/history.json /json/errors.json /json/programs.json
 		/json/exceptions.json /sitemap.json /individual-plots.json`)
 	if d.options.API {
 		paths = slices.Concat(paths,

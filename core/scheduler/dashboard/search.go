@@ -33,21 +33,21 @@ type search struct {
 }
 
 // offer adds a result if any of its names contains the query.
-func (s *search) offer(sort *searchResults, link status.Part, names ...string) {
+func (s *search) offer(category *searchResults, link status.Part, names ...string) {
 	if !slices.ContainsFunc(names, s.matches) || s.seen[link.Page+link.Text] {
 		return
 	}
 
-	if slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, s.text) }) &&
-		!slices.Contains(s.exact, link.Page) {
+	isExact := slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, s.text) })
+	if isExact && !slices.Contains(s.exact, link.Page) {
 		s.exact = append(s.exact, link.Page)
-	} else if len(sort.Links) >= maxResults {
-		sort.More++
+	} else if len(category.Links) >= maxResults {
+		category.More++
 		return
 	}
 
 	s.seen[link.Page+link.Text] = true
-	sort.Links = append(sort.Links, link)
+	category.Links = append(category.Links, link)
 }
 
 func (s *search) matches(name string) bool { return strings.Contains(strings.ToLower(name), s.text) }
@@ -57,7 +57,7 @@ func (s *search) matches(name string) bool { return strings.Contains(strings.ToL
 func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error) {
 	text := strings.TrimSpace(r.query.Get("q"))
 	if text == "" {
-		return page{"search", "Search", nil}, nil
+		return page{template: "search", title: "Search"}, nil
 	}
 
 	kinds := &searchResults{Title: "Task prefixes"}
@@ -86,16 +86,18 @@ func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error)
 	}
 
 	slices.SortFunc(tasks.Links, func(a, b status.Part) int { return cmp.Compare(a.Text, b.Text) })
-	sent, err := d.requests.Programs(ctx)
-	for i := range sent {
-		s.offer(programs, status.Part{Text: sent[i].Name, Page: programsPath}, sent[i].Name, sent[i].ID)
+	uploaded, err := d.requests.Programs(ctx)
+	for i := range uploaded {
+		s.offer(programs, status.Part{Text: uploaded[i].Name, Page: programsPath}, uploaded[i].Name, uploaded[i].ID)
 	}
 
 	if len(s.exact) == 1 {
 		return page{}, &redirectError{s.exact[0]}
 	}
 
-	return page{"search", fmt.Sprintf("Search results for “%s”", text), slices.DeleteFunc(s.sorts, func(r *searchResults) bool { return len(r.Links) == 0 })}, err
+	title := fmt.Sprintf("Search results for “%s”", text)
+	results := slices.DeleteFunc(s.sorts, func(r *searchResults) bool { return len(r.Links) == 0 })
+	return page{template: "search", title: title, data: results}, err
 }
 
 func (d *Dashboard) searchNames(s *search, kinds, workers, programs *searchResults) {

@@ -112,10 +112,10 @@ func New(l *loop.Loop, requests Requests, o Options) *Dashboard {
 // If it is otherwise in use, the system picks a free port. The context applies only to
 // startup.
 func (d *Dashboard) Start(ctx context.Context, address string, scheduler ...httpserver.PageListener) error {
-	given := address
-	address, err := options.CompleteDashboardAddress(given)
+	configured := address
+	address, err := options.CompleteDashboardAddress(configured)
 	if err != nil {
-		return fmt.Errorf("scheduler: dashboard address %q: %w", given, err)
+		return fmt.Errorf("scheduler: dashboard address %q: %w", configured, err)
 	}
 	if address == "" {
 		return nil
@@ -145,7 +145,8 @@ func (d *Dashboard) Start(ctx context.Context, address string, scheduler ...http
 
 	tcp, ok := listener.Addr().(*net.TCPAddr)
 	if !ok {
-		return errors.Join(fmt.Errorf("scheduler: dashboard address %s is not a TCP address", listener.Addr()), listener.Close())
+		err := fmt.Errorf("scheduler: dashboard address %s is not a TCP address", listener.Addr())
+		return errors.Join(err, listener.Close())
 	}
 
 	d.setAddress(tcp, certificates != nil)
@@ -210,7 +211,11 @@ func (d *Dashboard) handler(address string) (http.Handler, error) {
 	if len(d.options.FrameOrigins) > 0 {
 		policy.Frames = pages.builtIn(panels...)
 	}
-	return httpserver.Protect(d.withReaders(d.withoutOtherUsers(withSecurityHeaders(pages))), policy), nil
+
+	handler := withSecurityHeaders(pages)
+	handler = d.withoutOtherUsers(handler)
+	handler = d.withReaders(handler)
+	return httpserver.Protect(handler, policy), nil
 }
 
 func (d *Dashboard) listen(ctx context.Context, address string) (net.Listener, error) {

@@ -101,7 +101,8 @@ func journalStatus(l *loop.Loop, now time.Time) *status.Journal {
 }
 
 func setDiagnosis(s *status.Cluster, d diagnosis.Diagnosis) {
-	s.Reasons = append(append([]status.Reason{}, s.Problems()...), d.Reasons...)
+	s.Reasons = append([]status.Reason{}, s.Problems()...)
+	s.Reasons = append(s.Reasons, d.Reasons...)
 	s.ShareSeconds = d.Seconds
 
 	for i := range s.Workers {
@@ -238,11 +239,22 @@ func countsOf(l *loop.Loop) message.OrderedMap {
 	}
 
 	return message.OrderedMap{
-		{"bytes", tasks.bytes}, {"clients", l.Session().NumClients()}, {"cores", cores}, {"erred", tasks.states["erred"]},
-		{"hosts", len(hosts)}, {"idle", len(l.Machine().Idle())}, {"memory", tasks.states["memory"]},
-		{"processing", tasks.states["processing"]}, {"released", tasks.states["released"]},
-		{"saturated", len(l.Machine().Saturated())}, {"tasks", total}, {"unrunnable", tasks.states["no-worker"]},
-		{"waiting", tasks.states["waiting"]}, {"queued", tasks.states["queued"]}, {"waiting_data", l.Machine().CountNeeded()},
-		{"workers", l.Session().NumWorkers()}, {"desired_workers", l.Machine().AdaptiveTarget(0)},
+		{"bytes", tasks.bytes},
+		{"clients", l.Session().NumClients()},
+		{"cores", cores},
+		{"erred", tasks.states["erred"]},
+		{"hosts", len(hosts)},
+		{"idle", len(l.Machine().Idle())},
+		{"memory", tasks.states["memory"]},
+		{"processing", tasks.states["processing"]},
+		{"released", tasks.states["released"]},
+		{"saturated", len(l.Machine().Saturated())},
+		{"tasks", total},
+		{"unrunnable", tasks.states["no-worker"]},
+		{"waiting", tasks.states["waiting"]},
+		{"queued", tasks.states["queued"]},
+		{"waiting_data", l.Machine().CountNeeded()},
+		{"workers", l.Session().NumWorkers()},
+		{"desired_workers", l.Machine().AdaptiveTarget(0)},
 	}
 }

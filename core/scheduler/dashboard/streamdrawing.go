@@ -76,12 +76,12 @@ type phase struct {
 }
 
 func (r *streamRun) phases() []phase {
-	all := []phase{{"compute", r.Compute[0], r.Compute[1], r}}
+	all := []phase{{Action: "compute", Start: r.Compute[0], Stop: r.Compute[1], run: r}}
 	if p := r.Transfer; p != nil {
-		all = append(all, phase{"transfer", p[0], p[1], r})
+		all = append(all, phase{Action: "transfer", Start: p[0], Stop: p[1], run: r})
 	}
 	if p := r.Disk; p != nil {
-		all = append(all, phase{"disk", p[0], p[1], r})
+		all = append(all, phase{Action: "disk", Start: p[0], Stop: p[1], run: r})
 	}
 	return all
 }
@@ -106,7 +106,7 @@ func newTaskStreamPlot(runs []streamRun) taskStreamPlot {
 	pixelsPerSecond := (plotWidth - labelWidth) / seconds
 	lanes := 0
 	for _, worker := range slices.SortedFunc(maps.Keys(byWorker), compareNames) {
-		p.Lanes = append(p.Lanes, label{4, lanes*laneHeight + laneHeight - 3, worker})
+		p.Lanes = append(p.Lanes, label{X: 4, Y: lanes*laneHeight + laneHeight - 3, Text: worker})
 		lanes += p.addBars(byWorker[worker], lanes, first, pixelsPerSecond)
 	}
 
@@ -152,7 +152,7 @@ func (p *taskStreamPlot) addTicks(seconds, pixelsPerSecond float64) {
 		if i > 2*maxTicks || x > plotWidth-tickWidth {
 			return
 		}
-		p.Ticks = append(p.Ticks, label{x, p.Height - 5, fmt.Sprintf("%.6g s", at)})
+		p.Ticks = append(p.Ticks, label{X: x, Y: p.Height - 5, Text: fmt.Sprintf("%.6g s", at)})
 	}
 }
 

@@ -64,7 +64,12 @@ func streamMarks(events []status.Event, now time.Time) []streamMark {
 		if name != "" && counts[name] < maxMarks {
 			counts[name]++
 			period := [2]float64{unixSeconds(e.Time), unixSeconds(stop)}
-			marks = append(marks, streamMark{name, e.Worker, period, textutil.Shorten(secrets.RedactText(e.Text), maxTooltip)})
+			marks = append(marks, streamMark{
+				Type:   name,
+				Worker: e.Worker,
+				Period: period,
+				Text:   textutil.Shorten(secrets.RedactText(e.Text), maxTooltip),
+			})
 		}
 	}
 

@@ -50,13 +50,18 @@ func (d *Dashboard) taskListPage(ctx context.Context, r pageRequest) (page, erro
 			data.Explain = d.loop.Machine().Explain(keys[0])
 		}
 
-		for _, part := range [][2]string{{"with prefix", data.Filter.Prefix}, {"in state", data.Filter.State}, {"on worker", d.workerPart(data.Filter.Worker).Text}} {
+		filters := [][2]string{
+			{"with prefix", data.Filter.Prefix},
+			{"in state", data.Filter.State},
+			{"on worker", d.workerPart(data.Filter.Worker).Text},
+		}
+		for _, part := range filters {
 			if part[1] != "" {
 				title = append(title, part[:]...)
 			}
 		}
 	})
-	return page{"tasklist", strings.Join(title, " "), data}, err
+	return page{template: "tasklist", title: strings.Join(title, " "), data: data}, err
 }
 
 func (d *Dashboard) taskRow(k wire.Key) taskRow {

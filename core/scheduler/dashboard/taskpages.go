@@ -56,7 +56,7 @@ func (d *Dashboard) taskPage(ctx context.Context, r pageRequest) (page, error) {
 	if err == nil && data.Kind == "" {
 		err = noTask(data.Key)
 	}
-	return page{"task", "Task " + data.Key, data}, err
+	return page{template: "task", title: "Task " + data.Key, data: data}, err
 }
 
 // readTask fills in the scheduler's record of a task or of its failure.
@@ -66,7 +66,12 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 	if t, known := m.Task(key); known {
 		data.setTask(&t)
 		if name := m.BatchOf(key); name != "" { // it has neither a result nor retries of its own
-			data.Facts = []fact{{"State", t.State.String()}, {"Batch", name}, {"Runtime", t.Runtime}, {"Worker deaths while running", fmt.Sprint(t.Suspicious)}}
+			data.Facts = []fact{
+				{"State", t.State.String()},
+				{"Batch", name},
+				{"Runtime", t.Runtime},
+				{"Worker deaths while running", fmt.Sprint(t.Suspicious)},
+			}
 		}
 
 		workers = t.WhoHas
@@ -80,7 +85,8 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 		if f.Key != key {
 			data.Blame = f.Key.Short()
 		}
-	} else if !strings.Contains(data.Key, "#") || d.loop.Session().ExplainBatch(key) == nil { // a batch remembers all of its tasks
+	} else if !strings.Contains(data.Key, "#") || d.loop.Session().ExplainBatch(key) == nil {
+		// The task is unknown even to the batches, which remember all of their tasks.
 		return
 	}
 
@@ -103,7 +109,14 @@ func (p *taskPage) addPast(runs []history.StreamRun, groups []status.ErrorGroup)
 	for i := range runs {
 		if r := &runs[i]; r.Key != "" && r.Key.Short() == p.Key {
 			p.Kind = r.Kind
-			p.Runs = append(p.Runs, taskRun{r.Compute[0], status.WorkerPart(r.Worker, r.Address), length(r.Compute), length(r.Transfer), length(r.Disk), r.Failed})
+			p.Runs = append(p.Runs, taskRun{
+				Start:    r.Compute[0],
+				Worker:   status.WorkerPart(r.Worker, r.Address),
+				Compute:  length(r.Compute),
+				Transfer: length(r.Transfer),
+				Disk:     length(r.Disk),
+				Failed:   r.Failed,
+			})
 		}
 	}
 

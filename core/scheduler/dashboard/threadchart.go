@@ -83,6 +83,8 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 	for i := range steps {
 		s := &steps[i]
 		_, transfer, disk, idle := s.Time()
+
+		// Spread the step over the periods that it overlaps.
 		for p := (s.Start - c.Start) / c.Step; c.Start+p*c.Step < s.End; p++ {
 			from := max(c.Start+p*c.Step, first)
 			to := min(c.Start+(p+1)*c.Step, end)
@@ -111,10 +113,10 @@ func (c *threadChart) addSeries(steps []history.Step, prefixes []status.Prefix, 
 	series := map[string][]float64{}
 	var others []float64
 	for _, name := range names {
-		if i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == name }); i >= 0 &&
-			len(c.Kinds) < maxSeries {
+		i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == name })
+		if i >= 0 && len(c.Kinds) < maxSeries {
 			series[name] = make([]float64, points)
-			c.Kinds = append(c.Kinds, kindSeries{name, prefixes[i].Colour, series[name]})
+			c.Kinds = append(c.Kinds, kindSeries{Name: name, Colour: prefixes[i].Colour, Threads: series[name]})
 			continue
 		}
 
@@ -125,7 +127,7 @@ func (c *threadChart) addSeries(steps []history.Step, prefixes []status.Prefix, 
 	}
 
 	if others != nil {
-		c.Kinds = append(c.Kinds, kindSeries{history.Others, -1, others})
+		c.Kinds = append(c.Kinds, kindSeries{Name: history.Others, Colour: -1, Threads: others})
 	}
 	return series
 }

@@ -18,11 +18,11 @@ import (
 
 func (d *Dashboard) workersPage(ctx context.Context, _ pageRequest) (page, error) {
 	s, err := d.Status(ctx)
-	return page{"workers", "Workers", s}, err
+	return page{template: "workers", title: "Workers", data: s}, err
 }
 
 func (d *Dashboard) schedulerLogPage(context.Context, pageRequest) (page, error) {
-	return page{"logs", "Scheduler log", d.logLines(time.Time{})}, nil
+	return page{template: "logs", title: "Scheduler log", data: d.logLines(time.Time{})}, nil
 }
 
 // logLines returns the scheduler's log lines since the given time, newest first.
@@ -31,7 +31,7 @@ func (d *Dashboard) logLines(since time.Time) (lines []LogLine) {
 		if line.Time.Before(since) {
 			break
 		}
-		lines = append(lines, LogLine{line.Level, line.String()})
+		lines = append(lines, LogLine{Level: line.Level, Text: line.String()})
 	}
 	return lines
 }
@@ -41,7 +41,7 @@ func (d *Dashboard) workerLogPage(ctx context.Context, r pageRequest) (page, err
 	if !known && err == nil {
 		err = noWorker(r.name)
 	}
-	return page{"logs", "Log for " + r.name, lines}, err
+	return page{template: "logs", title: "Log for " + r.name, data: lines}, err
 }
 
 func noWorker(address string) error { return &notFoundError{"no worker " + address} }
@@ -74,7 +74,7 @@ func (d *Dashboard) workerPage(ctx context.Context, r pageRequest) (page, error)
 	if err == nil && data.Name == "" {
 		err = noWorker(r.name)
 	}
-	return page{"worker", "Worker " + data.Name, data}, err
+	return page{template: "worker", title: "Worker " + data.Name, data: data}, err
 }
 
 func (d *Dashboard) readWorker(p *workerPage) {
@@ -91,6 +91,7 @@ func (d *Dashboard) readWorker(p *workerPage) {
 	p.Facts = workerFacts(w, &info)
 	p.Dashboard = proxyLink(w)
 	p.Plugin = classWithPage(w)
+
 	p.Table = slices.DeleteFunc(s.Workers, func(w status.Worker) bool { return w.Address != p.Address })
 	p.Reasons = slices.DeleteFunc(s.Reasons, func(r status.Reason) bool { return !slices.Contains(r.Parts, link) })
 	p.NProcessing = info.Processing
@@ -103,8 +104,8 @@ func (d *Dashboard) readWorker(p *workerPage) {
 // after the worker has left.
 func (p *workerPage) addPast(h *history.History) {
 	events := h.Events(time.Time{})
-	if i := slices.IndexFunc(events, func(e status.Event) bool { return e.Address == p.Address }); i >= 0 &&
-		p.Name == "" {
+	i := slices.IndexFunc(events, func(e status.Event) bool { return e.Address == p.Address })
+	if i >= 0 && p.Name == "" {
 		p.Name = events[i].Worker
 	}
 
@@ -171,8 +172,8 @@ func (d *Dashboard) workerStacksPage(ctx context.Context, r pageRequest) (page, 
 
 func (d *Dashboard) stacksPage(ctx context.Context, title string, keys []wire.Key) (page, error) {
 	if len(keys) == 0 {
-		return page{"stacks", title, nil}, nil
+		return page{template: "stacks", title: title}, nil
 	}
 	stacks, err := d.requests.CallStacks(ctx, keys)
-	return page{"stacks", title, stacks}, err
+	return page{template: "stacks", title: title, data: stacks}, err
 }
