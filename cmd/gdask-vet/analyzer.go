@@ -37,7 +37,13 @@ func analyze(pass *analysis.Pass) (any, error) {
 		return nil, nil
 	}
 
-	source := &check.Package{Fset: pass.Fset, Files: pass.Files, Types: pass.Pkg, Info: pass.TypesInfo, Imported: imported}
+	source := &check.Package{
+		Fset:     pass.Fset,
+		Files:    pass.Files,
+		Types:    pass.Pkg,
+		Info:     pass.TypesInfo,
+		Imported: imported,
+	}
 	diagnostics, exported := source.Check()
 
 	for _, d := range diagnostics {

@@ -61,7 +61,10 @@ func runGoVet(args []string) error {
 	if err != nil {
 		return err
 	}
+
 	vet := exec.Command("go", append([]string{"vet", "-vettool=" + self}, args...)...)
-	vet.Stdin, vet.Stdout, vet.Stderr = os.Stdin, os.Stdout, os.Stderr
+	vet.Stdin = os.Stdin
+	vet.Stdout = os.Stdout
+	vet.Stderr = os.Stderr
 	return vet.Run()
 }

@@ -15,12 +15,14 @@ func TestGoVetFindsWhatTheCommentsSay(t *testing.T) {
 	if out, err := exec.Command("go", "build", "-o", tool, ".").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+
 	for _, folder := range []string{"lib", "program", "nomain"} {
 		dir := "./internal/check/testdata/" + folder
 		files, err := filepath.Glob(dir + "/*.go")
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		want := 0
 		for _, name := range files {
 			text, err := os.ReadFile(name)
@@ -29,6 +31,7 @@ func TestGoVetFindsWhatTheCommentsSay(t *testing.T) {
 			}
 			want += strings.Count(string(text), "// want `")
 		}
+
 		out, err := exec.Command(tool, dir).CombinedOutput()
 		if found := strings.Count(string(out), ".go:"); found != want {
 			t.Errorf("%s has %d mistakes, want %d:\n%s", folder, found, want, out)

@@ -31,11 +31,14 @@ func (a arguments) problem(e ast.Expr, want *typeInfo) string {
 		}
 		return ""
 	}
-	if element := elementType(value.Type); element != nil && types.IsInterface(element) && (want.Kind() == reflect.Slice || want.Kind() == reflect.Array) {
+
+	if element := elementType(value.Type); element != nil && types.IsInterface(element) &&
+		(want.Kind() == reflect.Slice || want.Kind() == reflect.Array) {
 		if problem := a.elementProblem(e, want.Elem()); problem != "" {
 			return "has an element that " + problem
 		}
 	}
+
 	return a.typeProblem(value.Type, want)
 }
 
@@ -48,10 +51,12 @@ func (a arguments) elementProblem(e ast.Expr, want *typeInfo) string {
 	if _, isSlice := a.c.Info.TypeOf(list).Underlying().(*types.Slice); !isSlice {
 		return ""
 	}
+
 	for _, element := range list.Elts {
 		if pair, ok := element.(*ast.KeyValueExpr); ok {
 			element = pair.Value
 		}
+
 		if a.c.Info.Types[element].IsNil() {
 			continue
 		}
@@ -59,6 +64,7 @@ func (a arguments) elementProblem(e ast.Expr, want *typeInfo) string {
 			return problem
 		}
 	}
+
 	return ""
 }
 
@@ -67,6 +73,7 @@ func (a arguments) typeProblem(t types.Type, want *typeInfo) string {
 	if want.unknown() || types.IsInterface(t) || hasTypeParameter(t) {
 		return "" // an interface may hold a future
 	}
+
 	if result, ok := resultOfFuture(t); ok {
 		switch {
 		case !a.futures && !isActor(t):
@@ -76,17 +83,21 @@ func (a arguments) typeProblem(t types.Type, want *typeInfo) string {
 		}
 		return ""
 	}
+
 	have := infoOf(t)
-	if element := elementType(t); element != nil && want.Kind() != reflect.Interface && (have.Kind() == reflect.Map) == (want.Kind() == reflect.Map) &&
+	if element := elementType(t); element != nil && want.Kind() != reflect.Interface &&
+		(have.Kind() == reflect.Map) == (want.Kind() == reflect.Map) &&
 		want.Element != nil && mayBeFuture(element) {
 		if problem := a.typeProblem(element, want.Elem()); problem != "" {
 			return "has an element that " + problem
 		}
 		return ""
 	}
+
 	if conversion.Between(have, want) == conversion.None {
 		return fmt.Sprintf("has type %s, want %s", have.Short, want.Short)
 	}
+
 	return ""
 }
 
@@ -99,9 +110,11 @@ func resultOfFuture(t types.Type) (result types.Type, isFuture bool) {
 	if isActor(t) {
 		return t, true
 	}
+
 	if p, ok := types.Unalias(t).(*types.Pointer); ok {
 		t = p.Elem()
 	}
+
 	if name, ok := types.Unalias(t).(*types.Named); ok && isOf(name.Obj(), GdaskPath) && name.TypeArgs().Len() == 1 {
 		return name.TypeArgs().At(0), true
 	}
@@ -134,7 +147,8 @@ func mayBeFuture(t types.Type) bool {
 		if _, ok := resultOfFuture(t); ok || types.IsInterface(t) {
 			return true
 		}
-		if t = elementType(t); t == nil {
+		t = elementType(t)
+		if t == nil {
 			return false
 		}
 	}
@@ -152,10 +166,12 @@ func holds(k reflect.Kind, v constant.Value) bool {
 		f, _ := constant.Float64Val(v)
 		return float64(float32(f)) == f
 	}
+
 	n := constant.ToInt(v)
 	if n.Kind() != constant.Int {
 		return false
 	}
+
 	low, high := limits(k)
 	return constant.Compare(n, token.GEQ, low) && constant.Compare(n, token.LEQ, high)
 }
@@ -178,5 +194,6 @@ func limits(k reflect.Kind) (low, high constant.Value) {
 	case reflect.Uint, reflect.Uint64:
 		return constant.MakeInt64(0), constant.MakeUint64(math.MaxUint64)
 	}
+
 	return constant.MakeInt64(math.MinInt64), constant.MakeInt64(math.MaxInt64)
 }

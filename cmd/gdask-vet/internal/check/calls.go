@@ -12,6 +12,7 @@ func (c *checker) checkCall(call *ast.CallExpr) {
 	if fn == nil {
 		return
 	}
+
 	isMethod := fn.Signature().Recv() != nil
 	switch name := fn.Name(); {
 	case name == "Func" || name == "ActorFunc":
@@ -25,10 +26,12 @@ func (c *checker) checkCall(call *ast.CallExpr) {
 		if function == nil {
 			return
 		}
+
 		s := c.functions.resolve(function)
 		if s == nil || call.Ellipsis.IsValid() {
 			return
 		}
+
 		a := arguments{c, types.ExprString(function), s, takesFutures(fn)}
 		args := call.Args[min(fn.Signature().Params().Len()-1, len(call.Args)):]
 		if name == "Map" && isMethod {
@@ -48,6 +51,7 @@ func (c *checker) functionOf(call *ast.CallExpr, fn *types.Func) ast.Expr {
 		}
 		return nil
 	}
+
 	for i := range fn.Signature().Params().Len() {
 		if isFunctionType(fn.Signature().Params().At(i).Type()) && i < len(call.Args) {
 			return call.Args[i]
@@ -96,24 +100,30 @@ func (a arguments) report(e ast.Expr, i int, problem string) {
 // checkCount checks the number of arguments. If one of them is a context, the report
 // names it as the likely cause.
 func (a arguments) checkCount(call *ast.CallExpr, args []ast.Expr) bool {
-	want, least := len(a.signature.Params), ""
+	want := len(a.signature.Params)
+	least := ""
 	if a.signature.Variadic {
-		want, least = want-1, "at least "
+		want = want - 1
+		least = "at least "
 	}
-	if len(args) == want || a.signature.Variadic && len(args) > want {
+	if len(args) == want || (a.signature.Variadic && len(args) > want) {
 		return true
 	}
+
 	hint := ""
 	for _, e := range args {
 		if t := a.c.Info.TypeOf(e); t != nil && text(t) == "context.Context" {
 			hint = "; do not pass a context, the function receives its own"
 		}
 	}
+
 	noun := "arguments"
 	if want == 1 {
 		noun = "argument"
 	}
-	a.c.reportf(call.Rparen, "%s (%s) takes %s%d %s, got %d%s", a.function, a.signature.Type, least, want, noun, len(args), hint)
+
+	a.c.reportf(call.Rparen, "%s (%s) takes %s%d %s, got %d%s",
+		a.function, a.signature.Type, least, want, noun, len(args), hint)
 	return false
 }
 
@@ -123,6 +133,7 @@ func (a arguments) checkMap(call *ast.CallExpr, args []ast.Expr) {
 	if !a.checkCount(call, args) {
 		return
 	}
+
 	slices := 0
 	for i, e := range args {
 		want := a.signature.accepts(i)
@@ -144,6 +155,7 @@ func (a arguments) checkMap(call *ast.CallExpr, args []ast.Expr) {
 			}
 		}
 	}
+
 	if slices == 0 {
 		a.c.reportf(call.Rparen, "Map of %s has no slice argument; pass one slice per parameter", a.function)
 	}
@@ -155,15 +167,18 @@ func (c *checker) checkActorCall(call *ast.CallExpr) {
 	if !ok || call.Ellipsis.IsValid() {
 		return
 	}
+
 	method := types.NewMethodSet(object).Lookup(nil, name)
 	if method == nil {
 		c.reportf(call.Args[2].Pos(), "%s has no exported method %s", shortText(object), name)
 		return
 	}
+
 	t, _ := method.Type().(*types.Signature)
 	s := signatureOf(t)
 	a := arguments{c, "method " + name, s, false}
 	a.check(call, call.Args[3:])
+
 	if want := c.typeArgument(call, 0); want != nil {
 		c.checkResult(call, "method "+name, t, want, "Call")
 	}
@@ -175,6 +190,7 @@ func (c *checker) checkAttribute(call *ast.CallExpr) {
 	if !ok || types.IsInterface(object) {
 		return
 	}
+
 	member, _, _ := types.LookupFieldOrMethod(object, true, c.Types, name)
 	if field, isField := member.(*types.Var); !isField || !field.Exported() {
 		c.reportf(call.Args[2].Pos(), "%s has no exported field %s", shortText(object), name)
@@ -187,10 +203,12 @@ func (c *checker) actorMember(call *ast.CallExpr) (object types.Type, name strin
 	if len(call.Args) < 3 {
 		return nil, "", false
 	}
+
 	actor, isNamed := types.Unalias(c.Info.TypeOf(call.Args[1])).(*types.Named)
 	if !isNamed || actor.TypeArgs().Len() != 1 || hasTypeParameter(actor) {
 		return nil, "", false
 	}
+
 	name, ok = c.constantText(call.Args[2])
 	return actor.TypeArgs().At(0), name, ok
 }
@@ -201,25 +219,31 @@ func (c *checker) checkRegistration(call *ast.CallExpr) {
 	if len(call.Args) != 2 {
 		return
 	}
+
 	name := types.ExprString(call.Args[0])
 	t := c.Info.TypeOf(call.Args[1])
 	if types.IsInterface(t) || hasTypeParameter(t) {
 		return
 	}
+
 	fn, ok := t.Underlying().(*types.Signature)
 	if !ok {
 		c.reportf(call.Args[1].Pos(), "%s is registered with a value of type %s; pass a function", name, shortText(t))
 		return
 	}
+
 	for i := range fn.Params().Len() {
 		p := fn.Params().At(i).Type()
 		if i > 0 && text(p) == "context.Context" {
-			c.reportf(call.Args[1].Pos(), "%s takes a context.Context as parameter %d; it must be the first parameter", name, i+1)
+			c.reportf(call.Args[1].Pos(), "%s takes a context.Context as parameter %d; it must be the first parameter",
+				name, i+1)
 		}
 		if cannotTravel(p) {
-			c.reportf(call.Args[1].Pos(), "parameter %d of %s has type %s, which cannot be sent to a worker", i+1, name, shortText(p))
+			c.reportf(call.Args[1].Pos(), "parameter %d of %s has type %s, which cannot be sent to a worker",
+				i+1, name, shortText(p))
 		}
 	}
+
 	if want := c.typeArgument(call, 0); want != nil {
 		c.checkResult(call, name, fn, want, "Func")
 	}
@@ -240,15 +264,20 @@ func (c *checker) checkResult(call *ast.CallExpr, name string, fn *types.Signatu
 	if results > 0 && text(fn.Results().At(results-1).Type()) == text(types.Universe.Lookup("error").Type()) {
 		results--
 	}
+
 	switch {
 	case results > 1:
-		c.reportf(call.Args[len(call.Args)-1].Pos(), "%s returns %d values; return at most one value, such as a struct, and an error", name, results)
+		c.reportf(call.Args[len(call.Args)-1].Pos(),
+			"%s returns %d values; return at most one value, such as a struct, and an error",
+			name, results)
 	case results == 1:
 		have := fn.Results().At(0).Type()
-		if hasTypeParameter(have) || hasTypeParameter(want) || text(have) == text(want) || types.IsInterface(want) && infoOf(have).Implements(infoOf(want)) {
+		if hasTypeParameter(have) || hasTypeParameter(want) || text(have) == text(want) ||
+			(types.IsInterface(want) && infoOf(have).Implements(infoOf(want))) {
 			return
 		}
-		c.reportf(call.Pos(), "%s returns %s but is called as %s[%s]; the types must match", name, shortText(have), caller, shortText(want))
+		c.reportf(call.Pos(), "%s returns %s but is called as %s[%s]; the types must match",
+			name, shortText(have), caller, shortText(want))
 	}
 }
 
@@ -261,13 +290,16 @@ func (c *checker) typeArgument(call *ast.CallExpr, i int) types.Type {
 	case *ast.IndexListExpr:
 		fun = f.X
 	}
+
 	name, ok := fun.(*ast.Ident)
 	if s, isSelector := fun.(*ast.SelectorExpr); isSelector {
-		name, ok = s.Sel, true
+		name = s.Sel
+		ok = true
 	}
 	if !ok {
 		return nil
 	}
+
 	if args := c.Info.Instances[name].TypeArgs; args.Len() > i {
 		return args.At(i)
 	}

@@ -21,6 +21,7 @@ type Package struct {
 	Files []*ast.File
 	Types *types.Package
 	Info  *types.Info
+
 	// Imported holds the registered functions of imported packages, keyed by import path.
 	Imported map[string]Functions
 }
@@ -40,6 +41,7 @@ func (p *Package) Check() ([]Mistake, Functions) {
 	for _, file := range p.Files {
 		c.ignored = append(c.ignored, ignoredIn(p.Fset, file)...)
 	}
+
 	for _, file := range p.Files {
 		for n := range ast.Preorder(file) {
 			if call, ok := n.(*ast.CallExpr); ok {
@@ -47,6 +49,7 @@ func (p *Package) Check() ([]Mistake, Functions) {
 			}
 		}
 	}
+
 	c.checkMain()
 	return c.mistakes, c.functions.exported()
 }
@@ -78,6 +81,7 @@ func calledGdask(info *types.Info, call *ast.CallExpr) *types.Func {
 	case *ast.IndexListExpr:
 		fun = ast.Unparen(f.X)
 	}
+
 	var name *ast.Ident
 	switch f := fun.(type) {
 	case *ast.Ident:
@@ -87,6 +91,7 @@ func calledGdask(info *types.Info, call *ast.CallExpr) *types.Func {
 	default:
 		return nil
 	}
+
 	if f, ok := info.Uses[name].(*types.Func); ok && isOf(f, GdaskPath) {
 		return f
 	}

@@ -54,12 +54,14 @@ func findFunctions(p *Package) *functions {
 						f.assigned[o] = append(f.assigned[o], valueFor(i, len(n.Names), n.Values)...)
 					}
 				}
+
 			case *ast.AssignStmt:
 				for i, left := range n.Lhs {
 					name, ok := ast.Unparen(left).(*ast.Ident)
 					if !ok {
 						continue
 					}
+
 					if o := p.Info.Defs[name]; n.Tok == token.DEFINE && isFunction(o) {
 						f.assigned[o] = append(f.assigned[o], valueFor(i, len(n.Lhs), n.Rhs)...)
 					} else if o := p.Info.Uses[name]; isFunction(o) {
@@ -69,11 +71,13 @@ func findFunctions(p *Package) *functions {
 			}
 		}
 	}
+
 	for o, values := range later {
 		if _, declared := f.assigned[o]; declared {
 			f.assigned[o] = append(f.assigned[o], values...)
 		}
 	}
+
 	return f
 }
 
@@ -125,6 +129,7 @@ func (f *functions) ofCall(call *ast.CallExpr) *Signature {
 	if fn == nil {
 		return nil
 	}
+
 	switch fn.Name() {
 	case "Func", "ActorFunc":
 		if len(call.Args) != 2 {
@@ -138,6 +143,7 @@ func (f *functions) ofCall(call *ast.CallExpr) *Signature {
 			return f.resolve(method.X)
 		}
 	}
+
 	return nil
 }
 
@@ -149,12 +155,14 @@ func (f *functions) ofVariable(o types.Object) *Signature {
 	if o.Pkg() != f.from.Types {
 		return f.from.Imported[packagePath(o.Pkg())][o.Name()]
 	}
+
 	f.open[o] = true
 	defer delete(f.open, o)
+
 	var found *Signature
 	for _, value := range f.assigned[o] {
 		s := f.resolve(value)
-		if s == nil || found != nil && found.Type != s.Type {
+		if s == nil || (found != nil && found.Type != s.Type) {
 			return nil
 		}
 		found = s

@@ -25,13 +25,17 @@ func ignoredIn(fset *token.FileSet, f *ast.File) (ignored []section) {
 			if m[1] != "" {
 				return []section{{f.FileStart, f.FileEnd}}
 			}
+
 			line := fset.Position(c.Pos()).Line
-			lines[line], lines[line+1] = true, true
+			lines[line] = true
+			lines[line+1] = true
 		}
 	}
+
 	if len(lines) == 0 {
 		return nil
 	}
+
 	for n := range ast.Preorder(f) {
 		switch n.(type) {
 		case ast.Stmt, ast.Decl, ast.Spec, ast.Expr:
@@ -40,5 +44,6 @@ func ignoredIn(fset *token.FileSet, f *ast.File) (ignored []section) {
 			}
 		}
 	}
+
 	return ignored
 }

@@ -12,6 +12,7 @@ func (c *checker) checkMain() {
 	if c.Types.Name() != "main" || c.Types.Scope().Lookup("main") == nil {
 		return
 	}
+
 	var client *ast.CallExpr
 	registers := len(c.Imported) > 0
 	for _, file := range c.Files {
@@ -32,6 +33,7 @@ func (c *checker) checkMain() {
 			}
 		}
 	}
+
 	if registers && client != nil {
 		c.reportf(client.Pos(), "NewClient starts workers by re-executing this program, but main does not start with cluster.Main")
 	}
@@ -44,6 +46,7 @@ func beginsMain(o types.Object) bool {
 	if !ok {
 		return false
 	}
+
 	switch f.Name() {
 	case "Main":
 		return isOf(f, GdaskPath) || isOf(f, clusterPath)

@@ -34,13 +34,22 @@ func describe(t types.Type, levels int) *typeInfo {
 	if levels == 0 || t == nil || hasTypeParameter(t) {
 		return new(typeInfo)
 	}
+
 	t = types.Unalias(t)
+
 	under := t.Underlying()
-	info := &typeInfo{Text: text(t), Short: shortText(t), Under: text(under), TypeKind: kindOf(under), Methods: methodsOf(t)}
+	info := &typeInfo{
+		Text:     text(t),
+		Short:    shortText(t),
+		Under:    text(under),
+		TypeKind: kindOf(under),
+		Methods:  methodsOf(t),
+	}
 	switch t.(type) {
 	case *types.Named, *types.Basic:
 		info.HasName = true
 	}
+
 	switch u := under.(type) {
 	case *types.Slice:
 		info.Element = describe(u.Elem(), levels-1)
@@ -49,6 +58,7 @@ func describe(t types.Type, levels int) *typeInfo {
 	case *types.Map:
 		info.Element = describe(u.Elem(), levels-1)
 	}
+
 	return info
 }
 
@@ -84,6 +94,7 @@ func text(t types.Type) string {
 	case *types.Interface:
 		return "interface{" + strings.Join(methodsOf(t), ";") + "}"
 	}
+
 	return t.String()
 }
 
@@ -92,6 +103,7 @@ func nameText(t *types.Named) string {
 	if p := t.Obj().Pkg(); p != nil {
 		name = packagePath(p) + "." + name
 	}
+
 	for a := range t.TypeArgs().Types() {
 		name += "[" + text(a) + "]"
 	}
@@ -127,6 +139,7 @@ func hasTypeParameter(t types.Type) bool {
 	case interface{ Elem() types.Type }:
 		return hasTypeParameter(t.Elem())
 	}
+
 	return false
 }
 
@@ -170,6 +183,7 @@ func kindOf(under types.Type) reflect.Kind {
 	case *types.Chan:
 		return reflect.Chan
 	}
+
 	return reflect.Invalid
 }
 
