@@ -47,7 +47,8 @@ func (a *app) clusterCommand() *cobra.Command {
 					return err
 				}
 
-				if background != "" { // commands start it implicitly, to continue or read its batches
+				// Batch commands start a background cluster implicitly, to continue or read its batches.
+				if background != "" {
 					s.Options.Scheduler.StartEmpty = false
 				}
 				return service.WithPidFile(pidFile, func() error { return a.runCluster(cmd.Context(), s, started) })
@@ -62,6 +63,7 @@ func (a *app) clusterCommand() *cobra.Command {
 
 	addClusterFlags(cmd.Flags(), &pidFile)
 	addGroup(cmd.Flags(), "Logs and files", func(f *pflag.FlagSet) { settings.AddStateFlags(f, "none") })
+
 	cmd.Flags().StringVar(&background, batchconnect.BackgroundFlag, "", "run as the background cluster of `gdask submit`")
 	cmd.Flags().Lookup(batchconnect.BackgroundFlag).Hidden = true
 	return cmd
@@ -69,9 +71,11 @@ func (a *app) clusterCommand() *cobra.Command {
 
 // loadCluster loads the configuration for commands that use [addClusterFlags].
 func (a *app) loadCluster(f *pflag.FlagSet) (*settings.Settings, error) {
-	if off, err := f.GetBool("no-dashboard"); err != nil {
+	noDashboard, err := f.GetBool("no-dashboard")
+	if err != nil {
 		return nil, err
-	} else if off {
+	}
+	if noDashboard {
 		if err := switchDashboardOff(f); err != nil {
 			return nil, err
 		}
@@ -97,8 +101,10 @@ func addClusterFlags(f *pflag.FlagSet, pidFile *string) {
 		flagvalue.Int(f, "n-workers", 0, "number of workers (default based on the number of cores)")
 		flagvalue.Int(f, "threads-per-worker", 0,
 			"number of tasks each worker runs concurrently (default based on the number of cores)")
-		f.String("adapt", "", "scale the number of workers adaptively within this `range`, MINIMUM:MAXIMUM, such as 1:10; 1: means no upper limit")
-		f.String("cluster", "", "cluster `manager` that starts the workers: local, subprocess, ssh, slurm, kubernetes or a plugin (default local)")
+		f.String("adapt", "",
+			"scale the number of workers adaptively within this `range`, MINIMUM:MAXIMUM, such as 1:10; 1: means no upper limit")
+		f.String("cluster", "",
+			"cluster `manager` that starts the workers: local, subprocess, ssh, slurm, kubernetes or a plugin (default local)")
 		flagvalue.Bool(f, "processes", true, "run each worker in a separate process")
 		flagvalue.Bool(f, "no-processes", false, "run all workers in this process")
 	})
@@ -142,8 +148,9 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings, started func
 		select {
 		case <-ctx.Done():
 			if journaled {
-				_, _ = fmt.Fprintf(a.err, "gdask: suspending the cluster; run the same command to continue. To shut it down and cancel its jobs, "+
-					"run `gdask stop %s` while it is running\n", lc.SchedulerAddress())
+				_, _ = fmt.Fprintf(a.err,
+					"gdask: suspending the cluster; run the same command to continue. To shut it down and cancel its jobs, "+
+						"run `gdask stop %s` while it is running\n", lc.SchedulerAddress())
 				a.warnOfRemainingJobs(lc, s)
 				return lc.Suspend() //nolint:contextcheck // ctx is done, and Suspend has its own deadline
 			}
@@ -161,18 +168,22 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings, started func
 func (a *app) warnOfRemainingJobs(lc *cluster.LocalCluster, s *settings.Settings) {
 	timeout := cmp.Or(s.Options.Worker.DeathTimeout, worker.DefaultDeathTimeout)
 	for _, p := range lc.Pools() {
-		if cluster.StartsHere(p.Manager) || p.Manager == "ssh" || len(p.Workers) == 0 { // SSH workers exit with their connection
+		// SSH workers exit with their connection.
+		if cluster.StartsHere(p.Manager) || p.Manager == "ssh" || len(p.Workers) == 0 {
 			continue
 		}
-		_, _ = textutil.SafeFprintf(a.err, "gdask: warning: not cancelling %s on %s, because scheduler.state-directory is set; workers keep their "+
-			"results for %v (cluster.death-timeout) and then exit. To have signals cancel jobs, set scheduler.journal to false\n",
+		_, _ = textutil.SafeFprintf(a.err,
+			"gdask: warning: not cancelling %s on %s, because scheduler.state-directory is set; workers keep their "+
+				"results for %v (cluster.death-timeout) and then exit. To have signals cancel jobs, set scheduler.journal to false\n",
 			units.Count(len(p.Workers), "job"), p.Manager, timeout)
 	}
 }
 
 // withCluster starts a cluster, calls use and closes the cluster. Unless journaled is set,
 // the cluster ignores the state directory.
-func (a *app) withCluster(ctx context.Context, s *settings.Settings, journaled bool, use func(*cluster.LocalCluster) error) error {
+func (a *app) withCluster(
+	ctx context.Context, s *settings.Settings, journaled bool, use func(*cluster.LocalCluster) error,
+) error {
 	return a.start(ctx, s, func(s *settings.Settings, started func()) error {
 		return a.runClusterFor(ctx, s, journaled, func(lc *cluster.LocalCluster) error {
 			started()
@@ -181,7 +192,9 @@ func (a *app) withCluster(ctx context.Context, s *settings.Settings, journaled b
 	})
 }
 
-func (a *app) runClusterFor(ctx context.Context, s *settings.Settings, journaled bool, use func(*cluster.LocalCluster) error) error {
+func (a *app) runClusterFor(
+	ctx context.Context, s *settings.Settings, journaled bool, use func(*cluster.LocalCluster) error,
+) error {
 	o, err := startOptions(s)
 	if err != nil {
 		return err
@@ -199,10 +212,11 @@ func (a *app) runClusterFor(ctx context.Context, s *settings.Settings, journaled
 
 	reader := graphReader(s, o.Logger)
 	o.Scheduler.GraphReader = reader
-	start, cancel := context.WithTimeout(ctx, startTimeout)
+
+	startCtx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
-	lc, err := cluster.Local(start, o)
+	lc, err := cluster.Local(startCtx, o)
 	if err != nil {
 		if ctx.Err() != nil { // the original error only reports the cancellation
 			err = errors.New("interrupted during cluster startup")
@@ -211,7 +225,10 @@ func (a *app) runClusterFor(ctx context.Context, s *settings.Settings, journaled
 	}
 
 	err = use(lc)
-	if closeErr := lc.Close(); !errors.Is(err, closeErr) { //nolint:contextcheck // it has its own deadline; after Suspend, it repeats that error
+	closeErr := lc.Close() //nolint:contextcheck // it has its own deadline
+
+	// After Suspend, Close returns the same error again.
+	if !errors.Is(err, closeErr) {
 		err = errors.Join(err, closeErr)
 	}
 	return errors.Join(err, closeInTime(ctx, reader.Close))
@@ -240,7 +257,7 @@ func (a *app) banner(c *cluster.LocalCluster, journaled bool) {
 		reason := ""
 		for _, w := range p.Workers {
 			if w.State == scaling.Queued {
-				queued = queued + 1
+				queued++
 				reason = cmp.Or(reason, w.Reason)
 			}
 		}

@@ -61,9 +61,11 @@ func (a *app) configCommand() *cobra.Command {
 			"The schema also covers the configuration of the plugins installed on this machine.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			text, err := settings.Schema(a.pluginSchemas(cmd)...)
-			if err == nil {
-				_, err = a.out.Write(text)
+			if err != nil {
+				return err
 			}
+
+			_, err = a.out.Write(text)
 			return err
 		},
 	}
@@ -73,7 +75,7 @@ func (a *app) configCommand() *cobra.Command {
 // pluginSchemas returns the configuration schemas of the installed plugins. A plugin that
 // does not respond is skipped with a warning.
 func (a *app) pluginSchemas(cmd *cobra.Command) []settings.PluginSchema {
-	leftOut := func(what string, err error) {
+	warnOmitted := func(what string, err error) {
 		_, _ = fmt.Fprintf(a.err, "gdask: schema omits the configuration of %s: %v\n", what, err)
 	}
 
@@ -83,7 +85,7 @@ func (a *app) pluginSchemas(cmd *cobra.Command) []settings.PluginSchema {
 		known, err = a.knownPlugins(s)
 	}
 	if err != nil { // the user may need the schema to fix the file
-		leftOut("plugins", err)
+		warnOmitted("plugins", err)
 		return nil
 	}
 
@@ -91,19 +93,19 @@ func (a *app) pluginSchemas(cmd *cobra.Command) []settings.PluginSchema {
 	for _, kind := range known.kinds() {
 		entries = append(entries, kind.list()...)
 	}
-
 	entries = slices.DeleteFunc(entries, func(e catalog.Entry) bool { return e.Builtin })
+
 	schemas := make([]settings.PluginSchema, len(entries))
 	errs := make([]error, len(entries))
-	var describing sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, e := range entries {
-		describing.Go(func() { schemas[i], errs[i] = schemaOf(cmd.Context(), known, e) })
+		wg.Go(func() { schemas[i], errs[i] = schemaOf(cmd.Context(), known, e) })
 	}
-	describing.Wait()
+	wg.Wait()
 
 	for i, e := range entries {
 		if errs[i] != nil {
-			leftOut(fmt.Sprintf("the %s plugin %s", e.Kind, e.Name), errs[i])
+			warnOmitted(fmt.Sprintf("the %s plugin %s", e.Kind, e.Name), errs[i])
 		}
 	}
 
@@ -186,12 +188,13 @@ func (a *app) checkConfig(cmd *cobra.Command, asJSON bool) error {
 	}
 
 	if asJSON {
-		mistakes := config.Split(s.Explain(err))
-		return errors.Join(err, operate.WriteJSON(a.out, checkedConfig{
+		result := checkedConfig{
 			Valid:    err == nil,
-			Mistakes: configMistakes(mistakes),
+			Mistakes: configMistakes(config.Split(s.Explain(err))),
 			Notes:    configMistakes(notes),
-		}))
+		}
+		writeErr := operate.WriteJSON(a.out, result)
+		return errors.Join(err, writeErr)
 	}
 
 	for _, note := range notes {

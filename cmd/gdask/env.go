@@ -36,9 +36,10 @@ func (a *app) envCommand() *cobra.Command {
 				variables[security.TokenEnv] = o.Token
 			}
 
-			for _, name := range slices.Sorted(maps.Keys(variables)) { // a shell evaluates these, so paths must be exact
-				_, _ = fmt.Fprintf(textutil.RawWriter(a.out), "export %s='%s'\n", name,
-					strings.ReplaceAll(variables[name], "'", `'\''`))
+			// A shell evaluates the output, so paths must not be escaped for display.
+			for _, name := range slices.Sorted(maps.Keys(variables)) {
+				value := strings.ReplaceAll(variables[name], "'", `'\''`)
+				_, _ = fmt.Fprintf(textutil.RawWriter(a.out), "export %s='%s'\n", name, value)
 			}
 			return nil
 		},

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"slices"
 	"strings"
 	"sync"
 
@@ -38,7 +37,11 @@ func flagGroups(f *pflag.FlagSet) string {
 	f.SortFlags = false // make VisitAll use insertion order
 
 	f.VisitAll(func(flag *pflag.Flag) {
-		title := strings.Join(append(slices.Clone(flag.Annotations[groupAnnotation]), "Flags")[:1], "")
+		title := "Flags"
+		if annotation := flag.Annotations[groupAnnotation]; len(annotation) > 0 {
+			title = annotation[0]
+		}
+
 		if groups[title] == nil {
 			groups[title] = pflag.NewFlagSet(title, pflag.ContinueOnError)
 			if title != "Flags" {
@@ -54,8 +57,7 @@ func flagGroups(f *pflag.FlagSet) string {
 			copied.DefValue = ""
 		}
 
-		flag = &copied
-		groups[title].AddFlag(flag)
+		groups[title].AddFlag(&copied)
 	})
 
 	var b strings.Builder

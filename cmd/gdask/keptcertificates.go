@@ -20,8 +20,11 @@ func keepCertificates(o *cluster.LocalOptions, log hclog.Logger) error {
 // remembers a port that it chose itself.
 func keepCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, keepsPort bool) error {
 	scheduler, err := o.SchedulerOptions()
-	if err != nil || (!keepsPort && strings.HasSuffix(scheduler.Listen[0], ":0")) { // peers cannot reconnect to a random port
+	if err != nil {
 		return err
+	}
+	if !keepsPort && strings.HasSuffix(scheduler.Listen[0], ":0") {
+		return nil // peers cannot reconnect to a random port
 	}
 
 	directory, err := statefile.Directory(o.Scheduler.StateDirectory)
@@ -29,7 +32,7 @@ func keepCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, keepsPort boo
 		return err
 	}
 
-	t, renewed, err := security.KeptTemporary(statefile.CertificatesPath(directory, scheduler.Listen[0]))
+	certs, renewed, err := security.KeptTemporary(statefile.CertificatesPath(directory, scheduler.Listen[0]))
 	if err != nil {
 		return err
 	}
@@ -37,9 +40,9 @@ func keepCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, keepsPort boo
 		log.Warn("workers and programs using the old certificates cannot connect", "error", renewed)
 	}
 
-	o.Security.CAFile = t.CAFile
-	o.Security.Client = t.Client
-	o.Security.Scheduler = t.Scheduler
-	o.Security.Worker = t.Worker
+	o.Security.CAFile = certs.CAFile
+	o.Security.Client = certs.Client
+	o.Security.Scheduler = certs.Scheduler
+	o.Security.Worker = certs.Worker
 	return nil
 }

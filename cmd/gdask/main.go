@@ -54,8 +54,8 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 		return exitOK
 	}
 
-	if end, ok := errors.AsType[*programEnd](err); ok { // the program has already reported its error
-		return end.code
+	if exit, ok := errors.AsType[*programEnd](err); ok { // the program has already reported its error
+		return exit.code
 	}
 	if code, ok := errors.AsType[batches.ExitCode](err); ok {
 		return int(code)
@@ -70,7 +70,8 @@ func run(ctx context.Context, args, environ []string, stdout, stderr io.Writer) 
 		err = a.settings.Explain(err)
 	}
 
-	_, _ = fmt.Fprintf(stderr, "Error: %s\n", redactArguments(packagePrefix().ReplaceAllString(textutil.EscapeError(err), ""), args))
+	message := packagePrefix().ReplaceAllString(textutil.EscapeError(err), "")
+	_, _ = fmt.Fprintf(stderr, "Error: %s\n", redactArguments(message, args))
 	if code == exitUsage {
 		_, _ = fmt.Fprintf(stderr, "Run '%s --help' for usage.\n", cmd.CommandPath())
 	}

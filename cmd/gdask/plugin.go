@@ -32,10 +32,10 @@ import (
 
 func (a *app) pluginCommand() *cobra.Command {
 	sub := func(
-		use, short string, least, most int, what string,
-		f func(ctx context.Context, s *settings.Settings, args []string, asJSON bool) error,
+		use, short string, minArgs, maxArgs int, what string,
+		run func(ctx context.Context, s *settings.Settings, args []string, asJSON bool) error,
 	) *cobra.Command {
-		cmd := &cobra.Command{Use: use, Short: short, Args: arguments(least, most, what)}
+		cmd := &cobra.Command{Use: use, Short: short, Args: arguments(minArgs, maxArgs, what)}
 		asJSON := false
 		settings.AddPluginDirFlag(cmd.Flags())
 		addJSONFlag(cmd.Flags(), &asJSON)
@@ -45,7 +45,7 @@ func (a *app) pluginCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return f(cmd.Context(), s, args, asJSON)
+			return run(cmd.Context(), s, args, asJSON)
 		}
 		return cmd
 	}
@@ -102,10 +102,27 @@ type pluginKind struct {
 
 func (k knownPlugins) kinds() []pluginKind {
 	return []pluginKind{
-		{pluginhandshake.KindWorker, "worker class", k.List,
-			func(name string) (catalog.Entry, error) { return k.Resolve(cluster.WorkerClass(name)) }, k.Describe},
-		{pluginhandshake.KindComm, "comm protocol", k.CommPlugins().List, k.CommPlugins().Resolve, k.CommPlugins().Describe},
-		{pluginhandshake.KindCluster, "cluster manager", k.managers.List, k.managers.Resolve, k.managers.Describe},
+		{
+			name:     pluginhandshake.KindWorker,
+			title:    "worker class",
+			list:     k.List,
+			resolve:  func(name string) (catalog.Entry, error) { return k.Resolve(cluster.WorkerClass(name)) },
+			describe: k.Describe,
+		},
+		{
+			name:     pluginhandshake.KindComm,
+			title:    "comm protocol",
+			list:     k.CommPlugins().List,
+			resolve:  k.CommPlugins().Resolve,
+			describe: k.CommPlugins().Describe,
+		},
+		{
+			name:     pluginhandshake.KindCluster,
+			title:    "cluster manager",
+			list:     k.managers.List,
+			resolve:  k.managers.Resolve,
+			describe: k.managers.Describe,
+		},
 	}
 }
 
@@ -163,18 +180,19 @@ func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string,
 		})
 	}
 
-	var inPython []catalog.Entry
-	var listing sync.WaitGroup
-	listing.Go(func() { inPython, err = known.ListPythonClasses(ctx) })
+	var pythonClasses []catalog.Entry
+	var wg sync.WaitGroup
+	wg.Go(func() { pythonClasses, err = known.ListPythonClasses(ctx) })
 	known.describeAll(ctx, list)
-	listing.Wait()
+	wg.Wait()
 
 	if err != nil {
 		_, _ = fmt.Fprintf(a.err, "gdask: cannot list the worker classes of Python packages: %v\n", err)
 	}
 
-	workers := slices.IndexFunc(list, func(p listedPlugin) bool { return p.Kind != pluginhandshake.KindWorker }) // built-in protocols follow
-	list = slices.Insert(list, workers, listedPythonClasses(inPython)...)
+	// Python classes go after the other worker classes, which the built-in protocols always follow.
+	workersEnd := slices.IndexFunc(list, func(p listedPlugin) bool { return p.Kind != pluginhandshake.KindWorker })
+	list = slices.Insert(list, workersEnd, listedPythonClasses(pythonClasses)...)
 	for _, e := range missing {
 		list = append(list, listedPlugin{Kind: e.Kind, Name: e.Name, Problem: e.Problem, Locked: lockMissing})
 	}
@@ -210,7 +228,7 @@ func listedPythonClasses(entries []catalog.Entry) (list []listedPlugin) {
 
 // describeAll queries the versions of all plugins concurrently.
 func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
-	var describing sync.WaitGroup
+	var wg sync.WaitGroup
 	for i := range list {
 		p := &list[i]
 		if p.Builtin && p.Kind == pluginhandshake.KindWorker {
@@ -219,7 +237,7 @@ func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
 		}
 
 		if !p.Builtin && p.Problem == "" {
-			describing.Go(func() {
+			wg.Go(func() {
 				d, err := k.describe(ctx, catalog.Entry{Kind: p.Kind, Name: p.Name, Path: p.Path})
 				if err != nil {
 					p.Problem = inOneLine(err)
@@ -228,12 +246,13 @@ func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
 
 				p.Version = d.Version
 				p.Runtimes = d.Runtimes
-				p.abilities = slices.DeleteFunc(d.Capabilities, func(c string) bool { return c == worker.CapabilityPythonNanny }) // internal
+				isInternal := func(c string) bool { return c == worker.CapabilityPythonNanny }
+				p.abilities = slices.DeleteFunc(d.Capabilities, isInternal)
 			})
 		}
 	}
 
-	describing.Wait()
+	wg.Wait()
 }
 
 // pluginTable formats list as table rows. The LOCKED column is omitted if there is no lock file.
@@ -244,21 +263,23 @@ func pluginTable(list []listedPlugin, hasLock bool) [][]string {
 	}
 
 	for _, p := range list {
-		where := cmp.Or(p.Path, p.Class, "-")
+		location := cmp.Or(p.Path, p.Class, "-")
 		version := cmp.Or(p.Version, "-")
 		locked := p.Locked
 		if p.Builtin {
-			where, locked = "builtin", "-"
+			location = "builtin"
+			locked = "-"
 		}
 		if len(p.abilities) > 0 {
 			version += " (" + strings.Join(p.abilities, ", ") + ")"
 		}
 
-		row := []string{p.Kind, p.Name, where, version}
+		row := []string{p.Kind, p.Name, location, version}
 		if hasLock {
 			row = append(row, locked)
 		}
-		rows = append(rows, append(row, cmp.Or(p.Problem, "ok")))
+		row = append(row, cmp.Or(p.Problem, "ok"))
+		rows = append(rows, row)
 	}
 
 	return rows
@@ -280,23 +301,23 @@ func (k knownPlugins) describe(ctx context.Context, e catalog.Entry) (d sdk.Desc
 			continue
 		}
 
-		says, err := kind.describe(ctx, e)
+		resp, err := kind.describe(ctx, e)
 		if err != nil {
 			return d, err
 		}
 
 		d = sdk.Description{
-			Kind:         says.Kind,
-			Name:         says.Name,
-			Version:      says.Version,
-			SDKVersion:   says.SdkVersion,
-			Services:     says.Services,
-			Capabilities: says.Capabilities,
-			Runtimes:     says.Runtimes,
+			Kind:         resp.Kind,
+			Name:         resp.Name,
+			Version:      resp.Version,
+			SDKVersion:   resp.SdkVersion,
+			Services:     resp.Services,
+			Capabilities: resp.Capabilities,
+			Runtimes:     resp.Runtimes,
 		}
 
-		if json.Valid([]byte(says.ConfigSchema)) {
-			d.ConfigSchema = json.RawMessage(says.ConfigSchema)
+		if json.Valid([]byte(resp.ConfigSchema)) {
+			d.ConfigSchema = json.RawMessage(resp.ConfigSchema)
 		}
 	}
 
@@ -322,11 +343,11 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 	var titles, choices []string
 	var problem error
 
-	lists := func(kind pluginKind) bool {
+	listsName := func(kind pluginKind) bool {
 		return slices.ContainsFunc(kind.list(), func(e catalog.Entry) bool { return e.Name == name })
 	}
+	isListed := slices.ContainsFunc(k.kinds(), listsName)
 
-	isListed := slices.ContainsFunc(k.kinds(), lists)
 	for _, kind := range k.kinds() {
 		if short, ok := strings.CutPrefix(name, kind.name+"/"); ok {
 			return kind.resolve(short)
@@ -334,7 +355,7 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 	}
 
 	for _, kind := range k.kinds() {
-		if isListed && !lists(kind) { // resolving an unknown worker class would start Python
+		if isListed && !listsName(kind) { // resolving an unknown worker class would start Python
 			continue
 		}
 
@@ -368,15 +389,22 @@ func (k knownPlugins) find(name string) (catalog.Entry, error) {
 		}
 	}
 
-	return catalog.Entry{}, fmt.Errorf("plugin %q not found%s", name, cmp.Or(textutil.DidYouMean(name, names),
-		"; run `gdask plugin list` to see available plugins, or use --plugin-dir to add a directory to search for gdask-plugin-KIND-"+name))
+	hint := textutil.DidYouMean(name, names)
+	if hint == "" {
+		hint = "; run `gdask plugin list` to see available plugins, " +
+			"or use --plugin-dir to add a directory to search for gdask-plugin-KIND-" + name
+	}
+	return catalog.Entry{}, fmt.Errorf("plugin %q not found%s", name, hint)
 }
 
 // findPlugin looks up name among all known plugins.
 func (a *app) findPlugin(s *settings.Settings, name string) (k knownPlugins, e catalog.Entry, err error) {
-	if k, err = a.knownPlugins(s); err == nil {
-		e, err = k.find(name)
+	k, err = a.knownPlugins(s)
+	if err != nil {
+		return k, e, err
 	}
+
+	e, err = k.find(name)
 	return k, e, err
 }
 
@@ -483,7 +511,8 @@ func (a *app) verifyPlugin(_ context.Context, s *settings.Settings, args []strin
 		return err
 	}
 	if e.Python != nil {
-		return fmt.Errorf("%s is a Python class, which has no executable to verify; pin its package with pip instead", e.Name)
+		return fmt.Errorf("%s is a Python class, which has no executable to verify; pin its package with pip instead",
+			e.Name)
 	}
 
 	p := verifiedPlugin{Kind: e.Kind, Name: e.Name, Builtin: e.Builtin, Path: e.Path, Locked: compareWithLock(lock, e)}

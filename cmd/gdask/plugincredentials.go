@@ -62,7 +62,8 @@ func (in *installation) lockedEntry(checksum, platform string) (key string, b lo
 
 	for _, key := range lock.Keys() {
 		files := lock.Plugins[key].Files
-		for _, other := range slices.Sorted(maps.Keys(files)) { // a script is locked only for the platform that installed it
+		// A script is locked only for the platform that installed it.
+		for _, other := range slices.Sorted(maps.Keys(files)) {
 			b = cmp.Or(files[platform], files[other])
 			if b.Checksum == checksum {
 				return key, b, nil
@@ -70,21 +71,23 @@ func (in *installation) lockedEntry(checksum, platform string) (key string, b lo
 		}
 	}
 
-	return "", b, fmt.Errorf("checksum mismatch: got %s, which %s does not lock for %s; if you trust the new contents, omit --locked",
+	return "", b, fmt.Errorf(
+		"checksum mismatch: got %s, which %s does not lock for %s; if you trust the new contents, omit --locked",
 		checksum, in.settings.LockFile, platform)
 }
 
 // credentialsAdvice says how to install a locked plugin whose URL needs credentials.
 func (in *installation) credentialsAdvice(b lockfile.Binary, platform string) string {
-	again := in.installCommand("--locked 'URL'", platform)
+	command := in.installCommand("--locked 'URL'", platform)
 	u, ok := b.Source.URL()
 	if !ok || b.Omitted == lockfile.OmittedQuery || b.Source.HasSecret() {
 		return fmt.Sprintf("to reinstall from %s, pass the full URL with its query parameters and valid credentials: %s",
-			b.Source, again)
+			b.Source, command)
 	}
 
-	return fmt.Sprintf("to log in when reinstalling from %s, add \"machine %s login USER password PASSWORD\" to %s, or pass the URL "+
-		"with its credentials: %s", b.Source, u.Hostname(), in.getter.NetrcPath(), again)
+	return fmt.Sprintf(
+		"to log in when reinstalling from %s, add \"machine %s login USER password PASSWORD\" to %s, or pass the URL "+
+			"with its credentials: %s", b.Source, u.Hostname(), in.getter.NetrcPath(), command)
 }
 
 // installCommand returns a `gdask plugin install` command line for platform.
@@ -107,7 +110,8 @@ func (in *installation) noteOmitted(b lockfile.Binary, platform string) {
 // replaces the locked checksum.
 func (in *installation) warnOfNewContents(old, b lockfile.Binary) {
 	if b.Omitted != "" && old.Source == b.Source && old.Checksum != b.Checksum {
-		_, _ = fmt.Fprintf(in.err, "gdask: warning: %s has changed, so %s replaces %s in %s; --locked rejects such changes\n",
+		_, _ = fmt.Fprintf(in.err,
+			"gdask: warning: %s has changed, so %s replaces %s in %s; --locked rejects such changes\n",
 			b.Source, b.Checksum, old.Checksum, lockfile.Name)
 	}
 }
@@ -119,8 +123,9 @@ func (a *app) secretNotes(lock *lockfile.File, file string) (notes []error) {
 		files := lock.Plugins[key].Files
 		for _, platform := range slices.Sorted(maps.Keys(files)) {
 			if source := files[platform].Source; source.HasSecret() {
-				notes = append(notes, fmt.Errorf("%s may contain a secret in the URL of %s for %s (%s); revoke it if the file was shared, "+
-					"and remove it by passing the full URL to: %s", file, key, platform, source, a.installCommand("'URL'", platform)))
+				notes = append(notes, fmt.Errorf(
+					"%s may contain a secret in the URL of %s for %s (%s); revoke it if the file was shared, "+
+						"and remove it by passing the full URL to: %s", file, key, platform, source, a.installCommand("'URL'", platform)))
 			}
 		}
 	}
@@ -147,12 +152,20 @@ func redactArguments(message string, args []string) string {
 		arg = strings.TrimSpace(flagPrefix().ReplaceAllString(arg, ""))
 
 		isURL := strings.HasPrefix(arg, "http://") || strings.HasPrefix(arg, "https://")
-		if source := lockfile.Source(arg); (isURL || isPluginCommand) && source.HasSecret() {
-			shown := textutil.EscapeLine(source.String())
-			for _, form := range []string{arg, path.Clean(arg)} { // it may have been taken for a path
-				quoted := strconv.Quote(form)
-				message = strings.NewReplacer(quoted[1:len(quoted)-1], shown, textutil.EscapeLine(form), shown, textutil.EscapeLines(form, "  "), shown).Replace(message)
-			}
+		source := lockfile.Source(arg)
+		if (!isURL && !isPluginCommand) || !source.HasSecret() {
+			continue
+		}
+
+		redacted := textutil.EscapeLine(source.String())
+		for _, form := range []string{arg, path.Clean(arg)} { // it may have been taken for a path
+			quoted := strconv.Quote(form)
+			replacer := strings.NewReplacer(
+				quoted[1:len(quoted)-1], redacted,
+				textutil.EscapeLine(form), redacted,
+				textutil.EscapeLines(form, "  "), redacted,
+			)
+			message = replacer.Replace(message)
 		}
 	}
 	return message

@@ -102,14 +102,15 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 	return cmd
 }
 
-var errNoLockFile = errors.New("cannot determine the location of the plugin lock file; set HOME or pass a configuration file with --config")
+var errNoLockFile = errors.New(
+	"cannot determine the location of the plugin lock file; set HOME or pass a configuration file with --config")
 
 // checksumText matches a checksum as printed by sha256sum or gdask.
 var checksumText = lazyregexp.New(`^(sha256:)?[0-9a-fA-F]{64}$`)
 
-// prepare validates the flags and locates the plugin directories and the lock file. given
+// prepare validates the flags and locates the plugin directories and the lock file. explicitDir
 // indicates that the user specified a directory.
-func (in *installation) prepare(s *settings.Settings, given bool, sources int) error {
+func (in *installation) prepare(s *settings.Settings, explicitDir bool, sources int) error {
 	in.settings = s
 	in.getter.Environ = in.environ
 	in.getter.Messages = in.err
@@ -143,7 +144,7 @@ func (in *installation) prepare(s *settings.Settings, given bool, sources int) e
 	}
 
 	in.dirs = known.Directories()
-	if given {
+	if explicitDir {
 		in.dirs = in.dirs[:1]
 	}
 
@@ -159,7 +160,7 @@ func (in *installation) withoutLock() (knownPlugins, error) {
 
 // installAll installs each source, continuing after failures.
 func (in *installation) installAll(ctx context.Context, sources []string) error {
-	here, err := os.Getwd()
+	cwd, err := os.Getwd()
 	if err != nil {
 		return err
 	}
@@ -168,7 +169,7 @@ func (in *installation) installAll(ctx context.Context, sources []string) error 
 	var errs []error
 	for _, arg := range sources {
 		text := lockfile.Source(arg)
-		source, err := install.ParseSource(text, here)
+		source, err := install.ParseSource(text, cwd)
 		var files []installedPlugin
 		if err == nil {
 			files, err = in.installSource(ctx, source)
@@ -205,18 +206,18 @@ func (in *installation) tell(p installedPlugin) error {
 		return nil
 	}
 
-	done := "installed"
+	outcome := "installed"
 	if !p.Changed {
-		done = "already installed"
+		outcome = "already installed"
 	}
 
 	if p.Platform != "" {
 		_, err := textutil.SafeFprintf(in.out, "%s %s %s for %s\n  file       %s\n",
-			done, lockfile.Key(p.Kind, p.Name), p.Version, p.Platform, p.Path)
+			outcome, lockfile.Key(p.Kind, p.Name), p.Version, p.Platform, p.Path)
 		return err
 	}
 
-	_, err := textutil.SafeFprintf(in.out, "%s %s %s\n  file       %s\n  lock file  %s\n  usage      %s\n", done,
+	_, err := textutil.SafeFprintf(in.out, "%s %s %s\n  file       %s\n  lock file  %s\n  usage      %s\n", outcome,
 		lockfile.Key(p.Kind, p.Name), p.Version, p.Path, p.LockFile,
 		in.commandLine(skeleton.Flag(p.Kind, p.Name)))
 	return err
@@ -234,7 +235,9 @@ func (a *app) commandLine(rest string) string {
 // install fetches and checks a plugin, then adds it to the plugin directory and the lock
 // file. If locked is non-empty, it is the lock file entry for key that the plugin must
 // match.
-func (in *installation) install(ctx context.Context, source install.Source, key string, locked lockfile.Binary) (p installedPlugin, err error) {
+func (in *installation) install(
+	ctx context.Context, source install.Source, key string, locked lockfile.Binary,
+) (p installedPlugin, err error) {
 	dir, staged, err := in.stage()
 	if err != nil {
 		return p, err
@@ -246,24 +249,24 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 		return p, err
 	}
 
-	about, err := install.Describe(ctx, e.Path, in.environ)
+	desc, err := install.Describe(ctx, e.Path, in.environ)
 	if err != nil {
 		return p, withScriptHint(err, e.Path, "KIND.NAME")
 	}
-	if found := lockfile.Key(about.Kind, about.Name); key != "" && found != key {
+	if found := lockfile.Key(desc.Kind, desc.Name); key != "" && found != key {
 		return p, fmt.Errorf("source provides plugin %s, expected %s", found, key)
 	}
-	if !pluginhandshake.ValidName(about.Name) || !skeleton.HasKind(about.Kind) {
-		return p, fmt.Errorf("%s plugin %q is not supported by this version of gdask", about.Kind, about.Name)
+	if !pluginhandshake.ValidName(desc.Name) || !skeleton.HasKind(desc.Kind) {
+		return p, fmt.Errorf("%s plugin %q is not supported by this version of gdask", desc.Kind, desc.Name)
 	}
 
 	p = installedPlugin{
-		Kind:     about.Kind,
-		Name:     about.Name,
+		Kind:     desc.Kind,
+		Name:     desc.Name,
 		Source:   e.Source,
 		Checksum: e.Checksum,
 		LockFile: in.settings.LockFile,
-		Path:     filepath.Join(dir, pluginhandshake.BinaryName(about.Kind, about.Name)),
+		Path:     filepath.Join(dir, pluginhandshake.BinaryName(desc.Kind, desc.Name)),
 	}
 
 	checked := filepath.Join(staged.Path(), filepath.Base(p.Path))
@@ -273,8 +276,8 @@ func (in *installation) install(ctx context.Context, source install.Source, key 
 
 	if p.Version, err = in.check(ctx, p, checked); err != nil {
 		// The staged path no longer exists by the time the error is shown.
-		return p, withScriptHint(errors.New(strings.ReplaceAll(inOneLine(err), checked, "the file")),
-			checked, p.Kind+"."+p.Name)
+		message := strings.ReplaceAll(inOneLine(err), checked, "the file")
+		return p, withScriptHint(errors.New(message), checked, p.Kind+"."+p.Name)
 	}
 
 	if err := in.place(ctx, &p, checked, e.Binary); err != nil {
@@ -373,11 +376,17 @@ func (a *app) changeLock(ctx context.Context, change func(*lockfile.File) (befor
 // warnOfOtherLock prints a warning if the replaced file is the one required by clusters
 // started without --config.
 func (in *installation) warnOfOtherLock(p installedPlugin) {
-	own := filepath.Join(config.FromEnvironment(in.environ).UserDir, lockfile.Name)
-	lock, err := lockfile.Read(own)
-	if err == nil && own != p.LockFile && p.Changed && p.replaced != "" && lock.Checksum(p.Kind, p.Name) == p.replaced {
-		_, _ = fmt.Fprintf(in.err, "gdask: %s still locks the previous version of %s, so clusters started without --config "+
-			"will reject the new one; to keep both, set plugins.dirs to a separate directory in this configuration\n", own, p.Name)
+	userLockFile := filepath.Join(config.FromEnvironment(in.environ).UserDir, lockfile.Name)
+	lock, err := lockfile.Read(userLockFile)
+	if err != nil || userLockFile == p.LockFile {
+		return
+	}
+
+	if p.Changed && p.replaced != "" && lock.Checksum(p.Kind, p.Name) == p.replaced {
+		_, _ = fmt.Fprintf(in.err,
+			"gdask: %s still locks the previous version of %s, so clusters started without --config "+
+				"will reject the new one; to keep both, set plugins.dirs to a separate directory in this configuration\n",
+			userLockFile, p.Name)
 	}
 }
 
@@ -399,8 +408,9 @@ func (in *installation) warn(p installedPlugin) error {
 	case e.Path != path:
 		_, err = textutil.SafeFprintf(in.err, "gdask: %s is installed, but %s takes precedence\n", p.Name, e.Path)
 	case pinned.Checksum != "" && !strings.EqualFold(pinned.Checksum, p.Checksum):
-		_, err = fmt.Fprintf(in.err, "gdask: %s is installed but does not match %s.checksum; remove that key, since the lock "+
-			"file records the checksum\n", p.Name, option)
+		_, err = fmt.Fprintf(in.err,
+			"gdask: %s is installed but does not match %s.checksum; remove that key, since the lock "+
+				"file records the checksum\n", p.Name, option)
 	case !catalog.HasVersion(p.Version, pinned.Version):
 		_, err = textutil.SafeFprintf(in.err, "gdask: %s %s is installed, but %s.version requires %s\n",
 			p.Name, p.Version, option, pinned.Version)

@@ -37,10 +37,8 @@ func compareWithLock(lock *lockfile.File, e catalog.Entry) string {
 func (a *app) missingPlugins(lock *lockfile.File, entries []catalog.Entry) (missing []catalog.Entry) {
 	for _, key := range lock.Keys() {
 		kind, name, _ := strings.Cut(key, "/")
-		if !slices.ContainsFunc(entries, func(e catalog.Entry) bool {
-			return !e.Builtin && e.Kind == kind &&
-				e.Name == name
-		}) {
+		matches := func(e catalog.Entry) bool { return !e.Builtin && e.Kind == kind && e.Name == name }
+		if !slices.ContainsFunc(entries, matches) {
 			missing = append(missing, catalog.Entry{
 				Kind:    kind,
 				Name:    name,

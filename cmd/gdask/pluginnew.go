@@ -65,7 +65,8 @@ func setLanguage(m *skeleton.Module, language string) error {
 	case !m.Python:
 		return usagef("invalid --language %q: must be go or python", language)
 	case m.Kind != pluginhandshake.KindWorker:
-		return usagef("--language python creates only worker classes, not %q plugins; omit the flag to create a Go module", m.Kind)
+		return usagef("--language python creates only worker classes, not %q plugins; omit the flag to create a Go module",
+			m.Kind)
 	case m.Path != "" || m.Replace != "":
 		return usagef("--module and --replace apply only to Go modules; a Python package uses the gdask that is installed beside it")
 	case strings.HasSuffix(m.Name, "-"):
@@ -83,7 +84,8 @@ func (a *app) completeModule(s *settings.Settings, m *skeleton.Module) error {
 		return usagef("invalid plugin kind %q: must be worker, comm or cluster", m.Kind)
 	}
 	if !pluginhandshake.ValidName(m.Name) {
-		return usagef("invalid plugin name %q: must start with a letter and contain at most 63 lowercase letters, digits and dashes", m.Name)
+		return usagef("invalid plugin name %q: must start with a letter and contain at most 63 lowercase letters, digits and dashes",
+			m.Name)
 	}
 
 	known, err := a.knownPlugins(s)

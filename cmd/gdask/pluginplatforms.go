@@ -31,6 +31,7 @@ func platformOf(path string) (string, error) {
 		return "", err
 	}
 	defer func() { _ = f.Close() }()
+
 	system, arch, err := program.Platform(f)
 	return strings.TrimPrefix(system+"/"+arch, "/"), err
 }
@@ -61,9 +62,11 @@ func (in *installation) installSource(ctx context.Context, source install.Source
 
 	if in.platform != "" && !source.IsCode() {
 		p, err := in.pluginOf(source)
-		if err == nil {
-			p, err = in.installBuild(ctx, p, in.platform, source, lockfile.Binary{})
+		if err != nil {
+			return nil, err
 		}
+
+		p, err = in.installBuild(ctx, p, in.platform, source, lockfile.Binary{})
 		if err != nil {
 			return nil, err
 		}
@@ -91,12 +94,13 @@ func (in *installation) installSource(ctx context.Context, source install.Source
 			continue
 		}
 
-		same, err := install.ParseSource(p.Source, in.getter.LockDir) // the exact version, even if the user gave a branch
+		// Build the exact version that was installed, even if the user gave a branch.
+		pinned, err := install.ParseSource(p.Source, in.getter.LockDir)
 		if err != nil {
 			return done, err
 		}
 
-		other, err := in.installBuild(ctx, p, platform, same, lockfile.Binary{})
+		other, err := in.installBuild(ctx, p, platform, pinned, lockfile.Binary{})
 		if err != nil {
 			return done, fmt.Errorf("for %s: %w", platform, err)
 		}
@@ -130,8 +134,9 @@ func (in *installation) pluginOf(source install.Source) (p installedPlugin, err 
 	}
 
 	if p.Name == "" {
-		return p, fmt.Errorf("cannot tell which plugin this is a build of: its file name must contain gdask-plugin-KIND-NAME for one of %s; "+
-			"rename it, or install the plugin for this machine first", strings.Join(lock.Keys(), ", "))
+		return p, fmt.Errorf(
+			"cannot tell which plugin this is a build of: its file name must contain gdask-plugin-KIND-NAME for one of %s; "+
+				"rename it, or install the plugin for this machine first", strings.Join(lock.Keys(), ", "))
 	}
 
 	return p, nil
@@ -140,10 +145,13 @@ func (in *installation) pluginOf(source install.Source) (p installedPlugin, err 
 // installLockedBuild installs the build for --platform of the installed plugin p, from the
 // source that the lock file has for that platform, or else from the plugin's Go code. It
 // returns p if the plugin needs no other build.
-func (in *installation) installLockedBuild(ctx context.Context, p installedPlugin, locked lockfile.Plugin) (installedPlugin, error) {
+func (in *installation) installLockedBuild(
+	ctx context.Context, p installedPlugin, locked lockfile.Plugin,
+) (installedPlugin, error) {
 	b, isLocked := locked.Files[in.platform]
-	if built, err := platformOf(p.Path); (err == nil && built == "" && !isLocked) ||
-		p.Kind == pluginhandshake.KindCluster {
+	platform, err := platformOf(p.Path)
+	isScript := err == nil && platform == ""
+	if (isScript && !isLocked) || p.Kind == pluginhandshake.KindCluster {
 		return p, nil // scripts run anywhere, and cluster managers run only here
 	}
 
@@ -170,7 +178,8 @@ func (in *installation) installLockedBuild(ctx context.Context, p installedPlugi
 	}
 
 	if err == nil && !isLocked {
-		if b.ModuleChecksum == "" && b.Checksum != "" { // only rebuilding shows that a directory still has the locked code
+		// Only rebuilding shows that a directory still has the locked code.
+		if b.ModuleChecksum == "" && b.Checksum != "" {
 			_, err = in.install(ctx, source, lockfile.Key(p.Kind, p.Name), b)
 		}
 		b.Checksum = ""
@@ -200,9 +209,11 @@ func (in *installation) installBuild(
 		return p, err
 	}
 
-	if built, err := platformOf(e.Path); err != nil {
+	built, err := platformOf(e.Path)
+	if err != nil {
 		return p, err
-	} else if built != platform {
+	}
+	if built != platform {
 		return p, fmt.Errorf("the file is for %s, not %s; pass a binary built for that platform",
 			cmp.Or(built, "an interpreter"), platform)
 	}
@@ -212,21 +223,26 @@ func (in *installation) installBuild(
 	p.Path = lockfile.BuildPath(dir, platform, p.Kind, p.Name)
 	p.Platform = platform
 	p.LockFile = in.settings.LockFile
+
 	replaced, _ := process.Checksum(p.Path) // empty if the file does not exist
-	p.Source, p.Checksum, p.Changed = e.Source, e.Checksum, replaced != e.Checksum
+	p.Source = e.Source
+	p.Checksum = e.Checksum
+	p.Changed = replaced != e.Checksum
 
 	err = in.changeLock(ctx, func(lock *lockfile.File) (place func() error, err error) {
-		now := lock.Plugins[key]
+		current := lock.Plugins[key]
 		if identified {
-			p.Version = now.Version
+			p.Version = current.Version
 		}
-		if now.Files == nil || now.Version != p.Version {
+		if current.Files == nil || current.Version != p.Version {
 			return nil, fmt.Errorf("another command changed %s in %s; try again", key, in.settings.LockFile)
 		}
 
-		in.warnOfNewContents(now.Files[platform], e.Binary)
-		now.Files[platform] = e.Binary
-		return func() error { return os.Rename(e.Path, p.Path) }, os.MkdirAll(filepath.Dir(p.Path), 0o755)
+		in.warnOfNewContents(current.Files[platform], e.Binary)
+		current.Files[platform] = e.Binary
+
+		err = os.MkdirAll(filepath.Dir(p.Path), 0o755)
+		return func() error { return os.Rename(e.Path, p.Path) }, err
 	})
 	if err == nil && !identified && locked.Source == "" {
 		in.noteOmitted(e.Binary, platform)

@@ -68,10 +68,10 @@ func (a *app) pluginRemoveCommand() *cobra.Command {
 
 // removePlugin removes a plugin's first file in the search path and its lock file entry.
 func (a *app) removePlugin(ctx context.Context, s *settings.Settings, name string) (p removedPlugin, err error) {
-	free := *s
-	free.Options.Plugins.LockFile = ""
+	unlocked := *s
+	unlocked.Options.Plugins.LockFile = ""
 
-	known, err := a.knownPlugins(&free)
+	known, err := a.knownPlugins(&unlocked)
 	if err != nil {
 		return p, err
 	}
@@ -124,15 +124,17 @@ func (k knownPlugins) removable(lock *lockfile.File, name string) (p removedPlug
 
 	switch len(found) {
 	case 0:
-		if e, err := k.find(name); err == nil && e.Python != nil {
+		e, err := k.find(name)
+		switch {
+		case err != nil:
+			return p, fmt.Errorf("plugin %q is not installed; run `gdask plugin list` to see installed plugins", name)
+		case e.Python != nil:
 			return p, fmt.Errorf("%s is a Python class; remove its package with pip uninstall", name)
-		} else if err == nil && e.Builtin {
+		case e.Builtin:
 			return p, fmt.Errorf("%s is built in and cannot be removed", name)
-		} else if err == nil {
-			return p, fmt.Errorf("%s is not in a plugin directory: it is configured by plugins.%s.%s.cmd; remove that key",
-				name, e.Kind, e.Name)
 		}
-		return p, fmt.Errorf("plugin %q is not installed; run `gdask plugin list` to see installed plugins", name)
+		return p, fmt.Errorf("%s is not in a plugin directory: it is configured by plugins.%s.%s.cmd; remove that key",
+			name, e.Kind, e.Name)
 	case 1:
 		return found[0], nil
 	}

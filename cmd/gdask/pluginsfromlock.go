@@ -54,7 +54,9 @@ func (in *installation) installLocked(ctx context.Context) error {
 }
 
 // installKey installs a locked plugin unless it is already installed.
-func (in *installation) installKey(ctx context.Context, known knownPlugins, key string, locked lockfile.Plugin) (p installedPlugin, err error) {
+func (in *installation) installKey(
+	ctx context.Context, known knownPlugins, key string, locked lockfile.Plugin,
+) (p installedPlugin, err error) {
 	b, ok := locked.Files[lockfile.Platform()]
 	if !ok {
 		b = anyModule(locked)
@@ -105,18 +107,19 @@ func (in *installation) compare(e install.Executable, locked lockfile.Binary, pl
 		source = "'" + source + "'"
 	}
 
-	again := in.installCommand(source, platform)
+	command := in.installCommand(source, platform)
 	switch {
 	case locked.ModuleChecksum != e.ModuleChecksum:
 		return fmt.Errorf("checksum mismatch for %s: got %s, %s expects %s; if you trust the new contents, run: %s",
-			locked.Source, e.ModuleChecksum, in.settings.LockFile, locked.ModuleChecksum, again)
+			locked.Source, e.ModuleChecksum, in.settings.LockFile, locked.ModuleChecksum, command)
 	case locked.Checksum == "" || locked.Checksum == e.Checksum:
 		return nil
 	case e.Go != "":
-		return fmt.Errorf("checksum mismatch for %s built with %s: got %s, %s expects %s; the Go settings may differ; to accept this build, run: %s",
-			locked.Source, e.Go, e.Checksum, in.settings.LockFile, locked.Checksum, again)
+		return fmt.Errorf(
+			"checksum mismatch for %s built with %s: got %s, %s expects %s; the Go settings may differ; to accept this build, run: %s",
+			locked.Source, e.Go, e.Checksum, in.settings.LockFile, locked.Checksum, command)
 	}
 
 	return fmt.Errorf("checksum mismatch for %s: got %s, %s expects %s; if you trust the new contents, run: %s",
-		locked.Source, e.Checksum, in.settings.LockFile, locked.Checksum, again)
+		locked.Source, e.Checksum, in.settings.LockFile, locked.Checksum, command)
 }

@@ -85,7 +85,8 @@ func (a *app) pluginTestCommand() *cobra.Command {
 				return err
 			}
 
-			if python := s.Options.Plugins.Classes[worker.Python]; python.Command != "" && !python.Override { // otherwise it names a plugin
+			// The command is an interpreter, unless Override makes it a plugin.
+			if python := s.Options.Plugins.Classes[worker.Python]; python.Command != "" && !python.Override {
 				p.Env = append(p.Env, interpreter.PythonEnv+"="+python.Command)
 			}
 
@@ -103,7 +104,9 @@ func (a *app) pluginTestCommand() *cobra.Command {
 
 // findProgram returns the program to run for arg, which is a path or the name of a plugin
 // or builtin class, and the secrets in its configuration.
-func (a *app) findProgram(ctx context.Context, s *settings.Settings, arg string) (p suite.Program, secrets configjson.Redactor, err error) {
+func (a *app) findProgram(
+	ctx context.Context, s *settings.Settings, arg string,
+) (p suite.Program, secrets configjson.Redactor, err error) {
 	first, _, _ := strings.Cut(filepath.ToSlash(arg), "/")
 	if first != arg && !skeleton.HasKind(first) {
 		p, err = programAt(arg)
@@ -153,10 +156,11 @@ func (a *app) pluginProgram(e catalog.Entry, s plugins.ClassSettings) (suite.Pro
 	p := suite.Program{Kind: e.Kind, Path: e.Path, Args: s.Args, RequireTLS: s.MTLS == "on"}
 	for _, variable := range a.environ {
 		name, _, _ := strings.Cut(variable, "=")
-		if slices.ContainsFunc(s.EnvPassthrough, func(pattern string) bool {
+		matches := func(pattern string) bool {
 			matched, _ := path.Match(pattern, name) // a malformed pattern can still equal the name
 			return matched || pattern == name
-		}) {
+		}
+		if slices.ContainsFunc(s.EnvPassthrough, matches) {
 			p.Env = append(p.Env, variable)
 		}
 	}
@@ -222,8 +226,9 @@ func encodeConfig(ctx context.Context, known knownPlugins, e catalog.Entry, conf
 	if e.Python != nil {
 		schema = e.Python.Schema
 	} else if !e.Builtin {
-		if says, err := schemaOf(ctx, known, e); err == nil { // the suite reports a failure to describe the plugin
-			schema = says.Config
+		// The suite reports a failure to describe the plugin.
+		if described, err := schemaOf(ctx, known, e); err == nil {
+			schema = described.Config
 		}
 	}
 
@@ -287,7 +292,7 @@ func (r *testReport) Run(name string, f func(*testReport)) bool {
 		return true
 	}
 
-	began := time.Now()
+	start := time.Now()
 	f(r)
 	if r.ctx.Err() != nil { // the case failed because of the interrupt
 		return false
@@ -295,18 +300,18 @@ func (r *testReport) Run(name string, f func(*testReport)) bool {
 
 	r.cases++
 
-	word := "ok  "
+	verdict := "ok  "
 	switch {
 	case len(r.errors) > 0:
-		word = "FAIL"
+		verdict = "FAIL"
 		r.failures++
 	case r.checksNothing:
-		word = "-   "
+		verdict = "-   "
 		r.unchecked = append(r.unchecked, name)
 	}
 
 	r.checksNothing = false
-	_, _ = fmt.Fprintf(r.app.out, "%s  %-30s %6.2f s\n", word, name, time.Since(began).Seconds())
+	_, _ = fmt.Fprintf(r.app.out, "%s  %-30s %6.2f s\n", verdict, name, time.Since(start).Seconds())
 	failed := len(r.errors) > 0
 	r.printNotes("      ")
 	return !failed

@@ -32,46 +32,47 @@ func (r portRange) String() string {
 // sharePorts divides the --worker-port and --nanny-port ranges among n workers and their
 // nannies.
 func sharePorts(worker, nanny string, n int) ([]portPair, error) {
-	w, err := parsePorts("--worker-port", worker)
+	workers, err := parsePorts("--worker-port", worker)
 	if err != nil {
 		return nil, err
 	}
 
-	ny, err := parsePorts("--nanny-port", nanny)
+	nannies, err := parsePorts("--nanny-port", nanny)
 	if err != nil {
 		return nil, err
 	}
 
-	shared := w.size() > 0 && w == ny
-	if !shared && w.size() > 0 && ny.size() > 0 && w.first <= ny.last && ny.first <= w.last {
+	shared := workers.size() > 0 && workers == nannies
+	overlap := workers.size() > 0 && nannies.size() > 0 && workers.first <= nannies.last && nannies.first <= workers.last
+	if overlap && !shared {
 		return nil, usagef("--worker-port %s and --nanny-port %s overlap; the ranges must be identical or disjoint",
 			worker, nanny)
 	}
 
 	if shared {
-		parts, err := splitRange("--worker-port and --nanny-port", w, 2*n)
+		parts, err := splitRange("--worker-port and --nanny-port", workers, 2*n)
 		if err != nil {
 			return nil, err
 		}
 		return pairs(parts[:n], parts[n:]), nil
 	}
 
-	ws, err := splitRange("--worker-port", w, n)
+	workerParts, err := splitRange("--worker-port", workers, n)
 	if err != nil {
 		return nil, err
 	}
 
-	nys, err := splitRange("--nanny-port", ny, n)
+	nannyParts, err := splitRange("--nanny-port", nannies, n)
 	if err != nil {
 		return nil, err
 	}
-	return pairs(ws, nys), nil
+	return pairs(workerParts, nannyParts), nil
 }
 
-func pairs(ws, nys []portRange) []portPair {
-	out := make([]portPair, len(ws))
-	for i := range ws {
-		out[i] = portPair{ws[i].String(), nys[i].String()}
+func pairs(workerParts, nannyParts []portRange) []portPair {
+	out := make([]portPair, len(workerParts))
+	for i := range workerParts {
+		out[i] = portPair{worker: workerParts[i].String(), nanny: nannyParts[i].String()}
 	}
 	return out
 }
@@ -89,7 +90,7 @@ func splitRange(flag string, r portRange, n int) ([]portRange, error) {
 	}
 
 	for i := range parts {
-		parts[i] = portRange{r.first + i*size/n, r.first + (i+1)*size/n - 1}
+		parts[i] = portRange{first: r.first + i*size/n, last: r.first + (i+1)*size/n - 1}
 	}
 	return parts, nil
 }
@@ -100,16 +101,16 @@ func parsePorts(flag, text string) (portRange, error) {
 		return portRange{}, nil
 	}
 
-	a, b, isRange := strings.Cut(text, ":")
+	firstText, lastText, isRange := strings.Cut(text, ":")
 	if !isRange {
-		b = a
+		lastText = firstText
 	}
 
-	first, err1 := strconv.Atoi(a)
-	last, err2 := strconv.Atoi(b)
-	if err1 != nil || err2 != nil || first < 1 || last > 65535 || first > last {
+	first, firstErr := strconv.Atoi(firstText)
+	last, lastErr := strconv.Atoi(lastText)
+	if firstErr != nil || lastErr != nil || first < 1 || last > 65535 || first > last {
 		return portRange{}, usagef("invalid %s %q: must be a port between 1 and 65535, or a range such as 8000:8100",
 			flag, text)
 	}
-	return portRange{first, last}, nil
+	return portRange{first: first, last: last}, nil
 }

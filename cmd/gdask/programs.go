@@ -114,9 +114,10 @@ func (a *app) programTestCommand() *cobra.Command {
 			}
 
 			path, err := exec.LookPath(args[0])
-			if err == nil {
-				path, err = filepath.Abs(path)
+			if err != nil {
+				return err
 			}
+			path, err = filepath.Abs(path)
 			if err != nil {
 				return err
 			}

@@ -62,9 +62,9 @@ func (a *app) load(flags *pflag.FlagSet, flagKeys map[string]string) (*settings.
 	sources := a.sources()
 	sources.Flags = flags
 	sources.FlagKeys = flagKeys
+
 	s, err := settings.Load(sources)
 	a.settings = s
-
 	if err != nil {
 		return s, err
 	}
@@ -162,8 +162,9 @@ func (a *app) root() *cobra.Command {
 	cmd.Version = versionText()
 
 	cmd.SetVersionTemplate("gdask {{.Version}}\n")
-	cmd.PersistentFlags().StringArrayVar(&a.files, "config", nil, "YAML or JSON configuration `file`; may be repeated, with "+
-		"later files taking precedence")
+	cmd.PersistentFlags().StringArrayVar(&a.files, "config", nil,
+		"YAML or JSON configuration `file`; may be repeated, with later files taking precedence")
+
 	addCommands(cmd, "start", "Start a cluster:", a.runCommand(), a.schedulerCommand(), a.workerCommand(), a.sshCommand())
 	addCommands(cmd, "batches", "Run commands as batches:", batches.Commands(a.operator(), a.environ)...)
 	addCommands(cmd, "operate", "Operate a running cluster:",
@@ -172,13 +173,14 @@ func (a *app) root() *cobra.Command {
 	addCommands(cmd, "develop", "For developers:", append(a.systemCommands(), a.benchCommand())...)
 	cmd.AddCommand(a.versionCommand(), a.certificatesCommand(), operate.ExitCodesHelp())
 
-	for flag, complete := range map[string]cobra.CompletionFunc{
+	completions := map[string]cobra.CompletionFunc{
 		"worker-class": a.completePlugins(pluginhandshake.KindWorker),
 		"protocol":     a.completePlugins(pluginhandshake.KindComm),
 		"cluster":      a.completePlugins(pluginhandshake.KindCluster, "local"),
 		"log-format":   cobra.FixedCompletions([]string{"text", "json"}, cobra.ShellCompDirectiveNoFileComp),
 		"log-level":    cobra.FixedCompletions(settings.LogLevels(), cobra.ShellCompDirectiveNoFileComp),
-	} {
+	}
+	for flag, complete := range completions {
 		for _, c := range append(cmd.Commands(), cmd) {
 			if c.Flags().Lookup(flag) != nil {
 				_ = c.RegisterFlagCompletionFunc(flag, complete) // fails only for unknown flags
@@ -302,18 +304,18 @@ var otherFlags = map[string]string{
 
 // arguments returns a validator for the number of positional arguments. what describes
 // the arguments in error messages.
-func arguments(least, most int, what string) cobra.PositionalArgs {
+func arguments(minArgs, maxArgs int, what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if cmd.HasAvailableSubCommands() && len(args) > 0 {
 			return unknownCommand(cmd, args[0])
 		}
 
 		switch {
-		case len(args) < least:
+		case len(args) < minArgs:
 			return usagef("%s requires %s", cmd.CommandPath(), what)
-		case len(args) > most && most == 0:
+		case len(args) > maxArgs && maxArgs == 0:
 			return usagef("%s takes no arguments, got %q", cmd.CommandPath(), args)
-		case len(args) > most:
+		case len(args) > maxArgs:
 			return usagef("%s takes only %s, got %q", cmd.CommandPath(), what, args)
 		}
 		return nil

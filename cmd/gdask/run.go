@@ -112,9 +112,9 @@ type programRun struct {
 // showsOutput reports whether task output appears on this terminal. The output of remote
 // workers goes to their job logs instead.
 func showsOutput(o *cluster.LocalOptions) bool {
-	elsewhere := func(manager string) bool { return !slices.Contains([]string{"", "local", "subprocess"}, manager) }
-	return !o.Plugins.HideOutput && !elsewhere(o.Manager) &&
-		!slices.ContainsFunc(o.Pools, func(p cluster.PoolOptions) bool { return elsewhere(p.Manager) })
+	isRemote := func(manager string) bool { return !slices.Contains([]string{"", "local", "subprocess"}, manager) }
+	return !o.Plugins.HideOutput && !isRemote(o.Manager) &&
+		!slices.ContainsFunc(o.Pools, func(p cluster.PoolOptions) bool { return isRemote(p.Manager) })
 }
 
 func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
@@ -134,26 +134,26 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 	}
 	cmd.Env = process.WithOverrides(r.app.environ, env)
 
-	end, err := r.observe(ctx, lc, cmd)
+	finish, err := r.observe(ctx, lc, cmd)
 	if err != nil {
 		return err
 	}
 
 	signals := catchSignals()
-	started := cmd.Start()
-	if started == nil {
+	startErr := cmd.Start()
+	if startErr == nil {
 		stop := signals.passTo(ctx, cmd.Process)
 		_ = cmd.Wait() // ProcessState has the details
 		stop()
 	}
 	signals.release()
 
-	if err := end(); err != nil {
+	if err := finish(); err != nil {
 		_, _ = textutil.SafeFprintf(r.app.err, "gdask: %v\n", err)
 	}
 
-	if started != nil {
-		_, _ = textutil.SafeFprintf(r.app.err, "gdask: %v\n", started)
+	if startErr != nil {
+		_, _ = textutil.SafeFprintf(r.app.err, "gdask: %v\n", startErr)
 		return &programEnd{exitNotExecutable}
 	}
 	if code := exitCode(cmd.ProcessState); code != exitOK {
@@ -169,15 +169,16 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 func clientVariables(address string, o security.Options) map[string]string {
 	o = o.WithAbsolutePaths() // the program may change directories
 	env := map[string]string{"GDASK_SCHEDULER_ADDRESS": address, "DASK_SCHEDULER_ADDRESS": address}
-	if shares, set := os.LookupEnv(sharedmemory.Env); set { // may come from the configuration
-		env[sharedmemory.Env] = shares
+	if value, ok := os.LookupEnv(sharedmemory.Env); ok { // may come from the configuration
+		env[sharedmemory.Env] = value
 	}
 
-	for name, value := range map[string]string{
+	tlsFiles := map[string]string{
 		"CA_FILE":      o.CAFile,
 		"CLIENT__CERT": o.Client.Cert,
 		"CLIENT__KEY":  o.Client.Key,
-	} {
+	}
+	for name, value := range tlsFiles {
 		if value != "" {
 			env["DASK_DISTRIBUTED__COMM__TLS__"+name] = value
 		}
@@ -195,10 +196,10 @@ func (r *programRun) observe(ctx context.Context, lc *cluster.LocalCluster, cmd 
 
 	since := time.Now()
 	ctx = context.WithoutCancel(ctx) // signals are meant for the program
-	start, cancel := context.WithTimeout(ctx, startTimeout)
+	startCtx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
-	c, err := gdask.NewClient(start, lc, gdask.ClientOptions{
+	c, err := gdask.NewClient(startCtx, lc, gdask.ClientOptions{
 		Name:       "run",
 		NotDefault: true,
 		Stdout:     io.Discard,
@@ -209,7 +210,7 @@ func (r *programRun) observe(ctx context.Context, lc *cluster.LocalCluster, cmd 
 	}
 
 	if r.report != "" {
-		if _, err := c.Admin().StartTaskStream(start); err != nil {
+		if _, err := c.Admin().StartTaskStream(startCtx); err != nil {
 			return nil, errors.Join(err, c.Close())
 		}
 	}
@@ -237,12 +238,12 @@ func (r *programRun) showProgress(ctx context.Context, a gdask.Admin, cmd *exec.
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
-	var showing sync.WaitGroup
-	showing.Go(func() { _ = operate.ShowTasks(ctx, a, d, true) }) // fails if the program shuts down the cluster
+	var wg sync.WaitGroup
+	wg.Go(func() { _ = operate.ShowTasks(ctx, a, d, true) }) // fails if the program shuts down the cluster
 
 	return func() {
 		cancel()
-		showing.Wait()
+		wg.Wait()
 		d.End(time.Now())
 	}
 }

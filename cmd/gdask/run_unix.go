@@ -38,9 +38,9 @@ func (c caughtSignals) release() {
 // forwarded as SIGTERM.
 func (c caughtSignals) passTo(ctx context.Context, program *os.Process) (stop func()) {
 	done := make(chan struct{})
-	ended := make(chan struct{})
+	exited := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(exited)
 
 		cancelled := ctx.Done()
 		for {
@@ -60,7 +60,7 @@ func (c caughtSignals) passTo(ctx context.Context, program *os.Process) (stop fu
 
 	return func() {
 		close(done)
-		<-ended
+		<-exited
 	}
 }
 

@@ -55,7 +55,9 @@ func (a *app) schedulerCommand() *cobra.Command {
 
 			exitsWithParent := os.Getenv(process.LifelineEnv) != ""
 			a.complete = func(s *settings.Settings) error {
-				s.Options.Scheduler.DisableJournal = s.Options.Scheduler.DisableJournal || exitsWithParent
+				if exitsWithParent {
+					s.Options.Scheduler.DisableJournal = true
+				}
 				if s.Options.SchedulerPort == 0 && !cmd.Flags().Changed("port") {
 					s.Options.SchedulerPort = defaultPort
 				}
@@ -63,12 +65,13 @@ func (a *app) schedulerCommand() *cobra.Command {
 			}
 
 			s, err := a.load(cmd.Flags(), settings.SchedulerFlagKeys())
-			if err == nil {
-				s, err = a.check(s, func(s *settings.Settings) error {
-					return errors.Join(s.CheckCertificates(security.Scheduler), s.CheckJournal(false))
-				})
+			if err != nil {
+				return err
 			}
 
+			s, err = a.check(s, func(s *settings.Settings) error {
+				return errors.Join(s.CheckCertificates(security.Scheduler), s.CheckJournal(false))
+			})
 			if err != nil {
 				return err
 			}
@@ -106,28 +109,28 @@ func (a *app) schedulerCommand() *cobra.Command {
 }
 
 // runScheduler runs a scheduler until ctx is done or a client shuts it down.
-func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file string, started func()) (err error) {
-	all, err := startOptions(set)
+func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file string, started func()) (err error) {
+	clusterOptions, err := startOptions(cfg)
 	if err != nil {
 		return err
 	}
 
-	log := a.logger(set)
-	if set.HasTemporaryCertificates() {
-		if err := keepCertificates(&all, log); err != nil {
+	log := a.logger(cfg)
+	if cfg.HasTemporaryCertificates() {
+		if err := keepCertificates(&clusterOptions, log); err != nil {
 			return err
 		}
 	}
 
-	o, err := all.SchedulerOptions()
+	o, err := clusterOptions.SchedulerOptions()
 	if err != nil {
 		return err
 	}
 
-	reader := graphReader(set, log)
+	reader := graphReader(cfg, log)
 	defer func() { err = errors.Join(err, closeInTime(ctx, reader.Close)) }()
 
-	classes, err := a.newWorkerClasses(set)
+	classes, err := a.newWorkerClasses(cfg)
 	if err != nil {
 		return err
 	}
@@ -142,29 +145,32 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 		return field.Within("Scheduler", err)
 	}
 
-	start, cancel := context.WithTimeout(ctx, startTimeout)
+	startCtx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
-	if err := s.Start(start); err != nil {
+	if err := s.Start(startCtx); err != nil {
 		return field.Within("Scheduler", err)
 	}
-
 	started()
-	withdraw, err := cluster.Publish(start, s, o.Security)
+
+	withdraw, err := cluster.Publish(startCtx, s, o.Security)
 	if err != nil {
 		log.Debug("failed to publish token and certificates for local processes", "error", err)
 	} else {
 		defer func() { err = errors.Join(err, withdraw()) }()
 	}
+
 	defer func() {
-		err = errors.Join(err, stopScheduler(ctx, s, cmp.Or(all.Worker.DeathTimeout, worker.DefaultDeathTimeout)))
+		deathTimeout := cmp.Or(clusterOptions.Worker.DeathTimeout, worker.DefaultDeathTimeout)
+		err = errors.Join(err, stopScheduler(ctx, s, deathTimeout))
 	}()
 
 	if file != "" {
-		if err := writeSchedulerFile(start, s, file, o.Security); err != nil {
+		if err := writeSchedulerFile(startCtx, s, file, o.Security); err != nil {
 			return err
 		}
-		defer func() { err = errors.Join(err, os.Remove(file)) }() // first, while the next scheduler still waits for this one
+		// The file is removed first, while the next scheduler is still waiting for this one to stop.
+		defer func() { err = errors.Join(err, os.Remove(file)) }()
 	}
 
 	_, _ = fmt.Fprintf(a.out, "Scheduler at: %s\n", s.Address())
@@ -176,6 +182,7 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 	if link := s.DashboardLink(); link != "" {
 		_, _ = fmt.Fprintf(a.out, "Dashboard at: %s\n", link)
 	}
+
 	defer service.FreeMemoryWhenQuiet(ctx)()
 	defer service.LimitHeapGrowth(ctx)()
 
@@ -189,11 +196,11 @@ func (a *app) runScheduler(ctx context.Context, set *settings.Settings, file str
 
 // stopScheduler leaves the session to the next scheduler, also after a failed start,
 // unless there will be none. It has no effect if a client has shut the scheduler down.
-func stopScheduler(ctx context.Context, s *scheduler.Scheduler, waiting time.Duration) error {
+func stopScheduler(ctx context.Context, s *scheduler.Scheduler, deathTimeout time.Duration) error {
 	if errors.Is(context.Cause(ctx), process.ErrParentEnded) {
 		return closeInTime(ctx, s.Close)
 	}
-	return closeInTime(ctx, func(ctx context.Context) error { return s.Suspend(ctx, waiting) })
+	return closeInTime(ctx, func(ctx context.Context) error { return s.Suspend(ctx, deathTimeout) })
 }
 
 // writeSchedulerFile writes the scheduler file, including the token. It creates the token

@@ -36,7 +36,6 @@ func (a *app) tokenCommand() *cobra.Command {
 			} else if security.IsReadOnlyToken(token) {
 				err = &security.ReadOnlyError{Operation: "printing the full token"}
 			}
-
 			if err != nil {
 				return err
 			}
@@ -54,12 +53,12 @@ func (a *app) tokenCommand() *cobra.Command {
 // tokenOf returns the token of the scheduler at address. The user's own schedulers publish
 // theirs, unless nobody has needed the token file yet.
 func tokenOf(address string, o security.Options) (string, error) {
-	own := schedulerfile.Find(address)
+	published := schedulerfile.Find(address)
 	switch {
-	case own == nil || o.Access().ReadOnly():
+	case published == nil || o.Access().ReadOnly():
 		return o.ReadToken()
-	case own.Security.Token != "":
-		return own.Security.Token, nil
+	case published.Security.Token != "":
+		return published.Security.Token, nil
 	}
 	return o.ReadOrCreateToken()
 }

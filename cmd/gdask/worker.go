@@ -36,9 +36,11 @@ func (a *app) workerCommand() *cobra.Command {
 		Args: arguments(0, 1, "a scheduler address"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := a.load(cmd.Flags(), settings.WorkerFlagKeys())
-			if err == nil {
-				s, err = a.check(s, func(s *settings.Settings) error { return s.CheckCertificates(security.Worker) })
+			if err != nil {
+				return err
 			}
+
+			s, err = a.check(s, func(s *settings.Settings) error { return s.CheckCertificates(security.Worker) })
 			if err != nil {
 				return err
 			}
@@ -49,6 +51,7 @@ func (a *app) workerCommand() *cobra.Command {
 			}
 			defer stop()
 
+			// Start over whenever a new scheduler replaces the file before a worker has joined.
 			for {
 				found, err := o.findScheduler(ctx, a, s, args)
 				if err == nil {
@@ -65,7 +68,6 @@ func (a *app) workerCommand() *cobra.Command {
 	o.addTo(f)
 	addGroup(f, "Workers", settings.AddWorkerFlags)
 	addGroup(f, "Security", settings.AddTLSFlags)
-
 	addGroup(f, "Logs and files", settings.AddLogFlags, settings.AddPluginDirFlag, func(f *pflag.FlagSet) {
 		service.AddPidFlag(f, &o.pidFile)
 	})
@@ -75,7 +77,9 @@ func (a *app) workerCommand() *cobra.Command {
 
 // runWorkers runs workers until ctx is done or the last one exits. It returns
 // schedulerfile.ErrReplaced if the scheduler was replaced before a worker could join it.
-func (a *app) runWorkers(ctx context.Context, s *settings.Settings, found *schedulerfile.File, o *workerCommandFlags) (err error) {
+func (a *app) runWorkers(
+	ctx context.Context, s *settings.Settings, found *schedulerfile.File, o *workerCommandFlags,
+) (err error) {
 	plan, err := o.plan(s, found.Address, a.logger(s))
 	if err != nil {
 		return err
@@ -94,7 +98,7 @@ func (a *app) runWorkers(ctx context.Context, s *settings.Settings, found *sched
 		}
 	}
 
-	starting, stop := found.UntilReplaced(ctx)
+	startCtx, stop := found.UntilReplaced(ctx)
 	defer stop()
 
 	running := make([]worker.Handle, len(plan.workers))
@@ -103,12 +107,11 @@ func (a *app) runWorkers(ctx context.Context, s *settings.Settings, found *sched
 			plan.workers[i].SchedulerFile, _ = filepath.Abs(found.Path) // a plugin has another working directory
 		}
 
-		running[i], err = a.startWorker(starting, classes, plan.class, plan.workers[i])
-
+		running[i], err = a.startWorker(startCtx, classes, plan.class, plan.workers[i])
 		switch {
 		case err != nil && ctx.Err() != nil: // an interrupt is not a failure
 			return waitForWorkers(ctx, running[:i])
-		case err != nil && errors.Is(context.Cause(starting), schedulerfile.ErrReplaced):
+		case err != nil && errors.Is(context.Cause(startCtx), schedulerfile.ErrReplaced):
 			return schedulerfile.ErrReplaced
 		case errors.Is(err, context.DeadlineExceeded):
 			return schedulerfile.Unreachable(found.Path, err)
@@ -124,7 +127,9 @@ func (a *app) runWorkers(ctx context.Context, s *settings.Settings, found *sched
 }
 
 // refuseClientCode applies programs.senders: nobody to workers, whose scheduler may have another configuration.
-func (a *app) refuseClientCode(ctx context.Context, classes *plugins.WorkerClasses, class string, workers []worker.StartOptions) error {
+func (a *app) refuseClientCode(
+	ctx context.Context, classes *plugins.WorkerClasses, class string, workers []worker.StartOptions,
+) error {
 	for i := range workers {
 		limit, err := classes.RuntimesWithoutClientCode(ctx, class, workers[i])
 		if err != nil {
@@ -132,8 +137,9 @@ func (a *app) refuseClientCode(ctx context.Context, classes *plugins.WorkerClass
 		}
 
 		if i == 0 && len(limit) != len(workers[i].Runtimes) {
-			_, _ = fmt.Fprintln(a.err, "gdask: programs.senders is nobody, so the workers start no Python or commands for clients; "+
-				"to allow them, list them in --runtimes")
+			_, _ = fmt.Fprintln(a.err,
+				"gdask: programs.senders is nobody, so the workers start no Python or commands for clients; "+
+					"to allow them, list them in --runtimes")
 		}
 		workers[i].Runtimes = limit
 	}
@@ -143,8 +149,8 @@ func (a *app) refuseClientCode(ctx context.Context, classes *plugins.WorkerClass
 func (a *app) startWorker(
 	ctx context.Context, classes *plugins.WorkerClasses, class string, o worker.StartOptions,
 ) (worker.Handle, error) {
-	limit := cmp.Or(o.DeathTimeout, worker.DefaultDeathTimeout)
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	timeout := cmp.Or(o.DeathTimeout, worker.DefaultDeathTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 
 	e, err := classes.Resolve(class)
@@ -152,17 +158,19 @@ func (a *app) startWorker(
 		return nil, err
 	}
 
-	defer logs.WhenSlow(min(3*time.Second, limit/10), func() {
+	stopWarning := logs.WhenSlow(min(3*time.Second, timeout/10), func() {
 		_, _ = fmt.Fprintf(a.err, "gdask: no worker has joined scheduler %s yet; retrying for up to %v\n",
-			o.Scheduler, limit)
-	})()
+			o.Scheduler, timeout)
+	})
+	defer stopWarning()
 
 	w, err := classes.StartWorker(ctx, class, e.Name == worker.Threadpool, o)
 	switch {
 	case err == nil:
 		return w, nil
-	case errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(err, context.DeadlineExceeded): // two equal timeouts race
-		return nil, fmt.Errorf("%s worker failed to join scheduler %s within %v: %w", e.Name, o.Scheduler, limit, err)
+	case errors.Is(ctx.Err(), context.DeadlineExceeded) || errors.Is(err, context.DeadlineExceeded):
+		// The worker has the same timeout as ctx, and either may expire first.
+		return nil, fmt.Errorf("%s worker failed to join scheduler %s within %v: %w", e.Name, o.Scheduler, timeout, err)
 	}
 	return nil, fmt.Errorf("%s worker failed to join scheduler %s: %w", e.Name, o.Scheduler, err)
 }

@@ -21,7 +21,8 @@ type workerCommandFlags struct {
 	workers         string // a number or "auto"; -1 is one per core, -2 is one fewer
 	threads         int
 	name            string
-	file, pidFile   string
+	file            string
+	pidFile         string
 	death           string
 	nanny, noNanny  bool
 	ports           struct{ worker, nanny string }
@@ -33,23 +34,32 @@ type workerCommandFlags struct {
 // addTo adds the flags to f.
 func (o *workerCommandFlags) addTo(f *pflag.FlagSet) {
 	addAliases(f, map[string]string{"n-workers": "nworkers", "n-threads": "nthreads"})
-	f.StringVar(&o.workers, "nworkers", "1", "`number` of workers; auto chooses based on the cores, -1 means one per core, -2 one fewer")
+	f.StringVar(&o.workers, "nworkers", "1",
+		"`number` of workers; auto chooses based on the cores, -1 means one per core, -2 one fewer")
 	flagvalue.IntVar(f, &o.threads, "nthreads", "", 0,
 		"number of tasks each worker runs concurrently (default its share of the cores)")
-	f.StringVar(&o.name, "name", "", "worker `name`; multiple workers are named name-0, name-1 and so on (default their addresses)")
-	f.StringVar(&o.file, "scheduler-file", "", "JSON `file` containing the scheduler address; the command waits for it to appear")
-	f.StringVar(&o.death, "death-timeout", "", "exit with an error if the scheduler is unreachable for this `duration` (default 5m)")
+	f.StringVar(&o.name, "name", "",
+		"worker `name`; multiple workers are named name-0, name-1 and so on (default their addresses)")
+	f.StringVar(&o.file, "scheduler-file", "",
+		"JSON `file` containing the scheduler address; the command waits for it to appear")
+	f.StringVar(&o.death, "death-timeout", "",
+		"exit with an error if the scheduler is unreachable for this `duration` (default 5m)")
 	f.BoolVar(&o.nanny, "nanny", true, "run each worker in a separate process that is restarted if it fails")
 	f.BoolVar(&o.noNanny, "no-nanny", false, "run a single worker in this process")
-	f.StringVar(&o.ports.worker,
-		"worker-port", "", "worker `port`, or a range such as 8000:8100 shared by all workers (default a free port)")
+
+	f.StringVar(&o.ports.worker, "worker-port", "",
+		"worker `port`, or a range such as 8000:8100 shared by all workers (default a free port)")
 	f.StringVar(&o.ports.nanny, "nanny-port", "", "nanny `port` or port range (default a free port)")
-	f.String("protocol", "", "`protocol` for worker connections: tcp, tls, ws, wss, unix, inproc or a comm plugin (default the scheduler's)")
+	f.String("protocol", "",
+		"`protocol` for worker connections: tcp, tls, ws, wss, unix, inproc or a comm plugin (default the scheduler's)")
 	f.String("host", "", "`address` to listen on (default 127.0.0.1 if the scheduler listens there)")
 	settings.AddInterfaceFlag(f)
-	f.StringVar(&o.listen, "listen-address", "", "`address` to listen on, including scheme and port; replaces --host and --worker-port")
+	f.StringVar(&o.listen, "listen-address", "",
+		"`address` to listen on, including scheme and port; replaces --host and --worker-port")
 	f.StringVar(&o.contact, "contact-address", "", "`address` advertised to peers, if different from --listen-address")
-	f.StringVar(&o.dashboard, "dashboard-address", "", "Dask-compatible alias for --worker-dashboard-address, taking the same `address`")
+
+	f.StringVar(&o.dashboard, "dashboard-address", "",
+		"Dask-compatible alias for --worker-dashboard-address, taking the same `address`")
 	addNoDashboardFlag(f, &o.noDashboard,
 		"disable the /health, /ready and /metrics endpoints, even if an address is configured for them")
 }
@@ -80,17 +90,19 @@ func (o *workerCommandFlags) deathTimeout() (time.Duration, error) {
 
 // findScheduler locates the scheduler from the argument, the scheduler file or the
 // environment. It adds the credentials that workers need to the settings.
-func (o *workerCommandFlags) findScheduler(ctx context.Context, a *app, s *settings.Settings, args []string) (*schedulerfile.File, error) {
+func (o *workerCommandFlags) findScheduler(
+	ctx context.Context, a *app, s *settings.Settings, args []string,
+) (*schedulerfile.File, error) {
 	if len(args) == 1 && o.file != "" {
 		return nil, usagef("ADDRESS and --scheduler-file are mutually exclusive")
 	}
 
-	death, err := o.deathTimeout()
+	timeout, err := o.deathTimeout()
 	if err != nil {
 		return nil, err
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, cmp.Or(death, s.Options.Worker.DeathTimeout, worker.DefaultDeathTimeout))
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(timeout, s.Options.Worker.DeathTimeout, worker.DefaultDeathTimeout))
 	defer cancel()
 
 	f, err := schedulerfile.Locate(ctx, strings.Join(args, ""), o.file, a.getenv)
@@ -122,14 +134,15 @@ func (o *workerCommandFlags) checkAddresses(s *settings.Settings, n int) error {
 			o.listen)
 	}
 
-	for flag, a := range map[string]*string{"--listen-address": &o.listen, "--contact-address": &o.contact} {
-		if *a == "" {
+	for flag, address := range map[string]*string{"--listen-address": &o.listen, "--contact-address": &o.contact} {
+		if *address == "" {
 			continue
 		}
 
 		var err error
-		if *a, err = comm.ReadAddress(*a); err == nil && !strings.HasPrefix(*a, "unix://") {
-			_, _, err = comm.SplitHostPort(*a, comm.NoPort)
+		*address, err = comm.ReadAddress(*address)
+		if err == nil && !strings.HasPrefix(*address, "unix://") {
+			_, _, err = comm.SplitHostPort(*address, comm.NoPort)
 		}
 		if err != nil {
 			return usagef("%s: %v", flag, err)

@@ -107,7 +107,9 @@ func (o *workerCommandFlags) setClass(p *workerPlan, n int) error {
 	case withoutNanny && n > 1:
 		return usagef("--no-nanny runs a single worker in this process, but --nworkers is %d; remove one of the flags", n)
 	case withoutNanny && p.class != "" && p.class != worker.Threadpool:
-		return usagef("--no-nanny runs the worker in this process, but worker class %q uses separate processes; remove one of the flags", p.class)
+		return usagef(
+			"--no-nanny runs the worker in this process, but worker class %q uses separate processes; remove one of the flags",
+			p.class)
 	case withoutNanny:
 		p.class = worker.Threadpool
 	case p.class == "":
@@ -130,12 +132,12 @@ func (o *workerCommandFlags) startOptions(
 	m.WarnOfTotal(l, int64(n)*memory)
 
 	options := s.Options.Worker
-	death, err := o.deathTimeout()
+	timeout, err := o.deathTimeout()
 	if err != nil {
 		return worker.StartOptions{}, err
 	}
 
-	options.DeathTimeout = cmp.Or(death, options.DeathTimeout)
+	options.DeathTimeout = cmp.Or(timeout, options.DeathTimeout)
 	options.DashboardAddress = cmp.Or(o.dashboard, options.DashboardAddress)
 	if o.noDashboard {
 		options.DashboardAddress = ""

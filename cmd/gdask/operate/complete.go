@@ -28,7 +28,8 @@ func (q *Query) complete(names func(context.Context, gdask.Admin) ([]string, err
 			ctx = context.Background()
 		}
 
-		_ = q.Ask(ctx, args, func(ctx context.Context, a gdask.Admin, _ []string) (err error) { // no cluster means no completions
+		// Without a cluster, there are no names to offer.
+		_ = q.Ask(ctx, args, func(ctx context.Context, a gdask.Admin, _ []string) (err error) {
 			found, err = names(ctx, a)
 			return err
 		})
@@ -50,9 +51,9 @@ func completeCluster(_ *cobra.Command, args []string, _ string) ([]string, cobra
 
 // completions removes the names that were already given, and those that would be printed
 // with escapes, which the shell would insert literally.
-func completions(names, given []string) []string {
+func completions(names, args []string) []string {
 	return slices.DeleteFunc(names, func(name string) bool {
-		return name == "" || textutil.EscapeLine(name) != name || slices.Contains(given, name)
+		return name == "" || textutil.EscapeLine(name) != name || slices.Contains(args, name)
 	})
 }
 

@@ -68,13 +68,18 @@ func errorsText(groups []status.ErrorGroup, long bool, cluster ...string) string
 		for j := range attempts {
 			a := &attempts[j]
 			rows = append(rows, []string{
-				"  " + a.Time.Local().Format(time.TimeOnly), a.Key, fmt.Sprint(a.Number), cmp.Or(a.Worker, "-"), cmp.Or(a.Program, a.Client, "-"),
+				"  " + a.Time.Local().Format(time.TimeOnly),
+				a.Key,
+				fmt.Sprint(a.Number),
+				cmp.Or(a.Worker, "-"),
+				cmp.Or(a.Program, a.Client, "-"),
 			})
 		}
 
 		text += Table(rows)
 		if task := batch.OutputArguments(g.Latest[0]); task != "" {
-			text += "  to see its output: gdask output " + textutil.EscapeLine(strings.Join(append(slices.Clip(cluster), task), " ")) + "\n"
+			args := append(slices.Clip(cluster), task)
+			text += "  to see its output: gdask output " + textutil.EscapeLine(strings.Join(args, " ")) + "\n"
 		}
 		parts = append(parts, text)
 	}

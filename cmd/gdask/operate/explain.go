@@ -86,7 +86,7 @@ func explain(ctx context.Context, a gdask.Admin, names []string) (*explanation, 
 
 	sentences, err := a.Explain(ctx, tasks...)
 	for _, key := range tasks {
-		e.Tasks = append(e.Tasks, taskExplanation{key.(string), sentences[key.(string)]})
+		e.Tasks = append(e.Tasks, taskExplanation{Key: key.(string), Sentences: sentences[key.(string)]})
 	}
 	return e, err
 }

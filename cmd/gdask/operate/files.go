@@ -32,7 +32,8 @@ func (p *Program) dumpCommand() *cobra.Command {
 
 	f := cmd.Flags()
 	f.StringVarP(&out, "output", "o", "dask-cluster-dump", "output `file`")
-	f.StringVar(&o.Format, "format", "", "output `format`: msgpack, yaml or json (default from the file extension, otherwise msgpack)")
+	f.StringVar(&o.Format, "format", "",
+		"output `format`: msgpack, yaml or json (default from the file extension, otherwise msgpack)")
 	f.StringSliceVar(&o.Exclude, "exclude", []string{"run_spec"}, "task `fields` to omit")
 	q.addJSON(cmd)
 	return cmd
@@ -69,10 +70,10 @@ func (p *Program) reportCommand() *cobra.Command {
 		defer cancel()
 
 		page, err := a.PerformancePage(ctx, since, "gdask report")
-		if err == nil {
-			err = os.WriteFile(out, []byte(page), 0o644)
-		}
 		if err != nil {
+			return err
+		}
+		if err := os.WriteFile(out, []byte(page), 0o644); err != nil {
 			return err
 		}
 		return q.print(writtenFile{out}, out+"\n")
@@ -107,7 +108,9 @@ func (p *Program) record(ctx context.Context, a gdask.Admin, d time.Duration) er
 	}
 
 	if err := waitWhileRunning(ctx, a, d); err != nil {
-		return fmt.Errorf("cluster shut down before the report was written; use `gdask run --report=FILE` to report on a single program: %w", err)
+		return fmt.Errorf(
+			"cluster shut down before the report was written; use `gdask run --report=FILE` to report on a single program: %w",
+			err)
 	}
 	return nil
 }

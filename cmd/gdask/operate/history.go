@@ -35,10 +35,10 @@ func (p *Program) historyCommand() *cobra.Command {
 		Example: "  gdask history\n  gdask history --last 10m train",
 	}, 0, 100, "task prefixes", func(ctx context.Context, a gdask.Admin, kinds []string) error {
 		h, err := a.History(ctx, last)
-		if err == nil {
-			err = keepKinds(h, kinds)
-		}
 		if err != nil {
+			return err
+		}
+		if err := keepKinds(h, kinds); err != nil {
 			return err
 		}
 		return q.print(h, historyText(h))
@@ -93,17 +93,17 @@ func historyText(h *status.History) string {
 	}
 
 	var kinds, workers, minutes []status.NamedRuns
-	places := map[string]int{}
+	indexes := map[string]int{}
 	for i := range h.Kinds {
 		k := &h.Kinds[i]
 		kinds = append(kinds, status.NamedRuns{Name: k.Name, Runs: k.Runs})
 
 		for _, w := range k.Workers {
-			if _, known := places[w.Name]; !known {
-				places[w.Name] = len(workers)
+			if _, known := indexes[w.Name]; !known {
+				indexes[w.Name] = len(workers)
 				workers = append(workers, status.NamedRuns{Name: w.Name})
 			}
-			workers[places[w.Name]].Runs.Add(&w.Runs)
+			workers[indexes[w.Name]].Runs.Add(&w.Runs)
 		}
 	}
 
@@ -136,8 +136,9 @@ func runTable(first string, all []status.NamedRuns) string {
 	for _, x := range all {
 		r := x.Runs
 		rows = append(rows, []string{
-			x.Name, fmt.Sprint(r.Count), fmt.Sprint(r.Failed), digits.Seconds(r.ComputeSeconds), digits.Seconds(r.MeanSeconds()),
-			digits.Seconds(r.LongestSeconds), digits.Seconds(r.TransferSeconds), digits.Seconds(r.DiskSeconds), digits.Bytes(r.Bytes),
+			x.Name, fmt.Sprint(r.Count), fmt.Sprint(r.Failed),
+			digits.Seconds(r.ComputeSeconds), digits.Seconds(r.MeanSeconds()), digits.Seconds(r.LongestSeconds),
+			digits.Seconds(r.TransferSeconds), digits.Seconds(r.DiskSeconds), digits.Bytes(r.Bytes),
 		})
 	}
 	return Table(rows)
@@ -150,15 +151,15 @@ func eventText(events []status.Event) string {
 	}
 
 	var b strings.Builder
-	left := 0
+	omitted := 0
 	for i, e := range events {
 		if i < len(events)-maxListed && !e.Type.IsDeath() && e.Cause == "" && e.By == "" {
-			left++
+			omitted++
 			continue
 		}
 		_, _ = textutil.SafeFprintf(&b, "  %s  %s\n", localTime(e.Time), describeEvent(&e))
 	}
-	return "\nEvents:\n" + b.String() + earlier(left+maxListed, "event")
+	return "\nEvents:\n" + b.String() + earlier(omitted+maxListed, "event")
 }
 
 func describeEvent(e *status.Event) string {

@@ -32,8 +32,9 @@ func (a arguments) problem(e ast.Expr, want *typeInfo) string {
 		return ""
 	}
 
-	if element := elementType(value.Type); element != nil && types.IsInterface(element) &&
-		(want.Kind() == reflect.Slice || want.Kind() == reflect.Array) {
+	element := elementType(value.Type)
+	wantsList := want.Kind() == reflect.Slice || want.Kind() == reflect.Array
+	if element != nil && types.IsInterface(element) && wantsList {
 		if problem := a.elementProblem(e, want.Elem()); problem != "" {
 			return "has an element that " + problem
 		}
@@ -85,9 +86,10 @@ func (a arguments) typeProblem(t types.Type, want *typeInfo) string {
 	}
 
 	have := infoOf(t)
-	if element := elementType(t); element != nil && want.Kind() != reflect.Interface &&
-		(have.Kind() == reflect.Map) == (want.Kind() == reflect.Map) &&
-		want.Element != nil && mayBeFuture(element) {
+	element := elementType(t)
+	wantsContainer := want.Kind() != reflect.Interface && want.Element != nil
+	sameShape := (have.Kind() == reflect.Map) == (want.Kind() == reflect.Map)
+	if element != nil && wantsContainer && sameShape && mayBeFuture(element) {
 		if problem := a.typeProblem(element, want.Elem()); problem != "" {
 			return "has an element that " + problem
 		}

@@ -32,8 +32,9 @@ func (c *checker) checkCall(call *ast.CallExpr) {
 			return
 		}
 
-		a := arguments{c, types.ExprString(function), s, takesFutures(fn)}
-		args := call.Args[min(fn.Signature().Params().Len()-1, len(call.Args)):]
+		a := arguments{c: c, function: types.ExprString(function), signature: s, futures: takesFutures(fn)}
+		firstVariadic := min(fn.Signature().Params().Len()-1, len(call.Args))
+		args := call.Args[firstVariadic:]
 		if name == "Map" && isMethod {
 			a.checkMap(call, args)
 			return
@@ -101,10 +102,10 @@ func (a arguments) report(e ast.Expr, i int, problem string) {
 // names it as the likely cause.
 func (a arguments) checkCount(call *ast.CallExpr, args []ast.Expr) bool {
 	want := len(a.signature.Params)
-	least := ""
+	qualifier := ""
 	if a.signature.Variadic {
-		want = want - 1
-		least = "at least "
+		want--
+		qualifier = "at least "
 	}
 	if len(args) == want || (a.signature.Variadic && len(args) > want) {
 		return true
@@ -123,7 +124,7 @@ func (a arguments) checkCount(call *ast.CallExpr, args []ast.Expr) bool {
 	}
 
 	a.c.reportf(call.Rparen, "%s (%s) takes %s%d %s, got %d%s",
-		a.function, a.signature.Type, least, want, noun, len(args), hint)
+		a.function, a.signature.Type, qualifier, want, noun, len(args), hint)
 	return false
 }
 
@@ -176,7 +177,7 @@ func (c *checker) checkActorCall(call *ast.CallExpr) {
 
 	t, _ := method.Type().(*types.Signature)
 	s := signatureOf(t)
-	a := arguments{c, "method " + name, s, false}
+	a := arguments{c: c, function: "method " + name, signature: s}
 	a.check(call, call.Args[3:])
 
 	if want := c.typeArgument(call, 0); want != nil {

@@ -68,7 +68,7 @@ func (c *checker) reportf(at token.Pos, format string, args ...any) {
 			return
 		}
 	}
-	c.mistakes = append(c.mistakes, Mistake{at, fmt.Sprintf(format, args...)})
+	c.mistakes = append(c.mistakes, Mistake{Pos: at, Text: fmt.Sprintf(format, args...)})
 }
 
 // calledGdask returns the callee if it is a function or method of package gdask, and nil

@@ -44,7 +44,7 @@ type functions struct {
 // findFunctions collects the assignments to variables of type *gdask.Function.
 func findFunctions(p *Package) *functions {
 	f := &functions{from: p, assigned: map[types.Object][]ast.Expr{}, open: map[types.Object]bool{}}
-	later := map[types.Object][]ast.Expr{}
+	reassigned := map[types.Object][]ast.Expr{}
 	for _, file := range p.Files {
 		for n := range ast.Preorder(file) {
 			switch n := n.(type) {
@@ -65,14 +65,14 @@ func findFunctions(p *Package) *functions {
 					if o := p.Info.Defs[name]; n.Tok == token.DEFINE && isFunction(o) {
 						f.assigned[o] = append(f.assigned[o], valueFor(i, len(n.Lhs), n.Rhs)...)
 					} else if o := p.Info.Uses[name]; isFunction(o) {
-						later[o] = append(later[o], valueFor(i, len(n.Lhs), n.Rhs)...)
+						reassigned[o] = append(reassigned[o], valueFor(i, len(n.Lhs), n.Rhs)...)
 					}
 				}
 			}
 		}
 	}
 
-	for o, values := range later {
+	for o, values := range reassigned {
 		if _, declared := f.assigned[o]; declared {
 			f.assigned[o] = append(f.assigned[o], values...)
 		}

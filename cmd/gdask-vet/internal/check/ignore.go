@@ -23,7 +23,7 @@ func ignoredIn(fset *token.FileSet, f *ast.File) (ignored []section) {
 				continue
 			}
 			if m[1] != "" {
-				return []section{{f.FileStart, f.FileEnd}}
+				return []section{{from: f.FileStart, to: f.FileEnd}}
 			}
 
 			line := fset.Position(c.Pos()).Line
@@ -40,7 +40,7 @@ func ignoredIn(fset *token.FileSet, f *ast.File) (ignored []section) {
 		switch n.(type) {
 		case ast.Stmt, ast.Decl, ast.Spec, ast.Expr:
 			if lines[fset.Position(n.Pos()).Line] {
-				ignored = append(ignored, section{n.Pos(), n.End()})
+				ignored = append(ignored, section{from: n.Pos(), to: n.End()})
 			}
 		}
 	}

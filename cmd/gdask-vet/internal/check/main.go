@@ -35,7 +35,8 @@ func (c *checker) checkMain() {
 	}
 
 	if registers && client != nil {
-		c.reportf(client.Pos(), "NewClient starts workers by re-executing this program, but main does not start with cluster.Main")
+		c.reportf(client.Pos(),
+			"NewClient starts workers by re-executing this program, but main does not start with cluster.Main")
 	}
 }
 

@@ -36,7 +36,6 @@ func describe(t types.Type, levels int) *typeInfo {
 	}
 
 	t = types.Unalias(t)
-
 	under := t.Underlying()
 	info := &typeInfo{
 		Text:     text(t),
@@ -154,12 +153,30 @@ func methodsOf(t types.Type) []string {
 }
 
 var basicKinds = map[types.BasicKind]reflect.Kind{
-	types.Bool: reflect.Bool, types.String: reflect.String, types.UnsafePointer: reflect.UnsafePointer, types.Uintptr: reflect.Uintptr,
-	types.Int: reflect.Int, types.Int8: reflect.Int8, types.Int16: reflect.Int16, types.Int32: reflect.Int32, types.Int64: reflect.Int64,
-	types.Uint: reflect.Uint, types.Uint8: reflect.Uint8, types.Uint16: reflect.Uint16, types.Uint32: reflect.Uint32, types.Uint64: reflect.Uint64,
-	types.Float32: reflect.Float32, types.Float64: reflect.Float64, types.Complex64: reflect.Complex64, types.Complex128: reflect.Complex128,
-	types.UntypedBool: reflect.Bool, types.UntypedString: reflect.String, types.UntypedInt: reflect.Int, types.UntypedRune: reflect.Int32,
-	types.UntypedFloat: reflect.Float64, types.UntypedComplex: reflect.Complex128,
+	types.Bool:           reflect.Bool,
+	types.String:         reflect.String,
+	types.UnsafePointer:  reflect.UnsafePointer,
+	types.Uintptr:        reflect.Uintptr,
+	types.Int:            reflect.Int,
+	types.Int8:           reflect.Int8,
+	types.Int16:          reflect.Int16,
+	types.Int32:          reflect.Int32,
+	types.Int64:          reflect.Int64,
+	types.Uint:           reflect.Uint,
+	types.Uint8:          reflect.Uint8,
+	types.Uint16:         reflect.Uint16,
+	types.Uint32:         reflect.Uint32,
+	types.Uint64:         reflect.Uint64,
+	types.Float32:        reflect.Float32,
+	types.Float64:        reflect.Float64,
+	types.Complex64:      reflect.Complex64,
+	types.Complex128:     reflect.Complex128,
+	types.UntypedBool:    reflect.Bool,
+	types.UntypedString:  reflect.String,
+	types.UntypedInt:     reflect.Int,
+	types.UntypedRune:    reflect.Int32,
+	types.UntypedFloat:   reflect.Float64,
+	types.UntypedComplex: reflect.Complex128,
 }
 
 func kindOf(under types.Type) reflect.Kind {
