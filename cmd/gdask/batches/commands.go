@@ -22,7 +22,9 @@ import (
 
 // Commands returns all commands in this package. Submitted tasks inherit environ.
 func Commands(p *operate.Program, environ []string) []*cobra.Command {
-	return []*cobra.Command{submitCommand(p, environ), listCommand(p), waitCommand(p), outputCommand(p), retryCommand(p), cancelCommand(p)}
+	return []*cobra.Command{
+		submitCommand(p, environ), listCommand(p), waitCommand(p), outputCommand(p), retryCommand(p), cancelCommand(p),
+	}
 }
 
 // ExitCode is the error of a command that has already reported why it did not succeed.
@@ -56,14 +58,17 @@ func newCommand(p *operate.Program, cmd *cobra.Command, mayStart bool) *command 
 }
 
 // onBatches makes cmd connect and call f with the arguments after the address. It accepts
-// between least and most of them, which names describes. The first n refer to batches.
-func (c *command) onBatches(cmd *cobra.Command, least, most, n int, names string, need func() connect.Need, f func(context.Context, []string) error) {
+// between minArgs and maxArgs of them, which names describes. The first batchArgs refer to batches.
+func (c *command) onBatches(
+	cmd *cobra.Command, minArgs, maxArgs, batchArgs int, names string,
+	need func() connect.Need, f func(context.Context, []string) error,
+) {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c.address, args = c.cluster.Split(args)
 		switch {
-		case len(args) < least:
+		case len(args) < minArgs:
 			return usagef("%s requires %s; `gdask batches` lists the batches", cmd.CommandPath(), names)
-		case len(args) > most:
+		case len(args) > maxArgs:
 			return usagef("%s takes only %s, got %q", cmd.CommandPath(), names, args)
 		}
 
@@ -77,7 +82,7 @@ func (c *command) onBatches(cmd *cobra.Command, least, most, n int, names string
 
 	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, _ string) (found []string, _ cobra.ShellCompDirective) {
 		c.address, args = c.cluster.Split(args)
-		if len(args) < n {
+		if len(args) < batchArgs {
 			found = slices.DeleteFunc(c.batchNames(cmd.Context()), func(name string) bool {
 				return slices.Contains(args, name)
 			})

@@ -78,7 +78,9 @@ var (
 // pattern replaces numbers, and the item in the form of any placeholder, with #.
 func pattern(message string, fields []string) string {
 	plain := func(s string) string {
-		return numbers().ReplaceAllLiteralString(quotes.Replace(unprintable().ReplaceAllLiteralString(s, "?")), "#")
+		s = unprintable().ReplaceAllLiteralString(s, "?")
+		s = quotes.Replace(s)
+		return numbers().ReplaceAllLiteralString(s, "#")
 	}
 
 	var forms []string
@@ -109,7 +111,8 @@ func replaceWord(s, word string) string {
 		}
 
 		left, _ := utf8.DecodeLastRuneInString(b.String())
-		if right, _ := utf8.DecodeRuneInString(after); unicode.IsLetter(left) || unicode.IsLetter(right) {
+		right, _ := utf8.DecodeRuneInString(after)
+		if unicode.IsLetter(left) || unicode.IsLetter(right) {
 			b.WriteString(word)
 		} else {
 			b.WriteString("#")

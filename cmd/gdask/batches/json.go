@@ -29,7 +29,7 @@ type batchJSON struct {
 }
 
 func batchOf(b *batch.Summary) batchJSON {
-	j := batchJSON{b.Batch, text(b.Command)}
+	j := batchJSON{Batch: b.Batch, Command: text(b.Command)}
 	j.After = append([]string{}, j.After...) // never null
 	return j
 }
@@ -42,7 +42,7 @@ type changeJSON struct {
 }
 
 func changeOf(r *batch.Submitted) changeJSON {
-	return changeJSON{batchOf(&r.Batch), r.Resumed, r.Changed}
+	return changeJSON{batchJSON: batchOf(&r.Batch), Resumed: r.Resumed, Changed: r.Changed}
 }
 
 // resultJSON is a batch with the exit code of `gdask wait`, which is null until it is settled.
@@ -58,7 +58,7 @@ type itemJSON struct {
 }
 
 func itemOf(t *batch.Task) itemJSON {
-	j := itemJSON{t.Index, make([]text, len(t.Fields))}
+	j := itemJSON{Index: t.Index, Item: make([]text, len(t.Fields))}
 	for i, f := range t.Fields {
 		j.Item[i] = text(f)
 	}
@@ -78,7 +78,16 @@ type taskJSON struct {
 }
 
 func taskOf(t *batch.Task) taskJSON {
-	j := taskJSON{itemOf(t), t.State, t.Attempts, text(t.Worker), t.Started, t.Duration.Seconds(), nil, text(t.Status), text(t.Detail)}
+	j := taskJSON{
+		itemJSON: itemOf(t),
+		State:    t.State,
+		Attempts: t.Attempts,
+		Worker:   text(t.Worker),
+		Started:  t.Started,
+		Seconds:  t.Duration.Seconds(),
+		Status:   text(t.Status),
+		Detail:   text(t.Detail),
+	}
 	if t.State == batch.Done || t.State == batch.Failed {
 		j.ExitCode = &t.ExitCode
 	}

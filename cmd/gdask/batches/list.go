@@ -71,6 +71,7 @@ func (c *command) listJSON(ctx context.Context, all []batch.Summary, r *batch.Ta
 		return operate.WriteJSON(c.Out, results)
 	}
 
+	// Leave the batch's object open, so that its tasks can be streamed into it.
 	object, err := json.Marshal(results[0])
 	if err != nil {
 		return err
@@ -109,7 +110,10 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 		case status.BatchBlocked:
 			state = "blocked by " + strings.Join(b.After, ", ")
 		}
-		rows = append(rows, []string{number(&b), b.Name, state, fmt.Sprintf("%d/%d", b.Done, b.Tasks), strconv.Itoa(b.Failed), strconv.Itoa(b.Running), timeLeft(&b)})
+		rows = append(rows, []string{
+			number(&b), b.Name, state, fmt.Sprintf("%d/%d", b.Done, b.Tasks),
+			strconv.Itoa(b.Failed), strconv.Itoa(b.Running), timeLeft(&b),
+		})
 	}
 
 	if _, err := io.WriteString(c.Out, operate.Table(rows)); err != nil {
@@ -143,7 +147,9 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 		}
 
 		item := strings.Join(t.Fields, ", ")
-		rows = append(rows, []string{strconv.Itoa(t.Index), t.State, strconv.Itoa(t.Attempts), took, t.Worker, item, failure(t.Status, t.Detail)})
+		rows = append(rows, []string{
+			strconv.Itoa(t.Index), t.State, strconv.Itoa(t.Attempts), took, t.Worker, item, failure(t.Status, t.Detail),
+		})
 		if len(rows) > tableRows {
 			return flush()
 		}

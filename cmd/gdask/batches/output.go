@@ -60,10 +60,13 @@ func outputCommand(p *operate.Program) *cobra.Command {
 
 		p.request.Failed = *failed
 		p.live = !*failed && !c.json
-		if err := p.printAll(ctx, b, *follow); err != nil || !p.incomplete {
+		if err := p.printAll(ctx, b, *follow); err != nil {
 			return err
 		}
-		return ExitCode(operate.ExitFailed)
+		if p.incomplete {
+			return ExitCode(operate.ExitFailed)
+		}
+		return nil
 	})
 
 	return cmd
@@ -116,13 +119,14 @@ func (p *printer) printAll(ctx context.Context, b *batch.Summary, follow bool) (
 		p.noteMissing()
 		p.screen.finish()
 	}
-
-	if err == nil && p.json {
-		err = p.array.end()
-	}
-
 	if err != nil {
 		return err
+	}
+
+	if p.json {
+		if err := p.array.end(); err != nil {
+			return err
+		}
 	}
 
 	if p.request.Failed && p.request.From <= 1 && p.request.To == b.Tasks {
@@ -153,7 +157,8 @@ func (p *printer) printFinished(ctx context.Context, b *batch.Summary) (err erro
 
 	r := p.request
 	r.Finished = true
-	if p.request.From, err = p.eachTask(ctx, r, func(t *batch.Task) error { return p.printTask(ctx, t) }); err != nil {
+	p.request.From, err = p.eachTask(ctx, r, func(t *batch.Task) error { return p.printTask(ctx, t) })
+	if err != nil {
 		return err
 	}
 
@@ -174,7 +179,8 @@ func (p *printer) begin(index int) {
 	}
 
 	for i := range p.streams {
-		if p.run != 0 && p.streams[i].printed > 0 { // the scheduler omitted it, so its last attempt printed nothing
+		// The scheduler omitted the previous task, so its last attempt printed nothing.
+		if p.run != 0 && p.streams[i].printed > 0 {
 			p.startOver(i)
 		}
 	}
@@ -196,7 +202,7 @@ func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 	}
 
 	if t.State == batch.Running {
-		// From the previous attempt.
+		// The stored output is from the previous attempt.
 		t.Stdout = wire.CapturedOutput{}
 		t.Stderr = wire.CapturedOutput{}
 		t.OutputLost = ""
@@ -222,17 +228,27 @@ func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 			p.startOver(i)
 		}
 
+		// Long output is stored as its head and its tail, without the middle.
 		n := min(len(o.Data), wire.KeptOutput)
-		if err := p.add(i, 0, o.Data[:n]); err != nil {
+		head, tail := o.Data[:n], o.Data[n:]
+		tailOffset := max(o.Size, int64(len(o.Data))) - int64(len(tail))
+		if err := p.add(i, 0, head); err != nil {
 			return err
 		}
-		if err := p.add(i, max(o.Size, int64(len(o.Data)))-int64(len(o.Data)-n), o.Data[n:]); err != nil {
+		if err := p.add(i, tailOffset, tail); err != nil {
 			return err
 		}
 	}
 
 	if p.json {
-		return p.array.add(outputJSON{taskOf(t), text(t.Stdout.Data), text(t.Stderr.Data), t.Stdout.Size, t.Stderr.Size, t.OutputLost})
+		return p.array.add(outputJSON{
+			taskJSON:   taskOf(t),
+			Stdout:     text(t.Stdout.Data),
+			Stderr:     text(t.Stderr.Data),
+			StdoutSize: t.Stdout.Size,
+			StderrSize: t.Stderr.Size,
+			OutputLost: t.OutputLost,
+		})
 	}
 
 	return nil
@@ -269,7 +285,9 @@ func (p *printer) printLive(ctx context.Context) error {
 			continue
 		}
 
-		if err := cmp.Or(p.add(0, o.Stdout.Offset, o.Stdout.Data), p.add(1, o.Stderr.Offset, o.Stderr.Data)); err != nil {
+		stdoutErr := p.add(0, o.Stdout.Offset, o.Stdout.Data)
+		stderrErr := p.add(1, o.Stderr.Offset, o.Stderr.Data)
+		if err := cmp.Or(stdoutErr, stderrErr); err != nil {
 			return err
 		}
 
@@ -292,7 +310,9 @@ func (p *printer) add(i int, offset int64, data []byte) error {
 
 	s.next = offset + int64(len(data))
 	if end := min(s.next, int64(len(s.head))); offset < end && !bytes.Equal(s.head[offset:end], data[:end-offset]) {
-		offset, data = 0, slices.Concat(s.head[:offset], data)
+		// This attempt differs from the one that was printed, so print it from the start.
+		data = slices.Concat(s.head[:offset], data)
+		offset = 0
 		p.startOver(i)
 	}
 
@@ -315,7 +335,8 @@ func (p *printer) add(i int, offset int64, data []byte) error {
 		return nil
 	}
 
-	return p.screen.write([]*sink{&p.screen.stdout, &p.screen.stderr}[i], data)
+	sinks := []*sink{&p.screen.stdout, &p.screen.stderr}
+	return p.screen.write(sinks[i], data)
 }
 
 // startOver forgets what was printed of stream i, because it came from an earlier attempt.

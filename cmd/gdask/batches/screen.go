@@ -99,7 +99,8 @@ func forTerminal(data []byte) (safe, rest []byte) {
 
 	from := 0
 	for _, match := range harmless().FindAllIndex(data[:end], -1) {
-		safe = append(append(safe, textutil.Escape(string(data[from:match[0]]))...), data[match[0]:match[1]]...)
+		safe = append(safe, textutil.Escape(string(data[from:match[0]]))...)
+		safe = append(safe, data[match[0]:match[1]]...)
 		from = match[1]
 	}
 	return append(safe, textutil.Escape(string(data[from:end]))...), data[end:]
@@ -153,10 +154,10 @@ func (s *screen) showProgress(all []batch.Summary) {
 	}
 
 	for _, b := range all {
-		kind.Total = kind.Total + b.Tasks
-		kind.Done = kind.Done + b.Done + b.Failed + b.Cancelled
-		kind.Erred = kind.Erred + b.Failed
-		total.Running = total.Running + b.Running
+		kind.Total += b.Tasks
+		kind.Done += b.Done + b.Failed + b.Cancelled
+		kind.Erred += b.Failed
+		total.Running += b.Running
 		total.SecondsLeft = max(total.SecondsLeft, b.SecondsLeft)
 	}
 

@@ -95,7 +95,8 @@ func (s *submission) split(cmd *cobra.Command, args []string) ([]string, error) 
 
 	// Otherwise the name of a stopped cluster would run as a command.
 	if f.ArgsLenAtDash() != 0 && slices.Contains(args, "--") {
-		return nil, usagef("%q is not a flag, an address or a running cluster; if it is the command, put -- before it", args[0])
+		return nil, usagef("%q is not a flag, an address or a running cluster; if it is the command, put -- before it",
+			args[0])
 	}
 	return args, nil
 }
@@ -107,9 +108,11 @@ func (s *submission) help(ctx context.Context, cmd *cobra.Command) error {
 	}
 
 	schema, err := s.schema(ctx)
-	if err == nil {
-		_, err = io.WriteString(s.Out, define.RuntimeHelp(s.flags.Runtime, schema))
+	if err != nil {
+		return err
 	}
+
+	_, err = io.WriteString(s.Out, define.RuntimeHelp(s.flags.Runtime, schema))
 	return err
 }
 
@@ -134,7 +137,7 @@ func (s *submission) schema(ctx context.Context) (schema []byte, err error) {
 }
 
 func (s *submission) define(ctx context.Context, args []string) (d *define.Definition, err error) {
-	in := define.Input{Stdin: interruptible{ctx, os.Stdin}, Environ: s.environ}
+	in := define.Input{Stdin: interruptible{ctx: ctx, r: os.Stdin}, Environ: s.environ}
 	if in.Dir, err = os.Getwd(); err != nil {
 		return nil, fmt.Errorf("cannot determine the working directory: %w", err)
 	}
@@ -158,7 +161,8 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 		return err
 	}
 	if name := d.Request.Name; name != "" && connect.IsCluster(name) {
-		return usagef("--name %s is also the name of a cluster, so other commands could not refer to the batch; choose another name", name)
+		return usagef("--name %s is also the name of a cluster, so other commands could not refer to the batch; choose another name",
+			name)
 	}
 
 	for _, w := range d.Warnings {

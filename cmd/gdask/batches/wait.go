@@ -43,10 +43,16 @@ func waitCommand(p *operate.Program) *cobra.Command {
 		}
 
 		results, err := c.await(ctx, nil)
-		if err == nil && c.json {
-			err = operate.WriteJSON(c.Out, results)
+		if err != nil {
+			return err
 		}
-		return cmp.Or(err, exitCodeOf(results))
+
+		if c.json {
+			if err := operate.WriteJSON(c.Out, results); err != nil {
+				return err
+			}
+		}
+		return exitCodeOf(results)
 	})
 
 	return cmd
@@ -56,14 +62,23 @@ func waitCommand(p *operate.Program) *cobra.Command {
 func (c *command) awaitOne(ctx context.Context, b *batch.Summary, p *printer) error {
 	c.watched = []batch.Summary{*b}
 	results, err := c.await(ctx, p)
-	if err == nil && c.json {
-		err = operate.WriteJSON(c.Out, results[0])
+	if err != nil {
+		return err
 	}
 
-	if err = cmp.Or(err, exitCodeOf(results)); err == nil && p != nil && p.incomplete {
+	if c.json {
+		if err := operate.WriteJSON(c.Out, results[0]); err != nil {
+			return err
+		}
+	}
+
+	if err := exitCodeOf(results); err != nil {
+		return err
+	}
+	if p != nil && p.incomplete {
 		return ExitCode(operate.ExitFailed)
 	}
-	return err
+	return nil
 }
 
 func exitCodeOf(results []resultJSON) error {
@@ -85,7 +100,6 @@ func (c *command) await(ctx context.Context, p *printer) (results []resultJSON, 
 	} else {
 		err = c.watch(ctx, newScreen(c.Program), nil)
 	}
-
 	if err != nil {
 		return nil, err
 	}
@@ -135,8 +149,9 @@ func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 			}
 		}
 
-		if (p != nil && !p.exact && p.done()) ||
-			!slices.ContainsFunc(c.watched, func(b batch.Summary) bool { return !b.Settled() }) {
+		allPrinted := p != nil && !p.exact && p.done()
+		isUnsettled := func(b batch.Summary) bool { return !b.Settled() }
+		if allPrinted || !slices.ContainsFunc(c.watched, isUnsettled) {
 			break
 		}
 
@@ -228,10 +243,15 @@ func (c *command) summary(b *batch.Summary, failures []*cause) string {
 // counts lists the number of tasks in each state.
 func counts(b *batch.Summary) string {
 	list := []string{thousands(b.Done) + " done"}
-	for i, n := range []int{b.Failed, b.Cancelled, b.Running, b.Tasks - b.Done - b.Failed - b.Cancelled - b.Running} {
+	add := func(n int, state string) {
 		if n > 0 {
-			list = append(list, thousands(n)+" "+[]string{batch.Failed, batch.Cancelled, batch.Running, batch.Queued}[i])
+			list = append(list, thousands(n)+" "+state)
 		}
 	}
+
+	add(b.Failed, batch.Failed)
+	add(b.Cancelled, batch.Cancelled)
+	add(b.Running, batch.Running)
+	add(b.Tasks-b.Done-b.Failed-b.Cancelled-b.Running, batch.Queued)
 	return strings.Join(list, ", ")
 }

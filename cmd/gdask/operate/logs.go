@@ -121,11 +121,11 @@ func (l *logReader) read(ctx context.Context, a gdask.Admin, sources []string) (
 			var lines []gdask.LogLine
 			lines, err = a.SchedulerLogs(ctx, l.lines)
 			slices.Reverse(lines)
-			more = []namedLog{{source, lines}}
+			more = []namedLog{{source: source, lines: lines}}
 		case clusterLog:
 			var lines []string
 			lines, err = a.ClusterLogs(ctx, l.lines)
-			more = []namedLog{{source, withLevel(lines)}}
+			more = []namedLog{{source: source, lines: withLevel(lines)}}
 		case workerLogs:
 			more, err = l.readWorkers(ctx, a, workers)
 		default:
@@ -156,25 +156,25 @@ func (l *logReader) readWorkers(ctx context.Context, a gdask.Admin, workers []wo
 		}
 	}
 
-	var read map[string][]gdask.LogLine
+	var byAddress map[string][]gdask.LogLine
 	if len(joined) > 0 && !l.output {
-		if read, err = a.WorkerLogs(ctx, gdask.LogQuery{N: l.lines, Workers: joined}); err != nil {
+		if byAddress, err = a.WorkerLogs(ctx, gdask.LogQuery{N: l.lines, Workers: joined}); err != nil {
 			return nil, err
 		}
 	}
 
 	for _, w := range workers {
-		lines, answered := read[w.Address]
-		if answered {
+		lines, responded := byAddress[w.Address]
+		if responded {
 			slices.Reverse(lines)
 		} else {
-			printed, err := a.JobLogs(ctx, w.Name, l.lines)
+			output, err := a.JobLogs(ctx, w.Name, l.lines)
 			if err != nil {
 				return nil, err
 			}
-			lines = withoutLevel(printed)
+			lines = withoutLevel(output)
 		}
-		logs = append(logs, namedLog{w.Name, lines})
+		logs = append(logs, namedLog{source: w.Name, lines: lines})
 	}
 
 	return logs, nil
@@ -210,7 +210,7 @@ func (l *logReader) print(read []namedLog) error {
 		}
 
 		for _, line := range lines {
-			all = append(all, logLine{log.source, line.Level, line.Text})
+			all = append(all, logLine{Source: log.source, Level: line.Level, Text: line.Text})
 			if strings.HasPrefix(line.Text, "==> ") { // a task's output must not pass for a heading
 				text.WriteString(logs.Continued)
 			}

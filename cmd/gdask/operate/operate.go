@@ -35,10 +35,9 @@ type Program struct {
 // Commands returns all commands in this package.
 func (p *Program) Commands() []*cobra.Command {
 	return []*cobra.Command{
-		p.statusCommand(), p.topCommand(), p.workersCommand(), p.historyCommand(), p.errorsCommand(),
-		p.logsCommand(), p.scaleCommand(), p.adaptCommand(),
-		p.retireCommand(), p.restartCommand(), p.stopCommand(), p.explainCommand(), p.profileCommand(), p.dumpCommand(), p.reportCommand(),
-		p.uploadsCommand(),
+		p.statusCommand(), p.topCommand(), p.workersCommand(), p.historyCommand(), p.errorsCommand(), p.logsCommand(),
+		p.scaleCommand(), p.adaptCommand(), p.retireCommand(), p.restartCommand(), p.stopCommand(),
+		p.explainCommand(), p.profileCommand(), p.dumpCommand(), p.reportCommand(), p.uploadsCommand(),
 	}
 }
 
@@ -58,11 +57,13 @@ func (q *Query) print(v any, text string) error {
 	return err
 }
 
-// command sets up c to query a cluster. It accepts between least and most arguments in
+// command sets up c to query a cluster. It accepts between minArgs and maxArgs arguments in
 // addition to the address; names describes them in error messages.
-func (q *Query) command(p *Program, c *cobra.Command, least, most int, names string, run func(context.Context, gdask.Admin, []string) error) *cobra.Command {
+func (q *Query) command(
+	p *Program, c *cobra.Command, minArgs, maxArgs int, names string, run func(context.Context, gdask.Admin, []string) error,
+) *cobra.Command {
 	q.AddTo(p, c)
-	c.Args = q.Arguments(least, most, names)
+	c.Args = q.Arguments(minArgs, maxArgs, names)
 	c.ValidArgsFunction = completeCluster
 	c.RunE = func(cmd *cobra.Command, args []string) error { return q.Ask(cmd.Context(), args, run) }
 	return c

@@ -67,7 +67,7 @@ func newProfileView(p *gdask.Profile) profileView {
 	return v
 }
 
-func profileText(p *gdask.Profile, most int) string {
+func profileText(p *gdask.Profile, limit int) string {
 	if p.Samples == 0 {
 		return "no samples: no matching tasks ran for more than a few milliseconds in the last few minutes\n"
 	}
@@ -75,7 +75,7 @@ func profileText(p *gdask.Profile, most int) string {
 	share := func(n int64) string { return fmt.Sprintf("%.1f%%", 100*float64(n)/float64(p.Samples)) }
 	rows := [][]string{{"SELF", "TOTAL", "FUNCTION", "FILE"}}
 	for i, f := range p.Functions {
-		if most > 0 && i == most {
+		if limit > 0 && i == limit {
 			break
 		}
 		rows = append(rows, []string{share(f.Own), share(f.Total), f.Name, f.File})

@@ -86,19 +86,19 @@ func IsCluster(arg string) bool {
 // isName reports whether arg is not a number. Numbers always refer to workers or worker counts.
 func isName(arg string) bool { return strings.Trim(arg, "-0123456789") != "" }
 
-// Arguments returns a validator that accepts between least and most arguments in addition
+// Arguments returns a validator that accepts between minArgs and maxArgs arguments in addition
 // to the address. names describes them in error messages.
-func (q *Query) Arguments(least, most int, names string) cobra.PositionalArgs {
+func (q *Query) Arguments(minArgs, maxArgs int, names string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
-		q.others = most > 0
+		q.others = maxArgs > 0
 
 		_, others := q.split(args)
 		switch {
-		case len(others) < least:
+		case len(others) < minArgs:
 			return usagef("%s requires %s", cmd.CommandPath(), names)
-		case len(others) > most && most == 0:
+		case len(others) > maxArgs && maxArgs == 0:
 			return usagef("%s takes only a scheduler address or cluster name, got %q", cmd.CommandPath(), args)
-		case len(others) > most:
+		case len(others) > maxArgs:
 			return usagef("%s takes only %s, got %q", cmd.CommandPath(), names, others)
 		}
 		return nil
@@ -109,8 +109,8 @@ func (q *Query) Arguments(least, most int, names string) cobra.PositionalArgs {
 // environment, falling back to the user's only cluster on this machine. It calls f with
 // the client and the remaining arguments.
 func (q *Query) Ask(ctx context.Context, args []string, f func(context.Context, gdask.Admin, []string) error) (err error) {
-	given, others := q.split(args)
-	limited, cancel := context.WithTimeout(ctx, q.timeout)
+	target, others := q.split(args)
+	timeoutCtx, cancel := context.WithTimeout(ctx, q.timeout)
 	defer cancel()
 
 	o, err := q.program.Security(q.flags)
@@ -118,12 +118,12 @@ func (q *Query) Ask(ctx context.Context, args []string, f func(context.Context, 
 		return err
 	}
 
-	address, o, err := q.findScheduler(limited, given, o.ForClients())
+	address, o, err := q.findScheduler(timeoutCtx, target, o.ForClients())
 	if err != nil {
 		return err
 	}
 
-	c, err := gdask.NewClient(limited, address, gdask.ClientOptions{
+	c, err := gdask.NewClient(timeoutCtx, address, gdask.ClientOptions{
 		Name:       status.CommandClient,
 		NotDefault: true,
 		Timeout:    q.timeout,
@@ -132,15 +132,17 @@ func (q *Query) Ask(ctx context.Context, args []string, f func(context.Context, 
 		Stderr:     io.Discard,
 	})
 	if err != nil {
-		return q.explainTimeout(limited, err)
+		return q.explainTimeout(timeoutCtx, err)
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
 
-	use := limited
+	runCtx := timeoutCtx
 	if q.endless {
-		use = ctx
+		runCtx = ctx
 	}
-	return q.explainTimeout(use, WithoutRoute(f(use, c.Admin(), others)))
+
+	err = f(runCtx, c.Admin(), others)
+	return q.explainTimeout(runCtx, WithoutRoute(err))
 }
 
 // explainTimeout gives err the ExitTimeout code if the command's deadline has passed.
@@ -148,15 +150,16 @@ func (q *Query) explainTimeout(ctx context.Context, err error) error {
 	if err == nil || !errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return err
 	}
-	return &Error{ExitTimeout, fmt.Errorf("timed out after %v (--timeout): %w", q.timeout, err)}
+	return &Error{Code: ExitTimeout, Err: fmt.Errorf("timed out after %v (--timeout): %w", q.timeout, err)}
 }
 
 // WithoutRoute reduces an error returned by the scheduler to the scheduler's own message.
 // The request that caused it is of no use on the command line.
 func WithoutRoute(err error) error {
 	for e := err; e != nil; e = errors.Unwrap(e) {
-		if answer, ok := e.(*wire.RemoteError); ok && answer.ExceptionText != "" { //nolint:errorlint // errors.As would also match inside joined errors
-			return errors.New(answer.ExceptionText)
+		remote, ok := e.(*wire.RemoteError) //nolint:errorlint // errors.As would also match inside joined errors
+		if ok && remote.ExceptionText != "" {
+			return errors.New(remote.ExceptionText)
 		}
 	}
 	return err
@@ -176,8 +179,8 @@ func (q *Query) Find(ctx context.Context, args []string) (string, security.Optio
 // findScheduler returns a scheduler's address and o extended with its known credentials.
 // Unlike a client, which retries until its timeout, it fails immediately if nothing is
 // listening.
-func (q *Query) findScheduler(ctx context.Context, given string, o security.Options) (string, security.Options, error) {
-	f, err := q.program.Locate(ctx, given, q.file)
+func (q *Query) findScheduler(ctx context.Context, target string, o security.Options) (string, security.Options, error) {
+	f, err := q.program.Locate(ctx, target, q.file)
 	if err != nil {
 		return "", o, err
 	}
@@ -192,9 +195,10 @@ func Reach(ctx context.Context, f *schedulerfile.File, o security.Options) (*com
 	defer cancel()
 
 	set, err := cluster.Transports()
-	if err == nil {
-		set, err = set.WithSecurity(f.ForClient(o), security.Client)
+	if err != nil {
+		return nil, err
 	}
+	set, err = set.WithSecurity(f.ForClient(o), security.Client)
 	if err != nil {
 		return nil, err
 	}
@@ -209,33 +213,35 @@ func Reach(ctx context.Context, f *schedulerfile.File, o security.Options) (*com
 		return nil, err
 	}
 	if err != nil && f.Path != "" {
-		return nil, &Error{ExitNoCluster, schedulerfile.Unreachable(f.Path,
-			fmt.Errorf("cannot reach a scheduler at %s: %w", f.Address, err))}
+		err = fmt.Errorf("cannot reach a scheduler at %s: %w", f.Address, err)
+		return nil, &Error{Code: ExitNoCluster, Err: schedulerfile.Unreachable(f.Path, err)}
 	}
 	if err != nil {
-		return nil, &Error{ExitNoCluster, fmt.Errorf("cannot reach a scheduler at %s: %w; check that it is running and that "+
-			"the address matches its \"Scheduler at\" line", f.Address, err)}
+		err = fmt.Errorf("cannot reach a scheduler at %s: %w; check that it is running and that "+
+			"the address matches its \"Scheduler at\" line", f.Address, err)
+		return nil, &Error{Code: ExitNoCluster, Err: err}
 	}
 	return set, conn.Close()
 }
 
 // Locate finds the scheduler specified by an argument, a scheduler file or the environment,
 // falling back to the user's only scheduler on this machine.
-func (p *Program) Locate(ctx context.Context, given, file string) (*schedulerfile.File, error) {
+func (p *Program) Locate(ctx context.Context, target, file string) (*schedulerfile.File, error) {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
 
-	malformed := strings.Contains(given, ":") && !slices.Contains(clusterNames(), given) // parse it as an address for a better error
-	if file != "" || given == "" || isAddress(given) || malformed {
-		f, err := schedulerfile.Locate(ctx, given, file, p.Getenv)
+	// An unknown name with a colon is parsed as an address, which gives a better error.
+	malformed := strings.Contains(target, ":") && !slices.Contains(clusterNames(), target)
+	if file != "" || target == "" || isAddress(target) || malformed {
+		f, err := schedulerfile.Locate(ctx, target, file, p.Getenv)
 		if err != nil {
-			return nil, &Error{ExitNoCluster, err}
+			return nil, &Error{Code: ExitNoCluster, Err: err}
 		}
 		if f.Address != "" {
 			return f, nil
 		}
 	}
-	return choose(schedulerfile.Published(), given)
+	return choose(schedulerfile.Published(), target)
 }
 
 // choose returns the scheduler of the named cluster, or the only scheduler if name is empty.
@@ -253,11 +259,12 @@ func choose(running []*schedulerfile.File, name string) (*schedulerfile.File, er
 	case len(found) == 1:
 		return found[0], nil
 	case len(running) == 0:
-		return nil, &Error{ExitNoCluster, errors.New("no cluster is running on this machine for the current user; specify a " +
-			"scheduler address or start a cluster with `gdask`")}
+		err := errors.New("no cluster is running on this machine for the current user; specify a " +
+			"scheduler address or start a cluster with `gdask`")
+		return nil, &Error{Code: ExitNoCluster, Err: err}
 	case len(found) == 0:
-		return nil, &Error{ExitNoCluster, fmt.Errorf("cluster %q is not running on this machine; running clusters:%s",
-			name, &list)}
+		err := fmt.Errorf("cluster %q is not running on this machine; running clusters:%s", name, &list)
+		return nil, &Error{Code: ExitNoCluster, Err: err}
 	}
 
 	return nil, usagef("multiple clusters are running on this machine; specify one by name or address:%s", &list)

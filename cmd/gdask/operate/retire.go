@@ -42,10 +42,11 @@ func (p *Program) retireCommand() *cobra.Command {
 			_, _ = textutil.SafeFprintf(&text, "retired %s\n", address)
 		}
 
-		err = q.print(struct {
+		result := struct {
 			Retired []string          `json:"retired"`
 			Kept    map[string]string `json:"kept"`
-		}{append([]string{}, r.Retired...), r.Kept}, text.String())
+		}{Retired: append([]string{}, r.Retired...), Kept: r.Kept}
+		err = q.print(result, text.String())
 
 		for _, address := range slices.Sorted(maps.Keys(r.Kept)) {
 			err = errors.Join(err, fmt.Errorf("worker %s was not retired: %s", address, r.Kept[address]))
@@ -77,12 +78,13 @@ func checkWorkers(ctx context.Context, a gdask.Admin, names []string) error {
 	}
 
 	for _, name := range names {
-		if !known[name] && len(list) == 0 {
-			return fmt.Errorf("unknown worker %q: the cluster has no workers", name)
-		} else if !known[name] {
-			return fmt.Errorf("unknown worker %q; available workers: %s",
-				name, strings.Join(list[:min(len(list), 20)], ", "))
+		if known[name] {
+			continue
 		}
+		if len(list) == 0 {
+			return fmt.Errorf("unknown worker %q: the cluster has no workers", name)
+		}
+		return fmt.Errorf("unknown worker %q; available workers: %s", name, strings.Join(list[:min(len(list), 20)], ", "))
 	}
 
 	return nil
@@ -98,10 +100,10 @@ func (p *Program) restartCommand() *cobra.Command {
 			"With worker names, restart only those workers; other workers take over their tasks and results.\n" +
 			"With --rolling, restart the named workers, or all of them, one at a time, so that results are kept.",
 	}, 0, 1000, "worker names", func(ctx context.Context, a gdask.Admin, names []string) error {
-		checking, cancel := context.WithTimeout(ctx, q.timeout) // ctx has no deadline with --rolling
+		checkCtx, cancel := context.WithTimeout(ctx, q.timeout) // ctx has no deadline with --rolling
 		defer cancel()
 
-		if err := checkWorkers(checking, a, names); err != nil {
+		if err := checkWorkers(checkCtx, a, names); err != nil {
 			return err
 		}
 
@@ -117,9 +119,10 @@ func (p *Program) restartCommand() *cobra.Command {
 		}
 
 		if outcomes != nil {
-			err = errors.Join(err, q.print(struct {
+			result := struct {
 				Outcomes map[string]gdask.RestartOutcome `json:"outcomes"` // keyed by the given names
-			}{outcomes}, ""))
+			}{Outcomes: outcomes}
+			err = errors.Join(err, q.print(result, ""))
 		}
 
 		for _, name := range slices.Sorted(maps.Keys(outcomes)) {
@@ -150,12 +153,14 @@ func (p *Program) restartCommand() *cobra.Command {
 
 // restartInTurn restarts the named workers, or all of them, one after another. It stops
 // at the first that does not come back, so a bad upgrade costs only one worker.
-func restartInTurn(ctx context.Context, a gdask.Admin, names []string, timeout time.Duration) (map[string]gdask.RestartOutcome, error) {
+func restartInTurn(
+	ctx context.Context, a gdask.Admin, names []string, timeout time.Duration,
+) (map[string]gdask.RestartOutcome, error) {
 	if len(names) == 0 {
-		asking, cancel := context.WithTimeout(ctx, timeout)
+		statusCtx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 
-		s, err := a.Status(asking)
+		s, err := a.Status(statusCtx)
 		if err != nil {
 			return nil, err
 		}
@@ -167,8 +172,8 @@ func restartInTurn(ctx context.Context, a gdask.Admin, names []string, timeout t
 
 	outcomes := map[string]gdask.RestartOutcome{}
 	for i, name := range names {
-		restarting, cancel := context.WithTimeout(ctx, timeout+closeReserve)
-		outcome, err := a.RestartWorkers(restarting, []string{name}, timeout)
+		restartCtx, cancel := context.WithTimeout(ctx, timeout+closeReserve)
+		outcome, err := a.RestartWorkers(restartCtx, []string{name}, timeout)
 		cancel()
 		maps.Copy(outcomes, outcome)
 
@@ -176,9 +181,9 @@ func restartInTurn(ctx context.Context, a gdask.Admin, names []string, timeout t
 			continue
 		}
 
-		if left := names[i+1:]; len(left) > 0 {
+		if remaining := names[i+1:]; len(remaining) > 0 {
 			err = errors.Join(err, fmt.Errorf("stopped before restarting the remaining workers: %s",
-				strings.Join(left, ", ")))
+				strings.Join(remaining, ", ")))
 		}
 		return outcomes, err
 	}

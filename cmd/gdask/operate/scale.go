@@ -137,7 +137,7 @@ func parseTargets(args []string, cores int, memory string) (targets []poolTarget
 			hasNumber = arg != ""
 		}
 
-		t := poolTarget{pool, all}
+		t := poolTarget{pool: pool, target: all}
 		if hasNumber {
 			if t.target.Workers, err = strconv.Atoi(number); err != nil || t.target.Workers < 0 {
 				return nil, usagef("invalid number of workers %q; use a value such as 10 or POOL=10", arg)
@@ -163,6 +163,7 @@ func (p *Program) awaitScale(ctx context.Context, a gdask.Admin, targets []poolT
 
 	started := map[string]int{}
 	scaleProgress(before, targets, started)
+
 	tick := time.NewTicker(scaleInterval)
 	defer tick.Stop()
 
@@ -176,12 +177,12 @@ func (p *Program) awaitScale(ctx context.Context, a gdask.Admin, targets []poolT
 			return err
 		}
 
-		kinds, why, done := scaleProgress(pools, targets, started)
+		kinds, latestReason, done := scaleProgress(pools, targets, started)
 		d.Show(kinds, time.Now())
 		if done {
 			return nil
 		}
-		reason = why
+		reason = latestReason
 
 		select {
 		case <-tick.C:
@@ -192,7 +193,9 @@ func (p *Program) awaitScale(ctx context.Context, a gdask.Admin, targets []poolT
 
 // scaleProgress counts the workers that have had to start or stop since the first call,
 // which records the initial worker counts in started.
-func scaleProgress(pools []scaling.Pool, targets []poolTarget, started map[string]int) (kinds []progress.Kind, reason string, done bool) {
+func scaleProgress(
+	pools []scaling.Pool, targets []poolTarget, started map[string]int,
+) (kinds []progress.Kind, reason string, done bool) {
 	done = true
 
 	for _, pool := range pools {
@@ -200,7 +203,6 @@ func scaleProgress(pools []scaling.Pool, targets []poolTarget, started map[strin
 		for _, t := range targets {
 			wanted = wanted || t.pool == pool.Name || t.pool == ""
 		}
-
 		if !wanted {
 			continue
 		}
@@ -307,18 +309,21 @@ func parseRange(arg string, o scaling.Adaptive) (pool string, _ scaling.Adaptive
 		limits = arg
 	}
 
-	least, most, ok := strings.Cut(limits, ":")
-	if ok && least != "" {
-		o.Minimum, err = strconv.Atoi(least)
+	minText, maxText, ok := strings.Cut(limits, ":")
+	if ok && minText != "" {
+		o.Minimum, err = strconv.Atoi(minText)
 	}
-	if ok && most != "" && err == nil {
-		o.Maximum, err = strconv.Atoi(most)
+	if ok && maxText != "" && err == nil {
+		o.Maximum, err = strconv.Atoi(maxText)
 	}
-	if ok && err == nil && most != "" && o.Minimum > o.Maximum && o.Maximum > 0 {
+
+	if ok && err == nil && maxText != "" && o.Minimum > o.Maximum && o.Maximum > 0 {
 		return "", o, usagef("invalid range %q: minimum exceeds maximum; did you mean %d:%d?", arg, o.Maximum, o.Minimum)
 	}
-	if !ok || err != nil || o.Minimum < 0 || o.Maximum < 0 || (most != "" && o.Maximum < max(o.Minimum, 1)) {
-		return "", o, usagef("invalid range %q; use MIN:MAX such as 1:10, 1: for no upper limit, or --off to turn off adaptive scaling", arg)
+	if !ok || err != nil || o.Minimum < 0 || o.Maximum < 0 || (maxText != "" && o.Maximum < max(o.Minimum, 1)) {
+		return "", o, usagef(
+			"invalid range %q; use MIN:MAX such as 1:10, 1: for no upper limit, or --off to turn off adaptive scaling",
+			arg)
 	}
 	return pool, o, nil
 }

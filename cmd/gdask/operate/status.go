@@ -39,10 +39,15 @@ func (p *Program) statusCommand() *cobra.Command {
 		}
 
 		v := newClusterView(s, pools)
-		if err := q.print(v, v.text(widthOf(p.Out))); err != nil || !check || len(v.Problems) == 0 {
+		if err := q.print(v, v.text(widthOf(p.Out))); err != nil {
 			return err
 		}
-		return &Error{ExitProblems, fmt.Errorf("the cluster has %s", units.Count(len(v.Problems), "problem"))}
+
+		if !check || len(v.Problems) == 0 {
+			return nil
+		}
+		err = fmt.Errorf("the cluster has %s", units.Count(len(v.Problems), "problem"))
+		return &Error{Code: ExitProblems, Err: err}
 	})
 
 	q.addJSON(cmd)
@@ -54,7 +59,6 @@ func (p *Program) statusCommand() *cobra.Command {
 		if watch && q.json {
 			return usagef("--watch and --json are mutually exclusive")
 		}
-
 		if watch && check {
 			return usagef("--watch and --check are mutually exclusive")
 		}
@@ -82,9 +86,9 @@ const (
 func ShowTasks(ctx context.Context, a gdask.Admin, d *progress.Display, all bool) error {
 	k := taskKinds{all: all}
 	defer func() {
-		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastTasksTimeout)
+		finalCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastTasksTimeout)
 		defer cancel()
-		if s, err := a.Status(last); err == nil {
+		if s, err := a.Status(finalCtx); err == nil {
 			d.Show(k.update(k.withBatches(s)), time.Now())
 		}
 	}()
@@ -122,9 +126,8 @@ func (k *taskKinds) withBatches(s *status.Cluster) []status.Prefix {
 	prefixes := slices.Clone(s.Prefixes)
 	for _, b := range s.Batches {
 		i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == b.Prefix })
-		shown := (k.all && i >= 0) || slices.ContainsFunc(k.kinds, func(kind progress.Kind) bool {
-			return kind.Name == b.Prefix
-		})
+		hasName := func(kind progress.Kind) bool { return kind.Name == b.Prefix }
+		shown := (k.all && i >= 0) || slices.ContainsFunc(k.kinds, hasName)
 
 		p := status.Prefix{
 			Name:     b.Prefix,
@@ -148,16 +151,16 @@ func (k *taskKinds) withBatches(s *status.Cluster) []status.Prefix {
 // update returns the updated counts. The scheduler lists only the largest prefixes, so a
 // prefix that is no longer listed counts as done.
 func (k *taskKinds) update(prefixes []status.Prefix) []progress.Kind {
-	now := map[string]status.Prefix{}
+	current := map[string]status.Prefix{}
 	for _, p := range prefixes {
-		now[p.Name] = p
+		current[p.Name] = p
 	}
 
 	var next []progress.Kind
 	for _, old := range k.kinds {
-		if p, there := now[old.Name]; there && k.shows(&p) {
+		if p, ok := current[old.Name]; ok && k.shows(&p) {
 			old = k.count(&p)
-			delete(now, p.Name)
+			delete(current, p.Name)
 		} else {
 			old.Done = old.Total
 		}
@@ -165,7 +168,7 @@ func (k *taskKinds) update(prefixes []status.Prefix) []progress.Kind {
 	}
 
 	for _, p := range prefixes {
-		if _, isNew := now[p.Name]; isNew && k.shows(&p) {
+		if _, isNew := current[p.Name]; isNew && k.shows(&p) {
 			next = append(next, k.count(&p))
 		}
 	}

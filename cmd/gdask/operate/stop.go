@@ -29,13 +29,15 @@ func (p *Program) stopCommand() *cobra.Command {
 			return err
 		}
 
-		return q.print(struct {
+		result := struct {
 			Name    string `json:"name"` // empty for a standalone scheduler
 			Address string `json:"address"`
 			Workers int    `json:"workers"`
-		}{s.Name, s.Address, len(s.Workers)},
-			textutil.SafeSprintf("stopped %s with %s\n",
-				strings.TrimSpace(s.Name+" "+s.Address), units.Count(len(s.Workers), "worker")))
+		}{Name: s.Name, Address: s.Address, Workers: len(s.Workers)}
+
+		name := strings.TrimSpace(s.Name + " " + s.Address)
+		text := textutil.SafeSprintf("stopped %s with %s\n", name, units.Count(len(s.Workers), "worker"))
+		return q.print(result, text)
 	})
 
 	q.addJSON(cmd)

@@ -34,30 +34,32 @@ func (p *Program) topCommand() *cobra.Command {
 			"second until you press q or Ctrl-C. Workers that need attention come first, and rows that do not fit\n" +
 			"are counted. If the output is a file or pipe, print a single snapshot with all rows.",
 	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
-		ask := func(ctx context.Context) (*status.Cluster, error) {
+		getStatus := func(ctx context.Context) (*status.Cluster, error) {
 			ctx, cancel := context.WithTimeout(ctx, q.timeout)
 			defer cancel()
 			return a.Status(ctx)
 		}
 		if screen, ok := textutil.RawWriter(p.Out).(*os.File); ok && term.IsTerminal(int(screen.Fd())) {
-			return follow(ctx, screen, ask)
+			return follow(ctx, screen, getStatus)
 		}
 
-		s, err := ask(ctx)
-		if err == nil {
-			_, err = io.WriteString(p.Out, topText(s, 0, 0))
+		s, err := getStatus(ctx)
+		if err != nil {
+			return err
 		}
+
+		_, err = io.WriteString(p.Out, topText(s, 0, 0))
 		return err
 	})
 }
 
 // follow redraws the cluster state every second until ctx is done or the user presses q.
-func follow(ctx context.Context, screen *os.File, ask func(context.Context) (*status.Cluster, error)) error {
+func follow(ctx context.Context, screen *os.File, getStatus func(context.Context) (*status.Cluster, error)) error {
 	ctx, quit := context.WithCancel(ctx)
 	defer quit()
 
-	if before, err := term.MakeRaw(int(os.Stdin.Fd())); err == nil {
-		defer func() { _ = term.Restore(int(os.Stdin.Fd()), before) }()
+	if oldState, err := term.MakeRaw(int(os.Stdin.Fd())); err == nil {
+		defer func() { _ = term.Restore(int(os.Stdin.Fd()), oldState) }()
 		go awaitQuit(os.Stdin, quit) // runs until the process exits; terminal reads cannot be interrupted
 	}
 
@@ -68,7 +70,7 @@ func follow(ctx context.Context, screen *os.File, ask func(context.Context) (*st
 	defer tick.Stop()
 
 	for {
-		s, err := ask(ctx)
+		s, err := getStatus(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -78,7 +80,8 @@ func follow(ctx context.Context, screen *os.File, ask func(context.Context) (*st
 
 		width, height, _ := term.GetSize(int(screen.Fd())) // 0 if unknown
 		text := strings.TrimSuffix(topText(s, max(width-1, 0), height), "\n")
-		if _, err := screen.WriteString(toTop + strings.ReplaceAll(text, "\n", clearLine+"\r\n") + clearBelow); err != nil {
+		frame := toTop + strings.ReplaceAll(text, "\n", clearLine+"\r\n") + clearBelow
+		if _, err := screen.WriteString(frame); err != nil {
 			return err
 		}
 

@@ -72,6 +72,7 @@ func fit(blocks []*block, lines int) {
 		}
 	}
 
+	// Give each further item to the block that has the fewest lines for its weight.
 	for len(growing) > 0 {
 		b := slices.MinFunc(growing, func(a, b *block) int { return cmp.Compare(a.lines()*b.weight, b.lines()*a.weight) })
 		if !grow(b) {
@@ -90,8 +91,11 @@ func topText(s *status.Cluster, width, height int) string {
 	}
 
 	blocks := []*block{
-		findings, tableBlock(kindRows(s.Prefixes), "prefixes", 4, width), tableBlock(workerRows(s.Workers), "workers", 4, width),
-		tableBlock(programRows(s.Programs), "programs", 2, width), tableBlock(eventRows(s.Events), "events", 1, 0),
+		findings,
+		tableBlock(kindRows(s.Prefixes), "prefixes", 4, width),
+		tableBlock(workerRows(s.Workers), "workers", 4, width),
+		tableBlock(programRows(s.Programs), "programs", 2, width),
+		tableBlock(eventRows(s.Events), "events", 1, 0),
 	}
 
 	text := topHeader(s)
@@ -107,7 +111,10 @@ func topText(s *status.Cluster, width, height int) string {
 	}
 
 	lines := strings.SplitAfter(cut(text, width), "\n")
-	return strings.Join(lines[:min(len(lines), cmp.Or(height, len(lines)))], "")
+	if height > 0 && len(lines) > height {
+		lines = lines[:height]
+	}
+	return strings.Join(lines, "")
 }
 
 func topHeader(s *status.Cluster) string {
@@ -130,7 +137,8 @@ func tableBlock(rows [][]string, noun string, weight, width int) *block {
 		name := []rune(textutil.EscapeLine(row[0]))
 		limit := max(width/4, width-100, 8)
 		if width > 0 && len(row) > 3 && len(name) > limit {
-			row[0] = string(name[:limit/2]) + "…" + string(name[len(name)-(limit-1)/2:]) // numbered names differ at the end
+			// Cut the middle, because numbered names differ at the end.
+			row[0] = string(name[:limit/2]) + "…" + string(name[len(name)-(limit-1)/2:])
 		}
 	}
 
@@ -188,7 +196,8 @@ func workerRows(workers []status.Worker) [][]string {
 		return 0
 	}
 
-	for _, w := range slices.SortedStableFunc(slices.Values(workers), func(a, b status.Worker) int { return cmp.Compare(urgency(b), urgency(a)) }) {
+	byUrgency := func(a, b status.Worker) int { return cmp.Compare(urgency(b), urgency(a)) }
+	for _, w := range slices.SortedStableFunc(slices.Values(workers), byUrgency) {
 		state := w.Status
 		slowdown := "-"
 		if w.Unresponsive {
@@ -199,8 +208,8 @@ func workerRows(workers []status.Worker) [][]string {
 		}
 
 		rows = append(rows, []string{
-			w.Name, state, memoryOf(w.Memory, w.MemoryLimit), digits.Bytes(w.Spilled), fmt.Sprintf("%.0f%%", w.CPU), fmt.Sprint(w.Processing),
-			slowdown, digits.Bytes(w.Managed), digits.Bytes(w.Unmanaged),
+			w.Name, state, memoryOf(w.Memory, w.MemoryLimit), digits.Bytes(w.Spilled), fmt.Sprintf("%.0f%%", w.CPU),
+			fmt.Sprint(w.Processing), slowdown, digits.Bytes(w.Managed), digits.Bytes(w.Unmanaged),
 		})
 	}
 

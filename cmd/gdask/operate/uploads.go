@@ -70,8 +70,8 @@ func (p *Program) changeUploadsCommand(cmd *cobra.Command, change uploadChange) 
 
 	q.addJSON(cmd)
 	cmd.Flags().BoolVar(&selection.Disabled, "disabled", false, "select all disabled files and plugins")
-	cmd.Flags().StringVar(&selection.Kind,
-		"kind", "", "select only this `kind`: file, worker-plugin, nanny-plugin or scheduler-plugin")
+	cmd.Flags().StringVar(&selection.Kind, "kind", "",
+		"select only this `kind`: file, worker-plugin, nanny-plugin or scheduler-plugin")
 	return cmd
 }
 

@@ -30,7 +30,7 @@ func versionsOf(s *status.Cluster, pools []scaling.Pool) workerVersions {
 			continue
 		}
 
-		c := poolClass{poolOf[w.Address], w.Class}
+		c := poolClass{pool: poolOf[w.Address], class: w.Class}
 		if all[c] == nil {
 			all[c] = map[string][]string{}
 		}

@@ -58,15 +58,17 @@ func (v *clusterView) text(width int) string {
 	line := func(name, format string, args ...any) {
 		_, _ = textutil.SafeFprintf(&b, "%-11s"+format+"\n", append([]any{name + ":"}, args...)...)
 	}
+
 	if v.Name != "" {
 		line("Cluster", "%s", v.Name)
 	}
 	line("Scheduler", "%s, up for %s, %s", v.Address, since(v.Uptime), units.Count(v.Clients, "client"))
 	line("Dashboard", "%s", cmp.Or(v.Dashboard, "none"))
+
 	var used, limit int64
 	for _, w := range v.Workers {
-		used = used + w.Memory
-		limit = limit + w.MemoryLimit
+		used += w.Memory
+		limit += w.MemoryLimit
 	}
 	line("Workers", "%d with %s, using %s of memory",
 		len(v.Workers), units.Count(v.Threads, "thread"), memoryOf(used, limit))
@@ -75,15 +77,18 @@ func (v *clusterView) text(width int) string {
 		line("Restarts", "%s; most recently worker %s, %s ago: %s", units.Count(v.Exits.Count, "unplanned worker exit"),
 			last.Worker, since(last.SecondsAgo), last.Cause)
 	}
+
 	line("Tasks", "%s", v.tasks())
 	if w := v.Work; w.Done+w.Erred < w.Tasks {
 		line("Progress", "%s", v.progress())
 	}
+
 	if j := v.Journal; j != nil && j.Problem != "" {
 		line("Journal", "%s, not saved for %s", digits.Bytes(j.Bytes), since(j.ProblemSeconds))
 	} else if j != nil {
 		line("Journal", "%s", digits.Bytes(j.Bytes))
 	}
+
 	if len(v.Batches) > 0 {
 		b.WriteString("\n" + v.batchTable())
 	}
@@ -100,7 +105,11 @@ func (v *clusterView) text(width int) string {
 			bottlenecks = append(bottlenecks, r.Text)
 		}
 	}
-	return cut(b.String(), width) + section("Problems", v.Problems, width) + section("Warnings", warnings, width) + section("Bottlenecks", bottlenecks, width)
+
+	return cut(b.String(), width) +
+		section("Problems", v.Problems, width) +
+		section("Warnings", warnings, width) +
+		section("Bottlenecks", bottlenecks, width)
 }
 
 // progress formats the current work, or the last work of an idle cluster.
@@ -156,7 +165,8 @@ func (v *clusterView) batchTable() string {
 		}
 
 		rows = append(rows, []string{
-			fmt.Sprint(b.Number), b.Name, b.State, fmt.Sprint(b.Done, "/", b.Tasks), fmt.Sprint(b.Failed), fmt.Sprint(b.Running), left, cmp.Or(reason, "-"),
+			fmt.Sprint(b.Number), b.Name, b.State, fmt.Sprint(b.Done, "/", b.Tasks),
+			fmt.Sprint(b.Failed), fmt.Sprint(b.Running), left, cmp.Or(reason, "-"),
 		})
 	}
 
@@ -228,7 +238,9 @@ func exitsOf(s *status.Cluster, name string) (n int, last *status.Exit) {
 }
 
 func workerTable(workers []workerView) string {
-	rows := [][]string{{"NAME", "POOL", "STATE", "THREADS", "CPU", "MEMORY", "TASKS", "RESULTS", "ADDRESS", "VERSION", "RESTARTS"}}
+	rows := [][]string{
+		{"NAME", "POOL", "STATE", "THREADS", "CPU", "MEMORY", "TASKS", "RESULTS", "ADDRESS", "VERSION", "RESTARTS"},
+	}
 	var long []workerView // workers whose reason is too long for the column
 	for _, w := range workers {
 		state := w.Status
@@ -248,8 +260,9 @@ func workerTable(workers []workerView) string {
 		}
 
 		rows = append(rows, []string{
-			w.Name, cmp.Or(w.Pool, "-"), state, fmt.Sprint(w.Threads), fmt.Sprintf("%.0f%%", w.CPU), memoryOf(w.Memory, w.MemoryLimit),
-			fmt.Sprint(w.Processing), fmt.Sprint(w.InMemory), cmp.Or(w.Address, "-"), cmp.Or(w.ClassVersion, "-"), restarts,
+			w.Name, cmp.Or(w.Pool, "-"), state, fmt.Sprint(w.Threads), fmt.Sprintf("%.0f%%", w.CPU),
+			memoryOf(w.Memory, w.MemoryLimit), fmt.Sprint(w.Processing), fmt.Sprint(w.InMemory),
+			cmp.Or(w.Address, "-"), cmp.Or(w.ClassVersion, "-"), restarts,
 		})
 	}
 

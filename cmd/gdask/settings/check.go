@@ -37,7 +37,8 @@ func (s *Settings) Check(ctx context.Context, found error) (notes []error, err e
 	if optionsErr == nil {
 		python := graphplugin.New(graphplugin.Settings{}) // starts no process; needed for Python preloads
 		o.Scheduler.GraphReader = python
-		err = errors.Join(err, s.withoutFollowing(err, cluster.Check(ctx, o)), python.Close(ctx))
+		checkErr := s.withoutFollowing(err, cluster.Check(ctx, o))
+		err = errors.Join(err, checkErr, python.Close(ctx))
 	}
 
 	if err != nil {
@@ -91,9 +92,9 @@ func (s *Settings) memoryNotes(o cluster.LocalOptions) (notes []error, err error
 		}
 	}
 
-	here := machine.LocalCapacity()
+	capacity := machine.LocalCapacity()
 	for _, key := range keys {
-		if limit, lowered, err := machine.MemoryLimit(limits[key], 1, here); err == nil && lowered {
+		if limit, lowered, err := machine.MemoryLimit(limits[key], 1, capacity); err == nil && lowered {
 			notes = append(notes, field.Errorf("%s is %s, which exceeds this machine's memory; workers are limited to %s",
 				field.Name(key), limits[key], units.FormatBytes(limit)))
 		}
@@ -116,7 +117,8 @@ func (s *Settings) portNotes(o cluster.LocalOptions) (notes []error, err error) 
 	}
 
 	if address := scheduler.Listen[0]; inUse(address) {
-		notes = append(notes, field.Errorf("%s: %s is already in use; stop the other process before starting the cluster, or choose another port",
+		notes = append(notes, field.Errorf(
+			"%s: %s is already in use; stop the other process before starting the cluster, or choose another port",
 			field.Name(s.firstGiven("cluster.scheduler-port", "cluster.host")), address))
 	}
 	if key := "cluster.dashboard-address"; s.loaded.Given(key) && inUse(scheduler.DashboardAddress) {

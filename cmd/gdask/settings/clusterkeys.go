@@ -15,9 +15,11 @@ import (
 func (s *Settings) deprecatedKeys(k *config.Keys) {
 	o := &s.Options
 	k.Text("cluster.ip", "deprecated: use cluster.host", &o.IP).Default(nil)
-	k.Int("cluster.diagnostics-port", "deprecated: use cluster.dashboard-address", &o.DiagnosticsPort).Default(nil).AtLeast(1)
+	k.Int("cluster.diagnostics-port", "deprecated: use cluster.dashboard-address", &o.DiagnosticsPort).
+		Default(nil).AtLeast(1)
 	config.Var(k, "cluster.start", "deprecated: has no effect", optionalBool, &o.Start).Default(nil)
-	config.Var(k, "cluster.dashboard", "deprecated: use cluster.worker-dashboard-address", optionalBool, &o.Dashboard).Default(nil)
+	config.Var(k, "cluster.dashboard", "deprecated: use cluster.worker-dashboard-address", optionalBool, &o.Dashboard).
+		Default(nil)
 }
 
 // knownOperations returns a check that rejects blocked operations unknown to role, which
@@ -34,7 +36,8 @@ func knownOperations(role string) func(v any) string {
 // clusterInPlaceOfClass rejects a cluster type given where a worker class is expected.
 func clusterInPlaceOfClass(v any) string {
 	if manager := cluster.ManagerOf(v.(string)); manager != "" {
-		return fmt.Sprintf("this is a cluster type, not a worker class; use --cluster=%s, or cluster.manager in a file", manager)
+		return fmt.Sprintf("this is a cluster type, not a worker class; use --cluster=%s, or cluster.manager in a file",
+			manager)
 	}
 	return ""
 }
@@ -42,13 +45,15 @@ func clusterInPlaceOfClass(v any) string {
 // dashboardKeys adds the keys that determine the dashboard's URL.
 func (s *Settings) dashboardKeys(k *config.Keys) {
 	o := &s.Options.Scheduler
-	config.Var(k, "distributed.scheduler.http.prefix", `URL path prefix for all dashboard pages, such as /foo; "" for none`, func(v any) (string, error) {
+	parsePrefix := func(v any) (string, error) {
 		text, err := config.Text(v)
 		if err != nil {
 			return "", err
 		}
 		return dashboard.CompletePrefix(text)
-	}, &o.DashboardPrefix)
+	}
+	config.Var(k, "distributed.scheduler.http.prefix",
+		`URL path prefix for all dashboard pages, such as /foo; "" for none`, parsePrefix, &o.DashboardPrefix)
 
 	k.Text("distributed.dashboard.link", `dashboard URL shown to users; {scheme}, {host}, {port}, `+
 		`{prefix} and environment variable names in braces are expanded; "" means {scheme}://{host}:{port}{prefix}/status`,

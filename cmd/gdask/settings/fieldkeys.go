@@ -73,7 +73,8 @@ func (s *Settings) keyOf(n field.Name) string {
 
 	switch name { // options derived from several keys
 	case "Scheduler.Listen":
-		return s.firstGiven("protocol", "cluster.host", "cluster.scheduler-port", "distributed.comm.default-scheme", "distributed.comm.require-encryption")
+		return s.firstGiven("protocol", "cluster.host", "cluster.scheduler-port",
+			"distributed.comm.default-scheme", "distributed.comm.require-encryption")
 	case "Host":
 		if s.hostIsIP {
 			return "cluster.ip"
@@ -83,7 +84,8 @@ func (s *Settings) keyOf(n field.Name) string {
 	case "WorkerClass":
 		return s.firstGiven("worker-class", "cluster.processes")
 	case "Scheduler.TaskStreamLength":
-		return s.firstGiven("distributed.scheduler.dashboard.tasks.task-stream-length", "distributed.scheduler.dashboard.status.task-stream-length")
+		return s.firstGiven("distributed.scheduler.dashboard.tasks.task-stream-length",
+			"distributed.scheduler.dashboard.status.task-stream-length")
 	case "Worker.LocalDirectory":
 		return s.firstGiven("cluster.local-directory", "temporary-directory")
 	case "Security.RequireEncryption":
@@ -94,21 +96,26 @@ func (s *Settings) keyOf(n field.Name) string {
 		return s.keyOf(field.Name(member+"]")) + ".run"
 	}
 
-	for group, key := range map[string]string{
+	groupKeys := map[string]string{
 		"Pools[":             "pools.",
 		"Plugins.Classes[":   "plugins.worker.",
 		"Plugins.Protocols[": "plugins.comm.",
 		"Plugins.Managers[":  "plugins.cluster.",
-	} {
+	}
+	for group, key := range groupKeys {
 		member, ok := strings.CutPrefix(name, group)
-		if plugin, below, isConfig := strings.Cut(member, "].Config"); ok && isConfig { // the plugin defines these fields
+		if !ok {
+			continue
+		}
+
+		if plugin, below, isConfig := strings.Cut(member, "].Config"); isConfig { // the plugin defines these fields
 			return s.configKey(key+plugin, below)
 		}
-		if ok && strings.HasSuffix(member, "]") && s.isConfiguredAtTop(key+strings.TrimSuffix(member, "]")) {
-			return "worker-class"
-		}
-		if ok && strings.HasSuffix(member, "]") {
-			return key + strings.TrimSuffix(member, "]")
+		if owner, ok := strings.CutSuffix(member, "]"); ok {
+			if s.isConfiguredAtTop(key + owner) {
+				return "worker-class"
+			}
+			return key + owner
 		}
 	}
 
@@ -134,12 +141,13 @@ func (s *Settings) isConfiguredAtTop(key string) bool {
 func (s *Settings) configKey(owner, below string) string {
 	configs := []string{owner + ".config"}
 	secrets := []string{owner + ".secrets"}
-	if s.isSelected(owner) && (len(s.selected.Config)+len(s.selected.secrets) > 0 ||
-		strings.ContainsAny(s.Options.WorkerClass, ".:")) {
+	hasTopLevel := len(s.selected.Config)+len(s.selected.secrets) > 0
+	if s.isSelected(owner) && (hasTopLevel || strings.ContainsAny(s.Options.WorkerClass, ".:")) {
 		configs = append([]string{"worker-config"}, configs...)
 		secrets = append(secrets, "worker-secrets")
 	}
 
+	// Look for the field itself, then for each mapping or list that contains it.
 	for path := below; path != ""; path = path[:max(0, strings.LastIndexAny(path, ".["))] {
 		for _, key := range slices.Concat(configs[:1], secrets, configs[1:]) {
 			if s.loaded.Given(key + path) {

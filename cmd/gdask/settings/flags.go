@@ -11,23 +11,47 @@ import (
 // set. A "!" prefix negates the flag's value.
 func sharedFlagKeys() map[string]string {
 	return map[string]string{
-		"worker-class": "worker-class", "protocol": "protocol", "log-level": "log-level",
-		"runtimes": "cluster.runtimes", "memory-limit": "cluster.memory-limit", "host": "cluster.host",
-		"dashboard-address": "cluster.dashboard-address", "local-directory": "cluster.local-directory",
-		"worker-dashboard-address": "cluster.worker-dashboard-address",
-		"n-workers":                "cluster.n-workers", "threads-per-worker": "cluster.threads-per-worker",
-		"cluster": "cluster.manager", "adapt": "cluster.adapt",
-		"processes": "cluster.processes", "no-processes": "!cluster.processes",
-		"port": "cluster.scheduler-port", "name": "cluster.name", "plugin-dir": "plugins.dirs", "state-directory": "scheduler.state-directory",
-		"interface": "cluster.interface", "ip": "cluster.ip", "diagnostics-port": "cluster.diagnostics-port",
-		"start": "cluster.start", "dashboard": "cluster.dashboard",
-		"dashboard-prefix": "distributed.scheduler.http.prefix", "dashboard-allow-other-users": "cluster.dashboard-allow-other-users",
-		"idle-timeout": "distributed.scheduler.idle-timeout", "worker-saturation": "distributed.scheduler.worker-saturation",
-		"lifetime": "distributed.worker.lifetime.duration", "lifetime-stagger": "distributed.worker.lifetime.stagger",
-		"lifetime-restart": "distributed.worker.lifetime.restart", "no-lifetime-restart": "!distributed.worker.lifetime.restart",
-		"preload": "distributed.worker.preload", "preload-argv": "distributed.worker.preload-argv",
-		"preload-nanny": "distributed.nanny.preload", "resources": "distributed.worker.resources", "log-file": "log-file", "log-format": "log-format",
-		"start-empty": "scheduler.start-empty", "security": "security", "tls-ca-file": "distributed.comm.tls.ca-file",
+		"worker-class":                "worker-class",
+		"protocol":                    "protocol",
+		"log-level":                   "log-level",
+		"runtimes":                    "cluster.runtimes",
+		"memory-limit":                "cluster.memory-limit",
+		"host":                        "cluster.host",
+		"dashboard-address":           "cluster.dashboard-address",
+		"local-directory":             "cluster.local-directory",
+		"worker-dashboard-address":    "cluster.worker-dashboard-address",
+		"n-workers":                   "cluster.n-workers",
+		"threads-per-worker":          "cluster.threads-per-worker",
+		"cluster":                     "cluster.manager",
+		"adapt":                       "cluster.adapt",
+		"processes":                   "cluster.processes",
+		"no-processes":                "!cluster.processes",
+		"port":                        "cluster.scheduler-port",
+		"name":                        "cluster.name",
+		"plugin-dir":                  "plugins.dirs",
+		"state-directory":             "scheduler.state-directory",
+		"interface":                   "cluster.interface",
+		"ip":                          "cluster.ip",
+		"diagnostics-port":            "cluster.diagnostics-port",
+		"start":                       "cluster.start",
+		"dashboard":                   "cluster.dashboard",
+		"dashboard-prefix":            "distributed.scheduler.http.prefix",
+		"dashboard-allow-other-users": "cluster.dashboard-allow-other-users",
+		"idle-timeout":                "distributed.scheduler.idle-timeout",
+		"worker-saturation":           "distributed.scheduler.worker-saturation",
+		"lifetime":                    "distributed.worker.lifetime.duration",
+		"lifetime-stagger":            "distributed.worker.lifetime.stagger",
+		"lifetime-restart":            "distributed.worker.lifetime.restart",
+		"no-lifetime-restart":         "!distributed.worker.lifetime.restart",
+		"preload":                     "distributed.worker.preload",
+		"preload-argv":                "distributed.worker.preload-argv",
+		"preload-nanny":               "distributed.nanny.preload",
+		"resources":                   "distributed.worker.resources",
+		"log-file":                    "log-file",
+		"log-format":                  "log-format",
+		"start-empty":                 "scheduler.start-empty",
+		"security":                    "security",
+		"tls-ca-file":                 "distributed.comm.tls.ca-file",
 	}
 }
 
@@ -52,8 +76,9 @@ func SchedulerFlagKeys() map[string]string {
 // WorkerFlagKeys maps the flags of `gdask worker` to configuration keys.
 func WorkerFlagKeys() map[string]string {
 	k := withTLSFlagKeys(sharedFlagKeys(), security.Worker)
-	for _, own := range []string{"n-workers", "name", "dashboard-address", "dashboard"} { // here these apply to workers, not a cluster
-		delete(k, own)
+	// In this command, these flags apply to workers and not to a cluster.
+	for _, flag := range []string{"n-workers", "name", "dashboard-address", "dashboard"} {
+		delete(k, flag)
 	}
 	return k
 }
@@ -65,14 +90,17 @@ func WorkerFlagKeys() map[string]string {
 func AddLogFlags(f *pflag.FlagSet) {
 	f.String("log-level", "", "minimum log `level`: trace, debug, info, warn, error or off (default warn)")
 	f.String("log-format", "", "log `format`: text, or json for one object per line (default text)")
-	f.String("log-file", "", "write logs to this `file` instead of stderr; it can be moved or removed at any time, for example by logrotate")
+	f.String("log-file", "",
+		"write logs to this `file` instead of stderr; it can be moved or removed at any time, for example by logrotate")
 }
 
 // AddListenFlags adds the flags that set the listen address.
 func AddListenFlags(f *pflag.FlagSet) {
-	f.String("protocol", "", "connection `protocol`: tcp, tls, ws, wss, unix, inproc or a comm plugin (default tcp, or tls with certificates)")
-	f.String("host", "", "`address` to listen on; 0.0.0.0 lets other machines connect using certificates or the token printed "+
-		"at startup (default 127.0.0.1)")
+	f.String("protocol", "",
+		"connection `protocol`: tcp, tls, ws, wss, unix, inproc or a comm plugin (default tcp, or tls with certificates)")
+	f.String("host", "",
+		"`address` to listen on; 0.0.0.0 lets other machines connect using certificates or the token printed "+
+			"at startup (default 127.0.0.1)")
 }
 
 // AddInterfaceFlag adds --interface.
@@ -85,17 +113,20 @@ func AddInterfaceFlag(f *pflag.FlagSet) {
 func AddSchedulerFlags(f *pflag.FlagSet, port string) {
 	AddInterfaceFlag(f)
 	flagvalue.Int(f, "port", 0, "scheduler `port` (default "+port+")")
-	f.String("dashboard-address", "", "dashboard `address`: host:port, :port for this machine only, or none (default :8787)")
+	f.String("dashboard-address", "",
+		"dashboard `address`: host:port, :port for this machine only, or none (default :8787)")
 	flagvalue.Bool(f, "dashboard-allow-other-users", false, "allow other users on this machine, such as a proxy's service "+
 		"account, to access the dashboard")
 	f.String("dashboard-prefix", "", "URL `path` prefix for all dashboard pages, such as /foo (default none)")
 	f.String("idle-timeout", "", "shut down after being idle for this `duration`, such as 10m (default never)")
-	f.String("worker-saturation", "", "`number` of tasks sent to a worker at a time, per thread; inf for no limit (default 1.1)")
+	f.String("worker-saturation", "",
+		"`number` of tasks sent to a worker at a time, per thread; inf for no limit (default 1.1)")
 }
 
 // AddStateFlags adds the journal's flags. otherwise describes the default of --state-directory.
 func AddStateFlags(f *pflag.FlagSet, otherwise string) {
-	f.String("state-directory", "", "keep a journal in this `directory`, and continue from it after a restart or a crash (default "+otherwise+")")
+	f.String("state-directory", "",
+		"keep a journal in this `directory`, and continue from it after a restart or a crash (default "+otherwise+")")
 	flagvalue.Bool(f, "start-empty", false,
 		"move the journal and the batches aside instead of continuing from them; nothing is deleted")
 }
@@ -116,20 +147,25 @@ func withTLSFlagKeys(keys map[string]string, role security.Role) map[string]stri
 
 // AddWorkerFlags adds the flags that configure each worker.
 func AddWorkerFlags(f *pflag.FlagSet) {
-	f.String("worker-class", "", "worker class `name`: subprocess, threadpool, python (starts Python immediately), dask (Dask's "+
-		"own workers), a plugin, or a Python class such as mypackage.MyClass (default subprocess)")
+	f.String("worker-class", "",
+		"worker class `name`: subprocess, threadpool, python (starts Python immediately), dask (Dask's "+
+			"own workers), a plugin, or a Python class such as mypackage.MyClass (default subprocess)")
 	f.StringSlice("runtimes", nil,
 		"`names` of the only runtimes that workers offer, such as go,python (default all runtimes of the class)")
 	f.String("memory-limit", "", "memory `limit` per worker: auto for an equal share, 0 for no limit, a fraction of the "+
 		"machine's memory such as 0.5, or a size such as 2GiB (default auto)")
 	f.String("local-directory", "", "`directory` for worker files (default the system temporary directory)")
-	f.String("worker-dashboard-address", "", "`address` for each worker's /health, /ready and /metrics endpoints, such as 127.0.0.1:0 (default none)")
+	f.String("worker-dashboard-address", "",
+		"`address` for each worker's /health, /ready and /metrics endpoints, such as 127.0.0.1:0 (default none)")
 	f.String("resources", "", "resource `amounts` per worker, such as \"GPU=2 MEM=10e9\"")
-	f.StringSlice("preload", nil, "`name` of a registered function, executable or Python module to run at worker startup and "+
-		"shutdown; may be repeated")
+
+	f.StringSlice("preload", nil,
+		"`name` of a registered function, executable or Python module to run at worker startup and "+
+			"shutdown; may be repeated")
 	f.StringSlice("preload-nanny", nil,
 		"`name` of a registered function or executable to run at nanny startup and shutdown; may be repeated")
 	f.StringSlice("preload-argv", nil, "`argument` to pass to preloads; may be repeated")
+
 	f.String("lifetime", "", "`duration` after which a worker hands its data to other workers and exits (default never)")
 	f.String("lifetime-stagger", "", "randomly lengthen or shorten each lifetime by up to this `duration`")
 	flagvalue.Bool(f, "lifetime-restart", false, "replace a worker when its lifetime expires")
@@ -148,12 +184,13 @@ func AddDeprecatedFlags(f *pflag.FlagSet) {
 	flagvalue.Bool(f, "start", true, "")
 	flagvalue.Bool(f, "dashboard", true, "")
 
-	for flag, advice := range map[string]string{
+	deprecated := map[string]string{
 		"ip":               "use --host",
 		"diagnostics-port": "use --dashboard-address",
 		"start":            "a cluster always starts, so it can be removed",
 		"dashboard":        "use --worker-dashboard-address, or --dashboard-address for the scheduler's dashboard",
-	} {
+	}
+	for flag, advice := range deprecated {
 		if err := f.MarkDeprecated(flag, advice); err != nil {
 			panic(err) // the flag was not added above
 		}

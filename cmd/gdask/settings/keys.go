@@ -37,9 +37,10 @@ func (s *Settings) keys() *config.Keys {
 const (
 	pluginNamePattern = `^[a-z][a-z0-9-]{0,62}$`
 	classPattern      = `^([a-z][a-z0-9-]{0,62}|Worker|Nanny|` + catalog.DottedPattern + `)$`
-	classHint         = "must name a built-in class or a plugin, using lowercase letters, digits and dashes, or a Python class such as mypackage.MyClass"
-	protocolPattern   = `^([a-z][a-z0-9-]{0,62})?$`
-	protocolHint      = "must be tcp, tls, ws, wss, unix, inproc or a comm plugin name of lowercase letters, digits and dashes"
+	classHint         = "must name a built-in class or a plugin, using lowercase letters, digits and dashes, " +
+		"or a Python class such as mypackage.MyClass"
+	protocolPattern = `^([a-z][a-z0-9-]{0,62})?$`
+	protocolHint    = "must be tcp, tls, ws, wss, unix, inproc or a comm plugin name of lowercase letters, digits and dashes"
 )
 
 // noTilde rejects paths that need shell expansion, which would otherwise create a
@@ -88,16 +89,22 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 	config.Var(k, "protocol", `connection protocol: tcp, tls, ws, wss, unix, inproc or a comm plugin name; `+
 		`"" means tls if encryption is required, otherwise distributed.comm.default-scheme`, scheme, &o.Protocol).
 		Matches(protocolPattern, protocolHint)
+
 	config.Var(k, "log-level", "minimum log level: trace, debug, info, warn, error or off", logLevel, &s.LogLevel).
 		OneOf(LogLevels()...).AcceptsAlso("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL", "warning", "critical")
 	k.Text("log-format", "log format: text, or json for one object per line", &s.LogFormat).OneOf("text", "json")
-	k.Text("log-file", `log file, which can be moved or removed at any time, for example by logrotate; "" means stderr`, &s.LogFile).Check(noTilde)
-	k.Text("token", "token that authenticates clients and workers from other users or machines; also set by GDASK_TOKEN", &s.Security.Token).AnyText()
+	k.Text("log-file", `log file, which can be moved or removed at any time, for example by logrotate; "" means stderr`, &s.LogFile).
+		Check(noTilde)
+
+	k.Text("token", "token that authenticates clients and workers from other users or machines; also set by GDASK_TOKEN",
+		&s.Security.Token).
+		AnyText()
 	k.Text("token-file",
 		`file containing the token, created if missing; "" means gdask/token in the user's configuration directory`,
 		&s.Security.TokenFile).AbsolutePath()
 	k.Bool("allow-unauthenticated", "allow anyone who can connect to run code on the cluster, as Dask does",
 		&s.Security.AllowUnauthenticated)
+
 	k.Text("temporary-directory",
 		`directory for worker files, unless cluster.local-directory is set; "" means the system temporary directory`,
 		&s.temporaryDirectory).Check(noTilde)
@@ -111,20 +118,24 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 	config.Var(k, "cluster.processes",
 		"run each worker in a separate process; if not set, true unless the worker class is threadpool", optionalBool,
 		&o.Processes).Default(nil)
-	config.Var(k, "cluster.memory-limit", "memory limit per worker: auto for an equal share, 0 for no limit, a fraction of "+
-		"the machine's memory up to 1, or a size such as 2GiB; at least 64MiB",
+	config.Var(k, "cluster.memory-limit",
+		"memory limit per worker: auto for an equal share, 0 for no limit, a fraction of "+
+			"the machine's memory up to 1, or a size such as 2GiB; at least 64MiB",
 		memoryLimit, &o.MemoryLimit).Null("0")
+
 	k.Text("cluster.host", `address to listen on; "" means 127.0.0.1`, &o.Host)
 	k.Text("cluster.interface", "network interface, such as eth0, whose address is used instead of cluster.host",
 		&o.Interface)
 	k.Text("cluster.contact-address", `address at which jobs on other machines connect to the scheduler, such as tcp://gdask-cluster:8786; `+
 		`"" means this machine's IP address`, &o.ContactAddress)
-	k.Int("cluster.scheduler-port", "scheduler port; 0 means a free port, or 8786 for gdask scheduler", &o.SchedulerPort).Check(func(v any) string {
-		if port := v.(int); port < 0 || port > 65535 {
-			return "must be between 1 and 65535, or 0 for a free port"
-		}
-		return ""
-	})
+	k.Int("cluster.scheduler-port", "scheduler port; 0 means a free port, or 8786 for gdask scheduler", &o.SchedulerPort).
+		Check(func(v any) string {
+			if port := v.(int); port < 0 || port > 65535 {
+				return "must be between 1 and 65535, or 0 for a free port"
+			}
+			return ""
+		})
+
 	k.Text("cluster.dashboard-address", "dashboard address: host:port, :port for this machine only, or none",
 		&o.Scheduler.DashboardAddress).Null("none").Check(func(v any) string {
 		if _, err := dashboard.CompleteDashboardAddress(v.(string)); err != nil {
@@ -144,8 +155,10 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 	k.List("cluster.dashboard-hosts", "additional host names, such as proxy or DNS names, that the scheduler and worker "+
 		"dashboards accept; requests for other hosts are rejected",
 		&o.Scheduler.DashboardHosts, &o.Worker.DashboardHosts)
-	k.List("cluster.dashboard-frame-origins", "origins, such as JupyterLab's http://localhost:8888, that may show the dashboard's panels "+
-		"in frames; by default, the Jupyter server whose kernel or terminal started the scheduler", &o.Scheduler.DashboardFrameOrigins).
+	k.List("cluster.dashboard-frame-origins",
+		"origins, such as JupyterLab's http://localhost:8888, that may show the dashboard's panels "+
+			"in frames; by default, the Jupyter server whose kernel or terminal started the scheduler",
+		&o.Scheduler.DashboardFrameOrigins).
 		Check(func(v any) string {
 			for _, origin := range v.([]string) {
 				if _, err := dashboard.CompleteOrigin(origin); err != nil {
@@ -154,10 +167,13 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 			}
 			return ""
 		})
-	k.Bool("cluster.dashboard-allow-other-users", "allow other users on the scheduler's machine, such as a proxy's service "+
-		"account, to access the whole dashboard; /health, /ready and /metrics are always accessible",
+	k.Bool("cluster.dashboard-allow-other-users",
+		"allow other users on the scheduler's machine, such as a proxy's service "+
+			"account, to access the whole dashboard; /health, /ready and /metrics are always accessible",
 		&o.Scheduler.DashboardAllowOtherUsers)
-	k.Text("cluster.local-directory", `directory for worker files; "" means temporary-directory`, &o.Worker.LocalDirectory).Check(noTilde)
+
+	k.Text("cluster.local-directory", `directory for worker files; "" means temporary-directory`, &o.Worker.LocalDirectory).
+		Check(noTilde)
 }
 
 // The functions below parse keys whose options use a different representation.
@@ -168,7 +184,9 @@ const minWatchdog = 5 * time.Second
 
 // memoryMeasures returns Dask's names for the measures of a worker's memory.
 func memoryMeasures() []string {
-	return []string{"managed", "managed_total", "optimistic", "process", "spilled", "unmanaged", "unmanaged_old", "unmanaged_recent"}
+	return []string{
+		"managed", "managed_total", "optimistic", "process", "spilled", "unmanaged", "unmanaged_old", "unmanaged_recent",
+	}
 }
 
 // memoryMeasure parses one of memoryMeasures, also accepting the names from earlier Dask
@@ -217,9 +235,11 @@ func optionalBool(v any) (*bool, error) {
 
 func memoryLimit(v any) (string, error) {
 	text, err := config.Text(v)
-	if err == nil {
-		_, _, err = machine.MemoryLimit(text, 1, machine.Capacity{})
+	if err != nil {
+		return text, err
 	}
+
+	_, _, err = machine.MemoryLimit(text, 1, machine.Capacity{})
 	return text, err
 }
 

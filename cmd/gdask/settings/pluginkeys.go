@@ -31,8 +31,9 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 		`absolute path of the Python that reads graphs from Python clients; "" means GDASK_PYTHON or a PATH lookup`,
 		&s.Python).AbsolutePath()
 
-	config.Map(k, "worker-config", "configuration of the class that worker-class selects, merged over its config under plugins.worker; "+
-		"use it for names such as mypackage.MyClass", config.Any, &s.selected.Config)
+	config.Map(k, "worker-config",
+		"configuration of the class that worker-class selects, merged over its config under plugins.worker; "+
+			"use it for names such as mypackage.MyClass", config.Any, &s.selected.Config)
 	config.Map(k, "worker-secrets", secretsMeaning("worker-config"), config.Any, &s.selected.secrets)
 
 	k.Named("plugins.worker", "worker plugins, by name", func(name string, k *config.Keys) {
@@ -68,12 +69,15 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 	config.Map(k, "distributed.nanny.environ",
 		"environment variables for worker processes, unless already set in gdask's environment", config.Text, &n.Environ).
 		CaseSensitive().NullRemoves()
+	config.Map(k, "distributed.nanny.pre-spawn-environ",
+		"environment variables for worker processes that libraries read at "+
+			"process startup", config.Text, &n.PreSpawn).CaseSensitive().NullRemoves()
 
-	config.Map(k, "distributed.nanny.pre-spawn-environ", "environment variables for worker processes that libraries read at "+
-		"process startup", config.Text, &n.PreSpawn).CaseSensitive().NullRemoves()
 	k.Duration("distributed.worker.lifetime.duration",
 		"time after which a worker hands its data to other workers and exits; 0 for never", &l.Duration).AtLeast(0)
-	k.Duration("distributed.worker.lifetime.stagger", "maximum random deviation from the lifetime, in either direction", &l.Stagger).AtLeast(0)
+	k.Duration("distributed.worker.lifetime.stagger", "maximum random deviation from the lifetime, in either direction",
+		&l.Stagger).
+		AtLeast(0)
 	k.Bool("distributed.worker.lifetime.restart", "replace a worker when its lifetime expires", &l.Restart)
 }
 
@@ -83,20 +87,27 @@ func (c *classSettings) keys(k *config.Keys) {
 		`this is the Python interpreter for both python and dask workers`, &c.Command).AbsolutePath()
 	k.List("args", "arguments to pass to the executable", &c.Args)
 
-	k.Text("checksum", "checksum of the executable as printed by gdask plugin verify: sha256: followed by 64 hexadecimal digits",
+	k.Text("checksum",
+		"checksum of the executable as printed by gdask plugin verify: sha256: followed by 64 hexadecimal digits",
 		&c.Checksum).
-		Matches(`^sha256:[0-9a-fA-F]{64}$`, "must be sha256: followed by 64 hexadecimal digits, as printed by `gdask plugin verify`")
+		Matches(`^sha256:[0-9a-fA-F]{64}$`,
+			"must be sha256: followed by 64 hexadecimal digits, as printed by `gdask plugin verify`")
 
-	k.Text("version", "required plugin version, such as 1.2.0, or a prefix such as 1.2; also selects among multiple installed files",
+	k.Text("version",
+		"required plugin version, such as 1.2.0, or a prefix such as 1.2; also selects among multiple installed files",
 		&c.Version)
 	config.Map(k, "env", "environment variables to set for the plugin", config.Text, &c.Env).CaseSensitive()
 	k.List("env-passthrough", "names of environment variables to pass from gdask to the plugin", &c.EnvPassthrough)
-	k.Text("mtls", "encrypt the plugin's control connection: on, off, or auto to let the plugin decide", &c.MTLS).OneOf("auto", "on", "off")
+	k.Text("mtls", "encrypt the plugin's control connection: on, off, or auto to let the plugin decide", &c.MTLS).
+		OneOf("auto", "on", "off")
 	k.Duration("start-timeout", "how long the plugin may be inactive during startup; 0 means 30s", &c.StartTimeout)
-	k.Text("restart.policy", "when to restart the plugin after it exits: never, on-failure or always", &c.Restart.Mode).OneOf("never", "on-failure", "always")
+
+	k.Text("restart.policy", "when to restart the plugin after it exits: never, on-failure or always", &c.Restart.Mode).
+		OneOf("never", "on-failure", "always")
 	k.Int("restart.max", "maximum number of restarts within restart.window before the plugin is considered failed; "+
 		"0 means 5, or no limit for cluster managers", &c.Restart.MaxRestarts).AtLeast(0)
 	k.Duration("restart.window", "time window in which restarts count toward restart.max; 0 means 1m", &c.Restart.Window)
+
 	k.Bool("override", "allow the plugin to replace the built-in class of the same name", &c.Override)
 	config.Map(k, "config", "the plugin's own configuration, validated by the plugin", config.Any, &c.Config)
 	config.Map(k, "secrets", secretsMeaning("config"), config.Any, &c.secrets)
@@ -143,7 +154,8 @@ func (s *Settings) configureSelectedClass() error {
 	if name == "" && !s.loaded.IsWrong("worker-class") {
 		return field.Errorf("%s configures the class that %s selects, but none is selected; set one, or use a pool's config",
 			key, field.Name("worker-class"))
-	} else if name == "" {
+	}
+	if name == "" {
 		return err
 	}
 

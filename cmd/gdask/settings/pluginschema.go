@@ -44,7 +44,7 @@ func Schema(installed ...PluginSchema) ([]byte, error) {
 
 	var managers []PluginSchema
 	for _, m := range all.Managers() {
-		managers = append(managers, PluginSchema{m.Kind(), m.Name(), m.Describe().ConfigSchema})
+		managers = append(managers, PluginSchema{Kind: m.Kind(), Name: m.Name(), Config: m.Describe().ConfigSchema})
 	}
 
 	kinds := whole["properties"].(map[string]any)["plugins"].(map[string]any)["properties"].(map[string]any)
@@ -68,10 +68,8 @@ func (p PluginSchema) addTo(kind map[string]any) error {
 	}
 
 	pointer := "#/properties/plugins/properties/" + p.Kind
-	relaxed := relaxer{
-		root:    config,
-		pointer: pointer + "/properties/" + p.Name + "/allOf/1/properties/config",
-	}.relax(config, "").(map[string]any)
+	r := relaxer{root: config, pointer: pointer + "/properties/" + p.Name + "/allOf/1/properties/config"}
+	relaxed := r.relax(config, "").(map[string]any)
 	relaxed["type"] = []string{"object", "string", "null"} // a NAME=VALUE string is also a mapping
 
 	names, _ := kind["properties"].(map[string]any)

@@ -37,23 +37,27 @@ func (s *Settings) poolKeys(k *config.Keys) {
 	o := &s.Options
 	config.Var(k, "cluster.manager", `cluster manager that starts the workers: local or subprocess for this machine, `+
 		`ssh, slurm or kubernetes for other machines, or a plugin name; "" means local`, managerName, &o.Manager).
-		Matches(pluginNamePattern, "must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
+		Matches(pluginNamePattern,
+			"must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
 	s.adapt.keys(k, "cluster.adapt", daskAdaptive)
+
 	a := &s.adaptiveDefaults
 	d := daskAdaptive + "."
 	k.Int(d+"minimum", "default for cluster.adapt.minimum", &a.Minimum).AtLeast(0)
-	config.Var(k, d+"maximum", "default for cluster.adapt.maximum", workerLimit, &a.Maximum).Default(math.Inf(1)).Accepts(config.AcceptsNumber())
+	config.Var(k, d+"maximum", "default for cluster.adapt.maximum", workerLimit, &a.Maximum).
+		Default(math.Inf(1)).Accepts(config.AcceptsNumber())
 	k.Duration(d+"interval", "default for cluster.adapt.interval", &a.Interval).Positive("")
 	k.Duration(d+"target-duration", "default for cluster.adapt.target-duration", &a.TargetDuration).Positive("")
 	k.Int(d+"wait-count", "default for cluster.adapt.wait-count", &a.WaitCount).AtLeast(1)
 
-	k.Named("pools", "worker pools, by name; if any are defined, every worker belongs to a pool, and unset pool keys inherit "+
-		"the cluster's values", func(name string, k *config.Keys) {
-		p := new(poolSettings)
-		p.Name = name
-		s.pools[name] = p
-		p.keys(k)
-	})
+	k.Named("pools",
+		"worker pools, by name; if any are defined, every worker belongs to a pool, and unset pool keys inherit "+
+			"the cluster's values", func(name string, k *config.Keys) {
+			p := new(poolSettings)
+			p.Name = name
+			s.pools[name] = p
+			p.keys(k)
+		})
 }
 
 // managerName parses a cluster manager name. It also accepts Dask's class names, such as
@@ -67,8 +71,8 @@ func managerName(v any) (string, error) {
 // import paths keep their uppercase letters.
 func className(v any) (string, error) {
 	text, err := config.Text(v)
-	if _, isDasks := worker.Aliases()[text]; !isDasks && cluster.ManagerOf(text) == "" &&
-		!strings.ContainsAny(text, ".:") {
+	_, isAlias := worker.Aliases()[text]
+	if !isAlias && cluster.ManagerOf(text) == "" && !strings.ContainsAny(text, ".:") {
 		text = strings.ToLower(text)
 	}
 	return text, err
@@ -78,19 +82,27 @@ func (p *poolSettings) keys(k *config.Keys) {
 	config.Var(k, "manager",
 		"cluster manager that starts the pool's workers: local, subprocess, ssh, slurm, kubernetes or a plugin name",
 		managerName, &p.Manager).OrElse("cluster.manager").
-		Matches(pluginNamePattern, "must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
+		Matches(pluginNamePattern,
+			"must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
 
-	config.Var(k, "worker-class", "built-in worker class, plugin, or Python class such as mypackage.MyClass", className, &p.WorkerClass).OrElse("worker-class").
+	config.Var(k, "worker-class", "built-in worker class, plugin, or Python class such as mypackage.MyClass",
+		className, &p.WorkerClass).
+		OrElse("worker-class").
 		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
-	config.Var(k, "runtimes", "the only runtimes that the pool's workers offer; by default, a pool beside one of class python or dask "+
-		"does not offer python", runtimeNames, &p.Runtimes).OrElse("cluster.runtimes")
+	config.Var(k, "runtimes",
+		"the only runtimes that the pool's workers offer; by default, a pool beside one of class python or dask "+
+			"does not offer python", runtimeNames, &p.Runtimes).OrElse("cluster.runtimes")
 	config.Map(k, "config", "configuration of the pool's worker class, merged over its config under plugins.worker",
 		config.Any, &p.Config)
 	config.Map(k, "secrets", secretsMeaning("config"), config.Any, &p.secrets)
-	k.Text("version", "required version of the pool's worker class, such as 1.2.0 or 1.2; selects among multiple installed files",
+	k.Text("version",
+		"required version of the pool's worker class, such as 1.2.0 or 1.2; selects among multiple installed files",
 		&p.Version)
-	config.Var(k, "n-workers", "initial number of workers", workerCount, &p.Workers).Accepts(countSchema()).OrElse("cluster.n-workers")
-	k.Int("threads-per-worker", "number of tasks each worker runs concurrently", &p.Threads).OrElse("cluster.threads-per-worker").AtLeast(1)
+
+	config.Var(k, "n-workers", "initial number of workers", workerCount, &p.Workers).
+		Accepts(countSchema()).OrElse("cluster.n-workers")
+	k.Int("threads-per-worker", "number of tasks each worker runs concurrently", &p.Threads).
+		OrElse("cluster.threads-per-worker").AtLeast(1)
 	config.Var(k, "memory-limit", "memory limit per worker, in the same format as cluster.memory-limit", memoryLimit,
 		&p.MemoryLimit).OrElse("cluster.memory-limit")
 	config.Map(k, "resources", "resource amounts per worker, by name, such as GPU: 2", resourceAmount, &p.Resources).
@@ -109,10 +121,13 @@ func (a *adaptSettings) keys(k *config.Keys, name, other string) {
 	key := name + "."
 	inherited := []*config.Key{
 		k.Int(key+"minimum", "minimum number of workers", &o.Minimum).AtLeast(0),
-		config.Var(k, key+"maximum", "maximum number of workers; inf for no limit", workerLimit, &o.Maximum).Accepts(config.AcceptsNumber()),
+		config.Var(k, key+"maximum", "maximum number of workers; inf for no limit", workerLimit, &o.Maximum).
+			Accepts(config.AcceptsNumber()),
 		k.Duration(key+"interval", "time between scaling decisions", &o.Interval).Positive(""),
 		k.Duration(key+"target-duration", "target time for finishing the current work", &o.TargetDuration).Positive(""),
-		k.Int(key+"wait-count", "number of consecutive decisions that must find a worker unneeded before it is retired", &o.WaitCount).AtLeast(1),
+		k.Int(key+"wait-count", "number of consecutive decisions that must find a worker unneeded before it is retired",
+			&o.WaitCount).
+			AtLeast(1),
 	}
 
 	amounts := []*config.Key{
@@ -134,7 +149,9 @@ func (a *adaptSettings) keys(k *config.Keys, name, other string) {
 		i.OrElseIn(other)
 	}
 
-	config.Var(k, key+"enabled", "enable adaptive scaling; if not set, true when any other adapt key is set", optionalBool, &a.enabled).Default(nil)
+	config.Var(k, key+"enabled", "enable adaptive scaling; if not set, true when any other adapt key is set",
+		optionalBool, &a.enabled).
+		Default(nil)
 	k.Short(name, "adaptive scaling; 1:10 is short for minimum: 1 and maximum: 10, and false turns it off", adaptRange)
 }
 
@@ -167,14 +184,12 @@ func adaptRange(v any) (map[string]any, error) {
 		return nil, config.Advice("must be MINIMUM:MAXIMUM, such as 1:10, or 1: for no upper limit")
 	}
 
-	m := map[string]any{"enabled": true}
-	for name, number := range map[string]string{"minimum": first, "maximum": last} {
-		number = strings.TrimSpace(number)
-		if number != "" {
-			m[name] = number
-		} else {
-			m[name] = map[string]any{"minimum": 0, "maximum": math.Inf(1)}[name]
-		}
+	m := map[string]any{"enabled": true, "minimum": 0, "maximum": math.Inf(1)}
+	if minimum := strings.TrimSpace(first); minimum != "" {
+		m["minimum"] = minimum
+	}
+	if maximum := strings.TrimSpace(last); maximum != "" {
+		m["maximum"] = maximum
 	}
 
 	return m, nil
@@ -205,12 +220,19 @@ func (s *Settings) setPools() error {
 
 // checkPoolFlags rejects flags that would have no effect because every pool overrides them.
 func (s *Settings) checkPoolFlags() error {
-	var errs []error
-	for _, k := range []struct{ ofPool, ofCluster string }{
-		{"n-workers", "cluster.n-workers"}, {"threads-per-worker", "cluster.threads-per-worker"}, {"memory-limit", "cluster.memory-limit"},
-		{"adapt", "cluster.adapt"}, {"manager", "cluster.manager"}, {"worker-class", "worker-class"}, {"resources", "distributed.worker.resources"},
+	inherited := []struct{ ofPool, ofCluster string }{
+		{"n-workers", "cluster.n-workers"},
+		{"threads-per-worker", "cluster.threads-per-worker"},
+		{"memory-limit", "cluster.memory-limit"},
+		{"adapt", "cluster.adapt"},
+		{"manager", "cluster.manager"},
+		{"worker-class", "worker-class"},
+		{"resources", "distributed.worker.resources"},
 		{"runtimes", "cluster.runtimes"},
-	} {
+	}
+
+	var errs []error
+	for _, k := range inherited {
 		pools := slices.Sorted(maps.Keys(s.pools))
 		takesFlag := func(pool string) bool { return !s.loaded.Given("pools." + pool + "." + k.ofPool) }
 		if len(pools) > 0 && s.loaded.GivenByFlag(k.ofCluster) && !slices.ContainsFunc(pools, takesFlag) {
@@ -225,8 +247,10 @@ func (s *Settings) checkPoolFlags() error {
 // choose returns the adaptive scaling options under key, or nil if adaptive scaling is
 // off. A pool that sets none of these keys follows the cluster. workers is the initial
 // number of workers.
-func (a *adaptSettings) choose(key string, l *config.Loaded, ofCluster *scaling.Adaptive, workers int) (*scaling.Adaptive, error) {
-	on := ofCluster != nil || l.Given(key)
+func (a *adaptSettings) choose(
+	key string, l *config.Loaded, clusterAdapt *scaling.Adaptive, workers int,
+) (*scaling.Adaptive, error) {
+	on := clusterAdapt != nil || l.Given(key)
 	if a.enabled != nil {
 		on = *a.enabled
 	}
@@ -235,13 +259,19 @@ func (a *adaptSettings) choose(key string, l *config.Loaded, ofCluster *scaling.
 	}
 
 	o := a.options
-	for _, limit := range []struct {
+	limits := []struct {
 		name      string
 		low, high int64
-	}{{"", int64(o.Minimum), int64(o.Maximum)}, {"-cores", int64(o.MinimumCores), int64(o.MaximumCores)}, {"-memory", o.MinimumMemory, o.MaximumMemory}} {
+	}{
+		{"", int64(o.Minimum), int64(o.Maximum)},
+		{"-cores", int64(o.MinimumCores), int64(o.MaximumCores)},
+		{"-memory", o.MinimumMemory, o.MaximumMemory},
+	}
+	for _, limit := range limits {
 		if limit.high > 0 && limit.low > limit.high {
-			if minimum := key + ".minimum" + limit.name; l.GivenByFlag(minimum) &&
-				l.GivenByFlag(key+".maximum"+limit.name) {
+			minimum := key + ".minimum" + limit.name
+			maximum := key + ".maximum" + limit.name
+			if l.GivenByFlag(minimum) && l.GivenByFlag(maximum) {
 				return nil, field.Errorf("%s is %d:%d, but the minimum must come first; use %d:%d", field.Name(minimum),
 					limit.low, limit.high, limit.high, limit.low)
 			}

@@ -204,7 +204,8 @@ func relaxValues(values []any) []any {
 		}
 
 		for _, form := range forms {
-			if !slices.ContainsFunc(out, func(known any) bool { return fmt.Sprintf("%T%v", known, known) == fmt.Sprintf("%T%v", form, form) }) {
+			isSame := func(known any) bool { return fmt.Sprintf("%T%v", known, known) == fmt.Sprintf("%T%v", form, form) }
+			if !slices.ContainsFunc(out, isSame) {
 				out = append(out, form)
 			}
 		}

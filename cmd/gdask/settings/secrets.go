@@ -21,7 +21,9 @@ func secretsMeaning(configKey string) string {
 // withSecrets returns values, which are under configKey, with the secrets that are listed
 // under secretsKey. Secrets are read only when a plugin needs them, because most commands
 // start none.
-func (s *Settings) withSecrets(values map[string]any, configKey string, listed map[string]any, secretsKey string) (map[string]any, error) {
+func (s *Settings) withSecrets(
+	values map[string]any, configKey string, listed map[string]any, secretsKey string,
+) (map[string]any, error) {
 	var errs []error
 	var convert func(path []string, m map[string]any) map[string]any
 	convert = func(path []string, m map[string]any) map[string]any {
@@ -31,7 +33,8 @@ func (s *Settings) withSecrets(values map[string]any, configKey string, listed m
 			below := "." + strings.Join(path, ".")
 			key := field.Name(secretsKey + below)
 			entry := mappingIn(m[name])
-			if len(entry) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(entry)), func(v any) bool { return mappingIn(v) == nil }) {
+			isLeaf := func(v any) bool { return mappingIn(v) == nil }
+			if len(entry) > 0 && !slices.ContainsFunc(slices.Collect(maps.Values(entry)), isLeaf) {
 				out[name] = convert(path, entry)
 				continue
 			}

@@ -60,16 +60,24 @@ func (s *Session) path(name string) string { return filepath.Join(s.dir, name) }
 func (s *Session) lock(ctx context.Context) (unlock func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.patience)
 	defer cancel()
-	defer logs.WhenSlow(slowResponse, func() {
+
+	stopWarning := logs.WhenSlow(slowResponse, func() {
 		s.notef("waiting for another gdask command, whose process ID is in %s", s.path(commandLock))
-	})()
+	})
+	defer stopWarning()
+
 	return lockeddir.Lock(ctx, s.path(commandLock))
 }
 
 // readStarted returns nil if the cluster has not started or has shut down.
 func (s *Session) readStarted() *started {
+	b, err := os.ReadFile(s.path(startedFile))
+	if err != nil {
+		return nil
+	}
+
 	c := new(started)
-	if b, err := os.ReadFile(s.path(startedFile)); err != nil || json.Unmarshal(b, c) != nil {
+	if err := json.Unmarshal(b, c); err != nil {
 		return nil
 	}
 	return c
@@ -84,10 +92,13 @@ func (s *Session) isAlive(ctx context.Context) (bool, error) {
 	unlock, err := lockeddir.Lock(ctx, s.path(clusterLock))
 	if errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
 		return true, nil
-	} else if err == nil {
-		unlock()
 	}
-	return false, err
+	if err != nil {
+		return false, err
+	}
+
+	unlock()
+	return false, nil
 }
 
 // findRunning connects to the background cluster. It returns nil if that is not running.
@@ -186,9 +197,12 @@ func openStored(ctx context.Context, l *launch) (*link, error) {
 func unfinished(ctx context.Context, c batch.Client, batches []string) (names []string, err error) {
 	all, err := c.List(ctx, batch.ListRequest{Batches: batches})
 	for _, b := range all {
-		if !b.Settled() && b.Named {
+		if b.Settled() {
+			continue
+		}
+		if b.Named {
 			names = append(names, b.Name)
-		} else if !b.Settled() {
+		} else {
 			names = append(names, fmt.Sprint(b.Number))
 		}
 	}
@@ -213,13 +227,17 @@ func (s *Session) otherHosts() string {
 
 // launch starts the cluster and connects to it. The caller must hold the lock.
 func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*link, error) {
-	s.launches = append(slices.DeleteFunc(s.launches, func(t time.Time) bool { return time.Since(t) > time.Minute }), time.Now())
+	s.launches = slices.DeleteFunc(s.launches, func(t time.Time) bool { return time.Since(t) > time.Minute })
+	s.launches = append(s.launches, time.Now())
 	if len(s.launches) > maxLaunches {
 		return nil, fmt.Errorf("the background cluster exited %d times within a minute; see %s",
 			maxLaunches, s.path(logFile))
 	}
 
-	if err := errors.Join(l.readFiles(s.dir), l.save(s.dir), os.RemoveAll(s.path(startedFile))); err != nil {
+	readErr := l.readFiles(s.dir)
+	saveErr := l.save(s.dir)
+	removeErr := os.RemoveAll(s.path(startedFile))
+	if err := errors.Join(readErr, saveErr, removeErr); err != nil {
 		return nil, err
 	}
 
@@ -239,18 +257,21 @@ func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*
 		cmd.Stderr = log
 		err = cmd.Start()
 	}
-
 	if err != nil {
 		return nil, fmt.Errorf("cannot start the background cluster: %w", err)
 	}
 
-	waiting, exited := context.WithTimeoutCause(ctx, launchTimeout, fmt.Errorf("not ready after %v", launchTimeout))
-	defer exited()
+	waitCtx, cancel := context.WithTimeoutCause(ctx, launchTimeout, fmt.Errorf("not ready after %v", launchTimeout))
+	defer cancel()
 
+	// Nothing waits for this goroutine, because the cluster may outlive this process.
 	exit := make(chan error, 1)
-	go func() { exit <- cmd.Wait(); exited() }() // the cluster may outlive this process
+	go func() {
+		exit <- cmd.Wait()
+		cancel()
+	}()
 
-	for wait.Sleep(waiting, 2*time.Millisecond) == nil {
+	for wait.Sleep(waitCtx, 2*time.Millisecond) == nil {
 		if c := s.readStarted(); c != nil {
 			_, _ = fmt.Fprintln(s.flags.program.Err, announcement, c.Description)
 			l, err := s.dial(ctx, &c.File)
@@ -258,6 +279,7 @@ func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*
 		}
 	}
 
+	// The cluster did not become ready. Prefer the error that it logged.
 	text, _ := os.ReadFile(s.path(logFile))
 	_, output, _ := strings.Cut(string(text), heading)
 	if _, message, ok := strings.Cut("\n"+output, "\nError: "); ok {
@@ -269,7 +291,7 @@ func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*
 		return nil, lostError{fmt.Errorf("the background cluster exited during startup (%w); see %s",
 			cmp.Or(err, errors.New("exit status 0")), s.path(logFile))}
 	default:
-		return nil, fmt.Errorf("start the background cluster: %w; see %s", context.Cause(waiting), s.path(logFile))
+		return nil, fmt.Errorf("start the background cluster: %w; see %s", context.Cause(waitCtx), s.path(logFile))
 	}
 }
 
@@ -304,11 +326,12 @@ func (s *Session) command(l *launch) (*exec.Cmd, error) {
 		}
 	}
 
-	cmd.Env = process.FullEnvironment(slices.DeleteFunc(slices.Clone(l.Environ), func(entry string) bool {
+	environ := slices.DeleteFunc(slices.Clone(l.Environ), func(entry string) bool {
 		name, _, _ := strings.Cut(entry, "=")
 		// Logout removes the runtime directory, and --config includes $GDASK_CONFIG.
 		return slices.Contains(sessionVariables, name) || name == "XDG_RUNTIME_DIR" || name == "GDASK_CONFIG"
-	}), current)
+	})
+	cmd.Env = process.FullEnvironment(environ, current)
 
 	detach(cmd)
 	return cmd, nil
@@ -316,9 +339,9 @@ func (s *Session) command(l *launch) (*exec.Cmd, error) {
 
 // firstFew lists the first few names.
 func firstFew(names []string) string {
-	const most = 5
-	if len(names) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
+	const limit = 5
+	if len(names) > limit {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)
 	}
 	return strings.Join(names, ", ")
 }

@@ -67,8 +67,8 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 
 	if len(candidates) > 1 {
 		s.hint = nameOf(chosen)
-		s.notef("using cluster %s; to choose another (%s), pass it as the first argument", s.hint,
-			firstFew(slices.DeleteFunc(names, func(name string) bool { return name == s.hint })))
+		rest := slices.DeleteFunc(names, func(name string) bool { return name == s.hint })
+		s.notef("using cluster %s; to choose another (%s), pass it as the first argument", s.hint, firstFew(rest))
 	}
 
 	if chosen != nil {
@@ -81,7 +81,9 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 }
 
 // withBatches returns the candidate that has the batches, or that has the most recent ones.
-func (s *Session) withBatches(ctx context.Context, candidates []*schedulerfile.File, batches []string) (chosen *schedulerfile.File, found bool) {
+func (s *Session) withBatches(
+	ctx context.Context, candidates []*schedulerfile.File, batches []string,
+) (chosen *schedulerfile.File, found bool) {
 	if len(batches) == 0 || len(candidates) == 1 {
 		return nil, false
 	}
@@ -109,11 +111,9 @@ func (s *Session) probe(ctx context.Context, f *schedulerfile.File, batches []st
 	} else {
 		l, err = s.dial(ctx, f)
 	}
-
 	if err != nil {
 		return nil
 	}
-
 	defer l.close()
 
 	list, _ := l.send.List(ctx, batch.ListRequest{Batches: batches})
@@ -129,8 +129,8 @@ func nameOf(f *schedulerfile.File) string {
 
 // otherClusters returns the user's running clusters, except for background clusters. Those of
 // other state directories are recognized by their name.
-func otherClusters(own *started) []*schedulerfile.File {
+func otherClusters(background *started) []*schedulerfile.File {
 	return slices.DeleteFunc(schedulerfile.Published(), func(f *schedulerfile.File) bool {
-		return f.Cluster == backgroundName || (own != nil && f.ID == own.ID)
+		return f.Cluster == backgroundName || (background != nil && f.ID == background.ID)
 	})
 }

@@ -42,8 +42,8 @@ func (f *Flags) AddTo(p *operate.Program, cmd *cobra.Command, mayStart bool) {
 	f.flags = cmd.Flags()
 	operate.AddSchedulerFile(f.flags, &f.file)
 	if mayStart {
-		f.flags.StringVar(&f.manager,
-			"cluster", "", "run in the background cluster, with workers from this `manager`: local, ssh, slurm, kubernetes or a plugin")
+		f.flags.StringVar(&f.manager, "cluster", "",
+			"run in the background cluster, with workers from this `manager`: local, ssh, slurm, kubernetes or a plugin")
 	}
 }
 
@@ -82,9 +82,11 @@ func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, 
 	}
 
 	s.chosen = address != "" || f.manager != ""
-	if variable, file := schedulerfile.FromEnvironment(f.program.Getenv); !named && (s.chosen || variable+file == "") {
+	envAddress, envFile := schedulerfile.FromEnvironment(f.program.Getenv)
+	inEnvironment := envAddress != "" || envFile != ""
+	if !named && (s.chosen || !inEnvironment) {
 		s.dir, err = backgroundDirectory(f.program.Getenv)
-		if err == nil && f.manager != "" && (variable+file != "" || len(otherClusters(s.readStarted())) > 0) {
+		if err == nil && f.manager != "" && (inEnvironment || len(otherClusters(s.readStarted())) > 0) {
 			s.hint = backgroundName
 		}
 		if err == nil || s.chosen || len(schedulerfile.Published()) == 0 {

@@ -158,21 +158,23 @@ func (l *launch) usesDirectory() bool {
 func (l *launch) defaults(s *settings.Settings, dir string) (environ []string) {
 	set := func(key string, value any, unless ...string) {
 		if !slices.ContainsFunc(append(unless, key), s.Given) {
-			environ = append(environ, fmt.Sprint("GDASK_", strings.ToUpper(strings.ReplaceAll(key, ".", "__")), "=", value))
+			name := "GDASK_" + strings.ToUpper(strings.ReplaceAll(key, ".", "__"))
+			environ = append(environ, fmt.Sprint(name, "=", value))
 		}
 	}
+
 	set("cluster.name", backgroundName)
 	set("cluster.dashboard-address", "127.0.0.1:0", "cluster.diagnostics-port") // leaves port 8787 to other clusters
 	set("distributed.scheduler.idle-timeout", idleTimeout.Seconds())
 	set("scheduler.state-directory", strconv.Quote(filepath.Join(dir, "state")))
 	set("scheduler.batch-directory", strconv.Quote(l.BatchDirectory))
-	pools := s.Options.Pools
-	remote := false
 
+	pools := s.Options.Pools
 	if len(pools) == 0 {
 		pools = []cluster.PoolOptions{{}}
 	}
 
+	remote := false
 	for _, p := range pools {
 		key := "cluster."
 		manager := cmp.Or(p.Manager, s.Options.Manager)
@@ -196,7 +198,6 @@ func (l *launch) defaults(s *settings.Settings, dir string) (environ []string) {
 		if l.Threads > 1 {
 			set(key+"threads-per-worker", l.Threads, "cluster.threads-per-worker")
 		}
-
 		if l.Memory > 0 {
 			set(key+"memory-limit", l.Memory, "cluster.memory-limit")
 		}

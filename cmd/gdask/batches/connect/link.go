@@ -111,8 +111,10 @@ func parseRequest(op string, payload []byte) (*request, error) {
 	r := &request{op: op}
 	if payload == nil {
 		return r, nil
-	} else if op == batch.CancelOp {
-		return r, msgpack.Unmarshal(payload, &r.batches)
+	}
+	if op == batch.CancelOp {
+		err := msgpack.Unmarshal(payload, &r.batches)
+		return r, err
 	}
 
 	var fields struct {

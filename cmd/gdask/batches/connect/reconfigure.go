@@ -42,12 +42,12 @@ func (s *Session) prepareBackground(ctx context.Context, r *request) (_ *link, e
 		}
 	}
 
-	next, stop, err := s.plan(ctx, r, saved, current)
+	next, replace, err := s.plan(ctx, r, saved, current)
 	if err == nil && next == nil {
 		return running, nil
 	}
 	if err == nil && running != nil {
-		err = s.stop(ctx, running, stop)
+		err = s.stop(ctx, running, replace)
 	}
 
 	if current != nil {
@@ -66,7 +66,9 @@ func (s *Session) prepareBackground(ctx context.Context, r *request) (_ *link, e
 
 // plan returns the cluster to launch for r, or nil if the running one will do. replace means
 // that its configuration differs. current is nil if there has never been a cluster.
-func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *link) (next *launch, replace bool, err error) {
+func (s *Session) plan(
+	ctx context.Context, r *request, saved *launch, current *link,
+) (next *launch, replace bool, err error) {
 	running := current != nil && !current.stored
 	var busy []string
 	if current != nil && !running {
@@ -79,7 +81,8 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 		found, err := current.send.List(ctx, batch.ListRequest{Batches: r.batches})
 		if err != nil {
 			return nil, false, err
-		} else if r.options == nil {
+		}
+		if r.options == nil {
 			r.options = &found[0].Options
 		}
 	}
@@ -103,8 +106,10 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 
 	switch {
 	case len(changed) > 0 && len(busy) > 0:
-		return nil, false, fmt.Errorf("the background cluster (%s) has unfinished batches, so it cannot restart with a different %s; "+
-			"wait for them or run `gdask cancel %s`, and try again", saved.Values["cluster.manager"], firstFew(changed), strings.Join(busy[:min(len(busy), 20)], " "))
+		return nil, false, fmt.Errorf(
+			"the background cluster (%s) has unfinished batches, so it cannot restart with a different %s; "+
+				"wait for them or run `gdask cancel %s`, and try again",
+			saved.Values["cluster.manager"], firstFew(changed), strings.Join(busy[:min(len(busy), 20)], " "))
 	case len(changed) == 0 && inUse:
 		next.Threads = saved.Threads
 		next.Memory = saved.Memory
@@ -114,6 +119,7 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 		next.Directory = ""
 	}
 
+	// The cluster must also restart if the request needs larger jobs, which changes the defaults.
 	before := next.defaults(loaded, s.dir)
 	if r.options != nil {
 		next.Threads = max(next.Threads, r.options.Threads)
@@ -154,7 +160,8 @@ func (s *Session) wanted(saved *launch, inUse, isRetry bool) (*launch, error) {
 		l.Directory = saved.Directory
 	}
 
-	if l.Manager == "" && len(l.Files) == len(sources.Files) && !isRetry { // loading again would take a third of a submit's time
+	// Reuse the command's configuration, because loading it again would take a third of a submit's time.
+	if l.Manager == "" && len(l.Files) == len(sources.Files) && !isRetry {
 		l.loaded = s.flags.program.Settings()
 	}
 
@@ -184,7 +191,8 @@ func (s *Session) checkJobs(ctx context.Context, l *launch, defaults []string) e
 	}
 
 	notes, err := cluster.CheckJobs(ctx, o)
-	if err == nil && len(notes) > 0 && o.Manager == slurm.Name { // its only warning is that Slurm cannot be reached
+	// The Slurm manager's only warning is that Slurm cannot be reached, which is an error here.
+	if err == nil && len(notes) > 0 && o.Manager == slurm.Name {
 		return loaded.Explain(notes[0])
 	}
 

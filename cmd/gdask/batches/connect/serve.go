@@ -36,11 +36,13 @@ type started struct {
 
 // ServeInBackground is the background cluster's side of a launch. run must run the cluster
 // with the additional environment variables in defaults, and call ready once it has started.
-func ServeInBackground(ctx context.Context, dir string, run func(defaults []string, ready func(*cluster.LocalCluster) error) error) error {
-	locking, cancel := context.WithTimeout(ctx, 5*time.Second)
+func ServeInBackground(
+	ctx context.Context, dir string, run func(defaults []string, ready func(*cluster.LocalCluster) error) error,
+) error {
+	lockCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 
-	unlock, err := lockeddir.Lock(locking, filepath.Join(dir, clusterLock))
+	unlock, err := lockeddir.Lock(lockCtx, filepath.Join(dir, clusterLock))
 	if err != nil {
 		return err
 	}
@@ -56,10 +58,10 @@ func ServeInBackground(ctx context.Context, dir string, run func(defaults []stri
 		return err
 	}
 
-	watching, stop := context.WithCancel(ctx)
+	watchCtx, stop := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		for wait.Sleep(watching, time.Second) == nil {
+		for wait.Sleep(watchCtx, time.Second) == nil {
 			rotateLog(filepath.Join(dir, logFile))
 		}
 	})
@@ -77,11 +79,12 @@ func ServeInBackground(ctx context.Context, dir string, run func(defaults []stri
 			idle = s.Options.Scheduler.IdleTimeout
 		}
 
-		content := started{*f, os.Getpid(), describe(c.Pools(), idle)}
-		err := l.save(dir) // a file may have changed since the last launch
-		return errors.Join(err, fsutil.WritePrivate(path, func(w io.Writer) error {
+		content := started{File: *f, Pid: os.Getpid(), Description: describe(c.Pools(), idle)}
+		saveErr := l.save(dir) // a file may have changed since the last launch
+		writeErr := fsutil.WritePrivate(path, func(w io.Writer) error {
 			return json.NewEncoder(w).Encode(content)
-		}))
+		})
+		return errors.Join(saveErr, writeErr)
 	})
 }
 
@@ -92,7 +95,8 @@ func rotateLog(path string) {
 		return
 	}
 	if text, err := os.ReadFile(path); err == nil {
-		_ = os.WriteFile(path+".1", text[max(0, len(text)-maxLogSize):], 0o600) // if the disk is full, truncating still helps
+		// This fails if the disk is full, but truncating still helps.
+		_ = os.WriteFile(path+".1", text[max(0, len(text)-maxLogSize):], 0o600)
 	}
 	_ = os.Truncate(path, 0)
 }

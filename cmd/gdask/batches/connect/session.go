@@ -99,7 +99,7 @@ func (s *Session) Schema(ctx context.Context, runtime string) ([]byte, error) {
 	}
 
 	complete, _ := reply.Field("complete")
-	if is, _, _ := msgp.ReadBoolBytes(complete.Raw); !is {
+	if isComplete, _, _ := msgp.ReadBoolBytes(complete.Raw); !isComplete {
 		return nil, nil
 	}
 

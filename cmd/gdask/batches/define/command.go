@@ -61,7 +61,8 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 		d.identify("--"+stream, name)
 		if name == "-" {
 			return usagef("--%s must name a file, because tasks are not connected to this terminal", stream)
-		} else if name != "" {
+		}
+		if name != "" {
 			files[stream] = p.parse(name)
 			spec[stream] = specValue(files[stream])
 		}
@@ -80,7 +81,7 @@ var variableSyntax = lazyregexp.New(`^[A-Za-z_]\w*$`)
 // variables returns the variables of --env.
 func (f *Flags) variables(d *Definition, p *parser, environ []string) map[string]any {
 	env := map[string]any{}
-	given := map[string]string{}
+	entries := map[string]string{}
 	for _, entry := range f.env {
 		name, value, ok := strings.Cut(entry, "=")
 		if !variableSyntax().MatchString(name) || name == placeholder.Mark {
@@ -93,10 +94,10 @@ func (f *Flags) variables(d *Definition, p *parser, environ []string) map[string
 		} else {
 			p.failf("--env %s: the environment variable is not set; export it, or use %[1]s=VALUE", name)
 		}
-		given[name] = entry
+		entries[name] = entry
 	}
 
-	d.identify("--env", slices.Sorted(maps.Values(given))...)
+	d.identify("--env", slices.Sorted(maps.Values(entries))...)
 	return env
 }
 
@@ -110,7 +111,8 @@ func inherited(environ []string) (encoded []byte) {
 	for _, kv := range process.FullEnvironment(environ, nil) {
 		name, _, _ := strings.Cut(kv, "=")
 		if !process.IsLocalVariable(name) && !workerVariable().MatchString(name) {
-			encoded = append(append(encoded, kv...), 0)
+			encoded = append(encoded, kv...)
+			encoded = append(encoded, 0)
 		}
 	}
 	return encoded
@@ -138,18 +140,21 @@ func checkFiles(it *items, dir placeholder.Template, files map[string]placeholde
 				return fmt.Errorf("the file name for --%s is empty", stream)
 			}
 
-			full := filepath.Clean(Input{Dir: expand(dir, index, fields)}.path(name))
+			taskInput := Input{Dir: expand(dir, index, fields)}
+			full := filepath.Clean(taskInput.path(name))
 			key := maphash.String(seed, full)
-			now := use{int32(index), stream == "stdin"}
-			switch before, ok := users[key]; {
-			case full == "/dev/null" || full == "/dev/stdout" || full == "/dev/stderr" || (now.reads && len(files) == 1):
+			current := use{index: int32(index), reads: stream == "stdin"}
+			isDevice := full == "/dev/null" || full == "/dev/stdout" || full == "/dev/stderr"
+
+			switch previous, ok := users[key]; {
+			case isDevice || (current.reads && len(files) == 1):
 			case !ok:
-				users[key] = now
-			case before.reads != now.reads:
+				users[key] = current
+			case previous.reads != current.reads:
 				return fmt.Errorf("%q is a task's --stdin, and would be overwritten with output; choose another name", name)
-			case !now.reads && before != now:
+			case !current.reads && previous != current:
 				return fmt.Errorf("--%s %q would overwrite the output of task %d; add {#} to the name",
-					stream, name, before.index)
+					stream, name, previous.index)
 			}
 		}
 
@@ -174,11 +179,17 @@ func commandLine(spec map[string]any, showDir bool) string {
 		words = append(words, word)
 	}
 
-	for _, r := range [][2]string{{"stdin", "<"}, {"stdout", ">"}, {"stderr", "2>"}} {
-		if name, ok := spec[r[0]].(string); ok && r[0] == "stderr" && name == spec["stdout"] {
+	redirections := []struct{ stream, operator string }{{"stdin", "<"}, {"stdout", ">"}, {"stderr", "2>"}}
+	for _, r := range redirections {
+		name, ok := spec[r.stream].(string)
+		if !ok {
+			continue
+		}
+
+		if r.stream == "stderr" && name == spec["stdout"] {
 			words = append(words, "2>&1")
-		} else if ok {
-			words = append(words, r[1]+quote(name))
+		} else {
+			words = append(words, r.operator+quote(name))
 		}
 	}
 

@@ -24,7 +24,8 @@ var (
 
 // parseCSV uses the delimiter that occurs in the header. If several do, exactly one must fit all rows.
 func (it *items) parseCSV(data []byte) (batch.Items, error) {
-	if doubled := []byte("\r\r\n"); bytes.Contains(data, doubled) { // a common mistake with Python's csv module on Windows
+	// A doubled carriage return is a common mistake with Python's csv module on Windows.
+	if doubled := []byte("\r\r\n"); bytes.Contains(data, doubled) {
 		data = bytes.ReplaceAll(data, doubled, doubled[1:])
 	}
 
@@ -57,7 +58,7 @@ func (it *items) parseCSV(data []byte) (batch.Items, error) {
 	}
 
 	var found *table
-	var first error
+	var firstErr error
 	for _, delimiter := range delimiters {
 		t := &table{delimiter: delimiter}
 		s := string(delimiter)
@@ -66,17 +67,19 @@ func (it *items) parseCSV(data []byte) (batch.Items, error) {
 		padded := delimiter != '\t' && strings.Contains(header, s) &&
 			strings.Count(header, s) == strings.Count(header, s+" ")
 		if err := t.read(data, padded); err != nil {
-			first = cmp.Or(first, err)
-		} else if found != nil {
-			return batch.Items{}, fmt.Errorf("line %d: the delimiter could be %q or %q; quote the column names, or add a first line such as sep=;",
-				lineAt(data, at[2]), found.delimiter, delimiter)
-		} else {
-			found = t
+			firstErr = cmp.Or(firstErr, err)
+			continue
 		}
+		if found != nil {
+			return batch.Items{}, fmt.Errorf(
+				"line %d: the delimiter could be %q or %q; quote the column names, or add a first line such as sep=;",
+				lineAt(data, at[2]), found.delimiter, delimiter)
+		}
+		found = t
 	}
 
 	if found == nil {
-		return batch.Items{}, first
+		return batch.Items{}, firstErr
 	}
 
 	it.names = found.names
@@ -106,15 +109,18 @@ func (t *table) read(data []byte, padded bool) error {
 	t.rows = make([]byte, 0, len(data)+1)
 	t.lines = make([]int32, 0, lineAt(data, len(data)))
 
-	for blank := " \t\r\n" + string(t.delimiter); ; {
+	blank := " \t\r\n" + string(t.delimiter)
+	for {
 		start := r.InputOffset()
 		record, err := r.Read()
 		if errors.Is(err, io.EOF) {
 			return nil
-		} else if syntax, ok := errors.AsType[*csv.ParseError](err); ok {
+		}
+		if syntax, ok := errors.AsType[*csv.ParseError](err); ok {
 			return fmt.Errorf(`line %d: %w; enclose the field in quotes, and write each quote in it as ""`,
 				syntax.StartLine, syntax.Err)
-		} else if err != nil {
+		}
+		if err != nil {
 			return fmt.Errorf("line 1: %w", err)
 		}
 
@@ -139,7 +145,8 @@ func (t *table) setHeader(record []string) error {
 		t.header = append(t.header, name)
 		if slices.Contains(t.names, name) {
 			return fmt.Errorf("two columns are named %q; the first row must give each column its own name", name)
-		} else if name != "" {
+		}
+		if name != "" {
 			t.names = append(t.names, name)
 		}
 	}
@@ -161,7 +168,8 @@ func (t *table) addRow(record []string, line int) error {
 		case strings.HasPrefix(field, bom) && i == 0:
 			return errors.New("a byte order mark starts another file here; remove it and that file's header")
 		case t.header[i] != "":
-			t.rows = append(append(t.rows, field...), 0)
+			t.rows = append(t.rows, field...)
+			t.rows = append(t.rows, 0)
 		case i > 0 && strings.TrimSpace(field) != "": // pandas and R write row labels in an unnamed first column
 			return fmt.Errorf("column %d has a value but no name; name it in the header", i+1)
 		}

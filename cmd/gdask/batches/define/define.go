@@ -4,7 +4,6 @@ package define
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
@@ -82,9 +81,14 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 	d.Tasks = d.items.Count
 
 	p := &parser{items: d.items, used: map[int]bool{}}
-	err = defineSpec(d, p, args, in)
-	if err = cmp.Or(p.finish(), err); err != nil { // a misspelled placeholder causes other errors
+	specErr := defineSpec(d, p, args, in)
+
+	// The parser's error comes first, because a misspelled placeholder causes other errors.
+	if err := p.finish(); err != nil {
 		return nil, err
+	}
+	if specErr != nil {
+		return nil, specErr
 	}
 
 	d.Warnings = p.warnings
@@ -102,20 +106,26 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 // ignoresRows reports whether all lines or rows give the same command. Users of xargs expect
 // them to be appended.
 func (d *Definition) ignoresRows() bool {
-	if r := &d.Request; r.Runtime == command.Runtime && r.Items.Columns > 0 && d.Tasks > 0 &&
-		!strings.Contains(r.Command, "GDASK_I") {
-		filled, err := placeholder.Fill(r.Spec, 1, d.items.Row(1))
-		return err == nil && bytes.Equal(filled, r.Spec)
+	r := &d.Request
+	if r.Runtime != command.Runtime || r.Items.Columns <= 0 || d.Tasks <= 0 || strings.Contains(r.Command, "GDASK_I") {
+		return false
 	}
-	return false
+
+	filled, err := placeholder.Fill(r.Spec, 1, d.items.Row(1))
+	return err == nil && bytes.Equal(filled, r.Spec)
 }
 
 func (f *Flags) check() error {
+	names := []string{
+		"array", "each-line", "csv", "name", "runtime", "dir", "stdin", "stdout", "stderr", "env", "shell", "after",
+	}
+
 	var sources []string
-	for _, name := range []string{"array", "each-line", "csv", "name", "runtime", "dir", "stdin", "stdout", "stderr", "env", "shell", "after"} {
+	for _, name := range names {
 		switch flag := f.set.Lookup(name); {
 		case !flag.Changed:
-		case flag.Value.String() == "" || (name == "after" && (len(f.after) == 0 || slices.Contains(f.after, ""))): // probably an unset shell variable
+		case flag.Value.String() == "" || (name == "after" && (len(f.after) == 0 || slices.Contains(f.after, ""))):
+			// The value probably came from an unset shell variable.
 			return usagef("--%s is empty; give it a value or omit it", name)
 		case name == "array" || name == "each-line" || name == "csv":
 			sources = append(sources, name)

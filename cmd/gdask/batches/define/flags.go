@@ -40,18 +40,23 @@ func (f *Flags) AddTo(set *pflag.FlagSet) {
 	set.StringVar(&f.array, "array", "", "run a task for each number in these `ranges`, such as 1-100, 0-100:5 or 1,5,7-9")
 	set.StringVar(&f.eachLine, "each-line", "", "run a task for each line of this `file`; - is standard input")
 	set.BoolVarP(&f.null, "null", "0", false, "the items of --each-line end with NUL, as from find -print0")
-	set.StringVar(&f.csv, "csv", "", "run a task for each row of this `file`, whose first row names the columns; - is standard input")
+	set.StringVar(&f.csv, "csv", "",
+		"run a task for each row of this `file`, whose first row names the columns; - is standard input")
+
 	set.StringVar(&f.name, "name", "", "`name` of the batch; submitting the same batch again resumes it")
 	set.StringSliceVar(&f.after, "after", nil, "start when this `batch` has succeeded (repeatable)")
 	flagvalue.BoolVar(set, &f.DryRun, "dry-run", false, "print the commands instead of submitting them")
+
 	flagvalue.BoolVar(set, &f.shell, "shell", false,
 		"run the command as a /bin/sh script; the shell does not parse the values of placeholders")
 	set.StringArrayVar(&f.env, "env", nil,
 		"set an environment variable, as `NAME=VALUE`, or pass one on, as NAME (repeatable)")
 	set.StringVar(&f.dir, "dir", "", "working `directory` of the tasks (default the current one)")
 	set.StringVar(&f.stdin, "stdin", "", "`file` that a task reads as standard input")
-	set.StringVar(&f.stdout, "stdout", "", "`file` that receives a task's standard output, such as logs/{#}.out (default kept by the scheduler)")
+	set.StringVar(&f.stdout, "stdout", "",
+		"`file` that receives a task's standard output, such as logs/{#}.out (default kept by the scheduler)")
 	set.StringVar(&f.stderr, "stderr", "", "`file` that receives a task's standard error (default kept by the scheduler)")
+
 	set.StringVar(&f.Runtime, "runtime", command.Runtime,
 		"`name` of the runtime; other runtimes take FIELD=VALUE arguments, which --help then lists")
 	f.options = AddOptionFlags(set)
@@ -60,60 +65,65 @@ func (f *Flags) AddTo(set *pflag.FlagSet) {
 // AddOptionFlags adds the flags for a batch's options to set. The returned function changes
 // only the options whose flags were given.
 func AddOptionFlags(set *pflag.FlagSet) (apply func(*batch.Options) error) {
-	var given batch.Options
-	flagvalue.IntVar(set, &given.Threads, "threads", "", 0, "threads that each task occupies (default 1)")
+	var parsed batch.Options
+	flagvalue.IntVar(set, &parsed.Threads, "threads", "", 0, "threads that each task occupies (default 1)")
 	memory := set.String("memory", "", "memory to reserve for each task, as a `size` such as 4GiB; not enforced")
 	resources := set.StringArray("resources", nil,
 		"resource `amounts` that each task needs, such as \"GPU=1 licenses=2\"")
-	flagvalue.DurationVar(set, &given.TimeLimit, "time-limit", 0, "kill a task that runs longer than this, such as 30m")
+	flagvalue.DurationVar(set, &parsed.TimeLimit, "time-limit", 0, "kill a task that runs longer than this, such as 30m")
 
 	priority := set.String("priority", "", "tasks with a higher `number` run first (default 0)")
-	flagvalue.IntVar(set, &given.Limit, "limit", "", 0, "run at most this many tasks at a time")
-	flagvalue.IntVar(set, &given.Retries, "retries", "", 0, "run a failed task again up to this many times")
-	flagvalue.IntVar(set, &given.MaxFailures, "max-failures", "", 0,
+	flagvalue.IntVar(set, &parsed.Limit, "limit", "", 0, "run at most this many tasks at a time")
+	flagvalue.IntVar(set, &parsed.Retries, "retries", "", 0, "run a failed task again up to this many times")
+	flagvalue.IntVar(set, &parsed.MaxFailures, "max-failures", "", 0,
 		"cancel the rest of the batch once this many tasks have failed")
 
-	return func(o *batch.Options) (first error) {
+	return func(o *batch.Options) (firstErr error) {
 		set.VisitAll(func(flag *pflag.Flag) {
-			if !flag.Changed || first != nil {
+			if !flag.Changed || firstErr != nil {
 				return
 			}
 
 			var err error
 			switch flag.Name {
 			case "threads":
-				o.Threads, err = given.Threads, atLeast(given.Threads, 1)
+				o.Threads = parsed.Threads
+				err = atLeast(o.Threads, 1)
 			case "limit":
-				o.Limit, err = given.Limit, atLeast(given.Limit, 0)
+				o.Limit = parsed.Limit
+				err = atLeast(o.Limit, 0)
 			case "retries":
-				o.Retries, err = given.Retries, atLeast(given.Retries, 0)
+				o.Retries = parsed.Retries
+				err = atLeast(o.Retries, 0)
 			case "max-failures":
-				o.MaxFailures, err = given.MaxFailures, atLeast(given.MaxFailures, 0)
+				o.MaxFailures = parsed.MaxFailures
+				err = atLeast(o.MaxFailures, 0)
 			case "time-limit":
-				o.TimeLimit = given.TimeLimit
+				o.TimeLimit = parsed.TimeLimit
 			case "priority":
 				o.Priority, err = finite(*priority)
 			case "resources":
 				o.Resources, err = parseResources(strings.Join(*resources, " "))
 			case "memory":
 				// Slurm reads a bare number as megabytes, and gdask as bytes.
-				if o.Memory, err = units.ParseBytes(*memory); err == nil && o.Memory > 0 && o.Memory < 1e6 {
+				o.Memory, err = units.ParseBytes(*memory)
+				if err == nil && o.Memory > 0 && o.Memory < 1e6 {
 					err = fmt.Errorf("%s is less than 1 MB; use a unit, as in 512MiB", units.Count(int(o.Memory), "byte"))
 				}
 			}
 
 			if err != nil {
-				first = usagef("invalid --%s: %w", flag.Name, err)
+				firstErr = usagef("invalid --%s: %w", flag.Name, err)
 			}
 		})
 
-		return first
+		return firstErr
 	}
 }
 
-func atLeast(n, least int) error {
-	if n < least {
-		return fmt.Errorf("got %d, but it must be at least %d", n, least)
+func atLeast(n, minimum int) error {
+	if n < minimum {
+		return fmt.Errorf("got %d, but it must be at least %d", n, minimum)
 	}
 	return nil
 }

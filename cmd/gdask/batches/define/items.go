@@ -120,7 +120,8 @@ func parseArray(text string) (ranges []batch.Range, _ error) {
 		case m == nil:
 			return nil, fmt.Errorf("%q is not N, FIRST-LAST or FIRST-LAST:STEP", part)
 		case zeroPadded().MatchString(part):
-			return nil, fmt.Errorf("%q has leading zeros, which would be lost; for padded numbers, pipe seq -w to --each-line -", part)
+			return nil, fmt.Errorf("%q has leading zeros, which would be lost; for padded numbers, pipe seq -w to --each-line -",
+				part)
 		}
 
 		first, _ := strconv.ParseInt(m[1], 10, 64) // 18 digits cannot overflow
@@ -149,7 +150,8 @@ func (it *items) parse(data []byte, f *Flags) (_ batch.Items, err error) {
 		return batch.Items{}, err
 	}
 	if i := bytes.IndexByte(data, 0); i >= 0 {
-		return batch.Items{}, fmt.Errorf("line %d: contains a NUL byte; save the file as UTF-8, or use --each-line with --null for find -print0",
+		return batch.Items{}, fmt.Errorf(
+			"line %d: contains a NUL byte; save the file as UTF-8, or use --each-line with --null for find -print0",
 			lineAt(data, i))
 	}
 	if f.csv != "" {
@@ -176,7 +178,9 @@ func (it *items) split(data []byte, separator byte) (batch.Items, error) {
 		if separator != 0 {
 			line = bytes.TrimPrefix(bytes.TrimRight(line, "\r"), []byte(bom)) // concatenated files have several
 			if bytes.IndexByte(line, '\r') >= 0 {
-				return batch.Items{}, fmt.Errorf("line %d: contains a carriage return; use one kind of line ending, or --null if it is part of the item", number)
+				return batch.Items{}, fmt.Errorf(
+					"line %d: contains a carriage return; use one kind of line ending, or --null if it is part of the item",
+					number)
 			}
 			if len(bytes.TrimLeft(line, " \t")) == 0 {
 				continue
@@ -184,7 +188,8 @@ func (it *items) split(data []byte, separator byte) (batch.Items, error) {
 		}
 
 		if len(line) > 0 {
-			rows = append(append(rows, line...), 0)
+			rows = append(rows, line...)
+			rows = append(rows, 0)
 			it.lines = append(it.lines, number)
 		}
 	}
@@ -215,7 +220,9 @@ func decodeText(data []byte) ([]byte, error) {
 		if utf16.IsSurrogate(r) {
 			if len(data) < 4 {
 				break
-			} else if r = utf16.DecodeRune(r, rune(order.Uint16(data[2:]))); r == utf8.RuneError {
+			}
+			r = utf16.DecodeRune(r, rune(order.Uint16(data[2:])))
+			if r == utf8.RuneError {
 				break
 			}
 			data = data[2:]

@@ -107,7 +107,9 @@ func (p *parser) parse(text string) placeholder.Template {
 	for i := range len(text) {
 		if text[i] != '{' {
 			continue
-		} else if i > 0 && text[i-1] == '$' && !strings.HasPrefix(text[i:], "{}") {
+		}
+
+		if i > 0 && text[i-1] == '$' && !strings.HasPrefix(text[i:], "{}") {
 			p.variable(text[i:])
 		} else if part, n := p.match(text[i:]); n > 0 {
 			literal(i)

@@ -76,7 +76,10 @@ func (f *Flags) runtimeSpec(d *Definition, p *parser, args []string, in Input) e
 		return nil
 	}
 
-	text := strings.TrimPrefix(strings.TrimPrefix(strings.TrimPrefix(err.Error(), "spec has an "), "spec is "), "spec ")
+	text := err.Error()
+	for _, prefix := range []string{"spec has an ", "spec is ", "spec "} {
+		text = strings.TrimPrefix(text, prefix)
+	}
 	if !strings.HasSuffix(text, "?") {
 		text += "."
 	}
@@ -96,7 +99,8 @@ func buildSpec(d *Definition, p *parser, args []string, in Input) (err error) {
 		name, text, ok := strings.Cut(arg, "=")
 		if _, repeated := spec[name]; repeated {
 			return fmt.Errorf("field %q is given twice", name)
-		} else if !ok || name == "" || name == placeholder.Mark {
+		}
+		if !ok || name == "" || name == placeholder.Mark {
 			return fmt.Errorf("argument %q is not FIELD=VALUE or FIELD=@FILE", arg)
 		}
 
@@ -182,7 +186,9 @@ func (p fieldParser) convert(value any, s schema) (_ any, err error) {
 		for _, key := range slices.Sorted(maps.Keys(v)) {
 			if key == placeholder.Mark || (!p.fromFile && !isConstant(p.parse(key))) {
 				return nil, fmt.Errorf("field %q has the key %q, but only values can have placeholders", p.name, key)
-			} else if v[key], err = p.convert(v[key], s.field(key)); err != nil {
+			}
+			v[key], err = p.convert(v[key], s.field(key))
+			if err != nil {
 				break
 			}
 		}
@@ -197,7 +203,8 @@ func (p fieldParser) scalar(text, kind string) (any, error) {
 		value, err := placeholder.Convert(kind, text)
 		if err != nil {
 			return nil, fmt.Errorf("field %q is %.80q, %w", p.name, text, err)
-		} else if kind != placeholder.Bytes && !utf8.ValidString(text) {
+		}
+		if kind != placeholder.Bytes && !utf8.ValidString(text) {
 			return nil, fmt.Errorf("field %q is not valid UTF-8", p.name)
 		}
 		return value, nil

@@ -229,7 +229,9 @@ func (s *script) expansion() bool {
 		})
 	case s.accept("`"):
 		end := strings.IndexByte(s.rest+"`", '`')
-		if text := s.rest[:end] + "`"; slices.ContainsFunc([]string{"\\`", `\\`, `\"`, `\$`}, func(e string) bool { return strings.Contains(text, e) }) {
+		text := s.rest[:end] + "`"
+		escapes := []string{"\\`", `\\`, `\"`, `\$`}
+		if slices.ContainsFunc(escapes, func(e string) bool { return strings.Contains(text, e) }) {
 			s.lost = "after a backslash escape in backticks"
 		}
 		s.within(end, func() { s.commands(false) })
@@ -261,22 +263,22 @@ func (s *script) heredocTexts() {
 
 	for _, m := range pending {
 		delimiter := strings.NewReplacer(`'`, "", `"`, "", `\`, "").Replace(m[2])
-		size, last := 0, 0
+		textLen, delimiterLen := 0, 0
 		for line := range strings.Lines(s.rest) {
-			if text := strings.TrimSuffix(line, "\n"); text == delimiter ||
-				(m[1] == "-" && strings.TrimLeft(text, "\t") == delimiter) {
-				last = len(line)
+			text := strings.TrimSuffix(line, "\n")
+			if text == delimiter || (m[1] == "-" && strings.TrimLeft(text, "\t") == delimiter) {
+				delimiterLen = len(line)
 				break
 			}
-			size += len(line)
+			textLen += len(line)
 		}
 
 		if delimiter == m[2] {
-			s.within(size, func() { s.quoted("") })
+			s.within(textLen, func() { s.quoted("") })
 		} else {
-			s.refusing("in a here-document with a quoted delimiter", func() { s.within(size, s.literal) })
+			s.refusing("in a here-document with a quoted delimiter", func() { s.within(textLen, s.literal) })
 		}
-		s.copy(last)
+		s.copy(delimiterLen)
 	}
 }
 
@@ -291,13 +293,14 @@ var (
 
 // checkCommand finds the words of a simple command that are evaluated after their expansion.
 func (s *script) checkCommand(words []string, values [][]placeholder.Part, nested bool) {
+	isComparison := func(i int) bool { return i < len(words) && comparison().MatchString(words[i]) }
+
 	name := ""
 	for i, word := range words {
 		switch {
 		case name == "eval" || name == "let" || name == "trap" || name == "alias":
 			s.evaluated("in "+name, values[i])
-		case name == "[[" && (comparison().MatchString(words[i-1]) ||
-			(i+1 < len(words) && comparison().MatchString(words[i+1]))),
+		case name == "[[" && (isComparison(i-1) || isComparison(i+1)),
 			subscript().MatchString(word) && strings.Contains(word[:strings.IndexByte(word, ']')], "{"):
 			s.evaluated("in arithmetic", values[i])
 		case isScript(words, i):
@@ -336,7 +339,8 @@ func (p *parser) requireIntegers(parts []placeholder.Part) error {
 
 	return p.each(func(index int, fields []string) error {
 		for i := range parts {
-			if text := expand(placeholder.Template{Parts: parts[i : i+1]}, index, fields); !plainInteger().MatchString(text) {
+			text := expand(placeholder.Template{Parts: parts[i : i+1]}, index, fields)
+			if !plainInteger().MatchString(text) {
 				return fmt.Errorf("%.80q is not a plain integer", text)
 			}
 		}
