@@ -28,16 +28,17 @@ func (r *benchmark) withBatchCluster(f func(*processCluster) error) (seconds flo
 
 	command := childprocess.Command{Executable: r.Executable, Log: r.Log}
 	var w *childprocess.Process
-	if c.scheduler, err = command.Scheduler(r.ctx, c.directory); err == nil {
+	c.scheduler, err = command.Scheduler(r.ctx, c.directory)
+	if err == nil {
 		w, err = command.Worker(r.ctx, c.scheduler.Address, 2)
 		c.workers = append(c.workers, w)
 	}
-
 	if err == nil {
 		err = f(c)
 	}
 
-	if err = errors.Join(err, c.close()); err != nil {
+	err = errors.Join(err, c.close())
+	if err != nil {
 		return 0, err
 	}
 	return (c.scheduler.CPUTime + w.CPUTime).Seconds(), nil
@@ -99,12 +100,12 @@ func (r *benchmark) array() error {
 
 	return r.repeat(r.Repeats, figures, func() (values []float64, err error) {
 		_, err = r.withBatchCluster(func(c *processCluster) error {
-			before, err1 := c.schedulerCPU()
-			client, err2 := r.submit(c, n, "--", "sleep", "3600")
-			after, err3 := c.schedulerCPU()
-			memory, err4 := sysusage.Footprint(c.scheduler.Pid())
+			before, beforeErr := c.schedulerCPU()
+			client, submitErr := r.submit(c, n, "--", "sleep", "3600")
+			after, afterErr := c.schedulerCPU()
+			memory, memoryErr := sysusage.Footprint(c.scheduler.Pid())
 			values = []float64{client + after - before, float64(memory) / 1e6}
-			return errors.Join(err1, err2, err3, err4)
+			return errors.Join(beforeErr, submitErr, afterErr, memoryErr)
 		})
 		return values, err
 	})
@@ -113,12 +114,15 @@ func (r *benchmark) array() error {
 // commandCrashes kills the scheduler at random points of a batch. It fails unless every
 // command ran exactly once.
 func (r *benchmark) commandCrashes() error {
-	n, kills := max(r.scaled(1000), 100), max(r.scaled(10), 3)
+	n := max(r.scaled(1000), 100)
+	kills := max(r.scaled(10), 3)
 	figures := []samples{{figure: "kills", n: n}, {figure: "not run exactly once", n: n, target: "0"}}
+
 	return r.repeat(1, figures, func() ([]float64, error) {
 		_, err := r.withBatchCluster(func(c *processCluster) error {
 			log := filepath.Join(c.directory, "runs")
-			if _, err := r.submit(c, n, "--", "sh", "-c", `echo $GDASK_INDEX >>"$0"; echo output; sleep 0.01`, log); err != nil {
+			const script = `echo $GDASK_INDEX >>"$0"; echo output; sleep 0.01`
+			if _, err := r.submit(c, n, "--", "sh", "-c", script, log); err != nil {
 				return err
 			}
 
@@ -126,7 +130,9 @@ func (r *benchmark) commandCrashes() error {
 			slices.Sort(points)
 
 			for _, started := range points {
-				if err := errors.Join(r.awaitLines(log, started+1), c.scheduler.Restart(r.ctx, syscall.SIGKILL, 0)); err != nil {
+				waitErr := r.awaitLines(log, started+1)
+				restartErr := c.scheduler.Restart(r.ctx, syscall.SIGKILL, 0)
+				if err := errors.Join(waitErr, restartErr); err != nil {
 					return err
 				}
 			}
@@ -141,7 +147,8 @@ func (r *benchmark) commandCrashes() error {
 }
 
 func (r *benchmark) awaitLines(path string, n int) error {
-	for deadline := time.Now().Add(2 * time.Minute); time.Now().Before(deadline); {
+	deadline := time.Now().Add(2 * time.Minute)
+	for time.Now().Before(deadline) {
 		if data, _ := os.ReadFile(path); bytes.Count(data, []byte("\n")) >= n { // the first command creates it
 			return nil
 		}
@@ -154,15 +161,19 @@ func (r *benchmark) awaitLines(path string, n int) error {
 
 func checkRuns(path string, n int) error {
 	data, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+
 	runs := map[string]int{}
 	for index := range strings.FieldsSeq(string(data)) {
 		runs[index]++
 	}
 
-	for index := 1; index <= n && err == nil; index++ {
+	for index := 1; index <= n; index++ {
 		if count := runs[fmt.Sprint(index)]; count != 1 {
-			err = fmt.Errorf("wrong result: command %d ran %d times", index, count)
+			return fmt.Errorf("wrong result: command %d ran %d times", index, count)
 		}
 	}
-	return err
+	return nil
 }

@@ -15,7 +15,7 @@ type measurement struct {
 // memory would cost more than the transfer itself.
 func (r *benchmark) compareTransfers(all []measurement) error {
 	var peer *peer
-	theirs := map[string][]float64{}
+	peerValues := map[string][]float64{}
 
 	if r.Peer != "" {
 		var err error
@@ -51,7 +51,7 @@ func (r *benchmark) compareTransfers(all []measurement) error {
 		}
 
 		for name, v := range figures {
-			theirs[name] = append(theirs[name], v/1e6)
+			peerValues[name] = append(peerValues[name], v/1e6)
 		}
 	}
 
@@ -62,7 +62,7 @@ func (r *benchmark) compareTransfers(all []measurement) error {
 			record.OfRawTCP = round(record.Median / raw)
 		}
 
-		if v := theirs[m.figure]; len(v) > 0 {
+		if v := peerValues[m.figure]; len(v) > 0 {
 			record.Peer = r.Peer
 			record.PeerMedian = median(v)
 			record.OfPeer = round(record.Median / record.PeerMedian)

@@ -54,10 +54,11 @@ func sendBack(ctx context.Context, address string) (int, error) {
 	}
 	defer context.AfterFunc(ctx, func() { _ = c.Close() })()
 
-	n, err := io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c}) // avoid splice, which real messaging does not use
-	e := c.Close()
+	// The wrappers prevent splice, which real messaging does not use.
+	n, err := io.Copy(struct{ io.Writer }{c}, struct{ io.Reader }{c})
+	closeErr := c.Close()
 	if err == nil {
-		err = e
+		err = closeErr
 	}
 	return int(n), err
 }

@@ -91,8 +91,8 @@ func (r *benchmark) hosts() error {
 }
 
 // hostsUnderClass compares this cluster's workers with workers of a third-party class.
-func (r *benchmark) hostsUnderClass(own func() (float64, error), f hostedFunctions) (err error) {
-	ownClient := r.client
+func (r *benchmark) hostsUnderClass(inWorker func() (float64, error), f hostedFunctions) (err error) {
+	originalClient := r.client
 	c, err := cluster.Local(r.ctx, cluster.LocalOptions{
 		Workers:     2,
 		Threads:     1,
@@ -112,18 +112,18 @@ func (r *benchmark) hostsUnderClass(own func() (float64, error), f hostedFunctio
 
 	hosted := func() (float64, error) {
 		r.client = client
-		defer func() { r.client = ownClient }()
+		defer func() { r.client = originalClient }()
 		d, err := r.timeNoops(f.noop, hostedTasks)
 		return rate(hostedTasks, d), err
 	}
 	if _, err := hosted(); err != nil { // starts the program hosts
 		return err
 	}
-	return r.compare("noop under "+r.WorkerClass, "tasks/s", hostedTasks, own, hosted)
+	return r.compare("noop under "+r.WorkerClass, "tasks/s", hostedTasks, inWorker, hosted)
 }
 
 // compare alternates a measurement between the worker's own process and program hosts.
-func (r *benchmark) compare(name, unit string, n int, own, hosted func() (float64, error)) error {
+func (r *benchmark) compare(name, unit string, n int, inWorker, hosted func() (float64, error)) error {
 	figures := []samples{
 		{figure: name + " in worker", unit: unit, n: n},
 		{figure: name + " in host", unit: unit, n: n},
@@ -131,7 +131,7 @@ func (r *benchmark) compare(name, unit string, n int, own, hosted func() (float6
 	}
 
 	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
-		a, err := own()
+		a, err := inWorker()
 		if err != nil {
 			return nil, err
 		}

@@ -14,7 +14,9 @@ func (r *benchmark) measureLoopback(size int) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return measureBytes(l, func() (net.Conn, error) { return new(net.Dialer).DialContext(r.ctx, "tcp", l.Addr().String()) }, size)
+
+	dial := func() (net.Conn, error) { return new(net.Dialer).DialContext(r.ctx, "tcp", l.Addr().String()) }
+	return measureBytes(l, dial, size)
 }
 
 // roundTrips is the number of round trips that measureRoundTrip times.
@@ -52,10 +54,12 @@ func (r *benchmark) measureRoundTrip() (float64, error) {
 	}
 
 	_ = c.Close()
-	if n, e := echoed.Result(r.ctx); err == nil && e == nil && n != roundTrips {
+	n, echoErr := echoed.Result(r.ctx)
+	if err == nil {
+		err = echoErr
+	}
+	if err == nil && n != roundTrips {
 		err = fmt.Errorf("worker echoed %d bytes, expected %d", n, roundTrips)
-	} else if err == nil {
-		err = e
 	}
 
 	slices.Sort(took)

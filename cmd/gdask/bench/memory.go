@@ -73,21 +73,16 @@ func (r *benchmark) measureHeap() error {
 	held := float64(liveHeap()-before) / heldTasks
 	gdask.Release(fs...)
 
-	e := r.closeCluster()
-	if err == nil {
-		err = e
-	}
-
+	closeErr := r.closeCluster()
 	if err != nil {
 		return err
 	}
+	if closeErr != nil {
+		return closeErr
+	}
 
-	return r.emit(samples{
-		figure: "all per task",
-		unit:   "B",
-		n:      heldTasks,
-		values: []float64{held},
-	}.record(r.name, r.mode()))
+	s := samples{figure: "all per task", unit: "B", n: heldTasks, values: []float64{held}}
+	return r.emit(s.record(r.name, r.mode()))
 }
 
 func liveHeap() int64 {
@@ -111,12 +106,12 @@ func stableFootprint(ctx context.Context, p *childprocess.Process) (uint64, erro
 		case <-tick.C:
 		}
 
-		now := footprint(p)
+		current := footprint(p)
 		unchanged++
 
-		if max(now, last)-min(now, last) > last/100 {
+		if max(current, last)-min(current, last) > last/100 {
 			unchanged = 0
-			last = now
+			last = current
 		}
 	}
 

@@ -91,7 +91,9 @@ func (r *benchmark) connect(t comm.Transport) (from, to *wire.Conn, err error) {
 
 	nc, err := t.Dial(r.ctx, l.Addr().String())
 	if err != nil {
-		return nil, nil, errors.Join(err, l.Close(), (<-accepting).err)
+		closeErr := l.Close() // unblocks Accept
+		other := <-accepting
+		return nil, nil, errors.Join(err, closeErr, other.err)
 	}
 	from, err = wire.NewConn(r.ctx, nc, wire.Settings{})
 
@@ -123,7 +125,8 @@ func sendValue(from, to *wire.Conn, value wire.Opaque) error {
 		_ = from.Close() // unblock the sender
 	}
 
-	if err = errors.Join(err, <-sent); err != nil {
+	err = errors.Join(err, <-sent)
+	if err != nil {
 		return err
 	}
 

@@ -68,9 +68,9 @@ func startPeer(ctx context.Context, name, python string) (*peer, error) {
 	p.command.Env = append(os.Environ(), "RAY_USAGE_STATS_ENABLED=0")
 	p.command.WaitDelay = stopTimeout
 
-	in, err1 := p.command.StdinPipe()
-	out, err2 := p.command.StdoutPipe()
-	if err := errors.Join(err1, err2); err != nil {
+	in, inErr := p.command.StdinPipe()
+	out, outErr := p.command.StdoutPipe()
+	if err := errors.Join(inErr, outErr); err != nil {
 		return nil, err
 	}
 
@@ -101,7 +101,9 @@ func (p *peer) measure() (map[string]float64, error) {
 // close stops the process, letting it close its cluster first.
 func (p *peer) close() {
 	_ = p.in.Close()
-	defer time.AfterFunc(stopTimeout, func() { _ = p.command.Process.Kill() }).Stop()
+	killTimer := time.AfterFunc(stopTimeout, func() { _ = p.command.Process.Kill() })
+	defer killTimer.Stop()
+
 	_, _ = io.Copy(io.Discard, p.out)
 	_ = p.command.Wait()
 }

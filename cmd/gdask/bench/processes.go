@@ -62,8 +62,10 @@ func (r *benchmark) withProcesses(journal bool, threads int, f func(*processClus
 	if err != nil {
 		return err
 	}
+
 	r.client = c.client
-	return errors.Join(f(c), c.close())
+	err = f(c)
+	return errors.Join(err, c.close())
 }
 
 func (c *processCluster) close() (err error) {

@@ -38,10 +38,10 @@ func (r *benchmark) protocols() (err error) {
 		return err
 	}
 
-	inProcess := map[string]plugins.ProtocolSettings{"tcp": {Run: plugins.RunProcess}, "tls": {Run: plugins.RunProcess}}
+	asPlugins := map[string]plugins.ProtocolSettings{"tcp": {Run: plugins.RunProcess}, "tls": {Run: plugins.RunProcess}}
 	c, err := plugins.NewCommPlugins(plugins.Settings{
 		Transports: base,
-		Protocols:  inProcess,
+		Protocols:  asPlugins,
 		Logger:     hclog.NewNullLogger(),
 	})
 	if err != nil {
@@ -59,19 +59,23 @@ func (r *benchmark) protocols() (err error) {
 	}
 	certificates.RequireEncryption = false
 
-	own, err1 := base.WithSecurity(certificates, security.Scheduler)
-	others, err2 := c.Transports().WithSecurity(certificates, security.Scheduler)
-	if err := errors.Join(err1, err2); err != nil {
+	builtin, builtinErr := base.WithSecurity(certificates, security.Scheduler)
+	viaPlugin, pluginErr := c.Transports().WithSecurity(certificates, security.Scheduler)
+	if err := errors.Join(builtinErr, pluginErr); err != nil {
 		return err
 	}
 
 	const tcp, tls = "tcp://127.0.0.1:0", "tls://127.0.0.1:0"
 	all := []protocol{
-		{"raw TCP", nil, ""}, {"tcp", own, tcp}, {"tcp handed over", others, tcp}, {"tls", own, tls}, {"tls relayed", others, tls},
-		{"ws", own, "ws://127.0.0.1:0"},
+		{name: "raw TCP"},
+		{name: "tcp", set: builtin, address: tcp},
+		{name: "tcp handed over", set: viaPlugin, address: tcp},
+		{name: "tls", set: builtin, address: tls},
+		{name: "tls relayed", set: viaPlugin, address: tls},
+		{name: "ws", set: builtin, address: "ws://127.0.0.1:0"},
 	}
 	if _, err := c.Resolve("quic"); err == nil {
-		all = append(all, protocol{"quic", others, "quic://127.0.0.1:0"})
+		all = append(all, protocol{name: "quic", set: viaPlugin, address: "quic://127.0.0.1:0"})
 	}
 	return r.compareProtocols(all)
 }
@@ -124,11 +128,14 @@ func measureBytes(l net.Listener, dial func() (net.Conn, error), size int) (floa
 
 	out, err := dial()
 	if err != nil {
-		return 0, errors.Join(err, l.Close(), (<-accepting).err)
+		closeErr := l.Close() // unblocks Accept
+		in := <-accepting
+		return 0, errors.Join(err, closeErr, in.err)
 	}
 
 	in := <-accepting
-	if err = errors.Join(in.err, l.Close()); err != nil {
+	err = errors.Join(in.err, l.Close())
+	if err != nil {
 		return 0, errors.Join(err, out.Close())
 	}
 	defer func() { _ = in.conn.Close() }()
@@ -147,7 +154,9 @@ func measureBytes(l net.Listener, dial func() (net.Conn, error), size int) (floa
 
 	n, err := io.CopyBuffer(struct{ io.Writer }{io.Discard}, struct{ io.Reader }{in.conn}, make([]byte, 1<<20))
 	took := time.Since(start)
-	if err = errors.Join(err, <-sent); err == nil && n != int64(size) {
+
+	err = errors.Join(err, <-sent)
+	if err == nil && n != int64(size) {
 		err = fmt.Errorf("received %d of %d bytes", n, size)
 	}
 	return rate(size, took), err

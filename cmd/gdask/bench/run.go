@@ -173,9 +173,9 @@ func (r *benchmark) runWorkload(w workload) error {
 		err = w.run(r)
 	}
 
-	e := r.closeCluster()
+	closeErr := r.closeCluster()
 	if err == nil {
-		err = e
+		err = closeErr
 	}
 	return err
 }
@@ -207,9 +207,9 @@ func (r *benchmark) startCluster(workers int) error {
 
 func (r *benchmark) closeCluster() error {
 	err := r.client.Close()
-	e := r.cluster.Close()
+	closeErr := r.cluster.Close()
 	if err == nil {
-		err = e
+		err = closeErr
 	}
 	return err
 }

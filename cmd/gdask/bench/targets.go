@@ -21,7 +21,8 @@ func (r *benchmark) scaled(n int) int { return int(math.Ceil(float64(n) * r.Scal
 // the repeated runs.
 func (r *benchmark) crashes() error {
 	const groupSize = 100
-	groups, kills := r.scaled(100_000/groupSize), r.scaled(20)
+	groups := r.scaled(100_000 / groupSize)
+	kills := r.scaled(20)
 	n := groups * groupSize
 	figures := []samples{
 		{figure: "kills", n: n},
@@ -82,7 +83,10 @@ func (r *benchmark) killDuring(c *processCluster, fs []*gdask.Future[int], kills
 		if err := gdask.Wait(r.ctx, fs[:finished]...); err != nil {
 			return err
 		}
-		if err := errors.Join(wait.Sleep(r.ctx, rand.N(50*time.Millisecond)), c.scheduler.Restart(r.ctx, syscall.SIGKILL, 0)); err != nil {
+
+		sleepErr := wait.Sleep(r.ctx, rand.N(50*time.Millisecond))
+		restartErr := c.scheduler.Restart(r.ctx, syscall.SIGKILL, 0)
+		if err := errors.Join(sleepErr, restartErr); err != nil {
 			return err
 		}
 	}
@@ -92,11 +96,13 @@ func (r *benchmark) killDuring(c *processCluster, fs []*gdask.Future[int], kills
 // journal alternates no-op tasks between a scheduler with a journal and one without.
 func (r *benchmark) journal() error {
 	n := r.scaled(100_000)
-	var figures []samples
-	for _, s := range []samples{
+	compared := []samples{
 		{figure: "rate", unit: "tasks/s", n: n, target: ">= 80"},
 		{figure: "latency", unit: "us", n: r.scaled(latencyTasks), target: "<= 110"},
-	} {
+	}
+
+	var figures []samples
+	for _, s := range compared {
 		figures = append(figures, samples{figure: s.figure + " with", unit: s.unit, n: s.n},
 			samples{figure: s.figure + " without", unit: s.unit, n: s.n},
 			samples{figure: s.figure + " with/without", unit: "%", n: s.n, target: s.target})
@@ -113,7 +119,11 @@ func (r *benchmark) journal() error {
 					return nil, err
 				}
 				b, err := r.measureNoops(without, n)
-				return []float64{a.rate, b.rate, 100 * a.rate / b.rate, a.latency, b.latency, 100 * a.latency / b.latency, a.cpu, b.cpu}, err
+				return []float64{
+					a.rate, b.rate, 100 * a.rate / b.rate,
+					a.latency, b.latency, 100 * a.latency / b.latency,
+					a.cpu, b.cpu,
+				}, err
 			})
 		})
 	})
@@ -126,7 +136,9 @@ type noopCosts struct{ rate, latency, cpu float64 }
 // measureNoops leaves c idle, so that it does not disturb the next measurement.
 func (r *benchmark) measureNoops(c *processCluster, n int) (noopCosts, error) {
 	r.client = c.client
-	if err := errors.Join(r.warmUp(), c.settle(r.ctx)); err != nil {
+	warmUpErr := r.warmUp()
+	settleErr := c.settle(r.ctx)
+	if err := errors.Join(warmUpErr, settleErr); err != nil {
 		return noopCosts{}, err
 	}
 
@@ -146,7 +158,7 @@ func (r *benchmark) measureNoops(c *processCluster, n int) (noopCosts, error) {
 	}
 
 	after, err := c.schedulerCPU()
-	return noopCosts{rate(n, took), median(latencies), (after - before) * 1e6 / float64(n)}, err
+	return noopCosts{rate: rate(n, took), latency: median(latencies), cpu: (after - before) * 1e6 / float64(n)}, err
 }
 
 // recovery compares the time to recover pending tasks with the time to submit them.
@@ -194,8 +206,8 @@ func (r *benchmark) awaitPending(n int) error {
 		if err == nil && s.Tasks.Unfinished() >= n {
 			return nil
 		}
-		if late := wait.Sleep(ctx, 20*time.Millisecond); late != nil {
-			return fmt.Errorf("waiting for %d pending tasks: %w", n, errors.Join(late, err))
+		if sleepErr := wait.Sleep(ctx, 20*time.Millisecond); sleepErr != nil {
+			return fmt.Errorf("waiting for %d pending tasks: %w", n, errors.Join(sleepErr, err))
 		}
 	}
 }
@@ -211,11 +223,11 @@ func (r *benchmark) journalSize() error {
 
 	return r.withProcesses(true, 1, func(c *processCluster) error {
 		return r.repeat(1, figures, func() (_ []float64, err error) {
-			sampling, stop := context.WithCancel(r.ctx)
+			sampleCtx, stop := context.WithCancel(r.ctx)
 			peak := make(chan float64)
 			go func() {
 				largest := 0.0
-				for wait.Sleep(sampling, 10*time.Millisecond) == nil {
+				for wait.Sleep(sampleCtx, 10*time.Millisecond) == nil {
 					largest = max(largest, c.journalMB())
 				}
 				peak <- largest
@@ -242,11 +254,14 @@ func (r *benchmark) sharing() error {
 			return err
 		}
 
-		err = r.repeat(r.Repeats, []samples{{figure: "two tasks", unit: "s", n: n, target: "< 0.5"}}, func() ([]float64, error) {
+		figures := []samples{{figure: "two tasks", unit: "s", n: n, target: "< 0.5"}}
+		err = r.repeat(r.Repeats, figures, func() ([]float64, error) {
 			large := sleep.Map(c.client, r.newArguments(n), 100)
 			defer gdask.Release(large...)
 
-			if err := errors.Join(gdask.Wait(r.ctx, large[0]), wait.Sleep(r.ctx, rand.N(100*time.Millisecond))); err != nil {
+			waitErr := gdask.Wait(r.ctx, large[0])
+			sleepErr := wait.Sleep(r.ctx, rand.N(100*time.Millisecond))
+			if err := errors.Join(waitErr, sleepErr); err != nil {
 				return nil, err
 			}
 

@@ -158,7 +158,8 @@ func (r *benchmark) tree() error {
 		for level := all; len(level) > 1; {
 			var left, right []*gdask.Future[int]
 			for i := 0; i < len(level); i += 2 {
-				left, right = append(left, level[i]), append(right, level[i+1])
+				left = append(left, level[i])
+				right = append(right, level[i+1])
 			}
 			level = add.Map(r.client, left, right)
 			all = append(all, level...)
@@ -176,12 +177,14 @@ func (r *benchmark) fan() error {
 	const tasks = fanWidth + 2
 	return r.compareWithNoops(tasks, func() (float64, error) {
 		xs := r.newArguments(fanWidth)
+
 		start := time.Now()
 		one := noop.Submit(r.client, r.newArguments(1)[0])
 		wide := shift.Map(r.client, one, xs)
 		last := sum.Submit(r.client, wide)
 		_, err := last.Result(r.ctx)
 		took := time.Since(start)
+
 		last.Release()
 		one.Release()
 		gdask.Release(wide...)

@@ -18,34 +18,38 @@ const (
 )
 
 // move creates n values on one worker and returns how long it takes to consume them on another.
-func (r *benchmark) move(produce *gdask.Function[[]byte], consume *gdask.Function[int], size, n int) (time.Duration, error) {
+func (r *benchmark) move(
+	produce *gdask.Function[[]byte], consume *gdask.Function[int], size, n int,
+) (time.Duration, error) {
 	ws := r.cluster.Workers()
 	if len(ws) < 2 {
 		return 0, fmt.Errorf("cluster has %d workers, need 2", len(ws))
 	}
 
-	made := produce.With(gdask.Options{Workers: []string{ws[0].Address}}).Map(r.client, size, r.newArguments(n))
-	defer gdask.Release(made...)
+	produced := produce.With(gdask.Options{Workers: []string{ws[0].Address}}).Map(r.client, size, r.newArguments(n))
+	defer gdask.Release(produced...)
 
-	if err := gdask.Wait(r.ctx, made...); err != nil {
+	if err := gdask.Wait(r.ctx, produced...); err != nil {
 		return 0, err
 	}
-	return r.use(made, consume, size, ws[1].Address)
+	return r.use(produced, consume, size, ws[1].Address)
 }
 
 // use returns how long it takes to consume values on a worker that does not hold them.
-func (r *benchmark) use(made []*gdask.Future[[]byte], consume *gdask.Function[int], size int, worker string) (time.Duration, error) {
-	numbers := r.newArguments(len(made))
+func (r *benchmark) use(
+	produced []*gdask.Future[[]byte], consume *gdask.Function[int], size int, worker string,
+) (time.Duration, error) {
+	numbers := r.newArguments(len(produced))
 	start := time.Now()
-	used := consume.With(gdask.Options{Workers: []string{worker}}).Map(r.client, made, numbers)
-	defer gdask.Release(used...)
+	consumed := consume.With(gdask.Options{Workers: []string{worker}}).Map(r.client, produced, numbers)
+	defer gdask.Release(consumed...)
 
-	if err := gdask.Wait(r.ctx, used...); err != nil {
+	if err := gdask.Wait(r.ctx, consumed...); err != nil {
 		return 0, err
 	}
 
 	took := time.Since(start)
-	got, err := used[len(used)-1].Result(r.ctx)
+	got, err := consumed[len(consumed)-1].Result(r.ctx)
 	if err == nil && got != size {
 		err = fmt.Errorf("received %d of %d bytes", got, size)
 	}
@@ -159,10 +163,10 @@ func (r *benchmark) measureGather(fs []*gdask.Future[[]byte]) (float64, error) {
 	}
 
 	start := time.Now()
-	back, err := gdask.Gather(r.ctx, fs)
+	values, err := gdask.Gather(r.ctx, fs)
 	took := time.Since(start)
 
-	if err == nil && (len(back) != 1 || len(back[0]) != bigBlock) {
+	if err == nil && (len(values) != 1 || len(values[0]) != bigBlock) {
 		err = fmt.Errorf("gathered value has an unexpected size")
 	}
 	return rate(bigBlock, took), err

@@ -26,7 +26,7 @@ type backgroundWork struct {
 	options *Options
 	client  *gdask.Client
 
-	// direct bypass the proxy. Only scheduler restarts affect them, so their calls must succeed.
+	// The direct clients bypass the proxy. Only scheduler restarts affect them, so their calls must succeed.
 	direct [2]*gdask.Client
 
 	// keepsData is set if no enabled fault destroys a worker's data.
@@ -47,12 +47,13 @@ func (c *chaosRun) startBackgroundWork(ctx context.Context) (_ *backgroundWork, 
 	})
 
 	for i := range b.direct {
-		if b.direct[i], err = gdask.NewClient(ctx, c.scheduler.Address, gdask.ClientOptions{NotDefault: true}); err != nil {
+		b.direct[i], err = gdask.NewClient(ctx, c.scheduler.Address, gdask.ClientOptions{NotDefault: true})
+		if err != nil {
 			return nil, errors.Join(err, b.closeClients())
 		}
 	}
 
-	for name, step := range map[string]func(context.Context) error{
+	steps := map[string]func(context.Context) error{
 		"actor calls":           b.callActor(),
 		"queue items":           b.queue.step,
 		"locks":                 b.contendForLock(),
@@ -61,7 +62,8 @@ func (c *chaosRun) startBackgroundWork(ctx context.Context) (_ *backgroundWork, 
 		"large results":         b.readLargeResults(c.faults.memoryLimit),
 		"exclusive locks":       b.holdLock(),
 		"fire-and-forget tasks": fireAndForget(c.scheduler.Address, c.dir),
-	} {
+	}
+	for name, step := range steps {
 		b.wg.Go(func() { b.repeat(ctx, name, step) })
 	}
 
@@ -92,8 +94,8 @@ func (b *backgroundWork) repeat(ctx context.Context, name string, step func(cont
 		stepCtx, cancel := context.WithTimeoutCause(ctx, stepTimeout,
 			violation("%s: step did not finish within %v", name, stepTimeout))
 		err := step(stepCtx)
-		if late := context.Cause(stepCtx); late != nil && ctx.Err() == nil {
-			err = errors.Join(late, err)
+		if timeoutErr := context.Cause(stepCtx); timeoutErr != nil && ctx.Err() == nil {
+			err = errors.Join(timeoutErr, err)
 		}
 		cancel()
 
@@ -216,8 +218,8 @@ func (b *backgroundWork) contendForLock() func(context.Context) error {
 		var err error
 		fs := []*gdask.Future[bool]{locked.Submit(b.client, serial), locked.Submit(b.client, serial+1)}
 		for _, f := range fs {
-			_, failed := f.Result(ctx)
-			err = errors.Join(err, failed)
+			_, resultErr := f.Result(ctx)
+			err = errors.Join(err, resultErr)
 		}
 
 		gdask.Release(fs...)
@@ -257,11 +259,11 @@ func (b *backgroundWork) broadcast(ctx context.Context) (err error) {
 	defer func() { gdask.Release(sums...) }()
 
 	for _, f := range sums {
-		got, failed := f.Result(ctx)
-		if failed == nil && got != want {
+		got, resultErr := f.Result(ctx)
+		if resultErr == nil && got != want {
 			return violation("broadcast value has byte sum %d, expected %d", got, want)
 		}
-		err = errors.Join(err, failed)
+		err = errors.Join(err, resultErr)
 	}
 
 	return err

@@ -66,9 +66,14 @@ func (q *checkedQueue) drain(ctx context.Context) error {
 	defer cancel()
 
 	for len(q.owed) > 0 {
-		// A Get may still fail on a connection that the last fault cut.
-		if err := q.get(ctx); errors.As(err, new(*violationError)) ||
-			(err != nil && wait.Sleep(ctx, 100*time.Millisecond) != nil) {
+		err := q.get(ctx)
+		if err == nil {
+			continue
+		}
+
+		// A Get may still fail on a connection that the last fault cut, so retry unless it is a violation.
+		isViolation := errors.As(err, new(*violationError))
+		if isViolation || wait.Sleep(ctx, 100*time.Millisecond) != nil {
 			return fmt.Errorf("queue did not deliver the acknowledged items %v: %w",
 				slices.Sorted(maps.Keys(q.owed)), err)
 		}
@@ -89,9 +94,11 @@ func (b *backgroundWork) holdLock() func(context.Context) error {
 
 		for range 10 {
 			_ = wait.Sleep(ctx, 20*time.Millisecond)
-			if taken, err := rival.TryLock(ctx); err != nil {
+			taken, err := rival.TryLock(ctx)
+			if err != nil {
 				return errors.Join(violation("try lock: %w", err), holder.Unlock(ctx))
-			} else if taken {
+			}
+			if taken {
 				return errors.Join(violation("the lock has two holders"), holder.Unlock(ctx), rival.Unlock(ctx))
 			}
 		}

@@ -106,7 +106,8 @@ func (i *faultInjector) run(ctx context.Context) {
 	}
 
 	for {
-		if wait.Sleep(ctx, i.options.Pause/2+time.Duration(i.random.Int64N(int64(i.options.Pause)))) != nil {
+		delay := i.options.Pause/2 + time.Duration(i.random.Int64N(int64(i.options.Pause)))
+		if wait.Sleep(ctx, delay) != nil {
 			return
 		}
 
@@ -149,12 +150,12 @@ func kill(l level) injectFunc {
 // duration; otherwise they could keep the last graph from finishing.
 func restartScheduler(s syscall.Signal) injectFunc {
 	return func(i *faultInjector, ctx context.Context) bool {
-		pause := time.Duration(i.random.IntN(2)*i.random.IntN(1000)) * time.Millisecond
+		delay := time.Duration(i.random.IntN(2)*i.random.IntN(1000)) * time.Millisecond
 		if time.Now().After(i.lastRestart) {
 			return false
 		}
 
-		err := i.scheduler.Restart(context.WithoutCancel(ctx), s, pause) // the final checks need a scheduler
+		err := i.scheduler.Restart(context.WithoutCancel(ctx), s, delay) // the final checks need a scheduler
 		if err != nil {
 			i.mu.Lock()
 			defer i.mu.Unlock()
@@ -188,17 +189,17 @@ func freeze(l level) injectFunc {
 
 // connections samples roughly the given fraction of the connections of the scheduler and
 // of one random worker.
-func (i *faultInjector) connections(part float64) []*connection {
-	sample := i.proxy.sample(i.random, part)
+func (i *faultInjector) connections(fraction float64) []*connection {
+	sample := i.proxy.sample(i.random, fraction)
 	if ps := i.workers.proxies(); len(ps) > 0 {
-		sample = append(sample, ps[i.random.IntN(len(ps))].sample(i.random, part)...)
+		sample = append(sample, ps[i.random.IntN(len(ps))].sample(i.random, fraction)...)
 	}
 	return sample
 }
 
-func cut(part float64) injectFunc {
+func cut(fraction float64) injectFunc {
 	return func(i *faultInjector, _ context.Context) bool {
-		connections := i.connections(part)
+		connections := i.connections(fraction)
 		for _, c := range connections {
 			c.cut()
 		}
@@ -251,14 +252,14 @@ const (
 // but must finish in time.
 func (i *faultInjector) request(ctx context.Context, what string, send func(context.Context) error) {
 	i.wg.Go(func() {
-		late := fmt.Errorf("%s did not finish within %v", what, requestTimeout+requestSlack)
-		requestCtx, cancel := context.WithTimeoutCause(ctx, requestTimeout+requestSlack, late)
+		timeoutErr := fmt.Errorf("%s did not finish within %v", what, requestTimeout+requestSlack)
+		requestCtx, cancel := context.WithTimeoutCause(ctx, requestTimeout+requestSlack, timeoutErr)
 		defer cancel()
 
 		if err := send(requestCtx); err != nil && ctx.Err() == nil && requestCtx.Err() != nil {
 			i.mu.Lock()
 			defer i.mu.Unlock()
-			i.violations = append(i.violations, errors.Join(late, err))
+			i.violations = append(i.violations, errors.Join(timeoutErr, err))
 		}
 	})
 }

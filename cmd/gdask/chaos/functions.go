@@ -62,7 +62,8 @@ func compute(n Node, inputs []Value) Value {
 	}
 
 	v := Value{Sum: h.Sum64(), Pad: make([]byte, n.Size)}
-	for i, x := 0, v.Sum; i < len(v.Pad); i++ {
+	x := v.Sum
+	for i := range v.Pad {
 		x = x*6364136223846793005 + 1442695040888963407
 		v.Pad[i] = byte(x >> 56)
 	}
@@ -80,9 +81,11 @@ func sumOf(value []byte) (sum uint64) {
 // so that it does not allocate again when it is rerun after the worker is killed. It
 // reports whether this is such a rerun.
 func allocate(ctx context.Context, file string, bytes int) (killed bool, err error) {
-	if err := os.Remove(file); errors.Is(err, os.ErrNotExist) {
+	err = os.Remove(file)
+	if errors.Is(err, os.ErrNotExist) {
 		return true, nil
-	} else if err != nil {
+	}
+	if err != nil {
 		return false, err
 	}
 

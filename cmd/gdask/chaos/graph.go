@@ -27,7 +27,7 @@ const maxDistance = 300
 // newGraph generates a graph of n nodes. Most tasks are short and return small results,
 // but some return megabytes or take up to half a second.
 func newGraph(r *rand.Rand, n int) graph {
-	g := graph{make([]Node, n), make([][]int, n)}
+	g := graph{nodes: make([]Node, n), inputs: make([][]int, n)}
 	for i := range n {
 		g.nodes[i] = Node{ID: i, Size: r.IntN(2000), Millis: r.IntN(8)}
 		switch {
@@ -127,17 +127,18 @@ func (c *chaosRun) explainLater(ctx context.Context, f *gdask.Future[Value]) (st
 	go func() {
 		defer close(done)
 
-		for start := time.Now(); ; {
+		start := time.Now()
+		for {
 			if wait.Sleep(ctx, patience) != nil {
 				return
 			}
 
-			why, err := c.client.Admin().Explain(ctx, f)
+			reasons, err := c.client.Admin().Explain(ctx, f)
 			if err != nil {
-				why = map[string][]string{f.Key(): {err.Error()}}
+				reasons = map[string][]string{f.Key(): {err.Error()}}
 			}
 			if ctx.Err() == nil {
-				c.options.debugf("result still missing after %v: %v", time.Since(start).Round(time.Second), why)
+				c.options.debugf("result still missing after %v: %v", time.Since(start).Round(time.Second), reasons)
 			}
 		}
 	}()

@@ -39,7 +39,7 @@ func currentResources() (*resources, error) {
 		return nil, fmt.Errorf("adopting orphans: %w", err)
 	}
 	n, err := openFiles()
-	return &resources{n, goleak.IgnoreCurrent()}, err
+	return &resources{files: n, goroutines: goleak.IgnoreCurrent()}, err
 }
 
 // checkLeaks returns an error listing the processes, open files and goroutines created

@@ -78,10 +78,10 @@ func (p *proxy) serve(client *net.TCPConn) {
 	}
 	defer p.remove(x)
 
-	var both sync.WaitGroup
-	both.Go(func() { x.copyBytes(client, server) })
-	both.Go(func() { x.copyBytes(server, client) })
-	both.Wait()
+	var wg sync.WaitGroup
+	wg.Go(func() { x.copyBytes(client, server) })
+	wg.Go(func() { x.copyBytes(server, client) })
+	wg.Wait()
 }
 
 // copyBytes copies data in one direction until either side closes the connection.
@@ -143,7 +143,7 @@ func (p *proxy) remove(x *connection) {
 
 // sample returns roughly the given fraction of the connections, and at least one if there
 // are any.
-func (p *proxy) sample(r *rand.Rand, part float64) []*connection {
+func (p *proxy) sample(r *rand.Rand, fraction float64) []*connection {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -151,7 +151,7 @@ func (p *proxy) sample(r *rand.Rand, part float64) []*connection {
 	var last *connection
 	for x := range p.connections {
 		last = x
-		if r.Float64() < part {
+		if r.Float64() < fraction {
 			out = append(out, x)
 		}
 	}

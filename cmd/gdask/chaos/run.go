@@ -107,7 +107,8 @@ func Run(ctx context.Context, o Options) (Report, error) {
 
 	c := &chaosRun{options: &o, dir: dir, chosen: chosen}
 	var r Report
-	if err = c.setUp(ctx); err == nil {
+	err = c.setUp(ctx)
+	if err == nil {
 		r, err = c.runGraphs(ctx)
 	}
 
@@ -135,15 +136,17 @@ func (c *chaosRun) setUp(ctx context.Context) error {
 		return fmt.Errorf("memory limit %q: %w", c.options.MemoryLimit, err)
 	}
 
-	c.scheduler, err = childprocess.Command{
+	command := childprocess.Command{
 		Executable: c.options.Executable,
 		Log:        c.options.Out,
 		Env: []string{
 			"GDASK_DISTRIBUTED__SCHEDULER__VALIDATE=true",
-			"GDASK_DISTRIBUTED__SCHEDULER__ALLOWED_FAILURES=254", // most workers die from injected faults, not from their tasks
+			// Most workers die from injected faults, not from their tasks.
+			"GDASK_DISTRIBUTED__SCHEDULER__ALLOWED_FAILURES=254",
 		},
 		Attributes: &syscall.SysProcAttr{Setpgid: true}, // keep terminal interrupts from reaching the scheduler
-	}.Scheduler(ctx, filepath.Join(c.dir, "state"))
+	}
+	c.scheduler, err = command.Scheduler(ctx, filepath.Join(c.dir, "state"))
 	if err != nil {
 		return err
 	}
@@ -181,13 +184,14 @@ func (c *chaosRun) setUp(ctx context.Context) error {
 func (c *chaosRun) runGraphs(ctx context.Context) (Report, error) {
 	c.options.logf("seed %d: graphs of %d tasks on %d workers for %v",
 		c.options.Seed, c.options.Tasks, c.options.Workers, c.options.Duration)
+
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 
-	disturbing, cancel := context.WithCancel(ctx)
+	faultCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	background, err := c.startBackgroundWork(disturbing)
+	background, err := c.startBackgroundWork(faultCtx)
 	if err != nil {
 		return Report{}, err
 	}
@@ -197,24 +201,29 @@ func (c *chaosRun) runGraphs(ctx context.Context) (Report, error) {
 
 	done := make(chan struct{})
 	go func() {
-		c.faults.run(disturbing)
+		c.faults.run(faultCtx)
 		close(done)
 	}()
 
 	var r Report
 	random := rand.New(rand.NewPCG(c.options.Seed, 1))
-	for first := time.Now(); err == nil && (r.Graphs == 0 || time.Since(first) < c.options.Duration); {
+	runStart := time.Now()
+	for r.Graphs == 0 || time.Since(runStart) < c.options.Duration {
 		start := time.Now()
-		if err = c.runGraph(ctx, random, r.Graphs); err == nil {
-			r.Graphs++
-			r.Tasks += c.options.Tasks
-			c.options.logf("graph %d verified in %v", r.Graphs, time.Since(start).Round(10*time.Millisecond))
+		err = c.runGraph(ctx, random, r.Graphs)
+		if err != nil {
+			break
 		}
+
+		r.Graphs++
+		r.Tasks += c.options.Tasks
+		c.options.logf("graph %d verified in %v", r.Graphs, time.Since(start).Round(10*time.Millisecond))
 	}
 
 	cancel()
 	<-done
 	steps, violations := background.finish(ctx)
+
 	r.Background = steps
 	r.Faults = c.faults.summary()
 	r.WorkersStarted = int(c.workers.started.Load())

@@ -85,20 +85,23 @@ func (w *workerCommands) runOnce(ctx context.Context, s *slot) (err error) {
 	cmd := w.command(s, listen, contact)
 
 	s.mu.Lock()
-	if err = cmd.Start(); err == nil {
+	err = cmd.Start()
+	if err == nil {
 		s.cmd = cmd
 		s.proxy = p
 	}
 	s.mu.Unlock()
-
-	if err == nil {
-		w.started.Add(1)
-		err = cmd.Wait()
-		s.mu.Lock()
-		s.cmd = nil
-		s.proxy = nil
-		s.mu.Unlock()
+	if err != nil {
+		return err
 	}
+
+	w.started.Add(1)
+	err = cmd.Wait()
+
+	s.mu.Lock()
+	s.cmd = nil
+	s.proxy = nil
+	s.mu.Unlock()
 
 	return err
 }
@@ -146,20 +149,20 @@ func (w *workerCommands) proxies() []*proxy {
 func (w *workerCommands) stop(ctx context.Context) error {
 	w.stopping.Store(true)
 
-	ended := wait.Done(&w.wg)
+	exited := wait.Done(&w.wg)
 	for {
 		w.forEach(func(p *os.Process) { _ = p.Signal(syscall.SIGINT) })
 
 		t := time.NewTimer(time.Second) // resend in case a command was just starting
 		select {
-		case <-ended:
+		case <-exited:
 			t.Stop()
 			return nil
 		case <-t.C:
 		case <-ctx.Done():
 			t.Stop()
 			w.forEach(func(p *os.Process) { _ = p.Kill() })
-			<-ended
+			<-exited
 			return fmt.Errorf("worker commands did not exit after an interrupt: %w", context.Cause(ctx))
 		}
 	}

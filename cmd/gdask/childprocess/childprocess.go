@@ -61,7 +61,10 @@ func (c Command) Scheduler(ctx context.Context, stateDirectory string) (*Process
 // Worker starts a worker that runs its tasks in its own process.
 func (c Command) Worker(ctx context.Context, scheduler string, threads int) (*Process, error) {
 	c.prefix = "Worker at:"
-	c.args = []string{"worker", scheduler, fmt.Sprint("--nthreads=", threads), "--worker-class=threadpool", "--log-level=error"}
+	c.args = []string{
+		"worker", scheduler, fmt.Sprint("--nthreads=", threads), "--worker-class=threadpool", "--log-level=error",
+	}
+
 	p := &Process{template: c}
 	return p, p.start(ctx)
 }
@@ -85,9 +88,12 @@ func (p *Process) start(ctx context.Context, more ...string) error {
 
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })()
 
-	for lines := bufio.NewScanner(out); lines.Scan(); {
+	stopKill := context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })
+	defer stopKill()
+
+	lines := bufio.NewScanner(out)
+	for lines.Scan() {
 		if rest, ok := strings.CutPrefix(lines.Text(), c.prefix); ok {
 			p.Address = strings.TrimSpace(rest)
 			p.cmd = cmd
@@ -95,7 +101,8 @@ func (p *Process) start(ctx context.Context, more ...string) error {
 		}
 	}
 
-	return fmt.Errorf("%s did not print %q: %w", cmd, c.prefix, errors.Join(cmd.Wait(), context.Cause(ctx)))
+	err = cmd.Wait()
+	return fmt.Errorf("%s did not print %q: %w", cmd, c.prefix, errors.Join(err, context.Cause(ctx)))
 }
 
 // Pid returns the process ID. The process must be running.
@@ -115,8 +122,8 @@ func (p *Process) signal(s syscall.Signal) (exited func() error) {
 	_ = cmd.Process.Signal(s) // if it has exited already, Wait reports how
 
 	return func() error {
-		late := time.AfterFunc(timeout, func() { _ = cmd.Process.Kill() })
-		defer late.Stop()
+		killTimer := time.AfterFunc(timeout, func() { _ = cmd.Process.Kill() })
+		defer killTimer.Stop()
 
 		err := cmd.Wait()
 		if state := cmd.ProcessState; state != nil {
@@ -129,15 +136,17 @@ func (p *Process) signal(s syscall.Signal) (exited func() error) {
 	}
 }
 
-// Restart sends s to a scheduler and starts another at the same address after the pause.
+// Restart sends s to a scheduler and starts another at the same address after the delay.
 // It does not wait for the first to exit, since the second has to do that itself.
-func (p *Process) Restart(ctx context.Context, s syscall.Signal, pause time.Duration) error {
+func (p *Process) Restart(ctx context.Context, s syscall.Signal, delay time.Duration) error {
 	exited := p.signal(s)
 	done := make(chan error)
 	go func() { done <- exited() }()
-	err := wait.Sleep(ctx, pause)
+
+	err := wait.Sleep(ctx, delay)
 	if err == nil {
-		err = p.start(ctx, "--port="+p.Address[strings.LastIndex(p.Address, ":")+1:])
+		port := p.Address[strings.LastIndex(p.Address, ":")+1:]
+		err = p.start(ctx, "--port="+port)
 	}
 	return errors.Join(err, <-done)
 }

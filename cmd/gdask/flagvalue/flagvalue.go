@@ -21,10 +21,11 @@ func Int(f *pflag.FlagSet, name string, value int, usage string) {
 
 // IntVar adds an integer flag that sets *p. short is a one-letter shorthand, or "".
 func IntVar(f *pflag.FlagSet, p *int, name, short string, value int, usage string) {
-	add(f, p, "int", func(text string) (int, error) {
+	parse := func(text string) (int, error) {
 		n, err := units.ParseInt(text)
 		return int(n), err
-	}, strconv.Itoa, name, short, value, usage)
+	}
+	add(f, p, "int", parse, strconv.Itoa, name, short, value, usage)
 }
 
 // DurationVar adds a duration flag that sets *p. A bare number means seconds.
@@ -53,7 +54,10 @@ func parseBool(text string) (bool, error) {
 	return false, errors.New("must be true or false")
 }
 
-func add[T any](f *pflag.FlagSet, p *T, kind string, parse func(string) (T, error), format func(T) string, name, short string, value T, usage string) {
+func add[T any](
+	f *pflag.FlagSet, p *T, kind string, parse func(string) (T, error), format func(T) string,
+	name, short string, value T, usage string,
+) {
 	*p = value
 
 	f.VarP(&flag[T]{
@@ -82,7 +86,8 @@ func (v *flag[T]) Type() string   { return v.kind }
 // Set parses a value. Python's None selects the default.
 func (v *flag[T]) Set(text string) error {
 	if slices.Contains([]string{"None", "none", "null"}, text) {
-		*v.p, v.text = v.initial, text
+		*v.p = v.initial
+		v.text = text
 		return nil
 	}
 
@@ -91,7 +96,8 @@ func (v *flag[T]) Set(text string) error {
 		return err
 	}
 
-	*v.p, v.text = value, text
+	*v.p = value
+	v.text = text
 	if v.kind == "bool" { // flags accept more spellings than keys, such as 1
 		v.text = v.format(value)
 	}

@@ -140,9 +140,10 @@ func rank(name string, mode fs.FileMode, content format) (n int) {
 func (g *Getter) extract(ctx context.Context, a archive, to string) error {
 	var best []string // names of the files with the highest rank
 	var bestName string
-
 	var bestFormat format
 	bestRank := 0
+
+	// The first pass ranks the files, and the second copies the best one.
 	left := g.limit()
 	buffer := bufio.NewReader(nil)
 	err := a(func(name string, mode fs.FileMode, content io.Reader) (bool, error) {
@@ -178,7 +179,9 @@ func (g *Getter) extract(ctx context.Context, a archive, to string) error {
 	case len(best) == 0:
 		return errors.New("archive contains no files")
 	case bestRank == 0:
-		return fmt.Errorf("archive contains no executable such as gdask-plugin-worker-mine, only %s; unpack it and install the executable", names)
+		return fmt.Errorf(
+			"archive contains no executable such as gdask-plugin-worker-mine, only %s; unpack it and install the executable",
+			names)
 	case len(best) > 1:
 		return fmt.Errorf("archive contains multiple executables: %s; unpack it and install them individually", names)
 	case bestFormat != formatProgram && bestFormat != formatText:
@@ -187,7 +190,10 @@ func (g *Getter) extract(ctx context.Context, a archive, to string) error {
 
 	return a(func(name string, mode fs.FileMode, content io.Reader) (bool, error) {
 		buffer.Reset(content)
-		if found, err := detect(buffer); err != nil || name != bestName || rank(name, mode, found) != bestRank { // names can repeat
+		found, err := detect(buffer)
+
+		// The rank must match too, because names can repeat.
+		if err != nil || name != bestName || rank(name, mode, found) != bestRank {
 			return true, err
 		}
 		return false, g.copyTo(to, buffer)
@@ -201,7 +207,8 @@ func tarArchive(open func() (*bufio.Reader, error)) archive {
 			return err
 		}
 
-		for files := tar.NewReader(content); ; {
+		files := tar.NewReader(content)
+		for {
 			h, err := files.Next()
 			if errors.Is(err, io.EOF) {
 				return nil
@@ -241,7 +248,7 @@ func zipArchive(f *os.File) archive {
 			return err
 		}
 
-		index := &zipIndex{f, maxIndex}
+		index := &zipIndex{ReaderAt: f, left: maxIndex}
 		files, err := zip.NewReader(index, info.Size())
 		if err != nil {
 			return err
@@ -254,12 +261,13 @@ func zipArchive(f *os.File) archive {
 			}
 
 			content, err := file.Open()
-			if file.Flags&1 != 0 {
+			switch {
+			case file.Flags&1 != 0:
 				return errors.New("the zip archive is encrypted; unpack it and install the executable")
-			} else if errors.Is(err, zip.ErrAlgorithm) {
+			case errors.Is(err, zip.ErrAlgorithm):
 				return fmt.Errorf("the zip archive uses compression method %d, not Deflate; unpack it and install the executable",
 					file.Method)
-			} else if err != nil {
+			case err != nil:
 				return err
 			}
 

@@ -50,14 +50,14 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 
 	platform := cmp.Or(g.Platform, lockfile.Platform())
 	system, arch, _ := strings.Cut(platform, "/")
-	cmd.Env = process.WithOverrides(process.WithDefaults(g.Environ, map[string]string{"CGO_ENABLED": "0"}),
-		map[string]string{"GOBIN": bin, "GOOS": system, "GOARCH": arch})
+	cmd.Env = process.WithDefaults(g.Environ, map[string]string{"CGO_ENABLED": "0"})
+	cmd.Env = process.WithOverrides(cmd.Env, map[string]string{"GOBIN": bin, "GOOS": system, "GOARCH": arch})
 
 	if from.kind == module && platform != lockfile.Platform() { // go install puts such builds only under GOPATH
-		ask := exec.CommandContext(ctx, program, "env", "GOMODCACHE")
-		ask.Env = g.Environ
+		goEnv := exec.CommandContext(ctx, program, "env", "GOMODCACHE")
+		goEnv.Env = g.Environ
 
-		cache, err := process.Output(ctx, ask)
+		cache, err := process.Output(ctx, goEnv)
 		if err != nil {
 			return buildError(from, err)
 		}
@@ -71,13 +71,14 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 	}
 
 	cmd.Env = process.WithOverrides(cmd.Env, g.toolchain(ctx, program, built))
-	began := time.Now()
-	end := g.report("building "+from.String(), func() string {
-		return units.FormatDuration(time.Since(began).Round(time.Second)) + " elapsed"
+
+	start := time.Now()
+	stopReport := g.report("building "+from.String(), func() string {
+		return units.FormatDuration(time.Since(start).Round(time.Second)) + " elapsed"
 	})
 
 	_, err = process.Output(ctx, cmd)
-	end()
+	stopReport()
 	if err != nil {
 		return buildError(from, err)
 	}
@@ -104,12 +105,14 @@ func (g *Getter) toolchain(ctx context.Context, program string, built lockfile.B
 		return map[string]string{"GOTOOLCHAIN": release}
 	}
 
-	// Some Linux distributions build Go itself with an experiment. Naming its release would download the official one instead.
-	ask := exec.CommandContext(ctx, program, "env", "GOVERSION")
-	ask.Env = process.WithOverrides(g.Environ, map[string]string{"GOTOOLCHAIN": "local"})
+	// Some Linux distributions build Go itself with an experiment. Naming its release would
+	// download the official one instead.
+	goEnv := exec.CommandContext(ctx, program, "env", "GOVERSION")
+	goEnv.Env = process.WithOverrides(g.Environ, map[string]string{"GOTOOLCHAIN": "local"})
 
-	out, _ := process.Output(ctx, ask) // the build reports a broken go command
-	if r, x := splitGoVersion(string(out)); r == release && x == experiment {
+	out, _ := process.Output(ctx, goEnv) // the build reports a broken go command
+	localRelease, localExperiment := splitGoVersion(string(out))
+	if localRelease == release && localExperiment == experiment {
 		release = "local"
 	}
 	return map[string]string{"GOTOOLCHAIN": release, "GOEXPERIMENT": experiment}
@@ -165,8 +168,8 @@ func buildError(from Source, err error) error {
 	}
 
 	text := err.Error()
-	if _, said, ok := strings.Cut(text, ": "); ok && strings.HasPrefix(text, "exit status") {
-		text = said
+	if _, output, ok := strings.Cut(text, ": "); ok && strings.HasPrefix(text, "exit status") {
+		text = output
 	}
 	if len(text) >= 2000 { // process.Output keeps only this much of the end, which may start inside a URL
 		text = text[strings.IndexAny(text, " \n")+1:]
@@ -177,14 +180,14 @@ func buildError(from Source, err error) error {
 	})
 	text = redactURLs(strings.Join(lines, "\n"))
 
+	mentions := func(phrases ...string) bool {
+		return slices.ContainsFunc(phrases, func(phrase string) bool { return strings.Contains(text, phrase) })
+	}
 	switch {
-	case from.kind == module &&
-		(strings.Contains(text, "replace directives") || strings.Contains(text, "exclude directives")):
+	case from.kind == module && mentions("replace directives", "exclude directives"):
 		return errors.New("its go.mod has replace or exclude directives, which apply only in the main module; clone the " +
 			"repository and run `gdask plugin install ./DIRECTORY`")
-	case from.kind == folder && (strings.Contains(text, "go mod tidy") || strings.Contains(text, "go.sum") ||
-		strings.Contains(text, "no required module") ||
-		strings.Contains(text, "go get ")):
+	case from.kind == folder && mentions("go mod tidy", "go.sum", "no required module", "go get "):
 		return fmt.Errorf("module has missing dependencies; run `go -C %s mod tidy` and try again:\n%s", from.text, text)
 	}
 

@@ -33,8 +33,11 @@ func (g *Getter) download(ctx context.Context, from lockfile.Source, path string
 	}
 
 	transport := &http.Transport{
-		Proxy: g.proxy(), ForceAttemptHTTP2: true, DisableCompression: true, // do not decompress archives
-		TLSHandshakeTimeout: defaultStalled, DisableKeepAlives: true,
+		Proxy:               g.proxy(),
+		ForceAttemptHTTP2:   true,
+		DisableCompression:  true, // do not decompress archives
+		TLSHandshakeTimeout: defaultStalled,
+		DisableKeepAlives:   true,
 	}
 
 	client := &http.Client{Transport: transport, CheckRedirect: func(next *http.Request, via []*http.Request) error {
@@ -46,25 +49,22 @@ func (g *Getter) download(ctx context.Context, from lockfile.Source, path string
 		return g.checkScheme(next.URL, start)
 	}}
 
-	stalled := g.stalled
-	if stalled <= 0 {
-		stalled = defaultStalled
+	idleTimeout := g.stalled
+	if idleTimeout <= 0 {
+		idleTimeout = defaultStalled
 	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
-	watch := time.AfterFunc(stalled, func() {
-		cancel(fmt.Errorf("no data received for %s", units.FormatDuration(stalled)))
+	idleTimer := time.AfterFunc(idleTimeout, func() {
+		cancel(fmt.Errorf("no data received for %s", units.FormatDuration(idleTimeout)))
 	})
-	defer watch.Stop()
+	defer idleTimer.Stop()
 
 	g.addLogin(start)
-	response, err := client.Do((&http.Request{
-		Method: http.MethodGet,
-		URL:    start,
-		Header: http.Header{},
-	}).WithContext(ctx))
+	request := &http.Request{Method: http.MethodGet, URL: start, Header: http.Header{}}
+	response, err := client.Do(request.WithContext(ctx))
 	if err != nil {
 		return downloadError(ctx, err)
 	}
@@ -74,8 +74,11 @@ func (g *Getter) download(ctx context.Context, from lockfile.Source, path string
 		return err
 	}
 
-	body := &countingReader{r: response.Body, read: func() { watch.Reset(stalled) }}
-	defer g.report("downloading "+from.String(), func() string { return amount(body.n.Load(), response.ContentLength) })()
+	body := &countingReader{r: response.Body, read: func() { idleTimer.Reset(idleTimeout) }}
+	stopReport := g.report("downloading "+from.String(), func() string {
+		return amount(body.n.Load(), response.ContentLength)
+	})
+	defer stopReport()
 
 	if err := g.copyTo(path, body); err != nil {
 		return downloadError(ctx, err)
@@ -86,8 +89,12 @@ func (g *Getter) download(ctx context.Context, from lockfile.Source, path string
 
 // checkResponse returns an error if the response cannot be a plugin.
 func (g *Getter) checkResponse(r *http.Response) error {
-	switch status := strings.TrimSpace(fmt.Sprintf("%d %s", r.StatusCode, http.StatusText(r.StatusCode))); { // r.Status may repeat the URL
-	case r.StatusCode >= http.StatusBadRequest && r.StatusCode <= http.StatusNotFound: // many hosts hide private files behind 404
+	// r.Status is not used, because it may repeat the URL.
+	status := strings.TrimSpace(fmt.Sprintf("%d %s", r.StatusCode, http.StatusText(r.StatusCode)))
+
+	switch {
+	case r.StatusCode >= http.StatusBadRequest && r.StatusCode <= http.StatusNotFound:
+		// This includes 404, behind which many hosts hide private files.
 		return DeniedError{fmt.Errorf("server returned %s; check the URL and credentials", status)}
 	case r.StatusCode != http.StatusOK:
 		return fmt.Errorf("server returned %s", status)
@@ -146,11 +153,13 @@ func isLoopback(host string) bool {
 // proxy returns a function that selects a proxy from the standard environment variables.
 func (g *Getter) proxy() func(*http.Request) (*url.URL, error) {
 	get := func(name string) string { return cmp.Or(g.getenv(name), g.getenv(strings.ToLower(name))) }
-	find := (&httpproxy.Config{
+	config := &httpproxy.Config{
 		HTTPProxy:  get("HTTP_PROXY"),
 		HTTPSProxy: get("HTTPS_PROXY"),
 		NoProxy:    get("NO_PROXY"),
-	}).ProxyFunc()
+	}
+
+	find := config.ProxyFunc()
 	return func(r *http.Request) (*url.URL, error) { return find(r.URL) }
 }
 

@@ -37,7 +37,8 @@ var signatures = []struct {
 }{
 	{formatProgram, []string{
 		"\x7fELF", "#!", "\ufeff#!", "MZ",
-		"\xcf\xfa\xed\xfe", "\xce\xfa\xed\xfe", "\xfe\xed\xfa\xcf", "\xfe\xed\xfa\xce", "\xca\xfe\xba\xbe", "\xca\xfe\xba\xbf", // Mach-O
+		// Mach-O
+		"\xcf\xfa\xed\xfe", "\xce\xfa\xed\xfe", "\xfe\xed\xfa\xcf", "\xfe\xed\xfa\xce", "\xca\xfe\xba\xbe", "\xca\xfe\xba\xbf",
 	}},
 	{formatZip, []string{"PK\x03\x04", "PK\x05\x06"}},
 	{formatGzip, []string{"\x1f\x8b"}},
@@ -72,9 +73,9 @@ func detect(r *bufio.Reader) (format, error) {
 		return "", err
 	}
 
-	if _, err := tar.NewReader(bytes.NewReader(head)).Next(); err == nil ||
-		(len(head) == 512 && string(head[257:263]) == "ustar\x00") ||
-		(len(head) == 512 && string(head[257:265]) == "ustar  \x00") {
+	_, tarErr := tar.NewReader(bytes.NewReader(head)).Next()
+	hasTarMagic := len(head) == 512 && (string(head[257:263]) == "ustar\x00" || string(head[257:265]) == "ustar  \x00")
+	if tarErr == nil || hasTarMagic {
 		return formatTar, nil
 	}
 

@@ -59,20 +59,22 @@ func (g *Getter) Get(ctx context.Context, from Source, dir string, built lockfil
 		err = g.build(ctx, from, &e, built)
 	case address:
 		download := filepath.Join(dir, "download")
-		if err = g.download(ctx, from.text, download); err == nil {
-			err = g.unpack(ctx, from, download, e.Path)
+		if err := g.download(ctx, from.text, download); err != nil {
+			return e, err
 		}
+		err = g.unpack(ctx, from, download, e.Path)
 	default:
 		err = g.unpack(ctx, from, string(from.text), e.Path)
 	}
-
-	if err == nil {
-		err = os.Chmod(e.Path, 0o755)
-	}
-	if err == nil {
-		e.Checksum, err = process.Checksum(e.Path)
+	if err != nil {
+		return e, err
 	}
 
+	if err := os.Chmod(e.Path, 0o755); err != nil {
+		return e, err
+	}
+
+	e.Checksum, err = process.Checksum(e.Path)
 	return e, err
 }
 
@@ -83,10 +85,13 @@ func (g *Getter) checkChecksum(from Source, path string) error {
 	}
 
 	got, err := process.Checksum(path)
-	if err == nil && got != g.Checksum {
-		err = fmt.Errorf("checksum mismatch for %s: got %s, expected %s", from, got, g.Checksum)
+	if err != nil {
+		return err
 	}
-	return err
+	if got != g.Checksum {
+		return fmt.Errorf("checksum mismatch for %s: got %s, expected %s", from, got, g.Checksum)
+	}
+	return nil
 }
 
 // copyTo writes r to a new file, enforcing the size limit.
@@ -149,7 +154,8 @@ func Describe(ctx context.Context, path string, environ []string) (d sdk.Descrip
 		if err != nil {
 			text = ": " + strings.TrimSpace(err.Error())
 		}
-		return d, fmt.Errorf("not a gdask plugin: running it with the argument \"describe\" did not print a description%s", text)
+		return d, fmt.Errorf("not a gdask plugin: running it with the argument \"describe\" did not print a description%s",
+			text)
 	}
 	return d, nil
 }

@@ -15,7 +15,8 @@ import (
 
 // NetrcPath returns the path of the user's .netrc file.
 func (g *Getter) NetrcPath() string {
-	return cmp.Or(g.getenv("NETRC"), filepath.Join(cmp.Or(g.getenv("HOME"), g.getenv("USERPROFILE"), "~"), ".netrc"))
+	home := cmp.Or(g.getenv("HOME"), g.getenv("USERPROFILE"), "~")
+	return cmp.Or(g.getenv("NETRC"), filepath.Join(home, ".netrc"))
 }
 
 // addLogin sets the login of a URL that has none from the .netrc entry for its host.

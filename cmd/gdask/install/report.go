@@ -16,7 +16,7 @@ const (
 
 // report prints what and then reports progress until end is called. On a terminal it
 // updates one line in place; otherwise it prints a line periodically.
-func (g *Getter) report(what string, howFar func() string) (end func()) {
+func (g *Getter) report(what string, status func() string) (end func()) {
 	terminal := progress.New(g.Messages, time.Now()).IsTerminal()
 	_, _ = fmt.Fprintln(g.Messages, what)
 
@@ -44,9 +44,9 @@ func (g *Getter) report(what string, howFar func() string) (end func()) {
 			}
 
 			if terminal {
-				_, _ = textutil.SafeFprintf(textutil.RawWriter(g.Messages), "\r\x1b[K  %s", howFar())
+				_, _ = textutil.SafeFprintf(textutil.RawWriter(g.Messages), "\r\x1b[K  %s", status())
 			} else {
-				_, _ = fmt.Fprintf(g.Messages, "  %s\n", howFar())
+				_, _ = fmt.Fprintf(g.Messages, "  %s\n", status())
 			}
 		}
 	}()

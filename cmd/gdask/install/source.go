@@ -60,26 +60,29 @@ func ParseSource(source lockfile.Source, dir string) (Source, error) {
 	case isURL && u.Scheme != "http" && u.Scheme != "https":
 		return Source{}, fmt.Errorf("unsupported URL scheme %q; use https", u.Scheme)
 	case isURL:
-		return Source{address, source}, nil
+		return Source{kind: address, text: source}, nil
 	case strings.HasPrefix(text, "file://"):
 		return Source{}, errors.New(`unsupported URL scheme "file"; pass the path itself`)
 	case strings.Contains(text, "://"):
-		return Source{}, errors.New("invalid URL: expected https://[USER:PASSWORD@]HOST[:PORT]/PATH; percent-encode special characters " +
-			"in the password and path, such as / (%2F), ? (%3F), # (%23), @ (%40), % (%25) and space (%20)")
+		return Source{}, errors.New(
+			"invalid URL: expected https://[USER:PASSWORD@]HOST[:PORT]/PATH; percent-encode special characters " +
+				"in the password and path, such as / (%2F), ? (%3F), # (%23), @ (%40), % (%25) and space (%20)")
 	case err == nil && info.IsDir():
 		if _, err := os.Stat(filepath.Join(path, "go.mod")); err != nil {
-			return Source{}, fmt.Errorf("%s is a directory without a Go module; build the plugin and pass the path to its executable", source)
+			return Source{}, fmt.Errorf(
+				"%s is a directory without a Go module; build the plugin and pass the path to its executable", source)
 		}
-		return Source{folder, lockfile.Source(path)}, nil
+		return Source{kind: folder, text: lockfile.Source(path)}, nil
 	case err == nil:
-		return Source{file, lockfile.Source(path)}, nil
-	case isPath(text) || !isPackage(text) || source.HasSecret(): // the go command would print a URL that lacks its scheme
+		return Source{kind: file, text: lockfile.Source(path)}, nil
+	case isPath(text) || !isPackage(text) || source.HasSecret():
+		// A URL that lacks its scheme must not reach the go command, which would print its secret.
 		return Source{}, fmt.Errorf("file %s does not exist; %s", source, sourceHint)
 	case !strings.Contains(text, "@"):
 		source += "@latest"
 	}
 
-	return Source{module, source}, nil
+	return Source{kind: module, text: source}, nil
 }
 
 const sourceHint = "specify the path to an executable, a URL such as https://example.org/gdask-plugin-worker-mine, or a Go " +

@@ -35,6 +35,7 @@ func Commands(root *cobra.Command, exitCodes string) string {
 
 	c := commandsPage{page: newPage("Command reference"), root: root, shared: sharedFlags(root)}
 	c.paragraph(aboutCommands)
+
 	commands := slices.DeleteFunc(root.Commands(), func(c *cobra.Command) bool {
 		return !c.IsAvailableCommand() || c.Name() == "help"
 	})
@@ -127,7 +128,7 @@ func (c commandsPage) command(command *cobra.Command, operates bool) {
 		c.block("text", unindent(command.Example))
 	}
 
-	var own, ofRoot []*pflag.Flag
+	var specific, rootFlags []*pflag.Flag
 	flags := command.LocalFlags()
 	flags.SortFlags = false
 
@@ -135,18 +136,18 @@ func (c commandsPage) command(command *cobra.Command, operates bool) {
 		switch {
 		case f.Hidden || f.Deprecated != "" || f.Name == "help" || f.Name == "version" || f.Name == "config":
 		case command != c.root && sameFlag(f, c.root.LocalFlags().Lookup(f.Name)):
-			ofRoot = append(ofRoot, f)
+			rootFlags = append(rootFlags, f)
 		case operates && slices.ContainsFunc(c.shared, func(s *pflag.Flag) bool { return sameFlag(f, s) }):
 		default:
-			own = append(own, f)
+			specific = append(specific, f)
 		}
 	})
 
-	c.flags(own)
+	c.flags(specific)
 	if command.Name() == "run" {
 		c.paragraph("This command also accepts all [`gdask`](#gdask) flags.")
-	} else if len(ofRoot) > 0 {
-		c.paragraph("Flags shared with [`gdask`](#gdask): " + names(ofRoot) + ".")
+	} else if len(rootFlags) > 0 {
+		c.paragraph("Flags shared with [`gdask`](#gdask): " + names(rootFlags) + ".")
 	}
 
 	missing := slices.DeleteFunc(slices.Clone(c.shared), func(f *pflag.Flag) bool { return flags.Lookup(f.Name) != nil })

@@ -58,7 +58,8 @@ var keyGroups = []keyGroup{
 		distributed.scheduler.default-task-durations distributed.scheduler.unknown-task-duration
 		distributed.scheduler.default-data-size distributed.scheduler.bandwidth
 		distributed.scheduler.active-memory-manager`},
-	{"Failures, restarts and idle clusters", "See [Handle errors](failures.md) and [Restart and upgrade a scheduler](restarts.md).",
+	{"Failures, restarts and idle clusters",
+		"See [Handle errors](failures.md) and [Restart and upgrade a scheduler](restarts.md).",
 		`distributed.scheduler.allowed-failures distributed.scheduler.worker-ttl cluster.death-timeout
 		scheduler.client-grace scheduler.state-directory scheduler.journal scheduler.start-empty scheduler.batch-directory
 		distributed.scheduler.idle-timeout scheduler.watchdog
@@ -69,10 +70,12 @@ var keyGroups = []keyGroup{
 	{"Client programs", "Workers run your program's functions in a copy of the program.", "programs"},
 	{"SSH", "For `cluster.manager: ssh`. See [Run workers on other machines](other-machines.md#ssh).",
 		"plugins.cluster.ssh.config.hosts plugins.cluster.ssh"},
-	{"Slurm", "For `cluster.manager: slurm`. See [Run workers on other machines](other-machines.md#slurm).", "plugins.cluster.slurm"},
+	{"Slurm", "For `cluster.manager: slurm`. See [Run workers on other machines](other-machines.md#slurm).",
+		"plugins.cluster.slurm"},
 	{"Kubernetes", "For `cluster.manager: kubernetes`. See [Run gdask on Kubernetes](kubernetes.md).",
 		"plugins.cluster.kubernetes.config.image plugins.cluster.kubernetes"},
-	{"Plugins", "KIND is `worker`, `comm` or `cluster`, and NAME is the plugin's name. See [Install and manage plugins](plugins.md).",
+	{"Plugins",
+		"KIND is `worker`, `comm` or `cluster`, and NAME is the plugin's name. See [Install and manage plugins](plugins.md).",
 		`plugins.dirs plugins.KIND.NAME.config plugins.KIND.NAME.config-file plugins.KIND.NAME.version
 		plugins.KIND.NAME.checksum plugins.KIND plugins`},
 	{"Deprecated keys", "These keys still work, but print a warning that names the replacement.", "cluster"},
@@ -187,11 +190,11 @@ func flagsByKey(flags map[string]string) map[string]string {
 
 // withoutRepetitions removes keys that are documented once for several mappings.
 func withoutRepetitions(all []config.Description) (keys []config.Description) {
-	const worker, ofKind = "plugins.worker.NAME.", "plugins.KIND.NAME."
+	const workerPrefix, anyKindPrefix = "plugins.worker.NAME.", "plugins.KIND.NAME."
 	for _, k := range all {
-		below, isWorker := strings.CutPrefix(k.Name, worker)
+		below, isWorker := strings.CutPrefix(k.Name, workerPrefix)
 		if isWorker {
-			k.Name = ofKind + below
+			k.Name = anyKindPrefix + below
 		}
 
 		if strings.HasPrefix(k.Name, "pools.NAME.adapt.") {
@@ -203,7 +206,7 @@ func withoutRepetitions(all []config.Description) (keys []config.Description) {
 	return slices.DeleteFunc(keys, func(k config.Description) bool {
 		for _, kind := range []string{"plugins.comm.NAME.", "plugins.cluster.NAME."} {
 			below, ok := strings.CutPrefix(k.Name, kind)
-			if ok && slices.ContainsFunc(keys, func(other config.Description) bool { return other.Name == ofKind+below }) {
+			if ok && slices.ContainsFunc(keys, func(other config.Description) bool { return other.Name == anyKindPrefix+below }) {
 				return true
 			}
 		}

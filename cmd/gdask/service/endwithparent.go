@@ -18,10 +18,10 @@ func EndWithParent(ctx context.Context) (_ context.Context, stop func(), err err
 
 	// Child processes must not watch the same pipe. Unsetenv cannot fail for a valid name.
 	_ = os.Unsetenv(process.LifelineEnv)
-	forgetPipes := lifeline.IgnoreBrokenPipes()
-	ctx, forget := process.EndWithParent(ctx, line)
+	restorePipes := lifeline.IgnoreBrokenPipes()
+	ctx, stopWatching := process.EndWithParent(ctx, line)
 	return ctx, func() {
-		forget()
-		forgetPipes()
+		stopWatching()
+		restorePipes()
 	}, nil
 }

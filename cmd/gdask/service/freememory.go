@@ -43,8 +43,8 @@ func (a *allocations) shouldFree(total uint64) bool {
 // FreeMemoryWhenQuiet returns memory to the OS after each burst of work, until stop is called.
 func FreeMemoryWhenQuiet(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		var a allocations
 		tick := time.NewTicker(allocationInterval)
 		defer tick.Stop()
@@ -66,6 +66,6 @@ func FreeMemoryWhenQuiet(ctx context.Context) (stop func()) {
 
 	return func() {
 		cancel()
-		running.Wait()
+		wg.Wait()
 	}
 }

@@ -26,13 +26,14 @@ func LimitHeapGrowth(ctx context.Context) (stop func()) {
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
-	var running sync.WaitGroup
-	running.Go(func() {
+	var wg sync.WaitGroup
+	wg.Go(func() {
 		tick := time.NewTicker(allocationInterval)
 		defer tick.Stop()
 
 		sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
-		for current := defaultPercent; ; {
+		current := defaultPercent
+		for {
 			select {
 			case <-ctx.Done():
 				return
@@ -49,7 +50,7 @@ func LimitHeapGrowth(ctx context.Context) (stop func()) {
 
 	return func() {
 		cancel()
-		running.Wait()
+		wg.Wait()
 	}
 }
 

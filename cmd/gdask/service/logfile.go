@@ -44,9 +44,9 @@ func (l *LogFile) Write(message []byte) (int, error) {
 // open opens the file at Path unless that file is already open.
 func (l *LogFile) open() error {
 	if l.file != nil {
-		have, err := l.file.Stat()
-		now, nowErr := os.Stat(l.Path)
-		if err == nil && nowErr == nil && os.SameFile(have, now) {
+		opened, err := l.file.Stat()
+		current, currentErr := os.Stat(l.Path)
+		if err == nil && currentErr == nil && os.SameFile(opened, current) {
 			return nil
 		}
 		_ = l.file.Close() // it was renamed or removed
@@ -54,10 +54,11 @@ func (l *LogFile) open() error {
 	}
 
 	f, err := os.OpenFile(l.Path, os.O_APPEND|os.O_CREATE|os.O_WRONLY, 0o640)
-	if err == nil {
-		l.file = f
+	if err != nil {
+		return err
 	}
-	return err
+	l.file = f
+	return nil
 }
 
 // Close closes the file.

@@ -31,7 +31,7 @@ func WithPidFile(file string, run func() error) (err error) {
 		return fmt.Errorf("pid file: %w", err)
 	}
 	defer func() {
-		if now, _ := os.ReadFile(file); string(now) == pid { // a successor may have replaced it already
+		if content, _ := os.ReadFile(file); string(content) == pid { // a successor may have replaced it already
 			err = errors.Join(err, os.Remove(file))
 		}
 	}()

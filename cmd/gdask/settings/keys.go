@@ -97,8 +97,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		Check(noTilde)
 
 	k.Text("token", "token that authenticates clients and workers from other users or machines; also set by GDASK_TOKEN",
-		&s.Security.Token).
-		AnyText()
+		&s.Security.Token).AnyText()
 	k.Text("token-file",
 		`file containing the token, created if missing; "" means gdask/token in the user's configuration directory`,
 		&s.Security.TokenFile).AbsolutePath()

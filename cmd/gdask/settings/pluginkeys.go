@@ -70,14 +70,13 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 		"environment variables for worker processes, unless already set in gdask's environment", config.Text, &n.Environ).
 		CaseSensitive().NullRemoves()
 	config.Map(k, "distributed.nanny.pre-spawn-environ",
-		"environment variables for worker processes that libraries read at "+
-			"process startup", config.Text, &n.PreSpawn).CaseSensitive().NullRemoves()
+		"environment variables for worker processes that libraries read at process startup",
+		config.Text, &n.PreSpawn).CaseSensitive().NullRemoves()
 
 	k.Duration("distributed.worker.lifetime.duration",
 		"time after which a worker hands its data to other workers and exits; 0 for never", &l.Duration).AtLeast(0)
 	k.Duration("distributed.worker.lifetime.stagger", "maximum random deviation from the lifetime, in either direction",
-		&l.Stagger).
-		AtLeast(0)
+		&l.Stagger).AtLeast(0)
 	k.Bool("distributed.worker.lifetime.restart", "replace a worker when its lifetime expires", &l.Restart)
 }
 

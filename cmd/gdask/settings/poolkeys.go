@@ -86,8 +86,7 @@ func (p *poolSettings) keys(k *config.Keys) {
 			"must be local, subprocess, ssh, slurm, kubernetes or a plugin name of lowercase letters, digits and dashes")
 
 	config.Var(k, "worker-class", "built-in worker class, plugin, or Python class such as mypackage.MyClass",
-		className, &p.WorkerClass).
-		OrElse("worker-class").
+		className, &p.WorkerClass).OrElse("worker-class").
 		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
 	config.Var(k, "runtimes",
 		"the only runtimes that the pool's workers offer; by default, a pool beside one of class python or dask "+
@@ -126,8 +125,7 @@ func (a *adaptSettings) keys(k *config.Keys, name, other string) {
 		k.Duration(key+"interval", "time between scaling decisions", &o.Interval).Positive(""),
 		k.Duration(key+"target-duration", "target time for finishing the current work", &o.TargetDuration).Positive(""),
 		k.Int(key+"wait-count", "number of consecutive decisions that must find a worker unneeded before it is retired",
-			&o.WaitCount).
-			AtLeast(1),
+			&o.WaitCount).AtLeast(1),
 	}
 
 	amounts := []*config.Key{
@@ -150,8 +148,7 @@ func (a *adaptSettings) keys(k *config.Keys, name, other string) {
 	}
 
 	config.Var(k, key+"enabled", "enable adaptive scaling; if not set, true when any other adapt key is set",
-		optionalBool, &a.enabled).
-		Default(nil)
+		optionalBool, &a.enabled).Default(nil)
 	k.Short(name, "adaptive scaling; 1:10 is short for minimum: 1 and maximum: 10, and false turns it off", adaptRange)
 }
 

@@ -26,8 +26,7 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 	config.Var(k, "scheduler.journal",
 		"keep a journal in scheduler.state-directory; if not set, gdask scheduler does, and so does a cluster with "+
 			"a state directory; clusters that exit with their program, as in gdask run, never do",
-		negatedBool, &o.DisableJournal).
-		Default(nil)
+		negatedBool, &o.DisableJournal).Default(nil)
 	k.Bool("scheduler.start-empty",
 		"move the journal and the batches aside at every start instead of continuing from them; "+
 			"the background cluster of gdask submit always continues", &o.StartEmpty)
@@ -56,38 +55,35 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		Positive("")
 	k.Duration("distributed.scheduler.locks.lease-timeout",
 		"time after which a Python client's unrefreshed lease expires, for semaphores created by a Go client",
-		&o.LeaseTimeout).
-		Positive("")
+		&o.LeaseTimeout).Positive("")
 
 	config.Var(k, "distributed.scheduler.http.routes",
-		"Dask HTTP route modules; only distributed.http.scheduler.api has an "+
-			"effect, which is to enable /api/v1", hasAPI, &o.HTTPAPI).Default(nil).Accepts(config.AcceptsList())
+		"Dask HTTP route modules; only distributed.http.scheduler.api has an effect, which is to enable /api/v1",
+		hasAPI, &o.HTTPAPI).Default(nil).Accepts(config.AcceptsList())
 	k.Text("distributed.scheduler.dashboard.tls.cert",
 		`dashboard certificate, as a PEM file path or PEM text; "" serves unencrypted HTTP`, &o.DashboardTLS.Cert)
 	k.Text("distributed.scheduler.dashboard.tls.key", `private key of the dashboard certificate, `+
 		`as a PEM file path or PEM text; "" if the certificate file includes it`, &o.DashboardTLS.Key)
 	k.Text("distributed.scheduler.dashboard.tls.ca-file",
-		"CA certificates used to authenticate dashboard users for /api/v1, "+
-			"as a PEM file path or PEM text", &o.DashboardTLS.CAFile)
+		"CA certificates used to authenticate dashboard users for /api/v1, as a PEM file path or PEM text",
+		&o.DashboardTLS.CAFile)
 	k.Int("distributed.scheduler.dashboard.status.task-stream-length",
-		"number of task runs to keep for get_task_stream and "+
-			"reports, once a client has requested them", &s.taskStreamLengths[0]).AtLeast(1)
+		"number of task runs to keep for get_task_stream and reports, once a client has requested them",
+		&s.taskStreamLengths[0]).AtLeast(1)
 	k.Int("distributed.scheduler.dashboard.tasks.task-stream-length", "same as "+
 		"distributed.scheduler.dashboard.status.task-stream-length; the larger value applies", &s.taskStreamLengths[1]).
 		AtLeast(1)
 
 	k.List("distributed.scheduler.blocked-handlers", "names of the requests that the scheduler rejects",
-		&o.BlockedHandlers).
-		Check(knownOperations("Scheduler")).SeparateItems()
+		&o.BlockedHandlers).Check(knownOperations("Scheduler")).SeparateItems()
 
 	k.List("distributed.scheduler.preload",
-		"registered functions, executables and Python modules to run at scheduler startup "+
-			"and shutdown", &o.Preload.Names)
+		"registered functions, executables and Python modules to run at scheduler startup and shutdown",
+		&o.Preload.Names)
 	k.List("distributed.scheduler.preload-argv", "arguments to pass to preloads", &o.Preload.Args)
 
 	k.Int("distributed.admin.log-length", "number of log lines that a scheduler or worker keeps for clients",
-		&o.LogLength, &w.LogLength).
-		AtLeast(1)
+		&o.LogLength, &w.LogLength).AtLeast(1)
 	k.Int("distributed.admin.low-level-log-length", "number of task transitions to keep, and of events to keep per topic",
 		&o.EventLength, &o.State.TransitionLogLength, &w.StoryLength).AtLeast(1)
 	k.Int("distributed.diagnostics.erred-tasks.max-history",
@@ -96,8 +92,7 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 
 	config.Var(k, "distributed.comm.default-scheme",
 		`connection protocol to use when the protocol key is "": tcp, tls, ws, wss, unix, inproc or a comm plugin name`,
-		scheme, &s.defaultProtocol).
-		Matches(protocolPattern, protocolHint)
+		scheme, &s.defaultProtocol).Matches(protocolPattern, protocolHint)
 
 	k.Duration("distributed.comm.timeouts.connect", "timeout for connecting to a worker, from another worker or from the "+
 		"scheduler; if not set, the scheduler uses 5s", &w.ConnectTimeout, &o.ConnectTimeout).Positive("")
@@ -136,12 +131,10 @@ func (s *Settings) stateKeys(k *config.Keys) {
 	config.Var(k, "scheduler.unsatisfiable",
 		"what to do with a task that no worker can run; wait keeps it pending instead of "+
 			"returning an error, and always applies to the worker and resource restrictions of Python tasks",
-		failFast, &o.FailFast).
-		Default("fail").AcceptsWords("fail", "wait")
+		failFast, &o.FailFast).Default("fail").AcceptsWords("fail", "wait")
 	k.Text("scheduler.unsupported-tasks", `what to do with a task whose runtime no worker or pool supports: fail immediately, or wait with a warning; `+
 		`"" means that Python tasks wait, and others fail if the cluster starts its own workers or else follow scheduler.unsatisfiable`,
-		&s.Options.Scheduler.UnsupportedTasks).
-		OneOf("fail", "wait")
+		&s.Options.Scheduler.UnsupportedTasks).OneOf("fail", "wait")
 	k.Duration("scheduler.watchdog", "time without progress after which a task is reported in the log; 0 for never",
 		&o.Watchdog).
 		Check(func(v any) string {
@@ -153,8 +146,7 @@ func (s *Settings) stateKeys(k *config.Keys) {
 
 	const prefix = "distributed.scheduler."
 	k.Int(prefix+"allowed-failures", "number of workers that may die while running a task; one more fails the task",
-		&o.AllowedFailures).
-		AtLeast(0)
+		&o.AllowedFailures).AtLeast(0)
 	config.Var(k, prefix+"bandwidth", "assumed bandwidth between workers in bytes per second, until it has been measured",
 		bandwidth, &o.Bandwidth).Default(int64(o.Bandwidth)).Accepts(config.AcceptsBytes()).AtLeast(1)
 	config.Map(k, prefix+"default-task-durations", "assumed task durations by function name, until the function has run",
@@ -167,8 +159,7 @@ func (s *Settings) stateKeys(k *config.Keys) {
 	k.Duration(prefix+"work-stealing-interval", "time between work stealing rounds", &o.WorkStealingInterval).
 		Positive(", or work-stealing: false")
 	k.Number(prefix+"worker-saturation", "number of tasks sent to a worker at a time, per thread; inf for no limit",
-		&o.WorkerSaturation).
-		Positive(", or inf")
+		&o.WorkerSaturation).Positive(", or inf")
 	k.Duration(prefix+"worker-ttl", "time without a heartbeat after which a worker is considered lost; 0 for never",
 		&o.WorkerTTL)
 	k.Duration(prefix+"unknown-task-duration", "assumed duration of a task whose function has not run yet",
@@ -191,8 +182,7 @@ func (s *Settings) programKeys(k *config.Keys) {
 	w := &s.Options.Worker.Programs
 	k.Text("programs.senders",
 		"which clients may send programs to workers: authenticated (every client that can connect) or nobody",
-		&p.Senders).
-		OneOf(scheduler.SendersOfPrograms()...)
+		&p.Senders).OneOf(scheduler.SendersOfPrograms()...)
 
 	k.Bytes("programs.max-size", "maximum size of an executable that the scheduler accepts from a client", &p.MaxSize).
 		AtLeast(1)

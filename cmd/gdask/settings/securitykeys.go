@@ -14,13 +14,15 @@ func (s *Settings) securityKeys(k *config.Keys) {
 		"HTTP headers to send when connecting over ws or wss, such as Authorization for a proxy", config.Text,
 		&o.Headers).CaseSensitive()
 
-	config.Var(k, "security", "encrypt a local cluster's connections with certificates that are generated at startup and "+
-		"valid for 30 days; a standalone scheduler's certificates are reused by the next scheduler at the same address", func(v any) (bool, error) {
+	parseSecurity := func(v any) (bool, error) {
 		if _, isMapping := v.(map[string]any); isMapping {
 			return false, config.Advice("must be true or false; configure your own certificates under distributed.comm.tls")
 		}
 		return config.Bool(v)
-	}, &s.temporaryCertificates)
+	}
+	config.Var(k, "security", "encrypt a local cluster's connections with certificates that are generated at startup and "+
+		"valid for 30 days; a standalone scheduler's certificates are reused by the next scheduler at the same address",
+		parseSecurity, &s.temporaryCertificates)
 
 	const prefix = "distributed.comm."
 	config.Var(k, prefix+"require-encryption", "reject protocols that send unencrypted data over the network; if not set, "+
@@ -34,10 +36,11 @@ func (s *Settings) securityKeys(k *config.Keys) {
 	k.Text(prefix+"tls.min-version", `minimum TLS version: 1.2 or 1.3; "" means 1.2`, &o.MinVersion).OneOf("1.2", "1.3")
 	k.Text(prefix+"tls.max-version", `maximum TLS version: 1.2 or 1.3; "" for no limit`, &o.MaxVersion).OneOf("1.2", "1.3")
 
-	for _, role := range []struct {
+	roles := []struct {
 		name        string
 		certificate *security.Certificate
-	}{{"client", &o.Client}, {"scheduler", &o.Scheduler}, {"worker", &o.Worker}} {
+	}{{"client", &o.Client}, {"scheduler", &o.Scheduler}, {"worker", &o.Worker}}
+	for _, role := range roles {
 		k.Text(prefix+"tls."+role.name+".cert",
 			"TLS certificate of the "+role.name+", as a PEM file path or PEM text", &role.certificate.Cert)
 		k.Text(prefix+"tls."+role.name+".key",
@@ -50,19 +53,19 @@ func (s *Settings) securityKeys(k *config.Keys) {
 // certificates are generated later, in ClusterOptions.
 func (s *Settings) setSecurity() error {
 	o := &s.Security
-	given := hasClusterCertificates(*o)
-	if s.temporaryCertificates && given {
+	configured := hasClusterCertificates(*o)
+	if s.temporaryCertificates && configured {
 		return field.Errorf("%s generates certificates, but %s already provides them; remove one of the two",
 			field.Name("security"), field.Name("distributed.comm.tls"))
 	}
 
-	o.RequireEncryption = s.temporaryCertificates || given
+	o.RequireEncryption = s.temporaryCertificates || configured
 	if s.requireEncryption != nil {
 		o.RequireEncryption = *s.requireEncryption
 	}
 
 	s.Options.Security = *o
-	if !given { // client-only certificates are for other clusters
+	if !configured { // client-only certificates are for other clusters
 		s.Options.Security.CAFile = ""
 		s.Options.Security.Client = security.Certificate{}
 	}
@@ -98,7 +101,8 @@ func (s *Settings) CheckCertificates(roles ...security.Role) error {
 	var errs []error
 	for _, role := range roles {
 		errs = append(errs, s.Security.CheckCertificate(role))
-		if len(roles) > 1 && role != security.Client { // the components started by this command connect to each other
+		// The components started by this command connect to each other.
+		if len(roles) > 1 && role != security.Client {
 			errs = append(errs, s.Security.CheckAuthority(role))
 		}
 	}

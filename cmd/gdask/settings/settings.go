@@ -104,14 +104,16 @@ func newSettings() *Settings {
 // Load reads the configuration and a command's flags. If only some values are invalid, it
 // returns both the settings and an error.
 func Load(sources config.Sources) (*Settings, error) {
-	if err := errors.Join(makeAbsolute(sources.Flags, "plugin-dir"), makeAbsolute(sources.Flags, "state-directory")); err != nil {
+	pluginDirErr := makeAbsolute(sources.Flags, "plugin-dir")
+	stateDirErr := makeAbsolute(sources.Flags, "state-directory")
+	if err := errors.Join(pluginDirErr, stateDirErr); err != nil {
 		return nil, err
 	}
 
 	var unused []error
 	for { // retry without the Dask values that conflict with others
 		s, err := load(sources)
-		keys := len(sources.WithoutOfDask)
+		droppedBefore := len(sources.WithoutOfDask)
 
 		for _, e := range config.Split(err) {
 			if found := notIn(sources.WithoutOfDask, s.loaded.DaskKeysIn(e, s.keyOf)); len(found) > 0 {
@@ -120,7 +122,7 @@ func Load(sources config.Sources) (*Settings, error) {
 			}
 		}
 
-		if len(sources.WithoutOfDask) == keys {
+		if len(sources.WithoutOfDask) == droppedBefore {
 			s.Unused = errors.Join(append(unused, s.loaded.Unused())...)
 			s.sources = sources
 			return s, err
@@ -132,7 +134,11 @@ func load(sources config.Sources) (s *Settings, err error) {
 	s = newSettings()
 	s.keyTree = s.keys()
 	s.loaded, err = config.Load(s.keyTree, sources)
-	return s, s.Explain(errors.Join(err, s.setLockFile(sources), s.complete()))
+
+	// Continue after errors, so that the user sees all of them in one run.
+	lockErr := s.setLockFile(sources)
+	completeErr := s.complete()
+	return s, s.Explain(errors.Join(err, lockErr, completeErr))
 }
 
 // setLockFile sets the lock file path: next to the last configuration file that the user
@@ -173,8 +179,15 @@ func (s *Settings) complete() error {
 
 	o.Scheduler.TaskStreamLength = max(s.taskStreamLengths[0], s.taskStreamLengths[1])
 	o.Worker.LocalDirectory = cmp.Or(o.Worker.LocalDirectory, s.temporaryDirectory)
-	return errors.Join(s.setSecurity(), s.checkAddresses(), s.setClasses(), s.setPools(),
-		s.checkLogFile(), s.checkLifetime())
+
+	return errors.Join(
+		s.setSecurity(),
+		s.checkAddresses(),
+		s.setClasses(),
+		s.setPools(),
+		s.checkLogFile(),
+		s.checkLifetime(),
+	)
 }
 
 // replaceDeprecated moves the values of deprecated keys to their replacements.
@@ -270,11 +283,11 @@ func (s *Settings) ClusterOptions() (cluster.LocalOptions, error) {
 		return o, nil
 	}
 
-	t, err := security.Temporary()
-	o.Security.CAFile = t.CAFile
-	o.Security.Client = t.Client
-	o.Security.Scheduler = t.Scheduler
-	o.Security.Worker = t.Worker
+	certs, err := security.Temporary()
+	o.Security.CAFile = certs.CAFile
+	o.Security.Client = certs.Client
+	o.Security.Scheduler = certs.Scheduler
+	o.Security.Worker = certs.Worker
 	return o, err
 }
 

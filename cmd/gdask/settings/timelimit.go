@@ -32,9 +32,9 @@ func (p *poolSettings) readTimeLimit(v any) (time.Duration, error) {
 	}
 
 	p.typedLimit = textutil.CleanInput(text)
-	isSlurms := minutesSeconds().MatchString(p.typedLimit) || strings.EqualFold(p.typedLimit, "unlimited") ||
+	isSlurmFormat := minutesSeconds().MatchString(p.typedLimit) || strings.EqualFold(p.typedLimit, "unlimited") ||
 		strings.EqualFold(p.typedLimit, "infinite")
-	if limit, ok := units.ParseSlurmTime(p.typedLimit); ok && isSlurms {
+	if limit, ok := units.ParseSlurmTime(p.typedLimit); ok && isSlurmFormat {
 		return limit, nil
 	}
 	return config.Duration(v)
@@ -81,10 +81,12 @@ func (p *poolSettings) otherReading() string {
 // withUnit formats d in the largest unit that divides it: 4m for 240 seconds, and 90m for
 // an hour and a half.
 func withUnit(d time.Duration) string {
-	for _, u := range []struct {
+	scales := []struct {
 		length time.Duration
 		name   string
-	}{{time.Hour, "h"}, {time.Minute, "m"}, {time.Second, "s"}} {
+	}{{time.Hour, "h"}, {time.Minute, "m"}, {time.Second, "s"}}
+
+	for _, u := range scales {
 		if d%u.length == 0 {
 			return fmt.Sprint(int64(d/u.length)) + u.name
 		}

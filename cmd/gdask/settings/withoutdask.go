@@ -43,8 +43,8 @@ func (s *Settings) WithoutDask(err error) *Settings {
 
 // notIn returns the keys that have not been dropped yet. Retrying without new keys would
 // repeat the same error forever.
-func notIn(leftOut, keys []string) []string {
-	return slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(leftOut, key) })
+func notIn(dropped, keys []string) []string {
+	return slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(dropped, key) })
 }
 
 // droppable returns the keys in err whose values come from Dask's configuration.

@@ -96,7 +96,8 @@ func (m *Module) files() (map[string]string, error) {
 			return err
 		}
 		text, err := templates.ReadFile(path)
-		files[fill.Replace(strings.TrimSuffix(path[len(dir)+1:], ".tmpl"))] = fill.Replace(string(text))
+		name := strings.TrimSuffix(path[len(dir)+1:], ".tmpl")
+		files[fill.Replace(name)] = fill.Replace(string(text))
 		return err
 	})
 	if err != nil {
