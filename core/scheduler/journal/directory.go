@@ -114,13 +114,13 @@ func (d *directory) lock() error {
 		return err
 	}
 
-	if !tryLock(self, fsutil.Exclusive) || !fsutil.IsAt(self, d.path) {
+	if !tryLock(self) || !fsutil.IsAt(self, d.path) {
 		unlockAndClose(self)
 		return errLocked
 	}
 
 	lockFile, err := d.openFile(lockName, os.O_RDWR)
-	if err == nil && !tryLock(lockFile, fsutil.Exclusive) {
+	if err == nil && !tryLock(lockFile) {
 		unlockAndClose(self, lockFile)
 		return errLocked
 	}
@@ -131,19 +131,28 @@ func (d *directory) lock() error {
 
 // IsLocked reports whether a process has the journal in directory open.
 func IsLocked(directory string) bool {
-	// The trailing separator makes Open fail for anything but a directory.
-	f, err := os.Open(filepath.Clean(directory) + string(filepath.Separator))
+	return errors.Is(probeLock(directory), fsutil.ErrLocked)
+}
+
+// MayBeInUse is like [IsLocked], but also reports true if it cannot tell, as on a file system without locks.
+func MayBeInUse(directory string) bool {
+	return probeLock(directory) != nil
+}
+
+func probeLock(directory string) error {
+	f, err := os.Open(filepath.Clean(directory) + string(filepath.Separator)) // fails for anything but a directory
 	if err != nil {
-		return false
+		return err
 	}
 	defer unlockAndClose(f)
-	return !tryLock(f, fsutil.Shared)
+
+	return fsutil.TryLock(f, fsutil.Shared)
 }
 
 // tryLock reports false if another process has locked f. It reports true on a file system
 // without locks, where the exclusive creation of logs keeps schedulers apart.
-func tryLock(f *os.File, mode fsutil.LockMode) bool {
-	return !errors.Is(fsutil.TryLock(f, mode), fsutil.ErrLocked)
+func tryLock(f *os.File) bool {
+	return !errors.Is(fsutil.TryLock(f, fsutil.Exclusive), fsutil.ErrLocked)
 }
 
 func unlockAndClose(files ...*os.File) {
@@ -193,7 +202,7 @@ func (d *directory) Claim() (isNew bool, err error) {
 	self, lockFile := d.locks()
 	if lockFile == nil { // if it cannot be created, neither can a log
 		lockFile, err = d.openFile(lockName, os.O_RDWR|os.O_CREATE)
-		if err == nil && !tryLock(lockFile, fsutil.Exclusive) {
+		if err == nil && !tryLock(lockFile) {
 			unlockAndClose(lockFile)
 			return isNew, errLocked
 		}

@@ -205,7 +205,7 @@ func Offline(ctx context.Context, directory string) (c batch.Client, closeStore 
 // RemoveIfOld deletes a directory of batches that no scheduler has written to for batch.MaxAge.
 func RemoveIfOld(directory string) error {
 	entries, err := os.ReadDir(journalIn(directory))
-	if err != nil || journal.IsLocked(journalIn(directory)) {
+	if err != nil || journal.MayBeInUse(journalIn(directory)) {
 		return err
 	}
 	for _, e := range entries {
