@@ -12,7 +12,7 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/bench"
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
-	"github.com/gdask/gdask/sdk/helper/safetext"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 func (a *app) benchCommand() *cobra.Command {
@@ -49,7 +49,7 @@ func (a *app) benchCommand() *cobra.Command {
 
 			o.Processes = !threads
 			o.Workloads = args
-			o.Log = safetext.Raw(a.err)
+			o.Log = textutil.RawWriter(a.err)
 			return a.runBench(cmd, o, reference)
 		},
 	}

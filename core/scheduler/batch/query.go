@@ -10,7 +10,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
@@ -32,7 +32,7 @@ func (m *Machine) find(reference string) (*batch, error) {
 		}
 	}
 	if b == nil {
-		err := fmt.Errorf("no batch %.100q%s", reference, suggest.DidYouMean(reference, slices.Sorted(maps.Keys(m.byName))))
+		err := fmt.Errorf("no batch %.100q%s", reference, textutil.DidYouMean(reference, slices.Sorted(maps.Keys(m.byName))))
 		return nil, knownerrors.Mark(err, knownerrors.ErrBatchNotFound)
 	}
 	return b, nil

@@ -9,7 +9,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/state/history"
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -37,7 +37,7 @@ func (r *clientReader) recordComputation(m *wire.UpdateGraph, tasks []wire.TaskD
 	for i := range tasks {
 		if g := tasks[i].Key.Group(); g != last && len(groups) < history.MaxKinds {
 			last = g
-			groups[strings.Clone(shorten.Name(g, history.MaxName))] = struct{}{} // a substring would keep the whole message alive
+			groups[strings.Clone(textutil.ShortenName(g, history.MaxName))] = struct{}{} // a substring would keep the whole message alive
 		}
 	}
 	code, annotations := message.Clone(m.Code), message.Clone(m.Annotations)

@@ -3,7 +3,7 @@ package loop
 import (
 	"context"
 
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -22,7 +22,7 @@ func (l *Loop) FindKey(ctx context.Context, text string) (wire.Key, error) {
 			others = append(append(others, f.Key), f.Dependents...)
 		}
 	})
-	isShortened := shorten.IsName(text)
+	isShortened := textutil.IsShortenedName(text)
 	for _, other := range others { // off the loop, since there may be a million keys
 		if other.String() == text || isShortened && other.Short() == text {
 			return other, err

@@ -6,7 +6,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state/history"
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // refuseLongName returns the reason to reject a peer with the given name, or "" if there is
@@ -16,7 +16,7 @@ func refuseLongName(what, name string) string {
 	if len(name) <= history.MaxName {
 		return ""
 	}
-	return fmt.Sprintf("the %s %q has %d bytes, but the limit is %d; use a shorter one", what, shorten.Name(name, 60), len(name), history.MaxName)
+	return fmt.Sprintf("the %s %q has %d bytes, but the limit is %d; use a shorter one", what, textutil.ShortenName(name, 60), len(name), history.MaxName)
 }
 
 // refuseLongNames applies refuseLongName to the names that a worker registers with.
@@ -34,4 +34,4 @@ func refuseLongNames(w *session.Worker) string {
 }
 
 // loggedName returns the name of a rejected peer for the log.
-func loggedName(name string) string { return shorten.Name(name, history.MaxName) }
+func loggedName(name string) string { return textutil.ShortenName(name, history.MaxName) }

@@ -28,7 +28,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
@@ -169,7 +169,7 @@ func (s *Server) HandleOnStream(role, sender string, m *wire.UnknownMsg) {
 }
 
 func (s *Server) unknownOp(op string) error {
-	err := fmt.Errorf("no operation %q on this scheduler%s", op, suggest.DidYouMean(op, slices.Sorted(maps.Keys(s.handlers))))
+	err := fmt.Errorf("no operation %q on this scheduler%s", op, textutil.DidYouMean(op, slices.Sorted(maps.Keys(s.handlers))))
 	return knownerrors.Mark(err, knownerrors.ErrUnknownOperation)
 }
 

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
@@ -120,7 +120,7 @@ func (s *Session) AddClient(m *wire.RegisterClient, from Origin, link Link) *Cli
 const maxProcessText = 200
 
 func (s *Session) describeClient(client *Client, m *wire.RegisterClient) {
-	client.Program = shorten.Name(m.Process, maxProcessText)
+	client.Program = textutil.ShortenName(m.Process, maxProcessText)
 	client.weight = m.Weight
 	s.Apply(state.AddClient{ID: m.Client, Program: client.Program, Weight: m.Weight})
 	s.recordClient(client)

@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/retry"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
@@ -109,7 +109,7 @@ func (s *Session) Schema(ctx context.Context, runtime string) ([]byte, error) {
 	}
 	slices.Sort(names)
 
-	hint := suggest.DidYouMean(runtime, names)
+	hint := textutil.DidYouMean(runtime, names)
 	if hint == "" {
 		hint = "; start workers of a class that defines it"
 	}

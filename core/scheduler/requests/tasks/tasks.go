@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/sharedspec"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -51,7 +51,7 @@ func explain(c *request.Call, keys []wire.Key) (any, error) {
 		}
 		seen[k] = true
 		meant := k
-		if text, _ := k.Str(); strings.HasPrefix(text, "(") || shorten.IsName(text) { // a tuple key or a long key, as it is displayed
+		if text, _ := k.Str(); strings.HasPrefix(text, "(") || textutil.IsShortenedName(text) { // a tuple key or a long key, as it is displayed
 			var err error
 			if meant, err = c.Loop.FindKey(c.Ctx, text); err != nil {
 				return nil, fmt.Errorf("explain %v: %w", k, err)
