@@ -15,7 +15,7 @@ var benchRules = []rule{
 }
 
 func benchStart(ctx context.Context, e *env) error {
-	began := time.Now()
+	start := time.Now()
 	p, err := e.startPlugin(ctx)
 	if err != nil {
 		return err
@@ -24,13 +24,13 @@ func benchStart(ctx context.Context, e *env) error {
 		return err
 	}
 
-	e.logf("time from start to first response: %v", time.Since(began).Round(100*time.Microsecond))
+	e.logf("time from start to first response: %v", time.Since(start).Round(100*time.Microsecond))
 	return nil
 }
 
 func benchControl(ctx context.Context, e *env, p *plugin) error {
 	const calls = 200
-	began := time.Now()
+	start := time.Now()
 
 	for range calls {
 		if err := p.health(ctx); err != nil {
@@ -38,7 +38,7 @@ func benchControl(ctx context.Context, e *env, p *plugin) error {
 		}
 	}
 
-	e.logf("round trip on the control connection: %v", (time.Since(began) / calls).Round(time.Microsecond))
+	e.logf("round trip on the control connection: %v", (time.Since(start) / calls).Round(time.Microsecond))
 	return nil
 }
 
@@ -49,7 +49,7 @@ func benchTasks(ctx context.Context, e *env) error {
 	}
 
 	const tasks = 1000
-	began := time.Now()
+	start := time.Now()
 
 	for i := range tasks {
 		if err := p.session.compute(fmt.Sprint("bench-", i), s.Runtime, s.Quick); err != nil {
@@ -68,7 +68,7 @@ func benchTasks(ctx context.Context, e *env) error {
 		verb = "refused"
 	}
 
-	e.logf("tasks %s with one slot: %.0f per second", verb, tasks/time.Since(began).Seconds())
+	e.logf("tasks %s with one slot: %.0f per second", verb, tasks/time.Since(start).Seconds())
 	return nil
 }
 
@@ -85,12 +85,12 @@ func benchData(ctx context.Context, e *env) error {
 		return err
 	}
 
-	began := time.Now()
+	start := time.Now()
 	v, err := p.session.value(ctx, "large")
 	if err != nil {
 		return err
 	}
 
-	e.logf("transfer rate from worker to peer: %.0f MiB/s", float64(v.Nbytes())/(1<<20)/time.Since(began).Seconds())
+	e.logf("transfer rate from worker to peer: %.0f MiB/s", float64(v.Nbytes())/(1<<20)/time.Since(start).Seconds())
 	return nil
 }

@@ -21,9 +21,10 @@ var configRules = []rule{
 		remedy: "give every field a default, or pass the suite a configuration if a required field has none: " + howToConfigure,
 	},
 	{
-		name:   "config/unknown-key",
-		check:  with((*env).startPlugin, checkUnknownKey),
-		why:    "Validate and Configure must reject an unknown key with an error that names it, so that typos are not silently ignored",
+		name:  "config/unknown-key",
+		check: with((*env).startPlugin, checkUnknownKey),
+		why: "Validate and Configure must reject an unknown key with an error that names it, so that typos are " +
+			"not silently ignored",
 		remedy: "decode with sdk.DecodeConfig, or reject unknown fields yourself",
 	},
 	{
@@ -33,9 +34,10 @@ var configRules = []rule{
 		remedy: "check for errors when decoding the configuration",
 	},
 	{
-		name:   "config/validate-is-pure",
-		check:  with((*env).startConfigured, checkValidateChangesNothing),
-		why:    "Validate must have no side effects: after it rejects a configuration, the plugin keeps working with its current one",
+		name:  "config/validate-is-pure",
+		check: with((*env).startConfigured, checkValidateChangesNothing),
+		why: "Validate must have no side effects: after it rejects a configuration, the plugin keeps working " +
+			"with its current one",
 		remedy: "decode into a new value in Validate",
 	},
 	{
@@ -48,16 +50,16 @@ var configRules = []rule{
 
 func checkDefaults(ctx context.Context, e *env, p *plugin) error {
 	for _, config := range []string{"", "{}"} {
-		wrong, err := p.validate(ctx, []byte(config))
+		problems, err := p.validate(ctx, []byte(config))
 		if err != nil {
 			return err
 		}
-		if len(wrong) > 0 && len(e.program.Config) > 0 {
-			e.logf("the plugin requires a configuration: %s", wrong[0].Message)
+		if len(problems) > 0 && len(e.program.Config) > 0 {
+			e.logf("the plugin requires a configuration: %s", problems[0].Message)
 			continue
 		}
-		if len(wrong) > 0 {
-			return fmt.Errorf("Validate(%q) reported an error: %s", config, wrong[0].Message)
+		if len(problems) > 0 {
+			return fmt.Errorf("Validate(%q) reported an error: %s", config, problems[0].Message)
 		}
 
 		if err := p.configure(ctx, []byte(config)); err != nil {
@@ -73,15 +75,15 @@ const unknownKey = "gdask_conformance_no_such_key"
 
 func checkUnknownKey(ctx context.Context, _ *env, p *plugin) error {
 	config := []byte(`{"` + unknownKey + `": 1}`)
-	wrong, err := p.validate(ctx, config)
+	problems, err := p.validate(ctx, config)
 	if err != nil {
 		return err
 	}
-	if len(wrong) == 0 {
+	if len(problems) == 0 {
 		return fmt.Errorf("Validate accepted the unknown key %q", unknownKey)
 	}
 
-	if text := fmt.Sprint(wrong); !strings.Contains(text, unknownKey) {
+	if text := fmt.Sprint(problems); !strings.Contains(text, unknownKey) {
 		return fmt.Errorf("Validate rejected the key %q without naming it: %s", unknownKey, shorten(text))
 	}
 
@@ -97,11 +99,11 @@ func checkUnknownKey(ctx context.Context, _ *env, p *plugin) error {
 
 func checkNoObject(ctx context.Context, _ *env, p *plugin) error {
 	for _, config := range []string{"[1]", "{", "7"} {
-		wrong, err := p.validate(ctx, []byte(config))
+		problems, err := p.validate(ctx, []byte(config))
 		if err != nil {
 			return err
 		}
-		if len(wrong) == 0 {
+		if len(problems) == 0 {
 			return fmt.Errorf("Validate accepted %q", config)
 		}
 	}

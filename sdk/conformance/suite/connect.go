@@ -38,11 +38,11 @@ func checkLine(l pluginhandshake.Line, sockets string) error {
 func dial(l pluginhandshake.Line, identity *pluginhandshake.Identity) (*grpc.ClientConn, error) {
 	var creds credentials.TransportCredentials = peercred.Credentials{}
 	if identity != nil {
-		theirs, err := l.PeerCertificate()
+		certificate, err := l.PeerCertificate()
 		if err != nil {
 			return nil, err
 		}
-		creds = credentials.NewTLS(identity.ClientTLS(theirs))
+		creds = credentials.NewTLS(identity.ClientTLS(certificate))
 	}
 	return grpc.NewClient("unix://"+l.Address, grpc.WithTransportCredentials(creds))
 }

@@ -28,10 +28,12 @@ func connectionRules() []rule {
 			remedy: "set the mode before accepting the first connection (sdk.Serve does this)",
 		},
 		{
-			name:   "connections/used-by-others",
-			check:  with((*env).startConfigured, checkUsedByOthers),
-			why:    "processes on one machine share the plugin, so after its host exits it must keep running while it is in use, and then exit",
-			remedy: "count the socket's connections and the relayed connections; exit once there are none and the lifeline is closed",
+			name:  "connections/used-by-others",
+			check: with((*env).startConfigured, checkUsedByOthers),
+			why: "processes on one machine share the plugin, so after its host exits it must keep running while it " +
+				"is in use, and then exit",
+			remedy: "count the socket's connections and the relayed connections; exit once there are none and " +
+				"the lifeline is closed",
 		},
 	}
 
@@ -113,10 +115,13 @@ func checkPrivateSocket(ctx context.Context, e *env, p *plugin) error {
 	}
 
 	st, err := os.Stat(filepath.Join(e.sockets(), "comm"))
-	if err == nil && st.Mode().Perm()&0o077 != 0 {
-		err = fmt.Errorf("socket has mode %04o", st.Mode().Perm())
+	if err != nil {
+		return err
 	}
-	return err
+	if st.Mode().Perm()&0o077 != 0 {
+		return fmt.Errorf("socket has mode %04o", st.Mode().Perm())
+	}
+	return nil
 }
 
 func checkUsedByOthers(ctx context.Context, e *env, p *plugin) error {
@@ -174,6 +179,7 @@ func (*collectingT) Helper()                    {}
 func (t *collectingT) Context() context.Context { return t.ctx }
 func (t *collectingT) Cleanup(f func())         { t.cleanup = append(t.cleanup, f) }
 func (*collectingT) Logf(string, ...any)        {}
+
 func (t *collectingT) Errorf(format string, args ...any) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -201,11 +207,11 @@ func benchConnect(ctx context.Context, e *env, p *plugin) error {
 	return checkWith(ctx, func(t TransportT) {
 		s := newTransportTest(t, p.transport, p.listenAddress())
 		ln := s.listen()
-		began := time.Now()
+		start := time.Now()
 		for range connections {
 			closeAll(s.connect(ln))
 		}
-		e.logf("time per connection: %v", (time.Since(began) / connections).Round(time.Microsecond))
+		e.logf("time per connection: %v", (time.Since(start) / connections).Round(time.Microsecond))
 	})
 }
 
@@ -219,7 +225,7 @@ func benchBytes(ctx context.Context, e *env, p *plugin) error {
 		near, far, stop := ConnectTransport(t, p.transport, p.listenAddress())
 		defer stop()
 
-		began := time.Now()
+		start := time.Now()
 		go func() {
 			block := make([]byte, 1<<20)
 			for range size / len(block) {
@@ -230,10 +236,11 @@ func benchBytes(ctx context.Context, e *env, p *plugin) error {
 			_ = near.Close()
 		}()
 
+		// The wrappers hide ReadFrom and WriteTo, which would bypass the buffer.
 		n, err := io.CopyBuffer(struct{ io.Writer }{io.Discard}, struct{ io.Reader }{far}, make([]byte, 1<<20))
 		if err != nil || n != size {
 			t.Fatalf("received %d of %d bytes: %v", n, size, err)
 		}
-		e.logf("loopback throughput: %.0f MB/s", size/1e6/time.Since(began).Seconds())
+		e.logf("loopback throughput: %.0f MB/s", size/1e6/time.Since(start).Seconds())
 	})
 }

@@ -81,12 +81,13 @@ func (s *scheduler) deliver(m wire.Msg) (any, error) {
 		return &delivery.FindReply{Executable: p.Executable}, nil
 	}
 
-	var read delivery.Read
 	fields, err := wire.MapOf(m)
-	if err == nil {
-		err = wire.DecodeBody(fields, &read)
-	}
 	if err != nil {
+		return nil, err
+	}
+
+	var read delivery.Read
+	if err := wire.DecodeBody(fields, &read); err != nil {
 		return nil, err
 	}
 

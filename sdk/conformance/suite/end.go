@@ -40,18 +40,18 @@ func checkShutdown(ctx context.Context, e *env) error {
 	}
 
 	second := make(chan error, 1)
-	call, cancel := withTimeout(ctx, "the second Shutdown")
+	callCtx, cancel := withTimeout(ctx, "the second Shutdown")
 	defer cancel()
 
 	go func() { // may fail if the server is already gone, but must not hang
-		_, err := p.pluginClient.Shutdown(call, &pluginv1.ShutdownRequest{GraceMs: 1000, Reason: "twice"})
+		_, err := p.pluginClient.Shutdown(callCtx, &pluginv1.ShutdownRequest{GraceMs: 1000, Reason: "twice"})
 		second <- err
 	}()
 
 	err = p.shutdown(ctx)
-	serr := <-second
-	if err == nil && call.Err() != nil {
-		err = fmt.Errorf("concurrent second Shutdown: %w", serr)
+	secondErr := <-second
+	if err == nil && callCtx.Err() != nil {
+		err = fmt.Errorf("concurrent second Shutdown: %w", secondErr)
 	}
 	return err
 }

@@ -60,10 +60,12 @@ func (e *env) local() string   { return filepath.Join(e.directory, "l") } // the
 // environment returns the environment variables that hosts pass to every plugin, followed
 // by the program's own and by more.
 func (e *env) environment(more ...string) []string {
+	inherited := []string{"PATH", "HOME", "USER", "LANG", "TZ", "GOMAXPROCS", "GODEBUG", "GOCOVERDIR"}
+
 	var vars []string
 	for _, kv := range os.Environ() {
 		name, _, _ := strings.Cut(kv, "=")
-		if slices.Contains([]string{"PATH", "HOME", "USER", "LANG", "TZ", "GOMAXPROCS", "GODEBUG", "GOCOVERDIR"}, name) {
+		if slices.Contains(inherited, name) {
 			vars = append(vars, kv)
 		}
 	}
@@ -139,7 +141,7 @@ func (e *env) files() ([]string, error) {
 			if err != nil || path == dir {
 				return err
 			}
-			if shared := d.IsDir() && filepath.Dir(path) == e.temp(); shared {
+			if d.IsDir() && filepath.Dir(path) == e.temp() {
 				return nil
 			}
 

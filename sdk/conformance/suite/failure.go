@@ -12,10 +12,10 @@ var failureRules = []rule{
 	{
 		name:  "failure/host-gone",
 		check: with((*env).startWithWorker, checkHostGone),
-		why: "when the host dies, closing the lifeline (file descriptor GDASK_LIFELINE) and the output pipes, the plugin, " +
-			"its subprocesses and their workers must exit promptly",
-		remedy: "read the lifeline in the background; on EOF, stop the workers, terminate the process group and exit; handle " +
-			"SIGPIPE, or a log line will kill the process too early",
+		why: "when the host dies, closing the lifeline (file descriptor GDASK_LIFELINE) and the output pipes, " +
+			"the plugin, its subprocesses and their workers must exit promptly",
+		remedy: "read the lifeline in the background; on EOF, stop the workers, terminate the process group and " +
+			"exit; handle SIGPIPE, or a log line will kill the process too early",
 	},
 	{
 		name:   "failure/host-gone-early",
@@ -24,9 +24,10 @@ var failureRules = []rule{
 		remedy: "start reading the lifeline before the handshake",
 	},
 	{
-		name:   "failure/sigterm",
-		check:  with((*env).startWithWorker, checkSIGTERM),
-		why:    "on SIGTERM, which service managers and supervisors send before killing a process, the plugin must stop its workers and exit",
+		name:  "failure/sigterm",
+		check: with((*env).startWithWorker, checkSIGTERM),
+		why: "on SIGTERM, which service managers and supervisors send before killing a process, the plugin must " +
+			"stop its workers and exit",
 		remedy: "handle SIGTERM: stop the workers, stop the server, and return from main",
 	},
 	{

@@ -19,16 +19,17 @@ import (
 // handshakeRules check the plugin's startup, up to its first calls.
 var handshakeRules = []rule{
 	{
-		name:   "handshake/line",
-		check:  checkHandshakeLine,
-		why:    "the first line on stdout must be the handshake: core version 1, version 1, a unix socket in PLUGIN_UNIX_SOCKET_DIR, and grpc",
+		name:  "handshake/line",
+		check: checkHandshakeLine,
+		why: "the first line on stdout must be the handshake: core version 1, version 1, a unix socket in " +
+			"PLUGIN_UNIX_SOCKET_DIR, and grpc",
 		remedy: "do not print anything before the handshake line (sdk.Serve keeps stdout clean)",
 	},
 	{
 		name:  "handshake/version-offer",
 		check: checkVersionOffer,
-		why: "if the host only offers unsupported versions, the handshake must name a version that the plugin supports, so " +
-			"that the host can report both",
+		why: "if the host only offers unsupported versions, the handshake must name a version that the plugin " +
+			"supports, so that the host can report both",
 		remedy: "choose from the plugin's own versions instead of echoing PLUGIN_PROTOCOL_VERSIONS",
 	},
 	{
@@ -42,9 +43,10 @@ var handshakeRules = []rule{
 	{
 		name:  "handshake/health",
 		check: with((*env).startPlugin, checkHealth),
-		why: "the standard health service must report SERVING for the service \"plugin\"; hosts poll it every few seconds " +
-			"and replace an unresponsive plugin",
-		remedy: "register grpc.health.v1.Health and set the service \"plugin\" to SERVING before printing the handshake line",
+		why: "the standard health service must report SERVING for the service \"plugin\"; hosts poll it every " +
+			"few seconds and replace an unresponsive plugin",
+		remedy: "register grpc.health.v1.Health and set the service \"plugin\" to SERVING before " +
+			"printing the handshake line",
 	},
 	{
 		name:   "handshake/describe",
@@ -111,11 +113,14 @@ func checkVersionOffer(ctx context.Context, e *env) error {
 		return err
 	}
 
-	h, err := pluginhandshake.ParseLine(line)
-	if err == nil && h.Version == "99" {
-		err = errors.New("the host offered version 99, and the plugin claimed to support it")
+	handshake, err := pluginhandshake.ParseLine(line)
+	if err != nil {
+		return err
 	}
-	return err
+	if handshake.Version == "99" {
+		return errors.New("the host offered version 99, and the plugin claimed to support it")
+	}
+	return nil
 }
 
 func checkMTLS(ctx context.Context, e *env) error {
@@ -134,16 +139,16 @@ func checkMTLS(ctx context.Context, e *env) error {
 		return err
 	}
 
-	h, err := pluginhandshake.ParseLine(line)
+	handshake, err := pluginhandshake.ParseLine(line)
 	if err != nil {
 		return err
 	}
-	if len(h.Certificate) == 0 && !e.program.RequireTLS {
+	if len(handshake.Certificate) == 0 && !e.program.RequireTLS {
 		e.logf("the plugin serves without TLS, which hosts accept unless mtls is on")
 		return nil
 	}
 
-	conn, err := dial(h, identity)
+	conn, err := dial(handshake, identity)
 	if err != nil {
 		return err
 	}
@@ -156,17 +161,17 @@ func checkMTLS(ctx context.Context, e *env) error {
 		return err
 	}
 
-	return e.checkRefusesOthers(ctx, h)
+	return e.checkRefusesOthers(ctx, handshake)
 }
 
 // checkRefusesOthers checks that a client with a different certificate is rejected.
-func (e *env) checkRefusesOthers(ctx context.Context, h pluginhandshake.Line) error {
+func (e *env) checkRefusesOthers(ctx context.Context, handshake pluginhandshake.Line) error {
 	other, err := pluginhandshake.NewIdentity()
 	if err != nil {
 		return err
 	}
 
-	conn, err := dial(h, other)
+	conn, err := dial(handshake, other)
 	if err != nil {
 		return err
 	}
@@ -257,10 +262,10 @@ func checkServices(ctx context.Context, e *env, p *plugin) error {
 }
 
 func checkUnknownCall(ctx context.Context, _ *env, p *plugin) error {
-	call, cancel := withTimeout(ctx, "the response to an unknown call")
+	callCtx, cancel := withTimeout(ctx, "the response to an unknown call")
 	defer cancel()
 
-	err := p.conn.Invoke(call, "/gdask.plugin.v1.Plugin/NoSuchCall", &emptypb.Empty{}, &emptypb.Empty{},
+	err := p.conn.Invoke(callCtx, "/gdask.plugin.v1.Plugin/NoSuchCall", &emptypb.Empty{}, &emptypb.Empty{},
 		grpc.WaitForReady(true))
 	if status.Code(err) != codes.Unimplemented {
 		return fmt.Errorf("an unknown call returned %s (%w), want Unimplemented", status.Code(err), err)

@@ -20,15 +20,18 @@ var jobRules = []rule{
 	{
 		name:  "jobs/submit",
 		check: with((*env).startConfigured, checkSubmit),
-		why: "Submit must start each job with the pool's command and the environment variables of both the pool and the " +
-			"job, and List must show it",
-		remedy: "merge Pool.Env and Job.Env; store the ID with the job, for example in its name, so that List can find it",
+		why: "Submit must start each job with the pool's command and the environment variables of both the pool " +
+			"and the job, and List must show it",
+		remedy: "merge Pool.Env and Job.Env; store the ID with the job, for example in its name, so " +
+			"that List can find it",
 	},
 	{
-		name:   "jobs/submit-twice",
-		check:  with((*env).startConfigured, checkSubmitTwice),
-		why:    "a job that is submitted again must not start again, even if it has finished, because gdask retries calls whose response was lost",
-		remedy: "check for an existing job with the ID before starting one, while holding a lock; remember finished jobs for a few minutes",
+		name:  "jobs/submit-twice",
+		check: with((*env).startConfigured, checkSubmitTwice),
+		why: "a job that is submitted again must not start again, even if it has finished, because gdask retries " +
+			"calls whose response was lost",
+		remedy: "check for an existing job with the ID before starting one, while holding a lock; remember finished " +
+			"jobs for a few minutes",
 	},
 	{
 		name:   "jobs/pools",
@@ -37,9 +40,10 @@ var jobRules = []rule{
 		remedy: "identify a job by its pool ID and job ID together",
 	},
 	{
-		name:   "jobs/cancel",
-		check:  with((*env).startConfigured, checkCancelJob),
-		why:    "Cancel must send SIGTERM (or the system's equivalent) and give the job time to exit, so that workers can transfer their results",
+		name:  "jobs/cancel",
+		check: with((*env).startConfigured, checkCancelJob),
+		why: "Cancel must send SIGTERM (or the system's equivalent) and give the job time to exit, so that " +
+			"workers can transfer their results",
 		remedy: "only kill the job after the grace period",
 	},
 	{
@@ -55,15 +59,17 @@ var jobRules = []rule{
 		remedy: "treat missing jobs as finished",
 	},
 	{
-		name:   "jobs/exit",
-		check:  with((*env).startConfigured, checkExit),
-		why:    "a job that exits must be unlisted or listed as ended; if a cause is reported, the cause and exit code must be correct",
+		name:  "jobs/exit",
+		check: with((*env).startConfigured, checkExit),
+		why: "a job that exits must be unlisted or listed as ended; if a cause is reported, the cause and exit " +
+			"code must be correct",
 		remedy: "leave the cause empty if the system does not report it",
 	},
 	{
 		name:  "jobs/capabilities",
 		check: with((*env).startConfigured, checkCapabilities),
-		why:   "the optional calls Check, Render, Logs and Watch must work if the description lists them, and return UNIMPLEMENTED otherwise",
+		why: "the optional calls Check, Render, Logs and Watch must work if the description lists them, and " +
+			"return UNIMPLEMENTED otherwise",
 		remedy: "list the optional calls that you implement in capabilities: check, render, logs, watch (in Go, pass " +
 			"clustermanager.New a function that returns your concrete type, not an interface)",
 	},
@@ -74,9 +80,10 @@ var jobRules = []rule{
 		remedy: "handle SIGTERM: stop the server and return from main",
 	},
 	{
-		name:   "jobs/host-gone",
-		check:  with((*env).startConfigured, checkManagerHostGone),
-		why:    "when the host dies, closing the lifeline (file descriptor GDASK_LIFELINE), the plugin must exit promptly",
+		name:  "jobs/host-gone",
+		check: with((*env).startConfigured, checkManagerHostGone),
+		why: "when the host dies, closing the lifeline (file descriptor GDASK_LIFELINE), the " +
+			"plugin must exit promptly",
 		remedy: "read the lifeline in the background; on EOF, terminate the process group and exit",
 	},
 }
@@ -123,29 +130,32 @@ func checkSubmitTwice(ctx context.Context, e *env, p *plugin) error {
 	for range cap(errs) {
 		err = errors.Join(err, <-errs)
 	}
-
-	if err == nil {
-		err = j.start(ctx, "1")
-	}
-	if err == nil {
-		err = j.cancel(ctx, waitTimeout(ctx), "1")
-	}
-	if err == nil {
-		_, err = j.awaitEnd(ctx)
-	}
-	if err == nil {
-		err = j.submit(ctx, "1")
-	}
-	if err == nil {
-		err = j.start(ctx, "last") // by now a duplicate would have started
-	}
-
 	if err != nil {
 		return err
 	}
 
+	// Submit the job again while it runs, and once more after it has finished.
+	if err := j.start(ctx, "1"); err != nil {
+		return err
+	}
+	if err := j.cancel(ctx, waitTimeout(ctx), "1"); err != nil {
+		return err
+	}
+	if _, err := j.awaitEnd(ctx); err != nil {
+		return err
+	}
+	if err := j.submit(ctx, "1"); err != nil {
+		return err
+	}
+
+	// By the time a later job runs, a duplicate would have started too.
+	if err := j.start(ctx, "last"); err != nil {
+		return err
+	}
+
 	lines, err := j.happened()
-	if n := len(slices.DeleteFunc(lines, func(line string) bool { return line != "1 started pool" })); n != 1 {
+	starts := slices.DeleteFunc(lines, func(line string) bool { return line != "1 started pool" })
+	if n := len(starts); n != 1 {
 		return fmt.Errorf("a job that was submitted repeatedly was started %d times", n)
 	}
 	return err
@@ -203,8 +213,10 @@ func checkCancelJob(ctx context.Context, e *env, p *plugin) error {
 	}
 
 	// A system that only relays the signal sees the job exit normally, with code 0.
-	if !slices.Contains([]string{"", string(clustermanager.Cancelled), string(clustermanager.Succeeded)}, s.GetCause()) {
-		return fmt.Errorf("List reports cause %q for a cancelled job that exited with code 0, want cancelled, succeeded or none", s.Cause)
+	validCauses := []string{"", string(clustermanager.Cancelled), string(clustermanager.Succeeded)}
+	if !slices.Contains(validCauses, s.GetCause()) {
+		return fmt.Errorf("List reports cause %q for a cancelled job that exited with code 0, "+
+			"want cancelled, succeeded or none", s.Cause)
 	}
 	if err := j.await(ctx, "1 terminated"); err != nil {
 		return fmt.Errorf("the job did not receive SIGTERM: %w", err)
@@ -288,26 +300,29 @@ func checkCapabilities(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 
-	var errs []error
-	for name, check := range map[string]func(context.Context, *jobs) error{
+	checks := map[string]func(context.Context, *jobs) error{
 		"check":  checkAccepts,
 		"render": checkRender,
 		"watch":  checkNews,
 		"logs":   checkJobLogs,
-	} {
-		call, cancel := withTimeout(ctx, name)
-		err := check(call, j)
+	}
+
+	var errs []error
+	for name, check := range checks {
+		callCtx, cancel := withTimeout(ctx, name)
+		err := check(callCtx, j)
 		cancel()
 
-		has := status.Code(errors.Unwrap(err)) != codes.Unimplemented
-		switch listed := slices.Contains(d.Capabilities, name); {
-		case listed != has:
-			says := "succeeded"
+		implemented := status.Code(errors.Unwrap(err)) != codes.Unimplemented
+		listed := slices.Contains(d.Capabilities, name)
+		switch {
+		case listed != implemented:
+			outcome := "succeeded"
 			if err != nil {
-				says = "failed: " + err.Error()
+				outcome = "failed: " + err.Error()
 			}
-			errs = append(errs, fmt.Errorf("capabilities are %q, but the %s call %s", d.Capabilities, name, says))
-		case has && err != nil:
+			errs = append(errs, fmt.Errorf("capabilities are %q, but the %s call %s", d.Capabilities, name, outcome))
+		case implemented && err != nil:
 			errs = append(errs, err)
 		}
 	}
@@ -328,8 +343,8 @@ func checkRender(ctx context.Context, j *jobs) error {
 		return fmt.Errorf("calling Render: %w", err)
 	}
 	if r.Text == "" || strings.Contains(r.Text, "hush-hush") {
-		return fmt.Errorf("the Render response is empty or contains the value of an environment variable, which may be secret: %q",
-			shorten(r.Text))
+		return fmt.Errorf("the Render response is empty or contains the value of an environment variable, "+
+			"which may be secret: %q", shorten(r.Text))
 	}
 	return nil
 }
@@ -340,10 +355,10 @@ func checkNews(ctx context.Context, j *jobs) error {
 		return fmt.Errorf("calling Watch: %w", err)
 	}
 
-	news := make(chan error, 1)
+	received := make(chan error, 1)
 	go func() {
 		_, err := stream.Recv()
-		news <- err
+		received <- err
 	}()
 
 	for i := 0; ; i++ { // the watch may not be active yet when the first job starts
@@ -352,7 +367,7 @@ func checkNews(ctx context.Context, j *jobs) error {
 		}
 
 		select {
-		case err := <-news:
+		case err := <-received:
 			if err != nil {
 				return fmt.Errorf("calling Watch, waiting for a job event: %w", err)
 			}
@@ -367,10 +382,10 @@ func checkJobLogs(ctx context.Context, j *jobs) error {
 		return err
 	}
 
-	var last error
+	var lastErr error
 	err := eventually(ctx, func() error {
 		r, err := j.client.Logs(ctx, &clusterv1.LogsRequest{Pool: j.pool.Id, Job: "logs", Lines: 1})
-		last = err
+		lastErr = err
 		if status.Code(err) == codes.Unimplemented {
 			return nil
 		}
@@ -379,8 +394,8 @@ func checkJobLogs(ctx context.Context, j *jobs) error {
 		}
 		return err
 	})
-	if err == nil && last != nil {
-		err = fmt.Errorf("calling Logs: %w", last)
+	if err == nil && lastErr != nil {
+		err = fmt.Errorf("calling Logs: %w", lastErr)
 	}
 	return err
 }

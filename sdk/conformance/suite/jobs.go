@@ -44,7 +44,9 @@ func (p *plugin) newJobs(e *env, pool string, variables map[string]string) (*job
 
 	vars := map[string]string{"SUITE_FILE": j.file, "SUITE_POOL": pool, "SUITE_STUBBORN": "", "SUITE_EXIT": ""}
 	maps.Copy(vars, variables)
-	id := "suite-" + strings.ToLower(rand.Text()[:8]) + "-" + pool // random, since managers may still see jobs from earlier runs
+
+	// The ID is random, since managers may still see jobs from earlier runs.
+	id := "suite-" + strings.ToLower(rand.Text()[:8]) + "-" + pool
 	j.pool = &clusterv1.Pool{Id: id, Name: pool, Command: []string{"/bin/sh", "-c", jobScript}, Env: vars, Threads: 1}
 	return j, nil
 }
@@ -72,7 +74,8 @@ func (j *jobs) cancel(ctx context.Context, grace time.Duration, ids ...string) e
 	ctx, cancel := withTimeout(ctx, "Cancel")
 	defer cancel()
 
-	if _, err := j.client.Cancel(ctx, &clusterv1.CancelRequest{Pool: j.pool.Id, Jobs: ids, GraceMs: grace.Milliseconds()}); err != nil {
+	request := &clusterv1.CancelRequest{Pool: j.pool.Id, Jobs: ids, GraceMs: grace.Milliseconds()}
+	if _, err := j.client.Cancel(ctx, request); err != nil {
 		return fmt.Errorf("Cancel(%q): %w", ids, err)
 	}
 	return nil
@@ -88,22 +91,25 @@ func (j *jobs) status(ctx context.Context, id string) (*clusterv1.JobStatus, err
 		return nil, fmt.Errorf("List: %w", err)
 	}
 
+	validStates := []string{
+		string(clustermanager.Queued), string(clustermanager.Starting),
+		string(clustermanager.Running), string(clustermanager.Ended),
+	}
+
 	var found *clusterv1.JobStatus
 	for _, s := range r.Jobs {
-		if !slices.Contains([]string{
-			string(clustermanager.Queued), string(clustermanager.Starting),
-			string(clustermanager.Running), string(clustermanager.Ended),
-		}, s.State) {
+		if !slices.Contains(validStates, s.State) {
 			return nil, fmt.Errorf("List reports job %q as %q, want queued, starting, running or ended", s.Id, s.State)
 		}
 
-		if s.Id == id && found != nil {
-			return nil, fmt.Errorf("List returned job %q twice", id)
+		if s.Id != id {
+			continue
 		}
 
-		if s.Id == id {
-			found = s
+		if found != nil {
+			return nil, fmt.Errorf("List returned job %q twice", id)
 		}
+		found = s
 	}
 
 	return found, nil

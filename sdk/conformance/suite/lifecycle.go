@@ -25,15 +25,15 @@ var lifecycleRules = []rule{
 	{
 		name:  "lifecycle/watch",
 		check: with((*env).startWithWorker, checkWatch),
-		why: "Watch must send the existing workers, one event with snapshot_end, and then every change; a stopped worker " +
-			"must be reported as exited, without an error",
+		why: "Watch must send the existing workers, one event with snapshot_end, and then every change; a " +
+			"stopped worker must be reported as exited, without an error",
 		remedy: "send the snapshot first, and the EXITED state when a worker exits",
 	},
 	{
 		name:  "lifecycle/order",
 		check: with((*env).startConfigured, checkOrder),
-		why: "calls in an unexpected order must be harmless: Stop succeeds for an unknown or already stopped worker, Drain " +
-			"returns NotFound for an unknown worker, and Start fails without a scheduler",
+		why: "calls in an unexpected order must be harmless: Stop succeeds for an unknown or already stopped " +
+			"worker, Drain returns NotFound for an unknown worker, and Start fails without a scheduler",
 		remedy: "look up workers by id, and treat missing ones as exited",
 	},
 	{
@@ -43,9 +43,10 @@ var lifecycleRules = []rule{
 		remedy: "notify the scheduler that the worker is leaving, finish the running tasks, and stop the worker",
 	},
 	{
-		name:   "lifecycle/unreachable",
-		check:  with((*env).startConfigured, checkUnreachable),
-		why:    "if the scheduler is unreachable, Start must fail within its deadline, leave no worker behind, and not affect the next Start",
+		name:  "lifecycle/unreachable",
+		check: with((*env).startConfigured, checkUnreachable),
+		why: "if the scheduler is unreachable, Start must fail within its deadline, leave no worker behind, and " +
+			"not affect the next Start",
 		remedy: "stop trying to register after death_timeout_ms or at the call's deadline",
 	},
 }
@@ -88,7 +89,7 @@ func checkStart(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 
-	r, err := p.startWorker(ctx, e, s, "suite-worker")
+	response, err := p.startWorker(ctx, e, s, "suite-worker")
 	if err != nil {
 		return err
 	}
@@ -99,20 +100,20 @@ func checkStart(ctx context.Context, e *env, p *plugin) error {
 	}
 
 	var errs []error
-	if r.Id == "" {
+	if response.Id == "" {
 		errs = append(errs, errors.New("the Start response has no id"))
 	}
-	if r.Address != w.reg.Address {
+	if response.Address != w.reg.Address {
 		errs = append(errs, fmt.Errorf("the Start response has address %q, but the worker registered as %q",
-			r.Address, w.reg.Address))
+			response.Address, w.reg.Address))
 	}
 
 	infos, err := p.listWorkers(ctx)
 	if err != nil {
 		return err
 	}
-	if len(infos) != 1 || infos[0].Id != r.Id || infos[0].State != workerv1.WorkerState_WORKER_STATE_RUNNING {
-		errs = append(errs, fmt.Errorf("the List call returned %v, want only worker %q, running", infos, r.Id))
+	if len(infos) != 1 || infos[0].Id != response.Id || infos[0].State != workerv1.WorkerState_WORKER_STATE_RUNNING {
+		errs = append(errs, fmt.Errorf("the List call returned %v, want only worker %q, running", infos, response.Id))
 	}
 
 	return errors.Join(errs...)
@@ -140,18 +141,18 @@ func (p *plugin) watchUntil(ctx context.Context, what string, match func(*worker
 }
 
 func checkWatch(ctx context.Context, _ *env, p *pluginWithWorker) error {
-	var present, ended []*workerv1.WorkerInfo
-	snapshot := false
+	var present, exited []*workerv1.WorkerInfo
+	snapshotDone := false
 	stopErr := make(chan error, 1)
 	err := p.watchUntil(ctx, "the worker's exit event", func(r *workerv1.WatchResponse) bool {
 		switch {
 		case r.SnapshotEnd:
-			snapshot = true
+			snapshotDone = true
 			go func() { stopErr <- p.stopWorker(ctx, p.workerID, "stopped by the conformance suite") }()
-		case !snapshot:
+		case !snapshotDone:
 			present = append(present, r.Worker)
 		case r.Worker.GetState() == workerv1.WorkerState_WORKER_STATE_EXITED:
-			ended = append(ended, r.Worker)
+			exited = append(exited, r.Worker)
 			return true
 		}
 		return false
@@ -166,8 +167,8 @@ func checkWatch(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	if len(present) != 1 || present[0].Id != p.workerID {
 		return fmt.Errorf("snapshot contains %v, want only worker %q", present, p.workerID)
 	}
-	if ended[0].Id != p.workerID || ended[0].Error != "" {
-		return fmt.Errorf("exit event is %v, want id %q and no error", ended[0], p.workerID)
+	if exited[0].Id != p.workerID || exited[0].Error != "" {
+		return fmt.Errorf("exit event is %v, want id %q and no error", exited[0], p.workerID)
 	}
 
 	return nil
@@ -178,13 +179,14 @@ func checkOrder(ctx context.Context, e *env, p *plugin) error {
 		return fmt.Errorf("before any Start: %w", err)
 	}
 
-	call, cancel := withTimeout(ctx, "Drain and Start")
+	callCtx, cancel := withTimeout(ctx, "Drain and Start")
 	defer cancel()
 
-	if _, err := p.workerClient.Drain(call, &workerv1.DrainRequest{Id: "nobody"}); status.Code(err) != codes.NotFound {
+	_, err := p.workerClient.Drain(callCtx, &workerv1.DrainRequest{Id: "nobody"})
+	if status.Code(err) != codes.NotFound {
 		return fmt.Errorf("Drain of an unknown worker returned %s, want NotFound", status.Code(err))
 	}
-	if _, err := p.workerClient.Start(call, &workerv1.StartRequest{Nthreads: 1}); err == nil {
+	if _, err := p.workerClient.Start(callCtx, &workerv1.StartRequest{Nthreads: 1}); err == nil {
 		return errors.New("a Start call without a scheduler address succeeded")
 	}
 
@@ -215,17 +217,21 @@ func checkOrder(ctx context.Context, e *env, p *plugin) error {
 // noWorkers checks that the plugin lists no workers.
 func (p *plugin) noWorkers(ctx context.Context, after string) error {
 	infos, err := p.listWorkers(ctx)
-	if err == nil && len(infos) > 0 {
-		err = fmt.Errorf("after %s, the plugin lists %v, want no workers", after, infos)
+	if err != nil {
+		return err
 	}
-	return err
+	if len(infos) > 0 {
+		return fmt.Errorf("after %s, the plugin lists %v, want no workers", after, infos)
+	}
+	return nil
 }
 
 func checkDrain(ctx context.Context, _ *env, p *pluginWithWorker) error {
-	call, cancel := withTimeout(ctx, "Drain")
+	callCtx, cancel := withTimeout(ctx, "Drain")
 	defer cancel()
 
-	if _, err := p.workerClient.Drain(call, &workerv1.DrainRequest{Id: p.workerID, TimeoutMs: (waitTimeout(ctx) / 2).Milliseconds()}); err != nil {
+	request := &workerv1.DrainRequest{Id: p.workerID, TimeoutMs: (waitTimeout(ctx) / 2).Milliseconds()}
+	if _, err := p.workerClient.Drain(callCtx, request); err != nil {
 		return fmt.Errorf("calling Drain: %w", err)
 	}
 	if err := p.noWorkers(ctx, "Drain"); err != nil {
@@ -254,14 +260,16 @@ func checkUnreachable(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 
-	call, cancel := context.WithCancel(ctx) // no deadline, since gRPC would pass it to the plugin
+	// Use a timer instead of a deadline, which gRPC would pass to the plugin.
+	callCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer time.AfterFunc(waitTimeout(ctx), cancel).Stop()
+	timer := time.AfterFunc(waitTimeout(ctx), cancel)
+	defer timer.Stop()
 
-	if _, err = p.workerClient.Start(call, request); err == nil {
+	if _, err = p.workerClient.Start(callCtx, request); err == nil {
 		return fmt.Errorf("the Start call succeeded, but nothing is listening on %s", nowhere)
 	}
-	if call.Err() != nil {
+	if callCtx.Err() != nil {
 		return fmt.Errorf("a Start call with a 1s death timeout had not failed after %v", waitTimeout(ctx))
 	}
 	if err := p.noWorkers(ctx, "the failed Start"); err != nil {

@@ -28,11 +28,11 @@ func (o *output) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	before := bytes.IndexByte(o.data, '\n') >= 0
+	hadLine := bytes.IndexByte(o.data, '\n') >= 0
 	o.data = append(o.data, p[:min(len(p), maxOutput-len(o.data))]...)
 	o.total += len(p)
 
-	if !before && bytes.IndexByte(o.data, '\n') >= 0 {
+	if !hadLine && bytes.IndexByte(o.data, '\n') >= 0 {
 		close(o.line)
 	}
 

@@ -49,15 +49,15 @@ func (e *env) connectPlugin(ctx context.Context) (*plugin, error) {
 		return nil, err
 	}
 
-	h, err := pluginhandshake.ParseLine(line)
+	handshake, err := pluginhandshake.ParseLine(line)
 	if err != nil {
 		return nil, err
 	}
-	if err := checkLine(h, e.sockets()); err != nil {
+	if err := checkLine(handshake, e.sockets()); err != nil {
 		return nil, err
 	}
 
-	conn, err := dial(h, nil)
+	conn, err := dial(handshake, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func (e *env) connectPlugin(ctx context.Context) (*plugin, error) {
 
 	out := &plugin{
 		process:      p,
-		line:         h,
+		line:         handshake,
 		conn:         conn,
 		pluginClient: pluginv1.NewPluginClient(conn),
 		workerClient: workerv1.NewWorkerClient(conn),
@@ -127,7 +127,8 @@ func (p *plugin) configure(ctx context.Context, config []byte) error {
 	ctx, cancel := withTimeout(ctx, "Configure")
 	defer cancel()
 
-	if _, err := p.pluginClient.Configure(ctx, &pluginv1.ConfigureRequest{ConfigJson: config, LogLevel: "info"}); err != nil {
+	request := &pluginv1.ConfigureRequest{ConfigJson: config, LogLevel: "info"}
+	if _, err := p.pluginClient.Configure(ctx, request); err != nil {
 		return fmt.Errorf("calling Configure: %w", err) // the configuration may hold secrets
 	}
 	return nil
@@ -286,10 +287,10 @@ func (e *env) startWorking(ctx context.Context) (*plugin, error) {
 // shutdown calls Shutdown and checks that the process exits with code 0 and leaves
 // nothing behind.
 func (p *plugin) shutdown(ctx context.Context) error {
-	call, cancel := withTimeout(ctx, "the response to Shutdown")
+	callCtx, cancel := withTimeout(ctx, "the response to Shutdown")
 	defer cancel()
 
-	_, err := p.pluginClient.Shutdown(call, &pluginv1.ShutdownRequest{
+	_, err := p.pluginClient.Shutdown(callCtx, &pluginv1.ShutdownRequest{
 		GraceMs: (waitTimeout(ctx) / 3).Milliseconds(),
 		Reason:  "conformance test finished",
 	})

@@ -2,7 +2,7 @@ package suite
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -39,12 +39,12 @@ func (e *env) start(args, environ []string, lifeline bool) (*process, error) {
 		Dir:  e.directory,
 	}
 
-	theirs, err := p.openPipes()
+	childEnds, err := p.openPipes()
 	if err == nil {
 		err = p.spawn(lifeline)
 	}
 
-	for _, f := range theirs {
+	for _, f := range childEnds {
 		_ = f.Close()
 	}
 
@@ -61,20 +61,20 @@ func (e *env) start(args, environ []string, lifeline bool) (*process, error) {
 }
 
 // openPipes creates the output pipes and returns the process's ends.
-func (p *process) openPipes() (theirs []*os.File, err error) {
+func (p *process) openPipes() (childEnds []*os.File, err error) {
 	for _, o := range []*output{p.stdout, p.stderr} {
 		r, w, err := os.Pipe()
 		if err != nil {
-			return theirs, err
+			return childEnds, err
 		}
-		theirs = append(theirs, w)
+		childEnds = append(childEnds, w)
 		p.pipes = append(p.pipes, r)
 		p.copies.Go(func() { _, _ = io.Copy(o, r) }) // until EOF or Close
 	}
 
-	p.cmd.Stdout = theirs[0]
-	p.cmd.Stderr = theirs[1]
-	return theirs, nil
+	p.cmd.Stdout = childEnds[0]
+	p.cmd.Stderr = childEnds[1]
+	return childEnds, nil
 }
 
 // reap waits for the process to exit and drains its output.
@@ -164,7 +164,8 @@ func (p *process) readHandshake(ctx context.Context) (string, error) {
 
 	line, ok := p.stdout.firstLine()
 	if !ok {
-		return "", errors.New("the process exited (" + p.cmd.ProcessState.String() + ") before printing its handshake line on stdout")
+		return "", fmt.Errorf("the process exited (%s) before printing its handshake line on stdout",
+			p.cmd.ProcessState)
 	}
 	return line, nil
 }

@@ -9,11 +9,11 @@ import (
 
 // benchProgram measures batched runs, single runs and the transfer of large values.
 func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
-	const groups, size = 100, 64
+	const batches, size = 100, 64
 	done := 0
-	began := time.Now()
+	start := time.Now()
 
-	for range groups {
+	for range batches {
 		runs := make([]programhost.Run, size)
 		for i := range runs {
 			var err error
@@ -34,29 +34,29 @@ func benchProgram(ctx context.Context, e *env, p *startedProgram) error {
 		done += n
 	}
 
-	e.logf("calls in batches of %d: %.0f per second", size, float64(done)/time.Since(began).Seconds())
-	began = time.Now()
+	e.logf("calls in batches of %d: %.0f per second", size, float64(done)/time.Since(start).Seconds())
 
 	const single = 200
+	start = time.Now()
 	for range single {
 		if _, err := p.call(ctx, echoName, int64(1)); err != nil {
 			return err
 		}
 	}
-	e.logf("round trip of a single call: %v", (time.Since(began) / single).Round(time.Microsecond))
+	e.logf("round trip of a single call: %v", (time.Since(start) / single).Round(time.Microsecond))
 
 	r, err := p.call(ctx, largeName, largeSize)
 	if err != nil {
 		return err
 	}
 
-	began = time.Now()
+	start = time.Now()
 	if _, err := p.valueOf(ctx, r); err != nil {
 		return err
 	}
 
 	e.logf("transfer rate of a large value to the worker: %.0f MiB/s",
-		float64(largeSize)/(1<<20)/time.Since(began).Seconds())
+		float64(largeSize)/(1<<20)/time.Since(start).Seconds())
 	return nil
 }
 

@@ -37,7 +37,8 @@ func checkLongRun(ctx context.Context, _ *env, p *startedProgram) error {
 
 // cancel cancels a run and waits for its result.
 func (p *startedProgram) cancel(ctx context.Context, run programhost.Run) (programhost.Result, error) {
-	if err := p.control.send(&programhost.ToHost{Cancel: []programhost.Cancel{{Run: run.ID, Cause: "cancelled"}}}); err != nil {
+	request := &programhost.ToHost{Cancel: []programhost.Cancel{{Run: run.ID, Cause: "cancelled"}}}
+	if err := p.control.send(request); err != nil {
 		return programhost.Result{}, err
 	}
 
@@ -51,10 +52,10 @@ func (p *startedProgram) cancel(ctx context.Context, run programhost.Run) (progr
 func checkCancelledRun(ctx context.Context, _ *env, p *startedProgram) error {
 	for begun := false; !begun; { // the cancellation may arrive before the function starts
 		run, err := p.newRun(waitName)
-		if err == nil {
-			err = p.send(run)
-		}
 		if err != nil {
+			return err
+		}
+		if err := p.send(run); err != nil {
 			return err
 		}
 
@@ -81,8 +82,10 @@ func checkEarlyCancellation(ctx context.Context, p *startedProgram) error {
 	}
 
 	err = p.control.send(&programhost.ToHost{
-		Cancel:  []programhost.Cancel{{Run: run.ID, Cause: "cancelled"}},
-		Request: &programhost.Request{ID: 1, Op: "gdask_conformance_unknown"}, // its response confirms that the cancellation arrived
+		Cancel: []programhost.Cancel{{Run: run.ID, Cause: "cancelled"}},
+
+		// The response to this request confirms that the cancellation arrived.
+		Request: &programhost.Request{ID: 1, Op: "gdask_conformance_unknown"},
 	})
 	if err != nil {
 		return err
@@ -100,11 +103,12 @@ func checkEarlyCancellation(ctx context.Context, p *startedProgram) error {
 
 func checkTimeout(ctx context.Context, _ *env, p *startedProgram) error {
 	run, err := p.newRun(waitName)
-	run.Timeout = 0.05
-	if err == nil {
-		err = p.send(run)
-	}
 	if err != nil {
+		return err
+	}
+
+	run.Timeout = 0.05
+	if err := p.send(run); err != nil {
 		return err
 	}
 
@@ -117,13 +121,14 @@ func checkTimeout(ctx context.Context, _ *env, p *startedProgram) error {
 
 func checkStopWhileRunning(ctx context.Context, _ *env, p *startedProgram) error {
 	run, err := p.newRun(waitName)
-	if err == nil {
-		err = p.send(run)
-	}
-	if err == nil {
-		err = p.control.send(&programhost.ToHost{Stop: &programhost.Stop{Patience: 1}})
-	}
 	if err != nil {
+		return err
+	}
+	if err := p.send(run); err != nil {
+		return err
+	}
+
+	if err := p.control.send(&programhost.ToHost{Stop: &programhost.Stop{Patience: 1}}); err != nil {
 		return err
 	}
 	return p.process.waitForExit(ctx, "the process to exit after stop, with a function running")
@@ -131,10 +136,10 @@ func checkStopWhileRunning(ctx context.Context, _ *env, p *startedProgram) error
 
 func checkWorkerGoneWhileRunning(ctx context.Context, e *env, p *startedProgram) error {
 	run, err := p.newRun(waitName)
-	if err == nil {
-		err = p.send(run)
-	}
 	if err != nil {
+		return err
+	}
+	if err := p.send(run); err != nil {
 		return err
 	}
 	return checkWorkerGone(ctx, e, p)

@@ -97,8 +97,8 @@ func (e *env) executeProgram(ctx context.Context, shares bool) (*startedProgram,
 		return err
 	})
 
-	p.process, err = e.start(e.program.Args,
-		e.environment(programhost.SocketEnv+"="+path, programhost.TokenEnv+"="+programToken), false)
+	environ := e.environment(programhost.SocketEnv+"="+path, programhost.TokenEnv+"="+programToken)
+	p.process, err = e.start(e.program.Args, environ, false)
 	return p, err
 }
 
@@ -143,7 +143,9 @@ func (c *hostConnection) read(shares bool) {
 		if c.conn.RecvValue(m) != nil {
 			return
 		}
-		if shares && m.Hello != nil && m.Hello.SharedMemory { // safe: nothing is sent until the hello is recorded
+
+		// This does not race with send: nothing is sent until the hello is recorded.
+		if shares && m.Hello != nil && m.Hello.SharedMemory {
 			c.conn.ShareMemory()
 		}
 		if m.Hello != nil && m.Hello.LargeValues {
@@ -167,7 +169,7 @@ func (p *startedProgram) nextConnection(ctx context.Context, kind string) (*host
 		ctx = forStartup(ctx)
 	}
 
-	limited, cancel := withTimeout(ctx, what)
+	waitCtx, cancel := withTimeout(ctx, what)
 	defer cancel()
 
 	var c *hostConnection
@@ -176,8 +178,8 @@ func (p *startedProgram) nextConnection(ctx context.Context, kind string) (*host
 	case <-p.process.done:
 		return nil, fmt.Errorf("the process exited (%s) while the suite was waiting for %s",
 			p.process.cmd.ProcessState, what)
-	case <-limited.Done():
-		return nil, context.Cause(limited)
+	case <-waitCtx.Done():
+		return nil, context.Cause(waitCtx)
 	}
 
 	m, err := c.received.find(ctx, "the first message on a connection", func(*programhost.ToWorker) bool { return true })
@@ -235,10 +237,10 @@ func (p *startedProgram) result(ctx context.Context, run programhost.Run) (progr
 // call runs one function and returns its result.
 func (p *startedProgram) call(ctx context.Context, function string, args ...any) (programhost.Result, error) {
 	run, err := p.newRun(function, args...)
-	if err == nil {
-		err = p.send(run)
-	}
 	if err != nil {
+		return programhost.Result{}, err
+	}
+	if err := p.send(run); err != nil {
 		return programhost.Result{}, err
 	}
 	return p.result(ctx, run)
@@ -246,10 +248,11 @@ func (p *startedProgram) call(ctx context.Context, function string, args ...any)
 
 // get requests the values of handles and waits for them.
 func (p *startedProgram) get(ctx context.Context, handles ...uint64) ([]programhost.Value, error) {
-	answers := 0
+	// Responses have no ID, so count the earlier ones in order to skip them.
+	earlier := 0
 	for _, m := range p.work.received.list() {
 		if len(m.Values) > 0 {
-			answers++
+			earlier++
 		}
 	}
 
@@ -259,9 +262,9 @@ func (p *startedProgram) get(ctx context.Context, handles ...uint64) ([]programh
 
 	m, err := p.work.received.find(ctx, "the response to get", func(m *programhost.ToWorker) bool {
 		if len(m.Values) > 0 {
-			answers--
+			earlier--
 		}
-		return answers < 0
+		return earlier < 0
 	})
 	if err != nil {
 		return nil, err

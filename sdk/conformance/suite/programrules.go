@@ -24,7 +24,9 @@ import (
 // them; see [Functions].
 func ProgramHost[S T[S]](t S, p Program) {
 	complete := hasFunctions(t, p)
-	runRules(t, p, slices.DeleteFunc(slices.Clone(programRules), func(r rule) bool { return r.functions && !complete }))
+	rules := slices.DeleteFunc(slices.Clone(programRules), func(r rule) bool { return r.functions && !complete })
+	runRules(t, p, rules)
+
 	if !complete {
 		t.Logf("skipped most cases: the program does not define the functions with the prefix %q; see ProgramHost in package "+
 			"sdk/conformance", strings.TrimSuffix(echoName, "echo"))
@@ -109,8 +111,9 @@ var programRules = []rule{
 		name:      "host/environment",
 		functions: true,
 		check:     with((*env).startProgram, checkEnvironment),
-		why:       "functions must not see the environment variables that mark a program host, or their subprocesses would act as hosts too",
-		remedy:    "remove " + programhost.SocketEnv + " and " + programhost.TokenEnv + " from the environment before running functions",
+		why: "functions must not see the environment variables that mark a program host, or their subprocesses " +
+			"would act as hosts too",
+		remedy: "remove " + programhost.SocketEnv + " and " + programhost.TokenEnv + " from the environment before running functions",
 	},
 	{
 		name:      "host/runs",
@@ -123,22 +126,26 @@ var programRules = []rule{
 		name:      "host/error",
 		functions: true,
 		check:     with((*env).startProgram, checkErrors),
-		why:       "a failing function must produce the outcome failed with its error message, and the program must keep running",
-		remedy:    "catch errors raised by functions",
+		why: "a failing function must produce the outcome failed with its error message, and the " +
+			"program must keep running",
+		remedy: "catch errors raised by functions",
 	},
 	{
 		name:      "host/long-run",
 		functions: true,
 		check:     with((*env).startProgram, checkLongRun),
-		why:       "if a run takes a long time, earlier results must be sent and later runs returned, so that other slots can execute them",
-		remedy:    "shortly after the first run starts, send the results that are ready, and not-begun for the remaining runs",
+		why: "if a run takes a long time, earlier results must be sent and later runs returned, so that other " +
+			"slots can execute them",
+		remedy: "shortly after the first run starts, send the results that are ready, and not-begun " +
+			"for the remaining runs",
 	},
 	{
 		name:      "host/cancel",
 		functions: true,
 		check:     with((*env).startProgram, checkCancelledRun),
-		why:       "a cancelled run must stop promptly, even if the cancellation arrives before the run, and the next run must work",
-		remedy:    "signal cancellation to the function, and remember cancellations of runs that have not arrived yet",
+		why: "a cancelled run must stop promptly, even if the cancellation arrives before the run, and " +
+			"the next run must work",
+		remedy: "signal cancellation to the function, and remember cancellations of runs that have not arrived yet",
 	},
 	{
 		name:      "host/timeout",
@@ -158,15 +165,16 @@ var programRules = []rule{
 		name:      "host/large",
 		functions: true,
 		check:     with((*env).startProgram, checkLargeValue),
-		why:       "a large result must stay in the program under its run id, available to later runs and to get, until it is released",
-		remedy:    "set kept, keep the value, and encode it when get requests it",
+		why: "a large result must stay in the program under its run id, available to later runs and to get, " +
+			"until it is released",
+		remedy: "set kept, keep the value, and encode it when get requests it",
 	},
 	{
 		name:      "host/shared-memory",
 		functions: true,
 		check:     with((*env).startSharingProgram, checkSharedMemory),
-		why: "a program that sets shared_memory in its hello must read large inputs from the files attached to messages, " +
-			"and return results either inline or in files",
+		why: "a program that sets shared_memory in its hello must read large inputs from the files attached to " +
+			"messages, and return results either inline or in files",
 		remedy: "receive file descriptors with recvmsg and map them, or omit shared_memory from hello",
 	},
 	{
@@ -288,15 +296,19 @@ func checkUnknownFields(ctx context.Context, _ *env, p *startedProgram) error {
 }
 
 func checkUnknownRequest(ctx context.Context, _ *env, p *startedProgram) error {
-	if err := p.control.send(&programhost.ToHost{Request: &programhost.Request{ID: 8, Op: "gdask_conformance_unknown"}}); err != nil {
+	request := &programhost.Request{ID: 8, Op: "gdask_conformance_unknown"}
+	if err := p.control.send(&programhost.ToHost{Request: request}); err != nil {
 		return err
 	}
 
 	a, err := p.answer(ctx, 8)
-	if err == nil && a.Error == "" {
-		err = errors.New("response has no error")
+	if err != nil {
+		return err
 	}
-	return err
+	if a.Error == "" {
+		return errors.New("response has no error")
+	}
+	return nil
 }
 
 func (p *startedProgram) answer(ctx context.Context, id uint64) (*programhost.Answer, error) {
@@ -343,24 +355,24 @@ func checkEnvironment(ctx context.Context, _ *env, p *startedProgram) error {
 
 // callFor runs a function and decodes its result.
 func callFor[V any](ctx context.Context, p *startedProgram, function string, args ...any) (V, error) {
-	var none V
+	var zero V
 	r, err := p.call(ctx, function, args...)
 	if err != nil {
-		return none, err
+		return zero, err
 	}
 	return decodeResult[V](ctx, p, r)
 }
 
 func decodeResult[V any](ctx context.Context, p *startedProgram, r programhost.Result) (V, error) {
-	var none V
+	var zero V
 	o, err := p.valueOf(ctx, r)
 	if err != nil {
-		return none, err
+		return zero, err
 	}
 
 	v, err := task.DecodeValue(o, reflect.TypeFor[V]())
 	if err != nil {
-		return none, err
+		return zero, err
 	}
 	return v.(V), nil
 }
@@ -376,14 +388,14 @@ func checkRuns(ctx context.Context, _ *env, p *startedProgram) error {
 		runs = append(runs, run)
 	}
 
-	began := time.Now()
-	for left := runs; len(left) > 0; { // a slow program may return some runs unstarted
-		if err := p.send(left...); err != nil {
+	start := time.Now()
+	for pending := runs; len(pending) > 0; { // a slow program may return some runs unstarted
+		if err := p.send(pending...); err != nil {
 			return err
 		}
 
-		var again []programhost.Run
-		for _, run := range left {
+		var unstarted []programhost.Run
+		for _, run := range pending {
 			r, err := p.result(ctx, run)
 			if err != nil {
 				return err
@@ -392,25 +404,25 @@ func checkRuns(ctx context.Context, _ *env, p *startedProgram) error {
 			if r.Outcome == programhost.NotBegun {
 				p.lastID++
 				run.ID = p.lastID
-				again = append(again, run)
+				unstarted = append(unstarted, run)
 				continue
 			}
 
-			if err := checkEcho(ctx, p, r, run, began); err != nil {
+			if err := checkEcho(ctx, p, r, run, start); err != nil {
 				return err
 			}
 		}
 
-		if len(again) == len(left) {
-			return fmt.Errorf("the program returned all %d runs unstarted, including the first", len(left))
+		if len(unstarted) == len(pending) {
+			return fmt.Errorf("the program returned all %d runs unstarted, including the first", len(pending))
 		}
-		left = again
+		pending = unstarted
 	}
 
 	return nil
 }
 
-func checkEcho(ctx context.Context, p *startedProgram, r programhost.Result, run programhost.Run, began time.Time) error {
+func checkEcho(ctx context.Context, p *startedProgram, r programhost.Result, run programhost.Run, start time.Time) error {
 	got, err := decodeResult[int64](ctx, p, r)
 	switch {
 	case err != nil:
@@ -419,7 +431,7 @@ func checkEcho(ctx context.Context, p *startedProgram, r programhost.Result, run
 		return fmt.Errorf("run %s returned %d", run.Key, got)
 	case r.Type == "" || r.Nbytes <= 0:
 		return fmt.Errorf("result has type %q and size %d; both must be set", r.Type, r.Nbytes)
-	case r.Start < began.Add(-time.Hour).UnixNano() || r.Stop < r.Start:
+	case r.Start < start.Add(-time.Hour).UnixNano() || r.Stop < r.Start:
 		return fmt.Errorf("run has start %d and stop %d, want Unix times in nanoseconds", r.Start, r.Stop)
 	}
 	return nil

@@ -19,11 +19,13 @@ func checkInputs(ctx context.Context, _ *env, p *startedProgram) error {
 
 	key := wire.StrKey("input")
 	const handle = 1 << 40
-	for i, in := range []programhost.Input{
+	inputs := []programhost.Input{
 		{Key: key, Value: value},
 		{Key: key, Handle: handle, Value: value},
 		{Key: key, Handle: handle},
-	} {
+	}
+
+	for i, in := range inputs {
 		got, err := p.echoInput(ctx, in)
 		if err != nil {
 			return fmt.Errorf("input %d: %w", i+1, err)
@@ -87,10 +89,13 @@ func checkLargeValue(ctx context.Context, _ *env, p *startedProgram) error {
 	}
 
 	values, err := p.get(ctx, r.Run)
-	if err == nil && values[0].Error == "" {
-		err = errors.New("get returned a value that was already released")
+	if err != nil {
+		return err
 	}
-	return err
+	if values[0].Error == "" {
+		return errors.New("get returned a value that was already released")
+	}
+	return nil
 }
 
 // checkSharedMemory sends large values in both directions. It does so several times,

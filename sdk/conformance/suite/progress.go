@@ -21,10 +21,12 @@ type progress struct {
 
 // needed records the success of a step, or returns its error. If the step has never
 // succeeded, the error is a *neededError, since all remaining cases depend on the step.
-func needed(managed *bool, err error) error {
+func needed(succeeded *bool, err error) error {
 	if err == nil {
-		*managed = true
-	} else if !*managed {
+		*succeeded = true
+		return nil
+	}
+	if !*succeeded {
 		return &neededError{err}
 	}
 	return err
@@ -38,13 +40,14 @@ func (e *neededError) Unwrap() error { return e.err }
 
 // runRules runs the cases, stopping early if a step that they all depend on fails.
 func runRules[S T[S]](t S, p Program, rules []rule) {
-	far := &progress{}
-	defer func() { _ = os.RemoveAll(far.store) }()
+	reached := &progress{}
+	defer func() { _ = os.RemoveAll(reached.store) }()
 
 	for i, r := range rules {
 		stop := false
 		t.Run(r.name, func(t S) {
-			_, stop = errors.AsType[*neededError](r.run(t, p, far))
+			err := r.run(t, p, reached)
+			_, stop = errors.AsType[*neededError](err)
 		})
 
 		if stop {

@@ -21,7 +21,8 @@ func checkPython(ctx context.Context, e *env, p *pluginWithWorker) error {
 			errNotChecked, strings.Join(have, ", "))
 	}
 
-	for _, check := range []func(context.Context, *session) error{checkPythonResults, checkPythonDependencies, checkPythonException} {
+	checks := []func(context.Context, *session) error{checkPythonResults, checkPythonDependencies, checkPythonException}
+	for _, check := range checks {
 		if err := check(forStartup(ctx), p.session); err != nil {
 			return e.explainPython(ctx, p.scheduler, err)
 		}
@@ -38,7 +39,8 @@ func (e *env) explainPython(ctx context.Context, s *scheduler, err error) error 
 	}
 
 	environ := e.taskEnvironment()
-	if _, err := interpreter.Find(ctx, lookup(environ, interpreter.PythonEnv), interpreter.WorkerKey, environ); err != nil && ctx.Err() == nil {
+	python := lookup(environ, interpreter.PythonEnv)
+	if _, err := interpreter.Find(ctx, python, interpreter.WorkerKey, environ); err != nil && ctx.Err() == nil {
 		return fmt.Errorf("%w: no Python tasks were run: %w", errNotChecked, err)
 	}
 	return fmt.Errorf("the worker could not start Python: %s", *reason)
@@ -47,7 +49,8 @@ func (e *env) explainPython(ctx context.Context, s *scheduler, err error) error 
 func checkPythonResults(ctx context.Context, w *session) error {
 	const tasks = 20
 	for i := range tasks {
-		if err := w.computePython(fmt.Sprint("square-", i), pickle.Class("operator", "mul"), "", pickle.Int(i), pickle.Int(i)); err != nil {
+		key := fmt.Sprint("square-", i)
+		if err := w.computePython(key, pickle.Class("operator", "mul"), "", pickle.Int(i), pickle.Int(i)); err != nil {
 			return err
 		}
 	}
@@ -63,8 +66,14 @@ func checkPythonResults(ctx context.Context, w *session) error {
 // checkPythonDependencies passes values that Go has no types for to a second task, which
 // reveals whether they survived Execute.
 func checkPythonDependencies(ctx context.Context, w *session) error {
-	for _, c := range []struct{ module, function, repr string }{{"builtins", "divmod", "(3, 1)"}, {"fractions", "Fraction", "Fraction(7, 2)"}} {
-		if err := w.computePython(c.function, pickle.Class(c.module, c.function), "", pickle.Int(7), pickle.Int(2)); err != nil {
+	calls := []struct{ module, function, repr string }{
+		{module: "builtins", function: "divmod", repr: "(3, 1)"},
+		{module: "fractions", function: "Fraction", repr: "Fraction(7, 2)"},
+	}
+
+	for _, c := range calls {
+		function := pickle.Class(c.module, c.function)
+		if err := w.computePython(c.function, function, "", pickle.Int(7), pickle.Int(2)); err != nil {
 			return err
 		}
 		if err := w.waitFinished(ctx, c.function); err != nil {
@@ -110,6 +119,11 @@ func (w *session) computePython(key string, function pickle.Value, dependency st
 	header := msgp.AppendMapHeader(nil, 2)
 	header = msgp.AppendBytes(msgp.AppendString(header, "pickled-obj"), pickle.Call(module, "Task", args...).Bytes())
 	header = msgp.AppendInt(msgp.AppendString(header, "num-sub-frames"), 0)
-	placeholder := msgp.AppendInt(msgp.AppendString(msgp.AppendMapHeader(nil, 1), "__Pickled__"), 0)
-	return w.compute(key, "", wire.Opaque{Raw: placeholder, Frames: [][]byte{header}}, inputs...) // Dask workers reject a runtime field
+
+	placeholder := msgp.AppendMapHeader(nil, 1)
+	placeholder = msgp.AppendInt(msgp.AppendString(placeholder, "__Pickled__"), 0)
+	spec := wire.Opaque{Raw: placeholder, Frames: [][]byte{header}}
+
+	// The runtime is empty because Dask workers reject that field.
+	return w.compute(key, "", spec, inputs...)
 }

@@ -38,7 +38,8 @@ func (r *record[E]) find(ctx context.Context, what string, match func(E) bool) (
 	ctx, cancel := withTimeout(ctx, what)
 	defer cancel()
 
-	for seen := 0; ; {
+	seen := 0
+	for {
 		r.mu.Lock()
 		fresh := r.all[seen:]
 		changed := r.changes.Next()
@@ -52,15 +53,15 @@ func (r *record[E]) find(ctx context.Context, what string, match func(E) bool) (
 			}
 		}
 
-		var none E
+		var zero E
 		if over {
-			return none, fmt.Errorf("connection closed while waiting for %s", what)
+			return zero, fmt.Errorf("connection closed while waiting for %s", what)
 		}
 
 		select {
 		case <-changed:
 		case <-ctx.Done():
-			return none, context.Cause(ctx)
+			return zero, context.Cause(ctx)
 		}
 	}
 }

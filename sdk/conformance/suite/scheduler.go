@@ -75,7 +75,9 @@ func (e *env) newScheduler(ctx context.Context) (*scheduler, error) {
 		settings.Access = o.Access()
 	}
 
-	s.pool = wire.NewPool(func(ctx context.Context, address string) (net.Conn, error) { return set.Dial(ctx, address) }, settings, 0)
+	dialWorker := func(ctx context.Context, address string) (net.Conn, error) { return set.Dial(ctx, address) }
+	s.pool = wire.NewPool(dialWorker, settings, 0)
+
 	s.server = &wire.Server{Settings: settings, Logger: hclog.NewNullLogger(), Handle: s.serveRequest}
 	s.wg.Go(func() { s.server.Serve(context.WithoutCancel(ctx), ln) }) // until the listener is closed
 	e.atEnd(s.close)
@@ -104,7 +106,10 @@ func (s *scheduler) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool
 	}
 
 	answer := s.answer(in.Msgs[0])
-	return in.Reply && c.SendValue(answer) != nil
+	if !in.Reply {
+		return false
+	}
+	return c.SendValue(answer) != nil
 }
 
 // answer returns the response to a request.

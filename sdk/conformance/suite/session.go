@@ -47,7 +47,13 @@ func (s *scheduler) register(c *wire.Conn, m *wire.RegisterWorker) {
 		close(w.ended)
 	}()
 
-	if c.SendValue(encodeMap(map[string]any{"status": "OK", "time": now(), "heartbeat-interval": heartbeat, "worker-plugins": map[string]any{}})) != nil {
+	reply := encodeMap(map[string]any{
+		"status":             "OK",
+		"time":               now(),
+		"heartbeat-interval": heartbeat,
+		"worker-plugins":     map[string]any{},
+	})
+	if err := c.SendValue(reply); err != nil {
 		return
 	}
 
@@ -180,7 +186,8 @@ func (w *session) value(ctx context.Context, key string) (wire.Opaque, error) {
 	ctx, cancel := withTimeout(ctx, "the response to get_data for "+key)
 	defer cancel()
 
-	r, err := w.s.pool.GetData(ctx, w.reg.Address, &wire.GetData{Keys: wire.KeySet{wire.StrKey(key)}, Who: w.s.address()})
+	request := &wire.GetData{Keys: wire.KeySet{wire.StrKey(key)}, Who: w.s.address()}
+	r, err := w.s.pool.GetData(ctx, w.reg.Address, request)
 	if err != nil {
 		return wire.Opaque{}, err
 	}
@@ -193,7 +200,8 @@ func (w *session) value(ctx context.Context, key string) (wire.Opaque, error) {
 
 // waitRunning waits for a heartbeat that lists the task as executing.
 func (w *session) waitRunning(ctx context.Context, key string) error {
-	_, err := w.heartbeats.find(ctx, fmt.Sprintf("a heartbeat that lists %s as executing", key), func(b *wire.HeartbeatWorker) bool {
+	what := fmt.Sprintf("a heartbeat that lists %s as executing", key)
+	_, err := w.heartbeats.find(ctx, what, func(b *wire.HeartbeatWorker) bool {
 		_, ok := b.Executing.Field(key)
 		return ok
 	})

@@ -49,7 +49,9 @@ func (e *env) findSpecs(ctx context.Context, p *pluginWithWorker) (knownSpecs, e
 	}
 
 	known := knownSpecs{Specs: s, own: true, whyNot: "the suite has no program with its functions (Program.TaskProgram)"}
-	erred, err := p.session.probe(ctx, "probe", s) // built-in classes have the functions themselves
+
+	// Try without a program first, since built-in classes have the functions themselves.
+	erred, err := p.session.probe(ctx, "probe", s)
 	if erred != nil && e.program.TaskProgram != "" {
 		if p.session.program, err = e.offerProgram(p.scheduler); err != nil {
 			return knownSpecs{}, err

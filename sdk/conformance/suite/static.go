@@ -23,7 +23,8 @@ var staticRules = []rule{
 		name:  "static/file",
 		file:  true,
 		check: checkFile,
-		why:   "hosts find a plugin by its file name, gdask-plugin-<kind>-<name>, and only start it if no other user can modify it",
+		why: "hosts find a plugin by its file name, gdask-plugin-<kind>-<name>, and only start it if no " +
+			"other user can modify it",
 		remedy: "build it with go build -o and that file name, where <name> is a lowercase letter followed by up to 62 " +
 			"letters, digits and dashes; then chmod 755",
 	},
@@ -31,28 +32,31 @@ var staticRules = []rule{
 		name:  "static/describe",
 		file:  true,
 		check: checkDescribe,
-		why: "`describe` must print a single JSON object describing the plugin and exit with code 0, without a host; hosts " +
-			"reject a plugin whose name does not match its file name",
+		why: "`describe` must print a single JSON object describing the plugin and exit with code 0, without a " +
+			"host; hosts reject a plugin whose name does not match its file name",
 		remedy: "print kind, name, version and services to stdout, and nothing else (sdk.Serve does this)",
 	},
 	{
-		name:   "static/semver",
-		file:   true,
-		check:  checkSemver,
-		why:    "the version in `describe` must be a semantic version such as 1.4.0, since users see it in listings and crash reports",
+		name:  "static/semver",
+		file:  true,
+		check: checkSemver,
+		why: "the version in `describe` must be a semantic version such as 1.4.0, since users see it in " +
+			"listings and crash reports",
 		remedy: "set it with the Version option of worker.New, comm.New or clustermanager.New",
 	},
 	{
-		name:   "static/no-host",
-		file:   true,
-		check:  checkNoHost,
-		why:    "when run directly, without GDASK_PLUGIN, a plugin must print an explanation to stderr and exit with a nonzero code",
+		name:  "static/no-host",
+		file:  true,
+		check: checkNoHost,
+		why: "when run directly, without GDASK_PLUGIN, a plugin must print an explanation to stderr and exit " +
+			"with a nonzero code",
 		remedy: "check GDASK_PLUGIN first (sdk.Serve does this)",
 	},
 	{
-		name:   "static/wrong-kind",
-		check:  checkWrongKind,
-		why:    "when started as the wrong kind of plugin, it must print an error to stderr and exit with a nonzero code instead of failing later",
+		name:  "static/wrong-kind",
+		check: checkWrongKind,
+		why: "when started as the wrong kind of plugin, it must print an error to stderr and exit with a nonzero " +
+			"code instead of failing later",
 		remedy: "compare GDASK_PLUGIN with the plugin's kind (sdk.Serve does this)",
 	},
 }
@@ -60,8 +64,8 @@ var staticRules = []rule{
 func checkFile(_ context.Context, e *env) error {
 	name := strings.TrimSuffix(filepath.Base(e.program.Path), ".exe")
 	prefix := pluginhandshake.BinaryPrefix(e.program.Kind)
-	own, ok := strings.CutPrefix(name, prefix)
-	if !ok || !pluginhandshake.ValidName(own) {
+	pluginName, ok := strings.CutPrefix(name, prefix)
+	if !ok || !pluginhandshake.ValidName(pluginName) {
 		return fmt.Errorf("file name is %q, want %s<name>", name, prefix)
 	}
 
@@ -117,7 +121,8 @@ func checkComplete(d sdk.Description, kind string) error {
 		errs = append(errs, fmt.Errorf("kind is %q, want %q", d.Kind, kind))
 	}
 	if !pluginhandshake.ValidName(d.Name) {
-		errs = append(errs, fmt.Errorf("name is %q, want a lowercase letter followed by up to 62 letters, digits and dashes", d.Name))
+		errs = append(errs, fmt.Errorf("name is %q, want a lowercase letter followed by up to 62 letters, "+
+			"digits and dashes", d.Name))
 	}
 	if d.Version == "" {
 		errs = append(errs, errors.New("version is missing"))
@@ -135,7 +140,8 @@ func checkComplete(d sdk.Description, kind string) error {
 	}
 
 	if len(d.Runtimes) == 0 && kind == pluginhandshake.KindWorker {
-		errs = append(errs, errors.New("runtimes is missing; list the runtimes that the plugin's workers support, such as \"go\""))
+		errs = append(errs, errors.New("runtimes is missing; list the runtimes that the plugin's workers support, "+
+			"such as \"go\""))
 	}
 	if len(d.ConfigSchema) > 0 && !json.Valid(d.ConfigSchema) {
 		errs = append(errs, errors.New("config_schema is not valid JSON"))
@@ -145,7 +151,8 @@ func checkComplete(d sdk.Description, kind string) error {
 }
 
 // semver is a simplified version of the pattern from semver.org.
-var semver = lazyregexp.New(`^(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)(-[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?(\+[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?$`)
+var semver = lazyregexp.New(`^(0|[1-9]\d*)\.(0|[1-9]\d*)\.(0|[1-9]\d*)` +
+	`(-[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?(\+[0-9A-Za-z-]+(\.[0-9A-Za-z-]+)*)?$`)
 
 func checkSemver(ctx context.Context, e *env) error {
 	d, err := e.describe(ctx)

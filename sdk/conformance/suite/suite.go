@@ -135,11 +135,15 @@ type rule struct {
 
 	// measures marks a benchmark, which logs results and cannot fail.
 	measures bool
-	check    func(ctx context.Context, e *env) error
+
+	check func(ctx context.Context, e *env) error
 }
 
 // with returns a check that calls start and passes the resulting plugin to check.
-func with[P any](start func(*env, context.Context) (P, error), check func(context.Context, *env, P) error) func(context.Context, *env) error {
+func with[P any](
+	start func(*env, context.Context) (P, error),
+	check func(context.Context, *env, P) error,
+) func(context.Context, *env) error {
 	return func(ctx context.Context, e *env) error {
 		p, err := start(e, ctx)
 		if err != nil {
@@ -208,12 +212,12 @@ type reporter interface {
 }
 
 // run runs the case and returns its failure, if any.
-func (r *rule) run(t reporter, p Program, far *progress) error {
-	stderr, err := r.attempt(t, p, far)
-	if errors.Is(err, errStart) && !far.started {
+func (r *rule) run(t reporter, p Program, reached *progress) error {
+	stderr, err := r.attempt(t, p, reached)
+	if errors.Is(err, errStart) && !reached.started {
 		// Unless this case provoked the failure, its advice would mislead, and all
 		// remaining cases would fail in the same way.
-		if plainStderr, plainErr := canStart.attempt(t, p, far); plainErr != nil {
+		if plainStderr, plainErr := canStart.attempt(t, p, reached); plainErr != nil {
 			r = &canStart
 			stderr = plainStderr
 			err = &neededError{fmt.Errorf("the class cannot start any worker: %w", plainErr)}
@@ -246,7 +250,7 @@ var canStart = rule{
 
 // attempt runs the rule's check in a new environment. It also returns the last output of
 // the processes that the check started.
-func (r *rule) attempt(t reporter, p Program, far *progress) (stderr string, err error) {
+func (r *rule) attempt(t reporter, p Program, reached *progress) (stderr string, err error) {
 	ctx, cancel := context.WithTimeoutCause(t.Context(), caseTimeout, fmt.Errorf("case timed out after %v", caseTimeout))
 	defer cancel()
 
@@ -258,12 +262,12 @@ func (r *rule) attempt(t reporter, p Program, far *progress) (stderr string, err
 		return "", err
 	}
 
-	e.progress = far
+	e.progress = reached
 	err = r.check(ctx, e)
 
-	cerr := e.close()
+	closeErr := e.close()
 	if err == nil {
-		err = cerr
+		err = closeErr
 	}
 	return e.stderrText(), err
 }

@@ -121,7 +121,8 @@ func checkDependency(ctx context.Context, e *env) error {
 
 	dep := wire.StrKey("elsewhere")
 	p.scheduler.addData(dep, s.Value)
-	if err := p.session.compute("uses", s.Runtime, s.Use(dep), wire.KeyAddress{Key: dep, Addresses: []string{p.scheduler.address()}}); err != nil {
+	holder := wire.KeyAddress{Key: dep, Addresses: []string{p.scheduler.address()}}
+	if err := p.session.compute("uses", s.Runtime, s.Use(dep), holder); err != nil {
 		return err
 	}
 
@@ -150,10 +151,13 @@ func checkDependency(ctx context.Context, e *env) error {
 	}
 
 	got, err := p.session.value(ctx, "uses")
-	if err == nil && !equalValues(got, s.Value) {
-		err = errors.New("the task returned its dependency, but the value differs from the peer's")
+	if err != nil {
+		return err
 	}
-	return err
+	if !equalValues(got, s.Value) {
+		return errors.New("the task returned its dependency, but the value differs from the peer's")
+	}
+	return nil
 }
 
 func checkLarge(ctx context.Context, e *env) error {
@@ -179,18 +183,24 @@ func checkLarge(ctx context.Context, e *env) error {
 	}
 
 	got, err := p.session.value(ctx, "large")
-	if err == nil && got.Nbytes() < largeSize {
-		err = fmt.Errorf("result has %d bytes, want at least %d", got.Nbytes(), largeSize)
-	}
-	if err != nil || !s.own {
+	if err != nil {
 		return err
+	}
+	if got.Nbytes() < largeSize {
+		return fmt.Errorf("result has %d bytes, want at least %d", got.Nbytes(), largeSize)
+	}
+	if !s.own {
+		return nil
 	}
 
 	value, err := task.DecodeValue(got, reflect.TypeFor[[]byte]())
-	if b, _ := value.([]byte); err == nil && !bytes.Equal(b, large(largeSize)) {
-		err = errors.New("the result differs from the bytes that the function returned")
+	if err != nil {
+		return err
 	}
-	return err
+	if b, _ := value.([]byte); !bytes.Equal(b, large(largeSize)) {
+		return errors.New("the result differs from the bytes that the function returned")
+	}
+	return nil
 }
 
 func checkClose(ctx context.Context, _ *env, p *pluginWithWorker) error {
@@ -230,24 +240,25 @@ func checkComesBack(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	var back, ended error
+	// Either outcome is acceptable, so the first one cancels the wait for the other.
+	var registerErr, exitErr error
 	var wg sync.WaitGroup
-
-	first := func(err error) error {
-		if err == nil {
-			cancel() // either outcome is acceptable
-		}
-		return err
-	}
 	wg.Go(func() {
-		_, err := p.scheduler.waitForWorker(ctx, "suite-worker", p.session)
-		back = first(err)
+		_, registerErr = p.scheduler.waitForWorker(ctx, "suite-worker", p.session)
+		if registerErr == nil {
+			cancel()
+		}
 	})
-
-	wg.Go(func() { ended = first(p.waitForWorkerExit(ctx)) })
+	wg.Go(func() {
+		exitErr = p.waitForWorkerExit(ctx)
+		if exitErr == nil {
+			cancel()
+		}
+	})
 	wg.Wait()
-	if back != nil && ended != nil {
-		return errors.Join(back, ended)
+
+	if registerErr != nil && exitErr != nil {
+		return errors.Join(registerErr, exitErr)
 	}
 
 	return nil

@@ -29,15 +29,18 @@ var taskRules = []rule{
 	{
 		name:  "worker/tasks",
 		check: checkTasks,
-		why:   "each of many tasks must finish with its own result, or fail with an error that names the function that the worker does not have",
-		remedy: "in Execute, return the result of Task.Run for the same task; without the SDK, respond to every compute-task " +
-			"with task-finished or task-erred, including its key and run_id",
+		why: "each of many tasks must finish with its own result, or fail with an error that names the function " +
+			"that the worker does not have",
+		remedy: "in Execute, return the result of Task.Run for the same task; without the SDK, respond to every " +
+			"compute-task with task-finished or task-erred, including its key and run_id",
 	},
 	{
-		name:   "worker/error",
-		check:  checkError,
-		why:    "a task that fails or panics must be reported as task-erred with its message, and the worker must keep running",
-		remedy: "in Execute, return or wrap the error of Task.Run; without the SDK, send task-erred with exception and exception_text",
+		name:  "worker/error",
+		check: checkError,
+		why: "a task that fails or panics must be reported as task-erred with its message, and the " +
+			"worker must keep running",
+		remedy: "in Execute, return or wrap the error of Task.Run; without the SDK, send task-erred with " +
+			"exception and exception_text",
 	},
 	{
 		name:   "worker/cancel",
@@ -52,9 +55,10 @@ var taskRules = []rule{
 		remedy: "keep results until free-keys releases them, and handle get_data",
 	},
 	{
-		name:   "worker/dependency",
-		check:  checkDependency,
-		why:    "before running a task, the worker must fetch its dependencies from the peers that the scheduler lists in who_has",
+		name:  "worker/dependency",
+		check: checkDependency,
+		why: "before running a task, the worker must fetch its dependencies from the peers that the " +
+			"scheduler lists in who_has",
 		remedy: "send get_data to the first address in who_has, and then try the others",
 	},
 	{
@@ -66,14 +70,16 @@ var taskRules = []rule{
 	{
 		name:  "worker/python",
 		check: with((*env).startWithWorker, checkPython),
-		why:   "a worker that offers the python runtime must run Dask tasks, and deliver their results and exceptions unchanged",
-		remedy: "in Execute, return the result and error of Task.Run for Python tasks too, without decoding the value; if " +
-			"the class cannot run them, limit it with worker.Runtimes",
+		why: "a worker that offers the python runtime must run Dask tasks, and deliver their results and " +
+			"exceptions unchanged",
+		remedy: "in Execute, return the result and error of Task.Run for Python tasks too, without decoding the " +
+			"value; if the class cannot run them, limit it with worker.Runtimes",
 	},
 	{
-		name:   "worker/close",
-		check:  with((*env).startWithWorker, checkClose),
-		why:    "the scheduler's close message must stop the worker: its stream closes, and the plugin no longer lists it",
+		name:  "worker/close",
+		check: with((*env).startWithWorker, checkClose),
+		why: "the scheduler's close message must stop the worker: its stream closes, and the " +
+			"plugin no longer lists it",
 		remedy: "stop the worker when \"close\" arrives, but keep the process running until the host stops it",
 	},
 	{
@@ -94,11 +100,9 @@ func checkRegisters(ctx context.Context, _ *env, p *pluginWithWorker) error {
 
 	// A class cannot always know in advance whether its workers will offer Python.
 	got := p.session.runtimes()
-	if slices.ContainsFunc(got, func(name string) bool { return !slices.Contains(d.Runtimes, name) }) ||
-		slices.ContainsFunc(d.Runtimes, func(name string) bool {
-			return name != pythonRuntime &&
-				!slices.Contains(got, name)
-		}) {
+	isUnlisted := func(name string) bool { return !slices.Contains(d.Runtimes, name) }
+	isMissing := func(name string) bool { return name != pythonRuntime && !slices.Contains(got, name) }
+	if slices.ContainsFunc(got, isUnlisted) || slices.ContainsFunc(d.Runtimes, isMissing) {
 		errs = append(errs, fmt.Errorf("the worker registered with runtimes %q, but the description lists %q",
 			got, d.Runtimes))
 	}
@@ -177,10 +181,13 @@ func checkTasks(ctx context.Context, e *env) error {
 // waitForRefusal waits for a task to fail with an error that names the function.
 func (w *session) waitForRefusal(ctx context.Context, key, function string) error {
 	text, err := w.waitFailed(ctx, key)
-	if err == nil && !strings.Contains(text, function) {
-		err = fmt.Errorf("task %s failed with %q, which does not name the function %s", key, shorten(text), function)
+	if err != nil {
+		return err
 	}
-	return err
+	if !strings.Contains(text, function) {
+		return fmt.Errorf("task %s failed with %q, which does not name the function %s", key, shorten(text), function)
+	}
+	return nil
 }
 
 func checkError(ctx context.Context, e *env) error {

@@ -47,7 +47,9 @@ func ConnectTransport(t TransportT, transport comm.Transport, address string) (n
 	s := newTransportTest(t, transport, address)
 	ln := s.listen()
 	near, far = s.connect(ln)
-	_, _ = near.SetDeadline(time.Time{}), far.SetDeadline(time.Time{})
+
+	_ = near.SetDeadline(time.Time{})
+	_ = far.SetDeadline(time.Time{})
 	return near, far, func() { closeAll(near, far, ln) }
 }
 
@@ -115,7 +117,8 @@ func (s *transportTest) connect(ln net.Listener) (near, far net.Conn) {
 
 	s.Cleanup(func() { closeAll(near, far) })
 
-	for _, c := range []net.Conn{near, far} { // so that a transport that drops bytes cannot hang the test
+	// Set deadlines, so that a transport that drops bytes cannot hang the test.
+	for _, c := range []net.Conn{near, far} {
 		_ = c.SetDeadline(time.Now().Add(s.timeout))
 	}
 	return near, far
@@ -130,7 +133,7 @@ func acceptOne(ln net.Listener) <-chan accepted {
 	out := make(chan accepted, 1)
 	go func() {
 		conn, err := ln.Accept()
-		out <- accepted{conn, err}
+		out <- accepted{conn: conn, err: err}
 	}()
 	return out
 }

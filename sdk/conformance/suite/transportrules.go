@@ -16,21 +16,73 @@ import (
 
 // transportRules are the rules for a comm.Transport, in addition to those for any net.Conn.
 var transportRules = []TransportRule{
-	{"scheme", "Scheme must return a bare lowercase name, since addresses are built as scheme + \"://\" + address", checkScheme},
-	{"bind", "Listen must support several concurrent listeners on the given address, each with a distinct address", checkBind},
-	{"contact", "Contact must return a dialable, non-wildcard address for a listener", checkContact},
-	{"resolve", "Resolve must return a canonical contact address that is dialable and resolves to itself", checkResolve},
-	{"host", "Host must return the same non-empty value for two listeners on one machine, since the scheduler uses it to find " +
-		"co-located workers", checkHost},
-	{"bytes", "bytes must arrive unchanged and in order in both directions concurrently, for both 1 byte and 4 MiB", checkBytes},
-	{"close-unblocks-accept", "closing a listener must unblock Accept with net.ErrClosed, or its server cannot stop", checkCloseUnblocks},
-	{"closed-refuses", "a listener's address must no longer be dialable after Close", checkClosedRefuses},
-	{"dial-cancelled", "Dial must return promptly when its context is done, and must not connect if it is already done", checkDialCancelled},
-	{"close-is-eof", "after the peer closes, Read must return the remaining data and then io.EOF", checkCloseIsEOF},
-	{"half-close", "after CloseWrite, if it is supported, the peer must read io.EOF and still be able to respond", checkHalfClose},
-	{"deadlines", "an expired deadline must unblock Read with os.ErrDeadlineExceeded, and extending it must make the " +
-		"connection usable again", checkDeadlines},
-	{"many", "200 concurrent connections must each carry their own data", checkMany},
+	{
+		Name:  "scheme",
+		check: checkScheme,
+		Why:   "Scheme must return a bare lowercase name, since addresses are built as scheme + \"://\" + address",
+	},
+	{
+		Name:  "bind",
+		check: checkBind,
+		Why:   "Listen must support several concurrent listeners on the given address, each with a distinct address",
+	},
+	{
+		Name:  "contact",
+		check: checkContact,
+		Why:   "Contact must return a dialable, non-wildcard address for a listener",
+	},
+	{
+		Name:  "resolve",
+		check: checkResolve,
+		Why:   "Resolve must return a canonical contact address that is dialable and resolves to itself",
+	},
+	{
+		Name:  "host",
+		check: checkHost,
+		Why: "Host must return the same non-empty value for two listeners on one machine, since the scheduler " +
+			"uses it to find co-located workers",
+	},
+	{
+		Name:  "bytes",
+		check: checkBytes,
+		Why:   "bytes must arrive unchanged and in order in both directions concurrently, for both 1 byte and 4 MiB",
+	},
+	{
+		Name:  "close-unblocks-accept",
+		check: checkCloseUnblocks,
+		Why:   "closing a listener must unblock Accept with net.ErrClosed, or its server cannot stop",
+	},
+	{
+		Name:  "closed-refuses",
+		check: checkClosedRefuses,
+		Why:   "a listener's address must no longer be dialable after Close",
+	},
+	{
+		Name:  "dial-cancelled",
+		check: checkDialCancelled,
+		Why:   "Dial must return promptly when its context is done, and must not connect if it is already done",
+	},
+	{
+		Name:  "close-is-eof",
+		check: checkCloseIsEOF,
+		Why:   "after the peer closes, Read must return the remaining data and then io.EOF",
+	},
+	{
+		Name:  "half-close",
+		check: checkHalfClose,
+		Why:   "after CloseWrite, if it is supported, the peer must read io.EOF and still be able to respond",
+	},
+	{
+		Name:  "deadlines",
+		check: checkDeadlines,
+		Why: "an expired deadline must unblock Read with os.ErrDeadlineExceeded, and extending it must make the " +
+			"connection usable again",
+	},
+	{
+		Name:  "many",
+		check: checkMany,
+		Why:   "200 concurrent connections must each carry their own data",
+	},
 }
 
 func checkScheme(s *transportTest) {
@@ -153,8 +205,8 @@ func checkDialCancelled(s *transportTest) {
 	ln := s.listen()
 	ctx, cancel := context.WithCancel(s.ctx)
 	cancel()
-	start := time.Now()
 
+	start := time.Now()
 	conn, err := s.transport.Dial(ctx, s.contact(ln))
 	if err == nil {
 		closeAll(conn)

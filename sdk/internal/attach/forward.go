@@ -29,7 +29,11 @@ import (
 )
 
 // services lists the gRPC service for each plugin kind.
-var services = []*grpc.ServiceDesc{&workerv1.Worker_ServiceDesc, &commv1.Comm_ServiceDesc, &clusterv1.Cluster_ServiceDesc}
+var services = []*grpc.ServiceDesc{
+	&workerv1.Worker_ServiceDesc,
+	&commv1.Comm_ServiceDesc,
+	&clusterv1.Cluster_ServiceDesc,
+}
 
 // Forward is like [pluginprocess.Serve], but relays all calls to the debugged process
 // listening on socket, the value of [SocketEnv]. It returns an error if that process
@@ -53,9 +57,9 @@ func Forward(socket string, s *pluginprocess.Service) error {
 
 var errEnded = errors.New("the plugin running in the debugger exited")
 
-// forwardTo modifies s to delegate its work to the debugged process. It calls ended if
+// forwardTo modifies s to delegate its work to the debugged process. It calls onExit if
 // that process exits unexpectedly.
-func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
+func forwardTo(socket string, s *pluginprocess.Service, onExit func()) error {
 	if err := os.Unsetenv(SocketEnv); err != nil { // must not be inherited by plugins that this one starts
 		return err
 	}
@@ -70,7 +74,7 @@ func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
 	first := make(chan net.Conn, 1)
 	first <- &endingConn{Conn: c, end: sync.OnceFunc(func() {
 		if !stopping.Load() {
-			ended()
+			onExit()
 		}
 	})}
 
@@ -83,15 +87,18 @@ func forwardTo(socket string, s *pluginprocess.Service, ended func()) error {
 		}
 	}
 
-	conn, err := grpc.NewClient("passthrough:debugger", grpc.WithContextDialer(dial),
+	conn, err := grpc.NewClient("passthrough:debugger",
+		grpc.WithContextDialer(dial),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithIdleTimeout(0), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(pluginhandshake.MaxMessage)))
+		grpc.WithIdleTimeout(0),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(pluginhandshake.MaxMessage)),
+	)
 	if err != nil {
 		return errors.Join(err, c.Close())
 	}
 
 	client := pluginv1.NewPluginClient(conn)
-	s.Config = &configuration{s.Config, client}
+	s.Config = &configuration{Configurable: s.Config, client: client}
 	if s.AwaitUnused != nil { // other processes cannot keep a debugged plugin alive
 		s.AwaitUnused = func() {}
 	}
@@ -130,13 +137,15 @@ func connect(socket string) (net.Conn, error) {
 	}
 
 	line, err := json.Marshal(process.FullEnvironment(os.Environ(), nil))
-	if err == nil {
-		_, err = c.Write(append(line, '\n'))
-	}
-	if err == nil {
-		_, err = io.ReadFull(c, make([]byte, 1)) // no deadline: the process may be stopped at a breakpoint
-	}
 	if err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	if _, err := c.Write(append(line, '\n')); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+
+	// Wait for the reply without a deadline, since the process may be stopped at a breakpoint.
+	if _, err := io.ReadFull(c, make([]byte, 1)); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
 	return c, nil
@@ -193,7 +202,9 @@ func forward(in grpc.ServerStream, to *grpc.ClientConn, d *grpc.StreamDesc, meth
 	if err != nil {
 		return err
 	}
-	if err := out.SendMsg(&request); err != nil && !errors.Is(err, io.EOF) { // on EOF, RecvMsg returns the real error
+
+	// If SendMsg returns EOF, RecvMsg returns the real error.
+	if err := out.SendMsg(&request); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
 
@@ -202,14 +213,16 @@ func forward(in grpc.ServerStream, to *grpc.ClientConn, d *grpc.StreamDesc, meth
 	}
 
 	for {
-		var answer emptypb.Empty
-		if err := out.RecvMsg(&answer); errors.Is(err, io.EOF) {
+		var response emptypb.Empty
+		err := out.RecvMsg(&response)
+		if errors.Is(err, io.EOF) {
 			return nil
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
 
-		if err := in.SendMsg(&answer); err != nil {
+		if err := in.SendMsg(&response); err != nil {
 			return err
 		}
 	}

@@ -60,13 +60,13 @@ func Serve(out io.Writer, newService func() (*pluginprocess.Service, error)) err
 		return err
 	}
 
-	about := first.Description
+	description := first.Description
 	dir, err := process.NewRunDir(process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))...)
 	if err != nil {
 		return err
 	}
 
-	listener, err := listen(dir.Path(), about)
+	listener, err := listen(dir.Path(), description)
 	if err != nil {
 		return errors.Join(err, dir.Close())
 	}
@@ -76,19 +76,20 @@ func Serve(out io.Writer, newService func() (*pluginprocess.Service, error)) err
 	defer context.AfterFunc(ctx, func() { _ = listener.Close() })()
 
 	_, err = fmt.Fprintf(out, "%s=0 gdask --config=%s --plugin-dir=%s --%s=%s\n",
-		workerTTL, filepath.Join(dir.Path(), configFile), dir.Path(), flags[about.Kind], about.Name)
+		workerTTL, filepath.Join(dir.Path(), configFile), dir.Path(), flags[description.Kind], description.Name)
 
-	own := map[string]bool{}
+	inherited := map[string]bool{}
 	for _, variable := range os.Environ() {
 		name, _, _ := strings.Cut(variable, "=")
-		own[name] = true
+		inherited[name] = true
 	}
 
 	var sessions sync.WaitGroup
 	for err == nil {
 		var c net.Conn
-		if c, err = listener.Accept(); err == nil {
-			sessions.Go(func() { serveSession(ctx, c, own, newService) })
+		c, err = listener.Accept()
+		if err == nil {
+			sessions.Go(func() { serveSession(ctx, c, inherited, newService) })
 		}
 	}
 
@@ -110,7 +111,7 @@ const workerTTL = "GDASK_DISTRIBUTED__SCHEDULER__WORKER_TTL"
 const configFile = "debug.yaml"
 
 // listen creates the socket and the script that gdask discovers as the plugin.
-func listen(dir string, about *pluginv1.DescribeResponse) (net.Listener, error) {
+func listen(dir string, description *pluginv1.DescribeResponse) (net.Listener, error) {
 	executable, err := os.Executable()
 	if err != nil {
 		return nil, err
@@ -119,9 +120,11 @@ func listen(dir string, about *pluginv1.DescribeResponse) (net.Listener, error) 
 	socket := filepath.Join(dir, "attach")
 	script := fmt.Sprintf("#!/bin/sh\n%s=%s exec %s \"$@\"\n", SocketEnv, quote(socket), quote(executable))
 	config := fmt.Sprintf("plugins: {%s: {%s: {checksum: \"sha256:%x\"}}}\n",
-		about.Kind, about.Name, sha256.Sum256([]byte(script)))
+		description.Kind, description.Name, sha256.Sum256([]byte(script)))
+
+	scriptPath := filepath.Join(dir, pluginhandshake.BinaryName(description.Kind, description.Name))
 	err = errors.Join(
-		os.WriteFile(filepath.Join(dir, pluginhandshake.BinaryName(about.Kind, about.Name)), []byte(script), 0o700),
+		os.WriteFile(scriptPath, []byte(script), 0o700),
 		os.WriteFile(filepath.Join(dir, configFile), []byte(config), 0o600),
 	)
 	if err != nil {
@@ -134,15 +137,17 @@ func listen(dir string, about *pluginv1.DescribeResponse) (net.Listener, error) 
 func quote(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
 
 // serveSession serves one gdask process and then stops everything that it started. The
-// own set holds the names of the environment variables that this process was started
+// inherited set holds the names of the environment variables that this process was started
 // with.
-func serveSession(ctx context.Context, c net.Conn, own map[string]bool, newService func() (*pluginprocess.Service, error)) {
+func serveSession(
+	ctx context.Context, c net.Conn, inherited map[string]bool, newService func() (*pluginprocess.Service, error),
+) {
 	logger := logs.NewOutput(hclog.LoggerOptions{Level: hclog.Info, Output: os.Stderr})
 	defer func() { _ = c.Close() }()
 
 	s, err := newService()
 	if err == nil {
-		err = greet(c, own)
+		err = greet(c, inherited)
 	}
 	if err != nil {
 		logger.Warn("process failed to attach to the plugin", "error", err)
@@ -167,18 +172,19 @@ func serveSession(ctx context.Context, c net.Conn, own map[string]bool, newServi
 	logger.Info("gdask attached")
 	_ = server.Serve(newSingleListener(c)) // returns when the connection closes
 	server.Stop()
-	stopping, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
+
+	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopTimeout)
 	defer cancel()
 
-	if err := s.Stop(stopping, "gdask exited"); err != nil {
+	if err := s.Stop(stopCtx, "gdask exited"); err != nil {
 		logger.Warn("failed to stop everything in time", "error", err)
 	}
 	logger.Info("gdask exited")
 }
 
 // greet verifies the peer's credentials and reads the plugin's environment, sent as a
-// JSON list on the first line. It sets each variable unless it is in own.
-func greet(c net.Conn, own map[string]bool) error {
+// JSON list on the first line. It sets each variable unless it is in inherited.
+func greet(c net.Conn, inherited map[string]bool) error {
 	if _, _, err := (peercred.Credentials{}).ServerHandshake(c); err != nil {
 		return err
 	}
@@ -198,7 +204,7 @@ func greet(c net.Conn, own map[string]bool) error {
 
 	for _, variable := range environ {
 		name, value, _ := strings.Cut(variable, "=")
-		if own[name] {
+		if inherited[name] {
 			continue
 		}
 		if err := os.Setenv(name, value); err != nil {

@@ -20,18 +20,18 @@ var OOMCounters = sync.OnceValue(func() []string { return oomCountersOf(readText
 // container. The last file covers the whole machine, including other containers.
 func oomCountersOf(cgroups string) []string {
 	const root = "/sys/fs/cgroup"
-	var own []string
+	var paths []string
 	for line := range strings.Lines(cgroups) { // e.g. 0::/user.slice, or 4:memory:/docker/1a2b in cgroup v1
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
 		switch {
 		case len(fields) < 3:
 		case fields[1] == "":
-			own = append(own, filepath.Join(root, fields[2], "memory.events"))
+			paths = append(paths, filepath.Join(root, fields[2], "memory.events"))
 		case fields[1] == "memory":
-			own = append(own, filepath.Join(root, "memory", fields[2], "memory.oom_control"))
+			paths = append(paths, filepath.Join(root, "memory", fields[2], "memory.oom_control"))
 		}
 	}
-	return append(own, root+"/memory.events", root+"/memory/memory.oom_control", "/proc/vmstat")
+	return append(paths, root+"/memory.events", root+"/memory/memory.oom_control", "/proc/vmstat")
 }
 
 // readText returns the contents of a file, or "" if it cannot be read.
@@ -66,12 +66,17 @@ func OOMKillerRan(before int, wait func()) bool {
 	exited := make(chan struct{})
 	var sampler sync.WaitGroup
 	sampler.Go(func() {
-		for next := before; ; before, next = next, CountOOMKills() {
+		// Keep before one sample behind, so that it is between one and two windows old.
+		next := before
+		for {
 			select {
 			case <-exited:
 				return
 			case <-time.After(OOMWindow):
 			}
+
+			before = next
+			next = CountOOMKills()
 		}
 	})
 

@@ -103,23 +103,25 @@ func (r *reader) read(path string, data json.RawMessage, v reflect.Value) {
 		return
 	}
 
-	switch own := v.Addr().Interface().(type) {
+	switch target := v.Addr().Interface().(type) {
 	case *time.Duration:
 		r.readText(path, data, "a duration such as 1m30s", func(text string) (err error) {
-			*own, err = units.ParseDuration(text)
+			*target, err = units.ParseDuration(text)
 			return err
 		})
 		return
 	case *units.Bytes:
-		r.readText(path, data, "a size such as 64MiB", func(text string) error { return own.UnmarshalText([]byte(text)) })
+		r.readText(path, data, "a size such as 64MiB", func(text string) error {
+			return target.UnmarshalText([]byte(text))
+		})
 		return
 	case json.Unmarshaler:
-		if err := own.UnmarshalJSON(withNanoseconds(data, v.Type())); err != nil {
+		if err := target.UnmarshalJSON(withNanoseconds(data, v.Type())); err != nil {
 			r.fail(path, err)
 		}
 		return
 	case encoding.TextUnmarshaler:
-		r.readText(path, data, "a string", func(text string) error { return own.UnmarshalText([]byte(text)) })
+		r.readText(path, data, "a string", func(text string) error { return target.UnmarshalText([]byte(text)) })
 		return
 	}
 
@@ -173,19 +175,19 @@ func (r *reader) readStruct(path string, data json.RawMessage, v reflect.Value) 
 
 	object := objectOf(data)
 	known := fieldsOf(v.Type())
-	given := map[string]string{} // field name to the name as written
+	spellings := map[string]string{} // field name to the name as written
 	for _, written := range slices.Sorted(maps.Keys(object)) {
 		f := known.find(written)
 		if f == nil {
 			r.fail(join(path, written), known.unknown(written))
 			continue
 		}
-		if first, twice := given[f.name]; twice {
+		if first, duplicate := spellings[f.name]; duplicate {
 			r.fail(join(path, written), fmt.Errorf("duplicate of %s; remove one of them", first))
 			continue
 		}
 
-		given[f.name] = written
+		spellings[f.name] = written
 		r.read(join(path, written), object[written], f.in(v))
 	}
 }
@@ -212,7 +214,9 @@ func (r *reader) readMap(path string, data json.RawMessage, v reflect.Value) {
 		return
 	}
 
-	names := reflect.New(reflect.MapOf(v.Type().Key(), reflect.TypeFor[json.RawMessage]())) // let encoding/json parse the keys
+	// Let encoding/json parse the keys, and keep the values raw.
+	rawMapType := reflect.MapOf(v.Type().Key(), reflect.TypeFor[json.RawMessage]())
+	names := reflect.New(rawMapType)
 	if err := json.Unmarshal(data, names.Interface()); err != nil {
 		r.fail(path, errors.New("keys must be integers"))
 		return
@@ -247,11 +251,11 @@ func (r *reader) readList(path string, data json.RawMessage, v reflect.Value) {
 	}
 
 	for i, item := range items {
-		below := reader{depth: r.depth}
-		below.read("", item, v.Index(i))
-		r.more += below.more
+		itemReader := reader{depth: r.depth}
+		itemReader.read("", item, v.Index(i))
+		r.more += itemReader.more
 
-		for _, err := range below.mistakes {
+		for _, err := range itemReader.mistakes {
 			if _, isField := errors.AsType[*field.Error](err); isField {
 				err = fmt.Errorf("element %d: %s", i+1, err) //nolint:errorlint // the path must end at the list, which has a line number
 			}

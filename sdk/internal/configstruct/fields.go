@@ -35,7 +35,7 @@ func appendFields(known fields, t reflect.Type, path []int) fields {
 			if name == "" {
 				name = f.Name
 			}
-			known = known.with(structField{f, name, index})
+			known = known.with(structField{StructField: f, name: name, index: index})
 		}
 	}
 

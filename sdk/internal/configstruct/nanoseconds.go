@@ -19,7 +19,12 @@ func withNanoseconds(data []byte, t reflect.Type) []byte {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber()
 
-	if d.Decode(&v) != nil || d.More() || !convertDurations(&v, t) {
+	if d.Decode(&v) != nil || d.More() {
+		return data
+	}
+
+	changed := convertDurations(&v, t)
+	if !changed {
 		return data
 	}
 
@@ -52,7 +57,9 @@ func convertDurations(v *any, t reflect.Type) (changed bool) {
 	case []any:
 		if t.Kind() == reflect.Slice || t.Kind() == reflect.Array {
 			for i := range value {
-				changed = convertDurations(&value[i], t.Elem()) || changed
+				if convertDurations(&value[i], t.Elem()) {
+					changed = true
+				}
 			}
 		}
 

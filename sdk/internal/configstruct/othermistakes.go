@@ -10,17 +10,17 @@ import (
 )
 
 // OtherMistakes returns the errors in err, reported by a class, that concern fields which
-// the user set and which were decoded successfully. wrong holds the errors of the fields
+// the user set and which were decoded successfully. decodeErr holds the errors of the fields
 // that failed to decode. The class saw their defaults, so its remaining errors may only
 // be consequences of that.
-func OtherMistakes(data []byte, wrong, err error) error {
+func OtherMistakes(data []byte, decodeErr, err error) error {
 	var others []error
-	wrongFields := field.Errors(wrong)
+	undecoded := field.Errors(decodeErr)
 	for _, e := range field.Errors(err) {
-		isWrong := func(w *field.Error) bool {
+		overlaps := func(w *field.Error) bool {
 			return strings.HasPrefix(w.Field+".", e.Field+".") || strings.HasPrefix(e.Field+".", w.Field+".")
 		}
-		if e.Field != "" && isGiven(data, e.Field) && !slices.ContainsFunc(wrongFields, isWrong) {
+		if e.Field != "" && isGiven(data, e.Field) && !slices.ContainsFunc(undecoded, overlaps) {
 			others = append(others, e)
 		}
 	}
@@ -29,11 +29,11 @@ func OtherMistakes(data []byte, wrong, err error) error {
 
 // isGiven reports whether data sets the field at path.
 func isGiven(data json.RawMessage, path string) bool {
-	name, below, more := strings.Cut(path, ".")
+	name, rest, more := strings.Cut(path, ".")
 	object := objectOf(data)
 	for written := range object {
 		if simple(written) == simple(name) {
-			return !more || isGiven(object[written], below)
+			return !more || isGiven(object[written], rest)
 		}
 	}
 	return false

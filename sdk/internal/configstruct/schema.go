@@ -91,16 +91,16 @@ func typeSchema(t reflect.Type, depth int) *property {
 func structSchema(t reflect.Type, depth int) *property {
 	p := &property{Type: "object", Properties: map[string]*property{}, Additional: false}
 	for _, f := range fieldsOf(t) {
-		q := typeSchema(f.Type, depth-1)
-		q.Description = f.Tag.Get("doc")
+		fieldSchema := typeSchema(f.Type, depth-1)
+		fieldSchema.Description = f.Tag.Get("doc")
 
 		if text, ok := f.Tag.Lookup("default"); ok {
-			q.Default = defaultJSON(f.Type, text)
+			fieldSchema.Default = defaultJSON(f.Type, text)
 			if f.Type == reflect.TypeFor[time.Duration]() {
-				q.Default = defaultJSON(reflect.TypeFor[string](), text)
+				fieldSchema.Default = defaultJSON(reflect.TypeFor[string](), text)
 			}
 		}
-		p.Properties[f.name] = q
+		p.Properties[f.name] = fieldSchema
 	}
 	return p
 }

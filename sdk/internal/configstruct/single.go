@@ -86,13 +86,15 @@ func readNumber(data json.RawMessage, v reflect.Value) error {
 
 	if v.CanFloat() {
 		f, err := units.ParseNumber(text)
-		if err == nil && v.OverflowFloat(f) && !math.IsInf(f, 0) {
-			err = fmt.Errorf("%s is too large", data)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			v.SetFloat(f)
+		if v.OverflowFloat(f) && !math.IsInf(f, 0) {
+			return fmt.Errorf("%s is too large", data)
 		}
-		return err
+
+		v.SetFloat(f)
+		return nil
 	}
 
 	n, err := units.ParseAmount(text)

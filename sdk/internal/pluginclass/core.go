@@ -34,20 +34,21 @@ type Core[T any] struct {
 // Each call to build receives a fresh configuration. It is also called to validate a
 // configuration.
 func New[C, T any](what, name string, build func(cfg *C) (T, error)) *Core[T] {
-	makeWith := func(config []byte) (made T, err error) {
+	makeWith := func(config []byte) (T, error) {
 		cfg := new(C)
-		none := made
-		wrong := configstruct.Decode(config, cfg)
-		made, err = build(cfg)
+		decodeErr := configstruct.Decode(config, cfg)
 
-		if wrong != nil {
-			err = errors.Join(wrong, configstruct.OtherMistakes(config, wrong, err))
+		// Build even if decoding failed, so that the user sees all problems together.
+		impl, err := build(cfg)
+		if decodeErr != nil {
+			err = errors.Join(decodeErr, configstruct.OtherMistakes(config, decodeErr, err))
 		}
 
 		if err != nil {
-			return none, err
+			var zero T
+			return zero, err
 		}
-		return made, nil
+		return impl, nil
 	}
 	return &Core[T]{what: what, name: name, schema: configstruct.Schema[C](), makeWith: makeWith}
 }
@@ -90,11 +91,11 @@ func (c *Core[T]) Make() (T, error) {
 	config := c.config
 	c.mu.Unlock()
 
-	made, err := c.makeWith(config)
+	impl, err := c.makeWith(config)
 	if err != nil {
 		err = fmt.Errorf("%s %s: %w", c.what, c.name, err)
 	}
-	return made, err
+	return impl, err
 }
 
 // MakeDefault is like Make, but uses the default configuration.

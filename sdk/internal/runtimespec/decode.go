@@ -108,15 +108,15 @@ func decodeSpecial(value any, v reflect.Value) (ok bool, err error) {
 	text, isText := value.(string)
 	var want string
 	var parse func(text []byte) error
-	switch own := v.Addr().Interface().(type) {
+	switch target := v.Addr().Interface().(type) {
 	case *time.Time:
 		want = formats[formatTime]
-		parse = own.UnmarshalText
+		parse = target.UnmarshalText
 	case *time.Duration:
 		want = formats[configstruct.Duration]
 		parse = func([]byte) (err error) {
-			if *own, err = time.ParseDuration(text); err != nil {
-				*own, err = units.ParseDuration(text)
+			if *target, err = time.ParseDuration(text); err != nil {
+				*target, err = units.ParseDuration(text)
 			}
 			return err
 		}
@@ -124,7 +124,7 @@ func decodeSpecial(value any, v reflect.Value) (ok bool, err error) {
 		if !isText {
 			return false, nil
 		}
-		parse = own.UnmarshalText
+		parse = target.UnmarshalText
 	case json.Unmarshaler, *json.Number:
 		isText = true
 		parse = func([]byte) error {
@@ -132,11 +132,11 @@ func decodeSpecial(value any, v reflect.Value) (ok bool, err error) {
 			if err != nil {
 				return err
 			}
-			return json.Unmarshal(data, own)
+			return json.Unmarshal(data, target)
 		}
 	case encoding.TextUnmarshaler:
 		want = "a string"
-		parse = own.UnmarshalText
+		parse = target.UnmarshalText
 	default:
 		return false, nil
 	}
@@ -204,7 +204,6 @@ func decodeFloat(value any, v reflect.Value) error {
 }
 
 func (d decoder) list(value any, v reflect.Value) error {
-	items, ok := value.([]any)
 	if v.Type().Elem().Kind() == reflect.Uint8 {
 		if table, ok := value.(task.Table); ok {
 			value = []byte(table)
@@ -212,6 +211,7 @@ func (d decoder) list(value any, v reflect.Value) error {
 		return decodeBytes(value, v)
 	}
 
+	items, ok := value.([]any)
 	switch {
 	case !ok:
 		return wrongType(value, "a list")
@@ -297,9 +297,11 @@ func (d decoder) object(value any, v reflect.Value) error {
 			}
 		case d.isSpec && f.isRequired():
 			return missingField(f.name)
-		case len(unknown) > 0 && !f.isOptional(): // a result may have more or fewer fields, but both suggest a wrong name
-			return fmt.Errorf("has no %q for field %s of %s, but has %q; correct the field's json tag, or add omitempty to it",
-				f.name, f.Name, v.Type(), unknown)
+
+			// A result may have extra fields or lack some, but both together suggest a wrong name.
+		case len(unknown) > 0 && !f.isOptional():
+			return fmt.Errorf("has no %q for field %s of %s, but has %q; "+
+				"correct the field's json tag, or add omitempty to it", f.name, f.Name, v.Type(), unknown)
 		}
 	}
 

@@ -21,9 +21,9 @@ func (e *pathError) Error() string { return e.path + " " + e.err.Error() }
 
 func within(step string, err error) error {
 	if inner, ok := err.(*pathError); ok { //nolint:errorlint // it is never wrapped
-		return &pathError{step + inner.path, inner.err}
+		return &pathError{path: step + inner.path, err: inner.err}
 	}
-	return &pathError{step, err}
+	return &pathError{path: step, err: err}
 }
 
 func inField(name any, err error) error { return within(fmt.Sprint(".", name), err) }

@@ -55,7 +55,12 @@ func (l *layout) add(t reflect.Type, path []int, outer []reflect.Type) {
 		case !f.IsExported():
 			l.unexported = append(l.unexported, f)
 		default:
-			l.put(field{f, cmp.Or(tag[0], f.Name), slices.Contains(tag[1:], "omitempty"), slices.Contains(tag[1:], "omitzero")})
+			l.put(field{
+				StructField: f,
+				name:        cmp.Or(tag[0], f.Name),
+				omitEmpty:   slices.Contains(tag[1:], "omitempty"),
+				omitZero:    slices.Contains(tag[1:], "omitzero"),
+			})
 		}
 	}
 }

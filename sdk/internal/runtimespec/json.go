@@ -13,9 +13,11 @@ import (
 // in base64, times in RFC 3339, integer map keys, "NaN", "Infinity" and "-Infinity".
 func ResultJSON(v any) ([]byte, error) {
 	value, err := converter{}.plain(reflect.ValueOf(v), 0)
-	if err == nil {
-		value, err = jsonValue(value)
+	if err != nil {
+		return nil, describe("result", err)
 	}
+
+	value, err = jsonValue(value)
 	if err != nil {
 		return nil, describe("result", err)
 	}

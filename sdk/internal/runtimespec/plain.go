@@ -101,23 +101,24 @@ func (c converter) special(v reflect.Value) (value any, ok bool, err error) {
 		return nil, false, nil
 	}
 
-	p := reflect.New(t) // has all methods
+	// Use a pointer to a copy, whose method set includes the methods with pointer receivers.
+	p := reflect.New(t)
 	p.Elem().Set(v)
 
 	var text []byte
-	switch own := p.Interface().(type) {
+	switch source := p.Interface().(type) {
 	case *time.Time:
-		return *own, true, nil
+		return *source, true, nil
 	case *time.Duration:
-		return own.String(), true, nil
+		return source.String(), true, nil
 	case *units.Bytes: // its text may be rounded
 		return nil, false, nil
 	case *json.Number:
-		value, err = plainNumber(string(*own))
+		value, err = plainNumber(string(*source))
 	case json.Marshaler:
-		value, err = c.fromJSON(own)
+		value, err = c.fromJSON(source)
 	case encoding.TextMarshaler:
-		if text, err = own.MarshalText(); err == nil {
+		if text, err = source.MarshalText(); err == nil {
 			value, err = plainString(string(text))
 		}
 	default:
@@ -265,8 +266,8 @@ func (c converter) object(v reflect.Value, depth int) (any, error) {
 		if err != nil || f.omits(value) { // err means that an embedded pointer is nil
 			continue
 		}
-		c.raw = f.isRaw()
 
+		c.raw = f.isRaw()
 		if object[f.name], err = c.plain(value, depth+1); err != nil {
 			return nil, inField(f.name, err)
 		}

@@ -169,10 +169,13 @@ func markRaw(s Schema) {
 
 // addDefault documents a default, unless JSON cannot represent it.
 func addDefault(s Schema, v reflect.Value) {
-	if value, err := (converter{}).plain(v, 0); err == nil {
-		if text, err := json.Marshal(value); err == nil {
-			s["default"] = json.RawMessage(text)
-		}
+	value, err := converter{}.plain(v, 0)
+	if err != nil {
+		return
+	}
+
+	if text, err := json.Marshal(value); err == nil {
+		s["default"] = json.RawMessage(text)
 	}
 }
 
@@ -195,8 +198,11 @@ func check(value, schema any) error {
 
 	switch value := value.(type) {
 	case []any:
-		for i := 0; i < len(value) && s["prefixItems"] == nil; i++ {
-			if err := check(value[i], s["items"]); err != nil {
+		if s["prefixItems"] != nil {
+			return nil
+		}
+		for i, item := range value {
+			if err := check(item, s["items"]); err != nil {
 				return inElement(i, err)
 			}
 		}

@@ -138,12 +138,12 @@ func EncodeResult(v any) (wire.Opaque, error) {
 
 // DecodeResult decodes the result of a runtime's task.
 func DecodeResult[R any](o wire.Opaque) (result R, err error) {
-	var as reflect.Type
+	var decodeAs reflect.Type
 	if t := reflect.TypeFor[R](); isArrayOrTable(t) {
-		as = t
+		decodeAs = t
 	}
 
-	value, err := task.DecodeValue(o, as)
+	value, err := task.DecodeValue(o, decodeAs)
 	if err != nil {
 		return result, err
 	}
@@ -151,10 +151,12 @@ func DecodeResult[R any](o wire.Opaque) (result R, err error) {
 		return same, nil
 	}
 
-	if value, err = (converter{}).plain(reflect.ValueOf(value), 0); err == nil {
-		err = decoder{}.decode(value, reflect.ValueOf(&result).Elem())
+	value, err = converter{}.plain(reflect.ValueOf(value), 0)
+	if err != nil {
+		return result, describe("value", err)
 	}
 
+	err = decoder{}.decode(value, reflect.ValueOf(&result).Elem())
 	if err != nil {
 		var zero R
 		return zero, describe("value", err)

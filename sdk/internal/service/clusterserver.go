@@ -71,14 +71,14 @@ func unsupported(what string) error {
 
 // answer returns response, or converts the manager's error to a gRPC error.
 func answer[T any](response T, err error) (T, error) {
-	var none T
+	var zero T
 	switch {
 	case err == nil:
 		return response, nil
 	case errors.Is(err, errors.ErrUnsupported):
-		return none, failure(codes.Unimplemented, ReasonUnsupported, err)
+		return zero, failure(codes.Unimplemented, ReasonUnsupported, err)
 	}
-	return none, failure(codes.Aborted, ReasonManager, err)
+	return zero, failure(codes.Aborted, ReasonManager, err)
 }
 
 // Submit starts jobs.
@@ -92,7 +92,9 @@ func (c *ClusterServer) Submit(ctx context.Context, r *clusterv1.SubmitRequest) 
 	for i, j := range r.Jobs {
 		jobs[i] = j.Value()
 	}
-	return answer(&clusterv1.SubmitResponse{}, m.Submit(ctx, r.Pool.Value(), jobs))
+
+	err = m.Submit(ctx, r.Pool.Value(), jobs)
+	return answer(&clusterv1.SubmitResponse{}, err)
 }
 
 // List returns the jobs in a pool.
@@ -116,7 +118,9 @@ func (c *ClusterServer) Cancel(ctx context.Context, r *clusterv1.CancelRequest) 
 	if err != nil {
 		return nil, err
 	}
-	return answer(&clusterv1.CancelResponse{}, m.Cancel(ctx, r.Pool, r.Jobs, time.Duration(r.GraceMs)*time.Millisecond))
+
+	err = m.Cancel(ctx, r.Pool, r.Jobs, time.Duration(r.GraceMs)*time.Millisecond)
+	return answer(&clusterv1.CancelResponse{}, err)
 }
 
 // Check verifies that the underlying system would accept the pool's jobs.
@@ -125,7 +129,9 @@ func (c *ClusterServer) Check(ctx context.Context, r *clusterv1.CheckRequest) (*
 	if err != nil {
 		return nil, err
 	}
-	return answer(&clusterv1.CheckResponse{}, m.Check(ctx, r.Pool.Value()))
+
+	err = m.Check(ctx, r.Pool.Value())
+	return answer(&clusterv1.CheckResponse{}, err)
 }
 
 // Render returns the script or manifest that would be submitted for a job.
@@ -158,18 +164,18 @@ func (c *ClusterServer) Watch(_ *clusterv1.WatchRequest, out grpc.ServerStreamin
 	ctx, cancel := context.WithCancel(out.Context())
 	defer cancel()
 
-	news := make(chan struct{}, 1)
-	ended := make(chan error, 1)
+	changed := make(chan struct{}, 1)
+	watchErr := make(chan error, 1)
 	go func() {
 		defer func() {
 			if p := recover(); p != nil {
-				ended <- panicError(p)
+				watchErr <- panicError(p)
 			}
 		}()
 
-		ended <- m.Watch(ctx, func() {
+		watchErr <- m.Watch(ctx, func() {
 			select {
-			case news <- struct{}{}:
+			case changed <- struct{}{}:
 			default: // a notification is already pending
 			}
 		})
@@ -177,12 +183,12 @@ func (c *ClusterServer) Watch(_ *clusterv1.WatchRequest, out grpc.ServerStreamin
 
 	for {
 		select {
-		case <-news:
+		case <-changed:
 			if err := out.Send(&clusterv1.WatchResponse{}); err != nil {
 				cancel()
-				return errors.Join(err, <-ended)
+				return errors.Join(err, <-watchErr)
 			}
-		case err := <-ended:
+		case err := <-watchErr:
 			if ctx.Err() != nil {
 				return nil
 			}

@@ -48,7 +48,9 @@ func (c *CommServer) Serve(_ context.Context, r *commv1.ServeRequest) (*commv1.S
 	if err != nil {
 		return nil, failure(codes.InvalidArgument, ReasonConfig, err)
 	}
-	if c.socket, err = pluginsocket.Serve(r.Socket, c.class.Name(), protocol, c.logger); err != nil {
+
+	c.socket, err = pluginsocket.Serve(r.Socket, c.class.Name(), protocol, c.logger)
+	if err != nil {
 		return nil, failure(codes.FailedPrecondition, ReasonStart, err)
 	}
 	return &commv1.ServeResponse{}, nil
@@ -58,7 +60,9 @@ func (c *CommServer) Serve(_ context.Context, r *commv1.ServeRequest) (*commv1.S
 func (c *CommServer) AwaitUnused() {
 	c.mu.Lock()
 	socket := c.socket
-	c.stopped = c.stopped || socket == nil
+	if socket == nil {
+		c.stopped = true
+	}
 	c.mu.Unlock()
 
 	if socket != nil {

@@ -52,32 +52,36 @@ func (w *WorkerServer) Start(ctx context.Context, r *workerv1.StartRequest) (*wo
 		return nil, failure(codes.InvalidArgument, ReasonStart, err)
 	}
 
-	joining, cancel := context.WithCancelCause(ctx)
+	joinCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
-	e, err := w.table.add(r.Name, cancel)
+	entry, err := w.table.add(r.Name, cancel)
 	if err != nil {
 		return nil, failure(codes.Unavailable, ReasonClosing, err)
 	}
-	defer w.table.failUnfinished(e) // in case the class panics
+	defer w.table.failUnfinished(entry) // in case the class panics
 
-	run, err := w.start(joining, options)
+	run, err := w.start(joinCtx, options)
 	if err != nil {
-		w.table.setExited(e, err)
-		if errors.Is(context.Cause(joining), errClosing) {
+		w.table.setExited(entry, err)
+		if errors.Is(context.Cause(joinCtx), errClosing) {
 			return nil, failure(codes.Unavailable, ReasonClosing, errClosing)
 		}
 		return nil, failure(codes.FailedPrecondition, ReasonStart, err)
 	}
 
-	if err := w.table.setJoined(e, run); err != nil {
-		return nil, failure(codes.Unavailable, ReasonClosing, errors.Join(err, w.stopLate(ctx, run)))
-	}
-	if err := ctx.Err(); err != nil { // gdask will not get the response, so the worker would be orphaned
-		return nil, failure(codes.Canceled, ReasonStart, errors.Join(err, w.stopLate(ctx, run)))
+	if err := w.table.setJoined(entry, run); err != nil {
+		stopErr := w.stopLate(ctx, run)
+		return nil, failure(codes.Unavailable, ReasonClosing, errors.Join(err, stopErr))
 	}
 
-	return &workerv1.StartResponse{Id: e.id, Address: run.Address(), Name: run.Name()}, nil
+	// If the call was cancelled, gdask will not get the response, and the worker would be orphaned.
+	if err := ctx.Err(); err != nil {
+		stopErr := w.stopLate(ctx, run)
+		return nil, failure(codes.Canceled, ReasonStart, errors.Join(err, stopErr))
+	}
+
+	return &workerv1.StartResponse{Id: entry.id, Address: run.Address(), Name: run.Name()}, nil
 }
 
 // stopLate stops a worker that joined after its start was cancelled, even if ctx is
@@ -92,7 +96,8 @@ func (w *WorkerServer) stopLate(ctx context.Context, run Running) error {
 // call or the plugin shuts down. A slow reader may miss intermediate states, but never
 // the final one.
 func (w *WorkerServer) Watch(_ *workerv1.WatchRequest, out grpc.ServerStreamingServer[workerv1.WatchResponse]) error {
-	defer w.table.addWatcher()()
+	removeWatcher := w.table.addWatcher()
+	defer removeWatcher()
 
 	seen := make(map[string]workerv1.WorkerState)
 	for first := true; ; first = false {
@@ -127,38 +132,38 @@ func (w *WorkerServer) Watch(_ *workerv1.WatchRequest, out grpc.ServerStreamingS
 
 // Drain retires a worker and waits for it to exit.
 func (w *WorkerServer) Drain(ctx context.Context, r *workerv1.DrainRequest) (*workerv1.DrainResponse, error) {
-	e := w.table.find(r.Id)
-	if e == nil {
+	entry := w.table.find(r.Id)
+	if entry == nil {
 		return nil, failure(codes.NotFound, ReasonNotFound, fmt.Errorf("drain: no worker %q in this process", r.Id))
 	}
 
 	ctx, cancel := withTimeoutMs(ctx, r.TimeoutMs)
 	defer cancel()
 
-	w.table.setState(e, workerv1.WorkerState_WORKER_STATE_DRAINING)
-	if err := e.worker.Drain(ctx); err != nil {
+	w.table.setState(entry, workerv1.WorkerState_WORKER_STATE_DRAINING)
+	if err := entry.worker.Drain(ctx); err != nil {
 		return nil, failure(codes.Aborted, ReasonStop, err)
 	}
 
-	w.table.noteEnd(e)
+	w.table.noteEnd(entry)
 	return &workerv1.DrainResponse{}, nil
 }
 
 // Stop stops a worker. An unknown ID is not an error, because that worker has already exited.
 func (w *WorkerServer) Stop(ctx context.Context, r *workerv1.StopRequest) (*workerv1.StopResponse, error) {
-	e := w.table.find(r.Id)
-	if e == nil {
+	entry := w.table.find(r.Id)
+	if entry == nil {
 		return &workerv1.StopResponse{}, nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(r.TimeoutMs)*time.Millisecond)
 	defer cancel()
 
-	if err := e.worker.Stop(ctx, r.Reason); err != nil {
+	if err := entry.worker.Stop(ctx, r.Reason); err != nil {
 		return nil, failure(codes.Aborted, ReasonStop, err)
 	}
 
-	w.table.noteEnd(e)
+	w.table.noteEnd(entry)
 	return &workerv1.StopResponse{}, nil
 }
 

@@ -160,20 +160,20 @@ func (t *workerTable) setExited(e *workerEntry, err error) {
 		e.schedulerLost = errors.Is(err, knownerrors.ErrSchedulerLost)
 	}
 
-	over := -maxExited
-	for _, x := range t.entries {
-		if x.state == workerv1.WorkerState_WORKER_STATE_EXITED {
-			over++
+	excess := -maxExited
+	for _, entry := range t.entries {
+		if entry.state == workerv1.WorkerState_WORKER_STATE_EXITED {
+			excess++
 		}
 	}
 
 	kept := t.entries[:0]
-	for _, x := range t.entries {
-		if over > 0 && x.state == workerv1.WorkerState_WORKER_STATE_EXITED {
-			over--
+	for _, entry := range t.entries {
+		if excess > 0 && entry.state == workerv1.WorkerState_WORKER_STATE_EXITED {
+			excess--
 			continue
 		}
-		kept = append(kept, x)
+		kept = append(kept, entry)
 	}
 
 	clear(t.entries[len(kept):])
@@ -268,7 +268,8 @@ func (t *workerTable) stopAll(ctx context.Context, reason string) error {
 		return err
 	}
 
-	_ = t.waitForNone(ctx, func() int { return t.watchers }, "watched") // not an error: the workers have exited
+	// A timeout is not an error here, since the workers have exited.
+	_ = t.waitForNone(ctx, func() int { return t.watchers }, "watched")
 	return nil
 }
 
