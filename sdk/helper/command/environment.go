@@ -34,24 +34,26 @@ type inherited struct {
 // the worker's, the submitter's (see wire.BatchItem), and those of each overlay.
 func (e *Environments) Build(submitted []byte, threads int, overlays ...map[string]string) ([]string, error) {
 	base := e.last.Load()
-	if now := os.Environ(); base == nil || !slices.Equal(base.process, now) || !bytes.Equal(base.submitted, submitted) {
-		base = e.inherit(now, submitted)
+	environ := os.Environ()
+	if base == nil || !slices.Equal(base.process, environ) || !bytes.Equal(base.submitted, submitted) {
+		base = e.inherit(environ, submitted)
 		e.last.Store(base)
 	}
 
-	own := map[string]string{}
+	overrides := map[string]string{}
 	for _, name := range base.threadLimits {
-		own[name] = strconv.Itoa(threads)
+		overrides[name] = strconv.Itoa(threads)
 	}
 
 	for _, overlay := range overlays {
-		maps.Copy(own, overlay)
+		maps.Copy(overrides, overlay)
 	}
 
-	variables := append(make([]string, 0, len(base.variables)+len(own)), base.variables...)
-	for name, value := range own {
+	variables := append(make([]string, 0, len(base.variables)+len(overrides)), base.variables...)
+	for name, value := range overrides {
 		if name == "" || strings.ContainsAny(name, "=\x00") || strings.Contains(value, "\x00") {
-			return nil, fmt.Errorf("invalid environment variable %q: its name must not be empty or contain =, and it must not contain NUL", name)
+			return nil, fmt.Errorf("invalid environment variable %q: its name must not be empty or contain =, "+
+				"and it must not contain NUL", name)
 		}
 
 		if i, ok := base.index[name]; ok {
@@ -73,9 +75,9 @@ func (e *Environments) inherit(environ []string, submitted []byte) *inherited {
 	}
 
 	// Workers set these to 1 by default, which is right only for tasks with one thread.
-	limits := slices.DeleteFunc([]string{"OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS"}, func(name string) bool {
-		return all[name] != "1"
-	})
+	limits := []string{"OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS"}
+	limits = slices.DeleteFunc(limits, func(name string) bool { return all[name] != "1" })
+
 	for variable := range strings.SplitSeq(string(submitted), "\x00") {
 		if name, value, ok := strings.Cut(variable, "="); ok && name != "" {
 			all[name] = value

@@ -80,7 +80,9 @@ func (g *guard) write(line int, text []byte) {
 
 // close has the shell kill any remaining groups, and waits for it to exit.
 func (g *guard) close() {
+	// Wait for a start that is in progress, and prevent a later one.
 	g.once.Do(func() {})
+
 	if g.cleanup != nil {
 		g.cleanup()
 		_ = g.table.Close()

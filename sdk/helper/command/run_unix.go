@@ -55,7 +55,8 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		c.Started()
 	}
 
-	defer context.AfterFunc(ctx, func() { p.terminate(cmp.Or(r.grace, gracePeriod)) })()
+	stopWatching := context.AfterFunc(ctx, func() { p.terminate(cmp.Or(r.grace, gracePeriod)) })
+	defer stopWatching()
 
 	status, terminated, err := p.wait()
 	switch {
@@ -168,8 +169,11 @@ func (p *running) wait() (status unix.WaitStatus, terminated bool, err error) {
 	p.reaped = true
 	p.mu.Unlock()
 
-	for err = unix.EINTR; errors.Is(err, unix.EINTR); {
+	for {
 		_, err = unix.Wait4(p.pid, &status, 0, nil)
+		if !errors.Is(err, unix.EINTR) {
+			break
+		}
 	}
 
 	p.awaitGroup()

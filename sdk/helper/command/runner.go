@@ -82,7 +82,8 @@ func (t *tail) add(p []byte) {
 // lastLine returns the last line that is not blank. Progress bars end theirs with CR.
 func (t tail) lastLine() string {
 	text := bytes.TrimSpace(t)
-	return shorten(string(bytes.TrimSpace(text[bytes.LastIndexAny(text, "\r\n")+1:])))
+	start := bytes.LastIndexAny(text, "\r\n") + 1
+	return shorten(string(bytes.TrimSpace(text[start:])))
 }
 
 // shorten returns valid UTF-8 of at most maxDetail bytes.

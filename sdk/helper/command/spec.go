@@ -45,7 +45,8 @@ func (e *Error) Error() string {
 
 // Pickle returns the exception for Python clients. It implements wire.Pickler.
 func (e *Error) Pickle() []byte {
-	return pickle.Call("gdask.commandtasks", "CommandError", pickle.Int(e.ExitCode), pickle.Text(e.Status), pickle.Text(e.Detail)).Bytes()
+	args := []pickle.Value{pickle.Int(e.ExitCode), pickle.Text(e.Status), pickle.Text(e.Detail)}
+	return pickle.Call("gdask.commandtasks", "CommandError", args...).Bytes()
 }
 
 // Both workers and clients import this package. Nothing else has the name, so this cannot fail.

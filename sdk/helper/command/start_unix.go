@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -24,7 +23,10 @@ import (
 // their own sessions, where the prompt fails.
 var hasTerminal = sync.OnceValue(func() bool {
 	fd, err := unix.Open("/dev/tty", unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
-	return err == nil && unix.Close(fd) == nil
+	if err != nil {
+		return false
+	}
+	return unix.Close(fd) == nil
 })
 
 // start starts the command.
@@ -131,12 +133,18 @@ func (p *running) openFiles(c *Command) ([]uintptr, error) {
 		switch path := c.resolve(name); {
 		case name == "" || name == "/dev/stdout" || name == "/dev/stderr": // the command's, not the worker's
 			fd, err = p.pipe(i)
-			p.writers[i] = map[string]io.Writer{"": p.writers[i], "/dev/stdout": c.Out, "/dev/stderr": c.Err}[name]
+			switch name {
+			case "/dev/stdout":
+				p.writers[i] = c.Out
+			case "/dev/stderr":
+				p.writers[i] = c.Err
+			}
 		case isSameFile(path, stdin):
 			err = errors.New("is also stdin, and would be emptied before it is read")
 		case i == 1 && p.polled[0].Fd < 0 && isSameFile(path, c.resolve(c.Stdout)):
+			// Share the descriptor of stdout, since separate offsets would overwrite each other.
 			fd = int(files[1])
-			p.stderrFile = path // separate offsets would overwrite each other
+			p.stderrFile = path
 		default:
 			fd, err = p.create(path)
 			if i == 1 {
@@ -154,9 +162,13 @@ func (p *running) openFiles(c *Command) ([]uintptr, error) {
 }
 
 func (p *running) open(path string, flags int) (fd int, err error) {
-	for err = unix.EINTR; errors.Is(err, unix.EINTR); {
+	for {
 		fd, err = unix.Open(path, flags|unix.O_CLOEXEC|unix.O_NOCTTY, 0o666)
+		if !errors.Is(err, unix.EINTR) {
+			break
+		}
 	}
+
 	if err == nil {
 		p.files = append(p.files, fd)
 	}
@@ -198,20 +210,19 @@ func (c *Command) resolve(path string) string {
 // search takes microseconds, and an earlier command may have installed another match.
 func (c *Command) lookPath() (string, error) {
 	name := c.Args[0]
-	list := "/usr/local/bin:/usr/bin:/bin"
-	problem := errNotInPath
-
 	if strings.Contains(name, "/") {
 		return name, nil
 	}
 
+	searchPath := "/usr/local/bin:/usr/bin:/bin"
 	for _, variable := range c.Environment {
 		if value, ok := strings.CutPrefix(variable, "PATH="); ok {
-			list = value
+			searchPath = value
 		}
 	}
 
-	for dir := range strings.SplitSeq(list, ":") {
+	problem := errNotInPath
+	for dir := range strings.SplitSeq(searchPath, ":") {
 		path := cmp.Or(dir, ".") + "/" + name
 		var st unix.Stat_t
 		if unix.Stat(c.resolve(path), &st) != nil || st.Mode&unix.S_IFMT != unix.S_IFREG {

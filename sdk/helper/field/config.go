@@ -27,10 +27,12 @@ func Errors(err error) []*Error {
 	case *Error:
 		errs := Errors(e.Err)
 		for i := range errs {
-			errs[i] = &Error{strings.Trim(e.Field+"."+errs[i].Field, "."), errs[i].Err}
+			path := strings.Trim(e.Field+"."+errs[i].Field, ".")
+			errs[i] = &Error{Field: path, Err: errs[i].Err}
 		}
 		return errs
 	case interface{ Unwrap() []error }:
+		// Split only a plain join, since any other error has text of its own that would be lost.
 		if parts := e.Unwrap(); errors.Join(parts...).Error() == err.Error() {
 			var errs []*Error
 			for _, part := range parts {

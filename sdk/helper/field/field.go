@@ -15,7 +15,7 @@ import (
 type Name string
 
 // Errorf is like fmt.Errorf, except that [Text] can substitute arguments of type Name.
-func Errorf(format string, args ...any) error { return &fieldError{format, args} }
+func Errorf(format string, args ...any) error { return &fieldError{format: format, args: args} }
 
 type fieldError struct {
 	format string
@@ -55,7 +55,7 @@ func Within(parent Name, err error) error {
 	if err == nil {
 		return nil
 	}
-	return &within{parent, err}
+	return &within{parent: parent, err: err}
 }
 
 type within struct {
@@ -73,7 +73,7 @@ func (e *within) text(nameOf func(Name) string) string {
 // At associates err with the field n without changing its message. If the error is
 // reported with a file and line, and no field in the message has a position, the position
 // of n is used.
-func At(n Name, err error) error { return &at{n, err} }
+func At(n Name, err error) error { return &at{field: n, err: err} }
 
 type at struct {
 	field Name
@@ -91,9 +91,10 @@ func (e *at) text(nameOf func(Name) string) string {
 
 // Text returns the message of err with each field name replaced by the result of nameOf.
 func Text(err error, nameOf func(Name) string) string {
-	if e, ok := err.(interface {
+	type fieldNamer interface {
 		text(func(Name) string) string
-	}); ok {
+	}
+	if e, ok := err.(fieldNamer); ok {
 		return e.text(nameOf)
 	}
 

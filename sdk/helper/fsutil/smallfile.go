@@ -31,7 +31,10 @@ func readWithin(path string, mebibytes int, timeout time.Duration) ([]byte, erro
 
 	var data []byte
 	done := make(chan error, 1)
-	go func() { // opening a FIFO cannot be interrupted, so after a timeout this lasts until a writer appears or the process exits
+
+	// Opening a FIFO cannot be interrupted. After a timeout, this goroutine runs until a writer
+	// appears or the process exits.
+	go func() {
 		var err error
 		data, err = readLimited(path, mebibytes)
 		done <- err

@@ -26,7 +26,10 @@ type internalNames struct {
 }
 
 func newInternalNames(hostname, resolvConf string, configured []string) *internalNames {
-	n := &internalNames{services: configured, fullName: sync.OnceValue(func() string { return canonicalName(hostname) })}
+	n := &internalNames{
+		services: configured,
+		fullName: sync.OnceValue(func() string { return canonicalName(hostname) }),
+	}
 	n.machine, _, _ = strings.Cut(normal(hostname), ".")
 
 	text, _ := os.ReadFile(resolvConf) // without the file there are no search domains
@@ -56,8 +59,8 @@ func (n *internalNames) contains(name string) bool {
 		// A pod's first search domain is NAMESPACE.svc.CLUSTER-DOMAIN.
 		namespace, cluster, inPod := strings.Cut(domain, ".svc.")
 		below := func(parent string) bool { return strings.HasSuffix(name, "."+parent) }
-		if (inPod && (below(namespace) || below("svc."+cluster) || below("pod."+cluster))) ||
-			name == n.machine+"."+domain {
+		inCluster := inPod && (below(namespace) || below("svc."+cluster) || below("pod."+cluster))
+		if inCluster || name == n.machine+"."+domain {
 			return true
 		}
 	}
@@ -69,8 +72,8 @@ func (n *internalNames) contains(name string) bool {
 // domains that RFC 2606 reserves for examples and tests stand for such domains.
 func isPublic(name string) bool {
 	suffix, icann := publicsuffix.PublicSuffix(name)
-	return (suffix != name && (icann || slices.Contains([]string{"example", "invalid", "test"}, suffix))) ||
-		strings.Contains(suffix, ".")
+	reserved := slices.Contains([]string{"example", "invalid", "test"}, suffix)
+	return (suffix != name && (icann || reserved)) || strings.Contains(suffix, ".")
 }
 
 // canonicalName returns what `hostname -f` prints, or "" if the lookup fails.

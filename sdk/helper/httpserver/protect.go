@@ -49,7 +49,9 @@ func Protect(next http.Handler, p Policy) http.Handler {
 
 	hostname, _ := os.Hostname() // "" matches only requests without a Host header
 	internal := newInternalNames(hostname, "/etc/resolv.conf", known)
-	known = slices.Concat(known, []string{"", "localhost", normal(hostname), internal.machine}) // HTTP/1.0 has no Host header
+
+	// The empty name is allowed because HTTP/1.0 has no Host header.
+	known = slices.Concat(known, []string{"", "localhost", normal(hostname), internal.machine})
 
 	isMonitor := func(r *http.Request, name string) bool {
 		return !isFromBrowser(r) &&
@@ -59,19 +61,25 @@ func Protect(next http.Handler, p Policy) http.Handler {
 	crossOrigin := http.NewCrossOriginProtection()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name := normal(withoutPort(r.Host))
-		if _, err := netip.ParseAddr(name); err != nil && !slices.Contains(known, name) && !isBehindHTTPSProxy(r) &&
-			!isMonitor(r, name) {
-			http.Error(w, fmt.Sprintf("Host %q is not allowed. Use the server's IP address, its hostname or localhost. If you reach the server "+
-				"by this name through a proxy or DNS alias, add it to cluster.dashboard-hosts in the gdask configuration.", name), http.StatusForbidden)
+		_, err := netip.ParseAddr(name)
+		isIP := err == nil
+		if !isIP && !slices.Contains(known, name) && !isBehindHTTPSProxy(r) && !isMonitor(r, name) {
+			message := fmt.Sprintf("Host %q is not allowed. Use the server's IP address, its hostname or localhost. "+
+				"If you reach the server by this name through a proxy or DNS alias, "+
+				"add it to cluster.dashboard-hosts in the gdask configuration.", name)
+			http.Error(w, message, http.StatusForbidden)
 			return
 		}
 
-		switch refused := crossOrigin.Check(r) != nil; {
+		refused := crossOrigin.Check(r) != nil
+		switch {
 		case !refused && (!isForeignRead(r) || (isFrame(r) && slices.Contains(p.Frames, r.URL.Path))):
 			next.ServeHTTP(w, r)
 		case isFrame(r):
-			http.Error(w, "Cross-origin frames are not allowed. To show the dashboard's panels in JupyterLab, enter the dashboard URL as "+
-				"/proxy/PORT, or add JupyterLab's origin to cluster.dashboard-frame-origins in the gdask configuration.", http.StatusForbidden)
+			const message = "Cross-origin frames are not allowed. To show the dashboard's panels in JupyterLab, " +
+				"enter the dashboard URL as /proxy/PORT, or add JupyterLab's origin to " +
+				"cluster.dashboard-frame-origins in the gdask configuration."
+			http.Error(w, message, http.StatusForbidden)
 		default:
 			http.Error(w, "Cross-origin requests are not allowed. Open the server's URL directly in your browser.",
 				http.StatusForbidden)
@@ -105,10 +113,11 @@ func isFrame(r *http.Request) bool {
 // the page's Origin.
 func isBehindHTTPSProxy(r *http.Request) bool {
 	h := r.Header
-	proxySaysSo := strings.HasPrefix(h.Get("X-Forwarded-Proto"), "https") || h.Get("X-Scheme") == "https" ||
+	claimsHTTPS := strings.HasPrefix(h.Get("X-Forwarded-Proto"), "https") ||
+		h.Get("X-Scheme") == "https" ||
 		h.Get("X-Forwarded-Context") != "" ||
 		strings.Contains(h.Get("Forwarded"), "proto=https")
-	return proxySaysSo && (h.Get("Sec-Fetch-Site") != "" || strings.EqualFold(h.Get("Origin"), "https://"+r.Host))
+	return claimsHTTPS && (h.Get("Sec-Fetch-Site") != "" || strings.EqualFold(h.Get("Origin"), "https://"+r.Host))
 }
 
 // isForeignRead reports whether r is a cross-origin request. Top-level navigation is

@@ -74,5 +74,6 @@ func Conn(r *http.Request) net.Conn {
 func Forwarded(r *http.Request) (peer string, forwarded bool) {
 	h := r.Header
 	peer = cmp.Or(h.Get("X-Forwarded-For"), h.Get("X-Real-Ip"), h.Get("Forwarded"))
-	return cmp.Or(peer, "unknown peer"), peer != "" || h.Get("Via") != "" || h.Get("X-Forwarded-Host") != ""
+	forwarded = peer != "" || h.Get("Via") != "" || h.Get("X-Forwarded-Host") != ""
+	return cmp.Or(peer, "unknown peer"), forwarded
 }

@@ -73,7 +73,7 @@ func (t *Table[V]) Add(k wire.Key) *V {
 		t.freeValue(e.at)
 	}
 
-	*e = entry{h, t.allocate()}
+	*e = entry{hash: h, at: t.allocate()}
 	return t.value(e.at)
 }
 
@@ -161,8 +161,8 @@ func (t *Table[V]) removeEntry(i int) {
 func (t *Table[V]) resize(size int) {
 	old := t.entries
 	t.entries = make([]entry, size)
-	t.shift = 32
 
+	t.shift = 32
 	for n := size; n > 1; n /= 2 {
 		t.shift--
 	}

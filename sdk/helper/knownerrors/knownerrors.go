@@ -58,7 +58,7 @@ var taskTimeoutKind = kind{
 }
 
 // Mark returns an error that has the message of err and wraps both err and known.
-func Mark(err, known error) error { return &markedError{err, known} }
+func Mark(err, known error) error { return &markedError{err: err, known: known} }
 
 type markedError struct{ err, known error }
 
@@ -81,11 +81,18 @@ var (
 
 	// kinds is append-only. It is seeded with errors from the standard library and gdask.
 	kinds = []kind{
-		value("context.Canceled", context.Canceled), value("context.DeadlineExceeded", context.DeadlineExceeded),
-		value("fs.ErrExist", fs.ErrExist), value("fs.ErrNotExist", fs.ErrNotExist), value("fs.ErrPermission", fs.ErrPermission),
-		value("io.EOF", io.EOF), value("io.ErrUnexpectedEOF", io.ErrUnexpectedEOF),
-		value("gdask.ErrUnreadable", sharedmemory.ErrUnreadable), // lets a worker detect why a function failed in a program host
-		value("gdask.ErrNotHandled", ErrNotHandled), value("gdask.ErrSchedulerLost", ErrSchedulerLost),
+		value("context.Canceled", context.Canceled),
+		value("context.DeadlineExceeded", context.DeadlineExceeded),
+		value("fs.ErrExist", fs.ErrExist),
+		value("fs.ErrNotExist", fs.ErrNotExist),
+		value("fs.ErrPermission", fs.ErrPermission),
+		value("io.EOF", io.EOF),
+		value("io.ErrUnexpectedEOF", io.ErrUnexpectedEOF),
+
+		// This one lets a worker detect why a function failed in a program host.
+		value("gdask.ErrUnreadable", sharedmemory.ErrUnreadable),
+		value("gdask.ErrNotHandled", ErrNotHandled),
+		value("gdask.ErrSchedulerLost", ErrSchedulerLost),
 		value("gdask.ErrUnknownOperation", ErrUnknownOperation),
 		value("gdask.ErrBatchNotFound", ErrBatchNotFound),
 		value("gdask.ErrWorkerStopping", ErrWorkerStopping),
@@ -207,15 +214,21 @@ func each(found []byte, f func(name string, data []byte)) {
 	}
 
 	n, b, err := msgp.ReadMapHeaderBytes(found)
-	for i := uint32(0); i < n && err == nil; i++ {
+	if err != nil {
+		return
+	}
+
+	for range n {
 		var name string
+		if name, b, err = msgp.ReadStringBytes(b); err != nil {
+			return
+		}
+
 		var data []byte
-		if name, b, err = msgp.ReadStringBytes(b); err == nil {
-			data, b, err = msgp.ReadBytesZC(b)
+		if data, b, err = msgp.ReadBytesZC(b); err != nil {
+			return
 		}
-		if err == nil {
-			f(name, data)
-		}
+		f(name, data)
 	}
 }
 
@@ -225,7 +238,7 @@ func Decode(found []byte) []error {
 	var errs []error
 	each(found, func(name string, data []byte) {
 		if k, ok := find(name); ok {
-			if e, failed := decode(k, data); failed == nil {
+			if e, decodeErr := decode(k, data); decodeErr == nil {
 				errs = append(errs, e)
 			}
 		}
@@ -234,10 +247,10 @@ func Decode(found []byte) []error {
 }
 
 // decode calls a user-supplied decoder, recovering from panics.
-func decode(k kind, data []byte) (err, failed error) {
+func decode(k kind, data []byte) (err, decodeErr error) {
 	defer func() {
 		if p := recover(); p != nil {
-			failed = fmt.Errorf("panic: %v", p)
+			decodeErr = fmt.Errorf("panic: %v", p)
 		}
 	}()
 	return k.decode(data)

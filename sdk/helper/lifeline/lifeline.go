@@ -22,7 +22,8 @@ func Open(value string) (*os.File, error) {
 
 	fd, err := strconv.Atoi(value)
 	if err != nil || fd < 3 {
-		return nil, errors.New("lifeline: invalid file descriptor " + strconv.Quote(value) + ": must be an integer greater than 2")
+		return nil, errors.New("lifeline: invalid file descriptor " + strconv.Quote(value) +
+			": must be an integer greater than 2")
 	}
 	return open(fd)
 }

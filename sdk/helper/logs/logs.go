@@ -99,7 +99,8 @@ func (l *Logger) Reply(request wire.Opaque) any {
 
 // Log implements [hclog.Logger], as do the methods below.
 func (l *Logger) Log(level hclog.Level, msg string, args ...any) {
-	if level >= hclog.Info { // retain first, so a line can be fetched as soon as it is visible in the log
+	// Retain the line first, so that it can be fetched as soon as it is visible in the log.
+	if level >= hclog.Info {
 		l.recent.add(level, msg, slices.Concat(l.ImpliedArgs(), args), l.relayed)
 	}
 	l.Logger.Log(level, msg, args...)
@@ -124,9 +125,11 @@ func (l *Logger) Named(name string) hclog.Logger { return l.derive(l.Logger.Name
 func (l *Logger) ResetNamed(name string) hclog.Logger { return l.derive(l.Logger.ResetNamed(name)) }
 
 // Relay returns a logger for the entries of another process, whose lines are marked as such.
-func (l *Logger) Relay() *Logger { return &Logger{l.Logger, l.recent, true} }
+func (l *Logger) Relay() *Logger { return &Logger{Logger: l.Logger, recent: l.recent, relayed: true} }
 
-func (l *Logger) derive(to hclog.Logger) *Logger { return &Logger{to, l.recent, l.relayed} }
+func (l *Logger) derive(to hclog.Logger) *Logger {
+	return &Logger{Logger: to, recent: l.recent, relayed: l.relayed}
+}
 
 // Text formats msg followed by args, which are alternating keys and values.
 func Text(msg string, args []any) string {
@@ -139,7 +142,7 @@ func Text(msg string, args []any) string {
 }
 
 func (r *recent) add(level hclog.Level, msg string, args []any, relayed bool) {
-	line := Line{time.Now(), r.name, pythonLevel(level), Text(msg, args), relayed}
+	line := Line{Time: time.Now(), Logger: r.name, Level: pythonLevel(level), Text: Text(msg, args), Relayed: relayed}
 	if r.onLine != nil {
 		r.onLine(line)
 	}

@@ -5,23 +5,23 @@ import (
 	"time"
 )
 
-// WhenSlow calls say once after the given delay, unless done is called first. The caller
-// must call done, which waits for any call to say to return.
-func WhenSlow(after time.Duration, say func()) (done func()) {
-	ended := make(chan struct{})
+// WhenSlow calls report once after the given delay, unless done is called first. The caller
+// must call done, which waits for any call to report to return.
+func WhenSlow(after time.Duration, report func()) (done func()) {
+	stop := make(chan struct{})
 	var running sync.WaitGroup
 	running.Go(func() {
 		timer := time.NewTimer(after)
 		defer timer.Stop()
 		select {
 		case <-timer.C:
-			say()
-		case <-ended:
+			report()
+		case <-stop:
 		}
 	})
 
 	return func() {
-		close(ended)
+		close(stop)
 		running.Wait()
 	}
 }

@@ -28,7 +28,10 @@ func standsForMany(uid int) bool {
 	}
 
 	users, err := os.ReadFile("/proc/self/uid_map")
-	return !errors.Is(err, fs.ErrNotExist) && !mapsAllUsers(string(users)) // the file is absent on kernels without user namespaces
+	if errors.Is(err, fs.ErrNotExist) { // the kernel has no user namespaces
+		return false
+	}
+	return !mapsAllUsers(string(users))
 }
 
 // mapsAllUsers reports whether a uid_map maps every user, as in the initial namespace.

@@ -14,7 +14,7 @@ import (
 
 // ownerInTable looks up a socket's owner in the /proc tables. It is slow when there are
 // many sockets.
-func ownerInTable(own, peer netip.AddrPort) (int, error) {
+func ownerInTable(local, peer netip.AddrPort) (int, error) {
 	for _, name := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		f, err := os.Open(name)
 		if errors.Is(err, os.ErrNotExist) { // IPv6 may be disabled
@@ -24,7 +24,7 @@ func ownerInTable(own, peer netip.AddrPort) (int, error) {
 			return 0, err
 		}
 
-		uid, err := readOwner(f, own, peer)
+		uid, err := readOwner(f, local, peer)
 		_ = f.Close()
 		if !errors.Is(err, errElsewhere) {
 			return uid, err
@@ -35,14 +35,15 @@ func ownerInTable(own, peer netip.AddrPort) (int, error) {
 }
 
 // readOwner returns the owner of a socket listed in a /proc/net table.
-func readOwner(table io.Reader, own, peer netip.AddrPort) (int, error) {
+func readOwner(table io.Reader, local, peer netip.AddrPort) (int, error) {
 	const address, peerAddress, state, user, inode = 1, 2, 3, 7, 9 // columns
 	lines := bufio.NewScanner(table)
 	for lines.Scan() {
 		f := strings.Fields(lines.Text())
+
 		// State 01 is ESTABLISHED. The inode is 0 if no process has the socket open.
-		if len(f) > inode && f[state] == "01" && f[inode] != "0" && parseAddress(f[address]) == own &&
-			parseAddress(f[peerAddress]) == peer {
+		isOpen := len(f) > inode && f[state] == "01" && f[inode] != "0"
+		if isOpen && parseAddress(f[address]) == local && parseAddress(f[peerAddress]) == peer {
 			return strconv.Atoi(f[user])
 		}
 	}
@@ -57,9 +58,9 @@ func readOwner(table io.Reader, own, peer netip.AddrPort) (int, error) {
 // words in native byte order. It returns an invalid address for malformed input.
 func parseAddress(text string) netip.AddrPort {
 	ip, port, _ := strings.Cut(text, ":")
-	b, err1 := hex.DecodeString(ip)
-	n, err2 := strconv.ParseUint(port, 16, 16)
-	if err1 != nil || err2 != nil || len(b)%4 != 0 {
+	b, ipErr := hex.DecodeString(ip)
+	n, portErr := strconv.ParseUint(port, 16, 16)
+	if ipErr != nil || portErr != nil || len(b)%4 != 0 {
 		return netip.AddrPort{}
 	}
 

@@ -15,7 +15,7 @@ import (
 var errNoAnswer = errors.New("kernel did not respond to sock_diag request")
 
 // askOwner uses sock_diag(7) to look up the owner of the open socket with the given addresses.
-func askOwner(own, peer netip.AddrPort) (int, error) {
+func askOwner(local, peer netip.AddrPort) (int, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
 		return 0, errNoAnswer
@@ -27,13 +27,13 @@ func askOwner(own, peer netip.AddrPort) (int, error) {
 		return 0, errNoAnswer
 	}
 
-	uid, err := askSocket(fd, own, peer)
+	uid, err := askSocket(fd, local, peer)
 	if !errors.Is(err, syscall.ENOENT) {
 		return uid, err
 	}
 
 	if !knowsTCP.Load() { // probe with our own end, which is known to exist
-		_, _ = askSocket(fd, peer, own)
+		_, _ = askSocket(fd, peer, local)
 	}
 
 	if !knowsTCP.Load() {
@@ -56,8 +56,9 @@ const (
 )
 
 // askSocket returns the owner of a socket, or ENOENT if the socket does not exist.
-func askSocket(fd int, own, peer netip.AddrPort) (int, error) {
-	if err := unix.Sendto(fd, appendQuestion(nil, own, peer), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
+func askSocket(fd int, local, peer netip.AddrPort) (int, error) {
+	request := appendQuestion(nil, local, peer)
+	if err := unix.Sendto(fd, request, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
 		return 0, errNoAnswer
 	}
 
@@ -67,48 +68,53 @@ func askSocket(fd int, own, peer netip.AddrPort) (int, error) {
 		return 0, errNoAnswer
 	}
 
-	number := binary.NativeEndian
-	switch kind := number.Uint16(b[4:]); {
-	case kind == unix.NLMSG_ERROR && -int32(number.Uint32(b[headerSize:])) == int32(syscall.ENOENT):
+	native := binary.NativeEndian
+	switch kind := native.Uint16(b[4:]); {
+	case kind == unix.NLMSG_ERROR && -int32(native.Uint32(b[headerSize:])) == int32(syscall.ENOENT):
 		return 0, syscall.ENOENT
 	case kind != unix.SOCK_DIAG_BY_FAMILY || n < answerSize:
 		return 0, errNoAnswer
 	}
 
 	knowsTCP.Store(true)
-	answer := b[headerSize:answerSize]
+	reply := b[headerSize:answerSize]
+
+	state := reply[1]
+	uid := native.Uint32(reply[64:])
+	inode := native.Uint32(reply[68:])
 
 	// If there is no such connection, the kernel may return a listening socket. A closed
 	// socket has no inode.
-	if answer[1] != established || number.Uint32(answer[68:]) == 0 {
+	if state != established || inode == 0 {
 		return 0, syscall.ENOENT
 	}
 
-	return int(number.Uint32(answer[64:])), nil
+	return int(uid), nil
 }
 
 // appendQuestion appends a request for the socket with the given addresses.
-func appendQuestion(b []byte, own, peer netip.AddrPort) []byte {
-	number := binary.NativeEndian
-	b = number.AppendUint32(b, requestSize)
-	b = number.AppendUint16(b, unix.SOCK_DIAG_BY_FAMILY)
-	b = number.AppendUint16(b, unix.NLM_F_REQUEST)
+func appendQuestion(b []byte, local, peer netip.AddrPort) []byte {
+	native := binary.NativeEndian
+	b = native.AppendUint32(b, requestSize)
+	b = native.AppendUint16(b, unix.SOCK_DIAG_BY_FAMILY)
+	b = native.AppendUint16(b, unix.NLM_F_REQUEST)
 	b = append(b, make([]byte, 8)...) // sequence number and sender's port ID
 
 	family := byte(unix.AF_INET6)
-	if own.Addr().Is4() {
+	if local.Addr().Is4() {
 		family = unix.AF_INET
 	}
 
 	b = append(b, family, unix.IPPROTO_TCP, 0, 0)
-	b = number.AppendUint32(b, ^uint32(0)) // all states
-	b = binary.BigEndian.AppendUint16(b, own.Port())
+	b = native.AppendUint32(b, ^uint32(0)) // all states
+	b = binary.BigEndian.AppendUint16(b, local.Port())
 	b = binary.BigEndian.AppendUint16(b, peer.Port())
 
-	for _, a := range []netip.Addr{own.Addr(), peer.Addr()} {
-		b = append(b, append(a.AsSlice(), make([]byte, 12)...)[:16]...)
+	for _, a := range []netip.Addr{local.Addr(), peer.Addr()} {
+		padded := append(a.AsSlice(), make([]byte, 12)...) // IPv4 addresses take 16 bytes too
+		b = append(b, padded[:16]...)
 	}
 
-	b = number.AppendUint32(b, 0)             // any network interface
-	return number.AppendUint64(b, ^uint64(0)) // no cookie
+	b = native.AppendUint32(b, 0)             // any network interface
+	return native.AppendUint64(b, ^uint64(0)) // no cookie
 }

@@ -37,8 +37,13 @@ func OfTCP(c net.Conn) (int, error) {
 
 // IsLocal reports whether both ends of a connection have IP addresses of this machine.
 func IsLocal(c net.Conn) bool {
-	local, err1 := netip.ParseAddrPort(c.LocalAddr().String())
-	remote, err2 := netip.ParseAddrPort(c.RemoteAddr().String())
-	own, peer := local.Addr().Unmap(), remote.Addr().Unmap()
-	return err1 == nil && err2 == nil && (peer.IsLoopback() || own.IsLoopback() || peer == own)
+	local, localErr := netip.ParseAddrPort(c.LocalAddr().String())
+	remote, remoteErr := netip.ParseAddrPort(c.RemoteAddr().String())
+	if localErr != nil || remoteErr != nil {
+		return false
+	}
+
+	localIP := local.Addr().Unmap()
+	remoteIP := remote.Addr().Unmap()
+	return remoteIP.IsLoopback() || localIP.IsLoopback() || remoteIP == localIP
 }

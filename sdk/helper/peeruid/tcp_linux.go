@@ -16,15 +16,17 @@ func tcpOwner(c net.Conn) (int, error) {
 		return 0, errors.New("not a TCP connection")
 	}
 
-	own, peer := plain(remote.AddrPort()), plain(local.AddrPort())
-	uid, err := findOwner(own, peer)
+	// The socket to look up is the peer's, for which the addresses are reversed.
+	peerLocal := plain(remote.AddrPort())
+	peerRemote := plain(local.AddrPort())
+	uid, err := findOwner(peerLocal, peerRemote)
 	if err != nil {
 		return 0, err
 	}
 
 	// A closing socket is reported as owned by root. If the socket is still open now, it
 	// was not closing when uid was read.
-	if _, err := findOwner(own, peer); err != nil {
+	if _, err := findOwner(peerLocal, peerRemote); err != nil {
 		return 0, err
 	}
 
@@ -39,10 +41,10 @@ func tcpOwner(c net.Conn) (int, error) {
 }
 
 // findOwner returns the owner of the open local socket with the given addresses.
-func findOwner(own, peer netip.AddrPort) (int, error) {
-	uid, err := askOwner(own, peer)
+func findOwner(local, peer netip.AddrPort) (int, error) {
+	uid, err := askOwner(local, peer)
 	if !errors.Is(err, errNoAnswer) {
 		return uid, err
 	}
-	return ownerInTable(own, peer)
+	return ownerInTable(local, peer)
 }

@@ -129,19 +129,19 @@ func call(f, args any) (any, error) {
 }
 
 // build implements the BUILD opcode, which sets the state of a newly constructed object.
-func build(v, with any) (any, error) {
-	var more []any
-	if tuple, ok := with.(*list); ok {
-		more = tuple.items
+func build(v, state any) (any, error) {
+	var items []any
+	if tuple, ok := state.(*list); ok {
+		items = tuple.items
 	}
 
-	if t, ok := v.(*dtype); ok && len(more) > 1 {
-		t.order, _ = more[1].(string)
+	if t, ok := v.(*dtype); ok && len(items) > 1 {
+		t.order, _ = items[1].(string)
 		return t, nil
 	}
-	if a, ok := v.(*Array); ok && len(more) == 5 {
-		a.Data, _ = more[4].([]byte) // object arrays have a list here, but their dtype is rejected
-		return a, a.describe(more[2], more[1], more[3] == true, nil)
+	if a, ok := v.(*Array); ok && len(items) == 5 {
+		a.Data, _ = items[4].([]byte) // object arrays have a list here, but their dtype is rejected
+		return a, a.describe(items[2], items[1], items[3] == true, nil)
 	}
 	return nil, errors.New("unsupported Python object with attributes")
 }
@@ -206,8 +206,11 @@ func (t *dtype) number(content any) (any, error) {
 	data, _ := content.([]byte)
 	n := littleEndian(data)
 	bits := 8 * len(data)
-	if len(data) > 0 && len(data) <= 8 && (t.order == "<" || t.order == "|") &&
-		t.kind == fmt.Sprintf("%c%d", (t.kind + " ")[0], len(data)) {
+	fits := len(data) > 0 && len(data) <= 8
+	isLittleEndian := t.order == "<" || t.order == "|"
+
+	// A type code is a letter followed by the size in bytes. The space guards against an empty code.
+	if fits && isLittleEndian && t.kind == fmt.Sprintf("%c%d", (t.kind + " ")[0], len(data)) {
 		switch {
 		case t.kind == "b1":
 			return n != 0, nil

@@ -113,29 +113,29 @@ var errDamaged = errors.New("corrupt pickle")
 // constant returns the value pushed by an opcode that takes nothing from the stack.
 func constant(op byte, arg []byte) (v any, ok bool) {
 	switch op {
-	case '(':
+	case '(': // MARK
 		return mark{}, true
-	case 'N':
+	case 'N': // NONE
 		return nil, true
-	case 0x88, 0x89:
+	case 0x88, 0x89: // NEWTRUE, NEWFALSE
 		return op == 0x88, true
-	case 'K', 'M':
+	case 'K', 'M': // BININT1, BININT2
 		return int64(littleEndian(arg)), true
-	case 'J':
+	case 'J': // BININT
 		return int64(int32(littleEndian(arg))), true
-	case 'G':
+	case 'G': // BINFLOAT
 		return math.Float64frombits(binary.BigEndian.Uint64(arg)), true
 	case 0x8a: // LONG1
 		return long(arg)
-	case 'X', 0x8c, 0x8d:
+	case 'X', 0x8c, 0x8d: // BINUNICODE, SHORT_BINUNICODE, BINUNICODE8
 		return string(arg), true
-	case 'B', 'C', 0x8e, 0x96:
+	case 'B', 'C', 0x8e, 0x96: // BINBYTES, SHORT_BINBYTES, BINBYTES8, BYTEARRAY8
 		return arg, true
-	case ']', ')':
+	case ']', ')': // EMPTY_LIST, EMPTY_TUPLE
 		return &list{}, true
-	case '}':
+	case '}': // EMPTY_DICT
 		return &dict{}, true
-	case 'c':
+	case 'c': // GLOBAL
 		return class(strings.Replace(string(arg), "\n", ".", 1)), true
 	}
 
@@ -196,9 +196,12 @@ func (l *loader) take(n int) ([]any, error) {
 
 // extend pops values and adds them to the list or dict below them on the stack.
 func (l *loader) extend(op byte) error {
-	n := map[byte]int{'a': 1, 's': 2}[op]
-	if n == 0 {
-		n = -1
+	n := -1 // all values above the mark
+	switch op {
+	case 'a': // APPEND
+		n = 1
+	case 's': // SETITEM
+		n = 2
 	}
 
 	items, err := l.take(n)
@@ -220,27 +223,36 @@ func (l *loader) extend(op byte) error {
 
 // make pops the operands of op and pushes the value constructed from them.
 func (l *loader) make(op byte) error {
-	n, known := map[byte]int{0x85: 1, 0x86: 2, 0x87: 3, 't': -1, 0x93: 2, 'R': 2, 'b': 2}[op]
+	operandCounts := map[byte]int{
+		0x85: 1,  // TUPLE1
+		0x86: 2,  // TUPLE2
+		0x87: 3,  // TUPLE3
+		't':  -1, // TUPLE
+		0x93: 2,  // STACK_GLOBAL
+		'R':  2,  // REDUCE
+		'b':  2,  // BUILD
+	}
+	n, known := operandCounts[op]
 	if !known {
 		return l.unreadable(op)
 	}
 
-	from, err := l.take(n)
+	operands, err := l.take(n)
 	if err != nil {
 		return err
 	}
 
-	var made any = &list{from}
+	var result any = &list{operands}
 	switch op {
 	case 0x93: // STACK_GLOBAL
-		made, err = knownClass(from[0], from[1])
-	case 'R':
-		made, err = call(from[0], from[1])
-	case 'b':
-		made, err = build(from[0], from[1])
+		result, err = knownClass(operands[0], operands[1])
+	case 'R': // REDUCE
+		result, err = call(operands[0], operands[1])
+	case 'b': // BUILD
+		result, err = build(operands[0], operands[1])
 	}
 
-	l.stack = append(l.stack, made)
+	l.stack = append(l.stack, result)
 	return err
 }
 
@@ -253,7 +265,7 @@ func (l *loader) unreadable(op byte) error {
 		}
 	}
 
-	if op == 0x8f || op == 0x90 || op == 0x91 {
+	if op == 0x8f || op == 0x90 || op == 0x91 { // EMPTY_SET, ADDITEMS, FROZENSET
 		return errors.New("unsupported Python type set")
 	}
 	return fmt.Errorf("unsupported pickle opcode %#x", op)

@@ -75,7 +75,9 @@ func (t Template) MarshalMsg(b []byte) ([]byte, error) {
 		if p.Text != "" {
 			b = msgp.AppendString(b, p.Text)
 		} else {
-			b = msgp.AppendString(msgp.AppendInt(msgp.AppendArrayHeader(b, 2), p.Field), p.Modifier)
+			b = msgp.AppendArrayHeader(b, 2)
+			b = msgp.AppendInt(b, p.Field)
+			b = msgp.AppendString(b, p.Modifier)
 		}
 	}
 	return b, nil
@@ -92,13 +94,16 @@ func readTemplate(b []byte, parts []Part) (t Template, rest []byte, err error) {
 
 	for ; n > 1 && err == nil; n-- {
 		var p Part
-		if !bytes.HasPrefix(b, []byte{0x92}) { // an array of two
+		if bytes.HasPrefix(b, []byte{0x92}) { // an array of two
+			p.Field, b, err = msgp.ReadIntBytes(b[1:])
+			if err == nil {
+				p.Modifier, b, err = msgp.ReadStringBytes(b)
+			}
+		} else {
 			p.Text, b, err = msgp.ReadStringBytes(b)
 			if p.Text == "" {
 				continue
 			}
-		} else if p.Field, b, err = msgp.ReadIntBytes(b[1:]); err == nil {
-			p.Modifier, b, err = msgp.ReadStringBytes(b)
 		}
 		parts = append(parts, p)
 	}
@@ -205,7 +210,8 @@ func (p Part) expand(index int, fields []string) (string, error) {
 		dir = strings.TrimRight(dir, "/")
 		if dir != "" {
 			return dir, nil
-		} else if path.IsAbs(s) {
+		}
+		if path.IsAbs(s) {
 			return "/", nil
 		}
 		return ".", nil
@@ -225,7 +231,8 @@ func Convert(kind, text string) (any, error) {
 	case Auto:
 		if text == "true" || text == "false" {
 			return text == "true", nil
-		} else if n, err := Convert(Number, text); err == nil && word == text && json.Valid([]byte(text)) {
+		}
+		if n, err := Convert(Number, text); err == nil && word == text && json.Valid([]byte(text)) {
 			return n, nil
 		}
 		return text, nil
@@ -237,7 +244,8 @@ func Convert(kind, text string) (any, error) {
 	case Integer, Number:
 		if n, err := strconv.ParseInt(word, 10, 64); err == nil {
 			return n, nil
-		} else if n, err := strconv.ParseUint(word, 10, 64); err == nil {
+		}
+		if n, err := strconv.ParseUint(word, 10, 64); err == nil {
 			return n, nil
 		}
 

@@ -44,11 +44,13 @@ func tlsProvider() (provider func() (*tls.Config, error), restore func(), err er
 		printWithCertificate(bufio.NewReader(r), stdout, identity.DER())
 	}()
 
-	return func() (*tls.Config, error) { return config, nil }, func() {
+	provider = func() (*tls.Config, error) { return config, nil }
+	restore = func() {
 		_ = w.Close()
 		<-printed
 		os.Stdout = stdout
-	}, nil
+	}
+	return provider, restore, nil
 }
 
 // printWithCertificate copies the handshake line to stdout, adding this process's certificate.

@@ -32,7 +32,8 @@ func (l leftovers) remove() {
 
 	schedulerfile.RemoveAbandoned()
 	if nanny := os.Getenv(process.NannyDirectoryEnv); filepath.IsAbs(nanny) {
-		_ = lockeddir.RemoveAbandoned(filepath.Dir(nanny), "worker-", ".lock") // as in worker.PurgeLeftovers, which only worker plugins link
+		// This repeats worker.PurgeLeftovers, which only worker plugins link.
+		_ = lockeddir.RemoveAbandoned(filepath.Dir(nanny), "worker-", ".lock")
 	}
 
 	if os.RemoveAll(l.dir) != nil {

@@ -71,11 +71,14 @@ func (l *lifecycle) newServer(opts []grpc.ServerOption) *grpc.Server {
 		opts = append(opts, grpc.Creds(peercred.Credentials{}))
 	}
 
-	l.server = grpc.NewServer(append(opts,
+	keepalivePolicy := keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}
+	opts = append(opts,
 		grpc.MaxRecvMsgSize(pluginhandshake.MaxMessage),
-		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
+		grpc.KeepaliveEnforcementPolicy(keepalivePolicy),
 		grpc.ChainUnaryInterceptor(l.restoreOutput, service.RecoverUnary),
-		grpc.StreamInterceptor(service.RecoverStream))...)
+		grpc.StreamInterceptor(service.RecoverStream),
+	)
+	l.server = grpc.NewServer(opts...)
 
 	close(l.ready)
 	return l.server
@@ -85,7 +88,9 @@ func (l *lifecycle) newServer(opts []grpc.ServerOption) *grpc.Server {
 // call. After the handshake, go-plugin replaces both with a stream to the parent, which
 // loses the last lines if the process dies. The original stderr is logged by the parent,
 // which also retains its last lines.
-func (l *lifecycle) restoreOutput(ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+func (l *lifecycle) restoreOutput(
+	ctx context.Context, req any, _ *grpc.UnaryServerInfo, next grpc.UnaryHandler,
+) (any, error) {
 	l.restored.Do(func() {
 		os.Stdout = l.stderr
 		os.Stderr = l.stderr
@@ -223,7 +228,8 @@ func (l *lifecycle) finish() error {
 	ctx, cancel := context.WithTimeout(context.Background(), orphanStopTimeout)
 	defer cancel()
 
-	if errors.Is(l.stopWorkers(ctx, "plugin is shutting down"), context.DeadlineExceeded) {
+	err := l.stopWorkers(ctx, "plugin is shutting down")
+	if errors.Is(err, context.DeadlineExceeded) {
 		return errors.New("timed out waiting for plugin to shut down")
 	}
 	return nil

@@ -71,10 +71,12 @@ func Serve(s Service) error {
 		l.watchLifeline(line)
 	}
 
-	defer lifeline.IgnoreBrokenPipes()()
-	defer l.stopOnTerm()()
-
+	restoreSIGPIPE := lifeline.IgnoreBrokenPipes()
+	defer restoreSIGPIPE()
+	restoreSIGTERM := l.stopOnTerm()
+	defer restoreSIGTERM()
 	process.LeaveHangUpsToParent()
+
 	provider, restoreStdout, err := tlsProvider()
 	if err != nil {
 		return err

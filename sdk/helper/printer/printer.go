@@ -71,8 +71,9 @@ func (p *Printer) awaitRoom() bool {
 	timeout := time.NewTimer(printTimeout)
 	defer timeout.Stop()
 
-	for late := false; len(p.lines) >= maxPrinted; {
-		if late || p.omitted > 0 {
+	timedOut := false
+	for len(p.lines) >= maxPrinted {
+		if timedOut || p.omitted > 0 {
 			return false
 		}
 
@@ -82,7 +83,7 @@ func (p *Printer) awaitRoom() bool {
 		select {
 		case <-taken:
 		case <-timeout.C:
-			late = true
+			timedOut = true
 		}
 
 		p.mu.Lock()

@@ -22,7 +22,8 @@ import (
 // gives them no additional access. This allows plugins next to the gdask binary to run
 // from a checkout owned by another user, as is common in build containers.
 func OpenExecutable(path string, hasChecksum bool) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // opening a FIFO would block until it has a writer
+	// Without O_NONBLOCK, opening a FIFO would block until it has a writer.
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -94,8 +95,8 @@ func (t trust) check(path string, st fs.FileInfo) error {
 	owner, ok := st.Sys().(*syscall.Stat_t)
 	switch {
 	case !ok || !slices.Contains(t.users, int(owner.Uid)):
-		return fmt.Errorf("%s is owned by uid %d instead of you or root; run chown on it, or copy the plugin to a directory that you own",
-			path, OwnerUID(st))
+		return fmt.Errorf("%s is owned by uid %d instead of you or root; "+
+			"run chown on it, or copy the plugin to a directory that you own", path, OwnerUID(st))
 	// Other users cannot alter a symlink, or our entries in a sticky directory.
 	case mode&fs.ModeSymlink != 0, mode.IsDir() && mode&fs.ModeSticky != 0:
 		return nil
@@ -120,11 +121,11 @@ func (t trust) checkPath(path string) error {
 	}
 
 	directory := "/"
-	left := strings.Split(path, "/")
+	remaining := strings.Split(path, "/")
 	links := 0
-	for len(left) > 0 {
-		next := filepath.Join(directory, left[0]) // "" and "." resolve to the directory itself
-		left = left[1:]
+	for len(remaining) > 0 {
+		next := filepath.Join(directory, remaining[0]) // "" and "." resolve to the directory itself
+		remaining = remaining[1:]
 
 		st, err := os.Lstat(next)
 		if err != nil {
@@ -154,7 +155,7 @@ func (t trust) checkPath(path string) error {
 		if filepath.IsAbs(target) {
 			directory = "/"
 		}
-		left = append(strings.Split(target, "/"), left...)
+		remaining = append(strings.Split(target, "/"), remaining...)
 	}
 
 	return nil

@@ -37,20 +37,20 @@ func Output(ctx context.Context, cmd *exec.Cmd) ([]byte, error) {
 		return nil, withLimit(err)
 	}
 
-	ended := make(chan struct{})
-	watched := make(chan struct{})
+	exited := make(chan struct{})
+	watcherDone := make(chan struct{})
 	go func() {
-		defer close(watched)
+		defer close(watcherDone)
 		select {
 		case <-ctx.Done():
 			signalGroup(cmd.Process.Pid, os.Kill)
-		case <-ended:
+		case <-exited:
 		}
 	}()
 
 	childexit.WaitWithoutReaping(cmd.Process.Pid) // the PID cannot be reused until the process is reaped
-	close(ended)
-	<-watched
+	close(exited)
+	<-watcherDone
 	signalGroup(cmd.Process.Pid, os.Kill)
 
 	err := cmd.Wait()

@@ -37,7 +37,9 @@ func killDescendants(id string) {
 // have been started with an environment that lacks the ID.
 func killGroupMembers() {
 	self := os.Getpid()
-	if syscall.Getpgrp() != self || os.Getenv(DescendantEnv) == "" { // a shell may have put unrelated processes in the group
+
+	// If gdask did not start this process, a shell may have put unrelated processes in its group.
+	if syscall.Getpgrp() != self || os.Getenv(DescendantEnv) == "" {
 		return
 	}
 
@@ -90,8 +92,10 @@ func (d *descendantSearches) run() {
 	defer close(s.done)
 
 	const rounds = 10 // a process may have forked during the previous round
-	for n, end := 0, time.Now().Add(searchTimeout); n < rounds && time.Now().Before(end); {
-		switch found, starting := s.killAll(); {
+	deadline := time.Now().Add(searchTimeout)
+	for n := 0; n < rounds && time.Now().Before(deadline); {
+		found, starting := s.killAll()
+		switch {
 		case found:
 			n++
 		case starting:

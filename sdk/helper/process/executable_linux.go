@@ -26,9 +26,9 @@ func ownExecutable() (executable, error) {
 		return executable{}, fmt.Errorf("locate current executable: %w", err)
 	}
 
-	run, err1 := os.Stat(self)
-	now, err2 := os.Stat(path)
-	if err1 == nil && err2 == nil && os.SameFile(run, now) {
+	running, runningErr := os.Stat(self)
+	onDisk, onDiskErr := os.Stat(path)
+	if runningErr == nil && onDiskErr == nil && os.SameFile(running, onDisk) {
 		self = path
 	}
 	return executable{path: self, name: os.Args[0], close: func() {}}, nil

@@ -82,9 +82,11 @@ func scriptProblem(head string, environ []string) string {
 		return "#! line does not specify an interpreter; use a line such as #!/usr/bin/env python3"
 	}
 
-	if st, err := os.Stat(words[0]); err != nil {
+	st, err := os.Stat(words[0])
+	if err != nil {
 		return fmt.Sprintf("interpreter %s not found; install it or fix the #! line", words[0])
-	} else if !st.Mode().IsRegular() || st.Mode().Perm()&0o111 == 0 {
+	}
+	if !st.Mode().IsRegular() || st.Mode().Perm()&0o111 == 0 {
 		return fmt.Sprintf("interpreter %s is not executable; fix the #! line", words[0])
 	}
 
@@ -208,7 +210,9 @@ var (
 		uint32(macho.Cpu386):   "386",
 		uint32(macho.CpuArm):   "arm",
 	}
-	peMachines = map[uint16]string{0x8664: "amd64", 0xaa64: "arm64", 0x14c: "386", 0x1c4: "arm"} // IMAGE_FILE_MACHINE_* in debug/pe
+
+	// The keys are the IMAGE_FILE_MACHINE_* constants of debug/pe.
+	peMachines = map[uint16]string{0x8664: "amd64", 0xaa64: "arm64", 0x14c: "386", 0x1c4: "arm"}
 )
 
 // nameOf returns the GOARCH name for a machine type, or a description with its number if
@@ -241,8 +245,8 @@ func elfTarget(head []byte) (system, machine string, ok bool) {
 		}
 	}
 
-	system, other := elfSystems[head[elf.EI_OSABI]]
-	if !other { // Linux shares the generic OS ABI value with other systems
+	system, known := elfSystems[head[elf.EI_OSABI]]
+	if !known { // Linux shares the generic OS ABI value with other systems
 		system = "linux"
 		if runtime.GOOS != "darwin" {
 			system = runtime.GOOS
@@ -284,7 +288,7 @@ func RefusedError(path string, environ []string, err error) error {
 		return fmt.Errorf("execute %s: %w", path, err)
 	}
 	if problem := ExecutableProblem(path, environ); problem != "" {
-		return &refusedError{fmt.Sprintf("cannot execute %s: %s", path, problem), err}
+		return &refusedError{text: fmt.Sprintf("cannot execute %s: %s", path, problem), err: err}
 	}
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("execute %s: %w; check whether the file system is mounted with noexec", path, err)

@@ -110,8 +110,10 @@ func QuoteLines(lines []string) string {
 	}
 
 	first := max(0, len(lines)-maxQuotedLines)
-	if panics := slices.IndexFunc(lines, startsPanic); panics >= 0 {
-		first = min(first, max(0, panics-linesBeforePanic))
+	if panicStart := slices.IndexFunc(lines, startsPanic); panicStart >= 0 {
+		first = min(first, max(0, panicStart-linesBeforePanic))
 	}
-	return "; last output:\n  " + strings.Join(lines[first:min(len(lines), first+maxQuotedLines)], "\n  ")
+
+	end := min(len(lines), first+maxQuotedLines)
+	return "; last output:\n  " + strings.Join(lines[first:end], "\n  ")
 }

@@ -43,7 +43,8 @@ func LeaveFirstProcess() {
 	child, err := startAgain(files)
 	if err != nil {
 		signal.Reset()
-		_, _ = fmt.Fprintf(os.Stderr, "gdask: failed to re-execute PID 1, so orphaned processes will remain as zombies: %v; "+
+		_, _ = fmt.Fprintf(os.Stderr, "gdask: failed to re-execute PID 1, "+
+			"so orphaned processes will remain as zombies: %v; "+
 			"run the container with an init process, such as docker run --init\n", withLimit(err))
 		return
 	}
@@ -105,7 +106,8 @@ func isUnique(fd int) bool {
 // catchAllSignals returns a channel of the signals to forward to the child. Signals that
 // were ignored at startup stay ignored.
 func catchAllSignals() <-chan os.Signal {
-	own := []syscall.Signal{ // runtime signals, faults, and job control, which reaches the child directly
+	// These are runtime signals, faults, and job control, which reaches the child directly.
+	notForwarded := []syscall.Signal{
 		unix.SIGCHLD, unix.SIGURG, unix.SIGPIPE, unix.SIGPROF, unix.SIGTSTP, unix.SIGTTIN, unix.SIGTTOU,
 		unix.SIGSEGV, unix.SIGBUS, unix.SIGFPE, unix.SIGILL, unix.SIGTRAP, unix.SIGSYS,
 	}
@@ -113,7 +115,7 @@ func catchAllSignals() <-chan os.Signal {
 	const last = 64
 	signals := make(chan os.Signal, last)
 	for s := syscall.Signal(1); s <= last; s++ {
-		if !slices.Contains(own, s) && !signal.Ignored(s) {
+		if !slices.Contains(notForwarded, s) && !signal.Ignored(s) {
 			signal.Notify(signals, s)
 		}
 	}

@@ -44,7 +44,8 @@ type output struct {
 // log entries go to l and other lines to printLines. If printLines is nil, those lines
 // are logged at debug level.
 func ReadOutput(in io.Reader, l hclog.Logger, printLines func(lines []string)) {
-	(&output{logger: l, print: printLines}).read(in)
+	o := &output{logger: l, print: printLines}
+	o.read(in)
 }
 
 // read processes lines from in until EOF.
@@ -83,7 +84,7 @@ func (o *output) read(in io.Reader) {
 func (o *output) printRest(part string) {
 	if len(o.lines) > 0 {
 		for n := 1; n < utf8.UTFMax && part != "" && !utf8.RuneStart(part[0]); n++ {
-			o.lines[len(o.lines)-1] = o.lines[len(o.lines)-1] + part[:1]
+			o.lines[len(o.lines)-1] += part[:1]
 			part = part[1:]
 		}
 	}
@@ -117,8 +118,11 @@ func (o *output) handleLine(text string) (printed bool) {
 		o.keep(text, startsPanic(text))
 	}
 
-	if (o.print == nil || o.logsText) && o.logText(text) {
-		return false
+	if o.print == nil || o.logsText {
+		logged := o.logText(text)
+		if logged {
+			return false
+		}
 	}
 
 	o.lines = append(o.lines, text)
@@ -215,10 +219,10 @@ func parseEntry(line []byte) (entry, bool) {
 		return entry{}, false
 	}
 
-	level, ok1 := fields["@level"].(string)
-	message, ok2 := fields["@message"].(string)
+	level, hasLevel := fields["@level"].(string)
+	message, hasMessage := fields["@message"].(string)
 	e := entry{level: hclog.LevelFromString(level), message: message}
-	if !ok1 || !ok2 || e.level == hclog.NoLevel {
+	if !hasLevel || !hasMessage || e.level == hclog.NoLevel {
 		return entry{}, false
 	}
 

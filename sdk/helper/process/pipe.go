@@ -65,12 +65,13 @@ func (p *OutputPipe) AwaitRead(limit time.Duration) {
 	}
 
 	timedOut := false
-	defer time.AfterFunc(limit, func() {
+	timer := time.AfterFunc(limit, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		timedOut = true
 		p.changed.Broadcast()
-	}).Stop()
+	})
+	defer timer.Stop()
 
 	for !timedOut && unhandled() {
 		p.changed.Wait()

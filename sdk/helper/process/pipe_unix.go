@@ -37,10 +37,12 @@ func (p *OutputPipe) readCounted(b []byte) (n int, err error) {
 		return readErr != unix.EAGAIN
 	}
 
-	if err = raw.Read(read); errors.Is(err, os.ErrDeadlineExceeded) && p.late < maxPipe {
-		timeout := err
-		if err = raw.Control(func(fd uintptr) { read(fd) }); err == nil && n <= 0 {
-			return 0, timeout
+	err = raw.Read(read)
+	if errors.Is(err, os.ErrDeadlineExceeded) && p.late < maxPipe {
+		timeoutErr := err
+		err = raw.Control(func(fd uintptr) { read(fd) })
+		if err == nil && n <= 0 {
+			return 0, timeoutErr
 		}
 		p.late += n
 	}

@@ -133,9 +133,9 @@ func (p *Process) waitForExit(pipes []pipe) {
 	killDescendants(p.descendantID)
 	dependents.Delete(p)
 
-	limit := time.Now().Add(outputTimeout)
+	deadline := time.Now().Add(outputTimeout)
 	for _, out := range pipes {
-		_ = out.file.SetReadDeadline(limit)
+		_ = out.file.SetReadDeadline(deadline)
 	}
 
 	outputs.Wait()

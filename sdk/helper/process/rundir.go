@@ -49,8 +49,8 @@ func RunDirBases(runtimeDir string) (bases []string) {
 		}
 	}
 
-	if own, err := userdirs.Cache("run-" + machineID()); err == nil && checkBase(own) == nil {
-		bases = append(bases, own)
+	if cacheDir, err := userdirs.Cache("run-" + machineID()); err == nil && checkBase(cacheDir) == nil {
+		bases = append(bases, cacheDir)
 	}
 	return bases
 }
@@ -104,8 +104,8 @@ func UserDir(bases ...string) (string, error) {
 // noRunDir returns the error reported when no base is usable. errs holds the failure for
 // each base.
 func noRunDir(errs []error) error {
-	err := fmt.Errorf("no usable directory for sockets: set XDG_RUNTIME_DIR to a short path that the current user (uid %d) can write to",
-		os.Getuid())
+	err := fmt.Errorf("no usable directory for sockets: "+
+		"set XDG_RUNTIME_DIR to a short path that the current user (uid %d) can write to", os.Getuid())
 	for _, cause := range errs {
 		err = fmt.Errorf("%w; %w", err, cause)
 	}
@@ -174,8 +174,8 @@ func checkSocketPath(dir string) error {
 	n := len(dir) + SocketPathLength
 	limit := maxSocketPath()
 	if n > limit {
-		return fmt.Errorf("run directory %s: socket paths could be %d bytes long, but the limit is %d; use a path that is %d bytes shorter: %w",
-			dir, n, limit, n-limit, fs.ErrInvalid)
+		return fmt.Errorf("run directory %s: socket paths could be %d bytes long, but the limit is %d; "+
+			"use a path that is %d bytes shorter: %w", dir, n, limit, n-limit, fs.ErrInvalid)
 	}
 	return nil
 }

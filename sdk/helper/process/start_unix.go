@@ -30,20 +30,25 @@ const (
 // Start verifies the executable and starts it. The process runs until it exits or is
 // killed. Any error is of type *StartError.
 func Start(c Command) (*Process, error) {
-	exe, err := openExecutable(c)
-	if err == nil {
-		defer exe.close()
-		var p *Process
-		if p, err = c.execute(exe); err == nil {
-			return p, nil
+	startError := func(err error) error {
+		reason := ReasonSpawn
+		if errors.Is(err, ErrChecksum) {
+			reason = ReasonChecksum
 		}
+		return &StartError{Name: c.Name, Reason: reason, Err: withLimit(err)}
 	}
 
-	reason := ReasonSpawn
-	if errors.Is(err, ErrChecksum) {
-		reason = ReasonChecksum
+	exe, err := openExecutable(c)
+	if err != nil {
+		return nil, startError(err)
 	}
-	return nil, &StartError{Name: c.Name, Reason: reason, Err: withLimit(err)}
+	defer exe.close()
+
+	p, err := c.execute(exe)
+	if err != nil {
+		return nil, startError(err)
+	}
+	return p, nil
 }
 
 // execute starts exe in a new process group. Our ends of the pipes are close-on-exec, so
@@ -67,14 +72,14 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 
 	out := &output{logger: c.Logger, print: c.Print, logsText: c.LogsText}
 	errPipe := NewOutputPipe(stderr)
-	pipes := []pipe{{errPipe, out.read}}
+	pipes := []pipe{{OutputPipe: errPipe, read: out.read}}
 	stdoutW := stderrW
 	if c.Stdout != nil {
 		stdout, w, err := files.pipe()
 		if err != nil {
 			return nil, err
 		}
-		pipes = append(pipes, pipe{NewOutputPipe(stdout), c.Stdout})
+		pipes = append(pipes, pipe{OutputPipe: NewOutputPipe(stdout), read: c.Stdout})
 		stdoutW = w
 	}
 
@@ -133,7 +138,8 @@ func withLimit(err error) error {
 	case errors.Is(err, unix.EAGAIN):
 		return fmt.Errorf("%w; reached the process and thread limit of this user (ulimit -u) or container (pids.max)", err)
 	case errors.Is(err, unix.ETXTBSY):
-		return fmt.Errorf("%w; another program is still writing the file: wait for it to finish, and deploy new builds with install or mv", err)
+		return fmt.Errorf("%w; another program is still writing the file: "+
+			"wait for it to finish, and deploy new builds with install or mv", err)
 	case errors.Is(err, unix.EMFILE):
 		return fmt.Errorf("%w; close some files or raise the open file limit (ulimit -n)", err)
 	}

@@ -54,8 +54,10 @@ const NannyDirectoryEnv = "GDASK_NANNY_DIRECTORY"
 // isStartVariable reports whether name is specific to the startup of one process and must
 // not be inherited by its children.
 func isStartVariable(name string) bool {
-	return strings.HasPrefix(name, "PLUGIN_") || slices.Contains([]string{
+	names := []string{
 		"GDASK_TOKEN", // components receive the cluster token through their options
-		PluginEnv, PluginNameEnv, RunDirEnv, ProgramSocketEnv, ProgramTokenEnv, JobOptionsEnv, JobWorkerEnv, LifelineEnv, DescendantEnv, ExecFDEnv,
-	}, name)
+		PluginEnv, PluginNameEnv, RunDirEnv, ProgramSocketEnv, ProgramTokenEnv, JobOptionsEnv, JobWorkerEnv,
+		LifelineEnv, DescendantEnv, ExecFDEnv,
+	}
+	return strings.HasPrefix(name, "PLUGIN_") || slices.Contains(names, name)
 }

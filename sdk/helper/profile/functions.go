@@ -40,11 +40,11 @@ func (t *Tree) addFunctions(rows map[string]*Function, callers map[string]bool) 
 			rows[id] = &Function{Name: name, File: file}
 		}
 
-		own := c.count
-		for _, called := range c.children {
-			own -= called.count
+		selfCount := c.count
+		for _, callee := range c.children {
+			selfCount -= callee.count
 		}
-		rows[id].Own += own
+		rows[id].Own += selfCount
 
 		if callers[id] {
 			c.addFunctions(rows, callers)

@@ -28,8 +28,8 @@ func Calls(stack []uintptr) (calls []Call, waits bool) {
 			waits = true
 		}
 
-		ofRuntime := strings.HasPrefix(f.Function, "runtime.") && len(calls) == 0
-		if f.Function != "" && f.Function != "runtime.goexit" && !ofRuntime {
+		inRuntime := strings.HasPrefix(f.Function, "runtime.") && len(calls) == 0
+		if f.Function != "" && f.Function != "runtime.goexit" && !inRuntime {
 			calls = append(calls, Call{Function: f.Function, File: f.File, Line: f.Line})
 		}
 	}
@@ -83,7 +83,7 @@ func (s *Samples) Add(now time.Time, count int, group string, stack []uintptr) {
 	}
 
 	if len(found.calls) > 0 {
-		s.samples.Add(sample{now.UnixNano(), int64(count), group, found})
+		s.samples.Add(sample{time: now.UnixNano(), count: int64(count), group: group, stack: found})
 	}
 }
 
@@ -121,7 +121,7 @@ func (s *Samples) Tree(start, stop time.Time, group string) *Tree {
 			continue
 		}
 
-		t := task{x.group, x.stack}
+		t := task{group: x.group, stack: x.stack}
 		if counts[t] == 0 {
 			order = append(order, t)
 		}

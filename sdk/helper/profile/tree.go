@@ -50,7 +50,8 @@ func (t *Tree) add(group string, calls []Call, count int64) {
 		c := &calls[i]
 		next := t.children[c.Function]
 		if next == nil {
-			_, name, _ := strings.Cut(c.Function[strings.LastIndexByte(c.Function, '/')+1:], ".")
+			qualified := c.Function[strings.LastIndexByte(c.Function, '/')+1:]
+			_, name, _ := strings.Cut(qualified, ".")
 			if i == len(calls)-1 && group != "" && strings.Contains(name, ".func") {
 				name = group
 			}
@@ -121,7 +122,8 @@ func (t *Tree) subtractCallees(other *Tree) (left int64) {
 	t.names = slices.DeleteFunc(t.names, func(name string) bool {
 		c := t.children[name]
 		if o := other.children[name]; o != nil {
-			c.count = max(c.count-o.count, c.subtractCallees(o))
+			inCallees := c.subtractCallees(o)
+			c.count = max(c.count-o.count, inCallees)
 		}
 		left += c.count
 

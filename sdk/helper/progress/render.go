@@ -70,9 +70,9 @@ func limit(kinds []Kind, n int) []Kind {
 
 	others := Kind{Name: fmt.Sprint(len(kinds)-n+1, " others")}
 	for _, k := range kinds[n-1:] {
-		others.Total = others.Total + k.Total
-		others.Done = others.Done + k.Done
-		others.Erred = others.Erred + k.Erred
+		others.Total += k.Total
+		others.Done += k.Done
+		others.Erred += k.Erred
 	}
 	return append(kinds[:n-1], others)
 }

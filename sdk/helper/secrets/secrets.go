@@ -44,7 +44,8 @@ var secretTexts = []struct {
 	{lazyregexp.New(`(?i)([?&](?:[\w.-]*[._-])?(?:key|sig|signature|auth|jwt)=)[^\s&#"']+`), "${1}" + Redacted},
 	// Matches password=x, Pwd=x y; and "password": "x". An unquoted value is redacted up
 	// to the next space.
-	{lazyregexp.New(`(?i)((?:` + names + `|;\s*pwd)[\w.-]*(?:\s*=\s*|["']\s*:\s*))(?:"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^;\n]*(;)|\S+)`),
+	{lazyregexp.New(`(?i)((?:` + names + `|;\s*pwd)[\w.-]*(?:\s*=\s*|["']\s*:\s*))` +
+		`(?:"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^;\n]*(;)|\S+)`),
 		"${1}" + Redacted + "${2}"},
 	{lazyregexp.New(`(?i)(^|\s)(--?[\w-]*(?:` + names + `)[\w-]*\s+)\S+`), "${1}${2}" + Redacted}, // --password x
 }
@@ -95,9 +96,9 @@ func redact(path string, v any) any {
 	case map[string]any:
 		out := make(map[string]any, len(x))
 		for k, inner := range x {
-			below := path + "." + k
-			out[k] = redact(below, inner)
-			if IsSecret(below) {
+			childPath := path + "." + k
+			out[k] = redact(childPath, inner)
+			if IsSecret(childPath) {
 				out[k] = Redacted
 			}
 		}

@@ -100,15 +100,16 @@ func waitForFinalizers() {
 	m := []metrics.Sample{{Name: "/gc/finalizers/queued:finalizers"}, {Name: "/gc/finalizers/executed:finalizers"}}
 	metrics.Read(m)
 	queued := m[0].Value.Uint64()
+
 	timeout := time.NewTimer(maxFinalizerWait)
 	defer timeout.Stop()
 
-	look := time.NewTicker(100 * time.Microsecond)
-	defer look.Stop()
+	poll := time.NewTicker(100 * time.Microsecond)
+	defer poll.Stop()
 
 	for m[1].Value.Uint64() < queued {
 		select {
-		case <-look.C:
+		case <-poll.C:
 			metrics.Read(m)
 		case <-timeout.C:
 			return

@@ -36,9 +36,10 @@ func CopyPart(b []byte, whole int) ([]byte, error) {
 
 	p.mu.Lock()
 	s := p.takeAgain(roundUp(len(b)))
+
+	// Without a cached segment or room for a new one, the copy must replace the pages of b.
 	moves := s == nil && !HasRoom(whole)
 	skipped := 0
-	var err error
 	if moves {
 		p.keepNothing()
 		if _, shared := p.find(addressOf(b)); shared || !isAllocated(b) {
@@ -48,6 +49,7 @@ func CopyPart(b []byte, whole int) ([]byte, error) {
 		skipped = bytesBefore(b)
 	}
 
+	var err error
 	if s == nil {
 		s, err = p.takeNew(roundUp(skipped+len(b)), moves)
 	}
@@ -60,14 +62,14 @@ func CopyPart(b []byte, whole int) ([]byte, error) {
 		return nil, err
 	}
 
-	c := p.use(s)[skipped:][:len(b):len(b)]
+	copied := p.use(s)[skipped:][:len(b):len(b)]
 	p.mu.Unlock()
 
 	if moves {
-		return c, s.takeOver(b, c)
+		return copied, s.takeOver(b, copied)
 	}
 
-	return c, inParallel(len(b), func(from, to int) error {
+	return copied, inParallel(len(b), func(from, to int) error {
 		copy(s.window[from:], b[from:to])
 		return nil
 	})

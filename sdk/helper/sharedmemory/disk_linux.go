@@ -44,7 +44,8 @@ func AllocatePart(n, whole int) ([]byte, error) {
 		return allocate(n)
 	}
 
-	for deadline := time.Now().Add(maxRoomWait); ; <-time.After(100 * time.Millisecond) {
+	deadline := time.Now().Add(maxRoomWait)
+	for {
 		FreeUnused()
 
 		b, err := process.allocateOnDisk(d, n)
@@ -56,6 +57,8 @@ func AllocatePart(n, whole int) ([]byte, error) {
 		case time.Now().After(deadline):
 			return nil, &NoRoomError{Size: int64(n), Limit: debug.SetMemoryLimit(-1) - allowance.Load(), Err: err}
 		}
+
+		<-time.After(100 * time.Millisecond)
 	}
 }
 
@@ -72,7 +75,8 @@ func Grow(b []byte, n int) ([]byte, error) {
 	}
 
 	grown, err := AllocateAnywhere(size)
-	return grown[:copy(grown, b)], err
+	copied := copy(grown, b)
+	return grown[:copied], err
 }
 
 // minAnywhere is the smallest buffer size, in bytes, for which Grow uses AllocateAnywhere.
@@ -130,7 +134,9 @@ func newFile(dir string, size int64) (file int, err error) {
 	if file, err = unix.Open(path, unix.O_RDWR|unix.O_CREAT|unix.O_EXCL|unix.O_CLOEXEC, 0o400); err != nil {
 		return -1, &os.PathError{Op: "create", Path: path, Err: err}
 	}
-	if err = errors.Join(unix.Unlink(path), unix.Fallocate(file, 0, 0, size)); err != nil {
+
+	err = errors.Join(unix.Unlink(path), unix.Fallocate(file, 0, 0, size))
+	if err != nil {
 		return -1, errors.Join(&os.PathError{Op: "reserve space for", Path: path, Err: err}, unix.Close(file))
 	}
 	return file, nil

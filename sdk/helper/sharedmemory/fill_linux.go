@@ -23,9 +23,9 @@ var fillBuffers = sync.Pool{New: func() any { return new([fillStep]byte) }}
 // faulting in each page.
 func Fill(b []byte, r io.Reader) error {
 	file := -1
-	at := 0
+	offset := 0
 	if len(b) >= fillStep {
-		file, at = process.fileOfNew(b)
+		file, offset = process.fileOfNew(b)
 	}
 	if file < 0 {
 		_, err := io.ReadFull(r, b)
@@ -42,13 +42,13 @@ func Fill(b []byte, r io.Reader) error {
 		if _, err := io.ReadFull(r, part); err != nil {
 			return err
 		}
-		if err := writeAt(file, part, at); err != nil {
+		if err := writeAt(file, part, offset); err != nil {
 			return err
 		}
 
 		countPages(b[:len(part)])
 		b = b[len(part):]
-		at = at + len(part)
+		offset += len(part)
 	}
 
 	return nil
@@ -56,7 +56,7 @@ func Fill(b []byte, r io.Reader) error {
 
 // fileOfNew returns the file backing b and the offset of b within it, if the memory has
 // never been used. Otherwise file is -1.
-func (p *pool) fileOfNew(b []byte) (file, at int) {
+func (p *pool) fileOfNew(b []byte) (file, offset int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -84,15 +84,15 @@ func countPages(b []byte) {
 	}
 }
 
-func writeAt(file int, b []byte, at int) error {
+func writeAt(file int, b []byte, offset int) error {
 	for len(b) > 0 {
-		n, err := unix.Pwrite(file, b, int64(at))
+		n, err := unix.Pwrite(file, b, int64(offset))
 		if err != nil && !errors.Is(err, unix.EINTR) {
 			return fmt.Errorf("shared memory: %w", err)
 		}
 		n = max(n, 0)
 		b = b[n:]
-		at = at + n
+		offset += n
 	}
 	return nil
 }

@@ -82,6 +82,7 @@ func readLedger(pid int, path string) (u usage, ok bool) {
 	var content [8 * ledgerFields]byte
 	n, _ := unix.Pread(file, content[:], 0)
 	field := func(i int) int64 { return int64(binary.NativeEndian.Uint64(content[8*i:])) }
-	return usage{field(ledgerMapped), field(ledgerOwn), field(ledgerAllocated)}, n == len(content) &&
-		field(ledgerPid) == int64(pid)
+
+	u = usage{mapped: field(ledgerMapped), own: field(ledgerOwn), allocated: field(ledgerAllocated)}
+	return u, n == len(content) && field(ledgerPid) == int64(pid)
 }

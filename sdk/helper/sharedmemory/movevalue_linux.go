@@ -30,10 +30,14 @@ import (
 // and much of the heap may be garbage. Disk.Room applies even if a worker has raised the
 // limit for its tasks.
 func HasRoom(n int) bool {
-	m := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}, {Name: "/gc/gomemlimit:bytes"}}
+	m := []metrics.Sample{
+		{Name: "/memory/classes/total:bytes"},
+		{Name: "/memory/classes/heap/released:bytes"},
+		{Name: "/gc/gomemlimit:bytes"},
+	}
 	metrics.Read(m)
-	used := m[0].Value.Uint64() - m[1].Value.Uint64()
 
+	used := m[0].Value.Uint64() - m[1].Value.Uint64()
 	limit := m[2].Value.Uint64()
 	room := (int64(min(limit, math.MaxInt64/2)) - allowance.Load()) / 4 * 5
 	if d := disk.Load(); d != nil && d.Room > 0 {
@@ -49,10 +53,10 @@ var elsewhere atomic.Int64
 
 // isAllocated reports whether b is on the Go heap, as opposed to static data or memory
 // allocated by C.
-func isAllocated(b []byte) (yes bool) {
+func isAllocated(b []byte) (onHeap bool) {
 	defer func() {
 		if recover() != nil { // AddCleanup panics for non-Go memory
-			yes = false
+			onHeap = false
 		}
 	}()
 
@@ -76,11 +80,15 @@ func (s *segment) takeOver(b, c []byte) error {
 	}
 	defer func() { _ = unix.Close(reader) }()
 
+	// b[first:last] consists of whole pages.
 	page := os.Getpagesize()
 	before := bytesBefore(b)
 	first := -before & (page - 1)
 	last := first + (len(b)-first)&^(page-1)
-	if err := errors.Join(writeAt(s.file, b[:first], before), writeAt(s.file, b[last:], before+last)); err != nil {
+
+	headErr := writeAt(s.file, b[:first], before)
+	tailErr := writeAt(s.file, b[last:], before+last)
+	if err := errors.Join(headErr, tailErr); err != nil {
 		return err
 	}
 
@@ -88,8 +96,8 @@ func (s *segment) takeOver(b, c []byte) error {
 	defer runtime.KeepAlive(b)
 
 	err = inParallel(last-first, func(from, to int) error {
-		from = first + from
-		to = first + to
+		from += first
+		to += first
 		if err := writeAt(s.file, b[from:to], before+from); err != nil {
 			return err
 		}
@@ -127,8 +135,10 @@ func (r *replacedMemory) add(pages []byte) {
 
 	size, known := r.sizes[addressOf(pages)] // the program may have reused the pages for several values
 	r.sizes[addressOf(pages)] = max(size, len(pages))
-	elsewhere.Add(int64(max(size, len(pages)) - size))
-	ownLedger()[ledgerMapped].Add(int64(max(size, len(pages)) - size))
+
+	growth := int64(max(size, len(pages)) - size)
+	elsewhere.Add(growth)
+	ownLedger()[ledgerMapped].Add(growth)
 
 	if !known {
 		runtime.SetFinalizer(unsafe.SliceData(pages), r.giveBack)

@@ -28,7 +28,7 @@ func Own(frames ...[]byte) (free func()) {
 		if i, found := p.find(addressOf(f)); found {
 			s := p.inUse[i]
 			s.owners.Add(1)
-			all = append(all, owned{s, s.pagesAround(f)})
+			all = append(all, owned{segment: s, pages: s.pagesAround(f)})
 		}
 		p.mu.Unlock()
 	}

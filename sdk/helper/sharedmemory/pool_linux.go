@@ -77,14 +77,14 @@ func Open(b []byte) (file, offset int, err error) {
 	process.mu.Lock()
 	defer process.mu.Unlock()
 
-	at := addressOf(b)
-	i, found := process.find(at)
+	address := addressOf(b)
+	i, found := process.find(address)
 	if !found {
 		return -1, 0, ErrUnsupported
 	}
 
 	s := process.inUse[i]
-	offset = int(at - s.start)
+	offset = int(address - s.start)
 
 	if s.own() {
 		if err := s.allow(false, s.pagesAround(b)); err != nil {
@@ -233,8 +233,9 @@ func (p *pool) find(address uintptr) (int, bool) {
 // takeBack reclaims a segment that this process no longer uses. If its owners freed
 // it, it no longer counts toward the next collection.
 func (p *pool) takeBack(s *segment, pages []byte, freed bool) {
-	own := s.own() && s.freeDisk == nil
-	if !own { // foreign or on disk; close after unlocking, since freeing an unlinked file's blocks is slow
+	reusable := s.own() && s.freeDisk == nil
+	if !reusable {
+		// Close it after unlocking, since freeing an unlinked file's blocks is slow.
 		defer func() { _ = s.close() }()
 	}
 
@@ -250,7 +251,7 @@ func (p *pool) takeBack(s *segment, pages []byte, freed bool) {
 	}
 
 	now := time.Now()
-	if own {
+	if reusable {
 		s.pages = pages
 		s.freeSince = now
 		p.free[s.size] = append(p.free[s.size], s)

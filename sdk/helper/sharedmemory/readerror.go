@@ -12,7 +12,9 @@ var ErrUnreadable = errors.New("failed to read value from disk")
 // faults, CatchReadError returns the result of [ReadError] instead of crashing the
 // process.
 func CatchReadError(f func() error) (err error) {
-	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	previous := debug.SetPanicOnFault(true)
+	defer debug.SetPanicOnFault(previous)
+
 	defer func() {
 		r := recover()
 		if r == nil {

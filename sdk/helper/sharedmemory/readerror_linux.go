@@ -22,7 +22,9 @@ func ReadError(address uintptr) error {
 
 	s := process.inUse[i]
 	offset := int64(address - s.start)
-	file, err := unix.FcntlInt(uintptr(s.file), unix.F_DUPFD_CLOEXEC, 0) // the segment may be freed during a slow read
+
+	// Duplicate the descriptor, since the segment may be freed during a slow read.
+	file, err := unix.FcntlInt(uintptr(s.file), unix.F_DUPFD_CLOEXEC, 0)
 	process.mu.Unlock()
 
 	if err != nil {

@@ -23,14 +23,16 @@ func CountedElsewhere(pid int) int64 {
 		return 0
 	}
 
-	ofFiles := status.Bytes("RssFile")
+	fileBacked := status.Bytes("RssFile")
 	shared := status.Bytes("RssShmem")
 	if shared == 0 { // a ledger would count
-		return ofFiles
+		return fileBacked
 	}
 
 	u := measured.usageOf(pid, shared)
-	return ofFiles + max(0, min(shared, u.mapped)-u.own) - u.allocated // Linux counts shared memory once per mapping
+
+	// Linux counts shared memory once per mapping.
+	return fileBacked + max(0, min(shared, u.mapped)-u.own) - u.allocated
 }
 
 const (
@@ -82,7 +84,8 @@ func (c *measurements) usageOf(pid int, resident int64) usage {
 
 	if m.ledger != "" {
 		var ok bool
-		if m.usage, ok = readLedger(pid, m.ledger); !ok { // the process has closed it, or its ID has been reused
+		m.usage, ok = readLedger(pid, m.ledger)
+		if !ok { // the process has closed it, or its ID has been reused
 			delete(c.byPid, pid)
 			m.usage, _ = listMappings(pid)
 			return m.usage
@@ -104,7 +107,8 @@ func listMappings(pid int) (u usage, hasLedger bool) {
 	defer func() { _ = list.Close() }()
 
 	counted := map[string]bool{} // keyed by inode
-	for lines := bufio.NewScanner(list); lines.Scan(); {
+	lines := bufio.NewScanner(list)
+	for lines.Scan() {
 		hasLedger = hasLedger || strings.Contains(lines.Text(), "/memfd:"+ledgerName+" ")
 		if !strings.Contains(lines.Text(), "/memfd:"+fileName+" ") {
 			continue
@@ -112,7 +116,8 @@ func listMappings(pid int) (u usage, hasLedger bool) {
 
 		var start, end int64
 		var access, offset, device, inode string
-		if _, err := fmt.Sscanf(lines.Text(), "%x-%x %s %s %s %s", &start, &end, &access, &offset, &device, &inode); err != nil {
+		_, err := fmt.Sscanf(lines.Text(), "%x-%x %s %s %s %s", &start, &end, &access, &offset, &device, &inode)
+		if err != nil {
 			continue
 		}
 		u.mapped += end - start

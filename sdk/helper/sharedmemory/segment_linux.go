@@ -72,8 +72,8 @@ func newSegment(size int, pages []byte, replaces bool) (_ *segment, err error) {
 
 	s := &segment{file: file, size: size, pages: pages}
 	s.report(usage{mapped: 2 * int64(size)})
-	err = unix.Ftruncate(file, int64(size))
 
+	err = unix.Ftruncate(file, int64(size))
 	switch {
 	case err != nil:
 	case replaces:
@@ -107,7 +107,9 @@ func (s *segment) report(u usage) {
 
 // pagesAround returns all pages of the segment, which must be in use and contain b.
 func (s *segment) pagesAround(b []byte) []byte {
-	return unsafe.Slice((*byte)(unsafe.Add(unsafe.Pointer(unsafe.SliceData(b)), -int(addressOf(b)-s.start))), s.size)
+	offset := int(addressOf(b) - s.start)
+	first := unsafe.Add(unsafe.Pointer(unsafe.SliceData(b)), -offset)
+	return unsafe.Slice((*byte)(first), s.size)
 }
 
 // mapAll maps the file of a new segment.
@@ -205,8 +207,8 @@ func checkFile(file int) (size int, err error) {
 		return 0, fmt.Errorf("shared memory: %w", err)
 	}
 
-	has, err := unix.FcntlInt(uintptr(file), unix.F_GET_SEALS, 0)
-	if (err != nil || has&unix.F_SEAL_SHRINK == 0) && !isReadOnly(&status) {
+	fileSeals, err := unix.FcntlInt(uintptr(file), unix.F_GET_SEALS, 0)
+	if (err != nil || fileSeals&unix.F_SEAL_SHRINK == 0) && !isReadOnly(&status) {
 		return 0, errors.New("shared memory: file is not protected against truncation")
 	}
 
@@ -253,11 +255,10 @@ func mapPrivately(pages []byte, file, offset int) error {
 }
 
 func mapAt(pages []byte, protection, flags, file, offset int) error {
-	_, _, number := unix.Syscall6(unix.SYS_MMAP, addressOf(pages), uintptr(len(pages)),
-		uintptr(protection), uintptr(unix.MAP_FIXED|flags),
-		uintptr(file), uintptr(offset))
-	if number != 0 {
-		return number
+	_, _, errno := unix.Syscall6(unix.SYS_MMAP, addressOf(pages), uintptr(len(pages)),
+		uintptr(protection), uintptr(unix.MAP_FIXED|flags), uintptr(file), uintptr(offset))
+	if errno != 0 {
+		return errno
 	}
 	return nil
 }

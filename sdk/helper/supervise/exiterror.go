@@ -74,20 +74,20 @@ func (e *PermanentError) Error() string { return e.Err.Error() }
 func (e *PermanentError) Unwrap() error { return e.Err }
 
 // describeExit builds the ExitError for an unexpected exit. p must already be closed.
-func (s *Supervisor) describeExit(p Instance, why exitReason) *ExitError {
+func (s *Supervisor) describeExit(p Instance, reason exitReason) *ExitError {
 	exit := p.Exit()
 	e := &ExitError{
 		Name:     s.settings.Name,
 		Address:  p.Address(),
 		Pid:      p.Pid(),
-		Reason:   why.cause,
+		Reason:   reason.cause,
 		Code:     exit.Code,
 		Signal:   exit.Signal,
 		Stderr:   exit.Stderr,
-		Err:      why.err,
-		Expected: why.clean,
+		Err:      reason.err,
+		Expected: reason.clean,
 	}
-	if why.err != nil && why.killed && e.Reason == "" { // we killed it, so its exit status is meaningless
+	if reason.err != nil && reason.killed && e.Reason == "" { // we killed it, so its exit status is meaningless
 		e.Reason = process.ReasonGaveUp
 		e.Code = -1
 		e.Signal = ""

@@ -44,19 +44,19 @@ type system struct {
 	workOf func(pid int) work
 }
 
-var thisSystem = system{stopOf, workOf}
+var thisSystem = system{stopOf: stopOf, workOf: workOf}
 
-func (s system) waitFrozen(ctx context.Context, pid func() int, ended <-chan struct{}, after time.Duration) error {
+func (s system) waitFrozen(ctx context.Context, pid func() int, exited <-chan struct{}, after time.Duration) error {
 	after = cmp.Or(after, FrozenAfter)
-	next := time.NewTimer(after / checksUntilFrozen)
-	defer next.Stop()
+	timer := time.NewTimer(after / checksUntilFrozen)
+	defer timer.Stop()
 
 	checks := 0
 	last := uint64(0)
 	for {
 		select {
-		case <-next.C:
-		case <-ended:
+		case <-timer.C:
+		case <-exited:
 			return nil
 		case <-ctx.Done():
 			return nil
@@ -76,6 +76,6 @@ func (s system) waitFrozen(ctx context.Context, pid func() int, ended <-chan str
 		if checks > checksUntilFrozen { // timing starts at the first check
 			return stoppedError(pid(), after)
 		}
-		next.Reset(after / checksUntilFrozen)
+		timer.Reset(after / checksUntilFrozen)
 	}
 }

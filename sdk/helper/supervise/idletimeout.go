@@ -22,7 +22,9 @@ const checksUntilIdle = 10
 // The context's cause describes the state of the process and matches
 // [context.DeadlineExceeded]. pid should return 0 while there is no process. The caller
 // must call cancel.
-func WithIdleTimeout(ctx context.Context, timeout time.Duration, pid func() int) (limited context.Context, cancel func()) {
+func WithIdleTimeout(
+	ctx context.Context, timeout time.Duration, pid func() int,
+) (idleCtx context.Context, cancel func()) {
 	return thisSystem.withIdleTimeout(ctx, timeout, pid, nil)
 }
 
@@ -31,7 +33,7 @@ func WithIdleTimeout(ctx context.Context, timeout time.Duration, pid func() int)
 // for timeout.
 func WithIdleTimeoutUnless(
 	ctx context.Context, timeout time.Duration, pid func() int, mayWait func(context.Context) bool,
-) (limited context.Context, cancel func()) {
+) (idleCtx context.Context, cancel func()) {
 	return thisSystem.withIdleTimeout(ctx, timeout, pid, mayWait)
 }
 
@@ -48,30 +50,30 @@ type work struct {
 const minShare = 0.03
 
 // goneOn reports whether a process has made progress since the last check.
-func (w work) goneOn(last work, pause time.Duration) bool {
+func (w work) goneOn(last work, interval time.Duration) bool {
 	var busy time.Duration
-	for id, now := range w.threads {
-		busy += now - last.threads[id]
+	for id, current := range w.threads {
+		busy += current - last.threads[id]
 	}
-	return w.faults > last.faults || float64(max(busy, w.total-last.total)) >= minShare*float64(pause)
+	return w.faults > last.faults || float64(max(busy, w.total-last.total)) >= minShare*float64(interval)
 }
 
 func (s system) withIdleTimeout(
 	ctx context.Context, timeout time.Duration, pid func() int, mayWait func(context.Context) bool,
-) (limited context.Context, cancel func()) {
-	limited, end := context.WithCancelCause(ctx)
+) (idleCtx context.Context, cancel func()) {
+	idleCtx, cancelCause := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() {
-		for s.waitIdle(limited, timeout/checksUntilIdle, pid) {
-			if mayWait == nil || !mayWait(limited) {
-				end(s.describeIdle(pid(), timeout))
+		for s.waitIdle(idleCtx, timeout/checksUntilIdle, pid) {
+			if mayWait == nil || !mayWait(idleCtx) {
+				cancelCause(s.describeIdle(pid(), timeout))
 				return
 			}
 		}
 	})
 
-	return limited, func() {
-		end(context.Canceled)
+	return idleCtx, func() {
+		cancelCause(context.Canceled)
 		watcher.Wait()
 	}
 }
@@ -85,12 +87,12 @@ func (s system) describeIdle(pid int, timeout time.Duration) error {
 
 // waitIdle returns true after checksUntilIdle consecutive checks find the process idle,
 // or false if ctx is done first.
-func (s system) waitIdle(ctx context.Context, pause time.Duration, pid func() int) bool {
-	next := time.NewTimer(pause)
-	defer next.Stop()
+func (s system) waitIdle(ctx context.Context, interval time.Duration, pid func() int) bool {
+	timer := time.NewTimer(interval)
+	defer timer.Stop()
 
 	// Measuring reads several files per thread, and most operations finish before it is needed.
-	if wait.Sleep(ctx, pause/10) != nil {
+	if wait.Sleep(ctx, interval/10) != nil {
 		return false
 	}
 
@@ -98,17 +100,19 @@ func (s system) waitIdle(ctx context.Context, pause time.Duration, pid func() in
 	idle := 0
 	for idle < checksUntilIdle {
 		select {
-		case <-next.C:
+		case <-timer.C:
 		case <-ctx.Done():
 			return false
 		}
-		now := s.workOf(pid())
+
+		current := s.workOf(pid())
 		idle++
-		if now.goneOn(last, pause) {
+		if current.goneOn(last, interval) {
 			idle = 0
 		}
-		last = now
-		next.Reset(pause)
+
+		last = current
+		timer.Reset(interval)
 	}
 	return true
 }

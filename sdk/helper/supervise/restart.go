@@ -27,7 +27,7 @@ var errStopped = errors.New("stopped")
 // once it has exited. A new process is started immediately. If a process is currently
 // starting, Kill waits for the start to finish first.
 func (s *Supervisor) Kill(ctx context.Context, reason string) error {
-	request := &restartRequest{stop: stopRequest{ctx, reason}, ended: make(chan struct{})}
+	request := &restartRequest{stop: stopRequest{ctx: ctx, reason: reason}, ended: make(chan struct{})}
 	select {
 	case s.restarts <- request:
 	case <-s.done:
@@ -54,8 +54,8 @@ func (s *Supervisor) Restart(ctx context.Context, reason string) error {
 func (s *Supervisor) AwaitReady(ctx context.Context) error {
 	for {
 		changed := s.changes.Next()
-		now := s.Snapshot()
-		if now.State == Ready {
+		snapshot := s.Snapshot()
+		if snapshot.State == Ready {
 			return nil
 		}
 
@@ -64,7 +64,8 @@ func (s *Supervisor) AwaitReady(ctx context.Context) error {
 		case <-s.done:
 			return fmt.Errorf("%s: restart: %w", s.settings.Name, errors.Join(ErrEnded, s.err))
 		case <-ctx.Done():
-			return fmt.Errorf("%s: restart: process is in state %s: %w", s.settings.Name, now.State, context.Cause(ctx))
+			return fmt.Errorf("%s: restart: process is in state %s: %w",
+				s.settings.Name, snapshot.State, context.Cause(ctx))
 		}
 	}
 }
@@ -80,8 +81,8 @@ func (s *Supervisor) AwaitUnready(ctx context.Context, pid int, timeout time.Dur
 
 	for {
 		changed := s.changes.Next()
-		now := s.Snapshot()
-		if now.State != Ready || now.Pid != pid {
+		snapshot := s.Snapshot()
+		if snapshot.State != Ready || snapshot.Pid != pid {
 			return nil
 		}
 
@@ -99,8 +100,8 @@ func (s *Supervisor) AwaitUnready(ctx context.Context, pid int, timeout time.Dur
 // without an error, and should not be restarted.
 func (s *Supervisor) ExpectExit() {
 	s.exitExpected.Store(true)
-	now := s.Snapshot()
-	s.announceExit(now.Address, now.Pid)
+	snapshot := s.Snapshot()
+	s.announceExit(snapshot.Address, snapshot.Pid)
 }
 
 // restartOnRequest starts a new process after Kill or Restart. It returns nil if no
@@ -118,8 +119,8 @@ func (s *Supervisor) restartOnRequest(request *restartRequest, past *history, ol
 		return nil
 	}
 
-	return s.restartAfterExit(past, pastExit{now: time.Now(), beforeReady: !diedWhileStarting(err)},
-		failedStart(s.settings.Name, err), old)
+	last := pastExit{now: time.Now(), beforeReady: !diedWhileStarting(err)}
+	return s.restartAfterExit(past, last, failedStart(s.settings.Name, err), old)
 }
 
 // restartAfterExit applies the restart policy after an unexpected exit. It returns the
@@ -164,8 +165,9 @@ func (s *Supervisor) restartAfterExit(past *history, last pastExit, exit *ExitEr
 
 // reportExit logs an unexpected exit and calls OnExit.
 func (s *Supervisor) reportExit(exit *ExitError) {
-	s.settings.Logger.Warn("process exited unexpectedly", "process", exit.Name, "address", exit.Address, "pid", exit.Pid,
-		"reason", exit.Reason, "code", exit.Code, "signal", exit.Signal, "oom", exit.OOM, "restart", exit.Restart)
+	s.settings.Logger.Warn("process exited unexpectedly",
+		"process", exit.Name, "address", exit.Address, "pid", exit.Pid, "reason", exit.Reason,
+		"code", exit.Code, "signal", exit.Signal, "oom", exit.OOM, "restart", exit.Restart)
 	if s.settings.OnExit != nil {
 		s.settings.OnExit(exit)
 	}
@@ -232,7 +234,7 @@ func (s *Supervisor) relaunch(old Instance) (Instance, error) {
 	launched := make(chan result, 1)
 	go func() {
 		p, err := s.settings.Launch(ctx)
-		launched <- result{p, err}
+		launched <- result{p: p, err: err}
 	}()
 
 	select {
@@ -242,8 +244,11 @@ func (s *Supervisor) relaunch(old Instance) (Instance, error) {
 		}
 		return r.p, r.err
 	case request := <-s.stops:
-		defer time.AfterFunc(abandonedStartTimeout, cancel).Stop()
-		defer context.AfterFunc(request.ctx, cancel)()
+		timer := time.AfterFunc(abandonedStartTimeout, cancel)
+		defer timer.Stop()
+		stopWatching := context.AfterFunc(request.ctx, cancel)
+		defer stopWatching()
+
 		if r := <-launched; r.err == nil { // it is ready and may hold data
 			s.endProcess(r.p, exitReason{stopped: true, request: request})
 		}

@@ -45,26 +45,27 @@ type Process interface {
 func EndProcess(ctx context.Context, p Process, reason string) { thisSystem.endProcess(ctx, p, reason) }
 
 func (s system) endProcess(ctx context.Context, p Process, reason string) {
-	grace, all := divideTime(ctx)
-	ending, cancel := context.WithTimeout(ctx, all)
+	grace, total := divideTime(ctx)
+	stopCtx, cancel := context.WithTimeout(ctx, total)
 	defer cancel()
 
-	asking, cancel := context.WithTimeout(ending, grace)
+	shutdownCtx, cancel := context.WithTimeout(stopCtx, grace)
 	defer cancel()
 
 	wake(p)
-	err := p.Shutdown(asking, grace, reason)
-	if (err == nil && s.awaitExit(asking, p, exitTimeout)) || ctx.Err() != nil {
+	err := p.Shutdown(shutdownCtx, grace, reason)
+	exited := err == nil && s.awaitExit(shutdownCtx, p, exitTimeout)
+	if exited || ctx.Err() != nil {
 		return
 	}
 
 	p.Signal(syscall.SIGTERM)
 	wake(p) // it may have been suspended again
-	s.awaitExit(ending, p, termTimeout)
+	s.awaitExit(stopCtx, p, termTimeout)
 }
 
 // divideTime returns the time allowed for Shutdown and the total time before SIGKILL.
-func divideTime(ctx context.Context) (grace, all time.Duration) {
+func divideTime(ctx context.Context) (grace, total time.Duration) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return defaultStopTimeout, defaultStopTimeout + termTimeout
@@ -100,19 +101,19 @@ func AwaitExit(ctx context.Context, p Process, timeout time.Duration) bool {
 	}
 }
 
-// endProcess stops the process in the way appropriate for why, and then kills anything
+// endProcess stops the process in the way appropriate for reason, and then kills anything
 // still running. It reports whether the process had to be killed.
-func (s *Supervisor) endProcess(p Instance, why exitReason) (killed bool) {
+func (s *Supervisor) endProcess(p Instance, reason exitReason) (killed bool) {
 	defer p.Close()
 
 	switch {
-	case why.killNow:
-	case why.stopped, why.restart != nil:
+	case reason.killNow:
+	case reason.stopped, reason.restart != nil:
 		s.announceExit(p.Address(), p.Pid())
-		s.settings.system.endProcess(why.request.ctx, p, why.request.reason)
-	case why.cause == process.ReasonOOM:
+		s.settings.system.endProcess(reason.request.ctx, p, reason.request.reason)
+	case reason.cause == process.ReasonOOM:
 		s.endForMemory(p)
-	case why.clean:
+	case reason.clean:
 		s.announceExit(p.Address(), p.Pid())
 		s.settings.system.endProcess(context.Background(), p, "work finished")
 	default:

@@ -149,20 +149,20 @@ func (s *Supervisor) run(p Instance) {
 	for p != nil {
 		started := time.Now()
 		stopWatching := s.watchMemory(p)
-		why := s.watch(p)
+		reason := s.watch(p)
 		s.setState(Draining, p)
-		why.killed = s.endProcess(p, why)
+		reason.killed = s.endProcess(p, reason)
 		stopWatching()
 
 		switch {
-		case why.stopped, why.restart == nil && s.exitExpected.Load():
+		case reason.stopped, reason.restart == nil && s.exitExpected.Load():
 			s.setState(Stopped, p)
 			return
-		case why.restart != nil:
-			p = s.restartOnRequest(why.restart, &past, p)
+		case reason.restart != nil:
+			p = s.restartOnRequest(reason.restart, &past, p)
 		default:
-			exit := pastExit{now: time.Now(), uptime: time.Since(started), clean: why.clean}
-			p = s.restartAfterExit(&past, exit, s.describeExit(p, why), p)
+			exit := pastExit{now: time.Now(), uptime: time.Since(started), clean: reason.clean}
+			p = s.restartAfterExit(&past, exit, s.describeExit(p, reason), p)
 		}
 	}
 }
@@ -172,7 +172,7 @@ func (s *Supervisor) run(p Instance) {
 // Stop more than once.
 func (s *Supervisor) Stop(ctx context.Context, reason string) error {
 	select {
-	case s.stops <- stopRequest{ctx, reason}:
+	case s.stops <- stopRequest{ctx: ctx, reason: reason}:
 	case <-s.done:
 		return s.err
 	default: // another Stop is in progress
@@ -225,15 +225,15 @@ func (s *Supervisor) Snapshot() Snapshot { return *s.snapshot.Load() }
 
 // setState publishes the state of a process.
 func (s *Supervisor) setState(state State, p Instance) {
-	now := s.Snapshot()
-	now.State = state
-	now.Pid = p.Pid()
-	now.Address = p.Address()
-	s.publish(now)
+	snapshot := s.Snapshot()
+	snapshot.State = state
+	snapshot.Pid = p.Pid()
+	snapshot.Address = p.Address()
+	s.publish(snapshot)
 }
 
 // publish replaces the snapshot and wakes any goroutines waiting for a change.
-func (s *Supervisor) publish(now Snapshot) {
-	s.snapshot.Store(&now)
+func (s *Supervisor) publish(snapshot Snapshot) {
+	s.snapshot.Store(&snapshot)
 	s.changes.Notify()
 }

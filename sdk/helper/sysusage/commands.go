@@ -17,8 +17,11 @@ func DescendantsWithoutCommands(worker int) []int {
 	all := Descendants(worker)
 	omitted := map[int]bool{}
 	for _, pid := range all {
-		if group, _ := syscall.Getpgid(pid); omitted[pid] || group != pid ||
-			bytes.Contains(environmentOf(pid), []byte(process.DescendantEnv+"=")) {
+		group, _ := syscall.Getpgid(pid)
+		if omitted[pid] || group != pid {
+			continue
+		}
+		if bytes.Contains(environmentOf(pid), []byte(process.DescendantEnv+"=")) {
 			continue
 		}
 

@@ -46,8 +46,8 @@ func hostMemory() (uint64, error) {
 func hostNetwork() (received, sent uint64, err error) {
 	all, err := net.IOCounters(false)
 	for _, c := range all {
-		received = received + c.BytesRecv
-		sent = sent + c.BytesSent
+		received += c.BytesRecv
+		sent += c.BytesSent
 	}
 	return received, sent, err
 }

@@ -56,8 +56,8 @@ func HostNetwork() (received, sent uint64, err error) { return hostNetwork() }
 func HostDisk() (read, written uint64, err error) {
 	all, err := disk.IOCounters()
 	for _, d := range all {
-		read = read + d.ReadBytes
-		written = written + d.WriteBytes
+		read += d.ReadBytes
+		written += d.WriteBytes
 	}
 	return read, written, err
 }

@@ -77,7 +77,8 @@ func descendantsIn(children map[int][]int, pid int) (all []int) {
 	delete(children, pid)
 	for _, child := range direct {
 		if child != pid {
-			all = append(append(all, child), descendantsIn(children, child)...)
+			all = append(all, child)
+			all = append(all, descendantsIn(children, child)...)
 		}
 	}
 	return all

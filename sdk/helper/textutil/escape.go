@@ -36,7 +36,8 @@ func EscapeError(err error) string {
 		var raw, escaped []string
 		for _, e := range joined.Unwrap() {
 			if e != nil {
-				raw, escaped = append(raw, e.Error()), append(escaped, EscapeError(e))
+				raw = append(raw, e.Error())
+				escaped = append(escaped, EscapeError(e))
 			}
 		}
 
@@ -113,7 +114,8 @@ func escape(s, keep string) string {
 			if invalid || r < ' ' {
 				b.WriteString(strings.Trim(strconv.Quote(s[i:i+1]), `"`))
 			} else {
-				_, _ = fmt.Fprintf(&b, `\u%04x`, r) // encoding/json leaves most of these raw, so the escape must be valid JSON
+				// encoding/json leaves most of these raw, so the escape must be valid JSON.
+				_, _ = fmt.Fprintf(&b, `\u%04x`, r)
 			}
 			copied = i + size
 		}

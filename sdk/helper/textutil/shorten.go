@@ -51,20 +51,25 @@ func Shorten(text string, limit int) string {
 		to++
 	}
 
+	// The mark of an earlier cut starts where this cut does. Remove it, and carry its count over.
 	earlier := 0
 	near := max(from-utf8.UTFMax, 0)
-	if at := omission().FindStringSubmatchIndex(text[near:min(near+maxMark, len(text))]); at != nil {
-		earlier, _ = strconv.Atoi(text[near+at[2] : near+at[3]]) // at most 15 digits
-		earlier -= at[1] - at[0]
-		from = min(from, near+at[0])
-		to = max(to, near+at[1])
+	window := text[near:min(near+maxMark, len(text))]
+	if match := omission().FindStringSubmatchIndex(window); match != nil {
+		earlier, _ = strconv.Atoi(text[near+match[2] : near+match[3]]) // at most 15 digits
+		earlier -= match[1] - match[0]
+		from = min(from, near+match[0])
+		to = max(to, near+match[1])
 	}
-	return strings.Join([]string{text[:from], "...", strconv.Itoa(to - from + earlier), "bytes omitted ...", text[to:]}, " ")
+
+	omitted := strconv.Itoa(to - from + earlier)
+	return strings.Join([]string{text[:from], "...", omitted, "bytes omitted ...", text[to:]}, " ")
 }
 
 // runeStart returns the start of the rune that includes text[i].
 func runeStart(text string, i int) int {
-	for first := max(i-utf8.UTFMax+1, 0); i > first && !utf8.RuneStart(text[i]); {
+	first := max(i-utf8.UTFMax+1, 0)
+	for i > first && !utf8.RuneStart(text[i]) {
 		i--
 	}
 	return i

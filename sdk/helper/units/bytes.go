@@ -31,8 +31,8 @@ func ParseBytes(text string) (int64, error) {
 	case strings.Contains(strings.ToLower(unit), "bit") || strings.HasSuffix(unit, "bps"):
 		return 0, fmt.Errorf("invalid size %q: must be in bytes, not bits; for example, use 1MB instead of 8Mbit", text)
 	default:
-		return 0, fmt.Errorf("invalid size %q: unknown unit %q; use B, kB, MB, GB, TB, PB, EB, KiB, MiB, GiB, TiB, PiB or EiB",
-			text, unit)
+		return 0, fmt.Errorf("invalid size %q: unknown unit %q; "+
+			"use B, kB, MB, GB, TB, PB, EB, KiB, MiB, GiB, TiB, PiB or EiB", text, unit)
 	}
 
 	if unit == "m" && n.Cmp(petabyte) >= 0 { // too large for megabytes, so these are Kubernetes millibytes

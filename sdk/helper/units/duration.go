@@ -42,17 +42,21 @@ func ParseDuration(text string) (time.Duration, error) {
 	total := big.NewRat(1, 2) // so that the final truncation rounds to nearest
 	for rest := s; rest != "" || s == ""; rest = strings.TrimPrefix(rest, ",") {
 		m := numberWithUnit().FindStringSubmatch(rest)
-		if m[0] == "" || (m[0] != s && (m[1] == "" || m[2] == "")) {
-			return 0, fmt.Errorf("invalid duration %q: must be one or more numbers with units, such as 30s, 500ms or 1h30m", text)
+		term, number, unit := m[0], m[1], m[2]
+
+		// Only a term that stands alone may omit its number or its unit.
+		if term == "" || (term != s && (number == "" || unit == "")) {
+			return 0, fmt.Errorf("invalid duration %q: must be one or more numbers with units, "+
+				"such as 30s, 500ms or 1h30m", text)
 		}
 
-		d, err := multiple(text, m[1], m[2])
+		d, err := multiple(text, number, unit)
 		if err != nil {
 			return 0, err
 		}
 
 		total.Add(total, d)
-		rest = rest[len(m[0]):]
+		rest = rest[len(term):]
 	}
 
 	whole := new(big.Int).Quo(total.Num(), total.Denom())
@@ -78,11 +82,11 @@ func multiple(text, number, name string) (*big.Rat, error) {
 	if errors.Is(err, errNoNumber) {
 		return nil, fmt.Errorf("invalid duration %q: must be a number with a unit, such as 30s or 500ms", text)
 	}
-	if err == nil && n.Sign() < 0 {
-		err = outOfRange(text)
-	}
 	if err != nil {
 		return nil, err
+	}
+	if n.Sign() < 0 {
+		return nil, outOfRange(text)
 	}
 	return n.Mul(n, big.NewRat(int64(unit), 1)), nil
 }
@@ -93,7 +97,9 @@ func outOfRange(text string) error {
 
 var (
 	// clock matches 01:30:00, optionally preceded by days in Python or Slurm format.
-	clock          = lazyregexp.New(`(?i)^(?:([0-9]+)(?:-|d|days?,?))?([0-9]+):([0-5]?[0-9])(?::([0-5]?[0-9](?:[.,][0-9]+)?))?$`)
+	clock = lazyregexp.New(`(?i)^(?:([0-9]+)(?:-|d|days?,?))?` +
+		`([0-9]+):([0-5]?[0-9])(?::([0-5]?[0-9](?:[.,][0-9]+)?))?$`)
+
 	daysHours      = lazyregexp.New(`^([0-9]+)-([0-9]{1,2})$`)
 	numberWithUnit = lazyregexp.New(`(?i)^([-+0-9.,'_]*(?:e[-+]?[0-9]+)?)(\pL*)`)
 	iso8601        = lazyregexp.New(`(?i)^P((?:[0-9.,]+[YMWD])*)(?:T((?:[0-9.,]+[HMS])+))?$`)

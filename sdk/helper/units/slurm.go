@@ -41,8 +41,8 @@ func ParseSlurmTime(text string) (limit time.Duration, ok bool) {
 	days, _ := strconv.Atoi(m[1]) // 0 if empty
 	seconds := int64(days) * 24 * 60 * 60
 	for _, n := range numbers {
-		seconds = seconds + int64(n)*unit
-		unit = unit / 60
+		seconds += int64(n) * unit
+		unit /= 60
 	}
 	return time.Duration(min(seconds, math.MaxInt64/int64(time.Second))) * time.Second, true // 292 years at most
 }

@@ -22,7 +22,8 @@ func Cache(name string) (string, error) { return cache.find(runtime.GOOS, name) 
 // State returns the path of a subdirectory of $XDG_STATE_HOME/gdask or ~/.local/state/gdask.
 // It looks up environment variables with getenv.
 func State(getenv func(name string) string, name string) (string, error) {
-	dir, home := getenv("XDG_STATE_HOME"), getenv("HOME")
+	dir := getenv("XDG_STATE_HOME")
+	home := getenv("HOME")
 	if runtime.GOOS == "windows" {
 		home = getenv("USERPROFILE")
 	}
@@ -37,15 +38,27 @@ func State(getenv func(name string) string, name string) (string, error) {
 
 // base describes a base directory.
 type base struct {
-	variable, inHome string
+	variable string
+	inHome   string
 
 	// Earlier releases used os.UserConfigDir and os.UserCacheDir.
-	macOSInHome, windowsVariable string
+	macOSInHome     string
+	windowsVariable string
 }
 
 var (
-	config = base{"XDG_CONFIG_HOME", ".config", "Library/Application Support", "AppData"}
-	cache  = base{"XDG_CACHE_HOME", ".cache", "Library/Caches", "LocalAppData"}
+	config = base{
+		variable:        "XDG_CONFIG_HOME",
+		inHome:          ".config",
+		macOSInHome:     "Library/Application Support",
+		windowsVariable: "AppData",
+	}
+	cache = base{
+		variable:        "XDG_CACHE_HOME",
+		inHome:          ".cache",
+		macOSInHome:     "Library/Caches",
+		windowsVariable: "LocalAppData",
+	}
 )
 
 func (b base) find(goos, name string) (string, error) {

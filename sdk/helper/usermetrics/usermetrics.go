@@ -89,7 +89,7 @@ func (m *Metric) id() string {
 }
 
 // Select returns the valid metrics, sorted by name, and errors for the rest.
-func Select(all []Metric) (good []Metric, wrong []error) {
+func Select(all []Metric) (valid []Metric, errs []error) {
 	seen := make(map[string]bool, len(all))
 	for _, m := range all {
 		err := m.Check()
@@ -100,20 +100,20 @@ func Select(all []Metric) (good []Metric, wrong []error) {
 		}
 
 		if err != nil {
-			wrong = append(wrong, err)
+			errs = append(errs, err)
 			continue
 		}
-		good = append(good, m)
+		valid = append(valid, m)
 	}
 
-	if len(good) > maxMetrics {
-		wrong = append(wrong, fmt.Errorf("more than %d metrics; dropping %s and all later ones",
-			maxMetrics, good[maxMetrics].id()))
-		good = good[:maxMetrics]
+	if len(valid) > maxMetrics {
+		errs = append(errs, fmt.Errorf("more than %d metrics; dropping %s and all later ones",
+			maxMetrics, valid[maxMetrics].id()))
+		valid = valid[:maxMetrics]
 	}
 
-	slices.SortStableFunc(good, func(a, b Metric) int { return cmp.Compare(a.Name, b.Name) })
-	return good, wrong
+	slices.SortStableFunc(valid, func(a, b Metric) int { return cmp.Compare(a.Name, b.Name) })
+	return valid, errs
 }
 
 // Encode returns metrics in the form stored under [Field] in a heartbeat.
@@ -153,8 +153,8 @@ func Of(heartbeat *wire.Metrics) []Metric {
 		metrics = append(metrics, m)
 	}
 
-	good, _ := Select(metrics)
-	return good
+	valid, _ := Select(metrics)
+	return valid
 }
 
 // IsCounter reports whether the metric is a counter according to Prometheus naming conventions.

@@ -25,7 +25,9 @@ func newAPI(url string, certificate []byte) (*api, error) {
 	if !roots.AppendCertsFromPEM(certificate) {
 		return nil, errors.New("the API server has no certificate yet")
 	}
-	return &api{url, &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}}}, nil
+
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}
+	return &api{url: url, client: &http.Client{Transport: transport}}, nil
 }
 
 // apiError is an error response from the API server.
@@ -59,27 +61,28 @@ func (a *api) open(ctx context.Context, method, path string, body any) (io.ReadC
 		r.Header.Set("Content-Type", "application/merge-patch+json")
 	}
 
-	answer, err := a.client.Do(r)
+	response, err := a.client.Do(r)
 	if err != nil {
 		return nil, err
 	}
-	if answer.StatusCode >= http.StatusBadRequest {
-		text, err := io.ReadAll(answer.Body)
-		return nil, errors.Join(apiError{answer.StatusCode, string(text)}, err, answer.Body.Close())
+	if response.StatusCode >= http.StatusBadRequest {
+		text, err := io.ReadAll(response.Body)
+		return nil, errors.Join(apiError{status: response.StatusCode, text: string(text)}, err, response.Body.Close())
 	}
-	return answer.Body, nil
+	return response.Body, nil
 }
 
 // call sends a request and decodes the response into result, if it is not nil.
 func (a *api) call(ctx context.Context, method, path string, body, result any) error {
-	answer, err := a.open(ctx, method, path, body)
+	response, err := a.open(ctx, method, path, body)
 	if err != nil {
 		return err
 	}
 
-	text, err := io.ReadAll(answer)
-	if err = errors.Join(err, answer.Close()); err == nil && result != nil {
-		err = json.Unmarshal(text, result)
+	text, err := io.ReadAll(response)
+	err = errors.Join(err, response.Close())
+	if err != nil || result == nil {
+		return err
 	}
-	return err
+	return json.Unmarshal(text, result)
 }

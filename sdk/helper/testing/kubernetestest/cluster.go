@@ -111,16 +111,35 @@ func (c *Cluster) start() error {
 
 	etcd := fmt.Sprintf("http://127.0.0.1:%d", c.etcdPort)
 	peer := fmt.Sprintf("http://127.0.0.1:%d", c.peerPort)
-	if _, err := c.startProgram("etcd", "--data-dir="+c.path("etcd"), "--unsafe-no-fsync", "--listen-client-urls="+etcd, "--advertise-client-urls="+etcd,
-		"--listen-peer-urls="+peer, "--initial-advertise-peer-urls="+peer, "--initial-cluster=default="+peer); err != nil {
+	_, err := c.startProgram("etcd",
+		"--data-dir="+c.path("etcd"),
+		"--unsafe-no-fsync",
+		"--listen-client-urls="+etcd,
+		"--advertise-client-urls="+etcd,
+		"--listen-peer-urls="+peer,
+		"--initial-advertise-peer-urls="+peer,
+		"--initial-cluster=default="+peer,
+	)
+	if err != nil {
 		return err
 	}
 
-	server, err := c.startProgram("kube-apiserver", "--etcd-servers="+etcd, "--bind-address=127.0.0.1", fmt.Sprintf("--secure-port=%d", c.port),
-		"--cert-dir="+c.dir, "--token-auth-file="+c.path("tokens"), "--authorization-mode=RBAC", "--service-cluster-ip-range=10.0.0.0/24",
-		"--service-account-issuer=test", "--service-account-key-file="+c.path("key"), "--service-account-signing-key-file="+c.path("key"),
+	server, err := c.startProgram("kube-apiserver",
+		"--etcd-servers="+etcd,
+		"--bind-address=127.0.0.1",
+		fmt.Sprintf("--secure-port=%d", c.port),
+		"--cert-dir="+c.dir,
+		"--token-auth-file="+c.path("tokens"),
+		"--authorization-mode=RBAC",
+		"--service-cluster-ip-range=10.0.0.0/24",
+		"--service-account-issuer=test",
+		"--service-account-key-file="+c.path("key"),
+		"--service-account-signing-key-file="+c.path("key"),
 		"--kubelet-preferred-address-types=InternalIP",
-		"--disable-admission-plugins=ServiceAccount,TaintNodesByCondition") // these depend on controllers that are not running
+
+		// These plugins depend on controllers that are not running.
+		"--disable-admission-plugins=ServiceAccount,TaintNodesByCondition",
+	)
 	if err != nil {
 		return err
 	}
@@ -130,8 +149,11 @@ func (c *Cluster) start() error {
 		return err
 	}
 
-	_, err = c.startProgram("kube-scheduler", "--kubeconfig="+c.path("kubeconfig"),
-		"--leader-elect=false", "--secure-port=0")
+	_, err = c.startProgram("kube-scheduler",
+		"--kubeconfig="+c.path("kubeconfig"),
+		"--leader-elect=false",
+		"--secure-port=0",
+	)
 	return err
 }
 
@@ -182,13 +204,14 @@ func (c *Cluster) url() string { return fmt.Sprintf("https://127.0.0.1:%d", c.po
 
 // awaitServer waits until the API server can create pods.
 func (c *Cluster) awaitServer() error {
-	for limit := time.Now().Add(startTimeout); ; {
+	deadline := time.Now().Add(startTimeout)
+	for {
 		err := c.connect()
 		if err == nil {
 			return nil
 		}
 
-		if time.Now().After(limit) || c.server.Signal(syscall.Signal(0)) != nil {
+		if time.Now().After(deadline) || c.server.Signal(syscall.Signal(0)) != nil {
 			return fmt.Errorf("API server is not ready: %w: %s", err, c.log("kube-apiserver"))
 		}
 		<-time.After(50 * time.Millisecond)
@@ -206,7 +229,8 @@ func (c *Cluster) connect() (err error) {
 		}
 	}
 
-	if err := c.api.call(c.t.Context(), http.MethodGet, "/readyz", nil, nil); err != nil { // the default roles are created during startup
+	// Wait for readiness, since the default roles are created during startup.
+	if err := c.api.call(c.t.Context(), http.MethodGet, "/readyz", nil, nil); err != nil {
 		return err
 	}
 	return c.api.call(c.t.Context(), http.MethodGet, "/api/v1/namespaces/default", nil, nil)
@@ -240,13 +264,16 @@ func (c *Cluster) startProgram(name string, args ...string) (*os.Process, error)
 
 // startProcess starts a process in its own group. ended is closed once the process has
 // exited and its group has been killed.
-func startProcess(name string, args, env []string, dir string, output *os.File) (_ *exec.Cmd, ended <-chan struct{}, err error) {
+func startProcess(
+	name string, args, env []string, dir string, output *os.File,
+) (_ *exec.Cmd, ended <-chan struct{}, err error) {
 	theirs, ours, err := os.Pipe()
 	if err != nil {
 		return nil, nil, err
 	}
 
-	cmd := exec.Command("/bin/sh", append([]string{"-c", script, name}, args...)...) //nolint:noctx // killed when the test finishes
+	shellArgs := append([]string{"-c", script, name}, args...)
+	cmd := exec.Command("/bin/sh", shellArgs...) //nolint:noctx // killed when the test finishes
 	cmd.Env = env
 	cmd.Dir = dir
 	cmd.Stdout = output
@@ -298,8 +325,13 @@ func (c *Cluster) StartControllers() {
 		c.t.Fatalf("test requires %s; install it in the same directory as %s", controllers, programs[0])
 	}
 
-	_, err := c.startProgram(controllers, "--kubeconfig="+c.path("kubeconfig"), "--leader-elect=false", "--secure-port=0",
-		"--controllers=deployment-controller,replicaset-controller,statefulset-controller,persistentvolume-binder-controller")
+	_, err := c.startProgram(controllers,
+		"--kubeconfig="+c.path("kubeconfig"),
+		"--leader-elect=false",
+		"--secure-port=0",
+		"--controllers=deployment-controller,replicaset-controller,statefulset-controller,"+
+			"persistentvolume-binder-controller",
+	)
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -130,7 +130,7 @@ func (r *runningPod) runContainer(ctx context.Context) (deleted bool) {
 	}
 
 	env, problem := r.environment(ctx)
-	for ; problem != ""; env, problem = r.environment(ctx) {
+	for problem != "" {
 		waiting("CreateContainerConfigError", problem)
 		select {
 		case <-time.After(secretPause):
@@ -139,6 +139,8 @@ func (r *runningPod) runContainer(ctx context.Context) (deleted bool) {
 		case <-ctx.Done():
 			return true
 		}
+
+		env, problem = r.environment(ctx)
 	}
 
 	command := make([]string, len(c.Command))

@@ -126,19 +126,24 @@ var named = []reflect.Type{
 	reflect.TypeFor[netip.Addr](), reflect.TypeFor[netip.Prefix](),
 	reflect.TypeFor[net.IP](), reflect.TypeFor[net.IPNet](), reflect.TypeFor[url.URL](),
 	reflect.TypeFor[big.Int](), reflect.TypeFor[big.Float](), reflect.TypeFor[big.Rat](),
-	reflect.TypeFor[Level](), reflect.TypeFor[Code](), reflect.TypeFor[Packed](), reflect.TypeFor[Timed](), reflect.TypeFor[Order](), reflect.TypeFor[Tuple](),
+	reflect.TypeFor[Level](), reflect.TypeFor[Code](), reflect.TypeFor[Packed](),
+	reflect.TypeFor[Timed](), reflect.TypeFor[Order](), reflect.TypeFor[Tuple](),
 	reflect.TypeFor[Tree](), reflect.TypeFor[error](),
 }
 
 var refused = []reflect.Type{
-	reflect.TypeFor[complex128](), reflect.TypeFor[chan int](), reflect.TypeFor[func()](), reflect.TypeFor[uintptr](), reflect.TypeFor[Hidden](),
-	reflect.TypeFor[Clash](), reflect.TypeFor[atomic.Int64](), reflect.TypeFor[map[*int]int](), reflect.TypeFor[fmt.Stringer](),
+	reflect.TypeFor[complex128](), reflect.TypeFor[chan int](), reflect.TypeFor[func()](),
+	reflect.TypeFor[uintptr](), reflect.TypeFor[Hidden](),
+	reflect.TypeFor[Clash](), reflect.TypeFor[atomic.Int64](), reflect.TypeFor[map[*int]int](),
+	reflect.TypeFor[fmt.Stringer](),
 }
 
 var basic = []reflect.Type{
 	reflect.TypeFor[bool](), reflect.TypeFor[string](), reflect.TypeFor[float32](), reflect.TypeFor[float64](),
-	reflect.TypeFor[int](), reflect.TypeFor[int8](), reflect.TypeFor[int16](), reflect.TypeFor[int32](), reflect.TypeFor[int64](),
-	reflect.TypeFor[uint](), reflect.TypeFor[uint8](), reflect.TypeFor[uint16](), reflect.TypeFor[uint32](), reflect.TypeFor[uint64](),
+	reflect.TypeFor[int](), reflect.TypeFor[int8](), reflect.TypeFor[int16](),
+	reflect.TypeFor[int32](), reflect.TypeFor[int64](),
+	reflect.TypeFor[uint](), reflect.TypeFor[uint8](), reflect.TypeFor[uint16](),
+	reflect.TypeFor[uint32](), reflect.TypeFor[uint64](),
 	reflect.TypeFor[[]byte](),
 }
 
@@ -182,7 +187,8 @@ func (g *Generator) newKey() reflect.Type {
 	return pick(g.types, []reflect.Type{
 		reflect.TypeFor[string](), reflect.TypeFor[int](), reflect.TypeFor[uint64](), reflect.TypeFor[bool](),
 		reflect.TypeFor[float64](), reflect.TypeFor[time.Time](),
-		reflect.TypeFor[Code](), reflect.TypeFor[Level](), reflect.TypeFor[netip.Addr](), reflect.TypeFor[Base](), reflect.TypeFor[[2]int8](), reflect.TypeFor[any](),
+		reflect.TypeFor[Code](), reflect.TypeFor[Level](), reflect.TypeFor[netip.Addr](),
+		reflect.TypeFor[Base](), reflect.TypeFor[[2]int8](), reflect.TypeFor[any](),
 	})
 }
 
@@ -214,7 +220,8 @@ func (g *Generator) fill(v reflect.Value, depth int) {
 		v.SetFloat(pick(r, []float64{math.NaN(), math.Inf(1), math.Inf(-1), math.Copysign(0, -1), 1,
 			float64(float32(0.1)), math.SmallestNonzeroFloat32, math.MaxFloat32}))
 	case reflect.String:
-		v.SetString(pick(r, []string{"", "text", "\xff\xfe invalid", "nul\x00", "äöü", "__Go__type:int", strings.Repeat("long ", r.IntN(30_000))}))
+		long := strings.Repeat("long ", r.IntN(30_000))
+		v.SetString(pick(r, []string{"", "text", "\xff\xfe invalid", "nul\x00", "äöü", "__Go__type:int", long}))
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), g.length(v.Type().Elem()), 40_000))
 		v.Set(v.Slice3(0, v.Len(), v.Len()))
@@ -255,7 +262,8 @@ func (g *Generator) fillMap(v reflect.Value, depth int) {
 		k := reflect.New(v.Type().Key()).Elem()
 		elem := reflect.New(v.Type().Elem()).Elem()
 
-		if k.Kind() == reflect.Interface { // other types may contain pointers, which do not work as keys across processes
+		// Use a basic type. Others may contain pointers, which do not work as keys across processes.
+		if k.Kind() == reflect.Interface {
 			key := reflect.New(pick(g.values, basic[:len(basic)-1])).Elem()
 			g.fill(key, 1)
 			k.Set(key)
@@ -264,7 +272,9 @@ func (g *Generator) fillMap(v reflect.Value, depth int) {
 		}
 
 		g.fill(elem, depth-1)
-		text := fmt.Sprint(k) // skip reserved keys, which are rejected, and NaN, which cannot be looked up
+
+		// Skip reserved keys, which are rejected, and NaN, which cannot be looked up.
+		text := fmt.Sprint(k)
 		if k.Comparable() && text != "NaN" && !strings.Contains(text, "__Go__") {
 			v.SetMapIndex(k, elem)
 		}
@@ -278,7 +288,9 @@ func (g *Generator) fillInterface(v reflect.Value, depth int) {
 	}
 
 	if g.values.IntN(3) == 0 {
-		t = pick(g.values, []reflect.Type{reflect.SliceOf(t), reflect.PointerTo(t), reflect.MapOf(reflect.TypeFor[string](), t), reflect.ArrayOf(2, t)})
+		t = pick(g.values, []reflect.Type{
+			reflect.SliceOf(t), reflect.PointerTo(t), reflect.MapOf(reflect.TypeFor[string](), t), reflect.ArrayOf(2, t),
+		})
 	}
 
 	elem := reflect.New(t).Elem()
@@ -314,7 +326,12 @@ func (g *Generator) special(t reflect.Type) any {
 		_, n, _ := net.ParseCIDR("10.0.0.0/8")
 		return *n
 	case reflect.TypeFor[netip.Addr]():
-		return pick(r, []netip.Addr{{}, netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("::ffff:10.0.0.1"), netip.MustParseAddr("fe80::1%eth0")})
+		return pick(r, []netip.Addr{
+			{},
+			netip.MustParseAddr("10.0.0.1"),
+			netip.MustParseAddr("::ffff:10.0.0.1"),
+			netip.MustParseAddr("fe80::1%eth0"),
+		})
 	case reflect.TypeFor[netip.Prefix]():
 		return netip.MustParsePrefix("10.0.0.0/8")
 	case reflect.TypeFor[Packed]():
@@ -326,8 +343,15 @@ func (g *Generator) special(t reflect.Type) any {
 
 // Zones returns a variety of time zones.
 func Zones() []*time.Location {
-	zones := []*time.Location{time.UTC, time.Local, time.FixedZone("EST", -5*3600), time.FixedZone("", 3*3600+7), time.FixedZone("two words", 1)}
-	for _, name := range []string{"America/New_York", "Europe/Berlin", "Asia/Tokyo", "Australia/Lord_Howe", "Etc/GMT+5", "Africa/Casablanca"} {
+	zones := []*time.Location{
+		time.UTC, time.Local,
+		time.FixedZone("EST", -5*3600), time.FixedZone("", 3*3600+7), time.FixedZone("two words", 1),
+	}
+	names := []string{
+		"America/New_York", "Europe/Berlin", "Asia/Tokyo", "Australia/Lord_Howe", "Etc/GMT+5", "Africa/Casablanca",
+	}
+
+	for _, name := range names {
 		if l, err := time.LoadLocation(name); err == nil { // always available in programs that import package task
 			zones = append(zones, l)
 		}
@@ -357,7 +381,8 @@ func Same(a, b reflect.Value) bool {
 	}
 
 	switch a.Type() {
-	case reflect.TypeFor[time.Time](), reflect.TypeFor[url.URL](), reflect.TypeFor[netip.Addr](), reflect.TypeFor[netip.Prefix](), reflect.TypeFor[Packed]():
+	case reflect.TypeFor[time.Time](), reflect.TypeFor[url.URL](), reflect.TypeFor[netip.Addr](),
+		reflect.TypeFor[netip.Prefix](), reflect.TypeFor[Packed]():
 		return reflect.DeepEqual(a.Interface(), b.Interface())
 	}
 

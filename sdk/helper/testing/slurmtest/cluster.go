@@ -106,7 +106,8 @@ func start(t testing.TB, nodes int, lines []string) (_ *Cluster, err error) {
 		return nil, errors.Join(err, os.RemoveAll(dir))
 	}
 
-	cmd := exec.Command("sh", append([]string{"-c", script, "cluster.sh"}, names...)...) //nolint:noctx // exits when its stdin is closed
+	args := append([]string{"-c", script, "cluster.sh"}, names...)
+	cmd := exec.Command("sh", args...) //nolint:noctx // exits when its stdin is closed
 	cmd.Dir = dir
 	cmd.Stderr = os.Stderr
 
@@ -116,14 +117,14 @@ func start(t testing.TB, nodes int, lines []string) (_ *Cluster, err error) {
 	}
 
 	stdout, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
 	if err != nil {
 		return nil, err
 	}
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
 
-	end := func() error { return errors.Join(stdin.Close(), cmd.Wait()) }
+	stop := func() error { return errors.Join(stdin.Close(), cmd.Wait()) }
 	ready := make(chan error, 1)
 	go func() {
 		_, err := bufio.NewReader(stdout).ReadString('\n')
@@ -138,7 +139,7 @@ func start(t testing.TB, nodes int, lines []string) (_ *Cluster, err error) {
 
 	if err != nil {
 		logs := readLogs(dir)
-		return nil, errors.Join(err, end(), errors.New(logs))
+		return nil, errors.Join(err, stop(), errors.New(logs))
 	}
 
 	c := &Cluster{t: t, dir: dir}
@@ -146,7 +147,7 @@ func start(t testing.TB, nodes int, lines []string) (_ *Cluster, err error) {
 		if t.Failed() {
 			t.Log(readLogs(dir))
 		}
-		if err := end(); err != nil {
+		if err := stop(); err != nil {
 			t.Errorf("failed to stop Slurm: %v", err)
 		}
 	})
@@ -177,7 +178,8 @@ func writeConfig(dir string, nodes, lines []string) error {
 		return err
 	}
 
-	addresses, err := new(net.Resolver).LookupNetIP(context.Background(), "ip4", values.Host) // resolve it the way the daemons do
+	// Resolve the hostname the way the daemons do.
+	addresses, err := new(net.Resolver).LookupNetIP(context.Background(), "ip4", values.Host)
 	if err != nil {
 		return fmt.Errorf("the Slurm daemons need the hostname to resolve; add it to /etc/hosts: %w", err)
 	}
@@ -195,7 +197,7 @@ func writeConfig(dir string, nodes, lines []string) error {
 		if i == 0 {
 			values.Port = port
 		} else {
-			values.Nodes = append(values.Nodes, node{nodes[i-1], port})
+			values.Nodes = append(values.Nodes, node{Name: nodes[i-1], Port: port})
 		}
 	}
 
@@ -248,10 +250,10 @@ func (c *Cluster) signal(s syscall.Signal) {
 	}
 
 	pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-	if err == nil {
-		err = syscall.Kill(pid, s)
-	}
 	if err != nil {
+		c.t.Fatal(err)
+	}
+	if err := syscall.Kill(pid, s); err != nil {
 		c.t.Fatal(err)
 	}
 }

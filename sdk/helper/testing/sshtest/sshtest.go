@@ -120,7 +120,9 @@ func (h *Hosts) path(name string) string { return filepath.Join(h.directory, nam
 
 func (h *Hosts) makeKey(name string) {
 	h.t.Helper()
-	if out, err := exec.CommandContext(h.t.Context(), "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", h.path(name)).CombinedOutput(); err != nil {
+
+	cmd := exec.CommandContext(h.t.Context(), "ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", h.path(name))
+	if out, err := cmd.CombinedOutput(); err != nil {
 		h.t.Fatalf("ssh-keygen: %v: %s", err, out)
 	}
 }
@@ -163,7 +165,8 @@ KexAlgorithms curve25519-sha256
 SetEnv %s=%s XDG_CACHE_HOME=%s
 `, port, h.path(name), h.path("key.pub"), mark, h.path(name), h.path("cache"+strconv.Itoa(i)))
 
-	if err = errors.Join(err, known.Close(), os.WriteFile(h.path(name+".conf"), []byte(config), 0o600)); err != nil {
+	err = errors.Join(err, known.Close(), os.WriteFile(h.path(name+".conf"), []byte(config), 0o600))
+	if err != nil {
 		h.t.Fatal(err)
 	}
 }
@@ -211,7 +214,8 @@ func (h *Hosts) startServer(i int) error {
 		<-ended
 	})
 
-	for limit := time.Now().Add(startTimeout); ; {
+	deadline := time.Now().Add(startTimeout)
+	for {
 		c, err := net.Dial("tcp", "127.0.0.1:"+h.ports[i])
 		select {
 		case <-ended: // another program took the port and may have accepted our connection
@@ -223,7 +227,7 @@ func (h *Hosts) startServer(i int) error {
 		if err == nil {
 			return c.Close()
 		}
-		if time.Now().After(limit) {
+		if time.Now().After(deadline) {
 			return fmt.Errorf("server for host %d failed to start: %w", i, err)
 		}
 	}
@@ -242,7 +246,8 @@ func (h *Hosts) SwitchOff(i int) {
 		h.servers[i] = nil
 	}
 
-	for limit := time.Now().Add(startTimeout); ; {
+	deadline := time.Now().Add(startTimeout)
+	for {
 		pids := h.pids(i)
 		if len(pids) == 0 {
 			return
@@ -253,7 +258,7 @@ func (h *Hosts) SwitchOff(i int) {
 		}
 
 		<-time.After(10 * time.Millisecond)
-		if time.Now().After(limit) {
+		if time.Now().After(deadline) {
 			h.t.Fatalf("processes on host %d did not exit: %v", i, pids)
 		}
 	}
