@@ -46,7 +46,7 @@ func (b *backgroundWork) readLargeResults(memoryLimit int64) func(context.Contex
 				defer sum.Release()
 
 				got, err := sum.Result(ctx)
-				if i == 0 {
+				if i == 0 && err == nil && got == want { // one reader also fetches the value itself
 					var read []byte
 					read, err = result.Result(ctx)
 					got = sumOf(read)
