@@ -106,8 +106,10 @@ func (c *extractor) placeholder(b []byte) ([]byte, error) {
 	if err != nil {
 		return b, fmt.Errorf("header frame %d: num-sub-frames: %w", i, err)
 	}
-	if subs < 0 || i+1+subs > int64(len(c.from)) {
-		return b, fmt.Errorf("header frame %d declares %d frames, but only %d remain", i, subs, int64(len(c.from))-i-1)
+
+	remaining := int64(len(c.from)) - i - 1
+	if subs < 0 || subs > remaining {
+		return b, fmt.Errorf("header frame %d declares %d frames, but only %d remain", i, subs, remaining)
 	}
 
 	c.out = msgp.AppendInt(c.out, len(c.frames))

@@ -3,6 +3,7 @@ package message
 import (
 	"bytes"
 	"encoding/json"
+	"math"
 	"testing"
 
 	"github.com/tinylib/msgp/msgp"
@@ -92,5 +93,14 @@ func TestWithText(t *testing.T) {
 		if _, err := msgp.UnmarshalAsJSON(&out, WithText(o, "worker", "w").Raw); err != nil || out.String() != want {
 			t.Errorf("%s becomes %s, %v, want %s", in, out.String(), err, want)
 		}
+	}
+}
+
+func TestExtract_FrameCountOverflow(t *testing.T) {
+	header := msgp.AppendInt64([]byte("\x81\xaenum-sub-frames"), math.MaxInt64)
+	value := wire.Opaque{Raw: []byte("\x81\xae__Serialized__\x00"), Frames: [][]byte{header}}
+
+	if _, err := Extract(value); err == nil {
+		t.Error("a header that declares more frames than the message has was accepted")
 	}
 }
