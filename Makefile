@@ -33,7 +33,7 @@ UI      := core/scheduler/dashboard/ui
 SLOWEST := ./cmd/gdask ./sdk/gdask ./core/cluster
 # The race detector has nothing to find in pure state machines, parsers and static checks, and makes them ten times slower.
 SEQUENTIAL := ./core/scheduler/state/... ./core/scheduler/coord ./sdk/worker/state ./core/cluster/pool ./core/cluster/adaptive \
-  ./core/scheduler/batch ./core/scheduler/diagnosis ./core/scheduler/uploads ./core/scheduler/journal/record \
+  ./core/scheduler/batch ./core/scheduler/diagnosis ./core/scheduler/session ./core/scheduler/uploads ./core/scheduler/journal/record \
   ./core/scheduler/message ./core/scheduler/options ./core/scheduler/statefile ./core/config ./plugins/configjson ./plugins/lockfile \
   ./cmd/gdask/batches/define ./cmd/gdask/pages ./cmd/gdask/skeleton ./sdk/internal/configstruct ./sdk/status \
   $(addprefix ./sdk/helper/,dump field heap keytable pickle placeholder ring textutil units/...) \

@@ -76,6 +76,12 @@ var importRules = []importRule{
 		why:    "the state machine must not use sockets or processes",
 	},
 	{
+		below:  "core/scheduler/session",
+		deny:   []string{"net", "net/http", "os", "os/exec", "context"},
+		direct: true,
+		why:    "I/O and waiting belong in core/scheduler/loop, so that the simulation can run a session",
+	},
+	{
 		below:  "core/scheduler/coord",
 		deny:   []string{"net", "net/http", "os", "os/exec", "sync"},
 		direct: true,

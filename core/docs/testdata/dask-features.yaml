@@ -522,7 +522,7 @@ sections:
       tests: core/scheduler/session.TestHeartbeatsGrowRarerWithMorePeers
     - name: '`scheduler.worker-ttl`'
       status: same
-      tests: core/scheduler/state.TestSilentWorkersAreClosedOnce core/scheduler.TestASilentWorkerIsReplacedByItsNanny
+      tests: core/scheduler/session.TestWorkerTTL_ClosesSilentWorkersOnce core/scheduler.TestASilentWorkerIsReplacedByItsNanny
     - name: '`scheduler.idle-timeout`'
       status: same
       tests: core/scheduler.TestAnIdleSchedulerCloses

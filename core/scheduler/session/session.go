@@ -74,13 +74,10 @@ type Totals struct {
 
 // New returns a session without workers or clients.
 func New(now time.Time, c Config, d Driver) *Session {
-	rules := c.State
-	rules.WorkerTTL = 0 // enforced by expireWorkers
-
 	s := &Session{
 		config:          c,
 		driver:          d,
-		machine:         state.New(rules),
+		machine:         state.New(c.State),
 		now:             now,
 		workers:         map[string]*Worker{},
 		clients:         map[string]*Client{},

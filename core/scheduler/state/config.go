@@ -13,7 +13,7 @@ type Config struct {
 	UnknownTaskDuration time.Duration // duration assumed for tasks that have never run; default 500ms
 	DefaultDataSize     int64         // bytes assumed for results of unknown size; default 1024
 	Bandwidth           float64       // bytes per second assumed until workers measure it; default 100e6
-	WorkerTTL           time.Duration // timeout for removing an unresponsive worker; default 5m; 0 disables it
+	WorkerTTL           time.Duration // how long package session keeps an unresponsive worker; default 5m; 0 disables it
 	NoWorkersTimeout    time.Duration // timeout for failing tasks that no worker can run; 0 disables it
 	FailFast            bool          // fail tasks that no worker can run; default true
 	// UnsupportedTasks is the policy for tasks whose runtime the cluster does not support:

@@ -190,7 +190,7 @@ func TestTransitionsHaveTheEffectsOfDasks(t *testing.T) {
 	for _, c := range append(daskTransitions, daskResultTransitions...) {
 		t.Run(c.name, func(t *testing.T) {
 			c.run(newScript(t, func(c *Config) {
-				c.NoWorkersTimeout, c.WorkerTTL, c.FailFast = timeout, 0, false
+				c.NoWorkersTimeout, c.FailFast = timeout, false
 				c.WorkStealingInterval = time.Second
 			}))
 		})

@@ -21,7 +21,8 @@
 //   - operations.go: replicate, rebalance and retire, which span many events
 //   - neighbours.go: placing tasks that feed the same dependent on one worker
 //   - stalledtasks.go: tasks waiting for results from a process that holds the GIL
-//   - recovery.go: what the journal records, and continuing from it
+//   - journal.go: what the journal records
+//   - recovery.go: continuing from the journal
 //   - runtimes.go: runtimes that workers withdraw or that the cluster does not support
 //   - shares.go, lanes.go: how programs, and small and large graphs, share the threads
 //   - unreadable.go: inputs that cannot be transferred to a worker
@@ -31,7 +32,6 @@
 package state
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/failure"
@@ -146,7 +146,7 @@ func (m *Machine) Apply(now time.Time, e Event) {
 	}
 }
 
-// Tick drives all time-based behavior, such as worker-ttl and work stealing. Callers
+// Tick drives all time-based behavior, such as timeouts and work stealing. Callers
 // should send one at least once per second.
 type Tick struct {
 	BatchBacklog bool // batches have tasks that the machine does not hold yet
@@ -184,10 +184,6 @@ func (e Tick) apply(m *Machine) {
 	}
 	for _, w := range m.workers.list {
 		m.fetchFailedInputs(w)
-		if ttl := m.config.WorkerTTL; ttl > 0 && !w.closeRequested && m.event.now.Sub(w.lastSeen) > ttl {
-			w.closeRequested = true
-			m.output.CloseWorkers = append(m.output.CloseWorkers, CloseWorker{w.address, fmt.Sprintf("worker unresponsive for more than %v", ttl)})
-		}
 	}
 }
 
@@ -196,10 +192,6 @@ func (e Tick) apply(m *Machine) {
 type Output struct {
 	WorkerMessages []WorkerMessage
 	ClientMessages []ClientMessage
-	// CloseWorkers lists the worker connections that the caller must close, for example
-	// when worker-ttl expires. The workers remain registered until RemoveWorker is
-	// applied.
-	CloseWorkers []CloseWorker
 	// StatusChanges lists the worker status changes initiated by the machine.
 	StatusChanges []WorkerStatus
 	// OperationResults holds the results of finished operations.
@@ -245,9 +237,6 @@ type ClientMessage struct {
 	Client string
 	Msg    wire.Msg
 }
-
-// CloseWorker asks the caller to close a worker's connection.
-type CloseWorker struct{ Address, Reason string }
 
 // RejectedWorker describes a rejected worker registration.
 type RejectedWorker struct{ Address, Reason string }

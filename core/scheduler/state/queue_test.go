@@ -264,7 +264,7 @@ func TestFreeSlotsComeBeforeThePipeline(t *testing.T) {
 }
 
 func TestNoWorkersTimeout(t *testing.T) {
-	s := newScript(t, func(c *Config) { c.NoWorkersTimeout, c.WorkerTTL = 10*time.Second, 0 })
+	s := newScript(t, func(c *Config) { c.NoWorkersTimeout = 10 * time.Second })
 	s.submit("p", "p") // unrunnable, since there are no workers
 	s.wait(9 * time.Second)
 	s.expect()
@@ -288,7 +288,7 @@ func TestNoWorkersTimeout(t *testing.T) {
 
 // The exception classes and arguments match Dask's.
 func TestNoWorkersTimeoutForPython(t *testing.T) {
-	s := newScript(t, func(c *Config) { c.NoWorkersTimeout, c.WorkerTTL = 10*time.Second, 0 })
+	s := newScript(t, func(c *Config) { c.NoWorkersTimeout = 10 * time.Second })
 	d := taskDef("v")
 	d.Workers, d.Resources = []string{"tcp://a:1", "box"}, map[string]float64{"GPU": 2}
 	s.submit("p v", taskDef("p"), d)
@@ -318,7 +318,7 @@ func TestQueuedTasksFailWhenTheirWorkersLeave(t *testing.T) {
 }
 
 func TestQueuedTasksWaitForALostWorker(t *testing.T) {
-	s := newScript(t, func(c *Config) { c.WorkerTTL = 0 })
+	s := newScript(t)
 	s.do(AddWorker{Address: "g", Status: "running", Runtimes: []string{"go"}})
 	s.join("w")
 	s.submit("a b", goDef("a"), goDef("b"))

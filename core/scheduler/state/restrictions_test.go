@@ -209,19 +209,6 @@ func TestOneWorkerMustSatisfyAllRestrictions(t *testing.T) {
 	}
 }
 
-func TestSilentWorkersAreClosedOnce(t *testing.T) {
-	s := newScript(t, func(c *Config) { c.WorkerTTL = time.Minute })
-	s.join("v", "w")
-	s.now = s.now.Add(50 * time.Second)
-	s.do(Heartbeat{Address: "w", Metrics: wire.Metrics{}})
-	s.wait(15 * time.Second)
-	s.expect("close v: worker unresponsive for more than 1m0s")
-	s.wait(10 * time.Second)
-	s.expect()
-	s.wait(50 * time.Second)
-	s.expect("close w: worker unresponsive for more than 1m0s")
-}
-
 func TestInvalidAmountsOfResources(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", NThreads: 9, Status: "running", Resources: map[string]float64{"GPU": 1}})

@@ -79,9 +79,6 @@ func (s *script) note(out Output) {
 		s.ends = append(s.ends, strings.TrimSpace(fmt.Sprint(d.ID, " ", d.Status, " ", names(d.Keys))))
 		s.reason = d.Reason
 	}
-	for _, c := range out.CloseWorkers {
-		say("close %s: %s", c.Address, c.Reason)
-	}
 }
 
 func messageText(m wire.Msg) string {

@@ -164,7 +164,7 @@ func TestEveryTransition(t *testing.T) {
 	done := map[[2]State]bool{}
 	for _, c := range transitionCases {
 		t.Run(c.name, func(t *testing.T) {
-			s := newScript(t, func(c *Config) { c.NoWorkersTimeout, c.WorkerTTL = timeout, 0 })
+			s := newScript(t, func(c *Config) { c.NoWorkersTimeout = timeout })
 			if c.before != nil {
 				c.before(s)
 			}

@@ -11,7 +11,7 @@ import (
 // guarded returns a scenario whose watchdog reports tasks after one minute.
 func guarded(t *testing.T) *script {
 	t.Helper()
-	return newScript(t, func(c *Config) { c.Watchdog, c.WorkStealing, c.WorkerTTL = time.Minute, false, 0 })
+	return newScript(t, func(c *Config) { c.Watchdog, c.WorkStealing = time.Minute, false })
 }
 
 // pass sends ticks for duration d. Every worker in beat sends a heartbeat before each tick.

@@ -96,7 +96,6 @@ type worker struct {
 	orderedStatuses []string // unacknowledged status changes, oldest first
 
 	lostInEra        uint8 // the era that began when it was lost
-	closeRequested   bool  // already reported in Output.CloseWorkers
 	aloneRun         int64 // ID of the latest run that it started by itself
 	death            *workerDeath
 	lastProgramDeath programDeath

@@ -18,15 +18,24 @@ func (s *scheduler) check() {
 	}
 }
 
-// checkOrder verifies a message to a worker: the worker must be connected, the run ID
+// checkRecipient verifies that a task is assigned only to a worker that was connected at the time.
+func (s *scheduler) checkRecipient(m state.WorkerMessage) {
+	c, ok := m.Msg.(*wire.ComputeTask)
+	if !ok || s.sessions[m.Address] != nil {
+		return
+	}
+
+	if !slices.Contains(s.lostWorkers, m.Address) || s.machine.CurrentRun(c.Key).Worker == m.Address {
+		s.world.fail(c.Key, "%v is sent to %s, which is not connected", c.Key, m.Address)
+	}
+}
+
+// checkOrder verifies a message to a worker: the run ID
 // must be the newest, and the worker must either hold each input or be given a holder.
 func (s *scheduler) checkOrder(m state.WorkerMessage) {
 	c, ok := m.Msg.(*wire.ComputeTask)
 	if !ok {
 		return
-	}
-	if s.sessions[m.Address] == nil {
-		s.world.fail(c.Key, "%v is sent to %s, which is not connected", c.Key, m.Address)
 	}
 	if n := s.world.workersByAddress[m.Address]; n != nil {
 		n.recordRun(c)
@@ -35,7 +44,7 @@ func (s *scheduler) checkOrder(m state.WorkerMessage) {
 		s.world.fail(c.Key, "run %d of %v comes after run %d", c.RunID, c.Key, s.world.lastRun)
 	}
 	s.world.lastRun = c.RunID
-	model := s.world.oracle.tasks[c.Key]
+	model := s.world.oracle.model(c.Key)
 	if model == nil || len(c.WhoHas) > len(model.deps) || len(c.WhoHas) < len(model.deps) && !model.mayBeLost && !model.wasGivenUp() {
 		s.world.fail(c.Key, "%v is to run with %d inputs", c.Key, len(c.WhoHas))
 	}
@@ -57,7 +66,7 @@ type lostInput struct {
 // the worker holds it.
 func (s *scheduler) noteLostInputs(address string, lost ...wire.Key) {
 	for _, k := range s.machine.Processing(address) {
-		for _, in := range s.world.oracle.tasks[k].deps {
+		for _, in := range s.world.oracle.model(k).deps {
 			if slices.Contains(lost, in.key) {
 				s.lostInputs[lostInput{s.machine.CurrentRun(k).ID, in.key}] = true
 			}
@@ -103,7 +112,7 @@ func (n *worker) checkReport(m wire.Msg) {
 		}
 	}
 	for _, k := range keys {
-		if t := n.machine.Task(k); t == nil || t.State != workerstate.Memory || t.Data == nil {
+		if t := n.machine.Task(k); t == nil || t.State != workerstate.Memory || n.world.orCommandResult(k, t.Data) == nil {
 			n.world.fail(k, "%s reports %v as in memory, which it is not", n.name, k)
 		}
 	}
@@ -184,6 +193,7 @@ func (w *World) checkSettled() (over bool) {
 	case w.settledChecks >= 3 && !w.clientsLeaving:
 		w.clientsLeaving, w.settledChecks, w.deadline = true, 0, w.now+settleTimeout
 		w.checkOutcomes()
+		w.checkBatches()
 		w.checkHolders()
 		for _, c := range w.clients {
 			c.leave(false)
@@ -201,6 +211,9 @@ func (w *World) checkSettled() (over bool) {
 // pendingReason returns the reason the world has not settled, or "" if it has.
 func (w *World) pendingReason() string {
 	for _, c := range w.clients {
+		if c.gone && w.scheduler.session.Client(c.id) != nil {
+			return c.id + " has left, but is still registered"
+		}
 		if c.gone {
 			continue
 		}
@@ -224,6 +237,15 @@ func (w *World) pendingReason() string {
 	}
 	if n := len(w.scheduler.operations); n > 0 {
 		return fmt.Sprintf("%d operations have not ended", n)
+	}
+	if n := len(w.scheduler.lockRequests); n > 0 {
+		return fmt.Sprintf("%d requests wait for the lock", n)
+	}
+	if batches := w.scheduler.session.Batches(); batches != nil && !batches.Settled(nil) {
+		return "a batch has not settled"
+	}
+	if w.scheduler.machine.Recovering() {
+		return "the scheduler is recovering"
 	}
 	if w.queue.pending > 0 {
 		return "messages or tasks are under way"
@@ -289,7 +311,7 @@ func (model *taskModel) explainsFailure(text string) bool {
 
 // mayBeCancelled reports whether a future's task could have been cancelled.
 func (c *client) mayBeCancelled(f *future) bool {
-	return f.model.mayBeLost || c.disconnects > 0 || c.forgotten || f.model.wasGivenUp()
+	return f.model.mayBeLost || c.removals > 0 || f.model.wasGivenUp()
 }
 
 // wasGivenUp reports whether a client force-cancelled the task or one of its ancestors.

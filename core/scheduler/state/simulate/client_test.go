@@ -16,16 +16,15 @@ type client struct {
 	worker      *worker // worker whose task acts as this client; nil for a standalone program
 	link        *link
 	connecting  *link
-	backlog     []any
-	unconfirmed []any // sent on link, but not in the journal yet
-	crashes     int
+	unconfirmed []state.Event // not known to be in the journal, so they are resent after a disconnect
+	confirmed   int64         // number of messages before those
 	futures     map[wire.Key]*future
 	futureList  []*future // futures in creation order
 	inbox       []func()  // messages received while the client is frozen
 	frozen      bool
 	gone        bool
-	forgotten   bool // the scheduler removed it at some point, so any of its tasks may be cancelled
-	disconnects int
+	removals    int // times that the scheduler removed it, which may cancel any of its tasks
+	usesLock    bool
 	onAllDone   func() // called when all futures are done
 	successor   *client
 }
@@ -94,55 +93,75 @@ func (c *client) dial() {
 	}
 	l := &link{world: c.world}
 	c.connecting = l
-	l.send(&l.up, func() { c.world.scheduler.connectClient(c, l) })
-}
 
-// connected handles the scheduler's reply. A reconnecting client requests the state of
-// all of its futures.
-func (c *client) connected(l *link) {
-	if c.connecting != l || c.gone {
-		return
-	}
-	c.connecting, c.link = nil, l
-	unsaid := c.backlog
-	c.backlog = nil
-	for _, m := range unsaid {
-		c.send(m)
-	}
-	if c.disconnects+c.crashes > 0 {
-		c.refreshFutures()
-	}
-}
-
-// refreshFutures sends the scheduler the keys that the client wants and requests their states.
-func (c *client) refreshFutures() {
 	var keys []wire.Key
 	for _, f := range c.futureList {
-		if f.status == cancelled || f.status == erred {
-			continue
+		if f.status != cancelled && f.status != erred {
+			keys = append(keys, f.model.key)
 		}
-		keys = append(keys, f.model.key)
-		if f.status == finished {
+	}
+	l.send(&l.up, func() { c.world.scheduler.connectClient(c, l, keys) })
+}
+
+// resumed handles the scheduler's reply to a new connection, and resends the messages that it lacks.
+func (c *client) resumed(m *wire.ClientResumed) {
+	if c.gone {
+		return
+	}
+	c.link = c.connecting
+	c.connecting = nil
+
+	if c.removals > 0 && m.Received == 0 { // a new session counts from zero
+		c.confirmed = 0
+	}
+	c.confirm(m.Received)
+	for _, e := range c.unconfirmed {
+		c.write(e)
+	}
+
+	for _, k := range slices.Concat(m.Unfinished, m.Unknown) {
+		if f := c.futures[k]; f != nil && f.status == finished {
 			f.status = lost
 		}
 	}
-	if len(keys) == 0 {
-		return
-	}
-	c.send(state.ClientDesiresKeys{Client: c.id, Keys: keys})
-	for _, k := range keys {
-		c.send(state.ReportKey{Client: c.id, Key: k})
+
+	// The resent messages may define these keys. If not, the scheduler reports them as cancelled.
+	for _, k := range m.Unknown {
+		if f := c.futures[k]; f != nil && !f.status.done() {
+			f.outOfOrder = true
+			c.send(state.ClientDesiresKeys{Client: c.id, Keys: []wire.Key{k}})
+			c.send(state.ReportKey{Client: c.id, Key: k})
+		}
 	}
 }
 
-// send sends a message to the scheduler, buffering it while disconnected.
-func (c *client) send(m any) {
-	l := c.link
-	if l == nil {
-		c.backlog = append(c.backlog, m)
+// confirm drops the messages that the scheduler has counted. A count must survive any crash.
+func (c *client) confirm(received int64) {
+	sent := c.confirmed + int64(len(c.unconfirmed))
+	if received < c.confirmed || received > sent {
+		c.world.fail("", "the scheduler counts %d messages of %s, which sent %d and had %d confirmed", received, c.id, sent, c.confirmed)
 		return
 	}
-	c.unconfirmed = append(c.unconfirmed, m)
+
+	c.unconfirmed = c.unconfirmed[received-c.confirmed:]
+	c.confirmed = received
+}
+
+// send sends a numbered message to the scheduler, buffering it while disconnected.
+func (c *client) send(e state.Event) {
+	c.unconfirmed = append(c.unconfirmed, e)
+	if c.link == nil {
+		return
+	}
+
+	c.write(e)
+	if c.world.chance(20) {
+		c.write(&wire.ConfirmMessages{})
+	}
+}
+
+func (c *client) write(m any) {
+	l := c.link
 	l.send(&l.up, func() { c.world.scheduler.fromClient(c, l, m) })
 }
 
@@ -155,21 +174,18 @@ func (c *client) disconnect(slow bool) {
 	l.disconnect(slow, func() { c.post(func() { c.disconnected(l) }) }, func() { c.world.scheduler.clientDisconnected(c, l) })
 }
 
+// disconnected reconnects, sometimes only after the grace period.
 func (c *client) disconnected(l *link) {
-	if c.link != l {
+	if c.link != l && c.connecting != l {
 		return
 	}
-	c.unconfirmed = nil
-	c.disconnects++
-	c.reconnect()
-}
-
-func (c *client) reconnect() {
 	c.link = nil
+	c.connecting = nil
+
 	for _, f := range c.futureList {
 		f.outOfOrder = true
 	}
-	c.world.after(c.world.between(0, 2*clientGrace*2/3), func() { c.post(c.dial) })
+	c.world.after(c.world.between(0, clientGrace*4/3), func() { c.post(c.dial) })
 }
 
 // leave stops the client. It notifies the scheduler unless killed is true.
@@ -178,7 +194,7 @@ func (c *client) leave(killed bool) {
 		return
 	}
 	if !killed && c.link != nil {
-		c.send(&wire.CloseClient{})
+		c.write(&wire.CloseClient{})
 	}
 	c.gone = true
 	for _, l := range []*link{c.link, c.connecting} {
@@ -192,6 +208,10 @@ func (c *client) leave(killed bool) {
 // preceding messages.
 func (c *client) read(m wire.Msg) {
 	switch m := m.(type) {
+	case *wire.ClientResumed:
+		c.resumed(m)
+	case *wire.MessagesConfirmed:
+		c.confirm(m.Received)
 	case *wire.KeyInMemory:
 		if f := c.setStatus(m.Key, finished, "", pending, lost, finished); f != nil {
 			f.workers = m.Workers
@@ -204,7 +224,11 @@ func (c *client) read(m wire.Msg) {
 		}
 		c.setStatus(m.Key, erred, m.ExceptionText, from...)
 	case *wire.TaskRetried:
-		c.setStatus(m.Key, pending, "", erred)
+		from := []status{erred}
+		if f := c.futures[m.Key]; f != nil && c.world.mayDelayError(f.model) {
+			from = append(from, pending)
+		}
+		c.setStatus(m.Key, pending, "", from...)
 	case *wire.LostData:
 		c.setStatus(m.Key, lost, "", finished)
 	case *wire.CancelledKeys:

@@ -112,6 +112,8 @@ func (c *client) actRandomly() {
 		c.resubmitOld()
 	case n < 70:
 		c.wantTaskOfOther()
+	case c.world.scenario.locks:
+		c.useLock()
 	}
 }
 
@@ -221,14 +223,14 @@ func (s *scheduler) scatter(c *client, model *taskModel) {
 	targets := s.running()
 	s.world.rng.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
 	targets = targets[:min(len(targets), 1+s.world.rng.IntN(2))]
-	var have []*session
+	var have []*workerSession
 	left := len(targets)
 	for _, ses := range targets {
 		n, answered := ses.worker, false
 		end := func(ok bool) {
 			if answered {
 				if ok { // too late
-					s.deleteScattered(model, []*session{ses})
+					s.deleteScattered(model, []*workerSession{ses})
 				}
 				return
 			}
@@ -262,7 +264,7 @@ func (n *worker) store(items []workerstate.Item) bool {
 
 // registerScattered registers the value and its holders with the scheduler, and then
 // creates the client's future.
-func (s *scheduler) registerScattered(c *client, model *taskModel, have []*session) {
+func (s *scheduler) registerScattered(c *client, model *taskModel, have []*workerSession) {
 	var addresses []string
 	for i, ses := range have {
 		if ses.gone { // the worker may have been told to delete it after reconnecting
@@ -271,7 +273,7 @@ func (s *scheduler) registerScattered(c *client, model *taskModel, have []*sessi
 		}
 		addresses = append(addresses, ses.worker.address)
 	}
-	if s.clients[c.id] == nil || len(addresses) == 0 {
+	if s.session.Client(c.id) == nil || len(addresses) == 0 {
 		s.deleteScattered(model, have)
 		return
 	}
@@ -291,7 +293,7 @@ func (s *scheduler) registerScattered(c *client, model *taskModel, have []*sessi
 }
 
 // deleteScattered deletes a scattered value that was never registered for a client.
-func (s *scheduler) deleteScattered(model *taskModel, have []*session) {
+func (s *scheduler) deleteScattered(model *taskModel, have []*workerSession) {
 	for _, ses := range have {
 		if ses = s.sessions[ses.worker.address]; ses != nil {
 			s.sendTo(ses, &wire.FreeKeys{Keys: []wire.Key{model.key}})
@@ -299,7 +301,7 @@ func (s *scheduler) deleteScattered(model *taskModel, have []*session) {
 	}
 }
 
-func (s *scheduler) running() (r []*session) {
+func (s *scheduler) running() (r []*workerSession) {
 	for _, ses := range s.list {
 		if i, ok := s.machine.Worker(ses.worker.address); ok && i.Status == "running" {
 			r = append(r, ses)

@@ -5,60 +5,71 @@ import (
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/journal/record"
-	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/session"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
-// journal is the scheduler's journal. Only its synced part survives a crash.
+// journal is a journal on a simulated disk. Only its synced part survives a crash.
 type journal struct {
+	scheduler   *scheduler
 	synced      record.State
-	epoch       int64
 	unsynced    []record.Record
-	handled     []handledMessage // client messages whose records are not synced yet
+	waiters     []func()
 	syncPlanned bool
-	crashAt     int64 // event count at which the scheduler crashes next; 0 if no crash is due
 }
 
-type handledMessage struct {
-	client *client
-	link   *link
-}
+// append adds records, which are synced a little later.
+func (j *journal) append(records []record.Record, afterSync ...func()) {
+	w := j.scheduler.world
+	j.unsynced = append(j.unsynced, w.Bug.toJournal(records)...)
+	j.waiters = append(j.waiters, afterSync...)
 
-// restoredGrace is how long a client has to reconnect after a crash.
-const restoredGrace = 30 * time.Second
-
-// collect moves the machine's records to the journal, which syncs them a little later.
-func (s *scheduler) collect() {
-	j := &s.journal
-	j.unsynced = append(j.unsynced, s.machine.TakeRecords()...)
-	if !j.syncPlanned && len(j.unsynced)+len(j.handled) > 0 {
+	if !j.syncPlanned && len(j.unsynced)+len(j.waiters) > 0 {
 		j.syncPlanned = true
-		s.world.after(s.world.between(0, 30*time.Millisecond), s.sync)
+		w.after(w.between(0, 30*time.Millisecond), j.sync)
 	}
 }
 
-// sync makes all records durable, and confirms the client messages that caused them.
-func (s *scheduler) sync() {
-	j := &s.journal
+// sync makes all records durable, and runs the functions that wait for that.
+func (j *journal) sync() {
 	j.synced.Apply(j.unsynced...)
-	if s.world.chance(5) {
+	if j.scheduler.world.chance(5) {
 		j.synced.Tasks() // drops unreachable tasks, as a compaction does
 	}
-	for _, m := range j.handled {
-		if c := m.client; c.link == m.link {
-			c.unconfirmed = c.unconfirmed[1:]
-		}
+
+	waiters := j.waiters
+	j.dropUnsynced()
+	for _, fn := range waiters {
+		j.scheduler.do("synced", fn)
 	}
-	j.unsynced, j.handled, j.syncPlanned = nil, nil, false
+}
+
+func (j *journal) dropUnsynced() {
+	j.unsynced = nil
+	j.waiters = nil
+	j.syncPlanned = false
+}
+
+// Save, Behind and Problem implement session.BatchStore.
+func (j *journal) Save(out batch.Output, _ bool, synced func()) { j.append(out.Records, synced) }
+func (j *journal) Behind() bool                                 { return false }
+func (j *journal) Problem() string                              { return "" }
+
+// sync makes all changes so far durable.
+func (s *scheduler) sync() {
+	s.flush()
+	s.journal.sync()
 }
 
 // planCrash makes the scheduler crash after one of the next events.
 func (s *scheduler) planCrash() {
-	s.journal.crashAt = s.world.stats.Events + 1 + s.world.rng.Int64N(50)
+	s.crashAt = s.world.stats.Events + 1 + s.world.rng.Int64N(50)
 }
 
 func (s *scheduler) crashIfDue() {
-	if at := s.journal.crashAt; at > 0 && s.world.stats.Events >= at && !s.world.faultsStopped {
+	if at := s.crashAt; at > 0 && s.world.stats.Events >= at && !s.world.faultsStopped {
 		s.crash()
 	}
 }
@@ -66,67 +77,45 @@ func (s *scheduler) crashIfDue() {
 // crash replaces the scheduler with one that has only the synced records. Messages that
 // were not flushed are lost, and all connections close.
 func (s *scheduler) crash() {
-	w, j := s.world, &s.journal
+	w := s.world
 	w.record("scheduler", " crashes", "")
 	w.stats.Crashes++
-	j.unsynced, j.handled, j.crashAt = nil, nil, 0
+
+	s.crashAt = 0
+	s.journal.dropUnsynced()
+	s.batchStore.dropUnsynced()
+
 	for _, ses := range s.list {
-		n, l := ses.worker, ses.link
 		ses.gone = true
-		l.disconnect(w.chance(10), func() { n.post(func() { n.disconnected(l) }) })
+		ses.disconnect(w.chance(10))
 	}
-	s.sessions, s.list, s.operations, s.workersToClose = map[string]*session{}, nil, nil, nil
-	s.recover()
 	for _, id := range slices.Sorted(maps.Keys(s.clients)) {
-		s.awaitClient(s.clients[id].client, s.clients[id].link)
+		s.clients[id].Close()
 	}
-	for _, c := range w.clients { // its removal may have been lost
-		if s.clients[c.id] == nil && len(s.machine.Wants(c.id)) > 0 {
-			s.awaitClient(c, nil)
-		}
-	}
+
+	s.recover()
+	s.repeatLockRequests()
+
 	if w.chance(30) {
 		w.afterInBackground(w.between(0, 600*time.Millisecond), s.planCrash) // in the middle of the recovery
 	}
 }
 
-// recover starts a new machine from the journal.
+// recover starts a new session from the journals.
 func (s *scheduler) recover() {
-	s.journal.epoch++
-	s.machine = state.New(s.config)
-	s.machine.Apply(s.world.clock(), state.Recover{State: &s.journal.synced, Epoch: s.journal.epoch})
-	s.collect()
+	s.sessions = map[string]*workerSession{}
+	s.clients = map[string]*clientSession{}
+	s.list = nil
+	s.operations = nil
+
+	s.epoch++
+	s.session = session.New(s.world.clock(), s.config, s)
+	s.machine = s.session.Machine()
+	if s.world.scenario.batches {
+		s.session.OpenBatches(must(batch.New(&s.batchStore.synced)), &s.batchStore)
+	}
+	s.session.Recover(wire.Epoch{Cluster: "simulated", Number: s.epoch}, session.Saved{State: &s.journal.synced})
+
 	s.check()
 	s.flush()
-}
-
-// awaitClient closes a client's connection to the crashed scheduler, and gives it time to
-// reconnect to the new one.
-func (s *scheduler) awaitClient(c *client, l *link) {
-	ses := &clientSession{client: c}
-	s.clients[c.id] = ses
-	s.handle(state.AddClient{ID: c.id})
-	if l != nil {
-		l.disconnect(false, func() { c.post(func() { c.schedulerCrashed(l) }) })
-	}
-	s.world.after(restoredGrace, func() {
-		if s.clients[c.id] == ses && ses.link == nil && ses.disconnectCount == 0 {
-			s.removeClient(c)
-		}
-	})
-}
-
-// schedulerCrashed reconnects and resends the unconfirmed messages. Unlike a disconnect,
-// it does not excuse any cancelled future.
-func (c *client) schedulerCrashed(l *link) {
-	if c.connecting == l {
-		c.connecting = nil
-		c.dial()
-	}
-	if c.link != l {
-		return
-	}
-	c.backlog, c.unconfirmed = append(c.unconfirmed, c.backlog...), nil
-	c.crashes++
-	c.reconnect()
 }

@@ -21,6 +21,7 @@ type executor struct {
 type taskRun struct {
 	executor  *executor
 	model     *taskModel
+	item      *wire.BatchItem // nil unless the task belongs to a batch
 	inputs    []uint64
 	lost      []workerstate.Lost // inputs that could not be read
 	since     time.Duration
@@ -41,7 +42,7 @@ func (x *executor) submit(t *workerstate.Task) {
 		w.fail(t.Key, "%s runs %v, which is unknown or runs there already", x.worker.name, t.Key)
 		return
 	}
-	r := &taskRun{executor: x, model: model, alone: x.worker.isAlone(t)}
+	r := &taskRun{executor: x, model: model, item: t.Msg.Item, alone: x.worker.isAlone(t)}
 	for _, in := range t.Deps {
 		if in.State != workerstate.Memory {
 			w.fail(t.Key, "%s runs %v without its input %v, which is %v there", x.worker.name, t.Key, in.Key, in.State)
@@ -121,6 +122,9 @@ func (r *taskRun) finish(done *workerstate.Done) {
 		x.limit--
 	}
 	x.remove(r)
+	if r.item != nil {
+		done = &workerstate.Done{Failure: done.Failure, Outcome: r.outcome(done.Failure != nil)}
+	}
 	done.Key = r.model.key
 	done.Start, done.Stop = r.since.Seconds(), x.worker.world.now.Seconds()
 	x.worker.apply(done)

@@ -3,8 +3,6 @@ package simulate
 import (
 	"slices"
 	"time"
-
-	"github.com/gdask/gdask/core/scheduler/state"
 )
 
 // planFaults schedules the faults at random times within Span.
@@ -66,8 +64,8 @@ func (n *worker) withdrawRuntime() {
 	n.world.after(n.world.between(0, 10*time.Millisecond), func() {
 		s := n.world.scheduler
 		s.flush()
-		s.apply(state.WithdrawRuntime{Worker: n.address, Runtime: "rare", Reason: "simulated"})
 		if ses := s.sessions[n.address]; ses != nil {
+			s.do(n.name+" withdraws a runtime", func() { s.session.WithdrawRuntime(ses.registered, "rare", "simulated") })
 			ses.withdrew = true
 		}
 	})

@@ -1,9 +1,12 @@
 package simulate
 
 import (
+	"slices"
 	"testing"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -13,9 +16,13 @@ import (
 type InjectedBug struct {
 	Name string
 	// ToWorker, FromWorker and ToClient return the messages to deliver instead of m.
-	ToWorker      func(w *World, to string, m wire.Msg) []state.WorkerMessage
-	FromWorker    func(w *World, m wire.Msg) []wire.Msg
-	ToClient      func(w *World, m wire.Msg) []wire.Msg
+	ToWorker   func(w *World, to string, m wire.Msg) []state.WorkerMessage
+	FromWorker func(w *World, m wire.Msg) []wire.Msg
+	ToClient   func(w *World, m wire.Msg) []wire.Msg
+
+	Configure   func(*session.Config)
+	DropsRecord func(record.Record) bool // keeps records from the journals
+
 	opportunities int // number of calls to Triggers
 }
 
@@ -38,6 +45,19 @@ func (p *InjectedBug) toClient(w *World, m wire.Msg) []wire.Msg {
 		return []wire.Msg{m}
 	}
 	return p.ToClient(w, m)
+}
+
+func (p *InjectedBug) configure(c *session.Config) {
+	if p != nil && p.Configure != nil {
+		p.Configure(c)
+	}
+}
+
+func (p *InjectedBug) toJournal(records []record.Record) []record.Record {
+	if p == nil || p.DropsRecord == nil {
+		return records
+	}
+	return slices.DeleteFunc(records, p.DropsRecord)
 }
 
 func (p *InjectedBug) flag() string {
@@ -170,6 +190,25 @@ func changePriorities() *InjectedBug {
 	return p
 }
 
+// dropRecords keeps the values of type T from the journals.
+func dropRecords[T any](name string) *InjectedBug {
+	return &InjectedBug{Name: name, DropsRecord: func(r record.Record) bool {
+		put, ok := r.(*record.Put)
+		if ok {
+			_, ok = put.Value.(*T)
+		}
+		return ok
+	}}
+}
+
+func disableWorkerTTL() *InjectedBug {
+	return &InjectedBug{Name: "no-worker-ttl", Configure: func(c *session.Config) { c.GDaskWorkerTTL = -1 }}
+}
+
+func disableClientGrace() *InjectedBug {
+	return &InjectedBug{Name: "no-client-grace", Configure: func(c *session.Config) { c.ClientGrace = -1 }}
+}
+
 func injectedBugs() []func() *InjectedBug {
 	return []func() *InjectedBug{
 		omitRunNumbers,
@@ -189,6 +228,12 @@ func injectedBugs() []func() *InjectedBug {
 		func() *InjectedBug { return misdirectTasks(50) },
 		func() *InjectedBug { return repeatOldReports(2) },
 		reportFailuresAsResults,
+		disableWorkerTTL,
+		disableClientGrace,
+		func() *InjectedBug { return dropRecords[record.Client]("clients-not-saved") },
+		func() *InjectedBug { return dropRecords[record.Lease]("leases-not-saved") },
+		func() *InjectedBug { return dropRecords[record.BatchEvent]("outcomes-not-saved") },
+		func() *InjectedBug { return dropToWorker[*wire.OutcomesSaved]("outcomes-saved-lost", 5) },
 	}
 }
 

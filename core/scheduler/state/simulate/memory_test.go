@@ -60,7 +60,7 @@ type file struct {
 func (n *worker) spill(s workerstate.Spill) {
 	n.world.after(n.world.between(0, 20*time.Millisecond), func() {
 		n.post(func() {
-			v, ok := s.Data.(uint64)
+			v, ok := n.world.orCommandResult(s.Key, s.Data).(uint64)
 			if h, hosted := s.Data.(*hostedValue); hosted {
 				if h.host.ended {
 					n.apply([]workerstate.Lost{{Key: s.Key, From: h}})
@@ -84,7 +84,7 @@ func (n *worker) spill(s workerstate.Spill) {
 
 // value returns a task's value, reading it from disk if it was spilled.
 func (n *worker) value(t *workerstate.Task) (v uint64, ok bool) {
-	switch x := t.Data.(type) {
+	switch x := n.world.orCommandResult(t.Key, t.Data).(type) {
 	case uint64:
 		return x, true
 	case *file:

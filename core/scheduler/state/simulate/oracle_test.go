@@ -75,6 +75,16 @@ func (o *oracle) add(model *taskModel) {
 	o.list = append(o.list, model)
 }
 
+// model returns the model of a task. The scheduler chooses the keys of a batch's attempts, so
+// their models are created on first use.
+func (o *oracle) model(k wire.Key) *taskModel {
+	if o.tasks[k] == nil && isBatchKey(k) {
+		duration := time.Duration(hashKey(k)%400) * time.Millisecond
+		o.tasks[k] = &taskModel{key: k, name: k.String(), value: compute(k, nil), program: program{duration: duration}}
+	}
+	return o.tasks[k]
+}
+
 // hashKey returns a deterministic hash of k.
 func hashKey(k wire.Key) uint64 {
 	h := uint64(0xcbf29ce484222325)

@@ -1,6 +1,10 @@
 package simulate
 
-import "time"
+import (
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/session"
+)
 
 // scenario selects unusual conditions to amplify in a world. Most worlds have none; the
 // rest explore histories that would otherwise be rare.
@@ -11,6 +15,8 @@ type scenario struct {
 	memoryPressure       bool // worker processes grow until they pause and collect garbage
 	unreliableValues     bool // many results are unserializable, not recomputable, or actors
 	outOfMemory          bool // some tasks kill their worker unless they run alone, and some even then
+	batches              bool // batches run next to the graphs
+	locks                bool // programs compete for a lock
 }
 
 // newScenario picks a random scenario for the world.
@@ -18,6 +24,8 @@ func (w *World) newScenario() scenario {
 	return scenario{
 		unevenLoad: w.chance(15), frequentResubmits: w.chance(15), frequentRescheduling: w.chance(10), memoryPressure: w.chance(20), unreliableValues: w.chance(15),
 		outOfMemory: w.Seed%5 == 3,
+		batches:     w.chance(35),
+		locks:       w.chance(35),
 	}
 }
 
@@ -35,7 +43,7 @@ func (w *World) tickInterval() time.Duration {
 	if w.scenario.unevenLoad {
 		return 40 * time.Millisecond
 	}
-	return 250 * time.Millisecond
+	return session.TickInterval
 }
 
 // adaptProgram adjusts a random program to fit the scenario.

@@ -2,53 +2,70 @@ package simulate
 
 import (
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// scheduler wraps the scheduler's state machine in a minimal server that handles worker
-// and client sessions, timers and message delivery.
+// scheduler drives the product's session, as package loop does, over simulated connections and disks.
 type scheduler struct {
-	world          *World
-	config         state.Config
-	machine        *state.Machine
-	journal        journal
-	sessions       map[string]*session
-	list           []*session // sessions in registration order
-	clients        map[string]*clientSession
-	flushPlanned   bool
-	workersToClose []state.CloseWorker
-	lostInputs     map[lostInput]bool // inputs lost since the last flush
+	world   *World
+	config  session.Config
+	session *session.Session
+	machine *state.Machine // the session's
+
+	journal    journal
+	batchStore journal
+	epoch      int64
+	crashAt    int64 // event count at which the scheduler crashes next; 0 if no crash is due
+
+	sessions     map[string]*workerSession
+	list         []*workerSession          // sessions in registration order
+	clients      map[string]*clientSession // the latest connection of each client
+	flushPlanned bool
+	lostInputs   map[lostInput]bool // inputs lost since the last flush
+	lostWorkers  []string           // addresses of the workers removed since the last flush
 
 	operations    []operation
 	lastOperation int64
-}
-
-// session is a registered worker.
-type session struct {
-	withdrew bool // the worker has withdrawn the rare runtime
-	worker   *worker
-	link     *link
-	gone     bool
-	aloneRun int64 // latest run that the worker started alone
-	closing  bool  // the worker is expected to exit
+	lockRequests  []*lockRequest // without a response
 }
 
 func newScheduler(w *World) *scheduler {
 	s := &scheduler{
-		world: w, config: w.schedulerConfig(),
-		sessions: map[string]*session{}, clients: map[string]*clientSession{}, lostInputs: map[lostInput]bool{},
+		world:      w,
+		config:     session.Config{State: w.schedulerConfig(), ClientGrace: clientGrace, ClientTTL: -1, Journaled: true},
+		lostInputs: map[lostInput]bool{},
 	}
+	s.journal.scheduler = s
+	s.batchStore.scheduler = s
+	w.Bug.configure(&s.config)
+
 	s.recover()
 	return s
 }
 
-// apply passes an event to the state machine. The resulting messages are sent either
-// immediately or batched with those of a few later events, as in a busy scheduler.
-func (s *scheduler) apply(e state.Event) {
-	s.handle(e)
+// step makes one change to the session. what describes it in the history.
+func (s *scheduler) step(what any, change func()) {
+	s.world.stats.Events++
+	s.world.record("scheduler", " <", what)
+
+	s.session.BeginTurn(s.world.clock())
+	change()
+
+	if s.world.stats.Events%int64(s.world.CheckEvery) == 0 {
+		s.check()
+	}
+}
+
+// do is like step, but also finishes the turn, either immediately or after a few more changes, as in
+// a busy scheduler.
+func (s *scheduler) do(what any, change func()) {
+	s.step(what, change)
+
 	switch {
 	case s.world.chance(70):
 		s.flush()
@@ -58,218 +75,53 @@ func (s *scheduler) apply(e state.Event) {
 	}
 }
 
-func (s *scheduler) handle(e state.Event) {
-	s.world.stats.Events++
-	s.world.record("scheduler", " <", e)
+// apply passes an event to the task state machine.
+func (s *scheduler) apply(e state.Event) {
 	switch e := e.(type) {
 	case state.ReleaseWorkerData:
 		s.noteLostInputs(e.Worker, e.Key)
 	case state.MissingData:
 		s.noteLostInputs(e.Worker, e.Keys...)
 	}
-	s.machine.Apply(s.world.clock(), e)
-	s.collect()
-	if s.world.stats.Events%int64(s.world.CheckEvery) == 0 {
-		s.check()
-	}
+
+	s.do(e, func() { s.session.Apply(e) })
 }
 
-// flush sends the state machine's pending messages.
+// flush finishes the turn.
 func (s *scheduler) flush() {
 	s.flushPlanned = false
-	s.deliver(s.machine.Drain())
-	clear(s.lostInputs)
-	for len(s.workersToClose) > 0 {
-		c := s.workersToClose[0]
-		s.workersToClose = s.workersToClose[1:]
-		if ses := s.sessions[c.Address]; ses != nil {
-			s.removeWorker(ses)
-			s.deliver(s.machine.Drain())
-		}
-	}
+	s.session.BeginTurn(s.world.clock())
+	s.session.FinishTurn()
+
+	records, afterSync := s.session.Commit()
+	s.journal.append(records, afterSync...)
 }
 
-func (s *scheduler) deliver(out state.Output) {
+// Flush implements session.Driver.
+func (s *scheduler) Flush(out state.Output) {
 	for _, e := range out.Errors {
 		s.world.fail("", "the scheduler's machine reports: %s", e)
 	}
 	for _, m := range out.WorkerMessages {
-		s.checkOrder(m)
-		for _, msg := range s.world.Bug.toWorker(s.world, m.Address, m.Msg) {
-			s.toWorker(msg.Address, msg.Msg)
-		}
+		s.checkRecipient(m)
 	}
-	for _, m := range out.ClientMessages {
-		for _, msg := range s.world.Bug.toClient(s.world, m.Msg) {
-			s.toClient(m.Client, msg)
-		}
-	}
-	for _, c := range out.StatusChanges {
-		if ses := s.sessions[c.Address]; ses != nil {
-			ses.closing = c.Status == "closing_gracefully"
-		}
-	}
-	s.workersToClose = append(s.workersToClose, out.CloseWorkers...)
-	for _, d := range slices.Clone(out.OperationResults) {
+	clear(s.lostInputs)
+	s.lostWorkers = nil
+
+	for _, d := range out.OperationResults {
 		s.operationDone(d)
 	}
 }
 
-func (s *scheduler) toWorker(address string, m wire.Msg) {
-	ses := s.sessions[address]
-	if ses == nil {
-		return // still registering; see register
+// Notify implements session.Driver.
+func (s *scheduler) Notify(n session.Notice) {
+	switch n := n.(type) {
+	case session.WorkerStatusChanged:
+		ses := n.Worker.Link().(*workerSession)
+		ses.closing = strings.HasPrefix(n.Worker.Status, "closing")
+	case session.ClientRemoved:
+		s.clientRemoved(n.Client.ID)
 	}
-	if c, ok := m.(*wire.ComputeTask); ok && c.Runtime == "rare" && ses.withdrew {
-		s.world.fail(c.Key, "%s receives %v after withdrawing its runtime", ses.worker.name, c.Key)
-	}
-	s.world.record("scheduler> ", address, m)
-	s.world.stats.Messages++
-	s.sendTo(ses, m)
-}
-
-func (s *scheduler) sendTo(ses *session, m wire.Msg) {
-	l, n := ses.link, ses.worker
-	l.send(&l.down, func() { n.receive(l, m) })
-}
-
-// register adds a worker. The reply is the first message that the worker receives.
-func (s *scheduler) register(n *worker, l *link, e state.AddWorker) {
-	if old := s.sessions[n.address]; old != nil {
-		s.removeWorker(old)
-	}
-	s.flush()
-	ses := &session{worker: n, link: l}
-	s.sessions[n.address] = ses
-	s.list = append(s.list, ses)
-	l.send(&l.down, func() { n.registered(l) })
-	s.handle(e)
-	s.flush()
-}
-
-// workerDisconnected handles a closed worker connection.
-func (s *scheduler) workerDisconnected(l *link, n *worker) {
-	if ses := s.sessions[n.address]; ses != nil && ses.link == l {
-		s.removeWorker(ses)
-		s.flush()
-	}
-}
-
-// removeWorker removes a worker and closes its connection.
-func (s *scheduler) removeWorker(ses *session) {
-	n := ses.worker
-	s.deliver(s.machine.Drain()) // deliver messages queued before the removal
-	ses.gone = true
-	delete(s.sessions, n.address)
-	s.list = slices.DeleteFunc(s.list, func(x *session) bool { return x == ses })
-	if n.outOfMemory {
-		s.reportOutOfMemory(ses)
-	} else if !ses.closing {
-		s.countDeath(n)
-	}
-	s.handle(state.RemoveWorker{Address: n.address, Expected: ses.closing})
-	l := ses.link
-	l.disconnect(false, func() { n.post(func() { n.disconnected(l) }) })
-}
-
-// countDeath counts an unexpected worker exit against the tasks it was processing.
-func (s *scheduler) countDeath(n *worker) {
-	s.world.stats.Lost++
-	for _, k := range s.machine.Processing(n.address) {
-		s.world.oracle.tasks[k].deaths++
-	}
-}
-
-func (s *scheduler) tick() { s.apply(state.Tick{}) }
-
-// runOf returns the run ID in a report, or 0.
-func runOf(m wire.Msg) int64 {
-	switch m := m.(type) {
-	case *wire.TaskFinished:
-		return m.RunID
-	case *wire.TaskErred:
-		return m.RunID
-	case *wire.LongRunning:
-		return m.RunID
-	}
-	return 0
-}
-
-// fromWorkerChecked handles a report and verifies that the scheduler does not attribute
-// it to a newer run on the same worker. At most, the scheduler may restart the task.
-func (s *scheduler) fromWorkerChecked(l *link, n *worker, m wire.Msg, run int64) {
-	if run == 0 {
-		s.fromWorker(l, n, m)
-		return
-	}
-	k := keyOf(m)
-	before := s.machine.CurrentRun(k)
-	s.fromWorker(l, n, m)
-	if before.Worker != n.address || before.ID == run {
-		return
-	}
-	after := s.machine.CurrentRun(k)
-	task, _ := s.machine.Task(k)
-	if after != before && after.ID == before.ID || task.State == state.Memory || task.State == state.Erred {
-		s.world.fail(k, "%s about run %d of %v changes run %d", m.Op(), run, k, before.ID)
-	}
-}
-
-func keyOf(m wire.Msg) wire.Key {
-	switch m := m.(type) {
-	case *wire.TaskFinished:
-		return m.Key
-	case *wire.TaskErred:
-		return m.Key
-	case *wire.LongRunning:
-		return m.Key
-	}
-	return ""
-}
-
-// fromWorker handles a message from a worker.
-func (s *scheduler) fromWorker(l *link, n *worker, m wire.Msg) {
-	ses := s.sessions[n.address]
-	if ses == nil || ses.link != l {
-		return // from a closed session
-	}
-	a := n.address
-	switch m := m.(type) {
-	case *wire.TaskFinished:
-		s.apply(state.TaskFinished{Worker: a, TaskFinished: m})
-	case *wire.TaskErred:
-		s.apply(state.TaskErred{Worker: a, TaskErred: m})
-	case *wire.ReleaseWorkerData:
-		s.apply(state.ReleaseWorkerData{Worker: a, ReleaseWorkerData: m})
-	case *wire.AddKeys:
-		s.apply(state.AddKeys{Worker: a, AddKeys: m})
-	case *wire.LongRunning:
-		s.apply(state.LongRunning{Worker: a, LongRunning: m})
-	case *wire.Reschedule:
-		s.apply(state.Reschedule{Worker: a, Reschedule: m})
-	case *startedAlone:
-		ses.aloneRun = m.run
-		s.apply(state.StartedAlone{Worker: a, RunID: m.run})
-	case *wire.StealResponse:
-		s.apply(state.StealResponse{Worker: a, StealResponse: m})
-	case *wire.RequestRefreshWhoHas:
-		s.apply(state.RequestRefreshWhoHas{Worker: a, RequestRefreshWhoHas: m})
-	case *wire.WorkerStatusChange:
-		ses.closing = m.Status == "closing" || m.Status == "closing_gracefully"
-		s.apply(state.WorkerStatus{Address: a, Status: m.Status})
-	default:
-		s.world.fail("", "a worker sends %s, which the scheduler does not handle", m.Op())
-	}
-}
-
-// heartbeat handles a worker's heartbeat, which may overtake messages on its stream. It
-// reports whether the worker is registered.
-func (s *scheduler) heartbeat(n *worker, running []state.KeyDuration) bool {
-	if s.sessions[n.address] == nil {
-		return false
-	}
-	s.apply(state.Heartbeat{Address: n.address, Executing: running, Metrics: wire.Metrics{Bandwidth: n.bandwidth}})
-	return true
 }
 
 // restartCluster cancels all tasks of all clients.
@@ -277,6 +129,7 @@ func (w *World) restartCluster() {
 	for _, model := range w.oracle.list {
 		model.cancelledForAll = true
 	}
+	w.restarted = true
 	w.scheduler.apply(state.Restart{})
 	w.scheduler.sync()
 }
@@ -316,20 +169,19 @@ func (s *scheduler) retire(n *worker, tell bool) {
 		return state.Retire{ID: id, Address: n.address, Timeout: timeout, Leaves: s.world.chance(30)}
 	}, func(d state.OperationResult) {
 		if ses := s.sessions[n.address]; ses != nil && d.Status == state.OperationOK {
-			ses.closing = true
+			ses.registered.ExpectedExit = true
 			s.removeRetired(ses, tell)
 		}
 	})
 }
 
-func (s *scheduler) removeRetired(ses *session, tell bool) {
+func (s *scheduler) removeRetired(ses *workerSession, tell bool) {
 	if tell {
 		s.sendTo(ses, &wire.CloseWorker{Reason: "scheduler-retire"})
 	}
 	s.world.after(5*time.Millisecond, func() {
 		if !ses.gone {
-			s.removeWorker(ses)
-			s.flush()
+			s.removeWorker(ses, "retired")
 		}
 	})
 }
@@ -357,94 +209,15 @@ func (s *scheduler) replicateOrRebalance() {
 
 // changeRestrictions changes the worker restrictions of one task.
 func (s *scheduler) changeRestrictions() {
-	keys := s.machine.Keys()
+	keys := slices.DeleteFunc(s.machine.Keys(), isBatchKey)
 	if len(keys) == 0 {
 		return
 	}
 	e := state.SetRestrictions{Workers: map[wire.Key][]string{}}
 	k := keys[s.world.rng.IntN(len(keys))]
-	s.world.oracle.tasks[k].mayFail = true
+	s.world.oracle.model(k).mayFail = true
 	e.Workers[k] = []string{s.world.workers[s.world.rng.IntN(len(s.world.workers))].name}
 	s.apply(e)
-}
-
-// clientGrace is how long the scheduler keeps a disconnected client's tasks.
-const clientGrace = 3 * time.Second
-
-// clientSession is the scheduler's view of a client.
-type clientSession struct {
-	client          *client
-	link            *link // nil while disconnected
-	disconnectCount int   // number of disconnects so far
-}
-
-// connectClient starts a client's session, or resumes it on a new connection.
-func (s *scheduler) connectClient(c *client, l *link) {
-	if ses := s.clients[c.id]; ses != nil {
-		ses.link = l
-	} else {
-		s.clients[c.id] = &clientSession{client: c, link: l}
-		s.apply(state.AddClient{ID: c.id})
-	}
-	l.send(&l.down, func() { c.post(func() { c.connected(l) }) })
-}
-
-// clientDisconnected handles a closed client connection.
-func (s *scheduler) clientDisconnected(c *client, l *link) {
-	ses := s.clients[c.id]
-	if ses == nil || ses.link != l {
-		return
-	}
-	ses.link = nil
-	ses.disconnectCount++
-	left := ses.disconnectCount
-	s.world.after(clientGrace, func() {
-		if s.clients[c.id] == ses && ses.link == nil && ses.disconnectCount == left {
-			s.removeClient(c)
-		}
-	})
-}
-
-func (s *scheduler) removeClient(c *client) {
-	delete(s.clients, c.id)
-	c.forgotten = true
-	s.apply(state.RemoveClient{ID: c.id})
-}
-
-// fromClient handles a message from a client.
-func (s *scheduler) fromClient(c *client, l *link, m any) {
-	ses := s.clients[c.id]
-	if ses == nil || ses.link != l {
-		return
-	}
-	switch m := m.(type) {
-	case state.Event:
-		s.journal.handled = append(s.journal.handled, handledMessage{c, l})
-		s.apply(m)
-	case *wire.CloseClient:
-		delete(s.clients, c.id)
-		s.apply(state.RemoveClient{ID: c.id})
-		l.disconnect(false)
-	}
-}
-
-// toClient sends a message to a client. A disconnected client misses it, and requests the
-// state of its futures when it reconnects.
-func (s *scheduler) toClient(id string, m wire.Msg) {
-	ses := s.clients[id]
-	if ses == nil || ses.link == nil {
-		return
-	}
-	s.world.record("scheduler> ", id, m)
-	s.world.stats.Messages++
-	l, c := ses.link, ses.client
-	l.send(&l.down, func() {
-		c.post(func() {
-			if c.link == l {
-				c.read(m)
-			}
-		})
-	})
 }
 
 // fetch fetches a value for a client and passes it to the callback, or passes nil on failure.
@@ -461,7 +234,7 @@ func (s *scheduler) fetch(k wire.Key, then func(any)) {
 		}
 		var v any
 		if len(got.items) == 1 {
-			v = valueForClient(got.items[0], s.world.oracle.tasks[k])
+			v = valueForClient(got.items[0], s.world.oracle.model(k))
 		}
 		s.world.after(s.world.delay(), func() { then(v) })
 	})

@@ -81,7 +81,8 @@ func (s Settings) withDefaults() Settings {
 // schedulerConfig returns a random scheduler configuration.
 func (w *World) schedulerConfig() state.Config {
 	c := state.DefaultConfig()
-	c.WorkerTTL, c.TransitionLogLength = 8*time.Second, 0
+	c.WorkerTTL = workerTTL
+	c.TransitionLogLength = 0
 	if w.HistoryLines > 0 {
 		c.TransitionLogLength = 50_000
 	}

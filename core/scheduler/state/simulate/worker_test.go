@@ -30,6 +30,7 @@ type worker struct {
 	status        string
 	link          *link      // nil while disconnected
 	joining       *link      // connection with a pending registration
+	epoch         wire.Epoch // of the latest scheduler that accepted it
 	sinceSnapshot []wire.Msg // sent once the registration is answered
 	calls         map[string]*call
 	priorities    map[int64][]float64 // keyed by run ID, like runResources
@@ -172,20 +173,46 @@ func (n *worker) join() {
 	if n.link != nil || n.joining != nil || n.status == "closing" {
 		return
 	}
+
 	l := &link{world: n.world}
 	n.joining = l
-	e := state.AddWorker{
-		Address: n.address, Name: n.name, Host: n.host,
-		NThreads: n.threads, Resources: n.resources, Runtimes: n.runtimes, Status: n.status,
-	}
-	if !n.python {
-		e.ReservableMemory = reservableMemory
-	}
-	n.limitMemory(&e)
 	n.sinceSnapshot = nil
-	e.Held, e.Running = n.machine.Snapshot()
-	slices.SortFunc(e.Held, func(a, b wire.KeySize) int { return cmp.Compare(a.Key, b.Key) })
-	l.send(&l.up, func() { n.world.scheduler.register(n, l, e) })
+
+	m := n.registration()
+	m.Held, m.Running = n.machine.Snapshot()
+	m.Outcomes = n.machine.UnsavedOutcomes()
+	slices.SortFunc(m.Held, func(a, b wire.KeySize) int { return cmp.Compare(a.Key, b.Key) })
+	l.send(&l.up, func() { n.world.scheduler.register(n, l, m) })
+}
+
+func (n *worker) registration() *wire.RegisterWorker {
+	m := &wire.RegisterWorker{
+		Address:   n.address,
+		Name:      wire.StringOpaque(n.name),
+		ServerID:  n.name,
+		NThreads:  n.threads,
+		Resources: n.resources,
+		Runtimes:  n.runtimes,
+		Status:    n.status,
+	}
+	if n.world.scenario.outOfMemory {
+		m.MemoryLimit = wire.Number(n.memoryLimit)
+		m.Nanny = wire.StringOpaque("nanny-" + n.name)
+	}
+	if n.python {
+		return m
+	}
+
+	extra := map[string]any{"gdask_reservable_memory": reservableMemory, wire.WorkerRunsBatches: true}
+	if n.world.scenario.outOfMemory {
+		extra["gdask_runs_alone"] = true
+	}
+	if !n.epoch.IsZero() {
+		extra["gdask_last_epoch"] = map[string]any{"cluster": n.epoch.Cluster, "number": n.epoch.Number}
+	}
+	m.Extra = must(wire.OpaqueOf(extra))
+	m.Runtimes = append(slices.Clone(n.runtimes), commandRuntime)
+	return m
 }
 
 func (n *worker) held() (r wire.KeySizes) {
@@ -199,12 +226,19 @@ func (n *worker) held() (r wire.KeySizes) {
 }
 
 // registered handles the scheduler's reply to the registration.
-func (n *worker) registered(l *link) {
+func (n *worker) registered(l *link, epoch wire.Epoch) {
 	n.post(func() {
 		if n.joining != l {
 			return
 		}
-		n.joining, n.link = nil, l
+		n.joining = nil
+		n.link = l
+
+		if epoch == n.epoch { // only the connection was lost, so the scheduler has reassigned the tasks
+			n.apply(workerstate.Reset{})
+		}
+		n.epoch = epoch
+
 		if n.status == "init" {
 			n.status = "running"
 		}

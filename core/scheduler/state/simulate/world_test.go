@@ -1,12 +1,12 @@
-// Package simulate tests the scheduler and worker state machines by simulating entire
+// Package simulate tests the scheduler's session and the worker's state machine by simulating entire
 // clusters. A simulation is randomized but runs in a single goroutine, and the same
 // [Settings] always produce the same history, so any failure can be reproduced from its
 // seed.
 //
 // The simulated network delays messages and drops connections. Workers are killed,
 // frozen, paused, retired and restarted. Clients submit graphs, release and cancel tasks,
-// and lose their connections. The scheduler crashes after any event, and continues from the
-// records that were synced.
+// compete for a lock, and lose their connections. Batches run next to their tasks. The scheduler
+// crashes after any event, and continues from the records that were synced.
 //
 // An oracle knows the correct result of every task and which tasks may fail, and the
 // state machines are checked against it after each step. At the end, every future must
@@ -35,6 +35,9 @@ type World struct {
 	workers          []*worker // oldest first, including workers that have exited
 	workersByAddress map[string]*worker
 	clients          []*client // including clients that have left
+	batches          []*batchModel
+	lockHolder       *client
+	restarted        bool // the cluster was restarted, which cancels batches
 	graphs           int
 	failed           *Failure
 	stats            Stats
@@ -53,6 +56,8 @@ type Stats struct {
 	Graphs      int
 	Tasks       int
 	Runs        int64 // runs started on workers
+	Commands    int   // finished runs of batch tasks
+	Locks       int   // times that the lock was acquired
 	Faults      int
 	Crashes     int // of the scheduler
 	Steals      int64
@@ -67,6 +72,8 @@ func (s *Stats) add(o Stats) {
 	s.Graphs += o.Graphs
 	s.Tasks += o.Tasks
 	s.Runs += o.Runs
+	s.Commands += o.Commands
+	s.Locks += o.Locks
 	s.Faults += o.Faults
 	s.Crashes += o.Crashes
 	s.Steals += o.Steals
@@ -78,8 +85,9 @@ func (s *Stats) add(o Stats) {
 // String formats the counters as a single line.
 func (s Stats) String() string {
 	return fmt.Sprintf("%d graphs with %d tasks, %d runs, %d messages, %d faults, %d crashes, %d workers lost, "+
-		"%d steals asked for, %d values fetched, %v of simulated time",
-		s.Graphs, s.Tasks, s.Runs, s.Messages, s.Faults, s.Crashes, s.Lost, s.Steals, s.FinalValues, s.Time.Round(1e9))
+		"%d commands, %d locks, %d steals asked for, %d values fetched, %v of simulated time",
+		s.Graphs, s.Tasks, s.Runs, s.Messages, s.Faults, s.Crashes, s.Lost,
+		s.Commands, s.Locks, s.Steals, s.FinalValues, s.Time.Round(1e9))
 }
 
 // Result is the outcome of a simulation.
@@ -108,6 +116,7 @@ func newWorld(s Settings) *World {
 		c := w.clients[w.rng.IntN(len(w.clients))]
 		w.after(w.between(0, s.Span), func() { w.currentClient(c).submitRandomGraph() })
 	}
+	w.planBatches()
 	w.planFaults()
 	w.afterInBackground(w.tickInterval(), w.tickScheduler)
 	w.after(s.Span, w.stopFaults)
@@ -161,4 +170,12 @@ func keysOf(ds []*taskModel) []wire.Key {
 		r[i] = model.key
 	}
 	return r
+}
+
+// must is for calls that can fail only if the simulation itself is wrong.
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
 }

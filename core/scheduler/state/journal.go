@@ -1,0 +1,92 @@
+package state
+
+import (
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// recorder collects the journal records of the changes that the machine makes. A nil
+// recorder, in a scheduler without a journal, records nothing.
+type recorder struct{ records []record.Record }
+
+// TakeRecords returns the journal records produced since the previous call.
+func (m *Machine) TakeRecords() []record.Record {
+	if m.journal == nil {
+		return nil
+	}
+	taken := m.journal.records
+	m.journal.records = nil
+	return taken
+}
+
+func (r *recorder) add(x record.Record) {
+	if r != nil {
+		r.records = append(r.records, x)
+	}
+}
+
+// last returns the most recent record, to which more keys can be appended.
+func (r *recorder) last() record.Record {
+	if len(r.records) == 0 {
+		return nil
+	}
+	return r.records[len(r.records)-1]
+}
+
+func (r *recorder) want(c *client, t *task) {
+	if w, ok := r.last().(*record.Want); ok && w.Client == c.id {
+		w.Keys = append(w.Keys, t.key)
+		return
+	}
+	r.add(&record.Want{Client: c.id, Keys: []wire.Key{t.key}})
+}
+
+func (r *recorder) release(c *client, t *task) {
+	if w, ok := r.last().(*record.Release); ok && w.Client == c.id {
+		w.Keys = append(w.Keys, t.key)
+		return
+	}
+	r.add(&record.Release{Client: c.id, Keys: []wire.Key{t.key}})
+}
+
+// graph records the tasks that a graph created. The others keep their earlier definition.
+func (r *recorder) graph(g record.Graph, created []*task) {
+	if r == nil || len(created) == 0 {
+		return
+	}
+	if all := g.Tasks; len(all) > len(created) {
+		g.Tasks = make([]wire.TaskDef, 0, len(created))
+		for i := range all {
+			if n := len(g.Tasks); n < len(created) && created[n].key == all[i].Key {
+				g.Tasks = append(g.Tasks, all[i])
+			}
+		}
+	}
+	r.add(new(g))
+}
+
+// amend records everything about t that can change after its definition.
+func (r *recorder) amend(t *task) {
+	if r == nil || t.item() != nil {
+		return
+	}
+	x := t.rareFields()
+	a := record.Amendment{Retries: x.retries, Deaths: int(t.suspicious), Replicas: x.replicaTarget, Lost: x.lostReason}
+	if u := x.unbound; u != nil {
+		a.Workers, a.AllowOther = u.workers, u.loose
+	} else if l := t.restrictions; l != nil {
+		a.Workers, a.AllowOther = l.workers, l.loose
+	}
+	if x.actorHome != nil {
+		a.ActorHome = x.actorHome.address
+	}
+	if t.failedItself() {
+		a.Failure = x.cause.Record()
+	}
+	r.add(&record.Amend{Key: t.key, Amendment: a})
+}
+
+// failedItself reports whether t is erred for a reason that its dependencies do not show.
+func (t *task) failedItself() bool {
+	return t.state == Erred && (t.cause().Key == t.key || t.is(flagLostDependencies))
+}

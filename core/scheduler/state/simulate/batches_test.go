@@ -1,0 +1,145 @@
+package simulate
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// An acknowledged batch must settle with the outcomes that its commands had. A worker forgets an
+// outcome once it is confirmed, so a confirmed success must never run again, even after a crash.
+
+const commandRuntime = "command"
+
+// batchModel is what the oracle knows about a batch.
+type batchModel struct {
+	name         string // also its ID
+	acknowledged bool
+	items        []itemModel // by index minus 1
+}
+
+type itemModel struct {
+	fails     bool
+	succeeded bool // on some worker
+	confirmed bool // the scheduler has confirmed the success
+}
+
+func isBatchKey(k wire.Key) bool { return strings.Contains(string(k), "batch_") }
+
+// orCommandResult returns data, or the model's stand-in for the nil result of a command.
+func (w *World) orCommandResult(k wire.Key, data any) any {
+	if data == nil && isBatchKey(k) {
+		return w.oracle.model(k).value
+	}
+	return data
+}
+
+func (w *World) itemOf(t wire.BatchTask) *itemModel {
+	i := slices.IndexFunc(w.batches, func(b *batchModel) bool { return b.name == t.ID })
+	return &w.batches[i].items[t.Index-1]
+}
+
+func (w *World) planBatches() {
+	if !w.scenario.batches {
+		return
+	}
+	for range 1 + w.Graphs/4 {
+		w.after(w.between(0, w.Span), w.submitBatch)
+	}
+}
+
+func (w *World) submitBatch() {
+	b := &batchModel{name: fmt.Sprint("batch_", len(w.batches)), items: make([]itemModel, 1+w.rng.IntN(w.Tasks))}
+	for i := range b.items {
+		b.items[i].fails = w.chance(10)
+	}
+	w.batches = append(w.batches, b)
+
+	request := &batch.SubmitRequest{
+		ID:      b.name,
+		Name:    b.name,
+		Runtime: commandRuntime,
+		Spec:    msgp.AppendMapHeader(nil, 0),
+		Items:   batch.Items{Ranges: []batch.Range{{First: 1, Step: 1, Count: len(b.items)}}},
+		Options: batch.Options{Retries: w.rng.IntN(3), Limit: w.rng.IntN(3) * (1 + len(b.items)/8)},
+	}
+
+	s := w.scheduler
+	s.do("submit "+b.name, func() {
+		submitted := must(s.session.Batches().Submit(w.clock(), request, must(batch.ListItems(request.Items))))
+		s.session.StartBatch(submitted.Batch.Number)
+		s.session.AfterBatchesSync(func() { b.acknowledged = true })
+	})
+}
+
+// outcome returns the outcome of a finished command.
+func (r *taskRun) outcome(interrupted bool) *wire.Outcome {
+	w := r.executor.worker.world
+	w.stats.Commands++
+
+	o := &wire.Outcome{Task: r.item.Task, Start: r.since.Seconds(), Stop: w.now.Seconds(), Interrupted: interrupted}
+	item := w.itemOf(o.Task)
+	if interrupted || item.fails {
+		o.Status = "exit code 1"
+		o.ExitCode = 1
+	} else {
+		item.succeeded = true
+	}
+	return o
+}
+
+// checkBatchMessage verifies a message that the scheduler sends to n.
+func (w *World) checkBatchMessage(n *worker, m wire.Msg) {
+	switch m := m.(type) {
+	case *wire.OutcomesSaved:
+		for _, o := range n.machine.UnsavedOutcomes() {
+			if o.Status == "" && slices.Contains(m.Numbers, o.Number) {
+				w.itemOf(o.Task).confirmed = true
+			}
+		}
+	case *wire.ComputeTask:
+		if m.Item != nil && w.itemOf(m.Item.Task).confirmed {
+			w.fail(m.Key, "%v is to run again after its success was confirmed", m.Key)
+		}
+	}
+}
+
+// checkBatches compares the settled batches with what their commands did.
+func (w *World) checkBatches() {
+	for _, b := range w.batches {
+		page, _, err := w.scheduler.session.Batches().Tasks(nil, batch.TasksRequest{Batch: b.name})
+		if err != nil && b.acknowledged {
+			w.fail("", "%s was acknowledged, but is lost: %v", b.name, err)
+		}
+
+		for _, t := range page.Tasks {
+			item := b.items[t.Index-1]
+			if !w.explainsState(item, t) {
+				w.fail("", "task %d of %s is %s (%s), but the oracle has %+v", t.Index, b.name, t.State, t.Detail, item)
+			}
+		}
+	}
+
+	for _, n := range w.workers {
+		if unsaved := n.machine.UnsavedOutcomes(); !n.dead && len(unsaved) > 0 {
+			w.fail("", "%s keeps %d outcomes that were never confirmed", n.name, len(unsaved))
+		}
+	}
+}
+
+func (w *World) explainsState(item itemModel, t batch.Task) bool {
+	switch t.State {
+	case batch.Done:
+		return item.succeeded
+	case batch.Failed:
+		return !item.confirmed && (item.fails || strings.HasPrefix(t.Detail, "KilledWorker: "))
+	case batch.Cancelled:
+		return !item.confirmed && w.restarted
+	}
+	return false
+}
