@@ -205,3 +205,20 @@ func TestSuspicionSurvivesARestart(t *testing.T) {
 	s.joinLimited("b", 1000)
 	s.reserves("b", "x", 0)
 }
+
+func TestHeldTask_DependencyFailsBeforeReport(t *testing.T) {
+	s := newScript(t, allowFailures(0))
+	s.joinLimited("a", 1000)
+	s.submit("y", "x", "y<-x")
+	s.finish("a", "x")
+
+	s.joinLimited("b", 1000)
+	s.lose("a")
+	s.fail("b", "x")
+	s.states("y erred")
+
+	s.do(WorkerExit{Address: "a", Signal: "killed", OOM: true, Reason: "oom"})
+	if s.m.tasks.Get(wire.StrKey("y")).isHeld() {
+		t.Error("the task still waits for a report that has arrived")
+	}
+}

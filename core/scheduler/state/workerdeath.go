@@ -204,6 +204,9 @@ func (m *Machine) reviseBlame(w *worker) {
 	}
 	for _, b := range d.blamedTasks {
 		t := m.tasks.Get(b.key)
+		if t != nil && t.state == Erred && t.isHeld() { // a dependency failed in the meantime
+			m.endHold(t, nil)
+		}
 		if t == nil || t.state == Erred || t.rare == nil || !slices.Contains(t.rare.deaths, &d.Death) {
 			continue
 		}
