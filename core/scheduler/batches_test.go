@@ -85,7 +85,8 @@ func TestABatchWaitsForTheWorkersOfThePreviousScheduler(t *testing.T) {
 			t.Fatalf("a task started before its worker was back: %+v", b)
 		}
 		var why []string
-		if err := s.loop.Read(t.Context(), func() { why = s.loop.Session().Explain(wire.StrKey("a")) }); err != nil || !strings.Contains(fmt.Sprint(why), "restarted") {
+		explain := func() { why = s.loop.Session().Explain(wire.StrKey("a")) }
+		if err := s.loop.Read(t.Context(), explain); err != nil || !strings.Contains(fmt.Sprint(why), "restarted") {
 			t.Errorf("got %q, %v", why, err)
 		}
 		back := batchWorker(t, 1)
