@@ -41,6 +41,10 @@ func servePeer(t *testing.T, s *Scheduler, answer func(op string) any) string {
 			})
 		}
 	})
-	t.Cleanup(func() { _ = l.Close(); _ = s.Close(context.Background()); wg.Wait() })
+	t.Cleanup(func() {
+		_ = l.Close()
+		_ = s.Close(context.Background())
+		wg.Wait()
+	})
 	return l.ContactAddress()
 }

@@ -74,7 +74,8 @@ func TestABatchWaitsForTheWorkersOfThePreviousScheduler(t *testing.T) {
 		s, directory := withState(t)
 		first, _ := register(t, s, batchWorker(t, 1))
 		submitBatch(t, s, arrayOf("a", 2))
-		running, finished := next[*wire.ComputeTask](first), next[*wire.ComputeTask](first)
+		running := next[*wire.ComputeTask](first)
+		finished := next[*wire.ComputeTask](first)
 		register(t, s, batchWorker(t, 2))
 		successor := after(s, directory)
 		suspend(t, s)
@@ -90,7 +91,8 @@ func TestABatchWaitsForTheWorkersOfThePreviousScheduler(t *testing.T) {
 			t.Errorf("got %q, %v", why, err)
 		}
 		back := batchWorker(t, 1)
-		back.Running, back.Outcomes = []wire.RunningTask{{Key: running.Key, RunID: running.RunID}}, []*wire.Outcome{finishBatchTask(finished).Outcome}
+		back.Running = []wire.RunningTask{{Key: running.Key, RunID: running.RunID}}
+		back.Outcomes = []*wire.Outcome{finishBatchTask(finished).Outcome}
 		first, _ = register(t, s, back)
 		next[*wire.OutcomesSaved](first)
 		first.send(finishBatchTask(running))

@@ -33,7 +33,8 @@ func benchmarkNoop(b *testing.B, workers int) {
 	if _, err := c.Recv(); err != nil {
 		b.Fatal(err)
 	}
-	tasks, keys := make([]wire.TaskDef, b.N), make([]wire.Key, b.N)
+	tasks := make([]wire.TaskDef, b.N)
+	keys := make([]wire.Key, b.N)
 	for i := range tasks {
 		tasks[i] = noop(fmt.Sprint("noop-", i))
 		keys[i] = tasks[i].Key
@@ -75,7 +76,10 @@ func echoWorker(b *testing.B, s *Scheduler, address string) {
 		b.Fatal(err)
 	}
 	ended := make(chan struct{})
-	b.Cleanup(func() { _ = c.Close(); <-ended })
+	b.Cleanup(func() {
+		_ = c.Close()
+		<-ended
+	})
 	tiny := []wire.StartStop{{Action: "compute", Start: 1, Stop: 1.000001}}
 	go func() {
 		defer close(ended)

@@ -91,7 +91,10 @@ func TestQueueOfFutures(t *testing.T) {
 			t.Fatalf("put: %v", v)
 		}
 		c.send(&wire.ClientReleasesKeys{Keys: keysOf("x-1"), Client: "c"})
-		eventually(t, s, "the client lets go", func() bool { i, _ := s.loop.Machine().Task(wire.StrKey("x-1")); return len(i.WhoWants) == 1 })
+		eventually(t, s, "the client lets go", func() bool {
+			i, _ := s.loop.Machine().Task(wire.StrKey("x-1"))
+			return len(i.WhoWants) == 1
+		})
 		got, _ := a.must("queue_get", "name", "q").(map[string]any)
 		if got["type"] != "Future" || got["value"] != "x-1" || got["state"] != "memory" {
 			t.Fatalf("got %v", got)
@@ -194,7 +197,10 @@ func TestLocksOfLostClientsAreReleased(t *testing.T) {
 				}
 			}
 		}()
-		defer func() { end(); <-beats }()
+		defer func() {
+			end()
+			<-beats
+		}()
 		next := a.start(t.Context(), "semaphore_acquire", "name", "l", "lease_id", "b", "client", "waiter")
 		multi := a.start(t.Context(), "multi_lock_acquire", "locks", []string{"y"}, "id", "n", "client", "waiter")
 		_ = holder // stops sending heartbeats

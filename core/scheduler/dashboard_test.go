@@ -101,7 +101,8 @@ func TestPagesShowThatAWorkerIsSilent(t *testing.T) {
 			if err := json.Unmarshal([]byte(body), &status); err != nil || status.Workers[0].Unresponsive != unresponsive {
 				t.Errorf("after %v: %v, %s", silence, err, body)
 			}
-			if _, body = get(t, s, "/info/main/workers.html"); strings.Contains(body, "running, unresponsive for 36") != unresponsive {
+			_, body = get(t, s, "/info/main/workers.html")
+			if strings.Contains(body, "running, unresponsive for 36") != unresponsive {
 				t.Errorf("after %v:\n%s", silence, body)
 			}
 		}
@@ -160,7 +161,10 @@ func TestCountsTellHowManyTasksOthersNeed(t *testing.T) {
 		}
 		w.send(finish(&wire.ComputeTask{Key: wire.StrKey("x"), RunID: 1}))
 		w.send(finish(next[*wire.ComputeTask](w)))
-		eventually(t, s, "y is done", func() bool { y, _ := s.loop.Machine().State(wire.StrKey("y")); return y == state.Memory })
+		eventually(t, s, "y is done", func() bool {
+			y, _ := s.loop.Machine().State(wire.StrKey("y"))
+			return y == state.Memory
+		})
 		if got := waitingData(); got != 0.0 {
 			t.Errorf("%v after the end of y", got)
 		}
@@ -213,7 +217,8 @@ func TestNamesOfWorkersAreEscapedOnPages(t *testing.T) {
 func TestMetricsCountFailuresAndDeaths(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("bad-1"), noop("lost-1")}, Keys: keysOf("bad-1", "lost-1")})
 		m := next[*wire.ComputeTask](w)
 		w.send(&wire.TaskErred{Key: m.Key, RunID: m.RunID, Status: "error", ExceptionText: "no"})
@@ -231,7 +236,8 @@ func TestMetricsCountFailuresAndDeaths(t *testing.T) {
 			}
 		}
 		var counts map[string]float64
-		if _, body = get(t, s, "/json/counts.json"); json.Unmarshal([]byte(body), &counts) != nil || counts["erred"] != 1 || counts["unrunnable"] != 1 {
+		_, body = get(t, s, "/json/counts.json")
+		if json.Unmarshal([]byte(body), &counts) != nil || counts["erred"] != 1 || counts["unrunnable"] != 1 {
 			t.Errorf("counts %s", body)
 		}
 	})
@@ -244,7 +250,10 @@ func TestPagesOfWorkersAndTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, address, w, c := startRunning(t, withDashboard)
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("bad")}, Keys: keysOf("bad")})
-		eventually(t, s, "bad is known", func() bool { _, known := s.loop.Machine().State(wire.StrKey("bad")); return known })
+		eventually(t, s, "bad is known", func() bool {
+			_, known := s.loop.Machine().State(wire.StrKey("bad"))
+			return known
+		})
 		tuple := wire.TupleKey(wire.StrKey("t"), wire.IntKey(1))
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{{Key: tuple, RunSpec: wire.StringOpaque("s"), Runtime: "go"}}, Keys: []wire.Key{tuple}})
 		w.send(finish(&wire.ComputeTask{Key: wire.StrKey("x"), RunID: 1}))
@@ -366,7 +375,10 @@ func post(t *testing.T, s *Scheduler, path, body, origin string) (int, string) {
 
 func TestTheHTTPAPIListsAndRetiresWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := start(t, func(set *Options) { withDashboard(set); set.HTTPAPI = true })
+		s := start(t, func(set *Options) {
+			withDashboard(set)
+			set.HTTPAPI = true
+		})
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
 		newWorker(t, s, "tcp://127.0.0.1:1002", 1)
 		for path, want := range map[string]string{

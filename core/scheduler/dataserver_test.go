@@ -58,7 +58,11 @@ func serveData(t testing.TB, s *Scheduler, data map[wire.Key]wire.Opaque) (*data
 	})
 	// Close the scheduler before waiting: its pool holds the other ends of the server's
 	// connections.
-	t.Cleanup(func() { _ = l.Close(); _ = s.Close(context.Background()); d.wg.Wait() })
+	t.Cleanup(func() {
+		_ = l.Close()
+		_ = s.Close(context.Background())
+		d.wg.Wait()
+	})
 	return d, newWorkerWith(t, s, l.ContactAddress(), 1, true)
 }
 

@@ -89,7 +89,8 @@ func TestACrashOfTheSchedulerIsRememberedAcrossAPlannedRestart(t *testing.T) {
 		losePower(t, s)
 		suspend(t, start(t, next))
 		s = start(t, next)
-		crash, planned := awaitEvent(t, s, "the scheduler restarted after it crashed"), awaitEvent(t, s, "the scheduler restarted after it was stopped")
+		crash := awaitEvent(t, s, "the scheduler restarted after it crashed")
+		planned := awaitEvent(t, s, "the scheduler restarted after it was stopped")
 		if crash.Cause != "crashed" || planned.Cause != "" {
 			t.Errorf("got %+v and %+v", crash, planned)
 		}

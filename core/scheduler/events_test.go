@@ -11,7 +11,8 @@ func TestTopicsOfPeersThatLeftAreRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(s *Options) { s.EventsCleanupDelay, s.ClientGrace = time.Nanosecond, -1 })
 		const address = "tcp://127.0.0.1:1001"
-		w, c := newWorker(t, s, address, 1), newClient(t, s, "c")
+		w := newWorker(t, s, address, 1)
+		c := newClient(t, s, "c")
 		eventually(t, s, "the client is known", func() bool { return s.loop.Session().Client("c") != nil })
 		for _, topic := range []string{address, "c"} {
 			if got := mustRequest(t, s, "events", "topic", topic).([]any); len(got) == 0 {

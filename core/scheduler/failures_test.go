@@ -41,7 +41,9 @@ func (l *lockedBuffer) String() string {
 func withLog(to io.Writer) func(*Options) {
 	return func(o *Options) {
 		o.Logger = hclog.New(&hclog.LoggerOptions{Output: to, Level: hclog.Warn})
-		o.GDaskWorkerTTL, o.ClientTTL = -1, -1 // fake peers send no heartbeats
+		// Fake peers send no heartbeats.
+		o.GDaskWorkerTTL = -1
+		o.ClientTTL = -1
 	}
 }
 
@@ -65,7 +67,8 @@ func TestFailuresLeaveATraceWhenTheirProgramHasEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		const address = "tcp://127.0.0.1:1001"
-		w, c := newWorker(t, s, address, 1), newClient(t, s, "prog")
+		w := newWorker(t, s, address, 1)
+		c := newClient(t, s, "prog")
 		part := wire.TupleKey(wire.StrKey("read-1a2b"), wire.IntKey(0))
 		failAll(w, c, []wire.Key{wire.StrKey("bad-1"), part}, func(i int) string { return fmt.Sprintf("bad input %d: password=secret1", i) })
 		c.send(&wire.CloseClient{})
@@ -106,7 +109,8 @@ func TestManyEqualFailuresMakeFewLinesAndAreAllCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log lockedBuffer
 		s := start(t, withLog(&log))
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 4), newClient(t, s, "prog")
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 4)
+		c := newClient(t, s, "prog")
 		keys := make([]wire.Key, 300)
 		for i := range keys {
 			keys[i] = wire.StrKey(fmt.Sprint("load-", i))

@@ -117,7 +117,8 @@ func dial(t testing.TB, s *Scheduler) *wire.Conn {
 
 func (p *peer) run() {
 	p.stream = wire.NewStream(p.conn)
-	p.got, p.ended = make(chan wire.Msg, 1<<17), make(chan error, 1)
+	p.got = make(chan wire.Msg, 1<<17)
+	p.ended = make(chan error, 1)
 	go func() {
 		for {
 			in, err := p.conn.Recv()
@@ -335,7 +336,8 @@ func (m *memoryTransport) Listen(context.Context, string) (net.Listener, error) 
 
 func (m *memoryTransport) Dial(ctx context.Context, address string) (net.Conn, error) {
 	near, far := net.Pipe()
-	there, back := make(chan any, 1024), make(chan any, 1024)
+	there := make(chan any, 1024)
+	back := make(chan any, 1024)
 	a := &memoryConn{Conn: near, in: back, out: there, done: make(chan struct{})}
 	b := &memoryConn{Conn: far, in: there, out: back, done: make(chan struct{})}
 	a.peer, b.peer = b, a
@@ -386,7 +388,10 @@ func (l *memoryListener) Accept() (net.Conn, error) {
 		return nil, net.ErrClosed
 	}
 }
-func (l *memoryListener) Close() error   { l.once.Do(func() { close(l.closed) }); return nil }
+func (l *memoryListener) Close() error {
+	l.once.Do(func() { close(l.closed) })
+	return nil
+}
 func (l *memoryListener) Addr() net.Addr { return l.addr }
 
 type memoryConn struct {

@@ -20,7 +20,8 @@ const firstWorker = "tcp://127.0.0.1:1001"
 func afterAJob(t *testing.T, change func(*Options)) *Scheduler {
 	t.Helper()
 	s := start(t, change)
-	w, c := newWorker(t, s, firstWorker, 1), newClient(t, s, "prog")
+	w := newWorker(t, s, firstWorker, 1)
+	c := newClient(t, s, "prog")
 	sum := noop("sum-1", "load-1")
 	sum.Retries = 1
 	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("load-1"), sum}, Keys: keysOf("sum-1")})
@@ -85,7 +86,10 @@ func TestSearchFindsTasksKindsWorkersAndPrograms(t *testing.T) {
 		c := newClient(t, s, "nightly-report")
 		part := wire.TupleKey(wire.StrKey("read-1a2b"), wire.IntKey(0))
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{{Key: part, RunSpec: wire.StringOpaque("s"), Runtime: "go"}}, Keys: []wire.Key{part}})
-		eventually(t, s, "the task is known", func() bool { _, known := s.loop.Machine().State(part); return known })
+		eventually(t, s, "the task is known", func() bool {
+			_, known := s.loop.Machine().State(part)
+			return known
+		})
 		for text, want := range map[string]string{
 			// Exact matches.
 			"('read-1a2b', 0)": "is processing on", "load-1": "<h1>Task load-1", "SUM": "<h1>Task prefix sum", firstWorker: "<h1>Worker ",
@@ -109,7 +113,8 @@ func TestAWorkerThatIsGoneHasAPageAndWhoRetiredItIsKnown(t *testing.T) {
 		mustRequest(t, s, "restart", "client", "operator")
 		var got []string
 		for _, e := range getJSON[status.History](t, s, "/json/history.json").Events {
-			if who, _, _ := strings.Cut(e.By, ", "); e.By == "" || strings.HasSuffix(e.By, "this machine") {
+			who, _, _ := strings.Cut(e.By, ", ")
+			if e.By == "" || strings.HasSuffix(e.By, "this machine") {
 				got = append(got, strings.TrimSpace(string(e.Type)+" "+who))
 			}
 		}

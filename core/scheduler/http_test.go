@@ -39,7 +39,8 @@ func TestActionsByHTTPNeedAuthentication(t *testing.T) {
 	useSockets(t)
 	s := start(t, func(o *Options) {
 		withDashboard(o)
-		o.HTTPAPI, o.Security.Token = true, "a token that nobody guesses"
+		o.HTTPAPI = true
+		o.Security.Token = "a token that nobody guesses"
 	})
 	address := strings.TrimSuffix(s.DashboardLink(), "/status") + "/api/v1/retire_workers"
 	for _, c := range []struct {

@@ -55,7 +55,8 @@ func (s *Scheduler) prepareToken() {
 // warnOfStrangers logs, once at startup, how the scheduler is exposed to the network and
 // how remote peers authenticate.
 func (s *Scheduler) warnOfStrangers() {
-	protocols, o := s.options.Transports, s.options.Security
+	protocols := s.options.Transports
+	o := s.options.Security
 	needsToken := func(address string) bool { return NeedsToken(protocols, o, address) }
 	if o.Token == "" && slices.ContainsFunc(s.Addresses(), needsToken) { // the user already knows an explicitly configured token
 		_, err := o.ReadOrCreateToken()

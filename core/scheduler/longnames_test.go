@@ -13,11 +13,17 @@ import (
 func TestHugeKeysAreShortenedAndStillFound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log lockedBuffer
-		s := start(t, func(o *Options) { withDashboard(o); withLog(&log)(o) })
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		s := start(t, func(o *Options) {
+			withDashboard(o)
+			withLog(&log)(o)
+		})
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		long := strings.Repeat("k", 100_000)
-		done, failed := wire.StrKey(long+"done"), wire.TupleKey(wire.StrKey(long), wire.IntKey(0))
-		running, waiting := wire.StrKey(long+"runs"), wire.StrKey(long+"waits")
+		done := wire.StrKey(long + "done")
+		failed := wire.TupleKey(wire.StrKey(long), wire.IntKey(0))
+		running := wire.StrKey(long + "runs")
+		waiting := wire.StrKey(long + "waits")
 		compute(w, c, done.String())
 		failAll(w, c, []wire.Key{failed}, func(int) string { return strings.Repeat("e ", 50_000) })
 		waits := noop(waiting.String())
@@ -36,14 +42,16 @@ func TestHugeKeysAreShortenedAndStillFound(t *testing.T) {
 			paths = append(paths, info("task", key.Short()))
 			for _, typed := range []string{key.String(), key.Short()} {
 				why := strings.Join(strings.Split(fmt.Sprint(mustRequest(t, s, "explain", "keys", []string{typed})), typed+":"), "")
-				if isShort("explain", why); !strings.Contains(why, key.Short()+" "+want) || len(why) > 20_000 {
+				isShort("explain", why)
+				if !strings.Contains(why, key.Short()+" "+want) || len(why) > 20_000 {
 					t.Errorf("explain: got %.3000s, want %q", why, want)
 				}
 			}
 		}
 		for _, path := range paths {
 			code, body := get(t, s, path)
-			if isShort(fmt.Sprintf("%.40s", path), body); code != http.StatusOK {
+			isShort(fmt.Sprintf("%.40s", path), body)
+			if code != http.StatusOK {
 				t.Errorf("%.40s: %d", path, code)
 			}
 		}
@@ -61,7 +69,8 @@ func TestHugeKeysAreShortenedAndStillFound(t *testing.T) {
 
 func TestPeersWithHugeNamesAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, long := start(t, nil), strings.Repeat("n", 1001)
+		s := start(t, nil)
+		long := strings.Repeat("n", 1001)
 		const want = "has 1001 bytes, but the limit is 1000"
 		for _, m := range []*wire.RegisterWorker{
 			{Address: long},

@@ -158,7 +158,7 @@ func TestMemorySamplersKnowAllMeasures(t *testing.T) {
 			key := mustRequest(t, s, "memory_sampler_start", "client", "c", "measure", measure, "interval", 60)
 			samples := mustRequest(t, s, "memory_sampler_stop", "key", key).([]any)
 			want := int64(0)
-			if measure == "process" || strings.HasPrefix(measure, "unmanaged") && measure != "unmanaged_recent" || measure == "optimistic" {
+			if measure == "process" || (strings.HasPrefix(measure, "unmanaged") && measure != "unmanaged_recent") || measure == "optimistic" {
 				want = 5000
 			}
 			if len(samples) != 1 || samples[0].([]any)[1] != want {

@@ -61,7 +61,8 @@ func TestAGraphIsOneTrace(t *testing.T) {
 	names := map[string]string{} // keyed by ID
 	for len(all) == 0 || all[len(all)-1].GetName() != "graph sum" {
 		s := <-spans
-		all, names[string(s.GetSpanId())] = append(all, s), s.GetName()
+		all = append(all, s)
+		names[string(s.GetSpanId())] = s.GetName()
 	}
 	var got []string
 	for _, s := range all {
@@ -121,7 +122,7 @@ func TestGrafanaShowsNoDataWithoutAScheduler(t *testing.T) {
 	for _, panel := range grafana.Panels {
 		for _, target := range panel.Targets {
 			outlives := strings.Contains(target.Expr, "rate(") && !strings.Contains(target.Expr, " and on () ")
-			if strings.Contains(target.Expr, "vector(") || panel.Type == "stat" && (!target.Instant || outlives) {
+			if strings.Contains(target.Expr, "vector(") || (panel.Type == "stat" && (!target.Instant || outlives)) {
 				t.Errorf("%s has a value while the scheduler is down: %+v", panel.Title, target)
 			}
 		}

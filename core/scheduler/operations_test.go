@@ -167,7 +167,8 @@ func TestDumpIsWrittenOnlyWhereAllowed(t *testing.T) {
 // ran returns a reply to compute-task with the given start and stop times.
 func ran(m *wire.ComputeTask, begin, end float64) *wire.TaskFinished {
 	f := finish(m)
-	f.Type, f.Metadata = wire.Opaque{Raw: msgp.AppendBytes(nil, []byte("a class"))}, wire.Opaque{Raw: msgp.AppendMapHeader(nil, 0)}
+	f.Type = wire.Opaque{Raw: msgp.AppendBytes(nil, []byte("a class"))}
+	f.Metadata = wire.Opaque{Raw: msgp.AppendMapHeader(nil, 0)}
 	f.StartStops = []wire.StartStop{
 		{Action: "transfer", Start: begin - 1, Stop: begin, Source: "tcp://1.2.3.4:5"}, {Action: "compute", Start: begin, Stop: end},
 	}
@@ -299,7 +300,7 @@ func TestStuckAndSlowTasksAreReported(t *testing.T) {
 		}
 		found := false
 		for _, line := range s.log.Newest(0) {
-			found = found || line.Level == "WARNING" && strings.Contains(line.Text, "task is not making progress key=x")
+			found = found || (line.Level == "WARNING" && strings.Contains(line.Text, "task is not making progress key=x"))
 		}
 		if !found {
 			t.Error("nothing in the log")
@@ -397,7 +398,9 @@ func TestClientsCanChangeRestrictions(t *testing.T) {
 		w1, w2 := newWorker(t, s, one, 1), newWorker(t, s, two, 1)
 		c := newClient(t, s, "c")
 		x, y, z := noop("x"), noop("y"), noop("z")
-		x.Workers, y.Workers, z.Resources = []string{"nobody"}, []string{"nobody"}, wire.Resources{"GPU": 1}
+		x.Workers = []string{"nobody"}
+		y.Workers = []string{"nobody"}
+		z.Resources = wire.Resources{"GPU": 1}
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{x, y, z}, Keys: keysOf("x", "y", "z")})
 		eventually(t, s, "tasks known", func() bool { return len(s.loop.Machine().Keys()) == 3 })
 		mustRequest(t, s, "set_restrictions", "worker", message.OrderedMap{{"x", []string{two}}})

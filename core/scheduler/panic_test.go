@@ -15,7 +15,8 @@ import (
 func TestAPanicWhileReadingTheStateFailsOnlyTheRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		if err := s.loop.Read(t.Context(), func() { panic("odd") }); err == nil || !strings.Contains(err.Error(), "odd") {
 			t.Errorf("the reader got the error %v", err)
 		}
@@ -39,7 +40,8 @@ func TestAPanicWhileTheStateChangesClosesTheScheduler(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := launch(t, nil)
-				w, c := newWorker(t, s, address, 1), newClient(t, s, "c")
+				w := newWorker(t, s, address, 1)
+				c := newClient(t, s, "c")
 				if err := change(s); !errors.Is(err, loop.ErrClosed) {
 					t.Errorf("the request got the error %v, want %v", err, loop.ErrClosed)
 				}
@@ -51,7 +53,7 @@ func TestAPanicWhileTheStateChangesClosesTheScheduler(t *testing.T) {
 				}
 				logged := false
 				for _, line := range s.log.Newest(0) {
-					logged = logged || line.Level == "ERROR" && strings.Contains(line.Text, "(*Loop).processBatch")
+					logged = logged || (line.Level == "ERROR" && strings.Contains(line.Text, "(*Loop).processBatch"))
 				}
 				if !logged {
 					t.Error("the log has no stack")

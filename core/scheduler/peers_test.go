@@ -23,7 +23,8 @@ import (
 // shortTimeouts sets short timeouts for worker and nanny requests. Use it in a synctest
 // bubble, where a responsive peer cannot miss them.
 func shortTimeouts(set *Options) {
-	set.RequestTimeout, set.ConnectTimeout = time.Second, time.Second
+	set.RequestTimeout = time.Second
+	set.ConnectTimeout = time.Second
 }
 
 // listenFrozen starts a listener that accepts connections but never responds. Each
@@ -182,7 +183,8 @@ func TestMalformedRequestsGetAnError(t *testing.T) {
 func TestUnknownMessagesInStreamsAreIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		odd, err := wire.NewRequest("no-such-thing", "x", 1)
 		if err != nil {
 			t.Fatal(err)
@@ -197,7 +199,7 @@ func TestUnknownMessagesInStreamsAreIgnored(t *testing.T) {
 		for _, want := range []string{"ignoring unknown message from worker", "ignoring unknown message from client", "invalid message from client"} {
 			found := false
 			for _, line := range s.log.Newest(0) {
-				found = found || line.Level == "WARNING" && strings.Contains(line.Text, want)
+				found = found || (line.Level == "WARNING" && strings.Contains(line.Text, want))
 			}
 			if !found {
 				t.Errorf("no warning %q", want)
@@ -210,7 +212,8 @@ func TestUnknownMessagesInStreamsAreIgnored(t *testing.T) {
 func TestAPeerWithAnotherProtocolIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		for _, text := range []string{"GET / HTTP/1.1\r\n\r\n", "\x00", strings.Repeat("\xff", 100)} {
 			nc, err := dialTCP(t.Context(), "tcp", strings.TrimPrefix(s.Address(), "tcp://"))
 			if err != nil {
@@ -229,7 +232,8 @@ func TestMessagesOfAWorkersStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		const address = "tcp://127.0.0.1:1001"
-		w, c := newWorker(t, s, address, 1), newClient(t, s, "c")
+		w := newWorker(t, s, address, 1)
+		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b")}, Keys: keysOf("a", "b")})
 		a := next[*wire.ComputeTask](w)
 		w.send(&wire.LongRunning{Key: a.Key, RunID: a.RunID, ComputeDuration: 1})
@@ -250,7 +254,10 @@ func TestMessagesOfAWorkersStream(t *testing.T) {
 			t.Errorf("lost %v", m.Key)
 		}
 		w.send(&wire.WorkerStatusChange{Status: "paused"})
-		eventually(t, s, "the worker is paused", func() bool { i, _ := s.loop.Machine().Worker(address); return i.Status == "paused" })
+		eventually(t, s, "the worker is paused", func() bool {
+			i, _ := s.loop.Machine().Worker(address)
+			return i.Status == "paused"
+		})
 		w.send(&wire.CloseStream{})
 		eventually(t, s, "the worker is gone", func() bool { return s.loop.Session().NumWorkers() == 0 })
 	})
@@ -270,7 +277,8 @@ func TestAWorkerMustGiveItsAddress(t *testing.T) {
 func TestTheErrorOfAKilledWorkerSaysHowItsProcessEnded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) { set.State.AllowedFailures = 0 })
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
 		next[*wire.ComputeTask](w)
 		s.WorkerExited(state.WorkerExit{Address: "tcp://127.0.0.1:1001", Signal: "SIGSEGV", LastLog: []string{"core dumped"}})
@@ -292,7 +300,8 @@ func TestTheErrorOfAKilledWorkerSaysHowItsProcessEnded(t *testing.T) {
 func TestTasksOfALostMachineRunElsewhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		lost, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		lost := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
 		next[*wire.ComputeTask](lost)
 		other := newWorker(t, s, "tcp://127.0.0.1:1002", 1)
@@ -312,7 +321,8 @@ func (s spec) Encode() (wire.Opaque, error) { return wire.StringOpaque("encoded"
 func TestRunSpecsOfThisProcessAreEncodedForOtherProcesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 3), newClient(t, s, "c")
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 3)
+		c := newClient(t, s, "c")
 		eventually(t, s, "the client is known", func() bool { return s.loop.Session().Client("c") != nil })
 		for key, ref := range map[string]any{"good": spec{}, "bad": spec{context.DeadlineExceeded}, "odd": 5} {
 			d := noop(key)
@@ -342,7 +352,8 @@ func TestLookupsOfSelectedWorkersAndKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		const one, two = "tcp://127.0.0.1:1001", "tcp://127.0.0.1:1002"
-		w, c := newWorker(t, s, one, 1), newClient(t, s, "c")
+		w := newWorker(t, s, one, 1)
+		c := newClient(t, s, "c")
 		compute(w, c, "x-1")
 		var story [][]any
 		body, err := json.Marshal(mustRequest(t, s, "get_story", "keys_or_stimuli", keysOf("x-1")))
@@ -387,7 +398,8 @@ func TestLookupsOfSelectedWorkersAndKeys(t *testing.T) {
 func TestRetiringAGivenNumberOfWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		busy, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		busy := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
 		next[*wire.ComputeTask](busy)
 		newWorker(t, s, "tcp://127.0.0.1:1002", 1)
@@ -396,7 +408,8 @@ func TestRetiringAGivenNumberOfWorkers(t *testing.T) {
 		if len(out) != 1 || out["tcp://127.0.0.1:1001"] != nil {
 			t.Errorf("retired %v; the first one is busy", out)
 		}
-		if out, _ = mustRequest(t, s, "retire_workers", "names", []string{"name of tcp://127.0.0.1:1003"}).(map[string]any); len(out) != 1 {
+		out, _ = mustRequest(t, s, "retire_workers", "names", []string{"name of tcp://127.0.0.1:1003"}).(map[string]any)
+		if len(out) != 1 {
 			t.Errorf("retired %v", out)
 		}
 	})

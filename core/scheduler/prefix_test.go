@@ -113,7 +113,8 @@ func TestTheLinkToTheDashboardFollowsItsTemplate(t *testing.T) {
 		t.Setenv("HUB_USER", "ada")
 		s := start(t, func(o *Options) {
 			withDashboard(o)
-			o.DashboardPrefix, o.DashboardLink = "/foo", "https://hub.example/{HUB_USER}/{scheme}/{host}{prefix}/status"
+			o.DashboardPrefix = "/foo"
+			o.DashboardLink = "https://hub.example/{HUB_USER}/{scheme}/{host}{prefix}/status"
 		})
 		if link := s.DashboardLink(); link != "https://hub.example/ada/http/127.0.0.1/foo/status" {
 			t.Errorf("link %s", link)

@@ -20,7 +20,8 @@ func TestPagesAboutPrograms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		s := start(t, func(o *Options) {
-			o.DashboardAddress, o.HTTPAPI = "127.0.0.1:0", true
+			o.DashboardAddress = "127.0.0.1:0"
+			o.HTTPAPI = true
 			o.Programs = Programs{Store: program.StoreOptions{Directory: filepath.Join(dir, "programs")}}
 		})
 		if code, body := get(t, s, "/info/main/programs.html"); code != http.StatusOK || !strings.Contains(body, "No programs yet") {

@@ -212,6 +212,10 @@ func TestAFeedLastsAsLongAsItsClient(t *testing.T) {
 				}
 			}
 		}
-		eventually(t, s, "both feeds are stopped", func() bool { p.mu.Lock(); defer p.mu.Unlock(); return len(p.finished) == 2 })
+		eventually(t, s, "both feeds are stopped", func() bool {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			return len(p.finished) == 2
+		})
 	})
 }

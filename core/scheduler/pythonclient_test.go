@@ -52,7 +52,8 @@ func (w graphWatcher) ReceiveGraph(g *loop.SubmittedGraph)       { w <- g }
 
 func TestReadyMadeTasksAreDescribedLikeGraphs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		code, annotations := wire.StringOpaque("code"), wire.Opaque{Raw: []byte("\x81\xa4span\xa1s")}
+		code := wire.StringOpaque("code")
+		annotations := wire.Opaque{Raw: []byte("\x81\xa4span\xa1s")}
 		tasks := []wire.TaskDef{noop("load-1"), noop("sum-1", "load-1")}
 		tasks[1].Annotations = annotations
 		for name, m := range map[string]*wire.UpdateGraph{"graph": {ExprSer: wire.Opaque{Raw: []byte{1}}}, "tasks": {Tasks: tasks}} {
@@ -61,7 +62,9 @@ func TestReadyMadeTasksAreDescribedLikeGraphs(t *testing.T) {
 			if err := s.loop.AddSchedulerPlugin(t.Context(), "watcher", watcher, nil); err != nil {
 				t.Fatal(err)
 			}
-			m.Keys, m.Code, m.Annotations = keysOf("sum-1"), code, annotations
+			m.Keys = keysOf("sum-1")
+			m.Code = code
+			m.Annotations = annotations
 			if err := registerPython(t, s).SendBatch([]wire.Msg{m}); err != nil {
 				t.Fatal(err)
 			}

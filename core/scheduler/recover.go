@@ -112,7 +112,9 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	var oldWorkers map[string]record.Worker
 	if old != nil {
 		oldWorkers = old.Workers
-		found.Found, found.Clean, found.Last = true, true, old.Saved
+		found.Found = true
+		found.Clean = true
+		found.Last = old.Saved
 		found.State.Apply(old.Records...)
 		j.Append(old.Records)
 	}
@@ -206,7 +208,8 @@ func (s *Scheduler) reportRestart(found journal.Recovered) {
 		s.reportBatches()
 		return
 	}
-	how, cause := "crashed or was killed", history.Crashed
+	how := "crashed or was killed"
+	cause := history.Crashed
 	if found.Clean {
 		how, cause = "was stopped", ""
 	}

@@ -15,7 +15,8 @@ import (
 func TestInvalidReplicateAndRebalanceRequestsAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		compute(w, c, "a")
 		for _, q := range []struct {
 			op     string
@@ -41,7 +42,8 @@ func TestInvalidReplicateAndRebalanceRequestsAreRefused(t *testing.T) {
 func TestReplicateAndRebalanceAnswerAsInDask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		compute(w, c, "a")
 		for _, q := range []struct {
 			op     string
@@ -71,7 +73,8 @@ func TestReplicateAndRebalanceAnswerAsInDask(t *testing.T) {
 func TestARetirementEndsWithItsRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		compute(w, c, "a")
 		newWorker(t, s, "tcp://127.0.0.1:1002", 1) // never fetches the data
 		ctx, cancel := context.WithCancelCause(t.Context())
@@ -101,7 +104,8 @@ func TestARetirementEndsWithItsRequest(t *testing.T) {
 func TestWorkersStayWhenTheirRetirementIsInterrupted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		compute(w, c, "a")
 		newWorker(t, s, "tcp://127.0.0.1:1002", 1) // never fetches the data
 		idle := newWorker(t, s, "tcp://127.0.0.1:1003", 1)
@@ -131,7 +135,8 @@ func TestWorkersStayWhenTheirRetirementIsInterrupted(t *testing.T) {
 func TestAllOfDasksSchedulerMetrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		newWorker(t, s, "tcp://127.0.0.1:1002", 1)
 		compute(w, c, "inc-1")
 		w.send(&wire.WorkerStatusChange{Status: "paused"})

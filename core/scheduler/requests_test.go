@@ -120,7 +120,8 @@ func TestMetadata(t *testing.T) {
 func TestMetadataOfATaskEndWithIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		w, c := newWorker(t, s, "tcp://127.0.0.1:1001", 1), newClient(t, s, "c")
+		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+		c := newClient(t, s, "c")
 		mustRequest(t, s, "set_metadata", "keys", keysOf("a"), "value", "before the task")
 		mustRequest(t, s, "set_metadata", "keys", keysOf("other"), "value", "stays")
 		compute(w, c, "a")

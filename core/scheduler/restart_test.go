@@ -45,7 +45,11 @@ func serveNanny(t *testing.T, s *Scheduler, kill func(d *dataServer) any) string
 			})
 		}
 	})
-	t.Cleanup(func() { _ = l.Close(); _ = s.Close(context.Background()); wg.Wait() })
+	t.Cleanup(func() {
+		_ = l.Close()
+		_ = s.Close(context.Background())
+		wg.Wait()
+	})
 	return l.ContactAddress()
 }
 
@@ -58,7 +62,8 @@ func newWorkerWithNanny(t *testing.T, s *Scheduler, address, successor string) (
 		return &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Nanny: wire.StringOpaque(nanny), Name: wire.StringOpaque("w-" + nanny)}
 	}
 	var once sync.Once
-	joined, done := make(chan *peer, 1), make(chan struct{})
+	joined := make(chan *peer, 1)
+	done := make(chan struct{})
 	nanny = serveNanny(t, s, func(*dataServer) any {
 		once.Do(func() {
 			defer close(done)

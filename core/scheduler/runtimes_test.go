@@ -90,7 +90,8 @@ func TestAWithdrawalIsLoggedOnceAndExplained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) { o.UnsupportedTasks = "fail" })
 		const address = "tcp://127.0.0.1:1"
-		w, c := joinLazily(t, s, address, nil), newClient(t, s, "c")
+		w := joinLazily(t, s, address, nil)
+		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Keys: keysOf("x"), Tasks: []wire.TaskDef{{Key: wire.StrKey("x"), RunSpec: wire.StringOpaque("pickle")}}})
 		next[*wire.ComputeTask](w)
 		for _, from := range []string{address, address, "tcp://127.0.0.1:2"} {

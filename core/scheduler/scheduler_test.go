@@ -202,7 +202,10 @@ func TestASilentWorkerIsRemovedAndOthersStay(t *testing.T) {
 
 func TestAFrozenClientIsDisconnectedAndOthersAreServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := start(t, func(set *Options) { set.Wire.WriteTimeout = 2 * time.Second; set.ClientGrace = -1 })
+		s := start(t, func(set *Options) {
+			set.Wire.WriteTimeout = 2 * time.Second
+			set.ClientGrace = -1
+		})
 		frozen := dial(t, s) // stops reading after it registers
 		if err := frozen.Send(&wire.RegisterClient{Client: "frozen"}); err != nil {
 			t.Fatal(err)
@@ -264,7 +267,10 @@ func TestAClientIsRemovedAfterItsGracePeriod(t *testing.T) {
 func TestOnlyLossesOfClientsThatMayComeBackAreWarnings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log lockedBuffer
-		s := start(t, func(o *Options) { withLog(&log)(o); o.ClientGrace = time.Hour })
+		s := start(t, func(o *Options) {
+			withLog(&log)(o)
+			o.ClientGrace = time.Hour
+		})
 		const address = "tcp://127.0.0.1:1001"
 		w := newWorker(t, s, address, 1)
 		lose := func(id string) {

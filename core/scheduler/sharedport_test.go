@@ -28,7 +28,9 @@ func overWebsockets(t *testing.T, scheme string) func(*Options) {
 	}
 	certificates.RequireEncryption = scheme == "wss"
 	return func(o *Options) {
-		o.Transports, o.Security, o.Listen = transports, certificates, []string{scheme + "://127.0.0.1:0"}
+		o.Transports = transports
+		o.Security = certificates
+		o.Listen = []string{scheme + "://127.0.0.1:0"}
 	}
 }
 

@@ -75,7 +75,8 @@ func (f *shuffling) ask(t *testing.T, op string, fields ...any) (status, text st
 	if err != nil {
 		t.Fatal(err)
 	}
-	if status = message.Text(answer["status"]); status != "error" {
+	status = message.Text(answer["status"])
+	if status != "error" {
 		return status, message.Text(answer["run_spec"])
 	}
 	exception := pickle.Inspect([]byte(message.Text(answer["exception"])))
@@ -120,7 +121,8 @@ func TestTheBarrierWaitsForAllWorkers(t *testing.T) {
 		f.ask(t, "shuffle_get_or_create", "shuffle_id", "s", "key", "in", "worker", f.address(0))
 		asked := 0
 		f.servers[1].inputsDone = func() any {
-			if asked++; asked < 3 { // another worker is unreachable at first
+			asked++
+			if asked < 3 { // another worker is unreachable at first
 				return message.Failure(message.PythonError("OSError", "connection reset"))
 			}
 			return nil
@@ -152,7 +154,8 @@ func TestTheBarrierEndsWithItsShuffle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := startShuffle(t)
 		f.ask(t, "shuffle_get_or_create", "shuffle_id", "s", "key", "in", "worker", f.address(0))
-		frozen, thaw := make(chan struct{}), make(chan struct{})
+		frozen := make(chan struct{})
+		thaw := make(chan struct{})
 		f.servers[1].inputsDone = func() any {
 			close(frozen)
 			<-thaw

@@ -96,7 +96,8 @@ func (m *mixedCluster) check(t *testing.T, what, op string, answer any, want ...
 	for address := range answer.(map[string]any) {
 		answered = append(answered, m.kinds[address])
 	}
-	if slices.Sort(answered); !slices.Equal(answered, want) {
+	slices.Sort(answered)
+	if !slices.Equal(answered, want) {
 		t.Errorf("%s: answers of %q, want %q", what, answered, want)
 	}
 	clear(m.asked)

@@ -18,7 +18,8 @@ func TestMetricsOfWorkerClassesAreOnTheSchedulersPage(t *testing.T) {
 		newWorker(t, s, b, 1)
 		hits := usermetrics.Metric{Name: "hits_total", Help: "Hits of the cache.", Value: 7, Labels: map[string]string{"gpu": "0"}}
 		other := hits
-		other.Help, other.Labels = "another text, of a newer class", nil
+		other.Help = "another text, of a newer class"
+		other.Labels = nil
 		heartbeat := func(values any) *wire.HeartbeatWorker {
 			return &wire.HeartbeatWorker{Address: a, Metrics: wire.Metrics{Memory: 1, Extra: map[string]any{usermetrics.Field: values}}}
 		}

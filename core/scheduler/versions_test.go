@@ -83,7 +83,8 @@ func TestClientsAreWarnedOfOtherVersions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader := &versionedReader{}
 		s := start(t, func(o *Options) { o.GraphReader = reader })
-		same, other := packages(t, "2026.1.0", "3.12"), packages(t, "2031.5.0", "3.12")
+		same := packages(t, "2026.1.0", "3.12")
+		other := packages(t, "2031.5.0", "3.12")
 		if got := greet(t, s, "alone", same); *got != (wire.StreamStart{Epoch: got.Epoch}) {
 			t.Errorf("the same versions: %+v", got)
 		}
@@ -133,7 +134,10 @@ func TestPythonClientsOfAClusterOfGoWorkers(t *testing.T) {
 		c := newClient(t, s, "c")
 		for _, key := range keysOf("x", "y") {
 			c.send(&wire.UpdateGraph{Keys: []wire.Key{key}, Tasks: []wire.TaskDef{{Key: key, RunSpec: wire.StringOpaque("pickle")}}})
-			eventually(t, s, "the task waits", func() bool { _, known := s.loop.Machine().State(key); return known })
+			eventually(t, s, "the task waits", func() bool {
+				_, known := s.loop.Machine().State(key)
+				return known
+			})
 		}
 		c.send(&wire.HeartbeatClient{})
 		var warnings []string

@@ -154,7 +154,7 @@ func TestTheSchedulerChoosesWhichWorkersToRetire(t *testing.T) {
 			"all but":          {[]any{"n", 2, "minimum", 2}, []any{}},
 			"all":              {[]any{"n", 2}, []any{two, one}},
 		} {
-			if got := mustRequest(t, s, "workers_to_close", q.fields...); len(got.([]any)) != len(q.want) || name != "all" && fmt.Sprint(got) != fmt.Sprint(q.want) {
+			if got := mustRequest(t, s, "workers_to_close", q.fields...); len(got.([]any)) != len(q.want) || (name != "all" && fmt.Sprint(got) != fmt.Sprint(q.want)) {
 				t.Errorf("%s: %v, want %v", name, got, q.want)
 			}
 		}

@@ -146,7 +146,8 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 	*t = task{a.Start, a.Seconds, a.Offset, a.Attempts, t.started, b.workers.add(a.Worker), b.causes.add(c), a.Failures, a.State}
 	switch t.state {
 	case done:
-		b.done, b.seconds = b.done+1, b.seconds+float64(a.Seconds)
+		b.done = b.done + 1
+		b.seconds = b.seconds + float64(a.Seconds)
 	case failed:
 		b.failed++
 	}
@@ -160,13 +161,17 @@ func (b *batch) resume(r *record.BatchResume) {
 	}
 	for i := range b.tasks {
 		if t := &b.tasks[i]; r.Failed && t.state != done {
-			t.state, t.failures = pending, 0
+			t.state = pending
+			t.failures = 0
 		}
 	}
 	if r.Failed {
 		b.failed = 0
 	}
-	b.Options, b.failedBefore, b.next, b.again = r.Options, b.failed, 1, nil
+	b.Options = r.Options
+	b.failedBefore = b.failed
+	b.next = 1
+	b.again = nil
 }
 
 // singles is the client of all batches with one task, so that they run in order and cost no
@@ -209,7 +214,8 @@ func (b *batch) key(index, serial int) wire.Key {
 	if b.items.Count == 1 {
 		k += "-#" + strconv.FormatInt(b.Number, 10)
 	}
-	if k += "-" + strconv.Itoa(index); serial > 0 {
+	k += "-" + strconv.Itoa(index)
+	if serial > 0 {
 		k += "." + strconv.Itoa(serial)
 	}
 	return wire.StrKey(k)
@@ -223,7 +229,8 @@ func (m *Machine) parseKey(k wire.Key) (b *batch, index, serial int) {
 	n, _ := strconv.ParseInt(number, 10, 64) // the comparison below catches all errors
 	index, _ = strconv.Atoi(indexText)
 	serial, _ = strconv.Atoi(serialText)
-	if b = m.batches[n]; b == nil || index < 1 || index > b.items.Count || b.key(index, serial) != k {
+	b = m.batches[n]
+	if b == nil || index < 1 || index > b.items.Count || b.key(index, serial) != k {
 		return nil, 0, 0
 	}
 	return b, index, serial

@@ -98,7 +98,8 @@ func (l *ItemList) firstDifference(items Items) string {
 		return fmt.Sprintf(" (%d then, %d now)", l.Count, other.Count)
 	default:
 		for index := 1; index <= min(l.Count, 1_000_000); index++ {
-			if then, now := l.Row(index), other.Row(index); !slices.Equal(then, now) {
+			then, now := l.Row(index), other.Row(index)
+			if !slices.Equal(then, now) {
 				return fmt.Sprintf(" (item %d was %.100q, and is now %.100q)", index, strings.Join(then, ","), strings.Join(now, ","))
 			}
 		}

@@ -34,12 +34,14 @@ func (m *Machine) Counts() map[string]Counts {
 			continue
 		}
 		c := all[b.prefix]
-		switch c.Done = b.done; {
+		c.Done = b.done
+		switch {
 		case b.settled:
 		case len(b.awaits) > 0:
 			c.Waiting += b.unfinished()
 		default:
-			c.Queued, c.Failed = c.Queued+b.unfinished()-len(b.active), b.failed
+			c.Queued = c.Queued + b.unfinished() - len(b.active)
+			c.Failed = b.failed
 		}
 		all[b.prefix] = c
 	}
@@ -54,7 +56,8 @@ func (m *Machine) Problems() []status.Reason {
 		if b.state(0) != status.BatchBlocked {
 			continue
 		}
-		if n++; first == nil || b.Number < first.Number {
+		n++
+		if first == nil || b.Number < first.Number {
 			first = b
 		}
 	}
@@ -135,7 +138,10 @@ func (b *batch) explain(s *state.Machine) (lines []string) {
 		add("its next tasks start once the scheduler has written its changes to disk")
 	default:
 		indexes := slices.Sorted(maps.Keys(b.active))
-		next := indexes[slices.IndexFunc(indexes, func(i int) bool { _, running := runs[i]; return !running })]
+		next := indexes[slices.IndexFunc(indexes, func(i int) bool {
+			_, running := runs[i]
+			return !running
+		})]
 		add("it is waiting for free workers, with %s still to start", units.Count(b.unfinished()-len(runs), "task"))
 		lines = append(lines, s.Explain(b.key(next, b.active[next]))...)
 	}
@@ -146,7 +152,8 @@ func (b *batch) explain(s *state.Machine) (lines []string) {
 }
 
 func (b *batch) explainTask(s *state.Machine, index int) []string {
-	t, name := b.describe(index, nil), fmt.Sprintf("task %d of %s", index, b.title())
+	t := b.describe(index, nil)
+	name := fmt.Sprintf("task %d of %s", index, b.title())
 	attempt := fmt.Sprintf("attempt %d, on worker %s", t.Attempts, cmp.Or(t.Worker, "unknown"))
 	output := fmt.Sprintf("to see its output, run `gdask output %s %d`", b.reference(), index)
 	var lines []string

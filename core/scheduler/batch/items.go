@@ -55,7 +55,7 @@ func ListItems(items Items) (*ItemList, error) {
 	switch {
 	case items.Columns > 0 && len(items.Ranges) == 0:
 		fields := bytes.Count(items.Rows, []byte{0})
-		if fields%items.Columns != 0 || len(items.Rows) > 0 && items.Rows[len(items.Rows)-1] != 0 {
+		if fields%items.Columns != 0 || (len(items.Rows) > 0 && items.Rows[len(items.Rows)-1] != 0) {
 			return nil, errors.New("invalid items: the last row is incomplete")
 		}
 		l.Count = fields / items.Columns

@@ -147,7 +147,8 @@ func (m *Machine) shareEnvironment(data []byte) (digest string) {
 		return ""
 	}
 	sum := sha256.Sum256(data)
-	if digest = hex.EncodeToString(sum[:16]); m.environments[digest] == nil {
+	digest = hex.EncodeToString(sum[:16])
+	if m.environments[digest] == nil {
 		m.environments[digest] = &environment{data: data}
 		m.out.Records = append(m.out.Records, record.BatchEnvironments.Put(digest, data))
 	}
@@ -156,7 +157,8 @@ func (m *Machine) shareEnvironment(data []byte) (digest string) {
 
 func (m *Machine) add(d record.Batch, items *ItemList) *batch {
 	b := &batch{Batch: d, items: items, prefix: prefixOf(&d, items.Count), next: 1, changed: d.Submitted}
-	m.batches[d.Number], m.byID[d.ID] = b, b
+	m.batches[d.Number] = b
+	m.byID[d.ID] = b
 	if d.Name != "" {
 		m.byName[d.Name] = b
 	}
@@ -198,7 +200,8 @@ func (m *Machine) Cancel(now time.Time, batches []string) ([]Submitted, error) {
 	found, err := m.findAll(batches)
 	all := make([]Submitted, len(found))
 	for i, b := range found {
-		all[i].Batch.Number, all[i].Changed = b.Number, b.unfinished()
+		all[i].Batch.Number = b.Number
+		all[i].Changed = b.unfinished()
 		m.cancel(now, b, "cancelled by a user")
 	}
 	return all, err
@@ -227,7 +230,8 @@ func (m *Machine) record(b *batch, e *record.BatchEvent) {
 	if n := len(m.out.Records); n > 0 && e.Attempts != nil {
 		if put, ok := m.out.Records[n-1].(*record.Put); ok {
 			if last, ok := put.Value.(*record.BatchEvent); ok && last.Batch == e.Batch && last.Attempts != nil {
-				last.Attempts, last.Time = append(last.Attempts, e.Attempts...), e.Time
+				last.Attempts = append(last.Attempts, e.Attempts...)
+				last.Time = e.Time
 				return
 			}
 		}
@@ -269,14 +273,15 @@ func (m *Machine) update(b *batch) {
 		b.isFeeding, m.feeding = true, append(m.feeding, b)
 	}
 	blocked := slices.ContainsFunc(b.awaits, func(p *batch) bool { return p.settled })
-	settled := b.cancelled != "" || blocked || b.unfinished() == 0 && len(b.awaits) == 0
+	settled := b.cancelled != "" || blocked || (b.unfinished() == 0 && len(b.awaits) == 0)
 	m.setWaiting(b, !settled && len(b.awaits) > 0 && b.unfinished() > 0)
 
 	succeeded := b.succeeded()
 	if settled == b.settled && !(succeeded && len(b.awaitedBy) > 0) {
 		return
 	}
-	b.settled, m.out.Settled = settled, m.out.Settled || settled
+	b.settled = settled
+	m.out.Settled = m.out.Settled || settled
 	if settled && b.items.Count > 1 {
 		m.out.Release = append(m.out.Release, Release{Client: b.client(), Last: true})
 	}
@@ -324,7 +329,8 @@ func (m *Machine) Expire(now time.Time) {
 			m.out.Records = append(m.out.Records, record.BatchEvents.Delete(eventKey(b.Number, i+1)))
 		}
 		if e := m.environments[b.Environment]; e != nil {
-			if e.users--; e.users == 0 {
+			e.users--
+			if e.users == 0 {
 				delete(m.environments, b.Environment)
 				m.out.Records = append(m.out.Records, record.BatchEnvironments.Delete(b.Environment))
 			}

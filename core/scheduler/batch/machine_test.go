@@ -35,7 +35,8 @@ func newRig(t *testing.T) *rig {
 
 // restart replaces the machine by one that has the first n records.
 func (r *rig) restart(n int) {
-	r.records, r.tasks = r.records[:n], map[wire.Key]*wire.BatchItem{}
+	r.records = r.records[:n]
+	r.tasks = map[wire.Key]*wire.BatchItem{}
 	saved := new(record.State)
 	saved.Apply(r.records...)
 	r.Machine = must(New(saved))
@@ -50,7 +51,8 @@ func must[T any](v T, err error) T {
 
 func (r *rig) drain() {
 	out := r.Drain()
-	r.records, r.writes = append(r.records, out.Records...), append(r.writes, out.Writes...)
+	r.records = append(r.records, out.Records...)
+	r.writes = append(r.writes, out.Writes...)
 	for _, release := range out.Release {
 		for _, k := range release.Keys {
 			delete(r.tasks, k)
@@ -109,7 +111,8 @@ func (r *rig) submit(q *SubmitRequest) Submitted {
 func outcome(item *wire.BatchItem, fails bool) *wire.Outcome {
 	o := &wire.Outcome{Task: item.Task, Start: 1, Stop: 2}
 	if fails {
-		o.Status, o.ExitCode = "exit code 1", 1
+		o.Status = "exit code 1"
+		o.ExitCode = 1
 	}
 	return o
 }
@@ -130,7 +133,8 @@ func (r *rig) want(name, wanted string, done, failed, cancelled int) {
 	r.drain()
 	saved := new(record.State)
 	saved.Apply(r.records...)
-	got, recovered := must(r.List(nil, []string{name}))[0], must(must(New(saved)).List(nil, []string{name}))[0]
+	got := must(r.List(nil, []string{name}))[0]
+	recovered := must(must(New(saved)).List(nil, []string{name}))[0]
 	if got.State != wanted || got.Done != done || got.Failed != failed || got.Cancelled != cancelled {
 		r.Fatalf("got %+v, want %s with %d done, %d failed, %d cancelled", got.Batch, wanted, done, failed, cancelled)
 	}
@@ -156,12 +160,15 @@ func TestALargeArrayCreatesFewTasks(t *testing.T) {
 }
 
 func TestTasksStartOnlyOnceTheBatchIsOnDisk(t *testing.T) {
-	r, q := newRig(t), request("a", 2, Options{})
+	r := newRig(t)
+	q := request("a", 2, Options{})
 	s, err := r.Submit(r.now, q, must(ListItems(q.Items)))
-	if r.turn(false); len(r.tasks) > 0 {
+	r.turn(false)
+	if len(r.tasks) > 0 {
 		t.Fatal("started early")
 	}
-	if r.started(s, err); len(r.tasks) != 2 {
+	r.started(s, err)
+	if len(r.tasks) != 2 {
 		t.Fatalf("%d tasks", len(r.tasks))
 	}
 	if again := r.submit(q); again.Batch.Number != 1 || again.Resumed {
@@ -232,16 +239,19 @@ func TestABatchWaitsUntilOthersHaveSucceeded(t *testing.T) {
 func TestACommandThatFinishesAsItIsCancelledDoesNotRunAgain(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 3, Options{}))
-	first, second := r.tasks[wire.StrKey("a#1-1")], r.tasks[wire.StrKey("a#1-2")]
+	first := r.tasks[wire.StrKey("a#1-1")]
+	second := r.tasks[wire.StrKey("a#1-2")]
 	must(r.Cancel(r.now, []string{"a"}))
 	killed := outcome(second, true)
-	killed.Interrupted, killed.Stdout.Data = true, []byte("partial")
+	killed.Interrupted = true
+	killed.Stdout.Data = []byte("partial")
 	r.Report(r.now, "w", killed)
 	r.want("a", status.BatchCancelled, 0, 0, 3)
 	r.started(r.Retry(r.now, RetryRequest{Batch: "a"}))
 	r.Report(r.now, "w", outcome(first, false))
 	r.Report(r.now, "w", killed)
-	if r.drain(); len(r.writes) != 1 || r.runAll() != 2 {
+	r.drain()
+	if len(r.writes) != 1 || r.runAll() != 2 {
 		t.Errorf("%d writes", len(r.writes))
 	}
 	r.want("a", status.BatchDone, 3, 0, 0)
@@ -299,7 +309,8 @@ func TestOldBatchesLeaveNothingBehind(t *testing.T) {
 	r.Expire(r.now.Add(MaxAge))
 	r.drain()
 	saved := new(record.State)
-	if saved.Apply(r.records...); len(saved.Records()) != 1 {
+	saved.Apply(r.records...)
+	if len(saved.Records()) != 1 {
 		t.Errorf("the journal holds %+v", saved.Records())
 	}
 	r.restart(len(r.records))
@@ -311,9 +322,12 @@ func TestOldBatchesLeaveNothingBehind(t *testing.T) {
 // The workers keep their runs and their unconfirmed outcomes, and return in any order.
 func TestEachAttemptRunsOnceAcrossCrashes(t *testing.T) {
 	for seed := range uint64(20) {
-		random, r := rand.New(rand.NewPCG(seed, 0)), newRig(t)
+		random := rand.New(rand.NewPCG(seed, 0))
+		r := newRig(t)
 		r.submit(request("a", 200, Options{Retries: 2}))
-		synced, starts, running := len(r.records), map[int]int{}, map[wire.Key]*wire.BatchItem{}
+		synced := len(r.records)
+		starts := map[int]int{}
+		running := map[wire.Key]*wire.BatchItem{}
 		var unconfirmed []*wire.Outcome
 		for !r.Settled(nil) {
 			switch n := random.IntN(100); {
@@ -321,7 +335,8 @@ func TestEachAttemptRunsOnceAcrossCrashes(t *testing.T) {
 				r.restart(synced)
 				reconnect(r, random, running, unconfirmed)
 			case n < 10:
-				synced, unconfirmed = len(r.records), nil
+				synced = len(r.records)
+				unconfirmed = nil
 			case n < 55 && len(r.tasks) > 0:
 				if k := pick(random, r.tasks); running[k] == nil {
 					running[k] = r.tasks[k]
@@ -352,7 +367,8 @@ func pick(random *rand.Rand, tasks map[wire.Key]*wire.BatchItem) wire.Key {
 func reconnect(r *rig, random *rand.Rand, running map[wire.Key]*wire.BatchItem, outcomes []*wire.Outcome) {
 	keys := slices.Sorted(maps.Keys(running))
 	for _, i := range random.Perm(len(keys) + len(outcomes)) {
-		if r.turn(true); i >= len(keys) {
+		r.turn(true)
+		if i >= len(keys) {
 			r.Report(r.now, "w", outcomes[i-len(keys)])
 			continue
 		}
@@ -360,7 +376,8 @@ func reconnect(r *rig, random *rand.Rand, running map[wire.Key]*wire.BatchItem, 
 			r.tasks[e.Tasks[0].Key] = e.Items[0]
 		}
 	}
-	if r.drain(); len(r.tasks) != len(running) {
+	r.drain()
+	if len(r.tasks) != len(running) {
 		r.Fatalf("adopted %d of %d runs", len(r.tasks), len(running))
 	}
 }
@@ -368,7 +385,8 @@ func reconnect(r *rig, random *rand.Rand, running map[wire.Key]*wire.BatchItem, 
 func TestKeysKeepTheirPrefix(t *testing.T) {
 	for _, label := range []string{"convert", "a-b c", "./7z", "2026", "é#1-2", "", strings.Repeat("x", 300), "\xff"} {
 		for _, tasks := range []int{1, 2} {
-			r, q := newRig(t), request("", tasks, Options{})
+			r := newRig(t)
+			q := request("", tasks, Options{})
 			q.Label = label
 			r.submit(q)
 			for k := range r.tasks {

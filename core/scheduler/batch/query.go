@@ -121,7 +121,8 @@ func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
 	for _, p := range b.awaits {
 		r.After = append(r.After, p.reference())
 	}
-	if r.State = b.state(len(runs)); b.settled && r.State != status.BatchBlocked {
+	r.State = b.state(len(runs))
+	if b.settled && r.State != status.BatchBlocked {
 		r.Finished = b.changed
 	}
 	if r.Cancelled > 0 {
@@ -179,13 +180,16 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 	if r.From > b.items.Count && r.To != 0 {
 		return page, 0, fmt.Errorf("batch %s has no task %d; it has %s, numbered from 1", b.reference(), r.From, units.Count(b.items.Count, "task"))
 	}
-	runs, first, last := runsOf(s, b)[b.Number], max(r.From, 1), min(cmp.Or(r.To, b.items.Count), b.items.Count)
+	runs := runsOf(s, b)[b.Number]
+	first := max(r.From, 1)
+	last := min(cmp.Or(r.To, b.items.Count), b.items.Count)
 	for page.Next = first; page.Next <= last; page.Next++ {
 		t := b.task(page.Next)
 		if r.Finished && t.state == pending && b.cancelled == "" {
 			break
 		}
-		if page.More = len(page.Tasks) == maxPage || page.Next-first == maxScanned; page.More {
+		page.More = len(page.Tasks) == maxPage || page.Next-first == maxScanned
+		if page.More {
 			break
 		}
 		if (t.state == failed || !r.Failed) && (t.state != done || t.offset != 0 || !r.Output) {
@@ -210,7 +214,10 @@ func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
 		d.OutputLost = "the batch's output exceeds " + units.FormatBytes(MaxOutput)
 	}
 	if run, ok := runs[index]; ok && t.state == pending {
-		d.State, d.Worker, d.Started, d.Duration = Running, run.Worker, run.Started, time.Duration(run.Seconds*float64(time.Second))
+		d.State = Running
+		d.Worker = run.Worker
+		d.Started = run.Started
+		d.Duration = time.Duration(run.Seconds * float64(time.Second))
 	} else if t.state == pending && b.cancelled != "" {
 		d.State = Cancelled
 	}

@@ -33,11 +33,12 @@ func window(threads int) int { return min(128*threads, 2*threads+4096) + 16 }
 // is recovering, the batches of its predecessor wait.
 func (m *Machine) Start(threads int, recovering bool) (all []state.AddBatchTasks) {
 	m.feeding = slices.DeleteFunc(m.feeding, func(b *batch) bool {
-		if b.unsynced > 0 || b.recovered && recovering {
+		if b.unsynced > 0 || (b.recovered && recovering) {
 			return false
 		}
 		size := window(threads)
-		room, limit := size-len(b.active), b.Options.Limit
+		room := size - len(b.active)
+		limit := b.Options.Limit
 		if limit > 0 && limit <= size {
 			room = limit - len(b.active)
 		} else if room < size/4 { // adding tasks in groups is cheaper
@@ -48,11 +49,13 @@ func (m *Machine) Start(threads int, recovering bool) (all []state.AddBatchTasks
 			index := b.nextIndex()
 			b.activate(&e, index, b.serial(index))
 		}
-		if e.Backlog = max(b.unfinished()-len(b.active), 0); limit > 0 {
+		e.Backlog = max(b.unfinished()-len(b.active), 0)
+		if limit > 0 {
 			e.Backlog = min(e.Backlog, max(limit-len(b.active), 0))
 		}
-		if len(e.Tasks) > 0 || e.Backlog != b.backlog && !b.settled {
-			all, b.backlog = append(all, e), e.Backlog
+		if len(e.Tasks) > 0 || (e.Backlog != b.backlog && !b.settled) {
+			all = append(all, e)
+			b.backlog = e.Backlog
 		}
 		b.isFeeding = b.unfinished() > len(b.active)
 		return !b.isFeeding
@@ -74,7 +77,8 @@ func (b *batch) nextIndex() int {
 	for {
 		index := b.next
 		if len(b.again) > 0 {
-			index, b.again = b.again[0], b.again[1:]
+			index = b.again[0]
+			b.again = b.again[1:]
 		} else {
 			b.next++
 		}
@@ -111,7 +115,8 @@ func (b *batch) activate(e *state.AddBatchTasks, index, serial int) {
 	} else {
 		d.Resources = needs(&b.Options)
 	}
-	e.Tasks, e.Retried = append(e.Tasks, d), append(e.Retried, int(b.task(index).failures) < b.Options.Retries)
+	e.Tasks = append(e.Tasks, d)
+	e.Retried = append(e.Retried, int(b.task(index).failures) < b.Options.Retries)
 	e.Items = append(e.Items, &wire.BatchItem{
 		Task:    wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial},
 		Attempt: attempt, Fields: b.items.Row(index), Environment: b.environment,
@@ -142,12 +147,15 @@ func (m *Machine) release(b *batch, index int) {
 	if !active {
 		return
 	}
-	if delete(b.active, index); len(b.active) == 0 {
+	delete(b.active, index)
+	if len(b.active) == 0 {
 		b.active = nil
 	}
-	client, n := b.client(), len(m.out.Release)
+	client := b.client()
+	n := len(m.out.Release)
 	if n == 0 || m.out.Release[n-1].Client != client || m.out.Release[n-1].Last {
-		m.out.Release, n = append(m.out.Release, Release{Client: client}), n+1
+		m.out.Release = append(m.out.Release, Release{Client: client})
+		n = n + 1
 	}
 	m.out.Release[n-1].Keys = append(m.out.Release[n-1].Keys, b.key(index, serial))
 }
@@ -182,18 +190,21 @@ func (m *Machine) NoteRuns(now time.Time, runs []state.BatchRun) {
 // Report records the outcome of an attempt. Workers repeat outcomes, and report them in any
 // order after a restart. The first success is final, whichever attempt it belongs to.
 func (m *Machine) Report(now time.Time, worker string, o *wire.Outcome) {
-	b, index := m.batches[o.Task.Batch], o.Task.Index
+	b := m.batches[o.Task.Batch]
+	index := o.Task.Index
 	if b == nil || b.ID != o.Task.ID || index < 1 || index > b.items.Count || b.task(index).state == done {
 		return
 	}
-	t, current := b.task(index), b.serial(index)
+	t := b.task(index)
+	current := b.serial(index)
 	missed := min(max(o.Task.Serial-current, 0), maxRetries) // failures that were lost with a scheduler
 	a := record.BatchAttempt{
 		Index: index, State: done, Attempts: t.attempts + uint32(missed) + 1, Failures: t.failures, Worker: worker,
 		ExitCode: int16(o.ExitCode), Status: textutil.Shorten(o.Status, maxDetail), Detail: textutil.Shorten(o.Detail, maxDetail),
 	}
 	if seconds := o.Stop - o.Start; seconds >= 0 && seconds < math.MaxInt32 {
-		a.Start, a.Seconds = o.Start, float32(seconds)
+		a.Start = o.Start
+		a.Seconds = float32(seconds)
 	}
 	switch {
 	case o.Status == "":
@@ -204,9 +215,11 @@ func (m *Machine) Report(now time.Time, worker string, o *wire.Outcome) {
 	case o.Interrupted:
 		a.State = pending
 	default:
-		a.State, a.Failures = failed, t.failures+uint16(missed)+1
+		a.State = failed
+		a.Failures = t.failures + uint16(missed) + 1
 		if int(a.Failures) <= b.Options.Retries {
-			a.State, b.again = pending, append(b.again, index)
+			a.State = pending
+			b.again = append(b.again, index)
 		}
 	}
 	m.placeOutput(b, &a, o)
@@ -224,11 +237,13 @@ func (m *Machine) placeOutput(b *batch, a *record.BatchAttempt, o *wire.Outcome)
 		return
 	}
 	offset := max(b.outputEnd, int64(len(OutputVersionLine)))
-	if size += OutputHeaderSize; offset+size > MaxOutput {
+	size += OutputHeaderSize
+	if offset+size > MaxOutput {
 		a.Offset = -1
 		return
 	}
-	a.Offset, a.Length = int32(offset), int32(size)
+	a.Offset = int32(offset)
+	a.Length = int32(size)
 	m.out.Writes = append(m.out.Writes, Write{b.Number, offset, o})
 }
 
@@ -277,5 +292,5 @@ func (m *Machine) fail(now time.Time, k wire.Key, text string) {
 // IsClient reports whether a client ID belongs to batches.
 func IsClient(id string) bool {
 	number, ok := strings.CutPrefix(id, "batch-")
-	return id == singles || ok && strings.Trim(number, "0123456789") == ""
+	return id == singles || (ok && strings.Trim(number, "0123456789") == "")
 }

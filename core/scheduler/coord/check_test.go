@@ -45,7 +45,7 @@ func (m *Machine) check() error {
 		for _, g := range v.getters {
 			lines[g.Ticket]++
 		}
-		if v.set && len(v.getters) > 0 || !v.set && len(v.getters) == 0 {
+		if (v.set && len(v.getters) > 0) || (!v.set && len(v.getters) == 0) {
 			return fmt.Errorf("variable %s: set %v, %d wait", v.name, v.set, len(v.getters))
 		}
 	}
@@ -104,7 +104,7 @@ func (m *Machine) checkSemaphores(lines map[Ticket]int) error {
 	for _, s := range m.semaphores {
 		// Late refreshes from Dask holders may exceed the maximum, and so may leases whose release was not saved.
 		tooMany := len(s.leases) > s.max && s.timeout == 0 && m.recovery.incomplete == ""
-		if tooMany || s.waiting.len() > 0 && len(s.leases) < s.max && !m.recovery.awaitsClaims || len(s.waitingFor) != s.waiting.len() {
+		if tooMany || (s.waiting.len() > 0 && len(s.leases) < s.max && !m.recovery.awaitsClaims) || len(s.waitingFor) != s.waiting.len() {
 			return fmt.Errorf("semaphore %s: %d of %d leases, %d wait", s.name, len(s.leases), s.max, s.waiting.len())
 		}
 		for _, a := range s.waiting.all() {
@@ -123,7 +123,7 @@ func (m *Machine) checkLocks(lines map[Ticket]int) error {
 			return fmt.Errorf("lock %s has an empty line", l)
 		}
 		for i, r := range users {
-			if m.multiLocks[r.id] != r || !slices.Contains(r.locks, l) || r.acquired && i > 0 {
+			if m.multiLocks[r.id] != r || !slices.Contains(r.locks, l) || (r.acquired && i > 0) {
 				return fmt.Errorf("lock %s: request %s is at place %d, done %v", l, r.id, i, r.acquired)
 			}
 		}

@@ -49,7 +49,8 @@ func (m *Machine) recreateSemaphore(name wire.Key, limit int, timeout time.Durat
 		s = m.addSemaphore(name, limit, timeout)
 		s.record(m)
 	} else if s.max == 0 && limit > 0 {
-		s.max, s.timeout = limit, timeout
+		s.max = limit
+		s.timeout = timeout
 		s.record(m)
 	}
 	return s
@@ -120,7 +121,8 @@ func (m *Machine) settle(e Tick) {
 	if r.awaitsClaims {
 		remove(m, record.MissingGrants, "")
 	}
-	r.until, r.awaitsClaims = time.Time{}, false
+	r.until = time.Time{}
+	r.awaitsClaims = false
 	m.releaseAll(inheritor)
 	for _, name := range slices.Sorted(maps.Keys(m.semaphores)) {
 		s := m.semaphores[name]

@@ -44,17 +44,25 @@ func (c *crashes) apply(e Event) {
 	c.t.Helper()
 	c.m.Apply(c.now, e)
 	out := c.m.Drain()
-	c.journal, c.unsent = append(c.journal, out.Records), append(c.unsent, out.Answers...)
+	c.journal = append(c.journal, out.Records)
+	c.unsent = append(c.unsent, out.Answers...)
 	mustCheck(c.t, c.m)
 }
 
 func (c *crashes) crash() {
-	kept, incomplete := c.synced+c.r.IntN(len(c.journal)-c.synced+1), ""
+	kept := c.synced + c.r.IntN(len(c.journal)-c.synced+1)
+	incomplete := ""
 	if c.lossy && c.r.IntN(2) == 0 {
-		kept, incomplete = c.r.IntN(c.synced+1), "the disk was full"
+		kept = c.r.IntN(c.synced + 1)
+		incomplete = "the disk was full"
 	}
-	c.journal, c.synced, c.unsent, c.sent, c.broken = c.journal[:kept], kept, nil, nil, nil
-	c.m, c.epoch = New(Config{}), c.epoch+1
+	c.journal = c.journal[:kept]
+	c.synced = kept
+	c.unsent = nil
+	c.sent = nil
+	c.broken = nil
+	c.m = New(Config{})
+	c.epoch = c.epoch + 1
 	state := stateOf(slices.Concat(c.journal...), "a", "b")
 	c.apply(Recover{State: state, Epoch: c.epoch, Incomplete: incomplete})
 	c.synced = len(c.journal)
@@ -69,13 +77,15 @@ func (c *crashes) send(p *program) {
 		p.claimed = c.epoch
 		by := c.newCaller(p.owner)
 		by.Request = p.id
-		if c.apply(p.claim(by)); !c.unsent[len(c.unsent)-1].OK {
+		c.apply(p.claim(by))
+		if !c.unsent[len(c.unsent)-1].OK {
 			c.t.Fatalf("%s lost its %s", p.id.Lane, p.lock)
 		}
 	}
 	if p.request != nil && p.ticket == 0 {
 		by := c.newCaller(p.owner)
-		by.Request, p.ticket = p.id, by.Ticket
+		by.Request = p.id
+		p.ticket = by.Ticket
 		c.apply(p.request(by))
 	}
 }
@@ -91,19 +101,24 @@ func (c *crashes) deliver() {
 			if a.Err != nil {
 				c.t.Fatalf("request %v failed: %v", p.id, a.Err)
 			}
-			p.request, p.ticket, p.mayQuit = nil, 0, false
+			p.request = nil
+			p.ticket = 0
+			p.mayQuit = false
 			p.then(a)
 		}
 	}
 }
 
 func (c *crashes) sync() {
-	c.synced, c.sent, c.unsent = len(c.journal), append(c.sent, c.unsent...), nil
+	c.synced = len(c.journal)
+	c.sent = append(c.sent, c.unsent...)
+	c.unsent = nil
 }
 
 func (p *program) start(request func(Caller) Event, then func(Answer)) {
 	p.id.Number++
-	p.request, p.then = request, then
+	p.request = request
+	p.then = then
 }
 
 func (c *crashes) startPut(p *program) {
@@ -115,8 +130,12 @@ func (c *crashes) startPut(p *program) {
 }
 
 func (c *crashes) startGet(p *program, get QueueGet) {
-	p.start(func(by Caller) Event { get.Caller = by; return get }, func(items Answer) {
-		p.request, p.then = func(by Caller) Event { return Confirm{by} }, func(a Answer) {
+	p.start(func(by Caller) Event {
+		get.Caller = by
+		return get
+	}, func(items Answer) {
+		p.request = func(by Caller) Event { return Confirm{by} }
+		p.then = func(a Answer) {
 			for _, r := range items.Records {
 				if a.OK {
 					c.got[r.Key.String()]++
@@ -130,23 +149,27 @@ func (c *crashes) startGet(p *program, get QueueGet) {
 func (c *crashes) startLock(p *program, multi bool) {
 	lease := p.id.Lane + strconv.FormatInt(p.id.Number, 10)
 	join := func(by Caller) SemaphoreJoin { return SemaphoreJoin{SemaphoreAcquire{by, x, lease}, 1, 0} }
-	kind, acquire := "lock", func(by Caller) Event { return join(by) }
+	kind := "lock"
+	acquire := func(by Caller) Event { return join(by) }
 	p.claim = func(by Caller) Event { return SemaphoreClaim(join(by)) }
 	if multi { // Python reuses the ID
-		kind, acquire = "multi-lock", func(by Caller) Event { return MultiAcquire{by, []wire.Key{x}, p.id.Lane, 1} }
+		kind = "multi-lock"
+		acquire = func(by Caller) Event { return MultiAcquire{by, []wire.Key{x}, p.id.Lane, 1} }
 		p.claim = func(by Caller) Event { return MultiClaim{by, []wire.Key{x}, p.id.Lane} }
 	}
 	p.start(acquire, func(Answer) {
 		if slices.ContainsFunc(c.programs, func(other *program) bool { return other.lock == kind }) {
 			c.t.Fatalf("the %s has two holders", kind)
 		}
-		p.lock, p.claimed = kind, c.epoch
+		p.lock = kind
+		p.claimed = c.epoch
 	})
 	p.mayQuit = true
 }
 
 func (c *crashes) startUnlock(p *program) {
-	lease, multi := p.id.Lane+strconv.FormatInt(p.id.Number-1, 10), p.lock != "lock"
+	lease := p.id.Lane + strconv.FormatInt(p.id.Number-1, 10)
+	multi := p.lock != "lock"
 	p.lock = ""
 	p.start(func(by Caller) Event {
 		if multi {
@@ -171,12 +194,15 @@ func (c *crashes) startRequest(p *program) {
 
 func (c *crashes) breakConnection(p *program) {
 	if p.ticket != 0 {
-		c.broken, p.ticket = append(c.broken, Caller{Ticket: p.ticket, Request: p.id}), 0
+		c.broken = append(c.broken, Caller{Ticket: p.ticket, Request: p.id})
+		p.ticket = 0
 	}
 }
 
 func (p *program) quit() {
-	p.request, p.then, p.mayQuit = func(by Caller) Event { return Abandon{by} }, func(Answer) {}, false
+	p.request = func(by Caller) Event { return Abandon{by} }
+	p.then = func(Answer) {}
+	p.mayQuit = false
 }
 
 func (c *crashes) step() {
@@ -251,7 +277,8 @@ func TestCrashesLoseNoItemAndShareNoLock(t *testing.T) {
 			for range 400 {
 				c.step()
 			}
-			if c.finish(); c.lossy {
+			c.finish()
+			if c.lossy {
 				return
 			}
 			c.crash()

@@ -18,7 +18,8 @@ func (f *fifo[T]) push(x ...T) { f.items = append(f.items, x...) }
 // pop removes and returns the first item. The queue must not be empty.
 func (f *fifo[T]) pop() (first T) {
 	var none T
-	first, f.items[f.head] = f.items[f.head], none
+	first = f.items[f.head]
+	f.items[f.head] = none
 	f.head++
 	switch n := f.len(); {
 	case n == 0:
@@ -26,7 +27,8 @@ func (f *fifo[T]) pop() (first T) {
 	case f.head > 64 && f.head > n: // more than half of the slice is unused
 		copy(f.items, f.items[f.head:])
 		clear(f.items[n:])
-		f.items, f.head = f.items[:n], 0
+		f.items = f.items[:n]
+		f.head = 0
 	}
 	return first
 }
@@ -40,7 +42,8 @@ func (f *fifo[T]) isLast(is func(T) bool) bool { return f.len() > 0 && is(f.item
 // pushFront inserts items at the front of the queue.
 func (f *fifo[T]) pushFront(xs ...T) {
 	if f.head < len(xs) {
-		f.items, f.head = slices.Insert(f.all(), 0, xs...), 0
+		f.items = slices.Insert(f.all(), 0, xs...)
+		f.head = 0
 		return
 	}
 	f.head -= len(xs)

@@ -26,7 +26,8 @@ func (m *Machine) releaseKey(client string, k wire.Key) {
 	if ks[k] == 0 {
 		return
 	}
-	if ks[k]--; ks[k] > 0 {
+	ks[k]--
+	if ks[k] > 0 {
 		return
 	}
 	delete(ks, k)

@@ -101,7 +101,8 @@ func (e SemaphoreRegister) apply(m *Machine) {
 	case s == nil:
 		s = m.addSemaphore(e.Name, e.Max, e.Timeout)
 	case s.idle(), s.max == 0:
-		s.max, s.timeout = e.Max, e.Timeout
+		s.max = e.Max
+		s.timeout = e.Timeout
 	case s.max != e.Max:
 		m.refuse(e.Ticket, "ValueError", "Inconsistent max leases: %d, expected: %d", e.Max, s.max)
 		return
@@ -190,7 +191,9 @@ func (s *semaphore) renew(m *Machine, l *lease, o Owner) {
 		m.removeHolding(l.owner, s)
 	}
 	changed := l.owner == (Owner{}) || l.owner.recorded() != o.recorded()
-	l.owner, l.until, l.unclaimed = o.identity(), time.Time{}, false
+	l.owner = o.identity()
+	l.until = time.Time{}
+	l.unclaimed = false
 	if changed {
 		s.recordLease(m, l)
 	}
@@ -306,7 +309,9 @@ func (s *semaphore) close(m *Machine) {
 		m.doneWaiting(a.Ticket)
 		m.refuse(a.Ticket, "RuntimeError", "semaphore %s was closed while waiting for a lease", s.name)
 	}
-	s.users, s.leases, s.waitingFor = nil, nil, nil
+	s.users = nil
+	s.leases = nil
+	s.waitingFor = nil
 	s.waiting.clear()
 }
 

@@ -91,8 +91,11 @@ func TestLeaseOfUnnamedHolder(t *testing.T) {
 			w.apply(ConnEnded{eve})
 			w.apply(SemaphoreRefresh{w.newCaller(Owner{Conn: 9, Host: "h"}), x, []string{"a"}})
 		}, 29 * time.Second, "waits"},
-		"another's death":  {func(w *fixture) { w.apply(WorkerGone{"h"}) }, 13 * time.Second, "waits"},
-		"its process died": {func(w *fixture) { w.apply(WorkerGone{"h"}); w.apply(ConnEnded{eve}) }, 13 * time.Second, "ok"},
+		"another's death": {func(w *fixture) { w.apply(WorkerGone{"h"}) }, 13 * time.Second, "waits"},
+		"its process died": {func(w *fixture) {
+			w.apply(WorkerGone{"h"})
+			w.apply(ConnEnded{eve})
+		}, 13 * time.Second, "ok"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newFixture(t)

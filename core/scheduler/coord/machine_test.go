@@ -155,7 +155,8 @@ func TestUndeliveredItemsComeFirstAgain(t *testing.T) {
 // getter holds its own reference or goes away.
 func TestFuturesStayAlive(t *testing.T) {
 	k := wire.StrKey("k")
-	on, off := KeyReference{"queue-x", k, true}, KeyReference{"queue-x", k, false}
+	on := KeyReference{"queue-x", k, true}
+	off := KeyReference{"queue-x", k, false}
 	for name, c := range map[string]struct{ end Event }{
 		"confirmed":   {FutureReceived{"bob", x, k}},
 		"getter died": {ClientGone{Client: "bob"}},
@@ -214,7 +215,8 @@ func TestVariable(t *testing.T) {
 
 func TestEvent(t *testing.T) {
 	w := newFixture(t)
-	first, late := w.apply(FlagWait{w.newCaller(ann), x}), w.apply(FlagWait{w.newCaller(bob), x})
+	first := w.apply(FlagWait{w.newCaller(ann), x})
+	late := w.apply(FlagWait{w.newCaller(bob), x})
 	w.apply(Expire{late})
 	w.expect(late, "late")
 	w.expect(w.apply(FlagIsSet{w.newCaller(ann), x}), "no")

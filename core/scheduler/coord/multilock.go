@@ -67,7 +67,8 @@ func (e MultiAcquire) apply(m *Machine) {
 
 // enqueue adds r to the queues of the locks it wants, and grants it if enough are free.
 func (r *multiLock) enqueue(m *Machine) {
-	r.locks, r.wanted = r.wanted, nil
+	r.locks = r.wanted
+	r.wanted = nil
 	slices.SortStableFunc(r.locks, func(a, b wire.Key) int { return len(m.locks[a]) - len(m.locks[b]) })
 	for _, l := range r.locks {
 		m.locks[l] = append(m.locks[l], r)
@@ -95,7 +96,8 @@ func (m *Machine) addHeldMultiLock(r *multiLock) {
 func (r *multiLock) renew(m *Machine, c Caller) {
 	changed := r.Owner.recorded() != c.Owner.recorded()
 	m.removeHolding(r.Owner, r)
-	r.Caller, r.unclaimed = c, false
+	r.Caller = c
+	r.unclaimed = false
 	m.addHolding(r.Owner, r)
 	if changed {
 		r.record(m)
@@ -120,7 +122,8 @@ func (r *multiLock) grant(m *Machine) {
 		}
 		quit = append(quit, l)
 	}
-	r.locks, r.missing = keep, 0
+	r.locks = keep
+	r.missing = 0
 	r.record(m)
 	m.answer(Answer{Ticket: r.Ticket, OK: true, Locks: keep})
 	for _, l := range quit {
@@ -142,7 +145,8 @@ func (r *multiLock) leaveLock(m *Machine, l wire.Key) {
 		return
 	}
 	if next := users[0]; !next.acquired {
-		if next.missing--; next.missing <= 0 {
+		next.missing--
+		if next.missing <= 0 {
 			next.grant(m)
 		}
 	}
@@ -154,7 +158,8 @@ func (r *multiLock) release(m *Machine) {
 		remove(m, record.MultiLocks, r.id)
 	}
 	locks := r.locks
-	r.locks, r.acquired = nil, true
+	r.locks = nil
+	r.acquired = true
 	for _, l := range locks {
 		r.leaveLock(m, l)
 	}

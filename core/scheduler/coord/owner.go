@@ -52,7 +52,8 @@ func (m *Machine) removeHolding(o Owner, h holding) {
 	if held == nil { // the owner is being released
 		return
 	}
-	if held[h]--; held[h] > 0 {
+	held[h]--
+	if held[h] > 0 {
 		return
 	}
 	delete(held, h)

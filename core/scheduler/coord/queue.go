@@ -256,7 +256,8 @@ func (e QueueRelease) apply(m *Machine) {
 		return
 	}
 	m.removeHolding(o, q)
-	if q.users[o]--; q.users[o] == 0 {
+	q.users[o]--
+	if q.users[o] == 0 {
 		delete(q.users, o)
 	}
 	if len(q.users) == 0 {

@@ -79,18 +79,20 @@ func (m *Machine) admit(o openRequest) bool {
 	r := m.receipts[id.Lane]
 	earlier, isOpen := m.openRequests[m.openLanes[id.Lane]]
 	switch {
-	case isOpen && earlier.Request.Number > id.Number, r != nil && (r.Number > id.Number || r.Request == id && r.outcome == record.Abandoned):
+	case isOpen && earlier.Request.Number > id.Number, r != nil && (r.Number > id.Number || (r.Request == id && r.outcome == record.Abandoned)):
 		m.refuse(o.Ticket, "RuntimeError", "request %d of lane %s arrived after its sender gave up on it", id.Number, id.Lane)
 		return false
 	case r != nil && r.Request == id && r.outcome == record.Applied:
-		r.ticket, r.used = o.Ticket, m.now
+		r.ticket = o.Ticket
+		r.used = m.now
 		m.answer(Answer{Ticket: o.Ticket, OK: true, Records: r.items})
 		return false
 	case r != nil:
 		r.deliver(m, o.Owner) // a later request implies the confirmation
 	}
 	m.cancelOpenRequest(id)
-	m.openRequests[o.Ticket], m.openLanes[id.Lane] = o, o.Ticket
+	m.openRequests[o.Ticket] = o
+	m.openLanes[id.Lane] = o.Ticket
 	return true
 }
 
@@ -123,7 +125,8 @@ func (m *Machine) storeReceipt(r *receipt) {
 	if r.client != "" {
 		m.addHolding(Owner{Client: r.client}, r)
 	}
-	m.receipts[r.Lane], r.used = r, m.now
+	m.receipts[r.Lane] = r
+	r.used = m.now
 	r.record(m)
 }
 
@@ -142,7 +145,8 @@ func (r *receipt) returnItems(m *Machine) {
 	if len(items) == 0 {
 		return
 	}
-	r.items, r.outcome = nil, record.Undone
+	r.items = nil
+	r.outcome = record.Undone
 	r.record(m)
 	if q := m.queues[r.queue]; q != nil {
 		q.items.pushFront(items...)
@@ -208,7 +212,8 @@ func (m *Machine) revokeLocks(id Request, matches func(Ticket) bool) {
 // ownerLost keeps the receipt until it expires, because a client that was presumed dead
 // may still repeat its request.
 func (r *receipt) ownerLost(m *Machine, _ Owner) {
-	r.client, r.used = "", m.now
+	r.client = ""
+	r.used = m.now
 	r.record(m)
 	r.returnItems(m)
 }

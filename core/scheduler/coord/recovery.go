@@ -58,7 +58,8 @@ func (e Recover) apply(m *Machine) {
 	m.recoverQueues(e.State)
 	for _, x := range record.Variables.All(e.State) {
 		v := m.variable(wire.Key(x.Key))
-		v.set, v.record = true, recoveredItem(x.Value)
+		v.set = true
+		v.record = recoveredItem(x.Value)
 		if k := v.record.Key; k != "" {
 			m.retainKey(v.client(), k)
 		}
@@ -103,10 +104,13 @@ func (m *Machine) recoverQueues(s *record.State) {
 	items := record.QueueItems.All(s)
 	slices.SortFunc(items, func(a, b record.Entry[record.QueueItem]) int { return cmp.Compare(a.Value.Number, b.Value.Number) })
 	for _, x := range items {
-		item, name := recoveredItem(x.Value.Item), x.Value.Queue
-		item.number, m.lastItem = x.Value.Number, x.Value.Number
+		item := recoveredItem(x.Value.Item)
+		name := x.Value.Queue
+		item.number = x.Value.Number
+		m.lastItem = x.Value.Number
 		if r := sent[item.number]; r != nil {
-			r.queue, r.items = name, append(r.items, item)
+			r.queue = name
+			r.items = append(r.items, item)
 		} else if q := m.queues[name]; q != nil {
 			q.items.push(item)
 		} else {
@@ -149,7 +153,7 @@ func (m *Machine) needsClaim(o Owner) bool { return m.recovery.awaitsClaims || o
 func (m *Machine) inheritFutures(s *record.State) {
 	for _, t := range s.Tasks() {
 		for _, id := range t.Clients {
-			if !strings.HasPrefix(id, "queue-") && !strings.HasPrefix(id, "variable-") || m.retainedKeys[id][t.Key] > 0 {
+			if (!strings.HasPrefix(id, "queue-") && !strings.HasPrefix(id, "variable-")) || m.retainedKeys[id][t.Key] > 0 {
 				continue
 			}
 			if _, isClient := record.Clients.Get(s, id); !isClient {

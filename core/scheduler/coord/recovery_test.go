@@ -30,7 +30,9 @@ func newJournaled(t *testing.T) *fixture {
 
 // restart replaces the machine after a long outage. Of the clients, only ann comes back.
 func (w *fixture) restart(incomplete string) {
-	w.m, w.now, w.references = New(Config{}), w.now.Add(time.Hour), nil
+	w.m = New(Config{})
+	w.now = w.now.Add(time.Hour)
+	w.references = nil
 	w.apply(Recover{State: stateOf(w.records, "ann"), Epoch: 2, Incomplete: incomplete})
 }
 
@@ -139,14 +141,17 @@ func TestARepeatedSetDoesNotOverwriteALaterOne(t *testing.T) {
 }
 
 func TestFuturesInTransitAreKeptForTheirGetter(t *testing.T) {
-	f, key := newJournaled(t), wire.StrKey("task")
+	f := newJournaled(t)
+	key := wire.StrKey("task")
 	f.records = append(f.records, &record.Want{Client: "queue-x", Keys: []wire.Key{key}})
 	f.restart("")
 	dropped := KeyReference{"queue-x", key, false}
-	if f.advance(30 * time.Second); slices.Contains(f.references, dropped) {
+	f.advance(30 * time.Second)
+	if slices.Contains(f.references, dropped) {
 		t.Error("the task was released before its getter could reconnect")
 	}
-	if f.advance(30 * time.Second); !slices.Contains(f.references, dropped) {
+	f.advance(30 * time.Second)
+	if !slices.Contains(f.references, dropped) {
 		t.Error("the task was never released")
 	}
 }
@@ -187,7 +192,9 @@ func TestRestartsKeepTheRules(t *testing.T) {
 		d := &driver{now: time.Unix(1e9, 0)}
 		for i := range 200 {
 			if i%70 == 0 {
-				d.m, d.open, d.waitsFor = New(Config{}), map[Ticket]bool{}, map[Ticket]string{}
+				d.m = New(Config{})
+				d.open = map[Ticket]bool{}
+				d.waitsFor = map[Ticket]string{}
 				d.m.Apply(d.now, Recover{State: stateOf(d.records, "A"), Epoch: int64(i/70 + 1)})
 				d.now = d.now.Add(time.Millisecond)
 			}

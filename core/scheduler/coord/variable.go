@@ -59,7 +59,8 @@ func (e VariableSet) apply(m *Machine) {
 		m.retainKey(v.client(), e.Record.Key)
 	}
 	v.unset(m)
-	v.set, v.record = true, e.Record
+	v.set = true
+	v.record = e.Record
 	put(m, record.Variables, string(v.name), e.Record.recorded())
 	m.ok(e.Ticket)
 	getters := v.getters
@@ -75,7 +76,8 @@ func (v *variable) unset(m *Machine) {
 	if v.set && v.record.Key != "" {
 		m.releaseKey(v.client(), v.record.Key)
 	}
-	v.set, v.record = false, Record{}
+	v.set = false
+	v.record = Record{}
 }
 
 func (v *variable) answerGetter(m *Machine, c Caller) {
@@ -83,7 +85,8 @@ func (v *variable) answerGetter(m *Machine, c Caller) {
 	if k := v.record.Key; k != "" {
 		m.lastToken++
 		t := futureToken{token: strconv.FormatUint(m.lastToken, 16), client: v.client(), key: k, owner: c.Owner.identity()}
-		a.Token, m.tokens[t.token] = t.token, t
+		a.Token = t.token
+		m.tokens[t.token] = t
 		m.retainKey(t.client, k)
 		m.addHolding(c.Owner, t)
 	}

@@ -250,7 +250,8 @@ func (r *clientReader) handleFields(req *message.Fields) error {
 
 func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	l := r.l
-	tasks, stimulus := m.Tasks, ""
+	tasks := m.Tasks
+	stimulus := ""
 	if len(tasks) == 0 && !m.ExprSer.IsNil() {
 		start := time.Now()
 		r.apply(state.ReadingGraph{Start: start})
@@ -319,7 +320,8 @@ func (r *clientReader) failGraph(keys wire.KeySet, err error) {
 	}
 	var unread *graph.Error
 	if errors.As(err, &unread) && len(unread.Exception) > 0 {
-		failure.Exception, failure.TracebackText = wire.BytesOpaque(unread.Exception), unread.TracebackText
+		failure.Exception = wire.BytesOpaque(unread.Exception)
+		failure.TracebackText = unread.TracebackText
 		if len(unread.Traceback) > 0 {
 			failure.Traceback = wire.BytesOpaque(unread.Traceback)
 		}

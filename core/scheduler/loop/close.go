@@ -41,7 +41,8 @@ func (l *Loop) FlushAndClose(ctx context.Context) (notified bool) {
 		for _, st := range streams {
 			wg.Go(func() { _ = st.Close(ctx, st.notify) })
 		}
-		if notified = true; !registering {
+		notified = true
+		if !registering {
 			return true
 		}
 		select {

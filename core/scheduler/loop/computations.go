@@ -40,7 +40,8 @@ func (r *clientReader) recordComputation(m *wire.UpdateGraph, tasks []wire.TaskD
 			groups[strings.Clone(textutil.ShortenName(g, history.MaxName))] = struct{}{} // a substring would keep the whole message alive
 		}
 	}
-	code, annotations := message.Clone(m.Code), message.Clone(m.Annotations)
+	code := message.Clone(m.Code)
+	annotations := message.Clone(m.Annotations)
 	r.do(func() { r.l.addToComputation(groups, code, annotations) })
 }
 
@@ -54,7 +55,8 @@ func (l *Loop) addToComputation(groups map[string]struct{}, code, annotations wi
 			c.Groups[g] = struct{}{}
 		}
 	}
-	c.Code, c.Annotations = addPart(c.Code, code), addPart(c.Annotations, annotations)
+	c.Code = addPart(c.Code, code)
+	c.Annotations = addPart(c.Annotations, annotations)
 }
 
 // addPart appends o to parts unless it is already present.

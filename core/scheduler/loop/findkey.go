@@ -24,7 +24,7 @@ func (l *Loop) FindKey(ctx context.Context, text string) (wire.Key, error) {
 	})
 	isShortened := textutil.IsShortenedName(text)
 	for _, other := range others { // off the loop, since there may be a million keys
-		if other.String() == text || isShortened && other.Short() == text {
+		if other.String() == text || (isShortened && other.Short() == text) {
 			return other, err
 		}
 	}

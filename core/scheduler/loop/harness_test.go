@@ -84,8 +84,14 @@ func serve(t *testing.T, f func(c *wire.Conn)) *wire.Conn {
 	t.Helper()
 	near, far := connect(t)
 	done := make(chan struct{})
-	go func() { defer close(done); f(far) }()
-	t.Cleanup(func() { _ = near.Close(); <-done })
+	go func() {
+		defer close(done)
+		f(far)
+	}()
+	t.Cleanup(func() {
+		_ = near.Close()
+		<-done
+	})
 	if _, err := near.Recv(); err != nil {
 		t.Fatal(err)
 	}

@@ -27,7 +27,8 @@ func (l *Loop) logFailure(m *failure.Message) {
 		l.log.Log(level, "task failed", "key", m.Task.Name(), "client", client, "worker", workers, "error", m.Task.Summary())
 		return
 	}
-	message, fields := "more tasks failed", []any{"count", m.Count, "within", m.Since.Round(time.Millisecond)}
+	message := "more tasks failed"
+	fields := []any{"count", m.Count, "within", m.Since.Round(time.Millisecond)}
 	if m.Others {
 		message = "more tasks failed in multiple functions"
 	} else {

@@ -24,7 +24,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // Callers clean up when Do returns an error, so the function must not run afterward.
 func TestAFunctionDoesNotRunAfterDoHasFailed(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
-	gate, ran := make(chan struct{}), false
+	gate := make(chan struct{})
+	ran := false
 	l.Post(func() { <-gate })
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -57,13 +58,17 @@ type closable struct{ closed chan struct{} }
 
 func (closable) Start(context.Context, hook.Scheduler) error { return nil }
 
-func (c closable) Close(context.Context) error { close(c.closed); return nil }
+func (c closable) Close(context.Context) error {
+	close(c.closed)
+	return nil
+}
 
 // If two plugins with the same name are registered concurrently, one is kept and the
 // other is closed.
 func TestThePluginThatWasRegisteredLastReplacesTheOther(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
-	first, second := closable{make(chan struct{})}, closable{make(chan struct{})}
+	first := closable{make(chan struct{})}
+	second := closable{make(chan struct{})}
 	for _, p := range []closable{first, second} {
 		if err := l.AddSchedulerPlugin(t.Context(), "p", p, nil); err != nil {
 			t.Fatal(err)
@@ -188,7 +193,8 @@ type stuck struct {
 
 func (p *stuck) Start(context.Context, hook.Scheduler) error { return nil }
 func (p *stuck) AddClient(string) {
-	if p.heard++; p.heard == 1 {
+	p.heard++
+	if p.heard == 1 {
 		close(p.entered)
 	}
 	<-p.open
@@ -301,7 +307,10 @@ func TestInboxKeepsTheOrderOfEachPusher(t *testing.T) {
 			}
 		})
 	}
-	go func() { wg.Wait(); b.close() }()
+	go func() {
+		wg.Wait()
+		b.close()
+	}()
 	var spare []item
 	for {
 		items, ok := b.take(spare)

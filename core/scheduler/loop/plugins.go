@@ -331,7 +331,8 @@ type GraphReceiver interface{ ReceiveGraph(g *SubmittedGraph) }
 func (r *clientReader) notifyGraph(wanted []wire.Key, tasks []wire.TaskDef) {
 	g := &SubmittedGraph{Client: r.id, Keys: wanted, Tasks: make([]wire.Key, len(tasks)), Annotations: make([]wire.Opaque, len(tasks))}
 	for i := range tasks {
-		g.Tasks[i], g.Annotations[i] = tasks[i].Key, tasks[i].Annotations
+		g.Tasks[i] = tasks[i].Key
+		g.Annotations[i] = tasks[i].Annotations
 	}
 	r.do(func() {
 		NotifyPlugins(r.l, "update_graph", func(p hook.GraphUpdater) { p.UpdateGraph(r.id, g.Tasks) })

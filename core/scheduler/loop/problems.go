@@ -13,7 +13,8 @@ const watchdogTopic = "watchdog"
 // reportAlarm records an event that explains the state of a stuck or slow task. Stuck
 // tasks are also logged as warnings.
 func (l *Loop) reportAlarm(a *state.Alarm) {
-	key, on := a.Task.Key.Short(), a.Task.ProcessingOn
+	key := a.Task.Key.Short()
+	on := a.Task.ProcessingOn
 	action := "slow-task"
 	if a.Stuck {
 		action = "stuck-task"

@@ -135,14 +135,15 @@ func (b *batchedSend) attach(st *wire.Stream) {
 // drop discards unsent messages and rejects new ones.
 func (b *batchedSend) drop() {
 	b.closed = true
-	b.stream, b.batch = nil, nil
+	b.stream = nil
+	b.batch = nil
 }
 
 // dropClientExtensions strips gdask-only fields from a message, because Dask clients reject unknown fields.
 func dropClientExtensions(c *session.Client, m wire.Msg) {
 	if k, ok := m.(*wire.KeyInMemory); ok && k.Value != nil {
 		pickled := !k.Type.IsNil() // only Python workers report the class
-		if pickled && !c.SmallResults || !pickled && !c.GDask {
+		if (pickled && !c.SmallResults) || (!pickled && !c.GDask) {
 			k.Value = nil
 		}
 	}
@@ -151,7 +152,8 @@ func dropClientExtensions(c *session.Client, m wire.Msg) {
 	}
 	switch m := m.(type) {
 	case *wire.KeyInMemory:
-		m.Typename, m.Nbytes = "", 0
+		m.Typename = ""
+		m.Nbytes = 0
 	case *wire.TaskErred:
 		if m.Exception.IsNil() && m.ExceptionText != "" {
 			m.Exception = wire.StringOpaque(m.ExceptionText)

@@ -53,9 +53,12 @@ func (s *loopStats) updateSaturation(now time.Time) {
 	if span := now.Sub(s.sampledAt); !s.sampledAt.IsZero() && span > 0 {
 		s.total.Saturation = min(1, float64(s.total.Busy-s.sampledBusy)/float64(span))
 	}
-	s.sampledAt, s.sampledBusy = now, s.total.Busy
+	s.sampledAt = now
+	s.sampledBusy = s.total.Busy
 	if now.Sub(s.windowStart) >= longestWindow {
-		s.windowStart, s.longestBefore, s.longestNow = now, s.longestNow, 0
+		s.windowStart = now
+		s.longestBefore = s.longestNow
+		s.longestNow = 0
 	}
 }
 

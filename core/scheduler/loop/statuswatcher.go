@@ -45,7 +45,7 @@ func (l *Loop) ServeStatusWatcher(c *wire.Conn, identity func() message.OrderedM
 	})
 	for range w.wake {
 		changes, open := w.drain()
-		if len(changes) > 0 && c.SendValue(message.NewResponse(changes)) != nil || !open {
+		if (len(changes) > 0 && c.SendValue(message.NewResponse(changes)) != nil) || !open {
 			return
 		}
 	}
@@ -72,7 +72,8 @@ func (w *statusWatcher) add(change any) {
 	w.mu.Lock()
 	w.changes = append(w.changes, change)
 	if len(w.changes) > maxWatchBacklog {
-		w.closed, w.changes = true, nil
+		w.closed = true
+		w.changes = nil
 	}
 	w.mu.Unlock()
 	w.signal()
@@ -97,6 +98,7 @@ func (w *statusWatcher) signal() {
 func (w *statusWatcher) drain() (changes []any, open bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	changes, w.changes = w.changes, nil
+	changes = w.changes
+	w.changes = nil
 	return changes, !w.closed
 }

@@ -137,9 +137,12 @@ func explainVersions(client, scheduler map[string]string, workers []wire.Opaque)
 		{"distributed", "distributed", "older Dask versions cannot read all graphs created by newer ones"},
 		{"dask", "dask", "older Dask versions cannot read all graphs created by newer ones"},
 	} {
-		here, there, where := release(client, p.name), releases(workers, p.name), "the workers have"
-		if len(there) == 0 || len(there) == 1 && there[0] == here {
-			there, where = []string{release(scheduler, p.name)}, "the scheduler's graph reader has"
+		here := release(client, p.name)
+		there := releases(workers, p.name)
+		where := "the workers have"
+		if len(there) == 0 || (len(there) == 1 && there[0] == here) {
+			there = []string{release(scheduler, p.name)}
+			where = "the scheduler's graph reader has"
 		}
 		if here != "" && there[0] != "" && !slices.Equal(there, []string{here}) {
 			return fmt.Sprintf("this client has %s %s, but %s %s; %s, so install the same version everywhere.",
@@ -215,9 +218,11 @@ func (l *Loop) warnOfLateVersions(started wire.Opaque) {
 // describeMismatch returns a table of the packages whose versions differ, or "" if there
 // are none. scheduler is nil if its versions are unknown or do not matter.
 func describeMismatch(peer wire.Peer, own, scheduler map[string]string, workers []wire.Opaque) string {
-	missing, advice := "not used", "Install the same versions on the workers and on this client."
+	missing := "not used"
+	advice := "Install the same versions on the workers and on this client."
 	if !peer.SendsTasks {
-		missing, advice = "None", "The scheduler reads graphs with its own Python interpreter, which you can select with "+
+		missing = "None"
+		advice = "The scheduler reads graphs with its own Python interpreter, which you can select with " +
 			"GDASK_PYTHON. Install the same versions there, on the workers and on this client."
 		if scheduler == nil {
 			missing = "unknown"
@@ -225,8 +230,10 @@ func describeMismatch(peer wire.Peer, own, scheduler map[string]string, workers 
 	}
 	rows := [][4]string{{"Package", "Client", "Scheduler", "Workers"}}
 	for _, name := range slices.Sorted(maps.Keys(own)) {
-		here, onScheduler, onWorkers := cmp.Or(own[name], "None"), cmp.Or(scheduler[name], missing), versionsOn(workers, name)
-		if (scheduler == nil || onScheduler == here) && (len(onWorkers) == 0 || len(onWorkers) == 1 && onWorkers[0] == here) {
+		here := cmp.Or(own[name], "None")
+		onScheduler := cmp.Or(scheduler[name], missing)
+		onWorkers := versionsOn(workers, name)
+		if (scheduler == nil || onScheduler == here) && (len(onWorkers) == 0 || (len(onWorkers) == 1 && onWorkers[0] == here)) {
 			continue
 		}
 		rows = append(rows, [4]string{name, here, onScheduler, strings.Join(onWorkers, ", ")})

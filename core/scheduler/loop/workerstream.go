@@ -81,7 +81,8 @@ func (l *Loop) workerJoined(w *session.Worker, st *wire.Stream) {
 func (l *Loop) answerRegistration(w *session.Worker, m *wire.RegisterWorker, refusal string, interval float64) bool {
 	reply := &wire.RegisterWorkerReply{Status: "OK", Time: message.UnixNow(), HeartbeatInterval: interval, Epoch: l.session.Epoch()}
 	if refusal != "" {
-		reply.Status, reply.Message = "error", refusal
+		reply.Status = "error"
+		reply.Message = refusal
 		l.log.Warn("worker rejected", "address", loggedName(w.Address), "name", loggedName(w.Name), "reason", refusal)
 	}
 	l.requests.AssignPlugins(&session.Worker{GDask: w.GDask, Registration: m}, reply) // the loop may already be changing w

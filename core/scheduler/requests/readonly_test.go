@@ -24,12 +24,18 @@ func connectReader(t *testing.T, s *Server) *wire.Conn {
 	t.Helper()
 	near, far := net.Pipe()
 	done := make(chan struct{})
-	go func() { defer close(done); s.ServeConn(far) }()
+	go func() {
+		defer close(done)
+		s.ServeConn(far)
+	}()
 	c, err := wire.NewConn(t.Context(), near, wire.Settings{Access: security.Options{Token: security.ReadOnlyToken(clusterToken)}.Access()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close(); <-done })
+	t.Cleanup(func() {
+		_ = c.Close()
+		<-done
+	})
 	return c
 }
 
@@ -78,7 +84,8 @@ func TestTheReadOnlyTokenReachesOnlyTheListedHandlers(t *testing.T) {
 	if _, err := c.Recv(); !errors.Is(err, io.EOF) {
 		t.Errorf("a request without a response did not close the connection: %v", err)
 	}
-	if slices.Sort(reached); !slices.Equal(reached, allowed) {
+	slices.Sort(reached)
+	if !slices.Equal(reached, allowed) {
 		t.Errorf("reached %v", reached)
 	}
 }

@@ -58,12 +58,18 @@ func connectTo(t testing.TB, s *Server) *wire.Conn {
 	t.Helper()
 	near, far := net.Pipe()
 	done := make(chan struct{})
-	go func() { defer close(done); s.ServeConn(far) }()
+	go func() {
+		defer close(done)
+		s.ServeConn(far)
+	}()
 	c, err := wire.NewConn(t.Context(), near, wire.Settings{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close(); <-done })
+	t.Cleanup(func() {
+		_ = c.Close()
+		<-done
+	})
 	return c
 }
 

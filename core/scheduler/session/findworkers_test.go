@@ -5,7 +5,8 @@ import (
 )
 
 func TestWorkersAreFoundByTheirAddressesAsPeopleWriteThem(t *testing.T) {
-	a, b := &Worker{Address: "tls://10.0.0.1:1234", Name: "Alice"}, &Worker{Address: "tcp://[::1]:1", Name: "alice"}
+	a := &Worker{Address: "tls://10.0.0.1:1234", Name: "Alice"}
+	b := &Worker{Address: "tcp://[::1]:1", Name: "alice"}
 	s := Session{workers: map[string]*Worker{a.Address: a, b.Address: b}}
 	for name, want := range map[string]*Worker{
 		"tls://10.0.0.1:1234": a, "10.0.0.1:1234": a, "TLS://10.0.0.1:1234/": a, "10.0.0.1": a, "Alice": a, "alice": b, "[::1]:1": b, "'tcp://[::1]:1'": b,

@@ -22,7 +22,8 @@ type idleTimer struct {
 // number of tasks that are running or waiting for a worker.
 func (i *idleTimer) expired(now time.Time, transitions uint64, busy int) bool {
 	if i.since.IsZero() || busy > 0 || transitions != i.transitions {
-		i.since, i.transitions = now, transitions
+		i.since = now
+		i.transitions = transitions
 	}
 	return i.limit > 0 && now.Sub(i.since) >= i.limit
 }

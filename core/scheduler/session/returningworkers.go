@@ -23,7 +23,8 @@ func (s *Session) checkLastEpoch(w *Worker, e *state.AddWorker) {
 	}
 	switch {
 	case last.Cluster != s.journal.epoch.Cluster: // the same keys may denote other values there
-		e.Held, e.Running = nil, nil
+		e.Held = nil
+		e.Running = nil
 	case last == s.journal.epoch: // its tasks lost their clients and locks when it was removed
 		e.Running = nil
 		s.continueShuffles(w, false)
@@ -65,7 +66,8 @@ func withdrawnRuntimes(m *wire.RegisterWorker) map[string]string {
 // its old connection is gone, but two different workers with the same address would keep
 // replacing each other.
 func (w *Worker) refuseReplacement(by *Worker) string {
-	same, ofDask := w.Registration.ServerID == by.Registration.ServerID, !w.GDask || !by.GDask
+	same := w.Registration.ServerID == by.Registration.ServerID
+	ofDask := !w.GDask || !by.GDask
 	switch {
 	case same && (!ofDask || w.Registration.ServerID != ""):
 		return ""

@@ -95,12 +95,13 @@ func (w *Worker) SpeaksPython() bool { return !w.GDask || w.Registration.Python 
 // StartedPython reports whether the worker has a running Python process. Many workers
 // start theirs only when it is first needed, and report Go's versions until then.
 func (w *Worker) StartedPython() bool {
-	return !w.GDask || w.Runs(runtimes.Python) && wire.PackageVersions(w.Registration.Versions)["distributed"] != ""
+	return !w.GDask || (w.Runs(runtimes.Python) && wire.PackageVersions(w.Registration.Versions)["distributed"] != "")
 }
 
 // Identity describes the worker using Dask's field names.
 func (w *Worker) Identity() message.OrderedMap {
-	name, services := w.Registration.Name, w.Registration.Services
+	name := w.Registration.Name
+	services := w.Registration.Services
 	var named any = &name
 	if name.IsNil() {
 		named = w.Name

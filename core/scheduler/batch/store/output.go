@@ -87,7 +87,8 @@ func (s *Store) appendOutput(number int64, writes []batch.Write) (err error) {
 	}
 	buffer := bufio.NewWriterSize(io.NewOffsetWriter(f, writes[0].Offset), 32<<10) // Flush reports all errors
 	for _, w := range writes {
-		stdout, stderr := &w.Outcome.Stdout, &w.Outcome.Stderr
+		stdout := &w.Outcome.Stdout
+		stderr := &w.Outcome.Stderr
 		h := header{0, uint32(w.Outcome.Task.Index), uint32(len(stdout.Data)), uint32(len(stderr.Data)), stdout.Size, stderr.Size}
 		h.Checksum = h.checksum(stdout.Data, stderr.Data)
 		_ = binary.Write(buffer, binary.LittleEndian, h)
@@ -98,7 +99,9 @@ func (s *Store) appendOutput(number int64, writes []batch.Write) (err error) {
 		return err
 	}
 	if d, err := os.Open(s.directory); err == nil {
-		_, _ = d.Sync(), d.Close() // not every system can sync a directory
+		// Not every system can sync a directory.
+		_ = d.Sync()
+		_ = d.Close()
 	}
 	return nil
 }
@@ -132,7 +135,9 @@ func (s *Store) ReadOutput(number int64, page *batch.TasksPage) {
 	for i := range page.Tasks {
 		t := &page.Tasks[i]
 		if size > maxPageBytes {
-			page.Tasks, page.Next, page.More = page.Tasks[:i], t.Index, true
+			page.Tasks = page.Tasks[:i]
+			page.Next = t.Index
+			page.More = true
 			return
 		}
 		if t.Offset == 0 {
@@ -142,7 +147,8 @@ func (s *Store) ReadOutput(number int64, page *batch.TasksPage) {
 		if err == nil {
 			err = readAttempt(f, t)
 		}
-		if size += len(t.Stdout.Data) + len(t.Stderr.Data); err != nil {
+		size += len(t.Stdout.Data) + len(t.Stderr.Data)
+		if err != nil {
 			s.mu.Lock()
 			t.OutputLost = cmp.Or(s.failures[number], err).Error()
 			s.mu.Unlock()
@@ -178,6 +184,7 @@ func readAttempt(f *os.File, t *batch.Task) error {
 	if _, err := f.ReadAt(data, t.Offset+batch.OutputHeaderSize); err != nil || h.Checksum != h.checksum(stdout, stderr) {
 		return damaged()
 	}
-	t.Stdout, t.Stderr = wire.CapturedOutput{Data: stdout, Size: h.StdoutSize}, wire.CapturedOutput{Data: stderr, Size: h.StderrSize}
+	t.Stdout = wire.CapturedOutput{Data: stdout, Size: h.StdoutSize}
+	t.Stderr = wire.CapturedOutput{Data: stderr, Size: h.StderrSize}
 	return nil
 }

@@ -106,7 +106,8 @@ func (s *Store) Save(out batch.Output, urgent bool, synced func()) {
 		s.unwritten += len(w.Outcome.Stdout.Data) + len(w.Outcome.Stderr.Data)
 	}
 	s.queue = append(s.queue, c)
-	if signal(s.wake); urgent || s.unwritten > maxUnwritten/4 {
+	signal(s.wake)
+	if urgent || s.unwritten > maxUnwritten/4 {
 		signal(s.hurry)
 	}
 }
@@ -143,15 +144,19 @@ func (s *Store) run() {
 		case <-time.After(syncInterval):
 		}
 		s.mu.Lock()
-		changes, bytes, closing := s.queue, s.unwritten, s.closing
-		s.queue, s.writing = nil, true
+		changes := s.queue
+		bytes := s.unwritten
+		closing := s.closing
+		s.queue = nil
+		s.writing = true
 		s.mu.Unlock()
 		s.writeOutput(changes)
 		for i := range changes {
 			s.appendRecords(&changes[i])
 		}
 		s.mu.Lock()
-		s.writing, s.unwritten = false, s.unwritten-bytes
+		s.writing = false
+		s.unwritten = s.unwritten - bytes
 		s.mu.Unlock()
 		if closing {
 			return

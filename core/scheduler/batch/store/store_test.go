@@ -116,7 +116,8 @@ func TestOutcomesAreSavedIfTheOutputCannotBe(t *testing.T) {
 func TestOnlyOldDirectoriesAreRemoved(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "batches")
 	fill(t, directory, func() {})
-	if check(t, RemoveIfOld(directory)); !Exists(directory) {
+	check(t, RemoveIfOld(directory))
+	if !Exists(directory) {
 		t.Fatal("a new directory was removed")
 	}
 	files, err := filepath.Glob(filepath.Join(journalIn(directory), "*"))
@@ -124,7 +125,8 @@ func TestOnlyOldDirectoriesAreRemoved(t *testing.T) {
 	for _, f := range files {
 		check(t, os.Chtimes(f, time.Time{}, time.Now().Add(-batch.MaxAge-time.Hour)))
 	}
-	if check(t, RemoveIfOld(directory)); Exists(directory) {
+	check(t, RemoveIfOld(directory))
+	if Exists(directory) {
 		t.Error("an old directory was kept")
 	}
 }

@@ -64,7 +64,8 @@ func handler[Q, R any](handle func(*request.Call, Q) (R, error)) request.Handler
 // Recover continues the batches in directory, which is created only with the first batch. It
 // must be called before any peer connects.
 func (b *Batches) Recover(ctx context.Context, directory string) error {
-	if b.directory = directory; !store.Exists(directory) {
+	b.directory = directory
+	if !store.Exists(directory) {
 		return nil
 	}
 	return b.open(ctx)
@@ -162,10 +163,12 @@ func recordChange(c *request.Call, verb string, s *batch.Submitted, tasks int) {
 func start(c *request.Call, change func(*loop.Loop) (batch.Submitted, error)) (s batch.Submitted, err error) {
 	var refusal error
 	if err := c.Change(func(l *loop.Loop) {
-		if refusal = loop.ErrClosed; l.Session().RefusesBatches() {
+		refusal = loop.ErrClosed
+		if l.Session().RefusesBatches() {
 			return
 		}
-		if s, refusal = change(l); refusal == nil {
+		s, refusal = change(l)
+		if refusal == nil {
 			l.Session().StartBatch(s.Batch.Number)
 		}
 	}); err != nil || refusal != nil {
@@ -203,7 +206,8 @@ func describe(c *request.Call, all []batch.Submitted) error {
 		return err
 	}
 	for i := range all {
-		if all[i].Batch = summaries[i]; problem != "" {
+		all[i].Batch = summaries[i]
+		if problem != "" {
 			all[i].Warning = "the batch is not being saved, so it may not survive a restart of the scheduler: " + problem
 		}
 	}
@@ -250,7 +254,8 @@ func list(c *request.Call, r batch.ListRequest) ([]batch.Summary, error) {
 		settled := false
 		all, err := ask(c, func(l *loop.Loop) ([]batch.Summary, error) {
 			m := machine(l)
-			if settled = r.Wait > 0 && m.Settled(r.Batches); waits && !settled {
+			settled = r.Wait > 0 && m.Settled(r.Batches)
+			if waits && !settled {
 				changed = l.BatchSettled() // in the same turn, so that no change is missed
 				return nil, nil
 			}

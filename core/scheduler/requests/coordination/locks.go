@@ -48,7 +48,8 @@ func semaphoreRegister(c *request.Call) (any, error) {
 // leaseRequest reads a request to acquire or claim a lease, apart from its caller and name.
 func leaseRequest(c *request.Call) (e coord.SemaphoreJoin, err error) {
 	e.Max, e.Timeout = semaphoreLimits(c)
-	if e.Lease = c.Text("lease_id"); e.Lease == "" {
+	e.Lease = c.Text("lease_id")
+	if e.Lease == "" {
 		err = message.PythonError("ValueError", "%s: missing lease_id; specify a unique ID", c.Operation)
 	}
 	return e, err
@@ -60,7 +61,8 @@ func semaphoreAcquire(c *request.Call) (any, error) {
 		return nil, err
 	}
 	a, err := submitNamed(c, timeoutField(c, noTimeout), func(by coord.Caller, name wire.Key) coord.Event {
-		e.Caller, e.Name = by, name
+		e.Caller = by
+		e.Name = name
 		return e
 	})
 	if a.OK {
@@ -75,7 +77,8 @@ func semaphoreClaim(c *request.Call) (any, error) {
 		return nil, err
 	}
 	a, err := submitNamed(c, noTimeout, func(by coord.Caller, name wire.Key) coord.Event {
-		e.Caller, e.Name = by, name
+		e.Caller = by
+		e.Name = name
 		return coord.SemaphoreClaim(e)
 	})
 	return a.OK, err

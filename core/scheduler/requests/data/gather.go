@@ -99,7 +99,8 @@ func (g *gatherRun) run(keys []wire.Key) error {
 
 // plan picks a worker for each key. Keys with no usable worker are marked as failed.
 func (g *gatherRun) plan(keys []wire.Key) (map[string][]wire.Key, map[string]context.Context, error) {
-	plan, ctxs := map[string][]wire.Key{}, map[string]context.Context{}
+	plan := map[string][]wire.Key{}
+	ctxs := map[string]context.Context{}
 	err := g.Read(func(l *loop.Loop) {
 		for _, k := range l.Machine().WhoHas(keys) {
 			holders := g.usableHolders(&k)
@@ -157,7 +158,8 @@ func (g *gatherRun) readReply(address string, keys []wire.Key, reply *wire.GetDa
 	a := gatherReply{}
 	switch {
 	case request.IsBusy(err): // a task or plugin holds the GIL; another worker may have replicas
-		a.busy, a.retry = true, keys
+		a.busy = true
+		a.retry = keys
 		return a
 	case err != nil:
 		if _, ok := errors.AsType[*wire.RemoteError](err); ok {
@@ -167,7 +169,8 @@ func (g *gatherRun) readReply(address string, keys []wire.Key, reply *wire.GetDa
 		a.retry = keys
 		return a
 	case reply.Status == "busy":
-		a.busy, a.retry = true, keys
+		a.busy = true
+		a.retry = keys
 		return a
 	}
 	a.data = reply.Data

@@ -58,7 +58,8 @@ func (m *metadata) set(path []wire.Key, value wire.Opaque) (node, old *metadataN
 		n = next
 	}
 	last := path[len(path)-1]
-	node, old = newMetadataNode(value, 0), n.children[last]
+	node = newMetadataNode(value, 0)
+	old = n.children[last]
 	n.children[last] = node
 	return node, old
 }
@@ -124,7 +125,8 @@ func (m *metadata) get(path []wire.Key) (any, bool, error) {
 		if n.children == nil {
 			return nil, false, message.PythonError("TypeError", "get_metadata: %s is not a dictionary, so it has no key %s", joinKeys(path[:i]), k)
 		}
-		if n = n.children[k]; n == nil {
+		n = n.children[k]
+		if n == nil {
 			return nil, false, nil
 		}
 	}

@@ -80,7 +80,8 @@ func (p *published) put(c *request.Call) (any, error) {
 		return nil, err
 	}
 	single := !c.Has("names")
-	keys, data := []wire.Opaque{c.Opaque("keys")}, []wire.Opaque{c.Opaque("data")}
+	keys := []wire.Opaque{c.Opaque("keys")}
+	data := []wire.Opaque{c.Opaque("data")}
 	if !single {
 		if keys, err = c.Items("keys"); err != nil {
 			return nil, err
@@ -242,7 +243,8 @@ func (m *streamMarks) reach(mark string) {
 	default:
 		close(come)
 	}
-	if m.reached = append(m.reached, mark); len(m.reached) > maxStreamMarks {
+	m.reached = append(m.reached, mark)
+	if len(m.reached) > maxStreamMarks {
 		delete(m.come, m.reached[0])
 		m.reached = m.reached[1:]
 	}

@@ -27,7 +27,10 @@ func rebalance(c *request.Call) (any, error) {
 	if e.Workers, err = addressesOf(c, "workers"); err != nil {
 		return nil, err
 	}
-	done, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event { e.ID = id; return e })
+	done, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event {
+		e.ID = id
+		return e
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +53,8 @@ func addressesOf(c *request.Call, name string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	addresses, unknown := []string{}, ""
+	addresses := []string{}
+	unknown := ""
 	err = c.Read(func(l *loop.Loop) {
 		for _, n := range names {
 			found := l.Session().FindWorkers([]string{n})

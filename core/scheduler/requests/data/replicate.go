@@ -21,7 +21,10 @@ func replicate(c *request.Call) (any, error) {
 		return nil, err
 	}
 	c.AwaitSync = true
-	done, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event { e.ID = id; return e })
+	done, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event {
+		e.ID = id
+		return e
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -44,7 +47,8 @@ func replicateFields(c *request.Call) (e state.Replicate, err error) {
 	if e.Keys, err = c.Keys("keys"); err != nil {
 		return e, err
 	}
-	e.N, e.BranchingFactor = int(c.Float("n", 0)), int(c.Float("branching_factor", 2))
+	e.N = int(c.Float("n", 0))
+	e.BranchingFactor = int(c.Float("branching_factor", 2))
 	e.Timeout = c.Duration("timeout", copyTimeout)
 	if c.Has("n") && e.N < 1 {
 		return e, message.PythonError("ValueError", "replicate: invalid n %d: must be at least 1; replicate cannot be used to delete data", e.N)

@@ -38,7 +38,10 @@ func dumpHandlers(datasets func() []wire.Key) request.Handlers {
 // omitting the fields listed in exclude.
 func (d *dumps) clusterState(c *request.Call) (any, error) {
 	var state message.OrderedMap
-	err := d.withClusterState(c, func(o message.OrderedMap) error { state = o; return nil })
+	err := d.withClusterState(c, func(o message.OrderedMap) error {
+		state = o
+		return nil
+	})
 	return message.NewResponse(state), err
 }
 
@@ -152,7 +155,10 @@ func (d *dumps) readClusterState(c *request.Call, exclude []string) (message.Ord
 			states[i].Value = hideConfig(o)
 		}
 	}
-	versions = slices.DeleteFunc(versions, func(f message.Entry) bool { _, failed := f.Value.(string); return failed })
+	versions = slices.DeleteFunc(versions, func(f message.Entry) bool {
+		_, failed := f.Value.(string)
+		return failed
+	})
 	return message.OrderedMap{
 		{"scheduler", own}, {"workers", states},
 		{"versions", message.OrderedMap{{"scheduler", ownVersions(c.Scheduler)}, {"workers", versions}}},

@@ -62,14 +62,18 @@ func benchmarkWorkers(c *request.Call, op string, targets []request.Target) (b b
 // the network.
 func benchmarkNetwork(c *request.Call, targets []request.Target) (b bandwidths, err error) {
 	const op = "benchmark_network"
-	rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
+	rand.Shuffle(len(targets), func(i, j int) {
+		targets[i], targets[j] = targets[j], targets[i]
+	})
 	pairs := len(targets) / 2
-	answers, errs := make([]wire.Opaque, pairs), make([]error, pairs)
+	answers := make([]wire.Opaque, pairs)
+	errs := make([]error, pairs)
 	var wg sync.WaitGroup
 	for i := range pairs {
 		wg.Go(func() {
 			one, oneErr := c.CallAll(c.Ctx, targets[i:i+1], op, "address", targets[pairs+i].Address)
-			answers[i], errs[i] = one[0], oneErr[0]
+			answers[i] = one[0]
+			errs[i] = oneErr[0]
 		})
 	}
 	wg.Wait()

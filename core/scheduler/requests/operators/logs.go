@@ -58,7 +58,8 @@ func readLogLines(o wire.Opaque) (lines []dashboard.LogLine) {
 // schedulerLogs returns the log lines since the time in the start field, newest first.
 func schedulerLogs(c *request.Call) (any, error) {
 	out := []any{}
-	since, times := c.Float("start", 0), c.Bool("timestamps", false)
+	since := c.Float("start", 0)
+	times := c.Bool("timestamps", false)
 	for _, line := range c.Log.Newest(int(c.Float("n", 0))) {
 		if at := message.UnixSeconds(line.Time); at < since {
 			break

@@ -56,7 +56,8 @@ func (s *memorySamplers) start(c *request.Call) (any, error) {
 		return nil, message.PythonError("AttributeError", "memory_sampler_start: unknown measure %q: must be one of %s",
 			m.measure, strings.Join(state.MemoryMeasures, ", "))
 	}
-	if m.interval = c.Duration("interval", 0); m.interval <= 0 {
+	m.interval = c.Duration("interval", 0)
+	if m.interval <= 0 {
 		return nil, message.PythonError("ValueError", "memory_sampler_start: interval must be a positive number of seconds")
 	}
 	m.interval = max(m.interval, minMemorySampleDelay)
@@ -127,7 +128,8 @@ func (s *memorySamplers) run(scheduler *request.Scheduler, key string, m *memory
 func (s *memorySamplers) sample(scheduler *request.Scheduler, m *memorySampler) (clientConnected bool, err error) {
 	var use state.MemoryUse
 	err = scheduler.NewCall(scheduler.Lifetime).Read(func(l *loop.Loop) {
-		use, clientConnected = l.Machine().Memory(), l.Session().Client(m.client) != nil
+		use = l.Machine().Memory()
+		clientConnected = l.Session().Client(m.client) != nil
 	})
 	if err != nil || !clientConnected {
 		return clientConnected, err

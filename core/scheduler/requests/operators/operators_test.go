@@ -67,7 +67,10 @@ func TestMemorySamplersEndWithTheirClients(t *testing.T) {
 	var background sync.WaitGroup
 	l := loop.New(t.Context(), &background, options.DefaultOptions(), logs.New(hclog.NewNullLogger(), "test", 100, nil), func() {})
 	go l.Run()
-	defer func() { l.Close(); _ = l.Wait(context.Background()) }()
+	defer func() {
+		l.Close()
+		_ = l.Wait(context.Background())
+	}()
 	l.Post(func() { l.Session().AddClient(&wire.RegisterClient{Client: "c"}, session.Origin{}, nil) })
 	m, err := wire.NewRequest("memory_sampler_start", "client", "c", "measure", "process", "interval", 0.001)
 	if err != nil {

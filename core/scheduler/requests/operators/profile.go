@@ -29,7 +29,9 @@ func requestedProfile(c *request.Call, s *loopSampler) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	start, stop, key := c.Opaque("start"), c.Opaque("stop"), c.Opaque("key")
+	start := c.Opaque("start")
+	stop := c.Opaque("stop")
+	key := c.Opaque("key")
 	if !c.FromDask() && key.IsNil() && !c.Bool("server", false) && c.Bool("merge_workers", true) {
 		sum, err := profileByKind(c, names, timeOf(c.Float("start", 0)), []any{"start", &start, "stop", &stop})
 		return message.NewResponse(sum), err
@@ -130,7 +132,8 @@ func (s *loopSampler) Start(c *request.Call) {
 	if s.running || c.Lifetime.Err() != nil {
 		return
 	}
-	if s.running = true; s.began.IsZero() {
+	s.running = true
+	if s.began.IsZero() {
 		s.began = time.Now()
 	}
 	c.Background.Go(func() { s.run(c.Lifetime) })

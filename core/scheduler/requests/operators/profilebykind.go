@@ -21,7 +21,9 @@ const maxProfiledKinds = 12
 // tasks start in the same Dask function, or in one shared by many prefixes. The fields
 // are forwarded to the workers and must include start as well.
 func profileByKind(c *request.Call, names []string, start time.Time, fields []any) (*profile.Tree, error) {
-	python, others, kinds := []string{}, []string{}, []string(nil)
+	python := []string{}
+	others := []string{}
+	var kinds []string
 	err := c.Read(func(l *loop.Loop) {
 		for _, w := range l.Session().FindWorkers(names) {
 			if w.StartedPython() {

@@ -28,7 +28,9 @@ func (d *dumps) dumpScheduler(c *request.Call, exclude []string) (message.Ordere
 		o = append(o, message.Entry{"transition_counter", int64(l.Machine().Transitions())},
 			message.Entry{"workers", dumpWorkers(l, exclude)}, message.Entry{"clients", dumpClients(l)},
 			message.Entry{"task_groups", GroupFields(l)}, message.Entry{"erred_tasks", failureRows(l.Machine().Failures())})
-		keys, story, events = l.Machine().UnsortedKeys(), l.Machine().Story(), l.Topics().Events("")
+		keys = l.Machine().UnsortedKeys()
+		story = l.Machine().Story()
+		events = l.Topics().Events("")
 		semaphores = l.Session().CoordinationMachine().Semaphores()
 	})
 	if err != nil {

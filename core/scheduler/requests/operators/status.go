@@ -31,7 +31,8 @@ var statusHandlers = request.Handlers{
 // Identity describes the scheduler and up to limit workers. A limit of -1 includes all workers.
 func Identity(s *request.Scheduler, limit int) message.OrderedMap {
 	workers := s.Loop.Session().ListWorkers()
-	threads, memory := 0, int64(0)
+	threads := 0
+	memory := int64(0)
 	for _, w := range workers {
 		threads += w.Registration.NThreads
 		memory += int64(w.Registration.MemoryLimit)
@@ -169,7 +170,8 @@ func status(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.Name, s.Dashboard = c.ClusterName(), dashboardLink(c)
+	s.Name = c.ClusterName()
+	s.Dashboard = dashboardLink(c)
 	b, err := json.Marshal(s)
 	return message.NewResponse(string(b)), err
 }

@@ -98,7 +98,8 @@ func taskRuns(c *request.Call, q streamQuery) (runs []state.FinishedRun, err err
 			runs = l.Machine().TaskStream(q.first)
 		}
 	})
-	from, to := 0, len(runs)
+	from := 0
+	to := len(runs)
 	for from < to && q.start > 0 && endTime(&runs[from]) < q.start {
 		from++
 	}

@@ -148,7 +148,8 @@ func (s *Scheduler) CallAll(ctx context.Context, targets []Target, op string, fi
 
 // Forward is like CallAll but sends an existing message.
 func (s *Scheduler) Forward(ctx context.Context, targets []Target, m wire.Msg) ([]wire.Opaque, []error) {
-	answers, errs := make([]wire.Opaque, len(targets)), make([]error, len(targets))
+	answers := make([]wire.Opaque, len(targets))
+	errs := make([]error, len(targets))
 	ask := s.Peers.CallRaw
 	if op := m.Op(); op == "run" || op == "actor_execute" { // do not retry: a function must not run twice
 		ask = s.Peers.CallOnce
@@ -193,5 +194,8 @@ func IsBusy(err error) bool {
 func EndWith(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
-	return ctx, func() { stop(); cancel(context.Canceled) }
+	return ctx, func() {
+		stop()
+		cancel(context.Canceled)
+	}
 }

@@ -83,7 +83,8 @@ func workerStacks(ctx context.Context, c *request.Call, a *stackRequest) any {
 		o, err = c.Peers.CallRaw(ctx, a.Address, m)
 	}
 	if err == nil {
-		if o = message.Encode(o); message.HasEntries(o) {
+		o = message.Encode(o)
+		if message.HasEntries(o) {
 			return &o
 		}
 	}

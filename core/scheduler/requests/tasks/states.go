@@ -37,7 +37,8 @@ func taskStatus(c *request.Call, keys []wire.Key) (any, error) {
 func prefixStates(l *loop.Loop) any {
 	out := message.OrderedMap{}
 	for _, p := range l.Machine().Prefixes() {
-		counts, n := message.OrderedMap{}, 0
+		counts := message.OrderedMap{}
+		n := 0
 		for _, s := range []state.State{state.Memory, state.Erred, state.Released, state.Processing, state.Waiting} {
 			counts = append(counts, message.Entry{s.String(), p.Counts[s]})
 			n += p.Counts[s]
@@ -75,14 +76,16 @@ func stopMetadata(c *request.Call) (any, error) {
 	if !known {
 		return nil, message.PythonError("ValueError", "stop_task_metadata: no recording named %q was started", name)
 	}
-	metadata, states := make(message.KeyMap, len(finished)), make(message.KeyMap, len(finished))
+	metadata := make(message.KeyMap, len(finished))
+	states := make(message.KeyMap, len(finished))
 	for i := range finished {
 		f := &finished[i]
 		var noted any // None if empty, as in Dask
 		if message.HasEntries(f.Metadata) {
 			noted = &f.Metadata
 		}
-		metadata[i], states[i] = message.KeyEntry{f.Key, noted}, message.KeyEntry{f.Key, f.State.String()}
+		metadata[i] = message.KeyEntry{f.Key, noted}
+		states[i] = message.KeyEntry{f.Key, f.State.String()}
 	}
 	return message.NewResponse(message.OrderedMap{{"metadata", metadata}, {"state", states}}), nil
 }

@@ -99,7 +99,10 @@ func (u *Code) answer(_ context.Context, call wire.Opaque) any {
 	near, far := net.Pipe() // some handlers need a connection
 	conn := u.NewConn(wire.NewPlainConn(near, u.Options.Wire))
 	conn.FromPython = true
-	defer func() { _ = far.Close(); u.Finish(conn) }()
+	defer func() {
+		_ = far.Close()
+		u.Finish(conn)
+	}()
 	return u.respond(conn, &wire.UnknownMsg{Name: op.Text(), Map: call})
 }
 

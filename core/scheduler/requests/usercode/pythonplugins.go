@@ -71,8 +71,14 @@ var (
 	_ loop.GraphReceiver     = (*pythonPlugins)(nil)
 )
 
-func (p *pythonPlugins) registered() bool { m := p.methods.Load(); return m != nil && m.plugins > 0 }
-func (p *pythonPlugins) wanted() bool     { m := p.methods.Load(); return m != nil && len(m.names) > 0 }
+func (p *pythonPlugins) registered() bool {
+	m := p.methods.Load()
+	return m != nil && m.plugins > 0
+}
+func (p *pythonPlugins) wanted() bool {
+	m := p.methods.Load()
+	return m != nil && len(m.names) > 0
+}
 
 // WantsCalls implements loop.MethodFilter.
 func (p *pythonPlugins) WantsCalls(method string) bool {

@@ -241,7 +241,8 @@ func cancelKeys(c *request.Call, keys []wire.Key) (any, error) {
 
 // closeWorker closes a worker permanently, without moving its results.
 func closeWorker(c *request.Call) (any, error) {
-	name, known := c.Text("worker"), false
+	name := c.Text("worker")
+	known := false
 	err := c.Change(func(l *loop.Loop) {
 		for _, w := range l.Session().FindWorkers([]string{name}) {
 			known = true

@@ -67,7 +67,8 @@ func parsePlan(o wire.Opaque) (*clientPlan, error) {
 		if err != nil || position>>positionBits != 0 {
 			return nil, fmt.Errorf("the position of partition %s is not an integer below 2^%d", message.Text(name), positionBits)
 		}
-		p.names, p.positions = append(p.names, message.Text(name)), append(p.positions, position)
+		p.names = append(p.names, message.Text(name))
+		p.positions = append(p.positions, position)
 	}
 	return p, nil
 }
@@ -81,9 +82,11 @@ func (p *clientPlan) NewShuffleRun(_ context.Context, r *graph.ShuffleRequest) (
 			return nil, fmt.Errorf("reading the partitions of a related shuffle: %w", err)
 		}
 	}
-	workers, byName := make([]string, len(p.names)), make(map[string]string, len(p.names))
+	workers := make([]string, len(p.names))
+	byName := make(map[string]string, len(p.names))
 	for i, name := range p.names {
-		if workers[i] = known[name]; workers[i] == "" {
+		workers[i] = known[name]
+		if workers[i] == "" {
 			workers[i] = r.Workers[workerIndex(p.positions[i], len(r.Workers))]
 		}
 		byName[name] = workers[i]

@@ -152,11 +152,14 @@ func shuffleRestrictTask(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("operation %s: key: %w", c.Operation, err)
 	}
-	id, runID, worker := c.Text("id"), int64(c.Float("run_id", 0)), c.Text("worker")
+	id := c.Text("id")
+	runID := int64(c.Float("run_id", 0))
+	worker := c.Text("worker")
 	ended := false
 	err = c.Change(func(l *loop.Loop) {
 		run, active := l.Machine().Shuffle(id)
-		if ended = !active || run.RunID != runID; !ended {
+		ended = !active || run.RunID != runID
+		if !ended {
 			l.Apply(state.BindShuffleOutput{Key: key, Worker: worker})
 		}
 	})
@@ -174,12 +177,15 @@ func endedRunError(id string, runID int64) error {
 // worker has received its shards. If the inputs come from different runs, the shuffle is
 // restarted.
 func shuffleBarrier(c *request.Call) (any, error) {
-	id, runID, consistent := c.Text("id"), int64(c.Float("run_id", 0)), c.Bool("consistent", true)
+	id := c.Text("id")
+	runID := int64(c.Float("run_id", 0))
+	consistent := c.Bool("consistent", true)
 	var run state.ShuffleRun
 	var runContext context.Context // nil if the run is no longer active
 	err := c.Change(func(l *loop.Loop) {
 		var active bool
-		if run, active = l.Machine().Shuffle(id); !active || run.RunID != runID {
+		run, active = l.Machine().Shuffle(id)
+		if !active || run.RunID != runID {
 			return
 		}
 		runContext = l.ShuffleContext(runID)
@@ -224,7 +230,9 @@ func finishInputs(c *request.Call, id string, run state.ShuffleRun) error {
 			if e == nil {
 				continue
 			}
-			if failed, err = append(failed, targets[i].Name), e; !isConnectionError(e) {
+			failed = append(failed, targets[i].Name)
+			err = e
+			if !isConnectionError(e) {
 				return message.PythonError("RuntimeError", "shuffle %s: worker %s failed to finish its inputs: %v", id, targets[i].Name, e)
 			}
 		}

@@ -22,7 +22,8 @@ func (p *plugins) registerNanny(c *request.Call) (any, error) {
 	c.Loop.AwaitSurvivors()
 
 	address := c.Text("address")
-	gdask, both := !c.FromDask(), c.Bool(hook.PythonField, false)
+	gdask := !c.FromDask()
+	both := c.Bool(hook.PythonField, false)
 	start := c.Text(wire.WorkerPythonStart)
 
 	// Nannies of the first release with Python on demand offer it for every worker, without saying why.

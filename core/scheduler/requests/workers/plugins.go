@@ -64,7 +64,8 @@ func (w *Workers) AssignPlugins(worker *session.Worker, answer *wire.RegisterWor
 		answer.WorkerPlugins = w.plugins.python.message(ours, nil)
 		return
 	}
-	answer.WorkerPlugins, answer.PluginPrograms = w.plugins.golang.message(nil, nil), w.plugins.golang.programsByName()
+	answer.WorkerPlugins = w.plugins.golang.message(nil, nil)
+	answer.PluginPrograms = w.plugins.golang.programsByName()
 	if worker.SpeaksPython() {
 		answer.PythonPlugins = w.plugins.python.message(nil, func(name string) bool { return worker.StartedPython() || !forwardsLogs(name) })
 	}
@@ -99,7 +100,9 @@ func (p *plugins) forPeers(gdask bool) *pluginList {
 // register stores a plugin and installs it on all connected peers. It returns each peer's
 // response, including any setup errors.
 func (p *plugins) register(c *request.Call) (any, error) {
-	name, field, gdask := c.Text("name"), "plugin", c.Has(hook.PluginField)
+	name := c.Text("name")
+	field := "plugin"
+	gdask := c.Has(hook.PluginField)
 	if gdask {
 		field = hook.PluginField
 	}
@@ -135,7 +138,8 @@ func (p *plugins) register(c *request.Call) (any, error) {
 }
 
 func (p *plugins) unregister(c *request.Call) (any, error) {
-	name, gdask := c.Text("name"), c.Bool("gdask", false)
+	name := c.Text("name")
+	gdask := c.Bool("gdask", false)
 	active, disabled, err := p.forPeers(gdask).unregister(c, name)
 	switch {
 	case err != nil:
@@ -181,7 +185,7 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...
 			case p.nannies && !gdask && (w.PythonBanned || w.Standby):
 			case p.nannies && w.Nanny != "" && (w.GDask == gdask || w.NannyOfBoth):
 				targets = append(targets, c.ToNanny(w))
-			case !p.nannies && (gdask && w.GDask || !gdask && w.SpeaksPython() && (!to.started || w.StartedPython())):
+			case !p.nannies && ((gdask && w.GDask) || (!gdask && w.SpeaksPython() && (!to.started || w.StartedPython()))):
 				targets = append(targets, request.ToWorker(w))
 			}
 		}
@@ -205,7 +209,7 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...
 		case (omitted[i] || t.Standby) && !gdask: // a worker on standby may lack the plugin's modules
 		case errs[i] == nil:
 			out = append(out, message.Entry{t.Name, &answers[i]})
-		case t.Ctx.Err() != nil || t.Starting || p.nannies && hasLeft(c, t, errs[i]):
+		case t.Ctx.Err() != nil || t.Starting || (p.nannies && hasLeft(c, t, errs[i])):
 		case gdask: // report the error and keep the other responses
 			out = append(out, message.Entry{t.Name, message.OrderedMap{{"status", "error"}, {"exception_text", errs[i].Error()}}})
 		default:
@@ -303,7 +307,8 @@ func (p *pluginList) add(name string, plugin []byte, program string, idempotent 
 		return false
 	}
 	if p.byName == nil {
-		p.byName, p.programs = map[string][]byte{}, map[string]string{}
+		p.byName = map[string][]byte{}
+		p.programs = map[string]string{}
 	}
 	p.delete(name)
 	p.byName[name] = plugin

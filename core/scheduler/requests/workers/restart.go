@@ -114,7 +114,8 @@ func (r *workerRestart) selectWorkers(names []string) {
 	var restarted []string
 	for _, w := range l.Session().FindWorkers(names) {
 		restarted = append(restarted, w.Address)
-		w.ExpectedExit, w.Departure = true, "it was asked to restart"
+		w.ExpectedExit = true
+		w.Departure = "it was asked to restart"
 		if w.Nanny != "" {
 			r.workers = append(r.workers, w)
 			continue
@@ -139,7 +140,8 @@ const saveRound = time.Second
 func (r *workerRestart) saveResults(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, r.timeout/2)
 	defer cancel()
-	l, copied := r.Loop, time.Now()
+	l := r.Loop
+	copied := time.Now()
 	for again := true; again && time.Since(copied) < r.Options.RequestTimeout; {
 		ends, err := l.RunOperations(ctx, func() (events []func(int64) state.Event) {
 			silence := time.Duration(2*session.WorkerHeartbeat(l.Session().NumWorkers())*float64(time.Second)) + 3*saveRound
@@ -214,7 +216,9 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 		var changed <-chan struct{}
 		err := r.Loop.Do(r.Lifetime, func() { //nolint:contextcheck // must run even after the timeout
 			l := r.Loop
-			changed, have, nannies = l.PeersChanged(), l.Session().NumWorkers(), nannies[:0]
+			changed = l.PeersChanged()
+			have = l.Session().NumWorkers()
+			nannies = nannies[:0]
 			for w := range l.Session().Workers() {
 				nannies = append(nannies, w.Nanny)
 			}

@@ -137,7 +137,8 @@ type retirement struct {
 // retire retires all workers in r concurrently and waits for them. On error, all workers
 // are kept.
 func (w *Workers) retire(c *request.Call, r *retirement) (err error) {
-	r.retired, r.kept = message.OrderedMap{}, message.OrderedMap{}
+	r.retired = message.OrderedMap{}
+	r.kept = message.OrderedMap{}
 	if r.workerLeaves && w.SkipRetirement.Load() {
 		return nil
 	}

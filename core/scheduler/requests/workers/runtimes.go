@@ -40,7 +40,8 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 	if address == "" || runtime == "" {
 		return nil, message.PythonError("ValueError", "worker_runtime: the fields address and runtime are required")
 	}
-	versions, extra := message.Clone(c.Opaque("versions")), message.Clone(c.Opaque("extra"))
+	versions := message.Clone(c.Opaque("versions"))
+	extra := message.Clone(c.Opaque("extra"))
 	var invalid error
 	var started *request.Target // set if the worker has just started Python
 	withheld := forwardsLogs
@@ -51,7 +52,8 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 			l.Session().WithdrawRuntime(worker, runtime, cmp.Or(c.Text("error"), "no reason given"))
 		default:
 			before := worker.StartedPython()
-			if invalid = l.StartedRuntime(worker, runtime, versions, extra); !before && worker.StartedPython() {
+			invalid = l.StartedRuntime(worker, runtime, versions, extra)
+			if !before && worker.StartedPython() {
 				started = new(request.ToWorker(worker))
 				if worker.LacksPlugins {
 					withheld = nil // all

@@ -73,7 +73,8 @@ func heartbeat(c *request.Call) (any, error) {
 		w := l.Session().Worker(m.Address)
 		if w == nil {
 			if l.IsRetired(m.Address) {
-				reply.Status, reply.HeartbeatInterval = "OK", session.WorkerHeartbeat(l.Session().NumWorkers())
+				reply.Status = "OK"
+				reply.HeartbeatInterval = session.WorkerHeartbeat(l.Session().NumWorkers())
 			}
 			return
 		}

@@ -45,7 +45,7 @@ func (s *scheduler) checkOrder(m state.WorkerMessage) {
 	}
 	s.world.lastRun = c.RunID
 	model := s.world.oracle.model(c.Key)
-	if model == nil || len(c.WhoHas) > len(model.deps) || len(c.WhoHas) < len(model.deps) && !model.mayBeLost && !model.wasGivenUp() {
+	if model == nil || len(c.WhoHas) > len(model.deps) || (len(c.WhoHas) < len(model.deps) && !model.mayBeLost && !model.wasGivenUp()) {
 		s.world.fail(c.Key, "%v is to run with %d inputs", c.Key, len(c.WhoHas))
 	}
 	for _, in := range c.WhoHas {
@@ -121,7 +121,7 @@ func (n *worker) checkReport(m wire.Msg) {
 // checkItems verifies values received from a peer.
 func (n *worker) checkItems(items []workerstate.Item) {
 	for _, i := range items {
-		if model := n.world.oracle.tasks[i.Key]; model == nil || i.Err == nil && i.Data != model.value {
+		if model := n.world.oracle.tasks[i.Key]; model == nil || (i.Err == nil && i.Data != model.value) {
 			n.world.fail(i.Key, "%s got a wrong value of %v", n.name, i.Key)
 		}
 	}
@@ -161,7 +161,8 @@ const settleTimeout = 150 * time.Second
 // stopFaults stops injecting faults. All nodes resume, all connections are restored, and
 // a worker joins that can run any task not restricted to another worker.
 func (w *World) stopFaults() {
-	w.faultsStopped, w.deadline = true, w.now+settleTimeout
+	w.faultsStopped = true
+	w.deadline = w.now + settleTimeout
 	for _, n := range w.workers {
 		n.resume()
 		n.post(func() { n.setStatus("running") })
@@ -171,8 +172,11 @@ func (w *World) stopFaults() {
 		c.post(c.fetchAll)
 	}
 	n := w.startWorker(0)
-	n.resources, n.runtimes, n.python = map[string]float64{"GPU": 4, "MEM": 40}, []string{goRuntime, "rare"}, false
-	n.threads, n.executor.limit = 4, 4
+	n.resources = map[string]float64{"GPU": 4, "MEM": 40}
+	n.runtimes = []string{goRuntime, "rare"}
+	n.python = false
+	n.threads = 4
+	n.executor.limit = 4
 	n.machine = workerstate.New(workerstate.Config{
 		Address: n.address, NThreads: n.threads, Resources: n.resources, ReservableMemory: reservableMemory, Seed: w.Seed,
 	})
@@ -191,7 +195,9 @@ func (w *World) checkSettled() (over bool) {
 	case w.failed != nil:
 		return true
 	case w.settledChecks >= 3 && !w.clientsLeaving:
-		w.clientsLeaving, w.settledChecks, w.deadline = true, 0, w.now+settleTimeout
+		w.clientsLeaving = true
+		w.settledChecks = 0
+		w.deadline = w.now + settleTimeout
 		w.checkOutcomes()
 		w.checkBatches()
 		w.checkHolders()
@@ -221,7 +227,7 @@ func (w *World) pendingReason() string {
 			return c.id + " is not connected"
 		}
 		for _, f := range c.futureList {
-			if !f.status.done() || f.status == finished && !f.fetched && !c.insideTask() {
+			if !f.status.done() || (f.status == finished && !f.fetched && !c.insideTask()) {
 				return c.id + " waits for " + f.model.name
 			}
 		}
@@ -350,7 +356,7 @@ func (w *World) checkEmpty() {
 		w.fail(ks[0], "the scheduler keeps %d tasks that nobody wants: %v", len(ks), ks[0])
 	}
 	for _, n := range w.workers {
-		if s := n.machine.Stats(); !n.dead && s.Tasks+s.InFlight+s.Executing+s.OnDisk > 0 || !n.dead && s.Managed != 0 {
+		if s := n.machine.Stats(); (!n.dead && s.Tasks+s.InFlight+s.Executing+s.OnDisk > 0) || (!n.dead && s.Managed != 0) {
 			w.fail(firstKey(n.machine), "%s keeps what nobody wants: %+v", n.name, s)
 		}
 	}
@@ -408,5 +414,6 @@ func runsBefore(a, b []float64) bool {
 
 // recordRun records the priority and resources of a run assigned by the scheduler.
 func (n *worker) recordRun(m *wire.ComputeTask) {
-	n.priorities[m.RunID], n.runResources[m.RunID] = m.Priority, m.ResourceRestrictions
+	n.priorities[m.RunID] = m.Priority
+	n.runResources[m.RunID] = m.ResourceRestrictions
 }

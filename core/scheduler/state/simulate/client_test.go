@@ -254,7 +254,8 @@ func (c *client) setStatus(k wire.Key, to status, text string, from ...status) *
 	if !f.outOfOrder && !slices.Contains(from, f.status) {
 		c.world.fail(k, "%s is told that %v is %v, though it was %v", c.id, k, to, f.status)
 	}
-	f.status, f.text = to, text
+	f.status = to
+	f.text = text
 	if to != finished {
 		f.fetched = false
 	}
@@ -276,7 +277,7 @@ func (c *client) checkAllDone() {
 // fetchSoon fetches a result after a delay. While faults are active, most results are
 // never fetched.
 func (c *client) fetchSoon(f *future) {
-	if f.fetched || f.fetching || c.insideTask() || !c.world.faultsStopped && c.world.chance(60) {
+	if f.fetched || f.fetching || c.insideTask() || (!c.world.faultsStopped && c.world.chance(60)) {
 		return
 	}
 	f.fetching = true

@@ -226,7 +226,8 @@ func (s *scheduler) scatter(c *client, model *taskModel) {
 	var have []*workerSession
 	left := len(targets)
 	for _, ses := range targets {
-		n, answered := ses.worker, false
+		n := ses.worker
+		answered := false
 		end := func(ok bool) {
 			if answered {
 				if ok { // too late
@@ -238,7 +239,8 @@ func (s *scheduler) scatter(c *client, model *taskModel) {
 			if ok {
 				have = append(have, ses)
 			}
-			if left--; left == 0 {
+			left--
+			if left == 0 {
 				s.registerScattered(c, model, have)
 			}
 		}
@@ -295,7 +297,8 @@ func (s *scheduler) registerScattered(c *client, model *taskModel, have []*worke
 // deleteScattered deletes a scattered value that was never registered for a client.
 func (s *scheduler) deleteScattered(model *taskModel, have []*workerSession) {
 	for _, ses := range have {
-		if ses = s.sessions[ses.worker.address]; ses != nil {
+		ses = s.sessions[ses.worker.address]
+		if ses != nil {
 			s.sendTo(ses, &wire.FreeKeys{Keys: []wire.Key{model.key}})
 		}
 	}

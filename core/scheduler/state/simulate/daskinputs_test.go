@@ -63,7 +63,7 @@ func (n *worker) reportUnread(items []workerstate.Item) {
 	n.dask.requests++
 	for _, i := range items {
 		e, failed := errors.AsType[unreadInputError](i.Err)
-		if t := n.machine.Task(i.Key); !failed || t != nil && t.State != workerstate.Released {
+		if t := n.machine.Task(i.Key); !failed || (t != nil && t.State != workerstate.Released) {
 			continue
 		}
 		n.send(&wire.TaskErred{Key: i.Key, RunID: -1, ExceptionText: e.reason, StimulusID: fmt.Sprint("gather-dep-failed-", n.dask.requests)}, false)

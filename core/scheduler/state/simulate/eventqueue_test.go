@@ -23,7 +23,7 @@ type queuedEvent struct {
 }
 
 func (a queuedEvent) less(b queuedEvent) bool {
-	return a.at < b.at || a.at == b.at && a.sequence < b.sequence
+	return a.at < b.at || (a.at == b.at && a.sequence < b.sequence)
 }
 
 func newEventQueue() eventQueue { return eventQueue{events: heap.New(queuedEvent.less)} }

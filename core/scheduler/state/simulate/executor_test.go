@@ -126,7 +126,8 @@ func (r *taskRun) finish(done *workerstate.Done) {
 		done = &workerstate.Done{Failure: done.Failure, Outcome: r.outcome(done.Failure != nil)}
 	}
 	done.Key = r.model.key
-	done.Start, done.Stop = r.since.Seconds(), x.worker.world.now.Seconds()
+	done.Start = r.since.Seconds()
+	done.Stop = x.worker.world.now.Seconds()
 	x.worker.apply(done)
 }
 
@@ -140,7 +141,8 @@ func (r *taskRun) endCancelled() {
 
 // begin starts executing the task's program.
 func (r *taskRun) begin() {
-	w, p := r.executor.worker.world, r.model.program
+	w := r.executor.worker.world
+	p := r.model.program
 	r.since = w.now
 	w.stats.Runs++
 	if r.cancelled {
@@ -164,11 +166,20 @@ func (r *taskRun) begin() {
 	case p.behaviour == tooLarge, p.behaviour == needsRoom && !r.alone:
 		r.after(takes, r.runOutOfMemory)
 	case p.behaviour == secedes:
-		r.after(takes/2, func() { r.secede(); r.after(takes/2, r.succeed) })
+		r.after(takes/2, func() {
+			r.secede()
+			r.after(takes/2, r.succeed)
+		})
 	case p.behaviour == rejoins:
-		r.after(takes/3, func() { r.secede(); r.after(takes/3, r.rejoin) })
+		r.after(takes/3, func() {
+			r.secede()
+			r.after(takes/3, r.rejoin)
+		})
 	case p.behaviour == submits:
-		r.after(takes/2, func() { r.secede(); r.submitChildren() })
+		r.after(takes/2, func() {
+			r.secede()
+			r.submitChildren()
+		})
 	default:
 		r.after(takes, r.succeed)
 	}
@@ -193,7 +204,8 @@ func (r *taskRun) succeed() {
 		w.fail(r.model.key, "%s computes a wrong value of %v from %d inputs", r.executor.worker.name, r.model.key, len(r.inputs))
 	}
 	done := r.executor.worker.result(v)
-	done.Nbytes, done.Type = r.model.nbytes, "uint64"
+	done.Nbytes = r.model.nbytes
+	done.Type = "uint64"
 	r.finish(done)
 }
 
@@ -224,7 +236,8 @@ func (r *taskRun) secede() {
 	if r.seceded {
 		return
 	}
-	r.seceded, r.hasLeft = true, true
+	r.seceded = true
+	r.hasLeft = true
 	r.executor.limit++
 	r.executor.worker.apply(&workerstate.Secede{Key: r.model.key, Seconds: (r.executor.worker.world.now - r.since).Seconds()})
 }
@@ -254,7 +267,10 @@ func (r *taskRun) submitChildren() {
 	r.client = c
 	c.onAllDone = func() {
 		c.onAllDone = nil
-		r.after(0, func() { r.leaveClient(false); r.succeed() })
+		r.after(0, func() {
+			r.leaveClient(false)
+			r.succeed()
+		})
 	}
 	c.submit(r.model.children, r.model.children, r.model.key)
 }

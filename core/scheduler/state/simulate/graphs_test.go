@@ -58,8 +58,10 @@ func (w *World) defineTask(model *taskModel, order int64) *taskModel {
 	case flaky:
 		model.mayFail = model.program.times > t.Retries
 	}
-	if w.chance(2) || w.scenario.unreliableValues && w.chance(10) {
-		model.program.behaviour, t.Actor, model.mayFail = succeeds, true, true
+	if w.chance(2) || (w.scenario.unreliableValues && w.chance(10)) {
+		model.program.behaviour = succeeds
+		t.Actor = true
+		model.mayFail = true
 	}
 	w.restrictTask(model, &t)
 	w.oracle.add(model)
@@ -121,7 +123,8 @@ func (w *World) randomProgram() program {
 	case n < 24:
 		p.behaviour = submits
 	case n < 25:
-		p.behaviour, p.times = killsWorker, 1+w.rng.IntN(6)
+		p.behaviour = killsWorker
+		p.times = 1 + w.rng.IntN(6)
 	}
 	w.adaptProgram(&p)
 	return p

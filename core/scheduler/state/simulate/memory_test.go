@@ -67,7 +67,9 @@ func (n *worker) spill(s workerstate.Spill) {
 					n.apply(&workerstate.SpillFailed{Spill: s, Permanent: true})
 					return
 				}
-				v, ok = h.value, true // the writer holds on to the value even if it is freed in the meantime
+				// The writer holds on to the value even if it is freed in the meantime.
+				v = h.value
+				ok = true
 			}
 			switch {
 			case !ok:

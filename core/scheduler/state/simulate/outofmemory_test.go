@@ -36,7 +36,8 @@ func (s *scheduler) reportOutOfMemory(ses *workerSession) {
 	s.world.stats.Lost++
 	for _, k := range s.machine.Processing(n.address) {
 		model := s.world.oracle.model(k)
-		if model.excused++; n.python || s.machine.CurrentRun(k).ID == ses.aloneRun || model.excused > maxExcused {
+		model.excused++
+		if n.python || s.machine.CurrentRun(k).ID == ses.aloneRun || model.excused > maxExcused {
 			model.deaths++
 		}
 	}

@@ -58,7 +58,8 @@ func (w *World) adaptProgram(p *program) {
 		case n < 35:
 			p.behaviour = rejoins
 		case n < 50:
-			p.behaviour, p.times = reschedules, 1+w.rng.IntN(4)
+			p.behaviour = reschedules
+			p.times = 1 + w.rng.IntN(4)
 		}
 	}
 	if w.scenario.outOfMemory && p.behaviour == succeeds {
@@ -70,6 +71,7 @@ func (w *World) adaptProgram(p *program) {
 		}
 	}
 	if w.scenario.unreliableValues && p.behaviour == succeeds && w.chance(10) {
-		p.behaviour, p.times = failsLater, 1
+		p.behaviour = failsLater
+		p.times = 1
 	}
 }

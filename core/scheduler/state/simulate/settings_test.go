@@ -74,7 +74,8 @@ func (s Settings) withDefaults() Settings {
 	if s.MaxEvents <= 0 {
 		s.MaxEvents = 200_000 + 100*int64(s.Graphs)*int64(s.Tasks) + 2000*int64(s.Workers)
 	}
-	s.Workers, s.Clients = max(s.Workers, 1), max(s.Clients, 1)
+	s.Workers = max(s.Workers, 1)
+	s.Clients = max(s.Clients, 1)
 	return s
 }
 
@@ -96,7 +97,8 @@ func (w *World) schedulerConfig() state.Config {
 		c.WorkerSaturation = 1e9 // never queue
 	}
 	if w.scenario.unevenLoad {
-		c.WorkerSaturation, c.WorkStealingInterval = 1e9, time.Duration(1+w.rng.IntN(100))*time.Millisecond
+		c.WorkerSaturation = 1e9
+		c.WorkStealingInterval = time.Duration(1+w.rng.IntN(100)) * time.Millisecond
 	}
 	if w.rng.IntN(3) == 0 {
 		c.PipelineDuration = time.Duration(w.rng.IntN(50)) * time.Millisecond

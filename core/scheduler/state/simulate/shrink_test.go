@@ -11,7 +11,8 @@ func Shrink(f *Failure) *Failure {
 		}
 		best = smaller
 	}
-	best.HistoryLines, best.MaxEvents = 20_000, 0
+	best.HistoryLines = 20_000
+	best.MaxEvents = 0
 	if again := Run(best).Failure; again != nil {
 		return again
 	}

@@ -61,7 +61,8 @@ func TestReplay(t *testing.T) {
 	if *span > 0 {
 		s.Span = *span
 	}
-	s.CheckEvery, s.HistoryLines = *checkEvery, *historyLines
+	s.CheckEvery = *checkEvery
+	s.HistoryLines = *historyLines
 	s.Bug = bugNamed(t, *bugFlag)
 	if *tracedKey != "" {
 		s.TracedKey = wire.StrKey(*tracedKey)

@@ -256,8 +256,9 @@ func (n *worker) disconnected(l *link) {
 		return
 	}
 	began := n.link == l
-	n.link, n.joining = nil, nil
-	if n.status == "closing" || n.status == "closing_gracefully" || n.python && began {
+	n.link = nil
+	n.joining = nil
+	if n.status == "closing" || n.status == "closing_gracefully" || (n.python && began) {
 		n.kill(false)
 		n.world.startWorker(n.world.between(0, time.Second))
 		return
@@ -325,7 +326,9 @@ func (n *worker) kill(slow bool) {
 		return
 	}
 	n.world.record(n.name, " ends", "")
-	n.dead, n.inbox, n.frozen = true, nil, false
+	n.dead = true
+	n.inbox = nil
+	n.frozen = false
 	for _, l := range []*link{n.link, n.joining} {
 		if l != nil {
 			l.disconnect(slow, func() { n.world.scheduler.workerDisconnected(l, n) })

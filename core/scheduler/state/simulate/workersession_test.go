@@ -74,7 +74,8 @@ func (s *scheduler) toWorker(address string, m wire.Msg) {
 }
 
 func (s *scheduler) sendTo(ses *workerSession, m wire.Msg) {
-	l, n := ses.link, ses.worker
+	l := ses.link
+	n := ses.worker
 	l.send(&l.down, func() { n.receive(l, m) })
 }
 
@@ -143,7 +144,7 @@ func (s *scheduler) fromWorkerChecked(l *link, n *worker, m wire.Msg, run int64)
 	}
 	after := s.machine.CurrentRun(k)
 	task, _ := s.machine.Task(k)
-	if after != before && after.ID == before.ID || task.State == state.Memory || task.State == state.Erred {
+	if (after != before && after.ID == before.ID) || task.State == state.Memory || task.State == state.Erred {
 		s.world.fail(k, "%s about run %d of %v changes run %d", m.Op(), run, k, before.ID)
 	}
 }

@@ -146,7 +146,9 @@ func Run(s Settings) Result {
 			w.fail("", "not settled after %d events", w.stats.Events)
 		}
 	}
-	w.stats.Time, w.stats.Graphs, w.stats.Tasks = w.now, w.graphs, len(w.oracle.list)
+	w.stats.Time = w.now
+	w.stats.Graphs = w.graphs
+	w.stats.Tasks = len(w.oracle.list)
 	stealing := w.scheduler.machine.StealingStats()
 	for _, n := range stealing.Requests {
 		w.stats.Steals += n
