@@ -12,10 +12,12 @@ import (
 // request with the result of answer, or closes the connection if that is nil.
 func servePeer(t *testing.T, s *Scheduler, answer func(op string) any) string {
 	t.Helper()
+
 	l, err := s.options.Transports.Listen(context.Background(), "tcp://127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for {
@@ -23,12 +25,14 @@ func servePeer(t *testing.T, s *Scheduler, answer func(op string) any) string {
 			if err != nil {
 				return
 			}
+
 			wg.Go(func() {
 				c, err := wire.NewConn(context.Background(), nc, wire.Settings{})
 				if err != nil {
 					return
 				}
 				defer func() { _ = c.Close() }()
+
 				for {
 					in, err := c.Recv()
 					if err != nil || len(in.Msgs) == 0 {

@@ -28,7 +28,11 @@ func batchesOf(t *testing.T, s *Scheduler) batch.Client {
 
 func arrayOf(name string, tasks int) *batch.SubmitRequest {
 	return &batch.SubmitRequest{
-		ID: name, Name: name, Runtime: "command", Spec: []byte{0x80}, Items: batch.Items{Ranges: []batch.Range{{First: 1, Step: 1, Count: tasks}}},
+		ID:      name,
+		Name:    name,
+		Runtime: "command",
+		Spec:    []byte{0x80},
+		Items:   batch.Items{Ranges: []batch.Range{{First: 1, Step: 1, Count: tasks}}},
 	}
 }
 
@@ -53,19 +57,30 @@ func batchState(t *testing.T, s *Scheduler, name string, wait time.Duration) sta
 // batchWorker returns the registration of worker number n, which has one thread.
 func batchWorker(t *testing.T, n int) *wire.RegisterWorker {
 	t.Helper()
+
 	extra, err := wire.OpaqueOf(map[string]any{wire.WorkerRunsBatches: true})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	address := fmt.Sprint("tcp://127.0.0.1:", n)
 	return &wire.RegisterWorker{
-		Address: address, Status: "running", NThreads: 1, Name: wire.StringOpaque(address), Runtimes: []string{"command"}, Extra: extra,
+		Address:  address,
+		Status:   "running",
+		NThreads: 1,
+		Name:     wire.StringOpaque(address),
+		Runtimes: []string{"command"},
+		Extra:    extra,
 	}
 }
 
 func finishBatchTask(m *wire.ComputeTask) *wire.TaskFinished {
 	f := finish(m)
-	f.Outcome = &wire.Outcome{Number: uint64(m.RunID), Task: m.Item.Task, Stdout: wire.CapturedOutput{Data: []byte(m.Item.Fields[0]), Size: 1}}
+	f.Outcome = &wire.Outcome{
+		Number: uint64(m.RunID),
+		Task:   m.Item.Task,
+		Stdout: wire.CapturedOutput{Data: []byte(m.Item.Fields[0]), Size: 1},
+	}
 	return f
 }
 
@@ -121,6 +136,7 @@ func TestShuttingDownCancelsBatchesButKeepsThem(t *testing.T) {
 		suspend(t, s)
 		s = start(t, successor)
 		submitBatch(t, s, arrayOf("a", 3))
+
 		if err := s.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -135,10 +151,13 @@ func TestABatchWaitsForAWorkerThatReportsOutcomes(t *testing.T) {
 		s := start(t, func(o *Options) { o.State.FailFast, o.State.FailFastGrace = true, time.Nanosecond })
 		old := batchWorker(t, 1)
 		old.Extra = wire.Opaque{}
+
 		register(t, s, old)
-		if b := submitBatch(t, s, arrayOf("a", 1)); b.State != status.BatchQueued || !strings.Contains(b.Reason, "no connected worker runs batches") {
+		if b := submitBatch(t, s, arrayOf("a", 1)); b.State != status.BatchQueued ||
+			!strings.Contains(b.Reason, "no connected worker runs batches") {
 			t.Fatalf("got %+v", b)
 		}
+
 		w, _ := register(t, s, batchWorker(t, 2))
 		w.send(finishBatchTask(next[*wire.ComputeTask](w)))
 		if b := batchState(t, s, "a", testTimeout); b.State != status.BatchDone {
@@ -151,6 +170,7 @@ func TestACommandThatKillsItsWorkersFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) { o.State.AllowedFailures = 1 })
 		submitBatch(t, s, arrayOf("a", 1))
+
 		for attempt := 1; attempt <= 2; attempt++ {
 			w, _ := register(t, s, batchWorker(t, attempt))
 			if item := next[*wire.ComputeTask](w).Item; item.Attempt != attempt {
@@ -158,6 +178,7 @@ func TestACommandThatKillsItsWorkersFails(t *testing.T) {
 			}
 			w.stop()
 		}
+
 		if b := batchState(t, s, "a", testTimeout); b.Failed != 1 {
 			t.Errorf("got %+v", b)
 		}
@@ -177,7 +198,8 @@ func TestAdaptiveScalingCountsAWholeBatch(t *testing.T) {
 func TestAClusterThatRefusesProgramsRefusesBatchesOfCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) { o.Programs.Senders = options.Nobody })
-		if _, err := batchesOf(t, s).Submit(t.Context(), arrayOf("a", 1)); err == nil || !strings.Contains(err.Error(), "programs.senders") {
+		if _, err := batchesOf(t, s).Submit(t.Context(), arrayOf("a", 1)); err == nil ||
+			!strings.Contains(err.Error(), "programs.senders") {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -18,6 +18,7 @@ func BenchmarkNoop(b *testing.B) {
 
 func benchmarkNoop(b *testing.B, workers int) {
 	b.Helper()
+
 	useDisk(b)
 	s := start(b, func(set *Options) {
 		set.Listen = []string{"memory://"}
@@ -26,25 +27,31 @@ func benchmarkNoop(b *testing.B, workers int) {
 	for i := range workers {
 		echoWorker(b, s, fmt.Sprint("memory://host/w", i))
 	}
+
 	c := dial(b, s)
 	if err := c.Send(&wire.RegisterClient{Client: "c"}); err != nil {
 		b.Fatal(err)
 	}
+
 	if _, err := c.Recv(); err != nil {
 		b.Fatal(err)
 	}
+
 	tasks := make([]wire.TaskDef, b.N)
 	keys := make([]wire.Key, b.N)
 	for i := range tasks {
 		tasks[i] = noop(fmt.Sprint("noop-", i))
 		keys[i] = tasks[i].Key
 	}
+
 	busy := busyTime(b, s)
 	b.ReportAllocs()
 	b.ResetTimer()
+
 	if err := c.SendBatch([]wire.Msg{&wire.UpdateGraph{Tasks: tasks, Keys: keys}}); err != nil {
 		b.Fatal(err)
 	}
+
 	for done := 0; done < b.N; {
 		in, err := c.Recv()
 		if err != nil {
@@ -52,6 +59,7 @@ func benchmarkNoop(b *testing.B, workers int) {
 		}
 		done += len(in.Msgs)
 	}
+
 	b.StopTimer()
 	b.ReportMetric(float64(busyTime(b, s)-busy)/float64(b.N), "loop-ns/task")
 }
@@ -68,26 +76,32 @@ func busyTime(b *testing.B, s *Scheduler) (busy time.Duration) {
 // echoWorker finishes each task immediately.
 func echoWorker(b *testing.B, s *Scheduler, address string) {
 	b.Helper()
+
 	c := dial(b, s)
 	if err := c.Send(&wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Runtimes: []string{"go"}}); err != nil {
 		b.Fatal(err)
 	}
+
 	if _, err := c.Recv(); err != nil {
 		b.Fatal(err)
 	}
+
 	ended := make(chan struct{})
 	b.Cleanup(func() {
 		_ = c.Close()
 		<-ended
 	})
+
 	tiny := []wire.StartStop{{Action: "compute", Start: 1, Stop: 1.000001}}
 	go func() {
 		defer close(ended)
+
 		for {
 			in, err := c.Recv()
 			if err != nil {
 				return
 			}
+
 			out := make([]wire.Msg, 0, len(in.Msgs))
 			for _, m := range in.Msgs {
 				if m, ok := m.(*wire.ComputeTask); ok {
@@ -96,6 +110,7 @@ func echoWorker(b *testing.B, s *Scheduler, address string) {
 					out = append(out, f)
 				}
 			}
+
 			if len(out) > 0 && c.SendBatch(out) != nil {
 				return
 			}

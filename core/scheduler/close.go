@@ -13,6 +13,7 @@ import (
 const (
 	// closeTimeout limits how long each part of Close or Suspend may take.
 	closeTimeout = 10 * time.Second
+
 	// answersTimeout limits the time spent replying to pending callers that they should
 	// retry with the next scheduler.
 	answersTimeout = time.Second
@@ -55,18 +56,22 @@ func (s *Scheduler) stop(ctx context.Context, leavePeers func(context.Context) e
 
 func (s *Scheduler) shutdown(ctx context.Context, leavePeers func(context.Context) error) error {
 	defer close(s.done)
+
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
+
 	started := s.enterClosing()
 	err := s.info.Dashboard.Close(ctx)
 	if started {
 		err = errors.Join(err, leavePeers(ctx))
 	}
+
 	s.cancel(loop.ErrClosed)
 	s.closeConns()
 	err = errors.Join(err, s.pool.Close(), s.waitForGoroutines(ctx))
 	s.requests.Close()
 	s.loop.Close()
+
 	if started {
 		err = errors.Join(err, s.loop.Wait(ctx))
 	}
@@ -90,10 +95,12 @@ func (s *Scheduler) keepSession(ctx context.Context) error {
 	s.preloads.End(ctx, s.info)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout) // user code may have used up the time
 	defer cancel()
+
 	err := s.loop.Suspend(ctx)
 	s.cancel(loop.ErrClosed)
 	answering, stop := context.WithTimeout(ctx, answersTimeout)
 	defer stop()
+
 	s.requests.AwaitAnswers(answering)
 	return err
 }
@@ -111,11 +118,14 @@ func (s *Scheduler) closeJournal(ctx context.Context) error {
 	s.mu.Lock()
 	j := s.journal
 	s.mu.Unlock()
+
 	if j == nil {
 		return nil
 	}
+
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
+
 	if s.sessionEnded {
 		return j.Remove(ctx)
 	}
@@ -129,6 +139,7 @@ func (s *Scheduler) enterClosing() bool {
 	s.state = closing
 	listeners := s.listeners
 	s.mu.Unlock()
+
 	for _, l := range listeners {
 		_ = l.Close()
 	}

@@ -16,18 +16,23 @@ import (
 
 func gatherOf(t testing.TB, s *Scheduler, keys ...string) (wire.GetDataReply, wire.Opaque) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
+
 	pool := wire.NewPool(s.options.Transports.Dial, wire.Settings{}, 0)
 	defer func() { _ = pool.Close() }()
+
 	m, err := wire.NewRequest("gather", "keys", keysOf(keys...))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o, err := pool.CallRaw(ctx, s.Address(), m)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var r wire.GetDataReply
 	if status, _ := o.Field("status"); status.Text() == "OK" {
 		if err := pool.Call(ctx, s.Address(), m, &r); err != nil {
@@ -45,6 +50,7 @@ func TestGatherForwardsFramesAndAsksAgainWhenBusy(t *testing.T) {
 		c := newClient(t, s, "c")
 		compute(w, c, "a")
 		compute(w, c, "b")
+
 		r, _ := gatherOf(t, s, "a", "b")
 		got := map[string]string{}
 		for _, item := range r.Data {
@@ -52,6 +58,7 @@ func TestGatherForwardsFramesAndAsksAgainWhenBusy(t *testing.T) {
 				got[item.Key.String()] = string(item.Value.Frames[1])
 			}
 		}
+
 		if want := map[string]string{"a": "value of a", "b": "value of b"}; !reflect.DeepEqual(got, want) {
 			t.Fatalf("gathered %v, want %v", got, want)
 		}
@@ -64,6 +71,7 @@ func TestGatherNamesLostKeysAndTheirTasksRunAgain(t *testing.T) {
 		_, w := serveData(t, s, nil)
 		c := newClient(t, s, "c")
 		compute(w, c, "a")
+
 		_, o := gatherOf(t, s, "a", "never heard of")
 		answer, _ := decode(t, o).(map[string]any)
 		keys, _ := answer["keys"].([]any)
@@ -95,30 +103,40 @@ func TestScatterDistributesValuesAndKeepsTheirFrames(t *testing.T) {
 		d1, _ := serveData(t, s, nil)
 		d2, _ := serveData(t, s, nil)
 		newClient(t, s, "c")
+
 		x, y := framed("x"), framed("y")
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
+
 		pool := wire.NewPool(s.options.Transports.Dial, wire.Settings{}, 0)
 		defer func() { _ = pool.Close() }()
+
 		raw, err := wire.AppendValue(nil, message.OrderedMap{{"op", "scatter"}, {"client", "c"},
 			{"data", message.KeyMap{{wire.StrKey("x"), &x}, {wire.StrKey("y"), &wire.Opaque{Raw: placeholderAt(2)}}}}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		m := &wire.UnknownMsg{Name: "scatter", Map: wire.Opaque{Raw: raw, Frames: append(append([][]byte{}, x.Frames...), y.Frames...)}}
+
+		m := &wire.UnknownMsg{
+			Name: "scatter",
+			Map:  wire.Opaque{Raw: raw, Frames: append(append([][]byte{}, x.Frames...), y.Frames...)},
+		}
 		if _, err := pool.CallRaw(ctx, s.Address(), m); err != nil {
 			t.Fatal(err)
 		}
+
 		for _, d := range []*dataServer{d1, d2} {
 			if len(d.data) != 1 {
 				t.Fatalf("a worker got %d values, want 1", len(d.data))
 			}
+
 			for k, v := range d.data {
 				if len(v.Frames) != 2 || string(v.Frames[1]) != k.String() {
 					t.Errorf("%v came with frames %q", k, v.Frames)
 				}
 			}
 		}
+
 		held, _ := mustRequest(t, s, "who_has", "keys", keysOf("x", "y")).(map[string]any)
 		if len(held) != 2 || len(held["x"].([]any)) != 1 {
 			t.Fatalf("who_has %v", held)
@@ -144,6 +162,7 @@ func TestRetiringMovesDataThatOnlyTheWorkerHas(t *testing.T) {
 		d1, w1 := serveData(t, s, nil)
 		c := newClient(t, s, "c")
 		compute(w1, c, "a")
+
 		d2, _ := serveData(t, s, nil)
 		gone, leaves := d1.l.ContactAddress(), d2.l.ContactAddress()
 		out, _ := mustRequest(t, s, "retire_workers", "workers", []string{gone}, "close_workers", true).(map[string]any)
@@ -166,6 +185,7 @@ func TestNoDataMovesWhenAllWorkersClose(t *testing.T) {
 		c := newClient(t, s, "c")
 		compute(w, c, "a")
 		s.SkipRetirement()
+
 		leaves := []any{"workers", []string{onlyAddress(t, w.s)}, "close_workers", false, "remove", false}
 		if out, _ := mustRequest(t, s, "retire_workers", leaves...).(map[string]any); len(out) != 0 {
 			t.Errorf("retired %v", out)
@@ -182,24 +202,29 @@ func TestTheLastWorkerWithDataDoesNotRetire(t *testing.T) {
 		_, w := serveData(t, s, nil)
 		c := newClient(t, s, "c")
 		compute(w, c, "a")
+
 		address := onlyAddress(t, w.s)
 		if out, _ := mustRequest(t, s, "retire_workers", "workers", []string{address}).(map[string]any); len(out) != 0 {
 			t.Errorf("retired %v", out)
 		}
+
 		for _, want := range []string{"closing_gracefully", "running"} {
 			if m := next[*wire.WorkerStatusChange](w); m.Status != want {
 				t.Errorf("the worker is told %s, want %s", m.Status, want)
 			}
 		}
+
 		out, _ := mustRequest(t, s, "retire_workers", "workers", []string{address}, "report", true).(map[string]any)
 		kept, _ := out["kept"].(map[string]any)
 		if why, _ := kept[address].(string); !strings.Contains(why, "it holds results with no other replica (1 in total") {
 			t.Errorf("answer %v", out)
 		}
+
 		log := fmt.Sprint(s.log.Newest(0))
 		if !strings.Contains(log, "failed to retire worker") || !strings.Contains(log, address) {
 			t.Errorf("log %s", log)
 		}
+
 		events := fmt.Sprint(mustRequest(t, s, "events", "topic", address), mustRequest(t, s, "events", "topic", "all"))
 		if !strings.Contains(events, "could-not-retire") || !strings.Contains(events, "retire-workers") {
 			t.Errorf("events %s", events)
@@ -225,6 +250,7 @@ func TestReplicateAsksForCopies(t *testing.T) {
 		compute(w, c, "a")
 		_, w2 := serveData(t, s, nil)
 		mustRequest(t, s, "replicate", "keys", keysOf("a"))
+
 		held, _ := mustRequest(t, s, "who_has", "keys", keysOf("a")).(map[string]any)
 		if len(held["a"].([]any)) != 2 {
 			t.Fatalf("who_has %v", held)
@@ -238,19 +264,23 @@ func TestBroadcastAndProxy(t *testing.T) {
 		s := start(t, nil)
 		d1, _ := serveData(t, s, nil)
 		d2, _ := serveData(t, s, nil)
+
 		echo := message.OrderedMap{{"op", "echo"}, {"text", "hi"}}
 		out, _ := mustRequest(t, s, "broadcast", "msg", echo).(map[string]any)
 		if len(out) != 2 || out[d1.l.ContactAddress()].(map[string]any)["text"] != "hi" {
 			t.Fatalf("broadcast %v", out)
 		}
+
 		one := mustRequest(t, s, "proxy", "msg", echo, "worker", d2.l.ContactAddress()).(map[string]any)
 		if one["text"] != "hi" {
 			t.Fatalf("proxy %v", one)
 		}
+
 		_, err := request(t, s, "broadcast", "msg", message.OrderedMap{{"op", "nonsense"}})
 		if err == nil || !strings.Contains(err.Error(), "nonsense") {
 			t.Fatalf("error %v", err)
 		}
+
 		out, _ = mustRequest(t, s, "broadcast", "msg", message.OrderedMap{{"op", "nonsense"}}, "on_error", "ignore").(map[string]any)
 		if len(out) != 0 {
 			t.Fatalf("broadcast %v", out)
@@ -265,14 +295,17 @@ func TestWorkersAnswerWithTheSerializersOfTheClient(t *testing.T) {
 		d, w := serveData(t, s, map[wire.Key]wire.Opaque{wire.StrKey("a"): framed("value of a")})
 		compute(w, newClient(t, s, "c"), "a")
 		named := []string{"dask", "msgpack"}
+
 		mustRequest(t, s, "gather", "keys", keysOf("a"), "serializers", named)
 		if !slices.Equal(d.serializers, named) {
 			t.Errorf("get_data named %v", d.serializers)
 		}
+
 		mustRequest(t, s, "gather", "keys", keysOf("a"))
 		if d.serializers != nil {
 			t.Errorf("get_data named %v for a client that reads everything", d.serializers)
 		}
+
 		out := mustRequest(t, s, "broadcast", "msg", message.OrderedMap{{"op", "echo"}, {"text", "hi"}}, "serializers", named)
 		if got := at(t, out, d.l.ContactAddress()).(map[string]any); fmt.Sprint(got["serializers"]) != "[dask msgpack]" || got["text"] != "hi" {
 			t.Errorf("the request was %v", got)
@@ -287,13 +320,17 @@ func TestAFailedScatterDeletesItsValues(t *testing.T) {
 		d, w := serveData(t, s, nil)
 		newWorker(t, s, "tcp://127.0.0.1:1", 1) // nothing listens at this address
 		newClient(t, s, "c")
+
 		_, err := request(t, s, "scatter", "client", "c", "data", message.KeyMap{{wire.StrKey("x"), 1}, {wire.StrKey("y"), 2}})
 		if err == nil {
 			t.Fatal("the scatter is said to have worked")
 		}
+
 		freed := next[*wire.FreeKeys](w)
+
 		d.mu.Lock()
 		defer d.mu.Unlock()
+
 		if len(d.data) != 1 || len(freed.Keys) != 1 {
 			t.Fatalf("the worker got %v and was told to drop %v", d.data, freed.Keys)
 		}

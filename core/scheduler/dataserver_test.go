@@ -20,10 +20,13 @@ type dataServer struct {
 	mu   sync.Mutex
 	data map[wire.Key]wire.Opaque
 	busy int // number of "busy" replies to send before returning data
+
 	// serializers listed in the most recent data request
 	serializers []string
+
 	// number of benchmark requests received
 	benchmarks int
+
 	// inputsDone handles shuffle_inputs_done.
 	inputsDone func() any
 	wg         sync.WaitGroup
@@ -33,13 +36,16 @@ type dataServer struct {
 // when the test finishes.
 func serveData(t testing.TB, s *Scheduler, data map[wire.Key]wire.Opaque) (*dataServer, *peer) {
 	t.Helper()
+
 	l, err := s.options.Transports.Listen(context.Background(), "tcp://127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	if data == nil {
 		data = map[wire.Key]wire.Opaque{}
 	}
+
 	d := &dataServer{t: t, s: s, l: l, data: data}
 	d.wg.Go(func() {
 		for {
@@ -47,6 +53,7 @@ func serveData(t testing.TB, s *Scheduler, data map[wire.Key]wire.Opaque) (*data
 			if err != nil {
 				return
 			}
+
 			d.wg.Go(func() {
 				c, err := wire.NewConn(context.Background(), nc, wire.Settings{})
 				if err == nil {
@@ -56,6 +63,7 @@ func serveData(t testing.TB, s *Scheduler, data map[wire.Key]wire.Opaque) (*data
 			})
 		}
 	})
+
 	// Close the scheduler before waiting: its pool holds the other ends of the server's
 	// connections.
 	t.Cleanup(func() {
@@ -75,6 +83,7 @@ func (d *dataServer) serve(c *wire.Conn) {
 		if len(in.Msgs) == 0 {
 			continue // the "OK" that acknowledges data
 		}
+
 		if err := c.SendValue(d.answer(in.Msgs[0])); err != nil {
 			return
 		}
@@ -84,12 +93,14 @@ func (d *dataServer) serve(c *wire.Conn) {
 func (d *dataServer) answer(m wire.Msg) any {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+
 	switch m := m.(type) {
 	case *wire.GetData:
 		if d.busy > 0 {
 			d.busy--
 			return &wire.GetDataReply{Status: "busy"}
 		}
+
 		d.serializers = m.Serializers
 		r := &wire.GetDataReply{Status: "OK"}
 		for _, k := range m.Keys {
@@ -98,6 +109,7 @@ func (d *dataServer) answer(m wire.Msg) any {
 			}
 		}
 		return r
+
 	case *wire.UpdateData:
 		r := &wire.UpdateDataReply{Status: "OK"}
 		for _, item := range m.Data {
@@ -106,6 +118,7 @@ func (d *dataServer) answer(m wire.Msg) any {
 		}
 		return r
 	}
+
 	switch m.Op() {
 	case "shuffle_inputs_done":
 		return d.inputsDone()
@@ -128,6 +141,7 @@ func (d *dataServer) answer(m wire.Msg) any {
 		d.benchmarks++
 		return message.NewResponse(message.OrderedMap{{"1 kiB", 100.0 * float64(d.benchmarks)}, {"1 MiB", 500.0}})
 	}
+
 	return message.Failure(message.PythonError("ValueError", "no operation %s on this worker", m.Op()))
 }
 

@@ -14,6 +14,7 @@ import (
 // awaitEvent waits until the history has an event that starts with text, and returns it.
 func awaitEvent(t *testing.T, s *Scheduler, text string) (e status.Event) {
 	t.Helper()
+
 	eventually(t, s, "the event "+text, func() bool {
 		return slices.ContainsFunc(s.loop.Machine().History().Events(time.Time{}), func(x status.Event) bool {
 			e = x
@@ -89,6 +90,7 @@ func TestACrashOfTheSchedulerIsRememberedAcrossAPlannedRestart(t *testing.T) {
 		losePower(t, s)
 		suspend(t, start(t, next))
 		s = start(t, next)
+
 		crash := awaitEvent(t, s, "the scheduler restarted after it crashed")
 		planned := awaitEvent(t, s, "the scheduler restarted after it was stopped")
 		if crash.Cause != "crashed" || planned.Cause != "" {

@@ -50,7 +50,11 @@ func dialTCP(ctx context.Context, network, address string) (net.Conn, error) {
 
 // httpClient returns a client for the test's network. It accepts any certificate.
 func httpClient() *http.Client {
-	transport := &http.Transport{DialContext: dialTCP, DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}
+	transport := &http.Transport{
+		DialContext:       dialTCP,
+		DisableKeepAlives: true,
+		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true},
+	}
 	return &http.Client{Timeout: testTimeout, Transport: transport}
 }
 

@@ -14,11 +14,13 @@ func TestTopicsOfPeersThatLeftAreRemoved(t *testing.T) {
 		w := newWorker(t, s, address, 1)
 		c := newClient(t, s, "c")
 		eventually(t, s, "the client is known", func() bool { return s.loop.Session().Client("c") != nil })
+
 		for _, topic := range []string{address, "c"} {
 			if got := mustRequest(t, s, "events", "topic", topic).([]any); len(got) == 0 {
 				t.Errorf("no events of %s", topic)
 			}
 		}
+
 		w.stop()
 		c.stop()
 		eventually(t, s, "the topics are gone", func() bool {

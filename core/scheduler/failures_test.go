@@ -54,10 +54,12 @@ func failAll(w, c *peer, keys []wire.Key, text func(i int) string) {
 		tasks[i] = wire.TaskDef{Key: k, RunSpec: wire.StringOpaque("s"), Runtime: "go"}
 	}
 	c.send(&wire.UpdateGraph{Tasks: tasks, Keys: keys})
+
 	for i := range keys {
 		m := next[*wire.ComputeTask](w)
 		w.send(&wire.TaskErred{Key: m.Key, RunID: m.RunID, ExceptionText: text(i), TracebackText: "line 7"})
 	}
+
 	for range keys {
 		next[*wire.TaskErred](c)
 	}
@@ -70,7 +72,9 @@ func TestFailuresLeaveATraceWhenTheirProgramHasEnded(t *testing.T) {
 		w := newWorker(t, s, address, 1)
 		c := newClient(t, s, "prog")
 		part := wire.TupleKey(wire.StrKey("read-1a2b"), wire.IntKey(0))
-		failAll(w, c, []wire.Key{wire.StrKey("bad-1"), part}, func(i int) string { return fmt.Sprintf("bad input %d: password=secret1", i) })
+		failAll(w, c, []wire.Key{wire.StrKey("bad-1"), part}, func(i int) string {
+			return fmt.Sprintf("bad input %d: password=secret1", i)
+		})
 		c.send(&wire.CloseClient{})
 		eventually(t, s, "the client has left", func() bool { return s.loop.Session().Client("prog") == nil })
 
@@ -98,7 +102,8 @@ func TestFailuresLeaveATraceWhenTheirProgramHasEnded(t *testing.T) {
 		}
 		for _, key := range []string{"bad-1", "('read-1a2b', 0)"} {
 			why := fmt.Sprint(mustRequest(t, s, "explain", "keys", []string{key}))
-			if !strings.Contains(why, key+" failed at ") || !strings.Contains(why, "with: bad input") || !strings.Contains(why, "its program exited (client prog)") {
+			if !strings.Contains(why, key+" failed at ") || !strings.Contains(why, "with: bad input") ||
+				!strings.Contains(why, "its program exited (client prog)") {
 				t.Error(why)
 			}
 		}
@@ -111,10 +116,12 @@ func TestManyEqualFailuresMakeFewLinesAndAreAllCounted(t *testing.T) {
 		s := start(t, withLog(&log))
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 4)
 		c := newClient(t, s, "prog")
+
 		keys := make([]wire.Key, 300)
 		for i := range keys {
 			keys[i] = wire.StrKey(fmt.Sprint("load-", i))
 		}
+
 		failAll(w, c, keys, func(i int) string { return fmt.Sprintf("no file %d\nsecond line", i) })
 		if text := log.String(); !strings.Contains(text, "task failed: key=load-") ||
 			!strings.Contains(text, "client=prog worker=tcp://127.0.0.1:1001 error=\"no file") {
@@ -123,6 +130,7 @@ func TestManyEqualFailuresMakeFewLinesAndAreAllCounted(t *testing.T) {
 		if err := s.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
+
 		count := 1
 		for _, m := range regexp.MustCompile(`more tasks failed: count=(\d+)`).FindAllStringSubmatch(log.String(), -1) {
 			n, _ := strconv.Atoi(m[1])
@@ -143,14 +151,17 @@ func TestUnexpectedEndsOfWorkersAreCounted(t *testing.T) {
 			if i == 0 {
 				_ = w.conn.Close()
 				eventually(t, s, "the worker is gone", func() bool { return s.loop.Session().Worker(address) == nil })
-				mustRequest(t, s, "worker_exited", "address", address, "pid", 5, "code", 3, "last_log", []string{"out of luck"}, "reason", "exit")
+				mustRequest(t, s, "worker_exited", "address", address, "pid", 5, "code", 3,
+					"last_log", []string{"out of luck"}, "reason", "exit")
 			}
 		}
+
 		const counted = `gdask_scheduler_worker_exits_total{reason="exited"} 1`
 		if _, body := get(t, s, "/metrics"); !strings.Contains(body, counted) || !strings.Contains(body, `{reason="frozen"} 0`) {
 			t.Errorf("no %s in\n%s", counted, body)
 		}
-		if _, body := get(t, s, "/info/main/workers.html"); !strings.Contains(body, "Unexpected worker exits (1)") || !strings.Contains(body, "exit code 3") {
+		if _, body := get(t, s, "/info/main/workers.html"); !strings.Contains(body, "Unexpected worker exits (1)") ||
+			!strings.Contains(body, "exit code 3") {
 			t.Error(body)
 		}
 	})
@@ -165,6 +176,7 @@ func TestCommandsDoNotFillTheLog(t *testing.T) {
 			c.send(&wire.CloseClient{})
 			eventually(t, s, "the client has left", func() bool { return s.loop.Session().Client(id) == nil })
 		}
+
 		lines := strings.Join(s.Logs(), "\n")
 		if strings.Contains(lines, "Client-command") || strings.Count(lines, "Client-load") != 2 {
 			t.Error(lines)

@@ -36,15 +36,19 @@ func TestGraphsAreReadInOrderWithoutDelayingOtherClients(t *testing.T) {
 				return []wire.TaskDef{noop(g.ExprSer.Text())}, nil
 			})
 		})
+
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 4)
 		slow, other := newClient(t, s, "slow"), newClient(t, s, "other")
 		slow.send(pythonGraph("slow", "slow"))
 		slow.send(&wire.ClientReleasesKeys{Client: "slow", Keys: keysOf("slow")}, pythonGraph("later", "later"))
+
 		other.send(pythonGraph("fast", "fast"))
 		if m := next[*wire.ComputeTask](w); m.Key.String() != "fast" || !strings.HasPrefix(m.StimulusID, "update-graph-") {
 			t.Fatalf("%v first, because of %q; only the other client's graph is ready", m.Key, m.StimulusID)
 		}
+
 		close(gate)
+
 		for {
 			m := next[*wire.ComputeTask](w)
 			w.send(finish(m))
@@ -52,6 +56,7 @@ func TestGraphsAreReadInOrderWithoutDelayingOtherClients(t *testing.T) {
 				break
 			}
 		}
+
 		next[*wire.KeyInMemory](slow)
 		eventually(t, s, "the release came after its graph", func() bool {
 			return strings.Join(texts(s.loop.Machine().Wants("slow")), " ") == "later"
@@ -72,10 +77,12 @@ func TestKeysOfUnreadableGraphsFail(t *testing.T) {
 		broken := readerFunc(func(context.Context, *wire.UpdateGraph) ([]wire.TaskDef, error) {
 			return nil, errors.New("no such module: pandas")
 		})
+
 		for want, reader := range map[string]GraphReader{"install Python 3": nil, "no such module: pandas": broken} {
 			s := start(t, func(set *Options) { set.GraphReader = reader })
 			c := newClient(t, s, "c")
 			c.send(pythonGraph("x", "k"))
+
 			m := next[*wire.TaskErred](c)
 			if m.Key.String() != "k" || !strings.Contains(m.ExceptionText, want) {
 				t.Errorf("told %q, want %q", m.ExceptionText, want)
@@ -91,13 +98,21 @@ func TestThePythonExceptionOfAnUnreadableGraphReachesTheClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) {
 			set.GraphReader = readerFunc(func(context.Context, *wire.UpdateGraph) ([]wire.TaskDef, error) {
-				return nil, &graph.Error{Text: "KeyError: x", Exception: []byte("its pickle"), Traceback: []byte("where"), TracebackText: "line 1"}
+				return nil, &graph.Error{
+					Text:          "KeyError: x",
+					Exception:     []byte("its pickle"),
+					Traceback:     []byte("where"),
+					TracebackText: "line 1",
+				}
 			})
 		})
+
 		c := newClient(t, s, "c")
 		c.send(pythonGraph("x", "k"))
+
 		m := next[*wire.TaskErred](c)
-		if m.Exception.Text() != "its pickle" || m.Traceback.Text() != "where" || m.TracebackText != "line 1" || !strings.Contains(m.ExceptionText, "KeyError: x") {
+		if m.Exception.Text() != "its pickle" || m.Traceback.Text() != "where" || m.TracebackText != "line 1" ||
+			!strings.Contains(m.ExceptionText, "KeyError: x") {
 			t.Fatalf("told %+v", m)
 		}
 	})

@@ -32,25 +32,37 @@ const testTimeout = 30 * time.Second
 // testOptions returns the options for a scheduler on the test's network.
 func testOptions(t testing.TB) Options {
 	t.Helper()
+
 	transports, err := testTransports()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	machine := state.DefaultConfig()
 	machine.Validate = true
-	return Options{State: &machine, Transports: transports, Listen: []string{"tcp://127.0.0.1:0"}, DashboardAddress: "none", StateDirectory: t.TempDir()}
+
+	return Options{
+		State:            &machine,
+		Transports:       transports,
+		Listen:           []string{"tcp://127.0.0.1:0"},
+		DashboardAddress: "none",
+		StateDirectory:   t.TempDir(),
+	}
 }
 
 // launch starts a scheduler with testOptions. The caller must close it.
 func launch(t testing.TB, change func(*Options)) *Scheduler {
 	t.Helper()
+
 	set := testOptions(t)
 	if change != nil {
 		change(&set)
 	}
+
 	s := newScheduler(t, set)
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
+
 	if err := s.Start(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -61,15 +73,20 @@ func launch(t testing.TB, change func(*Options)) *Scheduler {
 // logged invariant violation fails the test.
 func start(t testing.TB, change func(*Options)) *Scheduler {
 	t.Helper()
+
 	s := launch(t, change)
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 		defer cancel()
+
 		if err := s.Close(ctx); err != nil {
 			t.Errorf("close: %v", err)
 		}
+
 		defects := s.log.Newest(0)
-		defects = slices.DeleteFunc(defects, func(line logs.Line) bool { return !strings.HasPrefix(line.Text, loop.MachineDefect) })
+		defects = slices.DeleteFunc(defects, func(line logs.Line) bool {
+			return !strings.HasPrefix(line.Text, loop.MachineDefect)
+		})
 		if expected, _ := expectedDefects.LoadAndDelete(s); len(defects) > 0 && expected != len(defects) {
 			t.Error("defects in the log:", defects)
 		}
@@ -86,6 +103,7 @@ type peer struct {
 	stream *wire.Stream
 	got    chan wire.Msg
 	ended  chan error
+
 	// copies makes a worker acknowledge replication requests immediately.
 	copies bool
 }
@@ -101,12 +119,15 @@ func copiesOf(a *wire.AcquireReplicas) *wire.AddKeys {
 
 func dial(t testing.TB, s *Scheduler) *wire.Conn {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
+
 	nc, err := s.options.Transports.Dial(ctx, s.Address())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c, err := wire.NewConn(ctx, nc, wire.Settings{})
 	if err != nil {
 		t.Fatal(err)
@@ -119,6 +140,7 @@ func (p *peer) run() {
 	p.stream = wire.NewStream(p.conn)
 	p.got = make(chan wire.Msg, 1<<17)
 	p.ended = make(chan error, 1)
+
 	go func() {
 		for {
 			in, err := p.conn.Recv()
@@ -127,6 +149,7 @@ func (p *peer) run() {
 				close(p.got)
 				return
 			}
+
 			for _, m := range in.Msgs {
 				if a, ok := m.(*wire.AcquireReplicas); ok && p.copies {
 					p.stream.Send(copiesOf(a))
@@ -135,6 +158,7 @@ func (p *peer) run() {
 			}
 		}
 	}()
+
 	p.t.Cleanup(p.stop)
 }
 
@@ -149,6 +173,7 @@ func (p *peer) send(ms ...wire.Msg) { p.stream.Send(ms...) }
 // next waits for a message of type T, discarding all others.
 func next[T wire.Msg](p *peer) T {
 	p.t.Helper()
+
 	timeout := time.After(testTimeout)
 	for {
 		select {
@@ -179,10 +204,12 @@ func (p *peer) waitEnd() {
 
 func newClient(t testing.TB, s *Scheduler, id string) *peer {
 	t.Helper()
+
 	p := &peer{t: t, s: s, name: "client " + id, conn: dial(t, s)}
 	if err := p.conn.Send(&wire.RegisterClient{Client: id}); err != nil {
 		t.Fatal(err)
 	}
+
 	in, err := p.conn.Recv()
 	if err != nil {
 		t.Fatal(err)
@@ -190,6 +217,7 @@ func newClient(t testing.TB, s *Scheduler, id string) *peer {
 	if _, ok := in.Msgs[0].(*wire.StreamStart); !ok || len(in.Msgs) != 1 || !in.Batch {
 		t.Fatalf("the first batch is %#v, not one stream-start", in)
 	}
+
 	p.run()
 	return p
 }
@@ -204,10 +232,18 @@ func newWorker(t testing.TB, s *Scheduler, address string, threads int) *peer {
 // replication requests.
 func newWorkerWith(t testing.TB, s *Scheduler, address string, threads int, copies bool) *peer {
 	t.Helper()
+
 	p, reply := registerWith(t, s, copies, &wire.RegisterWorker{
-		Address: address, Status: "running", NThreads: threads, Name: wire.StringOpaque("name of " + address),
-		Runtimes: []string{"go"}, MemoryLimit: 1 << 30, LocalDirectory: "/tmp", ServerID: address,
+		Address:        address,
+		Status:         "running",
+		NThreads:       threads,
+		Name:           wire.StringOpaque("name of " + address),
+		Runtimes:       []string{"go"},
+		MemoryLimit:    1 << 30,
+		LocalDirectory: "/tmp",
+		ServerID:       address,
 	})
+
 	if got := reply["status"]; got != "OK" {
 		t.Fatalf("registration: %v", reply)
 	}
@@ -221,10 +257,12 @@ func register(t testing.TB, s *Scheduler, m *wire.RegisterWorker) (*peer, map[st
 
 func registerWith(t testing.TB, s *Scheduler, copies bool, m *wire.RegisterWorker) (*peer, map[string]any) {
 	t.Helper()
+
 	p := &peer{t: t, s: s, name: "worker " + m.Address, conn: dial(t, s), copies: copies}
 	if err := p.conn.Send(m); err != nil {
 		t.Fatal(err)
 	}
+
 	in, err := p.conn.Recv()
 	if err != nil {
 		t.Fatal(err)
@@ -232,6 +270,7 @@ func registerWith(t testing.TB, s *Scheduler, copies bool, m *wire.RegisterWorke
 	if len(in.Msgs) > 0 {
 		t.Fatalf("the first answer to a worker is a batch: %#v", in.Msgs)
 	}
+
 	reply, _ := decode(t, in.Raw).(map[string]any)
 	p.run()
 	return p, reply
@@ -250,14 +289,18 @@ func decode(t testing.TB, o wire.Opaque) any {
 // request sends a single request on a new connection.
 func request(t testing.TB, s *Scheduler, op string, fields ...any) (any, error) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
+
 	pool := wire.NewPool(s.options.Transports.Dial, wire.Settings{}, 0)
 	defer func() { _ = pool.Close() }()
+
 	m, err := wire.NewRequest(op, fields...)
 	if err != nil {
 		return nil, err
 	}
+
 	o, err := pool.CallRaw(ctx, s.Address(), m)
 	if err != nil {
 		return nil, err
@@ -293,8 +336,14 @@ func keysOf(names ...string) []wire.Key {
 
 // finish returns a successful reply to compute-task.
 func finish(m *wire.ComputeTask) *wire.TaskFinished {
-	return &wire.TaskFinished{Key: m.Key, RunID: m.RunID, Nbytes: 28, Typename: "int", Status: "OK",
-		Thread: wire.Opaque{Raw: msgp.AppendInt(nil, 1)}}
+	return &wire.TaskFinished{
+		Key:      m.Key,
+		RunID:    m.RunID,
+		Nbytes:   28,
+		Typename: "int",
+		Status:   "OK",
+		Thread:   wire.Opaque{Raw: msgp.AppendInt(nil, 1)},
+	}
 }
 
 // eventually polls ok on the loop until it returns true.
@@ -328,8 +377,13 @@ func (m *memoryTransport) Scheme() string { return "memory" }
 func (m *memoryTransport) Listen(context.Context, string) (net.Listener, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	m.next++
-	l := &memoryListener{addr: memoryAddr(fmt.Sprint("host/", m.next)), conns: make(chan net.Conn, 16), closed: make(chan struct{})}
+	l := &memoryListener{
+		addr:   memoryAddr(fmt.Sprint("host/", m.next)),
+		conns:  make(chan net.Conn, 16),
+		closed: make(chan struct{}),
+	}
 	m.listeners[string(l.addr)] = l
 	return l, nil
 }
@@ -349,9 +403,11 @@ func (m *memoryTransport) connect(ctx context.Context, address string, a, b net.
 	m.mu.Lock()
 	l := m.listeners[address]
 	m.mu.Unlock()
+
 	if l == nil {
 		return nil, errors.New("no listener at " + address)
 	}
+
 	select {
 	case l.conns <- b:
 		return a, nil
@@ -420,6 +476,7 @@ func (c *memoryConn) RecvValue() (any, error) {
 		return v, nil
 	default:
 	}
+
 	select {
 	case v := <-c.in:
 		return v, nil
@@ -442,6 +499,7 @@ var expectedDefects sync.Map
 // fails the test during cleanup.
 func expectDefects(t *testing.T, s *Scheduler, want ...string) {
 	t.Helper()
+
 	lines := s.log.Newest(0)
 	for i, text := range want {
 		line := lines[len(want)-1-i]

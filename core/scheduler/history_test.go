@@ -19,12 +19,14 @@ const firstWorker = "tcp://127.0.0.1:1001"
 // then disconnected. sum-1 failed once. No dashboard page has been requested yet.
 func afterAJob(t *testing.T, change func(*Options)) *Scheduler {
 	t.Helper()
+
 	s := start(t, change)
 	w := newWorker(t, s, firstWorker, 1)
 	c := newClient(t, s, "prog")
 	sum := noop("sum-1", "load-1")
 	sum.Retries = 1
 	c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("load-1"), sum}, Keys: keysOf("sum-1")})
+
 	now := message.UnixNow()
 	w.send(ran(next[*wire.ComputeTask](w), now-3, now-1))
 	m := next[*wire.ComputeTask](w)
@@ -48,17 +50,22 @@ func TestWhoComesLateSeesWhatHappened(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := afterAJob(t, withDashboard)
 		h := getJSON[status.History](t, s, "/json/history.json")
-		if len(h.Kinds) != 2 || h.Kinds[0].Name != "load" || h.Kinds[0].Runs.ComputeSeconds != 2 || h.Kinds[1].Runs.Failed != 1 || len(h.Minutes) == 0 ||
+		if len(h.Kinds) != 2 || h.Kinds[0].Name != "load" || h.Kinds[0].Runs.ComputeSeconds != 2 ||
+			h.Kinds[1].Runs.Failed != 1 || len(h.Minutes) == 0 ||
 			h.Events[0].Type != status.WorkerJoined {
 			t.Errorf("%+v", h)
 		}
+
 		e := getJSON[status.Errors](t, s, "/json/errors.json?last=1h")
-		if len(e.Groups) != 1 || !e.Groups[0].Latest[0].Retried || strings.Contains(e.Groups[0].Error+e.Groups[0].Latest[0].Message, "secret1") {
+		if len(e.Groups) != 1 || !e.Groups[0].Latest[0].Retried ||
+			strings.Contains(e.Groups[0].Error+e.Groups[0].Latest[0].Message, "secret1") {
 			t.Errorf("%+v", e)
 		}
-		if c := getJSON[status.Cluster](t, s, "/json/status.json"); c.Prefixes[0].Name != "load" || c.Prefixes[0].Runs.LongestSeconds != 2 || len(c.Reasons) == 0 {
+		if c := getJSON[status.Cluster](t, s, "/json/status.json"); c.Prefixes[0].Name != "load" ||
+			c.Prefixes[0].Runs.LongestSeconds != 2 || len(c.Reasons) == 0 {
 			t.Errorf("%+v", c)
 		}
+
 		for path, wants := range map[string][]string{
 			"/status":                    {`<li><a href="info/kind/load.html">load</a> tasks take the most time`},
 			info("kind", "sum"):          {"1 failure", "no luck", "info/kind/load.html", "Runs by minute"},
@@ -74,7 +81,9 @@ func TestWhoComesLateSeesWhatHappened(t *testing.T) {
 				}
 			}
 		}
-		if code, body := get(t, s, "/json/history.json?last=soon"); code != http.StatusBadRequest || !strings.Contains(body, "such as 10m") {
+
+		if code, body := get(t, s, "/json/history.json?last=soon"); code != http.StatusBadRequest ||
+			!strings.Contains(body, "such as 10m") {
 			t.Errorf("%d %s", code, body)
 		}
 	})
@@ -85,20 +94,34 @@ func TestSearchFindsTasksKindsWorkersAndPrograms(t *testing.T) {
 		s := afterAJob(t, withDashboard)
 		c := newClient(t, s, "nightly-report")
 		part := wire.TupleKey(wire.StrKey("read-1a2b"), wire.IntKey(0))
-		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{{Key: part, RunSpec: wire.StringOpaque("s"), Runtime: "go"}}, Keys: []wire.Key{part}})
+		c.send(&wire.UpdateGraph{
+			Tasks: []wire.TaskDef{{Key: part, RunSpec: wire.StringOpaque("s"), Runtime: "go"}},
+			Keys:  []wire.Key{part},
+		})
+
 		eventually(t, s, "the task is known", func() bool {
 			_, known := s.loop.Machine().State(part)
 			return known
 		})
+
 		for text, want := range map[string]string{
 			// Exact matches.
-			"('read-1a2b', 0)": "is processing on", "load-1": "<h1>Task load-1", "SUM": "<h1>Task prefix sum", firstWorker: "<h1>Worker ",
-			"1a2b": "(&#39;read-1a2b&#39;, 0)</a>", "oa": "info/kind/load.html", ":1001": "<h2>Workers", "nightly": "<h2>Programs", "nowhere": "No results",
+			"('read-1a2b', 0)": "is processing on",
+			"load-1":           "<h1>Task load-1",
+			"SUM":              "<h1>Task prefix sum",
+			firstWorker:        "<h1>Worker ",
+			"1a2b":             "(&#39;read-1a2b&#39;, 0)</a>",
+			"oa":               "info/kind/load.html",
+			":1001":            "<h2>Workers",
+			"nightly":          "<h2>Programs",
+			"nowhere":          "No results",
 		} {
-			if code, body := get(t, s, "/info/main/search.html?q="+url.QueryEscape(text)); code != http.StatusOK || !strings.Contains(body, want) {
+			if code, body := get(t, s, "/info/main/search.html?q="+url.QueryEscape(text)); code != http.StatusOK ||
+				!strings.Contains(body, want) {
 				t.Errorf("%s: %d, no %q in\n%s", text, code, want, body)
 			}
 		}
+
 		if _, body := get(t, s, "/info/main/tasks.html?state=processing&kind=read"); !strings.Contains(body, "is processing on") {
 			t.Error(body)
 		}
@@ -111,6 +134,7 @@ func TestAWorkerThatIsGoneHasAPageAndWhoRetiredItIsKnown(t *testing.T) {
 		newClient(t, s, "operator")
 		mustRequest(t, s, "retire_workers", "workers", []string{firstWorker}, "stimulus_id", "operator")
 		mustRequest(t, s, "restart", "client", "operator")
+
 		var got []string
 		for _, e := range getJSON[status.History](t, s, "/json/history.json").Events {
 			who, _, _ := strings.Cut(e.By, ", ")
@@ -118,9 +142,11 @@ func TestAWorkerThatIsGoneHasAPageAndWhoRetiredItIsKnown(t *testing.T) {
 				got = append(got, strings.TrimSpace(string(e.Type)+" "+who))
 			}
 		}
+
 		if text := strings.Join(got, ", "); text != "worker-joined, retired operator, worker-left, restarted operator" {
 			t.Error(text)
 		}
+
 		// Jupyter's proxy unescapes slashes.
 		if code, body := get(t, s, "/info/worker/"+firstWorker+".html"); code != http.StatusOK ||
 			!strings.Contains(body, "is no longer connected") || !strings.Contains(body, `<base href="./../../">`) {

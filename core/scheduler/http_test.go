@@ -13,21 +13,26 @@ import (
 // requestPage sends a request with the given headers and returns the status code and body.
 func requestPage(t *testing.T, method, address string, headers map[string]string) (int, string) {
 	t.Helper()
+
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
+
 	r, err := http.NewRequestWithContext(ctx, method, address, strings.NewReader(`{"n":1}`))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	for name, value := range headers {
 		r.Header.Set(name, value)
 	}
+
 	client := httpClient()
 	answer, err := client.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = answer.Body.Close() }()
+
 	text, err := io.ReadAll(answer.Body)
 	if err != nil {
 		t.Fatal(err)
@@ -42,6 +47,7 @@ func TestActionsByHTTPNeedAuthentication(t *testing.T) {
 		o.HTTPAPI = true
 		o.Security.Token = "a token that nobody guesses"
 	})
+
 	address := strings.TrimSuffix(s.DashboardLink(), "/status") + "/api/v1/retire_workers"
 	for _, c := range []struct {
 		why     string
@@ -51,7 +57,10 @@ func TestActionsByHTTPNeedAuthentication(t *testing.T) {
 		{"process of this user", nil, http.StatusOK},
 		{"somebody by a proxy of this user", map[string]string{"X-Forwarded-For": "10.1.2.3"}, http.StatusUnauthorized},
 		{"wrong token", map[string]string{"Authorization": "Bearer guessed"}, http.StatusUnauthorized},
-		{"token by a proxy", map[string]string{"X-Forwarded-For": "10.1.2.3", "Authorization": "Bearer a token that nobody guesses"}, http.StatusOK},
+		{"token by a proxy", map[string]string{
+			"X-Forwarded-For": "10.1.2.3",
+			"Authorization":   "Bearer a token that nobody guesses",
+		}, http.StatusOK},
 		{"page in the browser of this user", map[string]string{"Origin": "http://evil.example"}, http.StatusForbidden},
 	} {
 		if code, text := requestPage(t, http.MethodPost, address, c.headers); code != c.want {
@@ -66,6 +75,7 @@ func TestDashboardWithHTTPS(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s := start(t, func(o *Options) {
 		withDashboard(o)
 		o.DashboardTLS = security.WebServer{Cert: certificates.Scheduler.Cert, Key: certificates.Scheduler.Key}

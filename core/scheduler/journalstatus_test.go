@@ -30,7 +30,8 @@ func TestHistoryAndLossesAreShownAfterARestart(t *testing.T) {
 
 		var history status.History
 		read("history", &history)
-		if e := history.Events; len(e) != 2 || e[0].Type != status.StateLost || e[1].Type != status.Recovered || history.Since.After(e[0].Time) {
+		if e := history.Events; len(e) != 2 || e[0].Type != status.StateLost || e[1].Type != status.Recovered ||
+			history.Since.After(e[0].Time) {
 			t.Errorf("history = %+v", history)
 		}
 		var cluster status.Cluster
@@ -38,7 +39,10 @@ func TestHistoryAndLossesAreShownAfterARestart(t *testing.T) {
 		if j := cluster.Journal; j == nil || j.Directory == "" || j.Problem != "" {
 			t.Errorf("journal = %+v", j)
 		}
-		if !slices.ContainsFunc(cluster.Reasons, func(r status.Reason) bool { return r.Code == "state-lost" && r.Level == status.Problem }) {
+		if !slices.ContainsFunc(cluster.Reasons, func(r status.Reason) bool {
+			return r.Code == "state-lost" &&
+				r.Level == status.Problem
+		}) {
 			t.Errorf("reasons = %+v", cluster.Reasons)
 		}
 	})

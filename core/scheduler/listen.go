@@ -23,9 +23,11 @@ func (s *Scheduler) serveConn(nc net.Conn) {
 		_ = nc.Close()
 		return
 	}
+
 	s.conns[nc] = struct{}{}
 	s.wg.Add(1) // must hold the lock: Close changes the state before waiting on the group
 	s.mu.Unlock()
+
 	go func() {
 		defer s.wg.Done()
 		s.requests.ServeConn(nc)
@@ -47,7 +49,8 @@ func NeedsToken(protocols *comm.Set, s security.Options, address string) bool {
 func (s *Scheduler) prepareToken() {
 	if o := s.options.Security; !peeruid.IdentifiesTCP() && !o.AllowUnauthenticated {
 		if _, err := o.ReadOrCreateToken(); err != nil {
-			s.log.Error("failed to set up cluster token; other processes cannot connect without a certificate", "error", err)
+			s.log.Error("failed to set up cluster token; other processes cannot connect without a certificate",
+				"error", err)
 		}
 	}
 }
@@ -68,9 +71,11 @@ func (s *Scheduler) warnOfStrangers() {
 				" in their environment to the contents of the token file", "file", path)
 		}
 	}
+
 	if !slices.ContainsFunc(s.Addresses(), protocols.IsReadable) {
 		return
 	}
+
 	s.log.Warn("connections are not encrypted: data and programs can be read or modified in transit; use a private network or TLS")
 	if s.options.Security.AllowUnauthenticated {
 		s.log.Warn("unauthenticated connections are allowed: anyone who can connect can run code as this user")
@@ -83,15 +88,19 @@ func (s *Scheduler) listen(ctx context.Context) error {
 			return field.Errorf("scheduler: %s: listen on %q: %w", field.Name("Listen"), a, err)
 		}
 	}
+
 	if !slices.Contains(s.options.Transports.Schemes(), "inproc") {
 		return nil
 	}
+
 	l, err := s.listenOn(ctx, "inproc://")
 	if err != nil {
 		return fmt.Errorf("scheduler: listen for in-process clients: %w", err)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.inProcess = l
 	return nil
 }
@@ -101,6 +110,7 @@ func (s *Scheduler) listenOn(ctx context.Context, address string) (*comm.Listene
 	if err != nil {
 		return nil, err
 	}
+
 	s.mu.Lock()
 	s.listeners = append(s.listeners, l)
 	s.mu.Unlock()
@@ -120,6 +130,7 @@ func (s *Scheduler) accept() {
 func (s *Scheduler) pageListeners() []httpserver.PageListener {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var found []httpserver.PageListener
 	for _, l := range s.listeners {
 		if p, ok := l.Listener.(httpserver.PageListener); ok {

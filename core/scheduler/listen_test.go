@@ -38,10 +38,14 @@ func TestOperatorsLearnWhoCanConnect(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			var log bytes.Buffer
 			s, err := New(Options{
-				Transports: set, Security: c.security, Listen: []string{"mine://127.0.0.1:0"}, DashboardAddress: "none",
-				Logger: hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn}),
+				Transports:       set,
+				Security:         c.security,
+				Listen:           []string{"mine://127.0.0.1:0"},
+				DashboardAddress: "none",
+				Logger:           hclog.New(&hclog.LoggerOptions{Output: &log, Level: hclog.Warn}),
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -49,9 +53,11 @@ func TestOperatorsLearnWhoCanConnect(t *testing.T) {
 			if err := s.Start(t.Context()); err != nil {
 				t.Fatal(err)
 			}
+
 			if err := s.Close(context.WithoutCancel(t.Context())); err != nil {
 				t.Fatal(err)
 			}
+
 			for _, text := range append(c.want, readable, token, everybody) {
 				if wanted := slices.Contains(c.want, text); strings.Contains(log.String(), text) != wanted {
 					t.Errorf("%q is wanted: %t; the log is\n%s", text, wanted, &log)

@@ -15,14 +15,18 @@ import (
 // openLivePage opens the live WebSocket and returns a function that waits for the next snapshot.
 func openLivePage(t *testing.T, s *Scheduler) func() (string, error) {
 	t.Helper()
-	conn, buffered, _, err := ws.Dialer{NetDial: dialTCP}.Dial(t.Context(), "ws"+strings.TrimSuffix(s.DashboardLink(), "status")[len("http"):]+"json/live")
+
+	conn, buffered, _, err := ws.Dialer{NetDial: dialTCP}.Dial(t.Context(),
+		"ws"+strings.TrimSuffix(s.DashboardLink(), "status")[len("http"):]+"json/live")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() })
+
 	if buffered == nil {
 		buffered = bufio.NewReader(conn)
 	}
+
 	return func() (string, error) {
 		for {
 			if h, err := ws.ReadHeader(buffered); err != nil || h.Length > 0 {

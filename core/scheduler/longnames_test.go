@@ -38,7 +38,12 @@ func TestHugeKeysAreShortenedAndStillFound(t *testing.T) {
 			}
 		}
 		paths := []string{"/metrics", "/status", "/json/exceptions.json", "/info/main/exceptions.html", info("worker", "tcp://127.0.0.1:1001")}
-		for key, want := range map[wire.Key]string{done: "is in memory", failed: "erred", running: "is processing", waiting: "is waiting"} {
+		for key, want := range map[wire.Key]string{
+			done:    "is in memory",
+			failed:  "erred",
+			running: "is processing",
+			waiting: "is waiting",
+		} {
 			paths = append(paths, info("task", key.Short()))
 			for _, typed := range []string{key.String(), key.Short()} {
 				why := strings.Join(strings.Split(fmt.Sprint(mustRequest(t, s, "explain", "keys", []string{typed})), typed+":"), "")
@@ -77,10 +82,12 @@ func TestPeersWithHugeNamesAreRejected(t *testing.T) {
 			{Address: "tcp://127.0.0.1:1001", Name: wire.StringOpaque(long)},
 			{Address: "tcp://127.0.0.1:1001", Resources: wire.Resources{long: 1}},
 		} {
-			if _, reply := register(t, s, m); reply["status"] != "error" || !strings.Contains(fmt.Sprint(reply["message"]), want) {
+			if _, reply := register(t, s, m); reply["status"] != "error" ||
+				!strings.Contains(fmt.Sprint(reply["message"]), want) {
 				t.Errorf("got %v", reply)
 			}
 		}
+
 		conn := dial(t, s)
 		if err := conn.Send(&wire.RegisterClient{Client: long}); err != nil {
 			t.Fatal(err)

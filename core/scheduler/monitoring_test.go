@@ -26,6 +26,7 @@ func TestReadyNeedsWorkers(t *testing.T) {
 		}
 		check("/ready", http.StatusServiceUnavailable)
 		check("/ready?workers=0", http.StatusOK)
+
 		newWorker(t, s, firstWorker, 1)
 		check("/ready", http.StatusOK)
 		check("/ready?workers=2", http.StatusServiceUnavailable)
@@ -35,6 +36,7 @@ func TestReadyNeedsWorkers(t *testing.T) {
 
 func TestAGraphIsOneTrace(t *testing.T) {
 	useSockets(t)
+
 	spans := make(chan *tracepb.Span, 100)
 	busy := make(chan struct{}, 1)
 	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -44,19 +46,23 @@ func TestAGraphIsOneTrace(t *testing.T) {
 			return
 		default:
 		}
+
 		var data tracepb.TracesData
 		body, _ := io.ReadAll(r.Body)
 		if err := proto.Unmarshal(body, &data); err != nil || r.URL.Path != "/v1/traces" || r.Header.Get("X-Key") != "a b" {
 			t.Errorf("%s with %v: %v", r.URL, r.Header, err)
 			return
 		}
+
 		for _, s := range data.GetResourceSpans()[0].GetScopeSpans()[0].GetSpans() {
 			spans <- s
 		}
 	}))
 	t.Cleanup(collector.Close)
+
 	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "x-key=a%20b")
 	afterAJob(t, func(o *Options) { o.OTLPEndpoint = collector.URL })
+
 	var all []*tracepb.Span
 	names := map[string]string{} // keyed by ID
 	for len(all) == 0 || all[len(all)-1].GetName() != "graph sum" {
@@ -64,6 +70,7 @@ func TestAGraphIsOneTrace(t *testing.T) {
 		all = append(all, s)
 		names[string(s.GetSpanId())] = s.GetName()
 	}
+
 	var got []string
 	for _, s := range all {
 		got = append(got, strings.TrimSpace(names[string(s.GetParentSpanId())]+">"+s.GetName()+" "+s.GetStatus().GetMessage()))
@@ -71,6 +78,7 @@ func TestAGraphIsOneTrace(t *testing.T) {
 			t.Errorf("%v", s)
 		}
 	}
+
 	const want = "graph sum>load, load>transfer, load>compute, graph sum>sum no luck, password=<redacted>, graph sum>sum, sum>transfer, sum>compute, >graph sum"
 	if text := strings.Join(got, ", "); text != want || len(names) != len(all) {
 		t.Errorf("got  %s\nwant %s", text, want)
@@ -82,18 +90,28 @@ func TestMonitoringWorksUnderServiceNames(t *testing.T) {
 		s := start(t, func(set *Options) { set.DashboardAddress, set.DashboardPrefix = "127.0.0.1:0", "/below" })
 		client := httpClient()
 		for host := range strings.FieldsSeq("scheduler scheduler.default:8787 scheduler.prod.svc scheduler-0.scheduler.prod.svc.cluster.local.:8787") {
-			for path, open := range map[string]bool{"health": true, "ready?workers=0": true, "metrics": true, "status": false, "json/status.json": false} {
+			for path, open := range map[string]bool{
+				"health":           true,
+				"ready?workers=0":  true,
+				"metrics":          true,
+				"status":           false,
+				"json/status.json": false,
+			} {
 				for agent, allowed := range map[string]bool{"Prometheus/3.5.0": open, "Mozilla/5.0": false} {
-					req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, strings.TrimSuffix(s.DashboardLink(), "status")+path, nil)
+					req, err := http.NewRequestWithContext(t.Context(), http.MethodGet,
+						strings.TrimSuffix(s.DashboardLink(), "status")+path, nil)
 					if err != nil {
 						t.Fatal(err)
 					}
+
 					req.Host = host
 					req.Header.Set("User-Agent", agent)
+
 					resp, err := client.Do(req)
 					if err != nil {
 						t.Fatal(err)
 					}
+
 					_ = resp.Body.Close()
 					if (resp.StatusCode == http.StatusOK) != allowed {
 						t.Errorf("%s from %s under %s: %s", path, agent, host, resp.Status)
@@ -115,10 +133,12 @@ func TestGrafanaShowsNoDataWithoutAScheduler(t *testing.T) {
 			}
 		}
 	}
+
 	text, err := os.ReadFile("../../examples/grafana/gdask.json")
 	if err != nil || json.Unmarshal(text, &grafana) != nil || len(grafana.Panels) == 0 {
 		t.Fatal("no panels: ", err)
 	}
+
 	for _, panel := range grafana.Panels {
 		for _, target := range panel.Targets {
 			outlives := strings.Contains(target.Expr, "rate(") && !strings.Contains(target.Expr, " and on () ")
@@ -135,6 +155,7 @@ func TestTheGrafanaDashboardAsksForMetricsThatExist(t *testing.T) {
 		if err != nil || !json.Valid(text) {
 			t.Fatal("no JSON: ", err)
 		}
+
 		_, metrics := get(t, afterAJob(t, withDashboard), "/metrics")
 		names := regexp.MustCompile(`g?dask_scheduler_\w+`).FindAllString(string(text), -1)
 		for _, name := range names {
@@ -142,6 +163,7 @@ func TestTheGrafanaDashboardAsksForMetricsThatExist(t *testing.T) {
 				t.Errorf("there is no metric %s", name)
 			}
 		}
+
 		if len(names) < 10 {
 			t.Errorf("it has only %v", names)
 		}

@@ -21,6 +21,7 @@ import (
 // at returns the value at path in nested maps.
 func at(t *testing.T, v any, path ...string) any {
 	t.Helper()
+
 	for _, name := range path {
 		m, ok := v.(map[string]any)
 		if !ok || m[name] == nil {
@@ -35,6 +36,7 @@ func at(t *testing.T, v any, path ...string) any {
 // Task y depends on x.
 func startRunning(t *testing.T, change func(*Options)) (s *Scheduler, address string, w, c *peer) {
 	t.Helper()
+
 	s = start(t, change)
 	d, w := serveData(t, s, nil)
 	c = newClient(t, s, "c")
@@ -48,16 +50,20 @@ func TestCallStackAsksWhereTasksRun(t *testing.T) {
 		s, address, _, _ := startRunning(t, shortTimeouts)
 		idle, _ := listenFrozen(t, s)
 		newWorker(t, s, idle, 1) // idle, so it is never queried
+
 		for name, fields := range map[string][]any{"x": {"keys", keysOf("x")}, "what y waits for": {"keys", keysOf("y")}} {
 			got := mustRequest(t, s, "call_stack", fields...)
-			if fmt.Sprint(at(t, got, address, "x")) != "[goroutine 7 [running]:\nmain.<work>()]" || len(got.(map[string]any)) != 1 {
+			if fmt.Sprint(at(t, got, address, "x")) != "[goroutine 7 [running]:\nmain.<work>()]" ||
+				len(got.(map[string]any)) != 1 {
 				t.Errorf("%s: %v", name, got)
 			}
 		}
+
 		if got := mustRequest(t, s, "call_stack"); len(got.(map[string]any)) != 1 {
 			t.Errorf("all: %v", got)
 		}
-		if _, err := request(t, s, "call_stack", "keys", keysOf("nowhere")); err == nil || !strings.Contains(err.Error(), "no task nowhere") {
+		if _, err := request(t, s, "call_stack", "keys", keysOf("nowhere")); err == nil ||
+			!strings.Contains(err.Error(), "no task nowhere") {
 			t.Error(err)
 		}
 	})
@@ -71,6 +77,7 @@ func TestCallStackNamesAFrozenWorker(t *testing.T) {
 		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
 		next[*wire.ComputeTask](w)
+
 		got := mustRequest(t, s, "call_stack", "keys", keysOf("x"))
 		if text := fmt.Sprint(at(t, got, address, "x")); !strings.Contains(text, "did not respond") {
 			t.Error(text)
@@ -83,16 +90,20 @@ func TestClusterStateHasDasksFormat(t *testing.T) {
 		s, address, _, _ := startRunning(t, shortTimeouts)
 		silent, _ := listenFrozen(t, s)
 		newWorker(t, s, silent, 1)
-		digests, err := wire.AppendValue(nil, message.OrderedMap{{"digests", message.KeyMap{{wire.TupleKey(wire.StrKey("execute"), wire.StrKey("x")), 1.5}}}})
+
+		digests, err := wire.AppendValue(nil,
+			message.OrderedMap{{"digests", message.KeyMap{{wire.TupleKey(wire.StrKey("execute"), wire.StrKey("x")), 1.5}}}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		s.loop.Post(func() { s.loop.Session().Worker(address).Metrics.Raw = digests })
+
 		got := mustRequest(t, s, "get_cluster_state", "exclude", []string{"run_spec", "nbytes"})
 		if v := at(t, got, "scheduler", "tasks", "x", "state"); v != "processing" {
 			t.Errorf("x is %v", v)
 		}
-		if v := at(t, got, "scheduler", "tasks", "y").(map[string]any); v["nbytes"] != nil || fmt.Sprint(v["waiting_on"]) != "[x]" {
+		if v := at(t, got, "scheduler", "tasks", "y").(map[string]any); v["nbytes"] != nil ||
+			fmt.Sprint(v["waiting_on"]) != "[x]" {
 			t.Errorf("y is %v", v)
 		}
 		if v := at(t, got, "scheduler", "workers", address, "metrics", "digests"); fmt.Sprint(v) != "map[('execute', 'x'):1.5]" {
@@ -104,19 +115,23 @@ func TestClusterStateHasDasksFormat(t *testing.T) {
 		if v := at(t, got, "scheduler", "workers", address, "processing"); fmt.Sprint(v) != "[x]" {
 			t.Errorf("processing %v", v)
 		}
+
 		if v := at(t, got, "workers", address, "config"); fmt.Sprint(v) != "map[plain:5 tls-token:<redacted>]" {
 			t.Errorf("config %v", v)
 		}
 		if v, ok := at(t, got, "workers", silent).(string); !ok || !strings.Contains(v, "no response to dump_state") {
 			t.Errorf("the silent worker: %v", v)
 		}
+
 		for _, path := range []string{"clients", "task_groups", "events", "extensions", "logs", "transition_counter", "address", "id", "type"} {
 			at(t, got, "scheduler", path)
 		}
+
 		at(t, got, "versions", "scheduler", "packages", "gdask")
 		if v := at(t, got, "versions", "workers"); len(v.(map[string]any)) != 1 {
 			t.Errorf("versions %v", v)
 		}
+
 		less := mustRequest(t, s, "get_cluster_state", "exclude", []string{"tasks", "events"})
 		if own := at(t, less, "scheduler").(map[string]any); own["tasks"] != nil || own["events"] != nil {
 			t.Errorf("what was excluded is there: %v", own)
@@ -129,33 +144,44 @@ func TestDumpIsWrittenOnlyWhereAllowed(t *testing.T) {
 		dir := t.TempDir()
 		s, _, _, _ := startRunning(t, func(set *Options) { set.DumpDirectory = dir })
 		for url, want := range map[string]string{
-			"../out": "write to", "s3://bucket/x": "only files under", "/etc/x": "write to",
+			"../out":        "write to",
+			"s3://bucket/x": "only files under",
+			"/etc/x":        "write to",
 		} {
-			if _, err := request(t, s, "dump_cluster_state_to_url", "url", url, "format", "msgpack"); err == nil || !strings.Contains(err.Error(), want) {
+			if _, err := request(t, s, "dump_cluster_state_to_url", "url", url, "format", "msgpack"); err == nil ||
+				!strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v", url, err)
 			}
 		}
-		mustRequest(t, s, "dump_cluster_state_to_url", "url", "file://"+filepath.Join(dir, "one"), "format", "msgpack", "exclude", []string{})
+
+		mustRequest(t, s, "dump_cluster_state_to_url", "url", "file://"+filepath.Join(dir, "one"),
+			"format", "msgpack", "exclude", []string{})
+
 		f, err := os.Open(filepath.Join(dir, "one.msgpack.gz"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer func() { _ = f.Close() }()
+
 		z, err := gzip.NewReader(f)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		raw, err := io.ReadAll(z)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		v, err := dump.Decode(raw)
 		if err != nil || at(t, v, "scheduler", "tasks", "x", "state") != "processing" {
 			t.Errorf("%v, %v", v, err)
 		}
-		if _, err := request(t, s, "dump_cluster_state_to_url", "url", "a", "format", "xml"); err == nil || !strings.Contains(err.Error(), `"xml"`) {
+		if _, err := request(t, s, "dump_cluster_state_to_url", "url", "a", "format", "xml"); err == nil ||
+			!strings.Contains(err.Error(), `"xml"`) {
 			t.Error(err)
 		}
+
 		closed := start(t, nil)
 		if _, err := request(t, closed, "dump_cluster_state_to_url", "url", filepath.Join(dir, "two")); err == nil ||
 			!strings.Contains(err.Error(), "scheduler.dump-directory") {
@@ -170,7 +196,8 @@ func ran(m *wire.ComputeTask, begin, end float64) *wire.TaskFinished {
 	f.Type = wire.Opaque{Raw: msgp.AppendBytes(nil, []byte("a class"))}
 	f.Metadata = wire.Opaque{Raw: msgp.AppendMapHeader(nil, 0)}
 	f.StartStops = []wire.StartStop{
-		{Action: "transfer", Start: begin - 1, Stop: begin, Source: "tcp://1.2.3.4:5"}, {Action: "compute", Start: begin, Stop: end},
+		{Action: "transfer", Start: begin - 1, Stop: begin, Source: "tcp://1.2.3.4:5"},
+		{Action: "compute", Start: begin, Stop: end},
 	}
 	return f
 }
@@ -183,12 +210,14 @@ func TestTaskStream(t *testing.T) {
 		if v := mustRequest(t, s, "get_task_stream", "start", 0, "stop", 0); len(v.([]any)) != 0 {
 			t.Errorf("primed: %v", v)
 		}
+
 		for i := range 4 {
 			k := fmt.Sprint("k-", i)
 			c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop(k)}, Keys: keysOf(k)})
 			w.send(ran(next[*wire.ComputeTask](w), float64(1000+10*i), float64(1005+10*i)))
 			next[*wire.KeyInMemory](c)
 		}
+
 		for name, q := range map[string]struct {
 			fields []any
 			want   string
@@ -211,6 +240,7 @@ func TestTaskStream(t *testing.T) {
 				t.Errorf("%s: %s, want %s", name, got, q.want)
 			}
 		}
+
 		first := mustRequest(t, s, "get_task_stream", "start", nil).([]any)[0].(map[string]any)
 		if first["worker"] != "tcp://127.0.0.1:1001" || first["status"] != "OK" || first["thread"] != int64(1) ||
 			first["type"] != "YSBjbGFzcw==" || fmt.Sprint(first["metadata"]) != "map[]" ||
@@ -220,7 +250,8 @@ func TestTaskStream(t *testing.T) {
 		if n := mustRequest(t, s, "get_task_stream_index"); n != int64(4) {
 			t.Errorf("index %v", n)
 		}
-		if _, err := request(t, s, "get_task_stream", "start", "yesterday"); err == nil || !strings.Contains(err.Error(), "start") {
+		if _, err := request(t, s, "get_task_stream", "start", "yesterday"); err == nil ||
+			!strings.Contains(err.Error(), "start") {
 			t.Error(err)
 		}
 	})
@@ -232,18 +263,28 @@ func TestPerformanceReportStandsAlone(t *testing.T) {
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 2)
 		c := newClient(t, s, "c")
 		mustRequest(t, s, "get_task_stream", "start", 0, "stop", 0)
+
 		began := message.UnixNow()
 		for i, k := range []string{"inc-1", "<b>bold</b>-2", "dec-3"} {
 			c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop(k)}, Keys: keysOf(k)})
+
 			m := next[*wire.ComputeTask](w)
 			if k == "dec-3" {
-				w.send(&wire.TaskErred{Key: m.Key, RunID: m.RunID, ExceptionText: "boom", StartStops: []wire.StartStop{{Action: "compute", Start: began, Stop: began + 3}}})
+				w.send(&wire.TaskErred{
+					Key:           m.Key,
+					RunID:         m.RunID,
+					ExceptionText: "boom",
+					StartStops:    []wire.StartStop{{Action: "compute", Start: began, Stop: began + 3}},
+				})
+
 				next[*wire.TaskErred](c)
 				continue
 			}
+
 			w.send(ran(m, began+float64(i), began+float64(i)+2))
 			next[*wire.KeyInMemory](c)
 		}
+
 		html, _ := mustRequest(t, s, "performance_report", "start", began-60, "last_count", 0, "code", "x = <script>", "mode", nil).(string)
 		for _, want := range []string{
 			"3 task runs (<span class=\"bad\">1 failed</span>)", "Compute time</th><td>7s", "Transfer time</th><td>2s", `"code":"most-time"`,
@@ -254,6 +295,7 @@ func TestPerformanceReportStandsAlone(t *testing.T) {
 				t.Errorf("no %q in\n%s", want, html)
 			}
 		}
+
 		for _, not := range []string{"x = <script", "<b>bold", " src=", " href=", "@import", "url("} {
 			if strings.Contains(html, not) {
 				t.Errorf("%q in the report", not)
@@ -268,10 +310,12 @@ func TestLogsAreNewestFirst(t *testing.T) {
 		for i := range 5 {
 			s.log.Info("line", "n", i)
 		}
+
 		rows := mustRequest(t, s, "get_logs", "n", 2).([]any)
 		if len(rows) != 2 || !strings.HasSuffix(fmt.Sprint(rows[0]), " - gdask.scheduler - INFO - line n=4]") {
 			t.Errorf("%v", rows)
 		}
+
 		all := mustRequest(t, s, "logs", "n", nil, "timestamps", true).([]any)
 		if len(all) != 3 || !strings.Contains(fmt.Sprint(all[2]), "n=2") {
 			t.Errorf("%v", all)
@@ -290,14 +334,19 @@ func TestStuckAndSlowTasksAreReported(t *testing.T) {
 		s := start(t, func(set *Options) { set.State.Watchdog = 10 * time.Millisecond })
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
 		c := newClient(t, s, "c")
-		c.send(&wire.SubscribeTopic{Topic: "watchdog", Client: "c"}, &wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
+		c.send(&wire.SubscribeTopic{Topic: "watchdog", Client: "c"},
+			&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
 		next[*wire.ComputeTask](w) // the worker now goes silent and sends no heartbeats
+
 		e := next[*wire.Event](c)
 		pair, _ := decode(t, e.Event).([]any)
-		if msg := pair[1].(map[string]any); msg["action"] != "stuck-task" || msg["key"] != "x" || msg["worker"] != "tcp://127.0.0.1:1001" ||
-			!strings.Contains(msg["reason"].(string), "no heartbeat") || !strings.Contains(msg["story"].(string), "waiting>processing") {
+		if msg := pair[1].(map[string]any); msg["action"] != "stuck-task" || msg["key"] != "x" ||
+			msg["worker"] != "tcp://127.0.0.1:1001" ||
+			!strings.Contains(msg["reason"].(string), "no heartbeat") ||
+			!strings.Contains(msg["story"].(string), "waiting>processing") {
 			t.Errorf("%v", msg)
 		}
+
 		found := false
 		for _, line := range s.log.Newest(0) {
 			found = found || (line.Level == "WARNING" && strings.Contains(line.Text, "task is not making progress key=x"))
@@ -315,11 +364,20 @@ func TestFailedTasksAreShownAndExplained(t *testing.T) {
 		w := newWorker(t, s, address, 1)
 		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x"), noop("y", "x")}, Keys: keysOf("y")})
+
 		run := next[*wire.ComputeTask](w)
-		w.send(&wire.TaskErred{Key: run.Key, RunID: run.RunID, Status: "error", Exception: wire.StringOpaque("boom"), ExceptionText: "boom"})
+		w.send(&wire.TaskErred{
+			Key:           run.Key,
+			RunID:         run.RunID,
+			Status:        "error",
+			Exception:     wire.StringOpaque("boom"),
+			ExceptionText: "boom",
+		})
+
 		if e := next[*wire.TaskErred](c); e.Key != keysOf("y")[0] {
 			t.Fatalf("%v erred", e.Key)
 		}
+
 		rows, _ := at(t, mustRequest(t, s, "get_cluster_state", "exclude", []string{"tasks"}), "scheduler", "erred_tasks").([]any)
 		if len(rows) != 1 {
 			t.Fatalf("%v", rows)
@@ -336,7 +394,9 @@ func TestFailedTasksAreShownAndExplained(t *testing.T) {
 		if spec := mustRequest(t, s, "get_runspec", "key", keysOf("x")[0]); spec == nil {
 			t.Error("no run spec")
 		}
-		if _, err := request(t, s, "get_runspec", "key", keysOf("nobody")[0]); err == nil || !strings.Contains(err.Error(), "unknown task nobody") {
+
+		if _, err := request(t, s, "get_runspec", "key", keysOf("nobody")[0]); err == nil ||
+			!strings.Contains(err.Error(), "unknown task nobody") {
 			t.Errorf("run spec of nobody: %v", err)
 		}
 	})
@@ -359,6 +419,7 @@ func TestClientsCanAskWhyATaskDoesNotRun(t *testing.T) {
 		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x"), noop("y", "x")}, Keys: keysOf("y")})
 		next[*wire.ComputeTask](w)
+
 		got := reasons(t, s, "x", "y", "z", "x")
 		for k, want := range map[string][]string{
 			"x": {"x is processing on tcp://127.0.0.1:1001 (since "},
@@ -369,23 +430,27 @@ func TestClientsCanAskWhyATaskDoesNotRun(t *testing.T) {
 				t.Errorf("%s: %q", k, got[k])
 				continue
 			}
+
 			for i := range want {
 				if !strings.HasPrefix(fmt.Sprint(got[k][i]), want[i]) {
 					t.Errorf("%s: %q, want %q", k, got[k][i], want[i])
 				}
 			}
 		}
+
 		if len(got) != 3 {
 			t.Errorf("answers for %d keys", len(got))
 		}
 		if n := len(reasons(t, s)); n != 0 {
 			t.Errorf("%d answers for no keys", n)
 		}
+
 		many := make([]string, 100+1)
 		for i := range many {
 			many[i] = fmt.Sprint("k-", i)
 		}
-		if _, err := request(t, s, "explain", "keys", keysOf(many...)); err == nil || !strings.Contains(err.Error(), "the limit is 100") {
+		if _, err := request(t, s, "explain", "keys", keysOf(many...)); err == nil ||
+			!strings.Contains(err.Error(), "the limit is 100") {
 			t.Errorf("error %v", err)
 		}
 	})
@@ -403,15 +468,18 @@ func TestClientsCanChangeRestrictions(t *testing.T) {
 		z.Resources = wire.Resources{"GPU": 1}
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{x, y, z}, Keys: keysOf("x", "y", "z")})
 		eventually(t, s, "tasks known", func() bool { return len(s.loop.Machine().Keys()) == 3 })
+
 		mustRequest(t, s, "set_restrictions", "worker", message.OrderedMap{{"x", []string{two}}})
 		m := next[*wire.ComputeTask](w2)
 		if m.Key != wire.StrKey("x") {
 			t.Errorf("%v is to be run", m.Key)
 		}
+
 		mustRequest(t, s, "set_restrictions", "worker", message.OrderedMap{{"y", one}})
 		if m := next[*wire.ComputeTask](w1); m.Key != wire.StrKey("y") {
 			t.Errorf("%v is to be run", m.Key)
 		}
+
 		w2.send(finish(m))
 		if got := mustRequest(t, s, "set_resources", "worker", two, "resources", message.OrderedMap{{"GPU", 1}}); got != "OK" {
 			t.Errorf("answer %v", got)
@@ -419,10 +487,12 @@ func TestClientsCanChangeRestrictions(t *testing.T) {
 		if m := next[*wire.ComputeTask](w2); m.Key != wire.StrKey("z") {
 			t.Errorf("%v is to be run", m.Key)
 		}
+
 		id := mustRequest(t, s, "identity").(map[string]any)["workers"].(map[string]any)[two].(map[string]any)
 		if r, _ := id["resources"].(map[string]any); fmt.Sprint(r["GPU"]) != "1" {
 			t.Errorf("resources shown: %v", id["resources"])
 		}
+
 		for want, bad := range map[string]struct {
 			op     string
 			fields []any

@@ -18,10 +18,12 @@ import (
 func dialAsNobody(ctx context.Context, network, address string) (net.Conn, error) {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
+
 	own, err := unix.SetfsuidRetUid(65534) // affects only this thread
 	if err != nil {
 		return nil, err
 	}
+
 	c, err := new(net.Dialer).DialContext(ctx, network, address)
 	_, back := unix.SetfsuidRetUid(own)
 	return c, errors.Join(err, back)
@@ -33,6 +35,7 @@ func TestOtherUsersReadNoPages(t *testing.T) {
 		t.Log("only root can connect as another user, so nothing is checked")
 		return
 	}
+
 	const token = "a-token-that-is-long-enough-for-a-test"
 	private := []string{"/status", "/tasks", "/json/identity.json", "/json/status.json", "/info/main/logs.html",
 		"/info/main/exceptions.html", "/proxy/1/127.0.0.1/metrics", "/none"}
@@ -56,6 +59,7 @@ func TestOtherUsersReadNoPages(t *testing.T) {
 					c.change(o)
 				}
 			})
+
 			other := &http.Transport{DialContext: dialAsNobody, DisableKeepAlives: true}
 			base := strings.TrimSuffix(s.DashboardLink(), "/status")
 			for _, path := range append([]string{"/health", "/metrics"}, private...) {
@@ -66,14 +70,18 @@ func TestOtherUsersReadNoPages(t *testing.T) {
 				if c.token != "" {
 					r.Header.Set("Authorization", "Bearer "+c.token)
 				}
+
 				answer, err := other.RoundTrip(r)
 				if err != nil {
 					t.Fatal(err)
 				}
+
 				text, err := io.ReadAll(answer.Body)
 				_ = answer.Body.Close()
+
 				want := !c.open && path != "/health" && path != "/metrics"
-				refused := answer.StatusCode == http.StatusForbidden && strings.Contains(string(text), "cluster.dashboard-allow-other-users")
+				refused := answer.StatusCode == http.StatusForbidden &&
+					strings.Contains(string(text), "cluster.dashboard-allow-other-users")
 				if err != nil || refused != want {
 					t.Errorf("%s: %s, %v; refused: %v, want %v", path, answer.Status, err, refused, want)
 				}

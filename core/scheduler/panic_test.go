@@ -21,6 +21,7 @@ func TestAPanicWhileReadingTheStateFailsOnlyTheRequest(t *testing.T) {
 			t.Errorf("the reader got the error %v", err)
 		}
 		expectDefects(t, s, "TestAPanicWhileReadingTheState") // from the stack trace
+
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
 		w.send(finish(next[*wire.ComputeTask](w)))
 		next[*wire.KeyInMemory](c)
@@ -45,12 +46,15 @@ func TestAPanicWhileTheStateChangesClosesTheScheduler(t *testing.T) {
 				if err := change(s); !errors.Is(err, loop.ErrClosed) {
 					t.Errorf("the request got the error %v, want %v", err, loop.ErrClosed)
 				}
+
 				<-s.Done()
 				w.waitEnd()
+
 				c.waitEnd()
 				if err := s.Close(t.Context()); err == nil || !strings.Contains(err.Error(), "after a panic") {
 					t.Errorf("Close returns %v", err)
 				}
+
 				logged := false
 				for _, line := range s.log.Newest(0) {
 					logged = logged || (line.Level == "ERROR" && strings.Contains(line.Text, "(*Loop).processBatch"))

@@ -31,10 +31,12 @@ func shortTimeouts(set *Options) {
 // connection is signaled on taken.
 func listenFrozen(t *testing.T, s *Scheduler) (address string, taken <-chan struct{}) {
 	t.Helper()
+
 	l, err := s.options.Transports.Listen(t.Context(), "tcp://127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var wg sync.WaitGroup
 	var held []net.Conn
 	note := make(chan struct{}, 100)
@@ -66,6 +68,7 @@ func TestABroadcastEndsWhenAFrozenWorkerIsRemoved(t *testing.T) {
 		address, taken := listenFrozen(t, s)
 		frozen := newWorker(t, s, address, 1)
 		d, _ := serveData(t, s, nil)
+
 		var out map[string]any
 		done := make(chan struct{})
 		go func() {
@@ -76,14 +79,18 @@ func TestABroadcastEndsWhenAFrozenWorkerIsRemoved(t *testing.T) {
 			}
 			out, _ = v.(map[string]any)
 		}()
+
 		<-taken
 		_ = frozen.conn.Close()
+
 		<-done
 		if other, _ := out[d.l.ContactAddress()].(map[string]any); len(out) != 2 || other["text"] != "hi" {
 			t.Fatalf("broadcast %v", out)
 		}
+
 		shown, _ := out[address].(string) // bytes are base64-encoded
-		if text, err := base64.StdEncoding.DecodeString(shown); err != nil || !strings.HasPrefix(string(text), "cdistributed.comm.core\nCommClosedError\n") {
+		if text, err := base64.StdEncoding.DecodeString(shown); err != nil ||
+			!strings.HasPrefix(string(text), "cdistributed.comm.core\nCommClosedError\n") {
 			t.Errorf("instead of the frozen worker's answer %q: %v", text, err)
 		}
 	})
@@ -94,7 +101,13 @@ func TestARestartDoesNotWaitForAFrozenNanny(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, shortTimeouts)
 		address, _ := listenFrozen(t, s)
-		register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Nanny: wire.StringOpaque(address)})
+		register(t, s, &wire.RegisterWorker{
+			Address:  "tcp://127.0.0.1:1001",
+			Status:   "running",
+			NThreads: 1,
+			Nanny:    wire.StringOpaque(address),
+		})
+
 		if _, err := request(t, s, "restart"); err == nil || !strings.Contains(err.Error(), address) {
 			t.Errorf("error %v does not name the nanny at %s", err, address)
 		}
@@ -125,6 +138,7 @@ func TestBroadcastToNamedWorkersAndHosts(t *testing.T) {
 				t.Errorf("%s: %d answers, want %d", name, len(out), c.want)
 			}
 		}
+
 		_, err := request(t, s, "proxy", "msg", echo, "worker", "nobody")
 		if e, ok := errors.AsType[*wire.RemoteError](err); !ok || !strings.Contains(err.Error(), `no worker "nobody"`) ||
 			!strings.Contains(string(e.Exception.Raw), "cbuiltins\nOSError\n") { // or the client's actor hangs
@@ -151,6 +165,7 @@ func TestMalformedRequestsGetAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		newWorker(t, s, "tcp://127.0.0.1:1001", 1)
+
 		for _, c := range []struct {
 			op     string
 			fields []any
@@ -173,6 +188,7 @@ func TestMalformedRequestsGetAnError(t *testing.T) {
 				t.Errorf("%s %v: error %v, want %q", c.op, c.fields, err, c.want)
 			}
 		}
+
 		if n := mustRequest(t, s, "ncores").(map[string]any); len(n) != 1 {
 			t.Errorf("ncores %v", n)
 		}
@@ -189,13 +205,16 @@ func TestUnknownMessagesInStreamsAreIgnored(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		broken, err := wire.NewRequest("update-data", "who_has", 5)
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		w.send(odd, &wire.KeepAlive{})
 		c.send(odd, broken)
 		compute(w, c, "x-1")
+
 		for _, want := range []string{"ignoring unknown message from worker", "ignoring unknown message from client", "invalid message from client"} {
 			found := false
 			for _, line := range s.log.Newest(0) {
@@ -214,6 +233,7 @@ func TestAPeerWithAnotherProtocolIsDisconnected(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
 		c := newClient(t, s, "c")
+
 		for _, text := range []string{"GET / HTTP/1.1\r\n\r\n", "\x00", strings.Repeat("\xff", 100)} {
 			nc, err := dialTCP(t.Context(), "tcp", strings.TrimPrefix(s.Address(), "tcp://"))
 			if err != nil {
@@ -224,6 +244,7 @@ func TestAPeerWithAnotherProtocolIsDisconnected(t *testing.T) {
 			}
 			_ = nc.Close()
 		}
+
 		compute(w, c, "x-1")
 	})
 }
@@ -235,29 +256,36 @@ func TestMessagesOfAWorkersStream(t *testing.T) {
 		w := newWorker(t, s, address, 1)
 		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b")}, Keys: keysOf("a", "b")})
+
 		a := next[*wire.ComputeTask](w)
 		w.send(&wire.LongRunning{Key: a.Key, RunID: a.RunID, ComputeDuration: 1})
 		b := next[*wire.ComputeTask](w) // the freed thread gets the next task
+
 		w.send(&wire.Reschedule{Key: a.Key})
 		if m := next[*wire.FreeKeys](w); m.Keys[0] != a.Key {
 			t.Errorf("free %v", m.Keys)
 		}
+
 		w.send(finish(b), finish(next[*wire.ComputeTask](w)))
 		next[*wire.KeyInMemory](c)
 		next[*wire.KeyInMemory](c)
+
 		w.send(&wire.RequestRefreshWhoHas{Keys: []wire.Key{b.Key}})
 		if m := next[*wire.RefreshWhoHas](w); len(m.WhoHas) != 1 || m.WhoHas[0].Addresses[0] != address {
 			t.Errorf("who has %v", m.WhoHas)
 		}
+
 		w.send(&wire.ReleaseWorkerData{Key: b.Key})
 		if m := next[*wire.LostData](c); m.Key != b.Key {
 			t.Errorf("lost %v", m.Key)
 		}
+
 		w.send(&wire.WorkerStatusChange{Status: "paused"})
 		eventually(t, s, "the worker is paused", func() bool {
 			i, _ := s.loop.Machine().Worker(address)
 			return i.Status == "paused"
 		})
+
 		w.send(&wire.CloseStream{})
 		eventually(t, s, "the worker is gone", func() bool { return s.loop.Session().NumWorkers() == 0 })
 	})
@@ -266,7 +294,8 @@ func TestMessagesOfAWorkersStream(t *testing.T) {
 func TestAWorkerMustGiveItsAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		if _, reply := register(t, s, &wire.RegisterWorker{NThreads: 1}); reply["status"] != "error" || !strings.Contains(reply["message"].(string), "address") {
+		if _, reply := register(t, s, &wire.RegisterWorker{NThreads: 1}); reply["status"] != "error" ||
+			!strings.Contains(reply["message"].(string), "address") {
 			t.Errorf("reply %v", reply)
 		}
 	})
@@ -283,12 +312,14 @@ func TestTheErrorOfAKilledWorkerSaysHowItsProcessEnded(t *testing.T) {
 		next[*wire.ComputeTask](w)
 		s.WorkerExited(state.WorkerExit{Address: "tcp://127.0.0.1:1001", Signal: "SIGSEGV", LastLog: []string{"core dumped"}})
 		_ = w.conn.Close()
+
 		m := next[*wire.TaskErred](c)
 		for _, want := range []string{"KilledWorker", "terminated by signal SIGSEGV", "core dumped"} {
 			if !strings.Contains(m.ExceptionText, want) {
 				t.Errorf("%q does not say %q", m.ExceptionText, want)
 			}
 		}
+
 		eventually(t, s, "the error is logged", func() bool { return s.loop.Session().NumWorkers() == 0 })
 		if logged := fmt.Sprint(mustRequest(t, s, "get_logs")); !strings.Contains(logged, "1 worker died while processing task a") {
 			t.Errorf("the log does not tell operators which task killed the worker: %s", logged)
@@ -306,6 +337,7 @@ func TestTasksOfALostMachineRunElsewhere(t *testing.T) {
 		next[*wire.ComputeTask](lost)
 		other := newWorker(t, s, "tcp://127.0.0.1:1002", 1)
 		s.RemoveWorker("tcp://127.0.0.1:1001")
+
 		s.RemoveWorker("tcp://127.0.0.1:1001") // already removed
 		if m := next[*wire.ComputeTask](other); m.Key != wire.StrKey("a") {
 			t.Errorf("got %s", m.Key)
@@ -324,6 +356,7 @@ func TestRunSpecsOfThisProcessAreEncodedForOtherProcesses(t *testing.T) {
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 3)
 		c := newClient(t, s, "c")
 		eventually(t, s, "the client is known", func() bool { return s.loop.Session().Client("c") != nil })
+
 		for key, ref := range map[string]any{"good": spec{}, "bad": spec{context.DeadlineExceeded}, "odd": 5} {
 			d := noop(key)
 			d.RunSpec = wire.Opaque{Ref: ref}
@@ -333,12 +366,14 @@ func TestRunSpecsOfThisProcessAreEncodedForOtherProcesses(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+
 			if key == "good" {
 				if m := next[*wire.ComputeTask](w); m.RunSpec.Text() != "encoded" {
 					t.Errorf("spec %q", m.RunSpec.Text())
 				}
 				continue
 			}
+
 			want := map[string]string{"bad": "deadline exceeded", "odd": "run spec of type int"}[key]
 			if m := next[*wire.TaskErred](c); m.Key.String() != key || !strings.Contains(m.ExceptionText, want) ||
 				!strings.Contains(m.ExceptionText, "cannot send task "+key+" to worker tcp://127.0.0.1:1001") {
@@ -355,6 +390,7 @@ func TestLookupsOfSelectedWorkersAndKeys(t *testing.T) {
 		w := newWorker(t, s, one, 1)
 		c := newClient(t, s, "c")
 		compute(w, c, "x-1")
+
 		var story [][]any
 		body, err := json.Marshal(mustRequest(t, s, "get_story", "keys_or_stimuli", keysOf("x-1")))
 		if err == nil {
@@ -363,6 +399,7 @@ func TestLookupsOfSelectedWorkersAndKeys(t *testing.T) {
 		if err != nil || len(story) != 3 || story[2][0] != "x-1" || story[2][1] != "processing" || story[2][2] != "memory" {
 			t.Errorf("story %s: %v", body, err)
 		}
+
 		newWorker(t, s, two, 1)
 		if got := mustRequest(t, s, "add_keys", "keys", keysOf("x-1"), "worker", two); got != "OK" {
 			t.Errorf("add_keys %v", got)
@@ -371,6 +408,7 @@ func TestLookupsOfSelectedWorkersAndKeys(t *testing.T) {
 			"nbytes", message.OrderedMap{{"d", 9}}, "client", "c"); got != nil {
 			t.Errorf("update_data %v", got)
 		}
+
 		held := mustRequest(t, s, "who_has").(map[string]any)
 		if len(held["x-1"].([]any)) != 2 || len(held["d"].([]any)) != 1 {
 			t.Errorf("who_has %v", held)
@@ -382,12 +420,16 @@ func TestLookupsOfSelectedWorkersAndKeys(t *testing.T) {
 		if got := mustRequest(t, s, "missing_workers"); got != nil {
 			t.Errorf("missing_workers %v", got)
 		}
-		m, err := wire.NewRequest("update-data", "who_has", message.OrderedMap{{"e", []string{two}}}, "nbytes", message.OrderedMap{{"e", 9}})
+
+		m, err := wire.NewRequest("update-data", "who_has", message.OrderedMap{{"e", []string{two}}},
+			"nbytes", message.OrderedMap{{"e", 9}})
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		c.send(m) // repeat over the client's stream
 		eventually(t, s, "e is there", func() bool { return len(s.loop.Machine().HasWhat(two)) == 3 })
+
 		eventually(t, s, "the scheduler notices that it is idle", func() bool { return s.loop.Session().IdleSince() != nil })
 		if since, ok := mustRequest(t, s, "check_idle").(float64); !ok || int64(since) < s.info.Started.Unix() {
 			t.Errorf("check_idle %v", since)
@@ -404,10 +446,12 @@ func TestRetiringAGivenNumberOfWorkers(t *testing.T) {
 		next[*wire.ComputeTask](busy)
 		newWorker(t, s, "tcp://127.0.0.1:1002", 1)
 		newWorker(t, s, "tcp://127.0.0.1:1003", 1)
+
 		out, _ := mustRequest(t, s, "retire_workers", "n", 1).(map[string]any)
 		if len(out) != 1 || out["tcp://127.0.0.1:1001"] != nil {
 			t.Errorf("retired %v; the first one is busy", out)
 		}
+
 		out, _ = mustRequest(t, s, "retire_workers", "names", []string{"name of tcp://127.0.0.1:1003"}).(map[string]any)
 		if len(out) != 1 {
 			t.Errorf("retired %v", out)
@@ -420,9 +464,11 @@ func TestMetadataPathsHaveAMaximumLength(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		path := make([]string, 65)
-		if _, err := request(t, s, "set_metadata", "keys", path, "value", 1); err == nil || !strings.Contains(err.Error(), "between 1 and 64") {
+		if _, err := request(t, s, "set_metadata", "keys", path, "value", 1); err == nil ||
+			!strings.Contains(err.Error(), "between 1 and 64") {
 			t.Errorf("got %v", err)
 		}
+
 		mustRequest(t, s, "set_metadata", "keys", path[1:], "value", 1)
 		if got := mustRequest(t, s, "get_metadata", "keys", path[1:]); got != int64(1) {
 			t.Errorf("got %v", got)
@@ -435,7 +481,13 @@ func TestABroadcastEndsWithItsCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		address, taken := listenFrozen(t, s)
-		register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Nanny: wire.StringOpaque(address)})
+		register(t, s, &wire.RegisterWorker{
+			Address:  "tcp://127.0.0.1:1001",
+			Status:   "running",
+			NThreads: 1,
+			Nanny:    wire.StringOpaque(address),
+		})
+
 		c := dial(t, s)
 		m, err := wire.NewRequest("broadcast", "msg", message.OrderedMap{{"op", "echo"}}, "nanny", true, "reply", true)
 		if err != nil {
@@ -444,6 +496,7 @@ func TestABroadcastEndsWithItsCaller(t *testing.T) {
 		if err := c.Send(m); err != nil {
 			t.Fatal(err)
 		}
+
 		<-taken
 		count := func() int {
 			s.mu.Lock()
@@ -453,6 +506,7 @@ func TestABroadcastEndsWithItsCaller(t *testing.T) {
 		if n := count(); n != 2 {
 			t.Fatalf("%d connections", n)
 		}
+
 		_ = c.Close()
 		eventually(t, s, "only the worker's connection is left", func() bool { return count() == 1 })
 	})
@@ -462,6 +516,7 @@ func TestABroadcastEndsWithItsCaller(t *testing.T) {
 // function. It returns the address and a counter of those requests.
 func workerThatDropsRuns(t *testing.T, s *Scheduler) (string, *atomic.Int32) {
 	t.Helper()
+
 	runs := new(atomic.Int32)
 	address := servePeer(t, s, func(op string) any {
 		if op == "run" {
@@ -479,6 +534,7 @@ func TestFunctionsDoNotRunAgainAfterALostConnection(t *testing.T) {
 		s := start(t, nil)
 		address, runs := workerThatDropsRuns(t, s)
 		newWorker(t, s, address, 1)
+
 		for _, op := range []string{"ping", "run"} { // ping leaves an open connection in the pool
 			mustRequest(t, s, "broadcast", "msg", message.OrderedMap{{"op", op}}, "on_error", "ignore")
 		}

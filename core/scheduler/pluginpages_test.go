@@ -54,6 +54,7 @@ func TestSchedulerPluginsHavePages(t *testing.T) {
 				t.Errorf("%s: %s", name, body)
 			}
 		}
+
 		if code, _ := get(t, s, info("plugin", "none")); code != http.StatusNotFound {
 			t.Errorf("the page of no plugin answers %d", code)
 		}

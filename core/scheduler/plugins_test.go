@@ -21,16 +21,20 @@ func TestPluginsAreInstalledOnConnectedWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		newWorker(t, s, "tcp://127.0.0.1:1001", 1) // Go workers get no Python plugins
+
 		for _, kind := range []string{"worker", "nanny"} {
 			fields := []any{"name", "x", "plugin", []byte("pickle"), "idempotent", false}
 			if got := mustRequest(t, s, "register_"+kind+"_plugin", fields...).(map[string]any); len(got) != 0 {
 				t.Errorf("answers %v", got)
 			}
+
 			mustRequest(t, s, "unregister_"+kind+"_plugin", "name", "x")
-			if _, err := request(t, s, "unregister_"+kind+"_plugin", "name", "x"); err == nil || !strings.Contains(err.Error(), `"x"`) {
+			if _, err := request(t, s, "unregister_"+kind+"_plugin", "name", "x"); err == nil ||
+				!strings.Contains(err.Error(), `"x"`) {
 				t.Errorf("unregister twice: %v", err)
 			}
-			if _, err := request(t, s, "register_"+kind+"_plugin", "name", "y"); err == nil || !strings.Contains(err.Error(), "field") {
+			if _, err := request(t, s, "register_"+kind+"_plugin", "name", "y"); err == nil ||
+				!strings.Contains(err.Error(), "field") {
 				t.Errorf("without a pickle: %v", err)
 			}
 		}
@@ -47,16 +51,19 @@ func TestPluginsTakeAsLongAsTheyNeed(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer func() { _ = l.Close() }()
+
 		go func() {
 			nc, err := l.Accept()
 			if err != nil {
 				return
 			}
+
 			c, err := wire.NewConn(context.Background(), nc, wire.Settings{})
 			if err != nil {
 				return
 			}
 			defer func() { _ = c.Close() }()
+
 			for {
 				if in, err := c.Recv(); err != nil || len(in.Msgs) == 0 {
 					return
@@ -67,8 +74,10 @@ func TestPluginsTakeAsLongAsTheyNeed(t *testing.T) {
 				}
 			}
 		}()
+
 		worker := l.ContactAddress()
 		register(t, s, &wire.RegisterWorker{Address: worker, Status: "running", NThreads: 1})
+
 		want := map[string]any{worker: map[string]any{"status": "OK"}}
 		if got := mustRequest(t, s, "register_worker_plugin", "name", "p", hook.PluginField, []byte("call")); !reflect.DeepEqual(got, want) {
 			t.Errorf("its setup: %v", got)
@@ -104,7 +113,12 @@ func TestAStartingNannyGetsNewPlugins(t *testing.T) {
 		mustRequest(t, s, "register_nanny", "address", nanny)
 		mustRequest(t, s, "register_nanny_plugin", plugin...)
 		told("while it starts", "plugin_add")
-		register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Nanny: wire.StringOpaque(nanny)})
+		register(t, s, &wire.RegisterWorker{
+			Address:  "tcp://127.0.0.1:1001",
+			Status:   "running",
+			NThreads: 1,
+			Nanny:    wire.StringOpaque(nanny),
+		})
 		mustRequest(t, s, "unregister_nanny_plugin", "name", "p", "gdask", true)
 		told("once its worker is there", "plugin_add", "plugin_remove")
 	})
@@ -118,6 +132,7 @@ func TestLateWorkersLearnThePluginsPrograms(t *testing.T) {
 		mustRequest(t, s, "register_worker_plugin", "name", "q", hook.PluginField, []byte("call"))
 		mustRequest(t, s, "register_worker_plugin", "name", "removed", hook.PluginField, []byte("call"), hook.ProgramField, "id")
 		mustRequest(t, s, "unregister_worker_plugin", "name", "removed", "gdask", true)
+
 		_, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1})
 		if got := reply["gdask_plugin_programs"]; !reflect.DeepEqual(got, map[string]any{"p": "id"}) {
 			t.Errorf("the programs are %v", got)
@@ -145,15 +160,18 @@ func TestTheFirstPythonClientPreparesTheGraphReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &preparedReader{}
 		s := start(t, func(set *Options) { set.GraphReader = r })
+
 		mustRequest(t, s, "identity")
 		if n := r.prepared.Load(); n != 0 {
 			t.Fatalf("prepared %d times for a gdask peer", n)
 		}
+
 		nc, err := s.options.Transports.Dial(t.Context(), s.Address())
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer func() { _ = nc.Close() }()
+
 		if _, err := io.WriteString(nc, pythonHandshake+pythonClient); err != nil {
 			t.Fatal(err)
 		}

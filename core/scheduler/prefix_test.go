@@ -20,25 +20,30 @@ var (
 // followLinks crawls all pages reachable from start and returns their URLs.
 func followLinks(t *testing.T, start string) map[string]bool {
 	t.Helper()
+
 	seen := map[string]bool{}
 	for todo := []string{start}; len(todo) > 0; todo = todo[1:] {
 		if seen[todo[0]] {
 			continue
 		}
+
 		seen[todo[0]] = true
 		code, body := requestPage(t, http.MethodGet, todo[0], nil)
 		if code != http.StatusOK {
 			t.Errorf("%s answers %d", todo[0], code)
 		}
+
 		base, err := url.Parse(todo[0])
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if m := baseOfPage.FindStringSubmatch(body); m != nil {
 			if base, err = base.Parse(m[1]); err != nil {
 				t.Fatal(err)
 			}
 		}
+
 		for _, m := range linkOfPage.FindAllStringSubmatch(body, -1) {
 			to, err := base.Parse(m[1] + m[2])
 			if err != nil {
@@ -47,6 +52,7 @@ func followLinks(t *testing.T, start string) map[string]bool {
 			todo = append(todo, to.String())
 		}
 	}
+
 	return seen
 }
 
@@ -60,26 +66,37 @@ func TestAllPagesAreBelowThePrefix(t *testing.T) {
 			})}
 		})
 		newWorker(t, s, "tcp://127.0.0.1:1001", 2)
+
 		link := s.DashboardLink()
 		root, ok := strings.CutSuffix(link, "/foo/bar/status")
 		if !ok {
 			t.Fatalf("the link is %s", link)
 		}
+
 		pages := followLinks(t, link)
 		for _, want := range []string{"/status", "/metrics", "/info/main/workers.html", "/json/status.json", "/info/worker/tcp:%2F%2F127.0.0.1:1001.html"} {
 			if !pages[root+"/foo/bar"+want] {
 				t.Errorf("no link leads to %s: %v", want, pages)
 			}
 		}
+
 		for path, want := range map[string]string{
-			"/": "gdask status", "/foo/bar": "gdask status", "/foo/bar/health": "ok", "/foo/bar/info": "<h1>Workers", "/foo/bar/json": "identity.json",
-			"/foo/bar/sitemap.json": "/foo/bar/models/", "/foo/bar/models/a": "model /models/a",
+			"/":                     "gdask status",
+			"/foo/bar":              "gdask status",
+			"/foo/bar/health":       "ok",
+			"/foo/bar/info":         "<h1>Workers",
+			"/foo/bar/json":         "identity.json",
+			"/foo/bar/sitemap.json": "/foo/bar/models/",
+			"/foo/bar/models/a":     "model /models/a",
 		} {
-			if code, body := requestPage(t, http.MethodGet, root+path, nil); code != http.StatusOK || !strings.Contains(body, want) {
+			if code, body := requestPage(t, http.MethodGet, root+path, nil); code != http.StatusOK ||
+				!strings.Contains(body, want) {
 				t.Errorf("%s: %d %s", path, code, body)
 			}
 		}
-		if code, body := requestPage(t, http.MethodGet, root+"/status", nil); code != http.StatusNotFound || !strings.Contains(body, "Open /foo/bar/status") {
+
+		if code, body := requestPage(t, http.MethodGet, root+"/status", nil); code != http.StatusNotFound ||
+			!strings.Contains(body, "Open /foo/bar/status") {
 			t.Errorf("a page without the prefix answers %d %s", code, body)
 		}
 		if code, _ := requestPage(t, http.MethodGet, root+"/foo/bar/models/",
@@ -97,10 +114,13 @@ func TestLinksWorkBehindAProxyThatRemovesItsPath(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	proxy := httptest.NewServer(http.StripPrefix("/proxy/8787", &httputil.ReverseProxy{
-		Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }, Transport: &http.Transport{DisableKeepAlives: true},
+		Rewrite:   func(r *httputil.ProxyRequest) { r.SetURL(target) },
+		Transport: &http.Transport{DisableKeepAlives: true},
 	}))
 	defer proxy.Close()
+
 	for page := range followLinks(t, proxy.URL+"/proxy/8787/") {
 		if !strings.HasPrefix(page, proxy.URL+"/proxy/8787/") {
 			t.Errorf("a link leads to %s", page)
@@ -131,11 +151,14 @@ func TestAWrongDashboardKeepsTheSchedulerFromStarting(t *testing.T) {
 			`invalid dashboard prefix "/a b"`: func(o *Options) { o.DashboardPrefix = "a b" },
 			"page /status already exists":     func(o *Options) { o.DashboardHandlers = page },
 			`did you mean "run_function"?`:    func(o *Options) { o.BlockedHandlers = []string{"run_functoin"} },
-			`entry "models"`:                  func(o *Options) { o.DashboardHandlers = map[string]http.Handler{"models": http.NotFoundHandler()} },
+			`entry "models"`: func(o *Options) {
+				o.DashboardHandlers = map[string]http.Handler{"models": http.NotFoundHandler()}
+			},
 		} {
 			o := testOptions(t)
 			withDashboard(&o)
 			change(&o)
+
 			s, err := New(o)
 			if err == nil {
 				err = s.Start(t.Context())

@@ -45,6 +45,7 @@ func (p *fakePython) Call(ctx context.Context, m wire.Msg) (wire.Opaque, error) 
 	if err != nil {
 		return wire.Opaque{}, err
 	}
+
 	switch m.Op() {
 	case "run_function":
 		return wire.StringOpaque("ran " + fields.Text("function")), nil
@@ -71,20 +72,24 @@ func (p *fakePython) Call(ctx context.Context, m wire.Msg) (wire.Opaque, error) 
 		}
 		p.events <- event
 	}
+
 	return wire.Opaque{}, nil
 }
 
 // askScheduler sends a request to the scheduler on behalf of Python code.
 func (p *fakePython) askScheduler(t *testing.T, op string, fields ...any) any {
 	t.Helper()
+
 	m, err := wire.NewRequest(op, fields...)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	frames, err := wire.EncodeAnswer(p.ask(t.Context(), m.Map))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o, err := wire.DecodeAnswer(frames, op, "the scheduler")
 	if err != nil {
 		t.Fatalf("%s: %v", op, err)
@@ -103,9 +108,11 @@ func TestPythonFunctionsNeedAPythonProcess(t *testing.T) {
 		if got := mustRequest(t, s, "run_function", "function", "f"); got != "ran f" {
 			t.Errorf("the function returned %v", got)
 		}
+
 		bare := start(t, nil)
 		for _, op := range []string{"run_function", "register_scheduler_plugin", "feed"} {
-			if _, err := request(t, bare, op, "name", "p", "plugin", []byte("x")); err == nil || !strings.Contains(err.Error(), "install Python 3") {
+			if _, err := request(t, bare, op, "name", "p", "plugin", []byte("x")); err == nil ||
+				!strings.Contains(err.Error(), "install Python 3") {
 				t.Errorf("%s without a process: %v", op, err)
 			}
 		}
@@ -118,10 +125,12 @@ func TestPythonPluginsGetTheEventsThatTheyWant(t *testing.T) {
 		mustRequest(t, s, "register_scheduler_plugin", "name", "p", "plugin", []byte("x"))
 		newClient(t, s, "unnoticed")
 		p.askScheduler(t, "plugin_methods", "plugins", 1, "methods", []string{"transition", "add_worker"})
+
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
 		if e := <-p.events; e["method"].Text() != "add_worker" {
 			t.Fatalf("the first event is %v", e)
 		}
+
 		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: wire.KeySet{wire.StrKey("a")}})
 		done := finish(next[*wire.ComputeTask](w))
@@ -129,20 +138,25 @@ func TestPythonPluginsGetTheEventsThatTheyWant(t *testing.T) {
 		w.send(done)
 		next[*wire.KeyInMemory](c)
 		mustRequest(t, s, "run_function", "function", "f") // waits for pending events
+
 		var last []any
 		for len(p.events) > 0 {
 			e := <-p.events
 			rows, _ := decode(t, e["transitions"]).([]any)
 			last = rows[len(rows)-1].([]any)
 		}
+
 		more, _ := last[4].(map[string]any)
-		if last[0] != "a" || last[1] != "processing" || last[2] != "memory" || more["worker"] != "tcp://127.0.0.1:1001" || len(more["startstops"].([]any)) != 1 {
+		if last[0] != "a" || last[1] != "processing" || last[2] != "memory" ||
+			more["worker"] != "tcp://127.0.0.1:1001" || len(more["startstops"].([]any)) != 1 {
 			t.Errorf("the last transition before the function is %v", last)
 		}
+
 		p.askScheduler(t, "plugin_methods", "plugins", 0, "methods", []string{}, "removed", "p")
 		if want := []string{"p", "not p"}; !reflect.DeepEqual(p.kept, want) {
 			t.Errorf("plugins for the next process: %v, want %v", p.kept, want)
 		}
+
 		newWorker(t, s, "tcp://127.0.0.1:1002", 1)
 		mustRequest(t, s, "run_function", "function", "f")
 		if len(p.events) > 0 {
@@ -155,21 +169,29 @@ func TestPythonReadsTheState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, p := startWithPython(t)
 		newWorker(t, s, "tcp://127.0.0.1:1001", 2)
+
 		c := newClient(t, s, "c")
-		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b", "a"), noop("c", "b")}, Keys: wire.KeySet{wire.StrKey("c")}})
+		c.send(&wire.UpdateGraph{
+			Tasks: []wire.TaskDef{noop("a"), noop("b", "a"), noop("c", "b")},
+			Keys:  wire.KeySet{wire.StrKey("c")},
+		})
+
 		eventually(t, s, "the tasks are there", func() bool { return len(s.loop.Machine().Keys()) == 3 })
 		if keys := p.askScheduler(t, "state_keys").([]any); len(keys) != 3 {
 			t.Errorf("keys: %v", keys)
 		}
+
 		for limit, want := range map[int]int{0: 1, 1: 2, 10: 3} {
 			if rows := p.askScheduler(t, "state_tasks", "keys", []string{"c", "unknown"}, "limit", limit).([]any); len(rows) != want {
 				t.Errorf("with %d dependencies: %v", limit, rows)
 			}
 		}
+
 		details := p.askScheduler(t, "state_details", "keys", []string{"b"}).(map[string]any)["b"].(map[string]any)
 		if !reflect.DeepEqual(details["dependents"], []any{"c"}) {
 			t.Errorf("details: %v", details)
 		}
+
 		for _, op := range []string{"state_workers", "state_clients", "state_groups", "state_summary"} {
 			if got := p.askScheduler(t, op).(map[string]any); len(got) == 0 {
 				t.Errorf("%s: %v", op, got)
@@ -178,6 +200,7 @@ func TestPythonReadsTheState(t *testing.T) {
 				t.Errorf("%s is open to clients", op)
 			}
 		}
+
 		p.askScheduler(t, "client_releases_keys", "client", "c", "keys", []string{"c"})
 		eventually(t, s, "the tasks are forgotten", func() bool { return len(s.loop.Machine().Keys()) == 0 })
 	})
@@ -195,12 +218,14 @@ func TestAFeedLastsAsLongAsItsClient(t *testing.T) {
 			if err := conn.Send(m); err != nil {
 				t.Fatal(err)
 			}
+
 			for _, text := range []string{"one", "two"} {
 				p.feed <- text
 				if in, err := conn.Recv(); err != nil || in.Raw.Text() != "feed f: "+text {
 					t.Fatalf("got %q, %v", in.Raw.Text(), err)
 				}
 			}
+
 			if leaves {
 				_ = conn.Close()
 			} else {
@@ -212,6 +237,7 @@ func TestAFeedLastsAsLongAsItsClient(t *testing.T) {
 				}
 			}
 		}
+
 		eventually(t, s, "both feeds are stopped", func() bool {
 			p.mu.Lock()
 			defer p.mu.Unlock()

@@ -16,10 +16,12 @@ import (
 // registerPython registers a Python client, and returns its connection without reading further.
 func registerPython(t *testing.T, s *Scheduler) *wire.Conn {
 	t.Helper()
+
 	c := dialAsDask(t, s)
 	if err := c.Send(&wire.RegisterClient{Client: "c"}); err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := c.Recv(); err != nil {
 		t.Fatal(err)
 	}
@@ -32,6 +34,7 @@ func TestAPythonClientMayStopReadingForALongTime(t *testing.T) {
 		if err := c.SendBatch([]wire.Msg{&wire.HeartbeatClient{}}); err != nil {
 			t.Fatal(err)
 		}
+
 		<-time.After(20 * time.Minute)
 		if _, err := c.Recv(); err != nil {
 			t.Errorf("the reply was not delivered: %v", err)
@@ -56,19 +59,23 @@ func TestReadyMadeTasksAreDescribedLikeGraphs(t *testing.T) {
 		annotations := wire.Opaque{Raw: []byte("\x81\xa4span\xa1s")}
 		tasks := []wire.TaskDef{noop("load-1"), noop("sum-1", "load-1")}
 		tasks[1].Annotations = annotations
+
 		for name, m := range map[string]*wire.UpdateGraph{"graph": {ExprSer: wire.Opaque{Raw: []byte{1}}}, "tasks": {Tasks: tasks}} {
 			s := start(t, func(o *Options) { o.GraphReader = fixedReader(tasks) })
 			watcher := make(graphWatcher, 1)
 			if err := s.loop.AddSchedulerPlugin(t.Context(), "watcher", watcher, nil); err != nil {
 				t.Fatal(err)
 			}
+
 			m.Keys = keysOf("sum-1")
 			m.Code = code
 			m.Annotations = annotations
+
 			if err := registerPython(t, s).SendBatch([]wire.Msg{m}); err != nil {
 				t.Fatal(err)
 			}
 			eventually(t, s, "the plugin receives the graph", func() bool { return len(watcher) == 1 })
+
 			g := <-watcher
 			var c loop.Computation
 			if err := s.loop.Do(t.Context(), func() {
@@ -77,6 +84,7 @@ func TestReadyMadeTasksAreDescribedLikeGraphs(t *testing.T) {
 			}); err != nil {
 				t.Fatal(err)
 			}
+
 			got := []any{g.Keys, g.Tasks, g.Annotations[0].IsNil(), g.Annotations[1].Raw, len(c.Groups), c.Code[0].Raw, c.Annotations[0].Raw}
 			want := []any{keysOf("sum-1"), keysOf("load-1", "sum-1"), true, annotations.Raw, 2, code.Raw, annotations.Raw}
 			if !reflect.DeepEqual(got, want) {

@@ -17,6 +17,7 @@ type recordingPeer struct {
 
 func serveRecordingPeer(t *testing.T, s *Scheduler) recordingPeer {
 	t.Helper()
+
 	ops := make(chan string, 100)
 	address := servePeer(t, s, func(op string) any {
 		ops <- op
@@ -27,6 +28,7 @@ func serveRecordingPeer(t *testing.T, s *Scheduler) recordingPeer {
 
 func (p recordingPeer) expect(t *testing.T, want string) {
 	t.Helper()
+
 	var got []string
 	for len(p.ops) > 0 {
 		got = append(got, <-p.ops)
@@ -50,8 +52,14 @@ func joinWithNanny(t *testing.T, s *Scheduler, versions wire.Opaque, nannyFields
 		extra = wire.Opaque{} // a worker from before Python started on demand
 	}
 	_, toWorker := register(t, s, &wire.RegisterWorker{
-		Address: worker.address, Nanny: wire.StringOpaque(nanny.address), Status: "running", NThreads: 1,
-		Runtimes: []string{"go", "python"}, Python: true, Versions: versions, Extra: extra,
+		Address:  worker.address,
+		Nanny:    wire.StringOpaque(nanny.address),
+		Status:   "running",
+		NThreads: 1,
+		Runtimes: []string{"go", "python"},
+		Python:   true,
+		Versions: versions,
+		Extra:    extra,
 	})
 
 	for _, reply := range []map[string]any{toNanny.(map[string]any), toWorker} {

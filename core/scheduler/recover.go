@@ -29,6 +29,7 @@ const (
 	// portTimeout is how long the previous scheduler may take to notice a signal and
 	// release its port. After that, it is assumed to be staying.
 	portTimeout = 3 * time.Second
+
 	// lockTimeout is how long it may then take to release the journal.
 	lockTimeout = 3 * closeTimeout
 )
@@ -126,7 +127,12 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 			c.Recover(j, found, func(e state.Event) { s.loop.Push(e) })
 		}
 
-		saved := session.Saved{State: found.State, Last: found.Last, Incomplete: found.Incomplete, OtherWorkers: oldWorkers}
+		saved := session.Saved{
+			State:        found.State,
+			Last:         found.Last,
+			Incomplete:   found.Incomplete,
+			OtherWorkers: oldWorkers,
+		}
 		needed = s.loop.Recover(j, epoch, saved)
 		s.reportRestart(found)
 	})
@@ -165,6 +171,7 @@ func (s *Scheduler) recoverBatches(ctx context.Context, journalDirectory string)
 	if directory == "" {
 		return nil
 	}
+
 	if err := s.requests.Batches.Recover(ctx, directory); err != nil {
 		return unreadableState(err)
 	}
@@ -208,16 +215,25 @@ func (s *Scheduler) reportRestart(found journal.Recovered) {
 		s.reportBatches()
 		return
 	}
+
 	how := "crashed or was killed"
 	cause := history.Crashed
 	if found.Clean {
 		how, cause = "was stopped", ""
 	}
+
 	l := s.loop
 	age := units.FormatSeconds(max(time.Since(found.Last), 0).Seconds())
 	s.log.Warn(fmt.Sprintf("restored state from the previous scheduler, which %s, last written %s ago: %s; %s",
 		how, age, s.describeRestored(found.State), startEmptyAdvice))
-	l.Apply(state.Happened{Type: status.Recovered, By: "scheduler", Cause: cause, Text: "the scheduler restarted after it " + how})
+
+	l.Apply(state.Happened{
+		Type:  status.Recovered,
+		By:    "scheduler",
+		Cause: cause,
+		Text:  "the scheduler restarted after it " + how,
+	})
+
 	if found.Incomplete != "" {
 		l.Session().ReportLoss(found.Incomplete)
 	}
@@ -231,7 +247,8 @@ func (s *Scheduler) reportBatches() {
 	}
 
 	age := units.FormatSeconds(max(time.Since(batches[len(batches)-1].Submitted), 0).Seconds())
-	s.log.Warn(fmt.Sprintf("restored %s, the last one submitted %s ago; %s", units.Count(len(batches), "batch"), age, startEmptyAdvice))
+	s.log.Warn(fmt.Sprintf("restored %s, the last one submitted %s ago; %s",
+		units.Count(len(batches), "batch"), age, startEmptyAdvice))
 }
 
 func (s *Scheduler) restoredBatches() []batch.Summary {

@@ -98,6 +98,7 @@ func TestNextSchedulerWaitsForThePreviousOne(t *testing.T) {
 		mustRequest(t, s, "publish_put", "name", "d", "keys", keysOf(), "data", 1)
 		suspended := make(chan error, 1)
 		go func() { suspended <- s.Suspend(context.WithoutCancel(t.Context()), time.Minute) }()
+
 		wantAnswer(t, start(t, next), []any{"d"}, "publish_list")
 		if err := <-suspended; err != nil {
 			t.Error(err)
@@ -110,6 +111,7 @@ func TestCloseDeletesTheState(t *testing.T) {
 		useDisk(t)
 		s, directory := withState(t)
 		mustRequest(t, s, "publish_put", "name", "d", "keys", keysOf(), "data", 1)
+
 		if err := s.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}

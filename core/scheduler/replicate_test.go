@@ -18,6 +18,7 @@ func TestInvalidReplicateAndRebalanceRequestsAreRefused(t *testing.T) {
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
 		c := newClient(t, s, "c")
 		compute(w, c, "a")
+
 		for _, q := range []struct {
 			op     string
 			fields []any
@@ -45,6 +46,7 @@ func TestReplicateAndRebalanceAnswerAsInDask(t *testing.T) {
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
 		c := newClient(t, s, "c")
 		compute(w, c, "a")
+
 		for _, q := range []struct {
 			op     string
 			fields []any
@@ -77,6 +79,7 @@ func TestARetirementEndsWithItsRequest(t *testing.T) {
 		c := newClient(t, s, "c")
 		compute(w, c, "a")
 		newWorker(t, s, "tcp://127.0.0.1:1002", 1) // never fetches the data
+
 		ctx, cancel := context.WithCancelCause(t.Context())
 		over := make(chan error, 1)
 		go func() {
@@ -86,6 +89,7 @@ func TestARetirementEndsWithItsRequest(t *testing.T) {
 		if m := next[*wire.WorkerStatusChange](w); m.Status != "closing_gracefully" {
 			t.Errorf("status %s", m.Status)
 		}
+
 		why := errors.New("enough")
 		cancel(why)
 		if err := <-over; !errors.Is(err, why) {
@@ -109,21 +113,25 @@ func TestWorkersStayWhenTheirRetirementIsInterrupted(t *testing.T) {
 		compute(w, c, "a")
 		newWorker(t, s, "tcp://127.0.0.1:1002", 1) // never fetches the data
 		idle := newWorker(t, s, "tcp://127.0.0.1:1003", 1)
+
 		ctx, cancel := context.WithCancel(t.Context())
 		over := make(chan error, 1)
 		go func() {
 			_, err := s.RetireWorkers(ctx, []string{"tcp://127.0.0.1:1001", "tcp://127.0.0.1:1003"}, time.Hour)
 			over <- err
 		}()
+
 		for _, w := range []*peer{w, idle} {
 			if m := next[*wire.WorkerStatusChange](w); m.Status != "closing_gracefully" {
 				t.Errorf("status %s", m.Status)
 			}
 		}
+
 		cancel()
 		if err := <-over; !errors.Is(err, context.Canceled) {
 			t.Errorf("error %v", err)
 		}
+
 		for _, w := range []*peer{w, idle} {
 			if m := next[*wire.WorkerStatusChange](w); m.Status != "running" {
 				t.Errorf("status %s", m.Status)
@@ -139,8 +147,12 @@ func TestAllOfDasksSchedulerMetrics(t *testing.T) {
 		c := newClient(t, s, "c")
 		newWorker(t, s, "tcp://127.0.0.1:1002", 1)
 		compute(w, c, "inc-1")
+
 		w.send(&wire.WorkerStatusChange{Status: "paused"})
-		eventually(t, s, "it is paused", func() bool { return s.loop.Session().Worker("tcp://127.0.0.1:1001").Status == "paused" })
+		eventually(t, s, "it is paused", func() bool {
+			return s.loop.Session().Worker("tcp://127.0.0.1:1001").Status == "paused"
+		})
+
 		_, body := get(t, s, "/metrics")
 		for _, want := range []string{
 			"clients ", "desired_workers ", `workers{state="idle"} 1`, `workers{state="partially_saturated"} 0`,

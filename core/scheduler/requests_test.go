@@ -16,6 +16,7 @@ func TestIdentityHasDasksFields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		newWorker(t, s, "tcp://127.0.0.1:1001", 3)
+
 		id, _ := mustRequest(t, s, "identity").(map[string]any)
 		for _, f := range []string{"type", "id", "address", "services", "started", "n_workers", "total_threads", "total_memory", "workers"} {
 			if _, ok := id[f]; !ok {
@@ -25,6 +26,7 @@ func TestIdentityHasDasksFields(t *testing.T) {
 		if id["type"] != "Scheduler" || id["address"] != s.Address() || id["total_threads"] != int64(3) {
 			t.Errorf("identity %v", id)
 		}
+
 		w, _ := id["workers"].(map[string]any)["tcp://127.0.0.1:1001"].(map[string]any)
 		for _, f := range []string{"type", "id", "host", "resources", "local_directory", "name", "nthreads", "memory_limit",
 			"last_seen", "services", "metrics", "status", "nanny"} {
@@ -32,13 +34,16 @@ func TestIdentityHasDasksFields(t *testing.T) {
 				t.Errorf("no field %s of a worker", f)
 			}
 		}
+
 		if w["host"] != "127.0.0.1" || w["status"] != "running" || w["memory_limit"] != int64(1<<30) {
 			t.Errorf("worker %v", w)
 		}
+
 		few, _ := mustRequest(t, s, "identity", "n_workers", 0).(map[string]any)
 		if few["n_workers"] != int64(1) || len(few["workers"].(map[string]any)) != 0 {
 			t.Errorf("identity of no workers %v", few)
 		}
+
 		text, err := s.Identity(t.Context())
 		if err != nil || !json.Valid(text) || !strings.Contains(string(text), s.Address()) {
 			t.Errorf("scheduler file %s: %v", text, err)
@@ -51,7 +56,8 @@ func TestUnknownOperationsNameTheNearest(t *testing.T) {
 		s := start(t, nil)
 		_, err := request(t, s, "whohas")
 		var remote *wire.RemoteError
-		if !errors.As(err, &remote) || !strings.Contains(remote.ExceptionText, `"who_has"`) || !strings.Contains(remote.ExceptionText, `"whohas"`) {
+		if !errors.As(err, &remote) || !strings.Contains(remote.ExceptionText, `"who_has"`) ||
+			!strings.Contains(remote.ExceptionText, `"whohas"`) {
 			t.Fatalf("error %v", err)
 		}
 	})
@@ -66,6 +72,7 @@ func TestLookups(t *testing.T) {
 		compute(w, c, "x-1")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("y-1")}, Keys: keysOf("y-1")})
 		next[*wire.ComputeTask](w)
+
 		for _, q := range []struct {
 			op     string
 			fields []any
@@ -95,20 +102,25 @@ func TestMetadata(t *testing.T) {
 		if got := mustRequest(t, s, "get_metadata", "keys", keysOf("cluster-manager-info"), "default", message.OrderedMap{}); len(got.(map[string]any)) != 0 {
 			t.Errorf("default %v", got)
 		}
+
 		mustRequest(t, s, "set_metadata", "keys", keysOf("a", "b"), "value", 1)
 		mustRequest(t, s, "set_metadata", "keys", keysOf("a", "c"), "value", message.OrderedMap{{"d", "deep"}})
 		if got := mustRequest(t, s, "get_metadata", "keys", keysOf("a", "c", "d")); got != "deep" {
 			t.Errorf("got %v", got)
 		}
+
 		got, err := json.Marshal(mustRequest(t, s, "get_metadata", "keys", keysOf("a")))
 		if err != nil || string(got) != `{"b":1,"c":{"d":"deep"}}` {
 			t.Errorf("got %s", got)
 		}
+
 		noDefault := message.OrderedMap{{"__Enum__", true}, {"name", "no_default"}}
-		if _, err := request(t, s, "get_metadata", "keys", keysOf("a", "z"), "default", noDefault); err == nil || !strings.Contains(err.Error(), "a/z") {
+		if _, err := request(t, s, "get_metadata", "keys", keysOf("a", "z"), "default", noDefault); err == nil ||
+			!strings.Contains(err.Error(), "a/z") {
 			t.Errorf("error %v", err)
 		}
-		if _, err := request(t, s, "get_metadata", "keys", keysOf("a", "b", "z"), "default", 1); err == nil || !strings.Contains(err.Error(), "not a dictionary") {
+		if _, err := request(t, s, "get_metadata", "keys", keysOf("a", "b", "z"), "default", 1); err == nil ||
+			!strings.Contains(err.Error(), "not a dictionary") {
 			t.Errorf("a path into a number: %v", err)
 		}
 		if _, err := request(t, s, "set_metadata", "keys", keysOf()); err == nil {
@@ -124,10 +136,12 @@ func TestMetadataOfATaskEndWithIt(t *testing.T) {
 		c := newClient(t, s, "c")
 		mustRequest(t, s, "set_metadata", "keys", keysOf("a"), "value", "before the task")
 		mustRequest(t, s, "set_metadata", "keys", keysOf("other"), "value", "stays")
+
 		compute(w, c, "a")
 		if got := mustRequest(t, s, "get_metadata", "keys", keysOf("a")); got != "before the task" {
 			t.Errorf("got %v", got)
 		}
+
 		c.send(&wire.ClientReleasesKeys{Client: "c", Keys: keysOf("a")})
 		next[*wire.FreeKeys](w)
 		if got := mustRequest(t, s, "get_metadata", "keys", keysOf("a"), "default", "none"); got != "none" {
@@ -145,16 +159,19 @@ func TestPublishedDataStaysWithoutItsClient(t *testing.T) {
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
 		c := newClient(t, s, "c")
 		compute(w, c, "a")
+
 		flush, err := wire.NewRequest("publish_flush_batched_send", "uid", "u1")
 		if err != nil {
 			t.Fatal(err)
 		}
 		c.send(flush)
+
 		put := []any{"names", keysOf("set"), "keys", []any{keysOf("a")}, "data", []any{"the data"}, "override", false, "client", "c"}
 		mustRequest(t, s, "publish_put", append(put, "uid", "u1")...)
 		if _, err := request(t, s, "publish_put", put...); err == nil || !strings.Contains(err.Error(), "already exists") {
 			t.Errorf("error %v", err)
 		}
+
 		c.send(&wire.ClientReleasesKeys{Client: "c", Keys: keysOf("a")})
 		got, err := json.Marshal(mustRequest(t, s, "publish_get", "names", keysOf("set", "other")))
 		if err != nil || string(got) != `[{"data":"the data","keys":["a"]},null]` {
@@ -163,6 +180,7 @@ func TestPublishedDataStaysWithoutItsClient(t *testing.T) {
 		if got := mustRequest(t, s, "publish_list").([]any); !slices.Equal(got, []any{"set"}) {
 			t.Errorf("list %v", got)
 		}
+
 		mustRequest(t, s, "publish_delete", "names", keysOf("set"))
 		next[*wire.FreeKeys](w)
 	})
@@ -174,6 +192,7 @@ func TestEventsReachSubscribers(t *testing.T) {
 		c := newClient(t, s, "c")
 		c.send(&wire.SubscribeTopic{Topic: "x", Client: "c"})
 		eventually(t, s, "subscribed", func() bool { return s.loop.Topics().NumSubscribers("x") == 1 })
+
 		mustRequest(t, s, "log_event", "topic", []string{"x", "y"}, "msg", message.OrderedMap{{"n", 5}})
 		e := next[*wire.Event](c)
 		pair, _ := decode(t, e.Event).([]any)
@@ -183,10 +202,12 @@ func TestEventsReachSubscribers(t *testing.T) {
 		if got := mustRequest(t, s, "events", "topic", "y").([]any); len(got) != 1 {
 			t.Errorf("events %v", got)
 		}
+
 		all := mustRequest(t, s, "events").(map[string]any)
 		if all["all"] == nil || all["x"] == nil {
 			t.Errorf("events %v", all)
 		}
+
 		c.send(&wire.UnsubscribeTopic{Topic: "x", Client: "c"})
 		eventually(t, s, "unsubscribed", func() bool { return s.loop.Topics().NumSubscribers("x") == 0 })
 	})
@@ -203,6 +224,7 @@ func TestStatusWatchersFollowWorkers(t *testing.T) {
 		if err := conn.Send(m); err != nil {
 			t.Fatal(err)
 		}
+
 		in, err := conn.Recv()
 		if err != nil {
 			t.Fatal(err)
@@ -210,16 +232,19 @@ func TestStatusWatchersFollowWorkers(t *testing.T) {
 		if id := decode(t, in.Raw).(map[string]any); id["n_workers"] != int64(0) {
 			t.Fatalf("identity %v", id)
 		}
+
 		const address = "tcp://127.0.0.1:1001"
 		w := newWorker(t, s, address, 1)
 		if in, err = conn.Recv(); err != nil {
 			t.Fatal(err)
 		}
+
 		added := decode(t, in.Raw).([]any)[0].([]any)
 		ident := added[1].(map[string]any)["workers"].(map[string]any)[address].(map[string]any)
 		if added[0] != "add" || ident["metrics"] != nil || ident["nthreads"] != int64(1) {
 			t.Fatalf("told %v", added)
 		}
+
 		_ = w.conn.Close()
 		if in, err = conn.Recv(); err != nil {
 			t.Fatal(err)
@@ -238,6 +263,7 @@ func TestUnregisterRetryAndRestart(t *testing.T) {
 		w := newWorker(t, s, address, 1)
 		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
+
 		m := next[*wire.ComputeTask](w)
 		w.send(&wire.TaskErred{Key: m.Key, RunID: m.RunID, Status: "error", ExceptionText: "once"})
 		next[*wire.TaskErred](c)
@@ -247,6 +273,7 @@ func TestUnregisterRetryAndRestart(t *testing.T) {
 		mustRequest(t, s, "restart", "wait_for_workers", false)
 		next[*wire.Restart](c)
 		next[*wire.CloseWorker](w) // no nanny to restart it
+
 		newWorker(t, s, address, 1)
 		if got := mustRequest(t, s, "unregister", "address", address); got != "OK" {
 			t.Errorf("unregister: %v", got)
@@ -266,6 +293,7 @@ func TestSmallAnswers(t *testing.T) {
 		if v := mustRequest(t, s, "register_nanny", "address", "x").(map[string]any); v["status"] != "OK" {
 			t.Errorf("register_nanny %v", v)
 		}
+
 		lines, _ := mustRequest(t, s, "get_logs").([]any)
 		if len(lines) == 0 || !strings.Contains(lines[0].([]any)[1].(string), "scheduler started") {
 			t.Errorf("logs %v", lines)

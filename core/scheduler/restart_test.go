@@ -15,10 +15,12 @@ import (
 // serveNanny starts a fake nanny that handles only the kill request.
 func serveNanny(t *testing.T, s *Scheduler, kill func(d *dataServer) any) string {
 	t.Helper()
+
 	l, err := s.options.Transports.Listen(context.Background(), "tcp://127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	d := &dataServer{t: t, s: s, l: l}
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -27,12 +29,14 @@ func serveNanny(t *testing.T, s *Scheduler, kill func(d *dataServer) any) string
 			if err != nil {
 				return
 			}
+
 			wg.Go(func() {
 				c, err := wire.NewConn(context.Background(), nc, wire.Settings{})
 				if err != nil {
 					return
 				}
 				defer func() { _ = c.Close() }()
+
 				for {
 					in, err := c.Recv()
 					if err != nil || len(in.Msgs) == 0 {
@@ -57,10 +61,18 @@ func serveNanny(t *testing.T, s *Scheduler, kill func(d *dataServer) any) string
 // worker at the address successor and closes replaced.
 func newWorkerWithNanny(t *testing.T, s *Scheduler, address, successor string) (replaced <-chan struct{}) {
 	t.Helper()
+
 	var nanny string
 	reg := func(address string) *wire.RegisterWorker {
-		return &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Nanny: wire.StringOpaque(nanny), Name: wire.StringOpaque("w-" + nanny)}
+		return &wire.RegisterWorker{
+			Address:  address,
+			Status:   "running",
+			NThreads: 1,
+			Nanny:    wire.StringOpaque(nanny),
+			Name:     wire.StringOpaque("w-" + nanny),
+		}
 	}
+
 	var once sync.Once
 	joined := make(chan *peer, 1)
 	done := make(chan struct{})
@@ -75,6 +87,7 @@ func newWorkerWithNanny(t *testing.T, s *Scheduler, address, successor string) (
 		})
 		return nil
 	})
+
 	old, _ := register(t, s, reg(address))
 	joined <- old
 	return done
@@ -88,12 +101,15 @@ func TestRestartBringsNewWorkers(t *testing.T) {
 		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
 		eventually(t, s, "the task is known", func() bool { return len(s.loop.Machine().Keys()) == 1 })
+
 		mustRequest(t, s, "restart") // the task is forgotten, not rerun
 		next[*wire.Restart](c)
+
 		got := mustRequest(t, s, "identity", "n_workers", -1).(map[string]any)["workers"].(map[string]any)
 		if len(got) != 2 || got["tcp://127.0.0.1:2001"] == nil || got["tcp://127.0.0.1:2002"] == nil {
 			t.Errorf("workers after the restart: %v", got)
 		}
+
 		var tasks int
 		if err := s.loop.Do(t.Context(), func() { tasks = len(s.loop.Machine().Keys()) }); err != nil || tasks > 0 {
 			t.Errorf("%d tasks are left, %v", tasks, err)
@@ -109,6 +125,7 @@ func TestRestartWorkersReturnsTheResultForEachWorker(t *testing.T) {
 		newWorkerWithNanny(t, s, gone, "")
 		newWorker(t, s, bare, 1)
 		newWorker(t, s, "tcp://127.0.0.1:1004", 1) // not in the request, so it is kept
+
 		fields := []any{"workers", []string{back, gone, bare}, "timeout", "2 s", "on_error", "return"}
 		got := mustRequest(t, s, "restart_workers", fields...).(map[string]any)
 		if got[back] != "OK" || got[gone] != "timed out" || got[bare] != "removed" || len(got) != 3 {
@@ -122,6 +139,7 @@ func TestRestartNamesWorkersThatAreLate(t *testing.T) {
 		s := start(t, nil)
 		newWorkerWithNanny(t, s, "tcp://127.0.0.1:1001", "")
 		newWorker(t, s, "tcp://127.0.0.1:1003", 1)
+
 		_, err := request(t, s, "restart", "timeout", "1 s")
 		for _, want := range []string{"Waited for 2 workers", "2 have not returned", "tcp://127.0.0.1:1001 (nanny",
 			"after 1s", "without a nanny", "tcp://127.0.0.1:1003"} {
@@ -137,8 +155,15 @@ func TestRestartReturnsTheErrorOfTheNanny(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		nanny := serveNanny(t, s, func(*dataServer) any { return wire.FailureOf(context.DeadlineExceeded) })
-		register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Status: "running", NThreads: 1, Nanny: wire.StringOpaque(nanny)})
-		if _, err := request(t, s, "restart"); err == nil || !strings.Contains(err.Error(), "failed to restart worker tcp://127.0.0.1:1001: kill on "+nanny) {
+		register(t, s, &wire.RegisterWorker{
+			Address:  "tcp://127.0.0.1:1001",
+			Status:   "running",
+			NThreads: 1,
+			Nanny:    wire.StringOpaque(nanny),
+		})
+
+		if _, err := request(t, s, "restart"); err == nil ||
+			!strings.Contains(err.Error(), "failed to restart worker tcp://127.0.0.1:1001: kill on "+nanny) {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -166,18 +191,29 @@ func TestTheExitOfARestartedWorkerIsExpected(t *testing.T) {
 		var w *peer
 		nanny := serveNanny(t, s, func(*dataServer) any {
 			w.send(&wire.WorkerStatusChange{Status: "paused"}, &wire.WorkerStatusChange{Status: "running"}, &wire.LogEvent{
-				Topic: wire.StringOpaque("said"), Msg: wire.StringOpaque("all"),
+				Topic: wire.StringOpaque("said"),
+				Msg:   wire.StringOpaque("all"),
 			})
 			eventually(t, s, "what it says is heard", func() bool { return len(s.loop.Topics().Events("said")["said"]) == 1 })
+
 			w.stop()
 			eventually(t, s, "end of the worker", func() bool { return s.loop.Session().Worker(address) == nil })
 			return nil
 		})
-		w, _ = register(t, s, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Nanny: wire.StringOpaque(nanny), Runtimes: []string{"go"}})
+
+		w, _ = register(t, s, &wire.RegisterWorker{
+			Address:  address,
+			Status:   "running",
+			NThreads: 1,
+			Nanny:    wire.StringOpaque(nanny),
+			Runtimes: []string{"go"},
+		})
+
 		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
 		next[*wire.ComputeTask](w)
 		mustRequest(t, s, "restart_workers", "timeout", "1 s", "on_error", "return")
+
 		var x state.TaskInfo
 		if err := s.loop.Do(t.Context(), func() { x, _ = s.loop.Machine().Task(wire.StrKey("x")) }); err != nil {
 			t.Fatal(err)

@@ -27,7 +27,8 @@ func TestAClientLearnsWhichMessagesWereLostWithItsConnection(t *testing.T) {
 		if answer.Known || answer.Received != 0 {
 			t.Errorf("a new client gets %+v", answer)
 		}
-		first.send(&wire.HeartbeatClient{}, &wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b", "a")}, Keys: keysOf("a", "b")})
+		first.send(&wire.HeartbeatClient{},
+			&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b", "a")}, Keys: keysOf("a", "b")})
 		first.send(&wire.ConfirmMessages{}) // not counted, nor are heartbeats
 		if m := next[*wire.MessagesConfirmed](first); m.Received != 1 {
 			t.Errorf("%d messages are confirmed, want 1", m.Received)
@@ -44,7 +45,8 @@ func TestAClientLearnsWhichMessagesWereLostWithItsConnection(t *testing.T) {
 			t.Errorf("the client first learns of %s, want a", m.Key)
 		}
 		answer = next[*wire.ClientResumed](again)
-		if !answer.Known || answer.Received != 1 || !slices.Equal(answer.Unknown, keysOf("lost")) || !slices.Equal(answer.Unfinished, keysOf("b")) {
+		if !answer.Known || answer.Received != 1 || !slices.Equal(answer.Unknown, keysOf("lost")) ||
+			!slices.Equal(answer.Unfinished, keysOf("b")) {
 			t.Errorf("the client gets %+v", answer)
 		}
 	})
@@ -70,8 +72,10 @@ func TestAClientThatWasAwayForTooLongBeginsAnew(t *testing.T) {
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")}, &wire.ConfirmMessages{})
 		next[*wire.MessagesConfirmed](c)
 		_ = c.conn.Close()
+
 		eventually(t, s, "the end of the client", func() bool { return s.loop.Session().Client("c") == nil })
-		if _, answer := resume(t, s, "c", "a"); answer.Known || answer.Received != 0 || !slices.Equal(answer.Unknown, keysOf("a")) {
+		if _, answer := resume(t, s, "c", "a"); answer.Known || answer.Received != 0 ||
+			!slices.Equal(answer.Unknown, keysOf("a")) {
 			t.Errorf("the client gets %+v", answer)
 		}
 	})
@@ -88,13 +92,16 @@ func TestAllMessagesOfTheOldConnectionCountBeforeTheAnswer(t *testing.T) {
 			c.send(&wire.ReportKey{Key: wire.StrKey("a")})
 		}
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("last")}, Keys: keysOf("last")})
+
 		_, answer := resume(t, s, "c", "last")
 		arrived := answer.Received == messages+1
 		if known := len(answer.Unknown) == 0; known != arrived {
 			t.Errorf("%d of %d messages count, and the task of the last one is known: %t", answer.Received, messages+1, known)
 		}
+
 		var tasks int
-		if err := s.loop.Do(t.Context(), func() { tasks = s.loop.Machine().Counts()[state.NoWorker] }); err != nil || (tasks == 1) != arrived {
+		if err := s.loop.Do(t.Context(), func() { tasks = s.loop.Machine().Counts()[state.NoWorker] }); err != nil ||
+			(tasks == 1) != arrived {
 			t.Errorf("%d tasks, though %d of %d messages count, %v", tasks, answer.Received, messages+1, err)
 		}
 	})
@@ -118,7 +125,8 @@ func startSlowGraph(t *testing.T) (*Scheduler, *peer, slowReader) {
 	reader := make(slowReader)
 	s := start(t, func(o *Options) { o.GraphReader, o.ClientTTL = reader, -1 })
 	c, _ := resume(t, s, "c")
-	c.send(&wire.UpdateGraph{ExprSer: wire.Opaque{Raw: []byte{1}}, Keys: keysOf("slow")}, &wire.HeartbeatClient{}, &wire.ConfirmMessages{})
+	c.send(&wire.UpdateGraph{ExprSer: wire.Opaque{Raw: []byte{1}}, Keys: keysOf("slow")},
+		&wire.HeartbeatClient{}, &wire.ConfirmMessages{})
 	synctest.Wait()
 	return s, c, reader
 }
@@ -130,9 +138,11 @@ func TestABusySchedulerKeepsSendingHeartbeats(t *testing.T) {
 			next[*wire.AdjustHeartbeatInterval](c)
 		}
 		s.loop.Post(func() { <-reader })
+
 		for range 20 {
 			next[*wire.AdjustHeartbeatInterval](c)
 		}
+
 		close(reader)
 		if m := next[*wire.MessagesConfirmed](c); m.Received != 1 {
 			t.Errorf("%d messages are confirmed, want 1", m.Received)
@@ -147,8 +157,10 @@ func TestRepliesForAnOldConnectionDoNotReachTheNewOne(t *testing.T) {
 		again.send(&wire.ResumeClient{Keys: keysOf("slow")})
 		<-time.After(time.Minute)
 		close(reader)
+
 		m := next[wire.Msg](again)
-		if answer, ok := m.(*wire.ClientResumed); !ok || answer.Received != 1 || !slices.Equal(answer.Unfinished, keysOf("slow")) {
+		if answer, ok := m.(*wire.ClientResumed); !ok || answer.Received != 1 ||
+			!slices.Equal(answer.Unfinished, keysOf("slow")) {
 			t.Errorf("the first message on the new connection is %#v, want the reply to its resume request", m)
 		}
 	})
@@ -162,15 +174,20 @@ func TestTheCountSurvivesARestartWithTheChangesThatItCovers(t *testing.T) {
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")}, &wire.ConfirmMessages{})
 		next[*wire.MessagesConfirmed](c)
 		suspend(t, s)
+
 		s = start(t, after(s, directory))
-		if _, answer := resume(t, s, "c", "a"); !answer.Known || answer.Received != 1 || !slices.Equal(answer.Unfinished, keysOf("a")) {
+		if _, answer := resume(t, s, "c", "a"); !answer.Known || answer.Received != 1 ||
+			!slices.Equal(answer.Unfinished, keysOf("a")) {
 			t.Errorf("the client gets %+v", answer)
 		}
+
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
+
 		if err := s.loop.AwaitRecovered(ctx, keysOf("a")); err == nil {
 			t.Error("a key counts as recovered before its worker is back")
 		}
+
 		newWorker(t, s, "tcp://127.0.0.1:1001", 1)
 		if err := s.loop.AwaitRecovered(t.Context(), keysOf("a", "unknown")); err != nil {
 			t.Error(err)

@@ -92,25 +92,41 @@ func New(o Options) (*Scheduler, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s := &Scheduler{
-		options: o, log: logs.New(o.Logger, "gdask.scheduler", o.LogLength, nil), openJournal: journal.Open,
-		lifecycle: lifecycle{conns: map[net.Conn]struct{}{}, done: make(chan struct{})},
+		options:     o,
+		log:         logs.New(o.Logger, "gdask.scheduler", o.LogLength, nil),
+		openJournal: journal.Open,
+		lifecycle:   lifecycle{conns: map[net.Conn]struct{}{}, done: make(chan struct{})},
 	}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.pool = wire.NewPool(s.dial, o.Wire, 0)
+
 	if traces := tracing.NewOptions(o.OTLPEndpoint, os.Getenv, s.log); traces != nil {
 		s.traces = tracing.NewExporter(traces, o.Version, s.log)
 		o.State = new(*o.State)
 		o.State.Trace = true
 	}
+
 	s.loop = loop.New(s.ctx, &s.wg, o, s.log, s.closeWithTimeout)
+
 	s.info = &requests.Scheduler{
-		ID: "Scheduler-" + randomID(), Started: time.Now(), Address: s.Address, Close: s.closeWithTimeout,
-		Options: o, Log: s.log, Loop: s.loop, Peers: s.pool, Lifetime: s.ctx, Background: &s.wg,
+		ID:         "Scheduler-" + randomID(),
+		Started:    time.Now(),
+		Address:    s.Address,
+		Close:      s.closeWithTimeout,
+		Options:    o,
+		Log:        s.log,
+		Loop:       s.loop,
+		Peers:      s.pool,
+		Lifetime:   s.ctx,
+		Background: &s.wg,
 	}
+
 	if s.requests, err = requests.New(s.info); err != nil {
 		return nil, err
 	}
+
 	s.loop.Attach(s.requests, s.traces)
 	return s, nil
 }
@@ -122,25 +138,31 @@ func (s *Scheduler) Start(ctx context.Context) error {
 	if err := usercode.CheckPreloads(&s.options); err != nil {
 		return errors.Join(field.Errorf("scheduler: %w", err), s.Close(ctx))
 	}
+
 	s.mu.Lock()
 	if s.state != fresh {
 		s.mu.Unlock()
 		return errors.New("scheduler: already started; create a new scheduler with New")
 	}
+
 	s.state = running
 	s.mu.Unlock()
+
 	garbage.AllowMinimum()
 	go s.loop.Run() // Close waits for it
 	s.wg.Go(s.loop.RunTicks)
+
 	if s.traces != nil {
 		s.wg.Go(func() { s.traces.Run(s.ctx) })
 	}
+
 	if err := s.serve(ctx); err != nil {
 		if s.options.DisableJournal {
 			return errors.Join(err, s.Close(ctx))
 		}
 		return errors.Join(err, s.stop(ctx, s.keepSession))
 	}
+
 	s.log.Info("scheduler started", "address", s.Address(), "dashboard", s.info.Dashboard.Link(message.Host(s.Address())))
 	return nil
 }
@@ -153,9 +175,11 @@ func (s *Scheduler) serve(ctx context.Context) error {
 	if err := s.recoverState(ctx); err != nil {
 		return err
 	}
+
 	s.prepareToken()
 	s.accept()
 	s.warnOfStrangers()
+
 	if err := s.info.Dashboard.Start(ctx, s.options.DashboardAddress, s.pageListeners()...); err != nil {
 		return err
 	}
@@ -186,6 +210,7 @@ func (s *Scheduler) Address() string {
 func (s *Scheduler) Addresses() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	var as []string
 	for _, l := range s.listeners {
 		if l != s.inProcess {
@@ -201,6 +226,7 @@ func (s *Scheduler) Addresses() []string {
 func (s *Scheduler) InProcessAddress() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.inProcess == nil {
 		return ""
 	}

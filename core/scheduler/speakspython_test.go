@@ -17,12 +17,15 @@ import (
 // dialAsDask returns a connection that the scheduler treats as coming from a Dask peer.
 func dialAsDask(t testing.TB, s *Scheduler) *wire.Conn {
 	t.Helper()
+
 	nc, err := s.options.Transports.Dial(t.Context(), s.Address())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	c := wire.NewPlainConn(nc, wire.Settings{})
 	t.Cleanup(func() { _ = c.Close() })
+
 	if _, err := io.WriteString(nc, pythonHandshake); err != nil {
 		t.Fatal(err)
 	}
@@ -44,11 +47,20 @@ type mixedCluster struct {
 func startMixedCluster(t *testing.T) *mixedCluster {
 	m := &mixedCluster{s: start(t, nil), asked: map[string][]string{}, kinds: map[string]string{}}
 	register(t, m.s, &wire.RegisterWorker{Address: m.listen(t, "go"), Status: "running", NThreads: 1, Runtimes: []string{"go"}})
-	register(t, m.s, &wire.RegisterWorker{Address: m.listen(t, "both"), Status: "running", NThreads: 1, Runtimes: []string{"go", "python"}, Python: true})
+
+	register(t, m.s, &wire.RegisterWorker{
+		Address:  m.listen(t, "both"),
+		Status:   "running",
+		NThreads: 1,
+		Runtimes: []string{"go", "python"},
+		Python:   true,
+	})
+
 	c := dialAsDask(t, m.s)
 	if err := c.Send(&wire.RegisterWorker{Address: m.listen(t, "dask"), Status: "running", NThreads: 1}); err != nil {
 		t.Fatal(err)
 	}
+
 	if _, err := c.Recv(); err != nil {
 		t.Fatal(err)
 	}
@@ -83,8 +95,10 @@ func (m *mixedCluster) note(kind, op string) {
 // check verifies which workers were queried since the last check and which of them responded.
 func (m *mixedCluster) check(t *testing.T, what, op string, answer any, want ...string) {
 	t.Helper()
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	asked := map[string][]string{}
 	for _, kind := range want {
 		asked[kind] = []string{op}
@@ -92,10 +106,12 @@ func (m *mixedCluster) check(t *testing.T, what, op string, answer any, want ...
 	if !reflect.DeepEqual(m.asked, asked) {
 		t.Errorf("%s: asked were %v, want %v", what, m.asked, asked)
 	}
+
 	var answered []string
 	for address := range answer.(map[string]any) {
 		answered = append(answered, m.kinds[address])
 	}
+
 	slices.Sort(answered)
 	if !slices.Equal(answered, want) {
 		t.Errorf("%s: answers of %q, want %q", what, answered, want)
@@ -108,10 +124,13 @@ func TestWorkersGetThePluginsOfTheLanguagesThatTheySpeak(t *testing.T) {
 		m := startMixedCluster(t)
 		answer := mustRequest(t, m.s, "register_worker_plugin", "name", "p", "plugin", []byte("pickle"))
 		m.check(t, "a plugin of Python", "plugin-add", answer, "both", "dask")
+
 		answer = mustRequest(t, m.s, "register_worker_plugin", "name", "p", hook.PluginField, []byte("call"))
 		m.check(t, "a plugin of Go", "plugin-add", answer, "both", "go")
+
 		answer = mustRequest(t, m.s, "unregister_worker_plugin", "name", "p")
 		m.check(t, "the end of that of Python", "plugin-remove", answer, "both", "dask")
+
 		answer = mustRequest(t, m.s, "unregister_worker_plugin", "name", "p", "gdask", true)
 		m.check(t, "the end of that of Go", "plugin-remove", answer, "both", "go")
 	})
@@ -146,9 +165,17 @@ func TestAWorkerThatOnlyRunsTasksOfPythonGetsNoPluginsOfIt(t *testing.T) {
 		s := start(t, nil)
 		mustRequest(t, s, "register_worker_plugin", "name", "p", "plugin", []byte("pickle"))
 		mustRequest(t, s, "register_worker_plugin", "name", "q", hook.PluginField, []byte("call"))
+
 		for speaks, want := range map[bool][]string{false: nil, true: {"p"}} {
 			address := map[bool]string{false: "tcp://127.0.0.1:1001", true: "tcp://127.0.0.1:1002"}[speaks]
-			_, reply := register(t, s, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Runtimes: []string{"go", "python"}, Python: speaks})
+			_, reply := register(t, s, &wire.RegisterWorker{
+				Address:  address,
+				Status:   "running",
+				NThreads: 1,
+				Runtimes: []string{"go", "python"},
+				Python:   speaks,
+			})
+
 			ofPython, _ := reply["gdask_python"].(map[string]any)
 			if got := slices.Sorted(maps.Keys(ofPython)); !slices.Equal(got, want) {
 				t.Errorf("speaks Python %t: its plugins of Python are %q, want %q", speaks, got, want)

@@ -85,7 +85,8 @@ func (s *Scheduler) savedPools(ctx context.Context, directory string) (records [
 		err = j.Close(ctx)
 	}
 	if err != nil {
-		s.log.Warn("cannot read the previous cluster's jobs; if it left Slurm jobs or pods, cancel them", "journal", directory)
+		s.log.Warn("cannot read the previous cluster's jobs; if it left Slurm jobs or pods, cancel them",
+			"journal", directory)
 		return nil
 	}
 
@@ -117,7 +118,8 @@ func (s *Scheduler) moveAside(paths []string) error {
 		}
 	}
 
-	s.log.Warn("starting empty; to restore the saved state, discard this session with `gdask stop`, then move the files back", "moved from", parent, "to", aside)
+	s.log.Warn("starting empty; to restore the saved state, discard this session with `gdask stop`, then move the files back",
+		"moved from", parent, "to", aside)
 	return nil
 }
 

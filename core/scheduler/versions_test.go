@@ -27,6 +27,7 @@ func (r *versionedReader) PackageVersions(_ context.Context, names []string) (ma
 // packages builds the versions field of a Python client or worker.
 func packages(t *testing.T, distributed, python string) wire.Opaque {
 	t.Helper()
+
 	b, err := wire.AppendValue(nil, message.OrderedMap{{"host", message.OrderedMap{}}, {"packages", message.OrderedMap{
 		{"distributed", distributed}, {"lz4", nil}, {"python", python},
 	}}})
@@ -39,10 +40,12 @@ func packages(t *testing.T, distributed, python string) wire.Opaque {
 // greet registers a Python client and returns the scheduler's first message.
 func greet(t *testing.T, s *Scheduler, id string, versions wire.Opaque) *wire.StreamStart {
 	t.Helper()
+
 	c := dial(t, s)
 	if err := c.Send(&wire.RegisterClient{Client: id, Versions: versions}); err != nil {
 		t.Fatal(err)
 	}
+
 	in, err := c.Recv()
 	if err != nil {
 		t.Fatal(err)
@@ -63,9 +66,11 @@ func TestOldClientsAndWorkersAreRefused(t *testing.T) {
 				}
 			}
 		}
+
 		if reply["status"] != "error" {
 			t.Errorf("%v", reply)
 		}
+
 		refusals := 0
 		for _, line := range s.log.Newest(0) {
 			if strings.Contains(line.Text, "rejected") && strings.Contains(line.Text, "2024.12.1") {
@@ -88,9 +93,11 @@ func TestClientsAreWarnedOfOtherVersions(t *testing.T) {
 		if got := greet(t, s, "alone", same); *got != (wire.StreamStart{Epoch: got.Epoch}) {
 			t.Errorf("the same versions: %+v", got)
 		}
+
 		if _, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Status: "running", NThreads: 1, Versions: other}); reply["status"] != "OK" {
 			t.Fatal(reply)
 		}
+
 		got := greet(t, s, "other", same)
 		if !strings.Contains(got.Warning, "| distributed | 2026.1.0 | 2026.1.0  | 2031.5.0 |") ||
 			strings.Contains(got.Warning, "lz4") || strings.Contains(got.Warning, "python ") {
@@ -102,6 +109,7 @@ func TestClientsAreWarnedOfOtherVersions(t *testing.T) {
 		if !slices.EqualFunc(reader.asked, [][]string{{"distributed", "lz4", "python"}}, slices.Equal) {
 			t.Errorf("the reader was asked for %v", reader.asked)
 		}
+
 		newer := greet(t, s, "newer", packages(t, "2026.1.0", "3.13")).Warning
 		if !strings.Contains(newer, "this client has Python 3.13, but the workers have 3.12; functions") {
 			t.Errorf("another Python: %s", newer)
@@ -121,6 +129,7 @@ func TestPythonClientsOfAClusterOfGoWorkers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		if _, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Status: "running", NThreads: 1,
 			Versions: own, Runtimes: []string{"go"}}); reply["status"] != "OK" {
 			t.Fatal(reply)
@@ -131,14 +140,19 @@ func TestPythonClientsOfAClusterOfGoWorkers(t *testing.T) {
 		if !slices.EqualFunc(reader.asked, [][]string{{"distributed", "lz4", "python"}}, slices.Equal) {
 			t.Errorf("the reader was asked for %v", reader.asked)
 		}
+
 		c := newClient(t, s, "c")
 		for _, key := range keysOf("x", "y") {
-			c.send(&wire.UpdateGraph{Keys: []wire.Key{key}, Tasks: []wire.TaskDef{{Key: key, RunSpec: wire.StringOpaque("pickle")}}})
+			c.send(&wire.UpdateGraph{
+				Keys:  []wire.Key{key},
+				Tasks: []wire.TaskDef{{Key: key, RunSpec: wire.StringOpaque("pickle")}},
+			})
 			eventually(t, s, "the task waits", func() bool {
 				_, known := s.loop.Machine().State(key)
 				return known
 			})
 		}
+
 		c.send(&wire.HeartbeatClient{})
 		var warnings []string
 		for m := next[wire.Msg](c); m.Op() != (&wire.AdjustHeartbeatInterval{}).Op(); m = next[wire.Msg](c) {
@@ -146,6 +160,7 @@ func TestPythonClientsOfAClusterOfGoWorkers(t *testing.T) {
 				warnings = append(warnings, string(e.Event.Raw))
 			}
 		}
+
 		if len(warnings) != 1 || !strings.Contains(warnings[0], "support the runtime python") {
 			t.Errorf("the client was warned %d times that nobody can run its tasks: %q", len(warnings), warnings)
 		}

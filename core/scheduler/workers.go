@@ -29,10 +29,17 @@ type ConnectedWorker struct {
 func (s *Scheduler) Workers(ctx context.Context) (workers []ConnectedWorker, changed <-chan struct{}, err error) {
 	err = s.loop.Read(ctx, func() {
 		changed = s.loop.PeersChanged()
+
 		for w := range s.loop.Session().Workers() {
-			workers = append(workers, ConnectedWorker{Name: w.Name, Address: w.Address, Pid: w.Registration.Pid, Ready: w.Status != "init" && w.Status != "",
-				MemoryLimit: int64(w.Registration.MemoryLimit)})
+			workers = append(workers, ConnectedWorker{
+				Name:        w.Name,
+				Address:     w.Address,
+				Pid:         w.Registration.Pid,
+				Ready:       w.Status != "init" && w.Status != "",
+				MemoryLimit: int64(w.Registration.MemoryLimit),
+			})
 		}
+
 		for _, name := range s.loop.Session().PreparingWorkers() {
 			workers = append(workers, ConnectedWorker{Name: name, Preparing: true})
 		}

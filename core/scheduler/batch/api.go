@@ -19,9 +19,11 @@ type SubmitRequest struct {
 	Command string // for display, as the user typed it
 	Runtime string
 	Spec    []byte // msgpack template of the run specs; see package placeholder
+
 	// Environment is passed to the workers as wire.BatchItem.Environment.
 	Environment []byte
 	Items       Items
+
 	// Identity holds a digest of each part of the definition other than the items, by a
 	// name for error messages such as "command" or "--stdout". A request with the name
 	// of an existing batch resumes it if the items and these digests are equal.
@@ -52,6 +54,7 @@ type Summary struct {
 // ListRequest asks for the state of some batches, or of all if there are none.
 type ListRequest struct {
 	Batches []string
+
 	// Wait delays the response for up to this long, until all of the batches are settled.
 	Wait time.Duration
 }
@@ -67,8 +70,10 @@ type TasksRequest struct {
 	Batch    string
 	From, To int  // inclusive range of indexes; 0 means unbounded
 	Failed   bool // only failed tasks
+
 	// Output adds the kept output, and omits tasks that succeeded without any.
 	Output bool
+
 	// Finished ends the page before the first task that is queued or running.
 	Finished bool
 }

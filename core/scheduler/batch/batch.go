@@ -85,9 +85,11 @@ func (n *names[T]) add(v T) uint32 {
 	if known || v == zero {
 		return number
 	}
+
 	if n.numbers == nil {
 		n.numbers = map[T]uint32{}
 	}
+
 	n.values = append(n.values, v)
 	n.numbers[v] = uint32(len(n.values))
 	return uint32(len(n.values))
@@ -136,14 +138,18 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 	if t == nil {
 		return
 	}
+
 	c := cause{a.ExitCode, a.Status, a.Detail}
 	if _, known := b.causes.numbers[c]; !known && len(b.causes.values) >= maxCauses {
 		c.detail = ""
 	}
+
 	if t.state == failed {
 		b.failed--
 	}
+
 	*t = task{a.Start, a.Seconds, a.Offset, a.Attempts, t.started, b.workers.add(a.Worker), b.causes.add(c), a.Failures, a.State}
+
 	switch t.state {
 	case done:
 		b.done = b.done + 1
@@ -159,15 +165,18 @@ func (b *batch) resume(r *record.BatchResume) {
 		b.cancelled = ""
 		b.round++
 	}
+
 	for i := range b.tasks {
 		if t := &b.tasks[i]; r.Failed && t.state != done {
 			t.state = pending
 			t.failures = 0
 		}
 	}
+
 	if r.Failed {
 		b.failed = 0
 	}
+
 	b.Options = r.Options
 	b.failedBefore = b.failed
 	b.next = 1
@@ -194,14 +203,17 @@ func (b *batch) reference() string { return cmp.Or(b.Name, strconv.FormatInt(b.N
 func prefixOf(d *record.Batch, tasks int) string {
 	name := []rune(cmp.Or(d.Name, d.Label, "batch"))
 	name = name[:min(len(name), 40)]
+
 	for i, r := range name {
 		if !unicode.IsLetter(r) && !unicode.IsDigit(r) && r != '.' {
 			name[i] = '_' // a dash would end the prefix
 		}
 	}
+
 	if !unicode.IsLetter(name[0]) {
 		name = slices.Concat([]rune("batch_"), name)
 	}
+
 	if tasks == 1 {
 		return string(name)
 	}
@@ -214,6 +226,7 @@ func (b *batch) key(index, serial int) wire.Key {
 	if b.items.Count == 1 {
 		k += "-#" + strconv.FormatInt(b.Number, 10)
 	}
+
 	k += "-" + strconv.Itoa(index)
 	if serial > 0 {
 		k += "." + strconv.Itoa(serial)
@@ -229,6 +242,7 @@ func (m *Machine) parseKey(k wire.Key) (b *batch, index, serial int) {
 	n, _ := strconv.ParseInt(number, 10, 64) // the comparison below catches all errors
 	index, _ = strconv.Atoi(indexText)
 	serial, _ = strconv.Atoi(serialText)
+
 	b = m.batches[n]
 	if b == nil || index < 1 || index > b.items.Count || b.key(index, serial) != k {
 		return nil, 0, 0

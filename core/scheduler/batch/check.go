@@ -19,6 +19,7 @@ import (
 const (
 	maxNameLength = 100
 	maxRetries    = 10_000
+
 	// maxSpec limits the spec and the environment, which are sent with every task.
 	maxSpec = 64 << 20
 )
@@ -42,11 +43,14 @@ func (r *SubmitRequest) check() error {
 			return err
 		}
 	}
+
 	if size := len(r.Spec) + len(r.Environment); size > maxSpec {
-		return fmt.Errorf("the command and its environment take %d bytes, and the limit is %d; pass large inputs as files", size, maxSpec)
+		return fmt.Errorf("the command and its environment take %d bytes, and the limit is %d; pass large inputs as files",
+			size, maxSpec)
 	}
 	if r.Runtime == "" || r.Runtime == runtimes.Go || r.Runtime == runtimes.Python {
-		return fmt.Errorf("runtime %q cannot run batches; use command, or a runtime that a worker class defines", r.Runtime)
+		return fmt.Errorf("runtime %q cannot run batches; use command, or a runtime that a worker class defines",
+			r.Runtime)
 	}
 	if rest, err := msgp.Skip(r.Spec); err != nil || len(rest) > 0 || r.ID == "" { // an invalid spec would break the workers' streams
 		return errors.New("invalid request: a batch needs an ID, and one msgpack value as its spec")
@@ -60,6 +64,7 @@ func checkOptions(o *Options) error {
 			return fmt.Errorf("--resources: %s is %v; use a positive number", name, amount)
 		}
 	}
+
 	switch {
 	case min(o.Threads, o.Limit, o.Retries, o.MaxFailures) < 0 || o.Memory < 0 || o.TimeLimit < 0:
 		return errors.New("--threads, --memory, --time-limit, --limit, --retries and --max-failures must not be negative")
@@ -74,17 +79,22 @@ func (b *batch) checkSame(r *SubmitRequest) error {
 	var differences []string
 	parts := slices.Concat(slices.Collect(maps.Keys(b.Identity)), slices.Collect(maps.Keys(r.Identity)))
 	slices.Sort(parts)
+
 	for _, part := range slices.Compact(parts) {
 		if b.Identity[part] != r.Identity[part] {
 			differences = append(differences, part)
 		}
 	}
-	if old := &b.Items; old.Columns != r.Items.Columns || !bytes.Equal(old.Rows, r.Items.Rows) || !slices.Equal(old.Ranges, r.Items.Ranges) {
+
+	if old := &b.Items; old.Columns != r.Items.Columns || !bytes.Equal(old.Rows, r.Items.Rows) ||
+		!slices.Equal(old.Ranges, r.Items.Ranges) {
 		differences = append(differences, "items"+b.items.firstDifference(r.Items))
 	}
+
 	if len(differences) == 0 {
 		return nil
 	}
+
 	return fmt.Errorf("batch %d is already named %s, and differs in: %s; choose another --name, or use `gdask wait %[2]s` or `gdask retry %[2]s`",
 		b.Number, b.Name, strings.Join(differences, ", "))
 }
@@ -100,9 +110,11 @@ func (l *ItemList) firstDifference(items Items) string {
 		for index := 1; index <= min(l.Count, 1_000_000); index++ {
 			then, now := l.Row(index), other.Row(index)
 			if !slices.Equal(then, now) {
-				return fmt.Sprintf(" (item %d was %.100q, and is now %.100q)", index, strings.Join(then, ","), strings.Join(now, ","))
+				return fmt.Sprintf(" (item %d was %.100q, and is now %.100q)",
+					index, strings.Join(then, ","), strings.Join(now, ","))
 			}
 		}
 	}
+
 	return ""
 }

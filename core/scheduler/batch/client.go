@@ -64,6 +64,7 @@ func call[R any](ctx context.Context, c Client, op string, request any) (respons
 	if encoded, err = c(ctx, op, encoded); err != nil {
 		return response, err
 	}
+
 	if err := msgpack.Unmarshal(encoded, &response); err != nil {
 		return response, fmt.Errorf("%s: invalid response: %w", op, err)
 	}
@@ -76,6 +77,7 @@ func Serve[Q, R any](encoded []byte, handle func(Q) (R, error)) ([]byte, error) 
 	if err := msgpack.Unmarshal(encoded, &request); err != nil {
 		return nil, fmt.Errorf("invalid request: %w", err)
 	}
+
 	response, err := handle(request)
 	if err != nil {
 		return nil, err

@@ -33,8 +33,10 @@ func (m *Machine) Counts() map[string]Counts {
 		if b.items.Count == 1 && (b.settled || len(b.active) > 0) {
 			continue
 		}
+
 		c := all[b.prefix]
 		c.Done = b.done
+
 		switch {
 		case b.settled:
 		case len(b.awaits) > 0:
@@ -43,8 +45,10 @@ func (m *Machine) Counts() map[string]Counts {
 			c.Queued = c.Queued + b.unfinished() - len(b.active)
 			c.Failed = b.failed
 		}
+
 		all[b.prefix] = c
 	}
+
 	return all
 }
 
@@ -61,14 +65,19 @@ func (m *Machine) Problems() []status.Reason {
 			first = b
 		}
 	}
+
 	if first == nil {
 		return nil
 	}
-	r := status.NewReason("blocked-batch", status.Problem, "%v is blocked by failed or cancelled tasks in %v", first.title(), first.blocker().title())
+
+	r := status.NewReason("blocked-batch", status.Problem, "%v is blocked by failed or cancelled tasks in %v",
+		first.title(), first.blocker().title())
 	if n > 1 {
 		r = r.And(" (%v batches are blocked in total)", n)
 	}
-	return []status.Reason{r.WithAdvice(fmt.Sprintf("Run `gdask retry %s` or `gdask cancel %s`.", first.blocker().reference(), first.reference()))}
+
+	return []status.Reason{r.WithAdvice(fmt.Sprintf("Run `gdask retry %s` or `gdask cancel %s`.",
+		first.blocker().reference(), first.reference()))}
 }
 
 // blocker returns the batch that must be retried before the blocked batch b can run.
@@ -89,10 +98,12 @@ func (m *Machine) Explain(s *state.Machine, k wire.Key) []string {
 	if b, index, _ := m.parseKey(k); b != nil {
 		return b.explainTask(s, index)
 	}
+
 	name, _ := k.Str()
 	if _, isTask := s.State(k); isTask || name == "" {
 		return nil
 	}
+
 	number, _ := strconv.ParseInt(name, 10, 64) // 0 if it is not a number
 	found := cmp.Or(m.batches[number], m.byName[name])
 	if found == nil {
@@ -102,9 +113,11 @@ func (m *Machine) Explain(s *state.Machine, k wire.Key) []string {
 			}
 		}
 	}
+
 	if found == nil {
 		return nil
 	}
+
 	lines := found.explain(s)
 	shared := func(p state.PrefixInfo) bool {
 		return p.Name == name && (name != found.prefix || p.Counts.Total() > len(found.active))
@@ -119,12 +132,16 @@ func (b *batch) explain(s *state.Machine) (lines []string) {
 	add := func(format string, a ...any) { lines = append(lines, fmt.Sprintf(format, a...)) }
 	runs := runsOf(s, b)[b.Number]
 	r := b.status(s, runs)
-	add("%s: %s, with %d of %s done, %d failed and %d running", b.title(), r.State, r.Done, units.Count(r.Tasks, "task"), r.Failed, r.Running)
+	add("%s: %s, with %d of %s done, %d failed and %d running",
+		b.title(), r.State, r.Done, units.Count(r.Tasks, "task"), r.Failed, r.Running)
+
 	switch limit := b.Options.Limit; {
 	case r.Cancelled > 0:
-		add("%s did not finish: %s; to continue, run `gdask retry %s`", units.Count(r.Cancelled, "task"), r.Reason, b.reference())
+		add("%s did not finish: %s; to continue, run `gdask retry %s`",
+			units.Count(r.Cancelled, "task"), r.Reason, b.reference())
 	case r.State == status.BatchBlocked:
-		add("it must run after %s, which has failed or cancelled tasks (--after); run `gdask retry %s`", b.blocker().title(), b.blocker().reference())
+		add("it must run after %s, which has failed or cancelled tasks (--after); run `gdask retry %s`",
+			b.blocker().title(), b.blocker().reference())
 	case r.State == status.BatchWaiting:
 		add("it is waiting for batch %s to succeed (--after)", strings.Join(r.After, " and batch "))
 	case b.unfinished() == len(runs):
@@ -145,9 +162,11 @@ func (b *batch) explain(s *state.Machine) (lines []string) {
 		add("it is waiting for free workers, with %s still to start", units.Count(b.unfinished()-len(runs), "task"))
 		lines = append(lines, s.Explain(b.key(next, b.active[next]))...)
 	}
+
 	if r.Failed > 0 {
 		add("to see why tasks failed, run `gdask output %s --failed`", b.reference())
 	}
+
 	return lines
 }
 
@@ -169,6 +188,7 @@ func (b *batch) explainTask(s *state.Machine, index int) []string {
 	default:
 		lines = append([]string{name + " is waiting for its turn"}, b.explain(s)...)
 	}
+
 	if t.Status != "" {
 		lines[0] += fmt.Sprintf("; its last run ended with: %s (%s)", t.Status, attempt)
 	}

@@ -30,6 +30,7 @@ func (l *ItemList) Row(index int) []string {
 		row := l.Rows[l.starts[index-1] : l.starts[index]-1]
 		return strings.Split(string(row), "\x00")
 	}
+
 	for _, r := range l.Ranges {
 		if index <= r.Count {
 			return []string{strconv.FormatInt(r.First+int64(index-1)*r.Step, 10)}
@@ -50,8 +51,10 @@ type ItemList struct {
 func ListItems(items Items) (*ItemList, error) {
 	l := &ItemList{Items: items}
 	if len(items.Rows) > MaxItemBytes {
-		return nil, fmt.Errorf("the items take %d bytes, and the limit is %d; split them into several batches", len(items.Rows), MaxItemBytes)
+		return nil, fmt.Errorf("the items take %d bytes, and the limit is %d; split them into several batches",
+			len(items.Rows), MaxItemBytes)
 	}
+
 	switch {
 	case items.Columns > 0 && len(items.Ranges) == 0:
 		fields := bytes.Count(items.Rows, []byte{0})
@@ -64,18 +67,22 @@ func ListItems(items Items) (*ItemList, error) {
 	case len(items.Ranges) == 0:
 		l.Count = 1
 	}
+
 	for _, r := range items.Ranges {
 		l.Count += min(max(r.Count, 0), MaxTasks+1)
 		if r.Count < 1 {
 			return nil, errors.New("invalid items: a range is empty")
 		}
 	}
+
 	if l.Count > MaxTasks {
 		return nil, fmt.Errorf("the batch has more than %d tasks; split it into several batches", MaxTasks)
 	}
+
 	if items.Columns > 0 {
 		l.indexRows()
 	}
+
 	return l, nil
 }
 

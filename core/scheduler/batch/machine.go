@@ -45,6 +45,7 @@ type environment struct {
 // Output holds what the caller must do, in the order of the fields.
 type Output struct {
 	Release []Release
+
 	// Writes must be on disk before Records, which must be appended to the journal as one group.
 	Writes  []Write
 	Records []record.Record
@@ -74,11 +75,18 @@ func (m *Machine) Drain() Output {
 
 // New returns a machine that continues from the saved state.
 func New(saved *record.State) (*Machine, error) {
-	m := &Machine{batches: map[int64]*batch{}, byName: map[string]*batch{}, byID: map[string]*batch{}, environments: map[string]*environment{}}
+	m := &Machine{
+		batches:      map[int64]*batch{},
+		byName:       map[string]*batch{},
+		byID:         map[string]*batch{},
+		environments: map[string]*environment{},
+	}
 	m.last, _ = record.LastBatch.Get(saved, "")
+
 	for _, e := range record.BatchEnvironments.All(saved) {
 		m.environments[e.Key] = &environment{data: e.Value}
 	}
+
 	for _, e := range record.Batches.All(saved) {
 		items, err := ListItems(e.Value.Items)
 		if err != nil {
@@ -86,12 +94,14 @@ func New(saved *record.State) (*Machine, error) {
 		}
 		m.add(e.Value, items).recovered = true
 	}
+
 	for _, e := range record.BatchEvents.All(saved) {
 		if b := m.batches[e.Value.Batch]; b != nil {
 			b.events++
 			m.apply(b, &e.Value)
 		}
 	}
+
 	m.out = Output{}
 	return m, nil
 }
@@ -104,25 +114,42 @@ func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Subm
 	if b := m.byID[r.ID]; b != nil {
 		return b.submitted(false, 0), nil
 	}
+
 	if b := m.byName[r.Name]; b != nil {
 		if err := b.checkSame(r); err != nil {
 			return Submitted{}, err
 		}
 		return b.submitted(true, m.resume(now, b, record.BatchResume{Options: r.Options})), nil
 	}
+
 	after, err := m.findAll(r.After)
 	if err != nil {
 		return Submitted{}, fmt.Errorf("--after: %w", err)
 	}
+
 	m.last++
+
 	d := record.Batch{
-		Number: m.last, ID: r.ID, Name: r.Name, Label: r.Label, Command: r.Command, Runtime: r.Runtime, Spec: r.Spec,
-		Environment: m.shareEnvironment(r.Environment), Items: r.Items, Identity: r.Identity, Options: r.Options, Submitted: now,
+		Number:      m.last,
+		ID:          r.ID,
+		Name:        r.Name,
+		Label:       r.Label,
+		Command:     r.Command,
+		Runtime:     r.Runtime,
+		Spec:        r.Spec,
+		Environment: m.shareEnvironment(r.Environment),
+		Items:       r.Items,
+		Identity:    r.Identity,
+		Options:     r.Options,
+		Submitted:   now,
 	}
+
 	for _, p := range after {
 		d.After = append(d.After, p.Number)
 	}
-	m.out.Records = append(m.out.Records, record.LastBatch.Put("", m.last), record.Batches.Put(strconv.FormatInt(d.Number, 10), d))
+
+	m.out.Records = append(m.out.Records, record.LastBatch.Put("", m.last),
+		record.Batches.Put(strconv.FormatInt(d.Number, 10), d))
 	return m.add(d, items).submitted(false, 0), nil
 }
 
@@ -146,6 +173,7 @@ func (m *Machine) shareEnvironment(data []byte) (digest string) {
 	if len(data) == 0 {
 		return ""
 	}
+
 	sum := sha256.Sum256(data)
 	digest = hex.EncodeToString(sum[:16])
 	if m.environments[digest] == nil {
@@ -159,6 +187,7 @@ func (m *Machine) add(d record.Batch, items *ItemList) *batch {
 	b := &batch{Batch: d, items: items, prefix: prefixOf(&d, items.Count), next: 1, changed: d.Submitted}
 	m.batches[d.Number] = b
 	m.byID[d.ID] = b
+
 	if d.Name != "" {
 		m.byName[d.Name] = b
 	}
@@ -166,11 +195,13 @@ func (m *Machine) add(d record.Batch, items *ItemList) *batch {
 		b.environment = e.data
 		e.users++
 	}
+
 	for _, n := range d.After {
 		if p := m.batches[n]; p != nil && !p.succeeded() && !slices.Contains(b.awaits, p) { // one that has expired had succeeded
 			b.awaits, p.awaitedBy = append(b.awaits, p), append(p.awaitedBy, b)
 		}
 	}
+
 	m.update(b)
 	return b
 }
@@ -181,6 +212,7 @@ func (m *Machine) Retry(now time.Time, r RetryRequest) (Submitted, error) {
 	if err != nil {
 		return Submitted{}, err
 	}
+
 	o := *cmp.Or(r.Options, &b.Options)
 	if err := checkOptions(&o); err != nil {
 		return Submitted{}, err
@@ -227,6 +259,7 @@ func (m *Machine) cancel(now time.Time, b *batch, reason string) {
 func (m *Machine) record(b *batch, e *record.BatchEvent) {
 	e.Batch = b.Number
 	m.apply(b, e)
+
 	if n := len(m.out.Records); n > 0 && e.Attempts != nil {
 		if put, ok := m.out.Records[n-1].(*record.Put); ok {
 			if last, ok := put.Value.(*record.BatchEvent); ok && last.Batch == e.Batch && last.Attempts != nil {
@@ -236,6 +269,7 @@ func (m *Machine) record(b *batch, e *record.BatchEvent) {
 			}
 		}
 	}
+
 	b.events++
 	m.out.Records = append(m.out.Records, record.BatchEvents.Put(eventKey(b.Number, b.events), *e))
 }
@@ -249,20 +283,24 @@ func (m *Machine) apply(b *batch, e *record.BatchEvent) {
 	for i := range e.Attempts {
 		b.setAttempt(&e.Attempts[i])
 	}
+
 	for _, s := range e.Started {
 		if t := b.taskAt(s.Index); t != nil {
 			t.started = s.Attempt
 		}
 	}
+
 	if e.Cancel != "" {
 		b.cancelled = e.Cancel
 		for _, index := range slices.Sorted(maps.Keys(b.active)) {
 			m.release(b, index)
 		}
 	}
+
 	if e.Resume != nil {
 		b.resume(e.Resume)
 	}
+
 	b.changed = e.Time
 	m.update(b)
 }
@@ -317,17 +355,21 @@ func (m *Machine) Expire(now time.Time) {
 		if !b.settled || now.Sub(b.changed) < MaxAge || len(b.awaitedBy) > 0 || b.unsynced > 0 {
 			continue
 		}
+
 		for _, p := range b.awaits {
 			p.awaitedBy = slices.DeleteFunc(p.awaitedBy, func(d *batch) bool { return d == b })
 		}
+
 		delete(m.batches, b.Number)
 		delete(m.byID, b.ID)
 		delete(m.byName, b.Name)
 		m.out.Expired = append(m.out.Expired, b.Number)
 		m.out.Records = append(m.out.Records, record.Batches.Delete(strconv.FormatInt(b.Number, 10)))
+
 		for i := range b.events {
 			m.out.Records = append(m.out.Records, record.BatchEvents.Delete(eventKey(b.Number, i+1)))
 		}
+
 		if e := m.environments[b.Environment]; e != nil {
 			e.users--
 			if e.users == 0 {

@@ -62,6 +62,7 @@ func (r *rig) drain() {
 
 func (r *rig) turn(recovering bool) {
 	r.drain()
+
 	for _, e := range r.Start(1, recovering) {
 		r.backlog = e.Backlog
 		for i, d := range e.Tasks {
@@ -88,13 +89,20 @@ func (r *rig) checkBacklog() {
 
 func request(name string, tasks int, o Options, after ...string) *SubmitRequest {
 	return &SubmitRequest{
-		ID: fmt.Sprint(rand.Uint64()), Name: name, Runtime: "command", Spec: []byte{0x80}, Environment: []byte("A=1\x00"),
-		Items: Items{Ranges: []Range{{First: 10, Step: 10, Count: tasks}}}, Options: o, After: after,
+		ID:          fmt.Sprint(rand.Uint64()),
+		Name:        name,
+		Runtime:     "command",
+		Spec:        []byte{0x80},
+		Environment: []byte("A=1\x00"),
+		Items:       Items{Ranges: []Range{{First: 10, Step: 10, Count: tasks}}},
+		Options:     o,
+		After:       after,
 	}
 }
 
 func (r *rig) started(s Submitted, err error) Submitted {
 	r.Helper()
+
 	if err != nil {
 		r.Fatal(err)
 	}
@@ -120,7 +128,9 @@ func outcome(item *wire.BatchItem, fails bool) *wire.Outcome {
 // runAll runs tasks until there are none. Those with the given indexes fail.
 func (r *rig) runAll(failing ...int) (runs int) {
 	for ; len(r.tasks) > 0; runs++ {
-		item := slices.MinFunc(slices.Collect(maps.Values(r.tasks)), func(a, b *wire.BatchItem) int { return a.Task.Index - b.Task.Index })
+		item := slices.MinFunc(slices.Collect(maps.Values(r.tasks)), func(a, b *wire.BatchItem) int {
+			return a.Task.Index - b.Task.Index
+		})
 		r.Report(r.now, "w", outcome(item, slices.Contains(failing, item.Task.Index)))
 		r.turn(false)
 	}
@@ -130,10 +140,12 @@ func (r *rig) runAll(failing ...int) (runs int) {
 // want checks a batch's state and counts, also after a restart.
 func (r *rig) want(name, wanted string, done, failed, cancelled int) {
 	r.Helper()
+
 	r.drain()
 	saved := new(record.State)
 	saved.Apply(r.records...)
 	got := must(r.List(nil, []string{name}))[0]
+
 	recovered := must(must(New(saved)).List(nil, []string{name}))[0]
 	if got.State != wanted || got.Done != done || got.Failed != failed || got.Cancelled != cancelled {
 		r.Fatalf("got %+v, want %s with %d done, %d failed, %d cancelled", got.Batch, wanted, done, failed, cancelled)
@@ -149,9 +161,11 @@ func TestALargeArrayCreatesFewTasks(t *testing.T) {
 	if len(r.tasks) != window(1) || r.backlog != 1_000_000-window(1) || r.batches[1].tasks != nil {
 		t.Errorf("%d tasks, and a backlog of %d", len(r.tasks), r.backlog)
 	}
-	if item := r.tasks[wire.StrKey("big#1-3")]; item == nil || item.Fields[0] != "30" || item.Attempt != 1 || string(item.Environment) != "A=1\x00" {
+	if item := r.tasks[wire.StrKey("big#1-3")]; item == nil || item.Fields[0] != "30" || item.Attempt != 1 ||
+		string(item.Environment) != "A=1\x00" {
 		t.Errorf("got %+v", item)
 	}
+
 	must(r.Cancel(r.now, []string{"1"}))
 	r.want("big", status.BatchCancelled, 0, 0, 1_000_000)
 	if len(r.tasks) > 0 {
@@ -164,9 +178,11 @@ func TestTasksStartOnlyOnceTheBatchIsOnDisk(t *testing.T) {
 	q := request("a", 2, Options{})
 	s, err := r.Submit(r.now, q, must(ListItems(q.Items)))
 	r.turn(false)
+
 	if len(r.tasks) > 0 {
 		t.Fatal("started early")
 	}
+
 	r.started(s, err)
 	if len(r.tasks) != 2 {
 		t.Fatalf("%d tasks", len(r.tasks))
@@ -185,17 +201,20 @@ func TestRetriesLimitAndMaxFailures(t *testing.T) {
 	if runs := r.runAll(2, 4, 6); runs != 2+2*3 {
 		t.Errorf("%d runs", runs)
 	}
+
 	r.want("a", status.BatchFailed, 2, 2, 6)
 	if s := r.submit(request("a", 10, Options{})); !s.Resumed || s.Changed != 6 || r.runAll() != 6 {
 		t.Errorf("resuming gave %+v", s)
 	}
 	r.want("a", status.BatchFailed, 8, 2, 0)
+
 	r.started(r.Retry(r.now, RetryRequest{Batch: "a"}))
 	for _, item := range r.tasks {
 		if item.Attempt != 4 {
 			t.Errorf("got %+v", item)
 		}
 	}
+
 	r.runAll()
 	r.want("a", status.BatchDone, 10, 0, 0)
 }
@@ -203,6 +222,7 @@ func TestRetriesLimitAndMaxFailures(t *testing.T) {
 func TestANameResumesOnlyTheSameBatch(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 3, Options{}))
+
 	for want, change := range map[string]func(*SubmitRequest){
 		"differs in: command;":    func(q *SubmitRequest) { q.Identity = map[string]string{"command": "other"} },
 		"items (3 then, 4 now)":   func(q *SubmitRequest) { q.Items.Ranges[0].Count = 4 },
@@ -225,9 +245,11 @@ func TestABatchWaitsUntilOthersHaveSucceeded(t *testing.T) {
 	r.submit(request("b", 1, Options{}, "a"))
 	r.submit(request("c", 1, Options{}, "b", "1"))
 	r.want("c", status.BatchWaiting, 0, 0, 0)
+
 	r.runAll(2)
 	r.CancelAll(r.now, "shut down")
 	r.want("c", status.BatchBlocked, 0, 0, 0)
+
 	r.started(r.Retry(r.now, RetryRequest{Batch: "a"}))
 	r.want("c", status.BatchWaiting, 0, 0, 0)
 	if runs := r.runAll(); runs != 3 {
@@ -242,14 +264,17 @@ func TestACommandThatFinishesAsItIsCancelledDoesNotRunAgain(t *testing.T) {
 	first := r.tasks[wire.StrKey("a#1-1")]
 	second := r.tasks[wire.StrKey("a#1-2")]
 	must(r.Cancel(r.now, []string{"a"}))
+
 	killed := outcome(second, true)
 	killed.Interrupted = true
 	killed.Stdout.Data = []byte("partial")
 	r.Report(r.now, "w", killed)
 	r.want("a", status.BatchCancelled, 0, 0, 3)
+
 	r.started(r.Retry(r.now, RetryRequest{Batch: "a"}))
 	r.Report(r.now, "w", outcome(first, false))
 	r.Report(r.now, "w", killed)
+
 	r.drain()
 	if len(r.writes) != 1 || r.runAll() != 2 {
 		t.Errorf("%d writes", len(r.writes))
@@ -263,8 +288,10 @@ func TestAttemptsWithoutAnOutcomeCount(t *testing.T) {
 	r.NoteRuns(r.now, []state.BatchRun{{Task: r.tasks[wire.StrKey("a#1-1")].Task, Attempt: 1}})
 	r.drain()
 	r.restart(len(r.records))
+
 	r.turn(false)
-	if lost, unstarted := r.tasks[wire.StrKey("a#1-1")], r.tasks[wire.StrKey("a#1-2")]; lost.Attempt != 2 || unstarted.Attempt != 1 {
+	if lost, unstarted := r.tasks[wire.StrKey("a#1-1")], r.tasks[wire.StrKey("a#1-2")]; lost.Attempt != 2 ||
+		unstarted.Attempt != 1 {
 		t.Errorf("got %+v and %+v", lost, unstarted)
 	}
 }
@@ -276,8 +303,10 @@ func TestFailuresWithoutAnOutcome(t *testing.T) {
 	r.Notify(r.now, &wire.TaskErred{Key: wire.StrKey("a#1-2.1"), ExceptionText: "not the current attempt"})
 	r.Report(r.now, "w", &wire.Outcome{Task: wire.BatchTask{Batch: 1, ID: "of another scheduler", Index: 2}})
 	r.Notify(r.now, &wire.Restart{})
+
 	r.want("a", status.BatchFailed, 0, 1, 2)
-	if page, _, _ := r.Tasks(nil, TasksRequest{Batch: "a", Failed: true}); len(page.Tasks) != 1 || page.Tasks[0].Detail != "4 workers died" {
+	if page, _, _ := r.Tasks(nil, TasksRequest{Batch: "a", Failed: true}); len(page.Tasks) != 1 ||
+		page.Tasks[0].Detail != "4 workers died" {
 		t.Errorf("got %+v", page)
 	}
 }
@@ -285,6 +314,7 @@ func TestFailuresWithoutAnOutcome(t *testing.T) {
 func TestOutputIsLimitedPerBatch(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 1100, Options{}))
+
 	output := make([]byte, 1<<20)
 	for len(r.tasks) > 0 {
 		for _, item := range r.tasks {
@@ -292,6 +322,7 @@ func TestOutputIsLimitedPerBatch(t *testing.T) {
 		}
 		r.turn(false)
 	}
+
 	page, _, _ := r.Tasks(nil, TasksRequest{Batch: "a", Output: true})
 	if lost := slices.DeleteFunc(page.Tasks, func(t Task) bool { return t.OutputLost == "" }); len(r.writes) != 1023 || len(lost) != 1100-1023 {
 		t.Errorf("%d kept, %d lost", len(r.writes), len(lost))
@@ -306,13 +337,16 @@ func TestOldBatchesLeaveNothingBehind(t *testing.T) {
 	r.submit(request("b", 1, Options{}, "a"))
 	r.Expire(r.now.Add(MaxAge - time.Second))
 	r.want("a", status.BatchFailed, 1, 1, 0) // b waits for it
+
 	r.Expire(r.now.Add(MaxAge))
 	r.drain()
 	saved := new(record.State)
+
 	saved.Apply(r.records...)
 	if len(saved.Records()) != 1 {
 		t.Errorf("the journal holds %+v", saved.Records())
 	}
+
 	r.restart(len(r.records))
 	if s := r.submit(request("a", 5, Options{})); s.Batch.Number != 3 {
 		t.Errorf("got %+v", s)
@@ -325,6 +359,7 @@ func TestEachAttemptRunsOnceAcrossCrashes(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		r := newRig(t)
 		r.submit(request("a", 200, Options{Retries: 2}))
+
 		synced := len(r.records)
 		starts := map[int]int{}
 		running := map[wire.Key]*wire.BatchItem{}
@@ -349,8 +384,10 @@ func TestEachAttemptRunsOnceAcrossCrashes(t *testing.T) {
 				unconfirmed = append(unconfirmed, outcome(item, item.Attempt <= item.Task.Index%4))
 				r.Report(r.now, "w", unconfirmed[len(unconfirmed)-1])
 			}
+
 			r.turn(false)
 		}
+
 		r.want("a", status.BatchFailed, 150, 50, 0)
 		for index := 1; index <= 200; index++ {
 			if want := min(index%4+1, 3); starts[index] != want {
@@ -372,10 +409,12 @@ func reconnect(r *rig, random *rand.Rand, running map[wire.Key]*wire.BatchItem, 
 			r.Report(r.now, "w", outcomes[i-len(keys)])
 			continue
 		}
+
 		for _, e := range r.Adopt([]wire.RunningTask{{Key: keys[i]}}) {
 			r.tasks[e.Tasks[0].Key] = e.Items[0]
 		}
 	}
+
 	r.drain()
 	if len(r.tasks) != len(running) {
 		r.Fatalf("adopted %d of %d runs", len(r.tasks), len(running))
@@ -389,6 +428,7 @@ func TestKeysKeepTheirPrefix(t *testing.T) {
 			q := request("", tasks, Options{})
 			q.Label = label
 			r.submit(q)
+
 			for k := range r.tasks {
 				if b, _, _ := r.parseKey(k); b == nil || k.Prefix() != b.prefix {
 					t.Errorf("label %q: key %s has the prefix %q", label, k, k.Prefix())

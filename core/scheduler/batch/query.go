@@ -31,8 +31,10 @@ func (m *Machine) find(reference string) (*batch, error) {
 			return nil, knownerrors.Mark(err, knownerrors.ErrBatchNotFound)
 		}
 	}
+
 	if b == nil {
-		err := fmt.Errorf("no batch %.100q%s", reference, textutil.DidYouMean(reference, slices.Sorted(maps.Keys(m.byName))))
+		err := fmt.Errorf("no batch %.100q%s",
+			reference, textutil.DidYouMean(reference, slices.Sorted(maps.Keys(m.byName))))
 		return nil, knownerrors.Mark(err, knownerrors.ErrBatchNotFound)
 	}
 	return b, nil
@@ -75,12 +77,14 @@ func (m *Machine) Overview(s Scheduler, limit int) []status.Batch {
 		}
 		return b.Number
 	}
+
 	var first []*batch
 	for _, b := range m.batches {
 		if i, _ := slices.BinarySearchFunc(first, b, func(x, y *batch) int { return cmp.Compare(rank(x), rank(y)) }); i < limit {
 			first = slices.Insert(first[:min(len(first), limit-1)], i, b)
 		}
 	}
+
 	all := []status.Batch{}
 	for _, summary := range summarize(s, first) {
 		all = append(all, summary.Batch)
@@ -93,6 +97,7 @@ func runsOf(s Scheduler, batches ...*batch) map[int64]map[int]state.BatchRun {
 	if s == nil || !slices.ContainsFunc(batches, func(b *batch) bool { return len(b.active) > 0 }) {
 		return nil
 	}
+
 	runs := map[int64]map[int]state.BatchRun{}
 	for _, r := range s.BatchRuns() {
 		if runs[r.Task.Batch] == nil {
@@ -114,23 +119,37 @@ func summarize(s Scheduler, batches []*batch) []Summary {
 
 func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
 	r := status.Batch{
-		Number: b.Number, Name: cmp.Or(b.Name, b.Label), Named: b.Name != "", Runtime: b.Runtime, After: []string{}, Prefix: b.prefix,
-		Tasks: b.items.Count, Done: b.done, Failed: b.failed, Cancelled: b.items.Count - b.done - b.failed - b.unfinished(), Running: len(runs),
-		Submitted: b.Submitted, SecondsLeft: b.secondsLeft(runs),
+		Number:      b.Number,
+		Name:        cmp.Or(b.Name, b.Label),
+		Named:       b.Name != "",
+		Runtime:     b.Runtime,
+		After:       []string{},
+		Prefix:      b.prefix,
+		Tasks:       b.items.Count,
+		Done:        b.done,
+		Failed:      b.failed,
+		Cancelled:   b.items.Count - b.done - b.failed - b.unfinished(),
+		Running:     len(runs),
+		Submitted:   b.Submitted,
+		SecondsLeft: b.secondsLeft(runs),
 	}
+
 	for _, p := range b.awaits {
 		r.After = append(r.After, p.reference())
 	}
+
 	r.State = b.state(len(runs))
 	if b.settled && r.State != status.BatchBlocked {
 		r.Finished = b.changed
 	}
+
 	if r.Cancelled > 0 {
 		r.Reason = b.cancelled
 	} else if s != nil && len(runs) == 0 && len(b.active) > 0 {
 		newest := slices.Max(slices.Collect(maps.Keys(b.active)))
 		r.Reason = s.WhyUnrunnable(b.key(newest, b.active[newest]))
 	}
+
 	return r
 }
 
@@ -149,6 +168,7 @@ func (b *batch) state(running int) string {
 	case running > 0:
 		return status.BatchRunning
 	}
+
 	return status.BatchQueued
 }
 
@@ -158,6 +178,7 @@ func (b *batch) secondsLeft(runs map[int]state.BatchRun) float64 {
 	if b.done == 0 || len(runs) == 0 {
 		return 0
 	}
+
 	mean := b.seconds / float64(b.done)
 	work := mean * float64(b.unfinished())
 	for _, index := range slices.Sorted(maps.Keys(runs)) {
@@ -178,8 +199,10 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 		return page, 0, err
 	}
 	if r.From > b.items.Count && r.To != 0 {
-		return page, 0, fmt.Errorf("batch %s has no task %d; it has %s, numbered from 1", b.reference(), r.From, units.Count(b.items.Count, "task"))
+		return page, 0, fmt.Errorf("batch %s has no task %d; it has %s, numbered from 1",
+			b.reference(), r.From, units.Count(b.items.Count, "task"))
 	}
+
 	runs := runsOf(s, b)[b.Number]
 	first := max(r.From, 1)
 	last := min(cmp.Or(r.To, b.items.Count), b.items.Count)
@@ -188,14 +211,17 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 		if r.Finished && t.state == pending && b.cancelled == "" {
 			break
 		}
+
 		page.More = len(page.Tasks) == maxPage || page.Next-first == maxScanned
 		if page.More {
 			break
 		}
+
 		if (t.state == failed || !r.Failed) && (t.state != done || t.offset != 0 || !r.Output) {
 			page.Tasks = append(page.Tasks, b.describe(page.Next, runs))
 		}
 	}
+
 	return page, b.Number, nil
 }
 
@@ -203,16 +229,25 @@ func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
 	t := b.task(index)
 	c := b.causes.get(t.cause)
 	d := Task{
-		Index: index, Fields: b.items.Row(index), State: [...]string{Queued, Done, Failed}[t.state], Attempts: int(t.attempts),
-		Worker: b.workers.get(t.worker), Duration: time.Duration(float64(t.seconds) * float64(time.Second)),
-		ExitCode: int(c.exitCode), Status: c.status, Detail: c.detail, Offset: max(int64(t.offset), 0),
+		Index:    index,
+		Fields:   b.items.Row(index),
+		State:    [...]string{Queued, Done, Failed}[t.state],
+		Attempts: int(t.attempts),
+		Worker:   b.workers.get(t.worker),
+		Duration: time.Duration(float64(t.seconds) * float64(time.Second)),
+		ExitCode: int(c.exitCode),
+		Status:   c.status,
+		Detail:   c.detail,
+		Offset:   max(int64(t.offset), 0),
 	}
+
 	if t.start > 0 {
 		d.Started = time.UnixMicro(int64(t.start * 1e6))
 	}
 	if t.offset < 0 {
 		d.OutputLost = "the batch's output exceeds " + units.FormatBytes(MaxOutput)
 	}
+
 	if run, ok := runs[index]; ok && t.state == pending {
 		d.State = Running
 		d.Worker = run.Worker
@@ -221,6 +256,7 @@ func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
 	} else if t.state == pending && b.cancelled != "" {
 		d.State = Cancelled
 	}
+
 	return d
 }
 

@@ -36,6 +36,7 @@ func (m *Machine) Start(threads int, recovering bool) (all []state.AddBatchTasks
 		if b.unsynced > 0 || (b.recovered && recovering) {
 			return false
 		}
+
 		size := window(threads)
 		room := size - len(b.active)
 		limit := b.Options.Limit
@@ -44,11 +45,13 @@ func (m *Machine) Start(threads int, recovering bool) (all []state.AddBatchTasks
 		} else if room < size/4 { // adding tasks in groups is cheaper
 			return false
 		}
+
 		e := b.newTasks()
 		for ; room > 0 && b.unfinished() > len(b.active); room-- {
 			index := b.nextIndex()
 			b.activate(&e, index, b.serial(index))
 		}
+
 		e.Backlog = max(b.unfinished()-len(b.active), 0)
 		if limit > 0 {
 			e.Backlog = min(e.Backlog, max(limit-len(b.active), 0))
@@ -57,9 +60,11 @@ func (m *Machine) Start(threads int, recovering bool) (all []state.AddBatchTasks
 			all = append(all, e)
 			b.backlog = e.Backlog
 		}
+
 		b.isFeeding = b.unfinished() > len(b.active)
 		return !b.isFeeding
 	})
+
 	return all
 }
 
@@ -82,6 +87,7 @@ func (b *batch) nextIndex() int {
 		} else {
 			b.next++
 		}
+
 		if _, active := b.active[index]; !active && b.task(index).state == pending {
 			return index
 		}
@@ -89,7 +95,12 @@ func (b *batch) nextIndex() int {
 }
 
 func (b *batch) newTasks() state.AddBatchTasks {
-	e := state.AddBatchTasks{Client: b.client(), Program: "batches of one task", Batch: b.reference(), Limit: b.Options.Limit}
+	e := state.AddBatchTasks{
+		Client:  b.client(),
+		Program: "batches of one task",
+		Batch:   b.reference(),
+		Limit:   b.Options.Limit,
+	}
 	if b.items.Count > 1 {
 		e.Program = state.BatchProgramPrefix + e.Batch
 	}
@@ -101,25 +112,36 @@ func (b *batch) activate(e *state.AddBatchTasks, index, serial int) {
 	if b.active == nil {
 		b.active = map[int]int{}
 	}
+
 	b.active[index] = serial
 	attempt := max(serial-b.round+1, int(b.task(index).started))
 	if !e.Running && attempt == int(b.task(index).started) {
 		attempt++
 	}
+
 	d := wire.TaskDef{
-		Key: b.key(index, serial), RunSpec: wire.Opaque{Raw: b.Spec}, Runtime: b.Runtime, Order: int64(index),
-		Priority: b.Options.Priority, Timeout: b.Options.TimeLimit.Seconds(),
+		Key:      b.key(index, serial),
+		RunSpec:  wire.Opaque{Raw: b.Spec},
+		Runtime:  b.Runtime,
+		Order:    int64(index),
+		Priority: b.Options.Priority,
+		Timeout:  b.Options.TimeLimit.Seconds(),
 	}
+
 	if len(e.Tasks) > 0 {
 		d.Resources = e.Tasks[0].Resources
 	} else {
 		d.Resources = needs(&b.Options)
 	}
+
 	e.Tasks = append(e.Tasks, d)
 	e.Retried = append(e.Retried, int(b.task(index).failures) < b.Options.Retries)
+
 	e.Items = append(e.Items, &wire.BatchItem{
-		Task:    wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial},
-		Attempt: attempt, Fields: b.items.Row(index), Environment: b.environment,
+		Task:        wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial},
+		Attempt:     attempt,
+		Fields:      b.items.Row(index),
+		Environment: b.environment,
 	})
 }
 
@@ -147,10 +169,12 @@ func (m *Machine) release(b *batch, index int) {
 	if !active {
 		return
 	}
+
 	delete(b.active, index)
 	if len(b.active) == 0 {
 		b.active = nil
 	}
+
 	client := b.client()
 	n := len(m.out.Release)
 	if n == 0 || m.out.Release[n-1].Client != client || m.out.Release[n-1].Last {
@@ -164,9 +188,11 @@ func (m *Machine) release(b *batch, index int) {
 func (m *Machine) Adopt(runs []wire.RunningTask) (all []state.AddBatchTasks) {
 	for _, run := range runs {
 		b, index, serial := m.parseKey(run.Key)
-		if b == nil || !b.recovered || b.cancelled != "" || len(b.awaits) > 0 || b.task(index).state != pending || serial < b.serial(index) {
+		if b == nil || !b.recovered || b.cancelled != "" || len(b.awaits) > 0 || b.task(index).state != pending ||
+			serial < b.serial(index) {
 			continue
 		}
+
 		if _, active := b.active[index]; !active {
 			e := b.newTasks()
 			e.Running = true
@@ -174,6 +200,7 @@ func (m *Machine) Adopt(runs []wire.RunningTask) (all []state.AddBatchTasks) {
 			all = append(all, e)
 		}
 	}
+
 	return all
 }
 
@@ -182,7 +209,10 @@ func (m *Machine) Adopt(runs []wire.RunningTask) (all []state.AddBatchTasks) {
 func (m *Machine) NoteRuns(now time.Time, runs []state.BatchRun) {
 	for _, r := range runs {
 		if b := m.batches[r.Task.Batch]; b != nil && r.Attempt > int(b.task(r.Task.Index).started) {
-			m.record(b, &record.BatchEvent{Time: now, Started: []record.BatchStart{{Index: r.Task.Index, Attempt: uint32(r.Attempt)}}})
+			m.record(b, &record.BatchEvent{
+				Time:    now,
+				Started: []record.BatchStart{{Index: r.Task.Index, Attempt: uint32(r.Attempt)}},
+			})
 		}
 	}
 }
@@ -195,17 +225,26 @@ func (m *Machine) Report(now time.Time, worker string, o *wire.Outcome) {
 	if b == nil || b.ID != o.Task.ID || index < 1 || index > b.items.Count || b.task(index).state == done {
 		return
 	}
+
 	t := b.task(index)
 	current := b.serial(index)
 	missed := min(max(o.Task.Serial-current, 0), maxRetries) // failures that were lost with a scheduler
 	a := record.BatchAttempt{
-		Index: index, State: done, Attempts: t.attempts + uint32(missed) + 1, Failures: t.failures, Worker: worker,
-		ExitCode: int16(o.ExitCode), Status: textutil.Shorten(o.Status, maxDetail), Detail: textutil.Shorten(o.Detail, maxDetail),
+		Index:    index,
+		State:    done,
+		Attempts: t.attempts + uint32(missed) + 1,
+		Failures: t.failures,
+		Worker:   worker,
+		ExitCode: int16(o.ExitCode),
+		Status:   textutil.Shorten(o.Status, maxDetail),
+		Detail:   textutil.Shorten(o.Detail, maxDetail),
 	}
+
 	if seconds := o.Stop - o.Start; seconds >= 0 && seconds < math.MaxInt32 {
 		a.Start = o.Start
 		a.Seconds = float32(seconds)
 	}
+
 	switch {
 	case o.Status == "":
 	case t.state == failed || o.Task.Serial < max(current, b.active[index]):
@@ -222,9 +261,11 @@ func (m *Machine) Report(now time.Time, worker string, o *wire.Outcome) {
 			b.again = append(b.again, index)
 		}
 	}
+
 	m.placeOutput(b, &a, o)
 	m.release(b, index)
 	m.record(b, &record.BatchEvent{Time: now, Attempts: []record.BatchAttempt{a}})
+
 	if limit := b.Options.MaxFailures; a.State == failed && limit > 0 && b.failed-b.failedBefore >= limit {
 		m.cancel(now, b, fmt.Sprintf("the batch reached --max-failures=%d", limit))
 	}
@@ -236,12 +277,14 @@ func (m *Machine) placeOutput(b *batch, a *record.BatchAttempt, o *wire.Outcome)
 	if size == 0 {
 		return
 	}
+
 	offset := max(b.outputEnd, int64(len(OutputVersionLine)))
 	size += OutputHeaderSize
 	if offset+size > MaxOutput {
 		a.Offset = -1
 		return
 	}
+
 	a.Offset = int32(offset)
 	a.Length = int32(size)
 	m.out.Writes = append(m.out.Writes, Write{b.Number, offset, o})
@@ -281,11 +324,17 @@ func (m *Machine) fail(now time.Time, k wire.Key, text string) {
 	if b == nil {
 		return
 	}
+
 	detail, _, _ := strings.Cut(text, "\n")
 	detail = strings.ReplaceAll(detail, k.String(), strconv.Itoa(t.Index)) // so that equal causes are grouped
+
 	stderr := []byte("gdask: " + text + "\n")
 	m.Report(now, "", &wire.Outcome{
-		Task: t, Status: "not completed", Detail: detail, ExitCode: 1, Stderr: wire.CapturedOutput{Data: stderr, Size: int64(len(stderr))},
+		Task:     t,
+		Status:   "not completed",
+		Detail:   detail,
+		ExitCode: 1,
+		Stderr:   wire.CapturedOutput{Data: stderr, Size: int64(len(stderr))},
 	})
 }
 

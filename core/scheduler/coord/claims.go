@@ -62,6 +62,7 @@ func (e SemaphoreClaim) apply(m *Machine) {
 	if s != nil {
 		l = s.leases[e.Lease]
 	}
+
 	switch {
 	case l != nil && l.until.IsZero():
 		s.renew(m, l, e.Owner)
@@ -70,6 +71,7 @@ func (e SemaphoreClaim) apply(m *Machine) {
 		l = &lease{id: e.Lease, request: e.Request}
 		m.recreateSemaphore(e.Name, max(e.Max, 0), e.Timeout).addLease(m, l, e.Owner)
 	}
+
 	m.answer(Answer{Ticket: e.Ticket, OK: l != nil && !l.lost})
 }
 
@@ -79,23 +81,28 @@ func (e MultiClaim) apply(m *Machine) {
 		m.ok(e.Ticket)
 		return
 	}
+
 	locks := slices.Compact(slices.Sorted(slices.Values(e.Locks)))
 	var others []*multiLock
 	if r := m.multiLocks[e.ID]; r != nil {
 		others = append(others, r)
 	}
+
 	for _, l := range locks {
 		others = append(others, m.locks[l]...)
 	}
+
 	if !m.mayLackGrant(lockID{id: e.ID}) || slices.ContainsFunc(others, func(r *multiLock) bool { return !r.unclaimed }) {
 		m.answer(Answer{Ticket: e.Ticket})
 		return
 	}
+
 	for _, r := range others { // the journal lacks their release
 		if m.multiLocks[r.id] == r {
 			r.end(m)
 		}
 	}
+
 	m.addHeldMultiLock(&multiLock{Caller: e.Caller, id: e.ID, locks: locks})
 	m.ok(e.Ticket)
 }
@@ -111,19 +118,24 @@ func (m *Machine) settle(e Tick) {
 	if r.until.IsZero() {
 		return
 	}
+
 	r.until = r.until.Add(e.Stopped)
-	if soon := m.now.Add(claimTimeout / 3); len(e.SilentHosts) > 0 && soon.After(r.until) && m.now.Sub(r.at) < longestClaimTime {
+	if soon := m.now.Add(claimTimeout / 3); len(e.SilentHosts) > 0 && soon.After(r.until) &&
+		m.now.Sub(r.at) < longestClaimTime {
 		r.until = soon
 	}
 	if m.now.Before(r.until) {
 		return
 	}
+
 	if r.awaitsClaims {
 		remove(m, record.MissingGrants, "")
 	}
+
 	r.until = time.Time{}
 	r.awaitsClaims = false
 	m.releaseAll(inheritor)
+
 	for _, name := range slices.Sorted(maps.Keys(m.semaphores)) {
 		s := m.semaphores[name]
 		for _, id := range slices.Sorted(maps.Keys(s.leases)) {
@@ -134,6 +146,7 @@ func (m *Machine) settle(e Tick) {
 		}
 		s.grant(m)
 	}
+
 	m.settleMultiLocks()
 }
 

@@ -56,6 +56,7 @@ func (c *crashes) crash() {
 		kept = c.r.IntN(c.synced + 1)
 		incomplete = "the disk was full"
 	}
+
 	c.journal = c.journal[:kept]
 	c.synced = kept
 	c.unsent = nil
@@ -63,9 +64,11 @@ func (c *crashes) crash() {
 	c.broken = nil
 	c.m = New(Config{})
 	c.epoch = c.epoch + 1
+
 	state := stateOf(slices.Concat(c.journal...), "a", "b")
 	c.apply(Recover{State: state, Epoch: c.epoch, Incomplete: incomplete})
 	c.synced = len(c.journal)
+
 	for _, p := range c.programs {
 		p.ticket = 0
 	}
@@ -82,6 +85,7 @@ func (c *crashes) send(p *program) {
 			c.t.Fatalf("%s lost its %s", p.id.Lane, p.lock)
 		}
 	}
+
 	if p.request != nil && p.ticket == 0 {
 		by := c.newCaller(p.owner)
 		by.Request = p.id
@@ -93,6 +97,7 @@ func (c *crashes) send(p *program) {
 func (c *crashes) deliver() {
 	answers := c.sent
 	c.sent = nil
+
 	for _, a := range answers {
 		for _, p := range c.programs {
 			if p.ticket != a.Ticket {
@@ -101,6 +106,7 @@ func (c *crashes) deliver() {
 			if a.Err != nil {
 				c.t.Fatalf("request %v failed: %v", p.id, a.Err)
 			}
+
 			p.request = nil
 			p.ticket = 0
 			p.mayQuit = false
@@ -143,6 +149,7 @@ func (c *crashes) startGet(p *program, get QueueGet) {
 			}
 		}
 	})
+
 	p.mayQuit = true
 }
 
@@ -152,11 +159,13 @@ func (c *crashes) startLock(p *program, multi bool) {
 	kind := "lock"
 	acquire := func(by Caller) Event { return join(by) }
 	p.claim = func(by Caller) Event { return SemaphoreClaim(join(by)) }
+
 	if multi { // Python reuses the ID
 		kind = "multi-lock"
 		acquire = func(by Caller) Event { return MultiAcquire{by, []wire.Key{x}, p.id.Lane, 1} }
 		p.claim = func(by Caller) Event { return MultiClaim{by, []wire.Key{x}, p.id.Lane} }
 	}
+
 	p.start(acquire, func(Answer) {
 		if slices.ContainsFunc(c.programs, func(other *program) bool { return other.lock == kind }) {
 			c.t.Fatalf("the %s has two holders", kind)
@@ -171,6 +180,7 @@ func (c *crashes) startUnlock(p *program) {
 	lease := p.id.Lane + strconv.FormatInt(p.id.Number-1, 10)
 	multi := p.lock != "lock"
 	p.lock = ""
+
 	p.start(func(by Caller) Event {
 		if multi {
 			return MultiRelease{by, p.id.Lane}
@@ -253,10 +263,12 @@ func (c *crashes) finish() {
 				c.startUnlock(p)
 			}
 		}
+
 		c.passTime()
 		c.sync()
 		c.deliver()
 	}
+
 	if i := slices.IndexFunc(c.programs, func(p *program) bool { return p.request != nil }); i >= 0 {
 		c.t.Fatalf("request %v is stuck", c.programs[i].id)
 	}
@@ -269,22 +281,27 @@ func TestCrashesLoseNoItemAndShareNoLock(t *testing.T) {
 			for i, o := range []Owner{{Client: "a"}, {Client: "b"}, {Conn: 1, Host: "h"}, {Conn: 2, Host: "h"}} {
 				c.programs = append(c.programs, &program{owner: o, id: Request{Lane: string(rune('a' + i))}})
 			}
+
 			c.crash()
 			c.apply(QueueCreate{c.newCaller(eve), x, 0})
 			c.apply(SemaphoreRegister{c.newCaller(eve), x, 1, 0})
 			c.sync()
 			c.lossy = seed%3 == 0
+
 			for range 400 {
 				c.step()
 			}
+
 			c.finish()
 			if c.lossy {
 				return
 			}
+
 			c.crash()
 			for _, r := range c.m.queues[x].items.all() {
 				c.got[r.Key.String()]++
 			}
+
 			for i := range c.lastItem {
 				if item := strconv.Itoa(i + 1); c.put[item] != 1 || c.got[item] != 1 {
 					t.Fatalf("item %s was acknowledged %d times and delivered %d times", item, c.put[item], c.got[item])

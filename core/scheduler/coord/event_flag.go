@@ -56,8 +56,10 @@ func (e FlagSet) apply(m *Machine) {
 		put(m, record.Events, string(f.name), true)
 	}
 	f.set = true
+
 	waiters := f.waiters
 	f.waiters = nil
+
 	for _, w := range waiters {
 		m.removeHolding(w.Owner, f)
 		m.doneWaiting(w.Ticket)
@@ -81,6 +83,7 @@ func (e FlagWait) apply(m *Machine) {
 		m.ok(e.Ticket)
 		return
 	}
+
 	f.waiters = append(f.waiters, e.Caller)
 	m.addHolding(e.Owner, f)
 	m.wait(e.Caller, f)

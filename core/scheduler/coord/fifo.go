@@ -21,6 +21,7 @@ func (f *fifo[T]) pop() (first T) {
 	first = f.items[f.head]
 	f.items[f.head] = none
 	f.head++
+
 	switch n := f.len(); {
 	case n == 0:
 		f.clear()
@@ -30,6 +31,7 @@ func (f *fifo[T]) pop() (first T) {
 		f.items = f.items[:n]
 		f.head = 0
 	}
+
 	return first
 }
 
@@ -57,6 +59,7 @@ func (f *fifo[T]) remove(is func(T) bool) (x T, ok bool) {
 	if i < 0 {
 		return x, false
 	}
+
 	x = f.all()[i]
 	f.items = slices.Delete(f.items, f.head+i, f.head+i+1)
 	if f.len() == 0 {

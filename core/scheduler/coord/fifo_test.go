@@ -32,10 +32,12 @@ func TestFifoKeepsItsOrder(t *testing.T) {
 			at := slices.Index(want, x)
 			want = slices.Delete(slices.Clone(want), at, at+1)
 		}
+
 		if !slices.Equal(f.all(), want) {
 			t.Fatalf("step %d: %v, want %v", i, f.all(), want)
 		}
 	}
+
 	if c := cap(f.items); c > 8*len(want)+1024 {
 		t.Errorf("room for %d is kept for %d", c, len(want))
 	}

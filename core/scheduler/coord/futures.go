@@ -26,12 +26,15 @@ func (m *Machine) releaseKey(client string, k wire.Key) {
 	if ks[k] == 0 {
 		return
 	}
+
 	ks[k]--
 	if ks[k] > 0 {
 		return
 	}
+
 	delete(ks, k)
 	m.out.References = append(m.out.References, KeyReference{client, k, false})
+
 	if len(ks) == 0 {
 		delete(m.retainedKeys, client)
 		m.out.References = append(m.out.References, KeyReference{Client: client})
@@ -64,6 +67,7 @@ func (m *Machine) removePendingFuture(p pendingFuture, o Owner) bool {
 	if i < 0 {
 		return false
 	}
+
 	m.removeHolding(owners[i], p)
 	m.setPendingFuture(p, slices.Delete(owners, i, i+1))
 	return true

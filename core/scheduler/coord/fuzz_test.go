@@ -24,7 +24,10 @@ type driver struct {
 }
 
 var fuzzOwners = []Owner{
-	{Client: "A", Conn: 1, Host: "h"}, {Client: "B", Conn: 2, Host: "h"}, {Conn: 3, Host: "h"}, {Conn: 4, Host: "i"},
+	{Client: "A", Conn: 1, Host: "h"},
+	{Client: "B", Conn: 2, Host: "h"},
+	{Conn: 3, Host: "h"},
+	{Conn: 4, Host: "i"},
 }
 
 func (d *driver) caller(b byte) Caller {
@@ -39,6 +42,7 @@ func (d *driver) event(op, a, b byte) Event {
 	if b%3 > 0 {
 		key = wire.StrKey(fmt.Sprint("k", b%3))
 	}
+
 	lease := fmt.Sprint("l", b%5)
 	switch op % 28 {
 	case 0:
@@ -100,6 +104,7 @@ func (d *driver) event(op, a, b byte) Event {
 		}
 		return ConnEnded{fuzzOwners[2+b%2]}
 	}
+
 	d.now = d.now.Add(time.Duration(a) * time.Second)
 	return Tick{}
 }
@@ -122,6 +127,7 @@ func (d *driver) checkServedInOrder(t *testing.T, a Answer) {
 	if l == "" || !a.OK || a.Ticket == d.next { // a request granted immediately may already hold it
 		return
 	}
+
 	for o := range d.open {
 		if o < a.Ticket && d.waitsFor[o] == l {
 			t.Fatalf("ticket %d is served before %d, for %s", a.Ticket, o, l)
@@ -133,11 +139,13 @@ func (d *driver) readAnswers(t *testing.T) {
 	out := d.m.Drain()
 	d.records = append(d.records, out.Records...)
 	fmt.Fprintf(&d.history, "%+v\n", out)
+
 	for _, a := range out.Answers {
 		d.checkServedInOrder(t, a)
 		if !d.open[a.Ticket] {
 			t.Fatalf("ticket %d is answered twice, or was never open: %+v", a.Ticket, a)
 		}
+
 		delete(d.open, a.Ticket)
 		if a.Token != "" {
 			d.tokens = append(d.tokens, a.Token)
@@ -182,12 +190,14 @@ func runOnce(t *testing.T, raw []byte) string {
 		d.m.Apply(d.now, e)
 		d.readAnswers(t)
 		mustCheck(t, d.m)
+
 		for ticket := range d.open {
 			if d.m.waiting[ticket] == nil {
 				t.Fatalf("ticket %d is neither answered nor waits", ticket)
 			}
 		}
 	}
+
 	d.removeAllOwners(t)
 	return d.history.String()
 }
@@ -202,11 +212,13 @@ func (d *driver) removeAllOwners(t *testing.T) {
 		d.m.Apply(d.now, ConnEnded{o})
 		d.m.Apply(d.now, WorkerGone{o.Host})
 	}
+
 	d.readAnswers(t)
 	mustCheck(t, d.m)
 	if len(d.open) > 0 {
 		t.Fatalf("requests wait although all owners are gone: %v", d.open)
 	}
+
 	for _, name := range []wire.Key{wire.StrKey("x"), wire.StrKey("y")} {
 		d.next += 3
 		d.m.Apply(d.now, FlagClear{Caller{Ticket: d.next}, name})
@@ -215,11 +227,13 @@ func (d *driver) removeAllOwners(t *testing.T) {
 			d.m.Apply(d.now, QueueGet{Caller: Caller{Ticket: d.next + 1, Owner: Owner{Client: "Z"}}, Name: name, All: true})
 		}
 	}
+
 	d.m.Apply(d.now, ClientGone{Client: "Z"})
 	for range 3 {
 		d.now = d.now.Add(time.Hour)
 		d.m.Apply(d.now, Tick{})
 	}
+
 	if err := d.m.checkEmpty(); err != nil {
 		t.Fatal(err)
 	}

@@ -107,14 +107,20 @@ func (e SemaphoreRegister) apply(m *Machine) {
 		m.refuse(e.Ticket, "ValueError", "Inconsistent max leases: %d, expected: %d", e.Max, s.max)
 		return
 	}
+
 	s.addUser(m, e.Owner.identity())
 	m.ok(e.Ticket)
 }
 
 func (m *Machine) addSemaphore(name wire.Key, limit int, timeout time.Duration) *semaphore {
 	s := &semaphore{
-		name: name, max: limit, timeout: timeout, unusedSince: m.now,
-		users: map[Owner]struct{}{}, leases: map[string]*lease{}, waitingFor: map[string]Ticket{},
+		name:        name,
+		max:         limit,
+		timeout:     timeout,
+		unusedSince: m.now,
+		users:       map[Owner]struct{}{},
+		leases:      map[string]*lease{},
+		waitingFor:  map[string]Ticket{},
 	}
 	m.semaphores[name] = s
 	return s
@@ -131,10 +137,12 @@ func (s *semaphore) addUser(m *Machine, o Owner) {
 func (e SemaphoreAcquire) apply(m *Machine) {
 	s := m.semaphores[e.Name]
 	if s == nil || s.max == 0 {
-		m.refuse(e.Ticket, "RuntimeError", "Semaphore or Lock `%s` not known. Create it again: %s", e.Name, m.orLostInCrash("it was closed"))
+		m.refuse(e.Ticket, "RuntimeError", "Semaphore or Lock `%s` not known. Create it again: %s",
+			e.Name, m.orLostInCrash("it was closed"))
 		return
 	}
 	s.unusedSince = m.now
+
 	if l := s.leases[e.Lease]; l != nil && l.unclaimed && m.recovery.awaitsClaims { // it may have passed to another holder since
 		s.endLease(m, e.Lease, expired)
 	} else if l != nil { // retry after a lost response
@@ -143,11 +151,13 @@ func (e SemaphoreAcquire) apply(m *Machine) {
 		m.ok(e.Ticket)
 		return
 	}
+
 	s.cancelEarlierWait(m, e.Lease)
 	s.waiting.push(waiter{e.Caller, e.Lease, m.now})
 	s.waitingFor[e.Lease] = e.Ticket
 	m.addHolding(e.Owner, s)
 	s.grant(m)
+
 	if s.waiting.isLast(func(a waiter) bool { return a.Ticket == e.Ticket }) {
 		m.wait(e.Caller, s)
 	}
@@ -190,13 +200,16 @@ func (s *semaphore) renew(m *Machine, l *lease, o Owner) {
 	if l.owner != (Owner{}) {
 		m.removeHolding(l.owner, s)
 	}
+
 	changed := l.owner == (Owner{}) || l.owner.recorded() != o.recorded()
 	l.owner = o.identity()
 	l.until = time.Time{}
 	l.unclaimed = false
+
 	if changed {
 		s.recordLease(m, l)
 	}
+
 	m.addHolding(o, s)
 	if o.Client == "" && s.timeout > 0 {
 		l.until = m.now.Add(s.timeout)
@@ -236,6 +249,7 @@ func (e SemaphoreRelease) apply(m *Machine) {
 		m.logf("released unknown lease %s of %s: it was already released, or was not refreshed in time", e.Lease, e.Name)
 		m.ended.add(id, released)
 	}
+
 	m.ok(e.Ticket)
 }
 
@@ -254,6 +268,7 @@ func (e SemaphoreRefresh) apply(m *Machine) {
 	if s != nil && m.now.Sub(m.lastTick) < maxTickGap {
 		s.endExpired(m)
 	}
+
 	for _, id := range e.Leases {
 		switch how := m.ended.how[lockID{e.Name, id}]; {
 		case s != nil && s.leases[id] != nil:
@@ -273,6 +288,7 @@ func (e SemaphoreRefresh) apply(m *Machine) {
 			m.logf("lease %s of %s was not refreshed in time and now belongs to another client", id, e.Name)
 		}
 	}
+
 	m.answer(a)
 }
 
@@ -301,14 +317,17 @@ func (s *semaphore) close(m *Machine) {
 	for o := range s.users {
 		m.removeHolding(o, s)
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(s.leases)) {
 		s.endLease(m, id, expired)
 	}
+
 	for _, a := range s.waiting.all() {
 		m.removeHolding(a.Owner, s)
 		m.doneWaiting(a.Ticket)
 		m.refuse(a.Ticket, "RuntimeError", "semaphore %s was closed while waiting for a lease", s.name)
 	}
+
 	s.users = nil
 	s.leases = nil
 	s.waitingFor = nil
@@ -332,6 +351,7 @@ func (s *semaphore) ownerLost(m *Machine, o Owner) {
 		delete(s.users, o)
 		s.record(m)
 	}
+
 	var tickets []Ticket
 	for _, a := range s.waiting.all() {
 		if a.Owner.identity() == o {
@@ -339,9 +359,11 @@ func (s *semaphore) ownerLost(m *Machine, o Owner) {
 		}
 	}
 	m.failWaits(tickets)
+
 	if o.Client == "" {
 		s.shortenLeases(m, o)
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(s.leases)) {
 		switch l := s.leases[id]; {
 		case l.owner != o:
@@ -351,6 +373,7 @@ func (s *semaphore) ownerLost(m *Machine, o Owner) {
 			m.addHolding(o, s)
 		}
 	}
+
 	s.unusedSince = m.now
 	s.grant(m)
 }
@@ -413,10 +436,16 @@ func (m *Machine) Semaphores() []SemaphoreStats {
 	out := make([]SemaphoreStats, 0, len(m.semaphores))
 	for _, s := range m.semaphores {
 		out = append(out, SemaphoreStats{
-			Name: s.name.String(), Max: s.max, Active: len(s.leases), Pending: s.waiting.len(),
-			Acquired: s.acquired, Released: s.released, AveragePending: s.averageWait,
+			Name:           s.name.String(),
+			Max:            s.max,
+			Active:         len(s.leases),
+			Pending:        s.waiting.len(),
+			Acquired:       s.acquired,
+			Released:       s.released,
+			AveragePending: s.averageWait,
 		})
 	}
+
 	slices.SortFunc(out, func(a, b SemaphoreStats) int { return strings.Compare(a.Name, b.Name) })
 	return out
 }

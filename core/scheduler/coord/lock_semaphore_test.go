@@ -19,16 +19,20 @@ func (w *fixture) acquire(o Owner, lease string) Ticket {
 func TestSemaphoreIsFair(t *testing.T) {
 	w := newFixture(t)
 	w.expect(w.acquire(ann, "a"), "RuntimeError")
+
 	w.semaphore(2)
 	w.expect(w.acquire(ann, "a"), "ok")
 	w.expect(w.acquire(ann, "a"), "ok") // retry of the same lease
 	w.expect(w.acquire(bob, "b"), "ok")
+
 	c, d := w.acquire(ann, "c"), w.acquire(eve, "d")
 	w.apply(SemaphoreRelease{w.newCaller(bob), x, "b", true})
 	w.expect(c, "ok")
 	w.expect(d, "waits")
+
 	again := w.acquire(eve, "d") // the first request was lost with its connection
 	w.expect(d, "late")
+
 	w.apply(SemaphoreRelease{w.newCaller(ann), x, "a", true})
 	w.expect(again, "ok")
 	if n := w.answers[w.apply(SemaphoreValue{w.newCaller(ann), x})].N; n != 2 {
@@ -41,10 +45,12 @@ func TestSemaphoreRefusals(t *testing.T) {
 	w.semaphore(1)
 	w.expect(w.apply(SemaphoreRegister{Caller: w.newCaller(bob), Name: x, Max: 2}), "ValueError")
 	w.expect(w.apply(SemaphoreRegister{Caller: w.newCaller(bob), Name: wire.StrKey("y"), Max: 0}), "ValueError")
+
 	w.acquire(ann, "a")
 	w.expect(w.apply(SemaphoreRelease{w.newCaller(ann), x, "a", true}), "ok")
 	w.expect(w.apply(SemaphoreRelease{w.newCaller(ann), x, "a", true}), "RuntimeError")
 	w.expect(w.apply(SemaphoreRelease{w.newCaller(eve), x, "a", false}), "ok") // matches Dask
+
 	w.acquire(ann, "a")
 	waits := w.acquire(bob, "b")
 	w.apply(SemaphoreClose{w.newCaller(bob), x})
@@ -58,12 +64,15 @@ func TestLeaseLivesWithItsHolder(t *testing.T) {
 	w.semaphore(1)
 	w.acquire(ann, "a")
 	waits := w.acquire(bob, "b")
+
 	for range 100 {
 		w.advance(time.Minute)
 	}
 	w.expect(waits, "waits")
+
 	w.apply(ClientGone{"ann", "h"})
 	w.expect(waits, "ok")
+
 	a := w.answers[w.apply(SemaphoreRefresh{w.newCaller(ann), x, []string{"a", "b"}})]
 	if fmt.Sprint(a.Lost) != "[a]" {
 		t.Errorf("lost %v, want a", a.Lost)
@@ -103,9 +112,11 @@ func TestLeaseOfUnnamedHolder(t *testing.T) {
 			w.advance(0)
 			w.acquire(eve, "a")
 			waits := w.acquire(bob, "b")
+
 			if c.during != nil {
 				c.during(w)
 			}
+
 			w.advance(c.after)
 			w.expect(waits, c.want)
 		})
@@ -119,15 +130,19 @@ func TestLeasesOfSilentHostsDoNotExpire(t *testing.T) {
 	w.semaphore(1)
 	w.acquire(eve, "a")
 	waits := w.acquire(bob, "b")
+
 	for range 100 {
 		w.now = w.now.Add(time.Second)
 		w.apply(Tick{SilentHosts: []string{"h"}})
 	}
+
 	w.advance(11 * time.Second) // the refresh may lag behind the host becoming responsive
 	w.expect(waits, "waits")
+
 	w.apply(SemaphoreRefresh{w.newCaller(eve), x, []string{"a"}})
 	w.advance(29 * time.Second)
 	w.expect(waits, "waits")
+
 	w.advance(12 * time.Second) // the process is alive but no longer refreshes the lease
 	w.expect(waits, "ok")
 }
@@ -138,6 +153,7 @@ func TestLostConnectionsOfSilentHostsKeepNoLeases(t *testing.T) {
 	w.acquire(eve, "a")
 	waits := w.acquire(bob, "b")
 	w.apply(ConnEnded{eve})
+
 	for range 23 {
 		w.now = w.now.Add(time.Second)
 		w.apply(Tick{SilentHosts: []string{"h"}})
@@ -151,15 +167,19 @@ func TestALateRefreshCountsAlthoughTheSemaphoreIsFull(t *testing.T) {
 	w.apply(SemaphoreRegister{w.newCaller(eve), x, 1, 100 * time.Millisecond})
 	w.acquire(eve, "a")
 	w.advance(time.Millisecond)
+
 	second, third := w.acquire(eve, "b"), w.acquire(eve, "c")
 	w.now = w.now.Add(150 * time.Millisecond)
 	w.apply(SemaphoreRefresh{w.newCaller(eve), x, []string{"a"}})
+
 	w.expect(second, "ok")
 	if n := w.answers[w.apply(SemaphoreValue{w.newCaller(eve), x})].N; n != 2 {
 		t.Errorf("%d leases, want both", n)
 	}
+
 	w.apply(SemaphoreRelease{w.newCaller(eve), x, "a", false})
 	w.expect(third, "waits")
+
 	w.apply(SemaphoreRelease{w.newCaller(eve), x, "b", false})
 	w.expect(third, "ok")
 }
@@ -181,13 +201,17 @@ func TestOnlyLeasesOfTheEndedConnectionEndEarly(t *testing.T) {
 			w.acquire(other, "other's")
 			w.apply(SemaphoreRefresh{w.newCaller(other), x, []string{"moved"}}) // the lease moves to another connection
 			first, second := w.acquire(bob, "b"), w.acquire(bob, "c")
+
 			for _, e := range end {
 				w.apply(e)
 			}
+
 			w.advance(13 * time.Second) // a closed connection leaves 12s of the 30s timeout
 			w.expect(first, "ok")
+
 			w.advance(16 * time.Second)
 			w.expect(second, "waits")
+
 			w.advance(10 * time.Second)
 			w.expect(second, "ok")
 		})
@@ -198,6 +222,7 @@ func TestDisconnectDoesNotExtendLeases(t *testing.T) {
 	w := newFixture(t)
 	w.semaphore(1)
 	w.acquire(eve, "a")
+
 	waits := w.acquire(bob, "b")
 	w.advance(25 * time.Second)
 	w.apply(ConnEnded{eve}) // 5s remain, less than the 12s allowed after a disconnect
@@ -210,11 +235,13 @@ func TestUnusedSemaphoreIsForgotten(t *testing.T) {
 	w.semaphore(1)
 	w.acquire(ann, "a")
 	w.apply(ClientGone{Client: "ann"})
+
 	w.advance(9 * time.Minute)
 	if len(w.m.Semaphores()) != 1 {
 		t.Error("forgotten too soon")
 	}
 	w.expect(w.apply(SemaphoreRegister{w.newCaller(bob), x, 3, 0}), "ok") // the old semaphore is unused
+
 	w.apply(ClientGone{Client: "bob"})
 	w.advance(11 * time.Minute)
 	if err := w.m.checkEmpty(); err != nil {
@@ -230,7 +257,16 @@ func TestSemaphoreFigures(t *testing.T) {
 	w.acquire(eve, "c")
 	w.now = w.now.Add(4 * time.Second)
 	w.apply(SemaphoreRelease{w.newCaller(ann), x, "a", true})
-	want := []SemaphoreStats{{Name: "x", Max: 1, Active: 1, Pending: 1, Acquired: 2, Released: 1, AveragePending: 2 * time.Second}}
+
+	want := []SemaphoreStats{{
+		Name:           "x",
+		Max:            1,
+		Active:         1,
+		Pending:        1,
+		Acquired:       2,
+		Released:       1,
+		AveragePending: 2 * time.Second,
+	}}
 	if got := w.m.Semaphores(); fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("%+v, want %+v", got, want)
 	}

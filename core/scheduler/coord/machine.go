@@ -22,6 +22,7 @@ import (
 type Config struct {
 	// CheckInterval is the time between checks for expired leases. The default is 10s.
 	CheckInterval time.Duration
+
 	// UnusedLifetime is how long an unused primitive is kept. The default is 10m.
 	UnusedLifetime time.Duration
 }
@@ -73,15 +74,26 @@ func New(c Config) *Machine {
 	if c.UnusedLifetime <= 0 {
 		c.UnusedLifetime = DefaultConfig().UnusedLifetime
 	}
+
 	return &Machine{
-		c: c, queues: map[wire.Key]*queue{}, variables: map[wire.Key]*variable{},
-		semaphores: map[wire.Key]*semaphore{}, flags: map[wire.Key]*flag{},
-		locks: map[wire.Key][]*multiLock{}, multiLocks: map[string]*multiLock{},
-		waiting: map[Ticket]waitList{}, holdings: map[Owner]map[holding]int{}, disconnected: map[Owner]time.Time{},
-		lostHosts: map[string]time.Time{}, retainedKeys: map[string]map[wire.Key]int{},
-		pendingFutures: map[pendingFuture][]Owner{}, tokens: map[string]futureToken{},
-		receipts: map[string]*receipt{}, openRequests: map[Ticket]openRequest{}, openLanes: map[string]Ticket{},
-		ended: endedLocks{how: map[lockID]ending{}},
+		c:              c,
+		queues:         map[wire.Key]*queue{},
+		variables:      map[wire.Key]*variable{},
+		semaphores:     map[wire.Key]*semaphore{},
+		flags:          map[wire.Key]*flag{},
+		locks:          map[wire.Key][]*multiLock{},
+		multiLocks:     map[string]*multiLock{},
+		waiting:        map[Ticket]waitList{},
+		holdings:       map[Owner]map[holding]int{},
+		disconnected:   map[Owner]time.Time{},
+		lostHosts:      map[string]time.Time{},
+		retainedKeys:   map[string]map[wire.Key]int{},
+		pendingFutures: map[pendingFuture][]Owner{},
+		tokens:         map[string]futureToken{},
+		receipts:       map[string]*receipt{},
+		openRequests:   map[Ticket]openRequest{},
+		openLanes:      map[string]Ticket{},
+		ended:          endedLocks{how: map[lockID]ending{}},
 	}
 }
 
@@ -96,6 +108,7 @@ type Caller struct {
 	Ticket Ticket
 	Owner  Owner
 	NoWait bool // respond with TimedOut instead of waiting if the request cannot be granted immediately
+
 	// Request is zero unless the sender repeats the request if its response is lost.
 	Request Request
 }
@@ -120,6 +133,7 @@ type Answer struct {
 	Token    string
 	Lost     []string   // lease IDs
 	Locks    []wire.Key // the locks that a multi-lock acquired
+
 	// Unsynced is for the machine's caller to set if the response must wait for the journal.
 	Unsynced bool
 }
@@ -228,6 +242,7 @@ type Tick struct {
 	// Stopped is how long the scheduler itself was just stalled. That time does not count
 	// against leases, because their refresh messages may still be unread.
 	Stopped time.Duration
+
 	// SilentHosts lists the hosts with a worker or client that is connected but currently
 	// unresponsive. A task there may be holding the GIL and blocking the rest of its
 	// process, so leases on these hosts do not expire.
@@ -244,24 +259,29 @@ func (e Tick) apply(m *Machine) {
 			s.extendLeases(e.Stopped)
 		}
 	}
+
 	m.lastTick = m.now
 	if len(e.SilentHosts) > 0 {
 		for _, s := range m.semaphores {
 			s.keepSilentLeases(m, e.SilentHosts)
 		}
 	}
+
 	m.settle(e)
 	if m.now.Sub(m.lastCheck) < m.c.CheckInterval {
 		return
 	}
+
 	m.lastCheck = m.now
 	m.expireReceipts()
 	for _, k := range slices.Sorted(maps.Keys(m.semaphores)) {
 		m.semaphores[k].cleanUp(m)
 	}
+
 	for _, k := range slices.Sorted(maps.Keys(m.queues)) {
 		m.queues[k].cleanUp(m)
 	}
+
 	for host, at := range m.lostHosts {
 		if m.now.Sub(at) > sameDeathWindow {
 			delete(m.lostHosts, host)

@@ -41,11 +41,13 @@ func (w *fixture) newCaller(o Owner) Caller {
 // apply applies an event and returns the most recently issued ticket.
 func (w *fixture) apply(e Event) Ticket {
 	w.t.Helper()
+
 	w.m.Apply(w.now, e)
 	o := w.m.Drain()
 	for _, a := range o.Answers {
 		w.answers[a.Ticket] = a
 	}
+
 	w.references = append(w.references, o.References...)
 	w.records = append(w.records, o.Records...)
 	mustCheck(w.t, w.m)
@@ -94,11 +96,13 @@ func TestQueueIsFair(t *testing.T) {
 	w.apply(QueueCreate{w.newCaller(ann), x, 2})
 	first := w.apply(QueueGet{Caller: w.newCaller(ann), Name: x})
 	second := w.apply(QueueGet{Caller: w.newCaller(bob), Name: x, Batch: 2})
+
 	for i := range 5 {
 		w.expect(w.apply(QueuePut{w.newCaller(ann), x, value(i)}), "ok")
 	}
 	w.expectRecords(first, value(0))
 	w.expectRecords(second, value(1), value(2))
+
 	full := w.apply(QueuePut{w.newCaller(bob), x, value(5)})
 	w.expect(full, "waits")
 	w.expectRecords(w.apply(QueueGet{Caller: w.newCaller(ann), Name: x, All: true}), value(3), value(4), value(5))
@@ -122,19 +126,24 @@ func TestQueueWithoutLimit(t *testing.T) {
 func TestQueueWaitsEnd(t *testing.T) {
 	w := newFixture(t)
 	w.expect(w.apply(QueueGet{Caller: w.newCaller(ann), Name: x}), "KeyError")
+
 	w.apply(QueueCreate{w.newCaller(ann), x, 1})
 	late := w.apply(QueueGet{Caller: w.newCaller(ann), Name: x, Batch: 2})
 	w.apply(QueuePut{w.newCaller(ann), x, value(1)})
 	w.apply(Expire{late})
 	w.expect(late, "late")
+
 	gone := w.apply(QueueGet{Caller: w.newCaller(bob), Name: x, Batch: 3}) // takes the returned item
 	w.apply(ClientGone{Client: "bob"})
 	w.expect(gone, "RuntimeError")
+
 	blocked := w.apply(QueuePut{w.newCaller(eve), x, value(2)})
 	w.expect(blocked, "waits")
+
 	c := w.newCaller(eve)
 	c.NoWait = true
 	w.expect(w.apply(QueuePut{c, x, value(3)}), "late")
+
 	w.apply(QueueRelease{ann, x})
 	w.expect(blocked, "RuntimeError")
 	w.expect(w.apply(QueueSize{w.newCaller(ann), x}), "KeyError")
@@ -147,6 +156,7 @@ func TestUndeliveredItemsComeFirstAgain(t *testing.T) {
 	w.apply(QueuePut{w.newCaller(ann), x, k})
 	w.apply(QueuePut{w.newCaller(ann), x, value(2)})
 	w.expectRecords(w.apply(QueueGet{Caller: w.newCaller(bob), Name: x}), k)
+
 	w.apply(QueueReturn{bob, x, []Record{k}})
 	w.expectRecords(w.apply(QueueGet{Caller: w.newCaller(ann), Name: x, All: true}), k, value(2))
 }
@@ -165,19 +175,23 @@ func TestFuturesStayAlive(t *testing.T) {
 			w := newFixture(t)
 			w.apply(QueueCreate{w.newCaller(ann), x, 0})
 			w.apply(QueuePut{w.newCaller(ann), x, Record{Key: k}})
+
 			w.apply(QueueGet{Caller: w.newCaller(bob), Name: x})
 			if !slices.Equal(w.references, []KeyReference{on}) {
 				t.Fatalf("before: %v", w.references)
 			}
+
 			w.apply(c.end)
 			if !slices.Equal(w.references, []KeyReference{on, off, {Client: "queue-x"}}) {
 				t.Fatalf("after: %v", w.references)
 			}
 		})
 	}
+
 	w := newFixture(t)
 	w.apply(QueueCreate{w.newCaller(eve), x, 0})
 	w.apply(QueuePut{w.newCaller(eve), x, Record{Key: k}})
+
 	w.apply(QueueRelease{ann, x}) // sent over the stream, which identifies the client
 	if !slices.Equal(w.references, []KeyReference{on, off, {Client: "queue-x"}}) {
 		t.Fatalf("closed: %v", w.references)
@@ -191,19 +205,24 @@ func TestVariable(t *testing.T) {
 	late := w.apply(VariableGet{w.newCaller(bob), x})
 	w.apply(Expire{late})
 	w.expect(late, "late")
+
 	w.apply(VariableSet{w.newCaller(bob), x, Record{Key: k}})
 	w.expectRecords(waiting, Record{Key: k})
+
 	w.apply(VariableSet{w.newCaller(bob), x, Record{Key: l}}) // ann has not confirmed k
 	if slices.Contains(w.references, KeyReference{"variable-x", k, false}) {
 		t.Fatal("the future was let go of before its getter had it")
 	}
+
 	w.apply(VariableReceived{w.answers[waiting].Token})
 	if !slices.Contains(w.references, KeyReference{"variable-x", k, false}) {
 		t.Fatal("the future was not let go of")
 	}
+
 	again := w.apply(VariableGet{w.newCaller(ann), x})
 	w.apply(VariableDelete{x})
 	w.apply(ClientGone{Client: "ann"}) // without confirming
+
 	w.expectRecords(again, Record{Key: l})
 	if last := w.references[len(w.references)-1]; last != (KeyReference{Client: "variable-x"}) {
 		t.Fatalf("last wish %v", last)
@@ -220,10 +239,12 @@ func TestEvent(t *testing.T) {
 	w.apply(Expire{late})
 	w.expect(late, "late")
 	w.expect(w.apply(FlagIsSet{w.newCaller(ann), x}), "no")
+
 	w.apply(FlagSet{w.newCaller(bob), x})
 	w.expect(first, "ok")
 	w.expect(w.apply(FlagIsSet{w.newCaller(ann), x}), "ok")
 	w.expect(w.apply(FlagWait{w.newCaller(ann), x}), "ok")
+
 	w.apply(FlagClear{w.newCaller(ann), x})
 	if err := w.m.checkEmpty(); err != nil {
 		t.Error(err)

@@ -38,10 +38,12 @@ func (e MultiAcquire) apply(m *Machine) {
 	locks := slices.Clone(e.Locks)
 	slices.Sort(locks)
 	locks = slices.Compact(locks)
+
 	old := m.multiLocks[e.ID]
 	switch {
 	case e.Need < 1 || e.Need > len(locks):
-		m.refuse(e.Ticket, "ValueError", "multi-lock: cannot acquire %d of %d locks: must request at least 1 and at most all of them", e.Need, len(locks))
+		m.refuse(e.Ticket, "ValueError", "multi-lock: cannot acquire %d of %d locks: must request at least 1 and at most all of them",
+			e.Need, len(locks))
 		return
 	case old == nil:
 	case old.unclaimed && m.recovery.awaitsClaims: // the journal may lack its release
@@ -54,9 +56,11 @@ func (e MultiAcquire) apply(m *Machine) {
 		m.refuse(e.Ticket, "ValueError", "multi-lock %s is already acquired or waiting; release it first", e.ID)
 		return
 	}
+
 	r := &multiLock{Caller: e.Caller, id: e.ID, wanted: locks, missing: e.Need}
 	m.multiLocks[r.id] = r
 	m.addHolding(r.Owner, r)
+
 	if !m.recovery.awaitsClaims {
 		r.enqueue(m)
 	}
@@ -70,12 +74,14 @@ func (r *multiLock) enqueue(m *Machine) {
 	r.locks = r.wanted
 	r.wanted = nil
 	slices.SortStableFunc(r.locks, func(a, b wire.Key) int { return len(m.locks[a]) - len(m.locks[b]) })
+
 	for _, l := range r.locks {
 		m.locks[l] = append(m.locks[l], r)
 		if len(m.locks[l]) == 1 {
 			r.missing--
 		}
 	}
+
 	if r.missing <= 0 {
 		r.grant(m)
 	}
@@ -109,6 +115,7 @@ func (r *multiLock) renew(m *Machine, c Caller) {
 func (r *multiLock) grant(m *Machine) {
 	r.acquired = true
 	m.doneWaiting(r.Ticket)
+
 	surplus := -r.missing
 	var keep, quit []wire.Key
 	for _, l := range slices.Backward(r.locks) {
@@ -122,10 +129,12 @@ func (r *multiLock) grant(m *Machine) {
 		}
 		quit = append(quit, l)
 	}
+
 	r.locks = keep
 	r.missing = 0
 	r.record(m)
 	m.answer(Answer{Ticket: r.Ticket, OK: true, Locks: keep})
+
 	for _, l := range quit {
 		r.leaveLock(m, l)
 	}
@@ -135,15 +144,18 @@ func (r *multiLock) grant(m *Machine) {
 func (r *multiLock) leaveLock(m *Machine, l wire.Key) {
 	users := m.locks[l]
 	first := users[0] == r
+
 	users = slices.DeleteFunc(users, func(x *multiLock) bool { return x == r })
 	if len(users) == 0 {
 		delete(m.locks, l)
 		return
 	}
 	m.locks[l] = users
+
 	if !first {
 		return
 	}
+
 	if next := users[0]; !next.acquired {
 		next.missing--
 		if next.missing <= 0 {
@@ -157,9 +169,11 @@ func (r *multiLock) release(m *Machine) {
 	if r.acquired {
 		remove(m, record.MultiLocks, r.id)
 	}
+
 	locks := r.locks
 	r.locks = nil
 	r.acquired = true
+
 	for _, l := range locks {
 		r.leaveLock(m, l)
 	}
@@ -176,9 +190,11 @@ func (e MultiRelease) apply(m *Machine) {
 	if r := m.multiLocks[e.ID]; r != nil && r.acquired {
 		r.end(m)
 	} else if !m.mayLackGrant(id) {
-		m.refuse(e.Ticket, "KeyError", "multi-lock %s is not acquired: %s", e.ID, m.orLostInCrash("it was already released, or its holder was presumed dead"))
+		m.refuse(e.Ticket, "KeyError", "multi-lock %s is not acquired: %s",
+			e.ID, m.orLostInCrash("it was already released, or its holder was presumed dead"))
 		return
 	}
+
 	if m.recovery.awaitsClaims {
 		m.ended.add(id, released)
 	}

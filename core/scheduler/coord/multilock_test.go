@@ -20,6 +20,7 @@ func TestMultiLock(t *testing.T) {
 		return w.apply(MultiAcquire{w.newCaller(o), locks(names...), id, need})
 	}
 	w.expect(multi(ann, "1", 2, "a", "b"), "ok")
+
 	second := multi(bob, "2", 2, "b", "c")
 	third := multi(eve, "3", 1, "a", "c")
 	w.expect(second, "waits")
@@ -29,14 +30,18 @@ func TestMultiLock(t *testing.T) {
 	w.expect(multi(ann, "5", 3, "a", "b"), "ValueError")
 	w.expect(multi(ann, "5", 0), "ValueError")
 	w.expect(w.apply(MultiRelease{w.newCaller(bob), "2"}), "KeyError")
+
 	w.apply(ClientGone{Client: "ann"})
 	w.expect(second, "ok")
 	w.expect(third, "ok")
+
 	w.apply(Expire{second})
 	w.expect(w.apply(MultiRelease{w.newCaller(bob), "2"}), "ok")
 	w.expect(w.apply(MultiRelease{w.newCaller(bob), "2"}), "KeyError")
+
 	w.apply(ConnEnded{eve})
 	w.apply(WorkerGone{"h"})
+
 	w.advance(time.Minute)
 	if err := w.m.checkEmpty(); err != nil {
 		t.Error(err)

@@ -28,6 +28,7 @@ func (o Owner) identity() Owner {
 type holding interface {
 	// ownerLost releases the owner's entire share of the resource.
 	ownerLost(m *Machine, o Owner)
+
 	// sortKey defines a deterministic order for releasing an owner's holdings.
 	sortKey() string
 }
@@ -52,10 +53,12 @@ func (m *Machine) removeHolding(o Owner, h holding) {
 	if held == nil { // the owner is being released
 		return
 	}
+
 	held[h]--
 	if held[h] > 0 {
 		return
 	}
+
 	delete(held, h)
 	if len(held) == 0 {
 		delete(m.holdings, o)
@@ -89,6 +92,7 @@ func (e ConnEnded) apply(m *Machine) {
 		return
 	}
 	m.disconnected[o] = m.now
+
 	for h := range m.holdings[o] {
 		if s, ok := h.(*semaphore); ok {
 			s.shortenLeases(m, o)
@@ -102,6 +106,7 @@ func (m *Machine) sessionEnded(host string) {
 	if host == "" || m.now.Equal(m.recovery.at) { // a session that a restart ended says nothing about its process
 		return
 	}
+
 	m.lostHosts[host] = m.now
 	var dead []Owner
 	for o, at := range m.disconnected {
@@ -110,6 +115,7 @@ func (m *Machine) sessionEnded(host string) {
 		}
 	}
 	slices.SortFunc(dead, compareAge)
+
 	for _, o := range dead {
 		m.releaseAll(o)
 	}
@@ -117,7 +123,8 @@ func (m *Machine) sessionEnded(host string) {
 
 // compareAge orders owners by the age of their connections, oldest first.
 func compareAge(a, b Owner) int {
-	return cmp.Or(cmp.Compare(a.Conn^earlierConns, b.Conn^earlierConns), strings.Compare(a.Host, b.Host), strings.Compare(a.Client, b.Client))
+	return cmp.Or(cmp.Compare(a.Conn^earlierConns, b.Conn^earlierConns),
+		strings.Compare(a.Host, b.Host), strings.Compare(a.Client, b.Client))
 }
 
 // releaseAll releases all of an owner's holdings.

@@ -88,6 +88,7 @@ func (e QueueCreate) apply(m *Machine) {
 		q = &queue{name: e.Name, max: e.Max, users: map[Owner]int{}}
 		m.queues[e.Name] = q
 	}
+
 	q.users[e.Owner.identity()]++
 	m.addHolding(e.Owner, q)
 	q.record(m)
@@ -99,7 +100,8 @@ func (e QueueCreate) apply(m *Machine) {
 func (m *Machine) findQueue(c Caller, name wire.Key) *queue {
 	q := m.queues[name]
 	if q == nil {
-		m.refuse(c.Ticket, "KeyError", "queue %s does not exist: %s", name, m.orLostInCrash("it was never created, or its last user closed it"))
+		m.refuse(c.Ticket, "KeyError", "queue %s does not exist: %s",
+			name, m.orLostInCrash("it was never created, or its last user closed it"))
 	}
 	return q
 }
@@ -109,12 +111,15 @@ func (e QueuePut) apply(m *Machine) {
 	if q == nil {
 		return
 	}
+
 	if e.Record.Key != "" {
 		m.retainKey(queueClient(q.name), e.Record.Key)
 	}
+
 	q.putters.push(putter{e.Caller, e.Record})
 	m.addHolding(e.Owner, q)
 	q.serve(m)
+
 	if q.putters.isLast(func(p putter) bool { return p.Ticket == e.Ticket }) {
 		m.wait(e.Caller, q)
 	}
@@ -132,9 +137,11 @@ func (e QueueGet) apply(m *Machine) {
 		q.getAll(m, e.Caller)
 		return
 	}
+
 	q.getters.push(getter{Caller: e.Caller, n: max(e.Batch, 1)})
 	m.addHolding(e.Owner, q)
 	q.serve(m)
+
 	if q.getters.isLast(func(g getter) bool { return g.Ticket == e.Ticket }) {
 		m.wait(e.Caller, q)
 	}
@@ -201,6 +208,7 @@ func (q *queue) removeWaiter(m *Machine, t Ticket) {
 		q.serve(m)
 		return
 	}
+
 	if p, ok := q.putters.remove(func(p putter) bool { return p.Ticket == t }); ok {
 		m.removeHolding(p.Owner, q)
 		m.dropItems(q.name, []Record{p.record})
@@ -228,6 +236,7 @@ func (e QueueReturn) apply(m *Machine) {
 			m.releaseKey(p.client, r.Key)
 		}
 	}
+
 	if q != nil {
 		for _, r := range e.Records {
 			q.recordItem(m, r)
@@ -248,6 +257,7 @@ func (e QueueRelease) apply(m *Machine) {
 	if q == nil {
 		return
 	}
+
 	o := e.Owner.identity()
 	if q.users[o] == 0 { // Dask clients do not identify themselves in this request
 		o = q.oldestUnnamedUser()
@@ -255,11 +265,13 @@ func (e QueueRelease) apply(m *Machine) {
 	if q.users[o] == 0 {
 		return
 	}
+
 	m.removeHolding(o, q)
 	q.users[o]--
 	if q.users[o] == 0 {
 		delete(q.users, o)
 	}
+
 	if len(q.users) == 0 {
 		q.close(m)
 	}
@@ -279,18 +291,21 @@ func (q *queue) oldestUnnamedUser() (first Owner) {
 func (q *queue) close(m *Machine) {
 	delete(m.queues, q.name)
 	remove(m, record.Queues, string(q.name))
+
 	for _, g := range q.getters.all() {
 		m.removeHolding(g.Owner, q)
 		m.doneWaiting(g.Ticket)
 		m.dropItems(q.name, g.got)
 		m.refuse(g.Ticket, "RuntimeError", "queue %s was closed while waiting for an item", q.name)
 	}
+
 	for _, p := range q.putters.all() {
 		m.removeHolding(p.Owner, q)
 		m.doneWaiting(p.Ticket)
 		m.dropItems(q.name, []Record{p.record})
 		m.refuse(p.Ticket, "RuntimeError", "queue %s was closed while waiting for room", q.name)
 	}
+
 	m.dropItems(q.name, q.items.all())
 	q.items.clear()
 	q.getters.clear()
@@ -302,17 +317,20 @@ func (q *queue) ownerLost(m *Machine, o Owner) {
 		delete(q.users, o)
 		q.record(m)
 	}
+
 	var tickets []Ticket
 	for _, g := range q.getters.all() {
 		if g.Owner.identity() == o {
 			tickets = append(tickets, g.Ticket)
 		}
 	}
+
 	for _, p := range q.putters.all() {
 		if p.Owner.identity() == o {
 			tickets = append(tickets, p.Ticket)
 		}
 	}
+
 	slices.Reverse(tickets) // the first getter may give back items, which must not go to the owner's other getters
 	m.failWaits(tickets)
 	q.unusedSince = m.now

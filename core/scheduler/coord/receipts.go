@@ -65,6 +65,7 @@ func openRequestOf(e Event) (o openRequest, ok bool) {
 	default:
 		return o, false
 	}
+
 	if c, has := e.(interface{ caller() Caller }); has {
 		o.Caller = c.caller()
 	}
@@ -79,8 +80,10 @@ func (m *Machine) admit(o openRequest) bool {
 	r := m.receipts[id.Lane]
 	earlier, isOpen := m.openRequests[m.openLanes[id.Lane]]
 	switch {
-	case isOpen && earlier.Request.Number > id.Number, r != nil && (r.Number > id.Number || (r.Request == id && r.outcome == record.Abandoned)):
-		m.refuse(o.Ticket, "RuntimeError", "request %d of lane %s arrived after its sender gave up on it", id.Number, id.Lane)
+	case isOpen && earlier.Request.Number > id.Number, r != nil &&
+		(r.Number > id.Number || (r.Request == id && r.outcome == record.Abandoned)):
+		m.refuse(o.Ticket, "RuntimeError", "request %d of lane %s arrived after its sender gave up on it",
+			id.Number, id.Lane)
 		return false
 	case r != nil && r.Request == id && r.outcome == record.Applied:
 		r.ticket = o.Ticket
@@ -90,6 +93,7 @@ func (m *Machine) admit(o openRequest) bool {
 	case r != nil:
 		r.deliver(m, o.Owner) // a later request implies the confirmation
 	}
+
 	m.cancelOpenRequest(id)
 	m.openRequests[o.Ticket] = o
 	m.openLanes[id.Lane] = o.Ticket
@@ -100,7 +104,8 @@ func (m *Machine) admit(o openRequest) bool {
 // has yet to notice that its connection is broken.
 func (m *Machine) cancelOpenRequest(id Request) {
 	if o, ok := m.openRequests[m.openLanes[id.Lane]]; ok && o.Request.Number <= id.Number && m.stopWaiting(o.Ticket) {
-		m.refuse(o.Ticket, "ConnectionError", "request %d of lane %s was repeated or abandoned by its sender", o.Request.Number, id.Lane)
+		m.refuse(o.Ticket, "ConnectionError", "request %d of lane %s was repeated or abandoned by its sender",
+			o.Request.Number, id.Lane)
 	}
 }
 
@@ -110,8 +115,10 @@ func (m *Machine) closeRequest(a Answer) {
 	if !ok {
 		return
 	}
+
 	delete(m.openRequests, a.Ticket)
 	delete(m.openLanes, o.Request.Lane)
+
 	if a.OK && o.needsReceipt {
 		r := &receipt{Request: o.Request, client: o.Owner.Client, queue: o.queue, items: a.Records, ticket: a.Ticket}
 		m.storeReceipt(r)
@@ -125,6 +132,7 @@ func (m *Machine) storeReceipt(r *receipt) {
 	if r.client != "" {
 		m.addHolding(Owner{Client: r.client}, r)
 	}
+
 	m.receipts[r.Lane] = r
 	r.used = m.now
 	r.record(m)
@@ -145,9 +153,11 @@ func (r *receipt) returnItems(m *Machine) {
 	if len(items) == 0 {
 		return
 	}
+
 	r.items = nil
 	r.outcome = record.Undone
 	r.record(m)
+
 	if q := m.queues[r.queue]; q != nil {
 		q.items.pushFront(items...)
 		q.serve(m)
@@ -162,6 +172,7 @@ func (e Confirm) apply(m *Machine) {
 		m.ok(e.Ticket)
 		return
 	}
+
 	r.deliver(m, e.Owner)
 	r.used = m.now
 	m.answer(Answer{Ticket: e.Ticket, OK: r.outcome == record.Applied})
@@ -170,6 +181,7 @@ func (e Confirm) apply(m *Machine) {
 func (e Abandon) apply(m *Machine) {
 	m.cancelOpenRequest(e.Request)
 	m.revokeLocks(e.Request, func(Ticket) bool { return true })
+
 	if r := m.receipts[e.Request.Lane]; r == nil || r.Number <= e.Request.Number {
 		if r != nil {
 			r.returnItems(m)
@@ -192,6 +204,7 @@ func (m *Machine) revokeLocks(id Request, matches func(Ticket) bool) {
 	if id == (Request{}) {
 		return
 	}
+
 	for _, s := range m.semaphores {
 		for _, l := range s.leases {
 			if l.request == id && matches(l.ticket) {
@@ -201,6 +214,7 @@ func (m *Machine) revokeLocks(id Request, matches func(Ticket) bool) {
 			}
 		}
 	}
+
 	for _, r := range m.multiLocks {
 		if r.Request == id && r.acquired && matches(r.Ticket) {
 			r.end(m)

@@ -40,6 +40,7 @@ func recordedUsers(counts map[record.Owner]int) []record.User {
 	for o, n := range counts {
 		users = append(users, record.User{Owner: o, Count: n})
 	}
+
 	slices.SortFunc(users, func(a, b record.User) int {
 		return cmp.Or(cmp.Compare(a.Owner.Client, b.Owner.Client), cmp.Compare(a.Owner.Host, b.Owner.Host))
 	})
@@ -50,6 +51,7 @@ func (q *queue) record(m *Machine) {
 	if !m.journaled || m.queues[q.name] != q {
 		return
 	}
+
 	counts := map[record.Owner]int{}
 	for o, n := range q.users {
 		counts[o.recorded()] += n
@@ -62,11 +64,14 @@ func (q *queue) recordItem(m *Machine, r Record) Record {
 	if !m.journaled {
 		return r
 	}
+
 	if r.number == 0 {
 		m.lastItem++
 		r.number = m.lastItem
 	}
-	put(m, record.QueueItems, record.QueueItemKey(r.number), record.QueueItem{Queue: q.name, Number: r.number, Item: r.recorded()})
+
+	put(m, record.QueueItems, record.QueueItemKey(r.number),
+		record.QueueItem{Queue: q.name, Number: r.number, Item: r.recorded()})
 	return r
 }
 
@@ -83,16 +88,26 @@ func (s *semaphore) record(m *Machine) {
 	if !m.journaled || m.semaphores[s.name] != s {
 		return
 	}
+
 	counts := map[record.Owner]int{}
 	for o := range s.users {
 		counts[o.recorded()] = 1
 	}
-	put(m, record.Semaphores, string(s.name), record.Semaphore{Max: s.max, Timeout: s.timeout, Users: recordedUsers(counts)})
+
+	put(m, record.Semaphores, string(s.name), record.Semaphore{
+		Max:     s.max,
+		Timeout: s.timeout,
+		Users:   recordedUsers(counts),
+	})
 }
 
 func (s *semaphore) recordLease(m *Machine, l *lease) {
 	put(m, record.Leases, record.LeaseKey(s.name, l.id), record.Lease{
-		Semaphore: s.name, ID: l.id, Owner: l.owner.recorded(), Request: l.request, Lost: l.lost,
+		Semaphore: s.name,
+		ID:        l.id,
+		Owner:     l.owner.recorded(),
+		Request:   l.request,
+		Lost:      l.lost,
 	})
 }
 

@@ -32,11 +32,13 @@ const (
 	// claimTimeout is how long holders have to reach a new scheduler. It exceeds the
 	// longest pause between Dask's attempts to connect.
 	claimTimeout = 35 * time.Second
+
 	// longestClaimTime limits how far unresponsive hosts can extend claimTimeout.
 	longestClaimTime = 5 * time.Minute
 
 	// earlierConns stands for all connections to earlier schedulers. New IDs start at 1.
 	earlierConns = 1 << 62
+
 	// tokensPerEpoch keeps the tokens of successive schedulers apart.
 	tokensPerEpoch = 1 << 40
 )
@@ -53,7 +55,13 @@ func recoveredItem(i record.Item) Record { return Record{Key: i.Key, Value: i.Va
 func (e Recover) apply(m *Machine) {
 	interrupted, _ := record.MissingGrants.Get(e.State, "")
 	incomplete := cmp.Or(e.Incomplete, interrupted)
-	m.recovery = recovery{at: m.now, epoch: e.Epoch, until: m.now.Add(claimTimeout), incomplete: incomplete, awaitsClaims: incomplete != ""}
+	m.recovery = recovery{
+		at:           m.now,
+		epoch:        e.Epoch,
+		until:        m.now.Add(claimTimeout),
+		incomplete:   incomplete,
+		awaitsClaims: incomplete != "",
+	}
 	m.lastToken = uint64(max(e.Epoch-1, 0)) * tokensPerEpoch
 	m.recoverQueues(e.State)
 	for _, x := range record.Variables.All(e.State) {
@@ -85,6 +93,7 @@ func (m *Machine) recoverQueues(s *record.State) {
 	for _, x := range record.Queues.All(s) {
 		q := &queue{name: wire.Key(x.Key), max: x.Value.Max, users: map[Owner]int{}, unusedSince: m.now}
 		m.queues[q.name] = q
+
 		for _, u := range x.Value.Users {
 			o := recoveredOwner(u.Owner)
 			for range u.Count {
@@ -93,21 +102,32 @@ func (m *Machine) recoverQueues(s *record.State) {
 			}
 		}
 	}
+
 	sent := map[uint64]*receipt{}
 	for _, x := range record.Receipts.All(s) {
-		r := &receipt{Request: Request{Lane: x.Key, Number: x.Value.Number}, client: x.Value.Client, outcome: x.Value.Outcome}
+		r := &receipt{
+			Request: Request{Lane: x.Key, Number: x.Value.Number},
+			client:  x.Value.Client,
+			outcome: x.Value.Outcome,
+		}
 		m.storeReceipt(r)
+
 		for _, number := range x.Value.Items {
 			sent[number] = r
 		}
 	}
+
 	items := record.QueueItems.All(s)
-	slices.SortFunc(items, func(a, b record.Entry[record.QueueItem]) int { return cmp.Compare(a.Value.Number, b.Value.Number) })
+	slices.SortFunc(items, func(a, b record.Entry[record.QueueItem]) int {
+		return cmp.Compare(a.Value.Number, b.Value.Number)
+	})
+
 	for _, x := range items {
 		item := recoveredItem(x.Value.Item)
 		name := x.Value.Queue
 		item.number = x.Value.Number
 		m.lastItem = x.Value.Number
+
 		if r := sent[item.number]; r != nil {
 			r.queue = name
 			r.items = append(r.items, item)
@@ -116,6 +136,7 @@ func (m *Machine) recoverQueues(s *record.State) {
 		} else {
 			continue
 		}
+
 		if item.Key != "" {
 			m.retainKey(queueClient(name), item.Key)
 		}
@@ -129,6 +150,7 @@ func (m *Machine) recoverLocks(state *record.State) {
 			s.addUser(m, recoveredOwner(u.Owner))
 		}
 	}
+
 	for _, x := range record.Leases.All(state) {
 		s := m.recreateSemaphore(x.Value.Semaphore, 0, usualLeaseTimeout)
 		l := &lease{id: x.Value.ID, request: x.Value.Request, lost: x.Value.Lost}
@@ -138,6 +160,7 @@ func (m *Machine) recoverLocks(state *record.State) {
 			l.until = m.now.Add(max(s.timeout, claimTimeout+s.timeout/5))
 		}
 	}
+
 	for _, x := range record.MultiLocks.All(state) {
 		by := Caller{Owner: recoveredOwner(x.Value.Owner), Request: x.Value.Request}
 		m.addHeldMultiLock(&multiLock{Caller: by, id: x.Key, locks: x.Value.Locks, unclaimed: m.needsClaim(by.Owner)})
@@ -153,9 +176,11 @@ func (m *Machine) needsClaim(o Owner) bool { return m.recovery.awaitsClaims || o
 func (m *Machine) inheritFutures(s *record.State) {
 	for _, t := range s.Tasks() {
 		for _, id := range t.Clients {
-			if (!strings.HasPrefix(id, "queue-") && !strings.HasPrefix(id, "variable-")) || m.retainedKeys[id][t.Key] > 0 {
+			if (!strings.HasPrefix(id, "queue-") && !strings.HasPrefix(id, "variable-")) ||
+				m.retainedKeys[id][t.Key] > 0 {
 				continue
 			}
+
 			if _, isClient := record.Clients.Get(s, id); !isClient {
 				m.retainKey(id, t.Key)
 				m.addPendingFuture(pendingFuture{id, t.Key}, inheritor)

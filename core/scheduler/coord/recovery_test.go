@@ -57,7 +57,8 @@ func TestRestartsKeepWhatClientsHaveAndHold(t *testing.T) {
 	f.advance(time.Hour)
 	f.apply(QueueCreate{f.newCaller(ann), x, 2})
 	f.apply(QueueRelease{ann, x}) // eve still uses it
-	if got := f.answers[f.apply(QueueGet{Caller: f.newCaller(ann), Name: x})].Records; len(got) != 1 || got[0].Value.Text() != "item" {
+	if got := f.answers[f.apply(QueueGet{Caller: f.newCaller(ann), Name: x})].Records; len(got) != 1 ||
+		got[0].Value.Text() != "item" {
 		t.Errorf("the queue returns %+v", got)
 	}
 	if got := f.answers[f.apply(VariableGet{f.newCaller(ann), x})].Records; len(got) != 1 || got[0].Value.Text() != "v" {
@@ -110,16 +111,19 @@ func TestItemsGoBackIfTheirGetterDoesNotReturn(t *testing.T) {
 		for i := range 3 {
 			f.apply(QueuePut{f.newCaller(ann), x, value(i)})
 		}
+
 		f.apply(QueueGet{Caller: f.numbered(o, "confirms", 1), Name: x})
 		f.apply(Confirm{f.numbered(o, "confirms", 1)})
 		f.apply(QueueGet{Caller: f.numbered(o, "vanishes", 1), Name: x})
 		f.restart("")
 		f.advance(time.Minute)
+
 		got := f.answers[f.apply(QueueGet{Caller: f.newCaller(ann), Name: x, All: true})].Records
 		if len(got) != 2 || got[0].Value.Raw[0] != 1 || got[1].Value.Raw[0] != 2 {
 			t.Errorf("the queue holds %v", got)
 		}
 		f.expect(f.apply(Confirm{f.numbered(eve, "vanishes", 1)}), "no")
+
 		f.advance(time.Hour)
 		if left := record.Receipts.All(stateOf(f.records)); len(left) > 0 {
 			t.Errorf("receipts are left: %v", left)
@@ -146,10 +150,12 @@ func TestFuturesInTransitAreKeptForTheirGetter(t *testing.T) {
 	f.records = append(f.records, &record.Want{Client: "queue-x", Keys: []wire.Key{key}})
 	f.restart("")
 	dropped := KeyReference{"queue-x", key, false}
+
 	f.advance(30 * time.Second)
 	if slices.Contains(f.references, dropped) {
 		t.Error("the task was released before its getter could reconnect")
 	}
+
 	f.advance(30 * time.Second)
 	if !slices.Contains(f.references, dropped) {
 		t.Error("the task was never released")
@@ -159,10 +165,13 @@ func TestFuturesInTransitAreKeptForTheirGetter(t *testing.T) {
 func TestAnIncompleteJournalIsNamedAndRepaired(t *testing.T) {
 	f := newJournaled(t)
 	f.restart("the disk was full")
+
 	f.restart("") // before the claims are in
-	if err := f.answers[f.apply(QueuePut{f.newCaller(ann), x, value(0)})].Err; err == nil || !strings.Contains(err.Text, "crashed (the disk was full)") {
+	if err := f.answers[f.apply(QueuePut{f.newCaller(ann), x, value(0)})].Err; err == nil ||
+		!strings.Contains(err.Text, "crashed (the disk was full)") {
 		t.Errorf("put: %v", err)
 	}
+
 	f.apply(SemaphoreRefresh{f.newCaller(eve), x, []string{"unsaved"}})
 	f.apply(SemaphoreRegister{f.newCaller(ann), x, 1, time.Hour})
 	waits := f.apply(SemaphoreAcquire{f.newCaller(ann), x, "next"})
@@ -176,9 +185,11 @@ func TestAnIncompleteJournalIsNamedAndRepaired(t *testing.T) {
 func TestALockFromBeforeARestartWithoutAJournalCannotBeReleased(t *testing.T) {
 	f := newFixture(t)
 	f.expect(f.apply(SemaphoreRelease{f.newCaller(eve), x, "old", false}), "RuntimeError")
+
 	f.apply(SemaphoreRegister{f.newCaller(ann), x, 1, time.Minute})
 	f.apply(SemaphoreAcquire{f.newCaller(ann), x, "new"})
 	f.apply(SemaphoreRefresh{f.newCaller(eve), x, []string{"refreshed"}})
+
 	f.expect(f.apply(SemaphoreRelease{f.newCaller(eve), x, "refreshed", false}), "RuntimeError")
 	if len(f.records) > 0 {
 		t.Errorf("records without a journal: %v", f.records)
@@ -198,13 +209,16 @@ func TestRestartsKeepTheRules(t *testing.T) {
 				d.m.Apply(d.now, Recover{State: stateOf(d.records, "A"), Epoch: int64(i/70 + 1)})
 				d.now = d.now.Add(time.Millisecond)
 			}
+
 			d.m.Apply(d.now, d.event(byte(r.IntN(256)), byte(r.IntN(256)), byte(r.IntN(256))))
 			d.readAnswers(t)
 			mustCheck(t, d.m)
 		}
+
 		for _, host := range []string{"h", "i"} {
 			d.m.releaseAll(recoveredOwner(record.Owner{Host: host}))
 		}
+
 		d.removeAllOwners(t)
 		s := stateOf(append(d.records, d.m.Drain().Records...))
 		n := len(record.Queues.All(s)) + len(record.QueueItems.All(s)) + len(record.Variables.All(s)) + len(record.Events.All(s)) +

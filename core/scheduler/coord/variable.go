@@ -58,6 +58,7 @@ func (e VariableSet) apply(m *Machine) {
 	if e.Record.Key != "" {
 		m.retainKey(v.client(), e.Record.Key)
 	}
+
 	v.unset(m)
 	v.set = true
 	v.record = e.Record
@@ -65,6 +66,7 @@ func (e VariableSet) apply(m *Machine) {
 	m.ok(e.Ticket)
 	getters := v.getters
 	v.getters = nil
+
 	for _, g := range getters {
 		m.removeHolding(g.Owner, v)
 		m.doneWaiting(g.Ticket)
@@ -84,12 +86,18 @@ func (v *variable) answerGetter(m *Machine, c Caller) {
 	a := Answer{Ticket: c.Ticket, OK: true, Records: []Record{v.record}}
 	if k := v.record.Key; k != "" {
 		m.lastToken++
-		t := futureToken{token: strconv.FormatUint(m.lastToken, 16), client: v.client(), key: k, owner: c.Owner.identity()}
+		t := futureToken{
+			token:  strconv.FormatUint(m.lastToken, 16),
+			client: v.client(),
+			key:    k,
+			owner:  c.Owner.identity(),
+		}
 		a.Token = t.token
 		m.tokens[t.token] = t
 		m.retainKey(t.client, k)
 		m.addHolding(c.Owner, t)
 	}
+
 	m.answer(a)
 }
 
@@ -99,6 +107,7 @@ func (e VariableGet) apply(m *Machine) {
 		v.answerGetter(m, e.Caller)
 		return
 	}
+
 	v.getters = append(v.getters, e.Caller)
 	m.addHolding(e.Owner, v)
 	m.wait(e.Caller, v)

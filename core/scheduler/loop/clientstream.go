@@ -23,7 +23,8 @@ import (
 // ServeClient registers a client and reads its stream until the stream closes.
 func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	if refusal := cmp.Or(l.refuseRelease("client", m.Versions), refuseLongName("client name", m.Client)); refusal != "" {
-		l.log.Warn("client rejected", "client", loggedName(m.Client), "address", c.NetConn().RemoteAddr(), "reason", refusal)
+		l.log.Warn("client rejected", "client", loggedName(m.Client),
+			"address", c.NetConn().RemoteAddr(), "reason", refusal)
 		if err := c.SendBatch([]wire.Msg{&wire.StreamStart{Error: refusal}}); err != nil {
 			l.log.Debug("client disconnected during registration", "client", m.Client, "error", err)
 		}
@@ -124,11 +125,13 @@ func (l *Loop) readClient(r *clientReader) (closed bool) {
 			l.LogDisconnect(r.conn.NetConn(), err)
 			return false
 		}
+
 		r.client.SetLastSeen(time.Now())
 		for _, m := range in.Msgs {
 			r.handle(m)
 			r.count(m)
 		}
+
 		r.push()
 		if r.closed {
 			return true
@@ -213,6 +216,7 @@ func (r *clientReader) handleUntyped(m wire.Msg) {
 		r.l.requests.HandleOnStream("client", r.id, u)
 		return
 	}
+
 	req, err := message.ParseFields(m)
 	if err == nil {
 		err = r.handleFields(req)
@@ -245,6 +249,7 @@ func (r *clientReader) handleFields(req *message.Fields) error {
 	default:
 		l.log.Warn("ignoring unknown message from client", "client", r.id, "op", req.Operation)
 	}
+
 	return nil
 }
 
@@ -252,6 +257,7 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	l := r.l
 	tasks := m.Tasks
 	stimulus := ""
+
 	if len(tasks) == 0 && !m.ExprSer.IsNil() {
 		start := time.Now()
 		r.apply(state.ReadingGraph{Start: start})
@@ -259,15 +265,18 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 		var err error
 		tasks, err = r.readGraph(m)
 		r.apply(state.ReadingGraph{Start: start, Done: true})
+
 		if err != nil {
 			r.failGraph(m.Keys, err)
 			return
 		}
 	}
+
 	if err := sharedspec.Link(tasks); err != nil {
 		r.failGraph(m.Keys, err)
 		return
 	}
+
 	if !m.ExprSer.IsNil() || r.conn.Peer().GDask == 0 { // sent by a Python client
 		if len(tasks) >= hugeGraph {
 			sharedmemory.FreeUnused() // do not cache the message's memory
@@ -277,12 +286,19 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 		stimulus = fmt.Sprintf("update-graph-%f", message.UnixNow())
 		r.recordComputation(m, tasks)
 	}
+
 	if l.plugins.Registered.Load() {
 		r.notifyGraph(m.Keys, tasks)
 	}
+
 	r.apply(state.UpdateGraph{
-		Client: r.id, Tasks: tasks, Program: m.Program, Keys: m.Keys, SubmittingTask: m.SubmittingTask,
-		FifoTimeout: time.Duration(float64(m.FifoTimeout) * float64(time.Second)), StimulusID: stimulus,
+		Client:         r.id,
+		Tasks:          tasks,
+		Program:        m.Program,
+		Keys:           m.Keys,
+		SubmittingTask: m.SubmittingTask,
+		FifoTimeout:    time.Duration(float64(m.FifoTimeout) * float64(time.Second)),
+		StimulusID:     stimulus,
 	})
 }
 
@@ -316,8 +332,10 @@ func (r *clientReader) readGraph(m *wire.UpdateGraph) ([]wire.TaskDef, error) {
 func (r *clientReader) failGraph(keys wire.KeySet, err error) {
 	r.l.log.Warn("failed to read graph", "client", r.id, "keys", len(keys), "error", err)
 	failure := wire.TaskErred{
-		Exception: wire.BytesOpaque(pickle.Error("RuntimeError", err.Error())), ExceptionText: err.Error(),
+		Exception:     wire.BytesOpaque(pickle.Error("RuntimeError", err.Error())),
+		ExceptionText: err.Error(),
 	}
+
 	var unread *graph.Error
 	if errors.As(err, &unread) && len(unread.Exception) > 0 {
 		failure.Exception = wire.BytesOpaque(unread.Exception)
@@ -326,6 +344,7 @@ func (r *clientReader) failGraph(keys wire.KeySet, err error) {
 			failure.Traceback = wire.BytesOpaque(unread.Traceback)
 		}
 	}
+
 	r.do(func() {
 		for _, k := range keys {
 			one := failure
@@ -341,6 +360,7 @@ func (r *clientReader) coordinate(req *message.Fields) error {
 	if err != nil {
 		return err
 	}
+
 	l := r.l
 	var key wire.Key
 	if req.Has("key") {
@@ -351,6 +371,7 @@ func (r *clientReader) coordinate(req *message.Fields) error {
 		// may be the last.
 		r.apply(state.ClientDesiresKeys{Client: r.id, Keys: []wire.Key{key}})
 	}
+
 	token := req.Text("token")
 	switch req.Operation {
 	case "queue-future-release":
@@ -362,6 +383,7 @@ func (r *clientReader) coordinate(req *message.Fields) error {
 	case "variable_delete":
 		r.do(func() { l.session.Coordinate(coord.VariableDelete{Name: name}) })
 	}
+
 	return nil
 }
 
@@ -372,6 +394,7 @@ func ReadUpdateData(r *message.Fields, owner string) (state.UpdateData, error) {
 	if r.Has("client") {
 		e.Client = r.Text("client")
 	}
+
 	for name, into := range map[string]msgp.Unmarshaler{"who_has": &e.WhoHas, "nbytes": &e.Nbytes} {
 		if !r.Has(name) {
 			continue

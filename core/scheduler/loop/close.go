@@ -17,8 +17,10 @@ import (
 func (l *Loop) FlushAndClose(ctx context.Context) (notified bool) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
+
 	var wg sync.WaitGroup
 	defer wg.Wait()
+
 	for {
 		var streams []closingStream
 		var registering bool
@@ -35,16 +37,20 @@ func (l *Loop) FlushAndClose(ctx context.Context) (notified bool) {
 			l.log.Warn("failed to notify workers and clients of shutdown", "error", err)
 			return notified || !errors.Is(err, ErrClosed)
 		}
+
 		if len(nannies) > 0 {
 			wg.Go(func() { l.requests.StopNannies(ctx, nannies) })
 		}
+
 		for _, st := range streams {
 			wg.Go(func() { _ = st.Close(ctx, st.notify) })
 		}
+
 		notified = true
 		if !registering {
 			return true
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -56,6 +62,7 @@ func (l *Loop) FlushAndClose(ctx context.Context) (notified bool) {
 // closingStream is a stream to be closed once its messages have been written.
 type closingStream struct {
 	*wire.Stream
+
 	// notify sends "close-stream" as the last message. Dask clients do not support it:
 	// they try to reconnect when the connection closes, and then cancel their futures.
 	notify bool

@@ -72,6 +72,7 @@ func (l *Loop) closeFlushed(st *wire.Stream) {
 func (l *Loop) closeAfterWorker(st *wire.Stream) {
 	late := time.NewTimer(endTimeout)
 	defer late.Stop()
+
 	select {
 	case <-st.Done():
 	case <-late.C:

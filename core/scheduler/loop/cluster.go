@@ -11,6 +11,7 @@ type Cluster interface {
 	// ExpectedPools returns the pools that will start workers. Recovered tasks that need
 	// one of them must wait instead of failing.
 	ExpectedPools() []state.WorkerPool
+
 	// Recover is called on the loop, before any peer connects. It must not block or keep
 	// r.State. The cluster may append to j, and call apply from any goroutine.
 	Recover(j *journal.Journal, r journal.Recovered, apply func(state.Event))

@@ -25,6 +25,7 @@ type Computation struct {
 const (
 	// maxComputations is the number of computations retained. It matches Dask's default.
 	maxComputations = 100
+
 	// maxComputationParts limits the distinct source locations, and the distinct
 	// annotations, per computation.
 	maxComputationParts = 100
@@ -40,6 +41,7 @@ func (r *clientReader) recordComputation(m *wire.UpdateGraph, tasks []wire.TaskD
 			groups[strings.Clone(textutil.ShortenName(g, history.MaxName))] = struct{}{} // a substring would keep the whole message alive
 		}
 	}
+
 	code := message.Clone(m.Code)
 	annotations := message.Clone(m.Annotations)
 	r.do(func() { r.l.addToComputation(groups, code, annotations) })
@@ -49,12 +51,14 @@ func (l *Loop) addToComputation(groups map[string]struct{}, code, annotations wi
 	if l.computations.Len() == 0 || l.session.CountBusy() == 0 {
 		l.computations.Add(&Computation{Start: l.session.Now(), Groups: map[string]struct{}{}})
 	}
+
 	c := l.computations.Newest(1)[0]
 	for g := range groups {
 		if len(c.Groups) < history.MaxKinds {
 			c.Groups[g] = struct{}{}
 		}
 	}
+
 	c.Code = addPart(c.Code, code)
 	c.Annotations = addPart(c.Annotations, annotations)
 }

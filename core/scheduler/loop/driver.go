@@ -22,7 +22,8 @@ func (d driver) Notify(n session.Notice) {
 	case session.WorkerStatusChanged:
 		l.workerChanged("worker-status-change", n.Worker, message.Entry{"status", n.Worker.Status})
 	case session.RuntimeWithdrawn:
-		l.workerChanged("withdraw-runtime", n.Worker, message.Entry{"runtime", n.Runtime}, message.Entry{"reason", n.Reason})
+		l.workerChanged("withdraw-runtime", n.Worker, message.Entry{"runtime", n.Runtime},
+			message.Entry{"reason", n.Reason})
 	case session.WorkerRemoved:
 		l.workerRemoved(n.Worker, n.Reason)
 	case session.WorkerExpired:

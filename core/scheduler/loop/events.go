@@ -21,10 +21,13 @@ func (l *Loop) RecordEvent(topic string, msg wire.Opaque) {
 		l.sendEvent(topic, e)
 		return
 	}
+
 	if !l.topics.add(topic, e) && !l.topics.fullLogged {
 		l.topics.fullLogged = true // log only once
-		l.log.Warn("too many topics; events for new topics are sent to subscribers but not recorded", "limit", maxTopics, "topic", topic)
+		l.log.Warn("too many topics; events for new topics are sent to subscribers but not recorded",
+			"limit", maxTopics, "topic", topic)
 	}
+
 	if len(l.pluginRunners) > 0 && topic != pluginsTopic { // plugin error events could otherwise loop forever
 		NotifyPlugins(l, "log_event", func(p hook.EventLogger) { p.LogEvent(topic, msg) })
 	}
@@ -60,6 +63,7 @@ func (l *Loop) RecordEventIn(names, msg wire.Opaque) {
 	if err != nil || len(names.Raw) == 0 {
 		list = []wire.Opaque{names}
 	}
+
 	for _, n := range list {
 		if t := message.Text(n); t != "" {
 			l.RecordEvent(t, msg)
@@ -109,6 +113,7 @@ type Topics struct {
 	subscribers map[string][]string // client IDs by topic
 	departures  []departure         // oldest first
 	fullLogged  bool                // the "too many topics" warning was logged
+
 	// isHere reports whether a topic belongs to a connected worker or client, including
 	// one that left and reconnected.
 	isHere func(topic string) bool
@@ -134,7 +139,8 @@ func newTopics(maxEvents int, delay time.Duration) Topics {
 // CheckRecorded returns an error if events for topic are not being recorded because there
 // are too many topics.
 func (t *Topics) CheckRecorded(topic string) error {
-	if topic == "" || wire.IsOutputTopic(topic) || t.events[topic] != nil || len(t.events) < maxTopics || len(t.departures) > 0 {
+	if topic == "" || wire.IsOutputTopic(topic) || t.events[topic] != nil || len(t.events) < maxTopics ||
+		len(t.departures) > 0 {
 		return nil
 	}
 	return fmt.Errorf("events for topic %q are not recorded: limit of %d topics reached; use fewer topics, or subscribe "+
@@ -176,9 +182,11 @@ func (t *Topics) add(topic string, e Event) bool {
 		}
 		t.removeOldest(1)
 	}
+
 	if len(es) >= t.maxEvents {
 		es = append(es[:0:0], es[max(1, t.maxEvents/8):]...)
 	}
+
 	t.events[topic] = append(es, e)
 	return true
 }

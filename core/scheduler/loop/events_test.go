@@ -12,6 +12,7 @@ import (
 func TestTopicsAreBounded(t *testing.T) {
 	tp := newTopics(10, time.Hour)
 	tp.isHere = func(topic string) bool { return topic == "client 0" } // it reconnected
+
 	for range 1000 {
 		tp.add("x", Event{})
 		if n := len(tp.events["x"]); n > 10 {
@@ -21,11 +22,13 @@ func TestTopicsAreBounded(t *testing.T) {
 	if n := len(tp.events["x"]); n < 9 {
 		t.Errorf("only %d events", n)
 	}
+
 	for i := range 2 * maxTopics {
 		name := fmt.Sprint("client ", i)
 		tp.add(name, Event{})
 		tp.peerLeft(name, time.Time{})
 	}
+
 	tp.add("new", Event{})
 	if len(tp.events) > maxTopics || len(tp.events["new"]) != 1 || len(tp.events["x"]) == 0 || len(tp.events["client 0"]) == 0 {
 		t.Errorf("%d topics, new: %v", len(tp.events), tp.events["new"])
@@ -40,6 +43,7 @@ func TestWhoAsksForATopicTooManyGetsAnError(t *testing.T) {
 		}
 		tp.add(fmt.Sprint(i), Event{})
 	}
+
 	if tp.add("new", Event{}) || tp.CheckRecorded("new") == nil {
 		t.Error("a topic too many has no error")
 	}

@@ -22,6 +22,7 @@ func (l *Loop) FindKey(ctx context.Context, text string) (wire.Key, error) {
 			others = append(append(others, f.Key), f.Dependents...)
 		}
 	})
+
 	isShortened := textutil.IsShortenedName(text)
 	for _, other := range others { // off the loop, since there may be a million keys
 		if other.String() == text || (isShortened && other.Short() == text) {

@@ -29,14 +29,17 @@ func (noRequests) StopNannies(context.Context, []string)                    {}
 // is closed when the loop asks the scheduler to shut down.
 func runLoop(t *testing.T, o options.Options) (l *Loop, closed chan struct{}) {
 	t.Helper()
+
 	transports, err := comm.NewSet(comm.TCP())
 	if err != nil {
 		t.Fatal(err)
 	}
 	o.Transports = transports
+
 	if o, err = o.WithDefaults(); err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var background sync.WaitGroup
 	closed = make(chan struct{})
@@ -63,6 +66,7 @@ func onLoop(t *testing.T, l *Loop, f func()) {
 // connect returns both ends of a connection, which are closed when the test finishes.
 func connect(t *testing.T) (near, far *wire.Conn) {
 	t.Helper()
+
 	a, b := net.Pipe()
 	ready := make(chan error, 1)
 	go func() {
@@ -70,6 +74,7 @@ func connect(t *testing.T) (near, far *wire.Conn) {
 		far, err = wire.NewConn(context.Background(), b, wire.Settings{})
 		ready <- err
 	}()
+
 	near, err := wire.NewConn(t.Context(), a, wire.Settings{})
 	if err := errors.Join(err, <-ready); err != nil {
 		t.Fatal(err)
@@ -82,6 +87,7 @@ func connect(t *testing.T) (near, far *wire.Conn) {
 // connection after the registration reply.
 func serve(t *testing.T, f func(c *wire.Conn)) *wire.Conn {
 	t.Helper()
+
 	near, far := connect(t)
 	done := make(chan struct{})
 	go func() {
@@ -92,6 +98,7 @@ func serve(t *testing.T, f func(c *wire.Conn)) *wire.Conn {
 		_ = near.Close()
 		<-done
 	})
+
 	if _, err := near.Recv(); err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 type item struct {
 	ev state.Event
 	fn func()
+
 	// from is the worker that sent the event. Messages from a removed worker are dropped,
 	// since its address may have been reused.
 	from *session.Worker
@@ -35,10 +36,12 @@ func (b *inbox) push(items ...item) bool {
 		b.mu.Unlock()
 		return false
 	}
+
 	b.items = append(b.items, items...)
 	wake := b.waiting
 	b.waiting = false
 	b.mu.Unlock()
+
 	if wake {
 		b.wake <- struct{}{} // never blocks: only the caller that cleared waiting sends
 	}
@@ -56,10 +59,12 @@ func (b *inbox) take(spare []item) ([]item, bool) {
 			b.mu.Unlock()
 			return items, true
 		}
+
 		if b.closed {
 			b.mu.Unlock()
 			return nil, false
 		}
+
 		b.waiting = true
 		b.mu.Unlock()
 		<-b.wake
@@ -70,6 +75,7 @@ func (b *inbox) take(spare []item) ([]item, bool) {
 func (b *inbox) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+
 	b.closed = true
 	if b.waiting {
 		b.waiting = false

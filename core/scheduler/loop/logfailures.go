@@ -17,16 +17,20 @@ func (l *Loop) logFailure(m *failure.Message) {
 	if m == nil {
 		return
 	}
+
 	level := hclog.Warn
 	if len(m.Task.Deaths) > 0 {
 		level = hclog.Error
 	}
+
 	client := cmp.Or(m.Task.Client, "unknown")
 	workers := cmp.Or(strings.Join(m.Task.Workers(), ", "), "none")
 	if m.Count == 1 && m.Since == 0 {
-		l.log.Log(level, "task failed", "key", m.Task.Name(), "client", client, "worker", workers, "error", m.Task.Summary())
+		l.log.Log(level, "task failed", "key", m.Task.Name(), "client", client, "worker", workers,
+			"error", m.Task.Summary())
 		return
 	}
+
 	message := "more tasks failed"
 	fields := []any{"count", m.Count, "within", m.Since.Round(time.Millisecond)}
 	if m.Others {
@@ -34,7 +38,9 @@ func (l *Loop) logFailure(m *failure.Message) {
 	} else {
 		fields = append(fields, "function", history.KindName(m.Task.Key.Prefix()))
 	}
-	l.log.Log(level, message, append(fields, "latest key", m.Task.Name(), "client", client, "worker", workers, "error", m.Task.Summary())...)
+
+	l.log.Log(level, message, append(fields, "latest key", m.Task.Name(), "client", client,
+		"worker", workers, "error", m.Task.Summary())...)
 }
 
 // logDueFailures logs the number of failures for each task prefix since its last log message.

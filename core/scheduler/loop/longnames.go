@@ -16,17 +16,20 @@ func refuseLongName(what, name string) string {
 	if len(name) <= history.MaxName {
 		return ""
 	}
-	return fmt.Sprintf("the %s %q has %d bytes, but the limit is %d; use a shorter one", what, textutil.ShortenName(name, 60), len(name), history.MaxName)
+	return fmt.Sprintf("the %s %q has %d bytes, but the limit is %d; use a shorter one",
+		what, textutil.ShortenName(name, 60), len(name), history.MaxName)
 }
 
 // refuseLongNames applies refuseLongName to the names that a worker registers with.
 func refuseLongNames(w *session.Worker) string {
 	class, version := w.Class()
-	refusal := cmp.Or(refuseLongName("worker address", w.Address), refuseLongName("worker name", w.Name), refuseLongName("nanny address", w.Nanny),
+	refusal := cmp.Or(refuseLongName("worker address", w.Address),
+		refuseLongName("worker name", w.Name), refuseLongName("nanny address", w.Nanny),
 		refuseLongName("worker class", class), refuseLongName("worker class version", version))
 	for name := range w.Registration.Resources {
 		refusal = cmp.Or(refusal, refuseLongName("resource name", name))
 	}
+
 	for _, name := range w.Registration.Runtimes {
 		refusal = cmp.Or(refusal, refuseLongName("runtime name", name))
 	}

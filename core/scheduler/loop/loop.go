@@ -98,18 +98,24 @@ type environment struct {
 type RequestServer interface {
 	// AssignPlugins adds the plugins that a new worker must install to its registration reply.
 	AssignPlugins(w *session.Worker, answer *wire.RegisterWorkerReply)
+
 	// StreamReached is called when a client's stream reaches a marker that a request is
 	// waiting for.
 	StreamReached(mark string)
+
 	// HandlesOnStream reports whether user code handles the stream messages named op.
 	HandlesOnStream(op string) bool
+
 	// HandleOnStream passes such a message from a "client" or "worker" to that code. It
 	// blocks, so it must not be called on the loop.
 	HandleOnStream(role, sender string, m *wire.UnknownMsg)
+
 	// TaskForgotten is called for keys that were passed to Machine.ReportForgotten.
 	TaskForgotten(k wire.Key)
+
 	// ReplaceWorker asks an unresponsive worker's nanny to start a replacement.
 	ReplaceWorker(w *session.Worker)
+
 	// StopNannies asks nannies to exit. It blocks, so it must not be called on the loop.
 	StopNannies(ctx context.Context, addresses []string)
 }
@@ -277,15 +283,18 @@ func (l *Loop) Do(ctx context.Context, fn func()) error {
 	}) {
 		return ErrClosed
 	}
+
 	select {
 	case <-done:
 		return err
 	case <-l.done: // the loop panicked, or exited after running fn
 	case <-ctx.Done():
 	}
+
 	if taken.CompareAndSwap(false, true) {
 		return cmp.Or(context.Cause(ctx), ErrClosed)
 	}
+
 	<-done // fn has already started
 	return err
 }
@@ -297,7 +306,8 @@ func (l *Loop) Read(ctx context.Context, fn func()) error {
 	err := l.Do(ctx, func() {
 		defer func() {
 			if r := recover(); r != nil {
-				l.log.Error(MachineDefect, "problem", "panic while reading state", "panic", r, "stack", string(debug.Stack()))
+				l.log.Error(MachineDefect, "problem", "panic while reading state",
+					"panic", r, "stack", string(debug.Stack()))
 				failed = fmt.Errorf("internal scheduler error: %v; see the scheduler log for the stack trace", r)
 			}
 		}()
@@ -316,6 +326,7 @@ func (l *Loop) closeAfterPanic() {
 	if r == nil {
 		return
 	}
+
 	l.log.Error("panic while updating state, shutting down scheduler", "panic", r, "stack", string(debug.Stack()))
 	l.panicked = fmt.Errorf("scheduler: shut down after a panic while updating state: %v; see the scheduler log for the stack trace", r)
 	l.inbox.close()

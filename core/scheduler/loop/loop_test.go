@@ -28,10 +28,12 @@ func TestAFunctionDoesNotRunAfterDoHasFailed(t *testing.T) {
 	ran := false
 	l.Post(func() { <-gate })
 	gone, cancel := context.WithCancel(t.Context())
+
 	cancel()
 	if err := l.Do(gone, func() { ran = true }); !errors.Is(err, context.Canceled) {
 		t.Errorf("given up with %v", err)
 	}
+
 	close(gate)
 	if err := l.Do(t.Context(), func() {}); err != nil || ran {
 		t.Errorf("ran: %v, %v", ran, err)
@@ -75,11 +77,13 @@ func TestThePluginThatWasRegisteredLastReplacesTheOther(t *testing.T) {
 		}
 	}
 	<-first.closed
+
 	onLoop(t, l, func() {
 		if rs := l.pluginRunners; len(rs) != 1 || rs[0].plugin != second {
 			t.Errorf("plugins %v", rs)
 		}
 	})
+
 	l.plugins.Close(t.Context())
 	<-second.closed
 	if err := l.AddSchedulerPlugin(t.Context(), "late", closable{}, nil); !errors.Is(err, ErrClosed) {
@@ -93,6 +97,7 @@ func TestARemovedClientCannotSubscribe(t *testing.T) {
 	r := &clientReader{l: l, id: "gone"}
 	r.handle(&wire.SubscribeTopic{Topic: "x"})
 	r.push()
+
 	err := l.Do(t.Context(), func() {
 		if n := len(l.topics.subscribers); n > 0 {
 			t.Errorf("%d topics have subscribers", n)
@@ -128,13 +133,16 @@ func TestAWorkerThatIsRetiredWhileItJoinsIsToldSo(t *testing.T) {
 	const address = "tcp://127.0.0.1:1001"
 	l, _ := runLoop(t, options.Options{})
 	l.requests = duringRegistration{do: func() { onLoop(t, l, func() { l.CloseWorker(l.session.Worker(address), true, true) }) }}
+
 	worker := serve(t, func(c *wire.Conn) {
 		l.ServeWorker(c, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1})
 	})
+
 	in, err := worker.Recv()
 	if err != nil || len(in.Msgs) != 1 || in.Msgs[0].Op() != "close" {
 		t.Errorf("got %+v, %v", in.Msgs, err)
 	}
+
 	onLoop(t, l, func() {
 		if l.session.NumWorkers() > 0 {
 			t.Error("the worker is still there")
@@ -147,6 +155,7 @@ func TestAClientThatDoesNotReadMissesEvents(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	serve(t, func(c *wire.Conn) { l.ServeClient(c, &wire.RegisterClient{Client: "frozen"}) })
 	onLoop(t, l, func() { l.topics.subscribe("x", "frozen") })
+
 	for range 20 {
 		onLoop(t, l, func() {
 			for range maxQueuedEvents / 4 {
@@ -157,6 +166,7 @@ func TestAClientThatDoesNotReadMissesEvents(t *testing.T) {
 			}
 		})
 	}
+
 	onLoop(t, l, func() {
 		if !clientLinkOf(l.session.Client("frozen")).missesEvents {
 			t.Error("the client is not known to miss events")
@@ -173,8 +183,10 @@ func TestClientsLearnInTheirOwnWordsThatTheSchedulerCloses(t *testing.T) {
 		peers[id] = serve(t, func(c *wire.Conn) { l.ServeClient(c, &wire.RegisterClient{Client: id}) })
 	}
 	onLoop(t, l, func() { l.session.Client("dask").GDask = false })
+
 	var closing sync.WaitGroup
 	defer closing.Wait()
+
 	closing.Go(func() { l.FlushAndClose(context.Background()) })
 	in, err := peers["gdask"].Recv()
 	if err != nil || len(in.Msgs) != 1 || in.Msgs[0].Op() != "close-stream" {
@@ -207,13 +219,16 @@ func TestAPluginThatHangsDelaysNothingElse(t *testing.T) {
 	if err := l.AddSchedulerPlugin(t.Context(), "stuck", p, nil); err != nil {
 		t.Fatal(err)
 	}
+
 	onLoop(t, l, func() { NotifyPlugins(l, "add_client", func(p hook.ClientAdder) { p.AddClient("first") }) })
 	<-p.entered
+
 	onLoop(t, l, func() {
 		for range maxPluginCalls + 100 {
 			NotifyPlugins(l, "add_client", func(p hook.ClientAdder) { p.AddClient("again") })
 		}
 	})
+
 	lines := 0
 	for _, line := range l.log.Newest(0) {
 		if strings.Contains(line.Text, "too slow") {
@@ -223,10 +238,12 @@ func TestAPluginThatHangsDelaysNothingElse(t *testing.T) {
 	if lines != 1 {
 		t.Errorf("%d lines about a plugin that hangs", lines)
 	}
+
 	close(p.open)
 	for r := l.plugins.Get("stuck"); len(r.queue) > 0; {
 		onLoop(t, l, func() {})
 	}
+
 	l.plugins.Close(t.Context())
 	if p.heard != maxPluginCalls+1 {
 		t.Errorf("it heard %d calls, want %d: those that waited, and the first", p.heard, maxPluginCalls+1)
@@ -246,10 +263,12 @@ func TestAPanicEndsWaitingRequests(t *testing.T) {
 		}
 		panic("odd")
 	})
+
 	<-started
 	if err := l.Do(t.Context(), func() {}); !errors.Is(err, ErrClosed) {
 		t.Errorf("the request got the error %v, want %v", err, ErrClosed)
 	}
+
 	<-closed
 	if err := l.Wait(t.Context()); err == nil || !strings.Contains(err.Error(), "odd") {
 		t.Errorf("the loop ended with the error %v", err)
@@ -263,14 +282,23 @@ func TestBrokenInvariantsAreLoggedAndRecordedAsEvents(t *testing.T) {
 	story := []state.Transition{{Key: wire.StrKey("x"), From: state.Waiting, To: state.Processing, Stimulus: "why"}}
 	onLoop(t, l, func() {
 		l.deliver(&state.Output{Errors: []state.Defect{
-			{What: "impossible transition", Key: wire.StrKey("x"), From: state.Processing, To: state.Queued, Stimulus: "why", Story: story},
+			{
+				What:     "impossible transition",
+				Key:      wire.StrKey("x"),
+				From:     state.Processing,
+				To:       state.Queued,
+				Stimulus: "why",
+				Story:    story,
+			},
 			{What: "wrong sums"},
 		}})
 	})
+
 	events := l.topics.Events(transitionsTopic)[transitionsTopic]
 	if len(events) != 2 {
 		t.Fatalf("%d events", len(events))
 	}
+
 	for i, want := range []map[string]string{
 		{"action": "scheduler-transition-failed", "key": "x", "start": "processing", "finish": "queued", "stimulus_id": "why"},
 		{"action": "scheduler-invariant-failed", "problem": "wrong sums"},
@@ -279,6 +307,7 @@ func TestBrokenInvariantsAreLoggedAndRecordedAsEvents(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		for name, text := range want {
 			if got := message.Text(fields[name]); got != text {
 				t.Errorf("%s is %q, want %q", name, got, text)
@@ -288,6 +317,7 @@ func TestBrokenInvariantsAreLoggedAndRecordedAsEvents(t *testing.T) {
 			t.Errorf("%d transitions, %v", len(rows), err)
 		}
 	}
+
 	for i, line := range l.log.Newest(2) {
 		if line.Level != "ERROR" || !strings.HasPrefix(line.Text, MachineDefect) {
 			t.Errorf("line %d: %v", i, line)
@@ -307,31 +337,37 @@ func TestInboxKeepsTheOrderOfEachPusher(t *testing.T) {
 			}
 		})
 	}
+
 	go func() {
 		wg.Wait()
 		b.close()
 	}()
+
 	var spare []item
 	for {
 		items, ok := b.take(spare)
 		if !ok {
 			break
 		}
+
 		for _, it := range items {
 			it.fn()
 		}
 		spare = items
 	}
+
 	for p := range pushers {
 		if len(got[p]) != each {
 			t.Fatalf("pusher %d: %d items", p, len(got[p]))
 		}
+
 		for i, n := range got[p] {
 			if n != i {
 				t.Fatalf("pusher %d: item %d came at %d", p, n, i)
 			}
 		}
 	}
+
 	if b.push(item{}) {
 		t.Error("a closed inbox takes items")
 	}

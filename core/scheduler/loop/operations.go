@@ -48,6 +48,7 @@ func (l *Loop) RunOperations(ctx context.Context, plan func() []func(id int64) s
 	if err != nil {
 		return nil, err
 	}
+
 	out := make([]state.OperationResult, len(results))
 	for i, done := range results {
 		select {
@@ -57,6 +58,7 @@ func (l *Loop) RunOperations(ctx context.Context, plan func() []func(id int64) s
 			return nil, context.Cause(ctx)
 		}
 	}
+
 	return out, nil
 }
 

@@ -71,12 +71,15 @@ func (s *SchedulerPlugins) Get(name string) *PluginRunner {
 func (s *SchedulerPlugins) add(r *PluginRunner) (old *PluginRunner, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.closed {
 		return nil, ErrClosed
 	}
+
 	if s.byName == nil {
 		s.byName = map[string]*PluginRunner{}
 	}
+
 	old = s.byName[r.name]
 	s.byName[r.name] = r
 	s.Registered.Store(true)
@@ -88,6 +91,7 @@ func (s *SchedulerPlugins) add(r *PluginRunner) (old *PluginRunner, err error) {
 func (s *SchedulerPlugins) remove(r *PluginRunner) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if s.byName[r.name] == r {
 		delete(s.byName, r.name)
 	}
@@ -97,9 +101,16 @@ func (s *SchedulerPlugins) remove(r *PluginRunner) {
 // AddSchedulerPlugin registers a plugin to be notified of all subsequent events.
 func (l *Loop) AddSchedulerPlugin(ctx context.Context, name string, p hook.SchedulerPlugin, host hook.Scheduler) error {
 	r := &PluginRunner{
-		l: l, host: host, name: name, plugin: p, failed: map[string]bool{},
-		queue: make(chan pluginCall, maxPluginCalls), stop: make(chan struct{}), done: make(chan struct{}),
+		l:      l,
+		host:   host,
+		name:   name,
+		plugin: p,
+		failed: map[string]bool{},
+		queue:  make(chan pluginCall, maxPluginCalls),
+		stop:   make(chan struct{}),
+		done:   make(chan struct{}),
 	}
+
 	old, err := l.plugins.add(r)
 	if err != nil {
 		return err
@@ -107,7 +118,9 @@ func (l *Loop) AddSchedulerPlugin(ctx context.Context, name string, p hook.Sched
 	if old != nil {
 		l.RemoveSchedulerPlugin(ctx, old)
 	}
+
 	l.log.Info("scheduler plugin started", "plugin", name)
+
 	return l.Do(ctx, func() {
 		if l.plugins.Get(name) != r { // replaced concurrently
 			return
@@ -131,6 +144,7 @@ func (l *Loop) RemoveSchedulerPlugin(ctx context.Context, r *PluginRunner) {
 // run executes queued calls until the plugin is closed.
 func (r *PluginRunner) run() {
 	defer close(r.done)
+
 	for {
 		select {
 		case c := <-r.queue:
@@ -161,6 +175,7 @@ func (r *PluginRunner) close(ctx context.Context) {
 		}
 		close(r.stop)
 	})
+
 	select {
 	case <-r.done:
 	case <-ctx.Done():
@@ -180,6 +195,7 @@ func (r *PluginRunner) callAndWait(ctx context.Context, method string, f func(co
 	case r.queue <- call:
 	case <-ctx.Done():
 	}
+
 	select {
 	case <-done:
 	case <-ctx.Done():
@@ -191,6 +207,7 @@ func (r *PluginRunner) callAndWait(ctx context.Context, method string, f func(co
 func (s *SchedulerPlugins) sorted() (rs []*PluginRunner) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	for _, n := range slices.Sorted(maps.Keys(s.byName)) {
 		rs = append(rs, s.byName[n])
 	}
@@ -228,6 +245,7 @@ func (s *SchedulerPlugins) Close(ctx context.Context) {
 func (s *SchedulerPlugins) each(ctx context.Context, f func(context.Context, *PluginRunner)) {
 	ctx, cancel := context.WithTimeout(ctx, pluginCloseTimeout)
 	defer cancel()
+
 	var wg sync.WaitGroup
 	for _, r := range s.sorted() {
 		wg.Go(func() { f(ctx, r) })
@@ -274,6 +292,7 @@ func (l *Loop) WaitForPlugin(ctx context.Context, name string) error {
 	if r == nil {
 		return nil
 	}
+
 	done := make(chan struct{})
 	err := l.Do(ctx, func() {
 		l.notifyTransitions()
@@ -282,6 +301,7 @@ func (l *Loop) WaitForPlugin(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+
 	select {
 	case <-done:
 		return nil
@@ -299,7 +319,8 @@ func (r *PluginRunner) enqueue(c pluginCall) {
 	default:
 		if !r.missesCalls { // log once per episode
 			r.missesCalls = true
-			r.l.LogPluginError(r.name, c.method, fmt.Errorf("plugin is too slow: %d calls are queued, dropping new ones", maxPluginCalls))
+			r.l.LogPluginError(r.name, c.method,
+				fmt.Errorf("plugin is too slow: %d calls are queued, dropping new ones", maxPluginCalls))
 		}
 	}
 }
@@ -329,11 +350,17 @@ type GraphReceiver interface{ ReceiveGraph(g *SubmittedGraph) }
 
 // notifyGraph notifies plugins that a client submitted a graph.
 func (r *clientReader) notifyGraph(wanted []wire.Key, tasks []wire.TaskDef) {
-	g := &SubmittedGraph{Client: r.id, Keys: wanted, Tasks: make([]wire.Key, len(tasks)), Annotations: make([]wire.Opaque, len(tasks))}
+	g := &SubmittedGraph{
+		Client:      r.id,
+		Keys:        wanted,
+		Tasks:       make([]wire.Key, len(tasks)),
+		Annotations: make([]wire.Opaque, len(tasks)),
+	}
 	for i := range tasks {
 		g.Tasks[i] = tasks[i].Key
 		g.Annotations[i] = tasks[i].Annotations
 	}
+
 	r.do(func() {
 		NotifyPlugins(r.l, "update_graph", func(p hook.GraphUpdater) { p.UpdateGraph(r.id, g.Tasks) })
 		NotifyPlugins(r.l, "update_graph", func(p GraphReceiver) { p.ReceiveGraph(g) })
@@ -346,23 +373,33 @@ func (l *Loop) notifyTransitions() {
 		l.seenTransitions = l.Machine().Transitions()
 		return
 	}
+
 	var ts []state.Transition
 	ts, l.seenTransitions = l.Machine().TransitionsSince(l.seenTransitions)
 	if len(ts) == 0 {
 		return
 	}
+
 	NotifyPlugins(l, "transition", func(p hook.Transitioner) {
 		for i := range ts {
 			t := &ts[i]
-			p.Transition(hook.Transition{Key: t.Key, From: t.From.String(), To: t.To.String(), Stimulus: t.Stimulus, Time: t.Time})
+			p.Transition(hook.Transition{
+				Key:      t.Key,
+				From:     t.From.String(),
+				To:       t.To.String(),
+				Stimulus: t.Stimulus,
+				Time:     t.Time,
+			})
 		}
 	})
+
 	var batch *TransitionBatch
 	for _, r := range l.pluginRunners {
 		p, ok := r.plugin.(BatchTransitioner)
 		if !ok || !r.wants("transition") {
 			continue
 		}
+
 		if batch == nil {
 			batch = l.transitionBatch(ts)
 		}
@@ -380,10 +417,12 @@ func (l *Loop) RecordRuns() {
 func (l *Loop) transitionBatch(ts []state.Transition) *TransitionBatch {
 	b := &TransitionBatch{Transitions: ts, Runs: l.Machine().TaskStream(l.seenRuns)}
 	l.seenRuns = l.Machine().TaskStreamTotal()
+
 	for i := range ts {
 		if ts[i].To != state.Erred {
 			continue
 		}
+
 		if t, known := l.Machine().Task(ts[i].Key); known {
 			if b.Failures == nil {
 				b.Failures = map[wire.Key]state.TaskFailure{}
@@ -391,6 +430,7 @@ func (l *Loop) transitionBatch(ts []state.Transition) *TransitionBatch {
 			b.Failures[t.Key] = t.TaskFailure
 		}
 	}
+
 	return b
 }
 
@@ -401,6 +441,7 @@ func (l *Loop) ApproveScaleDown(ctx context.Context, addresses []string) []strin
 		if !ok || !r.wants("valid_workers_downscaling") {
 			continue
 		}
+
 		ctx, cancel := context.WithTimeout(ctx, pluginAnswerTimeout)
 		var valid []string
 		err := hook.Guard(ctx, "the hook", func(context.Context) error {
@@ -408,11 +449,13 @@ func (l *Loop) ApproveScaleDown(ctx context.Context, addresses []string) []strin
 			return nil
 		})
 		cancel()
+
 		if err != nil {
 			l.LogPluginError(r.name, "valid_workers_downscaling", err)
 			continue
 		}
 		addresses = valid
 	}
+
 	return addresses
 }

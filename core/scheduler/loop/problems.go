@@ -23,6 +23,7 @@ func (l *Loop) reportAlarm(a *state.Alarm) {
 	} else {
 		l.log.Info("task is running unusually long", "key", key, "worker", on, "reason", a.Reason)
 	}
+
 	l.RecordFields(watchdogTopic, message.OrderedMap{
 		{"action", action}, {"key", key}, {"state", a.Task.State.String()}, {"worker", on},
 		{"reason", a.Reason}, {"explain", strings.Join(a.Explain, "\n")}, {"story", storyText(a.Story)},
@@ -41,6 +42,7 @@ func storyText(story []state.Transition) string {
 const (
 	// MachineDefect is the log message for invariant violations.
 	MachineDefect = "inconsistent scheduler state"
+
 	// transitionsTopic is Dask's event topic for failed transitions.
 	transitionsTopic = "transitions"
 )

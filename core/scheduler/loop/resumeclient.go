@@ -14,6 +14,7 @@ type resumedReader struct {
 	returns  bool            // the scheduler knew the client before this connection
 	counts   bool            // the client numbers its messages
 	handled  int64           // messages not yet passed to Session.CountMessages
+
 	// heartbeat is the latest reply to a heartbeat, which keepAlive repeats.
 	heartbeat atomic.Pointer[wire.AdjustHeartbeatInterval]
 }
@@ -41,18 +42,22 @@ func (r *clientReader) addCount() {
 func (r *clientReader) resume(m *wire.ResumeClient) {
 	r.push()
 	r.awaitPrevious()
+
 	if r.returns {
 		err := r.l.Sync() // the client drops the messages that the reply counts
 		if err != nil {
 			return
 		}
 	}
+
 	first := !r.counts
 	r.counts = true
+
 	r.do(func() {
 		if !r.isCurrent() {
 			return
 		}
+
 		r.l.session.ResumeClient(r.client, m.Keys)
 		if first {
 			r.l.session.Flush() // a client that gets a heartbeat reply first concludes that the scheduler cannot resume
@@ -80,6 +85,7 @@ func (r *clientReader) keepAlive() {
 			return
 		case <-time.After(time.Duration(r.heartbeat.Load().Interval * float64(time.Second))):
 		}
+
 		if r.stream.Queued() == 0 {
 			r.stream.Send(r.heartbeat.Load())
 		}

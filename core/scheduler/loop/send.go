@@ -63,7 +63,11 @@ func (k *workerLink) prepareTask(ct *wire.ComputeTask) error {
 func (l *Loop) failUnsent(w *session.Worker, ct *wire.ComputeTask, err error) {
 	text := fmt.Sprintf("cannot send task %s to worker %s: %v", ct.Key, w.Address, err)
 	l.inbox.push(item{from: w, ev: state.TaskErred{Worker: w.Address, TaskErred: &wire.TaskErred{
-		Key: ct.Key, RunID: ct.RunID, Status: "error", Exception: wire.StringOpaque(text), ExceptionText: text,
+		Key:           ct.Key,
+		RunID:         ct.RunID,
+		Status:        "error",
+		Exception:     wire.StringOpaque(text),
+		ExceptionText: text,
 	}}})
 }
 
@@ -92,10 +96,12 @@ func (b *batchedSend) add(m wire.Msg) bool {
 	if b.closed {
 		return false
 	}
+
 	b.batch = append(b.batch, m)
 	if b.listed {
 		return false
 	}
+
 	b.listed = true
 	return true
 }
@@ -115,8 +121,10 @@ func (b *batchedSend) send() {
 	if b.stream == nil || len(b.batch) == 0 {
 		return
 	}
+
 	b.stream.Send(b.batch...)
 	clear(b.batch)
+
 	b.batch = b.batch[:0]
 	if cap(b.batch) > maxKeptBatch {
 		b.batch = nil
@@ -147,9 +155,11 @@ func dropClientExtensions(c *session.Client, m wire.Msg) {
 			k.Value = nil
 		}
 	}
+
 	if c.GDask {
 		return
 	}
+
 	switch m := m.(type) {
 	case *wire.KeyInMemory:
 		m.Typename = ""

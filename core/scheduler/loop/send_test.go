@@ -26,6 +26,7 @@ func TestSmallResultsGoOnlyToClientsThatReadThem(t *testing.T) {
 				if worker == "Dask" {
 					m.Type = class
 				}
+
 				dropClientExtensions(c.client, m)
 				if (m.Value != nil) != want {
 					t.Errorf("the result of a worker of %s is sent: %t, want %t", worker, m.Value != nil, want)

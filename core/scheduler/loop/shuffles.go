@@ -37,6 +37,7 @@ func (l *Loop) shufflesChanged(out *state.Output) {
 			r.cancel(ErrShuffleEnded)
 		}
 	}
+
 	for _, f := range out.FailedShuffles {
 		l.log.Warn("shuffle task failed", "shuffle", f.ID, "stimulus", f.Stimulus)
 		l.RecordFields("p2p", message.OrderedMap{{"action", "p2p-failed"}, {"shuffle", f.ID}, {"stimulus", f.Stimulus}})

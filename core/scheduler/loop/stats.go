@@ -6,11 +6,14 @@ import "time"
 type Load struct {
 	// Saturation is the fraction of the last 250ms that the loop was busy, from 0 to 1.
 	Saturation float64
+
 	// Busy is the total busy time since startup. Longest is the longest time spent on a
 	// single batch.
 	Busy, Longest time.Duration
+
 	// LongestLately is like Longest, but covers only the last 30 to 60 seconds.
 	LongestLately time.Duration
+
 	// Batches is the number of batches since startup. Items is the number of messages and
 	// other work items they contained.
 	Batches, Items int64
@@ -19,10 +22,12 @@ type Load struct {
 // loopStats measures the loop's load.
 type loopStats struct {
 	total Load // LongestLately is not set
+
 	// Longest batch in the current and previous windows. Reading does not reset them, so
 	// multiple monitors can coexist.
 	longestNow, longestBefore time.Duration
 	windowStart               time.Time
+
 	// State as of the last call to updateSaturation.
 	sampledAt   time.Time
 	sampledBusy time.Duration
@@ -53,8 +58,10 @@ func (s *loopStats) updateSaturation(now time.Time) {
 	if span := now.Sub(s.sampledAt); !s.sampledAt.IsZero() && span > 0 {
 		s.total.Saturation = min(1, float64(s.total.Busy-s.sampledBusy)/float64(span))
 	}
+
 	s.sampledAt = now
 	s.sampledBusy = s.total.Busy
+
 	if now.Sub(s.windowStart) >= longestWindow {
 		s.windowStart = now
 		s.longestBefore = s.longestNow

@@ -32,9 +32,11 @@ func (l *Loop) ServeStatusWatcher(c *wire.Conn, identity func() message.OrderedM
 		return
 	}
 	defer l.Post(func() { delete(l.statusWatchers, w) })
+
 	if c.SendValue(message.NewResponse(withoutFigures(first))) != nil {
 		return
 	}
+
 	l.background.Go(func() { // detect when the watcher disconnects
 		for {
 			if _, err := c.Recv(); err != nil {
@@ -43,6 +45,7 @@ func (l *Loop) ServeStatusWatcher(c *wire.Conn, identity func() message.OrderedM
 			}
 		}
 	})
+
 	for range w.wake {
 		changes, open := w.drain()
 		if (len(changes) > 0 && c.SendValue(message.NewResponse(changes)) != nil) || !open {
@@ -76,6 +79,7 @@ func (w *statusWatcher) add(change any) {
 		w.changes = nil
 	}
 	w.mu.Unlock()
+
 	w.signal()
 }
 

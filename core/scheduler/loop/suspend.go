@@ -57,9 +57,11 @@ func (l *Loop) Suspend(ctx context.Context) error {
 func (l *Loop) awaitRegistrations(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout/2)
 	defer cancel()
+
 	for registering := true; registering; {
 		var changed <-chan struct{}
 		registering = false
+
 		err := l.Do(ctx, func() {
 			changed = l.peersChanged.Next()
 			for k := range l.clientLinks() {
@@ -69,6 +71,7 @@ func (l *Loop) awaitRegistrations(ctx context.Context) {
 		if err != nil || !registering {
 			return
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():

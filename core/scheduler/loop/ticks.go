@@ -10,6 +10,7 @@ import (
 func (l *Loop) RunTicks() {
 	t := time.NewTicker(session.TickInterval)
 	defer t.Stop()
+
 	for {
 		select {
 		case <-l.ctx.Done():

@@ -13,6 +13,7 @@ func TestTheLongestBatchIsRememberedForAWhile(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	l.updateSaturation(now)
 	l.recordBatch(time.Second, 1)
+
 	for i, want := range []time.Duration{time.Second, time.Second, time.Second, time.Second, 0} {
 		for range 2 {
 			if got := l.Load().LongestLately; got != want {
@@ -22,6 +23,7 @@ func TestTheLongestBatchIsRememberedForAWhile(t *testing.T) {
 		now = now.Add(15 * time.Second)
 		l.updateSaturation(now)
 	}
+
 	if got := l.Load().Longest; got != time.Second {
 		t.Errorf("longest of all: %v", got)
 	}
@@ -34,6 +36,7 @@ func TestLoadReportsBusyTime(t *testing.T) {
 		l.recordBatch(100*time.Millisecond, 10)
 		l.recordBatch(25*time.Millisecond, 1)
 		<-time.After(250 * time.Millisecond) // fake time
+
 		l.updateSaturation(time.Now())
 		if got := l.Load(); got.Saturation != 0.5 || got.Longest != 100*time.Millisecond || got.Items != 11 {
 			t.Errorf("%+v", got)

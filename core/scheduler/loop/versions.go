@@ -40,11 +40,14 @@ func (l *Loop) findPackageVersions(of wire.Opaque) {
 	if !can || len(names) == 0 {
 		return
 	}
+
 	l.packages.once.Do(func() {
 		l.background.Go(func() {
 			defer close(l.packages.known)
+
 			ctx, cancel := context.WithTimeout(l.ctx, packageVersionsTimeout)
 			defer cancel()
+
 			versions, err := reader.PackageVersions(ctx, names)
 			if err != nil {
 				l.log.Debug("failed to get graph reader package versions", "error", err)
@@ -63,6 +66,7 @@ func (l *Loop) PackageVersions(ctx context.Context, of wire.Opaque, more []strin
 	if !can || len(names)+len(more) == 0 {
 		return nil
 	}
+
 	if len(more) > 0 {
 		versions, err := reader.PackageVersions(ctx, append(slices.Sorted(maps.Keys(names)), more...))
 		if err != nil {
@@ -70,6 +74,7 @@ func (l *Loop) PackageVersions(ctx context.Context, of wire.Opaque, more []strin
 		}
 		return versions
 	}
+
 	l.findPackageVersions(of) //nolint:contextcheck // the result is shared with later callers
 	select {
 	case <-l.packages.known:
@@ -97,6 +102,7 @@ func (l *Loop) workerVersions() (different []wire.Opaque) {
 			continue
 		}
 		seen[string(v.Raw)] = true
+
 		if wire.PackageVersions(v)["distributed"] != "" {
 			different = append(different, v)
 		}
@@ -118,6 +124,7 @@ func releases(workers []wire.Opaque, name string) []string {
 			found = append(found, v)
 		}
 	}
+
 	slices.Sort(found)
 	return slices.Compact(found)
 }
@@ -149,6 +156,7 @@ func explainVersions(client, scheduler map[string]string, workers []wire.Opaque)
 				p.title, here, where, strings.Join(there, " and "), p.harm)
 		}
 	}
+
 	return ""
 }
 
@@ -160,6 +168,7 @@ func (l *Loop) warnOfVersions(peer wire.Peer, client wire.Opaque, workers []wire
 	if len(own) == 0 {
 		return ""
 	}
+
 	var scheduler map[string]string
 	if !peer.SendsTasks {
 		scheduler = l.PackageVersions(l.ctx, client, nil)
@@ -198,11 +207,13 @@ func (l *Loop) warnOfLateVersions(started wire.Opaque) {
 		if c.GDask || len(own) == 0 {
 			continue
 		}
+
 		peer := k.conn.Peer()
 		mismatch := describeMismatch(peer, own, nil, []wire.Opaque{started})
 		if mismatch == "" || c.WasWarned(mismatch) {
 			continue
 		}
+
 		var scheduler map[string]string
 		select {
 		case <-l.packages.known:
@@ -228,19 +239,23 @@ func describeMismatch(peer wire.Peer, own, scheduler map[string]string, workers 
 			missing = "unknown"
 		}
 	}
+
 	rows := [][4]string{{"Package", "Client", "Scheduler", "Workers"}}
 	for _, name := range slices.Sorted(maps.Keys(own)) {
 		here := cmp.Or(own[name], "None")
 		onScheduler := cmp.Or(scheduler[name], missing)
 		onWorkers := versionsOn(workers, name)
-		if (scheduler == nil || onScheduler == here) && (len(onWorkers) == 0 || (len(onWorkers) == 1 && onWorkers[0] == here)) {
+		if (scheduler == nil || onScheduler == here) &&
+			(len(onWorkers) == 0 || (len(onWorkers) == 1 && onWorkers[0] == here)) {
 			continue
 		}
 		rows = append(rows, [4]string{name, here, onScheduler, strings.Join(onWorkers, ", ")})
 	}
+
 	if len(rows) == 1 {
 		return ""
 	}
+
 	explanation := explainVersions(own, scheduler, workers)
 	if explanation != "" {
 		explanation = ": " + explanation
@@ -264,6 +279,7 @@ func table(rows [][4]string) string {
 			width[i] = max(width[i], len(cell))
 		}
 	}
+
 	var b strings.Builder
 	for _, row := range rows {
 		for i, cell := range row {

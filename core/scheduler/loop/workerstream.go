@@ -79,12 +79,18 @@ func (l *Loop) workerJoined(w *session.Worker, st *wire.Stream) {
 // before the first batch. It reports whether the worker was accepted and the reply was
 // sent.
 func (l *Loop) answerRegistration(w *session.Worker, m *wire.RegisterWorker, refusal string, interval float64) bool {
-	reply := &wire.RegisterWorkerReply{Status: "OK", Time: message.UnixNow(), HeartbeatInterval: interval, Epoch: l.session.Epoch()}
+	reply := &wire.RegisterWorkerReply{
+		Status:            "OK",
+		Time:              message.UnixNow(),
+		HeartbeatInterval: interval,
+		Epoch:             l.session.Epoch(),
+	}
 	if refusal != "" {
 		reply.Status = "error"
 		reply.Message = refusal
 		l.log.Warn("worker rejected", "address", loggedName(w.Address), "name", loggedName(w.Name), "reason", refusal)
 	}
+
 	l.requests.AssignPlugins(&session.Worker{GDask: w.GDask, Registration: m}, reply) // the loop may already be changing w
 	if err := workerLinkOf(w).conn.SendValue(reply); err != nil {
 		if refusal == "" {
@@ -104,7 +110,9 @@ func (l *Loop) readWorker(w *session.Worker, c *wire.Conn) (reason string) {
 			l.LogDisconnect(c.NetConn(), err)
 			return disconnectReason(err)
 		}
+
 		w.SetLastSeen(time.Now())
+
 		closed := false
 		for _, m := range in.Msgs {
 			if _, ok := m.(*wire.CloseStream); ok {
@@ -118,9 +126,11 @@ func (l *Loop) readWorker(w *session.Worker, c *wire.Conn) (reason string) {
 				items = append(items, it)
 			}
 		}
+
 		l.inbox.push(items...)
 		clear(items)
 		items = items[:0]
+
 		if closed {
 			return disconnectReason(nil)
 		}

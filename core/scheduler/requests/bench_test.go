@@ -25,11 +25,13 @@ func BenchmarkRequests(b *testing.B) {
 			benchmarkRequest(b, m)
 		})
 	}
+
 	b.Run("heartbeat_worker", func(b *testing.B) { benchmarkRequest(b, &wire.HeartbeatWorker{Address: "tcp://127.0.0.1:1"}) })
 }
 
 func benchmarkRequest(b *testing.B, m wire.Msg) {
 	b.Helper()
+
 	s := runRequests(b)
 	conn := s.scheduler.NewConn(connectTo(b, s))
 	for _, setup := range [][]any{{"variable_set", "name", "v", "data", 7}, {"queue_create", "name", "q"}} {
@@ -39,6 +41,7 @@ func benchmarkRequest(b *testing.B, m wire.Msg) {
 		}
 		s.answer(conn, m)
 	}
+
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, undo, _ := s.answer(conn, m); undo != nil {

@@ -40,16 +40,20 @@ func (s *Server) serveReader(r *request.Conn, in wire.Incoming) (finished bool) 
 	if redact == nil {
 		return s.refuseReader(r, in)
 	}
+
 	if !in.Reply {
 		return in.Close
 	}
+
 	s.answering.Add(1)
 	defer s.answering.Add(-1)
+
 	r.ReplyExpected = true
 	value, _, _ := s.answer(r, m)
 	if _, failed := value.(*wire.Failure); !failed {
 		value = redact.response(value)
 	}
+
 	_, err := r.Answer(value)
 	return err != nil || in.Close
 }
@@ -58,8 +62,10 @@ func (s *Server) serveReader(r *request.Conn, in wire.Incoming) (finished bool) 
 func (s *Server) refuseReader(r *request.Conn, in wire.Incoming) (finished bool) {
 	op := in.Msgs[0].Op()
 	refusal := readOnlyError{&security.ReadOnlyError{Operation: fmt.Sprintf("operation %.100q", op)}}
+
 	// Not a warning, since a reader could then push everything else out of the log.
 	s.scheduler.Log.Debug("request refused", "peer", r.NetConn().RemoteAddr(), "error", refusal)
+
 	switch in.Msgs[0].(type) {
 	case *wire.RegisterClient:
 		_ = r.SendBatch([]wire.Msg{&wire.StreamStart{Error: refusal.Error()}}) // the connection is closed either way
@@ -134,10 +140,12 @@ func (redact redactor) appendValue(out, b []byte, path []string) (_, rest []byte
 		return out, b, err
 	case msgp.MapType:
 		n, b, err = msgp.ReadMapHeaderBytes(b)
+
 		for out = msgp.AppendMapHeader(out, n); n > 0 && err == nil; n-- {
 			var key []byte
 			if key, b, err = message.NextValue(b); err == nil {
-				out, b, err = redact.appendValue(append(out, key...), b, append(path, message.Text(wire.Opaque{Raw: key})))
+				out, b, err = redact.appendValue(append(out, key...), b,
+					append(path, message.Text(wire.Opaque{Raw: key})))
 			}
 		}
 		return out, b, err

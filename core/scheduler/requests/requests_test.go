@@ -24,22 +24,34 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // runRequests runs a server with a loop but no scheduler until the test finishes.
 func runRequests(t testing.TB) *Server {
 	t.Helper()
+
 	transports, err := comm.NewSet(comm.TCP())
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	o, err := options.Options{Transports: transports, Security: security.Options{AllowUnauthenticated: true}}.WithDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var background sync.WaitGroup
 	l := loop.New(ctx, &background, o, logs.New(o.Logger, "test", 100, nil), func() {})
 	pool := wire.NewPool(transports.Dial, wire.Settings{}, 0)
-	s, err := New(&Scheduler{Options: o, Log: l.Log(), Loop: l, Peers: pool, Lifetime: ctx, Background: &background, Address: func() string { return "" }})
+	s, err := New(&Scheduler{
+		Options:    o,
+		Log:        l.Log(),
+		Loop:       l,
+		Peers:      pool,
+		Lifetime:   ctx,
+		Background: &background,
+		Address:    func() string { return "" },
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	l.Attach(s, nil)
 	go l.Run()
 	t.Cleanup(func() {
@@ -56,12 +68,14 @@ func runRequests(t testing.TB) *Server {
 // connectTo returns a connection that s serves until the test finishes.
 func connectTo(t testing.TB, s *Server) *wire.Conn {
 	t.Helper()
+
 	near, far := net.Pipe()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		s.ServeConn(far)
 	}()
+
 	c, err := wire.NewConn(t.Context(), near, wire.Settings{})
 	if err != nil {
 		t.Fatal(err)
@@ -76,6 +90,7 @@ func connectTo(t testing.TB, s *Server) *wire.Conn {
 // ask sends a request and returns the response.
 func ask(t *testing.T, c *wire.Conn, op string, fields ...any) wire.Incoming {
 	t.Helper()
+
 	m, err := wire.NewRequest(op, append(fields, "reply", true)...)
 	if err != nil {
 		t.Fatal(err)
@@ -83,6 +98,7 @@ func ask(t *testing.T, c *wire.Conn, op string, fields ...any) wire.Incoming {
 	if err := c.Send(m); err != nil {
 		t.Fatal(err)
 	}
+
 	in, err := c.Recv()
 	if err != nil {
 		t.Fatal(err)
@@ -96,6 +112,7 @@ func TestTheSchedulerClosesAfterItsAnswer(t *testing.T) {
 		s := runRequests(t)
 		closed := false
 		s.scheduler.Close = func() { closed = true }
+
 		c := connectTo(t, s)
 		m, err := wire.NewRequest("terminate", "reply", true)
 		if err == nil {
@@ -104,6 +121,7 @@ func TestTheSchedulerClosesAfterItsAnswer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+
 		synctest.Wait()
 		if closed {
 			t.Error("the scheduler closes before the client has read the answer")
@@ -111,6 +129,7 @@ func TestTheSchedulerClosesAfterItsAnswer(t *testing.T) {
 		if _, err := c.Recv(); err != nil {
 			t.Error(err)
 		}
+
 		synctest.Wait()
 		if !closed {
 			t.Error("the scheduler does not close")
@@ -124,10 +143,12 @@ func TestItemsThatALostCallerHasTakenReturnToTheQueue(t *testing.T) {
 	c := connectTo(t, s)
 	ask(t, c, "queue_create", "name", "q")
 	ask(t, c, "queue_put", "name", "q", "data", 7)
+
 	m, err := wire.NewRequest("queue_get", "name", "q")
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	_, undo, _ := s.answer(s.scheduler.NewConn(c), m)
 	size := func() int {
 		n, _, err := msgp.ReadIntBytes(ask(t, c, "queue_qsize", "name", "q").Raw.Raw)
@@ -139,6 +160,7 @@ func TestItemsThatALostCallerHasTakenReturnToTheQueue(t *testing.T) {
 	if n := size(); n != 0 {
 		t.Errorf("%d items while one is on its way", n)
 	}
+
 	undo()
 	if n := size(); n != 1 {
 		t.Errorf("%d items after the caller disconnected", n)

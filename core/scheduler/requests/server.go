@@ -52,18 +52,27 @@ type Server struct {
 
 // New returns a server that handles requests for the given scheduler.
 func New(scheduler *Scheduler) (s *Server, err error) {
-	s = &Server{scheduler: scheduler, Data: data.New(scheduler.Loop), Workers: workers.New(scheduler), Batches: batches.New(scheduler)}
+	s = &Server{
+		scheduler: scheduler,
+		Data:      data.New(scheduler.Loop),
+		Workers:   workers.New(scheduler),
+		Batches:   batches.New(scheduler),
+	}
+
 	s.code = usercode.New(scheduler, func(conn *request.Conn, m wire.Msg) any {
 		answer, _, _ := s.answer(conn, m)
 		return answer
 	})
+
 	s.handlers, err = request.Join(slices.Concat(
 		s.Data.Handlers(), tasks.Handlers(), coordination.Handlers(), s.Workers.Handlers(),
-		operators.New(scheduler, s.Data, s.Workers), s.code.Handlers(), []request.Handlers{s.Batches.Handlers(), s.uploadHandlers()},
+		operators.New(scheduler, s.Data, s.Workers), s.code.Handlers(),
+		[]request.Handlers{s.Batches.Handlers(), s.uploadHandlers()},
 	)...)
 	if err != nil {
 		return nil, err
 	}
+
 	s.code.IsBuiltIn = func(op string) bool { return s.handlers[op] != nil }
 	s.pythonHandlers, err = request.Join(s.code.PythonHandlers()...)
 	return s, err
@@ -121,32 +130,39 @@ func (s *Server) answer(conn *request.Conn, m wire.Msg) (answer any, undo func()
 			answer = message.Failure(fmt.Errorf("operation %s: internal scheduler error: %v", op, r))
 		}
 	}()
+
 	if err := hook.Blocked(op, "Scheduler", s.scheduler.Options.BlockedHandlers); err != nil {
 		return message.Failure(message.PythonError("ValueError", "%v", err)), nil, false
 	}
+
 	h := s.handlerOf(op, conn)
 	if h == nil {
 		return message.Failure(s.unknownOp(op)), nil, false
 	}
+
 	c := &request.Call{Scheduler: s.scheduler, Ctx: s.scheduler.Lifetime, Msg: m, Conn: conn}
 	if _, typed := m.(*wire.HeartbeatWorker); !typed {
 		if err := c.Parse(m); err != nil {
 			return message.Failure(err), nil, false
 		}
 	}
+
 	value, err := h(c)
 	if c.AwaitSync {
 		syncErr := s.scheduler.Loop.Sync()
 		err = cmp.Or(err, syncErr)
 	}
+
 	if c.CallerGone && c.Undo != nil {
 		c.Undo()
 		c.Undo = nil
 	}
+
 	if err != nil {
 		s.scheduler.Log.Debug("request failed", "op", op, "error", err)
 		return message.Failure(err), nil, false
 	}
+
 	return value, c.Undo, c.Confirm && c.Undo != nil
 }
 
@@ -169,7 +185,8 @@ func (s *Server) HandleOnStream(role, sender string, m *wire.UnknownMsg) {
 }
 
 func (s *Server) unknownOp(op string) error {
-	err := fmt.Errorf("no operation %q on this scheduler%s", op, textutil.DidYouMean(op, slices.Sorted(maps.Keys(s.handlers))))
+	err := fmt.Errorf("no operation %q on this scheduler%s",
+		op, textutil.DidYouMean(op, slices.Sorted(maps.Keys(s.handlers))))
 	return knownerrors.Mark(err, knownerrors.ErrUnknownOperation)
 }
 
@@ -179,29 +196,35 @@ func (s *Server) ServeConn(nc net.Conn) {
 	settings := s.scheduler.Options.Wire
 	settings.AdmitsReaders = true
 	settings.RefusesRuntimeUpdates = s.scheduler.Options.Programs.Senders == options.Nobody
+
 	c, err := wire.AcceptConn(s.scheduler.Lifetime, nc, settings)
 	if err != nil {
 		wire.LogRefusal(s.scheduler.Log, s.scheduler.Options.Wire.Access, nc.RemoteAddr(), err)
 		return
 	}
+
 	dispatch := s.dispatch
 	if c.ReadOnly() {
 		dispatch = s.serveReader
 	}
+
 	r := s.scheduler.NewConn(c)
 	defer s.scheduler.Finish(r)
+
 	for {
 		in, err := r.Next()
 		if err != nil {
 			s.scheduler.Loop.LogDisconnect(nc, err)
 			return
 		}
+
 		if len(in.Msgs) == 0 { // a nanny confirms its registration with a bare value
 			if c.SendValue(nil) != nil {
 				return
 			}
 			continue
 		}
+
 		if dispatch(r, in) {
 			return
 		}
@@ -242,6 +265,7 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 	case *wire.CloseStream:
 		return true
 	}
+
 	switch in.Msgs[0].Op() {
 	case "subscribe_worker_status":
 		s.scheduler.Loop.ServeStatusWatcher(c, func() message.OrderedMap { return operators.Identity(s.scheduler, -1) })
@@ -252,16 +276,20 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 	case "close":
 		return true
 	}
+
 	s.answering.Add(1)
 	defer s.finishRequest()
+
 	r.ReplyExpected = in.Reply
 	value, undo, confirm := s.answer(r, in.Msgs[0])
 	if r.AfterAnswer != nil {
 		defer func() { go r.AfterAnswer() }() // it may wait for this connection to close
 	}
+
 	if !in.Reply {
 		return in.Close
 	}
+
 	tooLarge, err := c.Answer(value)
 	if tooLarge && undo != nil {
 		undo()
@@ -270,6 +298,7 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 	if err == nil && confirm && !tooLarge {
 		err = r.AwaitConfirmation()
 	}
+
 	if err != nil {
 		if undo != nil {
 			undo()
@@ -277,5 +306,6 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 		s.scheduler.Log.Debug("failed to send response", "op", in.Msgs[0].Op(), "error", err)
 		return true
 	}
+
 	return in.Close
 }

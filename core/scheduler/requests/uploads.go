@@ -161,7 +161,9 @@ func (s *Server) install(ctx context.Context, job installation) error {
 			err = s.InstallPlugin(ctx, u, job.peers)
 		}
 		if err != nil {
-			failures = append(failures, fmt.Errorf("failed to restore %s plugin %s: %w; register it again, or run `gdask uploads remove`", u.Role, u.Name, err))
+			failures = append(failures,
+				fmt.Errorf("failed to restore %s plugin %s: %w; register it again, or run `gdask uploads remove`",
+					u.Role, u.Name, err))
 		}
 	}
 	return errors.Join(failures...)
@@ -179,13 +181,16 @@ func (s *Server) tearDown(ctx context.Context, u *uploads.Upload) {
 		err = s.UninstallPlugin(ctx, u)
 	}
 	if err != nil {
-		s.scheduler.Log.Warn("failed to tear down a removed plugin; if workers still run it, run `gdask restart`", "plugin", u.Name, "error", err)
+		s.scheduler.Log.Warn("failed to tear down a removed plugin; if workers still run it, run `gdask restart`",
+			"plugin", u.Name, "error", err)
 	}
 }
 
 // recognizeSurvivor applies the uploads of the sessions that a registering peer has survived.
 func (s *Server) recognizeSurvivor(p uploads.Peer) {
-	s.continueSession(s.scheduler.Lifetime, func() []*uploads.Upload { return s.scheduler.Loop.Session().Uploads().AwaitedBy(p) })
+	s.continueSession(s.scheduler.Lifetime, func() []*uploads.Upload {
+		return s.scheduler.Loop.Session().Uploads().AwaitedBy(p)
+	})
 }
 
 // continueSession applies the uploads that choose returns on the loop. It waits only for Go

@@ -17,8 +17,10 @@ const expiryInterval = 10 * time.Minute
 type BatchStore interface {
 	// Save queues changes. Once they are synced, synced must be called during a later turn.
 	Save(out batch.Output, urgent bool, synced func())
+
 	// Behind reports whether so much is unwritten that no more tasks should start.
 	Behind() bool
+
 	// Problem explains why changes are not being saved, or is empty if they are.
 	Problem() string
 }

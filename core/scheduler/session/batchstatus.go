@@ -27,8 +27,10 @@ func (s *Session) BatchProblems() (problems []status.Reason) {
 	if s.batches.machine == nil {
 		return nil
 	}
+
 	if p := s.batches.store.Problem(); p != "" {
-		problems = append(problems, status.NewReason("batch-directory", status.Problem, "batches are not being saved: %v", p).
+		problems = append(problems, status.NewReason("batch-directory", status.Problem,
+			"batches are not being saved: %v", p).
 			WithAdvice("Do not restart the scheduler until this is resolved, or finished commands run again."))
 	}
 	return append(problems, s.batches.machine.Problems()...)

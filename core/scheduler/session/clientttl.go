@@ -51,7 +51,8 @@ func (s *Session) expireClients() {
 			continue
 		}
 
-		s.log(hclog.Warn, "closing connection to unresponsive client", "client", c.ID, "silent for", s.now.Sub(c.LastSeen()))
+		s.log(hclog.Warn, "closing connection to unresponsive client",
+			"client", c.ID, "silent for", s.now.Sub(c.LastSeen()))
 		c.link.Close() // the driver reports the disconnect
 	}
 }
@@ -60,9 +61,11 @@ func (s *Session) expireClients() {
 func (s *Session) expireClient(client *Client) {
 	if client.restored && levelFor(client.ID) != hclog.Debug {
 		s.ReportLoss(fmt.Sprintf("client %s did not reconnect within %v after the scheduler restarted, so its %s and any locks were released",
-			cmp.Or(client.Program, client.ID), s.clientGrace(client), units.Count(len(s.machine.Wants(client.ID)), "future")))
+			cmp.Or(client.Program, client.ID), s.clientGrace(client),
+			units.Count(len(s.machine.Wants(client.ID)), "future")))
 	} else if released := s.released(client); released != "" {
-		s.addClientEvent(client, status.ClientLost, fmt.Sprintf("did not reconnect within %v%s", s.clientGrace(client), released))
+		s.addClientEvent(client, status.ClientLost,
+			fmt.Sprintf("did not reconnect within %v%s", s.clientGrace(client), released))
 	}
 	s.removeClient(client, "did not reconnect in time")
 }

@@ -39,6 +39,7 @@ func (s *Session) CoordinationMachine() *coord.Machine { return s.coordination.m
 // Coordinate applies an event to the coordination state machine and delivers its outputs.
 func (s *Session) Coordinate(e coord.Event) {
 	s.coordination.machine.Apply(s.now, e)
+
 	o := s.coordination.machine.Drain()
 	for _, w := range o.References {
 		switch {
@@ -50,15 +51,18 @@ func (s *Session) Coordinate(e coord.Event) {
 			s.Apply(state.ClientReleasesKeys{Client: w.Client, Keys: []wire.Key{w.Key}})
 		}
 	}
+
 	if len(o.Records) > 0 {
 		s.Record(o.Records...)
 		s.coordination.unsynced++
 		s.AfterSync(func() { s.coordination.unsynced-- })
 	}
+
 	for _, a := range o.Answers {
 		a.Unsynced = s.coordination.unsynced > 0
 		s.coordination.reply(a)
 	}
+
 	for _, n := range o.Log {
 		s.log(hclog.Warn, "coordination problem", "problem", n)
 	}
@@ -83,6 +87,7 @@ func (s *Session) submitForKnownTasks() {
 			left = append(left, r)
 		}
 	}
+
 	clear(s.coordination.awaitingTasks[len(left):])
 	s.coordination.awaitingTasks = left
 	for _, e := range known {

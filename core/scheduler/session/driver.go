@@ -13,6 +13,7 @@ type Driver interface {
 	// Flush writes the messages that the links have queued, and handles the reports in the task state
 	// machine's output. The session has already passed the messages in out to the links.
 	Flush(out state.Output)
+
 	// Notify reports a change.
 	Notify(Notice)
 }
@@ -21,6 +22,7 @@ type Driver interface {
 type Link interface {
 	// Send queues a message until the next Driver.Flush.
 	Send(wire.Msg)
+
 	// Close closes the connection and discards the queued messages.
 	Close()
 }
@@ -28,6 +30,7 @@ type Link interface {
 // WorkerLink is a connection to a worker.
 type WorkerLink interface {
 	Link
+
 	// Detach is called just before the worker is removed. The connection stays open until Close.
 	Detach(reason string)
 }

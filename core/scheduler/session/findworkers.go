@@ -39,18 +39,21 @@ func (s *Session) FindWorkers(names []string) []*Worker {
 	if names == nil {
 		return all
 	}
+
 	var found []*Worker
 	for _, n := range names {
 		address := n
 		if strings.Contains(n, ":") { // only addresses need normalizing
 			address, _ = comm.ReadAddress(n)
 		}
+
 		for _, w := range all {
 			if (w.hasName(n) || w.hasName(address)) && !slices.Contains(found, w) {
 				found = append(found, w)
 			}
 		}
 	}
+
 	return found
 }
 
@@ -58,7 +61,8 @@ func (w *Worker) hasName(name string) bool {
 	if name == "" {
 		return false
 	}
-	return name == w.Address || name == w.Name || name == message.Host(w.Address) || strings.HasSuffix(w.Address, "://"+name)
+	return name == w.Address || name == w.Name || name == message.Host(w.Address) ||
+		strings.HasSuffix(w.Address, "://"+name)
 }
 
 // ScatterTargets returns the running workers that match names, as in FindWorkers. For a

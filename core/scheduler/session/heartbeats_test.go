@@ -10,6 +10,7 @@ func TestHeartbeatsGrowRarerWithMorePeers(t *testing.T) {
 		}
 		last = max(last, ClientHeartbeat(n))
 	}
+
 	if last != 60 {
 		t.Errorf("clients are at most at %v s", last)
 	}

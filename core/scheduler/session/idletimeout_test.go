@@ -27,6 +27,7 @@ func TestTheIdleTimerRestartsWithEachActivity(t *testing.T) {
 			t.Errorf("after %v: over %v, want %v", step.at, got, step.over)
 		}
 	}
+
 	never := idleTimer{}
 	if never.expired(start, 0, 0) || never.expired(start.Add(time.Hour), 0, 0) {
 		t.Error("ended without a limit")

@@ -75,6 +75,7 @@ func (s *Session) RestartingNannies() []string {
 			nannies = slices.DeleteFunc(nannies, func(address string) bool { return address == w.Nanny })
 		}
 	}
+
 	slices.Sort(nannies)
 	return slices.Compact(nannies)
 }

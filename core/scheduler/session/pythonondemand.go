@@ -52,7 +52,9 @@ func (s *Session) limitPython(w *Worker) {
 		w.PythonBanned = true
 		w.pythonStart = ""
 		w.Registration.Python = false
-		w.Registration.Runtimes = slices.DeleteFunc(slices.Clone(w.Registration.Runtimes), func(name string) bool { return name == runtimes.Python })
+		w.Registration.Runtimes = slices.DeleteFunc(slices.Clone(w.Registration.Runtimes), func(name string) bool {
+			return name == runtimes.Python
+		})
 		return
 	}
 

@@ -98,10 +98,12 @@ func (s *Session) reportRecovery(r *state.Recovery) {
 	if r.Tasks == 0 {
 		return
 	}
+
 	s.log(hclog.Info, "recovery finished", "tasks", r.Tasks, "results", r.Results, "running", r.Running)
 	var losses []string
 	if n := len(r.AbsentWorkers); n > 0 {
-		losses = append(losses, fmt.Sprintf("%s did not reconnect (%s)", units.Count(n, "worker"), someOf(r.AbsentWorkers)))
+		losses = append(losses, fmt.Sprintf("%s did not reconnect (%s)",
+			units.Count(n, "worker"), someOf(r.AbsentWorkers)))
 	}
 	if n := len(r.Lost); n > 0 {
 		losses = append(losses, fmt.Sprintf("%s that cannot be recomputed, such as scattered data or actors, could not be found (%s)",
@@ -123,6 +125,7 @@ func someOf[T any](all []T) string {
 	for _, x := range all[:min(len(all), maxNamed)] {
 		names = append(names, fmt.Sprintf("%.100s", fmt.Sprint(x)))
 	}
+
 	if len(all) > maxNamed {
 		names = append(names, "...")
 	}

@@ -21,6 +21,7 @@ func (s *Session) checkLastEpoch(w *Worker, e *state.AddWorker) {
 	if !ok || wire.DecodeBody(field, &last) != nil {
 		return
 	}
+
 	switch {
 	case last.Cluster != s.journal.epoch.Cluster: // the same keys may denote other values there
 		e.Held = nil
@@ -39,6 +40,7 @@ func (s *Session) continueShuffles(w *Worker, kept bool) {
 	if !w.Registration.Python {
 		return
 	}
+
 	runs, last := s.machine.ContinuingShuffles(w.Address, w.Registration.ServerID)
 	ids := []any{}
 	for _, id := range runs {
@@ -46,6 +48,7 @@ func (s *Session) continueShuffles(w *Worker, kept bool) {
 			ids = append(ids, id)
 		}
 	}
+
 	if m, err := wire.NewRequest("gdask-continue-shuffles", "runs", ids, "last", last); err == nil { // numbers can always be encoded
 		s.SendToWorker(w, m)
 	}
@@ -76,6 +79,7 @@ func (w *Worker) refuseReplacement(by *Worker) string {
 	case w.isLeaving():
 		return ""
 	}
+
 	return fmt.Sprintf("address %s is already in use by worker %s (pid %d); use a different port or contact address, or stop "+
 		"the other worker", w.Address, w.Name, w.Registration.Pid)
 }

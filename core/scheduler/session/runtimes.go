@@ -24,6 +24,7 @@ func runtimeSchemas(m *wire.RegisterWorker) map[string]string {
 	if err != nil || len(entries) == 0 {
 		return nil // clients then leave the check to the worker
 	}
+
 	schemas := make(map[string]string, len(entries))
 	for name, schema := range entries {
 		schemas[name] = message.Text(schema)
@@ -80,12 +81,14 @@ func mergeMaps(all ...wire.Opaque) (wire.Opaque, error) {
 		if m.IsNil() {
 			continue
 		}
+
 		fields, err := message.SplitMap(message.Encode(m))
 		if err != nil {
 			return wire.Opaque{}, err
 		}
 		maps.Copy(entries, fields)
 	}
+
 	var merged message.OrderedMap
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
 		merged = append(merged, message.Entry{name, new(entries[name])})

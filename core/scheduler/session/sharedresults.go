@@ -71,7 +71,8 @@ func (s *Session) recordSharedResults(records []record.Record) {
 
 func (s *Session) isFinished(k wire.Key) bool {
 	current, known := s.machine.State(k)
-	return !known || current == state.Memory || current == state.Erred || (current == state.Released && !s.machine.Recovering())
+	return !known || current == state.Memory || current == state.Erred ||
+		(current == state.Released && !s.machine.Recovering())
 }
 
 // retrySharedResults retries the recovered results that have failed since the restart.

@@ -40,6 +40,7 @@ func (s *Session) extendDeadlines(d time.Duration) {
 	for _, w := range s.workers {
 		w.excuseSilence(d)
 	}
+
 	for _, c := range s.clients {
 		c.excuseSilence(d)
 		c.disconnectedAt = c.disconnectedAt.Add(d)

@@ -20,6 +20,7 @@ const (
 	// survivorTimeout is how long new workers and programs wait for a survivor after a restart.
 	// It covers several of a worker's attempts to reconnect.
 	survivorTimeout = 3 * time.Second
+
 	// installTimeout is how long programs and recovered tasks wait for uploads to be installed.
 	// It is shorter than the silence after which a client gives up on its connection.
 	installTimeout = 20 * time.Second
@@ -188,9 +189,11 @@ func (s *Session) disabledUploadsWarning() string {
 	for _, u := range uploads.Describe(s.now, s.uploads.catalog.Disabled()) {
 		names = append(names, fmt.Sprintf("%.80s (%s old)", cmp.Or(u.File, u.Name), units.FormatSeconds(u.AgeSeconds)))
 	}
+
 	if len(names) == 0 {
 		return ""
 	}
+
 	return "uploaded files and plugins of an earlier session are disabled: " + someOf(names) +
 		"; apply them with `gdask uploads enable --disabled`, or delete them with `gdask uploads remove --disabled`"
 }

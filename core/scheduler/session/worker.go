@@ -57,6 +57,7 @@ func NewWorker(now time.Time, m *wire.RegisterWorker, from Origin, link WorkerLi
 		link:         link,
 		host:         from.Host,
 	}
+
 	w.SetLastSeen(now)
 	return w
 }
@@ -106,19 +107,23 @@ func (w *Worker) Identity() message.OrderedMap {
 	if name.IsNil() {
 		named = w.Name
 	}
+
 	var served any = &services
 	if services.IsNil() {
 		served = message.OrderedMap{}
 	}
+
 	var nanny any
 	if w.Nanny != "" {
 		nanny = w.Nanny
 	}
+
 	measured, _ := w.Metrics.MarshalMsg(nil) // never fails
 	resources := message.OrderedMap{}
 	for _, r := range slices.Sorted(maps.Keys(w.Registration.Resources)) {
 		resources = append(resources, message.Entry{r, w.Registration.Resources[r]})
 	}
+
 	out := message.OrderedMap{
 		{"type", "Worker"}, {"id", named}, {"host", message.Host(w.Address)}, {"resources", resources},
 		{"local_directory", w.Registration.LocalDirectory}, {"name", named}, {"nthreads", w.Registration.NThreads},
@@ -134,8 +139,10 @@ func (w *Worker) extra(known message.OrderedMap) (more message.OrderedMap) {
 	if err != nil {
 		return nil
 	}
+
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		if known.Get(name) == nil && name != runtimeSchemasField && name != lastEpochField && name != withdrawnField && name != wire.WorkerPythonStart {
+		if known.Get(name) == nil && name != runtimeSchemasField && name != lastEpochField &&
+			name != withdrawnField && name != wire.WorkerPythonStart {
 			v := fields[name]
 			more = append(more, message.Entry{name, &v})
 		}

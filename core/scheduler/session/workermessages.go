@@ -33,6 +33,7 @@ func WorkerEvent(address string, m wire.Msg) state.Event {
 			return startedAlone(address, m)
 		}
 	}
+
 	return nil
 }
 
@@ -65,6 +66,7 @@ func (s *Session) HandleWorkerMessage(w *Worker, m wire.Msg) (known bool) {
 	default:
 		return false
 	}
+
 	return true
 }
 

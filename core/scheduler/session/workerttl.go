@@ -26,7 +26,8 @@ func (s *Session) expireWorkers() {
 		ttl := s.workerTTL(w.GDask)
 		silent := s.now.Sub(w.LastSeen())
 		if ttl > 0 && silent > ttl {
-			w.expiry = fmt.Sprintf("no messages were received for %v, exceeding worker-ttl (%v)", silent.Round(time.Second), ttl)
+			w.expiry = fmt.Sprintf("no messages were received for %v, exceeding worker-ttl (%v)",
+				silent.Round(time.Second), ttl)
 			expired = append(expired, w)
 		}
 	}

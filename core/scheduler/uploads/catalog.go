@@ -79,6 +79,7 @@ func (c *Catalog) Enable(list []*Upload) (enabled []*Upload) {
 			enabled = append(enabled, u)
 		}
 	}
+
 	c.forgetUnusedSessions()
 	return enabled
 }

@@ -48,6 +48,7 @@ func (j *journaled) addPythonFile(path string) {
 
 func wantUploads(t *testing.T, list []*Upload, want ...string) {
 	t.Helper()
+
 	var got []string
 	for _, u := range Describe(time.Now(), list) {
 		got = append(got, u.State+" "+u.Kind+" "+cmp.Or(u.File, u.Name))
@@ -60,20 +61,26 @@ func wantUploads(t *testing.T, list []*Upload, want ...string) {
 func TestCatalog_RecognizesSurvivors(t *testing.T) {
 	var j journaled
 	j.addPlugin(Worker, "p")
-	j.restart(record.Session{Clients: []string{"old"}, Workers: map[string]record.Worker{"a": {ID: "id", Pid: 7}, "no-id": {Pid: 7}}})
+	j.restart(record.Session{
+		Clients: []string{"old"},
+		Workers: map[string]record.Worker{"a": {ID: "id", Pid: 7}, "no-id": {Pid: 7}},
+	})
 	j.restart(record.Session{Clients: []string{"later"}})
 
 	for name, c := range map[string]struct {
 		peer Peer
 		want bool
 	}{
-		"client":                      {Peer{Client: "old"}, true},
-		"client of a later session":   {Peer{Client: "later"}, false},
-		"worker":                      {Peer{Address: "a", ID: "id"}, true},
-		"reused address and PID":      {Peer{Address: "a", ID: "other", Pid: 7}, false},
-		"unlisted worker":             {Peer{Address: "b", ReportsEpoch: true, LastEpoch: epoch(1)}, true},
-		"worker of a later session":   {Peer{Address: "no-id", Pid: 7, ReportsEpoch: true, LastEpoch: epoch(2)}, false},
-		"worker of another cluster":   {Peer{Address: "b", ReportsEpoch: true, LastEpoch: wire.Epoch{Cluster: "other", Number: 1}}, false},
+		"client":                    {Peer{Client: "old"}, true},
+		"client of a later session": {Peer{Client: "later"}, false},
+		"worker":                    {Peer{Address: "a", ID: "id"}, true},
+		"reused address and PID":    {Peer{Address: "a", ID: "other", Pid: 7}, false},
+		"unlisted worker":           {Peer{Address: "b", ReportsEpoch: true, LastEpoch: epoch(1)}, true},
+		"worker of a later session": {Peer{Address: "no-id", Pid: 7, ReportsEpoch: true, LastEpoch: epoch(2)}, false},
+		"worker of another cluster": {
+			Peer{Address: "b", ReportsEpoch: true, LastEpoch: wire.Epoch{Cluster: "other", Number: 1}},
+			false,
+		},
 		"no stored ID, new worker":    {Peer{Address: "no-id", Pid: 7, ReportsEpoch: true}, false},
 		"no stored ID, Dask worker":   {Peer{Address: "no-id", Pid: 7}, true},
 		"no stored ID, other process": {Peer{Address: "no-id", Pid: 8}, false},

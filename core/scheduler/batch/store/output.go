@@ -55,6 +55,7 @@ func (s *Store) writeOutput(changes []change) {
 			s.removeOutput(s.outputPath(number))
 		}
 	}
+
 	for number, writes := range byBatch {
 		if err := s.appendOutput(number, writes); err != nil {
 			s.mu.Lock()
@@ -75,16 +76,19 @@ func (s *Store) appendOutput(number int64, writes []batch.Write) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
+
 	info, err := f.Stat()
 	if err != nil {
 		return err
 	}
+
 	isNew := info.Size() < int64(len(batch.OutputVersionLine))
 	if isNew {
 		if _, err := f.WriteString(batch.OutputVersionLine); err != nil {
 			return err
 		}
 	}
+
 	buffer := bufio.NewWriterSize(io.NewOffsetWriter(f, writes[0].Offset), 32<<10) // Flush reports all errors
 	for _, w := range writes {
 		stdout := &w.Outcome.Stdout
@@ -95,14 +99,17 @@ func (s *Store) appendOutput(number int64, writes []batch.Write) (err error) {
 		_, _ = buffer.Write(stdout.Data)
 		_, _ = buffer.Write(stderr.Data)
 	}
+
 	if err := errors.Join(buffer.Flush(), f.Sync()); err != nil || !isNew {
 		return err
 	}
+
 	if d, err := os.Open(s.directory); err == nil {
 		// Not every system can sync a directory.
 		_ = d.Sync()
 		_ = d.Close()
 	}
+
 	return nil
 }
 
@@ -131,6 +138,7 @@ func (s *Store) ReadOutput(number int64, page *batch.TasksPage) {
 	if unusable == nil {
 		defer func() { _ = f.Close() }()
 	}
+
 	size := 0
 	for i := range page.Tasks {
 		t := &page.Tasks[i]
@@ -140,13 +148,16 @@ func (s *Store) ReadOutput(number int64, page *batch.TasksPage) {
 			page.More = true
 			return
 		}
+
 		if t.Offset == 0 {
 			continue
 		}
+
 		err := unusable
 		if err == nil {
 			err = readAttempt(f, t)
 		}
+
 		size += len(t.Stdout.Data) + len(t.Stderr.Data)
 		if err != nil {
 			s.mu.Lock()
@@ -161,10 +172,12 @@ func (s *Store) openOutput(number int64) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	line := make([]byte, len(batch.OutputVersionLine))
 	if _, err := io.ReadFull(f, line); err != nil || string(line) != batch.OutputVersionLine {
 		_ = f.Close()
-		return nil, fmt.Errorf("%s begins with %q instead of %q; it is damaged, or needs a newer gdask", f.Name(), line, batch.OutputVersionLine)
+		return nil, fmt.Errorf("%s begins with %q instead of %q; it is damaged, or needs a newer gdask",
+			f.Name(), line, batch.OutputVersionLine)
 	}
 	return f, nil
 }
@@ -173,17 +186,20 @@ func readAttempt(f *os.File, t *batch.Task) error {
 	damaged := func() error { return fmt.Errorf("%s is damaged or incomplete at byte %d", f.Name(), t.Offset) }
 	var encoded [batch.OutputHeaderSize]byte
 	var h header
-	if _, err := f.ReadAt(encoded[:], t.Offset); err != nil || binary.Read(bytes.NewReader(encoded[:]), binary.LittleEndian, &h) != nil {
+	if _, err := f.ReadAt(encoded[:], t.Offset); err != nil ||
+		binary.Read(bytes.NewReader(encoded[:]), binary.LittleEndian, &h) != nil {
 		return damaged()
 	}
 	if int(h.Index) != t.Index || max(h.StdoutKept, h.StderrKept) > 2*wire.KeptOutput {
 		return damaged()
 	}
+
 	data := make([]byte, h.StdoutKept+h.StderrKept)
 	stdout, stderr := data[:h.StdoutKept], data[h.StdoutKept:]
 	if _, err := f.ReadAt(data, t.Offset+batch.OutputHeaderSize); err != nil || h.Checksum != h.checksum(stdout, stderr) {
 		return damaged()
 	}
+
 	t.Stdout = wire.CapturedOutput{Data: stdout, Size: h.StdoutSize}
 	t.Stderr = wire.CapturedOutput{Data: stderr, Size: h.StderrSize}
 	return nil

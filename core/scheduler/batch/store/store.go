@@ -22,6 +22,7 @@ import (
 const (
 	// maxUnwritten is the amount of unwritten output at which batches stop starting tasks.
 	maxUnwritten = 64 << 20
+
 	// syncInterval spaces out the syncs of output files, which cost more than a short command.
 	syncInterval = 20 * time.Millisecond
 )
@@ -68,9 +69,15 @@ func Open(ctx context.Context, directory string, log hclog.Logger) (*Store, *bat
 		return nil, nil, err
 	}
 	j.Begin() //nolint:contextcheck // the journal outlives startup
+
 	s := &Store{
-		directory: directory, journal: j, log: log, failures: map[int64]error{},
-		wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1), done: make(chan struct{}),
+		directory: directory,
+		journal:   j,
+		log:       log,
+		failures:  map[int64]error{},
+		wake:      make(chan struct{}, 1),
+		hurry:     make(chan struct{}, 1),
+		done:      make(chan struct{}),
 	}
 	s.removeStrayOutput(saved)
 	go s.run()
@@ -85,6 +92,7 @@ func load(ctx context.Context, directory string, logger hclog.Logger) (*journal.
 	if found.Incomplete != "" {
 		logger.Warn("some finished commands may run again", "reason", found.Incomplete)
 	}
+
 	m, err := batch.New(found.State)
 	if err != nil {
 		return nil, nil, nil, errors.Join(fmt.Errorf("cannot read the batches in %s: %w; move the directory aside", directory, err), j.Close(ctx))
@@ -96,15 +104,19 @@ func load(ctx context.Context, directory string, logger hclog.Logger) (*journal.
 // order, also if the disk fails, and must not block. Set urgent if a caller is waiting.
 func (s *Store) Save(out batch.Output, urgent bool, synced func()) {
 	c := change{out, urgent, synced}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if len(out.Writes)+len(out.Expired)+len(s.queue) == 0 && !s.writing {
 		s.appendRecords(&c) // saves waking the writer
 		return
 	}
+
 	for _, w := range out.Writes {
 		s.unwritten += len(w.Outcome.Stdout.Data) + len(w.Outcome.Stderr.Data)
 	}
+
 	s.queue = append(s.queue, c)
 	signal(s.wake)
 	if urgent || s.unwritten > maxUnwritten/4 {
@@ -138,11 +150,13 @@ func (s *Store) Problem() string { return s.journal.Status().Problem }
 
 func (s *Store) run() {
 	defer close(s.done)
+
 	for range s.wake {
 		select {
 		case <-s.hurry:
 		case <-time.After(syncInterval):
 		}
+
 		s.mu.Lock()
 		changes := s.queue
 		bytes := s.unwritten
@@ -150,14 +164,17 @@ func (s *Store) run() {
 		s.queue = nil
 		s.writing = true
 		s.mu.Unlock()
+
 		s.writeOutput(changes)
 		for i := range changes {
 			s.appendRecords(&changes[i])
 		}
+
 		s.mu.Lock()
 		s.writing = false
 		s.unwritten = s.unwritten - bytes
 		s.mu.Unlock()
+
 		if closing {
 			return
 		}
@@ -169,8 +186,10 @@ func (s *Store) Close(ctx context.Context) error {
 	s.mu.Lock()
 	s.closing = true
 	s.mu.Unlock()
+
 	signal(s.wake)
 	signal(s.hurry)
+
 	select {
 	case <-s.done:
 	case <-ctx.Done(): // closing the journal then reports the error
@@ -189,11 +208,14 @@ func Offline(ctx context.Context, directory string) (c batch.Client, closeStore 
 		return nil, nil, err
 	}
 	m.Expire(time.Now())
+
 	s := &Store{directory: directory}
 	return func(_ context.Context, op string, request []byte) ([]byte, error) {
 		switch op {
 		case batch.ListOp:
-			return batch.Serve(request, func(r batch.ListRequest) ([]batch.Summary, error) { return m.List(nil, r.Batches) })
+			return batch.Serve(request, func(r batch.ListRequest) ([]batch.Summary, error) {
+				return m.List(nil, r.Batches)
+			})
 		case batch.TasksOp:
 			return batch.Serve(request, func(r batch.TasksRequest) (batch.TasksPage, error) {
 				page, number, err := m.Tasks(nil, r)
@@ -203,6 +225,7 @@ func Offline(ctx context.Context, directory string) (c batch.Client, closeStore 
 				return page, err
 			})
 		}
+
 		return nil, errors.New("the cluster is not running")
 	}, func() {}, nil
 }
@@ -213,6 +236,7 @@ func RemoveIfOld(directory string) error {
 	if err != nil || journal.MayBeInUse(journalIn(directory)) {
 		return err
 	}
+
 	for _, e := range entries {
 		if info, err := e.Info(); err != nil || time.Since(info.ModTime()) < batch.MaxAge {
 			return err

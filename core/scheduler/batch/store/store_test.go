@@ -26,20 +26,38 @@ func check(t *testing.T, err error) {
 // fill stores a batch whose first task succeeded, whose second failed, and whose third is queued.
 func fill(t *testing.T, directory string, beforeOutput func()) *Store {
 	t.Helper()
+
 	s, m, err := Open(t.Context(), directory, hclog.NewNullLogger())
 	check(t, err)
+
 	r := &batch.SubmitRequest{
-		ID: "id", Name: "scans", Runtime: "command", Spec: []byte{0x80}, Environment: []byte("A=1\x00"), Options: batch.Options{Threads: 2},
-		Items: batch.Items{Columns: 1, Rows: []byte("a\x00b \xff\x00c\x00")},
+		ID:          "id",
+		Name:        "scans",
+		Runtime:     "command",
+		Spec:        []byte{0x80},
+		Environment: []byte("A=1\x00"),
+		Options:     batch.Options{Threads: 2},
+		Items:       batch.Items{Columns: 1, Rows: []byte("a\x00b \xff\x00c\x00")},
 	}
+
 	items, err := batch.ListItems(r.Items)
 	check(t, err)
+
 	_, err = m.Submit(time.Now(), r, items)
 	check(t, err)
-	m.Report(time.Now(), "w", &wire.Outcome{Task: wire.BatchTask{Batch: 1, ID: "id", Index: 1}, Stdout: wire.CapturedOutput{Data: []byte("out"), Size: 3}})
+
 	m.Report(time.Now(), "w", &wire.Outcome{
-		Task: wire.BatchTask{Batch: 1, ID: "id", Index: 2}, Status: "exit code 3", ExitCode: 3, Stderr: wire.CapturedOutput{Data: []byte("err"), Size: 9},
+		Task:   wire.BatchTask{Batch: 1, ID: "id", Index: 1},
+		Stdout: wire.CapturedOutput{Data: []byte("out"), Size: 3},
 	})
+
+	m.Report(time.Now(), "w", &wire.Outcome{
+		Task:     wire.BatchTask{Batch: 1, ID: "id", Index: 2},
+		Status:   "exit code 3",
+		ExitCode: 3,
+		Stderr:   wire.CapturedOutput{Data: []byte("err"), Size: 9},
+	})
+
 	beforeOutput()
 	s.Save(m.Drain(), false, nil)
 	check(t, s.Close(t.Context()))
@@ -48,9 +66,11 @@ func fill(t *testing.T, directory string, beforeOutput func()) *Store {
 
 func read(t *testing.T, directory string) []batch.Task {
 	t.Helper()
+
 	c, closeStore, err := Offline(t.Context(), directory)
 	check(t, err)
 	defer closeStore()
+
 	page, err := c.Tasks(t.Context(), batch.TasksRequest{Batch: "scans", Output: true})
 	check(t, err)
 	return page.Tasks
@@ -58,11 +78,14 @@ func read(t *testing.T, directory string) []batch.Task {
 
 func wantSample(t *testing.T, directory string) {
 	t.Helper()
+
 	tasks := read(t, directory)
-	if len(tasks) != 3 || string(tasks[0].Stdout.Data) != "out" || tasks[0].State != batch.Done || tasks[2].State != batch.Queued {
+	if len(tasks) != 3 || string(tasks[0].Stdout.Data) != "out" || tasks[0].State != batch.Done ||
+		tasks[2].State != batch.Queued {
 		t.Fatalf("got %+v", tasks)
 	}
-	if f := tasks[1]; f.State != batch.Failed || f.ExitCode != 3 || string(f.Stderr.Data) != "err" || f.Stderr.Size != 9 || f.Fields[0] != "b \xff" {
+	if f := tasks[1]; f.State != batch.Failed || f.ExitCode != 3 || string(f.Stderr.Data) != "err" ||
+		f.Stderr.Size != 9 || f.Fields[0] != "b \xff" {
 		t.Errorf("got %+v", f)
 	}
 }
@@ -75,6 +98,7 @@ func TestBatchesAreReadWithoutAScheduler(t *testing.T) {
 	}
 	wantSample(t, directory)
 	wantSample(t, directory) // reading changes nothing
+
 	for _, name := range []string{".", "1.output"} {
 		if info, err := os.Stat(filepath.Join(directory, name)); err != nil || info.Mode().Perm()&0o077 != 0 {
 			t.Errorf("%s is not private: %v, %v", name, info, err)
@@ -93,6 +117,7 @@ func TestDamagedOutputIsReported(t *testing.T) {
 	path := fill(t, directory, func() {}).outputPath(1)
 	whole, err := os.ReadFile(path)
 	check(t, err)
+
 	for i := range whole {
 		changed := []byte(string(whole))
 		changed[i] ^= 1
@@ -117,14 +142,18 @@ func TestOnlyOldDirectoriesAreRemoved(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "batches")
 	fill(t, directory, func() {})
 	check(t, RemoveIfOld(directory))
+
 	if !Exists(directory) {
 		t.Fatal("a new directory was removed")
 	}
+
 	files, err := filepath.Glob(filepath.Join(journalIn(directory), "*"))
 	check(t, err)
+
 	for _, f := range files {
 		check(t, os.Chtimes(f, time.Time{}, time.Now().Add(-batch.MaxAge-time.Hour)))
 	}
+
 	check(t, RemoveIfOld(directory))
 	if Exists(directory) {
 		t.Error("an old directory was kept")

@@ -45,8 +45,12 @@ func New(s *request.Scheduler) *Batches { return &Batches{scheduler: s, lock: ma
 // Handlers returns the handlers, by operation.
 func (b *Batches) Handlers() request.Handlers {
 	return request.Handlers{
-		batch.SubmitOp: handler(b.submit), batch.RetryOp: handler(retry), batch.CancelOp: handler(cancel),
-		batch.ListOp: handler(list), batch.TasksOp: handler(tasks), batch.LiveOp: handler(live),
+		batch.SubmitOp: handler(b.submit),
+		batch.RetryOp:  handler(retry),
+		batch.CancelOp: handler(cancel),
+		batch.ListOp:   handler(list),
+		batch.TasksOp:  handler(tasks),
+		batch.LiveOp:   handler(live),
 	}
 }
 
@@ -74,25 +78,30 @@ func (b *Batches) Recover(ctx context.Context, directory string) error {
 func (b *Batches) open(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
+
 	select {
 	case b.lock <- struct{}{}:
 		defer func() { <-b.lock }()
 	case <-ctx.Done():
 		return fmt.Errorf("timed out opening the directory for batches: %w", context.Cause(ctx))
 	}
+
 	if b.store != nil {
 		return nil
 	}
+
 	if b.directory == "" {
 		if b.directory, err = os.MkdirTemp("", "gdask-batches-"); err != nil {
 			return fmt.Errorf("cannot create a directory for batches: %w; set scheduler.batch-directory", err)
 		}
 		b.temporary = true
 	}
+
 	var m *batch.Machine
 	if b.store, m, err = store.Open(ctx, b.directory, b.scheduler.Log); err != nil {
 		return err
 	}
+
 	l := b.scheduler.Loop
 	return l.Do(context.WithoutCancel(ctx), func() { l.OpenBatches(m, b.store) })
 }
@@ -104,9 +113,11 @@ func (b *Batches) Close(ctx context.Context) (err error) {
 	case <-ctx.Done():
 		return fmt.Errorf("timed out closing the directory for batches: %w", context.Cause(ctx))
 	}
+
 	if b.store != nil {
 		err = b.store.Close(ctx)
 	}
+
 	if b.temporary {
 		return os.RemoveAll(b.directory)
 	}
@@ -127,8 +138,10 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 		return s, errors.New("invalid request: it is empty")
 	}
 	if r.Runtime == command.Runtime && c.Options.Programs.Senders == options.Nobody {
-		return s, fmt.Errorf("this cluster runs no commands, because programs.senders is %s; ask its operator, or use --runtime", options.Nobody)
+		return s, fmt.Errorf("this cluster runs no commands, because programs.senders is %s; ask its operator, or use --runtime",
+			options.Nobody)
 	}
+
 	items, err := batch.ListItems(r.Items)
 	if err != nil {
 		return s, err
@@ -136,6 +149,7 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 	if err := b.open(c.Ctx); err != nil {
 		return s, err
 	}
+
 	s, err = start(c, func(l *loop.Loop) (batch.Submitted, error) {
 		return l.Session().Batches().Submit(l.Session().Now(), r, items)
 	})
@@ -155,7 +169,8 @@ func retry(c *request.Call, r batch.RetryRequest) (batch.Submitted, error) {
 
 func recordChange(c *request.Call, verb string, s *batch.Submitted, tasks int) {
 	if tasks > 0 {
-		c.RecordChange(status.BatchChanged, fmt.Sprintf("%s %s of batch %d (%s)", verb, units.Count(tasks, "task"), s.Batch.Number, s.Batch.Name))
+		c.RecordChange(status.BatchChanged,
+			fmt.Sprintf("%s %s of batch %d (%s)", verb, units.Count(tasks, "task"), s.Batch.Number, s.Batch.Name))
 	}
 }
 
@@ -167,6 +182,7 @@ func start(c *request.Call, change func(*loop.Loop) (batch.Submitted, error)) (s
 		if l.Session().RefusesBatches() {
 			return
 		}
+
 		s, refusal = change(l)
 		if refusal == nil {
 			l.Session().StartBatch(s.Batch.Number)
@@ -174,6 +190,7 @@ func start(c *request.Call, change func(*loop.Loop) (batch.Submitted, error)) (s
 	}); err != nil || refusal != nil {
 		return batch.Submitted{}, errors.Join(err, refusal)
 	}
+
 	all := []batch.Submitted{s}
 	err = describe(c, all)
 	return all[0], err
@@ -184,6 +201,7 @@ func cancel(c *request.Call, batches []string) (all []batch.Submitted, err error
 	if err = c.Change(func(l *loop.Loop) { all, refusal = machine(l).Cancel(l.Session().Now(), batches) }); err != nil || refusal != nil {
 		return nil, errors.Join(err, refusal)
 	}
+
 	err = describe(c, all)
 	for i := range all {
 		recordChange(c, "cancelled", &all[i], all[i].Changed)
@@ -197,14 +215,19 @@ func describe(c *request.Call, all []batch.Submitted) error {
 	for i := range all {
 		numbers[i] = strconv.FormatInt(all[i].Batch.Number, 10)
 	}
+
 	problem, err := awaitSync(c)
 	if err != nil || len(all) == 0 {
 		return err
 	}
-	summaries, err := ask(c, func(l *loop.Loop) ([]batch.Summary, error) { return l.Session().Batches().List(l.Machine(), numbers) })
+
+	summaries, err := ask(c, func(l *loop.Loop) ([]batch.Summary, error) {
+		return l.Session().Batches().List(l.Machine(), numbers)
+	})
 	if err != nil {
 		return err
 	}
+
 	for i := range all {
 		all[i].Batch = summaries[i]
 		if problem != "" {
@@ -227,6 +250,7 @@ func awaitSync(c *request.Call) (problem string, err error) {
 	if err != nil {
 		return "", err
 	}
+
 	select {
 	case problem = <-synced:
 		return problem, nil
@@ -249,6 +273,7 @@ func ask[T any](c *request.Call, find func(*loop.Loop) (T, error)) (found T, err
 func list(c *request.Call, r batch.ListRequest) ([]batch.Summary, error) {
 	timeout := time.NewTimer(min(r.Wait, maxWait))
 	defer timeout.Stop()
+
 	for waits := r.Wait > 0; ; {
 		var changed <-chan struct{}
 		settled := false
@@ -264,9 +289,11 @@ func list(c *request.Call, r batch.ListRequest) ([]batch.Summary, error) {
 		if settled && err == nil { // a script must not learn of an outcome that a crash could undo
 			_, _ = awaitSync(c) // a closing scheduler syncs too
 		}
+
 		if changed == nil {
 			return all, err
 		}
+
 		select {
 		case <-changed:
 		case <-timeout.C:
@@ -288,6 +315,7 @@ func tasks(c *request.Call, r batch.TasksRequest) (batch.TasksPage, error) {
 	if err != nil || !r.Output || len(page.Tasks) == 0 {
 		return page, err
 	}
+
 	if _, err = awaitSync(c); err == nil {
 		s.ReadOutput(number, &page)
 	}
@@ -305,12 +333,16 @@ func live(c *request.Call, r batch.LiveRequest) (out wire.LiveOutput, err error)
 	if address == "" || err != nil {
 		return out, err
 	}
-	m, err := wire.NewRequest(wire.LiveOutputOp, "key", wire.Opaque{Raw: []byte(key)}, "stdout", r.Stdout, "stderr", r.Stderr)
+
+	m, err := wire.NewRequest(wire.LiveOutputOp, "key", wire.Opaque{Raw: []byte(key)},
+		"stdout", r.Stdout, "stderr", r.Stderr)
 	if err != nil {
 		return out, err
 	}
+
 	ctx, stop := context.WithTimeout(c.Ctx, 5*time.Second)
 	defer stop()
+
 	if err := c.Peers.Call(ctx, address, m, &out); err != nil {
 		c.Log.Debug("failed to get a task's output from its worker", "key", key, "worker", address, "error", err)
 		return wire.LiveOutput{}, nil

@@ -25,10 +25,12 @@ func Handlers() []request.Handlers {
 // disconnects, or the scheduler closes.
 func submit(c *request.Call, r session.CoordinationRequest) (a coord.Answer, err error) {
 	defer func() { c.AwaitSync = a.Unsynced }()
+
 	c.Conn.MayOwn = true
 	ch := make(chan coord.Answer, 1)
 	caller := coord.Caller{Owner: c.Conn.Owner, NoWait: r.Timeout == 0, Request: requestID(c)}
 	caller.Owner.Client = c.Text("client")
+
 	unknown := false
 	err = c.Change(func(l *loop.Loop) {
 		if n := caller.Owner.Client; n != "" && l.Session().Client(n) == nil {
@@ -39,30 +41,36 @@ func submit(c *request.Call, r session.CoordinationRequest) (a coord.Answer, err
 			caller.Ticket = l.Session().SubmitRequest(caller, r, func(a coord.Answer) { ch <- a })
 		}
 	})
+
 	if unknown { // anything it acquired would be released immediately
 		err = notHandledError{message.PythonError("RuntimeError",
 			"client %s is not known to the scheduler; it may be reconnecting, so retry the request", c.Text("client"))}
 	}
+
 	if err != nil {
 		return coord.Answer{}, err
 	}
+
 	select {
 	case answer := <-ch:
 		return answer, answerError(answer)
 	default:
 	}
+
 	return awaitAnswer(c, caller.Ticket, ch, r.Timeout)
 }
 
 func awaitAnswer(c *request.Call, t coord.Ticket, ch chan coord.Answer, timeout time.Duration) (coord.Answer, error) {
 	ctx, cancel := c.Conn.CancelOnDisconnect(c.Ctx)
 	defer cancel()
+
 	var over <-chan time.Time
 	if timeout >= 0 {
 		timer := time.NewTimer(timeout)
 		defer timer.Stop()
 		over = timer.C
 	}
+
 	select {
 	case a := <-ch:
 		c.CallerGone = ctx.Err() != nil
@@ -86,6 +94,7 @@ func giveUp(c *request.Call, t coord.Ticket, ch chan coord.Answer) (coord.Answer
 		c.CallerGone = true
 		err = errCallerLeft
 	}
+
 	select {
 	case a := <-ch: // even if the scheduler closed right afterward
 		return a, answerError(a)
@@ -121,7 +130,11 @@ func submitNamed(c *request.Call, timeout time.Duration, event func(by coord.Cal
 	if err != nil {
 		return coord.Answer{}, err
 	}
-	return submit(c, session.CoordinationRequest{Timeout: timeout, Make: func(by coord.Caller) coord.Event { return event(by, name) }})
+
+	return submit(c, session.CoordinationRequest{
+		Timeout: timeout,
+		Make:    func(by coord.Caller) coord.Event { return event(by, name) },
+	})
 }
 
 // coordinate is like submitNamed, for requests that return only an error.

@@ -60,13 +60,18 @@ func semaphoreAcquire(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	a, err := submitNamed(c, timeoutField(c, noTimeout), func(by coord.Caller, name wire.Key) coord.Event {
 		e.Caller = by
 		e.Name = name
 		return e
 	})
 	if a.OK {
-		undoIfUnsent(c, e.Caller, coord.SemaphoreRelease{Caller: coord.Caller{Owner: e.Owner}, Name: e.Name, Lease: e.Lease})
+		undoIfUnsent(c, e.Caller, coord.SemaphoreRelease{
+			Caller: coord.Caller{Owner: e.Owner},
+			Name:   e.Name,
+			Lease:  e.Lease,
+		})
 	}
 	return a.OK, err
 }
@@ -76,6 +81,7 @@ func semaphoreClaim(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	a, err := submitNamed(c, noTimeout, func(by coord.Caller, name wire.Key) coord.Event {
 		e.Caller = by
 		e.Name = name
@@ -108,7 +114,9 @@ func semaphoreValue(c *request.Call) (any, error) {
 }
 
 func semaphoreClose(c *request.Call) (any, error) {
-	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event { return coord.SemaphoreClose{Caller: by, Name: name} })
+	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event {
+		return coord.SemaphoreClose{Caller: by, Name: name}
+	})
 }
 
 func multiLockAcquire(c *request.Call) (any, error) {
@@ -116,14 +124,19 @@ func multiLockAcquire(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	e := coord.MultiAcquire{Locks: locks, ID: c.Text("id"), Need: int(c.Float("num_locks", float64(len(locks))))}
-	a, err := submit(c, session.CoordinationRequest{Timeout: timeoutField(c, noTimeout), Make: func(by coord.Caller) coord.Event {
-		e.Caller = by
-		return e
-	}})
+	a, err := submit(c, session.CoordinationRequest{
+		Timeout: timeoutField(c, noTimeout),
+		Make: func(by coord.Caller) coord.Event {
+			e.Caller = by
+			return e
+		},
+	})
 	if !a.OK {
 		return false, err
 	}
+
 	undoIfUnsent(c, e.Caller, coord.MultiRelease{Caller: coord.Caller{Owner: e.Owner}, ID: e.ID})
 	if e.Request == (coord.Request{}) {
 		return true, nil
@@ -136,7 +149,9 @@ func multiLockClaim(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ask(c, func(by coord.Caller) coord.Event { return coord.MultiClaim{Caller: by, Locks: locks, ID: c.Text("id")} })
+	return ask(c, func(by coord.Caller) coord.Event {
+		return coord.MultiClaim{Caller: by, Locks: locks, ID: c.Text("id")}
+	})
 }
 
 func multiLockRelease(c *request.Call) (any, error) {
@@ -147,11 +162,15 @@ func multiLockRelease(c *request.Call) (any, error) {
 }
 
 func eventSet(c *request.Call) (any, error) {
-	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event { return coord.FlagSet{Caller: by, Name: name} })
+	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event {
+		return coord.FlagSet{Caller: by, Name: name}
+	})
 }
 
 func eventClear(c *request.Call) (any, error) {
-	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event { return coord.FlagClear{Caller: by, Name: name} })
+	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event {
+		return coord.FlagClear{Caller: by, Name: name}
+	})
 }
 
 func eventWait(c *request.Call) (any, error) {

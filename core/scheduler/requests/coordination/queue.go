@@ -26,14 +26,20 @@ func queuePut(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r, err := recordField(c)
 	if err != nil {
 		return nil, err
 	}
+
 	timeout := timeoutField(c, noTimeout)
-	a, err := submit(c, session.CoordinationRequest{Key: r.Key, Timeout: timeout, Make: func(by coord.Caller) coord.Event {
-		return coord.QueuePut{Caller: by, Name: name, Record: r}
-	}})
+	a, err := submit(c, session.CoordinationRequest{
+		Key:     r.Key,
+		Timeout: timeout,
+		Make: func(by coord.Caller) coord.Event {
+			return coord.QueuePut{Caller: by, Name: name, Record: r}
+		},
+	})
 	if err == nil && a.TimedOut {
 		err = timeoutError(c, timeout, "no room in queue %s", name, r.Key)
 	}
@@ -45,14 +51,17 @@ func queueGet(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	e := coord.QueueGet{Name: name, Batch: int(c.Float("batch", 0))}
 	const msgpackFalse, msgpackTrue = "\xc2", "\xc3"
 	e.All = string(c.Raw("batch")) == msgpackTrue
+
 	single := !c.Has("batch") || string(c.Raw("batch")) == msgpackFalse
 	if !e.All && !single && e.Batch < 1 {
 		return nil, message.PythonError("ValueError", "queue_get: invalid batch %d for queue %s: must be at least 1, or True "+
 			"for all available items", e.Batch, name)
 	}
+
 	timeout := timeoutField(c, noTimeout)
 	a, err := submit(c, session.CoordinationRequest{Timeout: timeout, Make: func(by coord.Caller) coord.Event {
 		e.Caller = by
@@ -67,8 +76,10 @@ func queueGet(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.Confirm = c.Bool("confirm", false)
 	undoIfUnsent(c, e.Caller, coord.QueueReturn{Owner: e.Owner, Name: name, Records: a.Records})
+
 	records, err := recordReplies(c, a.Records, "")
 	if err != nil || !single {
 		return message.NewResponse(records), err

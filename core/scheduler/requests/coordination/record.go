@@ -23,10 +23,12 @@ func recordField(c *request.Call) (coord.Record, error) {
 		}
 		return coord.Record{Key: k}, nil
 	}
+
 	v, err := message.Extract(message.Encode(c.Opaque("data")))
 	if err != nil {
 		return coord.Record{}, fmt.Errorf("operation %s: data: %w", c.Operation, err)
 	}
+
 	v.Raw = append([]byte(nil), v.Raw...)
 	return coord.Record{Value: v}, nil
 }
@@ -42,6 +44,7 @@ func recordReplies(c *request.Call, rs []coord.Record, token string) ([]any, err
 	if slices.ContainsFunc(rs, func(r coord.Record) bool { return r.Key != "" }) {
 		return out, c.Loop.Do(c.Ctx, format)
 	}
+
 	format() // values do not need the loop, so they are delivered even if it has just stopped
 	return out, nil
 }
@@ -53,14 +56,17 @@ func recordReply(m *state.Machine, r coord.Record, token string) message.Ordered
 	if r.Key == "" {
 		return message.OrderedMap{{"type", "msgpack"}, {"value", &r.Value}}
 	}
+
 	o := message.OrderedMap{{"type", "Future"}, {"value", r.Key}}
 	if token != "" {
 		o = append(o, message.Entry{"token", token})
 	}
+
 	t, ok := m.Task(r.Key)
 	if !ok {
 		return append(o, message.Entry{"state", "lost"})
 	}
+
 	o = append(o, message.Entry{"state", t.State.String()})
 	if t.State == state.Erred {
 		if t.Exception.IsNil() {
@@ -80,6 +86,7 @@ func timeoutError(c *request.Call, timeout time.Duration, what string, name, key
 			return err
 		}
 	}
+
 	if !known {
 		return message.PythonError("TimeoutError", "Task %s unknown to scheduler.", key)
 	}

@@ -38,7 +38,8 @@ func requestID(c *request.Call) coord.Request {
 func withRequestID(event func(coord.Caller) coord.Event) request.Handler {
 	return func(c *request.Call) (any, error) {
 		if requestID(c) == (coord.Request{}) {
-			return nil, message.PythonError("ValueError", "%s: missing gdask_lane; specify the ID of the earlier request", c.Operation)
+			return nil, message.PythonError("ValueError", "%s: missing gdask_lane; specify the ID of the earlier request",
+				c.Operation)
 		}
 		return ask(c, event)
 	}

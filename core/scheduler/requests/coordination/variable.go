@@ -19,14 +19,20 @@ func variableSet(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	r, err := recordField(c)
 	if err != nil {
 		return nil, err
 	}
+
 	timeout := timeoutField(c, 30*time.Second)
-	a, err := submit(c, session.CoordinationRequest{Key: r.Key, Timeout: timeout, Make: func(by coord.Caller) coord.Event {
-		return coord.VariableSet{Caller: by, Name: name, Record: r}
-	}})
+	a, err := submit(c, session.CoordinationRequest{
+		Key:     r.Key,
+		Timeout: timeout,
+		Make: func(by coord.Caller) coord.Event {
+			return coord.VariableSet{Caller: by, Name: name, Record: r}
+		},
+	})
 	if err == nil && a.TimedOut {
 		err = timeoutError(c, timeout, "variable %s not set", name, r.Key)
 	}
@@ -38,6 +44,7 @@ func variableGet(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	timeout := timeoutField(c, noTimeout)
 	a, err := submit(c, session.CoordinationRequest{Timeout: timeout, Make: func(by coord.Caller) coord.Event {
 		return coord.VariableGet{Caller: by, Name: name}
@@ -48,6 +55,7 @@ func variableGet(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.Undo = func() { c.CoordinateLater(coord.VariableReceived{Token: a.Token}) }
 	records, err := recordReplies(c, a.Records, a.Token)
 	if err != nil {

@@ -24,6 +24,7 @@ func (d *Data) Recover(s *record.State) {
 	for _, e := range record.Datasets.All(s) {
 		d.byName[wire.Key(e.Key)] = dataset{data: e.Value.Data.Opaque(), keys: e.Value.Keys, uid: string(e.Value.UID)}
 	}
+
 	for _, e := range record.Metadata.All(s) {
 		if a := e.Value; len(a.Path) > 0 {
 			d.assign(a.Path, a.Value.Opaque())

@@ -34,12 +34,14 @@ var gatherHandlers = request.Handlers{"gather": request.WithKeys(gather)}
 
 func gather(c *request.Call, keys []wire.Key) (_ any, err error) {
 	defer c.EndWithCaller()()
+
 	g := &gatherRun{Call: c, failedWorkers: map[string]bool{}, missingKeys: map[string]map[wire.Key]bool{}}
 	if c.Has("serializers") {
 		if g.serializers, err = c.Texts("serializers"); err != nil {
 			return nil, err
 		}
 	}
+
 	if err := c.Loop.AwaitRecovered(c.Ctx, keys); err != nil {
 		return nil, err
 	}
@@ -49,11 +51,13 @@ func gather(c *request.Call, keys []wire.Key) (_ any, err error) {
 	if len(g.failed) > 0 {
 		return message.NewResponse(message.OrderedMap{{"status", "error"}, {"keys", g.failed}}), nil
 	}
+
 	if !c.Conn.ByReference() {
 		if err := encodeValues(g.data); err != nil {
 			return nil, err
 		}
 	}
+
 	return &wire.GetDataReply{Status: "OK", Data: g.data}, nil
 }
 
@@ -64,6 +68,7 @@ func encodeValues(data wire.DataMap) error {
 		if v.Ref == nil || len(v.Raw) > 0 {
 			continue
 		}
+
 		o, err := task.EncodeLarge(v.Ref)
 		if err != nil {
 			return err
@@ -80,20 +85,24 @@ func (g *gatherRun) run(keys []wire.Key) error {
 		if err != nil {
 			return err
 		}
+
 		answers := g.fetch(plan, ctxs)
 		keys = keys[:0:0]
+
 		busy := false
 		for _, a := range answers {
 			busy = busy || a.busy
 			keys = append(keys, a.retry...)
 			g.data = append(g.data, a.data...)
 		}
+
 		if busy {
 			if err := wait.Sleep(g.Ctx, retryDelay); err != nil {
 				return err
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -108,6 +117,7 @@ func (g *gatherRun) plan(keys []wire.Key) (map[string][]wire.Key, map[string]con
 				g.failed = append(g.failed, k.Key)
 				continue
 			}
+
 			w := holders[rand.IntN(len(holders))]
 			plan[w.Address] = append(plan[w.Address], k.Key)
 			ctxs[w.Address] = loop.WorkerContext(w)
@@ -149,6 +159,7 @@ func (g *gatherRun) fetch(plan map[string][]wire.Key, ctxs map[string]context.Co
 			answers = append(answers, g.readReply(address, keys, reply, err))
 		})
 	}
+
 	wg.Wait()
 	return answers
 }
@@ -173,19 +184,23 @@ func (g *gatherRun) readReply(address string, keys []wire.Key, reply *wire.GetDa
 		a.retry = keys
 		return a
 	}
+
 	a.data = reply.Data
 	if len(a.data) == len(keys) {
 		return a
 	}
+
 	received := make(map[wire.Key]bool, len(a.data))
 	for i := range a.data {
 		received[a.data[i].Key] = true
 	}
+
 	for _, k := range keys {
 		if !received[k] {
 			a.retry = append(a.retry, k)
 		}
 	}
+
 	g.reportMissing(address, a.retry)
 	return a
 }

@@ -48,6 +48,7 @@ func newMetadata(l *loop.Loop) *metadata {
 func (m *metadata) set(path []wire.Key, value wire.Opaque) (node, old *metadataNode) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	n := m.root
 	for _, k := range path[:len(path)-1] {
 		next := n.children[k]
@@ -57,6 +58,7 @@ func (m *metadata) set(path []wire.Key, value wire.Opaque) (node, old *metadataN
 		}
 		n = next
 	}
+
 	last := path[len(path)-1]
 	node = newMetadataNode(value, 0)
 	old = n.children[last]
@@ -70,6 +72,7 @@ func (m *metadata) assign(path []wire.Key, value wire.Opaque) (replaced *metadat
 	m.mu.Lock()
 	node.recorded = true
 	m.mu.Unlock()
+
 	m.loop.Machine().ReportForgotten(path[0])
 	return replaced
 }
@@ -80,9 +83,11 @@ func (m *metadata) unrecord(key string, n *metadataNode) {
 	if n == nil {
 		return
 	}
+
 	if n.recorded {
 		m.loop.Session().Record(record.Metadata.Delete(key))
 	}
+
 	for k, child := range n.children {
 		m.unrecord(key+string(k), child)
 	}
@@ -94,10 +99,12 @@ func newMetadataNode(o wire.Opaque, depth int) *metadataNode {
 	if depth > maxMetadataDepth || len(o.Raw) == 0 || msgp.NextType(o.Raw) != msgp.MapType {
 		return leaf
 	}
+
 	n, b, err := msgp.ReadMapHeaderBytes(o.Raw)
 	if err != nil {
 		return leaf
 	}
+
 	node := &metadataNode{children: make(map[wire.Key]*metadataNode, min(int(n), len(b)))}
 	for range n {
 		var k, v []byte
@@ -112,6 +119,7 @@ func newMetadataNode(o wire.Opaque, depth int) *metadataNode {
 		}
 		node.children[wire.Key(k)] = newMetadataNode(wire.Opaque{Raw: v, Frames: o.Frames}, depth+1)
 	}
+
 	return node
 }
 
@@ -120,16 +128,20 @@ func newMetadataNode(o wire.Opaque, depth int) *metadataNode {
 func (m *metadata) get(path []wire.Key) (any, bool, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	n := m.root
 	for i, k := range path {
 		if n.children == nil {
-			return nil, false, message.PythonError("TypeError", "get_metadata: %s is not a dictionary, so it has no key %s", joinKeys(path[:i]), k)
+			return nil, false, message.PythonError("TypeError", "get_metadata: %s is not a dictionary, so it has no key %s",
+				joinKeys(path[:i]), k)
 		}
+
 		n = n.children[k]
 		if n == nil {
 			return nil, false, nil
 		}
 	}
+
 	return n.tree(), true, nil
 }
 
@@ -146,11 +158,13 @@ func (n *metadataNode) tree() any {
 		o := n.value
 		return &o
 	}
+
 	keys := make([]wire.Key, 0, len(n.children))
 	for k := range n.children {
 		keys = append(keys, k)
 	}
 	slices.Sort(keys)
+
 	out := make(message.KeyMap, len(keys))
 	for i, k := range keys {
 		out[i] = message.KeyEntry{k, n.children[k].tree()}
@@ -160,8 +174,10 @@ func (n *metadataNode) tree() any {
 
 func (m *metadata) setMetadata(c *request.Call, path []wire.Key) (any, error) {
 	if len(path) == 0 || len(path) > maxMetadataDepth {
-		return nil, message.PythonError("ValueError", "set_metadata: invalid path of %d keys: must have between 1 and %d", len(path), maxMetadataDepth)
+		return nil, message.PythonError("ValueError", "set_metadata: invalid path of %d keys: must have between 1 and %d",
+			len(path), maxMetadataDepth)
 	}
+
 	value := message.Clone(c.Opaque("value"))
 	assignment := record.Assignment{Path: path, Value: record.ValueOf(value)}
 	return nil, c.Commit(func(l *loop.Loop) {
@@ -187,10 +203,16 @@ func (m *metadata) describeCluster(cluster options.Pools) error {
 	pools := []any{}
 	for _, p := range cluster.Pools() {
 		pools = append(pools, map[string]any{
-			"name": p.Name, "manager": p.Manager, "worker_class": p.WorkerClass, "threads": p.Threads, "memory_limit": p.MemoryLimit,
-			"target": p.Target, "workers": len(p.Workers),
+			"name":         p.Name,
+			"manager":      p.Manager,
+			"worker_class": p.WorkerClass,
+			"threads":      p.Threads,
+			"memory_limit": p.MemoryLimit,
+			"target":       p.Target,
+			"workers":      len(p.Workers),
 		})
 	}
+
 	for name, value := range map[string]any{"name": cluster.Name(), "type": "gdask", "pools": pools} {
 		b, err := wire.AppendValue(nil, value)
 		if err != nil {
@@ -207,9 +229,11 @@ func (m *metadata) getMetadata(c *request.Call, path []wire.Key) (any, error) {
 			return nil, err
 		}
 	}
+
 	if v, ok, err := m.get(path); err != nil || ok {
 		return message.NewResponse(v), err
 	}
+
 	fallback, given := c.Lookup("default")
 	if given && !isNoDefault(fallback) {
 		return message.NewResponse(&fallback), nil

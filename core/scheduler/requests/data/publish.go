@@ -75,10 +75,12 @@ func (p *published) put(c *request.Call) (any, error) {
 	if err := p.awaitEarlierMessages(c); err != nil {
 		return nil, err
 	}
+
 	names, err := listOrSingle(c, "names", "name")
 	if err != nil {
 		return nil, err
 	}
+
 	single := !c.Has("names")
 	keys := []wire.Opaque{c.Opaque("keys")}
 	data := []wire.Opaque{c.Opaque("data")}
@@ -90,19 +92,24 @@ func (p *published) put(c *request.Call) (any, error) {
 			return nil, err
 		}
 	}
+
 	if len(keys) != len(names) || len(data) != len(names) {
-		return nil, message.PythonError("ValueError", "publish_put: length mismatch: %d names, %d key lists and %d values", len(names), len(keys), len(data))
+		return nil, message.PythonError("ValueError", "publish_put: length mismatch: %d names, %d key lists and %d values",
+			len(names), len(keys), len(data))
 	}
+
 	for i := range names {
 		d, err := newDataset(keys[i], data[i])
 		if err != nil {
 			return nil, err
 		}
 		d.uid = string(c.Raw("uid"))
+
 		if err := p.publish(c, wire.Key(names[i].Raw), d, c.Bool("override", false)); err != nil {
 			return nil, err
 		}
 	}
+
 	return nil, nil
 }
 
@@ -111,10 +118,12 @@ func newDataset(keys, data wire.Opaque) (d dataset, err error) {
 	if d.data, err = message.Extract(message.Encode(data)); err != nil {
 		return d, fmt.Errorf("publish_put: data: %w", err)
 	}
+
 	list, err := message.Elements(keys)
 	if err != nil {
 		return d, fmt.Errorf("publish_put: keys: %w", err)
 	}
+
 	for _, k := range list {
 		d.keys = append(d.keys, wire.Key(k.Raw))
 	}
@@ -125,16 +134,24 @@ func (p *published) publish(c *request.Call, name wire.Key, d dataset, override 
 	err := c.Commit(func(l *loop.Loop) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
+
 		old, exists := p.byName[name]
 		if exists && !override && (d.uid == "" || d.uid != old.uid) {
 			refusal = message.PythonError("KeyError", "Dataset %s already exists", name.String())
 			return
 		}
+
 		p.byName[name] = d
-		l.Session().Record(record.Datasets.Put(string(name), record.Dataset{Data: record.ValueOf(d.data), Keys: d.keys, UID: []byte(d.uid)}))
+		l.Session().Record(record.Datasets.Put(string(name), record.Dataset{
+			Data: record.ValueOf(d.data),
+			Keys: d.keys,
+			UID:  []byte(d.uid),
+		}))
+
 		owner := publishingClient(name)
 		l.Apply(state.AddClient{ID: owner})
 		l.Apply(state.ClientDesiresKeys{Client: owner, Keys: d.keys})
+
 		if gone := slices.DeleteFunc(slices.Clone(old.keys), func(k wire.Key) bool { return slices.Contains(d.keys, k) }); len(gone) > 0 {
 			l.Apply(state.ClientReleasesKeys{Client: owner, Keys: gone})
 		}
@@ -142,6 +159,7 @@ func (p *published) publish(c *request.Call, name wire.Key, d dataset, override 
 	if err != nil {
 		return err
 	}
+
 	return refusal
 }
 
@@ -151,13 +169,16 @@ func (p *published) delete(c *request.Call) (any, error) {
 	if err := p.awaitEarlierMessages(c); err != nil {
 		return nil, err
 	}
+
 	names, err := listOrSingle(c, "names", "name")
 	if err != nil {
 		return nil, err
 	}
+
 	return nil, c.Commit(func(l *loop.Loop) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
+
 		for _, n := range names {
 			name := wire.Key(n.Raw)
 			if _, ok := p.byName[name]; ok {
@@ -175,10 +196,12 @@ func (p *published) list(*request.Call) (any, error) { return message.NewRespons
 func (p *published) Datasets() []wire.Key {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	names := make([]wire.Key, 0, len(p.byName))
 	for n := range p.byName {
 		names = append(names, n)
 	}
+
 	slices.SortFunc(names, func(a, b wire.Key) int { return strings.Compare(a.String(), b.String()) })
 	return names
 }
@@ -188,8 +211,10 @@ func (p *published) get(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	out := make([]any, len(names))
 	for i, n := range names {
 		if d, ok := p.byName[wire.Key(n.Raw)]; ok {
@@ -197,6 +222,7 @@ func (p *published) get(c *request.Call) (any, error) {
 			out[i] = message.OrderedMap{{"data", &data}, {"keys", d.keys}}
 		}
 	}
+
 	if !c.Has("names") {
 		if len(out) == 0 {
 			return nil, message.PythonError("ValueError", "publish_get: no names given")
@@ -236,6 +262,7 @@ func (m *streamMarks) channel(mark string) chan struct{} {
 func (m *streamMarks) reach(mark string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+
 	come := m.channel(mark)
 	select {
 	case <-come: // already reached
@@ -243,6 +270,7 @@ func (m *streamMarks) reach(mark string) {
 	default:
 		close(come)
 	}
+
 	m.reached = append(m.reached, mark)
 	if len(m.reached) > maxStreamMarks {
 		delete(m.come, m.reached[0])
@@ -255,9 +283,11 @@ func (m *streamMarks) reach(mark string) {
 func (m *streamMarks) await(ctx context.Context, mark string) error {
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
+
 	m.mu.Lock()
 	come := m.channel(mark)
 	m.mu.Unlock()
+
 	select {
 	case <-come:
 		return nil
@@ -265,6 +295,7 @@ func (m *streamMarks) await(ctx context.Context, mark string) error {
 		m.mu.Lock()
 		delete(m.come, mark)
 		m.mu.Unlock()
-		return fmt.Errorf("the client's earlier messages did not arrive within %v: %w", publishTimeout, context.Cause(ctx))
+		return fmt.Errorf("the client's earlier messages did not arrive within %v: %w",
+			publishTimeout, context.Cause(ctx))
 	}
 }

@@ -24,9 +24,11 @@ func rebalance(c *request.Call) (any, error) {
 			return nil, err
 		}
 	}
+
 	if e.Workers, err = addressesOf(c, "workers"); err != nil {
 		return nil, err
 	}
+
 	done, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event {
 		e.ID = id
 		return e
@@ -34,12 +36,15 @@ func rebalance(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.Loop.Post(func() {
 		c.Loop.RecordFields("all", message.OrderedMap{{"action", "rebalance"}, {"moved_keys", fmt.Sprint(done.Copied)}})
 	})
+
 	if done.Status != state.OperationOK && c.Has("keys") {
 		return partialFailReply(done), nil
 	}
+
 	return message.NewResponse(message.OrderedMap{{"status", "OK"}}), nil
 }
 
@@ -49,10 +54,12 @@ func addressesOf(c *request.Call, name string) ([]string, error) {
 	if !c.Has(name) {
 		return nil, nil
 	}
+
 	names, err := c.Texts(name)
 	if err != nil {
 		return nil, err
 	}
+
 	addresses := []string{}
 	unknown := ""
 	err = c.Read(func(l *loop.Loop) {
@@ -67,7 +74,8 @@ func addressesOf(c *request.Call, name string) ([]string, error) {
 		}
 	})
 	if err == nil && unknown != "" {
-		err = message.PythonError("KeyError", "%s: no worker %q; use the identity operation to list workers", c.Operation, unknown)
+		err = message.PythonError("KeyError", "%s: no worker %q; use the identity operation to list workers",
+			c.Operation, unknown)
 	}
 	return addresses, err
 }

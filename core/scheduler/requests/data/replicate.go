@@ -20,6 +20,7 @@ func replicate(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.AwaitSync = true
 	done, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event {
 		e.ID = id
@@ -28,9 +29,11 @@ func replicate(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.Loop.Post(func() {
 		c.Loop.RecordFields("all", message.OrderedMap{{"action", "replicate"}, {"keys", fmt.Sprint(len(e.Keys))}, {"copies", fmt.Sprint(done.Copied)}})
 	})
+
 	if done.Status == state.OperationOK {
 		return nil, nil
 	}
@@ -47,24 +50,30 @@ func replicateFields(c *request.Call) (e state.Replicate, err error) {
 	if e.Keys, err = c.Keys("keys"); err != nil {
 		return e, err
 	}
+
 	e.N = int(c.Float("n", 0))
 	e.BranchingFactor = int(c.Float("branching_factor", 2))
 	e.Timeout = c.Duration("timeout", copyTimeout)
+
 	if c.Has("n") && e.N < 1 {
 		return e, message.PythonError("ValueError", "replicate: invalid n %d: must be at least 1; replicate cannot be used to delete data", e.N)
 	}
 	if e.BranchingFactor < 1 {
-		return e, message.PythonError("ValueError", "replicate: invalid branching_factor %d: must be at least 1", e.BranchingFactor)
+		return e, message.PythonError("ValueError", "replicate: invalid branching_factor %d: must be at least 1",
+			e.BranchingFactor)
 	}
+
 	names, err := c.WorkerNames()
 	if err != nil {
 		return e, err
 	}
+
 	running := 0
 	err = c.Read(func(l *loop.Loop) {
 		if names != nil {
 			e.Workers = []string{}
 		}
+
 		for _, w := range l.Session().FindWorkers(names) {
 			if names != nil {
 				e.Workers = append(e.Workers, w.Address)

@@ -34,24 +34,30 @@ func scatter(c *request.Call, scattered *atomic.Uint32) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("operation scatter: field data: %w", err)
 	}
+
 	defer c.EndWithCaller()()
+
 	workers, err := scatterTargets(c)
 	if err != nil {
 		return nil, err
 	}
+
 	shares := distribute(values, workers, nextWorker(scattered, len(values)))
 	if err := sendShares(c, shares); err != nil {
 		undoScatter(c, shares)
 		return nil, err
 	}
+
 	keys := make([]wire.Key, len(values))
 	for i := range values {
 		keys[i] = values[i].Key
 	}
+
 	if err := registerScattered(c, shares); err != nil {
 		undoScatter(c, shares)
 		return nil, err
 	}
+
 	return message.NewResponse(keys), copyScattered(c, keys, workers)
 }
 
@@ -78,6 +84,7 @@ func readDataMap(o wire.Opaque) (wire.DataMap, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	data := make(wire.DataMap, 0, min(int(n), len(b)))
 	for range n {
 		var k, v []byte
@@ -87,16 +94,19 @@ func readDataMap(o wire.Opaque) (wire.DataMap, error) {
 		if v, b, err = message.NextValue(b); err != nil {
 			return nil, err
 		}
+
 		value, err := message.Extract(wire.Opaque{Raw: v, Frames: o.Frames})
 		if err != nil {
 			return nil, err
 		}
+
 		key, _, err := wire.ParseKey(k)
 		if err != nil {
 			return nil, err
 		}
 		data = append(data, wire.DataItem{Key: key, Value: value})
 	}
+
 	return data, nil
 }
 
@@ -107,9 +117,11 @@ func scatterTargets(c *request.Call) ([]request.Target, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	timeout := c.Duration("timeout", scatterTimeout)
 	ctx, cancel := context.WithTimeout(c.Ctx, timeout)
 	defer cancel()
+
 	for {
 		var found []request.Target
 		err := c.Loop.Do(ctx, func() {
@@ -120,6 +132,7 @@ func scatterTargets(c *request.Call) ([]request.Target, error) {
 		if err == nil && len(found) > 0 {
 			return found, nil
 		}
+
 		if wait.Sleep(ctx, retryDelay) != nil {
 			return nil, message.PythonError("TimeoutError", "No valid workers found within %v: scatter needs a running worker", timeout)
 		}
@@ -134,6 +147,7 @@ func sendShares(c *request.Call, shares []scatterShare) error {
 		wg.Go(func() { errs[i] = sendShare(c, &shares[i]) })
 	}
 	wg.Wait()
+
 	for i, err := range errs {
 		if err != nil {
 			return fmt.Errorf("scatter to %s: %w", shares[i].to.Address, err)
@@ -145,10 +159,12 @@ func sendShares(c *request.Call, shares []scatterShare) error {
 func sendShare(c *request.Call, s *scatterShare) error {
 	ctx, cancel := request.EndWith(c.Ctx, s.to.Ctx)
 	defer cancel()
+
 	var answer wire.UpdateDataReply
 	err := request.AwaitBusy(ctx, func() error {
 		return c.Peers.Call(ctx, s.to.Address, &wire.UpdateData{Data: s.data}, &answer)
 	})
+
 	s.sizes = answer.Nbytes
 	return err
 }
@@ -162,16 +178,19 @@ func undoScatter(c *request.Call, shares []scatterShare) {
 			if w == nil {
 				continue
 			}
+
 			m := &wire.FreeKeys{StimulusID: "scatter-failed"}
 			for _, d := range shares[i].data {
 				if _, known := l.Machine().State(d.Key); !known {
 					m.Keys = append(m.Keys, d.Key)
 				}
 			}
+
 			if len(m.Keys) > 0 {
 				l.Session().SendToWorker(w, m)
 			}
 		}
+
 		l.Session().Flush()
 	})
 }
@@ -188,6 +207,7 @@ func registerScattered(c *request.Call, shares []scatterShare) error {
 		}
 		e.Nbytes = append(e.Nbytes, s.sizes...)
 	}
+
 	var lost error
 	err := c.Commit(func(l *loop.Loop) {
 		for i := range shares {
@@ -211,6 +231,7 @@ func copyScattered(c *request.Call, keys []wire.Key, workers []request.Target) e
 	if n <= 1 {
 		return nil
 	}
+
 	names := make([]string, len(workers))
 	for i := range workers {
 		names[i] = workers[i].Address

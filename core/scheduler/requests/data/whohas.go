@@ -27,11 +27,15 @@ func whoHas(c *request.Call, keys []wire.Key) (_ any, err error) {
 		}
 		slices.Sort(keys)
 	}
+
 	if err := c.Loop.AwaitRecovered(c.Ctx, keys); err != nil {
 		return nil, err
 	}
+
 	answer := wire.KeyAddresses{}
-	err = c.ReadChunks(keys, func(l *loop.Loop, chunk []wire.Key) { answer = append(answer, l.Machine().WhoHas(chunk)...) })
+	err = c.ReadChunks(keys, func(l *loop.Loop, chunk []wire.Key) {
+		answer = append(answer, l.Machine().WhoHas(chunk)...)
+	})
 	return &answer, err
 }
 
@@ -41,11 +45,13 @@ func hasWhat(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	out := message.OrderedMap{}
 	err = c.Read(func(l *loop.Loop) {
 		for _, w := range l.Session().FindWorkers(names) {
 			out = append(out, message.Entry{w.Address, l.Machine().HasWhat(w.Address)})
 		}
+
 		for _, n := range names {
 			if len(l.Session().FindWorkers([]string{n})) == 0 {
 				out = append(out, message.Entry{n, []wire.Key{}})
@@ -60,6 +66,7 @@ func nbytes(c *request.Call, keys []wire.Key) (_ any, err error) {
 	if !c.Has("keys") {
 		keys = nil // all keys
 	}
+
 	summary := c.Bool("summary", true)
 	var sizes wire.KeySizes
 	sums := map[string]int64{}
@@ -75,6 +82,7 @@ func nbytes(c *request.Call, keys []wire.Key) (_ any, err error) {
 	if err != nil || !summary {
 		return &sizes, err
 	}
+
 	out := message.OrderedMap{}
 	for _, p := range slices.Sorted(maps.Keys(sums)) {
 		out = append(out, message.Entry{p, sums[p]})

@@ -51,11 +51,13 @@ func (d *dumps) dumpState(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	unlock, err := d.wait(c.Ctx)
 	if err != nil {
 		return nil, err
 	}
 	defer unlock()
+
 	state, err := d.dumpScheduler(c, exclude)
 	return message.NewResponse(state), err
 }
@@ -70,8 +72,10 @@ func (d *dumps) dumpToURL(c *request.Call) (any, error) {
 			"disabled; set scheduler.dump-directory, or write the dump from the client")
 	case !local && strings.Contains(path, "://"):
 		return nil, message.PythonError("ValueError",
-			"dump_cluster_state_to_url: unsupported URL %q: only files under %s can be written", path, c.Options.DumpDirectory)
+			"dump_cluster_state_to_url: unsupported URL %q: only files under %s can be written",
+			path, c.Options.DumpDirectory)
 	}
+
 	if filepath.IsAbs(path) {
 		below, err := filepath.Rel(c.Options.DumpDirectory, path)
 		if err != nil {
@@ -79,6 +83,7 @@ func (d *dumps) dumpToURL(c *request.Call) (any, error) {
 		}
 		path = below
 	}
+
 	name, format, err := dump.FileName(path, c.Text("format"))
 	if err != nil {
 		return nil, message.PythonError("ValueError", "dump_cluster_state_to_url: %v", err)
@@ -95,6 +100,7 @@ func (d *dumps) writeDump(c *request.Call, name, format string) (err error) {
 		return fmt.Errorf("dump_cluster_state_to_url: %w", err)
 	}
 	defer func() { err = errors.Join(err, root.Close()) }()
+
 	return d.withClusterState(c, func(state message.OrderedMap) error {
 		raw, err := state.MarshalMsg(nil)
 		if err != nil {
@@ -103,6 +109,7 @@ func (d *dumps) writeDump(c *request.Call, name, format string) (err error) {
 		if err := dump.Create(root, name, format, raw); err != nil {
 			return fmt.Errorf("dump_cluster_state_to_url: write to %s: %w", directory, err)
 		}
+
 		c.Log.Info("dumped state at client's request", "file", name, "directory", directory)
 		return nil
 	})
@@ -111,15 +118,18 @@ func (d *dumps) writeDump(c *request.Call, name, format string) (err error) {
 // withClusterState calls use with the cluster state while holding the dump lock.
 func (d *dumps) withClusterState(c *request.Call, use func(state message.OrderedMap) error) error {
 	defer c.EndWithCaller()()
+
 	unlock, err := d.wait(c.Ctx)
 	if err != nil {
 		return err
 	}
 	defer unlock()
+
 	exclude, err := c.Texts("exclude")
 	if err != nil {
 		return err
 	}
+
 	state, err := d.readClusterState(c, exclude)
 	if err != nil {
 		return err
@@ -142,23 +152,28 @@ func (d *dumps) readClusterState(c *request.Call, exclude []string) (message.Ord
 	if err != nil {
 		return nil, err
 	}
+
 	states, err := callAllWorkers(c, "dump_state", "exclude", exclude)
 	if err != nil {
 		return nil, err
 	}
+
 	versions, err := callAllWorkers(c, "versions")
 	if err != nil {
 		return nil, err
 	}
+
 	for i := range states {
 		if o, ok := states[i].Value.(*wire.Opaque); ok {
 			states[i].Value = hideConfig(o)
 		}
 	}
+
 	versions = slices.DeleteFunc(versions, func(f message.Entry) bool {
 		_, failed := f.Value.(string)
 		return failed
 	})
+
 	return message.OrderedMap{
 		{"scheduler", own}, {"workers", states},
 		{"versions", message.OrderedMap{{"scheduler", ownVersions(c.Scheduler)}, {"workers", versions}}},
@@ -171,10 +186,12 @@ func hideConfig(o *wire.Opaque) any {
 	if err != nil || fields["config"].IsNil() {
 		return o
 	}
+
 	config, err := dump.Decode(fields["config"].Raw)
 	if err != nil {
 		config = "<failed to decode: " + err.Error() + ">"
 	}
+
 	out := message.OrderedMap{}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		value := fields[name]
@@ -182,10 +199,12 @@ func hideConfig(o *wire.Opaque) any {
 			out = append(out, message.Entry{name, &value})
 			continue
 		}
+
 		raw, err := msgp.AppendIntf(nil, secrets.Redact(config))
 		if err == nil {
 			out = append(out, message.Entry{name, &wire.Opaque{Raw: raw}})
 		}
 	}
+
 	return out
 }

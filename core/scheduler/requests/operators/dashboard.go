@@ -23,9 +23,18 @@ import (
 // newDashboard returns the scheduler's dashboard.
 func newDashboard(s *request.Scheduler, sampler *loopSampler, w *workers.Workers) *dashboard.Dashboard {
 	return dashboard.New(s.Loop, dashboardRequests{s, sampler, w}, dashboard.Options{
-		Address: s.Address, Started: s.Started, Version: s.Options.Version, API: s.Options.HTTPAPI,
-		Access: s.Options.Transports.Access(), Hosts: s.Options.DashboardHosts, OtherUsers: s.Options.DashboardAllowOtherUsers, TLS: s.Options.DashboardTLS,
-		Prefix: s.Options.DashboardPrefix, Link: s.Options.DashboardLink, Handlers: s.Options.DashboardHandlers, FrameOrigins: s.Options.DashboardFrameOrigins,
+		Address:      s.Address,
+		Started:      s.Started,
+		Version:      s.Options.Version,
+		API:          s.Options.HTTPAPI,
+		Access:       s.Options.Transports.Access(),
+		Hosts:        s.Options.DashboardHosts,
+		OtherUsers:   s.Options.DashboardAllowOtherUsers,
+		TLS:          s.Options.DashboardTLS,
+		Prefix:       s.Options.DashboardPrefix,
+		Link:         s.Options.DashboardLink,
+		Handlers:     s.Options.DashboardHandlers,
+		FrameOrigins: s.Options.DashboardFrameOrigins,
 	})
 }
 
@@ -65,19 +74,24 @@ func (d dashboardRequests) Profile(ctx context.Context, q dashboard.ProfileQuery
 	if q.Scheduler {
 		return d.sampler.Profile(d.NewCall(ctx), q.Start, time.Time{})
 	}
+
 	var workers []string
 	if q.Worker != "" {
 		workers = []string{q.Worker}
 	}
+
 	var fields []any
 	if !q.Start.IsZero() {
 		fields = append(fields, "start", message.UnixSeconds(q.Start))
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, profileTimeout)
 	defer cancel()
+
 	if q.Prefix == "" {
 		return profileByKind(d.NewCall(ctx), workers, q.Start, fields) //nolint:contextcheck // the call carries ctx
 	}
+
 	profiles, err := workerProfiles(d.NewCall(ctx), workers, append(fields, "key", q.Prefix)...) //nolint:contextcheck // the call carries ctx
 	return sumOf(profiles), err
 }
@@ -88,6 +102,7 @@ func (d dashboardRequests) WorkerLog(ctx context.Context, address string) (lines
 	if err != nil || len(targets) == 0 {
 		return nil, false, err
 	}
+
 	answers, errs := d.CallAll(ctx, targets, "get_logs", "n", nil)
 	lines = readLogLines(answers[0])
 	if errs[0] != nil { // show the error instead of the log
@@ -125,10 +140,12 @@ func readCallStacks(worker string, b []byte) (stacks []dashboard.CallStack) {
 		if key, b, err = wire.ParseKey(b); err != nil {
 			return stacks
 		}
+
 		var value []byte
 		if value, b, err = message.NextValue(b); err != nil {
 			return stacks
 		}
+
 		stack := dashboard.CallStack{Worker: worker, Key: key.Short()}
 		texts, _ := message.Elements(wire.Opaque{Raw: value})
 		for _, t := range texts {
@@ -136,6 +153,7 @@ func readCallStacks(worker string, b []byte) (stacks []dashboard.CallStack) {
 		}
 		stacks = append(stacks, stack)
 	}
+
 	return stacks
 }
 
@@ -145,10 +163,12 @@ func (d dashboardRequests) RetireWorkers(ctx context.Context, by net.Conn, n int
 	if n > 0 {
 		field = []any{"n", n}
 	}
+
 	m, err := wire.NewRequest("retire_workers", field...)
 	if err != nil {
 		return nil, err
 	}
+
 	c := d.NewCall(ctx)
 	c.Caller = "the HTTP API, " + request.DescribePeer(by)
 	if err := c.Parse(m); err != nil {

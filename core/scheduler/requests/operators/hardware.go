@@ -25,10 +25,12 @@ var hardwareHandlers = request.Handlers{"benchmark_hardware": benchmarkHardware}
 // takes about 30 seconds.
 func benchmarkHardware(c *request.Call) (any, error) {
 	defer c.EndWithCaller()()
+
 	targets, err := c.FindTargets(nil, false)
 	if err != nil {
 		return nil, err
 	}
+
 	python, err := c.StartPython(targets)
 	if err != nil {
 		return nil, err
@@ -36,6 +38,7 @@ func benchmarkHardware(c *request.Call) (any, error) {
 	if len(python) > 0 { // otherwise the responses explain the problem
 		targets = python
 	}
+
 	out := message.OrderedMap{}
 	for _, part := range []string{"disk", "memory", "network"} { // sequentially, or they would interfere
 		var b bandwidths
@@ -44,11 +47,13 @@ func benchmarkHardware(c *request.Call) (any, error) {
 		} else {
 			b, err = benchmarkWorkers(c, "benchmark_"+part, targets)
 		}
+
 		if err != nil {
 			return nil, err
 		}
 		out = append(out, message.Entry{part, b.means()})
 	}
+
 	return message.NewResponse(out), nil
 }
 
@@ -65,6 +70,7 @@ func benchmarkNetwork(c *request.Call, targets []request.Target) (b bandwidths, 
 	rand.Shuffle(len(targets), func(i, j int) {
 		targets[i], targets[j] = targets[j], targets[i]
 	})
+
 	pairs := len(targets) / 2
 	answers := make([]wire.Opaque, pairs)
 	errs := make([]error, pairs)
@@ -76,6 +82,7 @@ func benchmarkNetwork(c *request.Call, targets []request.Target) (b bandwidths, 
 			errs[i] = oneErr[0]
 		})
 	}
+
 	wg.Wait()
 	return b, b.addAll(op, targets, answers, errs)
 }
@@ -98,6 +105,7 @@ func (b *bandwidths) add(o wire.Opaque) error {
 	if b.measured == nil {
 		b.measured = map[string][]float64{}
 	}
+
 	n, rest, err := msgp.ReadMapHeaderBytes(o.Raw)
 	for ; n > 0 && err == nil; n-- {
 		var size []byte
@@ -106,11 +114,13 @@ func (b *bandwidths) add(o wire.Opaque) error {
 			break
 		}
 		bandwidth, rest, err = msgp.ReadFloat64Bytes(rest)
+
 		if b.measured[string(size)] == nil {
 			b.sizes = append(b.sizes, string(size))
 		}
 		b.measured[string(size)] = append(b.measured[string(size)], bandwidth)
 	}
+
 	return err
 }
 

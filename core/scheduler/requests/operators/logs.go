@@ -28,6 +28,7 @@ func WorkerLogs(c *request.Call) map[string][]string {
 	if err != nil {
 		return nil
 	}
+
 	logs := map[string][]string{}
 	for _, a := range answers {
 		if o, ok := a.Value.(*wire.Opaque); ok {
@@ -38,6 +39,7 @@ func WorkerLogs(c *request.Call) map[string][]string {
 			logs[a.Name] = lines
 		}
 	}
+
 	return logs
 }
 
@@ -47,9 +49,13 @@ func readLogLines(o wire.Opaque) (lines []dashboard.LogLine) {
 	if err != nil {
 		return nil
 	}
+
 	for _, row := range rows {
 		if pair, err := message.Elements(row); err == nil && len(pair) >= 2 {
-			lines = append(lines, dashboard.LogLine{Level: message.Text(pair[len(pair)-2]), Text: message.Text(pair[len(pair)-1])})
+			lines = append(lines, dashboard.LogLine{
+				Level: message.Text(pair[len(pair)-2]),
+				Text:  message.Text(pair[len(pair)-1]),
+			})
 		}
 	}
 	return lines
@@ -78,9 +84,12 @@ func workerLogs(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	defer c.EndWithCaller()()
+
 	ctx, cancel := c.LimitTime(c.Ctx)
 	defer cancel()
+
 	answers, errs := c.CallAll(ctx, targets, "get_logs", "n", c.Opaque("n"))
 	out := message.OrderedMap{}
 	for i, t := range targets {
@@ -115,6 +124,7 @@ func events(c *request.Call) (any, error) {
 	if topic != "" {
 		return message.NewResponse(listEvents(known[topic])), nil
 	}
+
 	all := message.OrderedMap{}
 	for _, t := range slices.Sorted(maps.Keys(known)) {
 		all = append(all, message.Entry{t, listEvents(known[t])})
@@ -138,8 +148,10 @@ func callAllWorkers(c *request.Call, op string, fields ...any) (message.OrderedM
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := c.LimitTime(c.Ctx)
 	defer cancel()
+
 	answers, errs := c.CallAll(ctx, targets, op, fields...)
 	out := message.OrderedMap{}
 	for i, t := range targets {
@@ -150,5 +162,6 @@ func callAllWorkers(c *request.Call, op string, fields ...any) (message.OrderedM
 		}
 		out = append(out, message.Entry{t.Name, fmt.Sprintf("no response to %s: %v", op, errs[i])})
 	}
+
 	return out, nil
 }

@@ -14,6 +14,7 @@ import (
 
 const (
 	maxMemorySamplers = 1000 // running concurrently
+
 	// maxMemorySamples is the number of samples a sampler keeps. When full, the sampler
 	// drops every other sample and doubles its interval.
 	maxMemorySamples     = 1 << 16
@@ -56,22 +57,29 @@ func (s *memorySamplers) start(c *request.Call) (any, error) {
 		return nil, message.PythonError("AttributeError", "memory_sampler_start: unknown measure %q: must be one of %s",
 			m.measure, strings.Join(state.MemoryMeasures, ", "))
 	}
+
 	m.interval = c.Duration("interval", 0)
 	if m.interval <= 0 {
 		return nil, message.PythonError("ValueError", "memory_sampler_start: interval must be a positive number of seconds")
 	}
 	m.interval = max(m.interval, minMemorySampleDelay)
+
 	if ok, err := s.sample(c.Scheduler, m); err != nil {
 		return nil, err
 	} else if !ok {
 		return nil, message.PythonError("ValueError", "memory_sampler_start: unknown client %q", m.client)
 	}
+
 	key := rand.Text()
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if len(s.running) >= maxMemorySamplers {
-		return nil, message.PythonError("RuntimeError", "memory_sampler_start: limit of %d samplers reached; stop one first", maxMemorySamplers)
+		return nil, message.PythonError("RuntimeError", "memory_sampler_start: limit of %d samplers reached; stop one first",
+			maxMemorySamplers)
 	}
+
 	s.running[key] = m
 	c.Background.Go(func() { s.run(c.Scheduler, key, m) })
 	return key, nil
@@ -85,6 +93,7 @@ func (s *memorySamplers) stop(c *request.Call) (any, error) {
 			"client disconnects", c.Text("key"))
 	}
 	close(m.stop)
+
 	out := make([]any, len(m.samples))
 	for i, x := range m.samples {
 		out[i] = []any{x.at, x.nbytes}
@@ -97,6 +106,7 @@ func (s *memorySamplers) stop(c *request.Call) (any, error) {
 func (s *memorySamplers) remove(key string) *memorySampler {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	m := s.running[key]
 	if m != nil {
 		m.removed = true
@@ -108,6 +118,7 @@ func (s *memorySamplers) remove(key string) *memorySampler {
 func (s *memorySamplers) run(scheduler *request.Scheduler, key string, m *memorySampler) {
 	ticker := time.NewTicker(m.interval)
 	defer ticker.Stop()
+
 	for {
 		select {
 		case <-m.stop:
@@ -116,6 +127,7 @@ func (s *memorySamplers) run(scheduler *request.Scheduler, key string, m *memory
 			return
 		case <-ticker.C:
 		}
+
 		if ok, err := s.sample(scheduler, m); err != nil || !ok {
 			s.remove(key)
 			return
@@ -134,9 +146,12 @@ func (s *memorySamplers) sample(scheduler *request.Scheduler, m *memorySampler) 
 	if err != nil || !clientConnected {
 		return clientConnected, err
 	}
+
 	nbytes, _ := use.Measure(m.measure)
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if !m.removed {
 		m.add(memorySample{message.UnixNow(), nbytes})
 	}

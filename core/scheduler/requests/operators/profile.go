@@ -21,14 +21,17 @@ func profileHandlers(s *loopSampler) request.Handlers {
 // instead. The start and stop fields are in Unix seconds.
 func requestedProfile(c *request.Call, s *loopSampler) (any, error) {
 	defer c.EndWithCaller()()
+
 	if c.Bool("scheduler", false) {
 		p, err := s.Profile(c, timeOf(c.Float("start", 0)), timeOf(c.Float("stop", 0)))
 		return message.NewResponse(p), err
 	}
+
 	names, err := c.WorkerNames()
 	if err != nil {
 		return nil, err
 	}
+
 	start := c.Opaque("start")
 	stop := c.Opaque("stop")
 	key := c.Opaque("key")
@@ -36,13 +39,17 @@ func requestedProfile(c *request.Call, s *loopSampler) (any, error) {
 		sum, err := profileByKind(c, names, timeOf(c.Float("start", 0)), []any{"start", &start, "stop", &stop})
 		return message.NewResponse(sum), err
 	}
-	profiles, err := workerProfiles(c, names, "start", &start, "stop", &stop, "key", &key, "server", c.Bool("server", false))
+
+	profiles, err := workerProfiles(c, names, "start", &start, "stop", &stop, "key", &key,
+		"server", c.Bool("server", false))
 	if err != nil {
 		return nil, err
 	}
+
 	if !c.Bool("merge_workers", true) {
 		return message.NewResponse(profiles), nil
 	}
+
 	return message.NewResponse(sumOf(profiles)), nil
 }
 
@@ -62,8 +69,10 @@ func workerProfiles(c *request.Call, names []string, fields ...any) (message.Ord
 	if err != nil {
 		return nil, err
 	}
+
 	ctx, cancel := c.LimitTime(c.Ctx)
 	defer cancel()
+
 	answers, errs := c.CallAll(ctx, targets, "profile", fields...)
 	out := message.OrderedMap{}
 	for i, t := range targets {
@@ -71,12 +80,14 @@ func workerProfiles(c *request.Call, names []string, fields ...any) (message.Ord
 		if errs[i] == nil {
 			p, errs[i] = profile.Decode(message.Encode(answers[i]))
 		}
+
 		if errs[i] != nil {
 			c.Log.Debug("failed to get worker profile", "worker", t.Address, "error", errs[i])
 			continue
 		}
 		out = append(out, message.Entry{t.Name, p})
 	}
+
 	return out, nil
 }
 
@@ -89,10 +100,12 @@ func timeOf(unixSeconds float64) time.Time {
 
 const (
 	sampleInterval = 10 * time.Millisecond // as in Dask
+
 	// maxShare limits sampling overhead to 1/maxShare of the elapsed time.
 	maxShare    = 100
 	firstTime   = time.Second // how long the first caller waits for samples
 	keptSamples = 50_000
+
 	// recordingTime is how long sampling continues after the last request.
 	recordingTime = time.Hour
 )
@@ -119,8 +132,11 @@ type loopSampler struct {
 func newLoopSampler(function string) *loopSampler {
 	first := make(chan struct{})
 	return &loopSampler{
-		function: function, samples: profile.NewSamples(keptSamples, profile.CallsIfBusy), belongTo: map[uintptr]bool{},
-		first: first, endFirst: sync.OnceFunc(func() { close(first) }),
+		function: function,
+		samples:  profile.NewSamples(keptSamples, profile.CallsIfBusy),
+		belongTo: map[uintptr]bool{},
+		first:    first,
+		endFirst: sync.OnceFunc(func() { close(first) }),
 	}
 }
 
@@ -128,10 +144,12 @@ func newLoopSampler(function string) *loopSampler {
 func (s *loopSampler) Start(c *request.Call) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	s.until = time.Now().Add(recordingTime)
 	if s.running || c.Lifetime.Err() != nil {
 		return
 	}
+
 	s.running = true
 	if s.began.IsZero() {
 		s.began = time.Now()
@@ -148,6 +166,7 @@ func (s *loopSampler) Profile(c *request.Call, start, stop time.Time) (*profile.
 	case <-c.Ctx.Done():
 		return nil, context.Cause(c.Ctx)
 	}
+
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.samples.Tree(start, stop, ""), nil
@@ -156,16 +175,19 @@ func (s *loopSampler) Profile(c *request.Call, start, stop time.Time) (*profile.
 func (s *loopSampler) run(ctx context.Context) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
+
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
 		}
+
 		before := time.Now()
 		if !s.sample(before) {
 			return
 		}
+
 		pause := max(sampleInterval, maxShare*time.Since(before))
 		if time.Since(s.began)+pause >= firstTime { // after a slow sample, the next one can be minutes away
 			s.endFirst()
@@ -178,15 +200,18 @@ func (s *loopSampler) run(ctx context.Context) {
 func (s *loopSampler) sample(now time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
 	if now.After(s.until) {
 		s.running = false
 		return false
 	}
+
 	n, complete := runtime.GoroutineProfile(s.records)
 	for !complete {
 		s.records = make([]runtime.StackRecord, n+n/4+16)
 		n, complete = runtime.GoroutineProfile(s.records)
 	}
+
 	for i := range s.records[:n] {
 		if stack := s.records[i].Stack(); s.runsFunction(stack) {
 			s.samples.Add(now, 1, "", stack)
@@ -209,9 +234,11 @@ func (s *loopSampler) runsFunction(stack []uintptr) bool {
 			}
 			s.belongTo[pc] = belongs
 		}
+
 		if belongs {
 			return true
 		}
 	}
+
 	return false
 }

@@ -32,6 +32,7 @@ func profileByKind(c *request.Call, names []string, start time.Time, fields []an
 				others = append(others, w.Address)
 			}
 		}
+
 		if len(python) > 0 {
 			kinds, _ = history.ComputeByKind(l.Machine().Timeline(start, time.Now()))
 			kinds = kinds[:min(len(kinds), maxProfiledKinds)]
@@ -40,6 +41,7 @@ func profileByKind(c *request.Call, names []string, start time.Time, fields []an
 	if err != nil {
 		return nil, err
 	}
+
 	trees := make([]*profile.Tree, len(kinds)+2)
 	var asking sync.WaitGroup
 	ask := func(i int, workers []string, more ...any) {
@@ -51,14 +53,17 @@ func profileByKind(c *request.Call, names []string, start time.Time, fields []an
 	for i, kind := range kinds {
 		ask(i, python, "key", kind)
 	}
+
 	ask(len(kinds), python)
 	ask(len(kinds)+1, others)
 	asking.Wait()
+
 	rest, sum := trees[len(kinds)], trees[len(kinds)+1]
 	for i, kind := range kinds {
 		sum.Add(trees[i].Below(kind, isDasksCaller))
 		rest.Subtract(trees[i])
 	}
+
 	sum.Add(rest)
 	return sum, nil
 }

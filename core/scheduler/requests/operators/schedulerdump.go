@@ -27,7 +27,9 @@ func (d *dumps) dumpScheduler(c *request.Call, exclude []string) (message.Ordere
 		o = append(Identity(c.Scheduler, -1).Without("workers"), message.Entry{"status", "running"})
 		o = append(o, message.Entry{"transition_counter", int64(l.Machine().Transitions())},
 			message.Entry{"workers", dumpWorkers(l, exclude)}, message.Entry{"clients", dumpClients(l)},
-			message.Entry{"task_groups", GroupFields(l)}, message.Entry{"erred_tasks", failureRows(l.Machine().Failures())})
+			message.Entry{"task_groups", GroupFields(l)},
+			message.Entry{"erred_tasks", failureRows(l.Machine().Failures())})
+
 		keys = l.Machine().UnsortedKeys()
 		story = l.Machine().Story()
 		events = l.Topics().Events("")
@@ -36,10 +38,12 @@ func (d *dumps) dumpScheduler(c *request.Call, exclude []string) (message.Ordere
 	if err != nil {
 		return nil, err
 	}
+
 	slices.Sort(keys)
 	o = append(o, message.Entry{"transition_log", loop.StoryRows(story)},
 		message.Entry{"events", dumpEvents(events)}, message.Entry{"logs", logRows(c.Log.Newest(0))})
 	o = append(o, message.Entry{"extensions", message.OrderedMap{{"publish", d.datasets()}, {"semaphores", dumpSemaphores(semaphores)}}})
+
 	if !slices.Contains(exclude, "tasks") {
 		tasks, err := dumpTasks(c, keys, exclude)
 		if err != nil {
@@ -47,6 +51,7 @@ func (d *dumps) dumpScheduler(c *request.Call, exclude []string) (message.Ordere
 		}
 		o = append(o, message.Entry{"tasks", tasks})
 	}
+
 	return o.Without(exclude...), nil
 }
 
@@ -82,6 +87,7 @@ func TaskFields(t *state.TaskInfo) message.OrderedMap {
 		{"worker_restrictions", t.Workers}, {"loose_restrictions", t.AllowOther}, {"resource_restrictions", SortedMap(t.Resources)},
 		{"actor", t.Actor}, {"annotations", &t.Annotations}, {"pure_data", t.PureData}, {"long_running", t.LongRunning},
 	}
+
 	if t.State == state.Erred {
 		o = append(o, message.Entry{"exception_blame", t.Blame}, message.Entry{"exception_text", t.ExceptionText},
 			message.Entry{"traceback_text", t.TracebackText}, message.Entry{"erred_on", t.ErredOn})
@@ -107,11 +113,16 @@ func dumpWorkers(l *loop.Loop, exclude []string) message.OrderedMap {
 		if len(w.Metrics.Raw) > 0 {
 			o = append(o.Without("metrics"), message.Entry{"metrics", readableValue(w.Metrics.Raw)})
 		}
-		o = append(o, message.Entry{"address", w.Address}, message.Entry{"processing", keyList(l.Machine().Processing(w.Address))},
-			message.Entry{"has_what", keyList(l.Machine().HasWhat(w.Address))}, message.Entry{"nbytes", n.Nbytes}, message.Entry{"occupancy", n.Occupancy},
-			message.Entry{"used_resources", SortedMap(n.Used)}, message.Entry{"server_id", n.ServerID}, message.Entry{"pid", n.Pid})
+
+		o = append(o, message.Entry{"address", w.Address},
+			message.Entry{"processing", keyList(l.Machine().Processing(w.Address))},
+			message.Entry{"has_what", keyList(l.Machine().HasWhat(w.Address))},
+			message.Entry{"nbytes", n.Nbytes}, message.Entry{"occupancy", n.Occupancy},
+			message.Entry{"used_resources", SortedMap(n.Used)}, message.Entry{"server_id", n.ServerID},
+			message.Entry{"pid", n.Pid})
 		out = append(out, message.Entry{w.Address, o.Without(exclude...)})
 	}
+
 	return out
 }
 
@@ -121,6 +132,7 @@ func readableValue(raw []byte) any {
 	if err != nil {
 		return nil
 	}
+
 	o, err := wire.OpaqueOf(v)
 	if err != nil {
 		return nil
@@ -164,6 +176,7 @@ func GroupFields(l *loop.Loop) message.OrderedMap {
 		for _, s := range ShownStates {
 			states = append(states, message.Entry{s.String(), g.Counts[s]})
 		}
+
 		out = append(out, message.Entry{g.Name, message.OrderedMap{
 			{"name", g.Name}, {"prefix", g.Prefix}, {"states", states}, {"nbytes_total", g.Nbytes},
 			{"duration", g.Duration.Seconds()}, {"start", g.Start}, {"stop", g.Stop},

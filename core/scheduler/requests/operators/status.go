@@ -37,13 +37,16 @@ func Identity(s *request.Scheduler, limit int) message.OrderedMap {
 		threads += w.Registration.NThreads
 		memory += int64(w.Registration.MemoryLimit)
 	}
+
 	if limit < 0 || limit > len(workers) {
 		limit = len(workers)
 	}
+
 	described := make(message.OrderedMap, 0, limit)
 	for _, w := range workers[:limit] {
 		described = append(described, message.Entry{w.Address, w.Identity()})
 	}
+
 	return message.OrderedMap{
 		{"type", "Scheduler"}, {"id", s.ID}, {"address", s.Address()},
 		{"services", services(s)}, {"started", message.UnixSeconds(s.Started)},
@@ -106,10 +109,12 @@ func versions(c *request.Call) (any, error) {
 	if !c.FromDask() {
 		return message.NewResponse(own), nil
 	}
+
 	known, err := request.Ask(c, pythonVersions)
 	if err != nil {
 		return nil, err
 	}
+
 	names, err := c.Texts("packages")
 	if err != nil {
 		return nil, err
@@ -117,8 +122,10 @@ func versions(c *request.Call) (any, error) {
 	if c.Conn != nil && c.Conn.Peer().SendsTasks && len(names) == 0 && !known.IsNil() {
 		return known, nil
 	}
+
 	ctx, cancel := c.LimitTime(c.Ctx)
 	defer cancel()
+
 	if found := c.Loop.PackageVersions(ctx, known, names); found != nil {
 		packages := message.OrderedMap{}
 		for _, name := range slices.Sorted(maps.Keys(found)) {
@@ -130,9 +137,11 @@ func versions(c *request.Call) (any, error) {
 		}
 		return message.NewResponse(message.OrderedMap{{"host", own.Get("host")}, {"packages", packages}}), nil
 	}
+
 	if !known.IsNil() {
 		return known, nil
 	}
+
 	return message.NewResponse(own), nil
 }
 
@@ -151,6 +160,7 @@ func pythonVersions(l *loop.Loop) wire.Opaque {
 			return v
 		}
 	}
+
 	for c := range l.Session().Clients() {
 		if !c.GDask && message.HasEntries(c.Versions) {
 			return c.Versions
@@ -170,6 +180,7 @@ func status(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	s.Name = c.ClusterName()
 	s.Dashboard = dashboardLink(c)
 	b, err := json.Marshal(s)

@@ -27,10 +27,12 @@ func taskStream(c *request.Call, s *loopSampler) (any, error) {
 		s.Start(c)
 		c.Loop.Push(state.ReportBegins{})
 	}
+
 	runs, err := taskRuns(c, q)
 	if err != nil {
 		return nil, err
 	}
+
 	out := make([]any, len(runs))
 	for i := range runs {
 		out[i] = RunFields(&runs[i])
@@ -63,12 +65,14 @@ func readQuery(c *request.Call) (q streamQuery, err error) {
 		q.first = int64(c.Float("start_index", 0))
 		return q, nil
 	}
+
 	if q.start, err = timeField(c, "start"); err != nil {
 		return q, err
 	}
 	if q.stop, err = timeField(c, "stop"); err != nil {
 		return q, err
 	}
+
 	q.none = c.Has("stop") && q.stop <= 0
 	return q, nil
 }
@@ -78,10 +82,12 @@ func timeField(c *request.Call, name string) (float64, error) {
 	if !c.Has(name) {
 		return 0, nil
 	}
+
 	text := c.Opaque(name)
 	if _, isText := text.AsString(); !isText {
 		return c.Float(name, 0), nil
 	}
+
 	var d wire.Duration
 	if _, err := d.UnmarshalMsg(c.Raw(name)); err != nil {
 		return 0, message.PythonError("ValueError", "operation %s: field %s: %v; use Unix seconds or a duration before now, "+
@@ -98,16 +104,19 @@ func taskRuns(c *request.Call, q streamQuery) (runs []state.FinishedRun, err err
 			runs = l.Machine().TaskStream(q.first)
 		}
 	})
+
 	from := 0
 	to := len(runs)
 	for from < to && q.start > 0 && endTime(&runs[from]) < q.start {
 		from++
 	}
+
 	for i := from; q.stop > 0 && i < to; i++ {
 		if endTime(&runs[i]) >= q.stop {
 			to = i
 		}
 	}
+
 	switch {
 	case q.count < 0 || q.count >= to-from:
 	case q.start > 0:
@@ -115,6 +124,7 @@ func taskRuns(c *request.Call, q streamQuery) (runs []state.FinishedRun, err err
 	default:
 		from = to - q.count
 	}
+
 	return runs[from:to], err
 }
 
@@ -124,6 +134,7 @@ func endTime(r *state.FinishedRun) float64 {
 	for i := range r.StartStops {
 		last = max(last, r.StartStops[i].Stop)
 	}
+
 	if last == 0 {
 		return message.UnixSeconds(r.At)
 	}
@@ -136,6 +147,7 @@ func RunFields(r *state.FinishedRun) message.OrderedMap {
 	if r.Erred {
 		status = "error"
 	}
+
 	times := make([]any, len(r.StartStops))
 	for i, s := range r.StartStops {
 		o := message.OrderedMap{{"action", s.Action}, {"start", s.Start}, {"stop", s.Stop}}
@@ -144,6 +156,7 @@ func RunFields(r *state.FinishedRun) message.OrderedMap {
 		}
 		times[i] = o
 	}
+
 	fields := message.OrderedMap{
 		{"key", r.Key}, {"worker", r.Worker}, {"status", status}, {"nbytes", r.Nbytes}, {"typename", r.Typename},
 		{"thread", orNil(&r.Thread)}, {"startstops", times}, {"stimulus_id", r.Stimulus}, {"time", message.UnixSeconds(r.At)},

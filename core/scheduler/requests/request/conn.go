@@ -77,6 +77,7 @@ func (c *Conn) CancelOnDisconnect(ctx context.Context) (context.Context, context
 	ctx, cancel := context.WithCancel(ctx)
 	ahead := make(chan received, 1)
 	c.next = ahead
+
 	go func() { // awaited by Next or Finish
 		in, err := c.Recv()
 		if err != nil {

@@ -41,6 +41,7 @@ func (t Target) RefusePython(m wire.Msg) error {
 		runtimes = "go,python"
 		reason = "runs no Python code from clients (programs.senders: nobody)"
 	}
+
 	text := fmt.Sprintf("worker %s %s; to run it there, start the worker with --runtimes=%s", t.Name, reason, runtimes)
 	return &wire.RemoteError{Op: m.Op(), Address: t.Address, ExceptionText: text}
 }

@@ -19,6 +19,7 @@ func (c *Call) RecordChange(t status.EventType, text string) {
 	if by == "" {
 		by = c.describeConn()
 	}
+
 	// retire_workers rejects unknown fields, so it passes the client ID as the stimulus.
 	ids := []string{c.Text("client"), c.Text("stimulus_id")}
 	c.Loop.Post(func() {
@@ -58,11 +59,13 @@ func DescribePeer(c net.Conn) string {
 	if host := comm.PeerHost(c); host != "" && !net.ParseIP(host).IsLoopback() {
 		where = host
 	}
+
 	if t, ok := c.(interface{ ConnectionState() tls.ConnectionState }); ok {
 		if chains := t.ConnectionState().VerifiedChains; len(chains) > 0 {
 			return "certificate " + strconv.Quote(chains[0][0].Subject.CommonName) + " from " + where
 		}
 	}
+
 	uid, err := peeruid.OfTCP(c)
 	if _, isUnix := c.(*net.UnixConn); isUnix {
 		uid, err = peeruid.Of(c)
@@ -70,6 +73,7 @@ func DescribePeer(c net.Conn) string {
 	if err != nil || uid < 0 {
 		return "connected from " + where
 	}
+
 	name := strconv.Itoa(uid)
 	if u, err := user.LookupId(name); err == nil {
 		name = u.Username

@@ -25,9 +25,11 @@ type Call struct {
 	Caller         string // describes the caller if Conn is nil; empty for the scheduler itself
 	Undo           func() // releases what the request acquired if the response cannot be sent
 	CallerGone     bool   // the caller is no longer waiting for the response
+
 	// Confirm is set if the caller will acknowledge the response. Undo is also called if
 	// no acknowledgment arrives.
 	Confirm bool
+
 	// AwaitSync delays the response until the journal holds all changes made so far.
 	AwaitSync bool
 }
@@ -73,6 +75,7 @@ func PerWorker(value func(l *loop.Loop, w *session.Worker) any) Handler {
 		if err != nil {
 			return nil, err
 		}
+
 		out := message.OrderedMap{}
 		err = c.Read(func(l *loop.Loop) {
 			for _, w := range l.Session().FindWorkers(names) {

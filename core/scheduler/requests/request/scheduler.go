@@ -71,10 +71,13 @@ func (s *Scheduler) LimitTime(ctx context.Context) (context.Context, context.Can
 type PythonProcess interface {
 	// SetScheduler sets the function that handles the code's requests to the scheduler.
 	SetScheduler(answer func(ctx context.Context, call wire.Opaque) any)
+
 	// Call runs code and returns the response. Exceptions are returned as a *wire.RemoteError.
 	Call(ctx context.Context, m wire.Msg) (wire.Opaque, error)
+
 	// StartPlugin registers a plugin in the current process and in any that replace it.
 	StartPlugin(ctx context.Context, name string, m wire.Msg) error
+
 	// ForgetPlugin records that a plugin was removed.
 	ForgetPlugin(name string)
 }

@@ -30,8 +30,13 @@ type Target struct {
 // ToWorker returns the target for a worker.
 func ToWorker(w *session.Worker) Target {
 	return Target{
-		Name: w.Address, Address: w.Address, Ctx: loop.WorkerContext(w), Go: w.GDask, Python: w.SpeaksPython() && !w.Standby,
-		PythonBanned: w.PythonBanned, Standby: w.Standby,
+		Name:         w.Address,
+		Address:      w.Address,
+		Ctx:          loop.WorkerContext(w),
+		Go:           w.GDask,
+		Python:       w.SpeaksPython() && !w.Standby,
+		PythonBanned: w.PythonBanned,
+		Standby:      w.Standby,
 	}
 }
 
@@ -39,8 +44,14 @@ func ToWorker(w *session.Worker) Target {
 func (s *Scheduler) ToNanny(w *session.Worker) Target {
 	python := !w.GDask || (w.NannyOfBoth && !w.PythonBanned && !w.Standby)
 	return Target{
-		Name: w.Address, Address: w.Nanny, Ctx: s.Lifetime, Go: w.GDask || w.NannyOfBoth, Python: python,
-		PythonBanned: w.PythonBanned, Standby: w.Standby, nanny: true,
+		Name:         w.Address,
+		Address:      w.Nanny,
+		Ctx:          s.Lifetime,
+		Go:           w.GDask || w.NannyOfBoth,
+		Python:       python,
+		PythonBanned: w.PythonBanned,
+		Standby:      w.Standby,
+		nanny:        true,
 	}
 }
 
@@ -66,13 +77,16 @@ func (c *Call) TargetsFromFields() ([]Target, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	hosts, err := c.Texts("hosts")
 	if err != nil {
 		return nil, err
 	}
+
 	if !c.Has("workers") && !c.Has("hosts") {
 		return c.FindTargets(nil, c.Bool("nanny", false))
 	}
+
 	err = c.Read(func(l *loop.Loop) {
 		for _, w := range l.Session().ListWorkers() {
 			if slices.Contains(hosts, message.Host(w.Address)) {
@@ -83,6 +97,7 @@ func (c *Call) TargetsFromFields() ([]Target, error) {
 	if err != nil || len(names) == 0 {
 		return nil, err
 	}
+
 	return c.FindTargets(names, c.Bool("nanny", false))
 }
 
@@ -105,10 +120,12 @@ func (c *Call) StartPython(targets []Target) ([]Target, error) {
 			return slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return drop(l.Session().Worker(t.Address)) }) // nil for a nanny
 		})
 	}
+
 	idle, err := without(func(w *session.Worker) bool { return w == nil || w.StartedPython() })
 	if err != nil {
 		return nil, err
 	}
+
 	c.CallAll(c.Ctx, idle, "gdask-ping") // a worker that fails withdraws the runtime before it responds
 	return without(func(w *session.Worker) bool { return w != nil && !w.SpeaksPython() })
 }
@@ -122,6 +139,7 @@ func (c *Call) MissingPython() (missing error) {
 				missing = nil
 				return
 			}
+
 			if reason := w.Withdrawn[runtimes.Python]; reason != "" {
 				missing = message.PythonError("RuntimeError", "no worker runs Python; fix the following problem and run `gdask restart`: "+
 					"worker %s could not start it: %s", w.Name, reason)
@@ -154,12 +172,14 @@ func (s *Scheduler) Forward(ctx context.Context, targets []Target, m wire.Msg) (
 	if op := m.Op(); op == "run" || op == "actor_execute" { // do not retry: a function must not run twice
 		ask = s.Peers.CallOnce
 	}
+
 	var wg sync.WaitGroup
 	for i, t := range targets {
 		if t.PythonBanned && t.NeedsPython(m) {
 			errs[i] = t.RefusePython(m)
 			continue
 		}
+
 		wg.Go(func() {
 			ctx, cancel := EndWith(ctx, t.Ctx)
 			defer cancel()
@@ -169,6 +189,7 @@ func (s *Scheduler) Forward(ctx context.Context, targets []Target, m wire.Msg) (
 			})
 		})
 	}
+
 	wg.Wait()
 	return answers, errs
 }

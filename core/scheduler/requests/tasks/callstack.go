@@ -35,14 +35,17 @@ func CallStacks(c *request.Call, keys []wire.Key, selected bool) (message.Ordere
 	if err != nil {
 		return nil, err
 	}
+
 	answers := make([]any, len(asks))
 	ctx, cancel := c.LimitTime(c.Ctx)
 	defer cancel()
+
 	var wg sync.WaitGroup
 	for i := range asks {
 		wg.Go(func() { answers[i] = workerStacks(ctx, c, &asks[i]) })
 	}
 	wg.Wait()
+
 	out := message.OrderedMap{}
 	for i := range asks {
 		if answers[i] != nil {
@@ -59,6 +62,7 @@ func stackRequests(c *request.Call, keys []wire.Key, selected bool) (asks []stac
 		if selected {
 			on, unknown = l.Machine().ProcessingFor(keys)
 		}
+
 		for _, w := range l.Session().ListWorkers() {
 			if !selected {
 				asks = append(asks, stackRequest{request.ToWorker(w), nil, l.Machine().Processing(w.Address)})
@@ -67,6 +71,7 @@ func stackRequests(c *request.Call, keys []wire.Key, selected bool) (asks []stac
 			}
 		}
 	})
+
 	if len(unknown) > 0 {
 		return nil, message.PythonError("KeyError", "call_stack: no task %v", unknown[0])
 	}
@@ -82,15 +87,18 @@ func workerStacks(ctx context.Context, c *request.Call, a *stackRequest) any {
 		defer cancel()
 		o, err = c.Peers.CallRaw(ctx, a.Address, m)
 	}
+
 	if err == nil {
 		o = message.Encode(o)
 		if message.HasEntries(o) {
 			return &o
 		}
 	}
+
 	if err == nil || len(a.running) == 0 {
 		return nil
 	}
+
 	why := message.KeyMap{}
 	for _, k := range a.running {
 		why = append(why, message.KeyEntry{k, []string{"worker " + a.Address + " did not respond: " + err.Error()}})

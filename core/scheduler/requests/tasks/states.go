@@ -43,6 +43,7 @@ func prefixStates(l *loop.Loop) any {
 			counts = append(counts, message.Entry{s.String(), p.Counts[s]})
 			n += p.Counts[s]
 		}
+
 		if n > 0 {
 			out = append(out, message.Entry{p.Name, counts})
 		}
@@ -76,6 +77,7 @@ func stopMetadata(c *request.Call) (any, error) {
 	if !known {
 		return nil, message.PythonError("ValueError", "stop_task_metadata: no recording named %q was started", name)
 	}
+
 	metadata := make(message.KeyMap, len(finished))
 	states := make(message.KeyMap, len(finished))
 	for i := range finished {
@@ -87,5 +89,6 @@ func stopMetadata(c *request.Call) (any, error) {
 		metadata[i] = message.KeyEntry{f.Key, noted}
 		states[i] = message.KeyEntry{f.Key, f.State.String()}
 	}
+
 	return message.NewResponse(message.OrderedMap{{"metadata", metadata}, {"state", states}}), nil
 }

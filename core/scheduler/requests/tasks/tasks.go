@@ -41,15 +41,19 @@ const maxExplained = 100
 // at a time to avoid blocking the loop.
 func explain(c *request.Call, keys []wire.Key) (any, error) {
 	if len(keys) > maxExplained {
-		return nil, message.PythonError("ValueError", "explain: too many keys (%d): the limit is %d per request", len(keys), maxExplained)
+		return nil, message.PythonError("ValueError", "explain: too many keys (%d): the limit is %d per request",
+			len(keys), maxExplained)
 	}
+
 	out := message.KeyMap{}
 	seen := map[wire.Key]bool{}
 	for _, k := range keys {
 		if seen[k] {
 			continue
 		}
+
 		seen[k] = true
+
 		meant := k
 		if text, _ := k.Str(); strings.HasPrefix(text, "(") || textutil.IsShortenedName(text) { // a tuple key or a long key, as it is displayed
 			var err error
@@ -57,12 +61,14 @@ func explain(c *request.Call, keys []wire.Key) (any, error) {
 				return nil, fmt.Errorf("explain %v: %w", k, err)
 			}
 		}
+
 		why, err := request.Ask(c, func(l *loop.Loop) []string { return l.Session().Explain(meant) })
 		if err != nil {
 			return nil, fmt.Errorf("explain %v: %w", k, err)
 		}
 		out = append(out, message.KeyEntry{k, why})
 	}
+
 	return message.NewResponse(out), nil
 }
 
@@ -72,6 +78,7 @@ func runSpec(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("operation get_runspec: field key: %w", err)
 	}
+
 	var spec wire.Opaque
 	var known bool
 	if err := c.Read(func(l *loop.Loop) { spec, known = l.Machine().RunSpec(k) }); err != nil {
@@ -83,6 +90,7 @@ func runSpec(c *request.Call) (any, error) {
 	if spec.Ref == nil || c.Conn.ByReference() {
 		return sharedspec.Expand(spec), nil
 	}
+
 	if call, ok := spec.Ref.(interface{ Encode() (wire.Opaque, error) }); ok {
 		return call.Encode()
 	}
@@ -150,6 +158,7 @@ func setRestrictions(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("operation %s: field worker: %w", c.Operation, err)
 	}
+
 	var refusal error
 	err = c.Commit(func(l *loop.Loop) {
 		for k := range e.Workers {
@@ -169,6 +178,7 @@ func restrictionFields(c *request.Call) (e state.SetRestrictions, err error) {
 	if err != nil {
 		return e, err
 	}
+
 	for range n {
 		var k wire.Key
 		var v []byte
@@ -178,10 +188,12 @@ func restrictionFields(c *request.Call) (e state.SetRestrictions, err error) {
 		if v, b, err = message.NextValue(b); err != nil {
 			return e, err
 		}
+
 		if e.Workers[k], err = workerNamesOf(wire.Opaque{Raw: v}); err != nil {
 			return e, err
 		}
 	}
+
 	return e, nil
 }
 
@@ -190,6 +202,7 @@ func workerNamesOf(o wire.Opaque) ([]string, error) {
 	if o.IsNil() {
 		return nil, nil
 	}
+
 	items, err := message.Elements(o)
 	out := make([]string, len(items))
 	for i := range items {

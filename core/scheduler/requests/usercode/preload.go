@@ -39,7 +39,9 @@ func splitPreloads(o *options.Options) preloads {
 	if _, ok := o.GraphReader.(request.PythonProcess); !ok {
 		return p
 	}
+
 	p.own.Names = nil
+
 	for _, name := range o.Preload.Names {
 		if (o.Functions == nil || o.Functions.Lookup(name) == nil) && isPython(name) {
 			p.python = append(p.python, name)
@@ -61,8 +63,10 @@ func isPython(name string) bool {
 			return false
 		}
 		text, err := os.ReadFile(path)
-		return err == nil && (bytes.Contains(text, []byte("def dask_setup")) || bytes.Contains(text, []byte("def dask_teardown")))
+		return err == nil && (bytes.Contains(text, []byte("def dask_setup")) ||
+			bytes.Contains(text, []byte("def dask_teardown")))
 	}
+
 	return isPythonFile(name) || strings.HasPrefix(name, "http://") || strings.HasPrefix(name, "https://") ||
 		pythonModule().MatchString(name) || strings.ContainsAny(name, " \n")
 }
@@ -81,6 +85,7 @@ func CheckPreloads(o *options.Options) error {
 			err = errors.Join(err, fmt.Errorf("%s: %w", name, errors.Unwrap(missing)))
 		}
 	}
+
 	if err != nil {
 		return field.Errorf("%s: %w", field.Name("Preload.Names"), err)
 	}
@@ -96,9 +101,11 @@ type Preloads struct {
 func (r *Preloads) Start(ctx context.Context, s *request.Scheduler) error {
 	p := splitPreloads(&s.Options)
 	p.own.Setup(ctx, "scheduler", SchedulerFor(s), s.Options.Functions)
+
 	for _, name := range p.python {
 		if err := startPythonPreload(ctx, s, name, p.args); err != nil {
-			return field.Errorf("%s: %q is not a registered function or an executable, and failed to load as Python code: %w", field.Name("Preload.Names"), name, err)
+			return field.Errorf("%s: %q is not a registered function or an executable, and failed to load as Python code: %w",
+				field.Name("Preload.Names"), name, err)
 		}
 		r.python.Store(true)
 	}
@@ -113,20 +120,24 @@ func startPythonPreload(ctx context.Context, s *request.Scheduler, name string, 
 	if err != nil {
 		return err
 	}
+
 	if isPythonFile(name) {
 		if name, err = filepath.Abs(name); err != nil { // the Python process has a different working directory
 			return err
 		}
 	}
+
 	m, err := wire.NewRequest("preload", "name", name, "argv", args)
 	if err != nil {
 		return err
 	}
+
 	done := make(chan error, 1)
 	s.Background.Go(func() { done <- process.StartPlugin(s.Lifetime, "preload "+name, m) }) // may outlast startup
 	limit := s.Options.Preload.SetupLimit()
 	wait := time.NewTimer(limit)
 	defer wait.Stop()
+
 	select {
 	case err = <-done:
 		return err

@@ -27,6 +27,7 @@ func TestPreloadsRunWhereTheirCodeBelongs(t *testing.T) {
 		}
 		return path
 	}
+
 	dask := write("dask.py", "#!/usr/bin/env python3\ndef dask_setup(scheduler): pass\n", 0o700)
 	script := write("script.py", "#!/usr/bin/env python3\nprint(1)\n", 0o700)
 	module := write("module.py", "import this\n", 0o600)
@@ -34,6 +35,7 @@ func TestPreloadsRunWhereTheirCodeBelongs(t *testing.T) {
 	if err := reg.Register("warmup", func() {}); err != nil {
 		t.Fatal(err)
 	}
+
 	o := options.Options{Functions: reg, Preload: hook.Preload{Names: []string{
 		"warmup", "/bin/true", dask, script, module, "my_company.setup", "https://example.com/setup.py", "def dask_setup(s): pass",
 	}}}
@@ -41,6 +43,7 @@ func TestPreloadsRunWhereTheirCodeBelongs(t *testing.T) {
 		t.Errorf("without Python: %+v", p)
 	}
 	o.GraphReader = pythonReader{}
+
 	p := splitPreloads(&o)
 	if want := []string{"warmup", "/bin/true", script}; !slices.Equal(p.own.Names, want) {
 		t.Errorf("here run %q, want %q", p.own.Names, want)
@@ -51,6 +54,7 @@ func TestPreloadsRunWhereTheirCodeBelongs(t *testing.T) {
 	if err := CheckPreloads(&o); err != nil {
 		t.Error(err)
 	}
+
 	for _, missing := range []string{filepath.Join(dir, "missing.py"), "/opt/missing-program"} {
 		o.Preload.Names = []string{missing}
 		if CheckPreloads(&o) == nil {

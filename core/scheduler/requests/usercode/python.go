@@ -24,6 +24,7 @@ func (u *Code) runPythonFunction(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	defer c.EndWithCaller()()
 	u.awaitEvents(c.Ctx)
 	return process.Call(c.Ctx, c.Msg)
@@ -35,8 +36,10 @@ func (u *Code) awaitEvents(ctx context.Context) {
 	if !u.plugins.wanted() {
 		return
 	}
+
 	ctx, cancel := context.WithTimeout(ctx, pythonEventsTimeout)
 	defer cancel()
+
 	if err := u.Loop.WaitForPlugin(ctx, pythonPluginsName); err != nil {
 		u.Log.Debug("running function before Python plugins have caught up", "error", err)
 	}
@@ -50,10 +53,12 @@ func (u *Code) setNames(list *atomic.Pointer[[]string]) request.Handler {
 		if err != nil {
 			return nil, err
 		}
+
 		before := list.Swap(&names)
 		for _, op := range names {
 			if u.IsBuiltIn(op) && (before == nil || !slices.Contains(*before, op)) {
-				u.Log.Warn("ignoring a Python handler: built-in operations cannot be replaced; use another name", "op", op)
+				u.Log.Warn("ignoring a Python handler: built-in operations cannot be replaced; use another name",
+					"op", op)
 			}
 		}
 		return nil, nil
@@ -71,6 +76,7 @@ func (u *Code) HandlesOnStream(op string) bool {
 func (u *Code) HandleOnStream(role, sender string, m *wire.UnknownMsg) {
 	ctx, cancel := context.WithTimeout(u.Lifetime, pythonCallTimeout)
 	defer cancel()
+
 	_, err := request.CallPython(ctx, u.process, "stream_message", "message", m.Map, role, sender)
 	if err != nil && u.Lifetime.Err() == nil {
 		u.Log.Warn("Python stream handler failed", "op", m.Name, role, sender, "error", err)
@@ -117,18 +123,22 @@ func (u *Code) ServeFeed(conn *request.Conn, m wire.Msg) {
 		fail(err)
 		return
 	}
+
 	process, err := u.Python("wait for futures with as_completed")
 	if err != nil {
 		fail(err)
 		return
 	}
+
 	fields, err := message.ParseFields(m)
 	if err != nil {
 		fail(err)
 		return
 	}
+
 	ctx, stop := conn.CancelOnDisconnect(u.Lifetime)
 	defer stop()
+
 	if err := u.feed(ctx, process, conn, fields); err != nil && ctx.Err() == nil {
 		fail(err)
 	}
@@ -142,6 +152,7 @@ func (u *Code) feed(ctx context.Context, process request.PythonProcess, conn *re
 		return err
 	}
 	defer u.stopFeed(process, id) //nolint:contextcheck // ctx is cancelled once the client disconnects
+
 	for {
 		value, err := request.CallPython(ctx, process, "feed_next", "feed", id)
 		if err != nil {
@@ -150,6 +161,7 @@ func (u *Code) feed(ctx context.Context, process request.PythonProcess, conn *re
 		if conn.SendValue(value) != nil { // the client disconnected
 			return nil
 		}
+
 		if wait.Sleep(ctx, interval) != nil {
 			return nil
 		}

@@ -33,9 +33,11 @@ func (u *Code) registerPythonPlugin(c *request.Call) error {
 	if err != nil {
 		return err
 	}
+
 	if c.Text("name") == "" || !c.Has("plugin") {
 		return errors.New("missing name or plugin field: a scheduler plugin requires a name and a pickle")
 	}
+
 	defer c.EndWithCaller()()
 	return process.StartPlugin(c.Ctx, c.Text("name"), c.Msg)
 }
@@ -46,7 +48,9 @@ func (u *Code) unregisterPythonPlugin(c *request.Call) error {
 		return message.PythonError("ValueError", "Could not find plugin %q among the current scheduler plugins; use the name "+
 			"it was registered with", name)
 	}
+
 	defer c.EndWithCaller()()
+
 	_, err := u.process.Call(c.Ctx, c.Msg)
 	return err
 }
@@ -103,6 +107,7 @@ func (u *Code) changeMethods(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if name := c.Text("removed"); name != "" {
 		u.process.ForgetPlugin(name)
 	}
@@ -112,11 +117,13 @@ func (u *Code) changeMethods(c *request.Call) (any, error) {
 func (u *Code) setMethods(ctx context.Context, m *pythonMethods) error {
 	u.registering.Lock()
 	defer u.registering.Unlock()
+
 	if len(m.names) > 0 && u.Loop.Plugins().Get(pythonPluginsName) == nil {
 		if err := u.Loop.AddSchedulerPlugin(ctx, pythonPluginsName, &u.plugins, SchedulerFor(u.Scheduler)); err != nil {
 			return err
 		}
 	}
+
 	return u.Loop.Do(ctx, func() {
 		if slices.Contains(m.names, "transition") && !u.plugins.WantsCalls("transition") {
 			u.Loop.RecordRuns()
@@ -185,15 +192,18 @@ func (p *pythonPlugins) Close(ctx context.Context) error {
 func (p *pythonPlugins) ValidWorkersDownscaling(workers []string) []string {
 	ctx, cancel := context.WithTimeout(p.code.Lifetime, pythonCallTimeout)
 	defer cancel()
+
 	answer, err := p.send(ctx, "valid_workers_downscaling", "workers", workers)
 	if err != nil {
 		p.code.Log.Warn("failed to consult Python plugins before scaling down", "error", err)
 		return workers
 	}
+
 	items, err := message.Elements(answer)
 	if err != nil {
 		return workers
 	}
+
 	valid := []string{}
 	for _, o := range items {
 		valid = append(valid, message.Text(o))
@@ -209,6 +219,7 @@ func (p *pythonPlugins) ReceiveGraph(g *loop.SubmittedGraph) {
 			annotations = append(annotations, message.KeyEntry{Key: k, Value: &g.Annotations[i]})
 		}
 	}
+
 	fields, err := wire.BodyOpaque(message.NewResponse(message.OrderedMap{
 		{"client", g.Client}, {"keys", g.Keys}, {"tasks", g.Tasks}, {"annotations", annotations},
 		{"stimulus_id", fmt.Sprintf("update-graph-%d", time.Now().UnixNano())},
@@ -224,6 +235,7 @@ func (p *pythonPlugins) Transitions(b *loop.TransitionBatch) {
 	for i := range b.Runs {
 		runs[b.Runs[i].Key] = &b.Runs[i]
 	}
+
 	rows := make([]any, len(b.Transitions))
 	for i := range b.Transitions {
 		t := &b.Transitions[i]
@@ -237,6 +249,7 @@ func (p *pythonPlugins) Transitions(b *loop.TransitionBatch) {
 		}
 		rows[i] = []any{t.Key, t.From.String(), t.To.String(), t.Stimulus, more}
 	}
+
 	batch, err := wire.BodyOpaque(message.NewResponse(rows))
 	if err != nil {
 		batch = wire.Opaque{Raw: msgp.AppendArrayHeader(nil, 0)}

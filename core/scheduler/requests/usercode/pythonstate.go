@@ -55,6 +55,7 @@ func stateTasks(c *request.Call, keys []wire.Key) (any, error) {
 	for _, k := range keys {
 		seen[k] = struct{}{}
 	}
+
 	rows := taskRows{}
 	for next := 0; next < len(keys); {
 		err := c.Read(func(l *loop.Loop) {
@@ -64,6 +65,7 @@ func stateTasks(c *request.Call, keys []wire.Key) (any, error) {
 					continue
 				}
 				rows = append(rows, t)
+
 				for _, d := range t.Dependencies {
 					if _, known := seen[d]; !known && len(keys) < limit {
 						seen[d] = struct{}{}
@@ -76,6 +78,7 @@ func stateTasks(c *request.Call, keys []wire.Key) (any, error) {
 			return nil, err
 		}
 	}
+
 	return message.NewResponse(rows), nil
 }
 
@@ -85,10 +88,12 @@ type taskRows []state.TaskSummary
 // MarshalMsg implements msgp.Marshaler.
 func (l taskRows) MarshalMsg(b []byte) (_ []byte, err error) {
 	b = msgp.AppendArrayHeader(b, uint32(len(l)))
+
 	for i := range l {
 		t := &l[i]
 		b = append(msgp.AppendArrayHeader(b, 6), t.Key...)
 		b = msgp.AppendString(b, t.State.String())
+
 		if b, err = keyRows(t.Dependencies).MarshalMsg(b); err != nil {
 			return b, err
 		}
@@ -97,6 +102,7 @@ func (l taskRows) MarshalMsg(b []byte) (_ []byte, err error) {
 		}
 		b = msgp.AppendInt64(msgp.AppendString(b, t.ProcessingOn), t.Nbytes)
 	}
+
 	return b, nil
 }
 
@@ -120,12 +126,15 @@ func detailFields(t *state.TaskInfo) message.OrderedMap {
 	if t.Blame != "" {
 		blame = t.Blame
 	}
+
 	o := operators.TaskFields(t).Without("key", "state", "prefix", "dependencies", "dependents", "waiting_on", "waiters",
 		"exception_blame", "exception_text", "traceback_text", "erred_on")
 	return append(o, message.Entry{"dependents", keyRows(t.Dependents)},
 		message.Entry{"waiting_on", keyRows(t.WaitingOn)}, message.Entry{"waiters", keyRows(t.Waiters)},
-		message.Entry{"exception_blame", blame}, message.Entry{"exception", &t.Exception}, message.Entry{"traceback", &t.Traceback},
-		message.Entry{"exception_text", t.ExceptionText}, message.Entry{"traceback_text", t.TracebackText}, message.Entry{"erred_on", t.ErredOn})
+		message.Entry{"exception_blame", blame}, message.Entry{"exception", &t.Exception},
+		message.Entry{"traceback", &t.Traceback},
+		message.Entry{"exception_text", t.ExceptionText},
+		message.Entry{"traceback_text", t.TracebackText}, message.Entry{"erred_on", t.ErredOn})
 }
 
 // stateWorkers returns all workers by address, without their tasks.
@@ -137,11 +146,16 @@ func stateWorkers(l *loop.Loop) any {
 		if len(w.Metrics.Raw) > 0 {
 			o = append(o.Without("metrics"), message.Entry{"metrics", &wire.Opaque{Raw: w.Metrics.Raw}})
 		}
+
 		versions := w.Registration.Versions
-		out = append(out, message.Entry{w.Address, append(o, message.Entry{"nbytes", n.Nbytes}, message.Entry{"occupancy", n.Occupancy},
-			message.Entry{"used_resources", operators.SortedMap(n.Used)}, message.Entry{"server_id", n.ServerID}, message.Entry{"pid", n.Pid},
-			message.Entry{"versions", &versions}, message.Entry{"unmanaged_old", n.Memory.UnmanagedOld}, message.Entry{"executing", executing(l, &n)})})
+		out = append(out, message.Entry{w.Address, append(o, message.Entry{"nbytes", n.Nbytes},
+			message.Entry{"occupancy", n.Occupancy},
+			message.Entry{"used_resources", operators.SortedMap(n.Used)},
+			message.Entry{"server_id", n.ServerID}, message.Entry{"pid", n.Pid},
+			message.Entry{"versions", &versions}, message.Entry{"unmanaged_old", n.Memory.UnmanagedOld},
+			message.Entry{"executing", executing(l, &n)})})
 	}
+
 	return out
 }
 
@@ -170,11 +184,13 @@ func stateClients(l *loop.Loop) any {
 func stateGroups(l *loop.Loop) any {
 	var groups, prefixes message.OrderedMap
 	groups = operators.GroupFields(l)
+
 	for _, p := range l.Machine().Prefixes() {
 		entered := message.OrderedMap{}
 		for _, s := range operators.ShownStates {
 			entered = append(entered, message.Entry{s.String(), p.Entered[s]})
 		}
+
 		prefixes = append(prefixes, message.Entry{p.Name, message.OrderedMap{
 			{"duration_average", p.MeanDuration.Seconds()}, {"max_exec_time", p.MaxDuration.Seconds()}, {"suspicious", p.Suspicious},
 			{"state_counts", entered}, {"compute", p.ComputeTotal.Seconds()}, {"transfer", p.TransferTotal.Seconds()},
@@ -212,9 +228,11 @@ func stateSummary(c *request.Call) (any, error) {
 		o = append(operators.Identity(c.Scheduler, 0).Without("workers"), message.Entry{"n_tasks", counts.Total()},
 			message.Entry{"total_occupancy", m.TotalOccupancy()},
 			message.Entry{"bandwidth", m.Bandwidth()}, message.Entry{"transition_counter", int64(m.Transitions())},
-			message.Entry{"idle", m.Idle()}, message.Entry{"saturated", m.Saturated()}, message.Entry{"idle_since", l.Session().IdleSince()},
+			message.Entry{"idle", m.Idle()}, message.Entry{"saturated", m.Saturated()},
+			message.Entry{"idle_since", l.Session().IdleSince()},
 			message.Entry{"allowed_failures", c.Options.State.AllowedFailures},
-			message.Entry{"idle_timeout", secondsOrNone(c.Options.IdleTimeout)}, message.Entry{"worker_ttl", secondsOrNone(c.Options.State.WorkerTTL)})
+			message.Entry{"idle_timeout", secondsOrNone(c.Options.IdleTimeout)},
+			message.Entry{"worker_ttl", secondsOrNone(c.Options.State.WorkerTTL)})
 	})
 	return message.NewResponse(o), err
 }
@@ -235,7 +253,13 @@ func clientReleasesKeys(c *request.Call, keys []wire.Key) (any, error) {
 // cancelKeys cancels tasks for one client, or for all clients if force is set.
 func cancelKeys(c *request.Call, keys []wire.Key) (any, error) {
 	return nil, c.Change(func(l *loop.Loop) {
-		l.Apply(state.CancelKeys{Client: c.Text("client"), Keys: keys, Force: c.Bool("force", false), Reason: c.Text("reason"), Msg: c.Text("msg")})
+		l.Apply(state.CancelKeys{
+			Client: c.Text("client"),
+			Keys:   keys,
+			Force:  c.Bool("force", false),
+			Reason: c.Text("reason"),
+			Msg:    c.Text("msg"),
+		})
 	})
 }
 

@@ -38,31 +38,40 @@ func (u *Code) startSchedulerPlugin(c *request.Call) (any, error) {
 	if isUpload(c) {
 		return nil, u.keepUpload(c)
 	}
+
 	if !c.Has(hook.PluginField) {
 		return nil, u.registerPythonPlugin(c)
 	}
+
 	packed, _, err := msgp.ReadBytesBytes(c.Raw(hook.PluginField), nil)
 	if err != nil || name == "" {
 		return nil, fmt.Errorf("a scheduler plugin requires a name and a constructor call: %w", err)
 	}
+
 	defer c.EndWithCaller()()
+
 	if old := c.Loop.Plugins().Get(name); old != nil {
 		if c.Bool("idempotent", false) {
 			return nil, nil
 		}
 		c.Loop.RemoveSchedulerPlugin(c.Ctx, old) // first, since the new one may need the same port or file
 	}
+
 	scheduler := SchedulerFor(c.Scheduler)
 	ctx := hook.WithHost(c.Ctx, scheduler)
 	plugin, err := hook.NewPlugin[hook.SchedulerPlugin](ctx, c.Options.Functions, name, packed)
 	if err != nil {
 		return nil, err
 	}
-	err = hook.Guard(ctx, "scheduler plugin "+name+": start", func(ctx context.Context) error { return plugin.Start(ctx, scheduler) })
+
+	err = hook.Guard(ctx, "scheduler plugin "+name+": start", func(ctx context.Context) error {
+		return plugin.Start(ctx, scheduler)
+	})
 	if err != nil {
 		c.Loop.LogPluginError(name, "start", err)
 		return nil, err
 	}
+
 	return nil, c.Loop.AddSchedulerPlugin(c.Ctx, name, plugin, scheduler)
 }
 
@@ -88,6 +97,7 @@ func (u *Code) runFunction(c *request.Call) (any, error) {
 	if !c.Has(hook.CallField) {
 		return u.runPythonFunction(c)
 	}
+
 	m, err := wire.NewRequest("run", hook.CallField, c.Opaque(hook.CallField), "wait", c.Bool("wait", true))
 	if err != nil {
 		return nil, err

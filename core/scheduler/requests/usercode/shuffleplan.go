@@ -41,9 +41,11 @@ func plannerFor(barrier wire.Opaque, reader graph.Reader) (graph.ShufflePlanner,
 			return plan, nil
 		}
 	}
+
 	if planner, ok := reader.(graph.ShufflePlanner); ok {
 		return planner, nil
 	}
+
 	return nil, errors.New("P2P shuffles from Dask's client require a graph reader; use gdask.Client, or install Python 3 " +
 		"with dask and distributed on the scheduler's host and set `graph: python`")
 }
@@ -53,6 +55,7 @@ func parsePlan(o wire.Opaque) (*clientPlan, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	names, namesErr := message.Elements(fields["names"])
 	positions, positionsErr := message.Elements(fields["positions"])
 	if err := errors.Join(namesErr, positionsErr); err != nil {
@@ -61,15 +64,18 @@ func parsePlan(o wire.Opaque) (*clientPlan, error) {
 	if len(names) != len(positions) {
 		return nil, fmt.Errorf("%d partitions have %d positions", len(names), len(positions))
 	}
+
 	p := &clientPlan{run: []byte(message.Text(fields["run"])), partitions: []byte(message.Text(fields["partitions"]))}
 	for i, name := range names {
 		position, _, err := msgp.ReadUint64Bytes(positions[i].Raw)
 		if err != nil || position>>positionBits != 0 {
-			return nil, fmt.Errorf("the position of partition %s is not an integer below 2^%d", message.Text(name), positionBits)
+			return nil, fmt.Errorf("the position of partition %s is not an integer below 2^%d",
+				message.Text(name), positionBits)
 		}
 		p.names = append(p.names, message.Text(name))
 		p.positions = append(p.positions, position)
 	}
+
 	return p, nil
 }
 
@@ -82,6 +88,7 @@ func (p *clientPlan) NewShuffleRun(_ context.Context, r *graph.ShuffleRequest) (
 			return nil, fmt.Errorf("reading the partitions of a related shuffle: %w", err)
 		}
 	}
+
 	workers := make([]string, len(p.names))
 	byName := make(map[string]string, len(p.names))
 	for i, name := range p.names {
@@ -91,17 +98,20 @@ func (p *clientPlan) NewShuffleRun(_ context.Context, r *graph.ShuffleRequest) (
 		}
 		byName[name] = workers[i]
 	}
+
 	partitionWorkers, err := json.Marshal(byName)
 	if err != nil {
 		return nil, err
 	}
+
 	run := pickle.Load(p.run).WithAttributes(map[string]pickle.Value{
 		"run_id":     pickle.Int(int(r.RunID)),
 		"worker_for": pickle.Call("builtins", "dict", pickle.Call("builtins", "zip", pickle.Load(p.partitions), pickle.List(workers))),
 	})
 	return &graph.ShuffleRun{
-		RunSpec: pickledPart(run.Bytes()), PartitionWorkers: partitionWorkers,
-		OutputWorkers: slices.Compact(slices.Sorted(maps.Values(byName))),
+		RunSpec:          pickledPart(run.Bytes()),
+		PartitionWorkers: partitionWorkers,
+		OutputWorkers:    slices.Compact(slices.Sorted(maps.Values(byName))),
 	}, nil
 }
 

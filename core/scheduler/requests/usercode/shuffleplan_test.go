@@ -13,6 +13,7 @@ import (
 
 func barrierWithPlan(t *testing.T, names, positions []any) wire.Opaque {
 	t.Helper()
+
 	plan := map[string]any{"run": []byte("N."), "partitions": []byte("]."), "names": names, "positions": positions}
 	header, err := wire.AppendValue(nil, map[string]any{"pickled-obj": []byte("N."), "gdask-shuffle": plan})
 	if err != nil {
@@ -39,11 +40,18 @@ func TestBothSidesOfAJoinSendAPartitionToTheSameWorker(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	request := &graph.ShuffleRequest{RunID: 2, Workers: []string{"a", "b", "c"}, PartitionWorkers: [][]byte{[]byte(`{"1": "d", "7": "e"}`)}}
+
+	request := &graph.ShuffleRequest{
+		RunID:            2,
+		Workers:          []string{"a", "b", "c"},
+		PartitionWorkers: [][]byte{[]byte(`{"1": "d", "7": "e"}`)},
+	}
+
 	run, err := planner.NewShuffleRun(t.Context(), request)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	var got map[string]string
 	if err := json.Unmarshal(run.PartitionWorkers, &got); err != nil {
 		t.Fatal(err)

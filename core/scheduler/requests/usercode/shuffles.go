@@ -64,6 +64,7 @@ func (s *shuffles) getOrCreate(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("operation %s: key: %w", c.Operation, err)
 	}
+
 	run, err := joinShuffle(c, id, worker)
 	if errors.Is(err, errNoShuffle) {
 		run, err = s.start(c, id, worker, key)
@@ -93,6 +94,7 @@ func joinShuffle(c *request.Call, id, worker string) (run state.ShuffleRun, err 
 	failed := c.Commit(func(l *loop.Loop) {
 		var active bool
 		run, active = l.Machine().Shuffle(id)
+
 		switch {
 		case !active:
 			err = fmt.Errorf("shuffle %s: %w", id, errNoShuffle)
@@ -117,32 +119,43 @@ func (s *shuffles) start(c *request.Call, id, worker string, key wire.Key) (run 
 	case <-c.Ctx.Done():
 		return run, context.Cause(c.Ctx)
 	}
+
 	for range maxShufflePlans {
 		if run, err = joinShuffle(c, id, worker); !errors.Is(err, errNoShuffle) {
 			return run, err
 		}
+
 		var plan state.ShufflePlan
 		failed := c.Change(func(l *loop.Loop) { plan, err = l.Machine().PlanShuffle(id, key) })
 		if err = errors.Join(failed, err); err != nil {
 			return run, err
 		}
+
 		planner, err := plannerFor(plan.BarrierRunSpec, c.Options.GraphReader)
 		if err != nil {
 			return run, err
 		}
+
 		planned, err := planner.NewShuffleRun(c.Ctx, (*graph.ShuffleRequest)(&plan))
 		if err != nil {
 			return run, err
 		}
+
 		err = c.Change(func(l *loop.Loop) {
-			l.Apply(state.StartShuffle{ID: id, RunID: plan.RunID, RunSpec: planned.RunSpec,
-				PartitionWorkers: planned.PartitionWorkers, OutputWorkers: planned.OutputWorkers})
+			l.Apply(state.StartShuffle{
+				ID:               id,
+				RunID:            plan.RunID,
+				RunSpec:          planned.RunSpec,
+				PartitionWorkers: planned.PartitionWorkers,
+				OutputWorkers:    planned.OutputWorkers,
+			})
 		})
 		if err != nil {
 			return run, err
 		}
 		c.Log.Info("shuffle started", "shuffle", id, "run", plan.RunID, "task", key, "worker", worker)
 	}
+
 	return run, fmt.Errorf("failed to start shuffle %s: workers kept leaving during planning", id)
 }
 
@@ -152,6 +165,7 @@ func shuffleRestrictTask(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("operation %s: key: %w", c.Operation, err)
 	}
+
 	id := c.Text("id")
 	runID := int64(c.Float("run_id", 0))
 	worker := c.Text("worker")
@@ -163,6 +177,7 @@ func shuffleRestrictTask(c *request.Call) (any, error) {
 			l.Apply(state.BindShuffleOutput{Key: key, Worker: worker})
 		}
 	})
+
 	if ended {
 		return inconsistentShuffle(endedRunError(id, runID)), nil
 	}
@@ -188,12 +203,19 @@ func shuffleBarrier(c *request.Call) (any, error) {
 		if !active || run.RunID != runID {
 			return
 		}
+
 		runContext = l.ShuffleContext(runID)
+
 		if !consistent {
 			c.Log.Warn("restarting shuffle: inputs belong to different runs", "shuffle", id, "run", runID)
-			l.Apply(state.RestartShuffle{ID: id, RunID: runID, StimulusID: fmt.Sprintf("p2p-barrier-inconsistent-%d", runID)})
+			l.Apply(state.RestartShuffle{
+				ID:         id,
+				RunID:      runID,
+				StimulusID: fmt.Sprintf("p2p-barrier-inconsistent-%d", runID),
+			})
 		}
 	})
+
 	switch {
 	case err != nil:
 		return nil, err
@@ -202,7 +224,9 @@ func shuffleBarrier(c *request.Call) (any, error) {
 	case !consistent:
 		return nil, nil
 	}
+
 	defer c.EndWithCaller()()
+
 	var cancel context.CancelFunc
 	c.Ctx, cancel = request.EndWith(c.Ctx, runContext)
 	defer cancel()
@@ -224,18 +248,23 @@ func finishInputs(c *request.Call, id string, run state.ShuffleRun) error {
 		if err != nil {
 			return err
 		}
+
 		var failed []string
 		_, errs := c.CallAll(c.Ctx, targets, "shuffle_inputs_done", "shuffle_id", id, "run_id", run.RunID)
 		for i, e := range errs {
 			if e == nil {
 				continue
 			}
+
 			failed = append(failed, targets[i].Name)
 			err = e
+
 			if !isConnectionError(e) {
-				return message.PythonError("RuntimeError", "shuffle %s: worker %s failed to finish its inputs: %v", id, targets[i].Name, e)
+				return message.PythonError("RuntimeError", "shuffle %s: worker %s failed to finish its inputs: %v",
+					id, targets[i].Name, e)
 			}
 		}
+
 		switch {
 		case c.Ctx.Err() != nil:
 			return message.PythonError("RuntimeError", "shuffle %s: %v", id, context.Cause(c.Ctx))
@@ -245,11 +274,13 @@ func finishInputs(c *request.Call, id string, run state.ShuffleRun) error {
 			return message.PythonError("RuntimeError", "shuffle %s: %d workers are unreachable or cannot reach their peers "+
 				"(last error: %v); if the workers are overloaded, try increasing distributed.comm.timeouts.connect", id, len(failed), err)
 		}
+
 		missing = failed
 		if len(missing) > 0 {
 			_ = wait.Sleep(c.Ctx, inputsRetryDelay) // the next attempt detects cancellation
 		}
 	}
+
 	return nil
 }
 

@@ -23,6 +23,7 @@ func isUpload(c *request.Call) bool {
 // keepUpload keeps an uploaded file for the Python process, if there can ever be one.
 func (u *Code) keepUpload(c *request.Call) error {
 	defer c.EndWithCaller()()
+
 	switch process := u.process.(type) {
 	case nil:
 		return nil

@@ -14,6 +14,7 @@ import (
 // Code manages the user code running on the scheduler.
 type Code struct {
 	*request.Scheduler
+
 	// IsBuiltIn reports whether the scheduler itself handles an operation. It must be set
 	// before requests are served.
 	IsBuiltIn func(op string) bool

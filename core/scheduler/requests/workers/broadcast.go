@@ -27,15 +27,19 @@ func broadcast(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	targets, err := c.TargetsFromFields()
 	if err != nil {
 		return nil, err
 	}
+
 	defer c.EndWithCaller()()
+
 	toAll := !c.Has("workers") && !c.Has("hosts")
 	if m.Name == "run" && toAll {
 		targets = preferAble(targets, m)
 	}
+
 	if toAll && len(targets) > 0 {
 		first := targets[0]
 		targets = slices.DeleteFunc(targets, func(t request.Target) bool { return t.Standby && t.NeedsPython(m) })
@@ -43,6 +47,7 @@ func broadcast(c *request.Call) (any, error) {
 			return nil, first.RefusePython(m)
 		}
 	}
+
 	if m.Name == "versions" && c.FromDask() {
 		// Otherwise Client.get_versions(check=True) would report every package as missing
 		// on workers that have only Go.
@@ -50,6 +55,7 @@ func broadcast(c *request.Call) (any, error) {
 			return nil, err
 		}
 	}
+
 	onError := c.Text("on_error")
 	answers, errs := c.Forward(c.Ctx, targets, m)
 	omitted := make([]bool, len(targets))
@@ -61,6 +67,7 @@ func broadcast(c *request.Call) (any, error) {
 			}
 		}
 	}
+
 	out := message.OrderedMap{}
 	for i, t := range targets {
 		switch {
@@ -77,6 +84,7 @@ func broadcast(c *request.Call) (any, error) {
 			return nil, asCommClosedError(fmt.Errorf("broadcast of %s to %s: %w", m.Name, t.Address, errs[i]), t.Address)
 		}
 	}
+
 	return message.NewResponse(out), nil
 }
 
@@ -92,6 +100,7 @@ func preferAble(targets []request.Target, m *wire.UnknownMsg) []request.Target {
 	case fields[hook.CallField].Raw != nil:
 		able = slices.DeleteFunc(slices.Clone(targets), func(t request.Target) bool { return !t.Go })
 	}
+
 	if len(able) == 0 {
 		return targets
 	}
@@ -106,6 +115,7 @@ func withoutPython(c *request.Call, targets []request.Target, errs []error) []bo
 	if !slices.Contains(errs, nil) || errors.Join(errs...) == nil {
 		return omitted
 	}
+
 	_ = c.Read(func(l *loop.Loop) { // if the request is cancelled, the errors are reported
 		for i, t := range targets {
 			_, rejected := errors.AsType[*wire.RemoteError](errs[i])
@@ -122,6 +132,7 @@ func proxy(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	targets, err := c.FindTargets([]string{c.Text("worker")}, false)
 	if err != nil {
 		return nil, err
@@ -130,7 +141,9 @@ func proxy(c *request.Call) (any, error) {
 		// The worker may have just left. Dask actors hang on any other exception class.
 		return nil, message.PythonError("OSError", "no worker %q", c.Text("worker"))
 	}
+
 	defer c.EndWithCaller()()
+
 	answers, errs := c.Forward(c.Ctx, targets, m)
 	return answers[0], asCommClosedError(errs[0], targets[0].Address)
 }
@@ -155,10 +168,12 @@ func forwardedMessage(c *request.Call) (*wire.UnknownMsg, error) {
 	if err != nil {
 		return nil, fmt.Errorf("field msg: %w", err)
 	}
+
 	op := message.Text(fields["op"])
 	if op == "" {
 		return nil, message.PythonError("ValueError", "forwarded message is missing the op field")
 	}
+
 	if c.Has("serializers") && fields["serializers"].Raw == nil {
 		n, rest, err := msgp.ReadMapHeaderBytes(o.Raw)
 		if err != nil {
@@ -167,5 +182,6 @@ func forwardedMessage(c *request.Call) (*wire.UnknownMsg, error) {
 		raw := msgp.AppendString(msgp.AppendMapHeader(nil, n+1), "serializers")
 		o.Raw = slices.Concat(raw, c.Opaque("serializers").Raw, rest)
 	}
+
 	return &wire.UnknownMsg{Name: op, Map: o}, nil
 }

@@ -28,7 +28,8 @@ func (p *plugins) registerNanny(c *request.Call) (any, error) {
 
 	// Nannies of the first release with Python on demand offer it for every worker, without saying why.
 	_, verified := p.pythonNannies.Load(address)
-	unverified := c.Options.Programs.Senders == options.Nobody && gdask && both && start == "" && c.Conn.TakesRuntimeUpdates() && !verified
+	unverified := c.Options.Programs.Senders == options.Nobody && gdask && both && start == "" &&
+		c.Conn.TakesRuntimeUpdates() && !verified
 
 	// A Python worker takes seconds to start, in which the others must not take its tasks.
 	dedicated := !gdask || start == wire.PythonDedicated

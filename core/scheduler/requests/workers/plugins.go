@@ -47,6 +47,7 @@ func pickleWithSource(source, class string) []byte {
 	for i := range sources {
 		sources[i] = ownImport().ReplaceAllString(sources[i], "")
 	}
+
 	return pickle.Call("builtins", "eval",
 		pickle.Text("any(exec(source, names) for source in sources) or names[class_]()"),
 		pickle.Dict(map[string]pickle.Value{
@@ -60,14 +61,22 @@ func pickleWithSource(source, class string) []byte {
 // reply. Dask workers get some additional ones, such as the peer-to-peer shuffle plugin.
 func (w *Workers) AssignPlugins(worker *session.Worker, answer *wire.RegisterWorkerReply) {
 	if !worker.GDask {
-		ours := map[string][]byte{"shuffle": shufflePlugin, "small-results": smallResultsPlugin(), "returning": returningPlugin()}
+		ours := map[string][]byte{
+			"shuffle":       shufflePlugin,
+			"small-results": smallResultsPlugin(),
+			"returning":     returningPlugin(),
+		}
 		answer.WorkerPlugins = w.plugins.python.message(ours, nil)
 		return
 	}
+
 	answer.WorkerPlugins = w.plugins.golang.message(nil, nil)
 	answer.PluginPrograms = w.plugins.golang.programsByName()
+
 	if worker.SpeaksPython() {
-		answer.PythonPlugins = w.plugins.python.message(nil, func(name string) bool { return worker.StartedPython() || !forwardsLogs(name) })
+		answer.PythonPlugins = w.plugins.python.message(nil, func(name string) bool {
+			return worker.StartedPython() || !forwardsLogs(name)
+		})
 	}
 }
 
@@ -106,25 +115,34 @@ func (p *plugins) register(c *request.Call) (any, error) {
 	if gdask {
 		field = hook.PluginField
 	}
+
 	plugin := c.Opaque(field)
 	if name == "" || len(plugin.Raw) == 0 || len(plugin.Frames) > 0 {
 		return nil, errors.New("missing name or plugin field: a plugin requires a name and a pickle")
 	}
+
 	program := c.Text(hook.ProgramField)
 	if added, err := p.forPeers(gdask).register(c, name, plugin.Raw, program, c.Bool("idempotent", false)); err != nil || !added {
 		return message.NewResponse(message.OrderedMap{}), err
 	}
 	defer c.EndWithCaller()()
+
 	if !gdask && !p.nannies {
 		if err := p.forwardLogs(c, name, true); err != nil {
 			return nil, err
 		}
 	}
+
 	fields := []any{"name", name, field, plugin}
 	if program != "" {
 		fields = append(fields, hook.ProgramField, program)
 	}
-	answers, err := p.sendToPeers(c, peerSet{gdask: gdask, started: forwardsLogs(name) && !c.FromDask()}, p.addOp, fields...)
+
+	answers, err := p.sendToPeers(c, peerSet{
+		gdask:   gdask,
+		started: forwardsLogs(name) && !c.FromDask(),
+	}, p.addOp, fields...)
+
 	if !gdask && !p.nannies {
 		switch missing := c.MissingPython(); {
 		case missing == nil:
@@ -134,6 +152,7 @@ func (p *plugins) register(c *request.Call) (any, error) {
 			return nil, missing
 		}
 	}
+
 	return answers, err
 }
 
@@ -149,7 +168,9 @@ func (p *plugins) unregister(c *request.Call) (any, error) {
 	case !active:
 		return nil, message.PythonError("ValueError", "no plugin %q is registered; use the name it was registered with", name)
 	}
+
 	defer c.EndWithCaller()()
+
 	if !gdask && !p.nannies {
 		if err := p.forwardLogs(c, name, false); err != nil {
 			return nil, err
@@ -189,18 +210,26 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...
 				targets = append(targets, request.ToWorker(w))
 			}
 		}
+
 		if p.nannies {
 			for _, address := range l.Session().NanniesWithoutWorker(gdask) {
-				targets = append(targets, request.Target{Name: address, Address: address, Ctx: c.Lifetime, Starting: true})
+				targets = append(targets, request.Target{
+					Name:     address,
+					Address:  address,
+					Ctx:      c.Lifetime,
+					Starting: true,
+				})
 			}
 		}
 	})
 	if err != nil {
 		return nil, err
 	}
+
 	if to.only != nil {
 		targets = slices.DeleteFunc(targets, func(t request.Target) bool { return !to.only[t.Address] })
 	}
+
 	answers, errs := c.CallAll(c.Ctx, targets, op, fields...) // no timeout: plugin setup can be slow
 	omitted := withoutPython(c, targets, errs)
 	out := message.OrderedMap{}
@@ -216,6 +245,7 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...
 			return nil, errs[i]
 		}
 	}
+
 	return message.NewResponse(out), nil
 }
 
@@ -224,8 +254,11 @@ func hasLeft(c *request.Call, t request.Target, err error) bool {
 	if _, answered := errors.AsType[*wire.RemoteError](err); answered || c.Ctx.Err() != nil {
 		return false
 	}
+
 	here, err := request.Ask(c, func(l *loop.Loop) bool {
-		return slices.ContainsFunc(l.Session().ListWorkers(), func(w *session.Worker) bool { return w.Nanny == t.Address })
+		return slices.ContainsFunc(l.Session().ListWorkers(), func(w *session.Worker) bool {
+			return w.Nanny == t.Address
+		})
 	})
 	return err == nil && !here
 }
@@ -244,6 +277,7 @@ func (p *plugins) forwardLogs(c *request.Call, name string, on bool) error {
 	if !forwardsLogs(name) {
 		return nil
 	}
+
 	nothing := wire.Opaque{Raw: msgp.AppendBytes(nil, nil)}
 	op := p.removeOp
 	var err error
@@ -253,9 +287,11 @@ func (p *plugins) forwardLogs(c *request.Call, name string, on bool) error {
 	} else {
 		_, _, err = p.golang.unregister(c, name)
 	}
+
 	if err != nil {
 		return err
 	}
+
 	_, err = p.sendToPeers(c, peerSet{gdask: true}, op, "name", name, hook.PluginField, nothing, hook.GoField, true)
 	return err
 }
@@ -303,18 +339,22 @@ func (p *pluginList) unregister(c *request.Call, name string) (active, disabled 
 func (p *pluginList) add(name string, plugin []byte, program string, idempotent bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	if _, known := p.byName[name]; known && idempotent {
 		return false
 	}
+
 	if p.byName == nil {
 		p.byName = map[string][]byte{}
 		p.programs = map[string]string{}
 	}
+
 	p.delete(name)
 	p.byName[name] = plugin
 	if program != "" {
 		p.programs[name] = program
 	}
+
 	p.order = append(p.order, name)
 	return true
 }
@@ -339,11 +379,13 @@ func (p *pluginList) delete(name string) {
 func (p *pluginList) message(first map[string][]byte, keep func(name string) bool) wire.Opaque {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+
 	names := slices.DeleteFunc(slices.Clone(p.order), func(name string) bool { return keep != nil && !keep(name) })
 	b := msgp.AppendMapHeader(nil, uint32(len(names)+len(first)))
 	for _, name := range slices.Sorted(maps.Keys(first)) {
 		b = msgp.AppendBytes(msgp.AppendString(b, name), first[name])
 	}
+
 	for _, name := range names {
 		b = append(msgp.AppendString(b, name), p.byName[name]...)
 	}

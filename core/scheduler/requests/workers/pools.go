@@ -24,6 +24,7 @@ func PoolLoads(c *request.Call, pools []state.WorkerPool) (loads []state.PoolLoa
 	if err != nil {
 		return nil, err
 	}
+
 	err = c.Change(func(l *loop.Loop) {
 		l.Apply(state.SetWorkerPools{Pools: pools})
 		loads = l.Machine().PoolLoads(mayClose)
@@ -65,9 +66,11 @@ func scalePool(c *request.Call) (any, error) {
 		return nil, message.PythonError("ValueError", "cannot scale to %d workers, %d cores and %d bytes of memory: values must not be negative",
 			target.Workers, target.Cores, target.Memory)
 	}
+
 	if err := pools.Scale(name, target); err != nil {
 		return nil, err
 	}
+
 	c.AwaitSync = true
 	c.RecordChange(status.Scaled, DescribeScale(name, target))
 	return nil, nil
@@ -94,9 +97,12 @@ func DescribeAdapt(pool string, o *scaling.Adaptive) string {
 	case o == nil:
 		return "disabled adaptive scaling for " + poolText(pool)
 	case o.Maximum == 0:
-		return fmt.Sprintf("enabled adaptive scaling for %s with at least %s", poolText(pool), units.Count(o.Minimum, "worker"))
+		return fmt.Sprintf("enabled adaptive scaling for %s with at least %s",
+			poolText(pool), units.Count(o.Minimum, "worker"))
 	}
-	return fmt.Sprintf("enabled adaptive scaling for %s with %d to %s", poolText(pool), o.Minimum, units.Count(o.Maximum, "worker"))
+
+	return fmt.Sprintf("enabled adaptive scaling for %s with %d to %s",
+		poolText(pool), o.Minimum, units.Count(o.Maximum, "worker"))
 }
 
 func poolText(name string) string {
@@ -115,6 +121,7 @@ func adaptPool(c *request.Call) (any, error) {
 	if err := pools.Adapt(name, o); err != nil {
 		return nil, err
 	}
+
 	c.AwaitSync = true
 	c.RecordChange(status.Scaled, DescribeAdapt(name, o))
 	return nil, nil
@@ -125,6 +132,7 @@ func jobLogs(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	defer c.EndWithCaller()()
 	lines, err := pools.JobLogs(c.Ctx, c.Text("worker"), lineLimit(c))
 	return message.NewResponse(lines), err
@@ -165,7 +173,9 @@ func findPool(c *request.Call, o any) (pools options.Pools, name string, err err
 	if err := json.Unmarshal([]byte(c.Text("options")), o); err != nil {
 		return nil, "", fmt.Errorf("operation %s: options: %w", c.Operation, err)
 	}
+
 	name = c.Text("pool")
+
 	var names []string
 	for _, p := range pools.Pools() {
 		if p.Name == name {
@@ -173,15 +183,19 @@ func findPool(c *request.Call, o any) (pools options.Pools, name string, err err
 		}
 		names = append(names, p.Name)
 	}
+
 	switch {
 	case len(names) == 0:
 		return nil, "", errors.New("the cluster is still starting; try again")
 	case name == "" && len(names) == 1:
 		return pools, names[0], nil
 	case name == "":
-		return nil, "", message.PythonError("ValueError", "the cluster has multiple pools; specify one of %s", strings.Join(names, ", "))
+		return nil, "", message.PythonError("ValueError", "the cluster has multiple pools; specify one of %s",
+			strings.Join(names, ", "))
 	case len(names) == 1 && names[0] == "":
 		return nil, "", message.PythonError("ValueError", "no pool %q: this cluster has a single unnamed pool", name)
 	}
-	return nil, "", message.PythonError("ValueError", "no pool %q; available pools: %s%s", name, strings.Join(names, ", "), textutil.DidYouMean(name, names))
+
+	return nil, "", message.PythonError("ValueError", "no pool %q; available pools: %s%s",
+		name, strings.Join(names, ", "), textutil.DidYouMean(name, names))
 }

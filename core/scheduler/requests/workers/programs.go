@@ -72,7 +72,9 @@ func (w *Workers) programHandlers() request.Handlers {
 			c.AwaitSync = true
 			return w.Programs.Offer(c.Ctx, c.Conn.Owner.Host, m)
 		}),
-		"program_upload": typed(func(c *request.Call, m *delivery.Upload) (any, error) { return w.Programs.Upload(c.Ctx, m) }),
+		"program_upload": typed(func(c *request.Call, m *delivery.Upload) (any, error) {
+			return w.Programs.Upload(c.Ctx, m)
+		}),
 		"program_remove": w.removeProgram,
 		"programs":       w.listPrograms,
 	}
@@ -91,6 +93,7 @@ func (w *Workers) findPlugin(c *request.Call, m *delivery.Find) *delivery.FindRe
 	if !ok {
 		return &delivery.FindReply{}
 	}
+
 	plugin, read := source.FindPlugin(m)
 	if read != nil {
 		w.Programs.AddPlugin(plugin.Executable.ID, read)
@@ -128,8 +131,12 @@ func (w *Workers) ListPrograms(c *request.Call) ([]delivery.Info, error) {
 	list := w.Programs.List()
 	err := c.Read(func(l *loop.Loop) {
 		for i := range list {
-			list[i].Clients = slices.DeleteFunc(list[i].Clients, func(id string) bool { return l.Session().Client(id) == nil })
-			list[i].Workers = slices.DeleteFunc(list[i].Workers, func(address string) bool { return l.Session().Worker(address) == nil })
+			list[i].Clients = slices.DeleteFunc(list[i].Clients, func(id string) bool {
+				return l.Session().Client(id) == nil
+			})
+			list[i].Workers = slices.DeleteFunc(list[i].Workers, func(address string) bool {
+				return l.Session().Worker(address) == nil
+			})
 		}
 	})
 	return list, err

@@ -62,6 +62,7 @@ func restart(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	c.Log.Info("clearing all tasks and restarting all workers", "stimulus", c.Text("stimulus_id"))
 	_, err = restartAndWait(c, nil, true)
 	return nil, err
@@ -74,10 +75,12 @@ func restartWorkers(c *request.Call) (any, error) {
 		return nil, err
 	}
 	recordWorkers(c, status.Restarted, "restarted", names)
+
 	out, err := restartAndWait(c, names, c.Text("on_error") != "return")
 	if err != nil {
 		return nil, err
 	}
+
 	answer := message.OrderedMap{}
 	for _, a := range slices.Sorted(maps.Keys(out)) {
 		answer = append(answer, message.Entry{a, out[a]})
@@ -88,15 +91,24 @@ func restartWorkers(c *request.Call) (any, error) {
 // restartAndWait stops the workers and waits for their replacements, all within the
 // request's timeout. It returns the outcome for each worker.
 func restartAndWait(c *request.Call, names []string, strict bool) (map[string]string, error) {
-	r := &workerRestart{Scheduler: c.Scheduler, timeout: c.Duration("timeout", restartTimeout), strict: strict, outcomes: map[string]string{}}
+	r := &workerRestart{
+		Scheduler: c.Scheduler,
+		timeout:   c.Duration("timeout", restartTimeout),
+		strict:    strict,
+		outcomes:  map[string]string{},
+	}
+
 	ctx, cancel := context.WithTimeout(c.Ctx, r.timeout)
 	defer cancel()
+
 	if err := c.Loop.Do(ctx, func() { r.selectWorkers(names) }); err != nil {
 		return nil, err
 	}
+
 	if names != nil {
 		r.saveResults(ctx)
 	}
+
 	if err := r.killWorkers(ctx); err != nil {
 		return nil, err
 	}
@@ -111,20 +123,24 @@ func restartAndWait(c *request.Call, names []string, strict bool) (map[string]st
 func (r *workerRestart) selectWorkers(names []string) {
 	l := r.Loop
 	r.expected = l.Session().NumWorkers()
+
 	var restarted []string
 	for _, w := range l.Session().FindWorkers(names) {
 		restarted = append(restarted, w.Address)
 		w.ExpectedExit = true
 		w.Departure = "it was asked to restart"
+
 		if w.Nanny != "" {
 			r.workers = append(r.workers, w)
 			continue
 		}
+
 		w.Departure = "it was asked to restart, but has no nanny to start it again"
 		r.withoutNanny = append(r.withoutNanny, w.Address)
 		r.outcomes[w.Address] = restartRemoved
 		l.CloseWorker(w, true, true)
 	}
+
 	if len(r.withoutNanny) > 0 {
 		r.Log.Warn("closing workers that have no nanny to restart them", "workers", r.withoutNanny)
 	}
@@ -140,6 +156,7 @@ const saveRound = time.Second
 func (r *workerRestart) saveResults(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, r.timeout/2)
 	defer cancel()
+
 	l := r.Loop
 	copied := time.Now()
 	for again := true; again && time.Since(copied) < r.Options.RequestTimeout; {
@@ -148,13 +165,25 @@ func (r *workerRestart) saveResults(ctx context.Context) {
 			for _, w := range r.workers {
 				if w.GDask && l.Session().NumWorkers() > len(r.workers) && time.Since(w.LastSeen()) < silence {
 					events = append(events, func(id int64) state.Event {
-						return state.Retire{ID: id, Address: w.Address, Timeout: saveRound, Leaves: true, WhileCopying: true, StimulusID: "restart-workers"}
+						return state.Retire{
+							ID:           id,
+							Address:      w.Address,
+							Timeout:      saveRound,
+							Leaves:       true,
+							WhileCopying: true,
+							StimulusID:   "restart-workers",
+						}
 					})
 				}
 			}
+
 			return events
 		})
-		again = err == nil && slices.ContainsFunc(ends, func(e state.OperationResult) bool { return e.Status == state.OperationTimeout && len(e.Keys) > 0 })
+
+		again = err == nil && slices.ContainsFunc(ends, func(e state.OperationResult) bool {
+			return e.Status == state.OperationTimeout && len(e.Keys) > 0
+		})
+
 		if slices.ContainsFunc(ends, func(e state.OperationResult) bool { return e.Copied > 0 }) {
 			copied = time.Now()
 		}
@@ -168,8 +197,10 @@ func (r *workerRestart) killWorkers(ctx context.Context) error {
 	for i, w := range r.workers {
 		targets[i] = r.ToNanny(w)
 	}
+
 	killing, cancel := r.LimitTime(ctx) // a nanny responds quickly unless it hangs
 	defer cancel()
+
 	_, errs := r.CallAll(killing, targets, "kill", "reason", "scheduler-restart")
 	var failed []error
 	var late []string
@@ -186,6 +217,7 @@ func (r *workerRestart) killWorkers(ctx context.Context) error {
 			late = append(late, fmt.Sprintf("%s (nanny %s)", w.Address, w.Nanny))
 		}
 	}
+
 	err := r.Loop.Do(r.Lifetime, func() { //nolint:contextcheck // must run even after the timeout
 		for _, w := range r.workers {
 			r.Loop.Session().RemoveWorker(w, "restarted")
@@ -202,14 +234,17 @@ func (r *workerRestart) killWorkers(ctx context.Context) error {
 func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
+
 	watching, cancel := context.WithCancel(ctx)
 	defer cancel()
+
 	givenUp := make(chan error, len(r.workers))
 	for _, w := range r.workers {
 		if w.GDask || w.NannyOfBoth { // a Dask nanny would start a second process
 			watchers.Go(func() { r.watchNanny(watching, w, givenUp) })
 		}
 	}
+
 	var nannies []string // nannies of the connected workers
 	var have int
 	for {
@@ -226,6 +261,7 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 		if err != nil || have >= r.expected {
 			return err
 		}
+
 		select {
 		case <-changed:
 		case err := <-givenUp:
@@ -268,7 +304,9 @@ func (r *workerRestart) reportMissing(have int, nannies []string) error {
 			missing = append(missing, fmt.Sprintf("%s (nanny %s)", w.Address, w.Nanny))
 		}
 	}
-	text := fmt.Sprintf("Waited for %d workers to come back after the restart, but after %v, %d have not returned", r.expected, r.timeout, r.expected-have)
+
+	text := fmt.Sprintf("Waited for %d workers to come back after the restart, but after %v, %d have not returned",
+		r.expected, r.timeout, r.expected-have)
 	if len(missing) > 0 {
 		text += ": " + strings.Join(missing, ", ")
 	}
@@ -276,10 +314,12 @@ func (r *workerRestart) reportMissing(have int, nannies []string) error {
 		text += fmt.Sprintf("; %d without a nanny were shut down and must be restarted externally: %s",
 			len(r.withoutNanny), strings.Join(r.withoutNanny, ", "))
 	}
+
 	text += "; increase the timeout, or do not wait for workers"
 	if r.strict {
 		return message.PythonError("TimeoutError", "%s", text)
 	}
+
 	r.Log.Warn("some workers did not return after restart", "problem", text)
 	return nil
 }
@@ -290,11 +330,13 @@ func (w *Workers) ReplaceWorker(silent *session.Worker) {
 	if silent.Nanny == "" {
 		return
 	}
+
 	s.Background.Go(func() {
 		ctx, cancel := s.LimitTime(s.Lifetime)
 		defer cancel()
 		if _, errs := s.CallAll(ctx, []request.Target{s.ToNanny(silent)}, "kill", "reason", "worker-ttl"); errs[0] != nil {
-			s.Log.Warn("nanny failed to replace unresponsive worker", "worker", silent.Address, "nanny", silent.Nanny, "error", errs[0])
+			s.Log.Warn("nanny failed to replace unresponsive worker",
+				"worker", silent.Address, "nanny", silent.Nanny, "error", errs[0])
 		}
 	})
 }

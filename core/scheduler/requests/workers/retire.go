@@ -33,28 +33,36 @@ func (w *Workers) RetireWorkers(c *request.Call) (any, error) {
 	if c.Has("replacement") {
 		return w.handOver(c)
 	}
+
 	names, err := retireNames(c)
 	if err != nil {
 		return nil, err
 	}
+
 	r := retirement{
-		names: names, timeout: c.Duration("timeout", retireTimeout), stimulus: c.Text("stimulus_id"),
-		close: c.Bool("close_workers", false), remove: c.Bool("remove", true),
+		names:    names,
+		timeout:  c.Duration("timeout", retireTimeout),
+		stimulus: c.Text("stimulus_id"),
+		close:    c.Bool("close_workers", false),
+		remove:   c.Bool("remove", true),
 	}
 	if !r.close && !r.remove { // sent by a worker that is shutting itself down
 		r.workerLeaves = true
 	} else if p := c.Pools(); p != nil {
 		r.beforeEnd = p.WorkersRetired
 	}
+
 	if !r.workerLeaves && len(names) > 0 {
 		recordWorkers(c, status.Retired, "asked to retire", names)
 	}
+
 	if err := w.retire(c, &r); err != nil {
 		return nil, err
 	}
 	if c.Bool("report", false) {
 		return message.NewResponse(message.OrderedMap{{"retired", r.retired}, {"kept", r.kept}}), nil
 	}
+
 	return message.NewResponse(r.retired), nil
 }
 
@@ -69,10 +77,17 @@ func (w *Workers) handOver(c *request.Call) (any, error) {
 	if step == "cancel" {
 		return nil, c.Change(func(l *loop.Loop) { l.Apply(state.CancelReplacement{Address: address}) })
 	}
+
 	ends, err := c.Loop.RunOperations(c.Ctx, func() []func(int64) state.Event {
 		return []func(int64) state.Event{func(id int64) state.Event {
 			return state.Retire{
-				ID: id, Address: address, Timeout: handOverTimeout, WhileCopying: true, Replaced: true, Leaves: step == "rescue", StimulusID: "worker-replace",
+				ID:           id,
+				Address:      address,
+				Timeout:      handOverTimeout,
+				WhileCopying: true,
+				Replaced:     true,
+				Leaves:       step == "rescue",
+				StimulusID:   "worker-replace",
 			}
 		}}
 	})
@@ -101,17 +116,20 @@ func retireNames(c *request.Call) ([]string, error) {
 	if c.Has("workers") && c.Has("names") {
 		return nil, message.PythonError("TypeError", "retire_workers: workers and names are mutually exclusive; specify only one")
 	}
+
 	others := c.Others("op", "reply", "close", "serializers", "workers", "names", "close_workers", "remove", "stimulus_id", "timeout", "report")
 	for _, name := range others {
 		if !slices.Contains(choiceFields, name) {
 			return nil, message.PythonError("TypeError", "retire_workers got an unexpected keyword argument %q", name)
 		}
 	}
+
 	if len(others) > 0 && (c.Has("workers") || c.Has("names")) {
 		return nil, message.PythonError("TypeError", "retire_workers: %s and worker names are mutually exclusive; either name "+
 			"the workers or let the scheduler select them",
 			strings.Join(others, ", "))
 	}
+
 	for _, f := range []string{"workers", "names"} {
 		if c.Has(f) {
 			return c.Texts(f)
@@ -142,26 +160,39 @@ func (w *Workers) retire(c *request.Call, r *retirement) (err error) {
 	if r.workerLeaves && w.SkipRetirement.Load() {
 		return nil
 	}
+
 	defer func() {
 		if err != nil && !r.workerLeaves {
 			r.resumeRetired(c.Loop)
 		}
 	}()
+
 	ends, err := c.Loop.RunOperations(c.Ctx, func() (events []func(int64) state.Event) {
 		r.workers = c.Loop.Session().FindWorkers(r.names)
+
 		for _, w := range r.workers {
 			events = append(events, func(id int64) state.Event {
-				return state.Retire{ID: id, Address: w.Address, Timeout: r.timeout, Leaves: r.workerLeaves, WhileCopying: r.byPool, StimulusID: r.stimulus}
+				return state.Retire{
+					ID:           id,
+					Address:      w.Address,
+					Timeout:      r.timeout,
+					Leaves:       r.workerLeaves,
+					WhileCopying: r.byPool,
+					StimulusID:   r.stimulus,
+				}
 			})
 		}
+
 		return events
 	})
 	if err != nil || len(ends) == 0 {
 		return err
 	}
+
 	if r.remove && !r.close {
 		r.awaitRetiring(c)
 	}
+
 	err = c.Change(func(l *loop.Loop) { r.finish(l, ends) })
 	if err == nil && r.close {
 		r.awaitEnd(c.Ctx)
@@ -185,6 +216,7 @@ func (r *retirement) resumeRetired(l *loop.Loop) {
 func (r *retirement) awaitEnd(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, endTimeout)
 	defer cancel()
+
 	for _, w := range r.workers {
 		if !w.GDask && slices.ContainsFunc(r.retired, func(e message.Entry) bool { return e.Name == w.Address }) {
 			select {
@@ -201,16 +233,20 @@ func (r *retirement) awaitEnd(ctx context.Context) {
 func (r *retirement) awaitRetiring(c *request.Call) {
 	ctx, cancel := context.WithTimeout(c.Ctx, retiringTimeout)
 	defer cancel()
+
 	for ctx.Err() == nil {
 		var changed <-chan struct{}
 		unaware := false
 		err := c.Loop.Read(ctx, func() {
 			changed = c.Loop.PeersChanged()
-			unaware = slices.ContainsFunc(r.workers, func(w *session.Worker) bool { return !w.GDask && !w.Removed && !strings.HasPrefix(w.Reported, "clos") })
+			unaware = slices.ContainsFunc(r.workers, func(w *session.Worker) bool {
+				return !w.GDask && !w.Removed && !strings.HasPrefix(w.Reported, "clos")
+			})
 		})
 		if err != nil || !unaware {
 			return
 		}
+
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -234,6 +270,7 @@ func (r *retirement) finish(l *loop.Loop, ends []state.OperationResult) {
 		}
 		r.beforeEnd(names)
 	}
+
 	for i, w := range r.workers {
 		r.finishWorker(l, w, ends[i])
 	}
@@ -251,10 +288,13 @@ func (r *retirement) finishWorker(l *loop.Loop, w *session.Worker, d state.Opera
 		r.kept = append(r.kept, message.Entry{w.Address, d.Reason})
 		return
 	}
+
 	if back := l.Session().Worker(w.Address); w.Removed && back != nil && d.Status == state.OperationOK {
 		w = back // the worker reconnected in the meantime; retire it anyway
 	}
+
 	r.retired = append(r.retired, message.Entry{w.Address, w.Identity()})
+
 	switch _, expires := w.Registration.Extra.Field("gdask_seconds_left"); {
 	case r.byPool && expires:
 		w.Departure = "its pool was scaled down, or its time limit was near"
@@ -263,6 +303,7 @@ func (r *retirement) finishWorker(l *loop.Loop, w *session.Worker, d state.Opera
 	case !r.workerLeaves:
 		w.Departure = "it was retired"
 	}
+
 	l.CloseWorker(w, r.close, r.remove)
 }
 
@@ -271,9 +312,11 @@ func (r *retirement) recordEvents(l *loop.Loop) {
 	gone, kept := addressesIn(r.retired), addressesIn(r.kept)
 	stimulus := message.Entry{"stimulus_id", r.stimulus}
 	l.RecordFields("all", message.OrderedMap{{"action", "retire-workers"}, stimulus, {"retired", gone}, {"could-not-retire", kept}})
+
 	for _, a := range gone {
 		l.RecordFields(a, message.OrderedMap{{"action", "retired"}, stimulus})
 	}
+
 	for _, f := range r.kept {
 		l.RecordFields(f.Name, message.OrderedMap{{"action", "could-not-retire"}, stimulus, {"reason", f.Value}})
 	}
@@ -297,7 +340,9 @@ func (w *Workers) Retire(c *request.Call, workers []string, timeout time.Duratio
 	if err := w.retire(c, &r); err != nil {
 		return nil, err
 	}
+
 	kept = make(map[string]string, len(r.kept))
+
 	for _, f := range r.kept {
 		for _, w := range r.workers {
 			if w.Address == f.Name {
@@ -318,10 +363,12 @@ func recordWorkers(c *request.Call, t status.EventType, verb string, names []str
 	if err != nil || len(found) == 0 {
 		return
 	}
+
 	var named []string
 	for _, w := range found[:min(len(found), maxNamedWorkers)] {
 		named = append(named, w.Name)
 	}
+
 	if len(found) > len(named) {
 		named = append(named, "…")
 	}

@@ -27,7 +27,8 @@ func listRuntimes(l *loop.Loop) any {
 	all, complete := l.Machine().Runtimes()
 	described := message.OrderedMap{}
 	for _, name := range slices.Sorted(maps.Keys(all)) {
-		described = append(described, message.Entry{name, message.OrderedMap{{"schema", all[name].Schema}, {"workers", all[name].Workers}}})
+		described = append(described,
+			message.Entry{name, message.OrderedMap{{"schema", all[name].Schema}, {"workers", all[name].Workers}}})
 	}
 	return message.OrderedMap{{"runtimes", described}, {"complete", complete}}
 }
@@ -40,6 +41,7 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 	if address == "" || runtime == "" {
 		return nil, message.PythonError("ValueError", "worker_runtime: the fields address and runtime are required")
 	}
+
 	versions := message.Clone(c.Opaque("versions"))
 	extra := message.Clone(c.Opaque("extra"))
 	var invalid error
@@ -64,11 +66,13 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	if started != nil { // before responding, since the worker's first task waits for the response
 		if err := w.plugins.installWithheld(c, *started, withheld); err != nil {
 			c.Log.Warn("failed to install plugins in a worker's Python process", "worker", address, "error", err)
 		}
 	}
+
 	return "OK", invalid
 }
 

@@ -25,13 +25,16 @@ func workersToClose(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	attribute := "address"
 	if c.Has("attribute") {
 		attribute = c.Text("attribute")
 	}
 	if !isAttribute(attribute) {
-		return nil, message.PythonError("ValueError", "workers_to_close: invalid attribute %q: must be address, name, host or nanny", attribute)
+		return nil, message.PythonError("ValueError", "workers_to_close: invalid attribute %q: must be address, name, host or nanny",
+			attribute)
 	}
+
 	out := []any{}
 	err = c.Read(func(l *loop.Loop) {
 		for _, w := range l.Session().FindWorkers(addresses) {
@@ -73,6 +76,7 @@ func chooseWorkersToClose(c *request.Call) (addresses []string, err error) {
 	if want.Group, err = groupBy(c); err != nil {
 		return nil, err
 	}
+
 	err = c.Read(func(l *loop.Loop) {
 		if c.Has("n") {
 			want.N = max(0, int(c.Float("n", 0)))
@@ -96,6 +100,7 @@ func CheapestToClose(c *request.Call, names []string, n int) (cheapest []string,
 		for i, w := range workers {
 			addresses[i] = w.Address
 		}
+
 		for _, a := range l.Machine().WorkersToClose(state.ScaleDown{N: n, Valid: addresses}) {
 			cheapest = append(cheapest, l.Session().Worker(a).Name)
 		}
@@ -109,6 +114,7 @@ func mayClose(c *request.Call) ([]string, error) {
 	if !c.Loop.Plugins().Registered.Load() {
 		return nil, nil
 	}
+
 	all, err := c.WorkerAddresses()
 	if err != nil {
 		return nil, err
@@ -122,10 +128,12 @@ func groupBy(c *request.Call) (func(state.WorkerInfo) string, error) {
 	if !c.Has("key") {
 		return nil, nil
 	}
+
 	name := attributeFromPickle(c.Opaque("key"))
 	if name == "" {
 		return groupByPython(c)
 	}
+
 	l := c.Loop
 	return func(w state.WorkerInfo) string {
 		p := l.Session().Worker(w.Address)
@@ -143,18 +151,22 @@ func groupByPython(c *request.Call) (func(state.WorkerInfo) string, error) {
 		return nil, message.PythonError("ValueError", "%s: invalid key %q: must be \"host\", \"name\", \"address\", \"nanny\" "+
 			"or a function that takes a worker", c.Operation, text)
 	}
+
 	p, err := c.Python(`group by "host", "name", "address" or "nanny"`)
 	if err != nil {
 		return nil, err
 	}
+
 	answer, err := request.CallPython(c.Ctx, p, "group_workers", "key", c.Opaque("key"))
 	if err != nil {
 		return nil, err
 	}
+
 	groups, err := message.SplitMap(answer)
 	if err != nil {
 		return nil, fmt.Errorf("decode worker groups: %w", err)
 	}
+
 	return func(w state.WorkerInfo) string {
 		if group, ok := groups[w.Address]; ok {
 			return string(group.Raw)

@@ -66,6 +66,7 @@ func heartbeat(c *request.Call) (any, error) {
 	if !ok {
 		return nil, message.PythonError("ValueError", "heartbeat_worker: invalid fields")
 	}
+
 	reply := &wire.HeartbeatReply{Status: "missing"}
 	running := readDurations(m.Executing)
 	l := c.Loop
@@ -78,10 +79,12 @@ func heartbeat(c *request.Call) (any, error) {
 			}
 			return
 		}
+
 		reply.Status = "OK"
 		l.Session().Heartbeat(w, m.Metrics, running)
 		reply.HeartbeatInterval = session.WorkerHeartbeat(l.Session().NumWorkers())
 	})
+
 	reply.Time = message.UnixNow()
 	return reply, err
 }
@@ -94,6 +97,7 @@ func readDurations(o wire.Opaque) []state.KeyDuration {
 	if len(o.Raw) == 0 || msgp.NextType(o.Raw) != msgp.MapType {
 		return nil
 	}
+
 	n, b, err := msgp.ReadMapHeaderBytes(o.Raw)
 	var out []state.KeyDuration
 	for i := uint32(0); i < n && err == nil; i++ {
@@ -102,11 +106,13 @@ func readDurations(o wire.Opaque) []state.KeyDuration {
 		if d.Key, b, err = wire.ParseKey(b); err != nil {
 			return out
 		}
+
 		if b, err = seconds.UnmarshalMsg(b); err == nil {
 			d.Seconds = float64(seconds)
 			out = append(out, d)
 		}
 	}
+
 	return out
 }
 
@@ -130,15 +136,25 @@ func workerExited(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	running, err := c.Keys("running")
 	if err != nil {
 		return nil, err
 	}
+
 	c.Loop.Push(state.WorkerExit{
-		Address: c.Text("address"), Pid: int(c.Float("pid", 0)), ExitCode: int(c.Float("code", 0)), Signal: c.Text("signal"),
-		OOM: c.Bool("out_of_memory", false), LastLog: lines, Expected: c.Bool("expected", false), Cause: c.Text("cause"), Reason: c.Text("reason"),
-		Running: running,
+		Address:  c.Text("address"),
+		Pid:      int(c.Float("pid", 0)),
+		ExitCode: int(c.Float("code", 0)),
+		Signal:   c.Text("signal"),
+		OOM:      c.Bool("out_of_memory", false),
+		LastLog:  lines,
+		Expected: c.Bool("expected", false),
+		Cause:    c.Text("cause"),
+		Reason:   c.Text("reason"),
+		Running:  running,
 	})
+
 	return "OK", nil
 }
 
@@ -148,6 +164,7 @@ func setResources(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("operation %s: field resources: %w", c.Operation, err)
 	}
+
 	amounts := make(map[string]float64, len(fields))
 	for name, v := range fields {
 		var n wire.Number
@@ -156,6 +173,7 @@ func setResources(c *request.Call) (any, error) {
 		}
 		amounts[name] = float64(n)
 	}
+
 	name := c.Text("worker")
 	known := false
 	err = c.Change(func(l *loop.Loop) {
@@ -183,6 +201,7 @@ func runningCores(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+
 	out := message.OrderedMap{}
 	err = c.Read(func(l *loop.Loop) {
 		for _, w := range l.Session().ScatterTargets(names, c.FromDask()) {

@@ -23,8 +23,11 @@ func TestUnreadableDurationsInHeartbeatsAreIgnored(t *testing.T) {
 		raw  []byte
 		want int
 	}{
-		"a map": {good, 1}, "nothing": {nil, 0}, "no map": {msgp.AppendInt(nil, 5), 0}, "cut off": {good[:len(good)-3], 0},
-		"no key": {append(msgp.AppendMapHeader(nil, 1), 0xc0, 0xc0), 0},
+		"a map":   {good, 1},
+		"nothing": {nil, 0},
+		"no map":  {msgp.AppendInt(nil, 5), 0},
+		"cut off": {good[:len(good)-3], 0},
+		"no key":  {append(msgp.AppendMapHeader(nil, 1), 0xc0, 0xc0), 0},
 	} {
 		if got := readDurations(wire.Opaque{Raw: c.raw}); len(got) != c.want {
 			t.Errorf("%s: %v", name, got)
@@ -44,8 +47,10 @@ func TestPluginsAreStoredByName(t *testing.T) {
 	if !p.add("b", pickle("4"), "", false) {
 		t.Error("a plugin that replaces another is not sent")
 	}
+
 	got, err := message.SplitMap(p.message(map[string][]byte{"shuffle": []byte("s")}, nil))
-	if err != nil || len(got) != 3 || message.Text(got["a"]) != "2" || message.Text(got["b"]) != "4" || message.Text(got["shuffle"]) != "s" {
+	if err != nil || len(got) != 3 || message.Text(got["a"]) != "2" || message.Text(got["b"]) != "4" ||
+		message.Text(got["shuffle"]) != "s" {
 		t.Errorf("a new worker gets %v", got)
 	}
 	if !p.remove("a") || p.remove("a") {
@@ -56,12 +61,14 @@ func TestPluginsAreStoredByName(t *testing.T) {
 // A retirement may have to wait for others. A worker that reconnects during the wait is
 // still retired.
 func TestAWorkerThatReconnectedIsRetired(t *testing.T) {
-	l := loop.New(t.Context(), new(sync.WaitGroup), options.DefaultOptions(), logs.New(hclog.NewNullLogger(), "test", 100, nil), func() {})
+	l := loop.New(t.Context(), new(sync.WaitGroup), options.DefaultOptions(),
+		logs.New(hclog.NewNullLogger(), "test", 100, nil), func() {})
 	lost := &session.Worker{Address: "tcp://127.0.0.1:1", Removed: true}
 	back := session.NewWorker(time.Now(), &wire.RegisterWorker{Address: lost.Address}, session.Origin{}, nil)
 	if refusal := l.Session().AddWorker(back); refusal != "" {
 		t.Fatal(refusal)
 	}
+
 	new(retirement).finishWorker(l, lost, state.OperationResult{Status: state.OperationOK})
 	if !back.ExpectedExit {
 		t.Error("the worker stays")

@@ -37,17 +37,21 @@ func (s *scheduler) checkOrder(m state.WorkerMessage) {
 	if !ok {
 		return
 	}
+
 	if n := s.world.workersByAddress[m.Address]; n != nil {
 		n.recordRun(c)
 	}
 	if c.RunID <= s.world.lastRun {
 		s.world.fail(c.Key, "run %d of %v comes after run %d", c.RunID, c.Key, s.world.lastRun)
 	}
+
 	s.world.lastRun = c.RunID
 	model := s.world.oracle.model(c.Key)
-	if model == nil || len(c.WhoHas) > len(model.deps) || (len(c.WhoHas) < len(model.deps) && !model.mayBeLost && !model.wasGivenUp()) {
+	if model == nil || len(c.WhoHas) > len(model.deps) ||
+		(len(c.WhoHas) < len(model.deps) && !model.mayBeLost && !model.wasGivenUp()) {
 		s.world.fail(c.Key, "%v is to run with %d inputs", c.Key, len(c.WhoHas))
 	}
+
 	for _, in := range c.WhoHas {
 		if len(in.Addresses) == 0 && !s.mayHave(m.Address, in.Key) && !s.lostInputs[lostInput{c.RunID, in.Key}] {
 			s.world.fail(c.Key, "%v is to run on %s, which does not learn who has its input %v", c.Key, m.Address, in.Key)
@@ -80,10 +84,12 @@ func (s *scheduler) mayHave(address string, k wire.Key) bool {
 	if holders := s.machine.WhoHas([]wire.Key{k}); slices.Contains(holders[0].Addresses, address) {
 		return true
 	}
+
 	n := s.world.workersByAddress[address]
 	if n == nil {
 		return false
 	}
+
 	t := n.machine.Task(k)
 	return t != nil && t.State == workerstate.Memory
 }
@@ -111,6 +117,7 @@ func (n *worker) checkReport(m wire.Msg) {
 			n.world.fail(m.Key, "%s reports a failure of %v, which has not failed there", n.name, m.Key)
 		}
 	}
+
 	for _, k := range keys {
 		if t := n.machine.Task(k); t == nil || t.State != workerstate.Memory || n.world.orCommandResult(k, t.Data) == nil {
 			n.world.fail(k, "%s reports %v as in memory, which it is not", n.name, k)
@@ -135,22 +142,28 @@ func (w *World) describeKey(k wire.Key) (r []string) {
 	} else {
 		r = append(r, "scheduler: unknown")
 	}
+
 	for _, l := range w.scheduler.machine.Explain(k) {
 		r = append(r, "  "+l)
 	}
+
 	for _, t := range w.scheduler.machine.Story(k) {
 		r = append(r, fmt.Sprintf("  %v: %v to %v by %s", t.Time.Sub(w.clock())+w.now, t.From, t.To, t.Stimulus))
 	}
+
 	for _, n := range w.workers {
 		if t := n.machine.Task(k); t != nil {
-			r = append(r, fmt.Sprintf("%s (%s, %s, dead %v, connected %v): %v", n.name, n.address, n.status, n.dead, n.link != nil, t.State))
+			r = append(r, fmt.Sprintf("%s (%s, %s, dead %v, connected %v): %v",
+				n.name, n.address, n.status, n.dead, n.link != nil, t.State))
 		}
 	}
+
 	for _, c := range w.clients {
 		if f := c.futures[k]; f != nil {
 			r = append(r, fmt.Sprintf("%s (gone %v): %v, got %v, %s", c.id, c.gone, f.status, f.fetched, f.text))
 		}
 	}
+
 	return r
 }
 
@@ -163,22 +176,30 @@ const settleTimeout = 150 * time.Second
 func (w *World) stopFaults() {
 	w.faultsStopped = true
 	w.deadline = w.now + settleTimeout
+
 	for _, n := range w.workers {
 		n.resume()
 		n.post(func() { n.setStatus("running") })
 	}
+
 	for _, c := range w.clients {
 		c.resume()
 		c.post(c.fetchAll)
 	}
+
 	n := w.startWorker(0)
 	n.resources = map[string]float64{"GPU": 4, "MEM": 40}
 	n.runtimes = []string{goRuntime, "rare"}
 	n.python = false
 	n.threads = 4
 	n.executor.limit = 4
+
 	n.machine = workerstate.New(workerstate.Config{
-		Address: n.address, NThreads: n.threads, Resources: n.resources, ReservableMemory: reservableMemory, Seed: w.Seed,
+		Address:          n.address,
+		NThreads:         n.threads,
+		Resources:        n.resources,
+		ReservableMemory: reservableMemory,
+		Seed:             w.Seed,
 	})
 }
 
@@ -191,6 +212,7 @@ func (w *World) checkSettled() (over bool) {
 	} else {
 		w.settledChecks = 0
 	}
+
 	switch {
 	case w.failed != nil:
 		return true
@@ -201,6 +223,7 @@ func (w *World) checkSettled() (over bool) {
 		w.checkOutcomes()
 		w.checkBatches()
 		w.checkHolders()
+
 		for _, c := range w.clients {
 			c.leave(false)
 		}
@@ -211,6 +234,7 @@ func (w *World) checkSettled() (over bool) {
 		w.fail(w.pendingKey(), "not settled %v after the last fault: %s", settleTimeout, why)
 		return true
 	}
+
 	return false
 }
 
@@ -226,12 +250,14 @@ func (w *World) pendingReason() string {
 		if c.link == nil {
 			return c.id + " is not connected"
 		}
+
 		for _, f := range c.futureList {
 			if !f.status.done() || (f.status == finished && !f.fetched && !c.insideTask()) {
 				return c.id + " waits for " + f.model.name
 			}
 		}
 	}
+
 	for _, n := range w.workers {
 		switch s := n.machine.Stats(); {
 		case n.dead:
@@ -241,6 +267,7 @@ func (w *World) pendingReason() string {
 			return "worker " + n.name + " is busy"
 		}
 	}
+
 	if n := len(w.scheduler.operations); n > 0 {
 		return fmt.Sprintf("%d operations have not ended", n)
 	}
@@ -256,6 +283,7 @@ func (w *World) pendingReason() string {
 	if w.queue.pending > 0 {
 		return "messages or tasks are under way"
 	}
+
 	return ""
 }
 
@@ -265,6 +293,7 @@ func (w *World) pendingKey() wire.Key {
 	if i := strings.LastIndex(why, " waits for "); i >= 0 {
 		return wire.StrKey(why[i+len(" waits for "):])
 	}
+
 	for _, n := range w.workers {
 		if !n.dead && len(n.executor.running) > 0 {
 			return n.executor.running[0].model.key
@@ -276,17 +305,21 @@ func (w *World) pendingKey() wire.Key {
 // checkOutcomes verifies that every future without a value has a legitimate reason.
 func (w *World) checkOutcomes() {
 	w.scheduler.check()
+
 	for _, c := range w.clients {
 		if c.gone {
 			continue
 		}
+
 		for _, f := range c.futureList {
 			switch {
 			case f.status == erred && !f.model.explainsFailure(f.text):
 				w.fail(f.model.key, "%v failed, which it must not: %s", f.model.key, f.text)
 			case f.status == cancelled && !c.mayBeCancelled(f):
 				w.fail(f.model.key, "%v was cancelled, which it must not be: %s", f.model.key, f.text)
-			case f.status == finished && f.model.anyAncestor(func(model *taskModel) bool { return model.program.behaviour == fails }):
+			case f.status == finished && f.model.anyAncestor(func(model *taskModel) bool {
+				return model.program.behaviour == fails
+			}):
 				w.fail(f.model.key, "%v has a value, though a function that it needs fails", f.model.key)
 			}
 		}
@@ -297,13 +330,16 @@ func (w *World) checkOutcomes() {
 func (model *taskModel) explainsFailure(text string) bool {
 	if name, ok := strings.CutPrefix(text, "failure of "); ok {
 		return model.anyAncestor(func(x *taskModel) bool {
-			return x.name == name && (x.program.behaviour == fails || x.program.behaviour == flaky || x.program.behaviour == failsLater)
+			return x.name == name && (x.program.behaviour == fails || x.program.behaviour == flaky ||
+				x.program.behaviour == failsLater)
 		})
 	}
+
 	if name, ok := strings.CutPrefix(text, "cannot be sent: "); ok {
 		name, _, _ = strings.Cut(name, ": worker ") // the scheduler appends the worker that could not read it
 		return model.anyAncestor(func(x *taskModel) bool { return x.name == name && x.unsendable })
 	}
+
 	switch {
 	case strings.HasPrefix(text, "KilledWorker: "):
 		return model.anyAncestor(func(x *taskModel) bool { return strings.Contains(text, x.name) && x.deaths > 0 })
@@ -312,6 +348,7 @@ func (model *taskModel) explainsFailure(text string) bool {
 	case strings.Contains(text, "no worker can run"):
 		return model.anyAncestor(func(x *taskModel) bool { return x.mayFail })
 	}
+
 	return false
 }
 
@@ -331,6 +368,7 @@ func (w *World) checkHolders() {
 		if n.dead || w.scheduler.sessions[n.address] == nil {
 			continue
 		}
+
 		known := map[wire.Key]bool{}
 		for _, k := range w.scheduler.machine.HasWhat(n.address) {
 			known[k] = true
@@ -338,11 +376,13 @@ func (w *World) checkHolders() {
 				w.fail(k, "the scheduler believes that %s has %v", n.name, k)
 			}
 		}
+
 		for _, h := range n.held() {
 			if !known[h.Key] {
 				w.fail(h.Key, "%s has %v, which the scheduler does not know", n.name, h.Key)
 			}
 		}
+
 		if ks := w.scheduler.machine.Processing(n.address); len(ks) > 0 {
 			w.fail(ks[0], "%v is processing on %s, though all is at rest", ks[0], n.name)
 		}
@@ -355,6 +395,7 @@ func (w *World) checkEmpty() {
 	if ks := w.scheduler.machine.Keys(); len(ks) > 0 {
 		w.fail(ks[0], "the scheduler keeps %d tasks that nobody wants: %v", len(ks), ks[0])
 	}
+
 	for _, n := range w.workers {
 		if s := n.machine.Stats(); (!n.dead && s.Tasks+s.InFlight+s.Executing+s.OnDisk > 0) || (!n.dead && s.Managed != 0) {
 			w.fail(firstKey(n.machine), "%s keeps what nobody wants: %+v", n.name, s)
@@ -368,8 +409,10 @@ func (w *World) checkEmptyWithoutWorkers() {
 	for _, ses := range w.scheduler.list {
 		w.scheduler.machine.Apply(w.clock(), state.RemoveWorker{Address: ses.worker.address, Expected: true})
 	}
+
 	w.scheduler.machine.Drain()
 	w.scheduler.check()
+
 	if n := len(w.scheduler.machine.Workers()); n > 0 {
 		w.fail("", "the scheduler keeps %d workers that have gone", n)
 	}
@@ -390,12 +433,15 @@ func (n *worker) checkPriorityOrder(begun []*workerstate.Task) {
 	if len(begun) == 0 || !n.world.chance(10) {
 		return
 	}
+
 	n.machine.Each(func(r *workerstate.Task) {
 		if r.State != workerstate.Ready {
 			return
 		}
+
 		for _, t := range begun {
-			if t.State == workerstate.Executing && len(n.runResources[t.RunID]) == 0 && runsBefore(n.priorities[r.RunID], n.priorities[t.RunID]) {
+			if t.State == workerstate.Executing && len(n.runResources[t.RunID]) == 0 &&
+				runsBefore(n.priorities[r.RunID], n.priorities[t.RunID]) {
 				n.world.fail(t.Key, "%s begins %v while %v waits, which comes before it", n.name, t.Key, r.Key)
 			}
 		}

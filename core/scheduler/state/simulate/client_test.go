@@ -53,6 +53,7 @@ type future struct {
 	status  status
 	workers []string
 	text    string // error message, if the task failed
+
 	// outOfOrder is set when messages for an earlier future with the same key, or from
 	// before a disconnect, may still arrive. It disables ordering checks.
 	outOfOrder bool
@@ -139,7 +140,8 @@ func (c *client) resumed(m *wire.ClientResumed) {
 func (c *client) confirm(received int64) {
 	sent := c.confirmed + int64(len(c.unconfirmed))
 	if received < c.confirmed || received > sent {
-		c.world.fail("", "the scheduler counts %d messages of %s, which sent %d and had %d confirmed", received, c.id, sent, c.confirmed)
+		c.world.fail("", "the scheduler counts %d messages of %s, which sent %d and had %d confirmed",
+			received, c.id, sent, c.confirmed)
 		return
 	}
 
@@ -193,9 +195,11 @@ func (c *client) leave(killed bool) {
 	if c.gone {
 		return
 	}
+
 	if !killed && c.link != nil {
 		c.write(&wire.CloseClient{})
 	}
+
 	c.gone = true
 	for _, l := range []*link{c.link, c.connecting} {
 		if l != nil && (killed || l == c.connecting) {
@@ -241,6 +245,7 @@ func (c *client) read(m wire.Msg) {
 			f.model.cancelledForAll = true
 		}
 	}
+
 	c.checkAllDone()
 }
 
@@ -254,6 +259,7 @@ func (c *client) setStatus(k wire.Key, to status, text string, from ...status) *
 	if !f.outOfOrder && !slices.Contains(from, f.status) {
 		c.world.fail(k, "%s is told that %v is %v, though it was %v", c.id, k, to, f.status)
 	}
+
 	f.status = to
 	f.text = text
 	if to != finished {
@@ -266,6 +272,7 @@ func (c *client) checkAllDone() {
 	if c.onAllDone == nil {
 		return
 	}
+
 	for _, f := range c.futureList {
 		if !f.status.done() {
 			return
@@ -297,10 +304,12 @@ func (c *client) fetch(f *future) {
 		f.fetching = false
 		return
 	}
+
 	address := ""
 	if len(f.workers) > 0 {
 		address = f.workers[c.world.rng.IntN(len(f.workers))]
 	}
+
 	c.world.requestValues(address, []wire.Key{f.model.key}, func(a answer) {
 		c.post(func() {
 			if len(a.items) == 1 {
@@ -333,6 +342,7 @@ func (c *client) fetched(f *future, v any) {
 	if v != f.model.value {
 		c.world.fail(f.model.key, "%s fetched a wrong value of %v", c.id, f.model.key)
 	}
+
 	if f.status == finished && !f.fetched {
 		f.fetched = true
 		c.world.stats.FinalValues++

@@ -48,9 +48,11 @@ func (c *client) submit(g, wishes []*taskModel, parent wire.Key) {
 	for _, model := range g {
 		e.Tasks = append(e.Tasks, model.task)
 	}
+
 	if c.world.chance(20) { // task order must not matter
 		c.world.rng.Shuffle(len(e.Tasks), func(i, j int) { e.Tasks[i], e.Tasks[j] = e.Tasks[j], e.Tasks[i] })
 	}
+
 	for _, model := range wishes {
 		c.want(model)
 	}
@@ -62,6 +64,7 @@ func (c *client) want(model *taskModel) *future {
 	if old := c.futures[model.key]; old != nil && old.status != cancelled {
 		return old
 	}
+
 	_, before := c.futures[model.key]
 	f := &future{model: model, outOfOrder: before}
 	c.forget(model.key)
@@ -83,6 +86,7 @@ func (c *client) actPeriodically() {
 	if c.gone || c.world.faultsStopped {
 		return
 	}
+
 	c.post(c.actRandomly)
 	pause := c.world.between(5*time.Millisecond, 400*time.Millisecond)
 	if c.world.scenario.frequentResubmits {
@@ -99,6 +103,7 @@ func (c *client) actRandomly() {
 		c.resubmitUnfinished()
 		return
 	}
+
 	switch n := c.world.rng.IntN(100); {
 	case n < 35:
 		c.release(c.pickFutures(1 + c.world.rng.IntN(4)))
@@ -133,6 +138,7 @@ func (c *client) release(es []*future) {
 		keys = append(keys, f.model.key)
 		c.forget(f.model.key)
 	}
+
 	if len(keys) > 0 {
 		c.send(state.ClientReleasesKeys{Client: c.id, Keys: keys})
 	}
@@ -146,6 +152,7 @@ func (c *client) cancel(es []*future) {
 			f.model.cancelledForAll = true
 		}
 	}
+
 	if len(keys) > 0 {
 		c.send(state.CancelKeys{Client: c.id, Keys: keys, Force: c.world.chance(30), Reason: "cancelled"})
 	}
@@ -159,6 +166,7 @@ func (c *client) retry() {
 			keys = append(keys, f.model.key)
 		}
 	}
+
 	if len(keys) > 0 {
 		c.send(state.RetryKeys{Keys: keys})
 	}
@@ -180,10 +188,12 @@ func (c *client) wantTaskOfOther() {
 	if o == c || o.gone || len(o.futureList) == 0 {
 		return
 	}
+
 	f := o.futureList[c.world.rng.IntN(len(o.futureList))]
 	if f.status == cancelled || c.futures[f.model.key] != nil {
 		return
 	}
+
 	mine := c.want(f.model)
 	mine.outOfOrder = true
 	f.model.borrowed = true // the other client may release it before this message arrives
@@ -198,14 +208,17 @@ func withAncestors(model *taskModel) (r []*taskModel) {
 		if seen[x] {
 			return
 		}
+
 		seen[x] = true
 		for _, in := range x.deps {
 			visit(in)
 		}
+
 		if !x.scattered {
 			r = append(r, x)
 		}
 	}
+
 	visit(model)
 	return r
 }
@@ -213,7 +226,12 @@ func withAncestors(model *taskModel) (r []*taskModel) {
 // scatter scatters a new value from the client to the workers.
 func (c *client) scatter() {
 	w := c.world
-	model := &taskModel{name: fmt.Sprintf("data-%d", len(w.oracle.list)), scattered: true, mayBeLost: true, nbytes: int64(w.rng.IntN(5000))}
+	model := &taskModel{
+		name:      fmt.Sprintf("data-%d", len(w.oracle.list)),
+		scattered: true,
+		mayBeLost: true,
+		nbytes:    int64(w.rng.IntN(5000)),
+	}
 	w.oracle.add(model)
 	w.after(w.delay(), func() { w.scheduler.scatter(c, model) })
 }
@@ -223,6 +241,7 @@ func (s *scheduler) scatter(c *client, model *taskModel) {
 	targets := s.running()
 	s.world.rng.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
 	targets = targets[:min(len(targets), 1+s.world.rng.IntN(2))]
+
 	var have []*workerSession
 	left := len(targets)
 	for _, ses := range targets {
@@ -235,15 +254,18 @@ func (s *scheduler) scatter(c *client, model *taskModel) {
 				}
 				return
 			}
+
 			answered = true
 			if ok {
 				have = append(have, ses)
 			}
+
 			left--
 			if left == 0 {
 				s.registerScattered(c, model, have)
 			}
 		}
+
 		s.world.after(peerTimeout, func() { end(false) })
 		s.world.after(s.world.delay(), func() {
 			n.post(func() {
@@ -275,15 +297,20 @@ func (s *scheduler) registerScattered(c *client, model *taskModel, have []*worke
 		}
 		addresses = append(addresses, ses.worker.address)
 	}
+
 	if s.session.Client(c.id) == nil || len(addresses) == 0 {
 		s.deleteScattered(model, have)
 		return
 	}
+
 	s.apply(state.UpdateData{
-		Client: c.id, WhoHas: wire.KeyAddresses{{Key: model.key, Addresses: addresses}},
+		Client: c.id,
+		WhoHas: wire.KeyAddresses{{Key: model.key, Addresses: addresses}},
 		Nbytes: wire.KeySizes{{Key: model.key, Nbytes: model.nbytes}},
 	})
+
 	s.sync() // before the response
+
 	s.world.after(s.world.delay(), func() {
 		c.post(func() {
 			f := c.want(model)
@@ -320,8 +347,10 @@ func (c *client) resubmitUnfinished() {
 	if len(es) == 0 || es[0].status != pending || es[0].model.scattered {
 		return
 	}
+
 	model := es[0].model
 	c.release(es)
+
 	again := func() { c.submit(withAncestors(model), []*taskModel{model}, "") }
 	if c.world.chance(50) {
 		again()

@@ -43,15 +43,18 @@ func (d *daskInputs) failTogether(g workerstate.Gather, a *answer) {
 	if a.err != nil || a.busy {
 		return
 	}
+
 	if d.outOfStep[g.Peer] {
 		reason = "AssertionError({'op': 'get_data'})"
 	} else if i := slices.IndexFunc(a.items, func(i workerstate.Item) bool { return i.Err != nil }); i >= 0 {
 		reason = a.items[i].Err.Error()
 	}
+
 	d.outOfStep[g.Peer] = reason != "" && !d.outOfStep[g.Peer]
 	if reason == "" {
 		return
 	}
+
 	a.items = nil
 	for _, k := range g.Keys {
 		a.items = append(a.items, workerstate.Item{Key: k, Err: unreadInputError{k, reason}})
@@ -61,12 +64,19 @@ func (d *daskInputs) failTogether(g workerstate.Gather, a *answer) {
 // reportUnread reports the values that the state machine has given up on.
 func (n *worker) reportUnread(items []workerstate.Item) {
 	n.dask.requests++
+
 	for _, i := range items {
 		e, failed := errors.AsType[unreadInputError](i.Err)
 		if t := n.machine.Task(i.Key); !failed || (t != nil && t.State != workerstate.Released) {
 			continue
 		}
-		n.send(&wire.TaskErred{Key: i.Key, RunID: -1, ExceptionText: e.reason, StimulusID: fmt.Sprint("gather-dep-failed-", n.dask.requests)}, false)
+
+		n.send(&wire.TaskErred{
+			Key:           i.Key,
+			RunID:         -1,
+			ExceptionText: e.reason,
+			StimulusID:    fmt.Sprint("gather-dep-failed-", n.dask.requests),
+		}, false)
 	}
 }
 
@@ -80,6 +90,7 @@ func (d *daskInputs) hold(m wire.Msg) bool {
 	if e.RunID < 0 { // already covered by reportUnread
 		return true
 	}
+
 	name, _, _ := strings.Cut(strings.TrimPrefix(e.ExceptionText, unreadInput), ": ")
 	d.waiting[e.Key] = wire.StrKey(name)
 	return true
@@ -105,6 +116,7 @@ func (n *worker) readForDask(m wire.Msg) bool {
 			return false
 		}
 	}
+
 	return true
 }
 

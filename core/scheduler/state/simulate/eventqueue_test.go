@@ -11,6 +11,7 @@ import (
 type eventQueue struct {
 	events heap.Heap[queuedEvent]
 	pushed uint64
+
 	// pending is the number of non-background events. The world cannot settle until it is zero.
 	pending int
 }
@@ -41,6 +42,7 @@ func (g *eventQueue) pop() (queuedEvent, bool) {
 	if g.events.Len() == 0 {
 		return queuedEvent{}, false
 	}
+
 	next := g.events.Pop()
 	if !next.background {
 		g.pending--

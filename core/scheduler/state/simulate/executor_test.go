@@ -42,6 +42,7 @@ func (x *executor) submit(t *workerstate.Task) {
 		w.fail(t.Key, "%s runs %v, which is unknown or runs there already", x.worker.name, t.Key)
 		return
 	}
+
 	r := &taskRun{executor: x, model: model, item: t.Msg.Item, alone: x.worker.isAlone(t)}
 	for _, in := range t.Deps {
 		if in.State != workerstate.Memory {
@@ -49,6 +50,7 @@ func (x *executor) submit(t *workerstate.Task) {
 			return
 		}
 	}
+
 	r.readInputs(t.Deps)
 	x.queue = append(x.queue, r)
 }
@@ -69,6 +71,7 @@ func (x *executor) runOf(k wire.Key) *taskRun {
 			return r
 		}
 	}
+
 	for _, r := range x.queue {
 		if r.model.key == k {
 			return r
@@ -94,6 +97,7 @@ func (x *executor) cancel(k wire.Key) {
 		return
 	}
 	r.cancelled = true
+
 	if slices.Contains(x.running, r) && !x.worker.python && x.worker.world.chance(70) {
 		x.worker.world.after(x.worker.world.between(0, 2*time.Millisecond), func() { x.worker.post(r.endCancelled) })
 	}
@@ -116,15 +120,18 @@ func (r *taskRun) finish(done *workerstate.Done) {
 	if r.ended || x.worker.dead {
 		return
 	}
+
 	r.ended = true
 	r.leaveClient(false)
 	if r.seceded {
 		x.limit--
 	}
+
 	x.remove(r)
 	if r.item != nil {
 		done = &workerstate.Done{Failure: done.Failure, Outcome: r.outcome(done.Failure != nil)}
 	}
+
 	done.Key = r.model.key
 	done.Start = r.since.Seconds()
 	done.Stop = x.worker.world.now.Seconds()
@@ -145,6 +152,7 @@ func (r *taskRun) begin() {
 	p := r.model.program
 	r.since = w.now
 	w.stats.Runs++
+
 	if r.cancelled {
 		r.after(0, r.endCancelled)
 		return
@@ -153,7 +161,9 @@ func (r *taskRun) begin() {
 		r.after(0, func() { r.finish(&workerstate.Done{Lost: r.lost}) })
 		return
 	}
+
 	r.model.attempts++
+
 	again := r.model.attempts <= p.times
 	takes := p.duration
 	switch {
@@ -203,6 +213,7 @@ func (r *taskRun) succeed() {
 	if v != r.model.value {
 		w.fail(r.model.key, "%s computes a wrong value of %v from %d inputs", r.executor.worker.name, r.model.key, len(r.inputs))
 	}
+
 	done := r.executor.worker.result(v)
 	done.Nbytes = r.model.nbytes
 	done.Type = "uint64"
@@ -246,6 +257,7 @@ func (r *taskRun) secede() {
 func (r *taskRun) rejoin() {
 	r.onRejoin = func() { r.after(r.model.program.duration/3, r.succeed) }
 	r.executor.worker.apply(&workerstate.Rejoin{Key: r.model.key})
+
 	r.executor.worker.world.after(10*time.Second, func() {
 		r.executor.worker.post(func() {
 			if !r.ended && r.onRejoin != nil { // stop waiting
@@ -263,8 +275,10 @@ func (r *taskRun) submitChildren() {
 	if r.model.children == nil {
 		r.model.children = n.world.childTasks(r.model)
 	}
+
 	c := n.world.startClient(n)
 	r.client = c
+
 	c.onAllDone = func() {
 		c.onAllDone = nil
 		r.after(0, func() {
@@ -284,6 +298,7 @@ func (w *World) childTasks(parent *taskModel) []*taskModel {
 		if i > 0 && w.chance(50) {
 			model.deps = append(model.deps, r[i-1])
 		}
+
 		r[i] = w.defineTask(model, int64(i))
 		r[i].task.Resources = nil
 		if r[i].program.behaviour == submits {

@@ -61,6 +61,7 @@ func (w *World) causeFault() {
 // overtake the worker's stream or reach the scheduler in another session.
 func (n *worker) withdrawRuntime() {
 	n.runtimes = []string{goRuntime}
+
 	n.world.after(n.world.between(0, 10*time.Millisecond), func() {
 		s := n.world.scheduler
 		s.flush()
@@ -114,9 +115,11 @@ func (c *client) resume() {
 	if !c.frozen {
 		return
 	}
+
 	c.frozen = false
 	waiting := c.inbox
 	c.inbox = nil
+
 	for _, do := range waiting {
 		c.post(do)
 	}

@@ -15,6 +15,7 @@ const goRuntime = "go"
 // depend on tasks in given.
 func (w *World) randomGraph(given []*taskModel) []*taskModel {
 	w.graphs++
+
 	n := 1 + w.rng.IntN(w.Tasks)
 	inputs := w.randomShape(n)
 	g := make([]*taskModel, 0, n)
@@ -23,6 +24,7 @@ func (w *World) randomGraph(given []*taskModel) []*taskModel {
 		for _, j := range inputs(i) {
 			model.deps = append(model.deps, g[j])
 		}
+
 		if len(given) > 0 && w.chance(15) {
 			if x := given[w.rng.IntN(len(given))]; !slices.Contains(model.deps, x) {
 				model.deps = append(model.deps, x)
@@ -30,6 +32,7 @@ func (w *World) randomGraph(given []*taskModel) []*taskModel {
 		}
 		g = append(g, w.defineTask(model, int64(i)))
 	}
+
 	return g
 }
 
@@ -44,6 +47,7 @@ func (w *World) defineTask(model *taskModel, order int64) *taskModel {
 	if w.chance(2) {
 		model.nbytes = int64(w.rng.IntN(50_000_000)) // large enough for its transfer time to matter
 	}
+
 	t := wire.TaskDef{RunSpec: wire.StringOpaque("x"), Runtime: goRuntime, Order: order}
 	if w.chance(10) {
 		t.Priority = float64(w.rng.IntN(5) - 2)
@@ -51,6 +55,7 @@ func (w *World) defineTask(model *taskModel, order int64) *taskModel {
 	if w.chance(15) || model.program.behaviour == flaky {
 		t.Retries = 1 + w.rng.IntN(3)
 	}
+
 	model.unsendable = w.scenario.unreliableValues && w.chance(4)
 	switch model.program.behaviour {
 	case fails, failsLater, killsWorker:
@@ -58,17 +63,21 @@ func (w *World) defineTask(model *taskModel, order int64) *taskModel {
 	case flaky:
 		model.mayFail = model.program.times > t.Retries
 	}
+
 	if w.chance(2) || (w.scenario.unreliableValues && w.chance(10)) {
 		model.program.behaviour = succeeds
 		t.Actor = true
 		model.mayFail = true
 	}
+
 	w.restrictTask(model, &t)
 	w.oracle.add(model)
 	t.Key = model.key
+
 	for _, in := range model.deps {
 		t.Dependencies = append(t.Dependencies, in.key)
 	}
+
 	model.task = t
 	return model
 }
@@ -97,6 +106,7 @@ func (w *World) restrictTask(model *taskModel, t *wire.TaskDef) {
 	default:
 		return
 	}
+
 	model.mayFail = model.mayFail || !t.AllowOther
 }
 
@@ -108,7 +118,9 @@ func (w *World) randomProgram() program {
 	case n < 19:
 		p.duration = w.between(200*time.Millisecond, time.Second)
 	}
+
 	p.times = 1 + w.rng.IntN(2)
+
 	switch n := w.rng.IntN(200); {
 	case n < 2:
 		p.behaviour = fails
@@ -126,6 +138,7 @@ func (w *World) randomProgram() program {
 		p.behaviour = killsWorker
 		p.times = 1 + w.rng.IntN(6)
 	}
+
 	w.adaptProgram(&p)
 	return p
 }
@@ -157,6 +170,7 @@ func (w *World) randomShape(n int) func(i int) []int {
 			if i < width {
 				return nil
 			}
+
 			a := i - width
 			if b := a + 1; b < i && b%width != 0 {
 				return []int{a, b}
@@ -171,6 +185,7 @@ func (w *World) randomShape(n int) func(i int) []int {
 			return allBelow(i)
 		}
 	}
+
 	return func(i int) []int { return w.someBelow(i, w.rng.IntN(4)) }
 }
 

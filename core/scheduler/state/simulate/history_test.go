@@ -27,11 +27,13 @@ func (w *World) record(node, sign string, what any) {
 	t := &w.trace
 	t.buf = append(append(append(t.buf[:0], node...), sign...), ' ')
 	t.buf = appendDescription(t.buf, what)
+
 	h := t.hash ^ uint64(w.now)
 	for _, c := range t.buf {
 		h = (h ^ uint64(c)) * 0x100000001b3
 	}
 	t.hash = h
+
 	if w.HistoryLines > 0 {
 		t.lines.Add(fmt.Sprintf("%10.3fms  %s", float64(w.now)/float64(time.Millisecond), t.buf))
 	}
@@ -55,11 +57,13 @@ func mentions(line, key string) bool {
 		return !strings.Contains(line, "heartbeat") && !strings.Contains(line, "RunAhead") &&
 			!strings.Contains(line, "FindMissing") && !strings.Contains(line, "Tick")
 	}
+
 	for {
 		i := strings.Index(line, key)
 		if i < 0 {
 			return false
 		}
+
 		line = line[i+len(key):]
 		if line == "" || line[0] < '0' || line[0] > '9' {
 			return true
@@ -91,6 +95,7 @@ func (f *Failure) Error() string {
 func (f *Failure) Report() string {
 	var b strings.Builder
 	b.WriteString(f.Error())
+
 	for _, part := range []struct {
 		title string
 		lines []string
@@ -107,11 +112,14 @@ func (w *World) fail(k wire.Key, format string, a ...any) {
 	if w.failed != nil {
 		return
 	}
+
 	if w.TracedKey != "" {
 		k = w.TracedKey
 	}
+
 	f := &Failure{Settings: w.Settings, Event: w.stats.Events, Time: w.now, Key: k, Message: fmt.Sprintf(format, a...)}
 	w.failed = f
+
 	if w.HistoryLines > 0 {
 		f.Lines = w.trace.matching(60, "")
 		if k != "" {
@@ -139,6 +147,7 @@ func appendDescription(b []byte, what any) []byte {
 		if x.Reschedule {
 			b = append(b, " reschedule"...)
 		}
+
 		for _, l := range x.Lost {
 			b = appendKeys(append(b, " without"...), l.Key)
 		}
@@ -151,6 +160,7 @@ func appendDescription(b []byte, what any) []byte {
 		if x.Err != nil {
 			b = append(append(b, " failed: "...), x.Err.Error()...)
 		}
+
 		b = append(appendKeys(b, x.Keys...), " got"...)
 		for i := range x.Items {
 			b = appendKeys(b, x.Items[i].Key)
@@ -177,6 +187,7 @@ func appendDescription(b []byte, what any) []byte {
 	case []workerstate.Lost:
 		return appendKeys(append(b, "lost value"...), x[0].Key)
 	}
+
 	return fmt.Appendf(b, "%T", what)
 }
 
@@ -196,6 +207,7 @@ func appendEvent(b []byte, e state.Event) []byte {
 	on := func(worker string, m wire.Msg) []byte {
 		return appendMessage(append(append(b, worker...), ": "...), m)
 	}
+
 	switch e := e.(type) {
 	case state.TaskFinished:
 		return on(e.Worker, e.TaskFinished)
@@ -228,6 +240,7 @@ func appendEvent(b []byte, e state.Event) []byte {
 	case state.RetryKeys:
 		return appendKeys(append(b, "retries"...), e.Keys...)
 	}
+
 	return appendRareEvent(b, e)
 }
 
@@ -252,11 +265,13 @@ func appendRareEvent(b []byte, e state.Event) []byte {
 		}
 		return b
 	}
+
 	return fmt.Appendf(b, "%T%+v", e, e)
 }
 
 func appendMessage(b []byte, m wire.Msg) []byte {
 	b = append(b, m.Op()...)
+
 	switch m := m.(type) {
 	case *wire.ComputeTask:
 		b = fmt.Appendf(appendKeys(b, m.Key), " run %d", m.RunID)
@@ -285,6 +300,7 @@ func appendMessage(b []byte, m wire.Msg) []byte {
 	case *wire.RequestRefreshWhoHas:
 		return appendKeys(b, m.Keys...)
 	}
+
 	return appendOtherMessage(b, m)
 }
 
@@ -295,6 +311,7 @@ func appendOtherMessage(b []byte, m wire.Msg) []byte {
 		}
 		return b
 	}
+
 	switch m := m.(type) {
 	case *wire.RefreshWhoHas:
 		return places(m.WhoHas)
@@ -315,5 +332,6 @@ func appendOtherMessage(b []byte, m wire.Msg) []byte {
 	case *wire.CancelledKeys:
 		return append(append(appendKeys(b, m.Keys...), ' '), m.Reason...)
 	}
+
 	return b
 }

@@ -15,6 +15,7 @@ import (
 // detect it. A nil function leaves messages unchanged.
 type InjectedBug struct {
 	Name string
+
 	// ToWorker, FromWorker and ToClient return the messages to deliver instead of m.
 	ToWorker   func(w *World, to string, m wire.Msg) []state.WorkerMessage
 	FromWorker func(w *World, m wire.Msg) []wire.Msg
@@ -173,6 +174,7 @@ func omitRunNumbers() *InjectedBug {
 		}
 		return []wire.Msg{m}
 	}
+
 	return p
 }
 
@@ -240,6 +242,7 @@ func injectedBugs() []func() *InjectedBug {
 // bugNamed returns the bug with the given name, for TestReplay.
 func bugNamed(t *testing.T, name string) *InjectedBug {
 	t.Helper()
+
 	for _, plant := range injectedBugs() {
 		if p := plant(); p.Name == name {
 			return p

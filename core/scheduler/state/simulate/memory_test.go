@@ -14,6 +14,7 @@ func (n *worker) sampleMemory(collected time.Duration) {
 	if n.dead {
 		return
 	}
+
 	managed := n.machine.Stats().Managed
 	size := managed + int64(n.world.rng.IntN(int(processLimit)))
 	if n.world.faultsStopped {
@@ -24,8 +25,11 @@ func (n *worker) sampleMemory(collected time.Duration) {
 
 func memoryPressureLimits() workerstate.MemoryLimits {
 	return workerstate.MemoryLimits{
-		Target: processLimit / 2, Spill: processLimit * 7 / 10, Floor: processLimit * 6 / 10,
-		Pause: processLimit * 8 / 10, Resume: processLimit * 8 / 10,
+		Target: processLimit / 2,
+		Spill:  processLimit * 7 / 10,
+		Floor:  processLimit * 6 / 10,
+		Pause:  processLimit * 8 / 10,
+		Resume: processLimit * 8 / 10,
 	}
 }
 
@@ -67,10 +71,12 @@ func (n *worker) spill(s workerstate.Spill) {
 					n.apply(&workerstate.SpillFailed{Spill: s, Permanent: true})
 					return
 				}
+
 				// The writer holds on to the value even if it is freed in the meantime.
 				v = h.value
 				ok = true
 			}
+
 			switch {
 			case !ok:
 				n.world.fail(s.Key, "%s spills %v, whose value is a %T", n.name, s.Key, s.Data)
@@ -94,6 +100,7 @@ func (n *worker) value(t *workerstate.Task) (v uint64, ok bool) {
 	case *hostedValue:
 		return n.readHosted(x, t.Key)
 	}
+
 	n.world.fail(t.Key, "%s has a %T as the value of %v", n.name, t.Data, t.Key)
 	return 0, false
 }
@@ -108,8 +115,10 @@ func (r *taskRun) readInputs(inputs []*workerstate.Task) {
 			r.lost = append(r.lost, workerstate.Lost{Key: in.Key, From: in.Data})
 			continue
 		}
+
 		r.inputs = append(r.inputs, v)
 		n.machine.MarkUsed(in)
+
 		if f, onDisk := in.Data.(*file); onDisk {
 			n.world.after(n.world.between(0, time.Millisecond), func() {
 				n.post(func() { n.apply(&workerstate.Unspilled{Key: in.Key, From: f, Data: f.value}) })

@@ -23,8 +23,10 @@ func (l *link) send(n *direction, arrive func()) {
 	if l.cut {
 		return
 	}
+
 	at := max(n.last, l.world.now+l.world.delay())
 	n.last = at
+
 	l.world.after(at-l.world.now, func() {
 		if !l.cut || at <= n.deliverUntil {
 			arrive()
@@ -39,10 +41,12 @@ func (l *link) disconnect(slow bool, ends ...func()) {
 	if l.cut {
 		return
 	}
+
 	l.cut = true
 	for _, n := range []*direction{&l.down, &l.up} {
 		n.deliverUntil = l.world.now + l.world.between(0, drainTimeout)
 	}
+
 	for _, end := range ends {
 		d := drainTimeout + l.world.delay()
 		if slow {

@@ -23,6 +23,7 @@ type taskModel struct {
 	program   program
 	value     uint64 // the correct result
 	nbytes    int64
+
 	// mayFail and mayBeLost indicate that the task or one of its inputs may end up
 	// without a value, because of a failure or because scattered data is lost,
 	// respectively.
@@ -65,11 +66,13 @@ func newOracle() *oracle { return &oracle{tasks: map[wire.Key]*taskModel{}} }
 func (o *oracle) add(model *taskModel) {
 	model.key = wire.StrKey(model.name)
 	model.value = hashKey(model.key)
+
 	for _, in := range model.deps {
 		model.value += scramble(in.value)
 		model.mayFail = model.mayFail || in.mayFail || in.unsendable
 		model.mayBeLost = model.mayBeLost || in.mayBeLost
 	}
+
 	model.value = scramble(model.value)
 	o.tasks[model.key] = model
 	o.list = append(o.list, model)
@@ -121,10 +124,12 @@ func (model *taskModel) anyAncestor(f func(*taskModel) bool) bool {
 			continue
 		}
 		seen[x] = true
+
 		if f(x) {
 			return true
 		}
 		open = append(open, x.deps...)
 	}
+
 	return false
 }

@@ -34,6 +34,7 @@ func (r *taskRun) runOutOfMemory() {
 func (s *scheduler) reportOutOfMemory(ses *workerSession) {
 	n := ses.worker
 	s.world.stats.Lost++
+
 	for _, k := range s.machine.Processing(n.address) {
 		model := s.world.oracle.model(k)
 		model.excused++
@@ -41,6 +42,7 @@ func (s *scheduler) reportOutOfMemory(ses *workerSession) {
 			model.deaths++
 		}
 	}
+
 	report := state.WorkerExit{Address: n.address, Signal: "killed", OOM: true}
 	if s.world.chance(50) {
 		s.step(report, func() { s.session.Apply(report) })

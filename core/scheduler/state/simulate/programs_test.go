@@ -52,9 +52,11 @@ func (n *worker) endProgram() {
 	if n.dead || n.program == nil {
 		return
 	}
+
 	n.world.record(n.name, " loses its program host", "")
 	n.program.ended = true
 	n.program = &programHost{}
+
 	for _, r := range append([]*taskRun(nil), n.executor.running...) {
 		if r.hasLeft || r.client != nil {
 			r.finish(&workerstate.Done{Reschedule: true})
@@ -64,6 +66,7 @@ func (n *worker) endProgram() {
 		n.executor.remove(r)
 		n.apply(&workerstate.Revoked{Key: r.model.key})
 	}
+
 	n.world.after(n.world.between(0, 10*time.Millisecond), func() { n.post(n.giveUpLostValues) })
 }
 

@@ -22,10 +22,14 @@ type scenario struct {
 // newScenario picks a random scenario for the world.
 func (w *World) newScenario() scenario {
 	return scenario{
-		unevenLoad: w.chance(15), frequentResubmits: w.chance(15), frequentRescheduling: w.chance(10), memoryPressure: w.chance(20), unreliableValues: w.chance(15),
-		outOfMemory: w.Seed%5 == 3,
-		batches:     w.chance(35),
-		locks:       w.chance(35),
+		unevenLoad:           w.chance(15),
+		frequentResubmits:    w.chance(15),
+		frequentRescheduling: w.chance(10),
+		memoryPressure:       w.chance(20),
+		unreliableValues:     w.chance(15),
+		outOfMemory:          w.Seed%5 == 3,
+		batches:              w.chance(35),
+		locks:                w.chance(35),
 	}
 }
 
@@ -51,6 +55,7 @@ func (w *World) adaptProgram(p *program) {
 	if w.scenario.unevenLoad && w.chance(50) {
 		p.duration = w.between(50*time.Millisecond, 400*time.Millisecond)
 	}
+
 	if w.scenario.frequentRescheduling && p.behaviour == succeeds {
 		switch n := w.rng.IntN(100); {
 		case n < 15:
@@ -62,6 +67,7 @@ func (w *World) adaptProgram(p *program) {
 			p.times = 1 + w.rng.IntN(4)
 		}
 	}
+
 	if w.scenario.outOfMemory && p.behaviour == succeeds {
 		switch n := w.rng.IntN(100); {
 		case n < 8:
@@ -70,6 +76,7 @@ func (w *World) adaptProgram(p *program) {
 			p.behaviour = tooLarge
 		}
 	}
+
 	if w.scenario.unreliableValues && p.behaviour == succeeds && w.chance(10) {
 		p.behaviour = failsLater
 		p.times = 1

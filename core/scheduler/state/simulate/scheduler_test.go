@@ -153,6 +153,7 @@ func (s *scheduler) operationDone(d state.OperationResult) {
 		s.world.fail("", "operation %d ended, which was not started", d.ID)
 		return
 	}
+
 	then := s.operations[i].then
 	s.operations = slices.Delete(s.operations, i, i+1)
 	then(d)
@@ -164,6 +165,7 @@ func (s *scheduler) retire(n *worker, tell bool) {
 	if s.sessions[n.address] == nil {
 		return
 	}
+
 	timeout := s.world.between(50*time.Millisecond, 20*time.Second)
 	s.startOperation(func(id int64) state.Event {
 		return state.Retire{ID: id, Address: n.address, Timeout: timeout, Leaves: s.world.chance(30)}
@@ -179,6 +181,7 @@ func (s *scheduler) removeRetired(ses *workerSession, tell bool) {
 	if tell {
 		s.sendTo(ses, &wire.CloseWorker{Reason: "scheduler-retire"})
 	}
+
 	s.world.after(5*time.Millisecond, func() {
 		if !ses.gone {
 			s.removeWorker(ses, "retired")
@@ -195,6 +198,7 @@ func (s *scheduler) replicateOrRebalance() {
 			keys = append(keys, k)
 		}
 	}
+
 	timeout := s.world.between(time.Millisecond, 10*time.Second)
 	s.startOperation(func(id int64) state.Event {
 		switch s.world.rng.IntN(3) {
@@ -213,6 +217,7 @@ func (s *scheduler) changeRestrictions() {
 	if len(keys) == 0 {
 		return
 	}
+
 	e := state.SetRestrictions{Workers: map[wire.Key][]string{}}
 	k := keys[s.world.rng.IntN(len(keys))]
 	s.world.oracle.model(k).mayFail = true
@@ -227,11 +232,13 @@ func (s *scheduler) fetch(k wire.Key, then func(any)) {
 		s.world.after(s.world.delay(), func() { then(nil) })
 		return
 	}
+
 	a := holders[s.world.rng.IntN(len(holders))]
 	s.world.requestValues(a, []wire.Key{k}, func(got answer) {
 		if got.err == nil && !got.busy && len(got.items) == 0 && s.sessions[a] != nil {
 			s.apply(state.MissingData{Worker: a, Keys: []wire.Key{k}})
 		}
+
 		var v any
 		if len(got.items) == 1 {
 			v = valueForClient(got.items[0], s.world.oracle.model(k))

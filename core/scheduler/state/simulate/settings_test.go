@@ -17,16 +17,21 @@ type Settings struct {
 	Tasks   int           // size of the largest graph
 	Span    time.Duration // simulated time after which faults stop
 	Faults  int           // number of faults
+
 	// CheckEvery is the number of scheduler events between full invariant checks. The
 	// default is 64.
 	CheckEvery int
+
 	// MaxEvents is the number of events after which the simulation fails. The default
 	// scales with the size of the simulation.
 	MaxEvents int64
+
 	// HistoryLines is the number of history lines to include in a Failure.
 	HistoryLines int
+
 	// TracedKey overrides the key whose history is shown in a Failure.
 	TracedKey wire.Key
+
 	// Bug is the bug to inject, or nil.
 	Bug *InjectedBug
 }
@@ -58,8 +63,13 @@ func (z Size) Settings(seed uint64) Settings {
 	rng := rand.New(rand.NewPCG(seed, 0x5e771465))
 	some := func(n int) int { return 1 + n/2 + rng.IntN(n/2+1) }
 	s := Settings{
-		Seed: seed, Workers: some(z.Workers), Clients: some(z.Clients), Graphs: some(z.Graphs), Tasks: max(z.Tasks, 1),
-		Span: time.Duration(2+rng.IntN(12)) * time.Second, Faults: rng.IntN(z.Faults + 1),
+		Seed:    seed,
+		Workers: some(z.Workers),
+		Clients: some(z.Clients),
+		Graphs:  some(z.Graphs),
+		Tasks:   max(z.Tasks, 1),
+		Span:    time.Duration(2+rng.IntN(12)) * time.Second,
+		Faults:  rng.IntN(z.Faults + 1),
 	}
 	if rng.IntN(4) == 0 {
 		s.Faults = 0 // fault-free runs expose different bugs
@@ -74,6 +84,7 @@ func (s Settings) withDefaults() Settings {
 	if s.MaxEvents <= 0 {
 		s.MaxEvents = 200_000 + 100*int64(s.Graphs)*int64(s.Tasks) + 2000*int64(s.Workers)
 	}
+
 	s.Workers = max(s.Workers, 1)
 	s.Clients = max(s.Clients, 1)
 	return s
@@ -84,18 +95,22 @@ func (w *World) schedulerConfig() state.Config {
 	c := state.DefaultConfig()
 	c.WorkerTTL = workerTTL
 	c.TransitionLogLength = 0
+
 	if w.HistoryLines > 0 {
 		c.TransitionLogLength = 50_000
 	}
+
 	c.WorkStealingInterval = time.Duration(1+w.rng.IntN(1000)) * time.Millisecond
 	c.UnknownTaskDuration = time.Duration(1+w.rng.IntN(500)) * time.Millisecond
 	c.AllowedFailures = w.rng.IntN(4)
+
 	switch w.rng.IntN(4) {
 	case 0:
 		c.WorkerSaturation = 1
 	case 1, 2:
 		c.WorkerSaturation = 1e9 // never queue
 	}
+
 	if w.scenario.unevenLoad {
 		c.WorkerSaturation = 1e9
 		c.WorkStealingInterval = time.Duration(1+w.rng.IntN(100)) * time.Millisecond
@@ -103,5 +118,6 @@ func (w *World) schedulerConfig() state.Config {
 	if w.rng.IntN(3) == 0 {
 		c.PipelineDuration = time.Duration(w.rng.IntN(50)) * time.Millisecond
 	}
+
 	return c
 }

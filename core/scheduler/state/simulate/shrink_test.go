@@ -11,6 +11,7 @@ func Shrink(f *Failure) *Failure {
 		}
 		best = smaller
 	}
+
 	best.HistoryLines = 20_000
 	best.MaxEvents = 0
 	if again := Run(best).Failure; again != nil {
@@ -39,9 +40,11 @@ func smallerFailing(s Settings) (Settings, bool) {
 			continue
 		}
 		c.MaxEvents = 0
+
 		if Run(c).Failure != nil {
 			return c, true
 		}
 	}
+
 	return s, false
 }

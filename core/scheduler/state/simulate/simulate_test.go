@@ -12,7 +12,8 @@ import (
 )
 
 var (
-	events       = flag.Int64("events", 1_000_000, "events that TestClustersSettleCorrectlyUnderFaults simulates; less with -short or -race")
+	events = flag.Int64("events", 1_000_000,
+		"events that TestClustersSettleCorrectlyUnderFaults simulates; less with -short or -race")
 	firstSeed    = flag.Uint64("first", 1, "seed of the first cluster of that test")
 	seed         = flag.Uint64("seed", 0, "seed that TestReplay simulates; 0: a short one that works")
 	size         = flag.String("size", "", "workers,clients,graphs,tasks,faults of TestReplay; empty: those of the seed")
@@ -39,6 +40,7 @@ func TestClustersSettleCorrectlyUnderFaults(t *testing.T) {
 	if testing.Short() || raced() {
 		want /= 10
 	}
+
 	for n := *firstSeed; sum.Events < want; n++ {
 		r := Run(SettingsForSeed(n))
 		sum.add(r.Stats)
@@ -47,6 +49,7 @@ func TestClustersSettleCorrectlyUnderFaults(t *testing.T) {
 			t.Fatal(Shrink(r.Failure).Report())
 		}
 	}
+
 	took := time.Since(began)
 	t.Logf("%d worlds, %d events, %.0f events/s: %s", worlds, sum.Events, float64(sum.Events)/took.Seconds(), sum)
 }
@@ -58,15 +61,19 @@ func TestReplay(t *testing.T) {
 			t.Fatalf("flag size %q: %v; want five numbers such as 4,2,8,14,14", *size, err)
 		}
 	}
+
 	if *span > 0 {
 		s.Span = *span
 	}
+
 	s.CheckEvery = *checkEvery
 	s.HistoryLines = *historyLines
 	s.Bug = bugNamed(t, *bugFlag)
+
 	if *tracedKey != "" {
 		s.TracedKey = wire.StrKey(*tracedKey)
 	}
+
 	r := Run(s)
 	t.Logf("%d events, hash %016x: %s", r.Events, r.Hash, r.Stats)
 	if r.Failure != nil {

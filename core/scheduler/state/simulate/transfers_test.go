@@ -37,6 +37,7 @@ func (w *World) requestValues(address string, keys []wire.Key, then func(answer)
 		}
 	}
 	w.afterInBackground(peerTimeout, func() { end(answer{err: errFrozen}) })
+
 	w.after(w.delay(), func() {
 		peer := w.workersByAddress[address]
 		if peer == nil || peer.dead {
@@ -45,6 +46,7 @@ func (w *World) requestValues(address string, keys []wire.Key, then func(answer)
 		}
 		peer.post(func() { peer.serveValues(keys, end) })
 	})
+
 	return func(err error) { end(answer{err: err}) }
 }
 
@@ -63,6 +65,7 @@ func (n *worker) serveValues(keys []wire.Key, end func(answer)) {
 			}
 		}
 	}
+
 	n.world.after(n.world.delay(), func() { end(a) })
 }
 
@@ -74,6 +77,7 @@ func (n *worker) serveValue(a *answer, t *workerstate.Task) {
 		n.world.after(0, func() { n.post(func() { n.apply(lost) }) })
 		return
 	}
+
 	n.machine.MarkUsed(t)
 	a.items = append(a.items, n.world.oracle.tasks[t.Key].valueForPeer(workerstate.Item{Key: t.Key, Data: v, Nbytes: t.Nbytes, Type: t.Type}))
 }
@@ -85,6 +89,7 @@ type call struct{ cancel func(error) }
 func (n *worker) gather(g workerstate.Gather) {
 	c := &call{}
 	n.calls[g.Peer] = c
+
 	c.cancel = n.world.requestValues(g.Peer, g.Keys, func(a answer) {
 		n.world.after(0, func() {
 			n.post(func() {
@@ -95,6 +100,7 @@ func (n *worker) gather(g workerstate.Gather) {
 					n.dask.failTogether(g, &a)
 				}
 				n.checkItems(a.items)
+
 				n.apply(&workerstate.Gathered{Peer: g.Peer, Keys: g.Keys, Items: a.items, Busy: a.busy, Err: a.err})
 				n.reportUnread(a.items)
 			})

@@ -48,17 +48,30 @@ func (w *World) startWorker(d time.Duration) *worker {
 	i := len(w.workers)
 	host := fmt.Sprintf("10.0.%d.%d", i%5, i)
 	n := &worker{
-		world: w, host: host, address: "tcp://" + host + ":1", name: fmt.Sprintf("w%d", i),
-		threads: 1 + w.rng.IntN(4), runtimes: []string{goRuntime}, python: w.chance(20), status: "init",
-		prefetch: w.rng.IntN(4), bandwidth: 1e6 * float64(1+w.rng.IntN(100)), calls: map[string]*call{},
-		priorities: map[int64][]float64{}, runResources: map[int64]wire.Resources{}, dask: newDaskInputs(), memoryLimit: 1 << (30 + i%3/2),
+		world:        w,
+		host:         host,
+		address:      "tcp://" + host + ":1",
+		name:         fmt.Sprintf("w%d", i),
+		threads:      1 + w.rng.IntN(4),
+		runtimes:     []string{goRuntime},
+		python:       w.chance(20),
+		status:       "init",
+		prefetch:     w.rng.IntN(4),
+		bandwidth:    1e6 * float64(1+w.rng.IntN(100)),
+		calls:        map[string]*call{},
+		priorities:   map[int64][]float64{},
+		runResources: map[int64]wire.Resources{},
+		dask:         newDaskInputs(),
+		memoryLimit:  1 << (30 + i%3/2),
 	}
+
 	if w.chance(40) {
 		n.resources = map[string]float64{"GPU": float64(1 + w.rng.IntN(3)), "MEM": 20}
 	}
 	if w.chance(20) {
 		n.runtimes = append(n.runtimes, "rare")
 	}
+
 	limits := workerstate.MemoryLimits{}
 	if w.chance(30) {
 		limits.Target = int64(1000 + w.rng.IntN(30_000))
@@ -67,15 +80,24 @@ func (w *World) startWorker(d time.Duration) *worker {
 		limits = memoryPressureLimits()
 		w.afterInBackground(d+w.between(0, 100*time.Millisecond), n.watchMemory)
 	}
+
 	n.machine = workerstate.New(workerstate.Config{
-		Memory: limits, Address: n.address, NThreads: n.threads, Resources: n.resources, ReservableMemory: reservableMemory, Seed: uint64(i),
-		MaxPeers: 1 + w.rng.IntN(8), BatchBytes: int64(1000 + w.rng.IntN(100_000)),
+		Memory:           limits,
+		Address:          n.address,
+		NThreads:         n.threads,
+		Resources:        n.resources,
+		ReservableMemory: reservableMemory,
+		Seed:             uint64(i),
+		MaxPeers:         1 + w.rng.IntN(8),
+		BatchBytes:       int64(1000 + w.rng.IntN(100_000)),
 	})
+
 	n.machine.SetReportFreedKeys(n.python)
 	n.executor = executor{worker: n, limit: n.threads}
 	if w.chance(50) {
 		n.program = &programHost{}
 	}
+
 	w.workers = append(w.workers, n)
 	w.workersByAddress[n.address] = n
 	w.after(d, func() { n.post(n.join) })
@@ -110,39 +132,49 @@ func (n *worker) flush() {
 	if n.dead {
 		return
 	}
+
 	if n.world.chance(2) {
 		n.apply(workerstate.SetPrefetch{Tasks: n.world.rng.IntN(n.prefetch + 1)})
 	}
+
 	n.runWaiting()
 	n.machine.Schedule()
 	out := n.machine.Drain()
 	n.check()
 	n.checkPriorityOrder(out.Execute)
+
 	for _, k := range out.Cancel {
 		n.executor.cancel(k)
 	}
+
 	for _, k := range out.Rejoined {
 		n.executor.rejoined(k)
 	}
+
 	for _, t := range out.Execute {
 		n.executor.submit(t)
 	}
+
 	alone := n.unflushed <= 1
 	n.unflushed = 0
 	for _, m := range out.Send {
 		n.send(m, alone)
 	}
+
 	n.reportAlone(out.Execute)
 	for _, g := range out.Gather {
 		n.gather(g)
 	}
+
 	for _, s := range out.Spill {
 		n.spill(s)
 	}
+
 	n.free(out.FreedValues)
 	for _, t := range out.Timers {
 		n.world.after(t.After, func() { n.post(func() { n.apply(t.Event) }) })
 	}
+
 	n.applyMemoryOrders(out.Memory)
 	n.executor.startRuns()
 }
@@ -157,6 +189,7 @@ func (n *worker) send(m wire.Msg, alone bool) {
 	if l == nil || n.dask.hold(m) {
 		return
 	}
+
 	run := runOf(m)
 	for _, m := range n.world.Bug.fromWorker(n.world, m) {
 		n.world.record(n.name, "> ", m)
@@ -255,14 +288,17 @@ func (n *worker) disconnected(l *link) {
 	if n.link != l && n.joining != l {
 		return
 	}
+
 	began := n.link == l
 	n.link = nil
 	n.joining = nil
+
 	if n.status == "closing" || n.status == "closing_gracefully" || (n.python && began) {
 		n.kill(false)
 		n.world.startWorker(n.world.between(0, time.Second))
 		return
 	}
+
 	n.apply(workerstate.Disconnect{})
 	n.world.after(n.world.between(0, 500*time.Millisecond), func() { n.post(n.join) })
 }
@@ -280,6 +316,7 @@ func (n *worker) read(m wire.Msg) {
 	if n.python && !n.readForDask(m) {
 		return
 	}
+
 	switch m := m.(type) {
 	case *wire.FreeKeys:
 		n.executor.revoke(m.Keys...)
@@ -296,6 +333,7 @@ func (n *worker) read(m wire.Msg) {
 		n.close()
 		return
 	}
+
 	n.apply(m)
 }
 
@@ -304,6 +342,7 @@ func (n *worker) setStatus(status string) {
 	if n.status == status || n.status == "closing" {
 		return
 	}
+
 	n.status = status
 	if status == "running" || status == "closing_gracefully" {
 		n.apply(workerstate.Unpause{})
@@ -325,15 +364,18 @@ func (n *worker) kill(slow bool) {
 	if n.dead {
 		return
 	}
+
 	n.world.record(n.name, " ends", "")
 	n.dead = true
 	n.inbox = nil
 	n.frozen = false
+
 	for _, l := range []*link{n.link, n.joining} {
 		if l != nil {
 			l.disconnect(slow, func() { n.world.scheduler.workerDisconnected(l, n) })
 		}
 	}
+
 	for _, r := range n.executor.running {
 		r.leaveClient(true)
 	}
@@ -354,10 +396,12 @@ func (n *worker) resume() {
 	if !n.frozen {
 		return
 	}
+
 	n.world.record(n.name, " resumes", "")
 	n.frozen = false
 	waiting := n.inbox
 	n.inbox = nil
+
 	for i, do := range waiting {
 		if n.dead {
 			return
@@ -367,6 +411,7 @@ func (n *worker) resume() {
 			n.flush()
 		}
 	}
+
 	n.flush()
 }
 
@@ -384,8 +429,10 @@ func (n *worker) heartbeat() {
 	if n.dead {
 		return
 	}
+
 	n.post(func() {
 		n.apply(workerstate.FindMissing{})
+
 		if l := n.link; l != nil {
 			running := n.executor.durations()
 			n.world.afterInBackground(n.world.delay(), func() {
@@ -395,6 +442,7 @@ func (n *worker) heartbeat() {
 			})
 		}
 	})
+
 	n.world.afterInBackground(n.world.between(300*time.Millisecond, 700*time.Millisecond), n.heartbeat)
 }
 

@@ -65,9 +65,11 @@ func (s *scheduler) toWorker(address string, m wire.Msg) {
 	if ses == nil {
 		return
 	}
+
 	if c, ok := m.(*wire.ComputeTask); ok && c.Runtime == "rare" && ses.withdrew {
 		s.world.fail(c.Key, "%s receives %v after withdrawing its runtime", ses.worker.name, c.Key)
 	}
+
 	s.world.record("scheduler> ", address, m)
 	s.world.stats.Messages++
 	s.sendTo(ses, m)
@@ -136,12 +138,15 @@ func (s *scheduler) fromWorkerChecked(l *link, n *worker, m wire.Msg, run int64)
 		s.fromWorker(l, n, m)
 		return
 	}
+
 	k := keyOf(m)
 	before := s.machine.CurrentRun(k)
 	s.fromWorker(l, n, m)
+
 	if before.Worker != n.address || before.ID == run {
 		return
 	}
+
 	after := s.machine.CurrentRun(k)
 	task, _ := s.machine.Task(k)
 	if (after != before && after.ID == before.ID) || task.State == state.Memory || task.State == state.Erred {

@@ -100,22 +100,31 @@ type Result struct {
 // newWorld creates a world's nodes and schedules its faults, without running any events.
 func newWorld(s Settings) *World {
 	s = s.withDefaults()
+
 	w := &World{
-		Settings: s, rng: rand.New(rand.NewPCG(s.Seed, 0x51)), workersByAddress: map[string]*worker{},
-		oracle: newOracle(), trace: newTrace(s.HistoryLines), queue: newEventQueue(),
+		Settings:         s,
+		rng:              rand.New(rand.NewPCG(s.Seed, 0x51)),
+		workersByAddress: map[string]*worker{},
+		oracle:           newOracle(),
+		trace:            newTrace(s.HistoryLines),
+		queue:            newEventQueue(),
 	}
 	w.scenario = w.newScenario()
 	w.scheduler = newScheduler(w)
+
 	for i := range s.Workers {
 		w.startWorker(w.initialStart(i))
 	}
+
 	for range s.Clients {
 		w.startClient(nil)
 	}
+
 	for range s.Graphs {
 		c := w.clients[w.rng.IntN(len(w.clients))]
 		w.after(w.between(0, s.Span), func() { w.currentClient(c).submitRandomGraph() })
 	}
+
 	w.planBatches()
 	w.planFaults()
 	w.afterInBackground(w.tickInterval(), w.tickScheduler)
@@ -139,16 +148,20 @@ func Run(s Settings) Result {
 		if !more {
 			break
 		}
+
 		w.now = d.at
 		d.run()
 		w.scheduler.crashIfDue()
+
 		if w.stats.Events > w.MaxEvents {
 			w.fail("", "not settled after %d events", w.stats.Events)
 		}
 	}
+
 	w.stats.Time = w.now
 	w.stats.Graphs = w.graphs
 	w.stats.Tasks = len(w.oracle.list)
+
 	stealing := w.scheduler.machine.StealingStats()
 	for _, n := range stealing.Requests {
 		w.stats.Steals += n
