@@ -139,7 +139,7 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 		return
 	}
 
-	c := cause{a.ExitCode, a.Status, a.Detail}
+	c := cause{exitCode: a.ExitCode, status: a.Status, detail: a.Detail}
 	if _, known := b.causes.numbers[c]; !known && len(b.causes.values) >= maxCauses {
 		c.detail = ""
 	}
@@ -148,12 +148,22 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 		b.failed--
 	}
 
-	*t = task{a.Start, a.Seconds, a.Offset, a.Attempts, t.started, b.workers.add(a.Worker), b.causes.add(c), a.Failures, a.State}
+	*t = task{
+		start:    a.Start,
+		seconds:  a.Seconds,
+		offset:   a.Offset,
+		attempts: a.Attempts,
+		started:  t.started,
+		worker:   b.workers.add(a.Worker),
+		cause:    b.causes.add(c),
+		failures: a.Failures,
+		state:    a.State,
+	}
 
 	switch t.state {
 	case done:
-		b.done = b.done + 1
-		b.seconds = b.seconds + float64(a.Seconds)
+		b.done++
+		b.seconds += float64(a.Seconds)
 	case failed:
 		b.failed++
 	}
@@ -239,7 +249,9 @@ func (m *Machine) parseKey(k wire.Key) (b *batch, index, serial int) {
 	text := wire.Opaque{Raw: []byte(k)}.Text()
 	number, rest, _ := strings.Cut(text[strings.LastIndexByte(text, '#')+1:], "-")
 	indexText, serialText, _ := strings.Cut(rest, ".")
-	n, _ := strconv.ParseInt(number, 10, 64) // the comparison below catches all errors
+
+	// Parse errors are caught below, where the key is rebuilt and compared.
+	n, _ := strconv.ParseInt(number, 10, 64)
 	index, _ = strconv.Atoi(indexText)
 	serial, _ = strconv.Atoi(serialText)
 

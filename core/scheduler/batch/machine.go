@@ -92,7 +92,8 @@ func New(saved *record.State) (*Machine, error) {
 		if err != nil {
 			return nil, fmt.Errorf("batch %s: %w", e.Key, err)
 		}
-		m.add(e.Value, items).recovered = true
+		b := m.add(e.Value, items)
+		b.recovered = true
 	}
 
 	for _, e := range record.BatchEvents.All(saved) {
@@ -119,7 +120,8 @@ func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Subm
 		if err := b.checkSame(r); err != nil {
 			return Submitted{}, err
 		}
-		return b.submitted(true, m.resume(now, b, record.BatchResume{Options: r.Options})), nil
+		requeued := m.resume(now, b, record.BatchResume{Options: r.Options})
+		return b.submitted(true, requeued), nil
 	}
 
 	after, err := m.findAll(r.After)
@@ -128,7 +130,6 @@ func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Subm
 	}
 
 	m.last++
-
 	d := record.Batch{
 		Number:      m.last,
 		ID:          r.ID,
@@ -150,7 +151,9 @@ func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Subm
 
 	m.out.Records = append(m.out.Records, record.LastBatch.Put("", m.last),
 		record.Batches.Put(strconv.FormatInt(d.Number, 10), d))
-	return m.add(d, items).submitted(false, 0), nil
+
+	b := m.add(d, items)
+	return b.submitted(false, 0), nil
 }
 
 // submitted holds back the batch's tasks until the request is on disk. Otherwise the next
@@ -197,8 +200,11 @@ func (m *Machine) add(d record.Batch, items *ItemList) *batch {
 	}
 
 	for _, n := range d.After {
-		if p := m.batches[n]; p != nil && !p.succeeded() && !slices.Contains(b.awaits, p) { // one that has expired had succeeded
-			b.awaits, p.awaitedBy = append(b.awaits, p), append(p.awaitedBy, b)
+		// A missing dependency has expired, which implies that it succeeded.
+		dependency := m.batches[n]
+		if dependency != nil && !dependency.succeeded() && !slices.Contains(b.awaits, dependency) {
+			b.awaits = append(b.awaits, dependency)
+			dependency.awaitedBy = append(dependency.awaitedBy, b)
 		}
 	}
 
@@ -217,7 +223,9 @@ func (m *Machine) Retry(now time.Time, r RetryRequest) (Submitted, error) {
 	if err := checkOptions(&o); err != nil {
 		return Submitted{}, err
 	}
-	return b.submitted(false, m.resume(now, b, record.BatchResume{Options: o, Failed: true})), nil
+
+	requeued := m.resume(now, b, record.BatchResume{Options: o, Failed: true})
+	return b.submitted(false, requeued), nil
 }
 
 // resume returns the number of tasks that are queued again.
@@ -239,8 +247,8 @@ func (m *Machine) Cancel(now time.Time, batches []string) ([]Submitted, error) {
 	return all, err
 }
 
-// CancelAll cancels all batches except those that wait for another, which a retry of that one
-// then still sets free.
+// CancelAll cancels all batches except those that wait for another. Those can still run if
+// the batch they wait for is retried.
 func (m *Machine) CancelAll(now time.Time, reason string) {
 	for _, b := range m.sorted() {
 		if len(b.awaits) == 0 {
@@ -308,8 +316,10 @@ func (m *Machine) apply(b *batch, e *record.BatchEvent) {
 // update propagates a change of b to the batches that wait for it.
 func (m *Machine) update(b *batch) {
 	if !b.isFeeding && b.unfinished() > len(b.active) && len(b.awaits) == 0 {
-		b.isFeeding, m.feeding = true, append(m.feeding, b)
+		b.isFeeding = true
+		m.feeding = append(m.feeding, b)
 	}
+
 	blocked := slices.ContainsFunc(b.awaits, func(p *batch) bool { return p.settled })
 	settled := b.cancelled != "" || blocked || (b.unfinished() == 0 && len(b.awaits) == 0)
 	m.setWaiting(b, !settled && len(b.awaits) > 0 && b.unfinished() > 0)
@@ -318,16 +328,18 @@ func (m *Machine) update(b *batch) {
 	if settled == b.settled && !(succeeded && len(b.awaitedBy) > 0) {
 		return
 	}
+
 	b.settled = settled
 	m.out.Settled = m.out.Settled || settled
 	if settled && b.items.Count > 1 {
 		m.out.Release = append(m.out.Release, Release{Client: b.client(), Last: true})
 	}
-	waiting := b.awaitedBy
+
+	dependents := b.awaitedBy
 	if succeeded {
 		b.awaitedBy = nil
 	}
-	for _, d := range waiting {
+	for _, d := range dependents {
 		if succeeded {
 			d.awaits = slices.DeleteFunc(d.awaits, func(p *batch) bool { return p == b })
 		}

@@ -136,7 +136,6 @@ func (b *batch) activate(e *state.AddBatchTasks, index, serial int) {
 
 	e.Tasks = append(e.Tasks, d)
 	e.Retried = append(e.Retried, int(b.task(index).failures) < b.Options.Retries)
-
 	e.Items = append(e.Items, &wire.BatchItem{
 		Task:        wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial},
 		Attempt:     attempt,
@@ -179,7 +178,7 @@ func (m *Machine) release(b *batch, index int) {
 	n := len(m.out.Release)
 	if n == 0 || m.out.Release[n-1].Client != client || m.out.Release[n-1].Last {
 		m.out.Release = append(m.out.Release, Release{Client: client})
-		n = n + 1
+		n++
 	}
 	m.out.Release[n-1].Keys = append(m.out.Release[n-1].Keys, b.key(index, serial))
 }
@@ -188,8 +187,10 @@ func (m *Machine) release(b *batch, index int) {
 func (m *Machine) Adopt(runs []wire.RunningTask) (all []state.AddBatchTasks) {
 	for _, run := range runs {
 		b, index, serial := m.parseKey(run.Key)
-		if b == nil || !b.recovered || b.cancelled != "" || len(b.awaits) > 0 || b.task(index).state != pending ||
-			serial < b.serial(index) {
+		if b == nil || !b.recovered || b.cancelled != "" || len(b.awaits) > 0 {
+			continue
+		}
+		if b.task(index).state != pending || serial < b.serial(index) {
 			continue
 		}
 
@@ -246,7 +247,7 @@ func (m *Machine) Report(now time.Time, worker string, o *wire.Outcome) {
 	}
 
 	switch {
-	case o.Status == "":
+	case o.Status == "": // the attempt succeeded
 	case t.state == failed || o.Task.Serial < max(current, b.active[index]):
 		return
 	case o.Interrupted && b.cancelled == "":
@@ -287,7 +288,7 @@ func (m *Machine) placeOutput(b *batch, a *record.BatchAttempt, o *wire.Outcome)
 
 	a.Offset = int32(offset)
 	a.Length = int32(size)
-	m.out.Writes = append(m.out.Writes, Write{b.Number, offset, o})
+	m.out.Writes = append(m.out.Writes, Write{Batch: b.Number, Offset: offset, Outcome: o})
 }
 
 // Notify handles a message from the scheduler to a batch's client. It concerns a task only if
@@ -311,12 +312,15 @@ func (m *Machine) Notify(now time.Time, msg wire.Msg) {
 
 // attempt returns the active attempt with key k. The batch is nil if there is none.
 func (m *Machine) attempt(k wire.Key) (*batch, wire.BatchTask) {
-	if b, index, serial := m.parseKey(k); b != nil {
-		if s, active := b.active[index]; active && s == serial {
-			return b, wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial}
-		}
+	b, index, serial := m.parseKey(k)
+	if b == nil {
+		return nil, wire.BatchTask{}
 	}
-	return nil, wire.BatchTask{}
+
+	if current, active := b.active[index]; !active || current != serial {
+		return nil, wire.BatchTask{}
+	}
+	return b, wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial}
 }
 
 func (m *Machine) fail(now time.Time, k wire.Key, text string) {

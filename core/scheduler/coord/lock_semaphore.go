@@ -143,9 +143,12 @@ func (e SemaphoreAcquire) apply(m *Machine) {
 	}
 	s.unusedSince = m.now
 
-	if l := s.leases[e.Lease]; l != nil && l.unclaimed && m.recovery.awaitsClaims { // it may have passed to another holder since
+	l := s.leases[e.Lease]
+	if l != nil && l.unclaimed && m.recovery.awaitsClaims {
+		// The recovered lease may have passed to another holder since it was recorded.
 		s.endLease(m, e.Lease, expired)
-	} else if l != nil { // retry after a lost response
+	} else if l != nil {
+		// The caller is retrying after a lost response.
 		l.ticket = e.Ticket
 		s.renew(m, l, e.Owner)
 		m.ok(e.Ticket)
@@ -153,7 +156,7 @@ func (e SemaphoreAcquire) apply(m *Machine) {
 	}
 
 	s.cancelEarlierWait(m, e.Lease)
-	s.waiting.push(waiter{e.Caller, e.Lease, m.now})
+	s.waiting.push(waiter{Caller: e.Caller, lease: e.Lease, since: m.now})
 	s.waitingFor[e.Lease] = e.Ticket
 	m.addHolding(e.Owner, s)
 	s.grant(m)
@@ -166,7 +169,13 @@ func (e SemaphoreAcquire) apply(m *Machine) {
 // cancelEarlierWait cancels an earlier request for the same lease, whose caller is no
 // longer waiting.
 func (s *semaphore) cancelEarlierWait(m *Machine, id string) {
-	if t, waits := s.waitingFor[id]; waits && m.stopWaiting(t) {
+	t, ok := s.waitingFor[id]
+	if !ok {
+		return
+	}
+
+	wasWaiting := m.stopWaiting(t)
+	if wasWaiting {
 		m.answer(Answer{Ticket: t, TimedOut: true})
 	}
 }
@@ -235,7 +244,8 @@ func (e SemaphoreRelease) apply(m *Machine) {
 		s.endLease(m, e.Lease, released)
 		s.grant(m)
 		if lost {
-			m.refuse(e.Ticket, "RuntimeError", "semaphore or lock %s: lease %s was not held all along, so others may have held it too: %s",
+			m.refuse(e.Ticket, "RuntimeError",
+				"semaphore or lock %s: lease %s was not held all along, so others may have held it too: %s",
 				e.Name, e.Lease, m.orLostInCrash("it expired"))
 			return
 		}

@@ -164,9 +164,14 @@ type Output struct {
 // call to Drain.
 func (m *Machine) Apply(now time.Time, e Event) {
 	m.now = now
-	if o, hasID := openRequestOf(e); !hasID || m.admit(o) {
-		e.apply(m)
+
+	if request, hasID := openRequestOf(e); hasID {
+		admitted := m.admit(request)
+		if !admitted {
+			return
+		}
 	}
+	e.apply(m)
 }
 
 // Drain returns the output produced since the previous call.
@@ -184,7 +189,7 @@ func (m *Machine) answer(a Answer) {
 func (m *Machine) ok(t Ticket) { m.answer(Answer{Ticket: t, OK: true}) }
 
 func (m *Machine) refuse(t Ticket, class, format string, args ...any) {
-	m.answer(Answer{Ticket: t, Err: &Error{class, fmt.Sprintf(format, args...)}})
+	m.answer(Answer{Ticket: t, Err: &Error{Class: class, Text: fmt.Sprintf(format, args...)}})
 }
 
 func (m *Machine) logf(format string, args ...any) {
@@ -204,7 +209,8 @@ type Expire struct{ Ticket Ticket }
 type Leave struct{ Ticket Ticket }
 
 func (e Expire) apply(m *Machine) {
-	if m.stopWaiting(e.Ticket) {
+	wasWaiting := m.stopWaiting(e.Ticket)
+	if wasWaiting {
 		m.answer(Answer{Ticket: e.Ticket, TimedOut: true})
 	}
 }

@@ -42,7 +42,8 @@ func (e MultiAcquire) apply(m *Machine) {
 	old := m.multiLocks[e.ID]
 	switch {
 	case e.Need < 1 || e.Need > len(locks):
-		m.refuse(e.Ticket, "ValueError", "multi-lock: cannot acquire %d of %d locks: must request at least 1 and at most all of them",
+		m.refuse(e.Ticket, "ValueError",
+			"multi-lock: cannot acquire %d of %d locks: must request at least 1 and at most all of them",
 			e.Need, len(locks))
 		return
 	case old == nil:
@@ -117,7 +118,7 @@ func (r *multiLock) grant(m *Machine) {
 	m.doneWaiting(r.Ticket)
 
 	surplus := -r.missing
-	var keep, quit []wire.Key
+	var keep, unneeded []wire.Key
 	for _, l := range slices.Backward(r.locks) {
 		first := m.locks[l][0] == r
 		if first && surplus <= 0 {
@@ -127,7 +128,7 @@ func (r *multiLock) grant(m *Machine) {
 		if first {
 			surplus--
 		}
-		quit = append(quit, l)
+		unneeded = append(unneeded, l)
 	}
 
 	r.locks = keep
@@ -135,7 +136,7 @@ func (r *multiLock) grant(m *Machine) {
 	r.record(m)
 	m.answer(Answer{Ticket: r.Ticket, OK: true, Locks: keep})
 
-	for _, l := range quit {
+	for _, l := range unneeded {
 		r.leaveLock(m, l)
 	}
 }

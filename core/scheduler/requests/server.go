@@ -5,7 +5,6 @@
 package requests
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -150,7 +149,9 @@ func (s *Server) answer(conn *request.Conn, m wire.Msg) (answer any, undo func()
 	value, err := h(c)
 	if c.AwaitSync {
 		syncErr := s.scheduler.Loop.Sync()
-		err = cmp.Or(err, syncErr)
+		if err == nil {
+			err = syncErr
+		}
 	}
 
 	if c.CallerGone && c.Undo != nil {
@@ -185,8 +186,8 @@ func (s *Server) HandleOnStream(role, sender string, m *wire.UnknownMsg) {
 }
 
 func (s *Server) unknownOp(op string) error {
-	err := fmt.Errorf("no operation %q on this scheduler%s",
-		op, textutil.DidYouMean(op, slices.Sorted(maps.Keys(s.handlers))))
+	known := slices.Sorted(maps.Keys(s.handlers))
+	err := fmt.Errorf("no operation %q on this scheduler%s", op, textutil.DidYouMean(op, known))
 	return knownerrors.Mark(err, knownerrors.ErrUnknownOperation)
 }
 
@@ -219,13 +220,14 @@ func (s *Server) ServeConn(nc net.Conn) {
 		}
 
 		if len(in.Msgs) == 0 { // a nanny confirms its registration with a bare value
-			if c.SendValue(nil) != nil {
+			if err := c.SendValue(nil); err != nil {
 				return
 			}
 			continue
 		}
 
-		if dispatch(r, in) {
+		finished := dispatch(r, in)
+		if finished {
 			return
 		}
 	}
@@ -241,7 +243,7 @@ type preparer interface {
 // starting it takes longer than reading most first graphs. Workers connect earlier, but
 // their clients may all be gdask clients, which never need it.
 func (s *Server) prepareGraphReader() {
-	if r, can := s.scheduler.Options.GraphReader.(preparer); can {
+	if r, ok := s.scheduler.Options.GraphReader.(preparer); ok {
 		r.Prepare()
 	}
 }

@@ -139,7 +139,9 @@ func (s *Server) enable(list []*uploads.Upload) installation {
 			s.OfferPlugin(u)
 		}
 	}
-	return installation{enabled, l.Session().BeginInstallation()}
+
+	peers := l.Session().BeginInstallation()
+	return installation{uploads: enabled, peers: peers}
 }
 
 func (s *Server) install(ctx context.Context, job installation) error {
@@ -213,12 +215,15 @@ func (s *Server) continueSession(ctx context.Context, choose func() []*uploads.U
 		}
 	}
 
-	s.scheduler.Log.Warn("the previous session continues, so its uploaded files and plugins apply; list them with `gdask uploads`")
-	s.reportFailedInstallation(s.install(ctx, first))
+	s.scheduler.Log.Warn("the previous session continues, so its uploaded files and plugins apply; " +
+		"list them with `gdask uploads`")
+	err = s.install(ctx, first)
+	s.reportFailedInstallation(err)
 	l.Post(l.Session().AdmitNewWorkers)
 
 	s.scheduler.Background.Go(func() {
-		s.reportFailedInstallation(s.install(s.scheduler.Lifetime, rest))
+		err := s.install(s.scheduler.Lifetime, rest)
+		s.reportFailedInstallation(err)
 		l.Post(l.Session().EndInstallation)
 	})
 }

@@ -41,7 +41,7 @@ type Upload struct {
 // ForScheduler returns the scheduler plugin that a request registers.
 func ForScheduler(name string, request record.Value) *Upload {
 	_, isGo := request.Opaque().Field(hook.PluginField)
-	return &Upload{ID: ID{Scheduler, isGo, name}, Request: request}
+	return &Upload{ID: ID{Role: Scheduler, Go: isGo, Name: name}, Request: request}
 }
 
 func (id ID) language() string {

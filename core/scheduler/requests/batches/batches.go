@@ -91,14 +91,16 @@ func (b *Batches) open(ctx context.Context) (err error) {
 	}
 
 	if b.directory == "" {
-		if b.directory, err = os.MkdirTemp("", "gdask-batches-"); err != nil {
+		b.directory, err = os.MkdirTemp("", "gdask-batches-")
+		if err != nil {
 			return fmt.Errorf("cannot create a directory for batches: %w; set scheduler.batch-directory", err)
 		}
 		b.temporary = true
 	}
 
 	var m *batch.Machine
-	if b.store, m, err = store.Open(ctx, b.directory, b.scheduler.Log); err != nil {
+	b.store, m, err = store.Open(ctx, b.directory, b.scheduler.Log)
+	if err != nil {
 		return err
 	}
 
@@ -153,12 +155,16 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 	s, err = start(c, func(l *loop.Loop) (batch.Submitted, error) {
 		return l.Session().Batches().Submit(l.Session().Now(), r, items)
 	})
-	if err == nil && s.Resumed {
+	if err != nil {
+		return s, err
+	}
+
+	if s.Resumed {
 		recordChange(c, "resumed", &s, s.Changed)
-	} else if err == nil && s.Batch.Tasks > 1 { // single commands would push everything else out of the history
+	} else if s.Batch.Tasks > 1 { // single commands would push everything else out of the history
 		recordChange(c, "submitted", &s, s.Batch.Tasks)
 	}
-	return s, err
+	return s, nil
 }
 
 func retry(c *request.Call, r batch.RetryRequest) (batch.Submitted, error) {
@@ -177,7 +183,7 @@ func recordChange(c *request.Call, verb string, s *batch.Submitted, tasks int) {
 // start makes a change that queues tasks, and lets them start once it is on disk.
 func start(c *request.Call, change func(*loop.Loop) (batch.Submitted, error)) (s batch.Submitted, err error) {
 	var refusal error
-	if err := c.Change(func(l *loop.Loop) {
+	err = c.Change(func(l *loop.Loop) {
 		refusal = loop.ErrClosed
 		if l.Session().RefusesBatches() {
 			return
@@ -187,7 +193,8 @@ func start(c *request.Call, change func(*loop.Loop) (batch.Submitted, error)) (s
 		if refusal == nil {
 			l.Session().StartBatch(s.Batch.Number)
 		}
-	}); err != nil || refusal != nil {
+	})
+	if err != nil || refusal != nil {
 		return batch.Submitted{}, errors.Join(err, refusal)
 	}
 
@@ -198,7 +205,10 @@ func start(c *request.Call, change func(*loop.Loop) (batch.Submitted, error)) (s
 
 func cancel(c *request.Call, batches []string) (all []batch.Submitted, err error) {
 	var refusal error
-	if err = c.Change(func(l *loop.Loop) { all, refusal = machine(l).Cancel(l.Session().Now(), batches) }); err != nil || refusal != nil {
+	err = c.Change(func(l *loop.Loop) {
+		all, refusal = machine(l).Cancel(l.Session().Now(), batches)
+	})
+	if err != nil || refusal != nil {
 		return nil, errors.Join(err, refusal)
 	}
 
@@ -264,7 +274,8 @@ func awaitSync(c *request.Call) (problem string, err error) {
 // ask is request.Ask for a function that can fail.
 func ask[T any](c *request.Call, find func(*loop.Loop) (T, error)) (found T, err error) {
 	var failure error
-	if err = c.Read(func(l *loop.Loop) { found, failure = find(l) }); err != nil {
+	err = c.Read(func(l *loop.Loop) { found, failure = find(l) })
+	if err != nil {
 		return found, err
 	}
 	return found, failure
@@ -274,20 +285,23 @@ func list(c *request.Call, r batch.ListRequest) ([]batch.Summary, error) {
 	timeout := time.NewTimer(min(r.Wait, maxWait))
 	defer timeout.Stop()
 
-	for waits := r.Wait > 0; ; {
+	mayWait := r.Wait > 0
+	for {
 		var changed <-chan struct{}
 		settled := false
 		all, err := ask(c, func(l *loop.Loop) ([]batch.Summary, error) {
 			m := machine(l)
 			settled = r.Wait > 0 && m.Settled(r.Batches)
-			if waits && !settled {
+			if mayWait && !settled {
 				changed = l.BatchSettled() // in the same turn, so that no change is missed
 				return nil, nil
 			}
 			return m.List(l.Machine(), r.Batches)
 		})
-		if settled && err == nil { // a script must not learn of an outcome that a crash could undo
-			_, _ = awaitSync(c) // a closing scheduler syncs too
+		if settled && err == nil {
+			// A script must not learn of an outcome that a crash could undo. The error is
+			// ignored because a closing scheduler syncs too.
+			_, _ = awaitSync(c)
 		}
 
 		if changed == nil {
@@ -297,7 +311,7 @@ func list(c *request.Call, r batch.ListRequest) ([]batch.Summary, error) {
 		select {
 		case <-changed:
 		case <-timeout.C:
-			waits = false
+			mayWait = false
 		case <-c.Ctx.Done():
 			return nil, context.Cause(c.Ctx)
 		}
@@ -316,10 +330,11 @@ func tasks(c *request.Call, r batch.TasksRequest) (batch.TasksPage, error) {
 		return page, err
 	}
 
-	if _, err = awaitSync(c); err == nil {
-		s.ReadOutput(number, &page)
+	if _, err := awaitSync(c); err != nil {
+		return page, err
 	}
-	return page, err
+	s.ReadOutput(number, &page)
+	return page, nil
 }
 
 // live asks a task's worker for its output. A worker that does not respond counts as not

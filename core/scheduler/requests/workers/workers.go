@@ -89,7 +89,7 @@ func heartbeat(c *request.Call) (any, error) {
 	return reply, err
 }
 
-// readDurations decodes the {key: seconds} map of running tasks, skipping invalid entries.
+// readDurations decodes the {key: seconds} map of running tasks, up to the first invalid entry.
 func readDurations(o wire.Opaque) []state.KeyDuration {
 	if d, ok := o.Ref.([]state.KeyDuration); ok {
 		return d
@@ -99,18 +99,24 @@ func readDurations(o wire.Opaque) []state.KeyDuration {
 	}
 
 	n, b, err := msgp.ReadMapHeaderBytes(o.Raw)
+	if err != nil {
+		return nil
+	}
+
 	var out []state.KeyDuration
-	for i := uint32(0); i < n && err == nil; i++ {
-		var d state.KeyDuration
-		var seconds wire.Number
-		if d.Key, b, err = wire.ParseKey(b); err != nil {
+	for range n {
+		var key wire.Key
+		key, b, err = wire.ParseKey(b)
+		if err != nil {
 			return out
 		}
 
-		if b, err = seconds.UnmarshalMsg(b); err == nil {
-			d.Seconds = float64(seconds)
-			out = append(out, d)
+		var seconds wire.Number
+		b, err = seconds.UnmarshalMsg(b)
+		if err != nil {
+			return out
 		}
+		out = append(out, state.KeyDuration{Key: key, Seconds: float64(seconds)})
 	}
 
 	return out
