@@ -59,7 +59,15 @@ func TestEveryFieldMatchesTheSample(t *testing.T) {
 	}
 
 	missing := append(unset("state", reflect.ValueOf(*s)), unset("task", reflect.ValueOf(s.tasks))...)
-	if newer := []string{"state.Loop.Clients.Resumes", "state.Loop.Clients.Received"}; !slices.Equal(missing, newer) { // added after the sample was written
+
+	// These fields were added after the sample was written.
+	newer := []string{
+		"state.Loop.Tasks.Failures.Deaths.WorkerDeath.UsedBytes",
+		"state.Loop.Tasks.Failures.Deaths.WorkerDeath.Inferred",
+		"state.Loop.Clients.Resumes",
+		"state.Loop.Clients.Received",
+	}
+	if !slices.Equal(missing, newer) {
 		t.Errorf("these fields were not read: %v", missing)
 	}
 }
