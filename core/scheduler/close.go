@@ -93,14 +93,16 @@ func (s *Scheduler) keepSession(ctx context.Context) error {
 	s.loop.Plugins().BeforeClose(ctx)
 	s.loop.Plugins().Close(ctx)
 	s.preloads.End(ctx, s.info)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout) // user code may have used up the time
+
+	// User code may have used up the time.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 
 	err := s.loop.Suspend(ctx)
 	s.cancel(loop.ErrClosed)
+
 	answering, stop := context.WithTimeout(ctx, answersTimeout)
 	defer stop()
-
 	s.requests.AwaitAnswers(answering)
 	return err
 }
@@ -135,7 +137,7 @@ func (s *Scheduler) closeJournal(ctx context.Context) error {
 // enterClosing stops accepting new connections. It reports whether Start was called.
 func (s *Scheduler) enterClosing() bool {
 	s.mu.Lock()
-	was := s.state
+	started := s.state != fresh
 	s.state = closing
 	listeners := s.listeners
 	s.mu.Unlock()
@@ -143,7 +145,7 @@ func (s *Scheduler) enterClosing() bool {
 	for _, l := range listeners {
 		_ = l.Close()
 	}
-	return was != fresh
+	return started
 }
 
 func (s *Scheduler) closeConns() {

@@ -41,7 +41,10 @@ func (s *Scheduler) serveConn(nc net.Conn) {
 // requires them to authenticate with the token. That is the case if no certificates are
 // configured or the protocol does not verify them.
 func NeedsToken(protocols *comm.Set, s security.Options, address string) bool {
-	return !s.AllowUnauthenticated && !comm.IsLoopback(address) && (!s.HasCertificates() || protocols.IsReadable(address))
+	if s.AllowUnauthenticated || comm.IsLoopback(address) {
+		return false
+	}
+	return !s.HasCertificates() || protocols.IsReadable(address)
 }
 
 // prepareToken creates the token file where even the user's own programs need it, so that
@@ -61,7 +64,9 @@ func (s *Scheduler) warnOfStrangers() {
 	protocols := s.options.Transports
 	o := s.options.Security
 	needsToken := func(address string) bool { return NeedsToken(protocols, o, address) }
-	if o.Token == "" && slices.ContainsFunc(s.Addresses(), needsToken) { // the user already knows an explicitly configured token
+
+	// The user already knows an explicitly configured token.
+	if o.Token == "" && slices.ContainsFunc(s.Addresses(), needsToken) {
 		_, err := o.ReadOrCreateToken()
 		path, pathErr := o.TokenPath()
 		if err = errors.Join(err, pathErr); err != nil {
@@ -76,7 +81,8 @@ func (s *Scheduler) warnOfStrangers() {
 		return
 	}
 
-	s.log.Warn("connections are not encrypted: data and programs can be read or modified in transit; use a private network or TLS")
+	s.log.Warn("connections are not encrypted: data and programs can be read or modified in transit; " +
+		"use a private network or TLS")
 	if s.options.Security.AllowUnauthenticated {
 		s.log.Warn("unauthenticated connections are allowed: anyone who can connect can run code as this user")
 	}

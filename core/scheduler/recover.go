@@ -60,7 +60,10 @@ func (s *Scheduler) listenAfterPrevious(ctx context.Context, address string) err
 	for {
 		running := s.previousIsRunning() // checked first, since it may exit at any time
 		_, err := s.listenOn(ctx, address)
-		if err == nil || !running || time.Now().After(deadline) || wait.Sleep(ctx, 20*time.Millisecond) != nil {
+		if err == nil || !running || time.Now().After(deadline) {
+			return err
+		}
+		if wait.Sleep(ctx, 20*time.Millisecond) != nil {
 			return err
 		}
 	}
@@ -86,6 +89,7 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+
 	locking, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
 	j, found, err := s.openJournal(locking, journal.Options{Directory: directory, Log: s.log})
@@ -95,6 +99,7 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	s.mu.Lock()
 	s.journal = j
 	s.mu.Unlock()
+
 	s.awaitOldRelease(locking)
 	old, err := statefile.ReadOld(s.options.StateDirectory, found.State, s.stateAddress(), s.Address())
 	if err != nil {
@@ -103,6 +108,7 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	if err := s.recoverBatches(ctx, directory); err != nil {
 		return err
 	}
+
 	epoch := j.Begin() //nolint:contextcheck // the journal outlives startup
 	if len(pools) > 0 {
 		found.Found = true
@@ -202,7 +208,11 @@ func (s *Scheduler) removeOldBatches(parent string) {
 func (s *Scheduler) awaitOldRelease(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
-	for schedulerfile.Find(s.Address()) != nil && wait.Sleep(ctx, 20*time.Millisecond) == nil {
+
+	for schedulerfile.Find(s.Address()) != nil {
+		if wait.Sleep(ctx, 20*time.Millisecond) != nil {
+			return
+		}
 	}
 }
 
@@ -219,7 +229,8 @@ func (s *Scheduler) reportRestart(found journal.Recovered) {
 	how := "crashed or was killed"
 	cause := history.Crashed
 	if found.Clean {
-		how, cause = "was stopped", ""
+		how = "was stopped"
+		cause = ""
 	}
 
 	l := s.loop

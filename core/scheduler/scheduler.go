@@ -123,7 +123,8 @@ func New(o Options) (*Scheduler, error) {
 		Background: &s.wg,
 	}
 
-	if s.requests, err = requests.New(s.info); err != nil {
+	s.requests, err = requests.New(s.info)
+	if err != nil {
 		return nil, err
 	}
 
@@ -211,13 +212,13 @@ func (s *Scheduler) Addresses() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	var as []string
+	var addresses []string
 	for _, l := range s.listeners {
 		if l != s.inProcess {
-			as = append(as, l.ContactAddress())
+			addresses = append(addresses, l.ContactAddress())
 		}
 	}
-	return as
+	return addresses
 }
 
 // InProcessAddress returns the address at which clients in this process can connect

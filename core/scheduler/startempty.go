@@ -45,6 +45,7 @@ func (s *Scheduler) moveStateAside(ctx context.Context) ([]record.Record, error)
 		if err != nil {
 			return nil, err
 		}
+
 		journals = append(journals, batchJournal)
 		if s.options.BatchDirectory == "" {
 			state = append(state, batches)
@@ -118,7 +119,8 @@ func (s *Scheduler) moveAside(paths []string) error {
 		}
 	}
 
-	s.log.Warn("starting empty; to restore the saved state, discard this session with `gdask stop`, then move the files back",
+	s.log.Warn("starting empty; to restore the saved state, "+
+		"discard this session with `gdask stop`, then move the files back",
 		"moved from", parent, "to", aside)
 	return nil
 }

@@ -79,7 +79,9 @@ func (s *Scheduler) RemoveWorker(address string) {
 // finished their tasks and handed off any data with no other replica. A worker is kept if
 // that is impossible or if no data moves within the timeout; kept maps the names of those
 // workers to the reason.
-func (s *Scheduler) RetireWorkers(ctx context.Context, workers []string, timeout time.Duration) (kept map[string]string, err error) {
+func (s *Scheduler) RetireWorkers(
+	ctx context.Context, workers []string, timeout time.Duration,
+) (kept map[string]string, err error) {
 	return s.requests.Retire(s.info.NewCall(ctx), workers, timeout) //nolint:contextcheck // the call carries ctx
 }
 

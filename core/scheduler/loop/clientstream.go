@@ -22,7 +22,8 @@ import (
 
 // ServeClient registers a client and reads its stream until the stream closes.
 func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
-	if refusal := cmp.Or(l.refuseRelease("client", m.Versions), refuseLongName("client name", m.Client)); refusal != "" {
+	refusal := cmp.Or(l.refuseRelease("client", m.Versions), refuseLongName("client name", m.Client))
+	if refusal != "" {
 		l.log.Warn("client rejected", "client", loggedName(m.Client),
 			"address", c.NetConn().RemoteAddr(), "reason", refusal)
 		if err := c.SendBatch([]wire.Msg{&wire.StreamStart{Error: refusal}}); err != nil {
@@ -31,15 +32,16 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 		return
 	}
 
-	// Add the client before replying, since its next requests arrive on other connections.
-	var onWorkers []wire.Opaque
-	var uploadsGate gate
 	r := &clientReader{l: l, conn: c, id: m.Client, link: &clientLink{link: link{l: l, conn: c}}}
 	ended := make(chan struct{})
 	defer func() {
 		r.awaitPrevious()
 		close(ended)
 	}()
+
+	// Add the client before replying, since its next requests arrive on other connections.
+	var onWorkers []wire.Opaque
+	var uploadsGate gate
 	err := l.Do(l.ctx, func() {
 		r.register(m, ended)
 		onWorkers = l.workerVersions()
@@ -48,6 +50,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	if err != nil {
 		return
 	}
+
 	start := &wire.StreamStart{Epoch: l.session.Epoch(), Lost: l.session.Incomplete()}
 	if !r.returns && !m.Versions.IsNil() { // a client that returns has been warned, and must not be delayed
 		start.Warning = l.warnOfVersions(c.Peer(), m.Versions, onWorkers)
@@ -57,12 +60,14 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 			return
 		}
 	}
+
 	// Dask requires the first batch to contain exactly one message, so bypass the stream.
 	if err := c.SendBatch([]wire.Msg{start}); err != nil {
 		l.log.Debug("client disconnected during registration", "client", m.Client, "error", err)
 		l.Post(func() { r.disconnected(false) })
 		return
 	}
+
 	if c.Peer().GDask == 0 { // a Python client reads nothing while its program holds the GIL
 		c.SetWriteTimeout(pythonWriteTimeout)
 	}
@@ -74,6 +79,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 			l.peersChanged.Notify()
 		}
 	})
+
 	if r.client.IsProgram() { // a plugin's setup may be waiting for its worker's client
 		l.pass(uploadsGate)
 	}

@@ -38,7 +38,8 @@ func (r *clientReader) recordComputation(m *wire.UpdateGraph, tasks []wire.TaskD
 	for i := range tasks {
 		if g := tasks[i].Key.Group(); g != last && len(groups) < history.MaxKinds {
 			last = g
-			groups[strings.Clone(textutil.ShortenName(g, history.MaxName))] = struct{}{} // a substring would keep the whole message alive
+			// A substring would keep the whole message alive.
+			groups[strings.Clone(textutil.ShortenName(g, history.MaxName))] = struct{}{}
 		}
 	}
 

@@ -19,7 +19,8 @@ func (l *Loop) FindKey(ctx context.Context, text string) (wire.Key, error) {
 		}
 		others = l.Machine().UnsortedKeys()
 		for _, f := range l.Machine().Failures() {
-			others = append(append(others, f.Key), f.Dependents...)
+			others = append(others, f.Key)
+			others = append(others, f.Dependents...)
 		}
 	})
 

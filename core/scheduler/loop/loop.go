@@ -225,7 +225,7 @@ func (l *Loop) processBatch(items []item) {
 	for i := range items {
 		it := &items[i]
 		switch {
-		case it.from != nil && it.from.Removed:
+		case it.from != nil && it.from.Removed: // dropped; see item.from
 		case it.ev != nil:
 			l.session.Apply(it.ev)
 		default:
@@ -274,13 +274,14 @@ func (l *Loop) Do(ctx context.Context, fn func()) error {
 	var taken atomic.Bool // claimed by the loop when it starts fn, or by Do when it gives up
 	done := make(chan struct{})
 	err := ErrClosed
-	if !l.Post(func() {
+	posted := l.Post(func() {
 		if taken.CompareAndSwap(false, true) {
 			defer close(done)
 			fn()
 			err = nil
 		}
-	}) {
+	})
+	if !posted {
 		return ErrClosed
 	}
 
@@ -328,7 +329,8 @@ func (l *Loop) closeAfterPanic() {
 	}
 
 	l.log.Error("panic while updating state, shutting down scheduler", "panic", r, "stack", string(debug.Stack()))
-	l.panicked = fmt.Errorf("scheduler: shut down after a panic while updating state: %v; see the scheduler log for the stack trace", r)
+	l.panicked = fmt.Errorf("scheduler: shut down after a panic while updating state: %v; "+
+		"see the scheduler log for the stack trace", r)
 	l.inbox.close()
 	go l.closeScheduler()
 }

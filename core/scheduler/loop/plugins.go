@@ -157,11 +157,10 @@ func (r *PluginRunner) run() {
 
 func (r *PluginRunner) call(c pluginCall) {
 	defer func() {
-		if v := recover(); v != nil {
-			if !r.failed[c.method] { // log once per method
-				r.failed[c.method] = true
-				r.l.LogPluginError(r.name, c.method, fmt.Errorf("panic: %v", v))
-			}
+		v := recover()
+		if v != nil && !r.failed[c.method] { // log once per method
+			r.failed[c.method] = true
+			r.l.LogPluginError(r.name, c.method, fmt.Errorf("panic: %v", v))
 		}
 	}()
 	c.f()

@@ -15,7 +15,8 @@ type runContext struct {
 }
 
 // ErrShuffleEnded is returned for requests that refer to a shuffle run that is no longer active.
-var ErrShuffleEnded = errors.New("shuffle run is no longer active; its tasks will be restarted if their results are still needed")
+var ErrShuffleEnded = errors.New("shuffle run is no longer active; " +
+	"its tasks will be restarted if their results are still needed")
 
 // ShuffleContext returns a context that is cancelled when the shuffle run is over. The
 // run must be active.

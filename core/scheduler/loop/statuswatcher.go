@@ -48,7 +48,10 @@ func (l *Loop) ServeStatusWatcher(c *wire.Conn, identity func() message.OrderedM
 
 	for range w.wake {
 		changes, open := w.drain()
-		if (len(changes) > 0 && c.SendValue(message.NewResponse(changes)) != nil) || !open {
+		if len(changes) > 0 {
+			err = c.SendValue(message.NewResponse(changes))
+		}
+		if err != nil || !open {
 			return
 		}
 	}
@@ -66,7 +69,8 @@ func withoutFigures(identity message.OrderedMap) message.OrderedMap {
 }
 
 func (w *statusWatcher) workerAdded(p *session.Worker) {
-	w.add([]any{"add", message.OrderedMap{{"workers", message.OrderedMap{{p.Address, p.Identity().Without("metrics", "last_seen")}}}}})
+	workers := message.OrderedMap{{p.Address, p.Identity().Without("metrics", "last_seen")}}
+	w.add([]any{"add", message.OrderedMap{{"workers", workers}}})
 }
 
 func (w *statusWatcher) workerRemoved(address string) { w.add([]any{"remove", address}) }

@@ -17,6 +17,7 @@ func (l *Loop) Suspend(ctx context.Context) error {
 		return err
 	}
 	l.awaitRegistrations(ctx)
+
 	var streams []*wire.Stream
 	err = l.Do(ctx, func() {
 		l.session.Suspend()
@@ -37,11 +38,14 @@ func (l *Loop) Suspend(ctx context.Context) error {
 		for w := range l.statusWatchers {
 			w.close()
 		}
+
 		l.suspended = true
 		l.inbox.close()
 	})
+
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout)
 	defer cancel()
+
 	var flushed sync.WaitGroup
 	for _, st := range streams {
 		if st != nil {
@@ -58,10 +62,9 @@ func (l *Loop) awaitRegistrations(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, flushTimeout/2)
 	defer cancel()
 
-	for registering := true; registering; {
+	for {
 		var changed <-chan struct{}
-		registering = false
-
+		registering := false
 		err := l.Do(ctx, func() {
 			changed = l.peersChanged.Next()
 			for k := range l.clientLinks() {

@@ -35,9 +35,9 @@ type schedulerPackages struct {
 // findPackageVersions starts a one-time background query for the scheduler's versions of
 // the packages listed in a Python peer's versions field.
 func (l *Loop) findPackageVersions(of wire.Opaque) {
-	reader, can := l.options.GraphReader.(packageReporter)
+	reader, ok := l.options.GraphReader.(packageReporter)
 	names := slices.Sorted(maps.Keys(wire.PackageVersions(of)))
-	if !can || len(names) == 0 {
+	if !ok || len(names) == 0 {
 		return
 	}
 
@@ -61,9 +61,9 @@ func (l *Loop) findPackageVersions(of wire.Opaque) {
 // read graphs, or nil if they are unknown. It covers the packages listed in a Python
 // peer's versions field, plus those in more. It must not be called on the loop.
 func (l *Loop) PackageVersions(ctx context.Context, of wire.Opaque, more []string) map[string]string {
-	reader, can := l.options.GraphReader.(packageReporter)
+	reader, ok := l.options.GraphReader.(packageReporter)
 	names := wire.PackageVersions(of)
-	if !can || len(names)+len(more) == 0 {
+	if !ok || len(names)+len(more) == 0 {
 		return nil
 	}
 
@@ -164,8 +164,8 @@ func explainVersions(client, scheduler map[string]string, workers []wire.Opaque)
 // scheduler's or the workers', or "" if they match. The scheduler's versions do not matter
 // to a client that sends tasks.
 func (l *Loop) warnOfVersions(peer wire.Peer, client wire.Opaque, workers []wire.Opaque) string {
-	own := wire.PackageVersions(client)
-	if len(own) == 0 {
+	onClient := wire.PackageVersions(client)
+	if len(onClient) == 0 {
 		return ""
 	}
 
@@ -173,7 +173,7 @@ func (l *Loop) warnOfVersions(peer wire.Peer, client wire.Opaque, workers []wire
 	if !peer.SendsTasks {
 		scheduler = l.PackageVersions(l.ctx, client, nil)
 	}
-	return describeMismatch(peer, own, scheduler, workers)
+	return describeMismatch(peer, onClient, scheduler, workers)
 }
 
 // StartedRuntime handles a runtime that started after its worker registered, and checks the
@@ -203,13 +203,13 @@ func (l *Loop) StartedRuntime(w *session.Worker, runtime string, versions, extra
 func (l *Loop) warnOfLateVersions(started wire.Opaque) {
 	for k := range l.clientLinks() {
 		c := k.client
-		own := wire.PackageVersions(c.Versions)
-		if c.GDask || len(own) == 0 {
+		onClient := wire.PackageVersions(c.Versions)
+		if c.GDask || len(onClient) == 0 {
 			continue
 		}
 
 		peer := k.conn.Peer()
-		mismatch := describeMismatch(peer, own, nil, []wire.Opaque{started})
+		mismatch := describeMismatch(peer, onClient, nil, []wire.Opaque{started})
 		if mismatch == "" || c.WasWarned(mismatch) {
 			continue
 		}
@@ -222,13 +222,13 @@ func (l *Loop) warnOfLateVersions(started wire.Opaque) {
 			}
 		default: // the loop must not wait for the graph reader
 		}
-		l.session.WarnOnce(c, mismatch, describeMismatch(peer, own, scheduler, l.workerVersions()))
+		l.session.WarnOnce(c, mismatch, describeMismatch(peer, onClient, scheduler, l.workerVersions()))
 	}
 }
 
 // describeMismatch returns a table of the packages whose versions differ, or "" if there
 // are none. scheduler is nil if its versions are unknown or do not matter.
-func describeMismatch(peer wire.Peer, own, scheduler map[string]string, workers []wire.Opaque) string {
+func describeMismatch(peer wire.Peer, onClient, scheduler map[string]string, workers []wire.Opaque) string {
 	missing := "not used"
 	advice := "Install the same versions on the workers and on this client."
 	if !peer.SendsTasks {
@@ -241,12 +241,14 @@ func describeMismatch(peer wire.Peer, own, scheduler map[string]string, workers 
 	}
 
 	rows := [][4]string{{"Package", "Client", "Scheduler", "Workers"}}
-	for _, name := range slices.Sorted(maps.Keys(own)) {
-		here := cmp.Or(own[name], "None")
+	for _, name := range slices.Sorted(maps.Keys(onClient)) {
+		here := cmp.Or(onClient[name], "None")
 		onScheduler := cmp.Or(scheduler[name], missing)
 		onWorkers := versionsOn(workers, name)
-		if (scheduler == nil || onScheduler == here) &&
-			(len(onWorkers) == 0 || (len(onWorkers) == 1 && onWorkers[0] == here)) {
+
+		schedulerMatches := scheduler == nil || onScheduler == here
+		workersMatch := len(onWorkers) == 0 || (len(onWorkers) == 1 && onWorkers[0] == here)
+		if schedulerMatches && workersMatch {
 			continue
 		}
 		rows = append(rows, [4]string{name, here, onScheduler, strings.Join(onWorkers, ", ")})
@@ -256,7 +258,7 @@ func describeMismatch(peer wire.Peer, own, scheduler map[string]string, workers 
 		return ""
 	}
 
-	explanation := explainVersions(own, scheduler, workers)
+	explanation := explainVersions(onClient, scheduler, workers)
 	if explanation != "" {
 		explanation = ": " + explanation
 	}

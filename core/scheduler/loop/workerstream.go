@@ -91,7 +91,8 @@ func (l *Loop) answerRegistration(w *session.Worker, m *wire.RegisterWorker, ref
 		l.log.Warn("worker rejected", "address", loggedName(w.Address), "name", loggedName(w.Name), "reason", refusal)
 	}
 
-	l.requests.AssignPlugins(&session.Worker{GDask: w.GDask, Registration: m}, reply) // the loop may already be changing w
+	// Pass a copy, because the loop may already be changing w.
+	l.requests.AssignPlugins(&session.Worker{GDask: w.GDask, Registration: m}, reply)
 	if err := workerLinkOf(w).conn.SendValue(reply); err != nil {
 		if refusal == "" {
 			l.Post(func() { l.session.RemoveWorker(w, "disconnected during registration") })

@@ -60,7 +60,8 @@ func (s *Session) expireClients() {
 // expireClient removes a client whose grace period has passed.
 func (s *Session) expireClient(client *Client) {
 	if client.restored && levelFor(client.ID) != hclog.Debug {
-		s.ReportLoss(fmt.Sprintf("client %s did not reconnect within %v after the scheduler restarted, so its %s and any locks were released",
+		s.ReportLoss(fmt.Sprintf("client %s did not reconnect within %v after the scheduler restarted, "+
+			"so its %s and any locks were released",
 			cmp.Or(client.Program, client.ID), s.clientGrace(client),
 			units.Count(len(s.machine.Wants(client.ID)), "future")))
 	} else if released := s.released(client); released != "" {

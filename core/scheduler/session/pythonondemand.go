@@ -76,7 +76,8 @@ func (s *Session) updateStandby() {
 	}
 
 	if standby && count > 0 {
-		s.log(hclog.Warn, "the cluster has workers of class python or dask, so other workers run only the Python tasks that are restricted to them; "+
+		s.log(hclog.Warn, "the cluster has workers of class python or dask, "+
+			"so other workers run only the Python tasks that are restricted to them; "+
 			"to share all Python work, start them with --runtimes=go,python,command (cluster.runtimes)")
 	}
 }

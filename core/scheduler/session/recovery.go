@@ -100,13 +100,15 @@ func (s *Session) reportRecovery(r *state.Recovery) {
 	}
 
 	s.log(hclog.Info, "recovery finished", "tasks", r.Tasks, "results", r.Results, "running", r.Running)
+
 	var losses []string
 	if n := len(r.AbsentWorkers); n > 0 {
 		losses = append(losses, fmt.Sprintf("%s did not reconnect (%s)",
 			units.Count(n, "worker"), someOf(r.AbsentWorkers)))
 	}
 	if n := len(r.Lost); n > 0 {
-		losses = append(losses, fmt.Sprintf("%s that cannot be recomputed, such as scattered data or actors, could not be found (%s)",
+		losses = append(losses, fmt.Sprintf("%s that cannot be recomputed, "+
+			"such as scattered data or actors, could not be found (%s)",
 			units.Count(n, "value"), someOf(r.Lost)))
 	}
 	if len(losses) > 0 {

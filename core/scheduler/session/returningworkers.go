@@ -49,7 +49,8 @@ func (s *Session) continueShuffles(w *Worker, kept bool) {
 		}
 	}
 
-	if m, err := wire.NewRequest("gdask-continue-shuffles", "runs", ids, "last", last); err == nil { // numbers can always be encoded
+	m, err := wire.NewRequest("gdask-continue-shuffles", "runs", ids, "last", last)
+	if err == nil { // numbers can always be encoded
 		s.SendToWorker(w, m)
 	}
 }
@@ -59,8 +60,10 @@ func withdrawnRuntimes(m *wire.RegisterWorker) map[string]string {
 	if !ok {
 		return nil
 	}
+
 	reasons := map[string]string{}
-	_ = field.Each(func(runtime string, reason wire.Opaque) { reasons[runtime] = reason.Text() }) // they only improve error messages
+	// The reasons only improve error messages, so invalid ones are ignored.
+	_ = field.Each(func(runtime string, reason wire.Opaque) { reasons[runtime] = reason.Text() })
 	return reasons
 }
 
@@ -69,12 +72,12 @@ func withdrawnRuntimes(m *wire.RegisterWorker) map[string]string {
 // its old connection is gone, but two different workers with the same address would keep
 // replacing each other.
 func (w *Worker) refuseReplacement(by *Worker) string {
-	same := w.Registration.ServerID == by.Registration.ServerID
-	ofDask := !w.GDask || !by.GDask
+	sameID := w.Registration.ServerID == by.Registration.ServerID
+	involvesDask := !w.GDask || !by.GDask
 	switch {
-	case same && (!ofDask || w.Registration.ServerID != ""):
+	case sameID && (!involvesDask || w.Registration.ServerID != ""):
 		return ""
-	case ofDask:
+	case involvesDask:
 		return "a worker with address " + w.Address + " is already connected"
 	case w.isLeaving():
 		return ""

@@ -38,8 +38,10 @@ func (s *Session) WithdrawRuntime(w *Worker, runtime, reason string) {
 	if !w.Runs(runtime) {
 		return
 	}
-	s.log(hclog.Warn, "worker could not start a runtime and receives no more of its tasks; fix the problem and run `gdask restart`",
+	s.log(hclog.Warn, "worker could not start a runtime and receives no more of its tasks; "+
+		"fix the problem and run `gdask restart`",
 		"address", w.Address, "name", w.Name, "runtime", runtime, "reason", reason)
+
 	withdrawn := map[string]string{runtime: reason}
 	maps.Copy(withdrawn, w.Withdrawn)
 	w.Withdrawn = withdrawn

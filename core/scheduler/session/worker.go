@@ -141,8 +141,9 @@ func (w *Worker) extra(known message.OrderedMap) (more message.OrderedMap) {
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		if known.Get(name) == nil && name != runtimeSchemasField && name != lastEpochField &&
-			name != withdrawnField && name != wire.WorkerPythonStart {
+		internal := name == runtimeSchemasField || name == lastEpochField ||
+			name == withdrawnField || name == wire.WorkerPythonStart
+		if known.Get(name) == nil && !internal {
 			v := fields[name]
 			more = append(more, message.Entry{name, &v})
 		}
