@@ -24,7 +24,11 @@ func (l *liveness) excuseSilence(d time.Duration) { l.unixNanos.Add(int64(d)) }
 
 // Heartbeat records a worker's metrics and running tasks.
 func (s *Session) Heartbeat(w *Worker, metrics wire.Metrics, running []state.KeyDuration) {
-	w.SetLastSeen(s.now)
+	// During a long turn, the connection's reader may have seen a later message.
+	if s.now.After(w.LastSeen()) {
+		w.SetLastSeen(s.now)
+	}
+
 	w.Metrics = metrics
 	s.Apply(state.Heartbeat{Address: w.Address, Metrics: metrics, Executing: running})
 }

@@ -56,3 +56,16 @@ func TestWorkerTTL_AppliesToGoWorkers(t *testing.T) {
 		}
 	}
 }
+
+func TestHeartbeat_KeepsLaterLastSeen(t *testing.T) {
+	h := newHarness(t, Config{})
+	w, _ := h.join(&wire.RegisterWorker{Address: "w"})
+
+	later := h.Now().Add(time.Minute)
+	w.SetLastSeen(later)
+	h.Heartbeat(w, wire.Metrics{}, nil)
+
+	if got := w.LastSeen(); !got.Equal(later) {
+		t.Errorf("last seen at %v, want %v", got, later)
+	}
+}
