@@ -132,7 +132,7 @@ func (c *Conn) exchangeHandshakes(challenge []byte) error {
 
 	if err := c.readHandshake(); err != nil {
 		_ = c.nc.SetDeadline(past) // interrupt the write
-		<-written
+		<-written                  //nolint:errcheck // the read error is the cause
 		return err
 	}
 	return <-written

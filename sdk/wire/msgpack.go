@@ -373,8 +373,7 @@ func length(b []byte) uint64 {
 // can trust the counts in it.
 func checkValue(b []byte, depth int) error {
 	rest, err := skipDepth(b, depth)
-	var limitErr *LimitError
-	if errors.As(err, &limitErr) {
+	if _, ok := errors.AsType[*LimitError](err); ok {
 		return &LimitError{What: "or more levels of nesting", Value: uint64(depth) + 1, Limit: uint64(depth)}
 	}
 	if err != nil {

@@ -71,7 +71,7 @@ func (s *Server) listen(ctx context.Context, c *net.UnixConn, r *Request, gone <
 			if sendErr := out.send(&Answer{Error: newError(err)}); sendErr != nil {
 				_ = c.Close()
 			}
-			_ = acceptBackoff.Wait(listening, failures) // the next attempt detects cancellation
+			_ = acceptBackoff.Wait(listening, failures) //nolint:contextcheck // the next attempt detects cancellation
 			failures++
 		}
 	}

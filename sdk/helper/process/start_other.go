@@ -11,8 +11,8 @@ import (
 
 // errUnix is returned by every attempt to start a process. Without process groups, there
 // is no way to guarantee that child processes exit.
-var errUnix = errors.New("worker and plugin processes require a Unix system; " +
-	"use the in-process threadpool worker class instead")
+var errUnix = errors.New(
+	"worker and plugin processes require a Unix system; use the in-process threadpool worker class instead")
 
 // Start always fails on this platform.
 func Start(c Command) (*Process, error) {

@@ -27,14 +27,14 @@ type Policy struct {
 // Delay returns the delay after a failed attempt, without jitter. It is pure, so state machines can call it.
 func (p Policy) Delay(attempt int) time.Duration {
 	limit := cmp.Or(p.Max, math.MaxInt64)
-	factor := time.Duration(cmp.Or(p.Factor, 2))
+	factor := cmp.Or(p.Factor, 2)
 
 	delay := p.Initial
 	for range attempt {
-		if delay > limit/factor { // checked before multiplying, which could overflow
+		if delay > limit/time.Duration(factor) { // checked before multiplying, which could overflow
 			return limit
 		}
-		delay *= factor
+		delay *= time.Duration(factor)
 	}
 	return min(delay, limit)
 }

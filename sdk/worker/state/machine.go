@@ -200,11 +200,9 @@ func (m *Machine) Stats() Stats {
 
 // Drain returns the accumulated instructions and starts a new Output.
 func (m *Machine) Drain() *Output {
-	o := m.out
-	m.out = m.spare
-	m.spare = o
+	m.out, m.spare = m.spare, m.out
 	m.out.reset()
-	return o
+	return m.spare
 }
 
 func (o *Output) reset() {
