@@ -31,7 +31,7 @@ func (t *task) clearActorHome(w *worker) {
 // hasNoHolder reports whether the result is lost. An actor is lost with its home, even if
 // other workers have handles.
 func (t *task) hasNoHolder() bool {
-	return t.whoHas.len() == 0 || t.is(flagActor) && t.actorHome() == nil
+	return t.whoHas.len() == 0 || (t.is(flagActor) && t.actorHome() == nil)
 }
 
 // Actors returns the number of actors on a worker, including those still being created.

@@ -77,7 +77,8 @@ func (s *scaling) targetByWork(duration float64) int {
 
 // waitingWork estimates the total run time, in seconds, of the queued and no-worker tasks.
 func (s *scaling) waitingWork(ready int) float64 {
-	sampled, sum := 0, 0.0
+	sampled := 0
+	sum := 0.0
 	sample := func(t *task) bool {
 		sum += t.work(s.placement.estimateSeconds(t))
 		sampled++

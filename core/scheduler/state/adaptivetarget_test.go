@@ -36,11 +36,20 @@ func TestAdaptiveTarget(t *testing.T) {
 			many(s, 3)
 			s.do(Heartbeat{Address: "w0", Executing: []KeyDuration{{Key: ks("x-0")[0], Seconds: 50}}})
 		}, 100 * time.Second, 3},
-		"idle workers may go":         {4, 1, func(*script) {}, 5 * time.Second, 0},
-		"but not with their data":     {2, 1, func(s *script) { s.data("a", "w0", 400); s.data("b", "w1", 200) }, 5 * time.Second, 2},
-		"full memory wants double":    {2, 1, func(s *script) { s.data("a", "w0", 900); s.data("b", "w1", 400) }, 5 * time.Second, 4},
-		"busy workers do not go":      {2, 1, func(s *script) { many(s, 2) }, time.Hour, 2},
-		"what the configuration says": {0, 0, func(s *script) { s.submit("known-1", "known-1"); many(s, 1) }, 5 * time.Second, 2},
+		"idle workers may go": {4, 1, func(*script) {}, 5 * time.Second, 0},
+		"but not with their data": {2, 1, func(s *script) {
+			s.data("a", "w0", 400)
+			s.data("b", "w1", 200)
+		}, 5 * time.Second, 2},
+		"full memory wants double": {2, 1, func(s *script) {
+			s.data("a", "w0", 900)
+			s.data("b", "w1", 400)
+		}, 5 * time.Second, 4},
+		"busy workers do not go": {2, 1, func(s *script) { many(s, 2) }, time.Hour, 2},
+		"what the configuration says": {0, 0, func(s *script) {
+			s.submit("known-1", "known-1")
+			many(s, 1)
+		}, 5 * time.Second, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t, func(c *Config) {

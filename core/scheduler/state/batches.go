@@ -60,7 +60,9 @@ type AddBatchTasks struct {
 func (e AddBatchTasks) apply(m *Machine) {
 	m.event.stimulus = "add-batch-tasks"
 	c := m.getOrAddClient(e.Client)
-	c.program, c.journal, c.backlog = e.Program, nil, e.Backlog
+	c.program = e.Program
+	c.journal = nil
+	c.backlog = e.Backlog
 	s := m.shareOf(e.Client)
 	generation := m.nextGeneration(nil, 0)
 	m.placement.joinRivals(s)
@@ -72,8 +74,11 @@ func (e AddBatchTasks) apply(m *Machine) {
 		}
 		t := m.newTask(d.Key)
 		m.defineTask(t, d, batchProgram, generation, s)
-		t.rareFields().item, t.rare.retried = e.Items[i], e.Items[i].Attempt-1
-		t.rare.batch, t.rare.batchRetries, t.prefix.batchLimit = e.Batch, i < len(e.Retried) && e.Retried[i], e.Limit
+		t.rareFields().item = e.Items[i]
+		t.rare.retried = e.Items[i].Attempt - 1
+		t.rare.batch = e.Batch
+		t.rare.batchRetries = i < len(e.Retried) && e.Retried[i]
+		t.prefix.batchLimit = e.Limit
 		c.addWant(t)
 		if e.Running && m.recovery != nil {
 			t.set(flagRecovering)
@@ -144,7 +149,9 @@ func (m *Machine) BatchRuns() (runs []BatchRun) {
 		for _, r := range w.executing {
 			seen[r.Key] = true
 		}
-		tasks, threads, memory := slices.Clone(w.processing), float64(w.nthreads), float64(w.registration.MemoryLimit)
+		tasks := slices.Clone(w.processing)
+		threads := float64(w.nthreads)
+		memory := float64(w.registration.MemoryLimit)
 		slices.SortFunc(tasks, func(a, b *task) int {
 			if seen[a.key] == seen[b.key] {
 				return cmp.Compare(a.runID, b.runID)
@@ -154,10 +161,12 @@ func (m *Machine) BatchRuns() (runs []BatchRun) {
 			return 1
 		})
 		for _, t := range tasks {
-			if needs := t.restrictions.resources; !t.is(flagSeceded) {
-				threads, memory = threads-max(needs[wire.ThreadsResource], 1), memory-needs[wire.MemoryResource]
+			needs := t.restrictions.resources
+			if !t.is(flagSeceded) {
+				threads = threads - max(needs[wire.ThreadsResource], 1)
+				memory = memory - needs[wire.MemoryResource]
 			}
-			if threads < 0 || memory < 0 && w.registration.MemoryLimit > 0 {
+			if threads < 0 || (memory < 0 && w.registration.MemoryLimit > 0) {
 				break
 			}
 			if item := t.item(); item != nil {
@@ -175,7 +184,7 @@ func (m *Machine) BatchRuns() (runs []BatchRun) {
 // WhyUnrunnable explains why no current or expected worker can run a task. It returns "" if one can.
 func (m *Machine) WhyUnrunnable(k wire.Key) string {
 	t := m.tasks.Get(k)
-	if t == nil || t.state != NoWorker && t.state != Queued {
+	if t == nil || (t.state != NoWorker && t.state != Queued) {
 		return ""
 	}
 	if now, later := m.placement.placeable(t.restrictions); now || later {

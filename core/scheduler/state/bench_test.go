@@ -201,7 +201,8 @@ func (l *large) submit(n int, input wire.Key) {
 	g := UpdateGraph{Client: "c", Tasks: make([]wire.TaskDef, n), Keys: make([]wire.Key, n)}
 	for i := range n {
 		k := wire.StrKey(fmt.Sprint("y-", i))
-		g.Tasks[i], g.Keys[i] = wire.TaskDef{Key: k, RunSpec: wire.StringOpaque("f"), Order: int64(i)}, k
+		g.Tasks[i] = wire.TaskDef{Key: k, RunSpec: wire.StringOpaque("f"), Order: int64(i)}
+		g.Keys[i] = k
 		if input != "" {
 			g.Tasks[i].Dependencies = []wire.Key{input}
 		}
@@ -315,7 +316,8 @@ func (l *large) obey(o Output) {
 
 func largeReplicate() *large {
 	l := newLarge(DefaultConfig())
-	e, keys := UpdateData{Client: "c"}, []wire.Key{}
+	e := UpdateData{Client: "c"}
+	keys := []wire.Key{}
 	for i := range 10 {
 		e.WhoHas = append(e.WhoHas, wire.KeyAddress{Key: l.key(i), Addresses: []string{l.worker(i)}})
 		keys = append(keys, l.key(i))

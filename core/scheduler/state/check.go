@@ -155,9 +155,11 @@ func (ix *taskIndex) checkGroups(m *Machine, report reportFunc) {
 		tasks  int
 		nbytes int64
 	}
-	groups, prefixes := map[*group]*sum{}, map[*prefix]*Counts{}
+	groups := map[*group]*sum{}
+	prefixes := map[*prefix]*Counts{}
 	for t := range ix.All() {
-		g, p := groups[t.group], prefixes[t.prefix]
+		g := groups[t.group]
+		p := prefixes[t.prefix]
 		if g == nil {
 			g = &sum{}
 			groups[t.group] = g
@@ -185,7 +187,7 @@ func (ix *taskIndex) checkGroups(m *Machine, report reportFunc) {
 			report("incorrect counts for task prefix "+p.name, "")
 		}
 	}
-	if len(groups) != len(ix.groups) || len(groups) == 0 && ix.lastGroup != nil {
+	if len(groups) != len(ix.groups) || (len(groups) == 0 && ix.lastGroup != nil) {
 		report("empty task group was not removed", "")
 	}
 }
@@ -196,20 +198,23 @@ func isClose(a, b float64) bool { return math.Abs(a-b) <= 1e-6*max(1, math.Abs(a
 
 // check verifies the counts of all shares, lanes and workers' lines against the tasks.
 func (ix *shareIndex) check(m *Machine, report reportFunc) {
-	lanes, tasks, lines := map[*lane]lane{}, map[*share]int{}, map[*worker]line{}
+	lanes := map[*lane]lane{}
+	tasks := map[*share]int{}
+	lines := map[*worker]line{}
 	for t := range m.tasks.All() {
 		counted := t.state == Processing && !t.is(flagSeceded)
-		if (t.lane != nil) != t.hasRunSpec() || t.lane != nil && ix.byClient[t.lane.share.client] != t.lane.share {
+		if (t.lane != nil) != t.hasRunSpec() || (t.lane != nil && ix.byClient[t.lane.share.client] != t.lane.share) {
 			report("task does not belong to a known program", t.key)
 			continue
 		}
-		if t.is(flagVisited) || t.is(flagOvertaking) && !counted {
+		if t.is(flagVisited) || (t.is(flagOvertaking) && !counted) {
 			report("leftover flag", t.key)
 		}
 		if t.lane == nil {
 			continue
 		}
-		sum, on := lanes[t.lane], lines[t.processingOn]
+		sum := lanes[t.lane]
+		on := lines[t.processingOn]
 		tasks[t.lane.share]++
 		if t.state.active() {
 			sum.unfinished++
@@ -222,7 +227,8 @@ func (ix *shareIndex) check(m *Machine, report reportFunc) {
 		if t.is(flagOvertaking) {
 			*on.overtakers(t.is(flagOvertakingShort))++
 		}
-		lanes[t.lane], lines[t.processingOn] = sum, on
+		lanes[t.lane] = sum
+		lines[t.processingOn] = on
 	}
 	for _, w := range m.workers.list {
 		if lines[w].long != w.line.long || lines[w].short != w.line.short {
@@ -237,22 +243,30 @@ func (ix *shareIndex) checkTotals(lanes map[*lane]lane, tasks map[*share]int, re
 	var all usageAccount
 	queued, active := 0, 0
 	for _, s := range ix.list {
-		own, inQueues := usageAccount{Recent: s.Recent}, 0
+		own := usageAccount{Recent: s.Recent}
+		inQueues := 0
 		for i, q := range s.queues {
-			if inQueues += q.length; q.shareIndex != i || q.lane.share != s {
+			inQueues += q.length
+			if q.shareIndex != i || q.lane.share != s {
 				report("incorrect queue index for "+s.client, "")
 			}
 		}
 		for i := range s.lanes {
 			l := &s.lanes[i]
 			want := lanes[l]
-			if want.Recent, want.share, want.index = l.Recent, s, i; want != *l {
+			want.Recent = l.Recent
+			want.share = s
+			want.index = i
+			if want != *l {
 				report("incorrect counts for a lane of "+s.client, "")
 			}
 			for _, a := range []*usageAccount{&own, &all} {
-				a.Assigned, a.Overtaking, a.Claimed = a.Assigned+l.Assigned, a.Overtaking+l.Overtaking, a.Claimed+l.Claimed
+				a.Assigned = a.Assigned + l.Assigned
+				a.Overtaking = a.Overtaking + l.Overtaking
+				a.Claimed = a.Claimed + l.Claimed
 			}
-			queued, active = queued+l.queued, active+l.active()
+			queued = queued + l.queued
+			active = active + l.active()
 		}
 		if own != s.usageAccount || tasks[s] != s.tasks || inQueues != s.queued() || ix.byClient[s.client] != s || !(s.Recent >= 0) {
 			report("incorrect counts for "+s.client, "")

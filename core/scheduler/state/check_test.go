@@ -32,10 +32,16 @@ var damages = map[string]struct {
 	"a result that nobody needs": {func(m *Machine, t func(string) *task) {
 		m.clients.byID["c"].removeWant(t("mem"))
 	}, "result is in memory but not needed"},
-	"data that is erred":                  {func(_ *Machine, t func(string) *task) { t("err").clear(flagRunSpec) }, "data is erred"},
-	"a task that can never run":           {func(_ *Machine, t func(string) *task) { t("wait").set(flagLostDependencies) }, "never run"},
-	"a dependency without its opposite":   {func(_ *Machine, t func(string) *task) { t("run").dependents = nil; t("run").waiters = 0 }, "no reverse edge"},
-	"a dependent without its opposite":    {func(_ *Machine, t func(string) *task) { t("wait").dependencies = nil; t("wait").waitingOn = 0 }, "no reverse edge"},
+	"data that is erred":        {func(_ *Machine, t func(string) *task) { t("err").clear(flagRunSpec) }, "data is erred"},
+	"a task that can never run": {func(_ *Machine, t func(string) *task) { t("wait").set(flagLostDependencies) }, "never run"},
+	"a dependency without its opposite": {func(_ *Machine, t func(string) *task) {
+		t("run").dependents = nil
+		t("run").waiters = 0
+	}, "no reverse edge"},
+	"a dependent without its opposite": {func(_ *Machine, t func(string) *task) {
+		t("wait").dependencies = nil
+		t("wait").waitingOn = 0
+	}, "no reverse edge"},
 	"an unknown dependency":               {func(m *Machine, t func(string) *task) { m.tasks.Remove(t("run")) }, "depends on an unknown task"},
 	"a wrong index of a holder":           {func(_ *Machine, t func(string) *task) { t("mem").whoHas.first.index = 7 }, "hasWhat index on w"},
 	"a wrong index of a client":           {func(_ *Machine, t func(string) *task) { t("mem").whoWants.first.index = 77 }, "in c.wantsWhat"},

@@ -55,7 +55,8 @@ func (c *client) removeWant(t *task) bool {
 	if l == nil {
 		return false
 	}
-	pos, end := int(l.index), len(c.wantsWhat)-1
+	pos := int(l.index)
+	end := len(c.wantsWhat) - 1
 	t.whoWants.remove(l)
 	if pos != end {
 		moved := c.wantsWhat[end]
@@ -93,7 +94,8 @@ type AddClient struct {
 
 func (e AddClient) apply(m *Machine) {
 	c := m.getOrAddClient(e.ID)
-	c.program, c.weight = e.Program, e.Weight
+	c.program = e.Program
+	c.weight = e.Weight
 	m.describeShare(c)
 }
 

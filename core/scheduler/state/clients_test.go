@@ -192,10 +192,27 @@ func TestFireAndForgetEndsWithTheTask(t *testing.T) {
 		run  func(s *script)
 		done string
 	}{
-		"success":          {func(s *script) { s.desire(pseudo, "x"); s.release("x"); s.states("x processing"); s.finish("w", "x") }, "free"},
-		"failure":          {func(s *script) { s.desire(pseudo, "x"); s.release("x"); s.fail("w", "x") }, "free"},
-		"asked for late":   {func(s *script) { s.finish("w", "x"); s.desire(pseudo, "x"); s.release("x") }, "free"},
-		"asked for failed": {func(s *script) { s.fail("w", "x"); s.desire(pseudo, "x"); s.release("x") }, "free"},
+		"success": {func(s *script) {
+			s.desire(pseudo, "x")
+			s.release("x")
+			s.states("x processing")
+			s.finish("w", "x")
+		}, "free"},
+		"failure": {func(s *script) {
+			s.desire(pseudo, "x")
+			s.release("x")
+			s.fail("w", "x")
+		}, "free"},
+		"asked for late": {func(s *script) {
+			s.finish("w", "x")
+			s.desire(pseudo, "x")
+			s.release("x")
+		}, "free"},
+		"asked for failed": {func(s *script) {
+			s.fail("w", "x")
+			s.desire(pseudo, "x")
+			s.release("x")
+		}, "free"},
 		"an input failed": {func(s *script) {
 			s.submit("y", "y<-x")
 			s.desire(pseudo, "y")

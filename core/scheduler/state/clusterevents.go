@@ -69,7 +69,8 @@ func (w *worker) kindsOfTasks() string {
 // correctEndEvent updates the worker's departure event with the latest information. sure
 // indicates that the worker will not reconnect.
 func (m *Machine) correctEndEvent(w *worker, sure bool) {
-	d, t := w.death, status.WorkerLost
+	d := w.death
+	t := status.WorkerLost
 	if d.event == nil {
 		return
 	}
@@ -80,7 +81,8 @@ func (m *Machine) correctEndEvent(w *worker, sure bool) {
 		m.records.history.SetCause(d.event, "")
 		return
 	case sure || d.Reported || d.Cause != "":
-		t, what = status.WorkerDied, "died"
+		t = status.WorkerDied
+		what = "died"
 	}
 	if d.tasks != "" {
 		what += " while processing " + d.tasks

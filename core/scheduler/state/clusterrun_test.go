@@ -68,7 +68,7 @@ func newClusterRun(t testing.TB, w workload, workers, threads int, change ...fun
 		f(&c)
 	}
 	r := &clusterRun{workload: w, t: t, m: New(c), workers: map[string]*runWorker{}}
-	r.events = heap.New(func(a, b clusterEvent) bool { return a.at < b.at || a.at == b.at && a.serial < b.serial })
+	r.events = heap.New(func(a, b clusterEvent) bool { return a.at < b.at || (a.at == b.at && a.serial < b.serial) })
 	for i := range workers {
 		n := fmt.Sprint("w", i)
 		r.workers[n] = &runWorker{name: n, threads: threads, has: map[wire.Key]bool{}, tasks: map[wire.Key]*sentTask{},
@@ -175,7 +175,8 @@ func (r *clusterRun) start(w *runWorker) {
 		}
 		w.running++
 		c.state = "executing"
-		began, seconds := r.now.Seconds(), r.seconds
+		began := r.now.Seconds()
+		seconds := r.seconds
 		if r.secondsOf != nil {
 			seconds = r.secondsOf(c.Key)
 		}

@@ -50,7 +50,8 @@ func (m *Machine) markCyclicTasks(created []*task) {
 		for i := range t.dependents {
 			d := t.dependents[i].task
 			if n, in := remaining[d]; in {
-				if remaining[d] = n - 1; n == 1 {
+				remaining[d] = n - 1
+				if n == 1 {
 					removable = append(removable, d)
 				}
 			}

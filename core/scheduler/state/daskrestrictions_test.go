@@ -27,7 +27,8 @@ func fleet(t *testing.T) *script {
 		{Address: "c2", Host: "h2"},
 		{Address: "d", Host: "h2", Name: "dora", Resources: map[string]float64{"GPU": 2}},
 	} {
-		w.NThreads, w.Status = 1, "running"
+		w.NThreads = 1
+		w.Status = "running"
 		s.do(w)
 	}
 	return s

@@ -20,14 +20,14 @@ func (p *placement) place(t *task) {
 		return
 	}
 	p.updateAnyPlatform(l) // the restrictions may be new
-	if t.is(flagShuffleOutput) && !p.rivalsWait(t) && p.placeShuffleOutput(t) || p.tasks.unreadable > 0 && p.placeAtReader(t) {
+	if (t.is(flagShuffleOutput) && !p.rivalsWait(t) && p.placeShuffleOutput(t)) || (p.tasks.unreadable > 0 && p.placeAtReader(t)) {
 		return
 	}
 	if t.state == Waiting {
 		if p.placeAtInputs(t) {
 			return
 		}
-		if p.rivalsQueued(t) || p.transitions.placing > p.workers.threads && p.hasNeighbours(t) {
+		if p.rivalsQueued(t) || (p.transitions.placing > p.workers.threads && p.hasNeighbours(t)) {
 			if now, _ := p.placeable(l); now {
 				p.enqueue(t) // dispatchQueued lets lanes take turns, and sends neighbors to the same worker
 				return
@@ -99,7 +99,8 @@ func (p *placement) enqueue(t *task) {
 	p.machine.setState(t, Queued)
 	p.pushQueued(t)
 	if !l.inQueues {
-		l.inQueues, l.noWorkerSince = true, time.Time{}
+		l.inQueues = true
+		l.noWorkerSince = time.Time{}
 		p.queues = append(p.queues, l)
 	}
 }
@@ -108,7 +109,8 @@ func (p *placement) enqueue(t *task) {
 func (p *placement) removeFromQueue(t *task) {
 	if t.state == NoWorker {
 		p.unrunnable.remove(t)
-		if t.restrictions.unrunnable--; t.restrictions.unrunnable == 0 {
+		t.restrictions.unrunnable--
+		if t.restrictions.unrunnable == 0 {
 			delete(p.unrunnableRestrictions, t.restrictions)
 		}
 		return
@@ -124,7 +126,7 @@ func (p *placement) dispatchQueued() {
 	if len(p.queues) > len(p.restrictions) {
 		p.dropEmptyQueues() // some restrictions no longer have tasks
 	}
-	if len(p.queues) == 0 || !p.workers.anyAvailable() && p.shares.activeLanes < 2 && !slices.ContainsFunc(p.queues, (*restrictions).needsReservation) {
+	if len(p.queues) == 0 || (!p.workers.anyAvailable() && p.shares.activeLanes < 2 && !slices.ContainsFunc(p.queues, (*restrictions).needsReservation)) {
 		return
 	}
 	p.dispatches++
@@ -170,13 +172,15 @@ func (p *placement) dispatchByPriority() (done bool) {
 		w := p.decideWorker(t)
 		if w == nil {
 			failed++
-			if p.reserve(t, ahead); anyWeighted && !l.weighted {
+			p.reserve(t, ahead)
+			if anyWeighted && !l.weighted {
 				ahead = append(ahead, t)
 			}
 			continue
 		}
 		reserved := l.reserved
-		if p.assignNeighbours(t, w); l.reserved != reserved {
+		p.assignNeighbours(t, w)
+		if l.reserved != reserved {
 			return false
 		}
 		if next := l.queue.peek(); next != nil {
@@ -220,7 +224,8 @@ func (p *placement) checkQueuesWithoutWorker() {
 		if l.noWorkerSince.IsZero() {
 			l.noWorkerSince = p.event.now
 		}
-		if limit := p.config.NoWorkersTimeout; p.failsFast(l, later) {
+		limit := p.config.NoWorkersTimeout
+		if p.failsFast(l, later) {
 			l.queue.each(p.failUnrunnable)
 		} else if limit > 0 && p.event.now.Sub(l.noWorkerSince) > limit {
 			l.queue.each(p.failNoWorkerTimeout)
@@ -304,7 +309,8 @@ func (p *placement) withRoomFor(t *task) *worker {
 // check verifies that each ready task is in exactly one queue, that no task is queued
 // while a worker could start it, and that no-worker tasks really cannot run.
 func (p *placement) check(m *Machine, report reportFunc) {
-	queued, listed := map[*task]int{}, map[*restrictions]bool{}
+	queued := map[*task]int{}
+	listed := map[*restrictions]bool{}
 	for _, l := range p.queues {
 		if listed[l] || !l.inQueues {
 			report("queue is listed twice or not marked as listed", "")
@@ -320,7 +326,7 @@ func (p *placement) check(m *Machine, report reportFunc) {
 	p.unrunnable.check(queued, report)
 	for t := range m.tasks.All() {
 		waits := t.state == Queued || t.state == NoWorker
-		if waits != (queued[t] == 1) || queued[t] > 1 || t.state == Queued && !listed[t.restrictions] {
+		if waits != (queued[t] == 1) || queued[t] > 1 || (t.state == Queued && !listed[t.restrictions]) {
 			report(t.state.String()+" is inconsistent with the queues", t.key)
 		}
 		if t.state == NoWorker && !t.isHeld() {
@@ -347,7 +353,7 @@ func (p *placement) checkRestrictions(m *Machine, report reportFunc) {
 			report("incorrect task count for restrictions "+l.id, "")
 		}
 	}
-	if len(tasks) != len(p.restrictions) || len(tasks) == 0 && p.lastRestrictions != nil || len(p.queues) > len(tasks) {
+	if len(tasks) != len(p.restrictions) || (len(tasks) == 0 && p.lastRestrictions != nil) || len(p.queues) > len(tasks) {
 		report("unused restrictions were not removed", "")
 	}
 	for l := range p.unrunnableRestrictions {

@@ -12,7 +12,8 @@ const maxSeconds = 1e9
 
 // recordRun updates the duration and size statistics with a finished run.
 func (m *Machine) recordRun(t *task, r *wire.TaskFinished) {
-	p, g := t.prefix, t.group
+	p := t.prefix
+	g := t.group
 	for i := range r.StartStops {
 		s := &r.StartStops[i]
 		if g.start == 0 || s.Start < g.start {
@@ -80,7 +81,8 @@ func (p *prefix) addDuration(duration, pipelineLimit float64) {
 	} else {
 		p.meanDuration = (p.meanDuration + duration) / 2
 	}
-	if p.samples++; duration > pipelineLimit {
+	p.samples++
+	if duration > pipelineLimit {
 		p.samples = 1 // ramp the pipeline up again from scratch
 	}
 }

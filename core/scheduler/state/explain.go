@@ -99,7 +99,8 @@ func (x *explainer) similarKey(k wire.Key) string {
 		if len(other.key) > 2*suggest.MaxWord {
 			continue
 		}
-		if names = append(names, other.key.String()); len(names) == maxComparedKeys {
+		names = append(names, other.key.String())
+		if len(names) == maxComparedKeys {
 			break
 		}
 	}
@@ -191,7 +192,7 @@ func (x *explainer) stoppedWorkers(t *task) {
 func (x *explainer) queued(t *task) {
 	before := 0
 	t.restrictions.queue.each(func(other *task) {
-		if other.priority[0] < t.priority[0] || other.lane == t.lane && comparePriority(other, t) < 0 {
+		if other.priority[0] < t.priority[0] || (other.lane == t.lane && comparePriority(other, t) < 0) {
 			before++
 		}
 	})
@@ -229,13 +230,15 @@ func (x *explainer) queued(t *task) {
 // its own program.
 func (x *explainer) programs(t *task, workers []*worker) {
 	own := t.lane.share
-	assigned, urgent := map[*share]int{}, map[*share]int{}
+	assigned := map[*share]int{}
+	urgent := map[*share]int{}
 	for _, w := range workers {
 		for _, other := range w.processing {
 			if other == t || other.is(flagSeceded) {
 				continue
 			}
-			if assigned[other.lane.share]++; other.priority[0] < t.priority[0] {
+			assigned[other.lane.share]++
+			if other.priority[0] < t.priority[0] {
 				urgent[other.lane.share]++
 			}
 		}
@@ -372,12 +375,14 @@ func (x *explainer) function(name string) bool {
 // examplesOf returns one task per state. The selection is stable as long as the set of
 // tasks does not change.
 func (x *explainer) examplesOf(p *prefix) map[State]*task {
-	examples, seen := map[State]*task{}, 0
+	examples := map[State]*task{}
+	seen := 0
 	for t := range x.m.tasks.All() {
 		if t.prefix == p && (examples[t.state] == nil || t.key.String() < examples[t.state].key.String()) {
 			examples[t.state] = t
 		}
-		if seen++; seen == maxComparedKeys {
+		seen++
+		if seen == maxComparedKeys {
 			break
 		}
 	}

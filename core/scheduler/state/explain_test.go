@@ -21,13 +21,28 @@ var explanations = map[string]struct {
 	want   []string
 }{
 	"unknown": {func(*script) {}, []string{"x is unknown: it was never submitted, or it was forgotten and is no longer in the transition log"}},
-	"forgotten": {func(s *script) { s.submit("x", "x"); s.release("x") },
+	"forgotten": {func(s *script) {
+		s.submit("x", "x")
+		s.release("x")
+	},
 		[]string{"x is forgotten T after client-releases-keys: no client holds a future for it, or a dependency was lost and cannot be recomputed; submit it again"}},
-	"released": {func(s *script) { s.join("w"); s.submit("y", "x", "y<-x"); s.finish("w", "x"); s.finish("w", "y") },
+	"released": {func(s *script) {
+		s.join("w")
+		s.submit("y", "x", "y<-x")
+		s.finish("w", "x")
+		s.finish("w", "y")
+	},
 		[]string{"x is released T: no client holds a future for it, and no pending task depends on it"}},
-	"waiting for what is processing": {func(s *script) { s.join("w"); s.submit("x", "a", "b", "x<-a,b"); s.finish("w", "a") },
+	"waiting for what is processing": {func(s *script) {
+		s.join("w")
+		s.submit("x", "a", "b", "x<-a,b")
+		s.finish("w", "a")
+	},
 		[]string{"x is waiting T for 1 of its 2 dependencies: b", "b is processing on w T, which has 0 other tasks and 1 thread"}},
-	"waiting for many": {func(s *script) { s.join("w"); s.submit("x", "a", "b", "d", "e", "x<-a,b,d,e") }, []string{
+	"waiting for many": {func(s *script) {
+		s.join("w")
+		s.submit("x", "a", "b", "d", "e", "x<-a,b,d,e")
+	}, []string{
 		"x is waiting T for 4 of its 4 dependencies: a, b, d and 1 more",
 		"a is processing on w T, which has 0 other tasks and 1 thread",
 		"b is queued T: its dependencies are in memory, but all eligible workers are busy (1)",
@@ -37,7 +52,10 @@ var explanations = map[string]struct {
 		"x is waiting T for 1 of its 1 dependencies: b", "b is waiting T for 1 of its 1 dependencies: a",
 		"no worker can run a T: it requires the runtime python, but no worker is connected",
 	}},
-	"queued": {func(s *script) { s.join("w"); s.submit("a b c x", "a", "b", "c", "x") },
+	"queued": {func(s *script) {
+		s.join("w")
+		s.submit("a b c x", "a", "b", "c", "x")
+	},
 		[]string{"x is queued T behind 2 tasks with the same restrictions: its dependencies are in memory, but all eligible workers are busy (1)"}},
 	"queued for a resource": {func(s *script) {
 		s.do(AddWorker{Address: "w", NThreads: 8, Status: "running", Resources: map[string]float64{"GPU": 1}})
@@ -47,23 +65,48 @@ var explanations = map[string]struct {
 		"x is queued T behind 1 task with the same restrictions: its dependencies are in memory, but all eligible workers are busy (1)",
 		"1 of these workers could take x, but the resources it requires are in use by other tasks: the resource GPU >= 1",
 	}},
-	"queued, and a worker paused": {func(s *script) { s.join("w", "v"); s.status("v", "paused"); s.submit("a x", "a", "x") }, []string{
+	"queued, and a worker paused": {func(s *script) {
+		s.join("w", "v")
+		s.status("v", "paused")
+		s.submit("a x", "a", "x")
+	}, []string{
 		"x is queued T: its dependencies are in memory, but all eligible workers are busy (1)",
 		"worker v could run x, but is paused",
 	}},
-	"no worker with the runtime": {func(s *script) { s.join("w"); s.submit("x", goDef("x")) }, []string{
+	"no worker with the runtime": {func(s *script) {
+		s.join("w")
+		s.submit("x", goDef("x"))
+	}, []string{
 		"no worker can run x T: it requires the runtime go, but 0 of 1 workers support the runtime go (they support python); " +
 			"if the `runtimes` key limits the workers, add \"go\" to it, or add workers of the default class with `gdask worker`",
 		"x will fail unless a worker that can run it connects"}},
-	"no worker with the resource": {func(s *script) { s.join("w"); s.submit("x", needing("x", 2)) }, []string{
+	"no worker with the resource": {func(s *script) {
+		s.join("w")
+		s.submit("x", needing("x", 2))
+	}, []string{
 		"no worker can run x T: it requires the resource GPU >= 2, but no worker has the required resources"}},
-	"no worker of the name": {func(s *script) { s.join("w"); s.submit("x", restricted("x", "nobody")) }, []string{
+	"no worker of the name": {func(s *script) {
+		s.join("w")
+		s.submit("x", restricted("x", "nobody"))
+	}, []string{
 		"no worker can run x T: it requires the worker or host nobody, but no such worker is connected"}},
-	"the only worker is paused": {func(s *script) { s.join("w"); s.status("w", "paused"); s.submit("x", "x") }, []string{
+	"the only worker is paused": {func(s *script) {
+		s.join("w")
+		s.status("w", "paused")
+		s.submit("x", "x")
+	}, []string{
 		"no worker can run x T: it requires the runtime python, but all eligible workers are paused or shutting down",
 		"worker w could run x, but is paused"}},
-	"processing": {func(s *script) { s.join("w"); s.submit("x", "x") }, []string{"x is processing on w T, which has 0 other tasks and 1 thread"}},
-	"processing on a paused, silent worker": {func(s *script) { s.join("w"); s.submit("x", "x"); s.status("w", "paused"); s.wait(time.Minute) }, []string{
+	"processing": {func(s *script) {
+		s.join("w")
+		s.submit("x", "x")
+	}, []string{"x is processing on w T, which has 0 other tasks and 1 thread"}},
+	"processing on a paused, silent worker": {func(s *script) {
+		s.join("w")
+		s.submit("x", "x")
+		s.status("w", "paused")
+		s.wait(time.Minute)
+	}, []string{
 		"x is processing on w T, which has 0 other tasks and 1 thread",
 		"worker w is paused, so x will not run unless it has already started", "worker w has been unresponsive T"}},
 	"executing": {func(s *script) {
@@ -86,7 +129,11 @@ var explanations = map[string]struct {
 		"timed-out functions are still running on w and may be occupying its threads: a (for 3s)"}},
 	"unlike all others": {func(s *script) { s.submit("count-words", "count-words") },
 		[]string{"x is unknown: it was never submitted, or it was forgotten and is no longer in the transition log"}},
-	"seceded": {func(s *script) { s.join("w"); s.submit("x", "x"); s.secede("w", "x") },
+	"seceded": {func(s *script) {
+		s.join("w")
+		s.submit("x", "x")
+		s.secede("w", "x")
+	},
 		[]string{"x is running on w T and has seceded from the thread pool: it may be waiting for other tasks"}},
 	"being stolen": {func(s *script) {
 		s.join("w", "v")
@@ -104,11 +151,24 @@ var explanations = map[string]struct {
 	}, []string{
 		"x is processing on w T, which has 0 other tasks and 1 thread", "worker w was asked to give up x, but has not responded yet",
 		"worker w is closing_gracefully, so x will not run unless it has already started"}},
-	"after deaths of workers": {func(s *script) { s.join("w", "v"); s.submit("x", onWorker("x", "w")); s.lose("w"); s.join("w") }, []string{
+	"after deaths of workers": {func(s *script) {
+		s.join("w", "v")
+		s.submit("x", onWorker("x", "w"))
+		s.lose("w")
+		s.join("w")
+	}, []string{
 		"x is processing on w T, which has 0 other tasks and 1 thread", "1 worker died while processing x; it fails after more than 3 deaths (allowed-failures)"}},
-	"in memory": {func(s *script) { ends(s); s.join("v"); s.replica("v", "x") }, []string{"x is in memory T on w, v"}},
-	"erred":     {fails, []string{"x erred T: boom x"}},
-	"an input failed": {func(s *script) { s.join("w"); s.submit("x", "a", "x<-a"); s.fail("w", "a") },
+	"in memory": {func(s *script) {
+		ends(s)
+		s.join("v")
+		s.replica("v", "x")
+	}, []string{"x is in memory T on w, v"}},
+	"erred": {fails, []string{"x erred T: boom x"}},
+	"an input failed": {func(s *script) {
+		s.join("w")
+		s.submit("x", "a", "x<-a")
+		s.fail("w", "a")
+	},
 		[]string{"x erred T because its dependency a failed: boom a"}},
 }
 
@@ -160,13 +220,29 @@ func TestExplanationsHaveALimitedLength(t *testing.T) {
 // Story finds an event's transitions by the event's name or stimulus ID.
 func TestStoryFindsTransitionsByEvent(t *testing.T) {
 	for want, events := range map[string]func(s *script){
-		"update-graph":  func(s *script) { s.submit("x", "x") },
-		"add-worker":    func(s *script) { s.submit("x", "x"); s.join("w") },
+		"update-graph": func(s *script) { s.submit("x", "x") },
+		"add-worker": func(s *script) {
+			s.submit("x", "x")
+			s.join("w")
+		},
 		"task-finished": ends, "task-erred": fails,
-		"remove-worker":        func(s *script) { runs(s); s.lose("w") },
-		"worker-status-change": func(s *script) { s.submit("x", "x"); s.do(AddWorker{Address: "w"}); s.status("w", "running") },
-		"long-running":         func(s *script) { full(s); s.secede("w", "a") },
-		"reschedule":           func(s *script) { runs(s); s.reschedule("w", "x") },
+		"remove-worker": func(s *script) {
+			runs(s)
+			s.lose("w")
+		},
+		"worker-status-change": func(s *script) {
+			s.submit("x", "x")
+			s.do(AddWorker{Address: "w"})
+			s.status("w", "running")
+		},
+		"long-running": func(s *script) {
+			full(s)
+			s.secede("w", "a")
+		},
+		"reschedule": func(s *script) {
+			runs(s)
+			s.reschedule("w", "x")
+		},
 		"steal-1": func(s *script) {
 			s.join("w", "v")
 			s.submit("x", loosely(onWorker("x", "w")))
@@ -192,12 +268,30 @@ func TestStoryFindsTransitionsByEvent(t *testing.T) {
 			s.finish("w", "y")
 			s.do(ClientDesiresKeys{Client: "c", Keys: ks("x")})
 		},
-		"client-releases-keys": func(s *script) { runs(s); s.release("x") },
-		"cancel-keys":          func(s *script) { runs(s); s.do(CancelKeys{Client: "c", Keys: ks("x")}) },
-		"remove-client":        func(s *script) { runs(s); s.do(RemoveClient{ID: "c"}) },
-		"retry-keys":           func(s *script) { fails(s); s.do(RetryKeys{Keys: ks("x")}) },
-		"update-data":          func(s *script) { s.join("w"); s.scatter("c", "w", "x") },
-		"missing-data":         func(s *script) { ends(s); s.do(MissingData{Worker: "w", Keys: ks("x")}) },
+		"client-releases-keys": func(s *script) {
+			runs(s)
+			s.release("x")
+		},
+		"cancel-keys": func(s *script) {
+			runs(s)
+			s.do(CancelKeys{Client: "c", Keys: ks("x")})
+		},
+		"remove-client": func(s *script) {
+			runs(s)
+			s.do(RemoveClient{ID: "c"})
+		},
+		"retry-keys": func(s *script) {
+			fails(s)
+			s.do(RetryKeys{Keys: ks("x")})
+		},
+		"update-data": func(s *script) {
+			s.join("w")
+			s.scatter("c", "w", "x")
+		},
+		"missing-data": func(s *script) {
+			ends(s)
+			s.do(MissingData{Worker: "w", Keys: ks("x")})
+		},
 		"release-worker-data": func(s *script) {
 			ends(s)
 			s.do(ReleaseWorkerData{Worker: "w", ReleaseWorkerData: &wire.ReleaseWorkerData{Key: ks("x")[0]}})
@@ -212,8 +306,15 @@ func TestStoryFindsTransitionsByEvent(t *testing.T) {
 			s.submit("x", restricted("x", "v"))
 			s.do(SetRestrictions{Workers: map[wire.Key][]string{ks("x")[0]: nil}})
 		},
-		"restart": func(s *script) { runs(s); s.do(Restart{}) },
-		"tick":    func(s *script) { s.join("w"); s.submit("x", goDef("x")); s.wait(time.Hour) },
+		"restart": func(s *script) {
+			runs(s)
+			s.do(Restart{})
+		},
+		"tick": func(s *script) {
+			s.join("w")
+			s.submit("x", goDef("x"))
+			s.wait(time.Hour)
+		},
 	} {
 		t.Run(want, func(t *testing.T) {
 			s := newScript(t)

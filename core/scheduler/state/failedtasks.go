@@ -130,7 +130,8 @@ func (m *Machine) addFailure(t *task, f *failure.Task, retried bool) {
 	switch {
 	case len(f.Deaths) > 0:
 		last := f.Deaths[len(f.Deaths)-1]
-		a.Worker, a.Address = last.Name, last.Address
+		a.Worker = last.Name
+		a.Address = last.Address
 	case len(f.ErredOn) > 0:
 		a.Address = f.ErredOn[len(f.ErredOn)-1]
 		a.Worker = a.Address
@@ -145,7 +146,8 @@ func (m *Machine) addFailure(t *task, f *failure.Task, retried bool) {
 		a.Program = c.program
 	}
 	if x.batch != "" {
-		a.Program, a.Retried = BatchProgramPrefix+x.batch, retried || x.batchRetries
+		a.Program = BatchProgramPrefix + x.batch
+		a.Retried = retried || x.batchRetries
 	}
 	m.records.history.AddFailure(t.prefix.name, f, a, !retried)
 }

@@ -89,12 +89,15 @@ func (m *Machine) memoryErred(t *task) {
 // erredReleased prepares to retry t and the dependents that failed because of it.
 func (m *Machine) erredReleased(t *task) {
 	m.freeErred(t)
-	old, recorded := t.cause(), t.failedItself()
+	old := t.cause()
+	recorded := t.failedItself()
 	t.rare.cause = nil
 	if old != nil && old.Key == t.key {
 		t.rare.retried += max(len(t.rare.deaths), 1)
 	}
-	t.suspicious, t.rare.deaths, t.rare.heldFor = 0, nil, nil
+	t.suspicious = 0
+	t.rare.deaths = nil
+	t.rare.heldFor = nil
 	m.clearSuspect(t)
 	m.setState(t, Released)
 	if recorded {

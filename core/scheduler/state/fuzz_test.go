@@ -90,7 +90,8 @@ func (h *eventSequence) def() wire.TaskDef {
 	case 1:
 		d.Workers = []string{h.worker()}
 	case 2:
-		d.Workers, d.AllowOther = []string{h.worker()}, true
+		d.Workers = []string{h.worker()}
+		d.AllowOther = true
 	case 3:
 		d.Resources = wire.Resources{[]string{"GPU", wire.ThreadsResource, wire.MemoryResource, SecondsResource}[h.pick(4)]: h.amount()}
 	case 4:
@@ -118,7 +119,8 @@ func (h *eventSequence) submit() Event {
 func (h *eventSequence) joining() Event {
 	a := AddWorker{Address: h.worker(), NThreads: h.pick(4), Status: h.status(), Pid: h.pick(3), Program: "w"}
 	a.Platform = a.Address
-	a.ReservableMemory, a.TimeLeft = int64(h.pick(4)), time.Duration(h.pick(3))*time.Minute
+	a.ReservableMemory = int64(h.pick(4))
+	a.TimeLeft = time.Duration(h.pick(3)) * time.Minute
 	for _, k := range h.keys() {
 		a.Held = append(a.Held, wire.KeySize{Key: k, Nbytes: h.size()})
 	}
@@ -179,7 +181,9 @@ func (h *eventSequence) yielded() Event {
 	if n := len(h.steals); n > 0 && h.pick(8) > 0 {
 		b := h.steals[n-1-h.pick(min(n, 4))]
 		q := b.Msg.(*wire.StealRequest)
-		w, r.Key, r.StimulusID = b.Address, q.Key, q.StimulusID
+		w = b.Address
+		r.Key = q.Key
+		r.StimulusID = q.StimulusID
 	}
 	r.State = []string{"ready", "waiting", "constrained", "executing", "memory", "", "released", "odd"}[h.pick(8)]
 	return StealResponse{Worker: w, StealResponse: r}

@@ -35,7 +35,8 @@ func (s *shared) groupOf(k wire.Key) *group {
 		s.tasks.groupsMade++
 		g.node.ID = s.tasks.groupsMade
 		s.tasks.groups[name] = g
-		if g.prefix.groups++; g.prefix.groups == 1 {
+		g.prefix.groups++
+		if g.prefix.groups == 1 {
 			g.prefix.inputs = nil
 		}
 	}
@@ -46,7 +47,8 @@ func (s *shared) groupOf(k wire.Key) *group {
 
 func (ix *taskIndex) removeFromGroup(t *task) {
 	g := t.group
-	if g.tasks--; g.tasks == 0 {
+	g.tasks--
+	if g.tasks == 0 {
 		delete(ix.groups, g.name)
 		g.prefix.groups--
 		ix.forgetIfUnused(g.prefix)

@@ -31,13 +31,15 @@ func (p *groupProgress) Update(workStart, now time.Time) {
 	if p.Unfinished == 0 && p.Changed.Before(workStart) {
 		*p = groupProgress{}
 	}
-	p.Tasks, p.Changed = max(p.Tasks, p.Done+p.Erred+p.Unfinished), now
+	p.Tasks = max(p.Tasks, p.Done+p.Erred+p.Unfinished)
+	p.Changed = now
 }
 
 // AddInput records that a task of n depends on a task of input.
 func (n *groupNode) AddInput(input *groupNode) {
 	if input.lastDependent != n.ID && !slices.Contains(n.Inputs, input.ID) {
-		if n.MoreInputs = len(n.Inputs) == maxGroupInputs; !n.MoreInputs {
+		n.MoreInputs = len(n.Inputs) == maxGroupInputs
+		if !n.MoreInputs {
 			n.Inputs = append(n.Inputs, input.ID)
 		}
 	}

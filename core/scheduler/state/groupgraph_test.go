@@ -11,7 +11,9 @@ import (
 // expectGroups compares the groups, each given as "name done/tasks [inputs]".
 func (s *script) expectGroups(want ...string) {
 	s.t.Helper()
-	nodes, names, got := s.m.GroupNodes(), map[uint64]string{}, []string{}
+	nodes := s.m.GroupNodes()
+	names := map[uint64]string{}
+	got := []string{}
 	for _, n := range nodes {
 		names[n.ID] = n.Name
 	}
@@ -22,7 +24,8 @@ func (s *script) expectGroups(want ...string) {
 		}
 		got = append(got, fmt.Sprintf("%s %d/%d %v", n.Name, n.Done, max(n.Tasks, n.Done+n.Erred+n.Unfinished), inputs))
 	}
-	if slices.Sort(got); !slices.Equal(got, want) {
+	slices.Sort(got)
+	if !slices.Equal(got, want) {
 		s.t.Errorf("groups %q, want %q", got, want)
 	}
 }

@@ -32,8 +32,10 @@ func (m *Machine) recoverHistory(s *record.State, tasks []*task) {
 	totals := h.Totals()
 	for _, name := range slices.Sorted(maps.Keys(totals)) {
 		succeeded := totals[name].Count - totals[name].Failed
-		if l := &m.tasks.listed; name == history.Others {
-			l.others.finished, l.merged = l.others.finished+succeeded, true
+		l := &m.tasks.listed
+		if name == history.Others {
+			l.others.finished = l.others.finished + succeeded
+			l.merged = true
 			continue
 		}
 		p := m.prefixNamed(name)
@@ -80,7 +82,8 @@ func (m *Machine) addRun(t *task, w *worker, r *history.Run, cause *failure.Caus
 	for i := range min(len(t.dependencies), maxComparedInputs) {
 		r.InputBytes += max(t.dependencies[i].task.nbytes, 0)
 	}
-	if t.prefix.runs++; r.Failed {
+	t.prefix.runs++
+	if r.Failed {
 		t.prefix.failedRuns++
 	}
 	w.growth.Ran(t.prefix.name)
@@ -99,13 +102,15 @@ const maxComparedInputs = 64
 // fetchedKind returns the task prefix of the largest input fetched from another worker.
 // The input has to be inferred because workers report only the source of each transfer.
 func (t *task) fetchedKind(phases []wire.StartStop) string {
-	kind, largest := history.Others, int64(-1)
+	kind := history.Others
+	largest := int64(-1)
 	for i := range min(len(t.dependencies), maxComparedInputs) {
 		d := t.dependencies[i].task
 		for j := 0; d.nbytes > largest && j < d.whoHas.len(); j++ {
 			holder := d.whoHas.at(j).address
 			if slices.ContainsFunc(phases, func(p wire.StartStop) bool { return p.Source == holder }) {
-				kind, largest = d.prefix.name, d.nbytes
+				kind = d.prefix.name
+				largest = d.nbytes
 			}
 		}
 	}
@@ -243,7 +248,8 @@ func (m *Machine) Timeline(since, now time.Time) []history.Step {
 	if len(steps) == 0 {
 		return nil
 	}
-	first, end := float64(steps[0].Start), float64(now.UnixMicro())/1e6
+	first := float64(steps[0].Start)
+	end := float64(now.UnixMicro()) / 1e6
 	for _, r := range m.Running(now) {
 		start := max(end-r.Seconds, first)
 		history.Spread(steps, start, end-start, func(s *history.Step, seconds float64) { s.Of(r.Kind).Compute += seconds })

@@ -33,7 +33,7 @@ func (m *Machine) chooseLane(s *share, parent *task, created []*task, wanted []w
 		mayPass = parent.lane != main // other nested graphs are already first in the main lane
 	}
 	var needed []*task
-	if (mayPass || len(m.placement.shares.list) > 1 && main.unfinished <= maxSmallTasks) && max(len(created), len(wanted)) <= maxSmallTasks {
+	if (mayPass || (len(m.placement.shares.list) > 1 && main.unfinished <= maxSmallTasks)) && max(len(created), len(wanted)) <= maxSmallTasks {
 		needed = m.neededFor(wanted)
 	}
 	to := main
@@ -51,7 +51,7 @@ func (m *Machine) chooseLane(s *share, parent *task, created []*task, wanted []w
 	}
 	for _, t := range needed {
 		from := t.lane
-		if from != to && (t.state == Released || from.share == s && from.index > to.index || from.share != s && isLarge(from.unfinished, len(needed))) {
+		if from != to && (t.state == Released || (from.share == s && from.index > to.index) || (from.share != s && isLarge(from.unfinished, len(needed)))) {
 			m.changeLane(t, to)
 		}
 	}
@@ -145,7 +145,8 @@ func (t *task) setLane(to *lane) {
 		from.share.tasks--
 		from.unfinished -= unfinished
 	}
-	if t.lane = to; to != nil {
+	t.lane = to
+	if to != nil {
 		to.share.tasks++
 		to.unfinished += unfinished
 	}

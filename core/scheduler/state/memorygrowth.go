@@ -27,7 +27,8 @@ type memoryGrowth struct {
 // Ran records that a task with the given prefix is running or has just finished.
 func (g *memoryGrowth) Ran(prefix string) {
 	if g.idle > 0 {
-		g.recent, g.idle = g.recent[:0], 0
+		g.recent = g.recent[:0]
+		g.idle = 0
 	}
 	if len(g.recent) < maxRecentPrefixes && !slices.Contains(g.recent, prefix) {
 		g.recent = append(g.recent, prefix)
@@ -38,7 +39,9 @@ func (g *memoryGrowth) Ran(prefix string) {
 // did, the last ones get any decrease, since memory is freed late, and a prompt increase.
 func (g *memoryGrowth) Sample(unmanaged int64) {
 	if !g.sampled {
-		g.byPrefix, g.last, g.sampled = map[string]int64{}, unmanaged, true
+		g.byPrefix = map[string]int64{}
+		g.last = unmanaged
+		g.sampled = true
 	}
 	if g.idle > maxSampleLag && unmanaged > g.last {
 		g.recent = g.recent[:0]
@@ -49,7 +52,8 @@ func (g *memoryGrowth) Sample(unmanaged int64) {
 		}
 		g.byPrefix[prefix] += (unmanaged - g.last) / int64(len(g.recent))
 	}
-	g.last, g.idle = unmanaged, g.idle+1
+	g.last = unmanaged
+	g.idle = g.idle + 1
 }
 
 // Suspects returns the few prefixes that ran during most of the growth, largest first. It
@@ -61,7 +65,8 @@ func (g *memoryGrowth) Suspects() []string {
 	}
 	ranked := g.ranked()
 	for i, prefix := range ranked[:min(len(ranked), maxLeakSuspects)] {
-		if sum += g.byPrefix[prefix]; sum > g.last/4 && float64(sum) >= minExplainedGrowth*float64(total) {
+		sum += g.byPrefix[prefix]
+		if sum > g.last/4 && float64(sum) >= minExplainedGrowth*float64(total) {
 			return ranked[:i+1]
 		}
 	}

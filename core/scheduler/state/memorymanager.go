@@ -131,7 +131,7 @@ func (t *task) usefulReplicas() int {
 	var counted [manyWaiters]*worker
 	for i := range t.dependents {
 		d := t.dependents[i].task
-		if !d.state.active() || d.processingOn != nil && slices.Contains(counted[:n], d.processingOn) {
+		if !d.state.active() || (d.processingOn != nil && slices.Contains(counted[:n], d.processingOn)) {
 			continue
 		}
 		counted[n] = d.processingOn // nil for unassigned tasks, which count individually

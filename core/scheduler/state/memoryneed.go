@@ -42,16 +42,18 @@ func (e *memoryNeed) Raise(d oomDeath) {
 	}
 	e.patience = min(max(e.patience, firstPatience), maxPatience)
 	need := d.Limit - d.Limit/3 // one task at a time, but results can stay in memory
-	if d.Alone || e.Bytes >= need && d.Run > e.raisedAfter {
+	if d.Alone || (e.Bytes >= need && d.Run > e.raisedAfter) {
 		need = d.Limit
 	}
 	if need > e.Bytes {
-		e.Bytes, e.raisedAfter = need, d.LastRun
+		e.Bytes = need
+		e.raisedAfter = d.LastRun
 	}
 	if d.Alone {
 		e.TooSmall = max(e.TooSmall, d.Limit)
 	}
-	e.finished, e.halvings = 0, 0
+	e.finished = 0
+	e.halvings = 0
 }
 
 // Finished updates the estimate after a task finished in a cluster with the given number of workers.
@@ -59,11 +61,15 @@ func (e *memoryNeed) Finished(workers int) {
 	if e.Bytes == 0 {
 		return
 	}
-	if e.finished++; e.finished < e.patience*workers {
+	e.finished++
+	if e.finished < e.patience*workers {
 		return
 	}
-	e.Bytes, e.TooSmall, e.finished = e.Bytes/2, 0, 0
-	if e.halvings++; e.halvings == maxHalvings {
+	e.Bytes = e.Bytes / 2
+	e.TooSmall = 0
+	e.finished = 0
+	e.halvings++
+	if e.halvings == maxHalvings {
 		e.Bytes = 0
 	}
 }

@@ -5,7 +5,8 @@ import "testing"
 func TestOnlyRunsThatHadTheEstimateRaiseItFurther(t *testing.T) {
 	var e memoryNeed
 	for _, step := range []struct{ run, want int64 }{{1, 600}, {10, 600}, {11, 900}, {12, 900}} {
-		if e.Raise(oomDeath{Limit: 900, Run: step.run, LastRun: max(step.run, 10)}); e.Bytes != step.want || e.TooSmall != 0 {
+		e.Raise(oomDeath{Limit: 900, Run: step.run, LastRun: max(step.run, 10)})
+		if e.Bytes != step.want || e.TooSmall != 0 {
 			t.Errorf("after a death of run %d: %+v, want %d bytes", step.run, e, step.want)
 		}
 	}

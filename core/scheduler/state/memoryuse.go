@@ -115,9 +115,12 @@ func (m *Machine) Memory() (sum MemoryUse) {
 // sampleMemory adds the workers' last heartbeats to the history. It does not use the sizes
 // that the scheduler knows, since they are newer than the sizes of what was spilled.
 func (m *Machine) sampleMemory() {
-	sum, unlimited := history.Memory{}, false
+	sum := history.Memory{}
+	unlimited := false
 	for _, w := range m.workers.list {
-		process, spilled, limit := clampBytes(w.metrics.Memory), clampBytes(w.metrics.SpilledMem), clampBytes(w.registration.MemoryLimit)
+		process := clampBytes(w.metrics.Memory)
+		spilled := clampBytes(w.metrics.SpilledMem)
+		limit := clampBytes(w.registration.MemoryLimit)
 		sum.Process += process
 		sum.Managed += min(max(clampBytes(w.metrics.Managed)-spilled, 0), process)
 		sum.Spilled += spilled
@@ -125,7 +128,8 @@ func (m *Machine) sampleMemory() {
 		if limit == 0 {
 			unlimited = true
 		} else if used := float64(process) / float64(limit); used > sum.Fullest {
-			sum.Fullest, sum.Worker = used, w.registration.Name
+			sum.Fullest = used
+			sum.Worker = w.registration.Name
 		}
 	}
 	if unlimited {

@@ -23,7 +23,9 @@ const SecondsResource = "gdask-seconds"
 
 // setNeeds sets l's requirements from a task's positive resources.
 func (l *restrictions) setNeeds(needs wire.Resources) {
-	l.requested, l.seconds, l.threads = maps.Clone(needs), needs[SecondsResource], 1
+	l.requested = maps.Clone(needs)
+	l.seconds = needs[SecondsResource]
+	l.threads = 1
 	l.resources = without(needs, SecondsResource)
 	if n := needs[wire.ThreadsResource]; n > 1 {
 		l.threads = int(min(math.Ceil(n), math.MaxInt32))
@@ -179,11 +181,12 @@ func (p *placement) reserve(t *task, ahead []*task) {
 func (p *placement) workerToReserve(t *task, ahead []*task, limit float64) (best *worker) {
 	for _, w := range p.workers.list {
 		seconds := w.occupancy / float64(w.nthreads)
-		if seconds >= limit || w.reservedFor != nil && t.priority[0] >= w.reservedFor.priority[0] || !w.mayBeReservedFor(t.restrictions) {
+		if seconds >= limit || (w.reservedFor != nil && t.priority[0] >= w.reservedFor.priority[0]) || !w.mayBeReservedFor(t.restrictions) {
 			continue
 		}
 		if !slices.ContainsFunc(ahead, func(a *task) bool { return a.restrictions.allows(w) && a.restrictions.hasResourcesLeft(w) }) {
-			best, limit = w, seconds
+			best = w
+			limit = seconds
 		}
 	}
 	return best
@@ -198,7 +201,8 @@ func (w *worker) setReservation(t *task) {
 	if old := w.reservedFor; old != nil {
 		old.restrictions.reserved = nil
 	}
-	if w.reservedFor = t; t != nil {
+	w.reservedFor = t
+	if t != nil {
 		t.restrictions.reserved = w
 	}
 }
@@ -211,7 +215,9 @@ func (p *placement) reviewReservations() {
 		if w == nil {
 			continue
 		}
-		t, limit, suitable := w.reservedFor, math.Inf(1), w.mayBeReservedFor(l)
+		t := w.reservedFor
+		limit := math.Inf(1)
+		suitable := w.mayBeReservedFor(l)
 		if suitable {
 			limit = w.occupancy / float64(w.nthreads) / 2
 		}

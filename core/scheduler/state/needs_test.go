@@ -213,7 +213,10 @@ func TestTasksAvoidWorkersThatStopTooSoon(t *testing.T) {
 	s.submit("y", requiring("y", halfHour))
 	s.states("y no-worker")
 
-	w.Address, w.Name, w.TimeLeft, w.Running = "back", "back", time.Minute, []wire.RunningTask{{Key: wire.StrKey("y"), RunID: 7}}
+	w.Address = "back"
+	w.Name = "back"
+	w.TimeLeft = time.Minute
+	w.Running = []wire.RunningTask{{Key: wire.StrKey("y"), RunID: 7}}
 	s.do(w)
 	s.expectAssigned("back", "y", 1) // it has already started
 	s.submit("z", requiring("z", halfHour))
@@ -246,7 +249,8 @@ func TestAPoolReportsWorkersThatStopTooSoon(t *testing.T) {
 	s := newScript(t)
 	for _, name := range []string{"busy", "idle"} {
 		w := wideWorker(name, 4)
-		w.Lifetime, w.TimeLeft = time.Hour, time.Minute
+		w.Lifetime = time.Hour
+		w.TimeLeft = time.Minute
 		s.do(w)
 	}
 	s.submit("short", "short")
@@ -262,7 +266,8 @@ func TestAPoolReportsWorkersThatStopTooSoon(t *testing.T) {
 func TestAPoolReplacesAdoptedWorkersThatAreTooSmall(t *testing.T) {
 	s := newScript(t)
 	w := wideWorker("old", 1)
-	w.MemoryLimit, w.ReservableMemory = 100, 100
+	w.MemoryLimit = 100
+	w.ReservableMemory = 100
 	s.do(w)
 	s.submit("large", requiring("large", wire.Resources{wire.MemoryResource: 500}))
 	s.loads(WorkerPool{Workers: []string{"old"}, Adopted: []string{"old"}, Next: AddWorker{NThreads: 1, MemoryLimit: 500}, Maximum: 1})

@@ -39,7 +39,7 @@ func (p *placement) shouldRunAtInputs(t *task) bool {
 	for i := range t.dependencies {
 		d := t.dependencies[i].task
 		n := len(d.dependents)
-		if n < 2*p.workers.threads || p.unlimitedSlots() && n < minSharedDependents {
+		if n < 2*p.workers.threads || (p.unlimitedSlots() && n < minSharedDependents) {
 			return true
 		}
 		copySeconds := fetchLatency + float64(p.sizeOf(d))/p.workers.bandwidth
@@ -56,7 +56,7 @@ func (p *placement) shouldRunAtInputs(t *task) bool {
 func (p *placement) placeAtInputs(t *task) bool {
 	l := t.restrictions
 	if len(t.dependencies) == 0 || t.is(flagActor) || !l.isFree() ||
-		len(p.workers.available[withIdleThread]) > 0 && l.queue.length == 0 || !p.shouldRunAtInputs(t) {
+		(len(p.workers.available[withIdleThread]) > 0 && l.queue.length == 0) || !p.shouldRunAtInputs(t) {
 		return false
 	}
 	c := workerChoice{placement: p, task: t}
@@ -111,7 +111,8 @@ func (w *worker) hasRoomAtInputs() bool {
 	others := len(w.processing) - excess // that many other tasks fill the worker
 	for _, t := range w.processing {
 		if !t.is(flagShuffleOutput) {
-			if others--; others == 0 {
+			others--
+			if others == 0 {
 				return false
 			}
 		}
@@ -145,7 +146,8 @@ func (p *placement) assignNeighbours(first *task, w *worker) {
 		t = first
 	}
 	for ; t != nil && (t == first || p.mayPrecede(t, w)); t = q.firstOf(r) {
-		if p.assign(t, w); p.rivalsQueued(t) {
+		p.assign(t, w)
+		if p.rivalsQueued(t) {
 			return
 		}
 	}

@@ -49,7 +49,8 @@ func overlappingBlocks(size int) workload {
 		w.dependencies = append(w.dependencies, dependencies)
 		return len(w.dependencies) - 1
 	}
-	blocks, sums := make([]int, 0, size*size), make([]int, size)
+	blocks := make([]int, 0, size*size)
+	sums := make([]int, size)
 	join := func(row int) {
 		var joined []int
 		for column := range size {
@@ -119,7 +120,8 @@ func TestSharedInputsWithUnlimitedSlots(t *testing.T) {
 				t.Run(fmt.Sprint(c.name, " seconds=", seconds, " workers=", workers), func(t *testing.T) {
 					c.workload.seconds = seconds
 					r := newClusterRun(t, c.workload, workers, 1, func(c *Config) { c.WorkerSaturation = math.Inf(1) })
-					took, ideal := r.run().Seconds(), seconds*float64(len(c.workload.dependencies))/float64(workers)
+					took := r.run().Seconds()
+					ideal := seconds * float64(len(c.workload.dependencies)) / float64(workers)
 					if took > 1.15*ideal {
 						t.Errorf("took %.3f s, and %.3f s if all workers were busy", took, ideal)
 					}

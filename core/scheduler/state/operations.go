@@ -165,10 +165,16 @@ func (q *operationQueue) checkSoon() {
 }
 
 // checkAllSoon is like checkSoon but ignores maxCheckedOperations.
-func (q *operationQueue) checkAllSoon() { q.dirty, q.checkAll = true, true }
+func (q *operationQueue) checkAllSoon() {
+	q.dirty = true
+	q.checkAll = true
+}
 
 // checkOneSoon schedules a recheck of op.
-func (q *operationQueue) checkOneSoon(op *operation) { q.dirty, op.needsCheck = true, true }
+func (q *operationQueue) checkOneSoon(op *operation) {
+	q.dirty = true
+	op.needsCheck = true
+}
 
 // mustRun reports whether runOperations has work to do.
 func (q *operationQueue) mustRun() bool { return q.dirty || len(q.replicas.finished) > 0 }
@@ -194,7 +200,8 @@ func (q *operationQueue) passOnFinishedReplicas() {
 		if op == nil {
 			continue // the operation already finished
 		}
-		if op.pendingReplicas--; !op.finished {
+		op.pendingReplicas--
+		if !op.finished {
 			op.handler.replicaFinished(q, op, p)
 		}
 	}
@@ -235,7 +242,8 @@ func (q *operationQueue) check(m *Machine, report reportFunc) {
 			}
 		}
 	}
-	retirements, exclusive := map[*worker]int{}, 0
+	retirements := map[*worker]int{}
+	exclusive := 0
 	for _, op := range q.running {
 		if op.finished || pending[op] != op.pendingReplicas {
 			report("running operation is finished or has an incorrect replica count", "")
@@ -250,7 +258,7 @@ func (q *operationQueue) check(m *Machine, report reportFunc) {
 	if len(pending) > 0 || len(m.replicas.finished) > 0 || q.dirty {
 		report("replicas are unprocessed or belong to an operation that is not running", "")
 	}
-	if exclusive > 1 || exclusive == 1 && len(q.running) > 1 || len(q.waiting) > 0 && len(q.running) == 0 {
+	if exclusive > 1 || (exclusive == 1 && len(q.running) > 1) || (len(q.waiting) > 0 && len(q.running) == 0) {
 		report("exclusive operation is not running alone, or operations are waiting while none is running", "")
 	}
 	for _, w := range m.workers.list {

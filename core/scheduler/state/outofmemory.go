@@ -94,7 +94,9 @@ func (m *Machine) recoverSuspects(saved *record.State) {
 // excuse learns from an out-of-memory death, and reports whether the task deserves
 // another attempt that does not count: it was not alone, or a larger worker can try it.
 func (m *Machine) excuse(t *task, w *worker, run int64, alone bool) bool {
-	s, limit, most := t.makeSuspect(), w.capacity(), maxExcused
+	s := t.makeSuspect()
+	limit := w.capacity()
+	most := maxExcused
 	t.prefix.need.Raise(oomDeath{Limit: limit, Alone: alone, Run: run, LastRun: m.placement.lastRunID})
 	if alone {
 		s.TooSmall = max(s.TooSmall, limit)
@@ -149,7 +151,7 @@ func (t *task) memoryOn(w *worker) int64 {
 func (p *placement) largestWorker(t *task, w *worker) *worker {
 	best := w
 	for _, c := range p.workers.list {
-		if c.capacity() <= w.capacity() || !c.isStaying() || !t.restrictions.allows(c) || p.tasks.unreadable > 0 && t.unsafeInputs(c) > 0 {
+		if c.capacity() <= w.capacity() || !c.isStaying() || !t.restrictions.allows(c) || (p.tasks.unreadable > 0 && t.unsafeInputs(c) > 0) {
 			continue
 		}
 		if cmp.Or(cmp.Compare(best.capacity(), c.capacity()), cmp.Compare(c.usedSlots()*best.nthreads, best.usedSlots()*c.nthreads)) < 0 {
@@ -162,7 +164,8 @@ func (p *placement) largestWorker(t *task, w *worker) *worker {
 // findRoom returns the worker for a task that may not fit in w. It returns nil and sets
 // the task's cause if the inputs are too large to try.
 func (p *placement) findRoom(t *task, w *worker, inputBytes int64) *worker {
-	if w = p.largestWorker(t, w); inputBytes <= w.capacity() || p.config.Terminate <= 0 {
+	w = p.largestWorker(t, w)
+	if inputBytes <= w.capacity() || p.config.Terminate <= 0 {
 		return w
 	}
 	copiesInputs := strings.HasPrefix(t.prefix.name, "finalize") // Dask's task that concatenates a collection for compute

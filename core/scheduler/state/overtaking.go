@@ -33,7 +33,8 @@ func (l *line) overtakers(short bool) *int {
 func (p *placement) joinLine(t *task, w *worker) float64 {
 	overtakes := p.mayOvertake(t, w)
 	if overtakes {
-		if t.set(flagOvertaking); p.overtakesInBulk(t) {
+		t.set(flagOvertaking)
+		if p.overtakesInBulk(t) {
 			t.set(flagOvertakingShort)
 		}
 	}
@@ -42,12 +43,16 @@ func (p *placement) joinLine(t *task, w *worker) float64 {
 	}
 	l := &w.line
 	if w.usedSlots() < w.nthreads && l.long+l.short == 0 { // nothing is waiting for a thread
-		l.offset, l.last, l.lowestPriority = 0, 0, t.priority[0]
+		l.offset = 0
+		l.last = 0
+		l.lowestPriority = t.priority[0]
 	} else if l.lane != t.lane {
 		l.offset = l.last + 2 // the generations of nested graphs are slightly negative
 	}
 	position := l.offset + t.priority[1]
-	l.lane, l.last, l.lowestPriority = t.lane, max(l.last, position), max(l.lowestPriority, t.priority[0])
+	l.lane = t.lane
+	l.last = max(l.last, position)
+	l.lowestPriority = max(l.lowestPriority, t.priority[0])
 	return position
 }
 
@@ -67,7 +72,8 @@ func (p *placement) mayOvertake(t *task, w *worker) bool {
 	if !p.hasRivals(t) || !w.running() || w.usedSlots() < min(w.nthreads, w.slots) || !w.accepts(t) {
 		return false
 	}
-	short, limit := p.overtakesInBulk(t), w.sharedSlots
+	short := p.overtakesInBulk(t)
+	limit := w.sharedSlots
 	if w.usedSlots()-w.line.long-w.line.short > w.sharedSlots {
 		limit += w.nthreads // a thread takes from the backlog unless its next task is already there
 	}
@@ -79,7 +85,7 @@ func (p *placement) mayOvertake(t *task, w *worker) bool {
 		return false
 	}
 	last := w.lastInLine()
-	return last != nil && (t.priority[0] < last.priority[0] || t.lane != last.lane && p.runsBefore(t, last))
+	return last != nil && (t.priority[0] < last.priority[0] || (t.lane != last.lane && p.runsBefore(t, last)))
 }
 
 // overtakesInBulk reports whether t is so short that a thread needs many such tasks to stay busy.

@@ -76,7 +76,8 @@ func (r *replicas) finish(p *pendingReplica, succeeded bool) {
 	p.succeeded = succeeded
 	p.recipient.incomingBytes -= p.bytes
 	others := slices.DeleteFunc(r.pending[p.task], func(x *pendingReplica) bool { return x == p })
-	if r.pending[p.task] = others; len(others) == 0 {
+	r.pending[p.task] = others
+	if len(others) == 0 {
 		delete(r.pending, p.task)
 		p.task.clear(flagReplicating)
 	}
@@ -139,7 +140,7 @@ func (r *replicas) timeOut() {
 
 // isUnreliable reports whether w is unresponsive or recently timed out fetching a replica.
 func (r *replicas) isUnreliable(w *worker) bool {
-	return !r.isResponsive(w) || !w.lastReplicaTimeout.IsZero() && r.event.now.Sub(w.lastReplicaTimeout) < avoidStalledFor
+	return !r.isResponsive(w) || (!w.lastReplicaTimeout.IsZero() && r.event.now.Sub(w.lastReplicaTimeout) < avoidStalledFor)
 }
 
 // recipientQueue orders running workers by ascending memory usage. It is filled at most

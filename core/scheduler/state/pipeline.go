@@ -42,7 +42,7 @@ func (p *placement) hasPipelineRoom(w *worker) bool {
 func (p *placement) fitsPipeline(w *worker, t *task, n, slots int) bool {
 	stats := t.prefix
 	isStrict := func() bool {
-		return w.isDasks() || p.config.WorkerSaturation <= 1 && t.restrictions.runtime == pythonRuntime
+		return w.isDasks() || (p.config.WorkerSaturation <= 1 && t.restrictions.runtime == pythonRuntime)
 	}
 	return (len(t.dependents) == 0 || !isStrict()) && p.hasPipelineRoom(w) && n < slots+stats.samples &&
 		float64(n+1)*stats.meanBytes <= float64(p.config.PipelineBytes) &&

@@ -131,7 +131,8 @@ func (c *workerChoice) considerFree() {
 // worker that just finished a task, so that every eligible worker comes up eventually.
 func (c *workerChoice) considerOvertaking() {
 	c.overtaking = true
-	ws, n := c.workers.list, len(c.workers.list)
+	ws := c.workers.list
+	n := len(c.workers.list)
 	if n > maxComparedWorkers {
 		n = maxComparedIdle
 		c.workers.nextAvailable++
@@ -192,19 +193,21 @@ func (c *workerChoice) considerAll(ws []*worker) {
 }
 
 func (c *workerChoice) consider(w *worker) {
-	if !c.task.restrictions.allows(w) || c.namedOnly && !c.task.restrictions.names(w) {
+	if !c.task.restrictions.allows(w) || (c.namedOnly && !c.task.restrictions.names(w)) {
 		return
 	}
-	if c.overtaking && c.mayOvertake(c.task, w) || !c.overtaking && c.hasRoom(w, c.task, c.pipelined) {
+	if (c.overtaking && c.mayOvertake(c.task, w)) || (!c.overtaking && c.hasRoom(w, c.task, c.pipelined)) {
 		c.found = true
 		c.compare(w)
 	}
 }
 
 func (c *workerChoice) compare(w *worker) {
-	heldBytes, heldCount := int64(0), 0
+	heldBytes := int64(0)
+	heldCount := 0
 	if w.inputs.decisionID == c.decisionID {
-		heldBytes, heldCount = w.inputs.nbytes, w.inputs.count
+		heldBytes = w.inputs.nbytes
+		heldCount = w.inputs.count
 	}
 	n := float64(w.nthreads)
 	x := cost{startSeconds: w.occupancy / n, tasksPerThread: float64(w.usedSlots()) / n, nbytes: w.nbytes}
@@ -224,8 +227,9 @@ func (c *workerChoice) compare(w *worker) {
 	if partition {
 		x.nbytes /= significantBytes
 	}
-	if c.best == nil || x.less(c.cost) || partition && x == c.cost && w.address < c.best.address {
-		c.best, c.cost = w, x
+	if c.best == nil || x.less(c.cost) || (partition && x == c.cost && w.address < c.best.address) {
+		c.best = w
+		c.cost = x
 	}
 }
 
@@ -255,11 +259,12 @@ func (p *placement) hasRoom(w *worker, t *task, pipelined bool) bool {
 	if !w.accepts(t) {
 		return false
 	}
-	n, slots := w.usedSlots(), w.slots
+	n := w.usedSlots()
+	slots := w.slots
 	if slots > w.sharedSlots && p.rivalsWait(t) && t.priority[0] >= w.line.lowestPriority {
 		slots = w.sharedSlots
 	}
-	return n < slots || pipelined && p.fitsPipeline(w, t, n, slots)
+	return n < slots || (pipelined && p.fitsPipeline(w, t, n, slots))
 }
 
 // estimateSeconds returns the expected duration of t in seconds.
@@ -278,7 +283,8 @@ func (p *placement) assign(t *task, w *worker) {
 	}
 	expected, inputBytes := p.estimateOn(t, w)
 	if limit := w.capacity(); inputBytes > limit || t.tooSmall() >= limit {
-		if w = p.findRoom(t, w, inputBytes); w == nil {
+		w = p.findRoom(t, w, inputBytes)
+		if w == nil {
 			p.machine.setState(t, Released)
 			p.transitions.recommend(t, Erred)
 			return
@@ -330,17 +336,24 @@ type computeTaskWithPriority struct {
 func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.ComputeTask {
 	b := &computeTaskWithPriority{priority: [3]float64{t.priority[0], position, t.priority[2]}}
 	c := &b.ComputeTask
-	c.Key, c.RunID, c.Priority, c.StimulusID = t.key, t.runID, b.priority[:], p.stimulusName()
-	c.RunSpec, c.Actor = t.runSpec, t.is(flagActor)
+	c.Key = t.key
+	c.RunID = t.runID
+	c.Priority = b.priority[:]
+	c.StimulusID = p.stimulusName()
+	c.RunSpec = t.runSpec
+	c.Actor = t.is(flagActor)
 	if t.restrictions.runtime != pythonRuntime {
 		c.Runtime = t.restrictions.runtime
 	}
 	c.Program = t.restrictions.program
-	c.ResourceRestrictions, c.Memory = t.restrictions.resources, t.memoryOn(w)
+	c.ResourceRestrictions = t.restrictions.resources
+	c.Memory = t.memoryOn(w)
 	if x := t.rare; x != nil {
-		c.Annotations, c.Timeout = x.annotations, x.timeout
+		c.Annotations = x.annotations
+		c.Timeout = x.timeout
 		if x.item != nil {
-			c.Program, c.Item = "", x.nextAttempt()
+			c.Program = ""
+			c.Item = x.nextAttempt()
 		}
 	}
 	if n := len(t.dependencies); n > 0 {

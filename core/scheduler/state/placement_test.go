@@ -330,7 +330,10 @@ func TestHeartbeatsIncreaseTheOccupancyOfLongTasks(t *testing.T) {
 	beat := func(d float64) {
 		s.do(Heartbeat{Address: "w", Executing: []KeyDuration{{Key: wire.StrKey("x"), Seconds: d}, {Key: wire.StrKey("nobody"), Seconds: 9}}})
 	}
-	occupancy := func() float64 { i, _ := s.m.Worker("w"); return i.Occupancy }
+	occupancy := func() float64 {
+		i, _ := s.m.Worker("w")
+		return i.Occupancy
+	}
 	beat(0.1)
 	if o := occupancy(); o != 0.5 {
 		t.Errorf("occupancy %v after 0.1 s of an expected 0.5 s", o)

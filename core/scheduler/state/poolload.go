@@ -73,7 +73,7 @@ func (s *scaling) discountExpiring(p *workerPool, kinds []waitingKind, load *Poo
 		w := s.workers.byName[name]
 		needsNew := func(k waitingKind) bool {
 			l := k.restrictions
-			return (l.seconds > w.secondsLeft || !l.hasResources(w) && slices.Contains(p.Adopted, name)) && p.mayRun(l)
+			return (l.seconds > w.secondsLeft || (!l.hasResources(w) && slices.Contains(p.Adopted, name))) && p.mayRun(l)
 		}
 		if w == nil || !w.isStaying() || !slices.ContainsFunc(kinds, needsNew) {
 			continue
@@ -91,7 +91,7 @@ func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) 
 	var all, idle []*worker
 	for _, name := range p.Workers {
 		w := s.workers.byName[name]
-		if w == nil || !w.isStaying() && w.status != statusInit {
+		if w == nil || (!w.isStaying() && w.status != statusInit) {
 			continue
 		}
 		all = append(all, w)
@@ -107,7 +107,8 @@ func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) 
 			idle = append(idle, w)
 		}
 	}
-	load.Joined, load.Idle = len(all), len(idle)
+	load.Joined = len(all)
+	load.Idle = len(idle)
 	load.Closable = s.closable(all, idle)
 	slices.SortStableFunc(all, func(a, b *worker) int {
 		return cmp.Or(cmp.Compare(a.seceded+a.actors, b.seceded+b.actors), cmp.Compare(a.occupancy/float64(a.nthreads), b.occupancy/float64(b.nthreads)))

@@ -63,7 +63,8 @@ func (e SetWorkerPools) apply(m *Machine) {
 		n := &workerPool{WorkerPool: p, next: m.newWorker(p.Next), withdrawn: map[string]runtimes.Withdrawal{}}
 		j := slices.IndexFunc(old, func(o *workerPool) bool { return o.Name == p.Name })
 		if j >= 0 && maps.Equal(p.Runtimes, old[j].Runtimes) { // otherwise the class has changed
-			n.newest, n.newestAdopted = old[j].newest, old[j].newestAdopted
+			n.newest = old[j].newest
+			n.newestAdopted = old[j].newestAdopted
 			for name, withdrawal := range old[j].withdrawn {
 				// An empty pool has no worker to restart after a repair, so the next task tries again.
 				if len(p.Workers)+len(p.Ending) > 0 || m.placement.hasWaitingTasks(name) {
@@ -129,25 +130,31 @@ func (p *workerPool) learn(ix *workerIndex) {
 		for runtime, reason := range w.registration.Withdrawn {
 			p.withdrawn[runtime] = runtimes.Withdrawal{Worker: name, Reason: reason}
 		}
-		startedPython = startedPython || w.startedPython && w.supportsRuntime(pythonRuntime)
+		startedPython = startedPython || (w.startedPython && w.supportsRuntime(pythonRuntime))
 	}
 	if startedPython {
 		delete(p.withdrawn, pythonRuntime)
 	}
 	if newest != nil {
-		p.newest, p.newestAdopted = new(newest.registration), slices.Contains(p.Adopted, newest.registration.Name)
+		p.newest = new(newest.registration)
+		p.newestAdopted = slices.Contains(p.Adopted, newest.registration.Name)
 	}
 	next := &p.next.registration
-	next.Runtimes, next.Schemas = slices.Sorted(maps.Keys(p.Runtimes)), p.Runtimes
+	next.Runtimes = slices.Sorted(maps.Keys(p.Runtimes))
+	next.Schemas = p.Runtimes
 	next.ReservableMemory = cmp.Or(max(next.MemoryLimit, 0), math.MaxInt64)
 	if p.AllCores && p.newest != nil {
-		next.NThreads, p.next.nthreads = p.newest.NThreads, p.newest.NThreads
+		next.NThreads = p.newest.NThreads
+		p.next.nthreads = p.newest.NThreads
 	} else if p.AllCores {
 		next.NThreads = math.MaxInt32
 	}
 	if r := p.newest; r != nil {
 		next.Runtimes = slices.Concat(r.Runtimes, slices.Sorted(maps.Keys(r.Withdrawn)))
-		next.Schemas, next.Class, next.Program, next.Platform = r.Schemas, r.Class, r.Program, r.Platform
+		next.Schemas = r.Schemas
+		next.Class = r.Class
+		next.Program = r.Program
+		next.Platform = r.Platform
 		next.PythonStart = r.PythonStart
 		next.Lifetime = cmp.Or(r.Lifetime, next.Lifetime)
 		if !p.newestAdopted || next.MemoryLimit <= 0 {
@@ -170,7 +177,8 @@ func (p *workerPool) maySupport(runtime string) bool {
 
 // suitsSameTasks reports whether new workers from p and o can run the same tasks.
 func (p *workerPool) suitsSameTasks(o *workerPool) bool {
-	a, b := &p.next.registration, &o.next.registration
+	a := &p.next.registration
+	b := &o.next.registration
 	return p.knowsRuntimes() == o.knowsRuntimes() && (p.newest == nil) == (o.newest == nil) && (p.Maximum > 0) == (o.Maximum > 0) &&
 		a.Name == b.Name && a.Host == b.Host && a.Program == b.Program && a.Platform == b.Platform &&
 		a.NThreads == b.NThreads && a.ReservableMemory == b.ReservableMemory && a.Lifetime == b.Lifetime &&

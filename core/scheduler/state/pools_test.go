@@ -21,7 +21,8 @@ func many(prefix string, n int, needs wire.Resources) (defs []any, wants string)
 	for i := range n {
 		d := taskDef(fmt.Sprint(prefix, "-", i))
 		d.Resources = needs
-		defs, wants = append(defs, d), wants+fmt.Sprint(prefix, "-", i, " ")
+		defs = append(defs, d)
+		wants = wants + fmt.Sprint(prefix, "-", i, " ")
 	}
 	return defs, wants
 }
@@ -139,7 +140,8 @@ func TestLoadOfRunningTasks(t *testing.T) {
 	pool := WorkerPool{Next: next, Maximum: 9, Workers: []string{"a", "b"}}
 	for _, n := range pool.Workers {
 		w := next
-		w.Address, w.Name = n, n
+		w.Address = n
+		w.Name = n
 		s.do(w)
 	}
 	defs, wants := many("x", 5, wire.Resources{"GPU": 1})
@@ -161,12 +163,18 @@ func TestClosableWorkersOfPools(t *testing.T) {
 		before func(s *script)
 		want   string
 	}{
-		"idle ones":                          {"a b c", "", "", func(*script) {}, "a b c"},
-		"those of the pool":                  {"b", "a c", "", func(*script) {}, "b"},
-		"not busy ones":                      {"a b c", "", "", func(s *script) { s.submit("x", onWorker("x", "a")) }, "b c"},
-		"data last":                          {"a b c", "", "", func(s *script) { s.data("x", "a", 10) }, "b c"},
-		"data where there is room":           {"a b c", "", "", func(s *script) { s.data("x", "a", 200); s.data("y", "b", 100) }, "c b"},
-		"data without room":                  {"a b c", "", "", func(s *script) { s.data("x", "a", 600); s.data("y", "b", 500) }, "c"},
+		"idle ones":         {"a b c", "", "", func(*script) {}, "a b c"},
+		"those of the pool": {"b", "a c", "", func(*script) {}, "b"},
+		"not busy ones":     {"a b c", "", "", func(s *script) { s.submit("x", onWorker("x", "a")) }, "b c"},
+		"data last":         {"a b c", "", "", func(s *script) { s.data("x", "a", 10) }, "b c"},
+		"data where there is room": {"a b c", "", "", func(s *script) {
+			s.data("x", "a", 200)
+			s.data("y", "b", 100)
+		}, "c b"},
+		"data without room": {"a b c", "", "", func(s *script) {
+			s.data("x", "a", 600)
+			s.data("y", "b", 500)
+		}, "c"},
 		"the last one if others have room":   {"a b", "c", "", func(s *script) { s.data("x", "a", 10) }, "b a"},
 		"the last one but for one that ends": {"a", "", "b", func(s *script) { s.data("x", "a", 10) }, ""},
 		"the last one if none has":           {"a", "c", "", func(s *script) { s.data("x", "a", 600) }, ""},

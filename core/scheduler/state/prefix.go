@@ -71,19 +71,24 @@ type listedPrefixes struct {
 }
 
 // isIn reports whether p has the given name, or is reported under it.
-func (p *prefix) isIn(name string) bool { return p.name == name || !p.listed && name == history.Others }
+func (p *prefix) isIn(name string) bool {
+	return p.name == name || (!p.listed && name == history.Others)
+}
 
 // list marks p as recently used, and lists it if necessary.
 func (ix *taskIndex) list(p *prefix) {
 	l := &ix.listed
 	l.uses++
-	if p.lastUse = l.uses; p.listed {
+	p.lastUse = l.uses
+	if p.listed {
 		return
 	}
 	if len(l.all) >= history.MaxKinds-1 { // Others takes the last place
 		ix.unlistHalf()
 	}
-	p.prefixTotals, p.listed, l.all = new(prefixTotals), true, append(l.all, p)
+	p.prefixTotals = new(prefixTotals)
+	p.listed = true
+	l.all = append(l.all, p)
 }
 
 // unlistHalf keeps the prefixes with the most tasks and, among equals, the most recently used.
@@ -94,10 +99,12 @@ func (ix *taskIndex) unlistHalf() {
 	})
 	for _, p := range l.all[history.MaxKinds/2:] {
 		l.others.add(p.prefixTotals)
-		p.prefixTotals, p.listed = &l.others, false
+		p.prefixTotals = &l.others
+		p.listed = false
 		ix.forgetIfUnused(p)
 	}
-	l.all, l.merged = slices.Delete(l.all, history.MaxKinds/2, len(l.all)), true
+	l.all = slices.Delete(l.all, history.MaxKinds/2, len(l.all))
+	l.merged = true
 }
 
 func (ix *taskIndex) forgetIfUnused(p *prefix) {

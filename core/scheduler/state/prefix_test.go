@@ -15,13 +15,17 @@ func TestPrefixesAreBoundedAndTheirCountersNeverDecrease(t *testing.T) {
 	s.m.config.Validate = false // too slow for this many events
 	s.join("a")
 	s.submit("big-1 big-2", "big-1", "big-2")
-	keys, entered := []string{"big-1", "big-2"}, map[string]Counts{}
+	keys := []string{"big-1", "big-2"}
+	entered := map[string]Counts{}
 	check := func(tasks int) {
 		t.Helper()
-		prefixes, before, sum := s.m.Prefixes(), entered, 0
+		prefixes := s.m.Prefixes()
+		before := entered
+		sum := 0
 		entered = map[string]Counts{}
 		for _, p := range prefixes {
-			entered[p.Name], sum = p.Entered, sum+p.Counts.Total()
+			entered[p.Name] = p.Entered
+			sum = sum + p.Counts.Total()
 			for state, n := range before[p.Name] {
 				if p.Entered[state] < n {
 					t.Fatalf("the counters of %s went from %v to %v", p.Name, before[p.Name], p.Entered)
@@ -35,7 +39,8 @@ func TestPrefixesAreBoundedAndTheirCountersNeverDecrease(t *testing.T) {
 	for i := range 3 * history.MaxKinds {
 		key := fmt.Sprint("k", i)
 		s.submit(key, key)
-		if keys = append(keys, key); i%500 == 0 {
+		keys = append(keys, key)
+		if i%500 == 0 {
 			check(len(keys))
 		}
 	}
@@ -48,7 +53,8 @@ func TestPrefixesAreBoundedAndTheirCountersNeverDecrease(t *testing.T) {
 }
 
 func TestHugeKeysAreCutForDisplay(t *testing.T) {
-	s, key := newScript(t), strings.Repeat("é", 50_000)
+	s := newScript(t)
+	key := strings.Repeat("é", 50_000)
 	s.submit(key, key)
 	if name, text := s.m.Prefixes()[0].Name, s.m.Explain(ks(key)[0]); len(name) > 300 || len(text[0]) > 2000 {
 		t.Errorf("the prefix has %d bytes, and the explanation %d", len(name), len(text[0]))
@@ -60,14 +66,16 @@ func TestRecoveredFailuresAreCountedOnce(t *testing.T) {
 	for i, key := range []string{"f-1", "f-2"} {
 		s.submit(key, key)
 		s.wait(time.Second)
-		if s.fail("a", key); i == 0 { // the second failure is newer than the saved history
+		s.fail("a", key)
+		if i == 0 { // the second failure is newer than the saved history
 			s.journal.Apply(s.m.TakeHistoryRecords()...)
 		}
 	}
 	for range 3 {
 		s.crash()
 		s.journal.Apply(s.m.TakeHistoryRecords()...)
-		groups, failures := s.m.History().Errors(time.Time{}), s.m.Failures()
+		groups := s.m.History().Errors(time.Time{})
+		failures := s.m.Failures()
 		if len(groups) != 1 || groups[0].Count != 2 || len(failures) != 2 || !slices.Equal(failures[0].Workers(), []string{"a"}) {
 			t.Fatalf("groups: %+v, failures: %+v", groups, failures)
 		}

@@ -153,7 +153,8 @@ func TestWorkersGetThePriority(t *testing.T) {
 // Tasks are pushed and removed in arbitrary order.
 func TestTheQueueKeepsItsOrder(t *testing.T) {
 	for _, n := range []int{1, 3, 100, 3000} {
-		q, stamp := newTaskQueue(), uint32(0)
+		q := newTaskQueue()
+		stamp := uint32(0)
 		tasks := make([]*task, n)
 		for i := range tasks { // partially sorted, to exercise both the slice and the heap
 			tasks[i] = &task{priority: [3]float64{0, 1, float64((i * 7919) % n)}}

@@ -10,9 +10,11 @@ import (
 
 // addProcessing assigns t to w.
 func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
-	t.processingOn, t.processingIndex = w, int32(len(w.processing))
+	t.processingOn = w
+	t.processingIndex = int32(len(w.processing))
 	w.processing = append(w.processing, t)
-	t.expected, t.claim = expected, p.claimOf(t)
+	t.expected = expected
+	t.claim = p.claimOf(t)
 	p.countAssigned(t, 1)
 	if p := t.prefix; p.samples == 0 && p.longestRunning == 0 && t.restrictions.threads == 1 {
 		p.assumeDuration(t)
@@ -49,13 +51,17 @@ func (m *Machine) removeProcessing(t *task) *worker {
 	} else {
 		m.placement.removeOccupancy(t, w)
 	}
-	t.processingOn, t.processingIndex, m.placement.lastFreed = nil, -1, w
+	t.processingOn = nil
+	t.processingIndex = -1
+	m.placement.lastFreed = w
 	w.useResources(t, -1)
 	if t.is(flagActor) {
 		w.actors--
 	}
 	if end == 0 {
-		w.occupancy, w.pipelinedSeconds = 0, 0 // discard floating-point error
+		// Discard floating-point error.
+		w.occupancy = 0
+		w.pipelinedSeconds = 0
 		m.operations.checkRetirementSoon(w)
 	}
 	m.placement.updateAvailability(w)
@@ -89,8 +95,10 @@ func (p *placement) updateExpectedTime(t *task) {
 		return
 	}
 	t.clear(flagAssumedDuration)
-	w, a := t.processingOn, &t.prefix.assumed
-	if a.tasks[w]--; a.tasks[w] == 0 {
+	w := t.processingOn
+	a := &t.prefix.assumed
+	a.tasks[w]--
+	if a.tasks[w] == 0 {
 		delete(a.tasks, w)
 	}
 	w.occupancy -= a.correction
@@ -111,7 +119,8 @@ func (w *worker) useResources(t *task, sign float64) {
 		w.usedResources = map[string]float64{}
 	}
 	for r, n := range t.restrictions.resources {
-		if w.usedResources[r] += sign * n; w.usedResources[r] < 1e-9 {
+		w.usedResources[r] += sign * n
+		if w.usedResources[r] < 1e-9 {
 			delete(w.usedResources, r)
 		}
 	}
@@ -129,7 +138,7 @@ func (s *shared) reportingWorker(address string) *worker {
 // for a stale run.
 func (s *shared) assignedTask(w *worker, k wire.Key, run int64) *task {
 	t := s.tasks.Get(k)
-	if t == nil || t.processingOn != w || run != 0 && t.runID != run {
+	if t == nil || t.processingOn != w || (run != 0 && t.runID != run) {
 		return nil
 	}
 	return t
@@ -160,7 +169,8 @@ func (e TaskFinished) apply(m *Machine) {
 	t := m.assignedTask(w, e.Key, e.RunID)
 	if t == nil {
 		m.startAgain(w, e.Key)
-		if t = m.tasks.Get(e.Key); t == nil || t.processingOn != w && t.whoHas.find(w) == nil {
+		t = m.tasks.Get(e.Key)
+		if t == nil || (t.processingOn != w && t.whoHas.find(w) == nil) {
 			m.freeKey(w, e.Key)
 		}
 		return

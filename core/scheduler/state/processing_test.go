@@ -51,10 +51,22 @@ func TestTheDurationUntilATaskSecedesIsRecorded(t *testing.T) {
 
 func TestSecededTasksCanEndInAnyWay(t *testing.T) {
 	for name, end := range map[string]func(s *script){
-		"failure":     func(s *script) { s.fail("w", "x"); s.states("x erred") },
-		"release":     func(s *script) { s.release("x"); s.states("x forgotten") },
-		"worker lost": func(s *script) { s.lose("w"); s.states("x no-worker") },
-		"reschedule":  func(s *script) { s.reschedule("w", "x"); s.states("x processing") },
+		"failure": func(s *script) {
+			s.fail("w", "x")
+			s.states("x erred")
+		},
+		"release": func(s *script) {
+			s.release("x")
+			s.states("x forgotten")
+		},
+		"worker lost": func(s *script) {
+			s.lose("w")
+			s.states("x no-worker")
+		},
+		"reschedule": func(s *script) {
+			s.reschedule("w", "x")
+			s.states("x processing")
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t)

@@ -70,7 +70,7 @@ func TestTasksRunWhereTheirProgramWasBuiltFor(t *testing.T) {
 	s.do(AddWorker{Address: "amd", NThreads: 4, Status: "running", Runtimes: []string{"go"}, Platform: "linux/amd64"})
 	submit(program, "third")
 	submit(another, "fourth")
-	if s.where("third") != "amd" || s.where("fourth") != "arm" && s.where("fourth") != "amd" {
+	if s.where("third") != "amd" || (s.where("fourth") != "arm" && s.where("fourth") != "amd") {
 		t.Errorf("third runs on %q, and fourth, of a program that runs anywhere, on %q", s.where("third"), s.where("fourth"))
 	}
 	// A task that was placed when no worker matched its platform can be stolen only by a
@@ -116,7 +116,7 @@ func TestAKeyOfAnotherProgramCausesAWarning(t *testing.T) {
 		program string
 		want    int
 	}{{"old", 0}, {"old", 0}, {"rebuilt", 1}} {
-		if got := submit(c.program); len(got) != c.want || c.want > 0 && !strings.Contains(got[0], "a different program") {
+		if got := submit(c.program); len(got) != c.want || (c.want > 0 && !strings.Contains(got[0], "a different program")) {
 			t.Errorf("program %s: warnings %q, want %d", c.program, got, c.want)
 		}
 	}

@@ -19,8 +19,10 @@ func (p *prefix) addInput(input *prefix) {
 
 // countProgress updates the current work after t has left the state old.
 func (m *Machine) countProgress(t *task, old State) {
-	w, g := &m.tasks.work, &t.group.node.groupProgress
-	switch was, is := old.active(), t.state.active(); {
+	w := &m.tasks.work
+	g := &t.group.node.groupProgress
+	was, is := old.active(), t.state.active()
+	switch {
 	case is && !was:
 		if w.Begin(m.event.now) {
 			m.tasks.listed.others.work = progress.Tally{}
@@ -52,10 +54,14 @@ func (m *Machine) countProgress(t *task, old State) {
 
 // uncount takes back t's outcome if it is part of the given work.
 func (t *task) uncount(work uint8) {
-	if tally, g := &t.prefix.work, &t.group.node; t.countedIn == work && t.is(flagCountedErred) {
-		tally.Erred, g.Erred = max(tally.Erred-1, 0), max(g.Erred-1, 0)
+	tally := &t.prefix.work
+	g := &t.group.node
+	if t.countedIn == work && t.is(flagCountedErred) {
+		tally.Erred = max(tally.Erred-1, 0)
+		g.Erred = max(g.Erred-1, 0)
 	} else if t.countedIn == work {
-		tally.Done, g.Done = max(tally.Done-1, 0), max(g.Done-1, 0)
+		tally.Done = max(tally.Done-1, 0)
+		g.Done = max(g.Done-1, 0)
 	}
 	t.countedIn = 0
 	t.clear(flagCountedErred)
@@ -66,7 +72,8 @@ func (m *Machine) Work() progress.Tracker { return m.tasks.work }
 
 // ProgramLoads returns the programs that have unfinished tasks.
 func (m *Machine) ProgramLoads() []status.Program {
-	ix, loads := &m.placement.shares, []status.Program{}
+	ix := &m.placement.shares
+	loads := []status.Program{}
 	for _, s := range ix.list {
 		threads := s.Assigned
 		if all := ix.all.Assigned; all > m.workers.threads {

@@ -255,7 +255,8 @@ func (m *Machine) Erred(limit int) []wire.Key {
 	}
 	for t := range m.tasks.All() {
 		if c := t.cause(); t.state == Erred && c != nil && c.Key == t.key {
-			if keys = append(keys, t.key); len(keys) == limit {
+			keys = append(keys, t.key)
+			if len(keys) == limit {
 				break
 			}
 		}
@@ -378,7 +379,8 @@ func (m *Machine) Task(k wire.Key) (TaskInfo, bool) {
 		i.ProcessingOn = t.processingOn.address
 	}
 	if t.resultType != nil {
-		i.Type, i.Typename = t.resultType.class, t.resultType.name
+		i.Type = t.resultType.class
+		i.Typename = t.resultType.name
 	}
 	t.rare.describe(&i)
 	return i, true
@@ -389,10 +391,14 @@ func (x *rareFields) describe(i *TaskInfo) {
 		return
 	}
 	i.Annotations = x.annotations
-	i.Retries, i.ErredOn = x.retries, slices.Clone(x.erredOn)
+	i.Retries = x.retries
+	i.ErredOn = slices.Clone(x.erredOn)
 	if c := x.cause; c != nil {
-		i.Blame, i.Exception, i.Traceback = c.Key, c.Exception, c.Traceback
-		i.ExceptionText, i.TracebackText = c.Text(), c.TracebackText
+		i.Blame = c.Key
+		i.Exception = c.Exception
+		i.Traceback = c.Traceback
+		i.ExceptionText = c.Text()
+		i.TracebackText = c.TracebackText
 	}
 }
 
@@ -422,7 +428,8 @@ func (w *worker) info() WorkerInfo {
 		Occupancy: w.occupancy, Slots: w.slots, Used: userResources(w.usedResources),
 		Memory: w.memory(), OnDisk: clampBytes(w.metrics.SpilledMem), Executing: w.executing,
 	}
-	i.Status, i.Held = w.status, nil
+	i.Status = w.status
+	i.Held = nil
 	return i
 }
 
@@ -435,7 +442,7 @@ type TaskFilter struct {
 
 func (f *TaskFilter) matches(t *task, w *worker) bool {
 	return (f.Prefix == "" || t.prefix.isIn(f.Prefix)) && (f.State == "" || t.state.String() == f.State) &&
-		(f.Worker == "" || w != nil && (t.processingOn == w || t.whoHas.find(w) != nil))
+		(f.Worker == "" || (w != nil && (t.processingOn == w || t.whoHas.find(w) != nil)))
 }
 
 // FindTasks returns up to limit tasks that match f, along with the total number of
@@ -451,7 +458,8 @@ func (m *Machine) FindTasks(f TaskFilter, limit int) (keys []wire.Key, n int) {
 		if !f.matches(t, w) {
 			continue
 		}
-		if n++; last != nil && order(t, last) > 0 {
+		n++
+		if last != nil && order(t, last) > 0 {
 			continue
 		}
 		if found = append(found, t); len(found) > 2*limit {

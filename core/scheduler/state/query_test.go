@@ -13,9 +13,13 @@ func TestTaskInfo(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	d := taskDef("y-12<-x")
-	d.Retries, d.Timeout, d.Actor = 2, 1.5, true
+	d.Retries = 2
+	d.Timeout = 1.5
+	d.Actor = true
 	d.Annotations = wire.StringOpaque("note")
-	d.Workers, d.AllowOther, d.Resources = []string{"w"}, true, wire.Resources{}
+	d.Workers = []string{"w"}
+	d.AllowOther = true
+	d.Resources = wire.Resources{}
 	s.submit("y-12", "x", d)
 	i, ok := s.m.Task(wire.StrKey("y-12"))
 	want := TaskInfo{Key: wire.StrKey("y-12"), State: Waiting, Prefix: "y", Group: "y",
@@ -25,7 +29,8 @@ func TestTaskInfo(t *testing.T) {
 	if !ok || !reflect.DeepEqual(i, want) {
 		t.Errorf("y is %+v\nwant %+v", i, want)
 	}
-	if i, _ = s.m.Task(wire.StrKey("x")); i.ProcessingOn != "w" || len(i.Waiters) != 1 || len(i.Dependents) != 1 || i.RunID != 1 {
+	i, _ = s.m.Task(wire.StrKey("x"))
+	if i.ProcessingOn != "w" || len(i.Waiters) != 1 || len(i.Dependents) != 1 || i.RunID != 1 {
 		t.Errorf("x is %+v", i)
 	}
 	s.finish("w", "x", 77)
@@ -33,7 +38,8 @@ func TestTaskInfo(t *testing.T) {
 		t.Errorf("the worker is told %+v", c)
 	}
 	s.do(TaskFinished{Worker: "w", TaskFinished: &wire.TaskFinished{Key: wire.StrKey("y-12"), Type: wire.StringOpaque("class"), Typename: "int"}})
-	if i, _ = s.m.Task(wire.StrKey("y-12")); i.Typename != "int" || i.Type.Text() != "class" || len(i.WhoHas) != 1 || i.Nbytes != 0 {
+	i, _ = s.m.Task(wire.StrKey("y-12"))
+	if i.Typename != "int" || i.Type.Text() != "class" || len(i.WhoHas) != 1 || i.Nbytes != 0 {
 		t.Errorf("y is %+v", i)
 	}
 	if i, ok := s.m.Task("nobody"); ok || i.State != Forgotten {
@@ -108,7 +114,8 @@ func TestGroupsAndPrefixes(t *testing.T) {
 	u := UpdateGraph{Client: "c"}
 	for i := range int64(3) {
 		k := key("sum-ab12", i)
-		u.Tasks, u.Keys = append(u.Tasks, wire.TaskDef{Key: k, RunSpec: wire.StringOpaque("f")}), append(u.Keys, k)
+		u.Tasks = append(u.Tasks, wire.TaskDef{Key: k, RunSpec: wire.StringOpaque("f")})
+		u.Keys = append(u.Keys, k)
 	}
 	s.do(u)
 	for i := range int64(2) {
@@ -206,9 +213,18 @@ func TestStatesHaveDasksNames(t *testing.T) {
 
 func TestInvalidSettingsTakeTheDefault(t *testing.T) {
 	want := DefaultConfig()
-	want.AllowedFailures, want.TransitionLogLength, want.FailedTasksLength, want.PipelineDuration = 0, 0, 0, 0
-	want.WorkerTTL, want.FailFast, want.FailFastGrace, want.WorkStealing, want.Watchdog = 0, false, 0, false, 0
-	want.MemoryManager.Start, want.MemoryManager.ReduceReplicas, want.Terminate = false, false, 0
+	want.AllowedFailures = 0
+	want.TransitionLogLength = 0
+	want.FailedTasksLength = 0
+	want.PipelineDuration = 0
+	want.WorkerTTL = 0
+	want.FailFast = false
+	want.FailFastGrace = 0
+	want.WorkStealing = false
+	want.Watchdog = 0
+	want.MemoryManager.Start = false
+	want.MemoryManager.ReduceReplicas = false
+	want.Terminate = 0
 	bad := Config{AllowedFailures: -1, TransitionLogLength: -1, FailedTasksLength: -1, PipelineDuration: -1, Bandwidth: nan, WorkerSaturation: nan,
 		UnknownTaskDuration: -1, DefaultDataSize: -1, PipelineTasks: -1, PipelineBytes: -1, WorkStealingInterval: -1, Watchdog: -1}
 	if got := New(bad).config; !reflect.DeepEqual(got, want) {

@@ -103,7 +103,8 @@ func (q *taskQueue) reset() {
 		return
 	}
 	clear(q.inOrder)
-	q.inOrder, q.head = q.inOrder[:0], 0
+	q.inOrder = q.inOrder[:0]
+	q.head = 0
 	clear(q.outOfOrder.Items())
 	q.outOfOrder.Fill(q.outOfOrder.Items()[:0])
 }
@@ -111,8 +112,10 @@ func (q *taskQueue) reset() {
 func (q *taskQueue) dropStale() {
 	old := *q
 	*q = newTaskQueue()
-	q.length, q.inOrder = old.length, make([]queueEntry, 0, old.length)
-	q.unclaimed, q.threadsLeft = old.unclaimed, old.threadsLeft
+	q.length = old.length
+	q.inOrder = make([]queueEntry, 0, old.length)
+	q.unclaimed = old.unclaimed
+	q.threadsLeft = old.threadsLeft
 	for _, e := range old.inOrder[old.head:] {
 		if !e.isStale() {
 			q.inOrder = append(q.inOrder, e)
@@ -130,11 +133,13 @@ func (q *taskQueue) dropFirst() {
 	q.inOrder[q.head] = queueEntry{}
 	q.head++
 	if q.head == len(q.inOrder) {
-		q.inOrder, q.head = q.inOrder[:0], 0
+		q.inOrder = q.inOrder[:0]
+		q.head = 0
 	} else if q.head > 1024 && q.head > len(q.inOrder)/2 {
 		n := copy(q.inOrder, q.inOrder[q.head:])
 		clear(q.inOrder[n:])
-		q.inOrder, q.head = q.inOrder[:n], 0
+		q.inOrder = q.inOrder[:n]
+		q.head = 0
 	}
 }
 
@@ -183,7 +188,8 @@ func (q *taskQueue) claim(threads, limit int) (next, end uint32) {
 	all := max(q.threadsLeft, threads)
 	q.threadsLeft -= threads
 	n = min((n*threads+all-1)/all, limit)
-	next, end = q.inOrder[first].stamp, q.inOrder[first+n-1].stamp+1
+	next = q.inOrder[first].stamp
+	end = q.inOrder[first+n-1].stamp + 1
 	q.unclaimed = end
 	return next, end
 }
@@ -194,7 +200,8 @@ func (q *taskQueue) firstOf(r *queueRange) *task {
 		return nil
 	}
 	for _, e := range q.inOrder[q.search(r.next):] {
-		if r.next = e.stamp; r.next >= r.end {
+		r.next = e.stamp
+		if r.next >= r.end {
 			break
 		}
 		if !e.isStale() {
@@ -207,7 +214,8 @@ func (q *taskQueue) firstOf(r *queueRange) *task {
 
 // search returns the index of the first entry in inOrder whose stamp is at least stamp.
 func (q *taskQueue) search(stamp uint32) int {
-	low, high := q.head, len(q.inOrder)
+	low := q.head
+	high := len(q.inOrder)
 	for low < high {
 		if i := (low + high) / 2; q.inOrder[i].stamp < stamp {
 			low = i + 1

@@ -33,7 +33,9 @@ type world struct {
 func newWorld(t *testing.T, seed uint64) *world {
 	t.Helper()
 	c := DefaultConfig()
-	c.Validate, c.FailFastGrace, c.WorkStealingInterval = true, time.Hour, 20*time.Millisecond
+	c.Validate = true
+	c.FailFastGrace = time.Hour
+	c.WorkStealingInterval = 20 * time.Millisecond
 	w := &world{
 		t: t, m: New(c), rng: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1e9, 0),
 		mail: map[string][]wire.Msg{}, running: map[string][]*wire.ComputeTask{}, seceded: map[*wire.ComputeTask]bool{},
@@ -274,7 +276,10 @@ func (w *world) finish() {
 }
 
 func TestRandomHistoriesKeepTheRulesAndEnd(t *testing.T) {
-	requests, copies, dropped, retired := int64(0), 0, 0, 0
+	requests := int64(0)
+	copies := 0
+	dropped := 0
+	retired := 0
 	seeds := uint64(40)
 	if testing.Short() {
 		seeds = 12
@@ -288,7 +293,7 @@ func TestRandomHistoriesKeepTheRulesAndEnd(t *testing.T) {
 		w.finish()
 		for _, k := range w.m.Wants("c") {
 			s, _ := w.m.State(k)
-			if s != Memory && s != Erred || w.latest[k] != s.String() {
+			if (s != Memory && s != Erred) || w.latest[k] != s.String() {
 				t.Fatalf("seed %d: %v ends %v, the client was told %q", seed, k, s, w.latest[k])
 			}
 		}
@@ -309,7 +314,9 @@ func TestRandomHistoriesKeepTheRulesAndEnd(t *testing.T) {
 		if stealing.InFlight > 0 {
 			t.Errorf("seed %d: %d requests to steal have no answer", seed, stealing.InFlight)
 		}
-		copies, dropped, retired = copies+w.copies, dropped+w.dropped, retired+w.retired
+		copies = copies + w.copies
+		dropped = dropped + w.dropped
+		retired = retired + w.retired
 		w.apply(RemoveClient{ID: "c"})
 		if ks := w.m.Keys(); len(ks) > 0 {
 			t.Fatalf("seed %d: %d tasks are left that nobody wants: %v", seed, len(ks), ks)
@@ -375,7 +382,8 @@ func (w *world) copyOrDrop(a string, m wire.Msg) {
 // operation starts or cancels a random operation.
 func (w *world) operation(as []string, some func([]wire.Key) []wire.Key) {
 	w.next++
-	id, timeout := int64(w.next), time.Duration(w.rng.IntN(3000))*time.Millisecond
+	id := int64(w.next)
+	timeout := time.Duration(w.rng.IntN(3000)) * time.Millisecond
 	kind := w.rng.IntN(8)
 	if kind < 5 {
 		w.operations[id] = ""

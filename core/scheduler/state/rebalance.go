@@ -153,7 +153,8 @@ func (r *rebalanceOperation) finishIfDone(q *operationQueue, op *operation) {
 func (r *rebalanceOperation) finish(q *operationQueue, op *operation) {
 	result := OperationResult{Status: OperationOK, Copied: r.copied}
 	if len(r.failed) > 0 {
-		result.Status, result.Keys = OperationPartial, r.failed
+		result.Status = OperationPartial
+		result.Keys = r.failed
 		result.Reason = fmt.Sprintf("%d keys are not in memory or could not be copied", len(r.failed))
 	}
 	q.finish(op, result)
@@ -176,7 +177,7 @@ type balanceCandidate struct {
 
 // moreUnbalanced reports whether s is farther from the mean than o.
 func (s *balanceCandidate) moreUnbalanced(o *balanceCandidate) bool {
-	return s.toMean > o.toMean || s.toMean == o.toMean && s.position < o.position
+	return s.toMean > o.toMean || (s.toMean == o.toMean && s.position < o.position)
 }
 
 // balancePlan generates moves incrementally, based on the memory usage at the time the
@@ -216,8 +217,10 @@ func (p *balancePlan) next() (move replicaMove, ok bool) {
 		}
 		p.planned[t] = true
 		n := p.replicas.sizeOf(t)
-		sender.toMean, sender.toTolerance = sender.toMean-n, sender.toTolerance-n
-		recipient.toMean, recipient.toTolerance = recipient.toMean-n, recipient.toTolerance-n
+		sender.toMean = sender.toMean - n
+		sender.toTolerance = sender.toTolerance - n
+		recipient.toMean = recipient.toMean - n
+		recipient.toTolerance = recipient.toTolerance - n
 		if sender.toTolerance > 0 {
 			p.senders.Push(sender)
 		}
@@ -234,7 +237,7 @@ func (p *balancePlan) next() (move replicaMove, ok bool) {
 func (p *balancePlan) nextFrom(sender *balanceCandidate) (*task, *balanceCandidate) {
 	for ; sender.nextResult < len(sender.hasWhat); sender.nextResult++ {
 		t := sender.hasWhat[sender.nextResult]
-		if p.planned[t] || !t.canBeCopied() || p.replicas.sizeOf(t) > sender.toMean || p.allowed != nil && !p.allowed[t] {
+		if p.planned[t] || !t.canBeCopied() || p.replicas.sizeOf(t) > sender.toMean || (p.allowed != nil && !p.allowed[t]) {
 			continue
 		}
 		if recipient := p.recipientFor(t); recipient != nil {
@@ -273,24 +276,30 @@ func (r *replicas) balanceCandidates(addresses []string) (senders, recipients []
 	if len(workers) == 0 {
 		return nil, nil
 	}
-	memory, mean := make([]int64, len(workers)), int64(0)
+	memory := make([]int64, len(workers))
+	mean := int64(0)
 	for i, w := range workers {
 		memory[i] = w.measure(r.config.Rebalance.Measure)
 		mean += memory[i] / int64(len(workers))
 	}
 	for i, w := range workers {
-		gap, low, high := int64(0), 0.0, math.Inf(1)
+		gap := int64(0)
+		low := 0.0
+		high := math.Inf(1)
 		if limit := float64(w.registration.MemoryLimit); limit > 0 {
 			gap = int64(r.config.Rebalance.SenderRecipientGap / 2 * limit)
-			low, high = r.config.Rebalance.SenderMin*limit, r.config.Rebalance.RecipientMax*limit
+			low = r.config.Rebalance.SenderMin * limit
+			high = r.config.Rebalance.RecipientMax * limit
 		}
 		s := &balanceCandidate{worker: w, position: i}
 		switch n := memory[i]; {
 		case len(w.hasWhat) > 0 && n >= mean+gap && float64(n) >= low:
-			s.toMean, s.toTolerance = n-mean, n-mean-gap
+			s.toMean = n - mean
+			s.toTolerance = n - mean - gap
 			senders = append(senders, s)
 		case n < mean-gap && float64(n) < high:
-			s.toMean, s.toTolerance = mean-n, mean-n-gap
+			s.toMean = mean - n
+			s.toTolerance = mean - n - gap
 			recipients = append(recipients, s)
 		}
 	}

@@ -89,8 +89,11 @@ func TestRebalanceMovesNothingToWorkersThatHaveStopped(t *testing.T) {
 // A sender that has left or has nothing to drop never sends a confirmation.
 func TestRebalanceDoesNotWaitForeverForItsSenders(t *testing.T) {
 	for name, change := range map[string]func(*script){
-		"left":   func(s *script) { s.lose("u") },
-		"silent": func(s *script) { s.now = s.now.Add(dropTimeout); s.do(Tick{}) },
+		"left": func(s *script) { s.lose("u") },
+		"silent": func(s *script) {
+			s.now = s.now.Add(dropTimeout)
+			s.do(Tick{})
+		},
 	} {
 		s := unbalanced(t)
 		s.do(Rebalance{ID: 1, Keys: ks("x7"), Timeout: time.Minute})
@@ -112,8 +115,11 @@ func TestRebalanceLimits(t *testing.T) {
 		before func(*script)
 		moved  int
 	}{
-		"below sender-min":      {func(c *Config) { c.Rebalance.SenderMin = 0.95 }, Rebalance{}, nil, 0},
-		"above recipient-max":   {nil, Rebalance{}, func(s *script) { s.use("v", 75); s.use("u", 110) }, 0},
+		"below sender-min": {func(c *Config) { c.Rebalance.SenderMin = 0.95 }, Rebalance{}, nil, 0},
+		"above recipient-max": {nil, Rebalance{}, func(s *script) {
+			s.use("v", 75)
+			s.use("u", 110)
+		}, 0},
 		"within the gap":        {func(c *Config) { c.Rebalance.SenderRecipientGap = 1 }, Rebalance{}, nil, 0},
 		"half of the gap":       {func(c *Config) { c.Rebalance.SenderRecipientGap = 0.4 }, Rebalance{}, nil, 3},
 		"only some keys":        {nil, Rebalance{Keys: ks("x7", "x8")}, nil, 2},
@@ -122,9 +128,13 @@ func TestRebalanceLimits(t *testing.T) {
 		"a worker is not there": {nil, Rebalance{Workers: []string{"nobody"}}, nil, 0},
 		"one is paused":         {nil, Rebalance{}, func(s *script) { s.status("v", "paused") }, 0},
 		"managed memory only":   {func(c *Config) { c.Rebalance.Measure = "managed" }, Rebalance{}, func(s *script) { s.use("v", 100) }, 5},
-		"it has them already":   {nil, Rebalance{}, func(s *script) { s.replica("v", "x0", "x1"); s.skip() }, 4},
+		"it has them already": {nil, Rebalance{}, func(s *script) {
+			s.replica("v", "x0", "x1")
+			s.skip()
+		}, 4},
 		"no limits of memory": {nil, Rebalance{}, func(s *script) {
-			s.m.workers.byAddress["u"].registration.MemoryLimit, s.m.workers.byAddress["v"].registration.MemoryLimit = 0, 0
+			s.m.workers.byAddress["u"].registration.MemoryLimit = 0
+			s.m.workers.byAddress["v"].registration.MemoryLimit = 0
 		}, 5},
 		"too large for the mean": {nil, Rebalance{Keys: ks("y")}, func(s *script) { s.data("y", "u", 1000) }, 0},
 	} {
@@ -137,7 +147,8 @@ func TestRebalanceLimits(t *testing.T) {
 			if c.before != nil {
 				c.before(s)
 			}
-			c.event.ID, c.event.Timeout = 1, time.Minute
+			c.event.ID = 1
+			c.event.Timeout = time.Minute
 			s.do(c.event)
 			n := 0
 			for _, as := range s.m.replicas.pending {

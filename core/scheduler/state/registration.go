@@ -71,7 +71,8 @@ func (e AddWorker) apply(m *Machine) {
 		return
 	}
 	m.workers.recallWithdrawals(w)
-	m.workers.byAddress[e.Address], m.workers.byName[w.registration.Name] = w, w
+	m.workers.byAddress[e.Address] = w
+	m.workers.byName[w.registration.Name] = w
 	m.workers.list = append(m.workers.list, w)
 	m.workers.threads += w.nthreads
 	m.workers.lastJoin = m.event.now
@@ -108,10 +109,12 @@ func (s *shared) rejectWorker(e AddWorker, reason string) {
 // worker at address lost contact with this scheduler or its predecessor. What the worker
 // has under such a key belongs to an earlier task, whose release it missed.
 func (m *Machine) definedSinceLossOf(address string) func(wire.Key) bool {
-	era, lost := uint8(1), m.workers.succeeds
+	era := uint8(1)
+	lost := m.workers.succeeds
 	for _, w := range m.workers.lost {
 		if w.address == address {
-			era, lost = w.lostInEra, true
+			era = w.lostInEra
+			lost = true
 		}
 	}
 	return func(k wire.Key) bool {
@@ -124,7 +127,7 @@ func (m *Machine) definedSinceLossOf(address string) func(wire.Key) bool {
 func (m *Machine) adoptReplica(w *worker, h wire.KeySize) {
 	t := m.tasks.Get(h.Key)
 	switch {
-	case t == nil || t.state == Erred || t.state == Released && !t.needed() && !t.is(flagRecovering) || !m.shuffles.continueOn(w, t.fedBarriers(nil)):
+	case t == nil || t.state == Erred || (t.state == Released && !t.needed() && !t.is(flagRecovering)) || !m.shuffles.continueOn(w, t.fedBarriers(nil)):
 		m.freeKey(w, h.Key)
 	case t.is(flagRecovering) && m.recovery.holdsBack(t, heldResult{w, h}):
 	case t.state == Memory:
@@ -156,14 +159,17 @@ func (e RemoveWorker) apply(m *Machine) {
 	delete(m.workers.byName, w.registration.Name)
 	m.workers.list = slices.DeleteFunc(m.workers.list, func(x *worker) bool { return x == w })
 	m.workers.threads -= w.nthreads
-	w.status, w.lastSeen, w.failedInputs = "closed", m.event.now, failedInputs{}
+	w.status = "closed"
+	w.lastSeen = m.event.now
+	w.failedInputs = failedInputs{}
 	m.placement.updateAvailability(w)
 	if w.death == nil {
 		w.death = w.newDeath() // completed later by the supervisor's report
 	}
 	w.death.noteRuns(w)
 	if e.Cause != "" {
-		w.death.Cause, w.death.ReportExpected = e.Cause, false
+		w.death.Cause = e.Cause
+		w.death.ReportExpected = false
 	}
 	// A worker that is stopped for exceeding its memory limit may still unregister cleanly.
 	expected := (e.Expected || w.death.expected) && !w.death.OutOfMemory
@@ -201,7 +207,8 @@ func (e RemoveWorker) apply(m *Machine) {
 // of workers at the same time.
 func (ix *workerIndex) rememberLost(w *worker) {
 	ix.era++
-	ix.lost, w.lostInEra = append(ix.lost, w), ix.era
+	ix.lost = append(ix.lost, w)
+	w.lostInEra = ix.era
 	old := 0
 	for len(ix.lost)-old > maxLostWorkers && w.lastSeen.Sub(ix.lost[old].lastSeen) >= rejoinTimeout {
 		old++
@@ -222,7 +229,8 @@ func (e WorkerStatus) apply(m *Machine) {
 		return
 	}
 	m.addStatusEvent(w, e.Status)
-	w.status, w.lastSeen = e.Status, m.event.now
+	w.status = e.Status
+	w.lastSeen = m.event.now
 	m.placement.updateAvailability(w)
 	m.placement.workersChanged()
 	m.operations.checkSoon()

@@ -26,7 +26,8 @@ func (q *operationQueue) beginReplacement(w *worker) {
 	if suspects := w.growth.Suspects(); suspects != nil {
 		w.retirement.replaced += "; that memory grew mostly while it ran " + strings.Join(suspects, ", ")
 	}
-	if w.retirement.sharesName = true; q.workers.byName[w.registration.Name] == w {
+	w.retirement.sharesName = true
+	if q.workers.byName[w.registration.Name] == w {
 		delete(q.workers.byName, w.registration.Name)
 	}
 	q.placement.updateAvailability(w)
@@ -37,7 +38,8 @@ func (q *operationQueue) beginReplacement(w *worker) {
 func (ix *workerIndex) findPredecessor(w *worker) {
 	for _, old := range ix.list {
 		if r := &old.retirement; r.replaced != "" && r.successor == nil && old.registration.Nanny == w.registration.Nanny {
-			r.successor, w.retirement.predecessor = w, old
+			r.successor = w
+			w.retirement.predecessor = old
 			return
 		}
 	}
@@ -50,7 +52,8 @@ func (m *Machine) endReplacement(w *worker) {
 		if o == nil {
 			continue
 		}
-		o.retirement.successor, o.retirement.predecessor = nil, nil
+		o.retirement.successor = nil
+		o.retirement.predecessor = nil
 		m.placement.updateAvailability(o)
 	}
 	name := w.registration.Name

@@ -50,7 +50,8 @@ func (r *replicas) remove(t *task, w *worker) bool {
 	if l == nil {
 		return false
 	}
-	pos, end := int(l.index), len(w.hasWhat)-1
+	pos := int(l.index)
+	end := len(w.hasWhat) - 1
 	t.whoHas.remove(l)
 	if pos != end {
 		moved := w.hasWhat[end]
@@ -108,7 +109,8 @@ func (s *taskSet) remove(t *task) {
 		s.index[s.list[i]] = i
 	}
 	s.list[end] = nil
-	if s.list = s.list[:end]; end == 0 {
+	s.list = s.list[:end]
+	if end == 0 {
 		*s = taskSet{} // release the memory of a large set
 	}
 }
@@ -116,7 +118,8 @@ func (s *taskSet) remove(t *task) {
 // next returns the next task, or nil when the iteration is done. It iterates backward, so
 // the returned task can safely be removed.
 func (s *taskSet) next() *task {
-	if s.cursor = min(s.cursor, len(s.list)); s.cursor == 0 {
+	s.cursor = min(s.cursor, len(s.list))
+	if s.cursor == 0 {
 		return nil
 	}
 	s.cursor--
@@ -207,7 +210,9 @@ func (r *replicas) dropSome(t *task, n int, condition func(*worker) bool) {
 	candidates := r.scratchWorkers[:0]
 	// The leaving and staying counts cover the workers that cannot drop their replica
 	// because their tasks need it.
-	responsive, leaving, staying := 0, 0, 0
+	responsive := 0
+	leaving := 0
+	staying := 0
 	holders := t.whoHas.len()
 	for i := range t.whoHas.len() {
 		w := t.whoHas.at(i)
@@ -280,8 +285,10 @@ func (r *replicas) noteOrder(w *worker) {
 func (r *replicas) sendOrders() {
 	for i, w := range r.workersWithOrders {
 		r.workersWithOrders[i] = nil
-		acquire, remove := w.orders.acquire, w.orders.remove
-		w.orders.acquire, w.orders.remove = nil, nil
+		acquire := w.orders.acquire
+		remove := w.orders.remove
+		w.orders.acquire = nil
+		w.orders.remove = nil
 		if r.workers.byAddress[w.address] != w {
 			continue
 		}

@@ -123,8 +123,9 @@ func (r *replicateOperation) replicaFinished(q *operationQueue, op *operation, p
 // check rescans the tasks from the beginning if nothing is pending or the workers have
 // changed, since replicas may have been lost.
 func (r *replicateOperation) check(q *operationQueue, op *operation) {
-	if op.pendingReplicas == 0 && r.next == len(r.tasks) || r.workersVersion != q.workers.version {
-		r.workersVersion, r.next = q.workers.version, 0
+	if (op.pendingReplicas == 0 && r.next == len(r.tasks)) || r.workersVersion != q.workers.version {
+		r.workersVersion = q.workers.version
+		r.next = 0
 	}
 	r.requestMore(q, op)
 }
@@ -161,7 +162,9 @@ func (r *replicateOperation) timedOut(q *operationQueue, op *operation) {
 func (r *replicateOperation) finish(q *operationQueue, op *operation, keys []wire.Key, reason string) {
 	result := OperationResult{Status: OperationOK, Copied: r.copied}
 	if len(keys) > 0 || r.N == 0 {
-		result.Status, result.Keys, result.Reason = OperationPartial, keys, fmt.Sprintf("%d keys: %s", len(keys), reason)
+		result.Status = OperationPartial
+		result.Keys = keys
+		result.Reason = fmt.Sprintf("%d keys: %s", len(keys), reason)
 	}
 	q.finish(op, result)
 }

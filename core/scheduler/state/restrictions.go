@@ -109,7 +109,8 @@ func (p *placement) releaseRestrictions(t *task) {
 	if l == nil {
 		return
 	}
-	if l.tasks--; l.tasks == 0 && l.queue.length == 0 {
+	l.tasks--
+	if l.tasks == 0 && l.queue.length == 0 {
 		delete(p.restrictions, l.id)
 		if p.lastRestrictions == l {
 			p.lastRestrictions = nil
@@ -156,7 +157,8 @@ func (p *placement) placeable(l *restrictions) (now, later bool) {
 	if l.checkedVersion != p.workers.version {
 		l.checkedVersion = p.workers.version
 		l.placeableNow, l.placeableLater = p.findPlaceable(l)
-		if l.support = (runtimeSupport{}); !l.placeableLater {
+		l.support = (runtimeSupport{})
+		if !l.placeableLater {
 			l.support = p.workers.findSupport(l)
 		}
 		if l.support.problem != "" && l.runtime == pythonRuntime && p.config.RefusesCommands {
@@ -177,7 +179,8 @@ func (p *placement) updateAnyPlatform(l *restrictions) {
 // findPlaceable computes the result of placeable, and sets l.anyPlatform as a side effect.
 func (p *placement) findPlaceable(l *restrictions) (now, later bool) {
 	l.anyPlatform = false
-	if now, later = p.findAllowed(l); now || l.platforms == nil {
+	now, later = p.findAllowed(l)
+	if now || l.platforms == nil {
 		return now, later
 	}
 	l.anyPlatform = true
@@ -325,7 +328,8 @@ func (m *Machine) HeldBack() (all []HeldBack) {
 	seen := 0
 	for t := range m.placement.unrunnable.eachWhile {
 		examples[t.restrictions] = cmp.Or(examples[t.restrictions], t)
-		if seen++; seen == maxExamples {
+		seen++
+		if seen == maxExamples {
 			break
 		}
 	}

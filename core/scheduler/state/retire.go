@@ -85,7 +85,8 @@ func (r *retireOperation) start(q *operationQueue, op *operation) {
 		q.finish(op, OperationResult{Status: OperationWorkerGone, Reason: "no worker with address " + r.Address})
 		return
 	}
-	if r.worker.retirement.operations++; r.worker.retirement.operations == 1 {
+	r.worker.retirement.operations++
+	if r.worker.retirement.operations == 1 {
 		r.worker.retirement.statusBefore = r.worker.status
 	}
 	if r.Replaced {
@@ -109,7 +110,7 @@ func (r *retireOperation) replicaFinished(q *operationQueue, op *operation, p *p
 	} else {
 		r.changed = true
 	}
-	if op.pendingReplicas == 0 || (r.changed || r.incomplete) && op.replicaRoom() > 0 {
+	if op.pendingReplicas == 0 || ((r.changed || r.incomplete) && op.replicaRoom() > 0) {
 		q.checkOneSoon(op)
 	}
 }
@@ -132,7 +133,9 @@ func (q *operationQueue) checkRetirementSoon(w *worker) {
 func (r *retireOperation) unchanged(q *operationQueue, op *operation) bool {
 	same := op.pendingReplicas > 0 && !r.changed && !(r.incomplete && op.replicaRoom() > 0) &&
 		r.workersVersion == q.workers.version && r.replicasAdded == r.worker.replicasAdded
-	r.workersVersion, r.replicasAdded, r.changed = q.workers.version, r.worker.replicasAdded, false
+	r.workersVersion = q.workers.version
+	r.replicasAdded = r.worker.replicasAdded
+	r.changed = false
 	return same
 }
 
@@ -147,7 +150,7 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 		return
 	}
 	successor := r.worker.retirement.successor
-	if r.unchanged(q, op) || successor != nil && successor.status == statusInit {
+	if r.unchanged(q, op) || (successor != nil && successor.status == statusInit) {
 		return
 	}
 	if r.Replaced && !r.Leaves { // a recipient that has paused would keep the worker waiting
@@ -244,7 +247,8 @@ func (r *replicas) requestFrom(w *worker, t *task, op *operation) bool {
 	if w == nil || !w.isStaying() || !t.canBeCopied() {
 		return false
 	}
-	if r.markHolders(t); w.holderMark == r.lastHolderMark {
+	r.markHolders(t)
+	if w.holderMark == r.lastHolderMark {
 		return false
 	}
 	r.request(t, w, op)
@@ -304,7 +308,8 @@ func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 		}
 	}
 	if len(unsaved) > 0 && r.WhileCopying && r.copied > r.copiedBefore {
-		r.copiedBefore, op.deadline = r.copied, q.event.now.Add(op.timeout)
+		r.copiedBefore = r.copied
+		op.deadline = q.event.now.Add(op.timeout)
 		return
 	}
 	if len(unsaved) > 0 {

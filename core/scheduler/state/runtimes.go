@@ -111,7 +111,8 @@ func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
 		return runtimeSupport{problem: standbyProblem, expected: true}
 	}
 
-	pools, counts := ix.ownPools(), l.selects
+	pools := ix.ownPools()
+	counts := l.selects
 	narrowed := slices.ContainsFunc(ix.list, counts) || slices.ContainsFunc(pools, func(p *workerPool) bool { return counts(p.next) })
 	if !narrowed {
 		counts = func(*worker) bool { return true }
@@ -147,7 +148,8 @@ func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
 	if d := ix.departed[l.runtime]; d != nil && counts(d) {
 		s.expected = true
 	}
-	if s.problem = runtimes.Explain(l.runtime, providers); narrowed && !l.isFree() {
+	s.problem = runtimes.Explain(l.runtime, providers)
+	if narrowed && !l.isFree() {
 		s.problem = "among the eligible workers, " + s.problem
 	}
 	return s

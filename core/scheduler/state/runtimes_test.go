@@ -194,9 +194,19 @@ func TestPolicyForUnsupportedTasks(t *testing.T) {
 		"a pool is unknown":       {nil, []WorkerPool{own, poolOf("other", "")}, nil, "waits", false},
 		"a pool may be scaled up": {fail, []WorkerPool{own, empty("python")}, nil, "warned", true},
 		"only a pool is known":    {fail, []WorkerPool{own}, func(s *script) { s.leave("w") }, "erred", true},
-		"a worker is paused":      {nil, []WorkerPool{own}, func(s *script) { s.join("v"); s.status("v", "paused") }, "waits", true},
-		"a worker was lost":       {nil, []WorkerPool{own}, func(s *script) { s.join("v"); s.lose("v") }, "waits", true},
-		"an outside worker left":  {fail, []WorkerPool{own}, func(s *script) { s.join("v"); s.leave("v"); s.wait(time.Minute) }, "warned", true},
+		"a worker is paused": {nil, []WorkerPool{own}, func(s *script) {
+			s.join("v")
+			s.status("v", "paused")
+		}, "waits", true},
+		"a worker was lost": {nil, []WorkerPool{own}, func(s *script) {
+			s.join("v")
+			s.lose("v")
+		}, "waits", true},
+		"an outside worker left": {fail, []WorkerPool{own}, func(s *script) {
+			s.join("v")
+			s.leave("v")
+			s.wait(time.Minute)
+		}, "warned", true},
 		"it came back without Python": {fail, []WorkerPool{own}, func(s *script) {
 			s.do(ofBoth("v"))
 			s.leave("v")
@@ -315,7 +325,8 @@ func TestAPoolLearnsOfAWithdrawal(t *testing.T) {
 func TestRuntimesPreferTheNewestWorkersSchema(t *testing.T) {
 	s := newScript(t)
 	pool := poolOf("db", "sql")
-	pool.Runtimes["sql"], pool.Runtimes["shell"] = "described", "shell"
+	pool.Runtimes["sql"] = "described"
+	pool.Runtimes["shell"] = "shell"
 	s.loads(pool)
 	for _, name := range []string{"old", "new"} {
 		w := ofClass(name, "db", "go", "sql")

@@ -28,7 +28,7 @@ type ScaleDown struct {
 // skips workers that have long-running tasks or participate in a shuffle, since that work
 // would have to restart, and workers that host actors, whose state would be lost.
 func (m *Machine) WorkersToClose(options ScaleDown) (addresses []string) {
-	if options.N == 0 || options.N < 0 && m.recovery != nil { // workers only look idle during a recovery
+	if options.N == 0 || (options.N < 0 && m.recovery != nil) { // workers only look idle during a recovery
 		return nil
 	}
 	if !(options.MemoryRatio > 0) {
@@ -40,7 +40,7 @@ func (m *Machine) WorkersToClose(options ScaleDown) (addresses []string) {
 	}
 	for _, g := range m.scaling.closeGroups(options) {
 		n := len(addresses) + len(g.workers)
-		if options.N >= 0 && n > options.N || len(m.workers.list)-n < options.Minimum {
+		if (options.N >= 0 && n > options.N) || len(m.workers.list)-n < options.Minimum {
 			break
 		}
 		budget.subtract(memoryBudgetOf(g.workers))
@@ -86,7 +86,7 @@ func (s *scaling) closeGroups(options ScaleDown) []*closeGroup {
 		// When a fixed number must close, workers that just joined are eligible too.
 		// Otherwise a worker that holds results would have to transfer them to the new
 		// one.
-		canEnd := w.isStaying() || w.status == statusInit && options.N > 0
+		canEnd := w.isStaying() || (w.status == statusInit && options.N > 0)
 		if (options.Valid == nil || valid[w.address] > 0) && w.seceded == 0 && w.actors == 0 && !s.shuffles.includes(w) && canEnd {
 			g.add(w)
 		}
@@ -131,7 +131,7 @@ func (r *memoryBudget) subtract(o memoryBudget) {
 
 // isSufficient reports whether the results fit in the budget.
 func (r *memoryBudget) isSufficient() bool {
-	return r.unlimited > 0 || r.bytes >= r.needed && (r.workers > 0 || r.needed == 0)
+	return r.unlimited > 0 || (r.bytes >= r.needed && (r.workers > 0 || r.needed == 0))
 }
 
 func compareCloseCost(a, b *closeGroup) int {

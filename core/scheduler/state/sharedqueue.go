@@ -87,14 +87,17 @@ func (p *placement) pushQueued(t *task) {
 
 func (s *sharedQueue) newQueue(l *lane) *laneQueue {
 	q := s.spare
-	if s.spare = nil; q == nil {
+	s.spare = nil
+	if q == nil {
 		q = &laneQueue{taskQueue: newTaskQueue(), owner: s}
 	}
 	if s.byLane == nil {
 		s.byLane = map[*lane]*laneQueue{}
 	}
 	s.byLane[l] = q
-	q.lane, q.shareIndex, q.dispatch = l, len(l.share.queues), 0
+	q.lane = l
+	q.shareIndex = len(l.share.queues)
+	q.dispatch = 0
 	l.share.queues = append(l.share.queues, q)
 	return q
 }
@@ -118,7 +121,9 @@ func (p *placement) removeQueued(t *task) {
 	list[end].shareIndex = q.shareIndex
 	list[end] = nil
 	t.lane.share.queues = list[:end]
-	q.lane, q.parked, s.spare = nil, nil, q
+	q.lane = nil
+	q.parked = nil
+	s.spare = q
 }
 
 // rerankQueue moves a queue that has tasks to its place among the other lanes' queues.
@@ -135,7 +140,8 @@ func (p *placement) rerankQueue(q *laneQueue) {
 }
 
 func (s *sharedQueue) check(queued map[*task]int, report reportFunc) {
-	length, first := 0, s.peek()
+	length := 0
+	first := s.peek()
 	for i, q := range s.turns.Items() {
 		q.check(queued, report)
 		length += q.length

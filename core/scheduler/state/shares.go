@@ -111,7 +111,7 @@ func (m *Machine) fadeShares() {
 		for i := range s.lanes {
 			s.lanes[i].Recent *= factor
 		}
-		if s.tasks > 0 || !s.Unused() && m.clients.byID[s.client] != nil {
+		if s.tasks > 0 || (!s.Unused() && m.clients.byID[s.client] != nil) {
 			return false
 		}
 		delete(ix.byClient, s.client)
@@ -153,7 +153,9 @@ func (a *rank) less(b *rank) bool {
 }
 
 func (p *placement) rankOf(t *task) rank {
-	s, all, threads := t.lane.share, &p.shares.all, p.workers.threads
+	s := t.lane.share
+	all := &p.shares.all
+	threads := p.workers.threads
 	return rank{t.priority[0], s.Load(all, threads) / s.weight, s.turn, t.lane.Load(all, threads), t.lane.index}
 }
 
@@ -188,7 +190,9 @@ func (ix *shareIndex) countQueued(l *lane, n int) {
 // countAssigned adds a task that is processing and has not seceded to the accounts if n is
 // 1, and removes it if n is -1. It counts once for each of its threads.
 func (p *placement) countAssigned(t *task, n int) {
-	ix, l, overtaking := &p.shares, t.lane, t.is(flagOvertaking)
+	ix := &p.shares
+	l := t.lane
+	overtaking := t.is(flagOvertaking)
 	threads := n * t.restrictions.threads
 	t.processingOn.extraSlots += threads - n
 	ix.activeLanes -= l.active()
@@ -249,7 +253,7 @@ const maxHandicap = 0.05
 // whose turn it is, so that it does not get every thread until it has caught up. It starts a
 // fraction of a task behind, so that a succession of new programs cannot starve an old one.
 func (p *placement) joinRivals(s *share) {
-	if len(s.queues) > 0 || s.Assigned > p.workers.threads || p.shares.queued == 0 && p.shares.all.Assigned == s.Assigned {
+	if len(s.queues) > 0 || s.Assigned > p.workers.threads || (p.shares.queued == 0 && p.shares.all.Assigned == s.Assigned) {
 		return
 	}
 	level := math.Inf(1)

@@ -27,7 +27,8 @@ func newSharedRun(tb testing.TB, workers, threads int, saturation float64) *shar
 	r := &sharedRun{durations: map[string]float64{}, done: map[string]int{}, serials: map[string]int{}}
 	r.clusterRun = newClusterRun(tb, workload{nbytes: 8}, workers, threads, func(c *Config) { c.WorkerSaturation = saturation })
 	for _, w := range r.m.workers.list {
-		w.registration.GDask, w.registration.Runtimes = true, []string{pythonRuntime, "go"}
+		w.registration.GDask = true
+		w.registration.Runtimes = []string{pythonRuntime, "go"}
 	}
 	r.secondsOf = func(k wire.Key) float64 { return r.durations[k.Prefix()] }
 	r.finished = func(k wire.Key) {
@@ -46,7 +47,8 @@ func (r *sharedRun) flat(client, job string, n int, seconds float64) UpdateGraph
 	for i := range n {
 		k := jobKey(job, r.serials[job])
 		r.serials[job]++
-		g.Tasks, g.Keys = append(g.Tasks, wire.TaskDef{Key: k, RunSpec: wire.StringOpaque("f"), Order: int64(i)}), append(g.Keys, k)
+		g.Tasks = append(g.Tasks, wire.TaskDef{Key: k, RunSpec: wire.StringOpaque("f"), Order: int64(i)})
+		g.Keys = append(g.Keys, k)
 	}
 	return g
 }
@@ -257,7 +259,8 @@ func TestPriorityComesBeforeShares(t *testing.T) {
 		r.do(urgent)
 		r.runFor(0.35)
 		clear(r.done)
-		if r.runFor(4); r.done["large"] > 0 {
+		r.runFor(4)
+		if r.done["large"] > 0 {
 			t.Errorf("saturation %v: finished %v", saturation, r.done)
 		}
 	}
@@ -284,7 +287,9 @@ func TestLargeJobsOfOneProgramRunInOrder(t *testing.T) {
 	}
 	r.runUntil(func() bool { return len(r.order) == len(want) })
 	sentEarly := func(k wire.Key) bool { return k == jobKey("batches", 0) || k == jobKey("batches", 1) }
-	if r.order, want = slices.DeleteFunc(r.order, sentEarly), slices.DeleteFunc(want, sentEarly); !slices.Equal(r.order, want) {
+	r.order = slices.DeleteFunc(r.order, sentEarly)
+	want = slices.DeleteFunc(want, sentEarly)
+	if !slices.Equal(r.order, want) {
 		t.Errorf("ran %v", names(r.order))
 	}
 }
@@ -321,14 +326,16 @@ func TestSmallGraphsCannotStarveALargeOne(t *testing.T) {
 		r := newSharedRun(t, 2, 2, 1.1)
 		r.do(r.flat("c", "large", 3000, 0.1))
 		r.runFor(1)
-		submitted, count := 0, r.finished
+		submitted := 0
+		count := r.finished
 		submit := func() {
 			submitted++
 			r.m.shareOf("c").lastLarge = time.Time{} // as if after a pause
 			r.do(r.flat(clientOf(submitted), "small", 1, 0.1))
 		}
 		r.finished = func(k wire.Key) {
-			if count(k); k.Prefix() == "small" {
+			count(k)
+			if k.Prefix() == "small" {
 				submit()
 			}
 		}
@@ -336,7 +343,8 @@ func TestSmallGraphsCannotStarveALargeOne(t *testing.T) {
 			submit()
 		}
 		clear(r.done)
-		if r.runFor(20); r.done["large"] < map[string]int{"one program": 250, "new programs": 800 / 13 / 2}[name] || r.done["small"] < 350 {
+		r.runFor(20)
+		if r.done["large"] < map[string]int{"one program": 250, "new programs": 800 / 13 / 2}[name] || r.done["small"] < 350 {
 			t.Errorf("%s: finished %v", name, r.done)
 		}
 	}
@@ -352,7 +360,8 @@ func TestNestedGraphsBuyNoShare(t *testing.T) {
 		r.do(g)
 	}
 	r.runFor(1)
-	if r.checkShare("second", 10, 0.5); r.done["parent"] > 0 {
+	r.checkShare("second", 10, 0.5)
+	if r.done["parent"] > 0 {
 		t.Errorf("nested tasks did not run first: finished %v", r.done)
 	}
 }
@@ -367,18 +376,21 @@ func TestFireAndForgetKeepsItsShareUntilItIsDone(t *testing.T) {
 	r.do(RemoveClient{ID: "other"})
 	r.checkShare("second", 10, 0.75)
 	r.do(RemoveClient{ID: "c"})
-	if r.runFor(10); len(r.m.placement.shares.list) > 0 {
+	r.runFor(10)
+	if len(r.m.placement.shares.list) > 0 {
 		t.Errorf("%d shares are left", len(r.m.placement.shares.list))
 	}
 }
 
 func TestRecoveredTasksBelongToTheirPrograms(t *testing.T) {
-	s, saved := newScript(t), new(record.State)
+	s := newScript(t)
+	saved := new(record.State)
 	s.do(Recover{State: saved, Epoch: 1})
 	s.do(AddClient{ID: "c", Weight: 3})
 	s.submit("a", "a")
 	nested := graph("b", "b")
-	nested.Client, nested.SubmittingTask = "task-client", ks("a")[0]
+	nested.Client = "task-client"
+	nested.SubmittingTask = ks("a")[0]
 	s.do(nested)
 	s.do(ClientDesiresKeys{Client: fireAndForget, Keys: ks("a", "b")})
 	s.do(RemoveClient{ID: "c"})
@@ -416,7 +428,8 @@ func BenchmarkManyPrograms(b *testing.B) {
 				b.StopTimer()
 				r := newNoopRun(n)
 				b.StartTimer()
-				all, each := r.graph, n/clients
+				all := r.graph
+				each := n / clients
 				for i := range clients {
 					r.graph = UpdateGraph{Client: fmt.Sprint("c", i), Tasks: all.Tasks[i*each : (i+1)*each], Keys: all.Keys[i*each : (i+1)*each]}
 					if i < clients-1 {

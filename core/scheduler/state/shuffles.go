@@ -111,8 +111,10 @@ func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error
 	if state, _ := m.State(key); state != Processing {
 		return p, fmt.Errorf("task %s requested shuffle %s, but its state is %v instead of processing", key, id, state)
 	}
-	p.RunID, p.BarrierRunSpec = m.shuffles.lastRunID+1, barrier.runSpec
-	if p.Workers = m.shuffles.workersFor(barrier.restrictions, statusRunning); len(p.Workers) == 0 {
+	p.RunID = m.shuffles.lastRunID + 1
+	p.BarrierRunSpec = barrier.runSpec
+	p.Workers = m.shuffles.workersFor(barrier.restrictions, statusRunning)
+	if len(p.Workers) == 0 {
 		p.Workers = m.shuffles.workersFor(barrier.restrictions, statusPaused) // the requesting worker may have paused by now
 	}
 	if len(p.Workers) == 0 {
@@ -199,7 +201,9 @@ func (ix *shuffleIndex) activate(s *shuffle) {
 type JoinShuffle struct{ ID, Worker string }
 
 func (e JoinShuffle) apply(m *Machine) {
-	if s, w := m.shuffles.active[e.ID], m.workers.byAddress[e.Worker]; s != nil && w != nil && !s.workers[w] {
+	s := m.shuffles.active[e.ID]
+	w := m.workers.byAddress[e.Worker]
+	if s != nil && w != nil && !s.workers[w] {
 		s.workers[w] = true
 		m.shuffles.recordWorker(s, w)
 	}

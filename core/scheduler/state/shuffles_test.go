@@ -59,14 +59,17 @@ func TestAWorkerThatComesBackBringsNoResultsOfAnEndedRun(t *testing.T) {
 func TestOutputTasksStartOnTheWorkerOfTheirPartition(t *testing.T) {
 	s := newScript(t, noFailFast)
 	s.join("w")
-	g, name := graph("", "in", "shuffle-barrier-s<-in"), wire.StrKey("out")
+	g := graph("", "in", "shuffle-barrier-s<-in")
+	name := wire.StrKey("out")
 	want := map[wire.Key]string{}
 	for i, worker := range []string{"v", "v", "v", "w"} {
 		index := wire.IntKey(int64(i))
 		for _, key := range []wire.Key{wire.TupleKey(name, index), wire.TupleKey(name, wire.IntKey(0), index)} {
 			d := taskDef("out<-shuffle-barrier-s")
-			d.Key, want[key] = key, worker
-			g.Tasks, g.Keys = append(g.Tasks, d), append(g.Keys, key)
+			d.Key = key
+			want[key] = worker
+			g.Tasks = append(g.Tasks, d)
+			g.Keys = append(g.Keys, key)
 		}
 	}
 	s.do(g)
@@ -86,12 +89,17 @@ func TestOutputTasksStartOnTheWorkerOfTheirPartition(t *testing.T) {
 func TestConsumersPassWaitingOutputTasks(t *testing.T) {
 	s := newScript(t, noFailFast)
 	s.join("w")
-	g, workers := graph("", "in", "shuffle-barrier-s<-in"), map[string]string{}
+	g := graph("", "in", "shuffle-barrier-s<-in")
+	workers := map[string]string{}
 	output := func(i int) wire.Key { return wire.TupleKey(wire.StrKey("out"), wire.IntKey(int64(i))) }
 	for i := range 4 * maxWaitingAtInputs {
-		out, consumer := taskDef("out<-shuffle-barrier-s"), taskDef(fmt.Sprintf("use%d", i))
-		out.Key, consumer.Dependencies, workers[fmt.Sprint(i)] = output(i), []wire.Key{output(i)}, "w"
-		g.Tasks, g.Keys = append(g.Tasks, out, consumer), append(g.Keys, consumer.Key)
+		out := taskDef("out<-shuffle-barrier-s")
+		consumer := taskDef(fmt.Sprintf("use%d", i))
+		out.Key = output(i)
+		consumer.Dependencies = []wire.Key{output(i)}
+		workers[fmt.Sprint(i)] = "w"
+		g.Tasks = append(g.Tasks, out, consumer)
+		g.Keys = append(g.Keys, consumer.Key)
 	}
 	s.do(g)
 	plan, err := json.Marshal(workers)

@@ -10,7 +10,8 @@ import (
 // startingPython returns a worker that is named after its reason to start Python.
 func startingPython(reason string) AddWorker {
 	w := ofClass(reason, "", "go", "python")
-	w.Host, w.PythonStart = "host", reason
+	w.Host = "host"
+	w.PythonStart = reason
 	return w
 }
 
@@ -36,7 +37,8 @@ func TestStandby_DependsOnTheOtherWorkers(t *testing.T) {
 func TestStandby_OutlastsTheDedicatedWorker(t *testing.T) {
 	s := newScript(t, failUnsupported)
 	plain := startingPython(wire.PythonOnDemand)
-	plain.NThreads, plain.Resources = 8, map[string]float64{"GPU": 1}
+	plain.NThreads = 8
+	plain.Resources = map[string]float64{"GPU": 1}
 	s.do(plain)
 	s.do(startingPython(wire.PythonDedicated))
 	s.leave(wire.PythonDedicated)

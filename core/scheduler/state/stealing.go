@@ -48,7 +48,8 @@ type StealResponse struct {
 
 func (e StealResponse) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
-	w, t := m.reportingWorker(e.Worker), m.tasks.Get(e.Key)
+	w := m.reportingWorker(e.Worker)
+	t := m.tasks.Get(e.Key)
 	if w == nil || t == nil {
 		return
 	}
@@ -67,7 +68,7 @@ func (e StealResponse) apply(m *Machine) {
 
 // canTake reports whether w is still able to take t.
 func (s *stealing) canTake(w *worker, t *task) bool {
-	if !w.running() || !t.restrictions.allows(w) || !w.accepts(t) || s.tasks.unreadable > 0 && t.unsafeInputs(w) > 0 {
+	if !w.running() || !t.restrictions.allows(w) || !w.accepts(t) || (s.tasks.unreadable > 0 && t.unsafeInputs(w) > 0) {
 		return false
 	}
 	_, inputBytes := s.placement.estimateOn(t, w)
@@ -115,7 +116,8 @@ func (s *stealing) end(t *task) {
 	old := s.inFlight[t]
 	delete(s.inFlight, t)
 	t.clear(flagStealing)
-	victim, thief := old.victim, old.thief
+	victim := old.victim
+	thief := old.thief
 	victim.steals.outgoing -= t.restrictions.threads
 	victim.steals.seconds += old.victimSeconds
 	victim.clearRounding()
@@ -254,7 +256,7 @@ func (r *stealRun) collectCandidates(v *victim, depth int) {
 func (r *stealRun) stealFrom(v *victim, level int) {
 	paused := v.status == statusPaused
 	for _, t := range v.candidates[level] {
-		if len(r.thieves) == 0 || r.comparisonsLeft <= 0 || !paused && v.expectedSlots() <= v.nthreads {
+		if len(r.thieves) == 0 || r.comparisonsLeft <= 0 || (!paused && v.expectedSlots() <= v.nthreads) {
 			return
 		}
 		thief := r.chooseThief(t)
@@ -262,7 +264,8 @@ func (r *stealRun) stealFrom(v *victim, level int) {
 			continue
 		}
 		runSeconds := t.work(r.placement.estimateSeconds(t))
-		victimSeconds, thiefSeconds := runSeconds+r.transferSeconds(t, v.worker), runSeconds+r.transferSeconds(t, thief)
+		victimSeconds := runSeconds + r.transferSeconds(t, v.worker)
+		thiefSeconds := runSeconds + r.transferSeconds(t, thief)
 		if !paused && thief.expectedOccupancy()+thiefSeconds > v.expectedOccupancy()-victimSeconds/2 {
 			continue
 		}
@@ -323,12 +326,13 @@ type thiefComparison struct {
 
 func (c *thiefComparison) consider(w *worker) {
 	c.run.comparisonsLeft--
-	if c.namedOnly && !c.task.restrictions.names(w) || !c.run.canTake(w, c.task) {
+	if (c.namedOnly && !c.task.restrictions.names(w)) || !c.run.canTake(w, c.task) {
 		return
 	}
 	x := cost{startSeconds: w.expectedOccupancy()/float64(w.nthreads) + c.run.transferSeconds(c.task, w), nbytes: w.nbytes}
 	if c.best == nil || x.less(c.cost) {
-		c.best, c.cost = w, x
+		c.best = w
+		c.cost = x
 	}
 }
 

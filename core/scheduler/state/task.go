@@ -131,7 +131,8 @@ func (ix *taskIndex) addWaiters(t *task, n int32) {
 	if t.waiters == 0 {
 		ix.needed++
 	}
-	if t.waiters += n; t.waiters == 0 {
+	t.waiters += n
+	if t.waiters == 0 {
 		ix.needed--
 	}
 }
@@ -211,8 +212,12 @@ func (t *task) addresses() []string {
 
 func (s *shared) newTask(k wire.Key) *task {
 	t := s.tasks.Add(k)
-	t.key, t.nbytes, t.recommended, t.processingIndex = k, -1, noRecommendation, -1
-	t.group, t.era = s.groupOf(k), s.workers.era
+	t.key = k
+	t.nbytes = -1
+	t.recommended = noRecommendation
+	t.processingIndex = -1
+	t.group = s.groupOf(k)
+	t.era = s.workers.era
 	t.prefix = t.group.prefix
 	t.group.tasks++
 	s.tasks.counts[Released]++
@@ -237,7 +242,8 @@ func addDependency(t, d *task) {
 // removeDependency removes t.dependencies[i] and its reverse edge.
 func (t *task) removeDependency(i int) {
 	e := t.dependencies[i]
-	d, at := e.task, int(e.index)
+	d := e.task
+	at := int(e.index)
 	if end := len(d.dependents) - 1; at != end {
 		moved := d.dependents[end]
 		d.dependents[at] = moved

@@ -72,7 +72,8 @@ func (m *Machine) traceTransition(g *tracedGraph, from, to State) {
 	case to.active() && !from.active():
 		g.active++
 	case from.active() && !to.active():
-		if g.active--; g.active == 0 {
+		g.active--
+		if g.active == 0 {
 			m.records.traces.ending = append(m.records.traces.ending, g)
 		}
 	}
@@ -83,7 +84,8 @@ func (m *Machine) traceTransition(g *tracedGraph, from, to State) {
 func (m *Machine) endGraphSpans() {
 	for _, g := range m.records.traces.ending {
 		if g.active == 0 && !g.ended {
-			g.End, g.ended = m.event.now, true
+			g.End = m.event.now
+			g.ended = true
 			m.output.GraphSpans = append(m.output.GraphSpans, g.GraphSpan)
 		}
 	}

@@ -109,7 +109,8 @@ func (m *Machine) runTransitions() {
 			m.transitions.recommendations = m.transitions.recommendations[:n-1]
 			s := t.recommended
 			t.recommended = noRecommendation
-			if s = t.reviseRecommendation(s); s != t.state && s != noRecommendation {
+			s = t.reviseRecommendation(s)
+			if s != t.state && s != noRecommendation {
 				m.transition(t, s)
 			}
 		}
@@ -118,7 +119,8 @@ func (m *Machine) runTransitions() {
 			continue
 		}
 		if len(m.transitions.ready) == 0 {
-			if m.placement.dispatchQueued(); len(m.transitions.recommendations)+len(m.transitions.ready) == 0 {
+			m.placement.dispatchQueued()
+			if len(m.transitions.recommendations)+len(m.transitions.ready) == 0 {
 				return
 			}
 			continue
@@ -136,7 +138,7 @@ func (m *Machine) placeReady() {
 	m.transitions.placing = len(r)
 	for i, t := range r {
 		r[i] = nil
-		if t.waitingOn == 0 && (t.state == Waiting || t.state == NoWorker || t.state == Queued && m.tasks.unreadable > 0) {
+		if t.waitingOn == 0 && (t.state == Waiting || t.state == NoWorker || (t.state == Queued && m.tasks.unreadable > 0)) {
 			if t.needed() {
 				m.transition(t, Processing)
 			} else {
@@ -211,7 +213,11 @@ func (m *Machine) setState(t *task, s State) {
 	}
 	t.state = s
 	r := m.records.transitions.Next()
-	r.Key, r.From, r.To, r.Stimulus, r.Time = t.key, old, s, m.stimulusName(), m.event.now
+	r.Key = t.key
+	r.From = old
+	r.To = s
+	r.Stimulus = m.stimulusName()
+	r.Time = m.event.now
 	if len(m.records.collectors) > 0 && (s == Memory || s == Erred) {
 		m.collectFinished(t)
 	}
@@ -220,7 +226,8 @@ func (m *Machine) setState(t *task, s State) {
 	}
 	m.tasks.counts[old]--
 	m.tasks.counts[s]++
-	p, g := t.prefix, t.group
+	p := t.prefix
+	g := t.group
 	p.counts[old]--
 	p.counts[s]++
 	p.stateEntries[s]++
@@ -241,7 +248,8 @@ func (m *Machine) setState(t *task, s State) {
 		m.shuffles.barrierChanged(t, s)
 	}
 	m.countProgress(t, old)
-	if was, is := old.active(), s.active(); was != is {
+	was, is := old.active(), s.active()
+	if was != is {
 		d := int32(1)
 		if was {
 			d = -1
@@ -357,7 +365,8 @@ func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 	t.waitingOn = 0
 	for i := range t.dependents {
 		if d := t.dependents[i].task; d.state == Waiting {
-			if d.waitingOn--; d.waitingOn == 0 {
+			d.waitingOn--
+			if d.waitingOn == 0 {
 				m.transitions.recommend(d, Processing)
 			}
 		}
@@ -384,7 +393,8 @@ func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 func (m *Machine) keyInMemoryMessage(t *task) *wire.KeyInMemory {
 	k := &wire.KeyInMemory{Key: t.key, Workers: t.addresses(), Nbytes: m.sizeOf(t)}
 	if t.resultType != nil {
-		k.Type, k.Typename = t.resultType.class, t.resultType.name
+		k.Type = t.resultType.class
+		k.Typename = t.resultType.name
 	}
 	return k
 }
@@ -464,7 +474,9 @@ func (m *Machine) toForgotten(t *task) {
 	t.setLane(nil)
 	m.tasks.Remove(t)
 	// Tasks are allocated in slabs, so t itself is not freed yet. Drop its references.
-	t.runSpec, t.rare, t.resultType = wire.Opaque{}, nil, nil
+	t.runSpec = wire.Opaque{}
+	t.rare = nil
+	t.resultType = nil
 }
 
 // check verifies that no recommendations are pending.

@@ -69,7 +69,8 @@ func (f *failedInputs) note(e *wire.TaskErred) {
 		}
 		f.count = 1
 	}
-	f.latest, f.next = e, 1
+	f.latest = e
+	f.next = 1
 	x := f.byKey[e.Key]
 	if x == nil {
 		x = &failedInput{key: e.Key}
@@ -79,7 +80,8 @@ func (f *failedInputs) note(e *wire.TaskErred) {
 		f.byKey[e.Key] = x
 		f.waiting = append(f.waiting, x)
 	}
-	x.failure, x.asked = e, false
+	x.failure = e
+	x.asked = false
 }
 
 func (f *failedInputs) latestKey() wire.Key {
@@ -98,7 +100,7 @@ func isOutOfStep(e *wire.TaskErred) bool {
 
 // isUnreadable reports whether the failures so far show that the worker cannot read the input.
 func (x *failedInput) isUnreadable() bool {
-	return x.fetches >= maxFetches || x.fetches > 0 && !x.asked && x.alone != nil && !isOutOfStep(x.failure)
+	return x.fetches >= maxFetches || (x.fetches > 0 && !x.asked && x.alone != nil && !isOutOfStep(x.failure))
 }
 
 // blameInput handles a report that t did not run because w could not read one of its
@@ -181,7 +183,8 @@ func (m *Machine) askForGroup(w *worker) {
 	if len(f.group) == 0 {
 		return
 	}
-	msg, nbytes := &wire.AcquireReplicas{StimulusID: "fetch-failed-inputs"}, int64(0)
+	msg := &wire.AcquireReplicas{StimulusID: "fetch-failed-inputs"}
+	nbytes := int64(0)
 	for _, x := range f.group {
 		t := m.tasks.Get(x.key)
 		x.asked = true
@@ -253,13 +256,14 @@ func (t *task) whyNotAtHolder(input *task) string {
 // a recomputed result may be readable.
 func (ix *taskIndex) clearUnreadable(t *task) {
 	t.clear(flagUnreadable)
-	t.rare.unreadableOn, t.rare.readError = nil, ""
+	t.rare.unreadableOn = nil
+	t.rare.readError = ""
 	ix.unreadable--
 }
 
 // canRead reports whether w holds t's result or may be able to fetch it.
 func (w *worker) canRead(t *task) bool {
-	return !t.is(flagUnreadable) || t.whoHas.find(w) != nil || len(t.rare.unreadableOn) < maxFailedReaders && !slices.Contains(t.rare.unreadableOn, w.address)
+	return !t.is(flagUnreadable) || t.whoHas.find(w) != nil || (len(t.rare.unreadableOn) < maxFailedReaders && !slices.Contains(t.rare.unreadableOn, w.address))
 }
 
 // canBeCopied reports whether it may be possible to replicate the result to another worker.
@@ -318,7 +322,7 @@ func (p *placement) bestReader(t *task, eligible func(*worker) bool) (best *work
 // check verifies that each failed input is listed exactly once and that a refetch is in
 // progress.
 func (f *failedInputs) check(w *worker, report reportFunc) {
-	if len(f.byKey) != len(f.waiting)+len(f.group) || len(f.waiting) > 0 && len(f.group) == 0 {
+	if len(f.byKey) != len(f.waiting)+len(f.group) || (len(f.waiting) > 0 && len(f.group) == 0) {
 		report("failed inputs are not being refetched by "+w.address, "")
 	}
 }

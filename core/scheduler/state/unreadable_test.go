@@ -120,7 +120,8 @@ func TestABadInputIsSoonFoundAmongMany(t *testing.T) {
 	s.scatter("c", "u", keys...)
 	s.submit("y", on("y<-"+strings.Join(keys, ","), "v"))
 	s.skip()
-	requests, broken := 1, false
+	requests := 1
+	broken := false
 	s.inputFails("v", "0", "boom", keys...)
 	for ; requests < 1000; requests++ {
 		asked := ""

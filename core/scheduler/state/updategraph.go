@@ -90,7 +90,10 @@ func (m *Machine) wantKeys(c *client, keys []wire.Key, created []*task) (unfinis
 		var t *task
 		if i < len(created) && created[i].key == k {
 			t = created[i]
-		} else if t = m.tasks.Get(k); t == nil {
+		} else {
+			t = m.tasks.Get(k)
+		}
+		if t == nil {
 			m.sendCancelled(c, k, "lost dependencies", "the key is not known to the scheduler, and the graph has no task for it")
 			continue
 		}

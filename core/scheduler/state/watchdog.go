@@ -83,7 +83,8 @@ func (d *watchdog) run() {
 	d.runID++
 	d.checkAssignedTasks()
 	d.checkUnassignedTasks()
-	d.scanning, d.scanPosition = true, 0
+	d.scanning = true
+	d.scanPosition = 0
 	d.scan()
 }
 
@@ -97,7 +98,8 @@ func (d *watchdog) scan() {
 				d.checkWaitingTask(t)
 			}
 		}
-		if d.scanPosition = next; next > 0 {
+		d.scanPosition = next
+		if next > 0 {
 			return
 		}
 	}

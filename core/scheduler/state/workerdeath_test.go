@@ -20,7 +20,9 @@ type deathTest struct {
 func newDeathTest(t *testing.T, forgiven int) *deathTest {
 	t.Helper()
 	c := DefaultConfig()
-	c.Validate, c.AllowedFailures, c.FailFastGrace = true, forgiven, time.Hour
+	c.Validate = true
+	c.AllowedFailures = forgiven
+	c.FailFastGrace = time.Hour
 	w := &deathTest{m: New(c), now: time.Unix(1e9, 0)}
 	w.apply(t, AddClient{ID: "c"})
 	w.apply(t, UpdateGraph{Client: "c", Keys: []wire.Key{wire.StrKey("x")},
@@ -209,16 +211,42 @@ func TestKilledWorkerErrorsDescribeTheDeaths(t *testing.T) {
 		first bool // whether the report arrives before RemoveWorker
 		want  string
 	}{
-		"after, by address":     {func(e WorkerExit) WorkerExit { e.Address = "w1"; return e }, false, "w1: " + story},
-		"after, by process":     {func(e WorkerExit) WorkerExit { e.Pid = 100; return e }, false, "w1: " + story},
-		"before, by address":    {func(e WorkerExit) WorkerExit { e.Address = "w1"; return e }, true, "w1: " + story},
-		"before, by process":    {func(e WorkerExit) WorkerExit { e.Pid = 100; return e }, true, "w1: " + story},
-		"of another address":    {func(e WorkerExit) WorkerExit { e.Address = "v"; return e }, false, "w1: " + lost},
-		"of another process":    {func(e WorkerExit) WorkerExit { e.Pid = 99; return e }, true, "w1: " + lost},
-		"of nobody":             {func(e WorkerExit) WorkerExit { return e }, false, "w1: " + lost},
-		"an exit code":          {func(WorkerExit) WorkerExit { return WorkerExit{Address: "w1", ExitCode: 3} }, false, "w1: exit code 3"},
-		"the address counts":    {func(e WorkerExit) WorkerExit { e.Address, e.Pid = "w1", 77; return e }, true, "w1: " + story},
-		"the address counts II": {func(e WorkerExit) WorkerExit { e.Address, e.Pid = "v", 100; return e }, false, "w1: " + lost},
+		"after, by address": {func(e WorkerExit) WorkerExit {
+			e.Address = "w1"
+			return e
+		}, false, "w1: " + story},
+		"after, by process": {func(e WorkerExit) WorkerExit {
+			e.Pid = 100
+			return e
+		}, false, "w1: " + story},
+		"before, by address": {func(e WorkerExit) WorkerExit {
+			e.Address = "w1"
+			return e
+		}, true, "w1: " + story},
+		"before, by process": {func(e WorkerExit) WorkerExit {
+			e.Pid = 100
+			return e
+		}, true, "w1: " + story},
+		"of another address": {func(e WorkerExit) WorkerExit {
+			e.Address = "v"
+			return e
+		}, false, "w1: " + lost},
+		"of another process": {func(e WorkerExit) WorkerExit {
+			e.Pid = 99
+			return e
+		}, true, "w1: " + lost},
+		"of nobody":    {func(e WorkerExit) WorkerExit { return e }, false, "w1: " + lost},
+		"an exit code": {func(WorkerExit) WorkerExit { return WorkerExit{Address: "w1", ExitCode: 3} }, false, "w1: exit code 3"},
+		"the address counts": {func(e WorkerExit) WorkerExit {
+			e.Address = "w1"
+			e.Pid = 77
+			return e
+		}, true, "w1: " + story},
+		"the address counts II": {func(e WorkerExit) WorkerExit {
+			e.Address = "v"
+			e.Pid = 100
+			return e
+		}, false, "w1: " + lost},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t, func(c *Config) { c.AllowedFailures = 1 })
@@ -320,7 +348,8 @@ func TestExpectedDeathsAreNotHeldAgainstTasks(t *testing.T) {
 	wanted := WorkerExit{Address: "w", Pid: pid, Expected: true}
 	killed := WorkerExit{Address: "w", Pid: pid, ExitCode: -1, Signal: "killed"}
 	oom := WorkerExit{Address: "w", Pid: pid, Expected: true, OOM: true}
-	unsaid, said := RemoveWorker{Address: "w"}, RemoveWorker{Address: "w", Expected: true}
+	unsaid := RemoveWorker{Address: "w"}
+	said := RemoveWorker{Address: "w", Expected: true}
 	for name, c := range map[string]struct {
 		events []Event
 		count  int
@@ -346,7 +375,7 @@ func TestExpectedDeathsAreNotHeldAgainstTasks(t *testing.T) {
 				s.do(e)
 			}
 			x := s.m.tasks.Get(ks("x")[0])
-			if int(x.suspicious) != c.count || x.prefix.suspicious-x.prefix.acquitted != int64(c.count) || x.rare != nil && len(x.rare.deaths) != c.count {
+			if int(x.suspicious) != c.count || x.prefix.suspicious-x.prefix.acquitted != int64(c.count) || (x.rare != nil && len(x.rare.deaths) != c.count) {
 				t.Errorf("%d deaths count, %d of its prefix, want %d", x.suspicious, x.prefix.suspicious-x.prefix.acquitted, c.count)
 			}
 			s.states("x no-worker")

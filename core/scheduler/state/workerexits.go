@@ -54,7 +54,9 @@ func (m *Machine) workerEnded(w *worker, expected bool, reason string) {
 		m.endReplacement(w)
 	}
 	if why := w.retirement.replaced; why != "" && expected && !w.death.TakenAway() {
-		w.death.Reported, w.death.Reason, w.death.Cause = true, failure.Replaced, why
+		w.death.Reported = true
+		w.death.Reason = failure.Replaced
+		w.death.Cause = why
 		Happened{
 			Type: status.WorkerLeft, Worker: w.registration.Name, Address: w.address, Cause: failure.Replaced,
 			Text: fmt.Sprintf("worker %s was %s", w.registration.Name, w.death.Summary()),
@@ -112,11 +114,13 @@ func (m *Machine) countSureExits() {
 
 func (x *workerExits) count(w *worker) {
 	end := &WorkerEnd{w.lastSeen, &w.death.Death}
-	if x.latest = append(x.latest, end); len(x.latest) > maxExits {
+	x.latest = append(x.latest, end)
+	if len(x.latest) > maxExits {
 		x.latest = slices.Delete(x.latest, 0, 1)
 	}
 	if x.reasons == nil {
-		x.reasons, x.crashed = map[string]int64{}, map[string]*crashes{}
+		x.reasons = map[string]int64{}
+		x.crashed = map[string]*crashes{}
 	}
 	x.reasons[end.Kind()]++
 	c := x.of(w)

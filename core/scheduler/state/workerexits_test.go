@@ -29,7 +29,9 @@ func TestRestartsAreCountedForEachWorker(t *testing.T) {
 		s := newScript(t)
 		for i := range 3 {
 			w := test.worker
-			w.Address, w.ServerID, w.Status = fmt.Sprint("w", i), fmt.Sprint("id", i), "running"
+			w.Address = fmt.Sprint("w", i)
+			w.ServerID = fmt.Sprint("id", i)
+			w.Status = "running"
 			s.do(w)
 			if i == 2 {
 				break
@@ -50,7 +52,7 @@ func TestRestartsAreCountedForEachWorker(t *testing.T) {
 		if got != test.want {
 			t.Errorf("%s: %s, want %s", name, got, test.want)
 		}
-		if reasons, latest := s.m.UnexpectedExits(); len(latest) != ends.Count || ends.Count > 0 && reasons[ends.Last.Kind()] != 2 {
+		if reasons, latest := s.m.UnexpectedExits(); len(latest) != ends.Count || (ends.Count > 0 && reasons[ends.Last.Kind()] != 2) {
 			t.Errorf("%s: %v, %v", name, reasons, latest)
 		}
 	}

@@ -99,7 +99,8 @@ func (l *Logger) Rest(now time.Time) (rest []*Message) {
 // the function has too many distinct causes, and to a global counter if there are too
 // many kinds.
 func (l *Logger) kindOf(t *Task) *kind {
-	want, causes := t.Kind(), 0
+	want := t.Kind()
+	causes := 0
 	for _, k := range l.kinds {
 		if k.Kind == want {
 			return k
@@ -129,7 +130,9 @@ func (k *kind) message(now time.Time) *Message {
 	if k.logged > 0 {
 		m.Since = now.Sub(k.told)
 	}
-	k.latest, k.count, k.told = nil, 0, now
+	k.latest = nil
+	k.count = 0
+	k.told = now
 	k.logged++
 	return m
 }

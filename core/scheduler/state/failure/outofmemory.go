@@ -60,7 +60,7 @@ func OutOfMemory(k wire.Key, deaths []*Death, allowed int, s Shortage) *Cause {
 		fmt.Fprintf(&b, ", and the task has %s in %s", units.FormatBytes(s.InputBytes), units.Count(s.Inputs, "input"))
 	}
 	b.WriteString(". " + s.advice(used))
-	if last.Reason != killedForMemory && last.Cause == "" && used < s.Threshold || last.Inferred {
+	if (last.Reason != killedForMemory && last.Cause == "" && used < s.Threshold) || last.Inferred {
 		b.WriteString(" It was not gdask that killed the task, so also check that the machine or container has enough memory for all of its workers.")
 	} else {
 		b.WriteString(" A higher memory limit (--memory-limit) also helps, but fewer threads do not.")

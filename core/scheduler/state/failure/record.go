@@ -12,7 +12,9 @@ func (c *Cause) Record() *record.Failure {
 		MemoryNote: c.memoryNote,
 	}
 	if t := c.Failed; t != nil {
-		f.Time, f.Client, f.Workers = t.At, t.Client, t.ErredOn
+		f.Time = t.At
+		f.Client = t.Client
+		f.Workers = t.ErredOn
 	}
 	for _, d := range c.Deaths {
 		b, _ := d.MarshalMsg(nil) // never fails

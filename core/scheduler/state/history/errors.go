@@ -74,9 +74,13 @@ func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt, fin
 		h.failed.add(t)
 	}
 
-	a.Time, a.Key, a.Client, a.Message = t.At, strings.Clone(t.Name()), t.Client, strings.Clone(t.Summary())
+	a.Time = t.At
+	a.Key = strings.Clone(t.Name())
+	a.Client = t.Client
+	a.Message = strings.Clone(t.Summary())
 	g := h.errors.take(kind, causeOf(a.Message), &h.journal)
-	if g.count++; g.count == 1 {
+	g.count++
+	if g.count == 1 {
 		g.first = t.At
 	}
 	if a.Retried {
@@ -85,7 +89,9 @@ func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt, fin
 	if len(g.attempts) == h.errors.kept {
 		g.attempts = slices.Delete(g.attempts, 0, 1)
 	}
-	g.task, g.attempts, g.current = t, append(g.attempts, a), false
+	g.task = t
+	g.attempts = append(g.attempts, a)
+	g.current = false
 	h.errors.groups = append(h.errors.groups, g)
 }
 
@@ -121,7 +127,7 @@ func causeOf(message string) string {
 	words := strings.FieldsFunc(message, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`()[]{}"',:=`, r) })
 	var kept []string
 	for i, w := range words {
-		isExit := i > 0 && words[i-1] == "signal" || i > 1 && words[i-2] == "exit" && (words[i-1] == "code" || words[i-1] == "status")
+		isExit := (i > 0 && words[i-1] == "signal") || (i > 1 && words[i-2] == "exit" && (words[i-1] == "code" || words[i-1] == "status"))
 		if isExit || !strings.ContainsAny(w, "0123456789") {
 			kept = append(kept, w)
 		}

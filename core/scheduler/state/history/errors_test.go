@@ -14,13 +14,15 @@ import (
 
 func TestHistoryIsBoundedInBytes(t *testing.T) {
 	h := New(1 << 20)
-	text, traceback := "no"+strings.Repeat("ä", 1<<20), strings.Repeat("x", 1<<20)+"the end"
+	text := "no" + strings.Repeat("ä", 1<<20)
+	traceback := strings.Repeat("x", 1<<20) + "the end"
 	for i := range 1000 {
 		k := wire.StrKey(fmt.Sprint("k", i))
 		cause := &failure.Cause{Key: k, ExceptionText: text, TracebackText: traceback}
 		h.AddFailure("k", failure.NewTask(cause, time.Now(), "c", nil), status.Attempt{}, true)
 	}
-	tasks, bytes := h.FailedTasks(), 0
+	tasks := h.FailedTasks()
+	bytes := 0
 	for _, task := range tasks {
 		bytes += len(task.ExceptionText) + len(task.TracebackText)
 	}

@@ -67,7 +67,9 @@ func (e *events) lists() [5]*ring.Ring[*Event] {
 // Correct updates the type and text of an event.
 func (h *History) Correct(e *Event, t status.EventType, text string) {
 	if e.Type != t || e.Text != text {
-		e.Type, e.Text, e.current = t, text, false
+		e.Type = t
+		e.Text = text
+		e.current = false
 		h.changes++
 	}
 }
@@ -75,7 +77,8 @@ func (h *History) Correct(e *Event, t status.EventType, text string) {
 // SetCause updates the cause of an event.
 func (h *History) SetCause(e *Event, cause string) {
 	if e.Cause != cause {
-		e.Cause, e.current = cause, false
+		e.Cause = cause
+		e.current = false
 		h.changes++
 	}
 }

@@ -104,7 +104,8 @@ func (p *phase) add(s *wire.StartStop, seconds float64) {
 		*p = phase{seconds, s.Start, s.Stop}
 		return
 	}
-	p.start, p.stop = min(p.start, s.Start), max(p.stop, s.Stop)
+	p.start = min(p.start, s.Start)
+	p.stop = max(p.stop, s.Stop)
 	p.seconds = min(p.seconds+seconds, p.stop-p.start) // transfers from different workers overlap
 }
 
@@ -112,7 +113,8 @@ func (p *phase) add(s *wire.StartStop, seconds float64) {
 func (p *phases) toSchedulerClock(now float64) {
 	offset := now - max(p.compute.stop, p.transfer.stop, p.disk.stop)
 	for _, x := range [...]*phase{&p.compute, &p.transfer, &p.disk} {
-		x.start, x.stop = x.start+offset, x.stop+offset
+		x.start = x.start + offset
+		x.stop = x.stop + offset
 	}
 }
 
@@ -125,7 +127,8 @@ func (h *History) AddRun(now time.Time, w *Worker, r *Run) {
 	c := h.cellOf(w, r.Kind, at)
 	c.add(r, &s.phases)
 	h.kinds.used[c.kind.colour] += s.phases.compute.seconds
-	h.kinds.ran[c.kind.colour], h.minutes.open.last = at, at
+	h.kinds.ran[c.kind.colour] = at
+	h.minutes.open.last = at
 	h.timeline.addRun(r, s)
 }
 

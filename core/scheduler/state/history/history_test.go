@@ -25,7 +25,9 @@ func ran(h *History, w *Worker, kind string, end, took float64) {
 }
 
 func TestRunsAreSummedByKindWorkerAndMinute(t *testing.T) {
-	h, a, b := New(100), &Worker{Name: "a"}, &Worker{Name: "b"}
+	h := New(100)
+	a := &Worker{Name: "a"}
+	b := &Worker{Name: "b"}
 	ran(h, a, "load", 10, 1)
 	ran(h, b, "load", 50, 3)
 	h.Cut()
@@ -90,7 +92,8 @@ func TestMemoryIsBoundedAndTotalsStayRight(t *testing.T) {
 	for _, r := range h.Totals() {
 		sum.Add(&r)
 	}
-	compute, cells := 0.0, 0
+	compute := 0.0
+	cells := 0
 	for _, s := range h.Steps(time.Time{}) {
 		c, _, _, _ := s.Time()
 		compute += c
@@ -129,7 +132,7 @@ func TestTheStreamHasTheLatestRuns(t *testing.T) {
 	}
 	for _, test := range []struct{ after, limit, want int }{{0, 1 << 20, StreamLength}, {0, 3, 3}, {StreamLength + 8, 100, 2}, {1 << 20, 100, 0}} {
 		runs, total := h.Stream(uint64(test.after), test.limit)
-		if len(runs) != test.want || total != StreamLength+10 || len(runs) > 0 && runs[len(runs)-1].Key != wire.StrKey("x-5009") {
+		if len(runs) != test.want || total != StreamLength+10 || (len(runs) > 0 && runs[len(runs)-1].Key != wire.StrKey("x-5009")) {
 			t.Errorf("%+v: %d runs of %d", test, len(runs), total)
 		}
 	}
@@ -145,7 +148,7 @@ func TestLargeKindsKeepColoursOfTheirOwn(t *testing.T) {
 	for i := range 100 {
 		name := fmt.Sprint("small", i)
 		ran(h, &Worker{}, name, 2, 0.001)
-		if c := h.Colour(name); c == h.Colour("large") || i < Colours-1 && used[c] {
+		if c := h.Colour(name); c == h.Colour("large") || (i < Colours-1 && used[c]) {
 			t.Fatalf("%s has the colour %d of another kind", name, c)
 		}
 		used[h.Colour(name)] = true
@@ -210,14 +213,17 @@ func TestErrorsAreBounded(t *testing.T) {
 }
 
 func TestConcurrentKindsShareColoursEvenly(t *testing.T) {
-	h, users := New(100), map[int]int{}
+	h := New(100)
+	users := map[int]int{}
 	for i := range 2 * Colours {
-		name, took := fmt.Sprint("k", i), 0.001
+		name := fmt.Sprint("k", i)
+		took := 0.001
 		if i < Colours-1 {
 			took = 1
 		}
 		ran(h, &Worker{}, name, 2, took)
-		if users[h.Colour(name)]++; users[h.Colour(name)] > 2 {
+		users[h.Colour(name)]++
+		if users[h.Colour(name)] > 2 {
 			t.Fatalf("prefixes by color: %v", users)
 		}
 	}

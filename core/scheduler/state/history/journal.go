@@ -73,12 +73,17 @@ func (h *History) TakeRecords() []record.Record {
 		j.add(record.HistoryStart.Put("", j.start))
 	}
 	taken := j.records
-	j.records, j.changes, j.runs, j.totalsChanged, j.startSaved = nil, h.Changes(), h.runs.summaries.Total(), false, true
+	j.records = nil
+	j.changes = h.Changes()
+	j.runs = h.runs.summaries.Total()
+	j.totalsChanged = false
+	j.startSaved = true
 	return taken
 }
 
 func (h *History) saveRuns() {
-	j, m := &h.journal, &h.minutes
+	j := &h.journal
+	m := &h.minutes
 	for _, k := range h.kinds.byName {
 		if k.needsSaving() {
 			j.add(record.PrefixTotals.Put(k.name, record.Total{Prefix: k.name, Runs: record.Runs(k.runs), Last: k.last, Colour: k.colour}))
@@ -136,7 +141,8 @@ func (g *errorGroup) record() record.ErrorGroup {
 // Restore loads the journal into an empty history, and reports whether it had a history.
 func (h *History) Restore(s *record.State, now time.Time) (found bool) {
 	j := &h.journal
-	if j.start, j.startSaved = record.HistoryStart.Get(s, ""); !j.startSaved {
+	j.start, j.startSaved = record.HistoryStart.Get(s, "")
+	if !j.startSaved {
 		j.start = now
 	}
 	for _, e := range sortedValues(record.HistoryEvents, s, func(a, b record.HistoryEvent) int { return cmp.Compare(a.Number, b.Number) }) {

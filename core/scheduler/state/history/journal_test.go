@@ -25,7 +25,9 @@ func shown(t *testing.T, h *History) string {
 
 func TestRestoredHistoryIsTheSameAndTheJournalIsBounded(t *testing.T) {
 	var saved record.State
-	h, random, now := New(100), rand.New(rand.NewPCG(1, 2)), 0.0
+	h := New(100)
+	random := rand.New(rand.NewPCG(1, 2))
+	now := 0.0
 	h.Restore(&saved, start)
 	for round := range 4 {
 		workers := []*Worker{{Name: "a"}, {Name: "b"}}
@@ -55,7 +57,8 @@ func TestRestoredHistoryIsTheSameAndTheJournalIsBounded(t *testing.T) {
 			t.Fatalf("round %d: an idle history produces records", round)
 		}
 		h = New(100)
-		if h.Restore(&saved, at(now)); shown(t, h) != want {
+		h.Restore(&saved, at(now))
+		if shown(t, h) != want {
 			t.Fatalf("round %d: the restored history differs", round)
 		}
 		now++

@@ -69,7 +69,8 @@ func (h *History) kindOf(name string, now float64) *kind {
 		h.kinds.byName[name] = k
 		h.changes++
 	}
-	k.last, h.kinds.ran[k.colour] = now, max(now, h.kinds.ran[k.colour])
+	k.last = now
+	h.kinds.ran[k.colour] = max(now, h.kinds.ran[k.colour])
 	return k
 }
 

@@ -28,12 +28,15 @@ type Memory struct {
 // applied when Process was highest.
 func (m *Memory) Raise(other *Memory) {
 	if other.Process > m.Process {
-		m.Process, m.Limit = other.Process, other.Limit
+		m.Process = other.Process
+		m.Limit = other.Limit
 	}
 	if other.Fullest > m.Fullest {
-		m.Fullest, m.Worker = other.Fullest, other.Worker
+		m.Fullest = other.Fullest
+		m.Worker = other.Worker
 	}
-	m.Managed, m.Spilled = max(m.Managed, other.Managed), max(m.Spilled, other.Spilled)
+	m.Managed = max(m.Managed, other.Managed)
+	m.Spilled = max(m.Spilled, other.Spilled)
 }
 
 func (m *Memory) isNear(other *Memory) bool {
@@ -60,10 +63,12 @@ type memorySeries struct {
 
 // SampleMemory records the current memory use.
 func (h *History) SampleMemory(now time.Time, m *Memory) {
-	s, second := &h.memory, now.Unix()
+	s := &h.memory
+	second := now.Unix()
 	if n := len(s.steps); n > 0 {
 		last := &s.steps[n-1]
-		if s.steady = s.steady && s.first.isNear(m); s.steady || second <= last.Start {
+		s.steady = s.steady && s.first.isNear(m)
+		if s.steady || second <= last.Start {
 			last.End = max(last.End, second+1)
 			last.Raise(m)
 			return
@@ -74,7 +79,8 @@ func (h *History) SampleMemory(now time.Time, m *Memory) {
 		s.thin()
 	}
 	s.steps = append(s.steps, MemoryStep{second, second + 1, *m})
-	s.first, s.steady = *m, true
+	s.first = *m
+	s.steady = true
 	s.changes++
 }
 
@@ -82,7 +88,8 @@ func (h *History) SampleMemory(now time.Time, m *Memory) {
 // would stretch a short peak over the long idle period next to it.
 func (s *memorySeries) thin() {
 	for width := int64(2); len(s.steps) > maxMemorySteps*3/4; width *= 2 {
-		old, kept := len(s.steps)-maxMemorySteps/2, 0
+		old := len(s.steps) - maxMemorySteps/2
+		kept := 0
 		for _, next := range s.steps[1:old] {
 			if step := &s.steps[kept]; step.Start/width == (next.End-1)/width {
 				step.End = next.End
@@ -103,7 +110,9 @@ func (h *History) MemoryChanges() uint64 { return h.memory.changes }
 func (h *History) MemorySteps(from, to int64) (steps []MemoryStep, peak Memory) {
 	all := h.memory.steps
 	for _, s := range all[sort.Search(len(all), func(i int) bool { return all[i].End > from }):] {
-		if s.Start, s.End = max(s.Start, from), min(s.End, to); s.Start >= s.End {
+		s.Start = max(s.Start, from)
+		s.End = min(s.End, to)
+		if s.Start >= s.End {
 			break
 		}
 		steps = append(steps, s)

@@ -83,7 +83,8 @@ func (h *History) cellOf(w *Worker, kind string, now float64) *cell {
 	if c := w.latest; c != nil && !c.closed && c.Kind == kind {
 		return c
 	}
-	m, key := &h.minutes, cellKey{kind, w.Name}
+	m := &h.minutes
+	key := cellKey{kind, w.Name}
 	c := m.index[key]
 	if c == nil {
 		if len(h.kinds.byName) >= MaxKinds && h.kinds.byName[kind] == nil {
@@ -95,7 +96,8 @@ func (h *History) cellOf(w *Worker, kind string, now float64) *cell {
 			m.open.first = now
 		}
 		c = &cell{Cell: Cell{Kind: kind, Worker: w.Name}, kind: h.kindOf(kind, now)}
-		m.index[key], m.open.cells = c, append(m.open.cells, c)
+		m.index[key] = c
+		m.open.cells = append(m.open.cells, c)
 	}
 	w.latest = c
 	return c
@@ -116,13 +118,16 @@ func (h *History) Cut() {
 	if len(m.open.cells) > 0 {
 		sums := map[string]status.Runs{}
 		for _, c := range m.open.cells {
-			c.closed, c.kind.current = true, false
+			c.closed = true
+			c.kind.current = false
 			c.kind.runs.Add(&c.Runs)
 			addTo(sums, c.Kind, &c.Runs)
 			m.addTotal(cellKey{c.Kind, c.Worker}, &c.Runs, m.open.last)
 		}
 		h.kinds.age(m.open.last)
-		m.open.kinds, m.open.current, h.journal.totalsChanged = longestFirst(sums), false, true
+		m.open.kinds = longestFirst(sums)
+		m.open.current = false
+		h.journal.totalsChanged = true
 		m.closed = append(m.closed, m.open)
 		m.open = minute{cpu: map[string]float64{}}
 		clear(m.index)
@@ -138,17 +143,22 @@ func (m *minutes) addTotal(key cellKey, r *status.Runs, last float64) {
 		m.totals[key] = t
 	}
 	t.Add(r)
-	t.last, t.current = max(t.last, last), false
+	t.last = max(t.last, last)
+	t.current = false
 }
 
 func (m *minutes) trimMinutes(j *journal) {
 	cells, kinds := 0, 0
 	for i := range slices.Backward(m.closed) {
 		x := &m.closed[i]
-		if cells += len(x.cells) + len(x.cpu); cells > maxCells {
-			x.cells, x.cpu, x.current = nil, nil, x.current && x.cells == nil
+		cells += len(x.cells) + len(x.cpu)
+		if cells > maxCells {
+			x.current = x.current && x.cells == nil
+			x.cells = nil
+			x.cpu = nil
 		}
-		if kinds += len(x.kinds); kinds > maxMinuteKinds || len(m.closed)-i > maxMinutes {
+		kinds += len(x.kinds)
+		if kinds > maxMinuteKinds || len(m.closed)-i > maxMinutes {
 			for _, old := range m.closed[:i+1] {
 				if old.saved {
 					j.add(record.Minutes.Delete(numberKey(old.number)))
@@ -182,12 +192,14 @@ func (m *minutes) mergeKinds(gone map[string]bool, j *journal) {
 		}
 		// Cells are not merged, because workers can only be compared on the same prefix.
 		x.cells = slices.Clone(slices.DeleteFunc(x.cells, func(c *cell) bool { return gone[c.Kind] }))
-		x.kinds, x.current = longestFirst(sums), false
+		x.kinds = longestFirst(sums)
+		x.current = false
 	}
 }
 
 func (m *minutes) removeTotal(k cellKey, j *journal) {
-	if j.totalsChanged = true; m.totals[k].saved {
+	j.totalsChanged = true
+	if m.totals[k].saved {
 		j.add(record.WorkerTotals.Delete(pairKey(k.kind, k.worker)))
 	}
 	delete(m.totals, k)
@@ -226,7 +238,8 @@ func (m *minutes) since(t time.Time) (after []*minute) {
 // Cells returns the runs per task prefix and worker since approximately the given time,
 // along with each worker's CPU time.
 func (h *History) Cells(since time.Time) (cells []Cell, cpu map[string]float64) {
-	cpu, index := map[string]float64{}, map[cellKey]int{}
+	cpu = map[string]float64{}
+	index := map[cellKey]int{}
 	for _, m := range h.minutes.since(since) {
 		for worker, s := range m.cpu {
 			cpu[worker] += s
@@ -234,7 +247,8 @@ func (h *History) Cells(since time.Time) (cells []Cell, cpu map[string]float64) 
 		for _, c := range m.cells {
 			i, known := index[cellKey{c.Kind, c.Worker}]
 			if !known {
-				index[cellKey{c.Kind, c.Worker}], cells = len(cells), append(cells, c.Cell)
+				index[cellKey{c.Kind, c.Worker}] = len(cells)
+				cells = append(cells, c.Cell)
 				continue
 			}
 			cells[i].Add(&c.Runs)
@@ -249,7 +263,8 @@ func (h *History) Minutes(since time.Time) []status.Minute {
 	var sums map[string]status.Runs
 	for _, m := range h.minutes.since(since) {
 		if start := timeOf(m.first).Truncate(time.Minute); len(all) == 0 || !all[len(all)-1].Start.Equal(start) {
-			all, sums = append(all, status.Minute{Start: start}), map[string]status.Runs{}
+			all = append(all, status.Minute{Start: start})
+			sums = map[string]status.Runs{}
 		}
 		m.addKindsTo(sums)
 		all[len(all)-1].Kinds = longestFirst(sums)
@@ -271,7 +286,8 @@ func (m *minute) addKindsTo(sums map[string]status.Runs) {
 // Kinds returns the runs per task prefix since approximately the given time, with a
 // breakdown by worker. The zero time selects the entire history.
 func (h *History) Kinds(since time.Time) []status.KindHistory {
-	sums, cells := map[string]status.Runs{}, []Cell(nil)
+	sums := map[string]status.Runs{}
+	var cells []Cell
 	if since.IsZero() {
 		sums = h.Totals()
 		for key, t := range h.minutes.totals {

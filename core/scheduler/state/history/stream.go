@@ -55,11 +55,19 @@ type streamRun struct {
 }
 
 func (s *streamRun) set(w *Worker, r *Run, now float64) {
-	if s.key = s.key[:0]; len(r.Key) <= maxKey {
+	s.key = s.key[:0]
+	if len(r.Key) <= maxKey {
 		s.key = append(s.key, r.Key...)
 	}
-	s.kind, s.worker, s.phases, s.arrived, s.failed = r.Kind, w, phases{}, now, r.Failed
-	s.client, s.bytes, s.inputs, s.pinned = r.Client, r.Bytes, r.InputBytes, r.Pinned
+	s.kind = r.Kind
+	s.worker = w
+	s.phases = phases{}
+	s.arrived = now
+	s.failed = r.Failed
+	s.client = r.Client
+	s.bytes = r.Bytes
+	s.inputs = r.InputBytes
+	s.pinned = r.Pinned
 	s.phases.read(r.Phases)
 }
 
@@ -106,7 +114,8 @@ type Timing struct {
 
 // Timings returns the retained successful runs that finished since the given time, oldest first.
 func (h *History) Timings(since time.Time) []Timing {
-	kept, from := h.runs.summaries.Since(0), seconds(since)
+	kept := h.runs.summaries.Since(0)
+	from := seconds(since)
 	timings := make([]Timing, 0, len(kept))
 	for i := range kept {
 		if s := &kept[i]; !s.failed && s.arrived >= from {

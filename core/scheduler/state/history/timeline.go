@@ -182,7 +182,8 @@ func (t *timeline) addRun(r *Run, run *streamRun) {
 		k.Compute += d
 		return
 	}
-	p, threads := run.phases, run.worker.Threads
+	p := run.phases
+	threads := run.worker.Threads
 	p.toSchedulerClock(run.arrived)
 	t.addCompute(r.Kind, p.compute.stop-p.compute.seconds, p.compute.seconds)
 	Spread(t.steps, p.transfer.start, p.transfer.seconds, func(s *Step, seconds float64) { s.Of(r.Fetched).Transfer += seconds * float64(threads) })
@@ -191,7 +192,8 @@ func (t *timeline) addRun(r *Run, run *streamRun) {
 
 func (t *timeline) addCompute(kind string, start, length float64) {
 	if first := float64(t.steps[0].Start); t.resumed && start < first {
-		start, length = first, start+length-first
+		length = start + length - first
+		start = first
 	}
 	Spread(t.steps, start, length, func(s *Step, seconds float64) { s.Of(kind).Compute += seconds })
 }
@@ -218,7 +220,8 @@ func (h *History) AddGraph(now time.Time, tasks int) {
 // SetReading records that the scheduler began to read a graph at start, or is done with it.
 func (h *History) SetReading(now, start time.Time, done bool) {
 	h.advance(now)
-	if t := &h.timeline; !done {
+	t := &h.timeline
+	if !done {
 		t.reading = append(t.reading, start)
 	} else if i := slices.IndexFunc(t.reading, start.Equal); i >= 0 {
 		t.reading = slices.Delete(t.reading, i, i+1)

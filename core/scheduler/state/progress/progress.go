@@ -25,7 +25,10 @@ type Tally struct {
 
 // Add adds o to t.
 func (t *Tally) Add(o Tally) {
-	t.Done, t.Erred, t.Runs, t.Seconds = t.Done+o.Done, t.Erred+o.Erred, t.Runs+o.Runs, t.Seconds+o.Seconds
+	t.Done = t.Done + o.Done
+	t.Erred = t.Erred + o.Erred
+	t.Runs = t.Runs + o.Runs
+	t.Seconds = t.Seconds + o.Seconds
 }
 
 // Tracker follows the current work, which lasts until no task is unfinished.
@@ -41,9 +44,14 @@ type Tracker struct {
 // Begin counts a task that became unfinished, and reports whether it starts new work.
 func (w *Tracker) Begin(now time.Time) (isNew bool) {
 	// A task that is rescheduled leaves and returns at the same instant.
-	if w.unfinished++; w.unfinished == 1 && (w.Number == 0 || now.After(w.end) && !w.Backlog) {
-		if isNew = w.Number == 0 || w.burst >= smallBurst || now.Sub(w.end) >= streamGap; isNew {
-			w.Number, w.start, w.sampled, w.threadSeconds = w.Number%255+1, now, now, 0
+	w.unfinished++
+	if w.unfinished == 1 && (w.Number == 0 || (now.After(w.end) && !w.Backlog)) {
+		isNew = w.Number == 0 || w.burst >= smallBurst || now.Sub(w.end) >= streamGap
+		if isNew {
+			w.Number = w.Number%255 + 1
+			w.start = now
+			w.sampled = now
+			w.threadSeconds = 0
 		}
 		w.burst = 0
 	}
@@ -53,7 +61,8 @@ func (w *Tracker) Begin(now time.Time) (isNew bool) {
 
 // End counts a task that is no longer unfinished.
 func (w *Tracker) End(now time.Time) {
-	if w.unfinished--; w.unfinished == 0 {
+	w.unfinished--
+	if w.unfinished == 0 {
 		w.end = now
 	}
 }
@@ -93,7 +102,8 @@ func (w *Tracker) SecondsLeft(now time.Time, prefixes []Prefix, threads int) (se
 	unfinished, unmeasured := 0, 0
 	for _, p := range prefixes {
 		all.Add(p.Tally)
-		if unfinished += p.Unfinished; p.Runs == 0 && p.Earlier == 0 {
+		unfinished += p.Unfinished
+		if p.Runs == 0 && p.Earlier == 0 {
 			unmeasured += p.Unfinished
 		}
 	}
@@ -103,7 +113,10 @@ func (w *Tracker) SecondsLeft(now time.Time, prefixes []Prefix, threads int) (se
 	if all.Runs == 0 || all.Runs < min(unfinished/20, 1000) || unmeasured > maxUnmeasured*(all.Runs+unfinished-unmeasured) {
 		return 0, false
 	}
-	spent, left, guessed, longest := all.Seconds+overhead*float64(all.Runs), 0.0, 0.0, 0.0
+	spent := all.Seconds + overhead*float64(all.Runs)
+	left := 0.0
+	guessed := 0.0
+	longest := 0.0
 	for _, p := range prefixes {
 		mean := cmp.Or(p.Earlier, all.Seconds/float64(all.Runs))
 		if p.Runs > 0 {
@@ -115,7 +128,8 @@ func (w *Tracker) SecondsLeft(now time.Time, prefixes []Prefix, threads int) (se
 			if p.Runs == 0 && s > 2*mean && s > 1 {
 				return 0, false // these tasks are longer than the others, by an unknown amount
 			}
-			spent, left = spent+s, left-min(s, mean)
+			spent = spent + s
+			left = left - min(s, mean)
 			longest = max(longest, mean-s)
 		}
 		left += float64(p.Unfinished) * (mean + overhead)

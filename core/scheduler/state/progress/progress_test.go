@@ -15,14 +15,16 @@ func TestEstimateIsWithinAFactorOfTwo(t *testing.T) {
 		"steady": {1, 0, 0, 4}, "mixed": {1, 0.9, 0, 4}, "overhead": {1e-5, 0, 0.05, 4}, "more workers": {1, 0, 0, 16}, "fewer workers": {1, 0, 0, 1},
 	} {
 		var w Tracker
-		now, random := time.Unix(1, 0), rand.New(rand.NewPCG(1, 2))
+		now := time.Unix(1, 0)
+		random := rand.New(rand.NewPCG(1, 2))
 		prefixes := []Prefix{{Unfinished: 500}, {Unfinished: 500}} // the second starts after the first
 		for range 1000 {
 			w.Begin(now)
 		}
 		estimates := map[time.Time]float64{}
 		for i := range 1000 {
-			threads, p := 4, &prefixes[i/500]
+			threads := 4
+			p := &prefixes[i/500]
 			if i >= 80 {
 				threads = c.laterThreads
 			}
@@ -31,7 +33,8 @@ func TestEstimateIsWithinAFactorOfTwo(t *testing.T) {
 			w.Sample(now, threads)
 			w.End(now)
 			p.Add(Tally{Done: 1, Runs: 1, Seconds: s})
-			if p.Unfinished--; i >= 100 && i < 980 {
+			p.Unfinished--
+			if i >= 100 && i < 980 {
 				estimates[now], _ = w.SecondsLeft(now, prefixes, threads)
 			}
 		}
@@ -43,7 +46,8 @@ func TestEstimateIsWithinAFactorOfTwo(t *testing.T) {
 		if w.Begin(now) {
 			t.Errorf("%s: a rescheduled task starts new work", name)
 		}
-		if w.End(now); !w.Begin(now.Add(time.Millisecond)) {
+		w.End(now)
+		if !w.Begin(now.Add(time.Millisecond)) {
 			t.Errorf("%s: the next graph continues the work", name)
 		}
 	}

@@ -50,7 +50,8 @@ func Explain(runtime string, providers []Provider) string {
 		if p.Pool == "" {
 			workers++
 		}
-		offers, known = append(offers, p.describe()), append(known, p.Runtimes...)
+		offers = append(offers, p.describe())
+		known = append(known, p.Runtimes...)
 		if p.Class != "" {
 			classes = append(classes, p.Class)
 		}
@@ -58,7 +59,8 @@ func Explain(runtime string, providers []Provider) string {
 			withdrawal = p.Withdrawal
 		}
 	}
-	if offers = distinct(offers); len(offers) > maxListed {
+	offers = distinct(offers)
+	if len(offers) > maxListed {
 		offers = append(offers[:maxListed], "and others")
 	}
 	found := fmt.Sprintf("0 of %d workers support the runtime %s", workers, runtime)
