@@ -17,6 +17,7 @@ func TestAHandleDoesNotKeepAnActorAlive(t *testing.T) {
 	s.replica("v", "a")
 	s.skip()
 	s.lose("w")
+
 	s.expect("v: gone w", "v: free a",
 		"c: a erred: RuntimeError: Worker holding Actor was lost: the state of a is gone; create the actor again")
 	if a, _ := s.m.Task(ks("a")[0]); s.m.Actors("v") != 0 || !a.Actor {
@@ -29,20 +30,25 @@ func TestActorsGoToTheWorkerWithTheFewest(t *testing.T) {
 	s.do(AddWorker{Address: "w", NThreads: 4, Status: "running"})
 	s.do(AddWorker{Address: "v", NThreads: 1, Status: "running"})
 	s.submit("a", actorDef("a"))
+
 	first, second := "w", "v"
 	if s.m.Actors("v") == 1 {
 		first, second = "v", "w"
 	}
+
 	s.finish(first, "a")
 	if s.m.Actors(first) != 1 || s.m.Actors(second) != 0 {
 		t.Fatalf("actors: %d on %s, %d on %s", s.m.Actors(first), first, s.m.Actors(second), second)
 	}
+
 	s.submit("b", actorDef("b")) // both workers are idle, so the one with fewer actors wins
 	s.finish(second, "b")
+
 	s.submit("c d", actorDef("c"), actorDef("d"))
 	if s.m.Actors("v") != 2 || s.m.Actors("w") != 2 {
 		t.Errorf("actors: %d and %d", s.m.Actors("v"), s.m.Actors("w"))
 	}
+
 	s.do(ClientReleasesKeys{Client: "c", Keys: ks("a", "b", "c", "d")})
 	if s.m.Actors("v")+s.m.Actors("w") != 0 {
 		t.Error("released actors are counted")
@@ -83,11 +89,13 @@ func TestAKeyWithOtherDependenciesCausesAWarning(t *testing.T) {
 	if n := warned("x", "y", "z<-x,y"); n != 0 {
 		t.Errorf("%d warnings of new tasks", n)
 	}
+
 	again := taskDef("z<-y,x,y")
 	again.RunSpec = wire.StringOpaque("g")
 	if n := warned("x", "y", again); n != 0 {
 		t.Errorf("%d warnings of tasks with the same inputs", n)
 	}
+
 	for _, def := range []string{"z<-x", "z", "z<-x,q"} {
 		if n := warned("x", def); n != 1 {
 			t.Errorf("%s: %d warnings", def, n)

@@ -9,8 +9,10 @@ const (
 	// DefaultTargetDuration is how quickly adaptive scaling aims to finish the current
 	// workload. It matches Dask's default.
 	DefaultTargetDuration = 5 * time.Second
+
 	// maxSampledTasks is the number of ready tasks sampled to estimate their average duration.
 	maxSampledTasks = 100
+
 	// scaleUpMemoryFraction is the fraction of total worker memory above which the
 	// cluster scales up.
 	scaleUpMemoryFraction = 0.6
@@ -34,6 +36,7 @@ func (m *Machine) AdaptiveTarget(duration time.Duration) int {
 	if duration <= 0 {
 		duration = DefaultTargetDuration
 	}
+
 	m.countBacklogs()
 	n := len(m.workers.list)
 	target := max(m.scaling.targetByWork(duration.Seconds()), m.scaling.targetByMemory())
@@ -53,25 +56,31 @@ func (s *scaling) targetByWork(duration float64) int {
 	for _, l := range s.placement.restrictions {
 		ready += l.backlog
 	}
+
 	work := s.workers.occupancy() + s.waitingWork(ready)
 	threads := math.Ceil(work / duration)
 	if !(threads < math.MaxInt32) {
 		threads = math.MaxInt32
 	}
+
 	most := ready + s.tasks.counts[Processing]
 	for _, l := range s.placement.restrictions {
 		most += (l.queue.length + l.unrunnable + l.backlog) * (l.threads - 1)
 	}
+
 	for _, w := range s.workers.list {
 		most += w.extraSlots
 	}
+
 	threads = min(threads, float64(most))
 	if n := len(s.workers.list); n > 0 {
 		return int(math.Ceil(threads / float64(s.workers.threads) * float64(n)))
 	}
+
 	if ready > 0 {
 		return min(max(int(threads), 1), ready)
 	}
+
 	return int(threads)
 }
 
@@ -89,9 +98,11 @@ func (s *scaling) waitingWork(ready int) float64 {
 			l.queue.eachWhile(sample)
 		}
 	}
+
 	if sampled < maxSampledTasks {
 		s.placement.unrunnable.eachWhile(sample)
 	}
+
 	if sampled == 0 {
 		return 0
 	}
@@ -106,6 +117,7 @@ func (s *scaling) targetByMemory() int {
 		limit += float64(w.registration.MemoryLimit)
 		used += float64(w.nbytes)
 	}
+
 	if limit > 0 && used > scaleUpMemoryFraction*limit {
 		return 2 * len(s.workers.list)
 	}

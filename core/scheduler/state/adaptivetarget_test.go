@@ -18,6 +18,7 @@ func TestAdaptiveTarget(t *testing.T) {
 		}
 		s.submit(wants, defs...)
 	}
+
 	for name, c := range map[string]struct {
 		workers, threads int
 		before           func(s *script)
@@ -58,6 +59,7 @@ func TestAdaptiveTarget(t *testing.T) {
 			for i := range c.workers {
 				s.do(AddWorker{Address: fmt.Sprint("w", i), NThreads: c.threads, Status: "running", MemoryLimit: 1000})
 			}
+
 			c.before(s)
 			if got := s.m.AdaptiveTarget(c.duration); got != c.want {
 				t.Errorf("target %d, want %d", got, c.want)
@@ -72,6 +74,7 @@ func TestWorkersOfAGroupAreClosedTogether(t *testing.T) {
 		s.do(AddWorker{Address: fmt.Sprint("w", i), Host: host, NThreads: 1, Status: "running", MemoryLimit: 1000})
 	}
 	s.data("x", "w0", 100)
+
 	byHost := func(w WorkerInfo) string { return w.Host }
 	for _, c := range []struct {
 		want ScaleDown
@@ -93,6 +96,7 @@ func closable(t *testing.T) *script {
 	for _, w := range []string{"a", "b", "c2", "d", "e", "f"} {
 		s.do(AddWorker{Address: w, NThreads: 1, Status: "running", MemoryLimit: 1000})
 	}
+
 	s.data("big", "a", 100)
 	s.data("small", "b", 10)
 	s.submit("x y z", onWorker("x", "c2"), onWorker("y", "d"), onWorker("z", "e"))
@@ -117,7 +121,11 @@ func TestWorkersToClose(t *testing.T) {
 		"a minimum above all":     {ScaleDown{N: -1, Minimum: 50}, nil, nil},
 		"idle, with little room":  {ScaleDown{N: -1}, func(s *script) { s.data("huge", "a", 2300) }, []string{"b"}},
 		"idle, without room":      {ScaleDown{N: -1}, func(s *script) { s.data("huge", "a", 2900) }, nil},
-		"idle, with a ratio":      {ScaleDown{N: -1, MemoryRatio: 1}, func(s *script) { s.data("huge", "a", 2900) }, []string{"b", "a"}},
+		"idle, with a ratio": {
+			ScaleDown{N: -1, MemoryRatio: 1},
+			func(s *script) { s.data("huge", "a", 2900) },
+			[]string{"b", "a"},
+		},
 		"idle, without a limit": {ScaleDown{N: -1}, func(s *script) {
 			s.data("huge", "a", 1e9)
 			s.do(AddWorker{Address: "g", NThreads: 1, Status: "running"})
@@ -142,6 +150,7 @@ func TestTheLastWorkerWithResultsIsNotClosed(t *testing.T) {
 	if got := s.m.WorkersToClose(ScaleDown{N: -1}); !slices.Equal(got, []string{"w"}) {
 		t.Errorf("%q: nothing needs it", got)
 	}
+
 	s.data("x", "w", 1)
 	if got := s.m.WorkersToClose(ScaleDown{N: -1}); len(got) > 0 {
 		t.Errorf("%q: it holds a result", got)
@@ -167,10 +176,12 @@ func TestIdleWorkersAreFoundByTheirSlots(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	s.submit("x y", onWorker("x", "v"), onWorker("y", "w"))
+
 	s.secede("v", "x")
 	if got := s.m.Idle(); !slices.Equal(got, []string{"v"}) {
 		t.Errorf("idle: %q", got)
 	}
+
 	s.status("v", "paused")
 	if got := s.m.Idle(); len(got) > 0 {
 		t.Errorf("idle: %q", got)

@@ -52,6 +52,7 @@ type AddBatchTasks struct {
 	Batch           string            // its name or number
 	Limit           int               // its --limit
 	Backlog         int               // further tasks that could run now, for adaptive scaling
+
 	// Running marks tasks that a worker is about to list in its registration. It is valid
 	// only while the machine is recovering.
 	Running bool
@@ -63,15 +64,18 @@ func (e AddBatchTasks) apply(m *Machine) {
 	c.program = e.Program
 	c.journal = nil
 	c.backlog = e.Backlog
+
 	s := m.shareOf(e.Client)
 	generation := m.nextGeneration(nil, 0)
 	m.placement.joinRivals(s)
+
 	for i := range slices.Backward(e.Tasks) {
 		d := &e.Tasks[i]
 		if m.tasks.Get(d.Key) != nil {
 			m.sendCancelled(c, d.Key, "duplicate", "another task has this key")
 			continue
 		}
+
 		t := m.newTask(d.Key)
 		m.defineTask(t, d, batchProgram, generation, s)
 		t.rareFields().item = e.Items[i]
@@ -80,6 +84,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 		t.rare.batchRetries = i < len(e.Retried) && e.Retried[i]
 		t.prefix.batchLimit = e.Limit
 		c.addWant(t)
+
 		if e.Running && m.recovery != nil {
 			t.set(flagRecovering)
 			m.recovery.tasks = append(m.recovery.tasks, t)
@@ -87,6 +92,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 			m.transitions.recommend(t, Waiting)
 		}
 	}
+
 	m.records.history.AddWork(m.event.now) // not a graph, or the diagnosis would blame a slow client
 }
 
@@ -95,6 +101,7 @@ func (m *Machine) countBacklogs() {
 	for _, l := range m.placement.restrictions {
 		l.backlog = 0
 	}
+
 	for _, c := range m.clients.byID {
 		if n := len(c.wantsWhat); c.backlog > 0 && n > 0 {
 			c.wantsWhat[n-1].restrictions.backlog += c.backlog
@@ -145,13 +152,16 @@ func (m *Machine) BatchRuns() (runs []BatchRun) {
 		if !slices.ContainsFunc(w.processing, func(t *task) bool { return t.item() != nil }) {
 			continue
 		}
+
 		seen := make(map[wire.Key]bool, len(w.executing))
 		for _, r := range w.executing {
 			seen[r.Key] = true
 		}
+
 		tasks := slices.Clone(w.processing)
 		threads := float64(w.nthreads)
 		memory := float64(w.registration.MemoryLimit)
+
 		slices.SortFunc(tasks, func(a, b *task) int {
 			if seen[a.key] == seen[b.key] {
 				return cmp.Compare(a.runID, b.runID)
@@ -160,17 +170,25 @@ func (m *Machine) BatchRuns() (runs []BatchRun) {
 			}
 			return 1
 		})
+
 		for _, t := range tasks {
 			needs := t.restrictions.resources
 			if !t.is(flagSeceded) {
 				threads = threads - max(needs[wire.ThreadsResource], 1)
 				memory = memory - needs[wire.MemoryResource]
 			}
+
 			if threads < 0 || (memory < 0 && w.registration.MemoryLimit > 0) {
 				break
 			}
+
 			if item := t.item(); item != nil {
-				r := BatchRun{Task: item.Task, Attempt: t.rare.nextAttempt().Attempt, Worker: w.registration.Name, Seconds: m.runningFor(t, w)}
+				r := BatchRun{
+					Task:    item.Task,
+					Attempt: t.rare.nextAttempt().Attempt,
+					Worker:  w.registration.Name,
+					Seconds: m.runningFor(t, w),
+				}
 				if r.Seconds > 0 {
 					r.Started = m.event.now.Add(-time.Duration(r.Seconds * float64(time.Second)))
 				}
@@ -178,6 +196,7 @@ func (m *Machine) BatchRuns() (runs []BatchRun) {
 			}
 		}
 	}
+
 	return runs
 }
 

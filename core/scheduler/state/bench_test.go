@@ -31,6 +31,7 @@ func BenchmarkNoop(b *testing.B) {
 				runtime.KeepAlive(one)
 				b.StartTimer()
 			}
+
 			per := float64(b.Elapsed().Nanoseconds()) / float64(b.N) / float64(n)
 			b.ReportMetric(per, "ns/task")
 			b.ReportMetric(float64(r.events)/b.Elapsed().Seconds(), "events/s")
@@ -55,12 +56,14 @@ func newNoopRun(n int) *noopRun {
 	for i := range 2 {
 		r.apply(AddWorker{Address: fmt.Sprint("tcp://w:", i), NThreads: 1, Status: "running", Runtimes: []string{"go"}})
 	}
+
 	r.graph = UpdateGraph{Client: "c", Tasks: make([]wire.TaskDef, n), Keys: make([]wire.Key, n)}
 	for i := range n {
 		k := wire.StrKey(fmt.Sprint("noop-", i))
 		r.graph.Tasks[i] = wire.TaskDef{Key: k, Runtime: "go", RunSpec: wire.StringOpaque("noop"), Order: int64(i)}
 		r.graph.Keys[i] = k
 	}
+
 	r.heap = liveHeap()
 	return r
 }
@@ -74,13 +77,19 @@ func (r *noopRun) apply(e Event) {
 
 func (r *noopRun) run() {
 	r.apply(r.graph)
+
 	for len(r.todo) > 0 {
 		batch := r.todo
 		r.todo = nil
+
 		for _, w := range batch {
 			if c, ok := w.Msg.(*wire.ComputeTask); ok {
 				r.apply(TaskFinished{Worker: w.Address, TaskFinished: &wire.TaskFinished{
-					Key: c.Key, RunID: c.RunID, Status: "OK", Nbytes: 8, StartStops: tiny,
+					Key:        c.Key,
+					RunID:      c.RunID,
+					Status:     "OK",
+					Nbytes:     8,
+					StartStops: tiny,
 				}})
 			}
 		}
@@ -151,7 +160,14 @@ func newLarge(c Config) *large { return largeWith(c, manyWorkers, manyKeys) }
 func largeOf(workers, keys int) *large { return largeWith(DefaultConfig(), workers, keys) }
 
 func largeWith(c Config, workers, keys int) *large {
-	l := &large{workers: workers, keys: keys, watch: func() {}, m: New(c), now: time.Unix(1e9, 0), run: func(l *large) { l.tick(40) }}
+	l := &large{
+		workers: workers,
+		keys:    keys,
+		watch:   func() {},
+		m:       New(c),
+		now:     time.Unix(1e9, 0),
+		run:     func(l *large) { l.tick(40) },
+	}
 	for i := range workers {
 		l.do(AddWorker{Address: l.worker(i), NThreads: 4, MemoryLimit: 1 << 40, Status: statusRunning})
 	}
@@ -236,6 +252,7 @@ func largeParked() *large {
 	for i := range manyWorkers {
 		l.do(WorkerStatus{Address: l.worker(i), Status: statusRetiring})
 	}
+
 	l.submit(manyKeys, "")
 	return l
 }
@@ -247,11 +264,13 @@ func largeBusy() *large { return halfBusy(manyWorkers, manyKeys) }
 func halfBusy(workers, keys int) *large {
 	c := DefaultConfig()
 	c.WorkerSaturation = math.Inf(1)
+
 	l := largeWith(c, workers, keys)
 	for i := range workers / 2 {
 		l.do(WorkerStatus{Address: l.worker(i), Status: "init"})
 	}
 	l.submit(keys, "")
+
 	for i := range workers / 2 {
 		l.do(WorkerStatus{Address: l.worker(i), Status: "running"})
 	}
@@ -264,17 +283,23 @@ func largeBroadcast() *large {
 	for i := range all {
 		all[i] = l.worker(i)
 	}
+
 	k := wire.StrKey("b")
 	l.do(UpdateData{Client: "c", WhoHas: wire.KeyAddresses{{Key: k, Addresses: all}}, Nbytes: wire.KeySizes{{Key: k, Nbytes: 8}}})
 	l.submit(manyKeys, k)
+
 	for l.m.tasks.counts[Memory] < manyKeys-500 { // leave the last tasks running
 		for _, w := range l.m.workers.list {
 			for len(w.processing) > 0 && l.m.tasks.counts[Memory] < manyKeys-500 {
 				t := w.processing[0]
-				l.do(TaskFinished{Worker: w.address, TaskFinished: &wire.TaskFinished{Key: t.key, RunID: t.runID, Nbytes: 8, StartStops: tiny}})
+				l.do(TaskFinished{
+					Worker:       w.address,
+					TaskFinished: &wire.TaskFinished{Key: t.key, RunID: t.runID, Nbytes: 8, StartStops: tiny},
+				})
 			}
 		}
 	}
+
 	return l
 }
 
@@ -304,6 +329,7 @@ func (l *large) obey(o Output) {
 	for len(todo) > 0 {
 		msg := todo[0]
 		todo = todo[1:]
+
 		if a, ok := msg.Msg.(*wire.AcquireReplicas); ok {
 			var keys []wire.Key
 			for _, k := range a.WhoHas {
@@ -322,6 +348,7 @@ func largeReplicate() *large {
 		e.WhoHas = append(e.WhoHas, wire.KeyAddress{Key: l.key(i), Addresses: []string{l.worker(i)}})
 		keys = append(keys, l.key(i))
 	}
+
 	l.do(e)
 	l.run = func(l *large) { l.obey(l.do(Replicate{ID: 1, Keys: keys, Timeout: time.Hour})) }
 	return l
@@ -357,15 +384,18 @@ func BenchmarkTree(b *testing.B) {
 					b.StopTimer()
 					c := DefaultConfig()
 					c.WorkerSaturation = saturation
+
 					r := &noopRun{m: New(c), now: time.Unix(1e9, 0)}
 					for i := range workers {
 						r.apply(AddWorker{Address: fmt.Sprint("tcp://w:", i), NThreads: 1, Status: "running"})
 					}
+
 					r.todo = nil
 					r.graph = treeGraph(n)
 					b.StartTimer()
 					r.run()
 				}
+
 				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/n, "ns/task")
 				b.ReportMetric(0, "ns/op")
 			})
@@ -384,6 +414,7 @@ func treeGraph(n int) UpdateGraph {
 			g.Keys = append(g.Keys, g.Tasks[i].Key)
 		}
 	}
+
 	g.Keys = append(g.Keys, g.Tasks[n-1].Key)
 	return g
 }

@@ -13,10 +13,12 @@ func (m *Machine) Check() []string {
 	earlier := m.output.Errors
 	m.output.Errors = nil
 	m.validate()
+
 	var broken []string
 	for _, d := range m.output.Errors {
 		broken = append(broken, d.String())
 	}
+
 	m.output.Errors = earlier
 	return broken
 }
@@ -60,16 +62,20 @@ func (ix *taskIndex) check(m *Machine, report reportFunc) {
 		if t.is(flagUnreadable) {
 			unreadable++
 		}
+
 		if ix.Get(t.key) != t || t.state == Forgotten {
 			report("task is forgotten or indexed under a different key", t.key)
 		}
+
 		t.checkState(report)
 		t.checkNeed(report)
 		ix.checkDependencies(t, report)
 	}
+
 	if needed != ix.needed || unreadable != ix.unreadable {
 		report("incorrect count of tasks with waiters or of unreadable results", "")
 	}
+
 	for s := range counts[:Forgotten] {
 		if counts[s] != ix.counts[s] {
 			report("incorrect task count for state "+State(s).String(), "")
@@ -86,11 +92,13 @@ func (t *task) checkState(report reportFunc) {
 			waiters++
 		}
 	}
+
 	for i := range t.dependencies {
 		if t.dependencies[i].task.state != Memory {
 			missing++
 		}
 	}
+
 	switch {
 	case waiters != t.waiters:
 		report("incorrect waiter count", t.key)
@@ -134,15 +142,18 @@ func (t *task) checkNeed(report reportFunc) {
 
 func (ix *taskIndex) checkDependencies(t *task, report reportFunc) {
 	for i, e := range t.dependencies {
-		if back := e.task.dependents; int(e.index) >= len(back) || back[e.index].task != t || int(back[e.index].index) != i {
+		if back := e.task.dependents; int(e.index) >= len(back) || back[e.index].task != t ||
+			int(back[e.index].index) != i {
 			report("dependency has no reverse edge", t.key)
 		}
 		if ix.Get(e.task.key) != e.task {
 			report("depends on an unknown task", t.key)
 		}
 	}
+
 	for i, e := range t.dependents {
-		if back := e.task.dependencies; int(e.index) >= len(back) || back[e.index].task != t || int(back[e.index].index) != i {
+		if back := e.task.dependencies; int(e.index) >= len(back) || back[e.index].task != t ||
+			int(back[e.index].index) != i {
 			report("dependent has no reverse edge", t.key)
 		}
 	}
@@ -155,11 +166,13 @@ func (ix *taskIndex) checkGroups(m *Machine, report reportFunc) {
 		tasks  int
 		nbytes int64
 	}
+
 	groups := map[*group]*sum{}
 	prefixes := map[*prefix]*Counts{}
 	for t := range ix.All() {
 		g := groups[t.group]
 		p := prefixes[t.prefix]
+
 		if g == nil {
 			g = &sum{}
 			groups[t.group] = g
@@ -168,25 +181,30 @@ func (ix *taskIndex) checkGroups(m *Machine, report reportFunc) {
 			p = &Counts{}
 			prefixes[t.prefix] = p
 		}
+
 		g.tasks++
 		g.counts[t.state]++
 		p[t.state]++
+
 		if t.state == Memory {
 			g.nbytes += m.sizeOf(t)
 		}
 	}
+
 	for g, s := range groups {
 		s.counts[Forgotten] = g.counts[Forgotten] // tasks that no longer exist
 		if g.counts != s.counts || g.tasks != s.tasks || g.nbytes != s.nbytes || ix.groups[g.name] != g {
 			report("incorrect totals for task group "+g.name, "")
 		}
 	}
+
 	for p, counts := range prefixes {
 		counts[Forgotten] = p.counts[Forgotten]
 		if p.counts != *counts || ix.prefixes[p.name] != p {
 			report("incorrect counts for task prefix "+p.name, "")
 		}
 	}
+
 	if len(groups) != len(ix.groups) || (len(groups) == 0 && ix.lastGroup != nil) {
 		report("empty task group was not removed", "")
 	}
@@ -210,26 +228,33 @@ func (ix *shareIndex) check(m *Machine, report reportFunc) {
 		if t.is(flagVisited) || (t.is(flagOvertaking) && !counted) {
 			report("leftover flag", t.key)
 		}
+
 		if t.lane == nil {
 			continue
 		}
+
 		sum := lanes[t.lane]
 		on := lines[t.processingOn]
 		tasks[t.lane.share]++
+
 		if t.state.active() {
 			sum.unfinished++
 		}
+
 		if t.state == Queued {
 			sum.queued++
 		} else if counted {
 			sum.Add(t.restrictions.threads, t.claim, t.is(flagOvertaking))
 		}
+
 		if t.is(flagOvertaking) {
 			*on.overtakers(t.is(flagOvertakingShort))++
 		}
+
 		lanes[t.lane] = sum
 		lines[t.processingOn] = on
 	}
+
 	for _, w := range m.workers.list {
 		if lines[w].long != w.line.long || lines[w].short != w.line.short {
 			report("incorrect count of overtaking tasks on "+w.address, "")
@@ -251,27 +276,34 @@ func (ix *shareIndex) checkTotals(lanes map[*lane]lane, tasks map[*share]int, re
 				report("incorrect queue index for "+s.client, "")
 			}
 		}
+
 		for i := range s.lanes {
 			l := &s.lanes[i]
 			want := lanes[l]
 			want.Recent = l.Recent
 			want.share = s
 			want.index = i
+
 			if want != *l {
 				report("incorrect counts for a lane of "+s.client, "")
 			}
+
 			for _, a := range []*usageAccount{&own, &all} {
 				a.Assigned = a.Assigned + l.Assigned
 				a.Overtaking = a.Overtaking + l.Overtaking
 				a.Claimed = a.Claimed + l.Claimed
 			}
+
 			queued = queued + l.queued
 			active = active + l.active()
 		}
-		if own != s.usageAccount || tasks[s] != s.tasks || inQueues != s.queued() || ix.byClient[s.client] != s || !(s.Recent >= 0) {
+
+		if own != s.usageAccount || tasks[s] != s.tasks || inQueues != s.queued() || ix.byClient[s.client] != s ||
+			!(s.Recent >= 0) {
 			report("incorrect counts for "+s.client, "")
 		}
 	}
+
 	if all != ix.all || queued != ix.queued || active != ix.activeLanes || len(ix.list) != len(ix.byClient) {
 		report("incorrect totals", "")
 	}

@@ -136,7 +136,8 @@ func TestAnUndeclaredTransitionIsADefect(t *testing.T) {
 	s := populated(t)
 	s.m.transition(s.m.tasks.Get(wire.StrKey("mem")), NoWorker)
 	s.m.transition(s.m.tasks.Get(wire.StrKey("mem")), Memory) // already in memory
-	if e := s.m.Drain().Errors; len(e) != 1 || !strings.Contains(e[0].String(), "impossible transition from memory to no-worker: mem") {
+	if e := s.m.Drain().Errors; len(e) != 1 ||
+		!strings.Contains(e[0].String(), "impossible transition from memory to no-worker: mem") {
 		t.Errorf("said %q", e)
 	}
 }

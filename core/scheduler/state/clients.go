@@ -55,14 +55,17 @@ func (c *client) removeWant(t *task) bool {
 	if l == nil {
 		return false
 	}
+
 	pos := int(l.index)
 	end := len(c.wantsWhat) - 1
 	t.whoWants.remove(l)
+
 	if pos != end {
 		moved := c.wantsWhat[end]
 		c.wantsWhat[pos] = moved
 		moved.whoWants.find(c).index = int32(pos)
 	}
+
 	c.wantsWhat[end] = nil
 	c.wantsWhat = c.wantsWhat[:end]
 	if c.journal != nil {
@@ -160,6 +163,7 @@ func (e ClientDesiresKeys) apply(m *Machine) {
 			m.sendCancelled(c, k, "unknown", "the key is not known to the scheduler")
 			continue
 		}
+
 		c.addWant(t)
 		m.reportToClient(c, t)
 		if t.state == Released {
@@ -180,6 +184,7 @@ func (e ClientReleasesKeys) apply(m *Machine) {
 	if c == nil {
 		return
 	}
+
 	for _, k := range e.Keys {
 		if t := m.tasks.Get(k); t != nil && c.removeWant(t) {
 			m.releaseIfUnneeded(t)
@@ -198,6 +203,7 @@ func (e ReportKey) apply(m *Machine) {
 	if c == nil {
 		return
 	}
+
 	if t := m.tasks.Get(e.Key); t != nil {
 		m.reportToClient(c, t)
 		return
@@ -224,6 +230,7 @@ func (e CancelKeys) apply(m *Machine) {
 			m.sendCancelled(c, k, e.Reason, e.Msg)
 		}
 	}
+
 	seen := map[*task]bool{}
 	var example *task
 	unfinished := 0
@@ -234,10 +241,12 @@ func (e CancelKeys) apply(m *Machine) {
 			continue
 		}
 		seen[t] = true
+
 		if t.state.active() {
 			example = t
 			unfinished++
 		}
+
 		others := t.whoWants.len() > 0 && (c == nil || t.whoWants.len() > 1 || t.whoWants.find(c) == nil)
 		if e.Force || !others {
 			for i := range t.dependents {
@@ -246,6 +255,7 @@ func (e CancelKeys) apply(m *Machine) {
 		}
 		m.cancelWants(t, c, &e)
 	}
+
 	m.addCancellation(c, example, unfinished)
 }
 
@@ -273,6 +283,7 @@ func (e Restart) apply(m *Machine) {
 		m.output.sendToClient(c, &wire.Restart{})
 		m.removeAllWants(c)
 	}
+
 	m.runTransitions()
 	for _, k := range m.Keys() { // data that no client ever wanted
 		m.transitions.recommend(m.tasks.Get(k), releasedIfUnneeded)
@@ -288,13 +299,16 @@ func (ix *clientIndex) check(m *Machine, report reportFunc) {
 			}
 		}
 	}
+
 	for t := range m.tasks.All() {
 		for i := range t.whoWants.len() {
-			if l := t.whoWants.ref(i); int(l.index) >= len(l.node.wantsWhat) || l.node.wantsWhat[l.index] != t || ix.byID[l.node.id] != l.node {
+			if l := t.whoWants.ref(i); int(l.index) >= len(l.node.wantsWhat) || l.node.wantsWhat[l.index] != t ||
+				ix.byID[l.node.id] != l.node {
 				report("incorrect index in "+l.node.id+".wantsWhat", t.key)
 			}
 		}
 	}
+
 	// Per-client allowance: errors of released or retried tasks linger until
 	// sendPendingErrors runs.
 	const outdated = 100

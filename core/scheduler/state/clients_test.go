@@ -26,10 +26,12 @@ func TestAResultStaysUntilTheLastClientReleasesIt(t *testing.T) {
 	s.skip()
 	s.finish("w", "x")
 	s.expect("c: x in memory", "d: x in memory")
+
 	s.release("x")
 	s.release("x") // a second release has no effect
 	s.states("x memory")
 	s.expect()
+
 	s.do(RemoveClient{ID: "d"})
 	s.do(RemoveClient{ID: "d"})
 	s.states("x forgotten")
@@ -43,12 +45,15 @@ func TestTasksAreForgottenWhenTheirClientLeaves(t *testing.T) {
 	s.finish("w", "x")
 	s.skip()
 	s.do(RemoveClient{ID: "c"})
+
 	s.expect("w: free y x")
 	if k := s.m.Keys(); len(k) > 0 {
 		t.Errorf("%v are left", k)
 	}
+
 	s.do(ClientReleasesKeys{Client: "c", Keys: ks("z")}) // late message
 	s.do(ReportKey{Client: "c", Key: ks("z")[0]})
+
 	s.expect()
 	if n := len(s.m.Clients()); n != 0 {
 		t.Errorf("%d clients; late words of one that left make it come back", n)
@@ -59,6 +64,7 @@ func TestTasksStayWhileAnotherClientNeedsThem(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
+
 	u := graph("y", "y<-x")
 	u.Client = "d"
 	s.do(u)
@@ -78,10 +84,12 @@ func TestAClientGetsFinishedResultsAtOnce(t *testing.T) {
 	s.skip()
 	s.desire("d", "x", "e", "nobody")
 	s.expect("d: x in memory", "d: e erred: boom e", "d: nobody cancelled: unknown: the key is not known to the scheduler")
+
 	for _, k := range ks("x", "e", "nobody") {
 		s.do(ReportKey{Client: "d", Key: k})
 	}
 	s.expect("d: x in memory", "d: e erred: boom e", "d: nobody cancelled: unknown: the key is not known to the scheduler")
+
 	s.submit("p", "p")
 	s.skip()
 	s.do(ReportKey{Client: "d", Key: ks("p")[0]}) // still running, so there is nothing to report
@@ -135,16 +143,20 @@ func TestATaskCanBeSubmittedAgainRightAfterARelease(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
+
 	first := s.run("w", "x").RunID
 	s.skip()
 	s.release("x")
 	s.submit("x", "x")
+
 	s.expect("w: free x", "w: compute x")
 	if again := s.run("w", "x").RunID; again <= first {
 		t.Fatalf("run %d after %d", again, first)
 	}
+
 	s.do(TaskFinished{Worker: "w", TaskFinished: &wire.TaskFinished{Key: ks("x")[0], RunID: first}})
 	s.expect("w: free x", "w: compute x") // stale report from the first run; the worker might not start another
+
 	s.states("x processing")
 	s.finish("w", "x")
 	s.expect("c: x in memory")
@@ -167,6 +179,7 @@ func TestAKnownKeyKeepsItsDefinition(t *testing.T) {
 	s.submit("x", "x")
 	s.finish("w", "x")
 	s.skip()
+
 	u := graph("x", "x<-nobody")
 	u.Client = "d"
 	s.do(u)
@@ -225,6 +238,7 @@ func TestFireAndForgetEndsWithTheTask(t *testing.T) {
 			s.do(AddClient{ID: pseudo})
 			s.join("w")
 			s.submit("x", "x")
+
 			c.run(s)
 			if left := s.m.Keys(); len(left) > 0 {
 				t.Errorf("%v are left", left)
@@ -247,8 +261,12 @@ func TestScatteredDataForFireAndForgetIsNotKept(t *testing.T) {
 	s.finish("w", "y")
 	s.scatter(fireAndForget, "w", "x")
 	s.states("x released")
+
 	x := ks("x")[0]
-	s.do(UpdateData{Client: fireAndForget, WhoHas: wire.KeyAddresses{{Key: x, Addresses: []string{"gone"}}, {Key: x, Addresses: []string{"w"}}}})
+	s.do(UpdateData{
+		Client: fireAndForget,
+		WhoHas: wire.KeyAddresses{{Key: x, Addresses: []string{"gone"}}, {Key: x, Addresses: []string{"w"}}},
+	})
 	s.states("x released")
 }
 
@@ -264,6 +282,7 @@ func TestRestartForgetsEverything(t *testing.T) {
 	s.submit("q", "q<-unwished")
 	s.skip()
 	s.do(Restart{})
+
 	for _, c := range []string{"c", "d"} {
 		if got := s.said(c + ": "); got != c+": restart" {
 			t.Errorf("told %q", got)
@@ -275,6 +294,7 @@ func TestRestartForgetsEverything(t *testing.T) {
 	if n := len(s.m.HasWhat("w")) + len(s.m.HasWhat("v")) + len(s.m.Processing("w")) + len(s.m.Processing("v")); n > 0 {
 		t.Errorf("workers keep %d keys", n)
 	}
+
 	s.submit("x", "x")
 	s.states("x processing")
 }
@@ -283,12 +303,15 @@ func TestRestartForgetsEverything(t *testing.T) {
 // has a nanny.
 func blamed(t *testing.T, runtime string) *script {
 	t.Helper()
+
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
 	s.do(AddWorker{Address: "w", Status: "running", Nanny: "n", Runtimes: []string{runtime}})
+
 	g := graph("x y", "x", "y<-x")
 	for i := range g.Tasks {
 		g.Tasks[i].Runtime = runtime
 	}
+
 	s.do(g)
 	s.skip()
 	s.lose("w")
@@ -315,12 +338,15 @@ func TestClientsGetKilledWorkerErrorsWithTheSupervisorsReport(t *testing.T) {
 			if s.hasFailureMessages() {
 				t.Fatalf("told before the report: %q", s.lines)
 			}
+
 			s.now = s.now.Add(c.after)
 			s.do(c.then)
 			s.contains(s.said("c: x erred"), c.want)
 			s.contains(s.said("c: y erred"), c.want)
+
 			s.skip()
 			s.now = s.now.Add(time.Minute)
+
 			s.do(Tick{})
 			if s.hasFailureMessages() {
 				t.Errorf("told twice: %q", s.lines)
@@ -349,8 +375,13 @@ func TestResultsThatWorkersSendReachTheClients(t *testing.T) {
 	s.join("w")
 	s.submit("x", "x")
 	s.desire("d", "x")
+
 	value := wire.StringOpaque("v")
-	s.m.Apply(s.now, TaskFinished{Worker: "w", TaskFinished: &wire.TaskFinished{Key: ks("x")[0], Status: "OK", Nbytes: 1, Value: &value}})
+	s.m.Apply(s.now, TaskFinished{
+		Worker:       "w",
+		TaskFinished: &wire.TaskFinished{Key: ks("x")[0], Status: "OK", Nbytes: 1, Value: &value},
+	})
+
 	got := map[string]string{}
 	for _, m := range s.m.Drain().ClientMessages {
 		if k, ok := m.Msg.(*wire.KeyInMemory); ok && k.Value != nil {

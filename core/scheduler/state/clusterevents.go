@@ -14,7 +14,13 @@ import (
 )
 
 func (m *Machine) addWorkerEvent(w *worker, t status.EventType, text string) *history.Event {
-	return m.records.history.AddEvent(status.Event{Time: m.event.now, Type: t, Worker: w.registration.Name, Address: w.address, Text: text})
+	return m.records.history.AddEvent(status.Event{
+		Time:    m.event.now,
+		Type:    t,
+		Worker:  w.registration.Name,
+		Address: w.address,
+		Text:    text,
+	})
 }
 
 func (m *Machine) addJoinEvent(w *worker) {
@@ -44,9 +50,11 @@ func (m *Machine) addStatusEvent(w *worker, next string) {
 // later if the supervisor reports one.
 func (m *Machine) addEndEvent(w *worker, expected bool) {
 	if expected && !w.death.TakenAway() {
-		m.addWorkerEvent(w, status.WorkerLeft, fmt.Sprintf("worker %s left: %s", w.registration.Name, cmp.Or(w.death.Disconnected, "it shut down")))
+		m.addWorkerEvent(w, status.WorkerLeft,
+			fmt.Sprintf("worker %s left: %s", w.registration.Name, cmp.Or(w.death.Disconnected, "it shut down")))
 		return
 	}
+
 	w.death.tasks = w.kindsOfTasks()
 	w.death.event = m.addWorkerEvent(w, status.WorkerLost, "")
 	m.correctEndEvent(w, false)
@@ -74,19 +82,23 @@ func (m *Machine) correctEndEvent(w *worker, sure bool) {
 	if d.event == nil {
 		return
 	}
+
 	what := "was lost"
 	switch {
 	case d.Reported && d.expected && !d.OutOfMemory && !d.TakenAway():
-		m.records.history.Correct(d.event, status.WorkerLeft, fmt.Sprintf("worker %s left: it was stopped", w.registration.Name))
+		m.records.history.Correct(d.event, status.WorkerLeft,
+			fmt.Sprintf("worker %s left: it was stopped", w.registration.Name))
 		m.records.history.SetCause(d.event, "")
 		return
 	case sure || d.Reported || d.Cause != "":
 		t = status.WorkerDied
 		what = "died"
 	}
+
 	if d.tasks != "" {
 		what += " while processing " + d.tasks
 	}
+
 	m.records.history.Correct(d.event, t, fmt.Sprintf("worker %s %s: %s", w.registration.Name, what, d.Summary()))
 	m.records.history.SetCause(d.event, d.Kind())
 }
@@ -94,7 +106,8 @@ func (m *Machine) correctEndEvent(w *worker, sure bool) {
 // cameBack updates the departure event of a lost worker that has reconnected.
 func (m *Machine) cameBack(w *worker) {
 	if e := w.death.event; e != nil {
-		m.records.history.Correct(e, status.WorkerLeft, fmt.Sprintf("worker %s was temporarily disconnected: %s", w.registration.Name, w.death.Summary()))
+		m.records.history.Correct(e, status.WorkerLeft,
+			fmt.Sprintf("worker %s was temporarily disconnected: %s", w.registration.Name, w.death.Summary()))
 		m.records.history.SetCause(e, "")
 	}
 }
@@ -115,9 +128,15 @@ func (m *Machine) addCancellation(c *client, example *task, n int) {
 	if c == nil || n == 0 {
 		return
 	}
+
 	if e := c.cancelled.event; e == nil || m.event.now.Sub(e.Time) > cancellationTime {
-		c.cancelled = cancellation{event: m.records.history.AddEvent(status.Event{Time: m.event.now, Type: status.Cancelled, By: cmp.Or(c.program, c.id)})}
+		c.cancelled = cancellation{event: m.records.history.AddEvent(status.Event{
+			Time: m.event.now,
+			Type: status.Cancelled,
+			By:   cmp.Or(c.program, c.id),
+		})}
 	}
+
 	c.cancelled.tasks += n
 	m.records.history.Correct(c.cancelled.event, status.Cancelled,
 		fmt.Sprintf("cancelled %s (e.g. %s)", units.Count(c.cancelled.tasks, "task"), example.prefix.name))

@@ -63,18 +63,27 @@ const fetchSeconds = 1e-3
 
 func newClusterRun(t testing.TB, w workload, workers, threads int, change ...func(*Config)) *clusterRun {
 	t.Helper()
+
 	c := DefaultConfig()
 	for _, f := range change {
 		f(&c)
 	}
+
 	r := &clusterRun{workload: w, t: t, m: New(c), workers: map[string]*runWorker{}}
 	r.events = heap.New(func(a, b clusterEvent) bool { return a.at < b.at || (a.at == b.at && a.serial < b.serial) })
+
 	for i := range workers {
 		n := fmt.Sprint("w", i)
-		r.workers[n] = &runWorker{name: n, threads: threads, has: map[wire.Key]bool{}, tasks: map[wire.Key]*sentTask{},
-			ready: heap.New(func(a, b *sentTask) bool { return slices.Compare(a.Priority, b.Priority) < 0 })}
+		r.workers[n] = &runWorker{
+			name:    n,
+			threads: threads,
+			has:     map[wire.Key]bool{},
+			tasks:   map[wire.Key]*sentTask{},
+			ready:   heap.New(func(a, b *sentTask) bool { return slices.Compare(a.Priority, b.Priority) < 0 }),
+		}
 		r.do(AddWorker{Address: n, NThreads: threads, Status: statusRunning})
 	}
+
 	r.do(AddClient{ID: "c"})
 	return r
 }
@@ -90,11 +99,14 @@ func (r *clusterRun) run() time.Duration {
 			g.Tasks[i].Dependencies = append(g.Tasks[i].Dependencies, taskKey(d))
 		}
 	}
+
 	for _, i := range r.wanted {
 		g.Keys = append(g.Keys, taskKey(i))
 	}
+
 	began := r.now
 	r.do(g)
+
 	ended, ticking := r.now, r.now
 	for r.events.Len() > 0 {
 		e := r.events.Pop()
@@ -103,14 +115,17 @@ func (r *clusterRun) run() time.Duration {
 			ticking += 500 * time.Millisecond
 			r.do(Tick{})
 		}
+
 		e.do()
 		ended = r.now
 	}
+
 	for _, i := range r.wanted {
 		if s, _ := r.m.State(taskKey(i)); s != Memory {
 			r.t.Fatalf("%v is %v at the end", taskKey(i), s)
 		}
 	}
+
 	return ended - began
 }
 
@@ -121,6 +136,7 @@ func (r *clusterRun) after(seconds float64, do func()) {
 
 func (r *clusterRun) do(e Event) {
 	r.m.Apply(time.Unix(1e9, 0).Add(r.now), e)
+
 	for _, msg := range slices.Clone(r.m.Drain().WorkerMessages) {
 		w := r.workers[msg.Address]
 		switch x := msg.Msg.(type) {
@@ -142,6 +158,7 @@ func (r *clusterRun) do(e Event) {
 func (r *clusterRun) compute(w *runWorker, c *wire.ComputeTask) {
 	x := &sentTask{c, "waiting"}
 	w.tasks[c.Key] = x
+
 	var missing []wire.Key
 	for _, k := range c.WhoHas {
 		if !w.has[k.Key] {
@@ -150,16 +167,19 @@ func (r *clusterRun) compute(w *runWorker, c *wire.ComputeTask) {
 		}
 	}
 	r.transfers += len(missing)
+
 	arrive := func() {
 		if len(missing) > 0 {
 			r.do(AddKeys{Worker: w.name, AddKeys: &wire.AddKeys{Keys: missing}})
 		}
+
 		if w.tasks[c.Key] == x {
 			x.state = "ready"
 			w.ready.Push(x)
 			r.start(w)
 		}
 	}
+
 	if len(missing) > 0 {
 		r.after(fetchSeconds, arrive)
 		return
@@ -173,6 +193,7 @@ func (r *clusterRun) start(w *runWorker) {
 		if w.tasks[c.Key] != c {
 			continue // stolen
 		}
+
 		w.running++
 		c.state = "executing"
 		began := r.now.Seconds()
@@ -180,14 +201,25 @@ func (r *clusterRun) start(w *runWorker) {
 		if r.secondsOf != nil {
 			seconds = r.secondsOf(c.Key)
 		}
+
 		r.after(seconds, func() {
 			w.running--
 			delete(w.tasks, c.Key)
 			w.has[c.Key] = true
 			r.maxResults = max(r.maxResults, len(w.has))
 			r.start(w)
-			r.do(TaskFinished{Worker: w.name, TaskFinished: &wire.TaskFinished{Key: c.Key, RunID: c.RunID, Status: "OK", Nbytes: r.nbytes,
-				StartStops: []wire.StartStop{{Action: "compute", Start: began, Stop: began + seconds}}}})
+
+			r.do(TaskFinished{
+				Worker: w.name,
+				TaskFinished: &wire.TaskFinished{
+					Key:        c.Key,
+					RunID:      c.RunID,
+					Status:     "OK",
+					Nbytes:     r.nbytes,
+					StartStops: []wire.StartStop{{Action: "compute", Start: began, Stop: began + seconds}},
+				},
+			})
+
 			if r.finished != nil {
 				r.finished(c.Key)
 			}

@@ -25,6 +25,7 @@ const (
 	// maxCollectors is the maximum number of active collectors. Starting another evicts
 	// the oldest, whose client has probably exited without stopping it.
 	maxCollectors = 100
+
 	// maxCollectedTasks is the maximum number of tasks per collector. Additional tasks
 	// are ignored.
 	maxCollectedTasks = 1 << 20
@@ -68,6 +69,7 @@ func (m *Machine) collectFinished(t *task) {
 		f.Metadata = e.Metadata
 		f.Metadata.Raw = bytes.Clone(e.Metadata.Raw) // avoid retaining the whole message
 	}
+
 	for _, c := range m.records.collectors {
 		if _, ok := c.unfinished[t.key]; ok {
 			delete(c.unfinished, t.key)

@@ -12,6 +12,7 @@ import (
 func (m *Machine) markCycles(created []*task) {
 	possible := false
 	m.placement.lastStamp++
+
 	for _, t := range created { // dependencies usually come first
 		for i := range t.dependencies {
 			if d := t.dependencies[i].task; d.stamp != m.placement.lastStamp && d.state == Released && d.hasRunSpec() {
@@ -20,6 +21,7 @@ func (m *Machine) markCycles(created []*task) {
 		}
 		t.stamp = m.placement.lastStamp // mark as visited
 	}
+
 	if possible {
 		m.markCyclicTasks(created)
 	}
@@ -32,6 +34,7 @@ func (m *Machine) markCyclicTasks(created []*task) {
 	for _, t := range created {
 		remaining[t] = 0
 	}
+
 	var removable []*task
 	for _, t := range created {
 		for i := range t.dependencies {
@@ -39,14 +42,17 @@ func (m *Machine) markCyclicTasks(created []*task) {
 				remaining[t]++
 			}
 		}
+
 		if remaining[t] == 0 {
 			removable = append(removable, t)
 		}
 	}
+
 	for len(removable) > 0 {
 		t := removable[len(removable)-1]
 		removable = removable[:len(removable)-1]
 		delete(remaining, t)
+
 		for i := range t.dependents {
 			d := t.dependents[i].task
 			if n, in := remaining[d]; in {
@@ -57,11 +63,14 @@ func (m *Machine) markCyclicTasks(created []*task) {
 			}
 		}
 	}
+
 	m.explainCycles(created, remaining)
+
 	for _, t := range created { // break the cycles so that the tasks can be forgotten
 		if _, in := remaining[t]; !in {
 			continue
 		}
+
 		for i, e := range slices.Backward(t.dependencies) {
 			if _, in := remaining[e.task]; in {
 				t.removeDependency(i)
@@ -78,6 +87,7 @@ func (m *Machine) explainCycles(created []*task, cyclic map[*task]int) {
 		if _, in := cyclic[first]; !in || first.is(flagLostDependencies) {
 			continue
 		}
+
 		var path []*task
 		t := first
 		for !t.is(flagLostDependencies) {
@@ -89,6 +99,7 @@ func (m *Machine) explainCycles(created []*task, cyclic map[*task]int) {
 			path = append(path, t)
 			t = t.dependencyAmong(cyclic)
 		}
+
 		for _, p := range path {
 			p.markLostDependencies(t.lostDependenciesReason())
 			delete(index, p)
@@ -112,6 +123,7 @@ const maxCycleKeys = 8
 func describeCycle(tasks []*task) string {
 	var b strings.Builder
 	b.WriteString("the graph has a cycle, so its tasks can never run: ")
+
 	for i, t := range tasks {
 		if i == maxCycleKeys {
 			fmt.Fprintf(&b, "(%d more), ", len(tasks)-i)
@@ -119,6 +131,7 @@ func describeCycle(tasks []*task) string {
 		}
 		b.WriteString(t.key.Short() + " depends on ")
 	}
+
 	b.WriteString(tasks[0].key.Short() + "; remove one of these dependencies")
 	return b.String()
 }

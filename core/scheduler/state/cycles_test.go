@@ -34,6 +34,7 @@ func TestTasksThatCanNeverRunAreCancelledWithTheReason(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t)
 			s.submit(c.wants, c.defs...)
+
 			for k, parts := range c.said {
 				s.contains(s.said("c: "+k+" cancelled"), parts...)
 				s.states(k + " forgotten")
@@ -41,6 +42,7 @@ func TestTasksThatCanNeverRunAreCancelledWithTheReason(t *testing.T) {
 			if len(s.lines) != len(c.said) {
 				t.Errorf("said %q", s.lines)
 			}
+
 			if c.ok != "" {
 				s.states(c.ok + " no-worker")
 			} else if n := len(s.m.Keys()); n > 0 {
@@ -66,8 +68,10 @@ func TestRepeatedDefinitionsCountOnce(t *testing.T) {
 	s.join("w")
 	s.submit("x y", "a", "x<-a,a", "x<-nobody", "y<-a")
 	s.expect("w: compute a")
+
 	s.finish("w", "a")
 	s.expect("w: compute x")
+
 	i, _ := s.m.Task(wire.StrKey("x"))
 	if len(i.Dependencies) != 1 {
 		t.Errorf("x depends on %v", i.Dependencies)
@@ -77,6 +81,7 @@ func TestRepeatedDefinitionsCountOnce(t *testing.T) {
 func TestRepeatedDependenciesCountOnce(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
+
 	var defs []any
 	var in []string
 	for i := range 20 {
@@ -84,6 +89,7 @@ func TestRepeatedDependenciesCountOnce(t *testing.T) {
 		defs = append(defs, in[i])
 	}
 	s.submit("x", append(defs, "x<-"+strings.Join(append(in, in...), ","))...)
+
 	i, _ := s.m.Task(wire.StrKey("x"))
 	if len(i.Dependencies) != 20 || len(i.WaitingOn) != 20 {
 		t.Errorf("x depends on %d and waits for %d", len(i.Dependencies), len(i.WaitingOn))
@@ -102,6 +108,7 @@ func TestAResultCanBeUsedAfterItsDependenciesAreForgotten(t *testing.T) {
 	s.skip()
 	s.submit("z", "z<-y")
 	s.expect("w: compute z")
+
 	s.lose("w") // y can no longer be recomputed
 	s.states("y forgotten", "z forgotten")
 	s.contains(s.said("c: z cancelled"), "lost dependencies", "data", "scatter it again")
@@ -118,6 +125,7 @@ func TestAFailedTaskFailsItsDependentsAfterItsDependenciesAreForgotten(t *testin
 	s.skip()
 	s.submit("z", "z<-y")
 	s.expect("c: z erred: boom y")
+
 	s.do(RetryKeys{Keys: ks("z")})
 	s.states("y forgotten", "z forgotten")
 	s.contains(s.said("c: z cancelled"), "data")
@@ -130,6 +138,7 @@ func TestACycleWithAFailedDependencyIsForgotten(t *testing.T) {
 	s.submit("e", "e")
 	s.fail("w", "e")
 	s.submit("x y", "a<-e", "x<-y,a", "y<-x", "z<-y,a")
+
 	s.release("x", "y", "e")
 	if k := s.m.Keys(); len(k) > 0 {
 		t.Errorf("%s are left", names(k))
@@ -145,6 +154,7 @@ func TestADependencyThatCanNeverRunIsForgotten(t *testing.T) {
 	s.skip()
 	s.submit("x", "x<-a,b", "a<-nobody", "b<-e")
 	s.expect("c: x erred: boom e")
+
 	s.states("x erred", "a forgotten", "b erred")
 	s.do(RetryKeys{Keys: ks("e")})
 	s.contains(s.said("c: x cancelled"), "a depends on nobody")

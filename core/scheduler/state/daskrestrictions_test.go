@@ -99,10 +99,12 @@ func TestASecededTaskKeepsItsResources(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", NThreads: 4, Status: "running", Resources: map[string]float64{"GPU": 1}})
 	s.submit("x", needing("x", 1))
+
 	s.secede("w", "x")
 	if i, _ := s.m.Worker("w"); i.Used["GPU"] != 1 {
 		t.Errorf("in use: %v", i.Used)
 	}
+
 	s.finish("w", "x")
 	if i, _ := s.m.Worker("w"); i.Used["GPU"] != 0 {
 		t.Errorf("in use after the end: %v", i.Used)
@@ -117,6 +119,7 @@ func TestWorkersWithFreeResourcesArePreferred(t *testing.T) {
 	for _, a := range []string{"a", "b"} {
 		s.do(AddWorker{Address: a, NThreads: 4, Status: "running", Resources: map[string]float64{"GPU": 2}})
 	}
+
 	at := func(d wire.TaskDef, worker string) wire.TaskDef {
 		d.Workers = []string{worker}
 		return d
@@ -124,10 +127,12 @@ func TestWorkersWithFreeResourcesArePreferred(t *testing.T) {
 	s.submit("p", at(needing("p", 1), "a"))
 	s.secede("a", "p")
 	s.submit("m n", at(goDef("m"), "b"), at(goDef("n"), "b"))
+
 	s.submit("child", needing("child", 2))
 	if got := s.where("child"); got != "b" {
 		t.Errorf("the child waits on %q for what its parent has", got)
 	}
+
 	s.submit("light", needing("light", 1))
 	if got := s.where("light"); got != "a" {
 		t.Errorf("what fits beside the parent is on %q", got)
@@ -146,14 +151,17 @@ func TestWorkersResourcesMayChange(t *testing.T) {
 	s := fleet(t)
 	s.submit("x y z", needing("x", 5), needing("y", 5), needing("z", 5))
 	s.do(SetResources{Worker: "b", Resources: map[string]float64{"GPU": 5, "LICENCE": 1}})
+
 	s.states("x processing", "y queued", "z queued")
 	if i, _ := s.m.Worker("b"); i.Resources["GPU"] != 5 || i.Resources["LICENCE"] != 1 || i.Used["GPU"] != 5 {
 		t.Errorf("%v of %v in use", i.Used, i.Resources)
 	}
+
 	s.do(SetResources{Worker: "b", Resources: map[string]float64{"GPU": 1}})
 	s.do(SetResources{Worker: "nobody", Resources: map[string]float64{"GPU": 5}})
 	s.states("x processing", "y queued", "z queued")
 	s.finish("b", "x")
+
 	s.do(SetResources{Worker: "c2", Resources: map[string]float64{"GPU": 5}})
 	if s.where("y") != "c2" {
 		t.Errorf("y runs on %q", s.where("y"))
@@ -189,6 +197,7 @@ func TestRestrictionsMayChange(t *testing.T) {
 			s := fleet(t)
 			c.before(s)
 			s.do(SetRestrictions{Workers: map[wire.Key][]string{ks("x")[0]: c.to, ks("unknown")[0]: nil}})
+
 			s.states("x " + c.state)
 			if got := s.where("x"); c.on != "" && got != c.on {
 				t.Errorf("x runs on %q, want %q", got, c.on)

@@ -24,10 +24,12 @@ var daskResultTransitions = []struct {
 	{"processing->memory/updates durations, sizes and replicas", func(s *script) {
 		s.join("w")
 		s.submit("x-1", "x-1")
+
 		s.timed("w", "x-1", 3*time.Second)
 		if p := s.m.Prefixes()[0]; p.Name != "x" || p.MeanDuration != 3*time.Second {
 			s.t.Errorf("learned %+v", p)
 		}
+
 		i, _ := s.m.Task(ks("x-1")[0])
 		if i.Nbytes != 8 || len(i.WhoHas) != 1 || i.WhoHas[0] != "w" {
 			s.t.Errorf("the task is %+v", i)
@@ -37,6 +39,7 @@ var daskResultTransitions = []struct {
 	{"processing->memory/not from another run or worker", func(s *script) {
 		s.join("w", "v")
 		s.submit("x", onWorker("x", "w"))
+
 		run := s.run("w", "x").RunID
 		for _, e := range []Event{
 			TaskFinished{Worker: "w", TaskFinished: &wire.TaskFinished{Key: ks("x")[0], RunID: run + 1, Nbytes: 1}},
@@ -97,6 +100,7 @@ var daskResultTransitions = []struct {
 		s.skip()
 		s.fail("w", "x")
 		s.states("x erred", "y erred", "z erred")
+
 		s.expect("c: y erred: boom x", "c: z erred: boom x")
 		if i, _ := s.m.Task(ks("z")[0]); i.Blame != ks("x")[0] {
 			s.t.Errorf("z blames %v", i.Blame)
@@ -119,6 +123,7 @@ var daskResultTransitions = []struct {
 			s.join(w)
 			s.lose(w)
 		}
+
 		s.states("x erred")
 		s.contains(s.said("c: x erred"), "KilledWorker", "4 workers", "d")
 	}},
@@ -127,6 +132,7 @@ var daskResultTransitions = []struct {
 		s.join("w", "v")
 		s.submit("x", "x")
 		s.finish(s.where("x"), "x")
+
 		home := s.m.WhoHas(ks("x"))[0].Addresses[0]
 		s.skip()
 		s.lose(home)
@@ -201,6 +207,7 @@ var daskResultTransitions = []struct {
 		s.skip()
 		s.do(RetryKeys{Keys: ks("y")})
 		s.states("x processing", "y waiting")
+
 		s.expect("c: x retried", "c: y retried", "w: free x", "w: compute x")
 		if i, _ := s.m.Task(ks("x")[0]); i.ExceptionText != "" || len(i.ErredOn) != 0 {
 			s.t.Errorf("still says %q, on %v", i.ExceptionText, i.ErredOn)
@@ -226,6 +233,7 @@ func TestAnImpossibleTransitionIsADefect(t *testing.T) {
 	m.Drain()
 	x := m.tasks.Get(ks("x")[0])
 	m.transition(x, Memory)
+
 	out := m.Drain()
 	if len(out.Errors) != 1 || x.state == Memory {
 		t.Fatalf("errors %q, state %v", out.Errors, x.state)
@@ -233,10 +241,12 @@ func TestAnImpossibleTransitionIsADefect(t *testing.T) {
 	if d := out.Errors[0]; !d.IsTransition() || d.From != x.state || d.To != Memory || d.Key != x.key || len(d.Story) == 0 {
 		t.Errorf("told %+v", d)
 	}
+
 	for range 3 * maxDefectStory {
 		m.setState(x, Processing)
 		m.setState(x, NoWorker)
 	}
+
 	m.reportBroken("wrong", x.key)
 	if d := m.Drain().Errors[0]; d.IsTransition() || len(d.Story) != maxDefectStory {
 		t.Errorf("told %v with %d transitions", d, len(d.Story))

@@ -28,7 +28,12 @@ func (d *Defect) IsTransition() bool { return d.From != d.To }
 func (m *Machine) reportBroken(what string, k wire.Key) { m.reportDefect(Defect{What: what, Key: k}) }
 
 func (m *Machine) reportImpossible(t *task, s State) {
-	m.reportDefect(Defect{What: "impossible transition from " + t.state.String() + " to " + s.String(), Key: t.key, From: t.state, To: s})
+	m.reportDefect(Defect{
+		What: "impossible transition from " + t.state.String() + " to " + s.String(),
+		Key:  t.key,
+		From: t.state,
+		To:   s,
+	})
 }
 
 // reportDefect adds d to the output, along with the most recent transitions of its task.
@@ -36,6 +41,7 @@ func (m *Machine) reportDefect(d Defect) {
 	if len(m.output.Errors) >= maxDefects {
 		return
 	}
+
 	d.Stimulus = m.stimulusName()
 	if d.Key != "" {
 		d.Story = m.Story(d.Key)
@@ -50,6 +56,7 @@ func (s *shared) stimulusName() string {
 	if s.event.stimulus != "" {
 		return s.event.stimulus
 	}
+
 	switch s.event.value.(type) {
 	case TaskFinished:
 		return "task-finished"
@@ -102,5 +109,6 @@ func (s *shared) stimulusName() string {
 	case Tick:
 		return "tick"
 	}
+
 	return ""
 }

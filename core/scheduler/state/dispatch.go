@@ -20,29 +20,36 @@ func (p *placement) place(t *task) {
 		return
 	}
 	p.updateAnyPlatform(l) // the restrictions may be new
-	if (t.is(flagShuffleOutput) && !p.rivalsWait(t) && p.placeShuffleOutput(t)) || (p.tasks.unreadable > 0 && p.placeAtReader(t)) {
+
+	if (t.is(flagShuffleOutput) && !p.rivalsWait(t) && p.placeShuffleOutput(t)) ||
+		(p.tasks.unreadable > 0 && p.placeAtReader(t)) {
 		return
 	}
+
 	if t.state == Waiting {
 		if p.placeAtInputs(t) {
 			return
 		}
+
 		if p.rivalsQueued(t) || (p.transitions.placing > p.workers.threads && p.hasNeighbours(t)) {
 			if now, _ := p.placeable(l); now {
 				p.enqueue(t) // dispatchQueued lets lanes take turns, and sends neighbors to the same worker
 				return
 			}
 		}
+
 		if first := l.queue.peek(); first != nil && !p.runsBefore(t, first) {
 			p.warnIfUnsupported(t)
 			p.enqueue(t)
 			return
 		}
 	}
+
 	if w := p.decideWorker(t); w != nil {
 		p.assign(t, w)
 		return
 	}
+
 	switch now, later := p.placeable(l); {
 	case t.state == Queued:
 	case now:
@@ -73,7 +80,9 @@ func (p *placement) failsFast(l *restrictions, later bool) bool {
 	if l.support.problem != "" && !l.support.expected && p.failsUnsupported(l.runtime) {
 		return true
 	}
-	return p.failsUnsatisfiable(l, later) && len(p.workers.list) > 0 && p.event.now.Sub(p.workers.lastJoin) >= p.config.FailFastGrace
+
+	return p.failsUnsatisfiable(l, later) && len(p.workers.list) > 0 &&
+		p.event.now.Sub(p.workers.lastJoin) >= p.config.FailFastGrace
 }
 
 // failsUnsatisfiable reports whether Config.FailFast applies to tasks that no running
@@ -115,6 +124,7 @@ func (p *placement) removeFromQueue(t *task) {
 		}
 		return
 	}
+
 	if w := t.restrictions.reserved; w != nil && w.reservedFor == t {
 		w.setReservation(nil)
 	}
@@ -126,10 +136,14 @@ func (p *placement) dispatchQueued() {
 	if len(p.queues) > len(p.restrictions) {
 		p.dropEmptyQueues() // some restrictions no longer have tasks
 	}
-	if len(p.queues) == 0 || (!p.workers.anyAvailable() && p.shares.activeLanes < 2 && !slices.ContainsFunc(p.queues, (*restrictions).needsReservation)) {
+
+	if len(p.queues) == 0 || (!p.workers.anyAvailable() && p.shares.activeLanes < 2 &&
+		!slices.ContainsFunc(p.queues, (*restrictions).needsReservation)) {
 		return
 	}
+
 	p.dispatches++
+
 	for len(p.queues) == 1 { // common case
 		l := p.queues[0]
 		t := l.queue.peek()
@@ -139,6 +153,7 @@ func (p *placement) dispatchQueued() {
 			p.queues = p.queues[:0]
 			return
 		}
+
 		w := p.decideWorker(t)
 		if w == nil {
 			p.reserve(t, nil)
@@ -146,6 +161,7 @@ func (p *placement) dispatchQueued() {
 		}
 		p.assignNeighbours(t, w)
 	}
+
 	for !p.dispatchByPriority() {
 	}
 }
@@ -162,8 +178,10 @@ func (p *placement) dispatchByPriority() (done bool) {
 	for i, l := range p.queues {
 		first[i] = l.queue.peek()
 	}
+
 	heads := heap.New(p.runsBefore)
 	heads.Fill(first)
+
 	var ahead []*task // skipped tasks that cannot reserve a worker
 	anyWeighted := slices.ContainsFunc(p.queues, func(l *restrictions) bool { return l.weighted })
 	for failed := 0; heads.Len() > 0 && (failed < maxFailedOvertakes || p.workers.anyAvailable()); {
@@ -178,15 +196,18 @@ func (p *placement) dispatchByPriority() (done bool) {
 			}
 			continue
 		}
+
 		reserved := l.reserved
 		p.assignNeighbours(t, w)
 		if l.reserved != reserved {
 			return false
 		}
+
 		if next := l.queue.peek(); next != nil {
 			heads.Push(next)
 		}
 	}
+
 	return true
 }
 
@@ -202,11 +223,13 @@ func (p *placement) dropEmptyQueues() {
 func (p *placement) workersChanged() {
 	p.workers.version++
 	p.updateStandby()
+
 	if len(p.platforms) > 0 {
 		for _, l := range p.restrictions {
 			p.updateAnyPlatform(l)
 		}
 	}
+
 	p.reviewReservations()
 	p.retryUnrunnable()
 	p.checkQueuesWithoutWorker()
@@ -221,9 +244,11 @@ func (p *placement) checkQueuesWithoutWorker() {
 			l.noWorkerSince = time.Time{}
 			continue
 		}
+
 		if l.noWorkerSince.IsZero() {
 			l.noWorkerSince = p.event.now
 		}
+
 		limit := p.config.NoWorkersTimeout
 		if p.failsFast(l, later) {
 			l.queue.each(p.failUnrunnable)
@@ -238,7 +263,8 @@ func (p *placement) checkQueuesWithoutWorker() {
 // failNoWorkerTimeout fails a task that has had no eligible worker for NoWorkersTimeout.
 func (p *placement) failNoWorkerTimeout(t *task) {
 	l := t.restrictions
-	t.setCause(failure.NoWorkerTimeout(p.whyUnrunnable(t), p.config.NoWorkersTimeout, l.workers, userResources(l.resources)))
+	t.setCause(failure.NoWorkerTimeout(p.whyUnrunnable(t), p.config.NoWorkersTimeout, l.workers,
+		userResources(l.resources)))
 	p.transitions.recommend(t, Erred)
 }
 
@@ -266,9 +292,11 @@ func (p *placement) retryUnrunnable() {
 			break
 		}
 	}
+
 	if !changed {
 		return
 	}
+
 	p.unrunnable.each(func(t *task) {
 		if now, later := p.placeable(t.restrictions); now || p.failsFast(t.restrictions, later) {
 			p.transitions.recommend(t, Processing)
@@ -283,7 +311,9 @@ func (p *placement) checkNoWorkerTimeouts() {
 	if limit <= 0 || p.unrunnable.length == 0 || !p.event.now.After(p.nextNoWorkerTimeout) {
 		return
 	}
+
 	p.nextNoWorkerTimeout = p.event.now.Add(limit)
+
 	p.unrunnable.each(func(t *task) {
 		due := t.rareFields().unrunnableSince.Add(limit)
 		if p.event.now.After(due) {
@@ -298,7 +328,8 @@ func (p *placement) checkNoWorkerTimeouts() {
 func (p *placement) withRoomFor(t *task) *worker {
 	for _, workers := range p.workers.available[:withPipelineRoom] {
 		for _, w := range workers {
-			if w.running() && t.restrictions.allows(w) && w.accepts(t) && (w.usedSlots() < w.sharedSlots || !p.hasRivals(t)) {
+			if w.running() && t.restrictions.allows(w) && w.accepts(t) &&
+				(w.usedSlots() < w.sharedSlots || !p.hasRivals(t)) {
 				return w
 			}
 		}
@@ -315,26 +346,32 @@ func (p *placement) check(m *Machine, report reportFunc) {
 		if listed[l] || !l.inQueues {
 			report("queue is listed twice or not marked as listed", "")
 		}
+
 		listed[l] = true
 		l.queue.check(queued, report)
+
 		if t := l.queue.peek(); t != nil {
 			if w := p.withRoomFor(t); w != nil {
 				report("queued, but "+w.address+" could start it", t.key)
 			}
 		}
 	}
+
 	p.unrunnable.check(queued, report)
+
 	for t := range m.tasks.All() {
 		waits := t.state == Queued || t.state == NoWorker
 		if waits != (queued[t] == 1) || queued[t] > 1 || (t.state == Queued && !listed[t.restrictions]) {
 			report(t.state.String()+" is inconsistent with the queues", t.key)
 		}
+
 		if t.state == NoWorker && !t.isHeld() {
 			if now, _ := m.placement.placeable(t.restrictions); now {
 				report("no-worker, but a worker can run it", t.key)
 			}
 		}
 	}
+
 	p.checkRestrictions(m, report)
 	p.checkReservations(report)
 }
@@ -348,14 +385,17 @@ func (p *placement) checkRestrictions(m *Machine, report reportFunc) {
 			tasks[t.restrictions]++
 		}
 	}
+
 	for l, n := range tasks {
 		if l.tasks != n || p.restrictions[l.id] != l {
 			report("incorrect task count for restrictions "+l.id, "")
 		}
 	}
+
 	if len(tasks) != len(p.restrictions) || (len(tasks) == 0 && p.lastRestrictions != nil) || len(p.queues) > len(tasks) {
 		report("unused restrictions were not removed", "")
 	}
+
 	for l := range p.unrunnableRestrictions {
 		if l.unrunnable == 0 || p.restrictions[l.id] != l {
 			report("no unrunnable task has restrictions "+l.id, "")

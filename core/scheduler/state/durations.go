@@ -20,6 +20,7 @@ func (m *Machine) recordRun(t *task, r *wire.TaskFinished) {
 			g.start = s.Start
 		}
 		g.stop = max(g.stop, s.Stop)
+
 		d := s.Stop - s.Start
 		if s.Action == "transfer" && d >= 0 && d < maxSeconds {
 			p.transferSeconds += d
@@ -27,16 +28,19 @@ func (m *Machine) recordRun(t *task, r *wire.TaskFinished) {
 		if s.Action != "compute" || !(d >= 0 && d < maxSeconds) {
 			continue
 		}
+
 		g.computeSeconds += d
 		p.work.Seconds += d
 		p.addDuration(d, m.placement.maxPipelinedSeconds(t))
 	}
+
 	p.finished++
 	p.work.Runs++
 	p.results++
 	p.need.Finished(len(m.workers.list))
 	p.meanBytes += (float64(max(r.Nbytes, 0)) - p.meanBytes) / float64(min(p.results, 16))
 	t.resultType = p.resultTypeOf(r)
+
 	if len(p.assumed.tasks) > 0 && p.results&(p.results-1) == 0 { // repeat at powers of two: early runs may be slower
 		p.correctAssumedDurations(m.config.UnknownTaskDuration)
 	}
@@ -56,6 +60,7 @@ func (p *prefix) correctAssumedDurations(unknown time.Duration) {
 	if p.samples == 0 {
 		return
 	}
+
 	was := p.assumed.correction
 	p.assumed.correction = p.meanDuration - p.guessDuration(unknown)
 	for w, n := range p.assumed.tasks {
@@ -76,11 +81,13 @@ func (p *prefix) addDuration(duration, pipelineLimit float64) {
 	p.computeSeconds += duration
 	p.maxDuration = max(p.maxDuration, duration)
 	p.longestRunning = 0
+
 	if p.samples == 0 {
 		p.meanDuration = duration
 	} else {
 		p.meanDuration = (p.meanDuration + duration) / 2
 	}
+
 	p.samples++
 	if duration > pipelineLimit {
 		p.samples = 1 // ramp the pipeline up again from scratch

@@ -21,8 +21,10 @@ const (
 	maxExplanationLines  = 20
 	maxExplainedInputs   = 3
 	maxExplainedPrograms = 3
+
 	// maxExplanationLine is the number of bytes kept per line, which may quote an error message.
 	maxExplanationLine = 8000
+
 	// maxExplainedWorkers is the number of absent workers that are named.
 	maxExplainedWorkers = 5
 )
@@ -36,6 +38,7 @@ func (m *Machine) Explain(k wire.Key) []string {
 		x.unknown(k)
 		return x.lines
 	}
+
 	x.task(t)
 	return x.lines
 }
@@ -76,6 +79,7 @@ func (x *explainer) unknown(k wire.Key) {
 	if x.failed(k) {
 		return
 	}
+
 	story := x.m.Story(k)
 	if n := len(story); n > 0 {
 		last := story[n-1]
@@ -83,10 +87,13 @@ func (x *explainer) unknown(k wire.Key) {
 			k, x.sinceText(last.Time), last.Stimulus)
 		return
 	}
+
 	if x.function(history.KindName(k.String())) {
 		return
 	}
-	x.addLine("%v is unknown: it was never submitted, or it was forgotten and is no longer in the transition log%s", k, x.similarKey(k))
+
+	x.addLine("%v is unknown: it was never submitted, or it was forgotten and is no longer in the transition log%s",
+		k, x.similarKey(k))
 }
 
 // maxComparedKeys bounds the search for a similar key.
@@ -104,6 +111,7 @@ func (x *explainer) similarKey(k wire.Key) string {
 			break
 		}
 	}
+
 	slices.Sort(names)
 	return suggest.DidYouMean(k.String(), names)
 }
@@ -112,14 +120,17 @@ func (x *explainer) task(t *task) {
 	if x.seen[t] || len(x.lines) >= maxExplanationLines {
 		return
 	}
+
 	x.seen[t] = true
+
 	switch t.state {
 	case Released:
 		if t.is(flagRecovering) && x.m.recovery != nil {
 			x.recovering(t)
 			return
 		}
-		x.addLine("%v is released%s: no client holds a future for it, and no pending task depends on it", t.key, x.enteredText(t))
+		x.addLine("%v is released%s: no client holds a future for it, and no pending task depends on it",
+			t.key, x.enteredText(t))
 	case Waiting:
 		x.waiting(t)
 	case NoWorker:
@@ -141,8 +152,10 @@ func (x *explainer) recovering(t *task) {
 	if n := len(absent) - maxExplainedWorkers; n > 0 {
 		names += fmt.Sprintf(" and %d more", n)
 	}
+
 	x.addLine("%v was recovered after a scheduler restart and is waiting for %s to reconnect (%s), in case it already ran there; the wait ends in at most %v",
-		t.key, units.Count(len(absent), "worker"), names, max(recoveryTimeout-x.m.recovery.waited, time.Second).Round(time.Second))
+		t.key, units.Count(len(absent), "worker"), names,
+		max(recoveryTimeout-x.m.recovery.waited, time.Second).Round(time.Second))
 }
 
 func (x *explainer) waiting(t *task) {
@@ -156,11 +169,14 @@ func (x *explainer) waiting(t *task) {
 			}
 		}
 	}
+
 	more := ""
 	if n := len(missing) - len(names); n > 0 {
 		more = fmt.Sprintf(" and %d more", n)
 	}
-	x.addLine("%v is waiting%s for %d of its %d dependencies: %s%s", t.key, x.enteredText(t), len(missing), len(t.dependencies), strings.Join(names, ", "), more)
+	x.addLine("%v is waiting%s for %d of its %d dependencies: %s%s",
+		t.key, x.enteredText(t), len(missing), len(t.dependencies), strings.Join(names, ", "), more)
+
 	for _, d := range missing[:len(names)] {
 		x.task(d)
 	}
@@ -170,11 +186,14 @@ func (x *explainer) noWorker(t *task) {
 	x.addLine("no worker can run %v %s: it requires %s, but %s",
 		t.key, x.sinceText(t.rare.unrunnableSince), t.restrictions.needs(), x.m.workers.explainUnrunnable(t.restrictions))
 	x.stoppedWorkers(t)
+
 	for _, p := range x.m.workers.pools {
 		if p.mayRun(t.restrictions) {
-			x.addLine("another worker%s could run %v; see the latest scaling decisions for why none was started", p.describe(), t.key)
+			x.addLine("another worker%s could run %v; see the latest scaling decisions for why none was started",
+				p.describe(), t.key)
 		}
 	}
+
 	if _, later := x.m.placement.placeable(t.restrictions); x.m.placement.failsUnsatisfiable(t.restrictions, later) {
 		x.addLine("%v will fail unless a worker that can run it connects", t.key)
 	}
@@ -196,6 +215,7 @@ func (x *explainer) queued(t *task) {
 			before++
 		}
 	})
+
 	var allowed []*worker
 	var reservedFor *task
 	withoutResources := 0
@@ -209,19 +229,23 @@ func (x *explainer) queued(t *task) {
 			}
 		}
 	}
+
 	after := ""
 	if before > 0 {
 		after = " behind " + units.Count(before, "task") + " with the same restrictions"
 	}
+
 	x.addLine("%v is queued%s%s: its dependencies are in memory, but all eligible workers are busy (%d)",
 		t.key, x.enteredText(t), after, len(allowed))
 	x.programs(t, allowed)
+
 	if withoutResources > 0 {
 		x.addLine("%d of these workers could take %v, but the resources it requires are in use by other tasks: %s",
 			withoutResources, t.key, t.restrictions.needs())
 	}
 	if r := reservedFor; r != nil {
-		x.addLine("worker %s is making room for %v, which needs %s", r.restrictions.reserved.address, r.key, r.restrictions.needs())
+		x.addLine("worker %s is making room for %v, which needs %s",
+			r.restrictions.reserved.address, r.key, r.restrictions.needs())
 	}
 	x.stoppedWorkers(t)
 }
@@ -243,27 +267,34 @@ func (x *explainer) programs(t *task, workers []*worker) {
 			}
 		}
 	}
+
 	others := slices.DeleteFunc(slices.Collect(maps.Keys(assigned)), func(s *share) bool { return s == own })
 	if len(others) == 0 {
 		return
 	}
+
 	slices.SortFunc(others, func(a, b *share) int {
 		return cmp.Or(cmp.Compare(assigned[b], assigned[a]), cmp.Compare(a.client, b.client))
 	})
+
 	describe := func(s *share) string {
-		text := fmt.Sprintf("%s (weight %g), which has %s running or waiting there", s.name(), s.weight, units.Count(assigned[s], "task"))
+		text := fmt.Sprintf("%s (weight %g), which has %s running or waiting there",
+			s.name(), s.weight, units.Count(assigned[s], "task"))
 		if urgent[s] > 0 {
 			text += fmt.Sprintf(" (%d with a higher priority)", urgent[s])
 		}
+
 		queued := s.queued()
 		if c := x.m.clients.byID[s.client]; c != nil {
 			queued += c.backlog
 		}
 		return fmt.Sprintf("%s and %d queued", text, queued)
 	}
+
 	for _, s := range others[:min(len(others), maxExplainedPrograms)] {
 		x.addLine("%v is waiting for threads used by %s", t.key, describe(s))
 	}
+
 	if n := len(others) - maxExplainedPrograms; n > 0 {
 		x.addLine("%v is also waiting for threads used by %s", t.key, units.Count(n, "other program"))
 	}
@@ -273,20 +304,24 @@ func (x *explainer) programs(t *task, workers []*worker) {
 func (x *explainer) processing(t *task) {
 	w := t.processingOn
 	if t.is(flagSeceded) {
-		x.addLine("%v is running on %s%s and has seceded from the thread pool: it may be waiting for other tasks", t.key, w.address, x.enteredText(t))
+		x.addLine("%v is running on %s%s and has seceded from the thread pool: it may be waiting for other tasks",
+			t.key, w.address, x.enteredText(t))
 	} else {
 		x.addLine("%v is processing on %s%s, which has %s and %s", t.key, w.address, x.enteredText(t),
 			units.Count(len(w.processing)-w.seceded-1, "other task"), units.Count(w.nthreads, "thread"))
 	}
+
 	if !x.executing(t, w) && !t.is(flagSeceded) && w.usedSlots() > w.nthreads {
 		x.programs(t, []*worker{w})
 	}
 	if holder := t.silentHolder(); holder != nil && holder != w {
-		x.addLine("an input of %v is on %s, where a task has held the GIL for %s", t.key, holder.address, holder.metrics.ExtraText(wire.SilentPython))
+		x.addLine("an input of %v is on %s, where a task has held the GIL for %s",
+			t.key, holder.address, holder.metrics.ExtraText(wire.SilentPython))
 	}
 	if overdue := w.metrics.ExtraText(wire.OverdueFunctions); overdue != "" {
 		x.addLine("timed-out functions are still running on %s and may be occupying its threads: %s", w.address, overdue)
 	}
+
 	if s := x.m.stealing.inFlight[t]; s != nil {
 		to := "" // a retiring worker returns its tasks to the scheduler
 		if s.thief != nil {
@@ -294,6 +329,7 @@ func (x *explainer) processing(t *task) {
 		}
 		x.addLine("worker %s was asked to give up %v%s, but has not responded yet", w.address, t.key, to)
 	}
+
 	if !w.running() {
 		x.addLine("worker %s is %s, so %v will not run unless it has already started", w.address, w.status, t.key)
 	}
@@ -314,10 +350,12 @@ func (x *explainer) executing(t *task, w *worker) bool {
 	for _, r := range w.executing {
 		if r.Key == t.key {
 			x.addLine("worker %s reported %v ago that it had been executing %v for %v", w.address,
-				x.m.event.now.Sub(w.lastHeartbeat).Round(time.Millisecond), t.key, seconds(min(r.Seconds, maxSeconds)).Round(time.Millisecond))
+				x.m.event.now.Sub(w.lastHeartbeat).Round(time.Millisecond), t.key,
+				seconds(min(r.Seconds, maxSeconds)).Round(time.Millisecond))
 			return true
 		}
 	}
+
 	if ago := x.m.event.now.Sub(w.lastHeartbeat); len(w.executing) > 0 && ago < minSilence {
 		x.addLine("worker %s reported %v ago that it was executing %s, but not %v", w.address,
 			ago.Round(time.Millisecond), units.Count(len(w.executing), "other task"), t.key)
@@ -347,6 +385,7 @@ func (x *explainer) function(name string) bool {
 	if p == nil {
 		return false
 	}
+
 	if p.counts.Total() == 0 {
 		for _, f := range x.m.records.history.FailedTasks() {
 			if history.KindName(f.Key.Prefix()) == name {
@@ -355,6 +394,7 @@ func (x *explainer) function(name string) bool {
 		}
 		return false
 	}
+
 	states := []State{Erred, NoWorker, Waiting, Queued, Processing, Released, Memory} // most actionable first
 	var counts []string
 	for _, s := range states {
@@ -363,12 +403,14 @@ func (x *explainer) function(name string) bool {
 		}
 	}
 	x.addLine("%s tasks: %s. One example per state:", name, strings.Join(counts, ", "))
+
 	examples := x.examplesOf(p)
 	for _, s := range states {
 		if t := examples[s]; t != nil {
 			x.task(t)
 		}
 	}
+
 	return true
 }
 

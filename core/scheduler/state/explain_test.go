@@ -177,6 +177,7 @@ func TestExplain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t)
 			c.before(s)
+
 			got := s.m.Explain(ks("x")[0])
 			for i := range got {
 				got[i] = times.ReplaceAllString(got[i], "T")
@@ -193,12 +194,15 @@ func TestExplanationsContainTimes(t *testing.T) {
 	s.join("w")
 	s.submit("x", "x")
 	s.wait(90 * time.Second)
+
 	got := s.m.Explain(ks("x")[0])
 	if want := "x is processing on w (since 2001-09-09T01:46:40Z, for 1m30.001s), which has 0 other tasks and 1 thread"; got[0] != want {
 		t.Errorf("got  %s\nwant %s", got[0], want)
 	}
+
 	quiet := newScript(t, func(c *Config) { c.TransitionLogLength = 1 })
 	quiet.join("w")
+
 	quiet.submit("x y", "x", "y") // x's transitions are evicted from the log
 	if got := quiet.m.Explain(ks("x")[0])[0]; strings.Contains(got, "since") {
 		t.Errorf("got %s", got)
@@ -211,6 +215,7 @@ func TestExplanationsHaveALimitedLength(t *testing.T) {
 	for i := range 100 {
 		defs = append(defs, fmt.Sprintf("t-%d<-t-%d", i+1, i))
 	}
+
 	s.submit("t-100", defs...)
 	if n := len(s.m.Explain(ks("t-100")[0])); n != maxExplanationLines {
 		t.Errorf("%d sentences, want %d", n, maxExplanationLines)
@@ -256,6 +261,7 @@ func TestStoryFindsTransitionsByEvent(t *testing.T) {
 			s.status("w", "paused")
 			s.wait(time.Second)
 			s.asked["x"].StimulusID = ""
+
 			for _, q := range s.m.stealing.inFlight {
 				q.id = ""
 			}
@@ -319,10 +325,12 @@ func TestStoryFindsTransitionsByEvent(t *testing.T) {
 		t.Run(want, func(t *testing.T) {
 			s := newScript(t)
 			events(s)
+
 			got := s.m.Story(wire.StrKey(want))
 			if len(s.last) == 0 || len(got) < len(s.last) || !slices.Equal(got[len(got)-len(s.last):], s.last) {
 				t.Errorf("found %v, the last event caused %v", got, s.last)
 			}
+
 			for _, l := range s.m.Story() {
 				if l.Stimulus == "" {
 					t.Errorf("%v has no reason", l)
@@ -335,7 +343,8 @@ func TestStoryFindsTransitionsByEvent(t *testing.T) {
 func TestExplainSuggestsASimilarKey(t *testing.T) {
 	s := newScript(t)
 	s.submit("count-words", "count-words")
-	if got := s.m.Explain(wire.StrKey("count-wrods")); len(got) != 1 || !strings.HasSuffix(got[0], `; did you mean "count-words"?`) {
+	if got := s.m.Explain(wire.StrKey("count-wrods")); len(got) != 1 ||
+		!strings.HasSuffix(got[0], `; did you mean "count-words"?`) {
 		t.Error(got)
 	}
 }
@@ -345,21 +354,26 @@ func TestExplainFindsTheTasksOfAFunction(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("load-3", "load-1", "load-2", "load-3<-load-1")
+
 	explain := func() string {
 		return times.ReplaceAllString(strings.Join(s.m.Explain(wire.StrKey("load")), "\n"), "T")
 	}
+
 	got := explain()
 	for _, want := range []string{"load tasks: 1 waiting, ", " processing. One example per state:\n", "\nload-1 is processing on w T"} {
 		if !strings.Contains(got, want) {
 			t.Errorf("no %q in\n%s", want, got)
 		}
 	}
+
 	s.fail("w", "load-1")
 	if got := explain(); !strings.Contains(got, "2 erred") || !strings.Contains(got, "boom load-1") {
 		t.Error(got)
 	}
+
 	s.release("load-3")
 	s.release("load-2")
+
 	s.do(RemoveClient{ID: "c"})
 	if got := explain(); !strings.HasPrefix(got, "load-1 failed at ") {
 		t.Errorf("after the end of the program: %s", got)

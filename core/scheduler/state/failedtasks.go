@@ -42,15 +42,18 @@ func submitterOf(t *task) string {
 	for seen := 0; len(stack) > 0 && seen < maxSubmitterSearch; seen++ {
 		t := stack[len(stack)-1]
 		stack = stack[:len(stack)-1]
+
 		for i := range t.whoWants.len() {
 			if found = t.whoWants.at(i).id; found != fireAndForget {
 				return found
 			}
 		}
+
 		for i := range min(len(t.dependents), maxSubmitterSearch) {
 			stack = append(stack, t.dependents[i].task)
 		}
 	}
+
 	return found
 }
 
@@ -95,20 +98,25 @@ func (x *explainer) failed(k wire.Key) bool {
 	if !ok {
 		return false
 	}
+
 	for _, t := range x.m.Story(k) {
 		if t.To == Memory && t.Time.After(f.At) {
 			return false
 		}
 	}
+
 	what := k.Short()
 	if f.Key != k && f.Key.Short() != what {
 		what += " failed because it depends on " + f.Key.Short() + ", which"
 	}
+
 	where := ""
 	if workers := f.Workers(); len(workers) > 0 {
 		where = ", on worker " + strings.Join(workers, ", ")
 	}
-	x.addLine("%s failed at %s, %v ago%s, with: %s", what, f.At.UTC().Format(time.RFC3339), x.m.event.now.Sub(f.At).Round(time.Second), where, f.Summary())
+
+	x.addLine("%s failed at %s, %v ago%s, with: %s",
+		what, f.At.UTC().Format(time.RFC3339), x.m.event.now.Sub(f.At).Round(time.Second), where, f.Summary())
 	x.addLine("%s, so the task is forgotten: submit it again", f.whyForgotten())
 	return true
 }
@@ -142,6 +150,7 @@ func (m *Machine) addFailure(t *task, f *failure.Task, retried bool) {
 	default:
 		a.Number++
 	}
+
 	if c := m.clients.byID[f.Client]; c != nil {
 		a.Program = c.program
 	}

@@ -14,10 +14,12 @@ func TestFailuresNameTheClientOfTheTask(t *testing.T) {
 	s.join("w")
 	s.submit("z", "x", "y<-x", "z<-y") // the client wants only z
 	s.fail("w", "x")
+
 	f, ok := s.m.Failure(ks("z")[0])
 	if !ok || f.Key != ks("x")[0] || f.Client != "c" || f.ClientLeft || !f.Known || len(f.Dependents) != 1 {
 		t.Errorf("%+v", f.Task)
 	}
+
 	s.do(RemoveClient{ID: "c"})
 	if f, ok = s.m.Failure(ks("x")[0]); !ok || !f.ClientLeft || f.Known {
 		t.Errorf("after its end: %+v", f)
@@ -32,6 +34,7 @@ func TestFailuresOfForgottenTasksAreExplained(t *testing.T) {
 	s.fail("w", "x")
 	s.wait(time.Minute)
 	s.release("z")
+
 	explain := func(key string) string {
 		text := strings.Join(s.m.Explain(ks(key)[0]), "\n")
 		return regexp.MustCompile(`at [-0-9T:]+Z, [0-9ms]+ ago`).ReplaceAllString(text, "T")
@@ -40,14 +43,17 @@ func TestFailuresOfForgottenTasksAreExplained(t *testing.T) {
 		"its program (client c) no longer holds a future for it, so the task is forgotten: submit it again" {
 		t.Error(got)
 	}
+
 	s.do(RemoveClient{ID: "c"})
 	if got := explain("z"); got != "z failed because it depends on x, which failed T, on worker w, with: boom x\n"+
 		"its program exited (client c), so the task is forgotten: submit it again" {
 		t.Error(got)
 	}
+
 	s.submit("x", "x")
 	s.wait(time.Second)
 	s.finish("w", "x")
+
 	s.release("x")
 	if got := explain("x"); strings.Contains(got, "boom") {
 		t.Errorf("it has succeeded since: %s", got)
@@ -61,6 +67,7 @@ func TestKilledWorkersAreNamedInFailures(t *testing.T) {
 	s.submit("x", goDef("x"))
 	s.lose("w")
 	s.do(WorkerExit{Address: "w", Pid: 5, ExitCode: -1, Signal: "killed"})
+
 	f := s.m.Failures()
 	if len(f) != 1 || f[0].Workers()[0] != "w" || !strings.Contains(f[0].Text(), "terminated by signal SIGKILL") {
 		t.Fatalf("%+v", f)
@@ -71,11 +78,16 @@ func TestNumberOfRememberedFailuresCanBeSet(t *testing.T) {
 	for _, n := range []int{0, 3} {
 		m := New(Config{FailedTasksLength: n})
 		m.Apply(time.Unix(1, 0), AddWorker{Address: "w", Status: "running", NThreads: 1, Runtimes: []string{"go"}})
+
 		for _, k := range ks("a", "b", "d", "e") {
 			m.Apply(time.Unix(2, 0), UpdateGraph{Client: "c", Keys: []wire.Key{k}, Tasks: []wire.TaskDef{goDef(k.String())}})
 			info, _ := m.Task(k)
-			m.Apply(time.Unix(3, 0), TaskErred{Worker: "w", TaskErred: &wire.TaskErred{Key: k, RunID: info.RunID, ExceptionText: "no"}})
+			m.Apply(time.Unix(3, 0), TaskErred{
+				Worker:    "w",
+				TaskErred: &wire.TaskErred{Key: k, RunID: info.RunID, ExceptionText: "no"},
+			})
 		}
+
 		if got := len(m.Failures()); got != n {
 			t.Errorf("%d are remembered, want %d", got, n)
 		}

@@ -25,11 +25,13 @@ func (m *Machine) toErred(t *task) {
 	if len(m.shuffles.active) > 0 {
 		m.shuffles.recordFailure(t)
 	}
+
 	m.setState(t, Erred)
 	m.recordFailure(t, c)
 	if c != nil && t.failedItself() {
 		m.journal.amend(t)
 	}
+
 	t.waitingOn = 0
 	for i := range t.dependents {
 		if d := t.dependents[i].task; d.state != Memory && d.state != Erred && d.state != Forgotten {
@@ -37,9 +39,11 @@ func (m *Machine) toErred(t *task) {
 			m.transitions.recommend(d, Erred)
 		}
 	}
+
 	m.reportError(t)
 	m.releaseDependencies(t)
 	m.releaseFireAndForget(t)
+
 	if t.unreferenced() {
 		m.transitions.recommend(t, Forgotten)
 	}
@@ -66,6 +70,7 @@ func (m *Machine) processingErred(t *task) {
 	if c == nil {
 		return
 	}
+
 	if w := m.removeProcessing(t); c.Key != t.key && m.workers.byAddress[w.address] == w {
 		m.freeKey(w, t.key) // a dependency failed, not the task itself
 	}
@@ -77,6 +82,7 @@ func (m *Machine) memoryErred(t *task) {
 	if t.cause() == nil {
 		t.setCause(failure.ActorLost(t.key))
 	}
+
 	m.replicas.free(t)
 	for i := range t.dependents {
 		if d := t.dependents[i].task; d.state == Waiting {
@@ -92,26 +98,32 @@ func (m *Machine) erredReleased(t *task) {
 	old := t.cause()
 	recorded := t.failedItself()
 	t.rare.cause = nil
+
 	if old != nil && old.Key == t.key {
 		t.rare.retried += max(len(t.rare.deaths), 1)
 	}
+
 	t.suspicious = 0
 	t.rare.deaths = nil
 	t.rare.heldFor = nil
 	m.clearSuspect(t)
 	m.setState(t, Released)
+
 	if recorded {
 		m.journal.amend(t)
 	}
+
 	for i := range t.dependents {
 		if d := t.dependents[i].task; d.state == Erred && d.inputErred() == nil {
 			m.transitions.recommend(d, Waiting)
 		}
 	}
+
 	m.blameOthers(t, old)
 	for i := range t.whoWants.len() {
 		m.output.sendToClient(t.whoWants.at(i), &wire.TaskRetried{Key: t.key})
 	}
+
 	switch {
 	case t.is(flagLostDependencies), t.unreferenced():
 		m.transitions.recommend(t, Forgotten)
@@ -137,15 +149,18 @@ func (m *Machine) blameOthers(t *task, old *failure.Cause) {
 	for len(stack) > 0 {
 		t := stack[len(stack)-1]
 		stack = stack[:len(stack)-1]
+
 		for i := range t.dependents {
 			d := t.dependents[i].task
 			if d.state != Erred || d.cause() != old {
 				continue
 			}
+
 			failed := d.inputErred()
 			if failed == nil || failed.cause() == old {
 				continue // will be retried too, or is reached through another dependency
 			}
+
 			d.rare.cause = failed.cause()
 			m.sendError(d)
 			stack = append(stack, d)
@@ -159,6 +174,7 @@ func (m *Machine) freeErred(t *task) {
 	if t.rare == nil {
 		return
 	}
+
 	for _, a := range t.rare.erredOn {
 		if w := m.workers.byAddress[a]; w != nil {
 			m.freeKey(w, t.key)
@@ -209,6 +225,7 @@ func (m *Machine) sendPendingErrors() {
 		if !e.cause.IsComplete() && m.event.now.Sub(e.since) < exitReportTimeout {
 			return false
 		}
+
 		m.sendError(e.task)
 		return true
 	})
@@ -236,8 +253,12 @@ func (e TaskErred) apply(m *Machine) {
 		return
 	}
 	cause := &failure.Cause{
-		Key: t.key, Exception: e.Exception, Traceback: e.Traceback,
-		ExceptionText: e.ExceptionText, TracebackText: e.TracebackText, KnownErrors: e.KnownErrors,
+		Key:           t.key,
+		Exception:     e.Exception,
+		Traceback:     e.Traceback,
+		ExceptionText: e.ExceptionText,
+		TracebackText: e.TracebackText,
+		KnownErrors:   e.KnownErrors,
 	}
 	run := history.Run{Phases: e.StartStops}
 	if t.rareFields().retries <= 0 {
@@ -277,6 +298,7 @@ func (e RetryKeys) apply(m *Machine) {
 			stack = append(stack, t)
 		}
 	}
+
 	seen := map[*task]bool{}
 	for len(stack) > 0 {
 		t := stack[len(stack)-1]
@@ -285,6 +307,7 @@ func (e RetryKeys) apply(m *Machine) {
 			continue
 		}
 		seen[t] = true
+
 		root := true
 		for i := range t.dependencies {
 			if d := t.dependencies[i].task; d.state == Erred {
@@ -292,6 +315,7 @@ func (e RetryKeys) apply(m *Machine) {
 				root = false
 			}
 		}
+
 		if root {
 			m.transitions.recommend(t, Released)
 		}

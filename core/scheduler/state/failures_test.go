@@ -13,18 +13,22 @@ func TestFailedTasksAreRemembered(t *testing.T) {
 	s.join("w")
 	s.submit("z", "x", "z<-x")
 	s.fail("w", "x")
+
 	got := s.m.Failures()
 	if len(got) != 1 || got[0].Key != ks("x")[0] || got[0].ExceptionText != "boom x" || got[0].At != s.now ||
 		len(got[0].ErredOn) != 1 || got[0].ErredOn[0] != "w" {
 		t.Errorf("%+v", got)
 	}
+
 	s.do(ClientReleasesKeys{Client: "c", Keys: ks("z")})
 	s.states("x forgotten")
+
 	for i := range 150 {
 		k := fmt.Sprint("k", i)
 		s.submit(k, k)
 		s.fail("w", k)
 	}
+
 	got = s.m.Failures()
 	if len(got) != 100 || got[0].Key != ks("k149")[0] || got[99].Key != ks("k50")[0] {
 		t.Errorf("%d failures from %v to %v", len(got), got[0].Key, got[len(got)-1].Key)
@@ -38,6 +42,7 @@ func TestDependentsBlameTheTaskThatFailed(t *testing.T) {
 	s.skip()
 	s.fail("w", "x")
 	s.expect("c: x erred: boom x", "c: y erred: boom x", "c: z erred: boom x")
+
 	s.states("x erred", "y erred", "z erred", "a processing")
 	for _, k := range ks("x", "y", "z") {
 		if i, _ := s.m.Task(k); i.Blame != ks("x")[0] || i.ExceptionText != "boom x" {
@@ -47,6 +52,7 @@ func TestDependentsBlameTheTaskThatFailed(t *testing.T) {
 	if i, _ := s.m.Task(ks("x")[0]); len(i.ErredOn) != 1 || i.ErredOn[0] != "w" {
 		t.Errorf("x erred on %v", i.ErredOn)
 	}
+
 	s.finish("v", "a")
 	s.expect("c: a in memory")
 }
@@ -59,6 +65,7 @@ func TestAFailedTaskReleasesItsDependencies(t *testing.T) {
 	s.skip()
 	s.fail("w", "y")
 	s.expect("c: y erred: boom y", "w: free x")
+
 	s.states("x released", "y erred")
 	s.release("y")
 	s.expect("w: free y") // workers keep state for failed tasks too
@@ -81,18 +88,22 @@ func TestRetriesRunTheTaskAgain(t *testing.T) {
 	d := taskDef("x")
 	d.Retries = 2
 	s.submit("x", d)
+
 	for left := 2; left > 0; left-- {
 		if i, _ := s.m.Task(d.Key); i.Retries != left {
 			t.Fatalf("%d retries left, want %d", i.Retries, left)
 		}
+
 		run := s.run("w", "x").RunID
 		s.skip()
 		s.fail("w", "x")
 		s.expect("w: free x", "w: compute x")
+
 		if s.run("w", "x").RunID == run {
 			t.Fatal("the run has the number of the one before")
 		}
 	}
+
 	s.fail("w", "x")
 	s.expect("c: x erred: boom x")
 }
@@ -106,10 +117,12 @@ func TestRetryStartsWithTheTaskThatFailed(t *testing.T) {
 	s.skip()
 	s.do(RetryKeys{Keys: ks("z", "y", "nobody")})
 	s.expect("w: free x", "w: compute x", "c: x retried", "c: y retried", "c: z retried")
+
 	s.states("x processing", "y waiting", "z waiting")
 	if i, _ := s.m.Task(ks("z")[0]); i.ExceptionText != "" || i.Blame != "" {
 		t.Errorf("z still blames %v", i.Blame)
 	}
+
 	s.do(RetryKeys{Keys: ks("z")}) // z is already waiting
 	s.expect()
 }
@@ -137,6 +150,7 @@ func TestAllClientsGetFailuresAndRetries(t *testing.T) {
 	s.skip()
 	s.fail("w", "x")
 	s.expect("c: x erred: boom x", "d: x erred: boom x")
+
 	s.do(RetryKeys{Keys: ks("x")})
 	s.expect("w: free x", "w: compute x", "c: x retried", "d: x retried")
 }
@@ -148,6 +162,7 @@ func TestADependentStaysErredIfAnotherDependencyFailed(t *testing.T) {
 	s.fail("w", "x")
 	s.fail("v", "y")
 	s.do(RetryKeys{Keys: ks("x")})
+
 	s.states("x processing", "y erred", "z erred")
 	if i, _ := s.m.Task(ks("z")[0]); i.Blame != ks("y")[0] {
 		t.Errorf("z blames %v, want y", i.Blame)
@@ -192,6 +207,7 @@ func TestARescheduledTaskRunsAgain(t *testing.T) {
 	s.skip()
 	s.reschedule("w", "x")
 	s.expect("w: free x", "w: compute x")
+
 	s.reschedule("w", "nobody")
 	s.do(Reschedule{Worker: "nobody", Reschedule: &wire.Reschedule{Key: ks("x")[0]}})
 	s.expect()
@@ -203,12 +219,14 @@ func TestRetryDoesNotReachTasksThatAnotherFailureStops(t *testing.T) {
 	const depth = 24
 	s := newScript(t)
 	s.join("v", "w")
+
 	defs := []any{onWorker("r", "v"), onWorker("q", "w"), "a0<-r", "b0<-q"}
 	wants := "r q"
 	for i := 1; i < depth; i++ {
 		defs = append(defs, fmt.Sprintf("a%d<-a%d,b%d", i, i-1, i-1), fmt.Sprintf("b%d<-b%d,a%d", i, i-1, i-1))
 		wants += fmt.Sprintf(" a%d b%d", i, i)
 	}
+
 	s.submit(wants, defs...)
 	s.fail("v", "r")
 	s.fail("w", "q")
@@ -230,6 +248,7 @@ func TestRetryDoesNotReachTasksThatAnotherFailureStops(t *testing.T) {
 // count checks how many lines since the last skip have the given suffix.
 func (s *script) count(ending string, want int) {
 	s.t.Helper()
+
 	n := 0
 	for _, l := range s.lines {
 		if strings.HasSuffix(l, ending) {

@@ -72,6 +72,7 @@ func (h *eventSequence) status() string {
 // run usually returns a real assignment, and occasionally an invalid one.
 func (h *eventSequence) run() (key wire.Key, run int64, worker string) {
 	worker = h.worker()
+
 	if n := len(h.runs); n > 0 && h.pick(5) > 0 {
 		r := h.runs[n-1-h.pick(min(n, 8))]
 		if i, _ := h.m.Task(r.Key); i.ProcessingOn != "" && h.pick(6) > 0 {
@@ -101,6 +102,7 @@ func (h *eventSequence) def() wire.TaskDef {
 	case 6:
 		d.Priority = h.float()
 	}
+
 	return d
 }
 
@@ -110,6 +112,7 @@ func (h *eventSequence) submit() Event {
 		u.Tasks = append(u.Tasks, h.def())
 	}
 	u.Keys = append(h.keys(), u.Tasks[len(u.Tasks)-1].Key)
+
 	if h.pick(4) == 0 {
 		u.SubmittingTask = h.key()
 	}
@@ -121,9 +124,11 @@ func (h *eventSequence) joining() Event {
 	a.Platform = a.Address
 	a.ReservableMemory = int64(h.pick(4))
 	a.TimeLeft = time.Duration(h.pick(3)) * time.Minute
+
 	for _, k := range h.keys() {
 		a.Held = append(a.Held, wire.KeySize{Key: k, Nbytes: h.size()})
 	}
+
 	switch h.pick(6) {
 	case 0:
 		a.Runtimes = []string{"go", "python"}
@@ -134,6 +139,7 @@ func (h *eventSequence) joining() Event {
 	case 3:
 		a.Name = "name"
 	}
+
 	return a
 }
 
@@ -149,8 +155,12 @@ func (h *eventSequence) scattered() Event {
 func (h *eventSequence) finished() Event {
 	k, run, w := h.run()
 	start := h.float()
-	return TaskFinished{Worker: w, TaskFinished: &wire.TaskFinished{Key: k, RunID: run, Nbytes: h.size(),
-		StartStops: []wire.StartStop{{Action: "compute", Start: start, Stop: start + h.float()}}}}
+	return TaskFinished{Worker: w, TaskFinished: &wire.TaskFinished{
+		Key:        k,
+		RunID:      run,
+		Nbytes:     h.size(),
+		StartStops: []wire.StartStop{{Action: "compute", Start: start, Stop: start + h.float()}},
+	}}
 }
 
 // report returns a worker's report about a run.
@@ -168,8 +178,9 @@ func (h *eventSequence) report() Event {
 		return Reschedule{Worker: w, Reschedule: &wire.Reschedule{Key: k, Death: &wire.WorkerDeath{ProgramName: "p"}}}
 	default:
 		return Heartbeat{
-			Address: w, Executing: []KeyDuration{{Key: k, Seconds: h.float()}},
-			Metrics: wire.Metrics{Bandwidth: h.float(), Memory: h.size(), SpilledMem: h.size(), SpilledDisk: h.size()},
+			Address:   w,
+			Executing: []KeyDuration{{Key: k, Seconds: h.float()}},
+			Metrics:   wire.Metrics{Bandwidth: h.float(), Memory: h.size(), SpilledMem: h.size(), SpilledDisk: h.size()},
 		}
 	}
 }
@@ -185,6 +196,7 @@ func (h *eventSequence) yielded() Event {
 		r.Key = q.Key
 		r.StimulusID = q.StimulusID
 	}
+
 	r.State = []string{"ready", "waiting", "constrained", "executing", "memory", "", "released", "odd"}[h.pick(8)]
 	return StealResponse{Worker: w, StealResponse: r}
 }
@@ -243,6 +255,7 @@ func (h *eventSequence) event() Event {
 	case n < 15:
 		return WorkerStatus{Address: h.worker(), Status: h.status()}
 	}
+
 	switch h.pick(12) {
 	case 8, 9, 10:
 		return h.operation()
@@ -278,9 +291,17 @@ func (h *eventSequence) operation() Event {
 	if h.pick(3) == 0 {
 		workers = []string{h.worker(), h.worker()}
 	}
+
 	switch h.pick(6) {
 	case 0, 1:
-		return Replicate{ID: h.id, Keys: h.keys(), N: h.pick(5) - 1, Workers: workers, BranchingFactor: h.pick(3) - 1, Timeout: timeout}
+		return Replicate{
+			ID:              h.id,
+			Keys:            h.keys(),
+			N:               h.pick(5) - 1,
+			Workers:         workers,
+			BranchingFactor: h.pick(3) - 1,
+			Timeout:         timeout,
+		}
 	case 2:
 		r := Rebalance{ID: h.id, Workers: workers, Timeout: timeout}
 		if h.pick(3) == 0 {
@@ -317,12 +338,14 @@ func fuzzed(data []byte) *eventSequence {
 	s := h.byte()
 	c.FailFast = s&1 == 0
 	c.AllowedFailures = int(s >> 1 & 3)
+
 	if s&8 != 0 {
 		c.WorkerSaturation = inf
 	}
 	if s&16 != 0 {
 		c.NoWorkersTimeout = 10 * time.Second
 	}
+
 	h.m = New(c)
 	return h
 }
@@ -331,17 +354,20 @@ func fuzzed(data []byte) *eventSequence {
 func (h *eventSequence) apply(t *testing.T, e Event) Output {
 	h.now = h.now.Add(time.Millisecond)
 	h.m.Apply(h.now, e)
+
 	out := h.m.Drain()
 	if len(out.Errors) > 0 {
 		t.Fatalf("%#v: %q", e, out.Errors)
 	}
 	checkReplicaOrders(t, h.m, out)
+
 	for _, d := range out.OperationResults {
 		if h.done[d.ID] || d.ID < 1 || d.ID > h.id {
 			t.Fatalf("%#v: the errand %d ends twice, or never began", e, d.ID)
 		}
 		h.done[d.ID] = true
 	}
+
 	for _, w := range out.WorkerMessages {
 		if _, known := h.m.Worker(w.Address); !known {
 			t.Fatalf("%#v: a message for %s, which is gone", e, w.Address)
@@ -356,6 +382,7 @@ func (h *eventSequence) apply(t *testing.T, e Event) Output {
 			h.fetches = append(h.fetches, w)
 		}
 	}
+
 	return out
 }
 
@@ -366,22 +393,27 @@ func FuzzMachine(f *testing.F) {
 	for _, seed := range fuzzSeeds() {
 		f.Add(seed)
 	}
+
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if len(data) > 4096 {
 			return // longer inputs find nothing new
 		}
+
 		h := fuzzed(data)
 		for len(h.data) > 0 {
 			h.apply(t, h.event())
 		}
+
 		for _, c := range h.m.Clients() {
 			h.apply(t, RemoveClient{ID: c.ID})
 		}
+
 		for _, k := range h.m.Keys() { // only data that no client ever wanted may remain
 			if i, _ := h.m.Task(k); !i.PureData {
 				t.Fatalf("nobody is left who wants %v, but it is %v", k, i.State)
 			}
 		}
+
 		h.apply(t, Restart{})
 		for len(h.m.operations.running)+len(h.m.operations.waiting) > 0 { // operations must finish even if no worker responds
 			h.now = h.now.Add(time.Minute)
@@ -390,6 +422,7 @@ func FuzzMachine(f *testing.F) {
 		if n := h.m.StealingStats().InFlight; n > 0 {
 			t.Fatalf("%d requests to steal are left after a restart", n)
 		}
+
 		for _, w := range h.m.Workers() {
 			if w.Processing+w.HasWhat+w.Seceded != 0 || w.Nbytes != 0 || w.Occupancy != 0 || len(w.Used) != 0 {
 				t.Fatalf("a worker keeps something after a restart: %+v", w)

@@ -28,6 +28,7 @@ func (s *shared) groupOf(k wire.Key) *group {
 	if g := s.tasks.lastGroup; g != nil && g.name == name {
 		return g
 	}
+
 	g := s.tasks.groups[name]
 	if g == nil {
 		name = string(append([]byte(nil), name...)) // copy, since the group outlives the key
@@ -35,11 +36,13 @@ func (s *shared) groupOf(k wire.Key) *group {
 		s.tasks.groupsMade++
 		g.node.ID = s.tasks.groupsMade
 		s.tasks.groups[name] = g
+
 		g.prefix.groups++
 		if g.prefix.groups == 1 {
 			g.prefix.inputs = nil
 		}
 	}
+
 	s.tasks.list(g.prefix)
 	s.tasks.lastGroup = g
 	return g
@@ -75,10 +78,16 @@ func (m *Machine) Groups() []GroupInfo {
 	r := make([]GroupInfo, 0, len(m.tasks.groups))
 	for _, g := range m.tasks.groups {
 		r = append(r, GroupInfo{
-			Name: g.name, Prefix: g.prefix.name, Counts: g.counts, Nbytes: g.nbytes,
-			Duration: seconds(g.computeSeconds), Start: g.start, Stop: g.stop,
+			Name:     g.name,
+			Prefix:   g.prefix.name,
+			Counts:   g.counts,
+			Nbytes:   g.nbytes,
+			Duration: seconds(g.computeSeconds),
+			Start:    g.start,
+			Stop:     g.stop,
 		})
 	}
+
 	slices.SortFunc(r, func(a, b GroupInfo) int { return strings.Compare(a.Name, b.Name) })
 	return r
 }

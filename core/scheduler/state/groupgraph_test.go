@@ -11,12 +11,15 @@ import (
 // expectGroups compares the groups, each given as "name done/tasks [inputs]".
 func (s *script) expectGroups(want ...string) {
 	s.t.Helper()
+
 	nodes := s.m.GroupNodes()
 	names := map[uint64]string{}
 	got := []string{}
+
 	for _, n := range nodes {
 		names[n.ID] = n.Name
 	}
+
 	for _, n := range nodes {
 		var inputs []string
 		for _, id := range n.Inputs {
@@ -24,6 +27,7 @@ func (s *script) expectGroups(want ...string) {
 		}
 		got = append(got, fmt.Sprintf("%s %d/%d %v", n.Name, n.Done, max(n.Tasks, n.Done+n.Erred+n.Unfinished), inputs))
 	}
+
 	slices.Sort(got)
 	if !slices.Equal(got, want) {
 		s.t.Errorf("groups %q, want %q", got, want)
@@ -33,8 +37,13 @@ func (s *script) expectGroups(want ...string) {
 func TestGroupsSeparateStagesWithTheSamePrefix(t *testing.T) {
 	s := newScript(t)
 	stage := func(name string, inputs ...wire.Key) wire.TaskDef {
-		return wire.TaskDef{Key: wire.TupleKey(wire.StrKey(name), wire.IntKey(0)), RunSpec: wire.StringOpaque("f"), Dependencies: inputs}
+		return wire.TaskDef{
+			Key:          wire.TupleKey(wire.StrKey(name), wire.IntKey(0)),
+			RunSpec:      wire.StringOpaque("f"),
+			Dependencies: inputs,
+		}
 	}
+
 	first := stage("getitem-1")
 	chunk := stage("chunk-2", first.Key)
 	last := stage("getitem-3", chunk.Key)
@@ -57,8 +66,10 @@ func TestGroupsAreForgottenWithTheirTasks(t *testing.T) {
 	s.finish("a", "load-1")
 	s.finish("a", "add-1")
 	s.expectGroups("add 1/2 [load add]", "load 1/1 []")
+
 	s.release("add-2")
 	s.expectGroups()
+
 	s.submit("add-3", "add-3")
 	s.expectGroups("add 0/1 []")
 }

@@ -29,6 +29,7 @@ func (m *Machine) recoverHistory(s *record.State, tasks []*task) {
 	if len(tasks) > 0 {
 		h.Resume(m.event.now)
 	}
+
 	totals := h.Totals()
 	for _, name := range slices.Sorted(maps.Keys(totals)) {
 		succeeded := totals[name].Count - totals[name].Failed
@@ -38,10 +39,12 @@ func (m *Machine) recoverHistory(s *record.State, tasks []*task) {
 			l.merged = true
 			continue
 		}
+
 		p := m.prefixNamed(name)
 		m.tasks.list(p)
 		p.finished += succeeded
 	}
+
 	m.recoverFailures(tasks, found)
 }
 
@@ -55,6 +58,7 @@ func (m *Machine) recoverFailures(tasks []*task, hadHistory bool) {
 		}
 	}
 	slices.SortStableFunc(failed, func(a, b *task) int { return a.cause().Failed.At.Compare(b.cause().Failed.At) })
+
 	counted := m.records.history.LastFailure()
 	for _, t := range failed {
 		f := t.cause().Failed
@@ -62,6 +66,7 @@ func (m *Machine) recoverFailures(tasks []*task, hadHistory bool) {
 		if f.At.IsZero() { // converted from a state file
 			f.At = m.records.history.Start()
 		}
+
 		if isNew {
 			m.addFailure(t, f, false)
 		} else {
@@ -76,20 +81,25 @@ func (m *Machine) addRun(t *task, w *worker, r *history.Run, cause *failure.Caus
 	r.Kind = t.prefix.name
 	r.Failed = cause != nil
 	r.Pinned = t.restrictions != nil && len(t.restrictions.workers) > 0
+
 	if t.lane != nil {
 		r.Client = t.lane.share.client
 	}
+
 	for i := range min(len(t.dependencies), maxComparedInputs) {
 		r.InputBytes += max(t.dependencies[i].task.nbytes, 0)
 	}
+
 	t.prefix.runs++
 	if r.Failed {
 		t.prefix.failedRuns++
 	}
+
 	w.growth.Ran(t.prefix.name)
 	if len(r.Phases) > 1 {
 		r.Fetched = t.fetchedKind(r.Phases)
 	}
+
 	m.records.history.AddRun(m.event.now, w.history, r)
 	if t.rare != nil && t.rare.graph != nil {
 		m.traceRun(t, w, r, cause)
@@ -177,10 +187,13 @@ func (m *Machine) programDied(t *task, w *worker, d *failure.Death, failed bool)
 	if d.ProgramName != "" {
 		name = "program " + d.ProgramName
 	}
+
 	if w.lastProgramDeath.isAnother(t.key, d.ProgramName, m.event.now) {
-		text := fmt.Sprintf("%s died on worker %s while running %v: %s", name, w.registration.Name, t.prefix.name, d.Summary())
+		text := fmt.Sprintf("%s died on worker %s while running %v: %s",
+			name, w.registration.Name, t.prefix.name, d.Summary())
 		m.records.history.SetCause(m.addWorkerEvent(w, status.ProgramDied, text), d.Kind())
 	}
+
 	cause := &failure.Cause{Key: t.key, ExceptionText: "task process died: " + d.Summary(), Deaths: []*failure.Death{d}}
 	m.addKilledRun(t, w, cause)
 	if !failed {
@@ -191,11 +204,18 @@ func (m *Machine) programDied(t *task, w *worker, d *failure.Death, failed bool)
 // sampleLoad adds a sample of the current thread usage to the history.
 func (m *Machine) sampleLoad() {
 	counts := &m.tasks.counts
-	l := history.Load{Threads: m.workers.threads, Running: counts[Processing], Ready: counts[Queued], Waiting: counts[Waiting]}
+	l := history.Load{
+		Threads: m.workers.threads,
+		Running: counts[Processing],
+		Ready:   counts[Queued],
+		Waiting: counts[Waiting],
+	}
 	l.Recovering = m.CountRecovering() > 0
+
 	if l.Running == 0 { // otherwise an unrunnable task would mask why the others are slow
 		l.Ready += counts[NoWorker]
 	}
+
 	for _, w := range m.workers.list {
 		used := min(w.usedSlots(), w.nthreads)
 		if !w.running() {
@@ -205,6 +225,7 @@ func (m *Machine) sampleLoad() {
 		l.Free += w.nthreads - used
 		l.Ready += w.usedSlots() - used
 	}
+
 	m.records.history.Sample(m.event.now, l)
 }
 
@@ -213,6 +234,7 @@ func (m *Machine) addHeartbeat(w *worker, e *Heartbeat) {
 	if len(w.processing) > 0 {
 		m.records.history.AddCPU(w.history, e.Metrics.CPU/100*m.event.now.Sub(w.lastHeartbeat).Seconds())
 	}
+
 	for _, r := range e.Executing {
 		if t := m.tasks.Get(r.Key); t != nil {
 			m.records.history.Running(m.event.now, t.prefix.name)
@@ -237,6 +259,7 @@ func (m *Machine) Running(now time.Time) (running []RunningTask) {
 			}
 		}
 	}
+
 	slices.SortStableFunc(running, func(a, b RunningTask) int { return cmp.Compare(b.Seconds, a.Seconds) })
 	return running
 }
@@ -248,11 +271,14 @@ func (m *Machine) Timeline(since, now time.Time) []history.Step {
 	if len(steps) == 0 {
 		return nil
 	}
+
 	first := float64(steps[0].Start)
 	end := float64(now.UnixMicro()) / 1e6
 	for _, r := range m.Running(now) {
 		start := max(end-r.Seconds, first)
-		history.Spread(steps, start, end-start, func(s *history.Step, seconds float64) { s.Of(r.Kind).Compute += seconds })
+		history.Spread(steps, start, end-start, func(s *history.Step, seconds float64) {
+			s.Of(r.Kind).Compute += seconds
+		})
 	}
 	return steps
 }

@@ -11,9 +11,11 @@ const (
 	// maxTinyTasks and maxSmallTasks limit the unfinished tasks in the lanes of these names. They
 	// bound the memory that running tasks out of order can cost.
 	maxTinyTasks, maxSmallTasks = 16, 100
+
 	// A number of tasks is large compared with a graph if it is at least minLargeTasks and at least
 	// largeRatio times the graph's size.
 	minLargeTasks, largeRatio = 16, 8
+
 	// submitPause is the interval after which a graph is no longer taken for the next call of a loop.
 	submitPause = 250 * time.Millisecond
 )
@@ -32,10 +34,13 @@ func (m *Machine) chooseLane(s *share, parent *task, created []*task, wanted []w
 	if parent != nil {
 		mayPass = parent.lane != main // other nested graphs are already first in the main lane
 	}
+
 	var needed []*task
-	if (mayPass || (len(m.placement.shares.list) > 1 && main.unfinished <= maxSmallTasks)) && max(len(created), len(wanted)) <= maxSmallTasks {
+	if (mayPass || (len(m.placement.shares.list) > 1 && main.unfinished <= maxSmallTasks)) &&
+		max(len(created), len(wanted)) <= maxSmallTasks {
 		needed = m.neededFor(wanted)
 	}
+
 	to := main
 	if mayPass && len(needed) > 0 {
 		to = s.laneFor(len(needed), parent != nil)
@@ -49,9 +54,11 @@ func (m *Machine) chooseLane(s *share, parent *task, created []*task, wanted []w
 	if to.unfinished > maxSmallTasks {
 		return
 	}
+
 	for _, t := range needed {
 		from := t.lane
-		if from != to && (t.state == Released || (from.share == s && from.index > to.index) || (from.share != s && isLarge(from.unfinished, len(needed)))) {
+		if from != to && (t.state == Released || (from.share == s && from.index > to.index) ||
+			(from.share != s && isLarge(from.unfinished, len(needed)))) {
 			m.changeLane(t, to)
 		}
 	}
@@ -73,18 +80,24 @@ func (m *Machine) trackJob(s *share, created []*task, small bool) {
 	if m.event.now.Sub(s.lastSmall) >= submitPause || len(s.recentSmall) > 2*maxSmallTasks {
 		s.recentSmall = nil
 	}
+
 	if small {
 		s.lastSmall = m.event.now
 		s.recentSmall = append(s.recentSmall, keysOf(created)...)
 		return
 	}
+
 	s.lastLarge = m.event.now
+
 	s.recentSmall = slices.DeleteFunc(s.recentSmall, func(k wire.Key) bool {
 		t := m.tasks.Get(k)
 		if t == nil || t.state >= Processing || t.lane == nil || t.lane.share != s {
 			return true
 		}
-		sameKind := slices.ContainsFunc(created[:min(len(created), maxSmallTasks)], func(c *task) bool { return c.prefix == t.prefix })
+
+		sameKind := slices.ContainsFunc(created[:min(len(created), maxSmallTasks)], func(c *task) bool {
+			return c.prefix == t.prefix
+		})
 		if sameKind {
 			m.changeLane(t, &s.lanes[mainLane])
 		}
@@ -117,6 +130,7 @@ func (m *Machine) neededFor(keys []wire.Key) (needed []*task) {
 	for _, k := range keys {
 		add(m.tasks.Get(k))
 	}
+
 	for i := 0; i < len(needed); i++ {
 		for _, d := range needed[i].dependencies {
 			if len(needed) > maxSmallTasks {
@@ -125,12 +139,15 @@ func (m *Machine) neededFor(keys []wire.Key) (needed []*task) {
 			add(d.task)
 		}
 	}
+
 	for _, t := range needed {
 		t.clear(flagVisited)
 	}
+
 	if len(needed) > maxSmallTasks {
 		return nil
 	}
+
 	return needed
 }
 
@@ -145,6 +162,7 @@ func (t *task) setLane(to *lane) {
 		from.share.tasks--
 		from.unfinished -= unfinished
 	}
+
 	t.lane = to
 	if to != nil {
 		to.share.tasks++
@@ -165,6 +183,7 @@ func (m *Machine) changeLane(t *task, to *lane) {
 		p.countAssigned(t, -1)
 		t.setLane(to)
 		p.countAssigned(t, 1)
+
 		w := t.processingOn
 		backlog := w.usedSlots() > w.sharedSlots && w.occupancy > stealLatency*float64(w.nthreads)
 		if backlog && m.config.WorkStealing && !t.is(flagActor|flagStealing|flagOvertaking) {

@@ -64,9 +64,11 @@ func (l *links[T]) remove(r *link[T]) {
 		l.first = link[T]{}
 		return
 	}
+
 	end := len(*l.rest) - 1
 	*r = (*l.rest)[end]
 	(*l.rest)[end] = link[T]{}
+
 	if end == 0 {
 		l.rest = nil
 		return

@@ -43,15 +43,18 @@ func (g *memoryGrowth) Sample(unmanaged int64) {
 		g.last = unmanaged
 		g.sampled = true
 	}
+
 	if g.idle > maxSampleLag && unmanaged > g.last {
 		g.recent = g.recent[:0]
 	}
+
 	for _, prefix := range g.recent {
 		if _, known := g.byPrefix[prefix]; !known && len(g.byPrefix) == maxAttributedPrefixes {
 			delete(g.byPrefix, g.ranked()[maxAttributedPrefixes-1])
 		}
 		g.byPrefix[prefix] += (unmanaged - g.last) / int64(len(g.recent))
 	}
+
 	g.last = unmanaged
 	g.idle = g.idle + 1
 }
@@ -63,6 +66,7 @@ func (g *memoryGrowth) Suspects() []string {
 	for _, n := range g.byPrefix {
 		total += max(n, 0)
 	}
+
 	ranked := g.ranked()
 	for i, prefix := range ranked[:min(len(ranked), maxLeakSuspects)] {
 		sum += g.byPrefix[prefix]

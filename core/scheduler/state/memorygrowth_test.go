@@ -11,6 +11,7 @@ func TestGrowthIsAttributedToWhatRan(t *testing.T) {
 		ran    string
 		change int64
 	}
+
 	for name, c := range map[string]struct {
 		steps []step // repeated
 		want  string
@@ -26,9 +27,11 @@ func TestGrowthIsAttributedToWhatRan(t *testing.T) {
 		var g memoryGrowth
 		level := int64(100)
 		g.Sample(level)
+
 		for i := range 100 {
 			g.Ran(fmt.Sprint("once", i))
 			g.Sample(level)
+
 			for _, s := range c.steps {
 				for prefix := range strings.FieldsSeq(s.ran) {
 					g.Ran(prefix)
@@ -37,6 +40,7 @@ func TestGrowthIsAttributedToWhatRan(t *testing.T) {
 				g.Sample(level)
 			}
 		}
+
 		if got := strings.Join(g.Suspects(), " "); got != c.want || len(g.byPrefix) > maxAttributedPrefixes {
 			t.Errorf("%s: got %q of %d prefixes, want %q", name, got, len(g.byPrefix), c.want)
 		}

@@ -10,12 +10,15 @@ import (
 type MemoryManagerConfig struct {
 	// Start enables the memory manager at startup.
 	Start bool
+
 	// Interval is the time between runs. The default is 2s. The effective interval is
 	// never shorter than the Tick interval.
 	Interval time.Duration
+
 	// Measure is the memory measure used to choose which workers receive or drop
 	// replicas. See [MemoryUse.Measure]. The default is "optimistic".
 	Measure string
+
 	// ReduceReplicas enables the policy that drops unneeded replicas.
 	ReduceReplicas bool
 }
@@ -79,9 +82,11 @@ func (m *memoryManager) run() {
 	if !m.operations.exclusiveRunning() {
 		m.replicas.targeted.cursor = len(m.replicas.targeted.list)
 	}
+
 	if m.config.MemoryManager.ReduceReplicas {
 		m.replicas.duplicated.cursor = len(m.replicas.duplicated.list)
 	}
+
 	m.applyPolicies()
 	m.operations.checkSoon()
 }
@@ -95,11 +100,13 @@ func (m *memoryManager) applyPolicies() {
 		}
 		work -= replicaChangeWork * m.restore(t)
 	}
+
 	for ; work > 0; work-- {
 		t := m.replicas.duplicated.next()
 		if t == nil {
 			break
 		}
+
 		if n := t.whoHas.len() - t.usefulReplicas(); n > 0 {
 			work -= replicaChangeWork + len(t.dependents)/replicaChangeWork
 			m.replicas.dropSome(t, n, func(*worker) bool { return true })
@@ -113,7 +120,8 @@ func (m *memoryManager) restore(t *task) int {
 	if t.state != Memory || t.whoHas.len() >= t.replicaTarget() {
 		return 0
 	}
-	return m.replicas.requestSome(m.replicas.allRecipients(), t, m.replicas.wanted(t)-t.stayingReplicas()-m.replicas.incomingReplicas(t), nil)
+	return m.replicas.requestSome(m.replicas.allRecipients(), t,
+		m.replicas.wanted(t)-t.stayingReplicas()-m.replicas.incomingReplicas(t), nil)
 }
 
 // manyWaiters is the waiter count at or above which one replica is kept per waiter,
@@ -128,6 +136,7 @@ func (t *task) usefulReplicas() int {
 		return max(t.replicaTarget(), n)
 	}
 	n = 0
+
 	var counted [manyWaiters]*worker
 	for i := range t.dependents {
 		d := t.dependents[i].task
@@ -137,5 +146,6 @@ func (t *task) usefulReplicas() int {
 		counted[n] = d.processingOn // nil for unassigned tasks, which count individually
 		n++
 	}
+
 	return max(t.replicaTarget(), n)
 }

@@ -7,8 +7,10 @@ package state
 const (
 	// firstPatience is the number of tasks per worker that must finish before an estimate is halved.
 	firstPatience = 8
+
 	// maxPatience limits how far repeated deaths raise that number.
 	maxPatience = firstPatience << 10
+
 	// maxHalvings is the number of halvings after which an estimate is dropped.
 	maxHalvings = 4
 )
@@ -40,6 +42,7 @@ func (e *memoryNeed) Raise(d oomDeath) {
 	if e.halvings > 0 {
 		e.patience *= 4
 	}
+
 	e.patience = min(max(e.patience, firstPatience), maxPatience)
 	need := d.Limit - d.Limit/3 // one task at a time, but results can stay in memory
 	if d.Alone || (e.Bytes >= need && d.Run > e.raisedAfter) {
@@ -49,9 +52,11 @@ func (e *memoryNeed) Raise(d oomDeath) {
 		e.Bytes = need
 		e.raisedAfter = d.LastRun
 	}
+
 	if d.Alone {
 		e.TooSmall = max(e.TooSmall, d.Limit)
 	}
+
 	e.finished = 0
 	e.halvings = 0
 }
@@ -61,13 +66,16 @@ func (e *memoryNeed) Finished(workers int) {
 	if e.Bytes == 0 {
 		return
 	}
+
 	e.finished++
 	if e.finished < e.patience*workers {
 		return
 	}
+
 	e.Bytes = e.Bytes / 2
 	e.TooSmall = 0
 	e.finished = 0
+
 	e.halvings++
 	if e.halvings == maxHalvings {
 		e.Bytes = 0

@@ -15,6 +15,7 @@ func TestOnlyRunsThatHadTheEstimateRaiseItFurther(t *testing.T) {
 func TestOneDeathIsForgotten(t *testing.T) {
 	var e memoryNeed
 	e.Raise(oomDeath{Limit: 900, Alone: true})
+
 	for range 2 * firstPatience * maxHalvings {
 		if e.Bytes == 0 {
 			t.Fatal("forgotten too early")
@@ -37,6 +38,7 @@ func TestDeathsBecomeRare(t *testing.T) {
 		}
 		e.Finished(2)
 	}
+
 	if deaths > 7 {
 		t.Errorf("%d deaths", deaths)
 	}

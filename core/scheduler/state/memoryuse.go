@@ -12,11 +12,14 @@ import (
 type MemoryUse struct {
 	// Process is the worker's process memory, as reported by the operating system.
 	Process int64
+
 	// Managed is the size of the results in memory.
 	Managed int64
+
 	// UnmanagedOld is the minimum unmanaged memory over the last 30 seconds.
 	// UnmanagedRecent is the excess over that minimum, which may be temporary.
 	UnmanagedOld, UnmanagedRecent int64
+
 	// Spilled is the size of the results spilled to disk.
 	Spilled int64
 }
@@ -56,6 +59,7 @@ func (u MemoryUse) Measure(name string) (int64, bool) {
 	case "spilled":
 		return u.Spilled, true
 	}
+
 	return 0, false
 }
 
@@ -92,7 +96,12 @@ func (s *recentMinimum) Value() int64 {
 // is treated as stale if it is smaller than the managed memory.
 func (w *worker) memory() MemoryUse {
 	managed := max(w.nbytes-clampBytes(w.metrics.SpilledMem), 0)
-	r := MemoryUse{Managed: managed, Process: max(clampBytes(w.metrics.Memory), managed), Spilled: clampBytes(w.metrics.SpilledDisk)}
+	r := MemoryUse{
+		Managed: managed,
+		Process: max(clampBytes(w.metrics.Memory), managed),
+		Spilled: clampBytes(w.metrics.SpilledDisk),
+	}
+
 	unmanaged := r.Process - managed
 	r.UnmanagedOld = min(w.unmanagedMemory.Value(), unmanaged)
 	r.UnmanagedRecent = unmanaged - r.UnmanagedOld
@@ -125,6 +134,7 @@ func (m *Machine) sampleMemory() {
 		sum.Managed += min(max(clampBytes(w.metrics.Managed)-spilled, 0), process)
 		sum.Spilled += spilled
 		sum.Limit += limit
+
 		if limit == 0 {
 			unlimited = true
 		} else if used := float64(process) / float64(limit); used > sum.Fullest {
@@ -132,6 +142,7 @@ func (m *Machine) sampleMemory() {
 			sum.Worker = w.registration.Name
 		}
 	}
+
 	if unlimited {
 		sum.Limit = 0
 	}

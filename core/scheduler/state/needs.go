@@ -39,6 +39,7 @@ func without(r wire.Resources, names ...string) wire.Resources {
 	for _, name := range names {
 		delete(r, name)
 	}
+
 	if len(r) == 0 {
 		return nil
 	}
@@ -104,6 +105,7 @@ func (l *restrictions) hasResourcesLeft(w *worker) bool {
 	if l.weighted {
 		return l.hasResourcesFree(w)
 	}
+
 	for r := range l.resources {
 		if w.usedResources[r] > w.offers(r)-1e-9 {
 			return false
@@ -114,7 +116,8 @@ func (l *restrictions) hasResourcesLeft(w *worker) bool {
 
 // accepts reports whether w's resources and its reservation permit assigning t.
 func (w *worker) accepts(t *task) bool {
-	return (len(t.restrictions.requested) == 0 || t.restrictions.hasResourcesLeft(w)) && (w.reservedFor == nil || w.mayPass(t))
+	return (len(t.restrictions.requested) == 0 || t.restrictions.hasResourcesLeft(w)) &&
+		(w.reservedFor == nil || w.mayPass(t))
 }
 
 // mayPass reports whether t may go to w ahead of the task that has reserved it. That is harmless
@@ -125,6 +128,7 @@ func (w *worker) mayPass(t *task) bool {
 	if t.restrictions == l || t.priority[0] < w.reservedFor.priority[0] || !w.canDrainFor(l) {
 		return true
 	}
+
 	return w.usedSlots() < w.nthreads && w.fitsBeside(l, t, func(other *task) bool {
 		for name, n := range l.resources {
 			if other.restrictions.amount(name) < n {
@@ -149,6 +153,7 @@ func (w *worker) fitsBeside(l *restrictions, added *task, stays func(*task) bool
 		if added != nil {
 			sum += added.restrictions.amount(name)
 		}
+
 		for _, t := range w.processing {
 			if stays(t) && (name != wire.ThreadsResource || !t.is(flagSeceded)) {
 				sum += t.restrictions.amount(name)
@@ -156,6 +161,7 @@ func (w *worker) fitsBeside(l *restrictions, added *task, stays func(*task) bool
 		}
 		return sum <= w.offers(name)+1e-9
 	}
+
 	for name := range l.resources {
 		if !fits(name) {
 			return false
@@ -181,14 +187,20 @@ func (p *placement) reserve(t *task, ahead []*task) {
 func (p *placement) workerToReserve(t *task, ahead []*task, limit float64) (best *worker) {
 	for _, w := range p.workers.list {
 		seconds := w.occupancy / float64(w.nthreads)
-		if seconds >= limit || (w.reservedFor != nil && t.priority[0] >= w.reservedFor.priority[0]) || !w.mayBeReservedFor(t.restrictions) {
+		if seconds >= limit || (w.reservedFor != nil && t.priority[0] >= w.reservedFor.priority[0]) ||
+			!w.mayBeReservedFor(t.restrictions) {
 			continue
 		}
-		if !slices.ContainsFunc(ahead, func(a *task) bool { return a.restrictions.allows(w) && a.restrictions.hasResourcesLeft(w) }) {
+
+		if !slices.ContainsFunc(ahead, func(a *task) bool {
+			return a.restrictions.allows(w) &&
+				a.restrictions.hasResourcesLeft(w)
+		}) {
 			best = w
 			limit = seconds
 		}
 	}
+
 	return best
 }
 
@@ -215,12 +227,14 @@ func (p *placement) reviewReservations() {
 		if w == nil {
 			continue
 		}
+
 		t := w.reservedFor
 		limit := math.Inf(1)
 		suitable := w.mayBeReservedFor(l)
 		if suitable {
 			limit = w.occupancy / float64(w.nthreads) / 2
 		}
+
 		better := p.workerToReserve(t, nil, limit)
 		if better != nil || !suitable {
 			w.setReservation(nil)
@@ -238,6 +252,7 @@ func (p *placement) checkReservations(report reportFunc) {
 			report("stale reservation of "+w.address, t.key)
 		}
 	}
+
 	for _, l := range p.restrictions {
 		if w := l.reserved; w != nil && (!w.running() || w.reservedFor == nil || w.reservedFor.restrictions != l) {
 			report("stale reservation for restrictions "+l.id, "")
@@ -288,9 +303,12 @@ func (l *restrictions) describeShortage(workers []*worker) string {
 		for _, w := range workers {
 			most = max(most, w.offers(r))
 		}
+
 		switch {
 		case len(workers) == 0 || most >= l.requested[r]:
-		case r != SecondsResource && !slices.ContainsFunc(workers, func(w *worker) bool { return w.registration.ReservableMemory > 0 }):
+		case r != SecondsResource && !slices.ContainsFunc(workers, func(w *worker) bool {
+			return w.registration.ReservableMemory > 0
+		}):
 			return "Dask workers and older gdask workers cannot reserve threads or memory"
 		case r == SecondsResource:
 			return "no worker has more than " + units.FormatDuration(time.Duration(most)*time.Second)
@@ -298,5 +316,6 @@ func (l *restrictions) describeShortage(workers []*worker) string {
 			return "the largest worker has " + describeReserved(r, most)
 		}
 	}
+
 	return ""
 }

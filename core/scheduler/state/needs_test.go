@@ -55,6 +55,7 @@ func TestWeightedTasksAreAssignedOnlyWhereTheyFit(t *testing.T) {
 		s.do(AddWorker{Address: "dask", NThreads: 8, MemoryLimit: 8 * gib, Status: "running"})
 		s.submitAll("big", 6, needs)
 		s.expectAssigned("w", "big", want)
+
 		s.expectAssigned("dask", "big", 0)
 		if w, _ := s.m.Worker("w"); len(w.Used)+len(w.Resources) > 0 {
 			t.Errorf("the worker shows the resources %v and %v", w.Used, w.Resources)
@@ -84,18 +85,22 @@ func TestSmallTasksDoNotStarveAWeightedTask(t *testing.T) {
 			w := wideWorker("w", 4)
 			w.Resources = map[string]float64{"GPU": 2}
 			s.do(w)
+
 			for i := range 60 {
 				if i == 8 {
 					s.submit("big", requiring("big", c.big))
 				}
+
 				key := fmt.Sprintf("small-%02d", i)
 				g := graph(key, requiring(key, c.small))
 				g.Client = c.client
 				s.do(g)
+
 				if small := s.assignedTo("w", "small"); i >= 6 && len(small) > 0 {
 					s.timed("w", small[0], c.duration)
 				}
 			}
+
 			s.states("big processing")
 		})
 	}
@@ -111,11 +116,14 @@ func TestAWideTaskReservesOneWorkerAndTakesTheFirstWithRoom(t *testing.T) {
 	s.finish("u", s.assignedTo("u", "old")[0])
 	s.states("big queued", "next queued")
 	s.contains(strings.Join(s.m.Explain(wire.StrKey("next")), "\n"), "worker u is making room for big, which needs 2 threads")
+
 	s.finish("v", s.assignedTo("v", "old")[0])
 	s.expectAssigned("v", "next", 1)
+
 	s.finish("v", "next")
 	s.finish("v", s.assignedTo("v", "old")[0])
 	s.expectAssigned("v", "big", 1)
+
 	s.submit("last", "last")
 	s.expectAssigned("u", "last", 1)
 }
@@ -131,6 +139,7 @@ func TestAReservationLeavesAWorkerWithALongTask(t *testing.T) {
 	s.do(Heartbeat{Address: "u", Executing: []KeyDuration{{wire.StrKey(s.assignedTo("u", "old")[0]), 100}}})
 	s.wait(time.Second)
 	s.expectAssigned("u", "new", 1)
+
 	for _, key := range s.assignedTo("v", "old") {
 		s.finish("v", key)
 	}
@@ -171,6 +180,7 @@ func TestANarrowTaskIsStolenFromBehindAWideOne(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = 1.1 })
 	s.do(wideWorker("u", 4))
 	s.submit("big", requiring("big", threads(4)))
+
 	small := taskDef("small")
 	small.Priority = 1
 	s.submit("small", small)
@@ -192,8 +202,10 @@ func TestMessagesNameThreadsMemoryAndTime(t *testing.T) {
 		s.do(w)
 		s.submit("x", requiring("x", needs))
 		held := s.m.HeldBack()[0]
+
 		s.contains(held.Needs+": "+held.Missing, want)
-		if text := strings.Join(s.m.Explain(wire.StrKey("x")), "\n"); strings.Contains(text, "gdask-") || !strings.Contains(text, held.Missing) {
+		if text := strings.Join(s.m.Explain(wire.StrKey("x")), "\n"); strings.Contains(text, "gdask-") ||
+			!strings.Contains(text, held.Missing) {
 			t.Errorf("the explanation is %q", text)
 		}
 	}
@@ -253,6 +265,7 @@ func TestAPoolReportsWorkersThatStopTooSoon(t *testing.T) {
 		w.TimeLeft = time.Minute
 		s.do(w)
 	}
+
 	s.submit("short", "short")
 	s.submit("long", requiring("long", wire.Resources{SecondsResource: 1800}))
 	if got := s.loads(WorkerPool{Workers: []string{"busy", "idle"}, Next: AddWorker{NThreads: 4}, Maximum: 5}); got != "2 for 1+1" {
@@ -270,7 +283,13 @@ func TestAPoolReplacesAdoptedWorkersThatAreTooSmall(t *testing.T) {
 	w.ReservableMemory = 100
 	s.do(w)
 	s.submit("large", requiring("large", wire.Resources{wire.MemoryResource: 500}))
-	s.loads(WorkerPool{Workers: []string{"old"}, Adopted: []string{"old"}, Next: AddWorker{NThreads: 1, MemoryLimit: 500}, Maximum: 1})
+
+	s.loads(WorkerPool{
+		Workers: []string{"old"},
+		Adopted: []string{"old"},
+		Next:    AddWorker{NThreads: 1, MemoryLimit: 500},
+		Maximum: 1,
+	})
 	if got := s.m.PoolLoads(nil)[0].Expiring; !slices.Equal(got, []string{"old"}) {
 		t.Errorf("expiring: %v", got)
 	}

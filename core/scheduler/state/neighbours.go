@@ -13,14 +13,17 @@ const (
 	// ranges save transfers. Shorter ranges keep workers close together in graph order,
 	// so fewer results sit in memory waiting for others.
 	maxNeighbours = 64
+
 	// maxNeighboursSentAtOnce is the range length per thread when slots are unlimited. It
 	// is larger because all ranges are sent up front, so a worker cannot claim the range
 	// that follows its previous one.
 	maxNeighboursSentAtOnce = 256
+
 	// minSharedDependents is the number of dependents that a result needs before it may
 	// be copied to every worker when slots are unlimited. Without this threshold, the
 	// blocks of an overlapping array computation would be copied too.
 	minSharedDependents = 64
+
 	// maxWaitingAtInputs is the number of tasks per thread that a worker can be assigned
 	// beyond its slots because it holds their inputs.
 	maxWaitingAtInputs = 8
@@ -42,6 +45,7 @@ func (p *placement) shouldRunAtInputs(t *task) bool {
 		if n < 2*p.workers.threads || (p.unlimitedSlots() && n < minSharedDependents) {
 			return true
 		}
+
 		copySeconds := fetchLatency + float64(p.sizeOf(d))/p.workers.bandwidth
 		if float64(n)*p.estimateSeconds(t) < float64(len(p.workers.list))*copySeconds {
 			return true
@@ -59,20 +63,26 @@ func (p *placement) placeAtInputs(t *task) bool {
 		(len(p.workers.available[withIdleThread]) > 0 && l.queue.length == 0) || !p.shouldRunAtInputs(t) {
 		return false
 	}
+
 	c := workerChoice{placement: p, task: t}
 	p.decisionID++
 	c.sumInputs()
+
 	for _, w := range p.holders {
 		if w.running() && w.hasRoomAtInputs() && l.allows(w) && p.mayJoinLine(t, w) {
 			c.compare(w)
 		}
 	}
+
 	if c.best == nil {
 		return false
 	}
-	for next := p.queuedBefore(t, c.best); next != nil && p.hasRoom(c.best, next, false); next = p.queuedBefore(t, c.best) {
+
+	for next := p.queuedBefore(t, c.best); next != nil &&
+		p.hasRoom(c.best, next, false); next = p.queuedBefore(t, c.best) {
 		p.assign(next, c.best)
 	}
+
 	p.assign(t, c.best)
 	return true
 }
@@ -108,6 +118,7 @@ func (w *worker) hasRoomAtInputs() bool {
 	if excess < 0 || w.occupancy < stealLatency*float64(w.nthreads) {
 		return true
 	}
+
 	others := len(w.processing) - excess // that many other tasks fill the worker
 	for _, t := range w.processing {
 		if !t.is(flagShuffleOutput) {
@@ -117,6 +128,7 @@ func (w *worker) hasRoomAtInputs() bool {
 			}
 		}
 	}
+
 	return true
 }
 
@@ -129,10 +141,12 @@ func (p *placement) assignNeighbours(first *task, w *worker) {
 		q.dispatch = p.dispatches
 		p.divideAmongThreads(&q.taskQueue)
 	}
+
 	if !p.hasNeighbours(first) {
 		p.assign(first, w)
 		return
 	}
+
 	r := w.rangeIn(q)
 	if q.firstOf(r) == nil {
 		limit := maxNeighbours * w.nthreads
@@ -141,10 +155,12 @@ func (p *placement) assignNeighbours(first *task, w *worker) {
 		}
 		r.next, r.end = q.claim(w.nthreads, limit)
 	}
+
 	t := q.firstOf(r)
 	if t == nil || !p.mayPrecede(t, w) {
 		t = first
 	}
+
 	for ; t != nil && (t == first || p.mayPrecede(t, w)); t = q.firstOf(r) {
 		p.assign(t, w)
 		if p.rivalsQueued(t) {
@@ -164,6 +180,7 @@ func (w *worker) rangeIn(q *laneQueue) *queueRange {
 			}
 			old.parked[w] = *r
 		}
+
 		*r = q.parked[w]
 		r.queue = q
 		delete(q.parked, w)

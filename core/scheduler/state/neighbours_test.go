@@ -19,6 +19,7 @@ func treeOf(leaves, fanIn int) workload {
 		w.dependencies = append(w.dependencies, inputs)
 		return len(w.dependencies) - 1
 	}
+
 	w.wanted = []int{add(leaves)}
 	return w
 }
@@ -49,6 +50,7 @@ func overlappingBlocks(size int) workload {
 		w.dependencies = append(w.dependencies, dependencies)
 		return len(w.dependencies) - 1
 	}
+
 	blocks := make([]int, 0, size*size)
 	sums := make([]int, size)
 	join := func(row int) {
@@ -64,6 +66,7 @@ func overlappingBlocks(size int) workload {
 		}
 		sums[row] = add(joined...)
 	}
+
 	for row := range size {
 		for range size {
 			blocks = append(blocks, add())
@@ -72,6 +75,7 @@ func overlappingBlocks(size int) workload {
 			join(row - 1)
 		}
 	}
+
 	join(size - 1)
 	w.wanted = []int{add(sums...)}
 	return w
@@ -89,6 +93,7 @@ func matrixProduct(size int) workload {
 		}
 		return blocks[k]
 	}
+
 	for row := range size {
 		for column := range size {
 			var products []int
@@ -97,10 +102,12 @@ func matrixProduct(size int) workload {
 				products = append(products, len(w.dependencies))
 				w.dependencies = append(w.dependencies, inputs)
 			}
+
 			w.wanted = append(w.wanted, len(w.dependencies))
 			w.dependencies = append(w.dependencies, products)
 		}
 	}
+
 	return w
 }
 
@@ -176,6 +183,7 @@ func TestEachWorkerGetsItsShareOfNeighbours(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = math.Inf(1) })
 	s.do(AddWorker{Address: "big", NThreads: 3, Status: "running"})
 	s.do(AddWorker{Address: "small", NThreads: 1, Status: "running"})
+
 	s.submit("x", "a", "b", "c", "d", "e", "f", "g", "h", "x<-a,b,c,d,e,f,g,h")
 	if big, small := s.load("big"), s.load("small"); big != 6 || small != 2 {
 		t.Errorf("the worker with three threads has %d tasks and the one with one thread %d", big, small)
@@ -193,10 +201,12 @@ func TestOthersRunWhatAStoppedWorkerHasClaimed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t)
 			s.join("v", "w")
+
 			s.submit("x", "a", "b", "c", "d", "e", "f", "x<-a,b,c,d,e,f")
 			if s.where("a") != "v" || s.where("d") != "w" {
 				t.Fatalf("a runs on %s and d on %s", s.where("a"), s.where("d"))
 			}
+
 			stop(s)
 			s.join("u")
 			if s.where("a") != "u" && s.where("b") != "u" { // the paused worker keeps task a
@@ -224,6 +234,7 @@ func TestTasksWaitAtTheirInputs(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	s.submit("y z p q r", "a", "b", "p", "y<-a", "q", "r", "z<-b")
+
 	s.finish("w", "b")
 	if s.where("p") != "w" || s.where("z") != "w" {
 		t.Errorf("p runs on %q and z on %q", s.where("p"), s.where("z"))
@@ -238,10 +249,12 @@ func TestTasksWaitAtTheirInputs(t *testing.T) {
 func TestReadyDependentsComeBeforeClaimsOfOtherWorkers(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
+
 	s.submit("x1 x2 x3 x4", "a", "x1<-a", "b", "x2<-b", "c", "x3<-c", "d", "x4<-d")
 	if s.where("a") != "v" || s.where("c") != "w" {
 		t.Fatalf("a runs on %q and c on %q", s.where("a"), s.where("c"))
 	}
+
 	s.finish("w", "c")
 	if s.where("x3") != "w" || s.load("w") != 1 {
 		t.Errorf("x3 runs on %q, and w has %v", s.where("x3"), s.m.Processing("w"))

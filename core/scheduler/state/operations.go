@@ -41,14 +41,18 @@ type operation struct {
 type operationHandler interface {
 	// start requests the first replicas.
 	start(q *operationQueue, op *operation)
+
 	// replicaFinished is called when a requested replica arrives or fails.
 	replicaFinished(q *operationQueue, op *operation, p *pendingReplica)
+
 	// check is called when the workers change, and about once per second.
 	check(q *operationQueue, op *operation)
+
 	// timedOut finishes the operation when its deadline expires. cancel finishes it when
 	// the caller is no longer waiting for the result.
 	timedOut(q *operationQueue, op *operation)
 	cancel(q *operationQueue, op *operation)
+
 	// isShared reports whether operations of this type can run concurrently.
 	isShared() bool
 }
@@ -99,6 +103,7 @@ func (q *operationQueue) startWaiting() {
 				return
 			}
 		}
+
 		q.waiting[0] = nil
 		q.waiting = q.waiting[1:]
 		next.deadline = q.event.now.Add(next.timeout)
@@ -112,12 +117,15 @@ func (q *operationQueue) finish(op *operation, result OperationResult) {
 	if op.finished {
 		return
 	}
+
 	op.finished = true
 	result.ID = op.id
 	q.running = slices.DeleteFunc(q.running, func(x *operation) bool { return x == op })
+
 	if op.pendingReplicas > 0 {
 		q.replicas.detach(op)
 	}
+
 	q.output.OperationResults = append(q.output.OperationResults, result)
 	q.dirty = true
 	q.checkSoon() // other operations may have relied on this one's replicas
@@ -144,6 +152,7 @@ const (
 	// maxCheckedOperations is the largest number of running operations that are rechecked
 	// on every change. Above it, they are rechecked once per second.
 	maxCheckedOperations = 8
+
 	// maxPendingReplicas limits the number of outstanding replica requests per operation.
 	maxPendingReplicas = 5000
 )
@@ -196,11 +205,13 @@ func (q *operationQueue) passOnFinishedReplicas() {
 	for len(q.replicas.finished) > 0 {
 		p := q.replicas.finished[0]
 		q.replicas.finished = q.replicas.finished[1:]
+
 		op := p.operation
 		if op == nil {
 			continue // the operation already finished
 		}
 		op.pendingReplicas--
+
 		if !op.finished {
 			op.handler.replicaFinished(q, op, p)
 		}
@@ -212,6 +223,7 @@ func (q *operationQueue) passOnFinishedReplicas() {
 func (q *operationQueue) checkAgain() {
 	all := q.checkAll
 	q.checkAll = false
+
 	for _, op := range slices.Clone(q.running) {
 		if all || op.needsCheck {
 			op.needsCheck = false
@@ -242,12 +254,14 @@ func (q *operationQueue) check(m *Machine, report reportFunc) {
 			}
 		}
 	}
+
 	retirements := map[*worker]int{}
 	exclusive := 0
 	for _, op := range q.running {
 		if op.finished || pending[op] != op.pendingReplicas {
 			report("running operation is finished or has an incorrect replica count", "")
 		}
+
 		if r, ok := op.handler.(*retireOperation); ok {
 			retirements[r.worker]++
 		} else {
@@ -255,12 +269,14 @@ func (q *operationQueue) check(m *Machine, report reportFunc) {
 		}
 		delete(pending, op)
 	}
+
 	if len(pending) > 0 || len(m.replicas.finished) > 0 || q.dirty {
 		report("replicas are unprocessed or belong to an operation that is not running", "")
 	}
 	if exclusive > 1 || (exclusive == 1 && len(q.running) > 1) || (len(q.waiting) > 0 && len(q.running) == 0) {
 		report("exclusive operation is not running alone, or operations are waiting while none is running", "")
 	}
+
 	for _, w := range m.workers.list {
 		if w.retirement.operations != retirements[w] {
 			report("incorrect retirement count for "+w.address, "")

@@ -19,6 +19,7 @@ const (
 	// maxExcused is the number of deaths that are excused per task. It ends jobs in which
 	// memory runs out for another reason, such as a leak or a seceded task.
 	maxExcused = 10
+
 	// maxOversize is the multiple of a worker's memory limit up to which inputs are worth
 	// fetching. Spilled inputs are memory-mapped, so a task that only reads them may succeed.
 	maxOversize = 4
@@ -98,17 +99,21 @@ func (m *Machine) excuse(t *task, w *worker, run int64, alone bool) bool {
 	limit := w.capacity()
 	most := maxExcused
 	t.prefix.need.Raise(oomDeath{Limit: limit, Alone: alone, Run: run, LastRun: m.placement.lastRunID})
+
 	if alone {
 		s.TooSmall = max(s.TooSmall, limit)
 	}
+
 	hasLarger := m.placement.largestWorker(t, w) != w
 	if !hasLarger && m.shortageOf(t, w).InputBytes > limit {
 		most = 1 // fetching the inputs can be enough to kill the worker
 	}
+
 	excused := (!alone || hasLarger) && s.Excused < most
 	if excused {
 		s.Excused++
 	}
+
 	m.journal.add(record.Suspects.Put(string(t.key), *s))
 	return excused
 }
@@ -116,8 +121,11 @@ func (m *Machine) excuse(t *task, w *worker, run int64, alone bool) bool {
 func (s *shared) shortageOf(t *task, w *worker) failure.Shortage {
 	limit := w.registration.MemoryLimit
 	r := failure.Shortage{
-		Limit: limit, Threshold: int64(s.config.Terminate * float64(limit)), Used: clampBytes(w.metrics.Memory),
-		Python: t.restrictions.runtime == pythonRuntime, Inputs: len(t.dependencies),
+		Limit:     limit,
+		Threshold: int64(s.config.Terminate * float64(limit)),
+		Used:      clampBytes(w.metrics.Memory),
+		Python:    t.restrictions.runtime == pythonRuntime,
+		Inputs:    len(t.dependencies),
 	}
 	for _, e := range t.dependencies {
 		r.InputBytes += s.sizeOf(e.task)
@@ -151,7 +159,8 @@ func (t *task) memoryOn(w *worker) int64 {
 func (p *placement) largestWorker(t *task, w *worker) *worker {
 	best := w
 	for _, c := range p.workers.list {
-		if c.capacity() <= w.capacity() || !c.isStaying() || !t.restrictions.allows(c) || (p.tasks.unreadable > 0 && t.unsafeInputs(c) > 0) {
+		if c.capacity() <= w.capacity() || !c.isStaying() || !t.restrictions.allows(c) ||
+			(p.tasks.unreadable > 0 && t.unsafeInputs(c) > 0) {
 			continue
 		}
 		if cmp.Or(cmp.Compare(best.capacity(), c.capacity()), cmp.Compare(c.usedSlots()*best.nthreads, best.usedSlots()*c.nthreads)) < 0 {
@@ -168,11 +177,13 @@ func (p *placement) findRoom(t *task, w *worker, inputBytes int64) *worker {
 	if inputBytes <= w.capacity() || p.config.Terminate <= 0 {
 		return w
 	}
+
 	copiesInputs := strings.HasPrefix(t.prefix.name, "finalize") // Dask's task that concatenates a collection for compute
 	if !w.runsAlone() || copiesInputs || inputBytes/maxOversize > w.capacity() {
 		t.setCause(failure.InputsTooLarge(t.key, w.address, p.shortageOf(t, w), len(t.dependents) == 0))
 		return nil
 	}
+
 	t.makeSuspect()
 	return w
 }

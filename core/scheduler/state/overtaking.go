@@ -38,9 +38,11 @@ func (p *placement) joinLine(t *task, w *worker) float64 {
 			t.set(flagOvertakingShort)
 		}
 	}
+
 	if overtakes || t.restrictions.threads > 1 { // later tasks must not take the threads that were set aside for t
 		return float64(frontOfLine + t.runID&(1<<50-1))
 	}
+
 	l := &w.line
 	if w.usedSlots() < w.nthreads && l.long+l.short == 0 { // nothing is waiting for a thread
 		l.offset = 0
@@ -49,6 +51,7 @@ func (p *placement) joinLine(t *task, w *worker) float64 {
 	} else if l.lane != t.lane {
 		l.offset = l.last + 2 // the generations of nested graphs are slightly negative
 	}
+
 	position := l.offset + t.priority[1]
 	l.lane = t.lane
 	l.last = max(l.last, position)
@@ -72,6 +75,7 @@ func (p *placement) mayOvertake(t *task, w *worker) bool {
 	if !p.hasRivals(t) || !w.running() || w.usedSlots() < min(w.nthreads, w.slots) || !w.accepts(t) {
 		return false
 	}
+
 	short := p.overtakesInBulk(t)
 	limit := w.sharedSlots
 	if w.usedSlots()-w.line.long-w.line.short > w.sharedSlots {
@@ -84,6 +88,7 @@ func (p *placement) mayOvertake(t *task, w *worker) bool {
 	if *w.line.overtakers(short) >= limit {
 		return false
 	}
+
 	last := w.lastInLine()
 	return last != nil && (t.priority[0] < last.priority[0] || (t.lane != last.lane && p.runsBefore(t, last)))
 }
@@ -104,6 +109,7 @@ func (p *placement) mayJoinLine(t *task, w *worker) bool {
 	if !p.rivalsWait(t) || w.usedSlots() < maxSharedLine*w.sharedSlots || p.mayOvertake(t, w) {
 		return true
 	}
+
 	last := w.lastInLine()
 	return last != nil && last.lane == t.lane
 }

@@ -13,6 +13,7 @@ const (
 	// acquireTimeout is how long a worker has to fetch a replica, on top of four times
 	// the expected transfer time, before another worker is asked.
 	acquireTimeout = 10 * time.Second
+
 	// A worker is deprioritized if it has sent nothing for unresponsiveAfter, or if it
 	// timed out fetching a replica within the last avoidStalledFor.
 	unresponsiveAfter = 10 * time.Second
@@ -37,6 +38,7 @@ func (r *replicas) pendingOn(t *task, w *worker) *pendingReplica {
 	if !t.is(flagReplicating) {
 		return nil
 	}
+
 	for _, p := range r.pending[t] {
 		if p.recipient == w {
 			return p
@@ -49,16 +51,19 @@ func (r *replicas) pendingOn(t *task, w *worker) *pendingReplica {
 func (r *replicas) request(t *task, recipient *worker, op *operation) *pendingReplica {
 	p := &pendingReplica{task: t, recipient: recipient, operation: op, bytes: r.sizeOf(t)}
 	recipient.incomingBytes += p.bytes
+
 	transfer := time.Duration(float64(min(recipient.incomingBytes, maxNbytes)) / r.workers.bandwidth * float64(time.Second))
 	p.deadline = r.event.now.Add(acquireTimeout + 4*min(transfer, time.Hour))
 	if len(r.pending) == 0 || p.deadline.Before(r.nextTimeout) {
 		r.nextTimeout = p.deadline
 	}
+
 	r.pending[t] = append(r.pending[t], p)
 	t.set(flagReplicating)
 	if op != nil {
 		op.pendingReplicas++
 	}
+
 	r.noteOrder(recipient)
 	recipient.orders.acquire = append(recipient.orders.acquire, t)
 	return p
@@ -77,6 +82,7 @@ func (r *replicas) finish(p *pendingReplica, succeeded bool) {
 	p.recipient.incomingBytes -= p.bytes
 	others := slices.DeleteFunc(r.pending[p.task], func(x *pendingReplica) bool { return x == p })
 	r.pending[p.task] = others
+
 	if len(others) == 0 {
 		delete(r.pending, p.task)
 		p.task.clear(flagReplicating)
@@ -108,9 +114,11 @@ func (r *replicas) cancelWhere(condition func(*pendingReplica) bool) {
 			}
 		}
 	}
+
 	slices.SortFunc(cancelled, func(a, b *pendingReplica) int { // map iteration order is random
 		return cmp.Or(cmp.Compare(a.task.key, b.task.key), strings.Compare(a.recipient.address, b.recipient.address))
 	})
+
 	for _, p := range cancelled {
 		r.finish(p, false)
 	}
@@ -122,6 +130,7 @@ func (r *replicas) timeOut() {
 	if len(r.pending) == 0 || !r.event.now.After(r.nextTimeout) {
 		return
 	}
+
 	next := r.event.now.Add(time.Hour)
 	r.cancelWhere(func(p *pendingReplica) bool {
 		expired := r.event.now.After(p.deadline)
@@ -132,6 +141,7 @@ func (r *replicas) timeOut() {
 		}
 		return expired
 	})
+
 	r.nextTimeout = next
 	if soon := r.event.now.Add(time.Second); next.Before(soon) {
 		r.nextTimeout = soon // this is a full scan, so run it at most once per second
@@ -140,7 +150,8 @@ func (r *replicas) timeOut() {
 
 // isUnreliable reports whether w is unresponsive or recently timed out fetching a replica.
 func (r *replicas) isUnreliable(w *worker) bool {
-	return !r.isResponsive(w) || (!w.lastReplicaTimeout.IsZero() && r.event.now.Sub(w.lastReplicaTimeout) < avoidStalledFor)
+	return !r.isResponsive(w) ||
+		(!w.lastReplicaTimeout.IsZero() && r.event.now.Sub(w.lastReplicaTimeout) < avoidStalledFor)
 }
 
 // recipientQueue orders running workers by ascending memory usage. It is filled at most
@@ -173,6 +184,7 @@ func (q *recipientQueue) refill(r *replicas, among []*worker) {
 	if q.event == r.event.count {
 		return
 	}
+
 	q.event = r.event.count
 	recipients := q.heap.Items()[:0]
 	for i, w := range among {
@@ -180,6 +192,7 @@ func (q *recipientQueue) refill(r *replicas, among []*worker) {
 			recipients = append(recipients, recipient{w, r.isUnreliable(w), r.memoryWithIncoming(w), i})
 		}
 	}
+
 	q.heap = heap.New(recipient.less)
 	q.heap.Fill(recipients)
 }
@@ -196,13 +209,16 @@ func (r *replicas) requestSome(q *recipientQueue, t *task, n int, by *operation)
 	if !t.canBeCopied() {
 		return 0
 	}
+
 	r.markHolders(t)
+
 	var tried []recipient
 	for requested < n && q.heap.Len() > 0 {
 		next := q.heap.Pop()
 		if !next.worker.running() { // stopped after the queue was filled
 			continue
 		}
+
 		if next.worker.holderMark != r.lastHolderMark {
 			r.request(t, next.worker, by)
 			next.memory += r.sizeOf(t)
@@ -210,6 +226,7 @@ func (r *replicas) requestSome(q *recipientQueue, t *task, n int, by *operation)
 		}
 		tried = append(tried, next)
 	}
+
 	for _, x := range tried {
 		q.heap.Push(x)
 	}
@@ -223,11 +240,13 @@ func (r *replicas) markHolders(t *task) {
 	for i := range t.whoHas.len() {
 		t.whoHas.at(i).holderMark = r.lastHolderMark
 	}
+
 	if t.is(flagReplicating) {
 		for _, p := range r.pending[t] {
 			p.recipient.holderMark = r.lastHolderMark
 		}
 	}
+
 	if t.is(flagUnreadable) {
 		for _, a := range t.rare.unreadableOn {
 			if w := r.workers.byAddress[a]; w != nil {

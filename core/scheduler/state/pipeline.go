@@ -15,7 +15,8 @@ const transfersInAdvance = 32
 // pipelineCost returns a task's contribution to a worker's pipeline, in seconds. The cost
 // is capped at PipelineDuration for each of its threads.
 func (p *placement) pipelineCost(t *task, e expectedTime) float64 {
-	return math.Min(float64(e.compute)/t.pipelineScale()+float64(e.transfer)/transfersInAdvance, t.work(p.config.PipelineDuration.Seconds()))
+	return math.Min(float64(e.compute)/t.pipelineScale()+float64(e.transfer)/transfersInAdvance,
+		t.work(p.config.PipelineDuration.Seconds()))
 }
 
 // canPipeline reports whether t can be sent ahead of time because tasks with its prefix

@@ -36,15 +36,19 @@ const (
 	// fetchLatency is the fixed overhead of fetching one dependency, in seconds,
 	// excluding the transfer time.
 	fetchLatency = 1e-3
+
 	// maxComparedWorkers is the maximum number of available workers considered for a task.
 	maxComparedWorkers = 20
+
 	// maxComparedIdle is the equivalent limit for workers with an idle thread. It is
 	// lower because such workers are nearly interchangeable, and with thousands of
 	// workers each comparison is a cache miss.
 	maxComparedIdle = 4
+
 	// minTransferSeconds is the input transfer time at or above which a task may be
 	// assigned to a busy worker that holds the inputs.
 	minTransferSeconds = 10e-3
+
 	// significantBytes is the granularity at which the memory use of workers is compared
 	// for source partitions.
 	significantBytes = 1 << 20
@@ -95,9 +99,11 @@ func (p *placement) decideWorker(t *task) *worker {
 	if free == 0 && !(c.pipelined && len(p.workers.available[withPipelineRoom]) > 0) && !p.hasRivals(t) {
 		return nil
 	}
+
 	p.decisionID++
 	c.sumInputs()
 	c.considerFree()
+
 	if !c.found && c.pipelined {
 		c.considerAll(p.workers.available[withPipelineRoom])
 	}
@@ -108,14 +114,17 @@ func (p *placement) decideWorker(t *task) *worker {
 	if !c.found && p.hasRivals(t) {
 		c.considerOvertaking()
 	}
+
 	if !c.found {
 		return nil
 	}
+
 	for _, w := range p.holders { // the sampling above may have skipped some
 		if w.availability.list >= 0 || c.overtaking {
 			c.consider(w)
 		}
 	}
+
 	c.considerBusyHolders()
 	return c.best
 }
@@ -140,6 +149,7 @@ func (c *workerChoice) considerOvertaking() {
 			c.consider(c.lastFreed)
 		}
 	}
+
 	for i := range n {
 		c.consider(ws[(c.workers.nextAvailable*n+i)%len(ws)])
 	}
@@ -150,10 +160,12 @@ func (c *workerChoice) considerOvertaking() {
 func (c *workerChoice) sumInputs() {
 	p := c.placement
 	p.holders = p.holders[:0]
+
 	for i := range c.task.dependencies {
 		d := c.task.dependencies[i].task
 		n := c.sizeOf(d)
 		c.inputBytes += n
+
 		for j := range d.whoHas.len() {
 			w := d.whoHas.at(j)
 			if w.inputs.decisionID != p.decisionID {
@@ -163,6 +175,7 @@ func (c *workerChoice) sumInputs() {
 				w.inputs.listed = true
 				p.holders = append(p.holders, w)
 			}
+
 			w.inputs.nbytes += n
 			w.inputs.count++
 		}
@@ -177,14 +190,17 @@ func (c *workerChoice) considerAll(ws []*worker) {
 		}
 		return
 	}
+
 	n := maxComparedWorkers
 	if ws[0].availability.list == withIdleThread {
 		n = maxComparedIdle
 	}
+
 	c.workers.nextAvailable++
 	for i := range n {
 		c.consider(ws[(c.workers.nextAvailable*n+i)%len(ws)])
 	}
+
 	if !c.found { // for example, few workers support the runtime
 		for _, w := range ws {
 			c.consider(w)
@@ -209,6 +225,7 @@ func (c *workerChoice) compare(w *worker) {
 		heldBytes = w.inputs.nbytes
 		heldCount = w.inputs.count
 	}
+
 	n := float64(w.nthreads)
 	x := cost{startSeconds: w.occupancy / n, tasksPerThread: float64(w.usedSlots()) / n, nbytes: w.nbytes}
 	if c.overtaking { // the backlog does not delay the task
@@ -223,6 +240,7 @@ func (c *workerChoice) compare(w *worker) {
 	if missing := len(c.task.dependencies) - heldCount; missing > 0 {
 		x.startSeconds += float64(c.inputBytes-heldBytes)/c.workers.bandwidth + fetchLatency*float64(min(missing, 10))
 	}
+
 	partition := c.task.isSourcePartition()
 	if partition {
 		x.nbytes /= significantBytes
@@ -243,11 +261,14 @@ func (t *task) isSourcePartition() bool {
 // considerBusyHolders compares the busy workers that hold a significant amount of the
 // task's input.
 func (c *workerChoice) considerBusyHolders() {
-	if float64(c.inputBytes)/c.workers.bandwidth < minTransferSeconds || c.task.is(flagActor) || c.task.restrictions.weighted {
+	if float64(c.inputBytes)/c.workers.bandwidth < minTransferSeconds || c.task.is(flagActor) ||
+		c.task.restrictions.weighted {
 		return
 	}
+
 	for _, w := range c.holders {
-		if w.running() && w.reservedFor == nil && w.usedSlots() >= w.slots && w.usedSlots() < 2*w.slots+2 && c.task.restrictions.allows(w) &&
+		if w.running() && w.reservedFor == nil && w.usedSlots() >= w.slots && w.usedSlots() < 2*w.slots+2 &&
+			c.task.restrictions.allows(w) &&
 			float64(w.inputs.nbytes)/c.workers.bandwidth >= minTransferSeconds {
 			c.compare(w)
 		}
@@ -259,6 +280,7 @@ func (p *placement) hasRoom(w *worker, t *task, pipelined bool) bool {
 	if !w.accepts(t) {
 		return false
 	}
+
 	n := w.usedSlots()
 	slots := w.slots
 	if slots > w.sharedSlots && p.rivalsWait(t) && t.priority[0] >= w.line.lowestPriority {
@@ -281,6 +303,7 @@ func (p *placement) assign(t *task, w *worker) {
 	if t.state == Queued || t.state == NoWorker {
 		p.removeFromQueue(t)
 	}
+
 	expected, inputBytes := p.estimateOn(t, w)
 	if limit := w.capacity(); inputBytes > limit || t.tooSmall() >= limit {
 		w = p.findRoom(t, w, inputBytes)
@@ -291,6 +314,7 @@ func (p *placement) assign(t *task, w *worker) {
 		}
 		expected, _ = p.estimateOn(t, w)
 	}
+
 	p.machine.setState(t, Processing)
 	p.assignTo(t, w, expected)
 }
@@ -342,12 +366,15 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 	c.StimulusID = p.stimulusName()
 	c.RunSpec = t.runSpec
 	c.Actor = t.is(flagActor)
+
 	if t.restrictions.runtime != pythonRuntime {
 		c.Runtime = t.restrictions.runtime
 	}
+
 	c.Program = t.restrictions.program
 	c.ResourceRestrictions = t.restrictions.resources
 	c.Memory = t.memoryOn(w)
+
 	if x := t.rare; x != nil {
 		c.Annotations = x.annotations
 		c.Timeout = x.timeout
@@ -356,6 +383,7 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 			c.Item = x.nextAttempt()
 		}
 	}
+
 	if n := len(t.dependencies); n > 0 {
 		c.WhoHas = make(wire.KeyAddresses, n)
 		if w.isDasks() {
@@ -364,6 +392,7 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 			p.listInputsForGDask(t, w, c)
 		}
 	}
+
 	return c
 }
 
@@ -382,6 +411,7 @@ func (p *placement) listInputsForDask(t *task, c *wire.ComputeTask) {
 // decode each key twice.
 func (p *placement) listInputsForGDask(t *task, w *worker, c *wire.ComputeTask) {
 	c.InputSizes = make([]int64, len(c.WhoHas))
+
 	for i := range t.dependencies {
 		d := t.dependencies[i].task
 		c.WhoHas[i].Key = d.key

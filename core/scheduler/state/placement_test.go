@@ -21,8 +21,13 @@ func (s *script) where(key string) string {
 // data scatters a value of n bytes to a worker.
 func (s *script) data(key, worker string, n int64) {
 	s.t.Helper()
+
 	k := wire.StrKey(key)
-	s.do(UpdateData{Client: "c", WhoHas: wire.KeyAddresses{{Key: k, Addresses: []string{worker}}}, Nbytes: wire.KeySizes{{Key: k, Nbytes: n}}})
+	s.do(UpdateData{
+		Client: "c",
+		WhoHas: wire.KeyAddresses{{Key: k, Addresses: []string{worker}}},
+		Nbytes: wire.KeySizes{{Key: k, Nbytes: n}},
+	})
 }
 
 func TestTasksRunWhereTheirDependenciesAre(t *testing.T) {
@@ -40,6 +45,7 @@ func TestTasksRunWhereTheirDependenciesAre(t *testing.T) {
 func TestSmallPartitionsStayTogetherOnAnIdleCluster(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "u")
+
 	for i, c := range []struct {
 		nbytes int64
 		want   string
@@ -61,6 +67,7 @@ func TestInputsOfEarlierTasksDoNotCount(t *testing.T) {
 	s.data("e", "v", 100*mega)
 	s.submit("x", "x<-d")
 	s.finish("w", "x")
+
 	s.submit("y", "y<-e")
 	if got := s.where("y"); got != "v" {
 		t.Errorf("y runs on %s", got)
@@ -73,6 +80,7 @@ func TestTheWorkerWithMoreBytesOfInputIsChosen(t *testing.T) {
 	s.data("a", "v", 10*mega)
 	s.data("b", "w", 2*mega)
 	s.data("c", "w", 2*mega)
+
 	s.submit("x", "x<-a,b,c")
 	if got := s.where("x"); got != "v" {
 		t.Errorf("x runs on %s", got)
@@ -86,6 +94,7 @@ func TestTheWorkerWithMoreSmallInputsIsChosen(t *testing.T) {
 	s.data("a", "v", 10)
 	s.data("b", "w", 10)
 	s.data("c", "w", 10)
+
 	s.submit("x", "x<-a,b,c")
 	if got := s.where("x"); got != "w" {
 		t.Errorf("x runs on %s", got)
@@ -120,6 +129,7 @@ func TestATaskWaitsForAFullWorkerWithLargeData(t *testing.T) {
 	s.join("v", "w")
 	s.data("d", "w", 200*mega)
 	s.do(graph("b", restricted("b", "w")))
+
 	s.submit("x y z p q", "x<-d", "y<-d", "z<-d", "p<-d", "q<-d")
 	if s.where("x") != "w" || s.where("y") != "w" || s.where("z") != "w" {
 		t.Errorf("x, y and z run on %s, %s and %s", s.where("x"), s.where("y"), s.where("z"))
@@ -145,6 +155,7 @@ func TestATaskDoesNotWaitForAFullWorkerThatMustNotRunIt(t *testing.T) {
 		s.data("d", "w", 200*mega)
 		s.do(graph("b", restricted("b", "w")))
 		s.status("w", c.status)
+
 		s.submit("x", c.def)
 		if got := s.where("x"); got != "v" {
 			t.Errorf("%s: x runs on %q", name, got)
@@ -178,10 +189,12 @@ func TestAPausedWorkerGetsNoTasksForItsData(t *testing.T) {
 	s.join("v", "w")
 	s.data("d", "w", 200*mega)
 	s.status("w", "paused")
+
 	s.submit("x", "x<-d")
 	if got := s.where("x"); got != "v" {
 		t.Errorf("x runs on %s", got)
 	}
+
 	c := s.run("v", "x")
 	if len(c.WhoHas) != 1 || c.WhoHas[0].Addresses[0] != "w" || c.Nbytes[0].Nbytes != 200*mega {
 		t.Errorf("v is told %v of %v bytes", c.WhoHas, c.Nbytes)
@@ -203,6 +216,7 @@ func TestOfEqualWorkersTheOneWithFewerBytesIsChosen(t *testing.T) {
 	s.data("a", "u", 20)
 	s.data("b", "w", 10)
 	s.data("c", "v", 5)
+
 	s.submit("x", "x")
 	if got := s.where("x"); got != "v" {
 		t.Errorf("x runs on %s", got)
@@ -217,6 +231,7 @@ func TestLongerTasksCountMore(t *testing.T) {
 	s.timed("v", "quick-0", 20*time.Millisecond)
 	s.join("w")
 	s.submit("slow-1 quick-1", restricted("slow-1", "v"), restricted("quick-1", "w"))
+
 	s.submit("x", "x")
 	if got := s.where("x"); got != "w" {
 		t.Errorf("x runs on %s, behind the slow task", got)
@@ -233,6 +248,7 @@ func TestTheHolderOfInputsIsFoundAmongManyWorkers(t *testing.T) {
 	for i := range 100 {
 		s.join(fmt.Sprint("w", i))
 	}
+
 	for i := range 100 {
 		d := fmt.Sprint("d", i)
 		s.data(d, fmt.Sprint("w", i), mega)
@@ -249,6 +265,7 @@ func TestTheOnlyPossibleWorkerIsFoundAmongMany(t *testing.T) {
 		s.join(fmt.Sprint("w", i))
 	}
 	s.do(AddWorker{Address: "g", Status: "running", Runtimes: []string{"python", "go"}})
+
 	for i := range 3 {
 		k := fmt.Sprint("x", i)
 		s.submit(k, goDef(k))
@@ -257,6 +274,7 @@ func TestTheOnlyPossibleWorkerIsFoundAmongMany(t *testing.T) {
 		}
 		s.finish("g", k)
 	}
+
 	s.submit("y", restricted("y", "w77"))
 	if got := s.where("y"); got != "w77" {
 		t.Errorf("y runs on %q", got)
@@ -268,6 +286,7 @@ func TestManyWorkersShareTheTasks(t *testing.T) {
 	for i := range 60 {
 		s.join(fmt.Sprint("w", i))
 	}
+
 	s.many("x", 60)
 	if n := s.m.Counts()[Processing]; n != 60 {
 		t.Errorf("%d of 60 workers have a task", n)
@@ -284,6 +303,7 @@ func TestMessagesNameAFewHoldersOnly(t *testing.T) {
 		u.WhoHas[0].Addresses = append(u.WhoHas[0].Addresses, a)
 	}
 	s.do(u)
+
 	seen := map[string]bool{}
 	for _, a := range s.m.tasks.Get(ks("d")[0]).addresses() {
 		seen[a] = true
@@ -300,6 +320,7 @@ func TestHugeSizesAreLimited(t *testing.T) {
 	for _, k := range []string{"a", "b", "d"} {
 		s.data(k, "w", math.MaxInt64)
 	}
+
 	s.submit("x", "x<-a,b,d")
 	s.states("x erred")
 	if i, _ := s.m.Worker("w"); i.Nbytes != 3*maxNbytes {
@@ -313,6 +334,7 @@ func TestOccupancyFollowsTheFirstMeasuredDurations(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = math.Inf(1) })
 	s.join("w")
 	s.submit("x-1 x-2 x-3 x-4 x-5", "x-1", "x-2", "x-3", "x-4", "x-5")
+
 	for i, want := range []float64{2.5, 4, 1.5} { // per task: 0.5s assumed, then 1s measured, then the mean of 1s and 0s
 		if i > 0 {
 			s.timed("w", fmt.Sprint("x-", i), time.Duration(2-i)*time.Second)
@@ -327,27 +349,36 @@ func TestHeartbeatsIncreaseTheOccupancyOfLongTasks(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
+
 	beat := func(d float64) {
-		s.do(Heartbeat{Address: "w", Executing: []KeyDuration{{Key: wire.StrKey("x"), Seconds: d}, {Key: wire.StrKey("nobody"), Seconds: 9}}})
+		s.do(Heartbeat{
+			Address:   "w",
+			Executing: []KeyDuration{{Key: wire.StrKey("x"), Seconds: d}, {Key: wire.StrKey("nobody"), Seconds: 9}},
+		})
 	}
+
 	occupancy := func() float64 {
 		i, _ := s.m.Worker("w")
 		return i.Occupancy
 	}
+
 	beat(0.1)
 	if o := occupancy(); o != 0.5 {
 		t.Errorf("occupancy %v after 0.1 s of an expected 0.5 s", o)
 	}
+
 	beat(3)
 	if o := occupancy(); o != 6 {
 		t.Errorf("occupancy %v after 3 s, want twice that", o)
 	}
+
 	for _, bad := range []float64{nan, inf, -inf, -1} {
 		beat(bad)
 		if o := occupancy(); o != 6 {
 			t.Errorf("occupancy %v after a report of %v s", o, bad)
 		}
 	}
+
 	s.finish("w", "x")
 	if o := occupancy(); o != 0 {
 		t.Errorf("occupancy %v without tasks", o)
@@ -358,11 +389,16 @@ func TestInvalidDurationsAreIgnored(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.many("x", 4)
+
 	for i, stop := range []float64{inf, nan, -5, 3} {
 		k := wire.StrKey(fmt.Sprint("x-", i))
-		s.do(TaskFinished{Worker: "w", TaskFinished: &wire.TaskFinished{Key: k, Nbytes: -1,
-			StartStops: []wire.StartStop{{Action: "transfer", Start: 0, Stop: 50}, {Action: "compute", Start: 1, Stop: stop}}}})
+		s.do(TaskFinished{Worker: "w", TaskFinished: &wire.TaskFinished{
+			Key:        k,
+			Nbytes:     -1,
+			StartStops: []wire.StartStop{{Action: "transfer", Start: 0, Stop: 50}, {Action: "compute", Start: 1, Stop: stop}},
+		}})
 	}
+
 	p := s.m.Prefixes()[0]
 	if p.MeanDuration != 2*time.Second || p.MaxDuration != 2*time.Second || p.ComputeTotal != 2*time.Second || p.MeanNbytes != 0 {
 		t.Errorf("learned %+v", p)
@@ -402,12 +438,18 @@ func TestPlacementDependsOnTheBandwidth(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t, sendAll)
 			s.join("w", "v")
-			s.do(UpdateData{Client: "c", WhoHas: wire.KeyAddresses{{Key: ks("in")[0], Addresses: []string{"w"}}},
-				Nbytes: wire.KeySizes{{Key: ks("in")[0], Nbytes: 10e6}}})
+
+			s.do(UpdateData{
+				Client: "c",
+				WhoHas: wire.KeyAddresses{{Key: ks("in")[0], Addresses: []string{"w"}}},
+				Nbytes: wire.KeySizes{{Key: ks("in")[0], Nbytes: 10e6}},
+			})
+
 			for range 2 {
 				s.do(Heartbeat{Address: "w", Metrics: wire.Metrics{Bandwidth: c.bandwidth}})
 				s.do(Heartbeat{Address: "v", Metrics: wire.Metrics{Bandwidth: c.bandwidth}})
 			}
+
 			s.submit("a x", onWorker("a", "w"), "x<-in")
 			if got := s.where("x"); got != c.want {
 				t.Errorf("x is on %s, want %s", got, c.want)

@@ -14,27 +14,36 @@ import (
 type PoolLoad struct {
 	// Workers is the number of workers needed to finish the workload within the target duration.
 	Workers float64
+
 	// Waiting is the number of tasks waiting for a worker, and Running the number
 	// assigned to the pool's workers.
 	Waiting, Running int
+
 	// Seconds is the time that a single worker would need to run all of the tasks.
 	Seconds float64
+
 	// Joined is the number of workers that have joined and are not being retired.
 	Joined int
+
 	// Nbytes is the total size of the results on workers that have a memory limit, and
 	// MemoryLimit is the sum of those limits.
 	Nbytes, MemoryLimit int64
+
 	// Idle is the number of workers without tasks.
 	Idle int
+
 	// Closable holds the names of the idle workers whose results fit elsewhere, ordered
 	// by ascending bytes held.
 	Closable []string
+
 	// Expiring holds the closable workers that will stop too soon, or are too small, for waiting
 	// tasks that a new worker could run.
 	Expiring []string
+
 	// Others holds the names of the remaining joined workers, ordered by how soon they
 	// will be free.
 	Others []string
+
 	// Unsuited describes the waiting tasks that no pool can run. It is empty if there are none.
 	Unsuited string
 }
@@ -47,16 +56,19 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 	for i, p := range m.workers.pools {
 		loads[i] = m.scaling.runningLoad(p, mayClose)
 	}
+
 	m.countBacklogs()
 	kinds := m.scaling.waitingKinds()
 	for i, p := range m.workers.pools {
 		m.scaling.discountExpiring(p, kinds, &loads[i])
 	}
+
 	for i := range kinds {
 		if k := &kinds[i]; len(k.pools) > 0 {
 			m.scaling.divideWaiting(k, loads)
 		}
 	}
+
 	if text := m.scaling.describeUnsuited(kinds); text != "" {
 		for i := range loads {
 			loads[i].Unsuited = text
@@ -78,6 +90,7 @@ func (s *scaling) discountExpiring(p *workerPool, kinds []waitingKind, load *Poo
 		if w == nil || !w.isStaying() || !slices.ContainsFunc(kinds, needsNew) {
 			continue
 		}
+
 		if slices.Contains(load.Closable, name) {
 			load.Expiring = append(load.Expiring, name)
 		} else {
@@ -94,10 +107,12 @@ func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) 
 		if w == nil || (!w.isStaying() && w.status != statusInit) {
 			continue
 		}
+
 		all = append(all, w)
 		load.Running += len(w.processing)
 		load.Seconds += w.occupancy / float64(w.nthreads)
 		load.Workers += w.load(p.targetSeconds())
+
 		if limit := w.registration.MemoryLimit; limit > 0 {
 			load.MemoryLimit += limit
 			load.Nbytes += w.nbytes
@@ -107,17 +122,22 @@ func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) 
 			idle = append(idle, w)
 		}
 	}
+
 	load.Joined = len(all)
 	load.Idle = len(idle)
 	load.Closable = s.closable(all, idle)
+
 	slices.SortStableFunc(all, func(a, b *worker) int {
-		return cmp.Or(cmp.Compare(a.seceded+a.actors, b.seceded+b.actors), cmp.Compare(a.occupancy/float64(a.nthreads), b.occupancy/float64(b.nthreads)))
+		return cmp.Or(cmp.Compare(a.seceded+a.actors, b.seceded+b.actors),
+			cmp.Compare(a.occupancy/float64(a.nthreads), b.occupancy/float64(b.nthreads)))
 	})
+
 	for _, w := range all {
 		if !slices.Contains(load.Closable, w.registration.Name) {
 			load.Others = append(load.Others, w.registration.Name)
 		}
 	}
+
 	return load
 }
 
@@ -141,26 +161,32 @@ func (s *scaling) closable(all, idle []*worker) (names []string) {
 	slices.SortStableFunc(idle, func(a, b *worker) int {
 		return cmp.Or(cmp.Compare(min(len(a.hasWhat), 1), min(len(b.hasWhat), 1)), cmp.Compare(a.nbytes, b.nbytes))
 	})
+
 	pool, cluster := memoryBudgetOf(all), memoryBudgetOf(s.remaining())
 	results := 0
 	for _, w := range s.workers.list {
 		cluster.needed += 2 * float64(w.nbytes)
 	}
+
 	for _, w := range all {
 		pool.needed += 2 * float64(w.nbytes)
 		results += len(w.hasWhat)
 	}
+
 	for _, w := range idle {
 		one := memoryBudgetOf([]*worker{w})
 		pool.subtract(one)
 		cluster.subtract(one)
+
 		switch {
 		case results == 0:
-		case pool.workers > 0 && len(w.hasWhat) > 0 && !pool.isSufficient(), pool.workers == 0 && (cluster.workers == 0 || !cluster.isSufficient()):
+		case pool.workers > 0 && len(w.hasWhat) > 0 &&
+			!pool.isSufficient(), pool.workers == 0 && (cluster.workers == 0 || !cluster.isSufficient()):
 			return names
 		}
 		names = append(names, w.registration.Name)
 	}
+
 	return names
 }
 
@@ -172,7 +198,10 @@ func (s *scaling) remaining() []*worker {
 			ending[name] = true
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(s.workers.list), func(w *worker) bool { return !w.isStaying() || ending[w.registration.Name] })
+
+	return slices.DeleteFunc(slices.Clone(s.workers.list), func(w *worker) bool {
+		return !w.isStaying() || ending[w.registration.Name]
+	})
 }
 
 // waitingKind is a set of waiting tasks with the same restrictions.
@@ -194,21 +223,29 @@ func (s *scaling) waitingKinds() (kinds []waitingKind) {
 			mean = &meanSeconds{}
 			byRestrictions[t.restrictions] = mean
 		}
+
 		mean.sum += s.placement.estimateSeconds(t)
 		mean.count++
 		return mean.count < maxSampledTasks
 	}
+
 	for _, l := range s.placement.queues {
 		l.queue.eachWhile(sample)
 	}
+
 	looked := 0
 	s.placement.unrunnable.eachWhile(func(t *task) bool {
 		sample(t)
 		looked++
 		return looked < 100*maxSampledTasks
 	})
+
 	for l, mean := range byRestrictions {
-		k := waitingKind{restrictions: l, tasks: l.queue.length + l.unrunnable + l.backlog, seconds: mean.sum / float64(mean.count)}
+		k := waitingKind{
+			restrictions: l,
+			tasks:        l.queue.length + l.unrunnable + l.backlog,
+			seconds:      mean.sum / float64(mean.count),
+		}
 		for i, p := range s.workers.pools {
 			if p.mayRun(l) {
 				k.pools = append(k.pools, i)
@@ -216,9 +253,11 @@ func (s *scaling) waitingKinds() (kinds []waitingKind) {
 		}
 		kinds = append(kinds, k)
 	}
+
 	slices.SortFunc(kinds, func(a, b waitingKind) int {
 		return cmp.Or(cmp.Compare(len(a.pools), len(b.pools)), strings.Compare(a.id, b.id))
 	})
+
 	return kinds
 }
 
@@ -267,6 +306,7 @@ func (s *scaling) describeUnsuited(kinds []waitingKind) string {
 			for _, p := range s.workers.pools {
 				next = append(next, p.next)
 			}
+
 			if shortage := k.describeShortage(next); shortage != "" {
 				return k.needs() + ", but " + shortage
 			}

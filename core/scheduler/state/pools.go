@@ -14,29 +14,37 @@ import (
 // WorkerPool describes a set of identical workers that a cluster starts and stops on demand.
 type WorkerPool struct {
 	Name string
+
 	// Workers holds the names of the pool's workers, including any that have not joined yet.
 	Workers []string
+
 	// Ending holds the names of the workers that the pool is stopping. They must not
 	// receive replicas, even if the machine has not seen them leave yet.
 	Ending []string
+
 	// Adopted holds the names of the workers whose jobs were submitted before a restart, and
 	// may therefore be smaller than Next.
 	Adopted []string
+
 	// Next describes the next worker that the pool would start. Only Name, Host, Class,
 	// NThreads, MemoryLimit, Lifetime and Resources are used. The program and platform are taken
 	// from the pool's most recent worker; until one joins, they are assumed to suit every
 	// task.
 	Next AddWorker
+
 	// AllCores means that the workers have a thread for each core of their machines, so that
 	// Next.NThreads is a guess until one has joined.
 	AllCores bool
+
 	// Runtimes maps the runtimes that the pool's workers are expected to offer to their
 	// JSON schemas, which are empty for built-in runtimes. It is nil if they are unknown.
 	// What the pool's most recent worker announces takes precedence.
 	Runtimes map[string]string
+
 	// Maximum is the maximum size of the pool. Tasks that a future worker could run wait
 	// instead of failing.
 	Maximum int
+
 	// TargetDuration is how quickly the current workload should finish. Zero means
 	// DefaultTargetDuration.
 	TargetDuration time.Duration
@@ -58,6 +66,7 @@ type workerPool struct {
 func (e SetWorkerPools) apply(m *Machine) {
 	old := m.workers.pools
 	m.workers.pools = make([]*workerPool, len(e.Pools))
+
 	changed := len(old) != len(e.Pools)
 	for i, p := range e.Pools {
 		n := &workerPool{WorkerPool: p, next: m.newWorker(p.Next), withdrawn: map[string]runtimes.Withdrawal{}}
@@ -72,10 +81,12 @@ func (e SetWorkerPools) apply(m *Machine) {
 				}
 			}
 		}
+
 		n.learn(&m.workers)
 		changed = changed || j < 0 || !n.suitsSameTasks(old[j])
 		m.workers.pools[i] = n
 	}
+
 	if changed {
 		m.placement.workersChanged()
 	}
@@ -90,12 +101,14 @@ func (e WorkersGone) apply(m *Machine) {
 	if r == nil {
 		return
 	}
+
 	for _, address := range slices.Sorted(maps.Keys(r.absent)) {
 		if slices.Contains(e.Names, r.absent[address].Name) {
 			delete(r.absent, address)
 			m.journal.add(record.Workers.Delete(address))
 		}
 	}
+
 	if len(r.absent) == 0 {
 		m.finishRecovery()
 	}
@@ -124,14 +137,17 @@ func (p *workerPool) learn(ix *workerIndex) {
 			continue
 		}
 		w.inPool = true
+
 		if newest == nil || !w.registeredAt.Before(newest.registeredAt) {
 			newest = w
 		}
+
 		for runtime, reason := range w.registration.Withdrawn {
 			p.withdrawn[runtime] = runtimes.Withdrawal{Worker: name, Reason: reason}
 		}
 		startedPython = startedPython || (w.startedPython && w.supportsRuntime(pythonRuntime))
 	}
+
 	if startedPython {
 		delete(p.withdrawn, pythonRuntime)
 	}
@@ -139,16 +155,19 @@ func (p *workerPool) learn(ix *workerIndex) {
 		p.newest = new(newest.registration)
 		p.newestAdopted = slices.Contains(p.Adopted, newest.registration.Name)
 	}
+
 	next := &p.next.registration
 	next.Runtimes = slices.Sorted(maps.Keys(p.Runtimes))
 	next.Schemas = p.Runtimes
 	next.ReservableMemory = cmp.Or(max(next.MemoryLimit, 0), math.MaxInt64)
+
 	if p.AllCores && p.newest != nil {
 		next.NThreads = p.newest.NThreads
 		p.next.nthreads = p.newest.NThreads
 	} else if p.AllCores {
 		next.NThreads = math.MaxInt32
 	}
+
 	if r := p.newest; r != nil {
 		next.Runtimes = slices.Concat(r.Runtimes, slices.Sorted(maps.Keys(r.Withdrawn)))
 		next.Schemas = r.Schemas
@@ -157,14 +176,19 @@ func (p *workerPool) learn(ix *workerIndex) {
 		next.Platform = r.Platform
 		next.PythonStart = r.PythonStart
 		next.Lifetime = cmp.Or(r.Lifetime, next.Lifetime)
+
 		if !p.newestAdopted || next.MemoryLimit <= 0 {
 			next.ReservableMemory = r.ReservableMemory
 		}
 	}
+
 	if next.Lifetime > 0 { // without a margin for startup, every new worker would just miss a long task
 		p.next.secondsLeft = (next.Lifetime - min(next.Lifetime/10, maxStartup)).Seconds()
 	}
-	next.Runtimes = slices.DeleteFunc(next.Runtimes, func(name string) bool { return p.withdrawn[name] != runtimes.Withdrawal{} })
+
+	next.Runtimes = slices.DeleteFunc(next.Runtimes, func(name string) bool {
+		return p.withdrawn[name] != runtimes.Withdrawal{}
+	})
 }
 
 // knowsRuntimes reports whether the runtimes of the pool's next worker are known.
@@ -179,7 +203,8 @@ func (p *workerPool) maySupport(runtime string) bool {
 func (p *workerPool) suitsSameTasks(o *workerPool) bool {
 	a := &p.next.registration
 	b := &o.next.registration
-	return p.knowsRuntimes() == o.knowsRuntimes() && (p.newest == nil) == (o.newest == nil) && (p.Maximum > 0) == (o.Maximum > 0) &&
+	return p.knowsRuntimes() == o.knowsRuntimes() && (p.newest == nil) == (o.newest == nil) &&
+		(p.Maximum > 0) == (o.Maximum > 0) &&
 		a.Name == b.Name && a.Host == b.Host && a.Program == b.Program && a.Platform == b.Platform &&
 		a.NThreads == b.NThreads && a.ReservableMemory == b.ReservableMemory && a.Lifetime == b.Lifetime &&
 		a.PythonStart == b.PythonStart && slices.Equal(a.Runtimes, b.Runtimes) && maps.Equal(a.Resources, b.Resources)
@@ -190,7 +215,8 @@ func (p *workerPool) mayRun(l *restrictions) bool {
 	if l.skipsStandby(p.next) {
 		return false
 	}
-	return p.Maximum > 0 && l.seconds <= p.next.secondsLeft && l.selects(p.next) && p.maySupport(l.runtime) && (p.newest == nil || l.fitsPlatform(p.next))
+	return p.Maximum > 0 && l.seconds <= p.next.secondsLeft && l.selects(p.next) && p.maySupport(l.runtime) &&
+		(p.newest == nil || l.fitsPlatform(p.next))
 }
 
 func (p *workerPool) describe() string {

@@ -30,6 +30,7 @@ func many(prefix string, n int, needs wire.Resources) (defs []any, wants string)
 // loads returns the number of workers that each pool's workload needs.
 func (s *script) loads(pools ...WorkerPool) string {
 	s.t.Helper()
+
 	s.do(SetWorkerPools{Pools: pools})
 	var text []string
 	for _, l := range s.m.PoolLoads(nil) {
@@ -42,10 +43,12 @@ func TestLoadOfPools(t *testing.T) {
 	gpu := map[string]float64{"GPU": 2}
 	cpuPool := WorkerPool{Name: "cpu", Next: poolWorker("", nil), Maximum: 5}
 	gpuPool := WorkerPool{Name: "gpu", Next: poolWorker("", gpu), Maximum: 50}
+
 	with := func(p WorkerPool, change func(*WorkerPool)) WorkerPool {
 		change(&p)
 		return p
 	}
+
 	for name, c := range map[string]struct {
 		submit func(s *script)
 		pools  []WorkerPool
@@ -62,7 +65,9 @@ func TestLoadOfPools(t *testing.T) {
 		"both could":               {submitMany(20, nil), []WorkerPool{cpuPool, gpuPool}, "2 for 0+20, 0 for 0+0"},
 		"the first is full":        {submitMany(70, nil), []WorkerPool{cpuPool, gpuPool}, "5 for 0+50, 2 for 0+20"},
 		"all are full":             {submitMany(600, nil), []WorkerPool{cpuPool, gpuPool}, "10 for 0+100, 50 for 0+500"},
-		"the second has workers already": {submitMany(20, nil), []WorkerPool{cpuPool, with(gpuPool, func(p *WorkerPool) { p.Workers = []string{"a", "b", "c"} })},
+		"the second has workers already": {submitMany(20, nil), []WorkerPool{cpuPool, with(gpuPool, func(p *WorkerPool) {
+			p.Workers = []string{"a", "b", "c"}
+		})},
 			"0 for 0+0, 2 for 0+20"},
 		"those that few can run come first": {func(s *script) {
 			submitMany(20, nil)(s)
@@ -91,11 +96,19 @@ func TestTasksWaitForWorkersThatMayStart(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.FailFastGrace = 0 })
 	s.join("w")
 	gpu := WorkerPool{Name: "gpu", Next: poolWorker("", map[string]float64{"GPU": 1}), Maximum: 1}
+
 	gpu.Next.Runtimes = []string{"go"}
 	if got := s.loads(gpu); got != "0 for 0+0" {
 		t.Error(got)
 	}
-	s.submit("x-0", wire.TaskDef{Key: ks("x-0")[0], Runtime: "go", RunSpec: wire.StringOpaque("f"), Resources: wire.Resources{"GPU": 1}})
+
+	s.submit("x-0", wire.TaskDef{
+		Key:       ks("x-0")[0],
+		Runtime:   "go",
+		RunSpec:   wire.StringOpaque("f"),
+		Resources: wire.Resources{"GPU": 1},
+	})
+
 	s.states("x-0 no-worker")
 	if got := s.loads(gpu); got != "1 for 0+1" {
 		t.Error(got)
@@ -103,7 +116,14 @@ func TestTasksWaitForWorkersThatMayStart(t *testing.T) {
 	if got := strings.Join(s.m.Explain(ks("x-0")[0]), "\n"); !strings.Contains(got, "another worker in pool gpu could run x-0") {
 		t.Error(got)
 	}
-	s.submit("y", wire.TaskDef{Key: ks("y")[0], Runtime: "go", RunSpec: wire.StringOpaque("f"), Resources: wire.Resources{"GPU": 2}})
+
+	s.submit("y", wire.TaskDef{
+		Key:       ks("y")[0],
+		Runtime:   "go",
+		RunSpec:   wire.StringOpaque("f"),
+		Resources: wire.Resources{"GPU": 2},
+	})
+
 	s.states("x-0 no-worker", "y erred")
 	s.loads() // removes the pool
 	s.do(Tick{})
@@ -114,13 +134,16 @@ func TestTasksWaitForWorkersThatMayStart(t *testing.T) {
 func TestRuntimesAreLearnedFromWorkers(t *testing.T) {
 	s := newScript(t, awaitUnsupported)
 	s.submit("x", "x") // a Python task
+
 	pool := WorkerPool{Next: poolWorker("", nil), Maximum: 3, Workers: []string{"a"}}
 	if got := s.loads(pool); got != "1 for 0+1" {
 		t.Error(got)
 	}
+
 	a := poolWorker("a", nil)
 	a.Runtimes = []string{"go"}
 	s.do(a)
+
 	for range 2 {
 		if got := s.loads(pool); got != "0 for 0+0" {
 			t.Error(got)
@@ -137,6 +160,7 @@ func TestLoadOfRunningTasks(t *testing.T) {
 	gpu := map[string]float64{"GPU": 1}
 	next := poolWorker("", gpu)
 	next.NThreads = 4
+
 	pool := WorkerPool{Next: next, Maximum: 9, Workers: []string{"a", "b"}}
 	for _, n := range pool.Workers {
 		w := next
@@ -144,10 +168,12 @@ func TestLoadOfRunningTasks(t *testing.T) {
 		w.Name = n
 		s.do(w)
 	}
+
 	defs, wants := many("x", 5, wire.Resources{"GPU": 1})
 	s.submit(wants, defs...)
 	s.do(Heartbeat{Address: "a", Executing: []KeyDuration{{Key: s.m.Processing("a")[0], Seconds: 100}}})
 	s.do(Heartbeat{Address: "b", Executing: []KeyDuration{{Key: s.m.Processing("b")[0], Seconds: 100}}})
+
 	// Each worker has four threads but only one GPU, so each of the five tasks needs a
 	// separate worker.
 	if got := s.loads(pool); got != "5 for 2+3" {
@@ -185,7 +211,13 @@ func TestClosableWorkersOfPools(t *testing.T) {
 				s.do(poolWorker(n, nil))
 			}
 			c.before(s)
-			s.do(SetWorkerPools{Pools: []WorkerPool{{Workers: strings.Fields(c.pool), Ending: strings.Fields(c.ending), Next: poolWorker("", nil), Maximum: 3}}})
+
+			s.do(SetWorkerPools{Pools: []WorkerPool{{
+				Workers: strings.Fields(c.pool),
+				Ending:  strings.Fields(c.ending),
+				Next:    poolWorker("", nil),
+				Maximum: 3,
+			}}})
 			if got := strings.Join(s.m.PoolLoads(nil)[0].Closable, " "); got != c.want {
 				t.Errorf("%q, want %q", got, c.want)
 			}

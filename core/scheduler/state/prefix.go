@@ -51,6 +51,7 @@ func (t *prefixTotals) add(o *prefixTotals) {
 	for s, n := range o.stateEntries {
 		t.stateEntries[s] += n
 	}
+
 	t.computeSeconds += o.computeSeconds
 	t.transferSeconds += o.transferSeconds
 	t.work.Add(o.work)
@@ -80,12 +81,15 @@ func (ix *taskIndex) list(p *prefix) {
 	l := &ix.listed
 	l.uses++
 	p.lastUse = l.uses
+
 	if p.listed {
 		return
 	}
+
 	if len(l.all) >= history.MaxKinds-1 { // Others takes the last place
 		ix.unlistHalf()
 	}
+
 	p.prefixTotals = new(prefixTotals)
 	p.listed = true
 	l.all = append(l.all, p)
@@ -97,12 +101,14 @@ func (ix *taskIndex) unlistHalf() {
 	slices.SortFunc(l.all, func(a, b *prefix) int {
 		return cmp.Or(cmp.Compare(b.counts.Total(), a.counts.Total()), cmp.Compare(b.lastUse, a.lastUse))
 	})
+
 	for _, p := range l.all[history.MaxKinds/2:] {
 		l.others.add(p.prefixTotals)
 		p.prefixTotals = &l.others
 		p.listed = false
 		ix.forgetIfUnused(p)
 	}
+
 	l.all = slices.Delete(l.all, history.MaxKinds/2, len(l.all))
 	l.merged = true
 }
@@ -118,7 +124,11 @@ func (s *shared) prefixNamed(name string) *prefix {
 	p := s.tasks.prefixes[name]
 	if p == nil {
 		name = strings.Clone(name) // the prefix outlives its group, whose name can be huge
-		p = &prefix{prefixTotals: &s.tasks.listed.others, name: name, configuredDuration: s.config.DefaultTaskDurations[name].Seconds()}
+		p = &prefix{
+			prefixTotals:       &s.tasks.listed.others,
+			name:               name,
+			configuredDuration: s.config.DefaultTaskDurations[name].Seconds(),
+		}
 		s.tasks.prefixes[name] = p
 	}
 	return p
@@ -129,6 +139,7 @@ func (p *prefix) resultTypeOf(r *wire.TaskFinished) *resultType {
 		len(k.class.Frames) == 0 && len(r.Type.Frames) == 0 {
 		return k
 	}
+
 	k := &resultType{class: r.Type, name: r.Typename}
 	k.class.Raw = bytes.Clone(r.Type.Raw) // do not keep the message's buffer alive
 	p.resultType = k
@@ -146,16 +157,21 @@ type PrefixInfo struct {
 	Suspected    int64 // includes the deaths that turned out to have another cause, so it never decreases
 	MeanNbytes   int64
 	Nbytes       int64 // total size of the results in memory
+
 	// Runs counts the runs since this scheduler started, including the FailedRuns.
 	Runs, FailedRuns int64
 	ComputeTotal     time.Duration // total compute time of all runs
+
 	// TransferTotal is the total time spent fetching dependencies.
 	TransferTotal time.Duration
+
 	// Entered is the cumulative number of transitions into each state.
 	Entered Counts
+
 	// Inputs lists the prefixes that the most recent tasks depend on. Callers must not
 	// modify the slice.
 	Inputs []string
+
 	// Work is the prefix's part of the current work.
 	Work progress.Tally
 }
@@ -171,6 +187,7 @@ func (m *Machine) Prefixes() []PrefixInfo {
 			nbytes[g.prefix.prefixTotals] += g.nbytes
 		}
 	}
+
 	others := prefix{prefixTotals: &l.others, name: history.Others, counts: m.tasks.counts}
 	r := make([]PrefixInfo, 0, len(l.all)+1)
 	for _, p := range l.all {
@@ -179,9 +196,11 @@ func (m *Machine) Prefixes() []PrefixInfo {
 			others.counts[s] -= n
 		}
 	}
+
 	if l.merged {
 		r = append(r, others.info(nbytes[&l.others]))
 	}
+
 	slices.SortFunc(r, func(a, b PrefixInfo) int { return strings.Compare(a.Name, b.Name) })
 	return r
 }
@@ -191,11 +210,24 @@ func (p *prefix) info(nbytes int64) PrefixInfo {
 	if p.samples > 0 {
 		mean = seconds(p.meanDuration)
 	}
+
 	return PrefixInfo{
-		Work: p.work, Name: p.name, Counts: p.counts, MeanDuration: mean, MaxDuration: seconds(p.maxDuration),
-		Finished: p.finished, Suspicious: max(p.suspicious-p.acquitted, 0), Suspected: p.suspicious,
-		MeanNbytes: int64(p.meanBytes), Nbytes: nbytes, Runs: p.runs, FailedRuns: p.failedRuns,
-		ComputeTotal: seconds(p.computeSeconds), TransferTotal: seconds(p.transferSeconds), Entered: p.stateEntries, Inputs: p.inputs,
+		Work:          p.work,
+		Name:          p.name,
+		Counts:        p.counts,
+		MeanDuration:  mean,
+		MaxDuration:   seconds(p.maxDuration),
+		Finished:      p.finished,
+		Suspicious:    max(p.suspicious-p.acquitted, 0),
+		Suspected:     p.suspicious,
+		MeanNbytes:    int64(p.meanBytes),
+		Nbytes:        nbytes,
+		Runs:          p.runs,
+		FailedRuns:    p.failedRuns,
+		ComputeTotal:  seconds(p.computeSeconds),
+		TransferTotal: seconds(p.transferSeconds),
+		Entered:       p.stateEntries,
+		Inputs:        p.inputs,
 	}
 }
 

@@ -16,13 +16,16 @@ func TestPrefixesAreBoundedAndTheirCountersNeverDecrease(t *testing.T) {
 	s.join("a")
 	s.submit("big-1 big-2", "big-1", "big-2")
 	keys := []string{"big-1", "big-2"}
+
 	entered := map[string]Counts{}
 	check := func(tasks int) {
 		t.Helper()
+
 		prefixes := s.m.Prefixes()
 		before := entered
 		sum := 0
 		entered = map[string]Counts{}
+
 		for _, p := range prefixes {
 			entered[p.Name] = p.Entered
 			sum = sum + p.Counts.Total()
@@ -32,10 +35,12 @@ func TestPrefixesAreBoundedAndTheirCountersNeverDecrease(t *testing.T) {
 				}
 			}
 		}
+
 		if _, big := entered["big"]; len(prefixes) > history.MaxKinds || sum != tasks || !big {
 			t.Fatalf("%d prefixes with %d of %d tasks; the largest is listed: %v", len(prefixes), sum, tasks, big)
 		}
 	}
+
 	for i := range 3 * history.MaxKinds {
 		key := fmt.Sprint("k", i)
 		s.submit(key, key)
@@ -44,8 +49,10 @@ func TestPrefixesAreBoundedAndTheirCountersNeverDecrease(t *testing.T) {
 			check(len(keys))
 		}
 	}
+
 	s.m.config.Validate = true
 	s.release(keys...)
+
 	check(0)
 	if n := len(s.m.tasks.prefixes); n > history.MaxKinds {
 		t.Errorf("%d prefixes are kept without tasks", n)
@@ -71,6 +78,7 @@ func TestRecoveredFailuresAreCountedOnce(t *testing.T) {
 			s.journal.Apply(s.m.TakeHistoryRecords()...)
 		}
 	}
+
 	for range 3 {
 		s.crash()
 		s.journal.Apply(s.m.TakeHistoryRecords()...)
@@ -90,12 +98,16 @@ func TestRecoveryIsNeitherStuckNorIdle(t *testing.T) {
 	s.rejoin("b", "")
 	s.submit("y", "y<-x")
 	s.skip()
+
 	for range 5 {
 		s.wait(time.Second)
 	}
 	s.expect()
-	s.contains(strings.Join(s.m.Explain(ks("y")[0]), "\n"), "x was recovered after a scheduler restart and is waiting for 1 worker to reconnect (a)")
-	if target, closing := s.m.AdaptiveTarget(0), s.m.WorkersToClose(ScaleDown{N: -1}); target != 2 || len(closing) > 0 || s.m.CountRecovering() != 1 {
+
+	s.contains(strings.Join(s.m.Explain(ks("y")[0]), "\n"),
+		"x was recovered after a scheduler restart and is waiting for 1 worker to reconnect (a)")
+	if target, closing := s.m.AdaptiveTarget(0), s.m.WorkersToClose(ScaleDown{N: -1}); target != 2 ||
+		len(closing) > 0 || s.m.CountRecovering() != 1 {
 		t.Errorf("target %d, closing %v, %d recovering", target, closing, s.m.CountRecovering())
 	}
 	if n := len(s.m.watchdog.suspects); n > 0 {
@@ -111,14 +123,18 @@ func TestProgressCountsEachTaskOfTheCurrentWorkOnce(t *testing.T) {
 			t.Fatalf("got %+v, want %d done and %d erred", w, done, erred)
 		}
 	}
+
 	for range 2 { // the second run starts from zero
 		s.join("a")
 		s.submit("x-1 x-2", "x-1", "x-2")
 		want(0, 0)
+
 		s.finish("a", "x-1")
 		want(1, 0)
+
 		s.leave("a")
 		want(0, 0)
+
 		s.join("b")
 		s.finish("b", "x-1")
 		s.release("x-1")

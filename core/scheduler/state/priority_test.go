@@ -11,6 +11,7 @@ import (
 // order runs all tasks on a single-threaded worker and returns the order in which they ran.
 func (s *script) order(worker string) string {
 	s.t.Helper()
+
 	r := ""
 	for len(s.m.Processing(worker)) > 0 {
 		k, _ := s.m.Processing(worker)[0].Str()
@@ -87,6 +88,7 @@ func TestLaterGraphsRunLater(t *testing.T) {
 			s.join("w")
 			s.submit("x", "x") // keeps the worker busy
 			s.now = s.now.Add(time.Hour)
+
 			for _, g := range []UpdateGraph{graph("a b", "a", "b"), graph("p q", "p", "q")} {
 				g.FifoTimeout = c.timeout
 				s.do(g)
@@ -118,11 +120,13 @@ func TestGraphsSubmittedByTasksRunFirst(t *testing.T) {
 	s.join("w")
 	s.submit("a b", "a", "b")
 	s.submit("c", "c")
+
 	u := graph("d", "d")
 	u.SubmittingTask = ks("a")[0]
 	s.do(u)
 	u = graph("e", "e")
 	u.SubmittingTask = ks("nobody")[0]
+
 	s.do(u)
 	if got := s.order("w"); got != "adbce" {
 		t.Errorf("ran %s", got)
@@ -161,11 +165,13 @@ func TestTheQueueKeepsItsOrder(t *testing.T) {
 			stamp++
 			q.push(tasks[i], stamp)
 		}
+
 		for i, x := range tasks {
 			if i%3 != 0 {
 				q.remove(x)
 			}
 		}
+
 		last := -1.0
 		for left := (n + 2) / 3; left > 0; left-- {
 			x := q.peek()
@@ -175,6 +181,7 @@ func TestTheQueueKeepsItsOrder(t *testing.T) {
 			last = x.priority[2]
 			q.remove(x)
 		}
+
 		if q.peek() != nil || q.length != 0 {
 			t.Errorf("of %d: %d are left", n, q.length)
 		}
@@ -189,6 +196,7 @@ func TestTheQueueFreesMemory(t *testing.T) {
 		tasks = append(tasks, x)
 		q.push(x, uint32(i+1))
 	}
+
 	for i, x := range tasks[:4999] {
 		if q.peek() != x {
 			t.Fatalf("not in order at %d", i)
@@ -198,6 +206,7 @@ func TestTheQueueFreesMemory(t *testing.T) {
 	if len(q.inOrder)-q.head > 200 {
 		t.Errorf("%d entries for one task", len(q.inOrder)-q.head)
 	}
+
 	q.remove(tasks[4999])
 	if cap(q.inOrder) != 0 {
 		t.Errorf("an empty queue keeps room for %d", cap(q.inOrder))

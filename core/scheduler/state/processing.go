@@ -16,12 +16,15 @@ func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
 	t.expected = expected
 	t.claim = p.claimOf(t)
 	p.countAssigned(t, 1)
+
 	if p := t.prefix; p.samples == 0 && p.longestRunning == 0 && t.restrictions.threads == 1 {
 		p.assumeDuration(t)
 	}
+
 	w.occupancy += expected.seconds()
 	w.pipelinedSeconds += p.pipelineCost(t, expected)
 	w.useResources(t, 1)
+
 	if t.is(flagActor) {
 		w.actors++
 	}
@@ -39,31 +42,37 @@ func (m *Machine) removeProcessing(t *task) *worker {
 	w.processing[end] = nil
 	w.processing = w.processing[:end]
 	w.tasksRemoved++
+
 	if w.stalled != nil {
 		delete(w.stalled, t)
 	}
 	if t.is(flagStealing) {
 		m.stealing.end(t)
 	}
+
 	if t.is(flagSeceded) {
 		t.clear(flagSeceded)
 		w.seceded--
 	} else {
 		m.placement.removeOccupancy(t, w)
 	}
+
 	t.processingOn = nil
 	t.processingIndex = -1
 	m.placement.lastFreed = w
 	w.useResources(t, -1)
+
 	if t.is(flagActor) {
 		w.actors--
 	}
+
 	if end == 0 {
 		// Discard floating-point error.
 		w.occupancy = 0
 		w.pipelinedSeconds = 0
 		m.operations.checkRetirementSoon(w)
 	}
+
 	m.placement.updateAvailability(w)
 	return w
 }
@@ -82,6 +91,7 @@ func (p *placement) setExpected(t *task, e expectedTime) {
 	w.occupancy += e.seconds() - t.expected.seconds()
 	w.pipelinedSeconds += p.pipelineCost(t, e) - p.pipelineCost(t, t.expected)
 	t.expected = e
+
 	if c := claimFor(float64(e.compute) / t.work(1)); c > t.claim {
 		p.countAssigned(t, -1)
 		t.claim = c
@@ -94,6 +104,7 @@ func (p *placement) updateExpectedTime(t *task) {
 	if !t.is(flagAssumedDuration) {
 		return
 	}
+
 	t.clear(flagAssumedDuration)
 	w := t.processingOn
 	a := &t.prefix.assumed
@@ -102,6 +113,7 @@ func (p *placement) updateExpectedTime(t *task) {
 		delete(a.tasks, w)
 	}
 	w.occupancy -= a.correction
+
 	corrected := t.expected
 	corrected.compute = max(corrected.compute+float32(a.correction), 0)
 	p.setExpected(t, corrected)
@@ -115,9 +127,11 @@ func (w *worker) useResources(t *task, sign float64) {
 	if t.restrictions == nil || len(t.restrictions.resources) == 0 {
 		return
 	}
+
 	if w.usedResources == nil {
 		w.usedResources = map[string]float64{}
 	}
+
 	for r, n := range t.restrictions.resources {
 		w.usedResources[r] += sign * n
 		if w.usedResources[r] < 1e-9 {
@@ -166,6 +180,7 @@ func (e TaskFinished) apply(m *Machine) {
 	if w == nil {
 		return
 	}
+
 	t := m.assignedTask(w, e.Key, e.RunID)
 	if t == nil {
 		m.startAgain(w, e.Key)
@@ -175,6 +190,7 @@ func (e TaskFinished) apply(m *Machine) {
 		}
 		return
 	}
+
 	m.recordRun(t, e.TaskFinished)
 	m.placement.charge(t, e.StartStops)
 	m.addRun(t, w, &history.Run{Phases: e.StartStops, Bytes: clampBytes(e.Nbytes), Result: e.TaskFinished}, nil)
@@ -194,16 +210,19 @@ func (e LongRunning) apply(m *Machine) {
 	if w == nil {
 		return
 	}
+
 	t := m.assignedTask(w, e.Key, e.RunID)
 	if t == nil || t.is(flagSeceded) {
 		return
 	}
+
 	if e.ComputeDuration > 0 && e.ComputeDuration < maxSeconds {
 		t.prefix.addDuration(e.ComputeDuration, m.placement.maxPipelinedSeconds(t))
 	}
 	if t.is(flagStealing) {
 		m.stealing.end(t) // the task has already started
 	}
+
 	m.placement.updateExpectedTime(t)
 	m.placement.removeOccupancy(t, w)
 	t.set(flagSeceded)
@@ -220,11 +239,13 @@ type Reschedule struct {
 
 func (e Reschedule) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
+
 	if w := m.reportingWorker(e.Worker); w != nil {
 		t := m.assignedTask(w, e.Key, 0)
 		if t == nil {
 			return
 		}
+
 		next := Released
 		if e.Death != nil {
 			death := w.programDeath(e.Death)
@@ -236,6 +257,7 @@ func (e Reschedule) apply(m *Machine) {
 		} else if t.item() != nil {
 			t.rare.retried++ // as in taskLostWorker
 		}
+
 		m.transitions.recommend(t, next)
 	}
 }

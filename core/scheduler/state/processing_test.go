@@ -14,16 +14,20 @@ func TestASecededTaskFreesItsSlot(t *testing.T) {
 	s.skip()
 	s.secede("w", "x")
 	s.expect("w: compute y")
+
 	i, _ := s.m.Worker("w")
 	if i.Processing != 2 || i.Seceded != 1 || i.Occupancy != 0.5 {
 		t.Errorf("w has %d tasks, %d seceded, occupancy %v", i.Processing, i.Seceded, i.Occupancy)
 	}
+
 	s.secede("w", "x") // duplicate report
 	s.expect()
+
 	s.do(Heartbeat{Address: "w", Executing: []KeyDuration{{Key: ks("x")[0], Seconds: 100}}})
 	if i, _ := s.m.Worker("w"); i.Occupancy != 0.5 {
 		t.Errorf("occupancy %v: a seceded task counts", i.Occupancy)
 	}
+
 	s.finish("w", "x")
 	s.expect("c: x in memory") // its slot was already given to another task
 	if i, _ := s.m.Worker("w"); i.Seceded != 0 || i.Occupancy != 0.5 {
@@ -35,10 +39,15 @@ func TestTheDurationUntilATaskSecedesIsRecorded(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x-1", "x-1")
-	s.do(LongRunning{Worker: "w", LongRunning: &wire.LongRunning{Key: ks("x-1")[0], RunID: s.run("w", "x-1").RunID, ComputeDuration: 3}})
+
+	s.do(LongRunning{
+		Worker:      "w",
+		LongRunning: &wire.LongRunning{Key: ks("x-1")[0], RunID: s.run("w", "x-1").RunID, ComputeDuration: 3},
+	})
 	if p := s.m.Prefixes()[0]; p.MeanDuration != 3*time.Second {
 		t.Errorf("mean %v", p.MeanDuration)
 	}
+
 	s.join("v")
 	s.submit("x-2", "x-2")
 	for _, d := range []float64{inf, nan, -1, 0} {
@@ -73,6 +82,7 @@ func TestSecededTasksCanEndInAnyWay(t *testing.T) {
 			s.join("w")
 			s.submit("x", "x")
 			s.secede("w", "x")
+
 			end(s)
 			if i, ok := s.m.Task(ks("x")[0]); ok && i.LongRunning {
 				t.Error("still long-running")
@@ -96,18 +106,22 @@ func TestALateResultIsFreedIfAnotherWorkerHasTheTask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
+
 	old := s.run("w", "x").RunID
 	s.status("w", "paused")
 	s.reschedule("w", "x")
 	s.join("v")
 	s.states("x processing")
 	s.skip()
+
 	finished, erred, seceded := s.late("w", "x", old)
 	s.do(finished)
 	s.expect("w: free x")
+
 	s.do(erred)
 	s.do(seceded)
 	s.expect()
+
 	s.states("x processing")
 	s.finish("v", "x")
 	s.expect("c: x in memory")
@@ -122,18 +136,22 @@ func TestTheEndOfAnEarlierRunOnTheSameWorkerStartsTheTaskAgain(t *testing.T) {
 			s := newScript(t)
 			s.join("w")
 			s.submit("x", "x")
+
 			old := s.run("w", "x").RunID
 			s.release("x")
 			s.submit("x", "x") // while the worker is still computing the first x
 			s.skip()
 			finished, erred, seceded := s.late("w", "x", old)
+
 			s.do(seceded)
 			if i, _ := s.m.Task(ks("x")[0]); i.LongRunning {
 				t.Error("seceded by an earlier run")
 			}
 			s.expect()
+
 			s.do(choose(finished, erred))
 			s.expect("w: free x", "w: compute x")
+
 			s.finish("w", "x")
 			s.expect("c: x in memory")
 		})
@@ -156,6 +174,7 @@ func TestReportsOfRemovedWorkersAreIgnored(t *testing.T) {
 	run := s.run("w", "x").RunID
 	s.leave("w")
 	s.skip()
+
 	for _, e := range append(events(s.late("w", "x", run)),
 		Reschedule{Worker: "w", Reschedule: &wire.Reschedule{Key: ks("x")[0]}},
 		AddKeys{Worker: "w", AddKeys: &wire.AddKeys{Keys: ks("x")}},
@@ -166,6 +185,7 @@ func TestReportsOfRemovedWorkersAreIgnored(t *testing.T) {
 	) {
 		s.do(e)
 	}
+
 	s.expect()
 	s.states("x no-worker")
 }
@@ -176,10 +196,12 @@ func TestWorkersAreToldToFreeUnknownKeys(t *testing.T) {
 	finished, erred, seceded := s.late("w", "nobody", 7)
 	s.do(finished)
 	s.expect("w: free nobody")
+
 	s.do(erred)
 	s.do(seceded)
 	s.dropped("w", "nobody")
 	s.expect()
+
 	s.replica("w", "nobody")
 	s.expect("w: free nobody")
 }
@@ -191,6 +213,7 @@ func TestARepeatedResultCountsOnce(t *testing.T) {
 	s.finish("w", "x", 50)
 	s.skip()
 	s.finish("w", "x", 70)
+
 	s.expect()
 	if i, _ := s.m.Worker("w"); i.Nbytes != 50 || i.HasWhat != 1 {
 		t.Errorf("w holds %d bytes in %d results", i.Nbytes, i.HasWhat)
@@ -204,6 +227,7 @@ func TestAFailureAfterTheResultIsIgnored(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
+
 	run := s.run("w", "x").RunID
 	s.finish("w", "x")
 	_, erred, _ := s.late("w", "x", run)
@@ -218,6 +242,7 @@ func TestReplicasOfUnfinishedTasksAreFreed(t *testing.T) {
 	s.skip()
 	s.replica("w", "x") // the task is still running there
 	s.expect()
+
 	s.replica("v", "x", "y")
 	s.expect("v: free x y") // batched into one message
 }
@@ -229,6 +254,7 @@ func TestARepeatedResultCountsAsAReplica(t *testing.T) {
 	s.finish("w", "x")
 	s.replica("v", "x")
 	s.skip()
+
 	finished, _, _ := s.late("v", "x", 99)
 	s.do(finished)
 	s.expect() // no free-keys: the result counts as a replica
@@ -246,6 +272,7 @@ func TestAResultOfAReconnectingWorkerCancelsTheRunElsewhere(t *testing.T) {
 	s.skip()
 	s.do(AddWorker{Address: "v", NThreads: 1, Status: "running", Held: held("x")})
 	s.expect("c: x in memory", "w: free x")
+
 	s.release("x")
 	s.expect("v: free x")
 }
@@ -254,6 +281,7 @@ func TestAScatteredValueCancelsTheRun(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("x", "x")
+
 	on := s.where("x")
 	other := map[string]string{"w": "v", "v": "w"}[on]
 	s.skip()
@@ -284,8 +312,10 @@ func TestRestartInformsClientsInAFixedOrder(t *testing.T) {
 		for _, id := range []string{"e", "d", "a", "b"} {
 			s.do(AddClient{ID: id})
 		}
+
 		s.skip()
 		s.do(Restart{})
+
 		want := []string{"a: restart", "b: restart", "c: restart", "d: restart", "e: restart"}
 		for i, l := range s.lines {
 			if l != want[i] {

@@ -30,14 +30,17 @@ func (m *Machine) countProgress(t *task, old State) {
 				p.work = progress.Tally{}
 			}
 		}
+
 		g.Update(w.Start(), m.event.now)
 		g.Unfinished++
 		t.uncount(w.Number)
+
 	case was && !is:
 		g.Update(w.Start(), m.event.now)
 		g.Unfinished--
 		w.End(m.event.now)
 	}
+
 	if t.state == Memory && old.active() {
 		t.countedIn = w.Number
 		t.prefix.work.Done++
@@ -63,6 +66,7 @@ func (t *task) uncount(work uint8) {
 		tally.Done = max(tally.Done-1, 0)
 		g.Done = max(g.Done-1, 0)
 	}
+
 	t.countedIn = 0
 	t.clear(flagCountedErred)
 }
@@ -79,13 +83,21 @@ func (m *Machine) ProgramLoads() []status.Program {
 		if all := ix.all.Assigned; all > m.workers.threads {
 			threads = (threads*m.workers.threads + all/2) / all
 		}
+
 		n := s.lanes[tinyLane].unfinished + s.lanes[smallLane].unfinished + s.lanes[mainLane].unfinished
 		if c := m.clients.byID[s.client]; c != nil {
 			n += c.backlog
 		}
+
 		if n > 0 {
-			loads = append(loads, status.Program{ID: s.client, Name: s.name(), Threads: threads, Queued: max(n-threads, 0)})
+			loads = append(loads, status.Program{
+				ID:      s.client,
+				Name:    s.name(),
+				Threads: threads,
+				Queued:  max(n-threads, 0),
+			})
 		}
 	}
+
 	return loads
 }

@@ -56,10 +56,18 @@ func (m *Machine) TaskSummary(k wire.Key) (TaskSummary, bool) {
 	if t == nil {
 		return TaskSummary{}, false
 	}
-	s := TaskSummary{Key: k, State: t.state, Dependencies: make([]wire.Key, len(t.dependencies)), WhoHas: t.allAddresses(), Nbytes: t.nbytes}
+
+	s := TaskSummary{
+		Key:          k,
+		State:        t.state,
+		Dependencies: make([]wire.Key, len(t.dependencies)),
+		WhoHas:       t.allAddresses(),
+		Nbytes:       t.nbytes,
+	}
 	for i, d := range t.dependencies {
 		s.Dependencies[i] = d.task.key
 	}
+
 	if t.processingOn != nil {
 		s.ProcessingOn = t.processingOn.address
 	}
@@ -78,6 +86,7 @@ func (m *Machine) WhoHas(keys []wire.Key) wire.KeyAddresses {
 		}
 		slices.Sort(keys)
 	}
+
 	r := make(wire.KeyAddresses, len(keys))
 	for i, k := range keys {
 		r[i].Key = k
@@ -117,6 +126,7 @@ func (m *Machine) NBytes(keys []wire.Key) wire.KeySizes {
 		slices.SortFunc(r, func(a, b wire.KeySize) int { return cmp.Compare(a.Key, b.Key) })
 		return r
 	}
+
 	for _, k := range keys {
 		if t := m.tasks.Get(k); t != nil && t.state == Memory {
 			r = append(r, wire.KeySize{Key: k, Nbytes: m.sizeOf(t)})
@@ -161,6 +171,7 @@ func (m *Machine) workersWhere(condition func(w *worker, average float64) bool) 
 	if m.workers.threads == 0 {
 		return nil
 	}
+
 	average := m.TotalOccupancy() / float64(m.workers.threads)
 	for _, w := range m.workers.list {
 		if w.running() && condition(w, average) {
@@ -209,6 +220,7 @@ func (m *Machine) ProcessingFor(keys []wire.Key) (on map[string][]wire.Key, unkn
 			unknown = append(unknown, k)
 		}
 	}
+
 	for len(stack) > 0 {
 		t := stack[len(stack)-1]
 		stack = stack[:len(stack)-1]
@@ -216,6 +228,7 @@ func (m *Machine) ProcessingFor(keys []wire.Key) (on map[string][]wire.Key, unkn
 			continue
 		}
 		seen[t] = true
+
 		switch t.state {
 		case Waiting:
 			for i := range t.dependencies {
@@ -225,9 +238,11 @@ func (m *Machine) ProcessingFor(keys []wire.Key) (on map[string][]wire.Key, unkn
 			on[t.processingOn.address] = append(on[t.processingOn.address], t.key)
 		}
 	}
+
 	for _, ks := range on {
 		slices.Sort(ks)
 	}
+
 	return on, unknown
 }
 
@@ -253,6 +268,7 @@ func (m *Machine) Erred(limit int) []wire.Key {
 	if m.tasks.counts[Erred] == 0 {
 		return nil
 	}
+
 	for t := range m.tasks.All() {
 		if c := t.cause(); t.state == Erred && c != nil && c.Key == t.key {
 			keys = append(keys, t.key)
@@ -352,29 +368,44 @@ func (m *Machine) Task(k wire.Key) (TaskInfo, bool) {
 	if t == nil {
 		return TaskInfo{Key: k, State: Forgotten}, false
 	}
+
 	i := TaskInfo{
-		Key: k, State: t.state, Prefix: t.prefix.name, Group: t.group.name,
-		Priority: t.priority, WhoHas: t.allAddresses(), RunID: t.runID, Nbytes: m.sizeOf(t),
-		Suspicious: int(t.suspicious), PureData: !t.hasRunSpec(), LongRunning: t.is(flagSeceded), Actor: t.is(flagActor),
+		Key:         k,
+		State:       t.state,
+		Prefix:      t.prefix.name,
+		Group:       t.group.name,
+		Priority:    t.priority,
+		WhoHas:      t.allAddresses(),
+		RunID:       t.runID,
+		Nbytes:      m.sizeOf(t),
+		Suspicious:  int(t.suspicious),
+		PureData:    !t.hasRunSpec(),
+		LongRunning: t.is(flagSeceded),
+		Actor:       t.is(flagActor),
 	}
+
 	if l := t.restrictions; l != nil {
 		i.TaskRestrictions = TaskRestrictions{l.runtime, strings.TrimPrefix(l.program, batchProgram), slices.Clone(l.workers), l.loose, userResources(l.resources)}
 	}
+
 	for _, d := range t.dependencies {
 		i.Dependencies = append(i.Dependencies, d.task.key)
 		if t.state == Waiting && d.task.state != Memory {
 			i.WaitingOn = append(i.WaitingOn, d.task.key)
 		}
 	}
+
 	for _, d := range t.dependents {
 		i.Dependents = append(i.Dependents, d.task.key)
 		if d.task.state.active() {
 			i.Waiters = append(i.Waiters, d.task.key)
 		}
 	}
+
 	for n := range t.whoWants.len() {
 		i.WhoWants = append(i.WhoWants, t.whoWants.at(n).id)
 	}
+
 	if t.processingOn != nil {
 		i.ProcessingOn = t.processingOn.address
 	}
@@ -382,6 +413,7 @@ func (m *Machine) Task(k wire.Key) (TaskInfo, bool) {
 		i.Type = t.resultType.class
 		i.Typename = t.resultType.name
 	}
+
 	t.rare.describe(&i)
 	return i, true
 }
@@ -390,9 +422,11 @@ func (x *rareFields) describe(i *TaskInfo) {
 	if x == nil {
 		return
 	}
+
 	i.Annotations = x.annotations
 	i.Retries = x.retries
 	i.ErredOn = slices.Clone(x.erredOn)
+
 	if c := x.cause; c != nil {
 		i.Blame = c.Key
 		i.Exception = c.Exception
@@ -423,11 +457,22 @@ func (m *Machine) Worker(address string) (WorkerInfo, bool) {
 
 func (w *worker) info() WorkerInfo {
 	i := WorkerInfo{
-		AddWorker: w.registration, Since: w.registeredAt, LastSeen: w.lastSeen, Metrics: w.metrics,
-		Processing: len(w.processing), Seceded: w.seceded, HasWhat: len(w.hasWhat), Nbytes: w.nbytes,
-		Occupancy: w.occupancy, Slots: w.slots, Used: userResources(w.usedResources),
-		Memory: w.memory(), OnDisk: clampBytes(w.metrics.SpilledMem), Executing: w.executing,
+		AddWorker:  w.registration,
+		Since:      w.registeredAt,
+		LastSeen:   w.lastSeen,
+		Metrics:    w.metrics,
+		Processing: len(w.processing),
+		Seceded:    w.seceded,
+		HasWhat:    len(w.hasWhat),
+		Nbytes:     w.nbytes,
+		Occupancy:  w.occupancy,
+		Slots:      w.slots,
+		Used:       userResources(w.usedResources),
+		Memory:     w.memory(),
+		OnDisk:     clampBytes(w.metrics.SpilledMem),
+		Executing:  w.executing,
 	}
+
 	i.Status = w.status
 	i.Held = nil
 	return i
@@ -453,20 +498,24 @@ func (m *Machine) FindTasks(f TaskFilter, limit int) (keys []wire.Key, n int) {
 	order := func(a, b *task) int {
 		return cmp.Or(cmp.Compare(b.heldBytes(), a.heldBytes()), comparePriority(a, b), cmp.Compare(a.key, b.key))
 	}
+
 	w := m.workers.byAddress[f.Worker]
 	for t := range m.tasks.All() {
 		if !f.matches(t, w) {
 			continue
 		}
+
 		n++
 		if last != nil && order(t, last) > 0 {
 			continue
 		}
+
 		if found = append(found, t); len(found) > 2*limit {
 			slices.SortFunc(found, order)
 			found, last = found[:limit], found[limit]
 		}
 	}
+
 	slices.SortFunc(found, order)
 	return keysOf(found[:min(len(found), limit)]), n
 }

@@ -45,9 +45,11 @@ func (q *taskQueue) peek() *task {
 	for q.head < len(q.inOrder) && q.inOrder[q.head].isStale() {
 		q.dropFirst()
 	}
+
 	for q.outOfOrder.Len() > 0 && q.outOfOrder.First().isStale() {
 		q.outOfOrder.Pop()
 	}
+
 	switch {
 	case q.head == len(q.inOrder):
 		if q.outOfOrder.Len() == 0 {
@@ -57,6 +59,7 @@ func (q *taskQueue) peek() *task {
 	case q.outOfOrder.Len() > 0 && comparePriority(q.outOfOrder.First().t, q.inOrder[q.head].t) < 0:
 		return q.outOfOrder.First().t
 	}
+
 	return q.inOrder[q.head].t
 }
 
@@ -87,6 +90,7 @@ func (q *taskQueue) remove(t *task) {
 		q.reset()
 		return
 	}
+
 	if stale := q.entries() - q.length; stale > q.length+64 {
 		q.dropStale()
 	}
@@ -102,6 +106,7 @@ func (q *taskQueue) reset() {
 		*q = newTaskQueue()
 		return
 	}
+
 	clear(q.inOrder)
 	q.inOrder = q.inOrder[:0]
 	q.head = 0
@@ -116,11 +121,13 @@ func (q *taskQueue) dropStale() {
 	q.inOrder = make([]queueEntry, 0, old.length)
 	q.unclaimed = old.unclaimed
 	q.threadsLeft = old.threadsLeft
+
 	for _, e := range old.inOrder[old.head:] {
 		if !e.isStale() {
 			q.inOrder = append(q.inOrder, e)
 		}
 	}
+
 	for _, e := range old.outOfOrder.Items() {
 		if !e.isStale() {
 			q.outOfOrder.Push(e)
@@ -131,6 +138,7 @@ func (q *taskQueue) dropStale() {
 // dropFirst removes the first entry of inOrder, occasionally compacting the slice.
 func (q *taskQueue) dropFirst() {
 	q.inOrder[q.head] = queueEntry{}
+
 	q.head++
 	if q.head == len(q.inOrder) {
 		q.inOrder = q.inOrder[:0]
@@ -164,6 +172,7 @@ func (q *taskQueue) check(queued map[*task]int, report reportFunc) {
 		queued[t]++
 		n++
 	})
+
 	if n != q.length {
 		report("incorrect queue length", "")
 	}
@@ -185,6 +194,7 @@ func (q *taskQueue) claim(threads, limit int) (next, end uint32) {
 	if n == 0 {
 		return 0, 0
 	}
+
 	all := max(q.threadsLeft, threads)
 	q.threadsLeft -= threads
 	n = min((n*threads+all-1)/all, limit)
@@ -199,6 +209,7 @@ func (q *taskQueue) firstOf(r *queueRange) *task {
 	if r.next >= r.end {
 		return nil
 	}
+
 	for _, e := range q.inOrder[q.search(r.next):] {
 		r.next = e.stamp
 		if r.next >= r.end {
@@ -208,6 +219,7 @@ func (q *taskQueue) firstOf(r *queueRange) *task {
 			return e.t
 		}
 	}
+
 	r.next = r.end
 	return nil
 }

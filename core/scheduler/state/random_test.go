@@ -32,34 +32,48 @@ type world struct {
 
 func newWorld(t *testing.T, seed uint64) *world {
 	t.Helper()
+
 	c := DefaultConfig()
 	c.Validate = true
 	c.FailFastGrace = time.Hour
 	c.WorkStealingInterval = 20 * time.Millisecond
+
 	w := &world{
-		t: t, m: New(c), rng: rand.New(rand.NewPCG(seed, 1)), now: time.Unix(1e9, 0),
-		mail: map[string][]wire.Msg{}, running: map[string][]*wire.ComputeTask{}, seceded: map[*wire.ComputeTask]bool{},
-		held: map[string]map[wire.Key]bool{}, latest: map[wire.Key]string{}, operations: map[int64]string{},
+		t:          t,
+		m:          New(c),
+		rng:        rand.New(rand.NewPCG(seed, 1)),
+		now:        time.Unix(1e9, 0),
+		mail:       map[string][]wire.Msg{},
+		running:    map[string][]*wire.ComputeTask{},
+		seceded:    map[*wire.ComputeTask]bool{},
+		held:       map[string]map[wire.Key]bool{},
+		latest:     map[wire.Key]string{},
+		operations: map[int64]string{},
 	}
+
 	w.apply(AddClient{ID: "c"})
 	return w
 }
 
 func (w *world) apply(e Event) {
 	w.t.Helper()
+
 	w.now = w.now.Add(time.Millisecond)
 	w.events++
 	w.m.Apply(w.now, e)
+
 	out := w.m.Drain()
 	if len(out.Errors) > 0 {
 		w.t.Fatalf("event %d, %#v: %q", w.events, e, out.Errors)
 	}
 	checkReplicaOrders(w.t, w.m, out)
+
 	for _, m := range out.WorkerMessages {
 		if _, alive := w.held[m.Address]; alive {
 			w.mail[m.Address] = append(w.mail[m.Address], m.Msg)
 		}
 	}
+
 	for _, m := range out.ClientMessages {
 		switch m := m.Msg.(type) {
 		case *wire.KeyInMemory:
@@ -76,6 +90,7 @@ func (w *world) apply(e Event) {
 			w.latest[m.Key] = "retried"
 		}
 	}
+
 	w.operationsDone(out.OperationResults)
 }
 
@@ -108,21 +123,29 @@ func (w *world) graph(n int) {
 	u := UpdateGraph{Client: "c"}
 	for i := range n {
 		w.next++
-		d := wire.TaskDef{Key: wire.StrKey(fmt.Sprintf("t%d-%d", i%3, w.next)), Runtime: "go", RunSpec: wire.StringOpaque("x"), Order: int64(i)}
+		d := wire.TaskDef{
+			Key:     wire.StrKey(fmt.Sprintf("t%d-%d", i%3, w.next)),
+			Runtime: "go",
+			RunSpec: wire.StringOpaque("x"),
+			Order:   int64(i),
+		}
 		if w.rng.IntN(5) == 0 {
 			d.Retries = 1
 		}
+
 		for range w.rng.IntN(4) {
 			if len(known) > 0 {
 				d.Dependencies = append(d.Dependencies, known[w.rng.IntN(len(known))])
 			}
 		}
+
 		known = append(known, d.Key)
 		u.Tasks = append(u.Tasks, d)
 		if w.rng.IntN(3) == 0 {
 			u.Keys = append(u.Keys, d.Key)
 		}
 	}
+
 	w.apply(u)
 }
 
@@ -131,8 +154,10 @@ func (w *world) read(a string) {
 	if len(w.mail[a]) == 0 {
 		return
 	}
+
 	m := w.mail[a][0]
 	w.mail[a] = w.mail[a][1:]
+
 	switch m := m.(type) {
 	case *wire.ComputeTask:
 		w.running[a] = append(w.running[a], m)
@@ -169,9 +194,11 @@ func (w *world) work(a string) {
 	if len(w.running[a]) == 0 {
 		return
 	}
+
 	i := w.rng.IntN(len(w.running[a]))
 	r := w.running[a][i]
 	w.running[a] = slices.Delete(w.running[a], i, i+1)
+
 	switch w.rng.IntN(40) {
 	case 0:
 		w.apply(TaskErred{Worker: a, TaskErred: &wire.TaskErred{Key: r.Key, RunID: r.RunID, ExceptionText: "no"}})
@@ -190,9 +217,18 @@ func (w *world) work(a string) {
 			w.held[a][d.Key] = true
 			w.apply(AddKeys{Worker: a, AddKeys: &wire.AddKeys{Keys: []wire.Key{d.Key}}})
 		}
+
 		w.held[a][r.Key] = true
-		w.apply(TaskFinished{Worker: a, TaskFinished: &wire.TaskFinished{Key: r.Key, RunID: r.RunID, Nbytes: int64(w.rng.IntN(5000)),
-			StartStops: []wire.StartStop{{Action: "compute", Start: 1, Stop: 1 + w.rng.Float64()/1000}}}})
+
+		w.apply(TaskFinished{
+			Worker: a,
+			TaskFinished: &wire.TaskFinished{
+				Key:        r.Key,
+				RunID:      r.RunID,
+				Nbytes:     int64(w.rng.IntN(5000)),
+				StartStops: []wire.StartStop{{Action: "compute", Start: 1, Stop: 1 + w.rng.Float64()/1000}},
+			},
+		})
 	}
 }
 
@@ -206,6 +242,7 @@ func (w *world) step() {
 		i := w.rng.IntN(len(ks))
 		return ks[i:min(len(ks), i+1+w.rng.IntN(3))]
 	}
+
 	n := w.rng.IntN(200)
 	switch {
 	case n < 3:
@@ -254,24 +291,29 @@ func (w *world) step() {
 // finish runs all remaining work to completion, with no further worker failures.
 func (w *world) finish() {
 	w.join()
+
 	for range 100_000 {
 		for _, a := range w.workers() {
 			w.apply(WorkerStatus{Address: a, Status: "running"})
 			w.read(a)
 			w.work(a)
 		}
+
 		idle := true // checked last: a worker can generate work for workers visited earlier
 		for a := range w.held {
 			idle = idle && len(w.mail[a])+len(w.running[a]) == 0
 		}
+
 		if idle && len(w.operations) == 0 {
 			return
 		}
+
 		if idle {
 			w.now = w.now.Add(10 * time.Second)
 			w.apply(Tick{})
 		}
 	}
+
 	w.t.Fatal("the work does not end")
 }
 
@@ -280,10 +322,12 @@ func TestRandomHistoriesKeepTheRulesAndEnd(t *testing.T) {
 	copies := 0
 	dropped := 0
 	retired := 0
+
 	seeds := uint64(40)
 	if testing.Short() {
 		seeds = 12
 	}
+
 	for seed := range seeds {
 		w := newWorld(t, seed)
 		w.join()
@@ -291,12 +335,14 @@ func TestRandomHistoriesKeepTheRulesAndEnd(t *testing.T) {
 			w.step()
 		}
 		w.finish()
+
 		for _, k := range w.m.Wants("c") {
 			s, _ := w.m.State(k)
 			if (s != Memory && s != Erred) || w.latest[k] != s.String() {
 				t.Fatalf("seed %d: %v ends %v, the client was told %q", seed, k, s, w.latest[k])
 			}
 		}
+
 		for _, a := range w.workers() { // the scheduler and the worker must agree on what the worker holds
 			for _, k := range w.m.HasWhat(a) {
 				if !w.held[a][k] {
@@ -307,6 +353,7 @@ func TestRandomHistoriesKeepTheRulesAndEnd(t *testing.T) {
 				t.Errorf("seed %d: %s still has %d tasks", seed, a, n)
 			}
 		}
+
 		stealing := w.m.StealingStats()
 		for _, n := range stealing.Requests {
 			requests += n
@@ -314,14 +361,17 @@ func TestRandomHistoriesKeepTheRulesAndEnd(t *testing.T) {
 		if stealing.InFlight > 0 {
 			t.Errorf("seed %d: %d requests to steal have no answer", seed, stealing.InFlight)
 		}
+
 		copies = copies + w.copies
 		dropped = dropped + w.dropped
 		retired = retired + w.retired
+
 		w.apply(RemoveClient{ID: "c"})
 		if ks := w.m.Keys(); len(ks) > 0 {
 			t.Fatalf("seed %d: %d tasks are left that nobody wants: %v", seed, len(ks), ks)
 		}
 	}
+
 	if requests < 20 {
 		t.Errorf("only %d requests to steal in all histories", requests)
 	}
@@ -334,6 +384,7 @@ func TestRandomHistoriesKeepTheRulesAndEnd(t *testing.T) {
 // only missing replicas.
 func checkReplicaOrders(t *testing.T, m *Machine, out Output) {
 	t.Helper()
+
 	for _, w := range out.WorkerMessages {
 		switch msg := w.Msg.(type) {
 		case *wire.RemoveReplicas:
@@ -342,10 +393,12 @@ func checkReplicaOrders(t *testing.T, m *Machine, out Output) {
 					t.Fatalf("%s is to drop %v, which is %v on %v", w.Address, k, i.State, i.WhoHas)
 				}
 			}
+
 		case *wire.AcquireReplicas:
 			for n, h := range msg.WhoHas {
 				i, _ := m.Task(h.Key)
-				if i.State != Memory || slices.Contains(i.WhoHas, w.Address) || len(h.Addresses) == 0 || msg.Nbytes[n].Key != h.Key || i.Actor {
+				if i.State != Memory || slices.Contains(i.WhoHas, w.Address) || len(h.Addresses) == 0 ||
+					msg.Nbytes[n].Key != h.Key || i.Actor {
 					t.Fatalf("%s is to fetch %v from %v, which is %v on %v", w.Address, h.Key, h.Addresses, i.State, i.WhoHas)
 				}
 			}
@@ -366,6 +419,7 @@ func (w *world) copyOrDrop(a string, m wire.Msg) {
 			w.copies++
 			w.apply(AddKeys{Worker: a, AddKeys: &wire.AddKeys{Keys: []wire.Key{h.Key}}})
 		}
+
 	case *wire.RemoveReplicas:
 		for _, k := range m.Keys {
 			if w.held[a][k] && w.rng.IntN(5) == 0 {
@@ -388,6 +442,7 @@ func (w *world) operation(as []string, some func([]wire.Key) []wire.Key) {
 	if kind < 5 {
 		w.operations[id] = ""
 	}
+
 	switch {
 	case kind < 2:
 		w.apply(Replicate{ID: id, Keys: some(w.m.Keys()), N: w.rng.IntN(4), Timeout: timeout})

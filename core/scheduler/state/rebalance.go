@@ -17,9 +17,11 @@ type RebalanceConfig struct {
 	// Measure is the memory measure to balance. See [MemoryUse.Measure]. The default is
 	// "optimistic".
 	Measure string
+
 	// Only workers above SenderMin send results, and only workers below RecipientMax
 	// receive them. The defaults are 0.3 and 0.6.
 	SenderMin, RecipientMax float64
+
 	// SenderRecipientGap is the width of the band around the mean in which workers
 	// neither send nor receive. The default is 0.1.
 	SenderRecipientGap float64
@@ -45,6 +47,7 @@ type rebalanceOperation struct {
 	plan   *balancePlan
 	failed []wire.Key
 	copied int
+
 	// dropping holds the replicas that senders were asked to drop but have not confirmed
 	// yet. The operation waits for them because the caller may inspect worker memory as
 	// soon as it finishes.
@@ -72,6 +75,7 @@ func (r *rebalanceOperation) start(q *operationQueue, op *operation) {
 			r.failed = append(r.failed, k)
 		}
 	}
+
 	if len(r.failed) == 0 {
 		r.plan = q.replicas.planBalance(r.Keys, r.Workers)
 	}
@@ -97,8 +101,10 @@ func (r *rebalanceOperation) replicaFinished(q *operationQueue, op *operation, p
 		if p.task.state == Memory {
 			r.failed = append(r.failed, p.task.key)
 		}
+
 	default:
 		r.copied++
+
 		if p.task.whoHas.len() > p.task.replicaTarget() && q.replicas.canDrop(p.task, p.sender) {
 			q.replicas.drop(p.task, p.sender)
 			if r.dropping == nil {
@@ -108,6 +114,7 @@ func (r *rebalanceOperation) replicaFinished(q *operationQueue, op *operation, p
 			r.lastDrop = q.event.now
 		}
 	}
+
 	r.requestMore(q, op)
 }
 
@@ -116,6 +123,7 @@ func (q *operationQueue) confirmDrop(w *worker, k wire.Key) {
 	if !q.exclusiveRunning() {
 		return
 	}
+
 	op := q.running[0]
 	if r, ok := op.handler.(*rebalanceOperation); ok && len(r.dropping) > 0 {
 		delete(r.dropping, workerReplica{w, k})
@@ -140,6 +148,7 @@ func (r *rebalanceOperation) timedOut(q *operationQueue, op *operation) {
 			}
 		}
 	}
+
 	slices.Sort(r.failed)
 	r.finish(q, op)
 }
@@ -191,13 +200,16 @@ type balancePlan struct {
 
 func (r *replicas) planBalance(keys []wire.Key, addresses []string) *balancePlan {
 	p := &balancePlan{
-		replicas: r,
-		senders:  heap.New((*balanceCandidate).moreUnbalanced), recipients: heap.New((*balanceCandidate).moreUnbalanced),
-		planned: map[*task]bool{},
+		replicas:   r,
+		senders:    heap.New((*balanceCandidate).moreUnbalanced),
+		recipients: heap.New((*balanceCandidate).moreUnbalanced),
+		planned:    map[*task]bool{},
 	}
+
 	senders, recipients := r.balanceCandidates(addresses)
 	p.senders.Fill(senders)
 	p.recipients.Fill(recipients)
+
 	if keys != nil {
 		p.allowed = make(map[*task]bool, len(keys))
 		for _, k := range keys {
@@ -216,11 +228,13 @@ func (p *balancePlan) next() (move replicaMove, ok bool) {
 			continue // the sender has nothing left to send
 		}
 		p.planned[t] = true
+
 		n := p.replicas.sizeOf(t)
 		sender.toMean = sender.toMean - n
 		sender.toTolerance = sender.toTolerance - n
 		recipient.toMean = recipient.toMean - n
 		recipient.toTolerance = recipient.toTolerance - n
+
 		if sender.toTolerance > 0 {
 			p.senders.Push(sender)
 		}
@@ -229,6 +243,7 @@ func (p *balancePlan) next() (move replicaMove, ok bool) {
 		}
 		return replicaMove{t, sender.worker, recipient.worker}, true
 	}
+
 	return replicaMove{}, false
 }
 
@@ -237,7 +252,8 @@ func (p *balancePlan) next() (move replicaMove, ok bool) {
 func (p *balancePlan) nextFrom(sender *balanceCandidate) (*task, *balanceCandidate) {
 	for ; sender.nextResult < len(sender.hasWhat); sender.nextResult++ {
 		t := sender.hasWhat[sender.nextResult]
-		if p.planned[t] || !t.canBeCopied() || p.replicas.sizeOf(t) > sender.toMean || (p.allowed != nil && !p.allowed[t]) {
+		if p.planned[t] || !t.canBeCopied() || p.replicas.sizeOf(t) > sender.toMean ||
+			(p.allowed != nil && !p.allowed[t]) {
 			continue
 		}
 		if recipient := p.recipientFor(t); recipient != nil {
@@ -252,6 +268,7 @@ func (p *balancePlan) nextFrom(sender *balanceCandidate) (*task, *balanceCandida
 // already hold a replica.
 func (p *balancePlan) recipientFor(t *task) (found *balanceCandidate) {
 	p.replicas.markHolders(t)
+
 	var holders []*balanceCandidate
 	for p.recipients.Len() > 0 && found == nil && p.replicas.sizeOf(t) <= p.recipients.First().toMean {
 		r := p.recipients.Pop()
@@ -263,6 +280,7 @@ func (p *balancePlan) recipientFor(t *task) (found *balanceCandidate) {
 			found = r
 		}
 	}
+
 	for _, r := range holders {
 		p.recipients.Push(r)
 	}
@@ -276,12 +294,14 @@ func (r *replicas) balanceCandidates(addresses []string) (senders, recipients []
 	if len(workers) == 0 {
 		return nil, nil
 	}
+
 	memory := make([]int64, len(workers))
 	mean := int64(0)
 	for i, w := range workers {
 		memory[i] = w.measure(r.config.Rebalance.Measure)
 		mean += memory[i] / int64(len(workers))
 	}
+
 	for i, w := range workers {
 		gap := int64(0)
 		low := 0.0
@@ -291,6 +311,7 @@ func (r *replicas) balanceCandidates(addresses []string) (senders, recipients []
 			low = r.config.Rebalance.SenderMin * limit
 			high = r.config.Rebalance.RecipientMax * limit
 		}
+
 		s := &balanceCandidate{worker: w, position: i}
 		switch n := memory[i]; {
 		case len(w.hasWhat) > 0 && n >= mean+gap && float64(n) >= low:
@@ -303,5 +324,6 @@ func (r *replicas) balanceCandidates(addresses []string) (senders, recipients []
 			recipients = append(recipients, s)
 		}
 	}
+
 	return senders, recipients
 }

@@ -15,9 +15,11 @@ func unbalanced(t *testing.T, change ...func(*Config)) *script {
 	for _, w := range []string{"u", "v"} {
 		s.do(AddWorker{Address: w, NThreads: 1, Status: "running", MemoryLimit: 110})
 	}
+
 	for i := range 10 {
 		s.data(fmt.Sprint("x", i), "u", 10)
 	}
+
 	s.skip()
 	return s
 }
@@ -28,26 +30,32 @@ func TestRebalanceMovesToTheMean(t *testing.T) {
 	s := unbalanced(t)
 	s.do(Rebalance{ID: 1, Timeout: time.Minute})
 	s.expect("v: fetch x0=[u] x1=[u] x2=[u] x3=[u] x4=[u]")
+
 	s.replica("v", "x0", "x1", "x2", "x3")
 	if s.done() != "" {
 		t.Error("it ended before the last copy")
 	}
+
 	s.replica("v", "x4")
 	if s.held("u") != 5 || s.held("v") != 5 {
 		t.Errorf("u holds %d, v %d", s.held("u"), s.held("v"))
 	}
+
 	for _, k := range ks("x0", "x1", "x2", "x3") {
 		s.do(ReleaseWorkerData{Worker: "u", ReleaseWorkerData: &wire.ReleaseWorkerData{Key: k}})
 	}
 	if s.done() != "" {
 		t.Error("it ended before u had dropped the last copy")
 	}
+
 	s.do(ReleaseWorkerData{Worker: "u", ReleaseWorkerData: &wire.ReleaseWorkerData{Key: ks("x4")[0]}})
 	if got := s.done(); got != "1 OK" {
 		t.Errorf("ends: %q", got)
 	}
+
 	s.skip()
 	s.do(Rebalance{ID: 2, Timeout: time.Minute})
+
 	s.expect() // nothing moves back
 	if got := s.done(); got != "2 OK" {
 		t.Errorf("ends: %s", got)
@@ -80,6 +88,7 @@ func TestRebalanceMovesNothingToWorkersThatHaveStopped(t *testing.T) {
 	if move, ok := plan.next(); !ok || move.to.address != "v" {
 		t.Fatalf("the first move is %+v", move)
 	}
+
 	s.status("v", "paused")
 	if move, ok := plan.next(); ok {
 		t.Errorf("%v moves to %s", move.task.key, move.to.address)
@@ -97,10 +106,12 @@ func TestRebalanceDoesNotWaitForeverForItsSenders(t *testing.T) {
 	} {
 		s := unbalanced(t)
 		s.do(Rebalance{ID: 1, Keys: ks("x7"), Timeout: time.Minute})
+
 		s.replica("v", "x7")
 		if s.done() != "" {
 			t.Errorf("%s: it ended before u had dropped its copy", name)
 		}
+
 		change(s)
 		if got := s.done(); got != "1 OK" {
 			t.Errorf("%s: ends: %q", name, got)
@@ -147,9 +158,11 @@ func TestRebalanceLimits(t *testing.T) {
 			if c.before != nil {
 				c.before(s)
 			}
+
 			c.event.ID = 1
 			c.event.Timeout = time.Minute
 			s.do(c.event)
+
 			n := 0
 			for _, as := range s.m.replicas.pending {
 				n += len(as)
@@ -167,12 +180,15 @@ func TestRebalanceReportsKeysThatDidNotMove(t *testing.T) {
 	if got := s.done(); got != "1 partial-fail nothing" {
 		t.Errorf("ends: %s", got)
 	}
+
 	s.do(Rebalance{ID: 2, Keys: ks("x1", "x2"), Timeout: 5 * time.Second})
 	s.replica("v", "x1")
+
 	s.wait(6 * time.Second)
 	if got := s.done(); got != "2 partial-fail x2" {
 		t.Errorf("ends: %s", got)
 	}
+
 	s.do(Rebalance{ID: 3, Timeout: time.Minute})
 	s.lose("v")
 	if got := s.done(); len(got) < len("3 partial-fail x") {

@@ -57,6 +57,7 @@ func (m *Machine) Story(keysOrStimuli ...wire.Key) []Transition {
 			stimuli[s] = true
 		}
 	}
+
 	var story []Transition
 	for t := range m.records.transitions.All() {
 		if len(keysOrStimuli) == 0 || want[t.Key] || stimuli[t.Stimulus] {

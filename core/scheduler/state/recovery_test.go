@@ -18,6 +18,7 @@ type journaled struct {
 
 func newJournaled(t *testing.T, workers ...string) *journaled {
 	t.Helper()
+
 	s := &journaled{script: newScript(t)}
 	s.crash()
 	for _, w := range workers {
@@ -39,10 +40,12 @@ func (s *journaled) crash() {
 // rejoin registers a worker that holds a result, unless held is empty, and is still running tasks.
 func (s *journaled) rejoin(worker, held string, running ...string) {
 	s.t.Helper()
+
 	e := AddWorker{Address: worker, NThreads: 1, Status: "running", GDask: true}
 	if held != "" {
 		e.Held = wire.KeySizes{{Key: wire.StrKey(held), Nbytes: 8}}
 	}
+
 	for _, key := range running {
 		e.Running = append(e.Running, wire.RunningTask{Key: wire.StrKey(key), RunID: s.run(worker, key).RunID})
 	}
@@ -58,6 +61,7 @@ func (s *journaled) timeOut() {
 
 func (s *journaled) has(key string, want State) {
 	s.t.Helper()
+
 	got, known := s.m.State(wire.StrKey(key))
 	if !known {
 		got = Forgotten
@@ -75,12 +79,15 @@ func TestRecoveryRunsNothingTwice(t *testing.T) {
 	s.rejoin("b", "")
 	s.crash()
 	s.rejoin("b", "")
+
 	s.expect()
 	if absent := s.m.AbsentWorkers(); !slices.Equal(absent, []string{"a"}) {
 		t.Errorf("absent workers = %v", absent)
 	}
+
 	s.rejoin("a", "y", "z")
 	s.expect()
+
 	s.finish("a", "z")
 	s.has("z", Memory)
 	s.has("y", Released)
@@ -93,10 +100,12 @@ func TestNewTasksDoNotWaitForAbsentWorkers(t *testing.T) {
 	s.crash()
 	s.rejoin("b", "")
 	s.submit("y z", "y", "z<-x")
+
 	s.expect("b: compute y")
 	if run := s.run("b", "y").RunID; run <= old {
 		t.Errorf("run ID %d follows %d", run, old)
 	}
+
 	s.finish("b", "y")
 	s.timeOut()
 	s.has("x", Processing)
@@ -137,10 +146,12 @@ func TestActorsSurviveACrash(t *testing.T) {
 	s.rejoin("b", "")
 	s.crash()
 	s.rejoin("b", "x") // only a handle
+
 	s.rejoin("a", "x")
 	if a, b := s.m.Actors("a"), s.m.Actors("b"); a != 1 || b != 0 || s.holding("x") != "a b" {
 		t.Errorf("a has %d actors, b has %d; holders are %s", a, b, s.holding("x"))
 	}
+
 	s.crash()
 	s.rejoin("b", "x")
 	s.timeOut()
@@ -159,6 +170,7 @@ func TestFailuresAndRetriesSurviveACrash(t *testing.T) {
 	s.crash()
 	s.rejoin("a", "")
 	s.expect("c: y erred: boom x")
+
 	s.do(RetryKeys{Keys: ks("y")})
 	s.crash()
 	s.rejoin("a", "")
@@ -188,6 +200,7 @@ func TestRecoveryUsesTheDefinitionInEffect(t *testing.T) {
 			s.release("x")
 		}
 	}
+
 	s.crash()
 	s.rejoin("a", "")
 	if spec := s.run("a", "x").RunSpec.Text(); spec != "in effect" {

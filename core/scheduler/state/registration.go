@@ -13,6 +13,7 @@ const (
 	// rejoinTimeout is how long tasks wait for an unexpectedly lost worker to reconnect
 	// when no other worker can run them.
 	rejoinTimeout = 30 * time.Second
+
 	// maxLostWorkers is the maximum number of lost workers retained after rejoinTimeout.
 	maxLostWorkers = 64
 )
@@ -49,6 +50,7 @@ type AddWorker struct {
 	// ReservableMemory is the number of bytes that tasks can reserve. It is zero if the worker
 	// supports neither wire.MemoryResource nor wire.ThreadsResource.
 	ReservableMemory int64
+
 	// Lifetime is how long the worker runs in all, and TimeLeft how much of that remains. They
 	// are zero if it does not know when it will stop.
 	Lifetime, TimeLeft time.Duration
@@ -64,25 +66,31 @@ func (e AddWorker) apply(m *Machine) {
 		m.rejectWorker(e, "a worker with address "+e.Address+" is already connected")
 		return
 	}
+
 	w := m.newWorker(e)
 	name := w.registration.Name
 	if other := m.workers.byName[name]; other != nil {
-		m.rejectWorker(e, fmt.Sprintf("name taken, %s: the worker at %s has it; choose another name", name, other.address))
+		m.rejectWorker(e, fmt.Sprintf("name taken, %s: the worker at %s has it; choose another name",
+			name, other.address))
 		return
 	}
+
 	m.workers.recallWithdrawals(w)
 	m.workers.byAddress[e.Address] = w
 	m.workers.byName[w.registration.Name] = w
 	m.workers.list = append(m.workers.list, w)
 	m.workers.threads += w.nthreads
 	m.workers.lastJoin = m.event.now
+
 	m.workers.updatePoolOf(w)
 	m.workerJoined(w)
 	m.addJoinEvent(w)
+
 	outdated := m.definedSinceLossOf(e.Address)
 	m.workers.lost = slices.DeleteFunc(m.workers.lost, func(x *worker) bool { return x.address == e.Address })
 	m.placement.updateAvailability(w)
 	m.shuffles.workerReturned(w)
+
 	for _, h := range e.Held {
 		if outdated(h.Key) {
 			m.freeKey(w, h.Key)
@@ -90,6 +98,7 @@ func (e AddWorker) apply(m *Machine) {
 			m.adoptReplica(w, h)
 		}
 	}
+
 	for _, run := range e.Running {
 		if outdated(run.Key) {
 			m.freeKey(w, run.Key)
@@ -97,6 +106,7 @@ func (e AddWorker) apply(m *Machine) {
 			m.adoptRun(w, run)
 		}
 	}
+
 	m.workerReturned(w)
 	m.placement.workersChanged()
 }
@@ -117,6 +127,7 @@ func (m *Machine) definedSinceLossOf(address string) func(wire.Key) bool {
 			lost = true
 		}
 	}
+
 	return func(k wire.Key) bool {
 		t := m.tasks.Get(k)
 		return lost && t != nil && t.item() == nil && t.era-era <= m.workers.era-era // eras wrap around
@@ -127,7 +138,8 @@ func (m *Machine) definedSinceLossOf(address string) func(wire.Key) bool {
 func (m *Machine) adoptReplica(w *worker, h wire.KeySize) {
 	t := m.tasks.Get(h.Key)
 	switch {
-	case t == nil || t.state == Erred || (t.state == Released && !t.needed() && !t.is(flagRecovering)) || !m.shuffles.continueOn(w, t.fedBarriers(nil)):
+	case t == nil || t.state == Erred || (t.state == Released && !t.needed() && !t.is(flagRecovering)) ||
+		!m.shuffles.continueOn(w, t.fedBarriers(nil)):
 		m.freeKey(w, h.Key)
 	case t.is(flagRecovering) && m.recovery.holdsBack(t, heldResult{w, h}):
 	case t.state == Memory:
@@ -154,6 +166,7 @@ func (e RemoveWorker) apply(m *Machine) {
 	if w == nil {
 		return
 	}
+
 	m.journal.add(record.Workers.Delete(e.Address))
 	delete(m.workers.byAddress, e.Address)
 	delete(m.workers.byName, w.registration.Name)
@@ -163,30 +176,37 @@ func (e RemoveWorker) apply(m *Machine) {
 	w.lastSeen = m.event.now
 	w.failedInputs = failedInputs{}
 	m.placement.updateAvailability(w)
+
 	if w.death == nil {
 		w.death = w.newDeath() // completed later by the supervisor's report
 	}
+
 	w.death.noteRuns(w)
 	if e.Cause != "" {
 		w.death.Cause = e.Cause
 		w.death.ReportExpected = false
 	}
+
 	// A worker that is stopped for exceeding its memory limit may still unregister cleanly.
 	expected := (e.Expected || w.death.expected) && !w.death.OutOfMemory
 	if !expected {
 		m.workers.rememberLost(w)
 	}
+
 	m.workers.rememberRuntimes(w)
 	m.workers.standby.remember(w)
 	if expected && !e.Expected { // only its supervisor knew
 		e.Reason = "it was stopped"
 	}
+
 	m.workerEnded(w, expected, e.Reason)
 	m.replicas.cancelWhere(func(p *pendingReplica) bool { return p.recipient == w })
 	m.shuffles.restartAllOf(w, "left")
+
 	for len(w.processing) > 0 {
 		m.taskLostWorker(w.processing[len(w.processing)-1], w, expected)
 	}
+
 	for len(w.hasWhat) > 0 {
 		t := w.hasWhat[len(w.hasWhat)-1]
 		m.replicas.remove(t, w)
@@ -194,9 +214,11 @@ func (e RemoveWorker) apply(m *Machine) {
 			m.transitions.recommend(t, Released)
 		}
 	}
+
 	for _, o := range m.workers.list {
 		m.output.sendToWorker(o, &wire.RemoveWorker{Worker: e.Address, StimulusID: m.stimulusName()})
 	}
+
 	m.placement.workersChanged()
 	m.operations.checkRetirementSoon(w)
 	m.operations.checkSoon()
@@ -228,6 +250,7 @@ func (e WorkerStatus) apply(m *Machine) {
 	if w == nil || w.confirmsOldOrder(e.Status) || w.status == e.Status {
 		return
 	}
+
 	m.addStatusEvent(w, e.Status)
 	w.status = e.Status
 	w.lastSeen = m.event.now
@@ -256,14 +279,22 @@ func (p *placement) setStatus(w *worker, status, stimulus string) {
 	if w.status == status {
 		return
 	}
+
 	p.event.stimulus = stimulus
 	w.status = status
 	p.updateAvailability(w)
+
 	if len(w.orderedStatuses) == maxOrderedStatuses {
 		w.orderedStatuses = w.orderedStatuses[1:]
 	}
+
 	w.orderedStatuses = append(w.orderedStatuses, status)
 	p.output.sendToWorker(w, &wire.WorkerStatusChange{Status: status, StimulusID: stimulus})
-	p.output.StatusChanges = append(p.output.StatusChanges, WorkerStatus{Address: w.address, Status: status, StimulusID: stimulus})
+
+	p.output.StatusChanges = append(p.output.StatusChanges, WorkerStatus{
+		Address:    w.address,
+		Status:     status,
+		StimulusID: stimulus,
+	})
 	p.workersChanged()
 }

@@ -22,14 +22,17 @@ func (q *operationQueue) beginReplacement(w *worker) {
 	if w.retirement.replaced != "" {
 		return
 	}
+
 	w.retirement.replaced = digits.Bytes(w.memory().Unmanaged()) + " of its memory were not results"
 	if suspects := w.growth.Suspects(); suspects != nil {
 		w.retirement.replaced += "; that memory grew mostly while it ran " + strings.Join(suspects, ", ")
 	}
+
 	w.retirement.sharesName = true
 	if q.workers.byName[w.registration.Name] == w {
 		delete(q.workers.byName, w.registration.Name)
 	}
+
 	q.placement.updateAvailability(w)
 	q.placement.workersChanged()
 }
@@ -37,7 +40,8 @@ func (q *operationQueue) beginReplacement(w *worker) {
 // findPredecessor links a new worker to the one that it replaces, if that is still connected.
 func (ix *workerIndex) findPredecessor(w *worker) {
 	for _, old := range ix.list {
-		if r := &old.retirement; r.replaced != "" && r.successor == nil && old.registration.Nanny == w.registration.Nanny {
+		if r := &old.retirement; r.replaced != "" && r.successor == nil &&
+			old.registration.Nanny == w.registration.Nanny {
 			r.successor = w
 			w.retirement.predecessor = old
 			return
@@ -56,6 +60,7 @@ func (m *Machine) endReplacement(w *worker) {
 		o.retirement.predecessor = nil
 		m.placement.updateAvailability(o)
 	}
+
 	name := w.registration.Name
 	for _, o := range m.workers.list {
 		if o.registration.Name == name && o.retirement.replaced == "" && m.workers.byName[name] == nil {

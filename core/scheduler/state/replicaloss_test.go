@@ -29,6 +29,7 @@ func TestLostResultsAreComputedAgainWithTheirDependencies(t *testing.T) {
 	s.skip()
 	s.lose("w")
 	s.expect("v: gone w", "c: z lost", "v: compute x")
+
 	s.states("x processing", "y waiting", "z waiting")
 	s.finish("v", "x")
 	s.finish("v", "y")
@@ -46,6 +47,7 @@ func TestNothingIsComputedAgainWhileAReplicaExists(t *testing.T) {
 	s.skip()
 	s.lose("w")
 	s.expect("v: gone w")
+
 	s.states("x memory")
 	if a := s.m.WhoHas(ks("x"))[0].Addresses; len(a) != 1 || a[0] != "v" {
 		t.Errorf("x is at %v", a)
@@ -62,6 +64,7 @@ func TestALostDependencyOfARunningTaskIsComputedFirst(t *testing.T) {
 	s.skip()
 	s.missing("w", "x")
 	s.expect("w: free x y", "w: compute x")
+
 	s.states("x processing", "y waiting")
 	s.finish("w", "x")
 	s.expect("w: compute y")
@@ -99,6 +102,7 @@ func TestDataThatAGatherDidNotFindIsComputedAgain(t *testing.T) {
 	s.missing("w", "x", "nobody")
 	s.missing("nobody", "x")
 	s.expect("w: free x") // the worker may have recomputed it in the meantime
+
 	s.leave("w")
 	s.skip()
 	s.missing("v", "x")
@@ -115,8 +119,13 @@ func TestAReconnectingWorkerKeepsItsResults(t *testing.T) {
 	s.lose("w")
 	s.states("x no-worker", "y waiting", "e erred")
 	s.skip()
+
 	s.do(AddWorker{Address: "w", Status: "running", Held: wire.KeySizes{
-		{Key: ks("x")[0], Nbytes: 100}, {Key: ks("e")[0], Nbytes: 1}, {Key: ks("stranger")[0], Nbytes: 1}}})
+		{Key: ks("x")[0], Nbytes: 100},
+		{Key: ks("e")[0], Nbytes: 1},
+		{Key: ks("stranger")[0], Nbytes: 1},
+	}})
+
 	s.expect("w: free e stranger", "c: x in memory", "w: compute y")
 	if i, _ := s.m.Worker("w"); i.Nbytes != 100 || i.Held != nil {
 		t.Errorf("w holds %d bytes; Held %v", i.Nbytes, i.Held)
@@ -129,12 +138,15 @@ func TestAResultOfAReconnectingWorkerCancelsTheSecondRun(t *testing.T) {
 	s.submit("x", "x")
 	s.finish("w", "x")
 	s.lose("w")
+
 	run := s.run("v", "x")
 	s.skip()
 	s.do(AddWorker{Address: "w", Status: "running", Held: held("x")})
 	s.expect("c: x in memory", "v: free x")
+
 	s.do(TaskFinished{Worker: "v", TaskFinished: &wire.TaskFinished{Key: run.Key, RunID: run.RunID}})
 	s.expect("v: free x") // the result of the cancelled run is discarded
+
 	s.do(AddWorker{Address: "u", Status: "running", Held: held("x")})
 	if a := s.m.WhoHas(ks("x"))[0].Addresses; len(a) != 2 {
 		t.Errorf("x is at %v, want w and u", a)
@@ -161,10 +173,13 @@ func TestScatterToSeveralWorkersInformsTheClient(t *testing.T) {
 	s.join("w", "v")
 	s.do(UpdateData{Client: "c", WhoHas: wire.KeyAddresses{{Key: ks("d")[0], Addresses: []string{"w", "v"}}}, Nbytes: held("d")})
 	s.expect("c: d in memory")
+
 	s.scatter("c", "v", "d") // scattered a second time
 	s.expect("c: d in memory")
+
 	s.scatter("c", "gone", "e")
 	s.contains(s.said("c: e cancelled"), "the last copy of e was lost")
+
 	s.scatter("", "gone", "f")
 	s.states("e forgotten", "f forgotten")
 }
@@ -178,6 +193,7 @@ func TestScatterSetsTheResultOfATask(t *testing.T) {
 	s.do(AddWorker{Address: "v", Status: "paused"})
 	s.scatter("", "v", "x")
 	s.expect("w: free x", "w: compute y")
+
 	s.states("x memory", "z queued")
 	s.finish("w", "y")
 	s.finish("w", "z")
@@ -185,6 +201,7 @@ func TestScatterSetsTheResultOfATask(t *testing.T) {
 	s.skip()
 	s.scatter("", "v", "x")
 	s.expect("v: free x")
+
 	s.states("x released")
 	s.submit("e", "e")
 	s.fail("w", "e")
@@ -228,11 +245,13 @@ func TestWorkersCanAskWhoHasKeys(t *testing.T) {
 	s.finish("w", "x")
 	s.replica("v", "x")
 	s.skip()
+
 	ask := func(keys ...string) RequestRefreshWhoHas {
 		return RequestRefreshWhoHas{Worker: "v", RequestRefreshWhoHas: &wire.RequestRefreshWhoHas{Keys: ks(keys...)}}
 	}
 	s.do(ask("x", "p", "nobody"))
 	s.expect("v: free nobody", "v: who has x=[w v] p=[]")
+
 	s.do(ask("nobody"))
 	s.expect("v: free nobody")
 }
@@ -240,16 +259,19 @@ func TestWorkersCanAskWhoHasKeys(t *testing.T) {
 func TestAnActorIsLostWithItsWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
+
 	s.submit("a y", actorDef("a"), "y<-a")
 	if !s.run("w", "a").Actor {
 		t.Error("the worker is not told that it is an actor")
 	}
+
 	s.finish("w", "a")
 	s.do(AddWorker{Address: "v", Status: "running"})
 	s.skip()
 	s.lose("w")
 	const told = "RuntimeError: Worker holding Actor was lost: the state of a is gone; create the actor again"
 	s.expect("v: gone w", "c: a erred: "+told, "c: y erred: "+told)
+
 	s.do(RetryKeys{Keys: ks("y")})
 	s.expect("c: a retried", "c: y retried", "v: compute a")
 }
@@ -286,6 +308,7 @@ func TestATaskThatIsNoLongerNeededAfterALossReleasesItsDependencies(t *testing.T
 	s.states("d memory", "a memory", "mid processing", "end waiting")
 	s.skip()
 	s.lose("w")
+
 	s.states("a erred", "end erred", "mid released", "d released")
 	if n := len(s.m.HasWhat("v")); n != 0 {
 		t.Errorf("v keeps %d results", n)
@@ -304,22 +327,27 @@ func TestLostReplicasAreReplaced(t *testing.T) {
 	s.skip()
 	s.wait(2 * time.Second)
 	s.expect("w: fetch x=[v]")
+
 	s.wait(2 * time.Second) // the replica is pending
 	s.expect()
+
 	s.replica("w", "x")
 	s.lose("v")
 	s.skip()
 	s.wait(2 * time.Second) // no other worker is available
 	s.expect()
+
 	s.join("z")
 	s.skip()
 	s.wait(2 * time.Second)
 	s.expect("z: fetch x=[w]")
+
 	s.replica("z", "x")
 	s.do(Replicate{ID: 2, Keys: ks("x"), N: 1, Timeout: time.Minute})
 	if got := s.holding("x"); len(got) != 1 {
 		t.Errorf("x is on %s", got)
 	}
+
 	s.join("y")
 	s.skip()
 	s.wait(2 * time.Second) // one replica is enough now
@@ -336,6 +364,7 @@ func TestALostReplicaIsReplacedOnce(t *testing.T) {
 	s.skip()
 	s.wait(2 * time.Second)
 	s.expect("w: fetch x=[v]")
+
 	s.wait(2 * time.Second) // z could also take a replica
 	s.expect()
 }

@@ -32,10 +32,12 @@ func (r *replicas) add(t *task, w *worker) {
 	if t.whoHas.find(w) != nil {
 		return
 	}
+
 	t.whoHas.add(w, len(w.hasWhat))
 	w.hasWhat = append(w.hasWhat, t)
 	w.nbytes += r.sizeOf(t)
 	w.replicasAdded++
+
 	if t.whoHas.len() == 2 {
 		r.duplicated.add(t)
 	}
@@ -50,23 +52,28 @@ func (r *replicas) remove(t *task, w *worker) bool {
 	if l == nil {
 		return false
 	}
+
 	pos := int(l.index)
 	end := len(w.hasWhat) - 1
 	t.whoHas.remove(l)
+
 	if pos != end {
 		moved := w.hasWhat[end]
 		w.hasWhat[pos] = moved
 		moved.whoHas.find(w).index = int32(pos)
 	}
+
 	w.hasWhat[end] = nil
 	w.hasWhat = w.hasWhat[:end]
 	w.nbytes -= r.sizeOf(t)
+
 	if t.is(flagActor) {
 		t.clearActorHome(w)
 	}
 	if t.whoHas.len() == 1 {
 		r.duplicated.remove(t)
 	}
+
 	return true
 }
 
@@ -90,9 +97,11 @@ func (s *taskSet) add(t *task) {
 	if _, in := s.index[t]; in {
 		return
 	}
+
 	if s.index == nil {
 		s.index = map[*task]int{}
 	}
+
 	s.index[t] = len(s.list)
 	s.list = append(s.list, t)
 }
@@ -102,12 +111,15 @@ func (s *taskSet) remove(t *task) {
 	if !in {
 		return
 	}
+
 	end := len(s.list) - 1
 	delete(s.index, t)
+
 	if i != end {
 		s.list[i] = s.list[end]
 		s.index[s.list[i]] = i
 	}
+
 	s.list[end] = nil
 	s.list = s.list[:end]
 	if end == 0 {
@@ -144,6 +156,7 @@ func (r *replicas) setTarget(t *task, n int) {
 		t.rare.replicaTarget = 0
 		r.targeted.remove(t)
 	}
+
 	if t.rare != nil {
 		r.journal.amend(t)
 	}
@@ -156,6 +169,7 @@ func (t *task) allAddresses() []string {
 	if n <= 1 {
 		return t.addresses()
 	}
+
 	r := make([]string, n)
 	for i := range r {
 		r[i] = t.whoHas.at(i).address
@@ -183,6 +197,7 @@ func (r *replicas) canDrop(t *task, w *worker) bool {
 	if t.whoHas.len() < 2 || t.is(flagActor) || t.whoHas.find(w) == nil || t.isUsedOn(w) {
 		return false
 	}
+
 	for i := range t.whoHas.len() {
 		if o := t.whoHas.at(i); o != w && r.isResponsive(o) {
 			return true
@@ -207,18 +222,22 @@ func (r *replicas) dropSome(t *task, n int, condition func(*worker) bool) {
 	if t.is(flagActor) {
 		return
 	}
+
 	candidates := r.scratchWorkers[:0]
+
 	// The leaving and staying counts cover the workers that cannot drop their replica
 	// because their tasks need it.
 	responsive := 0
 	leaving := 0
 	staying := 0
 	holders := t.whoHas.len()
+
 	for i := range t.whoHas.len() {
 		w := t.whoHas.at(i)
 		if r.isResponsive(w) {
 			responsive++
 		}
+
 		switch needed := t.isUsedOn(w); {
 		case !needed && condition(w):
 			candidates = append(candidates, w)
@@ -228,9 +247,11 @@ func (r *replicas) dropSome(t *task, n int, condition func(*worker) bool) {
 			leaving++
 		}
 	}
+
 	if len(candidates) > 1 {
 		slices.SortStableFunc(candidates, r.compareForDrop)
 	}
+
 	for i, w := range candidates {
 		// If the only remaining replicas were on departing workers, the result would soon
 		// have to be copied again.
@@ -238,6 +259,7 @@ func (r *replicas) dropSome(t *task, n int, condition func(*worker) bool) {
 		if n == 0 || keep || holders == 1 {
 			break
 		}
+
 		holders--
 		if r.isResponsive(w) {
 			if responsive == 1 {
@@ -245,9 +267,11 @@ func (r *replicas) dropSome(t *task, n int, condition func(*worker) bool) {
 			}
 			responsive--
 		}
+
 		r.drop(t, w)
 		n--
 	}
+
 	clear(candidates)
 	r.scratchWorkers = candidates[:0]
 }
@@ -289,14 +313,17 @@ func (r *replicas) sendOrders() {
 		remove := w.orders.remove
 		w.orders.acquire = nil
 		w.orders.remove = nil
+
 		if r.workers.byAddress[w.address] != w {
 			continue
 		}
+
 		if len(remove) > 0 {
 			r.output.sendToWorker(w, &wire.RemoveReplicas{Keys: remove, StimulusID: managerStimulus})
 		}
 		r.sendAcquire(w, acquire)
 	}
+
 	r.workersWithOrders = r.workersWithOrders[:0]
 }
 
@@ -310,6 +337,7 @@ func (r *replicas) sendAcquire(w *worker, ts []*task) {
 			msg.Nbytes = append(msg.Nbytes, wire.KeySize{Key: t.key, Nbytes: r.sizeOf(t)})
 		}
 	}
+
 	if len(msg.WhoHas) > 0 {
 		r.output.sendToWorker(w, msg)
 	}
@@ -330,6 +358,7 @@ func (e AddKeys) apply(m *Machine) {
 	if w == nil {
 		return
 	}
+
 	for _, k := range e.Keys {
 		m.operations.confirmDrop(w, k)
 		if t := m.tasks.Get(k); t != nil && t.state == Memory {
@@ -338,6 +367,7 @@ func (e AddKeys) apply(m *Machine) {
 			m.freeKey(w, k)
 		}
 	}
+
 	m.fetchFailedInputs(w)
 }
 
@@ -393,6 +423,7 @@ func (e RequestRefreshWhoHas) apply(m *Machine) {
 	if w == nil {
 		return
 	}
+
 	r := &wire.RefreshWhoHas{StimulusID: e.StimulusID}
 	for _, k := range e.Keys {
 		if t := m.tasks.Get(k); t != nil {
@@ -401,6 +432,7 @@ func (e RequestRefreshWhoHas) apply(m *Machine) {
 			m.freeKey(w, k)
 		}
 	}
+
 	if len(r.WhoHas) > 0 {
 		m.output.sendToWorker(w, r)
 	}
@@ -414,10 +446,13 @@ func (r *replicas) check(m *Machine, report reportFunc) {
 		if m.tasks.Get(t.key) != t || t.state != Memory || !t.is(flagReplicating) || len(pending) == 0 {
 			report("pending replica of a task that is not in memory", t.key)
 		}
+
 		for i, p := range pending {
-			if p.task != t || m.workers.byAddress[p.recipient.address] != p.recipient || t.whoHas.find(p.recipient) != nil || t.is(flagActor) {
+			if p.task != t || m.workers.byAddress[p.recipient.address] != p.recipient ||
+				t.whoHas.find(p.recipient) != nil || t.is(flagActor) {
 				report("pending replica on "+p.recipient.address+", which already holds one or has left", t.key)
 			}
+
 			for _, other := range pending[:i] {
 				if p.recipient == other.recipient {
 					report("duplicate pending replica on "+p.recipient.address, t.key)
@@ -426,6 +461,7 @@ func (r *replicas) check(m *Machine, report reportFunc) {
 			incoming[p.recipient] += p.bytes
 		}
 	}
+
 	for _, w := range m.workers.list {
 		if incoming[w] != w.incomingBytes {
 			report("incorrect incoming byte count on "+w.address, "")
@@ -434,6 +470,7 @@ func (r *replicas) check(m *Machine, report reportFunc) {
 			report("orders for "+w.address+" were not sent", "")
 		}
 	}
+
 	if len(r.workersWithOrders) > 0 {
 		report("orders were not sent", "")
 	}
@@ -449,13 +486,16 @@ func (r *replicas) checkSets(m *Machine, report reportFunc) {
 				report("has multiple replicas but is not in the duplicated set", t.key)
 			}
 		}
+
 		if t.is(flagReplicating) && r.pending[t] == nil {
 			report("marked as replicating, but no replica is pending", t.key)
 		}
 	}
+
 	if duplicated != len(r.duplicated.list) || duplicated != len(r.duplicated.index) {
 		report("incorrect size of the duplicated set", "")
 	}
+
 	for _, t := range r.targeted.list {
 		if m.tasks.Get(t.key) != t || t.replicaTarget() < 2 {
 			report("in the targeted set without a replica target", t.key)

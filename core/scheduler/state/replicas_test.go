@@ -39,6 +39,7 @@ func TestMemoryUseIsDividedAsInDask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.data("x", "w", 100)
+
 	beat := func(process, spilledMem, spilledDisk int64) MemoryUse {
 		t.Helper()
 		s.now = s.now.Add(9 * time.Second)
@@ -46,6 +47,7 @@ func TestMemoryUseIsDividedAsInDask(t *testing.T) {
 		w, _ := s.m.Worker("w")
 		return w.Memory
 	}
+
 	for i, c := range []struct {
 		process, spilledMem, spilledDisk int64
 		want                             MemoryUse
@@ -62,9 +64,16 @@ func TestMemoryUseIsDividedAsInDask(t *testing.T) {
 			t.Errorf("heartbeat %d: %+v, want %+v", i, got, c.want)
 		}
 	}
+
 	for name, want := range map[string]int64{
-		"process": 15, "managed": 5, "managed_total": 7, "unmanaged": 10,
-		"unmanaged_old": 4, "unmanaged_recent": 6, "spilled": 2, "optimistic": 9,
+		"process":          15,
+		"managed":          5,
+		"managed_total":    7,
+		"unmanaged":        10,
+		"unmanaged_old":    4,
+		"unmanaged_recent": 6,
+		"spilled":          2,
+		"optimistic":       9,
 	} {
 		u := MemoryUse{Process: 15, Managed: 5, UnmanagedOld: 4, UnmanagedRecent: 6, Spilled: 2}
 		if got, ok := u.Measure(name); got != want || !ok {
@@ -84,21 +93,26 @@ func TestTheMemoryManagerDropsUnneededReplicas(t *testing.T) {
 	s.replica("w", "x")
 	s.skip()
 	s.wait(2 * time.Second)
+
 	s.expect("v: drop x", "w: drop x") // the worker with the lowest memory usage keeps its replica
 	if s.holding("x") != "u" {
 		t.Errorf("x is on %s", s.holding("x"))
 	}
+
 	s.do(ManageMemory{Method: ManagerStop})
 	s.replica("v", "x")
 	s.wait(time.Minute)
 	s.expect()
+
 	s.use("u", 100)
 	s.do(ManageMemory{Method: ManagerStart})
 	s.wait(0)
 	s.expect("v: drop x")
+
 	s.replica("v", "x") // the worker refused
 	s.wait(time.Second)
 	s.expect()
+
 	s.wait(time.Second)
 	s.expect("v: drop x")
 }
@@ -109,6 +123,7 @@ func TestTheMemoryManagerKeepsReplicasThatTasksUse(t *testing.T) {
 	s.data("x", "u", 10)
 	s.replica("v", "x")
 	s.replica("w", "x")
+
 	pinTo := func(key, worker string) wire.TaskDef {
 		d := onWorker(key, worker)
 		d.Dependencies = ks("x")
@@ -116,10 +131,12 @@ func TestTheMemoryManagerKeepsReplicasThatTasksUse(t *testing.T) {
 	}
 	s.submit("a b", pinTo("a", "v"), pinTo("b", "v")) // both run on v, sequentially
 	s.skip()
+
 	s.runManager()
 	if got := s.holding("x"); !strings.Contains(got, "v") || len(strings.Fields(got)) != 2 {
 		t.Errorf("x is on %s; want v, and one more for the task in the queue", got)
 	}
+
 	s.finish("v", "a")
 	s.runManager()
 	if got := s.holding("x"); got != "v" {
@@ -133,15 +150,18 @@ func TestTheMemoryManagerDropsNothingThatItWouldCopyAgain(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.data("x", "u", 10)
+
 	d := onWorker("a", "u")
 	d.Dependencies = ks("x")
 	s.submit("a", d)
 	s.status("u", "paused")
 	s.replica("v", "x")
+
 	s.runManager()
 	if got := s.holding("x"); got != "u v" {
 		t.Errorf("x is on %s", got)
 	}
+
 	s.status("u", "running") // a running worker keeps its replica regardless
 	s.runManager()
 	if got := s.holding("x"); got != "u" {
@@ -154,16 +174,19 @@ func TestTheMemoryManagerKeepsOneReplicaForEachWorkerThatUsesIt(t *testing.T) {
 	s := newScript(t, sendAll)
 	s.join("u", "v", "w")
 	s.data("x", "u", 10)
+
 	var defs []any
 	for _, k := range []string{"a", "b", "c"} {
 		d := onWorker(k, "v")
 		d.Dependencies = ks("x")
 		defs = append(defs, d)
 	}
+
 	s.submit("a b c", defs...)
 	s.replica("v", "x")
 	s.replica("w", "x")
 	s.finish("v", "a")
+
 	s.runManager()
 	if got := s.holding("x"); got != "v" {
 		t.Errorf("x is on %s", got)
@@ -176,6 +199,7 @@ func TestTheMemoryManagerDropsReplicasBesideOneThatStays(t *testing.T) {
 		s := newScript(t)
 		s.join("u", "v", "w")
 		s.data("x", "u", 10)
+
 		a, b := onWorker("a", "u"), onWorker("b", "v")
 		a.Dependencies = ks("x")
 		b.Dependencies = ks("x")
@@ -184,6 +208,7 @@ func TestTheMemoryManagerDropsReplicasBesideOneThatStays(t *testing.T) {
 		s.replica("w", "x")
 		s.status("u", "paused")
 		s.status("v", status)
+
 		s.runManager()
 		if got := s.holding("x"); got != want {
 			t.Errorf("v is %s: x is on %s, want %s", status, got, want)
@@ -196,12 +221,14 @@ func TestTheMemoryManagerDropsReplicasOfPausedWorkers(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.data("x", "u", 10)
+
 	a := onWorker("a", "u")
 	a.Dependencies = ks("x")
 	s.submit("a", a)
 	s.replica("v", "x")
 	s.status("u", "paused")
 	s.status("v", "paused")
+
 	s.runManager()
 	if got := s.holding("x"); got != "u" {
 		t.Errorf("x is on %s", got)
@@ -220,6 +247,7 @@ func TestActorsAreNeitherCopiedNorDropped(t *testing.T) {
 	s.runManager()
 	s.do(Replicate{ID: 1, Keys: ks("a"), Timeout: time.Second})
 	s.expect()
+
 	s.do(Retire{ID: 2, Address: "u", Timeout: time.Second})
 	if got := s.done(); !strings.Contains(got, "2 "+OperationNoRecipients) {
 		t.Errorf("ends: %s", got)
@@ -232,21 +260,25 @@ func TestReplicateCopiesFromEachHolderAndSetsTheTarget(t *testing.T) {
 	for i := range 8 {
 		names = append(names, fmt.Sprintf("w%d", i))
 	}
+
 	s.join(names...)
 	s.scatter("c", "w0", "x")
 	s.skip()
 	s.do(Replicate{ID: 1, Keys: ks("x"), Timeout: time.Minute})
 	s.expect("w1: fetch x=[w0]", "w2: fetch x=[w0]") // two at a time
+
 	s.replica("w1", "x")
 	if n := len(s.lines); n != 3 {
 		t.Errorf("with two holders %d more were asked: %q", n, s.lines)
 	}
+
 	for range 3 {
 		for _, l := range slices.Clone(s.lines) {
 			name, _, _ := strings.Cut(l, ":")
 			s.replica(name, "x")
 		}
 	}
+
 	s.replica("w2", "x")
 	for _, n := range names {
 		s.replica(n, "x")
@@ -254,17 +286,21 @@ func TestReplicateCopiesFromEachHolderAndSetsTheTarget(t *testing.T) {
 	if got := s.done(); got != "1 OK" {
 		t.Fatalf("ends: %s", got)
 	}
+
 	s.skip()
 	s.wait(time.Minute)
 	s.expect() // the memory manager keeps all of them
+
 	s.do(Replicate{ID: 2, Keys: ks("x"), N: 3, Timeout: time.Minute})
 	if n := len(strings.Fields(s.holding("x"))); n != 3 || s.done() != "2 OK" {
 		t.Errorf("x has %d copies, want 3", n)
 	}
+
 	s.wait(time.Minute)
 	if n := len(strings.Fields(s.holding("x"))); n != 3 {
 		t.Errorf("the manager left %d copies, want 3", n)
 	}
+
 	s.replica("w7", "x")
 	s.do(Replicate{ID: 3, Keys: ks("x"), N: 1, Timeout: time.Minute})
 	if n := len(strings.Fields(s.holding("x"))); n != 1 || s.done() != "3 OK" {
@@ -277,19 +313,23 @@ func TestReplicateOnSomeWorkersAndReportsFailures(t *testing.T) {
 	s.join("u", "v", "w")
 	s.scatter("c", "u", "x")
 	s.do(Replicate{ID: 1, Keys: ks("x"), N: 1, Workers: []string{"w"}, Timeout: time.Minute})
+
 	s.replica("w", "x")
 	if got := s.holding("x"); got != "u w" || s.done() != "1 OK" {
 		t.Errorf("x is on %s", got)
 	}
+
 	s.submit("y", "y")
 	s.do(Replicate{ID: 2, Keys: ks("x", "y", "z"), Timeout: time.Minute})
 	if got := s.done(); got != "2 partial-fail y z" {
 		t.Errorf("ends: %s", got)
 	}
+
 	s.do(Replicate{ID: 3, Keys: ks("x"), Workers: []string{"nobody"}, Timeout: time.Minute})
 	if got := s.done(); got != "3 partial-fail" {
 		t.Errorf("ends: %s", got)
 	}
+
 	s.do(Replicate{ID: 4, Keys: ks("x"), Timeout: time.Minute})
 	s.release("x") // no longer wanted by any client
 	if got := s.done(); got != "4 OK" {
@@ -307,22 +347,28 @@ func TestReplicasThatNeverArriveTimeOut(t *testing.T) {
 	s.skip()
 	s.do(Replicate{ID: 1, Keys: ks("x"), N: 2, Timeout: time.Minute})
 	s.expect("v: fetch x=[u]")
+
 	s.now = s.now.Add(9 * time.Second)
 	s.use("w", 100)
 	s.wait(2 * time.Second)
 	s.expect("w: fetch x=[u]")
+
 	s.replica("w", "x")
 	if got := s.done(); got != "1 OK" {
 		t.Errorf("ends: %s", got)
 	}
+
 	s.skip()
 	s.do(Replicate{ID: 2, Keys: ks("x"), Timeout: 20 * time.Second})
+
 	s.lose("v") // v had a pending replica
 	if got := s.done(); got != "2 OK" {
 		t.Errorf("ends: %s", got) // all remaining workers have a replica
 	}
+
 	s.join("z")
 	s.do(Replicate{ID: 3, Keys: ks("x"), Timeout: 5 * time.Second})
+
 	s.wait(6 * time.Second)
 	if got := s.done(); got != "3 partial-fail x" {
 		t.Errorf("ends: %s", got)
@@ -338,23 +384,28 @@ func TestExclusiveOperationsRunAlone(t *testing.T) {
 	s.do(Retire{ID: 2, Address: "u", Timeout: time.Minute})
 	s.do(Retire{ID: 3, Address: "v", Timeout: time.Minute})
 	s.do(Rebalance{ID: 4, Timeout: time.Minute})
+
 	s.expect()
 	if w, _ := s.m.Worker("u"); w.Status != "running" {
 		t.Errorf("u is %s while it is being copied from", w.Status)
 	}
+
 	s.replica("v", "x")
 	s.expect("u: status closing_gracefully", "v: status closing_gracefully", "w: fetch y=[u] x=[u v]") // x must have two replicas
 	if got := s.done(); got != "1 OK" {
 		t.Errorf("ends: %s", got)
 	}
+
 	s.replica("w", "x", "y")
 	if got := s.done(); got != "2 OK; 3 OK; 4 OK" {
 		t.Errorf("ends: %s", got)
 	}
+
 	s.join("z")
 	s.do(Replicate{ID: 5, Keys: ks("x"), N: 9, Timeout: time.Minute})
 	s.do(Rebalance{ID: 6, Timeout: time.Minute})
 	s.do(CancelOperation{ID: 6})
+
 	s.replica("z", "x")
 	if got := s.done(); got != "5 OK" {
 		t.Errorf("ends: %s", got)
@@ -368,6 +419,7 @@ func TestWhoHasReturnsAllHolders(t *testing.T) {
 		s.join(fmt.Sprint("w", i))
 	}
 	s.scatter("c", "w0", "x")
+
 	for i := range 30 {
 		s.replica(fmt.Sprint("w", i), "x")
 	}
@@ -389,10 +441,12 @@ func TestTheLastReplicaOnAResponsiveWorkerStays(t *testing.T) {
 	s.use("v", 300) // u sends no heartbeats
 	s.wait(0)
 	s.expect("u: drop x") // u drops the surplus replica once it is responsive again
-	s.replica("u", "x")   // u refuses because a task needs the replica
+
+	s.replica("u", "x") // u refuses because a task needs the replica
 	s.now = s.now.Add(time.Minute)
 	s.use("u", 100)
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
+
 	s.skip()
 	if got := s.done(); got != "1 OK" || s.holding("x") != "u v" {
 		t.Errorf("ends: %q, x is on %s; want both, as only u is heard of", got, s.holding("x"))
@@ -407,6 +461,7 @@ func TestOperationsLimitTheirPendingReplicas(t *testing.T) {
 			most = n
 		}
 	}
+
 	l.scatter(1, 1)
 	l.retire(0, 1)
 	if n := len(l.m.workers.byAddress[l.worker(0)].hasWhat); n > 0 || most > maxPendingReplicas {
@@ -415,6 +470,7 @@ func TestOperationsLimitTheirPendingReplicas(t *testing.T) {
 	if e := l.m.Check(); e != nil {
 		t.Error(e)
 	}
+
 	l.obey(l.do(Rebalance{ID: 9, Timeout: time.Hour}))
 	if len(l.m.operations.running) > 0 || most > maxPendingReplicas {
 		t.Errorf("%d operations run, %d replicas were pending at a time", len(l.m.operations.running), most)
@@ -428,10 +484,12 @@ func TestOperationsLimitTheirPendingReplicas(t *testing.T) {
 func TestTheMemoryManagerContinuesALongRunAtTheNextTick(t *testing.T) {
 	l := largeOf(4, 3*maxManagerWork/replicaChangeWork)
 	l.scatter(4, 2)
+
 	l.tick(2)
 	if n := len(l.m.replicas.duplicated.list); n == 0 || n == l.keys {
 		t.Fatalf("%d of %d have two copies after the first step", n, l.keys)
 	}
+
 	l.tick(8)
 	if n := len(l.m.replicas.duplicated.list); n > 0 {
 		t.Errorf("%d have two copies still", n)
@@ -445,6 +503,7 @@ func TestStealingReachesAllOfManyIdleWorkers(t *testing.T) {
 		l.now = l.now.Add(time.Second)
 		asked += len(l.do(Tick{}).WorkerMessages)
 	}
+
 	thieves := map[*worker]bool{}
 	for _, s := range l.m.stealing.inFlight {
 		thieves[s.thief] = true

@@ -16,6 +16,7 @@ type Replicate struct {
 	Keys    []wire.Key
 	N       int      // 0 means one per worker
 	Workers []string // addresses; nil means all running workers
+
 	// BranchingFactor is the number of replicas fetched concurrently from each holder.
 	// The default is 2.
 	BranchingFactor int
@@ -51,9 +52,11 @@ func (r *replicateOperation) start(q *operationQueue, op *operation) {
 	for _, w := range r.recipients {
 		r.isRecipient[w] = true
 	}
+
 	if r.N <= 0 || r.N > len(r.recipients) {
 		r.N = len(r.recipients)
 	}
+
 	var missing []wire.Key
 	for _, k := range r.Keys {
 		if t := q.tasks.Get(k); t != nil && t.state == Memory {
@@ -62,10 +65,12 @@ func (r *replicateOperation) start(q *operationQueue, op *operation) {
 			missing = append(missing, k)
 		}
 	}
+
 	if len(missing) > 0 || r.N == 0 {
 		r.finish(q, op, missing, "not in memory, or no worker is running")
 		return
 	}
+
 	for _, t := range r.tasks {
 		q.replicas.setTarget(t, r.N)
 		if surplus := r.replicasOf(t) - r.N; surplus > 0 {
@@ -99,15 +104,18 @@ func (r *replicateOperation) requestNext(q *operationQueue, op *operation, t *ta
 	if t.state != Memory {
 		return 0
 	}
+
 	n := min(r.N-r.replicasOf(t), r.BranchingFactor*t.whoHas.len())
 	for _, p := range q.replicas.pending[t] {
 		if r.isRecipient[p.recipient] {
 			n--
 		}
 	}
+
 	if n <= 0 {
 		return 0
 	}
+
 	r.recipientQueue.refill(q.replicas, r.recipients)
 	return q.replicas.requestSome(&r.recipientQueue, t, n, op)
 }

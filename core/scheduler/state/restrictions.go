@@ -54,24 +54,36 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 	if runtime == "" {
 		runtime = pythonRuntime
 	}
+
 	needs := positiveResources(d.Resources)
 	loose := d.AllowOther && len(d.Workers) > 0
 	if l := p.lastRestrictions; l != nil && l.runtime == runtime && l.program == program && l.loose == loose &&
 		slices.Equal(l.workers, d.Workers) && maps.Equal(l.requested, needs) {
 		return l
 	}
+
 	id := runtime + "\x00" + program
 	if len(d.Workers) > 0 || len(needs) > 0 {
 		id = restrictionsID(d, needs, id)
 	}
+
 	l := p.restrictions[id]
 	if l == nil {
-		l = &restrictions{id: id, queue: newSharedQueue(), runtime: strings.Clone(runtime), program: strings.Clone(program), workers: slices.Clone(d.Workers),
-			loose: loose, platforms: p.platforms[program]}
+		l = &restrictions{
+			id:        id,
+			queue:     newSharedQueue(),
+			runtime:   strings.Clone(runtime),
+			program:   strings.Clone(program),
+			workers:   slices.Clone(d.Workers),
+			loose:     loose,
+			platforms: p.platforms[program],
+		}
+
 		l.setNeeds(needs)
 		l.needsDedicated = p.workers.needsDedicated(l)
 		p.restrictions[id] = l
 	}
+
 	p.lastRestrictions = l
 	return l
 }
@@ -109,6 +121,7 @@ func (p *placement) releaseRestrictions(t *task) {
 	if l == nil {
 		return
 	}
+
 	l.tasks--
 	if l.tasks == 0 && l.queue.length == 0 {
 		delete(p.restrictions, l.id)
@@ -125,7 +138,8 @@ func (l *restrictions) allows(w *worker) bool {
 
 // suits is like allows, but ignores how much time w has left and whether it is on standby.
 func (l *restrictions) suits(w *worker) bool {
-	return w.supportsRuntime(l.runtime) && (w.registration.RunsBatches || !l.isBatch()) && l.selects(w) && l.fitsPlatform(w)
+	return w.supportsRuntime(l.runtime) && (w.registration.RunsBatches || !l.isBatch()) && l.selects(w) &&
+		l.fitsPlatform(w)
 }
 
 // selects reports whether w satisfies the worker and resource restrictions.
@@ -135,7 +149,8 @@ func (l *restrictions) selects(w *worker) bool { return l.hasResources(w) && (l.
 // built for any worker's platform, every worker matches, so that the worker that receives
 // the task can fail it with an actionable error.
 func (l *restrictions) fitsPlatform(w *worker) bool {
-	return l.platforms == nil || l.anyPlatform || w.registration.Program == l.program || slices.Contains(l.platforms, w.registration.Platform)
+	return l.platforms == nil || l.anyPlatform || w.registration.Program == l.program ||
+		slices.Contains(l.platforms, w.registration.Platform)
 }
 
 // names reports whether w matches the worker restriction.
@@ -143,6 +158,7 @@ func (l *restrictions) names(w *worker) bool {
 	if len(l.workers) == 0 {
 		return true
 	}
+
 	for _, n := range l.workers {
 		if n == w.address || n == w.registration.Name || n == w.registration.Host || n == w.hostPort {
 			return true
@@ -158,6 +174,7 @@ func (p *placement) placeable(l *restrictions) (now, later bool) {
 		l.checkedVersion = p.workers.version
 		l.placeableNow, l.placeableLater = p.findPlaceable(l)
 		l.support = (runtimeSupport{})
+
 		if !l.placeableLater {
 			l.support = p.workers.findSupport(l)
 		}
@@ -196,12 +213,15 @@ func (p *placement) findAllowed(l *restrictions) (now, later bool) {
 			later = true
 		}
 	}
+
 	for _, w := range p.workers.lost {
 		if p.event.now.Sub(w.lastSeen) < rejoinTimeout && l.allows(w) {
 			later = true
 		}
 	}
-	return false, later || p.workers.returning || slices.ContainsFunc(p.workers.pools, func(p *workerPool) bool { return p.mayRun(l) })
+
+	return false, later || p.workers.returning ||
+		slices.ContainsFunc(p.workers.pools, func(p *workerPool) bool { return p.mayRun(l) })
 }
 
 // explainUnrunnable names the requirement that no worker meets.
@@ -225,6 +245,7 @@ func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
 	case l.isBatch() && none(func(w *worker) bool { return w.registration.RunsBatches }):
 		return "no connected worker runs batches"
 	}
+
 	return "no worker that supports the runtime " + l.runtime + " meets all requirements"
 }
 
@@ -261,8 +282,10 @@ func (e ProgramPlatforms) apply(m *Machine) {
 		}
 		p.platforms = make(map[string][]string)
 	}
+
 	m.journal.add(record.Platforms.Put(e.Program, e.Platforms))
 	p.platforms[e.Program] = e.Platforms
+
 	for _, l := range p.restrictions {
 		if l.program == e.Program {
 			l.platforms = e.Platforms
@@ -276,10 +299,12 @@ func (e SetResources) apply(m *Machine) {
 	if w == nil {
 		return
 	}
+
 	r := maps.Clone(w.registration.Resources) // snapshots share the old map
 	if r == nil {
 		r = map[string]float64{}
 	}
+
 	maps.Copy(r, e.Resources)
 	w.registration.Resources = r
 	m.placement.workersChanged()
@@ -287,6 +312,7 @@ func (e SetResources) apply(m *Machine) {
 
 func (e SetRestrictions) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
+
 	for _, k := range slices.Sorted(maps.Keys(e.Workers)) {
 		t := m.tasks.Get(k)
 		if t == nil || t.restrictions == nil {
@@ -303,9 +329,16 @@ func (m *Machine) restrictWorkers(t *task, workers []string, loose bool) {
 	if t.state == Queued || t.state == NoWorker {
 		m.transition(t, Released) // removes t from its old queue
 	}
+
 	old := t.restrictions
 	m.placement.releaseRestrictions(t)
-	t.restrictions = m.placement.restrictionsOf(&wire.TaskDef{Runtime: old.runtime, Resources: old.requested, Workers: workers, AllowOther: loose}, old.program)
+
+	t.restrictions = m.placement.restrictionsOf(&wire.TaskDef{
+		Runtime:    old.runtime,
+		Resources:  old.requested,
+		Workers:    workers,
+		AllowOther: loose,
+	}, old.program)
 	t.restrictions.tasks++
 }
 
@@ -315,6 +348,7 @@ type HeldBack struct {
 	Example wire.Key
 	Prefix  string // task prefix of Example
 	Needs   string // such as "the resource GPU >= 1"
+
 	// Missing explains why no worker can run the tasks. It is empty if eligible workers
 	// exist but are busy.
 	Missing string
@@ -324,6 +358,7 @@ type HeldBack struct {
 // specific workers or resources, largest group first.
 func (m *Machine) HeldBack() (all []HeldBack) {
 	m.countBacklogs()
+
 	examples := map[*restrictions]*task{}
 	seen := 0
 	for t := range m.placement.unrunnable.eachWhile {
@@ -333,9 +368,11 @@ func (m *Machine) HeldBack() (all []HeldBack) {
 			break
 		}
 	}
+
 	for l, t := range examples {
 		all = append(all, HeldBack{l.unrunnable + l.backlog, t.key, t.prefix.name, l.needs(), m.workers.explainUnrunnable(l)})
 	}
+
 	for _, l := range m.placement.queues {
 		if len(l.resources) == 0 && (len(l.workers) == 0 || l.loose) {
 			continue
@@ -345,9 +382,11 @@ func (m *Machine) HeldBack() (all []HeldBack) {
 			break
 		}
 	}
+
 	slices.SortFunc(all, func(a, b HeldBack) int {
 		return cmp.Or(cmp.Compare(b.Tasks, a.Tasks), cmp.Compare(a.Example, b.Example))
 	})
+
 	return all
 }
 

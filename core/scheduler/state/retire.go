@@ -25,13 +25,16 @@ const maxPauseWait = 10 * time.Second
 type Retire struct {
 	ID      int64
 	Address string
+
 	// Leaves indicates that the worker will exit regardless of the outcome, so results
 	// are saved on a best-effort basis.
 	Leaves  bool
 	Timeout time.Duration
+
 	// WhileCopying extends the deadline by another Timeout whenever it expires, provided
 	// that at least one result was copied during the previous period.
 	WhileCopying bool
+
 	// Replaced indicates that the worker's nanny is about to replace it because it leaks
 	// memory. The worker stays paused, so its queued tasks are not awaited, and neither are
 	// paused peers, which probably leak too. If its results have nowhere to go, the nanny
@@ -85,16 +88,19 @@ func (r *retireOperation) start(q *operationQueue, op *operation) {
 		q.finish(op, OperationResult{Status: OperationWorkerGone, Reason: "no worker with address " + r.Address})
 		return
 	}
+
 	r.worker.retirement.operations++
 	if r.worker.retirement.operations == 1 {
 		r.worker.retirement.statusBefore = r.worker.status
 	}
+
 	if r.Replaced {
 		q.beginReplacement(r.worker)
 	} else {
 		q.placement.setStatus(r.worker, statusRetiring, r.StimulusID)
 		q.stealing.recall(r.worker)
 	}
+
 	// Defer the check to the end of the event, so that concurrent retirements all see
 	// that their workers cannot take each other's results.
 	q.checkOneSoon(op)
@@ -104,12 +110,14 @@ func (r *retireOperation) start(q *operationQueue, op *operation) {
 func (r *retireOperation) replicaFinished(q *operationQueue, op *operation, p *pendingReplica) {
 	if p.succeeded {
 		r.copied++
-		if q.workers.byAddress[r.Address] == r.worker && q.replicas.responsiveStaying(p.task) >= q.replicas.wanted(p.task) && q.replicas.canDrop(p.task, r.worker) {
+		if q.workers.byAddress[r.Address] == r.worker &&
+			q.replicas.responsiveStaying(p.task) >= q.replicas.wanted(p.task) && q.replicas.canDrop(p.task, r.worker) {
 			q.replicas.drop(p.task, r.worker) // makes room to unspill the remaining results for copying
 		}
 	} else {
 		r.changed = true
 	}
+
 	if op.pendingReplicas == 0 || ((r.changed || r.incomplete) && op.replicaRoom() > 0) {
 		q.checkOneSoon(op)
 	}
@@ -120,6 +128,7 @@ func (q *operationQueue) checkRetirementSoon(w *worker) {
 	if w.retirement.operations == 0 {
 		return
 	}
+
 	for _, op := range q.running {
 		if r, ok := op.handler.(*retireOperation); ok && r.worker == w {
 			r.changed = true
@@ -141,29 +150,38 @@ func (r *retireOperation) unchanged(q *operationQueue, op *operation) bool {
 
 func (r *retireOperation) check(q *operationQueue, op *operation) {
 	if q.workers.byAddress[r.Address] != r.worker {
-		r.finish(q, op, OperationResult{Status: OperationWorkerGone, Reason: "the worker left the cluster", Copied: r.copied})
+		r.finish(q, op, OperationResult{
+			Status: OperationWorkerGone,
+			Reason: "the worker left the cluster",
+			Copied: r.copied,
+		})
 		return
 	}
+
 	if r.worker.actors > 0 && !r.Leaves && !r.Replaced {
 		r.keepWorker(q, op, OperationResult{Status: OperationNoRecipients, Reason: fmt.Sprintf(
 			"it hosts %d actors, which cannot be moved; release their futures first", r.worker.actors)})
 		return
 	}
+
 	successor := r.worker.retirement.successor
 	if r.unchanged(q, op) || (successor != nil && successor.status == statusInit) {
 		return
 	}
+
 	if r.Replaced && !r.Leaves { // a recipient that has paused would keep the worker waiting
 		q.replicas.cancelWhere(func(p *pendingReplica) bool {
 			return p.operation == op && p.recipient.status == statusPaused && p.recipient != successor
 		})
 	}
+
 	copying, stuck := r.moveReplicas(q, op)
 	if len(stuck) == 0 {
 		r.stuckSince = time.Time{}
 	} else if r.stuckSince.IsZero() {
 		r.stuckSince = q.event.now
 	}
+
 	paused := q.workers.anyWithStatus(statusPaused)
 	mayRunSoon := (paused || q.workers.anyWithStatus(statusInit)) && r.worker.retirement.replaced == ""
 	runsTasks := len(r.worker.processing) > 0 && !(r.Replaced && r.worker.status == statusPaused)
@@ -187,6 +205,7 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copying int, stuck []wire.Key) {
 	room := op.replicaRoom()
 	r.incomplete = false
+
 	for _, t := range slices.Backward(r.worker.hasWhat) { // dropping a replica removes it from hasWhat
 		switch {
 		case t.is(flagActor): // cannot be copied
@@ -208,6 +227,7 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 			stuck = append(stuck, t.key)
 		}
 	}
+
 	return copying, stuck
 }
 
@@ -247,10 +267,12 @@ func (r *replicas) requestFrom(w *worker, t *task, op *operation) bool {
 	if w == nil || !w.isStaying() || !t.canBeCopied() {
 		return false
 	}
+
 	r.markHolders(t)
 	if w.holderMark == r.lastHolderMark {
 		return false
 	}
+
 	r.request(t, w, op)
 	return true
 }
@@ -265,16 +287,20 @@ func (r *replicas) requestPaused(t *task, op *operation) bool {
 	if r.sizeOf(t) > maxSavedByPaused {
 		return false
 	}
+
 	r.markHolders(t)
+
 	var best *worker
 	for _, w := range r.workers.list {
 		limit := w.registration.MemoryLimit
 		hasRoom := limit <= 0 || w.memory().Process+w.incomingBytes+r.sizeOf(t) <= limit/10*9
-		mayFetch := w.status == statusPaused && w.isStaying() && hasRoom && !w.isDasks() && w.holderMark != r.lastHolderMark && !r.isUnreliable(w)
+		mayFetch := w.status == statusPaused && w.isStaying() && hasRoom && !w.isDasks() &&
+			w.holderMark != r.lastHolderMark && !r.isUnreliable(w)
 		if mayFetch && (best == nil || w.incomingBytes < best.incomingBytes) {
 			best = w
 		}
 	}
+
 	if best != nil {
 		r.request(t, best, op)
 	}
@@ -301,19 +327,23 @@ func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 		r.check(q, op)
 		return
 	}
+
 	var unsaved []wire.Key
 	for _, t := range r.worker.hasWhat {
 		if !t.is(flagActor) && t.stayingReplicas() == 0 {
 			unsaved = append(unsaved, t.key)
 		}
 	}
+
 	if len(unsaved) > 0 && r.WhileCopying && r.copied > r.copiedBefore {
 		r.copiedBefore = r.copied
 		op.deadline = q.event.now.Add(op.timeout)
 		return
 	}
+
 	if len(unsaved) > 0 {
-		r.keepWorker(q, op, keepsResults(OperationTimeout, unsaved, fmt.Sprintf("they could not be copied within %v", op.timeout)))
+		r.keepWorker(q, op, keepsResults(OperationTimeout, unsaved,
+			fmt.Sprintf("they could not be copied within %v", op.timeout)))
 		return
 	}
 	r.finish(q, op, OperationResult{Status: OperationOK, Copied: r.copied})

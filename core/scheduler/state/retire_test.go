@@ -18,21 +18,26 @@ func TestRetiringMovesDataAndTasksAway(t *testing.T) {
 	s.skip()
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
 	s.expect("u: status closing_gracefully", "u: give up a", "u: give up b", "u: drop y", "v: fetch x=[u]")
+
 	s.yields("u", "a", "executing")
 	s.yields("u", "b", "ready")
 	s.expect("u: free b", "v: compute b")
+
 	s.replica("v", "x")
 	s.expect("u: drop x")
 	if got := s.done(); got != "" {
 		t.Fatalf("ends while a runs: %s", got)
 	}
+
 	s.finish("u", "a")
 	s.expect("c: a in memory", "v: fetch a=[u]")
+
 	s.replica("v", "a")
 	s.expect("u: drop a")
 	if got := s.done(); got != "1 OK" {
 		t.Errorf("ends: %s", got)
 	}
+
 	s.leave("u")
 	s.states("x memory", "y memory", "a memory", "b processing")
 }
@@ -53,12 +58,14 @@ func TestAWorkerThatRetiresKeepsTheInputsOfItsTasks(t *testing.T) {
 	s.join("u", "v")
 	s.scatter("c", "u", "x")
 	s.replica("v", "x")
+
 	a := onWorker("a", "u")
 	a.Dependencies = ks("x")
 	s.submit("a", a)
 	s.skip()
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
 	s.expect("u: status closing_gracefully")
+
 	s.finish("u", "a")
 	s.expect("c: a in memory", "u: drop x", "v: fetch a=[u]")
 }
@@ -69,10 +76,12 @@ func TestAWorkerThatEndsAnywayDoesNotWaitLongForTasksBesideItsActors(t *testing.
 	s.submit("a", actorDef("a"))
 	s.finish("u", "a")
 	s.submit("b", "b")
+
 	s.do(Retire{ID: 1, Address: "u", Leaves: true, Timeout: time.Second})
 	if got := s.done(); got != "" {
 		t.Errorf("ends while b runs: %s", got)
 	}
+
 	s.wait(2 * time.Second)
 	if got := s.done(); got != "1 OK" {
 		t.Errorf("ends: %q", got)
@@ -86,6 +95,7 @@ func TestAWorkerStaysThatIsToCreateAnActor(t *testing.T) {
 	s.join("v")
 	s.skip()
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
+
 	s.expect("u: status closing_gracefully", "u: status running")
 	if got := s.done(); got != "1 no-recipients" {
 		t.Errorf("ends: %s", got)
@@ -98,10 +108,12 @@ func TestAWorkerStaysIfItsDataCannotBeCopied(t *testing.T) {
 	s.scatter("c", "u", "x")
 	s.skip()
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
+
 	s.expect("u: status closing_gracefully", "u: status running")
 	if got := s.done(); got != "1 no-recipients x" {
 		t.Errorf("ends: %s", got)
 	}
+
 	s.contains(s.reason, "it holds results with no other replica (1 in total", "x", "no other running worker")
 	if w, _ := s.m.Worker("u"); w.Status != "running" {
 		t.Errorf("u is %s", w.Status)
@@ -118,12 +130,15 @@ func TestRetiringWaitsForAPausedWorker(t *testing.T) {
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
 	s.wait(5 * time.Second)
 	s.expect("u: status closing_gracefully")
+
 	s.status("v", "running")
 	s.expect("v: fetch y=[u] x=[u]")
+
 	s.replica("v", "x")
 	s.status("v", "paused") // partway through the retirement
 	s.wait(5 * time.Second)
 	s.status("v", "running")
+
 	s.replica("v", "y")
 	if got := s.done(); got != "1 OK" {
 		t.Errorf("ends: %s", got)
@@ -139,8 +154,10 @@ func TestRetiringWaitsForAWorkerThatHasJustJoined(t *testing.T) {
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
 	s.wait(time.Second)
 	s.expect("u: status closing_gracefully")
+
 	s.status("v", "running")
 	s.expect("v: fetch x=[u]")
+
 	s.replica("v", "x")
 	if got := s.done(); got != "1 OK" {
 		t.Errorf("ends: %s", got)
@@ -160,6 +177,7 @@ func TestReportsOfOldOrdersChangeNothing(t *testing.T) {
 	s.status("u", "closing_gracefully")
 	s.do(Retire{ID: 2, Address: "v", Timeout: time.Minute})
 	s.expect("v: status closing_gracefully", "u: fetch y=[v]") // u counts as running
+
 	s.status("u", "running")
 	s.status("u", "paused") // initiated by the worker
 	if got := s.m.workers.byAddress["u"].status; got != "paused" {
@@ -174,10 +192,12 @@ func TestAllWorkersStayWhenTheyRetireTogether(t *testing.T) {
 	s.scatter("c", "u", "x")
 	s.scatter("c", "v", "y")
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
+
 	s.do(Retire{ID: 2, Address: "v", Timeout: time.Minute})
 	if got := s.done(); got != "1 no-recipients x; 2 no-recipients y" {
 		t.Errorf("ends: %s", got)
 	}
+
 	for _, w := range s.m.workers.list {
 		if !w.running() {
 			t.Errorf("%s has the status %s", w.address, w.status)
@@ -191,6 +211,7 @@ func TestRetiringDoesNotWaitLongForAPausedWorker(t *testing.T) {
 	s.scatter("c", "u", "x")
 	s.status("v", "paused")
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
+
 	for range 11 {
 		s.wait(time.Second)
 	}
@@ -210,6 +231,7 @@ func TestAWorkerStaysIfTheRecipientsOfItsDataDie(t *testing.T) {
 	s.skip()
 	s.lose("v")
 	s.expect("u: gone v", "w: gone v", "w: fetch x=[u]") // another worker is asked
+
 	s.lose("w")
 	s.expect("u: gone w", "u: status running")
 	if got := s.done(); got != "1 no-recipients x" {
@@ -226,10 +248,12 @@ func TestTwoWorkersCanRetireAtOnce(t *testing.T) {
 	s.skip()
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
 	s.do(Retire{ID: 2, Address: "v", Timeout: time.Minute})
+
 	s.replica("w", "x", "y")
 	if got := s.done(); got != "1 OK; 2 OK" {
 		t.Errorf("ends: %s", got)
 	}
+
 	s.leave("u")
 	s.leave("v")
 	s.states("x memory", "y memory")
@@ -242,11 +266,13 @@ func TestTwoWorkersWithAllReplicasOfAResultDoNotBothLeave(t *testing.T) {
 	s.scatter("c", "v", "y")
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
 	s.do(Retire{ID: 2, Address: "v", Timeout: time.Minute})
+
 	if got := s.done(); got != "2 no-recipients y; 1 no-recipients x" && got != "2 no-recipients x y; 1 no-recipients x" {
 		s.replica("v", "x") // v was asked before its own retirement started
 		got += s.done()
 		t.Logf("ends: %s", got)
 	}
+
 	s.wait(time.Second)
 	s.states("x memory", "y memory")
 }
@@ -258,6 +284,7 @@ func TestRetiringAFrozenWorkerEnds(t *testing.T) {
 	s.join("u", "v")
 	s.scatter("c", "u", "x")
 	s.do(Retire{ID: 1, Address: "u", Timeout: 30 * time.Second})
+
 	for range 40 {
 		s.use("v", 1)
 		s.wait(time.Second)
@@ -266,9 +293,11 @@ func TestRetiringAFrozenWorkerEnds(t *testing.T) {
 		t.Errorf("ends: %s", got)
 	}
 	s.contains(s.reason, "within 30s")
+
 	s.join("w")
 	s.submit("a", onWorker("a", "w"))
 	s.do(Retire{ID: 2, Address: "w", Timeout: 30 * time.Second})
+
 	s.wait(31 * time.Second)
 	if got := s.done(); got != "2 OK" { // the task restarts elsewhere, so nothing is lost
 		t.Errorf("ends: %s", got)
@@ -280,12 +309,15 @@ func TestRetiringGoesOnAsLongAsResultsAreCopied(t *testing.T) {
 	s.join("u", "v")
 	s.scatter("c", "u", "x", "y")
 	s.do(Retire{ID: 1, Address: "u", Timeout: 30 * time.Second, WhileCopying: true})
+
 	for second := range 100 {
 		if second == 20 {
 			s.replica("v", "x")
 		}
+
 		s.use("v", 1)
 		s.wait(time.Second)
+
 		if got := s.done(); got != "" {
 			if got != "1 timeout y" || second < 59 || second > 61 {
 				t.Errorf("after %d seconds: %s", second, got)
@@ -293,6 +325,7 @@ func TestRetiringGoesOnAsLongAsResultsAreCopied(t *testing.T) {
 			return
 		}
 	}
+
 	t.Error("it does not end")
 }
 
@@ -302,14 +335,17 @@ func TestAWorkerCanBeRetiredTwiceAtOnce(t *testing.T) {
 	s.scatter("c", "u", "x")
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
 	s.do(Retire{ID: 2, Address: "u", Timeout: time.Minute})
+
 	s.do(CancelOperation{ID: 2})
 	if w, _ := s.m.Worker("u"); w.Status != "closing_gracefully" {
 		t.Errorf("u is %s while it still retires", w.Status)
 	}
+
 	s.lose("v")
 	if w, _ := s.m.Worker("u"); w.Status != "running" {
 		t.Errorf("u is %s", w.Status)
 	}
+
 	s.do(Retire{ID: 3, Address: "nobody", Timeout: time.Minute})
 	if got := s.done(); !strings.HasSuffix(got, "3 gone") {
 		t.Errorf("ends: %s", got)
@@ -324,6 +360,7 @@ func TestRetiringMaintainsTheNumberOfReplicas(t *testing.T) {
 	s.do(Replicate{ID: 1, Keys: ks("x"), N: 2, Workers: []string{"u", "v"}, Timeout: time.Minute})
 	s.replica("v", "x")
 	s.do(Retire{ID: 2, Address: "u", Timeout: time.Minute})
+
 	s.replica("w", "x")
 	if got := s.holding("x"); got != "v w" || s.done() != "1 OK; 2 OK" {
 		t.Errorf("x is on %s", got)
@@ -337,6 +374,7 @@ func TestRetiringDropsWhatAllOtherWorkersHave(t *testing.T) {
 	s.do(Replicate{ID: 1, Keys: ks("x"), Timeout: time.Minute})
 	s.replica("v", "x")
 	s.replica("w", "x")
+
 	s.do(Retire{ID: 2, Address: "u", Timeout: time.Minute})
 	if got := s.holding("x"); got != "v w" || s.done() != "1 OK; 2 OK" {
 		t.Errorf("x is on %s", got)
@@ -347,15 +385,22 @@ func TestRetiringDropsWhatAllOtherWorkersHave(t *testing.T) {
 func TestRetiringTriesAFailedCopyAgainWhileOthersAreUnderWay(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
-	s.do(UpdateData{Client: "c", WhoHas: wire.KeyAddresses{{Key: ks("x")[0], Addresses: []string{"u"}}, {Key: ks("large")[0], Addresses: []string{"u"}}},
-		Nbytes: wire.KeySizes{{Key: ks("x")[0], Nbytes: 8}, {Key: ks("large")[0], Nbytes: 1e10}}})
+
+	s.do(UpdateData{
+		Client: "c",
+		WhoHas: wire.KeyAddresses{{Key: ks("x")[0], Addresses: []string{"u"}}, {Key: ks("large")[0], Addresses: []string{"u"}}},
+		Nbytes: wire.KeySizes{{Key: ks("x")[0], Nbytes: 8}, {Key: ks("large")[0], Nbytes: 1e10}},
+	})
+
 	s.skip()
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Hour})
 	s.expect("u: status closing_gracefully", "v: fetch large=[u]", "w: fetch x=[u]")
+
 	s.now = s.now.Add(acquireTimeout + time.Second)
 	for _, w := range []string{"u", "v", "w"} {
 		s.use(w, 1)
 	}
+
 	s.wait(0)
 	s.expect("v: fetch x=[u]")
 }
@@ -369,13 +414,16 @@ func TestAWorkerThatEndsAnywaySavesWhatItCan(t *testing.T) {
 	s.join("v")
 	s.skip()
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
+
 	s.expect("u: status closing_gracefully", "u: status running")
 	if got := s.done(); got != "1 no-recipients" {
 		t.Errorf("ends: %s", got)
 	}
 	s.contains(s.reason, "1 actors", "release their futures")
+
 	s.do(Retire{ID: 2, Address: "u", Leaves: true, Timeout: time.Minute})
 	s.expect("u: status closing_gracefully", "v: fetch x=[u]")
+
 	s.replica("v", "x")
 	if got := s.done(); got != "2 OK" {
 		t.Errorf("ends: %s", got)
@@ -388,12 +436,14 @@ func TestAPausedWorkerSavesSmallResultsOfOneThatEndsAnyway(t *testing.T) {
 	for _, name := range []string{"u", "v"} {
 		s.do(AddWorker{Address: name, NThreads: 1, Status: "running", Runtimes: []string{"go"}})
 	}
+
 	s.scatter("c", "u", "x")
 	s.status("u", "paused")
 	s.status("v", "paused")
 	s.skip()
 	s.do(Retire{ID: 1, Address: "u", Leaves: true, Timeout: time.Minute})
 	s.expect("u: status closing_gracefully", "v: fetch x=[u]")
+
 	s.replica("v", "x")
 	if got := s.done(); got != "1 OK" {
 		t.Errorf("ends: %s", got)
@@ -408,13 +458,16 @@ func TestAWorkerKeepsResultsUntilOnesThatStayHaveThem(t *testing.T) {
 	s.skip()
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
 	s.expect("u: status closing_gracefully", "v: fetch x=[u]")
+
 	s.join("w")
 	s.do(Retire{ID: 2, Address: "v", Timeout: time.Minute})
 	s.skip()
 	s.replica("v", "x")
 	s.expect()
+
 	s.replica("w", "x")
 	s.expect("u: drop x")
+
 	s.wait(time.Second)
 	s.expect("v: drop x")
 	if got := s.done(); got != "2 OK; 1 OK" {
@@ -431,6 +484,7 @@ func TestRetiringCopiesWhatOnlyASilentWorkerHas(t *testing.T) {
 	s.use("u", 1)
 	s.use("w", 1)
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
+
 	s.replica("w", "x")
 	if got := s.holding("x"); got != "v w" || s.done() != "1 OK" {
 		t.Errorf("x is on %s", got)
@@ -441,8 +495,16 @@ func TestRetiringCopiesWhatOnlyASilentWorkerHas(t *testing.T) {
 func leakingWorkers(t *testing.T) *script {
 	s := newScript(t)
 	for _, name := range []string{"u", "v"} {
-		s.do(AddWorker{Address: name, Name: "name-" + name, Nanny: "nanny-" + name, NThreads: 1, Status: "running", Runtimes: []string{"go", "python"}})
+		s.do(AddWorker{
+			Address:  name,
+			Name:     "name-" + name,
+			Nanny:    "nanny-" + name,
+			NThreads: 1,
+			Status:   "running",
+			Runtimes: []string{"go", "python"},
+		})
 	}
+
 	s.scatter("c", "u", "x")
 	s.status("u", "paused")
 	s.status("v", "paused")
@@ -456,16 +518,20 @@ func TestASuccessorTakesTheResultsBeforeItGetsTasks(t *testing.T) {
 	if got := s.done(); got != "1 no-recipients x" {
 		t.Fatalf("without waiting for v: %q", got)
 	}
+
 	s.do(AddWorker{Address: "u2", Name: "name-u", Nanny: "nanny-u", NThreads: 1, Status: "running"})
 	s.submit("a", "a")
 	s.do(Retire{ID: 2, Address: "u", Replaced: true, Timeout: time.Minute})
 	s.expect("u2: fetch x=[u]")
+
 	s.replica("u2", "x")
 	if got := s.done(); got != "2 OK" {
 		t.Errorf("ends: %s", got)
 	}
+
 	s.leave("u")
 	s.states("x memory", "a processing")
+
 	ends := s.m.RestartsOf("u2")
 	if ends.Count != 1 || ends.Last.Kind() != "replaced" || s.m.workers.byName["name-u"].address != "u2" {
 		t.Errorf("%+v", ends)
@@ -477,10 +543,12 @@ func TestAReplacedWorkerDoesNotWaitForARecipientThatPauses(t *testing.T) {
 	s.status("v", "running")
 	s.do(Retire{ID: 1, Address: "u", Replaced: true, Timeout: time.Minute})
 	s.expect("v: fetch x=[u]")
+
 	s.status("v", "paused")
 	if got := s.done(); got != "1 no-recipients x" {
 		t.Errorf("ends: %q", got)
 	}
+
 	s.do(CancelReplacement{Address: "u"})
 	s.status("u", "running")
 	s.submit("a", onWorker("a", "name-u"))

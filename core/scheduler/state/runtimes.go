@@ -40,6 +40,7 @@ func (e StartedRuntime) apply(m *Machine) {
 	if w == nil || !w.supportsRuntime(e.Runtime) {
 		return
 	}
+
 	w.registration.Versions = e.Versions
 	w.startedPython = w.startedPython || e.Runtime == pythonRuntime
 	m.workers.updatePoolOf(w)
@@ -55,18 +56,22 @@ func (e WithdrawRuntime) apply(m *Machine) {
 	if w == nil || !w.supportsRuntime(e.Runtime) {
 		return
 	}
+
 	r := &w.registration // snapshots share its slices and maps
 	r.Runtimes = slices.DeleteFunc(slices.Clone(r.Runtimes), func(name string) bool { return name == e.Runtime })
 	withdrawn := map[string]string{e.Runtime: e.Reason}
 	maps.Copy(withdrawn, r.Withdrawn)
 	r.Withdrawn = withdrawn
+
 	if d := m.workers.departed[e.Runtime]; d != nil && d.registration.Host == r.Host {
 		delete(m.workers.departed, e.Runtime) // it would fail in the same way
 	}
+
 	m.workers.updatePoolOf(w)
 	if e.Runtime == pythonRuntime {
 		m.shuffles.restartAllOf(w, "cannot run Python")
 	}
+
 	for _, t := range w.processing {
 		if t.restrictions.runtime == e.Runtime {
 			m.transitions.recommend(t, Released)
@@ -113,7 +118,9 @@ func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
 
 	pools := ix.ownPools()
 	counts := l.selects
-	narrowed := slices.ContainsFunc(ix.list, counts) || slices.ContainsFunc(pools, func(p *workerPool) bool { return counts(p.next) })
+	narrowed := slices.ContainsFunc(ix.list, counts) || slices.ContainsFunc(pools, func(p *workerPool) bool {
+		return counts(p.next)
+	})
 	if !narrowed {
 		counts = func(*worker) bool { return true }
 	}
@@ -127,7 +134,10 @@ func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
 		}
 		provider := runtimes.Provider{Class: w.registration.Class, Runtimes: w.registration.Runtimes}
 		if w.hasWithdrawn(l.runtime) {
-			provider.Withdrawal = runtimes.Withdrawal{Worker: w.registration.Name, Reason: w.registration.Withdrawn[l.runtime]}
+			provider.Withdrawal = runtimes.Withdrawal{
+				Worker: w.registration.Name,
+				Reason: w.registration.Withdrawn[l.runtime],
+			}
 		}
 		providers = append(providers, provider)
 	}
@@ -135,7 +145,12 @@ func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
 		switch next := &p.next.registration; {
 		case !counts(p.next):
 		case !p.maySupport(l.runtime):
-			providers = append(providers, runtimes.Provider{Pool: p.title(), Class: next.Class, Runtimes: next.Runtimes, Withdrawal: p.withdrawn[l.runtime]})
+			providers = append(providers, runtimes.Provider{
+				Pool:       p.title(),
+				Class:      next.Class,
+				Runtimes:   next.Runtimes,
+				Withdrawal: p.withdrawn[l.runtime],
+			})
 		case p.Maximum > 0:
 			return runtimeSupport{}
 		default:
@@ -242,21 +257,26 @@ func (m *Machine) Runtimes() (all map[string]RuntimeInfo, complete bool) {
 			all[name] = RuntimeInfo{w.registration.Schemas[name], all[name].Workers + count}
 		}
 	}
+
 	ix := &m.workers
 	for name, w := range ix.departed {
 		all[name] = RuntimeInfo{Schema: w.registration.Schemas[name]}
 	}
+
 	for _, w := range ix.lost {
 		if m.event.now.Sub(w.lastSeen) < rejoinTimeout {
 			add(w, 0)
 		}
 	}
+
 	for _, p := range ix.pools {
 		add(p.next, 0)
 	}
+
 	for _, w := range ix.list {
 		add(w, 1)
 	}
+
 	pools := ix.ownPools()
 	unknown := slices.ContainsFunc(pools, func(p *workerPool) bool { return !p.knowsRuntimes() })
 	return all, m.placement.failsUnsupported("") && len(ix.list)+len(pools) > 0 && !unknown

@@ -19,9 +19,11 @@ func TestAWorkerOfGoAndPythonGetsTheTasksOfBothInItsOwnForm(t *testing.T) {
 	s.do(ofBoth("b"))
 	s.submit("y z", "x", "y<-x", goDef("z<-x"))
 	s.finish("b", "x", 7)
+
 	for key, runtime := range map[string]string{"y": "", "z": "go"} { // Python tasks do not specify a runtime
 		c := s.run("b", key)
-		if c.Runtime != runtime || len(c.InputSizes) != 1 || c.InputSizes[0] != 7 || len(c.Nbytes)+len(c.WhoHas[0].Addresses) > 0 {
+		if c.Runtime != runtime || len(c.InputSizes) != 1 || c.InputSizes[0] != 7 ||
+			len(c.Nbytes)+len(c.WhoHas[0].Addresses) > 0 {
 			t.Errorf("the worker got %s as %+v", key, c)
 		}
 	}
@@ -42,10 +44,12 @@ func TestResultsGoFromPythonToGoAndBack(t *testing.T) {
 	s.join("dask")
 	s.do(AddWorker{Address: "go", Name: "go", NThreads: 1, Status: "running", Runtimes: []string{"go"}})
 	s.submit("z", "x", goDef("y<-x"), "z<-y")
+
 	s.finish("dask", "x")
 	if c := s.run("go", "y"); len(c.WhoHas[0].Addresses) != 1 || c.WhoHas[0].Addresses[0] != "dask" {
 		t.Errorf("the task of Go got %+v", c)
 	}
+
 	s.finish("go", "y")
 	if c := s.run("dask", "z"); c.WhoHas[0].Addresses[0] != "go" {
 		t.Errorf("the task of Python got %+v", c)
@@ -84,6 +88,7 @@ func poolOf(name, runtimes string, workers ...string) WorkerPool {
 	if runtimes != "" {
 		p.Runtimes = map[string]string{}
 	}
+
 	for r := range strings.FieldsSeq(runtimes) {
 		p.Runtimes[r] = ""
 	}
@@ -109,7 +114,8 @@ func TestStrictSaturationLimitsOnlyPythonTasks(t *testing.T) {
 	for runtime, pipelined := range map[string]bool{"go": true, "python": false} {
 		s := newScript(t)
 		s.do(ofClass("w", "threadpool", "go", "python"))
-		s.submit("z", defOf(runtime, "x-0"), defOf(runtime, "x-1"), defOf(runtime, "x-2"), defOf(runtime, "x-3"), "z<-x-0,x-1,x-2,x-3")
+		s.submit("z", defOf(runtime, "x-0"), defOf(runtime, "x-1"), defOf(runtime, "x-2"),
+			defOf(runtime, "x-3"), "z<-x-0,x-1,x-2,x-3")
 		s.timed("w", s.m.Processing("w")[0].String(), time.Microsecond)
 		if got := len(s.m.Processing("w")); got > 1 != pipelined {
 			t.Errorf("the worker has %d tasks of runtime %s", got, runtime)
@@ -127,10 +133,12 @@ func TestWithdrawalMovesTasksWithoutBlame(t *testing.T) {
 	s.skip()
 	s.withdraw("a")
 	s.expect("a: free actor x", "b: compute x", "b: compute actor")
+
 	s.withdraw("a")
 	s.reschedule("a", "x") // reports that crossed the withdrawal
 	s.fail("a", "actor")
 	s.expect()
+
 	s.submit("y", "y")
 	if s.where("g") != "a" || s.where("y") != "b" {
 		t.Errorf("g runs on %q, and y on %q", s.where("g"), s.where("y"))
@@ -173,6 +181,7 @@ func TestPolicyForUnsupportedTasks(t *testing.T) {
 		p.Maximum = 0
 		return p
 	}
+
 	fail := failUnsupported
 	for name, c := range map[string]struct {
 		config   func(*Config)
@@ -222,12 +231,14 @@ func TestPolicyForUnsupportedTasks(t *testing.T) {
 			})
 			s.loads(c.pools...)
 			s.do(ofClass("w", "old", "go"))
+
 			if c.before != nil {
 				c.before(s)
 			}
 			if _, complete := s.m.Runtimes(); complete != c.complete {
 				t.Errorf("complete is %t", complete)
 			}
+
 			s.m.Apply(s.now, graph("y", "x", "y<-x"))
 			got := "waits"
 			if warnings := s.m.Drain().UnsupportedTasks; len(warnings) == 1 && warnings[0].Client == "c" {
@@ -269,6 +280,7 @@ func TestErrorsOfUnsupportedTasksNameTheFix(t *testing.T) {
 		if c.runtime == "python" {
 			s = newScript(t, failUnsupported)
 		}
+
 		s.loads(poolOf("", "", "w"))
 		s.do(c.worker)
 		s.submit("x", defOf(c.runtime, "x"))
@@ -328,11 +340,13 @@ func TestRuntimesPreferTheNewestWorkersSchema(t *testing.T) {
 	pool.Runtimes["sql"] = "described"
 	pool.Runtimes["shell"] = "shell"
 	s.loads(pool)
+
 	for _, name := range []string{"old", "new"} {
 		w := ofClass(name, "db", "go", "sql")
 		w.Schemas = map[string]string{"sql": name}
 		s.do(w)
 	}
+
 	want := map[string]RuntimeInfo{"go": {"", 2}, "sql": {"new", 2}, "shell": {"shell", 0}}
 	if got, complete := s.m.Runtimes(); !maps.Equal(got, want) || !complete {
 		t.Errorf("got %v and complete %t", got, complete)
@@ -353,6 +367,7 @@ func TestUnsupportedTasks_PythonWaitsForALateWorker(t *testing.T) {
 // warningFor submits a Python task and returns the warning that its client gets.
 func (s *script) warningFor(key string) string {
 	s.t.Helper()
+
 	s.m.Apply(s.now, graph(key, key))
 	warnings := s.m.Drain().UnsupportedTasks
 	if len(warnings) != 1 {

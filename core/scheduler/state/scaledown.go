@@ -10,14 +10,18 @@ type ScaleDown struct {
 	// N is the number of workers to close. A negative value closes every idle worker
 	// whose memory is not needed to hold results.
 	N int
+
 	// Minimum is the minimum number of workers to keep.
 	Minimum int
+
 	// MemoryRatio is the required ratio of the remaining workers' memory to the size of
 	// the results. It applies only if N is negative, and defaults to 2.
 	MemoryRatio float64
+
 	// Valid lists the addresses of the workers that may be closed; nil allows any worker.
 	// Ties are broken in favor of closing earlier entries.
 	Valid []string
+
 	// Group maps a worker to a group name, such as its host. Workers in a group are
 	// closed together or not at all. If Group is nil, workers are closed individually.
 	Group func(WorkerInfo) string
@@ -31,26 +35,32 @@ func (m *Machine) WorkersToClose(options ScaleDown) (addresses []string) {
 	if options.N == 0 || (options.N < 0 && m.recovery != nil) { // workers only look idle during a recovery
 		return nil
 	}
+
 	if !(options.MemoryRatio > 0) {
 		options.MemoryRatio = 2
 	}
+
 	budget := memoryBudgetOf(m.workers.list)
 	for _, w := range m.workers.list {
 		budget.needed += float64(w.nbytes) * options.MemoryRatio
 	}
+
 	for _, g := range m.scaling.closeGroups(options) {
 		n := len(addresses) + len(g.workers)
 		if (options.N >= 0 && n > options.N) || len(m.workers.list)-n < options.Minimum {
 			break
 		}
+
 		budget.subtract(memoryBudgetOf(g.workers))
 		if options.N < 0 && (g.cost.busy > 0 || !budget.isSufficient()) {
 			break
 		}
+
 		for _, w := range g.workers {
 			addresses = append(addresses, w.address)
 		}
 	}
+
 	return addresses
 }
 
@@ -72,25 +82,30 @@ func (s *scaling) closeGroups(options ScaleDown) []*closeGroup {
 	for i, a := range options.Valid {
 		valid[a] = i + 1
 	}
+
 	for _, w := range s.workers.list {
 		name := w.address
 		if options.Group != nil {
 			name = options.Group(w.info())
 		}
+
 		g := byName[name]
 		if g == nil {
 			g = &closeGroup{}
 			byName[name] = g
 			groups = append(groups, g)
 		}
+
 		// When a fixed number must close, workers that just joined are eligible too.
 		// Otherwise a worker that holds results would have to transfer them to the new
 		// one.
 		canEnd := w.isStaying() || (w.status == statusInit && options.N > 0)
-		if (options.Valid == nil || valid[w.address] > 0) && w.seceded == 0 && w.actors == 0 && !s.shuffles.includes(w) && canEnd {
+		if (options.Valid == nil || valid[w.address] > 0) && w.seceded == 0 && w.actors == 0 &&
+			!s.shuffles.includes(w) && canEnd {
 			g.add(w)
 		}
 	}
+
 	groups = slices.DeleteFunc(groups, func(g *closeGroup) bool { return len(g.workers) == 0 })
 	slices.SortStableFunc(groups, func(a, b *closeGroup) int {
 		return cmp.Or(compareCloseCost(a, b), cmp.Compare(valid[a.workers[0].address], valid[b.workers[0].address]))

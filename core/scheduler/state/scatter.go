@@ -17,6 +17,7 @@ func (e UpdateData) apply(m *Machine) {
 	for _, n := range e.Nbytes {
 		sizes[n.Key] = n.Nbytes
 	}
+
 	for _, h := range e.WhoHas {
 		t := m.tasks.Get(h.Key)
 		if t == nil {
@@ -26,6 +27,7 @@ func (e UpdateData) apply(m *Machine) {
 		if n, ok := sizes[h.Key]; ok {
 			m.setNbytes(t, n)
 		}
+
 		if e.Client != "" {
 			c := m.getOrAddClient(e.Client)
 			c.addWant(t)
@@ -33,14 +35,17 @@ func (e UpdateData) apply(m *Machine) {
 				m.reportToClient(c, t)
 			}
 		}
+
 		for _, a := range h.Addresses {
 			if w := m.workers.byAddress[a]; w != nil {
 				m.addScatteredReplica(t, w)
 			}
 		}
+
 		if t.state != Released {
 			continue
 		}
+
 		if t.hasRunSpec() { // the workers that received the data have left
 			m.transitions.recommend(t, Waiting)
 		} else {

@@ -67,20 +67,24 @@ func (p *placement) pushQueued(t *task) {
 	if q == nil {
 		q = s.newQueue(t.lane)
 	}
+
 	p.lastStamp++
 	q.push(t, p.lastStamp)
 	s.length++
 	p.shares.countQueued(t.lane, 1)
+
 	if q.length > 1 {
 		if s.turns.Len() > 1 && q.peek() == t {
 			p.rerankQueue(q)
 		}
 		return
 	}
+
 	if s.turns.Len() == 1 {
 		other := s.turns.First()
 		other.rank = p.rankOf(other.peek())
 	}
+
 	q.rank = p.rankOf(t)
 	s.turns.Push(q)
 }
@@ -91,9 +95,11 @@ func (s *sharedQueue) newQueue(l *lane) *laneQueue {
 	if q == nil {
 		q = &laneQueue{taskQueue: newTaskQueue(), owner: s}
 	}
+
 	if s.byLane == nil {
 		s.byLane = map[*lane]*laneQueue{}
 	}
+
 	s.byLane[l] = q
 	q.lane = l
 	q.shareIndex = len(l.share.queues)
@@ -109,10 +115,12 @@ func (p *placement) removeQueued(t *task) {
 	q.remove(t)
 	s.length--
 	p.shares.countQueued(t.lane, -1)
+
 	if q.length > 0 {
 		p.rerankQueue(q)
 		return
 	}
+
 	s.turns.Remove(q.index)
 	delete(s.byLane, q.lane)
 	list := t.lane.share.queues
@@ -132,6 +140,7 @@ func (p *placement) rerankQueue(q *laneQueue) {
 	if turns.Len() == 1 {
 		return
 	}
+
 	if r := p.rankOf(q.peek()); r != q.rank {
 		turns.Remove(q.index)
 		q.rank = r
@@ -148,6 +157,7 @@ func (s *sharedQueue) check(queued map[*task]int, report reportFunc) {
 		if q.index != i || q.length == 0 || s.byLane[q.lane] != q {
 			report("a lane's queue is empty or incorrectly indexed", "")
 		}
+
 		q.each(func(t *task) {
 			if t.lane != q.lane || &t.restrictions.queue != s {
 				report("in the wrong queue", t.key)
@@ -157,6 +167,7 @@ func (s *sharedQueue) check(queued map[*task]int, report reportFunc) {
 			}
 		})
 	}
+
 	if length != s.length || len(s.byLane) != s.turns.Len() {
 		report("incorrect queue length", "")
 	}

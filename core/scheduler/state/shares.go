@@ -77,13 +77,16 @@ func (m *Machine) shareOf(id string) *share {
 		for i := range s.lanes {
 			s.lanes[i] = lane{share: s, index: i}
 		}
+
 		ix.takeTurn(s)
 		ix.byClient[s.client] = s
 		ix.list = append(ix.list, s)
+
 		if c := m.clients.byID[id]; c != nil {
 			m.describeShare(c)
 		}
 	}
+
 	return s
 }
 
@@ -94,6 +97,7 @@ func (m *Machine) describeShare(c *client) {
 		return
 	}
 	s.program = c.program
+
 	if c.weight > 0 && c.weight != s.weight {
 		s.weight = min(max(c.weight, minWeight), maxWeight)
 		m.journal.add(record.Weights.Put(s.client, s.weight))
@@ -106,20 +110,24 @@ func (m *Machine) fadeShares() {
 	ix := &m.placement.shares
 	factor := usageDecay(m.event.now.Sub(ix.lastFaded))
 	ix.lastFaded = m.event.now
+
 	ix.list = slices.DeleteFunc(ix.list, func(s *share) bool {
 		s.Recent *= factor
 		for i := range s.lanes {
 			s.lanes[i].Recent *= factor
 		}
+
 		if s.tasks > 0 || (!s.Unused() && m.clients.byID[s.client] != nil) {
 			return false
 		}
+
 		delete(ix.byClient, s.client)
 		if s.weight != 1 {
 			m.journal.add(record.Weights.Delete(s.client))
 		}
 		return true
 	})
+
 	for _, l := range m.placement.queues {
 		for _, q := range l.queue.turns.Items() {
 			q.rank = m.placement.rankOf(q.peek())
@@ -196,10 +204,12 @@ func (p *placement) countAssigned(t *task, n int) {
 	threads := n * t.restrictions.threads
 	t.processingOn.extraSlots += threads - n
 	ix.activeLanes -= l.active()
+
 	l.Add(threads, t.claim, overtaking)
 	l.share.Add(threads, t.claim, overtaking)
 	ix.all.Add(threads, t.claim, overtaking)
 	ix.activeLanes += l.active()
+
 	if overtaking {
 		*t.processingOn.line.overtakers(t.is(flagOvertakingShort)) += n
 	}
@@ -221,12 +231,14 @@ func (p *placement) charge(t *task, times []wire.StartStop) {
 	if t.is(flagSeceded) { // it was not using a thread
 		return
 	}
+
 	ran := 0.0
 	for i := range times {
 		if d := times[i].Stop - times[i].Start; times[i].Action == "compute" && d > 0 && d < maxSeconds {
 			ran += d
 		}
 	}
+
 	amount := t.work(chargeFor(ran))
 	t.lane.Recent += amount
 	t.lane.share.Recent += amount
@@ -253,9 +265,11 @@ const maxHandicap = 0.05
 // whose turn it is, so that it does not get every thread until it has caught up. It starts a
 // fraction of a task behind, so that a succession of new programs cannot starve an old one.
 func (p *placement) joinRivals(s *share) {
-	if len(s.queues) > 0 || s.Assigned > p.workers.threads || (p.shares.queued == 0 && p.shares.all.Assigned == s.Assigned) {
+	if len(s.queues) > 0 || s.Assigned > p.workers.threads ||
+		(p.shares.queued == 0 && p.shares.all.Assigned == s.Assigned) {
 		return
 	}
+
 	level := math.Inf(1)
 	consider := func(t *task) {
 		if t != nil && t.lane.share != s {
@@ -266,6 +280,7 @@ func (p *placement) joinRivals(s *share) {
 	for _, l := range p.queues {
 		consider(l.queue.peek())
 	}
+
 	if p.shares.queued == 0 {
 		for _, w := range p.workers.list[:min(len(p.workers.list), maxComparedWorkers)] {
 			if w.usedSlots() > w.sharedSlots {
@@ -273,6 +288,7 @@ func (p *placement) joinRivals(s *share) {
 			}
 		}
 	}
+
 	if !math.IsInf(level, 1) {
 		s.Recent = max(s.Recent, level*s.weight)
 	}

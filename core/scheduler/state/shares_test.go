@@ -24,12 +24,15 @@ type sharedRun struct {
 
 func newSharedRun(tb testing.TB, workers, threads int, saturation float64) *sharedRun {
 	tb.Helper()
+
 	r := &sharedRun{durations: map[string]float64{}, done: map[string]int{}, serials: map[string]int{}}
 	r.clusterRun = newClusterRun(tb, workload{nbytes: 8}, workers, threads, func(c *Config) { c.WorkerSaturation = saturation })
+
 	for _, w := range r.m.workers.list {
 		w.registration.GDask = true
 		w.registration.Runtimes = []string{pythonRuntime, "go"}
 	}
+
 	r.secondsOf = func(k wire.Key) float64 { return r.durations[k.Prefix()] }
 	r.finished = func(k wire.Key) {
 		r.done[k.Prefix()]++
@@ -43,6 +46,7 @@ func jobKey(job string, i int) wire.Key { return wire.StrKey(fmt.Sprint(job, "-"
 // flat returns a graph of n more independent tasks of a job.
 func (r *sharedRun) flat(client, job string, n int, seconds float64) UpdateGraph {
 	r.durations[job] = seconds
+
 	g := UpdateGraph{Client: client}
 	for i := range n {
 		k := jobKey(job, r.serials[job])
@@ -56,6 +60,7 @@ func (r *sharedRun) flat(client, job string, n int, seconds float64) UpdateGraph
 // chained turns a flat graph into chains of the given length, of which only the ends are wanted.
 func chained(g UpdateGraph, length int) UpdateGraph {
 	g.Keys = nil
+
 	for i := range g.Tasks {
 		if i%length > 0 {
 			g.Tasks[i].Dependencies = []wire.Key{g.Tasks[i-1].Key}
@@ -70,20 +75,24 @@ func chained(g UpdateGraph, length int) UpdateGraph {
 // runUntil runs the cluster until the condition holds, and returns the seconds that passed.
 func (r *sharedRun) runUntil(ok func() bool) float64 {
 	r.t.Helper()
+
 	began := r.now
 	for !ok() {
 		if r.events.Len() == 0 {
 			r.t.Fatalf("the cluster is idle after finishing %v", r.done)
 		}
+
 		e := r.events.Pop()
 		for e.at-r.lastTick > 500*time.Millisecond {
 			r.lastTick += 500 * time.Millisecond
 			r.now = r.lastTick
 			r.do(Tick{})
 		}
+
 		r.now = max(r.now, e.at)
 		e.do()
 	}
+
 	if broken := r.m.Check(); len(broken) > 0 {
 		r.t.Fatal(broken)
 	}
@@ -109,8 +118,10 @@ func (r *sharedRun) wait(g UpdateGraph) float64 {
 // checkShare runs for a while and checks job's part of the thread time that all jobs get.
 func (r *sharedRun) checkShare(job string, seconds, want float64) {
 	r.t.Helper()
+
 	clear(r.done)
 	r.runFor(seconds)
+
 	total := 0.0
 	for name, n := range r.done {
 		total += float64(n) * r.durations[name]
@@ -140,6 +151,7 @@ var largeJobs = map[string]func(r *sharedRun){
 		for i := range g.Tasks {
 			g.Tasks[i].Dependencies = ks("barrier-0")
 		}
+
 		r.do(r.flat("c", "barrier", 1, 0.001))
 		r.do(g)
 		for _, k := range g.Keys {
@@ -171,11 +183,13 @@ func TestATinyGraphDoesNotWaitForSmallOnes(t *testing.T) {
 	r.runFor(0.01)
 	r.do(r.flat("c", "large", 16, 0.1)) // the last batch of a map
 	r.do(r.flat("c", "small", maxSmallTasks, 0.1))
+
 	r.runFor(0.53)
 	if took := r.wait(r.flat("c", "tiny", 2, 0.01)); took > 0.23 {
 		t.Errorf("two tasks took %.2f s", took)
 	}
-	if took := r.runUntil(func() bool { return r.done["small"] == maxSmallTasks }); took > 5 || r.m.tasks.Get(jobKey("large", 2000)).state != Queued {
+	if took := r.runUntil(func() bool { return r.done["small"] == maxSmallTasks }); took > 5 ||
+		r.m.tasks.Get(jobKey("large", 2000)).state != Queued {
 		t.Errorf("after %.2f s, finished %v", took, r.done)
 	}
 }
@@ -226,9 +240,11 @@ func TestProgramsShareThreadsByWeight(t *testing.T) {
 			if c.name == "minutes" && math.IsInf(saturation, 1) {
 				continue // a backlog of long tasks keeps more than its share
 			}
+
 			t.Run(fmt.Sprint(c.name, "/", saturation), func(t *testing.T) {
 				r := newSharedRun(t, c.workers, c.threads, saturation)
 				r.do(AddClient{ID: "other", Weight: c.weight})
+
 				period := max(60*max(c.first, c.second), 0.5)
 				submit := func(client, job string, seconds float64) {
 					g := r.flat(client, job, int(2*period*float64(c.workers*c.threads)/seconds), seconds)
@@ -252,13 +268,16 @@ func TestPriorityComesBeforeShares(t *testing.T) {
 		r.do(AddClient{ID: "c", Weight: 100})
 		r.do(r.flat("c", "large", 500, 0.1))
 		r.runFor(1)
+
 		urgent := r.flat("other", "urgent", 200, 0.1)
 		for i := range urgent.Tasks {
 			urgent.Tasks[i].Priority = 1
 		}
+
 		r.do(urgent)
 		r.runFor(0.35)
 		clear(r.done)
+
 		r.runFor(4)
 		if r.done["large"] > 0 {
 			t.Errorf("saturation %v: finished %v", saturation, r.done)
@@ -276,18 +295,22 @@ func TestLargeJobsOfOneProgramRunInOrder(t *testing.T) {
 	for range 600 {
 		submit(r.flat("c", "loop", 1, 0.1))
 	}
+
 	for _, job := range []string{"first", "second"} {
 		r.runFor(1)
 		submit(r.flat("c", job, maxSmallTasks+1, 0.1))
 	}
+
 	r.runFor(1)
 	for _, n := range []int{64, 128, 256, 16} { // a Go map, whose first and last batches are small
 		submit(r.flat("c", "batches", n, 0.1))
 		r.now += time.Microsecond
 	}
+
 	r.runUntil(func() bool { return len(r.order) == len(want) })
 	sentEarly := func(k wire.Key) bool { return k == jobKey("batches", 0) || k == jobKey("batches", 1) }
 	r.order = slices.DeleteFunc(r.order, sentEarly)
+
 	want = slices.DeleteFunc(want, sentEarly)
 	if !slices.Equal(r.order, want) {
 		t.Errorf("ran %v", names(r.order))
@@ -301,6 +324,7 @@ func TestSharingKeepsResultsFewAndLocal(t *testing.T) {
 		for _, client := range clients {
 			g := r.flat(client, "job"+client, 1800, 0.1)
 			g.Keys = nil
+
 			for i := 8; i < len(g.Tasks); i += 9 {
 				for _, d := range g.Tasks[i-8 : i] {
 					g.Tasks[i].Dependencies = append(g.Tasks[i].Dependencies, d.Key)
@@ -309,9 +333,11 @@ func TestSharingKeepsResultsFewAndLocal(t *testing.T) {
 			}
 			r.do(g)
 		}
+
 		r.runUntil(func() bool { return len(r.order) == 1800*len(clients) })
 		return r.maxResults, r.transfers
 	}
+
 	results, transfers := run("c")
 	if both, moved := run("c", "other"); both > 3*results || moved > 2*1600/10 { // a tenth of the inputs
 		t.Errorf("%d results on a worker and %d transfers; one program alone has %d and %d", both, moved, results, transfers)
@@ -328,6 +354,7 @@ func TestSmallGraphsCannotStarveALargeOne(t *testing.T) {
 		r.runFor(1)
 		submitted := 0
 		count := r.finished
+
 		submit := func() {
 			submitted++
 			r.m.shareOf("c").lastLarge = time.Time{} // as if after a pause
@@ -339,9 +366,11 @@ func TestSmallGraphsCannotStarveALargeOne(t *testing.T) {
 				submit()
 			}
 		}
+
 		for range 12 {
 			submit()
 		}
+
 		clear(r.done)
 		r.runFor(20)
 		if r.done["large"] < map[string]int{"one program": 250, "new programs": 800 / 13 / 2}[name] || r.done["small"] < 350 {
@@ -354,11 +383,13 @@ func TestNestedGraphsBuyNoShare(t *testing.T) {
 	r := newSharedRun(t, 2, 2, 1.1)
 	r.do(r.flat("c", "parent", 1000, 0.1))
 	r.do(r.flat("other", "second", 1000, 0.1))
+
 	for i := range 10 {
 		g := r.flat(fmt.Sprint("task-client-", i), "nested", 50, 0.1)
 		g.SubmittingTask = jobKey("parent", 0)
 		r.do(g)
 	}
+
 	r.runFor(1)
 	r.checkShare("second", 10, 0.5)
 	if r.done["parent"] > 0 {
@@ -370,11 +401,13 @@ func TestFireAndForgetKeepsItsShareUntilItIsDone(t *testing.T) {
 	r := newSharedRun(t, 2, 2, 1.1)
 	r.do(r.flat("c", "first", 500, 0.1))
 	r.do(AddClient{ID: "other", Weight: 3})
+
 	g := r.flat("other", "second", 400, 0.1)
 	r.do(g)
 	r.do(ClientDesiresKeys{Client: fireAndForget, Keys: g.Keys})
 	r.do(RemoveClient{ID: "other"})
 	r.checkShare("second", 10, 0.75)
+
 	r.do(RemoveClient{ID: "c"})
 	r.runFor(10)
 	if len(r.m.placement.shares.list) > 0 {
@@ -412,6 +445,7 @@ func TestExplainNamesTheProgramsThatATaskWaitsFor(t *testing.T) {
 	s.many("x", 5)
 	g := graph("y z", "y", "z")
 	g.Client = "notebook"
+
 	s.do(g)
 	s.contains(strings.Join(s.m.Explain(ks("z")[0]), "\n"),
 		"z is waiting for threads used by nightly (weight 3), which has 1 task running or waiting there and 4 queued",
@@ -428,16 +462,24 @@ func BenchmarkManyPrograms(b *testing.B) {
 				b.StopTimer()
 				r := newNoopRun(n)
 				b.StartTimer()
+
 				all := r.graph
 				each := n / clients
 				for i := range clients {
-					r.graph = UpdateGraph{Client: fmt.Sprint("c", i), Tasks: all.Tasks[i*each : (i+1)*each], Keys: all.Keys[i*each : (i+1)*each]}
+					r.graph = UpdateGraph{
+						Client: fmt.Sprint("c", i),
+						Tasks:  all.Tasks[i*each : (i+1)*each],
+						Keys:   all.Keys[i*each : (i+1)*each],
+					}
+
 					if i < clients-1 {
 						r.apply(r.graph)
 					}
 				}
+
 				r.run()
 			}
+
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/n, "ns/task")
 			b.ReportMetric(0, "ns/op")
 		})

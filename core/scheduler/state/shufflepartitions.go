@@ -34,15 +34,18 @@ func (w partitionWorkers) Of(key wire.Key) string {
 		return ""
 	}
 	rest, err = msgp.Skip(rest) // the name
+
 	index := make([]string, n-1)
 	for i := 0; i < len(index) && err == nil; i++ {
 		var number int64
 		number, rest, err = msgp.ReadInt64Bytes(rest)
 		index[i] = strconv.FormatInt(number, 10)
 	}
+
 	if err != nil {
 		return ""
 	}
+
 	name := strings.Join(index, ", ")
 	if address, ok := w[name]; ok {
 		return address

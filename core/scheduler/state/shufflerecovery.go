@@ -12,7 +12,11 @@ import (
 // to be unusable. Its tasks then fail, and the first failure restarts the shuffle.
 
 func (ix *shuffleIndex) recordWorker(s *shuffle, w *worker) {
-	ix.journal.add(record.ShuffleWorkers.Put(s.id+" "+w.address, record.ShuffleWorker{Shuffle: s.id, Address: w.address, ServerID: w.registration.ServerID}))
+	ix.journal.add(record.ShuffleWorkers.Put(s.id+" "+w.address, record.ShuffleWorker{
+		Shuffle:  s.id,
+		Address:  w.address,
+		ServerID: w.registration.ServerID,
+	}))
 }
 
 func (ix *shuffleIndex) recordEnd(s *shuffle) {
@@ -27,15 +31,23 @@ func (ix *shuffleIndex) recover(saved *record.State) {
 	runs := map[string]*shuffle{}
 	for _, e := range record.Shuffles.All(saved) {
 		runs[e.Key] = &shuffle{
-			id: e.Key, runID: e.Value.RunID, barrier: ix.tasks.Get(barrierKey(e.Key)), runSpec: e.Value.RunSpec.Opaque(),
-			partitionWorkers: e.Value.PartitionWorkers, workers: map[*worker]bool{}, recovered: true, away: map[string]string{},
+			id:               e.Key,
+			runID:            e.Value.RunID,
+			barrier:          ix.tasks.Get(barrierKey(e.Key)),
+			runSpec:          e.Value.RunSpec.Opaque(),
+			partitionWorkers: e.Value.PartitionWorkers,
+			workers:          map[*worker]bool{},
+			recovered:        true,
+			away:             map[string]string{},
 		}
 	}
+
 	for _, e := range record.ShuffleWorkers.All(saved) {
 		if s := runs[e.Value.Shuffle]; s != nil {
 			s.away[e.Value.Address] = e.Value.ServerID
 		}
 	}
+
 	for _, id := range slices.Sorted(maps.Keys(runs)) {
 		if s := runs[id]; s.barrier != nil && len(s.away) > 0 {
 			ix.activate(s)
@@ -104,9 +116,11 @@ func (ix *shuffleIndex) finishRecovery() {
 type RestartRecoveredShuffles TaskErred
 
 func (e RestartRecoveredShuffles) apply(m *Machine) {
-	if w := m.workers.byAddress[e.Worker]; w == nil || len(m.shuffles.active) == 0 || m.assignedTask(w, e.Key, e.RunID) == nil {
+	if w := m.workers.byAddress[e.Worker]; w == nil || len(m.shuffles.active) == 0 ||
+		m.assignedTask(w, e.Key, e.RunID) == nil {
 		return
 	}
+
 	for _, barrier := range m.tasks.Get(e.Key).barriers() {
 		if s := m.shuffles.shuffleOf(barrier); s != nil && s.recovered {
 			m.shuffles.restart(s, "task "+e.Key.Short()+" failed after the scheduler restarted")

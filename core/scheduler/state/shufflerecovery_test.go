@@ -12,12 +12,15 @@ import (
 // scheduler that has recovered it.
 func crashInShuffle(t *testing.T) (*script, *record.State) {
 	t.Helper()
+
 	saved := new(record.State)
 	s := newScript(t, noFailFast)
 	s.do(Recover{State: saved, Epoch: 1})
+
 	for _, name := range []string{"v", "w"} {
 		s.do(AddWorker{Address: name, ServerID: name, GDask: true, NThreads: 1, Status: "running"})
 	}
+
 	s.submit("out1 out2", shuffleTasks...)
 	s.startShuffle("s", "in1")
 	saved.Apply(s.m.TakeRecords()...)
@@ -39,10 +42,12 @@ func TestAShuffleContinuesIfAllOfItsWorkersReturn(t *testing.T) {
 	if runs, last := s.m.ContinuingShuffles("v", "v"); !slices.Equal(runs, []int64{1}) || last != idsPerEpoch {
 		t.Errorf("v must keep the runs %v, up to %d", runs, last)
 	}
+
 	s.do(withShards("v", held("in1")))
 	if !s.m.AwaitsShuffleWorkers("s") {
 		t.Error("the run does not wait for w")
 	}
+
 	s.do(withShards("w", nil, "in2"))
 	s.states("in1 memory", "in2 processing", "shuffle-barrier-s waiting")
 	if run, _ := s.m.Shuffle("s"); run.RunID != 1 || len(run.Workers) != 2 || s.m.AwaitsShuffleWorkers("s") {
@@ -59,11 +64,13 @@ func TestAShuffleRestartsIfAWorkerReturnsWithoutItsShards(t *testing.T) {
 			s, saved := crashInShuffle(t)
 			s.do(withShards("v", held("shuffle-barrier-s"), "out1"))
 			s.states("out1 processing")
+
 			w := withShards("w", held("shuffle-barrier-s"), "out2")
 			change(&w)
 			s.do(w)
 			s.shuffles()
 			s.states("in1 processing", "in2 processing", "shuffle-barrier-s waiting", "out1 waiting", "out2 waiting")
+
 			saved.Apply(s.m.TakeRecords()...)
 			if n := len(record.Shuffles.All(saved)) + len(record.ShuffleWorkers.All(saved)); n > 0 {
 				t.Errorf("%d entries stay in the journal", n)
@@ -76,6 +83,7 @@ func TestAFailureInARecoveredShuffleRestartsItOnce(t *testing.T) {
 	s, _ := crashInShuffle(t)
 	s.do(withShards("v", held("in1")))
 	s.do(withShards("w", nil, "in2"))
+
 	fail := func(worker string, run int64) {
 		e := TaskErred{Worker: worker, TaskErred: &wire.TaskErred{Key: wire.StrKey("in2"), RunID: run, ExceptionText: "no"}}
 		s.do(RestartRecoveredShuffles(e))

@@ -93,8 +93,10 @@ func (s *shuffle) workerAddresses() []string {
 type ShufflePlan struct {
 	RunID          int64
 	BarrierRunSpec wire.Opaque
+
 	// Workers lists the workers that can receive output partitions.
 	Workers []string
+
 	// PartitionWorkers holds the partition assignments of active shuffles that share
 	// output tasks with this one, such as the other side of a join. Matching partitions
 	// must go to the same worker.
@@ -106,13 +108,17 @@ type ShufflePlan struct {
 func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error) {
 	barrier := m.tasks.Get(barrierKey(id))
 	if barrier == nil || barrier.restrictions == nil {
-		return p, fmt.Errorf("unknown shuffle barrier task %s: it was cancelled, or graph optimization fused it with other tasks", barrierKey(id))
+		return p, fmt.Errorf("unknown shuffle barrier task %s: it was cancelled, or graph optimization fused it with other tasks",
+			barrierKey(id))
 	}
+
 	if state, _ := m.State(key); state != Processing {
 		return p, fmt.Errorf("task %s requested shuffle %s, but its state is %v instead of processing", key, id, state)
 	}
+
 	p.RunID = m.shuffles.lastRunID + 1
 	p.BarrierRunSpec = barrier.runSpec
+
 	p.Workers = m.shuffles.workersFor(barrier.restrictions, statusRunning)
 	if len(p.Workers) == 0 {
 		p.Workers = m.shuffles.workersFor(barrier.restrictions, statusPaused) // the requesting worker may have paused by now
@@ -120,6 +126,7 @@ func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error
 	if len(p.Workers) == 0 {
 		return p, fmt.Errorf("no running worker can participate in shuffle %s", id)
 	}
+
 	seen := map[*shuffle]bool{}
 	for _, output := range barrier.dependents {
 		for _, e := range output.task.dependencies {
@@ -129,6 +136,7 @@ func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error
 			}
 		}
 	}
+
 	return p, nil
 }
 
@@ -146,12 +154,15 @@ func (ix *shuffleIndex) workersFor(l *restrictions, status string) []string {
 			others = append(others, w.address)
 		}
 	}
+
 	if len(named) == 0 {
 		named = others
 	}
+
 	if len(named) == 0 {
 		return nil
 	}
+
 	first := int(ix.lastRunID % int64(len(named)))
 	return slices.Concat(named[first:], named[:first])
 }
@@ -172,7 +183,16 @@ func (e StartShuffle) apply(m *Machine) {
 	if barrier == nil || m.shuffles.active[e.ID] != nil || e.RunID <= m.shuffles.lastRunID {
 		return
 	}
-	s := &shuffle{id: e.ID, runID: e.RunID, barrier: barrier, runSpec: e.RunSpec, partitionWorkers: e.PartitionWorkers, workers: map[*worker]bool{}}
+
+	s := &shuffle{
+		id:               e.ID,
+		runID:            e.RunID,
+		barrier:          barrier,
+		runSpec:          e.RunSpec,
+		partitionWorkers: e.PartitionWorkers,
+		workers:          map[*worker]bool{},
+	}
+
 	for _, a := range e.OutputWorkers {
 		w := m.workers.byAddress[a]
 		if w == nil || w.hasWithdrawn(pythonRuntime) {
@@ -180,9 +200,16 @@ func (e StartShuffle) apply(m *Machine) {
 		}
 		s.workers[w] = true
 	}
+
 	m.shuffles.lastRunID = e.RunID
 	m.shuffles.activate(s)
-	m.journal.add(record.Shuffles.Put(s.id, record.Shuffle{RunID: s.runID, RunSpec: record.ValueOf(s.runSpec), PartitionWorkers: s.partitionWorkers}))
+
+	m.journal.add(record.Shuffles.Put(s.id, record.Shuffle{
+		RunID:            s.runID,
+		RunSpec:          record.ValueOf(s.runSpec),
+		PartitionWorkers: s.partitionWorkers,
+	}))
+
 	for _, a := range s.workerAddresses() {
 		m.shuffles.recordWorker(s, m.workers.byAddress[a])
 	}
@@ -254,17 +281,21 @@ func (p *placement) placeShuffleOutput(t *task) bool {
 	if l.loose || len(l.resources) > 0 {
 		return false
 	}
+
 	var best *worker
 	if len(l.workers) == 1 {
 		best = p.workers.byAddress[l.workers[0]]
 	}
+
 	for _, e := range t.dependencies {
 		if best == nil && e.task.is(flagShuffleBarrier) {
-			if w := p.workers.byAddress[e.task.rareFields().outputWorkers.Of(t.key)]; w != nil && w.running() && l.allows(w) {
+			if w := p.workers.byAddress[e.task.rareFields().outputWorkers.Of(t.key)]; w != nil && w.running() &&
+				l.allows(w) {
 				best = w
 			}
 		}
 	}
+
 	if best == nil {
 		for _, w := range p.workers.list {
 			if w.running() && l.allows(w) && (best == nil || w.usedSlots()*best.nthreads < best.usedSlots()*w.nthreads) {
@@ -272,9 +303,11 @@ func (p *placement) placeShuffleOutput(t *task) bool {
 			}
 		}
 	}
+
 	if best == nil || !best.running() || !l.allows(best) {
 		return false
 	}
+
 	p.assign(t, best)
 	return true
 }
@@ -310,11 +343,13 @@ func (ix *shuffleIndex) restartAllOf(w *worker, what string) {
 func (ix *shuffleIndex) restart(s *shuffle, reason string) {
 	ix.end(s, reason)
 	ix.unbindEnded()
+
 	for _, output := range s.barrier.dependents {
 		if output.task.state == Erred {
 			return
 		}
 	}
+
 	for _, output := range s.barrier.dependents {
 		ix.restartTask(output.task)
 		for _, e := range output.task.dependencies {
@@ -323,6 +358,7 @@ func (ix *shuffleIndex) restart(s *shuffle, reason string) {
 			}
 		}
 	}
+
 	ix.restartTask(s.barrier)
 	for _, transfer := range s.barrier.dependencies {
 		ix.restartTask(transfer.task)
@@ -346,14 +382,17 @@ func (ix *shuffleIndex) end(s *shuffle, reason string) {
 	s.barrier.clear(flagShuffleBarrier)
 	ix.ended = append(ix.ended, s)
 	ix.recordEnd(s)
+
 	for _, a := range s.workerAddresses() {
 		if w := ix.workers.byAddress[a]; w != nil && s.workers[w] {
 			ix.output.sendToWorker(w, &wire.ShuffleFail{
-				ShuffleID: s.id, RunID: s.runID,
-				Message: fmt.Sprintf("run %d of shuffle %s stopped: %s", s.runID, s.id, reason),
+				ShuffleID: s.id,
+				RunID:     s.runID,
+				Message:   fmt.Sprintf("run %d of shuffle %s stopped: %s", s.runID, s.id, reason),
 			})
 		}
 	}
+
 	ix.output.EndedShuffles = append(ix.output.EndedShuffles, s.runID)
 }
 
@@ -377,10 +416,12 @@ func (ix *shuffleIndex) recordFailure(t *task) {
 	if c := t.cause(); c == nil || c.Key != t.key {
 		return // a dependency failed, not t itself
 	}
+
 	barriers := []*task{t}
 	for _, e := range slices.Concat(t.dependents, t.dependencies) {
 		barriers = append(barriers, e.task)
 	}
+
 	for _, b := range barriers {
 		if s := ix.shuffleOf(b); s != nil && !s.failed {
 			s.failed = true
@@ -398,6 +439,7 @@ func (t *task) fedBarriers(barriers []*task) []*task {
 	if t.isBarrier() {
 		return append(barriers, t)
 	}
+
 	for _, e := range t.dependents {
 		if e.task.isBarrier() || e.task.fusedTask() == t {
 			barriers = e.task.fedBarriers(barriers)

@@ -17,6 +17,7 @@ var shuffleTasks = []any{"in1", "in2", "shuffle-barrier-s<-in1,in2", "out1<-shuf
 // Partitions go to the given workers, or to all workers by default.
 func (s *script) startShuffle(id, key string, workers ...string) ShufflePlan {
 	s.t.Helper()
+
 	p, err := s.m.PlanShuffle(id, wire.StrKey(key))
 	if err != nil {
 		s.t.Fatal(err)
@@ -24,7 +25,15 @@ func (s *script) startShuffle(id, key string, workers ...string) ShufflePlan {
 	if workers == nil {
 		workers = p.Workers
 	}
-	s.do(StartShuffle{ID: id, RunID: p.RunID, RunSpec: wire.StringOpaque("run"), PartitionWorkers: []byte("of " + id), OutputWorkers: workers})
+
+	s.do(StartShuffle{
+		ID:               id,
+		RunID:            p.RunID,
+		RunSpec:          wire.StringOpaque("run"),
+		PartitionWorkers: []byte("of " + id),
+		OutputWorkers:    workers,
+	})
+
 	if run, active := s.m.Shuffle(id); !active || run.RunID != p.RunID {
 		s.t.Fatalf("run %d has not started: %+v", p.RunID, run)
 	}
@@ -35,6 +44,7 @@ func (s *script) startShuffle(id, key string, workers ...string) ShufflePlan {
 // workers v and w. The barrier and its inputs run on w.
 func runShuffle(t *testing.T) *script {
 	t.Helper()
+
 	s := newScript(t, noFailFast)
 	s.join("w")
 	s.submit("out1 out2", shuffleTasks...)
@@ -52,13 +62,20 @@ func runShuffle(t *testing.T) *script {
 func TestAWorkerThatComesBackBringsNoResultsOfAnEndedRun(t *testing.T) {
 	s := runShuffle(t)
 	s.lose("w")
-	s.do(AddWorker{Address: "w", Status: "running", NThreads: 1, Held: slices.Concat(held("in1"), held("in2"), held("shuffle-barrier-s"))})
+
+	s.do(AddWorker{
+		Address:  "w",
+		Status:   "running",
+		NThreads: 1,
+		Held:     slices.Concat(held("in1"), held("in2"), held("shuffle-barrier-s")),
+	})
 	s.states("in1 processing", "in2 processing", "shuffle-barrier-s waiting", "out1 waiting")
 }
 
 func TestOutputTasksStartOnTheWorkerOfTheirPartition(t *testing.T) {
 	s := newScript(t, noFailFast)
 	s.join("w")
+
 	g := graph("", "in", "shuffle-barrier-s<-in")
 	name := wire.StrKey("out")
 	want := map[wire.Key]string{}
@@ -72,12 +89,14 @@ func TestOutputTasksStartOnTheWorkerOfTheirPartition(t *testing.T) {
 			g.Keys = append(g.Keys, key)
 		}
 	}
+
 	s.do(g)
 	s.join("v")
 	workers := `{"0": "v", "1": "v", "2": "v", "3": "w", "[0, 0]": "v", "[0, 1]": "v", "[0, 2]": "v", "[0, 3]": "w"}`
 	s.do(StartShuffle{ID: "s", RunID: 1, PartitionWorkers: []byte(workers), OutputWorkers: []string{"v", "w"}})
 	s.finish("w", "in")
 	s.finish(s.workerOf("shuffle-barrier-s"), "shuffle-barrier-s")
+
 	for key, worker := range want {
 		if found, _ := s.m.Task(key); found.ProcessingOn != worker {
 			t.Errorf("%s is on %q, want %s", key, found.ProcessingOn, worker)
@@ -89,6 +108,7 @@ func TestOutputTasksStartOnTheWorkerOfTheirPartition(t *testing.T) {
 func TestConsumersPassWaitingOutputTasks(t *testing.T) {
 	s := newScript(t, noFailFast)
 	s.join("w")
+
 	g := graph("", "in", "shuffle-barrier-s<-in")
 	workers := map[string]string{}
 	output := func(i int) wire.Key { return wire.TupleKey(wire.StrKey("out"), wire.IntKey(int64(i))) }
@@ -101,11 +121,13 @@ func TestConsumersPassWaitingOutputTasks(t *testing.T) {
 		g.Tasks = append(g.Tasks, out, consumer)
 		g.Keys = append(g.Keys, consumer.Key)
 	}
+
 	s.do(g)
 	plan, err := json.Marshal(workers)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.do(StartShuffle{ID: "s", RunID: 1, PartitionWorkers: plan, OutputWorkers: []string{"w"}})
 	s.finish("w", "in")
 	s.finish("w", "shuffle-barrier-s")
@@ -143,6 +165,7 @@ func TestFusedTransferTasksStartAgainWithTheirShuffle(t *testing.T) {
 	s.skip()
 	before := s.run("w", "merge-send").RunID
 	s.lose("v")
+
 	s.states("read memory", "merge-send processing")
 	if s.run("w", "merge-send").RunID == before {
 		t.Error("the task goes on with the ended run, and so will fail")
@@ -184,6 +207,7 @@ func TestTheSameGraphAgainIsAnotherRun(t *testing.T) {
 	for _, k := range []string{"out1", "out2"} {
 		s.finish(s.workerOf(k), k)
 	}
+
 	s.release("out1", "out2")
 	s.submit("out1 out2", shuffleTasks...)
 	if p := s.startShuffle("s", "in1"); p.RunID != 2 || len(p.Workers) != 2 {
@@ -195,6 +219,7 @@ func TestAShuffleThatCannotStart(t *testing.T) {
 	s := newScript(t, noFailFast)
 	s.join("w")
 	s.submit("out1 out2", shuffleTasks...)
+
 	for _, c := range []struct{ id, key, want string }{
 		{"other", "in1", "unknown shuffle barrier task shuffle-barrier-other"},
 		{"s", "out1", "its state is waiting instead of processing"},
@@ -204,10 +229,12 @@ func TestAShuffleThatCannotStart(t *testing.T) {
 			t.Errorf("%s for %s: %v, want %q", c.id, c.key, err, c.want)
 		}
 	}
+
 	s.status("w", "closing_gracefully")
 	if _, err := s.m.PlanShuffle("s", wire.StrKey("in1")); err == nil || !strings.Contains(err.Error(), "no running worker") {
 		t.Error(err)
 	}
+
 	s.do(StartShuffle{ID: "s", RunID: 1, OutputWorkers: []string{"w", "gone"}}) // the worker left after the plan was created
 	s.shuffles()
 }
@@ -230,6 +257,7 @@ func TestOnlyWorkersThatCanRunTheBarrierTakePart(t *testing.T) {
 	s.join("u", "v", "w")
 	barrier := taskDef("shuffle-barrier-s<-in1,in2")
 	barrier.Workers = []string{"v", "w"}
+
 	s.submit("out1", "in1", "in2", barrier, "out1<-shuffle-barrier-s")
 	if got := slices.Sorted(slices.Values(s.startShuffle("s", "in1").Workers)); !slices.Equal(got, []string{"v", "w"}) {
 		t.Errorf("planned %q", got)
@@ -250,10 +278,12 @@ func TestALostWorkerRestartsItsShuffles(t *testing.T) {
 			s.shuffles()
 			s.said("w: end run 1 of shuffle s")
 			s.said("w: compute in") // all inputs are rerun
+
 			s.states("out1 waiting", "out2 waiting", "shuffle-barrier-s waiting")
 			if run := s.startShuffle("s", "in1").RunID; run != 2 {
 				t.Errorf("run %d", run)
 			}
+
 			s.finish("w", "in1")
 			s.finish("w", "in2")
 			s.finish("w", "shuffle-barrier-s")
@@ -276,10 +306,15 @@ func TestAFailedShuffleIsNotRestarted(t *testing.T) {
 	s := runShuffle(t)
 	failed := s.workerOf("out1")
 	s.now = s.now.Add(1)
-	s.m.Apply(s.now, TaskErred{Worker: failed, TaskErred: &wire.TaskErred{Key: wire.StrKey("out1"), RunID: s.run(failed, "out1").RunID, ExceptionText: "boom"}})
+
+	s.m.Apply(s.now, TaskErred{
+		Worker:    failed,
+		TaskErred: &wire.TaskErred{Key: wire.StrKey("out1"), RunID: s.run(failed, "out1").RunID, ExceptionText: "boom"},
+	})
 	if out := s.m.Drain(); len(out.FailedShuffles) != 1 || out.FailedShuffles[0].ID != "s" {
 		t.Errorf("reported %+v", out.FailedShuffles)
 	}
+
 	s.finish(s.workerOf("out2"), "out2")
 	s.lose("w")
 	s.states("out1 erred", "in1 released", "in2 released")
@@ -295,6 +330,7 @@ func TestInputsOfDifferentRunsRestartTheShuffle(t *testing.T) {
 	s.skip()
 	s.do(RestartShuffle{ID: "s", RunID: 7}) // refers to a different run
 	s.expect()
+
 	s.do(RestartShuffle{ID: "s", RunID: 1})
 	s.shuffles()
 	s.states("shuffle-barrier-s waiting", "out1 waiting")
@@ -311,6 +347,7 @@ func TestOutputTasksRunWhereTheirPartitionIs(t *testing.T) {
 			t.Errorf("%s runs on %q", k, on) // both are assigned, although the worker has only one slot
 		}
 	}
+
 	s.finish("v", "out1")
 	s.finish("v", "out2")
 	if i, _ := s.m.Task(wire.StrKey("out1")); len(i.Workers) != 0 {
@@ -342,14 +379,17 @@ var joinTasks = []any{
 func TestTheShufflesOfAJoinAgreeAndRestartTogether(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
+
 	s.submit("out1 out2", joinTasks...)
 	if p := s.startShuffle("left", "l", "w"); len(p.PartitionWorkers) != 0 {
 		t.Errorf("%+v", p)
 	}
+
 	p := s.startShuffle("right", "r", "v", "w")
 	if len(p.PartitionWorkers) != 1 || string(p.PartitionWorkers[0]) != "of left" {
 		t.Errorf("planned with the partitions %q", p.PartitionWorkers)
 	}
+
 	s.lose("v") // v participates only in the right shuffle
 	s.shuffles()
 	s.states("out1 waiting", "out2 waiting")
@@ -378,6 +418,7 @@ func TestWorkersInAShuffleAreNotClosed(t *testing.T) {
 	if got := s.m.WorkersToClose(ScaleDown{N: 3}); !slices.Equal(got, []string{"idle"}) {
 		t.Errorf("would close %q", got)
 	}
+
 	s.release("out1", "out2")
 	if got := s.m.WorkersToClose(ScaleDown{N: 3}); len(got) != 3 {
 		t.Errorf("would close %q after the shuffle", got)
@@ -389,11 +430,17 @@ func TestAShuffleRestartsWithoutAWorkerThatCannotStartPython(t *testing.T) {
 	s.do(ofBoth("w"))
 	s.submit("out1 out2", shuffleTasks...)
 	s.do(ofBoth("v"))
+
 	first := s.startShuffle("s", "in1")
 	s.finish("w", "in1")
 	stale := s.run("w", "in2")
 	s.withdraw("v") // when it received its first shard
-	s.do(TaskErred{Worker: "w", TaskErred: &wire.TaskErred{Key: stale.Key, RunID: stale.RunID, ExceptionText: "failed to send a shard"}})
+
+	s.do(TaskErred{
+		Worker:    "w",
+		TaskErred: &wire.TaskErred{Key: stale.Key, RunID: stale.RunID, ExceptionText: "failed to send a shard"},
+	})
+
 	s.states("in1 processing", "in2 processing", "out1 waiting")
 	s.do(StartShuffle{ID: "s", RunID: first.RunID + 1, OutputWorkers: first.Workers})
 	if _, active := s.m.Shuffle("s"); active {

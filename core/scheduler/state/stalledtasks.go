@@ -29,11 +29,14 @@ func (p *placement) findStalledTasks() {
 	for _, w := range p.workers.list {
 		anySilent = anySilent || w.silentPython
 	}
+
 	for _, w := range p.workers.list {
 		if !anySilent && w.stalled == nil {
 			continue
 		}
+
 		w.stalled = nil
+
 		if anySilent && !w.silentPython {
 			w.stalled = map[*task]bool{}
 			for _, t := range w.processing {
@@ -55,6 +58,7 @@ func (t *task) silentHolder() *worker {
 		for silent < holders.len() && holders.at(silent).silentPython {
 			silent++
 		}
+
 		if silent > 0 && silent == holders.len() {
 			return holders.at(0)
 		}

@@ -14,6 +14,7 @@ func TestTasksThatWaitForASilentPythonProcessTakeNoSlot(t *testing.T) {
 		s.do(Heartbeat{Address: "u", Metrics: wire.Metrics{Extra: map[string]any{wire.SilentPython: silence}}})
 		s.wait(time.Second)
 	}
+
 	s.join("u", "v")
 	s.data("d", "u", 10)
 	s.status("u", "paused")
@@ -22,10 +23,12 @@ func TestTasksThatWaitForASilentPythonProcessTakeNoSlot(t *testing.T) {
 	silentFor("1s")
 	s.states("x processing", "a queued", "b queued")
 	silentFor("1m5s")
+
 	s.states("x processing", "a processing", "b queued")
 	if why := strings.Join(s.m.Explain(ks("x")[0]), "\n"); !strings.Contains(why, "on u, where a task has held the GIL for 1m5s") {
 		t.Errorf("x waits, because %s", why)
 	}
+
 	silentFor("")
 	s.finish("v", "a")
 	s.states("x processing", "b queued")

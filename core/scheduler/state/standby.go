@@ -70,7 +70,9 @@ func (p *placement) updateStandby() {
 	wasActive := ix.standby.active
 
 	onDemand := func(w *worker) bool { return w.registration.PythonStart == wire.PythonOnDemand }
-	hasOnDemand := slices.ContainsFunc(ix.list, onDemand) || slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return onDemand(p.next) })
+	hasOnDemand := slices.ContainsFunc(ix.list, onDemand) || slices.ContainsFunc(ix.pools, func(p *workerPool) bool {
+		return onDemand(p.next)
+	})
 	ix.standby.active = hasOnDemand && ix.expectsDedicated()
 
 	if !wasActive && !ix.standby.active {

@@ -53,10 +53,12 @@ func (e StealResponse) apply(m *Machine) {
 	if w == nil || t == nil {
 		return
 	}
+
 	s := m.stealing.inFlight[t]
 	if s == nil || s.victim != w || s.id != e.StimulusID {
 		return // duplicate response, or the task was since released or reassigned
 	}
+
 	m.stealing.end(t)
 	switch {
 	case notStartedStates[e.State] && s.thief != nil && m.stealing.canTake(s.thief, t):
@@ -86,11 +88,19 @@ func (m *Machine) moveTask(t *task, to *worker) {
 // request asks the task's worker to give it up.
 func (s *stealing) request(t *task, thief *worker, victimSeconds, thiefSeconds float64) {
 	s.lastID++
-	x := &steal{id: "steal-" + strconv.FormatInt(s.lastID, 10), victim: t.processingOn, thief: thief, victimSeconds: victimSeconds, thiefSeconds: thiefSeconds}
+
+	x := &steal{
+		id:            "steal-" + strconv.FormatInt(s.lastID, 10),
+		victim:        t.processingOn,
+		thief:         thief,
+		victimSeconds: victimSeconds,
+		thiefSeconds:  thiefSeconds,
+	}
 	s.inFlight[t] = x
 	t.set(flagStealing)
 	x.victim.steals.outgoing += t.restrictions.threads
 	x.victim.steals.seconds -= victimSeconds
+
 	if thief != nil {
 		thief.steals.incoming += t.restrictions.threads
 		thief.steals.seconds += thiefSeconds
@@ -116,11 +126,13 @@ func (s *stealing) end(t *task) {
 	old := s.inFlight[t]
 	delete(s.inFlight, t)
 	t.clear(flagStealing)
+
 	victim := old.victim
 	thief := old.thief
 	victim.steals.outgoing -= t.restrictions.threads
 	victim.steals.seconds += old.victimSeconds
 	victim.clearRounding()
+
 	if thief != nil {
 		thief.steals.incoming -= t.restrictions.threads
 		thief.steals.seconds -= old.thiefSeconds
@@ -145,10 +157,12 @@ const (
 	// stealLatency is the fixed cost of moving a task, in seconds, excluding the transfer
 	// of its dependencies.
 	stealLatency = 0.1
+
 	// If no worker is saturated, the victims are the maxBusyVictims busiest workers that
 	// have more than minVictimSeconds of work.
 	minVictimSeconds = 0.2
 	maxBusyVictims   = 10
+
 	// Each round examines about maxStealCandidates tasks, with between minTasksPerVictim
 	// and maxTasksPerVictim from each victim. It stops after maxThiefComparisons
 	// task-thief comparisons.
@@ -163,12 +177,19 @@ func (s *stealing) run() {
 	if !s.config.WorkStealing || len(s.workers.list) < 2 || s.event.now.Sub(s.lastRun) < s.config.WorkStealingInterval {
 		return
 	}
+
 	s.lastRun = s.event.now
-	run := stealRun{stealing: s, averageOccupancy: s.workers.occupancy() / float64(s.workers.threads), comparisonsLeft: maxThiefComparisons}
+	run := stealRun{
+		stealing:         s,
+		averageOccupancy: s.workers.occupancy() / float64(s.workers.threads),
+		comparisonsLeft:  maxThiefComparisons,
+	}
 	run.findThieves()
+
 	if len(run.thieves) == 0 || len(run.thieves) == len(s.workers.list) {
 		return
 	}
+
 	run.findVictims()
 	for level := range stealLevels {
 		for i := range run.victims {
@@ -223,16 +244,20 @@ func (r *stealRun) findVictims() {
 			busy = append(busy, w)
 		}
 	}
+
 	heaviest := func(x, y *worker) int { return cmp.Compare(y.expectedOccupancy(), x.expectedOccupancy()) }
 	if len(saturated) == 0 {
 		slices.SortStableFunc(busy, heaviest)
 		saturated = busy[:min(len(busy), maxBusyVictims)]
 	}
+
 	all := slices.Concat(saturated, paused)
 	slices.SortStableFunc(all, heaviest)
+
 	for _, w := range all {
 		r.victims = append(r.victims, victim{worker: w})
-		r.collectCandidates(&r.victims[len(r.victims)-1], min(max(maxStealCandidates/len(all), minTasksPerVictim), maxTasksPerVictim))
+		r.collectCandidates(&r.victims[len(r.victims)-1],
+			min(max(maxStealCandidates/len(all), minTasksPerVictim), maxTasksPerVictim))
 	}
 }
 
@@ -246,6 +271,7 @@ func (r *stealRun) collectCandidates(v *victim, depth int) {
 			v.candidates[l] = append(v.candidates[l], t)
 		}
 	}
+
 	for _, tasks := range v.candidates {
 		slices.SortStableFunc(tasks, func(a, b *task) int { return comparePriority(b, a) })
 	}
@@ -259,19 +285,23 @@ func (r *stealRun) stealFrom(v *victim, level int) {
 		if len(r.thieves) == 0 || r.comparisonsLeft <= 0 || (!paused && v.expectedSlots() <= v.nthreads) {
 			return
 		}
+
 		thief := r.chooseThief(t)
 		if thief == nil {
 			continue
 		}
+
 		runSeconds := t.work(r.placement.estimateSeconds(t))
 		victimSeconds := runSeconds + r.transferSeconds(t, v.worker)
 		thiefSeconds := runSeconds + r.transferSeconds(t, thief)
 		if !paused && thief.expectedOccupancy()+thiefSeconds > v.expectedOccupancy()-victimSeconds/2 {
 			continue
 		}
+
 		r.stats.Requests[level]++
 		r.stats.Cost[level] += victimSeconds
 		r.request(t, thief, victimSeconds, thiefSeconds)
+
 		if !r.isIdle(thief) {
 			r.thieves = slices.DeleteFunc(r.thieves, func(w *worker) bool { return w == thief })
 		}
@@ -298,6 +328,7 @@ func (r *stealRun) fastestThief(t *task, namedOnly bool) *worker {
 		for i := range maxComparedWorkers {
 			c.consider(r.thieves[(r.nextThief*maxComparedWorkers+i)%len(r.thieves)])
 		}
+
 		for i := range t.dependencies {
 			holders := &t.dependencies[i].task.whoHas
 			for j := range min(holders.len(), maxComparedWorkers) {
@@ -307,6 +338,7 @@ func (r *stealRun) fastestThief(t *task, namedOnly bool) *worker {
 			}
 		}
 	}
+
 	if c.best == nil {
 		for _, w := range r.thieves {
 			c.consider(w)
@@ -329,7 +361,11 @@ func (c *thiefComparison) consider(w *worker) {
 	if (c.namedOnly && !c.task.restrictions.names(w)) || !c.run.canTake(w, c.task) {
 		return
 	}
-	x := cost{startSeconds: w.expectedOccupancy()/float64(w.nthreads) + c.run.transferSeconds(c.task, w), nbytes: w.nbytes}
+
+	x := cost{
+		startSeconds: w.expectedOccupancy()/float64(w.nthreads) + c.run.transferSeconds(c.task, w),
+		nbytes:       w.nbytes,
+	}
 	if c.best == nil || x.less(c.cost) {
 		c.best = w
 		c.cost = x
@@ -349,10 +385,12 @@ func (s *stealing) levelOf(t *task) int {
 	if len(t.dependencies) == 0 {
 		return 0
 	}
+
 	inputBytes := int64(0)
 	for i := range t.dependencies {
 		inputBytes += s.sizeOf(t.dependencies[i].task)
 	}
+
 	ratio := (float64(inputBytes)/s.workers.bandwidth + stealLatency) / s.placement.estimateSeconds(t)
 	level := math.RoundToEven(math.Log2(ratio) + 6)
 	if !(level < stealLevels) { // a zero duration makes the ratio infinite
@@ -404,6 +442,7 @@ func (s *stealing) check(m *Machine, report reportFunc) {
 		x := sums[w]
 		sums[w] = stealSums{x.outgoing + outgoing, x.incoming + incoming, x.seconds + seconds}
 	}
+
 	for t, x := range s.inFlight {
 		if m.tasks.Get(t.key) != t || t.processingOn != x.victim || m.workers.byAddress[x.victim.address] != x.victim {
 			report("task is not assigned to the victim", t.key)
@@ -411,17 +450,21 @@ func (s *stealing) check(m *Machine, report reportFunc) {
 		if !t.is(flagStealing) || t.is(flagSeceded) || t.is(flagActor) || x.thief == x.victim {
 			report("task is being stolen but is not stealable", t.key)
 		}
+
 		add(x.victim, t.restrictions.threads, 0, -x.victimSeconds)
 		if x.thief != nil {
 			add(x.thief, 0, t.restrictions.threads, x.thiefSeconds)
 		}
 	}
+
 	for _, w := range m.workers.list {
 		want := sums[w]
-		if want.outgoing != w.steals.outgoing || want.incoming != w.steals.incoming || !isClose(want.seconds, w.steals.seconds) {
+		if want.outgoing != w.steals.outgoing || want.incoming != w.steals.incoming ||
+			!isClose(want.seconds, w.steals.seconds) {
 			report("incorrect steal totals on "+w.address, "")
 		}
 	}
+
 	for t := range m.tasks.All() {
 		if t.is(flagStealing) && s.inFlight[t] == nil {
 			report("marked as being stolen without a request", t.key)

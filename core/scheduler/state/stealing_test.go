@@ -16,6 +16,7 @@ func sendAll(c *Config) { c.WorkerSaturation = inf }
 // uneven returns a cluster in which tasks a through d are assigned to w and none to v.
 func uneven(t *testing.T, change ...func(*Config)) *script {
 	t.Helper()
+
 	s := newScript(t, append([]func(*Config){sendAll}, change...)...)
 	s.join("w")
 	s.submit("a b c d", "a", "b", "c", "d")
@@ -36,16 +37,21 @@ func asking(t *testing.T, change ...func(*Config)) *script {
 func TestAnIdleWorkerGetsTheLastTaskOfABusyOne(t *testing.T) {
 	s := asking(t)
 	s.yields("w", "d", "ready")
+
 	s.expect("v: compute d")
-	if i, _ := s.m.Task(ks("d")[0]); i.ProcessingOn != "v" || i.RunID != s.run("v", "d").RunID || i.RunID == s.run("w", "d").RunID {
+	if i, _ := s.m.Task(ks("d")[0]); i.ProcessingOn != "v" || i.RunID != s.run("v", "d").RunID ||
+		i.RunID == s.run("w", "d").RunID {
 		t.Errorf("d: %+v", i)
 	}
+
 	s.wait(time.Second) // v now has its fair share
 	s.expect()
+
 	s.finish("v", "d")
 	s.skip()
 	s.wait(time.Second)
 	s.expect("w: give up c")
+
 	s.yields("w", "c", "waiting")
 	s.expect("v: compute c")
 }
@@ -60,27 +66,41 @@ func TestStealingKeepsItsInterval(t *testing.T) {
 	s := uneven(t, func(c *Config) { c.WorkStealingInterval = 10 * time.Second })
 	s.wait(time.Second) // the first tick triggers a round
 	s.expect("w: give up d")
+
 	s.yields("w", "d", "ready")
 	s.finish("v", "d")
 	s.skip()
 	s.wait(5 * time.Second)
 	s.expect()
+
 	s.wait(5 * time.Second)
 	s.expect("w: give up c")
 }
 
 func TestWhatHappensAfterEachAnswerToAStealRequest(t *testing.T) {
 	for state, want := range map[string][]string{
-		"ready": {"v: compute d"}, "waiting": {"v: compute d"}, "constrained": {"v: compute d"},
-		"executing": nil, "long-running": nil, "memory": nil, "cancelled": nil, "resumed": nil, "error": nil, "new in some version": nil,
-		"": {"w: free d", "v: compute d"}, "released": {"w: free d", "v: compute d"}, "forgotten": {"w: free d", "v: compute d"},
+		"ready":               {"v: compute d"},
+		"waiting":             {"v: compute d"},
+		"constrained":         {"v: compute d"},
+		"executing":           nil,
+		"long-running":        nil,
+		"memory":              nil,
+		"cancelled":           nil,
+		"resumed":             nil,
+		"error":               nil,
+		"new in some version": nil,
+		"":                    {"w: free d", "v: compute d"},
+		"released":            {"w: free d", "v: compute d"},
+		"forgotten":           {"w: free d", "v: compute d"},
 	} {
 		t.Run(state, func(t *testing.T) {
 			s := asking(t)
 			s.yields("w", "d", state)
 			s.expect(want...)
+
 			s.states("d processing")
 			s.yields("w", "d", "ready") // duplicate response
+
 			s.expect()
 			if n := s.m.StealingStats().InFlight; n != 0 {
 				t.Errorf("%d in flight", n)
@@ -127,12 +147,14 @@ func TestEventsBetweenStealRequestAndAnswer(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := asking(t)
 			c.event(s)
+
 			for i, l := range s.lines {
 				if strings.Contains(l, "cancelled: ") {
 					s.lines[i] = "c: d cancelled: user"
 				}
 			}
 			s.expect(c.then...)
+
 			s.yields("w", "d", "ready")
 			s.expect(c.answer...)
 			if n := s.m.StealingStats().InFlight; n != 0 {
@@ -146,8 +168,17 @@ func TestOnlyTheVictimCanAnswerAStealRequest(t *testing.T) {
 	s := asking(t)
 	s.yields("v", "d", "ready")
 	s.do(StealResponse{Worker: "w", StealResponse: &wire.StealResponse{Key: ks("d")[0], State: "ready", StimulusID: "steal-0"}})
-	s.do(StealResponse{Worker: "w", StealResponse: &wire.StealResponse{Key: ks("unknown")[0], State: "ready", StimulusID: "steal-1"}})
-	s.do(StealResponse{Worker: "nobody", StealResponse: &wire.StealResponse{Key: ks("d")[0], State: "ready", StimulusID: "steal-1"}})
+
+	s.do(StealResponse{
+		Worker:        "w",
+		StealResponse: &wire.StealResponse{Key: ks("unknown")[0], State: "ready", StimulusID: "steal-1"},
+	})
+
+	s.do(StealResponse{
+		Worker:        "nobody",
+		StealResponse: &wire.StealResponse{Key: ks("d")[0], State: "ready", StimulusID: "steal-1"},
+	})
+
 	s.expect()
 	if n := s.m.StealingStats().InFlight; n != 1 {
 		t.Errorf("%d in flight", n)
@@ -184,17 +215,20 @@ func TestTasksThatAreNotStolen(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t, sendAll)
 			s.do(AddWorker{Address: "w", NThreads: 1, Status: "running", Resources: map[string]float64{"GPU": 2}})
+
 			inputs := UpdateData{Client: "c"}
 			for name, n := range map[string]int64{"huge": 1e12, "slow": 3e8, "small": 1e6} {
 				k := ks(name)[0]
 				inputs.WhoHas = append(inputs.WhoHas, wire.KeyAddress{Key: k, Addresses: []string{"w"}})
 				inputs.Nbytes = append(inputs.Nbytes, wire.KeySize{Key: k, Nbytes: n})
 			}
+
 			s.do(inputs)
 			s.submit("a b x", onWorker("a", "w"), onWorker("b", "w"), c.def)
 			if c.after != nil {
 				c.after(s)
 			}
+
 			s.do(AddWorker{Address: "v", NThreads: 1, Status: "running", MemoryLimit: c.limit})
 			s.states("x processing")
 			s.skip()
@@ -220,11 +254,13 @@ func TestQueuedTasksAreNotStolen(t *testing.T) {
 func TestPipelinedTasksCanBeStolen(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
+
 	for i := range 20 {
 		k := fmt.Sprintf("x-%d", i)
 		s.submit(k, k)
 		s.timed("w", k, 10*time.Microsecond)
 	}
+
 	s.submit("x-100 x-101 x-102", "x-100", "x-101", "x-102")
 	s.states("x-100 processing", "x-101 processing", "x-102 processing")
 	s.join("v")
@@ -232,6 +268,7 @@ func TestPipelinedTasksCanBeStolen(t *testing.T) {
 	s.skip()
 	s.wait(time.Second)
 	s.expect("w: give up x-101", "w: give up x-102") // both, since they take almost no time
+
 	s.yields("w", "x-101", "ready")
 	s.yields("w", "x-102", "ready")
 	s.expect("v: compute x-101", "v: compute x-102")
@@ -248,6 +285,7 @@ func TestTasksOfAPausedWorkerAreStolen(t *testing.T) {
 		s.skip()
 		s.wait(time.Second)
 		s.expect("w: give up a")
+
 		s.yields("w", "a", "ready")
 		s.expect("v: compute a")
 	}
@@ -262,6 +300,7 @@ func TestStealingPrefersTheNamedWorkers(t *testing.T) {
 	s.skip()
 	s.wait(time.Second)
 	s.expect("w: give up d", "w: give up b")
+
 	s.yields("w", "d", "ready")
 	s.yields("w", "b", "ready")
 	s.expect("u: compute d", "v: compute b")
@@ -271,18 +310,21 @@ func TestAStolenTaskUsesResourcesOfItsNewWorker(t *testing.T) {
 	s := newScript(t, sendAll)
 	gpu := map[string]float64{"GPU": 2}
 	s.do(AddWorker{Address: "w", NThreads: 1, Status: "running", Resources: gpu})
+
 	defs := []any{}
 	for _, k := range []string{"a", "b"} {
 		d := taskDef(k)
 		d.Resources = wire.Resources{"GPU": 1}
 		defs = append(defs, d)
 	}
+
 	s.submit("a b", defs...)
 	s.do(AddWorker{Address: "v", NThreads: 1, Status: "running", Resources: gpu})
 	s.skip()
 	s.wait(time.Second)
 	s.yields("w", "b", "constrained")
 	s.expect("w: give up b", "v: compute b")
+
 	w, _ := s.m.Worker("w")
 	v, _ := s.m.Worker("v")
 	if w.Used["GPU"] != 1 || v.Used["GPU"] != 1 {
@@ -312,18 +354,25 @@ func TestStealLevels(t *testing.T) {
 			s.join("w")
 			s.submit("x-1", "x-1")
 			s.timed("w", "x-1", c.runs)
-			s.do(UpdateData{Client: "c", WhoHas: wire.KeyAddresses{{Key: ks("in")[0], Addresses: []string{"w"}}},
-				Nbytes: wire.KeySizes{{Key: ks("in")[0], Nbytes: c.nbytes}}})
+
+			s.do(UpdateData{
+				Client: "c",
+				WhoHas: wire.KeyAddresses{{Key: ks("in")[0], Addresses: []string{"w"}}},
+				Nbytes: wire.KeySizes{{Key: ks("in")[0], Nbytes: c.nbytes}},
+			})
+
 			def := "x-2<-in"
 			if c.noInput {
 				def = "x-2"
 			}
+
 			s.submit("x-2", def)
 			if got := s.m.stealing.levelOf(s.m.tasks.Get(ks("x-2")[0])); got != c.level {
 				t.Errorf("level %d, want %d", got, c.level)
 			}
 		})
 	}
+
 	for level, want := range map[int]float64{0: 1, 1: 1 + 1.0/32, 6: 2, 14: 257} {
 		if got := StealMultiplier(level); math.Abs(got-want) > 1e-12 {
 			t.Errorf("multiplier of level %d is %v", level, got)
@@ -337,6 +386,7 @@ func TestStealRequestsAreCountedByLevel(t *testing.T) {
 	if got.Requests[0] != 1 || got.Cost[0] != 0.5 || got.InFlight != 1 {
 		t.Errorf("%+v", got)
 	}
+
 	s.yields("w", "d", "executing")
 	if got := s.m.StealingStats(); got.Requests[0] != 1 || got.InFlight != 0 {
 		t.Errorf("%+v", got)
@@ -359,15 +409,18 @@ func TestTasksThatAreCheapToMoveAreStolenFirst(t *testing.T) {
 func TestOneStealRunRequestsALimitedNumberOfTasks(t *testing.T) {
 	s := newScript(t, sendAll, func(c *Config) { c.Validate = false })
 	s.join("w")
+
 	u := UpdateGraph{Client: "c"}
 	for i := range 3 * maxTasksPerVictim {
 		k := wire.StrKey(fmt.Sprint("x-", i))
 		u.Keys = append(u.Keys, k)
 		u.Tasks = append(u.Tasks, wire.TaskDef{Key: k, RunSpec: wire.StringOpaque("f"), Order: int64(i)})
 	}
+
 	s.do(u)
 	s.do(AddWorker{Address: "v", NThreads: 10 * maxTasksPerVictim, Status: "running"})
 	s.skip()
+
 	s.wait(time.Second)
 	if n := s.m.StealingStats().InFlight; n != maxTasksPerVictim {
 		t.Errorf("%d requests, want %d", n, maxTasksPerVictim)
@@ -379,21 +432,26 @@ func TestOneStealRunRequestsALimitedNumberOfTasks(t *testing.T) {
 func TestATaskIsNotMovedToAWorkerWithoutResourcesLeft(t *testing.T) {
 	s := newScript(t, sendAll)
 	gpu := map[string]float64{"GPU": 1}
+
 	needsGPU := func(key string, workers ...string) wire.TaskDef {
 		d := on(key, workers...)
 		d.Resources = wire.Resources{"GPU": 1}
 		return d
 	}
+
 	s.do(AddWorker{Address: "w", NThreads: 1, Status: "running", Resources: map[string]float64{"GPU": 2}})
 	s.submit("a b", needsGPU("a"), needsGPU("b"))
 	s.do(AddWorker{Address: "v", NThreads: 1, Status: "running", Resources: gpu})
 	s.skip()
 	s.wait(time.Second)
 	s.expect("w: give up b")
+
 	s.submit("c", needsGPU("c", "v"))
 	s.expect("v: compute c")
+
 	s.yields("w", "b", "constrained")
 	s.expect("w: free b", "w: compute b")
+
 	s.finish("v", "c")
 	s.skip()
 	s.wait(time.Second)

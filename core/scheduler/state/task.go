@@ -179,12 +179,15 @@ func (s *shared) setNbytes(t *task, n int64) {
 	if n < 0 {
 		return
 	}
+
 	n = min(n, maxNbytes)
 	old := s.sizeOf(t)
 	t.nbytes = n
+
 	for i := range t.whoHas.len() {
 		t.whoHas.at(i).nbytes += n - old
 	}
+
 	if t.state == Memory {
 		t.group.nbytes += n - old
 	}
@@ -203,6 +206,7 @@ func (t *task) addresses() []string {
 		}
 		return t.whoHas.first.node.addressList
 	}
+
 	r := make([]string, min(n, maxAddresses))
 	for i := range r {
 		r[i] = t.whoHas.at((i + int(t.waiters)) % n).address
@@ -249,13 +253,16 @@ func (t *task) removeDependency(i int) {
 		d.dependents[at] = moved
 		moved.task.dependencies[moved.index].index = int32(at)
 	}
+
 	d.dependents[len(d.dependents)-1] = edge{}
 	d.dependents = d.dependents[:len(d.dependents)-1]
+
 	if end := len(t.dependencies) - 1; i != end {
 		moved := t.dependencies[end]
 		t.dependencies[i] = moved
 		moved.task.dependents[moved.index].index = int32(i)
 	}
+
 	t.dependencies[len(t.dependencies)-1] = edge{}
 	t.dependencies = t.dependencies[:len(t.dependencies)-1]
 	if len(d.dependents) == 0 {

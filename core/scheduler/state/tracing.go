@@ -51,13 +51,21 @@ func (m *Machine) traceGraph(c *client, created []*task, wanted []wire.Key) {
 	if !m.config.Trace || len(created) == 0 {
 		return
 	}
+
 	kind := created[len(created)-1].prefix.name
 	if len(wanted) > 0 {
 		kind = strings.Clone(history.KindName(wanted[len(wanted)-1].Prefix()))
 	}
+
 	m.records.traces.graphs++
+
 	g := &tracedGraph{GraphSpan: GraphSpan{
-		Number: m.records.traces.graphs, Client: c.id, Program: c.program, Kind: kind, Start: m.event.now, Tasks: len(created),
+		Number:  m.records.traces.graphs,
+		Client:  c.id,
+		Program: c.program,
+		Kind:    kind,
+		Start:   m.event.now,
+		Tasks:   len(created),
 	}}
 	for _, t := range created {
 		t.rareFields().graph = g
@@ -68,6 +76,7 @@ func (m *Machine) traceTransition(g *tracedGraph, from, to State) {
 	if to == Erred {
 		g.Failed++
 	}
+
 	switch {
 	case to.active() && !from.active():
 		g.active++
@@ -94,9 +103,16 @@ func (m *Machine) endGraphSpans() {
 
 func (m *Machine) traceRun(t *task, w *worker, r *history.Run, cause *failure.Cause) {
 	s := RunSpan{
-		Graph: t.rare.graph.Number, Key: strings.Clone(t.key.Short()), Kind: r.Kind, Worker: w.registration.Name,
-		Attempt: 1 + t.rare.retried + len(t.rare.deaths), Phases: slices.Clone(r.Phases), At: m.event.now, Bytes: r.Bytes,
+		Graph:   t.rare.graph.Number,
+		Key:     strings.Clone(t.key.Short()),
+		Kind:    r.Kind,
+		Worker:  w.registration.Name,
+		Attempt: 1 + t.rare.retried + len(t.rare.deaths),
+		Phases:  slices.Clone(r.Phases),
+		At:      m.event.now,
+		Bytes:   r.Bytes,
 	}
+
 	if cause != nil {
 		s.Error = (&failure.Task{ExceptionText: cause.ExceptionText}).Summary()
 		if len(cause.Deaths) > 0 {

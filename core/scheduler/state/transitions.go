@@ -91,6 +91,7 @@ func (e *transitionEngine) recommend(t *task, s State) {
 		e.ready = append(e.ready, t)
 		return
 	}
+
 	if t.recommended == noRecommendation {
 		e.recommendations = append(e.recommendations, t)
 	} else if s == releasedIfUnneeded {
@@ -109,15 +110,18 @@ func (m *Machine) runTransitions() {
 			m.transitions.recommendations = m.transitions.recommendations[:n-1]
 			s := t.recommended
 			t.recommended = noRecommendation
+
 			s = t.reviseRecommendation(s)
 			if s != t.state && s != noRecommendation {
 				m.transition(t, s)
 			}
 		}
+
 		if len(m.shuffles.ended) > 0 {
 			m.shuffles.unbindEnded()
 			continue
 		}
+
 		if len(m.transitions.ready) == 0 {
 			m.placement.dispatchQueued()
 			if len(m.transitions.recommendations)+len(m.transitions.ready) == 0 {
@@ -136,9 +140,12 @@ func (m *Machine) placeReady() {
 		slices.SortFunc(r, comparePriority)
 	}
 	m.transitions.placing = len(r)
+
 	for i, t := range r {
 		r[i] = nil
-		if t.waitingOn == 0 && (t.state == Waiting || t.state == NoWorker || (t.state == Queued && m.tasks.unreadable > 0)) {
+
+		if t.waitingOn == 0 && (t.state == Waiting || t.state == NoWorker ||
+			(t.state == Queued && m.tasks.unreadable > 0)) {
 			if t.needed() {
 				m.transition(t, Processing)
 			} else {
@@ -146,6 +153,7 @@ func (m *Machine) placeReady() {
 			}
 		}
 	}
+
 	// Placing a task never makes another task ready, so the slice can be reused.
 	m.transitions.ready = r[:0]
 }
@@ -178,6 +186,7 @@ func (t *task) reviseRecommendation(s State) State {
 			return noRecommendation
 		}
 	}
+
 	return s
 }
 
@@ -190,14 +199,18 @@ func (m *Machine) transition(t *task, s State) {
 		f(m, t)
 		return
 	}
-	if t.state == Released || s == Released || m.transitions.table[t.state][Released] == nil || m.transitions.table[Released][s] == nil {
+
+	if t.state == Released || s == Released || m.transitions.table[t.state][Released] == nil ||
+		m.transitions.table[Released][s] == nil {
 		m.reportImpossible(t, s)
 		return
 	}
+
 	m.transitions.table[t.state][Released](m, t)
 	if t.recommended == Forgotten || t.state != Released {
 		return // the task cannot run again
 	}
+
 	if t.recommended != noRecommendation {
 		t.recommended = s
 		return // runTransitions completes the transition
@@ -211,6 +224,7 @@ func (m *Machine) setState(t *task, s State) {
 	if old == s {
 		return
 	}
+
 	t.state = s
 	r := m.records.transitions.Next()
 	r.Key = t.key
@@ -218,12 +232,14 @@ func (m *Machine) setState(t *task, s State) {
 	r.To = s
 	r.Stimulus = m.stimulusName()
 	r.Time = m.event.now
+
 	if len(m.records.collectors) > 0 && (s == Memory || s == Erred) {
 		m.collectFinished(t)
 	}
 	if m.config.Trace && t.rare != nil && t.rare.graph != nil {
 		m.traceTransition(t.rare.graph, old, s)
 	}
+
 	m.tasks.counts[old]--
 	m.tasks.counts[s]++
 	p := t.prefix
@@ -233,6 +249,7 @@ func (m *Machine) setState(t *task, s State) {
 	p.stateEntries[s]++
 	g.counts[old]--
 	g.counts[s]++
+
 	if s == Memory {
 		g.nbytes += m.sizeOf(t)
 	} else if old == Memory {
@@ -244,10 +261,13 @@ func (m *Machine) setState(t *task, s State) {
 			m.replicas.cancel(t)
 		}
 	}
+
 	if t.is(flagShuffleBarrier) {
 		m.shuffles.barrierChanged(t, s)
 	}
+
 	m.countProgress(t, old)
+
 	was, is := old.active(), s.active()
 	if was != is {
 		d := int32(1)
@@ -255,6 +275,7 @@ func (m *Machine) setState(t *task, s State) {
 			d = -1
 		}
 		t.lane.unfinished += int(d)
+
 		for i := range t.dependencies {
 			m.tasks.addWaiters(t.dependencies[i].task, d)
 		}
@@ -276,6 +297,7 @@ func (m *Machine) releasedWaiting(t *task) {
 		m.transitions.recommend(t, Forgotten)
 		return
 	}
+
 	n := int32(0)
 	for i := range t.dependencies {
 		switch d := t.dependencies[i].task; d.state {
@@ -288,16 +310,19 @@ func (m *Machine) releasedWaiting(t *task) {
 			n++
 		}
 	}
+
 	m.setState(t, Waiting)
 	t.waitingOn = n
 	if t.rare != nil {
 		t.rare.cause = nil // left over from an earlier failure
 	}
+
 	for _, v := range slices.Backward(t.dependencies) {
 		if d := v.task; d.state == Released {
 			m.transitions.recommend(d, Waiting)
 		}
 	}
+
 	if n == 0 {
 		m.transitions.recommend(t, Processing)
 	}
@@ -319,6 +344,7 @@ func (m *Machine) toReleased(t *task) {
 	m.setState(t, Released)
 	t.waitingOn = 0
 	m.releaseDependencies(t)
+
 	switch {
 	case t.is(flagLostDependencies):
 		m.transitions.recommend(t, Forgotten)
@@ -356,13 +382,16 @@ func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 			m.freeKey(other, t.key)
 		}
 	}
+
 	m.replicas.add(t, w)
 	if t.is(flagActor) {
 		t.setActorHome(w)
 		m.journal.amend(t)
 	}
+
 	m.setState(t, Memory)
 	t.waitingOn = 0
+
 	for i := range t.dependents {
 		if d := t.dependents[i].task; d.state == Waiting {
 			d.waitingOn--
@@ -371,7 +400,9 @@ func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 			}
 		}
 	}
+
 	m.releaseDependencies(t)
+
 	for i := range t.whoWants.len() {
 		k := m.keyInMemoryMessage(t)
 		if value != nil {
@@ -380,7 +411,9 @@ func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 		}
 		m.output.sendToClient(t.whoWants.at(i), k)
 	}
+
 	m.releaseFireAndForget(t)
+
 	if !t.needed() {
 		if t.unreferenced() {
 			m.transitions.recommend(t, Forgotten)
@@ -406,14 +439,17 @@ func (m *Machine) memoryReleased(t *task) {
 		m.transitions.recommend(t, Erred)
 		return
 	}
+
 	m.replicas.free(t)
 	m.setState(t, Released)
 	if t.is(flagActor) {
 		m.journal.amend(t)
 	}
+
 	for i := range t.whoWants.len() {
 		m.output.sendToClient(t.whoWants.at(i), &wire.LostData{Key: t.key})
 	}
+
 	for i := range t.dependents {
 		switch d := t.dependents[i].task; d.state {
 		case NoWorker, Queued, Processing:
@@ -422,6 +458,7 @@ func (m *Machine) memoryReleased(t *task) {
 			d.waitingOn++
 		}
 	}
+
 	switch {
 	case t.is(flagLostDependencies), !t.hasRunSpec(), t.unreferenced():
 		m.transitions.recommend(t, Forgotten)
@@ -439,13 +476,16 @@ func (m *Machine) toForgotten(t *task) {
 	inMemory := t.state == Memory
 	m.setState(t, Forgotten)
 	m.records.forgotten(t.key, &m.output)
+
 	for n := len(t.dependents); n > 0; n = len(t.dependents) {
 		e := t.dependents[n-1]
 		d := e.task
 		d.markLostDependencies(t.lostDependenciesReason())
+
 		if d.state == Waiting && !inMemory {
 			d.waitingOn--
 		}
+
 		d.removeDependency(int(e.index))
 		if d.state != Memory && d.state != Erred {
 			m.transitions.recommend(d, Forgotten)
@@ -453,7 +493,9 @@ func (m *Machine) toForgotten(t *task) {
 			m.journal.amend(d)
 		}
 	}
+
 	m.tasks.addWaiters(t, -t.waiters)
+
 	for n := len(t.dependencies); n > 0; n = len(t.dependencies) {
 		d := t.dependencies[n-1].task
 		t.removeDependency(n - 1)
@@ -461,18 +503,22 @@ func (m *Machine) toForgotten(t *task) {
 			m.transitions.recommend(d, Forgotten)
 		}
 	}
+
 	for t.whoWants.len() > 0 {
 		c := t.whoWants.at(0)
 		m.sendCancelled(c, t.key, "lost dependencies", t.lostDependenciesReason())
 		c.removeWant(t)
 	}
+
 	if t.replicaTarget() > 1 {
 		m.replicas.targeted.remove(t)
 	}
+
 	m.tasks.removeFromGroup(t)
 	m.placement.releaseRestrictions(t)
 	t.setLane(nil)
 	m.tasks.Remove(t)
+
 	// Tasks are allocated in slabs, so t itself is not freed yet. Drop its references.
 	t.runSpec = wire.Opaque{}
 	t.rare = nil

@@ -25,12 +25,15 @@ const (
 	// maxFetches is the maximum number of times a worker is asked to refetch an input on
 	// its own.
 	maxFetches = 10
+
 	// maxFetchedTogether is the maximum size of a refetch batch. Batches grow to this
 	// size as they succeed.
 	maxFetchedTogether = 1024
+
 	// fetchTimeout is how long a refetch may take, on top of four times the expected
 	// transfer time, before it is retried.
 	fetchTimeout = time.Minute
+
 	// maxFailedReaders is the number of workers that can fail to read a result before no
 	// more are asked to copy it.
 	maxFailedReaders = 3
@@ -69,8 +72,10 @@ func (f *failedInputs) note(e *wire.TaskErred) {
 		}
 		f.count = 1
 	}
+
 	f.latest = e
 	f.next = 1
+
 	x := f.byKey[e.Key]
 	if x == nil {
 		x = &failedInput{key: e.Key}
@@ -80,6 +85,7 @@ func (f *failedInputs) note(e *wire.TaskErred) {
 		f.byKey[e.Key] = x
 		f.waiting = append(f.waiting, x)
 	}
+
 	x.failure = e
 	x.asked = false
 }
@@ -113,6 +119,7 @@ func (m *Machine) blameInput(t *task, w *worker, e *wire.TaskErred) bool {
 	if input.whoHas.len() == 1 && input.whoHas.at(0) == w {
 		return false
 	}
+
 	m.replicas.remove(input, w) // a copy that w cannot deserialize
 	m.markUnreadable(input, w, e)
 	return true
@@ -135,6 +142,7 @@ func (m *Machine) fetchFailedInputs(w *worker) {
 	if len(f.byKey) == 0 {
 		return
 	}
+
 	f.group = slices.DeleteFunc(f.group, func(x *failedInput) bool {
 		if !x.asked {
 			f.waiting = append(f.waiting, x)
@@ -145,11 +153,14 @@ func (m *Machine) fetchFailedInputs(w *worker) {
 	if len(f.group) > 0 && m.event.now.Before(f.deadline) {
 		return
 	}
+
 	f.waiting = append(f.waiting, f.group...)
 	f.group = f.group[:0]
+
 	for len(f.waiting) > 0 && len(f.group) < max(f.next, 1) {
 		x := f.waiting[0]
 		f.waiting = f.waiting[1:]
+
 		switch {
 		case m.isSettled(w, x):
 		case x.isUnreadable():
@@ -159,6 +170,7 @@ func (m *Machine) fetchFailedInputs(w *worker) {
 			f.group = append(f.group, x)
 		}
 	}
+
 	m.askForGroup(w)
 }
 
@@ -173,6 +185,7 @@ func (m *Machine) isSettled(w *worker, x *failedInput) bool {
 	if !here {
 		m.freeKey(w, x.key)
 	}
+
 	delete(w.failedInputs.byKey, x.key)
 	return true
 }
@@ -183,6 +196,7 @@ func (m *Machine) askForGroup(w *worker) {
 	if len(f.group) == 0 {
 		return
 	}
+
 	msg := &wire.AcquireReplicas{StimulusID: "fetch-failed-inputs"}
 	nbytes := int64(0)
 	for _, x := range f.group {
@@ -191,13 +205,16 @@ func (m *Machine) askForGroup(w *worker) {
 		if len(f.group) == 1 {
 			x.fetches++
 		}
+
 		nbytes += m.sizeOf(t)
 		msg.WhoHas = append(msg.WhoHas, wire.KeyAddress{Key: x.key, Addresses: t.addresses()})
 		msg.Nbytes = append(msg.Nbytes, wire.KeySize{Key: x.key, Nbytes: m.sizeOf(t)})
+
 		// Otherwise the worker forgets the holders when it retries, and only asks for
 		// them again a second later.
 		m.freeKey(w, x.key)
 	}
+
 	m.output.sendToWorker(w, msg)
 	transfer := time.Duration(float64(min(nbytes, maxNbytes)) / m.workers.bandwidth * float64(time.Second))
 	f.deadline = m.event.now.Add(fetchTimeout + 4*min(transfer, time.Hour))
@@ -211,15 +228,19 @@ func (m *Machine) markUnreadable(t *task, w *worker, e *wire.TaskErred) {
 		t.set(flagUnreadable)
 		m.tasks.unreadable++
 	}
+
 	x := t.rareFields()
 	if !slices.Contains(x.unreadableOn, w.address) {
 		x.unreadableOn = append(x.unreadableOn, w.address)
 	}
 	x.readError = e.ExceptionText
+
 	if p := m.replicas.pendingOn(t, w); p != nil {
 		m.replicas.finish(p, false)
 	}
+
 	m.freeKey(w, t.key)
+
 	for i := range t.dependents {
 		d := t.dependents[i].task
 		if d.state == Queued { // the queue would hand it to any available worker
@@ -232,6 +253,7 @@ func (m *Machine) markUnreadable(t *task, w *worker, e *wire.TaskErred) {
 			m.transitions.recommend(d, Released)
 			continue
 		}
+
 		m.taskFailed(d, w, failure.InputUnreadable(d.key, t.key, w.address, d.whyNotAtHolder(t), e))
 		m.freeKey(w, d.key) // the task is still waiting on w
 	}
@@ -242,10 +264,12 @@ func (t *task) whyNotAtHolder(input *task) string {
 	if input.whoHas.len() == 0 {
 		return "no worker holds the input"
 	}
+
 	holder := input.whoHas.at(0)
 	why := "that worker is " + holder.status
 	if i := slices.IndexFunc(t.dependencies, func(e edge) bool { return !holder.canRead(e.task) }); i >= 0 {
-		why = fmt.Sprintf("it also needs %v, which cannot be sent there; create both inputs on the same worker", t.dependencies[i].task.key)
+		why = fmt.Sprintf("it also needs %v, which cannot be sent there; create both inputs on the same worker",
+			t.dependencies[i].task.key)
 	} else if !t.restrictions.allows(holder) {
 		why = "its restrictions exclude that worker; allow that worker, or use an input that can be serialized"
 	}
@@ -263,7 +287,8 @@ func (ix *taskIndex) clearUnreadable(t *task) {
 
 // canRead reports whether w holds t's result or may be able to fetch it.
 func (w *worker) canRead(t *task) bool {
-	return !t.is(flagUnreadable) || t.whoHas.find(w) != nil || (len(t.rare.unreadableOn) < maxFailedReaders && !slices.Contains(t.rare.unreadableOn, w.address))
+	return !t.is(flagUnreadable) || t.whoHas.find(w) != nil ||
+		(len(t.rare.unreadableOn) < maxFailedReaders && !slices.Contains(t.rare.unreadableOn, w.address))
 }
 
 // canBeCopied reports whether it may be possible to replicate the result to another worker.
@@ -288,10 +313,12 @@ func (p *placement) placeAtReader(t *task) bool {
 	if !slices.ContainsFunc(t.dependencies, func(e edge) bool { return e.task.is(flagUnreadable) }) {
 		return false
 	}
+
 	w := p.readerFor(t)
 	if w == nil {
 		return false
 	}
+
 	p.assign(t, w)
 	return true
 }
@@ -302,6 +329,7 @@ func (p *placement) readerFor(t *task) *worker {
 	if w := p.bestReader(t, (*worker).isStaying); w != nil {
 		return w
 	}
+
 	// A retiring holder cannot hand over the inputs. It either stays, or leaves and has
 	// them recomputed elsewhere.
 	return p.bestReader(t, func(w *worker) bool { return w.status == statusRetiring && t.unsafeInputs(w) == 0 })
@@ -309,7 +337,8 @@ func (p *placement) readerFor(t *task) *worker {
 
 func (p *placement) bestReader(t *task, eligible func(*worker) bool) (best *worker) {
 	for _, w := range p.workers.list {
-		if !eligible(w) || !t.restrictions.allows(w) || slices.ContainsFunc(t.dependencies, func(e edge) bool { return !w.canRead(e.task) }) {
+		if !eligible(w) || !t.restrictions.allows(w) ||
+			slices.ContainsFunc(t.dependencies, func(e edge) bool { return !w.canRead(e.task) }) {
 			continue
 		}
 		if best == nil || cmp.Or(cmp.Compare(t.unsafeInputs(w), t.unsafeInputs(best)), cmp.Compare(w.usedSlots()*best.nthreads, best.usedSlots()*w.nthreads)) < 0 {

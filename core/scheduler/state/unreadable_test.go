@@ -13,11 +13,17 @@ import (
 // inputFails reports that a worker failed to fetch the given keys in a single request.
 func (s *script) inputFails(worker, request, text string, keys ...string) {
 	s.t.Helper()
+
 	for _, k := range ks(keys...) {
 		s.m.Apply(s.now, TaskErred{Worker: worker, TaskErred: &wire.TaskErred{
-			Key: k, RunID: -1, StimulusID: request, ExceptionText: text, Exception: wire.BytesOpaque([]byte("cbuiltins\nValueError\n(tR.")),
+			Key:           k,
+			RunID:         -1,
+			StimulusID:    request,
+			ExceptionText: text,
+			Exception:     wire.BytesOpaque([]byte("cbuiltins\nValueError\n(tR.")),
 		}})
 	}
+
 	out := s.m.Drain()
 	if len(out.Errors) > 0 {
 		s.t.Fatal(out.Errors)
@@ -44,16 +50,20 @@ func TestAnInputThatCannotBeReadFailsItsTasks(t *testing.T) {
 	s.skip()
 	s.inputFails("v", "1", "boom", "x")
 	s.expect("v: free x", "v: fetch x=[u]")
+
 	s.inputFails("v", "2", outOfStep, "x")
 	s.expect("v: free x", "v: fetch x=[u]")
+
 	s.inputFails("v", "3", "boom", "x")
 	s.said("v: free x y")
 	s.said("c: y erred: boom: worker v could not read x, an input of task y; the task cannot run on u")
 	s.states("x memory", "y erred")
+
 	i, _ := s.m.Task(ks("y")[0])
 	if text := i.Exception.Text(); !strings.Contains(text, "__notes__") || !strings.Contains(text, "worker v could not read x") {
 		t.Errorf("Python gets no note: %q", text)
 	}
+
 	s.do(RetryKeys{Keys: ks("y")})
 	s.said("v: compute y") // the missing package may have been installed since
 	s.skip()
@@ -72,12 +82,15 @@ func TestTasksRunWhereTheirInputCanBeRead(t *testing.T) {
 	s.inputFails("v", "1", "boom", "x")
 	s.inputFails("v", "2", "boom", "x")
 	s.expect("v: free x", "v: fetch x=[u]", "v: free x y", "u: compute y")
+
 	s.submit("z", taskDef("z<-x"))
 	s.expect("u: compute z") // even though v and w are idle
+
 	for range 10 {
 		s.wait(time.Second) // z is not stolen either
 	}
 	s.expect()
+
 	s.finish("u", "a")
 	s.finish("u", "y")
 	s.finish("u", "z")
@@ -94,12 +107,16 @@ func TestGoodInputsOutliveTheFailureOfOthers(t *testing.T) {
 	s.skip()
 	s.inputFails("v", "1", "boom", "a", "x", "b")
 	s.expect("v: free a", "v: fetch a=[u]")
+
 	s.inputFails("v", "2", outOfStep, "a")
 	s.expect("v: free x", "v: fetch x=[u]")
+
 	s.inputFails("v", "3", "boom", "x")
 	s.expect("v: free b", "v: fetch b=[u]")
+
 	s.inputFails("v", "4", outOfStep, "b")
 	s.expect("v: free a", "v: fetch a=[u]")
+
 	s.replica("v", "a")
 	s.said("c: q erred: boom: worker v could not read x")
 	s.said("v: fetch b=[u]")
@@ -113,16 +130,19 @@ func TestGoodInputsOutliveTheFailureOfOthers(t *testing.T) {
 func TestABadInputIsSoonFoundAmongMany(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.Validate = false })
 	s.join("u", "v")
+
 	var keys []string
 	for i := range 5000 {
 		keys = append(keys, fmt.Sprint("k", i))
 	}
+
 	s.scatter("c", "u", keys...)
 	s.submit("y", on("y<-"+strings.Join(keys, ","), "v"))
 	s.skip()
 	requests := 1
 	broken := false
 	s.inputFails("v", "0", "boom", keys...)
+
 	for ; requests < 1000; requests++ {
 		asked := ""
 		for _, l := range s.lines {
@@ -130,10 +150,12 @@ func TestABadInputIsSoonFoundAmongMany(t *testing.T) {
 				asked = l
 			}
 		}
+
 		s.skip()
 		if asked == "" {
 			break
 		}
+
 		group := strings.Fields(strings.ReplaceAll(strings.TrimPrefix(asked, "v: fetch "), "=[u]", ""))
 		bad := slices.Contains(group, "k3456")
 		switch {
@@ -144,8 +166,10 @@ func TestABadInputIsSoonFoundAmongMany(t *testing.T) {
 		default:
 			s.replica("v", group...)
 		}
+
 		broken = bad && !broken
 	}
+
 	s.states("y erred")
 	if i, _ := s.m.Task(ks("y")[0]); requests > 300 || !strings.Contains(i.ExceptionText, "could not read k3456") {
 		t.Errorf("after %d requests: %s", requests, i.ExceptionText)
@@ -158,6 +182,7 @@ func TestFailedInputsAreNotFetchedForEver(t *testing.T) {
 	s.join("u", "v")
 	s.scatter("c", "u", "x", "other")
 	s.submit("y", on("y<-x", "v"))
+
 	for i := range 1 + maxFetches {
 		s.states("y processing")
 		s.inputFails("v", strings.Repeat("i", i+1), "boom", "x", "other")
@@ -176,8 +201,10 @@ func TestFailedInputsAreForgottenWithTheirTasks(t *testing.T) {
 	s.skip()
 	s.wait(2 * fetchTimeout)
 	s.expect("v: free x a", "v: fetch a=[u]")
+
 	s.wait(2 * fetchTimeout)
 	s.expect("v: free a", "v: fetch a=[u]")
+
 	s.lose("u")
 	s.wait(time.Second)
 	s.states("z forgotten")
@@ -189,6 +216,7 @@ func TestAWorkerStaysIfNoOtherCanReadItsResults(t *testing.T) {
 	s.scatter("c", "u", "x")
 	s.skip()
 	s.do(Retire{ID: 1, Address: "u", Timeout: time.Minute})
+
 	for i, w := range []string{"v", "w"} {
 		s.said(w + ": fetch x=[u]")
 		s.skip()
@@ -196,9 +224,11 @@ func TestAWorkerStaysIfNoOtherCanReadItsResults(t *testing.T) {
 			s.inputFails(w, strings.Repeat("i", 3*i+j+1), "boom", "x")
 		}
 	}
+
 	if got := s.done(); got != "1 no-recipients x" {
 		t.Errorf("ends: %s", got)
 	}
+
 	s.contains(s.reason, "it holds results with no other replica (1 in total", "no other worker could read them: boom")
 	if w, _ := s.m.Worker("u"); w.Status != "running" {
 		t.Errorf("u is %s", w.Status)
@@ -208,8 +238,12 @@ func TestAWorkerStaysIfNoOtherCanReadItsResults(t *testing.T) {
 // failOnInput reports that a gdask worker could not start a task because of an input.
 func (s *script) failOnInput(worker, key, input string) {
 	s.t.Helper()
+
 	s.do(TaskErred{Worker: worker, TaskErred: &wire.TaskErred{
-		Key: wire.StrKey(key), RunID: s.run(worker, key).RunID, ExceptionText: "boom", FailedTask: wire.StrKey(input),
+		Key:           wire.StrKey(key),
+		RunID:         s.run(worker, key).RunID,
+		ExceptionText: "boom",
+		FailedTask:    wire.StrKey(input),
 	}})
 }
 
@@ -272,12 +306,15 @@ func TestTasksFollowAnInputThatCannotBeSent(t *testing.T) {
 			s.join("u", "v")
 			s.scatter("c", "u", "x")
 			s.submit("a", on("a", "u"))
+
 			y := taskDef("y<-x")
 			y.Retries = 1
 			s.submit("y", y)
+
 			if c.before != nil {
 				c.before(s)
 			}
+
 			s.skip()
 			s.failOnInput("v", "y", "x")
 			s.said("u: compute y")
@@ -304,6 +341,7 @@ func TestTasksFailIfTheyCannotFollowTheirInputs(t *testing.T) {
 			s.scatter("c", "u", "x")
 			s.scatter("c", "v", "z")
 			s.submit("y", c.task)
+
 			for _, r := range c.reports {
 				s.failOnInput(r[0], "y", r[1])
 			}

@@ -29,6 +29,7 @@ func (e UpdateGraph) apply(m *Machine) {
 	for _, collector := range m.records.collectors {
 		collector.add(e.Keys)
 	}
+
 	parent, s := m.submitter(&e)
 	generation := m.nextGeneration(parent, e.FifoTimeout)
 	created := m.createTasks(e.Tasks, e.Program, generation, s)
@@ -37,14 +38,17 @@ func (e UpdateGraph) apply(m *Machine) {
 	m.markCycles(created)
 	m.placement.joinRivals(s)
 	m.chooseLane(s, parent, created, e.Keys)
+
 	if c.submitted && parent == nil {
 		m.records.history.AddGraph(m.event.now, len(created))
 	} else {
 		m.records.history.AddWork(m.event.now)
 	}
+
 	c.submitted = true
 	m.traceGraph(c, created, e.Keys)
 	unfinished := m.wantKeys(c, e.Keys, created)
+
 	for _, t := range slices.Backward(created) {
 		switch {
 		case t.is(flagLostDependencies) || t.unreferenced():
@@ -53,6 +57,7 @@ func (e UpdateGraph) apply(m *Machine) {
 			m.transitions.recommend(t, Waiting)
 		}
 	}
+
 	for _, t := range unfinished {
 		m.transitions.recommend(t, Waiting)
 	}
@@ -93,16 +98,20 @@ func (m *Machine) wantKeys(c *client, keys []wire.Key, created []*task) (unfinis
 		} else {
 			t = m.tasks.Get(k)
 		}
+
 		if t == nil {
-			m.sendCancelled(c, k, "lost dependencies", "the key is not known to the scheduler, and the graph has no task for it")
+			m.sendCancelled(c, k, "lost dependencies",
+				"the key is not known to the scheduler, and the graph has no task for it")
 			continue
 		}
+
 		c.addWant(t)
 		m.reportToClient(c, t)
 		if t.state == Released && t.stamp != m.placement.lastStamp { // new tasks have the current stamp
 			unfinished = append(unfinished, t)
 		}
 	}
+
 	return unfinished
 }
 
@@ -120,10 +129,12 @@ func (m *Machine) createTasks(defs []wire.TaskDef, program string, generation fl
 			m.warnIfRedefined(t, d, programOf(d, program))
 			continue
 		}
+
 		m.defineTask(t, d, program, generation, s)
 		t.set(flagNewInGraph)
 		created = append(created, t)
 	}
+
 	return created
 }
 
@@ -135,6 +146,7 @@ func (m *Machine) defineTask(t *task, d *wire.TaskDef, program string, generatio
 	t.restrictions = m.placement.restrictionsOf(d, programOf(d, program))
 	t.restrictions.tasks++
 	t.priority = [3]float64{-d.Priority, generation, float64(d.Order)}
+
 	if math.IsNaN(d.Priority) { // NaN cannot be ordered
 		t.priority[0] = 0
 	}
@@ -170,6 +182,7 @@ func (m *Machine) linkDependencies(t *task, dependencies []wire.Key) {
 	if len(dependencies) > 0 {
 		t.dependencies = make([]edge, 0, len(dependencies))
 	}
+
 	for _, k := range dependencies {
 		d := m.tasks.Get(k)
 		switch {
@@ -203,15 +216,18 @@ func (m *Machine) warnIfRedefined(t *task, d *wire.TaskDef, program string) {
 	if !t.hasRunSpec() || t.is(flagNewInGraph) || len(m.output.Warnings) >= 100 {
 		return
 	}
+
 	if t.restrictions != nil && t.restrictions.program != program {
 		m.output.Warnings = append(m.output.Warnings, fmt.Sprintf(
 			"key %s was resubmitted by a different program or build; keeping the first definition: release its futures first, "+
 				"or let gdask generate the key", t.key))
 		return
 	}
+
 	if t.hasDependencies(d.Dependencies) {
 		return
 	}
+
 	m.output.Warnings = append(m.output.Warnings, fmt.Sprintf(
 		"key %s was resubmitted with different dependencies (%d now, %d before); keeping the first definition: use a unique "+
 			"key for each task", t.key, len(d.Dependencies), len(t.dependencies)))
@@ -222,10 +238,12 @@ func (t *task) hasDependencies(keys []wire.Key) bool {
 	if len(keys) < len(t.dependencies) {
 		return false
 	}
+
 	found := make(map[wire.Key]bool, len(t.dependencies)) // whether the dependency was found in keys
 	for i := range t.dependencies {
 		found[t.dependencies[i].task.key] = false
 	}
+
 	missing := len(found)
 	for _, k := range keys {
 		counted, ok := found[k]
@@ -237,6 +255,7 @@ func (t *task) hasDependencies(keys []wire.Key) bool {
 			missing--
 		}
 	}
+
 	return missing == 0
 }
 
@@ -248,6 +267,7 @@ func (m *Machine) nextGeneration(parent *task, fifoTimeout time.Duration) float6
 	if parent != nil {
 		return min(parent.priority[0], parent.priority[1], 0) - 0.01
 	}
+
 	if m.tasks.lastGraph.IsZero() || m.event.now.Sub(m.tasks.lastGraph) > fifoTimeout {
 		m.tasks.generation++
 		m.tasks.lastGraph = m.event.now

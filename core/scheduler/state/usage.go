@@ -18,6 +18,7 @@ const (
 	// usageWindow is the time in seconds over which a charge fades by a factor of e. Longer
 	// tasks count only while they are assigned.
 	usageWindow = 5.0
+
 	// minUsageSeconds is the least that a task counts for. It stands for the overhead that
 	// measured durations leave out.
 	minUsageSeconds = 100e-6

@@ -22,15 +22,19 @@ type Alarm struct {
 const (
 	// checksPerTimeout is the number of checks per Config.Watchdog period.
 	checksPerTimeout = 10
+
 	// slowFactor is the multiple of the longest previous run at which a run is reported as slow.
 	slowFactor = 10
+
 	// maxTasksPerTick limits the number of waiting tasks checked per Tick. A full scan
 	// may take several ticks.
 	maxTasksPerTick = 50_000
+
 	// At most maxTasksPerList tasks are checked per worker and per queue, and at most
 	// maxSuspects are tracked. Any further stuck tasks are likely to have the same cause.
 	maxTasksPerList = 100
 	maxSuspects     = 10_000
+
 	// maxAlarms limits the number of alarms per Output.
 	maxAlarms = 20
 )
@@ -67,10 +71,12 @@ func (d *watchdog) run() {
 	if limit <= 0 {
 		return
 	}
+
 	if d.scanning {
 		d.scan()
 		return
 	}
+
 	every := limit / checksPerTimeout
 	gap := d.event.now.Sub(d.lastRun)
 	if gap < every {
@@ -79,6 +85,7 @@ func (d *watchdog) run() {
 	if d.suspects == nil || gap > 3*max(every, time.Second) { // first check, or the scheduler process was suspended
 		d.suspects = map[*task]*suspect{}
 	}
+
 	d.lastRun = d.event.now
 	d.runID++
 	d.checkAssignedTasks()
@@ -99,10 +106,12 @@ func (d *watchdog) scan() {
 			}
 		}
 		d.scanPosition = next
+
 		if next > 0 {
 			return
 		}
 	}
+
 	d.scanning = false
 	for t, s := range d.suspects {
 		if s.watchdogRunID != d.runID {
@@ -130,6 +139,7 @@ func (d *watchdog) noteSuspect(t *task, since time.Time) *suspect {
 		s = &suspect{taskRunID: t.runID, since: since}
 		d.suspects[t] = s
 	}
+
 	s.watchdogRunID = d.runID
 	return s
 }
@@ -138,9 +148,15 @@ func (d *watchdog) addAlarm(t *task, stuck bool, since time.Time, reason string)
 	if len(d.output.Alarms) >= maxAlarms {
 		return false
 	}
+
 	info, _ := d.machine.Task(t.key)
 	d.output.Alarms = append(d.output.Alarms, Alarm{
-		Stuck: stuck, Task: info, Reason: reason, Since: since, Explain: d.machine.Explain(t.key), Story: d.machine.Story(t.key),
+		Stuck:   stuck,
+		Task:    info,
+		Reason:  reason,
+		Since:   since,
+		Explain: d.machine.Explain(t.key),
+		Story:   d.machine.Story(t.key),
 	})
 	return true
 }
@@ -150,18 +166,22 @@ func (d *watchdog) checkAssignedTasks() {
 	for _, w := range d.workers.list {
 		removedNone := w.tasksRemoved == w.tasksRemovedAtLastCheck
 		w.tasksRemovedAtLastCheck = w.tasksRemoved
+
 		for _, r := range w.executing {
 			if t := d.tasks.Get(r.Key); t != nil && t.processingOn == w {
 				d.checkExecutingTask(t, seconds(min(r.Seconds, maxSeconds)))
 			}
 		}
+
 		if !removedNone || len(w.processing) == 0 {
 			continue // the worker is making progress
 		}
+
 		executing := make(map[wire.Key]bool, len(w.executing))
 		for _, r := range w.executing {
 			executing[r.Key] = true
 		}
+
 		for _, t := range w.processing[:min(len(w.processing), maxTasksPerList+len(executing))] {
 			if !executing[t.key] && !t.is(flagSeceded) {
 				d.checkIdleTask(t, w, len(executing))
@@ -176,6 +196,7 @@ func (d *watchdog) checkExecutingTask(t *task, duration time.Duration) {
 	if longest <= 0 || duration < max(d.config.Watchdog, slowFactor*longest) || t.is(flagSeceded) {
 		return
 	}
+
 	if s := d.noteSuspect(t, d.event.now.Add(-duration)); s != nil && !s.reported {
 		s.reported = d.addAlarm(t, false, s.since, fmt.Sprintf("worker %s has been executing it for %v; the longest previous %q task took %v",
 			t.processingOn.address, duration.Round(time.Millisecond), t.prefix.name, longest.Round(time.Millisecond)))
@@ -216,6 +237,7 @@ func (d *watchdog) checkUnassignedTasks() {
 			}
 		}
 	}
+
 	looked := 0
 	d.placement.unrunnable.eachWhile(func(t *task) bool {
 		if w := d.placement.withRoomFor(t); w != nil {
@@ -239,6 +261,7 @@ func (d *watchdog) checkWaitingTask(t *task) {
 			return
 		}
 	}
+
 	if missing == 0 {
 		d.suspect(t, "it is still waiting, although all of its dependencies are in memory")
 	}

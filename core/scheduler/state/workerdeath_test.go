@@ -19,25 +19,33 @@ type deathTest struct {
 
 func newDeathTest(t *testing.T, forgiven int) *deathTest {
 	t.Helper()
+
 	c := DefaultConfig()
 	c.Validate = true
 	c.AllowedFailures = forgiven
 	c.FailFastGrace = time.Hour
 	w := &deathTest{m: New(c), now: time.Unix(1e9, 0)}
 	w.apply(t, AddClient{ID: "c"})
-	w.apply(t, UpdateGraph{Client: "c", Keys: []wire.Key{wire.StrKey("x")},
-		Tasks: []wire.TaskDef{{Key: wire.StrKey("x"), Runtime: "go", RunSpec: wire.StringOpaque("x")}}})
+
+	w.apply(t, UpdateGraph{
+		Client: "c",
+		Keys:   []wire.Key{wire.StrKey("x")},
+		Tasks:  []wire.TaskDef{{Key: wire.StrKey("x"), Runtime: "go", RunSpec: wire.StringOpaque("x")}},
+	})
 	return w
 }
 
 func (w *deathTest) apply(t *testing.T, e Event) {
 	t.Helper()
+
 	w.now = w.now.Add(time.Millisecond)
 	w.m.Apply(w.now, e)
+
 	out := w.m.Drain()
 	if len(out.Errors) > 0 {
 		t.Fatalf("%#v: %q", e, out.Errors)
 	}
+
 	for _, m := range out.ClientMessages {
 		if erred, ok := m.Msg.(*wire.TaskErred); ok {
 			w.erred = erred.ExceptionText
@@ -75,6 +83,7 @@ func TestTheSecondReportOfADeathReplacesTheFirst(t *testing.T) {
 	w.apply(t, RemoveWorker{Address: a})
 	w.apply(t, WorkerExit{Address: a, Pid: 1, ExitCode: -1, Signal: "killed", OOM: true, LastLog: []string{"too big"}})
 	w.apply(t, WorkerExit{Address: a, Pid: 9, ExitCode: 5}) // a later process with the same address
+
 	w.apply(t, RemoveWorker{Address: w.join(t, 2)})
 	if want := "tcp://w:1: terminated by signal SIGKILL, out of memory; last output:\n  too big"; !strings.Contains(w.erred, want) {
 		t.Errorf("the client was told %q, want %q in it", w.erred, want)
@@ -86,8 +95,10 @@ func TestExitsOfUnknownWorkersAreNotKept(t *testing.T) {
 	for n := range 100 {
 		w.apply(t, WorkerExit{Address: fmt.Sprintf("tcp://stranger:%d", n), Pid: 1000 + n, ExitCode: 1})
 	}
+
 	a := w.join(t, 1)
 	w.apply(t, WorkerExit{Pid: 1, ExitCode: 7})
+
 	w.apply(t, RemoveWorker{Address: a})
 	if !strings.Contains(w.erred, "exit code 7") || len(w.m.workers.lost) != 1 {
 		t.Errorf("the client was told %q; %d reports are kept", w.erred, len(w.m.workers.lost))
@@ -102,13 +113,16 @@ func TestWorkersThatAreLostTogetherAreAllRemembered(t *testing.T) {
 	for i := range n {
 		w.join(t, i+1)
 	}
+
 	for i := range n {
 		w.apply(t, RemoveWorker{Address: fmt.Sprintf("tcp://w:%d", i+1)})
 	}
+
 	w.apply(t, WorkerExit{Address: "tcp://w:1", Pid: 1, ExitCode: 3})
 	if lost := w.m.workers.lost; len(lost) != n || !lost[0].death.Reported {
 		t.Errorf("%d of %d workers are remembered, the first one: %+v", len(lost), n, lost[0].death)
 	}
+
 	w.now = w.now.Add(rejoinTimeout)
 	w.apply(t, RemoveWorker{Address: w.join(t, n+1)})
 	if got := len(w.m.workers.lost); got != maxLostWorkers {
@@ -119,6 +133,7 @@ func TestWorkersThatAreLostTogetherAreAllRemembered(t *testing.T) {
 // killer runs task x on a series of workers, each of which is then lost.
 func killer(s *script, deaths int) {
 	s.t.Helper()
+
 	for i := range deaths {
 		a := fmt.Sprintf("w%d", i+1)
 		s.do(AddWorker{Address: a, NThreads: 1, Status: "running", Pid: 100 + i})
@@ -131,19 +146,23 @@ func killer(s *script, deaths int) {
 func TestATaskFailsAfterItsFourthWorkerDeath(t *testing.T) {
 	s := newScript(t)
 	s.submit("x y", "x", "y<-x")
+
 	killer(s, 3)
 	if i, _ := s.m.Task(ks("x")[0]); i.State != NoWorker || i.Suspicious != 3 {
 		t.Fatalf("%v after %d deaths", i.State, i.Suspicious)
 	}
+
 	s.do(AddWorker{Address: "w4", Status: "running"})
 	s.skip()
 	s.lose("w4")
 	told := s.said("c: x erred")
+
 	s.contains(told, "KilledWorker", "4 workers died while processing task x", "allowed-failures is 3", "the last one was w4",
 		"w1: lost; its exit status is unknown", "w4: lost")
 	if s.said("c: y erred") != strings.Replace(told, "c: x", "c: y", 1) {
 		t.Error("y was not told the reason of x")
 	}
+
 	i, _ := s.m.Task(ks("x")[0])
 	if p := i.Exception.Text(); !strings.HasPrefix(p, "cdistributed.scheduler\nKilledWorker\n(Vx\nctypes\nSimpleNamespace\n(tR(dVaddress\nVw4\nsbI3\ntR.") {
 		t.Errorf("pickled %q", p)
@@ -158,12 +177,15 @@ func TestARetryResetsTheNumberOfDeaths(t *testing.T) {
 	s.submit("x", "x")
 	killer(s, 1)
 	s.states("x erred")
+
 	s.do(RetryKeys{Keys: ks("x")})
 	if i, _ := s.m.Task(ks("x")[0]); i.Suspicious != 0 || i.State != NoWorker {
 		t.Fatalf("%v after %d deaths", i.State, i.Suspicious)
 	}
+
 	s.do(AddWorker{Address: "v", Status: "running"})
 	s.skip()
+
 	s.lose("v")
 	if told := s.said("c: x erred"); strings.Contains(told, "w1") {
 		t.Errorf("a forgiven death is told again: %s", told)
@@ -252,13 +274,16 @@ func TestKilledWorkerErrorsDescribeTheDeaths(t *testing.T) {
 			s := newScript(t, func(c *Config) { c.AllowedFailures = 1 })
 			s.submit("x", "x")
 			s.do(AddWorker{Address: "w1", Status: "running", Pid: 100})
+
 			if c.first {
 				s.do(c.exit(oom))
 			}
+
 			s.lose("w1")
 			if !c.first {
 				s.do(c.exit(oom))
 			}
+
 			s.do(AddWorker{Address: "w2", Status: "running", Pid: 200})
 			s.skip()
 			s.lose("w2")
@@ -289,11 +314,13 @@ func TestExpectedExitsAreNotKept(t *testing.T) {
 		s.leave(a)
 		s.do(WorkerExit{Address: a, ExitCode: 7})
 	}
+
 	s.submit("x", "x")
 	s.do(AddWorker{Address: "e0", Status: "running"})
 	s.skip()
 	s.lose("e0")
 	s.contains(s.said("c: x erred"), "e0: lost; its exit status is unknown")
+
 	s.release("x")
 	s.submit("y", "y")
 	s.do(AddWorker{Address: "w", Status: "running"})
@@ -309,6 +336,7 @@ func TestOnlyTheLatestLostWorkersAreRemembered(t *testing.T) {
 	killer(s, maxLostWorkers+5)
 	s.wait(rejoinTimeout) // until then, any of them may reconnect
 	s.join("last")
+
 	s.lose("last")
 	if n := len(s.m.workers.lost); n != maxLostWorkers {
 		t.Fatalf("%d lost workers are remembered", n)
@@ -321,11 +349,13 @@ func TestOnlyTheLatestLostWorkersAreRemembered(t *testing.T) {
 func TestKilledWorkerErrorsContainTheDeathsAsData(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 1 })
 	s.submit("x y", "x", "y<-x")
+
 	for _, a := range []string{"tcp://h1:1", "tcp://h2:2"} {
 		s.do(AddWorker{Address: a, Name: "name-" + a[6:8], Host: a[6:8], Status: "running"})
 		s.do(RemoveWorker{Address: a})
 		s.do(WorkerExit{Address: a, ExitCode: 3, Signal: "SIGKILL", OOM: true, LastLog: []string{"last"}})
 	}
+
 	for _, k := range ks("x", "y") { // the task's error includes later reports
 		s.m.Apply(s.now, ReportKey{Client: "c", Key: k})
 		m, ok := s.m.Drain().ClientMessages[0].Msg.(*wire.TaskErred)
@@ -337,8 +367,16 @@ func TestKilledWorkerErrorsContainTheDeathsAsData(t *testing.T) {
 }
 
 func death(host, address string) wire.WorkerDeath {
-	return wire.WorkerDeath{Name: "name-" + host, Address: address, Host: host, Reported: true,
-		ExitCode: 3, Signal: "SIGKILL", OutOfMemory: true, LastLog: []string{"last"}}
+	return wire.WorkerDeath{
+		Name:        "name-" + host,
+		Address:     address,
+		Host:        host,
+		Reported:    true,
+		ExitCode:    3,
+		Signal:      "SIGKILL",
+		OutOfMemory: true,
+		LastLog:     []string{"last"},
+	}
 }
 
 // A death counts unless the worker, its supervisor or the request that removed it reports
@@ -346,6 +384,7 @@ func death(host, address string) wire.WorkerDeath {
 func TestExpectedDeathsAreNotHeldAgainstTasks(t *testing.T) {
 	const pid = 7
 	wanted := WorkerExit{Address: "w", Pid: pid, Expected: true}
+
 	killed := WorkerExit{Address: "w", Pid: pid, ExitCode: -1, Signal: "killed"}
 	oom := WorkerExit{Address: "w", Pid: pid, Expected: true, OOM: true}
 	unsaid := RemoveWorker{Address: "w"}
@@ -371,12 +410,16 @@ func TestExpectedDeathsAreNotHeldAgainstTasks(t *testing.T) {
 			s := newScript(t)
 			s.submit("x", "x")
 			s.do(AddWorker{Address: "w", Status: "running", Pid: pid})
+
 			for _, e := range c.events {
 				s.do(e)
 			}
+
 			x := s.m.tasks.Get(ks("x")[0])
-			if int(x.suspicious) != c.count || x.prefix.suspicious-x.prefix.acquitted != int64(c.count) || (x.rare != nil && len(x.rare.deaths) != c.count) {
-				t.Errorf("%d deaths count, %d of its prefix, want %d", x.suspicious, x.prefix.suspicious-x.prefix.acquitted, c.count)
+			if int(x.suspicious) != c.count || x.prefix.suspicious-x.prefix.acquitted != int64(c.count) ||
+				(x.rare != nil && len(x.rare.deaths) != c.count) {
+				t.Errorf("%d deaths count, %d of its prefix, want %d",
+					x.suspicious, x.prefix.suspicious-x.prefix.acquitted, c.count)
 			}
 			s.states("x no-worker")
 		})
@@ -390,6 +433,7 @@ func TestAFailedTaskStaysFailedAfterALateReport(t *testing.T) {
 	s.join("w")
 	s.lose("w")
 	s.do(WorkerExit{Address: "w", Expected: true})
+
 	s.states("x erred")
 	if x := s.m.tasks.Get(ks("x")[0]); x.suspicious != 1 || len(x.cause().Deaths) != 1 {
 		t.Errorf("%d deaths count", x.suspicious)
@@ -405,9 +449,17 @@ func TestTasksAreBlamedForTheDeathOfTheirProgram(t *testing.T) {
 		if w.erred != "" {
 			t.Fatalf("the task failed after %d deaths: %s", i, w.erred)
 		}
-		death := &wire.WorkerDeath{ProgramName: "words", ExitCode: -1, Signal: "killed", Cause: "it was frozen", LastLog: []string{"bye"}}
+
+		death := &wire.WorkerDeath{
+			ProgramName: "words",
+			ExitCode:    -1,
+			Signal:      "killed",
+			Cause:       "it was frozen",
+			LastLog:     []string{"bye"},
+		}
 		w.apply(t, Reschedule{Worker: a, Reschedule: &wire.Reschedule{Key: wire.StrKey("x"), Death: death}})
 	}
+
 	for _, want := range []string{
 		"KilledWorker: 3 processes died",
 		`program "words" at worker tcp://w:1: killed by its supervisor: it was frozen`,

@@ -14,6 +14,7 @@ import (
 const (
 	// maxExits is the number of unexpected worker exits retained individually.
 	maxExits = 100
+
 	// maxCrashed is the number of workers for which a crash count is retained.
 	maxCrashed = 1000
 )
@@ -53,21 +54,29 @@ func (m *Machine) workerEnded(w *worker, expected bool, reason string) {
 	if w.retirement.sharesName || w.retirement.predecessor != nil {
 		m.endReplacement(w)
 	}
+
 	if why := w.retirement.replaced; why != "" && expected && !w.death.TakenAway() {
 		w.death.Reported = true
 		w.death.Reason = failure.Replaced
 		w.death.Cause = why
+
 		Happened{
-			Type: status.WorkerLeft, Worker: w.registration.Name, Address: w.address, Cause: failure.Replaced,
-			Text: fmt.Sprintf("worker %s was %s", w.registration.Name, w.death.Summary()),
+			Type:    status.WorkerLeft,
+			Worker:  w.registration.Name,
+			Address: w.address,
+			Cause:   failure.Replaced,
+			Text:    fmt.Sprintf("worker %s was %s", w.registration.Name, w.death.Summary()),
 		}.apply(m)
+
 		m.records.exits.count(w)
 		return
 	}
+
 	m.addEndEvent(w, expected)
 	if expected && !w.death.TakenAway() {
 		return
 	}
+
 	m.records.exits.unsure = append(m.records.exits.unsure, w)
 	m.countSureExits()
 }
@@ -76,14 +85,17 @@ func (m *Machine) workerEnded(w *worker, expected bool, reason string) {
 // replacement, and resolves the unconfirmed exit accordingly.
 func (m *Machine) workerJoined(w *worker) {
 	m.workers.findPredecessor(w)
+
 	x := &m.records.exits
 	x.unsure = slices.DeleteFunc(x.unsure, func(old *worker) bool {
-		same := old.address == w.address && old.registration.ServerID != "" && old.registration.ServerID == w.registration.ServerID
+		same := old.address == w.address && old.registration.ServerID != "" &&
+			old.registration.ServerID == w.registration.ServerID
 		if !same && slices.ContainsFunc(w.identities(), func(id string) bool { return slices.Contains(old.identities(), id) }) {
 			x.count(old)
 			m.correctEndEvent(old, true)
 			return true
 		}
+
 		if same {
 			m.cameBack(old)
 		}
@@ -100,6 +112,7 @@ func (m *Machine) countSureExits() {
 		if w.isDasks() {
 			wait = exitReportTimeout
 		}
+
 		switch {
 		case w.death.Reported && w.death.expected && !w.death.TakenAway():
 			return true
@@ -118,20 +131,24 @@ func (x *workerExits) count(w *worker) {
 	if len(x.latest) > maxExits {
 		x.latest = slices.Delete(x.latest, 0, 1)
 	}
+
 	if x.reasons == nil {
 		x.reasons = map[string]int64{}
 		x.crashed = map[string]*crashes{}
 	}
+
 	x.reasons[end.Kind()]++
 	c := x.of(w)
 	if c == nil {
 		c = &crashes{}
 	}
+
 	c.count++
 	c.last = end
 	for _, id := range w.identities() {
 		x.crashed[id] = c
 	}
+
 	if len(x.crashed) > 2*maxCrashed {
 		x.forgetOldest()
 	}

@@ -14,17 +14,26 @@ func TestRestartsAreCountedForEachWorker(t *testing.T) {
 		wait   time.Duration
 		want   string
 	}{
-		"reported": {AddWorker{Name: "0", Nanny: "n", Runtimes: []string{"go"}}, &WorkerExit{ExitCode: -1, Signal: "killed"}, 0,
-			"2 killed: terminated by signal SIGKILL"},
+		"reported": {
+			AddWorker{Name: "0", Nanny: "n", Runtimes: []string{"go"}},
+			&WorkerExit{ExitCode: -1, Signal: "killed"},
+			0,
+			"2 killed: terminated by signal SIGKILL",
+		},
 		"frozen": {AddWorker{Name: "0"}, &WorkerExit{ExitCode: -1, Signal: "killed", Reason: "frozen"}, 0, "2 frozen: terminated by signal SIGKILL"},
 		"out of memory": {AddWorker{Name: "0"}, &WorkerExit{ExitCode: -1, Signal: "killed", OOM: true}, 0,
 			"2 out-of-memory: terminated by signal SIGKILL, out of memory"},
 		"host lost": {AddWorker{Name: "0"}, &WorkerExit{Expected: true, Reason: "node-lost", LastLog: []string{"no answer from h"}}, 0,
 			"2 host-lost: its host was lost: no answer from h"},
-		"Dask's nanny":       {AddWorker{Nanny: "tcp://n:1"}, nil, 0, "2 connection-lost: its connection closed"},
-		"expected":           {AddWorker{Name: "0"}, &WorkerExit{Expected: true}, time.Hour, "0"},
-		"Dask's, not asked":  {AddWorker{Name: "0"}, nil, 2 * time.Second, "2 connection-lost: its connection closed"},
-		"without a reporter": {AddWorker{Name: "0", Runtimes: []string{"go"}}, nil, time.Minute, "2 connection-lost: its connection closed"},
+		"Dask's nanny":      {AddWorker{Nanny: "tcp://n:1"}, nil, 0, "2 connection-lost: its connection closed"},
+		"expected":          {AddWorker{Name: "0"}, &WorkerExit{Expected: true}, time.Hour, "0"},
+		"Dask's, not asked": {AddWorker{Name: "0"}, nil, 2 * time.Second, "2 connection-lost: its connection closed"},
+		"without a reporter": {
+			AddWorker{Name: "0", Runtimes: []string{"go"}},
+			nil,
+			time.Minute,
+			"2 connection-lost: its connection closed",
+		},
 	} {
 		s := newScript(t)
 		for i := range 3 {
@@ -33,9 +42,11 @@ func TestRestartsAreCountedForEachWorker(t *testing.T) {
 			w.ServerID = fmt.Sprint("id", i)
 			w.Status = "running"
 			s.do(w)
+
 			if i == 2 {
 				break
 			}
+
 			s.do(RemoveWorker{Address: w.Address, Reason: "its connection closed"})
 			if test.report != nil {
 				e := *test.report
@@ -44,6 +55,7 @@ func TestRestartsAreCountedForEachWorker(t *testing.T) {
 			}
 			s.wait(test.wait)
 		}
+
 		ends := s.m.RestartsOf("w2")
 		got := fmt.Sprint(ends.Count)
 		if ends.Last != nil {
@@ -52,7 +64,8 @@ func TestRestartsAreCountedForEachWorker(t *testing.T) {
 		if got != test.want {
 			t.Errorf("%s: %s, want %s", name, got, test.want)
 		}
-		if reasons, latest := s.m.UnexpectedExits(); len(latest) != ends.Count || (ends.Count > 0 && reasons[ends.Last.Kind()] != 2) {
+		if reasons, latest := s.m.UnexpectedExits(); len(latest) != ends.Count ||
+			(ends.Count > 0 && reasons[ends.Last.Kind()] != 2) {
 			t.Errorf("%s: %v, %v", name, reasons, latest)
 		}
 	}
@@ -66,11 +79,13 @@ func TestAWorkerThatReconnectsHasNotRestarted(t *testing.T) {
 		s.lose("w")
 		s.wait(10 * time.Second)
 	}
+
 	s.do(w)
 	s.wait(time.Hour)
 	if ends := s.m.RestartsOf("w"); ends.Count != 0 || ends.Last != nil {
 		t.Errorf("%+v", ends)
 	}
+
 	s.leave("w")
 	s.wait(time.Hour)
 	if reasons, _ := s.m.UnexpectedExits(); len(reasons) != 0 {
@@ -86,9 +101,11 @@ func TestMemoryOfWorkerExitsIsBounded(t *testing.T) {
 		s.do(RemoveWorker{Address: a})
 		s.do(WorkerExit{Address: a, ExitCode: 1})
 	}
+
 	x := &s.m.records.exits
 	reasons, latest := s.m.UnexpectedExits()
-	if len(x.crashed) > 2*maxCrashed+2 || len(latest) != maxExits || len(x.unsure) != 0 || reasons["exited"] != 5000 || latest[0].Address != "w4999" {
+	if len(x.crashed) > 2*maxCrashed+2 || len(latest) != maxExits || len(x.unsure) != 0 ||
+		reasons["exited"] != 5000 || latest[0].Address != "w4999" {
 		t.Errorf("%d workers, %d ends, %d unsure, %v", len(x.crashed), len(latest), len(x.unsure), reasons)
 	}
 }

@@ -47,12 +47,17 @@ func describeFailure(exceptionText string, deaths []*Death) string {
 // dependents.
 func (c *Cause) Message(k wire.Key) *wire.TaskErred {
 	m := &wire.TaskErred{
-		Key: k, Exception: c.exceptionWithDeaths(), Traceback: c.Traceback,
-		ExceptionText: c.Text(), TracebackText: c.TracebackText, KnownErrors: c.KnownErrors,
+		Key:           k,
+		Exception:     c.exceptionWithDeaths(),
+		Traceback:     c.Traceback,
+		ExceptionText: c.Text(),
+		TracebackText: c.TracebackText,
+		KnownErrors:   c.KnownErrors,
 	}
 	for _, d := range c.Deaths {
 		m.Deaths = append(m.Deaths, d.WorkerDeath)
 	}
+
 	if c.Key != k {
 		m.FailedTask = c.Key
 	}
@@ -67,10 +72,12 @@ func (c *Cause) exceptionWithDeaths() wire.Opaque {
 	if len(c.Deaths) == 0 || !isOurs {
 		return c.Exception
 	}
+
 	var notes []string
 	for _, d := range c.Deaths {
 		notes = append(notes, d.processName()+": "+d.describe())
 	}
+
 	if c.memoryNote != "" {
 		notes = append(notes, c.memoryNote)
 	}
@@ -95,7 +102,8 @@ func builtin(class string, k wire.Key, text string) *Cause {
 // program hosts died.
 func KilledWorker(k wire.Key, deaths []*Death, count, allowed int, lastAddress string) *Cause {
 	lastWorker := pickle.Call("types", "SimpleNamespace").WithAttributes(map[string]pickle.Value{"address": pickle.Text(lastAddress)})
-	exception := pickle.Call("distributed.scheduler", "KilledWorker", pickle.Text(k.String()), lastWorker, pickle.Int(allowed))
+	exception := pickle.Call("distributed.scheduler", "KilledWorker", pickle.Text(k.String()),
+		lastWorker, pickle.Int(allowed))
 	c := pickled(k, exception, fmt.Sprintf("KilledWorker: %s died while processing task %s, but allowed-failures is %d; the last one was %s",
 		countProcesses(count, deaths), k, allowed, lastAddress))
 	c.Deaths = deaths
@@ -119,7 +127,8 @@ func Unrunnable(k wire.Key, requirements, found string) *Cause {
 // Unsupported returns the cause for a task whose runtime the cluster does not support.
 // problem includes the fix.
 func Unsupported(k wire.Key, requirements, problem string) *Cause {
-	return builtin("RuntimeError", k, fmt.Sprintf("no worker can run task %s, which requires %s: %s", k, requirements, problem))
+	return builtin("RuntimeError", k,
+		fmt.Sprintf("no worker can run task %s, which requires %s: %s", k, requirements, problem))
 }
 
 // NoWorkerTimeout returns the cause for a task that timed out waiting for an eligible
@@ -136,6 +145,7 @@ func NoWorkerTimeout(unrunnable *Cause, waited time.Duration, named []string, re
 				hosts = append(hosts, w)
 			}
 		}
+
 		class = "NoValidWorkerError"
 		amounts := map[string]pickle.Value{}
 		for name, amount := range resources {
@@ -143,6 +153,7 @@ func NoWorkerTimeout(unrunnable *Cause, waited time.Duration, named []string, re
 		}
 		arguments = append(arguments, pickle.Set(hosts), pickle.Set(workers), pickle.Dict(amounts))
 	}
+
 	arguments = append(arguments, pickle.Float(waited.Seconds()))
 	text := fmt.Sprintf("%s: waited for %v: %s", class, waited, unrunnable.message)
 	return pickled(unrunnable.Key, pickle.Call("distributed.scheduler", class, arguments...), text)
@@ -150,7 +161,8 @@ func NoWorkerTimeout(unrunnable *Cause, waited time.Duration, named []string, re
 
 // ActorLost returns the cause for an actor whose worker was lost.
 func ActorLost(k wire.Key) *Cause {
-	return builtin("RuntimeError", k, fmt.Sprintf("Worker holding Actor was lost: the state of %s is gone; create the actor again", k))
+	return builtin("RuntimeError", k,
+		fmt.Sprintf("Worker holding Actor was lost: the state of %s is gone; create the actor again", k))
 }
 
 // InputsTooLarge returns the cause for a task whose inputs exceed the worker's memory

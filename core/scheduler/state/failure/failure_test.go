@@ -19,8 +19,14 @@ func TestPythonClientsGetPickledExceptions(t *testing.T) {
 func TestPythonClientsLearnHowWorkersDied(t *testing.T) {
 	deaths := []*Death{
 		{WorkerDeath: wire.WorkerDeath{Address: "tcp://a", Cause: "it has sent nothing for 5m0s"}},
-		{WorkerDeath: wire.WorkerDeath{Address: "tcp://b", Reported: true, Signal: "killed", Cause: "the system has kept it stopped"}},
+		{WorkerDeath: wire.WorkerDeath{
+			Address:  "tcp://b",
+			Reported: true,
+			Signal:   "killed",
+			Cause:    "the system has kept it stopped",
+		}},
 	}
+
 	got := KilledWorker("k", deaths, 2, 1, "tcp://b").Message("k").Exception.Text()
 	const notes = "(dV__notes__\n(lVworker tcp://a: removed because it has sent nothing for 5m0s\n" +
 		"aVworker tcp://b: killed by its supervisor: the system has kept it stopped\nasb."

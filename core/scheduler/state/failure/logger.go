@@ -12,6 +12,7 @@ const (
 	// kind. The interval doubles with each message, up to longestPause.
 	firstPause   = 2 * time.Second
 	longestPause = 10 * time.Minute
+
 	// maxKinds is the maximum number of failure kinds that are logged separately, and
 	// maxCauses is the maximum per function.
 	maxKinds  = 50
@@ -79,6 +80,7 @@ func (l *Logger) Due(now time.Time) (due []*Message) {
 		}
 		kept = append(kept, k)
 	}
+
 	clear(l.kinds[len(kept):])
 	l.kinds = kept
 	return due
@@ -109,17 +111,20 @@ func (l *Logger) kindOf(t *Task) *kind {
 			causes++
 		}
 	}
+
 	if causes >= maxCauses {
 		want.Cause = ""
 	}
 	if len(l.kinds) >= maxKinds {
 		want = Kind{}
 	}
+
 	for _, k := range l.kinds {
 		if k.Kind == want {
 			return k
 		}
 	}
+
 	added := &kind{Kind: want}
 	l.kinds = append(l.kinds, added)
 	return added
@@ -130,6 +135,7 @@ func (k *kind) message(now time.Time) *Message {
 	if k.logged > 0 {
 		m.Since = now.Sub(k.told)
 	}
+
 	k.latest = nil
 	k.count = 0
 	k.told = now

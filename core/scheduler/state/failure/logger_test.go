@@ -25,6 +25,7 @@ func TestEqualFailuresAreLoggedTogether(t *testing.T) {
 			}
 		}
 	}
+
 	for i := range 100_000 { // spread over 100s
 		task := failing(fmt.Sprint("load-", i), "c", fmt.Sprintf("no file %d\nmore", i), i/1000)
 		note(l.Add(task))
@@ -32,6 +33,7 @@ func TestEqualFailuresAreLoggedTogether(t *testing.T) {
 			note(l.Due(task.At)...)
 		}
 	}
+
 	note(l.Rest(time.Unix(101, 0))...)
 	if counted != 100_000 || messages > 10 {
 		t.Errorf("%d messages about %d failures", messages, counted)
@@ -47,12 +49,14 @@ func TestOtherFailuresAreLoggedAtOnce(t *testing.T) {
 			t.Errorf("%v: %+v", task.Key, m)
 		}
 	}
+
 	if m := l.Add(failing("a-4", "c", "no file", 1)); m != nil {
 		t.Errorf("an equal one has a message of its own: %+v", m)
 	}
 	if ms := l.Due(time.Unix(3, 0)); len(ms) != 1 || ms[0].Count != 1 || ms[0].Since != 3*time.Second {
 		t.Errorf("%+v", ms)
 	}
+
 	l.Due(time.Unix(1000, 0))
 	if m := l.Add(failing("a-5", "c", "no file", 1001)); m == nil {
 		t.Error("a failure long after the others is not logged at once")
@@ -76,6 +80,7 @@ func TestMessagesAreFewHoweverDifferentTheFailuresAre(t *testing.T) {
 				counted += m.Count
 			}
 		}
+
 		for _, m := range l.Rest(time.Unix(1, 0)) {
 			messages++
 			counted += m.Count

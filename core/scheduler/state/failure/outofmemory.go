@@ -51,7 +51,8 @@ func OutOfMemory(k wire.Key, deaths []*Death, allowed int, s Shortage) *Cause {
 		countProcesses(len(deaths), deaths), k, verdict, last.Address)
 
 	var b strings.Builder
-	fmt.Fprintf(&b, "The task needs at least %s, and the memory limit is %s", units.FormatBytes(max(used, s.InputBytes)), units.FormatBytes(s.Limit))
+	fmt.Fprintf(&b, "The task needs at least %s, and the memory limit is %s",
+		units.FormatBytes(max(used, s.InputBytes)), units.FormatBytes(s.Limit))
 	if s.Threshold > 0 && s.Threshold < s.Limit {
 		fmt.Fprintf(&b, ", of which a worker may use %s", units.FormatBytes(s.Threshold))
 	}
@@ -78,6 +79,7 @@ func (s Shortage) advice(used int64) string {
 	for max(used, s.InputBytes)/parts > max(s.Limit/3, 1) {
 		parts *= 2
 	}
+
 	size := s.Limit / 8
 	switch {
 	case s.InputBytes < s.Limit/64: // the task loads or creates its data
@@ -86,10 +88,13 @@ func (s Shortage) advice(used int64) string {
 	default: // it combines many small chunks into a large one
 		size = min(size, s.InputBytes/parts)
 	}
+
 	text := roundSize(size)
-	advice := fmt.Sprintf("Split the data into at least %d times as many chunks: try a chunk size of %s or less", parts, text)
+	advice := fmt.Sprintf("Split the data into at least %d times as many chunks: try a chunk size of %s or less",
+		parts, text)
 	if s.Python {
-		advice += fmt.Sprintf(", such as chunks=%q for arrays or blocksize=%[1]q for tables, where the data is created or read", strings.ReplaceAll(text, " ", ""))
+		advice += fmt.Sprintf(", such as chunks=%q for arrays or blocksize=%[1]q for tables, where the data is created or read",
+			strings.ReplaceAll(text, " ", ""))
 	}
 	return advice + "."
 }

@@ -15,11 +15,14 @@ const (
 	// maxText is the maximum number of bytes that a Task keeps per string. Longer
 	// strings have their middle elided.
 	maxText = 32 << 10
+
 	// maxDependents is the maximum number of failed dependents recorded per task.
 	maxDependents = 10
+
 	// maxDependentKey is the maximum key length of a recorded dependent. Dependents with
 	// longer keys are skipped.
 	maxDependentKey = 1 << 10
+
 	// maxSummary is the maximum length of a one-line error summary.
 	maxSummary = 300
 )
@@ -33,8 +36,10 @@ type Task struct {
 	ErredOn       []string // worker addresses
 	ExceptionText string
 	TracebackText string
+
 	// Dependents holds the first few wanted tasks that failed because of this one.
 	Dependents []wire.Key
+
 	// Deaths holds the worker deaths blamed on the task.
 	Deaths []*Death
 }
@@ -42,8 +47,13 @@ type Task struct {
 // NewTask returns the record of a task that failed with cause c.
 func NewTask(c *Cause, now time.Time, client string, erredOn []string) *Task {
 	return &Task{
-		Key: c.Key, At: now, Client: client, ErredOn: slices.Clone(erredOn),
-		ExceptionText: shorten.Text(c.ExceptionText, maxText), TracebackText: shorten.Text(c.TracebackText, maxText), Deaths: c.Deaths,
+		Key:           c.Key,
+		At:            now,
+		Client:        client,
+		ErredOn:       slices.Clone(erredOn),
+		ExceptionText: shorten.Text(c.ExceptionText, maxText),
+		TracebackText: shorten.Text(c.TracebackText, maxText),
+		Deaths:        c.Deaths,
 	}
 }
 

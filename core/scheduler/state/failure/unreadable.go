@@ -13,8 +13,12 @@ import (
 func InputUnreadable(k, input wire.Key, worker, why string, e *wire.TaskErred) *Cause {
 	note := fmt.Sprintf("worker %s could not read %v, an input of task %v; %s", worker, input, k, why)
 	return &Cause{
-		Key: k, Exception: withNote(e.Exception, note), Traceback: e.Traceback,
-		ExceptionText: e.ExceptionText + ": " + note, TracebackText: e.TracebackText, KnownErrors: e.KnownErrors,
+		Key:           k,
+		Exception:     withNote(e.Exception, note),
+		Traceback:     e.Traceback,
+		ExceptionText: e.ExceptionText + ": " + note,
+		TracebackText: e.TracebackText,
+		KnownErrors:   e.KnownErrors,
 	}
 }
 

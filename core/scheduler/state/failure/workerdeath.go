@@ -65,6 +65,7 @@ func (d *Death) Kind() string {
 	case d.Signal != "":
 		return "killed"
 	}
+
 	return "exited"
 }
 
@@ -76,6 +77,7 @@ func (d *Death) Summary() string {
 	case !d.Reported:
 		return cmp.Or(d.Disconnected, "its connection closed")
 	}
+
 	text := d.ending()
 	if d.TakenAway() && len(d.LastLog) > 0 { // the cluster manager's message
 		text += ": " + d.LastLog[0]
@@ -103,12 +105,14 @@ func (d *Death) ending() string {
 	case d.Signal != "":
 		s = "terminated by signal " + cmp.Or(signalNames[d.Signal], d.Signal)
 	}
+
 	if d.OutOfMemory {
 		s += ", out of memory"
 	}
 	if d.Cause != "" {
 		s += ": " + d.Cause
 	}
+
 	return s
 }
 
@@ -120,6 +124,7 @@ func (d *Death) describe() string {
 	case !d.Reported:
 		return "lost; its exit status is unknown"
 	}
+
 	s := d.ending()
 	if len(d.LastLog) > 0 {
 		s += "; last output:\n  " + strings.Join(d.LastLog, "\n  ")
@@ -136,6 +141,7 @@ func (d *Death) processName() string {
 	if d.Host != "" && !strings.Contains(d.Address, d.Host) {
 		s += " on " + d.Host
 	}
+
 	if d.ProgramName != "" {
 		return fmt.Sprintf("program %q at %s", d.ProgramName, s)
 	}

@@ -16,12 +16,15 @@ const (
 	// maxGroups is the maximum number of error groups. A new group evicts the least
 	// recently updated one.
 	maxGroups = 200
+
 	// maxCauses is the maximum number of groups per task prefix, so that errors that each
 	// contain a unique name cannot evict all others. Further failures share one overflow
 	// group.
 	maxCauses = 10
+
 	// maxAttempts is the maximum number of individual failures kept per group.
 	maxAttempts = 20
+
 	// maxFailedBytes is the maximum total size of the tasks in failedTasks.
 	maxFailedBytes = 8 << 20
 )
@@ -109,9 +112,11 @@ func (e *errorGroups) take(kind, cause string, j *journal) *errorGroup {
 		}
 		causes++
 	}
+
 	if causes >= maxCauses && cause != Others {
 		return e.take(kind, Others, j)
 	}
+
 	if len(e.groups) >= maxGroups {
 		if old := e.groups[0]; old.saved {
 			j.add(record.ErrorGroups.Delete(pairKey(old.kind, old.cause)))
@@ -124,10 +129,14 @@ func (e *errorGroups) take(kind, cause string, j *journal) *errorGroup {
 // causeOf normalizes a message by removing the words that contain digits, such as
 // numbers, keys and addresses. Exit codes and signal numbers remain.
 func causeOf(message string) string {
-	words := strings.FieldsFunc(message, func(r rune) bool { return unicode.IsSpace(r) || strings.ContainsRune(`()[]{}"',:=`, r) })
+	words := strings.FieldsFunc(message, func(r rune) bool {
+		return unicode.IsSpace(r) || strings.ContainsRune(`()[]{}"',:=`, r)
+	})
+
 	var kept []string
 	for i, w := range words {
-		isExit := (i > 0 && words[i-1] == "signal") || (i > 1 && words[i-2] == "exit" && (words[i-1] == "code" || words[i-1] == "status"))
+		isExit := (i > 0 && words[i-1] == "signal") ||
+			(i > 1 && words[i-2] == "exit" && (words[i-1] == "code" || words[i-1] == "status"))
 		if isExit || !strings.ContainsAny(w, "0123456789") {
 			kept = append(kept, w)
 		}
@@ -142,16 +151,27 @@ func (h *History) Errors(since time.Time) []status.ErrorGroup {
 		if g.task.At.Before(since) {
 			break
 		}
+
 		group := status.ErrorGroup{
-			Kind: g.kind, Count: g.count, Retried: g.retried, First: g.first, Last: g.task.At,
-			Error: g.task.Text(), Traceback: g.task.TracebackText, Dependents: []string{}, Latest: slices.Clone(g.attempts),
+			Kind:       g.kind,
+			Count:      g.count,
+			Retried:    g.retried,
+			First:      g.first,
+			Last:       g.task.At,
+			Error:      g.task.Text(),
+			Traceback:  g.task.TracebackText,
+			Dependents: []string{},
+			Latest:     slices.Clone(g.attempts),
 		}
+
 		for _, k := range g.task.Dependents {
 			group.Dependents = append(group.Dependents, k.String())
 		}
+
 		slices.Reverse(group.Latest)
 		all = append(all, group)
 	}
+
 	return all
 }
 

@@ -21,6 +21,7 @@ func TestHistoryIsBoundedInBytes(t *testing.T) {
 		cause := &failure.Cause{Key: k, ExceptionText: text, TracebackText: traceback}
 		h.AddFailure("k", failure.NewTask(cause, time.Now(), "c", nil), status.Attempt{}, true)
 	}
+
 	tasks := h.FailedTasks()
 	bytes := 0
 	for _, task := range tasks {
@@ -29,8 +30,10 @@ func TestHistoryIsBoundedInBytes(t *testing.T) {
 	if len(tasks) < 100 || bytes > maxFailedBytes || tasks[0].Key != wire.StrKey("k999") {
 		t.Fatalf("%d tasks with %d bytes, the newest is %v", len(tasks), bytes, tasks[0].Key)
 	}
+
 	newest := tasks[0]
-	if !strings.HasPrefix(newest.ExceptionText, "noä") || !utf8.ValidString(newest.ExceptionText) || !strings.HasSuffix(newest.TracebackText, "the end") {
+	if !strings.HasPrefix(newest.ExceptionText, "noä") || !utf8.ValidString(newest.ExceptionText) ||
+		!strings.HasSuffix(newest.TracebackText, "the end") {
 		t.Errorf("a text is cut wrongly: %.20q, %.20q", newest.ExceptionText, newest.TracebackText)
 	}
 	if s := newest.Summary(); len(s) > 310 || !utf8.ValidString(s) || !strings.HasSuffix(s, "…") {

@@ -53,6 +53,7 @@ func (h *History) keepEvent(e *Event) {
 	case e.By == "":
 		list = &h.events.workers
 	}
+
 	slot := list.Next()
 	if old := *slot; old != nil && old.saved {
 		h.journal.add(record.HistoryEvents.Delete(numberKey(old.number)))
@@ -94,6 +95,7 @@ func (h *History) Events(since time.Time) []status.Event {
 		}
 	}
 	slices.SortFunc(found, func(a, b *Event) int { return cmp.Compare(a.number, b.number) })
+
 	all := make([]status.Event, len(found))
 	for i, e := range found {
 		all[i] = e.Event

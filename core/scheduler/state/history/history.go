@@ -59,8 +59,10 @@ type Run struct {
 	Failed bool
 	Client string // the submitter
 	Pinned bool   // the task is restricted to certain workers
+
 	// InputBytes is the size of the task's inputs, or of the first ones if there are many.
 	InputBytes int64
+
 	// Fetched is the task prefix of the inputs fetched from other workers, if any.
 	Fetched string
 
@@ -88,6 +90,7 @@ func (p *phases) read(all []wire.StartStop) {
 		if !(d >= 0 && d < maxSeconds) {
 			continue
 		}
+
 		switch s.Action {
 		case "compute":
 			p.compute.add(s, d)
@@ -146,6 +149,7 @@ func (h *History) advance(now time.Time) {
 		return
 	}
 	h.timeline.advance(second)
+
 	if m := &h.minutes; len(m.open.cells) > 0 && int64(m.open.first)/60 != second/60 {
 		h.Cut()
 	}

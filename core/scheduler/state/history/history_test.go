@@ -20,7 +20,10 @@ func at(seconds float64) time.Time { return start.Add(time.Duration(seconds * 1e
 // ran adds a run that finishes at the given second, on a worker with a skewed clock.
 func ran(h *History, w *Worker, kind string, end, took float64) {
 	h.AddRun(at(end), w, &Run{
-		Key: wire.StrKey(fmt.Sprint(kind, "-", end)), Kind: kind, Bytes: 10, Phases: []wire.StartStop{{Action: "compute", Start: 1000, Stop: 1000 + took}},
+		Key:    wire.StrKey(fmt.Sprint(kind, "-", end)),
+		Kind:   kind,
+		Bytes:  10,
+		Phases: []wire.StartStop{{Action: "compute", Start: 1000, Stop: 1000 + took}},
 	})
 }
 
@@ -33,13 +36,16 @@ func TestRunsAreSummedByKindWorkerAndMinute(t *testing.T) {
 	h.Cut()
 	ran(h, a, "load", 55, 2)
 	ran(h, a, "train", 130, 20)
+
 	kinds := h.Kinds(time.Time{})
 	want := "[{train {1 0 20 20 0 0 10} [{a {1 0 20 20 0 0 10}}]} {load {3 0 6 3 0 0 30} [{a {2 0 3 2 0 0 20}} {b {1 0 3 3 0 0 10}}]}]"
 	if got := fmt.Sprint(kinds); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
+
 	minutes := h.Minutes(time.Time{})
-	if len(minutes) != 2 || !minutes[0].Start.Equal(start) || minutes[0].Kinds[0].Runs.Count != 3 || !minutes[1].Start.Equal(at(120)) {
+	if len(minutes) != 2 || !minutes[0].Start.Equal(start) || minutes[0].Kinds[0].Runs.Count != 3 ||
+		!minutes[1].Start.Equal(at(120)) {
 		t.Errorf("%v", minutes)
 	}
 	if got := h.Kinds(at(52)); len(got) != 2 || got[1].Runs.Count != 1 || len(got[1].Workers) != 1 {
@@ -54,6 +60,7 @@ func TestALongRunIsSpreadOverItsSeconds(t *testing.T) {
 		h.Sample(at(float64(i)/4), Load{Threads: 2, Free: 1, Running: 1})
 	}
 	ran(h, &Worker{}, "fit", 10, 7.5)
+
 	var got []string
 	for _, s := range h.Steps(start)[:10] {
 		compute, _, _, idle := s.Time()
@@ -69,10 +76,12 @@ func TestTimesThatCannotBeAreLeftOut(t *testing.T) {
 	for _, took := range []float64{math.NaN(), math.Inf(1), -5, 1} {
 		ran(h, &Worker{}, "x", 10, took)
 	}
+
 	ran(h, &Worker{}, "x", -3600, 1) // the scheduler's clock is set back
 	if r := h.Totals()["x"]; r.Count != 5 || r.ComputeSeconds != 2 {
 		t.Errorf("%+v", r)
 	}
+
 	runs, _ := h.Stream(0, 10)
 	if got := runs[3].Compute; got != [2]float64{seconds(at(9)), seconds(at(10))} || runs[0].Compute[0] != seconds(at(10)) {
 		t.Errorf("the stream has the times %v and %v", got, runs[0].Compute)
@@ -85,28 +94,38 @@ func TestMemoryIsBoundedAndTotalsStayRight(t *testing.T) {
 	for i := range runs {
 		ran(h, &Worker{Name: fmt.Sprint("w", i/2)}, fmt.Sprint("kind", i%7+i/50*7*(i%2)), 2*float64(i), 1)
 	}
+
 	for i := range 3 * maxOpenCells { // plus many workers within one minute
 		ran(h, &Worker{Name: fmt.Sprint("w", i)}, "kind0", 2*runs, 0)
 	}
+
 	var sum status.Runs
 	for _, r := range h.Totals() {
 		sum.Add(&r)
 	}
+
 	compute := 0.0
 	cells := 0
+
 	for _, s := range h.Steps(time.Time{}) {
 		c, _, _, _ := s.Time()
 		compute += c
 	}
+
 	for _, m := range h.minutes.closed {
 		cells += len(m.cells)
 	}
 	if sum.Count != runs+3*maxOpenCells || math.Abs(compute-runs) > 1 {
 		t.Errorf("%d runs in the totals, and %g s in the timeline", sum.Count, compute)
 	}
+
 	for name, size := range map[string][2]int{
-		"kinds": {len(h.kinds.byName), MaxKinds + 1}, "minutes": {len(h.minutes.closed), maxMinutes}, "cells": {cells, maxCells},
-		"totals": {len(h.minutes.totals), maxCells}, "open": {len(h.minutes.open.cells), maxOpenCells}, "steps": {len(h.timeline.steps), maxSteps + 1},
+		"kinds":   {len(h.kinds.byName), MaxKinds + 1},
+		"minutes": {len(h.minutes.closed), maxMinutes},
+		"cells":   {cells, maxCells},
+		"totals":  {len(h.minutes.totals), maxCells},
+		"open":    {len(h.minutes.open.cells), maxOpenCells},
+		"steps":   {len(h.timeline.steps), maxSteps + 1},
 	} {
 		if size[0] > size[1] {
 			t.Errorf("%d %s, more than %d", size[0], name, size[1])
@@ -130,9 +149,11 @@ func TestTheStreamHasTheLatestRuns(t *testing.T) {
 	for i := range StreamLength + 10 {
 		ran(h, &Worker{}, "x", float64(i), 0)
 	}
+
 	for _, test := range []struct{ after, limit, want int }{{0, 1 << 20, StreamLength}, {0, 3, 3}, {StreamLength + 8, 100, 2}, {1 << 20, 100, 0}} {
 		runs, total := h.Stream(uint64(test.after), test.limit)
-		if len(runs) != test.want || total != StreamLength+10 || (len(runs) > 0 && runs[len(runs)-1].Key != wire.StrKey("x-5009")) {
+		if len(runs) != test.want || total != StreamLength+10 ||
+			(len(runs) > 0 && runs[len(runs)-1].Key != wire.StrKey("x-5009")) {
 			t.Errorf("%+v: %d runs of %d", test, len(runs), total)
 		}
 	}
@@ -144,6 +165,7 @@ func TestLargeKindsKeepColoursOfTheirOwn(t *testing.T) {
 		t.Error("a kind has a colour before it has run")
 	}
 	ran(h, &Worker{}, "large", 1, 1)
+
 	used := map[int]bool{h.Colour("large"): true}
 	for i := range 100 {
 		name := fmt.Sprint("small", i)
@@ -159,18 +181,25 @@ func TestManyEventsOfOneSortPushOutNoOthers(t *testing.T) {
 	h := New(100)
 	h.AddEvent(status.Event{Time: start, Type: status.Restarted, By: "ada"})
 	h.AddEvent(status.Event{Time: start, Type: status.WorkerDied})
+
 	for range 10_000 {
 		h.AddEvent(status.Event{Time: at(1), Type: status.WorkerJoined})
 		h.AddEvent(status.Event{Time: at(1), Type: status.Cancelled, By: "ada"})
 	}
+
 	events := h.Events(time.Time{})
-	if len(events) != 2+2*MaxEvents || events[0].Type != status.Restarted || events[1].Type != status.WorkerDied || len(h.Events(at(1))) != 2*MaxEvents {
+	if len(events) != 2+2*MaxEvents || events[0].Type != status.Restarted || events[1].Type != status.WorkerDied ||
+		len(h.Events(at(1))) != 2*MaxEvents {
 		t.Errorf("%d events, the first are %v", len(events), events[:2])
 	}
 }
 
 func fail(h *History, kind, text string, second int) {
-	h.AddFailure(kind, &failure.Task{Key: wire.StrKey(fmt.Sprint(kind, "-", second)), At: at(float64(second)), ExceptionText: text},
+	h.AddFailure(kind, &failure.Task{
+		Key:           wire.StrKey(fmt.Sprint(kind, "-", second)),
+		At:            at(float64(second)),
+		ExceptionText: text,
+	},
 		status.Attempt{Retried: second%2 == 0}, true)
 }
 
@@ -179,12 +208,15 @@ func TestEqualFailuresAreOneGroup(t *testing.T) {
 	fail(h, "load", "ValueError('no header')", 0)
 	fail(h, "load", "ValueError('no rows')", 0)
 	fail(h, "parse", "ValueError('no rows')", 0)
+
 	for i := 1; i <= 300; i++ {
 		fail(h, "load", fmt.Sprintf("open /data/%d.csv: not found, in ('load-%x0', %d)\nmore", i, 0xabcdef*i, i), i)
 	}
+
 	groups := h.Errors(time.Time{})
 	g := groups[0]
-	if len(groups) != 4 || g.Count != 300 || g.Retried != 150 || !g.First.Equal(at(1)) || !g.Last.Equal(at(300)) || len(g.Latest) != maxAttempts ||
+	if len(groups) != 4 || g.Count != 300 || g.Retried != 150 || !g.First.Equal(at(1)) || !g.Last.Equal(at(300)) ||
+		len(g.Latest) != maxAttempts ||
 		g.Latest[0].Key != "load-300" || strings.Contains(g.Latest[0].Message, "more") || !strings.Contains(g.Error, "more") {
 		t.Errorf("%d groups, the first is %+v", len(groups), g)
 	}
@@ -202,9 +234,11 @@ func TestErrorsAreBounded(t *testing.T) {
 	if n := len(h.Errors(time.Time{})); n != 1+maxCauses+1 {
 		t.Errorf("%d groups", n)
 	}
+
 	for i := range 1000 {
 		fail(h, fmt.Sprint("kind", i), "no", i)
 	}
+
 	none := New(0)
 	fail(none, "load", "no", 0)
 	if n := len(h.Errors(time.Time{})); n != maxGroups || len(none.Errors(time.Time{})) != 0 {
@@ -221,6 +255,7 @@ func TestConcurrentKindsShareColoursEvenly(t *testing.T) {
 		if i < Colours-1 {
 			took = 1
 		}
+
 		ran(h, &Worker{}, name, 2, took)
 		users[h.Colour(name)]++
 		if users[h.Colour(name)] > 2 {

@@ -54,24 +54,35 @@ func (h *History) TakeRecords() []record.Record {
 	if j.changes == h.Changes() {
 		return nil
 	}
+
 	for _, list := range h.events.lists() {
 		for e := range list.All() {
 			if e.needsSaving() {
 				j.add(record.HistoryEvents.Put(numberKey(e.number), record.HistoryEvent{
-					Number: e.number, Time: e.Time, Type: string(e.Type), Worker: e.Worker, Address: e.Address, By: e.By, Text: e.Text, Cause: e.Cause,
+					Number:  e.number,
+					Time:    e.Time,
+					Type:    string(e.Type),
+					Worker:  e.Worker,
+					Address: e.Address,
+					By:      e.By,
+					Text:    e.Text,
+					Cause:   e.Cause,
 				}))
 			}
 		}
 	}
+
 	for _, g := range h.errors.groups {
 		if g.needsSaving() {
 			j.add(record.ErrorGroups.Put(pairKey(g.kind, g.cause), g.record()))
 		}
 	}
+
 	h.saveRuns()
 	if !j.startSaved {
 		j.add(record.HistoryStart.Put("", j.start))
 	}
+
 	taken := j.records
 	j.records = nil
 	j.changes = h.Changes()
@@ -84,23 +95,37 @@ func (h *History) TakeRecords() []record.Record {
 func (h *History) saveRuns() {
 	j := &h.journal
 	m := &h.minutes
+
 	for _, k := range h.kinds.byName {
 		if k.needsSaving() {
-			j.add(record.PrefixTotals.Put(k.name, record.Total{Prefix: k.name, Runs: record.Runs(k.runs), Last: k.last, Colour: k.colour}))
+			j.add(record.PrefixTotals.Put(k.name, record.Total{
+				Prefix: k.name,
+				Runs:   record.Runs(k.runs),
+				Last:   k.last,
+				Colour: k.colour,
+			}))
 		}
 	}
+
 	if j.totalsChanged {
 		for k, t := range m.totals {
 			if t.needsSaving() {
-				j.add(record.WorkerTotals.Put(pairKey(k.kind, k.worker), record.Total{Prefix: k.kind, Worker: k.worker, Runs: record.Runs(t.Runs), Last: t.last}))
+				j.add(record.WorkerTotals.Put(pairKey(k.kind, k.worker), record.Total{
+					Prefix: k.kind,
+					Worker: k.worker,
+					Runs:   record.Runs(t.Runs),
+					Last:   t.last,
+				}))
 			}
 		}
 	}
+
 	for i := range m.closed {
 		if x := &m.closed[i]; x.needsSaving() {
 			j.saveMinute(x)
 		}
 	}
+
 	if len(m.open.cells) > 0 && (m.open.needsSaving() || j.runs != h.runs.summaries.Total()) {
 		j.saveMinute(&m.open)
 	}
@@ -111,13 +136,19 @@ func (j *journal) saveMinute(m *minute) {
 		j.minutes++
 		m.number = j.minutes
 	}
+
 	r := record.Minute{
-		Number: m.number, First: m.first, Last: m.last, Open: m.kinds == nil,
-		Prefixes: make([]record.Total, len(m.kinds)), Workers: make([]record.Total, len(m.cells)),
+		Number:   m.number,
+		First:    m.first,
+		Last:     m.last,
+		Open:     m.kinds == nil,
+		Prefixes: make([]record.Total, len(m.kinds)),
+		Workers:  make([]record.Total, len(m.cells)),
 	}
 	for i, k := range m.kinds {
 		r.Prefixes[i] = record.Total{Prefix: k.Name, Runs: record.Runs(k.Runs)}
 	}
+
 	for i, c := range m.cells {
 		r.Workers[i] = record.Total{Prefix: c.Kind, Worker: c.Worker, Runs: record.Runs(c.Runs)}
 	}
@@ -126,12 +157,20 @@ func (j *journal) saveMinute(m *minute) {
 
 func (g *errorGroup) record() record.ErrorGroup {
 	r := record.ErrorGroup{
-		Prefix: g.kind, Cause: g.cause, Count: g.count, Retried: g.retried, First: g.first, Last: g.task.At,
-		Error: g.task.Text(), Traceback: g.task.TracebackText,
+		Prefix:    g.kind,
+		Cause:     g.cause,
+		Count:     g.count,
+		Retried:   g.retried,
+		First:     g.first,
+		Last:      g.task.At,
+		Error:     g.task.Text(),
+		Traceback: g.task.TracebackText,
 	}
+
 	for _, k := range g.task.Dependents {
 		r.Dependents = append(r.Dependents, k.String())
 	}
+
 	for _, a := range g.attempts {
 		r.Attempts = append(r.Attempts, record.Attempt(a))
 	}
@@ -145,16 +184,29 @@ func (h *History) Restore(s *record.State, now time.Time) (found bool) {
 	if !j.startSaved {
 		j.start = now
 	}
+
 	for _, e := range sortedValues(record.HistoryEvents, s, func(a, b record.HistoryEvent) int { return cmp.Compare(a.Number, b.Number) }) {
 		h.changes = e.Number
+
 		h.keepEvent(&Event{
-			status.Event{Time: e.Time, Type: status.EventType(e.Type), Worker: e.Worker, Address: e.Address, By: e.By, Text: e.Text, Cause: e.Cause},
-			e.Number, restored,
+			status.Event{
+				Time:    e.Time,
+				Type:    status.EventType(e.Type),
+				Worker:  e.Worker,
+				Address: e.Address,
+				By:      e.By,
+				Text:    e.Text,
+				Cause:   e.Cause,
+			},
+			e.Number,
+			restored,
 		})
 	}
+
 	for _, g := range sortedValues(record.ErrorGroups, s, func(a, b record.ErrorGroup) int { return a.Last.Compare(b.Last) }) {
 		h.restoreErrorGroup(&g)
 	}
+
 	h.restoreRuns(s)
 	j.changes = h.Changes()
 	return j.startSaved
@@ -174,13 +226,20 @@ func (h *History) restoreErrorGroup(r *record.ErrorGroup) {
 		h.journal.add(record.ErrorGroups.Delete(pairKey(r.Prefix, r.Cause)))
 		return
 	}
+
 	g := &errorGroup{
-		kind: r.Prefix, cause: r.Cause, count: r.Count, retried: r.Retried, first: r.First, entry: restored,
-		task: &failure.Task{At: r.Last, ExceptionText: r.Error, TracebackText: r.Traceback},
+		kind:    r.Prefix,
+		cause:   r.Cause,
+		count:   r.Count,
+		retried: r.Retried,
+		first:   r.First,
+		entry:   restored,
+		task:    &failure.Task{At: r.Last, ExceptionText: r.Error, TracebackText: r.Traceback},
 	}
 	for _, name := range r.Dependents {
 		g.task.Dependents = append(g.task.Dependents, wire.StrKey(name))
 	}
+
 	for _, a := range attempts {
 		g.attempts = append(g.attempts, status.Attempt(a))
 	}
@@ -191,31 +250,43 @@ func (h *History) restoreRuns(s *record.State) {
 	m := &h.minutes
 	for _, e := range record.PrefixTotals.All(s) {
 		t := &e.Value
-		k := &kind{name: t.Prefix, colour: max(t.Colour, 0) % Colours, runs: status.Runs(t.Runs), last: t.Last, entry: restored}
+		k := &kind{
+			name:   t.Prefix,
+			colour: max(t.Colour, 0) % Colours,
+			runs:   status.Runs(t.Runs),
+			last:   t.Last,
+			entry:  restored,
+		}
 		h.kinds.byName[k.name] = k
 		h.kinds.users[k.colour]++
 		h.kinds.ran[k.colour] = max(h.kinds.ran[k.colour], k.last)
 		h.kinds.aged = max(h.kinds.aged, k.last)
 	}
+
 	for _, e := range record.WorkerTotals.All(s) {
 		m.totals[cellKey{e.Value.Prefix, e.Value.Worker}] = &total{status.Runs(e.Value.Runs), e.Value.Last, restored}
 	}
+
 	for _, r := range sortedValues(record.Minutes, s, func(a, b record.Minute) int { return cmp.Compare(a.Number, b.Number) }) {
 		x := minute{first: r.First, last: r.Last, number: r.Number, entry: restored}
 		h.journal.minutes = r.Number
 		for _, t := range r.Prefixes {
 			x.kinds = append(x.kinds, status.NamedRuns{Name: t.Prefix, Runs: status.Runs(t.Runs)})
 		}
+
 		for _, t := range r.Workers {
 			x.cells = append(x.cells, &cell{Cell: Cell{Kind: t.Prefix, Worker: t.Worker, Runs: status.Runs(t.Runs)}})
 		}
+
 		if !r.Open {
 			m.closed = append(m.closed, x)
 			continue
 		}
+
 		for _, c := range x.cells {
 			c.kind = h.kindOf(c.Kind, r.Last)
 		}
+
 		x.cpu = m.open.cpu
 		m.open = x
 		h.Cut()

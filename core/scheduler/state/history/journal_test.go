@@ -15,6 +15,7 @@ import (
 
 func shown(t *testing.T, h *History) string {
 	t.Helper()
+
 	var all time.Time
 	b, err := json.Marshal([]any{h.Start(), h.Kinds(all), h.Kinds(start), h.Minutes(all), h.Events(all), h.Errors(all)})
 	if err != nil {
@@ -29,6 +30,7 @@ func TestRestoredHistoryIsTheSameAndTheJournalIsBounded(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	now := 0.0
 	h.Restore(&saved, start)
+
 	for round := range 4 {
 		workers := []*Worker{{Name: "a"}, {Name: "b"}}
 		for i := range 1500 {
@@ -37,25 +39,31 @@ func TestRestoredHistoryIsTheSameAndTheJournalIsBounded(t *testing.T) {
 			ran(h, workers[random.IntN(2)], kind, now, 1)
 			h.AddFailure(kind, &failure.Task{Key: wire.StrKey(kind), At: at(now + float64(i)/1e4), ExceptionText: "failed"}, status.Attempt{Number: 1}, true)
 			e := h.AddEvent(status.Event{Time: at(now), Type: status.WorkerLost})
+
 			if random.IntN(50) == 0 {
 				saved.Apply(h.TakeRecords()...)
 			}
 			h.Correct(e, status.WorkerDied, "out of memory")
 		}
+
 		saved.Apply(h.TakeRecords()...)
 		kept := []int{len(h.Events(time.Time{})), len(h.errors.groups), len(h.kinds.byName), len(h.minutes.totals), len(h.minutes.closed) + 1}
+
 		stored := []int{
 			len(record.HistoryEvents.All(&saved)), len(record.ErrorGroups.All(&saved)), len(record.PrefixTotals.All(&saved)),
 			len(record.WorkerTotals.All(&saved)), len(record.Minutes.All(&saved)),
 		}
 		if fmt.Sprint(kept) != fmt.Sprint(stored) || len(h.Kinds(start)) > MaxKinds {
-			t.Fatalf("round %d: the history has %v entries and %d prefixes, and the journal %v", round, kept, len(h.Kinds(start)), stored)
+			t.Fatalf("round %d: the history has %v entries and %d prefixes, and the journal %v",
+				round, kept, len(h.Kinds(start)), stored)
 		}
+
 		h.Cut()
 		want := shown(t, h)
 		if len(h.TakeRecords()) > 0 {
 			t.Fatalf("round %d: an idle history produces records", round)
 		}
+
 		h = New(100)
 		h.Restore(&saved, at(now))
 		if shown(t, h) != want {

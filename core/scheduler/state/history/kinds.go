@@ -15,16 +15,21 @@ const (
 	// Others is the name of the overflow bucket for task prefixes and workers that exceed
 	// the limits.
 	Others = "(others)"
+
 	// Colours is the number of colors available for task prefixes. The first SafeColours
 	// of them are colorblind-safe.
 	Colours = 16
+
 	// SafeColours is the number of leading palette colors that are colorblind-safe.
 	SafeColours = 8
+
 	// MaxKinds is the maximum number of task prefixes with separate totals. When it is
 	// reached, the least recently run half is merged into Others.
 	MaxKinds = 2000
+
 	// colourSeconds is the time constant of the exponential decay of kinds.used.
 	colourSeconds = 15 * 60
+
 	// freeColourSeconds is how long a color must be unused to count as free.
 	freeColourSeconds = 60
 )
@@ -69,6 +74,7 @@ func (h *History) kindOf(name string, now float64) *kind {
 		h.kinds.byName[name] = k
 		h.changes++
 	}
+
 	k.last = now
 	h.kinds.ran[k.colour] = max(now, h.kinds.ran[k.colour])
 	return k
@@ -84,16 +90,19 @@ func (ks *kinds) takeColour(now float64) int {
 			return colour
 		}
 	}
+
 	total := 0.0
 	for _, used := range ks.used {
 		total += used
 	}
+
 	colour := slices.Index(ks.used[:], slices.Min(ks.used[:]))
 	for c, used := range ks.used {
 		if used <= total/2 && cmp.Or(cmp.Compare(ks.users[c], ks.users[colour]), cmp.Compare(used, ks.used[colour])) < 0 {
 			colour = c
 		}
 	}
+
 	ks.users[colour]++
 	return colour
 }
@@ -119,8 +128,12 @@ func (h *History) Colour(name string) int {
 func (ks *kinds) trim(j *journal) (removed map[string]bool) {
 	others := cmp.Or(ks.byName[Others], &kind{name: Others})
 	delete(ks.byName, Others)
-	oldest := slices.SortedFunc(maps.Values(ks.byName), func(a, b *kind) int { return cmp.Or(cmp.Compare(a.last, b.last), cmp.Compare(a.name, b.name)) })
+	oldest := slices.SortedFunc(maps.Values(ks.byName), func(a, b *kind) int {
+		return cmp.Or(cmp.Compare(a.last, b.last), cmp.Compare(a.name, b.name))
+	})
+
 	removed = map[string]bool{}
+
 	for _, k := range oldest[:len(oldest)-MaxKinds/2] {
 		others.runs.Add(&k.runs)
 		removed[k.name] = true
@@ -129,6 +142,7 @@ func (ks *kinds) trim(j *journal) (removed map[string]bool) {
 			j.add(record.PrefixTotals.Delete(k.name))
 		}
 	}
+
 	others.current = false
 	ks.byName[Others] = others
 	return removed
@@ -140,6 +154,7 @@ func (h *History) Totals() map[string]status.Runs {
 	for name, k := range h.kinds.byName {
 		totals[name] = k.runs
 	}
+
 	for _, c := range h.minutes.open.cells {
 		addTo(totals, c.Kind, &c.Runs)
 	}
@@ -158,6 +173,7 @@ func longestFirst(sums map[string]status.Runs) []status.NamedRuns {
 	for name, runs := range sums {
 		sorted = append(sorted, status.NamedRuns{Name: name, Runs: runs})
 	}
+
 	slices.SortFunc(sorted, func(a, b status.NamedRuns) int {
 		return cmp.Or(cmp.Compare(b.Runs.ComputeSeconds, a.Runs.ComputeSeconds), cmp.Compare(a.Name, b.Name))
 	})

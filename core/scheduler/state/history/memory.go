@@ -10,6 +10,7 @@ import (
 const (
 	// maxMemorySteps is the length at which the older half of the memory series is thinned.
 	maxMemorySteps = 2048
+
 	// Sizes that differ by less than memoryNoise of the process memory, or by less than
 	// minMemoryChange, extend the current step.
 	memoryNoise     = 0.01
@@ -35,6 +36,7 @@ func (m *Memory) Raise(other *Memory) {
 		m.Fullest = other.Fullest
 		m.Worker = other.Worker
 	}
+
 	m.Managed = max(m.Managed, other.Managed)
 	m.Spilled = max(m.Spilled, other.Spilled)
 }
@@ -75,9 +77,11 @@ func (h *History) SampleMemory(now time.Time, m *Memory) {
 		}
 		last.End = second
 	}
+
 	if len(s.steps) >= maxMemorySteps {
 		s.thin()
 	}
+
 	s.steps = append(s.steps, MemoryStep{second, second + 1, *m})
 	s.first = *m
 	s.steady = true

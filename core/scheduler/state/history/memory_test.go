@@ -12,21 +12,25 @@ func TestThinnedMemoryKeepsPeaksWhereTheyWere(t *testing.T) {
 	for second := int64(start); second < end; second++ {
 		m := Memory{Process: 100 << 20, Limit: 4 << 30}
 		if second == spike { // lasts for one sample, between two long idle periods
-			h.SampleMemory(time.Unix(second, 0), &Memory{Process: 3 << 30, Spilled: 1 << 30, Limit: 8 << 30, Fullest: 0.9, Worker: "a"})
+			h.SampleMemory(time.Unix(second, 0),
+				&Memory{Process: 3 << 30, Spilled: 1 << 30, Limit: 8 << 30, Fullest: 0.9, Worker: "a"})
 		} else if second >= busy {
 			m.Process += second % 2 << 28
 		}
 		h.SampleMemory(time.Unix(second, 5e8), &m)
 	}
+
 	steps, peak := h.MemorySteps(0, math.MaxInt64)
 	if want := (Memory{Process: 3 << 30, Spilled: 1 << 30, Limit: 8 << 30, Fullest: 0.9, Worker: "a"}); peak != want || len(steps) > maxMemorySteps {
 		t.Errorf("%d steps with the peak %+v", len(steps), peak)
 	}
+
 	for i := 1; i < len(steps); i++ {
 		if steps[i].Start != steps[i-1].End {
 			t.Fatalf("%+v follows %+v", steps[i], steps[i-1])
 		}
 	}
+
 	for _, period := range [][2]int64{{start, spike}, {spike + 1, busy}} {
 		if steps, peak := h.MemorySteps(period[0], period[1]); len(steps) != 1 || peak.Process != 100<<20 {
 			t.Errorf("idle period %v has %d steps with the peak %+v", period, len(steps), peak)

@@ -15,9 +15,11 @@ const (
 	// the maximum number of per-prefix totals across them.
 	maxMinutes     = 24 * 60
 	maxMinuteKinds = 50_000
+
 	// maxCells is the maximum number of cells across all minutes; the oldest minutes lose
 	// their cells first. The same limit applies to the cumulative totals.
 	maxCells = 50_000
+
 	// maxOpenCells is the number of cells at which a minute is closed early.
 	maxOpenCells = 10_000
 )
@@ -44,6 +46,7 @@ func (c *cell) add(r *Run, p *phases) {
 	c.TransferSeconds += p.transfer.seconds
 	c.DiskSeconds += p.disk.seconds
 	c.Bytes += r.Bytes
+
 	if r.Failed {
 		c.Failed++
 	}
@@ -83,6 +86,7 @@ func (h *History) cellOf(w *Worker, kind string, now float64) *cell {
 	if c := w.latest; c != nil && !c.closed && c.Kind == kind {
 		return c
 	}
+
 	m := &h.minutes
 	key := cellKey{kind, w.Name}
 	c := m.index[key]
@@ -92,13 +96,16 @@ func (h *History) cellOf(w *Worker, kind string, now float64) *cell {
 		} else if len(m.open.cells) >= maxOpenCells {
 			h.Cut()
 		}
+
 		if len(m.open.cells) == 0 {
 			m.open.first = now
 		}
+
 		c = &cell{Cell: Cell{Kind: kind, Worker: w.Name}, kind: h.kindOf(kind, now)}
 		m.index[key] = c
 		m.open.cells = append(m.open.cells, c)
 	}
+
 	w.latest = c
 	return c
 }
@@ -124,6 +131,7 @@ func (h *History) Cut() {
 			addTo(sums, c.Kind, &c.Runs)
 			m.addTotal(cellKey{c.Kind, c.Worker}, &c.Runs, m.open.last)
 		}
+
 		h.kinds.age(m.open.last)
 		m.open.kinds = longestFirst(sums)
 		m.open.current = false
@@ -132,6 +140,7 @@ func (h *History) Cut() {
 		m.open = minute{cpu: map[string]float64{}}
 		clear(m.index)
 	}
+
 	m.trimMinutes(&h.journal)
 	m.trimTotals(&h.journal)
 }
@@ -142,6 +151,7 @@ func (m *minutes) addTotal(key cellKey, r *status.Runs, last float64) {
 		t = &total{}
 		m.totals[key] = t
 	}
+
 	t.Add(r)
 	t.last = max(t.last, last)
 	t.current = false
@@ -157,6 +167,7 @@ func (m *minutes) trimMinutes(j *journal) {
 			x.cells = nil
 			x.cpu = nil
 		}
+
 		kinds += len(x.kinds)
 		if kinds > maxMinuteKinds || len(m.closed)-i > maxMinutes {
 			for _, old := range m.closed[:i+1] {
@@ -178,11 +189,13 @@ func (m *minutes) mergeKinds(gone map[string]bool, j *journal) {
 			m.addTotal(cellKey{Others, k.worker}, &t.Runs, t.last)
 		}
 	}
+
 	for i := range m.closed {
 		x := &m.closed[i]
 		if !slices.ContainsFunc(x.kinds, func(k status.NamedRuns) bool { return gone[k.Name] }) {
 			continue
 		}
+
 		sums := map[string]status.Runs{}
 		for _, k := range x.kinds {
 			if gone[k.Name] {
@@ -190,6 +203,7 @@ func (m *minutes) mergeKinds(gone map[string]bool, j *journal) {
 			}
 			addTo(sums, k.Name, &k.Runs)
 		}
+
 		// Cells are not merged, because workers can only be compared on the same prefix.
 		x.cells = slices.Clone(slices.DeleteFunc(x.cells, func(c *cell) bool { return gone[c.Kind] }))
 		x.kinds = longestFirst(sums)
@@ -210,8 +224,10 @@ func (m *minutes) trimTotals(j *journal) {
 	if len(m.totals) <= maxCells {
 		return
 	}
+
 	keys := slices.SortedFunc(maps.Keys(m.totals), func(a, b cellKey) int {
-		return cmp.Or(cmp.Compare(m.totals[a].last, m.totals[b].last), cmp.Compare(a.worker, b.worker), cmp.Compare(a.kind, b.kind))
+		return cmp.Or(cmp.Compare(m.totals[a].last, m.totals[b].last), cmp.Compare(a.worker, b.worker),
+			cmp.Compare(a.kind, b.kind))
 	})
 	for _, k := range keys[:len(keys)/2] {
 		t := m.totals[k]
@@ -228,6 +244,7 @@ func (m *minutes) since(t time.Time) (after []*minute) {
 		}
 		after = append(after, &m.closed[i])
 	}
+
 	slices.Reverse(after)
 	if len(m.open.cells) > 0 && m.open.isAfter(seconds(t)) {
 		after = append(after, &m.open)
@@ -239,11 +256,13 @@ func (m *minutes) since(t time.Time) (after []*minute) {
 // along with each worker's CPU time.
 func (h *History) Cells(since time.Time) (cells []Cell, cpu map[string]float64) {
 	cpu = map[string]float64{}
+
 	index := map[cellKey]int{}
 	for _, m := range h.minutes.since(since) {
 		for worker, s := range m.cpu {
 			cpu[worker] += s
 		}
+
 		for _, c := range m.cells {
 			i, known := index[cellKey{c.Kind, c.Worker}]
 			if !known {
@@ -254,6 +273,7 @@ func (h *History) Cells(since time.Time) (cells []Cell, cpu map[string]float64) 
 			cells[i].Add(&c.Runs)
 		}
 	}
+
 	return cells, cpu
 }
 
@@ -276,6 +296,7 @@ func (m *minute) addKindsTo(sums map[string]status.Runs) {
 	for i := range m.kinds {
 		addTo(sums, m.kinds[i].Name, &m.kinds[i].Runs)
 	}
+
 	if m.kinds == nil {
 		for _, c := range m.cells {
 			addTo(sums, c.Kind, &c.Runs)
@@ -302,6 +323,7 @@ func (h *History) Kinds(since time.Time) []status.KindHistory {
 		}
 		cells, _ = h.Cells(since)
 	}
+
 	workers := map[string]map[string]status.Runs{}
 	for i := range cells {
 		c := &cells[i]
@@ -310,6 +332,7 @@ func (h *History) Kinds(since time.Time) []status.KindHistory {
 		}
 		addTo(workers[c.Kind], c.Worker, &c.Runs)
 	}
+
 	all := []status.KindHistory{}
 	for _, k := range longestFirst(sums) {
 		if k.Runs.Count > 0 {

@@ -9,6 +9,7 @@ import (
 const (
 	// maxKindName is the length in bytes at which the name of a task prefix is cut.
 	maxKindName = 200
+
 	// MaxName is the maximum length in bytes of the name or address of a worker, the ID of
 	// a client, and the displayed name of a task group.
 	MaxName = 1000

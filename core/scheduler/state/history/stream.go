@@ -12,6 +12,7 @@ import (
 const (
 	// StreamLength is the number of individual runs retained.
 	StreamLength = 5000
+
 	// maxKey is the maximum length of a retained key. Runs with longer keys are
 	// identified only by their prefix.
 	maxKey = 256
@@ -59,6 +60,7 @@ func (s *streamRun) set(w *Worker, r *Run, now float64) {
 	if len(r.Key) <= maxKey {
 		s.key = append(s.key, r.Key...)
 	}
+
 	s.kind = r.Kind
 	s.worker = w
 	s.phases = phases{}
@@ -82,6 +84,7 @@ func (s *streamRun) describe() StreamRun {
 	if math.Abs(s.arrived-max(p.compute.stop, p.transfer.stop, p.disk.stop)) > maxDelay {
 		p.toSchedulerClock(s.arrived)
 	}
+
 	r := StreamRun{Key: wire.Key(s.key), Kind: s.kind, Worker: s.worker.Name, Address: s.worker.Address, Failed: s.failed}
 	r.Compute = [2]float64{p.compute.start, p.compute.stop}
 	if s.phases.compute.stop == 0 {

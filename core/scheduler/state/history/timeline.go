@@ -12,6 +12,7 @@ const (
 	// the older half are merged in pairs, so the timeline still starts at the first task
 	// while the last 15 minutes keep one-second resolution.
 	maxSteps = 2048
+
 	// maxStepKinds is the maximum number of task prefixes tracked separately in a step.
 	maxStepKinds = 64
 )
@@ -27,8 +28,10 @@ type Step struct {
 	Runs       int64   // number of completed runs
 	Graphs     int64   // number of graphs that followed an earlier one of the same client
 	Submitted  int64   // number of tasks in those graphs
+
 	// Busy is the wall-clock time, in seconds, during which there were unfinished tasks.
 	Busy float64
+
 	// Idle thread time, by reason.
 	Free
 }
@@ -53,6 +56,7 @@ type KindTime struct {
 	Kind     string
 	Compute  float64
 	Transfer float64 // thread time of workers while they fetched the prefix's results
+
 	// Runs counts the runs that finished in the step, and RunSeconds is their whole duration.
 	Runs       int64
 	RunSeconds float64
@@ -71,9 +75,11 @@ func (s *Step) Of(kind string) *KindTime {
 			return &s.Kinds[i]
 		}
 	}
+
 	if len(s.Kinds) >= maxStepKinds && kind != Others {
 		return s.Of(Others)
 	}
+
 	s.Kinds = append(s.Kinds, KindTime{Kind: kind})
 	return &s.Kinds[len(s.Kinds)-1]
 }
@@ -86,6 +92,7 @@ func (s *Step) Time() (compute, transfer, disk, idle float64) {
 		compute += s.Kinds[i].Compute
 		transfer += s.Kinds[i].Transfer
 	}
+
 	rest := max(s.Threads-compute-s.Reserved, 0)
 	disk = min(s.Disk, rest)
 	transfer = min(transfer, max(rest-disk-s.Free.Sum(), 0))
@@ -108,6 +115,7 @@ func (s *Step) join(next *Step) {
 	s.Reading += next.Reading
 	s.Recovery += next.Recovery
 	s.Reserved += next.Reserved
+
 	for _, k := range next.Kinds {
 		sum := s.Of(k.Kind)
 		sum.Compute += k.Compute
@@ -138,6 +146,7 @@ func (t *timeline) advance(second int64) {
 		}
 		t.joinQuietSteps()
 	}
+
 	if len(t.steps) >= maxSteps {
 		for i := range maxSteps / 4 {
 			t.steps[i] = t.steps[2*i]
@@ -178,15 +187,20 @@ func (t *timeline) addRun(r *Run, run *streamRun) {
 	k := last.Of(r.Kind)
 	k.Runs++
 	k.RunSeconds += run.phases.compute.seconds
+
 	if d := run.phases.compute.seconds; len(r.Phases) == 1 && d > 0 && run.arrived-d >= float64(last.Start) { // fast path for short tasks
 		k.Compute += d
 		return
 	}
+
 	p := run.phases
 	threads := run.worker.Threads
 	p.toSchedulerClock(run.arrived)
 	t.addCompute(r.Kind, p.compute.stop-p.compute.seconds, p.compute.seconds)
-	Spread(t.steps, p.transfer.start, p.transfer.seconds, func(s *Step, seconds float64) { s.Of(r.Fetched).Transfer += seconds * float64(threads) })
+
+	Spread(t.steps, p.transfer.start, p.transfer.seconds, func(s *Step, seconds float64) {
+		s.Of(r.Fetched).Transfer += seconds * float64(threads)
+	})
 	Spread(t.steps, p.disk.start, p.disk.seconds, func(s *Step, seconds float64) { s.Disk += seconds })
 }
 
@@ -244,15 +258,19 @@ func (h *History) Sample(now time.Time, l Load) {
 	t := &h.timeline
 	since := t.sampled
 	t.sampled = seconds(now)
+
 	if len(t.steps) == 0 {
 		return // the history starts with the first task
 	}
+
 	h.advance(now)
 	h.changes += uint64(len(t.reading)) // open pages show for how long
 	since = max(since, float64(t.steps[0].Start))
+
 	Spread(t.steps, since, t.sampled-since, func(s *Step, seconds float64) {
 		s.Threads += seconds * float64(l.Threads)
 		s.Reserved += seconds * l.Reserved
+
 		free := seconds * float64(l.Free)
 		switch {
 		case l.Recovering:
@@ -269,6 +287,7 @@ func (h *History) Sample(now time.Time, l Load) {
 			s.NoTasks += free
 			return
 		}
+
 		s.Busy += seconds
 	})
 }
@@ -284,6 +303,7 @@ func (h *History) Steps(since time.Time) []Step {
 		return 1
 	})
 	steps = slices.Clone(steps[first:])
+
 	for i := range steps {
 		steps[i].Kinds = slices.Clone(steps[i].Kinds)
 	}
@@ -313,6 +333,7 @@ func (t *timeline) working() []Step {
 // compute time, along with the compute seconds of each.
 func ComputeByKind(steps []Step) (kinds []string, seconds map[string]float64) {
 	seconds = map[string]float64{}
+
 	for i := range steps {
 		for _, k := range steps[i].Kinds {
 			if k.Compute > 0 {

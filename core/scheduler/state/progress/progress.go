@@ -10,8 +10,10 @@ const (
 	// Bursts of fewer than smallBurst tasks, less than streamGap apart, are one stream of work.
 	smallBurst = 10
 	streamGap  = time.Second
+
 	// overhead is the assumed cost of a task in seconds, on top of its compute time.
 	overhead = 0.001
+
 	// maxUnmeasured limits the tasks of prefixes that have never run, per task of the others.
 	maxUnmeasured = 5
 )
@@ -55,6 +57,7 @@ func (w *Tracker) Begin(now time.Time) (isNew bool) {
 		}
 		w.burst = 0
 	}
+
 	w.burst++
 	return isNew
 }
@@ -107,12 +110,15 @@ func (w *Tracker) SecondsLeft(now time.Time, prefixes []Prefix, threads int) (se
 			unmeasured += p.Unfinished
 		}
 	}
+
 	if unfinished == 0 || threads == 0 || w.threadSeconds == 0 || w.Elapsed(now) < 1 {
 		return 0, false
 	}
-	if all.Runs == 0 || all.Runs < min(unfinished/20, 1000) || unmeasured > maxUnmeasured*(all.Runs+unfinished-unmeasured) {
+	if all.Runs == 0 || all.Runs < min(unfinished/20, 1000) ||
+		unmeasured > maxUnmeasured*(all.Runs+unfinished-unmeasured) {
 		return 0, false
 	}
+
 	spent := all.Seconds + overhead*float64(all.Runs)
 	left := 0.0
 	guessed := 0.0
@@ -124,6 +130,7 @@ func (w *Tracker) SecondsLeft(now time.Time, prefixes []Prefix, threads int) (se
 		} else {
 			guessed += float64(p.Unfinished) * (mean + overhead)
 		}
+
 		for _, s := range p.Running {
 			if p.Runs == 0 && s > 2*mean && s > 1 {
 				return 0, false // these tasks are longer than the others, by an unknown amount
@@ -132,8 +139,10 @@ func (w *Tracker) SecondsLeft(now time.Time, prefixes []Prefix, threads int) (se
 			left = left - min(s, mean)
 			longest = max(longest, mean-s)
 		}
+
 		left += float64(p.Unfinished) * (mean + overhead)
 	}
+
 	use := min(spent/(w.threadSeconds+float64(threads)*now.Sub(w.sampled).Seconds()), 1)
 	if left <= 2*overhead*float64(unfinished) && unfinished <= threads {
 		return 0, false // the last tasks are overdue

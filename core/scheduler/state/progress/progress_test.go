@@ -12,15 +12,21 @@ func TestEstimateIsWithinAFactorOfTwo(t *testing.T) {
 		seconds, spread, overhead float64
 		laterThreads              int
 	}{
-		"steady": {1, 0, 0, 4}, "mixed": {1, 0.9, 0, 4}, "overhead": {1e-5, 0, 0.05, 4}, "more workers": {1, 0, 0, 16}, "fewer workers": {1, 0, 0, 1},
+		"steady":        {1, 0, 0, 4},
+		"mixed":         {1, 0.9, 0, 4},
+		"overhead":      {1e-5, 0, 0.05, 4},
+		"more workers":  {1, 0, 0, 16},
+		"fewer workers": {1, 0, 0, 1},
 	} {
 		var w Tracker
 		now := time.Unix(1, 0)
 		random := rand.New(rand.NewPCG(1, 2))
 		prefixes := []Prefix{{Unfinished: 500}, {Unfinished: 500}} // the second starts after the first
+
 		for range 1000 {
 			w.Begin(now)
 		}
+
 		estimates := map[time.Time]float64{}
 		for i := range 1000 {
 			threads := 4
@@ -28,16 +34,19 @@ func TestEstimateIsWithinAFactorOfTwo(t *testing.T) {
 			if i >= 80 {
 				threads = c.laterThreads
 			}
+
 			s := c.seconds * (1 + c.spread*(2*random.Float64()-1))
 			now = now.Add(time.Duration((s + c.overhead) / float64(threads) * 1e9))
 			w.Sample(now, threads)
 			w.End(now)
 			p.Add(Tally{Done: 1, Runs: 1, Seconds: s})
 			p.Unfinished--
+
 			if i >= 100 && i < 980 {
 				estimates[now], _ = w.SecondsLeft(now, prefixes, threads)
 			}
 		}
+
 		for at, got := range estimates {
 			if want := now.Sub(at).Seconds(); got < want/2 || got > 2*want {
 				t.Fatalf("%s: estimated %g s, took %g s", name, got, want)
@@ -46,6 +55,7 @@ func TestEstimateIsWithinAFactorOfTwo(t *testing.T) {
 		if w.Begin(now) {
 			t.Errorf("%s: a rescheduled task starts new work", name)
 		}
+
 		w.End(now)
 		if !w.Begin(now.Add(time.Millisecond)) {
 			t.Errorf("%s: the next graph continues the work", name)

@@ -50,26 +50,32 @@ func Explain(runtime string, providers []Provider) string {
 		if p.Pool == "" {
 			workers++
 		}
+
 		offers = append(offers, p.describe())
 		known = append(known, p.Runtimes...)
 		if p.Class != "" {
 			classes = append(classes, p.Class)
 		}
+
 		if p.Withdrawal != (Withdrawal{}) {
 			withdrawal = p.Withdrawal
 		}
 	}
+
 	offers = distinct(offers)
 	if len(offers) > maxListed {
 		offers = append(offers[:maxListed], "and others")
 	}
+
 	found := fmt.Sprintf("0 of %d workers support the runtime %s", workers, runtime)
 	if workers == 0 {
 		found = "no pool supports the runtime " + runtime
 	}
+
 	found += " (" + strings.Join(offers, "; ") + ")"
 	if withdrawal != (Withdrawal{}) {
-		return fmt.Sprintf("%s; fix the following problem and run `gdask restart`: worker %s could not start it: %s", found, withdrawal.Worker, withdrawal.Reason)
+		return fmt.Sprintf("%s; fix the following problem and run `gdask restart`: worker %s could not start it: %s",
+			found, withdrawal.Worker, withdrawal.Reason)
 	}
 	return found + advise(runtime, distinct(classes), distinct(known))
 }
@@ -79,6 +85,7 @@ func (p Provider) describe() string {
 	if names == "" {
 		names = "no runtime"
 	}
+
 	switch {
 	case p.Class != "":
 		return "class " + p.Class + " supports " + names
@@ -100,13 +107,16 @@ func advise(runtime string, classes, known []string) string {
 		if len(plugins) == 0 {
 			return "; " + limit + ", or add workers of the default class with a current `gdask worker`"
 		}
+
 		if runtime == Command {
 			return fmt.Sprintf(`; rebuild the plugin of class %s with the current SDK and, if it has a ProgramCommand method or uses worker.Runtimes, `+
 				`list "command" there; %s; or add a pool of the default class`, strings.Join(plugins, " or "), limit)
 		}
+
 		return fmt.Sprintf(`; rebuild the plugin of class %s with the current SDK and, if it has a ProgramCommand method, list "python" in worker.Runtimes; `+
 			"%s; or add a pool of class python", strings.Join(plugins, " or "), limit)
 	}
+
 	if hint := suggest.DidYouMean(runtime, known); hint != "" {
 		return hint
 	}
