@@ -190,7 +190,8 @@ func TestTransitionsHaveTheEffectsOfDasks(t *testing.T) {
 	for _, c := range append(daskTransitions, daskResultTransitions...) {
 		t.Run(c.name, func(t *testing.T) {
 			c.run(newScript(t, func(c *Config) {
-				c.NoWorkersTimeout, c.FailFast = timeout, false
+				c.NoWorkersTimeout = timeout
+				c.FailFast = false
 				c.WorkStealingInterval = time.Second
 			}))
 		})

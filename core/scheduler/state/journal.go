@@ -73,9 +73,11 @@ func (r *recorder) amend(t *task) {
 	x := t.rareFields()
 	a := record.Amendment{Retries: x.retries, Deaths: int(t.suspicious), Replicas: x.replicaTarget, Lost: x.lostReason}
 	if u := x.unbound; u != nil {
-		a.Workers, a.AllowOther = u.workers, u.loose
+		a.Workers = u.workers
+		a.AllowOther = u.loose
 	} else if l := t.restrictions; l != nil {
-		a.Workers, a.AllowOther = l.workers, l.loose
+		a.Workers = l.workers
+		a.AllowOther = l.loose
 	}
 	if x.actorHome != nil {
 		a.ActorHome = x.actorHome.address

@@ -127,7 +127,9 @@ type Event interface{ apply(m *Machine) }
 // Apply handles an event that occurred at time now and appends the resulting instructions
 // to the output.
 func (m *Machine) Apply(now time.Time, e Event) {
-	m.event.now, m.event.stimulus, m.event.value = now, "", e
+	m.event.now = now
+	m.event.stimulus = ""
+	m.event.value = e
 	m.event.count++
 	e.apply(m)
 	m.runTransitions()
@@ -250,7 +252,8 @@ func (b *outputBuffer) drain() Output {
 	clear(b.spareWorkerMessages)
 	clear(b.spareClientMessages)
 	b.Output = Output{WorkerMessages: b.spareWorkerMessages[:0], ClientMessages: b.spareClientMessages[:0]}
-	b.spareWorkerMessages, b.spareClientMessages = out.WorkerMessages, out.ClientMessages
+	b.spareWorkerMessages = out.WorkerMessages
+	b.spareClientMessages = out.ClientMessages
 	b.epoch++
 	return out
 }
@@ -273,5 +276,6 @@ func (s *shared) freeKey(w *worker, k wire.Key) {
 	}
 	f := &wire.FreeKeys{Keys: []wire.Key{k}, StimulusID: s.stimulusName()}
 	s.output.sendToWorker(w, f)
-	w.freeKeys.message, w.freeKeys.epoch = f, s.output.epoch
+	w.freeKeys.message = f
+	w.freeKeys.epoch = s.output.epoch
 }

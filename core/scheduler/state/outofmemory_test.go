@@ -93,7 +93,8 @@ func TestAProgramThatRunsOutOfMemoryReportsItsNeed(t *testing.T) {
 	s.submit("y", "x", "y<-x")
 	s.finish("a", "x", 300*mebibyte)
 	for i := range 4 {
-		if s.states("y processing"); i > 0 {
+		s.states("y processing")
+		if i > 0 {
 			s.startAlone("a", "y")
 		}
 		s.do(Reschedule{Worker: "a", Reschedule: &wire.Reschedule{Key: wire.StrKey("y"), Death: &wire.WorkerDeath{

@@ -163,7 +163,8 @@ func TestDasksWorkersGetNoTasksWithDependentsInAdvance(t *testing.T) {
 	}{{"python", 1, 1}, {"python", 1.1, 2}, {"go", 1, 10}, {"go python", 1, 1}, {"go python", 1.1, 11}} {
 		t.Run(fmt.Sprint(c.runtimes, " at ", c.saturation), func(t *testing.T) {
 			s := newScript(t, func(config *Config) { config.WorkerSaturation = c.saturation })
-			runtimes, most := strings.Fields(c.runtimes), c.most
+			runtimes := strings.Fields(c.runtimes)
+			most := c.most
 			s.do(AddWorker{Address: "w", Runtimes: runtimes, Status: "running"})
 			runtime := runtimes[len(runtimes)-1]
 			defs := []any{wire.TaskDef{Key: wire.StrKey("y"), Runtime: runtime}}
@@ -228,9 +229,12 @@ func TestTasksWithRemoteInputsArePipelined(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t)
 			s.join("v", "w")
-			inputs, wants, defs := UpdateData{Client: "c"}, "", []any{}
+			inputs := UpdateData{Client: "c"}
+			wants := ""
+			defs := []any{}
 			for i := range 120 {
-				x, y := wire.StrKey(fmt.Sprint("x-", i)), fmt.Sprint("y-", i)
+				x := wire.StrKey(fmt.Sprint("x-", i))
+				y := fmt.Sprint("y-", i)
 				inputs.WhoHas = append(inputs.WhoHas, wire.KeyAddress{Key: x, Addresses: []string{"v"}})
 				inputs.Nbytes = append(inputs.Nbytes, wire.KeySize{Key: x, Nbytes: int64(c.nbytes)})
 				wants += " " + y
@@ -290,7 +294,8 @@ func TestNoWorkersTimeout(t *testing.T) {
 func TestNoWorkersTimeoutForPython(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.NoWorkersTimeout = 10 * time.Second })
 	d := taskDef("v")
-	d.Workers, d.Resources = []string{"tcp://a:1", "box"}, map[string]float64{"GPU": 2}
+	d.Workers = []string{"tcp://a:1", "box"}
+	d.Resources = map[string]float64{"GPU": 2}
 	s.submit("p v", taskDef("p"), d)
 	s.wait(11 * time.Second)
 	for k, want := range map[string]string{

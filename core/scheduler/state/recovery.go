@@ -67,7 +67,8 @@ func (e Recover) apply(m *Machine) {
 		ProgramPlatforms{Program: p.Key, Platforms: p.Value}.apply(m)
 	}
 	r := &recovery{absent: map[string]record.Worker{}, actorHomes: map[*task]string{}}
-	m.recovery, m.workers.returning = r, true
+	m.recovery = r
+	m.workers.returning = true
 	for _, w := range record.Workers.All(e.State) {
 		r.absent[w.Key] = w.Value
 		if w.Value.Python {
@@ -91,7 +92,9 @@ func (e Recover) apply(m *Machine) {
 		}
 	}
 	m.recoverHistory(e.State, r.tasks)
-	m.journal, m.workers.era, m.workers.succeeds = &recorder{}, 1, e.Epoch > 1
+	m.journal = &recorder{}
+	m.workers.era = 1
+	m.workers.succeeds = e.Epoch > 1
 	for _, c := range m.clients.byID {
 		c.journal = m.journal
 	}
@@ -120,7 +123,8 @@ func (m *Machine) recoverTask(s *record.Task) *task {
 }
 
 func (m *Machine) recoverAmendment(t *task, a *record.Amendment) {
-	t.rareFields().retries, t.suspicious = a.Retries, uint8(min(a.Deaths, 255))
+	t.rareFields().retries = a.Retries
+	t.suspicious = uint8(min(a.Deaths, 255))
 	m.replicas.setTarget(t, a.Replicas)
 	if t.restrictions != nil {
 		m.restrictWorkers(t, a.Workers, a.AllowOther)
@@ -142,7 +146,7 @@ func (t *task) reviseWhileRecovering(s State) State {
 	if s == Waiting && t.state.active() {
 		return Released // it lost an input
 	}
-	if s == Waiting || s == releasedIfUnneeded || s == Forgotten && !t.unreferenced() {
+	if s == Waiting || s == releasedIfUnneeded || (s == Forgotten && !t.unreferenced()) {
 		return noRecommendation
 	}
 	return s
@@ -163,8 +167,8 @@ func (r *recovery) holdsBack(t *task, h heldResult) bool {
 // adoptRun handles a task that a reconnecting worker is still running.
 func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 	t := m.tasks.Get(run.Key)
-	if t == nil || !m.canAdoptRun(t, w) || run.Seceded && m.recovery == nil { // a late task's client may have expired
-		if t == nil || t.whoHas.find(w) == nil && t.processingOn != w {
+	if t == nil || !m.canAdoptRun(t, w) || (run.Seceded && m.recovery == nil) { // a late task's client may have expired
+		if t == nil || (t.whoHas.find(w) == nil && t.processingOn != w) {
 			m.freeKey(w, run.Key)
 		}
 		return
@@ -184,7 +188,7 @@ func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 }
 
 func (m *Machine) canAdoptRun(t *task, w *worker) bool {
-	unassigned := t.state == Queued || t.state == NoWorker || t.state == Released && t.is(flagRecovering)
+	unassigned := t.state == Queued || t.state == NoWorker || (t.state == Released && t.is(flagRecovering))
 	if !unassigned || !t.hasRunSpec() || t.is(flagLostDependencies) || !t.restrictions.suits(w) || !m.shuffles.continueOn(w, t.barriers()) {
 		return false
 	}
@@ -200,7 +204,7 @@ func (m *Machine) workerReturned(w *worker) {
 	now := &w.registration
 	if r := m.recovery; r != nil {
 		for _, address := range slices.Sorted(maps.Keys(r.absent)) {
-			if old := r.absent[address]; address == w.address || old.Name == now.Name || old.Nanny != "" && old.Nanny == now.Nanny {
+			if old := r.absent[address]; address == w.address || old.Name == now.Name || (old.Nanny != "" && old.Nanny == now.Nanny) {
 				delete(r.absent, address)
 				m.journal.add(record.Workers.Delete(address))
 			}
@@ -220,7 +224,8 @@ func (m *Machine) checkRecoveryTimeout() {
 	if !r.lastTick.IsZero() {
 		r.waited += min(m.event.now.Sub(r.lastTick), 2*time.Second)
 	}
-	if r.lastTick = m.event.now; r.waited > recoveryTimeout {
+	r.lastTick = m.event.now
+	if r.waited > recoveryTimeout {
 		m.finishRecovery()
 		m.runTransitions()
 	}
@@ -241,7 +246,8 @@ func (m *Machine) finishRecovery() {
 		return
 	}
 
-	m.recovery, m.workers.returning = nil, false
+	m.recovery = nil
+	m.workers.returning = false
 	tasks := slices.DeleteFunc(r.tasks, func(t *task) bool { return t.state == Forgotten || !t.is(flagRecovering) })
 	summary := &Recovery{Tasks: len(tasks), AbsentWorkers: r.absentNames()}
 	for _, address := range slices.Sorted(maps.Keys(r.absent)) {
@@ -257,7 +263,8 @@ func (m *Machine) finishRecovery() {
 		}
 	}
 	for _, h := range r.handles {
-		if t := m.tasks.Get(h.Key); m.workers.byAddress[h.worker.address] != h.worker {
+		t := m.tasks.Get(h.Key)
+		if m.workers.byAddress[h.worker.address] != h.worker {
 			continue
 		} else if t != nil && t.state == Memory {
 			m.replicas.add(t, h.worker)

@@ -233,7 +233,8 @@ func TestHowRestrictionsCombine(t *testing.T) {
 		{Address: "tcp://b:1", Name: "three", Host: "b", Resources: map[string]float64{"GPU": 1, "MEM": 5}},
 		{Address: "tcp://b:2", Name: "four", Host: "b", Runtimes: []string{"go"}, Resources: map[string]float64{"GPU": 1}},
 	} {
-		w.NThreads, w.Status = 1, "running"
+		w.NThreads = 1
+		w.Status = "running"
 		s.do(w)
 	}
 	gpu := wire.Resources{"GPU": 1}

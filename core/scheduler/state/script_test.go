@@ -28,7 +28,8 @@ type script struct {
 func newScript(t *testing.T, change ...func(*Config)) *script {
 	t.Helper()
 	c := DefaultConfig()
-	c.WorkerSaturation, c.Validate = 1, true
+	c.WorkerSaturation = 1
+	c.Validate = true
 	for _, f := range change {
 		f(&c)
 	}
@@ -277,7 +278,10 @@ func (s *script) reschedule(worker, key string) {
 }
 
 // lose removes a worker unexpectedly; leave removes it cleanly.
-func (s *script) lose(worker string) { s.t.Helper(); s.do(RemoveWorker{Address: worker}) }
+func (s *script) lose(worker string) {
+	s.t.Helper()
+	s.do(RemoveWorker{Address: worker})
+}
 func (s *script) leave(worker string) {
 	s.t.Helper()
 	s.do(RemoveWorker{Address: worker, Expected: true})

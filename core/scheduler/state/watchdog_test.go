@@ -78,7 +78,10 @@ var watchdogCases = map[string]struct {
 		s.secede("w", "x")
 		return map[string][]KeyDuration{"w": nil}
 	}, ""},
-	"a task that has no worker": {func(s *script) map[string][]KeyDuration { s.submit("x", "x"); return nil }, ""},
+	"a task that has no worker": {func(s *script) map[string][]KeyDuration {
+		s.submit("x", "x")
+		return nil
+	}, ""},
 	"a task queued behind another": {func(s *script) map[string][]KeyDuration {
 		s.join("w")
 		s.submit("a x", "a", "x")
@@ -210,7 +213,8 @@ func TestTheWatchdogIgnoresTasksThatMakeProgress(t *testing.T) {
 	s := guarded(t)
 	s.join("w")
 	s.submit("x", "x")
-	idle, busy := map[string][]KeyDuration{"w": nil}, map[string][]KeyDuration{"w": executes("x")}
+	idle := map[string][]KeyDuration{"w": nil}
+	busy := map[string][]KeyDuration{"w": executes("x")}
 	for range 4 { // never idle for a full minute
 		if a := append(s.pass(45*time.Second, idle), s.pass(10*time.Second, busy)...); len(a) > 0 {
 			t.Fatalf("%+v", a)
@@ -225,7 +229,8 @@ func TestTheWatchdogIgnoresTasksThatMakeProgress(t *testing.T) {
 		t.Errorf("%d alarms", len(a))
 	}
 	s.finish("w", "x")
-	if s.pass(time.Minute, idle); len(s.m.watchdog.suspects) > 0 {
+	s.pass(time.Minute, idle)
+	if len(s.m.watchdog.suspects) > 0 {
 		t.Error("the watchdog keeps tasks that are done")
 	}
 }

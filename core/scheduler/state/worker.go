@@ -192,7 +192,8 @@ func (ix *workerIndex) anyWithStatus(status string) bool {
 // countRunning returns the number of running workers.
 func (ix *workerIndex) countRunning() int {
 	if ix.runningVersion != ix.version {
-		ix.runningVersion, ix.runningCount = ix.version, len(ix.runningAmong(nil))
+		ix.runningVersion = ix.version
+		ix.runningCount = len(ix.runningAmong(nil))
 	}
 	return ix.runningCount
 }
@@ -221,11 +222,13 @@ func (s *shared) newWorker(e AddWorker) *worker {
 		registration: e, address: e.Address, addressList: []string{e.Address}, status: e.Status,
 		nthreads: e.NThreads, registeredAt: s.event.now, lastSeen: s.event.now, lastHeartbeat: s.event.now, availability: availability{list: -1},
 	}
-	w.registration.Held, w.registration.Running = nil, nil
+	w.registration.Held = nil
+	w.registration.Running = nil
 	w.history = &history.Worker{Name: e.Name, Address: e.Address, Threads: e.NThreads}
 	w.startedPython = wire.PackageVersions(e.Versions)["distributed"] != ""
 	_, w.hostPort, _ = strings.Cut(e.Address, "://")
-	w.slots, w.secondsLeft = math.MaxInt, math.Inf(1)
+	w.slots = math.MaxInt
+	w.secondsLeft = math.Inf(1)
 	if e.TimeLeft > 0 {
 		w.secondsLeft = e.TimeLeft.Seconds()
 	}
@@ -314,7 +317,10 @@ func (e Heartbeat) apply(m *Machine) {
 		return
 	}
 	m.addHeartbeat(w, &e)
-	w.metrics, w.lastSeen, w.lastHeartbeat, w.executing = e.Metrics, m.event.now, m.event.now, e.Executing
+	w.metrics = e.Metrics
+	w.lastSeen = m.event.now
+	w.lastHeartbeat = m.event.now
+	w.executing = e.Executing
 	w.silentPython = isPythonSilent(&w.metrics)
 	m.recordUnmanagedMemory(w)
 	m.workers.learnBandwidth(e.Metrics.Bandwidth)
@@ -354,7 +360,7 @@ func (ix *workerIndex) check(m *Machine, report reportFunc) {
 		if hasName {
 			named++
 		}
-		if ix.byAddress[w.address] != w || !hasName && !w.retirement.sharesName {
+		if ix.byAddress[w.address] != w || (!hasName && !w.retirement.sharesName) {
 			report("worker not indexed by address or name: "+w.address, "")
 		}
 		w.checkProcessing(m, report)
@@ -383,7 +389,11 @@ func (ix *workerIndex) check(m *Machine, report reportFunc) {
 }
 
 func (w *worker) checkProcessing(m *Machine, report reportFunc) {
-	occupancy, pipelined, countSeceded, extra, used := 0.0, 0.0, 0, 0, map[string]float64{}
+	occupancy := 0.0
+	pipelined := 0.0
+	countSeceded := 0
+	extra := 0
+	used := map[string]float64{}
 	for i, t := range w.processing {
 		if t.processingOn != w || int(t.processingIndex) != i || m.tasks.Get(t.key) != t {
 			report("incorrect processing index on "+w.address, t.key)
@@ -416,7 +426,8 @@ func (w *worker) checkProcessing(m *Machine, report reportFunc) {
 }
 
 func (w *worker) checkResults(m *Machine, report reportFunc) {
-	nbytes, actors := int64(0), 0
+	nbytes := int64(0)
+	actors := 0
 	for i, t := range w.hasWhat {
 		nbytes += m.sizeOf(t)
 		if t.actorHome() == w {

@@ -53,8 +53,16 @@ func (w *worker) setReport(e WorkerExit) {
 	if d.Cause != "" && !d.Inferred {
 		return
 	}
-	d.pid, d.expected, d.Reported, d.running = e.Pid, e.Expected, true, e.Running
-	d.ExitCode, d.Signal, d.OutOfMemory, d.LastLog, d.Cause, d.Reason = e.ExitCode, e.Signal, e.OOM, e.LastLog, e.Cause, e.Reason
+	d.pid = e.Pid
+	d.expected = e.Expected
+	d.Reported = true
+	d.running = e.Running
+	d.ExitCode = e.ExitCode
+	d.Signal = e.Signal
+	d.OutOfMemory = e.OOM
+	d.LastLog = e.LastLog
+	d.Cause = e.Cause
+	d.Reason = e.Reason
 	d.Inferred = false
 	if !e.Expected {
 		d.InferOutOfMemory(w.metrics.Memory, w.registration.MemoryLimit)
@@ -64,7 +72,10 @@ func (w *worker) setReport(e WorkerExit) {
 // programDeath describes the death of a program host whose worker is still alive.
 func (w *worker) programDeath(d *wire.WorkerDeath) *failure.Death {
 	death := &failure.Death{WorkerDeath: *d}
-	death.Name, death.Address, death.Host, death.Reported = w.registration.Name, w.address, w.registration.Host, true
+	death.Name = w.registration.Name
+	death.Address = w.address
+	death.Host = w.registration.Host
+	death.Reported = true
 	death.InferOutOfMemory(w.metrics.Memory, w.registration.MemoryLimit)
 	return death
 }
@@ -119,7 +130,8 @@ func (m *Machine) blame(t *task, w *worker, death *failure.Death, alone bool) *f
 
 // judge decides what follows for t from a death during the given run.
 func (m *Machine) judge(t *task, w *worker, run int64, alone bool) *failure.Cause {
-	x, allowed := t.rare, m.config.AllowedFailures
+	x := t.rare
+	allowed := m.config.AllowedFailures
 	defer m.journal.amend(t)
 	outOfMemory := w.runsAlone() && x.deaths[len(x.deaths)-1].OutOfMemory
 	if outOfMemory && m.excuse(t, w, run, alone) {
@@ -129,7 +141,7 @@ func (m *Machine) judge(t *task, w *worker, run int64, alone bool) *failure.Caus
 	if outOfMemory {
 		s := m.shortageOf(t, w)
 		// Dying alone shows that the task also caused the death that made it a suspect.
-		if alone && int(t.suspicious)+min(x.suspect.Excused, 1) > allowed || s.InputBytes > s.Limit {
+		if (alone && int(t.suspicious)+min(x.suspect.Excused, 1) > allowed) || s.InputBytes > s.Limit {
 			return failure.OutOfMemory(t.key, x.deaths, allowed, s)
 		}
 	}
