@@ -16,41 +16,52 @@ type Config struct {
 	WorkerTTL           time.Duration // how long package session keeps an unresponsive worker; default 5m; 0 disables it
 	NoWorkersTimeout    time.Duration // timeout for failing tasks that no worker can run; 0 disables it
 	FailFast            bool          // fail tasks that no worker can run; default true
+
 	// UnsupportedTasks is the policy for tasks whose runtime the cluster does not support:
 	// [FailUnsupported], [AwaitUnsupported], or "" to decide by the type of cluster. The
 	// scheduler's option of the same name takes precedence.
 	UnsupportedTasks string
+
 	// RefusesCommands fails every task of the command runtime, whatever the workers offer.
 	RefusesCommands bool
+
 	// FailFastGrace delays FailFast after a worker joins, so that other workers have time
 	// to connect. The default is 1s.
 	FailFastGrace       time.Duration
 	TransitionLogLength int // transitions retained for Story; default 1000; 0 keeps none
 	FailedTasksLength   int // failed tasks retained for Failures; default 100; 0 keeps none
+
 	// PipelineDuration is how much work, in short tasks, is sent ahead to each thread so
 	// that it does not wait for the scheduler between tasks. It applies only to task
 	// prefixes with a measured duration. The default is 2ms; 0 disables pipelining.
 	PipelineDuration time.Duration
+
 	// PipelineTasks is the maximum number of pipelined tasks per thread. The default is 256.
 	PipelineTasks int
+
 	// PipelineBytes limits the expected total result size of a worker's pipelined tasks.
 	// The default is 64 MiB.
 	PipelineBytes int64
 	WorkStealing  bool // move tasks from busy workers to idle ones; default true
+
 	// WorkStealingInterval is the time between rounds of work stealing. The default is
 	// 1s. The effective interval is never shorter than the Tick interval.
 	WorkStealingInterval time.Duration
+
 	// Watchdog is how long a task can go without progress before it is reported. The
 	// default is 5m; 0 disables the watchdog.
 	Watchdog      time.Duration
 	MemoryManager MemoryManagerConfig
 	Rebalance     RebalanceConfig
+
 	// RecentToOldTime is how long unmanaged memory must stay in use before it counts as
 	// old. The default is 30s.
 	RecentToOldTime time.Duration
+
 	// DefaultTaskDurations maps a task prefix to the duration assumed until one of its
 	// tasks has run.
 	DefaultTaskDurations map[string]time.Duration
+
 	// Terminate is the fraction of its memory limit at which a worker is killed. The
 	// default is 0.95. A task whose inputs exceed the limit fails immediately, unless
 	// Terminate is 0, which means that workers are never killed for their memory use.
@@ -63,14 +74,36 @@ type Config struct {
 // Dask's defaults.
 func DefaultConfig() Config {
 	return Config{
-		AllowedFailures: 3, WorkerSaturation: 1.1, UnknownTaskDuration: 500 * time.Millisecond,
-		DefaultDataSize: 1024, Bandwidth: 100e6, WorkerTTL: 5 * time.Minute,
-		FailFast: true, FailFastGrace: time.Second, TransitionLogLength: 1000, FailedTasksLength: 100,
-		PipelineDuration: 2 * time.Millisecond, PipelineTasks: 256, PipelineBytes: 64 << 20,
-		WorkStealing: true, WorkStealingInterval: time.Second, Watchdog: 5 * time.Minute,
-		MemoryManager:   MemoryManagerConfig{Start: true, Interval: 2 * time.Second, Measure: "optimistic", ReduceReplicas: true},
-		Rebalance:       RebalanceConfig{Measure: "optimistic", SenderMin: 0.3, RecipientMax: 0.6, SenderRecipientGap: 0.1},
-		RecentToOldTime: 30 * time.Second, Terminate: 0.95,
+		AllowedFailures:      3,
+		WorkerSaturation:     1.1,
+		UnknownTaskDuration:  500 * time.Millisecond,
+		DefaultDataSize:      1024,
+		Bandwidth:            100e6,
+		WorkerTTL:            5 * time.Minute,
+		FailFast:             true,
+		FailFastGrace:        time.Second,
+		TransitionLogLength:  1000,
+		FailedTasksLength:    100,
+		PipelineDuration:     2 * time.Millisecond,
+		PipelineTasks:        256,
+		PipelineBytes:        64 << 20,
+		WorkStealing:         true,
+		WorkStealingInterval: time.Second,
+		Watchdog:             5 * time.Minute,
+		MemoryManager: MemoryManagerConfig{
+			Start:          true,
+			Interval:       2 * time.Second,
+			Measure:        "optimistic",
+			ReduceReplicas: true,
+		},
+		Rebalance: RebalanceConfig{
+			Measure:            "optimistic",
+			SenderMin:          0.3,
+			RecipientMax:       0.6,
+			SenderRecipientGap: 0.1,
+		},
+		RecentToOldTime: 30 * time.Second,
+		Terminate:       0.95,
 	}
 }
 
@@ -89,6 +122,7 @@ func (c Config) withDefaults() Config {
 	if !(c.Bandwidth > 0) {
 		c.Bandwidth = d.Bandwidth
 	}
+
 	if c.PipelineTasks <= 0 {
 		c.PipelineTasks = d.PipelineTasks
 	}
@@ -104,6 +138,7 @@ func (c Config) withDefaults() Config {
 	if !isMemoryMeasure(c.MemoryManager.Measure) {
 		c.MemoryManager.Measure = d.MemoryManager.Measure
 	}
+
 	if c.Rebalance == (RebalanceConfig{}) {
 		c.Rebalance = d.Rebalance
 	}
@@ -113,6 +148,7 @@ func (c Config) withDefaults() Config {
 	if c.RecentToOldTime <= 0 {
 		c.RecentToOldTime = d.RecentToOldTime
 	}
+
 	c.AllowedFailures = min(max(c.AllowedFailures, 0), math.MaxUint8-1) // the per-task counter is a uint8
 	c.TransitionLogLength = max(c.TransitionLogLength, 0)
 	c.FailedTasksLength = max(c.FailedTasksLength, 0)

@@ -42,6 +42,7 @@ var daskTransitions = []struct {
 		s.finish("w", "a")
 		s.states("x waiting")
 		s.finish("w", "b")
+
 		s.states("x processing")
 		if c := s.run("w", "x"); len(c.WhoHas) != 2 || c.WhoHas[0].Addresses[0] != "w" {
 			s.t.Errorf("told of the inputs %v", c.WhoHas)
@@ -178,6 +179,7 @@ var daskTransitions = []struct {
 // passed checks that a task made the given transition.
 func (s *script) passed(key string, from, to State) {
 	s.t.Helper()
+
 	for _, l := range s.m.Story(wire.StrKey(key)) {
 		if l.Key == wire.StrKey(key) && l.From == from && l.To == to {
 			return

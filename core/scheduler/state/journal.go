@@ -54,6 +54,7 @@ func (r *recorder) graph(g record.Graph, created []*task) {
 	if r == nil || len(created) == 0 {
 		return
 	}
+
 	if all := g.Tasks; len(all) > len(created) {
 		g.Tasks = make([]wire.TaskDef, 0, len(created))
 		for i := range all {
@@ -70,6 +71,7 @@ func (r *recorder) amend(t *task) {
 	if r == nil || t.item() != nil {
 		return
 	}
+
 	x := t.rareFields()
 	a := record.Amendment{Retries: x.retries, Deaths: int(t.suspicious), Replicas: x.replicaTarget, Lost: x.lostReason}
 	if u := x.unbound; u != nil {
@@ -79,6 +81,7 @@ func (r *recorder) amend(t *task) {
 		a.Workers = l.workers
 		a.AllowOther = l.loose
 	}
+
 	if x.actorHome != nil {
 		a.ActorHome = x.actorHome.address
 	}

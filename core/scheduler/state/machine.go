@@ -91,32 +91,56 @@ type outputBuffer struct {
 // New returns an empty Machine. Invalid settings are replaced by their defaults.
 func New(c Config) *Machine {
 	c = c.withDefaults()
+
 	m := &Machine{shared: shared{
 		config: c,
 		output: outputBuffer{epoch: 1},
 		tasks: taskIndex{
-			Table: keytable.New(func(t *task) wire.Key { return t.key }), prefixes: map[string]*prefix{}, groups: map[string]*group{},
+			Table:    keytable.New(func(t *task) wire.Key { return t.key }),
+			prefixes: map[string]*prefix{},
+			groups:   map[string]*group{},
 		},
 		workers: workerIndex{
-			byAddress: map[string]*worker{}, byName: map[string]*worker{}, departed: map[string]*worker{}, version: 1, bandwidth: c.Bandwidth,
+			byAddress: map[string]*worker{},
+			byName:    map[string]*worker{},
+			departed:  map[string]*worker{},
+			version:   1,
+			bandwidth: c.Bandwidth,
 		},
 		transitions: transitionEngine{table: newTransitionTable()},
 	}}
+
 	s := &m.shared
 	m.clients = clientIndex{byID: map[string]*client{}}
+
 	m.placement = placement{
-		shared: s, machine: m, shares: shareIndex{byClient: map[string]*share{}},
-		restrictions: map[string]*restrictions{}, unrunnable: newTaskQueue(), unrunnableRestrictions: map[*restrictions]bool{},
+		shared:                 s,
+		machine:                m,
+		shares:                 shareIndex{byClient: map[string]*share{}},
+		restrictions:           map[string]*restrictions{},
+		unrunnable:             newTaskQueue(),
+		unrunnableRestrictions: map[*restrictions]bool{},
 	}
+
 	m.stealing = stealing{shared: s, placement: &m.placement, inFlight: map[*task]*steal{}}
 	m.replicas = replicas{shared: s, pending: map[*task][]*pendingReplica{}}
 	m.operations = operationQueue{shared: s, replicas: &m.replicas, placement: &m.placement, stealing: &m.stealing}
-	m.memoryManager = memoryManager{shared: s, replicas: &m.replicas, operations: &m.operations, enabled: c.MemoryManager.Start}
+
+	m.memoryManager = memoryManager{
+		shared:     s,
+		replicas:   &m.replicas,
+		operations: &m.operations,
+		enabled:    c.MemoryManager.Start,
+	}
+
 	m.shuffles = shuffleIndex{shared: s, machine: m, active: map[string]*shuffle{}}
 	m.scaling = scaling{shared: s, placement: &m.placement, shuffles: &m.shuffles}
+
 	m.records = records{
-		transitions: ring.New[Transition](c.TransitionLogLength), history: history.New(c.FailedTasksLength),
+		transitions: ring.New[Transition](c.TransitionLogLength),
+		history:     history.New(c.FailedTasksLength),
 	}
+
 	m.watchdog = watchdog{shared: s, placement: &m.placement, machine: m}
 	return m
 }
@@ -133,6 +157,7 @@ func (m *Machine) Apply(now time.Time, e Event) {
 	m.event.count++
 	e.apply(m)
 	m.runTransitions()
+
 	if m.operations.mustRun() {
 		m.runOperations()
 	}
@@ -142,6 +167,7 @@ func (m *Machine) Apply(now time.Time, e Event) {
 	if len(m.records.traces.ending) > 0 {
 		m.endGraphSpans()
 	}
+
 	m.event.value = nil
 	if m.config.Validate {
 		m.validate()
@@ -159,15 +185,18 @@ func (e Tick) apply(m *Machine) {
 	m.sampleMemory()
 	m.fadeShares()
 	m.tasks.work.Backlog = e.BatchBacklog
+
 	m.tasks.work.Sample(m.event.now, m.workers.threads)
 	m.workers.countDown(m.event.now)
 	m.placement.checkAwaitedDedicated()
+
 	if m.recovery != nil {
 		m.checkRecoveryTimeout()
 	}
 	if m.placement.unrunnable.length > 0 || len(m.placement.queues) > 0 {
 		m.placement.workersChanged() // lost workers may no longer be expected to reconnect
 	}
+
 	m.placement.checkNoWorkerTimeouts()
 	m.failHeldTasks()
 	m.sendPendingErrors()
@@ -178,12 +207,14 @@ func (e Tick) apply(m *Machine) {
 	m.replicas.timeOut()
 	m.operations.timeOut()
 	m.memoryManager.runIfDue()
+
 	if m.event.now.Sub(m.operations.lastCheck) >= time.Second {
 		m.operations.lastCheck = m.event.now
 		if len(m.operations.running) > 0 {
 			m.operations.checkAllSoon()
 		}
 	}
+
 	for _, w := range m.workers.list {
 		m.fetchFailedInputs(w)
 	}
@@ -194,35 +225,49 @@ func (e Tick) apply(m *Machine) {
 type Output struct {
 	WorkerMessages []WorkerMessage
 	ClientMessages []ClientMessage
+
 	// StatusChanges lists the worker status changes initiated by the machine.
 	StatusChanges []WorkerStatus
+
 	// OperationResults holds the results of finished operations.
 	OperationResults []OperationResult
+
 	// RejectedWorkers lists the rejected registrations.
 	RejectedWorkers []RejectedWorker
+
 	// EndedShuffles holds the IDs of shuffle runs that are no longer active.
 	EndedShuffles []int64
+
 	// FailedShuffles lists the shuffles in which a task failed.
 	FailedShuffles []FailedShuffle
+
 	// ForgottenKeys lists the forgotten tasks for which ReportForgotten was called.
 	ForgottenKeys []wire.Key
+
 	// Alarms lists the tasks that are not making progress.
 	Alarms []Alarm
+
 	// Errors lists bugs in the machine itself: impossible transitions and, if
 	// Config.Validate is set, violated invariants. The machine keeps running; the caller
 	// should log them.
 	Errors []Defect
+
 	// Warnings describes client mistakes that the caller should log.
 	Warnings []string
+
 	// UnsupportedTasks lists the clients whose tasks are waiting for a runtime that the
 	// cluster does not support. The same client can be listed again later.
 	UnsupportedTasks []UnsupportedTasks
+
 	// StandbyChanged is set when workers have gone on or off standby; see Machine.PythonStandby.
 	StandbyChanged bool
+
 	// FailedTasks lists the directly failed tasks, for logging.
 	FailedTasks []*failure.Task
+
 	// Recovery is set when a recovery has finished.
 	Recovery *Recovery
+
 	// GraphSpans and RunSpans hold trace spans. See Config.Trace.
 	GraphSpans []GraphSpan
 	RunSpans   []RunSpan
@@ -274,6 +319,7 @@ func (s *shared) freeKey(w *worker, k wire.Key) {
 		w.freeKeys.message.Keys = append(w.freeKeys.message.Keys, k)
 		return
 	}
+
 	f := &wire.FreeKeys{Keys: []wire.Key{k}, StimulusID: s.stimulusName()}
 	s.output.sendToWorker(w, f)
 	w.freeKeys.message = f

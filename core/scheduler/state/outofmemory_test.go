@@ -12,7 +12,16 @@ const mebibyte = 1 << 20
 // joinLimited adds a supervised worker with four threads that can run a task alone.
 func (s *script) joinLimited(worker string, limit int64) {
 	s.t.Helper()
-	s.do(AddWorker{Address: worker, NThreads: 4, Status: "running", MemoryLimit: limit, GDask: true, RunsAlone: true, Nanny: "nanny-" + worker})
+
+	s.do(AddWorker{
+		Address:     worker,
+		NThreads:    4,
+		Status:      "running",
+		MemoryLimit: limit,
+		GDask:       true,
+		RunsAlone:   true,
+		Nanny:       "nanny-" + worker,
+	})
 }
 
 func (s *script) startAlone(worker, key string) {
@@ -56,6 +65,7 @@ func TestOnlyATaskThatRanOutOfMemoryAloneFails(t *testing.T) {
 			s.skip()
 			die(s, "b")
 			s.states("x no-worker", "y erred", "z erred")
+
 			s.contains(s.said("c: z erred"), "KilledWorker: 2 workers died while processing task y, which does not fit",
 				"needs at least 0.95 GiB", "limit is 1.00 GiB", "4 times as many chunks", `chunks="128MiB"`)
 			if note := s.m.tasks.Get(wire.StrKey("y")).cause().Message(wire.StrKey("y")).Exception.Text(); !strings.Contains(note, "VThe task needs") {
@@ -92,26 +102,34 @@ func TestAProgramThatRunsOutOfMemoryReportsItsNeed(t *testing.T) {
 	s.joinLimited("a", 1024*mebibyte)
 	s.submit("y", "x", "y<-x")
 	s.finish("a", "x", 300*mebibyte)
+
 	for i := range 4 {
 		s.states("y processing")
 		if i > 0 {
 			s.startAlone("a", "y")
 		}
+
 		s.do(Reschedule{Worker: "a", Reschedule: &wire.Reschedule{Key: wire.StrKey("y"), Death: &wire.WorkerDeath{
-			ProgramName: "p", OutOfMemory: true, Cause: "the program used 1.10 GiB, and the worker and its programs used 1.25 GiB in total",
+			ProgramName: "p",
+			OutOfMemory: true,
+			Cause:       "the program used 1.10 GiB, and the worker and its programs used 1.25 GiB in total",
 		}}})
 	}
-	s.contains(s.said("c: y erred"), "4 processes died", "needs at least 1.25 GiB", "300.00 MiB in 1 input", "chunk size of 64 MiB")
+
+	s.contains(s.said("c: y erred"), "4 processes died", "needs at least 1.25 GiB",
+		"300.00 MiB in 1 input", "chunk size of 64 MiB")
 }
 
 func TestDeathsAreExcusedOnlySoOften(t *testing.T) {
 	s := newScript(t, allowFailures(1))
 	s.submit("x", "x")
+
 	for range maxExcused + 2 {
 		s.joinLimited("a", 1000)
 		s.states("x processing")
 		s.runOutOfMemory("a")
 	}
+
 	s.states("x erred")
 	s.do(RetryKeys{Keys: ks("x")})
 	if s.m.tasks.Get(wire.StrKey("x")).rare.suspect != nil {
@@ -139,11 +157,13 @@ func TestAPrefixLearnsFromADeathAndForgets(t *testing.T) {
 	s.submit("x-2 y-1", "x-2", "y-1")
 	s.reserves("b", "x-2", 600)
 	s.reserves("b", "y-1", 0)
+
 	for range 32 {
 		s.submit("x-3", "x-3")
 		s.finish("b", "x-3")
 		s.release("x-3")
 	}
+
 	s.submit("x-4", "x-4")
 	s.reserves("b", "x-4", 0)
 }
@@ -161,10 +181,12 @@ func TestATaskThatDiedAloneMovesToALargerWorker(t *testing.T) {
 	s.runOutOfMemory("b")
 	s.reserves("large", "x-1", 4000)
 	s.submit("x-2", "x-2")
+
 	s.reserves("large", "x-2", 1000)
 	if s.m.stealing.canTake(s.m.workers.byAddress["idle"], s.m.tasks.Get(wire.StrKey("x-1"))) {
 		t.Error("a small worker may steal the task")
 	}
+
 	s.startAlone("large", "x-1")
 	s.runOutOfMemory("large")
 	s.states("x-1 erred")
@@ -178,6 +200,7 @@ func TestInputsBeyondTheLimitAreTriedOnce(t *testing.T) {
 	s.finish("a", "huge", 5000)
 	s.contains(s.said("c: finalize-1 erred"), "MemoryError")
 	s.contains(s.said("c: z erred"), "MemoryError", "16 times as many chunks")
+
 	s.startAlone("a", "y")
 	s.runOutOfMemory("a")
 	s.contains(s.said("c: y erred"), "KilledWorker", "needs at least 1.46 kiB")

@@ -14,6 +14,7 @@ import (
 // many submits n tasks named prefix-0, prefix-1 and so on, and wants all of their results.
 func (s *script) many(prefix string, n int) {
 	s.t.Helper()
+
 	var defs []any
 	var wants []string
 	for i := range n {
@@ -34,6 +35,7 @@ func TestSlotsOfAWorker(t *testing.T) {
 	} {
 		s := newScript(t, func(cf *Config) { cf.WorkerSaturation = c.saturation })
 		s.do(AddWorker{Address: "w", NThreads: c.threads, Status: "running"})
+
 		s.many("x", 30)
 		if got := s.load("w"); got != c.want {
 			t.Errorf("saturation %v, %d threads: %d tasks, want %d", c.saturation, c.threads, got, c.want)
@@ -51,6 +53,7 @@ func TestTheWorkerWithTheFreeSlotGetsTheNextTask(t *testing.T) {
 	s.skip()
 	s.finish("v", "b")
 	s.expect("c: b in memory", "v: compute c")
+
 	s.finish("w", "a")
 	s.expect("c: a in memory", "w: compute d")
 }
@@ -61,6 +64,7 @@ func TestEqualWorkersGetEqualShares(t *testing.T) {
 		s.do(AddWorker{Address: fmt.Sprint("w", i), NThreads: 4, Status: "running"})
 	}
 	s.many("x", 10)
+
 	for i := range 5 {
 		if n := s.load(fmt.Sprint("w", i)); n != 2 {
 			t.Errorf("w%d has %d of 10 tasks", i, n)
@@ -94,13 +98,17 @@ func TestWorkersThatAreNotRunningGetNoTasks(t *testing.T) {
 		s.submit("x", "x")
 		s.states("x no-worker")
 		s.expect()
+
 		s.status("w", "running")
 		s.expect("w: compute x")
+
 		s.status("w", status)
 		s.submit("y", "y")
 		s.expect()
+
 		s.finish("w", "x") // the worker still finishes its assigned tasks
 		s.expect("c: x in memory")
+
 		s.status("w", status)
 		s.states("y no-worker")
 	}
@@ -121,8 +129,10 @@ func TestAddressesAndNamesAreUnique(t *testing.T) {
 	s.do(AddWorker{Address: "w", Name: "one", Status: "running"})
 	s.do(AddWorker{Address: "w", Name: "two"})
 	s.expect("reject w: a worker with address w is already connected")
+
 	s.do(AddWorker{Address: "v", Name: "one"})
 	s.expect("reject v: name taken, one: the worker at w has it; choose another name")
+
 	s.leave("w")
 	s.do(AddWorker{Address: "v", Name: "one"})
 	s.expect()
@@ -132,22 +142,27 @@ func TestAddressesAndNamesAreUnique(t *testing.T) {
 func TestShortTasksArePipelined(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
+
 	s.many("x", 40)
 	if n := s.load("w"); n != 1 {
 		t.Fatalf("%d tasks of unknown duration were sent", n)
 	}
+
 	s.timed("w", "x-0", 100*time.Microsecond)
 	if n := s.load("w"); n != 2 {
 		t.Errorf("%d tasks after one result: trust grows one by one", n)
 	}
+
 	s.timed("w", "x-1", 100*time.Microsecond)
 	s.timed("w", "x-2", 100*time.Microsecond)
 	if n := s.load("w"); n != 4 {
 		t.Errorf("%d tasks after three results", n)
 	}
+
 	s.timed("w", "x-3", 50*time.Millisecond) // slower than the others
 	s.timed("w", "x-4", 50*time.Millisecond)
 	s.timed("w", "x-5", 50*time.Millisecond)
+
 	s.timed("w", "x-6", 50*time.Millisecond)
 	if n := s.load("w"); n != 1 {
 		t.Errorf("%d tasks after slow ones", n)
@@ -166,6 +181,7 @@ func TestDasksWorkersGetNoTasksWithDependentsInAdvance(t *testing.T) {
 			runtimes := strings.Fields(c.runtimes)
 			most := c.most
 			s.do(AddWorker{Address: "w", Runtimes: runtimes, Status: "running"})
+
 			runtime := runtimes[len(runtimes)-1]
 			defs := []any{wire.TaskDef{Key: wire.StrKey("y"), Runtime: runtime}}
 			for i := range 20 {
@@ -175,6 +191,7 @@ func TestDasksWorkersGetNoTasksWithDependentsInAdvance(t *testing.T) {
 				y.Dependencies = append(y.Dependencies, x.Key)
 				defs[0] = y
 			}
+
 			s.submit("y", defs...)
 			for range 9 {
 				k, _ := s.m.Processing("w")[0].Str()
@@ -203,14 +220,19 @@ func TestLimitsOfThePipeline(t *testing.T) {
 			s := newScript(t, c.change)
 			s.join("w")
 			s.many("x", 60)
+
 			most := 0
 			for s.load("w") > 0 {
 				k, _ := s.m.Processing("w")[0].Str()
 				s.do(TaskFinished{Worker: "w", TaskFinished: &wire.TaskFinished{
-					Key: wire.StrKey(k), RunID: s.run("w", k).RunID, Nbytes: c.nbytes,
-					StartStops: []wire.StartStop{{Action: "compute", Start: 1, Stop: 1 + tiny.Seconds()}}}})
+					Key:        wire.StrKey(k),
+					RunID:      s.run("w", k).RunID,
+					Nbytes:     c.nbytes,
+					StartStops: []wire.StartStop{{Action: "compute", Start: 1, Stop: 1 + tiny.Seconds()}},
+				}})
 				most = max(most, s.load("w"))
 			}
+
 			if most != c.most {
 				t.Errorf("at most %d tasks were at the worker, want %d", most, c.most)
 			}
@@ -229,6 +251,7 @@ func TestTasksWithRemoteInputsArePipelined(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t)
 			s.join("v", "w")
+
 			inputs := UpdateData{Client: "c"}
 			wants := ""
 			defs := []any{}
@@ -240,8 +263,10 @@ func TestTasksWithRemoteInputsArePipelined(t *testing.T) {
 				wants += " " + y
 				defs = append(defs, wire.TaskDef{Key: wire.StrKey(y), Dependencies: []wire.Key{x}, Workers: []string{"w"}})
 			}
+
 			s.do(inputs)
 			s.submit(wants, defs...)
+
 			for range 59 { // each finished task extends the pipeline by one
 				k, _ := s.m.Processing("w")[0].Str()
 				s.timed("w", k, 10*time.Microsecond)
@@ -257,9 +282,11 @@ func TestFreeSlotsComeBeforeThePipeline(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.many("x", 3)
+
 	for i := range 3 {
 		s.timed("w", fmt.Sprint("x-", i), 100*time.Microsecond)
 	}
+
 	s.join("v")
 	s.submit("x-10 x-11", "x-10", "x-11")
 	if s.load("w") != 1 || s.load("v") != 1 {
@@ -272,6 +299,7 @@ func TestNoWorkersTimeout(t *testing.T) {
 	s.submit("p", "p") // unrunnable, since there are no workers
 	s.wait(9 * time.Second)
 	s.expect()
+
 	s.join("w")
 	s.submit("q r", "q", "r")
 	s.skip()
@@ -279,11 +307,13 @@ func TestNoWorkersTimeout(t *testing.T) {
 	s.states("p no-worker", "q queued", "r queued")
 	s.wait(5 * time.Second)
 	s.expect()
+
 	s.join("v")
 	s.skip()
 	s.leave("v") // resets the timeout
 	s.wait(9 * time.Second)
 	s.expect()
+
 	s.wait(2 * time.Second)
 	s.contains(s.said("c: p erred"), "no worker can run task p", "no worker is connected")
 	s.contains(s.said("c: r erred"), "no worker can run task r")
@@ -298,6 +328,7 @@ func TestNoWorkersTimeoutForPython(t *testing.T) {
 	d.Resources = map[string]float64{"GPU": 2}
 	s.submit("p v", taskDef("p"), d)
 	s.wait(11 * time.Second)
+
 	for k, want := range map[string]string{
 		"p": "cdistributed.scheduler\nNoWorkerError\n(Vp\nF10\ntR.",
 		"v": "cdistributed.scheduler\nNoValidWorkerError\n(Vv\ncbuiltins\nset\n((lVbox\natRcbuiltins\nset\n((lVtcp://a:1\natR(dVGPU\nF2\nsF10\ntR.",

@@ -116,6 +116,7 @@ func (m *Machine) recoverTask(s *record.Task) *task {
 		m.tasks.generation = max(m.tasks.generation, s.Graph.Generation)
 	}
 	t.set(flagRecovering)
+
 	for _, id := range s.Clients {
 		m.getOrAddClient(id).addWant(t)
 	}
@@ -126,12 +127,14 @@ func (m *Machine) recoverAmendment(t *task, a *record.Amendment) {
 	t.rareFields().retries = a.Retries
 	t.suspicious = uint8(min(a.Deaths, 255))
 	m.replicas.setTarget(t, a.Replicas)
+
 	if t.restrictions != nil {
 		m.restrictWorkers(t, a.Workers, a.AllowOther)
 	}
 	if a.Lost != "" {
 		t.markLostDependencies(a.Lost)
 	}
+
 	if a.Failure != nil {
 		t.setCause(failure.FromRecord(a.Failure))
 		t.clear(flagRecovering)
@@ -173,25 +176,33 @@ func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 		}
 		return
 	}
+
 	if t.state == Released {
 		m.setState(t, Waiting) // scheduler plugins expect Dask's sequence of states
 	} else {
 		m.placement.removeFromQueue(t)
 	}
+
 	m.setState(t, Processing)
 	expected, _ := m.placement.estimateOn(t, w)
 	t.runID = run.RunID
 	m.placement.addProcessing(t, w, expected)
+
 	if run.Seceded {
-		LongRunning{Worker: w.address, LongRunning: &wire.LongRunning{Key: run.Key, RunID: run.RunID, StimulusID: m.event.stimulus}}.apply(m)
+		LongRunning{
+			Worker:      w.address,
+			LongRunning: &wire.LongRunning{Key: run.Key, RunID: run.RunID, StimulusID: m.event.stimulus},
+		}.apply(m)
 	}
 }
 
 func (m *Machine) canAdoptRun(t *task, w *worker) bool {
 	unassigned := t.state == Queued || t.state == NoWorker || (t.state == Released && t.is(flagRecovering))
-	if !unassigned || !t.hasRunSpec() || t.is(flagLostDependencies) || !t.restrictions.suits(w) || !m.shuffles.continueOn(w, t.barriers()) {
+	if !unassigned || !t.hasRunSpec() || t.is(flagLostDependencies) || !t.restrictions.suits(w) ||
+		!m.shuffles.continueOn(w, t.barriers()) {
 		return false
 	}
+
 	if m.recovery != nil && m.recovery.actorHomes[t] != "" {
 		return false
 	}
@@ -204,14 +215,23 @@ func (m *Machine) workerReturned(w *worker) {
 	now := &w.registration
 	if r := m.recovery; r != nil {
 		for _, address := range slices.Sorted(maps.Keys(r.absent)) {
-			if old := r.absent[address]; address == w.address || old.Name == now.Name || (old.Nanny != "" && old.Nanny == now.Nanny) {
+			if old := r.absent[address]; address == w.address || old.Name == now.Name ||
+				(old.Nanny != "" && old.Nanny == now.Nanny) {
 				delete(r.absent, address)
 				m.journal.add(record.Workers.Delete(address))
 			}
 		}
 	}
-	saved := record.Worker{Name: now.Name, Nanny: now.Nanny, Pid: now.Pid, ID: now.ServerID, Python: w.isDedicatedToPython()}
+
+	saved := record.Worker{
+		Name:   now.Name,
+		Nanny:  now.Nanny,
+		Pid:    now.Pid,
+		ID:     now.ServerID,
+		Python: w.isDedicatedToPython(),
+	}
 	m.journal.add(record.Workers.Put(w.address, saved))
+
 	if m.recovery != nil && len(m.recovery.absent) == 0 {
 		m.finishRecovery()
 	}
@@ -225,6 +245,7 @@ func (m *Machine) checkRecoveryTimeout() {
 		r.waited += min(m.event.now.Sub(r.lastTick), 2*time.Second)
 	}
 	r.lastTick = m.event.now
+
 	if r.waited > recoveryTimeout {
 		m.finishRecovery()
 		m.runTransitions()

@@ -55,8 +55,10 @@ func TestAllowOtherWorkersIsAPreference(t *testing.T) {
 		d.AllowOther = true
 		return d
 	}
+
 	s := newScript(t)
 	s.join("u", "v", "w")
+
 	s.submit("x y", loose("x"), loose("y"))
 	if s.where("x") != "w" {
 		t.Errorf("x runs on %s, w is preferred", s.where("x"))
@@ -64,8 +66,10 @@ func TestAllowOtherWorkersIsAPreference(t *testing.T) {
 	if s.where("y") == "" || s.where("y") == "w" {
 		t.Errorf("y runs on %q: w is full, others are free", s.where("y"))
 	}
+
 	s = newScript(t)
 	s.join("v")
+
 	s.submit("x", loose("x"))
 	if s.where("x") != "v" {
 		t.Error("x waits for a worker that it only prefers")
@@ -77,6 +81,7 @@ func TestTasksWaitForResources(t *testing.T) {
 	s.do(AddWorker{Address: "cpu", NThreads: 8, Status: "running"})
 	s.do(AddWorker{Address: "gpu", NThreads: 8, Status: "running", Resources: map[string]float64{"GPU": 2}})
 	s.submit("a b c d e", needing("a", 1), needing("b", 1), needing("c", 1), needing("d", 2), "e")
+
 	s.states("a processing", "b processing", "c queued", "d queued")
 	if s.where("a") != "gpu" || s.where("b") != "gpu" || s.where("e") != "cpu" {
 		t.Errorf("a, b, e run on %s, %s, %s", s.where("a"), s.where("b"), s.where("e"))
@@ -87,6 +92,7 @@ func TestTasksWaitForResources(t *testing.T) {
 	if r := s.run("gpu", "a").ResourceRestrictions; r["GPU"] != 1 {
 		t.Errorf("the worker is told %v", r)
 	}
+
 	for _, k := range []string{"a", "b", "c", "d"} {
 		s.finish("gpu", k)
 	}
@@ -98,7 +104,15 @@ func TestTasksWaitForResources(t *testing.T) {
 // The heads of all queues are compared by priority. A blocked queue does not block the others.
 func TestQueuesShareWorkersByPriority(t *testing.T) {
 	s := newScript(t)
-	s.do(AddWorker{Address: "w", Name: "w", NThreads: 1, Status: "running", Runtimes: []string{"python", "go"}, Resources: map[string]float64{"GPU": 1}})
+	s.do(AddWorker{
+		Address:   "w",
+		Name:      "w",
+		NThreads:  1,
+		Status:    "running",
+		Runtimes:  []string{"python", "go"},
+		Resources: map[string]float64{"GPU": 1},
+	})
+
 	s.submit("a b c d e f", "a", goDef("b"), "c", goDef("d"), needing("e", 1), restricted("f", "w"))
 	if got := s.order("w"); got != "abcdef" {
 		t.Errorf("ran %s", got)
@@ -143,10 +157,17 @@ func TestUnsatisfiableTasksFailWithTheReason(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t)
-			s.do(AddWorker{Address: "w", Status: "running", Runtimes: []string{c.supports}, Resources: map[string]float64{"GPU": 1}})
+			s.do(AddWorker{
+				Address:   "w",
+				Status:    "running",
+				Runtimes:  []string{c.supports},
+				Resources: map[string]float64{"GPU": 1},
+			})
+
 			s.wait(2 * time.Second) // longer than FailFastGrace
 			c.task.Runtime = "go"
 			s.submit("x y", c.task, "y<-x")
+
 			told := s.said("c: x erred")
 			s.contains(told, "RuntimeError: ")
 			s.contains(told, c.want...)
@@ -189,6 +210,7 @@ func TestWithoutFailFastTasksWait(t *testing.T) {
 	s.wait(time.Minute)
 	s.states("x no-worker", "y waiting")
 	s.do(AddWorker{Address: "g", Status: "running", Runtimes: []string{"go"}})
+
 	s.states("x processing")
 	if c := s.run("g", "x"); c.Runtime != "go" {
 		t.Errorf("the worker is told the runtime %q", c.Runtime)
@@ -199,10 +221,12 @@ func TestOneWorkerMustSatisfyAllRestrictions(t *testing.T) {
 	s := newScript(t, noFailFast)
 	s.do(AddWorker{Address: "a", Status: "running", Runtimes: []string{"go"}})
 	s.do(AddWorker{Address: "b", Status: "running", Resources: map[string]float64{"GPU": 1}})
+
 	d := needing("x", 1)
 	d.Runtime = "go"
 	s.submit("x", d)
 	s.states("x no-worker")
+
 	s.do(AddWorker{Address: "c", Status: "running", Runtimes: []string{"go"}, Resources: map[string]float64{"GPU": 1}})
 	if got := s.where("x"); got != "c" {
 		t.Errorf("x runs on %q", got)
@@ -216,10 +240,12 @@ func TestInvalidAmountsOfResources(t *testing.T) {
 	s.wait(2 * time.Second)
 	none := needing("none", 0)
 	s.submit("none less", none, needing("less", -3))
+
 	s.states("none processing", "less processing")
 	if len(none.Resources) != 1 {
 		t.Error("the definition was changed")
 	}
+
 	s.submit("inf nan two", needing("inf", inf), needing("nan", nan), needing("two", 2))
 	s.states("inf no-worker", "nan no-worker", "two no-worker")
 }
@@ -237,6 +263,7 @@ func TestHowRestrictionsCombine(t *testing.T) {
 		w.Status = "running"
 		s.do(w)
 	}
+
 	gpu := wire.Resources{"GPU": 1}
 	for name, c := range map[string]struct {
 		def  wire.TaskDef
@@ -254,7 +281,10 @@ func TestHowRestrictionsCombine(t *testing.T) {
 		"address and host and resource":   {wire.TaskDef{Workers: []string{"tcp://a:1", "b"}, Resources: gpu}, "three"},
 		"a name without the resource":     {wire.TaskDef{Workers: []string{"one"}, Resources: gpu}, ""},
 		"and the runtime":                 {wire.TaskDef{Workers: []string{"b"}, Resources: gpu, Runtime: "go"}, "four"},
-		"loose names only":                {wire.TaskDef{Workers: []string{"one"}, AllowOther: true, Resources: gpu}, "two three"},
+		"loose names only": {
+			wire.TaskDef{Workers: []string{"one"}, AllowOther: true, Resources: gpu},
+			"two three",
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := s.m.placement.restrictionsOf(&c.def, "")
@@ -264,6 +294,7 @@ func TestHowRestrictionsCombine(t *testing.T) {
 					allowed = append(allowed, w.registration.Name)
 				}
 			}
+
 			if want := strings.Fields(c.want); !slices.Equal(allowed, want) {
 				t.Errorf("allowed on %q, want %q", allowed, want)
 			}

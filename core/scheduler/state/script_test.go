@@ -27,14 +27,22 @@ type script struct {
 
 func newScript(t *testing.T, change ...func(*Config)) *script {
 	t.Helper()
+
 	c := DefaultConfig()
 	c.WorkerSaturation = 1
 	c.Validate = true
+
 	for _, f := range change {
 		f(&c)
 	}
-	s := &script{t: t, m: New(c), now: time.Unix(1e9, 0), runs: map[string]*wire.ComputeTask{},
-		asked: map[string]*wire.StealRequest{}}
+
+	s := &script{
+		t:     t,
+		m:     New(c),
+		now:   time.Unix(1e9, 0),
+		runs:  map[string]*wire.ComputeTask{},
+		asked: map[string]*wire.StealRequest{},
+	}
 	s.do(AddClient{ID: "c"})
 	return s
 }
@@ -42,15 +50,19 @@ func newScript(t *testing.T, change ...func(*Config)) *script {
 // do advances the clock by one millisecond and applies an event.
 func (s *script) do(e Event) {
 	s.t.Helper()
+
 	s.now = s.now.Add(time.Millisecond)
 	before := s.m.Transitions()
 	s.m.Apply(s.now, e)
+
 	out := s.m.Drain()
 	if len(out.Errors) > 0 {
 		s.t.Fatalf("%T: %q", e, out.Errors)
 	}
+
 	story := s.m.Story()
 	s.last = story[len(story)-min(len(story), int(s.m.Transitions()-before)):]
+
 	for _, l := range s.last {
 		if !declared[[2]State{l.From, l.To}] {
 			s.t.Fatalf("%T: undeclared transition of %v from %v to %v", e, l.Key, l.From, l.To)
@@ -64,6 +76,7 @@ func (s *script) note(out Output) {
 	for _, r := range out.RejectedWorkers {
 		say("reject %s: %s", r.Address, r.Reason)
 	}
+
 	for _, m := range out.WorkerMessages {
 		if c, ok := m.Msg.(*wire.ComputeTask); ok {
 			s.runs[m.Address+" "+c.Key.String()] = c
@@ -73,9 +86,11 @@ func (s *script) note(out Output) {
 		}
 		say("%s: %s", m.Address, messageText(m.Msg))
 	}
+
 	for _, m := range out.ClientMessages {
 		say("%s: %s", m.Client, messageText(m.Msg))
 	}
+
 	for _, d := range out.OperationResults {
 		s.ends = append(s.ends, strings.TrimSpace(fmt.Sprint(d.ID, " ", d.Status, " ", names(d.Keys))))
 		s.reason = d.Reason
@@ -123,6 +138,7 @@ func messageText(m wire.Msg) string {
 	case *wire.ShuffleFail:
 		return fmt.Sprintf("end run %d of shuffle %s", m.RunID, m.ShuffleID)
 	}
+
 	return fmt.Sprintf("%T", m)
 }
 
@@ -137,6 +153,7 @@ func names(ks []wire.Key) string {
 // expect checks that the lines recorded since the last call match want, in any order.
 func (s *script) expect(want ...string) {
 	s.t.Helper()
+
 	got := slices.Sorted(slices.Values(s.lines))
 	slices.Sort(want)
 	if !slices.Equal(got, want) {
@@ -151,6 +168,7 @@ func (s *script) skip() { s.lines = nil }
 // said returns the line that starts with prefix. Exactly one line must match.
 func (s *script) said(prefix string) string {
 	s.t.Helper()
+
 	var r []string
 	for _, l := range s.lines {
 		if strings.HasPrefix(l, prefix) {
@@ -176,6 +194,7 @@ func (s *script) contains(line string, parts ...string) {
 // states checks task states, given as strings such as "x memory" or "z forgotten".
 func (s *script) states(want ...string) {
 	s.t.Helper()
+
 	for _, w := range want {
 		key, state, _ := strings.Cut(w, " ")
 		if got, _ := s.m.State(wire.StrKey(key)); got.String() != state {
@@ -244,8 +263,11 @@ func (s *script) finish(worker, key string, nbytes ...int64) {
 // timed is like finish but also reports a duration.
 func (s *script) timed(worker, key string, d time.Duration) {
 	s.t.Helper()
+
 	s.do(TaskFinished{Worker: worker, TaskFinished: &wire.TaskFinished{
-		Key: wire.StrKey(key), RunID: s.run(worker, key).RunID, Nbytes: 8,
+		Key:        wire.StrKey(key),
+		RunID:      s.run(worker, key).RunID,
+		Nbytes:     8,
 		StartStops: []wire.StartStop{{Action: "compute", Start: 1, Stop: 1 + d.Seconds()}},
 	}})
 }
@@ -253,7 +275,9 @@ func (s *script) timed(worker, key string, d time.Duration) {
 func (s *script) fail(worker, key string) {
 	s.t.Helper()
 	s.do(TaskErred{Worker: worker, TaskErred: &wire.TaskErred{
-		Key: wire.StrKey(key), RunID: s.run(worker, key).RunID, ExceptionText: "boom " + key,
+		Key:           wire.StrKey(key),
+		RunID:         s.run(worker, key).RunID,
+		ExceptionText: "boom " + key,
 	}})
 }
 
@@ -300,6 +324,7 @@ func (s *script) release(keys ...string) {
 // scatter places 8-byte values on a worker. If client is empty, no client wants them.
 func (s *script) scatter(client, worker string, keys ...string) {
 	s.t.Helper()
+
 	u := UpdateData{Client: client}
 	for _, k := range ks(keys...) {
 		u.WhoHas = append(u.WhoHas, wire.KeyAddress{Key: k, Addresses: []string{worker}})

@@ -36,7 +36,9 @@ var transitionCases = []struct {
 		s.finish("w", "y")
 		s.states("x released")
 	}, func(s *script) { s.do(ClientDesiresKeys{Client: "c", Keys: ks("x")}) }},
-	{"released to memory when scattered", Released, Memory, func(s *script) { s.join("w") }, func(s *script) { s.scatter("c", "w", "x") }},
+	{"released to memory when scattered", Released, Memory, func(s *script) { s.join("w") }, func(s *script) {
+		s.scatter("c", "w", "x")
+	}},
 	{"released to erred when an input is erred", Released, Erred, func(s *script) {
 		s.join("w")
 		s.submit("a", "a")
@@ -168,9 +170,11 @@ func TestEveryTransition(t *testing.T) {
 			if c.before != nil {
 				c.before(s)
 			}
+
 			if got, known := s.m.State(wire.StrKey("x")); known && got != c.from {
 				t.Logf("x begins %v", got) // the event must make the first transition itself
 			}
+
 			c.event(s)
 			for _, l := range s.last {
 				if l.Key == wire.StrKey("x") && l.From == c.from && l.To == c.to {
@@ -181,6 +185,7 @@ func TestEveryTransition(t *testing.T) {
 			t.Errorf("the event caused %v", s.last)
 		})
 	}
+
 	for pair := range declared {
 		if !done[pair] {
 			t.Errorf("no case shows %v to %v", pair[0], pair[1])
@@ -196,6 +201,7 @@ func TestTheTransitionTableHasOnlyDeclaredTransitions(t *testing.T) {
 			}
 		}
 	}
+
 	if n := len(declared); n != 27 {
 		t.Errorf("%d declared transitions; count them again when you add one", n)
 	}

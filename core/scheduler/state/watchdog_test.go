@@ -17,6 +17,7 @@ func guarded(t *testing.T) *script {
 // pass sends ticks for duration d. Every worker in beat sends a heartbeat before each tick.
 func (s *script) pass(d time.Duration, beat map[string][]KeyDuration) (alarms []Alarm) {
 	s.t.Helper()
+
 	for end := s.now.Add(d); s.now.Before(end); {
 		s.now = s.now.Add(5 * time.Second)
 		for w, executing := range beat {
@@ -25,6 +26,7 @@ func (s *script) pass(d time.Duration, beat map[string][]KeyDuration) (alarms []
 			}
 			s.m.Apply(s.now, Heartbeat{Address: w, Executing: executing})
 		}
+
 		s.m.Apply(s.now, Tick{})
 		alarms = append(alarms, s.m.Drain().Alarms...)
 	}
@@ -122,12 +124,14 @@ func TestTheWatchdogReportsTasksWithoutProgress(t *testing.T) {
 			if c.want == "" && len(alarms) > 0 {
 				t.Fatalf("false alarm: %s", alarms[0].Reason)
 			}
+
 			if c.want == "" {
 				return
 			}
 			if len(alarms) != 1 { // one alarm, not one per check
 				t.Fatalf("%d alarms", len(alarms))
 			}
+
 			a := alarms[0]
 			if !strings.Contains(a.Reason, c.want) || a.Stuck == strings.Contains(c.want, "longest") {
 				t.Errorf("%+v", a)
@@ -169,6 +173,7 @@ func TestTheWatchdogFindsImpossibleStates(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := guarded(t)
 			c.breaks(s)
+
 			alarms := s.pass(3*time.Minute, map[string][]KeyDuration{"w": executes("a")})
 			if c.want == "" {
 				if len(alarms) > 0 {
@@ -176,6 +181,7 @@ func TestTheWatchdogFindsImpossibleStates(t *testing.T) {
 				}
 				return
 			}
+
 			if len(alarms) != 1 || alarms[0].Reason != c.want || alarms[0].Task.Key != wire.StrKey("x") {
 				t.Errorf("%+v", alarms)
 			}
@@ -195,10 +201,12 @@ func TestTheWatchdogFindsTasksThatAWorkerCouldStart(t *testing.T) {
 	s.m.placement.updateAvailability(s.m.workers.byAddress["w"])
 	s.m.workers.byAddress["w"].registration.Runtimes = []string{"python", "go"}
 	s.m.watchdog.run()
+
 	for range 20 {
 		s.m.event.now = s.m.event.now.Add(6 * time.Second)
 		s.m.watchdog.run()
 	}
+
 	said := map[string]string{}
 	for _, a := range s.m.Drain().Alarms {
 		said[a.Task.Key.String()] = a.Reason
@@ -213,6 +221,7 @@ func TestTheWatchdogIgnoresTasksThatMakeProgress(t *testing.T) {
 	s := guarded(t)
 	s.join("w")
 	s.submit("x", "x")
+
 	idle := map[string][]KeyDuration{"w": nil}
 	busy := map[string][]KeyDuration{"w": executes("x")}
 	for range 4 { // never idle for a full minute
@@ -220,6 +229,7 @@ func TestTheWatchdogIgnoresTasksThatMakeProgress(t *testing.T) {
 			t.Fatalf("%+v", a)
 		}
 	}
+
 	s.pass(30*time.Second, idle)
 	s.now = s.now.Add(time.Hour) // the scheduler process was suspended
 	if a := s.pass(45*time.Second, idle); len(a) > 0 {
@@ -228,6 +238,7 @@ func TestTheWatchdogIgnoresTasksThatMakeProgress(t *testing.T) {
 	if a := s.pass(45*time.Second, idle); len(a) != 1 {
 		t.Errorf("%d alarms", len(a))
 	}
+
 	s.finish("w", "x")
 	s.pass(time.Minute, idle)
 	if len(s.m.watchdog.suspects) > 0 {

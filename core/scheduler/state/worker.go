@@ -174,9 +174,11 @@ func (ix *workerIndex) runningAmong(addresses []string) (workers []*worker) {
 	if addresses != nil {
 		named = make(map[string]bool, len(addresses))
 	}
+
 	for _, a := range addresses {
 		named[a] = true
 	}
+
 	for _, w := range ix.list {
 		if w.running() && (addresses == nil || named[w.address]) {
 			workers = append(workers, w)
@@ -213,14 +215,24 @@ func (s *shared) newWorker(e AddWorker) *worker {
 	if len(e.Runtimes) == 0 {
 		e.Runtimes = []string{pythonRuntime}
 	}
+
 	e.GDask = e.GDask || !slices.Equal(e.Runtimes, []string{pythonRuntime})
 	if e.Status == "" {
 		e.Status = statusInit
 	}
+
 	e.NThreads = max(e.NThreads, 1)
+
 	w := &worker{
-		registration: e, address: e.Address, addressList: []string{e.Address}, status: e.Status,
-		nthreads: e.NThreads, registeredAt: s.event.now, lastSeen: s.event.now, lastHeartbeat: s.event.now, availability: availability{list: -1},
+		registration:  e,
+		address:       e.Address,
+		addressList:   []string{e.Address},
+		status:        e.Status,
+		nthreads:      e.NThreads,
+		registeredAt:  s.event.now,
+		lastSeen:      s.event.now,
+		lastHeartbeat: s.event.now,
+		availability:  availability{list: -1},
 	}
 	w.registration.Held = nil
 	w.registration.Running = nil
@@ -229,12 +241,14 @@ func (s *shared) newWorker(e AddWorker) *worker {
 	_, w.hostPort, _ = strings.Cut(e.Address, "://")
 	w.slots = math.MaxInt
 	w.secondsLeft = math.Inf(1)
+
 	if e.TimeLeft > 0 {
 		w.secondsLeft = e.TimeLeft.Seconds()
 	}
 	if s := math.Ceil(s.config.WorkerSaturation * float64(e.NThreads)); s < math.MaxInt32 {
 		w.slots = max(int(s), 1)
 	}
+
 	w.sharedSlots = min(w.slots, e.NThreads+e.NThreads/10+1)
 	return w
 }
@@ -277,6 +291,7 @@ func (p *placement) updateAvailability(w *worker) {
 	if want == w.availability.list {
 		return
 	}
+
 	if w.availability.list >= 0 {
 		l := p.workers.available[w.availability.list]
 		end := len(l) - 1
@@ -285,10 +300,12 @@ func (p *placement) updateAvailability(w *worker) {
 		l[end] = nil
 		p.workers.available[w.availability.list] = l[:end]
 	}
+
 	w.availability.list = want
 	if !w.running() {
 		w.giveUpRange()
 	}
+
 	if want >= 0 {
 		w.availability.index = len(p.workers.available[want])
 		p.workers.available[want] = append(p.workers.available[want], w)
@@ -316,6 +333,7 @@ func (e Heartbeat) apply(m *Machine) {
 	if w == nil {
 		return
 	}
+
 	m.addHeartbeat(w, &e)
 	w.metrics = e.Metrics
 	w.lastSeen = m.event.now
@@ -324,16 +342,20 @@ func (e Heartbeat) apply(m *Machine) {
 	w.silentPython = isPythonSilent(&w.metrics)
 	m.recordUnmanagedMemory(w)
 	m.workers.learnBandwidth(e.Metrics.Bandwidth)
+
 	for _, d := range e.Executing {
 		t := m.tasks.Get(d.Key)
 		if t != nil && t.processingOn == w {
 			t.prefix.noteRunning(d.Seconds)
 			m.placement.updateExpectedTime(t)
 		}
+
 		// Raise the estimate for a task that is running longer than expected.
-		if t == nil || t.processingOn != w || t.is(flagSeceded) || !(t.work(d.Seconds) > t.expected.seconds() && d.Seconds < maxSeconds) {
+		if t == nil || t.processingOn != w || t.is(flagSeceded) ||
+			!(t.work(d.Seconds) > t.expected.seconds() && d.Seconds < maxSeconds) {
 			continue
 		}
+
 		m.placement.setExpected(t, expectedTime{compute: float32(2 * t.work(d.Seconds))})
 		m.placement.updateAvailability(w)
 	}
@@ -363,14 +385,17 @@ func (ix *workerIndex) check(m *Machine, report reportFunc) {
 		if ix.byAddress[w.address] != w || (!hasName && !w.retirement.sharesName) {
 			report("worker not indexed by address or name: "+w.address, "")
 		}
+
 		w.checkProcessing(m, report)
 		w.checkResults(m, report)
 		w.checkAvailability(m, report)
 		w.failedInputs.check(w, report)
 	}
+
 	if threads != ix.threads || len(ix.list) != len(ix.byAddress) || named != len(ix.byName) {
 		report("incorrect worker or thread count", "")
 	}
+
 	for class, available := range ix.available {
 		for i, w := range available {
 			if int(w.availability.list) != class || w.availability.index != i || ix.byAddress[w.address] != w {
@@ -378,13 +403,16 @@ func (ix *workerIndex) check(m *Machine, report reportFunc) {
 			}
 		}
 	}
+
 	for t := range m.tasks.All() {
 		for i := range t.whoHas.len() {
-			if l := t.whoHas.ref(i); int(l.index) >= len(l.node.hasWhat) || l.node.hasWhat[l.index] != t || ix.byAddress[l.node.address] != l.node {
+			if l := t.whoHas.ref(i); int(l.index) >= len(l.node.hasWhat) || l.node.hasWhat[l.index] != t ||
+				ix.byAddress[l.node.address] != l.node {
 				report("incorrect hasWhat index on "+l.node.address, t.key)
 			}
 		}
 	}
+
 	ix.checkLost(report)
 }
 
@@ -398,26 +426,31 @@ func (w *worker) checkProcessing(m *Machine, report reportFunc) {
 		if t.processingOn != w || int(t.processingIndex) != i || m.tasks.Get(t.key) != t {
 			report("incorrect processing index on "+w.address, t.key)
 		}
+
 		occupancy += t.expected.seconds()
 		if t.is(flagAssumedDuration) {
 			occupancy += t.prefix.assumed.correction
 		}
+
 		if t.is(flagSeceded) {
 			countSeceded++
 		} else {
 			pipelined += m.placement.pipelineCost(t, t.expected)
 			extra += t.restrictions.threads - 1
 		}
+
 		for r, n := range t.restrictions.resources {
 			used[r] += n
 		}
 	}
+
 	if countSeceded != w.seceded || extra != w.extraSlots {
 		report("incorrect extra slot or long-running task count on "+w.address, "")
 	}
 	if !isClose(occupancy, w.occupancy) || !isClose(pipelined, w.pipelinedSeconds) {
 		report("incorrect occupancy on "+w.address, "")
 	}
+
 	for _, r := range slices.AppendSeq([]string{wire.MemoryResource}, maps.Keys(w.registration.Resources)) {
 		if !isClose(used[r], w.usedResources[r]) {
 			report("incorrect resource usage on "+w.address, "")
@@ -437,11 +470,13 @@ func (w *worker) checkResults(m *Machine, report reportFunc) {
 			report("incorrect hasWhat index on "+w.address, t.key)
 		}
 	}
+
 	for _, t := range w.processing {
 		if t.is(flagActor) {
 			actors++
 		}
 	}
+
 	if nbytes != w.nbytes || actors != w.actors {
 		report("incorrect byte or actor count on "+w.address, "")
 	}
@@ -458,9 +493,11 @@ func (ix *workerIndex) checkLost(report reportFunc) {
 	if n := len(ix.lost); n > maxLostWorkers && ix.lost[n-1].lastSeen.Sub(ix.lost[0].lastSeen) >= rejoinTimeout {
 		report("too many lost workers retained", "")
 	}
+
 	for _, w := range ix.lost {
 		orders := len(w.orders.acquire) + len(w.orders.remove)
-		if len(w.processing)+len(w.hasWhat)+orders+w.actors+w.steals.outgoing+w.retirement.operations > 0 || w.incomingBytes != 0 {
+		if len(w.processing)+len(w.hasWhat)+orders+w.actors+w.steals.outgoing+w.retirement.operations > 0 ||
+			w.incomingBytes != 0 {
 			report(fmt.Sprintf("lost worker %s still has %d tasks, %d results, %d orders, %d actors, %d steals, %d retirements and %d incoming bytes",
 				w.address, len(w.processing), len(w.hasWhat), orders, w.actors, w.steals.outgoing, w.retirement.operations, w.incomingBytes), "")
 		}

@@ -53,6 +53,7 @@ func (w *worker) setReport(e WorkerExit) {
 	if d.Cause != "" && !d.Inferred {
 		return
 	}
+
 	d.pid = e.Pid
 	d.expected = e.Expected
 	d.Reported = true
@@ -64,6 +65,7 @@ func (w *worker) setReport(e WorkerExit) {
 	d.Cause = e.Cause
 	d.Reason = e.Reason
 	d.Inferred = false
+
 	if !e.Expected {
 		d.InferOutOfMemory(w.metrics.Memory, w.registration.MemoryLimit)
 	}
@@ -98,6 +100,7 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
 	} else if t.item() != nil {
 		t.rare.retried++ // the command must be able to tell that it may have run before
 	}
+
 	switch {
 	case cause == nil:
 		m.removeProcessing(t)
@@ -116,6 +119,7 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
 		m.transition(t, Erred)           // immediately, before a dependent can restart it
 		return
 	}
+
 	m.toReleased(t)
 }
 
@@ -133,11 +137,14 @@ func (m *Machine) judge(t *task, w *worker, run int64, alone bool) *failure.Caus
 	x := t.rare
 	allowed := m.config.AllowedFailures
 	defer m.journal.amend(t)
+
 	outOfMemory := w.runsAlone() && x.deaths[len(x.deaths)-1].OutOfMemory
 	if outOfMemory && m.excuse(t, w, run, alone) {
 		return nil
 	}
+
 	t.suspicious++
+
 	if outOfMemory {
 		s := m.shortageOf(t, w)
 		// Dying alone shows that the task also caused the death that made it a suspect.
@@ -145,6 +152,7 @@ func (m *Machine) judge(t *task, w *worker, run int64, alone bool) *failure.Caus
 			return failure.OutOfMemory(t.key, x.deaths, allowed, s)
 		}
 	}
+
 	if int(t.suspicious) <= allowed {
 		return nil
 	}
@@ -163,6 +171,7 @@ type WorkerExit struct {
 	Expected bool   // stopped deliberately, or finished its work; no task is blamed
 	Cause    string // why the supervisor killed the worker; empty if it did not
 	Reason   string // reason given by the supervisor or cluster manager, such as failure.Frozen; may be empty
+
 	// Running lists the tasks that had started. A worker that outlives its Python process
 	// knows which they are and reports them before it exits.
 	Running []wire.Key
@@ -184,6 +193,7 @@ func (e WorkerExit) apply(m *Machine) {
 			return
 		}
 	}
+
 	for _, w := range m.workers.list {
 		if e.matches(w) {
 			if w.death != nil && len(w.death.running) > 0 {
@@ -214,6 +224,7 @@ func (m *Machine) reviseBlame(w *worker) {
 	if !rejudge && (!d.expected || d.OutOfMemory) {
 		return
 	}
+
 	for _, b := range d.blamedTasks {
 		t := m.tasks.Get(b.key)
 		if t != nil && t.state == Erred && t.isHeld() { // a dependency failed in the meantime
@@ -222,9 +233,11 @@ func (m *Machine) reviseBlame(w *worker) {
 		if t == nil || t.state == Erred || t.rare == nil || !slices.Contains(t.rare.deaths, &d.Death) {
 			continue
 		}
+
 		x := t.rare
 		x.deaths = slices.DeleteFunc(slices.Clone(x.deaths), func(other *failure.Death) bool { return other == &d.Death }) // the history shares the slice
 		t.suspicious--
+
 		var cause *failure.Cause
 		if rejudge && d.mayBeCausedBy(t.key) {
 			x.deaths = append(x.deaths, &d.Death)
@@ -233,10 +246,12 @@ func (m *Machine) reviseBlame(w *worker) {
 			t.prefix.acquitted++
 			m.journal.amend(t)
 		}
+
 		if x.heldFor == w {
 			m.endHold(t, cause)
 		}
 	}
+
 	d.blamedTasks = nil
 }
 
@@ -272,18 +287,23 @@ func (m *Machine) failHeldTasks() {
 	if len(x.awaited) == 0 {
 		return
 	}
+
 	x.awaited = slices.DeleteFunc(x.awaited, func(w *worker) bool {
 		if !w.death.Reported && m.event.now.Sub(w.lastSeen) < exitReportTimeout {
 			return false
 		}
+
 		w.death.ReportExpected = false // do not delay the error a second time
+
 		for _, b := range w.death.blamedTasks {
 			if t := m.tasks.Get(b.key); t != nil && t.rare != nil && t.rare.heldFor == w {
 				deaths := t.rare.deaths
-				m.endHold(t, failure.KilledWorker(t.key, deaths, max(int(t.suspicious), len(deaths)), m.config.AllowedFailures, w.address))
+				m.endHold(t, failure.KilledWorker(t.key, deaths, max(int(t.suspicious), len(deaths)),
+					m.config.AllowedFailures, w.address))
 			}
 		}
 		return true
 	})
+
 	m.runTransitions()
 }
