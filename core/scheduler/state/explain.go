@@ -9,8 +9,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state/history"
-	"github.com/gdask/gdask/sdk/helper/shorten"
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -57,7 +56,7 @@ type explainer struct {
 }
 
 func (x *explainer) addLine(format string, a ...any) {
-	x.lines = append(x.lines, shorten.Text(fmt.Sprintf(format, a...), maxExplanationLine))
+	x.lines = append(x.lines, textutil.Shorten(fmt.Sprintf(format, a...), maxExplanationLine))
 }
 
 // sinceText formats t along with the time elapsed since then.
@@ -103,7 +102,7 @@ const maxComparedKeys = 20_000
 func (x *explainer) similarKey(k wire.Key) string {
 	names := make([]string, 0, min(x.m.tasks.Len(), maxComparedKeys))
 	for other := range x.m.tasks.All() {
-		if len(other.key) > 2*suggest.MaxWord {
+		if len(other.key) > 2*textutil.MaxWord {
 			continue
 		}
 		names = append(names, other.key.String())
@@ -113,7 +112,7 @@ func (x *explainer) similarKey(k wire.Key) string {
 	}
 
 	slices.Sort(names)
-	return suggest.DidYouMean(k.String(), names)
+	return textutil.DidYouMean(k.String(), names)
 }
 
 func (x *explainer) task(t *task) {

@@ -7,7 +7,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -51,8 +51,8 @@ func NewTask(c *Cause, now time.Time, client string, erredOn []string) *Task {
 		At:            now,
 		Client:        client,
 		ErredOn:       slices.Clone(erredOn),
-		ExceptionText: shorten.Text(c.ExceptionText, maxText),
-		TracebackText: shorten.Text(c.TracebackText, maxText),
+		ExceptionText: textutil.Shorten(c.ExceptionText, maxText),
+		TracebackText: textutil.Shorten(c.TracebackText, maxText),
 		Deaths:        c.Deaths,
 	}
 }
@@ -90,7 +90,7 @@ func (t *Task) Workers() []string {
 
 // Text returns the error message, including the latest details of each worker death.
 func (t *Task) Text() string {
-	return shorten.Text(describeFailure(t.ExceptionText, t.Deaths), maxText)
+	return textutil.Shorten(describeFailure(t.ExceptionText, t.Deaths), maxText)
 }
 
 // Summary returns the first line of the error, truncated if necessary.

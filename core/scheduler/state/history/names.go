@@ -3,7 +3,7 @@ package history
 import (
 	"strings"
 
-	"github.com/gdask/gdask/sdk/helper/shorten"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 const (
@@ -21,5 +21,5 @@ func KindName(prefix string) string {
 	if prefix == Others {
 		return "others"
 	}
-	return strings.ToValidUTF8(shorten.Name(prefix, maxKindName), "?")
+	return strings.ToValidUTF8(textutil.ShortenName(prefix, maxKindName), "?")
 }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gdask/gdask/sdk/helper/suggest"
+	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
 // Names of the built-in runtimes.
@@ -117,7 +117,7 @@ func advise(runtime string, classes, known []string) string {
 			"%s; or add a pool of class python", strings.Join(plugins, " or "), limit)
 	}
 
-	if hint := suggest.DidYouMean(runtime, known); hint != "" {
+	if hint := textutil.DidYouMean(runtime, known); hint != "" {
 		return hint
 	}
 	return "; select a worker class that defines it with `--worker-class`, or add a pool of that class; " + limit
