@@ -56,10 +56,11 @@ const (
 
 // cost is the cost of running a task on a worker. Fields are compared in order.
 type cost struct {
-	waitsForResources            bool
-	actors                       int
-	startSeconds, tasksPerThread float64
-	nbytes                       int64
+	waitsForResources bool
+	actors            int
+	startSeconds      float64
+	tasksPerThread    float64
+	nbytes            int64
 }
 
 func (a cost) less(b cost) bool {
@@ -81,13 +82,14 @@ func (a cost) less(b cost) bool {
 // workerChoice finds the best worker for one task.
 type workerChoice struct {
 	*placement
-	task                 *task
-	inputBytes           int64 // total size of the dependencies
-	best                 *worker
-	cost                 cost
-	found                bool // whether any available worker can run the task
-	pipelined, namedOnly bool
-	overtaking           bool // no worker has room, so those where the task may overtake are compared
+	task       *task
+	inputBytes int64 // total size of the dependencies
+	best       *worker
+	cost       cost
+	found      bool // whether any available worker can run the task
+	pipelined  bool
+	namedOnly  bool
+	overtaking bool // no worker has room, so those where the task may overtake are compared
 }
 
 // decideWorker returns the worker that can start t soonest, or nil if no worker is
@@ -95,8 +97,10 @@ type workerChoice struct {
 // from it.
 func (p *placement) decideWorker(t *task) *worker {
 	c := workerChoice{placement: p, task: t, pipelined: p.canPipeline(t), namedOnly: t.restrictions.loose}
+
 	free := len(p.workers.available[withIdleThread]) + len(p.workers.available[withFreeSlot])
-	if free == 0 && !(c.pipelined && len(p.workers.available[withPipelineRoom]) > 0) && !p.hasRivals(t) {
+	canPipeline := c.pipelined && len(p.workers.available[withPipelineRoom]) > 0
+	if free == 0 && !canPipeline && !p.hasRivals(t) {
 		return nil
 	}
 
@@ -212,7 +216,15 @@ func (c *workerChoice) consider(w *worker) {
 	if !c.task.restrictions.allows(w) || (c.namedOnly && !c.task.restrictions.names(w)) {
 		return
 	}
-	if (c.overtaking && c.mayOvertake(c.task, w)) || (!c.overtaking && c.hasRoom(w, c.task, c.pipelined)) {
+
+	var eligible bool
+	if c.overtaking {
+		eligible = c.mayOvertake(c.task, w)
+	} else {
+		eligible = c.hasRoom(w, c.task, c.pipelined)
+	}
+
+	if eligible {
 		c.found = true
 		c.compare(w)
 	}
@@ -261,15 +273,19 @@ func (t *task) isSourcePartition() bool {
 // considerBusyHolders compares the busy workers that hold a significant amount of the
 // task's input.
 func (c *workerChoice) considerBusyHolders() {
-	if float64(c.inputBytes)/c.workers.bandwidth < minTransferSeconds || c.task.is(flagActor) ||
-		c.task.restrictions.weighted {
+	transferSeconds := float64(c.inputBytes) / c.workers.bandwidth
+	if transferSeconds < minTransferSeconds || c.task.is(flagActor) || c.task.restrictions.weighted {
 		return
 	}
 
 	for _, w := range c.holders {
-		if w.running() && w.reservedFor == nil && w.usedSlots() >= w.slots && w.usedSlots() < 2*w.slots+2 &&
-			c.task.restrictions.allows(w) &&
-			float64(w.inputs.nbytes)/c.workers.bandwidth >= minTransferSeconds {
+		if !w.running() || w.reservedFor != nil {
+			continue
+		}
+
+		hasShortBacklog := w.usedSlots() >= w.slots && w.usedSlots() < 2*w.slots+2
+		savedSeconds := float64(w.inputs.nbytes) / c.workers.bandwidth
+		if hasShortBacklog && c.task.restrictions.allows(w) && savedSeconds >= minTransferSeconds {
 			c.compare(w)
 		}
 	}
@@ -338,13 +354,19 @@ func (p *placement) estimateOn(t *task, w *worker) (expected expectedTime, input
 			missingBytes += p.sizeOf(d)
 		}
 	}
-	return expectedTime{float32(t.work(p.estimateSeconds(t))), float32(float64(missingBytes) / p.workers.bandwidth)}, inputBytes
+
+	expected = expectedTime{
+		compute:  float32(t.work(p.estimateSeconds(t))),
+		transfer: float32(float64(missingBytes) / p.workers.bandwidth),
+	}
+	return expected, inputBytes
 }
 
 // assignTo assigns t to w and sends the compute-task message.
 func (p *placement) assignTo(t *task, w *worker, expected expectedTime) {
 	p.lastRunID++
 	t.runID = p.lastRunID
+
 	position := p.joinLine(t, w)
 	p.shares.takeTurn(t.lane.share)
 	p.addProcessing(t, w, expected)

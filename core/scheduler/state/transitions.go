@@ -108,9 +108,9 @@ func (m *Machine) runTransitions() {
 			t := m.transitions.recommendations[n-1]
 			m.transitions.recommendations[n-1] = nil
 			m.transitions.recommendations = m.transitions.recommendations[:n-1]
+
 			s := t.recommended
 			t.recommended = noRecommendation
-
 			s = t.reviseRecommendation(s)
 			if s != t.state && s != noRecommendation {
 				m.transition(t, s)
@@ -144,13 +144,15 @@ func (m *Machine) placeReady() {
 	for i, t := range r {
 		r[i] = nil
 
-		if t.waitingOn == 0 && (t.state == Waiting || t.state == NoWorker ||
-			(t.state == Queued && m.tasks.unreadable > 0)) {
-			if t.needed() {
-				m.transition(t, Processing)
-			} else {
-				m.transitions.recommend(t, Released)
-			}
+		placeable := t.state == Waiting || t.state == NoWorker || (t.state == Queued && m.tasks.unreadable > 0)
+		if t.waitingOn != 0 || !placeable {
+			continue
+		}
+
+		if t.needed() {
+			m.transition(t, Processing)
+		} else {
+			m.transitions.recommend(t, Released)
 		}
 	}
 
@@ -226,6 +228,7 @@ func (m *Machine) setState(t *task, s State) {
 	}
 
 	t.state = s
+
 	r := m.records.transitions.Next()
 	r.Key = t.key
 	r.From = old
@@ -242,11 +245,13 @@ func (m *Machine) setState(t *task, s State) {
 
 	m.tasks.counts[old]--
 	m.tasks.counts[s]++
+
 	p := t.prefix
-	g := t.group
 	p.counts[old]--
 	p.counts[s]++
 	p.stateEntries[s]++
+
+	g := t.group
 	g.counts[old]--
 	g.counts[s]++
 
@@ -268,16 +273,15 @@ func (m *Machine) setState(t *task, s State) {
 
 	m.countProgress(t, old)
 
-	was, is := old.active(), s.active()
-	if was != is {
-		d := int32(1)
-		if was {
-			d = -1
+	if old.active() != s.active() {
+		delta := int32(1)
+		if old.active() {
+			delta = -1
 		}
-		t.lane.unfinished += int(d)
 
+		t.lane.unfinished += int(delta)
 		for i := range t.dependencies {
-			m.tasks.addWaiters(t.dependencies[i].task, d)
+			m.tasks.addWaiters(t.dependencies[i].task, delta)
 		}
 	}
 }
@@ -298,7 +302,7 @@ func (m *Machine) releasedWaiting(t *task) {
 		return
 	}
 
-	n := int32(0)
+	missing := int32(0)
 	for i := range t.dependencies {
 		switch d := t.dependencies[i].task; d.state {
 		case Memory:
@@ -307,12 +311,12 @@ func (m *Machine) releasedWaiting(t *task) {
 			m.transitions.recommend(t, Erred)
 			return
 		default:
-			n++
+			missing++
 		}
 	}
 
 	m.setState(t, Waiting)
-	t.waitingOn = n
+	t.waitingOn = missing
 	if t.rare != nil {
 		t.rare.cause = nil // left over from an earlier failure
 	}
@@ -323,7 +327,7 @@ func (m *Machine) releasedWaiting(t *task) {
 		}
 	}
 
-	if n == 0 {
+	if missing == 0 {
 		m.transitions.recommend(t, Processing)
 	}
 }
@@ -406,8 +410,8 @@ func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 	for i := range t.whoWants.len() {
 		k := m.keyInMemoryMessage(t)
 		if value != nil {
-			own := *value // copy: streams encode concurrently and mutate the value
-			k.Value = &own
+			valueCopy := *value // streams encode concurrently and mutate the value
+			k.Value = &valueCopy
 		}
 		m.output.sendToClient(t.whoWants.at(i), k)
 	}
@@ -473,6 +477,7 @@ func (m *Machine) toForgotten(t *task) {
 	m.replicas.free(t)
 	m.freeErred(t)
 	m.clearSuspect(t)
+
 	inMemory := t.state == Memory
 	m.setState(t, Forgotten)
 	m.records.forgotten(t.key, &m.output)

@@ -34,6 +34,7 @@ func (e UpdateGraph) apply(m *Machine) {
 	generation := m.nextGeneration(parent, e.FifoTimeout)
 	created := m.createTasks(e.Tasks, e.Program, generation, s)
 	m.journal.graph(record.Graph{Client: s.client, Program: e.Program, Generation: generation, Tasks: e.Tasks}, created)
+
 	m.linkAllDependencies(created, e.Tasks)
 	m.markCycles(created)
 	m.placement.joinRivals(s)
@@ -44,8 +45,8 @@ func (e UpdateGraph) apply(m *Machine) {
 	} else {
 		m.records.history.AddWork(m.event.now)
 	}
-
 	c.submitted = true
+
 	m.traceGraph(c, created, e.Keys)
 	unfinished := m.wantKeys(c, e.Keys, created)
 
@@ -145,11 +146,12 @@ func (m *Machine) defineTask(t *task, d *wire.TaskDef, program string, generatio
 	t.runSpec = d.RunSpec
 	t.restrictions = m.placement.restrictionsOf(d, programOf(d, program))
 	t.restrictions.tasks++
-	t.priority = [3]float64{-d.Priority, generation, float64(d.Order)}
 
+	t.priority = [3]float64{-d.Priority, generation, float64(d.Order)}
 	if math.IsNaN(d.Priority) { // NaN cannot be ordered
 		t.priority[0] = 0
 	}
+
 	if d.Actor {
 		t.set(flagActor)
 	}
@@ -166,14 +168,14 @@ func (m *Machine) defineTask(t *task, d *wire.TaskDef, program string, generatio
 
 // programOf returns the program that defines a task's function, given the program of its
 // graph. Only Go tasks have one; workers supply everything that other runtimes need.
-func programOf(d *wire.TaskDef, ofGraph string) string {
-	if ofGraph == batchProgram {
+func programOf(d *wire.TaskDef, graphProgram string) string {
+	if graphProgram == batchProgram {
 		return batchProgram
 	}
 	if d.Runtime != runtimes.Go {
 		return ""
 	}
-	return cmp.Or(d.Program, ofGraph)
+	return cmp.Or(d.Program, graphProgram)
 }
 
 // linkDependencies links a new task to its dependencies. A task with an unknown dependency
