@@ -20,11 +20,16 @@ func (l *Loop) Recover(j *journal.Journal, epoch wire.Epoch, saved session.Saved
 
 // recoveryWaiters wakes the requests that wait for the workers of the previous scheduler.
 type recoveryWaiters struct {
-	progressed  wait.Notifier
-	transitions uint64 // as of the last notification
+	progressed wait.Notifier
+	last       recoveryProgress // as of the last notification
 }
 
-// notifyRecoveryProgress wakes the waiting requests if tasks or shuffles have changed. It must not do so
+type recoveryProgress struct {
+	transitions   uint64
+	awaitsWorkers bool
+}
+
+// notifyRecoveryProgress wakes the waiting requests if the recovery has advanced. It must not do so
 // in every turn, because their checks are turns too.
 func (l *Loop) notifyRecoveryProgress(out *state.Output) {
 	finished := out.Recovery != nil
@@ -32,9 +37,9 @@ func (l *Loop) notifyRecoveryProgress(out *state.Output) {
 		return
 	}
 
-	transitions := l.Machine().Transitions()
-	if finished || transitions != l.recovery.transitions || len(out.EndedShuffles) > 0 {
-		l.recovery.transitions = transitions
+	progress := recoveryProgress{transitions: l.Machine().Transitions(), awaitsWorkers: l.Machine().AwaitsWorkers()}
+	if finished || progress != l.recovery.last || len(out.EndedShuffles) > 0 {
+		l.recovery.last = progress
 		l.recovery.progressed.Notify()
 	}
 }

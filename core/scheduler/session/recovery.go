@@ -80,7 +80,7 @@ func (s *Session) Incomplete() string { return s.journal.incomplete }
 // AwaitsResults reports whether any of the keys may be held by a worker that has not reconnected
 // since the scheduler restarted.
 func (s *Session) AwaitsResults(keys []wire.Key) bool {
-	if len(s.machine.AbsentWorkers()) == 0 {
+	if !s.machine.AwaitsWorkers() {
 		return false
 	}
 

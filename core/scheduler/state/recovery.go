@@ -333,6 +333,9 @@ func (r *recovery) absentNames() (names []string) {
 // Recovering reports whether the machine is waiting for the workers of its predecessor.
 func (m *Machine) Recovering() bool { return m.recovery != nil }
 
+// AwaitsWorkers reports whether recovered tasks are waiting for a worker to reconnect.
+func (m *Machine) AwaitsWorkers() bool { return m.recovery != nil && len(m.recovery.absent) > 0 }
+
 // AbsentWorkers returns the names of the workers that recovered tasks are waiting for.
 func (m *Machine) AbsentWorkers() []string {
 	if m.recovery == nil {
