@@ -32,9 +32,11 @@ func TestWorkersTakeTheLowestFreeIndexOnTheirHost(t *testing.T) {
 		}
 		return w
 	}
+
 	first := start(one, "mycustom", o, 0)
 	refused := o
 	refused.Name = fakeclass.Refuse
+
 	if _, err := one.StartWorker(t.Context(), "mycustom", false, refused); err == nil {
 		t.Fatal("the worker started")
 	}

@@ -86,10 +86,12 @@ func TestViewsOfBatches(t *testing.T) {
 		"--dashboard-address=127.0.0.1:0", "--port=0", "--log-level=debug")
 	v := batchViews{t, r.says(t, "Scheduler at:"), strings.TrimSuffix(r.says(t, "Dashboard at:"), "/status")}
 	r.says(t, "Interrupt (Ctrl-C)")
+
 	submit := func(code int, args ...string) {
 		t.Helper()
 		v.as(batchViewsToken, "submit", args...).want(t, code)
 	}
+
 	const forever = "echo " + plantedSecret + "; sleep 600"
 	items := writeIn(t, t.TempDir(), "items", strings.Repeat(plantedSecret+"\n", 3))
 	submit(operate.ExitTasksFailed, "--name=my-scans", "--each-line", items, "--retries=1", "--wait", "--shell", "--",
@@ -106,19 +108,24 @@ func TestViewsOfBatches(t *testing.T) {
 		"3 big running 0/1000000 0 1", "4 later waiting 0/500 0 0 - after big",
 		"batch 2 (next) is blocked by failed or cancelled tasks in batch 1 (my-scans)",
 		"batch gpu cannot run on any connected worker")
+
 	v.shows("explain next 4 gpu busy command", exitOK, "run `gdask retry my-scans`", "waiting for batch big to succeed (--after)",
 		"no worker can run it: its tasks need the resource GPU",
 		"waiting for free workers, with 999 tasks still to start", "batch 6 (command): failed")
+
 	v.shows("explain my_scans#1-1 my_scans#1-3 big#3-1 big#3-999999", exitOK, "task 1 of batch 1 (my-scans) succeeded",
 		"failed: exit code 2 (attempt 2, on worker 0)",
 		"big#3-1 is processing", "task 999999 of batch 3 (big) is waiting for its turn")
+
 	v.shows("errors", exitOK, "2 failures (1 retried)",
 		"exit code 1 TIME", "exit code 2 TIME", "my_scans#1-3.1 2 0 batch my-scans",
 		"gdask output "+v.address+" my-scans 3", "gdask output "+v.address+" 6 1")
+
 	v.shows("history my-scans", exitOK, "my_scans#1 5 4", "submitted 1000000 tasks of batch 3 (big), by ")
 	for _, line := range []string{"status --json", "errors --json", "history --json", "explain", "logs", "logs 0", "programs"} {
 		v.shows(line, exitOK)
 	}
+
 	for _, line := range []string{
 		"submit true", "batches", "batches big", "wait big", "output my-scans", "output big 1 --follow", "retry my-scans", "cancel big",
 	} {
@@ -130,6 +137,7 @@ func TestViewsOfBatches(t *testing.T) {
 	v.page("/info/main/exceptions.html", "submitted by batch my-scans</p>", "gdask output my-scans 3")
 	v.page("/info/main/tasks.html?state=waiting", "Not listed: 500 in batches")
 	v.page("/info/kind/"+url.PathEscape("big#3")+".html", "999999 queued", "(--limit)")
+
 	for key, part := range map[string]string{
 		"big#3-1":      "Batch</th><td>big",
 		"big#3-77":     "waiting for its turn",
@@ -137,11 +145,14 @@ func TestViewsOfBatches(t *testing.T) {
 	} {
 		v.page("/info/task/"+url.PathEscape(key)+".html", part)
 	}
+
 	for _, path := range []string{"/status", "/json/snapshot.json", "/json/exceptions.json", "/info/main/events.html", "/info/main/logs.html"} {
 		v.page(path)
 	}
+
 	file := filepath.Join(t.TempDir(), "dump.yaml")
 	v.as(batchViewsToken, "dump", "-o", file).want(t, exitOK)
+
 	dump, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)

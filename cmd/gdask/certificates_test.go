@@ -42,47 +42,57 @@ func TestCommandsConnectWithCertificates(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
 	authority := certificateFiles(t, dir, "authority", security.Certificate{Cert: o.CAFile}).Cert
 	start := func(role string, c security.Certificate, args ...string) *running {
 		paths := certificateFiles(t, dir, role, c)
 		return begin(t, environ(t), append(args, "--tls-ca-file", authority, "--tls-cert", paths.Cert, "--tls-key", paths.Key)...)
 	}
+
 	s := start("scheduler", o.Scheduler, "scheduler", "--port=0", "--dashboard-address=none")
 	address := s.says(t, "Scheduler at:")
 	if !strings.HasPrefix(address, "tls://127.0.0.1:") {
 		t.Fatalf("the scheduler is at %s", address)
 	}
+
 	w := start("worker", o.Worker, "worker", address, "--nthreads=1", "--memory-limit=0")
 	w.says(t, "Worker at:")
 
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	c, err := gdask.NewClient(ctx, address, gdask.ClientOptions{Security: o.ForClients()})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	f := double.Submit(c, 21)
 	if got, err := f.Result(ctx); err != nil || got != 42 {
 		t.Errorf("result %d, %v", got, err)
 	}
+
 	client := certificateFiles(t, dir, "client", o.Client)
 	with := environ(t, "GDASK_DISTRIBUTED__COMM__TLS__CA_FILE="+authority,
 		"GDASK_DISTRIBUTED__COMM__TLS__CLIENT__CERT="+client.Cert, "DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY="+client.Key)
 	command(t, with, "explain", address, f.Key()).want(t, exitOK, "is in memory")
+
 	command(t, environ(t), "explain", address, f.Key()).want(t, exitFailed, "set distributed.comm.tls.client.cert")
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
+
 	t.Setenv("DASK_DISTRIBUTED__COMM__TLS__CA_FILE", authority) // configure clients the way Dask does
 	t.Setenv("DASK_DISTRIBUTED__COMM__TLS__CLIENT__CERT", client.Cert)
 	t.Setenv("DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY", client.Key)
+
 	if c, err = gdask.NewClient(ctx, address); err != nil {
 		t.Fatal(err)
 	}
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
+
 	w.close(t)
 	s.close(t)
 }

@@ -18,7 +18,9 @@ import (
 func TestAClusterWithAStateDirectorySurvivesSIGKILLAndSIGTERM(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()
+
 	runtimeDirectory(t)
+
 	states := t.TempDir()
 	start := func(workers string) (*child, string) {
 		c := spawn(t, "--state-directory="+states, "--n-workers="+workers,
@@ -27,15 +29,18 @@ func TestAClusterWithAStateDirectorySurvivesSIGKILLAndSIGTERM(t *testing.T) {
 		c.out.await(t, "to suspend the cluster", c.done)
 		return c, address
 	}
+
 	c, address := start("2")
 	client, err := gdask.NewClient(ctx, address, gdask.ClientOptions{NotDefault: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = client.Close() }()
+
 	g := testgate.New(t)
 	future := waitAtGate.Submit(client, 7, g.Address())
 	g.Await(t)
+
 	if err := gdask.NewVariable[int](client, "variable").Set(ctx, 3); err != nil { // its response follows the sync
 		t.Fatal(err)
 	}

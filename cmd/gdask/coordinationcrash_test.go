@@ -175,16 +175,19 @@ func TestDeadlinesAndLostLocksInAnOutage(t *testing.T) {
 	s.end(syscall.SIGKILL)
 	soon, stop := context.WithTimeout(ctx, 100*time.Millisecond)
 	defer stop()
+
 	if _, err := queue.Get(soon); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("get in the outage: %v", err)
 	}
 	if err := freed.Unlock(soon); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("unlock in the outage: %v", err)
 	}
+
 	s.start()
 	if got, err := queue.Get(ctx); err != nil || got != 1 {
 		t.Errorf("get after the outage: %d, %v", got, err)
 	}
+
 	check(freed.Lock(ctx))
 	if free, err := gdask.NewLock(s.connect(ctx), "kept").TryLock(ctx); err != nil || free {
 		t.Errorf("a held lock is free: %v, %v", free, err)

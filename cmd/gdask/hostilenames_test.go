@@ -82,11 +82,13 @@ func startHostileCluster(t *testing.T) *hostileCluster {
 
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
+
 	c, err := gdask.NewClient(ctx, h.address,
 		gdask.ClientOptions{Name: hostile, NotDefault: true, Stdout: h.printed, Stderr: h.printed})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	stuck := failLoudly.With(gdask.Options{Key: hostile + "-stuck", Resources: map[string]float64{hostile: 1}}).Submit(c)
 	failed := []*gdask.Future[int]{
 		failLoudly.With(gdask.Options{Key: hostile + "\xfe"}).Submit(c), failLoudly.With(gdask.Options{Key: hostile + "\xff"}).Submit(c),
@@ -97,20 +99,24 @@ func startHostileCluster(t *testing.T) *hostileCluster {
 		}
 		_ = c.Close()
 	})
+
 	for _, f := range failed {
 		if _, err := f.Result(ctx); err == nil || !strings.Contains(err.Error(), "FORGED") {
 			t.Fatalf("the task returned %v", err)
 		}
 	}
+
 	for _, name := range []string{hostile + "\xfe", hostile + "\xff", strconv.Quote(hostile + "\xff")} {
 		if err := gdask.NewSemaphore(c, name, 1).Acquire(ctx); err != nil {
 			t.Fatal(err)
 		}
 	}
+
 	err = c.Admin().UploadFile(ctx, writeIn(t, t.TempDir(), hostile, "content"))
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	h.printed.await(t, "sent ", nil)
 	h.worker.err.await(t, "printed ", h.worker.done)
 	return h
@@ -170,10 +176,12 @@ func TestEveryCommandEscapesNames(t *testing.T) {
 	watch := begin(t, environ(t), "status", h.address, "--watch")
 	calls := h.calls(t)
 	root := (&app{}).root()
+
 	covered := []string{"gdask", "gdask worker"} // these run the cluster
 	for _, c := range calls {
 		covered = append(covered, "gdask "+c.command)
 	}
+
 	for queue := []*cobra.Command{root}; len(queue) > 0; queue = append(queue[1:], queue[0].Commands()...) {
 		cmd := queue[0]
 		path := queue[0].CommandPath()
@@ -189,6 +197,7 @@ func TestEveryCommandEscapesNames(t *testing.T) {
 			}
 		}
 	}
+
 	h.checkDashboard(t)
 
 	for _, c := range calls {
@@ -196,17 +205,22 @@ func TestEveryCommandEscapesNames(t *testing.T) {
 			watch.says(t, escapedHostile)
 			watch.close(t)
 		}
+
 		words := strings.Fields(c.command)
 		r := command(t, environ(t), append(words, c.args...)...)
+
 		wantSafe(t, c.command, r.out+r.err)
 		if (r.code == exitUsage && !c.shows) || (c.shows && !strings.Contains(r.out+r.err, "FORGED")) {
 			t.Errorf("%s shows no name; exit code %d:\n%s%s", c.command, r.code, r.out, r.err)
 		}
+
 		if cmd, _, _ := root.Find(words); cmd.Flags().Lookup("json") == nil {
 			continue
 		}
+
 		r = command(t, environ(t), slices.Concat(words, []string{"--json"}, c.args)...)
 		wantSafe(t, c.command+" --json", r.out+r.err)
+
 		var workers []struct{ Name string }
 		if (r.out != "" && !json.Valid([]byte(r.out))) ||
 			(c.command == "workers" && (json.Unmarshal([]byte(r.out), &workers) != nil || len(workers) != 1 ||

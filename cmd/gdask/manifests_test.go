@@ -61,15 +61,18 @@ func TestASchedulerOnKubernetesSurvivesTheEndOfItsPod(t *testing.T) {
 	k.StartControllers()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
+
 	const token = "0123456789abcdef0123456789abcdef"
 	port := freePort(t)
 	states := t.TempDir()
+
 	k.Kubectl("apply", "--filename="+write(t, "volume.yaml", `
 apiVersion: v1
 kind: PersistentVolume
 metadata: {name: state}
 spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: /nothing}}
 `))
+
 	k.Kubectl("create", "secret", "generic", "gdask", "--from-literal="+security.TokenEnv+"="+token)
 	k.Kubectl("apply", "--validate=strict", "--filename="+manifests(t, "scheduler.yaml", port, states),
 		"--filename="+manifests(t, "workers.yaml", port, states))
@@ -81,19 +84,24 @@ spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: 
 		t.Fatal(err)
 	}
 	defer func() { _ = client.Close() }()
+
 	if err := client.WaitForWorkers(ctx, 3); err != nil {
 		t.Fatal(err)
 	}
+
 	g := testgate.New(t)
 	future := waitAtGate.Submit(client, 7, g.Address())
 	g.Await(t)
+
 	before := k.Kubectl("get", "pod", "gdask-scheduler-0", "--output=jsonpath={.metadata.uid}")
 	k.Kubectl("delete", "pod", "gdask-scheduler-0", "--timeout=1m")
 	k.Kubectl("wait", "pod/gdask-scheduler-0", "--for=create", "--timeout=1m")
 	k.Kubectl("wait", "pod/gdask-scheduler-0", "--for=jsonpath={.status.phase}=Running", "--timeout=1m")
+
 	if after := k.Kubectl("get", "pod", "gdask-scheduler-0", "--output=jsonpath={.metadata.uid}"); after == before {
 		t.Fatal("the pod is still the same")
 	}
+
 	g.Open()
 	if got, err := future.Result(ctx); err != nil || got != 7 {
 		t.Errorf("the task under way has the result %d, %v; the scheduler has printed\n%s",

@@ -18,6 +18,7 @@ func TestARunningClusterIsOperatedByItsName(t *testing.T) {
 		"--n-workers=2", "--threads-per-worker=1", "--dashboard-address=none", "--no-processes", "--log-level=error")
 	address := r.says(t, "Scheduler at:")
 	r.says(t, "Interrupt (Ctrl-C)")
+
 	ask := func(code int, line string, parts ...string) string {
 		t.Helper()
 		got := command(t, environ(t), strings.Fields(line)...)
@@ -34,6 +35,7 @@ func TestARunningClusterIsOperatedByItsName(t *testing.T) {
 	ask(exitOK, "logs "+name+" cluster scheduler", "==> cluster <==", "==> scheduler <==", "scheduler started")
 	ask(exitOK, "logs --json "+name+" cluster", `"source": "cluster"`, `"level": "INFO"`)
 	command(t, environ(t), "__complete", "retire", name, "").want(t, exitOK, "0\n", "2\n")
+
 	ask(exitOK, "__complete status operated-", name)
 	command(t, environ(t), "__complete", "worker", "--worker-class", "").want(t, exitOK, "subprocess", "threadpool")
 	ask(exitFailed, "logs "+name+" 77", "no worker 77")

@@ -154,11 +154,13 @@ func TestTheLockFileBringsTheSamePluginsToAnotherMachine(t *testing.T) {
 
 	missing := command(t, second, "config", "check", config)
 	advice := `run "gdask --config ` + config + ` plugin install"`
+
 	missing.want(t, exitFailed, `worker plugin "demo" is not installed, but it is listed in `+lock, advice)
 	if strings.Count(missing.err, advice) != 1 {
 		t.Errorf("it says so more than once:\n%s", missing.err)
 	}
 	command(t, second, "--config", config, "plugin", "list").want(t, exitOK, "missing")
+
 	text += "# changed\n"
 	command(t, second, "--config", config, "plugin", "install").want(t, exitFailed, "failed to install worker/demo",
 		"checksum mismatch", "if you trust the new contents")
@@ -166,9 +168,11 @@ func TestTheLockFileBringsTheSamePluginsToAnotherMachine(t *testing.T) {
 		t.Errorf("the plugin directory has %s", got)
 	}
 	text = pluginText(t, "1.2.3")
+
 	before := textOf(t, lock)
 	command(t, second, "--config", config, "plugin", "install").want(t, exitOK, "installed worker/demo 1.2.3")
 	command(t, second, "--config", config, "plugin", "install").want(t, exitOK, "already installed worker/demo 1.2.3")
+
 	command(t, second, "config", "check", config).want(t, exitOK, "configuration is valid")
 	if after := textOf(t, lock); after != before {
 		t.Errorf("the lock file has changed from\n%s\nto\n%s", before, after)
@@ -362,6 +366,7 @@ func moduleFiles(t *testing.T, module, version string) map[string]string {
 func TestPluginsAreBuiltFromGoModules(t *testing.T) {
 	repository := t.TempDir()
 	module := "example.com/plugins.git/examples/worker-demo"
+
 	git := func(args ...string) string {
 		t.Helper()
 		cmd := programWithin(t, patience,
@@ -372,6 +377,7 @@ func TestPluginsAreBuiltFromGoModules(t *testing.T) {
 		}
 		return strings.TrimSpace(string(out))
 	}
+
 	commit := func(files map[string]string) {
 		t.Helper()
 		dir := filepath.Join(repository, "examples/worker-demo")
@@ -386,16 +392,19 @@ func TestPluginsAreBuiltFromGoModules(t *testing.T) {
 		git("add", ".")
 		git("commit", "--quiet", "--message=test")
 	}
+
 	git("init", "--quiet", "--initial-branch=main")
 	commit(moduleFiles(t, module, "1.0.0"))
 	git("tag", "examples/worker-demo/v1.0.0")
 	commit(moduleFiles(t, module, "1.1.0"))
+
 	newer := git("rev-parse", "--short=12", "HEAD")
 	replaced := moduleFiles(t, module, "1.2.0")
 	replaced["go.mod"] += "\nreplace example.com/other => ../other\n"
 	commit(replaced)
 	git("branch", "replaced")
 	git("reset", "--quiet", "--hard", "HEAD~1")
+
 	fromRepository := []string{
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url.file://" + repository + ".insteadOf", "GIT_CONFIG_VALUE_0=https://example.com/plugins",
 	}

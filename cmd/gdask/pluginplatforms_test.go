@@ -20,10 +20,12 @@ func TestPluginsTravelWithTheClusterAndAreUpgraded(t *testing.T) {
 	hosts := sshtest.Start(t, 1)
 	env := environ(t)
 	t.Setenv("HOME", homeOf(env)) // clusters read the real environment
+
 	connectOptions, err := json.Marshal(hosts.Options)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	file := write(t, "cluster.yaml", fmt.Sprintf(`
 worker-class: demo
 cluster: {threads-per-worker: 1}
@@ -34,6 +36,7 @@ plugins:
   worker: {demo: {restart: {policy: never}}}
   cluster: {ssh: {config: {hosts: [%q], connect-options: %s}}}
 `, hosts.Names[0], connectOptions))
+
 	install := func(version string) {
 		t.Helper()
 		command(t, env, "--config", file, "plugin", "install", write(t, "p", pluginText(t, version))).want(t, exitOK)
@@ -44,8 +47,10 @@ plugins:
 	r.says(t, "Interrupt (Ctrl-C)")
 	ctx, cancel := context.WithTimeout(t.Context(), 5*patience)
 	defer cancel()
+
 	c := connect(t, ctx, address)
 	defer func() { _ = c.Close() }()
+
 	wantVersion := func(want string) {
 		t.Helper()
 		s, err := c.Admin().Status(ctx)
@@ -54,6 +59,7 @@ plugins:
 		}
 	}
 	wantVersion("1.0.0")
+
 	data, err := gdask.Scatter(ctx, c, []int{1, 2, 3, 4}, gdask.ScatterOptions{}) // cannot be recomputed
 	if err != nil {
 		t.Fatal(err)

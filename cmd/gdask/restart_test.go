@@ -75,31 +75,39 @@ func (s *session) killScheduler(t *testing.T) {
 func TestRestartsAndCrashesOfTheSchedulerLoseNothing(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
+
 	s := startSession(ctx, t, "tcp")
 	g := testgate.New(t)
+
 	check := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatalf("%v\n%s\n%s", err, s.scheduler.err, s.workers.err)
 		}
 	}
+
 	scattered, err := gdask.Scatter(ctx, s.client, []int{7}, gdask.ScatterOptions{})
 	check(err)
+
 	open := openGate(t)
 	finished := []*gdask.Future[int]{waitAtGate.Submit(s.client, 5, open)}
 	_, err = finished[0].Result(ctx)
 	check(err)
 	check(gdask.Publish(ctx, s.client, "dataset", finished))
+
 	graph := []*gdask.Future[int]{waitAtGate.Submit(s.client, 9, g.Address())}
 	for range 20 {
 		graph = append(graph, waitAtGate.Submit(s.client, graph[len(graph)-1], open))
 	}
+
 	g.Await(t)
 	lock := gdask.NewLock(s.client, "lock")
 	check(lock.Lock(ctx))
 	check(gdask.NewVariable[int](s.client, "variable").Set(ctx, 3))
+
 	queue := gdask.NewQueue[int](s.client, "queue", 0)
 	check(queue.Put(ctx, 4))
+
 	waiting := make(chan error, 1)
 	event := gdask.NewEvent(s.client, "event")
 	go func() { waiting <- event.Wait(ctx) }()
@@ -119,6 +127,7 @@ func TestRestartsAndCrashesOfTheSchedulerLoseNothing(t *testing.T) {
 			t.Fatalf("task %d: %d, %v\n%s\n%s", i, got, err, s.scheduler.err, s.workers.err)
 		}
 	}
+
 	s.checkStored(ctx, t, scattered[0], queue)
 	if free, err := gdask.NewLock(s.client, "lock").TryLock(ctx); err != nil || free {
 		t.Errorf("the lock that is held is free: %v, %v", free, err)
@@ -126,6 +135,7 @@ func TestRestartsAndCrashesOfTheSchedulerLoseNothing(t *testing.T) {
 	check(lock.Unlock(ctx))
 	check(event.Set(ctx))
 	check(<-waiting)
+
 	select {
 	case <-s.workers.done:
 		t.Errorf("the workers have ended:\n%s", s.workers.err)
@@ -137,20 +147,24 @@ func TestRestartsAndCrashesOfTheSchedulerLoseNothing(t *testing.T) {
 func TestFireAndForgetSurvivesACrashAndLostStateIsNamed(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
+
 	s := startSession(ctx, t, "tcp")
 	other, err := gdask.NewClient(ctx, s.address, gdask.ClientOptions{NotDefault: true})
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	first, second := testgate.New(t), testgate.New(t)
 	s.killScheduler(t)
 	gdask.FireAndForget(waitAtGate.Submit(other, waitAtGate.Submit(other, 1, first.Address()), second.Address()))
 	closed := make(chan error)
 	go func() { closed <- other.Close() }()
 	s.startScheduler(t)
+
 	if err := <-closed; err != nil {
 		t.Fatal(err)
 	}
+
 	s.killScheduler(t)
 	s.startScheduler(t)
 	first.Open()
@@ -161,10 +175,12 @@ func TestFireAndForgetSurvivesACrashAndLostStateIsNamed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	s.killScheduler(t)
 	if err := os.RemoveAll(s.states); err != nil {
 		t.Fatal(err)
 	}
+
 	s.startScheduler(t)
 	if err := s.client.WaitForWorkers(ctx, 2); err != nil {
 		t.Fatal(err)

@@ -115,6 +115,7 @@ func (o *workerCommandFlags) setClass(p *workerPlan, n int) error {
 	case p.class == "":
 		p.class = worker.Subprocess
 	}
+
 	return nil
 }
 

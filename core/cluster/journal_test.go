@@ -63,19 +63,23 @@ func jobsOf(c *LocalCluster) (jobs []string) {
 // testAdoption restarts a cluster whose jobs outlive it. living counts the backend's jobs.
 func testAdoption(t *testing.T, o LocalOptions, living func() int) {
 	t.Helper()
+
 	withMain(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(4*time.Minute))
 	defer cancel()
+
 	o.Workers = 1
 	o.Threads = 1
 	o.MemoryLimit = "500MiB"
 	o.Scheduler.StateDirectory = t.TempDir()
+
 	c := startJournaled(ctx, t, o)
 	succeed(t, c.Scale(2))
 	succeed(t, c.WaitForWorkers(ctx, 2))
 	client, err := gdask.NewClient(ctx, c.SchedulerAddress(), gdask.ClientOptions{NotDefault: true})
 	succeed(t, err)
 	defer func() { _ = client.Close() }()
+
 	jobs := jobsOf(c)
 	haveChanged := computeStamps(ctx, t, client)
 	succeed(t, c.Suspend())

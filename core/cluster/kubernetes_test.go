@@ -24,11 +24,13 @@ func TestKubernetesStartsAndEndsWorkers(t *testing.T) {
 	withMain(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(2*time.Minute))
 	defer cancel()
+
 	kubernetes := kubernetestest.Start(t, 2)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	printed := new(testoutput.Buffer)
 	c, err := Local(ctx, withProfile(LocalOptions{
 		Manager:     "kubernetes",
@@ -50,14 +52,17 @@ func TestKubernetesStartsAndEndsWorkers(t *testing.T) {
 			t.Logf("printed:\n%s", printed)
 		}
 	}()
+
 	client, err := gdask.NewClient(ctx, c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _ = client.Close() }()
+
 	if err := c.WaitForWorkers(ctx, 3); err != nil {
 		t.Fatal(err)
 	}
+
 	haveChanged := computeStamps(ctx, t, client)
 	if err := c.Scale(2); err != nil {
 		t.Fatal(err)

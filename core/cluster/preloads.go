@@ -105,6 +105,7 @@ func (o *LocalOptions) askPython(ctx context.Context, script string, args ...str
 	if env == nil {
 		env = os.Environ()
 	}
+
 	env = process.WithOverrides(env, p.Nanny.Env)
 	env = process.WithDefaults(env, p.Nanny.PreSpawn, p.Nanny.Environ)
 	return interpreter.Ask(ctx, p.Classes[worker.Python].Command, interpreter.WorkerKey, env, script, args...)

@@ -115,10 +115,12 @@ func TestTasksTransfersAndRestart(t *testing.T) {
 			if got := must(gdask.Gather(ctx, square.Map(client, []int{1, 2, 3})))(t); fmt.Sprint(got) != "[1 4 9]" {
 				t.Errorf("squares are %v", got)
 			}
+
 			var on []gdask.Options
 			for address := range must(client.Admin().NThreads(ctx))(t) {
 				on = append(on, gdask.Options{Workers: []string{address}, Impure: true})
 			}
+
 			value := large.With(on[0]).Submit(client, 7)
 			if got := must(checksum.With(on[1]).Submit(client, value).Result(ctx))(t); got != crc32.ChecksumIEEE(content(7)) {
 				t.Error("the value changed between the workers")
@@ -126,6 +128,7 @@ func TestTasksTransfersAndRestart(t *testing.T) {
 			if !bytes.Equal(must(value.Result(ctx))(t), content(7)) {
 				t.Error("the value changed on its way to the client")
 			}
+
 			before := map[int]bool{}
 			for _, worker := range on {
 				if found := must(linuxUse.With(worker).Submit(client, value).Result(ctx))(t); len(found) > 0 {

@@ -100,20 +100,24 @@ func TestABatchWaitsForTheWorkersOfThePreviousScheduler(t *testing.T) {
 		if b := batchState(t, s, "a", 0); b.Running != 0 {
 			t.Fatalf("a task started before its worker was back: %+v", b)
 		}
+
 		var why []string
 		explain := func() { why = s.loop.Session().Explain(wire.StrKey("a")) }
 		if err := s.loop.Read(t.Context(), explain); err != nil || !strings.Contains(fmt.Sprint(why), "restarted") {
 			t.Errorf("got %q, %v", why, err)
 		}
+
 		back := batchWorker(t, 1)
 		back.Running = []wire.RunningTask{{Key: running.Key, RunID: running.RunID}}
 		back.Outcomes = []*wire.Outcome{finishBatchTask(finished).Outcome}
 		first, _ = register(t, s, back)
 		next[*wire.OutcomesSaved](first)
+
 		first.send(finishBatchTask(running))
 		if b := batchState(t, s, "a", testTimeout); b.State != status.BatchDone {
 			t.Fatalf("got %+v", b)
 		}
+
 		page, err := batchesOf(t, s).Tasks(t.Context(), batch.TasksRequest{Batch: "a", Output: true})
 		if err != nil || len(page.Tasks) != 2 || string(page.Tasks[0].Stdout.Data)+string(page.Tasks[1].Stdout.Data) != "12" {
 			t.Errorf("got %+v, %v", page, err)
@@ -121,6 +125,7 @@ func TestABatchWaitsForTheWorkersOfThePreviousScheduler(t *testing.T) {
 		if err := s.Close(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+
 		for m := range idle.got {
 			if m, ok := m.(*wire.ComputeTask); ok {
 				t.Errorf("%s ran again", m.Key)

@@ -34,11 +34,13 @@ func TestHistoryAndLossesAreShownAfterARestart(t *testing.T) {
 			history.Since.After(e[0].Time) {
 			t.Errorf("history = %+v", history)
 		}
+
 		var cluster status.Cluster
 		read("status", &cluster)
 		if j := cluster.Journal; j == nil || j.Directory == "" || j.Problem != "" {
 			t.Errorf("journal = %+v", j)
 		}
+
 		if !slices.ContainsFunc(cluster.Reasons, func(r status.Reason) bool {
 			return r.Code == "state-lost" &&
 				r.Level == status.Problem

@@ -17,6 +17,7 @@ func TestHugeKeysAreShortenedAndStillFound(t *testing.T) {
 			withDashboard(o)
 			withLog(&log)(o)
 		})
+
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
 		c := newClient(t, s, "c")
 		long := strings.Repeat("k", 100_000)
@@ -26,6 +27,7 @@ func TestHugeKeysAreShortenedAndStillFound(t *testing.T) {
 		waiting := wire.StrKey(long + "waits")
 		compute(w, c, done.String())
 		failAll(w, c, []wire.Key{failed}, func(int) string { return strings.Repeat("e ", 50_000) })
+
 		waits := noop(waiting.String())
 		waits.Dependencies = []wire.Key{running}
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop(running.String()), waits}, Keys: []wire.Key{waiting}})
@@ -37,6 +39,7 @@ func TestHugeKeysAreShortenedAndStillFound(t *testing.T) {
 				t.Errorf("%s has a whole key after %q", what, text[max(at-200, 0):at])
 			}
 		}
+
 		paths := []string{"/metrics", "/status", "/json/exceptions.json", "/info/main/exceptions.html", info("worker", "tcp://127.0.0.1:1001")}
 		for key, want := range map[wire.Key]string{
 			done:    "is in memory",
@@ -53,6 +56,7 @@ func TestHugeKeysAreShortenedAndStillFound(t *testing.T) {
 				}
 			}
 		}
+
 		for _, path := range paths {
 			code, body := get(t, s, path)
 			isShort(fmt.Sprintf("%.40s", path), body)
@@ -60,11 +64,13 @@ func TestHugeKeysAreShortenedAndStillFound(t *testing.T) {
 				t.Errorf("%.40s: %d", path, code)
 			}
 		}
+
 		isShort("the log", log.String())
 		eventually(t, s, "each key has its own prefix", func() bool { return len(s.loop.Machine().Prefixes()) == 4 })
 		if _, body := get(t, s, "/json/exceptions.json"); !strings.Contains(body, fmt.Sprint(" ", 100_000-32<<10, " bytes omitted")) {
 			t.Errorf("the error does not state how much was omitted: %s", strings.ReplaceAll(body, "e ", ""))
 		}
+
 		// Comparing a mistyped key with the known ones must not take quadratic time.
 		if why := fmt.Sprint(mustRequest(t, s, "explain", "keys", []string{long + "dome"})); !strings.Contains(why, "is unknown") {
 			t.Errorf("%.3000s", why)

@@ -100,6 +100,7 @@ func TestAStartingNannyGetsNewPlugins(t *testing.T) {
 			heard = append(heard, op)
 			return map[string]any{"status": "OK"}
 		})
+
 		told := func(what string, want ...string) {
 			t.Helper()
 			mu.Lock()
@@ -108,6 +109,7 @@ func TestAStartingNannyGetsNewPlugins(t *testing.T) {
 				t.Errorf("%s it heard %q, want %q", what, heard, want)
 			}
 		}
+
 		plugin := []any{"name", "p", hook.PluginField, []byte("call")}
 
 		mustRequest(t, s, "register_nanny", "address", nanny)

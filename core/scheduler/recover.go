@@ -63,6 +63,7 @@ func (s *Scheduler) listenAfterPrevious(ctx context.Context, address string) err
 		if err == nil || !running || time.Now().After(deadline) {
 			return err
 		}
+
 		if wait.Sleep(ctx, 20*time.Millisecond) != nil {
 			return err
 		}

@@ -27,15 +27,19 @@ func TestAClientLearnsWhichMessagesWereLostWithItsConnection(t *testing.T) {
 		if answer.Known || answer.Received != 0 {
 			t.Errorf("a new client gets %+v", answer)
 		}
+
 		first.send(&wire.HeartbeatClient{},
 			&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a"), noop("b", "a")}, Keys: keysOf("a", "b")})
+
 		first.send(&wire.ConfirmMessages{}) // not counted, nor are heartbeats
 		if m := next[*wire.MessagesConfirmed](first); m.Received != 1 {
 			t.Errorf("%d messages are confirmed, want 1", m.Received)
 		}
+
 		task := next[*wire.ComputeTask](w)
 		_ = first.conn.Close()
 		eventually(t, s, "the loss of the client", func() bool { return s.loop.Session().Client("c").Link() == nil })
+
 		w.send(finish(task))
 		next[*wire.ComputeTask](w) // b
 

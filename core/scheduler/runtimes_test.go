@@ -169,19 +169,23 @@ func TestALateStartCompletesTheRegistration(t *testing.T) {
 		s := start(t, nil)
 		const address = "tcp://127.0.0.1:1"
 		joinLazily(t, s, address, message.OrderedMap{{wire.WorkerClass, "mine"}})
+
 		c := &peer{t: t, s: s, name: "Dask client", conn: dialAsDask(t, s)}
 		if err := c.conn.Send(&wire.RegisterClient{Client: "c", Versions: packages(t, "2026.1.0", "3.12")}); err != nil {
 			t.Fatal(err)
 		}
+
 		c.run()
 		if warning := next[*wire.StreamStart](c).Warning; warning != "" {
 			t.Errorf("before Python has started: %s", warning)
 		}
+
 		mustRequest(t, s, "worker_runtime", "address", address, "runtime", "python", "versions", packages(t, "2026.1.0", "3.13"),
 			"extra", message.OrderedMap{{"gpu", "A100"}})
 		if e := next[*wire.Event](c); e.Topic != "warn" || !strings.Contains(string(e.Event.Raw), "the workers have 3.13") {
 			t.Errorf("the client got %s: %s", e.Topic, e.Event.Raw)
 		}
+
 		identity := mustRequest(t, s, "identity").(map[string]any)
 		w := identity["workers"].(map[string]any)[address].(map[string]any)
 		if w["gpu"] != "A100" || w[wire.WorkerClass] != "mine" || !reflect.DeepEqual(identity["gdask_python"], []any{"3.13"}) {

@@ -117,6 +117,7 @@ func checkFormat(top *yaml.Node) error {
 		}
 		return nil
 	})
+
 	switch {
 	case err != nil:
 		return err
@@ -125,6 +126,7 @@ func checkFormat(top *yaml.Node) error {
 	case format > Format:
 		return newerFormat(format)
 	}
+
 	return nil
 }
 

@@ -228,6 +228,7 @@ func TestTasksOfAStoppedWorkerRunAgain(t *testing.T) {
 	o.Threads = n
 	c := newClient(t, ctx, o)
 	fs := untilCancelled.With(gdask.Options{Impure: true}).Map(c, make([]int, n))
+
 	for range n {
 		select {
 		case <-untilCancelledRuns:
@@ -235,6 +236,7 @@ func TestTasksOfAStoppedWorkerRunAgain(t *testing.T) {
 			t.Fatal("the tasks do not run")
 		}
 	}
+
 	lc := c.Cluster().(*cluster.LocalCluster)
 	for _, workers := range []int{0, 1} {
 		if err := lc.Scale(workers); err != nil {
@@ -244,6 +246,7 @@ func TestTasksOfAStoppedWorkerRunAgain(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+
 	for range n {
 		select {
 		case <-untilCancelledRuns:
@@ -251,6 +254,7 @@ func TestTasksOfAStoppedWorkerRunAgain(t *testing.T) {
 			t.Fatal("not all tasks run again")
 		}
 	}
+
 	for _, f := range fs {
 		if s := f.Status(); s != gdask.Pending {
 			t.Errorf("a task that runs again is %s", s)

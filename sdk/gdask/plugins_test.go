@@ -153,11 +153,14 @@ func TestSchedulerPluginsAreCalledForEveryEvent(t *testing.T) {
 	if err := lc.Settled(ctx); err != nil {
 		t.Fatal(err)
 	}
+
 	first, third := lc.Workers()[0].Address, lc.Workers()[2].Address // retired workers are removed from the list
 	expect("worker %s", third)
+
 	w.mu.Lock()
 	w.keep = third
 	w.mu.Unlock()
+
 	gone, err := c.Admin().RetireWorkers(ctx, gdask.RetireOptions{N: 3})
 	if err != nil {
 		t.Fatal(err)
@@ -165,12 +168,15 @@ func TestSchedulerPluginsAreCalledForEveryEvent(t *testing.T) {
 	if text := fmt.Sprint(gone); strings.Contains(text, third) || w.has("no worker "+third) {
 		t.Errorf("the worker that the plugin keeps is retired: %s", text)
 	}
+
 	expect("no worker %s", first)
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}
+
 	w.mu.Lock()
 	defer w.mu.Unlock()
+
 	n := len(w.notes)
 	before := slices.Index(w.notes, "before close")
 	if before < 0 || w.notes[n-1] != "close" || slices.Contains(w.notes[before+1:], "before close") {

@@ -14,6 +14,7 @@ import (
 
 func openProgram(t *testing.T, s *Store, id string) *os.File {
 	t.Helper()
+
 	e, err := s.Open(t.Context(), id)
 	if err != nil {
 		t.Fatal(err)

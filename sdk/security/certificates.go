@@ -194,6 +194,7 @@ func (o Options) WithAbsolutePaths() Options {
 		&o.Scheduler.Cert, &o.Scheduler.Key,
 		&o.Worker.Cert, &o.Worker.Key,
 	}
+
 	for _, source := range sources {
 		if *source == "" || isPEM(*source) {
 			continue
@@ -202,6 +203,7 @@ func (o Options) WithAbsolutePaths() Options {
 			*source = path
 		}
 	}
+
 	return o
 }
 

@@ -134,6 +134,7 @@ func TestWithKubernetes(t *testing.T) {
 // Several pools make concurrent calls, and some calls are repeated.
 func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
+
 	one := newPool("gdask-1", `trap 'echo "terminated $NAME"; exit 0' TERM; printf %s "$SECRET" | wc -c; while :; do sleep 0.1; done`)
 	two := newPool("gdask-1-x", `trap "" TERM; while :; do sleep 0.1; done`)
 	errs := make(chan error, 4)
@@ -141,11 +142,13 @@ func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *
 		go func() { errs <- m.Submit(t.Context(), one, newJobs(1, 2)) }()
 		go func() { errs <- m.Submit(t.Context(), two, newJobs(2, 1)) }()
 	}
+
 	for range cap(errs) {
 		if err := <-errs; err != nil {
 			t.Error(err)
 		}
 	}
+
 	await(t, m, one.ID, "the start of two jobs", areAll(clustermanager.Running))
 	await(t, m, two.ID, "the start of one job", areAll(clustermanager.Running))
 	if pods := c.Kubectl("get", "pods", "--output=name", "--selector=gdask/pool in (gdask-1, gdask-1-x)"); strings.Count(pods, "\n") != 3 {
@@ -163,6 +166,7 @@ func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *
 	if err := other.Cancel(t.Context(), one.ID, []string{"job-2", "job-3"}, time.Minute); err != nil {
 		t.Error(err)
 	}
+
 	left := await(t, other, one.ID, "the end of a job", func(jobs []clustermanager.JobStatus) bool {
 		return jobs[1].State == clustermanager.Ended
 	})
@@ -178,6 +182,7 @@ func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *
 	if err := m.Cancel(t.Context(), two.ID, []string{"job-2"}, time.Second); err != nil {
 		t.Error(err)
 	}
+
 	await(t, m, two.ID, "the end of a job that ignores SIGTERM", areAll(clustermanager.Ended))
 	for _, pool := range []string{one.ID, two.ID} {
 		if err := m.Cancel(t.Context(), pool, []string{"job-1", "job-2"}, time.Second); err != nil {
@@ -185,9 +190,11 @@ func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *
 		}
 		await(t, m, pool, "the end of all jobs", areAll(clustermanager.Ended))
 	}
+
 	if err := m.Close(t.Context()); err != nil {
 		t.Error(err)
 	}
+
 	selector := "--selector=gdask/pool in (gdask-1, gdask-1-x)"
 	c.Kubectl("wait", "pods", "--for=delete", "--timeout=1m", selector)
 	if left := c.Kubectl("get", "secrets", "--output=name", selector); left != "" {
@@ -301,6 +308,7 @@ func testWatchBegins(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	dir := t.TempDir()
 	slow := `#!/bin/sh
 case "$*" in *--watch*) until [ -e ` + dir + `/deleted ]; do sleep 0.1; done; esac
@@ -310,6 +318,7 @@ exec ` + kubectl + ` "$@"
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir+string(filepath.ListSeparator)+os.Getenv("PATH"))
+
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	changed := make(chan struct{})
 	watched := make(chan error, 1)
@@ -321,17 +330,21 @@ exec ` + kubectl + ` "$@"
 			}
 		})
 	}()
+
 	<-changed
 	name := podName(pool.ID, "job-1")
 	c.Kubectl("delete", "pod", name, "--grace-period=1") // blocks until the pod is gone
+
 	if err := os.WriteFile(filepath.Join(dir, "deleted"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+
 	select {
 	case <-changed:
 	case <-ctx.Done():
 		t.Error("nobody learns that the pod was deleted")
 	}
+
 	cancel()
 	if err := <-watched; err != nil {
 		t.Error(err)

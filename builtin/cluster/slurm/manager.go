@@ -228,6 +228,7 @@ func (m *manager) follow(pool string, jobs []clustermanager.Job) {
 	if m.output == nil || err != nil || dir == noLogs {
 		return
 	}
+
 	for _, j := range jobs {
 		index := indexOf(j.ID, jobs[0].ID)
 		name := outputName(jobs[0].ID, strconv.Itoa(index))

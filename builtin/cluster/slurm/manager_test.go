@@ -94,16 +94,19 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 	one := newPool(`trap "echo terminated; exit 0" TERM; echo started; while :; do sleep 0.1; done`)
 	two := newPool(`trap "" TERM; echo started; while :; do sleep 0.1; done`)
 	two.ID = "gdask-other"
+
 	errs := make(chan error, 6)
 	for range cap(errs) / 2 {
 		go func() { errs <- m.Submit(t.Context(), one, newJobs(1, 2)) }()
 		go func() { errs <- m.Submit(t.Context(), two, newJobs(2, 1)) }()
 	}
+
 	for range cap(errs) {
 		if err := <-errs; err != nil {
 			t.Error(err)
 		}
 	}
+
 	printed := func(pool, id, line string) func([]clustermanager.JobStatus) bool {
 		return func([]clustermanager.JobStatus) bool {
 			lines, err := m.Logs(t.Context(), pool, id, 10)
@@ -113,6 +116,7 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 	for _, job := range [][2]string{{one.ID, "job-1"}, {one.ID, "job-2"}, {two.ID, "job-2"}} {
 		await(t, m, job[0], "the start of "+job[1], printed(job[0], job[1], "started"))
 	}
+
 	all, err := m.config.listJobs(t.Context())
 	if err != nil || len(all) != 3 {
 		t.Errorf("Slurm has the jobs %+v, %v; want 3", all, err)
@@ -120,6 +124,7 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 	if err := m.Cancel(t.Context(), one.ID, []string{"job-2", "job-3"}, time.Minute); err != nil {
 		t.Error(err)
 	}
+
 	isEnded := func(id string) func([]clustermanager.JobStatus) bool {
 		return func(jobs []clustermanager.JobStatus) bool {
 			return slices.ContainsFunc(jobs, func(j clustermanager.JobStatus) bool {
@@ -127,6 +132,7 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 			})
 		}
 	}
+
 	left := await(t, m, one.ID, "the end of one job", isEnded("job-2"))
 	if !printed(one.ID, "job-2", "terminated")(nil) || isEnded("job-1")(left) {
 		t.Errorf("the job got no SIGTERM, or another one has ended: %+v", left)
@@ -134,6 +140,7 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 	if err := m.Cancel(t.Context(), two.ID, []string{"job-2"}, time.Second); err != nil {
 		t.Error(err)
 	}
+
 	await(t, m, two.ID, "the end of a job that ignores SIGTERM", isEnded("job-2"))
 	if err := m.Submit(t.Context(), two, newJobs(2, 1)); err != nil {
 		t.Error(err)
@@ -147,11 +154,13 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 	if err := m.Submit(t.Context(), one, waiting); err != nil {
 		t.Error(err)
 	}
+
 	await(t, m, one.ID, "the start of a job", func(jobs []clustermanager.JobStatus) bool {
 		return slices.ContainsFunc(jobs, func(j clustermanager.JobStatus) bool {
 			return j.ID == "job-10" && j.State == clustermanager.Running
 		})
 	})
+
 	var ids []string
 	for _, j := range waiting[1:] {
 		ids = append(ids, j.ID)
@@ -159,6 +168,7 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 	if err := m.Cancel(t.Context(), one.ID, ids, time.Minute); err != nil {
 		t.Error(err)
 	}
+
 	await(t, m, one.ID, "the end of all but one", func(jobs []clustermanager.JobStatus) bool {
 		living := slices.DeleteFunc(slices.Clone(jobs), func(j clustermanager.JobStatus) bool {
 			return j.State == clustermanager.Ended || j.ID == "job-1"

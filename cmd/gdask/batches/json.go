@@ -88,6 +88,7 @@ func taskOf(t *batch.Task) taskJSON {
 		Status:   text(t.Status),
 		Detail:   text(t.Detail),
 	}
+
 	if t.State == batch.Done || t.State == batch.Failed {
 		j.ExitCode = &t.ExitCode
 	}

@@ -76,6 +76,7 @@ func SchedulerFlagKeys() map[string]string {
 // WorkerFlagKeys maps the flags of `gdask worker` to configuration keys.
 func WorkerFlagKeys() map[string]string {
 	k := withTLSFlagKeys(sharedFlagKeys(), security.Worker)
+
 	// In this command, these flags apply to workers and not to a cluster.
 	for _, flag := range []string{"n-workers", "name", "dashboard-address", "dashboard"} {
 		delete(k, flag)

@@ -62,8 +62,10 @@ func (e Recover) apply(m *Machine) {
 		incomplete:   incomplete,
 		awaitsClaims: incomplete != "",
 	}
+
 	m.lastToken = uint64(max(e.Epoch-1, 0)) * tokensPerEpoch
 	m.recoverQueues(e.State)
+
 	for _, x := range record.Variables.All(e.State) {
 		v := m.variable(wire.Key(x.Key))
 		v.set = true
@@ -72,9 +74,11 @@ func (e Recover) apply(m *Machine) {
 			m.retainKey(v.client(), k)
 		}
 	}
+
 	for _, x := range record.Events.All(e.State) {
 		m.flag(wire.Key(x.Key)).set = true
 	}
+
 	m.recoverLocks(e.State)
 	m.inheritFutures(e.State)
 

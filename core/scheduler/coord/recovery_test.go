@@ -56,6 +56,7 @@ func TestRestartsKeepWhatClientsHaveAndHold(t *testing.T) {
 	f.restart("")
 	f.advance(time.Hour)
 	f.apply(QueueCreate{f.newCaller(ann), x, 2})
+
 	f.apply(QueueRelease{ann, x}) // eve still uses it
 	if got := f.answers[f.apply(QueueGet{Caller: f.newCaller(ann), Name: x})].Records; len(got) != 1 ||
 		got[0].Value.Text() != "item" {
@@ -65,8 +66,10 @@ func TestRestartsKeepWhatClientsHaveAndHold(t *testing.T) {
 		t.Errorf("the variable has %+v", got)
 	}
 	f.expect(f.apply(FlagIsSet{f.newCaller(ann), x}), "ok")
+
 	waits := f.apply(SemaphoreAcquire{f.newCaller(ann), x, "another"})
 	f.expect(waits, "waits")
+
 	f.apply(SemaphoreRelease{f.newCaller(ann), x, "of ann", true})
 	f.expect(waits, "ok")
 	f.expect(f.apply(MultiAcquire{f.newCaller(ann), []wire.Key{x}, "next", 1}), "ok") // bob does not come back

@@ -243,15 +243,18 @@ func (e TaskErred) apply(m *Machine) {
 	if w == nil {
 		return
 	}
+
 	t := m.assignedTask(w, e.Key, e.RunID)
 	if t == nil {
 		m.startAgain(w, e.Key)
 		m.inputFailed(w, e.TaskErred)
 		return
 	}
+
 	if m.blameInput(t, w, e.TaskErred) {
 		return
 	}
+
 	cause := &failure.Cause{
 		Key:           t.key,
 		Exception:     e.Exception,
@@ -260,6 +263,7 @@ func (e TaskErred) apply(m *Machine) {
 		TracebackText: e.TracebackText,
 		KnownErrors:   e.KnownErrors,
 	}
+
 	run := history.Run{Phases: e.StartStops}
 	if t.rareFields().retries <= 0 {
 		run.FinalError = e.TaskErred

@@ -66,38 +66,47 @@ func (e Recover) apply(m *Machine) {
 	for _, p := range record.Platforms.All(e.State) {
 		ProgramPlatforms{Program: p.Key, Platforms: p.Value}.apply(m)
 	}
+
 	r := &recovery{absent: map[string]record.Worker{}, actorHomes: map[*task]string{}}
 	m.recovery = r
 	m.workers.returning = true
+
 	for _, w := range record.Workers.All(e.State) {
 		r.absent[w.Key] = w.Value
 		if w.Value.Python {
 			AwaitDedicatedPython{}.apply(m)
 		}
 	}
+
 	for _, w := range record.Weights.All(e.State) {
 		m.shareOf(w.Key).weight = w.Value
 	}
+
 	saved := e.State.Tasks()
 	r.tasks = make([]*task, len(saved))
 	for i, s := range saved {
 		r.tasks[i] = m.recoverTask(s)
 	}
+
 	for i, t := range r.tasks {
 		m.linkDependencies(t, saved[i].Dependencies())
 	}
+
 	for i, t := range r.tasks {
 		if a := saved[i].Amendment; a != nil {
 			m.recoverAmendment(t, a)
 		}
 	}
+
 	m.recoverHistory(e.State, r.tasks)
 	m.journal = &recorder{}
 	m.workers.era = 1
 	m.workers.succeeds = e.Epoch > 1
+
 	for _, c := range m.clients.byID {
 		c.journal = m.journal
 	}
+
 	m.shuffles.recover(e.State)
 	m.recoverSuspects(e.State)
 
@@ -271,18 +280,22 @@ func (m *Machine) finishRecovery() {
 	m.workers.returning = false
 	tasks := slices.DeleteFunc(r.tasks, func(t *task) bool { return t.state == Forgotten || !t.is(flagRecovering) })
 	summary := &Recovery{Tasks: len(tasks), AbsentWorkers: r.absentNames()}
+
 	for _, address := range slices.Sorted(maps.Keys(r.absent)) {
 		m.journal.add(record.Workers.Delete(address))
 	}
+
 	for _, t := range tasks { // recommendations are LIFO, so these run after the ones below
 		t.clear(flagRecovering)
 		m.settleRecovered(t, r.actorHomes[t] != "", summary)
 	}
+
 	for _, t := range slices.Backward(tasks) {
 		if t.state == Released && t.needed() && t.hasRunSpec() {
 			m.transitions.recommend(t, Waiting)
 		}
 	}
+
 	for _, h := range r.handles {
 		t := m.tasks.Get(h.Key)
 		if m.workers.byAddress[h.worker.address] != h.worker {
@@ -293,6 +306,7 @@ func (m *Machine) finishRecovery() {
 			m.freeKey(h.worker, h.Key)
 		}
 	}
+
 	m.shuffles.finishRecovery()
 	m.placement.workersChanged()
 	m.output.Recovery = summary

@@ -124,6 +124,7 @@ func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
 	if !narrowed {
 		counts = func(*worker) bool { return true }
 	}
+
 	var providers []runtimes.Provider
 	for _, w := range ix.list {
 		if !counts(w) {
@@ -141,6 +142,7 @@ func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
 		}
 		providers = append(providers, provider)
 	}
+
 	for _, p := range pools {
 		switch next := &p.next.registration; {
 		case !counts(p.next):
@@ -157,12 +159,15 @@ func (ix *workerIndex) findSupport(l *restrictions) (s runtimeSupport) {
 			s.expected = true
 		}
 	}
+
 	if len(providers) == 0 {
 		return runtimeSupport{}
 	}
+
 	if d := ix.departed[l.runtime]; d != nil && counts(d) {
 		s.expected = true
 	}
+
 	s.problem = runtimes.Explain(l.runtime, providers)
 	if narrowed && !l.isFree() {
 		s.problem = "among the eligible workers, " + s.problem

@@ -314,15 +314,20 @@ func TestAPoolLearnsOfAWithdrawal(t *testing.T) {
 			t.Errorf("%s: the load is %s, want %s", when, got, want)
 		}
 	}
+
 	s.submit("x", "x")
 	expect("at first", "1 for 0+1", "a")
+
 	s.do(ofClass("a", "threadpool", "go", "python"))
 	s.withdraw("a")
 	expect("after the withdrawal", "0 for 0+0", "a")
+
 	s.leave("a")
 	expect("without workers", "0 for 0+0")
+
 	s.release("x")
 	expect("without tasks", "0 for 0+0")
+
 	s.submit("x y", "x", "y")
 	expect("for a later task", "1 for 0+2", "b", "c")
 

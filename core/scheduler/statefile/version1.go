@@ -110,6 +110,7 @@ func checkSum(f *io.SectionReader) (want uint64, err error) {
 	if _, err := io.CopyN(sum, f, f.Size()-8); err != nil {
 		return 0, errDamaged
 	}
+
 	if err := binary.Read(f, binary.BigEndian, &want); err != nil {
 		return 0, errDamaged
 	}

@@ -151,27 +151,32 @@ func TestMutualTLS(t *testing.T) {
 		}
 		return path
 	}
+
 	public, private, _ := ed25519.GenerateKey(nil)
 	template := &x509.Certificate{
 		NotAfter:    time.Now().Add(time.Hour),
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
 	}
+
 	der, _ := x509.CreateCertificate(rand.Reader, template, template, public, private)
 	certificate, err := x509.ParseCertificate(der)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	key, _ := x509.MarshalPKCS8PrivateKey(private)
 	var spans atomic.Int32
 	collector := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		spans.Add(int32(len(readSpans(t, r))))
 	}))
+
 	// With TLS 1.2, the client learns during the handshake that it was refused.
 	collector.TLS = &tls.Config{
 		ClientAuth: tls.RequireAndVerifyClientCert,
 		ClientCAs:  x509.NewCertPool(),
 		MaxVersion: tls.VersionTLS12,
 	}
+
 	collector.TLS.ClientCAs.AddCert(certificate)
 	collector.EnableHTTP2 = true
 	collector.StartTLS()

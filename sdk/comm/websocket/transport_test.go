@@ -35,6 +35,7 @@ func TestPagesAndConnectionsShareAPortAndPassAProxy(t *testing.T) {
 	ln.(httpserver.PageListener).ServePages(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "page "+r.URL.Path)
 	}))
+
 	target := &url.URL{Scheme: "http", Host: ln.Addr().String()}
 	forward := &httputil.ReverseProxy{
 		Rewrite: func(r *httputil.ProxyRequest) {
@@ -43,6 +44,7 @@ func TestPagesAndConnectionsShareAPortAndPassAProxy(t *testing.T) {
 		},
 		Transport: &http.Transport{DisableKeepAlives: true},
 	}
+
 	proxy := httptest.NewServer(http.StripPrefix("/cluster", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Upgrade") != "" && r.Header.Get("Authorization") != "Basic me" {
 			http.Error(w, "who are you?", http.StatusUnauthorized)
@@ -69,6 +71,7 @@ func TestPagesAndConnectionsShareAPortAndPassAProxy(t *testing.T) {
 		}
 		accepted <- c
 	}()
+
 	address := "ws" + strings.TrimPrefix(proxy.URL, "http") + "/cluster/"
 	plain, err := comm.NewSet(websocket.WS())
 	if err != nil {
@@ -77,17 +80,21 @@ func TestPagesAndConnectionsShareAPortAndPassAProxy(t *testing.T) {
 	if _, err := plain.Dial(t.Context(), address); err == nil || !strings.Contains(err.Error(), "who are you?") {
 		t.Errorf("without the header that the proxy wants: %v", err)
 	}
+
 	known, err := plain.WithSecurity(security.Options{Headers: map[string]string{"Authorization": "Basic me"}}, security.Client)
 	if err != nil {
 		t.Fatal(err)
 	}
+
 	near, err := known.Dial(t.Context(), address)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer near.Close()
+
 	far := <-accepted
 	defer far.Close()
+
 	go func() { _, _ = near.Write([]byte("hello")) }()
 	got := make([]byte, 5)
 	if _, err := io.ReadFull(far, got); err != nil || string(got) != "hello" {

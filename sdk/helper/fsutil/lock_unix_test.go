@@ -12,6 +12,7 @@ import (
 
 func openPath(t *testing.T, path string) *os.File {
 	t.Helper()
+
 	f, err := os.Open(path)
 	if err != nil {
 		t.Fatal(err)

@@ -29,12 +29,16 @@ var ErrSchedulerLost = errors.New("lost connection to scheduler")
 var (
 	// ErrUnknownOperation indicates that the scheduler has no handler for a request.
 	ErrUnknownOperation = errors.New("unknown operation")
+
 	// ErrBatchNotFound indicates that a batch does not exist or was deleted.
 	ErrBatchNotFound = errors.New("batch not found")
+
 	// ErrWorkerStopping indicates that a worker is shutting down.
 	ErrWorkerStopping = errors.New("worker is stopping")
+
 	// ErrWorkerDisconnected indicates that a worker refused values because it is reconnecting to its scheduler.
 	ErrWorkerDisconnected = errors.New("worker is disconnected from its scheduler")
+
 	// ErrProcessExited indicates that a supervisor's last process has exited.
 	ErrProcessExited = errors.New("process has exited and will not be restarted")
 )

@@ -75,6 +75,7 @@ func sumInterfaces(table []byte) (received, sent uint64, err error) {
 func descendantsIn(children map[int][]int, pid int) (all []int) {
 	direct := children[pid]
 	delete(children, pid)
+
 	for _, child := range direct {
 		if child != pid {
 			all = append(all, child)

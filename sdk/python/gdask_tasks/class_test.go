@@ -44,11 +44,13 @@ var (
 func TestGoTasksPassThroughAPythonClass(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
+
 	here, err := os.Getwd()
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("PYTHONPATH", filepath.Dir(here))
+
 	const class = "testdata.guard.Guard"
 	directory := t.TempDir()
 	options := cluster.LocalOptions{
@@ -59,6 +61,7 @@ func TestGoTasksPassThroughAPythonClass(t *testing.T) {
 		Plugins:     plugins.Settings{Classes: map[string]plugins.ClassSettings{class: {Config: map[string]any{"directory": directory}}}},
 	}
 	options.Worker.Runtimes = []string{"go"}
+
 	c, err := gdask.NewClient(ctx, options)
 	if err != nil {
 		t.Fatal(err)

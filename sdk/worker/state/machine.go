@@ -50,6 +50,7 @@ func (c Config) withDefaults() Config {
 	if c.Host == nil {
 		c.Host = func(string) string { return "" }
 	}
+
 	if c.MaxPeers <= 0 {
 		c.MaxPeers = 50
 	}

@@ -200,6 +200,7 @@ func unfinished(ctx context.Context, c batch.Client, batches []string) (names []
 		if b.Settled() {
 			continue
 		}
+
 		if b.Named {
 			names = append(names, b.Name)
 		} else {

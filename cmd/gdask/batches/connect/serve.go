@@ -94,6 +94,7 @@ func rotateLog(path string) {
 	if info, err := os.Stat(path); err != nil || info.Size() < maxLogSize {
 		return
 	}
+
 	if text, err := os.ReadFile(path); err == nil {
 		// This fails if the disk is full, but truncating still helps.
 		_ = os.WriteFile(path+".1", text[max(0, len(text)-maxLogSize):], 0o600)

@@ -152,6 +152,7 @@ func (m *FS) Create(name string) (Handle, error) {
 		if m.capacity > 0 && m.used() >= m.capacity {
 			return syscall.ENOSPC
 		}
+
 		m.names[name] = f
 		return nil
 	})

@@ -81,6 +81,7 @@ func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt, fin
 	a.Key = strings.Clone(t.Name())
 	a.Client = t.Client
 	a.Message = strings.Clone(t.Summary())
+
 	g := h.errors.take(kind, causeOf(a.Message), &h.journal)
 	g.count++
 	if g.count == 1 {
@@ -92,6 +93,7 @@ func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt, fin
 	if len(g.attempts) == h.errors.kept {
 		g.attempts = slices.Delete(g.attempts, 0, 1)
 	}
+
 	g.task = t
 	g.attempts = append(g.attempts, a)
 	g.current = false

@@ -27,6 +27,7 @@ func NFS(t *testing.T) {
 // Unsupported refuses all locks on files below dir. The returned function allows them again.
 func Unsupported(t *testing.T, dir string) (restore func()) {
 	t.Helper()
+
 	return refuse(t, unix.ENOSYS, func(_, _ int, file *unix.Stat_t) bool {
 		found := false
 		_ = filepath.WalkDir(dir, func(path string, _ fs.DirEntry, _ error) error {

@@ -67,6 +67,7 @@ func (b *inbox[S]) Post(event any) {
 
 func (b *inbox[S]) handleBatch(batch []any) {
 	b.handler.BeforeBatch(&b.state)
+
 	for _, e := range batch {
 		if f, ok := e.(func(*S)); ok {
 			f(&b.state)

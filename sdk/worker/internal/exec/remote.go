@@ -189,6 +189,7 @@ func DeathOf(err error) *wire.WorkerDeath {
 		error
 		Death() *wire.WorkerDeath
 	}
+
 	if exit, ok := errors.AsType[exitError](err); ok {
 		return exit.Death()
 	}

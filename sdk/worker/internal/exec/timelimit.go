@@ -245,6 +245,7 @@ func (r *Run) GivenBack() state.Event {
 	if !overdue {
 		return &state.Revoked{Key: r.key}
 	}
+
 	if r.seceded.Load() {
 		r.executor.removeSlot()
 	}
