@@ -107,7 +107,7 @@ race: ## run the Go tests, including the slow ones, with the race detector, exce
 
 test-long: ## run what test and race leave out: long tests of sequential packages, and memory tests
 	$(GO) test -vet=off -timeout 20m $$(for d in $$($(GO) list -f '{{.Dir}}' $(SEQUENTIAL)); do ! grep -qs 'testing.Short()' $$d/*_test.go || echo $$d; done)
-	$(GO) test -vet=off -run 'TestReadingLargeValues|TestAMovingValueCountsOnce|TestResultsMayTakeMore' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
+	$(GO) test -vet=off -run 'TestReadingLargeValues|TestMove_CountsOnce|TestResultsMayTakeMore' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
 
 compatible: venv ## check that everything in the released commits still works the same way; RUN selects tests, and CANDIDATE another commit
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -vet=off -count=1 -parallel 3 -timeout 40m ./core/compatibility -run='$(RUN)' -candidate=$(CANDIDATE)
@@ -128,7 +128,7 @@ $(UI)/node_modules/.package-lock.json: $(UI)/package-lock.json
 	cd $(UI) && npm ci --ignore-scripts --loglevel=error
 
 dashboard: $(UI)/node_modules/.package-lock.json ## build the embedded dashboard assets from core/scheduler/dashboard/ui (needs npm)
-	$(GO) test ./core/scheduler/dashboard -count=1 -run TestTheScriptHasTheTypesOfTheJSON -write-types
+	$(GO) test ./core/scheduler/dashboard -count=1 -run TestTypeScript_TypesMatchJSON -write-types
 	cd $(UI) && npm run --silent build
 
 dashboard-check: dashboard ## lint and type-check the TypeScript, and fail if the committed assets are stale
@@ -189,7 +189,7 @@ $(ECOSYSTEM)/.ready: sdk/python/tests/ecosystem/requirements.txt
 	touch $@
 
 simulate: ## simulate clusters under faults for EVENTS events (default 10 million), seeded with today's date
-	$(GO) test -count=1 -timeout 60m -run 'TestClustersSettleCorrectlyUnderFaults' -v ./core/scheduler/state/simulate -events=$(EVENTS) -first=$$(date +%Y%m%d0000)
+	$(GO) test -count=1 -timeout 60m -run 'TestSimulation_ConvergesUnderFaults' -v ./core/scheduler/state/simulate -events=$(EVENTS) -first=$$(date +%Y%m%d0000)
 
 conformance: build plugins sql-example ## run the conformance suites on the example and built-in plugins
 	$(BIN)/gdask plugin test mycustom
@@ -352,7 +352,7 @@ interop-oldest: build $(OLDEST)/.ready ## run the most version-sensitive tests w
 	  --deselect sdk/python/tests/interop/test_interop.py::test_clean_close # workers of that release may log an error on exit
 
 ifneq ($(OLDEST_PYTHON),)
-	GDASK_PYTHON=$(OLDEST_PYTHON) $(GO) test -tags python -timeout 5m -run 'Conformance|ValuesArrive|ValuesGo|Errors|Failures|Thread' ./sdk/python/gdask_program
+	GDASK_PYTHON=$(OLDEST_PYTHON) $(GO) test -tags python -timeout 5m -run 'Conformance|ValuesRoundTrip|Errors|Failures|Thread' ./sdk/python/gdask_program
 endif
 
 newest-go: ## test the code that depends on Go runtime internals with the release NEWEST_GO

@@ -37,9 +37,9 @@ func readFeatures(t *testing.T) pages.Features {
 	return features
 }
 
-// TestFeaturesHaveTheirTests checks that every implemented feature lists at least one
+// TestFeatures_HaveTests checks that every implemented feature lists at least one
 // test and that the listed tests exist.
-func TestFeaturesHaveTheirTests(t *testing.T) {
+func TestFeatures_HaveTests(t *testing.T) {
 	known := knownTests(t)
 	count := 0
 	for _, s := range readFeatures(t).Sections {
@@ -83,7 +83,7 @@ func problemOf(f pages.Feature) string {
 	return ""
 }
 
-func TestFeaturesNameEveryKeywordOfLocalCluster(t *testing.T) {
+func TestFeatures_CoverLocalClusterKeywords(t *testing.T) {
 	var named []string
 	for _, s := range readFeatures(t).Sections {
 		if s.Section != "LocalCluster arguments" {

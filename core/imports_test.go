@@ -138,9 +138,9 @@ func TestImportRule(t *testing.T) {
 	}
 }
 
-// TestOnlySysusageImportsGopsutil checks the files that macOS builds. There, gopsutil starts
+// TestImportRule_GopsutilOnlyInSysusage checks the files that macOS builds. There, gopsutil starts
 // ps, pgrep, lsof, vm_stat or netstat for most calls, and counts freed memory as used.
-func TestOnlySysusageImportsGopsutil(t *testing.T) {
+func TestImportRule_GopsutilOnlyInSysusage(t *testing.T) {
 	const gopsutil = "github.com/shirou/gopsutil/"
 	for _, f := range goFiles(t) {
 		for _, spec := range f.ast.Imports {
@@ -218,7 +218,7 @@ func denied(dep, entry string) bool {
 	return dep == entry
 }
 
-func TestDenied(t *testing.T) {
+func TestImportRule_Denied(t *testing.T) {
 	for _, c := range []struct {
 		dep, entry string
 		want       bool
@@ -233,9 +233,9 @@ func TestDenied(t *testing.T) {
 	}
 }
 
-// TestLibrariesLeaveTheProcessAlone checks that library packages do not print, exit,
+// TestLibraries_NoProcessSideEffects checks that library packages do not print, exit,
 // panic or define init functions.
-func TestLibrariesLeaveTheProcessAlone(t *testing.T) {
+func TestLibraries_NoProcessSideEffects(t *testing.T) {
 	for _, f := range goFiles(t) {
 		if f.test() || f.generated || strings.HasPrefix(f.path, "cmd/") || strings.HasPrefix(f.path, "examples/") {
 			continue
@@ -277,9 +277,9 @@ func callee(c *ast.CallExpr) string {
 	return ""
 }
 
-// TestTestsDoNotSkip checks that tests do not skip or sleep, since a skipped test passes
+// TestRepository_NoSkippedTests checks that tests do not skip or sleep, since a skipped test passes
 // silently. Skipping is allowed in short mode, which make test uses and make race does not.
-func TestTestsDoNotSkip(t *testing.T) {
+func TestRepository_NoSkippedTests(t *testing.T) {
 	for _, f := range goFiles(t) {
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			if i, ok := n.(*ast.IfStmt); ok && onlyIfShort(i.Cond) {

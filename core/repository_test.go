@@ -82,7 +82,7 @@ func goFiles(t *testing.T) []goFile {
 	return files
 }
 
-func TestEveryPackageHasAComment(t *testing.T) {
+func TestRepository_PackageComments(t *testing.T) {
 	documented := map[string]bool{}
 	for _, f := range goFiles(t) {
 		if f.test() || f.generated {
@@ -99,7 +99,7 @@ func TestEveryPackageHasAComment(t *testing.T) {
 	}
 }
 
-func TestEveryExportedNameIsDocumented(t *testing.T) {
+func TestRepository_ExportedNamesDocumented(t *testing.T) {
 	for _, f := range goFiles(t) {
 		if f.test() || f.generated || f.ast.Name.Name == "main" {
 			continue
@@ -177,7 +177,7 @@ func checkSpecs(t *testing.T, f goFile, d *ast.GenDecl) {
 // topLevel matches the entries allowed in the repository root.
 var topLevel = regexp.MustCompile(`^(core|plugins|sdk|builtin|cmd|examples|go\.mod|go\.sum|Makefile|README\.md|CHANGELOG\.md|LICENSE|\..+)$`)
 
-func TestTopLevel(t *testing.T) {
+func TestRepository_TopLevel(t *testing.T) {
 	entries, err := os.ReadDir(".")
 	if err != nil {
 		t.Fatal(err)
@@ -205,9 +205,9 @@ func TestTopLevel(t *testing.T) {
 
 var architecturePath = regexp.MustCompile("`((?:core|plugins|sdk|builtin|cmd|examples)(?:/[\\w.*-]+)+)`")
 
-// TestArchitectureNamesWhatExists checks that every path mentioned in
+// TestArchitecture_ReferencesExist checks that every path mentioned in
 // core/ARCHITECTURE.md and its companion pages exists.
-func TestArchitectureNamesWhatExists(t *testing.T) {
+func TestArchitecture_ReferencesExist(t *testing.T) {
 	var paths [][]string
 	for _, page := range []string{"core/ARCHITECTURE.md", "core/DESIGN.md", "core/docs/protocol-extensions.md"} {
 		text, err := os.ReadFile(page)
@@ -228,7 +228,7 @@ func TestArchitectureNamesWhatExists(t *testing.T) {
 	}
 }
 
-func TestMinimalPluginIsMinimal(t *testing.T) {
+func TestMinimalPlugin_Size(t *testing.T) {
 	text, err := os.ReadFile("examples/worker-minimal/main.go")
 	if err != nil {
 		t.Fatal(err)

@@ -142,7 +142,7 @@ func startQueue(t *testing.T) *clusterplugin.Manager {
 	return m.(*clusterplugin.Manager)
 }
 
-func TestAManagerKnowsItsJobsAfterTheDeathOfItsProcess(t *testing.T) {
+func TestClusterManager_JobsSurviveCrash(t *testing.T) {
 	for name, signal := range map[string]syscall.Signal{"killed": syscall.SIGKILL, "frozen": syscall.SIGSTOP} {
 		t.Run(name, func(t *testing.T) {
 			m := startQueue(t)
@@ -219,7 +219,7 @@ func isStopped(pid int) bool {
 	})
 }
 
-func TestErrorsOfAManager(t *testing.T) {
+func TestClusterManager_Errors(t *testing.T) {
 	m := startQueue(t)
 	if err := m.Check(t.Context(), clustermanager.Pool{}); !errors.Is(err, errors.ErrUnsupported) {
 		t.Errorf("a manager without Check says %v", err)
@@ -232,7 +232,7 @@ func TestErrorsOfAManager(t *testing.T) {
 	}
 }
 
-func TestConfigurationsOfManagersAreChecked(t *testing.T) {
+func TestClusterManager_ValidatesConfig(t *testing.T) {
 	builtin := func(s *Settings, m *ManagerSettings) {
 		s.BuiltinManagers = []*clustermanager.Class{clustermanager.New("queue", func(q *queue) (*queue, error) { return q, nil })}
 		m.ClassSettings = ClassSettings{Config: m.Config}

@@ -17,7 +17,7 @@ import (
 )
 
 // The worker's error includes the scheduler's address, the death timeout and a hint.
-func TestAWorkerIsNotRestartedWhenItsSchedulerStaysAway(t *testing.T) {
+func TestDeathTimeout_NoRestart(t *testing.T) {
 	t.Parallel() // it mostly waits
 	set, err := comm.NewSet(comm.TCP())
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 )
 
 // A file swapped in for a plugin is not executed when the plugin restarts.
-func TestAFileThatAnotherUserHasExchangedIsNotExecutedAtARestart(t *testing.T) {
+func TestRestart_RejectsSwappedExecutable(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "plugin")
 	exchange := func(mode os.FileMode, owner int) {
 		t.Helper()

@@ -81,7 +81,7 @@ type journey struct {
 	fails  string
 }
 
-func TestWhichFileAJobRuns(t *testing.T) {
+func TestJob_SelectsExecutable(t *testing.T) {
 	const one, two, far = "#!/bin/sh\n# 1\n", "#!/bin/sh\n# 2\n", "linux/s390x"
 	here := lockfile.Platform()
 	mine := binaryFor(t, elf.EM_LOONGARCH)
@@ -207,7 +207,7 @@ func (j journey) test(t *testing.T) {
 	}
 }
 
-func TestAJobKeepsItsPluginUnderASchedulerThatDoesNotKnowIt(t *testing.T) {
+func TestJob_KeepsPluginUnknownToScheduler(t *testing.T) {
 	f := new(fetchedClass)
 	plugin := &delivery.Plugin{Pinned: true}
 	if f.remember(nil) != nil || f.remember(plugin) != plugin || f.remember(nil) != plugin {
@@ -215,7 +215,7 @@ func TestAJobKeepsItsPluginUnderASchedulerThatDoesNotKnowIt(t *testing.T) {
 	}
 }
 
-func TestAJobVerifiesTheCommPluginThatItNeeds(t *testing.T) {
+func TestJob_VerifiesCommPlugin(t *testing.T) {
 	const locked = "#!/bin/sh\n# 1\n"
 	for name, c := range map[string]struct{ platform, host, fails string }{
 		"same":            {lockfile.Platform(), locked, ""},
@@ -258,7 +258,7 @@ func TestAJobVerifiesTheCommPluginThatItNeeds(t *testing.T) {
 	}
 }
 
-func TestARestartRunsTheNewlyLockedFileAtItsNewPath(t *testing.T) {
+func TestRestart_UsesNewlyLockedPath(t *testing.T) {
 	self, err := os.Executable()
 	must(t, err)
 

@@ -12,7 +12,7 @@ import (
 )
 
 // This test binary identifies itself as the mycustom plugin.
-func TestAFileWithTheNameOfAnotherPluginIsRefused(t *testing.T) {
+func TestIdentity_WrongName(t *testing.T) {
 	dir := t.TempDir()
 	self, err := os.Executable()
 	must(t, err)
@@ -29,7 +29,7 @@ func TestAFileWithTheNameOfAnotherPluginIsRefused(t *testing.T) {
 	}
 }
 
-func TestAPluginOfAnotherVersionIsRefused(t *testing.T) {
+func TestIdentity_WrongVersion(t *testing.T) {
 	for version, want := range map[string]string{
 		"":        "",
 		"1":       "",

@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-func TestLifetimesAreStaggered(t *testing.T) {
+func TestLifetime_Staggered(t *testing.T) {
 	l := Lifetime{Duration: time.Hour, Stagger: 10 * time.Minute}
 	for r, want := range map[float64]time.Duration{0: 50 * time.Minute, 0.5: time.Hour, 0.75: 65 * time.Minute} {
 		if got := l.random(r); got != want {
@@ -26,7 +26,7 @@ func TestLifetimesAreStaggered(t *testing.T) {
 	}
 }
 
-func TestWorkersAreToldTheirEarliestEnd(t *testing.T) {
+func TestLifetime_WorkersGetEarliestExpiry(t *testing.T) {
 	for _, c := range []struct{ lifetime, limit, slurm, want time.Duration }{
 		{}, {time.Hour, 0, 0, time.Hour}, {3 * time.Hour, 2 * time.Hour, 0, 2 * time.Hour}, {0, 5 * time.Hour, 4 * time.Hour, 4 * time.Hour},
 	} {
@@ -47,7 +47,7 @@ func TestWorkersAreToldTheirEarliestEnd(t *testing.T) {
 }
 
 // Any other failure to stop or restart an expired worker is logged.
-func TestNoWarningWhenACloseCutsARetirementShort(t *testing.T) {
+func TestLifetime_QuietCloseDuringRetirement(t *testing.T) {
 	for _, restart := range []bool{true, false} {
 		for _, closes := range []bool{true, false} {
 			var log bytes.Buffer

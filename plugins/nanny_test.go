@@ -19,7 +19,7 @@ func (*isolating) Execute(ctx context.Context, t worker.Task) (worker.Result, er
 
 func (*isolating) ProgramCommand(*exec.Cmd) error { return nil }
 
-func TestNanniesRunPythonUnlessTheirClassMayIsolateTasks(t *testing.T) {
+func TestNanny_RunsPythonUnlessIsolated(t *testing.T) {
 	isolate := func(i *isolating) (worker.Executor, error) { return i, nil }
 	c, err := NewWorkerClasses(Settings{
 		Builtins: []*worker.Class{

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/testoutput"
 )
 
-func TestWhatWorkerProcessesPrintIsShownWithTheNameOfTheWorker(t *testing.T) {
+func TestOutput_HasWorkerName(t *testing.T) {
 	for _, hidden := range []bool{false, true} {
 		var w testoutput.Buffer
 		h := newFixture(t, func(s *Settings, _ *ClassSettings) { s.Output, s.HideOutput = &w, hidden })

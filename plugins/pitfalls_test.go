@@ -78,7 +78,7 @@ func (tr sourceTree) add(path string) error {
 }
 
 // Each answer must be backed by an existing test or by the absence of the cause.
-func TestEveryKnownPitfallOfPluginsHasAnAnswer(t *testing.T) {
+func TestPitfalls_AllCovered(t *testing.T) {
 	tr := readTree(t)
 	if len(tr.tests) < 100 || len(tr.sources) < 100 {
 		t.Fatalf("found %d tests and %d sources", len(tr.tests), len(tr.sources))
@@ -117,7 +117,7 @@ func TestEveryKnownPitfallOfPluginsHasAnAnswer(t *testing.T) {
 }
 
 // Only Unix systems can guarantee that plugin processes are terminated.
-func TestOtherSystemsAreRefused(t *testing.T) {
+func TestPitfalls_UnsupportedOS(t *testing.T) {
 	text, err := os.ReadFile("../sdk/helper/process/start_other.go")
 	if err != nil {
 		t.Fatal(err)
@@ -133,7 +133,7 @@ func TestOtherSystemsAreRefused(t *testing.T) {
 	}
 }
 
-func TestGoPluginIsNewEnough(t *testing.T) {
+func TestPitfalls_GoPluginVersion(t *testing.T) {
 	text, err := os.ReadFile("../go.mod")
 	if err != nil {
 		t.Fatal(err)

@@ -50,7 +50,7 @@ func specOfClass(t *testing.T, c *WorkerClasses, class string) launch.Spec {
 	return spec
 }
 
-func TestTheCommandOfTheClassPythonIsTheInterpreterOfBothClasses(t *testing.T) {
+func TestPythonClasses_ShareInterpreter(t *testing.T) {
 	c := pythonClasses(t, t.TempDir())
 	if spec := specOfClass(t, c, worker.Python); spec.Script != nil ||
 		environment(spec.Env).get(interpreter.PythonEnv) != "/env/python" {
@@ -62,7 +62,7 @@ func TestTheCommandOfTheClassPythonIsTheInterpreterOfBothClasses(t *testing.T) {
 	}
 }
 
-func TestAnInstalledPluginNamedDaskGoesFirst(t *testing.T) {
+func TestPythonClasses_InstalledDaskPluginWins(t *testing.T) {
 	directory := t.TempDir()
 	if err := os.WriteFile(filepath.Join(directory, "gdask-plugin-worker-dask"), []byte("#!/bin/sh\n"), 0o700); err != nil {
 		t.Fatal(err)

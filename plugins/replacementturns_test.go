@@ -28,7 +28,7 @@ func (w *replacedWorker) Restart(ctx context.Context, _ string) error {
 	return nil
 }
 
-func TestWorkersWhoseLifetimesEndTogetherAreReplacedOneAfterTheOther(t *testing.T) {
+func TestReplacement_Sequential(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := NewWorkerClasses(Settings{
 			Lifetime: Lifetime{Duration: time.Hour, Restart: true},
@@ -72,7 +72,7 @@ func TestWorkersWhoseLifetimesEndTogetherAreReplacedOneAfterTheOther(t *testing.
 	})
 }
 
-func TestAWorkerWithoutMemoryWaitsForItsTurnOnlyForAWhile(t *testing.T) {
+func TestReplacement_OOMTurnTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		turns := newTurns()
 		end, err := turns.await(t.Context(), 0)

@@ -10,7 +10,7 @@ import (
 
 // Settings are sent as JSON to workers started by a cluster manager, including workers
 // from older releases.
-func TestSettingsKeepTheTextsOfConfigurationsInJSON(t *testing.T) {
+func TestSettings_JSONPreservesStrings(t *testing.T) {
 	version := unquoted.Value{Text: "3.10", YAML: json.Number("3.1")}
 	s := Settings{
 		Strict: true,

@@ -22,13 +22,13 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-func TestSettingsNeedALogger(t *testing.T) {
+func TestSettings_RequireLogger(t *testing.T) {
 	if _, err := NewWorkerClasses(Settings{}); err == nil || !strings.Contains(err.Error(), "Settings.Logger") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestResolveFindsClassesByTheirNames(t *testing.T) {
+func TestResolve_ByName(t *testing.T) {
 	f := newFixture(t, nil)
 	for _, name := range []string{worker.Threadpool, worker.Subprocess} {
 		if e, err := f.Resolve(name); err != nil || e.Name != name || !e.Builtin {
@@ -43,7 +43,7 @@ func TestResolveFindsClassesByTheirNames(t *testing.T) {
 	}
 }
 
-func TestExternalAndBuiltinClassesStartAndStop(t *testing.T) {
+func TestStartWorker_ExternalAndBuiltin(t *testing.T) {
 	f := newFixture(t, nil)
 	for _, class := range []string{"mycustom", worker.Subprocess} {
 		w := f.start(t, class, fakeclass.Plain)
@@ -73,7 +73,7 @@ func TestExternalAndBuiltinClassesStartAndStop(t *testing.T) {
 
 // A built-in class's process re-executes this program and is given its ID. An external
 // plugin's process is not.
-func TestWorkerProcessesLearnTheirProgram(t *testing.T) {
+func TestStartWorker_PassesProgram(t *testing.T) {
 	id, err := program.Self()
 	if err != nil {
 		t.Fatal(err)
@@ -108,7 +108,7 @@ func (w lineWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestNamelessWorkerIsCalledByItsAddress(t *testing.T) {
+func TestStartWorker_NameDefaultsToAddress(t *testing.T) {
 	f := newFixture(t, func(_ *Settings, c *ClassSettings) { c.MTLS = "on" })
 	w := f.start(t, "mycustom", "")
 	if w.Name() != w.Address() || w.Name() == "" {
@@ -116,7 +116,7 @@ func TestNamelessWorkerIsCalledByItsAddress(t *testing.T) {
 	}
 }
 
-func TestAKilledWorkerIsRestarted(t *testing.T) {
+func TestRestart_KilledWorker(t *testing.T) {
 	f := newFixture(t, nil)
 	w := f.start(t, "mycustom", fakeclass.Plain)
 	pid := w.Pid()
@@ -146,7 +146,7 @@ func TestAKilledWorkerIsRestarted(t *testing.T) {
 	gone(t, pid)
 }
 
-func TestFrozenWorkerIsReplaced(t *testing.T) {
+func TestRestart_FrozenWorker(t *testing.T) {
 	f := newFixture(t, nil)
 	f.frozenAfter = 500 * time.Millisecond
 	w := f.start(t, "mycustom", fakeclass.Plain)
@@ -162,7 +162,7 @@ func TestFrozenWorkerIsReplaced(t *testing.T) {
 }
 
 // A failing worker is restarted until it reaches the restart limit.
-func TestOnlyWorkersThatFailAreRestarted(t *testing.T) {
+func TestRestart_OnlyOnFailure(t *testing.T) {
 	f := newFixture(t, func(_ *Settings, c *ClassSettings) { c.Restart.MaxRestarts = 1 })
 	w := f.start(t, "mycustom", fakeclass.Ends)
 
@@ -190,7 +190,7 @@ func TestOnlyWorkersThatFailAreRestarted(t *testing.T) {
 }
 
 // A failed start is not retried.
-func TestStartErrorsSayWhatToDo(t *testing.T) {
+func TestStartWorker_ErrorAdvice(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		class  string
@@ -242,7 +242,7 @@ func TestStartErrorsSayWhatToDo(t *testing.T) {
 	}
 }
 
-func TestAPluginWithItsChecksumStarts(t *testing.T) {
+func TestStartWorker_ValidChecksum(t *testing.T) {
 	f := newFixture(t, func(s *Settings, c *ClassSettings) {
 		var err error
 		if c.Checksum, err = process.Checksum(c.Command); err != nil {
@@ -255,7 +255,7 @@ func TestAPluginWithItsChecksumStarts(t *testing.T) {
 	f.start(t, worker.Subprocess, fakeclass.Plain) // built-in classes need no checksum
 }
 
-func TestOnlyBuiltinClassesRunInThisProcess(t *testing.T) {
+func TestStartWorker_InProcessRequiresBuiltin(t *testing.T) {
 	f := newFixture(t, nil)
 	for _, class := range []string{"mycustom", worker.Subprocess} {
 		_, err := f.StartWorker(t.Context(), class, true, options("x"))
@@ -273,7 +273,7 @@ func TestOnlyBuiltinClassesRunInThisProcess(t *testing.T) {
 	}
 }
 
-func TestCloseLeavesNothing(t *testing.T) {
+func TestClose_LeaksNothing(t *testing.T) {
 	t.Parallel() // it mostly waits
 
 	f := newFixture(t, nil)
@@ -307,7 +307,7 @@ func TestCloseLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestUnusedWorkerClassesMakeNoDirectory(t *testing.T) {
+func TestRunDir_CreatedLazily(t *testing.T) {
 	f := newFixture(t, nil)
 	f.end(t)
 	if _, err := os.Stat(f.base); !errors.Is(err, fs.ErrNotExist) {
@@ -315,7 +315,7 @@ func TestUnusedWorkerClassesMakeNoDirectory(t *testing.T) {
 	}
 }
 
-func TestCloseCancelsStarts(t *testing.T) {
+func TestClose_CancelsStarts(t *testing.T) {
 	begun := make(chan struct{})
 	f := newFixture(t, func(s *Settings, _ *ClassSettings) {
 		s.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: lines(func(line string) {
@@ -345,7 +345,7 @@ func TestCloseCancelsStarts(t *testing.T) {
 
 // A worker killed during startup may already have created its local directory, which is
 // removed even if no other worker was started.
-func TestCloseRemovesTheDirectoryOfAWorkerThatNeverJoined(t *testing.T) {
+func TestClose_RemovesUnjoinedWorkerDir(t *testing.T) {
 	f := newFixture(t, nil)
 	local := t.TempDir()
 	for _, name := range []string{"worker-abc123.lock", "worker-abc123/result"} {
@@ -376,7 +376,7 @@ func (f lines) Write(p []byte) (int, error) {
 }
 
 // The memory watcher can also terminate processes.
-func TestEveryProcessWithAMemoryLimitIsWatched(t *testing.T) {
+func TestMemoryLimit_WatchesAllProcesses(t *testing.T) {
 	watched := make(chan WatchedProcess, 10)
 	f := newFixture(t, func(s *Settings, _ *ClassSettings) {
 		s.Memory = func(ctx context.Context, p WatchedProcess, terminate func(kill bool)) {

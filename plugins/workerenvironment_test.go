@@ -48,7 +48,7 @@ func (w tellingWorker) told(t *testing.T) (s fakeclass.Start) {
 	return s
 }
 
-func TestTasksSeeTheSameEnvironmentUnderEveryClass(t *testing.T) {
+func TestEnvironment_SameForAllClasses(t *testing.T) {
 	f := newFixture(t, func(s *Settings, c *ClassSettings) {
 		s.Environ = append(s.Environ,
 			"AWS_PROFILE=mine", "OMP_NUM_THREADS=8", "LATIN=caf\xe9", "EMPTY=", "MY_A=a", "FORCED=shell",

@@ -21,7 +21,7 @@ func ownScheduler(t *testing.T, address string) worker.StartOptions {
 	return worker.StartOptions{Scheduler: address, NThreads: 1, Pool: fmt.Sprint(t.Name(), os.Getpid())}
 }
 
-func TestWorkersTakeTheLowestFreeIndexOnTheirHost(t *testing.T) {
+func TestWorkerIndex_LowestFreeOnHost(t *testing.T) {
 	one, other := newFixture(t, nil), newFixture(t, nil) // they share nothing but the host, not even a run directory
 	o := ownScheduler(t, "tcp://127.0.0.1:1")
 	start := func(f *fixture, class string, o worker.StartOptions, want int) tellingWorker {
@@ -77,7 +77,7 @@ type indexError int
 
 func (e indexError) Error() string { return fmt.Sprint("index ", int(e)) }
 
-func TestInProcessWorkersHaveAnIndex(t *testing.T) {
+func TestWorkerIndex_InProcess(t *testing.T) {
 	f := newFixture(t, func(s *Settings, _ *ClassSettings) {
 		s.Builtins = []*worker.Class{worker.New(worker.Threadpool, func(*struct{}) (worker.Executor, error) {
 			return &indexInSetup{}, nil

@@ -46,7 +46,7 @@ func startForDebugger(t *testing.T) (cmd *exec.Cmd, variable string) {
 	return cmd, attach.SocketEnv + "=" + filepath.Join(printed[1], "attach")
 }
 
-func TestThePluginEndsWithTheOneInTheDebugger(t *testing.T) {
+func TestDebugger_ProxyExitsWithPlugin(t *testing.T) {
 	debugged, variable := startForDebugger(t)
 	h := startPlugin(t, variable)
 	if _, err := h.plugin().Configure(t.Context(), &pluginv1.ConfigureRequest{}); err != nil {
@@ -79,7 +79,7 @@ func TestThePluginEndsWithTheOneInTheDebugger(t *testing.T) {
 
 // A configuration or lock file may pin the installed plugin's checksum, which differs
 // from the checksum of the script that replaces it.
-func TestTheCommandForTheDebuggerNamesTheChecksumOfItsScript(t *testing.T) {
+func TestDebugger_CommandHasScriptChecksum(t *testing.T) {
 	debugged, variable := startForDebugger(t)
 	dir := filepath.Dir(strings.TrimPrefix(variable, attach.SocketEnv+"="))
 	script, err := os.ReadFile(filepath.Join(dir, "gdask-plugin-worker-tested"))

@@ -94,7 +94,7 @@ func code(t *testing.T, err error) int {
 	return exit.ExitCode()
 }
 
-func TestAPluginThatIsStartedWronglySaysWhatToDo(t *testing.T) {
+func TestServe_InvalidLaunchAdvice(t *testing.T) {
 	for name, k := range map[string]struct {
 		env  []string
 		args []string
@@ -125,7 +125,7 @@ func TestAPluginThatIsStartedWronglySaysWhatToDo(t *testing.T) {
 	}
 }
 
-func TestDescribePrintsJSON(t *testing.T) {
+func TestServe_DescribePrintsJSON(t *testing.T) {
 	cmd, stdout, stderr := child(t, nil, "describe")
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("%v: %s", err, stderr)
@@ -221,7 +221,7 @@ func (h *runningPlugin) exit() string {
 	}
 }
 
-func TestCallsFromStartToShutdown(t *testing.T) {
+func TestServe_Lifecycle(t *testing.T) {
 	h := startPlugin(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
@@ -260,7 +260,7 @@ func TestCallsFromStartToShutdown(t *testing.T) {
 }
 
 // The process exits even while a worker is starting.
-func TestTheProcessEndsWithItsParent(t *testing.T) {
+func TestServe_ExitsWithParent(t *testing.T) {
 	for name, end := range map[string]func(h *runningPlugin){
 		"parent dies": func(h *runningPlugin) { _ = h.lifeline.Close() },
 		"SIGTERM":     func(h *runningPlugin) { _ = h.cmd.Process.Signal(syscall.SIGTERM) },
@@ -321,7 +321,7 @@ type misnamed struct{ *worker.Class }
 
 func (misnamed) Name() string { return "No Name" }
 
-func TestPluginsThatCannotBeServed(t *testing.T) {
+func TestServe_InvalidPlugins(t *testing.T) {
 	for p, text := range map[Plugin]string{
 		unknownKind{}:         "it supports worker classes",
 		misnamed{testClass()}: "must be a lowercase letter",
@@ -339,7 +339,7 @@ func TestPluginsThatCannotBeServed(t *testing.T) {
 	}
 }
 
-func TestWorkersLogToTheLoggerOfTheirClass(t *testing.T) {
+func TestServe_WorkersUseClassLogger(t *testing.T) {
 	var log bytes.Buffer
 	class := testClass()
 	setLogger(class, hclog.New(&hclog.LoggerOptions{Output: &log}))
@@ -357,7 +357,7 @@ func TestWorkersLogToTheLoggerOfTheirClass(t *testing.T) {
 	}
 }
 
-func TestDecodeConfigKeepsDefaults(t *testing.T) {
+func TestDecodeConfig_KeepsDefaults(t *testing.T) {
 	s := settings{Path: "default"}
 	if err := DecodeConfig([]byte(`{"path": "mine"}`), &s); err != nil || s.Path != "mine" {
 		t.Error(s, err)

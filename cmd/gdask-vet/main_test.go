@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// TestGoVetFindsWhatTheCommentsSay also exercises facts about functions from another package.
-func TestGoVetFindsWhatTheCommentsSay(t *testing.T) {
+// TestGoVet_Diagnostics also exercises facts about functions from another package.
+func TestGoVet_Diagnostics(t *testing.T) {
 	tool := filepath.Join(t.TempDir(), "gdask-vet")
 	if out, err := exec.Command("go", "build", "-o", tool, ".").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -123,7 +123,7 @@ func (u *backgroundUser) gated() (script string, awaitStart func()) {
 	}
 }
 
-func TestConcurrentSubmitsStartOneBackgroundCluster(t *testing.T) {
+func TestBackgroundCluster_ConcurrentSubmits(t *testing.T) {
 	t.Parallel()
 
 	u := newBackgroundUser(t)
@@ -153,7 +153,7 @@ func TestConcurrentSubmitsStartOneBackgroundCluster(t *testing.T) {
 	}
 }
 
-func TestBackgroundClusterRestartsAfterACrashButNotAfterStop(t *testing.T) {
+func TestBackgroundCluster_RestartsOnlyAfterCrash(t *testing.T) {
 	t.Parallel()
 
 	u := newBackgroundUser(t)
@@ -185,7 +185,7 @@ func TestBackgroundClusterRestartsAfterACrashButNotAfterStop(t *testing.T) {
 	}
 }
 
-func TestBackgroundClusterFollowsItsConfiguration(t *testing.T) {
+func TestBackgroundCluster_FollowsConfig(t *testing.T) {
 	t.Parallel()
 
 	u := newBackgroundUser(t)
@@ -198,7 +198,7 @@ func TestBackgroundClusterFollowsItsConfiguration(t *testing.T) {
 		"batch 2")
 }
 
-func TestBackgroundClusterAdoptsAndEnlargesSlurmJobs(t *testing.T) {
+func TestBackgroundCluster_AdoptsAndGrowsSlurmJobs(t *testing.T) {
 	slurmtest.Start(t, 2)
 	u := newBackgroundUser(t)
 	script, awaitStart := u.gated()

@@ -52,7 +52,7 @@ func writeIn(t *testing.T, dir, name, content string) string {
 // untilGo is a shell command that waits until the test creates the file "go".
 const untilGo = `until [ -e "$D/go" ]; do sleep 0.02; done`
 
-func TestBatchCommands(t *testing.T) {
+func TestBatch_Commands(t *testing.T) {
 	cluster := begin(t, environ(t), "--n-workers=1", "--threads-per-worker=3", "--dashboard-address=none", "--port=0")
 	c := batchCluster{cluster.says(t, "Scheduler at:")}
 	for name, test := range map[string]func(*testing.T, string){
@@ -252,7 +252,7 @@ func (c batchCluster) testMistakes(t *testing.T, dir string) {
 	r.wantOut(t, exitOK, `{"name":"Ada"}`+"\n", "no schema is known")
 }
 
-func TestSubmitWorksWithinRun(t *testing.T) {
+func TestSubmit_InsideRun(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

@@ -81,7 +81,7 @@ func (v batchViews) page(path string, parts ...string) {
 	v.check(path, string(body), parts)
 }
 
-func TestViewsOfBatches(t *testing.T) {
+func TestBatch_Views(t *testing.T) {
 	r := begin(t, environ(t, security.TokenEnv+"="+batchViewsToken), "--no-processes", "--n-workers=1", "--threads-per-worker=2",
 		"--dashboard-address=127.0.0.1:0", "--port=0", "--log-level=debug")
 	v := batchViews{t, r.says(t, "Scheduler at:"), strings.TrimSuffix(r.says(t, "Dashboard at:"), "/status")}

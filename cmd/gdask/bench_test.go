@@ -12,7 +12,7 @@ import (
 )
 
 // The values depend on the machine's load, so only their presence is checked.
-func TestEachTargetIsMeasured(t *testing.T) {
+func TestBench_AllTargets(t *testing.T) {
 	testprofile.EnablePolicies(t) // the targets apply to the defaults
 
 	for _, workload := range bench.Targets() {

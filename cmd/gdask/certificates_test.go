@@ -37,7 +37,7 @@ func certificateFiles(t *testing.T, dir string, role string, c security.Certific
 	return paths
 }
 
-func TestCommandsConnectWithCertificates(t *testing.T) {
+func TestCertificates_CommandsConnect(t *testing.T) {
 	o, err := security.Temporary()
 	if err != nil {
 		t.Fatal(err)
@@ -99,7 +99,7 @@ func TestCommandsConnectWithCertificates(t *testing.T) {
 
 // A user with a single certificate for all roles only has to pass it to the scheduler.
 // The other commands need no TLS flags.
-func TestCommandsFindTheOnlyCertificateOfACluster(t *testing.T) {
+func TestCertificates_SingleCertificate(t *testing.T) {
 	cert, key := ownAuthority(t)
 	tls := []string{"--tls-ca-file", cert, "--tls-cert", cert, "--tls-key", key}
 	for _, args := range [][]string{{"scheduler", "--port=0"}, {"--n-workers=1"}} {
@@ -147,7 +147,7 @@ func ownAuthority(t *testing.T) (cert, key string) {
 	return paths.Cert, paths.Key
 }
 
-func TestTheCheckFindsCertificatesOfOtherAuthorities(t *testing.T) {
+func TestCertificates_CheckFindsForeignCA(t *testing.T) {
 	o, err := security.Temporary()
 	if err != nil {
 		t.Fatal(err)
@@ -171,13 +171,13 @@ func TestTheCheckFindsCertificatesOfOtherAuthorities(t *testing.T) {
 	}
 }
 
-func TestWorkersNeedTheCertificatesOfTheirScheduler(t *testing.T) {
+func TestCertificates_RequiredForWorkers(t *testing.T) {
 	command(t, environ(t, "GDASK_SECURITY=true"), "worker", "tls://127.0.0.1:1").
 		want(t, exitFailed, "GDASK_SECURITY requires a scheduler with generated certificates", "--tls-cert")
 }
 
 // The scheduler file contains both worker and client certificates.
-func TestWorkersGetNoKeyOfClientsFromTheSchedulerFile(t *testing.T) {
+func TestCertificates_WorkersGetNoClientKey(t *testing.T) {
 	o, err := security.Temporary()
 	if err != nil {
 		t.Fatal(err)
@@ -199,7 +199,7 @@ func TestWorkersGetNoKeyOfClientsFromTheSchedulerFile(t *testing.T) {
 }
 
 // Temporary certificates are not stored in any file that the user knows about.
-func TestClientsOfTheSameUserFindTheTemporaryCertificates(t *testing.T) {
+func TestCertificates_TemporaryFoundBySameUser(t *testing.T) {
 	others, err := security.Temporary() // another cluster's certificates, set in the user's environment
 	if err != nil {
 		t.Fatal(err)
@@ -235,7 +235,7 @@ func TestClientsOfTheSameUserFindTheTemporaryCertificates(t *testing.T) {
 
 // Programs that start a cluster without the gdask command, such as Python programs, get
 // the same kind of certificates that --security generates.
-func TestProgramsGetCertificatesForTheClusterThatTheyStart(t *testing.T) {
+func TestCertificates_ProgramStartedCluster(t *testing.T) {
 	var o security.Options
 	if err := json.Unmarshal([]byte(command(t, environ(t), "certificates").out), &o); err != nil {
 		t.Fatal(err)

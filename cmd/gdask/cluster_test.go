@@ -50,7 +50,7 @@ func compute(t *testing.T, address string, workers int) {
 	}
 }
 
-func TestTheCommandRunsAClusterUntilItIsInterrupted(t *testing.T) {
+func TestCluster_RunsUntilInterrupt(t *testing.T) {
 	for name, flags := range map[string][]string{
 		"threads":   {"--no-processes"},
 		"processes": {"--processes"},
@@ -79,7 +79,7 @@ func TestTheCommandRunsAClusterUntilItIsInterrupted(t *testing.T) {
 	}
 }
 
-func TestAClusterThatCannotStartSaysWhy(t *testing.T) {
+func TestCluster_StartError(t *testing.T) {
 	for says, flags := range map[string][]string{
 		`did you mean "threadpool"?`:    {"--worker-class=treadpool"},
 		`--no-processes conflicts with`: {"--worker-class=mycustom", "--no-processes"},
@@ -91,7 +91,7 @@ func TestAClusterThatCannotStartSaysWhy(t *testing.T) {
 	}
 }
 
-func TestWorkersJoinTheSchedulerOfAnotherCommand(t *testing.T) {
+func TestWorker_JoinsSeparateScheduler(t *testing.T) {
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none")
 	address := s.says(t, "Scheduler at:")
 	w := begin(t, environ(t), "worker", address, "--nworkers=2", "--nthreads=1", "--name=two", "--memory-limit=0")
@@ -104,7 +104,7 @@ func TestWorkersJoinTheSchedulerOfAnotherCommand(t *testing.T) {
 	s.close(t)
 }
 
-func TestWorkerInterruptedWhileJoiningExitsCleanly(t *testing.T) {
+func TestWorker_InterruptWhileJoining(t *testing.T) {
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -121,7 +121,7 @@ func TestWorkerInterruptedWhileJoiningExitsCleanly(t *testing.T) {
 }
 
 // The file of a killed or frozen scheduler remains until the next scheduler starts.
-func TestWorkersJoinTheNextSchedulerThatWritesTheFile(t *testing.T) {
+func TestWorker_FollowsSchedulerFile(t *testing.T) {
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -141,7 +141,7 @@ func TestWorkersJoinTheNextSchedulerThatWritesTheFile(t *testing.T) {
 	s.close(t)
 }
 
-func TestWorkersFindTheSchedulerByItsFile(t *testing.T) {
+func TestWorker_SchedulerFromFile(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "scheduler.json")
 	pid := filepath.Join(dir, "pid")
@@ -178,7 +178,7 @@ func TestWorkersFindTheSchedulerByItsFile(t *testing.T) {
 	command(t, environ(t), "worker", "tcp://127.0.0.1:1", "--pid-file", dir).want(t, exitFailed, "pid file")
 }
 
-func TestWorkerFindsItsSchedulerInTheEnvironment(t *testing.T) {
+func TestWorker_SchedulerFromEnvironment(t *testing.T) {
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none")
 	address := s.says(t, "Scheduler at:")
 	w := begin(t, environ(t, "DASK_SCHEDULER_ADDRESS="+address), "worker", "--worker-class=threadpool", "--nthreads=1")
@@ -188,7 +188,7 @@ func TestWorkerFindsItsSchedulerInTheEnvironment(t *testing.T) {
 }
 
 // Shutting down a cluster must not leave workers to clean up.
-func TestWorkersEndWithTheirCluster(t *testing.T) {
+func TestWorker_ExitsWithCluster(t *testing.T) {
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none")
 	address := s.says(t, "Scheduler at:")
 	w := begin(t, environ(t), "worker", address, "--worker-class=threadpool", "--nthreads=1")
@@ -198,7 +198,7 @@ func TestWorkersEndWithTheirCluster(t *testing.T) {
 	w.ends(t)
 }
 
-func TestAWorkerWithoutASchedulerEndsWithAnError(t *testing.T) {
+func TestWorker_FailsWithoutScheduler(t *testing.T) {
 	for _, class := range []string{"threadpool", "subprocess"} {
 		command(t, environ(t), "worker", "tcp://127.0.0.1:1", "--worker-class", class, "--death-timeout=200ms").
 			want(t, exitFailed, class+" worker failed to join scheduler tcp://127.0.0.1:1 within 200ms")
@@ -207,7 +207,7 @@ func TestAWorkerWithoutASchedulerEndsWithAnError(t *testing.T) {
 		exitFailed, `did you mean "threadpool"?`)
 }
 
-func TestAWorkerReportsThatItIsWaitingForItsScheduler(t *testing.T) {
+func TestWorker_ReportsWaitForScheduler(t *testing.T) {
 	var workers []*running
 	for _, class := range []string{"threadpool", "subprocess"} {
 		workers = append(workers, begin(t, environ(t),
@@ -219,7 +219,7 @@ func TestAWorkerReportsThatItIsWaitingForItsScheduler(t *testing.T) {
 	}
 }
 
-func TestAnInterruptDuringTheStartIsNoFailureOfAWorker(t *testing.T) {
+func TestWorker_InterruptDuringStart(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	out := new(transcript)
@@ -227,11 +227,11 @@ func TestAnInterruptDuringTheStartIsNoFailureOfAWorker(t *testing.T) {
 	result{code, out.String(), ""}.want(t, exitFailed, "Error: interrupted during cluster startup\n")
 }
 
-func TestASchedulerThatNobodyCouldReachDoesNotStart(t *testing.T) {
+func TestScheduler_RejectsInproc(t *testing.T) {
 	command(t, environ(t), "scheduler", "--protocol=inproc").want(t, exitFailed, "only works within one process")
 }
 
-func TestASchedulerOnATakenPortFails(t *testing.T) {
+func TestScheduler_PortInUse(t *testing.T) {
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none")
 	address := s.says(t, "Scheduler at:")
 	port := address[strings.LastIndex(address, ":")+1:]
@@ -240,7 +240,7 @@ func TestASchedulerOnATakenPortFails(t *testing.T) {
 }
 
 // The scheduler is stopped by a client request.
-func TestClusterEndsWithItsScheduler(t *testing.T) {
+func TestCluster_ExitsWithScheduler(t *testing.T) {
 	r := begin(t, environ(t), "--no-processes", "--n-workers=1", "--dashboard-address=none", "--log-level=error")
 	address := r.says(t, "Scheduler at:")
 	r.says(t, "Interrupt (Ctrl-C)")
@@ -258,7 +258,7 @@ func TestClusterEndsWithItsScheduler(t *testing.T) {
 }
 
 // A task that no worker can satisfy fails with an explanation, or waits if so configured.
-func TestUnsatisfiableTasksFailOrWait(t *testing.T) {
+func TestCluster_UnsatisfiableTasks(t *testing.T) {
 	for name, c := range map[string]struct {
 		choice string
 		waits  bool
@@ -293,7 +293,7 @@ func TestUnsatisfiableTasksFailOrWait(t *testing.T) {
 	}
 }
 
-func TestACommandSaysHowToConnect(t *testing.T) {
+func TestConnectHint_Printed(t *testing.T) {
 	protocols, err := comm.NewSet(comm.TCP())
 	if err != nil {
 		t.Fatal(err)
@@ -313,7 +313,7 @@ or from Python (on other machines, set the same GDASK_TOKEN):
 	}
 }
 
-func TestHowToConnectIsPossible(t *testing.T) {
+func TestConnectHint_MatchesSecurity(t *testing.T) {
 	protocols, err := comm.NewSet(comm.TCP(), comm.TLS(), comm.Unix(),
 		comm.NewTransport("plugin", comm.TCP()), comm.NewTransport("secure", comm.TLS()))
 	if err != nil {
@@ -352,7 +352,7 @@ func TestHowToConnectIsPossible(t *testing.T) {
 
 // A `dask scheduler` command line from a unit file or image must also work with `gdask
 // scheduler`.
-func TestFlagsOfDasksScheduler(t *testing.T) {
+func TestScheduler_DaskFlags(t *testing.T) {
 	s := begin(t, environ(t), "scheduler", "--port=0", "--no-dashboard", "--no-show", "--use-xheaders", "true",
 		"--no-jupyter", "--preload=true", "--preload-argv=x")
 	s.says(t, "Scheduler at:")
@@ -373,7 +373,7 @@ func TestFlagsOfDasksScheduler(t *testing.T) {
 // burst prevents the compiler from optimizing away the allocation.
 var burst []byte
 
-func TestCommandsGiveMemoryBackToTheSystem(t *testing.T) {
+func TestCommands_ReleaseMemory(t *testing.T) {
 	for name, args := range map[string][]string{
 		"scheduler": {"scheduler", "--port=0", "--dashboard-address=none"},
 		"cluster":   {"--no-processes", "--n-workers=1", "--dashboard-address=none", "--memory-limit=0"},

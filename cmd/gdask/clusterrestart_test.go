@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/testgate"
 )
 
-func TestAClusterWithAStateDirectorySurvivesSIGKILLAndSIGTERM(t *testing.T) {
+func TestCluster_StateSurvivesSignals(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
 	defer cancel()
 
@@ -73,7 +73,7 @@ func TestAClusterWithAStateDirectorySurvivesSIGKILLAndSIGTERM(t *testing.T) {
 	}
 }
 
-func TestJournalSettingsApplyOnlyWhereTheyCan(t *testing.T) {
+func TestJournal_SettingsScope(t *testing.T) {
 	states := t.TempDir()
 	file := write(t, "state.yaml", fmt.Sprintf("scheduler: {state-directory: %q}", states))
 

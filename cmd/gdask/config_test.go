@@ -19,7 +19,7 @@ func write(t *testing.T, name, text string) string {
 	return path
 }
 
-func TestConfigPrintTellsWhereEachKeyCameFrom(t *testing.T) {
+func TestConfigPrint_ShowsSources(t *testing.T) {
 	file := write(t, "my.yaml", "cluster:\n  n-workers: 3\nplugins:\n  worker:\n    demo:\n      config: {password: hunter2}\n")
 	r := command(t, environ(t, "GDASK_LOG_LEVEL=info", "DASK_DISTRIBUTED__SCHEDULER__ALLOWED_FAILURES=7"), "config", "print", "--config", file)
 	r.want(t, exitOK)
@@ -38,14 +38,14 @@ func TestConfigPrintTellsWhereEachKeyCameFrom(t *testing.T) {
 	}
 }
 
-func TestConfigPrintReadsFlagsAfterFiles(t *testing.T) {
+func TestConfigPrint_FlagsOverrideFiles(t *testing.T) {
 	first := write(t, "a.yaml", "log-level: info\n")
 	second := write(t, "b.yaml", "log-level: debug\n")
 	command(t, environ(t), "config", "print", "--config", first, "--config", second).want(t, exitOK, "log-level: debug")
 	command(t, environ(t), "config", "print", "--config", "/no/such/file.yaml").want(t, exitFailed, "/no/such/file.yaml")
 }
 
-func TestConfigCheckExplainsMistakes(t *testing.T) {
+func TestConfigCheck_ExplainsErrors(t *testing.T) {
 	command(t, environ(t), "config", "check").want(t, exitOK, "configuration is valid\n")
 
 	for name, c := range map[string]struct{ yaml, says string }{
@@ -66,7 +66,7 @@ func TestConfigCheckExplainsMistakes(t *testing.T) {
 }
 
 // Only the plugin itself can validate its configuration.
-func TestConfigCheckAsksPlugins(t *testing.T) {
+func TestConfigCheck_QueriesPlugins(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -101,7 +101,7 @@ func withDemo(t *testing.T, config string) (path string) {
 		"worker-class: demo\nplugins:\n  worker:\n    demo:\n      cmd: "+self+"\n      env: {"+pluginEnv+": 1.2.3}\n      config:\n"+config)
 }
 
-func TestConfigurationsOfPluginsAreReadLikeGdasksOwnKeys(t *testing.T) {
+func TestPluginConfig_ParsedLikeBuiltinKeys(t *testing.T) {
 	for _, config := range []string{
 		"buffer: 1.5MiB", "buffer: 100", "idle_wait: 2 minutes", "idle-wait: 0.5", "cpus: 0", `cpus: "0,1"`,
 		"cpus: [0, '1']", "files: 4k", "files: 64KiB", "Names: {a: 5}",
@@ -111,7 +111,7 @@ func TestConfigurationsOfPluginsAreReadLikeGdasksOwnKeys(t *testing.T) {
 	}
 }
 
-func TestTheSchemaKnowsTheInstalledPlugins(t *testing.T) {
+func TestConfigSchema_InstalledPlugins(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "gdask-plugin-comm-mute"), []byte("#!/bin/sh\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -126,7 +126,7 @@ func TestTheSchemaKnowsTheInstalledPlugins(t *testing.T) {
 		"omits the configuration of plugins: ", "did you mean cluster?", `"n-workers"`)
 }
 
-func TestTextsInConfigurationsOfPluginsStayAsTheyWereTyped(t *testing.T) {
+func TestPluginConfig_PreservesStrings(t *testing.T) {
 	for _, text := range []string{"3.10", "007", "1e3", "no", "True", "2026-01-01", "None", "12_000"} {
 		says := `: there is no model "` + text + `"`
 		command(t, environ(t), "config", "check", "--config", withDemo(t, "        model: "+text+"\n")).want(t, exitFailed, "config.model"+says)
@@ -136,7 +136,7 @@ func TestTextsInConfigurationsOfPluginsStayAsTheyWereTyped(t *testing.T) {
 }
 
 // Line numbers are also reported when the cluster is started without a prior check.
-func TestAllMistakesInTheConfigurationOfAPluginHaveALine(t *testing.T) {
+func TestPluginConfig_ErrorsHaveLines(t *testing.T) {
 	path := withDemo(t, `        model: x.bin
         buffer: 64 XB
         idle-wait: -5s
@@ -154,7 +154,7 @@ func TestAllMistakesInTheConfigurationOfAPluginHaveALine(t *testing.T) {
 	}
 }
 
-func TestLogMessagesGoToTheConfiguredFile(t *testing.T) {
+func TestConfig_LogFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "gdask.log")
 	r := begin(t, environ(t), "--no-processes", "--n-workers=1", "--dashboard-address=none", "--log-level=info", "--log-file", path)
 	r.says(t, "Scheduler at:")

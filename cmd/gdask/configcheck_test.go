@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestCheckAsksTheSystemOfTheManager uses fake Slurm commands that respond like the real ones.
-func TestCheckAsksTheSystemOfTheManager(t *testing.T) {
+// TestConfigCheck_QueriesBatchSystem uses fake Slurm commands that respond like the real ones.
+func TestConfigCheck_QueriesBatchSystem(t *testing.T) {
 	programs := t.TempDir()
 	for name, script := range map[string]string{
 		"sbatch": "case \" $* \" in *mem-per-cpu*) echo 'sbatch: fatal: --mem and --mem-per-cpu are mutually exclusive.' >&2; exit 1;; esac",
@@ -33,7 +33,7 @@ func TestCheckAsksTheSystemOfTheManager(t *testing.T) {
 	command(t, environ(t), "config", "check", bad).want(t, exitOK, "valid", "mutually exclusive") // the cause is uncertain
 }
 
-func TestCheckFindsWrongVariables(t *testing.T) {
+func TestConfigCheck_InvalidEnvVars(t *testing.T) {
 	for _, c := range []string{"check", "print"} {
 		command(t, append(environ(t), "GDASK_N_WORKERS=3"), "config", c).want(t, exitFailed,
 			"did you mean GDASK_CLUSTER__N_WORKERS?")

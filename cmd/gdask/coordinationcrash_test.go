@@ -120,7 +120,7 @@ func (c *contenders) takeTurns(ctx context.Context, client *gdask.Client, kind i
 	}
 }
 
-func TestQueuesAndLocksRunThroughKillsOfTheScheduler(t *testing.T) {
+func TestCoordination_SurvivesSchedulerKills(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
 	defer cancel()
 
@@ -156,7 +156,7 @@ func TestQueuesAndLocksRunThroughKillsOfTheScheduler(t *testing.T) {
 	}
 }
 
-func TestDeadlinesAndLostLocksInAnOutage(t *testing.T) {
+func TestCoordination_OutageDeadlinesAndLostLocks(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 	check := func(err error) {

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/settings"
 )
 
-func TestDeprecatedKeysWorkAndWarn(t *testing.T) {
+func TestDeprecated_Keys(t *testing.T) {
 	file := write(t, "old.yaml", "cluster: {ip: 127.0.0.2, diagnostics-port: 8788, start: true, dashboard: true}\n")
 	var out bytes.Buffer
 	a := &app{out: &out, err: &out, files: []string{file}}
@@ -31,7 +31,7 @@ func TestDeprecatedKeysWorkAndWarn(t *testing.T) {
 	}
 }
 
-func TestDeprecatedFlagsWorkAndWarn(t *testing.T) {
+func TestDeprecated_Flags(t *testing.T) {
 	var out bytes.Buffer
 	a := &app{out: &out, err: &out}
 	cmd := a.clusterCommand()

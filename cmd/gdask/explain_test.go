@@ -11,7 +11,7 @@ import (
 
 // One-shot commands do not wait for a scheduler to come up. They must return long before
 // their --timeout, which exceeds the test's own timeout.
-func TestCommandsFailWhenNobodyListens(t *testing.T) {
+func TestCommands_NoScheduler(t *testing.T) {
 	const address = "tcp://127.0.0.1:1" // another process could take a recently freed port
 	file := write(t, "scheduler.json", `{"address": "`+address+`"}`)
 
@@ -27,7 +27,7 @@ func TestCommandsFailWhenNobodyListens(t *testing.T) {
 		exitFailed, "scheduler file "+file, stays)
 }
 
-func TestMalformedAddressesAreNotTried(t *testing.T) {
+func TestCommands_MalformedAddress(t *testing.T) {
 	for address, problem := range map[string]string{
 		"tcp://host:87x6": `address "host:87x6": port "87x6" must be a number`,
 		"host:87x6":       `address "host:87x6": port "87x6" must be a number`,
@@ -43,7 +43,7 @@ func TestMalformedAddressesAreNotTried(t *testing.T) {
 	}
 }
 
-func TestExplainAndDumpAskTheScheduler(t *testing.T) {
+func TestCommands_ExplainAndDump(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "scheduler.json")
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file)

@@ -10,7 +10,7 @@ import (
 )
 
 // Every `gdask worker` flag should have an equivalent in `gdask`.
-func TestTheClusterHasTheFlagsOfWorkers(t *testing.T) {
+func TestFlags_ClusterHasWorkerFlags(t *testing.T) {
 	others := map[string]string{
 		"nworkers":        "--n-workers",
 		"nthreads":        "--threads-per-worker",
@@ -39,7 +39,7 @@ func TestTheClusterHasTheFlagsOfWorkers(t *testing.T) {
 	}
 }
 
-func TestHelpNamesADefaultOnce(t *testing.T) {
+func TestHelp_ShowsDefaultOnce(t *testing.T) {
 	for _, of := range []string{"adapt", "report", "profile"} {
 		r := command(t, environ(t), of, "--help")
 		r.want(t, exitOK, "--timeout duration")
@@ -49,7 +49,7 @@ func TestHelpNamesADefaultOnce(t *testing.T) {
 	}
 }
 
-func TestFlagsSetTheirKeys(t *testing.T) {
+func TestFlags_SetKeys(t *testing.T) {
 	a := &app{environ: environ(t)}
 	f := a.clusterCommand().Flags()
 

@@ -34,7 +34,7 @@ func checkCleanedUp(t *testing.T, pidFile string, worker int) {
 }
 
 // When a terminal or SSH session closes, both the shell and the terminal send SIGHUP.
-func TestAHangUpEndsAClusterInOrder(t *testing.T) {
+func TestHangup_GracefulShutdown(t *testing.T) {
 	c, pidFile, worker := startWithPidFile(t, func(*exec.Cmd) {})
 	if err := syscall.Kill(worker, syscall.SIGHUP); err != nil { // as a logout may do
 		t.Fatal(err)
@@ -51,7 +51,7 @@ func TestAHangUpEndsAClusterInOrder(t *testing.T) {
 	checkCleanedUp(t, pidFile, worker)
 }
 
-func TestNohupKeepsAClusterRunning(t *testing.T) {
+func TestHangup_Nohup(t *testing.T) {
 	c, pidFile, worker := startWithPidFile(t, func(cmd *exec.Cmd) { // mimic nohup
 		cmd.Args = append([]string{"sh", "-c", `trap "" HUP; exec "$0" "$@"`, cmd.Path}, cmd.Args[1:]...)
 		cmd.Path = "/bin/sh"
@@ -73,7 +73,7 @@ func TestNohupKeepsAClusterRunning(t *testing.T) {
 }
 
 // In `gdask | tee log`, tee may exit first.
-func TestAClusterWhoseOutputNobodyReadsEndsInOrder(t *testing.T) {
+func TestHangup_ClosedOutput(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

@@ -43,7 +43,7 @@ func connectTo(t *testing.T, ctx context.Context, c *child) (*gdask.Client, func
 	}
 }
 
-func TestTheOnlyWorkerIsReplacedForALeakWithoutLosingResults(t *testing.T) {
+func TestHealth_LeakReplacementKeepsResults(t *testing.T) {
 	t.Parallel() // it mostly waits
 
 	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
@@ -87,7 +87,7 @@ func TestTheOnlyWorkerIsReplacedForALeakWithoutLosingResults(t *testing.T) {
 }
 
 // The worker runs in the killed process, so no gdask code is left to clean up.
-func TestSpillFilesDoNotOutliveAKilledWorker(t *testing.T) {
+func TestHealth_KilledWorkerLeavesNoSpillFiles(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 
@@ -113,7 +113,7 @@ func TestSpillFilesDoNotOutliveAKilledWorker(t *testing.T) {
 	runtime.KeepAlive(scattered)
 }
 
-func TestStopReachesAWorkerThatIsStartingAgain(t *testing.T) {
+func TestStop_RestartingWorker(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 

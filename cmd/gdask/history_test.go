@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-func TestHistoryErrorsAndCheckOfARunningCluster(t *testing.T) {
+func TestCommands_HistoryErrorsAndCheck(t *testing.T) {
 	logFile := t.TempDir() + "/log"
 	r := begin(t, environ(t), "--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none", "--no-processes",
 		"--log-level=info", "--log-format=json", "--log-file", logFile)

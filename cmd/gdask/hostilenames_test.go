@@ -46,7 +46,7 @@ func wantSafe(t *testing.T, what, text string) {
 	}
 }
 
-// withoutHostileNames lists the commands that TestEveryCommandEscapesNames does not run, and why.
+// withoutHostileNames lists the commands that TestCommands_EscapeNames does not run, and why.
 var withoutHostileNames = map[string]string{
 	"gdask bench":          "prints only measurements of its own tasks",
 	"gdask chaos":          "prints only a report on its own tasks",
@@ -171,7 +171,7 @@ func (h *hostileCluster) calls(t *testing.T) []hostileCall {
 	}
 }
 
-func TestEveryCommandEscapesNames(t *testing.T) {
+func TestCommands_EscapeNames(t *testing.T) {
 	h := startHostileCluster(t)
 	watch := begin(t, environ(t), "status", h.address, "--watch")
 	calls := h.calls(t)

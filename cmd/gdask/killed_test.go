@@ -57,7 +57,7 @@ func busyCluster(t *testing.T, ctx context.Context, flags ...string) (c *child, 
 
 // After the command is killed with SIGKILL, the client gets a typed error, and the worker
 // and cluster manager processes exit.
-func TestKilledClusterLeavesNothing(t *testing.T) {
+func TestCluster_KillLeaksNothing(t *testing.T) {
 	ownProcess := write(t, "process.yaml", "plugins: {cluster: {subprocess: {run: process}}}")
 	for name, flags := range map[string][]string{
 		"local":                   nil,
@@ -154,7 +154,7 @@ func parentOf(t *testing.T, pid int) int {
 }
 
 // A job completes correctly if the command is suspended and resumed while it runs.
-func TestStoppedClusterGoesOn(t *testing.T) {
+func TestCluster_SuspendAndResume(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 
@@ -181,7 +181,7 @@ func TestStoppedClusterGoesOn(t *testing.T) {
 
 // A job completes correctly, and nothing leaks, if both worker processes are killed while
 // it runs.
-func TestKilledWorkersWhileBusy(t *testing.T) {
+func TestCluster_BusyWorkersKilled(t *testing.T) {
 	testprofile.EnablePolicies(t) // replacements steal tasks
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -55,7 +55,7 @@ func installCommand(t *testing.T) {
 	t.Setenv("PATH", directory+string(filepath.ListSeparator)+os.Getenv("PATH"))
 }
 
-func TestASchedulerOnKubernetesSurvivesTheEndOfItsPod(t *testing.T) {
+func TestManifests_SchedulerSurvivesPodLoss(t *testing.T) {
 	installCommand(t)
 	k := kubernetestest.Start(t, 4)
 	k.StartControllers()
@@ -109,7 +109,7 @@ spec: {capacity: {storage: 1Gi}, accessModes: [ReadWriteOnce], hostPath: {path: 
 	}
 }
 
-func TestAClusterOnKubernetesMayStartItsWorkers(t *testing.T) {
+func TestManifests_ClusterCanStartWorkers(t *testing.T) {
 	k := kubernetestest.Start(t, 1)
 	file := manifests(t, "autoscaling.yaml", freePort(t), t.TempDir())
 	k.Kubectl("apply", "--validate=strict", "--filename="+file)
@@ -143,7 +143,7 @@ func TestAClusterOnKubernetesMayStartItsWorkers(t *testing.T) {
 	command(t, env, "config", "check", write(t, "cluster.yaml", first.Data["cluster.yaml"])).want(t, exitOK)
 }
 
-func TestTheImageInstallsCACertificatesAsRoot(t *testing.T) {
+func TestImage_InstallsCACertificatesAsRoot(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(checkout(t), "examples", "Containerfile"))
 	if err != nil {
 		t.Fatal(err)

@@ -22,7 +22,7 @@ func (m mistake) check(t *testing.T) {
 	}
 }
 
-func TestTypicalMistakesNameTheLineAndTheRemedy(t *testing.T) {
+func TestConfigErrors_Common(t *testing.T) {
 	for _, m := range []mistake{
 		{"a line that is indented too much", "cluster:\n  name: x\n    n-workers: 4\n",
 			`cluster.yaml:3: inconsistent indentation; indent all keys of a mapping by the same number of spaces`},
@@ -96,7 +96,7 @@ func TestTypicalMistakesNameTheLineAndTheRemedy(t *testing.T) {
 	}
 }
 
-func TestMistakesInPluginsAndAddressesNameTheLineAndTheRemedy(t *testing.T) {
+func TestConfigErrors_PluginsAndAddresses(t *testing.T) {
 	const noCertificates = "TLS requires certificates, but none are configured; set distributed.comm.tls.ca-file and the related options, " +
 		"or generate certificates for a local cluster with --security, security: true in a config file, or security.Temporary in Go"
 	for _, m := range []mistake{
@@ -174,7 +174,7 @@ func TestMistakesInPluginsAndAddressesNameTheLineAndTheRemedy(t *testing.T) {
 	}
 }
 
-func TestMistakesOfDaskUsersNameTheLineAndTheRemedy(t *testing.T) {
+func TestConfigErrors_DaskUsers(t *testing.T) {
 	for _, m := range []mistake{
 		{"no colon after a key", "cluster:\n  n-workers 4\n", `cluster.yaml:1: cluster is "n-workers 4"; add a colon after the key, as in n-workers: 4`},
 		{"pools below the cluster", "cluster:\n  pools:\n    gpu: {n-workers: 1}\n",
@@ -202,7 +202,7 @@ func TestMistakesOfDaskUsersNameTheLineAndTheRemedy(t *testing.T) {
 }
 
 // Machine-specific errors found by the check also prevent startup, with similar messages.
-func TestTheStartNamesTheSameKeysAsTheCheck(t *testing.T) {
+func TestConfigErrors_StartMatchesCheck(t *testing.T) {
 	for file, says := range map[string]string{
 		"cluster:\n  host: 198.51.100.1\n":                                       `cluster.host: "198.51.100.1" is not an address of this machine`,
 		"cluster:\n  dashboard-address: 198.51.100.1:8787\n":                     `cluster.dashboard-address: "198.51.100.1" is not an address`,
@@ -218,7 +218,7 @@ func TestTheStartNamesTheSameKeysAsTheCheck(t *testing.T) {
 }
 
 // A flag that applies to all pools has no effect if every pool overrides it.
-func TestFlagsThatNoPoolTakesAreRefused(t *testing.T) {
+func TestFlags_RejectsUnusedByPools(t *testing.T) {
 	path := write(t, "cluster.yaml", "pools:\n  cpu: {n-workers: 2, adapt: 1:4}\n")
 	command(t, environ(t), "--config", path, "--n-workers=3").want(t, exitFailed,
 		"--n-workers has no effect because every pool overrides it", "pools.cpu.n-workers")
@@ -226,12 +226,12 @@ func TestFlagsThatNoPoolTakesAreRefused(t *testing.T) {
 		"pools.cpu.adapt")
 }
 
-func TestAnAdaptRangeHasItsMinimumFirst(t *testing.T) {
+func TestFlags_AdaptRangeOrder(t *testing.T) {
 	command(t, environ(t), "--adapt=5:1").want(t, exitFailed, "--adapt is 5:1, but the minimum must come first; use 1:5")
 }
 
 // Such a cluster can start, so this is a note and not an error.
-func TestTheCheckSaysWhenWorkersMayUseMoreMemoryThanThereIs(t *testing.T) {
+func TestConfigCheck_MemoryOvercommit(t *testing.T) {
 	const note = ":4: pools.a.memory-limit: worker memory limits total "
 	path := write(t, "cluster.yaml", "pools:\n  a:\n    n-workers: 2\n    memory-limit: 0.5\n  b:\n    n-workers: 1\n    memory-limit: 0.4\n")
 	if r := command(t, environ(t), "config", "check", path); r.code != exitOK || strings.Count(r.err, note) != 1 {

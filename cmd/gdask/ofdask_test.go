@@ -6,9 +6,9 @@ import (
 	"testing"
 )
 
-// TestDasksFilesNeverKeepAClusterFromStarting uses invalid values that are only detected
+// TestDaskConfig_NeverBlocksStart uses invalid values that are only detected
 // at startup.
-func TestDasksFilesNeverKeepAClusterFromStarting(t *testing.T) {
+func TestDaskConfig_NeverBlocksStart(t *testing.T) {
 	const certificates = "distributed: {comm: {tls: {ca-file: /missing.pem, scheduler: {cert: /missing.pem}, worker: {cert: /missing.pem}}}}"
 	start := func(file string, flags ...string) result {
 		env := environ(t)

@@ -29,7 +29,7 @@ func freePort(t *testing.T) string {
 }
 
 // A proxy that serves the cluster under a path forwards dashboard, worker and client traffic.
-func TestAClusterIsReachableThroughOnePortAndAProxy(t *testing.T) {
+func TestCluster_SinglePortBehindProxy(t *testing.T) {
 	port := freePort(t)
 	s := begin(t, environ(t), "scheduler", "--protocol=ws", "--port="+port, "--dashboard-address=:"+port)
 	if address := s.says(t, "Scheduler at:"); address != "ws://127.0.0.1:"+port {

@@ -12,7 +12,7 @@ import (
 )
 
 // Operating a local cluster requires only its name.
-func TestARunningClusterIsOperatedByItsName(t *testing.T) {
+func TestOperate_ByClusterName(t *testing.T) {
 	name := fmt.Sprint("operated-", os.Getpid()) // other tests may be running on this machine
 	r := begin(t, environ(t), "--name", name,
 		"--n-workers=2", "--threads-per-worker=1", "--dashboard-address=none", "--no-processes", "--log-level=error")
@@ -60,7 +60,7 @@ func TestARunningClusterIsOperatedByItsName(t *testing.T) {
 
 // A scheduler that accepts connections but never responds is reported as a timeout, not
 // as a missing cluster.
-func TestATimeoutHasItsOwnExitCode(t *testing.T) {
+func TestOperate_TimeoutExitCode(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -69,6 +69,6 @@ func TestATimeoutHasItsOwnExitCode(t *testing.T) {
 	command(t, environ(t), "status", "tcp://"+ln.Addr().String(), "--timeout=300ms").want(t, operate.ExitTimeout, "--timeout")
 }
 
-func TestTheVersionIsAFlagToo(t *testing.T) {
+func TestVersion_Flag(t *testing.T) {
 	command(t, environ(t), "--version").want(t, exitOK, "gdask "+versionText())
 }

@@ -97,7 +97,7 @@ func withDeadline(socket *os.File) (net.Conn, error) {
 
 // Another user can listen on the address of a scheduler that has exited. Workers that
 // registered there would run that user's code.
-func TestWorkersDoNotRegisterWithAnotherUser(t *testing.T) {
+func TestOtherUser_WorkerDoesNotRegister(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Log("only root can listen as another user, so nothing is checked")
 		return
@@ -141,7 +141,7 @@ func TestWorkersDoNotRegisterWithAnotherUser(t *testing.T) {
 }
 
 // The server could relay the proof to one of this user's clusters.
-func TestThisUsersTokenIsNotProvedToAnotherUser(t *testing.T) {
+func TestOtherUser_GetsNoTokenProof(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Log("only root can listen as another user, so nothing is checked")
 		return
@@ -218,7 +218,7 @@ func ask(ctx context.Context, uid int, address string, o *security.Options, op s
 	return c.CallRaw(m)
 }
 
-func TestOtherUsersOfTheMachineCannotUseACluster(t *testing.T) {
+func TestOtherUser_CannotUseCluster(t *testing.T) {
 	token := security.Options{Token: "the token of this test"}
 	r := begin(t, environ(t, security.TokenEnv+"="+token.Token),
 		"--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none")
@@ -275,7 +275,7 @@ func TestOtherUsersOfTheMachineCannotUseACluster(t *testing.T) {
 
 // In a user namespace, all unmapped users share one ID. A cluster running under that ID
 // must not mistake them for its own user.
-func TestUsersWithoutAnIDInTheNamespaceAreUnknown(t *testing.T) {
+func TestOtherUser_UnmappedUID(t *testing.T) {
 	nobody := strings.Fields("unshare --user --map-user=65534 --map-group=65534")
 	if out, err := exec.Command(nobody[0], append(nobody[1:], "true")...).CombinedOutput(); err != nil {
 		t.Logf("nothing is checked, since this machine allows no user namespaces: %v %s", err, out)
@@ -322,7 +322,7 @@ func checkSecrecy(t *testing.T, pid, token string) {
 	}
 }
 
-func TestWorkersAndClientsFindTheTokenInTheSchedulerFile(t *testing.T) {
+func TestToken_FromSchedulerFile(t *testing.T) {
 	file := t.TempDir() + "/scheduler.json"
 	s := begin(t, environ(t, security.TokenEnv+"=the token of this test"),
 		"scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file)

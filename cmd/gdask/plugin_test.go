@@ -37,7 +37,7 @@ func demoPlugin(t *testing.T, dir, name string) string {
 	return path
 }
 
-func TestPluginListShowsWhichPluginsCanBeUsed(t *testing.T) {
+func TestPluginList_ShowsUsability(t *testing.T) {
 	dir := t.TempDir()
 	path := demoPlugin(t, dir, "demo")
 	demoPlugin(t, dir, "threadpool")
@@ -70,7 +70,7 @@ func TestPluginListShowsWhichPluginsCanBeUsed(t *testing.T) {
 }
 
 // The plugin list, the configuration check and cluster startup all report the same error.
-func TestWhyAPluginDoesNotStartIsToldEverywhere(t *testing.T) {
+func TestPlugin_StartErrorReported(t *testing.T) {
 	dir := t.TempDir()
 	for name, c := range map[string]struct{ text, want string }{
 		"crash":   {"#!/bin/sh\necho cannot find libcuda.so >&2\nexit 3\n", "exited before the handshake (exit code 3)"},
@@ -94,7 +94,7 @@ func TestWhyAPluginDoesNotStartIsToldEverywhere(t *testing.T) {
 	}
 }
 
-func TestTheVersionOfAPluginIsShownWhileItRuns(t *testing.T) {
+func TestPlugin_ShowsRunningVersion(t *testing.T) {
 	dir := t.TempDir()
 	demoPlugin(t, dir, "demo")
 
@@ -110,13 +110,13 @@ func TestTheVersionOfAPluginIsShownWhileItRuns(t *testing.T) {
 	command(t, environ(t, commandEnv+"=1"), append(cluster, "status")...).want(t, exitOK, "demo 1.2.3")
 }
 
-func TestPluginListDoesNotWaitForWhatAPluginHasStarted(t *testing.T) {
+func TestPluginList_DoesNotWaitForChildren(t *testing.T) {
 	dir := t.TempDir() // the child exits when this is removed
 	script(t, dir, "demo", demo+"'\nwhile [ -e '"+dir+"' ]; do sleep 0.1; done &\n: '")
 	command(t, environ(t), "plugin", "list", "--plugin-dir", dir).want(t, exitOK, "is not a handshake")
 }
 
-func TestPluginInspectPrintsWhatThePluginSaysOfItself(t *testing.T) {
+func TestPluginInspect_PrintsDescription(t *testing.T) {
 	dir := t.TempDir()
 	path := demoPlugin(t, dir, "demo")
 	script(t, dir, "mute", "no handshake")
@@ -131,7 +131,7 @@ func TestPluginInspectPrintsWhatThePluginSaysOfItself(t *testing.T) {
 	command(t, environ(t), "plugin", "inspect", "mute", "--plugin-dir", dir).want(t, exitFailed, "is not a handshake")
 }
 
-func TestPluginVerifyPrintsTheChecksum(t *testing.T) {
+func TestPluginVerify_PrintsChecksum(t *testing.T) {
 	dir := t.TempDir()
 	path := script(t, dir, "demo", demo)
 	r := command(t, environ(t), "plugin", "verify", "demo", "--plugin-dir", dir)
@@ -147,7 +147,7 @@ func TestPluginVerifyPrintsTheChecksum(t *testing.T) {
 	command(t, environ(t), "plugin", "verify", "subprocess").want(t, exitOK, "is built in")
 }
 
-func TestPluginTestOfABuiltinClass(t *testing.T) {
+func TestPluginTest_BuiltinClass(t *testing.T) {
 	file := write(t, "c.yaml", "plugins: {worker: {python: {cmd: /no/such/python}}}")
 	r := command(t, environ(t), "plugin", "test", "subprocess", "--config", file, "--run", "^(handshake|worker)/")
 	r.want(t, exitOK, "ok    handshake/health", "ok    worker/cancel", "no Python tasks were run", "/no/such/python",
@@ -157,7 +157,7 @@ func TestPluginTestOfABuiltinClass(t *testing.T) {
 	}
 }
 
-func TestPluginTestOfAFileThatIsNoPlugin(t *testing.T) {
+func TestPluginTest_NonPluginFile(t *testing.T) {
 	dir := t.TempDir()
 	path := script(t, dir, "demo", demo)
 	r := command(t, environ(t), "plugin", "test", path, "--run", "^static/|handshake/line")
@@ -171,7 +171,7 @@ func TestPluginTestOfAFileThatIsNoPlugin(t *testing.T) {
 		"--plugin-dir")
 }
 
-func TestPluginTestHidesSecrets(t *testing.T) {
+func TestPluginTest_HidesSecrets(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "gdask-plugin-worker-demo"), []byte("#!/bin/sh\necho \"login $DB_PASSWORD\" >&2\n"), 0o755); err != nil {
 		t.Fatal(err)
@@ -183,7 +183,7 @@ func TestPluginTestHidesSecrets(t *testing.T) {
 	r.want(t, exitFailed, "login <redacted>")
 }
 
-func TestPluginTestGivesThePluginItsSettings(t *testing.T) {
+func TestPluginTest_PassesSettings(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "gdask-plugin-worker-demo")
 	text := "#!/bin/sh\necho \"{\\\"version\\\": \\\"$VERSION\\\", \\\"name\\\": \\\"$1 $2\\\"}\"\n"

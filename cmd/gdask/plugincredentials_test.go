@@ -52,7 +52,7 @@ func installer(t *testing.T) (install func(env []string, args ...string) result,
 	}, filepath.Join(filepath.Dir(config), lockfile.Name)
 }
 
-func TestAPluginWithAQueryTokenIsReinstalledFromItsURL(t *testing.T) {
+func TestPluginInstall_QueryToken(t *testing.T) {
 	const far = "--platform=linux/s390x"
 	base := privateServer(t, map[string]string{
 		"/demo1": pluginText(t, "1.0.0"),
@@ -84,7 +84,7 @@ func TestAPluginWithAQueryTokenIsReinstalledFromItsURL(t *testing.T) {
 	}
 }
 
-func TestAPluginWithAPasswordIsReinstalledWithNetrc(t *testing.T) {
+func TestPluginInstall_PasswordFromNetrc(t *testing.T) {
 	base := privateServer(t, map[string]string{"/demo": pluginText(t, "1.0.0"), "/demo2": pluginText(t, "2.0.0")})
 	source := strings.Replace(base, "//", "//me:"+urlSecret+"@", 1) + "/demo"
 	install, lock := installer(t)
@@ -106,7 +106,7 @@ func TestAPluginWithAPasswordIsReinstalledWithNetrc(t *testing.T) {
 	install(second, source+"?v=2").want(t, exitOK, "/demo has changed", "installed worker/demo 2.0.0")
 }
 
-func TestALockFileWithASecretInstallsAndWarns(t *testing.T) {
+func TestPluginInstall_WarnsOfSecretInLockFile(t *testing.T) {
 	source := privateServer(t, map[string]string{"/demo": pluginText(t, "1.0.0")}) + "/demo?sig=" + urlSecret
 	env := environ(t)
 	discreet(t, env, "plugin", "install", source).want(t, exitOK)
@@ -132,7 +132,7 @@ func TestALockFileWithASecretInstallsAndWarns(t *testing.T) {
 	}
 }
 
-func TestMistypedAndMisplacedURLsAreRedacted(t *testing.T) {
+func TestPluginInstall_RedactsMalformedURLs(t *testing.T) {
 	env := environ(t)
 	for _, line := range []string{
 		"plugin install ftp://$", "plugin install https:/$", "plugin install $", "plugin install https://me:a/$", "plugin install 127.0.0.1/x?t=s3cr3t",

@@ -66,7 +66,7 @@ func names(t *testing.T, dir string) string {
 	return strings.Join(all, " ")
 }
 
-func TestAnInstalledPluginIsLockedAndUsed(t *testing.T) {
+func TestPluginInstall_LocksPlugin(t *testing.T) {
 	env := environ(t)
 	file := write(t, "any-name", pluginText(t, "1.2.3"))
 	r := command(t, env, "plugin", "install", file)
@@ -82,7 +82,7 @@ func TestAnInstalledPluginIsLockedAndUsed(t *testing.T) {
 	command(t, env, "run", "--worker-class=demo", "--n-workers=1", "--dashboard-address=none", "--", "true").want(t, exitOK)
 }
 
-func TestANewVersionTakesThePlaceOfOneThatRuns(t *testing.T) {
+func TestPluginInstall_ReplacesRunningVersion(t *testing.T) {
 	env := environ(t)
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.0.0"))).want(t, exitOK, "1.0.0")
 
@@ -101,7 +101,7 @@ func TestANewVersionTakesThePlaceOfOneThatRuns(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoUsablePluginIsNotInstalled(t *testing.T) {
+func TestPluginInstall_RejectsUnusable(t *testing.T) {
 	env := environ(t)
 	describes := func(kind, name string) string {
 		return fmt.Sprintf("#!/bin/sh\necho '{\"kind\": %q, \"name\": %q, \"version\": \"1.0.0\"}'\n", kind, name)
@@ -133,9 +133,9 @@ func TestWhatIsNoUsablePluginIsNotInstalled(t *testing.T) {
 	command(t, env, "plugin", "install", "./a", "./b", "--sha256=1").want(t, exitUsage, "must be 64 hexadecimal digits")
 }
 
-// TestTheLockFileBringsTheSamePluginsToAnotherMachine uses a server whose file changes
+// TestPluginInstall_FromLockFile uses a server whose file changes
 // during the test.
-func TestTheLockFileBringsTheSamePluginsToAnotherMachine(t *testing.T) {
+func TestPluginInstall_FromLockFile(t *testing.T) {
 	text := pluginText(t, "1.2.3")
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, text)
@@ -179,7 +179,7 @@ func TestTheLockFileBringsTheSamePluginsToAnotherMachine(t *testing.T) {
 	}
 }
 
-func TestTwoConfigurationsCanHaveVersionsOfTheirOwn(t *testing.T) {
+func TestPluginInstall_VersionPerConfig(t *testing.T) {
 	env := environ(t)
 	dir := t.TempDir()
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.0.0"))).want(t, exitOK)
@@ -202,7 +202,7 @@ func TestTwoConfigurationsCanHaveVersionsOfTheirOwn(t *testing.T) {
 	command(t, env, "--config", own, "plugin", "list").want(t, exitOK, "2.0.0    yes      ok")
 }
 
-func TestAStartRefusesAFileThatIsNotTheLockedOne(t *testing.T) {
+func TestPlugin_RejectsLockMismatch(t *testing.T) {
 	env := environ(t)
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.2.3"))).want(t, exitOK)
 	other := pluginText(t, "1.2.4")
@@ -227,7 +227,7 @@ func TestAStartRefusesAFileThatIsNotTheLockedOne(t *testing.T) {
 		"does not match plugins.worker.demo.checksum")
 }
 
-func TestPluginsAreRemovedWithTheirLock(t *testing.T) {
+func TestPluginRemove_UpdatesLockFile(t *testing.T) {
 	env := environ(t)
 	command(t, env, "plugin", "install", write(t, "p", pluginText(t, "1.2.3"))).want(t, exitOK)
 
@@ -248,7 +248,7 @@ func TestPluginsAreRemovedWithTheirLock(t *testing.T) {
 	command(t, env, "--config", named, "plugin", "remove", "demo").want(t, exitFailed, "plugins.worker.demo.cmd; remove that key")
 }
 
-func TestAnInterruptedDownloadLeavesNothing(t *testing.T) {
+func TestPluginInstall_InterruptedDownload(t *testing.T) {
 	began := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "#!/bin/sh\n")
@@ -269,7 +269,7 @@ func TestAnInterruptedDownloadLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestProgramsCanReadWhatWasInstalled(t *testing.T) {
+func TestPluginInstall_JSONOutput(t *testing.T) {
 	env := environ(t)
 	file := write(t, "p", pluginText(t, "1.2.3"))
 	sum := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(textOf(t, file))))
@@ -363,7 +363,7 @@ func moduleFiles(t *testing.T, module, version string) map[string]string {
 }
 
 // The module is in a subdirectory of a repository that has a tag and a later commit on a branch.
-func TestPluginsAreBuiltFromGoModules(t *testing.T) {
+func TestPluginInstall_GoModule(t *testing.T) {
 	repository := t.TempDir()
 	module := "example.com/plugins.git/examples/worker-demo"
 
@@ -446,7 +446,7 @@ func TestPluginsAreBuiltFromGoModules(t *testing.T) {
 	}
 }
 
-func TestAFolderWithAModuleIsBuilt(t *testing.T) {
+func TestPluginInstall_ModuleDirectory(t *testing.T) {
 	env := goEnviron(t)
 	dir := t.TempDir()
 	files := moduleFiles(t, "mine", "1.0.0")

@@ -22,7 +22,7 @@ func checkout(t *testing.T) string {
 }
 
 // The generated module must work unmodified and offline.
-func TestNewPluginsBuildAndConform(t *testing.T) {
+func TestPluginNew_BuildsAndConforms(t *testing.T) {
 	for _, c := range []struct{ kind, next, only, passed string }{
 		{"worker", "gdask --worker-class=shout", "^(static|handshake|config)/", "all 18 cases passed"},
 		{"comm", "gdask --protocol=shout", "^(static|handshake|config)/|^connections/bytes", "all 19 cases passed"},
@@ -101,7 +101,7 @@ func checkNewFiles(t *testing.T, dir string) {
 }
 
 // Without this warning, a name collision would not be reported until the plugin is used.
-func TestNewPluginSaysThatItsNameIsTaken(t *testing.T) {
+func TestPluginNew_NameTaken(t *testing.T) {
 	plugins := t.TempDir()
 	taken := filepath.Join(plugins, "gdask-plugin-worker-shout")
 	if err := os.WriteFile(taken, []byte("#!/bin/sh\n"), 0o700); err != nil {
@@ -115,7 +115,7 @@ func TestNewPluginSaysThatItsNameIsTaken(t *testing.T) {
 	command(t, env, "plugin", "verify", "./gdask-plugin-worker-shout").want(t, exitFailed, "expected a name, not a path")
 }
 
-func TestNewPluginWithoutACheckout(t *testing.T) {
+func TestPluginNew_WithoutCheckout(t *testing.T) {
 	t.Chdir(t.TempDir())
 	command(t, environ(t), "plugin", "new", "shout").want(t, exitOK, "go mod tidy")
 	mod, err := os.ReadFile("gdask-plugin-worker-shout/go.mod")
@@ -125,7 +125,7 @@ func TestNewPluginWithoutACheckout(t *testing.T) {
 	}
 }
 
-func TestNewPluginRefusesWrongNames(t *testing.T) {
+func TestPluginNew_InvalidName(t *testing.T) {
 	for _, c := range []struct {
 		args []string
 		says string
@@ -160,7 +160,7 @@ func TestNewPluginRefusesWrongNames(t *testing.T) {
 		exitFailed, "is not a gdask checkout")
 }
 
-func TestNewPluginKeepsWhatExists(t *testing.T) {
+func TestPluginNew_KeepsExistingFiles(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "go.mod")
 	if err := os.WriteFile(path, []byte("mine"), 0o600); err != nil {

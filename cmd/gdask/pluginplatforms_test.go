@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/sshtest"
 )
 
-func TestPluginsTravelWithTheClusterAndAreUpgraded(t *testing.T) {
+func TestPlugin_DistributionAndUpgrade(t *testing.T) {
 	hosts := sshtest.Start(t, 1)
 	env := environ(t)
 	t.Setenv("HOME", homeOf(env)) // clusters read the real environment
@@ -81,7 +81,7 @@ plugins:
 	r.close(t)
 }
 
-func TestBuildsForOtherPlatformsAreKept(t *testing.T) {
+func TestPluginInstall_KeepsOtherPlatforms(t *testing.T) {
 	const far = "linux/s390x"
 	env := environ(t)
 	build := write(t, "p", "\x7fELF\x02\x01\x01"+strings.Repeat("\x00", 9)+"\x02\x00\x16\x00\x01"+strings.Repeat("\x00", 100))
@@ -112,7 +112,7 @@ func TestBuildsForOtherPlatformsAreKept(t *testing.T) {
 	}
 }
 
-func TestAScriptThatNeedsOtherFilesIsNamedByCmd(t *testing.T) {
+func TestPlugin_MultiFileScriptUsesCmd(t *testing.T) {
 	script := write(t, "p", "#!/bin/sh\n. \"$(dirname \"$0\")/library\"\n")
 	command(t, environ(t), "plugin", "install", script).want(t, exitFailed, "leave it in place and set plugins.KIND.NAME.cmd")
 }

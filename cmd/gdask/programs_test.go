@@ -60,7 +60,7 @@ func anotherBuild(t *testing.T, change string) (path, id string) {
 	return path, id
 }
 
-func TestAnyProgramRunsOnACluster(t *testing.T) {
+func TestPrograms_RunOnCluster(t *testing.T) {
 	dir := t.TempDir()
 	env := environ(t, program.DirectoryEnv+"="+filepath.Join(dir, "programs"))
 	s := begin(t, env, "scheduler", "--port=0", "--dashboard-address=none")
@@ -96,13 +96,13 @@ func TestAnyProgramRunsOnACluster(t *testing.T) {
 	s.close(t)
 }
 
-func TestArgumentsOfPrograms(t *testing.T) {
+func TestPrograms_UsageErrors(t *testing.T) {
 	command(t, environ(t), "programs", "lst").want(t, exitUsage, `unknown command "lst"`)
 	command(t, environ(t), "programs", "remove", "tcp://127.0.0.1:1").want(t, exitUsage, "names or IDs")
 }
 
 // The test binary itself registers the suite's functions.
-func TestProgramsTest(t *testing.T) {
+func TestPrograms_TestCommand(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

@@ -43,7 +43,7 @@ func firstProgram(t *testing.T) (dir string) {
 	return dir
 }
 
-func TestTheManualNamesTheOldestPython(t *testing.T) {
+func TestManual_OldestPython(t *testing.T) {
 	for page, release := range map[string]string{
 		"python-functions.md": gdaskprogram.OldestPython,
 		"dask.md":             interpreter.OldestPython,
@@ -60,7 +60,7 @@ func TestTheManualNamesTheOldestPython(t *testing.T) {
 
 // The README's first program must run unchanged on every kind of cluster, including with
 // the instructions that the command prints.
-func TestTheFirstProgramOfTheReadme(t *testing.T) {
+func TestReadme_FirstProgram(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}

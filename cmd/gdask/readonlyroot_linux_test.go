@@ -29,7 +29,7 @@ func inContainer(temp string) func(cmd *exec.Cmd) {
 	}
 }
 
-func TestAContainerWithAReadOnlyRootNeedsOnlyTMPDIR(t *testing.T) {
+func TestReadOnlyRoot_NeedsOnlyTMPDIR(t *testing.T) {
 	probe := exec.Command("true")
 	inContainer(t.TempDir())(probe)
 

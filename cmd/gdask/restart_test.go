@@ -72,7 +72,7 @@ func (s *session) killScheduler(t *testing.T) {
 	<-s.scheduler.done
 }
 
-func TestRestartsAndCrashesOfTheSchedulerLoseNothing(t *testing.T) {
+func TestRestart_LosesNothing(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 
@@ -144,7 +144,7 @@ func TestRestartsAndCrashesOfTheSchedulerLoseNothing(t *testing.T) {
 	check(s.client.Close()) // close while the scheduler is running
 }
 
-func TestFireAndForgetSurvivesACrashAndLostStateIsNamed(t *testing.T) {
+func TestRestart_FireAndForgetAndLostState(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()
 
@@ -221,7 +221,7 @@ func (s *session) checkStored(ctx context.Context, t *testing.T, scattered *gdas
 	}
 }
 
-func TestTemporaryCertificatesOfASchedulerAreKeptForTheNextOne(t *testing.T) {
+func TestRestart_KeepsTemporaryCertificates(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 
@@ -246,7 +246,7 @@ func openGate(t *testing.T) string {
 	return g.Address()
 }
 
-func TestWorkersEndWhenNoSchedulerFollows(t *testing.T) {
+func TestRestart_WorkersExitWithoutSuccessor(t *testing.T) {
 	t.Parallel() // it mostly waits
 
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -261,7 +261,7 @@ func TestWorkersEndWhenNoSchedulerFollows(t *testing.T) {
 	}
 }
 
-func TestStopEndsSchedulerAndWorkers(t *testing.T) {
+func TestStop_SchedulerAndWorkers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 
@@ -275,7 +275,7 @@ func TestStopEndsSchedulerAndWorkers(t *testing.T) {
 	}
 }
 
-func TestReportEndsWithTheCluster(t *testing.T) {
+func TestReport_ExitsWithCluster(t *testing.T) {
 	t.Parallel() // it mostly waits
 
 	if testing.Short() {

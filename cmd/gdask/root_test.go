@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func TestMistypedCommandsAndFlagsGetAHint(t *testing.T) {
+func TestRoot_SuggestsForTypos(t *testing.T) {
 	for _, c := range []struct {
 		args []string
 		says string
@@ -35,16 +35,16 @@ func TestMistypedCommandsAndFlagsGetAHint(t *testing.T) {
 	}
 }
 
-func TestFlagsMayBeWrittenWithUnderscores(t *testing.T) {
+func TestFlags_Underscores(t *testing.T) {
 	command(t, environ(t), "scheduler", "--log_level=wran").want(t, exitFailed, `did you mean "warn"?`)
 }
 
-func TestCommandsWithSubcommandsPrintTheirHelp(t *testing.T) {
+func TestHelp_CommandGroups(t *testing.T) {
 	command(t, environ(t), "plugin").want(t, exitOK, "inspect", "verify", "new", "test")
 	command(t, environ(t), "--help").want(t, exitOK, "scheduler", "worker", "plugin", "config", "version")
 }
 
-func TestHelpFitsTheScreen(t *testing.T) {
+func TestHelp_FitsScreen(t *testing.T) {
 	var walk func(c *cobra.Command)
 	walk = func(c *cobra.Command) {
 		if c.Short == "" {

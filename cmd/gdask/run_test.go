@@ -60,7 +60,7 @@ func userProgram(t *testing.T, code string) []string {
 	return []string{"env", "-u", commandEnv, userEnv + "=" + code, self}
 }
 
-func TestRunStartsAClusterForAProgram(t *testing.T) {
+func TestRun_StartsCluster(t *testing.T) {
 	report := filepath.Join(t.TempDir(), "report.html")
 	c := spawnRun(t, []string{"--progress", "--report", report}, userProgram(t, "7")...)
 
@@ -76,7 +76,7 @@ func TestRunStartsAClusterForAProgram(t *testing.T) {
 	}
 }
 
-func TestAProgramMayEndItsCluster(t *testing.T) {
+func TestRun_ProgramStopsCluster(t *testing.T) {
 	c := spawnRun(t, nil, userProgram(t, "shutdown")...)
 	c.ends(t, exitOK)
 	if c.err.String() != "" {
@@ -84,7 +84,7 @@ func TestAProgramMayEndItsCluster(t *testing.T) {
 	}
 }
 
-func TestSignalsGoToTheProgram(t *testing.T) {
+func TestRun_ForwardsSignals(t *testing.T) {
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGUSR1} {
 		c := spawnRun(t, nil, "sh", "-c", `trap "echo end; exit 5" INT TERM USR1; echo ready; while :; do sleep 0.05; done`)
 		c.out.await(t, "ready", c.done)
@@ -95,7 +95,7 @@ func TestSignalsGoToTheProgram(t *testing.T) {
 }
 
 // A signal can arrive after the program has started but before this process has noticed.
-func TestSignalsWaitForTheProgram(t *testing.T) {
+func TestRun_SignalsWaitForProgram(t *testing.T) {
 	signals := catchSignals()
 	defer signals.release()
 
@@ -115,7 +115,7 @@ func TestSignalsWaitForTheProgram(t *testing.T) {
 	}
 }
 
-func TestExitCodesAreThoseOfShells(t *testing.T) {
+func TestRun_ShellExitCodes(t *testing.T) {
 	for code, program := range map[int][]string{
 		128 + 9:           {"sh", "-c", "kill -KILL $$"},
 		exitNotFound:      {"no-such-program"},
@@ -128,7 +128,7 @@ func TestExitCodesAreThoseOfShells(t *testing.T) {
 
 // The command does not wait for processes that the program leaves behind, even if it is
 // copying their output.
-func TestProcessesThatAProgramLeavesDoNotDelayTheEnd(t *testing.T) {
+func TestRun_OrphansDoNotDelayExit(t *testing.T) {
 	c := spawnRun(t, nil, "sh", "-c", `sleep 600 & echo left $! running; exit 3`)
 	pid, err := strconv.Atoi(strings.Fields(c.out.await(t, "left", c.done))[0])
 	if err != nil {
@@ -142,7 +142,7 @@ func TestProcessesThatAProgramLeavesDoNotDelayTheEnd(t *testing.T) {
 }
 
 // Python programs read a cluster's certificates only from Dask's environment variables.
-func TestProgramsGetTheCertificatesOfTheirCluster(t *testing.T) {
+func TestRun_PassesCertificates(t *testing.T) {
 	c := spawnRun(t, []string{"--security"}, "sh", "-c", `echo "$DASK_SCHEDULER_ADDRESS `+
 		`$DASK_DISTRIBUTED__COMM__TLS__CA_FILE"; echo "$DASK_DISTRIBUTED__COMM__TLS__CLIENT__CERT $DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY"`)
 	c.ends(t, exitOK)
@@ -152,7 +152,7 @@ func TestProgramsGetTheCertificatesOfTheirCluster(t *testing.T) {
 	}
 }
 
-func TestWhatWorkersOnOtherMachinesPrintIsShownByTheProgram(t *testing.T) {
+func TestRun_ShowsRemoteOutput(t *testing.T) {
 	for _, c := range []struct {
 		options cluster.LocalOptions
 		want    bool

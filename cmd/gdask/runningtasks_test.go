@@ -43,7 +43,7 @@ var countedParent = gdask.Func[int]("cmdtest.countedParent", func(ctx context.Co
 	return countedAtGate.Submit(c, 100, dir, gate).Result(ctx)
 })
 
-func TestTasksRunOnceWhileTheSchedulerIsKilled(t *testing.T) {
+func TestRestart_RunningTasksRunOnce(t *testing.T) {
 	testprofile.EnablePolicies(t) // stealing must not repeat a task either
 	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
 	defer cancel()

@@ -23,7 +23,7 @@ var mapsFiles = gdask.Func[bool]("cmdtest.mapsFiles", func([]byte) (bool, error)
 	return strings.Contains(string(mappings), "/memfd:gdask"), err
 })
 
-func TestSharedMemoryCanBeSwitchedOffForAllWorkers(t *testing.T) {
+func TestSharedMemory_DisabledForAllWorkers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}

@@ -95,7 +95,7 @@ func (c *child) ends(t *testing.T, code int) {
 	}
 }
 
-func TestSignalsEndTheSchedulerInOrder(t *testing.T) {
+func TestSignals_GracefulSchedulerShutdown(t *testing.T) {
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
 		t.Run(s.String(), func(t *testing.T) {
 			file := filepath.Join(t.TempDir(), "scheduler.json")
@@ -119,7 +119,7 @@ func TestSignalsEndTheSchedulerInOrder(t *testing.T) {
 }
 
 // An interrupted cluster must not leave anything behind.
-func TestInterruptEndsWorkerProcesses(t *testing.T) {
+func TestSignals_InterruptStopsWorkers(t *testing.T) {
 	c := spawn(t, "--n-workers=2", "--threads-per-worker=1", "--dashboard-address=none", "--memory-limit=0", "--log-level=error")
 	address := c.out.await(t, "Scheduler at:", c.done)
 	c.out.await(t, "Interrupt (Ctrl-C)", c.done)
@@ -144,7 +144,7 @@ func TestInterruptEndsWorkerProcesses(t *testing.T) {
 }
 
 // A task that never finishes must not prevent the command from exiting.
-func TestSecondInterruptKills(t *testing.T) {
+func TestSignals_SecondInterruptKills(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/slurmtest"
 )
 
-func TestWorkersThatWaitInSlurmAreShown(t *testing.T) {
+func TestSlurm_ShowsPendingWorkers(t *testing.T) {
 	slurmtest.Start(t, 1)
 	file := write(t, "cluster.yaml", "cluster: {manager: slurm, n-workers: 3}\nplugins: {cluster: {slurm: {config: {partition: closed}}}}\n")
 	r := begin(t, environ(t), "--config", file, "--dashboard-address=none")

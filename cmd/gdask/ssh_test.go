@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/sshtest"
 )
 
-func TestHostsBecomeWorkers(t *testing.T) {
+func TestSSH_StartsWorkersOnHosts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -41,7 +41,7 @@ func TestHostsBecomeWorkers(t *testing.T) {
 }
 
 // Remote workers cannot reach a scheduler that listens only on loopback.
-func TestASchedulerForHostsListensForOtherMachines(t *testing.T) {
+func TestSSH_SchedulerListensExternally(t *testing.T) {
 	s, err := new(app).load(nil, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -53,14 +53,14 @@ func TestASchedulerForHostsListensForOtherMachines(t *testing.T) {
 	}
 }
 
-func TestMistakesWithHosts(t *testing.T) {
+func TestSSH_InvalidHosts(t *testing.T) {
 	command(t, environ(t), "ssh").want(t, exitUsage, "requires at least one host")
 	file := write(t, "gdask.yaml", "cluster: {manager: subprocess}")
 	command(t, environ(t), "ssh", "--config", file, "node1").want(t, exitUsage, `conflicts with cluster.manager "subprocess"`)
 }
 
 // Multi-line certificates must survive shell quoting.
-func TestAShellGetsWhatProgramsNeedToConnect(t *testing.T) {
+func TestEnv_ExportsConnectionSettings(t *testing.T) {
 	c := begin(t, environ(t), "--security", "--n-workers=1", "--no-processes", "--dashboard-address=none")
 	address := c.says(t, "Scheduler at:")
 	r := command(t, environ(t), "env", address)

@@ -24,7 +24,7 @@ func unitLines(t *testing.T, path string) []string {
 	})
 }
 
-func TestUnitsOfSystemdAgree(t *testing.T) {
+func TestSystemd_UserAndSystemUnitsMatch(t *testing.T) {
 	for _, name := range []string{"gdask-scheduler", "gdask-worker"} {
 		user := unitLines(t, "user/"+name+".service")
 		system := unitLines(t, "system/"+name+"@.service")

@@ -16,7 +16,7 @@ import (
 var leakText = gdask.Func[int]("cmdtest.leakText", func(text string) (int, error) { return 0, errors.New("leaked " + text) })
 
 // The commands run as the cluster's own user, who would have full access without a token.
-func TestTheReadOnlyTokenShowsAClusterAndChangesNothing(t *testing.T) {
+func TestToken_ReadOnly(t *testing.T) {
 	const token = "0123456789abcdef0123456789abcdef"
 	for _, flag := range []string{"--protocol=tcp", "--security"} {
 		t.Run(flag, func(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestTheVersionIsPrinted(t *testing.T) {
+func TestVersion_Printed(t *testing.T) {
 	r := command(t, environ(t), "version")
 	r.want(t, exitOK)
 
@@ -38,7 +38,7 @@ func TestTheVersionIsPrinted(t *testing.T) {
 	}
 }
 
-func TestTheVersionNamesItsCommit(t *testing.T) {
+func TestVersion_IncludesCommit(t *testing.T) {
 	const hash = "03d529e31e824699ce93e28eff8a082fa619277c"
 	vcs := func(modified string) []debug.BuildSetting {
 		return []debug.BuildSetting{
@@ -78,7 +78,7 @@ func TestTheVersionNamesItsCommit(t *testing.T) {
 	}
 }
 
-func TestTheNewestTestedDaskIsThatOfTheTests(t *testing.T) {
+func TestVersion_NewestTestedDask(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(checkout(t), "sdk", "python", "requirements.txt"))
 	if err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-func TestWorkersAndNanniesShareRangesOfPorts(t *testing.T) {
+func TestWorkerPlan_SharedPortRanges(t *testing.T) {
 	for name, c := range map[string]struct {
 		worker, nanny string
 		n             int
@@ -73,7 +73,7 @@ func planned(t *testing.T, args ...string) (*workerPlan, *settings.Settings, err
 	return p, s, err
 }
 
-func TestFlagsOfTheWorkerCommandBecomeOptions(t *testing.T) {
+func TestWorkerPlan_FlagsToOptions(t *testing.T) {
 	p, s, err := planned(t, "--name=w", "--nworkers=2", "--nthreads=3", "--resources=GPU=2", "--memory-limit=1GiB", "--death-timeout=30",
 		"--worker-port=8000:8003", "--lifetime=1 hour", "--lifetime-stagger=5m", "--lifetime-restart",
 		"--preload=warm-up", "--preload-nanny=/x", "--preload-argv=a,b", "--dashboard-address=127.0.0.1:0", "--local-directory=/tmp/x")
@@ -117,7 +117,7 @@ func TestFlagsOfTheWorkerCommandBecomeOptions(t *testing.T) {
 	}
 }
 
-func TestContradictingWorkerFlagsAreRefused(t *testing.T) {
+func TestWorkerPlan_ConflictingFlags(t *testing.T) {
 	for says, args := range map[string][]string{
 		"remove one of the flags":        {"--no-nanny", "--nworkers=2"},
 		"uses separate processes":        {"--nanny=false", "--worker-class=mycustom"},

@@ -54,7 +54,7 @@ func isSize(n int) func(p scaling.Pool) bool {
 
 // The cluster starts empty, grows with the load and shrinks again without losing or
 // recomputing results.
-func TestWorkersFollowTheLoad(t *testing.T) {
+func TestAdapt_FollowsLoad(t *testing.T) {
 	testprofile.EnablePolicies(t) // new workers steal tasks
 	withMain(t)
 
@@ -137,7 +137,7 @@ func testFollowingLoad(ctx context.Context, t *testing.T, c *LocalCluster, clien
 	}
 }
 
-func TestAdaptAndScale(t *testing.T) {
+func TestAdapt_WithScale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, _ := newFake(t, 2)
 		if err := c.start(t.Context()); err != nil {
@@ -195,7 +195,7 @@ func TestAdaptAndScale(t *testing.T) {
 
 // Tasks that require a resource scale up only the pool that provides it, and wait for it
 // even if other workers are available.
-func TestPoolsGrowForTheirOwnTasks(t *testing.T) {
+func TestAdapt_PerPool(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()
 
@@ -242,7 +242,7 @@ func TestPoolsGrowForTheirOwnTasks(t *testing.T) {
 	}
 }
 
-func TestWorkersReportTheirTimeLimit(t *testing.T) {
+func TestAdapt_WorkersReportTimeLimit(t *testing.T) {
 	withMain(t)
 
 	for _, manager := range []string{localManagerName, subprocessManagerName} {

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-func TestWhereTheSchedulerListensFollowsFromTheOptions(t *testing.T) {
+func TestAddress_FromOptions(t *testing.T) {
 	encrypted := security.Options{RequireEncryption: true}
 	for _, c := range []struct {
 		why     string
@@ -73,7 +73,7 @@ func TestWhereTheSchedulerListensFollowsFromTheOptions(t *testing.T) {
 	}
 }
 
-func TestTheNetworkInterfaceGivesTheAddress(t *testing.T) {
+func TestAddress_FromInterface(t *testing.T) {
 	for _, name := range []string{"lo", "lo0"} { // Linux and macOS
 		o, _, err := LocalOptions{Interface: name}.withDefaults(machine.Capacity{Cores: 2})
 		if err == nil && o.Scheduler.Listen[0] == "tcp://127.0.0.1:0" {

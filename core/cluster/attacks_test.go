@@ -147,13 +147,13 @@ var (
 
 const noToken = "only accepts local processes of the same user"
 
-func TestAClusterSurvivesAttacks(t *testing.T) {
+func TestAttacks_TCP(t *testing.T) {
 	token := security.Options{Token: strings.Repeat("t", 20)}
 	c, client := attackedCluster(t, token)
 	survive(t, c, client, token, strangers{dialTCP, noToken, attacks()})
 }
 
-func TestAClusterWithWebsocketsSurvivesAttacks(t *testing.T) {
+func TestAttacks_WebSocket(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -162,7 +162,7 @@ func TestAClusterWithWebsocketsSurvivesAttacks(t *testing.T) {
 	survive(t, c, client, token, strangers{dialProxy, noToken, attacks()}, strangers{dialTCP, "", floods(heldFlood)})
 }
 
-func TestAClusterWithTLSSurvivesAttacks(t *testing.T) {
+func TestAttacks_TLS(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -248,7 +248,7 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 }
 
 // Retrying would not help, and would hide the cause for minutes.
-func TestWorkersAndNanniesWithAnotherTokenEndAtOnce(t *testing.T) {
+func TestToken_MismatchStopsWorkersAndNannies(t *testing.T) {
 	c, _ := attackedCluster(t, security.Options{Token: strings.Repeat("t", 20)})
 	far, err := comm.NewSet(farTCP{comm.TCP()})
 	if err != nil {

@@ -39,7 +39,7 @@ func runProtocol(t *testing.T, protocol string) (*plugins.WorkerClasses, error) 
 }
 
 // For tls, the certificates are sent to the process with each request.
-func TestBuiltinProtocolsInAProcessOfTheirOwn(t *testing.T) {
+func TestBuiltinProtocols_SeparateProcess(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -87,7 +87,7 @@ func TestBuiltinProtocolsInAProcessOfTheirOwn(t *testing.T) {
 	}
 }
 
-func TestPeersOfARelayedConnectionAreAuthenticated(t *testing.T) {
+func TestBuiltinProtocols_AuthenticateRelayedPeers(t *testing.T) {
 	classes, err := runProtocol(t, "tls")
 	if err != nil {
 		t.Fatal(err)

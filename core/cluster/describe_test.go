@@ -6,7 +6,7 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-func TestADescriptionHasOnlyMemoryThatExists(t *testing.T) {
+func TestDescribe_CapsMemory(t *testing.T) {
 	const gib = 1 << 30
 	worker := func(limit int64) scaling.Worker {
 		return scaling.Worker{Address: "tcp://127.0.0.1:1", State: scaling.Running, MemoryLimit: limit}

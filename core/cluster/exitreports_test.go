@@ -26,9 +26,9 @@ var answered = gdask.Func[int]("clustertest.answered", func(address string) (int
 	return c.Read(make([]byte, 1))
 })
 
-// TestATaskIsNotBlamedForAWorkerThatItsHostHasEnded stops a frozen worker, which cannot
+// TestExitReport_StoppedWorkerBlamesNoTask stops a frozen worker, which cannot
 // notify the scheduler that it is closing.
-func TestATaskIsNotBlamedForAWorkerThatItsHostHasEnded(t *testing.T) {
+func TestExitReport_StoppedWorkerBlamesNoTask(t *testing.T) {
 	s := newStrictScheduler(t)
 	host, err := NewHost(plugins.Settings{})
 	if err != nil {

@@ -73,7 +73,7 @@ func fill(t *testing.T, v reflect.Value) {
 	}
 }
 
-func TestEveryOptionOfAWorkerReachesItsJob(t *testing.T) {
+func TestJob_ReceivesAllOptions(t *testing.T) {
 	var sent jobOptions
 	fill(t, reflect.ValueOf(&sent).Elem())
 
@@ -104,7 +104,7 @@ func TestEveryOptionOfAWorkerReachesItsJob(t *testing.T) {
 	}
 }
 
-func TestOptionsThatAreTooLongForAJobAreRefused(t *testing.T) {
+func TestJob_RejectsOversizedOptions(t *testing.T) {
 	o := jobOptions{Class: strings.Repeat("x", 128<<10)}
 	if _, err := o.pool("id", "", 0); err == nil || !strings.Contains(err.Error(), "as files") {
 		t.Errorf("got %v", err)
@@ -224,7 +224,7 @@ var inJob = gdask.Func[[]string]("clustertest.in-job", func(text string) []strin
 	return []string{strconv.Itoa(os.Getpid()), os.Getenv(jobOptionsEnv), os.Getenv(jobWorkerEnv)}
 })
 
-func TestJobsBringWorkers(t *testing.T) {
+func TestJob_StartsWorkers(t *testing.T) {
 	for run, settings := range map[string]plugins.Settings{
 		"in this process": {},
 		"in a process":    {Managers: map[string]plugins.ManagerSettings{"subprocess": {Run: plugins.RunProcess}}},
@@ -291,7 +291,7 @@ func awaitWorker(t *testing.T, address string) error {
 	return errors.Join(c.WaitForWorkers(ctx, 1), c.Close())
 }
 
-func TestJobsEndWithTheirScheduler(t *testing.T) {
+func TestJob_ExitsWithScheduler(t *testing.T) {
 	s, m, _ := startJobs(t, plugins.Settings{}, jobOptions{Class: worker.Subprocess}, newJob("1", "one"))
 	if err := awaitWorker(t, s.Address()); err != nil {
 		t.Fatal(err)
@@ -308,7 +308,7 @@ func TestJobsEndWithTheirScheduler(t *testing.T) {
 
 // A killed scheduler sends no notification. Nothing else stops remote jobs, so they must
 // detect the loss themselves.
-func TestJobsEndWhenTheirSchedulerVanishes(t *testing.T) {
+func TestJob_ExitsOnSchedulerLoss(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -369,7 +369,7 @@ var exit = gdask.Func[int]("clustertest.exit", func(code int) int {
 })
 
 // The worker process is a child of the job, so the job knows its exit status.
-func TestTheSchedulerLearnsHowTheWorkerOfAJobHasEnded(t *testing.T) {
+func TestJob_ReportsWorkerExit(t *testing.T) {
 	s, _, _ := startJobs(t, plugins.Settings{}, jobOptions{Class: worker.Subprocess}, newJob("1", "one"))
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
 	defer cancel()

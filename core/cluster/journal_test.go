@@ -111,7 +111,7 @@ func testAdoption(t *testing.T, o LocalOptions, living func() int) {
 	succeed(t, c.Close())
 }
 
-func TestSlurmJobsAreAdoptedAfterARestart(t *testing.T) {
+func TestJournal_AdoptsSlurmJobs(t *testing.T) {
 	slurm := slurmtest.Start(t, 3)
 	t.Setenv("XDG_CACHE_HOME", t.TempDir()) // the manager copies this program there
 	testAdoption(t, LocalOptions{Manager: "slurm"}, func() int {
@@ -119,7 +119,7 @@ func TestSlurmJobsAreAdoptedAfterARestart(t *testing.T) {
 	})
 }
 
-func TestKubernetesPodsAreAdoptedAfterARestart(t *testing.T) {
+func TestJournal_AdoptsKubernetesPods(t *testing.T) {
 	kubernetes := kubernetestest.Start(t, 2)
 	self, err := os.Executable()
 	succeed(t, err)
@@ -129,7 +129,7 @@ func TestKubernetesPodsAreAdoptedAfterARestart(t *testing.T) {
 	testAdoption(t, o, func() int { return strings.Count(kubernetes.Kubectl("get", "pods", "--output=name"), "\n") })
 }
 
-func TestAClusterKeepsItsNamePortAndSizeUntilItIsClosed(t *testing.T) {
+func TestJournal_KeepsNamePortAndSize(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(2*time.Minute))
 	defer cancel()
 
@@ -158,7 +158,7 @@ func TestAClusterKeepsItsNamePortAndSizeUntilItIsClosed(t *testing.T) {
 	}
 }
 
-func TestAChangedConfigurationTakesPrecedenceOverTheJournal(t *testing.T) {
+func TestJournal_ChangedConfigTakesPrecedence(t *testing.T) {
 	small := &scaling.Adaptive{Maximum: 4}
 	large := &scaling.Adaptive{Maximum: 9}
 	for name, c := range map[string]struct {

@@ -20,7 +20,7 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-func TestKubernetesStartsAndEndsWorkers(t *testing.T) {
+func TestKubernetes_StartsAndStopsWorkers(t *testing.T) {
 	withMain(t)
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(2*time.Minute))
 	defer cancel()

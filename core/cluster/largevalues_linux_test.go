@@ -94,7 +94,7 @@ var (
 // value while a task on it reads the other's. Clients and tasks on both workers then read
 // the values concurrently, both through shared memory and over plain connections, as
 // between machines.
-func TestReadingLargeValuesCostsNoWorker(t *testing.T) {
+func TestLargeValues_ReadKillsNoWorker(t *testing.T) {
 	testprofile.EnablePolicies(t) // they affect memory use
 	if testing.Short() {
 		t.Skip("takes long")

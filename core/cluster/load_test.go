@@ -25,7 +25,7 @@ var lengthOf = gdask.Func[int]("clustertest.lengthof", func(b []byte, n int) int
 
 // Several clients scale a cluster concurrently while others compute large results. No
 // result may be lost or recomputed.
-func TestScalingUnderLoad(t *testing.T) {
+func TestScale_UnderLoad(t *testing.T) {
 	testprofile.EnablePolicies(t) // results must survive while tasks and replicas move
 	if testing.Short() {
 		t.Skip("takes long")

@@ -230,7 +230,7 @@ func newFake(t *testing.T, n int) (*LocalCluster, *fakeScheduler, *fakeWorkers) 
 	return fakeCluster(n, s, workers), s, workers
 }
 
-func TestAClusterStartsScalesAndCloses(t *testing.T) {
+func TestLocalCluster_Lifecycle(t *testing.T) {
 	ctx := t.Context()
 	c, s, workers := newFake(t, 2)
 	if got := c.String(); got != "LocalCluster(foo, '<Not Connected>', workers=0, threads=0, memory=0 B)" {
@@ -279,7 +279,7 @@ func TestAClusterStartsScalesAndCloses(t *testing.T) {
 	}
 }
 
-func TestAFailedStartClosesWhatHasStarted(t *testing.T) {
+func TestStart_CleansUpOnFailure(t *testing.T) {
 	c, s, workers := newFake(t, 3)
 	workers.fail["1"] = errors.New("no luck")
 
@@ -301,7 +301,7 @@ func TestAFailedStartClosesWhatHasStarted(t *testing.T) {
 	}
 }
 
-func TestAWorkerThatCrashesIsReplaced(t *testing.T) {
+func TestLocalCluster_ReplacesCrashedWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, workers := newFake(t, 2)
 		if err := c.start(t.Context()); err != nil {
@@ -324,7 +324,7 @@ func TestAWorkerThatCrashesIsReplaced(t *testing.T) {
 	})
 }
 
-func TestAWorkerThatEndsAsRequestedLeavesTheCluster(t *testing.T) {
+func TestLocalCluster_RemovesStoppedWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, workers := newFake(t, 2)
 		if err := c.start(t.Context()); err != nil {
@@ -342,7 +342,7 @@ func TestAWorkerThatEndsAsRequestedLeavesTheCluster(t *testing.T) {
 	})
 }
 
-func TestWaitingForWorkersEndsWithItsContext(t *testing.T) {
+func TestWaitForWorkers_ContextDone(t *testing.T) {
 	c, _, workers := newFake(t, 1)
 	if err := c.start(t.Context()); err != nil {
 		t.Fatal(err)
@@ -369,7 +369,7 @@ func TestWaitingForWorkersEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestABusyPortFailsTheStart(t *testing.T) {
+func TestStart_PortInUse(t *testing.T) {
 	c, s, _ := newFake(t, 1)
 	s.fail = errors.New("port busy")
 	if err := c.start(t.Context()); err == nil || !strings.Contains(err.Error(), "port busy") {
@@ -393,7 +393,7 @@ func (s *slowWorkers) StartWorker(ctx context.Context, class string, in bool, o 
 	return nil, context.Cause(ctx)
 }
 
-func TestClosingDuringTheStartEndsTheStart(t *testing.T) {
+func TestClose_DuringStart(t *testing.T) {
 	workers := &slowWorkers{fakeWorkers: newFakeWorkers(), began: make(chan struct{})}
 	s := &fakeScheduler{workers: workers.fakeWorkers}
 	c := fakeCluster(2, s, workers)

@@ -14,7 +14,7 @@ import (
 
 // A worker may run for months while thousands of others come and go. Its exit must still
 // appear in the next list.
-func TestJobsAreForgottenAfterTheirEndWasTold(t *testing.T) {
+func TestLocalManager_ForgetsReportedJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, _, workers := newFake(t, 0)
 		workers.fail["bad"] = errors.New("crashed")
@@ -75,7 +75,7 @@ func checkJobs(t *testing.T, m *localManager, ended, running int) {
 }
 
 // A cluster that scales adaptively for weeks goes through thousands of workers.
-func TestAClusterThatHasScaledOftenEndsAtOnce(t *testing.T) {
+func TestClose_PromptAfterRepeatedScaling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, _ := newFake(t, 2)
 		if err := c.start(t.Context()); err != nil {

@@ -55,7 +55,7 @@ func watchMemory(t *testing.T, p plugins.WatchedProcess, l hclog.Logger, amounts
 	return asked
 }
 
-func TestAProcessOverItsLimitIsAskedToEndAndThenKilled(t *testing.T) {
+func TestWatch_TerminatesThenKills(t *testing.T) {
 	type process = plugins.WatchedProcess
 
 	ended := errors.New("no such process")
@@ -110,7 +110,7 @@ func TestAProcessOverItsLimitIsAskedToEndAndThenKilled(t *testing.T) {
 }
 
 // A worker kills its own children when they use too much memory, unless it is hung.
-func TestChildrenCountAfterSomeSeconds(t *testing.T) {
+func TestWatch_CountsChildrenAfterDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemoryMonitor(hclog.NewNullLogger())
 		start := time.Now()
@@ -136,7 +136,7 @@ func TestChildrenCountAfterSomeSeconds(t *testing.T) {
 	})
 }
 
-func TestTheLogSaysWhichProcessHadHowMuch(t *testing.T) {
+func TestWatch_LogsUsagePerProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		watchMemory(t, plugins.WatchedProcess{Limit: 1 << 30, Terminate: 0.95}, hclog.New(&hclog.LoggerOptions{Output: &log}), 1020<<20, 1022<<20)

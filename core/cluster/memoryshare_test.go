@@ -46,7 +46,7 @@ func (h *fakeWorkers) memoryLimits() (all []int64) {
 	return all
 }
 
-func TestAddedWorkersGetAnEvenShareOfTheMemory(t *testing.T) {
+func TestMemoryShare_AddedWorkers(t *testing.T) {
 	for limit, want := range map[string][]int64{"auto": {8, 2, 2, 2}, "3GiB": {3, 3, 3, 3}, "0": {0, 0, 0, 0}} {
 		c, workers := startFake(t, LocalOptions{Workers: 1, WorkerClass: worker.Threadpool, MemoryLimit: limit})
 		if err := c.Scale(4); err != nil {
@@ -62,7 +62,7 @@ func TestAddedWorkersGetAnEvenShareOfTheMemory(t *testing.T) {
 	}
 }
 
-func TestTheMachineLimitsTheNumberOfWorkers(t *testing.T) {
+func TestMemoryShare_LimitsWorkerCount(t *testing.T) {
 	c, _ := startFake(t, LocalOptions{Workers: 1, WorkerClass: worker.Threadpool})
 	if err := c.ScaleTo("", scaling.Target{Workers: 1_000_000_000}); err == nil ||
 		!strings.Contains(err.Error(), "enough memory for at most 128") || c.Pools()[0].Target != 1 {
@@ -76,7 +76,7 @@ func TestTheMachineLimitsTheNumberOfWorkers(t *testing.T) {
 	}
 }
 
-func TestTheStartSaysWhenWorkersMayUseMoreMemoryThanThereIs(t *testing.T) {
+func TestMemoryShare_WarnsOfOvercommit(t *testing.T) {
 	eight := machine.Capacity{Cores: 8, Memory: 8 << 30}
 	pools := func(manager string) []PoolOptions {
 		return []PoolOptions{

@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-func TestAClusterFitsTheMachine(t *testing.T) {
+func TestOptions_FitMachine(t *testing.T) {
 	eight := machine.Capacity{Cores: 8, Memory: 8 << 30}
 	listen := func(address string) scheduler.Options { return scheduler.Options{Listen: []string{address}} }
 	for name, c := range map[string]struct {
@@ -78,7 +78,7 @@ func TestAClusterFitsTheMachine(t *testing.T) {
 	}
 }
 
-func TestOptionsThatCannotWorkAreRefused(t *testing.T) {
+func TestOptions_Invalid(t *testing.T) {
 	for want, o := range map[string]LocalOptions{
 		"Scheduler.Listen uses inproc, which worker processes cannot connect to": {Scheduler: scheduler.Options{Listen: []string{"inproc://"}}},
 		`Processes conflicts with worker class "subprocess"`:                     {Processes: new(false), WorkerClass: "Nanny"},
@@ -97,13 +97,13 @@ func TestOptionsThatCannotWorkAreRefused(t *testing.T) {
 }
 
 // This test binary never calls Main, so it cannot be a worker process.
-func TestWorkerProcessesNeedMain(t *testing.T) {
+func TestOptions_ProcessesNeedMain(t *testing.T) {
 	if _, err := Local(t.Context(), LocalOptions{}); err == nil || !strings.Contains(err.Error(), "cluster.Main") {
 		t.Errorf("%v", err)
 	}
 }
 
-func TestDeprecatedOptionsWorkAndWarn(t *testing.T) {
+func TestOptions_Deprecated(t *testing.T) {
 	var log bytes.Buffer
 	o := LocalOptions{
 		IP:              "127.0.0.2",
@@ -129,7 +129,7 @@ func TestDeprecatedOptionsWorkAndWarn(t *testing.T) {
 	}
 }
 
-func TestEachClusterHasAName(t *testing.T) {
+func TestOptions_ClusterName(t *testing.T) {
 	for given, want := range map[string]string{"": `^[0-9a-f]{8}$`, "mine": "^mine$"} {
 		o, _, err := LocalOptions{Name: given}.withDefaults(machine.Capacity{Cores: 2})
 		if err != nil || !regexp.MustCompile(want).MatchString(o.Name) {

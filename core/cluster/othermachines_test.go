@@ -17,7 +17,7 @@ import (
 )
 
 // The scheduler listens on loopback by default, regardless of the cluster manager.
-func TestWhatWorkersOnOtherMachinesNeed(t *testing.T) {
+func TestRemoteWorkers_Requirements(t *testing.T) {
 	owner := security.Options{TokenFile: filepath.Join(t.TempDir(), "gdask", "token")}
 	token, err := owner.ReadOrCreateToken()
 	if err != nil {
@@ -58,7 +58,7 @@ func TestWhatWorkersOnOtherMachinesNeed(t *testing.T) {
 }
 
 // Cores and memory are known only on the worker's machine.
-func TestWorkersOnOtherMachinesFitThem(t *testing.T) {
+func TestRemoteWorkers_FitTheirMachine(t *testing.T) {
 	here := machine.Capacity{Cores: 2, Memory: 4 << 30}
 	there := machine.Capacity{Cores: 16, Memory: 64 << 30}
 	for name, c := range map[string]struct {
@@ -105,7 +105,7 @@ func (strictManager) Render(_ context.Context, p clustermanager.Pool, _ clusterm
 	return "script of " + p.Name, nil
 }
 
-func TestUsersSeeWhatAManagerThinksOfItsJobs(t *testing.T) {
+func TestManager_LogsJobChecks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := twoPools(1, nil)
 		printed := new(testoutput.Buffer)

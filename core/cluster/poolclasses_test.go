@@ -76,7 +76,7 @@ func startDescribed(t *testing.T, o LocalOptions) (settings []poolSettings, decl
 	return settings, declared, err
 }
 
-func TestPoolsLeavePythonToPythonPools(t *testing.T) {
+func TestPoolClasses_PreferPythonPools(t *testing.T) {
 	for _, c := range []struct {
 		pool            PoolOptions
 		beside          string // class of the other pool
@@ -114,7 +114,7 @@ func TestPoolsLeavePythonToPythonPools(t *testing.T) {
 	}
 }
 
-func TestPythonIsOptInIfProgramsAreBanned(t *testing.T) {
+func TestPoolClasses_PythonOptInIfProgramsBanned(t *testing.T) {
 	o := LocalOptions{Pools: []PoolOptions{{Name: "default"}, {Name: "listed", Runtimes: []string{"go", "python"}}}}
 	o.Scheduler.Programs.Senders = "nobody"
 	settings, _, err := startDescribed(t, o)
@@ -123,7 +123,7 @@ func TestPythonIsOptInIfProgramsAreBanned(t *testing.T) {
 	}
 }
 
-func TestAPluginWithoutPythonGetsAdvice(t *testing.T) {
+func TestPoolClasses_AdviceWithoutPython(t *testing.T) {
 	_, _, err := startDescribed(t, LocalOptions{WorkerClass: "old", Worker: worker.Options{Runtimes: []string{"python"}}})
 	if want := `Worker.Runtimes lists "python", but worker class old offers only go; rebuild`; err == nil ||
 		!strings.Contains(err.Error(), want) {
@@ -131,7 +131,7 @@ func TestAPluginWithoutPythonGetsAdvice(t *testing.T) {
 	}
 }
 
-func TestPythonPreloadsSkipPoolsWithoutPython(t *testing.T) {
+func TestPoolClasses_SkipPythonPreloads(t *testing.T) {
 	o := LocalOptions{Pools: []PoolOptions{{Name: "go"}, {Name: "python", WorkerClass: worker.Python}}}
 	o.Worker.Preload.Names = []string{"my_module", freeze.Name()}
 	settings, _, err := startDescribed(t, o)
@@ -141,7 +141,7 @@ func TestPythonPreloadsSkipPoolsWithoutPython(t *testing.T) {
 	}
 }
 
-func TestAPoolsSecretsReachOnlyItsOwnJobs(t *testing.T) {
+func TestPoolClasses_IsolateSecrets(t *testing.T) {
 	secret := func(value string) plugins.ClassSettings {
 		return plugins.ClassSettings{Config: map[string]any{"password": plugins.NewSecret(value)}}
 	}

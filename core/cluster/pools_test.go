@@ -82,7 +82,7 @@ func twoPools(n int, m *fakeManager) *LocalCluster {
 	return c
 }
 
-func TestTheStartDoesNotWaitForAQueue(t *testing.T) {
+func TestPools_StartSkipsQueueWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := twoPools(3, &fakeManager{})
 		if err := c.start(t.Context()); err != nil {
@@ -99,7 +99,7 @@ func TestTheStartDoesNotWaitForAQueue(t *testing.T) {
 	})
 }
 
-func TestAFrozenManagerDelaysNobodyElse(t *testing.T) {
+func TestPools_FrozenManager(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &fakeManager{frozen: make(chan struct{})}
 		c := twoPools(0, m)
@@ -134,12 +134,12 @@ func TestAFrozenManagerDelaysNobodyElse(t *testing.T) {
 }
 
 // Tasks must not be blamed when a batch system stops a worker for its own reasons.
-func TestTheSchedulerLearnsWhyAJobHasEnded(t *testing.T) {
+func TestPools_ReportJobExitCause(t *testing.T) {
 	testEndOfAJob(t, clustermanager.Preempted, nil)
 }
 
 // Losing a machine does not close its worker's connection.
-func TestTheSchedulerLosesWorkersWithTheirMachines(t *testing.T) {
+func TestPools_LostMachines(t *testing.T) {
 	testEndOfAJob(t, clustermanager.NodeLost, []string{"fake://wfar-0"})
 }
 
@@ -187,7 +187,7 @@ func testEndOfAJob(t *testing.T, cause clustermanager.Cause, removed []string) {
 	})
 }
 
-func TestOptionsOfPools(t *testing.T) {
+func TestPools_Options(t *testing.T) {
 	eight := machine.Capacity{Cores: 8, Memory: 8 << 30}
 	o := LocalOptions{Threads: 2, Pools: []PoolOptions{
 		{Name: "cpu", Workers: 3},

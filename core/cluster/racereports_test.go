@@ -12,7 +12,7 @@ type testsThat func() int
 
 func (run testsThat) Run() int { return run() }
 
-func TestARaceInAWorkerProcessFailsTheTests(t *testing.T) {
+func TestRaceReports_WorkerRaceFails(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	t.Setenv(raceOptions, "history_size=2")
 
@@ -33,7 +33,7 @@ func TestARaceInAWorkerProcessFailsTheTests(t *testing.T) {
 	}
 }
 
-func TestTestsWithoutRacesKeepTheirExitStatus(t *testing.T) {
+func TestRaceReports_NoRaceKeepsExitStatus(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	t.Setenv(raceOptions, "")
 

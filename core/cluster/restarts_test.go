@@ -17,7 +17,7 @@ import (
 
 var processID = gdask.Func[int]("clustertest.processID", os.Getpid)
 
-func TestTheStatusShowsHowOftenWorkersWereStartedAgain(t *testing.T) {
+func TestStatus_RestartCounts(t *testing.T) {
 	mainCalled.Store(true)
 	t.Cleanup(func() { mainCalled.Store(false) })
 

@@ -54,7 +54,7 @@ func runMain(name string) {
 	}
 }
 
-func TestABusyProgramAnswersTheFirstInterrupt(t *testing.T) {
+func TestInterrupt_BusyProgram(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), os.Args[0])
 	cmd.Env = append(os.Environ(), mainEnv+"=busy")
 
@@ -95,7 +95,7 @@ func TestABusyProgramAnswersTheFirstInterrupt(t *testing.T) {
 
 // Each case lists the environment variables, without the GDASK_ prefix, that the parent
 // sets or the process inherits. Any other words are arguments.
-func TestTheEnvironmentDecidesWhatAProcessIs(t *testing.T) {
+func TestRole_FromEnvironment(t *testing.T) {
 	const (
 		user = "the user's program\n"
 		host = "/no/socket"                   // unreachable
@@ -157,7 +157,7 @@ func TestTheEnvironmentDecidesWhatAProcessIs(t *testing.T) {
 	wg.Wait()
 }
 
-func TestVariablesOfARoleAreForOneProcess(t *testing.T) {
+func TestRole_EnvVarsNotInherited(t *testing.T) {
 	for _, r := range roles() {
 		for _, name := range r.variables {
 			parent := []string{name + "=x"}

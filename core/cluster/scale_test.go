@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-func TestWorkersRetireBeforeTheyEnd(t *testing.T) {
+func TestScale_RetiresBeforeStopping(t *testing.T) {
 	c, s, workers := newFake(t, 4)
 	if err := c.start(t.Context()); err != nil {
 		t.Fatal(err)
@@ -75,7 +75,7 @@ func TestWorkersRetireBeforeTheyEnd(t *testing.T) {
 	}
 }
 
-func TestScalingUpEndsARetirement(t *testing.T) {
+func TestScale_UpCancelsRetirement(t *testing.T) {
 	c, s, workers := newFake(t, 2)
 	if err := c.start(t.Context()); err != nil {
 		t.Fatal(err)
@@ -109,7 +109,7 @@ func TestScalingUpEndsARetirement(t *testing.T) {
 
 // The scheduler fails to retire a worker, which exits on its own in the meantime. It must
 // not be counted as kept.
-func TestAWorkerThatDiesAsItsRetirementFails(t *testing.T) {
+func TestScale_DeathDuringFailedRetirement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, s, workers := newFake(t, 3)
 		if err := c.start(t.Context()); err != nil {
@@ -139,7 +139,7 @@ func TestAWorkerThatDiesAsItsRetirementFails(t *testing.T) {
 }
 
 // Cancellation fails the start even if all workers are ready.
-func TestACancelledStartFails(t *testing.T) {
+func TestStart_Cancelled(t *testing.T) {
 	c, _, _ := newFake(t, 0)
 	ctx, cancel := context.WithCancel(t.Context())
 
@@ -152,7 +152,7 @@ func TestACancelledStartFails(t *testing.T) {
 	}
 }
 
-func TestTheStartSaysWhatItWaitsFor(t *testing.T) {
+func TestStart_LogsWait(t *testing.T) {
 	for starting, want := range map[time.Duration]int{slowStart / 2: 0, 3 * slowStart: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			c, _, workers := newFake(t, 2)
@@ -168,7 +168,7 @@ func TestTheStartSaysWhatItWaitsFor(t *testing.T) {
 }
 
 // The manager may know the reason, for example that the program is still being copied to a host.
-func TestTheStartSaysWhyItWaitsWhenThatIsKnown(t *testing.T) {
+func TestStart_LogsWaitReason(t *testing.T) {
 	c, _, _ := newFake(t, 0)
 	c.pools = []*workerPool{{state: pool.State{Workers: []scaling.Worker{
 		{State: scaling.Starting, Reason: "a gets a copy"},
@@ -183,7 +183,7 @@ func TestTheStartSaysWhyItWaitsWhenThatIsKnown(t *testing.T) {
 	}
 }
 
-func TestCloseSaysWhatItWaitsFor(t *testing.T) {
+func TestClose_LogsWait(t *testing.T) {
 	for ending, want := range map[time.Duration]string{
 		slowStop / 2: "",
 		3 * slowStop: "[1 with count-1, count-2] at-most=28s",
@@ -219,7 +219,7 @@ func TestCloseSaysWhatItWaitsFor(t *testing.T) {
 }
 
 // On a busy machine, even a worker without tasks can be slow to exit.
-func TestCloseDoesNotBlameTasksThatDoNotExist(t *testing.T) {
+func TestClose_NoBlameWithoutTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _, workers := newFake(t, 1)
 		if err := c.start(t.Context()); err != nil {

@@ -52,7 +52,7 @@ func startSlurm(ctx context.Context, t *testing.T, o LocalOptions, config map[st
 	return c, client
 }
 
-func TestSlurmStartsAndEndsWorkers(t *testing.T) {
+func TestSlurm_StartsAndStopsWorkers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(2*time.Minute))
 	defer cancel()
 	slurm := slurmtest.Start(t, 3)

@@ -46,7 +46,7 @@ func awaitNoProcesses(ctx context.Context, t *testing.T, hosts *sshtest.Hosts) {
 	}
 }
 
-func TestWorkersRunOnHostsThatAreReachedBySSH(t *testing.T) {
+func TestSSH_StartsWorkers(t *testing.T) {
 	withMain(t)
 	hosts := sshtest.Start(t, 3)
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(2*time.Minute))
@@ -130,7 +130,7 @@ func testResultsOnHosts(ctx context.Context, t *testing.T, c *LocalCluster, clie
 	}
 }
 
-func TestNothingIsLeftOnHostsWhenTheProgramIsKilled(t *testing.T) {
+func TestSSH_KilledProgramLeaksNothing(t *testing.T) {
 	hosts := sshtest.Start(t, 2)
 	killProgram(t, onHosts(hosts, 2))
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
@@ -138,7 +138,7 @@ func TestNothingIsLeftOnHostsWhenTheProgramIsKilled(t *testing.T) {
 	awaitNoProcesses(ctx, t, hosts)
 }
 
-func TestAClusterWithoutAReachableHostSaysWhy(t *testing.T) {
+func TestSSH_NoReachableHost(t *testing.T) {
 	withMain(t)
 	o := onHosts(&sshtest.Hosts{Names: []string{"host.invalid"}}, 1)
 	o.Logger = hclog.NewNullLogger()

@@ -141,7 +141,7 @@ func awaitEnd(ctx context.Context, t *testing.T, pids []int) {
 	}
 }
 
-func TestTheSchedulersProcessDies(t *testing.T) {
+func TestSubprocessCluster_SchedulerDies(t *testing.T) {
 	for name, c := range map[string]struct {
 		signal syscall.Signal
 		want   string
@@ -191,7 +191,7 @@ func TestTheSchedulersProcessDies(t *testing.T) {
 // freeze suspends the calling process, like a debugger.
 var freeze = gdask.Func[any]("clustertest.freeze", func() error { return syscall.Kill(os.Getpid(), syscall.SIGSTOP) })
 
-func TestAProcessThatFreezesAsItStarts(t *testing.T) {
+func TestSubprocessCluster_FreezeAtStart(t *testing.T) {
 	withMain(t)
 	_, err := startSubprocess(t.Context(),
 		LocalOptions{Scheduler: scheduler.Options{Preload: hook.Preload{Names: []string{freeze.Name()}}}},
@@ -228,7 +228,7 @@ func runParent() {
 	select {}
 }
 
-func TestNothingIsLeftWhenTheProgramIsKilled(t *testing.T) {
+func TestSubprocessCluster_KillLeaksNothing(t *testing.T) {
 	killProgram(t, LocalOptions{Workers: 2, Threads: 1})
 }
 
@@ -276,7 +276,7 @@ func killProgram(t *testing.T, o LocalOptions) {
 	awaitEnd(ctx, t, pids)
 }
 
-func TestEveryOptionReachesTheSchedulersProcess(t *testing.T) {
+func TestSubprocessCluster_PassesAllOptions(t *testing.T) {
 	var sent LocalOptions
 	fillSent(t, "LocalOptions", reflect.ValueOf(&sent).Elem())
 	sent.Plugins.Environ = nil // passed as the process's environment
@@ -328,7 +328,7 @@ func isOnlyHere(t reflect.Type) bool {
 	return t.Kind() == reflect.Func || t.Kind() == reflect.Interface
 }
 
-func TestOptionsThatCannotBeSent(t *testing.T) {
+func TestSubprocessCluster_UnsendableOptions(t *testing.T) {
 	withMain(t)
 
 	for name, o := range map[string]LocalOptions{

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestBrokenEntriesAreFound(t *testing.T) {
+func TestCompare_BrokenEntries(t *testing.T) {
 	released := parseList("same: 1\nchanged: 2\ngone: 3\ncorrected: 4\naccepts more: [\"array\"], default 1\n")
 	found := released.broken(
 		parseList("same: 1\nchanged: 20\nnew: 5\naccepts more: [\"array\",\"string\"], default 1\n"),
@@ -63,7 +63,7 @@ var (
 	}
 )
 
-func TestChangesOfTheGoAPIAreFound(t *testing.T) {
+func TestCompare_GoAPIChanges(t *testing.T) {
 	released := goAPI(t, writeTree(t, apiBefore), release{})
 	found := firstLines(released.broken(goAPI(t, writeTree(t, apiAfter), release{list: released}), nil))
 	want := []string{"core/cluster.Stop has changed", "core/machine.Limit.Share was removed", "sdk.Most was removed", "sdk.Plugin has changed"}
@@ -99,7 +99,7 @@ func writeTree(t *testing.T, files map[string]string) (dir string) {
 	return dir
 }
 
-func TestProtoFilesAreRead(t *testing.T) {
+func TestProtoFiles_Parse(t *testing.T) {
 	l := list{}
 	readProto(t, `syntax = "proto3"; // a { comment
 		package a.v1;

@@ -50,7 +50,7 @@ func nameable(t *testing.T, name string) bool {
 }
 
 // A pattern such as sdk/... would freeze every new package by accident.
-func TestPublicPackagesAreListedOneByOne(t *testing.T) {
+func TestPublicPackages_ListedExplicitly(t *testing.T) {
 	existing := publicPackages(t, thisTree)
 	for _, dir := range readLines(t, "public.txt") {
 		if !slices.Contains(existing, "./"+dir) || strings.Contains(dir, "*") {

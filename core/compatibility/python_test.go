@@ -39,7 +39,7 @@ func pythonAPI(t *testing.T, tree string, against release) list {
 	return parseList(string(run(t, "", privateEnv(t, "PYTHONPATH="+source), python(t), args...)))
 }
 
-func TestChangesOfThePythonAPIAreFound(t *testing.T) {
+func TestCompare_PythonAPIChanges(t *testing.T) {
 	tree := func(source string) string {
 		return writeTree(t, map[string]string{"sdk/python/gdask/__init__.py": "import queue\n" + source})
 	}

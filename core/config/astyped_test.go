@@ -20,8 +20,8 @@ var texts = []string{
 // notPlain lists strings that are YAML syntax and must be quoted.
 var notPlain = map[string]bool{"<<": true, "-": true, "": true}
 
-// TestTextsStayAsTyped compares files, environment variables and flags.
-func TestTextsStayAsTyped(t *testing.T) {
+// TestLoad_PreservesStrings compares files, environment variables and flags.
+func TestLoad_PreservesStrings(t *testing.T) {
 	for _, text := range append(texts, "null", "Null", "~", "none", "None", "NONE", "") {
 		quoted, err := json.Marshal(text)
 		if err != nil {
@@ -65,8 +65,8 @@ func TestTextsStayAsTyped(t *testing.T) {
 	}
 }
 
-// TestNamesOfClustersStayAsTyped covers a dedicated string key, where null and ~ mean None.
-func TestNamesOfClustersStayAsTyped(t *testing.T) {
+// TestLoad_PreservesClusterNames covers a dedicated string key, where null and ~ mean None.
+func TestLoad_PreservesClusterNames(t *testing.T) {
 	for _, text := range append(texts, "none", "None", "[a]", "{scheme}://{host}") {
 		flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 		flags.String("title", "", "")
@@ -90,8 +90,8 @@ func TestNamesOfClustersStayAsTyped(t *testing.T) {
 	}
 }
 
-// TestNoneMeansTheSameInAllSources uses keys for which None differs from an absent value.
-func TestNoneMeansTheSameInAllSources(t *testing.T) {
+// TestLoad_NoneInAllSources uses keys for which None differs from an absent value.
+func TestLoad_NoneInAllSources(t *testing.T) {
 	for _, word := range []string{"null", "~", "None", "none"} {
 		flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 		flags.String("limit", "", "")
@@ -126,7 +126,7 @@ func TestNoneMeansTheSameInAllSources(t *testing.T) {
 	}
 }
 
-func TestNamesInVariablesKeepTheirLettersWhereTheyCount(t *testing.T) {
+func TestEnvVars_PreserveNameCase(t *testing.T) {
 	got, _ := load(t, Sources{Env: []string{
 		"GDASK_CLUSTER__ENVIRON__OMP_NUM_THREADS=4", "GDASK_CLUSTER__ENVIRON__http_proxy=x", "GDASK_CLUSTER__ENVIRON__MY__NAME=y",
 		"GDASK_PLUGINS__WORKER__MINE__CONFIG__MODEL_SIZE=small", "GDASK_PLUGINS__WORKER__MINE__CONFIG__GPU__COUNT=2",

@@ -100,7 +100,7 @@ func load(t *testing.T, sources Sources) (*sample, *Loaded) {
 	return &s, l
 }
 
-func TestLaterLayersReplaceEarlierOnes(t *testing.T) {
+func TestLoad_LayerPrecedence(t *testing.T) {
 	const key = "distributed.scheduler.worker-saturation"
 	dir := t.TempDir()
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -148,7 +148,7 @@ func TestLaterLayersReplaceEarlierOnes(t *testing.T) {
 	expect(8, "--saturation")
 }
 
-func TestAKeyOfEachKind(t *testing.T) {
+func TestLoad_AllKeyTypes(t *testing.T) {
 	file := write(t, t.TempDir()+"/all.yaml", `
 name: yours
 cluster: { n_workers: 4, strict: yes, limit: 2GiB, environ: { B: 2 } }
@@ -184,7 +184,7 @@ plugins:
 	}
 }
 
-func TestNullIsNoneOrTheValueOfALowerLayer(t *testing.T) {
+func TestLoad_Null(t *testing.T) {
 	dir := t.TempDir()
 	sources := Sources{Files: []string{
 		write(t, dir+"/a.yaml", "name: yours\ncluster: {n-workers: 3}\ndistributed: {worker: {memory: {target: 0.5}}}"),
@@ -195,7 +195,7 @@ func TestNullIsNoneOrTheValueOfALowerLayer(t *testing.T) {
 	}
 }
 
-func TestWhatIsPrintedReadsBack(t *testing.T) {
+func TestPrint_RoundTrip(t *testing.T) {
 	file := write(t, t.TempDir()+"/c.yaml",
 		"cluster: {n-workers: 4, environ: {A_TOKEN: hush, DB: redis://u:hush@h}}\nplugins: {worker: {one: {cmd: /x}}}")
 	s, l := load(t, Sources{Files: []string{file}})
@@ -231,7 +231,7 @@ func TestWhatIsPrintedReadsBack(t *testing.T) {
 	}
 }
 
-func TestErrorsNameTheLineAndTheRemedy(t *testing.T) {
+func TestErrors_LineAndAdvice(t *testing.T) {
 	for yaml, want := range map[string]string{
 		"namee: x":                               `1: namee is not a gdask key; did you mean name?`,
 		"cluster:\n  strict: no\n  n_wrokers: 3": `3: cluster.n-wrokers is not a gdask key; did you mean cluster.n-workers?`,
@@ -286,7 +286,7 @@ func TestErrorsNameTheLineAndTheRemedy(t *testing.T) {
 	}
 }
 
-func TestAllMistakesAreReportedInTheOrderOfLines(t *testing.T) {
+func TestErrors_SortedByLine(t *testing.T) {
 	file := write(t, t.TempDir()+"/c.yaml", "name: mien\nzzz: 1\ncluster:\n  strict: 7\n  n-workers: -1\ncluster: {}\n")
 	var s sample
 	_, err := Load(s.keys(), Sources{Files: []string{file}, Env: []string{"GDASK_CLUSTER__STRICT=maybe"}})
@@ -300,7 +300,7 @@ func TestAllMistakesAreReportedInTheOrderOfLines(t *testing.T) {
 	}
 }
 
-func TestJSONFilesHaveLinesToo(t *testing.T) {
+func TestErrors_JSONLineNumbers(t *testing.T) {
 	for text, want := range map[string]string{
 		"{\n \"name\": \"mine\",\n \"cluster\": {\"n-workers\": -1}\n}": `3: cluster.n-workers is -1; must be at least 0`,
 		"{\n \"name\": \"mine\"\n \"cluster\": {}\n}": "3: invalid JSON: " +
@@ -315,9 +315,9 @@ func TestJSONFilesHaveLinesToo(t *testing.T) {
 	}
 }
 
-// TestFilesAreReadAsOtherProgramsSaveThem loads one configuration as saved by editors,
+// TestLoad_FileEncodings loads one configuration as saved by editors,
 // Windows, web pages and other languages.
-func TestFilesAreReadAsOtherProgramsSaveThem(t *testing.T) {
+func TestLoad_FileEncodings(t *testing.T) {
 	const text = "name: yours\ncluster:\n  n-workers: 4\n  environ:\n    A: 'Zoë 😀'\n"
 	utf16Text := func(order binary.AppendByteOrder) string {
 		b := order.AppendUint16(nil, 0xfeff)
@@ -360,7 +360,7 @@ func TestFilesAreReadAsOtherProgramsSaveThem(t *testing.T) {
 
 // Dask's files may contain keys for other libraries or newer versions, and values that
 // gdask cannot use.
-func TestWhatGdaskCannotUseInDasksFilesIsIgnored(t *testing.T) {
+func TestLoad_IgnoresUnusableDaskValues(t *testing.T) {
 	dir := t.TempDir()
 	write(t, dir+"/d.yaml", "array: {chunk-size: 1}\ndistributed: {brand-new: 1, scheduler: {newer: 2, worker-saturation: 7}}")
 
@@ -380,7 +380,7 @@ func TestWhatGdaskCannotUseInDasksFilesIsIgnored(t *testing.T) {
 	}
 }
 
-func TestVariablesAreKeys(t *testing.T) {
+func TestEnvVars_SetKeys(t *testing.T) {
 	s, l := load(t, Sources{Env: []string{
 		"GDASK_NAME=yours", "GDASK_CLUSTER__N_WORKERS=3", "GDASK_PLUGINS__DIRS=/a,/b", "GDASK_DISTRIBUTED__WORKER__MEMORY__TARGET=False",
 		"GDASK_PLUGIN=worker", "GDASK_PLUGIN_PATH=/p", "OTHER=1", "GDASK_DISTRIBUTED__WORKER__RESOURCES={GPU: 1}",
@@ -391,7 +391,7 @@ func TestVariablesAreKeys(t *testing.T) {
 	}
 }
 
-func TestWrongVariablesAreErrorsInTheirOwnNames(t *testing.T) {
+func TestEnvVars_NamedInErrors(t *testing.T) {
 	for variable, want := range map[string]string{
 		"GDASK_CLUSTER__N_WROKERS=1": "GDASK_CLUSTER__N_WROKERS is not a gdask environment " +
 			"variable; did you mean GDASK_CLUSTER__N_WORKERS?",
@@ -410,7 +410,7 @@ func TestWrongVariablesAreErrorsInTheirOwnNames(t *testing.T) {
 	}
 }
 
-func TestUsualPlacesOfFiles(t *testing.T) {
+func TestFiles_DefaultLocations(t *testing.T) {
 	s := FromEnvironment([]string{"HOME=/h", "DASK_CONFIG=/d", "GDASK_CONFIG=/g.yaml"})
 	if got := strings.Join(s.DaskDirs, " "); got != "/etc/dask /h/.config/dask /d" ||
 		s.UserDir != "/h/.config/gdask" || s.Files[0] != "/g.yaml" {
@@ -426,7 +426,7 @@ func TestUsualPlacesOfFiles(t *testing.T) {
 	}
 }
 
-func TestKeysKnowTheVariablesThatTheySet(t *testing.T) {
+func TestKeys_NameOf(t *testing.T) {
 	var s sample
 	k := s.keys()
 	if k.NameOf(&s.again) != "distributed.comm.timeouts.connect" ||

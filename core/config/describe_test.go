@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestKeysAreDescribedForReaders(t *testing.T) {
+func TestDescribe_Keys(t *testing.T) {
 	k := new(Keys)
 	size := int64(64 << 20)
 	limit := math.Inf(1)
@@ -34,14 +34,14 @@ func TestKeysAreDescribedForReaders(t *testing.T) {
 	}
 }
 
-func TestSchemasAreDescribed(t *testing.T) {
+func TestDescribe_Schemas(t *testing.T) {
 	got, err := DescribeSchema("p", []byte(`{"properties": {"b": {"type": "array", "description": "hosts"}, "a": {"type": "string", "default": "x"}}}`))
 	if want := []Description{{"p.a", "", "string", "x"}, {"p.b", "hosts", "list", ""}}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
 
-func TestDefaultsAreShort(t *testing.T) {
+func TestDescribe_ShortDefaults(t *testing.T) {
 	for d, want := range map[time.Duration]string{
 		0:                "0",
 		time.Hour:        "1h",

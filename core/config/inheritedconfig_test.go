@@ -12,8 +12,8 @@ import (
 	"github.com/gdask/gdask/core/config"
 )
 
-// TestConfigurationOfADaskProgramIsInherited uses the format of dask.config.serialize.
-func TestConfigurationOfADaskProgramIsInherited(t *testing.T) {
+// TestInheritedConfig_FromDask uses the format of dask.config.serialize.
+func TestInheritedConfig_FromDask(t *testing.T) {
 	inherited := func(text string) string {
 		return "DASK_INTERNAL_INHERIT_CONFIG=" + base64.URLEncoding.EncodeToString([]byte(text))
 	}
@@ -54,8 +54,8 @@ func TestConfigurationOfADaskProgramIsInherited(t *testing.T) {
 	}
 }
 
-// TestNullInADaskProgramOverridesFilesAndDefaults also covers null in Dask's files.
-func TestNullInADaskProgramOverridesFilesAndDefaults(t *testing.T) {
+// TestInheritedConfig_NullOverrides also covers null in Dask's files.
+func TestInheritedConfig_NullOverrides(t *testing.T) {
 	file := t.TempDir() + "/dask.yaml"
 	const text = "{temporary-directory: /site, distributed: {environ: {A: null, D: file}, resources: {GPU: 1, TPU: 2}, blocked: [run, nothing]}}"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

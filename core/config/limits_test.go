@@ -22,7 +22,7 @@ func repeat(n int, format string) string {
 	return b.String()
 }
 
-func TestOversizedFilesGetShortErrors(t *testing.T) {
+func TestLimits_OversizedFiles(t *testing.T) {
 	unknown := repeat(20_000, "key%d: 1\n")
 	unknownJSON := repeat(20_000, "\"key%d\": 1,\n")
 	var bomb strings.Builder
@@ -72,7 +72,7 @@ func TestOversizedFilesGetShortErrors(t *testing.T) {
 	}
 }
 
-func TestLimitsApplyToEverySource(t *testing.T) {
+func TestLimits_AllSources(t *testing.T) {
 	deep := strings.Repeat(`{"a": `, 101) + "1" + strings.Repeat("}", 101)
 	const config = "GDASK_PLUGINS__WORKER__P__CONFIG"
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -117,7 +117,7 @@ func TestLimitsApplyToEverySource(t *testing.T) {
 	}
 }
 
-func TestCostIsLinear(t *testing.T) {
+func TestLimits_LinearCost(t *testing.T) {
 	for name, text := range map[string]func(n int) string{
 		"unknown keys":   func(n int) string { return repeat(n, "key%d: 1\n") },
 		"invalid values": func(n int) string { return "plugins:\n worker:\n" + repeat(n, "  p%d: {cmd: [], config: {a: 1}}\n") },

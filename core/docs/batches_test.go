@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-func TestCommandAsFuture(t *testing.T) {
+func TestBatches_CommandAsFuture(t *testing.T) {
 	ctx := t.Context()
 	client := connectTo(t, cluster.LocalOptions{})
 	out, err := gdask.Command{Args: []any{"echo", "hello"}}.Submit(client).Result(ctx)

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-func TestAClusterIsScaledFromGo(t *testing.T) {
+func TestClusters_ScaleFromGo(t *testing.T) {
 	if err := scaleFromGo(t.Context()); err != nil {
 		t.Error(err)
 	}

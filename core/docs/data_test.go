@@ -27,7 +27,7 @@ type account struct {
 
 var describe = gdask.Func[string]("describe", func(v any) string { return fmt.Sprintf("%T", v) })
 
-func TestTheErrorOfARefusedValueNamesTheField(t *testing.T) {
+func TestData_RejectedValueNamesField(t *testing.T) {
 	ctx := t.Context()
 	_, err := describe.Call(ctx, account{"Ann", 5})
 	var lost *task.LostDataError
@@ -46,7 +46,7 @@ var (
 	monthOf = gdask.Func[time.Month]("month-of", func(n int) time.Month { return time.Month(n) })
 )
 
-func TestNumbersOfAnotherTypeBecomeArgumentsIfTheyFitExactly(t *testing.T) {
+func TestData_ExactNumberConversion(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 
@@ -79,7 +79,7 @@ var (
 	})
 )
 
-func TestLargeArgumentsAreReadOnly(t *testing.T) {
+func TestData_LargeArgumentsReadOnly(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 
@@ -105,7 +105,7 @@ type priceList map[string]float64
 
 var priceOf = gdask.Func[float64]("price", func(article string, prices priceList) float64 { return prices[article] })
 
-func TestScatteredValuesAreSentOnce(t *testing.T) {
+func TestData_ScatterSendsOnce(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 	prices := priceList{"bolt": 0.2, "nut": 0.1}
@@ -144,7 +144,7 @@ func countAll(ctx context.Context, client *gdask.Client, files []string) (total 
 	return total, nil
 }
 
-func TestTasksReadFiles(t *testing.T) {
+func TestData_TasksReadFiles(t *testing.T) {
 	dir := t.TempDir()
 	for i := range 3 {
 		if err := os.WriteFile(filepath.Join(dir, fmt.Sprint(i, ".csv")), []byte(strings.Repeat("x\n", i+1)), 0o600); err != nil {

@@ -87,7 +87,7 @@ func runFailures(ctx context.Context) error {
 	return nil
 }
 
-func TestFailedTasksAreTriedAgain(t *testing.T) {
+func TestFailures_Retries(t *testing.T) {
 	t.Chdir(t.TempDir())
 	client := connectTo(t, cluster.LocalOptions{})
 	patient := thirdAttempt.With(gdask.Options{Retries: 3})
@@ -96,7 +96,7 @@ func TestFailedTasksAreTriedAgain(t *testing.T) {
 	}
 }
 
-func TestATimeLimitEndsTasksThatIgnoreIt(t *testing.T) {
+func TestFailures_IgnoredTimeout(t *testing.T) {
 	ctx := t.Context()
 	client := connectTo(t, cluster.LocalOptions{})
 	quick := neverReturns.With(gdask.Options{Timeout: 200 * time.Millisecond})
@@ -105,7 +105,7 @@ func TestATimeLimitEndsTasksThatIgnoreIt(t *testing.T) {
 	}
 }
 
-func TestTheErrorNamesTheDeathsOfWorkers(t *testing.T) {
+func TestFailures_WorkerDeaths(t *testing.T) {
 	client := connectTo(t, cluster.LocalOptions{})
 	_, err := exit.Submit(client).Result(t.Context())
 	var killed *gdask.KilledWorkerError
@@ -120,7 +120,7 @@ func TestTheErrorNamesTheDeathsOfWorkers(t *testing.T) {
 	}
 }
 
-func TestLostResultsAreComputedAgain(t *testing.T) {
+func TestFailures_RecomputeLostResults(t *testing.T) {
 	ctx := t.Context()
 	client := connectTo(t, cluster.LocalOptions{})
 	future := processID.Submit(client)
@@ -143,7 +143,7 @@ func TestLostResultsAreComputedAgain(t *testing.T) {
 	}
 }
 
-func TestErrorsOfAnotherProcessAreFoundByType(t *testing.T) {
+func TestFailures_RemoteErrorTypes(t *testing.T) {
 	client := connectTo(t, cluster.LocalOptions{})
 	_, err := failToParse.Submit(client).Result(t.Context())
 	var syntax *SyntaxError

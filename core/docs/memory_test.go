@@ -19,7 +19,7 @@ var tableOf = gdask.Func[[]byte]("table", func(n, size int) []byte {
 	return table
 })
 
-func TestResultsMayTakeMoreThanTheMemoryLimit(t *testing.T) {
+func TestMemory_ResultsExceedLimit(t *testing.T) {
 	ctx := t.Context()
 	client, err := gdask.NewClient(ctx, cluster.LocalOptions{Workers: 1, MemoryLimit: "128MiB"})
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-func TestAClientNamesItsProgramForOtherProcessors(t *testing.T) {
+func TestOtherMachines_ProgramPerPlatform(t *testing.T) {
 	t.Chdir(t.TempDir())
 	c, err := cluster.Local(t.Context(), cluster.LocalOptions{WorkerClass: worker.Threadpool})
 	if err != nil {

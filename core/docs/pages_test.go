@@ -63,7 +63,7 @@ func read(t *testing.T, file string) string {
 	return string(text)
 }
 
-func TestEveryPageHasOneTitle(t *testing.T) {
+func TestPages_OneTitle(t *testing.T) {
 	for file, page := range readPages(t) {
 		var titles int
 		for _, h := range page.Headings {
@@ -77,7 +77,7 @@ func TestEveryPageHasOneTitle(t *testing.T) {
 	}
 }
 
-func TestLinksLeadSomewhere(t *testing.T) {
+func TestPages_LinksResolve(t *testing.T) {
 	pages := readPages(t, root+"/CHANGELOG.md", root+"/core/ARCHITECTURE.md", root+"/core/DESIGN.md", root+"/sdk/README.md")
 	complete := leadsToManual(t)
 	for file, page := range pages {
@@ -108,7 +108,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-func TestReadmeNamesEveryPage(t *testing.T) {
+func TestPages_ListedInReadme(t *testing.T) {
 	pages := readPages(t)
 	if !leadsToManual(t) {
 		return
@@ -141,9 +141,9 @@ func TestPages_DoNotInstallFromPackageIndex(t *testing.T) {
 	}
 }
 
-// TestPiecesOfCodeAreTested checks that every Go and Python snippet appears in a file
+// TestPages_SnippetsTested checks that every Go and Python snippet appears in a file
 // that the tests run. Snippets are separated by blank lines.
-func TestPiecesOfCodeAreTested(t *testing.T) {
+func TestPages_SnippetsTested(t *testing.T) {
 	pages := readPages(t)
 	tested := map[string]string{"go": testedCode(t, ".go"), "python": testedCode(t, ".py")}
 	for _, page := range pages {
@@ -209,7 +209,7 @@ func withoutSpace(text string) string {
 	return lines.String() + "\n"
 }
 
-func TestGoFilesOfPagesAreFormatted(t *testing.T) {
+func TestPages_GoFilesFormatted(t *testing.T) {
 	for file, page := range readPages(t) {
 		for _, b := range page.Blocks {
 			if b.Language != "go" || b.File == "" || b.NotRun != "" {
@@ -222,9 +222,9 @@ func TestGoFilesOfPagesAreFormatted(t *testing.T) {
 	}
 }
 
-// TestConfigurationsOfPagesAreValid validates the cluster configurations in blocks that
+// TestPages_ConfigsValid validates the cluster configurations in blocks that
 // have no file name, as gdask config check would.
-func TestConfigurationsOfPagesAreValid(t *testing.T) {
+func TestPages_ConfigsValid(t *testing.T) {
 	pages := readPages(t)
 	t.Chdir(t.TempDir())
 

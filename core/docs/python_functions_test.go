@@ -34,7 +34,7 @@ type order struct {
 	Pieces  int
 }
 
-func TestStructsBecomeADataFrame(t *testing.T) {
+func TestPythonFunctions_StructsToDataFrame(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 	orders := []order{{"fr", 1.5, 2}, {"de", 10, 1}, {"fr", 1, 1}}
@@ -49,7 +49,7 @@ func TestStructsBecomeADataFrame(t *testing.T) {
 	}
 }
 
-func TestProgramsHaveTheirFiles(t *testing.T) {
+func TestPythonFunctions_ProgramFiles(t *testing.T) {
 	if r, err := rate.Submit(connectToTwoWorkers(t), "us").Result(t.Context()); err != nil || r != 0.9 {
 		t.Errorf("got %v, %v", r, err)
 	}
@@ -64,7 +64,7 @@ func (e *SoldOut) Error() string { return e.Article + " is sold out" }
 
 func init() { gdask.RegisterErrorType[*SoldOut]("shop.SoldOut") }
 
-func TestExceptionsAreErrorsOfGo(t *testing.T) {
+func TestPythonFunctions_Exceptions(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 	_, err := buy.Submit(client, "bolts").Result(ctx)

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-func TestAProgramNamesItsCertificates(t *testing.T) {
+func TestSecurity_ProgramCertificates(t *testing.T) {
 	t.Chdir(t.TempDir())
 	o, err := security.Temporary()
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-func TestAQueuePassesItemsOn(t *testing.T) {
+func TestSharedState_Queue(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 	next, err := func() (string, error) {
@@ -48,7 +48,7 @@ var appendLine = gdask.Func[int]("append-line", func(ctx context.Context, line s
 	return lines + 1, written.Set(ctx, lines+1)
 })
 
-func TestALockLetsOneTaskInAtATime(t *testing.T) {
+func TestSharedState_Lock(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 	lines := gdask.NewVariable[int](client, "lines")
@@ -68,7 +68,7 @@ func TestALockLetsOneTaskInAtATime(t *testing.T) {
 	}
 }
 
-func TestAnEventWakesWhoeverWaits(t *testing.T) {
+func TestSharedState_Event(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 	wait := make(chan error, 1)
@@ -82,7 +82,7 @@ func TestAnEventWakesWhoeverWaits(t *testing.T) {
 	}
 }
 
-func TestATopicReachesWhoeverListens(t *testing.T) {
+func TestSharedState_Topic(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 	got, err := func() (string, error) {
@@ -107,7 +107,7 @@ func TestATopicReachesWhoeverListens(t *testing.T) {
 	}
 }
 
-func TestMetadataIsATree(t *testing.T) {
+func TestSharedState_Metadata(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 	err := client.SetMetadata(ctx, time.Date(2026, 3, 8, 0, 0, 0, 0, time.UTC), "imports", "prices", "last")
@@ -121,7 +121,7 @@ func TestMetadataIsATree(t *testing.T) {
 	}
 }
 
-func TestDatasetsOutliveTheirClient(t *testing.T) {
+func TestSharedState_Datasets(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 	if err := func() error {
@@ -159,7 +159,7 @@ func (s *Stock) Add(article string, n int) int {
 
 var openStock = gdask.ActorFunc[*Stock]("stock", func() *Stock { return &Stock{map[string]int{}} })
 
-func TestActorsKeepTheirState(t *testing.T) {
+func TestSharedState_Actors(t *testing.T) {
 	ctx := t.Context()
 	client := connectToTwoWorkers(t)
 	bolts, pieces, err := func() (int, map[string]int, error) {

@@ -99,7 +99,7 @@ func runTasks(ctx context.Context) error {
 	return nil
 }
 
-func TestTasksRunWhereTheirResourcesAre(t *testing.T) {
+func TestTasks_Resources(t *testing.T) {
 	ctx := t.Context()
 	client := connectTo(t, cluster.LocalOptions{Worker: worker.Options{Resources: map[string]float64{"GPU": 1}}})
 	upper := upperOf
@@ -114,7 +114,7 @@ func TestTasksRunWhereTheirResourcesAre(t *testing.T) {
 	}
 }
 
-func TestTasksReserveThreadsAndMemory(t *testing.T) {
+func TestTasks_ReserveThreadsAndMemory(t *testing.T) {
 	ctx := t.Context()
 	client := connectTo(t, cluster.LocalOptions{MemoryLimit: "1GiB"})
 	upper := upperOf
@@ -166,7 +166,7 @@ func countFilesIn(ctx context.Context, dir string) (int, error) {
 	return files, err
 }
 
-func TestTasksSubmitTasks(t *testing.T) {
+func TestTasks_NestedSubmit(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"a", "b/c", "b/d/e", "b/d/f", "g/h"} {
 		file := filepath.Join(dir, name)
@@ -181,7 +181,7 @@ func TestTasksSubmitTasks(t *testing.T) {
 	}
 }
 
-func TestCancellingEndsTheContextOfTheFunction(t *testing.T) {
+func TestTasks_Cancel(t *testing.T) {
 	client := connectTo(t, cluster.LocalOptions{})
 	file := filepath.Join(t.TempDir(), "task")
 	future := untilCancelled.Submit(client, file)
@@ -212,7 +212,7 @@ func awaitFile(t *testing.T, file string) {
 	}
 }
 
-func TestEqualCallsAreOneTask(t *testing.T) {
+func TestTasks_Deduplication(t *testing.T) {
 	client := connectTo(t, cluster.LocalOptions{})
 	if one, two := squareOf.Submit(client, 7), squareOf.Submit(client, 7); one.Key() != two.Key() {
 		t.Errorf("equal calls are the tasks %s and %s", one.Key(), two.Key())

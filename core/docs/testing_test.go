@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-func TestWorkersCanRunInTheProcessOfATest(t *testing.T) {
+func TestTesting_InProcessWorkers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 

@@ -20,9 +20,9 @@ import (
 // machine may be busy.
 const silence = 5 * time.Minute
 
-// TestTyped runs the commands of the README and of each page, and checks their output.
+// TestPages_Commands runs the commands of the README and of each page, and checks their output.
 // The README starts in this tree, and the pages start in empty directories.
-func TestTyped(t *testing.T) {
+func TestPages_Commands(t *testing.T) {
 	pages := readPages(t)
 	r := newReader(t)
 	r.download(t)

@@ -10,8 +10,8 @@ import (
 	"github.com/gdask/gdask/sdk/conformance"
 )
 
-// TestManagerOfTmuxConforms requires tmux.
-func TestManagerOfTmuxConforms(t *testing.T) {
+// TestTmuxManager_Conformance requires tmux.
+func TestTmuxManager_Conformance(t *testing.T) {
 	sockets := t.TempDir()
 	t.Cleanup(func() {
 		servers, _ := filepath.Glob(filepath.Join(sockets, "*", "*"))

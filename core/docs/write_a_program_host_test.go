@@ -22,8 +22,8 @@ var (
 	titles  = gdask.FuncOf[[]string](program, "titles")
 )
 
-// TestFunctionsInJavaScriptRunAsTasks requires Node.js.
-func TestFunctionsInJavaScriptRunAsTasks(t *testing.T) {
+// TestJavaScriptHost_RunsTasks requires Node.js.
+func TestJavaScriptHost_RunsTasks(t *testing.T) {
 	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{Workers: 1})
 	if err != nil {
 		t.Fatal(err)
@@ -54,7 +54,7 @@ const functions = `const functions = {
   "gdask.conformance.copy": (bytes) => bytes,
 `
 
-func TestProgramHostInJavaScriptConforms(t *testing.T) {
+func TestJavaScriptHost_Conformance(t *testing.T) {
 	text, err := os.ReadFile(javascript)
 	if err != nil {
 		t.Fatal(err)

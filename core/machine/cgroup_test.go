@@ -25,7 +25,7 @@ const (
 		"36 31 0:33 /docker/abc /sys/fs/cgroup/cpu ro - cgroup cgroup rw,cpu"
 )
 
-func TestCoresByQuota(t *testing.T) {
+func TestCgroup_CPUQuota(t *testing.T) {
 	const own = "proc/self/cgroup"
 	const mounts = "proc/self/mountinfo"
 	for _, c := range []struct {
@@ -83,7 +83,7 @@ func TestCoresByQuota(t *testing.T) {
 	}
 }
 
-func TestMemoryOfMachine(t *testing.T) {
+func TestCgroup_Memory(t *testing.T) {
 	const own = "proc/self/cgroup"
 	const mounts = "proc/self/mountinfo"
 	for _, c := range []struct {
@@ -140,7 +140,7 @@ func TestMemoryOfMachine(t *testing.T) {
 	}
 }
 
-func TestAJobOfSlurmHasOnlyItsShare(t *testing.T) {
+func TestCgroup_SlurmJobShare(t *testing.T) {
 	const gib = 1 << 30
 	machine := Capacity{Cores: 8, Memory: 16 * gib}
 	for name, c := range map[string]struct {

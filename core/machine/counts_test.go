@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestProcessesShareTheCores(t *testing.T) {
+func TestCounts_DivideCores(t *testing.T) {
 	want := map[int]Counts{
 		1: {1, 1}, 2: {2, 1}, 3: {3, 1}, 4: {4, 1}, 5: {5, 1}, 6: {3, 2}, 7: {7, 1}, 8: {4, 2}, 9: {3, 3},
 		10: {5, 2}, 12: {4, 3}, 13: {13, 1}, 16: {4, 4}, 20: {5, 4}, 24: {6, 4}, 32: {8, 4}, 36: {6, 6},
@@ -18,7 +18,7 @@ func TestProcessesShareTheCores(t *testing.T) {
 	}
 }
 
-func TestGivenNumbersOfWorkersAndThreadsAreKept(t *testing.T) {
+func TestCounts_KeepExplicitValues(t *testing.T) {
 	for _, c := range []struct {
 		name             string
 		cores            int
@@ -92,7 +92,7 @@ func TestMemoryLimit(t *testing.T) {
 }
 
 // A worker with fewer threads than the machine has cores gets proportionally less memory.
-func TestMemoryLimitOfThreads(t *testing.T) {
+func TestMemoryLimit_Threads(t *testing.T) {
 	m := Capacity{Cores: 8, Memory: 8 << 30}
 	for threads, want := range map[int]int64{1: 1 << 30, 2: 2 << 30, 8: 8 << 30, 20: 8 << 30} {
 		if got, clamped, err := MemoryLimitByThreads("auto", 1, threads, m); err != nil || got != want || clamped {

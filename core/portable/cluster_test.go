@@ -104,7 +104,7 @@ func start(t *testing.T, o cluster.LocalOptions) (context.Context, *gdask.Client
 	return ctx, client
 }
 
-func TestTasksTransfersAndRestart(t *testing.T) {
+func TestCluster_TasksTransfersAndRestart(t *testing.T) {
 	for name, o := range map[string]cluster.LocalOptions{
 		"processes":    {Workers: 2},
 		"unix sockets": {Workers: 2, Protocol: "unix"},
@@ -147,7 +147,7 @@ func TestTasksTransfersAndRestart(t *testing.T) {
 	}
 }
 
-func TestSpilling(t *testing.T) {
+func TestCluster_Spilling(t *testing.T) {
 	o := cluster.LocalOptions{Workers: 1, MemoryLimit: "400MiB"}
 	o.Worker.LocalDirectory = t.TempDir()
 	ctx, client := start(t, o)
@@ -188,7 +188,7 @@ func sendBuffer(t *testing.T, c net.Conn) (size int) {
 	return must(size, err)(t)
 }
 
-func TestUnixSocketsGetLargerBuffers(t *testing.T) {
+func TestUnixSockets_LargerBuffers(t *testing.T) {
 	listener := must(comm.Unix().Listen(t.Context(), ""))(t)
 	defer func() { _ = listener.Close() }()
 

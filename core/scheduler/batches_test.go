@@ -84,7 +84,7 @@ func finishBatchTask(m *wire.ComputeTask) *wire.TaskFinished {
 	return f
 }
 
-func TestABatchWaitsForTheWorkersOfThePreviousScheduler(t *testing.T) {
+func TestBatch_WaitsForPreviousWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, directory := withState(t)
 		first, _ := register(t, s, batchWorker(t, 1))
@@ -134,7 +134,7 @@ func TestABatchWaitsForTheWorkersOfThePreviousScheduler(t *testing.T) {
 	})
 }
 
-func TestShuttingDownCancelsBatchesButKeepsThem(t *testing.T) {
+func TestBatch_ShutdownCancelsAndKeeps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, directory := withState(t)
 		successor := after(s, directory)
@@ -151,7 +151,7 @@ func TestShuttingDownCancelsBatchesButKeepsThem(t *testing.T) {
 	})
 }
 
-func TestABatchWaitsForAWorkerThatReportsOutcomes(t *testing.T) {
+func TestBatch_WaitsForCapableWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) { o.State.FailFast, o.State.FailFastGrace = true, time.Nanosecond })
 		old := batchWorker(t, 1)
@@ -171,7 +171,7 @@ func TestABatchWaitsForAWorkerThatReportsOutcomes(t *testing.T) {
 	})
 }
 
-func TestACommandThatKillsItsWorkersFails(t *testing.T) {
+func TestBatch_CommandKillsWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) { o.State.AllowedFailures = 1 })
 		submitBatch(t, s, arrayOf("a", 1))
@@ -190,7 +190,7 @@ func TestACommandThatKillsItsWorkersFails(t *testing.T) {
 	})
 }
 
-func TestAdaptiveScalingCountsAWholeBatch(t *testing.T) {
+func TestBatch_CountsForAdaptiveScaling(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		submitBatch(t, s, arrayOf("a", 10_000))
@@ -200,7 +200,7 @@ func TestAdaptiveScalingCountsAWholeBatch(t *testing.T) {
 	})
 }
 
-func TestAClusterThatRefusesProgramsRefusesBatchesOfCommands(t *testing.T) {
+func TestBatch_RejectedIfProgramsBanned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) { o.Programs.Senders = options.Nobody })
 		if _, err := batchesOf(t, s).Submit(t.Context(), arrayOf("a", 1)); err == nil ||

@@ -9,7 +9,7 @@ import (
 )
 
 // Dask workers exit if a heartbeat fails with any other error.
-func TestPythonTakesAClosedSchedulerForALostConnection(t *testing.T) {
+func TestClosedError_PythonSeesLostConnection(t *testing.T) {
 	if f := message.Failure(loop.ErrClosed); !bytes.Contains(f.Exception.Raw, []byte("ConnectionError")) {
 		t.Errorf("the exception is %q", f.Exception.Raw)
 	}

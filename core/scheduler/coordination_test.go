@@ -81,7 +81,7 @@ func waitingRequests(s *Scheduler, n int) func() bool {
 	return func() bool { return s.loop.WaitingRequests() == n }
 }
 
-func TestQueueOfFutures(t *testing.T) {
+func TestQueue_Futures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -127,7 +127,7 @@ func TestQueueOfFutures(t *testing.T) {
 }
 
 // A lock granted to a caller that is disconnecting must not leak.
-func TestCallersThatDisconnectStopWaitingForALock(t *testing.T) {
+func TestLock_DisconnectCancelsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		a, b := newRequester(t, s), newRequester(t, s)
@@ -159,7 +159,7 @@ func TestCallersThatDisconnectStopWaitingForALock(t *testing.T) {
 	})
 }
 
-func TestWaitsEndAtTheirTimeout(t *testing.T) {
+func TestCoordination_WaitTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		a := newRequester(t, s)
@@ -195,7 +195,7 @@ func TestWaitsEndAtTheirTimeout(t *testing.T) {
 }
 
 // A client's locks are released when it disconnects or hangs.
-func TestLocksOfLostClientsAreReleased(t *testing.T) {
+func TestLock_ReleasedOnClientLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		// Long pauses of the loop itself do not count toward the TTL.
 		s := start(t, func(s *Options) { s.ClientGrace, s.ClientTTL = time.Millisecond, 3*time.Second })
@@ -243,7 +243,7 @@ func TestLocksOfLostClientsAreReleased(t *testing.T) {
 }
 
 // A client created inside a task is removed together with its worker, without a grace period.
-func TestLocksOfTasksAreReleasedWithTheirWorker(t *testing.T) {
+func TestLock_ReleasedOnWorkerLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(s *Options) { s.ClientGrace = time.Hour })
 		const address = "tcp://127.0.0.1:1001"
@@ -270,7 +270,7 @@ func TestLocksOfTasksAreReleasedWithTheirWorker(t *testing.T) {
 	})
 }
 
-func TestSemaphoreMetrics(t *testing.T) {
+func TestSemaphore_Metrics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(s *Options) { s.DashboardAddress = "127.0.0.1:0" })
 		a := newRequester(t, s)
@@ -298,7 +298,7 @@ func TestSemaphoreMetrics(t *testing.T) {
 
 // Items that a client took but never received go back to the front of the queue, in
 // order. Acknowledged items do not.
-func TestQueueItemsThatDidNotArriveReturnToTheFront(t *testing.T) {
+func TestQueue_RequeuesUndeliveredFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		a := newRequester(t, s)
@@ -361,7 +361,7 @@ func TestQueueItemsThatDidNotArriveReturnToTheFront(t *testing.T) {
 }
 
 // gdask clients create semaphores without a lease timeout.
-func TestSemaphoresUseTheLeaseTimeoutOfTheScheduler(t *testing.T) {
+func TestSemaphore_SchedulerLeaseTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) { set.LeaseTimeout, set.Coord.CheckInterval = time.Millisecond, time.Nanosecond })
 		a := newRequester(t, s)

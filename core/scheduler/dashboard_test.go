@@ -43,7 +43,7 @@ func get(t *testing.T, s *Scheduler, path string) (int, string) {
 	return resp.StatusCode, string(body)
 }
 
-func TestEveryPageShowsItsSubject(t *testing.T) {
+func TestDashboard_AllPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 2)
@@ -78,7 +78,7 @@ func TestEveryPageShowsItsSubject(t *testing.T) {
 	})
 }
 
-func TestTheTaskStreamShowsTheLatestTasks(t *testing.T) {
+func TestDashboard_TaskStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 2)
@@ -103,7 +103,7 @@ func TestTheTaskStreamShowsTheLatestTasks(t *testing.T) {
 }
 
 // A hung worker keeps its last reported status until it is declared lost.
-func TestPagesShowThatAWorkerIsSilent(t *testing.T) {
+func TestDashboard_SilentWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) {
 			withDashboard(o)
@@ -132,7 +132,7 @@ func TestPagesShowThatAWorkerIsSilent(t *testing.T) {
 	})
 }
 
-func TestJSONPagesCountWorkersAndTasks(t *testing.T) {
+func TestDashboard_JSONCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 2)
@@ -183,7 +183,7 @@ func TestJSONPagesCountWorkersAndTasks(t *testing.T) {
 	})
 }
 
-func TestCountsTellHowManyTasksOthersNeed(t *testing.T) {
+func TestDashboard_WaitingDataCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, w, _ := startRunning(t, withDashboard) // y waits for x
 		waitingData := func() any {
@@ -209,7 +209,7 @@ func TestCountsTellHowManyTasksOthersNeed(t *testing.T) {
 	})
 }
 
-func TestMetricsHaveDasksNames(t *testing.T) {
+func TestMetrics_DaskNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 2)
@@ -231,7 +231,7 @@ func TestMetricsHaveDasksNames(t *testing.T) {
 	})
 }
 
-func TestThereIsNoDashboardUnlessAskedFor(t *testing.T) {
+func TestDashboard_DisabledByDefault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) { set.DashboardAddress = "none" })
 		if s.DashboardLink() != "" {
@@ -243,7 +243,7 @@ func TestThereIsNoDashboardUnlessAskedFor(t *testing.T) {
 	})
 }
 
-func TestNamesOfWorkersAreEscapedOnPages(t *testing.T) {
+func TestDashboard_EscapesWorkerNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		register(t, s, &wire.RegisterWorker{
@@ -260,7 +260,7 @@ func TestNamesOfWorkersAreEscapedOnPages(t *testing.T) {
 	})
 }
 
-func TestMetricsCountFailuresAndDeaths(t *testing.T) {
+func TestMetrics_FailuresAndDeaths(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -295,7 +295,7 @@ func TestMetricsCountFailuresAndDeaths(t *testing.T) {
 // info returns the path of a worker's or task's detail page.
 func info(of, name string) string { return "/info/" + of + "/" + url.PathEscape(name) + ".html" }
 
-func TestPagesOfWorkersAndTasks(t *testing.T) {
+func TestDashboard_WorkerAndTaskPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, address, w, c := startRunning(t, withDashboard)
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("bad")}, Keys: keysOf("bad")})
@@ -358,7 +358,7 @@ func TestPagesOfWorkersAndTasks(t *testing.T) {
 }
 
 // Keys, names and errors are user input and must not be able to inject scripts.
-func TestTextsOfUsersAreEscapedOnPages(t *testing.T) {
+func TestDashboard_EscapesUserStrings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		evil := `<script>alert("1")</script>'"><img src=x onerror=alert(2)>`
@@ -387,7 +387,7 @@ func TestTextsOfUsersAreEscapedOnPages(t *testing.T) {
 	})
 }
 
-func TestTheSitemapListsPagesThatExist(t *testing.T) {
+func TestDashboard_Sitemap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		_, body := get(t, s, "/sitemap.json")
@@ -438,7 +438,7 @@ func post(t *testing.T, s *Scheduler, path, body, origin string) (int, string) {
 	return resp.StatusCode, string(text)
 }
 
-func TestTheHTTPAPIListsAndRetiresWorkers(t *testing.T) {
+func TestHTTP_ListsAndRetiresWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) {
 			withDashboard(set)

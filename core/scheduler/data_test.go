@@ -42,7 +42,7 @@ func gatherOf(t testing.TB, s *Scheduler, keys ...string) (wire.GetDataReply, wi
 	return r, o
 }
 
-func TestGatherForwardsFramesAndAsksAgainWhenBusy(t *testing.T) {
+func TestGather_ForwardsFramesAndRetriesBusy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		d, w := serveData(t, s, map[wire.Key]wire.Opaque{wire.StrKey("a"): framed("value of a"), wire.StrKey("b"): framed("value of b")})
@@ -65,7 +65,7 @@ func TestGatherForwardsFramesAndAsksAgainWhenBusy(t *testing.T) {
 	})
 }
 
-func TestGatherNamesLostKeysAndTheirTasksRunAgain(t *testing.T) {
+func TestGather_RecomputesLostKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		_, w := serveData(t, s, nil)
@@ -84,7 +84,7 @@ func TestGatherNamesLostKeysAndTheirTasksRunAgain(t *testing.T) {
 	})
 }
 
-func TestGatherEndsWhenTheWorkerCannotBeReached(t *testing.T) {
+func TestGather_UnreachableWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) { set.ConnectTimeout = 50 * time.Millisecond })
 		w := newWorker(t, s, "tcp://127.0.0.1:1", 1) // nothing listens on this port
@@ -97,7 +97,7 @@ func TestGatherEndsWhenTheWorkerCannotBeReached(t *testing.T) {
 	})
 }
 
-func TestScatterDistributesValuesAndKeepsTheirFrames(t *testing.T) {
+func TestScatter_DistributesFrames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		d1, _ := serveData(t, s, nil)
@@ -146,7 +146,7 @@ func TestScatterDistributesValuesAndKeepsTheirFrames(t *testing.T) {
 
 func placeholderAt(i byte) []byte { return append([]byte("\x81\xae__Serialized__"), i) }
 
-func TestScatterWithoutWorkersTimesOut(t *testing.T) {
+func TestScatter_TimesOutWithoutWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		_, err := request(t, s, "scatter", "data", message.KeyMap{{wire.StrKey("x"), 1}}, "timeout", "10 ms")
@@ -156,7 +156,7 @@ func TestScatterWithoutWorkersTimesOut(t *testing.T) {
 	})
 }
 
-func TestRetiringMovesDataThatOnlyTheWorkerHas(t *testing.T) {
+func TestRetire_MovesUniqueData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		d1, w1 := serveData(t, s, nil)
@@ -178,7 +178,7 @@ func TestRetiringMovesDataThatOnlyTheWorkerHas(t *testing.T) {
 	})
 }
 
-func TestNoDataMovesWhenAllWorkersClose(t *testing.T) {
+func TestRetire_AllWorkersMovesNoData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		_, w := serveData(t, s, nil)
@@ -196,7 +196,7 @@ func TestNoDataMovesWhenAllWorkersClose(t *testing.T) {
 	})
 }
 
-func TestTheLastWorkerWithDataDoesNotRetire(t *testing.T) {
+func TestRetire_KeepsLastWorkerWithData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		_, w := serveData(t, s, nil)
@@ -242,7 +242,7 @@ func onlyAddress(t testing.TB, s *Scheduler) (a string) {
 	return a
 }
 
-func TestReplicateAsksForCopies(t *testing.T) {
+func TestReplicate_RequestsCopies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		_, w := serveData(t, s, nil)
@@ -289,7 +289,7 @@ func TestBroadcastAndProxy(t *testing.T) {
 }
 
 // A client that cannot read pickles lists the serializers it supports.
-func TestWorkersAnswerWithTheSerializersOfTheClient(t *testing.T) {
+func TestData_UsesClientSerializers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		d, w := serveData(t, s, map[wire.Key]wire.Opaque{wire.StrKey("a"): framed("value of a")})
@@ -314,7 +314,7 @@ func TestWorkersAnswerWithTheSerializersOfTheClient(t *testing.T) {
 }
 
 // If one worker is unreachable, the others delete the values they received.
-func TestAFailedScatterDeletesItsValues(t *testing.T) {
+func TestScatter_FailureDeletesValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, shortTimeouts)
 		d, w := serveData(t, s, nil)

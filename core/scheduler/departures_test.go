@@ -24,7 +24,7 @@ func awaitEvent(t *testing.T, s *Scheduler, text string) (e status.Event) {
 	return e
 }
 
-func TestTheHistorySaysWhyAWorkerLeft(t *testing.T) {
+func TestHistory_WorkerDepartureReason(t *testing.T) {
 	const address = "tcp://127.0.0.1:1001"
 	for want, leave := range map[string]func(*testing.T, *Scheduler){
 		"it was retired": func(t *testing.T, s *Scheduler) { mustRequest(t, s, "retire_workers", "workers", []string{address}) },
@@ -52,7 +52,7 @@ func TestTheHistorySaysWhyAWorkerLeft(t *testing.T) {
 	}
 }
 
-func TestLostClientsAreInTheHistory(t *testing.T) {
+func TestHistory_LostClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		polite, _ := resume(t, s, "polite")
@@ -82,7 +82,7 @@ func TestLostClientsAreInTheHistory(t *testing.T) {
 	})
 }
 
-func TestACrashOfTheSchedulerIsRememberedAcrossAPlannedRestart(t *testing.T) {
+func TestHistory_KeepsCrashAcrossRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, directory := withState(t)
 		mustRequest(t, s, "set_metadata", "keys", keysOf("a"), "value", "x")

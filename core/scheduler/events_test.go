@@ -7,7 +7,7 @@ import (
 )
 
 // The topics are removed after a delay, unless the peer has reconnected.
-func TestTopicsOfPeersThatLeftAreRemoved(t *testing.T) {
+func TestTopics_RemovedWithPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(s *Options) { s.EventsCleanupDelay, s.ClientGrace = time.Nanosecond, -1 })
 		const address = "tcp://127.0.0.1:1001"

@@ -65,7 +65,7 @@ func failAll(w, c *peer, keys []wire.Key, text func(i int) string) {
 	}
 }
 
-func TestFailuresLeaveATraceWhenTheirProgramHasEnded(t *testing.T) {
+func TestFailures_OutliveProgram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		const address = "tcp://127.0.0.1:1001"
@@ -110,7 +110,7 @@ func TestFailuresLeaveATraceWhenTheirProgramHasEnded(t *testing.T) {
 	})
 }
 
-func TestManyEqualFailuresMakeFewLinesAndAreAllCounted(t *testing.T) {
+func TestFailures_GroupedInLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log lockedBuffer
 		s := start(t, withLog(&log))
@@ -142,7 +142,7 @@ func TestManyEqualFailuresMakeFewLinesAndAreAllCounted(t *testing.T) {
 	})
 }
 
-func TestUnexpectedEndsOfWorkersAreCounted(t *testing.T) {
+func TestFailures_CountUnexpectedWorkerExits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		const address = "tcp://127.0.0.1:1001"
@@ -168,7 +168,7 @@ func TestUnexpectedEndsOfWorkersAreCounted(t *testing.T) {
 }
 
 // Monitoring tools run commands constantly.
-func TestCommandsDoNotFillTheLog(t *testing.T) {
+func TestFailures_CommandsDoNotFloodLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		for _, id := range []string{"Client-command-1a2b", "Client-load-1a2b"} {

@@ -22,7 +22,7 @@ func pythonGraph(text, key string) *wire.UpdateGraph {
 	return &wire.UpdateGraph{ExprSer: wire.StringOpaque(text), Keys: keysOf(key)}
 }
 
-func TestGraphsAreReadInOrderWithoutDelayingOtherClients(t *testing.T) {
+func TestGraph_ReadInOrderWithoutBlocking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})
 		s := start(t, func(set *Options) {
@@ -72,7 +72,7 @@ func texts(keys []wire.Key) []string {
 	return out
 }
 
-func TestKeysOfUnreadableGraphsFail(t *testing.T) {
+func TestGraph_UnreadableFailsKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		broken := readerFunc(func(context.Context, *wire.UpdateGraph) ([]wire.TaskDef, error) {
 			return nil, errors.New("no such module: pandas")
@@ -94,7 +94,7 @@ func TestKeysOfUnreadableGraphsFail(t *testing.T) {
 	})
 }
 
-func TestThePythonExceptionOfAnUnreadableGraphReachesTheClient(t *testing.T) {
+func TestGraph_UnreadableForwardsException(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) {
 			set.GraphReader = readerFunc(func(context.Context, *wire.UpdateGraph) ([]wire.TaskDef, error) {

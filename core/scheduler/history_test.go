@@ -46,7 +46,7 @@ func getJSON[T any](t *testing.T, s *Scheduler, path string) (v T) {
 	return v
 }
 
-func TestWhoComesLateSeesWhatHappened(t *testing.T) {
+func TestHistory_LateClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := afterAJob(t, withDashboard)
 		h := getJSON[status.History](t, s, "/json/history.json")
@@ -89,7 +89,7 @@ func TestWhoComesLateSeesWhatHappened(t *testing.T) {
 	})
 }
 
-func TestSearchFindsTasksKindsWorkersAndPrograms(t *testing.T) {
+func TestHistory_Search(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := afterAJob(t, withDashboard)
 		c := newClient(t, s, "nightly-report")
@@ -128,7 +128,7 @@ func TestSearchFindsTasksKindsWorkersAndPrograms(t *testing.T) {
 	})
 }
 
-func TestAWorkerThatIsGoneHasAPageAndWhoRetiredItIsKnown(t *testing.T) {
+func TestHistory_RetiredWorkerPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := afterAJob(t, withDashboard)
 		newClient(t, s, "operator")

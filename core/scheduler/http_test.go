@@ -40,7 +40,7 @@ func requestPage(t *testing.T, method, address string, headers map[string]string
 	return answer.StatusCode, string(text)
 }
 
-func TestActionsByHTTPNeedAuthentication(t *testing.T) {
+func TestHTTP_ActionsRequireAuth(t *testing.T) {
 	useSockets(t)
 	s := start(t, func(o *Options) {
 		withDashboard(o)
@@ -69,7 +69,7 @@ func TestActionsByHTTPNeedAuthentication(t *testing.T) {
 	}
 }
 
-func TestDashboardWithHTTPS(t *testing.T) {
+func TestDashboard_HTTPS(t *testing.T) {
 	useSockets(t) // the kernel identifies the user behind the TLS connection
 	certificates, err := security.Temporary()
 	if err != nil {

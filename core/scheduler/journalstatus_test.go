@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-func TestHistoryAndLossesAreShownAfterARestart(t *testing.T) {
+func TestJournalStatus_AfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, directory := withState(t)
 		read := func(op string, v any) {

@@ -20,7 +20,7 @@ type public struct{ comm.Protocol }
 
 func (public) Contact(net.Addr) (string, error) { return "192.0.2.1:8786", nil }
 
-func TestOperatorsLearnWhoCanConnect(t *testing.T) {
+func TestListen_LogsNetworkExposure(t *testing.T) {
 	const readable, token, everybody = "not encrypted", "need the cluster token", "anyone who can connect"
 	file := filepath.Join(t.TempDir(), "token")
 	for name, c := range map[string]struct {

@@ -37,7 +37,7 @@ func openLivePage(t *testing.T, s *Scheduler) func() (string, error) {
 	}
 }
 
-func TestSnapshotsArePushedUntilTheSchedulerCloses(t *testing.T) {
+func TestLivePages_PushUntilClose(t *testing.T) {
 	useSockets(t)
 	shared := start(t, overWebsockets(t, "ws"))
 	_, hostPort := comm.Split(shared.Address(), "")

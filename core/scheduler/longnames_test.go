@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestHugeKeysAreShortenedAndStillFound(t *testing.T) {
+func TestLongNames_KeysTruncatedButFound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log lockedBuffer
 		s := start(t, func(o *Options) {
@@ -78,7 +78,7 @@ func TestHugeKeysAreShortenedAndStillFound(t *testing.T) {
 	})
 }
 
-func TestPeersWithHugeNamesAreRejected(t *testing.T) {
+func TestLongNames_PeersRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		long := strings.Repeat("n", 1001)

@@ -35,7 +35,7 @@ func profileAnswer(t testing.TB, m wire.Msg) any {
 	return message.NewResponse(function("root", message.OrderedMap{{name, function(name, nil)}}))
 }
 
-func TestProfilesOfWorkersAreAddedUp(t *testing.T) {
+func TestProfile_MergesWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, shortTimeouts)
 		one, _ := serveData(t, s, nil)
@@ -68,7 +68,7 @@ func TestProfilesOfWorkersAreAddedUp(t *testing.T) {
 	})
 }
 
-func TestProfilesAreShownOnAPage(t *testing.T) {
+func TestProfile_Page(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		one, _ := serveData(t, s, nil)
@@ -92,7 +92,7 @@ func TestProfilesAreShownOnAPage(t *testing.T) {
 }
 
 // It uses real time, because a bubble's clock stops while the loop is busy.
-func TestProfileOfTheSchedulerShowsItsLoop(t *testing.T) {
+func TestProfile_SchedulerLoop(t *testing.T) {
 	s := start(t, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	var work func()
@@ -119,7 +119,7 @@ func TestProfileOfTheSchedulerShowsItsLoop(t *testing.T) {
 	}
 }
 
-func TestBenchmarkOfHardwareHasMeansOfAllWorkers(t *testing.T) {
+func TestHardwareBenchmark_AveragesWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		if got := fmt.Sprint(mustRequest(t, s, "benchmark_hardware")); got != "map[disk:map[] memory:map[] network:map[]]" {
@@ -150,7 +150,7 @@ func TestBenchmarkOfHardwareHasMeansOfAllWorkers(t *testing.T) {
 	})
 }
 
-func TestMemorySamplersSampleAtTheirInterval(t *testing.T) {
+func TestMemorySampler_Interval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		newClient(t, s, "c")
@@ -162,7 +162,7 @@ func TestMemorySamplersSampleAtTheirInterval(t *testing.T) {
 	})
 }
 
-func TestMemorySamplersKnowAllMeasures(t *testing.T) {
+func TestMemorySampler_AllMeasures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		address, _ := listenFrozen(t, s)
@@ -195,7 +195,7 @@ func TestMemorySamplersKnowAllMeasures(t *testing.T) {
 	})
 }
 
-func TestStatesAndMetadataOfTasks(t *testing.T) {
+func TestTasks_StatesAndMetadata(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		_, w := serveData(t, s, nil)

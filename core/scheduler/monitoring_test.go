@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-func TestReadyNeedsWorkers(t *testing.T) {
+func TestReady_RequiresWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		check := func(path string, want int) {
@@ -34,7 +34,7 @@ func TestReadyNeedsWorkers(t *testing.T) {
 	})
 }
 
-func TestAGraphIsOneTrace(t *testing.T) {
+func TestTracing_OneTracePerGraph(t *testing.T) {
 	useSockets(t)
 
 	spans := make(chan *tracepb.Span, 100)
@@ -85,7 +85,7 @@ func TestAGraphIsOneTrace(t *testing.T) {
 	}
 }
 
-func TestMonitoringWorksUnderServiceNames(t *testing.T) {
+func TestMonitoring_ServiceNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) { set.DashboardAddress, set.DashboardPrefix = "127.0.0.1:0", "/below" })
 		client := httpClient()
@@ -123,7 +123,7 @@ func TestMonitoringWorksUnderServiceNames(t *testing.T) {
 }
 
 // A stat panel with a range query keeps showing the last value that it got.
-func TestGrafanaShowsNoDataWithoutAScheduler(t *testing.T) {
+func TestGrafana_NoDataWithoutScheduler(t *testing.T) {
 	var grafana struct {
 		Panels []struct {
 			Type, Title string
@@ -149,7 +149,7 @@ func TestGrafanaShowsNoDataWithoutAScheduler(t *testing.T) {
 	}
 }
 
-func TestTheGrafanaDashboardAsksForMetricsThatExist(t *testing.T) {
+func TestGrafana_MetricsExist(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		text, err := os.ReadFile("../../examples/grafana/gdask.json")
 		if err != nil || !json.Valid(text) {

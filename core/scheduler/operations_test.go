@@ -45,7 +45,7 @@ func startRunning(t *testing.T, change func(*Options)) (s *Scheduler, address st
 	return s, d.l.ContactAddress(), w, c
 }
 
-func TestCallStackAsksWhereTasksRun(t *testing.T) {
+func TestCallStack_QueriesAssignedWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, address, _, _ := startRunning(t, shortTimeouts)
 		idle, _ := listenFrozen(t, s)
@@ -69,7 +69,7 @@ func TestCallStackAsksWhereTasksRun(t *testing.T) {
 	})
 }
 
-func TestCallStackNamesAFrozenWorker(t *testing.T) {
+func TestCallStack_FrozenWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, shortTimeouts)
 		address, _ := listenFrozen(t, s)
@@ -85,7 +85,7 @@ func TestCallStackNamesAFrozenWorker(t *testing.T) {
 	})
 }
 
-func TestClusterStateHasDasksFormat(t *testing.T) {
+func TestDump_DaskFormat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, address, _, _ := startRunning(t, shortTimeouts)
 		silent, _ := listenFrozen(t, s)
@@ -139,7 +139,7 @@ func TestClusterStateHasDasksFormat(t *testing.T) {
 	})
 }
 
-func TestDumpIsWrittenOnlyWhereAllowed(t *testing.T) {
+func TestDump_AllowedPathsOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		s, _, _, _ := startRunning(t, func(set *Options) { set.DumpDirectory = dir })
@@ -257,7 +257,7 @@ func TestTaskStream(t *testing.T) {
 	})
 }
 
-func TestPerformanceReportStandsAlone(t *testing.T) {
+func TestPerformanceReport_SelfContained(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 2)
@@ -304,7 +304,7 @@ func TestPerformanceReportStandsAlone(t *testing.T) {
 	})
 }
 
-func TestLogsAreNewestFirst(t *testing.T) {
+func TestLogs_NewestFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) { set.LogLength = 3 })
 		for i := range 5 {
@@ -329,7 +329,7 @@ func TestLogsAreNewestFirst(t *testing.T) {
 	})
 }
 
-func TestStuckAndSlowTasksAreReported(t *testing.T) {
+func TestTasks_ReportsStuckAndSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) { set.State.Watchdog = 10 * time.Millisecond })
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -357,7 +357,7 @@ func TestStuckAndSlowTasksAreReported(t *testing.T) {
 	})
 }
 
-func TestFailedTasksAreShownAndExplained(t *testing.T) {
+func TestExplain_FailedTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, shortTimeouts)
 		address, _ := listenFrozen(t, s) // never responds to state requests
@@ -412,7 +412,7 @@ func reasons(t *testing.T, s *Scheduler, keys ...string) map[string][]any {
 	return out
 }
 
-func TestClientsCanAskWhyATaskDoesNotRun(t *testing.T) {
+func TestExplain_PendingTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -456,7 +456,7 @@ func TestClientsCanAskWhyATaskDoesNotRun(t *testing.T) {
 	})
 }
 
-func TestClientsCanChangeRestrictions(t *testing.T) {
+func TestRestrictions_SetByClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) { set.State.FailFast = false })
 		one, two := "tcp://127.0.0.1:1001", "tcp://127.0.0.1:1002"

@@ -29,7 +29,7 @@ func dialAsNobody(ctx context.Context, network, address string) (net.Conn, error
 	return c, errors.Join(err, back)
 }
 
-func TestOtherUsersReadNoPages(t *testing.T) {
+func TestDashboard_RejectsOtherUsers(t *testing.T) {
 	useSockets(t)
 	if os.Getuid() != 0 {
 		t.Log("only root can connect as another user, so nothing is checked")

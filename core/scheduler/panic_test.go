@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestAPanicWhileReadingTheStateFailsOnlyTheRequest(t *testing.T) {
+func TestPanic_InReadFailsOnlyRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -28,7 +28,7 @@ func TestAPanicWhileReadingTheStateFailsOnlyTheRequest(t *testing.T) {
 	})
 }
 
-func TestAPanicWhileTheStateChangesClosesTheScheduler(t *testing.T) {
+func TestPanic_InUpdateClosesScheduler(t *testing.T) {
 	const address = "tcp://127.0.0.1:1001"
 	for name, change := range map[string]func(s *Scheduler) error{
 		"by an event": func(s *Scheduler) error {

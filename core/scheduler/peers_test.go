@@ -62,7 +62,7 @@ func listenFrozen(t *testing.T, s *Scheduler) (address string, taken <-chan stru
 
 // A broadcast has no timeout because it may start long-running work. It waits until the
 // hung worker is removed, then returns the other responses.
-func TestABroadcastEndsWhenAFrozenWorkerIsRemoved(t *testing.T) {
+func TestBroadcast_FrozenWorkerRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		address, taken := listenFrozen(t, s)
@@ -97,7 +97,7 @@ func TestABroadcastEndsWhenAFrozenWorkerIsRemoved(t *testing.T) {
 }
 
 // A hung nanny must not block a restart forever.
-func TestARestartDoesNotWaitForAFrozenNanny(t *testing.T) {
+func TestRestart_FrozenNanny(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, shortTimeouts)
 		address, _ := listenFrozen(t, s)
@@ -114,7 +114,7 @@ func TestARestartDoesNotWaitForAFrozenNanny(t *testing.T) {
 	})
 }
 
-func TestBroadcastToNamedWorkersAndHosts(t *testing.T) {
+func TestBroadcast_NamedWorkersAndHosts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		d1, _ := serveData(t, s, nil)
@@ -147,7 +147,7 @@ func TestBroadcastToNamedWorkersAndHosts(t *testing.T) {
 	})
 }
 
-func TestWorkersLogsAreCollected(t *testing.T) {
+func TestLogs_FromWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, shortTimeouts)
 		address, _ := listenFrozen(t, s)
@@ -161,7 +161,7 @@ func TestWorkersLogsAreCollected(t *testing.T) {
 }
 
 // The scheduler keeps running after a malformed request.
-func TestMalformedRequestsGetAnError(t *testing.T) {
+func TestRequests_Malformed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -196,7 +196,7 @@ func TestMalformedRequestsGetAnError(t *testing.T) {
 }
 
 // Subsequent messages are still processed.
-func TestUnknownMessagesInStreamsAreIgnored(t *testing.T) {
+func TestStream_IgnoresUnknownMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -228,7 +228,7 @@ func TestUnknownMessagesInStreamsAreIgnored(t *testing.T) {
 }
 
 // Other connections are unaffected.
-func TestAPeerWithAnotherProtocolIsDisconnected(t *testing.T) {
+func TestPeer_WrongProtocol(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -249,7 +249,7 @@ func TestAPeerWithAnotherProtocolIsDisconnected(t *testing.T) {
 	})
 }
 
-func TestMessagesOfAWorkersStream(t *testing.T) {
+func TestStream_WorkerMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		const address = "tcp://127.0.0.1:1001"
@@ -291,7 +291,7 @@ func TestMessagesOfAWorkersStream(t *testing.T) {
 	})
 }
 
-func TestAWorkerMustGiveItsAddress(t *testing.T) {
+func TestRegisterWorker_RequiresAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		if _, reply := register(t, s, &wire.RegisterWorker{NThreads: 1}); reply["status"] != "error" ||
@@ -303,7 +303,7 @@ func TestAWorkerMustGiveItsAddress(t *testing.T) {
 
 // The supervisor of a worker process reports how it exited. That appears in the client's
 // error and in the task failure log.
-func TestTheErrorOfAKilledWorkerSaysHowItsProcessEnded(t *testing.T) {
+func TestKilledWorker_ReportsExitCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) { set.State.AllowedFailures = 0 })
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -328,7 +328,7 @@ func TestTheErrorOfAKilledWorkerSaysHowItsProcessEnded(t *testing.T) {
 }
 
 // A hung worker with an open connection simulates a lost machine.
-func TestTasksOfALostMachineRunElsewhere(t *testing.T) {
+func TestTasks_RescheduledOnMachineLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		lost := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -350,7 +350,7 @@ type spec struct{ err error }
 
 func (s spec) Encode() (wire.Opaque, error) { return wire.StringOpaque("encoded"), s.err }
 
-func TestRunSpecsOfThisProcessAreEncodedForOtherProcesses(t *testing.T) {
+func TestRunSpec_EncodedForOtherProcesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 3)
@@ -383,7 +383,7 @@ func TestRunSpecsOfThisProcessAreEncodedForOtherProcesses(t *testing.T) {
 	})
 }
 
-func TestLookupsOfSelectedWorkersAndKeys(t *testing.T) {
+func TestLookups_SelectedWorkersAndKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		const one, two = "tcp://127.0.0.1:1001", "tcp://127.0.0.1:1002"
@@ -437,7 +437,7 @@ func TestLookupsOfSelectedWorkersAndKeys(t *testing.T) {
 	})
 }
 
-func TestRetiringAGivenNumberOfWorkers(t *testing.T) {
+func TestRetire_ByCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		busy := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -460,7 +460,7 @@ func TestRetiringAGivenNumberOfWorkers(t *testing.T) {
 }
 
 // A path with a million keys would create a tree too deep to read back.
-func TestMetadataPathsHaveAMaximumLength(t *testing.T) {
+func TestMetadata_PathLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		path := make([]string, 65)
@@ -477,7 +477,7 @@ func TestMetadataPathsHaveAMaximumLength(t *testing.T) {
 }
 
 // A request to a hung nanny is cancelled when the caller disconnects.
-func TestABroadcastEndsWithItsCaller(t *testing.T) {
+func TestBroadcast_CallerDisconnects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		address, taken := listenFrozen(t, s)
@@ -529,7 +529,7 @@ func workerThatDropsRuns(t *testing.T, s *Scheduler) (string, *atomic.Int32) {
 }
 
 // If the connection closes before the response arrives, the function may already have run.
-func TestFunctionsDoNotRunAgainAfterALostConnection(t *testing.T) {
+func TestBroadcast_NoRetryAfterLostConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		address, runs := workerThatDropsRuns(t, s)

@@ -13,7 +13,7 @@ import (
 )
 
 // Programs could register these paths before the dashboard started using them.
-func TestPagesOfTheProgramReplaceNewerOnes(t *testing.T) {
+func TestPluginPages_ProgramOverridesNewerPages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		own := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "mine") })
 		s := start(t, func(o *Options) {
@@ -33,7 +33,7 @@ type pagePlugin func() (string, error)
 func (pagePlugin) Start(context.Context, hook.Scheduler) error { return nil }
 func (p pagePlugin) Page(context.Context) (string, error)      { return p() }
 
-func TestSchedulerPluginsHavePages(t *testing.T) {
+func TestPluginPages_SchedulerPlugins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		for name, test := range map[string]struct {

@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestPluginsAreInstalledOnConnectedWorkers(t *testing.T) {
+func TestPlugins_InstalledOnConnectedWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		newWorker(t, s, "tcp://127.0.0.1:1001", 1) // Go workers get no Python plugins
@@ -42,7 +42,7 @@ func TestPluginsAreInstalledOnConnectedWorkers(t *testing.T) {
 }
 
 // Plugin setup may install packages or load a model.
-func TestPluginsTakeAsLongAsTheyNeed(t *testing.T) {
+func TestPlugins_NoTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 20 * time.Millisecond
 		s := start(t, func(o *Options) { o.RequestTimeout = limit })
@@ -89,7 +89,7 @@ func TestPluginsTakeAsLongAsTheyNeed(t *testing.T) {
 }
 
 // A nanny also receives plugins added after it registered but before its worker did.
-func TestAStartingNannyGetsNewPlugins(t *testing.T) {
+func TestPlugins_StartingNanny(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		var mu sync.Mutex
@@ -127,7 +127,7 @@ func TestAStartingNannyGetsNewPlugins(t *testing.T) {
 }
 
 // A worker that joins later must learn which program contains each plugin.
-func TestLateWorkersLearnThePluginsPrograms(t *testing.T) {
+func TestPlugins_LateWorkersGetPrograms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		mustRequest(t, s, "register_worker_plugin", "name", "p", hook.PluginField, []byte("call"), hook.ProgramField, "id")
@@ -158,7 +158,7 @@ const pythonHandshake = "\x3a\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x0
 const pythonClient = "\x2d\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x1d\x00\x00\x00\x00\x00\x00\x00" +
 	"\x82\xa2op\xafregister-client\xa6client\xa1c"
 
-func TestTheFirstPythonClientPreparesTheGraphReader(t *testing.T) {
+func TestGraphReader_PreparedForFirstPythonClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &preparedReader{}
 		s := start(t, func(set *Options) { set.GraphReader = r })

@@ -56,7 +56,7 @@ func followLinks(t *testing.T, start string) map[string]bool {
 	return seen
 }
 
-func TestAllPagesAreBelowThePrefix(t *testing.T) {
+func TestDashboard_URLPrefix(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) {
 			withDashboard(o)
@@ -107,7 +107,7 @@ func TestAllPagesAreBelowThePrefix(t *testing.T) {
 }
 
 // Proxies such as Jupyter's strip their own path prefix before forwarding a request.
-func TestLinksWorkBehindAProxyThatRemovesItsPath(t *testing.T) {
+func TestDashboard_PathStrippingProxy(t *testing.T) {
 	useSockets(t)
 	s := start(t, withDashboard)
 	target, err := url.Parse(strings.TrimSuffix(s.DashboardLink(), "/status"))
@@ -128,7 +128,7 @@ func TestLinksWorkBehindAProxyThatRemovesItsPath(t *testing.T) {
 	}
 }
 
-func TestTheLinkToTheDashboardFollowsItsTemplate(t *testing.T) {
+func TestDashboard_LinkTemplate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Setenv("HUB_USER", "ada")
 		s := start(t, func(o *Options) {
@@ -142,7 +142,7 @@ func TestTheLinkToTheDashboardFollowsItsTemplate(t *testing.T) {
 	})
 }
 
-func TestAWrongDashboardKeepsTheSchedulerFromStarting(t *testing.T) {
+func TestDashboard_InvalidOptionsFailStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		page := map[string]http.Handler{"/status": http.NotFoundHandler()}
 		for want, change := range map[string]func(*Options){

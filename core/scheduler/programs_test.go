@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestPagesAboutPrograms(t *testing.T) {
+func TestPrograms_Pages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		s := start(t, func(o *Options) {
@@ -104,7 +104,7 @@ func programClient(t *testing.T, s *Scheduler, pool *wire.Pool, directory string
 	})
 }
 
-func TestProgramTravelsFromClientToWorker(t *testing.T) {
+func TestPrograms_ClientToWorker(t *testing.T) {
 	useSockets(t)
 
 	for _, scheme := range []string{"tcp://127.0.0.1:0", "unix://"} {

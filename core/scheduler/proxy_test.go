@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestDashboardsOfWorkersAreReachedThroughTheScheduler(t *testing.T) {
+func TestProxy_WorkerDashboards(t *testing.T) {
 	useSockets(t)
 	s := start(t, withDashboard)
 	pages := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -102,7 +102,7 @@ func startWithPython(t *testing.T) (*Scheduler, *fakePython) {
 	return start(t, func(set *Options) { set.GraphReader = p }), p
 }
 
-func TestPythonFunctionsNeedAPythonProcess(t *testing.T) {
+func TestPython_FunctionsRequireProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _ := startWithPython(t)
 		if got := mustRequest(t, s, "run_function", "function", "f"); got != "ran f" {
@@ -119,7 +119,7 @@ func TestPythonFunctionsNeedAPythonProcess(t *testing.T) {
 	})
 }
 
-func TestPythonPluginsGetTheEventsThatTheyWant(t *testing.T) {
+func TestPython_PluginEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, p := startWithPython(t)
 		mustRequest(t, s, "register_scheduler_plugin", "name", "p", "plugin", []byte("x"))
@@ -165,7 +165,7 @@ func TestPythonPluginsGetTheEventsThatTheyWant(t *testing.T) {
 	})
 }
 
-func TestPythonReadsTheState(t *testing.T) {
+func TestPython_ReadsState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, p := startWithPython(t)
 		newWorker(t, s, "tcp://127.0.0.1:1001", 2)
@@ -206,7 +206,7 @@ func TestPythonReadsTheState(t *testing.T) {
 	})
 }
 
-func TestAFeedLastsAsLongAsItsClient(t *testing.T) {
+func TestFeed_StopsWithClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, p := startWithPython(t)
 		for _, leaves := range []bool{true, false} {

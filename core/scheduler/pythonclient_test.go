@@ -28,7 +28,7 @@ func registerPython(t *testing.T, s *Scheduler) *wire.Conn {
 	return c
 }
 
-func TestAPythonClientMayStopReadingForALongTime(t *testing.T) {
+func TestPythonClient_LongReadPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := registerPython(t, start(t, nil))
 		if err := c.SendBatch([]wire.Msg{&wire.HeartbeatClient{}}); err != nil {
@@ -53,7 +53,7 @@ type graphWatcher chan *loop.SubmittedGraph
 func (graphWatcher) Start(context.Context, hook.Scheduler) error { return nil }
 func (w graphWatcher) ReceiveGraph(g *loop.SubmittedGraph)       { w <- g }
 
-func TestReadyMadeTasksAreDescribedLikeGraphs(t *testing.T) {
+func TestPythonClient_PrebuiltTasksMatchGraphs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		code := wire.StringOpaque("code")
 		annotations := wire.Opaque{Raw: []byte("\x81\xa4span\xa1s")}

@@ -40,7 +40,7 @@ func wantAnswer(t *testing.T, s *Scheduler, want any, op string, fields ...any) 
 	}
 }
 
-func TestAcknowledgedRequestsSurviveACrash(t *testing.T) {
+func TestRecover_AcknowledgedRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, directory := withState(t)
 		newClient(t, s, "survivor") // plugins apply only if their session has one
@@ -70,7 +70,7 @@ func TestAcknowledgedRequestsSurviveACrash(t *testing.T) {
 	})
 }
 
-func TestFailedStartKeepsTheState(t *testing.T) {
+func TestRecover_FailedStartKeepsState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, directory := withState(t)
 		mustRequest(t, s, "publish_put", "name", "d", "keys", keysOf(), "data", 1)
@@ -88,7 +88,7 @@ func TestFailedStartKeepsTheState(t *testing.T) {
 	})
 }
 
-func TestNextSchedulerWaitsForThePreviousOne(t *testing.T) {
+func TestRecover_WaitsForPreviousScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		useDisk(t)
 		s, directory := withState(t)
@@ -106,7 +106,7 @@ func TestNextSchedulerWaitsForThePreviousOne(t *testing.T) {
 	})
 }
 
-func TestCloseDeletesTheState(t *testing.T) {
+func TestClose_DeletesState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		useDisk(t)
 		s, directory := withState(t)

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestInvalidReplicateAndRebalanceRequestsAreRefused(t *testing.T) {
+func TestReplicateAndRebalance_InvalidRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -40,7 +40,7 @@ func TestInvalidReplicateAndRebalanceRequestsAreRefused(t *testing.T) {
 	})
 }
 
-func TestReplicateAndRebalanceAnswerAsInDask(t *testing.T) {
+func TestReplicateAndRebalance_DaskResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -72,7 +72,7 @@ func TestReplicateAndRebalanceAnswerAsInDask(t *testing.T) {
 }
 
 // If the request is cancelled, the worker is kept and resumes running tasks.
-func TestARetirementEndsWithItsRequest(t *testing.T) {
+func TestRetire_CancelledWithRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -105,7 +105,7 @@ func TestARetirementEndsWithItsRequest(t *testing.T) {
 // A worker with no data to hand off retires immediately, but is only closed together with
 // the others in the same request. If the request is cancelled first, all of them resume
 // work.
-func TestWorkersStayWhenTheirRetirementIsInterrupted(t *testing.T) {
+func TestRetire_InterruptionKeepsWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -140,7 +140,7 @@ func TestWorkersStayWhenTheirRetirementIsInterrupted(t *testing.T) {
 	})
 }
 
-func TestAllOfDasksSchedulerMetrics(t *testing.T) {
+func TestMetrics_CoverDask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)

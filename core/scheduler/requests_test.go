@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestIdentityHasDasksFields(t *testing.T) {
+func TestIdentity_DaskFields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		newWorker(t, s, "tcp://127.0.0.1:1001", 3)
@@ -51,7 +51,7 @@ func TestIdentityHasDasksFields(t *testing.T) {
 	})
 }
 
-func TestUnknownOperationsNameTheNearest(t *testing.T) {
+func TestRequests_UnknownSuggestsNearest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		_, err := request(t, s, "whohas")
@@ -129,7 +129,7 @@ func TestMetadata(t *testing.T) {
 	})
 }
 
-func TestMetadataOfATaskEndWithIt(t *testing.T) {
+func TestMetadata_RemovedWithTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -153,7 +153,7 @@ func TestMetadataOfATaskEndWithIt(t *testing.T) {
 	})
 }
 
-func TestPublishedDataStaysWithoutItsClient(t *testing.T) {
+func TestDatasets_OutliveClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -186,7 +186,7 @@ func TestPublishedDataStaysWithoutItsClient(t *testing.T) {
 	})
 }
 
-func TestEventsReachSubscribers(t *testing.T) {
+func TestSubscribe_Events(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		c := newClient(t, s, "c")
@@ -213,7 +213,7 @@ func TestEventsReachSubscribers(t *testing.T) {
 	})
 }
 
-func TestStatusWatchersFollowWorkers(t *testing.T) {
+func TestSubscribe_WorkerStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		conn := dial(t, s)
@@ -256,7 +256,7 @@ func TestStatusWatchersFollowWorkers(t *testing.T) {
 	})
 }
 
-func TestUnregisterRetryAndRestart(t *testing.T) {
+func TestRequests_UnregisterRetryAndRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		const address = "tcp://127.0.0.1:1001"
@@ -284,7 +284,7 @@ func TestUnregisterRetryAndRestart(t *testing.T) {
 	})
 }
 
-func TestSmallAnswers(t *testing.T) {
+func TestRequests_SimpleResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		if v := mustRequest(t, s, "versions").(map[string]any); v["host"] == nil || v["packages"] == nil {
@@ -301,7 +301,7 @@ func TestSmallAnswers(t *testing.T) {
 	})
 }
 
-func TestTerminateCloses(t *testing.T) {
+func TestTerminate_ClosesScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		mustRequest(t, s, "terminate")
@@ -310,7 +310,7 @@ func TestTerminateCloses(t *testing.T) {
 }
 
 // A client may scatter an empty collection, in which case the fields are empty or missing.
-func TestUpdateDataWithoutKeys(t *testing.T) {
+func TestUpdateData_NoKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		mustRequest(t, s, "update_data", "who_has", message.OrderedMap{}, "nbytes", message.OrderedMap{}, "client", "c")

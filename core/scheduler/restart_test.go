@@ -93,7 +93,7 @@ func newWorkerWithNanny(t *testing.T, s *Scheduler, address, successor string) (
 	return done
 }
 
-func TestRestartBringsNewWorkers(t *testing.T) {
+func TestRestart_ReplacesWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		newWorkerWithNanny(t, s, "tcp://127.0.0.1:1001", "tcp://127.0.0.1:2001")
@@ -117,7 +117,7 @@ func TestRestartBringsNewWorkers(t *testing.T) {
 	})
 }
 
-func TestRestartWorkersReturnsTheResultForEachWorker(t *testing.T) {
+func TestRestartWorkers_ResultPerWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const back, gone, bare = "tcp://127.0.0.1:1001", "tcp://127.0.0.1:1002", "tcp://127.0.0.1:1003"
 		s := start(t, nil)
@@ -134,7 +134,7 @@ func TestRestartWorkersReturnsTheResultForEachWorker(t *testing.T) {
 	})
 }
 
-func TestRestartNamesWorkersThatAreLate(t *testing.T) {
+func TestRestart_ReportsLateWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		newWorkerWithNanny(t, s, "tcp://127.0.0.1:1001", "")
@@ -151,7 +151,7 @@ func TestRestartNamesWorkersThatAreLate(t *testing.T) {
 }
 
 // A nanny can fail to kill its worker.
-func TestRestartReturnsTheErrorOfTheNanny(t *testing.T) {
+func TestRestart_NannyError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		nanny := serveNanny(t, s, func(*dataServer) any { return wire.FailureOf(context.DeadlineExceeded) })
@@ -171,7 +171,7 @@ func TestRestartReturnsTheErrorOfTheNanny(t *testing.T) {
 
 // The scheduler removes a worker that stops sending heartbeats and asks its nanny for a
 // replacement.
-func TestASilentWorkerIsReplacedByItsNanny(t *testing.T) {
+func TestWorkerTTL_NannyReplacesWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) { set.GDaskWorkerTTL = 300 * time.Millisecond })
 		replaced := newWorkerWithNanny(t, s, "tcp://127.0.0.1:1001", "tcp://127.0.0.1:2001")
@@ -184,7 +184,7 @@ func TestASilentWorkerIsReplacedByItsNanny(t *testing.T) {
 }
 
 // This holds regardless of what the worker reports before exiting.
-func TestTheExitOfARestartedWorkerIsExpected(t *testing.T) {
+func TestRestart_ExitIsExpected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const address = "tcp://127.0.0.1:1001"
 		s := start(t, func(set *Options) { set.State.AllowedFailures = 0 })

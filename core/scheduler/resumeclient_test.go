@@ -19,7 +19,7 @@ func resume(t *testing.T, s *Scheduler, id string, keys ...string) (*peer, *wire
 	return c, next[*wire.ClientResumed](c)
 }
 
-func TestAClientLearnsWhichMessagesWereLostWithItsConnection(t *testing.T) {
+func TestResume_ReportsLostMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -56,7 +56,7 @@ func TestAClientLearnsWhichMessagesWereLostWithItsConnection(t *testing.T) {
 	})
 }
 
-func TestAClientLearnsWhichReleasedTasksAreStillNeeded(t *testing.T) {
+func TestResume_ReportsNeededReleasedTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		c, _ := resume(t, s, "c")
@@ -69,7 +69,7 @@ func TestAClientLearnsWhichReleasedTasksAreStillNeeded(t *testing.T) {
 }
 
 // Once the scheduler has forgotten a client, the message count restarts from zero.
-func TestAClientThatWasAwayForTooLongBeginsAnew(t *testing.T) {
+func TestResume_ExpiredSessionResets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) { o.ClientGrace = time.Millisecond })
 		c, _ := resume(t, s, "c")
@@ -87,7 +87,7 @@ func TestAClientThatWasAwayForTooLongBeginsAnew(t *testing.T) {
 
 // A client that reconnects immediately can race with the scheduler reading the last
 // messages from the old connection.
-func TestAllMessagesOfTheOldConnectionCountBeforeTheAnswer(t *testing.T) {
+func TestResume_DrainsOldConnectionBeforeReply(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		c, _ := resume(t, s, "c")
@@ -135,7 +135,7 @@ func startSlowGraph(t *testing.T) (*Scheduler, *peer, slowReader) {
 	return s, c, reader
 }
 
-func TestABusySchedulerKeepsSendingHeartbeats(t *testing.T) {
+func TestHeartbeats_BusyScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c, reader := startSlowGraph(t)
 		for range 20 {
@@ -154,7 +154,7 @@ func TestABusySchedulerKeepsSendingHeartbeats(t *testing.T) {
 	})
 }
 
-func TestRepliesForAnOldConnectionDoNotReachTheNewOne(t *testing.T) {
+func TestResume_DropsStaleReplies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, _, reader := startSlowGraph(t)
 		again := newClient(t, s, "c")
@@ -170,7 +170,7 @@ func TestRepliesForAnOldConnectionDoNotReachTheNewOne(t *testing.T) {
 	})
 }
 
-func TestTheCountSurvivesARestartWithTheChangesThatItCovers(t *testing.T) {
+func TestResume_CountSurvivesRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, directory := withState(t)
 		newWorker(t, s, "tcp://127.0.0.1:1001", 1)

@@ -69,7 +69,7 @@ func askAsDask(t *testing.T, s *Scheduler, op string, fields ...any) (map[string
 	return answer, nil
 }
 
-func TestRuntimesRequest(t *testing.T) {
+func TestRuntimes_Request(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		joinLazily(t, s, "tcp://127.0.0.1:1", message.OrderedMap{{"gdask_runtime_schemas", message.OrderedMap{{"sql", "{}"}}}})
@@ -90,7 +90,7 @@ func TestRuntimesRequest(t *testing.T) {
 	})
 }
 
-func TestWorkersAreNotAskedToStartPythonIfProgramsAreBanned(t *testing.T) {
+func TestRuntimes_NoPythonIfProgramsBanned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) { o.Programs.Senders = "nobody" })
 		joinLazily(t, s, "tcp://127.0.0.1:1", message.OrderedMap{})
@@ -102,7 +102,7 @@ func TestWorkersAreNotAskedToStartPythonIfProgramsAreBanned(t *testing.T) {
 	})
 }
 
-func TestAWithdrawalIsLoggedOnceAndExplained(t *testing.T) {
+func TestRuntimes_WithdrawalLoggedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) { o.UnsupportedTasks = "fail" })
 		const address = "tcp://127.0.0.1:1"
@@ -132,7 +132,7 @@ func TestAWithdrawalIsLoggedOnceAndExplained(t *testing.T) {
 	})
 }
 
-func TestBroadcastsOmitWorkersThatCannotStartPython(t *testing.T) {
+func TestRuntimes_BroadcastSkipsWithdrawnWorkers(t *testing.T) {
 	for op, fields := range map[string][]any{
 		"broadcast":              {"msg", message.OrderedMap{{"op", "run"}, {"function", []byte("pickle")}}},
 		"register_worker_plugin": {"name", "p", "plugin", []byte("pickle")},
@@ -164,7 +164,7 @@ func TestBroadcastsOmitWorkersThatCannotStartPython(t *testing.T) {
 	}
 }
 
-func TestALateStartCompletesTheRegistration(t *testing.T) {
+func TestRuntimes_LateStartCompletesRegistration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		const address = "tcp://127.0.0.1:1"
@@ -201,7 +201,7 @@ func TestALateStartCompletesTheRegistration(t *testing.T) {
 }
 
 // Admin.ForwardLogging registers a Python plugin, also in clusters that are used only from Go.
-func TestForwardingLogsDoesNotStartPython(t *testing.T) {
+func TestRuntimes_LogForwardingStartsNoPython(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		requests := make(chan string, 10)
@@ -245,7 +245,7 @@ func TestForwardingLogsDoesNotStartPython(t *testing.T) {
 	})
 }
 
-func TestPythonClientsSubmitTasksOfOtherRuntimes(t *testing.T) {
+func TestRuntimes_SubmitFromPython(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := joinLazily(t, s, "tcp://127.0.0.1:1", nil)

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestTasksRunAndResultsAreReported(t *testing.T) {
+func TestTasks_ReportResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -40,7 +40,7 @@ func TestTasksRunAndResultsAreReported(t *testing.T) {
 	})
 }
 
-func TestErrorsReachTheClient(t *testing.T) {
+func TestTasks_ReportErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -62,7 +62,7 @@ func TestErrorsReachTheClient(t *testing.T) {
 	})
 }
 
-func TestTasksOfALostWorkerRunElsewhere(t *testing.T) {
+func TestTasks_RescheduledOnWorkerLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w1 := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -77,7 +77,7 @@ func TestTasksOfALostWorkerRunElsewhere(t *testing.T) {
 	})
 }
 
-func TestTheAnswerToAWorkerIsAPlainMapBeforeAnyBatch(t *testing.T) {
+func TestRegisterWorker_ReplyPrecedesStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		c := newClient(t, s, "c")
@@ -97,7 +97,7 @@ func TestTheAnswerToAWorkerIsAPlainMapBeforeAnyBatch(t *testing.T) {
 	})
 }
 
-func TestASecondWorkerOfTheSameNameIsRefused(t *testing.T) {
+func TestRegisterWorker_DuplicateName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		m := wire.RegisterWorker{Address: "tcp://127.0.0.1:1001", Name: wire.StringOpaque("twin"), Status: "running", NThreads: 1}
@@ -145,7 +145,7 @@ func TestHeartbeats(t *testing.T) {
 
 // Dask workers log that the scheduler does not know them when a heartbeat returns
 // "missing", so that status is reserved for workers that have exited.
-func TestHeartbeatsOfARetiredWorker(t *testing.T) {
+func TestHeartbeats_RetiredWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const address = "tcp://127.0.0.1:1001"
 		s := start(t, nil)
@@ -174,7 +174,7 @@ func TestHeartbeatsOfARetiredWorker(t *testing.T) {
 
 // A removed worker gets the same response. It has to register again, because a heartbeat
 // does not add it back.
-func TestHeartbeatOfAnUnknownWorkerAnswersMissing(t *testing.T) {
+func TestHeartbeats_UnknownWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const address = "tcp://127.0.0.1:1001"
 		s := start(t, nil)
@@ -209,7 +209,7 @@ func TestHeartbeatOfAnUnknownWorkerAnswersMissing(t *testing.T) {
 	})
 }
 
-func TestASilentWorkerIsRemovedAndOthersStay(t *testing.T) {
+func TestWorkerTTL_RemovesOnlySilentWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		frozen := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -240,7 +240,7 @@ func TestASilentWorkerIsRemovedAndOthersStay(t *testing.T) {
 	})
 }
 
-func TestAFrozenClientIsDisconnectedAndOthersAreServed(t *testing.T) {
+func TestClient_FrozenIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) {
 			set.Wire.WriteTimeout = 2 * time.Second
@@ -274,7 +274,7 @@ func TestAFrozenClientIsDisconnectedAndOthersAreServed(t *testing.T) {
 	})
 }
 
-func TestAClientCanReconnectWithinItsGracePeriod(t *testing.T) {
+func TestClient_ReconnectsWithinGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) { set.ClientGrace = time.Minute })
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -296,7 +296,7 @@ func TestAClientCanReconnectWithinItsGracePeriod(t *testing.T) {
 	})
 }
 
-func TestAClientIsRemovedAfterItsGracePeriod(t *testing.T) {
+func TestClient_RemovedAfterGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) { set.ClientGrace = time.Millisecond })
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -311,7 +311,7 @@ func TestAClientIsRemovedAfterItsGracePeriod(t *testing.T) {
 
 // A task's client may still be connected when its worker exits, for example if the task
 // was cancelled.
-func TestOnlyLossesOfClientsThatMayComeBackAreWarnings(t *testing.T) {
+func TestClient_LossWarnsOnlyIfResumable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log lockedBuffer
 		s := start(t, func(o *Options) {
@@ -351,7 +351,7 @@ func TestOnlyLossesOfClientsThatMayComeBackAreWarnings(t *testing.T) {
 	})
 }
 
-func TestCloseTellsWorkersAndClients(t *testing.T) {
+func TestClose_NotifiesPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
@@ -401,7 +401,7 @@ func registeringConn(t *testing.T, s *Scheduler, m wire.Msg) *wire.Conn {
 }
 
 // Otherwise they would treat the closed connection as a failure and try to reconnect.
-func TestPeersThatAreRegisteringAreToldThatTheSchedulerCloses(t *testing.T) {
+func TestClose_NotifiesRegisteringPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) { o.Security.AllowUnauthenticated = true }) // a pipe has no peer credentials
 		const address = "tcp://127.0.0.1:1001"
@@ -436,7 +436,7 @@ func TestPeersThatAreRegisteringAreToldThatTheSchedulerCloses(t *testing.T) {
 	})
 }
 
-func TestAllAddressesAreServed(t *testing.T) {
+func TestListen_AllAddresses(t *testing.T) {
 	useSockets(t)
 	dir := t.TempDir()
 	s := start(t, func(set *Options) {
@@ -462,7 +462,7 @@ func TestAllAddressesAreServed(t *testing.T) {
 	}
 }
 
-func TestStartFailsOnABadAddress(t *testing.T) {
+func TestListen_InvalidAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		set := s.options
@@ -479,13 +479,13 @@ func TestStartFailsOnABadAddress(t *testing.T) {
 	})
 }
 
-func TestOptionsNeedTransports(t *testing.T) {
+func TestOptions_RequireTransports(t *testing.T) {
 	if _, err := New(Options{}); err == nil {
 		t.Fatal("no error")
 	}
 }
 
-func TestAnIdleSchedulerCloses(t *testing.T) {
+func TestIdleTimeout_ClosesScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) { set.IdleTimeout = 300 * time.Millisecond })
 		select {

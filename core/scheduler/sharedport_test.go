@@ -37,7 +37,7 @@ func overWebsockets(t *testing.T, scheme string) func(*Options) {
 	}
 }
 
-func TestPagesShareThePortOfTheScheduler(t *testing.T) {
+func TestDashboard_SharedPort(t *testing.T) {
 	useSockets(t)
 
 	for _, scheme := range []string{"ws", "wss"} {

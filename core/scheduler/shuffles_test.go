@@ -95,7 +95,7 @@ func (f *shuffling) ask(t *testing.T, op string, fields ...any) (status, text st
 	return status, exception.Class + ": " + exception.Text
 }
 
-func TestWorkersShareTheRunOfAShuffle(t *testing.T) {
+func TestShuffle_WorkersShareRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := startShuffle(t)
 		const inconsistent = "distributed.shuffle._exceptions.P2PConsistencyError: "
@@ -131,7 +131,7 @@ func TestWorkersShareTheRunOfAShuffle(t *testing.T) {
 	})
 }
 
-func TestTheBarrierWaitsForAllWorkers(t *testing.T) {
+func TestShuffle_BarrierWaitsForAllWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := startShuffle(t)
 		f.ask(t, "shuffle_get_or_create", "shuffle_id", "s", "key", "in", "worker", f.address(0))
@@ -170,7 +170,7 @@ func TestTheBarrierWaitsForAllWorkers(t *testing.T) {
 }
 
 // Even if another worker hangs, cancelling the graph must free the requesting worker's thread.
-func TestTheBarrierEndsWithItsShuffle(t *testing.T) {
+func TestShuffle_BarrierAbortsWithRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := startShuffle(t)
 		f.ask(t, "shuffle_get_or_create", "shuffle_id", "s", "key", "in", "worker", f.address(0))

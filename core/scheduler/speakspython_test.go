@@ -119,7 +119,7 @@ func (m *mixedCluster) check(t *testing.T, what, op string, answer any, want ...
 	clear(m.asked)
 }
 
-func TestWorkersGetThePluginsOfTheLanguagesThatTheySpeak(t *testing.T) {
+func TestLanguages_RoutePlugins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := startMixedCluster(t)
 		answer := mustRequest(t, m.s, "register_worker_plugin", "name", "p", "plugin", []byte("pickle"))
@@ -136,7 +136,7 @@ func TestWorkersGetThePluginsOfTheLanguagesThatTheySpeak(t *testing.T) {
 	})
 }
 
-func TestFunctionsRunOnTheWorkersThatSpeakTheirLanguage(t *testing.T) {
+func TestLanguages_RouteFunctions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := startMixedCluster(t)
 		answer := mustRequest(t, m.s, "broadcast", "msg", message.OrderedMap{{"op", "run"}, {"function", []byte("pickle")}})
@@ -160,7 +160,7 @@ func TestFunctionsRunOnTheWorkersThatSpeakTheirLanguage(t *testing.T) {
 }
 
 // A third-party worker class may have its own way of running Python tasks.
-func TestAWorkerThatOnlyRunsTasksOfPythonGetsNoPluginsOfIt(t *testing.T) {
+func TestLanguages_TaskOnlyPythonGetsNoPlugins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		mustRequest(t, s, "register_worker_plugin", "name", "p", "plugin", []byte("pickle"))

@@ -10,7 +10,7 @@ import (
 )
 
 // Invalid metrics from one worker must not break the others.
-func TestMetricsOfWorkerClassesAreOnTheSchedulersPage(t *testing.T) {
+func TestMetrics_FromWorkerClasses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, withDashboard)
 		const a, b = "tcp://127.0.0.1:1001", "tcp://127.0.0.1:1002"

@@ -53,7 +53,7 @@ func greet(t *testing.T, s *Scheduler, id string, versions wire.Opaque) *wire.St
 	return in.Msgs[0].(*wire.StreamStart)
 }
 
-func TestOldClientsAndWorkersAreRefused(t *testing.T) {
+func TestVersions_RejectOldPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		old := packages(t, "2024.12.1", "3.12")
@@ -84,7 +84,7 @@ func TestOldClientsAndWorkersAreRefused(t *testing.T) {
 	})
 }
 
-func TestClientsAreWarnedOfOtherVersions(t *testing.T) {
+func TestVersions_MismatchWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader := &versionedReader{}
 		s := start(t, func(o *Options) { o.GraphReader = reader })
@@ -121,7 +121,7 @@ func TestClientsAreWarnedOfOtherVersions(t *testing.T) {
 	})
 }
 
-func TestPythonClientsOfAClusterOfGoWorkers(t *testing.T) {
+func TestVersions_PythonClientWithGoWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader := &versionedReader{}
 		s := start(t, func(o *Options) { o.GraphReader = reader })

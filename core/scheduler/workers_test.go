@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestASecondWorkerWithTheAddressOfAConnectedOneIsRefused(t *testing.T) {
+func TestRegisterWorker_DuplicateAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const address = "tcp://127.0.0.1:1001"
 		s := start(t, nil)
@@ -54,7 +54,7 @@ func TestASecondWorkerWithTheAddressOfAConnectedOneIsRefused(t *testing.T) {
 	})
 }
 
-func TestAWorkerTakesTheAddressOfOneThatWasToldToClose(t *testing.T) {
+func TestRegisterWorker_ReusesClosingAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const address = "tcp://127.0.0.1:1001"
 		s := start(t, nil)
@@ -79,7 +79,7 @@ func TestAWorkerTakesTheAddressOfOneThatWasToldToClose(t *testing.T) {
 }
 
 // A worker reports that it is ready shortly after joining.
-func TestWorkersAreReadyWhenTheySaySo(t *testing.T) {
+func TestRegisterWorker_ReadyAfterReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
@@ -115,7 +115,7 @@ func TestWorkersAreReadyWhenTheySaySo(t *testing.T) {
 }
 
 // The busy worker agrees to give up the task.
-func TestAnIdleWorkerGetsTasksOfABusyOne(t *testing.T) {
+func TestSteal_FromBusyWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(set *Options) {
 			withDashboard(set)
@@ -161,7 +161,7 @@ func TestAnIdleWorkerGetsTasksOfABusyOne(t *testing.T) {
 	})
 }
 
-func TestTheSchedulerChoosesWhichWorkersToRetire(t *testing.T) {
+func TestRetire_SchedulerSelectsWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		const one, two = "tcp://127.0.0.1:1001", "tcp://127.0.0.1:1002"

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 	})
 }
 
-func TestTheDrawingsAreRead(t *testing.T) {
+func TestDigits_RecognizesDrawings(t *testing.T) {
 	client, err := gdask.NewClient(t.Context())
 	if err != nil {
 		t.Fatal(err)

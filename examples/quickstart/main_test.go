@@ -18,7 +18,7 @@ func TestSquare(t *testing.T) {
 	}
 }
 
-func TestSquaresOnACluster(t *testing.T) {
+func TestSquare_OnCluster(t *testing.T) {
 	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{Workers: 2})
 	if err != nil {
 		t.Fatal(err)

@@ -14,7 +14,7 @@ import (
 // TestMain lets tests start clusters.
 func TestMain(m *testing.M) { cluster.RunTests(m) }
 
-func TestRidesAreGroupedByTheDayOfTheirPickup(t *testing.T) {
+func TestRides_GroupedByPickupDay(t *testing.T) {
 	path, err := write(t.TempDir(), 0, 1000)
 	if err != nil {
 		t.Fatal(err)
@@ -40,7 +40,7 @@ func TestRidesAreGroupedByTheDayOfTheirPickup(t *testing.T) {
 	}
 }
 
-func TestQuantilesAreThoseOfAllRides(t *testing.T) {
+func TestQuantiles_CoverAllRides(t *testing.T) {
 	var a, b Week
 	a[1].Rides = 60
 	a[1].Minutes[4] = 60
@@ -53,7 +53,7 @@ func TestQuantilesAreThoseOfAllRides(t *testing.T) {
 	}
 }
 
-func TestTheClusterFindsWhatTheLoopFinds(t *testing.T) {
+func TestCluster_MatchesSequentialRun(t *testing.T) {
 	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{Workers: 2})
 	if err != nil {
 		t.Fatal(err)
@@ -73,7 +73,7 @@ func TestTheClusterFindsWhatTheLoopFinds(t *testing.T) {
 	}
 }
 
-func TestAFileNamesThePluginWhoseWorkersTheProgramStarts(t *testing.T) {
+func TestConfig_SelectsWorkerPlugin(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds a plugin")
 	}
@@ -101,7 +101,7 @@ func TestAFileNamesThePluginWhoseWorkersTheProgramStarts(t *testing.T) {
 	}
 }
 
-func TestKeysWithoutEffectAreMistakes(t *testing.T) {
+func TestConfig_RejectsUnusedKeys(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "cluster.yaml")
 	if err := os.WriteFile(file, []byte("worker-class: mycustom\nlog-level: info\n"), 0o600); err != nil {
 		t.Fatal(err)

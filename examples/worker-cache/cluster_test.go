@@ -118,7 +118,7 @@ var (
 	total    = gdask.Func[int]("total", func(l callLog, ns []int) (int, error) { return ns[0] + ns[1], l.add("total") })
 )
 
-func TestGoResultsSurviveARestart(t *testing.T) {
+func TestCache_GoResultsSurviveRestart(t *testing.T) {
 	options := cachedCluster(t, "cache", 2)
 	log := callLog{filepath.Join(t.TempDir(), "calls")}
 	for run, want := range [][]string{

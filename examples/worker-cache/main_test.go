@@ -68,7 +68,7 @@ func entries(t *testing.T, directory string) []string {
 	return paths
 }
 
-func TestOnlyPureTasksOfTheSameVersionAreReused(t *testing.T) {
+func TestCache_RequiresPurityAndSameVersion(t *testing.T) {
 	directory := t.TempDir()
 	s := &squares{}
 	later := s.task(3)
@@ -91,7 +91,7 @@ func TestOnlyPureTasksOfTheSameVersionAreReused(t *testing.T) {
 	s.expect(t, start(t, directory, `"version": "2",`), s.task(3), 5)
 }
 
-func TestFastResultsAreNotStored(t *testing.T) {
+func TestCache_SkipsFastResults(t *testing.T) {
 	directory := t.TempDir()
 	s := &squares{}
 	s.expect(t, start(t, directory, `"min-duration": "1h",`), s.task(3), 1)
@@ -100,7 +100,7 @@ func TestFastResultsAreNotStored(t *testing.T) {
 	}
 }
 
-func TestCacheErrorsDoNotFailTasks(t *testing.T) {
+func TestCache_ErrorsDoNotFailTasks(t *testing.T) {
 	directory := t.TempDir()
 	s := &squares{}
 	w := start(t, directory, "")
@@ -127,7 +127,7 @@ func TestCacheErrorsDoNotFailTasks(t *testing.T) {
 	}
 }
 
-func TestLeastRecentlyUsedEntriesAreEvicted(t *testing.T) {
+func TestCache_LRUEviction(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "results")
 	one := &store{directory: directory, limit: 35_000}
 	other := &store{directory: directory, limit: 35_000}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestADirectoryThatOthersCanWriteIsRefused(t *testing.T) {
+func TestCache_RejectsSharedDirectory(t *testing.T) {
 	s := &store{directory: t.TempDir(), limit: 1 << 20}
 	if err := os.Chmod(s.directory, 0o777); err != nil {
 		t.Fatal(err)

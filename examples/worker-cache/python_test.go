@@ -79,7 +79,7 @@ func (p probe) Execute(ctx context.Context, t worker.Task) (worker.Result, error
 	return worker.Result{Value: value}, nil
 }
 
-func TestPythonResultsSurviveARestart(t *testing.T) {
+func TestCache_PythonResultsSurviveRestart(t *testing.T) {
 	options := cachedCluster(t, "probe", 2)
 	directory := t.TempDir()
 	packages, err := filepath.Abs("../../sdk/python")

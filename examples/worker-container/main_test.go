@@ -49,7 +49,7 @@ var environment = gdask.Func[[]string]("environment", func(names ...string) (val
 	return values
 })
 
-func TestFunctionsAndCommandsRunInTheImage(t *testing.T) {
+func TestContainer_RunsFunctionsAndCommands(t *testing.T) {
 	bin := t.TempDir()
 	if err := os.WriteFile(filepath.Join(bin, "docker"), []byte(docker), 0o700); err != nil {
 		t.Fatal(err)

@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { cluster.RunTests(m) }
 
-func TestWorkersSelectTheirDevice(t *testing.T) {
+func TestDevice_Selection(t *testing.T) {
 	bin := t.TempDir()
 	if err := os.WriteFile(filepath.Join(bin, "nvidia-smi"), []byte("#!/bin/sh\necho 0; echo 1; echo 2\n"), 0o700); err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestWorkersSelectTheirDevice(t *testing.T) {
 	}
 }
 
-func TestInvalidDevicesAreRejected(t *testing.T) {
+func TestDevice_Invalid(t *testing.T) {
 	for _, config := range []string{`{"devices": ["0,1"]}`, `{"devices": ["0", "0"]}`, `{"devices": [""]}`} {
 		if err := class.Validate([]byte(config)); err == nil {
 			t.Errorf("%s was accepted", config)
@@ -74,7 +74,7 @@ func TestInvalidDevicesAreRejected(t *testing.T) {
 var getenv = gdask.Func[string]("getenv", os.Getenv)
 
 // sdk/python/tests/interop/test_example_classes.py has the same test for Python tasks.
-func TestGoTasksAndCommandsSeeTheGPUOfTheirWorker(t *testing.T) {
+func TestDevice_VisibleToTasksAndCommands(t *testing.T) {
 	t.Setenv(visibleDevices, "5,7")
 	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{
 		WorkerClass: "gpu",

@@ -52,9 +52,9 @@ func install(t *testing.T) string {
 }
 
 // Python's gRPC package wraps the same C core as the C++ and Ruby libraries.
-func TestAPluginOnGRPCsCCoreStartsWithTheDefaults(t *testing.T) { startWorker(t, security.Options{}) }
+func TestCCore_PluginStartsWithDefaults(t *testing.T) { startWorker(t, security.Options{}) }
 
-func TestItsWorkersGetTheCertificatesOfTheCluster(t *testing.T) {
+func TestWorkers_GetClusterCertificates(t *testing.T) {
 	certificates, err := security.Temporary()
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +118,7 @@ with tempfile.TemporaryDirectory(dir="/tmp") as sockets:
     process.wait(60)
 `
 
-func TestAHostOnGRPCsCCoreCanUseAPluginInGo(t *testing.T) {
+func TestCCore_HostUsesGoPlugin(t *testing.T) {
 	dir := install(t)
 	plugin := conformance.Build(t, "../worker-minimal", "mycustom")
 	cmd := exec.CommandContext(t.Context(), os.Getenv("GDASK_PYTHON"), "-c", host, plugin)

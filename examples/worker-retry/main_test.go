@@ -20,7 +20,7 @@ func failing(times int64, text string) (f func() (string, error), calls *atomic.
 	}, calls
 }
 
-func TestFunctionsRunAgainAfterErrorsThatMayPass(t *testing.T) {
+func TestRetry_TransientErrors(t *testing.T) {
 	for _, c := range []struct {
 		name, error         string
 		fails, calls, again int64
@@ -50,7 +50,7 @@ func TestFunctionsRunAgainAfterErrorsThatMayPass(t *testing.T) {
 	}
 }
 
-func TestTasksThatAreCalledLaterAreNoFailures(t *testing.T) {
+func TestRetry_DeferredCallIsNotFailure(t *testing.T) {
 	w, err := workertest.Start(t.Context(), class, workertest.Options{Output: t.Output()})
 	if err != nil {
 		t.Fatal(err)

@@ -65,7 +65,7 @@ func TestStatements(t *testing.T) {
 	}
 }
 
-func TestCancellationInterruptsAStatement(t *testing.T) {
+func TestStatements_Cancel(t *testing.T) {
 	w := startWorker(t, filepath.Join(t.TempDir(), "test.db"), `"max-rows": 1`) // its Close waits for the statement
 	o := w.Run(t.Context(), workertest.Task{Runtime: "sql", Spec: query{SQL: endless}, Timeout: 200 * time.Millisecond})[0]
 	if !errors.Is(o.Err, context.DeadlineExceeded) {
@@ -73,7 +73,7 @@ func TestCancellationInterruptsAStatement(t *testing.T) {
 	}
 }
 
-func TestAMissingDatabaseStopsAReadOnlyWorker(t *testing.T) {
+func TestReadOnly_MissingDatabase(t *testing.T) {
 	config := fmt.Sprintf(`{"path": %q, "read-only": true}`, filepath.Join(t.TempDir(), "missing.db"))
 	if _, err := workertest.Start(t.Context(), class, workertest.Options{Config: config}); err == nil ||
 		!strings.Contains(err.Error(), "missing.db") {

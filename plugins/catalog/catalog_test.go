@@ -47,7 +47,7 @@ func workers(dirs ...string) *Catalog {
 	}
 }
 
-func TestBuiltinClassesAreFoundByName(t *testing.T) {
+func TestResolve_Builtin(t *testing.T) {
 	c := workers()
 	for name, want := range map[string]string{
 		"threadpool": "threadpool",
@@ -59,7 +59,7 @@ func TestBuiltinClassesAreFoundByName(t *testing.T) {
 	}
 }
 
-func TestFilesAreFoundByName(t *testing.T) {
+func TestResolve_File(t *testing.T) {
 	a, b := t.TempDir(), t.TempDir()
 	first := put(t, file(a, "mycustom"), 0o755)
 	second := put(t, file(b, "other-2"), 0o500)
@@ -77,7 +77,7 @@ func TestFilesAreFoundByName(t *testing.T) {
 }
 
 // The checks apply to the link's target.
-func TestSymbolicLinksAreFollowed(t *testing.T) {
+func TestResolve_Symlink(t *testing.T) {
 	dir, elsewhere := t.TempDir(), t.TempDir()
 	target := put(t, filepath.Join(elsewhere, "v2"), 0o755)
 	if err := os.Symlink(target, file(dir, "linked")); err != nil {
@@ -96,7 +96,7 @@ func TestSymbolicLinksAreFollowed(t *testing.T) {
 }
 
 // Each error states the problem, its location and the fix.
-func TestResolveErrorsSayWhatToDo(t *testing.T) {
+func TestResolve_ErrorAdvice(t *testing.T) {
 	dir, twin := t.TempDir(), t.TempDir()
 	put(t, file(dir, "open"), 0o777)
 	put(t, file(dir, "plain"), 0o644)
@@ -145,7 +145,7 @@ func TestResolveErrorsSayWhatToDo(t *testing.T) {
 	}
 }
 
-func TestAnExternalPluginReplacesABuiltinClassOnlyIfAllowed(t *testing.T) {
+func TestResolve_BuiltinOverrideNeedsOptIn(t *testing.T) {
 	dir := t.TempDir()
 	found := put(t, file(dir, "threadpool"), 0o755)
 	named := put(t, filepath.Join(dir, "x"), 0o755)
@@ -162,7 +162,7 @@ func TestAnExternalPluginReplacesABuiltinClassOnlyIfAllowed(t *testing.T) {
 }
 
 // With a configured command, duplicate files are not an error.
-func TestAConfiguredCommandCountsBeforeFiles(t *testing.T) {
+func TestResolve_CommandOverridesFiles(t *testing.T) {
 	a := t.TempDir()
 	b := t.TempDir()
 	c := workers()
@@ -177,7 +177,7 @@ func TestAConfiguredCommandCountsBeforeFiles(t *testing.T) {
 	}
 }
 
-func TestADirectoryThatIsNamedTwiceIsNoConflict(t *testing.T) {
+func TestResolve_DuplicateDirectory(t *testing.T) {
 	dir := t.TempDir()
 	put(t, file(dir, "mycustom"), 0o755)
 
@@ -190,7 +190,7 @@ func TestADirectoryThatIsNamedTwiceIsNoConflict(t *testing.T) {
 	}
 }
 
-func TestListHasAllPluginsWithTheirProblems(t *testing.T) {
+func TestList_IncludesProblems(t *testing.T) {
 	dir := t.TempDir()
 	good := put(t, file(dir, "good"), 0o755)
 	put(t, file(dir, "bad"), 0o777)
@@ -224,7 +224,7 @@ func TestListHasAllPluginsWithTheirProblems(t *testing.T) {
 }
 
 // The configuration may contain plugins with invalid names.
-func TestInvalidNamesInTheConfigurationAreListedAsProblems(t *testing.T) {
+func TestList_InvalidConfiguredNames(t *testing.T) {
 	dir := t.TempDir()
 	path := put(t, filepath.Join(dir, "x"), 0o755)
 	c := workers(dir)
@@ -245,7 +245,7 @@ func TestInvalidNamesInTheConfigurationAreListedAsProblems(t *testing.T) {
 	}
 }
 
-func TestUnreadableDirectoryIsListed(t *testing.T) {
+func TestList_UnreadableDirectory(t *testing.T) {
 	notADir := put(t, filepath.Join(t.TempDir(), "file"), 0o755)
 	list := workers(notADir).List()
 	if e := list[0]; e.Path != notADir || e.Problem == "" {
@@ -253,7 +253,7 @@ func TestUnreadableDirectoryIsListed(t *testing.T) {
 	}
 }
 
-func TestPlacesOfPluginsInTheirOrder(t *testing.T) {
+func TestSearchPath_Order(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -281,7 +281,7 @@ func TestPlacesOfPluginsInTheirOrder(t *testing.T) {
 }
 
 // A checksum protects a plugin even in a directory that others can write to.
-func TestDirectoriesThatOthersCanChangeNeedAChecksum(t *testing.T) {
+func TestResolve_SharedDirectoryNeedsChecksum(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "open")
 	path := put(t, file(dir, "mycustom"), 0o755)
 	if err := os.Chmod(dir, 0o777); err != nil {
@@ -307,7 +307,7 @@ func TestDirectoriesThatOthersCanChangeNeedAChecksum(t *testing.T) {
 }
 
 // Otherwise another user could prevent a plugin from starting.
-func TestFilesThatCannotBeUsedAreNoConflict(t *testing.T) {
+func TestResolve_IgnoresUnusableFiles(t *testing.T) {
 	dir, foreign := t.TempDir(), t.TempDir()
 	own := put(t, file(dir, "mycustom"), 0o755)
 	put(t, file(foreign, "mycustom"), 0o777)

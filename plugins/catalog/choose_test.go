@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestAnEarlierPlaceHidesPluginsOfLaterOnes(t *testing.T) {
+func TestSearchPath_EarlierShadowsLater(t *testing.T) {
 	build, installed, other := t.TempDir(), t.TempDir(), t.TempDir()
 	first := put(t, file(build, "mycustom"), 0o755)
 	second := put(t, file(installed, "mycustom"), 0o755)
@@ -38,7 +38,7 @@ func TestAnEarlierPlaceHidesPluginsOfLaterOnes(t *testing.T) {
 	}
 }
 
-func TestTheConfiguredVersionChoosesAmongSeveralFiles(t *testing.T) {
+func TestResolve_ConfiguredVersion(t *testing.T) {
 	a, b, later := t.TempDir(), t.TempDir(), t.TempDir()
 	versions := map[string]string{
 		put(t, file(a, "mycustom"), 0o755):     "0.1.2",
@@ -82,7 +82,7 @@ func TestTheConfiguredVersionChoosesAmongSeveralFiles(t *testing.T) {
 	}
 }
 
-func TestFilesWithWrongNamesAreListedWithTheRightOne(t *testing.T) {
+func TestList_SuggestsFileNames(t *testing.T) {
 	dir := t.TempDir()
 	for name, right := range map[string]string{
 		"gdask-plugin-worker-nice-1.0.0":   "gdask-plugin-worker-nice",

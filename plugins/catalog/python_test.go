@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestPythonIsAskedOnlyForDottedAndUnknownNames(t *testing.T) {
+func TestPython_OnlyDottedOrUnknownNames(t *testing.T) {
 	var asked []string
 	c := Catalog{Kind: "worker", Builtins: []string{"threadpool"}, NotInstalled: map[string]string{"locked": "it is locked"}}
 	c.FindInPython = func(name string) (Entry, error) {

@@ -11,7 +11,7 @@ import (
 	clusterv1 "github.com/gdask/gdask/sdk/proto/gdask/cluster/v1"
 )
 
-func TestAClosedConnectionIsTheEndOfAProcess(t *testing.T) {
+func TestManager_ClosedConnMeansExit(t *testing.T) {
 	conn, err := grpc.NewClient("passthrough:///nobody", grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		t.Fatal(err)
@@ -32,7 +32,7 @@ func TestAClosedConnectionIsTheEndOfAProcess(t *testing.T) {
 	}
 }
 
-func TestWhatManagersSayOfJobsFitsOnALine(t *testing.T) {
+func TestManager_SingleLineJobMessages(t *testing.T) {
 	for text, want := range map[string]string{
 		"Priority":                    "Priority",
 		"zu wenig Speicher für größe": "zu wenig Speicher für größe",

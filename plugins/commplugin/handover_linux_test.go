@@ -30,7 +30,7 @@ func bytesOf(t *testing.T, pid int) (total int) {
 	return total
 }
 
-func TestThePluginDoesNotSeeTheBytesOfHandedOverConnections(t *testing.T) {
+func TestHandover_BypassesPlugin(t *testing.T) {
 	p := newProgram(t, userDir(t), nil)
 	ln, err := p.transport.Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {

@@ -72,7 +72,7 @@ func awaitEnd(t *testing.T, pid int) {
 	})
 }
 
-func TestProgramsShareAProcess(t *testing.T) {
+func TestProcess_SharedByPrograms(t *testing.T) {
 	dir := userDir(t)
 	first, second := newProgram(t, dir, nil), newProgram(t, dir, nil)
 	pid := first.pid(t)
@@ -98,7 +98,7 @@ func TestProgramsShareAProcess(t *testing.T) {
 	}
 }
 
-func TestManyProgramsStartOneProcess(t *testing.T) {
+func TestProcess_ConcurrentStarts(t *testing.T) {
 	dir := userDir(t)
 	pids := make(chan int)
 	const n = 8
@@ -115,8 +115,8 @@ func TestManyProgramsStartOneProcess(t *testing.T) {
 	}
 }
 
-// TestAProgramStartsWhileTheLastOneLeaves joins a process that is about to exit.
-func TestAProgramStartsWhileTheLastOneLeaves(t *testing.T) {
+// TestProcess_StartDuringLastExit joins a process that is about to exit.
+func TestProcess_StartDuringLastExit(t *testing.T) {
 	dir := userDir(t)
 	last := newProgram(t, dir, nil)
 	last.pid(t)
@@ -187,8 +187,8 @@ func (c connection) check(t *testing.T) {
 	}
 }
 
-// TestConnectionsOutliveTheProcess also checks that listeners are restored by the next process.
-func TestConnectionsOutliveTheProcess(t *testing.T) {
+// TestProcess_ConnectionsSurviveExit also checks that listeners are restored by the next process.
+func TestProcess_ConnectionsSurviveExit(t *testing.T) {
 	for name, end := range map[string]func(t *testing.T, pid int){"killed": killPlugin, "frozen": freeze} {
 		t.Run(name, func(t *testing.T) {
 			dir := userDir(t)
@@ -217,7 +217,7 @@ func TestConnectionsOutliveTheProcess(t *testing.T) {
 	}
 }
 
-func TestRelayedConnectionsKeepTheProcess(t *testing.T) {
+func TestProcess_KeptByRelayedConnections(t *testing.T) {
 	p := newProgram(t, userDir(t), map[string]any{"relay": true})
 	pid := p.pid(t)
 	ln, err := p.transport.Listen(t.Context(), "127.0.0.1:0")
@@ -242,7 +242,7 @@ func TestRelayedConnectionsKeepTheProcess(t *testing.T) {
 	awaitEnd(t, pid)
 }
 
-func TestAnotherProgramTakesOver(t *testing.T) {
+func TestProcess_Takeover(t *testing.T) {
 	dir := userDir(t)
 	owner, pid := otherProgram(t, dir)
 	p := newProgram(t, dir, nil)
@@ -262,7 +262,7 @@ func TestAnotherProgramTakesOver(t *testing.T) {
 	})
 }
 
-func TestAProgramWithoutSettingsKeepsThoseOfAnotherOne(t *testing.T) {
+func TestProcess_KeepsExistingSettings(t *testing.T) {
 	dir := userDir(t)
 	configured, other := newProgram(t, dir, nil), newProgram(t, dir, nil)
 	other.settings.Socket += "2" // where its own process would listen
@@ -280,7 +280,7 @@ func TestAProgramWithoutSettingsKeepsThoseOfAnotherOne(t *testing.T) {
 	}
 }
 
-func TestNothingStaysWhenEverybodyIsKilled(t *testing.T) {
+func TestProcess_KillLeaksNothing(t *testing.T) {
 	dir := userDir(t)
 	owner, pid := otherProgram(t, dir)
 	other, same := otherProgram(t, dir)
@@ -293,7 +293,7 @@ func TestNothingStaysWhenEverybodyIsKilled(t *testing.T) {
 	awaitEnd(t, pid)
 }
 
-func TestAFrozenProcessIsReplacedWhenItsProgramIsFrozenToo(t *testing.T) {
+func TestProcess_ReplacedIfOwnerAlsoFrozen(t *testing.T) {
 	dir := userDir(t)
 	t.Cleanup(func() { // the next program cleans up after a killed one
 		if next, err := process.NewRunDir(dir); err != nil || next.Close() != nil {
@@ -310,7 +310,7 @@ func TestAFrozenProcessIsReplacedWhenItsProgramIsFrozenToo(t *testing.T) {
 	}
 }
 
-func TestAWrongConfigurationIsReportedAtOnce(t *testing.T) {
+func TestConfig_InvalidFailsFast(t *testing.T) {
 	p := newProgram(t, userDir(t), map[string]any{"rely": true})
 	_, err := p.transport.Dial(t.Context(), "127.0.0.1:1")
 	if _, fatal := errors.AsType[*comm.FatalError](err); !fatal {

@@ -28,7 +28,7 @@ func encoded(t *testing.T, v any, schema string) string {
 	return string(object["v"])
 }
 
-func TestAValueGetsTheTypeThatTheSchemaWants(t *testing.T) {
+func TestConfig_CoercesToSchemaType(t *testing.T) {
 	version := written("3.10", 3.1)
 	octal := written("007", 7)
 
@@ -84,7 +84,7 @@ func TestAValueGetsTheTypeThatTheSchemaWants(t *testing.T) {
 	}
 }
 
-func TestAKeyMayBeWrittenWithTheOtherDash(t *testing.T) {
+func TestConfig_HyphenOrUnderscore(t *testing.T) {
 	for _, c := range []struct{ config, schema, want string }{
 		{`{"idle-timeout": 1}`, `{"properties": {"idle_timeout": {"type": "string"}}}`, `{"idle_timeout":"1"}`},
 		{`{"idle-timeout": 1}`, `{"properties": {"idleTimeout": {}, "Idle_Timeout": {}}}`, `{"Idle_Timeout":1}`},
@@ -103,7 +103,7 @@ func TestAKeyMayBeWrittenWithTheOtherDash(t *testing.T) {
 	}
 }
 
-func TestDurationsOfProgramsReachPluginsWithTheirUnit(t *testing.T) {
+func TestConfig_DurationsKeepUnit(t *testing.T) {
 	type limits struct {
 		Wait  time.Duration `json:"wait"`
 		Since time.Time     `json:"since,omitzero"`
@@ -135,7 +135,7 @@ func TestDurationsOfProgramsReachPluginsWithTheirUnit(t *testing.T) {
 	}
 }
 
-func TestTextsSurviveJSON(t *testing.T) {
+func TestConfig_StringsSurviveJSON(t *testing.T) {
 	config := map[string]any{
 		"version":  written("3.10", 3.1),
 		"n":        written("5", 5),

@@ -9,7 +9,7 @@ import (
 
 func secretOf(value string) Secret { return NewSecret(func() (string, error) { return value, nil }) }
 
-func TestSecretsSurviveOnlyTheEncodingForJobs(t *testing.T) {
+func TestSecrets_EncodedOnlyForJobs(t *testing.T) {
 	config := map[string]any{"env": map[string]Secret{"KEY": secretOf("hunter2")}}
 	plainText, err := json.Marshal(config)
 	if all := fmt.Sprintf("%s %v %#v", plainText, config, config); err != nil || strings.Contains(all, "hunter2") {

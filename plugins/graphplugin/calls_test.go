@@ -130,7 +130,7 @@ func message(t *testing.T, op string, fields ...any) wire.Msg {
 	return m
 }
 
-func TestCodeAndSchedulerCallEachOther(t *testing.T) {
+func TestCall_Bidirectional(t *testing.T) {
 	r, _ := newReader(t, Settings{})
 	r.SetScheduler(func(_ context.Context, call wire.Opaque) any {
 		op, _ := call.Field("op")
@@ -157,7 +157,7 @@ func TestCodeAndSchedulerCallEachOther(t *testing.T) {
 	}
 }
 
-func TestACallSaysHowTheProcessEnded(t *testing.T) {
+func TestCall_ReportsProcessExit(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	if _, err := r.Call(t.Context(), message(t, "die")); err == nil || !strings.Contains(err.Error(), "7") {
 		t.Errorf("the error does not name the exit code: %v", err)
@@ -169,7 +169,7 @@ func TestACallSaysHowTheProcessEnded(t *testing.T) {
 }
 
 // Code that blocks the process is not killed while a caller is waiting for it.
-func TestBlockedCodeIsKilledWhenItsCallerHasLeft(t *testing.T) {
+func TestCall_KillsAbandonedCode(t *testing.T) {
 	r, starts := newReader(t, Settings{BlockedTimeout: 50 * time.Millisecond})
 	ctx, leave := context.WithCancel(t.Context())
 	defer leave()
@@ -199,7 +199,7 @@ func TestBlockedCodeIsKilledWhenItsCallerHasLeft(t *testing.T) {
 	}
 }
 
-func TestNewProcessesStartTheSamePlugins(t *testing.T) {
+func TestPlugins_RestoredInNewProcess(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	started := make(chan struct{}, 10)
 	script := r.settings.Script
@@ -231,7 +231,7 @@ func TestNewProcessesStartTheSamePlugins(t *testing.T) {
 	}
 }
 
-func TestDeferredPluginsWaitForAProcess(t *testing.T) {
+func TestPlugins_DeferredUntilStart(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	for _, c := range []struct {
 		name, want string
@@ -246,7 +246,7 @@ func TestDeferredPluginsWaitForAProcess(t *testing.T) {
 	}
 }
 
-func TestPluginsTakeLimitedMemory(t *testing.T) {
+func TestPlugins_MemoryLimit(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	r.plugins = []keptPlugin{{"other", [][]byte{make([]byte, maxPluginBytes-1000)}}, {"same", [][]byte{make([]byte, 900)}}}
 

@@ -8,7 +8,7 @@ import (
 	graphv1 "github.com/gdask/gdask/sdk/proto/gdask/graph/v1"
 )
 
-func TestPartsMakeTheSameFrames(t *testing.T) {
+func TestParts_RoundTrip(t *testing.T) {
 	const p = partBytes
 	for _, sizes := range [][]int{{}, {0}, {1}, {p}, {p + 1}, {p - 8, 1}, {p, 0, 1}, {0, 2*p + 3, 0, 0, p, 7}, {3 * p}, {1, p - 1, p}} {
 		frames := make([][]byte, len(sizes))
@@ -42,7 +42,7 @@ func TestPartsMakeTheSameFrames(t *testing.T) {
 	}
 }
 
-func TestPartsThatDoNotFitAreErrors(t *testing.T) {
+func TestParts_Invalid(t *testing.T) {
 	for name, parts := range map[string][]*graphv1.SchedulerMessage{
 		"too much":     {{Frames: [][]byte{{1}}, Rest: 1}, {Frames: [][]byte{{1, 2}}}},
 		"too little":   {{Frames: [][]byte{{1}}, Rest: 2}, {Frames: [][]byte{{1}}}},
@@ -64,7 +64,7 @@ func TestPartsThatDoNotFitAreErrors(t *testing.T) {
 	}
 }
 
-func TestPartsOfSeveralMessagesMayMix(t *testing.T) {
+func TestParts_Interleaved(t *testing.T) {
 	var begun partsByCall
 	add := func(call int64, answer bool, rest uint64, text string) string {
 		m, err := begun.add(&graphv1.SchedulerMessage{Call: call, Answer: answer, Rest: rest, Frames: [][]byte{[]byte(text)}})

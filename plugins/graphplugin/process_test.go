@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestAPythonThatOthersCanChangeIsReported(t *testing.T) {
+func TestProcess_ReportsWritablePython(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "python3")
 	for mode, want := range map[os.FileMode]string{0o755: "", 0o777: path + " is world-writable"} {
 		if err := errors.Join(os.WriteFile(path, nil, 0o700), os.Chmod(path, mode)); err != nil {

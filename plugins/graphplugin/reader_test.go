@@ -204,7 +204,7 @@ func order(text string) *wire.UpdateGraph {
 	return &wire.UpdateGraph{ExprSer: wire.StringOpaque(text), Keys: wire.KeySet{wire.StrKey("a")}}
 }
 
-func TestReadConvertsEveryField(t *testing.T) {
+func TestRead_ConvertsAllFields(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	if starts() != 0 {
 		t.Error("a process runs before the first graph came")
@@ -229,7 +229,7 @@ func TestReadConvertsEveryField(t *testing.T) {
 	}
 }
 
-func TestOneProcessServesAllCalls(t *testing.T) {
+func TestProcess_Reused(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	var wg sync.WaitGroup
 	for range 8 {
@@ -246,7 +246,7 @@ func TestOneProcessServesAllCalls(t *testing.T) {
 	}
 }
 
-func TestPrepareStartsTheProcessOnce(t *testing.T) {
+func TestPrepare_StartsOnce(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	r.Prepare()
 
@@ -261,7 +261,7 @@ func TestPrepareStartsTheProcessOnce(t *testing.T) {
 	}
 }
 
-func TestCloseInterruptsPrepare(t *testing.T) {
+func TestPrepare_InterruptedByClose(t *testing.T) {
 	started := make(chan struct{})
 	r := New(Settings{
 		RunDirs: []string{shortDir(t)},
@@ -282,7 +282,7 @@ func TestCloseInterruptsPrepare(t *testing.T) {
 	r.background.Wait()
 }
 
-func TestAnUnreadableGraphIsAGraphError(t *testing.T) {
+func TestRead_GraphError(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	_, err := r.Read(t.Context(), order("refuse"))
 	var refused *sdkgraph.Error
@@ -294,7 +294,7 @@ func TestAnUnreadableGraphIsAGraphError(t *testing.T) {
 	}
 }
 
-func TestADeadProcessIsReplacedOnce(t *testing.T) {
+func TestProcess_ReplacedOnceAfterCrash(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	if _, err := r.Read(t.Context(), order("die once "+filepath.Join(t.TempDir(), "x"))); err != nil || starts() != 2 {
 		t.Errorf("died once: %v after %d starts", err, starts())
@@ -307,7 +307,7 @@ func TestADeadProcessIsReplacedOnce(t *testing.T) {
 	}
 }
 
-func TestAFrozenProcessIsKilled(t *testing.T) {
+func TestProcess_KilledWhenFrozen(t *testing.T) {
 	r, _ := newReader(t, Settings{FrozenAfter: 100 * time.Millisecond})
 	if _, err := r.Read(t.Context(), order("freeze")); err == nil {
 		t.Error("a frozen process read a graph")
@@ -317,7 +317,7 @@ func TestAFrozenProcessIsKilled(t *testing.T) {
 	}
 }
 
-func TestGraphsAndTasksTravelInParts(t *testing.T) {
+func TestRead_Multipart(t *testing.T) {
 	r, _ := newReader(t, Settings{})
 	large := make([]byte, 3*partBytes+5)
 	for i := range large {
@@ -337,14 +337,14 @@ func TestGraphsAndTasksTravelInParts(t *testing.T) {
 	}
 }
 
-func TestBadAnswersAreErrors(t *testing.T) {
+func TestRead_InvalidResponses(t *testing.T) {
 	r, _ := newReader(t, Settings{})
 	if _, err := r.Read(t.Context(), order("bad key")); err == nil || !strings.Contains(err.Error(), "key c1") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestReadAfterCloseAndCancelledRead(t *testing.T) {
+func TestRead_ClosedOrCancelled(t *testing.T) {
 	r, starts := newReader(t, Settings{})
 	ctx, cancel := context.WithCancel(t.Context())
 
@@ -362,7 +362,7 @@ func TestReadAfterCloseAndCancelledRead(t *testing.T) {
 	}
 }
 
-func TestAFailedCommandIsReported(t *testing.T) {
+func TestProcess_CommandFailure(t *testing.T) {
 	missing := errors.New("no python")
 	r := New(Settings{RunDirs: []string{shortDir(t)}, Script: func(context.Context, string, []string) (string, []string, error) {
 		return "", nil, missing

@@ -16,7 +16,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/testgate"
 )
 
-func TestAPanicOfAConfigurationIsOneLineAndItsStackIsLogged(t *testing.T) {
+func TestConfigure_Panic(t *testing.T) {
 	s, log := spec(t, "configure-panic")
 	_, err := StartConfigured(t.Context(), s)
 	if err == nil || !strings.Contains(err.Error(), "panic: boom in configure (") ||
@@ -28,7 +28,7 @@ func TestAPanicOfAConfigurationIsOneLineAndItsStackIsLogged(t *testing.T) {
 	}
 }
 
-func TestAConfigurationThatIsNotTakenInTimeHasASentence(t *testing.T) {
+func TestConfigure_Timeout(t *testing.T) {
 	s, _ := spec(t, "configure-hang")
 	s.Path, _ = os.Executable()
 	gate := testgate.New(t)
@@ -52,7 +52,7 @@ func TestAConfigurationThatIsNotTakenInTimeHasASentence(t *testing.T) {
 
 // The plugin also enforces the call's deadline, and its error can arrive before the
 // caller's context expires. The gRPC status code depends on the timing.
-func TestACallThatThePluginEndsAtItsDeadlineIsLate(t *testing.T) {
+func TestCall_PluginSideDeadline(t *testing.T) {
 	s, _ := spec(t, "configure-hang")
 	s.Path, _ = os.Executable()
 
@@ -68,7 +68,7 @@ func TestACallThatThePluginEndsAtItsDeadlineIsLate(t *testing.T) {
 	}
 }
 
-func TestWhatAPluginHasNotDoneInTimeIsSaid(t *testing.T) {
+func TestCall_TimeoutMessage(t *testing.T) {
 	late := context.DeadlineExceeded.Error()
 	silent := "process 7 has done nothing for 1m0s"
 	for _, c := range []struct {

@@ -3,7 +3,7 @@ package launch
 import "testing"
 
 // A configured version matches every version that starts with the same numbers.
-func TestOnlyTheConfiguredVersionIsAccepted(t *testing.T) {
+func TestIdentity_WrongVersion(t *testing.T) {
 	for _, c := range []struct {
 		want, says string
 		accepted   bool
@@ -18,7 +18,7 @@ func TestOnlyTheConfiguredVersionIsAccepted(t *testing.T) {
 	}
 }
 
-func TestAnotherPluginIsRefused(t *testing.T) {
+func TestIdentity_WrongPlugin(t *testing.T) {
 	s := Spec{Path: "p", Kind: "worker", Name: "n"}
 	for _, c := range []struct {
 		anyName    bool

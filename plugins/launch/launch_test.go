@@ -105,7 +105,7 @@ func healthy(ctx context.Context, p *Process, limit time.Duration) error {
 	return err
 }
 
-func TestStartAndShutdownWithAndWithoutTLS(t *testing.T) {
+func TestStart_WithAndWithoutTLS(t *testing.T) {
 	for _, mtls := range []bool{false, true} {
 		s, _ := spec(t, "plain")
 		s.MTLS = mtls
@@ -136,7 +136,7 @@ func TestStartAndShutdownWithAndWithoutTLS(t *testing.T) {
 	}
 }
 
-func TestStartErrorsHaveTheirReason(t *testing.T) {
+func TestStart_Errors(t *testing.T) {
 	tests := []struct {
 		mode   string
 		change func(*Spec)
@@ -175,13 +175,13 @@ func TestStartErrorsHaveTheirReason(t *testing.T) {
 	}
 }
 
-func TestAStartThatIsOnlySlowGoesOn(t *testing.T) {
+func TestStart_ToleratesSlowPlugin(t *testing.T) {
 	s, _ := spec(t, "busy")
 	s.StartTimeout = busyStartTimeout
 	start(t, s).Close()
 }
 
-func TestStartEndsWithItsContext(t *testing.T) {
+func TestStart_ContextDone(t *testing.T) {
 	s, _ := spec(t, "silent")
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(50*time.Millisecond, cancel)
@@ -191,7 +191,7 @@ func TestStartEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestAFileWithItsChecksumRuns(t *testing.T) {
+func TestStart_ValidChecksum(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -209,7 +209,7 @@ func TestAFileWithItsChecksumRuns(t *testing.T) {
 	}
 }
 
-func TestAPanicInACallIsAnError(t *testing.T) {
+func TestCall_Panic(t *testing.T) {
 	s, _ := spec(t, "panic")
 	p := start(t, s)
 	_, err := startWorker(t.Context(), p)
@@ -221,7 +221,7 @@ func TestAPanicInACallIsAnError(t *testing.T) {
 	}
 }
 
-func TestExitIsReported(t *testing.T) {
+func TestPlugin_ReportsExit(t *testing.T) {
 	s, _ := spec(t, "exit")
 	p := start(t, s)
 	if _, err := startWorker(t.Context(), p); err == nil {

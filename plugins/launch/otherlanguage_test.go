@@ -93,7 +93,7 @@ func (o otherLanguage) Shutdown(context.Context, *pluginv1.ShutdownRequest) (*pl
 
 // A Spec without a Path counts as a plugin built with the SDK. Unlike such a plugin, this
 // one does not exit after Shutdown unless its lifeline closes.
-func TestShutdownClosesTheLifeline(t *testing.T) {
+func TestShutdown_ClosesLifeline(t *testing.T) {
 	s, _ := spec(t, "other-language")
 	s.Kind = "other"
 
@@ -108,7 +108,7 @@ func TestShutdownClosesTheLifeline(t *testing.T) {
 	}
 }
 
-func TestPluginsInOtherLanguagesHaveTimeToEndByThemselves(t *testing.T) {
+func TestShutdown_GraceForOtherLanguages(t *testing.T) {
 	s, _ := spec(t, "other-language")
 	s.Kind = "other"
 

@@ -101,7 +101,7 @@ func startParent(t *testing.T, base string) (parent *exec.Cmd, pid, grandchild i
 	return cmd, atoi(t, f[0]), atoi(t, f[1]), f[2]
 }
 
-func TestPluginEndsWhenItsParentIsKilled(t *testing.T) {
+func TestKilledParent_PluginExits(t *testing.T) {
 	base := shortDir(t)
 	parent, pid, grandchild, dir := startParent(t, base)
 	if err := parent.Process.Kill(); err != nil {
@@ -119,7 +119,7 @@ func TestPluginEndsWhenItsParentIsKilled(t *testing.T) {
 	}
 }
 
-func TestTheRunDirectoryOfAKilledParentIsRemoved(t *testing.T) {
+func TestKilledParent_RunDirRemoved(t *testing.T) {
 	base := shortDir(t)
 	parent, pid, _, dir := startParent(t, base)
 	if err := errors.Join(unix.Kill(-pid, unix.SIGKILL), parent.Process.Kill()); err != nil {
@@ -136,7 +136,7 @@ func TestTheRunDirectoryOfAKilledParentIsRemoved(t *testing.T) {
 	}
 }
 
-func TestProcessesThatThePluginStartedAreKilled(t *testing.T) {
+func TestPlugin_ChildrenKilled(t *testing.T) {
 	s, _ := spec(t, "grandchild")
 	p := start(t, s)
 	pid := atoi(t, startWorkerOrFail(t, p).Name)
@@ -144,7 +144,7 @@ func TestProcessesThatThePluginStartedAreKilled(t *testing.T) {
 	waitGone(t, pid)
 }
 
-func TestCloseDoesNotWaitForAPipeThatAnotherProcessHolds(t *testing.T) {
+func TestClose_IgnoresInheritedPipe(t *testing.T) {
 	s, _ := spec(t, "escaped")
 	p := start(t, s)
 	pid := atoi(t, startWorkerOrFail(t, p).Name)
@@ -161,7 +161,7 @@ func TestCloseDoesNotWaitForAPipeThatAnotherProcessHolds(t *testing.T) {
 	}
 }
 
-func TestCloseKillsAFrozenPlugin(t *testing.T) {
+func TestClose_KillsFrozenPlugin(t *testing.T) {
 	s, _ := spec(t, "plain")
 	p := start(t, s)
 	p.Signal(unix.SIGSTOP)
@@ -178,7 +178,7 @@ func TestCloseKillsAFrozenPlugin(t *testing.T) {
 }
 
 // The SDK can capture only output written after sdk.Serve is called.
-func TestTextBeforeTheHandshakeIsAnErrorOfPluginsOnly(t *testing.T) {
+func TestOutput_BeforeHandshake(t *testing.T) {
 	s, _ := spec(t, "noise")
 	var printed []string
 	s.Print = func(lines []string) { printed = append(printed, lines...) }
@@ -197,7 +197,7 @@ func TestTextBeforeTheHandshakeIsAnErrorOfPluginsOnly(t *testing.T) {
 	}
 }
 
-func TestALongLineOnStandardOutputDoesNotBlock(t *testing.T) {
+func TestOutput_LongLineDoesNotBlock(t *testing.T) {
 	s, _ := spec(t, "longline")
 	p := start(t, s)
 	for range 20 { // more than a pipe holds
@@ -209,7 +209,7 @@ func TestALongLineOnStandardOutputDoesNotBlock(t *testing.T) {
 	}
 }
 
-func TestMalformedLogEntriesAreLoggedAsText(t *testing.T) {
+func TestOutput_MalformedLogEntries(t *testing.T) {
 	s, log := spec(t, "badjson")
 	p := start(t, s)
 	startWorkerOrFail(t, p)
@@ -224,7 +224,7 @@ func TestMalformedLogEntriesAreLoggedAsText(t *testing.T) {
 	}
 }
 
-func TestPrintedTextIsKept(t *testing.T) {
+func TestOutput_Retained(t *testing.T) {
 	s, log := spec(t, "prints")
 	p := start(t, s)
 	startWorkerOrFail(t, p)
@@ -237,7 +237,7 @@ func TestPrintedTextIsKept(t *testing.T) {
 	}
 }
 
-func TestOnlySomeVariablesOfTheParentReachThePlugin(t *testing.T) {
+func TestPlugin_FilteredEnvironment(t *testing.T) {
 	parent := []string{"PATH=/bin", "AWS_SECRET=x", "LC_ALL=C", "GDASK_TOKEN=x", "GDASK_A__B=1", "GDASK_PLUGIN=comm", "CUDA=0", "FOO=parent", helperEnv + "=env"}
 	s, _ := spec(t, "env")
 	s.Env = process.Environment(parent, []string{"CUDA", "FOO", helperEnv}, map[string]string{"FOO": "bar"})
@@ -262,7 +262,7 @@ func TestOnlySomeVariablesOfTheParentReachThePlugin(t *testing.T) {
 	}
 }
 
-func TestThePluginInheritsNoFiles(t *testing.T) {
+func TestPlugin_InheritsNoFiles(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		return // needs /proc
 	}
@@ -292,7 +292,7 @@ func TestThePluginInheritsNoFiles(t *testing.T) {
 	}
 }
 
-func TestSocketIsInTheRunDir(t *testing.T) {
+func TestPlugin_SocketInRunDir(t *testing.T) {
 	s, _ := spec(t, "plain")
 	start(t, s)
 
@@ -308,7 +308,7 @@ func TestSocketIsInTheRunDir(t *testing.T) {
 	}
 }
 
-func TestBigMessageIsRefused(t *testing.T) {
+func TestCall_OversizedMessage(t *testing.T) {
 	s, _ := spec(t, "plain")
 	p := start(t, s)
 	c := pluginv1.NewPluginClient(p.Conn())
@@ -320,7 +320,7 @@ func TestBigMessageIsRefused(t *testing.T) {
 	}
 }
 
-func TestThePluginStopsInOrderAfterSIGTERM(t *testing.T) {
+func TestPlugin_GracefulSIGTERM(t *testing.T) {
 	s, _ := spec(t, "plain")
 	p := start(t, s)
 	startWorkerOrFail(t, p)
@@ -331,7 +331,7 @@ func TestThePluginStopsInOrderAfterSIGTERM(t *testing.T) {
 	}
 }
 
-func TestInterruptDoesNotReachPlugins(t *testing.T) {
+func TestPlugin_ShieldedFromInterrupt(t *testing.T) {
 	s, _ := spec(t, "plain")
 	p := start(t, s)
 	pgid, err := unix.Getpgid(p.Pid())
@@ -340,7 +340,7 @@ func TestInterruptDoesNotReachPlugins(t *testing.T) {
 	}
 }
 
-func TestShutdownReportsTheEndOfWorkersFirst(t *testing.T) {
+func TestShutdown_ReportsWorkerExitsFirst(t *testing.T) {
 	s, _ := spec(t, "plain")
 	p := start(t, s)
 	startWorkerOrFail(t, p)
@@ -370,7 +370,7 @@ func TestShutdownReportsTheEndOfWorkersFirst(t *testing.T) {
 	waitClosed(t, "the end without a hang-up", p.Done())
 }
 
-func TestCrashesLeaveNothingBehind(t *testing.T) {
+func TestPlugin_CrashLeaksNothing(t *testing.T) {
 	s, _ := spec(t, "plain")
 	before := openFiles(t)
 
@@ -397,7 +397,7 @@ func openFiles(t *testing.T) int {
 	return len(entries)
 }
 
-func TestPluginsStartAtTheSameTime(t *testing.T) {
+func TestStart_Concurrent(t *testing.T) {
 	s, _ := spec(t, "plain")
 	got := make(chan error, 4)
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)

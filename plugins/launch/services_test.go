@@ -60,7 +60,7 @@ func serveServices() {
 	}
 }
 
-func TestTheBestVersionThatBothKnowIsUsed(t *testing.T) {
+func TestServices_HighestCommonVersion(t *testing.T) {
 	update := fmt.Sprintf("plugin version 2.0.1 supports only %%s, but this gdask (%s) supports gdask.worker.v1.Worker; update ",
 		sdk.Version)
 	for _, c := range []struct{ served, said, refused string }{
@@ -99,7 +99,7 @@ func TestTheBestVersionThatBothKnowIsUsed(t *testing.T) {
 	}
 }
 
-func TestAnotherVersionOfTheHandshakeSaysWhoMustBeUpdated(t *testing.T) {
+func TestHandshake_VersionMismatch(t *testing.T) {
 	for line, want := range map[string]string{
 		"1|2|unix|/s|grpc":   "supports only version 2 of the handshake, but this gdask (" + sdk.Version + ") requires version 1; update gdask",
 		"1|0|unix|/s|grpc":   "version 0 of the handshake, but this gdask (" + sdk.Version + ") requires version 1; update the plugin",
@@ -116,7 +116,7 @@ func TestAnotherVersionOfTheHandshakeSaysWhoMustBeUpdated(t *testing.T) {
 	}
 }
 
-func TestAPluginMayServeWithoutTLS(t *testing.T) {
+func TestHandshake_WithoutTLS(t *testing.T) {
 	s, _ := spec(t, "plain")
 	s.Path, _ = os.Executable()
 	s.MTLS = true

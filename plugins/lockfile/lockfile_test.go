@@ -33,7 +33,7 @@ func nothing() error { return nil }
 
 // Later releases must read this file and write it back identically, so that version
 // control shows only real changes.
-func TestFilesOfTheFirstFormatAreReadAndWritten(t *testing.T) {
+func TestLockFile_Version1RoundTrip(t *testing.T) {
 	const stored = "testdata/format-1.lock"
 	f := read(t, stored)
 
@@ -60,7 +60,7 @@ func TestFilesOfTheFirstFormatAreReadAndWritten(t *testing.T) {
 	}
 }
 
-func TestALockedURLCanHaveAnAtSignInItsPath(t *testing.T) {
+func TestLockFile_AtSignInURLPath(t *testing.T) {
 	f := read(t, write(t, "format: 1\nplugins:\n  worker/x:\n    files:\n      linux/amd64:\n"+
 		"        source: https://files:8443/team@example.com/x\n        checksum: sha256:"+strings.Repeat("3", 64)))
 	u, ok := f.Plugins["worker/x"].Files["linux/amd64"].Source.URL()
@@ -69,7 +69,7 @@ func TestALockedURLCanHaveAnAtSignInItsPath(t *testing.T) {
 	}
 }
 
-func TestWrongFilesSayWhatToDo(t *testing.T) {
+func TestLockFile_Invalid(t *testing.T) {
 	for text, want := range map[string]string{
 		"format: 2\nplugins: {}\n":                      "unsupported lock file format 2: this gdask supports up to format 1; update gdask",
 		"plugins: {}\n":                                 "not a plugin lock file",
@@ -95,7 +95,7 @@ func TestWrongFilesSayWhatToDo(t *testing.T) {
 	}
 }
 
-func TestFilesForOtherSystemsStayWithTheSameVersion(t *testing.T) {
+func TestLockFile_KeepsOtherPlatforms(t *testing.T) {
 	f := read(t, "")
 	f.Plugins["worker/a"] = Plugin{Version: "1", Files: map[string]Binary{
 		"plan9/386": {Source: "https://example.org/a"},
@@ -114,7 +114,7 @@ func TestFilesForOtherSystemsStayWithTheSameVersion(t *testing.T) {
 	}
 }
 
-func TestAFailedInstallationLeavesTheOldLockFile(t *testing.T) {
+func TestLockFile_UnchangedByFailedInstall(t *testing.T) {
 	path := write(t, "format: 1\n")
 	f := read(t, path)
 	f.Set("worker/a", "1", Binary{})
@@ -131,7 +131,7 @@ func TestAFailedInstallationLeavesTheOldLockFile(t *testing.T) {
 	}
 }
 
-func TestALockFileCanBeALinkAndEndsWithItsLastPlugin(t *testing.T) {
+func TestLockFile_SymlinkAndRemoval(t *testing.T) {
 	path := write(t, "format: 1\n")
 	link := filepath.Join(t.TempDir(), Name)
 	if err := os.Symlink(path, link); err != nil {

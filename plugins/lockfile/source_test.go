@@ -9,7 +9,7 @@ import (
 
 const secret = "s3cr3t"
 
-func TestSourcesAreRedacted(t *testing.T) {
+func TestSource_Redacted(t *testing.T) {
 	for source, want := range map[Source]struct{ shown, public, omitted string }{
 		"https://me:s3cr3t@a.org/x":             {"https://<redacted>@a.org/x", "https://a.org/x", OmittedLogin},
 		"https://s3cr3t@a.org/x?raw=true":       {"https://<redacted>@a.org/x?raw=true", "https://a.org/x?raw=true", OmittedLogin},

@@ -118,7 +118,7 @@ func call(t *testing.T, n *Nanny, op string, fields map[string]any) (any, error)
 	return v, err
 }
 
-func TestOperationsReachTheSupervisor(t *testing.T) {
+func TestOperations_ReachSupervisor(t *testing.T) {
 	n := startNanny(t, Settings{})
 	r := &recorder{}
 	if _, err := call(t, n, "kill", nil); err == nil || !strings.Contains(err.Error(), "is still starting") {
@@ -162,7 +162,7 @@ func TestOperationsReachTheSupervisor(t *testing.T) {
 	}
 }
 
-func TestARestartThatTakesTooLongIsNoError(t *testing.T) {
+func TestRestart_TimeoutIsNotError(t *testing.T) {
 	n := startNanny(t, Settings{})
 	n.Supervise(&recorder{restart: func(ctx context.Context) error {
 		<-ctx.Done()
@@ -178,7 +178,7 @@ func TestARestartThatTakesTooLongIsNoError(t *testing.T) {
 	}
 }
 
-func TestBlockedOperationsAreRefusedAsInDask(t *testing.T) {
+func TestOperations_Blocked(t *testing.T) {
 	n := startNanny(t, Settings{Blocked: []string{"run"}})
 	_, err := call(t, n, "run", nil)
 	remote, ok := errors.AsType[*wire.RemoteError](err)
@@ -246,7 +246,7 @@ func colourOf(t *testing.T, n *Nanny) string {
 	return ""
 }
 
-func TestPluginsChangeTheEnvironmentAndRestart(t *testing.T) {
+func TestPlugins_SetEnvironmentAndRestart(t *testing.T) {
 	reg, pack := colours(t)
 	n := startNanny(t, Settings{Registry: reg})
 	r := &recorder{}
@@ -285,7 +285,7 @@ func (e endless) Setup(ctx context.Context, _ hook.Nanny) error {
 func (endless) Teardown(context.Context, hook.Nanny) error { return nil }
 
 // Otherwise it would block the setup of every other plugin.
-func TestASetupEndsWithTheClientThatWaitsForIt(t *testing.T) {
+func TestPlugins_SetupCancelledWithClient(t *testing.T) {
 	reg, pack := colours(t)
 	begun := make(endless)
 	f, err := reg.Add("endless", func() hook.NannyPlugin { return begun })
@@ -370,7 +370,7 @@ func fakeScheduler(t *testing.T, address string, set *comm.Set, plugins wire.Opa
 	return heard
 }
 
-func TestRegisterInstallsTheSchedulersPlugins(t *testing.T) {
+func TestRegister_InstallsPlugins(t *testing.T) {
 	reg, pack := colours(t)
 	set := transports(t)
 	free, err := set.Listen(t.Context(), "tcp://127.0.0.1:0")
@@ -408,7 +408,7 @@ func TestRegisterInstallsTheSchedulersPlugins(t *testing.T) {
 	}
 }
 
-func TestRegisterDoesNotTryAMalformedAddressAgain(t *testing.T) {
+func TestRegister_MalformedAddressNotRetried(t *testing.T) {
 	n := startNanny(t, Settings{Scheduler: "localhost"})
 	if _, err := n.Register(t.Context()); err == nil || !strings.Contains(err.Error(), "missing port number") {
 		t.Errorf("got %v", err)

@@ -126,7 +126,7 @@ func await(t *testing.T, what string, ch <-chan struct{}) {
 	}
 }
 
-func TestStartAndShutdown(t *testing.T) {
+func TestProcess_StartAndShutdown(t *testing.T) {
 	v := launched(t, fakeclass.Plain)
 	if want := "tcp://127.0.0.1:"; !strings.HasPrefix(v.Address(), want) || v.Pid() == 0 || v.Pid() == os.Getpid() {
 		t.Errorf("worker %q in process %d", v.Address(), v.Pid())
@@ -155,7 +155,7 @@ func TestStartAndShutdown(t *testing.T) {
 	v.Close()
 }
 
-func TestTheEndOfAWorkerIsNoticed(t *testing.T) {
+func TestProcess_DetectsWorkerExit(t *testing.T) {
 	for name, want := range map[string]error{fakeclass.Ends: nil, fakeclass.Fails: fakeclass.ErrFailed} {
 		v := launched(t, name)
 		await(t, "the end of worker "+name, v.WorkDone())
@@ -172,7 +172,7 @@ func TestTheEndOfAWorkerIsNoticed(t *testing.T) {
 	}
 }
 
-func TestStartErrorsTellARefusalFromAnExit(t *testing.T) {
+func TestStart_RejectionOrExit(t *testing.T) {
 	for _, tt := range []struct {
 		name   string
 		config map[string]any
@@ -211,7 +211,7 @@ func TestStartErrorsTellARefusalFromAnExit(t *testing.T) {
 	}
 }
 
-func TestStartEndsWithItsContext(t *testing.T) {
+func TestStart_ContextDone(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 
@@ -238,7 +238,7 @@ func (f writerFunc) Write(p []byte) (int, error) {
 }
 
 // The plugin does not send entries below the configured level.
-func TestThePluginHasTheConfiguredLogLevel(t *testing.T) {
+func TestProcess_LogLevel(t *testing.T) {
 	for _, level := range []string{"debug", "warn"} {
 		var mu sync.Mutex
 		var log strings.Builder
@@ -272,7 +272,7 @@ func TestThePluginHasTheConfiguredLogLevel(t *testing.T) {
 	}
 }
 
-func TestCallsToAFrozenProcessEndWithTheirContext(t *testing.T) {
+func TestProcess_FrozenCallsHonorContext(t *testing.T) {
 	v := launched(t, fakeclass.Plain)
 	v.Signal(unix.SIGSTOP)
 

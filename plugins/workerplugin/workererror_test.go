@@ -8,7 +8,7 @@ import (
 	workerv1 "github.com/gdask/gdask/sdk/proto/gdask/worker/v1"
 )
 
-func TestLostSchedulerIsRecognized(t *testing.T) {
+func TestWorkerError_LostScheduler(t *testing.T) {
 	for name, c := range map[string]struct {
 		info *workerv1.WorkerInfo
 		want bool

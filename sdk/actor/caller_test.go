@@ -106,7 +106,7 @@ func okay(value int) wire.Opaque {
 	return o
 }
 
-func TestCallHasTheFieldsOfDask(t *testing.T) {
+func TestCall_DaskFields(t *testing.T) {
 	n := &fakeNetwork{t: t}
 	big, err := task.EncodeValue(make([]byte, task.FrameSize))
 	if err != nil {
@@ -133,7 +133,7 @@ func TestCallHasTheFieldsOfDask(t *testing.T) {
 	}
 }
 
-func TestCallsToUnreachableWorkersGoThroughTheScheduler(t *testing.T) {
+func TestCall_FallsBackToScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &fakeNetwork{t: t, closed: map[string]bool{worker: true}}
 		n.answer = map[string]func(wire.Opaque) any{
@@ -156,7 +156,7 @@ func TestCallsToUnreachableWorkersGoThroughTheScheduler(t *testing.T) {
 	})
 }
 
-func TestCallsToLostWorkersFailWithALostError(t *testing.T) {
+func TestCall_LostWorker(t *testing.T) {
 	for name, n := range map[string]*fakeNetwork{
 		"frozen": {answer: map[string]func(wire.Opaque) any{
 			worker + " actor_execute": func(wire.Opaque) any {
@@ -199,7 +199,7 @@ func failure(text string) func(wire.Opaque) any {
 }
 
 // The method may already have run.
-func TestCallIsNotRepeatedAfterABrokenConnection(t *testing.T) {
+func TestCall_NoRetryAfterBrokenConn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &fakeNetwork{t: t, answer: map[string]func(wire.Opaque) any{
 			worker + " actor_execute": func(wire.Opaque) any { return nil },

@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestHandleIsDecodedAsItWasEncoded(t *testing.T) {
+func TestHandle_RoundTrip(t *testing.T) {
 	want := Ref{Key: wire.StrKey("counter-1"), Address: "tcp://10.0.0.1:7", Type: "*main.Counter"}
 	b, err := want.MarshalBinary()
 	if err != nil {

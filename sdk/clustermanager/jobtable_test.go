@@ -46,7 +46,7 @@ func (j *fakeJob) Kill() {
 func (j *fakeJob) LastLines() []string   { return []string{"one", "two", "three"} }
 func (j *fakeJob) Done() <-chan struct{} { return j.done }
 
-func TestATableKeepsTheJobsOfEachPool(t *testing.T) {
+func TestJobTable_PerPool(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var table JobTable[*fakeJob]
 		started := map[string]*fakeJob{}
@@ -106,7 +106,7 @@ func TestATableKeepsTheJobsOfEachPool(t *testing.T) {
 	})
 }
 
-func TestATableEndsItsJobsWhenItCloses(t *testing.T) {
+func TestJobTable_CloseStopsJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var table JobTable[*fakeJob]
 		obeys, ignores := newFakeJob(false), newFakeJob(true)

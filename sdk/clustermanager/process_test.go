@@ -32,7 +32,7 @@ func awaitProcess(t *testing.T, p *Process) JobStatus {
 	return p.Status()
 }
 
-func TestHowProcessesEnd(t *testing.T) {
+func TestProcess_ExitCauses(t *testing.T) {
 	host, _ := os.Hostname()
 	for name, c := range map[string]struct {
 		script string
@@ -82,7 +82,7 @@ func TestHowProcessesEnd(t *testing.T) {
 	}
 }
 
-func TestProcessesGetTheVariablesOfPoolAndJob(t *testing.T) {
+func TestProcess_PoolAndJobEnvironment(t *testing.T) {
 	out := make(printed, 10)
 	pool := Pool{Command: []string{"/bin/sh", "-c", "echo $A $B $PATH"}, Env: map[string]string{"A": "pool", "B": "pool"}}
 	p, err := StartProcess(pool, Job{ID: "1", Worker: "one", Env: map[string]string{"B": "job"}}, out)

@@ -110,7 +110,7 @@ func TestListenAddresses(t *testing.T) {
 	}
 }
 
-func TestInterfaceIPOfTheLoopback(t *testing.T) {
+func TestInterfaceIP_Loopback(t *testing.T) {
 	all, err := net.Interfaces()
 	if err != nil {
 		t.Fatal(err)

@@ -19,7 +19,7 @@ func userTimeout(t *testing.T, c net.Conn) (ms int) {
 	return ms
 }
 
-func TestAConnectionWaitsForABusyReader(t *testing.T) {
+func TestConn_WaitsForBusyReader(t *testing.T) {
 	ln, err := TCP().Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -8,15 +8,15 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-func TestTCPConformance(t *testing.T) {
+func TestTCP_Conformance(t *testing.T) {
 	conformance.Transport(t, func(*testing.T) (comm.Transport, string) { return comm.TCP(), "127.0.0.1:0" })
 }
 
-func TestUnixConformance(t *testing.T) {
+func TestUnix_Conformance(t *testing.T) {
 	conformance.Transport(t, func(*testing.T) (comm.Transport, string) { return comm.Unix(), "" })
 }
 
-func TestTLSConformance(t *testing.T) {
+func TestTLS_Conformance(t *testing.T) {
 	o, err := security.Temporary()
 	if err != nil {
 		t.Fatal(err)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestPeersOnOneMachineConnectByUnixSockets(t *testing.T) {
+func TestLocalSocket_UsedOnSameHost(t *testing.T) {
 	set, err := NewSet(TCP())
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +56,7 @@ func TestPeersOnOneMachineConnectByUnixSockets(t *testing.T) {
 }
 
 // The socket name may be held by a frozen process, or by one unrelated to gdask.
-func TestPeersUseTCPWhenNobodyAnswersAtTheUnixSocket(t *testing.T) {
+func TestLocalSocket_FallsBackToTCP(t *testing.T) {
 	for name, answer := range map[string]string{"frozen": "", "another protocol": "hello"} {
 		tcp, err := TCP().Listen(t.Context(), "127.0.0.1:0")
 		if err != nil {

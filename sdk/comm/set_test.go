@@ -35,7 +35,7 @@ func newSet(t *testing.T, ts ...Transport) *Set {
 	return s
 }
 
-func TestSetRefusesTwoTransportsOfOneScheme(t *testing.T) {
+func TestSet_DuplicateScheme(t *testing.T) {
 	if _, err := NewSet(TCP(), Unix(), TCP()); err == nil || !strings.Contains(err.Error(), `"tcp"`) {
 		t.Errorf("got %v", err)
 	}
@@ -44,7 +44,7 @@ func TestSetRefusesTwoTransportsOfOneScheme(t *testing.T) {
 	}
 }
 
-func TestUnknownSchemeNamesTheNearest(t *testing.T) {
+func TestSet_SuggestsNearestScheme(t *testing.T) {
 	s := newSet(t, TCP(), Unix())
 	_, err := s.Listen(t.Context(), "tpc://127.0.0.1:0")
 	if !isAddressError(err) {
@@ -58,14 +58,14 @@ func TestUnknownSchemeNamesTheNearest(t *testing.T) {
 	}
 }
 
-func TestFirstTransportIsTheDefault(t *testing.T) {
+func TestSet_DefaultsToFirstTransport(t *testing.T) {
 	tr, rest, err := newSet(t, Unix(), TCP()).Lookup("/run/s")
 	if err != nil || tr.Scheme() != "unix" || rest != "/run/s" {
 		t.Errorf("got %v, %q, %v", tr, rest, err)
 	}
 }
 
-func TestListenAndDial(t *testing.T) {
+func TestSet_ListenAndDial(t *testing.T) {
 	s := newSet(t, TCP(), Unix())
 	for _, address := range []string{"127.0.0.1:0", "unix://"} {
 		ln, err := s.Listen(t.Context(), address)
@@ -93,7 +93,7 @@ func TestListenAndDial(t *testing.T) {
 	}
 }
 
-func TestFirstDialAttemptGetsAFifthOfTheTime(t *testing.T) {
+func TestDial_FirstAttemptTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var limits []time.Duration
 		s := newSet(t, &fake{scheme: "x", dial: func(ctx context.Context) (net.Conn, error) {
@@ -121,7 +121,7 @@ func TestFirstDialAttemptGetsAFifthOfTheTime(t *testing.T) {
 	})
 }
 
-func TestDialRetriesUntilTheListenerIsThere(t *testing.T) {
+func TestDial_RetriesUntilListening(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		attempts := 0
@@ -147,7 +147,7 @@ func TestDialRetriesUntilTheListenerIsThere(t *testing.T) {
 	})
 }
 
-func TestDialTimesOutWithTheLastError(t *testing.T) {
+func TestDial_TimeoutReportsLastError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSet(t, &fake{scheme: "x", dial: func(context.Context) (net.Conn, error) { return nil, syscall.ECONNREFUSED }})
 		start := time.Now()
@@ -169,7 +169,7 @@ func TestDialTimesOutWithTheLastError(t *testing.T) {
 
 // Retrying helps when the peer has not started yet, but rarely when this process is out
 // of file descriptors.
-func TestDialWithoutFreeFilesEndsSoon(t *testing.T) {
+func TestDial_FileLimitFailsFast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSet(t, &fake{
 			scheme: "x",
@@ -188,8 +188,8 @@ func TestDialWithoutFreeFilesEndsSoon(t *testing.T) {
 	})
 }
 
-// TestDialReportsTheRefusalAndNotTheTimeout cuts the last attempt short with the deadline.
-func TestDialReportsTheRefusalAndNotTheTimeout(t *testing.T) {
+// TestDial_ReportsRefusalOverTimeout cuts the last attempt short with the deadline.
+func TestDial_ReportsRefusalOverTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSet(t, &fake{scheme: "x", dial: func(ctx context.Context) (net.Conn, error) {
 			if at, _ := ctx.Deadline(); time.Until(at) > maxPause {
@@ -205,7 +205,7 @@ func TestDialReportsTheRefusalAndNotTheTimeout(t *testing.T) {
 	})
 }
 
-func TestDialStopsAtFatalErrorsAndCancellation(t *testing.T) {
+func TestDial_FatalErrorOrCancel(t *testing.T) {
 	cause := errors.New("bad certificate")
 	calls := 0
 	s := newSet(t, &fake{scheme: "x", dial: func(context.Context) (net.Conn, error) {

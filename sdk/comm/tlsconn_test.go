@@ -14,7 +14,7 @@ type pipe struct{ net.Conn }
 func (pipe) CloseWrite() error { return nil }
 
 // A server with too many connections needs their file descriptors back immediately.
-func TestAnInterruptedHandshakeDoesNotWaitForThePeer(t *testing.T) {
+func TestTLS_InterruptedHandshake(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
@@ -35,7 +35,7 @@ func TestAnInterruptedHandshakeDoesNotWaitForThePeer(t *testing.T) {
 }
 
 // A peer that is not reading can keep sending requests that need replies.
-func TestAConnectionKeepsLittleForAPeerThatDoesNotRead(t *testing.T) {
+func TestTLS_BoundedWriteBuffer(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
 	defer near.Close()

@@ -95,7 +95,7 @@ func secured(t *testing.T, o security.Options, role security.Role, transport com
 	return set
 }
 
-func TestRefusedConnectionsSayWhatToDo(t *testing.T) {
+func TestTLS_RejectionAdvice(t *testing.T) {
 	ours := temporary(t)
 	others := temporary(t)
 	old := expired(t)
@@ -200,7 +200,7 @@ func orTLS(scheme string) string {
 	return scheme
 }
 
-func TestABrowserWithoutTLSIsToldSo(t *testing.T) {
+func TestTLS_PlainHTTPBrowser(t *testing.T) {
 	l, err := secured(t, temporary(t), security.Scheduler, comm.TLS()).Listen(t.Context(), "tls://127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -234,7 +234,7 @@ func TestABrowserWithoutTLSIsToldSo(t *testing.T) {
 // plain is a plugin protocol with no Encrypted method.
 type plain struct{ comm.Protocol }
 
-func TestWhatOthersOnTheNetworkCanRead(t *testing.T) {
+func TestEncryption_PlaintextExposure(t *testing.T) {
 	set, err := comm.NewSet(comm.TCP(), comm.TLS(), comm.Unix(), comm.NewTransport("mine", plain{}))
 	if err != nil {
 		t.Fatal(err)
@@ -254,7 +254,7 @@ func TestWhatOthersOnTheNetworkCanRead(t *testing.T) {
 	}
 }
 
-func TestRequiredEncryptionRefusesReadableProtocols(t *testing.T) {
+func TestEncryption_RequiredRejectsPlaintext(t *testing.T) {
 	set, err := comm.NewSet(transports.Builtin()...)
 	if err == nil {
 		set, err = set.WithSecurity(temporary(t), security.Scheduler)

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestTCPPortRange(t *testing.T) {
+func TestTCP_PortRange(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -38,7 +38,7 @@ func TestTCPPortRange(t *testing.T) {
 	}
 }
 
-func TestTCPWildcardContact(t *testing.T) {
+func TestTCP_WildcardContact(t *testing.T) {
 	for _, wild := range []*net.TCPAddr{{IP: net.IPv4zero, Port: 1}, {IP: net.IPv6unspecified, Port: 1}} {
 		got, err := TCP().Contact(wild)
 		host, port, perr := SplitHostPort(got, NoPort)
@@ -52,7 +52,7 @@ func TestTCPWildcardContact(t *testing.T) {
 	}
 }
 
-func TestTCPResolve(t *testing.T) {
+func TestTCP_Resolve(t *testing.T) {
 	for in, want := range map[string]string{
 		"localhost:1": "127.0.0.1:1",
 		":1":          "127.0.0.1:1",
@@ -71,13 +71,13 @@ func TestTCPResolve(t *testing.T) {
 	}
 }
 
-func TestTCPDialRefusesPortZero(t *testing.T) {
+func TestTCP_DialRejectsPortZero(t *testing.T) {
 	if _, err := TCP().Dial(t.Context(), "127.0.0.1:0"); !isAddressError(err) {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestUnixPathLimit(t *testing.T) {
+func TestUnix_PathLimit(t *testing.T) {
 	long := "/tmp/" + strings.Repeat("x", 200)
 	for _, err := range []error{
 		errorOf(Unix().Dial(t.Context(), long)),
@@ -93,7 +93,7 @@ func TestUnixPathLimit(t *testing.T) {
 
 func errorOf[T any](_ T, err error) error { return err }
 
-func TestUnixRefusesAbstractAndEmptyPaths(t *testing.T) {
+func TestUnix_RejectsAbstractAndEmptyPaths(t *testing.T) {
 	for _, path := range []string{"@x", ""} {
 		if _, err := Unix().Dial(t.Context(), path); !isAddressError(err) {
 			t.Errorf("Dial(%q): %v", path, err)
@@ -101,7 +101,7 @@ func TestUnixRefusesAbstractAndEmptyPaths(t *testing.T) {
 	}
 }
 
-func TestUnixSocketFilesAreRemoved(t *testing.T) {
+func TestUnix_RemovesSocketFiles(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 	ln, err := Unix().Listen(t.Context(), "")
 	if err != nil {
@@ -121,7 +121,7 @@ func TestUnixSocketFilesAreRemoved(t *testing.T) {
 	}
 }
 
-func TestUnixReplacesAStaleSocketButNotALiveOne(t *testing.T) {
+func TestUnix_ReplacesOnlyStaleSocket(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "sub", "s")
 	ln, err := Unix().Listen(t.Context(), path)
 	if err != nil {

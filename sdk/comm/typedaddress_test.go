@@ -7,7 +7,7 @@ import (
 	"unicode"
 )
 
-func TestAddressesAreReadAsPeopleWriteThem(t *testing.T) {
+func TestReadAddress_Forms(t *testing.T) {
 	for in, want := range map[string]string{
 		"": "", "host": "host", "host:8786": "host:8786", " host:8786\n": "host:8786", "tcp://host:8786": "tcp://host:8786", "TCP://Host:8786/": "tcp://host:8786",
 		`"tcp://host:1"`: "tcp://host:1", "'host:1'": "host:1", "<tcp://host:1>": "tcp://host:1", "`host:1`,": "host:1", "(host:1).": "host:1", "“host:1”": "host:1",
@@ -51,7 +51,7 @@ func TestAddressesAreReadAsPeopleWriteThem(t *testing.T) {
 	}
 }
 
-func TestLinksAreAddressesOfWebServers(t *testing.T) {
+func TestReadAddress_HTTPURLs(t *testing.T) {
 	for in, want := range map[string]string{
 		"http://127.0.0.1:8787/status": "127.0.0.1:8787",
 		"HTTP://[::1]:8787":            "[::1]:8787",

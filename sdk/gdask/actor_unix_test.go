@@ -13,7 +13,7 @@ import (
 )
 
 // Losing an actor's worker fails its future, all calls to it, and its dependent tasks.
-func TestLostActors(t *testing.T) {
+func TestActors_Lost(t *testing.T) {
 	t.Parallel() // it mostly waits
 
 	if testing.Short() {

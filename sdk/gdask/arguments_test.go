@@ -64,7 +64,7 @@ func logged(t *testing.T, ctx context.Context) (*gdask.Client, func() string) {
 }
 
 //lint:ignore gdask the mistakes are what is tested
-func TestFuturesOfOtherTypesAreRefusedWhenTheCallIsMade(t *testing.T) {
+func TestArguments_RejectWrongFutureType(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	c, _ := logged(t, ctx)
 	never := gate.With(gdask.Options{Key: "never", Resources: map[string]float64{"nothing has this": 1}}).Submit(c, "x")
@@ -96,7 +96,7 @@ func TestFuturesOfOtherTypesAreRefusedWhenTheCallIsMade(t *testing.T) {
 	gdask.Cancel(never)
 }
 
-func TestFuturesThatMayNotFitAreWarnedOfOnce(t *testing.T) {
+func TestArguments_WarnOnceOfPossibleMismatch(t *testing.T) {
 	gdask.ForgetWarnings()
 
 	ctx := testContext(t, time.Minute)
@@ -131,7 +131,7 @@ func TestFuturesThatMayNotFitAreWarnedOfOnce(t *testing.T) {
 }
 
 //lint:ignore gdask the mistakes are what is tested
-func TestRefusedCallsAreSaidAloudWhenNobodyAsks(t *testing.T) {
+func TestArguments_LogUnobservedRejections(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	c, log := logged(t, ctx)
 	if _, err := twice.Submit(c, "nine").Result(ctx); err == nil {
@@ -157,7 +157,7 @@ func TestRefusedCallsAreSaidAloudWhenNobodyAsks(t *testing.T) {
 	}
 }
 
-func TestActorsAreArgumentsOfDelayedCalls(t *testing.T) {
+func TestDelayed_ActorArguments(t *testing.T) {
 	for kind, o := range clusterKinds {
 		t.Run(kind, func(t *testing.T) {
 			ctx := testContext(t, time.Minute)
@@ -194,7 +194,7 @@ func TestActorsAreArgumentsOfDelayedCalls(t *testing.T) {
 }
 
 // A delayed call may hold the program's only reference to a future.
-func TestDelayedCallsKeepTheirFutures(t *testing.T) {
+func TestDelayed_RetainsFutures(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	c := newClient(t, ctx, clusterKinds["threads"])
 	collected := make(chan struct{})
@@ -222,7 +222,7 @@ func TestDelayedCallsKeepTheirFutures(t *testing.T) {
 }
 
 //lint:ignore gdask the mistakes are what is tested
-func TestCallChecksWhatAClusterWouldRefuse(t *testing.T) {
+func TestCall_ValidatesLikeCluster(t *testing.T) {
 	ctx := t.Context()
 	if got, err := twice.Call(ctx, 4.0); got != 8 || err != nil {
 		t.Errorf("%d, %v", got, err)

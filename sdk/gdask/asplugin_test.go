@@ -10,7 +10,7 @@ import (
 )
 
 // A program that calls cluster.Main also works as a worker plugin when configured as one.
-func TestAProgramCanBeNamedAsAPlugin(t *testing.T) {
+func TestProgram_AsPlugin(t *testing.T) {
 	self, err := os.Executable()
 	must(t, err)
 

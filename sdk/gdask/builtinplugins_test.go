@@ -6,7 +6,7 @@ import (
 )
 
 // The file name is untrusted input from a client.
-func TestUploadedNamesStayInTheDirectory(t *testing.T) {
+func TestUploadFile_NoPathTraversal(t *testing.T) {
 	for _, name := range []string{"", ".", "..", "/", "a/b", "../a", "/a"} {
 		if err := (&uploadedFile{name: name}).Setup(t.Context(), nil); err == nil ||
 			!strings.Contains(err.Error(), "invalid file name") {

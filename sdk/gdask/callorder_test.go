@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 )
 
-func TestCallAfterACancelledOneWaitsForEarlierCalls(t *testing.T) {
+func TestCallOrder_KeptAfterCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		order := new(callOrder)
 		_, first := order.add()

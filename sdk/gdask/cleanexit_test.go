@@ -13,7 +13,7 @@ import (
 
 // Scale down while some results exist on only one worker, then close the cluster with
 // tasks running and a client open.
-func TestClosingAClusterLogsNoWarnings(t *testing.T) {
+func TestClose_LogsNoWarnings(t *testing.T) {
 	for name, o := range clusterKinds {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 90*time.Second)

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-func TestAClientByAddressKnowsTheClusterAndItsDashboard(t *testing.T) {
+func TestClient_ClusterInfoByAddress(t *testing.T) {
 	t.Parallel() // it mostly waits
 
 	ctx := testContext(t, time.Minute)
@@ -44,7 +44,7 @@ func TestAClientByAddressKnowsTheClusterAndItsDashboard(t *testing.T) {
 	})
 }
 
-func TestClosingAClientClosesOnlyItsOwnCluster(t *testing.T) {
+func TestClose_OnlyOwnedCluster(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	o := cluster.LocalOptions{WorkerClass: worker.Threadpool}
 	lc, err := cluster.Local(ctx, withProfile(o))

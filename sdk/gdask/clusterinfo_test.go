@@ -13,7 +13,7 @@ import (
 )
 
 // Dask's cluster managers refresh this key every second; in gdask it is always current.
-func TestMetadataDescribeTheCluster(t *testing.T) {
+func TestMetadata_DescribesCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := testContext(t, time.Minute)
 		c := newClient(t, ctx, cluster.LocalOptions{Name: "mine", Workers: 2, Threads: 3, WorkerClass: worker.Threadpool})
@@ -41,7 +41,7 @@ type wrongAddress struct{ *cluster.LocalCluster }
 
 func (wrongAddress) SchedulerAddress() string { return "tcp://127.0.0.1:1" }
 
-func TestClientsOfASchedulerInTheirProcessNeedNoSocket(t *testing.T) {
+func TestClient_InProcessNeedsNoSocket(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	local, err := cluster.Local(ctx, withProfile(oneWorkerProcess()))
 	if err != nil {

@@ -48,7 +48,7 @@ func TestCommands(t *testing.T) {
 	}
 }
 
-func TestCommandsRunAgainIfTheirWorkerIsTerminatedOrKilled(t *testing.T) {
+func TestCommands_RerunAfterWorkerExit(t *testing.T) {
 	for _, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL} {
 		ctx, c := twoWorkerProcesses(t)
 		dir := t.TempDir()
@@ -78,7 +78,7 @@ func TestCommandsRunAgainIfTheirWorkerIsTerminatedOrKilled(t *testing.T) {
 	}
 }
 
-func TestAClusterThatRefusesProgramsRefusesCommands(t *testing.T) {
+func TestCommands_RejectedIfProgramsBanned(t *testing.T) {
 	o := oneWorkerProcess()
 	ctx := testContext(t, 90*time.Second)
 	o.Scheduler.Programs.Senders = "nobody"

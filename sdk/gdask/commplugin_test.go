@@ -77,7 +77,7 @@ func serveCountingProtocol() {
 
 // Every component uses the protocol: the scheduler, workers of a third-party class, the
 // program hosts and the client.
-func TestAClusterOverAProtocolOfOthers(t *testing.T) {
+func TestCommPlugin_Cluster(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	file := filepath.Join(t.TempDir(), "bytes")
 	var output testoutput.Buffer // output of the workers and the protocol

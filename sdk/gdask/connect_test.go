@@ -19,7 +19,7 @@ type fakeStarter struct{}
 
 func (fakeStarter) StartCluster(context.Context) (ClosableCluster, error) { return nil, nil }
 
-func TestWhatNewClientConnectsTo(t *testing.T) {
+func TestNewClient_Targets(t *testing.T) {
 	t.Setenv("GDASK_SCHEDULER_ADDRESS", "")
 	t.Setenv("DASK_SCHEDULER_ADDRESS", "tcp://env:1")
 	if got, err := parseTarget(nil); err != nil || got.address != "tcp://env:1" {
@@ -54,7 +54,7 @@ func TestWhatNewClientConnectsTo(t *testing.T) {
 }
 
 // The client warns about a bad address long before it times out.
-func TestNewClientSaysThatNoSchedulerAnswersYet(t *testing.T) {
+func TestNewClient_ReportsWaitForScheduler(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 

@@ -328,7 +328,7 @@ func testMultiLock(t *testing.T, ctx context.Context, c *gdask.Client) {
 
 // Each Get is cancelled at about the time its item arrives. If Get does not return the
 // item, it must stay in the queue.
-func TestCancelledGetLosesNoItem(t *testing.T) {
+func TestQueue_CancelledGetLosesNoItem(t *testing.T) {
 	const n = 300
 	ctx := testContext(t, 60*time.Second)
 

@@ -49,7 +49,7 @@ func startForDebugger(t *testing.T) (process *os.Process, directory string) {
 	return cmd.Process, printed[1]
 }
 
-func TestAPluginThatRunsInADebuggerIsUsed(t *testing.T) {
+func TestDebugger_AttachesToPlugin(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}

@@ -26,7 +26,7 @@ func temporarySecurity(t *testing.T) security.Options {
 }
 
 // Worker processes, program hosts and task clients must all receive their certificates.
-func TestEncryptedClusters(t *testing.T) {
+func TestEncryption_Clusters(t *testing.T) {
 	for _, kind := range []string{"processes", "other program"} {
 		t.Run(kind, func(t *testing.T) {
 			ctx := testContext(t, 90*time.Second)
@@ -128,7 +128,7 @@ func (r recorded) Contact(bound net.Addr) (string, error) {
 	return r.recorder.listen(r.t, address)
 }
 
-func TestEncryptedClustersSendNothingReadable(t *testing.T) {
+func TestEncryption_NoPlaintext(t *testing.T) {
 	for _, c := range []struct {
 		name      string
 		transport comm.Transport

@@ -307,7 +307,7 @@ func testTasksSubmitTasks(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-func TestTasksRunInTheRightProcesses(t *testing.T) {
+func TestTasks_RunInExpectedProcess(t *testing.T) {
 	for name, o := range clusterKinds {
 		ctx := testContext(t, 60*time.Second)
 		c := newClient(t, ctx, o)
@@ -323,7 +323,7 @@ func TestTasksRunInTheRightProcesses(t *testing.T) {
 	}
 }
 
-func TestValuesPassByReferenceInProcess(t *testing.T) {
+func TestValues_ByReferenceInProcess(t *testing.T) {
 	ctx := testContext(t, 30*time.Second)
 	c := newClient(t, ctx, clusterKinds["threads"])
 	p, err := point.Submit(c).Result(ctx)

@@ -9,7 +9,7 @@ import (
 )
 
 // go doc does not show the fields of an aliased type, so the doc comments must list them.
-func TestCommentsListTheFieldsOfAliases(t *testing.T) {
+func TestAliases_FieldsDocumented(t *testing.T) {
 	var source string
 	for _, file := range []string{"errors.go", "topics.go"} {
 		text, err := os.ReadFile(file)

@@ -65,7 +65,7 @@ var (
 	})
 )
 
-func TestExecutorSeesTasksOfAnotherProgram(t *testing.T) {
+func TestExecutor_OtherProgram(t *testing.T) {
 	c, err := cluster.Local(t.Context(), withProfile(cluster.LocalOptions{
 		WorkerClass: "inspecting",
 		Workers:     1,

@@ -190,7 +190,7 @@ func testDump(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-func TestDumpOnScheduler(t *testing.T) {
+func TestDump_OnScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := testContext(t, time.Minute)
 		dir := t.TempDir()
@@ -281,7 +281,7 @@ func testSchedulerFile(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-func TestMissingSchedulerFileIsAnError(t *testing.T) {
+func TestSchedulerFile_Missing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "none.json")
 		_, err := gdask.NewClient(t.Context(), gdask.ClientOptions{SchedulerFile: path, Timeout: 30 * time.Millisecond})
@@ -297,7 +297,7 @@ func TestMissingSchedulerFileIsAnError(t *testing.T) {
 }
 
 // A killed or frozen scheduler leaves its file in place until the next scheduler starts.
-func TestClientsConnectToTheNextSchedulerThatWritesTheFile(t *testing.T) {
+func TestSchedulerFile_FollowsNextScheduler(t *testing.T) {
 	s, _ := startScheduler(t, t.Context())
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
@@ -322,7 +322,7 @@ func TestClientsConnectToTheNextSchedulerThatWritesTheFile(t *testing.T) {
 	must(t, c.Close())
 }
 
-func TestTheFileOfAKilledSchedulerIsNamed(t *testing.T) {
+func TestSchedulerFile_Stale(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "scheduler.json")
 	must(t, os.WriteFile(path, []byte(`{"address": "tcp://127.0.0.1:1"}`), 0o600))
 	_, err := gdask.NewClient(t.Context(), gdask.ClientOptions{SchedulerFile: path, Timeout: 30 * time.Millisecond})

@@ -18,7 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
-func TestKilledWorkerIsReplaced(t *testing.T) {
+func TestKilledWorker_Replaced(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	c := newClient(t, ctx, clusterKinds["processes"])
 	fs := submitSleepingTasks(c, 200)
@@ -46,7 +46,7 @@ func TestKilledWorkerIsReplaced(t *testing.T) {
 	}
 }
 
-func TestFrozenWorkerIsReplaced(t *testing.T) {
+func TestFrozenWorker_Replaced(t *testing.T) {
 	t.Parallel() // it mostly waits
 
 	if testing.Short() {
@@ -73,7 +73,7 @@ func TestFrozenWorkerIsReplaced(t *testing.T) {
 	checkSequence(t, got, err)
 }
 
-func TestClusterWithFrozenWorkerCloses(t *testing.T) {
+func TestFrozenWorker_ClusterCloses(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	c := newClient(t, ctx, clusterKinds["processes"])
 	victim := c.Cluster().(*cluster.LocalCluster).Workers()[1].Pid
@@ -92,7 +92,7 @@ func TestClusterWithFrozenWorkerCloses(t *testing.T) {
 }
 
 // A frozen worker cannot announce a deliberate shutdown and has to be killed.
-func TestStoppingAFrozenWorkerDoesNotCountAgainstItsTask(t *testing.T) {
+func TestFrozenWorker_StopBlamesNoTask(t *testing.T) {
 	t.Parallel() // it mostly waits
 
 	if testing.Short() {
@@ -143,7 +143,7 @@ func TestStoppingAFrozenWorkerDoesNotCountAgainstItsTask(t *testing.T) {
 	runs()
 }
 
-func TestTaskThatKillsWorkersIsBlamed(t *testing.T) {
+func TestKilledWorker_BlamesTask(t *testing.T) {
 	t.Parallel() // it mostly waits
 
 	ctx := testContext(t, 60*time.Second)
@@ -173,7 +173,7 @@ func TestTaskThatKillsWorkersIsBlamed(t *testing.T) {
 	}
 }
 
-func TestScalingKeepsResults(t *testing.T) {
+func TestScale_KeepsResults(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["processes"]
 	o.Workers = 3
@@ -212,7 +212,7 @@ func TestScalingKeepsResults(t *testing.T) {
 }
 
 // A stopping worker cancels its tasks. This does not fail them: they rerun on the next worker.
-func TestTasksOfAStoppedWorkerRunAgain(t *testing.T) {
+func TestStoppedWorker_TasksRerun(t *testing.T) {
 	t.Parallel() // it mostly waits
 	if testing.Short() {
 		t.Skip("takes long")
@@ -263,7 +263,7 @@ func TestTasksOfAStoppedWorkerRunAgain(t *testing.T) {
 	gdask.Cancel(fs...)
 }
 
-func TestBusyPortIsAClearError(t *testing.T) {
+func TestCluster_PortInUse(t *testing.T) {
 	ctx := testContext(t, 30*time.Second)
 	o := clusterKinds["threads"]
 	o.Scheduler.Listen = []string{"tcp://127.0.0.1:0"}
@@ -279,7 +279,7 @@ func TestBusyPortIsAClearError(t *testing.T) {
 	}
 }
 
-func TestLockOfAKilledWorkerIsReleased(t *testing.T) {
+func TestKilledWorker_ReleasesLock(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	c := newClient(t, ctx, cluster.LocalOptions{Workers: 1, Threads: 1})
 	f := holdLock.Submit(c, "held")

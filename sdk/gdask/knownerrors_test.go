@@ -53,7 +53,7 @@ func errorNamed(which string) error {
 	return errors.New(which)
 }
 
-func TestErrorsOfTasksAreFoundByErrorsIs(t *testing.T) {
+func TestErrors_MatchWithErrorsIs(t *testing.T) {
 	for kind, o := range clusterKinds {
 		t.Run(kind, func(t *testing.T) {
 			ctx := testContext(t, time.Minute)
@@ -90,7 +90,7 @@ func TestErrorsOfTasksAreFoundByErrorsIs(t *testing.T) {
 }
 
 // A task that uses a client or an actor may return their errors.
-func TestErrorsOfThisPackageTravel(t *testing.T) {
+func TestErrors_PackageErrorsRoundTrip(t *testing.T) {
 	k := wire.StrKey("x-1")
 	for _, err := range []error{
 		&gdask.KilledWorkerError{
@@ -121,7 +121,7 @@ func askAnother(ctx context.Context, which string) (int, error) {
 }
 
 // Each error names the failed task exactly once.
-func TestErrorsNameTheTaskThatFailed(t *testing.T) {
+func TestErrors_IdentifyFailedTask(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	c := newClient(t, ctx, clusterKinds["threads"])
 	culprit := failWith.With(gdask.Options{Key: "culprit"})
@@ -143,7 +143,7 @@ type secretError struct{ text string }
 
 func (e secretError) Error() string { return e.text }
 
-func TestWrongRegistrationsOfErrors(t *testing.T) {
+func TestErrors_InvalidRegistration(t *testing.T) {
 	for text, register := range map[string]func(){
 		`error "test.empty": error "test.empty" is already registered`: func() {
 			gdask.RegisterError("test.empty", errors.New("x"))

@@ -56,7 +56,7 @@ func checkPassedOn[T any](ctx context.Context, t *testing.T, c *gdask.Client, f 
 
 // Lower the scheduler's msgpack size limit from 1 GiB to 1 MiB, and send larger values of
 // every shape.
-func TestValuesAreLargerThanMessages(t *testing.T) {
+func TestValues_ExceedMessageLimit(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -106,7 +106,7 @@ func TestValuesAreLargerThanMessages(t *testing.T) {
 }
 
 // An arbitrarily long error message must not take down the worker.
-func TestLongErrorCostsNoWorker(t *testing.T) {
+func TestErrors_LongMessageKillsNoWorker(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(5*time.Minute))
 	defer cancel()
 

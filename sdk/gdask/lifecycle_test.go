@@ -132,7 +132,7 @@ func (p *counter) Transition(t hook.Transition) {
 	}
 }
 
-func TestRunReachesWorkersNanniesAndScheduler(t *testing.T) {
+func TestRun_WorkersNanniesAndScheduler(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
 	got, err := gdask.Run(ctx, c, whoami, gdask.RunOptions{})
 	if err != nil || len(got) != 2 {
@@ -163,7 +163,7 @@ func TestRunReachesWorkersNanniesAndScheduler(t *testing.T) {
 	}
 }
 
-func TestRunReturnsResultsAndErrors(t *testing.T) {
+func TestRun_ResultsAndErrors(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
 	got, err := gdask.Run(ctx, c, refuse, gdask.RunOptions{}, "1")
 	failed, ok := errors.AsType[*gdask.RunErrors](err)
@@ -219,7 +219,7 @@ func TestRestart(t *testing.T) {
 	}
 }
 
-func TestRestartWorkersKillsAFrozenOne(t *testing.T) {
+func TestRestartWorkers_KillsFrozen(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
 	pids, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
 	if err != nil {
@@ -261,7 +261,7 @@ func TestRestartWorkersKillsAFrozenOne(t *testing.T) {
 	}
 }
 
-func TestRestartWithoutNannies(t *testing.T) {
+func TestRestart_WithoutNannies(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := testContext(t, 30*time.Second)
 		c := newClient(t, ctx, clusterKinds["threads"])
@@ -324,7 +324,7 @@ func TestWorkerPlugins(t *testing.T) {
 	}
 }
 
-func TestNannyPluginRestartsItsWorker(t *testing.T) {
+func TestNannyPlugin_RestartsWorker(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
 	if err := c.Admin().RegisterNannyPlugin(ctx, envPlug, gdask.PluginOptions{}, "GDASK_TEST_COLOUR", "blue"); err != nil {
 		t.Fatal(err)
@@ -388,7 +388,7 @@ func TestSchedulerPlugins(t *testing.T) {
 }
 
 // Only workers that run this executable report its metrics.
-func TestMetricsOfTheProgramAreInTheSchedulersInfo(t *testing.T) {
+func TestMetrics_InSchedulerInfo(t *testing.T) {
 	for _, name := range []string{"threads", "processes"} {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 60*time.Second)
@@ -410,7 +410,7 @@ func TestMetricsOfTheProgramAreInTheSchedulersInfo(t *testing.T) {
 	}
 }
 
-func TestShutdownEndsTheClusterForEverybody(t *testing.T) {
+func TestShutdown_AffectsAllClients(t *testing.T) {
 	for name, o := range clusterKinds {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 60*time.Second)

@@ -30,9 +30,9 @@ func (s *safe) Put(any) int {
 	return s.content
 }
 
-// TestValuesThatWouldLoseDataAreRefusedEverywhere checks that single-process clusters
+// TestValues_RejectLossy checks that single-process clusters
 // reject the same values as multi-process ones.
-func TestValuesThatWouldLoseDataAreRefusedEverywhere(t *testing.T) {
+func TestValues_RejectLossy(t *testing.T) {
 	for kind, o := range clusterKinds {
 		t.Run(kind, func(t *testing.T) {
 			ctx := testContext(t, time.Minute)
@@ -65,7 +65,7 @@ func TestValuesThatWouldLoseDataAreRefusedEverywhere(t *testing.T) {
 	}
 }
 
-func TestFunctionsWhoseTypesCannotTravelAreRefusedAtTheStart(t *testing.T) {
+func TestRegister_RejectsUnencodableTypes(t *testing.T) {
 	for _, err := range []error{
 		gdask.DeclarationError[int]("refused1", func(secretive) int { return 0 }),
 		gdask.DeclarationError[[]secretive]("refused2", func() []secretive { return nil }),
@@ -80,7 +80,7 @@ func TestFunctionsWhoseTypesCannotTravelAreRefusedAtTheStart(t *testing.T) {
 type errorer interface{ Err() error }
 
 // Workers run this executable, but never the function passed to Main.
-func TestFunctionsRegisteredWhileTheProgramRunsAreRefused(t *testing.T) {
+func TestRegister_RejectsAfterStart(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	c := newClient(t, ctx, clusterKinds["threads"])
 	var late *gdask.Function[int]

@@ -29,7 +29,7 @@ func smallMemoryLimit() cluster.LocalOptions {
 	return o
 }
 
-func TestWorkerOverItsMemoryLimitIsReplaced(t *testing.T) {
+func TestMemoryLimit_ReplacesWorker(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}

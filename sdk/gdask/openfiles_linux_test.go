@@ -59,7 +59,7 @@ var (
 )
 
 // Such a worker cannot accept connections, so its peers would wait forever for its results.
-func TestAWorkerProcessWithoutFreeFilesIsReplaced(t *testing.T) {
+func TestFileLimit_ReplacesWorker(t *testing.T) {
 	t.Parallel() // it mostly waits
 
 	if testing.Short() {
@@ -91,7 +91,7 @@ func TestAWorkerProcessWithoutFreeFilesIsReplaced(t *testing.T) {
 
 // A function that opens too many files must not kill the program host, along with its
 // results and running functions.
-func TestAProgramWithoutFreeFilesGoesOn(t *testing.T) {
+func TestFileLimit_ProgramContinues(t *testing.T) {
 	const size = 4 << 20
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["other program"]

@@ -56,7 +56,7 @@ func copyOfThisProgram(t *testing.T, name string) string {
 	return path
 }
 
-func TestFunctionsRunUnderAClassOfOthers(t *testing.T) {
+func TestFunctions_ExternalClass(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	c := newClient(t, ctx, cluster.LocalOptions{
 		Workers:     2,
@@ -94,7 +94,7 @@ func TestFunctionsRunUnderAClassOfOthers(t *testing.T) {
 	}
 }
 
-func TestFunctionsGetWhatTheirWorkerClassHasForThem(t *testing.T) {
+func TestFunctions_ReceiveClassValues(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	c := newClient(t, ctx, cluster.LocalOptions{
 		Workers:     1,
@@ -125,7 +125,7 @@ func TestFunctionsGetWhatTheirWorkerClassHasForThem(t *testing.T) {
 }
 
 // After a rebuild, the same call is a different task and runs in the new program.
-func TestFunctionsOfARebuiltProgram(t *testing.T) {
+func TestFunctions_RebuiltProgram(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
 	rebuilt := gdask.FuncOf[int](gdask.ProgramFile(copyOfThisProgram(t, "rebuilt")), "own-pid")
 	old, changed := ownPid.Submit(c), rebuilt.Submit(c)

@@ -33,7 +33,7 @@ var holdMemory = gdask.Func[int]("holdmemory", func(ctx context.Context, id, meb
 	return id, errors.Join(pause.Sleep(ctx, duration), syscall.Munmap(memory))
 })
 
-func TestOnlyTasksThatDoNotFitAloneFail(t *testing.T) {
+func TestOOM_FailsOnlyOversizedTasks(t *testing.T) {
 	ctx := testContext(t, 3*time.Minute)
 	o := smallMemoryLimit()
 	o.Threads = 3

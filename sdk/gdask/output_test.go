@@ -21,7 +21,7 @@ func (w fakeWorker) LogEvent(_ string, msg any) error {
 
 // A client inside a worker prints task output. Forwarding that output again would cause
 // an infinite loop.
-func TestWhatClientsPrintIsNotForwarded(t *testing.T) {
+func TestOutput_ClientNotForwarded(t *testing.T) {
 	out, in, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

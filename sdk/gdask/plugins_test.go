@@ -20,7 +20,7 @@ import (
 )
 
 // The next worker process starts without the plugin's environment variable.
-func TestUnregisteringANannyPluginUndoesIt(t *testing.T) {
+func TestNannyPlugin_Unregister(t *testing.T) {
 	const name = "GDASK_TEST_SHADE"
 	ctx := testContext(t, 90*time.Second)
 	c := newClient(t, ctx, oneWorkerProcess())
@@ -115,7 +115,7 @@ func (w *eventRecorder) ValidWorkersDownscaling(workers []string) []string {
 }
 
 // The events match those that Dask delivers to its scheduler plugins.
-func TestSchedulerPluginsAreCalledForEveryEvent(t *testing.T) {
+func TestSchedulerPlugins_AllEvents(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	currentRecorder = &eventRecorder{}
 	w := currentRecorder
@@ -185,7 +185,7 @@ func TestSchedulerPluginsAreCalledForEveryEvent(t *testing.T) {
 }
 
 // The scheduler starts the first calls of a Map while the client is preparing the rest.
-func TestMapSendsMoreAndMoreCallsTogether(t *testing.T) {
+func TestMap_GrowingChunks(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	currentRecorder = &eventRecorder{}
 	w := currentRecorder
@@ -239,7 +239,7 @@ func TestSetEnviron(t *testing.T) {
 	}
 }
 
-func TestWhatTasksPrintIsShownWhereTheClusterRuns(t *testing.T) {
+func TestOutput_LocalCluster(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	for _, hidden := range []bool{false, true} {
 		var out testoutput.Buffer
@@ -264,7 +264,7 @@ func TestWhatTasksPrintIsShownWhereTheClusterRuns(t *testing.T) {
 }
 
 // The workers are a different program and were not started by the client.
-func TestClientsOfAClusterElsewhereShowTheOutputOfTheirTasks(t *testing.T) {
+func TestOutput_RemoteCluster(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	var atCluster, atClient, atOther testoutput.Buffer
 	o := clusterKinds["other program"]
@@ -345,7 +345,7 @@ func TestForwardOutput(t *testing.T) {
 	}
 }
 
-func TestForwardOutputNeedsProcesses(t *testing.T) {
+func TestForwardOutput_RequiresProcesses(t *testing.T) {
 	ctx := testContext(t, 30*time.Second)
 	c := newClient(t, ctx, clusterKinds["threads"])
 	if err := c.Admin().ForwardOutput(ctx); err == nil || !strings.Contains(err.Error(), "use worker processes") {
@@ -363,7 +363,7 @@ var readUpload = gdask.Func[string]("readUpload", func(ctx context.Context, name
 	return w.Name() + " " + string(b), err
 })
 
-func TestUploadFileReachesPresentAndFutureWorkers(t *testing.T) {
+func TestUploadFile_CurrentAndLaterWorkers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}

@@ -27,7 +27,7 @@ var total = gdask.Func[int]("total", func(xs []int) (sum int) {
 
 var managers = []string{"local", "subprocess"}
 
-func TestFewerWorkersKeepAllResults(t *testing.T) {
+func TestPools_ScaleDownKeepsResults(t *testing.T) {
 	for how, shrink := range map[string]func(*cluster.LocalCluster) error{
 		"by hand": func(c *cluster.LocalCluster) error { return c.Scale(1) },
 		"automatically": func(c *cluster.LocalCluster) error {
@@ -60,7 +60,7 @@ func testFewerWorkers(t *testing.T, manager string, shrink func(*cluster.LocalCl
 	}
 }
 
-func TestAKilledJobIsReplaced(t *testing.T) {
+func TestPools_ReplaceKilledJob(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	c := newClient(t, ctx, cluster.LocalOptions{Manager: "subprocess", Workers: 2, Threads: 1, WorkerClass: worker.Threadpool})
 	lc := c.Cluster().(*cluster.LocalCluster)
@@ -78,7 +78,7 @@ func TestAKilledJobIsReplaced(t *testing.T) {
 	}
 }
 
-func TestPoolsDiffer(t *testing.T) {
+func TestPools_Heterogeneous(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	c := newClient(t, ctx, cluster.LocalOptions{Threads: 1, Pools: []cluster.PoolOptions{
 		{Name: "cpu", Workers: 2, WorkerClass: worker.Threadpool},
@@ -120,7 +120,7 @@ func TestPoolsDiffer(t *testing.T) {
 }
 
 // The cluster neither replaces nor counts a worker that a client has retired.
-func TestClustersAndSchedulersAgreeAboutRetiredWorkers(t *testing.T) {
+func TestPools_TrackRetiredWorkers(t *testing.T) {
 	for _, manager := range managers {
 		for _, closing := range []bool{true, false} {
 			ctx := testContext(t, time.Minute)
@@ -141,7 +141,7 @@ func TestClustersAndSchedulersAgreeAboutRetiredWorkers(t *testing.T) {
 	}
 }
 
-func TestLogsOfWorkers(t *testing.T) {
+func TestPools_WorkerLogs(t *testing.T) {
 	for _, manager := range managers {
 		ctx := testContext(t, time.Minute)
 		o := cluster.LocalOptions{Manager: manager, Workers: 1, Threads: 1}

@@ -22,7 +22,7 @@ func worksHere(ctx context.Context) (n int) {
 	return n
 }
 
-func TestProfileNamesTheFunctionsOfTasks(t *testing.T) {
+func TestProfile_TaskFunctions(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	c := newClient(t, ctx, oneWorkerProcess())
 	f := works.Submit(c)
@@ -57,7 +57,7 @@ func (busy) Work(ctx context.Context) int { return worksHere(ctx) }
 
 var newBusy = gdask.ActorFunc[busy]("busy", func() busy { return busy{} })
 
-func TestProfileHasMethodsOfActors(t *testing.T) {
+func TestProfile_ActorMethods(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	c := newClient(t, ctx, oneWorkerProcess())
 	a, err := newBusy.Submit(c).Result(ctx)

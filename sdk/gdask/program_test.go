@@ -38,7 +38,7 @@ func programsOf(t *testing.T, ctx context.Context, c *gdask.Client) map[string]s
 }
 
 // Tasks refer to this program regardless of how they are submitted.
-func TestTasksNameTheirProgram(t *testing.T) {
+func TestProgram_RecordedInTasks(t *testing.T) {
 	id, err := program.Self()
 	must(t, err)
 	ctx := testContext(t, 60*time.Second)
@@ -75,7 +75,7 @@ var (
 	noProgram   = gdask.FuncOf[int](gdask.ProgramFile(notThere), "inc")
 )
 
-func TestFunctionsOfTheWorkersOwnClass(t *testing.T) {
+func TestFunctions_DefinedByClass(t *testing.T) {
 	for name, o := range clusterKinds {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 60*time.Second)

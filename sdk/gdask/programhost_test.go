@@ -28,7 +28,7 @@ var (
 )
 
 // Otherwise any function that creates a client could start clusters recursively.
-func TestFunctionsInAProgramHostStartNoClusters(t *testing.T) {
+func TestProgramHost_StartsNoClusters(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	c := newClient(t, ctx, clusterKinds["other program"])
 	if _, err := makeClient.Submit(c, "").Result(ctx); err == nil || !strings.Contains(err.Error(), "use TaskClient") {
@@ -50,7 +50,7 @@ func TestFunctionsInAProgramHostStartNoClusters(t *testing.T) {
 
 // A program that does not call Main first would run in full in every program host and
 // resubmit its tasks.
-func TestAMarkedProcessMakesNoClientsBeforeMain(t *testing.T) {
+func TestProgramHost_NoClientsBeforeMain(t *testing.T) {
 	t.Setenv(programhost.SocketEnv, "/some/socket")
 	_, err := gdask.NewClient(t.Context(), "tcp://127.0.0.1:1")
 	if err == nil || !strings.Contains(err.Error(), "cluster.Main first in main") {

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 )
 
-func TestPythonProgramsHaveTheFilesThatTheyNeed(t *testing.T) {
+func TestPythonProgram_IncludesFiles(t *testing.T) {
 	files := fstest.MapFS{
 		"py/stats.py":         {Data: []byte("import helpers")},
 		"helpers/__init__.py": {Data: []byte("mark 1")},
@@ -49,7 +49,7 @@ func TestPythonProgramsHaveTheFilesThatTheyNeed(t *testing.T) {
 	}
 }
 
-func TestFunctionsOfABrokenPythonProgramFail(t *testing.T) {
+func TestPythonProgram_Broken(t *testing.T) {
 	c := newClient(t, t.Context(), clusterKinds["threads"])
 	for _, p := range []struct{ file, want string }{{"missing.py", "missing.py"}, {"stats.txt", "must end in .py"}} {
 		f := gdask.FuncOf[int](gdask.PythonProgram(p.file, gdask.PythonOptions{Files: fstest.MapFS{"stats.txt": {}}}), "f")

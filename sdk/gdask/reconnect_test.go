@@ -29,7 +29,7 @@ var countRun = gdask.Func[int]("test.countRun", func(x int) int {
 })
 
 // The connection breaks with messages in flight. No task may be lost or run twice.
-func TestClientResumesAfterALostConnection(t *testing.T) {
+func TestReconnect_ClientResumes(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["threads"]
 	o.Scheduler.Listen = []string{"tcp://127.0.0.1:0"}
@@ -74,7 +74,7 @@ func TestClientResumesAfterALostConnection(t *testing.T) {
 	}
 }
 
-func TestFuturesFailWhenTheClientCannotReconnect(t *testing.T) {
+func TestReconnect_FailureFailsFutures(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	said, err := os.Create(filepath.Join(t.TempDir(), "stderr"))
 	if err != nil {
@@ -122,7 +122,7 @@ var nonce = gdask.Func[string]("test.nonce", func(int) string { return rand.Text
 
 // The worker's connection to the scheduler breaks three times, but its results are not
 // recomputed.
-func TestWorkerRejoinsWithItsResults(t *testing.T) {
+func TestReconnect_WorkerKeepsResults(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["processes"]
 	o.Workers = cluster.NoWorkers

@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestTheMemoryManagerKeepsRequestedCopies(t *testing.T) {
+func TestMemoryManager_KeepsRequestedReplicas(t *testing.T) {
 	testprofile.EnablePolicies(t)
 
 	for name, o := range clusterKinds {
@@ -62,7 +62,7 @@ func TestTheMemoryManagerKeepsRequestedCopies(t *testing.T) {
 	}
 }
 
-func TestMemoryManagerIsControlled(t *testing.T) {
+func TestMemoryManager_Control(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		testprofile.EnablePolicies(t)
 
@@ -187,7 +187,7 @@ func TestRebalance(t *testing.T) {
 	}
 }
 
-func TestRetiringWorkersKeepsResults(t *testing.T) {
+func TestRetire_KeepsResults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -245,7 +245,7 @@ func TestRetiringWorkersKeepsResults(t *testing.T) {
 	}
 }
 
-func TestScalingDownKeepsScatteredData(t *testing.T) {
+func TestScale_KeepsScatteredData(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	o := clusterKinds["processes"]
 	o.Workers = 3

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestReportsShowTheProgramThatAskedForThem(t *testing.T) {
+func TestReport_ShowsCallingProgram(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "main.go")
 	if got := callingCode(path, 2); got != path+":2" {
 		t.Errorf("without the source the code is %q", got)

@@ -70,7 +70,7 @@ func startScheduler(t *testing.T, ctx context.Context) (*scheduler.Scheduler, *g
 	return s, c
 }
 
-func TestClientsScaleThePoolsOfACluster(t *testing.T) {
+func TestScale_PoolsFromClient(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	s, c := startScheduler(t, ctx)
 	admin := c.Admin()
@@ -121,7 +121,7 @@ func TestClientsScaleThePoolsOfACluster(t *testing.T) {
 	}
 }
 
-func TestASchedulerAloneSaysWhoStartsWorkers(t *testing.T) {
+func TestScale_StandaloneScheduler(t *testing.T) {
 	ctx := testContext(t, time.Minute)
 	s, c := startScheduler(t, ctx)
 	admin := c.Admin()
@@ -137,7 +137,7 @@ func TestASchedulerAloneSaysWhoStartsWorkers(t *testing.T) {
 
 // A client created from an address describes its cluster from the scheduler's reports,
 // and keeps up with changes.
-func TestClientsDescribeTheirCluster(t *testing.T) {
+func TestClient_DescribesCluster(t *testing.T) {
 	t.Parallel() // it mostly waits
 
 	ctx := testContext(t, 90*time.Second)

@@ -54,7 +54,7 @@ func fileAt(address uintptr) (string, error) {
 }
 
 // The producing worker also reads from shared memory, so the data is stored only once.
-func TestWorkersOfOneMachineReadNumbersAtTheSamePages(t *testing.T) {
+func TestSharedMemory_WorkersSharePages(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	c := newClient(t, ctx, cluster.LocalOptions{Workers: 3, Threads: 1})
 	const n = 1 << 20
@@ -91,7 +91,7 @@ var (
 	})
 )
 
-func TestAWriteIntoASharedArgumentIsAnErrorOfTheTask(t *testing.T) {
+func TestSharedMemory_WriteFailsTask(t *testing.T) {
 	for _, kind := range []string{"processes", "other program"} {
 		t.Run(kind, func(t *testing.T) {
 			ctx := testContext(t, 90*time.Second)
@@ -144,7 +144,7 @@ var (
 	})
 )
 
-func TestResultsInMemoryOfMakeSliceAreNotCopied(t *testing.T) {
+func TestMakeSlice_ZeroCopyResult(t *testing.T) {
 	for kind, o := range clusterKinds {
 		t.Run(kind, func(t *testing.T) {
 			ctx := testContext(t, 90*time.Second)
@@ -167,7 +167,7 @@ func TestResultsInMemoryOfMakeSliceAreNotCopied(t *testing.T) {
 	}
 }
 
-func TestMakeSliceOutsideOfTasks(t *testing.T) {
+func TestMakeSlice_OutsideTask(t *testing.T) {
 	xs := gdask.MakeSlice[float32](t.Context(), 1<<20)
 	if file, err := fileAt(uintptr(unsafe.Pointer(unsafe.SliceData(xs)))); len(xs) != 1<<20 || file != "0" || err != nil {
 		t.Errorf("%d numbers in the file %s, %v", len(xs), file, err)

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
-func TestProgramsShareACluster(t *testing.T) {
+func TestShares_MultiplePrograms(t *testing.T) {
 	testprofile.EnablePolicies(t) // fair sharing takes tasks back by stealing
 	ctx := testContext(t, 90*time.Second)
 	large := newClient(t, ctx, cluster.LocalOptions{Workers: 1, Threads: 2})

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestSignalsThatArriveTogetherAreOne(t *testing.T) {
+func TestSignals_Coalesced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 2)
 		cancelled := make(chan struct{})
@@ -39,7 +39,7 @@ func TestSignalsThatArriveTogetherAreOne(t *testing.T) {
 
 // The shell and the terminal each send SIGHUP, at different times. After that, the user
 // can no longer interrupt a program that fails to exit.
-func TestAHangUpGivesTheProgramTimeToEnd(t *testing.T) {
+func TestSignals_HangupGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 2)
 		cancelled := make(chan struct{})

@@ -15,7 +15,7 @@ import (
 )
 
 // Workers spill results that do not fit in memory to disk.
-func TestMoreDataThanMemory(t *testing.T) {
+func TestSpill_MoreDataThanMemory(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -85,7 +85,7 @@ func moreDataThanMemory(t *testing.T, o cluster.LocalOptions) {
 	}
 }
 
-func TestDamagedValuesAreComputedAgain(t *testing.T) {
+func TestSpill_RecomputesCorruptValues(t *testing.T) {
 	const blobs, size = 16, 1 << 20
 	ctx := testContext(t, 120*time.Second)
 	o := smallMemoryTarget(t, clusterKinds["processes"])

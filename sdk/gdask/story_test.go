@@ -8,7 +8,7 @@ import (
 )
 
 // Python workers also report rows that are not transitions.
-func TestStoryRowsOfSchedulersAndWorkers(t *testing.T) {
+func TestStory_SchedulerAndWorkerRows(t *testing.T) {
 	row := func(b []byte, columns ...any) []byte {
 		b = msgp.AppendArrayHeader(b, uint32(len(columns)))
 		for _, c := range columns {

@@ -483,7 +483,7 @@ func testProgress(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-func TestLargeGraphsCauseAWarning(t *testing.T) {
+func TestGraphs_LargeWarns(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	var text strings.Builder
 
@@ -538,7 +538,7 @@ func TestLargeGraphsCauseAWarning(t *testing.T) {
 var weigh = gdask.Func[int]("weigh", func(n int, b []byte) int { return n * len(b) })
 
 // Workers receive arguments as they were at submission, no matter how late the task starts.
-func TestProgramsMayChangeTheirMemoryAfterSubmit(t *testing.T) {
+func TestSubmit_ArgumentsMutableAfterward(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
 	first := waitForEvent.Submit(c, "changed", 1)
 	memory := [][]byte{make([]byte, 1000), make([]byte, 100_000), make([]byte, 1_000_000)}

@@ -17,7 +17,7 @@ import (
 var deaf = gdask.Func[int]("deaf", func(gate string) (int, error) { return 1, testgate.Wait(context.Background(), gate) })
 
 // This covers in-process workers, worker processes and a third-party worker class.
-func TestATimeoutEndsTasksWhoseFunctionsIgnoreIt(t *testing.T) {
+func TestTimeout_IgnoredByFunction(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}

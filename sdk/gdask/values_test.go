@@ -119,7 +119,7 @@ func timesOfAllZones() (times []time.Time) {
 	return append(times, time.Time{}, time.Now(), time.Now().UTC())
 }
 
-func TestTimesAreTheSameInWorkersOfAnotherTimeZone(t *testing.T) {
+func TestValues_WorkerInOtherTimeZone(t *testing.T) {
 	if inOtherZones(t) {
 		return
 	}
@@ -141,9 +141,9 @@ func TestTimesAreTheSameInWorkersOfAnotherTimeZone(t *testing.T) {
 	}
 }
 
-// TestRandomValuesPassThroughAWorkerProcess uses a worker with a different time zone and
+// TestValues_RandomRoundTrip uses a worker with a different time zone and
 // locale from this process.
-func TestRandomValuesPassThroughAWorkerProcess(t *testing.T) {
+func TestValues_RandomRoundTrip(t *testing.T) {
 	if inOtherZones(t) {
 		return
 	}
@@ -173,7 +173,7 @@ func TestRandomValuesPassThroughAWorkerProcess(t *testing.T) {
 
 // Types and time zones are preserved in task and actor arguments and results, and in
 // values shared between clients.
-func TestAllWaysKeepTypesAndZones(t *testing.T) {
+func TestValues_KeepTypesAndZones(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -244,8 +244,8 @@ func throughDataset(ctx context.Context, c *gdask.Client, v any) (any, error) {
 	return shared[0].Result(ctx)
 }
 
-// TestValuesOnDiskKeepTheirTimeZones checks that spilling a value preserves its time zones.
-func TestValuesOnDiskKeepTheirTimeZones(t *testing.T) {
+// TestSpill_KeepsTimeZones checks that spilling a value preserves its time zones.
+func TestSpill_KeepsTimeZones(t *testing.T) {
 	if inOtherZones(t) {
 		return
 	}
@@ -271,9 +271,9 @@ func TestValuesOnDiskKeepTheirTimeZones(t *testing.T) {
 	}
 }
 
-// TestErrorsAreArguments checks that an error passed as an argument keeps its message and
+// TestArguments_ErrorValues checks that an error passed as an argument keeps its message and
 // matches the errors registered in both processes.
-func TestErrorsAreArguments(t *testing.T) {
+func TestArguments_ErrorValues(t *testing.T) {
 	for kind, o := range clusterKinds {
 		ctx := testContext(t, time.Minute)
 		c := newClient(t, ctx, o)
@@ -285,9 +285,9 @@ func TestErrorsAreArguments(t *testing.T) {
 	}
 }
 
-// TestClientsFindTheErrorOfAResultThatCannotTravel checks that errors.As finds the error
+// TestValues_UnencodableResult checks that errors.As finds the error
 // for an unserializable result.
-func TestClientsFindTheErrorOfAResultThatCannotTravel(t *testing.T) {
+func TestValues_UnencodableResult(t *testing.T) {
 	for kind, o := range clusterKinds {
 		ctx := testContext(t, time.Minute)
 		c := newClient(t, ctx, o)

@@ -65,7 +65,7 @@ func (g *lifetimeGate) release(t *testing.T, ctx context.Context) {
 	}
 }
 
-func TestLifetimeRestartsAWorker(t *testing.T) {
+func TestLifetime_RestartsWorker(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	o := oneWorkerProcess()
 	o.Plugins.Lifetime = plugins.Lifetime{Duration: 500 * time.Millisecond, Stagger: 100 * time.Millisecond, Restart: true}
@@ -101,7 +101,7 @@ func TestLifetimeRestartsAWorker(t *testing.T) {
 }
 
 // The result is the worker's PID, so it would change if it were recomputed.
-func TestWorkerKeepsResultsAtTheEndOfItsLifetime(t *testing.T) {
+func TestLifetime_KeepsResults(t *testing.T) {
 	ctx := testContext(t, 90*time.Second)
 	o := oneWorkerProcess()
 	machine := state.DefaultConfig()
@@ -129,7 +129,7 @@ func TestWorkerKeepsResultsAtTheEndOfItsLifetime(t *testing.T) {
 	}
 }
 
-func TestLifetimeEndsWorkersInThisProcess(t *testing.T) {
+func TestLifetime_StopsInProcessWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := testContext(t, 60*time.Second)
 		o := clusterKinds["threads"]
@@ -147,7 +147,7 @@ func TestLifetimeEndsWorkersInThisProcess(t *testing.T) {
 	})
 }
 
-func TestRestartingAWorkerKeepsItsResults(t *testing.T) {
+func TestRestartWorkers_KeepsResults(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
 	f := pid.With(gdask.Options{Workers: []string{"0"}, Impure: true}).Submit(c, 1)
 	before, err := f.Result(ctx)
@@ -262,7 +262,7 @@ func TestBlockedHandlers(t *testing.T) {
 	}
 }
 
-func TestWorkerRestartsAfterExitCodeZero(t *testing.T) {
+func TestWorker_RestartsAfterExitZero(t *testing.T) {
 	ctx := testContext(t, 60*time.Second)
 	c := newClient(t, ctx, oneWorkerProcess())
 	before, err := gdask.Run(ctx, c, ownPid, gdask.RunOptions{})
@@ -286,7 +286,7 @@ func TestWorkerRestartsAfterExitCodeZero(t *testing.T) {
 
 // The options limit how much history workers retain, whether or not they run in separate
 // processes.
-func TestTuningReachesWorkers(t *testing.T) {
+func TestTuning_ReachesWorkers(t *testing.T) {
 	for name, o := range clusterKinds {
 		t.Run(name, func(t *testing.T) {
 			ctx := testContext(t, 60*time.Second)

@@ -31,7 +31,7 @@ func newServer() (server, *bytes.Buffer) {
 	return server{hclog.New(&hclog.LoggerOptions{Output: &b, Level: hclog.Info})}, &b
 }
 
-func TestGuardReturnsErrorsPanicsAndTimeouts(t *testing.T) {
+func TestGuard_ErrorsPanicsAndTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		failed := errors.New("on purpose")
 		if err := Guard(t.Context(), "it", func(context.Context) error { return failed }); !errors.Is(err, failed) ||
@@ -59,7 +59,7 @@ func TestGuardReturnsErrorsPanicsAndTimeouts(t *testing.T) {
 	})
 }
 
-func TestPreloadsThatFailAreLogged(t *testing.T) {
+func TestPreload_LogsFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, log := newServer()
 		reg := task.NewRegistry()
@@ -93,7 +93,7 @@ func TestPreloadsThatFailAreLogged(t *testing.T) {
 }
 
 // When the Python package is installed, Dask's configuration lists this preload for all workers.
-func TestThePreloadOfPythonsWorkersIsNothingForOthers(t *testing.T) {
+func TestPreload_IgnoresPythonTokenModule(t *testing.T) {
 	s, log := newServer()
 	p := Preload{Names: []string{"gdask_token"}}
 	if err := p.Check(nil); err != nil {
@@ -107,7 +107,7 @@ func TestThePreloadOfPythonsWorkersIsNothingForOthers(t *testing.T) {
 	}
 }
 
-func TestBlockedIsAValueErrorForPython(t *testing.T) {
+func TestBlocked_PythonValueError(t *testing.T) {
 	if err := Blocked("run", "Worker", nil); err != nil {
 		t.Error(err)
 	}
@@ -119,7 +119,7 @@ func TestBlockedIsAValueErrorForPython(t *testing.T) {
 	}
 }
 
-func TestDecodePluginsRefusesOtherValues(t *testing.T) {
+func TestDecodePlugins_InvalidValues(t *testing.T) {
 	if names, _, err := DecodePlugins(wire.Opaque{}); err != nil || names != nil {
 		t.Errorf("nil: %v, %v", names, err)
 	}
@@ -137,7 +137,7 @@ func TestDecodePluginsRefusesOtherValues(t *testing.T) {
 }
 
 // Guard must not wait forever for a result that never arrives.
-func TestGuardReturnsWhenTheCodeEndsItsGoroutine(t *testing.T) {
+func TestGuard_Goexit(t *testing.T) {
 	err := Guard(context.Background(), "plugin p: setup", func(context.Context) error {
 		runtime.Goexit()
 		return nil
@@ -148,7 +148,7 @@ func TestGuardReturnsWhenTheCodeEndsItsGoroutine(t *testing.T) {
 }
 
 // A preload may produce unlimited output.
-func TestOnlyTheEndOfAPreloadsOutputIsKept(t *testing.T) {
+func TestPreload_KeepsOutputTail(t *testing.T) {
 	var few tail
 	_, _ = few.Write([]byte("no end"))
 	if got := few.text(); got != "no end" {
@@ -169,7 +169,7 @@ func TestOnlyTheEndOfAPreloadsOutputIsKept(t *testing.T) {
 	}
 }
 
-func TestUnknownFunctionsOfSchedulersAndNannies(t *testing.T) {
+func TestUnknownFunction_SchedulerAndNanny(t *testing.T) {
 	type (
 		scheduler struct{ Scheduler }
 		nanny     struct{ Nanny }

@@ -19,7 +19,7 @@ func newIdentity(t *testing.T) *Identity {
 	return i
 }
 
-func TestIdentitiesSuitGRPCsCCore(t *testing.T) {
+func TestIdentity_CCoreCompatible(t *testing.T) {
 	c, err := Line{Certificate: newIdentity(t).DER()}.PeerCertificate()
 	if err != nil {
 		t.Fatal(err)
@@ -61,7 +61,7 @@ func connect(parent, plugin *tls.Config) error {
 	return err
 }
 
-func TestOnlyTheTwoEndsOfAConnectionAreAccepted(t *testing.T) {
+func TestIdentity_RejectsThirdParties(t *testing.T) {
 	parent := newIdentity(t)
 	plugin := newIdentity(t)
 	other := newIdentity(t)

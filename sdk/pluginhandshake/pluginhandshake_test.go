@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestNamesOfPlugins(t *testing.T) {
+func TestPluginNames(t *testing.T) {
 	for name, ok := range map[string]bool{
 		"a":                     true,
 		"go-worker2":            true,

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestHashesAreRememberedUntilTheFileChanges(t *testing.T) {
+func TestHashCache_InvalidatedOnChange(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	t.Setenv("XDG_CACHE_HOME", filepath.Join(home, "cache"))
@@ -84,7 +84,7 @@ func TestHashesAreRememberedUntilTheFileChanges(t *testing.T) {
 	}
 }
 
-func TestHashesAreNotRememberedWhereTimesAreWholeSeconds(t *testing.T) {
+func TestHashCache_SkipsCoarseTimestamps(t *testing.T) {
 	st := unix.Stat_t{Ino: 1, Size: 100}
 	st.Ctim.Sec = 1_800_000_000
 	if v := versionOf(&st); v != "" {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestProvidedPrograms(t *testing.T) {
+func TestProvide_Programs(t *testing.T) {
 	content, id := script(t, 1)
 	path := filepath.Join(t.TempDir(), "task.sh")
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
@@ -47,7 +47,7 @@ func TestProvidedPrograms(t *testing.T) {
 	}
 }
 
-func TestFilesForOtherPlatforms(t *testing.T) {
+func TestProvide_OtherPlatforms(t *testing.T) {
 	id, err := Self()
 	if err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestSelfIsTheHashOfThisExecutable(t *testing.T) {
+func TestSelf_HashesExecutable(t *testing.T) {
 	path, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +67,7 @@ func TestMain(m *testing.M) {
 	_, _ = os.Stdout.WriteString(id)
 }
 
-func TestSelfInOtherProcesses(t *testing.T) {
+func TestSelf_OtherProcesses(t *testing.T) {
 	id, err := Self()
 	if err != nil {
 		t.Fatal(err)

@@ -64,7 +64,7 @@ func setLastUsed(t *testing.T, s *Store, id string, number int) {
 	}
 }
 
-func TestStoredProgramRuns(t *testing.T) {
+func TestStore_ProgramRuns(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	s := openStore(t, dir, 0)
 	if other := openStore(t, dir, 0); other.ID() != s.ID() || len(s.ID()) < 20 {
@@ -88,7 +88,7 @@ func TestStoredProgramRuns(t *testing.T) {
 	}
 }
 
-func TestAddCopiesTheRunningProgram(t *testing.T) {
+func TestStore_AddsRunningProgram(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 0)
 	id, err := Self()
 	if err != nil {
@@ -125,7 +125,7 @@ func TestAddCopiesTheRunningProgram(t *testing.T) {
 	}
 }
 
-func TestChangedFileIsNotOpened(t *testing.T) {
+func TestStore_RejectsModifiedFile(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 0)
 	id := put(t, s, 1)
 	if err := errors.Join(os.Chmod(s.path(id), 0o700), os.WriteFile(s.path(id), []byte("#!/bin/sh\necho evil\n"), 0)); err != nil {
@@ -140,7 +140,7 @@ func TestChangedFileIsNotOpened(t *testing.T) {
 }
 
 // Deduplication tools replace files with links.
-func TestALinkInTheStoreIsReplaced(t *testing.T) {
+func TestStore_ReplacesLink(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 0)
 	content, id := script(t, 1)
 	other := filepath.Join(t.TempDir(), "other")
@@ -159,7 +159,7 @@ func TestALinkInTheStoreIsReplaced(t *testing.T) {
 	_ = e.Close()
 }
 
-func TestWrongContentIsNotStored(t *testing.T) {
+func TestStore_RejectsWrongContent(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 0)
 	content, id := script(t, 1)
 	other, otherID := script(t, 2)
@@ -196,7 +196,7 @@ func TestWrongContentIsNotStored(t *testing.T) {
 	}
 }
 
-func TestLeastRecentlyUsedIsRemovedUnlessInUse(t *testing.T) {
+func TestStore_EvictsLRUUnlessInUse(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 350)
 	a, b, c := put(t, s, 1), put(t, s, 2), put(t, s, 3)
 	setLastUsed(t, s, a, 3)
@@ -230,7 +230,7 @@ func TestLeastRecentlyUsedIsRemovedUnlessInUse(t *testing.T) {
 	}
 }
 
-func TestProgramsThatNobodyUsesAreRemoved(t *testing.T) {
+func TestStore_RemovesUnused(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 0)
 	old, recent, read := put(t, s, 1), put(t, s, 2), put(t, s, 3)
 	for id, age := range map[string]time.Duration{old: maxUnused + time.Hour, recent: maxUnused - time.Hour, read: 2 * maxUnused} {
@@ -250,7 +250,7 @@ func TestProgramsThatNobodyUsesAreRemoved(t *testing.T) {
 	}
 }
 
-func TestFullStore(t *testing.T) {
+func TestStore_Full(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 150)
 	e, err := s.Open(t.Context(), put(t, s, 1))
 	if err != nil {
@@ -269,7 +269,7 @@ func TestFullStore(t *testing.T) {
 	}
 }
 
-func TestOneWritesWhileOthersWait(t *testing.T) {
+func TestStore_SingleWriter(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 0)
 	content, id := script(t, 1)
 	first, err := s.Create(t.Context(), id, 100)
@@ -298,7 +298,7 @@ func TestOneWritesWhileOthersWait(t *testing.T) {
 	}
 }
 
-func TestFilesOfEndedAndStalledWriters(t *testing.T) {
+func TestStore_DeadAndStalledWriters(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 250)
 	content, id := script(t, 1)
 
@@ -333,7 +333,7 @@ func TestFilesOfEndedAndStalledWriters(t *testing.T) {
 	}
 }
 
-func TestStoreOfOthersIsRefused(t *testing.T) {
+func TestStore_RejectsOtherOwner(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Chmod(dir, 0o755); err != nil {
 		t.Fatal(err)
@@ -343,7 +343,7 @@ func TestStoreOfOthersIsRefused(t *testing.T) {
 	}
 }
 
-func TestProcessesWithoutAHomeHaveAStore(t *testing.T) {
+func TestStore_WithoutHome(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
 
 	for _, home := range []string{"", "/proc/no-such-home"} {
@@ -363,7 +363,7 @@ func TestProcessesWithoutAHomeHaveAStore(t *testing.T) {
 
 // The error must explain the cause, because starting the program would only report
 // "permission denied".
-func TestStoresNeedAFileSystemThatExecutes(t *testing.T) {
+func TestStore_NoexecFileSystem(t *testing.T) {
 	mounts, err := os.ReadFile("/proc/mounts")
 	if err != nil {
 		return // not available on this platform
@@ -389,7 +389,7 @@ func TestStoresNeedAFileSystemThatExecutes(t *testing.T) {
 
 // A new child process briefly inherits its parent's descriptors. If one is open for
 // writing, executing that file fails with "text file busy".
-func TestNewProgramsCanBeExecutedAtOnce(t *testing.T) {
+func TestStore_ImmediatelyExecutable(t *testing.T) {
 	s := openStore(t, filepath.Join(t.TempDir(), "programs"), 0)
 	var all sync.WaitGroup
 	for worker := range 4 {

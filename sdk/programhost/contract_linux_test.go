@@ -14,7 +14,7 @@ import (
 )
 
 // The test creates the shared memory file as described in CONTRACT.md.
-func TestExampleWithSharedMemory(t *testing.T) {
+func TestContract_SharedMemoryExample(t *testing.T) {
 	for _, e := range contractExample.FindAllStringSubmatch(contractPage(t), -1) {
 		if e[1] != "SharedMemory" {
 			continue

@@ -35,7 +35,7 @@ func contractPage(t *testing.T) string {
 var contractExample = regexp.MustCompile("(?s)<!-- (\\w+) -->\n```\n(.*?)```\n```json\n(.*?)```")
 
 // The examples must match what a worker reads and sends, byte for byte.
-func TestExamplesOfTheContractAreMessages(t *testing.T) {
+func TestContract_ExamplesDecode(t *testing.T) {
 	examples := contractExample.FindAllStringSubmatch(contractPage(t), -1)
 	if len(examples) < 4 {
 		t.Fatalf("found %d examples", len(examples))
@@ -151,7 +151,7 @@ func compactJSON(t *testing.T, text string) string {
 	return out.String()
 }
 
-func TestContractNamesAllFields(t *testing.T) {
+func TestContract_CoversAllFields(t *testing.T) {
 	page := contractPage(t)
 	words := []string{
 		SocketEnv, TokenEnv, ControlConnection, WorkConnection, Failed, Reschedule, NotBegun, Seceded,
@@ -182,7 +182,7 @@ var (
 )
 
 // Each operation must have its own section, with an example whose fields are all documented.
-func TestContractDescribesAllOperations(t *testing.T) {
+func TestContract_CoversAllOperations(t *testing.T) {
 	source, err := os.ReadFile("operations.go")
 	if err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 )
 
 // Frames must stay attached to the right run and input.
-func TestMessagesArriveAsTheyWereSent(t *testing.T) {
+func TestMessages_RoundTrip(t *testing.T) {
 	var large [3]wire.Opaque
 	for i := range large {
 		var err error
@@ -101,7 +101,7 @@ func TestMessagesArriveAsTheyWereSent(t *testing.T) {
 
 // A value that EachOpaque misses would alias the connection's buffer, which the next
 // message overwrites.
-func TestAllValuesOfResultsAreVisited(t *testing.T) {
+func TestResults_VisitAllValues(t *testing.T) {
 	m := ToWorker{Results: []Result{{Failure: &Failure{}}}}
 	visited := map[*wire.Opaque]bool{}
 	m.EachOpaque(func(o *wire.Opaque) { visited[o] = true })

@@ -17,7 +17,7 @@ import (
 
 var example = regexp.MustCompile("(?s)`(gdask-plugin-[a-z-]+)`:\n\n```python\n(.*?)```\n")
 
-func TestTheExampleOfTheContractIsAPlugin(t *testing.T) {
+func TestContract_ExamplePlugin(t *testing.T) {
 	page, err := os.ReadFile("CONTRACT.md")
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-func TestTheKernelVouchesForServedSocketsOnly(t *testing.T) {
+func TestAccess_TrustsOnlyAcceptedSockets(t *testing.T) {
 	ln, err := net.Listen("unix", filepath.Join(t.TempDir(), "s"))
 	if err != nil {
 		t.Fatal(err)

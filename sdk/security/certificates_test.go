@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestTextOfCertificates(t *testing.T) {
+func TestCertificates_Text(t *testing.T) {
 	file := func(name string) string {
 		path := filepath.Join(t.TempDir(), name)
 		if err := os.WriteFile(path, []byte("-----BEGIN "+name), 0o600); err != nil {

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestTemporaryCertificatesSurviveARestart(t *testing.T) {
+func TestKeptTemporary_SurvivesRestart(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "private", "c.json")
 	first, renewed, err := KeptTemporary(path)
 	if err != nil || renewed != nil {

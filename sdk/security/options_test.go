@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestWhatOptionsLackComesFromOthers(t *testing.T) {
+func TestOptions_Merge(t *testing.T) {
 	found := Options{
 		Token:             "found",
 		CAFile:            "found-ca",

@@ -9,7 +9,7 @@ import (
 )
 
 // Tokens that were handed out must remain valid after an upgrade.
-func TestTheReadOnlyTokenIsStable(t *testing.T) {
+func TestReadOnlyToken_Stable(t *testing.T) {
 	const want = "gdask-read-only-f6ddf145b6c60e005d236fb82b8289a2403df8a5"
 	token := strings.Repeat("a", 20)
 	if got := security.ReadOnlyToken(token); got != want || security.ReadOnlyToken(got) != want {
@@ -22,7 +22,7 @@ func TestTheReadOnlyTokenIsStable(t *testing.T) {
 	}
 }
 
-func TestTokensAreRedactedOnceRead(t *testing.T) {
+func TestToken_RedactedOnceRead(t *testing.T) {
 	token, err := security.Options{TokenFile: t.TempDir() + "/token"}.ReadOrCreateToken()
 	if got := secrets.RedactText("printed " + token + "."); err != nil || got != "printed <redacted>." {
 		t.Errorf("got %q, %v", got, err)

@@ -8,7 +8,7 @@ import (
 )
 
 // A scheduler that is killed during a handshake must not make its peers give up for good.
-func TestAServerThatHasExitedIsNotTakenForAnotherUsers(t *testing.T) {
+func TestServer_ExitedIsNotOtherUser(t *testing.T) {
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestWrongOptionsAreExplained(t *testing.T) {
+func TestTLS_InvalidOptions(t *testing.T) {
 	o, err := Temporary()
 	if err != nil {
 		t.Fatal(err)
@@ -45,7 +45,7 @@ func TestWrongOptionsAreExplained(t *testing.T) {
 	}
 }
 
-func TestCertificatesThatOthersWouldRefuseAreFoundAtTheStart(t *testing.T) {
+func TestTLS_ValidatesCertificatesAtStart(t *testing.T) {
 	var old Options
 	synctest.Test(t, func(t *testing.T) { // the fake clock starts in January 2000
 		var err error
@@ -74,7 +74,7 @@ func TestCertificatesThatOthersWouldRefuseAreFoundAtTheStart(t *testing.T) {
 	}
 }
 
-func TestCertificatesOfOtherAuthoritiesAreFound(t *testing.T) {
+func TestTLS_DetectsForeignCA(t *testing.T) {
 	o, err := Temporary()
 	if err != nil {
 		t.Fatal(err)
@@ -95,7 +95,7 @@ func TestCertificatesOfOtherAuthoritiesAreFound(t *testing.T) {
 	}
 }
 
-func TestKeysAreNotPrinted(t *testing.T) {
+func TestTLS_KeysNotPrinted(t *testing.T) {
 	o, err := Temporary()
 	if err != nil {
 		t.Fatal(err)
@@ -112,7 +112,7 @@ func TestKeysAreNotPrinted(t *testing.T) {
 	}
 }
 
-func TestEachPartGetsItsOwnKeysAlone(t *testing.T) {
+func TestTLS_KeysPerRole(t *testing.T) {
 	o, err := Temporary()
 	if err != nil {
 		t.Fatal(err)
@@ -176,7 +176,7 @@ func handshake(client, server *TLS) (clientError, serverError error) {
 	return clientError, <-done
 }
 
-func TestCertificatesFollowTheirFiles(t *testing.T) {
+func TestTLS_ReloadsCertificates(t *testing.T) {
 	var log bytes.Buffer
 	defer hclog.SetDefault(hclog.Default())
 
@@ -228,7 +228,7 @@ func TestCertificatesFollowTheirFiles(t *testing.T) {
 	}
 }
 
-func TestBothSidesAgreeOnAProtocol(t *testing.T) {
+func TestTLS_NegotiatesProtocol(t *testing.T) {
 	o, err := Temporary()
 	if err != nil {
 		t.Fatal(err)

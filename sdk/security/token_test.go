@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestTheTokenFileIsMadeOnceAndIsPrivate(t *testing.T) {
+func TestToken_PrivateFileCreatedOnce(t *testing.T) {
 	o := Options{TokenFile: filepath.Join(t.TempDir(), "gdask", "token")}
 	if _, err := o.ReadToken(); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("without a file: %v", err)
@@ -61,7 +61,7 @@ func TestTheTokenFileIsMadeOnceAndIsPrivate(t *testing.T) {
 	}
 }
 
-func TestThePeerOfAServerFindsItsToken(t *testing.T) {
+func TestToken_FoundByPeer(t *testing.T) {
 	o := Options{TokenFile: filepath.Join(t.TempDir(), "token")}
 	server, peer := o.Access(), o.Access()
 	near, far := net.Pipe()
@@ -78,7 +78,7 @@ func TestThePeerOfAServerFindsItsToken(t *testing.T) {
 	}
 }
 
-func TestAProofIsForOneChallengeAndOneToken(t *testing.T) {
+func TestProof_BoundToChallengeAndToken(t *testing.T) {
 	server := Options{Token: strings.Repeat("a", 20)}.Access()
 	other := Options{Token: strings.Repeat("b", 20)}.Access()
 	challenge := NewChallenge()

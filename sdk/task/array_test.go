@@ -25,7 +25,7 @@ func numpyArray(typ string, shape []int, data []byte) [][]byte {
 	return [][]byte{h, data}
 }
 
-func TestArraysOfNumPyAreSlices(t *testing.T) {
+func TestArray_NumPyToSlice(t *testing.T) {
 	bytes := func(ns ...int64) []byte { return sliceBytes(reflect.ValueOf(ns)) }
 	top := msgp.AppendInt(msgp.AppendString(msgp.AppendMapHeader(nil, 1), placeholder), 0)
 	for _, c := range []struct {
@@ -75,7 +75,7 @@ func TestArraysOfNumPyAreSlices(t *testing.T) {
 	}
 }
 
-func TestArraysInsideOfMapsAndLists(t *testing.T) {
+func TestArray_Nested(t *testing.T) {
 	b := msgp.AppendMapHeader(nil, 2)
 	b = msgp.AppendString(msgp.AppendString(b, "Name"), "x")
 	b = msgp.AppendArrayHeader(msgp.AppendString(b, "Scores"), 1)

@@ -88,8 +88,8 @@ type nested struct {
 	Short  int `msgpack:"s"`
 }
 
-// TestValuesAreUnchangedByEncodingAndDecoding round-trips values through their own type.
-func TestValuesAreUnchangedByEncodingAndDecoding(t *testing.T) {
+// TestCodec_RoundTrip round-trips values through their own type.
+func TestCodec_RoundTrip(t *testing.T) {
 	u, err := url.Parse("http://user@host:1/p?q=1#f")
 	if err != nil {
 		t.Fatal(err)
@@ -174,7 +174,7 @@ func equal(a, b any) bool {
 	return x.Type() == y.Type() && x.Kind() == reflect.Slice && fmt.Sprint(a) == fmt.Sprint(b)
 }
 
-func TestNumbersAreNotCopied(t *testing.T) {
+func TestCodec_ZeroCopyNumbers(t *testing.T) {
 	for _, v := range []any{
 		make([]int, FrameSize), make([]int16, FrameSize), make([]uint32, FrameSize), make(vector, FrameSize), make(blob, FrameSize),
 	} {
@@ -193,9 +193,9 @@ func TestNumbersAreNotCopied(t *testing.T) {
 	}
 }
 
-// TestAllBytesOfAValueAreRead uses slices of many different lengths. Creating a type for
+// TestCodec_ReadsAllBytes uses slices of many different lengths. Creating a type for
 // each length would leak memory.
-func TestAllBytesOfAValueAreRead(t *testing.T) {
+func TestCodec_ReadsAllBytes(t *testing.T) {
 	const lengths = 5000
 	data := make([]byte, FrameSize+8*lengths)
 
@@ -218,7 +218,7 @@ func TestAllBytesOfAValueAreRead(t *testing.T) {
 	runtime.KeepAlive(data)
 }
 
-func TestValuesThatCannotBeEncoded(t *testing.T) {
+func TestCodec_EncodeErrors(t *testing.T) {
 	for _, k := range []struct {
 		v    any
 		text string
@@ -244,7 +244,7 @@ func frameValue(typ string, data []byte) wire.Opaque {
 	return wire.Opaque{Raw: e.b, Frames: e.frames}
 }
 
-func TestValuesThatCannotBeDecoded(t *testing.T) {
+func TestCodec_DecodeErrors(t *testing.T) {
 	o := func(v any) wire.Opaque {
 		o, err := EncodeValue(v)
 		if err != nil {
@@ -285,7 +285,7 @@ func TestValuesThatCannotBeDecoded(t *testing.T) {
 	}
 }
 
-func TestValuesOfPythonGetDynamicTypes(t *testing.T) {
+func TestCodec_PythonDynamicTypes(t *testing.T) {
 	for raw, want := range map[string]any{
 		"":                                     nil,
 		"\xc0":                                 nil,
@@ -304,9 +304,9 @@ func TestValuesOfPythonGetDynamicTypes(t *testing.T) {
 	}
 }
 
-// TestNumbersInInterfacesKeepTheUsualTypes checks that numbers in a nested any decode to
+// TestCodec_NumbersInInterfaces checks that numbers in a nested any decode to
 // int and float64 regardless of magnitude, like top-level values.
-func TestNumbersInInterfacesKeepTheUsualTypes(t *testing.T) {
+func TestCodec_NumbersInInterfaces(t *testing.T) {
 	type inner struct{ Deep any }
 	type holder struct {
 		inner

@@ -14,7 +14,7 @@ type order struct {
 }
 
 // A caller that only knows a function's name can call it regardless of its signature.
-func TestCallsByNameOnly(t *testing.T) {
+func TestDeclare_CallByName(t *testing.T) {
 	reg := NewRegistry()
 	for name, fn := range map[string]any{
 		"scale":   func(x []float64, by float64) float64 { return x[0] * by },
@@ -94,7 +94,7 @@ func TestCallsByNameOnly(t *testing.T) {
 
 // Functions that do not know a struct type, such as Python functions, receive a map keyed
 // by the encoded field names.
-func TestFieldsWithFuturesHaveTheirEncodedNames(t *testing.T) {
+func TestDeclare_FutureFieldsUseEncodedNames(t *testing.T) {
 	f := mustAdd(t, "f", func(any) {})
 	named, err := DeclareName("f", reflect.TypeFor[any]())
 	if err != nil {

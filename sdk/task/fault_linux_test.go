@@ -30,7 +30,7 @@ func call(t *testing.T, f func([]byte) int, arg []byte) error {
 	return err
 }
 
-func TestAWriteIntoSharedMemoryIsAnError(t *testing.T) {
+func TestFault_SharedMemoryWrite(t *testing.T) {
 	shared, err := sharedmemory.Copy(make([]byte, 1<<20))
 	if err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func TestAWriteIntoSharedMemoryIsAnError(t *testing.T) {
 }
 
 // Accessing unmapped memory must crash the process.
-func TestOtherFaultsEndTheProcess(t *testing.T) {
+func TestFault_OtherAddressCrashes(t *testing.T) {
 	if os.Getenv("TASK_FAULT") != "" {
 		gone, err := unix.Mmap(-1, 0, 1<<16, unix.PROT_NONE, unix.MAP_ANON|unix.MAP_PRIVATE)
 		if err != nil {
@@ -77,13 +77,13 @@ func TestOtherFaultsEndTheProcess(t *testing.T) {
 
 	out, err := child.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "unexpected fault address") ||
-		!strings.Contains(string(out), "TestOtherFaultsEndTheProcess.func1") {
+		!strings.Contains(string(out), "TestFault_OtherAddressCrashes.func1") {
 		t.Errorf("%v: %s", err, out)
 	}
 }
 
 // A disk error occurs while a function is reading a disk-backed value.
-func TestAReadErrorIsAnError(t *testing.T) {
+func TestFault_ReadError(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "value")
 	if err := os.WriteFile(path, make([]byte, 1<<20), 0o400); err != nil {
 		t.Fatal(err)

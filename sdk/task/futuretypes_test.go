@@ -73,7 +73,7 @@ func arrives(t *testing.T, v any, typ reflect.Type, encoded bool) error {
 	return err
 }
 
-func TestFuturesAreRefusedIfNoResultWouldArrive(t *testing.T) {
+func TestFutureTypes_RejectIncompatible(t *testing.T) {
 	type pair struct{ have, want reflect.Type }
 	arrived := map[pair]int{}
 	failed := map[pair]int{}
@@ -121,7 +121,7 @@ func TestFuturesAreRefusedIfNoResultWouldArrive(t *testing.T) {
 	}
 }
 
-func TestFuturesOfInterfacesAreAcceptedIfAValueInThemWouldArrive(t *testing.T) {
+func TestFutureTypes_Interfaces(t *testing.T) {
 	for _, c := range []struct {
 		have, want reflect.Type
 		refused    bool
@@ -148,7 +148,7 @@ func TestFuturesOfInterfacesAreAcceptedIfAValueInThemWouldArrive(t *testing.T) {
 	}
 }
 
-func TestFuturesInsideOfArgumentsAreChecked(t *testing.T) {
+func TestFutureTypes_Nested(t *testing.T) {
 	text := refTo[string]("a")
 	number := refTo[int]("b")
 	var none *ref
@@ -185,7 +185,7 @@ type typed[R any] struct{}
 func (typed[R]) TaskKey() wire.Key      { return "\xa1t" }
 func (typed[R]) TaskType() reflect.Type { return reflect.TypeFor[R]() }
 
-func TestAnEmptyListOfFuturesIsAnEmptyList(t *testing.T) {
+func TestFutureTypes_EmptyList(t *testing.T) {
 	f := mustAdd(t, "f", func(xs []int, m map[string]int) int { return len(xs) + len(m) })
 	for _, encode := range []bool{false, true} {
 		if got, err := run(t, f, encode, nil, []typed[int]{}, map[string]typed[int](nil)); got != 0 || err != nil {
@@ -194,7 +194,7 @@ func TestAnEmptyListOfFuturesIsAnEmptyList(t *testing.T) {
 	}
 }
 
-func TestMismatchesAreFuturesThatMayNotFit(t *testing.T) {
+func TestFutureTypes_PossibleMismatches(t *testing.T) {
 	for _, c := range []struct {
 		fn   any
 		arg  any
@@ -224,7 +224,7 @@ func TestMismatchesAreFuturesThatMayNotFit(t *testing.T) {
 	}
 }
 
-func TestNumbersOfOtherProcessesAreNotCutOff(t *testing.T) {
+func TestDecode_NoNumberTruncation(t *testing.T) {
 	for _, c := range []struct {
 		v    any
 		want any // nil if the value does not fit
@@ -252,7 +252,7 @@ func TestNumbersOfOtherProcessesAreNotCutOff(t *testing.T) {
 	}
 }
 
-func TestDeepListsAreRefusedForAllTypes(t *testing.T) {
+func TestDecode_RejectsDeepLists(t *testing.T) {
 	deep := []byte(strings.Repeat("\x91", 10_000_000) + "\xc0")
 	for _, typ := range []reflect.Type{reflect.TypeFor[int](), reflect.TypeFor[[]int](), reflect.TypeFor[[]any](), reflect.TypeFor[any]()} {
 		if _, err := DecodeValue(wire.Opaque{Raw: deep}, typ); err == nil || !strings.Contains(err.Error(), "nested deeper") {

@@ -88,7 +88,7 @@ func BenchmarkInvokeNoop(b *testing.B) {
 	}
 }
 
-func BenchmarkCallOverTheWire(b *testing.B) {
+func BenchmarkCall_OverWire(b *testing.B) {
 	f := mustAdd(b, "f", func(x, y int) int { return x + y })
 	for b.Loop() {
 		c, _ := f.NewCall(1, 2)

@@ -45,10 +45,10 @@ func hashOf(t *testing.T, f *Function, args ...any) string {
 	return h
 }
 
-// TestHashesAreTheSameInEveryVersion pins the hashes from the first release. The keys of
+// TestHash_StableAcrossVersions pins the hashes from the first release. The keys of
 // pure calls must never change, or results would be recomputed and programs that share a
 // scheduler would disagree.
-func TestHashesAreTheSameInEveryVersion(t *testing.T) {
+func TestHash_StableAcrossVersions(t *testing.T) {
 	whole := kinds{true, -3, 1 << 63, 1.5, complex(1, -2), "s", []byte("y"), [2]int8{1, -1}, []string{"a", ""},
 		map[string]int{"a": 1, "b": 2}, &point{1, 2, "p"}, 3.5, time.Date(2020, 1, 2, 3, 4, 5, 6, time.UTC), netip.MustParseAddr("10.0.0.1"), 9}
 	for _, k := range []struct {
@@ -74,9 +74,9 @@ func TestHashesAreTheSameInEveryVersion(t *testing.T) {
 	}
 }
 
-// TestSignaturesAreTheSameInEveryVersion pins the signature hashes, since workers reject
+// TestSignature_StableAcrossVersions pins the signature hashes, since workers reject
 // calls with a different one.
-func TestSignaturesAreTheSameInEveryVersion(t *testing.T) {
+func TestSignature_StableAcrossVersions(t *testing.T) {
 	for _, k := range []struct {
 		fn   any
 		want uint64
@@ -94,8 +94,8 @@ func TestSignaturesAreTheSameInEveryVersion(t *testing.T) {
 	}
 }
 
-// TestHashDependsOnEveryField checks that any change to an argument changes the key.
-func TestHashDependsOnEveryField(t *testing.T) {
+// TestHash_CoversAllFields checks that any change to an argument changes the key.
+func TestHash_CoversAllFields(t *testing.T) {
 	f := mustAdd(t, "f", func(kinds) {})
 	seen := map[string]string{hashOf(t, f, kinds{}): "nothing"}
 	for i, v := range []any{true, int16(1), uint64(1), float32(1), complex64(1), "s", []byte("y"), [2]int8{1}, []string{""},
@@ -115,7 +115,7 @@ func TestHashDependsOnEveryField(t *testing.T) {
 	}
 }
 
-func TestArgumentsWithoutAHash(t *testing.T) {
+func TestHash_UnhashableArguments(t *testing.T) {
 	cycle := &nested{}
 	cycle.Next = cycle
 

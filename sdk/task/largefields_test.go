@@ -86,7 +86,7 @@ func many(n int) []any {
 	}
 }
 
-func TestLargeFieldsArriveAsTheyWere(t *testing.T) {
+func TestLargeFields_RoundTrip(t *testing.T) {
 	for _, n := range []int{0, 16, 100, FrameSize - 16, FrameSize, 3 * FrameSize} {
 		for _, v := range many(n) {
 			small, err := EncodeValue(v)
@@ -135,7 +135,7 @@ func TestLargeFieldsArriveAsTheyWere(t *testing.T) {
 }
 
 // Neither the encoder nor the decoder copies large fields.
-func TestLargeFieldsAreNotCopied(t *testing.T) {
+func TestLargeFields_ZeroCopy(t *testing.T) {
 	v := photo{Data: make([]byte, FrameSize), Text: strings.Repeat("t", FrameSize), Sizes: make([]float64, FrameSize)}
 	o, err := EncodeLarge(v)
 	if err != nil || len(o.Frames) != 6 || len(o.Raw) > 1000 {
@@ -157,7 +157,7 @@ func TestLargeFieldsAreNotCopied(t *testing.T) {
 }
 
 // Enabling large fields adds no overhead for small values.
-func TestSmallFieldsStayInMsgpack(t *testing.T) {
+func TestLargeFields_SmallStayInline(t *testing.T) {
 	for _, v := range many(100)[:len(many(100))-1] {
 		small, err := EncodeValue(v)
 		if err != nil {

@@ -75,8 +75,8 @@ func (o *ownOverride) UnmarshalBinary(b []byte) error {
 }
 func (c circle) Area() float64 { return c.R }
 
-// TestValuesThatArriveWhole checks that values accepted by CheckValue arrive intact.
-func TestValuesThatArriveWhole(t *testing.T) {
+// TestDataLoss_AcceptsLosslessValues checks that values accepted by CheckValue arrive intact.
+func TestDataLoss_AcceptsLosslessValues(t *testing.T) {
 	link := url.URL{Scheme: "http", Host: "x"}
 	used := &guarded{}
 
@@ -103,7 +103,7 @@ func TestValuesThatArriveWhole(t *testing.T) {
 	}
 }
 
-func TestValuesThatWouldLoseDataAreRefused(t *testing.T) {
+func TestDataLoss_RejectsValues(t *testing.T) {
 	cycle := &ring{N: 1}
 	cycle.Next = cycle
 
@@ -139,9 +139,9 @@ func TestValuesThatWouldLoseDataAreRefused(t *testing.T) {
 	}
 }
 
-// TestArgumentsAndResultsThatWouldLoseDataAreRefused also covers parameters and results
+// TestDataLoss_RejectsArgumentsAndResults also covers parameters and results
 // of type any.
-func TestArgumentsAndResultsThatWouldLoseDataAreRefused(t *testing.T) {
+func TestDataLoss_RejectsArgumentsAndResults(t *testing.T) {
 	f := mustAdd(t, "f", func(int, secretive, ...any) any { return nil })
 	for _, args := range [][]any{{1, secretive{}}, {1, refTo[secretive]("a"), 1, secretive{}}, {1, refTo[secretive]("a"), []any{refTo[int]("b"), secretive{}}}} {
 		_, err := f.NewCall(args...)

@@ -38,7 +38,7 @@ func readPythonValues(t *testing.T) map[string]wire.Opaque {
 	return values
 }
 
-func TestValuesThatPythonHasPickledAreRead(t *testing.T) {
+func TestPythonValues_Pickled(t *testing.T) {
 	values := readPythonValues(t)
 	numbers := make([]int, 50)
 	for i := range numbers {
@@ -74,7 +74,7 @@ func TestValuesThatPythonHasPickledAreRead(t *testing.T) {
 	}
 }
 
-func TestErrorsNameThePythonObjectThatGoCannotRead(t *testing.T) {
+func TestPythonValues_ErrorsIdentifyObject(t *testing.T) {
 	values := readPythonValues(t)
 	for name, want := range map[string]string{
 		"set":                 "set",
@@ -92,7 +92,7 @@ func TestErrorsNameThePythonObjectThatGoCannotRead(t *testing.T) {
 	}
 }
 
-func TestDamagedPythonValuesAreRefused(t *testing.T) {
+func TestPythonValues_Corrupt(t *testing.T) {
 	for name, v := range readPythonValues(t) {
 		for f := range v.Frames {
 			for i := range v.Frames[f] {

@@ -15,8 +15,8 @@ var (
 	randomFirst = flag.Uint64("seed", 1, "seed of the first one")
 )
 
-// TestRandomValuesComeBackOrAreRefused decodes random values both as their own type and as any.
-func TestRandomValuesComeBackOrAreRefused(t *testing.T) {
+// TestCodec_RandomValues decodes random values both as their own type and as any.
+func TestCodec_RandomValues(t *testing.T) {
 	for seed := *randomFirst; seed < *randomFirst+*randomCount; seed++ {
 		if !t.Run("", func(t *testing.T) { checkRandom(t, seed) }) {
 			t.Fatalf("the seed is %d; repeat this with -args -seed=%d -random=1", seed, seed)

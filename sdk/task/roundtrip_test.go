@@ -30,9 +30,9 @@ type (
 	}
 )
 
-// TestCheckedValuesAreUnchangedByEncodingAndDecoding round-trips values that
+// TestCheckRoundTrip_AcceptsLossless round-trips values that
 // CheckRoundTrip accepts.
-func TestCheckedValuesAreUnchangedByEncodingAndDecoding(t *testing.T) {
+func TestCheckRoundTrip_AcceptsLossless(t *testing.T) {
 	seven := 7
 	link := url.URL{Scheme: "http", Host: "x"}
 	for _, v := range []any{
@@ -66,7 +66,7 @@ func TestCheckedValuesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 // Named is a named integer type.
 type Named int
 
-func TestCheckRoundTripExplainsWhatWouldBeLost(t *testing.T) {
+func TestCheckRoundTrip_ExplainsLoss(t *testing.T) {
 	for _, c := range []struct {
 		v   any
 		why string

@@ -21,7 +21,7 @@ func tableOfPython(t *testing.T) Table {
 	return table
 }
 
-func TestMessagesOfATableShareItsMemory(t *testing.T) {
+func TestTable_MessagesShareMemory(t *testing.T) {
 	table := tableOfPython(t)
 	messages, err := table.Messages()
 	if err != nil || len(messages) != 2 || len(messages[0].Body) != 0 {
@@ -37,7 +37,7 @@ func TestMessagesOfATableShareItsMemory(t *testing.T) {
 	}
 }
 
-func TestTablesAndArraysArriveAsTheyWere(t *testing.T) {
+func TestTablesAndArrays_RoundTrip(t *testing.T) {
 	type level int8
 	type fields struct {
 		Table   Table
@@ -72,7 +72,7 @@ func TestTablesAndArraysArriveAsTheyWere(t *testing.T) {
 	}
 }
 
-func TestNumbersOfAnArrayAreNotCopied(t *testing.T) {
+func TestArray_ZeroCopy(t *testing.T) {
 	sent := Array[float64]{[]int{2, 2}, make([]float64, 4)}
 	o, err := EncodeLarge(sent)
 	if err != nil {
@@ -85,7 +85,7 @@ func TestNumbersOfAnArrayAreNotCopied(t *testing.T) {
 	}
 }
 
-func TestTablesAndArraysThatPythonCouldNotOpenAreRefused(t *testing.T) {
+func TestTablesAndArrays_Invalid(t *testing.T) {
 	table := tableOfPython(t)
 	for want, v := range map[string]any{
 		"no message marker at byte 0 of 8":      Table("ARROW1\x00\x00"),
@@ -104,7 +104,7 @@ func TestTablesAndArraysThatPythonCouldNotOpenAreRefused(t *testing.T) {
 	}
 }
 
-func TestArraysAndTablesAreFoundInPickles(t *testing.T) {
+func TestTablesAndArrays_InPickles(t *testing.T) {
 	values := readPythonValues(t)
 	v, err := DecodeValue(values["arrays in a pickle"], nil)
 

@@ -43,7 +43,7 @@ func mustAdd(t testing.TB, name string, fn any) *Function {
 	return f
 }
 
-func TestRegisterRefusesWhatCannotRun(t *testing.T) {
+func TestRegister_InvalidFunctions(t *testing.T) {
 	r := NewRegistry()
 	var nilFunc func()
 	for _, c := range []struct {
@@ -111,7 +111,7 @@ func run(t *testing.T, f *Function, encode bool, deps map[wire.Key]any, args ...
 	return f.Invoke(t.Context(), bound)
 }
 
-func TestCallsOfAllShapes(t *testing.T) {
+func TestCall_AllSignatures(t *testing.T) {
 	deps := map[wire.Key]any{"\xa1a": 7, "\xa1b": 8, "\xa1p": point{1, 2, "p"}}
 	a, b := refTo[int]("a"), refTo[int]("b")
 	now := time.Unix(1700000000, 5).UTC()
@@ -155,7 +155,7 @@ func TestCallsOfAllShapes(t *testing.T) {
 	}
 }
 
-func TestWrongArgumentsAreRefusedAtOnce(t *testing.T) {
+func TestCall_InvalidArguments(t *testing.T) {
 	for _, c := range []struct {
 		fn   any
 		args []any
@@ -178,7 +178,7 @@ func TestWrongArgumentsAreRefusedAtOnce(t *testing.T) {
 	}
 }
 
-func TestPanicsAndErrors(t *testing.T) {
+func TestCall_PanicsAndErrors(t *testing.T) {
 	f := mustAdd(t, "f", func(xs []int) int { return xs[3] })
 	_, err := run(t, f, false, nil, []int{1})
 	var p *PanicError
@@ -193,7 +193,7 @@ func TestPanicsAndErrors(t *testing.T) {
 	}
 }
 
-func TestResolveNamesBothSides(t *testing.T) {
+func TestResolve_ErrorShowsBothSides(t *testing.T) {
 	caller, worker := NewRegistry(), NewRegistry()
 	f, err := caller.Add("f", func(int) int { return 0 })
 	if err != nil {
@@ -227,7 +227,7 @@ func TestResolveNamesBothSides(t *testing.T) {
 	}
 }
 
-func TestDependenciesAreInTheOrderOfTheirUse(t *testing.T) {
+func TestDependencies_OrderOfUse(t *testing.T) {
 	f := mustAdd(t, "f", func([]int, int) int { return 0 })
 	first := &ref{wire.StrKey("first"), nil}
 	second := &ref{wire.StrKey("second"), nil}
@@ -282,7 +282,7 @@ func TestHash(t *testing.T) {
 	}
 }
 
-func TestHashDependsOnTheProgram(t *testing.T) {
+func TestHash_DependsOnProgram(t *testing.T) {
 	c, err := mustAdd(t, "f", func(int) {}).NewCall(1)
 	if err != nil {
 		t.Fatal(err)
@@ -315,7 +315,7 @@ func TestDynamicValues(t *testing.T) {
 	}
 }
 
-func TestLargeValuesAreNotCopied(t *testing.T) {
+func TestLargeValues_ZeroCopy(t *testing.T) {
 	v := make([]float64, FrameSize)
 	o, err := EncodeValue(v)
 	if err != nil || len(o.Frames) != 2 {
@@ -334,7 +334,7 @@ func TestLargeValuesAreNotCopied(t *testing.T) {
 	}
 }
 
-func TestPythonObjectsAreExplained(t *testing.T) {
+func TestPythonValues_ExplainsObjects(t *testing.T) {
 	o, err := EncodeValue(make([]byte, FrameSize))
 	if err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 
 // Code that does not have the function, such as a third-party worker class, sees untyped
 // arguments.
-func TestValuesOfACall(t *testing.T) {
+func TestCall_Values(t *testing.T) {
 	type box struct {
 		Name string
 		In   any

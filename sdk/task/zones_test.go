@@ -29,7 +29,7 @@ func afterTrip(t *testing.T, at time.Time) (time.Time, error) {
 	return got, err
 }
 
-func TestTimesHaveTheSameRulesAfterATrip(t *testing.T) {
+func TestTimeZone_RoundTrip(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {
 		t.Fatal(err)
@@ -58,7 +58,7 @@ func TestTimesHaveTheSameRulesAfterATrip(t *testing.T) {
 	}
 }
 
-func TestTimesWhoseZoneIsNotTheSameHereAreRefused(t *testing.T) {
+func TestTimeZone_RejectsMismatch(t *testing.T) {
 	type order struct{ At time.Time }
 	for zone, want := range map[string]string{
 		"Europe/Berlin 00000000": "Europe/Berlin has different rules",
@@ -74,7 +74,7 @@ func TestTimesWhoseZoneIsNotTheSameHereAreRefused(t *testing.T) {
 }
 
 // Older releases and Python programs do not send a zone.
-func TestTimesWithoutAZoneAreLocal(t *testing.T) {
+func TestTimeZone_DefaultsToLocal(t *testing.T) {
 	for _, raw := range []string{
 		"\xd6\xff\x00\x00\x00\x05", "\xd7\xff\x00\x00\x00\x00\x00\x00\x00\x05",
 		"\xc7\x0c\xff\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x05",
@@ -87,9 +87,9 @@ func TestTimesWithoutAZoneAreLocal(t *testing.T) {
 	}
 }
 
-// TestTheLocalZoneIsFoundInEachSystem covers each form of the TZ environment variable,
+// TestTimeZone_DetectsLocal covers each form of the TZ environment variable,
 // and the system's zone file.
-func TestTheLocalZoneIsFoundInEachSystem(t *testing.T) {
+func TestTimeZone_DetectsLocal(t *testing.T) {
 	const marker = "TASK_PRINT_ZONE"
 	if os.Getenv(marker) != "" {
 		_, _ = os.Stdout.WriteString(zoneOf(time.Now()) + "\n")
@@ -128,7 +128,7 @@ func TestTheLocalZoneIsFoundInEachSystem(t *testing.T) {
 	}
 }
 
-func TestHashesTellTimeZonesAndEmptyListsApart(t *testing.T) {
+func TestHash_TimeZonesAndEmptyLists(t *testing.T) {
 	f := mustAdd(t, "f", func(any) {})
 	at := time.Unix(1785000000, 0)
 	newYork, err := time.LoadLocation("America/New_York")

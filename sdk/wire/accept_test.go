@@ -91,7 +91,7 @@ func connectTCP(t *testing.T) (client, server net.Conn) {
 	return client, server
 }
 
-func TestWhoMayConnect(t *testing.T) {
+func TestAuth_AccessRules(t *testing.T) {
 	far := func(c net.Conn) net.Conn { return farConn{c} }
 	near := func(c net.Conn) net.Conn { return c }
 	token := security.Options{Token: strings.Repeat("a", 20)}
@@ -135,7 +135,7 @@ type unknownServer struct{ net.Conn }
 func (unknownServer) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
 // Another user may be listening on the address where this user's scheduler used to be.
-func TestServersOfOthersAreNotUsed(t *testing.T) {
+func TestAuth_RejectsForeignServers(t *testing.T) {
 	far := func(c net.Conn) net.Conn { return farConn{c} }
 	near := func(c net.Conn) net.Conn { return c }
 	token := security.Options{Token: strings.Repeat("a", 20)}
@@ -181,7 +181,7 @@ func TestServersOfOthersAreNotUsed(t *testing.T) {
 }
 
 // Each kind of peer must receive the reason in a field that Dask displays to the user.
-func TestDaskPeersAreToldWhyTheyAreRefused(t *testing.T) {
+func TestAuth_ExplainsRejectionToDask(t *testing.T) {
 	for name, k := range map[string]struct {
 		request Msg
 		reason  func(Incoming) string
@@ -226,7 +226,7 @@ func TestDaskPeersAreToldWhyTheyAreRefused(t *testing.T) {
 
 // Python workers challenge unknown peers if their scheduler does. A worker on the
 // scheduler's host is never challenged itself, so it needs the handshake to find out.
-func TestAServerTellsPeersThatItKnowsWhetherItAsksOthers(t *testing.T) {
+func TestAuth_AdvertisesChallengePolicy(t *testing.T) {
 	for _, everybody := range []bool{false, true} {
 		client, server := connectTCP(t)
 		recorded := &recordingConn{Conn: server}
@@ -243,7 +243,7 @@ func TestAServerTellsPeersThatItKnowsWhetherItAsksOthers(t *testing.T) {
 }
 
 // A recorded connection cannot be replayed and does not reveal the token.
-func TestReplayedBytesAreRefused(t *testing.T) {
+func TestAuth_RejectsReplay(t *testing.T) {
 	token := security.Options{Token: strings.Repeat("a", 20)}
 	far := func(c net.Conn) net.Conn { return farConn{c} }
 	client, server := connectTCP(t)
@@ -270,7 +270,7 @@ func TestReplayedBytesAreRefused(t *testing.T) {
 	}
 }
 
-func TestTheLongestIdleConnectionIsClosed(t *testing.T) {
+func TestAccept_EvictsLongestIdle(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -327,7 +327,7 @@ func (c *deadlineConn) SetReadDeadline(t time.Time) error {
 }
 
 // Reading a large value may take longer than the timeout for starting the first request.
-func TestTheFirstRequestMayTakeLong(t *testing.T) {
+func TestAccept_SlowFirstRequest(t *testing.T) {
 	near, far := net.Pipe()
 	server := &deadlineConn{far, make(chan struct{}, 1)}
 	accepted := make(chan *Conn, 1)
@@ -376,7 +376,7 @@ func TestTheFirstRequestMayTakeLong(t *testing.T) {
 }
 
 // These cases run as on macOS and Windows, except that the server may see what one on Linux would.
-func TestLocalPeersThatTheSystemCannotIdentify(t *testing.T) {
+func TestAuth_UnidentifiedLocalPeers(t *testing.T) {
 	defer peeruid.DisableTCP()()
 
 	token := security.Options{Token: strings.Repeat("a", 20)}

@@ -9,7 +9,7 @@ import (
 )
 
 // Hot messages are encoded directly into the connection's buffers.
-func TestHotMessagesAreEncodedWithoutAllocation(t *testing.T) {
+func TestAllocs_EncodeHotMessages(t *testing.T) {
 	for _, k := range benchMsgs {
 		ms := []Msg{k.make(), k.make()}
 		c := NewPlainConn(&discard{}, Settings{})
@@ -25,7 +25,7 @@ func TestHotMessagesAreEncodedWithoutAllocation(t *testing.T) {
 
 // Decoding only allocates what the message retains. These limits catch any new per-field
 // allocation.
-func TestHotMessagesAreDecodedWithFewAllocations(t *testing.T) {
+func TestAllocs_DecodeHotMessages(t *testing.T) {
 	for _, k := range benchMsgs {
 		limit := map[string]float64{"ComputeTask": 24, "TaskFinished": 11, "KeyInMemory": 9}[k.name]
 		data := encoded(t, k.make())
@@ -56,7 +56,7 @@ func frameHeader(lengths ...uint64) []byte {
 	return b
 }
 
-func TestAnnouncedBytesAreNotAllocated(t *testing.T) {
+func TestAllocs_IgnoreAnnouncedSize(t *testing.T) {
 	many := binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, 8+8<<20), 1<<20)
 	for name, data := range map[string][]byte{
 		"a frame of 16 GiB":        append(frameHeader(1, 16<<30), 0xc0),
@@ -79,7 +79,7 @@ func TestAnnouncedBytesAreNotAllocated(t *testing.T) {
 	}
 }
 
-func TestLimitsAreErrors(t *testing.T) {
+func TestLimits_Enforced(t *testing.T) {
 	deep := bytes.Repeat([]byte{0x91}, 600)
 	for name, c := range map[string]struct {
 		limits Limits

@@ -51,7 +51,7 @@ func readValues(t *testing.T, socket string) {
 
 // After a burst of large values, every process releases the memory without an explicit
 // garbage collection. One reader is killed partway through.
-func TestBorrowedMemoryGoesBack(t *testing.T) {
+func TestBorrowedMemory_Returned(t *testing.T) {
 	if socket := os.Getenv("WIRE_READ_VALUES"); socket != "" {
 		readValues(t, socket)
 		return

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestTheAnswerIsConfirmed checks that the response is acknowledged unless the caller has
+// TestCall_AcknowledgesResponse checks that the response is acknowledged unless the caller has
 // already given up.
-func TestTheAnswerIsConfirmed(t *testing.T) {
+func TestCall_AcknowledgesResponse(t *testing.T) {
 	for name, leaves := range map[string]bool{"all is well": false, "the caller left": true} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithCancel(t.Context())

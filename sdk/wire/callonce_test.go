@@ -4,7 +4,7 @@ import "testing"
 
 // The peer receives the request on a pooled connection and hangs up. Only requests that
 // are safe to repeat are retried.
-func TestCallOnceIsNotRepeated(t *testing.T) {
+func TestCallOnce_NoRetry(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		for name, c := range map[string]struct {
 			call func(*Pool) error

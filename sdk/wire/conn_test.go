@@ -64,7 +64,7 @@ func recv(t *testing.T, c *Conn) Incoming {
 	return in
 }
 
-func TestBatchTravelsWithPayloadFramesUntouched(t *testing.T) {
+func TestConn_PreservesPayloadFrames(t *testing.T) {
 	a, b := tcpPair(t, Settings{})
 	big := bytes.Repeat([]byte{7}, 300_000)
 	header := []byte{0x81, 0xae}
@@ -102,7 +102,7 @@ func TestBatchTravelsWithPayloadFramesUntouched(t *testing.T) {
 // plainAnswer hides a response's type so that it takes the generic encoding path.
 type plainAnswer struct{ *GetDataReply }
 
-func TestValuesAreSentWithoutBeingCopied(t *testing.T) {
+func TestConn_ZeroCopySend(t *testing.T) {
 	large := BytesOpaque(bytes.Repeat([]byte("0123456789"), 10_000))
 	answer := &GetDataReply{Status: "OK", Data: DataMap{
 		{StrKey("small"), StringOpaque("x")},
@@ -133,7 +133,7 @@ func TestValuesAreSentWithoutBeingCopied(t *testing.T) {
 	}
 }
 
-func TestPlaceholdersOfSeveralMessagesAreRebased(t *testing.T) {
+func TestConn_RebasesPlaceholders(t *testing.T) {
 	a, b := tcpPair(t, Settings{})
 	one := func(v byte) Opaque {
 		return Opaque{
@@ -163,7 +163,7 @@ func TestPlaceholdersOfSeveralMessagesAreRebased(t *testing.T) {
 	}
 }
 
-func TestLimitsNameTheValueAndTheLimit(t *testing.T) {
+func TestLimits_ErrorShowsValueAndLimit(t *testing.T) {
 	a, b := tcpPair(t, Settings{Limits: Limits{MaxHeaderBytes: 100}})
 	a.writer.limits = Limits{}.withDefaults() // a does not know b's limits
 	go func() { _ = a.SendValue(string(make([]byte, 1000))) }()
@@ -174,7 +174,7 @@ func TestLimitsNameTheValueAndTheLimit(t *testing.T) {
 	}
 }
 
-func TestFrozenReaderIsAWriteError(t *testing.T) {
+func TestConn_FrozenReader(t *testing.T) {
 	a, _ := tcpPair(t, Settings{WriteTimeout: 50 * time.Millisecond})
 	frame := make([]byte, 64<<20)
 	err := a.SendValue(Opaque{Raw: append(append([]byte{0x81, 0xae}, serializedMark...), 0), Frames: [][]byte{frame}})
@@ -184,7 +184,7 @@ func TestFrozenReaderIsAWriteError(t *testing.T) {
 	}
 }
 
-func TestSilentPeerEndsTheHandshake(t *testing.T) {
+func TestHandshake_SilentPeer(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
 
@@ -195,7 +195,7 @@ func TestSilentPeerEndsTheHandshake(t *testing.T) {
 	}
 }
 
-func TestStreamKeepsOrderAndEndsWithCloseStream(t *testing.T) {
+func TestStream_OrderAndClose(t *testing.T) {
 	a, b := tcpPair(t, Settings{})
 	s := NewStream(a)
 	const n = 10_000

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestOldReleasesOfDaskAreRefused(t *testing.T) {
+func TestDaskRelease_RejectsOld(t *testing.T) {
 	for release, accepted := range map[string]bool{
 		OldestDask:        true,
 		"2025.4.1":        true,
@@ -39,14 +39,14 @@ func TestOldReleasesOfDaskAreRefused(t *testing.T) {
 }
 
 // OldestDask must match the oldest release that the test suite runs against.
-func TestTheOldestReleaseIsTested(t *testing.T) {
+func TestDaskRelease_OldestIsTested(t *testing.T) {
 	b, err := os.ReadFile("../python/requirements-oldest.txt")
 	if err != nil || !strings.Contains(string(b), "\ndistributed=="+OldestDask+"\n") {
 		t.Errorf("sdk/python/requirements-oldest.txt has another release of distributed than %s: %v", OldestDask, err)
 	}
 }
 
-func TestVersionsOfPackagesAreRead(t *testing.T) {
+func TestDaskRelease_ParsesPackageVersions(t *testing.T) {
 	b, err := AppendValue(nil, map[string]any{"host": "h", "packages": map[string]any{"dask": "2026.1.0", "lz4": nil, "odd": 1}})
 	if err != nil {
 		t.Fatal(err)

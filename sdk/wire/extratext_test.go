@@ -2,7 +2,7 @@ package wire
 
 import "testing"
 
-func TestTextsAmongTheFiguresOfAWorkerArrive(t *testing.T) {
+func TestMetrics_ExtraStrings(t *testing.T) {
 	sent := Metrics{Extra: map[string]any{DiskProblem: "it is full", "number": 1}}
 	b, err := sent.MarshalMsg(nil)
 	if err != nil {

@@ -90,10 +90,10 @@ func resend(c *Conn, in Incoming) error {
 	}
 }
 
-// TestGoldenMessagesAreReencodedUnchanged checks that each vector survives a decode,
+// TestGolden_RoundTrip checks that each vector survives a decode,
 // encode and decode. If GDASK_GOLDEN_OUT is set, the bytes are saved so that
 // make_golden.py --check can verify them in Python.
-func TestGoldenMessagesAreReencodedUnchanged(t *testing.T) {
+func TestGolden_RoundTrip(t *testing.T) {
 	keep := os.Getenv("GDASK_GOLDEN_OUT")
 	for _, name := range goldenNames(t) {
 		t.Run(name, func(t *testing.T) {
@@ -149,7 +149,7 @@ func saveGolden(t *testing.T, dir, name string, b []byte) {
 	}
 }
 
-func TestGoldenHandshake(t *testing.T) {
+func TestGolden_Handshake(t *testing.T) {
 	raw := golden(t, "handshake")
 	c, _ := newMemoryConn(raw)
 	if err := c.readHandshake(); err != nil {
@@ -163,7 +163,7 @@ func TestGoldenHandshake(t *testing.T) {
 	}
 }
 
-func TestGoldenKeysAreCanonical(t *testing.T) {
+func TestGolden_CanonicalKeys(t *testing.T) {
 	keys := goldenIncoming(t, "keys").Msgs[0].(*ClientDesiresKeys).Keys
 	want := []Key{
 		StrKey("x"), StrKey(strings.Repeat("x", 31)), StrKey(strings.Repeat("x", 32)), StrKey(strings.Repeat("x", 300)),
@@ -191,7 +191,7 @@ func TestGoldenKeysAreCanonical(t *testing.T) {
 	}
 }
 
-func TestGoldenComputeTask(t *testing.T) {
+func TestGolden_ComputeTask(t *testing.T) {
 	in := goldenIncoming(t, "compute-task-buffers")
 	big := in.Msgs[0].(*ComputeTask)
 	small := in.Msgs[1].(*ComputeTask)
@@ -222,7 +222,7 @@ func lengths(frames [][]byte) []int {
 	return out
 }
 
-func TestGoldenTaskMessages(t *testing.T) {
+func TestGolden_TaskMessages(t *testing.T) {
 	fin := goldenIncoming(t, "task-finished").Msgs[0].(*TaskFinished)
 	if fin.Nbytes != 28 || fin.Typename != "int" || fin.Status != "OK" || fin.Thread.Text() != "140000000000000" ||
 		!reflect.DeepEqual(fin.StartStops, []StartStop{{"compute", 1.5, 2, "tcp://127.0.0.1:1"}}) {
@@ -240,7 +240,7 @@ func TestGoldenTaskMessages(t *testing.T) {
 	}
 }
 
-func TestGoldenClientBatch(t *testing.T) {
+func TestGolden_ClientBatch(t *testing.T) {
 	in := goldenIncoming(t, "client-batch")
 	g := in.Msgs[1].(*UpdateGraph)
 	if len(g.ExprSer.Frames) < 2 || len(g.Code.Frames) != 1 || len(g.Annotations.Frames) != 1 || len(g.SpanMetadata.Frames) != 1 {
@@ -261,7 +261,7 @@ func TestGoldenClientBatch(t *testing.T) {
 	}
 }
 
-func TestGoldenWorkerMessages(t *testing.T) {
+func TestGolden_WorkerMessages(t *testing.T) {
 	in := goldenIncoming(t, "register-worker")
 	w := in.Msgs[0].(*RegisterWorker)
 	if in.Reply || w.Name.Text() != "3" || w.MemoryLimit != 0 || w.NThreads != 2 || w.Resources == nil || len(w.Resources) != 0 {
@@ -283,7 +283,7 @@ func TestGoldenWorkerMessages(t *testing.T) {
 	}
 }
 
-func TestGoldenValues(t *testing.T) {
+func TestGolden_Values(t *testing.T) {
 	if s, ok := goldenIncoming(t, "ok").Raw.AsString(); !ok || s != "OK" {
 		t.Errorf("got %q", s)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/tinylib/msgp/msgp"
 )
 
-func TestVersionsAgreeOrRefuse(t *testing.T) {
+func TestHandshake_VersionNegotiation(t *testing.T) {
 	for name, c := range map[string]struct{ theirs, theirOldest, ours, ourOldest, want int }{
 		"the same":          {3, 1, 3, 1, 3},
 		"they are newer":    {5, 2, 3, 1, 3},
@@ -51,7 +51,7 @@ func handshakeWith(t *testing.T, version, oldest int) (*Conn, error) {
 	return NewConn(context.Background(), near, Settings{})
 }
 
-func TestPeersOfOtherVersionsAreRefusedInASentence(t *testing.T) {
+func TestHandshake_VersionMismatchError(t *testing.T) {
 	for _, c := range []struct {
 		version, oldest int
 		want            string

@@ -6,7 +6,7 @@ import (
 )
 
 // The expected names match dask.utils.key_split and distributed's task groups.
-func TestNamesOfKeys(t *testing.T) {
+func TestKey_Names(t *testing.T) {
 	long := strings.Repeat("n", 300)
 	for _, c := range []struct {
 		key           Key
@@ -56,7 +56,7 @@ func sameKeys(n int) []Key {
 	return r
 }
 
-func TestNamesOfBrokenKeysAreFound(t *testing.T) {
+func TestKey_MalformedNames(t *testing.T) {
 	for _, raw := range []string{
 		"\xa5ab", "\xd9", "\xd9\xff", "\xda\xff", "\xda\x00", "\x91", "\x91\xa5a", "\x92\xd9\x40a",
 		"\x91\xda\x01\x00a", "\xdc", "\xdc\x00\x01", "\xc4", "\xc4\x05a", "\xff",
@@ -67,7 +67,7 @@ func TestNamesOfBrokenKeysAreFound(t *testing.T) {
 	}
 }
 
-func TestKeysAsText(t *testing.T) {
+func TestKey_String(t *testing.T) {
 	for want, k := range map[string]Key{
 		"add-1":         StrKey("add-1"),
 		"('x', 0, 1.5)": TupleKey(StrKey("x"), IntKey(0), FloatKey(1.5)),

@@ -44,7 +44,7 @@ func roundTrip(t *testing.T, a, b *Conn, o Opaque) Opaque {
 }
 
 // Values of any size arrive intact, and older peers receive a form that they can read.
-func TestPeersGetLargeValuesInAFormThatTheyRead(t *testing.T) {
+func TestLargeValues_FormatPerPeer(t *testing.T) {
 	const text = "a text in a frame"
 	for name, title := range map[string]string{"small": "title", "large": strings.Repeat("t", minFramed)} {
 		value := listWithText(title, text)
@@ -70,7 +70,7 @@ func TestPeersGetLargeValuesInAFormThatTheyRead(t *testing.T) {
 
 // A message that was sent to a current peer can be resent to an older one, as happens
 // after a reconnect.
-func TestMessageIsSentAgainToAnOlderPeer(t *testing.T) {
+func TestLargeValues_ResentToOlderPeer(t *testing.T) {
 	m := &ComputeTask{Key: StrKey("a"), RunSpec: StringOpaque(strings.Repeat("x", minFramed))}
 	for _, peer := range []reader{readsAll, readsNumbers} {
 		a, b := tcpPair(t, Settings{})
@@ -89,7 +89,7 @@ func TestMessageIsSentAgainToAnOlderPeer(t *testing.T) {
 
 // The writer detects messages that the reader would reject. It sends nothing, and the
 // next message still arrives.
-func TestTooLargeMessageIsNotSent(t *testing.T) {
+func TestLargeValues_OversizedMessage(t *testing.T) {
 	limits := Limits{MaxHeaderBytes: 100 << 10, MaxFrameBytes: 1 << 20, MaxBytes: 3 << 20, MaxFrames: 100}
 	text := func(n int) Opaque { return StringOpaque(strings.Repeat("x", n)) }
 	for name, c := range map[string]struct {
@@ -123,7 +123,7 @@ func TestTooLargeMessageIsNotSent(t *testing.T) {
 	}
 }
 
-func TestBadFrameWithMsgpackIsRefused(t *testing.T) {
+func TestLargeValues_InvalidMsgpackFrame(t *testing.T) {
 	header := func(frames int) []byte { return msgp.AppendInt([]byte(framedHeader), frames) }
 	placeholder := []byte(serializedFirst)
 	for name, frames := range map[string][][]byte{
@@ -142,7 +142,7 @@ func TestBadFrameWithMsgpackIsRefused(t *testing.T) {
 }
 
 // This is a golden vector: future releases must be able to read it.
-func TestFormOfMsgpackInFrames(t *testing.T) {
+func TestLargeValues_MsgpackFrameFormat(t *testing.T) {
 	c, sent := newMemoryConn(nil)
 	c.ReadLargeValues()
 
@@ -162,7 +162,7 @@ func TestFormOfMsgpackInFrames(t *testing.T) {
 }
 
 // A value at the maximum depth that package task allows fits in every message.
-func TestDeeplyNestedValueArrives(t *testing.T) {
+func TestLargeValues_DeepNesting(t *testing.T) {
 	a, b := tcpPair(t, Settings{})
 	raw := append(bytes.Repeat([]byte{0x91}, 512), 1)
 	if got := roundTrip(t, a, b, Opaque{Raw: raw}); !bytes.Equal(got.Raw, raw) {

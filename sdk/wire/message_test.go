@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestNewRequestHoldsOpAndFields(t *testing.T) {
+func TestNewRequest_OpAndFields(t *testing.T) {
 	value := Opaque{
 		Raw:    []byte("\x81\xae__Serialized__\x00"),
 		Frames: [][]byte{[]byte("\x81\xaenum-sub-frames\x01"), []byte("data")},

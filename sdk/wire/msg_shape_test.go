@@ -41,7 +41,7 @@ func fieldNames(t *testing.T, m Msg) []string {
 
 // Python passes a message's fields to a function as keyword arguments, so any extra field
 // is an error.
-func TestMessagesToPythonHaveOnlyTheFieldsItKnows(t *testing.T) {
+func TestMessages_OnlyKnownFieldsForPython(t *testing.T) {
 	k := StrKey("k")
 	for _, c := range []struct {
 		m    Msg

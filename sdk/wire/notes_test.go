@@ -15,7 +15,7 @@ func withNotes(note string) []byte {
 	return msgp.AppendInt(AppendNote(b, note), 6)
 }
 
-func TestPeersThatKnowNoNotesGetTheValuesAlone(t *testing.T) {
+func TestNotes_OmittedIfUnsupported(t *testing.T) {
 	plain := []byte("\x92\x05\x81\xa1a\x06")
 	for _, note := range []string{"", "type:int8", strings.Repeat("n", 300), strings.Repeat("n", 1<<16)} {
 		noted := withNotes(note)
@@ -48,7 +48,7 @@ func TestPeersThatKnowNoNotesGetTheValuesAlone(t *testing.T) {
 
 // This is a golden vector: future releases and programs in other languages must be able
 // to read it.
-func TestFormOfNotes(t *testing.T) {
+func TestNotes_Format(t *testing.T) {
 	if got, want := string(withNotes("x")), "\x92\x81\xa7__Go__x\x05\x81\xa1a\x81\xa7__Go__x\x06"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}

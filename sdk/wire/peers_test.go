@@ -29,7 +29,7 @@ func (g *gate) Write(p []byte) (int, error) {
 
 // On an idle connection, a message is sent immediately and alone. Messages that queue up
 // behind it are sent as one batch.
-func TestStreamCoalescesWhatPilesUpWhileItWrites(t *testing.T) {
+func TestStream_CoalescesWrites(t *testing.T) {
 	g := &gate{writing: make(chan int), pass: make(chan struct{})}
 	g.in = nil
 	s := NewStream(NewPlainConn(g, Settings{}))
@@ -56,7 +56,7 @@ func TestStreamCoalescesWhatPilesUpWhileItWrites(t *testing.T) {
 	}
 }
 
-func TestStreamToFrozenReaderEndsWithTheWriteTimeout(t *testing.T) {
+func TestStream_WriteTimeout(t *testing.T) {
 	a, _ := tcpPair(t, Settings{WriteTimeout: 50 * time.Millisecond})
 	s := NewStream(a)
 
@@ -142,7 +142,7 @@ func (s *server) pool(t *testing.T) *Pool {
 	return p
 }
 
-func TestPoolUsesAConnectionAgainAfterAnswersFailuresAndData(t *testing.T) {
+func TestPool_ReusesConnections(t *testing.T) {
 	s := newServer(t, func(c *Conn, m Msg) bool {
 		switch m := m.(type) {
 		case *GetData:
@@ -178,7 +178,7 @@ func TestPoolUsesAConnectionAgainAfterAnswersFailuresAndData(t *testing.T) {
 	}
 }
 
-func TestPoolCallEndsWithItsContextWhenThePeerIsSilent(t *testing.T) {
+func TestPool_SilentPeerHonorsContext(t *testing.T) {
 	asked := make(chan struct{}, 1)
 	s := newServer(t, func(*Conn, Msg) bool {
 		asked <- struct{}{}
@@ -220,7 +220,7 @@ func (v *valueEnd) SendValue(x any) error {
 }
 func (v *valueEnd) RecvValue() (any, error) { return <-v.in, nil }
 
-func TestByReferencePassesTheMessagesThemselves(t *testing.T) {
+func TestByReference_SameMessages(t *testing.T) {
 	there := make(chan any, 4)
 	back := make(chan any, 4)
 	a, err := NewConn(t.Context(), &valueEnd{out: there, in: back}, Settings{})

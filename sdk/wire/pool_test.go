@@ -133,7 +133,7 @@ func withFakeTime(t *testing.T, f func(t *testing.T)) {
 	synctest.Test(t, f)
 }
 
-func TestPoolReplacesConnectionsThatDied(t *testing.T) {
+func TestPool_ReplacesDeadConnections(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		n := newNetwork(t, echo)
 		p := n.pool(t, 0)
@@ -159,7 +159,7 @@ func TestPoolReplacesConnectionsThatDied(t *testing.T) {
 
 // Retrying on a new connection would loop forever against a peer that always hangs up on
 // the request.
-func TestPoolDoesNotRepeatOnAFreshConnection(t *testing.T) {
+func TestPool_NoRetryOnFreshConnection(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		asked := 0
 		n := newNetwork(t, func(string, *Conn, Msg) bool {
@@ -172,7 +172,7 @@ func TestPoolDoesNotRepeatOnAFreshConnection(t *testing.T) {
 	})
 }
 
-func TestPoolLimitsConnectionsInUse(t *testing.T) {
+func TestPool_ActiveLimit(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		release := make(chan struct{})
 		n := newNetwork(t, func(a string, c *Conn, m Msg) bool {
@@ -209,7 +209,7 @@ func TestPoolLimitsConnectionsInUse(t *testing.T) {
 }
 
 // Descriptors must not accumulate as peers come and go.
-func TestPoolBoundsKeptConnections(t *testing.T) {
+func TestPool_IdleLimit(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		n := newNetwork(t, echo)
 		p := n.pool(t, 4)
@@ -230,7 +230,7 @@ func TestPoolBoundsKeptConnections(t *testing.T) {
 	})
 }
 
-func TestPoolGivesSlotsBackAfterFailures(t *testing.T) {
+func TestPool_FailureReleasesSlot(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		n := newNetwork(t, func(_ string, c *Conn, m Msg) bool {
 			switch m.Op() {
@@ -269,7 +269,7 @@ func TestPoolGivesSlotsBackAfterFailures(t *testing.T) {
 }
 
 // Close interrupts calls that are waiting for a slot, a connection, a handshake or a response.
-func TestPoolCloseEndsAllThatWaits(t *testing.T) {
+func TestPool_CloseUnblocksWaiters(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		n := newNetwork(t, func(string, *Conn, Msg) bool { return true })
 		p := n.pool(t, 3)
@@ -303,7 +303,7 @@ func TestPoolCloseEndsAllThatWaits(t *testing.T) {
 	})
 }
 
-func TestHandshakeWithAFrozenPeerIsBounded(t *testing.T) {
+func TestHandshake_FrozenPeer(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		n := newNetwork(t, echo)
 		start := time.Now()
@@ -316,7 +316,7 @@ func TestHandshakeWithAFrozenPeerIsBounded(t *testing.T) {
 
 // After a partial write, the peer would mistake the next message for the rest of the
 // previous one.
-func TestConnectionIsUnusableAfterAPartialWrite(t *testing.T) {
+func TestConn_UnusableAfterPartialWrite(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
@@ -349,7 +349,7 @@ func TestConnectionIsUnusableAfterAPartialWrite(t *testing.T) {
 	})
 }
 
-func TestStreamCloseIsBounded(t *testing.T) {
+func TestStream_BoundedClose(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()
@@ -372,7 +372,7 @@ func TestStreamCloseIsBounded(t *testing.T) {
 	})
 }
 
-func TestStreamAfterClose(t *testing.T) {
+func TestStream_AfterClose(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		c, m := newMemoryConn(nil)
 		s := NewStream(c)
@@ -395,7 +395,7 @@ func TestStreamAfterClose(t *testing.T) {
 	})
 }
 
-func TestStreamOfAPeerThatDoesNotReadIsGivenUp(t *testing.T) {
+func TestStream_DropsStalledPeer(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer far.Close()

@@ -6,7 +6,7 @@ import (
 	"unsafe"
 )
 
-func TestTheNamesOfAProgramShareTheirMemory(t *testing.T) {
+func TestProgram_NamesInterned(t *testing.T) {
 	id := strings.Repeat("0123456789abcdef", 4)
 	var got [2]ComputeTask
 	for i := range got {

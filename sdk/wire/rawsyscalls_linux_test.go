@@ -27,7 +27,7 @@ func socketPair(t *testing.T) (a, b *fileSocket) {
 	return client.files, server.files
 }
 
-func TestSmallWritesWaitForRoom(t *testing.T) {
+func TestRawSyscalls_WriteBlocksWhenFull(t *testing.T) {
 	a, b := socketPair(t)
 	sent := bytes.Repeat([]byte("0123456789abcdef"), maxRawCall/16)
 	written := make(chan error, 1)
@@ -48,7 +48,7 @@ func TestSmallWritesWaitForRoom(t *testing.T) {
 	}
 }
 
-func TestSmallReadsAndWritesEndAtDeadlinesAndClose(t *testing.T) {
+func TestRawSyscalls_DeadlinesAndClose(t *testing.T) {
 	a, b := socketPair(t)
 	ended := make(chan error, 1)
 	go func() {

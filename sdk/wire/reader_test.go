@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestTheAddressOfADashboardIsRecognised(t *testing.T) {
+func TestReader_DetectsDashboardAddress(t *testing.T) {
 	for _, text := range []string{"HTTP/1.1 400 Bad Request\r\n", "GET /status HTTP/1.1\r\n"} {
 		fr := frameReader{src: strings.NewReader(text), limits: Limits{}.withDefaults()}
 		if _, _, err := fr.next(); !errors.Is(err, errSpeaksHTTP) {
@@ -17,7 +17,7 @@ func TestTheAddressOfADashboardIsRecognised(t *testing.T) {
 }
 
 // Every byte of a frame is writable, and neither writing nor appending affects another frame.
-func TestMemoryOfFramesIsTheirOwn(t *testing.T) {
+func TestReader_FramesOwnMemory(t *testing.T) {
 	for _, n := range []int{0, 1, minRecycled - 1, minRecycled, minRecycled + 1, 3 << 20} {
 		a, b := memoryFor(t, n), memoryFor(t, n)
 		if len(a) != n || cap(a) != n {
@@ -50,7 +50,7 @@ func (r *numbered) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestFramesLargerThanTheFirstMemoryArriveWhole(t *testing.T) {
+func TestReader_GrowsForLargeFrames(t *testing.T) {
 	const n = readStep + 5<<20 + 1
 	fr := frameReader{src: new(numbered)}
 	f, err := fr.readFrame(n)

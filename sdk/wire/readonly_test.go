@@ -44,7 +44,7 @@ func admit(t *testing.T, accept func() net.Conn, s Settings, connect func(ctx co
 	return access, err
 }
 
-func TestTheReadOnlyTokenNeverGivesFullAccess(t *testing.T) {
+func TestReadOnlyToken_NoFullAccess(t *testing.T) {
 	shared := filepath.Join(t.TempDir(), "token")
 	if err := errors.Join(os.WriteFile(shared, []byte(readerToken.Token+"\n"), 0o600), os.Chmod(shared, 0o644)); err != nil {
 		t.Fatal(err)
@@ -81,7 +81,7 @@ func TestTheReadOnlyTokenNeverGivesFullAccess(t *testing.T) {
 	}
 }
 
-func TestOlderClientsProveTheReadOnlyTokenWithoutAnnouncingIt(t *testing.T) {
+func TestReadOnlyToken_OlderClients(t *testing.T) {
 	for admits, want := range map[bool]string{true: "read-only", false: "rejected"} {
 		client, server := connectTCP(t)
 		s := Settings{Access: fullToken.Access(), AdmitsReaders: admits}
@@ -99,7 +99,7 @@ func TestOlderClientsProveTheReadOnlyTokenWithoutAnnouncingIt(t *testing.T) {
 	}
 }
 
-func TestReadersNeedNoCertificate(t *testing.T) {
+func TestReadOnlyToken_NeedsNoCertificate(t *testing.T) {
 	certificates, err := security.Temporary()
 	if err != nil {
 		t.Fatal(err)

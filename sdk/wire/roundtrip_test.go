@@ -184,9 +184,9 @@ func variants(t *testing.T, empty func() any) map[string]any {
 	return out
 }
 
-// TestMessagesAreUnchangedByEncodingAndDecoding round-trips every variant of every
+// TestMessages_RoundTrip round-trips every variant of every
 // message, both alone and in a batch.
-func TestMessagesAreUnchangedByEncodingAndDecoding(t *testing.T) {
+func TestMessages_RoundTrip(t *testing.T) {
 	for _, op := range slices.Sorted(maps.Keys(ops)) {
 		for name, v := range variants(t, func() any { return ops[op]() }) {
 			m := v.(Msg)
@@ -215,7 +215,7 @@ func TestMessagesAreUnchangedByEncodingAndDecoding(t *testing.T) {
 	}
 }
 
-func TestRepliesAreUnchangedByEncodingAndDecoding(t *testing.T) {
+func TestReplies_RoundTrip(t *testing.T) {
 	for _, empty := range []func() any{
 		func() any { return new(RegisterWorkerReply) }, func() any { return new(HeartbeatReply) },
 		func() any { return new(GetDataReply) }, func() any { return new(UpdateDataReply) }, func() any { return new(Failure) },
@@ -279,7 +279,7 @@ func mapOf(names []string, values [][]byte) []byte {
 }
 
 // Any unset field may be None, fields may appear in any order, and unknown fields are ignored.
-func TestFieldsThatPythonLeavesUnset(t *testing.T) {
+func TestMessages_UnsetPythonFields(t *testing.T) {
 	for _, op := range slices.Sorted(maps.Keys(ops)) {
 		m := ops[op]()
 		(&filler{n: 3}).fill(t, reflect.ValueOf(m).Elem())
@@ -311,9 +311,9 @@ func TestFieldsThatPythonLeavesUnset(t *testing.T) {
 	}
 }
 
-// TestFieldsOfTheWrongType checks that mistyped fields and truncated messages cause
+// TestMessages_WrongFieldTypes checks that mistyped fields and truncated messages cause
 // errors, never panics.
-func TestFieldsOfTheWrongType(t *testing.T) {
+func TestMessages_WrongFieldTypes(t *testing.T) {
 	for _, op := range slices.Sorted(maps.Keys(ops)) {
 		m := ops[op]()
 		(&filler{n: 3}).fill(t, reflect.ValueOf(m).Elem())
@@ -336,9 +336,9 @@ func TestFieldsOfTheWrongType(t *testing.T) {
 	}
 }
 
-// TestUnknownMessagesStayAsTheyAre checks that unknown messages are preserved byte for
+// TestMessages_UnknownPreserved checks that unknown messages are preserved byte for
 // byte, including their frames, regardless of the peer's encoding and field order.
-func TestUnknownMessagesStayAsTheyAre(t *testing.T) {
+func TestMessages_UnknownPreserved(t *testing.T) {
 	mark := append([]byte{0x81, 0xae}, serializedMark...)
 	header := append([]byte("\x81\xae"), "num-sub-frames\x01"...)
 	for name, k := range map[string]struct {
@@ -387,7 +387,7 @@ func rawMessage(body []byte, frames ...[]byte) []byte {
 
 // Allocation must be proportional to the bytes received, not to the lengths that a
 // message declares.
-func TestSmallMessagesStaySmall(t *testing.T) {
+func TestMessages_CompactSize(t *testing.T) {
 	const n = 1 << 18
 	list := func(item byte) []byte {
 		return append([]byte{0xdd, 0, n >> 16, 0, 0}, bytes.Repeat([]byte{item}, n)...)

@@ -39,7 +39,7 @@ func startAgain(t *testing.T, variable, value string) *exec.Cmd {
 
 // The owner of a value is killed while another process is reading it. The reader keeps
 // the value, and the memory is freed once the reader drops it.
-func TestValuesOutliveTheirOwner(t *testing.T) {
+func TestSharedFrames_OutliveOwner(t *testing.T) {
 	value := bytes.Repeat([]byte("0123456789abcdef"), 1<<19)
 	if socket := os.Getenv("WIRE_OWNER"); socket != "" {
 		nc, err := new(net.Dialer).DialContext(t.Context(), "unix", socket)
@@ -124,7 +124,7 @@ func countFiles(t *testing.T) (n int) {
 }
 
 // The sender is killed after the descriptors and part of a message have arrived.
-func TestFilesOfHalfAMessageAreClosed(t *testing.T) {
+func TestSharedFrames_PartialMessageClosesFiles(t *testing.T) {
 	value, err := sharedmemory.Copy(bytes.Repeat([]byte("0123456789abcdef"), 1<<16))
 	if err != nil {
 		t.Fatal(err)
@@ -160,9 +160,9 @@ func TestFilesOfHalfAMessageAreClosed(t *testing.T) {
 	}
 }
 
-// TestValuesArriveBeyondTheLimitOfFiles runs in a subprocess that is limited to a few
+// TestSharedFrames_BeyondFileLimit runs in a subprocess that is limited to a few
 // descriptors and 16 segments.
-func TestValuesArriveBeyondTheLimitOfFiles(t *testing.T) {
+func TestSharedFrames_BeyondFileLimit(t *testing.T) {
 	if os.Getenv("WIRE_FEW_FILES") == "" {
 		if err := startAgain(t, "WIRE_FEW_FILES", "1").Wait(); err != nil {
 			t.Fatal(err)

@@ -66,7 +66,7 @@ func serialized(frames ...[]byte) Opaque {
 	return Opaque{Raw: []byte(serializedFirst), Frames: append([][]byte{append(header, byte(len(frames)))}, frames...)}
 }
 
-func TestLargeFramesAreMappedOnOneMachine(t *testing.T) {
+func TestSharedFrames_MappedOnSameHost(t *testing.T) {
 	large := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
 	shared, err := sharedmemory.Copy(large)
 	if err != nil {
@@ -121,7 +121,7 @@ func sendAndCompare(t *testing.T, from, to *Conn, frames ...[]byte) {
 }
 
 // The kernel rejects descriptors if too many are in flight or one is invalid.
-func TestFramesAreSentWhenTheirFilesCannotBe(t *testing.T) {
+func TestSharedFrames_FallBackToCopy(t *testing.T) {
 	client, server := connect(t, "unix", filepath.Join(t.TempDir(), "s"))
 	large := bytes.Repeat([]byte("0123456789abcdef"), 1<<16)
 	w := client.writer
@@ -170,7 +170,7 @@ func TestFramesAreSentWhenTheirFilesCannotBe(t *testing.T) {
 
 // A peer that sends descriptors without messages is disconnected before it can exhaust
 // this process's descriptors.
-func TestFilesWithoutMessagesAreBounded(t *testing.T) {
+func TestSharedFrames_BoundUnclaimedFiles(t *testing.T) {
 	client, server := connect(t, "unix", filepath.Join(t.TempDir(), "s"))
 	null, err := unix.Open("/dev/null", unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
@@ -199,9 +199,9 @@ func TestFilesWithoutMessagesAreBounded(t *testing.T) {
 	_ = server.Close()
 }
 
-// TestValuesArriveWhenNoFileCanBeOpened runs in a subprocess that exhausts its file
+// TestSharedFrames_NoFreeDescriptors runs in a subprocess that exhausts its file
 // descriptor limit.
-func TestValuesArriveWhenNoFileCanBeOpened(t *testing.T) {
+func TestSharedFrames_NoFreeDescriptors(t *testing.T) {
 	if os.Getenv("WIRE_WITHOUT_FILES") == "" {
 		c := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
 		c.Env = append(os.Environ(), "WIRE_WITHOUT_FILES=1")
@@ -294,7 +294,7 @@ func TestValuesArriveWhenNoFileCanBeOpened(t *testing.T) {
 
 // Callers must be able to distinguish a write error from an encoding error, which leaves
 // the connection usable.
-func TestMessagesToClosedPeersFailWithAWriteError(t *testing.T) {
+func TestSharedFrames_ClosedPeer(t *testing.T) {
 	for network, address := range map[string]string{"tcp": "127.0.0.1:0", "unix": filepath.Join(t.TempDir(), "s")} {
 		client, server := connect(t, network, address)
 		if err := client.SendValue(func() {}); err == nil || isWriteError(err) {

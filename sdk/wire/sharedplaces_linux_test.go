@@ -12,7 +12,7 @@ import (
 )
 
 // A peer can send any location. Only ranges within its file are read.
-func TestPlacesOutsideOfSharedMemoryAreRefused(t *testing.T) {
+func TestSharedFrames_OutOfBounds(t *testing.T) {
 	value, err := sharedmemory.Copy(make([]byte, MinShared))
 	if err != nil {
 		t.Fatal(err)

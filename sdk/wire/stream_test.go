@@ -33,7 +33,7 @@ func (c *failingConn) Close() error {
 // A peer may close its connection after sending a final message. That message must still
 // be readable even if a write to the peer fails first. Any other write error closes the
 // connection, which also stops the reader.
-func TestLastMessagesAreReadAfterAFailedWrite(t *testing.T) {
+func TestStream_DrainsAfterFailedWrite(t *testing.T) {
 	said, m := newMemoryConn(nil)
 	if err := said.SendBatch([]Msg{&CloseClient{}}); err != nil {
 		t.Fatal(err)

@@ -2,7 +2,7 @@ package worker
 
 import "testing"
 
-func TestDescriptionOfAClass(t *testing.T) {
+func TestClass_Description(t *testing.T) {
 	d := New[struct{}]("c", nil, Version("1.2.3"), Capabilities("spill")).Describe()
 	if d.Version != "1.2.3" || d.Kind != "worker" || d.Name != "c" || d.Capabilities[0] != "spill" || d.Runtimes[0] != "go" {
 		t.Errorf("described as %+v", d)

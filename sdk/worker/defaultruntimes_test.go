@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestWhichClassesOfferPythonAndCommands(t *testing.T) {
+func TestRuntimes_DefaultsByClass(t *testing.T) {
 	isolating := func(*struct{}) (Executor, error) { return gpuExecutor{}, nil }
 	unconfigured := func(*gpuExecutor) (Executor, error) { return nil, errors.New("missing image") }
 	opaque := func(*struct{}) (Executor, error) { panic("missing image") }
@@ -38,7 +38,7 @@ func TestWhichClassesOfferPythonAndCommands(t *testing.T) {
 	}
 }
 
-func TestAWorkerOffersOnlyTheRuntimesItIsLimitedTo(t *testing.T) {
+func TestRuntimes_Restricted(t *testing.T) {
 	s := newScheduler(t)
 	class := New[struct{}]("c", nil)
 
@@ -64,7 +64,7 @@ func (e *identified) Setup(ctx context.Context) error {
 	return nil
 }
 
-func TestSetupLearnsWhichWorkerItIs(t *testing.T) {
+func TestSetup_WorkerIdentity(t *testing.T) {
 	e := &identified{}
 	logger := hclog.NewNullLogger().Named("mine")
 	class := New("c", func(*struct{}) (Executor, error) { return e, nil }, Logger(logger))

@@ -48,7 +48,7 @@ func restore(t *testing.T, data []byte) (hosted *HostedValue, value any) {
 	return hosted, value
 }
 
-func TestResultsAreRestoredUnchanged(t *testing.T) {
+func TestResult_RoundTrip(t *testing.T) {
 	for _, want := range []any{
 		nil, (*savedOrder)(nil), 7, int8(7), []int{}, []int(nil), savedOrder{"tea", uint16(3)}, []any{&savedOrder{}, float32(1)},
 		netip.MustParseAddr("10.0.0.1"), slices.Repeat([]float64{1.5}, 1<<17), strings.Repeat("x", 1<<20),
@@ -71,7 +71,7 @@ func TestResultsAreRestoredUnchanged(t *testing.T) {
 	}
 }
 
-func TestValuesThatWouldChangeAreNotMarshaled(t *testing.T) {
+func TestResult_RejectsLossy(t *testing.T) {
 	for _, value := range []any{make(chan int), struct{ hidden int }{1}} {
 		if _, err := (Result{value}).MarshalBinary(); err == nil ||
 			!strings.Contains(err.Error(), "cannot marshal result of type") {
@@ -80,7 +80,7 @@ func TestValuesThatWouldChangeAreNotMarshaled(t *testing.T) {
 	}
 }
 
-func TestCorruptResultsAreRejected(t *testing.T) {
+func TestResult_RejectsCorrupt(t *testing.T) {
 	data := marshal(t, savedOrder{"tea", 1})
 	for i := range data {
 		changed := bytes.Clone(data)
@@ -98,7 +98,7 @@ func TestCorruptResultsAreRejected(t *testing.T) {
 }
 
 // The samples were written by the first release of the format, and must never be regenerated.
-func TestStoredResultsStayReadable(t *testing.T) {
+func TestResult_StableFormat(t *testing.T) {
 	for name, c := range map[string]struct {
 		typ   string
 		value any
@@ -118,7 +118,7 @@ func TestStoredResultsStayReadable(t *testing.T) {
 	}
 }
 
-func TestFunctionsOfTheClassHaveFingerprints(t *testing.T) {
+func TestFingerprint_ClassFunctions(t *testing.T) {
 	s := newScheduler(t)
 	reg := task.NewRegistry()
 	e := newRecordingExecutor()

@@ -97,7 +97,7 @@ func assignment(t *testing.T, key string, f *task.Function, args ...any) *wire.C
 	return &wire.ComputeTask{Key: wire.StrKey(key), RunID: 1, Runtime: "go", RunSpec: o}
 }
 
-func TestExecutorIsCalledInTheDocumentedOrder(t *testing.T) {
+func TestExecutor_CallOrder(t *testing.T) {
 	s := newScheduler(t)
 	e := newRecordingExecutor()
 	reg, f := registry(t, "f", func(a int) int { return a + 1 })
@@ -141,7 +141,7 @@ func TestExecutorIsCalledInTheDocumentedOrder(t *testing.T) {
 	}
 }
 
-func TestWatchYieldsEachStatus(t *testing.T) {
+func TestWatch_YieldsEachStatus(t *testing.T) {
 	s := newScheduler(t)
 	r := s.start(New[struct{}]("plain", nil), StartOptions{})
 	ss := s.NextSession()
@@ -171,7 +171,7 @@ func TestWatchYieldsEachStatus(t *testing.T) {
 	}
 }
 
-func TestWatchEndsWithItsContext(t *testing.T) {
+func TestWatch_ContextDone(t *testing.T) {
 	r := newScheduler(t).start(New[struct{}]("plain", nil), StartOptions{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -186,7 +186,7 @@ func TestWatchEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestFailedStartCleansUp(t *testing.T) {
+func TestStart_CleansUpOnFailure(t *testing.T) {
 	bad := func() error { return errors.New("on purpose") }
 	for name, k := range map[string]struct {
 		failing, refuse, calls string
@@ -213,7 +213,7 @@ func TestFailedStartCleansUp(t *testing.T) {
 	}
 }
 
-func TestPanicsOfTheExecutorDoNotEndTheProcess(t *testing.T) {
+func TestExecutor_RecoversPanics(t *testing.T) {
 	s := newScheduler(t)
 	e := newRecordingExecutor()
 	boom := func() error { panic("hook") }
@@ -235,7 +235,7 @@ func TestPanicsOfTheExecutorDoNotEndTheProcess(t *testing.T) {
 	}
 }
 
-func TestExecutorSeesTheTaskAndItsWorker(t *testing.T) {
+func TestExecutor_SeesTaskAndWorker(t *testing.T) {
 	s := newScheduler(t)
 	e := newRecordingExecutor()
 	reg, f := registry(t, "f", func(ctx context.Context, a int, b string) string {
@@ -295,7 +295,7 @@ func TestExecutorSeesTheTaskAndItsWorker(t *testing.T) {
 }
 
 // Otherwise the client would mistake it for the zero value of the result type.
-func TestAnEmptyResultIsAnError(t *testing.T) {
+func TestExecutor_EmptyResult(t *testing.T) {
 	s := newScheduler(t)
 	e := newRecordingExecutor()
 	reg, number := registry(t, "number", func() int { return 7 })
@@ -332,7 +332,7 @@ func TestAnEmptyResultIsAnError(t *testing.T) {
 }
 
 // gdask may do these concurrently.
-func TestLoggerCanBeSetWhileWorkersStart(t *testing.T) {
+func TestLogger_SetDuringStart(t *testing.T) {
 	s := newScheduler(t)
 	c := New[struct{}]("plain", nil)
 	var wg sync.WaitGroup
@@ -364,7 +364,7 @@ func (gpuExecutor) ProgramCommand(c *exec.Cmd) error {
 	return nil
 }
 
-func TestExecutorsChangeTheCommandOfPrograms(t *testing.T) {
+func TestExecutor_ChangesProgramCommand(t *testing.T) {
 	c := New[struct{}]("c", nil)
 	if s := c.settings(StartOptions{}, newRecordingExecutor()); s.ProgramCommand != nil {
 		t.Error("an executor changes the command without the method for it")
@@ -377,7 +377,7 @@ func TestExecutorsChangeTheCommandOfPrograms(t *testing.T) {
 	}
 }
 
-func TestAWorkerWithoutItsPreloadDoesNotStart(t *testing.T) {
+func TestStart_MissingPreload(t *testing.T) {
 	t.Setenv("GDASK_PYTHON", "/no/such/python")
 	o := StartOptions{
 		Scheduler: newScheduler(t).Address,
@@ -393,7 +393,7 @@ func TestAWorkerWithoutItsPreloadDoesNotStart(t *testing.T) {
 }
 
 // The class's own functions receive assigned values just as functions in a program host do.
-func TestFunctionsOfTheClassGetWhatItHasForThem(t *testing.T) {
+func TestClass_PassesValuesToFunctions(t *testing.T) {
 	s := newScheduler(t)
 	e := newRecordingExecutor()
 	reg, f := registry(t, "f", func(ctx context.Context) string { return FromContext(ctx).Assigned()["gpu"] })
@@ -428,7 +428,7 @@ func (measured) Metrics(context.Context) []Metric {
 	return []Metric{{Name: "hits_total", Value: 7, Labels: map[string]string{"gpu": "0"}}}
 }
 
-func TestMetricsOfTheExecutorAreInHeartbeats(t *testing.T) {
+func TestExecutor_MetricsInHeartbeats(t *testing.T) {
 	s := newScheduler(t)
 	s.start(New("measured", func(*struct{}) (Executor, error) { return measured{newRecordingExecutor()}, nil }), StartOptions{})
 	m := s.NextHeartbeat()

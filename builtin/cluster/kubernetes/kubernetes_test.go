@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-func TestMistakesInTheConfigurationAreFound(t *testing.T) {
+func TestConfig_Invalid(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"image": "gdask", "pod": {"spec": {"nodeSelector": {"a.b/c": "d"}}}}`: "",
 		`{"pools": {"gpu": {"image": "gdask"}}}`:                                "",
@@ -32,7 +32,7 @@ func TestMistakesInTheConfigurationAreFound(t *testing.T) {
 	}
 }
 
-// gpuPod is the manifest that TestWhatIsSubmitted expects.
+// gpuPod is the manifest that TestSubmit_PodManifest expects.
 const gpuPod = `{
   "apiVersion": "v1",
   "kind": "Pod",
@@ -112,7 +112,7 @@ const gpuPod = `{
   }
 }`
 
-func TestWhatIsSubmitted(t *testing.T) {
+func TestSubmit_PodManifest(t *testing.T) {
 	var c config
 	if err := json.Unmarshal([]byte(`{
 		"image": "gdask:1",
@@ -164,7 +164,7 @@ func parsePod(t *testing.T, text string) pod {
 	return p
 }
 
-func TestStatesOfPods(t *testing.T) {
+func TestPodStatus_States(t *testing.T) {
 	now := time.Date(2026, 1, 2, 3, 0, 0, 0, time.UTC)
 	type status = clustermanager.JobStatus
 	const worker = `"containerStatuses": [{"name": "proxy", "state": {"running": {}}}, {"name": "worker", "state": `
@@ -247,7 +247,7 @@ func TestStatesOfPods(t *testing.T) {
 
 // Tasks are blamed for their own worker's usage, not for other pods on the node. The
 // messages come from the kubelet.
-func TestWhoIsBlamedForEvictions(t *testing.T) {
+func TestPodStatus_EvictionCause(t *testing.T) {
 	const low = "The node was low on resource: "
 	for message, want := range map[string]clustermanager.Cause{
 		`Container worker exceeded its local ephemeral storage limit "1Gi". `:           clustermanager.Failed,
@@ -290,7 +290,7 @@ func TestWhoIsBlamedForEvictions(t *testing.T) {
 }
 
 // Lists may arrive out of order.
-func TestJobsWhosePodsAreGoneHaveEnded(t *testing.T) {
+func TestList_MissingPodFinishesJob(t *testing.T) {
 	s := poolState{jobs: map[string]*knownJob{}}
 	start := time.Now()
 	at := func(seconds int) time.Time { return start.Add(time.Duration(seconds) * time.Second) }
@@ -318,7 +318,7 @@ func TestJobsWhosePodsAreGoneHaveEnded(t *testing.T) {
 	}
 }
 
-func TestWhatKilledClustersLeaveIsRemoved(t *testing.T) {
+func TestCleanup_AfterKilledCluster(t *testing.T) {
 	now := time.Date(2026, 1, 3, 0, 0, 0, 0, time.UTC)
 	var pods []pod
 	for name, text := range map[string]string{
@@ -344,7 +344,7 @@ func TestWhatKilledClustersLeaveIsRemoved(t *testing.T) {
 	}
 }
 
-func TestMergingPods(t *testing.T) {
+func TestPod_Merge(t *testing.T) {
 	for _, c := range [][3]string{
 		{`{"a": {"b": 1, "c": 2}}`, `{"a": {"b": 3, "c": null}}`, `{"a":{"b":3}}`},
 		{`{"args": ["a"]}`, `{"args": ["b"]}`, `{"args":["b"]}`},

@@ -104,7 +104,7 @@ func areAll(state clustermanager.JobState) func(jobs []clustermanager.JobStatus)
 }
 
 // The tests share one cluster because it takes several seconds to start.
-func TestWithKubernetes(t *testing.T) {
+func TestManager_RealCluster(t *testing.T) {
 	c := kubernetestest.Start(t, 2)
 	for name, test := range map[string]func(t *testing.T, c *kubernetestest.Cluster, m *manager){
 		"jobs are started once and ended":           testJobsAreStartedOnceAndEnded,

@@ -84,7 +84,7 @@ func haveEnded(jobs []clustermanager.JobStatus) bool {
 }
 
 // Several pools make concurrent calls, and some calls are repeated.
-func TestJobsAreStartedOnceAndEnded(t *testing.T) {
+func TestManager_StartsOnceAndCancels(t *testing.T) {
 	slurmtest.EachRelease(t, testJobsAreStartedOnceAndEnded)
 }
 
@@ -178,7 +178,7 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 }
 
 // The test cluster does not accept this many jobs in one submission.
-func TestManyJobsStartTogether(t *testing.T) { slurmtest.EachRelease(t, testManyJobsStartTogether) }
+func TestManager_ManyJobs(t *testing.T) { slurmtest.EachRelease(t, testManyJobsStartTogether) }
 
 func testManyJobsStartTogether(t *testing.T) {
 	slurmtest.Start(t, 4, "MaxArraySize=8")
@@ -215,7 +215,7 @@ func testManyJobsStartTogether(t *testing.T) {
 	}
 }
 
-func TestHowJobsEnd(t *testing.T) { slurmtest.EachRelease(t, testHowJobsEnd) }
+func TestManager_ExitCauses(t *testing.T) { slurmtest.EachRelease(t, testHowJobsEnd) }
 
 func testHowJobsEnd(t *testing.T) {
 	c := slurmtest.Start(t, 4)
@@ -266,7 +266,7 @@ func testHowJobsEnd(t *testing.T) {
 	}
 }
 
-func TestOutputThatCannotBeWrittenIsExplained(t *testing.T) {
+func TestManager_UnwritableOutput(t *testing.T) {
 	slurmtest.EachRelease(t, func(t *testing.T) {
 		c := slurmtest.Start(t, 1)
 		m := newTestManager(t, config{jobSettings: jobSettings{Options: []string{"--hold"}}})
@@ -288,7 +288,7 @@ func TestOutputThatCannotBeWrittenIsExplained(t *testing.T) {
 
 // Slurm's post-job cleanup can take a long time, and hides the job's final state until it
 // finishes.
-func TestTheCauseIsKnownBeforeTheNodeIsCleanedUp(t *testing.T) {
+func TestManager_CauseKnownDuringEpilog(t *testing.T) {
 	slurmtest.EachRelease(t, func(t *testing.T) {
 		dir := t.TempDir()
 		busy := filepath.Join(dir, "busy")
@@ -346,7 +346,7 @@ func TestTheCauseIsKnownBeforeTheNodeIsCleanedUp(t *testing.T) {
 	})
 }
 
-func TestSlurmAcceptsOptionsOfTheUserBesideThoseOfGdask(t *testing.T) {
+func TestManager_UserOptions(t *testing.T) {
 	c := slurmtest.Start(t, 1)
 	pool := newPool("exec sleep 1000")
 	pool.TimeLimit = time.Hour
@@ -381,7 +381,7 @@ func TestSlurmAcceptsOptionsOfTheUserBesideThoseOfGdask(t *testing.T) {
 }
 
 // An abandoned call may still have reached the controller.
-func TestAControllerThatHangsStartsNoJobTwice(t *testing.T) {
+func TestManager_HungControllerNoDuplicates(t *testing.T) {
 	slurmtest.EachRelease(t, testAControllerThatHangsStartsNoJobTwice)
 }
 
@@ -421,7 +421,7 @@ func testAControllerThatHangsStartsNoJobTwice(t *testing.T) {
 }
 
 // Slurm jobs are visible to all users.
-func TestSecretsAreInNoPlaceThatOthersSee(t *testing.T) {
+func TestManager_HidesSecrets(t *testing.T) {
 	c := slurmtest.Start(t, 1)
 	m := newTestManager(t, config{})
 	secret := strings.Repeat("hush'\" \n", 10_000)

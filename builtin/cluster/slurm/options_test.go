@@ -13,7 +13,7 @@ import (
 )
 
 // sbatch rejects some combinations, such as --mem with --mem-per-cpu.
-func TestOptionsOfTheUserReplaceThoseOfTheSameKind(t *testing.T) {
+func TestOptions_UserOverrides(t *testing.T) {
 	const tasks, cpus, memory, limit, partition = "--ntasks=1", "--cpus-per-task=4", "--mem=2253M", "--time=60", "--partition=main"
 	for name, c := range map[string]struct {
 		settings  jobSettings
@@ -86,7 +86,7 @@ func TestOptionsOfTheUserReplaceThoseOfTheSameKind(t *testing.T) {
 	}
 }
 
-func TestOptionsWithoutWhichJobsWouldBeLostAreRefusedInAllForms(t *testing.T) {
+func TestOptions_RejectsReserved(t *testing.T) {
 	for _, o := range []string{"--array=1-3", "-a1-3", "--arr 1-3", "-oout", "-Qo out", "--err=x", "--job=mine",
 		"-Jmine", "--export=NONE", "--export-file=x", "-W", "-HW", "--wrap=true", "--requeue"} {
 		c := config{jobSettings: jobSettings{Options: []string{o}}}
@@ -129,7 +129,7 @@ true`,
 	"scancel": `[ "$*" = "--quiet 7" ] && rm "$SITE/${SLURM_CLUSTERS:-here}"`,
 }
 
-func TestJobsAreFoundOnTheClusterThatTheUserHasChosen(t *testing.T) {
+func TestOptions_SelectCluster(t *testing.T) {
 	for name, c := range map[string]struct {
 		options   []string
 		variables map[string]string

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/clustermanager"
 )
 
-func TestMistakesInTheConfigurationAreFound(t *testing.T) {
+func TestConfig_Invalid(t *testing.T) {
 	for text, want := range map[string]string{
 		`{}`: "",
 		`{"partition": "main", "options": ["--gres=gpu:1", "-A physics", "--comment=a b"], "pools": {"gpu": {"prologue": ["module load cuda"]}}}`: "",
@@ -30,7 +30,7 @@ func TestMistakesInTheConfigurationAreFound(t *testing.T) {
 	}
 }
 
-func TestWhatIsSubmitted(t *testing.T) {
+func TestSubmit_Script(t *testing.T) {
 	c := config{
 		jobSettings: jobSettings{
 			Partition: "main",
@@ -84,7 +84,7 @@ SCRIPT
 	}
 }
 
-func TestOnlyVariablesThatMeanSomethingElsewhereReachTheJob(t *testing.T) {
+func TestSubmit_FiltersEnvironment(t *testing.T) {
 	parent := []string{"HOME=/home/me", "TMPDIR=/tmp/1", "SLURM_JOB_ID=1", "SLURM_CONF=/etc/slurm.conf",
 		"SBATCH_ACCOUNT=physics", "SBATCH_WAIT=1", "SSH_TTY=1", "GDASK_TOKEN=x"}
 	got := strings.Join(jobEnvironment(parent, map[string]string{"A": "b"}), " ")
@@ -93,7 +93,7 @@ func TestOnlyVariablesThatMeanSomethingElsewhereReachTheJob(t *testing.T) {
 	}
 }
 
-func TestArraysKeepTheIDsOfJobs(t *testing.T) {
+func TestSubmit_ArraysKeepJobIDs(t *testing.T) {
 	jobs := make([]clustermanager.Job, 0, 8)
 	for _, id := range []string{"job-9", "job-10", "job-12", "job-1010", "gpu-1", "x", "007", "008"} {
 		jobs = append(jobs, clustermanager.Job{ID: id})
@@ -116,7 +116,7 @@ func TestArraysKeepTheIDsOfJobs(t *testing.T) {
 	}
 }
 
-func TestStatesOfJobs(t *testing.T) {
+func TestJobStatus_States(t *testing.T) {
 	now := time.Unix(1000, 0)
 	for line, want := range map[string]clustermanager.JobStatus{
 		"12|PENDING|0|N/A|n/a|Resources|p.job-5|": {State: clustermanager.Queued, Reason: "Slurm job 12: Resources"},
@@ -206,7 +206,7 @@ func TestStatesOfJobs(t *testing.T) {
 }
 
 // Each case has the squeue output for Slurm 22.05 and earlier, and for 23.02 and later.
-func TestEndsOfJobsAreUnderstoodInAllReleases(t *testing.T) {
+func TestJobStatus_ExitsAcrossReleases(t *testing.T) {
 	const cannotRun, cannotWrite = "set executable", "set log-directory"
 	for lines, want := range map[[2]string]clustermanager.JobStatus{
 		{"COMPLETED|0|900|n1|None", "COMPLETED|0:0|900|n1|None"}:                   {Cause: clustermanager.Succeeded},
@@ -274,7 +274,7 @@ func TestEndsOfJobsAreUnderstoodInAllReleases(t *testing.T) {
 	}
 }
 
-func TestClosedPartitionsAndTooShortOnesAreFound(t *testing.T) {
+func TestPartition_ClosedOrTooShort(t *testing.T) {
 	for _, c := range []struct{ state, limit, want string }{
 		{"up", "infinite", ""}, {"up", "2-00:00:00", ""}, {"up", "1:30:00", "allows at most 1h30m0s"},
 		{"up", "30:00", "allows at most 30m0s"}, {"drain", "infinite", "unavailable (drain)"},
@@ -287,7 +287,7 @@ func TestClosedPartitionsAndTooShortOnesAreFound(t *testing.T) {
 }
 
 // Binaries built by "go run" exist only on this machine.
-func TestProgramsInTemporaryDirectoriesAreCopied(t *testing.T) {
+func TestProgram_CopiedFromTempDir(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -309,7 +309,7 @@ func TestProgramsInTemporaryDirectoriesAreCopied(t *testing.T) {
 	}
 }
 
-func TestOldOutputIsRemoved(t *testing.T) {
+func TestLogs_RemovesOld(t *testing.T) {
 	dir := t.TempDir()
 	now := time.Now()
 	old := now.Add(-maxLogAge - time.Hour)
@@ -338,7 +338,7 @@ func TestOldOutputIsRemoved(t *testing.T) {
 	}
 }
 
-func TestOutputThatSaysNothingIsRemovedAtTheEnd(t *testing.T) {
+func TestLogs_RemovesEmpty(t *testing.T) {
 	m, err := newManager(&config{LogDirectory: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)

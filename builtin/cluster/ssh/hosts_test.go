@@ -22,7 +22,7 @@ import (
 )
 
 // Jobs go to the host with the fewest, and a host listed twice gets twice as many.
-func TestJobsAreSpreadOverHosts(t *testing.T) {
+func TestHosts_SpreadJobs(t *testing.T) {
 	now := time.Now()
 	a, b, c := newHost("a"), newHost("b"), newHost("c")
 	hosts := []*host{a, b, a, c}
@@ -53,7 +53,7 @@ func TestJobsAreSpreadOverHosts(t *testing.T) {
 	}
 }
 
-func TestPoolsCanHaveHostsOfTheirOwn(t *testing.T) {
+func TestHosts_PerPool(t *testing.T) {
 	c := config{
 		jobSettings: jobSettings{Hosts: []string{"a"}, Executable: "gdask"},
 		Pools:       map[string]jobSettings{"gpu": {Hosts: []string{"b"}}, "arm": {Executable: "gdask-arm"}},
@@ -75,7 +75,7 @@ func TestPoolsCanHaveHostsOfTheirOwn(t *testing.T) {
 	}
 }
 
-func TestHostsAreReadAsPeopleWriteThem(t *testing.T) {
+func TestHosts_Parse(t *testing.T) {
 	for in, want := range map[string]string{
 		"node1":              "node1",
 		"Node1":              "Node1",
@@ -103,7 +103,7 @@ func TestHostsAreReadAsPeopleWriteThem(t *testing.T) {
 }
 
 // ssh accepts only host names and IPv4 addresses in URLs.
-func TestSSHAcceptsAllHostsThatUsersCanGive(t *testing.T) {
+func TestHosts_AcceptedBySSH(t *testing.T) {
 	for host, want := range map[string]string{
 		"node1":              "node1 22",
 		"node1:2222":         "node1 2222",
@@ -132,7 +132,7 @@ func TestSSHAcceptsAllHostsThatUsersCanGive(t *testing.T) {
 	}
 }
 
-func TestWhatSSHSaysGetsAdvice(t *testing.T) {
+func TestSSHError_Advice(t *testing.T) {
 	for _, c := range []struct {
 		host string
 		said sshError
@@ -156,7 +156,7 @@ func TestWhatSSHSaysGetsAdvice(t *testing.T) {
 	}
 }
 
-func TestProgramsForOtherPlatformsAreNamed(t *testing.T) {
+func TestProgram_OtherPlatforms(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -175,7 +175,7 @@ func TestProgramsForOtherPlatformsAreNamed(t *testing.T) {
 	}
 }
 
-func TestHostsGetTheBuildForTheirPlatform(t *testing.T) {
+func TestProgram_MatchesHostPlatform(t *testing.T) {
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -205,7 +205,7 @@ func TestHostsGetTheBuildForTheirPlatform(t *testing.T) {
 
 // The connection may break during the copy, or the host may lose power before the file is
 // flushed.
-func TestIncompleteProgramsAreNeverUsed(t *testing.T) {
+func TestProgram_IncompleteCopyUnused(t *testing.T) {
 	hosts := sshtest.Start(t, 1)
 	m, _ := start(t, config{jobSettings: jobSettings{Hosts: hosts.Names}, ConnectOptions: optionsOf(hosts.Options)})
 	source, err := sourceFor("/bin/sh", "Linux "+map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[runtime.GOARCH], nil)

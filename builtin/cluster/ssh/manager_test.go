@@ -110,7 +110,7 @@ func submit(t *testing.T, m *manager, pool clustermanager.Pool, script string, w
 	}
 }
 
-func TestHowJobsEnd(t *testing.T) {
+func TestManager_ExitCauses(t *testing.T) {
 	t.Parallel()
 
 	m, _, hosts := startOnHosts(t, 1)
@@ -148,7 +148,7 @@ func TestHowJobsEnd(t *testing.T) {
 	}
 }
 
-func TestJobsThatDoNotEndAreKilled(t *testing.T) {
+func TestManager_KillsHungJobs(t *testing.T) {
 	t.Parallel()
 
 	m, printed, hosts := startOnHosts(t, 1)
@@ -165,7 +165,7 @@ func TestJobsThatDoNotEndAreKilled(t *testing.T) {
 }
 
 // Environment values may contain any character and must not be visible to other users.
-func TestVariablesReachJobsUnchangedAndUnseen(t *testing.T) {
+func TestManager_PassesEnvironmentPrivately(t *testing.T) {
 	t.Parallel()
 
 	m, printed, _ := startOnHosts(t, 1)
@@ -210,7 +210,7 @@ func TestVariablesReachJobsUnchangedAndUnseen(t *testing.T) {
 	}
 }
 
-func TestJobsOfALostHostEndAndOthersGoElsewhere(t *testing.T) {
+func TestManager_LostHost(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -248,7 +248,7 @@ func TestJobsOfALostHostEndAndOthersGoElsewhere(t *testing.T) {
 }
 
 // A host may accept connections and never respond.
-func TestAFrozenHostDelaysNoOther(t *testing.T) {
+func TestManager_FrozenHost(t *testing.T) {
 	t.Parallel()
 
 	hosts := sshtest.Start(t, 2)
@@ -274,7 +274,7 @@ func TestAFrozenHostDelaysNoOther(t *testing.T) {
 }
 
 // The processes run on the remote host, so only the lifeline can stop them.
-func TestJobsEndWithTheirConnection(t *testing.T) {
+func TestManager_JobsExitOnDisconnect(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -300,7 +300,7 @@ func TestJobsEndWithTheirConnection(t *testing.T) {
 	testprofile.Eventually(t, "the host has no processes", func() bool { return len(hosts.Processes(0)) == 0 })
 }
 
-func TestMistakesOfUsersAreExplained(t *testing.T) {
+func TestManager_UserErrors(t *testing.T) {
 	t.Parallel()
 
 	hosts := sshtest.Start(t, 1)
@@ -375,7 +375,7 @@ func TestMistakesOfUsersAreExplained(t *testing.T) {
 }
 
 // A fake ssh runs the shell locally.
-func TestHostsMayPrintWhateverTheyLike(t *testing.T) {
+func TestManager_NoisyHost(t *testing.T) {
 	for name, c := range map[string]struct {
 		login string // runs before the shell
 		want  clustermanager.JobStatus
@@ -410,7 +410,7 @@ func TestHostsMayPrintWhateverTheyLike(t *testing.T) {
 	}
 }
 
-func TestConfigurationsThatCannotWorkAreRefused(t *testing.T) {
+func TestConfig_Invalid(t *testing.T) {
 	for config, want := range map[string]string{
 		`{}`:                                     "hosts: required",
 		`{"hosts": ["-oProxyCommand=x"]}`:        `invalid host name "-oProxyCommand=x"`,
@@ -440,7 +440,7 @@ func (r jobRules) Run(name string, rule func(jobRules)) bool {
 		r.T.Run(name, func(t *testing.T) { rule(jobRules{t}) })
 }
 
-func TestTheManagerConforms(t *testing.T) {
+func TestManager_Conformance(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}

@@ -52,7 +52,7 @@ func useConfig(t *testing.T, hosts *sshtest.Hosts, lines string) {
 }
 
 // Users add these settings for interactive logins and tunnels.
-func TestLinesForOtherUsesOfAHostDoNoHarm(t *testing.T) {
+func TestUserConfig_UnrelatedOptions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -83,7 +83,7 @@ func TestLinesForOtherUsesOfAHostDoNoHarm(t *testing.T) {
 	}
 }
 
-func TestOlderClientsIgnoreOptionsThatTheyDoNotKnow(t *testing.T) {
+func TestUserConfig_OlderClient(t *testing.T) {
 	c := config{ConnectOptions: map[string]optionValue{"IgnoreUnknown": "UseKeychain", "Port": "22"}}
 	options, err := c.options()
 	if err != nil {
@@ -98,7 +98,7 @@ func TestOlderClientsIgnoreOptionsThatTheyDoNotKnow(t *testing.T) {
 
 // ssh prompts on the terminal to accept a jump host's key, which would suspend a
 // background process forever.
-func TestJumpHostsDoNotAskAtTheTerminal(t *testing.T) {
+func TestJumpHost_NoPrompt(t *testing.T) {
 	const inTerminal = "GDASK_TEST_IN_TERMINAL"
 	if os.Getenv(inTerminal) == "" {
 		sshtest.Start(t, 0) // skips the test if there is no server
@@ -130,7 +130,7 @@ func TestJumpHostsDoNotAskAtTheTerminal(t *testing.T) {
 	}
 }
 
-func TestTheConnectionToAJumpHostEndsWithItsJob(t *testing.T) {
+func TestJumpHost_ClosesWithJob(t *testing.T) {
 	hosts := sshtest.Start(t, 2)
 	useConfig(t, hosts, "Host host1\nProxyJump host0")
 	m, _ := start(t, config{jobSettings: jobSettings{Hosts: []string{"host1"}}})

@@ -62,7 +62,7 @@ func awaitEnd(t *testing.T, m *manager, pool string) clustermanager.JobStatus {
 	return job
 }
 
-func TestHowJobsEnd(t *testing.T) {
+func TestManager_ExitCauses(t *testing.T) {
 	host, _ := os.Hostname()
 	for name, c := range map[string]struct {
 		script string
@@ -100,7 +100,7 @@ func TestHowJobsEnd(t *testing.T) {
 }
 
 // Workers in separate processes prefix their output with their name; others do not.
-func TestTheOutputOfJobsHasTheNamesOfWorkers(t *testing.T) {
+func TestManager_OutputHasWorkerNames(t *testing.T) {
 	m, printed := start(t)
 	script := `echo "worker $NAME: from a function"; echo "from $FROM" >&2; echo '{"@level":"warn","@message":"careful"}'`
 	pool := clustermanager.Pool{
@@ -128,7 +128,7 @@ func TestTheOutputOfJobsHasTheNamesOfWorkers(t *testing.T) {
 	}
 }
 
-func TestAProgramThatIsNotThereIsReported(t *testing.T) {
+func TestManager_MissingProgram(t *testing.T) {
 	m, _ := start(t)
 	for _, command := range [][]string{nil, {"/no/such/program"}} {
 		pool := clustermanager.Pool{ID: "p", Command: command}
@@ -138,7 +138,7 @@ func TestAProgramThatIsNotThereIsReported(t *testing.T) {
 	}
 }
 
-func TestTheClassTellsWhatItCanDo(t *testing.T) {
+func TestClass_Capabilities(t *testing.T) {
 	if d := New().Describe(); !reflect.DeepEqual(d.Capabilities, []string{"check", "logs", "watch"}) || d.Version != "1.0.0" {
 		t.Errorf("got %+v", d)
 	}

@@ -28,7 +28,7 @@ func TestConformance(t *testing.T) {
 	conformance.Transport(t, func(*testing.T) (comm.Transport, string) { return New(), "" })
 }
 
-func TestValuesArriveByReferenceAndInOrder(t *testing.T) {
+func TestValues_ByReferenceInOrder(t *testing.T) {
 	a, b := newConnPair("a", "b")
 	defer a.Close()
 	defer b.Close()
@@ -59,7 +59,7 @@ func TestValuesArriveByReferenceAndInOrder(t *testing.T) {
 	wg.Wait()
 }
 
-func TestValuesAfterClose(t *testing.T) {
+func TestValues_AfterClose(t *testing.T) {
 	a, b := newConnPair("a", "b")
 	if err := a.SendValue(1); err != nil {
 		t.Fatal(err)
@@ -89,7 +89,7 @@ func TestValuesAfterClose(t *testing.T) {
 	}
 }
 
-func TestCloseUnblocksValues(t *testing.T) {
+func TestValues_CloseUnblocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newConnPair("a", "b")
 		for range maxValues {
@@ -118,7 +118,7 @@ func TestCloseUnblocksValues(t *testing.T) {
 	})
 }
 
-func TestValueDeadlines(t *testing.T) {
+func TestValues_Deadlines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newConnPair("a", "b")
 		defer a.Close()
@@ -144,7 +144,7 @@ func TestValueDeadlines(t *testing.T) {
 	})
 }
 
-func TestAddressesOfOthersAreRefused(t *testing.T) {
+func TestAddress_RejectsForeign(t *testing.T) {
 	tr := New()
 	for _, address := range []string{"", "x", "1.2.3.4/1/2", tr.host + "/1/2", tr.host + "/" + tr.pid + "/"} {
 		var bad *comm.AddressError
@@ -154,7 +154,7 @@ func TestAddressesOfOthersAreRefused(t *testing.T) {
 	}
 }
 
-func TestCloseOfAListenerClosesWhatNobodyAccepted(t *testing.T) {
+func TestListener_ClosesPendingConns(t *testing.T) {
 	tr := New()
 	ln, err := tr.Listen(t.Context(), "")
 	if err != nil {

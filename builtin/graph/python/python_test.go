@@ -20,7 +20,7 @@ func fakePython(t *testing.T, script string) string {
 	return path
 }
 
-func TestCommandInstallsTheSource(t *testing.T) {
+func TestCommand_InstallsSource(t *testing.T) {
 	dir := t.TempDir()
 	python := fakePython(t, "echo /true/python; echo")
 	path, args, err := Program{Python: python}.Script(t.Context(), dir, os.Environ())
@@ -35,7 +35,7 @@ func TestCommandInstallsTheSource(t *testing.T) {
 	}
 }
 
-func TestEnvironmentKeepsSecretsOfOthersBack(t *testing.T) {
+func TestEnvironment_OmitsSecrets(t *testing.T) {
 	host := []string{"PATH=/bin", "AWS_SECRET_ACCESS_KEY=x", "PYTHONPATH=/p", "LC_ALL=C", "GDASK_PLUGIN=worker", "DASK_TEMPORARY_DIRECTORY=/t"}
 	want := []string{"PATH=/bin", "PYTHONPATH=/p", "LC_ALL=C", "DASK_TEMPORARY_DIRECTORY=/t"}
 	if got := Environment(host); !slices.Equal(got, want) {
@@ -43,7 +43,7 @@ func TestEnvironmentKeepsSecretsOfOthersBack(t *testing.T) {
 	}
 }
 
-func TestVersionsOfPackagesAreThoseOfTheInterpreter(t *testing.T) {
+func TestPackageVersions_FromInterpreter(t *testing.T) {
 	python := fakePython(t, `if [ "$3" ]; then echo '{"dask": "2026.1.0", "lz4": ""}'; else echo "$0"; fi`)
 	got, err := Program{Python: python}.PackageVersions(t.Context(), []string{"dask", "lz4"})
 	if err != nil || got["dask"] != "2026.1.0" || len(got) != 2 {
@@ -51,7 +51,7 @@ func TestVersionsOfPackagesAreThoseOfTheInterpreter(t *testing.T) {
 	}
 }
 
-func TestProgramsTellTheVersionsOfTheirPackages(t *testing.T) {
+func TestPackageVersions_FromParent(t *testing.T) {
 	t.Setenv("GDASK_PYTHON", fakePython(t, `if [ "$3" ]; then echo '{"asked": "1"}'; else echo "$0"; fi`))
 	t.Setenv("GDASK_PYTHON_PACKAGES", `{"python": "3.12.1.final.0", "dask": "2026.1.0", "lz4": null}`)
 

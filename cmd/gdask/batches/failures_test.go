@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/batch"
 )
 
-func TestFailuresAreGroupedByCause(t *testing.T) {
+func TestFailures_GroupedByCause(t *testing.T) {
 	found := causes{}
 	for i, f := range []struct {
 		code         int
@@ -47,7 +47,7 @@ func TestFailuresAreGroupedByCause(t *testing.T) {
 	}
 }
 
-func TestNumberOfCausesIsBounded(t *testing.T) {
+func TestFailures_BoundedCauses(t *testing.T) {
 	found := causes{}
 	for i := range 3 * maxCauses {
 		word := strings.Map(func(r rune) rune { return r - '0' + 'a' }, fmt.Sprint(i))

@@ -86,7 +86,7 @@ func cutMiddle(s string) string {
 	return s[:wire.KeptOutput] + s[len(s)-wire.KeptOutput:]
 }
 
-func TestLiveOutputContinuesWithTheFinalOutput(t *testing.T) {
+func TestOutput_LiveThenFinal(t *testing.T) {
 	var b strings.Builder
 	for i := 0; b.Len() < 3*wire.KeptOutput; i++ {
 		b.WriteString(thousands(i) + "\n")
@@ -136,7 +136,7 @@ func TestLiveOutputContinuesWithTheFinalOutput(t *testing.T) {
 	}
 }
 
-func TestTerminalKeepsColorsAndEscapesTheRest(t *testing.T) {
+func TestOutput_EscapesAllButColors(t *testing.T) {
 	const (
 		input = "\x1b[1;31m数\x1b[0m\x1b[K\r\tb\x1b]0;title\a\x1b[2J\xff\u202e\n\xe6"
 		want  = "\x1b[1;31m数\x1b[0m\x1b[K\r\tb" + `\x1b]0;title\a\x1b[2J\xff\u202e` + "\n" + `\xe6`
@@ -153,7 +153,7 @@ func TestTerminalKeepsColorsAndEscapesTheRest(t *testing.T) {
 	}
 }
 
-func TestProgressBarStaysOutOfTheOutput(t *testing.T) {
+func TestOutput_ExcludesProgressBar(t *testing.T) {
 	var out bytes.Buffer
 	terminal := sink{w: &out, terminal: true, width: func() int { return 80 }}
 	s := screen{stdout: terminal, stderr: terminal, hasBar: true}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestErrorsOfPeersSayWhatToDo(t *testing.T) {
+func TestPeer_ErrorAdvice(t *testing.T) {
 	for _, c := range []struct {
 		o    Options
 		says string

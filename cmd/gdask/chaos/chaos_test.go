@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestASeedAlwaysMakesTheSameGraph(t *testing.T) {
+func TestGraph_Deterministic(t *testing.T) {
 	a := newGraph(rand.New(rand.NewPCG(7, 1)), 200)
 	b := newGraph(rand.New(rand.NewPCG(7, 1)), 200)
 	va, vb := a.sequential(), b.sequential()
@@ -31,7 +31,7 @@ func TestASeedAlwaysMakesTheSameGraph(t *testing.T) {
 }
 
 // Otherwise a corrupt value would not show up in its dependents' results.
-func TestValuesDependOnAllInputs(t *testing.T) {
+func TestGraph_ValuesDependOnAllInputs(t *testing.T) {
 	in := []Value{{Sum: 1, Pad: []byte{1}}, {Sum: 2}}
 	right := compute(Node{ID: 5, Size: 10}, in)
 	for name, wrong := range map[string][]Value{
@@ -79,7 +79,7 @@ func echo(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-func TestProxyCutsAndStalls(t *testing.T) {
+func TestProxy_CutsAndStalls(t *testing.T) {
 	p, err := newProxy(t.Context(), echo(t))
 	if err != nil {
 		t.Fatal(err)
@@ -129,7 +129,7 @@ func TestProxyCutsAndStalls(t *testing.T) {
 	}
 }
 
-func TestLeftoversAreFound(t *testing.T) {
+func TestLeftovers_Detected(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "empty"), 0o700); err != nil {
 		t.Fatal(err)
@@ -180,7 +180,7 @@ func TestLeftoversAreFound(t *testing.T) {
 	}
 }
 
-func TestFaultsAreChosenByName(t *testing.T) {
+func TestFaults_SelectByName(t *testing.T) {
 	if all, err := chooseFaults(nil); err != nil || len(all) != len(faults) {
 		t.Errorf("%d faults without names, %v", len(all), err)
 	}

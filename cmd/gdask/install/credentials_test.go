@@ -16,7 +16,7 @@ import (
 
 const secret = "s3cr3t"
 
-func TestServersCannotEchoCredentials(t *testing.T) {
+func TestCredentials_ServerEchoRedacted(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = fmt.Fprint(w, "#!", r.Header)
 	}))
@@ -70,7 +70,7 @@ default login any password any`)
 	}
 }
 
-func TestBuildErrorsAreRedacted(t *testing.T) {
+func TestCredentials_BuildErrorsRedacted(t *testing.T) {
 	const output = "go: reading https://s3cr3t@proxy.example/a.org/x/@v/list: 401\nfatal: unable to access 'https://me:s3cr3t@a.org/x/?t=s3cr3t': 403\n" +
 		"see https://golang.org/doc/faq#git_https"
 	for _, text := range []string{output, "e:s3cr3t@a.org/cut " + strings.Repeat("a", 2000) + "\n" + output} {
@@ -117,7 +117,7 @@ func FuzzParseSource(f *testing.F) {
 	})
 }
 
-func TestLockedGoVersionsSelectAToolchain(t *testing.T) {
+func TestBuild_LockedGoToolchain(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "go")
 	if err := os.WriteFile(program, []byte("#!/bin/sh\necho go1.26.1-X:nodwarf5\n"), 0o700); err != nil {
 		t.Fatal(err)

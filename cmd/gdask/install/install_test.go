@@ -162,7 +162,7 @@ func samples(t testing.TB) map[string]sample {
 	}
 }
 
-func TestFilesAreUnpackedOrNamed(t *testing.T) {
+func TestUnpack_Formats(t *testing.T) {
 	all := samples(t)
 	all["endless headers"] = sample{gzipOf(t, strings.Repeat(tarOf(t, entry{"a", "", 0})[:512], maxIndex/512+10)), "", "exceeds the size limit"}
 
@@ -211,7 +211,7 @@ func FuzzUnpack(f *testing.F) {
 	})
 }
 
-func TestDownloadsSayWhatIsWrong(t *testing.T) {
+func TestDownload_Errors(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/octet-stream")
 
@@ -270,7 +270,7 @@ func TestDownloadsSayWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestDownloadsUseTheProxyOfTheEnvironment(t *testing.T) {
+func TestDownload_ProxyFromEnvironment(t *testing.T) {
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "#!by proxy: "+r.URL.String())
 	}))
@@ -282,7 +282,7 @@ func TestDownloadsUseTheProxyOfTheEnvironment(t *testing.T) {
 	}
 }
 
-func TestOnlyEncryptedAddressesAndThisMachineAreTrusted(t *testing.T) {
+func TestDownload_RequiresTLSOrLoopback(t *testing.T) {
 	for _, c := range []struct {
 		start, next string
 		allowed     bool
@@ -317,7 +317,7 @@ func TestOnlyEncryptedAddressesAndThisMachineAreTrusted(t *testing.T) {
 	}
 }
 
-func TestSourcesAreToldApart(t *testing.T) {
+func TestSource_Classification(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"gdask-plugin-worker-mine", "module/go.mod", "empty/x", "example.com/file"} {
 		if err := os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o700); err != nil {
@@ -355,7 +355,7 @@ func TestSourcesAreToldApart(t *testing.T) {
 	}
 }
 
-func TestLockFilesHaveNoPasswordsAndShortPaths(t *testing.T) {
+func TestLockFile_RedactsAndShortensSources(t *testing.T) {
 	for from, want := range map[Source]string{
 		{address, "https://me:secret@example.org/x"}: "https://example.org/x",
 		{file, "/project/bin/x"}:                     "./bin/x",

@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/gdask"
 )
 
-func TestPrintedLinesCannotPassForHeadings(t *testing.T) {
+func TestLogs_CannotForgeHeadings(t *testing.T) {
 	var out strings.Builder
 	p := &Program{Out: &out}
 	l := logReader{program: p, query: &Query{program: p}, shown: map[string][]gdask.LogLine{}}

@@ -9,7 +9,7 @@ import (
 )
 
 // A crash-looping worker spends most of its time starting.
-func TestRestartsOfWorkersThatAreStartingAreShown(t *testing.T) {
+func TestProblems_RestartingWorkers(t *testing.T) {
 	exit := status.Exit{Worker: "0", SecondsAgo: 5, Cause: "exit code 3"}
 	s := &status.Cluster{Exits: status.Exits{Count: 2, Latest: []status.Exit{exit, exit}}}
 	text := workerTable(newWorkerViews(s, []scaling.Pool{{Workers: []scaling.Worker{{Name: "0", State: scaling.Starting}}}}))
@@ -18,7 +18,7 @@ func TestRestartsOfWorkersThatAreStartingAreShown(t *testing.T) {
 	}
 }
 
-func TestAFullDiskIsNamedAsTheCause(t *testing.T) {
+func TestProblems_FullDisk(t *testing.T) {
 	for state, want := range map[string]string{
 		"paused":  "worker 0 is paused because it cannot spill results to disk: no space left on device",
 		"running": "worker 0 cannot spill results to disk: no space left on device",
@@ -30,7 +30,7 @@ func TestAFullDiskIsNamedAsTheCause(t *testing.T) {
 	}
 }
 
-func TestFunctionsThatIgnoreTheirTimeoutAreNamed(t *testing.T) {
+func TestProblems_IgnoredTimeout(t *testing.T) {
 	s := &status.Cluster{Workers: []status.Worker{{Name: "0", Status: "running", OverdueFunctions: "slow-1 (for 3s)"}}}
 	if got := problemsOf(s); len(got) != 1 || got[0] != "worker 0 is still running functions that timed out: slow-1 (for 3s)" {
 		t.Errorf("%q", got)

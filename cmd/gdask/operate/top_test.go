@@ -41,7 +41,7 @@ func largeCluster() *status.Cluster {
 	return s
 }
 
-func TestTopShowsTheEssentialsOnASmallScreen(t *testing.T) {
+func TestTop_SmallScreen(t *testing.T) {
 	text := topText(largeCluster(), 79, 24)
 	words := strings.Join(strings.Fields(text), " ")
 	for _, want := range []string{
@@ -54,7 +54,7 @@ func TestTopShowsTheEssentialsOnASmallScreen(t *testing.T) {
 	}
 }
 
-func TestTopAccountsForEveryRowAtAnySize(t *testing.T) {
+func TestTop_CountsRowsAtAnySize(t *testing.T) {
 	s := largeCluster()
 	s.Workers[77].Name = "node-" + strings.Repeat("x", 90) + "-77"
 
@@ -82,7 +82,7 @@ func TestTopAccountsForEveryRowAtAnySize(t *testing.T) {
 	}
 }
 
-func TestStatusAndExplainHaveTheSentencesOfTheScheduler(t *testing.T) {
+func TestView_SchedulerReasons(t *testing.T) {
 	s := largeCluster()
 	v := newClusterView(s, nil)
 	if len(v.Problems) != 1 || v.Problems[0] != s.Reasons[0].Text {
@@ -97,7 +97,7 @@ func TestStatusAndExplainHaveTheSentencesOfTheScheduler(t *testing.T) {
 	}
 }
 
-func TestTopEndsWithQOrControlC(t *testing.T) {
+func TestTop_QuitKeys(t *testing.T) {
 	for _, keys := range []string{"xq", "\x03"} {
 		r := strings.NewReader(keys + strings.Repeat(" ", 200))
 		quit := false

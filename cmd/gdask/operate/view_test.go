@@ -90,7 +90,7 @@ func example() (*status.Cluster, []scaling.Pool) {
 	}
 }
 
-func TestTheStatusOfAClusterAsText(t *testing.T) {
+func TestView_Text(t *testing.T) {
 	want := `Cluster:   mine
 Scheduler: tcp://10.0.0.1:8786, up for 3m20s, 1 client
 Dashboard: http://10.0.0.1:8787/status
@@ -115,7 +115,7 @@ Problems:
 }
 
 // Programs depend on these names, so none may be renamed or removed.
-func TestFieldsOfJSONStay(t *testing.T) {
+func TestView_StableJSONFields(t *testing.T) {
 	s, pools := example()
 	for v, want := range map[any]string{
 		newClusterView(s, pools): "address batches clients dashboard events finished journal longest_turn_seconds " +
@@ -146,7 +146,7 @@ func TestFieldsOfJSONStay(t *testing.T) {
 	}
 }
 
-func TestWorkersThatHaveNotJoinedAreListed(t *testing.T) {
+func TestView_PendingWorkers(t *testing.T) {
 	s, pools := example()
 	const longReason = "the image registry.example/team/gdask:latest cannot be pulled: no such tag"
 	pools[1].Workers[3].Reason = longReason
@@ -173,7 +173,7 @@ gpu-3:
 	}
 }
 
-func TestDecisionsHaveReasons(t *testing.T) {
+func TestView_DecisionReasons(t *testing.T) {
 	_, pools := example()
 	v := status.NewPool(pools[1])
 	want := "pool gpu: 2 of 4 workers running; scaling is adaptive, 1 to 4\n  now: 1 queued (the partition is full), " +
@@ -236,7 +236,7 @@ func TestRanges(t *testing.T) {
 	}
 }
 
-func TestAddressesAreToldFromNames(t *testing.T) {
+func TestFind_AddressOrName(t *testing.T) {
 	for arg, want := range map[string]bool{
 		"tcp://10.0.0.1:8786": true,
 		"unix:///tmp/s":       true,
@@ -258,7 +258,7 @@ func TestAddressesAreToldFromNames(t *testing.T) {
 	}
 }
 
-func TestTheOnlyClusterIsFound(t *testing.T) {
+func TestFind_SingleCluster(t *testing.T) {
 	a := &schedulerfile.File{Address: "tcp://a:1", Cluster: "first"}
 	b := &schedulerfile.File{Address: "tcp://b:1"}
 	for _, c := range []struct {
@@ -283,7 +283,7 @@ func TestTheOnlyClusterIsFound(t *testing.T) {
 	}
 }
 
-func TestOnlyNewLinesFollow(t *testing.T) {
+func TestLogs_FollowsNewLines(t *testing.T) {
 	lines := func(text string) (out []gdask.LogLine) {
 		for f := range strings.FieldsSeq(text) {
 			out = append(out, gdask.LogLine{Text: f})
@@ -300,7 +300,7 @@ func TestOnlyNewLinesFollow(t *testing.T) {
 	}
 }
 
-func TestProgressOfScaling(t *testing.T) {
+func TestScale_Progress(t *testing.T) {
 	pool := func(target, running int) []scaling.Pool {
 		p := scaling.Pool{Name: "gpu", Target: target, Workers: make([]scaling.Worker, running)}
 		for i := range p.Workers {
@@ -329,7 +329,7 @@ func TestProgressOfScaling(t *testing.T) {
 }
 
 // Forgotten tasks still count as done.
-func TestKindsOfTasksStay(t *testing.T) {
+func TestWatch_KeepsForgottenPrefixes(t *testing.T) {
 	var k taskKinds
 	k.update([]status.Prefix{{Name: "add", Tasks: status.Tasks{"processing": 2, "memory": 1, "erred": 1}, Finished: 3}})
 	got := k.update([]status.Prefix{{Name: "mul", Tasks: status.Tasks{"waiting": 1}}})
@@ -339,7 +339,7 @@ func TestKindsOfTasksStay(t *testing.T) {
 	}
 }
 
-func TestWatchedProgressOmitsEarlierWork(t *testing.T) {
+func TestWatch_OmitsEarlierWork(t *testing.T) {
 	var k taskKinds
 	got := k.update([]status.Prefix{
 		{Name: "persisted", Tasks: status.Tasks{"memory": 60}, Finished: 140},
@@ -350,7 +350,7 @@ func TestWatchedProgressOmitsEarlierWork(t *testing.T) {
 	}
 }
 
-func TestAProfileAsText(t *testing.T) {
+func TestProfile_Text(t *testing.T) {
 	p := &gdask.Profile{Samples: 8, Functions: []gdask.ProfiledFunction{
 		{Name: "parse", File: "load.go", Own: 5, Total: 6},
 		{Name: "load", File: "load.go", Own: 1, Total: 8},
@@ -369,7 +369,7 @@ func TestAProfileAsText(t *testing.T) {
 	}
 }
 
-func TestVersionsOfClassesAreShownAndMixedOnesAreAProblem(t *testing.T) {
+func TestView_ClassVersions(t *testing.T) {
 	s, pools := example()
 	for i := range s.Workers {
 		s.Workers[i].Class = "mycustom"
@@ -396,7 +396,7 @@ func TestVersionsOfClassesAreShownAndMixedOnesAreAProblem(t *testing.T) {
 	}
 }
 
-func TestWatchFollowsBatches(t *testing.T) {
+func TestWatch_Batches(t *testing.T) {
 	var k taskKinds
 	s := &status.Cluster{Batches: []status.Batch{
 		{Prefix: "scans#2", State: status.BatchWaiting, Tasks: 1000},

@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/core/config"
 )
 
-func TestLinesOfPagesAreShort(t *testing.T) {
+func TestPages_LineLength(t *testing.T) {
 	p := new(page)
 	p.item(strings.Repeat("word ", 40)+"`one two`", "facts")
 
@@ -27,7 +27,7 @@ func TestLinesOfPagesAreShort(t *testing.T) {
 	}
 }
 
-func TestWhatPeopleTypeIsMarkedAsCode(t *testing.T) {
+func TestPages_CodeMarkup(t *testing.T) {
 	known := map[string]bool{"cluster.host": true, "log-level": true}
 	for text, want := range map[string]string{
 		`"" is cluster.host, or --host=a:1`:    "`\"\"` is `cluster.host`, or `--host=a:1`",
@@ -41,7 +41,7 @@ func TestWhatPeopleTypeIsMarkedAsCode(t *testing.T) {
 }
 
 // Every new key must be assigned to a section.
-func TestEveryKeyHasItsPlace(t *testing.T) {
+func TestKeys_RequireSection(t *testing.T) {
 	if _, err := Keys([]config.Description{{Name: "cluster.host"}}, nil); err == nil ||
 		!strings.Contains(err.Error(), "unknown key cluster.n-workers") {
 		t.Errorf("error %v", err)
@@ -59,7 +59,7 @@ func TestEveryKeyHasItsPlace(t *testing.T) {
 	}
 }
 
-func TestFeaturesThatDifferComeFirst(t *testing.T) {
+func TestFeatures_DifferencesFirst(t *testing.T) {
 	// A raw string cannot contain backquotes, so ~ stands in for them.
 	f, err := ReadFeatures([]byte(strings.ReplaceAll(`
 differences: [one]

@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestMemoryIsFreedOnlyAfterWork(t *testing.T) {
+func TestFreeMemory_OnlyAfterWork(t *testing.T) {
 	const mib = 1 << 20
 	var a allocations
 	total := uint64(0)

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestALargeHeapGrowsLessBetweenCollections(t *testing.T) {
+func TestLargeHeap_LimitsGrowth(t *testing.T) {
 	t.Setenv("GOGC", "")
 	defer debug.SetGCPercent(debug.SetGCPercent(defaultPercent))
 

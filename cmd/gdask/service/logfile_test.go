@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestTheLogFileMayBeMoved(t *testing.T) {
+func TestLogFile_Rotation(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "gdask.log")
 	var other bytes.Buffer
 	l := &LogFile{Path: path, Other: &other}
@@ -49,7 +49,7 @@ func TestTheLogFileMayBeMoved(t *testing.T) {
 	}
 }
 
-func TestMessagesWithoutALogFileAreNotLost(t *testing.T) {
+func TestLogFile_Fallback(t *testing.T) {
 	var other bytes.Buffer
 	l := &LogFile{Path: filepath.Join(t.TempDir(), "none", "gdask.log"), Other: &other}
 	for _, text := range []string{"a\n", "b\n"} {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestKeysOfTheDashboardAndTheNetwork(t *testing.T) {
+func TestKeys_DashboardAndNetwork(t *testing.T) {
 	o := options(t, "{cluster: {interface: lo}, distributed: {scheduler: {http: {prefix: foo}}, dashboard: {link: 'http://hub{prefix}/{port}'}}}")
 	if s := o.Scheduler; listen(t, o) != "tcp://127.0.0.1:0" || s.DashboardPrefix != "/foo" ||
 		s.DashboardLink != "http://hub{prefix}/{port}" {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTheKeysOfFlagsExist(t *testing.T) {
+func TestFlags_KeysExist(t *testing.T) {
 	known := newSettings().keys()
 	for _, keys := range []map[string]string{ClusterFlagKeys(), SchedulerFlagKeys(), WorkerFlagKeys()} {
 		for flag, text := range keys {

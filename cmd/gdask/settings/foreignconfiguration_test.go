@@ -7,9 +7,9 @@ import (
 	"github.com/gdask/gdask/core/config"
 )
 
-// TestFilesOfDaskNeverKeepGdaskFromStarting maps typical ~/.config/dask files to part of
+// TestDaskConfig_NeverBlocksStart maps typical ~/.config/dask files to part of
 // the expected warning, or "" for none.
-func TestFilesOfDaskNeverKeepGdaskFromStarting(t *testing.T) {
+func TestDaskConfig_NeverBlocksStart(t *testing.T) {
 	for file, warning := range map[string]string{
 		"distributed: {scheduler: {allowed-failures: 10}}\ndistributed: {worker: {memory: {spill: false}}}": "",
 		"distributed: {admin: {log-length: 0, low-level-log-length: 0}}":                                    "",
@@ -43,7 +43,7 @@ func TestFilesOfDaskNeverKeepGdaskFromStarting(t *testing.T) {
 	}
 }
 
-func TestValuesOfDaskAreUsedAsFarAsTheyCanBe(t *testing.T) {
+func TestDaskConfig_UsesSupportedValues(t *testing.T) {
 	file := write(t, "distributed.yaml", `
 temporary-directory: ${SCRATCH}/dask
 distributed:
@@ -68,9 +68,9 @@ distributed:
 	}
 }
 
-// TestServicesOfOthersAreNotConfiguration uses the environment variables that Kubernetes
+// TestEnvVars_IgnoresKubernetesServices uses the environment variables that Kubernetes
 // sets for services and Docker sets for links.
-func TestServicesOfOthersAreNotConfiguration(t *testing.T) {
+func TestEnvVars_IgnoresKubernetesServices(t *testing.T) {
 	for _, service := range []string{"GDASK", "GDASK_CLUSTER", "GDASK_SCHEDULER", "GDASK_SECURITY", "GDASK_N_WORKERS",
 		"GDASK_CLUSTER__SCHEDULER", "GDASK_POOLS__GPU"} {
 		const address = "10.96.0.12"
@@ -96,7 +96,7 @@ func TestServicesOfOthersAreNotConfiguration(t *testing.T) {
 	}
 }
 
-func TestLevelsAreReadAsPythonWritesThem(t *testing.T) {
+func TestLogLevel_PythonNames(t *testing.T) {
 	for text, want := range map[string]string{
 		"INFO":          "info",
 		"WARNING":       "warn",

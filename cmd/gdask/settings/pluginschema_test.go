@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTheSchemaHasTheConfigurationsOfPlugins(t *testing.T) {
+func TestSchema_PluginConfigs(t *testing.T) {
 	s, _ := readSchema(t, PluginSchema{"worker", "nice", json.RawMessage(`{
 		"type": "object", "additionalProperties": false, "required": ["model", "idle_wait"], "properties": {
 			"model": {"type": "string", "pattern": "^[a-z0-9.]+$"}, "idle_wait": {"type": "string", "format": "gdask-duration"},

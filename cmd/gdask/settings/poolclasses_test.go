@@ -134,7 +134,7 @@ func startAndClose(t *testing.T, s *Settings) (string, error) {
 	return out.b.String(), s.Explain(err)
 }
 
-func TestPoolsGetTheirOwnConfigVersionAndSecrets(t *testing.T) {
+func TestPools_OwnConfigVersionAndSecrets(t *testing.T) {
 	dir := t.TempDir()
 	s, err := withProbes(t, `
 worker-class: probe
@@ -173,7 +173,7 @@ pools:
 	}
 }
 
-func TestClassMistakesNameTheirKeyAndLine(t *testing.T) {
+func TestPools_ClassErrorsHaveKeyAndLine(t *testing.T) {
 	const pool = "pools:\n  a:\n    worker-class: probe\n"
 	const class = "plugins:\n  worker:\n    probe:\n      version: 1.0\n"
 	failedToStart := regexp.MustCompile(`cluster \w+ failed to start: `)
@@ -206,7 +206,7 @@ func TestClassMistakesNameTheirKeyAndLine(t *testing.T) {
 	}
 }
 
-func TestSetupErrorsAreRedacted(t *testing.T) {
+func TestPools_SetupErrorsRedacted(t *testing.T) {
 	s, err := withProbes(t, "worker-class: probe\nplugins: {worker: {probe: {version: 1.0}}}", "",
 		`GDASK_WORKER_CONFIG={"label": "failing"}`, `GDASK_WORKER_SECRETS={"password": {"env": "PASSWORD"}}`)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-func TestAPoolHasWhatItsKeysLeaveOutFromTheCluster(t *testing.T) {
+func TestPools_InheritClusterKeys(t *testing.T) {
 	o := options(t, `
 worker-class: subprocess
 cluster:
@@ -73,7 +73,7 @@ pools:
 	}
 }
 
-func TestTimeLimitsAreReadAsSlurmWritesThem(t *testing.T) {
+func TestPools_SlurmTimeLimits(t *testing.T) {
 	for text, c := range map[string]struct {
 		want time.Duration
 		note string // expected note, if any
@@ -117,7 +117,7 @@ func TestTimeLimitsAreReadAsSlurmWritesThem(t *testing.T) {
 	}
 }
 
-func TestWaysToWriteAutomaticScaling(t *testing.T) {
+func TestPools_AdaptSyntax(t *testing.T) {
 	usual := scaling.Adaptive{Interval: time.Second, TargetDuration: 5 * time.Second, WaitCount: 3}
 	limits := func(minimum, maximum int) *scaling.Adaptive {
 		a := usual

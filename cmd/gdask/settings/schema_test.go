@@ -68,7 +68,7 @@ func withoutInfinity(v any) any {
 	return v
 }
 
-func TestTheSchemaOfTheExamplesIsTheLatest(t *testing.T) {
+func TestSchema_ExampleUpToDate(t *testing.T) {
 	text, err := Schema()
 	if err != nil {
 		t.Fatal(err)
@@ -81,7 +81,7 @@ func TestTheSchemaOfTheExamplesIsTheLatest(t *testing.T) {
 	}
 }
 
-func TestTheSchemaAcceptsDefaultsAndExamples(t *testing.T) {
+func TestSchema_AcceptsDefaultsAndExamples(t *testing.T) {
 	s, _ := readSchema(t)
 	defaults, err := configured(t, "")
 	if err != nil {
@@ -115,7 +115,7 @@ func TestTheSchemaAcceptsDefaultsAndExamples(t *testing.T) {
 	}
 }
 
-func TestTheSchemaRefusesMistakes(t *testing.T) {
+func TestSchema_RejectsInvalid(t *testing.T) {
 	s, _ := readSchema(t)
 	for _, text := range []string{
 		"zzz: 1", "cluster: {n-wrokers: 1}", "cluster: {n-workers: -1}", "cluster: {n-workers: many}", "cluster: 3",
@@ -139,9 +139,9 @@ func TestTheSchemaRefusesMistakes(t *testing.T) {
 	}
 }
 
-// TestTheSchemaAcceptsWhatIsRead tries values of every type on each key. An editor must
+// TestSchema_MatchesLoader tries values of every type on each key. An editor must
 // not flag a value that works.
-func TestTheSchemaAcceptsWhatIsRead(t *testing.T) {
+func TestSchema_MatchesLoader(t *testing.T) {
 	s, document := readSchema(t)
 	values := []string{
 		"null", "true", "'no'", "0", "7", "0.5", "'3'", "2GiB", "1h 30m", "1h30m", "90 Seconds", "5 MB", "inf", "auto",

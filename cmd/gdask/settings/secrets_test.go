@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/plugins/configjson"
 )
 
-func TestWorkerConfigIsMergedOverTheConfigOfTheClass(t *testing.T) {
+func TestWorkerConfig_OverridesClassConfig(t *testing.T) {
 	s, err := Load(config.Sources{
 		Files: []string{write(t, "c.yaml", `
 worker-class: mine
@@ -32,7 +32,7 @@ plugins:
 	}
 }
 
-func TestInvalidSecretsAreExplainedWithoutTheirValues(t *testing.T) {
+func TestSecrets_ErrorsOmitValues(t *testing.T) {
 	for yaml, want := range map[string]string{
 		"pools: {a: {secrets: {dsn: hunter2}}}":                             "c.yaml:1: pools.a.secrets.dsn must be either {env: NAME} or {file: PATH}",
 		"pools: {a: {secrets: {dsn: {value: hunter2}}}}":                    "pools.a.secrets.dsn must be either",
@@ -52,7 +52,7 @@ func TestInvalidSecretsAreExplainedWithoutTheirValues(t *testing.T) {
 	}
 }
 
-func TestErrorsOfBatchSystemsAreRedacted(t *testing.T) {
+func TestSecrets_BatchSystemErrorsRedacted(t *testing.T) {
 	file := write(t, "c.yaml", "plugins: {cluster: {slurm: {secrets: {account: {env: X}}}}}")
 	s, err := Load(config.Sources{Files: []string{file}, Env: []string{"X=hunter2"}})
 	if err != nil {
@@ -63,7 +63,7 @@ func TestErrorsOfBatchSystemsAreRedacted(t *testing.T) {
 	}
 }
 
-func TestPoolsKeepTheCaseOfPythonClasses(t *testing.T) {
+func TestPools_PreservePythonClassCase(t *testing.T) {
 	if got := options(t, "pools: {a: {worker-class: my_package.Worker}}").Pools[0].WorkerClass; got != "my_package.Worker" {
 		t.Error(got)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-func TestKeysSetTheCertificates(t *testing.T) {
+func TestKeys_Certificates(t *testing.T) {
 	o := options(t, `
 distributed:
   comm:
@@ -39,7 +39,7 @@ distributed:
 	}
 }
 
-func TestEncryptionMakesTLSTheDefaultProtocol(t *testing.T) {
+func TestEncryption_DefaultsToTLS(t *testing.T) {
 	const certificate = "tls: {worker: {cert: /x}}"
 	for _, c := range []struct{ yaml, want string }{
 		{"distributed: {comm: {" + certificate + "}}", "tls://127.0.0.1:0"},
@@ -58,7 +58,7 @@ func TestEncryptionMakesTLSTheDefaultProtocol(t *testing.T) {
 	}
 }
 
-func TestPrintedConfigurationHasNoPrivateKeys(t *testing.T) {
+func TestPrint_OmitsPrivateKeys(t *testing.T) {
 	o, err := security.Temporary()
 	if err != nil {
 		t.Fatal(err)

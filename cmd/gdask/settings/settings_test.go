@@ -69,7 +69,7 @@ func listensAt(t *testing.T, yaml string) string {
 }
 
 // Every option needs either a key or an entry here that explains why it has none.
-func TestEveryOptionHasAKey(t *testing.T) {
+func TestKeys_CoverAllOptions(t *testing.T) {
 	reasons := map[string]string{
 		"Scheduler.Listen":               "made of protocol, cluster.host, cluster.interface and cluster.scheduler-port",
 		"Scheduler.TaskStreamLength":     "the larger one of two keys",
@@ -144,7 +144,7 @@ func TestEveryOptionHasAKey(t *testing.T) {
 	}
 }
 
-func TestTheDefaultConfigurationHasTheDefaultsOfEachPart(t *testing.T) {
+func TestDefaults_MatchComponents(t *testing.T) {
 	o := options(t, "")
 	if got := *o.Worker.Memory; got != worker.DefaultMemory() {
 		t.Errorf("memory of workers: %+v", got)
@@ -175,7 +175,7 @@ func TestTheDefaultConfigurationHasTheDefaultsOfEachPart(t *testing.T) {
 	}
 }
 
-func TestKeysSetTheOptionsOfTheScheduler(t *testing.T) {
+func TestKeys_SchedulerOptions(t *testing.T) {
 	o := options(t, `
 scheduler: { watchdog: 0, dump_directory: /var/dumps, unsatisfiable: wait, client-grace: 0 }
 distributed:
@@ -218,7 +218,7 @@ distributed:
 	}
 }
 
-func TestKeysSetTheOptionsOfPrograms(t *testing.T) {
+func TestKeys_ProgramOptions(t *testing.T) {
 	o := options(t, "programs: { senders: nobody, max-size: 100 MB, directory: /var/programs, store-size: 1 GB, idle-timeout: 5s }")
 	store := program.StoreOptions{Directory: "/var/programs", Size: 1e9}
 	if got := o.Scheduler.Programs; got != (scheduler.Programs{Senders: "nobody", MaxSize: 100e6, Store: store}) {
@@ -229,7 +229,7 @@ func TestKeysSetTheOptionsOfPrograms(t *testing.T) {
 	}
 }
 
-func TestKeysSetTheOptionsOfWorkers(t *testing.T) {
+func TestKeys_WorkerOptions(t *testing.T) {
 	o := options(t, `
 distributed:
   worker:
@@ -273,7 +273,7 @@ distributed:
 	}
 }
 
-func TestKeysSetTheOptionsOfPlugins(t *testing.T) {
+func TestKeys_PluginOptions(t *testing.T) {
 	file := write(t, "own.yaml", "model: small\n")
 	o := options(t, `
 plugins:
@@ -312,7 +312,7 @@ plugins:
 	}
 }
 
-func TestWrongValuesAreExplained(t *testing.T) {
+func TestKeys_InvalidValues(t *testing.T) {
 	for yaml, want := range map[string][]string{
 		"zzz: 1": {"valid keys: allow-unauthenticated, cluster, " +
 			"distributed, log-file, log-format, log-level, plugins, pools, programs, protocol, scheduler, security, " +
@@ -366,7 +366,7 @@ func TestWrongValuesAreExplained(t *testing.T) {
 	}
 }
 
-func TestThePrintedDefaultsAreAConfiguration(t *testing.T) {
+func TestPrint_DefaultsRoundTrip(t *testing.T) {
 	s, err := configured(t, "")
 	if err != nil {
 		t.Fatal(err)
@@ -387,7 +387,7 @@ func TestThePrintedDefaultsAreAConfiguration(t *testing.T) {
 	}
 }
 
-func TestWhereTheSchedulerListens(t *testing.T) {
+func TestKeys_ListenAddress(t *testing.T) {
 	for _, c := range []struct {
 		host, protocol string
 		port           int
@@ -409,14 +409,14 @@ func TestWhereTheSchedulerListens(t *testing.T) {
 	}
 }
 
-func TestAClusterWithoutWorkersIsWritten0(t *testing.T) {
+func TestKeys_ZeroWorkers(t *testing.T) {
 	if o := options(t, "cluster: {n-workers: 0, threads-per-worker: 3}"); o.Workers != cluster.NoWorkers || o.Threads != 3 {
 		t.Errorf("%+v", o)
 	}
 }
 
 // cluster.local-directory takes precedence over Dask's temporary-directory.
-func TestDasksDirectoryGivesWayToGdasksOwn(t *testing.T) {
+func TestDaskConfig_DirectoryPrecedence(t *testing.T) {
 	for want, yaml := range map[string]string{
 		"":         "",
 		"/scratch": "temporary-directory: /scratch",

@@ -10,9 +10,9 @@ import (
 	"github.com/gdask/gdask/core/config"
 )
 
-// TestVariablesWithAnotherPurposeAreNoMistakes scans for every environment variable that
+// TestEnvVars_AcceptsNonKeys scans for every environment variable that
 // gdask sets or reads, since only some of them are configuration.
-func TestVariablesWithAnotherPurposeAreNoMistakes(t *testing.T) {
+func TestEnvVars_AcceptsNonKeys(t *testing.T) {
 	name := regexp.MustCompile(`"(GDASK_[A-Z_]+[A-Z])"`)
 	found := 0
 	err := fs.WalkDir(os.DirFS("../../.."), ".", func(path string, _ fs.DirEntry, err error) error {

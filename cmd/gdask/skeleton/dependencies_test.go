@@ -11,7 +11,7 @@ import (
 // gopsutil v3 requires go-m1cpu v0.1.6, which crashes in an init function on Apple's M5
 // Pro and M5 Max if cgo is enabled. A plugin created without --replace has no requirements
 // of its own, and inherits the version from the root module.
-func TestModulesResolveAFixedM1CPU(t *testing.T) {
+func TestModules_ResolveFixedM1CPU(t *testing.T) {
 	const root = "../../.."
 	modules, err := filepath.Glob(root + "/examples/*/go.mod")
 	if err != nil || len(modules) == 0 {

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/scaling"
 )
 
-func TestLimits(t *testing.T) {
+func TestAdaptive_Limits(t *testing.T) {
 	worker := Worker{Threads: 4, Memory: 10}
 	for _, c := range []struct {
 		options scaling.Adaptive
@@ -69,7 +69,7 @@ func observe(queued, starting, running int, load state.PoolLoad) Observation {
 	}
 }
 
-func TestDecisions(t *testing.T) {
+func TestAdaptive_Decisions(t *testing.T) {
 	idle := func(workers float64, names ...string) state.PoolLoad {
 		return state.PoolLoad{Workers: workers, Running: int(workers), Closable: names, Idle: len(names)}
 	}
@@ -151,7 +151,7 @@ func TestDecisions(t *testing.T) {
 	}
 }
 
-func TestWorkersWithTooLittleTimeAreReplaced(t *testing.T) {
+func TestAdaptive_ReplacesExpiringWorkers(t *testing.T) {
 	c := New(Worker{Threads: 1})
 	if err := c.Start(scaling.Adaptive{Minimum: 1, Maximum: 1}); err != nil {
 		t.Fatal(err)
@@ -167,7 +167,7 @@ func TestWorkersWithTooLittleTimeAreReplaced(t *testing.T) {
 	}
 }
 
-func TestReasonsAreNews(t *testing.T) {
+func TestAdaptive_ReportsChangedReasons(t *testing.T) {
 	c := New(Worker{Threads: 1})
 	if err := c.Start(scaling.Adaptive{Maximum: 2}); err != nil {
 		t.Fatal(err)
@@ -189,7 +189,7 @@ func TestReasonsAreNews(t *testing.T) {
 	}
 }
 
-func TestWrongOptionsChangeNothing(t *testing.T) {
+func TestAdaptive_InvalidOptions(t *testing.T) {
 	c := New(Worker{Threads: 1})
 	if err := c.Start(scaling.Adaptive{Minimum: 2, WaitCount: 7}); err != nil {
 		t.Fatal(err)

@@ -222,7 +222,7 @@ func (s *simulation) log() string {
 
 func constant(d time.Duration) func() time.Duration { return func() time.Duration { return d } }
 
-func TestWorkersFollowTheWork(t *testing.T) {
+func TestSimulation_FollowsLoad(t *testing.T) {
 	s := simulate(t, scaling.Adaptive{Maximum: 10}, constant(300*time.Millisecond))
 	s.run(5 * time.Second)
 	if s.started != 0 {
@@ -244,7 +244,7 @@ func TestWorkersFollowTheWork(t *testing.T) {
 // The worker count must settle under a steady load, because starting a worker can take
 // minutes and cost money. With a fixed wait count, there would be up to 250 changes in
 // ten minutes.
-func TestASteadyLoadDoesNotFlap(t *testing.T) {
+func TestSimulation_SteadyLoadDoesNotFlap(t *testing.T) {
 	for seed := range uint64(12) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		mean := time.Duration(float64(200*time.Millisecond) * float64(int(1)<<r.IntN(6))) // up to 6.4 s

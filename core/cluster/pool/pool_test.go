@@ -17,7 +17,7 @@ func scaleTo(n int) Scale { return Scale{Target: scaling.Target{Workers: n}} }
 
 // Under any sequence of faults, no worker that holds results is stopped, no job starts
 // twice, and the pool reaches its target once the faults stop.
-func TestAPoolReachesItsTarget(t *testing.T) {
+func TestPool_ReachesTarget(t *testing.T) {
 	for seed := range uint64(200) {
 		s := Settings{ListInterval: 5 * time.Second, JoinTimeout: time.Minute}
 		if seed%2 == 0 {
@@ -101,7 +101,7 @@ func (w *world) retirements() map[time.Duration]bool {
 	return times
 }
 
-func TestNamesAreTheLowestFreeNumbers(t *testing.T) {
+func TestPool_LowestFreeNames(t *testing.T) {
 	w := newWorld(t, Settings{Name: "gpu", ListInterval: time.Second}, 1)
 	w.apply(Connected{Workers: []Member{{Name: "gpu-1", Ready: true}}}) // a worker from outside the pool
 	w.apply(scaleTo(3))
@@ -118,7 +118,7 @@ func TestNamesAreTheLowestFreeNumbers(t *testing.T) {
 	}
 }
 
-func TestAPoolPausesAfterFailuresInARow(t *testing.T) {
+func TestPool_BacksOffAfterFailures(t *testing.T) {
 	w := newWorld(t, Settings{ListInterval: time.Second}, 1)
 	w.startFails = true
 	w.apply(scaleTo(10))
@@ -154,7 +154,7 @@ func TestAPoolPausesAfterFailuresInARow(t *testing.T) {
 	}
 }
 
-func TestWhatHappensAfterTheEndOfAWorker(t *testing.T) {
+func TestPool_WorkerExit(t *testing.T) {
 	for _, c := range []struct {
 		cause    clustermanager.Cause
 		target   int
@@ -184,7 +184,7 @@ func TestWhatHappensAfterTheEndOfAWorker(t *testing.T) {
 	}
 }
 
-func TestWorkersRetiredByAClientLowerTheTarget(t *testing.T) {
+func TestPool_ClientRetirementLowersTarget(t *testing.T) {
 	w := newWorld(t, Settings{ListInterval: time.Second}, 1)
 	w.apply(scaleTo(3))
 	w.run(time.Minute)
@@ -199,7 +199,7 @@ func TestWorkersRetiredByAClientLowerTheTarget(t *testing.T) {
 	}
 }
 
-func TestWorkersWhoseResultsNobodyCanTakeStay(t *testing.T) {
+func TestPool_KeepsWorkersWithUnmovableData(t *testing.T) {
 	w := newWorld(t, Settings{ListInterval: time.Second}, 1)
 	w.apply(scaleTo(3))
 	w.run(time.Minute)
@@ -227,7 +227,7 @@ func TestWorkersWhoseResultsNobodyCanTakeStay(t *testing.T) {
 
 // A worker can join before the manager lists its job as running, and its job can finish
 // long before the next list is due.
-func TestAPoolKnowsMoreThanTheLastList(t *testing.T) {
+func TestPool_StaleJobList(t *testing.T) {
 	p := New(Settings{ListInterval: time.Minute, JoinTimeout: time.Hour})
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	p.Apply(now, scaleTo(1))
@@ -253,7 +253,7 @@ func TestAPoolKnowsMoreThanTheLastList(t *testing.T) {
 }
 
 // Most managers do not push change notifications.
-func TestALostWorkerIsReplacedSoon(t *testing.T) {
+func TestPool_ReplacesLostWorker(t *testing.T) {
 	p := New(Settings{ListInterval: time.Minute, JoinTimeout: time.Hour})
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	job := clustermanager.JobStatus{ID: "job-1", State: clustermanager.Running}
@@ -274,7 +274,7 @@ func TestALostWorkerIsReplacedSoon(t *testing.T) {
 
 // A job whose files are being copied is not queued, and its join timeout starts only when
 // its process is running.
-func TestPreparingAJobIsNeitherWaitingNorRunning(t *testing.T) {
+func TestPool_PreparingJob(t *testing.T) {
 	p := New(Settings{ListInterval: time.Minute, JoinTimeout: time.Minute})
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	p.Apply(now, scaleTo(1))
@@ -292,7 +292,7 @@ func TestPreparingAJobIsNeitherWaitingNorRunning(t *testing.T) {
 }
 
 // Queued jobs are cancelled before running ones, so no worker has to retire.
-func TestQueuedJobsEndFirst(t *testing.T) {
+func TestPool_CancelsQueuedJobsFirst(t *testing.T) {
 	w := newWorld(t, Settings{ListInterval: time.Second}, 1)
 	w.apply(scaleTo(2))
 	w.run(time.Minute)
@@ -308,7 +308,7 @@ func TestQueuedJobsEndFirst(t *testing.T) {
 }
 
 // Each worker is replaced and retires before its time limit, and no two retire at the same time.
-func TestWorkersLeaveBeforeTheirTimeIsOver(t *testing.T) {
+func TestPool_RetiresBeforeTimeLimit(t *testing.T) {
 	w := newWorld(t, Settings{TimeLimit: time.Hour, ListInterval: time.Second}, 1)
 	w.apply(scaleTo(4))
 	w.run(time.Minute)
@@ -333,7 +333,7 @@ func TestWorkersLeaveBeforeTheirTimeIsOver(t *testing.T) {
 }
 
 // A limit of 240 seconds may have been intended as minutes.
-func TestUsersLearnOnceThatWorkersReplaceEachOtherAllTheTime(t *testing.T) {
+func TestPool_WarnsOnceOfChurn(t *testing.T) {
 	w := newWorld(t, Settings{TimeLimit: 4 * time.Minute, ListInterval: time.Second}, 1)
 	w.apply(scaleTo(2))
 	w.run(30 * time.Minute)
@@ -342,7 +342,7 @@ func TestUsersLearnOnceThatWorkersReplaceEachOtherAllTheTime(t *testing.T) {
 	}
 }
 
-func TestAWorkerThatNeverJoinsIsReplaced(t *testing.T) {
+func TestPool_JoinTimeout(t *testing.T) {
 	w := newWorld(t, Settings{ListInterval: time.Second, JoinTimeout: time.Minute}, 1)
 	w.starts = 24 * time.Hour // frozen
 	w.apply(scaleTo(1))
@@ -358,7 +358,7 @@ func TestAWorkerThatNeverJoinsIsReplaced(t *testing.T) {
 
 // Nanny plugins run before a worker joins, and worker plugins before it accepts tasks.
 // Both may spend minutes installing packages.
-func TestAWorkerThatSetsUpPluginsIsNotReplaced(t *testing.T) {
+func TestPool_WaitsForPluginSetup(t *testing.T) {
 	p := New(Settings{ListInterval: time.Hour, JoinTimeout: time.Minute})
 	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	p.Apply(now, scaleTo(1))
@@ -380,7 +380,7 @@ func TestAWorkerThatSetsUpPluginsIsNotReplaced(t *testing.T) {
 }
 
 // Closing a cluster should not block on a manager whose backend is unavailable.
-func TestAPoolClosesWhenItsManagerHasNeverWorked(t *testing.T) {
+func TestClose_BrokenManager(t *testing.T) {
 	for _, works := range []bool{false, true} {
 		p := New(Settings{ListInterval: time.Second})
 		now := time.Now()
@@ -406,7 +406,7 @@ func TestAPoolClosesWhenItsManagerHasNeverWorked(t *testing.T) {
 
 // A manager may drop a job as soon as it finishes, and a closing cluster no longer
 // notifies its pools when workers leave the scheduler.
-func TestAPoolThatHasScaledOftenClosesAtOnce(t *testing.T) {
+func TestClose_PromptAfterRepeatedScaling(t *testing.T) {
 	for name, s := range map[string]Settings{
 		"of this process": {Supervised: true},
 		"elsewhere":       {ListInterval: 5 * time.Second, JoinTimeout: 2 * time.Minute},
@@ -434,7 +434,7 @@ func TestAPoolThatHasScaledOftenClosesAtOnce(t *testing.T) {
 	}
 }
 
-func TestTargetsInCoresAndMemory(t *testing.T) {
+func TestTarget_CoresAndMemory(t *testing.T) {
 	s := Settings{Threads: 4, Memory: 1 << 30}
 	for target, want := range map[scaling.Target]int{
 		{}:                                      0,
@@ -456,7 +456,7 @@ func TestTargetsInCoresAndMemory(t *testing.T) {
 	}
 }
 
-func TestTargetsAreLimited(t *testing.T) {
+func TestTarget_Limits(t *testing.T) {
 	here := Settings{Threads: 2, Memory: 1 << 30, Maximum: 100}
 	elsewhere := Settings{Threads: 1, Memory: 1}
 	for _, target := range []scaling.Target{

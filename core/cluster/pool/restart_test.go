@@ -68,7 +68,7 @@ func remoteSettings() Settings {
 
 // The world fails the test if a job ID is reused, two workers share a name, or a worker is
 // stopped with its results.
-func TestACrashAfterAnyEventStartsNoJobTwiceAndLeaksNone(t *testing.T) {
+func TestRestart_NoDuplicateOrLeakedJobs(t *testing.T) {
 	for seed := range uint64(100) {
 		w := newWorld(t, remoteSettings(), seed)
 		w.crashes = 1 + w.random.IntN(20)
@@ -97,7 +97,7 @@ func TestACrashAfterAnyEventStartsNoJobTwiceAndLeaksNone(t *testing.T) {
 	}
 }
 
-func TestARestoredPoolContinuesWithItsJobs(t *testing.T) {
+func TestRestart_KeepsJobs(t *testing.T) {
 	for name, c := range map[string]struct {
 		meanwhile func(w *world, e *Restore)
 		jobs      []string
@@ -144,7 +144,7 @@ func TestARestoredPoolContinuesWithItsJobs(t *testing.T) {
 	}
 }
 
-func TestWorkersThatTheManagerCannotListAreKeptIfTheyReconnect(t *testing.T) {
+func TestRestart_KeepsUnlistedReconnectingWorkers(t *testing.T) {
 	p := New(remoteSettings())
 	now := time.Unix(1000, 0)
 	p.Apply(now, Restore{Target: 1, LastJob: 1, Jobs: []record.Job{{ID: "job-1", Submitted: true, Started: 1}}})
@@ -163,7 +163,7 @@ func TestWorkersThatTheManagerCannotListAreKeptIfTheyReconnect(t *testing.T) {
 	}
 }
 
-func TestWorkersThatExitedWithTheClusterStartAgainImmediately(t *testing.T) {
+func TestRestart_ReplacesExitedWorkersImmediately(t *testing.T) {
 	jobs := []record.Job{{ID: "job-4", Worker: 2, Submitted: true}, {ID: "job-5", Worker: 3, Ending: true}}
 	actions := New(Settings{Supervised: true}).Apply(time.Unix(1000, 0),
 		Restore{Target: 2, LastJob: 5, Jobs: jobs, Exited: true, Taken: []string{"0"}})

@@ -155,7 +155,7 @@ func (r *rig) want(name, wanted string, done, failed, cancelled int) {
 	}
 }
 
-func TestALargeArrayCreatesFewTasks(t *testing.T) {
+func TestMachine_LargeArrayCreatesFewTasks(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("big", 1_000_000, Options{}))
 	if len(r.tasks) != window(1) || r.backlog != 1_000_000-window(1) || r.batches[1].tasks != nil {
@@ -173,7 +173,7 @@ func TestALargeArrayCreatesFewTasks(t *testing.T) {
 	}
 }
 
-func TestTasksStartOnlyOnceTheBatchIsOnDisk(t *testing.T) {
+func TestMachine_PersistsBeforeStart(t *testing.T) {
 	r := newRig(t)
 	q := request("a", 2, Options{})
 	s, err := r.Submit(r.now, q, must(ListItems(q.Items)))
@@ -192,7 +192,7 @@ func TestTasksStartOnlyOnceTheBatchIsOnDisk(t *testing.T) {
 	}
 }
 
-func TestRetriesLimitAndMaxFailures(t *testing.T) {
+func TestMachine_RetriesLimitAndMaxFailures(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 10, Options{Limit: 2, Retries: 2, MaxFailures: 2}))
 	if len(r.tasks) != 2 || r.backlog != 0 {
@@ -219,7 +219,7 @@ func TestRetriesLimitAndMaxFailures(t *testing.T) {
 	r.want("a", status.BatchDone, 10, 0, 0)
 }
 
-func TestANameResumesOnlyTheSameBatch(t *testing.T) {
+func TestMachine_ResumeRequiresSameBatch(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 3, Options{}))
 
@@ -239,7 +239,7 @@ func TestANameResumesOnlyTheSameBatch(t *testing.T) {
 	}
 }
 
-func TestABatchWaitsUntilOthersHaveSucceeded(t *testing.T) {
+func TestMachine_BatchDependencies(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 2, Options{}))
 	r.submit(request("b", 1, Options{}, "a"))
@@ -258,7 +258,7 @@ func TestABatchWaitsUntilOthersHaveSucceeded(t *testing.T) {
 	r.want("c", status.BatchDone, 1, 0, 0)
 }
 
-func TestACommandThatFinishesAsItIsCancelledDoesNotRunAgain(t *testing.T) {
+func TestMachine_FinishDuringCancel(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 3, Options{}))
 	first := r.tasks[wire.StrKey("a#1-1")]
@@ -282,7 +282,7 @@ func TestACommandThatFinishesAsItIsCancelledDoesNotRunAgain(t *testing.T) {
 	r.want("a", status.BatchDone, 3, 0, 0)
 }
 
-func TestAttemptsWithoutAnOutcomeCount(t *testing.T) {
+func TestMachine_CountsAttemptsWithoutOutcome(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 2, Options{}))
 	r.NoteRuns(r.now, []state.BatchRun{{Task: r.tasks[wire.StrKey("a#1-1")].Task, Attempt: 1}})
@@ -296,7 +296,7 @@ func TestAttemptsWithoutAnOutcomeCount(t *testing.T) {
 	}
 }
 
-func TestFailuresWithoutAnOutcome(t *testing.T) {
+func TestMachine_FailuresWithoutOutcome(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 3, Options{}))
 	r.Notify(r.now, &wire.TaskErred{Key: wire.StrKey("a#1-1"), ExceptionText: "4 workers died\ndetails"})
@@ -311,7 +311,7 @@ func TestFailuresWithoutAnOutcome(t *testing.T) {
 	}
 }
 
-func TestOutputIsLimitedPerBatch(t *testing.T) {
+func TestMachine_OutputLimit(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 1100, Options{}))
 
@@ -329,7 +329,7 @@ func TestOutputIsLimitedPerBatch(t *testing.T) {
 	}
 }
 
-func TestOldBatchesLeaveNothingBehind(t *testing.T) {
+func TestMachine_ExpiresOldBatches(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 2, Options{}))
 	r.runAll(1)
@@ -354,7 +354,7 @@ func TestOldBatchesLeaveNothingBehind(t *testing.T) {
 }
 
 // The workers keep their runs and their unconfirmed outcomes, and return in any order.
-func TestEachAttemptRunsOnceAcrossCrashes(t *testing.T) {
+func TestMachine_AttemptsRunOnceAcrossCrashes(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		r := newRig(t)
@@ -421,7 +421,7 @@ func reconnect(r *rig, random *rand.Rand, running map[wire.Key]*wire.BatchItem, 
 	}
 }
 
-func TestKeysKeepTheirPrefix(t *testing.T) {
+func TestKeys_KeepPrefix(t *testing.T) {
 	for _, label := range []string{"convert", "a-b c", "./7z", "2026", "é#1-2", "", strings.Repeat("x", 300), "\xff"} {
 		for _, tasks := range []int{1, 2} {
 			r := newRig(t)

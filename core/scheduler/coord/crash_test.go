@@ -274,7 +274,7 @@ func (c *crashes) finish() {
 	}
 }
 
-func TestCrashesLoseNoItemAndShareNoLock(t *testing.T) {
+func TestCrash_PreservesItemsAndLocks(t *testing.T) {
 	for seed := range uint64(300) {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			c := &crashes{fixture: newFixture(t), r: rand.New(rand.NewPCG(seed, 3)), put: map[string]int{}, got: map[string]int{}}

@@ -7,7 +7,7 @@ import (
 )
 
 // A fifo must behave like a plain slice.
-func TestFifoKeepsItsOrder(t *testing.T) {
+func TestFifo_Order(t *testing.T) {
 	var f fifo[int]
 	var want []int
 	rng := rand.New(rand.NewPCG(1, 1))

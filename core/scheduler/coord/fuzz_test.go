@@ -163,8 +163,8 @@ func FuzzMachine(f *testing.F) {
 	f.Fuzz(checkRun)
 }
 
-// TestRandomRequests runs the fuzz driver with fixed seeds.
-func TestRandomRequests(t *testing.T) {
+// TestMachine_RandomRequests runs the fuzz driver with fixed seeds.
+func TestMachine_RandomRequests(t *testing.T) {
 	for seed := range uint64(500) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		raw := make([]byte, 3*(1+r.IntN(200)))

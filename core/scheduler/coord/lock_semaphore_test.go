@@ -16,7 +16,7 @@ func (w *fixture) acquire(o Owner, lease string) Ticket {
 	return w.apply(SemaphoreAcquire{w.newCaller(o), x, lease})
 }
 
-func TestSemaphoreIsFair(t *testing.T) {
+func TestSemaphore_Fairness(t *testing.T) {
 	w := newFixture(t)
 	w.expect(w.acquire(ann, "a"), "RuntimeError")
 
@@ -40,7 +40,7 @@ func TestSemaphoreIsFair(t *testing.T) {
 	}
 }
 
-func TestSemaphoreRefusals(t *testing.T) {
+func TestSemaphore_Rejections(t *testing.T) {
 	w := newFixture(t)
 	w.semaphore(1)
 	w.expect(w.apply(SemaphoreRegister{Caller: w.newCaller(bob), Name: x, Max: 2}), "ValueError")
@@ -57,9 +57,9 @@ func TestSemaphoreRefusals(t *testing.T) {
 	w.expect(waits, "RuntimeError")
 }
 
-// TestLeaseLivesWithItsHolder checks that a holder with a session does not need to
+// TestLease_LivesWithHolder checks that a holder with a session does not need to
 // refresh its lease, and that the lease is passed on as soon as the holder dies.
-func TestLeaseLivesWithItsHolder(t *testing.T) {
+func TestLease_LivesWithHolder(t *testing.T) {
 	w := newFixture(t)
 	w.semaphore(1)
 	w.acquire(ann, "a")
@@ -79,7 +79,7 @@ func TestLeaseLivesWithItsHolder(t *testing.T) {
 	}
 }
 
-func TestLeaseOfUnnamedHolder(t *testing.T) {
+func TestLease_UnnamedHolder(t *testing.T) {
 	for name, c := range map[string]struct {
 		during func(*fixture)
 		after  time.Duration
@@ -125,7 +125,7 @@ func TestLeaseOfUnnamedHolder(t *testing.T) {
 
 // A Python task that holds the GIL for a long time cannot refresh its lease, but it still
 // holds the lock.
-func TestLeasesOfSilentHostsDoNotExpire(t *testing.T) {
+func TestLease_SilentHostDoesNotExpire(t *testing.T) {
 	w := newFixture(t)
 	w.semaphore(1)
 	w.acquire(eve, "a")
@@ -147,7 +147,7 @@ func TestLeasesOfSilentHostsDoNotExpire(t *testing.T) {
 	w.expect(waits, "ok")
 }
 
-func TestLostConnectionsOfSilentHostsKeepNoLeases(t *testing.T) {
+func TestLease_SilentHostDisconnects(t *testing.T) {
 	w := newFixture(t)
 	w.semaphore(1)
 	w.acquire(eve, "a")
@@ -162,7 +162,7 @@ func TestLostConnectionsOfSilentHostsKeepNoLeases(t *testing.T) {
 }
 
 // A Dask holder keeps running even after its lease expires, so the lease must still count.
-func TestALateRefreshCountsAlthoughTheSemaphoreIsFull(t *testing.T) {
+func TestLease_LateRefreshWhenFull(t *testing.T) {
 	w := newFixture(t)
 	w.apply(SemaphoreRegister{w.newCaller(eve), x, 1, 100 * time.Millisecond})
 	w.acquire(eve, "a")
@@ -184,9 +184,9 @@ func TestALateRefreshCountsAlthoughTheSemaphoreIsFull(t *testing.T) {
 	w.expect(third, "ok")
 }
 
-// TestOnlyLeasesOfTheEndedConnectionEndEarly checks that one holder leaving does not
+// TestLease_DisconnectExpiresOnlyOwn checks that one holder leaving does not
 // affect the expiry of other leases.
-func TestOnlyLeasesOfTheEndedConnectionEndEarly(t *testing.T) {
+func TestLease_DisconnectExpiresOnlyOwn(t *testing.T) {
 	other := Owner{Conn: 4, Host: eve.Host}
 	for name, end := range map[string][]Event{
 		"its connection ended": {ConnEnded{eve}},
@@ -218,7 +218,7 @@ func TestOnlyLeasesOfTheEndedConnectionEndEarly(t *testing.T) {
 	}
 }
 
-func TestDisconnectDoesNotExtendLeases(t *testing.T) {
+func TestLease_DisconnectDoesNotExtend(t *testing.T) {
 	w := newFixture(t)
 	w.semaphore(1)
 	w.acquire(eve, "a")
@@ -230,7 +230,7 @@ func TestDisconnectDoesNotExtendLeases(t *testing.T) {
 	w.expect(waits, "ok")
 }
 
-func TestUnusedSemaphoreIsForgotten(t *testing.T) {
+func TestSemaphore_ForgottenWhenUnused(t *testing.T) {
 	w := newFixture(t)
 	w.semaphore(1)
 	w.acquire(ann, "a")
@@ -249,7 +249,7 @@ func TestUnusedSemaphoreIsForgotten(t *testing.T) {
 	}
 }
 
-func TestSemaphoreFigures(t *testing.T) {
+func TestSemaphore_Stats(t *testing.T) {
 	w := newFixture(t)
 	w.semaphore(1)
 	w.acquire(ann, "a")

@@ -91,7 +91,7 @@ func (w *fixture) expectRecords(t Ticket, want ...Record) {
 	}
 }
 
-func TestQueueIsFair(t *testing.T) {
+func TestQueue_Fairness(t *testing.T) {
 	w := newFixture(t)
 	w.apply(QueueCreate{w.newCaller(ann), x, 2})
 	first := w.apply(QueueGet{Caller: w.newCaller(ann), Name: x})
@@ -110,7 +110,7 @@ func TestQueueIsFair(t *testing.T) {
 	w.expectRecords(w.apply(QueueGet{Caller: w.newCaller(ann), Name: x, All: true}))
 }
 
-func TestQueueWithoutLimit(t *testing.T) {
+func TestQueue_Unbounded(t *testing.T) {
 	for _, limit := range []int{0, -1} {
 		w := newFixture(t)
 		w.apply(QueueCreate{w.newCaller(ann), x, limit})
@@ -123,7 +123,7 @@ func TestQueueWithoutLimit(t *testing.T) {
 	}
 }
 
-func TestQueueWaitsEnd(t *testing.T) {
+func TestQueue_AbortedWaits(t *testing.T) {
 	w := newFixture(t)
 	w.expect(w.apply(QueueGet{Caller: w.newCaller(ann), Name: x}), "KeyError")
 
@@ -149,7 +149,7 @@ func TestQueueWaitsEnd(t *testing.T) {
 	w.expect(w.apply(QueueSize{w.newCaller(ann), x}), "KeyError")
 }
 
-func TestUndeliveredItemsComeFirstAgain(t *testing.T) {
+func TestQueue_RequeuesUndeliveredFirst(t *testing.T) {
 	w := newFixture(t)
 	w.apply(QueueCreate{w.newCaller(ann), x, 0})
 	k := Record{Key: wire.StrKey("k")}
@@ -161,9 +161,9 @@ func TestUndeliveredItemsComeFirstAgain(t *testing.T) {
 	w.expectRecords(w.apply(QueueGet{Caller: w.newCaller(ann), Name: x, All: true}), k, value(2))
 }
 
-// TestFuturesStayAlive checks that a future in a queue or variable is retained until the
+// TestMachine_KeepsFuturesAlive checks that a future in a queue or variable is retained until the
 // getter holds its own reference or goes away.
-func TestFuturesStayAlive(t *testing.T) {
+func TestMachine_KeepsFuturesAlive(t *testing.T) {
 	k := wire.StrKey("k")
 	on := KeyReference{"queue-x", k, true}
 	off := KeyReference{"queue-x", k, false}

@@ -43,7 +43,7 @@ func (w *fixture) numbered(o Owner, lane string, number int64) Caller {
 	return c
 }
 
-func TestRestartsKeepWhatClientsHaveAndHold(t *testing.T) {
+func TestRecovery_KeepsClientState(t *testing.T) {
 	f := newJournaled(t)
 	f.apply(QueueCreate{f.newCaller(eve), x, 2})
 	f.apply(QueuePut{f.newCaller(ann), x, Record{Value: wire.StringOpaque("item")}})
@@ -75,7 +75,7 @@ func TestRestartsKeepWhatClientsHaveAndHold(t *testing.T) {
 	f.expect(f.apply(MultiAcquire{f.newCaller(ann), []wire.Key{x}, "next", 1}), "ok") // bob does not come back
 }
 
-func TestUnnamedHoldersKeepTheirLocksWhileTheyAreAlive(t *testing.T) {
+func TestRecovery_UnnamedHoldersKeepLocks(t *testing.T) {
 	y, z := wire.StrKey("y"), wire.StrKey("z")
 	f := newJournaled(t)
 	f.apply(SemaphoreRegister{f.newCaller(eve), x, 1, time.Second})
@@ -107,7 +107,7 @@ func TestUnnamedHoldersKeepTheirLocksWhileTheyAreAlive(t *testing.T) {
 	}
 }
 
-func TestItemsGoBackIfTheirGetterDoesNotReturn(t *testing.T) {
+func TestRecovery_RequeuesItemsOfLostGetter(t *testing.T) {
 	for _, o := range []Owner{bob, eve} {
 		f := newJournaled(t)
 		f.apply(QueueCreate{f.newCaller(ann), x, 0})
@@ -134,7 +134,7 @@ func TestItemsGoBackIfTheirGetterDoesNotReturn(t *testing.T) {
 	}
 }
 
-func TestARepeatedSetDoesNotOverwriteALaterOne(t *testing.T) {
+func TestRecovery_ReplayedSetDoesNotOverwrite(t *testing.T) {
 	f := newJournaled(t)
 	f.apply(VariableSet{f.numbered(ann, "a", 1), x, value(1)})
 	f.apply(FlagSet{f.numbered(ann, "b", 1), x})
@@ -147,7 +147,7 @@ func TestARepeatedSetDoesNotOverwriteALaterOne(t *testing.T) {
 	f.expect(f.apply(FlagIsSet{f.newCaller(ann), x}), "no")
 }
 
-func TestFuturesInTransitAreKeptForTheirGetter(t *testing.T) {
+func TestRecovery_KeepsFuturesInTransit(t *testing.T) {
 	f := newJournaled(t)
 	key := wire.StrKey("task")
 	f.records = append(f.records, &record.Want{Client: "queue-x", Keys: []wire.Key{key}})
@@ -165,7 +165,7 @@ func TestFuturesInTransitAreKeptForTheirGetter(t *testing.T) {
 	}
 }
 
-func TestAnIncompleteJournalIsNamedAndRepaired(t *testing.T) {
+func TestRecovery_IncompleteJournal(t *testing.T) {
 	f := newJournaled(t)
 	f.restart("the disk was full")
 
@@ -185,7 +185,7 @@ func TestAnIncompleteJournalIsNamedAndRepaired(t *testing.T) {
 	f.expect(waits, "ok")
 }
 
-func TestALockFromBeforeARestartWithoutAJournalCannotBeReleased(t *testing.T) {
+func TestRecovery_StaleLockWithoutJournal(t *testing.T) {
 	f := newFixture(t)
 	f.expect(f.apply(SemaphoreRelease{f.newCaller(eve), x, "old", false}), "RuntimeError")
 
@@ -200,7 +200,7 @@ func TestALockFromBeforeARestartWithoutAJournalCannotBeReleased(t *testing.T) {
 }
 
 // Requests without IDs must leave a consistent journal too, and nothing in it once all is released.
-func TestRestartsKeepTheRules(t *testing.T) {
+func TestRecovery_Invariants(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		d := &driver{now: time.Unix(1e9, 0)}

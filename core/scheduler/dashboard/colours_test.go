@@ -47,7 +47,7 @@ func oklab(colour string, sight *matrix) (v [3]float64) {
 	return (&matrix{{0.2104543, 0.7936178, -0.0040720}, {1.9779985, -2.4285922, 0.4505937}, {0.0259040, 0.7827718, -0.8086758}}).times(v)
 }
 
-func TestTheColourBlindCanTellKindsAndFailuresApart(t *testing.T) {
+func TestColors_ColorBlindSafe(t *testing.T) {
 	colours := append([]string{failedColour}, kindColours[:]...)
 	for name, sight := range sights {
 		for i, a := range colours {
@@ -65,7 +65,7 @@ func TestTheColourBlindCanTellKindsAndFailuresApart(t *testing.T) {
 	}
 }
 
-func TestPagesHaveTheseColours(t *testing.T) {
+func TestColors_MatchPages(t *testing.T) {
 	style, err := os.ReadFile("ui/src/style.css")
 	if err != nil {
 		t.Fatal(err)

@@ -97,7 +97,7 @@ func request(t *testing.T, d *Dashboard, method, path string) *httptest.Response
 	return w
 }
 
-func TestPagesSayThatTheSchedulerIsClosing(t *testing.T) {
+func TestPages_SchedulerClosing(t *testing.T) {
 	d, l := newDashboard(t)
 	l.Close()
 
@@ -117,7 +117,7 @@ func TestPagesSayThatTheSchedulerIsClosing(t *testing.T) {
 	}
 }
 
-func TestPagesCannotBeChangedOrShownInFramesOfOtherSites(t *testing.T) {
+func TestPages_RejectPostAndFraming(t *testing.T) {
 	d, _ := newDashboard(t)
 	w := serverWithToken(t, d)(http.MethodPost, "/json/counts.json", "Authorization", "Bearer "+clusterToken)
 	if w.Code != http.StatusMethodNotAllowed {
@@ -128,7 +128,7 @@ func TestPagesCannotBeChangedOrShownInFramesOfOtherSites(t *testing.T) {
 	}
 }
 
-func TestPagesHideSecretsInsideOfTexts(t *testing.T) {
+func TestPages_RedactEmbeddedSecrets(t *testing.T) {
 	d, l := newDashboard(t)
 	l.Log().Warn("no connection", "address", "redis://me:swordfish@store/1")
 	if text := request(t, d, http.MethodGet, "/info/main/logs.html").Body.String(); strings.Contains(text, "swordfish") || !strings.Contains(text, "redis://me:") {
@@ -136,7 +136,7 @@ func TestPagesHideSecretsInsideOfTexts(t *testing.T) {
 	}
 }
 
-func TestMetricsReadTheStateOnce(t *testing.T) {
+func TestMetrics_ReadStateOnce(t *testing.T) {
 	d, l := newDashboard(t)
 	if w := request(t, d, http.MethodGet, "/metrics"); w.Code != http.StatusOK {
 		t.Errorf("%d %s", w.Code, w.Body)
@@ -148,7 +148,7 @@ func TestMetricsReadTheStateOnce(t *testing.T) {
 	}
 }
 
-func TestTheStatusHasThePools(t *testing.T) {
+func TestStatus_IncludesPools(t *testing.T) {
 	d, _ := newDashboard(t)
 	var s status.Cluster
 	if err := json.Unmarshal(request(t, d, http.MethodGet, "/json/status.json").Body.Bytes(), &s); err != nil {

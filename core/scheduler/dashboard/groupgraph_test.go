@@ -6,7 +6,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 )
 
-func TestLargeGraphShowsWhatRunsAndItsNeighbors(t *testing.T) {
+func TestGroupGraph_LargeShowsActiveGroups(t *testing.T) {
 	chain := make([]state.GroupNode, 5000)
 	for i := range chain {
 		n := &chain[i]

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-func TestOnlyTheOwnersLinkOpensTheDashboardWhereUsersAreUnknown(t *testing.T) {
+func TestLinkKey_RequiredIfUsersUnknown(t *testing.T) {
 	defer peeruid.DisableTCP()()
 
 	for _, prefix := range []string{"", "/below"} {

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 )
 
-func TestAllPagesShareOneSnapshotASecondAndFewerWhileNothingHappens(t *testing.T) {
+func TestLivePages_ShareThrottledSnapshots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, l := newDashboard(t)
 		made := func(seconds int, each func()) int {

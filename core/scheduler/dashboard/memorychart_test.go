@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state/history"
 )
 
-func TestTheMemoryChartKeepsAShortPeak(t *testing.T) {
+func TestMemoryChart_KeepsShortPeak(t *testing.T) {
 	c := newMemoryChart([]history.MemoryStep{
 		{Start: 1003, End: 1502, Memory: history.Memory{Process: 10, Limit: 50}},
 		{Start: 1502, End: 1503, Memory: history.Memory{Process: 90, Managed: 60, Spilled: 7, Limit: 100}},

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestPagesShowRoundNumbers(t *testing.T) {
+func TestPages_RoundNumbers(t *testing.T) {
 	for s, want := range map[float64]string{
 		8.4763254: "8.48s",
 		0.2825414: "283ms",

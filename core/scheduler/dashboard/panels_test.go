@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/httpserver"
 )
 
-func TestEveryListedPanelHasAView(t *testing.T) {
+func TestPanels_AllHaveViews(t *testing.T) {
 	d, _ := newDashboard(t)
 	d.options.Prefix = "/below"
 	d.options.OtherUsers = true
@@ -49,7 +49,7 @@ func TestEveryListedPanelHasAView(t *testing.T) {
 	}
 }
 
-func TestOnlyNamedOriginsMayFramePanels(t *testing.T) {
+func TestPanels_FrameOrigins(t *testing.T) {
 	frame := []string{"Sec-Fetch-Site", "same-site", "Sec-Fetch-Mode", "navigate", "Sec-Fetch-Dest", "iframe"}
 	for _, origins := range []string{"", " http://localhost:8888 https://hub.example.org"} {
 		d, _ := newDashboard(t)

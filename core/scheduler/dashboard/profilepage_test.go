@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestProfileDrawsAnImportAsOneFrame(t *testing.T) {
+func TestProfile_CollapsesImports(t *testing.T) {
 	frame := map[string]any{"count": 1}
 	for _, file := range []string{"numpy.py", "<frozen importlib._bootstrap>", "job.py"} {
 		frame["description"] = map[string]any{"filename": file, "name": "f"}

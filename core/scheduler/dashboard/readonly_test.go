@@ -38,7 +38,7 @@ func serverWithToken(t *testing.T, d *Dashboard) func(method, path string, heade
 	}
 }
 
-func TestTheReadOnlyTokenReachesOnlyTheListedRoutes(t *testing.T) {
+func TestReadOnlyToken_AllowedRoutes(t *testing.T) {
 	for _, options := range []Options{{}, {Prefix: "/below", OtherUsers: true}} {
 		d, _ := newDashboard(t)
 		added := http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("%s was served", r.URL) })
@@ -82,7 +82,7 @@ func TestTheReadOnlyTokenReachesOnlyTheListedRoutes(t *testing.T) {
 	}
 }
 
-func TestBrowsersLogInWithEitherToken(t *testing.T) {
+func TestLogin_EitherToken(t *testing.T) {
 	d, _ := newDashboard(t)
 	send := serverWithToken(t, d)
 	browse := func(path, password string) *httptest.ResponseRecorder {

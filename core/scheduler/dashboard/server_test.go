@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAnotherPortIsUsedWhenTheFirstIsTaken(t *testing.T) {
+func TestServer_FallbackPort(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func TestAnotherPortIsUsedWhenTheFirstIsTaken(t *testing.T) {
 	}
 }
 
-func TestTheLinkNamesTheSchedulersHost(t *testing.T) {
+func TestServer_LinkUsesSchedulerHost(t *testing.T) {
 	d, _ := newDashboard(t)
 	d.address = &net.TCPAddr{IP: net.IPv4zero, Port: 8787}
 

@@ -2,7 +2,7 @@ package dashboard
 
 import "testing"
 
-func TestRunsThatOverlapAreDrawnInDifferentLanes(t *testing.T) {
+func TestTaskStream_OverlapUsesSeparateLanes(t *testing.T) {
 	run := func(key string, start, stop float64) streamRun {
 		return streamRun{Key: key, Worker: "w", Compute: [2]float64{start, stop}}
 	}
@@ -14,7 +14,7 @@ func TestRunsThatOverlapAreDrawnInDifferentLanes(t *testing.T) {
 	}
 }
 
-func TestTicksOfTheTimeAxisAreRound(t *testing.T) {
+func TestTaskStream_RoundAxisTicks(t *testing.T) {
 	for least, want := range map[float64]float64{0.21: 0.5, 1: 1, 1.01: 2, 6: 10, 350: 500} {
 		if got := roundInterval(least); got != want {
 			t.Errorf("the interval for at least %g is %g, want %g", least, got, want)

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-func TestPausesEndWithTheirWorkerOrScheduler(t *testing.T) {
+func TestTaskStream_PausesCloseOnExit(t *testing.T) {
 	var events []status.Event
 	add := func(kind status.EventType, worker string) {
 		events = append(events, status.Event{

@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-func TestTheChartHasMeanNumbersOfThreads(t *testing.T) {
+func TestThreadChart_Means(t *testing.T) {
 	var steps []history.Step
 	for second := int64(1001); second < 1901; second++ {
 		s := history.Step{Start: second, End: second + 1, Threads: 16, Disk: 1}

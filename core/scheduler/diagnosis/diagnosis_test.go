@@ -23,7 +23,7 @@ func lastWorker(change func(w *worker)) func(int, *worker) {
 	}
 }
 
-func TestAHealthyClusterHasOnlyNotes(t *testing.T) {
+func TestDiagnosis_HealthyCluster(t *testing.T) {
 	c := newCluster(t, 4, lastWorker(func(w *worker) { w.clockAhead = 3600 }))
 	if reasons := Latest(c.m, c.now).Reasons; len(reasons) > 0 {
 		t.Errorf("before the first task: %v", reasons)
@@ -44,7 +44,7 @@ func TestAHealthyClusterHasOnlyNotes(t *testing.T) {
 	c.says("ended", "work that finished 9m")
 }
 
-func TestSmallResultsAreNotTold(t *testing.T) {
+func TestDiagnosis_IgnoresSmallResults(t *testing.T) {
 	c := newCluster(t, 1)
 	c.submit("inc", 10, work{seconds: 0.1, bytes: 28})
 	c.saysNot("most-time")
@@ -52,7 +52,7 @@ func TestSmallResultsAreNotTold(t *testing.T) {
 	c.saysNot("most-memory")
 }
 
-func TestASlowWorkerIsNamedWithItsCause(t *testing.T) {
+func TestSlowWorker_ReportsCause(t *testing.T) {
 	for name, test := range map[string]struct {
 		change func(w *worker)
 		others float64 // cores per task on the other workers
@@ -85,7 +85,7 @@ func TestASlowWorkerIsNamedWithItsCause(t *testing.T) {
 	}
 }
 
-func TestAWorkerWithLargerTasksIsNotBlamed(t *testing.T) {
+func TestSlowWorker_IgnoresLargerTasks(t *testing.T) {
 	c := newCluster(t, 2)
 	c.submit("sort", 100, work{seconds: 0.2, bytes: 1 << 20, on: "w0"})
 	c.submit("sort", 20, work{seconds: 1, bytes: 5 << 20, on: "w1"})
@@ -94,7 +94,7 @@ func TestAWorkerWithLargerTasksIsNotBlamed(t *testing.T) {
 	c.says("uneven-tasks", "worker w1", "its tasks are larger, producing results 5.0 times the size")
 }
 
-func TestAWorkerThatRecoveredIsNoProblem(t *testing.T) {
+func TestSlowWorker_Recovered(t *testing.T) {
 	c := newCluster(t, 4, lastWorker(func(w *worker) { w.slowdown = 5 }))
 	c.submit("step", 5000, work{seconds: 0.5})
 	c.wait(240)
@@ -105,7 +105,7 @@ func TestAWorkerThatRecoveredIsNoProblem(t *testing.T) {
 	}
 }
 
-func TestReadingAGraphIsNotIdle(t *testing.T) {
+func TestIdle_ExcludesGraphReading(t *testing.T) {
 	c := newCluster(t, 2)
 	c.submit("first", 4, work{seconds: 1})
 	c.wait(60)
@@ -117,7 +117,7 @@ func TestReadingAGraphIsNotIdle(t *testing.T) {
 	c.says("graph-reading", "100% of thread time")
 }
 
-func TestAWorkerWithLongerKindsOfTasksIsNotSlow(t *testing.T) {
+func TestSlowWorker_IgnoresSlowerPrefixes(t *testing.T) {
 	c := newCluster(t, 4)
 	c.submit("train", 20, work{seconds: 2, on: "w3"})
 	c.submit("load", 1000, work{seconds: 0.1})
@@ -125,7 +125,7 @@ func TestAWorkerWithLongerKindsOfTasksIsNotSlow(t *testing.T) {
 	c.saysNot("slow-worker")
 }
 
-func TestChanceMakesNoWorkerSlow(t *testing.T) {
+func TestSlowWorker_IgnoresNoise(t *testing.T) {
 	for seed := range uint64(20) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		c := newCluster(t, 20)
@@ -140,7 +140,7 @@ func TestChanceMakesNoWorkerSlow(t *testing.T) {
 	}
 }
 
-func TestASlowWorkerShowsAmongTasksOfAllLengths(t *testing.T) {
+func TestSlowWorker_MixedDurations(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	c := newCluster(t, 4, lastWorker(func(w *worker) { w.slowdown = 5 }))
 	for range 1000 {
@@ -150,7 +150,7 @@ func TestASlowWorkerShowsAmongTasksOfAllLengths(t *testing.T) {
 	c.says("slow-worker", "worker w3")
 }
 
-func TestOneTaskRunsAlone(t *testing.T) {
+func TestFewTasks_SingleTask(t *testing.T) {
 	c := newCluster(t, 4)
 	parts := c.submit("load", 160, work{seconds: 1})
 	model := c.submit("train", 1, work{seconds: 600}, parts...)
@@ -162,21 +162,21 @@ func TestOneTaskRunsAlone(t *testing.T) {
 	c.saysOnly("few-tasks")
 }
 
-func TestTheLastTaskOfLongWorkIsToldSoon(t *testing.T) {
+func TestFewTasks_ReportsStragglerEarly(t *testing.T) {
 	c := newCluster(t, 4)
 	c.submit("merge", 1, work{seconds: 600}, c.submit("load", 1600, work{seconds: 1})...)
 	c.wait(215)
 	c.says("few-tasks", "in the last 15s is idle because a single merge task is running alone")
 }
 
-func TestFewTasksRunAtATime(t *testing.T) {
+func TestFewTasks_LowParallelism(t *testing.T) {
 	c := newCluster(t, 4)
 	c.submit("fit", 3, work{seconds: 20})
 	c.wait(100)
 	c.says("few-tasks", "only about 3 tasks run at a time, mostly fit")
 }
 
-func TestLongTasksOnAllThreadsAreNoIdleTime(t *testing.T) {
+func TestIdle_ExcludesLongTasks(t *testing.T) {
 	c := newCluster(t, 4)
 	c.submit("fit", 8, work{seconds: 3600})
 	c.wait(100)
@@ -184,7 +184,7 @@ func TestLongTasksOnAllThreadsAreNoIdleTime(t *testing.T) {
 	c.says("most-time", "fit tasks take the most time: 100%")
 }
 
-func TestResultsGoToDisk(t *testing.T) {
+func TestMemory_Spilling(t *testing.T) {
 	for _, spills := range []bool{false, true} {
 		c := newCluster(t, 2, func(_ int, w *worker) {
 			if spills {
@@ -206,7 +206,7 @@ func TestResultsGoToDisk(t *testing.T) {
 	}
 }
 
-func TestUnmanagedMemory(t *testing.T) {
+func TestMemory_Unmanaged(t *testing.T) {
 	c := newCluster(t, 4, func(_ int, w *worker) { w.metrics.Memory = 100 << 20 })
 	c.wait(60)
 	c.saysOnly()
@@ -217,7 +217,7 @@ func TestUnmanagedMemory(t *testing.T) {
 	c.says("unmanaged-memory", "worker w3 has 768 MiB of unmanaged memory (75% of its limit)")
 }
 
-func TestTransfersOfOneKindTakeTheTime(t *testing.T) {
+func TestTransfers_DominatePrefix(t *testing.T) {
 	for _, seconds := range []float64{0.001, 1} {
 		c := newCluster(t, 2, func(_ int, w *worker) { w.fetchSeconds = seconds })
 		for range 2 { // one chain per worker thread, alternating between workers
@@ -243,7 +243,7 @@ func TestTransfersOfOneKindTakeTheTime(t *testing.T) {
 	}
 }
 
-func TestTasksWaitForAResourceThatNoWorkerHas(t *testing.T) {
+func TestResources_Missing(t *testing.T) {
 	gpu := work{seconds: 1, resources: wire.Resources{"GPU": 1}}
 	c := newCluster(t, 2)
 	c.submit("render", 3, gpu)
@@ -258,7 +258,7 @@ func TestTasksWaitForAResourceThatNoWorkerHas(t *testing.T) {
 	c.saysOnly()
 }
 
-func TestTasksWaitForAResourceThatIsInUse(t *testing.T) {
+func TestResources_InUse(t *testing.T) {
 	c := newCluster(t, 4, lastWorker(func(w *worker) { w.Resources = wire.Resources{"GPU": 1} }))
 	c.submit("render", 100, work{seconds: 1, resources: wire.Resources{"GPU": 1}})
 	c.wait(10)
@@ -266,7 +266,7 @@ func TestTasksWaitForAResourceThatIsInUse(t *testing.T) {
 	c.saysOnly("restricted-tasks")
 }
 
-func TestTheClientIsSlowToSubmit(t *testing.T) {
+func TestSlowClient_Detected(t *testing.T) {
 	for name, test := range map[string]struct {
 		every, seconds float64
 		says           string
@@ -291,7 +291,7 @@ func TestTheClientIsSlowToSubmit(t *testing.T) {
 	}
 }
 
-func TestABatchsLimitIsNoSlowClient(t *testing.T) {
+func TestSlowClient_IgnoresBatchLimit(t *testing.T) {
 	c := newCluster(t, 2, func(_ int, w *worker) { w.RunsBatches = true })
 	for i := range 20 {
 		key := wire.StrKey(fmt.Sprint("scans#3-", i))
@@ -311,7 +311,7 @@ func TestABatchsLimitIsNoSlowClient(t *testing.T) {
 	c.saysOnly()
 }
 
-func TestAPauseBetweenJobsIsNoSlowClient(t *testing.T) {
+func TestSlowClient_IgnoresGapBetweenJobs(t *testing.T) {
 	c := newCluster(t, 4)
 	for _, kind := range []string{"first", "second", "third", "fourth"} {
 		c.submit(kind, 80, work{seconds: 1})
@@ -321,7 +321,7 @@ func TestAPauseBetweenJobsIsNoSlowClient(t *testing.T) {
 	c.says("most-time", "fourth tasks take the most time: 100%")
 }
 
-func TestTasksAreTooShort(t *testing.T) {
+func TestDiagnosis_ShortTasks(t *testing.T) {
 	for seconds, short := range map[float64]bool{0.003: true, 0.3: false} {
 		c := newCluster(t, 1)
 		c.latency = 0.01
@@ -336,7 +336,7 @@ func TestTasksAreTooShort(t *testing.T) {
 	}
 }
 
-func TestTasksBeginLate(t *testing.T) {
+func TestDiagnosis_SlowStarts(t *testing.T) {
 	c := newCluster(t, 2)
 	c.latency = 0.5
 	c.submit("score", 5000, work{seconds: 0.2})
@@ -345,7 +345,7 @@ func TestTasksBeginLate(t *testing.T) {
 	c.saysOnly("slow-starts")
 }
 
-func TestDeathsAreToldForTenMinutes(t *testing.T) {
+func TestDeaths_ReportedForTenMinutes(t *testing.T) {
 	c := newCluster(t, 4)
 	c.submit("load", 8, work{seconds: 20})
 	c.wait(5)
@@ -362,7 +362,7 @@ func TestDeathsAreToldForTenMinutes(t *testing.T) {
 	c.saysNot("deaths")
 }
 
-func TestFailuresAreToldWithoutTheirSecrets(t *testing.T) {
+func TestFailures_Redacted(t *testing.T) {
 	c := newCluster(t, 1)
 	c.submit("fetch", 4, work{seconds: 0.1, error: "no answer from redis://me:swordfish@store", retries: 2})
 	c.submit("parse", 1, work{seconds: 0.1, error: "empty"})
@@ -375,7 +375,7 @@ func TestFailuresAreToldWithoutTheirSecrets(t *testing.T) {
 	c.says("failures", "parse tasks failed 2 times in the last 11m4")
 }
 
-func TestAReportIsAboutItsOwnTime(t *testing.T) {
+func TestDiagnosis_ReportTimeRange(t *testing.T) {
 	c := newCluster(t, 4, lastWorker(func(w *worker) { w.slowdown = 5 }))
 	c.submit("before", 400, work{seconds: 0.1})
 	c.wait(12)
@@ -392,7 +392,7 @@ func TestAReportIsAboutItsOwnTime(t *testing.T) {
 	}
 }
 
-func TestOnlyTheLatestWorkIsDiagnosed(t *testing.T) {
+func TestDiagnosis_LatestWorkOnly(t *testing.T) {
 	work := history.Step{End: 1, Runs: 1}
 	gap := history.Step{End: 1}
 	pause := history.Step{End: pauseSeconds}

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-func TestDeathsAreCountedByCause(t *testing.T) {
+func TestDeaths_CountedByCause(t *testing.T) {
 	c := newCluster(t, 6)
 	for i, exit := range []state.WorkerExit{
 		{Signal: "killed", OOM: true},
@@ -41,7 +41,7 @@ func TestDeathsAreCountedByCause(t *testing.T) {
 	}
 }
 
-func TestAKillIsJudgedByTheLastMeasurement(t *testing.T) {
+func TestDeaths_KillUsesLastMeasurement(t *testing.T) {
 	for last, want := range map[int64]string{
 		64 << 20:   "terminated by signal SIGKILL",
 		1000 << 20: "terminated by signal SIGKILL, probably out of memory: the worker last used 0.98 GiB of 1.00 GiB",
@@ -59,7 +59,7 @@ func TestAKillIsJudgedByTheLastMeasurement(t *testing.T) {
 	}
 }
 
-func TestALeakIsNamedWithItsReplacementsAndPrefix(t *testing.T) {
+func TestLeak_ReportsReplacementsAndPrefix(t *testing.T) {
 	c := newCluster(t, 3)
 	c.wait(1)
 
@@ -88,7 +88,7 @@ func TestALeakIsNamedWithItsReplacementsAndPrefix(t *testing.T) {
 	c.saysNot("memory-leak")
 }
 
-func TestOnlyAnUnplannedSchedulerRestartIsAProblem(t *testing.T) {
+func TestSchedulerRestart_OnlyUnplanned(t *testing.T) {
 	c := newCluster(t, 1)
 	c.apply(state.Happened{Type: status.Recovered})
 	c.wait(5)

@@ -201,7 +201,7 @@ func (g *generated) releaseAll() {
 	g.pinned = false
 }
 
-func TestGeneratedHealthyClustersHaveNoFindings(t *testing.T) {
+func TestGenerated_HealthyClusters(t *testing.T) {
 	t.Parallel()
 
 	for seed := range *clusters {
@@ -290,7 +290,7 @@ var causes = map[string]func(g *generated) (code, words string){
 	},
 }
 
-func TestAPlantedCauseIsTheOnlyFinding(t *testing.T) {
+func TestGenerated_InjectedCause(t *testing.T) {
 	t.Parallel()
 
 	for name, plant := range causes {

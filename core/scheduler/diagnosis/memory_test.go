@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestThePeakOfALongJobIsReportedAfterIt(t *testing.T) {
+func TestMemory_PeakReportedAfterJob(t *testing.T) {
 	idle := wire.Metrics{Memory: 100 << 20}
 	c := newCluster(t, 2, func(_ int, w *worker) { w.metrics = idle })
 	c.submit("load", 40, work{seconds: 60})
@@ -27,7 +27,7 @@ func TestThePeakOfALongJobIsReportedAfterIt(t *testing.T) {
 	}
 }
 
-func TestATinySpillAndAPartialLimitAreNotReported(t *testing.T) {
+func TestMemory_IgnoresTinySpillAndPartialLimit(t *testing.T) {
 	c := newCluster(t, 2, func(i int, w *worker) {
 		w.MemoryLimit *= int64(i)
 		w.diskSeconds = 0.5

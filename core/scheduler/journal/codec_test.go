@@ -38,7 +38,7 @@ func fullGraph() *record.Graph {
 	}, {Key: "b", RunSpec: opaque("plain")}, {Key: "released", RunSpec: opaque("plain")}}}
 }
 
-func TestTheSampleCoversEveryFieldOfAGraph(t *testing.T) {
+func TestCodec_SampleCoversGraphFields(t *testing.T) {
 	for _, v := range []reflect.Value{reflect.ValueOf(*fullGraph()), reflect.ValueOf(fullGraph().Tasks[0])} {
 		for field, value := range v.Fields() {
 			if value.IsZero() {
@@ -115,7 +115,7 @@ func stored(t *testing.T, records ...record.Record) (files map[string][]byte) {
 	return files
 }
 
-func TestValuesOfAnySizeSpanFrames(t *testing.T) {
+func TestCodec_ValuesSpanFrames(t *testing.T) {
 	var records []record.Record
 	for i, size := range []int{blockSize, bufferSize - 1, bufferSize, maxPayload, 2*maxPayload + 1} {
 		b := bytes.Repeat([]byte("0123456"), size/7+1)[:size]
@@ -145,7 +145,7 @@ func chain(first, n int) (*record.Graph, []wire.Key) {
 	return g, keys
 }
 
-func TestALargeGraphKeepsItsOrder(t *testing.T) {
+func TestCodec_LargeGraphOrder(t *testing.T) {
 	g, keys := chain(0, 5*graphPart+1)
 	tasks := recovered(t, stored(t, g, &record.Want{Keys: keys[len(keys)-1:]}, &record.Data{}, &record.Data{})).State.Tasks()
 	if len(tasks) != len(keys) {
@@ -163,7 +163,7 @@ type byReference struct{ err error }
 
 func (r byReference) Encode() (wire.Opaque, error) { return opaque("encoded"), r.err }
 
-func TestARunSpecThatCannotBeEncodedMakesItsTaskLost(t *testing.T) {
+func TestCodec_UnencodableRunSpec(t *testing.T) {
 	tasks := recovered(t, stored(t, &record.Graph{Tasks: []wire.TaskDef{
 		{Key: "bad", RunSpec: wire.Opaque{Ref: byReference{errors.New("it holds a channel")}}},
 		{Key: "good", RunSpec: wire.Opaque{Ref: byReference{}}},
@@ -188,7 +188,7 @@ func encoded(t testing.TB, write func(*encoder)) []byte {
 	return m.After(memoryfs.Killed)["encoded"]
 }
 
-func TestFieldsOfLaterReleasesAreSkipped(t *testing.T) {
+func TestCodec_SkipsUnknownFields(t *testing.T) {
 	data := encoded(t, func(e *encoder) {
 		for _, r := range sample() {
 			e.record(r)
@@ -232,7 +232,7 @@ func sharingGraph(n int, part []byte) []record.Record {
 	return []record.Record{graph, want}
 }
 
-func TestASharedPartIsStoredAndLoadedOnce(t *testing.T) {
+func TestCodec_SharedPartStoredOnce(t *testing.T) {
 	part := bytes.Repeat([]byte("part"), 1000)
 	records := sharingGraph(2*graphPart, part)
 	files := stored(t, append(records, &record.Data{}, &record.Data{})...)
@@ -254,7 +254,7 @@ func TestASharedPartIsStoredAndLoadedOnce(t *testing.T) {
 	}
 }
 
-func TestTheLogOfALargeGraphIsCompactedOnlyOnceItsTasksAreGone(t *testing.T) {
+func TestCompaction_WaitsForLargeGraph(t *testing.T) {
 	const tasks = 1_000_000
 	for _, released := range []bool{false, true} {
 		w := writer{journal: &Journal{}, files: []file{{size: 300 * tasks}}, compactor: compactor{released: released}}
@@ -270,7 +270,7 @@ func TestTheLogOfALargeGraphIsCompactedOnlyOnceItsTasksAreGone(t *testing.T) {
 	}
 }
 
-func TestAHistoryEventStoredWithoutACauseStillOpens(t *testing.T) {
+func TestCodec_HistoryEventWithoutCause(t *testing.T) {
 	old := unknownValue("\x84\xa6number\x07\xa4time\xd6\xff\x3b\x9a\xca\x00\xa4type\xabworker-died\xa4text\xa4gone")
 	files := stored(t, &record.Put{Table: "history-event", Key: "7", Value: old}, &record.Data{}, &record.Data{})
 	e, _ := record.HistoryEvents.Get(recovered(t, files).State, "7")

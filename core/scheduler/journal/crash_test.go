@@ -57,7 +57,7 @@ func zeroed(data []byte, from, to int) []byte {
 	return data
 }
 
-func TestATornTailIsCutOffAtEveryOffset(t *testing.T) {
+func TestCrash_TruncatesTornTail(t *testing.T) {
 	files, name, syncs := crashedLog(t)
 	data := files[name]
 	for end := syncs[0]; end <= len(data); end++ {
@@ -86,7 +86,7 @@ func TestATornTailIsCutOffAtEveryOffset(t *testing.T) {
 	}
 }
 
-func TestAPowerFailureMayLoseAnyPartOfTheLastWrite(t *testing.T) {
+func TestCrash_PartialLastWrite(t *testing.T) {
 	files, name, syncs := crashedLog(t)
 	data := files[name][:syncs[3]] // the third sync has not returned
 	for from := syncs[2]; from < len(data); from++ {
@@ -113,7 +113,7 @@ func wantRefused(t *testing.T, files map[string][]byte, words ...string) {
 	}
 }
 
-func TestDamageToAcknowledgedDataIsRefusedAtEveryOffset(t *testing.T) {
+func TestOpen_RejectsCorruptSyncedData(t *testing.T) {
 	files, name, syncs := crashedLog(t)
 	for from := range syncs[3] {
 		if bad := zeroed(files[name], from, min(from+8, syncs[3])); !bytes.Equal(bad, files[name]) {
@@ -138,7 +138,7 @@ func TestDamageToAcknowledgedDataIsRefusedAtEveryOffset(t *testing.T) {
 	})
 }
 
-func TestMissingFilesAndNewerFormatsAreRefused(t *testing.T) {
+func TestOpen_RejectsMissingFilesAndNewFormats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, n := range []int{3, maxFiles + 2} {
 			files := restarted(t, n).After(memoryfs.Killed)
@@ -172,7 +172,7 @@ func lifetime(t *testing.T, m *memoryfs.FS, epoch, acknowledged *atomic.Int64) {
 }
 
 // Every operation fails in turn, and in each run the scheduler crashes before every operation.
-func TestACrashAtEveryStepLosesNothingSilently(t *testing.T) {
+func TestCrash_NoSilentLossAtAnyStep(t *testing.T) {
 	type image struct {
 		files               map[string][]byte
 		epoch, acknowledged int64
@@ -232,7 +232,7 @@ func TestACrashAtEveryStepLosesNothingSilently(t *testing.T) {
 	}
 }
 
-func TestFilesDoNotPileUp(t *testing.T) {
+func TestCompaction_RemovesOldFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		files := restarted(t, 40).After(memoryfs.Killed)
 		if r := recovered(t, files); steps(t, r) != 40 || !r.Clean || len(files) > maxFiles+1 {
@@ -241,7 +241,7 @@ func TestFilesDoNotPileUp(t *testing.T) {
 	})
 }
 
-func TestTheJournalShrinksWithTheState(t *testing.T) {
+func TestCompaction_ShrinksWithState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(nil)
 		j := start(t, m)
@@ -262,7 +262,7 @@ func TestTheJournalShrinksWithTheState(t *testing.T) {
 	})
 }
 
-func TestACompactionThatHangsDoesNotDelaySyncs(t *testing.T) {
+func TestCompaction_HangDoesNotDelaySync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := restarted(t, maxFiles)
 		j, _, err := tryOpen(t, m)
@@ -282,7 +282,7 @@ func TestACompactionThatHangsDoesNotDelaySyncs(t *testing.T) {
 	})
 }
 
-func TestDamageThatACompactionFindsIsAProblem(t *testing.T) {
+func TestCompaction_ReportsCorruption(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := restarted(t, maxFiles)
 		j, _, err := tryOpen(t, m)

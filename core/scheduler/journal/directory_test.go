@@ -58,7 +58,7 @@ func onFakeClock(t *testing.T, test func(t *testing.T, o Options, log logLines))
 	})
 }
 
-func TestTheNextSchedulerWaitsForTheLock(t *testing.T) {
+func TestDirectory_WaitsForLock(t *testing.T) {
 	onFakeClock(t, func(t *testing.T, o Options, log logLines) {
 		first, _, err := Open(t.Context(), o)
 		must(t, err)
@@ -104,7 +104,7 @@ func TestTheNextSchedulerWaitsForTheLock(t *testing.T) {
 	})
 }
 
-func TestTheGroupsAccessIsRevoked(t *testing.T) {
+func TestDirectory_RevokesGroupAccess(t *testing.T) {
 	onFakeClock(t, func(t *testing.T, o Options, log logLines) {
 		session(t, o, 0)
 		each := func(fn func(path string, mode fs.FileMode)) {
@@ -127,7 +127,7 @@ func TestTheGroupsAccessIsRevoked(t *testing.T) {
 	})
 }
 
-func TestWhatOthersCouldHaveWrittenIsRefused(t *testing.T) {
+func TestDirectory_RejectsWritableByOthers(t *testing.T) {
 	onFakeClock(t, func(t *testing.T, o Options, _ logLines) {
 		session(t, o, 0)
 		logs, _ := filepath.Glob(filepath.Join(o.Directory, "*."+closedLog))
@@ -155,7 +155,7 @@ func TestWhatOthersCouldHaveWrittenIsRefused(t *testing.T) {
 	})
 }
 
-func TestADeletedJournalIsWrittenAgain(t *testing.T) {
+func TestDirectory_RewritesDeletedJournal(t *testing.T) {
 	onFakeClock(t, func(t *testing.T, o Options, _ logLines) {
 		session(t, o, 0)
 		j, _, err := Open(t.Context(), o)
@@ -174,7 +174,7 @@ func TestADeletedJournalIsWrittenAgain(t *testing.T) {
 	})
 }
 
-func TestADirectoryThatCannotBeCreatedIsAProblemUntilItCan(t *testing.T) {
+func TestDirectory_RetriesCreation(t *testing.T) {
 	onFakeClock(t, func(t *testing.T, o Options, log logLines) {
 		obstacle := filepath.Join(t.TempDir(), "file")
 		must(t, os.WriteFile(obstacle, nil, 0o600))

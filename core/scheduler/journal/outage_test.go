@@ -46,7 +46,7 @@ func wantSaved(t *testing.T, j *Journal, m *memoryfs.FS, n int) {
 	}
 }
 
-func TestRecordsAreSyncedTogetherUnlessUrgent(t *testing.T) {
+func TestSync_GroupsUnlessUrgent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(nil)
 		j := start(t, m)
@@ -84,7 +84,7 @@ func TestRecordsAreSyncedTogetherUnlessUrgent(t *testing.T) {
 	})
 }
 
-func TestTheDiskFillsUpAtEveryOffset(t *testing.T) {
+func TestOutage_DiskFullAtEveryOffset(t *testing.T) {
 	for capacity, full := 1, true; full; capacity++ {
 		synctest.Test(t, func(t *testing.T) {
 			m := memoryfs.New(nil)
@@ -111,7 +111,7 @@ func TestTheDiskFillsUpAtEveryOffset(t *testing.T) {
 	}
 }
 
-func TestALossIsReportedUntilASchedulerHasRunForAWhile(t *testing.T) {
+func TestOutage_LossReportExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := restarted(t, 1)
 		m.SetFaults(1, nil)
@@ -144,7 +144,7 @@ func TestALossIsReportedUntilASchedulerHasRunForAWhile(t *testing.T) {
 	})
 }
 
-func TestCloseTriesALastTime(t *testing.T) {
+func TestOutage_CloseRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(nil)
 		j := start(t, m)
@@ -160,7 +160,7 @@ func TestCloseTriesALastTime(t *testing.T) {
 	})
 }
 
-func TestAJournalThatFillsItsDiskMakesRoom(t *testing.T) {
+func TestOutage_FreesOwnDiskSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(nil)
 		m.SetFaults(3*reserveSize, nil)
@@ -175,7 +175,7 @@ func TestAJournalThatFillsItsDiskMakesRoom(t *testing.T) {
 	})
 }
 
-func TestAFailedSyncIsNotRepeated(t *testing.T) {
+func TestSync_FailureNotRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(nil)
 		j := start(t, m)
@@ -199,7 +199,7 @@ func TestAFailedSyncIsNotRepeated(t *testing.T) {
 	})
 }
 
-func TestADiskThatHangsIsGivenUpOnAndUsedAgain(t *testing.T) {
+func TestOutage_HungDiskRecovers(t *testing.T) {
 	for _, ops := range [][]string{{"sync"}, {"write"}, nil} {
 		synctest.Test(t, func(t *testing.T) {
 			m := restarted(t, 1)
@@ -227,7 +227,7 @@ func TestADiskThatHangsIsGivenUpOnAndUsedAgain(t *testing.T) {
 	}
 }
 
-func TestRecordsThatArriveWhileTheSnapshotIsWrittenAreKept(t *testing.T) {
+func TestOutage_KeepsRecordsDuringSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(nil)
 		j := start(t, m)
@@ -258,7 +258,7 @@ func heavy(tasks int) record.Record {
 	return &record.Graph{Tasks: slices.Repeat([]wire.TaskDef{{Key: "k", RunSpec: wire.Opaque{Raw: make([]byte, 1<<20)}}}, tasks)}
 }
 
-func TestALargeWriteThatProgressesIsNoProblem(t *testing.T) {
+func TestOutage_ToleratesSlowLargeWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(nil)
 		j := start(t, m)
@@ -276,7 +276,7 @@ func TestALargeWriteThatProgressesIsNoProblem(t *testing.T) {
 	})
 }
 
-func TestMemoryIsBoundedIfEvenReadsHang(t *testing.T) {
+func TestOutage_HungReadsBoundMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(nil)
 		j := start(t, m)
@@ -307,7 +307,7 @@ func TestMemoryIsBoundedIfEvenReadsHang(t *testing.T) {
 	})
 }
 
-func TestASchedulerThatWasReplacedStopsWriting(t *testing.T) {
+func TestOutage_ReplacedSchedulerStopsWriting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := memoryfs.New(nil) // it has no locks
 		old := start(t, m)

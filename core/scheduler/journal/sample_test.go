@@ -82,7 +82,7 @@ func tableSamples(t *testing.T) (records []record.Record) {
 	return records
 }
 
-func TestAllRecordsSurviveACompaction(t *testing.T) {
+func TestCompaction_KeepsAllRecords(t *testing.T) {
 	records := slices.Concat(tableSamples(t), sample(), sharingGraph(3, []byte("part")))
 	files := stored(t, records...)
 	wantState(t, recovered(t, files).State, records...)
@@ -96,9 +96,9 @@ func TestAllRecordsSurviveACompaction(t *testing.T) {
 	}
 }
 
-func TestAJournalOfVersion1IsRead(t *testing.T) { wantSample(t, sampleFiles(t, 1), sample()) }
+func TestFormat_ReadsVersion1(t *testing.T) { wantSample(t, sampleFiles(t, 1), sample()) }
 
-func TestAJournalOfVersion1IsContinued(t *testing.T) {
+func TestFormat_ContinuesVersion1(t *testing.T) {
 	files := sampleFiles(t, 1)
 	added := sharingGraph(3, []byte("part"))
 	synctest.Test(t, func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestAJournalOfVersion1IsContinued(t *testing.T) {
 	wantSample(t, files, append(sample(), added...))
 }
 
-func TestAJournalOfVersion2IsRead(t *testing.T) {
+func TestFormat_ReadsVersion2(t *testing.T) {
 	wantSample(t, sampleFiles(t, 2), append(sample(), sharingGraph(3, []byte("part"))...))
 }
 

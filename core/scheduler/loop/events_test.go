@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestTopicsAreBounded(t *testing.T) {
+func TestTopics_Bounded(t *testing.T) {
 	tp := newTopics(10, time.Hour)
 	tp.isHere = func(topic string) bool { return topic == "client 0" } // it reconnected
 
@@ -35,7 +35,7 @@ func TestTopicsAreBounded(t *testing.T) {
 	}
 }
 
-func TestWhoAsksForATopicTooManyGetsAnError(t *testing.T) {
+func TestSubscribe_TooManyTopics(t *testing.T) {
 	tp := newTopics(10, time.Hour)
 	for i := range maxTopics {
 		if err := tp.CheckRecorded("new"); err != nil {
@@ -53,7 +53,7 @@ func TestWhoAsksForATopicTooManyGetsAnError(t *testing.T) {
 }
 
 // Task output is unbounded.
-func TestOutputOfTasksIsNotRecorded(t *testing.T) {
+func TestTopics_TaskOutputNotRecorded(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	onLoop(t, l, func() {
 		l.RecordEvent(wire.OutputTopic("abc"), wire.Opaque{})
@@ -65,7 +65,7 @@ func TestOutputOfTasksIsNotRecorded(t *testing.T) {
 }
 
 // A topic is kept if the worker or client it is named after has reconnected.
-func TestTopicsOfPeersThatReconnectedAreKept(t *testing.T) {
+func TestTopics_KeptAfterReconnect(t *testing.T) {
 	tp := newTopics(10, time.Hour)
 	tp.add("back", Event{})
 	tp.peerLeft("back", time.Time{})

@@ -22,7 +22,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // Callers clean up when Do returns an error, so the function must not run afterward.
-func TestAFunctionDoesNotRunAfterDoHasFailed(t *testing.T) {
+func TestDo_SkipsFunctionAfterFailure(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	gate := make(chan struct{})
 	ran := false
@@ -41,7 +41,7 @@ func TestAFunctionDoesNotRunAfterDoHasFailed(t *testing.T) {
 }
 
 // Once the function has started, Do waits for it even if its context is cancelled.
-func TestDoWaitsForAFunctionThatHasStarted(t *testing.T) {
+func TestDo_WaitsForStartedFunction(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	ctx, cancel := context.WithCancel(t.Context())
 	ran := false
@@ -67,7 +67,7 @@ func (c closable) Close(context.Context) error {
 
 // If two plugins with the same name are registered concurrently, one is kept and the
 // other is closed.
-func TestThePluginThatWasRegisteredLastReplacesTheOther(t *testing.T) {
+func TestPlugins_LastRegistrationWins(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	first := closable{make(chan struct{})}
 	second := closable{make(chan struct{})}
@@ -92,7 +92,7 @@ func TestThePluginThatWasRegisteredLastReplacesTheOther(t *testing.T) {
 }
 
 // A client's messages may still be processed after it is removed.
-func TestARemovedClientCannotSubscribe(t *testing.T) {
+func TestSubscribe_RemovedClient(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	r := &clientReader{l: l, id: "gone"}
 	r.handle(&wire.SubscribeTopic{Topic: "x"})
@@ -108,7 +108,7 @@ func TestARemovedClientCannotSubscribe(t *testing.T) {
 	}
 }
 
-func TestShortLivedPeersLeaveLittleBehind(t *testing.T) {
+func TestLoop_ShortLivedPeersLeakLittle(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	onLoop(t, l, func() {
 		for i := range 5 * maxTopics {
@@ -129,7 +129,7 @@ type duringRegistration struct {
 func (d duringRegistration) AssignPlugins(*session.Worker, *wire.RegisterWorkerReply) { d.do() }
 
 // Otherwise it would register again.
-func TestAWorkerThatIsRetiredWhileItJoinsIsToldSo(t *testing.T) {
+func TestRetire_WhileJoining(t *testing.T) {
 	const address = "tcp://127.0.0.1:1001"
 	l, _ := runLoop(t, options.Options{})
 	l.requests = duringRegistration{do: func() { onLoop(t, l, func() { l.CloseWorker(l.session.Worker(address), true, true) }) }}
@@ -151,7 +151,7 @@ func TestAWorkerThatIsRetiredWhileItJoinsIsToldSo(t *testing.T) {
 }
 
 // Events must not pile up for a client that has stopped reading.
-func TestAClientThatDoesNotReadMissesEvents(t *testing.T) {
+func TestSubscribe_SlowClientMissesEvents(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	serve(t, func(c *wire.Conn) { l.ServeClient(c, &wire.RegisterClient{Client: "frozen"}) })
 	onLoop(t, l, func() { l.topics.subscribe("x", "frozen") })
@@ -176,7 +176,7 @@ func TestAClientThatDoesNotReadMissesEvents(t *testing.T) {
 
 // Dask clients do not support "close-stream". When their connection closes, they try to
 // reconnect and then cancel their futures.
-func TestClientsLearnInTheirOwnWordsThatTheSchedulerCloses(t *testing.T) {
+func TestClose_MessagePerClientType(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	peers := map[string]*wire.Conn{}
 	for _, id := range []string{"dask", "gdask"} {
@@ -213,7 +213,7 @@ func (p *stuck) AddClient(string) {
 }
 
 // The plugin's queue is bounded, and dropped calls are logged once.
-func TestAPluginThatHangsDelaysNothingElse(t *testing.T) {
+func TestPlugins_HangDoesNotBlock(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	p := &stuck{entered: make(chan struct{}), open: make(chan struct{})}
 	if err := l.AddSchedulerPlugin(t.Context(), "stuck", p, nil); err != nil {
@@ -251,7 +251,7 @@ func TestAPluginThatHangsDelaysNothingElse(t *testing.T) {
 }
 
 // A request that is pending when the loop panics gets an error.
-func TestAPanicEndsWaitingRequests(t *testing.T) {
+func TestLoop_PanicFailsPendingRequests(t *testing.T) {
 	l, closed := runLoop(t, options.Options{})
 	started := make(chan struct{})
 	l.Post(func() {
@@ -277,7 +277,7 @@ func TestAPanicEndsWaitingRequests(t *testing.T) {
 
 // An invariant violation is reported with the task's transitions, using Dask's field
 // names. The loop keeps running.
-func TestBrokenInvariantsAreLoggedAndRecordedAsEvents(t *testing.T) {
+func TestLoop_ReportsBrokenInvariants(t *testing.T) {
 	l, _ := runLoop(t, options.Options{})
 	story := []state.Transition{{Key: wire.StrKey("x"), From: state.Waiting, To: state.Processing, Stimulus: "why"}}
 	onLoop(t, l, func() {
@@ -325,7 +325,7 @@ func TestBrokenInvariantsAreLoggedAndRecordedAsEvents(t *testing.T) {
 	}
 }
 
-func TestInboxKeepsTheOrderOfEachPusher(t *testing.T) {
+func TestInbox_PerSenderOrder(t *testing.T) {
 	b := newInbox()
 	const pushers, each = 4, 1000
 	var got [pushers][]int

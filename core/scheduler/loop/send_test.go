@@ -9,7 +9,7 @@ import (
 
 // Dask workers send pickled results, which Go cannot read, and gdask workers send results
 // that Python cannot read.
-func TestSmallResultsGoOnlyToClientsThatReadThem(t *testing.T) {
+func TestSend_SmallResultsOnlyIfSupported(t *testing.T) {
 	class := wire.StringOpaque("pickled class")
 	for name, c := range map[string]struct {
 		client       *session.Client

@@ -8,7 +8,7 @@ import (
 
 // Reading the longest batch does not reset it, so multiple monitors can coexist. It
 // expires after 30 to 60 seconds.
-func TestTheLongestBatchIsRememberedForAWhile(t *testing.T) {
+func TestTicks_RecentLongestTurn(t *testing.T) {
 	var l loopStats
 	now := time.Unix(1e9, 0)
 	l.updateSaturation(now)
@@ -29,7 +29,7 @@ func TestTheLongestBatchIsRememberedForAWhile(t *testing.T) {
 	}
 }
 
-func TestLoadReportsBusyTime(t *testing.T) {
+func TestLoad_ReportsBusyTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l loopStats
 		l.updateSaturation(time.Now())

@@ -8,7 +8,7 @@ import (
 )
 
 // Retaining a small value must not retain the megabytes it arrived with.
-func TestClonesShareNoMemoryWithTheMessage(t *testing.T) {
+func TestClone_SharesNoMemory(t *testing.T) {
 	batch := []byte("\xa3one and all the rest")
 	frame := []byte("frame")
 	o := wire.Opaque{Raw: batch[:4], Frames: [][]byte{frame}}

@@ -60,7 +60,7 @@ func FuzzFields(f *testing.F) {
 }
 
 // Decoding nested sets would take quadratic time.
-func TestSetsInSetsAreRefused(t *testing.T) {
+func TestFields_RejectsNestedSets(t *testing.T) {
 	raw := msgp.AppendArrayHeader(nil, 0)
 	for range 2 {
 		raw = append(msgp.AppendString(msgp.AppendMapHeader(nil, 1), "as-list"), raw...)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestDashboardAddressesAreCompleted(t *testing.T) {
+func TestDashboardAddress_Defaults(t *testing.T) {
 	for in, want := range map[string]string{
 		"":                             "",
 		"none":                         "",

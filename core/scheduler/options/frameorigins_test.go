@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestFrameOriginsNameOneHostEach(t *testing.T) {
+func TestFrameOrigins_OneHostEach(t *testing.T) {
 	for in, want := range map[string]string{
 		"http://localhost:8888":                             "http://localhost:8888",
 		"HTTPS://Hub.example.org/user/ada/lab?token=secret": "https://hub.example.org",
@@ -25,7 +25,7 @@ func TestFrameOriginsNameOneHostEach(t *testing.T) {
 	}
 }
 
-func TestFrameOriginsDefaultToTheParentJupyterServer(t *testing.T) {
+func TestFrameOrigins_DefaultToJupyterServer(t *testing.T) {
 	home := t.TempDir()
 	runtime := filepath.Join(home, "jupyter", "runtime")
 	if err := os.MkdirAll(runtime, 0o700); err != nil {

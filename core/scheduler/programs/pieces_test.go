@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/program/delivery"
 )
 
-func TestPiecesAreReadOnceForManyWorkers(t *testing.T) {
+func TestPieces_ReadOnceForManyWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c pieceCache
 		defer c.clear()

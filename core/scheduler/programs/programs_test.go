@@ -21,7 +21,7 @@ import (
 
 const twoPieces = delivery.PieceSize + 1000
 
-func TestProgramReachesWorkers(t *testing.T) {
+func TestFetch_ReachesWorkers(t *testing.T) {
 	c := newCluster(t, options.Programs{})
 	c.addClient("without")
 	c.addClient("with")
@@ -40,7 +40,7 @@ func TestProgramReachesWorkers(t *testing.T) {
 	}
 }
 
-func TestClientWithTheSameStoreCopies(t *testing.T) {
+func TestUpload_SharedStore(t *testing.T) {
 	c := newCluster(t, options.Programs{})
 	x := c.addClient("a")
 	x.Store.Directory = c.path("scheduler")
@@ -59,7 +59,7 @@ func TestClientWithTheSameStoreCopies(t *testing.T) {
 	}
 }
 
-func TestInterruptedUploadContinues(t *testing.T) {
+func TestUpload_Resumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, options.Programs{})
 		x := c.addClient("a")
@@ -99,7 +99,7 @@ func TestInterruptedUploadContinues(t *testing.T) {
 	})
 }
 
-func TestUserSeesThatSendingTakesLong(t *testing.T) {
+func TestUpload_ReportsSlowProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, options.Programs{})
 		x := c.addClient("a")
@@ -121,7 +121,7 @@ func TestUserSeesThatSendingTakesLong(t *testing.T) {
 	})
 }
 
-func TestTwoClientsSendTogether(t *testing.T) {
+func TestUpload_ConcurrentClients(t *testing.T) {
 	c := newCluster(t, options.Programs{})
 	content, id := provide(t, 4*delivery.PieceSize)
 	var both sync.WaitGroup
@@ -141,7 +141,7 @@ func TestTwoClientsSendTogether(t *testing.T) {
 	}
 }
 
-func TestProgramThatNobodyHas(t *testing.T) {
+func TestFetch_UnavailableProgram(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, options.Programs{})
 		id := strings.Repeat("ab", 32)
@@ -169,7 +169,7 @@ func TestProgramThatNobodyHas(t *testing.T) {
 }
 
 // A client whose tasks will outlive it asks which executables the workers need.
-func TestNothingIsSentToWorkersThatAreTheProgram(t *testing.T) {
+func TestFetch_SkippedForOwnProgram(t *testing.T) {
 	c := newCluster(t, options.Programs{})
 	x := c.addClient("a")
 	_, id := provide(t, 100)
@@ -188,7 +188,7 @@ func TestNothingIsSentToWorkersThatAreTheProgram(t *testing.T) {
 	}
 }
 
-func TestClientThatReconnectsIsAskedAgain(t *testing.T) {
+func TestFetch_ClientReconnects(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, options.Programs{})
 		x := c.addClient("a")
@@ -201,7 +201,7 @@ func TestClientThatReconnectsIsAskedAgain(t *testing.T) {
 	})
 }
 
-func TestAWorkerThatLeavesWhileClientsAreAskedFailsNoOther(t *testing.T) {
+func TestFetch_LeavingWorkerFailsNoOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, options.Programs{})
 		c.addClient("a")
@@ -234,7 +234,7 @@ func TestAWorkerThatLeavesWhileClientsAreAskedFailsNoOther(t *testing.T) {
 	})
 }
 
-func TestAConfigurationMayForbidPrograms(t *testing.T) {
+func TestPrograms_BannedByConfig(t *testing.T) {
 	c := newCluster(t, options.Programs{Senders: options.Nobody})
 	c.addClient("a")
 	_, id := provide(t, 100)
@@ -243,7 +243,7 @@ func TestAConfigurationMayForbidPrograms(t *testing.T) {
 	}
 }
 
-func TestHostileUploads(t *testing.T) {
+func TestUpload_Hostile(t *testing.T) {
 	c := newCluster(t, options.Programs{MaxSize: 1000})
 	ctx := t.Context()
 	_, id := provide(t, 100)
@@ -304,7 +304,7 @@ func TestHostileUploads(t *testing.T) {
 	}
 }
 
-func TestFailedUploadFailsTheWorkersAtOnce(t *testing.T) {
+func TestUpload_FailureFailsWaitingWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, options.Programs{Store: program.StoreOptions{Size: 1000}})
 		c.addClient("a")
@@ -317,7 +317,7 @@ func TestFailedUploadFailsTheWorkersAtOnce(t *testing.T) {
 	})
 }
 
-func TestAbandonedUploadIsDiscarded(t *testing.T) {
+func TestUpload_Abandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, options.Programs{})
 		content, id := provide(t, twoPieces)
@@ -344,7 +344,7 @@ func TestAbandonedUploadIsDiscarded(t *testing.T) {
 	})
 }
 
-func TestProgramForAnotherPlatform(t *testing.T) {
+func TestFetch_OtherPlatform(t *testing.T) {
 	c := newCluster(t, options.Programs{})
 	x := c.addClient("a")
 	call := x.Call

@@ -31,7 +31,7 @@ unregister_nanny_plugin unregister_scheduler_plugin unregister_worker_plugin upd
 variable_get variable_set versions who_has worker_exited worker_logs worker_runtime workers_to_close
 `
 
-func TestNoOperationIsMissing(t *testing.T) {
+func TestHandlers_Complete(t *testing.T) {
 	served := runRequests(t).handlers
 	for op := range strings.FieldsSeq(operations) {
 		if served[op] == nil {
@@ -40,7 +40,7 @@ func TestNoOperationIsMissing(t *testing.T) {
 	}
 }
 
-func TestEveryRequestCanBeBlocked(t *testing.T) {
+func TestHandlers_Blockable(t *testing.T) {
 	for op := range runRequests(t).handlers {
 		if err := hook.CheckBlocked("Scheduler", []string{op}); err != nil {
 			t.Errorf("add it to the list of package hook: %v", err)
@@ -48,7 +48,7 @@ func TestEveryRequestCanBeBlocked(t *testing.T) {
 	}
 }
 
-func TestAnOperationHasOneHandler(t *testing.T) {
+func TestHandlers_Unique(t *testing.T) {
 	h := func(*request.Call) (any, error) { return nil, nil }
 	joined, err := request.Join(request.Handlers{"a": h}, request.Handlers{"b": h})
 	if got := slices.Sorted(maps.Keys(joined)); err != nil || !slices.Equal(got, []string{"a", "b"}) {

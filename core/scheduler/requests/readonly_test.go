@@ -58,7 +58,7 @@ func callOp(t *testing.T, c *wire.Conn, op string) (wire.Opaque, error) {
 	return c.CallRaw(m)
 }
 
-func TestTheReadOnlyTokenReachesOnlyTheListedHandlers(t *testing.T) {
+func TestReadOnlyToken_AllowedHandlers(t *testing.T) {
 	// Before adding an operation here, read the comment on forReaders.
 	allowed := strings.Fields(`check_idle cluster_logs errors explain get_logs get_task_prefix_states get_task_status has_what history
 		identity job_logs logs nbytes ncores pools processing programs status uploads who_has worker_logs`)
@@ -98,7 +98,7 @@ func TestTheReadOnlyTokenReachesOnlyTheListedHandlers(t *testing.T) {
 	}
 }
 
-func TestTheReadOnlyTokenOpensNoStream(t *testing.T) {
+func TestReadOnlyToken_OpensNoStream(t *testing.T) {
 	s := runWithToken(t)
 	client, worker := connectReader(t, s), connectReader(t, s)
 	if err := client.Send(&wire.RegisterClient{Client: "c"}); err != nil {
@@ -122,7 +122,7 @@ func TestTheReadOnlyTokenOpensNoStream(t *testing.T) {
 	}
 }
 
-func TestReadersSeeNoSecrets(t *testing.T) {
+func TestReadOnlyToken_SeesNoSecrets(t *testing.T) {
 	s := runWithToken(t)
 	const secretText = "visible " + clusterToken + " redis://me:swordfish@store password=swordfish"
 	document, err := json.Marshal(map[string]any{"text": secretText, "n": 1})

@@ -107,7 +107,7 @@ func ask(t *testing.T, c *wire.Conn, op string, fields ...any) wire.Incoming {
 }
 
 // Shutting down closes all connections, including that of the client requesting the shutdown.
-func TestTheSchedulerClosesAfterItsAnswer(t *testing.T) {
+func TestTerminate_RepliesBeforeClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := runRequests(t)
 		closed := false
@@ -138,7 +138,7 @@ func TestTheSchedulerClosesAfterItsAnswer(t *testing.T) {
 }
 
 // An item dequeued for a caller that is disconnecting is put back.
-func TestItemsThatALostCallerHasTakenReturnToTheQueue(t *testing.T) {
+func TestQueue_RequeuesItemsOfLostCaller(t *testing.T) {
 	s := runRequests(t)
 	c := connectTo(t, s)
 	ask(t, c, "queue_create", "name", "q")

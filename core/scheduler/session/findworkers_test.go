@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestWorkersAreFoundByTheirAddressesAsPeopleWriteThem(t *testing.T) {
+func TestFindWorkers_AddressForms(t *testing.T) {
 	a := &Worker{Address: "tls://10.0.0.1:1234", Name: "Alice"}
 	b := &Worker{Address: "tcp://[::1]:1", Name: "alice"}
 	s := Session{workers: map[string]*Worker{a.Address: a, b.Address: b}}

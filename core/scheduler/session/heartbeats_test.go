@@ -2,7 +2,7 @@ package session
 
 import "testing"
 
-func TestHeartbeatsGrowRarerWithMorePeers(t *testing.T) {
+func TestHeartbeat_IntervalGrowsWithPeers(t *testing.T) {
 	last := 0.0
 	for n, want := range map[int]float64{1: 0.5, 10: 0.5, 11: 1, 49: 1, 50: 2, 199: 2, 200: 2, 1000: 6} {
 		if got := WorkerHeartbeat(n); got != want {

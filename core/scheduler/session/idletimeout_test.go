@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestTheIdleTimerRestartsWithEachActivity(t *testing.T) {
+func TestIdleTimer_ResetsOnActivity(t *testing.T) {
 	start := time.Unix(1e9, 0)
 	i := idleTimer{limit: 10 * time.Second}
 	for _, step := range []struct {

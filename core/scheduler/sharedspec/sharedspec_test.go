@@ -20,7 +20,7 @@ func header(number, carried, offset byte, rest string) string {
 	return "\x82" + field + string([]byte{number, carried, offset, 0xc4, byte(len(rest))}) + rest + "\xaenum-sub-frames\x00"
 }
 
-func TestTasksShareTheFramesOfAPartAndExpandToOrdinaryRunSpecs(t *testing.T) {
+func TestSharedSpec_SharesFramesAndExpands(t *testing.T) {
 	tasks := []wire.TaskDef{
 		task(header(0, 2, 0, "a"), "PART", "shared buffer"), task("ordinary"), task(header(1, 1, 1, "bc"), "X"),
 		task(header(0, 0, 0, "d"), "own buffer"), task(header(1, 0, 2, "ef")), {},
@@ -49,7 +49,7 @@ func TestTasksShareTheFramesOfAPartAndExpandToOrdinaryRunSpecs(t *testing.T) {
 	}
 }
 
-func TestInvalidReferencesAreRejected(t *testing.T) {
+func TestSharedSpec_InvalidReferences(t *testing.T) {
 	for name, bad := range map[string]wire.TaskDef{
 		"unknown part":    task(header(0, 0, 0, "a")),
 		"skipped number":  task(header(1, 1, 0, "a"), "PART"),

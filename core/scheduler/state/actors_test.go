@@ -8,7 +8,7 @@ import (
 )
 
 // Other workers hold only handles, which do not keep an actor alive.
-func TestAHandleDoesNotKeepAnActorAlive(t *testing.T) {
+func TestActor_HandleDoesNotKeepAlive(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("a", actorDef("a"))
@@ -25,7 +25,7 @@ func TestAHandleDoesNotKeepAnActorAlive(t *testing.T) {
 	}
 }
 
-func TestActorsGoToTheWorkerWithTheFewest(t *testing.T) {
+func TestActor_BalancedPlacement(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", NThreads: 4, Status: "running"})
 	s.do(AddWorker{Address: "v", NThreads: 1, Status: "running"})
@@ -55,7 +55,7 @@ func TestActorsGoToTheWorkerWithTheFewest(t *testing.T) {
 	}
 }
 
-func TestWorkersWithActorsAreNotClosed(t *testing.T) {
+func TestActor_PreventsWorkerClose(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("a", actorDef("a"))
@@ -66,7 +66,7 @@ func TestWorkersWithActorsAreNotClosed(t *testing.T) {
 	}
 }
 
-func TestAnActorIsLostIfItsWorkerDoesNotHaveIt(t *testing.T) {
+func TestActor_MissingOnWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	a := restricted("a", "w")
@@ -78,7 +78,7 @@ func TestAnActorIsLostIfItsWorkerDoesNotHaveIt(t *testing.T) {
 	s.states("a erred")
 }
 
-func TestAKeyWithOtherDependenciesCausesAWarning(t *testing.T) {
+func TestUpdateGraph_WarnsOfChangedDependencies(t *testing.T) {
 	s := newScript(t)
 	warned := func(defs ...any) int {
 		t.Helper()

@@ -68,7 +68,7 @@ func TestAdaptiveTarget(t *testing.T) {
 	}
 }
 
-func TestWorkersOfAGroupAreClosedTogether(t *testing.T) {
+func TestWorkersToClose_Groups(t *testing.T) {
 	s := newScript(t)
 	for i, host := range []string{"a", "a", "b", "b", "b"} {
 		s.do(AddWorker{Address: fmt.Sprint("w", i), Host: host, NThreads: 1, Status: "running", MemoryLimit: 1000})
@@ -144,7 +144,7 @@ func TestWorkersToClose(t *testing.T) {
 	}
 }
 
-func TestTheLastWorkerWithResultsIsNotClosed(t *testing.T) {
+func TestWorkersToClose_KeepsLastWithResults(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	if got := s.m.WorkersToClose(ScaleDown{N: -1}); !slices.Equal(got, []string{"w"}) {
@@ -160,7 +160,7 @@ func TestTheLastWorkerWithResultsIsNotClosed(t *testing.T) {
 	}
 }
 
-func TestAWorkerThatHasJustJoinedIsClosedBeforeOneWithResults(t *testing.T) {
+func TestWorkersToClose_PrefersNewEmptyWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.data("x", "w", 1)
@@ -172,7 +172,7 @@ func TestAWorkerThatHasJustJoinedIsClosedBeforeOneWithResults(t *testing.T) {
 
 // A paused worker with queued tasks is not idle. A worker whose only task has seceded has a
 // free thread.
-func TestIdleWorkersAreFoundByTheirSlots(t *testing.T) {
+func TestIdleWorkers_BySlots(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	s.submit("x y", onWorker("x", "v"), onWorker("y", "w"))

@@ -93,7 +93,7 @@ var damages = map[string]struct {
 }
 
 // Other tests rely on Config.Validate, so the checks themselves must be tested.
-func TestChecksFindDamage(t *testing.T) {
+func TestCheck_DetectsCorruption(t *testing.T) {
 	for name, c := range damages {
 		t.Run(name, func(t *testing.T) {
 			s := populated(t)
@@ -122,7 +122,7 @@ func populated(t *testing.T) *script {
 	return s
 }
 
-func TestDefectsInOneOutputAreLimited(t *testing.T) {
+func TestCheck_LimitsDefects(t *testing.T) {
 	m := New(DefaultConfig())
 	for range 1000 {
 		m.reportBroken("wrong", "k")
@@ -132,7 +132,7 @@ func TestDefectsInOneOutputAreLimited(t *testing.T) {
 	}
 }
 
-func TestAnUndeclaredTransitionIsADefect(t *testing.T) {
+func TestCheck_UndeclaredTransition(t *testing.T) {
 	s := populated(t)
 	s.m.transition(s.m.tasks.Get(wire.StrKey("mem")), NoWorker)
 	s.m.transition(s.m.tasks.Get(wire.StrKey("mem")), Memory) // already in memory

@@ -18,7 +18,7 @@ func (s *script) cancel(client string, force bool, keys ...string) {
 	s.do(CancelKeys{Client: client, Keys: ks(keys...), Force: force, Reason: "user", Msg: "asked"})
 }
 
-func TestAResultStaysUntilTheLastClientReleasesIt(t *testing.T) {
+func TestClients_LastReleaseFreesResult(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -38,7 +38,7 @@ func TestAResultStaysUntilTheLastClientReleasesIt(t *testing.T) {
 	s.expect("w: free x")
 }
 
-func TestTasksAreForgottenWhenTheirClientLeaves(t *testing.T) {
+func TestClients_RemovalForgetsTasks(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("z", "x", "y<-x", "z<-y")
@@ -60,7 +60,7 @@ func TestTasksAreForgottenWhenTheirClientLeaves(t *testing.T) {
 	}
 }
 
-func TestTasksStayWhileAnotherClientNeedsThem(t *testing.T) {
+func TestClients_SharedTasksKept(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -75,7 +75,7 @@ func TestTasksStayWhileAnotherClientNeedsThem(t *testing.T) {
 	s.states("x released", "y memory")
 }
 
-func TestAClientGetsFinishedResultsAtOnce(t *testing.T) {
+func TestClients_GetFinishedResultsImmediately(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x e", "x", "e")
@@ -96,7 +96,7 @@ func TestAClientGetsFinishedResultsAtOnce(t *testing.T) {
 	s.expect()
 }
 
-func TestCancelDoesNotAffectOtherClients(t *testing.T) {
+func TestCancel_SparesOtherClients(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x y", "x", "y<-x")
@@ -107,7 +107,7 @@ func TestCancelDoesNotAffectOtherClients(t *testing.T) {
 	s.states("x processing", "y waiting") // d still wants x, and y needs it
 }
 
-func TestCancelIncludesDependents(t *testing.T) {
+func TestCancel_IncludesDependents(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x y z", "x", "y<-x", "z<-x,y")
@@ -117,7 +117,7 @@ func TestCancelIncludesDependents(t *testing.T) {
 	s.states("x forgotten", "y forgotten", "z forgotten")
 }
 
-func TestCancelWithForceAffectsAllClients(t *testing.T) {
+func TestCancel_Force(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x y", "x", "y<-x")
@@ -130,7 +130,7 @@ func TestCancelWithForceAffectsAllClients(t *testing.T) {
 	s.states("x forgotten", "y forgotten")
 }
 
-func TestCancelFromAnUnknownClientIsIgnored(t *testing.T) {
+func TestCancel_UnknownClient(t *testing.T) {
 	s := newScript(t)
 	s.submit("x", "x")
 	s.cancel("stranger", false, "x", "nobody")
@@ -139,7 +139,7 @@ func TestCancelFromAnUnknownClientIsIgnored(t *testing.T) {
 }
 
 // The worker may still be handling the release when the same task is resubmitted.
-func TestATaskCanBeSubmittedAgainRightAfterARelease(t *testing.T) {
+func TestResubmit_AfterRelease(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -162,7 +162,7 @@ func TestATaskCanBeSubmittedAgainRightAfterARelease(t *testing.T) {
 	s.expect("c: x in memory")
 }
 
-func TestAForgottenKeyCanGetOtherDependencies(t *testing.T) {
+func TestResubmit_ForgottenKeyWithNewDependencies(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -173,7 +173,7 @@ func TestAForgottenKeyCanGetOtherDependencies(t *testing.T) {
 	s.expect("w: compute a")
 }
 
-func TestAKnownKeyKeepsItsDefinition(t *testing.T) {
+func TestResubmit_KnownKeyKeepsDefinition(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -187,7 +187,7 @@ func TestAKnownKeyKeepsItsDefinition(t *testing.T) {
 }
 
 // Resubmitting a released task reruns it along with its dependencies.
-func TestAReleasedTaskRunsAgainWhenSubmitted(t *testing.T) {
+func TestResubmit_RerunsReleasedTask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("y", "x", "y<-x")
@@ -199,7 +199,7 @@ func TestAReleasedTaskRunsAgainWhenSubmitted(t *testing.T) {
 	s.expect("w: compute x")
 }
 
-func TestFireAndForgetEndsWithTheTask(t *testing.T) {
+func TestFireAndForget_ReleasedWhenDone(t *testing.T) {
 	const pseudo = "fire-and-forget"
 	for name, c := range map[string]struct {
 		run  func(s *script)
@@ -252,7 +252,7 @@ func TestFireAndForgetEndsWithTheTask(t *testing.T) {
 
 // A single event both starts the task, because a client wants it, and finishes it,
 // because its data arrives.
-func TestScatteredDataForFireAndForgetIsNotKept(t *testing.T) {
+func TestFireAndForget_DropsScatteredData(t *testing.T) {
 	s := newScript(t)
 	s.do(AddClient{ID: fireAndForget})
 	s.join("w")
@@ -270,7 +270,7 @@ func TestScatteredDataForFireAndForgetIsNotKept(t *testing.T) {
 	s.states("x released")
 }
 
-func TestRestartForgetsEverything(t *testing.T) {
+func TestRestart_ClearsState(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("x e z", "x", "e", "y<-x", "z<-y")
@@ -323,7 +323,7 @@ func (s *script) hasFailureMessages() bool {
 	return strings.Contains(strings.Join(s.lines, "\n"), "erred")
 }
 
-func TestClientsGetKilledWorkerErrorsWithTheSupervisorsReport(t *testing.T) {
+func TestKilledWorker_IncludesSupervisorReport(t *testing.T) {
 	for name, c := range map[string]struct {
 		after time.Duration
 		then  Event
@@ -355,12 +355,12 @@ func TestClientsGetKilledWorkerErrorsWithTheSupervisorsReport(t *testing.T) {
 	}
 }
 
-func TestErrorsDoNotWaitForDasksNannies(t *testing.T) {
+func TestKilledWorker_NoWaitForDaskNanny(t *testing.T) {
 	s := blamed(t, "python")
 	s.contains(s.said("c: x erred"), "w: lost; its exit status is unknown")
 }
 
-func TestAPendingErrorIsDroppedAfterARetry(t *testing.T) {
+func TestKilledWorker_RetryDropsPendingError(t *testing.T) {
 	s := blamed(t, "go")
 	s.do(RetryKeys{Keys: ks("x")})
 	s.do(WorkerExit{Address: "w", ExitCode: 9})
@@ -370,7 +370,7 @@ func TestAPendingErrorIsDroppedAfterARetry(t *testing.T) {
 }
 
 // The scheduler forwards small results to the clients that want them, without storing them.
-func TestResultsThatWorkersSendReachTheClients(t *testing.T) {
+func TestClients_ReceiveInlineResults(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -393,7 +393,7 @@ func TestResultsThatWorkersSendReachTheClients(t *testing.T) {
 	}
 }
 
-func TestOnlyTheTasksThatAWorkerNamesAreBlamedForItsDeath(t *testing.T) {
+func TestWorkerDeath_BlamesOnlyReportedTasks(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
 	s.do(AddWorker{Address: "w", Status: "running", NThreads: 2, Nanny: "n", Runtimes: []string{"go"}})
 	s.submit("x y", goDef("x"), goDef("y"))

@@ -9,7 +9,7 @@ import (
 )
 
 // The error lists the keys responsible.
-func TestTasksThatCanNeverRunAreCancelledWithTheReason(t *testing.T) {
+func TestUpdateGraph_CancelsUnrunnableTasks(t *testing.T) {
 	const cycle = "the graph has a cycle"
 	for name, c := range map[string]struct {
 		wants string
@@ -52,7 +52,7 @@ func TestTasksThatCanNeverRunAreCancelledWithTheReason(t *testing.T) {
 	}
 }
 
-func TestOnlySomeKeysOfALongCycleAreNamed(t *testing.T) {
+func TestCycle_TruncatesKeyList(t *testing.T) {
 	s := newScript(t)
 	var defs []any
 	for i := range 20 {
@@ -63,7 +63,7 @@ func TestOnlySomeKeysOfALongCycleAreNamed(t *testing.T) {
 }
 
 // A graph may contain duplicate keys, and a task may list duplicate dependencies.
-func TestRepeatedDefinitionsCountOnce(t *testing.T) {
+func TestUpdateGraph_DuplicateDefinitions(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x y", "a", "x<-a,a", "x<-nobody", "y<-a")
@@ -78,7 +78,7 @@ func TestRepeatedDefinitionsCountOnce(t *testing.T) {
 	}
 }
 
-func TestRepeatedDependenciesCountOnce(t *testing.T) {
+func TestUpdateGraph_DuplicateDependencies(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 
@@ -97,7 +97,7 @@ func TestRepeatedDependenciesCountOnce(t *testing.T) {
 }
 
 // A result in memory is usable even after its dependencies are forgotten.
-func TestAResultCanBeUsedAfterItsDependenciesAreForgotten(t *testing.T) {
+func TestForgottenDependencies_ResultUsable(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.scatter("c", "w", "data")
@@ -114,7 +114,7 @@ func TestAResultCanBeUsedAfterItsDependenciesAreForgotten(t *testing.T) {
 	s.contains(s.said("c: z cancelled"), "lost dependencies", "data", "scatter it again")
 }
 
-func TestAFailedTaskFailsItsDependentsAfterItsDependenciesAreForgotten(t *testing.T) {
+func TestForgottenDependencies_FailurePropagates(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.scatter("c", "w", "data")
@@ -132,7 +132,7 @@ func TestAFailedTaskFailsItsDependentsAfterItsDependenciesAreForgotten(t *testin
 }
 
 // A task in a cycle may fail first because of an unrelated dependency.
-func TestACycleWithAFailedDependencyIsForgotten(t *testing.T) {
+func TestCycle_WithFailedDependency(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("e", "e")
@@ -146,7 +146,7 @@ func TestACycleWithAFailedDependencyIsForgotten(t *testing.T) {
 }
 
 // Task a can never run, but x fails first for a different reason.
-func TestADependencyThatCanNeverRunIsForgotten(t *testing.T) {
+func TestUpdateGraph_ForgetsUnrunnableDependency(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("e", "e")

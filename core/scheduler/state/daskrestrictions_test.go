@@ -34,7 +34,7 @@ func fleet(t *testing.T) *script {
 	return s
 }
 
-func TestAWorkerMustBeNamedAndHaveTheResources(t *testing.T) {
+func TestRestrictions_NameAndResources(t *testing.T) {
 	for name, c := range map[string]struct {
 		def  wire.TaskDef
 		want string // empty if no worker can run the task
@@ -61,7 +61,7 @@ func TestAWorkerMustBeNamedAndHaveTheResources(t *testing.T) {
 	}
 }
 
-func TestOnlyRunningWorkersGetTasks(t *testing.T) {
+func TestRestrictions_RunningWorkersOnly(t *testing.T) {
 	s := fleet(t)
 	s.status("d", "paused")
 	s.submit("x", needing("x", 2))
@@ -72,7 +72,7 @@ func TestOnlyRunningWorkersGetTasks(t *testing.T) {
 
 // Dask sends any number of such tasks to a worker. In gdask, only one task may wait on
 // the worker for resources; the rest stay queued and can run on any worker.
-func TestOneTaskMayWaitAtTheWorkerForResources(t *testing.T) {
+func TestResources_OneTaskWaitsOnWorker(t *testing.T) {
 	s := newScript(t, sendAll)
 	s.do(AddWorker{Address: "w", NThreads: 8, Status: "running", Resources: map[string]float64{"GPU": 2}})
 	s.submit("a b c d", needing("a", 1), needing("b", 2), needing("c", 1), needing("d", 1))
@@ -84,7 +84,7 @@ func TestOneTaskMayWaitAtTheWorkerForResources(t *testing.T) {
 }
 
 // In Dask, loose restrictions also apply to resources. In gdask, they apply only to workers.
-func TestLooseRestrictionsDoNotApplyToResources(t *testing.T) {
+func TestResources_IgnoreLooseRestrictions(t *testing.T) {
 	s := fleet(t)
 	d := both("x", 1, "b")
 	d.AllowOther = true
@@ -95,7 +95,7 @@ func TestLooseRestrictionsDoNotApplyToResources(t *testing.T) {
 }
 
 // A seceded task holds its resources while it runs, as it does on the worker.
-func TestASecededTaskKeepsItsResources(t *testing.T) {
+func TestResources_KeptAfterSecede(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", NThreads: 4, Status: "running", Resources: map[string]float64{"GPU": 1}})
 	s.submit("x", needing("x", 1))
@@ -114,7 +114,7 @@ func TestASecededTaskKeepsItsResources(t *testing.T) {
 // If the seceded task is waiting for the new task, its resources will never be freed. The
 // new task must therefore go to a worker with free resources, even if that worker is
 // busy.
-func TestWorkersWithFreeResourcesArePreferred(t *testing.T) {
+func TestResources_PreferFreeWorkers(t *testing.T) {
 	s := newScript(t)
 	for _, a := range []string{"a", "b"} {
 		s.do(AddWorker{Address: a, NThreads: 4, Status: "running", Resources: map[string]float64{"GPU": 2}})
@@ -140,14 +140,14 @@ func TestWorkersWithFreeResourcesArePreferred(t *testing.T) {
 }
 
 // Dask lets unsatisfiable tasks wait forever. So does gdask when FailFast is disabled.
-func TestUnsatisfiableTasksWaitWithoutFailFast(t *testing.T) {
+func TestUnsatisfiable_WaitsAsInDask(t *testing.T) {
 	s := fleet(t)
 	s.submit("x", needing("x", 99))
 	s.wait(time.Hour / 60)
 	s.states("x no-worker")
 }
 
-func TestWorkersResourcesMayChange(t *testing.T) {
+func TestResources_Update(t *testing.T) {
 	s := fleet(t)
 	s.submit("x y z", needing("x", 5), needing("y", 5), needing("z", 5))
 	s.do(SetResources{Worker: "b", Resources: map[string]float64{"GPU": 5, "LICENCE": 1}})
@@ -171,7 +171,7 @@ func TestWorkersResourcesMayChange(t *testing.T) {
 	}
 }
 
-func TestRestrictionsMayChange(t *testing.T) {
+func TestRestrictions_Update(t *testing.T) {
 	for name, c := range map[string]struct {
 		before func(s *script)
 		to     []string

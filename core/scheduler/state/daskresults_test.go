@@ -227,7 +227,7 @@ var daskResultTransitions = []struct {
 }
 
 // An impossible transition is reported and leaves the task unchanged.
-func TestAnImpossibleTransitionIsADefect(t *testing.T) {
+func TestTransition_ImpossibleIsDefect(t *testing.T) {
 	m := New(DefaultConfig())
 	m.Apply(time.Unix(1, 0), graph("x", "x"))
 	m.Drain()

@@ -188,7 +188,7 @@ func (s *script) passed(key string, from, to State) {
 	s.t.Fatalf("%s never went from %v to %v: %v", key, from, to, s.m.Story(wire.StrKey(key)))
 }
 
-func TestTransitionsHaveTheEffectsOfDasks(t *testing.T) {
+func TestTransition_MatchesDask(t *testing.T) {
 	for _, c := range append(daskTransitions, daskResultTransitions...) {
 		t.Run(c.name, func(t *testing.T) {
 			c.run(newScript(t, func(c *Config) {

@@ -189,7 +189,7 @@ func TestExplain(t *testing.T) {
 	}
 }
 
-func TestExplanationsContainTimes(t *testing.T) {
+func TestExplain_IncludesTimes(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -209,7 +209,7 @@ func TestExplanationsContainTimes(t *testing.T) {
 	}
 }
 
-func TestExplanationsHaveALimitedLength(t *testing.T) {
+func TestExplain_LengthLimit(t *testing.T) {
 	s := newScript(t)
 	defs := []any{"t-0"}
 	for i := range 100 {
@@ -223,7 +223,7 @@ func TestExplanationsHaveALimitedLength(t *testing.T) {
 }
 
 // Story finds an event's transitions by the event's name or stimulus ID.
-func TestStoryFindsTransitionsByEvent(t *testing.T) {
+func TestStory_ByEvent(t *testing.T) {
 	for want, events := range map[string]func(s *script){
 		"update-graph": func(s *script) { s.submit("x", "x") },
 		"add-worker": func(s *script) {
@@ -340,7 +340,7 @@ func TestStoryFindsTransitionsByEvent(t *testing.T) {
 	}
 }
 
-func TestExplainSuggestsASimilarKey(t *testing.T) {
+func TestExplain_SuggestsSimilarKey(t *testing.T) {
 	s := newScript(t)
 	s.submit("count-words", "count-words")
 	if got := s.m.Explain(wire.StrKey("count-wrods")); len(got) != 1 ||
@@ -350,7 +350,7 @@ func TestExplainSuggestsASimilarKey(t *testing.T) {
 }
 
 // Users know their function names but usually not their task keys.
-func TestExplainFindsTheTasksOfAFunction(t *testing.T) {
+func TestExplain_ByFunction(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("load-3", "load-1", "load-2", "load-3<-load-1")

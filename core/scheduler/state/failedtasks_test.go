@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestFailuresNameTheClientOfTheTask(t *testing.T) {
+func TestFailedTasks_IncludeClient(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("z", "x", "y<-x", "z<-y") // the client wants only z
@@ -27,7 +27,7 @@ func TestFailuresNameTheClientOfTheTask(t *testing.T) {
 }
 
 // The explanation is still available after the program exits and the task is forgotten.
-func TestFailuresOfForgottenTasksAreExplained(t *testing.T) {
+func TestFailedTasks_ExplainedAfterForget(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("z", "x", "z<-x")
@@ -60,7 +60,7 @@ func TestFailuresOfForgottenTasksAreExplained(t *testing.T) {
 	}
 }
 
-func TestKilledWorkersAreNamedInFailures(t *testing.T) {
+func TestFailedTasks_IncludeKilledWorkers(t *testing.T) {
 	s := newScript(t)
 	s.m.config.AllowedFailures = 0
 	s.do(AddWorker{Address: "w", Status: "running", NThreads: 1, Nanny: "n", Runtimes: []string{"go"}, Pid: 5})
@@ -74,7 +74,7 @@ func TestKilledWorkersAreNamedInFailures(t *testing.T) {
 	}
 }
 
-func TestNumberOfRememberedFailuresCanBeSet(t *testing.T) {
+func TestFailedTasks_ConfigurableLimit(t *testing.T) {
 	for _, n := range []int{0, 3} {
 		m := New(Config{FailedTasksLength: n})
 		m.Apply(time.Unix(1, 0), AddWorker{Address: "w", Status: "running", NThreads: 1, Runtimes: []string{"go"}})

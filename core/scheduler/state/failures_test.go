@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestFailedTasksAreRemembered(t *testing.T) {
+func TestFailure_Recorded(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("z", "x", "z<-x")
@@ -35,7 +35,7 @@ func TestFailedTasksAreRemembered(t *testing.T) {
 	}
 }
 
-func TestDependentsBlameTheTaskThatFailed(t *testing.T) {
+func TestFailure_DependentsBlameOrigin(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("x y z a", "x", "y<-x", "z<-y,a", "a")
@@ -57,7 +57,7 @@ func TestDependentsBlameTheTaskThatFailed(t *testing.T) {
 	s.expect("c: a in memory")
 }
 
-func TestAFailedTaskReleasesItsDependencies(t *testing.T) {
+func TestFailure_ReleasesDependencies(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("y", "x", "y<-x")
@@ -72,7 +72,7 @@ func TestAFailedTaskReleasesItsDependencies(t *testing.T) {
 	s.states("x forgotten", "y forgotten")
 }
 
-func TestANewDependentOfAFailedTaskFails(t *testing.T) {
+func TestFailure_FailsNewDependent(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -82,7 +82,7 @@ func TestANewDependentOfAFailedTaskFails(t *testing.T) {
 	s.expect("c: z erred: boom x")
 }
 
-func TestRetriesRunTheTaskAgain(t *testing.T) {
+func TestRetry_Automatic(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	d := taskDef("x")
@@ -109,7 +109,7 @@ func TestRetriesRunTheTaskAgain(t *testing.T) {
 }
 
 // A retry starts from the task that failed, not from its dependents.
-func TestRetryStartsWithTheTaskThatFailed(t *testing.T) {
+func TestRetry_StartsAtFailedTask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x y z", "x", "y<-x", "z<-y")
@@ -129,7 +129,7 @@ func TestRetryStartsWithTheTaskThatFailed(t *testing.T) {
 
 // Dask recomputes a finished task if its client retries it. Scattered data is left alone
 // because it cannot be recomputed.
-func TestRetryRunsFinishedTasksAgain(t *testing.T) {
+func TestRetry_RerunsFinishedTasks(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x y", "x", "y<-x")
@@ -142,7 +142,7 @@ func TestRetryRunsFinishedTasksAgain(t *testing.T) {
 	s.states("x processing", "y memory", "d memory")
 }
 
-func TestAllClientsGetFailuresAndRetries(t *testing.T) {
+func TestRetry_NotifiesAllClients(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -155,7 +155,7 @@ func TestAllClientsGetFailuresAndRetries(t *testing.T) {
 	s.expect("w: free x", "w: compute x", "c: x retried", "d: x retried")
 }
 
-func TestADependentStaysErredIfAnotherDependencyFailed(t *testing.T) {
+func TestRetry_OtherFailureKeepsDependentErred(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("x y z", "x", "y", "z<-x,y")
@@ -169,7 +169,7 @@ func TestADependentStaysErredIfAnotherDependencyFailed(t *testing.T) {
 	}
 }
 
-func TestRetryReachesATaskThatNoClientWants(t *testing.T) {
+func TestRetry_UnwantedTask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("z", "x", "y<-x", "z<-y")
@@ -179,7 +179,7 @@ func TestRetryReachesATaskThatNoClientWants(t *testing.T) {
 	s.states("x processing", "y waiting", "z waiting")
 }
 
-func TestATaskFailsIfItsInputsExceedTheMemoryLimit(t *testing.T) {
+func TestOversizedInputs_FailTask(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", Status: "running", MemoryLimit: 1000})
 	s.submit("z x y", "x", "y", "z<-x,y")
@@ -191,7 +191,7 @@ func TestATaskFailsIfItsInputsExceedTheMemoryLimit(t *testing.T) {
 	s.states("z erred", "x memory", "y memory")
 }
 
-func TestInputsMayExceedTheMemoryLimitIfNoWorkerIsEndedForIt(t *testing.T) {
+func TestOversizedInputs_AllowedIfLimitUnenforced(t *testing.T) {
 	s := newScript(t)
 	s.m.config.Terminate = 0
 	s.do(AddWorker{Address: "w", Status: "running", MemoryLimit: 1000})
@@ -200,7 +200,7 @@ func TestInputsMayExceedTheMemoryLimitIfNoWorkerIsEndedForIt(t *testing.T) {
 	s.states("y processing")
 }
 
-func TestARescheduledTaskRunsAgain(t *testing.T) {
+func TestReschedule_RerunsTask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -215,7 +215,7 @@ func TestARescheduledTaskRunsAgain(t *testing.T) {
 
 // The number of paths through this graph is exponential. A retry must still visit each
 // task only once, and must skip tasks that are blocked by another failure.
-func TestRetryDoesNotReachTasksThatAnotherFailureStops(t *testing.T) {
+func TestRetry_SkipsTasksBlockedByOtherFailure(t *testing.T) {
 	const depth = 24
 	s := newScript(t)
 	s.join("v", "w")

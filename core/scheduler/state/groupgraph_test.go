@@ -34,7 +34,7 @@ func (s *script) expectGroups(want ...string) {
 	}
 }
 
-func TestGroupsSeparateStagesWithTheSamePrefix(t *testing.T) {
+func TestGroups_SeparateStages(t *testing.T) {
 	s := newScript(t)
 	stage := func(name string, inputs ...wire.Key) wire.TaskDef {
 		return wire.TaskDef{
@@ -53,13 +53,13 @@ func TestGroupsSeparateStagesWithTheSamePrefix(t *testing.T) {
 	s.expectGroups("chunk-2 0/1 [getitem-1]", "getitem-1 0/1 []", "getitem-3 0/1 [chunk-2]")
 }
 
-func TestBarriersDoNotConnectShuffles(t *testing.T) {
+func TestGroups_BarriersDoNotLinkShuffles(t *testing.T) {
 	s := newScript(t)
 	s.submit("last-1", "first-1", "shuffle-barrier-1<-first-1", "middle-1<-shuffle-barrier-1", "last-1<-shuffle-barrier-2", "shuffle-barrier-2<-middle-1")
 	s.expectGroups("first 0/1 []", "last 0/1 [middle]", "middle 0/1 [first]")
 }
 
-func TestGroupsAreForgottenWithTheirTasks(t *testing.T) {
+func TestGroups_ForgottenWithTasks(t *testing.T) {
 	s := newScript(t)
 	s.join("a")
 	s.submit("add-2", "load-1", "add-1<-load-1", "add-2<-add-1")

@@ -25,7 +25,7 @@ func (s *script) events(want ...string) {
 	}
 }
 
-func TestEachAttemptIsRemembered(t *testing.T) {
+func TestHistory_RecordsEachAttempt(t *testing.T) {
 	s := newScript(t)
 	s.do(AddClient{ID: "c", Program: "taxi (process 7 of ada@login)"})
 	s.join("a")
@@ -57,7 +57,7 @@ func TestEachAttemptIsRemembered(t *testing.T) {
 	}
 }
 
-func TestTheEndOfAWorkerIsCorrectedByItsSupervisor(t *testing.T) {
+func TestHistory_SupervisorCorrectsExit(t *testing.T) {
 	s := newScript(t)
 	s.join("a")
 	s.submit("load-1", "load-1")
@@ -73,7 +73,7 @@ func TestTheEndOfAWorkerIsCorrectedByItsSupervisor(t *testing.T) {
 		"worker-left: worker b left: it was stopped", "worker-died: worker a died while processing load: exit code 2")
 }
 
-func TestAWorkerThatComesBackHasNotDied(t *testing.T) {
+func TestHistory_ReconnectIsNotDeath(t *testing.T) {
 	s := newScript(t)
 	a := AddWorker{Address: "a", ServerID: "Worker-1"}
 	s.do(a)
@@ -82,7 +82,7 @@ func TestAWorkerThatComesBackHasNotDied(t *testing.T) {
 	s.events("worker-left: worker a was temporarily disconnected: connection reset")
 }
 
-func TestAProgramThatDiesWithSeveralTasksDiesOnce(t *testing.T) {
+func TestHistory_CountsProgramDeathOnce(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "a", NThreads: 2, Status: "running"})
 	s.submit("x-1 x-2", "x-1", "x-2")
@@ -101,7 +101,7 @@ func TestAProgramThatDiesWithSeveralTasksDiesOnce(t *testing.T) {
 	}
 }
 
-func TestCancellationsAndPausesAreEvents(t *testing.T) {
+func TestHistory_CancellationsAndPauses(t *testing.T) {
 	s := newScript(t)
 	s.join("a")
 	s.submit("done x-1 x-2 x-3", "done", "x-1<-done", "x-2<-done", "x-3<-done")
@@ -119,7 +119,7 @@ func TestCancellationsAndPausesAreEvents(t *testing.T) {
 		"cancelled: cancelled 2 tasks (e.g. x) c", "cancelled: cancelled 1 task (e.g. x) c")
 }
 
-func TestTheTimeOfACancelledRunCounts(t *testing.T) {
+func TestHistory_CountsCancelledRunTime(t *testing.T) {
 	s := newScript(t)
 	s.join("a")
 	s.submit("x", "x")
@@ -141,7 +141,7 @@ func TestTheTimeOfACancelledRunCounts(t *testing.T) {
 	}
 }
 
-func TestTasksAreFoundByKindStateAndWorker(t *testing.T) {
+func TestFindTasks_ByPrefixStateAndWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("a")
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestGrowthIsAttributedToWhatRan(t *testing.T) {
+func TestGrowth_AttributedToTasks(t *testing.T) {
 	type step struct {
 		ran    string
 		change int64

@@ -2,7 +2,7 @@ package state
 
 import "testing"
 
-func TestOnlyRunsThatHadTheEstimateRaiseItFurther(t *testing.T) {
+func TestEstimate_RaisedOnlyByReservedRuns(t *testing.T) {
 	var e memoryNeed
 	for _, step := range []struct{ run, want int64 }{{1, 600}, {10, 600}, {11, 900}, {12, 900}} {
 		e.Raise(oomDeath{Limit: 900, Run: step.run, LastRun: max(step.run, 10)})
@@ -12,7 +12,7 @@ func TestOnlyRunsThatHadTheEstimateRaiseItFurther(t *testing.T) {
 	}
 }
 
-func TestOneDeathIsForgotten(t *testing.T) {
+func TestEstimate_ForgetsSingleDeath(t *testing.T) {
 	var e memoryNeed
 	e.Raise(oomDeath{Limit: 900, Alone: true})
 
@@ -28,7 +28,7 @@ func TestOneDeathIsForgotten(t *testing.T) {
 }
 
 // The workers in this test learn nothing themselves, and die whenever two tasks run together.
-func TestDeathsBecomeRare(t *testing.T) {
+func TestEstimate_DeathsBecomeRare(t *testing.T) {
 	var e memoryNeed
 	deaths := 0
 	for run := range int64(20_000) {

@@ -48,7 +48,7 @@ func (s *script) expectAssigned(worker, prefix string, want int) {
 	}
 }
 
-func TestWeightedTasksAreAssignedOnlyWhereTheyFit(t *testing.T) {
+func TestReservation_AssignsOnlyIfFits(t *testing.T) {
 	for want, needs := range map[int]wire.Resources{2: threads(3), 4: {wire.MemoryResource: 2 * gib}} {
 		s := newScript(t)
 		s.do(wideWorker("w", 8))
@@ -66,7 +66,7 @@ func TestWeightedTasksAreAssignedOnlyWhereTheyFit(t *testing.T) {
 	}
 }
 
-func TestSmallTasksDoNotStarveAWeightedTask(t *testing.T) {
+func TestReservation_PreventsStarvation(t *testing.T) {
 	for name, c := range map[string]struct {
 		big, small wire.Resources
 		client     string
@@ -106,7 +106,7 @@ func TestSmallTasksDoNotStarveAWeightedTask(t *testing.T) {
 	}
 }
 
-func TestAWideTaskReservesOneWorkerAndTakesTheFirstWithRoom(t *testing.T) {
+func TestReservation_TakesFirstFreeWorker(t *testing.T) {
 	s := newScript(t)
 	s.do(wideWorker("u", 2))
 	s.do(wideWorker("v", 2))
@@ -128,7 +128,7 @@ func TestAWideTaskReservesOneWorkerAndTakesTheFirstWithRoom(t *testing.T) {
 	s.expectAssigned("u", "last", 1)
 }
 
-func TestAReservationLeavesAWorkerWithALongTask(t *testing.T) {
+func TestReservation_LeavesWorkerWithLongTask(t *testing.T) {
 	s := newScript(t)
 	s.do(wideWorker("u", 2))
 	s.do(wideWorker("v", 2))
@@ -146,7 +146,7 @@ func TestAReservationLeavesAWorkerWithALongTask(t *testing.T) {
 	s.expectAssigned("v", "big", 1)
 }
 
-func TestNarrowTasksUseTheThreadsThatWideOnesLeave(t *testing.T) {
+func TestWideTask_SpareThreadsUsed(t *testing.T) {
 	s := newScript(t)
 	s.do(wideWorker("w", 8))
 	s.submitAll("big", 3, threads(5))
@@ -156,7 +156,7 @@ func TestNarrowTasksUseTheThreadsThatWideOnesLeave(t *testing.T) {
 	s.states("big-1 processing")
 }
 
-func TestAReservationDoesNotBlockTheChildrenOfASecededTask(t *testing.T) {
+func TestReservation_AllowsChildrenOfSecededTask(t *testing.T) {
 	s := newScript(t)
 	s.do(wideWorker("w", 2))
 	s.submit("parent", requiring("parent", wire.Resources{wire.ThreadsResource: 2, wire.MemoryResource: gib}))
@@ -166,7 +166,7 @@ func TestAReservationDoesNotBlockTheChildrenOfASecededTask(t *testing.T) {
 	s.states("big queued", "child processing")
 }
 
-func TestShortTasksAreNotPipelinedBehindAWideTask(t *testing.T) {
+func TestWideTask_BlocksPipelining(t *testing.T) {
 	s := newScript(t)
 	s.do(wideWorker("w", 4))
 	s.submit("small-0", "small-0")
@@ -176,7 +176,7 @@ func TestShortTasksAreNotPipelinedBehindAWideTask(t *testing.T) {
 	s.states("small-1 queued")
 }
 
-func TestANarrowTaskIsStolenFromBehindAWideOne(t *testing.T) {
+func TestWideTask_BlockedNarrowTaskStolen(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = 1.1 })
 	s.do(wideWorker("u", 4))
 	s.submit("big", requiring("big", threads(4)))
@@ -190,7 +190,7 @@ func TestANarrowTaskIsStolenFromBehindAWideOne(t *testing.T) {
 	s.expect("u: give up small")
 }
 
-func TestMessagesNameThreadsMemoryAndTime(t *testing.T) {
+func TestReservation_Messages(t *testing.T) {
 	for want, needs := range map[string]wire.Resources{
 		"8 threads: the largest worker has 4 threads":                     threads(8),
 		"9.00 GiB of memory: the largest worker has 8.00 GiB of memory":   {wire.MemoryResource: 9 * gib},
@@ -211,7 +211,7 @@ func TestMessagesNameThreadsMemoryAndTime(t *testing.T) {
 	}
 }
 
-func TestTasksAvoidWorkersThatStopTooSoon(t *testing.T) {
+func TestPlacement_AvoidsExpiringWorkers(t *testing.T) {
 	s := newScript(t)
 	w := wideWorker("w", 4)
 	w.TimeLeft = time.Hour
@@ -236,7 +236,7 @@ func TestTasksAvoidWorkersThatStopTooSoon(t *testing.T) {
 	s.expectAssigned("unlimited", "z", 1)
 }
 
-func TestPoolsCountThreadsMemoryAndTime(t *testing.T) {
+func TestPools_CountThreadsMemoryAndTime(t *testing.T) {
 	pool := WorkerPool{Next: AddWorker{NThreads: 8, MemoryLimit: 8 * gib, Lifetime: time.Hour}, Maximum: 50, TargetDuration: 1}
 	for _, c := range []struct {
 		needs          wire.Resources
@@ -257,7 +257,7 @@ func TestPoolsCountThreadsMemoryAndTime(t *testing.T) {
 	}
 }
 
-func TestAPoolReportsWorkersThatStopTooSoon(t *testing.T) {
+func TestPools_ReportExpiringWorkers(t *testing.T) {
 	s := newScript(t)
 	for _, name := range []string{"busy", "idle"} {
 		w := wideWorker(name, 4)
@@ -276,7 +276,7 @@ func TestAPoolReportsWorkersThatStopTooSoon(t *testing.T) {
 	}
 }
 
-func TestAPoolReplacesAdoptedWorkersThatAreTooSmall(t *testing.T) {
+func TestPools_ReplaceUndersizedAdoptedWorkers(t *testing.T) {
 	s := newScript(t)
 	w := wideWorker("old", 1)
 	w.MemoryLimit = 100

@@ -113,7 +113,7 @@ func matrixProduct(size int) workload {
 
 // With unlimited slots, workers must not hold many results in memory while waiting for
 // each other, and must not be given work on the basis of merely assumed durations.
-func TestSharedInputsWithUnlimitedSlots(t *testing.T) {
+func TestNeighbors_SharedInputsUnlimitedSlots(t *testing.T) {
 	for _, c := range []struct {
 		name                     string
 		workload                 workload
@@ -142,7 +142,7 @@ func TestSharedInputsWithUnlimitedSlots(t *testing.T) {
 	}
 }
 
-func TestNeighboursRunOnOneWorker(t *testing.T) {
+func TestNeighbors_Colocated(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		workload     workload
@@ -179,7 +179,7 @@ func TestNeighboursRunOnOneWorker(t *testing.T) {
 }
 
 // With unlimited slots, all tasks are assigned up front, in equal shares per thread.
-func TestEachWorkerGetsItsShareOfNeighbours(t *testing.T) {
+func TestNeighbors_EvenShares(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = math.Inf(1) })
 	s.do(AddWorker{Address: "big", NThreads: 3, Status: "running"})
 	s.do(AddWorker{Address: "small", NThreads: 1, Status: "running"})
@@ -193,7 +193,7 @@ func TestEachWorkerGetsItsShareOfNeighbours(t *testing.T) {
 	}
 }
 
-func TestOthersRunWhatAStoppedWorkerHasClaimed(t *testing.T) {
+func TestNeighbors_StoppedWorkerLosesClaim(t *testing.T) {
 	for name, stop := range map[string]func(s *script){
 		"paused": func(s *script) { s.status("v", "paused") },
 		"gone":   func(s *script) { s.leave("v") },
@@ -217,7 +217,7 @@ func TestOthersRunWhatAStoppedWorkerHasClaimed(t *testing.T) {
 }
 
 // An idle worker does not sit out just because other workers have claimed the remaining tasks.
-func TestAnIdleWorkerTakesClaimedTasks(t *testing.T) {
+func TestNeighbors_IdleWorkerTakesClaim(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	s.submit("x", "a", "b", "c", "d", "x<-a,b,c,d")
@@ -230,7 +230,7 @@ func TestAnIdleWorkerTakesClaimedTasks(t *testing.T) {
 
 // A task with an unshared input goes to the busy worker that holds it instead of one that
 // would have to fetch it, but not ahead of higher-priority tasks.
-func TestTasksWaitAtTheirInputs(t *testing.T) {
+func TestNeighbors_WaitNearInputs(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	s.submit("y z p q r", "a", "b", "p", "y<-a", "q", "r", "z<-b")
@@ -246,7 +246,7 @@ func TestTasksWaitAtTheirInputs(t *testing.T) {
 
 // A worker that holds the input of a ready dependent runs that dependent before producing
 // more results.
-func TestReadyDependentsComeBeforeClaimsOfOtherWorkers(t *testing.T) {
+func TestNeighbors_DependentsBeforeOtherClaims(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 

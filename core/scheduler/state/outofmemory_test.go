@@ -45,7 +45,7 @@ func (s *script) runOutOfMemory(worker string) {
 
 func allowFailures(n int) func(*Config) { return func(c *Config) { c.AllowedFailures = n } }
 
-func TestOnlyATaskThatRanOutOfMemoryAloneFails(t *testing.T) {
+func TestOOM_FailsOnlyIfAlone(t *testing.T) {
 	for name, die := range map[string]func(s *script, worker string){
 		"early report": (*script).runOutOfMemory,
 		"late report": func(s *script, worker string) {
@@ -78,7 +78,7 @@ func TestOnlyATaskThatRanOutOfMemoryAloneFails(t *testing.T) {
 	}
 }
 
-func TestAHeldTaskFailsUnlessMemoryRanOut(t *testing.T) {
+func TestOOM_HeldTaskFailsOnOtherCause(t *testing.T) {
 	for name, end := range map[string]func(*script){
 		"crash":     func(s *script) { s.do(WorkerExit{Address: "a", ExitCode: 3}) },
 		"no report": func(s *script) { s.wait(exitReportTimeout) },
@@ -97,7 +97,7 @@ func TestAHeldTaskFailsUnlessMemoryRanOut(t *testing.T) {
 	}
 }
 
-func TestAProgramThatRunsOutOfMemoryReportsItsNeed(t *testing.T) {
+func TestOOM_ProgramReportsUsage(t *testing.T) {
 	s := newScript(t)
 	s.joinLimited("a", 1024*mebibyte)
 	s.submit("y", "x", "y<-x")
@@ -120,7 +120,7 @@ func TestAProgramThatRunsOutOfMemoryReportsItsNeed(t *testing.T) {
 		"300.00 MiB in 1 input", "chunk size of 64 MiB")
 }
 
-func TestDeathsAreExcusedOnlySoOften(t *testing.T) {
+func TestOOM_LimitsExcusedDeaths(t *testing.T) {
 	s := newScript(t, allowFailures(1))
 	s.submit("x", "x")
 
@@ -137,7 +137,7 @@ func TestDeathsAreExcusedOnlySoOften(t *testing.T) {
 	}
 }
 
-func TestWorkersThatCannotRunATaskAloneCountEveryDeath(t *testing.T) {
+func TestOOM_CountsAllDeathsWithoutIsolation(t *testing.T) {
 	s := newScript(t, allowFailures(0))
 	s.joinLimited("a", 1000)
 	s.submit("x", "x")
@@ -148,7 +148,7 @@ func TestWorkersThatCannotRunATaskAloneCountEveryDeath(t *testing.T) {
 	s.states("x erred")
 }
 
-func TestAPrefixLearnsFromADeathAndForgets(t *testing.T) {
+func TestOOM_PrefixEstimateRisesAndDecays(t *testing.T) {
 	s := newScript(t)
 	s.joinLimited("a", 900)
 	s.submit("x-1", "x-1")
@@ -168,7 +168,7 @@ func TestAPrefixLearnsFromADeathAndForgets(t *testing.T) {
 	s.reserves("b", "x-4", 0)
 }
 
-func TestATaskThatDiedAloneMovesToALargerWorker(t *testing.T) {
+func TestOOM_MovesToLargerWorker(t *testing.T) {
 	s := newScript(t, allowFailures(0))
 	s.joinLimited("a", 1000)
 	s.submit("x-1", "x-1")
@@ -192,7 +192,7 @@ func TestATaskThatDiedAloneMovesToALargerWorker(t *testing.T) {
 	s.states("x-1 erred")
 }
 
-func TestInputsBeyondTheLimitAreTriedOnce(t *testing.T) {
+func TestOversizedInputs_TriedOnce(t *testing.T) {
 	s := newScript(t)
 	s.joinLimited("a", 1000)
 	s.submit("y finalize-1 z", "x", "huge", "y<-x", "finalize-1<-x", "z<-huge")
@@ -206,7 +206,7 @@ func TestInputsBeyondTheLimitAreTriedOnce(t *testing.T) {
 	s.contains(s.said("c: y erred"), "KilledWorker", "needs at least 1.46 kiB")
 }
 
-func TestInputsBeyondTheLimitGoToALargerWorker(t *testing.T) {
+func TestOversizedInputs_MoveToLargerWorker(t *testing.T) {
 	s := newScript(t)
 	s.joinLimited("a", 1000)
 	s.submit("y", "x", "y<-x")
@@ -215,7 +215,7 @@ func TestInputsBeyondTheLimitGoToALargerWorker(t *testing.T) {
 	s.reserves("large", "y", 0)
 }
 
-func TestSuspicionSurvivesARestart(t *testing.T) {
+func TestOOM_SuspicionSurvivesRestart(t *testing.T) {
 	s := newJournaled(t)
 	s.joinLimited("a", 1000)
 	s.submit("x", "x")

@@ -30,7 +30,7 @@ func (s *script) data(key, worker string, n int64) {
 	})
 }
 
-func TestTasksRunWhereTheirDependenciesAre(t *testing.T) {
+func TestPlacement_FollowsDependencies(t *testing.T) {
 	for _, holder := range []string{"u", "v", "w"} {
 		s := newScript(t)
 		s.join("u", "v", "w")
@@ -42,7 +42,7 @@ func TestTasksRunWhereTheirDependenciesAre(t *testing.T) {
 	}
 }
 
-func TestSmallPartitionsStayTogetherOnAnIdleCluster(t *testing.T) {
+func TestPlacement_ColocatesSmallPartitions(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "u")
 
@@ -60,7 +60,7 @@ func TestSmallPartitionsStayTogetherOnAnIdleCluster(t *testing.T) {
 	}
 }
 
-func TestInputsOfEarlierTasksDoNotCount(t *testing.T) {
+func TestPlacement_IgnoresEarlierInputs(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	s.data("d", "w", 50*mega)
@@ -74,7 +74,7 @@ func TestInputsOfEarlierTasksDoNotCount(t *testing.T) {
 	}
 }
 
-func TestTheWorkerWithMoreBytesOfInputIsChosen(t *testing.T) {
+func TestPlacement_PrefersMoreInputBytes(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	s.data("a", "v", 10*mega)
@@ -88,7 +88,7 @@ func TestTheWorkerWithMoreBytesOfInputIsChosen(t *testing.T) {
 }
 
 // For small inputs, the number of transfers matters more than their size.
-func TestTheWorkerWithMoreSmallInputsIsChosen(t *testing.T) {
+func TestPlacement_PrefersMoreSmallInputs(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	s.data("a", "v", 10)
@@ -101,7 +101,7 @@ func TestTheWorkerWithMoreSmallInputsIsChosen(t *testing.T) {
 	}
 }
 
-func TestSmallDataIsFetchedFromABusyWorker(t *testing.T) {
+func TestPlacement_BusyWorkerSmallData(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = 2 })
 	s.join("v", "w")
 	s.data("d", "w", 100)
@@ -112,7 +112,7 @@ func TestSmallDataIsFetchedFromABusyWorker(t *testing.T) {
 	}
 }
 
-func TestLargeDataIsNotFetchedFromABusyWorker(t *testing.T) {
+func TestPlacement_BusyWorkerLargeData(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = 2 })
 	s.join("v", "w")
 	s.data("d", "w", 200*mega) // two seconds at 100 MB/s
@@ -124,7 +124,7 @@ func TestLargeDataIsNotFetchedFromABusyWorker(t *testing.T) {
 }
 
 // A busy worker that holds large inputs may still be the fastest choice.
-func TestATaskWaitsForAFullWorkerWithLargeData(t *testing.T) {
+func TestPlacement_FullWorkerLargeData(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	s.data("d", "w", 200*mega)
@@ -142,7 +142,7 @@ func TestATaskWaitsForAFullWorkerWithLargeData(t *testing.T) {
 	}
 }
 
-func TestATaskDoesNotWaitForAFullWorkerThatMustNotRunIt(t *testing.T) {
+func TestPlacement_FullIneligibleWorker(t *testing.T) {
 	for name, c := range map[string]struct {
 		def    wire.TaskDef
 		status string // status of the saturated worker that holds the data
@@ -163,7 +163,7 @@ func TestATaskDoesNotWaitForAFullWorkerThatMustNotRunIt(t *testing.T) {
 	}
 }
 
-func TestInputsMayFillTheMemoryOfAWorker(t *testing.T) {
+func TestPlacement_InputsMayFillMemory(t *testing.T) {
 	for limit, want := range map[int64]string{100: "x processing", 99: "x erred"} {
 		s := newScript(t)
 		s.do(AddWorker{Address: "w", NThreads: 1, Status: "running", MemoryLimit: limit})
@@ -173,7 +173,7 @@ func TestInputsMayFillTheMemoryOfAWorker(t *testing.T) {
 	}
 }
 
-func TestATaskDoesNotWaitForAFullWorkerWithSmallData(t *testing.T) {
+func TestPlacement_FullWorkerSmallData(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	s.data("d", "w", 1000)
@@ -184,7 +184,7 @@ func TestATaskDoesNotWaitForAFullWorkerWithSmallData(t *testing.T) {
 	}
 }
 
-func TestAPausedWorkerGetsNoTasksForItsData(t *testing.T) {
+func TestPlacement_SkipsPausedHolder(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	s.data("d", "w", 200*mega)
@@ -201,7 +201,7 @@ func TestAPausedWorkerGetsNoTasksForItsData(t *testing.T) {
 	}
 }
 
-func TestIdleWorkersArePreferred(t *testing.T) {
+func TestPlacement_PrefersIdleWorkers(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = 3 })
 	s.join("u", "v", "w")
 	s.submit("a b x", restricted("a", "u"), restricted("b", "w"), "x")
@@ -210,7 +210,7 @@ func TestIdleWorkersArePreferred(t *testing.T) {
 	}
 }
 
-func TestOfEqualWorkersTheOneWithFewerBytesIsChosen(t *testing.T) {
+func TestPlacement_BreaksTiesByStoredBytes(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.data("a", "u", 20)
@@ -223,7 +223,7 @@ func TestOfEqualWorkersTheOneWithFewerBytesIsChosen(t *testing.T) {
 	}
 }
 
-func TestLongerTasksCountMore(t *testing.T) {
+func TestPlacement_WeighsDuration(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = 3 })
 	s.join("v")
 	s.submit("slow-0 quick-0", "slow-0", "quick-0")
@@ -243,7 +243,7 @@ func TestLongerTasksCountMore(t *testing.T) {
 
 // With more than 20 available workers, only a sample is compared, plus the holders of the
 // dependencies.
-func TestTheHolderOfInputsIsFoundAmongManyWorkers(t *testing.T) {
+func TestPlacement_FindsHolderAmongMany(t *testing.T) {
 	s := newScript(t)
 	for i := range 100 {
 		s.join(fmt.Sprint("w", i))
@@ -259,7 +259,7 @@ func TestTheHolderOfInputsIsFoundAmongManyWorkers(t *testing.T) {
 	}
 }
 
-func TestTheOnlyPossibleWorkerIsFoundAmongMany(t *testing.T) {
+func TestPlacement_FindsOnlyEligibleWorker(t *testing.T) {
 	s := newScript(t)
 	for i := range 100 {
 		s.join(fmt.Sprint("w", i))
@@ -281,7 +281,7 @@ func TestTheOnlyPossibleWorkerIsFoundAmongMany(t *testing.T) {
 	}
 }
 
-func TestManyWorkersShareTheTasks(t *testing.T) {
+func TestPlacement_SpreadsOverManyWorkers(t *testing.T) {
 	s := newScript(t)
 	for i := range 60 {
 		s.join(fmt.Sprint("w", i))
@@ -294,7 +294,7 @@ func TestManyWorkersShareTheTasks(t *testing.T) {
 }
 
 // Messages list at most 20 holders per key, whereas WhoHas returns all of them.
-func TestMessagesNameAFewHoldersOnly(t *testing.T) {
+func TestPlacement_LimitsListedHolders(t *testing.T) {
 	s := newScript(t)
 	u := UpdateData{Client: "c", WhoHas: wire.KeyAddresses{{Key: wire.StrKey("d")}}}
 	for i := range 30 {
@@ -314,7 +314,7 @@ func TestMessagesNameAFewHoldersOnly(t *testing.T) {
 }
 
 // An overflowing sum would turn negative and appear small.
-func TestHugeSizesAreLimited(t *testing.T) {
+func TestPlacement_ClampsSizes(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", Status: "running", MemoryLimit: 1000})
 	for _, k := range []string{"a", "b", "d"} {
@@ -330,7 +330,7 @@ func TestHugeSizesAreLimited(t *testing.T) {
 
 // The occupancy of tasks assigned before their prefix had a measured duration is
 // corrected once it has one.
-func TestOccupancyFollowsTheFirstMeasuredDurations(t *testing.T) {
+func TestOccupancy_FirstMeasurements(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = math.Inf(1) })
 	s.join("w")
 	s.submit("x-1 x-2 x-3 x-4 x-5", "x-1", "x-2", "x-3", "x-4", "x-5")
@@ -345,7 +345,7 @@ func TestOccupancyFollowsTheFirstMeasuredDurations(t *testing.T) {
 	}
 }
 
-func TestHeartbeatsIncreaseTheOccupancyOfLongTasks(t *testing.T) {
+func TestOccupancy_GrowsWithHeartbeats(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -385,7 +385,7 @@ func TestHeartbeatsIncreaseTheOccupancyOfLongTasks(t *testing.T) {
 	}
 }
 
-func TestInvalidDurationsAreIgnored(t *testing.T) {
+func TestOccupancy_IgnoresInvalidDurations(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.many("x", 4)
@@ -405,7 +405,7 @@ func TestInvalidDurationsAreIgnored(t *testing.T) {
 	}
 }
 
-func TestBandwidthIsTheMeanOfMeasurements(t *testing.T) {
+func TestBandwidth_Mean(t *testing.T) {
 	for name, c := range map[string]struct {
 		workers  []string
 		measured []float64
@@ -430,7 +430,7 @@ func TestBandwidthIsTheMeanOfMeasurements(t *testing.T) {
 }
 
 // On a slow network, tasks go to the worker that holds their inputs.
-func TestPlacementDependsOnTheBandwidth(t *testing.T) {
+func TestPlacement_UsesBandwidth(t *testing.T) {
 	for name, c := range map[string]struct {
 		bandwidth float64
 		want      string

@@ -39,7 +39,7 @@ func (s *script) loads(pools ...WorkerPool) string {
 	return strings.Join(text, ", ")
 }
 
-func TestLoadOfPools(t *testing.T) {
+func TestPools_Load(t *testing.T) {
 	gpu := map[string]float64{"GPU": 2}
 	cpuPool := WorkerPool{Name: "cpu", Next: poolWorker("", nil), Maximum: 5}
 	gpuPool := WorkerPool{Name: "gpu", Next: poolWorker("", gpu), Maximum: 50}
@@ -92,7 +92,7 @@ func submitMany(n int, needs wire.Resources) func(*script) {
 	}
 }
 
-func TestTasksWaitForWorkersThatMayStart(t *testing.T) {
+func TestPools_TasksWaitForScaleUp(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.FailFastGrace = 0 })
 	s.join("w")
 	gpu := WorkerPool{Name: "gpu", Next: poolWorker("", map[string]float64{"GPU": 1}), Maximum: 1}
@@ -131,7 +131,7 @@ func TestTasksWaitForWorkersThatMayStart(t *testing.T) {
 }
 
 // The runtimes of a worker class are unknown until one of its workers joins.
-func TestRuntimesAreLearnedFromWorkers(t *testing.T) {
+func TestPools_LearnRuntimes(t *testing.T) {
 	s := newScript(t, awaitUnsupported)
 	s.submit("x", "x") // a Python task
 
@@ -155,7 +155,7 @@ func TestRuntimesAreLearnedFromWorkers(t *testing.T) {
 	}
 }
 
-func TestLoadOfRunningTasks(t *testing.T) {
+func TestPools_RunningTaskLoad(t *testing.T) {
 	s := newScript(t)
 	gpu := map[string]float64{"GPU": 1}
 	next := poolWorker("", gpu)
@@ -181,7 +181,7 @@ func TestLoadOfRunningTasks(t *testing.T) {
 	}
 }
 
-func TestClosableWorkersOfPools(t *testing.T) {
+func TestPools_ClosableWorkers(t *testing.T) {
 	for name, c := range map[string]struct {
 		pool   string // names of the pool's workers
 		others string // names of other workers
@@ -225,7 +225,7 @@ func TestClosableWorkersOfPools(t *testing.T) {
 	}
 }
 
-func TestPluginsKeepWorkersOfPools(t *testing.T) {
+func TestPools_PluginsKeepWorkers(t *testing.T) {
 	s := newScript(t)
 	s.do(poolWorker("a", nil))
 	s.do(poolWorker("b", nil))

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state/history"
 )
 
-func TestPrefixesAreBoundedAndTheirCountersNeverDecrease(t *testing.T) {
+func TestPrefixes_BoundedAndMonotonic(t *testing.T) {
 	s := newScript(t)
 	s.m.config.Validate = false // too slow for this many events
 	s.join("a")
@@ -59,7 +59,7 @@ func TestPrefixesAreBoundedAndTheirCountersNeverDecrease(t *testing.T) {
 	}
 }
 
-func TestHugeKeysAreCutForDisplay(t *testing.T) {
+func TestPrefixes_TruncateHugeKeys(t *testing.T) {
 	s := newScript(t)
 	key := strings.Repeat("é", 50_000)
 	s.submit(key, key)
@@ -68,7 +68,7 @@ func TestHugeKeysAreCutForDisplay(t *testing.T) {
 	}
 }
 
-func TestRecoveredFailuresAreCountedOnce(t *testing.T) {
+func TestRecovery_CountsFailuresOnce(t *testing.T) {
 	s := newJournaled(t, "a")
 	for i, key := range []string{"f-1", "f-2"} {
 		s.submit(key, key)
@@ -90,7 +90,7 @@ func TestRecoveredFailuresAreCountedOnce(t *testing.T) {
 	}
 }
 
-func TestRecoveryIsNeitherStuckNorIdle(t *testing.T) {
+func TestRecovery_NeitherStuckNorIdle(t *testing.T) {
 	s := newJournaled(t, "a", "b")
 	s.submit("x", "x")
 	s.m.config.Watchdog = time.Second
@@ -115,7 +115,7 @@ func TestRecoveryIsNeitherStuckNorIdle(t *testing.T) {
 	}
 }
 
-func TestProgressCountsEachTaskOfTheCurrentWorkOnce(t *testing.T) {
+func TestProgress_CountsCurrentTasksOnce(t *testing.T) {
 	s := newScript(t)
 	want := func(done, erred int) {
 		t.Helper()

@@ -27,7 +27,7 @@ func withPriority(name string, p float64) wire.TaskDef {
 	return d
 }
 
-func TestQueuedTasksRunInTheOrderOfTheGraph(t *testing.T) {
+func TestPriority_GraphOrder(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("a b c d", "a", "b", "c", "d")
@@ -36,7 +36,7 @@ func TestQueuedTasksRunInTheOrderOfTheGraph(t *testing.T) {
 	}
 }
 
-func TestUserPriorityComesBeforeTheOrderInTheGraph(t *testing.T) {
+func TestPriority_UserOverridesGraphOrder(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("a b c d", "a", withPriority("b", -1), withPriority("c", 5), "d")
@@ -45,7 +45,7 @@ func TestUserPriorityComesBeforeTheOrderInTheGraph(t *testing.T) {
 	}
 }
 
-func TestHigherPriorityComesBeforeEarlierGraphs(t *testing.T) {
+func TestPriority_OverridesSubmissionOrder(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("a b", "a", "b")
@@ -56,7 +56,7 @@ func TestHigherPriorityComesBeforeEarlierGraphs(t *testing.T) {
 }
 
 // A dependent that becomes ready runs before queued tasks that were submitted after it.
-func TestReadyDependentsRunBeforeLaterTasks(t *testing.T) {
+func TestPriority_ReadyDependentsFirst(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("b c d e", "a", "b<-a", "c", "d<-c", "e")
@@ -65,7 +65,7 @@ func TestReadyDependentsRunBeforeLaterTasks(t *testing.T) {
 	}
 }
 
-func TestReadyDependentsKeepTheirPriority(t *testing.T) {
+func TestPriority_KeptByReadyDependents(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("q y", "a", "q", "y<-a")
@@ -74,7 +74,7 @@ func TestReadyDependentsKeepTheirPriority(t *testing.T) {
 	}
 }
 
-func TestLaterGraphsRunLater(t *testing.T) {
+func TestPriority_SubmissionOrder(t *testing.T) {
 	for name, c := range map[string]struct {
 		gap, timeout time.Duration
 		want         string
@@ -101,7 +101,7 @@ func TestLaterGraphsRunLater(t *testing.T) {
 	}
 }
 
-func TestGraphsWithinFifoTimeoutHaveTheSamePriority(t *testing.T) {
+func TestPriority_FifoTimeout(t *testing.T) {
 	s := newScript(t)
 	for i := range 3 {
 		k := fmt.Sprint("x", i)
@@ -115,7 +115,7 @@ func TestGraphsWithinFifoTimeoutHaveTheSamePriority(t *testing.T) {
 }
 
 // A task may wait for the tasks it submits, so those take precedence.
-func TestGraphsSubmittedByTasksRunFirst(t *testing.T) {
+func TestPriority_NestedGraphsFirst(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("a b", "a", "b")
@@ -136,7 +136,7 @@ func TestGraphsSubmittedByTasksRunFirst(t *testing.T) {
 	}
 }
 
-func TestAPriorityOfNaNCountsAsZero(t *testing.T) {
+func TestPriority_NaNIsZero(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("a b c d e", "a", withPriority("b", nan), "c", withPriority("d", inf), withPriority("e", -inf))
@@ -145,7 +145,7 @@ func TestAPriorityOfNaNCountsAsZero(t *testing.T) {
 	}
 }
 
-func TestWorkersGetThePriority(t *testing.T) {
+func TestPriority_SentToWorkers(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", withPriority("x", 2.5))
@@ -155,7 +155,7 @@ func TestWorkersGetThePriority(t *testing.T) {
 }
 
 // Tasks are pushed and removed in arbitrary order.
-func TestTheQueueKeepsItsOrder(t *testing.T) {
+func TestQueue_Order(t *testing.T) {
 	for _, n := range []int{1, 3, 100, 3000} {
 		q := newTaskQueue()
 		stamp := uint32(0)
@@ -188,7 +188,7 @@ func TestTheQueueKeepsItsOrder(t *testing.T) {
 	}
 }
 
-func TestTheQueueFreesMemory(t *testing.T) {
+func TestQueue_FreesMemory(t *testing.T) {
 	q := newTaskQueue()
 	var tasks []*task
 	for i := range 5000 {

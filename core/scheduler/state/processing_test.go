@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestASecededTaskFreesItsSlot(t *testing.T) {
+func TestSecede_FreesSlot(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x y z", "x", "y", "z")
@@ -35,7 +35,7 @@ func TestASecededTaskFreesItsSlot(t *testing.T) {
 	}
 }
 
-func TestTheDurationUntilATaskSecedesIsRecorded(t *testing.T) {
+func TestSecede_RecordsDuration(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x-1", "x-1")
@@ -58,7 +58,7 @@ func TestTheDurationUntilATaskSecedesIsRecorded(t *testing.T) {
 	}
 }
 
-func TestSecededTasksCanEndInAnyWay(t *testing.T) {
+func TestSecede_AllOutcomes(t *testing.T) {
 	for name, end := range map[string]func(s *script){
 		"failure": func(s *script) {
 			s.fail("w", "x")
@@ -102,7 +102,7 @@ func (s *script) late(worker, key string, run int64) (finished, erred, seceded E
 		LongRunning{Worker: worker, LongRunning: &wire.LongRunning{Key: k, RunID: run, ComputeDuration: 1}}
 }
 
-func TestALateResultIsFreedIfAnotherWorkerHasTheTask(t *testing.T) {
+func TestProcessing_FreesLateResult(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -127,7 +127,7 @@ func TestALateResultIsFreedIfAnotherWorkerHasTheTask(t *testing.T) {
 	s.expect("c: x in memory")
 }
 
-func TestTheEndOfAnEarlierRunOnTheSameWorkerStartsTheTaskAgain(t *testing.T) {
+func TestProcessing_StaleOutcomeRestartsTask(t *testing.T) {
 	for name, choose := range map[string]func(finished, erred Event) Event{
 		"finished": func(finished, _ Event) Event { return finished },
 		"erred":    func(_, erred Event) Event { return erred },
@@ -158,7 +158,7 @@ func TestTheEndOfAnEarlierRunOnTheSameWorkerStartsTheTaskAgain(t *testing.T) {
 	}
 }
 
-func TestReportsWithoutRunIDConcernTheCurrentRun(t *testing.T) {
+func TestProcessing_ReportWithoutRunID(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -167,7 +167,7 @@ func TestReportsWithoutRunIDConcernTheCurrentRun(t *testing.T) {
 	s.states("x memory")
 }
 
-func TestReportsOfRemovedWorkersAreIgnored(t *testing.T) {
+func TestProcessing_IgnoresRemovedWorkers(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -190,7 +190,7 @@ func TestReportsOfRemovedWorkersAreIgnored(t *testing.T) {
 	s.states("x no-worker")
 }
 
-func TestWorkersAreToldToFreeUnknownKeys(t *testing.T) {
+func TestProcessing_FreesUnknownKeys(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	finished, erred, seceded := s.late("w", "nobody", 7)
@@ -206,7 +206,7 @@ func TestWorkersAreToldToFreeUnknownKeys(t *testing.T) {
 	s.expect("w: free nobody")
 }
 
-func TestARepeatedResultCountsOnce(t *testing.T) {
+func TestProcessing_DuplicateResultCountsOnce(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -223,7 +223,7 @@ func TestARepeatedResultCountsOnce(t *testing.T) {
 	}
 }
 
-func TestAFailureAfterTheResultIsIgnored(t *testing.T) {
+func TestProcessing_IgnoresFailureAfterResult(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -235,7 +235,7 @@ func TestAFailureAfterTheResultIsIgnored(t *testing.T) {
 	s.states("x memory")
 }
 
-func TestReplicasOfUnfinishedTasksAreFreed(t *testing.T) {
+func TestProcessing_FreesPrematureReplicas(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("x y", "x", "y<-x")
@@ -247,7 +247,7 @@ func TestReplicasOfUnfinishedTasksAreFreed(t *testing.T) {
 	s.expect("v: free x y") // batched into one message
 }
 
-func TestARepeatedResultCountsAsAReplica(t *testing.T) {
+func TestProcessing_DuplicateResultIsReplica(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("x", "x")
@@ -265,7 +265,7 @@ func events(es ...Event) []Event { return es }
 // The following tests check that a worker is told to drop a task that finished elsewhere
 // or can no longer run. Otherwise it might wait for dependencies that never arrive.
 
-func TestAResultOfAReconnectingWorkerCancelsTheRunElsewhere(t *testing.T) {
+func TestProcessing_CancelledByRejoinedResult(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -277,7 +277,7 @@ func TestAResultOfAReconnectingWorkerCancelsTheRunElsewhere(t *testing.T) {
 	s.expect("v: free x")
 }
 
-func TestAScatteredValueCancelsTheRun(t *testing.T) {
+func TestProcessing_CancelledByScatter(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("x", "x")
@@ -289,7 +289,7 @@ func TestAScatteredValueCancelsTheRun(t *testing.T) {
 	s.expect(on+": free x", "c: x in memory")
 }
 
-func TestAFailedDependencyCancelsTheTaskOnItsWorker(t *testing.T) {
+func TestProcessing_CancelledByFailedDependency(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
 	s.do(AddWorker{Address: "v", NThreads: 2, Status: "running"})
 	s.submit("x", "p", "a<-p", onWorker("x<-a", "w"))
@@ -306,7 +306,7 @@ func TestAFailedDependencyCancelsTheTaskOnItsWorker(t *testing.T) {
 	s.said("w: free x")
 }
 
-func TestRestartInformsClientsInAFixedOrder(t *testing.T) {
+func TestRestart_DeterministicClientOrder(t *testing.T) {
 	for range 20 {
 		s := newScript(t)
 		for _, id := range []string{"e", "d", "a", "b"} {

@@ -10,7 +10,7 @@ import (
 )
 
 // A task must always run in the program that it was submitted with.
-func TestTasksKeepTheirProgram(t *testing.T) {
+func TestProgram_KeptByTasks(t *testing.T) {
 	old, rebuilt := strings.Repeat("a", 64), strings.Repeat("b", 64)
 	s := newScript(t)
 	s.do(ofBoth("v"))
@@ -50,7 +50,7 @@ func TestTasksKeepTheirProgram(t *testing.T) {
 	check("z", old)
 }
 
-func TestTasksRunWhereTheirProgramWasBuiltFor(t *testing.T) {
+func TestProgram_RestrictsPlatform(t *testing.T) {
 	s := newScript(t)
 	program, another := strings.Repeat("a", 64), strings.Repeat("b", 64)
 	s.do(AddWorker{Address: "arm", NThreads: 4, Status: "running", Runtimes: []string{"go"}, Platform: "linux/arm64"})
@@ -119,7 +119,7 @@ func TestTasksRunWhereTheirProgramWasBuiltFor(t *testing.T) {
 }
 
 // The scheduler may hold a million tasks from the same program.
-func TestTasksShareTheTextOfTheirProgram(t *testing.T) {
+func TestProgram_Interned(t *testing.T) {
 	s := newScript(t)
 	s.do(ofBoth("w"))
 
@@ -138,7 +138,7 @@ func TestTasksShareTheTextOfTheirProgram(t *testing.T) {
 
 // With a user-specified key, a rebuilt program would otherwise silently get the old
 // build's result.
-func TestAKeyOfAnotherProgramCausesAWarning(t *testing.T) {
+func TestProgram_WarnsOfKeyConflict(t *testing.T) {
 	m := New(DefaultConfig())
 	submit := func(program string) []string {
 		m.Apply(time.Unix(1e9, 0), UpdateGraph{Client: "c", Program: program, Tasks: []wire.TaskDef{goDef("x")}, Keys: ks("x")})
@@ -154,7 +154,7 @@ func TestAKeyOfAnotherProgramCausesAWarning(t *testing.T) {
 	}
 }
 
-func TestOnlyGoTasksHaveAProgram(t *testing.T) {
+func TestProgram_GoTasksOnly(t *testing.T) {
 	s := newScript(t)
 	program := strings.Repeat("a", 64)
 	s.do(AddWorker{Address: "amd", NThreads: 4, Status: "running", Runtimes: []string{"go"}, Platform: "linux/amd64"})

@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestTaskInfo(t *testing.T) {
+func TestQuery_TaskInfo(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	d := taskDef("y-12<-x")
@@ -67,7 +67,7 @@ func TestTaskInfo(t *testing.T) {
 	}
 }
 
-func TestQueriesAboutResults(t *testing.T) {
+func TestQuery_Results(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("b a p", "b", "a", "p")
@@ -113,7 +113,7 @@ func TestQueriesAboutResults(t *testing.T) {
 	}
 }
 
-func TestQueriesAboutWorkersAndClients(t *testing.T) {
+func TestQuery_WorkersAndClients(t *testing.T) {
 	s := newScript(t)
 	began := s.now
 	s.join("b", "a")
@@ -131,7 +131,7 @@ func TestQueriesAboutWorkersAndClients(t *testing.T) {
 	}
 }
 
-func TestGroupsAndPrefixes(t *testing.T) {
+func TestQuery_GroupsAndPrefixes(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", NThreads: 4, Status: "running"})
 
@@ -177,7 +177,7 @@ func TestGroupsAndPrefixes(t *testing.T) {
 }
 
 // Most tasks with the same prefix return the same type, so it is stored only once.
-func TestTypesAreShared(t *testing.T) {
+func TestTypes_Interned(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.many("x", 3)
@@ -195,7 +195,7 @@ func TestTypesAreShared(t *testing.T) {
 	}
 }
 
-func TestIdleAndSaturated(t *testing.T) {
+func TestQuery_IdleAndSaturated(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = 10 })
 	if s.m.Idle() != nil || s.m.Saturated() != nil {
 		t.Error("there are no workers")
@@ -248,7 +248,7 @@ func TestStory(t *testing.T) {
 	}
 }
 
-func TestStatesHaveDasksNames(t *testing.T) {
+func TestStates_DaskNames(t *testing.T) {
 	for s, want := range []string{"released", "waiting", "no-worker", "queued", "processing", "memory", "erred", "forgotten", "unknown", "unknown"} {
 		if got := State(s).String(); got != want {
 			t.Errorf("%d is %q, want %q", s, got, want)
@@ -256,7 +256,7 @@ func TestStatesHaveDasksNames(t *testing.T) {
 	}
 }
 
-func TestInvalidSettingsTakeTheDefault(t *testing.T) {
+func TestConfig_InvalidUsesDefault(t *testing.T) {
 	want := DefaultConfig()
 	want.AllowedFailures = 0
 	want.TransitionLogLength = 0
@@ -295,7 +295,7 @@ func TestInvalidSettingsTakeTheDefault(t *testing.T) {
 }
 
 // The output of Drain must not change before the next Drain.
-func TestDrainedOutputDoesNotChange(t *testing.T) {
+func TestDrain_OutputIsStable(t *testing.T) {
 	m := New(DefaultConfig())
 	now := time.Unix(1e9, 0)
 	m.Apply(now, AddWorker{Address: "w", NThreads: 1, Status: "running"})
@@ -315,7 +315,7 @@ func TestDrainedOutputDoesNotChange(t *testing.T) {
 	}
 }
 
-func TestRunSpecAndBlame(t *testing.T) {
+func TestQuery_RunSpecAndBlame(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 

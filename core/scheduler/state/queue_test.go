@@ -26,7 +26,7 @@ func (s *script) many(prefix string, n int) {
 
 func (s *script) load(worker string) int { return len(s.m.Processing(worker)) }
 
-func TestSlotsOfAWorker(t *testing.T) {
+func TestQueue_WorkerSlots(t *testing.T) {
 	for _, c := range []struct {
 		saturation    float64
 		threads, want int
@@ -46,7 +46,7 @@ func TestSlotsOfAWorker(t *testing.T) {
 	}
 }
 
-func TestTheWorkerWithTheFreeSlotGetsTheNextTask(t *testing.T) {
+func TestQueue_FillsFreeSlot(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("a b c d", "a", "b", "c", "d")
@@ -58,7 +58,7 @@ func TestTheWorkerWithTheFreeSlotGetsTheNextTask(t *testing.T) {
 	s.expect("c: a in memory", "w: compute d")
 }
 
-func TestEqualWorkersGetEqualShares(t *testing.T) {
+func TestQueue_EqualShares(t *testing.T) {
 	s := newScript(t)
 	for i := range 5 {
 		s.do(AddWorker{Address: fmt.Sprint("w", i), NThreads: 4, Status: "running"})
@@ -72,7 +72,7 @@ func TestEqualWorkersGetEqualShares(t *testing.T) {
 	}
 }
 
-func TestWorkersWithMoreThreadsGetMoreTasks(t *testing.T) {
+func TestQueue_SharesByThreads(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "big", NThreads: 6, Status: "running"})
 	s.do(AddWorker{Address: "small", NThreads: 2, Status: "running"})
@@ -82,7 +82,7 @@ func TestWorkersWithMoreThreadsGetMoreTasks(t *testing.T) {
 	}
 }
 
-func TestANewWorkerGetsQueuedTasks(t *testing.T) {
+func TestQueue_NewWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("a b c", "a", "b", "c")
@@ -91,7 +91,7 @@ func TestANewWorkerGetsQueuedTasks(t *testing.T) {
 	s.expect("v: compute b")
 }
 
-func TestWorkersThatAreNotRunningGetNoTasks(t *testing.T) {
+func TestQueue_SkipsNonRunningWorkers(t *testing.T) {
 	for _, status := range []string{"init", "paused", "closing_gracefully", "closing"} {
 		s := newScript(t, noFailFast)
 		s.do(AddWorker{Address: "w", Status: status})
@@ -114,7 +114,7 @@ func TestWorkersThatAreNotRunningGetNoTasks(t *testing.T) {
 	}
 }
 
-func TestAWorkerWithoutAStatusGetsNoTasks(t *testing.T) {
+func TestQueue_SkipsWorkerWithoutStatus(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w"})
 	if i, _ := s.m.Worker("w"); i.Status != "init" || i.Name != "w" || i.NThreads != 1 {
@@ -124,7 +124,7 @@ func TestAWorkerWithoutAStatusGetsNoTasks(t *testing.T) {
 	s.states("x no-worker")
 }
 
-func TestAddressesAndNamesAreUnique(t *testing.T) {
+func TestAddWorker_UniqueAddressAndName(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", Name: "one", Status: "running"})
 	s.do(AddWorker{Address: "w", Name: "two"})
@@ -139,7 +139,7 @@ func TestAddressesAndNamesAreUnique(t *testing.T) {
 }
 
 // Tasks whose prefix is known to be short are sent before the worker has a free slot.
-func TestShortTasksArePipelined(t *testing.T) {
+func TestPipeline_ShortTasks(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 
@@ -170,7 +170,7 @@ func TestShortTasksArePipelined(t *testing.T) {
 }
 
 // On Dask workers, worker-saturation limits the number of intermediate results in memory.
-func TestDasksWorkersGetNoTasksWithDependentsInAdvance(t *testing.T) {
+func TestPipeline_RespectsDaskSaturation(t *testing.T) {
 	for _, c := range []struct {
 		runtimes   string
 		saturation float64
@@ -204,7 +204,7 @@ func TestDasksWorkersGetNoTasksWithDependentsInAdvance(t *testing.T) {
 	}
 }
 
-func TestLimitsOfThePipeline(t *testing.T) {
+func TestPipeline_Limits(t *testing.T) {
 	tiny := 100 * time.Microsecond
 	for name, c := range map[string]struct {
 		change func(*Config)
@@ -246,7 +246,7 @@ func TestLimitsOfThePipeline(t *testing.T) {
 // A worker prefetches the inputs of pipelined tasks while it runs short tasks. It should
 // be sent many tasks with small inputs at a time, but not tasks with large inputs, which
 // would only waste memory.
-func TestTasksWithRemoteInputsArePipelined(t *testing.T) {
+func TestPipeline_RemoteInputs(t *testing.T) {
 	for name, c := range map[string]struct{ nbytes, most int }{"small": {10_000, 60}, "large": {10_000_000, 1}} {
 		t.Run(name, func(t *testing.T) {
 			s := newScript(t)
@@ -278,7 +278,7 @@ func TestTasksWithRemoteInputsArePipelined(t *testing.T) {
 	}
 }
 
-func TestFreeSlotsComeBeforeThePipeline(t *testing.T) {
+func TestPipeline_FreeSlotsFirst(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.many("x", 3)
@@ -321,7 +321,7 @@ func TestNoWorkersTimeout(t *testing.T) {
 }
 
 // The exception classes and arguments match Dask's.
-func TestNoWorkersTimeoutForPython(t *testing.T) {
+func TestNoWorkersTimeout_Python(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.NoWorkersTimeout = 10 * time.Second })
 	d := taskDef("v")
 	d.Workers = []string{"tcp://a:1", "box"}
@@ -340,7 +340,7 @@ func TestNoWorkersTimeoutForPython(t *testing.T) {
 	}
 }
 
-func TestQueuedTasksFailWhenTheirWorkersLeave(t *testing.T) {
+func TestQueue_FailsWhenWorkersLeave(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "g", Status: "running", Runtimes: []string{"go"}})
 	s.join("w")
@@ -353,7 +353,7 @@ func TestQueuedTasksFailWhenTheirWorkersLeave(t *testing.T) {
 	s.contains(s.said("c: a erred"), "task a")
 }
 
-func TestQueuedTasksWaitForALostWorker(t *testing.T) {
+func TestQueue_WaitsForLostWorker(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "g", Status: "running", Runtimes: []string{"go"}})
 	s.join("w")

@@ -317,7 +317,7 @@ func (w *world) finish() {
 	w.t.Fatal("the work does not end")
 }
 
-func TestRandomHistoriesKeepTheRulesAndEnd(t *testing.T) {
+func TestMachine_RandomHistories(t *testing.T) {
 	requests := int64(0)
 	copies := 0
 	dropped := 0

@@ -26,7 +26,7 @@ func unbalanced(t *testing.T, change ...func(*Config)) *script {
 
 func (s *script) held(worker string) int { return len(s.m.HasWhat(worker)) }
 
-func TestRebalanceMovesToTheMean(t *testing.T) {
+func TestRebalance_MovesTowardMean(t *testing.T) {
 	s := unbalanced(t)
 	s.do(Rebalance{ID: 1, Timeout: time.Minute})
 	s.expect("v: fetch x0=[u] x1=[u] x2=[u] x3=[u] x4=[u]")
@@ -62,7 +62,7 @@ func TestRebalanceMovesToTheMean(t *testing.T) {
 	}
 }
 
-func TestRebalanceKeepsTheNumberOfReplicas(t *testing.T) {
+func TestRebalance_KeepsReplicaCount(t *testing.T) {
 	s := unbalanced(t)
 	s.m.replicas.setTarget(s.m.tasks.Get(ks("x0")[0]), 2)
 	s.do(Rebalance{ID: 1, Timeout: time.Minute})
@@ -72,7 +72,7 @@ func TestRebalanceKeepsTheNumberOfReplicas(t *testing.T) {
 	}
 }
 
-func TestRebalanceDoesNotMissWhatWasReleased(t *testing.T) {
+func TestRebalance_IgnoresReleasedKeys(t *testing.T) {
 	s := unbalanced(t)
 	s.do(Rebalance{ID: 1, Timeout: time.Minute})
 	s.release("x0", "x1", "x2", "x3", "x4")
@@ -82,7 +82,7 @@ func TestRebalanceDoesNotMissWhatWasReleased(t *testing.T) {
 }
 
 // Large plans are executed incrementally.
-func TestRebalanceMovesNothingToWorkersThatHaveStopped(t *testing.T) {
+func TestRebalance_SkipsStoppedWorkers(t *testing.T) {
 	s := unbalanced(t)
 	plan := s.m.replicas.planBalance(nil, nil)
 	if move, ok := plan.next(); !ok || move.to.address != "v" {
@@ -96,7 +96,7 @@ func TestRebalanceMovesNothingToWorkersThatHaveStopped(t *testing.T) {
 }
 
 // A sender that has left or has nothing to drop never sends a confirmation.
-func TestRebalanceDoesNotWaitForeverForItsSenders(t *testing.T) {
+func TestRebalance_SenderTimeout(t *testing.T) {
 	for name, change := range map[string]func(*script){
 		"left": func(s *script) { s.lose("u") },
 		"silent": func(s *script) {
@@ -119,7 +119,7 @@ func TestRebalanceDoesNotWaitForeverForItsSenders(t *testing.T) {
 	}
 }
 
-func TestRebalanceLimits(t *testing.T) {
+func TestRebalance_Limits(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Config)
 		event  Rebalance
@@ -174,7 +174,7 @@ func TestRebalanceLimits(t *testing.T) {
 	}
 }
 
-func TestRebalanceReportsKeysThatDidNotMove(t *testing.T) {
+func TestRebalance_ReportsUnmovedKeys(t *testing.T) {
 	s := unbalanced(t)
 	s.do(Rebalance{ID: 1, Keys: ks("x1", "nothing", "x2"), Timeout: time.Minute})
 	if got := s.done(); got != "1 partial-fail nothing" {

@@ -16,7 +16,7 @@ func recorded(s *script, first int64) (keys []string) {
 	return keys
 }
 
-func TestTheTaskStreamStartsWithTheFirstRequest(t *testing.T) {
+func TestTaskStream_StartsOnFirstRequest(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("a", "a")
@@ -53,7 +53,7 @@ func TestTheTaskStreamStartsWithTheFirstRequest(t *testing.T) {
 	}
 }
 
-func TestTheTaskStreamKeepsTheLatestRuns(t *testing.T) {
+func TestTaskStream_KeepsLatestRuns(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.m.StartTaskStream(3)
@@ -75,7 +75,7 @@ func TestTheTaskStreamKeepsTheLatestRuns(t *testing.T) {
 	}
 }
 
-func TestProcessingForIncludesDependencies(t *testing.T) {
+func TestProcessingFor_IncludesDependencies(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("y z", "a", "b", "x<-a,b", "y<-x", "z")
@@ -89,7 +89,7 @@ func TestProcessingForIncludesDependencies(t *testing.T) {
 	}
 }
 
-func TestErredReturnsOnlyTasksThatFailedThemselves(t *testing.T) {
+func TestErred_OmitsDependents(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	if got := s.m.Erred(0); len(got) != 0 {
@@ -105,7 +105,7 @@ func TestErredReturnsOnlyTasksThatFailedThemselves(t *testing.T) {
 	}
 }
 
-func TestCollectorsRecordHowWantedTasksEnd(t *testing.T) {
+func TestCollectors_RecordOutcomes(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("before", "before")
@@ -145,7 +145,7 @@ func TestCollectorsRecordHowWantedTasksEnd(t *testing.T) {
 	}
 }
 
-func TestCollectorsAreBounded(t *testing.T) {
+func TestCollectors_Bounded(t *testing.T) {
 	s := newScript(t)
 	for i := range maxCollectors + 1 {
 		s.m.CollectTasks(strconv.Itoa(i))

@@ -71,7 +71,7 @@ func (s *journaled) has(key string, want State) {
 	}
 }
 
-func TestRecoveryRunsNothingTwice(t *testing.T) {
+func TestRecovery_RunsNothingTwice(t *testing.T) {
 	s := newJournaled(t, "a")
 	s.submit("z", "x", "y<-x", "z<-y")
 	s.finish("a", "x")
@@ -93,7 +93,7 @@ func TestRecoveryRunsNothingTwice(t *testing.T) {
 	s.has("y", Released)
 }
 
-func TestNewTasksDoNotWaitForAbsentWorkers(t *testing.T) {
+func TestRecovery_NewTasksDoNotWait(t *testing.T) {
 	s := newJournaled(t, "a")
 	s.submit("x", "x")
 	old := s.run("a", "x").RunID
@@ -111,7 +111,7 @@ func TestNewTasksDoNotWaitForAbsentWorkers(t *testing.T) {
 	s.has("x", Processing)
 }
 
-func TestReplacementEndsTheWaitForAWorker(t *testing.T) {
+func TestRecovery_ReplacementStopsWait(t *testing.T) {
 	s := newJournaled(t, "a")
 	s.submit("x", "x")
 	s.crash()
@@ -119,7 +119,7 @@ func TestReplacementEndsTheWaitForAWorker(t *testing.T) {
 	s.expect("other: compute x")
 }
 
-func TestReleasingDuringRecoveryKeepsInputs(t *testing.T) {
+func TestRecovery_ReleaseKeepsInputs(t *testing.T) {
 	s := newJournaled(t, "a", "b")
 	s.scatter("c", "a", "x")
 	s.submit("y", "y<-x")
@@ -130,7 +130,7 @@ func TestReleasingDuringRecoveryKeepsInputs(t *testing.T) {
 	s.has("y", Processing)
 }
 
-func TestLostDataIsNamedAfterRecovery(t *testing.T) {
+func TestRecovery_ReportsLostData(t *testing.T) {
 	s := newJournaled(t, "a")
 	s.scatter("c", "a", "x")
 	s.submit("y", "y<-x")
@@ -139,7 +139,7 @@ func TestLostDataIsNamedAfterRecovery(t *testing.T) {
 	s.contains(s.said("c: y cancelled"), "scheduler restarted", "holds x")
 }
 
-func TestActorsSurviveACrash(t *testing.T) {
+func TestRecovery_Actors(t *testing.T) {
 	s := newJournaled(t, "a")
 	s.submit("x", actorDef("x"))
 	s.finish("a", "x")
@@ -158,7 +158,7 @@ func TestActorsSurviveACrash(t *testing.T) {
 	s.contains(s.said("c: x erred"), "Actor was lost")
 }
 
-func TestFailuresAndRetriesSurviveACrash(t *testing.T) {
+func TestRecovery_FailuresAndRetries(t *testing.T) {
 	s := newJournaled(t, "a")
 	x := taskDef("x")
 	x.Retries = 1
@@ -177,7 +177,7 @@ func TestFailuresAndRetriesSurviveACrash(t *testing.T) {
 	s.expect("a: compute x")
 }
 
-func TestFinishedFireAndForgetTasksAreNotRecovered(t *testing.T) {
+func TestRecovery_SkipsFinishedFireAndForget(t *testing.T) {
 	s := newJournaled(t, "a")
 	s.submit("x y z", "x", "y", "z")
 	s.do(ClientDesiresKeys{Client: fireAndForget, Keys: ks("x", "y", "z")})
@@ -190,7 +190,7 @@ func TestFinishedFireAndForgetTasksAreNotRecovered(t *testing.T) {
 	s.has("z", Processing)
 }
 
-func TestRecoveryUsesTheDefinitionInEffect(t *testing.T) {
+func TestRecovery_UsesCurrentDefinition(t *testing.T) {
 	s := newJournaled(t)
 	for _, spec := range []string{"released", "in effect", "ignored"} {
 		x := taskDef("x")
@@ -208,7 +208,7 @@ func TestRecoveryUsesTheDefinitionInEffect(t *testing.T) {
 	}
 }
 
-func TestResultOfAnEarlierDefinitionIsNotAdopted(t *testing.T) {
+func TestRecovery_RejectsStaleResult(t *testing.T) {
 	for name, loseContact := range map[string]func(*journaled){"crash": (*journaled).crash, "disconnect": func(s *journaled) { s.lose("a") }} {
 		t.Run(name, func(t *testing.T) {
 			s := newJournaled(t, "a")

@@ -17,7 +17,7 @@ func (s *script) dropped(worker, key string) {
 	s.do(ReleaseWorkerData{Worker: worker, ReleaseWorkerData: &wire.ReleaseWorkerData{Key: wire.StrKey(key)}})
 }
 
-func TestLostResultsAreComputedAgainWithTheirDependencies(t *testing.T) {
+func TestDataLoss_RecomputesDependencies(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("z", "x", "y<-x", "z<-y")
@@ -37,7 +37,7 @@ func TestLostResultsAreComputedAgainWithTheirDependencies(t *testing.T) {
 	s.said("c: z in memory")
 }
 
-func TestNothingIsComputedAgainWhileAReplicaExists(t *testing.T) {
+func TestDataLoss_ReplicaAvoidsRecompute(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("x", "x")
@@ -55,7 +55,7 @@ func TestNothingIsComputedAgainWhileAReplicaExists(t *testing.T) {
 }
 
 // The running task is cancelled, and restarts once the lost result has been recomputed.
-func TestALostDependencyOfARunningTaskIsComputedFirst(t *testing.T) {
+func TestDataLoss_InputOfRunningTask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("y", "x", "y<-x")
@@ -70,7 +70,7 @@ func TestALostDependencyOfARunningTaskIsComputedFirst(t *testing.T) {
 	s.expect("w: compute y")
 }
 
-func TestALostDependencyOfAQueuedTaskIsComputedFirst(t *testing.T) {
+func TestDataLoss_InputOfQueuedTask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("y z", "x", "y<-x", "z<-x")
@@ -80,7 +80,7 @@ func TestALostDependencyOfAQueuedTaskIsComputedFirst(t *testing.T) {
 	s.states("x processing", "y waiting", "z waiting")
 }
 
-func TestALostDependencyOfAWaitingTaskIsComputedAgain(t *testing.T) {
+func TestDataLoss_InputOfWaitingTask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("z", "x", "y", "z<-x,y")
@@ -92,7 +92,7 @@ func TestALostDependencyOfAWaitingTaskIsComputedAgain(t *testing.T) {
 	s.states("z processing")
 }
 
-func TestDataThatAGatherDidNotFindIsComputedAgain(t *testing.T) {
+func TestDataLoss_FoundByGather(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("x", "x")
@@ -109,7 +109,7 @@ func TestDataThatAGatherDidNotFindIsComputedAgain(t *testing.T) {
 	s.expect("v: free x", "c: x lost", "v: compute x")
 }
 
-func TestAReconnectingWorkerKeepsItsResults(t *testing.T) {
+func TestReconnect_KeepsResults(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("e", "e")
@@ -132,7 +132,7 @@ func TestAReconnectingWorkerKeepsItsResults(t *testing.T) {
 	}
 }
 
-func TestAResultOfAReconnectingWorkerCancelsTheSecondRun(t *testing.T) {
+func TestReconnect_CancelsRecompute(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("x", "x")
@@ -153,7 +153,7 @@ func TestAResultOfAReconnectingWorkerCancelsTheSecondRun(t *testing.T) {
 	}
 }
 
-func TestScatteredDataThatIsLostIsCancelled(t *testing.T) {
+func TestDataLoss_CancelsScatteredData(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.scatter("c", "w", "data")
@@ -168,7 +168,7 @@ func TestScatteredDataThatIsLostIsCancelled(t *testing.T) {
 	s.states("data forgotten", "y forgotten")
 }
 
-func TestScatterToSeveralWorkersInformsTheClient(t *testing.T) {
+func TestScatter_MultipleWorkers(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.do(UpdateData{Client: "c", WhoHas: wire.KeyAddresses{{Key: ks("d")[0], Addresses: []string{"w", "v"}}}, Nbytes: held("d")})
@@ -185,7 +185,7 @@ func TestScatterToSeveralWorkersInformsTheClient(t *testing.T) {
 }
 
 // Scattering a value under a task's key sets that task's result if the result is needed.
-func TestScatterSetsTheResultOfATask(t *testing.T) {
+func TestScatter_SetsTaskResult(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("y z", "x", "y<-x", "z<-x")
@@ -213,7 +213,7 @@ func TestScatterSetsTheResultOfATask(t *testing.T) {
 
 // The worker that received the scattered data has just left, but the task can still
 // compute the value.
-func TestScatterToALostWorkerRunsTheTask(t *testing.T) {
+func TestScatter_LostWorkerRunsTask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("y", "x", "y<-x")
@@ -225,7 +225,7 @@ func TestScatterToALostWorkerRunsTheTask(t *testing.T) {
 }
 
 // Scattered data is kept until a client or a task has used it.
-func TestScatteredDataStaysUntilItWasUsed(t *testing.T) {
+func TestScatter_KeptUntilUsed(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.scatter("", "w", "d")
@@ -238,7 +238,7 @@ func TestScatteredDataStaysUntilItWasUsed(t *testing.T) {
 	s.states("d forgotten", "x memory", "y memory")
 }
 
-func TestWorkersCanAskWhoHasKeys(t *testing.T) {
+func TestWhoHas_FromWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("x p", "x", "p")
@@ -256,7 +256,7 @@ func TestWorkersCanAskWhoHasKeys(t *testing.T) {
 	s.expect("v: free nobody")
 }
 
-func TestAnActorIsLostWithItsWorker(t *testing.T) {
+func TestActor_LostWithWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 
@@ -276,7 +276,7 @@ func TestAnActorIsLostWithItsWorker(t *testing.T) {
 	s.expect("c: a retried", "c: y retried", "v: compute a")
 }
 
-func TestALostActorIsCreatedAgainIfNoClientHadIt(t *testing.T) {
+func TestActor_RecreatedIfNeverDelivered(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("y", actorDef("a"), "y<-a")
@@ -285,7 +285,7 @@ func TestALostActorIsCreatedAgainIfNoClientHadIt(t *testing.T) {
 	s.states("a no-worker", "y waiting")
 }
 
-func TestALostActorFailsWaitingDependents(t *testing.T) {
+func TestActor_LossFailsDependents(t *testing.T) {
 	s := newScript(t)
 	s.join("w", "v")
 	s.submit("a y", actorDef("a"), "b", "y<-a,b")
@@ -297,7 +297,7 @@ func TestALostActorFailsWaitingDependents(t *testing.T) {
 
 // Two results are lost at the same time. Losing the actor makes the other task
 // unnecessary, so its dependencies must be released.
-func TestATaskThatIsNoLongerNeededAfterALossReleasesItsDependencies(t *testing.T) {
+func TestDataLoss_ReleasesUnneededDependencies(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	a := restricted("a", "w")
@@ -316,7 +316,7 @@ func TestATaskThatIsNoLongerNeededAfterALossReleasesItsDependencies(t *testing.T
 }
 
 // The requested number of replicas is restored after a worker dies.
-func TestLostReplicasAreReplaced(t *testing.T) {
+func TestReplicas_ReplacedAfterLoss(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.scatter("c", "u", "x")
@@ -354,7 +354,7 @@ func TestLostReplicasAreReplaced(t *testing.T) {
 	s.expect()
 }
 
-func TestALostReplicaIsReplacedOnce(t *testing.T) {
+func TestReplicas_ReplacedOnce(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w", "z")
 	s.scatter("c", "u", "x")

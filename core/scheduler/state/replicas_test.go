@@ -35,7 +35,7 @@ func (s *script) runManager() {
 	s.do(ManageMemory{Method: ManagerRunOnce})
 }
 
-func TestMemoryUseIsDividedAsInDask(t *testing.T) {
+func TestMemoryUse_MatchesDask(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.data("x", "w", 100)
@@ -82,7 +82,7 @@ func TestMemoryUseIsDividedAsInDask(t *testing.T) {
 	}
 }
 
-func TestTheMemoryManagerDropsUnneededReplicas(t *testing.T) {
+func TestMemoryManager_DropsUnneededReplicas(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.use("u", 100)
@@ -117,7 +117,7 @@ func TestTheMemoryManagerDropsUnneededReplicas(t *testing.T) {
 	s.expect("v: drop x")
 }
 
-func TestTheMemoryManagerKeepsReplicasThatTasksUse(t *testing.T) {
+func TestMemoryManager_KeepsReplicasInUse(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.data("x", "u", 10)
@@ -146,7 +146,7 @@ func TestTheMemoryManagerKeepsReplicasThatTasksUse(t *testing.T) {
 
 // A replica that a departing worker still needs for a task does not count. Otherwise the
 // other replica would be dropped and then copied again.
-func TestTheMemoryManagerDropsNothingThatItWouldCopyAgain(t *testing.T) {
+func TestMemoryManager_AvoidsRecopying(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.data("x", "u", 10)
@@ -170,7 +170,7 @@ func TestTheMemoryManagerDropsNothingThatItWouldCopyAgain(t *testing.T) {
 }
 
 // Tasks on the same worker share a replica, and finished tasks do not need one.
-func TestTheMemoryManagerKeepsOneReplicaForEachWorkerThatUsesIt(t *testing.T) {
+func TestMemoryManager_KeepsReplicaPerConsumer(t *testing.T) {
 	s := newScript(t, sendAll)
 	s.join("u", "v", "w")
 	s.data("x", "u", 10)
@@ -194,7 +194,7 @@ func TestTheMemoryManagerKeepsOneReplicaForEachWorkerThatUsesIt(t *testing.T) {
 }
 
 // The tasks on u and v need their replicas, but u's replica does not count because u is leaving.
-func TestTheMemoryManagerDropsReplicasBesideOneThatStays(t *testing.T) {
+func TestMemoryManager_KeepsOneStableReplica(t *testing.T) {
 	for status, want := range map[string]string{"running": "u v", "paused": "u v w"} {
 		s := newScript(t)
 		s.join("u", "v", "w")
@@ -217,7 +217,7 @@ func TestTheMemoryManagerDropsReplicasBesideOneThatStays(t *testing.T) {
 }
 
 // Neither worker is running, so one replica is as good as two.
-func TestTheMemoryManagerDropsReplicasOfPausedWorkers(t *testing.T) {
+func TestMemoryManager_DropsFromPausedWorkers(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.data("x", "u", 10)
@@ -235,7 +235,7 @@ func TestTheMemoryManagerDropsReplicasOfPausedWorkers(t *testing.T) {
 	}
 }
 
-func TestActorsAreNeitherCopiedNorDropped(t *testing.T) {
+func TestMemoryManager_IgnoresActors(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	d := onWorker("a", "u")
@@ -254,7 +254,7 @@ func TestActorsAreNeitherCopiedNorDropped(t *testing.T) {
 	}
 }
 
-func TestReplicateCopiesFromEachHolderAndSetsTheTarget(t *testing.T) {
+func TestReplicate_UsesAllHoldersAndSetsTarget(t *testing.T) {
 	s := newScript(t)
 	var names []string
 	for i := range 8 {
@@ -308,7 +308,7 @@ func TestReplicateCopiesFromEachHolderAndSetsTheTarget(t *testing.T) {
 	}
 }
 
-func TestReplicateOnSomeWorkersAndReportsFailures(t *testing.T) {
+func TestReplicate_WorkerSubsetAndFailures(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.scatter("c", "u", "x")
@@ -338,7 +338,7 @@ func TestReplicateOnSomeWorkersAndReportsFailures(t *testing.T) {
 }
 
 // If a worker does not respond, another one is asked, so the operation still finishes.
-func TestReplicasThatNeverArriveTimeOut(t *testing.T) {
+func TestReplicate_Timeout(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.scatter("c", "u", "x")
@@ -375,7 +375,7 @@ func TestReplicasThatNeverArriveTimeOut(t *testing.T) {
 	}
 }
 
-func TestExclusiveOperationsRunAlone(t *testing.T) {
+func TestOperations_Exclusive(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.scatter("c", "u", "x", "y")
@@ -412,7 +412,7 @@ func TestExclusiveOperationsRunAlone(t *testing.T) {
 	}
 }
 
-func TestWhoHasReturnsAllHolders(t *testing.T) {
+func TestWhoHas_AllHolders(t *testing.T) {
 	s := newScript(t)
 	s.scatter("c", "nobody", "nothing")
 	for i := range 30 {
@@ -429,7 +429,7 @@ func TestWhoHasReturnsAllHolders(t *testing.T) {
 }
 
 // An unresponsive worker may be dead, so the last replica on a responsive worker is kept.
-func TestTheLastReplicaOnAResponsiveWorkerStays(t *testing.T) {
+func TestReplicas_KeepLastResponsive(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x")
@@ -453,7 +453,7 @@ func TestTheLastReplicaOnAResponsiveWorkerStays(t *testing.T) {
 	}
 }
 
-func TestOperationsLimitTheirPendingReplicas(t *testing.T) {
+func TestOperations_LimitPendingReplicas(t *testing.T) {
 	l := largeOf(3, 3*maxPendingReplicas)
 	most := 0
 	l.watch = func() {
@@ -481,7 +481,7 @@ func TestOperationsLimitTheirPendingReplicas(t *testing.T) {
 }
 
 // With many replicas, a run spans several ticks but still visits all of them.
-func TestTheMemoryManagerContinuesALongRunAtTheNextTick(t *testing.T) {
+func TestMemoryManager_ResumesNextTick(t *testing.T) {
 	l := largeOf(4, 3*maxManagerWork/replicaChangeWork)
 	l.scatter(4, 2)
 
@@ -496,7 +496,7 @@ func TestTheMemoryManagerContinuesALongRunAtTheNextTick(t *testing.T) {
 	}
 }
 
-func TestStealingReachesAllOfManyIdleWorkers(t *testing.T) {
+func TestSteal_ManyIdleWorkers(t *testing.T) {
 	l := halfBusy(60, 3000)
 	asked := 0
 	for range 4 {

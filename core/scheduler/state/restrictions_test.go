@@ -26,7 +26,7 @@ func needing(text string, n float64) wire.TaskDef {
 	return d
 }
 
-func TestWorkersAreNamedByAddressNameOrHost(t *testing.T) {
+func TestRestrictions_AddressNameOrHost(t *testing.T) {
 	for _, name := range []string{"tcp://10.0.0.2:1", "two", "10.0.0.2"} {
 		s := newScript(t)
 		s.do(AddWorker{Address: "tcp://10.0.0.1:1", Name: "one", Host: "10.0.0.1", Status: "running"})
@@ -38,7 +38,7 @@ func TestWorkersAreNamedByAddressNameOrHost(t *testing.T) {
 	}
 }
 
-func TestTasksWaitForTheNamedWorker(t *testing.T) {
+func TestRestrictions_WaitForNamedWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	s.submit("x y", restricted("x", "w"), restricted("y", "w"))
@@ -49,7 +49,7 @@ func TestTasksWaitForTheNamedWorker(t *testing.T) {
 	}
 }
 
-func TestAllowOtherWorkersIsAPreference(t *testing.T) {
+func TestRestrictions_AllowOtherWorkers(t *testing.T) {
 	loose := func(k string) wire.TaskDef {
 		d := restricted(k, "w")
 		d.AllowOther = true
@@ -76,7 +76,7 @@ func TestAllowOtherWorkersIsAPreference(t *testing.T) {
 	}
 }
 
-func TestTasksWaitForResources(t *testing.T) {
+func TestResources_TasksWait(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "cpu", NThreads: 8, Status: "running"})
 	s.do(AddWorker{Address: "gpu", NThreads: 8, Status: "running", Resources: map[string]float64{"GPU": 2}})
@@ -102,7 +102,7 @@ func TestTasksWaitForResources(t *testing.T) {
 }
 
 // The heads of all queues are compared by priority. A blocked queue does not block the others.
-func TestQueuesShareWorkersByPriority(t *testing.T) {
+func TestQueues_ShareWorkersByPriority(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{
 		Address:   "w",
@@ -122,7 +122,7 @@ func TestQueuesShareWorkersByPriority(t *testing.T) {
 	}
 }
 
-func TestABlockedQueueDoesNotDelayOthers(t *testing.T) {
+func TestQueues_BlockIndependently(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", NThreads: 2, Status: "running", Resources: map[string]float64{"GPU": 1}})
 	s.submit("a b c d", needing("a", 1), "b", needing("c", 1), "d")
@@ -133,7 +133,7 @@ func TestABlockedQueueDoesNotDelayOthers(t *testing.T) {
 	s.states("c processing")
 }
 
-func TestReleasedQueuesAreForgotten(t *testing.T) {
+func TestQueues_ForgottenOnRelease(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.do(AddWorker{Address: "g", Status: "running", Runtimes: []string{"go"}})
@@ -144,7 +144,7 @@ func TestReleasedQueuesAreForgotten(t *testing.T) {
 	s.states("d processing", "e queued", "f processing", "g queued")
 }
 
-func TestUnsatisfiableTasksFailWithTheReason(t *testing.T) {
+func TestUnsatisfiable_FailsWithReason(t *testing.T) {
 	for name, c := range map[string]struct {
 		supports string
 		task     wire.TaskDef
@@ -177,7 +177,7 @@ func TestUnsatisfiableTasksFailWithTheReason(t *testing.T) {
 }
 
 // Dask programs often submit tasks before starting the workers that will run them.
-func TestTasksOfPythonClientsWaitForTheirWorkers(t *testing.T) {
+func TestUnsatisfiable_WaitsForPythonClients(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("x", needing("x", 1))
@@ -187,7 +187,7 @@ func TestTasksOfPythonClientsWaitForTheirWorkers(t *testing.T) {
 	s.states("x processing")
 }
 
-func TestUnsatisfiableTasksWaitForWorkersThatMayJoin(t *testing.T) {
+func TestUnsatisfiable_WaitsForExpectedWorkers(t *testing.T) {
 	s := newScript(t)
 	s.submit("x", goDef("x"))
 	s.wait(time.Hour) // with no workers at all, the task waits
@@ -203,7 +203,7 @@ func TestUnsatisfiableTasksWaitForWorkersThatMayJoin(t *testing.T) {
 	s.states("y processing", "z no-worker") // the worker may resume
 }
 
-func TestWithoutFailFastTasksWait(t *testing.T) {
+func TestUnsatisfiable_WaitsWithoutFailFast(t *testing.T) {
 	s := newScript(t, noFailFast)
 	s.join("w")
 	s.submit("x y", goDef("x"), "y<-x")
@@ -217,7 +217,7 @@ func TestWithoutFailFastTasksWait(t *testing.T) {
 	}
 }
 
-func TestOneWorkerMustSatisfyAllRestrictions(t *testing.T) {
+func TestRestrictions_AllOnOneWorker(t *testing.T) {
 	s := newScript(t, noFailFast)
 	s.do(AddWorker{Address: "a", Status: "running", Runtimes: []string{"go"}})
 	s.do(AddWorker{Address: "b", Status: "running", Resources: map[string]float64{"GPU": 1}})
@@ -233,7 +233,7 @@ func TestOneWorkerMustSatisfyAllRestrictions(t *testing.T) {
 	}
 }
 
-func TestInvalidAmountsOfResources(t *testing.T) {
+func TestResources_InvalidAmounts(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "w", NThreads: 9, Status: "running", Resources: map[string]float64{"GPU": 1}})
 	s.do(AddWorker{Address: "v", Status: "running", Resources: map[string]float64{"GPU": nan}})
@@ -251,7 +251,7 @@ func TestInvalidAmountsOfResources(t *testing.T) {
 }
 
 // Adding names widens the set of eligible workers; every other restriction narrows it.
-func TestHowRestrictionsCombine(t *testing.T) {
+func TestRestrictions_Combinations(t *testing.T) {
 	s := newScript(t)
 	for _, w := range []AddWorker{
 		{Address: "tcp://a:1", Name: "one", Host: "a"},

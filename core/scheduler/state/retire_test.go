@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestRetiringMovesDataAndTasksAway(t *testing.T) {
+func TestRetire_MovesDataAndTasks(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation = inf })
 	s.join("u")
 	s.submit("a b", "a", "b")
@@ -43,7 +43,7 @@ func TestRetiringMovesDataAndTasksAway(t *testing.T) {
 }
 
 // No other worker could run these tasks.
-func TestAWorkerThatRetiresKeepsTasksThatOnlyItCanRun(t *testing.T) {
+func TestRetire_KeepsPinnedTasks(t *testing.T) {
 	s := newScript(t, sendAll)
 	s.join("u")
 	s.submit("a b", onWorker("a", "u"), onWorker("b", "u"))
@@ -53,7 +53,7 @@ func TestAWorkerThatRetiresKeepsTasksThatOnlyItCanRun(t *testing.T) {
 	s.expect("u: status closing_gracefully")
 }
 
-func TestAWorkerThatRetiresKeepsTheInputsOfItsTasks(t *testing.T) {
+func TestRetire_KeepsTaskInputs(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x")
@@ -70,7 +70,7 @@ func TestAWorkerThatRetiresKeepsTheInputsOfItsTasks(t *testing.T) {
 	s.expect("c: a in memory", "u: drop x", "v: fetch a=[u]")
 }
 
-func TestAWorkerThatEndsAnywayDoesNotWaitLongForTasksBesideItsActors(t *testing.T) {
+func TestRetire_ForcedWithActorsBoundsWait(t *testing.T) {
 	s := newScript(t)
 	s.join("u")
 	s.submit("a", actorDef("a"))
@@ -88,7 +88,7 @@ func TestAWorkerThatEndsAnywayDoesNotWaitLongForTasksBesideItsActors(t *testing.
 	}
 }
 
-func TestAWorkerStaysThatIsToCreateAnActor(t *testing.T) {
+func TestRetire_BlockedByPendingActor(t *testing.T) {
 	s := newScript(t)
 	s.join("u")
 	s.submit("a", actorDef("a"))
@@ -102,7 +102,7 @@ func TestAWorkerStaysThatIsToCreateAnActor(t *testing.T) {
 	}
 }
 
-func TestAWorkerStaysIfItsDataCannotBeCopied(t *testing.T) {
+func TestRetire_BlockedByUncopyableData(t *testing.T) {
 	s := newScript(t)
 	s.join("u")
 	s.scatter("c", "u", "x")
@@ -121,7 +121,7 @@ func TestAWorkerStaysIfItsDataCannotBeCopied(t *testing.T) {
 }
 
 // A worker whose memory is full spills to disk and resumes, so a retirement can wait for it.
-func TestRetiringWaitsForAPausedWorker(t *testing.T) {
+func TestRetire_WaitsForPausedWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x", "y")
@@ -145,7 +145,7 @@ func TestRetiringWaitsForAPausedWorker(t *testing.T) {
 	}
 }
 
-func TestRetiringWaitsForAWorkerThatHasJustJoined(t *testing.T) {
+func TestRetire_WaitsForNewWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("u")
 	s.scatter("c", "u", "x")
@@ -166,7 +166,7 @@ func TestRetiringWaitsForAWorkerThatHasJustJoined(t *testing.T) {
 
 // Workers acknowledge every status change, and an acknowledgment may arrive after the
 // next change was sent.
-func TestReportsOfOldOrdersChangeNothing(t *testing.T) {
+func TestRetire_IgnoresStaleStatusAcks(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x")
@@ -186,7 +186,7 @@ func TestReportsOfOldOrdersChangeNothing(t *testing.T) {
 }
 
 // This matches Dask's behavior.
-func TestAllWorkersStayWhenTheyRetireTogether(t *testing.T) {
+func TestRetire_AllWorkersRefused(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x")
@@ -205,7 +205,7 @@ func TestAllWorkersStayWhenTheyRetireTogether(t *testing.T) {
 	}
 }
 
-func TestRetiringDoesNotWaitLongForAPausedWorker(t *testing.T) {
+func TestRetire_PausedWorkerTimeout(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x")
@@ -221,7 +221,7 @@ func TestRetiringDoesNotWaitLongForAPausedWorker(t *testing.T) {
 	s.contains(s.reason, "it holds results with no other replica (1 in total", "paused because their memory is full")
 }
 
-func TestAWorkerStaysIfTheRecipientsOfItsDataDie(t *testing.T) {
+func TestRetire_RecipientsDie(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.scatter("c", "u", "x")
@@ -240,7 +240,7 @@ func TestAWorkerStaysIfTheRecipientsOfItsDataDie(t *testing.T) {
 	s.states("x memory")
 }
 
-func TestTwoWorkersCanRetireAtOnce(t *testing.T) {
+func TestRetire_TwoWorkersConcurrently(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.scatter("c", "u", "x", "y")
@@ -259,7 +259,7 @@ func TestTwoWorkersCanRetireAtOnce(t *testing.T) {
 	s.states("x memory", "y memory")
 }
 
-func TestTwoWorkersWithAllReplicasOfAResultDoNotBothLeave(t *testing.T) {
+func TestRetire_KeepsLastHolder(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x")
@@ -279,7 +279,7 @@ func TestTwoWorkersWithAllReplicasOfAResultDoNotBothLeave(t *testing.T) {
 
 // The worker never responds. The retirement must still finish, and the worker is kept
 // because it holds the only replica.
-func TestRetiringAFrozenWorkerEnds(t *testing.T) {
+func TestRetire_FrozenWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x")
@@ -304,7 +304,7 @@ func TestRetiringAFrozenWorkerEnds(t *testing.T) {
 	}
 }
 
-func TestRetiringGoesOnAsLongAsResultsAreCopied(t *testing.T) {
+func TestRetire_ProgressExtendsTimeout(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x", "y")
@@ -329,7 +329,7 @@ func TestRetiringGoesOnAsLongAsResultsAreCopied(t *testing.T) {
 	t.Error("it does not end")
 }
 
-func TestAWorkerCanBeRetiredTwiceAtOnce(t *testing.T) {
+func TestRetire_DuplicateRequests(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x")
@@ -353,7 +353,7 @@ func TestAWorkerCanBeRetiredTwiceAtOnce(t *testing.T) {
 }
 
 // The requested number of replicas is maintained on the remaining workers.
-func TestRetiringMaintainsTheNumberOfReplicas(t *testing.T) {
+func TestRetire_KeepsReplicaCount(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.scatter("c", "u", "x")
@@ -367,7 +367,7 @@ func TestRetiringMaintainsTheNumberOfReplicas(t *testing.T) {
 	}
 }
 
-func TestRetiringDropsWhatAllOtherWorkersHave(t *testing.T) {
+func TestRetire_DropsFullyReplicatedData(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.scatter("c", "u", "x")
@@ -382,7 +382,7 @@ func TestRetiringDropsWhatAllOtherWorkersHave(t *testing.T) {
 }
 
 // The retry must not wait for the other copies, which may take a long time.
-func TestRetiringTriesAFailedCopyAgainWhileOthersAreUnderWay(t *testing.T) {
+func TestRetire_RetriesFailedCopy(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 
@@ -405,7 +405,7 @@ func TestRetiringTriesAFailedCopyAgainWhileOthersAreUnderWay(t *testing.T) {
 	s.expect("v: fetch x=[u]")
 }
 
-func TestAWorkerThatEndsAnywaySavesWhatItCan(t *testing.T) {
+func TestRetire_ForcedIsBestEffort(t *testing.T) {
 	s := newScript(t)
 	s.join("u")
 	s.submit("a", actorDef("a"))
@@ -431,7 +431,7 @@ func TestAWorkerThatEndsAnywaySavesWhatItCan(t *testing.T) {
 }
 
 // When tasks leak memory, all workers are paused by the time the first one is restarted.
-func TestAPausedWorkerSavesSmallResultsOfOneThatEndsAnyway(t *testing.T) {
+func TestRetire_ForcedUsesPausedRecipient(t *testing.T) {
 	s := newScript(t)
 	for _, name := range []string{"u", "v"} {
 		s.do(AddWorker{Address: name, NThreads: 1, Status: "running", Runtimes: []string{"go"}})
@@ -451,7 +451,7 @@ func TestAPausedWorkerSavesSmallResultsOfOneThatEndsAnyway(t *testing.T) {
 }
 
 // A replica on another departing worker does not count.
-func TestAWorkerKeepsResultsUntilOnesThatStayHaveThem(t *testing.T) {
+func TestRetire_KeepsResultsUntilCopied(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x")
@@ -475,7 +475,7 @@ func TestAWorkerKeepsResultsUntilOnesThatStayHaveThem(t *testing.T) {
 	}
 }
 
-func TestRetiringCopiesWhatOnlyASilentWorkerHas(t *testing.T) {
+func TestRetire_DistrustsSilentHolder(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.scatter("c", "u", "x")
@@ -512,7 +512,7 @@ func leakingWorkers(t *testing.T) *script {
 	return s
 }
 
-func TestASuccessorTakesTheResultsBeforeItGetsTasks(t *testing.T) {
+func TestRetire_SuccessorGetsResultsFirst(t *testing.T) {
 	s := leakingWorkers(t)
 	s.do(Retire{ID: 1, Address: "u", Replaced: true, Timeout: time.Minute})
 	if got := s.done(); got != "1 no-recipients x" {
@@ -538,7 +538,7 @@ func TestASuccessorTakesTheResultsBeforeItGetsTasks(t *testing.T) {
 	}
 }
 
-func TestAReplacedWorkerDoesNotWaitForARecipientThatPauses(t *testing.T) {
+func TestRetire_ReplacementSkipsPausedRecipient(t *testing.T) {
 	s := leakingWorkers(t)
 	s.status("v", "running")
 	s.do(Retire{ID: 1, Address: "u", Replaced: true, Timeout: time.Minute})

@@ -14,7 +14,7 @@ func ofBoth(name string) AddWorker {
 	return AddWorker{Address: name, Name: name, NThreads: 4, Status: "running", Runtimes: []string{"go", "python"}}
 }
 
-func TestAWorkerOfGoAndPythonGetsTheTasksOfBothInItsOwnForm(t *testing.T) {
+func TestRuntimes_MixedWorkerTaskFormat(t *testing.T) {
 	s := newScript(t)
 	s.do(ofBoth("b"))
 	s.submit("y z", "x", "y<-x", goDef("z<-x"))
@@ -29,7 +29,7 @@ func TestAWorkerOfGoAndPythonGetsTheTasksOfBothInItsOwnForm(t *testing.T) {
 	}
 }
 
-func TestDasksOwnWorkersLearnEachInputInFull(t *testing.T) {
+func TestRuntimes_DaskWorkerGetsFullInputs(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("y", "x", "y<-x")
@@ -39,7 +39,7 @@ func TestDasksOwnWorkersLearnEachInputInFull(t *testing.T) {
 	}
 }
 
-func TestResultsGoFromPythonToGoAndBack(t *testing.T) {
+func TestRuntimes_CrossLanguageResults(t *testing.T) {
 	s := newScript(t)
 	s.join("dask")
 	s.do(AddWorker{Address: "go", Name: "go", NThreads: 1, Status: "running", Runtimes: []string{"go"}})
@@ -56,7 +56,7 @@ func TestResultsGoFromPythonToGoAndBack(t *testing.T) {
 	}
 }
 
-func TestAPausedWorkerOfGoAndPythonSavesResults(t *testing.T) {
+func TestRuntimes_PausedMixedWorkerSavesResults(t *testing.T) {
 	s := newScript(t)
 	s.do(ofBoth("a"))
 	s.do(ofBoth("b"))
@@ -100,7 +100,7 @@ func (s *script) withdraw(worker string) {
 	s.do(WithdrawRuntime{Worker: worker, Runtime: "python", Reason: "no python3"})
 }
 
-func TestAWorkerLimitedToPythonIsNotADaskWorker(t *testing.T) {
+func TestRuntimes_PythonOnlyIsNotDaskWorker(t *testing.T) {
 	s := newScript(t)
 	s.do(ofClass("w", "threadpool", "python"))
 	s.submit("y", "x", "y<-x")
@@ -110,7 +110,7 @@ func TestAWorkerLimitedToPythonIsNotADaskWorker(t *testing.T) {
 	}
 }
 
-func TestStrictSaturationLimitsOnlyPythonTasks(t *testing.T) {
+func TestRuntimes_StrictSaturationOnlyForPython(t *testing.T) {
 	for runtime, pipelined := range map[string]bool{"go": true, "python": false} {
 		s := newScript(t)
 		s.do(ofClass("w", "threadpool", "go", "python"))
@@ -123,7 +123,7 @@ func TestStrictSaturationLimitsOnlyPythonTasks(t *testing.T) {
 	}
 }
 
-func TestWithdrawalMovesTasksWithoutBlame(t *testing.T) {
+func TestWithdrawal_MovesTasksWithoutBlame(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
 	s.do(ofBoth("a"))
 	actor := taskDef("actor")
@@ -145,7 +145,7 @@ func TestWithdrawalMovesTasksWithoutBlame(t *testing.T) {
 	}
 }
 
-func TestTasksFailWhenTheLastWorkerWithdraws(t *testing.T) {
+func TestWithdrawal_LastWorkerFailsTasks(t *testing.T) {
 	s := newScript(t, failUnsupported)
 	s.loads(poolOf("", "go python", "a", "b"))
 	s.do(ofClass("a", "threadpool", "go", "python"))
@@ -164,7 +164,7 @@ func TestTasksFailWhenTheLastWorkerWithdraws(t *testing.T) {
 	s.states("x processing")
 }
 
-func TestAReconnectingWorkerKeepsItsReason(t *testing.T) {
+func TestWithdrawal_ReasonSurvivesReconnect(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.UnsupportedTasks = FailUnsupported })
 	s.do(ofBoth("a"))
 	s.withdraw("a")
@@ -174,7 +174,7 @@ func TestAReconnectingWorkerKeepsItsReason(t *testing.T) {
 	s.contains(s.said("c: x erred"), "no python3")
 }
 
-func TestPolicyForUnsupportedTasks(t *testing.T) {
+func TestUnsupportedTasks_Policy(t *testing.T) {
 	own := poolOf("own", "go", "w")
 	empty := func(runtimes string) WorkerPool {
 		p := poolOf("empty", runtimes)
@@ -254,7 +254,7 @@ func TestPolicyForUnsupportedTasks(t *testing.T) {
 	}
 }
 
-func TestWaitAppliesToEveryRuntime(t *testing.T) {
+func TestUnsupportedTasks_WaitForAnyRuntime(t *testing.T) {
 	s := newScript(t, awaitUnsupported)
 	s.do(ofBoth("w"))
 	gpu := needing("gpu", 1)
@@ -264,7 +264,7 @@ func TestWaitAppliesToEveryRuntime(t *testing.T) {
 	s.states("x no-worker", "gpu erred")
 }
 
-func TestErrorsOfUnsupportedTasksNameTheFix(t *testing.T) {
+func TestUnsupportedTasks_ErrorAdvice(t *testing.T) {
 	for _, c := range []struct {
 		runtime string
 		worker  AddWorker
@@ -288,7 +288,7 @@ func TestErrorsOfUnsupportedTasksNameTheFix(t *testing.T) {
 	}
 }
 
-func TestPythonTasksFailIfOnlyOtherWorkersHaveTheirResources(t *testing.T) {
+func TestUnsupportedTasks_ResourcesWithoutPython(t *testing.T) {
 	s := newScript(t, failUnsupported)
 	gpu := poolOf("gpu", "go")
 	gpu.Next.Resources = map[string]float64{"GPU": 1}
@@ -298,7 +298,7 @@ func TestPythonTasksFailIfOnlyOtherWorkersHaveTheirResources(t *testing.T) {
 	s.contains(s.said("c: x erred"), "pool gpu supports go")
 }
 
-func TestPoolsScaleFromZeroOnlyForTheirRuntimes(t *testing.T) {
+func TestPools_ScaleFromZeroByRuntime(t *testing.T) {
 	s := newScript(t)
 	s.submit("x", defOf("sql", "x"))
 	if got := s.loads(poolOf("default", "go python"), poolOf("db", "sql")); got != "0 for 0+0, 1 for 0+1" {
@@ -306,7 +306,7 @@ func TestPoolsScaleFromZeroOnlyForTheirRuntimes(t *testing.T) {
 	}
 }
 
-func TestAPoolLearnsOfAWithdrawal(t *testing.T) {
+func TestWithdrawal_UpdatesPool(t *testing.T) {
 	s := newScript(t, awaitUnsupported)
 	expect := func(when, want string, workers ...string) {
 		t.Helper()
@@ -339,7 +339,7 @@ func TestAPoolLearnsOfAWithdrawal(t *testing.T) {
 	expect("if only one host lacks Python", "1 for 1+1", "b", "c")
 }
 
-func TestRuntimesPreferTheNewestWorkersSchema(t *testing.T) {
+func TestRuntimes_PreferNewestSchema(t *testing.T) {
 	s := newScript(t)
 	pool := poolOf("db", "sql")
 	pool.Runtimes["sql"] = "described"

@@ -160,7 +160,7 @@ var largeJobs = map[string]func(r *sharedRun){
 	},
 }
 
-func TestASmallGraphWaitsForAboutOneTask(t *testing.T) {
+func TestShares_SmallGraphLatency(t *testing.T) {
 	for name, start := range largeJobs {
 		for _, saturation := range saturations {
 			t.Run(fmt.Sprint(name, "/", saturation), func(t *testing.T) {
@@ -177,7 +177,7 @@ func TestASmallGraphWaitsForAboutOneTask(t *testing.T) {
 	}
 }
 
-func TestATinyGraphDoesNotWaitForSmallOnes(t *testing.T) {
+func TestShares_TinyGraphBeforeSmall(t *testing.T) {
 	r := newSharedRun(t, 2, 2, 1.1)
 	r.do(r.flat("c", "large", 2000, 0.1))
 	r.runFor(0.01)
@@ -194,7 +194,7 @@ func TestATinyGraphDoesNotWaitForSmallOnes(t *testing.T) {
 	}
 }
 
-func TestASmallGraphTakesItsInputsAlong(t *testing.T) {
+func TestShares_SmallGraphPromotesInputs(t *testing.T) {
 	for _, saturation := range saturations {
 		for _, client := range []string{"c", "other"} {
 			r := newSharedRun(t, 2, 2, saturation)
@@ -209,7 +209,7 @@ func TestASmallGraphTakesItsInputsAlong(t *testing.T) {
 	}
 }
 
-func TestProgramsShareThreadsByWeight(t *testing.T) {
+func TestShares_Weights(t *testing.T) {
 	for _, c := range []struct {
 		name                  string
 		first, second, weight float64 // task durations, and the second program's weight
@@ -262,7 +262,7 @@ func TestProgramsShareThreadsByWeight(t *testing.T) {
 	}
 }
 
-func TestPriorityComesBeforeShares(t *testing.T) {
+func TestShares_PriorityTakesPrecedence(t *testing.T) {
 	for _, saturation := range saturations {
 		r := newSharedRun(t, 2, 2, saturation)
 		r.do(AddClient{ID: "c", Weight: 100})
@@ -285,7 +285,7 @@ func TestPriorityComesBeforeShares(t *testing.T) {
 	}
 }
 
-func TestLargeJobsOfOneProgramRunInOrder(t *testing.T) {
+func TestShares_LargeJobsInOrder(t *testing.T) {
 	r := newSharedRun(t, 1, 1, 1.1)
 	var want []wire.Key
 	submit := func(g UpdateGraph) {
@@ -318,7 +318,7 @@ func TestLargeJobsOfOneProgramRunInOrder(t *testing.T) {
 }
 
 // The tasks of two programs alternate on the workers, but each graph keeps its order and locality.
-func TestSharingKeepsResultsFewAndLocal(t *testing.T) {
+func TestShares_PreserveMemoryAndLocality(t *testing.T) {
 	run := func(clients ...string) (results, transfers int) {
 		r := newSharedRun(t, 4, 2, 1.1)
 		for _, client := range clients {
@@ -344,7 +344,7 @@ func TestSharingKeepsResultsFewAndLocal(t *testing.T) {
 	}
 }
 
-func TestSmallGraphsCannotStarveALargeOne(t *testing.T) {
+func TestShares_LargeGraphNotStarved(t *testing.T) {
 	for name, clientOf := range map[string]func(int) string{
 		"one program":  func(int) string { return "c" },
 		"new programs": func(i int) string { return fmt.Sprint("client-", i) },
@@ -379,7 +379,7 @@ func TestSmallGraphsCannotStarveALargeOne(t *testing.T) {
 	}
 }
 
-func TestNestedGraphsBuyNoShare(t *testing.T) {
+func TestShares_NestedGraphsGainNothing(t *testing.T) {
 	r := newSharedRun(t, 2, 2, 1.1)
 	r.do(r.flat("c", "parent", 1000, 0.1))
 	r.do(r.flat("other", "second", 1000, 0.1))
@@ -397,7 +397,7 @@ func TestNestedGraphsBuyNoShare(t *testing.T) {
 	}
 }
 
-func TestFireAndForgetKeepsItsShareUntilItIsDone(t *testing.T) {
+func TestShares_FireAndForget(t *testing.T) {
 	r := newSharedRun(t, 2, 2, 1.1)
 	r.do(r.flat("c", "first", 500, 0.1))
 	r.do(AddClient{ID: "other", Weight: 3})
@@ -415,7 +415,7 @@ func TestFireAndForgetKeepsItsShareUntilItIsDone(t *testing.T) {
 	}
 }
 
-func TestRecoveredTasksBelongToTheirPrograms(t *testing.T) {
+func TestShares_RecoveredTasks(t *testing.T) {
 	s := newScript(t)
 	saved := new(record.State)
 	s.do(Recover{State: saved, Epoch: 1})
@@ -438,7 +438,7 @@ func TestRecoveredTasksBelongToTheirPrograms(t *testing.T) {
 	}
 }
 
-func TestExplainNamesTheProgramsThatATaskWaitsFor(t *testing.T) {
+func TestExplain_CompetingPrograms(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.do(AddClient{ID: "c", Program: "nightly", Weight: 3})

@@ -37,7 +37,7 @@ func withShards(name string, results wire.KeySizes, running ...string) AddWorker
 	return e
 }
 
-func TestAShuffleContinuesIfAllOfItsWorkersReturn(t *testing.T) {
+func TestShuffleRecovery_AllWorkersReturn(t *testing.T) {
 	s, _ := crashInShuffle(t)
 	if runs, last := s.m.ContinuingShuffles("v", "v"); !slices.Equal(runs, []int64{1}) || last != idsPerEpoch {
 		t.Errorf("v must keep the runs %v, up to %d", runs, last)
@@ -55,7 +55,7 @@ func TestAShuffleContinuesIfAllOfItsWorkersReturn(t *testing.T) {
 	}
 }
 
-func TestAShuffleRestartsIfAWorkerReturnsWithoutItsShards(t *testing.T) {
+func TestShuffleRecovery_MissingShards(t *testing.T) {
 	for name, change := range map[string]func(*AddWorker){
 		"new process":  func(e *AddWorker) { e.ServerID = "other" },
 		"dropped them": func(e *AddWorker) { e.KeptShuffles = false },
@@ -79,7 +79,7 @@ func TestAShuffleRestartsIfAWorkerReturnsWithoutItsShards(t *testing.T) {
 	}
 }
 
-func TestAFailureInARecoveredShuffleRestartsItOnce(t *testing.T) {
+func TestShuffleRecovery_FailureRestartsOnce(t *testing.T) {
 	s, _ := crashInShuffle(t)
 	s.do(withShards("v", held("in1")))
 	s.do(withShards("w", nil, "in2"))
@@ -96,7 +96,7 @@ func TestAFailureInARecoveredShuffleRestartsItOnce(t *testing.T) {
 	s.states("out1 erred")
 }
 
-func TestAShuffleThatHadFinishedIsNotRepeated(t *testing.T) {
+func TestShuffleRecovery_FinishedNotRepeated(t *testing.T) {
 	s, _ := crashInShuffle(t)
 	s.do(withShards("v", held("out1")))
 	s.do(withShards("w", held("out2")))

@@ -59,7 +59,7 @@ func runShuffle(t *testing.T) *script {
 	return s
 }
 
-func TestAWorkerThatComesBackBringsNoResultsOfAnEndedRun(t *testing.T) {
+func TestShuffle_RejoinDropsStaleResults(t *testing.T) {
 	s := runShuffle(t)
 	s.lose("w")
 
@@ -72,7 +72,7 @@ func TestAWorkerThatComesBackBringsNoResultsOfAnEndedRun(t *testing.T) {
 	s.states("in1 processing", "in2 processing", "shuffle-barrier-s waiting", "out1 waiting")
 }
 
-func TestOutputTasksStartOnTheWorkerOfTheirPartition(t *testing.T) {
+func TestShuffle_OutputsStartOnPartitionOwner(t *testing.T) {
 	s := newScript(t, noFailFast)
 	s.join("w")
 
@@ -105,7 +105,7 @@ func TestOutputTasksStartOnTheWorkerOfTheirPartition(t *testing.T) {
 }
 
 // Otherwise all outputs would be in memory before the first one is consumed.
-func TestConsumersPassWaitingOutputTasks(t *testing.T) {
+func TestShuffle_ConsumersBeforeOutputs(t *testing.T) {
 	s := newScript(t, noFailFast)
 	s.join("w")
 
@@ -136,7 +136,7 @@ func TestConsumersPassWaitingOutputTasks(t *testing.T) {
 	s.states("use0 processing")
 }
 
-func TestAShuffleStartsWhileAllWorkersArePaused(t *testing.T) {
+func TestShuffle_StartsWithAllWorkersPaused(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("out1 out2", shuffleTasks...)
@@ -146,7 +146,7 @@ func TestAShuffleStartsWhileAllWorkersArePaused(t *testing.T) {
 	}
 }
 
-func TestAShuffleFailsWithATaskThatKillsItsWorkers(t *testing.T) {
+func TestShuffle_TaskKillsWorkers(t *testing.T) {
 	s := newScript(t, noFailFast, func(c *Config) { c.AllowedFailures = 0 })
 	s.join("v", "w")
 	s.submit("sum", append(slices.Clone(shuffleTasks), "sum<-out1,out2")...)
@@ -155,7 +155,7 @@ func TestAShuffleFailsWithATaskThatKillsItsWorkers(t *testing.T) {
 	s.states("in1 erred", "shuffle-barrier-s erred", "out1 erred", "out2 erred", "sum erred", "in2 released")
 }
 
-func TestFusedTransferTasksStartAgainWithTheirShuffle(t *testing.T) {
+func TestShuffle_RestartsFusedTransfers(t *testing.T) {
 	s := newScript(t, noFailFast)
 	s.join("w")
 	s.submit("out", "read", "merge-send<-read", "send<-merge-send", "shuffle-barrier-s<-send", "out<-shuffle-barrier-s")
@@ -186,7 +186,7 @@ func (s *script) shuffles(want ...string) {
 	}
 }
 
-func TestAShuffleEndsWithItsGraph(t *testing.T) {
+func TestShuffle_ReleasedWithGraph(t *testing.T) {
 	s := runShuffle(t)
 	s.finish(s.workerOf("out1"), "out1")
 	s.shuffles("s")
@@ -202,7 +202,7 @@ func (s *script) workerOf(key string) string {
 	return i.ProcessingOn
 }
 
-func TestTheSameGraphAgainIsAnotherRun(t *testing.T) {
+func TestShuffle_ResubmitStartsNewRun(t *testing.T) {
 	s := runShuffle(t)
 	for _, k := range []string{"out1", "out2"} {
 		s.finish(s.workerOf(k), k)
@@ -215,7 +215,7 @@ func TestTheSameGraphAgainIsAnotherRun(t *testing.T) {
 	}
 }
 
-func TestAShuffleThatCannotStart(t *testing.T) {
+func TestShuffle_CannotStart(t *testing.T) {
 	s := newScript(t, noFailFast)
 	s.join("w")
 	s.submit("out1 out2", shuffleTasks...)
@@ -240,7 +240,7 @@ func TestAShuffleThatCannotStart(t *testing.T) {
 }
 
 // Without rotation, several small shuffles would all use the same worker.
-func TestEachRunPrefersAnotherWorker(t *testing.T) {
+func TestShuffle_RotatesPreferredWorker(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 	s.submit("out1 out2", shuffleTasks...)
@@ -251,7 +251,7 @@ func TestEachRunPrefersAnotherWorker(t *testing.T) {
 	}
 }
 
-func TestOnlyWorkersThatCanRunTheBarrierTakePart(t *testing.T) {
+func TestShuffle_EligibleWorkersOnly(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "g", NThreads: 1, Status: "running", Runtimes: []string{"go"}})
 	s.join("u", "v", "w")
@@ -264,7 +264,7 @@ func TestOnlyWorkersThatCanRunTheBarrierTakePart(t *testing.T) {
 	}
 }
 
-func TestALostWorkerRestartsItsShuffles(t *testing.T) {
+func TestShuffle_RestartsOnWorkerLoss(t *testing.T) {
 	for name, remove := range map[string]func(*script, string){"lost": (*script).lose, "retired": (*script).leave} {
 		t.Run(name, func(t *testing.T) {
 			s := runShuffle(t)
@@ -294,7 +294,7 @@ func TestALostWorkerRestartsItsShuffles(t *testing.T) {
 	}
 }
 
-func TestAWorkerThatTakesNoPartMayLeave(t *testing.T) {
+func TestShuffle_NonParticipantLeaves(t *testing.T) {
 	s := runShuffle(t)
 	s.join("u")
 	s.lose("u")
@@ -302,7 +302,7 @@ func TestAWorkerThatTakesNoPartMayLeave(t *testing.T) {
 	s.states("out1 processing", "out2 processing", "shuffle-barrier-s memory")
 }
 
-func TestAFailedShuffleIsNotRestarted(t *testing.T) {
+func TestShuffle_FailedNotRestarted(t *testing.T) {
 	s := runShuffle(t)
 	failed := s.workerOf("out1")
 	s.now = s.now.Add(1)
@@ -320,7 +320,7 @@ func TestAFailedShuffleIsNotRestarted(t *testing.T) {
 	s.states("out1 erred", "in1 released", "in2 released")
 }
 
-func TestInputsOfDifferentRunsRestartTheShuffle(t *testing.T) {
+func TestShuffle_RestartsOnMixedRuns(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("out1 out2", shuffleTasks...)
@@ -337,7 +337,7 @@ func TestInputsOfDifferentRunsRestartTheShuffle(t *testing.T) {
 	s.startShuffle("s", "in1")
 }
 
-func TestOutputTasksRunWhereTheirPartitionIs(t *testing.T) {
+func TestShuffle_OutputsFollowPartition(t *testing.T) {
 	s := runShuffle(t)
 	for _, k := range []string{"out1", "out2"} {
 		s.bind(k, "v")
@@ -355,7 +355,7 @@ func TestOutputTasksRunWhereTheirPartitionIs(t *testing.T) {
 	}
 }
 
-func TestABoundTaskWaitsForItsPausedWorker(t *testing.T) {
+func TestShuffle_BoundTaskWaitsForPausedWorker(t *testing.T) {
 	s := runShuffle(t)
 	s.status("v", "paused")
 	s.bind("out1", "v")
@@ -376,7 +376,7 @@ var joinTasks = []any{
 	"out1<-shuffle-barrier-left,shuffle-barrier-right", "out2<-shuffle-barrier-left,shuffle-barrier-right",
 }
 
-func TestTheShufflesOfAJoinAgreeAndRestartTogether(t *testing.T) {
+func TestShuffle_JoinRestartsBothSides(t *testing.T) {
 	s := newScript(t)
 	s.join("v", "w")
 
@@ -395,7 +395,7 @@ func TestTheShufflesOfAJoinAgreeAndRestartTogether(t *testing.T) {
 	s.states("out1 waiting", "out2 waiting")
 }
 
-func TestACancelledShuffleEnds(t *testing.T) {
+func TestShuffle_Cancel(t *testing.T) {
 	for name, end := range map[string]func(*script){
 		"cancelled": func(s *script) { s.cancel("c", true, "out1", "out2") },
 		"released":  func(s *script) { s.release("out1", "out2") },
@@ -412,7 +412,7 @@ func TestACancelledShuffleEnds(t *testing.T) {
 	}
 }
 
-func TestWorkersInAShuffleAreNotClosed(t *testing.T) {
+func TestShuffle_PreventsWorkerClose(t *testing.T) {
 	s := runShuffle(t)
 	s.join("idle")
 	if got := s.m.WorkersToClose(ScaleDown{N: 3}); !slices.Equal(got, []string{"idle"}) {
@@ -425,7 +425,7 @@ func TestWorkersInAShuffleAreNotClosed(t *testing.T) {
 	}
 }
 
-func TestAShuffleRestartsWithoutAWorkerThatCannotStartPython(t *testing.T) {
+func TestShuffle_RestartsOnPythonWithdrawal(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
 	s.do(ofBoth("w"))
 	s.submit("out1 out2", shuffleTasks...)

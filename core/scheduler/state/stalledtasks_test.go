@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestTasksThatWaitForASilentPythonProcessTakeNoSlot(t *testing.T) {
+func TestStalledTasks_TakeNoSlot(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.WorkerSaturation, c.PipelineDuration = 1, 0 })
 	silentFor := func(silence string) {
 		s.do(Heartbeat{Address: "u", Metrics: wire.Metrics{Extra: map[string]any{wire.SilentPython: silence}}})

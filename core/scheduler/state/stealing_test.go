@@ -34,7 +34,7 @@ func asking(t *testing.T, change ...func(*Config)) *script {
 	return s
 }
 
-func TestAnIdleWorkerGetsTheLastTaskOfABusyOne(t *testing.T) {
+func TestSteal_LastTaskOfBusyWorker(t *testing.T) {
 	s := asking(t)
 	s.yields("w", "d", "ready")
 
@@ -56,13 +56,13 @@ func TestAnIdleWorkerGetsTheLastTaskOfABusyOne(t *testing.T) {
 	s.expect("v: compute c")
 }
 
-func TestStealingCanBeTurnedOff(t *testing.T) {
+func TestSteal_Disabled(t *testing.T) {
 	s := uneven(t, func(c *Config) { c.WorkStealing = false })
 	s.wait(time.Hour / 60)
 	s.expect()
 }
 
-func TestStealingKeepsItsInterval(t *testing.T) {
+func TestSteal_Interval(t *testing.T) {
 	s := uneven(t, func(c *Config) { c.WorkStealingInterval = 10 * time.Second })
 	s.wait(time.Second) // the first tick triggers a round
 	s.expect("w: give up d")
@@ -77,7 +77,7 @@ func TestStealingKeepsItsInterval(t *testing.T) {
 	s.expect("w: give up c")
 }
 
-func TestWhatHappensAfterEachAnswerToAStealRequest(t *testing.T) {
+func TestSteal_Responses(t *testing.T) {
 	for state, want := range map[string][]string{
 		"ready":               {"v: compute d"},
 		"waiting":             {"v: compute d"},
@@ -111,7 +111,7 @@ func TestWhatHappensAfterEachAnswerToAStealRequest(t *testing.T) {
 
 // Each case specifies an event that occurs between the steal request and its response,
 // the output of that event, and the output after the victim gives up the task.
-func TestEventsBetweenStealRequestAndAnswer(t *testing.T) {
+func TestSteal_EventsBeforeResponse(t *testing.T) {
 	for name, c := range map[string]struct {
 		event        func(s *script)
 		then, answer []string
@@ -164,7 +164,7 @@ func TestEventsBetweenStealRequestAndAnswer(t *testing.T) {
 	}
 }
 
-func TestOnlyTheVictimCanAnswerAStealRequest(t *testing.T) {
+func TestSteal_OnlyVictimResponds(t *testing.T) {
 	s := asking(t)
 	s.yields("v", "d", "ready")
 	s.do(StealResponse{Worker: "w", StealResponse: &wire.StealResponse{Key: ks("d")[0], State: "ready", StimulusID: "steal-0"}})
@@ -185,7 +185,7 @@ func TestOnlyTheVictimCanAnswerAStealRequest(t *testing.T) {
 	}
 }
 
-func TestATaskIsRequestedOnce(t *testing.T) {
+func TestSteal_RequestsOnce(t *testing.T) {
 	s := asking(t)
 	for range 5 {
 		s.wait(time.Second)
@@ -194,7 +194,7 @@ func TestATaskIsRequestedOnce(t *testing.T) {
 }
 
 // In each case, w has one task that must not be stolen, and v is idle.
-func TestTasksThatAreNotStolen(t *testing.T) {
+func TestSteal_IneligibleTasks(t *testing.T) {
 	for name, c := range map[string]struct {
 		def   wire.TaskDef
 		limit int64 // the thief's memory limit
@@ -238,7 +238,7 @@ func TestTasksThatAreNotStolen(t *testing.T) {
 	}
 }
 
-func TestQueuedTasksAreNotStolen(t *testing.T) {
+func TestSteal_SkipsQueuedTasks(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 	s.submit("a b c", onWorker("a", "w"), onWorker("b", "w"), onWorker("c", "w"))
@@ -251,7 +251,7 @@ func TestQueuedTasksAreNotStolen(t *testing.T) {
 
 // Several tasks were pipelined to the worker because their prefix is known to be short,
 // but one of them turns out to be slow.
-func TestPipelinedTasksCanBeStolen(t *testing.T) {
+func TestSteal_PipelinedTasks(t *testing.T) {
 	s := newScript(t)
 	s.join("w")
 
@@ -275,7 +275,7 @@ func TestPipelinedTasksCanBeStolen(t *testing.T) {
 }
 
 // A paused worker would never start its tasks.
-func TestTasksOfAPausedWorkerAreStolen(t *testing.T) {
+func TestSteal_FromPausedWorker(t *testing.T) {
 	for _, threads := range []int{1, 8} { // with many threads, the paused worker looks idle
 		s := newScript(t)
 		s.do(AddWorker{Address: "w", NThreads: threads, Status: "running"})
@@ -291,7 +291,7 @@ func TestTasksOfAPausedWorkerAreStolen(t *testing.T) {
 	}
 }
 
-func TestStealingPrefersTheNamedWorkers(t *testing.T) {
+func TestSteal_PrefersNamedWorkers(t *testing.T) {
 	s := newScript(t, sendAll)
 	s.join("w")
 	d := loosely(onWorker("d", "u"))
@@ -306,7 +306,7 @@ func TestStealingPrefersTheNamedWorkers(t *testing.T) {
 	s.expect("u: compute d", "v: compute b")
 }
 
-func TestAStolenTaskUsesResourcesOfItsNewWorker(t *testing.T) {
+func TestSteal_MovesResources(t *testing.T) {
 	s := newScript(t, sendAll)
 	gpu := map[string]float64{"GPU": 2}
 	s.do(AddWorker{Address: "w", NThreads: 1, Status: "running", Resources: gpu})
@@ -332,7 +332,7 @@ func TestAStolenTaskUsesResourcesOfItsNewWorker(t *testing.T) {
 	}
 }
 
-func TestStealLevels(t *testing.T) {
+func TestSteal_Levels(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		nbytes  int64
@@ -380,7 +380,7 @@ func TestStealLevels(t *testing.T) {
 	}
 }
 
-func TestStealRequestsAreCountedByLevel(t *testing.T) {
+func TestSteal_CountsByLevel(t *testing.T) {
 	s := asking(t)
 	got := s.m.StealingStats()
 	if got.Requests[0] != 1 || got.Cost[0] != 0.5 || got.InFlight != 1 {
@@ -394,7 +394,7 @@ func TestStealRequestsAreCountedByLevel(t *testing.T) {
 }
 
 // The task without dependencies is cheaper to move.
-func TestTasksThatAreCheapToMoveAreStolenFirst(t *testing.T) {
+func TestSteal_CheapestFirst(t *testing.T) {
 	s := newScript(t, sendAll)
 	s.join("w")
 	s.scatter("c", "w", "in")
@@ -406,7 +406,7 @@ func TestTasksThatAreCheapToMoveAreStolenFirst(t *testing.T) {
 }
 
 // Each round examines a limited number of tasks.
-func TestOneStealRunRequestsALimitedNumberOfTasks(t *testing.T) {
+func TestSteal_LimitPerRound(t *testing.T) {
 	s := newScript(t, sendAll, func(c *Config) { c.Validate = false })
 	s.join("w")
 
@@ -429,7 +429,7 @@ func TestOneStealRunRequestsALimitedNumberOfTasks(t *testing.T) {
 
 // Between the request and the response, the thief receives another task that uses all of
 // its resources.
-func TestATaskIsNotMovedToAWorkerWithoutResourcesLeft(t *testing.T) {
+func TestSteal_RequiresFreeResources(t *testing.T) {
 	s := newScript(t, sendAll)
 	gpu := map[string]float64{"GPU": 1}
 

@@ -162,7 +162,7 @@ func fails(s *script) {
 	s.fail("w", "x")
 }
 
-func TestEveryTransition(t *testing.T) {
+func TestTransition_All(t *testing.T) {
 	done := map[[2]State]bool{}
 	for _, c := range transitionCases {
 		t.Run(c.name, func(t *testing.T) {
@@ -193,7 +193,7 @@ func TestEveryTransition(t *testing.T) {
 	}
 }
 
-func TestTheTransitionTableHasOnlyDeclaredTransitions(t *testing.T) {
+func TestTransition_TableMatchesDeclarations(t *testing.T) {
 	for from, row := range newTransitionTable() {
 		for to, step := range row {
 			if step != nil && !declared[[2]State{State(from), State(to)}] {

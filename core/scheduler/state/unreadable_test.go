@@ -42,7 +42,7 @@ func on(text string, workers ...string) wire.TaskDef {
 	return d
 }
 
-func TestAnInputThatCannotBeReadFailsItsTasks(t *testing.T) {
+func TestUnreadableInput_FailsTasks(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x")
@@ -72,7 +72,7 @@ func TestAnInputThatCannotBeReadFailsItsTasks(t *testing.T) {
 	s.expect("c: y in memory")
 }
 
-func TestTasksRunWhereTheirInputCanBeRead(t *testing.T) {
+func TestUnreadableInput_RunsWhereReadable(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.scatter("c", "u", "x")
@@ -98,7 +98,7 @@ func TestTasksRunWhereTheirInputCanBeRead(t *testing.T) {
 }
 
 // One unreadable value fails every value in its request, and the next request as well.
-func TestGoodInputsOutliveTheFailureOfOthers(t *testing.T) {
+func TestUnreadableInput_SparesOtherInputs(t *testing.T) {
 	s := newScript(t)
 	s.do(AddWorker{Address: "v", NThreads: 3, Status: "running"})
 	s.join("u")
@@ -127,7 +127,7 @@ func TestGoodInputsOutliveTheFailureOfOthers(t *testing.T) {
 	s.expect("c: p in memory", "c: r in memory")
 }
 
-func TestABadInputIsSoonFoundAmongMany(t *testing.T) {
+func TestUnreadableInput_IsolatedAmongMany(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.Validate = false })
 	s.join("u", "v")
 
@@ -177,7 +177,7 @@ func TestABadInputIsSoonFoundAmongMany(t *testing.T) {
 }
 
 // A value that only ever fails together with others is not blamed, but its retries are limited.
-func TestFailedInputsAreNotFetchedForEver(t *testing.T) {
+func TestUnreadableInput_BoundedFetches(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x", "other")
@@ -191,7 +191,7 @@ func TestFailedInputsAreNotFetchedForEver(t *testing.T) {
 }
 
 // A worker may never respond, because it already has the value or no longer needs it.
-func TestFailedInputsAreForgottenWithTheirTasks(t *testing.T) {
+func TestUnreadableInput_ForgottenWithTasks(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v")
 	s.scatter("c", "u", "x", "a")
@@ -210,7 +210,7 @@ func TestFailedInputsAreForgottenWithTheirTasks(t *testing.T) {
 	s.states("z forgotten")
 }
 
-func TestAWorkerStaysIfNoOtherCanReadItsResults(t *testing.T) {
+func TestRetire_BlockedByUnreadableResults(t *testing.T) {
 	s := newScript(t)
 	s.join("u", "v", "w")
 	s.scatter("c", "u", "x")
@@ -247,7 +247,7 @@ func (s *script) failOnInput(worker, key, input string) {
 	}})
 }
 
-func TestTasksFollowAnInputThatCannotBeSent(t *testing.T) {
+func TestUnsendableInput_TasksMoveToHolder(t *testing.T) {
 	for name, c := range map[string]struct {
 		before func(s *script) // runs while y is assigned to v and x is on the busy worker u
 		after  func(s *script) // runs after v reported that it cannot read x
@@ -323,7 +323,7 @@ func TestTasksFollowAnInputThatCannotBeSent(t *testing.T) {
 	}
 }
 
-func TestTasksFailIfTheyCannotFollowTheirInputs(t *testing.T) {
+func TestUnsendableInput_FailsUnmovableTasks(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		task    wire.TaskDef

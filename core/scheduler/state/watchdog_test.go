@@ -111,7 +111,7 @@ var watchdogCases = map[string]struct {
 	}, ""},
 }
 
-func TestTheWatchdogReportsTasksWithoutProgress(t *testing.T) {
+func TestWatchdog_StuckTasks(t *testing.T) {
 	for name, c := range watchdogCases {
 		t.Run(name, func(t *testing.T) {
 			s := guarded(t)
@@ -144,7 +144,7 @@ func TestTheWatchdogReportsTasksWithoutProgress(t *testing.T) {
 }
 
 // These states can only result from bugs in the machine.
-func TestTheWatchdogFindsImpossibleStates(t *testing.T) {
+func TestWatchdog_ImpossibleStates(t *testing.T) {
 	for name, c := range map[string]struct {
 		breaks func(s *script)
 		want   string
@@ -190,7 +190,7 @@ func TestTheWatchdogFindsImpossibleStates(t *testing.T) {
 }
 
 // Applying a full event would start the tasks, so this test calls the watchdog directly.
-func TestTheWatchdogFindsTasksThatAWorkerCouldStart(t *testing.T) {
+func TestWatchdog_UnassignedRunnableTasks(t *testing.T) {
 	s := guarded(t)
 	s.m.config.Validate = false
 	s.submit("p", "p")
@@ -217,7 +217,7 @@ func TestTheWatchdogFindsTasksThatAWorkerCouldStart(t *testing.T) {
 	}
 }
 
-func TestTheWatchdogIgnoresTasksThatMakeProgress(t *testing.T) {
+func TestWatchdog_IgnoresProgressingTasks(t *testing.T) {
 	s := guarded(t)
 	s.join("w")
 	s.submit("x", "x")
@@ -246,7 +246,7 @@ func TestTheWatchdogIgnoresTasksThatMakeProgress(t *testing.T) {
 	}
 }
 
-func TestTheWatchdogCanBeTurnedOff(t *testing.T) {
+func TestWatchdog_Disabled(t *testing.T) {
 	s := guarded(t)
 	s.m.config.Watchdog = 0
 	s.join("w")

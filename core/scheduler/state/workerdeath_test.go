@@ -63,7 +63,7 @@ func (w *deathTest) join(t *testing.T, n int) string {
 
 // A worker that is stopped for exceeding its memory limit may still unregister cleanly.
 // Its tasks are blamed regardless.
-func TestAWorkerThatRanOutOfMemoryIsNotExpectedToEnd(t *testing.T) {
+func TestWorkerDeath_OOMIsUnexpected(t *testing.T) {
 	for _, oom := range []bool{true, false} {
 		w := newDeathTest(t, 0)
 		a := w.join(t, 1)
@@ -76,7 +76,7 @@ func TestAWorkerThatRanOutOfMemoryIsNotExpectedToEnd(t *testing.T) {
 	}
 }
 
-func TestTheSecondReportOfADeathReplacesTheFirst(t *testing.T) {
+func TestWorkerDeath_SecondReportReplacesFirst(t *testing.T) {
 	w := newDeathTest(t, 1)
 	a := w.join(t, 1)
 	w.apply(t, WorkerExit{Address: a, Pid: 1, ExitCode: -1, Signal: "terminated", OOM: true})
@@ -90,7 +90,7 @@ func TestTheSecondReportOfADeathReplacesTheFirst(t *testing.T) {
 	}
 }
 
-func TestExitsOfUnknownWorkersAreNotKept(t *testing.T) {
+func TestWorkerDeath_IgnoresUnknownWorkers(t *testing.T) {
 	w := newDeathTest(t, 0)
 	for n := range 100 {
 		w.apply(t, WorkerExit{Address: fmt.Sprintf("tcp://stranger:%d", n), Pid: 1000 + n, ExitCode: 1})
@@ -107,7 +107,7 @@ func TestExitsOfUnknownWorkersAreNotKept(t *testing.T) {
 
 // When a host or partition is lost, the exit reports for its workers arrive later, and
 // the workers may also reconnect.
-func TestWorkersThatAreLostTogetherAreAllRemembered(t *testing.T) {
+func TestWorkerDeath_RecordsSimultaneousLosses(t *testing.T) {
 	const n = 3 * maxLostWorkers
 	w := newDeathTest(t, n)
 	for i := range n {
@@ -143,7 +143,7 @@ func killer(s *script, deaths int) {
 	}
 }
 
-func TestATaskFailsAfterItsFourthWorkerDeath(t *testing.T) {
+func TestWorkerDeath_FourthFailsTask(t *testing.T) {
 	s := newScript(t)
 	s.submit("x y", "x", "y<-x")
 
@@ -172,7 +172,7 @@ func TestATaskFailsAfterItsFourthWorkerDeath(t *testing.T) {
 	}
 }
 
-func TestARetryResetsTheNumberOfDeaths(t *testing.T) {
+func TestWorkerDeath_RetryResetsCount(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
 	s.submit("x", "x")
 	killer(s, 1)
@@ -192,7 +192,7 @@ func TestARetryResetsTheNumberOfDeaths(t *testing.T) {
 	}
 }
 
-func TestExpectedRemovalsAreNotHeldAgainstTasks(t *testing.T) {
+func TestWorkerDeath_ExpectedRemovalBlamesNoTask(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
 	s.submit("x", "x")
 	s.join("w")
@@ -203,7 +203,7 @@ func TestExpectedRemovalsAreNotHeldAgainstTasks(t *testing.T) {
 	}
 }
 
-func TestQueuedTasksAreNotSuspicious(t *testing.T) {
+func TestWorkerDeath_SparesQueuedTasks(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
 	s.join("w")
 	s.submit("x q y d", "x", "q", "d<-x", "y<-q")
@@ -211,7 +211,7 @@ func TestQueuedTasksAreNotSuspicious(t *testing.T) {
 	s.states("x erred", "d erred", "q queued", "y waiting")
 }
 
-func TestTheNumberOfAllowedFailuresIsLimited(t *testing.T) {
+func TestWorkerDeath_CapsAllowedFailures(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 1000 })
 	s.submit("x", "x")
 	killer(s, 254)
@@ -224,7 +224,7 @@ func TestTheNumberOfAllowedFailuresIsLimited(t *testing.T) {
 
 // The report may arrive before or after the connection closes, and may identify the
 // worker by address or only by PID.
-func TestKilledWorkerErrorsDescribeTheDeaths(t *testing.T) {
+func TestKilledWorker_DescribesDeaths(t *testing.T) {
 	const last, lost = 4, "lost; its exit status is unknown"
 	oom := WorkerExit{Signal: "SIGKILL", OOM: true, LastLog: []string{"line 1", "line 2"}}
 	const story = "terminated by signal SIGKILL, out of memory; last output:\n  line 1\n  line 2"
@@ -292,7 +292,7 @@ func TestKilledWorkerErrorsDescribeTheDeaths(t *testing.T) {
 	}
 }
 
-func TestTheFirstReportOfADeathIsSent(t *testing.T) {
+func TestWorkerDeath_SendsFirstReport(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 1 })
 	s.submit("x", "x")
 	killer(s, 1)
@@ -306,7 +306,7 @@ func TestTheFirstReportOfADeathIsSent(t *testing.T) {
 
 // An expected exit must not be attributed to the next worker with the same address, or
 // displace reports that matter.
-func TestExpectedExitsAreNotKept(t *testing.T) {
+func TestWorkerDeath_DropsExpectedExits(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
 	for i := range 2 * maxLostWorkers {
 		a := fmt.Sprintf("e%d", i)
@@ -330,7 +330,7 @@ func TestExpectedExitsAreNotKept(t *testing.T) {
 	s.contains(s.said("c: y erred"), "w: exit code 5")
 }
 
-func TestOnlyTheLatestLostWorkersAreRemembered(t *testing.T) {
+func TestWorkerDeath_KeepsOnlyLatest(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 254 })
 	s.submit("x", "x")
 	killer(s, maxLostWorkers+5)
@@ -346,7 +346,7 @@ func TestOnlyTheLatestLostWorkersAreRemembered(t *testing.T) {
 	}
 }
 
-func TestKilledWorkerErrorsContainTheDeathsAsData(t *testing.T) {
+func TestKilledWorker_StructuredDeaths(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 1 })
 	s.submit("x y", "x", "y<-x")
 
@@ -381,7 +381,7 @@ func death(host, address string) wire.WorkerDeath {
 
 // A death counts unless the worker, its supervisor or the request that removed it reports
 // that it was expected.
-func TestExpectedDeathsAreNotHeldAgainstTasks(t *testing.T) {
+func TestWorkerDeath_ExpectedBlamesNoTask(t *testing.T) {
 	const pid = 7
 	wanted := WorkerExit{Address: "w", Pid: pid, Expected: true}
 
@@ -427,7 +427,7 @@ func TestExpectedDeathsAreNotHeldAgainstTasks(t *testing.T) {
 }
 
 // The task's clients have already received the error.
-func TestAFailedTaskStaysFailedAfterALateReport(t *testing.T) {
+func TestWorkerDeath_LateReportKeepsFailure(t *testing.T) {
 	s := newScript(t, func(c *Config) { c.AllowedFailures = 0 })
 	s.submit("x", "x")
 	s.join("w")
@@ -442,7 +442,7 @@ func TestAFailedTaskStaysFailedAfterALateReport(t *testing.T) {
 
 // A worker survives the death of a program host. The running task is blamed just as it
 // would be for a worker death.
-func TestTasksAreBlamedForTheDeathOfTheirProgram(t *testing.T) {
+func TestProgramDeath_BlamesTasks(t *testing.T) {
 	w := newDeathTest(t, 2)
 	a := w.join(t, 1)
 	for i := range 3 {

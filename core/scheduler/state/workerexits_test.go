@@ -7,7 +7,7 @@ import (
 )
 
 // A restarted worker gets a new address each time, but keeps its name or its nanny.
-func TestRestartsAreCountedForEachWorker(t *testing.T) {
+func TestWorkerExits_CountRestarts(t *testing.T) {
 	for name, test := range map[string]struct {
 		worker AddWorker
 		report *WorkerExit
@@ -71,7 +71,7 @@ func TestRestartsAreCountedForEachWorker(t *testing.T) {
 	}
 }
 
-func TestAWorkerThatReconnectsHasNotRestarted(t *testing.T) {
+func TestWorkerExits_ReconnectIsNotRestart(t *testing.T) {
 	s := newScript(t)
 	w := AddWorker{Address: "w", Name: "0", ServerID: "id", Status: "running", Runtimes: []string{"go"}}
 	for range 3 {
@@ -93,7 +93,7 @@ func TestAWorkerThatReconnectsHasNotRestarted(t *testing.T) {
 	}
 }
 
-func TestMemoryOfWorkerExitsIsBounded(t *testing.T) {
+func TestWorkerExits_Bounded(t *testing.T) {
 	s := newScript(t)
 	for i := range 5000 {
 		a := fmt.Sprint("w", i)

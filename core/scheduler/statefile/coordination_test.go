@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestCoordinationStateIsConverted(t *testing.T) {
+func TestConvert_Coordination(t *testing.T) {
 	x, task := wire.StrKey("x"), wire.StrKey("task")
 	ann := savedOwner{Client: "ann", Conn: 1, Host: "h"}
 	anonymous := savedOwner{Conn: 2, Host: "h"}

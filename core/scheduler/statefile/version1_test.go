@@ -51,7 +51,7 @@ func unset(at string, v reflect.Value) (paths []string) {
 	return paths
 }
 
-func TestEveryFieldMatchesTheSample(t *testing.T) {
+func TestVersion1_MatchesSample(t *testing.T) {
 	_, path := install(t, bytes.Clone)
 	s, _, err := read(path)
 	if err != nil {
@@ -72,7 +72,7 @@ func TestEveryFieldMatchesTheSample(t *testing.T) {
 	}
 }
 
-func TestStateFileIsConvertedOnce(t *testing.T) {
+func TestConvert_OnlyOnce(t *testing.T) {
 	given, _ := install(t, bytes.Clone)
 	var s record.State
 	old, err := ReadOld(given, &s, "another address", "text")
@@ -109,7 +109,7 @@ func TestStateFileIsConvertedOnce(t *testing.T) {
 	}
 }
 
-func TestDefinitionsKeepTheirOrderAndDependencies(t *testing.T) {
+func TestConvert_KeepsOrderAndDependencies(t *testing.T) {
 	s := savedState{tasks: make([]savedTask, 2)}
 	s.tasks[0].Definition.Key = "a"
 	s.tasks[0].PureData = true
@@ -131,7 +131,7 @@ func TestDefinitionsKeepTheirOrderAndDependencies(t *testing.T) {
 	}
 }
 
-func TestRefusedFileIsLeftUntouched(t *testing.T) {
+func TestConvert_LeavesRejectedFile(t *testing.T) {
 	for want, change := range map[string]func([]byte) []byte{
 		"newer release": func(b []byte) []byte { return bytes.Replace(b, []byte("state 1\n"), []byte("state 2\n"), 1) },
 		"corrupt":       func(b []byte) []byte { return bytes.Replace(b, []byte("text"), []byte("test"), 1) },

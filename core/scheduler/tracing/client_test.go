@@ -65,7 +65,7 @@ func exportOnce(t *testing.T, endpoint string, env ...string) *bytes.Buffer {
 	return output
 }
 
-func TestFinalResponsesAreReportedAndNotRetried(t *testing.T) {
+func TestClient_PermanentErrors(t *testing.T) {
 	var bomb bytes.Buffer
 	w := gzip.NewWriter(&bomb)
 	w.Write(make([]byte, 2*maxResponseSize))
@@ -132,7 +132,7 @@ func TestFinalResponsesAreReportedAndNotRetried(t *testing.T) {
 	}
 }
 
-func TestConnectionErrorsAreTransient(t *testing.T) {
+func TestClient_TransientConnectionErrors(t *testing.T) {
 	collector := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
 	defer collector.Close()
 
@@ -142,7 +142,7 @@ func TestConnectionErrorsAreTransient(t *testing.T) {
 	}
 }
 
-func TestMutualTLS(t *testing.T) {
+func TestClient_MutualTLS(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, kind string, der []byte) string {
 		path := filepath.Join(dir, name)

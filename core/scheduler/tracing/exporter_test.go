@@ -92,7 +92,7 @@ func (s *simulation) addRuns(n int, d time.Duration) {
 
 func hang(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 
-func TestRetriesBackOffWithJitterUntilTheExportTimeout(t *testing.T) {
+func TestExporter_BacksOffUntilTimeout(t *testing.T) {
 	for _, code := range []int{429, 502, 503, 504} {
 		synctest.Test(t, func(t *testing.T) {
 			s := simulate(t, respond(code, "", "Retry-After", "0"))
@@ -119,7 +119,7 @@ func TestRetriesBackOffWithJitterUntilTheExportTimeout(t *testing.T) {
 	}
 }
 
-func TestRetryAfterDelaysEveryRequest(t *testing.T) {
+func TestExporter_RetryAfter(t *testing.T) {
 	for _, test := range []struct {
 		headers []string
 		want    time.Duration
@@ -151,7 +151,7 @@ func TestRetryAfterDelaysEveryRequest(t *testing.T) {
 	}
 }
 
-func TestARequestThatTimesOutIsRetried(t *testing.T) {
+func TestExporter_RetriesTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simulate(t, hang, otlp+"TIMEOUT=5000", "OTEL_BSP_EXPORT_TIMEOUT=8000")
 		s.addRuns(1, time.Hour)
@@ -163,7 +163,7 @@ func TestARequestThatTimesOutIsRetried(t *testing.T) {
 	})
 }
 
-func TestShutdownIsBoundedAndCountsLostSpans(t *testing.T) {
+func TestExporter_BoundedShutdown(t *testing.T) {
 	for name, test := range map[string]struct {
 		handler  http.HandlerFunc
 		most     time.Duration
@@ -189,7 +189,7 @@ func TestShutdownIsBoundedAndCountsLostSpans(t *testing.T) {
 	}
 }
 
-func TestRepeatedWarningsAreCombined(t *testing.T) {
+func TestExporter_CombinesWarnings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simulate(t, respond(200, partialSuccess(1, "too old")))
 		for range 40 {
@@ -200,7 +200,7 @@ func TestRepeatedWarningsAreCombined(t *testing.T) {
 	})
 }
 
-func TestBatchesAreSentWhenFullOrDueOrOnShutdown(t *testing.T) {
+func TestExporter_FlushTriggers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		s := simulate(t, respond(200, ""), "OTEL_BSP_MAX_EXPORT_BATCH_SIZE=3", "OTEL_BSP_SCHEDULE_DELAY=7000")
@@ -221,7 +221,7 @@ func TestBatchesAreSentWhenFullOrDueOrOnShutdown(t *testing.T) {
 	})
 }
 
-func TestSamplingKeepsWholeTraces(t *testing.T) {
+func TestExporter_SamplesWholeTraces(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := simulate(t, respond(200, ""), "OTEL_TRACES_SAMPLER=parentbased_traceidratio", "OTEL_TRACES_SAMPLER_ARG=0.25")
 		for n := range uint64(2000) {
@@ -246,7 +246,7 @@ func TestSamplingKeepsWholeTraces(t *testing.T) {
 	})
 }
 
-func TestOddStringsLoseNoSpans(t *testing.T) {
+func TestExporter_UnusualStrings(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		odd := "a\xff" + strings.Repeat("é", 50_000)
 		s := simulate(t, respond(200, ""), "OTEL_SERVICE_NAME="+odd,

@@ -40,7 +40,7 @@ func checkLog(t *testing.T, log *bytes.Buffer, want ...string) {
 	}
 }
 
-func TestTheEndpointComesFromTheOptionOrTheEnvironment(t *testing.T) {
+func TestOptions_Endpoint(t *testing.T) {
 	const b = otlp + "ENDPOINT=http://b "
 	for _, test := range []struct{ endpoint, env, want, warning string }{
 		{"", "", "", ""},
@@ -94,7 +94,7 @@ func describe(o *Options) string {
 		o.attributeCount, o.attributeLength)
 }
 
-func TestAnInvalidVariableIsIgnoredWithOneWarning(t *testing.T) {
+func TestOptions_InvalidEnvVarWarnsOnce(t *testing.T) {
 	const sampler = "OTEL_TRACES_SAMPLER=traceidratio "
 	defaults, _, _ := configure("http://a")
 	for _, env := range []string{
@@ -115,7 +115,7 @@ func TestAnInvalidVariableIsIgnoredWithOneWarning(t *testing.T) {
 	}
 }
 
-func TestTheMostSpecificValidVariableTakesPrecedence(t *testing.T) {
+func TestOptions_EnvVarPrecedence(t *testing.T) {
 	o, _, log := configure("http://a",
 		otlp+"HEADERS=a=1", otlp+"TRACES_HEADERS= b = x%20y+z= ,", otlp+"COMPRESSION=gzip", otlp+"TRACES_COMPRESSION=none",
 		otlp+"TIMEOUT=250", otlp+"TRACES_TIMEOUT=soon",

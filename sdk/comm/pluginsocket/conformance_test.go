@@ -42,7 +42,7 @@ func serve(t testing.TB, protocol comm.Protocol) (*pluginsocket.Transport, *plug
 	return pluginsocket.NewTransport("mine", func(ctx context.Context) (*net.UnixConn, error) { return pluginsocket.DialSocket(ctx, path) }), s
 }
 
-func TestHandedOverConnections(t *testing.T) {
+func TestConformance_HandedOver(t *testing.T) {
 	conformance.Transport(t, func(t *testing.T) (comm.Transport, string) {
 		transport, _ := serve(t, comm.TCP())
 		return transport, "127.0.0.1:0"
@@ -81,7 +81,7 @@ func (l wrappingListener) Accept() (net.Conn, error) {
 	return l.wrap(c), nil
 }
 
-func TestRelayedConnections(t *testing.T) {
+func TestConformance_Relayed(t *testing.T) {
 	for name, wrap := range map[string]func(c net.Conn) net.Conn{
 		"half close": func(c net.Conn) net.Conn { return struct{ *net.TCPConn }{c.(*net.TCPConn)} },
 		"whole":      func(c net.Conn) net.Conn { return struct{ net.Conn }{c} },

@@ -38,7 +38,7 @@ func (f failing) Listen(ctx context.Context, address string) (net.Listener, erro
 	return nil, err
 }
 
-func TestErrorsKeepTheirMeaning(t *testing.T) {
+func TestErrors_RoundTrip(t *testing.T) {
 	transport, _ := serve(t, failing{})
 	for name, call := range map[string]func(address string) error{
 		"dial": func(a string) error {
@@ -81,7 +81,7 @@ func TestErrorsKeepTheirMeaning(t *testing.T) {
 	}
 }
 
-func TestAnAddressInUse(t *testing.T) {
+func TestErrors_AddressInUse(t *testing.T) {
 	transport, _ := serve(t, comm.TCP())
 	ln, err := transport.Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {

@@ -17,7 +17,7 @@ func (c greeted) HandshakeContext(context.Context) error {
 	return err
 }
 
-func TestUnfinishedHandshakesMakeRoomForOthers(t *testing.T) {
+func TestHandshake_EvictsUnfinished(t *testing.T) {
 	transport, _ := serve(t, wrapping{func(c net.Conn) net.Conn { return greeted{c} }})
 	ln, err := transport.Listen(t.Context(), "127.0.0.1:0")
 	if err != nil {

@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// TestALostDescriptorIsAnErrorOfOneMessage leaves no room for the first descriptor,
+// TestMessage_LostDescriptor leaves no room for the first descriptor,
 // simulating a process with too many open files.
-func TestALostDescriptorIsAnErrorOfOneMessage(t *testing.T) {
+func TestMessage_LostDescriptor(t *testing.T) {
 	from, fd, err := socketPair()
 	if err != nil {
 		t.Fatal(err)

@@ -15,9 +15,9 @@ import (
 	"github.com/gdask/gdask/sdk/comm/pluginsocket"
 )
 
-// TestRunningPluginsAreFound checks lookup through SocketsEnv and the fallback to the
+// TestRunning_FindsPlugins checks lookup through SocketsEnv and the fallback to the
 // user's directory.
-func TestRunningPluginsAreFound(t *testing.T) {
+func TestRunning_FindsPlugins(t *testing.T) {
 	runtime, err := os.MkdirTemp("/tmp", "gr") //nolint:usetesting // socket paths must be short
 	if err != nil {
 		t.Fatal(err)

@@ -19,7 +19,7 @@ func (w *whileWriting) Write(p []byte) (int, error) {
 }
 
 // The second Close closes the connection while the first is sending the close frame.
-func TestTheFirstOfTwoClosesSucceeds(t *testing.T) {
+func TestClose_Twice(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -13,11 +13,11 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestWSConformance(t *testing.T) {
+func TestConformance_WS(t *testing.T) {
 	conformance.Transport(t, func(*testing.T) (comm.Transport, string) { return websocket.WS(), "127.0.0.1:0" })
 }
 
-func TestWSSConformance(t *testing.T) {
+func TestConformance_WSS(t *testing.T) {
 	certificates := temporary(t)
 	conformance.Transport(t, func(*testing.T) (comm.Transport, string) {
 		return websocket.WSS().WithTLS(certificates), "127.0.0.1:0"

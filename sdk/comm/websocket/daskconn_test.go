@@ -56,7 +56,7 @@ func daskMessage(sizes ...int) (tcp []byte, frames [][]byte) {
 	return append(head, bytes.Join(frames, nil)...), frames
 }
 
-func TestDaskPeersGetEachFrameAsAMessage(t *testing.T) {
+func TestDaskConn_MessagePerFrame(t *testing.T) {
 	dask, accepted := connectDask(t)
 	tcp, frames := daskMessage(10, 0, 100_000, 3, 20_000, 0)
 	for _, piece := range []int{len(tcp), 1, 7, 70_000} { // bytes per write
@@ -80,7 +80,7 @@ func TestDaskPeersGetEachFrameAsAMessage(t *testing.T) {
 	}
 }
 
-func TestMessagesOfDaskPeersAreReadAsBytes(t *testing.T) {
+func TestDaskConn_ReadsAsByteStream(t *testing.T) {
 	dask, accepted := connectDask(t)
 	for _, sizes := range [][]int{{60}, {10, 0, 100_000, 3}} { // the first message must be small
 		tcp, frames := daskMessage(sizes...)
@@ -107,7 +107,7 @@ func TestMessagesOfDaskPeersAreReadAsBytes(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotDasksProtocolIsRefused(t *testing.T) {
+func TestDaskConn_RejectsOtherProtocols(t *testing.T) {
 	for _, c := range []struct {
 		messages [][]byte
 		want     string

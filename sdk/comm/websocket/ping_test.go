@@ -8,7 +8,7 @@ import (
 )
 
 // If pings arrive while a pong is being sent, the latest one must still get a pong.
-func TestTheLastPingIsAnswered(t *testing.T) {
+func TestPing_RepliesToLatest(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
 

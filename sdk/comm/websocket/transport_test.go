@@ -30,7 +30,7 @@ func listen(t *testing.T) net.Listener {
 	return ln
 }
 
-func TestPagesAndConnectionsShareAPortAndPassAProxy(t *testing.T) {
+func TestTransport_SharedPortBehindProxy(t *testing.T) {
 	ln := listen(t)
 	ln.(httpserver.PageListener).ServePages(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "page "+r.URL.Path)
@@ -109,7 +109,7 @@ func TestPagesAndConnectionsShareAPortAndPassAProxy(t *testing.T) {
 	}
 }
 
-func TestBrowsersCannotConnect(t *testing.T) {
+func TestTransport_RejectsBrowsers(t *testing.T) {
 	ln := listen(t)
 	browser := websocket.WS().(comm.HeaderTransport).WithHeaders(map[string]string{"Origin": "http://" + ln.Addr().String()})
 	_, err := browser.Dial(t.Context(), ln.Addr().String())
@@ -119,7 +119,7 @@ func TestBrowsersCannotConnect(t *testing.T) {
 	}
 }
 
-func TestServersWithoutWebsockets(t *testing.T) {
+func TestTransport_NonWebSocketServer(t *testing.T) {
 	pages := httptest.NewServer(http.NotFoundHandler())
 	defer pages.Close()
 
@@ -151,7 +151,7 @@ func TestServersWithoutWebsockets(t *testing.T) {
 	}
 }
 
-func TestPeersThatDoNotSpeakHTTPAreToldAtOnce(t *testing.T) {
+func TestTransport_RejectsNonHTTPPeers(t *testing.T) {
 	c, err := net.Dial("tcp", listen(t).Addr().String())
 	if err != nil {
 		t.Fatal(err)

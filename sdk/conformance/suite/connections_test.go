@@ -58,11 +58,11 @@ func (c forgetfulConn) Read(b []byte) (int, error) {
 	return copy(b, b[min(n, 1):n]), err
 }
 
-func TestACommPluginPasses(t *testing.T) {
+func TestCommSuite_ValidPlugin(t *testing.T) {
 	Comm(t, programOfKind(t, pluginhandshake.KindComm, "comm"))
 }
 
-func TestBrokenCommPluginsFail(t *testing.T) {
+func TestCommSuite_BrokenPlugins(t *testing.T) {
 	for _, f := range []fault{
 		{mode: "good", rule: "static/describe", says: `kind is "worker", want "comm"`},
 		{mode: "comm-loses-bytes", rule: "connections/bytes", says: "did not arrive intact", slow: true},

@@ -120,11 +120,11 @@ func (s *jobStarter) Cancel(_ context.Context, pool string, ids []string, grace 
 	return nil
 }
 
-func TestAClusterManagerPasses(t *testing.T) {
+func TestClusterSuite_ValidManager(t *testing.T) {
 	Cluster(t, programOfKind(t, pluginhandshake.KindCluster, "cluster"))
 }
 
-func TestBrokenClusterManagersFail(t *testing.T) {
+func TestClusterSuite_BrokenManagers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}

@@ -20,7 +20,7 @@ func hostProgram(t *testing.T, mode string) Program {
 	return Program{Path: self, Env: []string{programHelperEnv + "=" + mode, "GORACE=atexit_sleep_ms=0"}}
 }
 
-func TestAProgramHostInGoPasses(t *testing.T) {
+func TestProgramSuite_GoHost(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -28,7 +28,7 @@ func TestAProgramHostInGoPasses(t *testing.T) {
 }
 
 // Cases that need the suite's functions are skipped, not reported as passing.
-func TestAProgramWithoutTheFunctionsOfTheSuitePasses(t *testing.T) {
+func TestProgramSuite_WithoutSuiteFunctions(t *testing.T) {
 	r := &report{ctx: t.Context(), only: "host/error"}
 	p := hostProgram(t, "without-functions")
 	ProgramHost(r, p)
@@ -63,7 +63,7 @@ var programFaults = []fault{
 	{mode: "wrong-copies", rule: "host/shared-memory", says: "differ from the 16777215 bytes it was given"},
 }
 
-func TestBrokenProgramHostsFail(t *testing.T) {
+func TestProgramSuite_BrokenHosts(t *testing.T) {
 	var wg sync.WaitGroup
 	places := make(chan struct{}, 8) // more than the core count, since most cases just wait
 	for _, f := range programFaults {
@@ -82,7 +82,7 @@ func TestBrokenProgramHostsFail(t *testing.T) {
 	wg.Wait()
 }
 
-func TestEveryRuleForProgramsHasAReasonAndARemedy(t *testing.T) {
+func TestProgramSuite_RulesHaveReasonAndAdvice(t *testing.T) {
 	var seen []string
 	for _, r := range programRules {
 		if slices.Contains(seen, r.name) || r.check == nil || (!r.measures && (r.why == "" || r.remedy == "")) {

@@ -25,7 +25,7 @@ func (w *whole) Run(name string, f func(*whole)) bool {
 	return true
 }
 
-func TestOneCauseIsReportedOnce(t *testing.T) {
+func TestSuite_ReportsCauseOnce(t *testing.T) {
 	for _, c := range []struct{ mode, prefix, says, note string }{
 		{"cannot-start", "", "cannot start any worker: calling Start: ", "skipped the remaining"},
 		{"cannot-isolate", "worker/", "no sandbox", "could not run the simplest task"},
@@ -39,7 +39,7 @@ func TestOneCauseIsReportedOnce(t *testing.T) {
 	}
 }
 
-func TestTheSuiteEndsWhenAllOtherCasesWouldFailForTheSameReason(t *testing.T) {
+func TestSuite_AbortsOnCommonCause(t *testing.T) {
 	dir := t.TempDir()
 	web := filepath.Join(dir, "gdask-plugin-worker-web")
 	if err := os.WriteFile(web, []byte("#!/bin/sh\necho listening on port 80\n"), 0o700); err != nil {

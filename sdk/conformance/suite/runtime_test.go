@@ -55,7 +55,7 @@ func textSpecs(t *testing.T) *Specs {
 	}
 }
 
-func TestAWorkerOfAnotherRuntimePasses(t *testing.T) {
+func TestWorkerSuite_OtherRuntime(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -64,7 +64,7 @@ func TestAWorkerOfAnotherRuntimePasses(t *testing.T) {
 	Worker(t, p)
 }
 
-func TestCasesSayWhatTheyCouldNotCheck(t *testing.T) {
+func TestCases_ReportSkippedChecks(t *testing.T) {
 	for _, rule := range []string{"worker/cancel", "worker/dependency", "worker/large"} {
 		p := program(t, "text")
 		p.Specs = textSpecs(t)
@@ -80,7 +80,7 @@ func TestCasesSayWhatTheyCouldNotCheck(t *testing.T) {
 	}
 }
 
-func TestTasksOfOtherRuntimesAreNotCheckedWithoutSpecs(t *testing.T) {
+func TestWorkerSuite_OtherRuntimeNeedsSpecs(t *testing.T) {
 	for _, rule := range []string{"worker/tasks", "failure/long-line"} {
 		r := &report{ctx: t.Context(), only: rule}
 		Worker(r, program(t, "text"))
@@ -90,7 +90,7 @@ func TestTasksOfOtherRuntimesAreNotCheckedWithoutSpecs(t *testing.T) {
 	}
 }
 
-func TestCasesSayWhyTheyRanNoTasks(t *testing.T) {
+func TestCases_ExplainSkippedTasks(t *testing.T) {
 	for _, c := range []struct {
 		mode, rule, says string
 		noProgram        bool
@@ -116,7 +116,7 @@ func TestCasesSayWhyTheyRanNoTasks(t *testing.T) {
 	}
 }
 
-func TestCasesEndWithTheirContext(t *testing.T) {
+func TestCases_ContextDone(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	r := &report{ctx: ctx, only: "lifecycle/cycles"}

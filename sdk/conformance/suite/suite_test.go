@@ -14,9 +14,9 @@ import (
 	"github.com/gdask/gdask/sdk/pluginhandshake"
 )
 
-func TestAWorkerWithTheFunctionsOfTheSuitePasses(t *testing.T) { Worker(t, program(t, "good")) }
+func TestWorkerSuite_WithSuiteFunctions(t *testing.T) { Worker(t, program(t, "good")) }
 
-func TestAWorkerWithoutTheFunctionsOfTheSuitePasses(t *testing.T) {
+func TestWorkerSuite_WithoutSuiteFunctions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
 	}
@@ -79,7 +79,7 @@ var faults = []fault{
 	{mode: "wrong-results", rule: "worker/large", says: "want at least"},
 }
 
-func TestBrokenPluginsFail(t *testing.T) {
+func TestWorkerSuite_BrokenPlugins(t *testing.T) {
 	var wg sync.WaitGroup
 	places := make(chan struct{}, 8) // more than the core count, since most cases just wait
 	for _, f := range faults {
@@ -127,7 +127,7 @@ func (f fault) checkReport(t *testing.T, run func(*report)) {
 	}
 }
 
-func TestEveryRuleHasAReasonAndARemedy(t *testing.T) {
+func TestSuite_RulesHaveReasonAndAdvice(t *testing.T) {
 	for _, rules := range [][]rule{rulesFor(pluginhandshake.KindWorker), rulesFor(pluginhandshake.KindComm), rulesFor(pluginhandshake.KindCluster)} {
 		seen := map[string]bool{}
 		for _, r := range rules {

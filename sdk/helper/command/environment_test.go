@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestEnvironmentPrecedence(t *testing.T) {
+func TestEnvironment_Precedence(t *testing.T) {
 	for name, value := range map[string]string{
 		"T_WORKER":              "worker",
 		"T_SUBMITTER":           "worker",

@@ -45,7 +45,7 @@ func outcome(t *testing.T, r *Runner, spec Spec) string {
 	return text
 }
 
-func TestOutcomes(t *testing.T) {
+func TestRun_Outcomes(t *testing.T) {
 	r := newRunner(t)
 	dir := t.TempDir()
 	if err := os.Mkdir(dir+"/bin", 0o700); err != nil {
@@ -107,7 +107,7 @@ func TestOutcomes(t *testing.T) {
 	}
 }
 
-func TestLargeOutputIsCompleteWithAndWithoutPidfd(t *testing.T) {
+func TestRun_LargeOutput(t *testing.T) {
 	defer func(open func(int) (int, error)) { openPidfd = open }(openPidfd)
 
 	for range 2 {
@@ -147,14 +147,14 @@ func (f onWrite) Write(p []byte) (int, error) {
 
 func isRunning(group int) bool { return unix.Kill(-group, 0) == nil && hasLiveMember(group) }
 
-func TestBackgroundChildrenAreKilled(t *testing.T) {
+func TestRun_KillsBackgroundChildren(t *testing.T) {
 	got := outcome(t, newRunner(t), shell("sleep 1000 & printf $$"))
 	if group, err := strconv.Atoi(strings.TrimSuffix(got, "|")); err != nil || isRunning(group) {
 		t.Errorf("got %q, and the group is still running or unknown", got)
 	}
 }
 
-func TestCancellation(t *testing.T) {
+func TestRun_Cancellation(t *testing.T) {
 	const loop = "while :; do sleep 0.05; done"
 	for name, c := range map[string]struct {
 		script, want string
@@ -188,7 +188,7 @@ func TestCancellation(t *testing.T) {
 	}
 }
 
-func TestCommandsDoNotSurviveAKilledProcess(t *testing.T) {
+func TestRun_KilledWithParent(t *testing.T) {
 	if os.Getenv("COMMAND_TEST_CHILD") != "" {
 		r := newRunner(t)
 		outcome(t, r, shell("true")) // leaves a free line in the guard's table

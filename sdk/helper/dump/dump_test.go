@@ -71,7 +71,7 @@ func TestFileNames(t *testing.T) {
 	}
 }
 
-func TestCreateLeavesNothingHalf(t *testing.T) {
+func TestCreate_Atomic(t *testing.T) {
 	dir := t.TempDir()
 	root, err := os.OpenRoot(dir)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestNamesOfFieldsAreExchangedWhereverTheErrorIsWrapped(t *testing.T) {
+func TestFieldNames_ReplacedInWrappedErrors(t *testing.T) {
 	count := Errorf("%s is %d; give 1 or more, or leave %s out", Name("LogLength"), -1, Name("Length"))
 	file := Errorf("%s: %w", Name("Cert"), os.ErrNotExist)
 	all := fmt.Errorf("cluster x: %w", errors.Join(Within("Scheduler", fmt.Errorf("scheduler: %w", count)), file, errors.New("Cert")))

@@ -14,7 +14,7 @@ import (
 )
 
 // The last process to use a parent directory removes it, possibly while others are starting.
-func TestParentsMayBeRemovedMeanwhile(t *testing.T) {
+func TestParent_RemovedConcurrently(t *testing.T) {
 	parent := filepath.Join(t.TempDir(), "parent")
 	var wg sync.WaitGroup
 	for range 8 {
@@ -32,7 +32,7 @@ func TestParentsMayBeRemovedMeanwhile(t *testing.T) {
 	wg.Wait()
 }
 
-func TestParentsThatOthersCanEnterAreRefused(t *testing.T) {
+func TestParent_RejectsNonPrivate(t *testing.T) {
 	private := filepath.Join(t.TempDir(), "new")
 	open := t.TempDir()
 
@@ -62,7 +62,7 @@ func TestParentsThatOthersCanEnterAreRefused(t *testing.T) {
 const otherDirectoryEnv = "TEST_OTHER_DIRECTORY"
 
 // In a user namespace, all unmapped users share the same UID.
-func TestADirectoryOfAnotherUserWithTheSameIDIsNotPrivate(t *testing.T) {
+func TestPrivate_RejectsAmbiguousUID(t *testing.T) {
 	if dir := os.Getenv(otherDirectoryEnv); dir != "" {
 		if err := MakePrivateDir(dir); !errors.Is(err, fs.ErrPermission) || !strings.Contains(err.Error(), dir) {
 			t.Error(err)

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestAFileIsReplacedAsAWhole(t *testing.T) {
+func TestWrite_Atomic(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "private", "x.txt")
 	for _, content := range []string{"old, and longer", "new"} {
 		if err := WritePrivate(path, Content(content)); err != nil {
@@ -38,7 +38,7 @@ func TestAFileIsReplacedAsAWhole(t *testing.T) {
 	}
 }
 
-func TestAFileThatOthersMayHaveChangedIsRefused(t *testing.T) {
+func TestAccess_RejectsWritableByOthers(t *testing.T) {
 	for want, spoil := range map[string]func(path string) error{
 		"file is accessible by other users (mode 0644": func(path string) error { return os.Chmod(path, 0o644) },
 		"is accessible by other users (mode 0755)":     func(path string) error { return os.Chmod(filepath.Dir(path), 0o755) },

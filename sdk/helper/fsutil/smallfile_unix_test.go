@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestEndlessFilesAreRefused(t *testing.T) {
+func TestRead_RejectsEndlessFiles(t *testing.T) {
 	if _, err := ReadSmall("/dev/zero", 1); err == nil ||
 		!strings.Contains(err.Error(), "/dev/zero: file is larger than the limit of 1 MiB") {
 		t.Errorf("got %v", err)

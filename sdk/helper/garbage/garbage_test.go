@@ -23,7 +23,7 @@ func collections(bytes int) uint32 {
 	return after.NumGC - before.NumGC
 }
 
-func TestSmallProcessCollectsLessOften(t *testing.T) {
+func TestGC_LessFrequentForSmallHeap(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(100))
 	defer func() { once, reserved = sync.Once{}, nil }()
 

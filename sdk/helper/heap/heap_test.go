@@ -31,7 +31,7 @@ func popAll(t *testing.T, h *Heap[*item], want int) {
 	}
 }
 
-func TestItemsArePoppedInOrderAfterAnyChanges(t *testing.T) {
+func TestHeap_PopOrder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for size := range 60 {
 		h := newItems()
@@ -57,7 +57,7 @@ func TestItemsArePoppedInOrderAfterAnyChanges(t *testing.T) {
 	}
 }
 
-func TestFillReplacesAllItems(t *testing.T) {
+func TestHeap_FillReplacesItems(t *testing.T) {
 	for size := range 20 {
 		h := newItems()
 		h.Push(&item{value: -1})
@@ -77,7 +77,7 @@ func TestFillReplacesAllItems(t *testing.T) {
 	}
 }
 
-func TestItemsWithoutIndexes(t *testing.T) {
+func TestHeap_ItemsWithoutIndexes(t *testing.T) {
 	h := New(cmp.Less[string])
 	for _, s := range []string{"c", "a", "b"} {
 		h.Push(s)

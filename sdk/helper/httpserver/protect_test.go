@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/httpserver"
 )
 
-func TestForeignPagesAreRefused(t *testing.T) {
+func TestProtect_RejectsCrossOrigin(t *testing.T) {
 	page := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusOK) })
 	protected := httpserver.Protect(page, httpserver.Policy{
 		Hosts:      []string{"Cluster.example.", "hub.example", "https://Proxy.example:8443/gdask/"},

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/httpserver"
 )
 
-func TestOldConnectionsMakeRoomForOthers(t *testing.T) {
+func TestServer_EvictsOldConnections(t *testing.T) {
 	for name, request := range map[string]string{
 		"silent":            "",
 		"without a content": "POST / HTTP/1.1\r\nHost: localhost\r\nContent-Length: 10\r\n\r\n",

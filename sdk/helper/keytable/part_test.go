@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestPartsMakeUpTheWhole(t *testing.T) {
+func TestTable_PartsCoverAll(t *testing.T) {
 	table := New(func(v *wire.Key) wire.Key { return *v })
 	if _, next := table.Part(0, 1000); next != 0 {
 		t.Errorf("an empty table has another part at %d", next)

@@ -27,7 +27,7 @@ func add(t *Table[item], k wire.Key, n int) *item {
 	return t.put(k, func(i *item) { i.key, i.n = k, n })
 }
 
-func TestTableDoesWhatAMapDoes(t *testing.T) {
+func TestTable_MatchesMap(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	table := newItems()
 	model := map[wire.Key]*item{}
@@ -63,7 +63,7 @@ func TestTableDoesWhatAMapDoes(t *testing.T) {
 	}
 }
 
-func TestValueThatWasReplacedIsNotRemovedAgain(t *testing.T) {
+func TestTable_RemoveReplacedValue(t *testing.T) {
 	table := newItems()
 	old := add(table, "k", 1)
 	now := add(table, "k", 2)
@@ -75,7 +75,7 @@ func TestValueThatWasReplacedIsNotRemovedAgain(t *testing.T) {
 	}
 }
 
-func TestEmptyTableKeepsNoMemory(t *testing.T) {
+func TestTable_EmptyFreesMemory(t *testing.T) {
 	table := newItems()
 	held := heap()
 
@@ -109,7 +109,7 @@ func heap() uint64 {
 	return m.HeapAlloc
 }
 
-func TestAllStopsWhenAsked(t *testing.T) {
+func TestTable_AllStopsEarly(t *testing.T) {
 	table := newItems()
 	for i := range 10 {
 		add(table, wire.IntKey(int64(i)), i)

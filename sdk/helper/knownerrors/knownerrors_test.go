@@ -15,7 +15,7 @@ type lineError struct{ text string }
 
 func (e *lineError) Error() string { return e.text }
 
-func TestKnownErrorsAreFoundAgain(t *testing.T) {
+func TestKnownErrors_RoundTrip(t *testing.T) {
 	mine := errors.New("mine")
 	if err := errors.Join(Register("test.mine", mine), RegisterType("test.line",
 		func(e *lineError) ([]byte, error) { return []byte(e.text), nil },
@@ -58,7 +58,7 @@ func TestKnownErrorsAreFoundAgain(t *testing.T) {
 	}
 }
 
-func TestJoinKeepsTheErrorsOfBothSides(t *testing.T) {
+func TestJoin_KeepsBothSides(t *testing.T) {
 	joined := Join(Encode(context.DeadlineExceeded), Encode(errors.Join(io.EOF, context.DeadlineExceeded)))
 	if errs := Decode(joined); len(errs) != 2 || !errors.Is(errs[0], context.DeadlineExceeded) || !errors.Is(errs[1], io.EOF) {
 		t.Errorf("got %v", errs)
@@ -68,7 +68,7 @@ func TestJoinKeepsTheErrorsOfBothSides(t *testing.T) {
 	}
 }
 
-func TestWrongRegistrations(t *testing.T) {
+func TestRegister_Invalid(t *testing.T) {
 	for text, err := range map[string]error{
 		"must not be empty":  Register("", errors.New("x")),
 		"nil error":          Register("test.nil", nil),

@@ -26,7 +26,7 @@ func pair(t *testing.T) (parent *os.File, fd int) {
 	return parent, fd
 }
 
-func TestWaitSeesTheEndOfTheParent(t *testing.T) {
+func TestWait_ParentExit(t *testing.T) {
 	parent, fd := pair(t)
 	f, err := Open(strconv.Itoa(fd))
 	if err != nil {
@@ -44,7 +44,7 @@ func TestWaitSeesTheEndOfTheParent(t *testing.T) {
 	}
 }
 
-func TestWaitEndsOnClose(t *testing.T) {
+func TestWait_Close(t *testing.T) {
 	parent, fd := pair(t)
 	defer parent.Close()
 

@@ -38,7 +38,7 @@ func makeDir(t *testing.T, parent string) *Dir {
 	return d
 }
 
-func TestOnlyDirectoriesOfEndedProcessesAreRemoved(t *testing.T) {
+func TestCleanup_OnlyAbandoned(t *testing.T) {
 	parent := t.TempDir()
 	alive := makeDir(t, parent)
 	dead := makeDir(t, parent)
@@ -80,7 +80,7 @@ func TestOnlyDirectoriesOfEndedProcessesAreRemoved(t *testing.T) {
 	}
 }
 
-func TestDirectoriesCanBeMadeWhileAbandonedOnesAreRemoved(t *testing.T) {
+func TestCleanup_ConcurrentCreate(t *testing.T) {
 	parent := t.TempDir()
 	var wg sync.WaitGroup
 	for range 8 {
@@ -112,7 +112,7 @@ func TestDirectoriesCanBeMadeWhileAbandonedOnesAreRemoved(t *testing.T) {
 }
 
 // Locking a file that was unlinked after it was opened excludes no other process.
-func TestRemovedFilesCannotBeLocked(t *testing.T) {
+func TestLock_RemovedFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "lock")
 	f, err := os.Create(path)
 	if err != nil {
@@ -135,7 +135,7 @@ func TestRemovedFilesCannotBeLocked(t *testing.T) {
 
 // In a shared directory, another user can plant a symlink as a lock file. It must not be
 // followed, because opening some files, such as devices, has side effects.
-func TestLinksAreNoLockFiles(t *testing.T) {
+func TestLock_RejectsSymlink(t *testing.T) {
 	parent := t.TempDir()
 	target := filepath.Join(t.TempDir(), "target")
 	link := filepath.Join(parent, "x-abcdef.lock")
@@ -147,7 +147,7 @@ func TestLinksAreNoLockFiles(t *testing.T) {
 	}
 }
 
-func TestALockIsForOneAtATime(t *testing.T) {
+func TestLock_Exclusive(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "private", "lock")
 	unlock, err := Lock(t.Context(), path)
 	if err != nil {
@@ -171,7 +171,7 @@ func TestALockIsForOneAtATime(t *testing.T) {
 }
 
 // systemd-tmpfiles skips a directory on which it cannot take an exclusive lock.
-func TestADirectoryIsLockedUntilItIsClosed(t *testing.T) {
+func TestLock_HeldUntilClose(t *testing.T) {
 	d := makeDir(t, t.TempDir())
 	cleaner, err := os.Open(d.Path())
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestLoggerKeepsTheNewestLines(t *testing.T) {
+func TestLogger_KeepsNewestLines(t *testing.T) {
 	var out bytes.Buffer
 	l := logs.New(hclog.New(&hclog.LoggerOptions{Output: &out, Level: hclog.Warn}), "gdask.test", 3, nil)
 	for _, text := range []string{"one", "two", "three", "four"} {
@@ -34,7 +34,7 @@ func TestLoggerKeepsTheNewestLines(t *testing.T) {
 	}
 }
 
-func TestDerivedLoggersKeepTheirLinesTogether(t *testing.T) {
+func TestLogger_DerivedSharesBuffer(t *testing.T) {
 	var seen []logs.Line
 	l := logs.New(hclog.NewNullLogger(), "x", 9, func(line logs.Line) { seen = append(seen, line) })
 	l.Named("part").Error("broken")
@@ -49,7 +49,7 @@ func TestDerivedLoggersKeepTheirLinesTogether(t *testing.T) {
 	}
 }
 
-func TestReplyHasAsManyLinesAsAskedFor(t *testing.T) {
+func TestReply_LineLimit(t *testing.T) {
 	l := logs.New(hclog.NewNullLogger(), "x", 9, nil)
 	l.Info("one")
 	l.Info("two")
@@ -72,7 +72,7 @@ type writerFunc func(b []byte) (int, error)
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
 // A caller that waits for a line to be written must then be able to fetch it.
-func TestLinesAreKeptBeforeTheyAreWritten(t *testing.T) {
+func TestLogger_StoresBeforeWriting(t *testing.T) {
 	var l *logs.Logger
 	kept := -1
 	l = logs.New(hclog.New(&hclog.LoggerOptions{Output: writerFunc(func(b []byte) (int, error) {

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestTextOutputCannotForgeAnEntry(t *testing.T) {
+func TestOutput_TextCannotForgeEntry(t *testing.T) {
 	var out bytes.Buffer
 	l := NewOutput(hclog.LoggerOptions{Output: &out, DisableTime: true}).Named("p\x1b[2J")
 	l.Warn("failed\n[ERROR] forged\n  File \u202ex", "k\r", "\xff", "error", "one\ntwo", "n", 1)
@@ -27,7 +27,7 @@ func TestTextOutputCannotForgeAnEntry(t *testing.T) {
 	}
 }
 
-func TestJSONOutputIsEscapedAndLossless(t *testing.T) {
+func TestOutput_JSONEscapedLosslessly(t *testing.T) {
 	const text = "a\x1b\n\x7f\u009b\u202e数"
 	var out bytes.Buffer
 	NewOutput(hclog.LoggerOptions{Output: &out, JSONFormat: true}).Warn(text, text, text)

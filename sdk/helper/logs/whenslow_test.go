@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/logs"
 )
 
-func TestWhenSlowSpeaksOnceAfterAWhile(t *testing.T) {
+func TestWhenSlow_LogsOnce(t *testing.T) {
 	for lasts, want := range map[time.Duration]int{time.Second: 0, 10 * time.Second: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			said := 0

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestOnlyTheFirstNamespaceKnowsAllUsers(t *testing.T) {
+func TestOverflowUID_Namespaces(t *testing.T) {
 	for users, want := range map[string]bool{
 		"         0          0 4294967295\n": true,
 		"":                                   false, // no mapping yet
@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestAnIDForManyUsersProvesNobody(t *testing.T) {
+func TestOverflowUID_Untrusted(t *testing.T) {
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

@@ -32,7 +32,7 @@ func connect(tb testing.TB, address string) (client, server net.Conn) {
 	return client, server
 }
 
-func TestUserOfATCPConnection(t *testing.T) {
+func TestTCP_PeerUser(t *testing.T) {
 	for _, address := range []string{"127.0.0.1:0", "[::1]:0"} {
 		ln, err := net.Listen("tcp", address)
 		if err != nil {
@@ -55,7 +55,7 @@ func TestUserOfATCPConnection(t *testing.T) {
 	}
 }
 
-func TestOwnersInTheSystemsTable(t *testing.T) {
+func TestTCP_SocketTableOwners(t *testing.T) {
 	if parseAddress("0100007F:0001").Addr() != netip.AddrFrom4([4]byte{127, 0, 0, 1}) {
 		return // the table below assumes a little-endian CPU
 	}
@@ -82,7 +82,7 @@ func TestOwnersInTheSystemsTable(t *testing.T) {
 }
 
 // The /proc lookup is the fallback for sock_diag, so the two must agree.
-func TestBothWaysToAskTheKernelAgree(t *testing.T) {
+func TestTCP_LookupMethodsAgree(t *testing.T) {
 	client, _ := connect(t, "127.0.0.1:0")
 	own := client.LocalAddr().(*net.TCPAddr).AddrPort()
 	server := client.RemoteAddr().(*net.TCPAddr).AddrPort()
@@ -147,7 +147,7 @@ func dialAgainFromTheSamePort(t *testing.T, ln net.Listener) net.Conn {
 
 // An attacker can connect, send a request and reset the connection, after which the
 // current user's next connection may reuse the port.
-func TestTheNextConnectionOfAPortVouchesForNoOther(t *testing.T) {
+func TestTCP_PortReuse(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -65,7 +65,7 @@ func TestTypes(t *testing.T) {
 	}
 }
 
-func TestMarkerInStringIsData(t *testing.T) {
+func TestFill_MarkerInStringIsData(t *testing.T) {
 	template := encode(t, Template{String, []Part{{Field: 1}}})
 	spec := encode(t, []any{string(template), template})
 	if got, err := Fill(spec, 1, []string{"x"}); !bytes.Equal(got, spec) || err != nil {

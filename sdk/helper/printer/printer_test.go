@@ -34,7 +34,7 @@ func (w *terminal) text() string {
 	return strings.Join(w.writes, "")
 }
 
-func TestLinesOfWorkersAreWholeAndInOrder(t *testing.T) {
+func TestPrinter_WholeLinesInOrder(t *testing.T) {
 	const workers, lines = 5, 2000
 	var w terminal
 	p := New(&w)
@@ -70,7 +70,7 @@ func TestLinesOfWorkersAreWholeAndInOrder(t *testing.T) {
 	}
 }
 
-func TestATerminalThatTakesNothingHoldsWorkersUpOnlyOnce(t *testing.T) {
+func TestPrinter_BlockedTerminalStallsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := terminal{stopped: make(chan struct{})}
 		p := New(&w)

@@ -34,7 +34,7 @@ func must(t *testing.T, err error) {
 }
 
 // Other users must not be able to modify the file or any component of its path.
-func TestExecutablesThatOthersCanExchangeAreRefused(t *testing.T) {
+func TestAccess_RejectsReplaceableExecutable(t *testing.T) {
 	const other = 12345
 	for name, tt := range map[string]struct {
 		root         bool // requires root
@@ -97,7 +97,7 @@ func TestExecutablesThatOthersCanExchangeAreRefused(t *testing.T) {
 }
 
 // Many systems give each user a private group and make new files writable by it.
-func TestAGroupWithoutOtherMembersMayChangeFiles(t *testing.T) {
+func TestAccess_AllowsPrivateGroup(t *testing.T) {
 	passwd := "root:x:0:0::/root:/bin/sh\nann:x:1000:1000::/home/ann:/bin/sh\nbob:x:1001:100::/home/bob:/bin/sh\n"
 	group := "root:x:0:\nann:x:1000:\nusers:x:100:\nstaff:x:50:\nteam:x:60:ann,bob\nalone:x:70:ann,root\n"
 	for _, tt := range []struct {

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-func TestTheOutputOfACommand(t *testing.T) {
+func TestCommand_Output(t *testing.T) {
 	cmd := exec.Command("sh", "-c", "cat; echo careful >&2")
 	cmd.Stdin = strings.NewReader("hello")
 	if out, err := Output(t.Context(), cmd); err != nil || string(out) != "hello" {
@@ -29,7 +29,7 @@ func TestTheOutputOfACommand(t *testing.T) {
 }
 
 // Killing a wrapper must also kill the program it wraps.
-func TestACommandIsKilledWithItsChildren(t *testing.T) {
+func TestCommand_KillsChildren(t *testing.T) {
 	late := errors.New("no answer")
 	for name, c := range map[string]struct {
 		script string

@@ -41,7 +41,7 @@ func startAndReadPid(t *testing.T, c Command) (p *Process, daemon int) {
 	return p, daemon
 }
 
-func TestDaemonsEndWithTheProcessThatHasStartedThem(t *testing.T) {
+func TestDaemons_ExitWithParent(t *testing.T) {
 	other, othersDaemon := startWithDaemon(t, true)
 	_, survivor := startWithDaemon(t, false)
 
@@ -72,7 +72,7 @@ func TestDaemonsEndWithTheProcessThatHasStartedThem(t *testing.T) {
 }
 
 // A worker whose parent was killed must not leave the subprocesses of its program hosts behind.
-func TestKillOwnGroupKillsTheDescendantsOfItsDependents(t *testing.T) {
+func TestKillOwnGroup_IncludesDescendants(t *testing.T) {
 	p, daemon := startAndReadPid(t, command("orphan"))
 	p.CloseLifeline()
 	exit(t, p)
@@ -85,7 +85,7 @@ func BenchmarkKillDescendants(b *testing.B) {
 	}
 }
 
-func TestProcessesWithoutAnEnvironmentDoNotDelayTheSearch(t *testing.T) {
+func TestDaemons_SearchSkipsEmptyEnvironment(t *testing.T) {
 	cmd := exec.CommandContext(t.Context(), "/bin/sleep", "100")
 	cmd.Env = []string{} // nil would inherit our environment
 	if err := cmd.Start(); err != nil {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestVariablesAreAddedAndReplaced(t *testing.T) {
+func TestEnvironment_AddAndReplace(t *testing.T) {
 	env := WithDefaults([]string{"A=real", "B="}, map[string]string{"A": "1", "C": "1"},
 		map[string]string{"C": "2", "B": "2", "D": "2"})
 	if want := []string{"A=real", "B=", "C=1", "D=2"}; !slices.Equal(env, want) {

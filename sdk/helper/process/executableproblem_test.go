@@ -34,7 +34,7 @@ func peHeader(machine uint16) string {
 	return string(h)
 }
 
-func TestAFileThatTheSystemRefusesHasItsTrueCause(t *testing.T) {
+func TestExecutableProblem_RootCause(t *testing.T) {
 	dir := t.TempDir()
 	here := "this machine is " + runtime.GOOS + "/" + runtime.GOARCH
 	for name, c := range map[string]struct{ text, want string }{
@@ -66,7 +66,7 @@ func TestAFileThatTheSystemRefusesHasItsTrueCause(t *testing.T) {
 	}
 }
 
-func TestProgramsOfOtherSystemsAreRecognised(t *testing.T) {
+func TestExecutableProblem_OtherPlatform(t *testing.T) {
 	macho := "\xcf\xfa\xed\xfe\x0c\x00\x00\x01" // 64-bit, arm64
 	for head, want := range map[string]string{
 		elfHeader(62, 9):                   "freebsd/amd64",
@@ -86,7 +86,7 @@ func TestProgramsOfOtherSystemsAreRecognised(t *testing.T) {
 	}
 }
 
-func TestTheInterpreterMustBeOnThePathOfTheProcess(t *testing.T) {
+func TestExecutableProblem_InterpreterNotOnPath(t *testing.T) {
 	dir := t.TempDir()
 	script := filepath.Join(dir, "script")
 	if err := os.WriteFile(script, []byte("#!/usr/bin/env -S A=1 myinterpreter -u\n"), 0o700); err != nil {
@@ -104,7 +104,7 @@ func TestTheInterpreterMustBeOnThePathOfTheProcess(t *testing.T) {
 	}
 }
 
-func TestWhatTheSystemLacksIsNotBlamedOnTheFile(t *testing.T) {
+func TestExecutableProblem_IgnoresSystemErrors(t *testing.T) {
 	empty := filepath.Join(t.TempDir(), "empty")
 	if err := os.WriteFile(empty, nil, 0o700); err != nil {
 		t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 )
 
 // A panic prints its cause first, followed by the stacks of all goroutines.
-func TestTheBeginningOfAPanicIsKept(t *testing.T) {
+func TestExit_KeepsPanicHeader(t *testing.T) {
 	text := strings.Repeat("at work\n", 100) + "runtime: may need to increase max user processes (ulimit -u)\nfatal error: newosproc\n" +
 		strings.Repeat("goroutine 7 [running]:\n", 1000) + "the end\n"
 	o := &output{logger: hclog.NewNullLogger()}
@@ -24,7 +24,7 @@ func TestTheBeginningOfAPanicIsKept(t *testing.T) {
 	}
 }
 
-func TestLackOfMemoryIsSeenFromTheExit(t *testing.T) {
+func TestExit_DetectsOOM(t *testing.T) {
 	killed := Exit{Code: -1, Signal: "killed", MaxRSS: 95}
 	for name, tt := range map[string]struct {
 		exit  Exit

@@ -26,7 +26,7 @@ func init() {
 	}
 }
 
-func TestProcess1OfAContainer(t *testing.T) {
+func TestPID1_InContainer(t *testing.T) {
 	inContainer := strings.Fields("unshare --fork --pid --mount-proc --user --map-root-user")
 	if os.Getuid() == 0 {
 		inContainer = inContainer[:4]

@@ -70,7 +70,7 @@ func shortDir(t *testing.T) string {
 	return dir
 }
 
-func TestOutputIsLoggedAndItsLastLinesAreKept(t *testing.T) {
+func TestOutput_LoggedAndTailKept(t *testing.T) {
 	var log bytes.Buffer
 	c := command("prints")
 	c.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Trace, Output: &log, DisableTime: true})
@@ -92,7 +92,7 @@ func TestOutputIsLoggedAndItsLastLinesAreKept(t *testing.T) {
 	}
 }
 
-func TestAProcessReadsWhatItsParentWrites(t *testing.T) {
+func TestProcess_Stdin(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -108,7 +108,7 @@ func TestAProcessReadsWhatItsParentWrites(t *testing.T) {
 	}
 }
 
-func TestStartsBeyondTheLimitOfFilesSayHowToRaiseIt(t *testing.T) {
+func TestStart_FileLimitAdvice(t *testing.T) {
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
 		t.Fatal(err)
@@ -127,7 +127,7 @@ func TestStartsBeyondTheLimitOfFilesSayHowToRaiseIt(t *testing.T) {
 	}
 }
 
-func TestTheSystemKillsAProcessForLackOfMemory(t *testing.T) {
+func TestProcess_OOMKill(t *testing.T) {
 	defer func(before func() []string) { childexit.OOMCounters = before }(childexit.OOMCounters)
 
 	path := filepath.Join(t.TempDir(), "vmstat")
@@ -160,7 +160,7 @@ func TestTheSystemKillsAProcessForLackOfMemory(t *testing.T) {
 	}
 }
 
-func TestTheProcessEndsWithItsLifeline(t *testing.T) {
+func TestProcess_ExitsWithLifeline(t *testing.T) {
 	p := start(t, command("waits"))
 	p.CloseLifeline()
 	p.CloseLifeline()
@@ -170,7 +170,7 @@ func TestTheProcessEndsWithItsLifeline(t *testing.T) {
 	p.Signal(unix.SIGTERM) // no-op after exit
 }
 
-func TestAFrozenProcessIsKilledWithItsChildren(t *testing.T) {
+func TestProcess_FrozenKilledWithChildren(t *testing.T) {
 	for _, withoutTerminal := range []bool{false, true} {
 		c := command("grandchild")
 		c.WithoutTerminal = withoutTerminal
@@ -236,7 +236,7 @@ func script(t *testing.T, path, text string) {
 }
 
 // A user with write access to the directory can swap the file between verification and exec.
-func TestExecutesTheFileWhoseChecksumWasTaken(t *testing.T) {
+func TestStart_RunsChecksummedFile(t *testing.T) {
 	dir := t.TempDir()
 	good, bad := filepath.Join(dir, "good"), filepath.Join(dir, "bad")
 	script(t, good, "the checked file")
@@ -279,7 +279,7 @@ func TestExecutesTheFileWhoseChecksumWasTaken(t *testing.T) {
 	}
 }
 
-func TestAnOpenFileCanBeStartedAgain(t *testing.T) {
+func TestStart_ReusesOpenFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "program")
 	script(t, path, "the open file")
 
@@ -306,7 +306,7 @@ func TestAnOpenFileCanBeStartedAgain(t *testing.T) {
 }
 
 // A concurrently forked child briefly holds our open files, even the close-on-exec ones.
-func TestAFileThatIsBeingWrittenIsExecutedALittleLater(t *testing.T) {
+func TestStart_RetriesBusyExecutable(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "program")
 	script(t, path, "ready")
 
@@ -332,7 +332,7 @@ func TestAFileThatIsBeingWrittenIsExecutedALittleLater(t *testing.T) {
 	}
 }
 
-func TestPrintedLinesAreSeparatedFromLogEntries(t *testing.T) {
+func TestOutput_SeparatedFromLogs(t *testing.T) {
 	var log bytes.Buffer
 	var printed []string
 	c := command("prints")
@@ -348,7 +348,7 @@ func TestPrintedLinesAreSeparatedFromLogEntries(t *testing.T) {
 	}
 }
 
-func TestLongLinesArePrintedInParts(t *testing.T) {
+func TestOutput_SplitsLongLines(t *testing.T) {
 	var printed []string
 	o := &output{logger: hclog.NewNullLogger(), print: func(lines []string) { printed = append(printed, lines...) }}
 	almost := strings.Repeat("a", maxLine-1)
@@ -358,7 +358,7 @@ func TestLongLinesArePrintedInParts(t *testing.T) {
 	}
 }
 
-func TestTextThatLooksLikeALogIsPrintedUnlessTheProcessRunsNoTasks(t *testing.T) {
+func TestOutput_LogLikeText(t *testing.T) {
 	lines := []string{"plain", "[INFO] bracket", `{"@timestamp": "now", "message": "ecs"}`, "panic: only text", "after"}
 	for logsText, want := range map[bool][]string{false: lines, true: lines[:1]} {
 		var log bytes.Buffer
@@ -377,7 +377,7 @@ func TestTextThatLooksLikeALogIsPrintedUnlessTheProcessRunsNoTasks(t *testing.T)
 	}
 }
 
-func TestAwaitOutputReturnsWhenWhatWasPrintedIsHandled(t *testing.T) {
+func TestAwaitOutput_WaitsUntilHandled(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -434,7 +434,7 @@ func TestAwaitOutputReturnsWhenWhatWasPrintedIsHandled(t *testing.T) {
 }
 
 // On a busy machine, the deadline can pass before a process's last lines have been read.
-func TestWhatWasPrintedIsReadAfterTheDeadline(t *testing.T) {
+func TestOutput_DrainedAfterDeadline(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
@@ -468,7 +468,7 @@ func BenchmarkAwaitOutput(b *testing.B) {
 }
 
 // Wrapper scripts locate other programs relative to their own path.
-func TestScriptsKnowTheirPath(t *testing.T) {
+func TestStart_ScriptSeesOwnPath(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "wrapper")
 	if err := os.WriteFile(path, []byte("#!/bin/sh\necho \"$0\"\n"), 0o700); err != nil {
 		t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestARunDirectoryInUseIsNotRemoved(t *testing.T) {
+func TestRunDir_KeptWhileInUse(t *testing.T) {
 	base := shortDir(t)
 	a, err := NewRunDir(base)
 	if err != nil {
@@ -35,7 +35,7 @@ func TestARunDirectoryInUseIsNotRemoved(t *testing.T) {
 	}
 }
 
-func TestARunDirectoryWithALongPathIsRefused(t *testing.T) {
+func TestRunDir_PathTooLong(t *testing.T) {
 	_, err := NewRunDir("/tmp/" + strings.Repeat("x", 60))
 	if err == nil || !strings.Contains(err.Error(), "xxx") ||
 		!regexp.MustCompile(`the limit is 10[37]`).MatchString(err.Error()) {
@@ -55,7 +55,7 @@ func TestARunDirectoryWithALongPathIsRefused(t *testing.T) {
 	}
 }
 
-func TestRunDirectoriesAreInTheUsersRuntimeDirectoryOrInTmp(t *testing.T) {
+func TestRunDir_Location(t *testing.T) {
 	t.Setenv("HOME", "/home/u")
 	t.Setenv("XDG_CACHE_HOME", "")
 	if got := RunDirBases("/run/user/5"); got[0] != "/run/user/5/gdask" || !strings.HasPrefix(got[1], "/tmp/gdask-") {
@@ -74,7 +74,7 @@ func TestRunDirectoriesAreInTheUsersRuntimeDirectoryOrInTmp(t *testing.T) {
 }
 
 // sudo may preserve the invoking user's XDG_RUNTIME_DIR.
-func TestTheRuntimeDirectoryOfAnotherUserIsNotUsed(t *testing.T) {
+func TestRunDir_SkipsOtherUsersDirectory(t *testing.T) {
 	other := "/" // owned by root
 	if os.Getuid() == 0 {
 		other = shortDir(t)
@@ -86,7 +86,7 @@ func TestTheRuntimeDirectoryOfAnotherUserIsNotUsed(t *testing.T) {
 }
 
 // Another user can create a directory with any name in /tmp and later remove it.
-func TestAllProcessesFindTheSameDirectoryWhateverOthersDo(t *testing.T) {
+func TestRunDir_StableUnderInterference(t *testing.T) {
 	temp := shortDir(t)
 	bases := []string{temp + "/a", temp + "/b", temp + "/c"}
 	must(t, os.Mkdir(bases[0], 0o700))

@@ -18,7 +18,7 @@ func nameOf(pc uintptr) string { return runtime.FuncForPC(pc - 1).Name() }
 // waitHere blocks until c is closed.
 func waitHere(c chan struct{}) { <-c }
 
-func TestGoroutinesAreFoundWithTheirLabels(t *testing.T) {
+func TestGoroutines_Labels(t *testing.T) {
 	end := make(chan struct{})
 	defer close(end)
 
@@ -52,7 +52,7 @@ func TestGoroutinesAreFoundWithTheirLabels(t *testing.T) {
 	}
 }
 
-func TestSamplesAreChosenByTimeAndGroup(t *testing.T) {
+func TestSamples_FilterByTimeAndGroup(t *testing.T) {
 	calls := map[uintptr][]profile.Call{
 		1: {{Function: "x/main.init.func2", Line: 3}, {Function: "x/main.(*T).outer", File: "main.go", Line: 9}},
 		2: {{Function: "x/main.(*T).outer", File: "main.go", Line: 12}},

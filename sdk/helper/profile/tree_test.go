@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestAPartOfAProfileGetsTheNameOfItsKind(t *testing.T) {
+func TestTree_SubtreeNamedByPrefix(t *testing.T) {
 	stack := func(names ...string) (calls []Call) {
 		for _, n := range names {
 			calls = append(calls, Call{Function: "x." + n, File: n})

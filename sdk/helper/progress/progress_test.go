@@ -9,13 +9,13 @@ import (
 
 var kinds = []Kind{{"parse", 10, 10, 2}, {"add", 1000, 450, 0}, {"a-function-with-a-very-long-name", 3, 0, 0}}
 
-func TestBarsEscapeNames(t *testing.T) {
+func TestBars_EscapeNames(t *testing.T) {
 	if lines := Bars([]Kind{{Name: "a\n\x1b[2J", Total: 1}}, 0, 80, 24); !strings.HasPrefix(lines[0], `a\n\x1b[2J [`) {
 		t.Errorf("%q", lines)
 	}
 }
 
-func TestBarsFitTheTerminal(t *testing.T) {
+func TestBars_FitTerminal(t *testing.T) {
 	for _, c := range []struct {
 		width, height int
 		want          string
@@ -90,7 +90,7 @@ func screen(t *testing.T, output string) string {
 	return strings.Join(lines, "\n")
 }
 
-func TestBarsChangeInPlace(t *testing.T) {
+func TestBars_RedrawInPlace(t *testing.T) {
 	var out bytes.Buffer
 	start := time.Unix(0, 0)
 	d := New(&out, start)
@@ -118,7 +118,7 @@ add [#######################]  10/10  3s
 	}
 }
 
-func TestLinesAreRare(t *testing.T) {
+func TestLines_Throttled(t *testing.T) {
 	var out bytes.Buffer
 	start := time.Unix(0, 0)
 	d := New(&out, start)

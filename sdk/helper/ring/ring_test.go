@@ -15,7 +15,7 @@ func filled(size, n int) *ring.Ring[int] {
 	return &r
 }
 
-func TestRingHoldsTheNewestValues(t *testing.T) {
+func TestRing_KeepsNewest(t *testing.T) {
 	for _, c := range []struct {
 		size, added int
 		want        []int
@@ -35,7 +35,7 @@ func TestRingHoldsTheNewestValues(t *testing.T) {
 	}
 }
 
-func TestLargeRingKeepsItsOrderWhileItGrows(t *testing.T) {
+func TestRing_GrowthKeepsOrder(t *testing.T) {
 	const size = 5000
 	r := filled(size, size+7)
 	for i, v := range r.Since(0) {
@@ -49,7 +49,7 @@ func TestLargeRingKeepsItsOrderWhileItGrows(t *testing.T) {
 	}
 }
 
-func TestSinceReturnsWhatWasAddedLater(t *testing.T) {
+func TestRing_Since(t *testing.T) {
 	r := filled(4, 10)
 	for n, want := range map[uint64][]int{0: {6, 7, 8, 9}, 6: {6, 7, 8, 9}, 8: {8, 9}, 10: nil, 99: nil} {
 		if got := r.Since(n); !slices.Equal(got, want) {
@@ -58,7 +58,7 @@ func TestSinceReturnsWhatWasAddedLater(t *testing.T) {
 	}
 }
 
-func TestNewestReturnsAtMostWhatIsAskedFor(t *testing.T) {
+func TestRing_NewestLimit(t *testing.T) {
 	r := filled(4, 6)
 	if got := r.Newest(2); !slices.Equal(got, []int{5, 4}) {
 		t.Error(got)
@@ -68,7 +68,7 @@ func TestNewestReturnsAtMostWhatIsAskedFor(t *testing.T) {
 	}
 }
 
-func TestFullRingAllocatesNothing(t *testing.T) {
+func TestRing_NoAllocsWhenFull(t *testing.T) {
 	r := filled(8, 8)
 	if n := testing.AllocsPerRun(100, func() { r.Add(1) }); n != 0 {
 		t.Errorf("%v allocations to add a value", n)

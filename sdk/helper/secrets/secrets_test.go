@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestHideRedactsByName(t *testing.T) {
+func TestHide_ByName(t *testing.T) {
 	in := map[string]any{
 		"user":    "u",
 		"API_KEY": "k",
@@ -27,7 +27,7 @@ func TestHideRedactsByName(t *testing.T) {
 	}
 }
 
-func TestSecretsInsideOfTextsAreRedacted(t *testing.T) {
+func TestRedact_EmbeddedSecrets(t *testing.T) {
 	const r = Redacted
 	for in, want := range map[string]string{
 		"redis://user:hush@host:6379/0":             "redis://user:" + r + "@host:6379/0",
@@ -56,7 +56,7 @@ func TestSecretsInsideOfTextsAreRedacted(t *testing.T) {
 	}
 }
 
-func TestKeysBelowTLSAreSecret(t *testing.T) {
+func TestHide_TLSKeys(t *testing.T) {
 	in := map[string]any{
 		"tls":            map[string]any{"ca-file": "ca.pem", "scheduler": map[string]any{"key": "k", "cert": "c"}},
 		"args":           []string{"--password", "hush", "--key", "v"},

@@ -15,7 +15,7 @@ import (
 
 // A worker's memory monitor would kill it if a value were counted twice during a move,
 // even briefly.
-func TestAMovingValueCountsOnce(t *testing.T) {
+func TestMove_CountsOnce(t *testing.T) {
 	giveAllBack(t)
 	const size = 64 << 20
 	others := ofAnotherProcess(t, size)

@@ -40,7 +40,7 @@ func useDisk(t *testing.T) (used *atomic.Int64) {
 	return used
 }
 
-func TestWithoutRoomAReceivedValueIsOnDisk(t *testing.T) {
+func TestReceive_OnDiskWhenMemoryLow(t *testing.T) {
 	used := useDisk(t)
 	allowNoMore(t)
 
@@ -67,7 +67,7 @@ func TestWithoutRoomAReceivedValueIsOnDisk(t *testing.T) {
 	collect(t, "the disk is free again", func() bool { return used.Load() == 0 })
 }
 
-func TestWithRoomAReceivedValueIsInMemory(t *testing.T) {
+func TestReceive_InMemory(t *testing.T) {
 	used := useDisk(t)
 	if _, err := AllocateAnywhere(8 << 20); err != nil || used.Load() != 0 {
 		t.Errorf("%d bytes on disk, %v", used.Load(), err)
@@ -75,7 +75,7 @@ func TestWithRoomAReceivedValueIsInMemory(t *testing.T) {
 }
 
 // A task may produce a value of the same size while the received one is still being read.
-func TestAReceivedValueLeavesRoomForAnotherOne(t *testing.T) {
+func TestReceive_LeavesHeadroom(t *testing.T) {
 	const size = 128 << 20
 	giveAllBack(t)
 	FreeOSMemory()
@@ -98,7 +98,7 @@ func TestAReceivedValueLeavesRoomForAnotherOne(t *testing.T) {
 	giveAllBack(t)
 }
 
-func TestAValueWithoutAnyRoomIsRefused(t *testing.T) {
+func TestReceive_NoSpace(t *testing.T) {
 	full := errors.New("the disk is full")
 	UseDisk(&Disk{Reserve: func(int64) (string, error) { return "", full }})
 	defer UseDisk(nil)
@@ -114,7 +114,7 @@ func TestAValueWithoutAnyRoomIsRefused(t *testing.T) {
 }
 
 // Encoding a large list briefly holds both the list and an encoding of the same size.
-func TestWithoutRoomABufferGrowsOnDisk(t *testing.T) {
+func TestBuffer_GrowsOnDisk(t *testing.T) {
 	used := useDisk(t)
 	allowNoMore(t)
 
@@ -134,7 +134,7 @@ func TestWithoutRoomABufferGrowsOnDisk(t *testing.T) {
 }
 
 // Mapping other processes' memory must not use up this process's own limit.
-func TestMemoryOfOthersLeavesRoom(t *testing.T) {
+func TestHasRoom_IgnoresForeignMappings(t *testing.T) {
 	FreeOSMemory()
 	runtime.GC()
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(256 << 20))

@@ -35,7 +35,7 @@ func mapPath(t *testing.T, path string) ([]byte, error) {
 }
 
 // File-backed pages are not charged to any process, since the kernel can evict them.
-func TestFilesOnDiskAreShared(t *testing.T) {
+func TestFiles_Shared(t *testing.T) {
 	want := pattern(32<<20 + 17)
 	path := writeFile(t, want)
 	before := CountedElsewhere(os.Getpid())
@@ -59,7 +59,7 @@ func TestFilesOnDiskAreShared(t *testing.T) {
 	runtime.KeepAlive(mapped)
 }
 
-func TestFilesThatCanBeWrittenAreRefused(t *testing.T) {
+func TestFiles_RejectWritable(t *testing.T) {
 	path := writeFile(t, pattern(1<<20))
 	if err := os.Chmod(path, 0o600); err != nil {
 		t.Fatal(err)
@@ -70,7 +70,7 @@ func TestFilesThatCanBeWrittenAreRefused(t *testing.T) {
 }
 
 // Truncating the file simulates a disk error.
-func TestReadErrorsDoNotEndTheProcess(t *testing.T) {
+func TestFiles_ReadErrorsDoNotCrash(t *testing.T) {
 	path := writeFile(t, pattern(1<<20))
 	mapped, err := mapPath(t, path)
 	if err == nil {

@@ -40,7 +40,7 @@ func (zeros) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestFillReadsIntoAnyMemory(t *testing.T) {
+func TestFill_AnyMemory(t *testing.T) {
 	want := pattern(5<<20 + 17)
 	used := newMemory(t, len(want))
 
@@ -66,7 +66,7 @@ func TestFillReadsIntoAnyMemory(t *testing.T) {
 
 // Faulting in a page is slower than writing it, but every page must still count toward
 // the process's memory limit.
-func TestFillTakesFewPageFaultsAndItsMemoryCounts(t *testing.T) {
+func TestFill_PageFaultsAndAccounting(t *testing.T) {
 	runtime.LockOSThread() // count only this thread's faults, not the GC's
 	defer runtime.UnlockOSThread()
 

@@ -68,7 +68,7 @@ func peak(t *testing.T, f func()) int64 {
 	return read("VmHWM") - before
 }
 
-func TestWithoutRoomForACopyTheValueMoves(t *testing.T) {
+func TestMove_WhenCopyDoesNotFit(t *testing.T) {
 	const size = 100<<20 + 17
 	whole := pattern(size)
 	old := whole[5:]
@@ -126,7 +126,7 @@ func ofAnotherProcess(t *testing.T, size int) []byte {
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
 // Tasks may read a value while it is being moved.
-func TestAMovingValueCanBeRead(t *testing.T) {
+func TestMove_ConcurrentRead(t *testing.T) {
 	const size = 40 << 20
 	b := pattern(size)
 	want := checksum(b)
@@ -162,7 +162,7 @@ func TestAMovingValueCanBeRead(t *testing.T) {
 }
 
 // The pages of a moved value return to the Go heap once they are unreachable.
-func TestTheMemoryOfAMovedValueIsGivenBack(t *testing.T) {
+func TestMove_ReleasesMemory(t *testing.T) {
 	allowNoMore(t)
 	before := segments()
 
@@ -189,7 +189,7 @@ func TestTheMemoryOfAMovedValueIsGivenBack(t *testing.T) {
 var ofTheProgram [1 << 20]byte
 
 // Only memory on the Go heap can be replaced.
-func TestOtherMemoryDoesNotMove(t *testing.T) {
+func TestMove_SkipsOtherMemory(t *testing.T) {
 	allowNoMore(t)
 	if _, err := Copy(ofTheProgram[:]); !errors.Is(err, ErrUnsupported) {
 		t.Errorf("got %v", err)

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestOwnedMemoryIsFreedByItsLastOwner(t *testing.T) {
+func TestOwn_LastOwnerFrees(t *testing.T) {
 	giveAllBack(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 
@@ -43,7 +43,7 @@ func TestOwnedMemoryIsFreedByItsLastOwner(t *testing.T) {
 	})
 }
 
-func TestMappedFilesDoNotCountTowardTheLimit(t *testing.T) {
+func TestLimit_ExcludesMappedFiles(t *testing.T) {
 	giveAllBack(t)
 	FreeOSMemory() // a finalizer may have cached pages since
 	defer func() {
@@ -67,7 +67,7 @@ func TestMappedFilesDoNotCountTowardTheLimit(t *testing.T) {
 	runtime.KeepAlive(mapped)
 }
 
-func TestLedgerAgreesWithTheMappings(t *testing.T) {
+func TestLedger_MatchesMappings(t *testing.T) {
 	giveAllBack(t)
 	own, err := Copy(pattern(1 << 20))
 	if err != nil {

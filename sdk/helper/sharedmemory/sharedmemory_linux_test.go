@@ -62,7 +62,7 @@ func share(t *testing.T, b []byte) []byte {
 }
 
 // Reused memory must trigger garbage collections even though the runtime did not allocate it.
-func TestMemoryThatIsUsedAgainLeadsToCollections(t *testing.T) {
+func TestReuse_TriggersGC(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // disable automatic collections
 
 	const size, times = 16 << 20, 200
@@ -101,7 +101,7 @@ func writeFails(b []byte) (failed bool) {
 	return false
 }
 
-func TestReadersHaveTheSamePagesAndCannotWrite(t *testing.T) {
+func TestReaders_ShareReadOnlyPages(t *testing.T) {
 	want := pattern(3<<20 + 17)
 	made, err := Allocate(len(want))
 	if err != nil {
@@ -133,7 +133,7 @@ func TestReadersHaveTheSamePagesAndCannotWrite(t *testing.T) {
 	}
 }
 
-func TestMemoryIsUsedAgainWhenNobodyReadsIt(t *testing.T) {
+func TestReuse_AfterLastReader(t *testing.T) {
 	collect(t, "memory of other tests is free", func() bool { return segmentsInUse() == 0 })
 	const size = 5 << 20
 
@@ -190,7 +190,7 @@ func TestMemoryIsUsedAgainWhenNobodyReadsIt(t *testing.T) {
 	runtime.KeepAlive(b)
 }
 
-func TestUnusedMemoryIsGivenBack(t *testing.T) {
+func TestRelease_Unused(t *testing.T) {
 	for range 3 {
 		b, err := Copy(pattern(1 << 20))
 		if err != nil {
@@ -213,7 +213,7 @@ func TestUnusedMemoryIsGivenBack(t *testing.T) {
 }
 
 // Unused memory counts as used until it is released.
-func TestFreedMemoryIsGivenBackAtOnce(t *testing.T) {
+func TestRelease_ImmediatelyOnFree(t *testing.T) {
 	FreeOSMemory() // clean up after other tests
 
 	for range 20 {
@@ -235,7 +235,7 @@ func TestFreedMemoryIsGivenBackAtOnce(t *testing.T) {
 	}
 }
 
-func TestUnusedMemoryIsGivenBackWithoutACollection(t *testing.T) {
+func TestRelease_WithoutGC(t *testing.T) {
 	func() {
 		b, err := Allocate(1 << 20)
 		if err != nil {
@@ -270,7 +270,7 @@ func segments() int {
 
 // Memory freed by one collection must not count until the next, or the worker would pause
 // unnecessarily.
-func TestMemoryIsNotKeptWhileItIsScarce(t *testing.T) {
+func TestRelease_UnderMemoryPressure(t *testing.T) {
 	b, err := Allocate(1 << 20)
 	if err != nil {
 		t.Fatal(err)
@@ -298,7 +298,7 @@ func TestMemoryIsNotKeptWhileItIsScarce(t *testing.T) {
 	})
 }
 
-func TestHostileFilesAreRefused(t *testing.T) {
+func TestFiles_RejectHostile(t *testing.T) {
 	sealed := func(size int64) func() (int, error) {
 		return func() (int, error) {
 			file, err := unix.MemfdCreate("x", unix.MFD_ALLOW_SEALING)
@@ -332,7 +332,7 @@ func TestHostileFilesAreRefused(t *testing.T) {
 }
 
 // A killed reader must not prevent the owner from reusing the memory.
-func TestAKilledReaderReleasesTheMemory(t *testing.T) {
+func TestRelease_KilledReader(t *testing.T) {
 	if os.Getenv("SHAREDMEMORY_READER") != "" {
 		if _, err := Map(3); err != nil {
 			t.Fatal(err)

@@ -16,7 +16,7 @@ import (
 // offEnv makes a test subprocess exercise the package with shared memory disabled.
 const offEnv = "TEST_SHARED_MEMORY_IS_OFF"
 
-func TestSharedMemoryCanBeSwitchedOff(t *testing.T) {
+func TestSharedMemory_Disabled(t *testing.T) {
 	if by := os.Getenv(offEnv); by != "" {
 		if by == "function" {
 			SwitchOff()
@@ -77,7 +77,7 @@ func useWithoutSharing(t *testing.T) {
 	runtime.KeepAlive([][]byte{b, c})
 }
 
-func TestAKernelWithoutTheSealsIsRecognized(t *testing.T) {
+func TestSharedMemory_KernelWithoutSeals(t *testing.T) {
 	const unknownSeal = 1 << 30
 	if canSeal(seals | unknownSeal) {
 		t.Error("a seal that no kernel has was accepted")
@@ -87,7 +87,7 @@ func TestAKernelWithoutTheSealsIsRecognized(t *testing.T) {
 	}
 }
 
-func TestSegmentsAreWholePages(t *testing.T) {
+func TestSegments_WholePages(t *testing.T) {
 	for _, page := range []int{4 << 10, 16 << 10, 64 << 10} {
 		for n := 1; n < 64<<20; n += 1 + n/7 {
 			if size := wholePages(n, page); size < n || size%page != 0 || size > max(smallest, n+max(page, n/4)) {
@@ -98,7 +98,7 @@ func TestSegmentsAreWholePages(t *testing.T) {
 }
 
 // With large pages, a segment starts partway into the Go allocation.
-func TestMemoryWithLargePagesIsFreed(t *testing.T) {
+func TestRelease_HugePages(t *testing.T) {
 	const page = 64 << 10
 	freed := make(chan int)
 	for range 20 {

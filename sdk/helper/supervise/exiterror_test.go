@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-func TestExitErrorText(t *testing.T) {
+func TestExitError_Message(t *testing.T) {
 	lines := make([]string, 10)
 	for i := range lines {
 		lines[i] = fmt.Sprint("line ", i)
@@ -54,7 +54,7 @@ func TestExitErrorText(t *testing.T) {
 
 // The supervisor kills the process after its work fails, and must not report that as the
 // cause. If the process dies on its own, the report includes its exit status.
-func TestTheReportOfFailedWorkHasItsError(t *testing.T) {
+func TestExitReport_WorkError(t *testing.T) {
 	for _, dies := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newFakeLauncher()
@@ -94,7 +94,7 @@ func TestTheReportOfFailedWorkHasItsError(t *testing.T) {
 	}
 }
 
-func TestAnExitReportHasAllDetails(t *testing.T) {
+func TestExitReport_AllFields(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		n.setup = func(_ int, f *fakeProcess) { f.stderr = []string{"last"} }

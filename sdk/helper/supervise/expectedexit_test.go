@@ -9,7 +9,7 @@ import (
 )
 
 // This also applies to a frozen process that has to be killed.
-func TestExpectedExitsAreReportedFirst(t *testing.T) {
+func TestExpectedExit_ReportedFirst(t *testing.T) {
 	for name, c := range map[string]struct {
 		hangs bool
 		end   func(t *testing.T, s *Supervisor, f *fakeProcess)
@@ -95,7 +95,7 @@ func isClosed(ch <-chan struct{}) bool {
 }
 
 // Slurm sends SIGTERM to every process in a job, including both the worker and its supervisor.
-func TestAProcessThatIsEndedWithItsSupervisorIsNotStartedAgain(t *testing.T) {
+func TestExpectedExit_StoppedWithSupervisor(t *testing.T) {
 	for _, signal := range []string{"", "terminated"} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newFakeLauncher()

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-func TestAFrozenProcessIsReplaced(t *testing.T) {
+func TestFrozen_Replaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		s := n.start(t, n.settings())
@@ -42,7 +42,7 @@ func TestAFrozenProcessIsReplaced(t *testing.T) {
 
 // A process that keeps resuming is not frozen, no matter how often it is suspended and
 // even if every check finds it suspended.
-func TestAProcessThatGoesOnIsNotFrozen(t *testing.T) {
+func TestFrozen_IgnoresResumedProcess(t *testing.T) {
 	for _, pause := range []time.Duration{0, time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newFakeLauncher()
@@ -63,7 +63,7 @@ func TestAProcessThatGoesOnIsNotFrozen(t *testing.T) {
 
 // The supervisor's clock jumps if it is suspended along with its process, for example by
 // Ctrl-Z or a paused container.
-func TestTimeWithoutLooksDoesNotCount(t *testing.T) {
+func TestFrozen_ExcludesSupervisorSuspension(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeProcess(1)
 		f.stop()
@@ -85,7 +85,7 @@ func TestTimeWithoutLooksDoesNotCount(t *testing.T) {
 	})
 }
 
-func TestWaitFrozenEndsWithTheProcessAndTheContext(t *testing.T) {
+func TestWaitFrozen_ExitOrContextDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		sys := system{stopOf: func(int) (uint64, bool) { return 1, true }}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

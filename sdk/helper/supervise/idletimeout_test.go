@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestOnlyAProcessThatDoesNothingIsIdle(t *testing.T) {
+func TestIdleTimeout_OnlyWithoutActivity(t *testing.T) {
 	const timeout = 20 * time.Second
 	for name, c := range map[string]struct {
 		work func(seconds int) work // cumulative usage at the given time
@@ -69,7 +69,7 @@ func threads(idsAndSeconds ...any) map[string]time.Duration {
 	return m
 }
 
-func TestTheErrorSaysThatTheProcessIsStopped(t *testing.T) {
+func TestIdleTimeout_ReportsStoppedProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := system{stopOf: func(int) (uint64, bool) { return 1, true }, workOf: func(int) work { return work{} }}
 		ctx, cancel := s.withIdleTimeout(t.Context(), time.Minute, func() int { return 7 }, nil)
@@ -81,7 +81,7 @@ func TestTheErrorSaysThatTheProcessIsStopped(t *testing.T) {
 	})
 }
 
-func TestAProcessMayWaitForOthers(t *testing.T) {
+func TestIdleTimeout_AllowsWaitingForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := system{stopOf: func(int) (uint64, bool) { return 0, false }, workOf: func(int) work { return work{} }}
 		asked := 0

@@ -30,7 +30,7 @@ func exceedMemory(insist bool) func(context.Context, int, func(bool)) {
 	}
 }
 
-func TestAProcessOverItsMemoryLimitIsEndedAndThenKilled(t *testing.T) {
+func TestMemory_TerminatesThenKills(t *testing.T) {
 	ignores := func(f *fakeProcess) { f.signal = ignoreSignals }
 	tests := []struct {
 		name   string
@@ -77,7 +77,7 @@ func TestAProcessOverItsMemoryLimitIsEndedAndThenKilled(t *testing.T) {
 }
 
 // The worker tells the scheduler that it is closing, which must not look like an expected exit.
-func TestExceededMemoryIsReportedBeforeTheExit(t *testing.T) {
+func TestMemory_ReportedBeforeExit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		var before []*ExitError
@@ -102,7 +102,7 @@ func TestExceededMemoryIsReportedBeforeTheExit(t *testing.T) {
 	})
 }
 
-func TestTheMemoryWatcherCanKillAtOnce(t *testing.T) {
+func TestMemory_ImmediateKill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		set := n.settings()
@@ -124,7 +124,7 @@ func TestTheMemoryWatcherCanKillAtOnce(t *testing.T) {
 }
 
 // The watcher keeps reporting until its context is done, even after the process has exited.
-func TestMemoryReportsAboutTheLastProcessAreDropped(t *testing.T) {
+func TestMemory_DropsStaleReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		set := n.settings()
@@ -149,7 +149,7 @@ func TestMemoryReportsAboutTheLastProcessAreDropped(t *testing.T) {
 	})
 }
 
-func TestStopIgnoresMemoryReports(t *testing.T) {
+func TestStop_IgnoresMemoryReports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		n.setup = func(_ int, f *fakeProcess) { f.shutdown, f.signal = waitForever, ignoreSignals }
@@ -172,7 +172,7 @@ func TestStopIgnoresMemoryReports(t *testing.T) {
 	})
 }
 
-func TestOutOfMemoryIsRecognized(t *testing.T) {
+func TestMemory_DetectsOOM(t *testing.T) {
 	kill := func(f *fakeProcess) { f.exitWith(-1, syscall.SIGKILL.String()) }
 	for _, tt := range []struct {
 		name  string

@@ -13,7 +13,7 @@ type step struct {
 	delay   time.Duration
 }
 
-func TestPolicyDecidesOnRestartsAndDelays(t *testing.T) {
+func TestPolicy_RestartsAndDelays(t *testing.T) {
 	const ms = time.Millisecond
 	crash := pastExit{uptime: time.Second}
 	early := pastExit{beforeReady: true}
@@ -77,7 +77,7 @@ func TestPolicyDecidesOnRestartsAndDelays(t *testing.T) {
 	}
 }
 
-func TestPolicyDefaults(t *testing.T) {
+func TestPolicy_Defaults(t *testing.T) {
 	want := Policy{OnFailure, 5, time.Minute, 200 * time.Millisecond, 30 * time.Second, time.Minute}
 	if got := (Policy{}).withDefaults(); got != want {
 		t.Errorf("got %+v, want %+v", got, want)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestWorkOfARealProcess(t *testing.T) {
+func TestProcessWork_RealProcess(t *testing.T) {
 	for script, busy := range map[string]bool{
 		"while :; do :; done":         true,
 		"sh -c 'while :; do :; done'": true, // the shell may run this in a child

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-func TestFirstStartIsNotRetried(t *testing.T) {
+func TestStart_NotRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		n.failStart = func(int) error { return errTest }
@@ -26,7 +26,7 @@ func TestFirstStartIsNotRetried(t *testing.T) {
 	})
 }
 
-func TestRestartsWithBackOff(t *testing.T) {
+func TestRestart_Backoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		s := n.start(t, n.settings())
@@ -68,7 +68,7 @@ func TestRestartsWithBackOff(t *testing.T) {
 	})
 }
 
-func TestGivesUpAfterTooManyExits(t *testing.T) {
+func TestRestart_TooManyExits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		n.setup = func(_ int, f *fakeProcess) { f.exitWith(3, "") }
@@ -102,7 +102,7 @@ func TestGivesUpAfterTooManyExits(t *testing.T) {
 }
 
 // A process that dies on its own during startup counts only once.
-func TestFailedStartsCountTwice(t *testing.T) {
+func TestRestart_FailedStartsCountTwice(t *testing.T) {
 	refused := &process.StartError{
 		Name:   `plugin "mycustom"`,
 		Reason: process.ReasonConfig,
@@ -165,7 +165,7 @@ func TestFailedStartsCountTwice(t *testing.T) {
 	}
 }
 
-func TestHealthyUptimeResetsTheDelay(t *testing.T) {
+func TestRestart_UptimeResetsDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		s := n.start(t, n.settings())
@@ -183,7 +183,7 @@ func TestHealthyUptimeResetsTheDelay(t *testing.T) {
 	})
 }
 
-func TestWorkThatEndedCleanlyIsOnlyRestartedWithAlways(t *testing.T) {
+func TestRestart_CleanExitOnlyWithAlways(t *testing.T) {
 	for _, tt := range []struct {
 		mode     string
 		restarts int
@@ -219,7 +219,7 @@ func TestWorkThatEndedCleanlyIsOnlyRestartedWithAlways(t *testing.T) {
 	}
 }
 
-func TestExitCodeZeroBeforeTheWorkEndedIsAFailure(t *testing.T) {
+func TestRestart_EarlyExitZeroIsFailure(t *testing.T) {
 	for _, work := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newFakeLauncher()
@@ -242,7 +242,7 @@ func TestExitCodeZeroBeforeTheWorkEndedIsAFailure(t *testing.T) {
 	}
 }
 
-func TestPolicyNeverReportsTheExitAndEnds(t *testing.T) {
+func TestRestart_PolicyNever(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		n.setup = func(_ int, f *fakeProcess) { f.exitWith(-1, "killed") }
@@ -263,7 +263,7 @@ func TestPolicyNeverReportsTheExitAndEnds(t *testing.T) {
 	})
 }
 
-func TestContextBoundsTheStartOnly(t *testing.T) {
+func TestStart_ContextBoundsOnlyStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		ctx, cancel := context.WithCancel(t.Context())
@@ -283,7 +283,7 @@ func TestContextBoundsTheStartOnly(t *testing.T) {
 	})
 }
 
-func TestAPermanentErrorEndsTheRestarts(t *testing.T) {
+func TestRestart_PermanentError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		n.setup = func(_ int, f *fakeProcess) { f.exitWith(1, "") }

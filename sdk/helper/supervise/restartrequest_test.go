@@ -17,7 +17,7 @@ func timeout(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-func TestRequestedRestartsDoNotCountAgainstTheLimit(t *testing.T) {
+func TestRestartRequest_ExemptFromLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		set := n.settings()
@@ -52,7 +52,7 @@ func TestRequestedRestartsDoNotCountAgainstTheLimit(t *testing.T) {
 	})
 }
 
-func TestKillEndsAFrozenProcessInTime(t *testing.T) {
+func TestKill_FrozenProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		n.setup = func(i int, f *fakeProcess) {
@@ -78,7 +78,7 @@ func TestKillEndsAFrozenProcessInTime(t *testing.T) {
 	})
 }
 
-func TestKillEndsTheDelayBeforeARestart(t *testing.T) {
+func TestKill_InterruptsBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		set := n.settings()
@@ -97,7 +97,7 @@ func TestKillEndsTheDelayBeforeARestart(t *testing.T) {
 	})
 }
 
-func TestRestartThatFailsFollowsThePolicy(t *testing.T) {
+func TestRestartRequest_FailureFollowsPolicy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		n.failStart = func(i int) error {
@@ -116,7 +116,7 @@ func TestRestartThatFailsFollowsThePolicy(t *testing.T) {
 	})
 }
 
-func TestAnExpectedExitIsNotRestarted(t *testing.T) {
+func TestExpectedExit_NotRestarted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		s := n.start(t, n.settings())
@@ -132,7 +132,7 @@ func TestAnExpectedExitIsNotRestarted(t *testing.T) {
 }
 
 // This matches the behavior of Dask's nanny.
-func TestExitCodeZeroIsRestarted(t *testing.T) {
+func TestRestart_ExitZero(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		s := n.start(t, n.settings())

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestEachStepToEndAProcessFollowsOnlyWhenNecessary(t *testing.T) {
+func TestStop_EscalatesOnlyIfNeeded(t *testing.T) {
 	const reason = "shutdown within 7.5s: scaled down"
 	tests := []struct {
 		name  string
@@ -66,7 +66,7 @@ func TestEachStepToEndAProcessFollowsOnlyWhenNecessary(t *testing.T) {
 	}
 }
 
-func TestStopWithoutDeadline(t *testing.T) {
+func TestStop_WithoutDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		n.setup = func(_ int, f *fakeProcess) { hang(f) }
@@ -84,7 +84,7 @@ func TestStopWithoutDeadline(t *testing.T) {
 }
 
 // The process is killed when the context expires or is cancelled.
-func TestStopKillsAProcessThatHangsInTime(t *testing.T) {
+func TestStop_KillsHungProcess(t *testing.T) {
 	for _, cut := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newFakeLauncher()
@@ -119,7 +119,7 @@ type unreapable struct {
 
 func (u unreapable) Close() { <-u.release }
 
-func TestStopReturnsWhenAKilledProcessDoesNotEnd(t *testing.T) {
+func TestStop_UnkillableProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := unreapable{newFakeProcess(1), make(chan struct{})}
 		hang(u.fakeProcess)
@@ -149,7 +149,7 @@ func TestStopReturnsWhenAKilledProcessDoesNotEnd(t *testing.T) {
 	})
 }
 
-func TestConcurrentStopsEndTheProcessOnce(t *testing.T) {
+func TestStop_Concurrent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		s := n.start(t, n.settings())
@@ -179,7 +179,7 @@ func TestConcurrentStopsEndTheProcessOnce(t *testing.T) {
 	})
 }
 
-func TestStopEndsTheDelayBeforeARestart(t *testing.T) {
+func TestStop_InterruptsBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newFakeLauncher()
 		set := n.settings()
@@ -205,7 +205,7 @@ func TestStopEndsTheDelayBeforeARestart(t *testing.T) {
 }
 
 // If the process starts anyway, it is stopped normally.
-func TestStopCancelsARestart(t *testing.T) {
+func TestStop_CancelsRestart(t *testing.T) {
 	for _, late := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newFakeLauncher()

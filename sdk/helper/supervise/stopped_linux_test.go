@@ -21,7 +21,7 @@ func awaitStop(t *testing.T, pid int, last uint64) uint64 {
 	return 0
 }
 
-func TestStopOfARealProcess(t *testing.T) {
+func TestStopped_RealProcess(t *testing.T) {
 	child := exec.Command("sleep", "1000")
 	if err := child.Start(); err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-func TestCommandsAreNotPartOfTheirWorker(t *testing.T) {
+func TestCommands_ExcludedFromWorker(t *testing.T) {
 	for name, c := range map[string]struct {
 		variable          string
 		ownGroup, counted bool

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestDescendantsAreFound(t *testing.T) {
+func TestDescendants_RealProcesses(t *testing.T) {
 	child := exec.Command("cat")
 	in, err := child.StdinPipe()
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 )
 
 // Go frees pages with MADV_FREE_REUSABLE, which does not lower the resident set size.
-func TestFreedMemoryIsNotCounted(t *testing.T) {
+func TestMemory_ExcludesFreed(t *testing.T) {
 	const size = 256 << 20
 	block := make([]byte, size)
 	for i := 0; i < size; i += 4096 {
@@ -27,7 +27,7 @@ func TestFreedMemoryIsNotCounted(t *testing.T) {
 	}
 }
 
-func TestRunnableTimeIsCounted(t *testing.T) {
+func TestRunnableTime_Counted(t *testing.T) {
 	if a, err := ActivityOf(os.Getpid()); err != nil || a.Runnable <= 0 || a.Runnable < a.CPU/2 {
 		t.Errorf("%+v, %v", a, err)
 	}

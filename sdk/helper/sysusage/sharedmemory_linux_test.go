@@ -14,7 +14,7 @@ import (
 )
 
 // Shared memory is counted once, for the process that created it, and not for its readers.
-func TestSharedMemoryCountsForItsOwner(t *testing.T) {
+func TestMemory_SharedCountsForOwner(t *testing.T) {
 	const size = 256 << 20
 	if os.Getenv("MEMORYWATCH_READER") != "" {
 		b, err := sharedmemory.Map(3)

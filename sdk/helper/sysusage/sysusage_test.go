@@ -12,7 +12,7 @@ import (
 )
 
 // Memory returns the memory of a live process, and an error for any other.
-func TestMemoryIsWhatTheProcessHasTouched(t *testing.T) {
+func TestMemory_CountsTouchedPages(t *testing.T) {
 	before, err := Memory(os.Getpid())
 	if err != nil || before <= 0 {
 		t.Fatalf("%d bytes, %v", before, err)
@@ -39,7 +39,7 @@ func TestMemoryIsWhatTheProcessHasTouched(t *testing.T) {
 }
 
 // getrusage reports the same time in microseconds, so a wrong unit shows.
-func TestCPUTimeAgreesWithGetrusage(t *testing.T) {
+func TestCPUTime_MatchesGetrusage(t *testing.T) {
 	used := func() time.Duration {
 		var r unix.Rusage
 		if err := unix.Getrusage(unix.RUSAGE_SELF, &r); err != nil {
@@ -62,7 +62,7 @@ func TestCPUTimeAgreesWithGetrusage(t *testing.T) {
 	}
 }
 
-func TestMeasurementsNeedNoOtherPrograms(t *testing.T) {
+func TestMeasure_NoExternalPrograms(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	if n, err := HostMemory(); err != nil || n < 64<<20 {
 		t.Errorf("the host has %d bytes: %v", n, err)

@@ -19,7 +19,7 @@ func encode(t *testing.T, v any) []byte {
 	return b
 }
 
-func TestRusageIsDecoded(t *testing.T) {
+func TestXNU_DecodesRusage(t *testing.T) {
 	type v4 struct {
 		UUID                                                                        [16]byte
 		User, System, IdleWakeups, InterruptWakeups, Pageins                        uint64
@@ -61,7 +61,7 @@ func TestRusageIsDecoded(t *testing.T) {
 	}
 }
 
-func TestInterfacesAreSummed(t *testing.T) {
+func TestXNU_SumsInterfaces(t *testing.T) {
 	type ifmibdata struct {
 		Name                                                       [16]byte
 		Listeners, Flags, Queued, MaxQueued, Drops                 uint32
@@ -83,7 +83,7 @@ func TestInterfacesAreSummed(t *testing.T) {
 	}
 }
 
-func TestDescendantsInAProcessTable(t *testing.T) {
+func TestDescendants_ProcessTable(t *testing.T) {
 	for pid, want := range map[int][]int{0: {1, 2, 4, 3}, 2: {4}, 3: nil, 99: nil} {
 		if got := descendantsIn(map[int][]int{0: {0, 1}, 1: {2, 3}, 2: {4}}, pid); !slices.Equal(got, want) {
 			t.Errorf("process %d: got %v, want %v", pid, got, want)

@@ -84,7 +84,7 @@ func TestParseDuration(t *testing.T) {
 	}
 }
 
-func TestTimesOfSlurmAreReadAsSlurmDoes(t *testing.T) {
+func TestParseSlurmTime(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"30":         30 * time.Minute,
 		"90:00":      90 * time.Minute,

@@ -8,7 +8,7 @@ import (
 )
 
 // sdk/python/tests/unit/test_token.py has the same cases for Python.
-func TestFilesOfEarlierReleasesAreFoundUntilReplaced(t *testing.T) {
+func TestUserDirs_LegacyFallback(t *testing.T) {
 	for _, k := range []struct {
 		base                        base
 		goos, xdg, earlier, current string
@@ -50,7 +50,7 @@ func TestFilesOfEarlierReleasesAreFoundUntilReplaced(t *testing.T) {
 	}
 }
 
-func TestARelativeBaseDirectoryIsAnError(t *testing.T) {
+func TestUserDirs_RejectsRelativeBase(t *testing.T) {
 	t.Setenv("XDG_CONFIG_HOME", "relative")
 	if path, err := Config("token"); err == nil {
 		t.Errorf("got %s", path)

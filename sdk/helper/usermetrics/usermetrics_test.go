@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-func TestNamesOfFunctionsBecomeNamesOfMetrics(t *testing.T) {
+func TestMetrics_NamesFromFunctions(t *testing.T) {
 	for name, want := range map[string]string{
 		"load":       "load",
 		"gpu load %": "gpu_load__",
@@ -22,7 +22,7 @@ func TestNamesOfFunctionsBecomeNamesOfMetrics(t *testing.T) {
 	}
 }
 
-func TestHostileLabelsGiveDistinctSeries(t *testing.T) {
+func TestMetrics_HostileLabelsStayDistinct(t *testing.T) {
 	all := []Metric{{Name: "m"}}
 	for _, value := range []string{"", "\xfe", "\xff", `"\xff"`, "\x1b", `\x1b`} {
 		all = append(all, Metric{Name: "m", Help: "\x1b\xff", Labels: map[string]string{"l": value}})
@@ -47,7 +47,7 @@ func TestHostileLabelsGiveDistinctSeries(t *testing.T) {
 	}
 }
 
-func TestAPageHasSoManyMetricsOfAWorkerAtMost(t *testing.T) {
+func TestMetrics_LimitPerWorker(t *testing.T) {
 	all := make([]Metric, maxMetrics+5)
 	for i := range all {
 		all[i].Name = fmt.Sprint("m", i)

@@ -10,7 +10,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-func TestSleepEndsWithItsContext(t *testing.T) {
+func TestSleep_ContextDone(t *testing.T) {
 	if err := wait.Sleep(t.Context(), time.Millisecond); err != nil {
 		t.Error(err)
 	}
@@ -22,7 +22,7 @@ func TestSleepEndsWithItsContext(t *testing.T) {
 	}
 }
 
-func TestDoneIsClosedWhenAllHaveEnded(t *testing.T) {
+func TestDone_ClosesAfterAllFinish(t *testing.T) {
 	var group sync.WaitGroup
 	end := make(chan struct{})
 	group.Go(func() { <-end })
@@ -38,7 +38,7 @@ func TestDoneIsClosedWhenAllHaveEnded(t *testing.T) {
 	<-done
 }
 
-func TestNotifyWakesAllWhoWait(t *testing.T) {
+func TestNotify_WakesAllWaiters(t *testing.T) {
 	var n wait.Notifier
 	n.Notify()
 

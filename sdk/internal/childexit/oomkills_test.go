@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestKillsAreCountedInTheProcesssOwnContainer(t *testing.T) {
+func TestOOMKills_OwnCgroup(t *testing.T) {
 	for cgroups, first := range map[string]string{
 		"0::/user.slice/user-5.slice\n": "/sys/fs/cgroup/user.slice/user-5.slice/memory.events",
 		"0::/\n":                        "/sys/fs/cgroup/memory.events",
@@ -23,7 +23,7 @@ func TestKillsAreCountedInTheProcesssOwnContainer(t *testing.T) {
 	}
 }
 
-func TestOnlyARecentOOMKillExplainsAnExit(t *testing.T) {
+func TestOOMKills_OnlyRecent(t *testing.T) {
 	defer func(before func() []string) { OOMCounters = before }(OOMCounters)
 
 	path := filepath.Join(t.TempDir(), "memory.events")

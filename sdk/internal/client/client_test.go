@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestSubmitAndResult(t *testing.T) {
+func TestSubmit_Result(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{Name: "me"})
@@ -42,7 +42,7 @@ func TestSubmitAndResult(t *testing.T) {
 	})
 }
 
-func TestDasksOwnSchedulerGetsNoGoFunctions(t *testing.T) {
+func TestSubmit_NoGoFunctionsOnDaskScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, _ := f.dial(Settings{})
@@ -54,7 +54,7 @@ func TestDasksOwnSchedulerGetsNoGoFunctions(t *testing.T) {
 	})
 }
 
-func TestErrorsHaveTypes(t *testing.T) {
+func TestErrors_Typed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})
@@ -90,7 +90,7 @@ func TestErrorsHaveTypes(t *testing.T) {
 	})
 }
 
-func TestFuturesOfOneKeyAreReleasedTogether(t *testing.T) {
+func TestRelease_SharedKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})
@@ -125,7 +125,7 @@ func TestFuturesOfOneKeyAreReleasedTogether(t *testing.T) {
 	})
 }
 
-func TestCancelAndSubmitAgain(t *testing.T) {
+func TestSubmit_AfterCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})
@@ -151,7 +151,7 @@ func TestCancelAndSubmitAgain(t *testing.T) {
 	})
 }
 
-func TestWaiting(t *testing.T) {
+func TestWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})
@@ -205,7 +205,7 @@ func TestWaiting(t *testing.T) {
 	})
 }
 
-func TestCloseFailsFutures(t *testing.T) {
+func TestClose_FailsFutures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, _ := f.dial(Settings{})
@@ -228,7 +228,7 @@ func TestCloseFailsFutures(t *testing.T) {
 	})
 }
 
-func TestASmallResultComesWithTheMessageThatItIsThere(t *testing.T) {
+func TestResult_SmallIsInline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})

@@ -18,7 +18,7 @@ func endedContext(t *testing.T) context.Context {
 
 // Programs often release a lease because their context is done. The client must then
 // notify the scheduler in the background.
-func TestReleaseAfterTheContextHasEnded(t *testing.T) {
+func TestRelease_AfterContextDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, _ := f.dial(Settings{})
@@ -42,7 +42,7 @@ func TestReleaseAfterTheContextHasEnded(t *testing.T) {
 	})
 }
 
-func TestLeaseGrantedAfterTheCallerGaveUpIsReleased(t *testing.T) {
+func TestLease_LateGrantReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, _ := f.dial(Settings{})
@@ -69,7 +69,7 @@ func TestLeaseGrantedAfterTheCallerGaveUpIsReleased(t *testing.T) {
 
 // A semaphore or queue is registered with the scheduler by its first request. Other
 // goroutines waiting for that request must honor their own contexts.
-func TestWaitingForTheFirstRequestEndsWithTheContext(t *testing.T) {
+func TestCoordination_FirstRequestHonorsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, _ := f.dial(Settings{})
@@ -102,7 +102,7 @@ func TestWaitingForTheFirstRequestEndsWithTheContext(t *testing.T) {
 	})
 }
 
-func TestClosingAQueueWhileItIsCreatedReleasesIt(t *testing.T) {
+func TestQueue_CloseDuringCreate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, stream := f.dial(Settings{})
@@ -125,7 +125,7 @@ func TestClosingAQueueWhileItIsCreatedReleasesIt(t *testing.T) {
 	})
 }
 
-func TestClosingASubscriptionEndsAllWaits(t *testing.T) {
+func TestSubscription_CloseUnblocksWaiters(t *testing.T) {
 	for name, end := range map[string]func(c *Client, s *Subscription){
 		"subscription closed": func(_ *Client, s *Subscription) { s.Close() },
 		"client closed":       func(c *Client, _ *Subscription) { _ = c.Close(context.Background()) },
@@ -162,7 +162,7 @@ func TestClosingASubscriptionEndsAllWaits(t *testing.T) {
 }
 
 // Several goroutines take futures from the same Completed.
-func TestAllWaitsEndWhenNoFutureIsLeft(t *testing.T) {
+func TestWait_NoFuturesLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, stream := f.dial(Settings{})
@@ -208,7 +208,7 @@ func TestAllWaitsEndWhenNoFutureIsLeft(t *testing.T) {
 }
 
 // If the connection breaks before the response, a retry could enqueue the item twice.
-func TestPutIsNotRepeated(t *testing.T) {
+func TestQueue_PutNotRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, _ := f.dial(Settings{})

@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestTheErrorOfAPanicNamesThePlace(t *testing.T) {
+func TestTaskError_PanicLocation(t *testing.T) {
 	panicked := func(f func()) (stack string) {
 		defer func() {
 			stack = task.NewPanicError(recover()).Stack // as workers do

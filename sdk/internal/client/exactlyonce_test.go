@@ -16,7 +16,7 @@ func (c fakeCall) id() string {
 	return lane.Text() + string(number.Raw)
 }
 
-func TestALockIsClaimedFromTheNextScheduler(t *testing.T) {
+func TestLock_ReclaimedAfterRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, stream := f.dialCounting(Settings{})
@@ -41,7 +41,7 @@ func TestALockIsClaimedFromTheNextScheduler(t *testing.T) {
 	})
 }
 
-func TestACancelledGetIsAbandoned(t *testing.T) {
+func TestQueue_AbandonsCancelledGet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, _ := f.dialCounting(Settings{})

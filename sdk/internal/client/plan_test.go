@@ -48,7 +48,7 @@ func planOf(t *testing.T, defs []wire.TaskDef, wanted ...string) string {
 	return strings.Join(names, " ")
 }
 
-func TestPlanOrdersDepthFirst(t *testing.T) {
+func TestPlan_DepthFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for want, got := range map[string]string{
 			"a b c":         planOf(t, defsOf("c<-b", "b<-a", "a"), "c"),
@@ -66,7 +66,7 @@ func TestPlanOrdersDepthFirst(t *testing.T) {
 }
 
 // A tree with 64 leaves needs at most 8 results in memory at a time.
-func TestPlanKeepsFewResultsInMemory(t *testing.T) {
+func TestPlan_FewLiveResults(t *testing.T) {
 	var texts []string
 	level := 64
 	for i := range level {
@@ -103,7 +103,7 @@ func TestPlanKeepsFewResultsInMemory(t *testing.T) {
 	}
 }
 
-func TestPlanOfADeepGraph(t *testing.T) {
+func TestPlan_DeepGraph(t *testing.T) {
 	defs := make([]wire.TaskDef, 200_000)
 	for i := range defs {
 		defs[i].Key = wire.StrKey(fmt.Sprint(i))
@@ -119,7 +119,7 @@ func TestPlanOfADeepGraph(t *testing.T) {
 	}
 }
 
-func TestPlanErrorsNameTheKeys(t *testing.T) {
+func TestPlan_ErrorsIncludeKeys(t *testing.T) {
 	for want, c := range map[string]struct {
 		defs   []wire.TaskDef
 		wanted string

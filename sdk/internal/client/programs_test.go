@@ -27,7 +27,7 @@ func (f *fakeScheduler) offered() *delivery.Offer {
 	return offer
 }
 
-func TestClientOffersItsProgramWhenAsked(t *testing.T) {
+func TestPrograms_OfferedOnRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		id, err := program.Provide("script", []byte("#!/bin/sh\n"))
 		if err != nil {
@@ -53,7 +53,7 @@ func TestClientOffersItsProgramWhenAsked(t *testing.T) {
 	})
 }
 
-func TestProgramsOfTasksThatOutliveTheirClient(t *testing.T) {
+func TestPrograms_TasksOutliveClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		for _, outlives := range []bool{false, true} {

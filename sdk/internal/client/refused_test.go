@@ -12,7 +12,7 @@ import (
 
 // The value of "a" cannot be encoded: its worker fails every request for it, while the
 // scheduler keeps reporting that the worker has the result.
-func TestResultsThatCannotBeSentAreErrors(t *testing.T) {
+func TestResult_Unencodable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})

@@ -22,7 +22,7 @@ func refusing() (*Client, *[]string) {
 	return c, &reports
 }
 
-func TestRefusedCallsAreReportedUnlessTheProgramAsks(t *testing.T) {
+func TestRefusedCalls_ReportedIfUnobserved(t *testing.T) {
 	broken := errors.New("takes 1 argument")
 	for name, fetch := range map[string]func(f *Future) error{
 		"nobody":    func(*Future) error { return nil },
@@ -58,7 +58,7 @@ func TestRefusedCallsAreReportedUnlessTheProgramAsks(t *testing.T) {
 	}
 }
 
-func TestManyRefusedCallsAreReportedTogether(t *testing.T) {
+func TestRefusedCalls_Grouped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, reports := refusing()
 		for i := range 3600 {

@@ -87,7 +87,7 @@ func logEvent(t *testing.T, c *Client) {
 	}
 }
 
-func TestLostMessagesAreResentInOrderExactlyOnce(t *testing.T) {
+func TestResume_ResendsInOrderExactlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dialCounting(Settings{})
@@ -120,7 +120,7 @@ func TestLostMessagesAreResentInOrderExactlyOnce(t *testing.T) {
 	})
 }
 
-func TestABacklogIsConfirmedWithoutWaitingForAHeartbeat(t *testing.T) {
+func TestResume_AcksBacklogBeforeHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dialCounting(Settings{})
@@ -137,7 +137,7 @@ func TestABacklogIsConfirmedWithoutWaitingForAHeartbeat(t *testing.T) {
 	})
 }
 
-func TestOlderSchedulersConfirmByHeartbeat(t *testing.T) {
+func TestResume_OlderSchedulerAcksByHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{Heartbeat: time.Hour})
@@ -161,7 +161,7 @@ func TestOlderSchedulersConfirmByHeartbeat(t *testing.T) {
 	})
 }
 
-func TestADroppedMessageHasNoNumber(t *testing.T) {
+func TestResume_DroppedMessageUnnumbered(t *testing.T) {
 	a := &wire.ReportKey{Key: "a"}
 	dropped := &wire.ReportKey{}
 	b := &wire.ReportKey{Key: "b"}
@@ -174,7 +174,7 @@ func TestADroppedMessageHasNoNumber(t *testing.T) {
 	}
 }
 
-func TestLostFuturesSayWhy(t *testing.T) {
+func TestResume_LostFuturesHaveReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		incomplete := epoch("x", 3)
 		incomplete.Lost = "the disk was full"
@@ -212,7 +212,7 @@ func TestLostFuturesSayWhy(t *testing.T) {
 	})
 }
 
-func TestAnOutdatedSchedulerIsRefused(t *testing.T) {
+func TestResume_RejectsStaleScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dialCounting(Settings{})
@@ -233,7 +233,7 @@ func TestAnOutdatedSchedulerIsRefused(t *testing.T) {
 	})
 }
 
-func TestStreamAndRequestsFollowTheSchedulerFile(t *testing.T) {
+func TestResume_FollowsSchedulerFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, next := newFakeScheduler(t), newFakeScheduler(t)
 		file := filepath.Join(t.TempDir(), "scheduler.json")
@@ -265,7 +265,7 @@ func TestStreamAndRequestsFollowTheSchedulerFile(t *testing.T) {
 	})
 }
 
-func TestCloseWaitsUntilFireAndForgetIsConfirmed(t *testing.T) {
+func TestClose_WaitsForFireAndForgetAck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dialCounting(Settings{})

@@ -15,7 +15,7 @@ import (
 
 // The connections break twice: while a shared-memory value is in flight to a worker, and
 // again before the scheduler is notified. Both requests are resent in full.
-func TestScatterOverConnectionsThatBreak(t *testing.T) {
+func TestScatter_BrokenConnections(t *testing.T) {
 	text := bytes.Repeat([]byte("text"), 1<<18)
 	value, err := task.EncodeValue(text)
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 )
 
 // The scheduler may have registered the keys even though it returned an error.
-func TestFailedScatterReleasesItsKeys(t *testing.T) {
+func TestScatter_FailureReleasesKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})

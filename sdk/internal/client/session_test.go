@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestLostResultIsWaitedForAgain(t *testing.T) {
+func TestResult_WaitsAgainAfterLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})
@@ -51,7 +51,7 @@ func TestLostResultIsWaitedForAgain(t *testing.T) {
 	})
 }
 
-func TestLostResultsAreNotDone(t *testing.T) {
+func TestResult_LostIsNotDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})
@@ -72,7 +72,7 @@ func TestLostResultsAreNotDone(t *testing.T) {
 	})
 }
 
-func TestResultOfAFrozenWorkerComesFromTheScheduler(t *testing.T) {
+func TestResult_FrozenWorkerUsesScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{FetchCheckInterval: 5 * time.Millisecond})
@@ -113,7 +113,7 @@ func (w *withoutFiles) Dial(ctx context.Context, address string) (net.Conn, erro
 	return w.Transport.Dial(ctx, address)
 }
 
-func TestResultFailsWhenTheClientHasNoFreeFiles(t *testing.T) {
+func TestResult_FileLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		protocol := &withoutFiles{Transport: memorynet.Transport()}
@@ -136,7 +136,7 @@ func TestResultFailsWhenTheClientHasNoFreeFiles(t *testing.T) {
 	})
 }
 
-func TestClientReconnects(t *testing.T) {
+func TestReconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})
@@ -169,7 +169,7 @@ func TestClientReconnects(t *testing.T) {
 	})
 }
 
-func TestFuturesFailWhenTheClientCannotReconnect(t *testing.T) {
+func TestReconnect_FailureFailsFutures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{ReconnectTimeout: 50 * time.Millisecond})
@@ -188,7 +188,7 @@ func TestFuturesFailWhenTheClientCannotReconnect(t *testing.T) {
 	})
 }
 
-func TestClientReconnectsToASilentScheduler(t *testing.T) {
+func TestReconnect_SilentScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{Heartbeat: 10 * time.Millisecond, MissedHeartbeats: 2})
@@ -200,8 +200,8 @@ func TestClientReconnectsToASilentScheduler(t *testing.T) {
 	})
 }
 
-// TestCloseWhileReconnecting closes clients at various points during a reconnect.
-func TestCloseWhileReconnecting(t *testing.T) {
+// TestClose_WhileReconnecting closes clients at various points during a reconnect.
+func TestClose_WhileReconnecting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		var drain sync.WaitGroup
@@ -242,7 +242,7 @@ func TestCloseWhileReconnecting(t *testing.T) {
 	})
 }
 
-func TestFuturesFailWhenTheSchedulerStops(t *testing.T) {
+func TestFutures_FailOnSchedulerStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{ReconnectTimeout: time.Hour})

@@ -13,7 +13,7 @@ import (
 
 // A task that is too large for the scheduler fails on its own: tasks submitted with it
 // still arrive, and the connection stays open.
-func TestTooLargeTaskFailsAtOnce(t *testing.T) {
+func TestSubmit_TooLarge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{Wire: wire.Settings{Limits: wire.Limits{MaxHeaderBytes: 10_000}}})
@@ -42,7 +42,7 @@ func TestTooLargeTaskFailsAtOnce(t *testing.T) {
 }
 
 // A result that no worker can send is an error, but does not block other results.
-func TestResultThatCannotBeSentIsAnError(t *testing.T) {
+func TestResult_TooLarge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})

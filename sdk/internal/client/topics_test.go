@@ -33,7 +33,7 @@ func nextText(t *testing.T, s *Subscription) string {
 
 // The client resubscribes after a reconnect. A second subscription to the same topic
 // sends nothing to the scheduler.
-func TestSubscriptionsGoOnAfterAReconnect(t *testing.T) {
+func TestSubscription_SurvivesReconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dial(Settings{})
@@ -83,7 +83,7 @@ func TestSubscriptionsGoOnAfterAReconnect(t *testing.T) {
 	})
 }
 
-func TestSlowSubscribersLoseTheOldestEvents(t *testing.T) {
+func TestSubscription_SlowReaderDropsOldest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, _ := f.dial(Settings{})

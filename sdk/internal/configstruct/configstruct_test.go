@@ -21,7 +21,7 @@ type config struct {
 	Plain  *timeouts
 }
 
-func TestDurationsAreTextsOrSeconds(t *testing.T) {
+func TestDuration_StringOrSeconds(t *testing.T) {
 	var got config
 	const text = `{"delay": "1m30s", "steps": ["1s", 5, 0.5, "2 minutes"], "by_name": {"a": "2ms"}, "text": "3s", ` +
 		`"big": 9007199254740993, "plain": {"dial": "4h"}}`

@@ -56,7 +56,7 @@ type everything struct {
 	Name    string
 }
 
-func TestValuesAreReadAsPeopleWriteThem(t *testing.T) {
+func TestDecode_LenientValues(t *testing.T) {
 	seven := 7
 	for text, want := range map[string]everything{
 		`{"zone": "a"}`:                                 {Embedded: &Embedded{"a"}},
@@ -102,14 +102,14 @@ func TestValuesAreReadAsPeopleWriteThem(t *testing.T) {
 	}
 }
 
-func TestDefaultsAreReadLikeValues(t *testing.T) {
+func TestDecode_Defaults(t *testing.T) {
 	var got everything
 	if err := Decode(nil, &got); err != nil || got.Buffer != 64<<10 || got.Wait != -time.Second || !got.Address.IsLoopback() {
 		t.Errorf("%v, %v, %v, %v", got.Buffer, got.Wait, got.Address, err)
 	}
 }
 
-func TestAllMistakesAreReportedWithTheirFields(t *testing.T) {
+func TestDecode_ReportsAllFieldErrors(t *testing.T) {
 	const text = `{
 		"bufer": 1, "buffer": "64 XB", "wait": "-5s", "cpus": ["a", 1, "b"], "limits": {"x": {"files": 40000, "fils": 1}}, "list": [{"wait": []}],
 		"by_port": 3, "by-port": 4, "on": "maybe", "Name": 3.10, "small": -1, "token": "secret", "address": "here", "pair": "a,b,c", "huge": {}
@@ -151,7 +151,7 @@ func TestAllMistakesAreReportedWithTheirFields(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotAConfigurationIsRefused(t *testing.T) {
+func TestDecode_RejectsNonConfig(t *testing.T) {
 	for text, want := range map[string]string{
 		`{} {}`:       "trailing data after the JSON object",
 		`[1]`:         "must be a mapping",
@@ -170,7 +170,7 @@ func TestWhatIsNotAConfigurationIsRefused(t *testing.T) {
 	}
 }
 
-func TestErrorsAndDepthAreLimited(t *testing.T) {
+func TestDecode_ErrorAndDepthLimits(t *testing.T) {
 	type tree struct {
 		Below []tree
 	}

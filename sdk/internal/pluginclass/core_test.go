@@ -56,7 +56,7 @@ func configured(t *testing.T, data string) *config {
 	return cfg
 }
 
-func TestConfigurationHasDefaults(t *testing.T) {
+func TestConfig_Defaults(t *testing.T) {
 	want := &config{
 		common: common{3},
 		Path:   "/tmp/x",
@@ -87,7 +87,7 @@ func TestConfigurationHasDefaults(t *testing.T) {
 	}
 }
 
-func TestSchemaMatchesTheConfiguration(t *testing.T) {
+func TestConfig_MatchesSchema(t *testing.T) {
 	var schema struct {
 		Type       string
 		Additional bool `json:"additionalProperties"`
@@ -138,7 +138,7 @@ func TestSchemaMatchesTheConfiguration(t *testing.T) {
 	}
 }
 
-func TestWrongConfigurationsAreRefused(t *testing.T) {
+func TestConfig_Invalid(t *testing.T) {
 	c := newCore()
 	for data, text := range map[string]string{
 		`{"pth": "x"}`:               `pth: unknown key; did you mean "path"?`,
@@ -161,7 +161,7 @@ func TestWrongConfigurationsAreRefused(t *testing.T) {
 }
 
 // A class's build function may modify its configuration.
-func TestEachCallGetsAConfigurationOfItsOwn(t *testing.T) {
+func TestConfig_CopiedPerCall(t *testing.T) {
 	var seen []*config
 	c := New("worker class", "c", func(cfg *config) (any, error) {
 		seen = append(seen, cfg)
@@ -197,14 +197,14 @@ func TestEachCallGetsAConfigurationOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestAClassRefusesValuesWhenTheyAreChecked(t *testing.T) {
+func TestConfig_ClassValidation(t *testing.T) {
 	c := New("worker class", "c", func(cfg *config) (any, error) { return nil, fmt.Errorf("no names like %q", cfg.Names) })
 	if err := c.Configure([]byte(`{"names": ["x"]}`)); err == nil || err.Error() != `no names like ["x"]` {
 		t.Error(err)
 	}
 }
 
-func TestWrongDefaultIsAnError(t *testing.T) {
+func TestConfig_InvalidDefault(t *testing.T) {
 	type broken struct {
 		N int `json:"n" default:"many"`
 	}
@@ -216,7 +216,7 @@ func TestWrongDefaultIsAnError(t *testing.T) {
 
 // The class can find errors that package configstruct cannot, but its errors about
 // default values may only be a consequence of other errors.
-func TestMistakesThatOnlyTheClassFindsAreReportedWithTheOthers(t *testing.T) {
+func TestConfig_CombinesClassErrors(t *testing.T) {
 	c := New("worker class", "c", func(cfg *config) (any, error) {
 		var errs []error
 		for name, isWrong := range map[string]bool{

@@ -63,7 +63,7 @@ func send(t *testing.T, value any, results object) (checked error, got sample, e
 	return spec.Check(schema), got, err
 }
 
-func TestValuesArriveUnchanged(t *testing.T) {
+func TestSpec_RoundTrip(t *testing.T) {
 	want := sample{
 		Count:   math.MaxInt64,
 		Ratio:   math.Inf(-1),
@@ -93,7 +93,7 @@ func TestValuesArriveUnchanged(t *testing.T) {
 	}
 }
 
-func TestFuturesAndDefaults(t *testing.T) {
+func TestSpec_FuturesAndDefaults(t *testing.T) {
 	lookalike := object{"Column": "b", "Limit": 3} // a struct that a Go function returned
 	spec := object{
 		"filters": []any{object{"column": future("a")}, future("b")},
@@ -112,7 +112,7 @@ func TestFuturesAndDefaults(t *testing.T) {
 	}
 }
 
-func TestInvalidSpecs(t *testing.T) {
+func TestSpec_Invalid(t *testing.T) {
 	cycle := object{}
 	cycle["any"] = cycle
 
@@ -153,7 +153,7 @@ func TestInvalidSpecs(t *testing.T) {
 	}
 }
 
-func TestResultsThatDoNotFit(t *testing.T) {
+func TestResults_TypeMismatch(t *testing.T) {
 	for want, value := range map[string]object{
 		"":                          {"column": "a", "max-rows": 1, "added": 1},
 		`has no "max-rows"`:         {"column": "a", "rows": 1},
@@ -171,7 +171,7 @@ func TestResultsThatDoNotFit(t *testing.T) {
 }
 
 // Go functions decode their arguments with package task.
-func TestFunctionsCanReadResults(t *testing.T) {
+func TestResults_ReadableByFunctions(t *testing.T) {
 	want := []filter{{"a", 3}}
 	encoded, err := EncodeResult(want)
 	if err != nil {
@@ -182,7 +182,7 @@ func TestFunctionsCanReadResults(t *testing.T) {
 	}
 }
 
-func TestLargeArraysAreNotCopied(t *testing.T) {
+func TestArrays_ZeroCopy(t *testing.T) {
 	numbers := make([]float64, task.FrameSize)
 	encoded, err := EncodeResult(numbers)
 	if err != nil || len(encoded.Frames) == 0 {

@@ -154,7 +154,7 @@ func (w *watcher) seen() string {
 	return strings.Join(w.got, "; ")
 }
 
-func TestWatchReportsEachStateOfAWorker(t *testing.T) {
+func TestWatch_ReportsEachState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("w")
 		w := NewWorkerServer(starterOf(f))
@@ -204,7 +204,7 @@ func TestWatchReportsEachStateOfAWorker(t *testing.T) {
 	})
 }
 
-func TestCallsBeforeTheStartAndAfterTheEndOfAWorker(t *testing.T) {
+func TestCalls_BeforeStartAndAfterExit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("w")
 		w := NewWorkerServer(starterOf(f))
@@ -252,7 +252,7 @@ func TestCallsBeforeTheStartAndAfterTheEndOfAWorker(t *testing.T) {
 	})
 }
 
-func TestFailedStartsAreReportedWithTheirReason(t *testing.T) {
+func TestStart_ReportsFailureReason(t *testing.T) {
 	for name, k := range map[string]struct {
 		start  Starter
 		code   codes.Code
@@ -299,7 +299,7 @@ func TestFailedStartsAreReportedWithTheirReason(t *testing.T) {
 }
 
 // A worker that joins after its start was cancelled is stopped before Shutdown returns.
-func TestShutdownCancelsStarts(t *testing.T) {
+func TestShutdown_CancelsStarts(t *testing.T) {
 	for name, obeys := range map[string]bool{"start ends with its context": true, "start ignores its context": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -338,7 +338,7 @@ func TestShutdownCancelsStarts(t *testing.T) {
 	}
 }
 
-func TestShutdownIsAnsweredWithinItsGrace(t *testing.T) {
+func TestShutdown_RepliesWithinGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("w")
 		quit := 0
@@ -376,7 +376,7 @@ func (l *slowWatcher) Send(r *workerv1.WatchResponse) error {
 
 // gdask closes the connection once Shutdown returns, so every worker's exit must be sent
 // first. If gdask is not reading, the response is delayed by at most the grace period.
-func TestTheEndOfWorkersIsSentBeforeTheAnswerToShutdown(t *testing.T) {
+func TestShutdown_ReportsExitsBeforeReply(t *testing.T) {
 	for name, frozen := range map[string]bool{"slow": false, "frozen": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -418,7 +418,7 @@ func TestTheEndOfWorkersIsSentBeforeTheAnswerToShutdown(t *testing.T) {
 	}
 }
 
-func TestAWorkerIsStoppedWhenItsStartWasCancelled(t *testing.T) {
+func TestStart_CancelStopsWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFake("w")
 		ctx, cancel := context.WithCancel(t.Context())
@@ -433,7 +433,7 @@ func TestAWorkerIsStoppedWhenItsStartWasCancelled(t *testing.T) {
 	})
 }
 
-func TestOnlyTheNewestEndedWorkersAreRemembered(t *testing.T) {
+func TestWorkerTable_KeepsRecentExits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := NewWorkerServer(func(context.Context, worker.StartOptions) (Running, error) { return nil, errors.New("no") })
 		for range maxExited + 10 {
@@ -471,7 +471,7 @@ func (c *class) Configure(b []byte) error {
 	return nil
 }
 
-func TestAWrongConfigurationIsExplainedAndNotKept(t *testing.T) {
+func TestConfigure_Invalid(t *testing.T) {
 	c := &class{}
 	level := ""
 	b := &PluginServer{Class: c, SetLevel: func(l string) { level = l }, Description: &pluginv1.DescribeResponse{Name: "x"}}
@@ -510,10 +510,10 @@ func TestAWrongConfigurationIsExplainedAndNotKept(t *testing.T) {
 	}
 }
 
-func TestAPanicInAStreamIsAnErrorWithTheStack(t *testing.T) {
+func TestStream_PanicIncludesStack(t *testing.T) {
 	err := RecoverStream(nil, nil, nil, func(any, grpc.ServerStream) error { panic("odd") })
 	checkError(t, err, codes.Internal, ReasonPanic, "panic: odd")
-	if !strings.Contains(status.Convert(err).Message(), "TestAPanicInAStreamIsAnErrorWithTheStack") {
+	if !strings.Contains(status.Convert(err).Message(), "TestStream_PanicIncludesStack") {
 		t.Error("no stack")
 	}
 }
@@ -528,7 +528,7 @@ func (w lateWatch) Watch(context.Context) iter.Seq[string] {
 	return func(func(string) bool) { <-w.last }
 }
 
-func TestAWorkerThatWasStoppedIsInNoList(t *testing.T) {
+func TestWorkerTable_OmitsStoppedWorker(t *testing.T) {
 	for name, end := range map[string]func(s *WorkerServer, id string) error{
 		"stop": func(s *WorkerServer, id string) error {
 			_, err := s.Stop(t.Context(), &workerv1.StopRequest{Id: id, TimeoutMs: 1000})

@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 )
 
-func TestALostSchedulerIsReportedInItsOwnField(t *testing.T) {
+func TestWorkerTable_LostSchedulerField(t *testing.T) {
 	for err, want := range map[error]bool{
 		fmt.Errorf("worker: %w", knownerrors.ErrSchedulerLost): true,
 		errors.New("killed"): false,

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestAwaitHandledReturnsAfterTheLastLine(t *testing.T) {
+func TestAwaitHandled_WaitsForLastLine(t *testing.T) {
 	out, in, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

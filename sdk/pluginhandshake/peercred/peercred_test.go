@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestBothEndsSeeTheirUser(t *testing.T) {
+func TestPeerCred_BothSides(t *testing.T) {
 	ln, err := net.Listen("unix", filepath.Join(t.TempDir(), "s"))
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func TestBothEndsSeeTheirUser(t *testing.T) {
 	}
 }
 
-func TestOnlyOurUserAndRootAreAccepted(t *testing.T) {
+func TestPeerCred_AcceptsOnlySelfAndRoot(t *testing.T) {
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()
@@ -66,7 +66,7 @@ func TestOnlyOurUserAndRootAreAccepted(t *testing.T) {
 	}
 }
 
-func TestRefusesOtherSockets(t *testing.T) {
+func TestPeerCred_RejectsOtherSockets(t *testing.T) {
 	a, b := net.Pipe()
 	defer a.Close()
 	defer b.Close()

@@ -9,7 +9,7 @@ import (
 	system "github.com/shirou/gopsutil/v3/process"
 )
 
-func TestAnIdleProgramReturnsFreedMemory(t *testing.T) {
+func TestAllocators_ReleaseMemoryWhenIdle(t *testing.T) {
 	const freed = 200 << 20
 	p := start(t, "testdata/allocators.py")
 	report := of[[]int64](p, "allocate_and_free", freed)

@@ -90,7 +90,7 @@ func newCluster(t *testing.T, workers, threads int) (context.Context, *gdask.Cli
 }
 
 // A Python interpreter can use only one core, so each worker thread gets its own process.
-func TestEachThreadOfAWorkerHasAProcess(t *testing.T) {
+func TestCluster_ProcessPerThread(t *testing.T) {
 	ctx, c := newCluster(t, 1, 3)
 	seen := map[int]bool{}
 	for calls := 0; len(seen) < 3; calls += 100 { // keep going while the other two processes start
@@ -108,7 +108,7 @@ func TestEachThreadOfAWorkerHasAProcess(t *testing.T) {
 	}
 }
 
-func TestValuesGoFromPythonToGoAndBack(t *testing.T) {
+func TestCluster_ValuesRoundTrip(t *testing.T) {
 	ctx, c := newCluster(t, 2, 1)
 	parts := []*gdask.Future[[]float64]{ramp.Submit(c, 100_000), ramp.Submit(c, 10), ramp.Submit(c, 200_000)}
 	all := join.Submit(c, parts) // some parts must be fetched from the other worker
@@ -129,7 +129,7 @@ func TestValuesGoFromPythonToGoAndBack(t *testing.T) {
 	}
 }
 
-func TestTablesAndArraysGoFromPythonToGoAndBack(t *testing.T) {
+func TestCluster_TablesAndArrays(t *testing.T) {
 	ctx, c := newCluster(t, 1, 1)
 	type sales struct {
 		Orders gdask.Table          `msgpack:"orders"`
@@ -197,7 +197,7 @@ func waitForFiles(t *testing.T, ctx context.Context, directory string, n int) {
 
 // Reading a truncated part of a mapped file kills the Python process, just as a disk
 // error would.
-func TestValuesWhoseDiskFailsUnderPythonAreComputedAgain(t *testing.T) {
+func TestCluster_RecomputesAfterDiskFault(t *testing.T) {
 	ctx, c, directory := newSpillingCluster(t)
 	const n = 2_000_000
 	numbers := ramp.Submit(c, n)
@@ -224,7 +224,7 @@ func TestValuesWhoseDiskFailsUnderPythonAreComputedAgain(t *testing.T) {
 }
 
 // Objects that only Python can decode are spilled too.
-func TestMoreObjectsThanMemory(t *testing.T) {
+func TestCluster_MoreObjectsThanMemory(t *testing.T) {
 	ctx, c, directory := newSpillingCluster(t)
 	const tables, rows = 30, 100_000 // 24 MB in total; 10 tables fit in memory
 	all := table.Map(c, slices.Repeat([]int{rows}, tables), numbers(tables))
@@ -249,7 +249,7 @@ func numbers(n int) []int {
 }
 
 // A function that runs out of file descriptors must not crash the program and lose its results.
-func TestAProgramWithoutFreeFilesGoesOn(t *testing.T) {
+func TestCluster_SurvivesFileLimit(t *testing.T) {
 	ctx, c := newCluster(t, 1, 1)
 	const n = 100_000
 	kept := ramp.Submit(c, n)
@@ -270,7 +270,7 @@ func TestAProgramWithoutFreeFilesGoesOn(t *testing.T) {
 	}
 }
 
-func TestRunCallsFunctionsInPythonOnAllWorkers(t *testing.T) {
+func TestCluster_RunOnAllWorkers(t *testing.T) {
 	ctx, c := newCluster(t, 2, 1)
 	pids, err := gdask.Run(ctx, c, process, gdask.RunOptions{}, 0)
 	if len(pids) != 2 || err != nil {
@@ -282,7 +282,7 @@ func TestRunCallsFunctionsInPythonOnAllWorkers(t *testing.T) {
 	}
 }
 
-func TestFailuresInPythonReachTheClient(t *testing.T) {
+func TestCluster_FailuresReachClient(t *testing.T) {
 	ctx, c := newCluster(t, 1, 1)
 	_, err := fail.Submit(c).Result(ctx)
 	failed, ok := errors.AsType[*gdask.TaskError](err)
@@ -316,7 +316,7 @@ func TestFailuresInPythonReachTheClient(t *testing.T) {
 }
 
 // The function cannot be interrupted from Python, and blocks everything else in its process.
-func TestATimeoutEndsAFunctionThatPythonCannotInterrupt(t *testing.T) {
+func TestCluster_UninterruptibleTimeout(t *testing.T) {
 	ctx, c := newCluster(t, 1, 1)
 	held := ramp.Submit(c, 10_000) // held by the process that will be killed
 	if _, err := held.Result(ctx); err != nil {

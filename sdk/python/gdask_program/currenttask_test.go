@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestFunctionsSeeTheirTaskAndWhatTheWorkerClassHasForIt(t *testing.T) {
+func TestCurrentTask_InfoAndClassValues(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	annotations, err := task.EncodeValue(map[string]any{"colour": "red"})
 	if err != nil {

@@ -25,7 +25,7 @@ func TestConformance(t *testing.T) {
 	conformance.ProgramHost(t, conformance.Program{Path: executable(t, "testdata/conformance.py")})
 }
 
-func TestFunctionsAreThoseOfTheFile(t *testing.T) {
+func TestHost_ListsFunctions(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	if p.hello.Language != "python" || p.hello.MaxRuns != 1 || p.hello.Version != 1 {
 		t.Errorf("got %+v", p.hello)
@@ -35,7 +35,7 @@ func TestFunctionsAreThoseOfTheFile(t *testing.T) {
 	}
 }
 
-func TestValuesArriveAndComeBack(t *testing.T) {
+func TestHost_ValuesRoundTrip(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	if v := of[int](p, "add", 2, 40); v != 42 {
 		t.Errorf("got %v", v)
@@ -71,7 +71,7 @@ func TestValuesArriveAndComeBack(t *testing.T) {
 	}
 }
 
-func TestTimesKeepTheirZone(t *testing.T) {
+func TestHost_KeepsTimeZones(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	if err != nil {
@@ -93,7 +93,7 @@ func TestTimesKeepTheirZone(t *testing.T) {
 	}
 }
 
-func TestArraysStayInTheProgramAndAreRead(t *testing.T) {
+func TestHost_RetainsArrays(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	r := p.run(p.call("ramp", 1_000_000))[0]
 	if !r.Kept || r.Nbytes < 8_000_000 || r.Type != "numpy.ndarray" || r.Start == 0 || r.Stop < r.Start {
@@ -119,7 +119,7 @@ func TestArraysStayInTheProgramAndAreRead(t *testing.T) {
 	}
 }
 
-func TestValuesAreTheSameInAnotherProcess(t *testing.T) {
+func TestHost_ValuesAcrossProcesses(t *testing.T) {
 	a := start(t, "testdata/functions.py")
 	b := start(t, "testdata/functions.py")
 	for _, c := range []struct{ function, then, want string }{
@@ -158,7 +158,7 @@ func TestValuesAreTheSameInAnotherProcess(t *testing.T) {
 	}
 }
 
-func TestGoReadsArrays(t *testing.T) {
+func TestHost_GoReadsArrays(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	if v := of[[][]int](p, "matrix"); !reflect.DeepEqual(v, [][]int{{0, 1, 2}, {3, 4, 5}}) {
 		t.Errorf("got %v", v)
@@ -174,7 +174,7 @@ func TestGoReadsArrays(t *testing.T) {
 	}
 }
 
-func TestErrorsSayWhatHappened(t *testing.T) {
+func TestHost_Errors(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	for _, c := range []struct {
 		run  programhost.Run
@@ -211,7 +211,7 @@ func TestErrorsSayWhatHappened(t *testing.T) {
 
 // A library that is missing from the worker's Python can be installed while the program
 // is running.
-func TestMissingLibrariesAreNamed(t *testing.T) {
+func TestHost_MissingLibraries(t *testing.T) {
 	p := start(t, "testdata/lacking.py")
 	r := p.run(p.call("table"))[0]
 	if r.Outcome != programhost.Failed || !strings.Contains(r.Failure.Text, "is missing a_missing_library and another; run") {
@@ -229,7 +229,7 @@ func TestMissingLibrariesAreNamed(t *testing.T) {
 	}
 }
 
-func TestAnOldPythonIsNamed(t *testing.T) {
+func TestHost_OldPython(t *testing.T) {
 	python := os.Getenv("GDASK_PYTHON")
 	t.Setenv("GDASK_PYTHON", "")
 	const asIfOld = `import runpy, sys; sys.version_info = (3, 6, 8); runpy.run_path(sys.argv[1], run_name="__main__")`
@@ -241,7 +241,7 @@ func TestAnOldPythonIsNamed(t *testing.T) {
 }
 
 // The program must connect before importing, or the worker would time out waiting for it.
-func TestProgramsThatTakeLongToImport(t *testing.T) {
+func TestHost_SlowImport(t *testing.T) {
 	t.Parallel()
 
 	p := start(t, "testdata/slow.py") // connected, but still importing
@@ -257,7 +257,7 @@ func TestProgramsThatTakeLongToImport(t *testing.T) {
 	}
 }
 
-func TestCancelAndTimeoutEndFunctions(t *testing.T) {
+func TestHost_CancelAndTimeout(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	for name, says := range map[string]string{"sleep": "asleep", "spin": "spinning"} {
 		run := p.call(name)
@@ -286,7 +286,7 @@ func TestCancelAndTimeoutEndFunctions(t *testing.T) {
 	}
 }
 
-func TestLongFunctionsGiveOthersBack(t *testing.T) {
+func TestHost_LongRunReturnsQueuedRuns(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	long, waiting := p.call("sleep"), p.call("add", 2, 2)
 
@@ -309,7 +309,7 @@ func TestLongFunctionsGiveOthersBack(t *testing.T) {
 	p.results(1)
 }
 
-func TestProfileShowsWhereFunctionsAre(t *testing.T) {
+func TestHost_Profile(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	long := p.call("sleep")
 	p.send(p.work, &programhost.ToHost{Runs: []programhost.Run{long}})
@@ -345,7 +345,7 @@ func TestProfileShowsWhereFunctionsAre(t *testing.T) {
 	p.results(1)
 }
 
-func TestProgramEndsWithItsWorker(t *testing.T) {
+func TestHost_ExitsWithWorker(t *testing.T) {
 	idle := start(t, "testdata/functions.py")
 	idle.send(idle.control, &programhost.ToHost{Stop: &programhost.Stop{Patience: 60}})
 

@@ -72,7 +72,7 @@ func fileOf(t *testing.T, b []byte) string {
 	return ""
 }
 
-func TestArraysAreOnTheSamePages(t *testing.T) {
+func TestSharedMemory_ArraysSharePages(t *testing.T) {
 	for _, sends := range []bool{false, true} { // true simulates an older worker
 		p := startOf(t, "testdata/functions.py", sends)
 		in := numbersFrom(t, 1)
@@ -109,7 +109,7 @@ func TestArraysAreOnTheSamePages(t *testing.T) {
 	}
 }
 
-func TestSharingCanBeSwitchedOff(t *testing.T) {
+func TestSharedMemory_Disabled(t *testing.T) {
 	shares := sharedmemory.CanShare() // fixed for the lifetime of this process
 	if p := start(t, "testdata/functions.py"); p.hello.SharedMemory != shares {
 		t.Errorf("a program shares memory: %v, want %v", p.hello.SharedMemory, shares)
@@ -122,7 +122,7 @@ func TestSharingCanBeSwitchedOff(t *testing.T) {
 }
 
 // A value that the worker has spilled to disk is not copied either.
-func TestValuesOnDiskAreReadInTheirFile(t *testing.T) {
+func TestSharedMemory_MapsSpilledValues(t *testing.T) {
 	in := numbersFrom(t, 1)
 	path := filepath.Join(t.TempDir(), "value")
 	if err := os.WriteFile(path, append(make([]byte, 1000), in.Frames[1]...), 0o400); err != nil {
@@ -151,7 +151,7 @@ func TestValuesOnDiskAreReadInTheirFile(t *testing.T) {
 
 // A second process that needs a value shares the first one's memory, and the program's
 // functions can still use the value.
-func TestObjectsAreCopiedOnce(t *testing.T) {
+func TestSharedMemory_CopiesObjectsOnce(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	for description, call := range map[string]programhost.Run{
 		"DataFrame of 100000, last 99999.0": p.call("table", 100_000),
@@ -182,7 +182,7 @@ func TestObjectsAreCopiedOnce(t *testing.T) {
 
 // Freeing a released value must not depend on Python's garbage collector, which may not
 // run for minutes.
-func TestReleasedValuesAreFreedAtOnce(t *testing.T) {
+func TestSharedMemory_FreedOnRelease(t *testing.T) {
 	for _, sends := range []bool{false, true} {
 		p := startOf(t, "testdata/functions.py", sends)
 		for range 3 {
@@ -197,7 +197,7 @@ func TestReleasedValuesAreFreedAtOnce(t *testing.T) {
 }
 
 // Shared memory is reused once it has no readers.
-func TestManyTransfersLeaveNoFiles(t *testing.T) {
+func TestSharedMemory_LeaksNoFiles(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	before := of[int](p, "open_files")
 
@@ -228,7 +228,7 @@ func TestManyTransfersLeaveNoFiles(t *testing.T) {
 }
 
 // Values beyond the process's open file limit are copied instead of shared.
-func TestMoreValuesThanFiles(t *testing.T) {
+func TestSharedMemory_MoreValuesThanFiles(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	of[any](p, "limit_files", 64)
 
@@ -253,7 +253,7 @@ func TestMoreValuesThanFiles(t *testing.T) {
 }
 
 // After a function has used up all file descriptors, large values are sent over the socket.
-func TestValuesForAProgramWithoutFreeFiles(t *testing.T) {
+func TestSharedMemory_ProgramAtFileLimit(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	of[any](p, "open_all_files")
 
@@ -278,7 +278,7 @@ func TestValuesForAProgramWithoutFreeFiles(t *testing.T) {
 	}
 }
 
-func TestValuesOutliveTheProgram(t *testing.T) {
+func TestSharedMemory_OutlivesProgram(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	frame := p.encoded(p.run(p.call("filled", 5, 1<<20))[0].Run).Frames[1]
 	if err := p.control.Close(); err != nil {
@@ -294,7 +294,7 @@ func TestValuesOutliveTheProgram(t *testing.T) {
 
 // Copying an array larger than half the memory limit would get the process killed, so the
 // array is sent without a copy.
-func TestWithoutRoomAnArrayIsSent(t *testing.T) {
+func TestSharedMemory_FallsBackWhenFull(t *testing.T) {
 	p := startOf(t, "testdata/functions.py", false)
 	for files, limit := range []int64{1, 1 << 40} { // low limit first: existing shared memory could be reused
 		p.send(p.work, &programhost.ToHost{HeapLimit: limit})

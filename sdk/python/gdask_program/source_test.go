@@ -11,7 +11,7 @@ import (
 )
 
 // Programs are identified by their hash, so the same files must always produce the same bytes.
-func TestProgramsAreOneFileThatIsAlwaysTheSame(t *testing.T) {
+func TestSource_ReproducibleFile(t *testing.T) {
 	files := map[string][]byte{"stats.py": []byte("def f(): pass\n"), "data/table.csv": []byte("1,2\n"), "a.py": nil}
 	first, err := gdaskprogram.Executable("/opt/python", "stats", files)
 	if err != nil {
@@ -50,7 +50,7 @@ func TestProgramsAreOneFileThatIsAlwaysTheSame(t *testing.T) {
 	}
 }
 
-func TestProgramsThatPythonCouldNotStart(t *testing.T) {
+func TestSource_InvalidPrograms(t *testing.T) {
 	for _, c := range []struct{ interpreter, main, file, want string }{
 		{"", "my-stats", "a.py", "cannot import my-stats.py"},
 		{"", "stats", "__main__.py", "__main__.py is reserved or invalid"},

@@ -41,7 +41,7 @@ var (
 )
 
 // The worker is limited to the go runtime, which must not switch its class off.
-func TestGoTasksPassThroughAPythonClass(t *testing.T) {
+func TestPythonClass_RunsGoTasks(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 

@@ -21,7 +21,7 @@ func fakePython(t *testing.T, script string) string {
 	return path
 }
 
-func TestMissingInterpretersAndPackagesAreNamed(t *testing.T) {
+func TestInterpreter_MissingPythonOrPackages(t *testing.T) {
 	lacking := fakePython(t, "echo /true/python; echo 3.12.1; echo dask grpcio")
 	old := fakePython(t, "echo /true/python; echo 3.12.1; echo; echo 2022.12.1")
 	broken := fakePython(t, "echo noise >&2; echo 'bad install' >&2; exit 1")
@@ -60,7 +60,7 @@ func TestMissingInterpretersAndPackagesAreNamed(t *testing.T) {
 	}
 }
 
-func TestOnlyTheInterpreterOfThePythonPackageIsNotChecked(t *testing.T) {
+func TestInterpreter_OnlyPackageSkipsCheck(t *testing.T) {
 	broken := fakePython(t, "exit 1")
 	if path, err := Find(t.Context(), broken, "key", []string{checkedEnv + "=" + broken}); err != nil || path != broken {
 		t.Errorf("the one that the variable names: %q, %v", path, err)
@@ -70,7 +70,7 @@ func TestOnlyTheInterpreterOfThePythonPackageIsNotChecked(t *testing.T) {
 	}
 }
 
-func TestTheEnvironmentVariableNamesTheInterpreter(t *testing.T) {
+func TestInterpreter_FromEnvironment(t *testing.T) {
 	t.Setenv(PythonEnv, fakePython(t, "echo /from/env; echo"))
 	if path, err := Find(t.Context(), "", "key", os.Environ()); err != nil || path != "/from/env" {
 		t.Errorf("got %q, %v", path, err)
@@ -82,14 +82,14 @@ func TestTheEnvironmentVariableNamesTheInterpreter(t *testing.T) {
 	}
 }
 
-func TestWhatIsPrintedAfterTheAnswerDoesNotCount(t *testing.T) {
+func TestInterpreter_IgnoresTrailingOutput(t *testing.T) {
 	wrapper := fakePython(t, "echo '{}'; echo; echo '"+Marker+"'; echo module unloaded; exit 1")
 	if out, err := Output(t.Context(), wrapper, os.Environ(), "..."); err != nil || out != "{}\n" {
 		t.Errorf("got %q, %v", out, err)
 	}
 }
 
-func TestTheSearchPathIsTheLastResort(t *testing.T) {
+func TestInterpreter_FallsBackToPath(t *testing.T) {
 	t.Setenv(PythonEnv, "")
 	t.Setenv("PATH", filepath.Dir(fakePython(t, "echo /on/path; echo")))
 	if path, err := Find(t.Context(), "", "key", os.Environ()); err != nil || path != "/on/path" {
@@ -97,7 +97,7 @@ func TestTheSearchPathIsTheLastResort(t *testing.T) {
 	}
 }
 
-func TestThePluginHasWhatAWrapperScriptSets(t *testing.T) {
+func TestInterpreter_WrapperScriptEnvironment(t *testing.T) {
 	wrapper := fakePython(t, `echo /bin/sh; echo 3.12.1; echo; echo; echo '{"A": "given", "MODULES": "it'"'"'s loaded", "PWD": "/"}'`)
 	path, args, err := Plugin(t.Context(), wrapper, "key", []string{"A=given"}, t.TempDir(),
 		"plugin.server", map[string]fs.FS{"plugin": fstest.MapFS{}})
@@ -115,7 +115,7 @@ func TestThePluginHasWhatAWrapperScriptSets(t *testing.T) {
 	}
 }
 
-func TestInstallWritesOnlyPython(t *testing.T) {
+func TestInstall_OnlyPythonFiles(t *testing.T) {
 	dir := t.TempDir()
 	source := fstest.MapFS{"__init__.py": {}, "server.py": {Data: []byte("def main(): pass")}, "source.go": {}}
 	script, err := Install(dir, "plugin.server", map[string]fs.FS{"plugin": source})

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestFilesOfTheWorkingDirectoryAreNotImported(t *testing.T) {
+func TestInterpreter_NoWorkingDirImports(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"json.py", "types.py", "importlib.py"} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("raise SystemExit('the wrong module')"), 0o600); err != nil {

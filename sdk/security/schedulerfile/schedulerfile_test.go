@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-func TestSchedulersOfAUserAreFoundByTheirAddresses(t *testing.T) {
+func TestSchedulerFile_FindByAddress(t *testing.T) {
 	certificate, err := filepath.Abs("c")
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +77,7 @@ func TestSchedulersOfAUserAreFoundByTheirAddresses(t *testing.T) {
 	}
 }
 
-func TestAFileIsPrivateAndComplete(t *testing.T) {
+func TestSchedulerFile_PrivateAndComplete(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "scheduler.json")
 	if err := os.WriteFile(path, []byte(`{"addr`), 0o644); err != nil {
 		t.Fatal(err)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAddressesOfWorkersAreReadAsPeopleWriteThem(t *testing.T) {
+func TestAddresses_Forms(t *testing.T) {
 	o, err := StartOptions{
 		Scheduler:      " TCP://Host:8786/ ",
 		ListenAddress:  "tcp://*:0",

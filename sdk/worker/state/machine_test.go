@@ -59,7 +59,7 @@ func state(m *Machine, k int) State {
 	return Forgotten
 }
 
-func TestTasksRunByPriority(t *testing.T) {
+func TestMachine_PriorityOrder(t *testing.T) {
 	m := New(Config{})
 	o := apply(t, m, task(1, 5))
 	if len(o.Execute) != 1 || o.Execute[0].Key != key(1) {
@@ -78,7 +78,7 @@ func TestTasksRunByPriority(t *testing.T) {
 	}
 }
 
-func TestPeersOnTheSameHostAreAskedFirst(t *testing.T) {
+func TestFetch_PrefersSameHost(t *testing.T) {
 	host := func(address string) string { return address[:len(address)-2] }
 	for seed := range uint64(10) {
 		m := New(Config{Address: "near:1", Host: host, Seed: seed})
@@ -91,7 +91,7 @@ func TestPeersOnTheSameHostAreAskedFirst(t *testing.T) {
 
 // Tasks can use the first batch while the next is in flight, but a single task cannot
 // start until it has all its inputs.
-func TestSmallInputsOfSeveralTasksAreCopiedInSeveralBatches(t *testing.T) {
+func TestFetch_SplitsSmallInputsOfManyTasks(t *testing.T) {
 	m := New(Config{NThreads: 1})
 	first := task(999, 0, at(0, peerB))
 	var several []Event
@@ -111,7 +111,7 @@ func TestSmallInputsOfSeveralTasksAreCopiedInSeveralBatches(t *testing.T) {
 	}
 }
 
-func TestInputsAreCopiedInBatches(t *testing.T) {
+func TestFetch_GroupsInputs(t *testing.T) {
 	m := New(Config{NThreads: 1, BatchBytes: 100})
 	c := task(9, 0, at(1, peerA), at(2, peerA), at(3, peerA, peerB))
 	c.Nbytes = wire.KeySizes{{Key: key(1), Nbytes: 60}, {Key: key(2), Nbytes: 30}, {Key: key(3), Nbytes: 50}}
@@ -141,7 +141,7 @@ func TestInputsAreCopiedInBatches(t *testing.T) {
 	}
 }
 
-func TestLostPeerMakesItsKeysMissing(t *testing.T) {
+func TestFetch_LostPeer(t *testing.T) {
 	m := New(Config{})
 	o := apply(t, m, task(9, 0, at(1, peerA), at(2, peerA, peerB)))
 	g := o.Gather[0]
@@ -166,7 +166,7 @@ func TestLostPeerMakesItsKeysMissing(t *testing.T) {
 	}
 }
 
-func TestBusyPeerIsAskedAgainLater(t *testing.T) {
+func TestFetch_RetriesBusyPeer(t *testing.T) {
 	m := New(Config{})
 	o := apply(t, m, task(9, 0, at(1, peerA)))
 	o = apply(t, m, &Gathered{Peer: peerA, Keys: o.Gather[0].Keys, Busy: true})
@@ -180,7 +180,7 @@ func TestBusyPeerIsAskedAgainLater(t *testing.T) {
 	}
 }
 
-func TestCancelledRunsCanBeNeededAgain(t *testing.T) {
+func TestMachine_ResumesCancelledRuns(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		wish  Event
@@ -221,7 +221,7 @@ func TestCancelledRunsCanBeNeededAgain(t *testing.T) {
 	}
 }
 
-func TestTasksWaitForTheirOwnResourcesOnly(t *testing.T) {
+func TestResources_WaitIndependently(t *testing.T) {
 	m := New(Config{NThreads: 4, Resources: map[string]float64{"gpu": 1, "disk": 1}})
 	needs := func(k int, name string) *wire.ComputeTask {
 		c := task(k, float64(k))
@@ -241,7 +241,7 @@ func TestTasksWaitForTheirOwnResourcesOnly(t *testing.T) {
 	}
 }
 
-func TestTasksStartWhenTheirResourcesAreAdded(t *testing.T) {
+func TestResources_AdditionStartsTasks(t *testing.T) {
 	first := map[string]float64{"gpu": 1}
 	m := New(Config{NThreads: 4, Resources: first})
 	for k := 1; k <= 3; k++ {
@@ -258,7 +258,7 @@ func TestTasksStartWhenTheirResourcesAreAdded(t *testing.T) {
 	}
 }
 
-func TestOnlyTasksThatHaveNotStartedAreStolen(t *testing.T) {
+func TestSteal_OnlyUnstarted(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(1, 0), task(2, 0))
 
@@ -273,7 +273,7 @@ func TestOnlyTasksThatHaveNotStartedAreStolen(t *testing.T) {
 	}
 }
 
-func TestASecededTaskKeepsItsResources(t *testing.T) {
+func TestSecede_KeepsResources(t *testing.T) {
 	gpu := func(k int) *wire.ComputeTask {
 		c := task(k, float64(k))
 		c.ResourceRestrictions = wire.Resources{"gpu": 1}
@@ -299,7 +299,7 @@ func TestASecededTaskKeepsItsResources(t *testing.T) {
 	}
 }
 
-func TestPausedWorkerStartsNothing(t *testing.T) {
+func TestPause_StartsNothing(t *testing.T) {
 	m := New(Config{NThreads: 2})
 	o := apply(t, m, Pause{}, task(1, 0), task(9, 0, at(3, peerA)))
 	if !o.Empty() {
@@ -312,7 +312,7 @@ func TestPausedWorkerStartsNothing(t *testing.T) {
 	}
 }
 
-func TestSecedeFreesTheSlotAndRejoinWaits(t *testing.T) {
+func TestSecede_FreesSlotAndRejoinWaits(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(1, 0), task(2, 0))
 
@@ -332,7 +332,7 @@ func TestSecedeFreesTheSlotAndRejoinWaits(t *testing.T) {
 	}
 }
 
-func TestReplicasInUseAreNotRemoved(t *testing.T) {
+func TestReplicas_KeptWhileInUse(t *testing.T) {
 	m := New(Config{})
 	o := apply(t, m, &wire.AcquireReplicas{WhoHas: wire.KeyAddresses{at(1, peerA)}})
 	apply(t, m, &Gathered{Peer: peerA, Keys: o.Gather[0].Keys, Items: []Item{{Key: key(1), Data: 1}}})
@@ -348,7 +348,7 @@ func TestReplicasInUseAreNotRemoved(t *testing.T) {
 	}
 }
 
-func TestValueInMemoryIsReportedAgain(t *testing.T) {
+func TestMachine_ReportsExistingValue(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(1, 0), &Done{Key: key(1), Data: 1, Nbytes: 3})
 	again := task(1, 0)
@@ -358,7 +358,7 @@ func TestValueInMemoryIsReportedAgain(t *testing.T) {
 	}
 }
 
-func TestResetKeepsOnlyValues(t *testing.T) {
+func TestReset_KeepsOnlyValues(t *testing.T) {
 	m := New(Config{NThreads: 1})
 	apply(t, m, task(1, 0), &Done{Key: key(1), Data: 1}, task(2, 0), task(3, 0), task(4, 0, at(7, peerA)))
 	o := apply(t, m, Reset{})
@@ -367,7 +367,7 @@ func TestResetKeepsOnlyValues(t *testing.T) {
 	}
 }
 
-func TestUnknownEventIsAnError(t *testing.T) {
+func TestMachine_UnknownEvent(t *testing.T) {
 	if err := New(Config{}).Apply(3); err == nil {
 		t.Error("no error")
 	}
@@ -404,7 +404,7 @@ func appendKey(i int) []byte {
 	return []byte{0xa5, 'k', byte(i), byte(i >> 8), byte(i >> 16), byte(i >> 24)}
 }
 
-func TestEachSecedeFreesOneSlot(t *testing.T) {
+func TestSecede_FreesOneSlotEach(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(1, 0), &Secede{Key: key(1)})
 
@@ -436,7 +436,7 @@ func TestEachSecedeFreesOneSlot(t *testing.T) {
 	}
 }
 
-func TestActorStaysUntilItIsFreed(t *testing.T) {
+func TestActor_KeptUntilFreed(t *testing.T) {
 	m := New(Config{})
 	c := task(1, 0)
 	c.Actor = true
@@ -463,7 +463,7 @@ func TestActorStaysUntilItIsFreed(t *testing.T) {
 	}
 }
 
-func TestOnlyActorsAreReportedAsEnded(t *testing.T) {
+func TestActor_OnlyActorsReportClose(t *testing.T) {
 	m := New(Config{})
 	c := task(1, 0)
 	c.Actor = true

@@ -37,7 +37,7 @@ func outcomeIn(m wire.Msg) *wire.Outcome {
 	return o
 }
 
-func TestHowAnOutcomeIsReported(t *testing.T) {
+func TestOutcomes_Reporting(t *testing.T) {
 	free := &wire.FreeKeys{Keys: keys(1)}
 	again, other := batchTask(1, "a"), batchTask(1, "b")
 	rescheduled := ended(1, "a", "")
@@ -85,7 +85,7 @@ func TestHowAnOutcomeIsReported(t *testing.T) {
 	}
 }
 
-func TestUnsavedOutputHoldsBackBatchTasks(t *testing.T) {
+func TestOutcomes_UnsavedOutputBackpressure(t *testing.T) {
 	m := New(Config{})
 	done := ended(1, "a", "")
 	done.Outcome.Stdout.Data = make([]byte, maxUnsavedBytes)
@@ -163,7 +163,7 @@ func (s *crashingScheduler) step(rng *rand.Rand) {
 	}
 }
 
-func TestBatchTasksRunOnceAcrossSchedulerCrashes(t *testing.T) {
+func TestOutcomes_RunOnceAcrossCrashes(t *testing.T) {
 	for seed := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		s := &crashingScheduler{

@@ -12,7 +12,7 @@ func timeout(k int) (*Done, *Overdue) {
 	return &Done{Key: key(k), Failure: &Failure{Text: "timeout"}, Overdue: o}, o
 }
 
-func TestOverdueFunctionsKeepTheirSlotsAndResources(t *testing.T) {
+func TestOverdue_KeepsSlotsAndResources(t *testing.T) {
 	m := New(Config{NThreads: 2, Resources: map[string]float64{"gpu": 1}})
 	onGPU := func(k int) *wire.ComputeTask {
 		c := task(k, 0)
@@ -39,7 +39,7 @@ func TestOverdueFunctionsKeepTheirSlotsAndResources(t *testing.T) {
 	}
 }
 
-func TestATaskRunsAgainWhileItsOverdueFunctionGoesOn(t *testing.T) {
+func TestOverdue_RerunOverlaps(t *testing.T) {
 	m := New(Config{NThreads: 2})
 	apply(t, m, task(1, 0))
 	failed, function := timeout(1)
@@ -61,7 +61,7 @@ func TestATaskRunsAgainWhileItsOverdueFunctionGoesOn(t *testing.T) {
 }
 
 // The task was cancelled and is then requested again.
-func TestATaskThatIsWantedAgainNeedNotWaitForAnOverdueFunction(t *testing.T) {
+func TestOverdue_ResubmitDoesNotWait(t *testing.T) {
 	m := New(Config{NThreads: 2})
 	apply(t, m, task(1, 0), &wire.FreeKeys{Keys: []wire.Key{key(1)}}, task(1, 0))
 	failed, _ := timeout(1)
@@ -70,7 +70,7 @@ func TestATaskThatIsWantedAgainNeedNotWaitForAnOverdueFunction(t *testing.T) {
 	}
 }
 
-func TestOverdueFunctionsThatHaveSecededKeepNoSlot(t *testing.T) {
+func TestOverdue_SecededKeepsNoSlot(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(1, 0), &Secede{Key: key(1)}, &Rejoin{Key: key(1)}, task(2, 0))
 	failed, function := timeout(1)

@@ -24,7 +24,7 @@ func sampleAfterCollection(seconds float64, process int64, status string) *Memor
 	return s
 }
 
-func TestPausesWhenACollectionDoesNotHelp(t *testing.T) {
+func TestPause_AfterIneffectiveGC(t *testing.T) {
 	m := limitedMachine()
 	steps := []struct {
 		sample *MemorySample
@@ -52,7 +52,7 @@ func TestPausesWhenACollectionDoesNotHelp(t *testing.T) {
 }
 
 // Otherwise tasks that produce large values would constantly pause and resume the worker.
-func TestPauseEndsAtOnceOnlyWhenMuchMemoryIsFree(t *testing.T) {
+func TestPause_ResumeHysteresis(t *testing.T) {
 	m := limitedMachine()
 	apply(t, m, sampleAfterCollection(1, 81, "running"), sampleAfterCollection(1.1, 82, "running"))
 
@@ -67,7 +67,7 @@ func TestPauseEndsAtOnceOnlyWhenMuchMemoryIsFree(t *testing.T) {
 	}
 }
 
-func TestMemoryIsIgnoredWithoutThresholds(t *testing.T) {
+func TestMemory_IgnoredWithoutThresholds(t *testing.T) {
 	m := New(Config{})
 	storeValues(t, m, 1000)
 	if o := apply(t, m, sampleAt(0, 1<<40, "running")); !o.Empty() {
@@ -75,7 +75,7 @@ func TestMemoryIsIgnoredWithoutThresholds(t *testing.T) {
 	}
 }
 
-func TestValuesGoToDiskUntilTheProcessIsSmallEnough(t *testing.T) {
+func TestSpill_UntilProcessFits(t *testing.T) {
 	m := limitedMachine()
 	m.config.Memory.Pause = 0
 
@@ -119,7 +119,7 @@ func TestValuesGoToDiskUntilTheProcessIsSmallEnough(t *testing.T) {
 	}
 }
 
-func TestValuesThatLeaveNoGarbageWaitForNoCollection(t *testing.T) {
+func TestSpill_NoGCWaitWithoutGarbage(t *testing.T) {
 	m := limitedMachine()
 	m.config.Memory.FreesAtOnce = true
 	storeValues(t, m, 6, 6, 6, 6, 6)
@@ -132,7 +132,7 @@ func TestValuesThatLeaveNoGarbageWaitForNoCollection(t *testing.T) {
 	}
 }
 
-func TestUnmanagedMemoryIsReportedSometimes(t *testing.T) {
+func TestMemory_ThrottlesUnmanagedWarning(t *testing.T) {
 	m := limitedMachine()
 	m.config.Memory.Pause = 0
 
@@ -165,7 +165,7 @@ func pausedFor(t *testing.T, m *Machine, seconds float64) MemoryOrders {
 	return apply(t, m, sampleAfterCollection(seconds, 85, "paused")).Memory
 }
 
-func TestPausedWorkerThatCanFreeNothingIsRestarted(t *testing.T) {
+func TestPause_RestartsIfNothingToFree(t *testing.T) {
 	m := limitedMachine()
 	apply(t, m, sampleAt(0, 85, "running"), Pause{})
 
@@ -190,7 +190,7 @@ func TestPausedWorkerThatCanFreeNothingIsRestarted(t *testing.T) {
 	}
 }
 
-func TestPauseLastsWhileMemoryMayBecomeFree(t *testing.T) {
+func TestPause_WaitsForReclaimableMemory(t *testing.T) {
 	for name, begin := range map[string]func(m *Machine){
 		"a task runs":              func(m *Machine) { apply(t, m, task(7, 0)) },
 		"a value is being written": func(m *Machine) { storeValues(t, m, 61) },
@@ -211,7 +211,7 @@ func TestPauseLastsWhileMemoryMayBecomeFree(t *testing.T) {
 }
 
 // A restart would lose these values and tasks.
-func TestWorkerWithIrreplaceableDataIsNotRestarted(t *testing.T) {
+func TestPause_NoRestartWithIrreplaceableData(t *testing.T) {
 	for name, begin := range map[string]func(m *Machine){
 		"a value that cannot be written": func(m *Machine) {
 			o := storeValues(t, m, 61)
@@ -234,7 +234,7 @@ func TestWorkerWithIrreplaceableDataIsNotRestarted(t *testing.T) {
 	}
 }
 
-func TestResumedWorkerPausesAgainOnlyAfterMemoryWasThere(t *testing.T) {
+func TestPause_SuppressedAfterForceResume(t *testing.T) {
 	m := limitedMachine()
 	apply(t, m, Pause{})
 	if o := apply(t, m, ForceResume{}).Memory; o.Status != "running" || !o.MemoryShort {
@@ -256,7 +256,7 @@ func TestResumedWorkerPausesAgainOnlyAfterMemoryWasThere(t *testing.T) {
 }
 
 // A paused worker accepts a retiring worker's results as long as they fit.
-func TestAPausedWorkerTakesSmallResultsThatWouldBeLost(t *testing.T) {
+func TestPause_RescuesSmallResults(t *testing.T) {
 	for name, tt := range map[string]struct {
 		process, nbytes int64
 		want            int // number of values requested
@@ -279,7 +279,7 @@ func TestAPausedWorkerTakesSmallResultsThatWouldBeLost(t *testing.T) {
 }
 
 // A result that would not fit must not be computed while nothing can be spilled.
-func TestFullDiskPausesBeforeALargeResult(t *testing.T) {
+func TestPause_FullDiskBeforeLargeResult(t *testing.T) {
 	m := New(Config{NThreads: 1, Memory: limitsOf(100 * mib)})
 	apply(t, m, sampleAfterCollection(0, 20*mib, "running"), named("load-1"))
 	apply(t, m, &Done{Key: wire.StrKey("load-1"), Data: 1, Nbytes: 35 * mib})

@@ -372,7 +372,7 @@ func (w *world) settle() {
 	}
 }
 
-func TestRandomEventsKeepTheInvariants(t *testing.T) {
+func TestMachine_RandomEvents(t *testing.T) {
 	for seed := range uint64(240) {
 		w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 7)), unit: 1}
 		limits := MemoryLimits{Target: 30, Spill: 40, Floor: 30, Pause: 50, Resume: 45}

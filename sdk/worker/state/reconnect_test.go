@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestSnapshotListsWhatSurvivedTheDisconnect(t *testing.T) {
+func TestReconnect_Snapshot(t *testing.T) {
 	done := &Done{Key: key(9), Data: 1}
 	failed := &Done{Key: key(9), Failure: &Failure{Text: "no"}}
 	free := &wire.FreeKeys{Keys: keys(9)}
@@ -64,7 +64,7 @@ func TestSnapshotListsWhatSurvivedTheDisconnect(t *testing.T) {
 	}
 }
 
-func TestClearDiscardsEverythingFromAnotherCluster(t *testing.T) {
+func TestReconnect_ClearForOtherCluster(t *testing.T) {
 	done := &Done{Key: key(9), Data: "old"}
 	for name, c := range map[string]struct {
 		events []Event
@@ -87,7 +87,7 @@ func TestClearDiscardsEverythingFromAnotherCluster(t *testing.T) {
 	}
 }
 
-func TestARunThatTheNextSchedulerDeclinesStartsAgain(t *testing.T) {
+func TestReconnect_RestartsDeclinedRun(t *testing.T) {
 	for name, c := range map[string]struct {
 		decline Event
 		want    State

@@ -9,7 +9,7 @@ import (
 
 // The scheduler also requested a replica of the input, so it is fetched even after the
 // task that needed it is gone.
-func TestWantedCopiesOutliveTheTasksThatNeedThem(t *testing.T) {
+func TestReplicas_RequestedOutliveTasks(t *testing.T) {
 	acquire := &wire.AcquireReplicas{WhoHas: wire.KeyAddresses{at(1, peerA)}}
 	free := &wire.FreeKeys{Keys: []wire.Key{key(9)}}
 	arrives := &Gathered{Peer: peerA, Keys: []wire.Key{key(1)}, Items: []Item{{Key: key(1), Data: 5, Nbytes: 8}}}
@@ -40,7 +40,7 @@ func TestWantedCopiesOutliveTheTasksThatNeedThem(t *testing.T) {
 	}
 }
 
-func TestTheSchedulerLearnsThatACopyCannotCome(t *testing.T) {
+func TestReplicas_ReportFetchFailure(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, &wire.AcquireReplicas{WhoHas: wire.KeyAddresses{at(1, peerA)}})
 
@@ -61,7 +61,7 @@ func TestTheSchedulerLearnsThatACopyCannotCome(t *testing.T) {
 
 // The scheduler frees an input for which it had also requested a replica. The input is
 // still fetched as long as a task needs it.
-func TestFreedInputsComeOnlyForTheirTasks(t *testing.T) {
+func TestFree_InputFetchedOnlyIfNeeded(t *testing.T) {
 	freeInput := &wire.FreeKeys{Keys: []wire.Key{key(1)}}
 	freeTask := &wire.FreeKeys{Keys: []wire.Key{key(9)}}
 	m := New(Config{})
@@ -79,7 +79,7 @@ func TestFreedInputsComeOnlyForTheirTasks(t *testing.T) {
 
 // The scheduler requests the same task again and then frees it. Its result is not needed,
 // even though another task depends on it, because that task fetches it from a peer.
-func TestFreedTasksEndAlthoughTheyAreInputs(t *testing.T) {
+func TestFree_StopsTasksUsedAsInputs(t *testing.T) {
 	free := &wire.FreeKeys{Keys: []wire.Key{key(1)}}
 	m := New(Config{})
 
@@ -93,7 +93,7 @@ func TestFreedTasksEndAlthoughTheyAreInputs(t *testing.T) {
 }
 
 // A task may fail and rerun while a peer is known to hold its value.
-func TestATaskThatIsToRunAgainHasNoHolders(t *testing.T) {
+func TestReplicas_RerunClearsHolders(t *testing.T) {
 	m := New(Config{NThreads: 1})
 	apply(t, m, task(1, 0), &wire.FreeKeys{Keys: keys(1)}, task(9, 0, at(1, peerA)), task(1, 0))
 	if s := m.Task(key(1)).State; s != Resumed {
@@ -107,7 +107,7 @@ func TestATaskThatIsToRunAgainHasNoHolders(t *testing.T) {
 }
 
 // A running task still counts as a dependent of the value, which has since been freed.
-func TestAValueThatNobodyCanSendIsForgottenWithItsUser(t *testing.T) {
+func TestReplicas_UnsendableForgottenWithTask(t *testing.T) {
 	m := New(Config{NThreads: 1})
 	apply(t, m, &UpdateData{Items: []Item{{Key: key(9), Data: 1, Nbytes: 1}}}, task(8, 0, at(9)), &wire.FreeKeys{Keys: keys(9)},
 		&wire.AcquireReplicas{WhoHas: wire.KeyAddresses{at(9, peerA)}}, refusal, located, refusal, located, refusal)
@@ -121,7 +121,7 @@ func TestAValueThatNobodyCanSendIsForgottenWithItsUser(t *testing.T) {
 	}
 }
 
-func TestOnlyFreedValuesAreReported(t *testing.T) {
+func TestFree_ReportsOnlyFreedValues(t *testing.T) {
 	m := New(Config{NThreads: 1})
 	m.SetReportFreedKeys(true)
 	apply(t, m, &UpdateData{Items: []Item{{Key: key(1), Data: 1, Nbytes: 1}}}, task(2, 0), task(3, 0))

@@ -6,7 +6,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestTransfersAreReportedWithTheTaskThatNeededThem(t *testing.T) {
+func TestReports_IncludeTransfers(t *testing.T) {
 	m := New(Config{NThreads: 2})
 	apply(t, m, task(8, 0, at(1, peerA), at(2, peerB)))
 	apply(t, m, task(9, 1, at(1, peerA)))

@@ -16,7 +16,7 @@ func rescheduled(o Output) (keys []wire.Key) {
 	return keys
 }
 
-func TestABlockedWorkerReturnsTheTasksThatOthersCanRun(t *testing.T) {
+func TestBlockedWorker_ReturnsMovableTasks(t *testing.T) {
 	m := New(Config{NThreads: 2, Resources: map[string]float64{"gpu": 1}})
 	gpu := task(6, 6)
 	gpu.ResourceRestrictions = wire.Resources{"gpu": 1}
@@ -39,7 +39,7 @@ func TestABlockedWorkerReturnsTheTasksThatOthersCanRun(t *testing.T) {
 	}
 }
 
-func TestAMappedInputDoesNotKeepATaskOnABlockedWorker(t *testing.T) {
+func TestBlockedWorker_ReturnsTaskWithMappedInput(t *testing.T) {
 	m := New(Config{NThreads: 1})
 	apply(t, m, task(1, 1), task(3, 3, at(2, peerA)))
 

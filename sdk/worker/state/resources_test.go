@@ -28,7 +28,7 @@ func expectExecuting(t *testing.T, m *Machine, want ...int) {
 	}
 }
 
-func TestAWideTaskHoldsBackLessUrgentTasksAndPrefetching(t *testing.T) {
+func TestWideTask_BlocksLowerPriorityAndPrefetch(t *testing.T) {
 	m := New(Config{NThreads: 3})
 	apply(t, m, SetPrefetch{Tasks: 5}, requiring(1, nil), requiring(2, nil), wide(3, 2), requiring(4, nil), requiring(5, nil))
 	expectExecuting(t, m, 1, 2)
@@ -38,7 +38,7 @@ func TestAWideTaskHoldsBackLessUrgentTasksAndPrefetching(t *testing.T) {
 	expectExecuting(t, m, 3, 4)
 }
 
-func TestAWideTaskGivesUpAndRegainsAllItsSlots(t *testing.T) {
+func TestWideTask_ReleasesAndRegainsSlots(t *testing.T) {
 	m := New(Config{NThreads: 2})
 	apply(t, m, wide(1, 2), requiring(2, nil), requiring(3, nil), requiring(4, nil), &Secede{Key: key(1)})
 
@@ -58,14 +58,14 @@ func TestAWideTaskGivesUpAndRegainsAllItsSlots(t *testing.T) {
 	expectExecuting(t, m, 4)
 }
 
-func TestATaskThatLacksAGPUHoldsNothingBack(t *testing.T) {
+func TestResources_MissingGPUBlocksNothing(t *testing.T) {
 	m := New(Config{NThreads: 2, Resources: map[string]float64{"gpu": 1}})
 	apply(t, m, requiring(1, wire.Resources{"gpu": 1}),
 		requiring(2, wire.Resources{"gpu": 1, wire.ThreadsResource: 2}), requiring(3, nil))
 	expectExecuting(t, m, 1, 3)
 }
 
-func TestReservedMemory(t *testing.T) {
+func TestResources_ReservedMemory(t *testing.T) {
 	m := New(Config{NThreads: 4, ReservableMemory: 8})
 	reserving := func(k int, bytes float64) *wire.ComputeTask {
 		return requiring(k, wire.Resources{wire.MemoryResource: bytes})

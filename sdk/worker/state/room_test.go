@@ -96,7 +96,7 @@ func wantOrders(t *testing.T, o Output, want ...string) Output {
 	return o
 }
 
-func TestTaskThatNeedsTheWholeLimitRunsAlone(t *testing.T) {
+func TestHeadroom_FullLimitTaskRunsAlone(t *testing.T) {
 	m := roomyMachine(t, 4)
 	apply(t, m, stored("value", 1), named("earlier"))
 	wantOrders(t, apply(t, m, needing("suspect", 1000)))
@@ -115,7 +115,7 @@ func TestTaskThatNeedsTheWholeLimitRunsAlone(t *testing.T) {
 	wantOrders(t, apply(t, m, finished("suspect", 900, 100)), "run later", "fetch remote")
 }
 
-func TestRoomIsMadeForAPeakBetweenSamples(t *testing.T) {
+func TestHeadroom_PeakBetweenSamples(t *testing.T) {
 	m := roomyMachine(t, 1)
 	apply(t, m, named("hog-1"), finished("hog-1", 400, 100), &wire.FreeKeys{Keys: []wire.Key{wire.StrKey("hog-1")}})
 	apply(t, m, stored("a", 100), stored("b", 100), stored("c", 100), collected(400))
@@ -128,7 +128,7 @@ func TestRoomIsMadeForAPeakBetweenSamples(t *testing.T) {
 	wantOrders(t, apply(t, m, written(o)[0]), "run hog-2")
 }
 
-func TestInputsPredictTheNeed(t *testing.T) {
+func TestHeadroom_PredictedFromInputs(t *testing.T) {
 	m := roomyMachine(t, 1)
 	apply(t, m, stored("other", 200), stored("input", 150), using(450))
 	o := wantOrders(t, apply(t, m, named("unknown-1", "input")), "spill other")
@@ -142,7 +142,7 @@ func TestInputsPredictTheNeed(t *testing.T) {
 	}
 }
 
-func TestResultCountsUnlessItIsAView(t *testing.T) {
+func TestHeadroom_CountsResultUnlessView(t *testing.T) {
 	for name, tt := range map[string]struct {
 		process, want int64
 		freed         string
@@ -157,7 +157,7 @@ func TestResultCountsUnlessItIsAView(t *testing.T) {
 	}
 }
 
-func TestInputsThatAreUsedInTheirFilesNeedNoRoom(t *testing.T) {
+func TestHeadroom_ExcludesMappedInputs(t *testing.T) {
 	for readBack, want := range map[bool]int64{false: 0, true: 700 * mib} {
 		m := roomyMachine(t, 1)
 		input := wire.StrKey("input")
@@ -175,7 +175,7 @@ func TestInputsThatAreUsedInTheirFilesNeedNoRoom(t *testing.T) {
 	}
 }
 
-func TestFreeMemoryIsReleasedBeforeValuesAreSpilled(t *testing.T) {
+func TestHeadroom_ReleasesBeforeSpill(t *testing.T) {
 	for name, trigger := range map[string]Event{
 		"for a task":      needing("hog", 300),
 		"for the process": &MemorySample{Process: 750 * mib, Status: "running", FreesAtOnce: true},
@@ -192,7 +192,7 @@ func TestFreeMemoryIsReleasedBeforeValuesAreSpilled(t *testing.T) {
 }
 
 // Spilling leaves garbage behind, which must not lead to more spilling.
-func TestGarbageIsNoReasonToSpill(t *testing.T) {
+func TestHeadroom_NoSpillForGarbage(t *testing.T) {
 	m := roomyMachine(t, 1)
 	apply(t, m, stored("a", 300), stored("b", 200), using(600))
 	spilled := written(wantOrders(t, apply(t, m, stored("c", 150)), "spill a"))
@@ -203,7 +203,7 @@ func TestGarbageIsNoReasonToSpill(t *testing.T) {
 	wantOrders(t, apply(t, m, collected(300)), "run task")
 }
 
-func TestFreeMemoryIsReleasedBeforeAPause(t *testing.T) {
+func TestHeadroom_ReleasesBeforePause(t *testing.T) {
 	m := roomyMachine(t, 1)
 	apply(t, m, collected(100), named("wasteful"), finished("wasteful", 850, 850)) // so the next collection is not due
 	if o := wantOrders(t, apply(t, m, using(850)), "collect"); o.Memory.Status != "" {
@@ -214,7 +214,7 @@ func TestFreeMemoryIsReleasedBeforeAPause(t *testing.T) {
 	}
 }
 
-func TestSiblingsWaitUntilTheFirstTaskStopsGrowing(t *testing.T) {
+func TestHeadroom_SiblingsWaitForFirstPeak(t *testing.T) {
 	for process, started := range map[int64]int{110: 3, 400: 1, 600: 0} {
 		m := roomyMachine(t, 4)
 		wantOrders(t, apply(t, m, named("new-1"), named("new-2"), named("new-3"), named("new-4")))
@@ -230,14 +230,14 @@ func TestSiblingsWaitUntilTheFirstTaskStopsGrowing(t *testing.T) {
 	}
 }
 
-func TestLargeTasksAreNotPrefetchedWithoutRoom(t *testing.T) {
+func TestHeadroom_LimitsPrefetch(t *testing.T) {
 	m := roomyMachine(t, 1)
 	apply(t, m, SetPrefetch{Tasks: 8}, stored("value", 100), named("first"))
 	wantOrders(t, apply(t, m, needing("fits", 10)), "run fits")
 	wantOrders(t, apply(t, m, needing("hog", 500)))
 }
 
-func TestTaskStartsWhenNothingCanBeFreed(t *testing.T) {
+func TestHeadroom_StartsIfNothingToFree(t *testing.T) {
 	for name, prepare := range map[string]func(m *Machine){
 		"a seceded task": func(m *Machine) { apply(t, m, needing("parent", 1000), &Secede{Key: wire.StrKey("parent")}) },
 		"an actor": func(m *Machine) {
@@ -263,7 +263,7 @@ func TestTaskStartsWhenNothingCanBeFreed(t *testing.T) {
 }
 
 // The running task may be waiting for the other one without having seceded.
-func TestTaskDoesNotWaitForeverForAnIdleOne(t *testing.T) {
+func TestHeadroom_BoundsWaitForIdleTask(t *testing.T) {
 	for cpu, want := range map[time.Duration]State{time.Second: Executing, time.Minute: Ready} {
 		m := roomyMachine(t, 2)
 		apply(t, m, needing("first", 400), needing("second", 400), using(500))
@@ -274,7 +274,7 @@ func TestTaskDoesNotWaitForeverForAnIdleOne(t *testing.T) {
 	}
 }
 
-func TestGuessesHoldBackOtherTasksOnlyBriefly(t *testing.T) {
+func TestHeadroom_GuessesBlockBriefly(t *testing.T) {
 	m := roomyMachine(t, 2)
 	apply(t, m, written(apply(t, m, stored("input", 700)))...)
 	apply(t, m, named("reader", "input"), collected(100))
@@ -282,7 +282,7 @@ func TestGuessesHoldBackOtherTasksOnlyBriefly(t *testing.T) {
 	wantOrders(t, apply(t, m, sampleAt(guessTimeout.Seconds(), 100*mib, "running")), "run other")
 }
 
-func TestValuesThatAreNeededLastAreSpilledFirst(t *testing.T) {
+func TestSpill_LastNeededFirst(t *testing.T) {
 	m := roomyMachine(t, 1)
 	apply(t, m, stored("running", 10), stored("soon", 130), stored("late", 130), stored("idle", 130))
 	apply(t, m, named("one", "running"), named("two", "soon"), named("three", "late"))
@@ -292,7 +292,7 @@ func TestValuesThatAreNeededLastAreSpilledFirst(t *testing.T) {
 		"spill new", "spill late", "spill soon", "collect")
 }
 
-func TestValueThatWasReadBackOnceKeepsItsFile(t *testing.T) {
+func TestSpill_ReloadKeepsFile(t *testing.T) {
 	m := roomyMachine(t, 1)
 	apply(t, m, stored("input", 10))
 	apply(t, m, written(wantOrders(t, apply(t, m, stored("other", 595)), "spill input"))...)
@@ -305,7 +305,7 @@ func TestValueThatWasReadBackOnceKeepsItsFile(t *testing.T) {
 	}
 }
 
-func TestOnlyTheNextTasksInputsAreFetchedWhileMemoryIsTight(t *testing.T) {
+func TestHeadroom_FetchesOnlyNextInputs(t *testing.T) {
 	m := roomyMachine(t, 1)
 	apply(t, m, stored("cold", 440), named("running"), Pause{})
 
@@ -326,7 +326,7 @@ func TestOnlyTheNextTasksInputsAreFetchedWhileMemoryIsTight(t *testing.T) {
 	}
 }
 
-func TestEstimatesFallAndAreForgotten(t *testing.T) {
+func TestHeadroom_EstimatesDecay(t *testing.T) {
 	m := roomyMachine(t, 1)
 	need := func() int64 { return m.estimateFor(&Task{Key: wire.StrKey("hog-0")}).need }
 	apply(t, m, named("hog-0"), finished("hog-0", 500, 100))

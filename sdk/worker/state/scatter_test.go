@@ -8,7 +8,7 @@ import (
 )
 
 // The scheduler has already been told that the worker holds the values.
-func TestScatteredValuesAreStoredInEveryState(t *testing.T) {
+func TestScatter_AllStates(t *testing.T) {
 	bring := &UpdateData{Items: []Item{{Key: key(9), Data: 5, Nbytes: 8}}}
 	free := func(k int) Event { return &wire.FreeKeys{Keys: []wire.Key{key(k)}} }
 	failed := &Done{Key: key(9), Failure: &Failure{Text: "cancelled"}}
@@ -106,7 +106,7 @@ func arrival(k int, data any) *Gathered {
 }
 
 // The function may be waiting for the tasks that would get its slot.
-func TestCancelledFunctionThatSecedesFreesItsSlot(t *testing.T) {
+func TestSecede_CancelledRunFreesSlot(t *testing.T) {
 	for name, again := range map[string][]Event{"cancelled": nil, "resumed": {task(1, 0)}} {
 		t.Run(name, func(t *testing.T) {
 			m := New(Config{})
@@ -132,7 +132,7 @@ func TestCancelledFunctionThatSecedesFreesItsSlot(t *testing.T) {
 	}
 }
 
-func TestResetCancelsInAFixedOrder(t *testing.T) {
+func TestReset_DeterministicOrder(t *testing.T) {
 	var first []wire.Key
 	for range 20 {
 		m := New(Config{NThreads: 12})
@@ -148,7 +148,7 @@ func TestResetCancelsInAFixedOrder(t *testing.T) {
 	}
 }
 
-func TestTaskFailsWhenNobodyCanSendItsInput(t *testing.T) {
+func TestFetch_UnsendableInputFailsTask(t *testing.T) {
 	m := New(Config{Address: "tcp://10.0.0.9:1"})
 	events := []Event{
 		&wire.ComputeTask{Key: key(8), RunID: 5, WhoHas: wire.KeyAddresses{at(9, peerA)}}, refusal, located, refusal, located, refusal,

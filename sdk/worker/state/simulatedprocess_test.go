@@ -160,7 +160,7 @@ func runJob(t *testing.T, seed uint64, threads int, need int64) *process {
 	return p
 }
 
-func TestJobFinishesIfEachTaskFits(t *testing.T) {
+func TestSimulation_FinishesIfEachTaskFits(t *testing.T) {
 	for _, threads := range []int{1, 2, 4} {
 		for _, need := range []int64{50, 150, 250, 400, 600, 780} {
 			for seed := range uint64(6) {

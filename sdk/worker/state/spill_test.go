@@ -38,7 +38,7 @@ func wantSpills(t *testing.T, o Output, want ...int) {
 
 func targetOf(n int64) *Machine { return New(Config{Memory: MemoryLimits{Target: n}}) }
 
-func TestOldestValuesGoToDiskBeyondTheTarget(t *testing.T) {
+func TestSpill_OldestFirst(t *testing.T) {
 	m := targetOf(100)
 	wantSpills(t, storeValues(t, m, 40, 40, 20))
 
@@ -62,7 +62,7 @@ func TestOldestValuesGoToDiskBeyondTheTarget(t *testing.T) {
 	}
 }
 
-func TestInputsOfTasksAreRecentlyUsed(t *testing.T) {
+func TestSpill_InputsRefreshLRU(t *testing.T) {
 	m := targetOf(100)
 	storeValues(t, m, 40, 40)
 	apply(t, m, task(9, 0, at(0)))
@@ -73,13 +73,13 @@ func TestInputsOfTasksAreRecentlyUsed(t *testing.T) {
 }
 
 // Otherwise it would evict all other values.
-func TestValueLargerThanTheTargetGoesToDiskItself(t *testing.T) {
+func TestSpill_OversizedValue(t *testing.T) {
 	m := targetOf(100)
 	storeValues(t, m, 40, 40)
 	wantSpills(t, apply(t, m, &UpdateData{Items: []Item{{Key: key(3), Data: 3, Nbytes: 101}}}), 3)
 }
 
-func TestValueThatCannotBeWrittenStays(t *testing.T) {
+func TestSpill_KeepsUnwritableValue(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 30, 30)
 	wantSpills(t, o, 0)
@@ -88,7 +88,7 @@ func TestValueThatCannotBeWrittenStays(t *testing.T) {
 	wantSpills(t, apply(t, m, &UpdateData{Items: []Item{{Key: key(4), Data: 4, Nbytes: 20}}}), 2)
 }
 
-func TestFullDiskIsTriedAgainLater(t *testing.T) {
+func TestSpill_RetriesFullDisk(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 60, 60)
 	wantSpills(t, o, 1) // the first was spilled when the second arrived
@@ -104,7 +104,7 @@ func TestFullDiskIsTriedAgainLater(t *testing.T) {
 	}
 }
 
-func TestFailedWritesAreTriedLessAndLessOften(t *testing.T) {
+func TestSpill_WriteBackoff(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 60)
 	apply(t, m, &SpillFailed{Spill: o.Spill[0]})
@@ -124,7 +124,7 @@ func TestFailedWritesAreTriedLessAndLessOften(t *testing.T) {
 	wantSpills(t, apply(t, m, &MemorySample{Now: 3 * minWriteBackoff}), 2, 3)
 }
 
-func TestFileOfAFreedValueIsDropped(t *testing.T) {
+func TestSpill_FreeDropsFile(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 60)
 	apply(t, m, &wire.FreeKeys{Keys: []wire.Key{key(0)}}, &UpdateData{Items: []Item{{Key: key(0), Data: "new", Nbytes: 1}}})
@@ -134,7 +134,7 @@ func TestFileOfAFreedValueIsDropped(t *testing.T) {
 	}
 }
 
-func TestValueReadBackIsRecentlyUsed(t *testing.T) {
+func TestSpill_ReloadRefreshesLRU(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 50)
 	apply(t, m, &Spilled{Spill: o.Spill[0], Data: "file", DiskBytes: 1})
@@ -151,7 +151,7 @@ func TestValueReadBackIsRecentlyUsed(t *testing.T) {
 	}
 }
 
-func TestValueLargerThanTheTargetStaysOnDisk(t *testing.T) {
+func TestSpill_OversizedStaysOnDisk(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 40, 101)
 	wantSpills(t, o, 1)
@@ -163,14 +163,14 @@ func TestValueLargerThanTheTargetStaysOnDisk(t *testing.T) {
 	}
 }
 
-func TestActorsNeverGoToDisk(t *testing.T) {
+func TestSpill_SkipsActors(t *testing.T) {
 	m := targetOf(100)
 	actor := task(1, 0)
 	actor.Actor = true
 	wantSpills(t, apply(t, m, actor, &Done{Key: key(1), Data: 1, Nbytes: 200}))
 }
 
-func TestValueAsLargeAsTheTargetComesBackFromDisk(t *testing.T) {
+func TestSpill_ReloadsTargetSizedValue(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 100, 1)
 	wantSpills(t, o, 0)
@@ -188,7 +188,7 @@ func TestValueAsLargeAsTheTargetComesBackFromDisk(t *testing.T) {
 }
 
 // The scheduler is notified that the value is lost.
-func TestTaskWaitsForAnInputThatCannotBeRead(t *testing.T) {
+func TestSpill_TaskWaitsForUnreadableInput(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 50)
 	apply(t, m, &Spilled{Spill: o.Spill[0], Data: "file", DiskBytes: 1}, task(9, 0, at(0)))
@@ -210,7 +210,7 @@ func TestTaskWaitsForAnInputThatCannotBeRead(t *testing.T) {
 	}
 }
 
-func TestValueThatCannotBeReadIsReleased(t *testing.T) {
+func TestSpill_ReleasesUnreadableValue(t *testing.T) {
 	m := targetOf(100)
 	o := storeValues(t, m, 60, 50)
 	apply(t, m, &Spilled{Spill: o.Spill[0], Data: "file", DiskBytes: 1})
@@ -226,7 +226,7 @@ func TestValueThatCannotBeReadIsReleased(t *testing.T) {
 	}
 }
 
-func TestLargeResultsArriveOnDisk(t *testing.T) {
+func TestSpill_LargeResultsArriveOnDisk(t *testing.T) {
 	m := targetOf(100)
 	apply(t, m, task(1, 0))
 
@@ -246,7 +246,7 @@ func hostedResult(k int, value string) *Done {
 	return &Done{Key: key(k), Data: value, Nbytes: 60, Hosted: true}
 }
 
-func TestValueInAProgramHostIsFreed(t *testing.T) {
+func TestHosted_FreesValue(t *testing.T) {
 	m := targetOf(100)
 	apply(t, m, task(1, 0), hostedResult(1, "hosted"), task(2, 0, at(1)))
 	if o := apply(t, m, &wire.RemoveReplicas{Keys: []wire.Key{key(1)}}); len(o.FreedValues) > 0 {
@@ -264,7 +264,7 @@ func TestValueInAProgramHostIsFreed(t *testing.T) {
 	}
 }
 
-func TestCopyInAProgramHostIsFreed(t *testing.T) {
+func TestHosted_FreesReplica(t *testing.T) {
 	m := New(Config{Address: "tcp://10.0.0.9:1"})
 	copied := func(value string) *Gathered {
 		return &Gathered{
@@ -291,7 +291,7 @@ func TestCopyInAProgramHostIsFreed(t *testing.T) {
 	}
 }
 
-func TestCopyForTasksOfOneProgramNamesIt(t *testing.T) {
+func TestHosted_FetchSpecifiesProgram(t *testing.T) {
 	for want, programs := range map[string][]string{"a": {"a", "a"}, "": {"a", "b"}, "none": {"", "a"}} {
 		m := New(Config{Address: "tcp://10.0.0.9:1"})
 		apply(t, m, Pause{})
@@ -307,7 +307,7 @@ func TestCopyForTasksOfOneProgramNamesIt(t *testing.T) {
 	}
 }
 
-func TestValueInAProgramHostIsFreedWhenItIsOnDisk(t *testing.T) {
+func TestHosted_FreedAfterSpill(t *testing.T) {
 	m := targetOf(100)
 	o := apply(t, m, task(1, 0), hostedResult(1, "hosted"), task(2, 0), hostedResult(2, "second"))
 	wantSpills(t, o, 1)
@@ -317,7 +317,7 @@ func TestValueInAProgramHostIsFreedWhenItIsOnDisk(t *testing.T) {
 	}
 }
 
-func TestValuesOfAnEndedProgramHostAreLost(t *testing.T) {
+func TestHosted_LostOnHostExit(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(1, 0), hostedResult(1, "hosted"))
 	if r := sent[*wire.ReleaseWorkerData](t, apply(t, m, []Lost{{Key: key(1), From: "hosted"}})); r.Key != key(1) {
@@ -330,7 +330,7 @@ func TestValuesOfAnEndedProgramHostAreLost(t *testing.T) {
 
 // The program host returns runs that it has not started. By then the task may have been
 // cancelled and requested again.
-func TestRunThatIsGivenBackAfterItsTaskWasCancelled(t *testing.T) {
+func TestHosted_RunReturnedAfterCancel(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(1, 0), &wire.FreeKeys{Keys: []wire.Key{key(1)}}, &Revoked{key(1)})
 	if state(m, 1) != Forgotten {

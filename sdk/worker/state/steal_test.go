@@ -7,7 +7,7 @@ import (
 )
 
 // The response reports the state of task 9, which is given up only if it has not started.
-func TestAnswersToStealRequests(t *testing.T) {
+func TestSteal_Responses(t *testing.T) {
 	gpu := func(k int) *wire.ComputeTask {
 		c := task(k, float64(k))
 		c.ResourceRestrictions = wire.Resources{"gpu": 1}
@@ -52,7 +52,7 @@ func TestAnswersToStealRequests(t *testing.T) {
 }
 
 // Fetches that no other task needs are abandoned. The task can be assigned again later.
-func TestAStolenTaskLeavesNothingBehind(t *testing.T) {
+func TestSteal_LeavesNoState(t *testing.T) {
 	m := New(Config{})
 	apply(t, m, task(8, 0, at(1, peerA)), task(9, 0, at(1, peerA), at(2, peerB)))
 

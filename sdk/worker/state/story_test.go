@@ -16,7 +16,7 @@ func path(ts []Transition) string {
 	return strings.TrimSpace(b.String())
 }
 
-func TestStoryHasEveryTransition(t *testing.T) {
+func TestStory_AllTransitions(t *testing.T) {
 	m := New(Config{})
 	m.SetNow(7)
 	c := task(9, 0, at(1, peerA))
@@ -46,7 +46,7 @@ func TestStoryHasEveryTransition(t *testing.T) {
 	}
 }
 
-func TestStoryHasAMaximumLength(t *testing.T) {
+func TestStory_LengthLimit(t *testing.T) {
 	m := New(Config{LogLength: 4})
 	for k := range 5 {
 		apply(t, m, task(k, 0), &Done{Key: key(k), Data: 1}) // four transitions each

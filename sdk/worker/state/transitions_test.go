@@ -138,7 +138,7 @@ func onGPU(k int, inputs ...wire.KeyAddress) *wire.ComputeTask {
 	return c
 }
 
-func TestTransitionsOfDasksWorkers(t *testing.T) {
+func TestTransitions_MatchDask(t *testing.T) {
 	for _, c := range daskRows {
 		t.Run(c.name, func(t *testing.T) {
 			m := New(Config{Resources: map[string]float64{"gpu": 1}})
@@ -153,7 +153,7 @@ func TestTransitionsOfDasksWorkers(t *testing.T) {
 }
 
 // Otherwise the task would hold its resources while waiting for a slot.
-func TestTasksWithResourcesAreNotGivenToTheExecutorInAdvance(t *testing.T) {
+func TestResources_NoPrefetch(t *testing.T) {
 	m := New(Config{NThreads: 1, Resources: map[string]float64{"gpu": 1}})
 	o := apply(t, m, SetPrefetch{1}, task(1, 0), onGPU(2))
 	if len(o.Execute) != 0 || m.Task(key(2)).State != Constrained {

@@ -59,7 +59,7 @@ func runCommand(t *testing.T, class *worker.Class, task workertest.Task) string 
 	return fmt.Sprint(o.Value, " ", o.Err)
 }
 
-func TestCommandsPassThroughTheClass(t *testing.T) {
+func TestCommand_PassesThroughClass(t *testing.T) {
 	t.Setenv("GDASK_SECURITY__TOKEN", "secret")
 	listed := worker.Runtimes(command.Runtime)
 	defined := worker.Runtime(command.Runtime, echoSpec)
@@ -96,7 +96,7 @@ func TestCommandsPassThroughTheClass(t *testing.T) {
 	}
 }
 
-func TestACommandTimesOutOnlyOnceItHasExited(t *testing.T) {
+func TestCommand_TimeoutWaitsForExit(t *testing.T) {
 	dir := t.TempDir()
 	spec := command.Spec{Args: []string{"sh", "-c", "trap '' TERM; touch started; sleep 1.5; rm started"}, Dir: dir}
 	w, err := workertest.Start(t.Context(), classWith(nil), workertest.Options{})

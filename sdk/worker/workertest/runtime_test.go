@@ -46,7 +46,7 @@ func newGreeter(options ...worker.ClassOption) *worker.Class {
 	return worker.New("greeter", func(g *greeter) (worker.Executor, error) { return g, nil }, options...)
 }
 
-func TestRuntimesOfAClass(t *testing.T) {
+func TestRuntimes_FromClass(t *testing.T) {
 	method := newGreeter(worker.Runtime("r", (*greeter).greet))
 	function := worker.Runtime("r", echoSpec)
 	spec := map[string]any{"names": []any{"ann", workertest.ResultOf("name", "bob")}}
@@ -74,7 +74,7 @@ func TestRuntimesOfAClass(t *testing.T) {
 	}
 }
 
-func TestRuntimesAreDescribed(t *testing.T) {
+func TestRuntimes_Description(t *testing.T) {
 	const schema = `{"additionalProperties":false,"properties":{"names":{"description":"whom to greet","items":{"type":"string"},` +
 		`"type":["array","null"]}},"required":["names"],"type":"object"}`
 	for want, options := range map[string][]worker.ClassOption{
@@ -89,7 +89,7 @@ func TestRuntimesAreDescribed(t *testing.T) {
 	}
 }
 
-func TestInvalidRuntimes(t *testing.T) {
+func TestRuntimes_Invalid(t *testing.T) {
 	for want, class := range map[string]*worker.Class{
 		"reserved":                    newGreeter(worker.Runtime("python", echoSpec)),
 		"invalid name":                newGreeter(worker.Runtime("My SQL", echoSpec)),

@@ -65,7 +65,7 @@ type point struct{ X, Y int }
 
 func double(p point) *point { return &point{2 * p.X, 2 * p.Y} }
 
-func TestFunctionsRunAsIfInAnotherProgram(t *testing.T) {
+func TestRun_EmulatesProgramHost(t *testing.T) {
 	w := start(t, classOf(&custom{execute: func(ctx context.Context, task worker.Task) (worker.Result, error) {
 		args, err := task.Args()
 		if s := fmt.Sprint(task.Function(), args, err); s != "double[map[X:1 Y:2]] <nil>" {
@@ -91,7 +91,7 @@ func TestFunctionsRunAsIfInAnotherProgram(t *testing.T) {
 	}
 }
 
-func TestResultsOfAllKindsReachTheTest(t *testing.T) {
+func TestRun_AllResultTypes(t *testing.T) {
 	w := start(t, classOf(&custom{}), workertest.Options{})
 	large := make([]float64, 1<<20)
 	large[7] = 7
@@ -110,7 +110,7 @@ func TestResultsOfAllKindsReachTheTest(t *testing.T) {
 
 // As in a cluster, Execute is called concurrently for short tasks, but each thread runs
 // their functions sequentially.
-func TestExecuteIsCalledForSeveralShortTasksAtATime(t *testing.T) {
+func TestExecute_GroupsShortTasks(t *testing.T) {
 	var together sync.WaitGroup
 	together.Add(5)
 
@@ -128,7 +128,7 @@ func TestExecuteIsCalledForSeveralShortTasksAtATime(t *testing.T) {
 	}
 }
 
-func TestOneCallPerThreadHoldsInTests(t *testing.T) {
+func TestExecute_OneCallPerThread(t *testing.T) {
 	var execute, function sync.Mutex
 	w := start(t, classOf(&custom{execute: func(ctx context.Context, task worker.Task) (worker.Result, error) {
 		if !execute.TryLock() {
@@ -155,7 +155,7 @@ func fiveTasks(t *testing.T, running *sync.Mutex) []workertest.Task {
 	return tasks
 }
 
-func TestThreadsRunAtTheSameTime(t *testing.T) {
+func TestRun_ConcurrentThreads(t *testing.T) {
 	w := start(t, classOf(&custom{}, worker.OneCallPerThread()), workertest.Options{Threads: 2})
 	var both sync.WaitGroup
 	both.Add(2)
@@ -173,7 +173,7 @@ func TestThreadsRunAtTheSameTime(t *testing.T) {
 
 var errOfClass = errors.New("refused by the class")
 
-func TestErrorsAreThoseOfACluster(t *testing.T) {
+func TestRun_ErrorsMatchCluster(t *testing.T) {
 	w := start(t, classOf(&custom{execute: func(ctx context.Context, task worker.Task) (worker.Result, error) {
 		switch task.String() {
 		case "refused":
@@ -213,7 +213,7 @@ func TestErrorsAreThoseOfACluster(t *testing.T) {
 	}
 }
 
-func TestACancelledTaskEndsInExecuteAndInTheFunction(t *testing.T) {
+func TestRun_Cancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 
@@ -240,7 +240,7 @@ func TestACancelledTaskEndsInExecuteAndInTheFunction(t *testing.T) {
 	}
 }
 
-func TestTasksFailWhenTheirTimeoutPasses(t *testing.T) {
+func TestRun_Timeout(t *testing.T) {
 	w := start(t, classOf(&custom{}), workertest.Options{})
 	o := w.Run(t.Context(), workertest.Task{Timeout: 10 * time.Millisecond, Function: func(ctx context.Context) error {
 		<-ctx.Done()
@@ -251,7 +251,7 @@ func TestTasksFailWhenTheirTimeoutPasses(t *testing.T) {
 	}
 }
 
-func TestExecuteIsCalledAgainForACallThatComesLater(t *testing.T) {
+func TestExecute_RepeatedForDeferredCall(t *testing.T) {
 	var errs []error
 	w := start(t, classOf(&custom{execute: func(ctx context.Context, task worker.Task) (worker.Result, error) {
 		result, err := task.Run(ctx)
@@ -266,7 +266,7 @@ func TestExecuteIsCalledAgainForACallThatComesLater(t *testing.T) {
 	}
 }
 
-func TestClassesGetTasksOfOtherRuntimes(t *testing.T) {
+func TestExecute_OtherRuntimes(t *testing.T) {
 	w := start(t, classOf(&custom{execute: func(_ context.Context, task worker.Task) (worker.Result, error) {
 		return worker.Result{Value: task.Runtime() + " " + task.Spec().Text()}, nil
 	}}, worker.Runtimes("shell")), workertest.Options{})
@@ -275,7 +275,7 @@ func TestClassesGetTasksOfOtherRuntimes(t *testing.T) {
 	}
 }
 
-func TestFunctionsSeeTheirTaskAndWorker(t *testing.T) {
+func TestRun_ExposesTaskAndWorker(t *testing.T) {
 	var output bytes.Buffer
 	w := start(t, classOf(&custom{}), workertest.Options{Output: &output, Threads: 3})
 	var directory string
@@ -322,7 +322,7 @@ func TestFunctionsSeeTheirTaskAndWorker(t *testing.T) {
 	}
 }
 
-func TestTheExecutorIsPreparedAndCleansUp(t *testing.T) {
+func TestExecutor_SetupAndCleanup(t *testing.T) {
 	failed := errors.New("no GPU")
 	if _, err := workertest.Start(t.Context(), classOf(&custom{setup: failed}), workertest.Options{}); !errors.Is(err, failed) {
 		t.Errorf("got %v", err)
@@ -344,7 +344,7 @@ func TestTheExecutorIsPreparedAndCleansUp(t *testing.T) {
 }
 
 // A class without an executor runs tasks with Task.Run.
-func TestAClassWithoutAnExecutorCallsFunctions(t *testing.T) {
+func TestExecutor_Optional(t *testing.T) {
 	w := start(t, worker.New[struct{}]("plain", nil), workertest.Options{})
 	if got, err := w.Call(t.Context(), strings.ToUpper, "a"); got != "A" || err != nil {
 		t.Errorf("got %v, %v", got, err)
@@ -359,7 +359,7 @@ type counting struct {
 
 func (c *counting) Metrics(context.Context) []worker.Metric { return c.metrics }
 
-func TestMetricsAreCheckedAsInACluster(t *testing.T) {
+func TestMetrics_ValidatedLikeCluster(t *testing.T) {
 	good := worker.Metric{Name: "hits_total", Value: 3, Labels: map[string]string{"gpu": "1"}}
 	class := worker.New("counting", func(*struct{}) (worker.Executor, error) {
 		return &counting{metrics: []worker.Metric{good, {Name: "bad name"}}}, nil
@@ -375,7 +375,7 @@ func TestMetricsAreCheckedAsInACluster(t *testing.T) {
 	}
 }
 
-func TestResultsOfOtherTasksAreArguments(t *testing.T) {
+func TestRun_ResultsAsArguments(t *testing.T) {
 	w := start(t, classOf(&custom{execute: func(ctx context.Context, task worker.Task) (worker.Result, error) {
 		args, err := task.Args()
 		inputs, inputsErr := task.Inputs()

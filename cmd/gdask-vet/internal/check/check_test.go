@@ -141,16 +141,16 @@ func (s *sources) wanted(files []*ast.File) map[string]*regexp.Regexp {
 	return all
 }
 
-func TestMistakesAreReportedAndNothingElse(t *testing.T) {
+func TestCheck_Diagnostics(t *testing.T) {
 	s := newSources(t, GdaskPath, clusterPath)
 	s.find("lib") // the program calls its functions
 	s.find("program")
 	s.find("nomain")
 }
 
-// TestTheRuleIsThatOfRunningPrograms compares the analyzer's view of types with package
+// TestCheck_MatchesRuntimeRules compares the analyzer's view of types with package
 // reflect's.
-func TestTheRuleIsThatOfRunningPrograms(t *testing.T) {
+func TestCheck_MatchesRuntimeRules(t *testing.T) {
 	s := newSources(t, "errors", "fmt", "log/slog", "math/big", "net", "reflect", "time")
 	_, files, info := s.check(reflect.TypeFor[count]().PkgPath(), "sampletypes_test.go")
 	var infos []*typeInfo

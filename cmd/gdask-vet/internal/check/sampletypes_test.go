@@ -30,7 +30,7 @@ func (c counts) String() string { return fmt.Sprint(len(c)) }
 func (p *place) String() string { return fmt.Sprint(p.X) }
 func (c corner) Error() string  { return errors.New("corner").Error() }
 
-// sampleTypes is also parsed as source code by TestTheRuleIsThatOfRunningPrograms.
+// sampleTypes is also parsed as source code by TestCheck_MatchesRuntimeRules.
 var sampleTypes = []reflect.Type{
 	reflect.TypeFor[bool](), reflect.TypeFor[int](), reflect.TypeFor[int8](), reflect.TypeFor[int16](), reflect.TypeFor[int32](),
 	reflect.TypeFor[int64](), reflect.TypeFor[uint](), reflect.TypeFor[uint8](), reflect.TypeFor[byte](), reflect.TypeFor[rune](),

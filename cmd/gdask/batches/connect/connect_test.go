@@ -28,7 +28,7 @@ func launchWith(t *testing.T, manager, yaml string, environ ...string) *launch {
 	return &launch{Manager: manager, Files: []configFile{{Path: path}}, Environ: environ, Threads: 4, Memory: 1 << 30}
 }
 
-func TestDefaultsYieldToTheConfiguration(t *testing.T) {
+func TestConfig_OverridesDefaults(t *testing.T) {
 	for _, k := range []struct{ manager, yaml, want, absent string }{
 		{"", "{}", "CLUSTER__N_WORKERS=1 SCHEDULER__IDLE_TIMEOUT=600", "HOST THREADS MEMORY ADAPT"},
 		{"", "{cluster: {threads-per-worker: 2}, distributed: {scheduler: {idle-timeout: 1h}}}", "NAME=background", "N_WORKERS IDLE"},
@@ -59,7 +59,7 @@ func TestDefaultsYieldToTheConfiguration(t *testing.T) {
 	}
 }
 
-func TestConfigurationsAreComparedByValue(t *testing.T) {
+func TestConfig_ComparedByValue(t *testing.T) {
 	const plugin = "plugins: {cluster: {slurm: {config: {partition: a, options: [-H]}}}}\n"
 	first := launchWith(t, "slurm", plugin+"cluster: {n-workers: 2}")
 	for want, other := range map[string]*launch{
@@ -82,7 +82,7 @@ func TestConfigurationsAreComparedByValue(t *testing.T) {
 	}
 }
 
-func TestLogIsBounded(t *testing.T) {
+func TestLog_Bounded(t *testing.T) {
 	path := filepath.Join(t.TempDir(), logFile)
 	if err := os.WriteFile(path, append(make([]byte, 2*maxLogSize), "last"...), 0o600); err != nil {
 		t.Fatal(err)
@@ -142,21 +142,21 @@ func failWith(err error) func(*wire.Conn) {
 	return func(c *wire.Conn) { _ = c.SendValue(wire.FailureOf(err)) }
 }
 
-func TestRequestsAreRepeatedUntilASchedulerRefuses(t *testing.T) {
+func TestRequest_RetriesUntilRejected(t *testing.T) {
 	s := sessionWith(t, func(*wire.Conn) {}, failWith(knownerrors.ErrNotHandled), failWith(errors.New("no batch 7")))
 	if _, err := s.Batches.List(t.Context(), batch.ListRequest{}); err == nil || err.Error() != "no batch 7" {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestOlderSchedulerIsReported(t *testing.T) {
+func TestRequest_OlderScheduler(t *testing.T) {
 	s := sessionWith(t, failWith(errors.New(`no operation "batches" on this scheduler`)))
 	if _, err := s.Batches.List(t.Context(), batch.ListRequest{}); err == nil || !strings.Contains(err.Error(), "upgrade") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestSessionGivesUp(t *testing.T) {
+func TestSession_GivesUp(t *testing.T) {
 	for name, handler := range map[string]func(*wire.Conn){"gone": func(*wire.Conn) {}, "frozen": func(c *wire.Conn) { _, _ = c.Recv() }} {
 		s := sessionWith(t, handler)
 		s.patience = 100 * time.Millisecond

@@ -70,7 +70,7 @@ func toUTF16(text string, bigEndian bool) string {
 	return string(b)
 }
 
-func TestEquivalentInputs(t *testing.T) {
+func TestDefine_EquivalentInputs(t *testing.T) {
 	for flags, inputs := range map[string][]string{
 		"--each-line -": {
 			" a b \n😀\n", " a b \n😀", bom + " a b \r\n😀\r\n", " a b \r😀\r", " a b \r😀\n", "\n\n a b \n \t\n😀\n\n", " a b \r\r\n😀\r\r\n",
@@ -177,7 +177,7 @@ const sqlSchema = `{"type": "object", "additionalProperties": false, "required":
 	"args": {"type": ["array", "null"], "items": {"type": "string"}}, "sizes": {"type": "array", "items": {"type": "number"}},
 	"opts": {"type": "object"}, "blob": {"type": "string", "format": "binary"}}}`
 
-func TestRuntime(t *testing.T) {
+func TestDefine_Runtime(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{"q.sql": bom + "select {}", "a.json": `["{}"]`} {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -215,7 +215,7 @@ func TestRuntime(t *testing.T) {
 	}
 }
 
-func TestIdentityAndEnvironment(t *testing.T) {
+func TestDefine_IdentityAndEnvironment(t *testing.T) {
 	request := func(dir, header, flags, program string, environ ...string) batch.SubmitRequest {
 		d, err := defineIn(Input{Stdin: strings.NewReader(header + "\n1\n"), Dir: dir, Environ: environ}, "--csv - "+flags, program)
 		if err != nil {
@@ -250,7 +250,7 @@ func TestIdentityAndEnvironment(t *testing.T) {
 	}
 }
 
-func TestOptionFlags(t *testing.T) {
+func TestDefine_OptionFlags(t *testing.T) {
 	apply := func(flags string) (batch.Options, error) {
 		set := pflag.NewFlagSet("retry", pflag.ContinueOnError)
 		o := batch.Options{Threads: 4, Limit: 9}

@@ -29,7 +29,7 @@ func shells() []string {
 	return []string{"sh", "bash"}
 }
 
-func TestShellPassesItemsUnchanged(t *testing.T) {
+func TestShell_PassesItemsUnchanged(t *testing.T) {
 	items := []string{" a  b ", `it's "x" \ \\n`, "$(echo no) `echo no` $HOME; echo no", "*", "-n\nE\nx", "\xff\x1b\t{} é"}
 	for script, want := range map[string]string{ // @ is the item, and each argument is printed in brackets
 		`p {} "{}" '{}' x{}y "x {}" 'x {}'`:                              "[@][@][@][x@y][x @][x @]",
@@ -61,7 +61,7 @@ func TestShellPassesItemsUnchanged(t *testing.T) {
 	}
 }
 
-func TestShellArithmetic(t *testing.T) {
+func TestShell_Arithmetic(t *testing.T) {
 	d, err := define("-2\n10\n", "--each-line - --shell", `echo $((({} + {#}) * 2)) "$((1-{}))"`)
 	if err != nil {
 		t.Fatal(err)
@@ -71,7 +71,7 @@ func TestShellArithmetic(t *testing.T) {
 	}
 }
 
-func TestShellRefusals(t *testing.T) {
+func TestShell_Rejections(t *testing.T) {
 	for _, script := range []string{
 		"echo $(({}))", `echo "$[{}]"`, "(({}))", "let x={}", "[[ a && {} -eq 1 ]]", "a[{}]=1", "echo >& {}",
 		"if x=1 eval echo '{}'; then :; fi", `echo $(env bash -ec "cat {}")`, "trap 'rm {}' EXIT", `sh -c -- "cat {}"`,

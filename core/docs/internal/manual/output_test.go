@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestPrintedTextMayDifferWherePagesHaveDots(t *testing.T) {
+func TestOutput_EllipsisWildcard(t *testing.T) {
 	for _, c := range []struct {
 		wanted, printed string
 		same, begins    bool
@@ -37,7 +37,7 @@ func TestPrintedTextMayDifferWherePagesHaveDots(t *testing.T) {
 	}
 }
 
-func TestTheFirstLineThatDiffersIsNamed(t *testing.T) {
+func TestOutput_ReportsFirstDifference(t *testing.T) {
 	for printed, says := range map[string]string{
 		"a\n...\nx\n":  `output mismatch: expected "b"`,
 		"a\nb\nc\nd\n": "expected end of output",

@@ -8,7 +8,7 @@ import (
 // page replaces triple single quotes with code fences.
 func page(text string) string { return strings.ReplaceAll(text, "'''", "```") }
 
-func TestReadFindsWhatTheReaderDoes(t *testing.T) {
+func TestRead_Blocks(t *testing.T) {
 	p, err := Read(page(`# Start a [cluster](clusters.md)
 <!-- python -->
 ''' yaml cluster.yaml
@@ -63,7 +63,7 @@ gdask
 	}
 }
 
-func TestReadFindsMistakes(t *testing.T) {
+func TestRead_Errors(t *testing.T) {
 	for text, says := range map[string]string{
 		"a\n'''sh\nls\n": "line 2: unterminated code block",
 		"<!-- in other terminal -->\n'''sh\nls\n'''":   `"in other terminal"`,

@@ -20,7 +20,7 @@ func open(t *testing.T, silence time.Duration) *Terminal {
 	return terminal
 }
 
-func TestFoldersAndVariablesLastFromBlockToBlock(t *testing.T) {
+func TestTerminal_KeepsStateAcrossBlocks(t *testing.T) {
 	terminal := open(t, time.Minute)
 	for _, b := range []Block{
 		{Text: "mkdir new\ncd new\nexport NAME=value\n"},
@@ -41,7 +41,7 @@ func TestFoldersAndVariablesLastFromBlockToBlock(t *testing.T) {
 	}
 }
 
-func TestErrorsShowWhatWasTypedAndPrinted(t *testing.T) {
+func TestTerminal_ErrorsShowTranscript(t *testing.T) {
 	for _, c := range []struct {
 		block Block
 		says  []string
@@ -64,7 +64,7 @@ func TestErrorsShowWhatWasTypedAndPrinted(t *testing.T) {
 	}
 }
 
-func TestSilentCommandsTimeOutWithTheirOutput(t *testing.T) {
+func TestTerminal_SilentCommandTimeout(t *testing.T) {
 	terminal := open(t, time.Millisecond)
 
 	// Make the shell write the first block's output and hang before Type starts the timeout.
@@ -86,7 +86,7 @@ func TestSilentCommandsTimeOutWithTheirOutput(t *testing.T) {
 	}
 }
 
-func TestWhatRunsInAnotherTerminalIsInterruptedAtTheEnd(t *testing.T) {
+func TestTerminal_InterruptsBackgroundCommands(t *testing.T) {
 	terminal := open(t, time.Minute)
 	server := Block{
 		Text:   "trap 'echo interrupted >end; exit' INT\necho ready\necho more\nwhile true; do sleep 0.1; done\n",
@@ -104,7 +104,7 @@ func TestWhatRunsInAnotherTerminalIsInterruptedAtTheEnd(t *testing.T) {
 	}
 }
 
-func TestFailuresInAnotherTerminalAreReported(t *testing.T) {
+func TestTerminal_ReportsBackgroundFailures(t *testing.T) {
 	terminal := open(t, time.Minute)
 	failing := Block{Text: "echo no port\nfalse\n"}
 	if err := terminal.TypeElsewhere(failing); err != nil {

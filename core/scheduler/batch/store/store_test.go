@@ -90,7 +90,7 @@ func wantSample(t *testing.T, directory string) {
 	}
 }
 
-func TestBatchesAreReadWithoutAScheduler(t *testing.T) {
+func TestStore_ReadsWithoutScheduler(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "batches")
 	fill(t, directory, func() {})
 	if *writeSample {
@@ -106,13 +106,13 @@ func TestBatchesAreReadWithoutAScheduler(t *testing.T) {
 	}
 }
 
-func TestVersion1IsRead(t *testing.T) {
+func TestStore_ReadsVersion1(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "batches")
 	check(t, os.CopyFS(directory, os.DirFS("testdata/v1")))
 	wantSample(t, directory)
 }
 
-func TestDamagedOutputIsReported(t *testing.T) {
+func TestStore_CorruptOutput(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "batches")
 	path := fill(t, directory, func() {}).outputPath(1)
 	whole, err := os.ReadFile(path)
@@ -130,7 +130,7 @@ func TestDamagedOutputIsReported(t *testing.T) {
 	}
 }
 
-func TestOutcomesAreSavedIfTheOutputCannotBe(t *testing.T) {
+func TestStore_SavesOutcomesIfOutputFails(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "batches")
 	fill(t, directory, func() { check(t, os.Mkdir(filepath.Join(directory, "1.output"), 0o700)) })
 	if tasks := read(t, directory); tasks[0].State != batch.Done || tasks[0].OutputLost == "" {
@@ -138,7 +138,7 @@ func TestOutcomesAreSavedIfTheOutputCannotBe(t *testing.T) {
 	}
 }
 
-func TestOnlyOldDirectoriesAreRemoved(t *testing.T) {
+func TestStore_RemovesOnlyOldDirectories(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "batches")
 	fill(t, directory, func() {})
 	check(t, RemoveIfOld(directory))

@@ -11,7 +11,7 @@ import (
 )
 
 // The model knows only who wants what, which shows lost lookups and lists that are wrongly shared.
-func TestRandomRecordsAddUpAndSurviveSnapshots(t *testing.T) {
+func TestState_RandomRecordsAndSnapshots(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	s := &State{}
 	model := map[wire.Key][]string{}

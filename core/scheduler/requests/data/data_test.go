@@ -6,7 +6,7 @@ import (
 )
 
 // Markers whose requests never arrive are evicted, oldest first.
-func TestMarksInStreamsOfClientsAreBounded(t *testing.T) {
+func TestStreamMarks_Bounded(t *testing.T) {
 	m := newStreamMarks()
 	for i := range 2 * maxStreamMarks {
 		m.reach(fmt.Sprint(i))

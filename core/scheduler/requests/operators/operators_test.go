@@ -22,7 +22,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // A second dump waits for the first, unless its caller disconnects.
-func TestDumpsAreMadeOneAtATime(t *testing.T) {
+func TestDump_OneAtATime(t *testing.T) {
 	d := &dumps{lock: make(chan struct{}, 1)}
 	unlock, err := d.wait(t.Context())
 	if err != nil {
@@ -43,7 +43,7 @@ func TestDumpsAreMadeOneAtATime(t *testing.T) {
 }
 
 // Dump readers accept only string map keys.
-func TestKeysOfMapsInDumpsAreTexts(t *testing.T) {
+func TestDump_StringMapKeys(t *testing.T) {
 	digests, err := wire.AppendValue(nil,
 		message.OrderedMap{{"digests", message.KeyMap{{wire.TupleKey(wire.StrKey("execute"), wire.StrKey("x")), 1.5}}}})
 	if err != nil {
@@ -57,7 +57,7 @@ func TestKeysOfMapsInDumpsAreTexts(t *testing.T) {
 }
 
 // A sampler that runs for days keeps its first and last samples.
-func TestMemorySamplersAreBounded(t *testing.T) {
+func TestMemorySampler_Bounded(t *testing.T) {
 	m := &memorySampler{interval: 1}
 	for i := range 3 * maxMemorySamples {
 		m.add(memorySample{at: float64(i)})
@@ -68,7 +68,7 @@ func TestMemorySamplersAreBounded(t *testing.T) {
 	}
 }
 
-func TestMemorySamplersEndWithTheirClients(t *testing.T) {
+func TestMemorySampler_StopsWithClient(t *testing.T) {
 	var background sync.WaitGroup
 	l := loop.New(t.Context(), &background, options.DefaultOptions(),
 		logs.New(hclog.NewNullLogger(), "test", 100, nil), func() {})

@@ -18,7 +18,7 @@ type pythonReader struct{ request.PythonProcess }
 
 func (pythonReader) Read(context.Context, *wire.UpdateGraph) ([]wire.TaskDef, error) { return nil, nil }
 
-func TestPreloadsRunWhereTheirCodeBelongs(t *testing.T) {
+func TestPreload_RoutedByLanguage(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, text string, mode os.FileMode) string {
 		path := filepath.Join(dir, name)

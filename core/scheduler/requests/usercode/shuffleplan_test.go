@@ -22,7 +22,7 @@ func barrierWithPlan(t *testing.T, names, positions []any) wire.Opaque {
 	return wire.Opaque{Frames: [][]byte{header}}
 }
 
-func TestPartitionsAreDividedAmongWorkersAsInDask(t *testing.T) {
+func TestShufflePlan_MatchesDask(t *testing.T) {
 	for partitions := 1; partitions < 50; partitions++ {
 		for workers := 1; workers < 50; workers++ {
 			for p := range partitions {
@@ -35,7 +35,7 @@ func TestPartitionsAreDividedAmongWorkersAsInDask(t *testing.T) {
 	}
 }
 
-func TestBothSidesOfAJoinSendAPartitionToTheSameWorker(t *testing.T) {
+func TestShufflePlan_JoinSidesAgree(t *testing.T) {
 	planner, err := plannerFor(barrierWithPlan(t, []any{"0", "1", "2"}, []any{0, 1, int64(1) << 39}), nil)
 	if err != nil {
 		t.Fatal(err)
@@ -64,7 +64,7 @@ func TestBothSidesOfAJoinSendAPartitionToTheSameWorker(t *testing.T) {
 	}
 }
 
-func TestShufflesWithoutAValidPlanAreRefused(t *testing.T) {
+func TestShufflePlan_Invalid(t *testing.T) {
 	for want, barrier := range map[string]wire.Opaque{
 		"require a graph reader":        {},
 		"2 partitions have 1 positions": barrierWithPlan(t, []any{"0", "1"}, []any{0}),

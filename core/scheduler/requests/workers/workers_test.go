@@ -17,7 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestUnreadableDurationsInHeartbeatsAreIgnored(t *testing.T) {
+func TestHeartbeat_IgnoresInvalidDurations(t *testing.T) {
 	good := msgp.AppendFloat64(msgp.AppendString(msgp.AppendMapHeader(nil, 1), "x"), 2.5)
 	for name, c := range map[string]struct {
 		raw  []byte
@@ -35,7 +35,7 @@ func TestUnreadableDurationsInHeartbeatsAreIgnored(t *testing.T) {
 	}
 }
 
-func TestPluginsAreStoredByName(t *testing.T) {
+func TestPlugins_StoredByName(t *testing.T) {
 	var p pluginList
 	pickle := func(s string) []byte { return msgp.AppendBytes(nil, []byte(s)) }
 	if !p.add("b", pickle("1"), "", false) || !p.add("a", pickle("2"), "", true) {
@@ -60,7 +60,7 @@ func TestPluginsAreStoredByName(t *testing.T) {
 
 // A retirement may have to wait for others. A worker that reconnects during the wait is
 // still retired.
-func TestAWorkerThatReconnectedIsRetired(t *testing.T) {
+func TestRetire_ReconnectedWorker(t *testing.T) {
 	l := loop.New(t.Context(), new(sync.WaitGroup), options.DefaultOptions(),
 		logs.New(hclog.NewNullLogger(), "test", 100, nil), func() {})
 	lost := &session.Worker{Address: "tcp://127.0.0.1:1", Removed: true}

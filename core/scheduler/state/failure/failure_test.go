@@ -8,7 +8,7 @@ import (
 )
 
 // Python clients unpickle the exception.
-func TestPythonClientsGetPickledExceptions(t *testing.T) {
+func TestPythonError_Pickled(t *testing.T) {
 	c := builtin("RuntimeError", "k", "a\\b\nc é → 😀")
 	if got, want := c.Exception.Text(), "cbuiltins\nRuntimeError\n(Va\\u005cb\\u000ac \xe9 \\u2192 \\U0001f600\ntR."; got != want {
 		t.Errorf("pickled %q, want %q", got, want)
@@ -16,7 +16,7 @@ func TestPythonClientsGetPickledExceptions(t *testing.T) {
 }
 
 // Python prints an exception's notes at the end of the traceback.
-func TestPythonClientsLearnHowWorkersDied(t *testing.T) {
+func TestPythonError_WorkerDeaths(t *testing.T) {
 	deaths := []*Death{
 		{WorkerDeath: wire.WorkerDeath{Address: "tcp://a", Cause: "it has sent nothing for 5m0s"}},
 		{WorkerDeath: wire.WorkerDeath{

@@ -14,7 +14,7 @@ func failing(key, client, text string, second int) *Task {
 	return NewTask(&Cause{Key: wire.StrKey(key), ExceptionText: text}, time.Unix(int64(second), 0), client, nil)
 }
 
-func TestEqualFailuresAreLoggedTogether(t *testing.T) {
+func TestLog_GroupsEqualFailures(t *testing.T) {
 	var l Logger
 	messages, counted := 0, 0
 	note := func(ms ...*Message) {
@@ -40,7 +40,7 @@ func TestEqualFailuresAreLoggedTogether(t *testing.T) {
 	}
 }
 
-func TestOtherFailuresAreLoggedAtOnce(t *testing.T) {
+func TestLog_NewFailuresImmediately(t *testing.T) {
 	var l Logger
 	for _, task := range []*Task{
 		failing("a-1", "c", "no file", 0), failing("b-1", "c", "no file", 0), failing("a-2", "d", "no file", 0), failing("a-3", "c", "no memory", 0),
@@ -63,7 +63,7 @@ func TestOtherFailuresAreLoggedAtOnce(t *testing.T) {
 	}
 }
 
-func TestMessagesAreFewHoweverDifferentTheFailuresAre(t *testing.T) {
+func TestLog_RateLimited(t *testing.T) {
 	text := func(i int) string { return strings.Repeat("x", i%1000) }
 	for name, test := range map[string]struct {
 		key  func(i int) string

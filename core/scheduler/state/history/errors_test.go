@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestHistoryIsBoundedInBytes(t *testing.T) {
+func TestHistory_ByteLimit(t *testing.T) {
 	h := New(1 << 20)
 	text := "no" + strings.Repeat("ä", 1<<20)
 	traceback := strings.Repeat("x", 1<<20) + "the end"

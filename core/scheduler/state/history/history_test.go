@@ -27,7 +27,7 @@ func ran(h *History, w *Worker, kind string, end, took float64) {
 	})
 }
 
-func TestRunsAreSummedByKindWorkerAndMinute(t *testing.T) {
+func TestRuns_SummedByPrefixWorkerAndMinute(t *testing.T) {
 	h := New(100)
 	a := &Worker{Name: "a"}
 	b := &Worker{Name: "b"}
@@ -53,7 +53,7 @@ func TestRunsAreSummedByKindWorkerAndMinute(t *testing.T) {
 	}
 }
 
-func TestALongRunIsSpreadOverItsSeconds(t *testing.T) {
+func TestRuns_SpreadOverSeconds(t *testing.T) {
 	h := New(100)
 	h.AddGraph(start, 1)
 	for i := range 41 {
@@ -71,7 +71,7 @@ func TestALongRunIsSpreadOverItsSeconds(t *testing.T) {
 	}
 }
 
-func TestTimesThatCannotBeAreLeftOut(t *testing.T) {
+func TestRuns_IgnoreInvalidTimes(t *testing.T) {
 	h := New(100)
 	for _, took := range []float64{math.NaN(), math.Inf(1), -5, 1} {
 		ran(h, &Worker{}, "x", 10, took)
@@ -88,7 +88,7 @@ func TestTimesThatCannotBeAreLeftOut(t *testing.T) {
 	}
 }
 
-func TestMemoryIsBoundedAndTotalsStayRight(t *testing.T) {
+func TestHistory_BoundedWithExactTotals(t *testing.T) {
 	h := New(100)
 	const runs = 120_000 // over three days, with a constant turnover of workers and prefixes
 	for i := range runs {
@@ -133,7 +133,7 @@ func TestMemoryIsBoundedAndTotalsStayRight(t *testing.T) {
 	}
 }
 
-func TestALongPauseTakesNoRoom(t *testing.T) {
+func TestHistory_IdleTimeUsesNoMemory(t *testing.T) {
 	h := New(100)
 	ran(h, &Worker{}, "x", 0.5, 0.25)
 	for i := range 4 * 10_000 {
@@ -144,7 +144,7 @@ func TestALongPauseTakesNoRoom(t *testing.T) {
 	}
 }
 
-func TestTheStreamHasTheLatestRuns(t *testing.T) {
+func TestStream_KeepsLatestRuns(t *testing.T) {
 	h := New(100)
 	for i := range StreamLength + 10 {
 		ran(h, &Worker{}, "x", float64(i), 0)
@@ -159,7 +159,7 @@ func TestTheStreamHasTheLatestRuns(t *testing.T) {
 	}
 }
 
-func TestLargeKindsKeepColoursOfTheirOwn(t *testing.T) {
+func TestColors_DistinctForLargePrefixes(t *testing.T) {
 	h := New(100)
 	if h.Colour("large") != -1 {
 		t.Error("a kind has a colour before it has run")
@@ -177,7 +177,7 @@ func TestLargeKindsKeepColoursOfTheirOwn(t *testing.T) {
 	}
 }
 
-func TestManyEventsOfOneSortPushOutNoOthers(t *testing.T) {
+func TestEvents_BoundedPerType(t *testing.T) {
 	h := New(100)
 	h.AddEvent(status.Event{Time: start, Type: status.Restarted, By: "ada"})
 	h.AddEvent(status.Event{Time: start, Type: status.WorkerDied})
@@ -203,7 +203,7 @@ func fail(h *History, kind, text string, second int) {
 		status.Attempt{Retried: second%2 == 0}, true)
 }
 
-func TestEqualFailuresAreOneGroup(t *testing.T) {
+func TestErrors_Grouped(t *testing.T) {
 	h := New(100)
 	fail(h, "load", "ValueError('no header')", 0)
 	fail(h, "load", "ValueError('no rows')", 0)
@@ -225,7 +225,7 @@ func TestEqualFailuresAreOneGroup(t *testing.T) {
 	}
 }
 
-func TestErrorsAreBounded(t *testing.T) {
+func TestErrors_Bounded(t *testing.T) {
 	h := New(100)
 	fail(h, "rare", "once", 0)
 	for i := range 1000 {
@@ -246,7 +246,7 @@ func TestErrorsAreBounded(t *testing.T) {
 	}
 }
 
-func TestConcurrentKindsShareColoursEvenly(t *testing.T) {
+func TestColors_SharedEvenly(t *testing.T) {
 	h := New(100)
 	users := map[int]int{}
 	for i := range 2 * Colours {

@@ -24,7 +24,7 @@ func shown(t *testing.T, h *History) string {
 	return string(b)
 }
 
-func TestRestoredHistoryIsTheSameAndTheJournalIsBounded(t *testing.T) {
+func TestJournal_BoundedRoundTrip(t *testing.T) {
 	var saved record.State
 	h := New(100)
 	random := rand.New(rand.NewPCG(1, 2))
@@ -73,7 +73,7 @@ func TestRestoredHistoryIsTheSameAndTheJournalIsBounded(t *testing.T) {
 	}
 }
 
-func TestResumedTimelineOmitsTimeBeforeTheRestart(t *testing.T) {
+func TestTimeline_OmitsTimeBeforeRestart(t *testing.T) {
 	h := New(100)
 	h.Resume(start)
 	ran(h, &Worker{Name: "a"}, "long", 2, 600)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestThinnedMemoryKeepsPeaksWhereTheyWere(t *testing.T) {
+func TestMemory_DownsamplingKeepsPeaks(t *testing.T) {
 	const start, spike, busy, end = 1_000_000, 1_020_000, 1_040_000, 1_060_000
 	h := New(0)
 	for second := int64(start); second < end; second++ {
@@ -38,7 +38,7 @@ func TestThinnedMemoryKeepsPeaksWhereTheyWere(t *testing.T) {
 	}
 }
 
-func TestSlowGrowthOfMemoryIsNotFlattened(t *testing.T) {
+func TestMemory_KeepsSlowGrowth(t *testing.T) {
 	h := New(0)
 	for second := range int64(1000) {
 		h.SampleMemory(time.Unix(second, 0), &Memory{Process: (1000 + second) << 20})

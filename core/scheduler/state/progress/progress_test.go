@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestEstimateIsWithinAFactorOfTwo(t *testing.T) {
+func TestEstimate_WithinFactorOfTwo(t *testing.T) {
 	for name, c := range map[string]struct {
 		seconds, spread, overhead float64
 		laterThreads              int
@@ -63,7 +63,7 @@ func TestEstimateIsWithinAFactorOfTwo(t *testing.T) {
 	}
 }
 
-func TestPrefixesThatHaveNotRunMakeTheEstimateAGuess(t *testing.T) {
+func TestEstimate_UnmeasuredPrefixes(t *testing.T) {
 	for name, c := range map[string]struct {
 		later   Prefix
 		seconds float64

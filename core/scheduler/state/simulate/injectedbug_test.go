@@ -74,7 +74,7 @@ func (p *InjectedBug) Triggers(every int) bool {
 	return p.opportunities%every == 0
 }
 
-// The bugs used by TestInjectedBugsAreFound drop, duplicate or modify messages between
+// The bugs used by TestSimulation_FindsInjectedBugs drop, duplicate or modify messages between
 // the state machines.
 
 // dropToWorker drops every nth message of type T sent to workers.
@@ -254,7 +254,7 @@ func bugNamed(t *testing.T, name string) *InjectedBug {
 	return nil
 }
 
-func TestInjectedBugsAreFound(t *testing.T) {
+func TestSimulation_FindsInjectedBugs(t *testing.T) {
 	for _, plant := range injectedBugs() {
 		t.Run(plant().Name, func(t *testing.T) {
 			began := time.Now()

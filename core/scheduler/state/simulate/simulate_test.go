@@ -13,7 +13,7 @@ import (
 
 var (
 	events = flag.Int64("events", 1_000_000,
-		"events that TestClustersSettleCorrectlyUnderFaults simulates; less with -short or -race")
+		"events that TestSimulation_ConvergesUnderFaults simulates; less with -short or -race")
 	firstSeed    = flag.Uint64("first", 1, "seed of the first cluster of that test")
 	seed         = flag.Uint64("seed", 0, "seed that TestReplay simulates; 0: a short one that works")
 	size         = flag.String("size", "", "workers,clients,graphs,tasks,faults of TestReplay; empty: those of the seed")
@@ -30,9 +30,9 @@ func raced() bool {
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
-// TestClustersSettleCorrectlyUnderFaults simulates a series of clusters. On failure, it
+// TestSimulation_ConvergesUnderFaults simulates a series of clusters. On failure, it
 // shrinks the settings and prints the history and a command to reproduce it.
-func TestClustersSettleCorrectlyUnderFaults(t *testing.T) {
+func TestSimulation_ConvergesUnderFaults(t *testing.T) {
 	var sum Stats
 	began := time.Now()
 	worlds := 0
@@ -81,7 +81,7 @@ func TestReplay(t *testing.T) {
 	}
 }
 
-func TestTheSameSeedGivesTheSameHistory(t *testing.T) {
+func TestSimulation_Deterministic(t *testing.T) {
 	for n := range uint64(12) {
 		a, b := Run(SettingsForSeed(n)), Run(SettingsForSeed(n))
 		if a.Hash != b.Hash || a.Stats != b.Stats {

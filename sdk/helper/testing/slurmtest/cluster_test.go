@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestAClusterRunsJobsAndEnds(t *testing.T) {
+func TestCluster_RunsJobsAndStops(t *testing.T) {
 	var dir string
 	t.Run("runs", func(t *testing.T) {
 		c := Start(t, 2)

@@ -69,7 +69,7 @@ def test_memory_sampler(client, measure):
     with sampler.sample("run", client=client, measure=measure, interval=0.01):
         time.sleep(0.1)
     samples = sampler.to_pandas()["run"]
-    assert len(samples) >= 1  # TestMemorySamplersSampleAtTheirInterval checks the exact count
+    assert len(samples) >= 1  # TestMemorySampler_Interval checks the exact count
     assert samples.min() > 0 if measure == "process" else samples.min() >= 0
 
 

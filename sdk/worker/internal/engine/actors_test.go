@@ -73,7 +73,7 @@ func callActor(t *testing.T, w *Worker, method string, args ...any) (any, error)
 	return task.DecodeValue(o, nil)
 }
 
-func TestActorsAnswerCalls(t *testing.T) {
+func TestActor_Calls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDiary()
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"a": returns(d)}.run})
@@ -105,7 +105,7 @@ func TestActorsAnswerCalls(t *testing.T) {
 	})
 }
 
-func TestPeersGetAHandleOfAnActor(t *testing.T) {
+func TestActor_PeersGetHandle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"a": returns(newDiary())}.run})
 		ss.Send(actorTask("a"))
@@ -120,7 +120,7 @@ func TestPeersGetAHandleOfAnActor(t *testing.T) {
 	})
 }
 
-func TestFreedActorFailsItsCallsAndIsClosed(t *testing.T) {
+func TestActor_FreeFailsCallsAndCloses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDiary()
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"a": returns(d)}.run})
@@ -156,7 +156,7 @@ func TestFreedActorFailsItsCallsAndIsClosed(t *testing.T) {
 	})
 }
 
-func TestActorsAreClosedWithTheirWorker(t *testing.T) {
+func TestActor_ClosedWithWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDiary()
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"a": returns(d)}.run})
@@ -185,7 +185,7 @@ func TestActorsAreClosedWithTheirWorker(t *testing.T) {
 	})
 }
 
-func TestConstructorOfAnActorMustReturnAnObject(t *testing.T) {
+func TestActor_ConstructorMustReturnObject(t *testing.T) {
 	_, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"a": returns(nil)}.run})
 	ss.Send(actorTask("a"))
 	if e := waitFailed(t, ss, "a"); !strings.Contains(e.ExceptionText, "returned nil") {

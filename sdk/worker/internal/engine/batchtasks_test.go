@@ -79,7 +79,7 @@ func untilCancelled(ctx context.Context, _ *exec.Run) (any, error) {
 	return nil, ctx.Err()
 }
 
-func TestOutcomesOfBatchTasks(t *testing.T) {
+func TestBatchTask_Outcomes(t *testing.T) {
 	long := strings.Repeat("é", 200)
 	odd := map[string]any{
 		"b": []byte{255},
@@ -175,7 +175,7 @@ func TestOutcomesOfBatchTasks(t *testing.T) {
 	}
 }
 
-func TestLiveOutputAndRetriesByTheClass(t *testing.T) {
+func TestBatchTask_LiveOutputAndClassRetries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		next := make(chan struct{})
 		calls := 0
@@ -217,7 +217,7 @@ func TestLiveOutputAndRetriesByTheClass(t *testing.T) {
 	})
 }
 
-func TestOnlyTheSchedulersCancellationYieldsAnOutcome(t *testing.T) {
+func TestBatchTask_OnlySchedulerCancelHasOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, w, ss := startBatchWorker(t, Settings{}, untilCancelled)
 		ss.Send(batchTask(1), batchTask(2))
@@ -237,7 +237,7 @@ func TestOnlyTheSchedulersCancellationYieldsAnOutcome(t *testing.T) {
 	})
 }
 
-func TestOutcomesAreListedUntilTheyAreSaved(t *testing.T) {
+func TestBatchTask_OutcomesListedUntilSaved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		finish := make(chan struct{})
 		s, _, ss := startBatchWorker(t, Settings{}, func(context.Context, *exec.Run) (any, error) {
@@ -274,7 +274,7 @@ func TestOutcomesAreListedUntilTheyAreSaved(t *testing.T) {
 	})
 }
 
-func TestAStoppingWorkerWaitsForItsOutcomesToBeSaved(t *testing.T) {
+func TestBatchTask_StopWaitsForSave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, w, ss := startBatchWorker(t, Settings{}, func(ctx context.Context, _ *exec.Run) (any, error) {
 			<-ctx.Done()
@@ -297,7 +297,7 @@ func TestAStoppingWorkerWaitsForItsOutcomesToBeSaved(t *testing.T) {
 	})
 }
 
-func TestReportsWaitOnlyWhileTheQueueIsLong(t *testing.T) {
+func TestBatchTask_LongQueueDelaysReports(t *testing.T) {
 	for name, c := range map[string]struct {
 		tasks  int
 		err    error
@@ -348,7 +348,7 @@ func TestReportsWaitOnlyWhileTheQueueIsLong(t *testing.T) {
 	}
 }
 
-func TestTheSpecIsFilledInBeforeExecute(t *testing.T) {
+func TestBatchTask_FillsSpecBeforeExecute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		echo := func(_ context.Context, r *exec.Run) (any, error) { return r.Spec().Text(), nil }
 		_, w, ss := startBatchWorker(t, Settings{Execute: echo}, nil)

@@ -49,7 +49,7 @@ func get(t *testing.T, url string, want int) string {
 	return string(b)
 }
 
-func TestDashboardServesHealthAndMetrics(t *testing.T) {
+func TestDashboard_HealthAndMetrics(t *testing.T) {
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{
 		StartOptions: options.StartOptions{
 			NThreads:    3,

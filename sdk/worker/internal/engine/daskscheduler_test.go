@@ -59,7 +59,7 @@ func dasksScheduler(t *testing.T) (address string, received chan []byte) {
 }
 
 // A Dask scheduler would send Python tasks to a Go-only worker, and they would all fail.
-func TestOnlyWorkersForPythonJoinDasksScheduler(t *testing.T) {
+func TestDaskScheduler_PythonWorkersOnly(t *testing.T) {
 	address, received := dasksScheduler(t)
 	start := func(runtimes ...string) error {
 		ctx, cancel := context.WithTimeout(t.Context(), fakescheduler.Timeout)
@@ -104,7 +104,7 @@ func TestOnlyWorkersForPythonJoinDasksScheduler(t *testing.T) {
 }
 
 // The expected fields are the required parameters of the handlers in Dask's scheduler.
-func TestMessagesHaveWhatDasksSchedulerRequires(t *testing.T) {
+func TestDaskScheduler_RequiredFields(t *testing.T) {
 	k := wire.StrKey("x")
 	messages := []wire.Msg{
 		&wire.TaskFinished{Key: k}, &wire.TaskErred{Key: k, ExceptionText: "no luck"}, &wire.ReleaseWorkerData{Key: k}, &wire.AddKeys{Keys: []wire.Key{k}},
@@ -148,7 +148,7 @@ func TestMessagesHaveWhatDasksSchedulerRequires(t *testing.T) {
 	}
 }
 
-func TestDasksSchedulerGetsNoTimeoutOfARetirement(t *testing.T) {
+func TestDaskScheduler_OmitsRetireTimeout(t *testing.T) {
 	for gdask, want := range map[bool]bool{true: true, false: false} {
 		m, err := retireRequest(t.Context(), "tcp://w:1", gdask)
 		if err != nil {

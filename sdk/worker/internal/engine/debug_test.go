@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-func TestStoryHasTheTransitionsOfATask(t *testing.T) {
+func TestStory_TaskTransitions(t *testing.T) {
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{Execute: taskFuncs{"a": returns("x")}.run})
 	c := compute("a")
 	c.StimulusID = "graph-7"
@@ -44,7 +44,7 @@ func TestStoryHasTheTransitionsOfATask(t *testing.T) {
 // waitsInside is the function expected in the call stack.
 func waitsInside(ctx context.Context) { <-ctx.Done() }
 
-func TestCallStackShowsTheTaskAndItsGoroutines(t *testing.T) {
+func TestCallStack_IncludesGoroutines(t *testing.T) {
 	up := make(chan struct{}, 3)
 	blocks := func(ctx context.Context, _ *exec.Run) (any, error) {
 		done := make(chan struct{})
@@ -94,7 +94,7 @@ func TestCallStackShowsTheTaskAndItsGoroutines(t *testing.T) {
 	ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("a"), wire.StrKey("b")}})
 }
 
-func TestDumpHasAllButExcludedFields(t *testing.T) {
+func TestDump_ExcludesFields(t *testing.T) {
 	fails := func(context.Context, *exec.Run) (any, error) { return nil, fmt.Errorf("it broke") }
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{
 		StartOptions: options.StartOptions{Name: "bob", Options: options.Options{Resources: map[string]float64{"GPU": 2}}},

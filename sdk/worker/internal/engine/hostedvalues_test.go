@@ -92,7 +92,7 @@ func isHosted(w *Worker, key string) (is bool) {
 	return is
 }
 
-func TestResultsStayInTheirProgramHost(t *testing.T) {
+func TestHostedValues_StayInHost(t *testing.T) {
 	s, w, ss := startWithPrograms(t, Settings{Registry: programFunctions()})
 	ss.Send(computeOther(t, "a", "fill", "x", 1000))
 	if m := waitFinished(t, ss, "a"); m.Nbytes < 1000 || m.Typename != "[]uint8" {
@@ -135,7 +135,7 @@ func TestResultsStayInTheirProgramHost(t *testing.T) {
 }
 
 // Otherwise a large value would also take up memory in the worker.
-func TestProgramHostCopiesALargeValueThatItsTasksNeed(t *testing.T) {
+func TestHostedValues_HostFetchesLargeInput(t *testing.T) {
 	s, w, ss := startWithPrograms(t, Settings{})
 	peer, peerSession := s.start(Settings{OpenProgram: w.settings.OpenProgram})
 	peerSession.Send(computeOther(t, "starts the program host", "pid"))
@@ -169,7 +169,7 @@ func TestProgramHostCopiesALargeValueThatItsTasksNeed(t *testing.T) {
 	useCopy("used again", otherProgram) // no program host is running yet
 }
 
-func TestHostedValuesGoToDiskAndComeBack(t *testing.T) {
+func TestHostedValues_SpillRoundTrip(t *testing.T) {
 	var process atomic.Int64
 	s, w, ss := startWithPrograms(t, Settings{StartOptions: smallTarget(600), Process: fakeProcess(&process)})
 	ss.Send(computeOther(t, "a", "fill", "x", 400))
@@ -201,7 +201,7 @@ func TestHostedValuesGoToDiskAndComeBack(t *testing.T) {
 }
 
 // Spilling such values would make a function's inputs depend on memory pressure.
-func TestHostedValuesThatWouldChangeDoNotGoToDisk(t *testing.T) {
+func TestHostedValues_LossyNotSpilled(t *testing.T) {
 	var process atomic.Int64
 	lines := make(chan struct{}, 1)
 	logger := hclog.New(&hclog.LoggerOptions{Output: notifier(lines)})
@@ -217,7 +217,7 @@ func TestHostedValuesThatWouldChangeDoNotGoToDisk(t *testing.T) {
 	awaitLog(t, w, lines, "type=engine.secret")
 }
 
-func TestActorInAProgramHost(t *testing.T) {
+func TestProgramHost_Actor(t *testing.T) {
 	_, w, ss := startWithPrograms(t, Settings{})
 	c := computeOther(t, "c", "counter", 5)
 	c.Actor = true
@@ -238,7 +238,7 @@ func TestActorInAProgramHost(t *testing.T) {
 	}
 }
 
-func TestTimeoutAndCancelOfAFunctionInAProgramHost(t *testing.T) {
+func TestProgramHost_TimeoutAndCancel(t *testing.T) {
 	for name, execute := range map[string]func(context.Context, *exec.Run) (any, error){
 		"builtin":     nil,
 		"third party": func(ctx context.Context, r *exec.Run) (any, error) { return r.Invoke(ctx) },

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-func TestAnIdleProgramEndsAfterTheConfiguredTime(t *testing.T) {
+func TestProgramHost_IdleTimeout(t *testing.T) {
 	_, w, _ := startWithPrograms(t, Settings{StartOptions: options.StartOptions{
 		Options: options.Options{Tuning: options.Tuning{ProgramIdleTimeout: time.Nanosecond}},
 	}})

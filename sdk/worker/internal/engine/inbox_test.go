@@ -18,7 +18,7 @@ func countingHandler(afterBatch func()) inboxHandler[eventCounter] {
 	}
 }
 
-func TestEveryEventIsHandledByOneGoroutineAtATime(t *testing.T) {
+func TestInbox_SerializesEvents(t *testing.T) {
 	b := newInbox(eventCounter{}, countingHandler(func() {}))
 	var wg sync.WaitGroup
 	for range 8 {
@@ -41,7 +41,7 @@ func TestEveryEventIsHandledByOneGoroutineAtATime(t *testing.T) {
 // the two must handle it. The test blocks both on the lock, the active goroutine first.
 // After a millisecond, sync.Mutex hands off directly to the next waiter, so the second
 // goroutine runs between the queue check and whatever the first one does after unlocking.
-func TestEventPostedAtTheEndOfABatchIsHandled(t *testing.T) {
+func TestInbox_PostAtEndOfDrain(t *testing.T) {
 	const longWait = 2 * time.Millisecond
 	for round := range 20 {
 		ending := make(chan struct{})

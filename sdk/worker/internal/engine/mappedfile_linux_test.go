@@ -28,7 +28,7 @@ func noise(n int) []byte {
 
 // A task reads a large value directly from its file, so no other value has to be spilled
 // to make room.
-func TestLargeValueStaysOnDiskWhenATaskHasReadIt(t *testing.T) {
+func TestMappedFile_StaysOnDiskAfterRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := noise(4<<20), noise(4<<20)
 		memory := options.DefaultMemory()
@@ -66,7 +66,7 @@ func TestLargeValueStaysOnDiskWhenATaskHasReadIt(t *testing.T) {
 
 // The file is truncated while a function uses the value, simulating a disk error. The
 // value is recomputed and the task then runs again.
-func TestValuesThatBecomeUnreadableAreComputedAgain(t *testing.T) {
+func TestMappedFile_RecomputedIfUnreadable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w *Worker
 		a := noise(2 << 20)
@@ -101,7 +101,7 @@ func TestValuesThatBecomeUnreadableAreComputedAgain(t *testing.T) {
 }
 
 // Program hosts also map the file. A disk error kills a Python program host.
-func TestValuesThatProgramsCannotReadAreComputedAgain(t *testing.T) {
+func TestMappedFile_RecomputedIfHostCannotRead(t *testing.T) {
 	for _, function := range []string{"read cut file", "read cut file in Python"} {
 		t.Run(function, func(t *testing.T) {
 			start := smallTarget(1000)

@@ -19,7 +19,7 @@ func workerWithMemory(m options.Memory) *Worker {
 	return &Worker{settings: Settings{StartOptions: options.StartOptions{MemoryLimit: 1000, Options: options.Options{Memory: &m}}}}
 }
 
-func TestFractionsOfMemoryInBytes(t *testing.T) {
+func TestMemory_FractionsToBytes(t *testing.T) {
 	m := options.DefaultMemory()
 	want := state.MemoryLimits{Limit: 1000, Target: 600, Spill: 700, Floor: 600, Pause: 800, Resume: 780}
 	if got := workerWithMemory(m).memoryLimits(); got != want {
@@ -38,7 +38,7 @@ func TestFractionsOfMemoryInBytes(t *testing.T) {
 	}
 }
 
-func TestHeapLimitIsBelowTheSpillThreshold(t *testing.T) {
+func TestMemory_HeapLimitBelowSpillThreshold(t *testing.T) {
 	for want, m := range map[int64]options.Memory{
 		680: options.DefaultMemory(),
 		750: {Pause: 0.8},
@@ -58,7 +58,7 @@ func TestHeapLimitIsBelowTheSpillThreshold(t *testing.T) {
 	}
 }
 
-func TestTicksHaveTheLongestInterval(t *testing.T) {
+func TestTicks_LongestInterval(t *testing.T) {
 	var ticks ticks
 	start := time.Now()
 	if ticks.takeLongest(start) != 0 {
@@ -103,7 +103,7 @@ func startPausedWorker(t *testing.T, s scheduler, nanny string) (*Worker, *fakes
 
 // The nanny stops the worker gracefully: the worker hands off its data and closes its
 // stream, so no task is blamed.
-func TestPausedWorkerAsksItsNannyForANewProcess(t *testing.T) {
+func TestPause_RequestsRestart(t *testing.T) {
 	for name, scattered := range map[string]bool{"computed data": false, "scattered data": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -146,7 +146,7 @@ func TestPausedWorkerAsksItsNannyForANewProcess(t *testing.T) {
 	}
 }
 
-func TestPausedWorkerThatCannotBeReplacedGoesOn(t *testing.T) {
+func TestPause_ResumesIfIrreplaceable(t *testing.T) {
 	for name, tt := range map[string]struct{ nanny, scattered bool }{
 		"no nanny":                            {},
 		"a nanny that refuses":                {nanny: true},
@@ -185,7 +185,7 @@ func TestPausedWorkerThatCannotBeReplacedGoesOn(t *testing.T) {
 }
 
 // The worker resumes slightly below the pause threshold.
-func TestWorkerPausesWhileMemoryIsShort(t *testing.T) {
+func TestPause_UnderMemoryPressure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 1 << 40
 		var process atomic.Int64
@@ -219,14 +219,14 @@ func TestWorkerPausesWhileMemoryIsShort(t *testing.T) {
 }
 
 // applyMemoryOrders runs after every event.
-func TestNoOrdersAboutMemoryCostNothing(t *testing.T) {
+func TestMemory_EmptyOrdersDoNotAllocate(t *testing.T) {
 	w := &Worker{}
 	if n := testing.AllocsPerRun(100, func() { w.applyMemoryOrders(&state.MemoryOrders{}) }); n > 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
 
-func TestMemoryOfFreedLargeValuesIsCollected(t *testing.T) {
+func TestMemory_CollectsFreedLargeValues(t *testing.T) {
 	const limit = 100
 	var m memoryMonitor
 	for i, tt := range []struct {

@@ -21,7 +21,7 @@ func (c constants) Collect(out chan<- prometheus.Metric) {
 	}
 }
 
-func TestThePageOfMetricsIsThatOfPrometheusOwnPackage(t *testing.T) {
+func TestMetrics_MatchPrometheusFormat(t *testing.T) {
 	page := newMetricsPage()
 	page.gauge("tasks", "Tasks.\nIn each state.", 3, "state", `m"e\m`)
 	page.counter("b_total", "", 1e9)

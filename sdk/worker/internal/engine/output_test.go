@@ -13,7 +13,7 @@ import (
 )
 
 // A client may disconnect as soon as it has a result, so the task's output must arrive first.
-func TestTheOutputOfTasksIsSentBeforeTheirResults(t *testing.T) {
+func TestOutput_PrecedesResults(t *testing.T) {
 	const tasks, lines = 50, 100
 	_, _, ss := startWithPrograms(t, Settings{StartOptions: options.StartOptions{Name: "w1"}})
 	for i := range tasks {
@@ -53,7 +53,7 @@ func TestTheOutputOfTasksIsSentBeforeTheirResults(t *testing.T) {
 	}
 }
 
-func TestOutputForClientsIsLimited(t *testing.T) {
+func TestOutput_Limited(t *testing.T) {
 	var l outputLimit
 	now := time.Now()
 	for _, c := range []struct {
@@ -71,7 +71,7 @@ func TestOutputForClientsIsLimited(t *testing.T) {
 }
 
 // A task that prints endlessly must not delay other tasks' results.
-func TestAFloodOfOutputDoesNotHoldUpResults(t *testing.T) {
+func TestOutput_FloodDoesNotDelayResults(t *testing.T) {
 	_, _, ss := startWithPrograms(t, Settings{StartOptions: options.StartOptions{NThreads: 2}})
 	ss.Send(computeOther(t, "flood", "print", 30_000))
 	ss.Send(computeOther(t, "small", "pid"))

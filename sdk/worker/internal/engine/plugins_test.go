@@ -96,7 +96,7 @@ func addPlugin(t *testing.T, w *Worker, name string, packed []byte) (status, tex
 	return status, text
 }
 
-func TestPluginsAreSetUpReplacedAndTornDown(t *testing.T) {
+func TestPlugins_Lifecycle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg, d, pack := pluginRegistry(t)
 		s := newScheduler(t, memoryTransport(t))
@@ -151,7 +151,7 @@ func (f *follower) Transition(key wire.Key, from, to string) {
 	f.heard <- key.String() + " " + from + " " + to
 }
 
-func TestPluginsFollowTransitions(t *testing.T) {
+func TestPlugins_Transitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := task.NewRegistry()
 		heard := make(chan string, 100)
@@ -198,7 +198,7 @@ func TestPluginsFollowTransitions(t *testing.T) {
 	})
 }
 
-func TestPluginsOfOtherProgramsAreRefused(t *testing.T) {
+func TestPlugins_RejectOtherPrograms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, _, pack := pluginRegistry(t)
 		w, _ := newScheduler(t, memoryTransport(t)).start(Settings{})
@@ -212,7 +212,7 @@ func TestPluginsOfOtherProgramsAreRefused(t *testing.T) {
 	})
 }
 
-func TestRunGivesTheFunctionAccessToTheWorker(t *testing.T) {
+func TestRun_ExposesWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := task.NewRegistry()
 		ran := make(chan string, 1)

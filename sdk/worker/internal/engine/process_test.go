@@ -18,7 +18,7 @@ func fakeProcess(bytes *atomic.Int64) *Process {
 	return p
 }
 
-func TestWorkersShareTheMemoryOfTheirProcess(t *testing.T) {
+func TestProcess_WorkersShareMemory(t *testing.T) {
 	var bytes atomic.Int64
 	p := fakeProcess(&bytes)
 
@@ -58,7 +58,7 @@ func TestWorkersShareTheMemoryOfTheirProcess(t *testing.T) {
 	}
 }
 
-func TestHostRatesFollowTheCounters(t *testing.T) {
+func TestHostRates_FollowCounters(t *testing.T) {
 	var c ioCounters
 	c.update(100, 200, time.Hour, true)
 	if c.rates != (wire.Rates{}) {

@@ -51,7 +51,7 @@ func awaitFunction(t *testing.T, w *Worker, fields map[string]any, name string) 
 	}
 }
 
-func TestProfileShowsWhatTasksDo(t *testing.T) {
+func TestProfile_Tasks(t *testing.T) {
 	waits := func(ctx context.Context, _ *exec.Run) (any, error) {
 		pprof.Do(ctx, pprof.Labels("mine", "x"), func(context.Context) {}) // must not hide the task from the profiler
 		waitsInside(ctx)
@@ -99,14 +99,14 @@ func TestProfileShowsWhatTasksDo(t *testing.T) {
 	ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("wait-1"), wire.StrKey("work-1")}})
 }
 
-func TestProfileHasTasksOfOtherPrograms(t *testing.T) {
+func TestProfile_OtherPrograms(t *testing.T) {
 	_, w, ss := startWithPrograms(t, Settings{})
 	ss.Send(computeOther(t, "waits", "wait for end"))
 	awaitFunction(t, w, map[string]any{"key": "waits"}, "waitForEnd")
 	ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("waits")}})
 }
 
-func TestProfilesCanBeSwitchedOff(t *testing.T) {
+func TestProfile_Disabled(t *testing.T) {
 	up := make(chan struct{})
 	waits := func(ctx context.Context, _ *exec.Run) (any, error) {
 		close(up)

@@ -173,7 +173,7 @@ func awaitLog(t *testing.T, w *Worker, lines <-chan struct{}, text string) {
 	}
 }
 
-func TestFunctionsOfAnotherProgramAreCalledThere(t *testing.T) {
+func TestProgramHost_Functions(t *testing.T) {
 	_, w, _ := startWithPrograms(t, Settings{StartOptions: options.StartOptions{Name: "w1"}})
 	scatter(t, w, "x", "value")
 
@@ -195,7 +195,7 @@ func TestFunctionsOfAnotherProgramAreCalledThere(t *testing.T) {
 	}
 }
 
-func TestGarbageIsCollectedBeforeAProgramIsEndedForMemory(t *testing.T) {
+func TestProgramHost_GCBeforeMemoryKill(t *testing.T) {
 	memory := options.DefaultMemory()
 	memory.Interval = time.Hour // the test triggers the checks itself
 
@@ -230,7 +230,7 @@ func TestGarbageIsCollectedBeforeAProgramIsEndedForMemory(t *testing.T) {
 	}
 }
 
-func TestPluginsOfAnotherProgram(t *testing.T) {
+func TestProgramHost_Plugins(t *testing.T) {
 	lines := make(chan struct{}, 1)
 	logger := hclog.New(&hclog.LoggerOptions{Output: notifier(lines)})
 	_, w, _ := startWithPrograms(t, Settings{Logger: logger, Execute: taskFuncs{}.run})
@@ -255,7 +255,7 @@ func TestPluginsOfAnotherProgram(t *testing.T) {
 }
 
 // A plugin registered before the worker joined is set up exactly once, in its own program.
-func TestAssignedPluginsOfAnotherProgram(t *testing.T) {
+func TestProgramHost_AssignedPlugins(t *testing.T) {
 	packed, err := programCall(t, "plugin").Pack()
 	if err != nil {
 		t.Fatal(err)
@@ -299,7 +299,7 @@ func computeOther(t *testing.T, key, function string, args ...any) *wire.Compute
 	return c
 }
 
-func TestTasksOfAnotherProgram(t *testing.T) {
+func TestProgramHost_Tasks(t *testing.T) {
 	_, w, ss := startWithPrograms(t, Settings{})
 	ss.Send(computeOther(t, "pid", "pid"))
 
@@ -337,7 +337,7 @@ func TestTasksOfAnotherProgram(t *testing.T) {
 
 // The program host is killed repeatedly while running many tasks, some of which depend on
 // results that are lost with it.
-func TestTasksSurviveTheDeathsOfTheirProgram(t *testing.T) {
+func TestProgramHost_TasksSurviveCrashes(t *testing.T) {
 	const n, deaths = 10_000, 3
 	_, w, ss := startWithPrograms(t, Settings{StartOptions: options.StartOptions{NThreads: 2}})
 	messages := make(map[string]*wire.ComputeTask, n)
@@ -388,7 +388,7 @@ func TestTasksSurviveTheDeathsOfTheirProgram(t *testing.T) {
 	}
 }
 
-func TestCallStacksOfAnotherProgram(t *testing.T) {
+func TestProgramHost_CallStacks(t *testing.T) {
 	_, w, ss := startWithPrograms(t, Settings{})
 	ss.Send(computeOther(t, "waits", "wait for end"))
 
@@ -404,7 +404,7 @@ func TestCallStacksOfAnotherProgram(t *testing.T) {
 
 func waitForEnd(ctx context.Context) { <-ctx.Done() }
 
-func TestAProgramThatTakesTooMuchMemoryIsEnded(t *testing.T) {
+func TestProgramHost_KilledOverMemoryLimit(t *testing.T) {
 	var own atomic.Int64 // memory use of the worker process itself
 	memory := options.DefaultMemory()
 	_, w, ss := startWithPrograms(t, Settings{
@@ -423,7 +423,7 @@ func TestAProgramThatTakesTooMuchMemoryIsEnded(t *testing.T) {
 	}
 }
 
-func TestSchedulerSaysWhichProgramsRun(t *testing.T) {
+func TestProgramHost_SchedulerPolicy(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
 	s.Answers = map[string]any{"program_find": &delivery.FindReply{Elsewhere: true}}
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestMallocTunablesYieldToTheUsersSettings(t *testing.T) {
+func TestPython_UserOverridesMallocTunables(t *testing.T) {
 	const arenas, huge = "glibc.malloc.arena_max=0xc", "glibc.malloc.hugetlb=0x1"
 	for _, c := range []struct {
 		env       string

@@ -48,7 +48,7 @@ func lastRuntimeUpdate(s scheduler, name string) (field wire.Opaque, found bool)
 	return field, found
 }
 
-func TestPythonStartsOnceWhenItIsFirstNeeded(t *testing.T) {
+func TestPython_StartsOnceOnDemand(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
 	settings, starts := onDemand(nil)
 	w, session := s.start(settings)
@@ -75,7 +75,7 @@ func TestPythonStartsOnceWhenItIsFirstNeeded(t *testing.T) {
 	}
 }
 
-func TestAWorkerWithdrawsPythonIfItCannotStart(t *testing.T) {
+func TestPython_WithdrawnOnStartFailure(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
 	settings, starts := onDemand(errors.New("no interpreter"))
 	w, session := s.start(settings)
@@ -98,7 +98,7 @@ func TestAWorkerWithdrawsPythonIfItCannotStart(t *testing.T) {
 	}
 }
 
-func TestAWorkerThatRequiresPythonDoesNotStartWithoutIt(t *testing.T) {
+func TestPython_RequiredButMissing(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
 	settings, _ := onDemand(errors.New("no interpreter"))
 	settings.StartOptions = startOptions(s.Address, t.TempDir())
@@ -110,7 +110,7 @@ func TestAWorkerThatRequiresPythonDoesNotStartWithoutIt(t *testing.T) {
 }
 
 // Python forwards its own log entries, but not those of Go functions on the same worker.
-func TestGoLogsAreStillForwardedOncePythonRuns(t *testing.T) {
+func TestPython_KeepsForwardingGoLogs(t *testing.T) {
 	settings, _ := onDemand(nil)
 	w, session := newScheduler(t, tcpTransport(t)).start(settings)
 	w.plugins.forwardLogs(forwardPlugin+rootLogger, true)
@@ -132,7 +132,7 @@ func TestGoLogsAreStillForwardedOncePythonRuns(t *testing.T) {
 	})
 }
 
-func TestTheTaskEnvironmentYieldsToTheWorkersOwn(t *testing.T) {
+func TestPython_WorkerEnvironmentWins(t *testing.T) {
 	t.Setenv("SET_BY_CLASS", "class")
 	w := &Worker{}
 	w.settings.Environment = map[string]string{"SET_BY_CLASS": "user", "SET_BY_USER": "user"}

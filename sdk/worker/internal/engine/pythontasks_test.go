@@ -119,7 +119,7 @@ func connectPython(hello programhost.Hello) *wire.Conn {
 	return c
 }
 
-func TestTasksAndRequestsOfPythonGoToThePythonProcess(t *testing.T) {
+func TestPython_ReceivesTasksAndRequests(t *testing.T) {
 	set, err := comm.NewSet(comm.TCP())
 	if err != nil {
 		t.Fatal(err)
@@ -172,7 +172,7 @@ func TestTasksAndRequestsOfPythonGoToThePythonProcess(t *testing.T) {
 	}
 }
 
-func TestAWorkerDiesWithItsPythonProcess(t *testing.T) {
+func TestPython_CrashStopsWorker(t *testing.T) {
 	set, err := comm.NewSet(comm.TCP())
 	if err != nil {
 		t.Fatal(err)

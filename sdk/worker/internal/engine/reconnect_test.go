@@ -59,7 +59,7 @@ func (o *outage) restart(register func(*wire.RegisterWorker) any) {
 	o.CloseConns()
 }
 
-func TestAnOutcomeDuringTheRegistrationReachesTheNextScheduler(t *testing.T) {
+func TestReconnect_OutcomeDuringRegistration(t *testing.T) {
 	for want, outcome := range map[string]error{
 		"task-finished": nil,
 		"task-erred":    errors.New("ordinary"),
@@ -86,7 +86,7 @@ func TestAnOutcomeDuringTheRegistrationReachesTheNextScheduler(t *testing.T) {
 	}
 }
 
-func TestAnOlderSchedulerIsRefusedAndTheSnapshotIsTakenAgain(t *testing.T) {
+func TestReconnect_RejectsOlderScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := startOutage(t, Settings{})
 		o.restart(func(m *wire.RegisterWorker) any {
@@ -107,7 +107,7 @@ func TestAnOlderSchedulerIsRefusedAndTheSnapshotIsTakenAgain(t *testing.T) {
 	})
 }
 
-func TestAnotherClusterGetsNothingFromThePreviousOne(t *testing.T) {
+func TestReconnect_OtherClusterGetsNoState(t *testing.T) {
 	for _, next := range []any{accept("other", 9), accept("", 0)} {
 		synctest.Test(t, func(t *testing.T) {
 			o := startOutage(t, Settings{})
@@ -127,7 +127,7 @@ func TestAnotherClusterGetsNothingFromThePreviousOne(t *testing.T) {
 	}
 }
 
-func TestTheDeathTimeoutStartsAfterTheLastRunningTask(t *testing.T) {
+func TestDeathTimeout_StartsAfterLastTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := startOutage(t, Settings{Rejoin: time.Minute})
 		o.restart(func(*wire.RegisterWorker) any { return fakescheduler.NeverAnswer{} })
@@ -142,7 +142,7 @@ func TestTheDeathTimeoutStartsAfterTheLastRunningTask(t *testing.T) {
 	})
 }
 
-func TestTheSchedulerFileIsReadAgain(t *testing.T) {
+func TestReconnect_RereadsSchedulerFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var settings Settings
 		settings.SchedulerFile = filepath.Join(t.TempDir(), "scheduler.json")
@@ -162,7 +162,7 @@ func TestTheSchedulerFileIsReadAgain(t *testing.T) {
 	})
 }
 
-func TestAWithdrawnRuntimeIsNamedToTheNextScheduler(t *testing.T) {
+func TestReconnect_ReportsWithdrawnRuntime(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
 	settings, _ := onDemand(errors.New("no interpreter"))
 	_, session := s.start(settings)

@@ -15,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-func TestLimitOfPeersServedAtOnce(t *testing.T) {
+func TestServer_ConcurrentPeerLimit(t *testing.T) {
 	w := &Worker{
 		status:   newStatus(),
 		settings: Settings{StartOptions: options.StartOptions{Options: options.Options{Tuning: options.Tuning{}.WithDefaults()}}},
@@ -45,7 +45,7 @@ func TestLimitOfPeersServedAtOnce(t *testing.T) {
 	}
 }
 
-func TestLoopbackIsTheSameHost(t *testing.T) {
+func TestServer_LoopbackIsSameHost(t *testing.T) {
 	set := tcpTransport(t)
 	near := make(chan bool, 1)
 	s := fakescheduler.Serve(t, set, "tcp://127.0.0.1:0", func(c *wire.Conn, _ wire.Incoming) any {
@@ -74,7 +74,7 @@ func (g *gate) MarshalBinary() ([]byte, error) {
 	return []byte("through"), nil
 }
 
-func TestGetDataReturnsTheStoredValues(t *testing.T) {
+func TestGetData_StoredValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"a": returns("x"), "none": returns(nil)}.run})
 		ss.Send(compute("a"), compute("none"))
@@ -95,7 +95,7 @@ func TestGetDataReturnsTheStoredValues(t *testing.T) {
 }
 
 // Requests and responses stay in sync even if a client omits or adds messages.
-func TestConnectionAnswersManyRequests(t *testing.T) {
+func TestServer_ManyRequestsPerConn(t *testing.T) {
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{Execute: taskFuncs{"a": returns("x")}.run})
 	ss.Send(compute("a"))
 	waitFinished(t, ss, "a")
@@ -140,7 +140,7 @@ func TestConnectionAnswersManyRequests(t *testing.T) {
 }
 
 // The limit is 20 for peers on the same host, or 1 while the worker is paused.
-func TestPeersBeyondTheLimitAreAnsweredBusy(t *testing.T) {
+func TestGetData_BusyOverLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := &gate{make(chan struct{}), make(chan struct{})}
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"slow": returns(g), "a": returns("x")}.run})
@@ -183,7 +183,7 @@ func TestPeersBeyondTheLimitAreAnsweredBusy(t *testing.T) {
 	})
 }
 
-func TestPeersAreToldWhyAValueCannotBeSent(t *testing.T) {
+func TestGetData_UnsendableValue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{
 			"panics": returns(badBinary{1}),
@@ -212,7 +212,7 @@ func TestPeersAreToldWhyAValueCannotBeSent(t *testing.T) {
 	})
 }
 
-func TestScatteredValuesCanBeInputs(t *testing.T) {
+func TestScatter_ValuesAsInputs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: returnInputs})
 		o, err := task.EncodeValue("hello")
@@ -237,7 +237,7 @@ func TestScatteredValuesCanBeInputs(t *testing.T) {
 	})
 }
 
-func TestOtherRequestsAreAnswered(t *testing.T) {
+func TestServer_OtherRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{StartOptions: options.StartOptions{Name: "bob"}, Execute: taskFuncs{}.run})
 		ss.Send(compute("a"), compute("b"))
@@ -287,7 +287,7 @@ func TestOtherRequestsAreAnswered(t *testing.T) {
 	})
 }
 
-func TestRunCallsARegisteredFunction(t *testing.T) {
+func TestRun_RegisteredFunction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := task.NewRegistry()
 		add, err := reg.Add("add", func(a, b int) int { return a + b })
@@ -325,7 +325,7 @@ func TestRunCallsARegisteredFunction(t *testing.T) {
 }
 
 // Peers of a previous worker at the same address may not know that it was replaced.
-func TestRequestsDuringTheStartAreAnswered(t *testing.T) {
+func TestServer_RequestsDuringStart(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
 	ln, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {

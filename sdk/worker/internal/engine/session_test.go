@@ -21,7 +21,7 @@ import (
 )
 
 // The worker has already listed its values, so the scheduler would never learn of a new one.
-func TestNoValuesAreStoredBetweenSessions(t *testing.T) {
+func TestSession_NoStoresWhileDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		w, _ := s.start(Settings{StartOptions: options.StartOptions{NThreads: 1}})
@@ -50,7 +50,7 @@ func TestNoValuesAreStoredBetweenSessions(t *testing.T) {
 	})
 }
 
-func TestRegistrationDescribesTheWorker(t *testing.T) {
+func TestRegister_DescribesWorker(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
 	dir := t.TempDir()
 	w, ss := s.start(Settings{
@@ -92,14 +92,14 @@ func TestRegistrationDescribesTheWorker(t *testing.T) {
 	ss.WaitStatus("running")
 }
 
-func TestNamelessWorkerIsNamedByItsAddress(t *testing.T) {
+func TestRegister_NameDefaultsToAddress(t *testing.T) {
 	w, ss := newScheduler(t, tcpTransport(t)).start(Settings{})
 	if name, _ := ss.Registration.Name.AsString(); name != w.Address() || !strings.HasPrefix(name, "tcp://127.0.0.1:") {
 		t.Errorf("name %q, address %q", name, w.Address())
 	}
 }
 
-func TestRefusedRegistrationIsNotRepeated(t *testing.T) {
+func TestRegister_RejectionNotRetried(t *testing.T) {
 	for name, k := range map[string]struct {
 		reply any
 		want  string
@@ -155,7 +155,7 @@ func futureHandshake(t *testing.T) []byte {
 	return bytes.ReplaceAll(b, []byte("gdask-oldest\x01"), []byte("gdask-oldest\x09"))
 }
 
-func TestSchedulerOfAnotherVersionIsNotTriedAgain(t *testing.T) {
+func TestRegister_VersionMismatchNotRetried(t *testing.T) {
 	says := futureHandshake(t)
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -194,7 +194,7 @@ func TestSchedulerOfAnotherVersionIsNotTriedAgain(t *testing.T) {
 	}
 }
 
-func TestJoinWaitsForALateScheduler(t *testing.T) {
+func TestRegister_WaitsForLateScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		set := memoryTransport(t)
 		go func() {
@@ -212,7 +212,7 @@ func TestJoinWaitsForALateScheduler(t *testing.T) {
 	})
 }
 
-func TestDeathTimeoutLimitsJoining(t *testing.T) {
+func TestDeathTimeout_LimitsJoin(t *testing.T) {
 	for name, k := range map[string]func(s scheduler) string{
 		"nobody listens": func(scheduler) string { return "mem://nobody" },
 		"frozen": func(s scheduler) string {
@@ -243,7 +243,7 @@ func TestDeathTimeoutLimitsJoining(t *testing.T) {
 	}
 }
 
-func TestUnansweredRegistrationIsRepeated(t *testing.T) {
+func TestRegister_RetriesWithoutReply(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		first := true
@@ -268,7 +268,7 @@ func TestUnansweredRegistrationIsRepeated(t *testing.T) {
 	})
 }
 
-func TestWorkerRejoinsWithItsData(t *testing.T) {
+func TestReconnect_KeepsData(t *testing.T) {
 	for name, end := range map[string]func(s scheduler, ss *fakescheduler.Session){
 		"hangs up": func(s scheduler, _ *fakescheduler.Session) { s.CloseConns() },
 		"knows it no more": func(s scheduler, _ *fakescheduler.Session) {
@@ -338,7 +338,7 @@ func TestWorkerRejoinsWithItsData(t *testing.T) {
 	}
 }
 
-func TestWorkerEndsWhenItsSchedulerStaysAway(t *testing.T) {
+func TestReconnect_ExitsWithoutScheduler(t *testing.T) {
 	for name, k := range map[string]struct {
 		rejoin time.Duration
 		within time.Duration
@@ -379,7 +379,7 @@ func TestWorkerEndsWhenItsSchedulerStaysAway(t *testing.T) {
 	}
 }
 
-func TestDeathTimeoutLimitsRejoining(t *testing.T) {
+func TestDeathTimeout_LimitsRejoin(t *testing.T) {
 	const want = time.Minute
 	for _, nanny := range []string{"", "mem://nanny"} {
 		synctest.Test(t, func(t *testing.T) {
@@ -414,7 +414,7 @@ func freeze(s scheduler) {
 	})
 }
 
-func TestStopDoesNotWaitForARejoin(t *testing.T) {
+func TestStop_DuringRejoin(t *testing.T) {
 	for name, end := range map[string]func(scheduler){
 		"gone": func(s scheduler) { s.Kill() },
 		"frozen": func(s scheduler) {
@@ -443,7 +443,7 @@ func TestStopDoesNotWaitForARejoin(t *testing.T) {
 	}
 }
 
-func TestRetiringWorkerEndsWithItsScheduler(t *testing.T) {
+func TestRetire_ExitsWithScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		w, ss := s.start(Settings{Execute: taskFuncs{}.run})
@@ -465,7 +465,7 @@ func TestRetiringWorkerEndsWithItsScheduler(t *testing.T) {
 	})
 }
 
-func TestSchedulerThatDoesNotReadIsLost(t *testing.T) {
+func TestSession_StalledSchedulerIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		deaf := true

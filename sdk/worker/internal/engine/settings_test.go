@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-func TestStartReportsWrongSettings(t *testing.T) {
+func TestSettings_Invalid(t *testing.T) {
 	for name, k := range map[string]struct {
 		set  Settings
 		want string
@@ -50,7 +50,7 @@ func TestStartReportsWrongSettings(t *testing.T) {
 	}
 }
 
-func TestStartReportsWrongMemorySettings(t *testing.T) {
+func TestSettings_InvalidMemory(t *testing.T) {
 	s := newScheduler(t, memoryTransport(t))
 	for want, m := range map[string]options.Memory{
 		"Memory.Spill is 1.5":   {Spill: 1.5},
@@ -67,7 +67,7 @@ func TestStartReportsWrongMemorySettings(t *testing.T) {
 	}
 }
 
-func TestTuningHasItsEffects(t *testing.T) {
+func TestSettings_Tuning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		var now, most atomic.Int32

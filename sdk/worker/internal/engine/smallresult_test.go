@@ -9,7 +9,7 @@ import (
 )
 
 // Including the value in the report saves the client a request.
-func TestSmallResultsAreSentWithTheReportOfTheirTask(t *testing.T) {
+func TestSmallResult_SentInline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := task.NewRegistry()
 		f, err := reg.Add("repeat", func(n int) string { return strings.Repeat("x", n) })

@@ -86,7 +86,7 @@ func isOnDisk(w *Worker, key string) (is bool) {
 
 // Peers and tasks can read spilled values, whether computed locally or received encoded.
 // Freeing a key removes its file.
-func TestValuesGoToDiskAndComeBack(t *testing.T) {
+func TestSpill_RoundTrip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &point{X: make([]int, 30), Y: []int{1}}
 		w, ss := startWithSmallMemory(t, taskFuncs{
@@ -145,7 +145,7 @@ func TestValuesGoToDiskAndComeBack(t *testing.T) {
 }
 
 // Other values are spilled to make room.
-func TestValueReadForATaskIsInMemoryAgain(t *testing.T) {
+func TestSpill_ReloadsForTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := startWithSmallMemory(t, taskFuncs{
 			"a": returns(make([]byte, 300)),
@@ -171,7 +171,7 @@ func TestValueReadForATaskIsInMemoryAgain(t *testing.T) {
 	})
 }
 
-func TestValuesGoToDiskWhenTheProcessIsTooLarge(t *testing.T) {
+func TestSpill_OnProcessMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var process atomic.Int64
 		w, ss := startWithSmallMemory(t, taskFuncs{"a": returns(make([]byte, 200)), "b": returns(make([]byte, 200))}, &process)
@@ -194,7 +194,7 @@ func TestValuesGoToDiskWhenTheProcessIsTooLarge(t *testing.T) {
 	})
 }
 
-func TestUnmanagedMemoryIsLoggedSometimes(t *testing.T) {
+func TestMemory_ThrottlesUnmanagedWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var process atomic.Int64
 		w, _ := startWithSmallMemory(t, taskFuncs{}, &process)
@@ -214,7 +214,7 @@ func TestUnmanagedMemoryIsLoggedSometimes(t *testing.T) {
 }
 
 // The failure is logged once. If such a result does not fit in memory, its task fails.
-func TestValuesThatCannotBeEncodedStayInMemory(t *testing.T) {
+func TestSpill_SkipsUnencodableValues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		none := make(chan int)
 		w, ss := startWithSmallMemory(t, taskFuncs{
@@ -263,7 +263,7 @@ func (badCodec) MarshalBinary() ([]byte, error) { return nil, errors.New("no cod
 func (*badCodec) UnmarshalBinary(_ []byte) error { return nil }
 
 // The value is withheld from peers, dependent tasks wait, and the scheduler is notified.
-func TestValuesWithUnreadableFilesAreComputedAgain(t *testing.T) {
+func TestSpill_RecomputesUnreadableFiles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := startWithSmallMemory(t, taskFuncs{
 			"a":      returns(make([]byte, 300)),
@@ -299,7 +299,7 @@ func TestValuesWithUnreadableFilesAreComputedAgain(t *testing.T) {
 	})
 }
 
-func TestFilesStayWithinMaxSpill(t *testing.T) {
+func TestSpill_MaxSpill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		memory := options.DefaultMemory()
 		memory.MaxSpill = 500
@@ -332,7 +332,7 @@ func TestFilesStayWithinMaxSpill(t *testing.T) {
 	})
 }
 
-func TestZeroSwitchesThresholdsOff(t *testing.T) {
+func TestSpill_ZeroDisablesThresholds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var process atomic.Int64
 		process.Store(990)
@@ -351,7 +351,7 @@ func TestZeroSwitchesThresholdsOff(t *testing.T) {
 	})
 }
 
-func TestLargeValueStaysOnDiskWhileTasksReadIt(t *testing.T) {
+func TestSpill_LargeValueStaysOnDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := startWithSmallMemory(t, taskFuncs{
 			"big": returns(bytes.Repeat([]byte("x"), 700)),
@@ -378,7 +378,7 @@ func TestLargeValueStaysOnDiskWhileTasksReadIt(t *testing.T) {
 
 // The scheduler cancels the task and frees its input while the function is running. The
 // file is removed only after the function returns.
-func TestFileStaysWhileATaskMayReadIt(t *testing.T) {
+func TestSpill_KeepsFileForTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := make(chan struct{})
 		freed := make(chan struct{})
@@ -412,7 +412,7 @@ func TestFileStaysWhileATaskMayReadIt(t *testing.T) {
 }
 
 // The value is freed between a peer's request and the response.
-func TestFileStaysWhileItsValueIsSent(t *testing.T) {
+func TestSpill_KeepsFileDuringSend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := startWithSmallMemory(t, taskFuncs{"a": returns(make([]byte, 700))}, new(atomic.Int64))
 		runTasks(t, ss, "a")

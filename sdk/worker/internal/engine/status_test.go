@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestSchedulerChangesTheStatus(t *testing.T) {
+func TestStatus_SetByScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{}.run})
 		ss.WaitStatus("running")

@@ -18,7 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-func TestDrainHandsDataOnBeforeTheWorkerLeaves(t *testing.T) {
+func TestDrain_MovesDataBeforeExit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		dir := t.TempDir()
@@ -78,7 +78,7 @@ func TestDrainHandsDataOnBeforeTheWorkerLeaves(t *testing.T) {
 	})
 }
 
-func TestRetiringWorkerFinishesItsTasks(t *testing.T) {
+func TestRetire_FinishesTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		w, ss := s.start(Settings{Execute: taskFuncs{}.run})
@@ -101,7 +101,7 @@ func TestRetiringWorkerFinishesItsTasks(t *testing.T) {
 	})
 }
 
-func TestRefusedDrainIsAnErrorAndEndsTheWorker(t *testing.T) {
+func TestDrain_RejectionStopsWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		w, _ := s.start(Settings{})
@@ -115,7 +115,7 @@ func TestRefusedDrainIsAnErrorAndEndsTheWorker(t *testing.T) {
 }
 
 // A worker spends at most half of the timeout handing off its data.
-func TestStopEndsInTime(t *testing.T) {
+func TestStop_MeetsDeadline(t *testing.T) {
 	for name, holds := range map[string]bool{"holding data": true, "empty": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -144,7 +144,7 @@ func TestStopEndsInTime(t *testing.T) {
 	}
 }
 
-func TestStopDoesNotWaitForADrain(t *testing.T) {
+func TestStop_DuringDrain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		w, ss := s.start(Settings{Execute: taskFuncs{}.run})
@@ -179,7 +179,7 @@ func TestStopDoesNotWaitForADrain(t *testing.T) {
 }
 
 // The worker exits later, once the task returns.
-func TestStopReportsTasksThatIgnoreTheirContext(t *testing.T) {
+func TestStop_ReportsHungTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		began := make(chan struct{})
@@ -213,7 +213,7 @@ func TestStopReportsTasksThatIgnoreTheirContext(t *testing.T) {
 	})
 }
 
-func TestSchedulerCanCloseAWorker(t *testing.T) {
+func TestStop_ByScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		w, ss := s.start(Settings{Execute: taskFuncs{
@@ -232,7 +232,7 @@ func TestSchedulerCanCloseAWorker(t *testing.T) {
 }
 
 // The connection closes immediately after the shutdown request.
-func TestWorkerClosedByAnEndingSchedulerDoesNotRejoin(t *testing.T) {
+func TestStop_NoRejoinAfterSchedulerShutdown(t *testing.T) {
 	for range 20 {
 		synctest.Test(t, func(t *testing.T) {
 			var warnings strings.Builder
@@ -252,7 +252,7 @@ func TestWorkerClosedByAnEndingSchedulerDoesNotRejoin(t *testing.T) {
 	}
 }
 
-func TestTerminateRequestEndsTheWorker(t *testing.T) {
+func TestStop_TerminateRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _ := newScheduler(t, memoryTransport(t)).start(Settings{})
 		_, _ = request(t, w, "terminate", nil) // shutdown may cut off the response
@@ -264,7 +264,7 @@ func TestTerminateRequestEndsTheWorker(t *testing.T) {
 }
 
 // The scheduler reruns such tasks elsewhere once the worker is gone.
-func TestTasksCancelledByStopAreNotReportedAsFailed(t *testing.T) {
+func TestStop_CancelledTasksDoNotFail(t *testing.T) {
 	failed := errors.New("failed by itself")
 	began := make(chan struct{})
 	w := newWorker(Settings{
@@ -315,7 +315,7 @@ func (l *orderingLogger) Log(_ hclog.Level, msg string, args ...any) {
 	}
 }
 
-func TestAnOrderToCloseMayArriveWhileTheWorkerBeginsToClose(t *testing.T) {
+func TestStop_ConcurrentCloseRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		l := &orderingLogger{Logger: hclog.NewNullLogger()}

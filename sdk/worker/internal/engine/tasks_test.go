@@ -18,7 +18,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-func TestRepeatedAndUnknownMessagesDoNoHarm(t *testing.T) {
+func TestStream_DuplicateAndUnknownMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		runs := 0
 		release := make(chan struct{})
@@ -70,7 +70,7 @@ func (ws taskFuncs) run(ctx context.Context, r *exec.Run) (any, error) {
 }
 
 // The tasks keep every slot and every CPU busy until several heartbeats have arrived.
-func TestBusySlotsDoNotDelayHeartbeats(t *testing.T) {
+func TestHeartbeat_BusySlots(t *testing.T) {
 	const slots = 4
 	s := newScheduler(t, tcpTransport(t))
 	s.OnHeartbeat = func(*wire.HeartbeatWorker) any { return &wire.HeartbeatReply{Status: "OK", HeartbeatInterval: 0.01} }
@@ -121,7 +121,7 @@ func mapSize(t *testing.T, o wire.Opaque) int {
 	return len(m)
 }
 
-func TestNoMoreTasksRunThanThereAreSlots(t *testing.T) {
+func TestTask_SlotLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		var now, most atomic.Int64
@@ -173,7 +173,7 @@ type pickled struct{ error }
 
 func (pickled) Pickle() []byte { return []byte("a pickle") }
 
-func TestFaultyCodeFailsOnlyItsTask(t *testing.T) {
+func TestTask_FaultIsolation(t *testing.T) {
 	panicking := func(v any) func(context.Context, *exec.Run) (any, error) {
 		return func(context.Context, *exec.Run) (any, error) { panic(v) }
 	}
@@ -184,9 +184,9 @@ func TestFaultyCodeFailsOnlyItsTask(t *testing.T) {
 		trace string
 	}{
 		"error":       {func(context.Context, *exec.Run) (any, error) { return nil, errors.New("no luck") }, "no luck", ""},
-		"panic":       {panicking("boom"), "panic: boom", "TestFaultyCodeFailsOnlyItsTask"},
-		"panic error": {panicking(errors.New("deep")), "panic: deep", "TestFaultyCodeFailsOnlyItsTask"},
-		"nil pointer": {func(context.Context, *exec.Run) (any, error) { return noError().text, nil }, "nil pointer", "TestFaultyCodeFailsOnlyItsTask"},
+		"panic":       {panicking("boom"), "panic: boom", "TestTask_FaultIsolation"},
+		"panic error": {panicking(errors.New("deep")), "panic: deep", "TestTask_FaultIsolation"},
+		"nil pointer": {func(context.Context, *exec.Run) (any, error) { return noError().text, nil }, "nil pointer", "TestTask_FaultIsolation"},
 		"goexit": {func(context.Context, *exec.Run) (any, error) {
 			runtime.Goexit()
 			return nil, nil
@@ -214,7 +214,7 @@ func TestFaultyCodeFailsOnlyItsTask(t *testing.T) {
 	}
 }
 
-func TestErrorsMayBringTheirPickle(t *testing.T) {
+func TestTask_PickledErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"bad": func(context.Context, *exec.Run) (any, error) {
 			return nil, fmt.Errorf("wrapped: %w", pickled{errors.New("from python")})
@@ -227,7 +227,7 @@ func TestErrorsMayBringTheirPickle(t *testing.T) {
 	})
 }
 
-func TestPanicOfADecoderFailsTheTask(t *testing.T) {
+func TestTask_DecoderPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := task.NewRegistry()
 		f, err := reg.Add("f", func(b badBinary) int { return b.N })
@@ -270,7 +270,7 @@ func goTask(t *testing.T, key string, c *task.Call, deps ...wire.KeyAddress) *wi
 	return m
 }
 
-func TestTasksOfOtherRuntimesFail(t *testing.T) {
+func TestTask_UnsupportedRuntime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, ss := newScheduler(t, memoryTransport(t)).start(Settings{})
 		for runtime, want := range map[string]string{"": `"python"`, "command": `"command"`} {
@@ -284,7 +284,7 @@ func TestTasksOfOtherRuntimesFail(t *testing.T) {
 	})
 }
 
-func TestCancelEndsTheTasksContext(t *testing.T) {
+func TestTask_CancelReachesContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := make(chan struct{})
 		ended := make(chan error)
@@ -322,7 +322,7 @@ func TestCancelEndsTheTasksContext(t *testing.T) {
 	})
 }
 
-func TestCancelledTasksDoNotStart(t *testing.T) {
+func TestTask_CancelBeforeStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		_, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{
@@ -349,7 +349,7 @@ func TestCancelledTasksDoNotStart(t *testing.T) {
 	})
 }
 
-func TestTimeoutEndsTheTasksContext(t *testing.T) {
+func TestTimeout_CancelsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"slow": func(ctx context.Context, _ *exec.Run) (any, error) {
 			at, ok := ctx.Deadline()
@@ -370,7 +370,7 @@ func TestTimeoutEndsTheTasksContext(t *testing.T) {
 	})
 }
 
-func TestTaskCanAskToRunElsewhere(t *testing.T) {
+func TestTask_Reschedule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"x": func(context.Context, *exec.Run) (any, error) {
 			return nil, fmt.Errorf("not here: %w", task.ErrReschedule)
@@ -384,7 +384,7 @@ func TestTaskCanAskToRunElsewhere(t *testing.T) {
 
 // The task waits for other tasks several times, releasing and reacquiring the only slot
 // each time.
-func TestTaskCanSecedeRepeatedly(t *testing.T) {
+func TestSecede_Repeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rounds = 3
 		ask := make(chan int)
@@ -419,7 +419,7 @@ func TestTaskCanSecedeRepeatedly(t *testing.T) {
 	})
 }
 
-func TestInterruptedRejoinTakesNoSlot(t *testing.T) {
+func TestSecede_InterruptedRejoinTakesNoSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		free := make(chan struct{})
 		rejoin := make(chan context.Context)

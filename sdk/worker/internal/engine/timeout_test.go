@@ -37,7 +37,7 @@ func waitTimedOut(t *testing.T, ss *fakescheduler.Session, key string) *wire.Tas
 }
 
 // The function keeps the only slot for a second and returns much later.
-func TestATaskFailsAtItsTimeoutAlthoughItsFunctionGoesOn(t *testing.T) {
+func TestTimeout_FailsWhileFunctionRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{
@@ -72,7 +72,7 @@ func TestATaskFailsAtItsTimeoutAlthoughItsFunctionGoesOn(t *testing.T) {
 	})
 }
 
-func TestWhatAFunctionReturnsAfterItsTimeoutDoesNotCount(t *testing.T) {
+func TestTimeout_DiscardsLateResult(t *testing.T) {
 	for name, end := range map[string]func() (any, error){
 		"a value":    func() (any, error) { return 1, nil },
 		"an error":   func() (any, error) { return nil, errors.New("connection refused") },
@@ -109,7 +109,7 @@ func TestWhatAFunctionReturnsAfterItsTimeoutDoesNotCount(t *testing.T) {
 }
 
 // Both runs have the same key.
-func TestARetryRunsBesideTheFunctionThatIgnoredItsTimeout(t *testing.T) {
+func TestTimeout_RetryOverlapsOverdueRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first := make(chan func(r *exec.Run), 1)
 		second := make(chan struct{})
@@ -153,7 +153,7 @@ func TestARetryRunsBesideTheFunctionThatIgnoredItsTimeout(t *testing.T) {
 	})
 }
 
-func TestAWorkerDoesNotWaitForFunctionsThatIgnoreTheirTimeout(t *testing.T) {
+func TestTimeout_WorkerAbandonsOverdueRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		defer close(release)

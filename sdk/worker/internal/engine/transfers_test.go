@@ -92,7 +92,7 @@ func sizes(n int64, deps ...wire.KeyAddress) (s wire.KeySizes) {
 	return s
 }
 
-func TestInputsOfOnePeerComeInOneRequest(t *testing.T) {
+func TestTransfer_OneRequestPerPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		p := newPeer(t, s.set, sendAll)
@@ -116,7 +116,7 @@ func TestInputsOfOnePeerComeInOneRequest(t *testing.T) {
 }
 
 // Each request is limited to 50 MB, with one request in flight per peer.
-func TestLargeInputsComeInSeveralRequests(t *testing.T) {
+func TestTransfer_SplitsLargeInputs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		p := newPeer(t, s.set, sendAll)
@@ -133,7 +133,7 @@ func TestLargeInputsComeInSeveralRequests(t *testing.T) {
 	})
 }
 
-func TestCopiesTakeATenthOfTheMemory(t *testing.T) {
+func TestTransfer_MemoryBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		var mu sync.Mutex
@@ -170,7 +170,7 @@ func TestCopiesTakeATenthOfTheMemory(t *testing.T) {
 
 // However a peer fails, the worker notifies the scheduler promptly and fetches the value
 // from the holder that the scheduler names.
-func TestInputComesFromElsewhereWhenAPeerFails(t *testing.T) {
+func TestTransfer_Failover(t *testing.T) {
 	for name, k := range map[string]struct {
 		reply  func(n int, m *wire.GetData) any
 		within time.Duration
@@ -216,7 +216,7 @@ func TestInputComesFromElsewhereWhenAPeerFails(t *testing.T) {
 	}
 }
 
-func TestUnreachablePeerIsGivenUpInTime(t *testing.T) {
+func TestTransfer_UnreachablePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		_, ss := s.start(Settings{Execute: returnInputs})
@@ -232,7 +232,7 @@ func TestUnreachablePeerIsGivenUpInTime(t *testing.T) {
 	})
 }
 
-func TestCopiesFromARemovedWorkerEndAtOnce(t *testing.T) {
+func TestTransfer_AbortsOnWorkerRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		frozen := newPeer(t, s.set, func(int, *wire.GetData) any { return fakescheduler.NeverAnswer{} })
@@ -254,7 +254,7 @@ func TestCopiesFromARemovedWorkerEndAtOnce(t *testing.T) {
 }
 
 // A worker outlives many peers and must not leak a file descriptor for each.
-func TestConnectionsToRemovedWorkersAreClosed(t *testing.T) {
+func TestTransfer_ClosesRemovedWorkerConns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		p := newPeer(t, s.set, sendAll)
@@ -278,7 +278,7 @@ func TestConnectionsToRemovedWorkersAreClosed(t *testing.T) {
 	})
 }
 
-func TestBusyPeerIsAskedAgain(t *testing.T) {
+func TestTransfer_RetriesBusyPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		p := newPeer(t, s.set, func(n int, m *wire.GetData) any {
@@ -299,7 +299,7 @@ func TestBusyPeerIsAskedAgain(t *testing.T) {
 	})
 }
 
-func TestInputThatCannotBeDecodedFailsItsTask(t *testing.T) {
+func TestTransfer_UndecodableInput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		p := newPeer(t, s.set, func(_ int, m *wire.GetData) any {
@@ -318,7 +318,7 @@ func TestInputThatCannotBeDecodedFailsItsTask(t *testing.T) {
 }
 
 // The scheduler can ask a worker to fetch values.
-func TestGatherTriesAllHolders(t *testing.T) {
+func TestGather_TriesAllHolders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		bad := newPeer(t, s.set, func(int, *wire.GetData) any { return context.Canceled })
@@ -352,7 +352,7 @@ func TestGatherTriesAllHolders(t *testing.T) {
 	})
 }
 
-func TestBandwidthIsMeasuredOnLargeTransfers(t *testing.T) {
+func TestBandwidth_LargeTransfers(t *testing.T) {
 	for name, c := range map[string]struct {
 		nbytes int64
 		took   time.Duration
@@ -372,7 +372,7 @@ func TestBandwidthIsMeasuredOnLargeTransfers(t *testing.T) {
 	}
 }
 
-func TestHeartbeatsHaveTheMeasuredBandwidth(t *testing.T) {
+func TestBandwidth_InHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		p := newPeer(t, s.set, func(_ int, m *wire.GetData) any {
@@ -404,7 +404,7 @@ func TestHeartbeatsHaveTheMeasuredBandwidth(t *testing.T) {
 }
 
 // A peer cannot send a value that fails to encode, but the other values must still arrive.
-func TestInputThatNoPeerCanSendFailsItsTask(t *testing.T) {
+func TestTransfer_UnsendableInput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		p := newPeer(t, s.set, func(n int, m *wire.GetData) any {

@@ -21,7 +21,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/options"
 )
 
-func TestUserMetricsAreInHeartbeats(t *testing.T) {
+func TestUserMetrics_InHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := task.NewRegistry()
 		for name, f := range map[string]any{
@@ -51,7 +51,7 @@ func TestUserMetricsAreInHeartbeats(t *testing.T) {
 	})
 }
 
-func TestHangingMetricDoesNotDelayHeartbeats(t *testing.T) {
+func TestUserMetrics_HangDoesNotDelayHeartbeats(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := task.NewRegistry()
 		hang := make(chan struct{})
@@ -79,7 +79,7 @@ func TestHangingMetricDoesNotDelayHeartbeats(t *testing.T) {
 	})
 }
 
-func TestMetricInterruptedByStopIsNotLoggedAsFailed(t *testing.T) {
+func TestUserMetrics_StopLogsNoFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := task.NewRegistry()
 		asked := make(chan struct{}, 1)
@@ -112,7 +112,7 @@ func TestMetricInterruptedByStopIsNotLoggedAsFailed(t *testing.T) {
 	})
 }
 
-func TestMetricsOfTheClassAreOnThePageOfTheWorkerAndInHeartbeats(t *testing.T) {
+func TestUserMetrics_FromClass(t *testing.T) {
 	reg := task.NewRegistry()
 	for name, f := range map[string]any{
 		"metric:gpu load": func() float32 { return 0.5 },
@@ -171,7 +171,7 @@ func TestMetricsOfTheClassAreOnThePageOfTheWorkerAndInHeartbeats(t *testing.T) {
 }
 
 // Otherwise a hung function would leak memory on every heartbeat and hold up the other metrics.
-func TestAHangingMetricIsNotCalledAgain(t *testing.T) {
+func TestUserMetrics_HungCallNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		hang := make(chan struct{})
 		calls := atomic.Int64{}

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestStacksIncludeStartedGoroutines(t *testing.T) {
+func TestCallStack_IncludesGoroutines(t *testing.T) {
 	dump := splitDump([]byte("goroutine 1 [running]:\nmain.main()\n\ngoroutine 7 [select]:\nslot()\ncreated by a.b in goroutine 1\n\t/x.go:1\n\n" +
 		"goroutine 8 [chan receive]:\nchild()\ncreated by c.d in goroutine 7\n\t/x.go:2\n\n" +
 		"goroutine 9 [chan receive]:\ngrandchild()\ncreated by c.d.func1 in goroutine 8\n\t/x.go:3\n\n" +

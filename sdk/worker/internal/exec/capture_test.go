@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestCaptureKeepsBothEndsAndServesFollowers(t *testing.T) {
+func TestCapture_HeadTailAndFollowers(t *testing.T) {
 	stream := make([]byte, 9*kept)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(stream)
 

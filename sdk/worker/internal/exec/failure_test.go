@@ -6,7 +6,7 @@ import (
 )
 
 // A program host shortens a message, and its worker does so again.
-func TestShorteningTwiceCountsBothCuts(t *testing.T) {
+func TestFailure_TruncatedTwice(t *testing.T) {
 	for _, letter := range []string{"e", "€"} {
 		once := shorten(strings.Repeat(letter, (20<<20)/len(letter)))
 		for _, text := range []string{once, shorten(once), shorten("wrapped: " + once + " (attempt 2)")} {

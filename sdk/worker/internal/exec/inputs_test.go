@@ -16,7 +16,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // A task can have thousands of inputs, so lookups must not scan from the start. All
 // inputs here share one key, so such a scan would always find the first.
-func TestInputsInOrderAreFoundWithoutASearch(t *testing.T) {
+func TestInputs_SequentialFastPath(t *testing.T) {
 	const n = 100
 	registry := task.NewRegistry()
 	sum, err := registry.Add("sum", func(...int) int { return 0 })
@@ -64,7 +64,7 @@ func TestInputsInOrderAreFoundWithoutASearch(t *testing.T) {
 	asking.Wait()
 }
 
-func TestInputsAreFoundInAnyOrder(t *testing.T) {
+func TestInputs_AnyOrder(t *testing.T) {
 	for _, n := range []int{3, maxScannedInputs + 1} {
 		r := &Run{}
 		for i := range n {

@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestPurityOfPythonTasks(t *testing.T) {
+func TestPurity_PythonTasks(t *testing.T) {
 	const token, uuid = "0123456789abcdef0123456789abcdef", "3f2b8c1e-9d4a-4c6b-8e7f-0a1b2c3d4e5f"
 	pure := wire.StrKey("inc-" + token)
 	for _, c := range []struct {

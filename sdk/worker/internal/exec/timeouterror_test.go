@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func TestATimeoutIsReportedOnce(t *testing.T) {
+func TestTimeout_ReportedOnce(t *testing.T) {
 	r := &Run{msg: &wire.ComputeTask{Timeout: 1.5}}
 	for _, c := range []struct {
 		cause error
@@ -38,7 +38,7 @@ type panickingError struct{}
 
 func (panickingError) Error() string { panic("broken Error method") }
 
-func TestAnErrorThatPanicsAfterATimeoutFailsOnlyItsTask(t *testing.T) {
+func TestTimeout_PanickingError(t *testing.T) {
 	r := &Run{msg: &wire.ComputeTask{Timeout: 1}}
 	r.setResult(nil, r.TimeoutError(panickingError{}))
 	if f := r.result.Failure; f == nil || !strings.Contains(f.Text, "broken Error method") {

@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 )
 
-func TestAnotherUsersDirectoryIsAvoided(t *testing.T) {
+func TestLocalDir_AvoidsOtherOwner(t *testing.T) {
 	var tried []string
 	open := func(failed error) func(string) (*lockeddir.Dir, error) {
 		tried = nil
@@ -41,7 +41,7 @@ func TestAnotherUsersDirectoryIsAvoided(t *testing.T) {
 	}
 }
 
-func TestDirectoriesOfDeadWorkersAreRemoved(t *testing.T) {
+func TestLocalDir_RemovesAbandoned(t *testing.T) {
 	parent := t.TempDir()
 	dead := filepath.Join(parent, "worker-abc123")
 	if err := errors.Join(os.MkdirAll(filepath.Join(dead, "storage"), 0o700), os.WriteFile(dead+".lock", nil, 0o600)); err != nil {
@@ -68,7 +68,7 @@ func TestDirectoriesOfDeadWorkersAreRemoved(t *testing.T) {
 	}
 }
 
-func TestWorkersStartWhenAnotherUserHasTakenTheirDirectory(t *testing.T) {
+func TestLocalDir_FallbackWhenTaken(t *testing.T) {
 	temp := t.TempDir()
 	t.Setenv("TMPDIR", temp)
 

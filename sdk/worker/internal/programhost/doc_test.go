@@ -16,8 +16,8 @@ var (
 	methodName = regexp.MustCompile(`\b([A-Za-z]\w*)\.([A-Za-z]\w*)\b`)
 )
 
-// TestPageNamesWhatExists checks that the files and methods named in doc.go still exist.
-func TestPageNamesWhatExists(t *testing.T) {
+// TestDoc_ReferencesExist checks that the files and methods named in doc.go still exist.
+func TestDoc_ReferencesExist(t *testing.T) {
 	page, err := os.ReadFile("doc.go")
 	if err != nil {
 		t.Fatal(err)

@@ -23,7 +23,7 @@ func allocated(f func()) uint64 {
 }
 
 // Spilling happens when memory is already low.
-func TestWritingTakesLittleMemory(t *testing.T) {
+func TestStore_WriteAllocations(t *testing.T) {
 	const size = 8 << 20
 	full := noise(size)
 	half := bytes.Clone(full)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestDamagedBlocksAreErrors(t *testing.T) {
+func TestCompression_CorruptBlocks(t *testing.T) {
 	part := bytes.Repeat([]byte("ab"), blockSize)
 	packed := append(compressBlock(nil, part[:blockSize]), compressBlock(nil, part[blockSize:])...)
 	size := uint64(len(part))

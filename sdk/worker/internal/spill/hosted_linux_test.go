@@ -30,7 +30,7 @@ func (h *fakeHost) WriteFile(path string) (time.Duration, error) {
 	return time.Millisecond, errors.Join(h.wrote, h.err)
 }
 
-func TestProgramHostsWriteTheirValues(t *testing.T) {
+func TestHosted_WrittenByHost(t *testing.T) {
 	value := wire.Opaque{
 		Raw:    []byte{0x90},
 		Frames: [][]byte{[]byte("head"), noise(blockSize + 1001), {}, make([]byte, 2*blockSize+3)},
@@ -89,7 +89,7 @@ func TestProgramHostsWriteTheirValues(t *testing.T) {
 	}
 }
 
-func TestCompressionOnlyIfItPays(t *testing.T) {
+func TestCompression_OnlyIfEffective(t *testing.T) {
 	s := newStore(t.TempDir(), 0, Auto)
 	zeros := make([]byte, blockSize)
 	if s.savesSpace() { // the test machine's disk is small or in memory
@@ -110,7 +110,7 @@ func TestCompressionOnlyIfItPays(t *testing.T) {
 	}
 }
 
-func TestSpilledValuesAreUnmappedAfterTheirLastReader(t *testing.T) {
+func TestMappedFile_UnmappedAfterLastReader(t *testing.T) {
 	spiller := New(Settings{Dir: t.TempDir(), Compression: Never})
 	v, err := spiller.write(values.NewEncoded(largeValue()), "", 0)
 	if err != nil {

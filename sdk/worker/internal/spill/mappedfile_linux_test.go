@@ -121,7 +121,7 @@ func isInFile(t *testing.T, frame []byte, path string) bool {
 
 // Other processes on the host receive the file rather than a copy. Frames in use remain
 // valid after the file is removed.
-func TestLargeFramesAreUsedInTheirFile(t *testing.T) {
+func TestMappedFile_LargeFrames(t *testing.T) {
 	s := newStore(t.TempDir(), 0, Always)
 	want := largeValue()
 	f, err := s.write(want)
@@ -157,7 +157,7 @@ func TestLargeFramesAreUsedInTheirFile(t *testing.T) {
 }
 
 // A removed file occupies disk space while any process is still reading it.
-func TestRemovedFilesCountWhileTheyAreRead(t *testing.T) {
+func TestMappedFile_RemovedCountsWhileRead(t *testing.T) {
 	t.Run("local disk", testRemovedFilesCount)
 	t.Run("NFS", func(t *testing.T) {
 		testlocks.NFS(t)
@@ -231,7 +231,7 @@ func changeFile(t *testing.T, path string, change func(file int) error) {
 
 // Data that has left the page cache is verified before use, because the disk may have
 // corrupted it.
-func TestDamagedLargeValuesAreErrors(t *testing.T) {
+func TestMappedFile_Corrupt(t *testing.T) {
 	s := newStore(t.TempDir(), 0, Never)
 	for name, change := range map[string]func(file int) error{
 		"lost blocks": func(file int) error {
@@ -253,7 +253,7 @@ func TestDamagedLargeValuesAreErrors(t *testing.T) {
 }
 
 // The disk fails or the file is truncated while the value is in use.
-func TestReadErrorsOfMappedFilesAreErrors(t *testing.T) {
+func TestMappedFile_ReadErrors(t *testing.T) {
 	s := newStore(t.TempDir(), 0, Never)
 	f, err := s.write(largeValue())
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 // When memory stays full, operators need to see that the disk is the cause.
-func TestAFullDiskIsAProblemUntilAValueFits(t *testing.T) {
+func TestProblem_FullDiskClearsOnWrite(t *testing.T) {
 	var events []state.Event
 	s := New(Settings{
 		Dir:      t.TempDir(),

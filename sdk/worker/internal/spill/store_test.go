@@ -23,7 +23,7 @@ func noise(n int) []byte {
 	return b
 }
 
-func TestValuesAreReadAsTheyWereWritten(t *testing.T) {
+func TestStore_RoundTrip(t *testing.T) {
 	values := map[string]wire.Opaque{
 		"nil":    {Raw: []byte{0xc0}},
 		"small":  {Raw: []byte{0xa1, 'x'}},
@@ -65,7 +65,7 @@ func TestValuesAreReadAsTheyWereWritten(t *testing.T) {
 	}
 }
 
-func TestFramesAreAligned(t *testing.T) {
+func TestStore_AlignsFrames(t *testing.T) {
 	s := newStore(t.TempDir(), 0, Never)
 	f, err := s.write(wire.Opaque{Raw: []byte{0xa3, 'o', 'd', 'd'}, Frames: [][]byte{[]byte("seven b"), make([]byte, 8)}})
 	if err != nil {
@@ -78,7 +78,7 @@ func TestFramesAreAligned(t *testing.T) {
 	}
 }
 
-func TestFilesStayWithinTheirLimit(t *testing.T) {
+func TestStore_SizeLimit(t *testing.T) {
 	s := newStore(t.TempDir(), 1000, Never)
 	f, err := s.write(wire.Opaque{Raw: noise(600)})
 	if err != nil {
@@ -96,7 +96,7 @@ func TestFilesStayWithinTheirLimit(t *testing.T) {
 	}
 }
 
-func TestFailedWriteLeavesNothing(t *testing.T) {
+func TestStore_FailedWriteCleansUp(t *testing.T) {
 	dir := t.TempDir()
 	blocked := filepath.Join(dir, "file")
 	if err := os.WriteFile(blocked, nil, 0o600); err != nil {
@@ -119,7 +119,7 @@ func TestFailedWriteLeavesNothing(t *testing.T) {
 }
 
 // The checksum must cover every bit of the file.
-func TestDamagedFilesAreErrors(t *testing.T) {
+func TestStore_CorruptFiles(t *testing.T) {
 	s := newStore(t.TempDir(), 0, Always)
 	f, err := s.write(wire.Opaque{Raw: []byte("raw"), Frames: [][]byte{bytes.Repeat([]byte("ab"), 8000)}})
 	if err != nil {
@@ -158,7 +158,7 @@ func TestDamagedFilesAreErrors(t *testing.T) {
 	}
 }
 
-func TestActivitiesAreCounted(t *testing.T) {
+func TestStore_CountsActivities(t *testing.T) {
 	s := newStore(t.TempDir(), 0, Always)
 	f, err := s.write(wire.Opaque{Raw: bytes.Repeat([]byte("ab"), 8000)})
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // A spilled value must not occupy memory while no task is reading it.
-func TestLoadedValueIsForgottenWithItsLastReader(t *testing.T) {
+func TestValue_DroppedAfterLastReader(t *testing.T) {
 	s := New(Settings{Dir: t.TempDir(), MaxInMemory: 10, Logger: hclog.NewNullLogger()})
 	d := &state.Done{Key: wire.StrKey("x"), Data: bytes.Repeat([]byte("x"), 100), Nbytes: 100}
 	if err := s.SpillLarge(d); err != nil {

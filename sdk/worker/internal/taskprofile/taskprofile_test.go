@@ -7,7 +7,7 @@ import (
 )
 
 // Many tasks finish in less time than it takes to sample all goroutines.
-func TestShortTasksHaveTheirNameIfTheNextOneHasIt(t *testing.T) {
+func TestSample_ShortTaskAttribution(t *testing.T) {
 	add1 := wire.StrKey("add-1")
 	add2 := wire.StrKey("add-2")
 	sum := wire.StrKey("sum-1")

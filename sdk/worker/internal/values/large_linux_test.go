@@ -30,7 +30,7 @@ func (d *document) UnmarshalBinary(b []byte) error {
 	return nil
 }
 
-func TestLargeValuesAreCopiedToSharedMemoryOnce(t *testing.T) {
+func TestLarge_CopiedToSharedMemoryOnce(t *testing.T) {
 	text := slices.Repeat([]byte("text"), wire.MinShared)
 	encoded, err := task.EncodeValue(text)
 	if err != nil {
@@ -84,7 +84,7 @@ func TestLargeValuesAreCopiedToSharedMemoryOnce(t *testing.T) {
 }
 
 // A value that would lose information when encoded is also kept in its original form.
-func TestValuesThatWouldChangeAreKept(t *testing.T) {
+func TestLarge_KeepsLossyValues(t *testing.T) {
 	type numbers []any
 	v := numbers{make([]float64, wire.MinShared)}
 	stored := Store(v, 8*wire.MinShared)

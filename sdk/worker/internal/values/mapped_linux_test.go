@@ -14,7 +14,7 @@ type countingCache struct{ forgotten int }
 
 func (c *countingCache) Forget(*Mapped) { c.forgotten++ }
 
-func TestMappedIsUnmappedUnlessItIsExposed(t *testing.T) {
+func TestMapped_UnmappedUnlessExposed(t *testing.T) {
 	want := bytes.Repeat([]byte{7}, wire.MinShared)
 	for _, exposed := range []bool{false, true} {
 		frame, err := sharedmemory.Copy(want)

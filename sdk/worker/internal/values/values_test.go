@@ -11,7 +11,7 @@ import (
 
 type pair struct{ A, B int }
 
-func TestEncodedValueIsDecodedToTheTypeThatATaskTakes(t *testing.T) {
+func TestValues_DecodeToParameterType(t *testing.T) {
 	data, err := task.EncodeValue(&pair{1, 2})
 	if err != nil {
 		t.Fatal(err)
@@ -37,7 +37,7 @@ func TestEncodedValueIsDecodedToTheTypeThatATaskTakes(t *testing.T) {
 	}
 }
 
-func TestPeersInTheSameProcessGetGoValues(t *testing.T) {
+func TestValues_ByReferenceInProcess(t *testing.T) {
 	v := &pair{1, 2}
 	if got, err := EncodeByReference(v); err != nil || got.Ref != v {
 		t.Errorf("got %v, %v", got, err)
@@ -47,7 +47,7 @@ func TestPeersInTheSameProcessGetGoValues(t *testing.T) {
 	}
 }
 
-func TestReceivedBytesAreNotCopiedForATask(t *testing.T) {
+func TestValues_ZeroCopyBytes(t *testing.T) {
 	text := bytes.Repeat([]byte("text"), minViewed)
 	data, err := task.EncodeValue(text)
 	if err != nil {

@@ -52,7 +52,7 @@ func fill(t *testing.T, v reflect.Value) {
 	}
 }
 
-func TestEveryOptionOfAWorkerReachesItsProcess(t *testing.T) {
+func TestStartOptions_RoundTrip(t *testing.T) {
 	var sent worker.StartOptions
 	fill(t, reflect.ValueOf(&sent).Elem())
 
@@ -82,7 +82,7 @@ func TestEveryOptionOfAWorkerReachesItsProcess(t *testing.T) {
 	}
 }
 
-func TestARequestWithoutOptionsHasTheDefaults(t *testing.T) {
+func TestStartOptions_Defaults(t *testing.T) {
 	got, err := (&StartRequest{Scheduler: "s"}).StartOptions()
 	if want := (worker.StartOptions{Scheduler: "s", NThreads: 1}); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v", got, err)

@@ -219,7 +219,7 @@ func (f *fixture) collect(t *testing.T, n int) (all []state.Event) {
 	return all
 }
 
-func TestWaitingTasksOfAProgramGoToItsProgramHostTogether(t *testing.T) {
+func TestCalls_GroupedByProgram(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
 	f.submit(keys(50)...)
 
@@ -240,7 +240,7 @@ func TestWaitingTasksOfAProgramGoToItsProgramHostTogether(t *testing.T) {
 }
 
 // Tasks queued behind a long one become available to another slot or worker.
-func TestRunsThatAProgramHostGivesBackAreRevoked(t *testing.T) {
+func TestCalls_RevokeReturnedRuns(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
 	release := make(chan struct{})
 	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
@@ -268,7 +268,7 @@ func TestRunsThatAProgramHostGivesBackAreRevoked(t *testing.T) {
 	}
 }
 
-func TestEndOfAProgramHostBlamesTheRunUnderWay(t *testing.T) {
+func TestHostExit_BlamesActiveRun(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
 	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
 		report([]programhost.Result{success(&runs[0])})
@@ -296,7 +296,7 @@ func (death) Death() *wire.WorkerDeath { return &wire.WorkerDeath{Signal: "kille
 
 // The results of short runs may be lost with their program host, so a retry is needed to
 // identify the run that crashed it.
-func TestOnlyTheRunThatEndsItsProgramHostIsBlamed(t *testing.T) {
+func TestHostExit_SparesOtherRuns(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
 	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
 		results := make([]programhost.Result, len(runs))
@@ -329,7 +329,7 @@ func TestOnlyTheRunThatEndsItsProgramHostIsBlamed(t *testing.T) {
 	}
 }
 
-func TestCancelledRunIsNotSent(t *testing.T) {
+func TestCancel_BeforeSend(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
 	started := make(chan struct{})
 	release := make(chan struct{})
@@ -352,7 +352,7 @@ func TestCancelledRunIsNotSent(t *testing.T) {
 	}
 }
 
-func TestCancelReachesTheProgramHost(t *testing.T) {
+func TestCancel_ReachesHost(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
 	cancelled := make(chan struct{})
 	started := make(chan struct{})
@@ -382,7 +382,7 @@ func TestCancelReachesTheProgramHost(t *testing.T) {
 	}
 }
 
-func TestTaskWithALostInputRunsAgain(t *testing.T) {
+func TestCalls_RerunOnLostInput(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
 	input := &fakeValue{lost: errors.New("its program host has ended")}
 	r := f.NewRun(&state.Task{
@@ -401,7 +401,7 @@ func TestTaskWithALostInputRunsAgain(t *testing.T) {
 	}
 }
 
-func TestFunctionInAProgramHostSecedesAndRejoins(t *testing.T) {
+func TestCalls_SecedeAndRejoin(t *testing.T) {
 	f := newFixture(t, Settings{}, nil)
 	release := make(chan struct{})
 	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {

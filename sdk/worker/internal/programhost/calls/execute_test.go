@@ -16,7 +16,7 @@ import (
 
 // A custom Execute is called concurrently for short tasks, and their functions are still
 // sent together.
-func TestExecuteIsCalledForAGroup(t *testing.T) {
+func TestExecute_Grouped(t *testing.T) {
 	const n = 20
 	var calls sync.WaitGroup
 	calls.Add(n)
@@ -54,7 +54,7 @@ func TestExecuteIsCalledForAGroup(t *testing.T) {
 	}
 }
 
-func TestExecuteIsCalledOneByOneIfTheClassWantsThat(t *testing.T) {
+func TestExecute_SequentialOnRequest(t *testing.T) {
 	var mu sync.Mutex
 	f := newFixture(t, Settings{OneCallPerSlot: true}, func(ctx context.Context, r *exec.Run) (any, error) {
 		if !mu.TryLock() {
@@ -68,7 +68,7 @@ func TestExecuteIsCalledOneByOneIfTheClassWantsThat(t *testing.T) {
 }
 
 // Execute may use function results freely. Those it does not return are freed.
-func TestUnusedResultsOfFunctionsAreFreed(t *testing.T) {
+func TestExecute_FreesUnusedResults(t *testing.T) {
 	var first, second *exec.Result
 	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
 		a, _ := r.Invoke(ctx)
@@ -86,7 +86,7 @@ func TestUnusedResultsOfFunctionsAreFreed(t *testing.T) {
 }
 
 // Otherwise its outcome would be reported even though the task runs again, possibly elsewhere.
-func TestExecuteOfARunThatIsGivenBackIsIgnored(t *testing.T) {
+func TestExecute_IgnoresReturnedRun(t *testing.T) {
 	given := make(chan error, 2)
 	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
 		v, err := r.Invoke(ctx)
@@ -127,7 +127,7 @@ func TestExecuteOfARunThatIsGivenBackIsIgnored(t *testing.T) {
 	}
 }
 
-func TestContextOfExecuteEndsTheFunction(t *testing.T) {
+func TestExecute_ContextCancelsFunction(t *testing.T) {
 	begun := make(chan struct{})
 	cancelled := make(chan struct{})
 
@@ -171,7 +171,7 @@ func TestContextOfExecuteEndsTheFunction(t *testing.T) {
 	}
 }
 
-func TestContextOfExecuteEndsTheWaitForAProgramHost(t *testing.T) {
+func TestExecute_ContextCancelsHostWait(t *testing.T) {
 	waiting := make(chan struct{})
 	borrow := func(ctx context.Context, _ string, _ *parent.Value) (Connection, error) {
 		close(waiting)
@@ -197,7 +197,7 @@ func TestContextOfExecuteEndsTheWaitForAProgramHost(t *testing.T) {
 
 // Each function in a group receives the values assigned by its own Execute, including on
 // repeated calls.
-func TestFunctionsGetWhatTheirExecuteHasAssigned(t *testing.T) {
+func TestExecute_PassesAssignedValues(t *testing.T) {
 	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
 		if _, err := r.Invoke(exec.WithAssigned(ctx, map[string]string{"gpu": r.Key().String()})); err != nil {
 			return nil, err

@@ -44,7 +44,7 @@ var executes = map[string]func(context.Context, *exec.Run) (any, error){
 	"by Execute": func(ctx context.Context, r *exec.Run) (any, error) { return r.Invoke(ctx) },
 }
 
-func TestATaskFailsAtItsTimeoutAlthoughItsProgramHostIsSilent(t *testing.T) {
+func TestTimeout_SilentHost(t *testing.T) {
 	for name, execute := range executes {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -89,7 +89,7 @@ func TestATaskFailsAtItsTimeoutAlthoughItsProgramHostIsSilent(t *testing.T) {
 }
 
 // Python processes run one function at a time and cannot always interrupt it.
-func TestAProcessWithASingleFunctionIsKilledAfterItsTimeout(t *testing.T) {
+func TestTimeout_KillsSingleRunProcess(t *testing.T) {
 	for name, execute := range executes {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -111,7 +111,7 @@ func TestAProcessWithASingleFunctionIsKilledAfterItsTimeout(t *testing.T) {
 	}
 }
 
-func TestAResultThatComesAfterTheTimeoutIsAFailure(t *testing.T) {
+func TestTimeout_LateResultFails(t *testing.T) {
 	for name, execute := range executes {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -138,7 +138,7 @@ func TestAResultThatComesAfterTheTimeoutIsAFailure(t *testing.T) {
 }
 
 // It may import large libraries before it calls the function.
-func TestTheTimeOfAProgramThatIsStartingDoesNotCount(t *testing.T) {
+func TestTimeout_ExcludesImports(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, Settings{}, nil)
 		f.programHost.starting = true
@@ -158,7 +158,7 @@ func TestTheTimeOfAProgramThatIsStartingDoesNotCount(t *testing.T) {
 	})
 }
 
-func TestTheStartOfAProgramDoesNotCountTowardsTheTimeout(t *testing.T) {
+func TestTimeout_ExcludesHostStart(t *testing.T) {
 	for name, execute := range executes {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

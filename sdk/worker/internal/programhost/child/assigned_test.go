@@ -7,7 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
 
-func TestFunctionsSeeWhatWasAssignedToTheirRun(t *testing.T) {
+func TestRuns_AssignedValues(t *testing.T) {
 	w := startProgramHost(t, map[string]any{"gpu": func(ctx context.Context) string { return exec.AssignedFrom(ctx)["gpu"] }})
 	for _, want := range []string{"3", "", "4"} {
 		run := w.run("gpu")

@@ -114,7 +114,7 @@ func decodeExample(t *testing.T, o wire.Opaque) any {
 }
 
 // The example requests in the contract produce the documented responses.
-func TestRequestsOfTheContract(t *testing.T) {
+func TestContract_HostRequests(t *testing.T) {
 	calls := make(chan string, 10)
 	started := make(chan struct{})
 	goOn := make(chan struct{})
@@ -183,7 +183,7 @@ func TestRequestsOfTheContract(t *testing.T) {
 
 // The program host sends the requests documented in the contract and accepts the
 // documented responses.
-func TestRequestsToTheWorkerAreThoseOfTheContract(t *testing.T) {
+func TestContract_WorkerRequests(t *testing.T) {
 	w := startProgramHost(t, map[string]any{"ask": func(ctx context.Context) (string, error) {
 		worker := hook.HostFrom[hook.Worker](ctx)
 		worker.Logger().Warn("disk is nearly full")

@@ -11,7 +11,7 @@ import (
 type blob struct{ Data []byte }
 
 // An idle connection retains neither the result nor the inputs of its last run.
-func TestReleasedValuesAreGarbage(t *testing.T) {
+func TestRelease_ValuesCollected(t *testing.T) {
 	collected := make(chan struct{}, 1)
 	w := startProgramHost(t, map[string]any{
 		"make": func() *blob {

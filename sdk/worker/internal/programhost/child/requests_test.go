@@ -32,7 +32,7 @@ func (c *counter) Close() error {
 	return nil
 }
 
-func TestActorsLiveInTheProgramHost(t *testing.T) {
+func TestRequests_Actors(t *testing.T) {
 	closed := make(chan struct{})
 	w := startProgramHost(t, map[string]any{
 		"counter": func(n int) *counter { return &counter{n, closed} },
@@ -100,7 +100,7 @@ func (w *fakeWorker) packedCall(name string, args ...any) []byte {
 	return packed
 }
 
-func TestRunSeesTheWorker(t *testing.T) {
+func TestRequests_RunSeesWorker(t *testing.T) {
 	w := startProgramHost(t, map[string]any{"where": func(ctx context.Context) (string, error) {
 		worker := hook.HostFrom[hook.Worker](ctx)
 		if worker == nil {
@@ -137,7 +137,7 @@ func TestRunSeesTheWorker(t *testing.T) {
 }
 
 // Queries about the worker are forwarded to it.
-func TestFunctionsAskTheWorker(t *testing.T) {
+func TestRequests_FromFunctions(t *testing.T) {
 	w := startProgramHost(t, map[string]any{"ask": func(ctx context.Context) (string, error) {
 		worker := hook.HostFrom[hook.Worker](ctx)
 		keys := worker.Keys()
@@ -188,7 +188,7 @@ func (f *follower) Transition(key wire.Key, from, to string) {
 	f.calls <- key.String() + " " + from + " " + to
 }
 
-func TestPluginsRunInTheProgramHost(t *testing.T) {
+func TestRequests_Plugins(t *testing.T) {
 	calls := make(chan string, 10)
 	w := startProgramHost(t, map[string]any{"follower": func() hook.WorkerPlugin { return &follower{calls} }})
 	add, err := wire.OpaqueOf(map[string]any{"name": "f", hook.PluginField: w.packedCall("follower")})
@@ -261,7 +261,7 @@ func TestCallStacks(t *testing.T) {
 }
 
 // A task in a program host can read its key, priority and annotations.
-func TestTasksSeeThemselves(t *testing.T) {
+func TestRuns_CurrentTask(t *testing.T) {
 	w := startProgramHost(t, map[string]any{"self": func(ctx context.Context) (string, error) {
 		run := exec.FromContext(ctx)
 		notes, err := task.DecodeValue(run.Annotations(), reflect.TypeFor[map[string]any]())
@@ -282,7 +282,7 @@ func TestTasksSeeThemselves(t *testing.T) {
 }
 
 // Goroutines left behind by functions exit when the program host stops.
-func TestGoroutinesOfFunctionsEndWithTheProgramHost(t *testing.T) {
+func TestServe_ExitStopsGoroutines(t *testing.T) {
 	var ended atomic.Bool
 	w := startProgramHost(t, map[string]any{"leave": func(ctx context.Context) bool {
 		worker, ok := exec.FromContext(ctx).Worker().(*Worker)

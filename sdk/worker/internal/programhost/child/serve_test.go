@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/programhost"
 )
 
-func TestHello(t *testing.T) {
+func TestServe_Hello(t *testing.T) {
 	w := startProgramHost(t, map[string]any{"add": func(a, b int) int { return a + b }})
 	h := w.hello
 	if h.Connection != programhost.ControlConnection || h.Version != programhost.Version || h.Language != "go" || h.Pid == 0 {
@@ -26,7 +26,7 @@ func TestHello(t *testing.T) {
 }
 
 // When the worker goes away, the program host cancels its functions and then exits.
-func TestProgramHostEndsWithTheWorker(t *testing.T) {
+func TestServe_ExitsWithWorker(t *testing.T) {
 	started := make(chan struct{})
 	cause := make(chan error, 1)
 	w := startProgramHost(t, map[string]any{"wait": func(ctx context.Context) {
@@ -47,7 +47,7 @@ func TestProgramHostEndsWithTheWorker(t *testing.T) {
 }
 
 // A function that ignores its context delays shutdown only for the worker's grace period.
-func TestStopHasPatience(t *testing.T) {
+func TestServe_StopGracePeriod(t *testing.T) {
 	started := make(chan struct{})
 	goOn := make(chan struct{})
 	w := startProgramHost(t, map[string]any{"ignore": func() {
@@ -65,7 +65,7 @@ func TestStopHasPatience(t *testing.T) {
 	}
 }
 
-func TestTheWorkerLimitsTheHeap(t *testing.T) {
+func TestHeapLimit_SetByWorker(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)
 
@@ -78,7 +78,7 @@ func TestTheWorkerLimitsTheHeap(t *testing.T) {
 }
 
 // A limit set by the user is not overridden.
-func TestALimitOfTheUserStays(t *testing.T) {
+func TestHeapLimit_KeepsUserValue(t *testing.T) {
 	t.Setenv("GOMEMLIMIT", "8GiB")
 	before := debug.SetMemoryLimit(-1)
 	w := startProgramHost(t, nil)

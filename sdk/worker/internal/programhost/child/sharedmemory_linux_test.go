@@ -20,7 +20,7 @@ func isMapped(b []byte) (mapped bool) {
 }
 
 // Older workers and workers on other platforms do not support shared memory.
-func TestLargeValuesAreInSharedMemory(t *testing.T) {
+func TestSharedMemory_LargeValues(t *testing.T) {
 	const size = 1 << 20
 	for name, shares := range map[string]bool{"worker that shares": true, "worker that does not": false} {
 		w := startProgramHostOf(t, map[string]any{

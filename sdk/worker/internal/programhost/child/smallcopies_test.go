@@ -17,7 +17,7 @@ func (encodedByItself) MarshalBinary() ([]byte, error) { panic("encoded") }
 
 type tree struct{ Children []tree }
 
-func TestCopiesOfSmallResultsTravel(t *testing.T) {
+func TestResults_SmallCopiesSent(t *testing.T) {
 	w := startProgramHost(t, map[string]any{
 		"point":   func() point { return point{1, 2, []string{"a"}} },
 		"bytes":   func(n int) []byte { return make([]byte, n) },

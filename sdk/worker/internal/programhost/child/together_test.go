@@ -31,7 +31,7 @@ type heldValue struct {
 
 // Several slots concurrently call functions, cancel them and read their values. Every run
 // must produce exactly one correct final result.
-func TestManySlotsAtOnce(t *testing.T) {
+func TestRuns_ConcurrentSlots(t *testing.T) {
 	const slots, messages = 4, 100
 	w := startProgramHost(t, map[string]any{
 		"length": func(b []byte) int { return len(b) },

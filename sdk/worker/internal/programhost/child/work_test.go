@@ -21,7 +21,7 @@ type result struct{ key wire.Key }
 func (r result) TaskKey() wire.Key      { return r.key }
 func (r result) TaskType() reflect.Type { return nil }
 
-func TestResultsTravelOrStay(t *testing.T) {
+func TestResults_SentOrHosted(t *testing.T) {
 	w := startProgramHost(t, map[string]any{
 		"add":   func(a, b int) int { return a + b },
 		"large": func(n int) []int { return make([]int, n) },
@@ -59,7 +59,7 @@ func TestResultsTravelOrStay(t *testing.T) {
 }
 
 // An input is sent once and decoded on first use.
-func TestInputsAreKeptUnderTheirHandle(t *testing.T) {
+func TestInputs_KeptByHandle(t *testing.T) {
 	seen := make(chan []int, 10)
 	w := startProgramHost(t, map[string]any{
 		"see": func(s []int) int {
@@ -97,7 +97,7 @@ func TestInputsAreKeptUnderTheirHandle(t *testing.T) {
 	}
 }
 
-func TestFailuresAreThoseOfTheirRun(t *testing.T) {
+func TestRuns_IsolateFailures(t *testing.T) {
 	w := startProgramHost(t, map[string]any{
 		"fail":       func() error { return errors.New("no luck") },
 		"panic":      func() { panic("oh") },
@@ -146,7 +146,7 @@ func TestFailuresAreThoseOfTheirRun(t *testing.T) {
 }
 
 // A message with many short runs gets a single response.
-func TestShortRunsAreAnsweredTogether(t *testing.T) {
+func TestRuns_GroupShortReplies(t *testing.T) {
 	called := make(chan int, 50)
 	w := startProgramHost(t, map[string]any{"next": func(i int) { called <- i }})
 	runs := make([]programhost.Run, 50)
@@ -172,7 +172,7 @@ func TestShortRunsAreAnsweredTogether(t *testing.T) {
 }
 
 // Runs queued behind a long one are returned, and earlier results are sent.
-func TestRunsBehindALongOneAreGivenBack(t *testing.T) {
+func TestRuns_ReturnedBehindLongRun(t *testing.T) {
 	goOn := make(chan struct{})
 	w := startProgramHost(t, map[string]any{
 		"short": func() int { return 1 },
@@ -196,7 +196,7 @@ func TestRunsBehindALongOneAreGivenBack(t *testing.T) {
 	}
 }
 
-func TestCancel(t *testing.T) {
+func TestRuns_Cancel(t *testing.T) {
 	started := make(chan struct{}, 1)
 	w := startProgramHost(t, map[string]any{"wait": func(ctx context.Context) error {
 		started <- struct{}{}
@@ -218,7 +218,7 @@ func TestCancel(t *testing.T) {
 	}
 }
 
-func TestSecedeAndRejoin(t *testing.T) {
+func TestRuns_SecedeAndRejoin(t *testing.T) {
 	w := startProgramHost(t, map[string]any{
 		"secede": func(ctx context.Context) error {
 			run := exec.FromContext(ctx)

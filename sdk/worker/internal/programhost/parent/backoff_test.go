@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestDelaysBeforeTheNextStart(t *testing.T) {
+func TestBackoff_Delays(t *testing.T) {
 	start := time.Unix(1e9, 0)
 	failed := errors.New("no such library")
 	for name, tt := range map[string]struct {
@@ -36,7 +36,7 @@ func TestDelaysBeforeTheNextStart(t *testing.T) {
 	}
 }
 
-func TestTasksWaitForTheNextStartWhenTheCauseMayPass(t *testing.T) {
+func TestBackoff_TasksWaitOnTransientError(t *testing.T) {
 	for cause, waits := range map[error]bool{syscall.EAGAIN: true, syscall.ENOMEM: true, errors.New("no such library"): false} {
 		var p Programs
 		p.started = map[string]*startedProgram{}

@@ -18,7 +18,7 @@ func gatherIn(t *testing.T, p *Programs, timeout time.Duration, peer string) (*V
 	return p.Gather(ctx, "a", peer, wire.StrKey("x"))
 }
 
-func TestProgramHostCopiesAValue(t *testing.T) {
+func TestGather_CopiesValue(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	if _, err := gatherIn(t, p, time.Minute, "sends"); !errors.Is(err, ErrNoGather) {
 		t.Errorf("without a program host: %v", err)
@@ -40,7 +40,7 @@ func TestProgramHostCopiesAValue(t *testing.T) {
 	awaitNoValues(t, p)
 }
 
-func TestProgramHostForgetsACopyThatComesTooLate(t *testing.T) {
+func TestGather_DropsLateCopy(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	call(t, p, "a", "return 1")
 	if _, err := gatherIn(t, p, -time.Second, "sends"); !errors.Is(err, context.DeadlineExceeded) {
@@ -49,7 +49,7 @@ func TestProgramHostForgetsACopyThatComesTooLate(t *testing.T) {
 	awaitNoValues(t, p)
 }
 
-func TestProgramHostsWithFewRunsCopyNothing(t *testing.T) {
+func TestGather_SkipsHostsWithFewRuns(t *testing.T) {
 	t.Setenv(maxRunsEnv, "1")
 	p := newPrograms(t, Settings{})
 	call(t, p, "a", "return 1")

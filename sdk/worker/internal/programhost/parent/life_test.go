@@ -64,7 +64,7 @@ func (l *lines) await(t *testing.T, text string, n int) {
 	}
 }
 
-func TestAFrozenProgramHostIsKilled(t *testing.T) {
+func TestHost_KilledWhenFrozen(t *testing.T) {
 	p := newPrograms(t, Settings{FrozenAfter: 300 * time.Millisecond})
 	s := borrow(t, p, "a")
 	defer s.Return()
@@ -79,7 +79,7 @@ func TestAFrozenProgramHostIsKilled(t *testing.T) {
 	}
 }
 
-func TestAnIdleProgramHostEnds(t *testing.T) {
+func TestHost_ExitsWhenIdle(t *testing.T) {
 	p := newPrograms(t, Settings{IdleTimeout: time.Hour})
 	s := borrow(t, p, "a")
 	h := s.programHost
@@ -112,7 +112,7 @@ func TestAnIdleProgramHostEnds(t *testing.T) {
 	}
 }
 
-func TestTheLargestProgramHostIsEndedForMemory(t *testing.T) {
+func TestMemory_KillsLargestHost(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	small := call(t, p, "small", "hold 1")
 	s := borrow(t, p, "large")
@@ -148,7 +148,7 @@ func TestTheLargestProgramHostIsEndedForMemory(t *testing.T) {
 	}
 }
 
-func TestHeapLimitsLeaveRoomForTheOthers(t *testing.T) {
+func TestMemory_HeapLimitsLeaveHeadroom(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	s := borrow(t, p, "a")
 	defer s.Return()
@@ -166,7 +166,7 @@ func TestHeapLimitsLeaveRoomForTheOthers(t *testing.T) {
 	}
 }
 
-func TestRequestsBothWays(t *testing.T) {
+func TestRequests_Bidirectional(t *testing.T) {
 	p := newPrograms(t, Settings{Answer: func(_ context.Context, program string, r *programhost.Request) (wire.Opaque, error) {
 		if r.Op == "fail" {
 			return wire.Opaque{}, errors.New("it cannot be done")
@@ -236,7 +236,7 @@ func TestPlugins(t *testing.T) {
 }
 
 // The runs can be retried on another program host and are not blamed for the exit.
-func TestRunsAfterTheEndOfTheirProgramHostHaveNotBegun(t *testing.T) {
+func TestRuns_NotStartedAfterHostExit(t *testing.T) {
 	s := borrow(t, newPrograms(t, Settings{}), "a")
 	defer s.Return()
 
@@ -249,7 +249,7 @@ func TestRunsAfterTheEndOfTheirProgramHostHaveNotBegun(t *testing.T) {
 }
 
 // Runs keep completing while program hosts are killed repeatedly.
-func TestManyRunsWhileProgramHostsAreKilled(t *testing.T) {
+func TestRuns_DuringHostKills(t *testing.T) {
 	p := newPrograms(t, Settings{Slots: 2})
 	var wg sync.WaitGroup
 	for worker := range 2 {
@@ -292,7 +292,7 @@ func TestManyRunsWhileProgramHostsAreKilled(t *testing.T) {
 	wg.Wait()
 }
 
-func TestWhatFunctionsPrint(t *testing.T) {
+func TestOutput_Forwarded(t *testing.T) {
 	printed := make(chan string, 10)
 	p := newPrograms(t, Settings{Print: func(_ string, lines []string) { printed <- lines[0] }})
 	call(t, p, "a", "print hello")
@@ -303,7 +303,7 @@ func TestWhatFunctionsPrint(t *testing.T) {
 
 // Clients may disconnect as soon as they have a result, even if the machine is too busy
 // to print immediately.
-func TestResultsWaitForWhatIsPrintedSlowly(t *testing.T) {
+func TestOutput_PrecedesResults(t *testing.T) {
 	var printed atomic.Bool
 	result := make(chan struct{})
 	p := newPrograms(t, Settings{printTimeout: time.Hour, Print: func(string, []string) {
@@ -322,7 +322,7 @@ func TestResultsWaitForWhatIsPrintedSlowly(t *testing.T) {
 }
 
 // Callers must not block on a plugin setup whose process has exited.
-func TestAPluginThatEndsItsProgramHostWhileItIsSetUp(t *testing.T) {
+func TestPlugins_HostExitsDuringSetup(t *testing.T) {
 	log, logger := newLines()
 	p := newPrograms(t, Settings{Logger: logger})
 	if _, err := p.AddPlugin(t.Context(), "a", "mine", wire.StringOpaque("once "+t.TempDir()+"/x")); err != nil {
@@ -344,7 +344,7 @@ func TestAPluginThatEndsItsProgramHostWhileItIsSetUp(t *testing.T) {
 }
 
 // The unread responses would exhaust the worker's memory.
-func TestAProgramHostThatAsksAndDoesNotListenIsKilled(t *testing.T) {
+func TestHost_KilledIfNotReading(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	s := borrow(t, p, "a")
 	defer s.Return()

@@ -129,7 +129,7 @@ func do(t *testing.T, s *Connection, runs ...programhost.Run) (stored []any) {
 	return stored
 }
 
-func TestRunsOfOneMessage(t *testing.T) {
+func TestRuns_Grouped(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	if got := call(t, p, "a", "return 1", "return 2", "return 3"); !slices.Equal(got, []any{1, 2, 3}) {
 		t.Errorf("got %v", got)
@@ -143,7 +143,7 @@ func TestRunsOfOneMessage(t *testing.T) {
 }
 
 // The program host stores 1 but sends 2 as the inline copy.
-func TestCopyOfAValueIsUsedInsteadOfAskingTheProgramHost(t *testing.T) {
+func TestValues_PreferLocalCopy(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	vs := []*Value{call(t, p, "a", "copy")[0].(*Value), call(t, p, "a", "keep 1000")[0].(*Value)}
 	if v, err := vs[0].As(reflect.TypeFor[int]()); v != 2 || err != nil {
@@ -160,7 +160,7 @@ func TestCopyOfAValueIsUsedInsteadOfAskingTheProgramHost(t *testing.T) {
 	awaitNoValues(t, p)
 }
 
-func TestValuesStayInTheirProgramHost(t *testing.T) {
+func TestValues_StayInHost(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	v := call(t, p, "a", "keep 100000")[0].(*Value)
 	if v.Nbytes != 100000 || v.Type != "[]uint8" {
@@ -192,7 +192,7 @@ func TestValuesStayInTheirProgramHost(t *testing.T) {
 	}
 }
 
-func TestManyValuesAreFetchedAtOnce(t *testing.T) {
+func TestValues_FetchMany(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	kept := call(t, p, "a", "keep 1", "keep 22", "keep 70000000", "keep 3")
 	kept = append(kept, call(t, p, "b", "keep 5")...)
@@ -211,7 +211,7 @@ func TestManyValuesAreFetchedAtOnce(t *testing.T) {
 	}
 }
 
-func TestALargeInputIsSentOnce(t *testing.T) {
+func TestInputs_LargeSentOnce(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	o, err := task.EncodeValue(make([]byte, 100000))
 	if err != nil {
@@ -248,7 +248,7 @@ func TestALargeInputIsSentOnce(t *testing.T) {
 	}
 }
 
-func TestUnusedInputsAreReleasedWhenMemoryIsShort(t *testing.T) {
+func TestInputs_ReleasedUnderMemoryPressure(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	o, err := task.EncodeValue(make([]byte, 100000))
 	if err != nil {
@@ -275,7 +275,7 @@ func TestUnusedInputsAreReleasedWhenMemoryIsShort(t *testing.T) {
 	}
 }
 
-func TestCancel(t *testing.T) {
+func TestRuns_Cancel(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	s := borrow(t, p, "a")
 	defer s.Return()
@@ -294,7 +294,7 @@ func TestCancel(t *testing.T) {
 }
 
 // A seceded run keeps its connection, so the program host opens more.
-func TestMoreConnectionsForSecededRuns(t *testing.T) {
+func TestConnections_AddedOnSecede(t *testing.T) {
 	p := newPrograms(t, Settings{Slots: 1})
 	const n = 5
 	done := make(chan error, n)
@@ -330,7 +330,7 @@ func TestMoreConnectionsForSecededRuns(t *testing.T) {
 	}
 }
 
-func TestAProgramHostThatExitsIsReportedAndStartedAgain(t *testing.T) {
+func TestHost_RestartsAfterExit(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	kept := call(t, p, "a", "keep 10")[0].(*Value)
 	s := borrow(t, p, "a")
@@ -358,7 +358,7 @@ func TestAProgramHostThatExitsIsReportedAndStartedAgain(t *testing.T) {
 	}
 }
 
-func TestASignalIsReported(t *testing.T) {
+func TestHost_ReportsSignal(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	s := borrow(t, p, "a")
 	defer s.Return()
@@ -370,7 +370,7 @@ func TestASignalIsReported(t *testing.T) {
 	}
 }
 
-func TestProgramsThatDoNotStart(t *testing.T) {
+func TestHost_StartFailures(t *testing.T) {
 	for _, tt := range []struct {
 		start string
 		want  []string
@@ -405,7 +405,7 @@ func TestProgramsThatDoNotStart(t *testing.T) {
 }
 
 // Scripts are not Go programs, so the hint does not apply.
-func TestOnlyBinariesAreAskedAboutTheirMain(t *testing.T) {
+func TestHost_MainHintOnlyForBinaries(t *testing.T) {
 	if hint := mainHint(&program.Executable{}); hint != "" {
 		t.Errorf("a script is asked: %s", hint)
 	}
@@ -451,7 +451,7 @@ func TestMaxRuns(t *testing.T) {
 }
 
 // A program host with too many open files cannot open another connection.
-func TestNobodyWaitsForEverForAConnection(t *testing.T) {
+func TestConnections_BoundedWait(t *testing.T) {
 	t.Setenv(maxWorkEnv, "1")
 	p := newPrograms(t, Settings{})
 	v := call(t, p, "a", "keep 100000")[0].(*Value)

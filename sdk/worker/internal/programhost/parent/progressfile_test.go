@@ -38,7 +38,7 @@ func writeProgress(t *testing.T, path string, begun uint64, key string, finished
 	}
 }
 
-func TestRunningTasksAreThoseInTheFilesOfThreads(t *testing.T) {
+func TestProgressFile_RunningTasks(t *testing.T) {
 	directory := t.TempDir()
 	writeProgress(t, filepath.Join(directory, "idle"), 1, "\xc0rest of an earlier key")
 
@@ -54,7 +54,7 @@ func TestRunningTasksAreThoseInTheFilesOfThreads(t *testing.T) {
 }
 
 // The thread has runs 5, 6 and 7, and responds only after the worker has read its progress file.
-func TestRunsOfABlockedThreadAreReportedOnce(t *testing.T) {
+func TestProgressFile_ReportsBlockedRunsOnce(t *testing.T) {
 	for name, c := range map[string]struct {
 		begun         uint64
 		finished      []uint64
@@ -119,7 +119,7 @@ func TestRunsOfABlockedThreadAreReportedOnce(t *testing.T) {
 	}
 }
 
-func TestValuesOfTheWorkersOwnProcessAreAwaitedWhileItIsBlocked(t *testing.T) {
+func TestBlockedProcess_ValuesAwaited(t *testing.T) {
 	p := newPrograms(t, Settings{Open: openAsOwn, BlockedAfter: time.Hour})
 	v := call(t, p, "python", "keep 100000")[0].(*Value)
 	defer v.Release()
@@ -137,7 +137,7 @@ func TestValuesOfTheWorkersOwnProcessAreAwaitedWhileItIsBlocked(t *testing.T) {
 	}
 }
 
-func TestRunsDoNotWaitForABlockedProcessToOpenAConnection(t *testing.T) {
+func TestBlockedProcess_RunsSkipConnectWait(t *testing.T) {
 	blocked := make(chan bool, 2)
 	p := newPrograms(t, Settings{Open: openAsOwn, BlockedAfter: time.Hour, Blocked: func(b bool) { blocked <- b }})
 	c := borrow(t, p, "python")

@@ -26,7 +26,7 @@ func isMapped(b []byte) (mapped bool) {
 }
 
 // Data in shared memory is not copied when sent to a peer or another program host.
-func TestFetchedValuesAreInSharedMemory(t *testing.T) {
+func TestSharedMemory_FetchedValues(t *testing.T) {
 	const size = 1 << 20
 	encoded, err := task.EncodeValue(make([]byte, size))
 	if err != nil {
@@ -64,7 +64,7 @@ func TestFetchedValuesAreInSharedMemory(t *testing.T) {
 }
 
 // The process that allocated the memory cannot reuse it until the program host releases it.
-func TestInputsInSharedMemoryAreNotKeptForLong(t *testing.T) {
+func TestSharedMemory_InputsExpire(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	c := borrow(t, p, "a")
 	defer c.Return()
@@ -85,7 +85,7 @@ func TestInputsInSharedMemoryAreNotKeptForLong(t *testing.T) {
 
 // Fetched values remain intact after the program host is killed, and each eventually
 // releases its file descriptor.
-func TestSharedMemoryOutlivesItsProgramHost(t *testing.T) {
+func TestSharedMemory_OutlivesHost(t *testing.T) {
 	const size, transfers = 1 << 20, 50
 	p := newPrograms(t, Settings{})
 	call(t, p, "a", "return 1")
@@ -126,7 +126,7 @@ func TestSharedMemoryOutlivesItsProgramHost(t *testing.T) {
 }
 
 // This process may be out of file descriptors when it fetches a value from a program host.
-func TestValuesAreFetchedWithoutFreeFiles(t *testing.T) {
+func TestSharedMemory_FetchAtFileLimit(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	v := call(t, p, "a", fmt.Sprint("keep ", 1<<20))[0].(*Value)
 	defer v.Release()

@@ -11,7 +11,7 @@ import (
 )
 
 // Another process of the same user could find the socket.
-func TestOnlyProcessesOfThisWorkerCanConnect(t *testing.T) {
+func TestSocket_RejectsForeignProcesses(t *testing.T) {
 	p := newPrograms(t, Settings{})
 	call(t, p, "a", "pid")
 	var token string

@@ -8,13 +8,13 @@ import (
 )
 
 // Otherwise ps would show the ID under which the executable is stored.
-func TestAProcessHasTheNameOfItsProgram(t *testing.T) {
+func TestStartCommand_ProcessName(t *testing.T) {
 	if got := call(t, newPrograms(t, Settings{}), "a", "name"); got[0] != "fake" {
 		t.Errorf("the process is named %q", got)
 	}
 }
 
-func TestAWorkerClassChangesHowProgramsAreStarted(t *testing.T) {
+func TestStartCommand_ClassOverride(t *testing.T) {
 	env, err := exec.LookPath("env")
 	if err != nil {
 		t.Fatal(err)
