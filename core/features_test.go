@@ -65,7 +65,7 @@ func TestFeatures_HaveTests(t *testing.T) {
 // problemOf describes how f's status conflicts with its other fields, or returns "".
 func problemOf(f pages.Feature) string {
 	switch f.Status {
-	case pages.Same, pages.OnlyInGdask, pages.Differs, pages.FaultOfDask:
+	case pages.Same, pages.OnlyInGdask, pages.Differs, pages.DaskBug:
 		if f.Tests == "" {
 			return f.Status + " without a test"
 		}

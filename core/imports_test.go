@@ -25,79 +25,79 @@ type importRule struct {
 	// direct limits the rule to direct imports. Use it when a permitted dependency
 	// imports a denied package.
 	direct bool
-	why    string
+	reason string
 }
 
 var importRules = []importRule{
 	{
-		below: "sdk",
-		deny:  []string{"/core", "/plugins", "/builtin", "/cmd", "/examples"},
-		why:   "plugin authors import the sdk, so it must not depend on host code",
+		below:  "sdk",
+		deny:   []string{"/core", "/plugins", "/builtin", "/cmd", "/examples"},
+		reason: "plugin authors import the sdk, so it must not depend on host code",
 	},
 	{
-		below: "builtin",
-		deny:  []string{"/core", "/plugins", "/cmd", "/examples"},
-		why:   "built-in plugins must use only the sdk, like third-party plugins",
+		below:  "builtin",
+		deny:   []string{"/core", "/plugins", "/cmd", "/examples"},
+		reason: "built-in plugins must use only the sdk, like third-party plugins",
 	},
 	{
 		below:  "builtin",
 		deny:   []string{"github.com/hashicorp/go-plugin", "google.golang.org/grpc"},
 		direct: true,
-		why:    "the sdk handles communication with the host",
+		reason: "the sdk handles communication with the host",
 	},
 	{
-		below: "plugins",
-		deny:  []string{"/core", "/builtin", "/cmd", "/examples"},
-		why:   "the plugin host receives its implementations from the caller",
+		below:  "plugins",
+		deny:   []string{"/core", "/builtin", "/cmd", "/examples"},
+		reason: "the plugin host receives its implementations from the caller",
 	},
 	{
 		below:  "core",
 		except: "core/cluster",
 		deny: []string{"/core/cluster", "/plugins", "/builtin", "/cmd", "/examples",
 			"github.com/hashicorp/go-plugin", "google.golang.org/grpc"},
-		why: "core declares the interfaces it needs; only core/cluster wires the components together",
+		reason: "core declares the interfaces it needs; only core/cluster wires the components together",
 	},
 	{
-		below: "core/cluster",
-		deny:  []string{"/cmd", "/examples"},
-		why:   "the commands must use the same API as any Go program",
+		below:  "core/cluster",
+		deny:   []string{"/cmd", "/examples"},
+		reason: "the commands must use the same API as any Go program",
 	},
 	{
 		below:  "core/scheduler",
 		except: "core/scheduler/dashboard core/scheduler/tracing",
 		deny:   []string{"net/http", "html/template", "github.com/prometheus/client_golang"},
 		direct: true,
-		why:    "pages and metrics belong in core/scheduler/dashboard",
+		reason: "pages and metrics belong in core/scheduler/dashboard",
 	},
 	{
 		below:  "core/scheduler/state",
 		deny:   []string{"net", "net/http", "os/exec"},
 		direct: true,
-		why:    "the state machine must not use sockets or processes",
+		reason: "the state machine must not use sockets or processes",
 	},
 	{
 		below:  "core/scheduler/session",
 		deny:   []string{"net", "net/http", "os", "os/exec", "context"},
 		direct: true,
-		why:    "I/O and waiting belong in core/scheduler/loop, so that the simulation can run a session",
+		reason: "I/O and waiting belong in core/scheduler/loop, so that the simulation can run a session",
 	},
 	{
 		below:  "core/scheduler/coord",
 		deny:   []string{"net", "net/http", "os", "os/exec", "sync"},
 		direct: true,
-		why:    "the state machine must not use sockets, processes or locks",
+		reason: "the state machine must not use sockets, processes or locks",
 	},
 	{
 		below:  "",
 		except: testHelpers,
 		deny:   []string{"/" + testHelpers, "/sdk/worker/internal/fakescheduler", "/plugins/internal/fakeclass"},
-		why:    "these packages are only for tests",
+		reason: "these packages are only for tests",
 	},
 	{
 		below:  "",
 		deny:   []string{"math/rand", "log", "github.com/pkg/errors"},
 		direct: true,
-		why:    "use math/rand/v2, hclog and the errors package",
+		reason: "use math/rand/v2, hclog and the errors package",
 	},
 }
 
@@ -126,7 +126,7 @@ func TestImportRule(t *testing.T) {
 
 			for _, dep := range reached {
 				if slices.ContainsFunc(r.deny, func(d string) bool { return denied(dep, d) }) {
-					t.Errorf("%s imports %s: %s", p.ImportPath, dep, r.why)
+					t.Errorf("%s imports %s: %s", p.ImportPath, dep, r.reason)
 				}
 			}
 		}

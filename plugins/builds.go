@@ -74,7 +74,7 @@ func (c *WorkerClasses) chooseBuild(request *delivery.Find, plugin *delivery.Plu
 		plugin.Executable.ID = idOf(entry.Checksum)
 		return c.lockedBuild(request, entry, local, localErr)
 	case len(locked) > 0 && (local == nil || !local.runsOn(platform)):
-		return nil, errors.New(c.settings.noBuild(platform, slices.Sorted(maps.Keys(locked))))
+		return nil, errors.New(c.settings.noBuildError(platform, slices.Sorted(maps.Keys(locked))))
 	case local != nil && c.settings.Strict:
 		return nil, strictError(catalog.Entry{Kind: pluginhandshake.KindWorker, Name: request.Class, Path: local.path})
 	}

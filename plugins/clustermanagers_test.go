@@ -151,12 +151,12 @@ func TestClusterManager_JobsSurviveCrash(t *testing.T) {
 			}
 
 			watching, stop := context.WithCancel(t.Context())
-			news := make(chan struct{}, 10)
+			updates := make(chan struct{}, 10)
 			watched := make(chan error, 1)
-			go func() { watched <- m.Watch(watching, func() { news <- struct{}{} }) }()
+			go func() { watched <- m.Watch(watching, func() { updates <- struct{}{} }) }()
 
 			select { // wait until the watch is active, so that it sees the exit
-			case <-news:
+			case <-updates:
 			case <-t.Context().Done():
 			case err := <-watched:
 				t.Fatalf("Watch ended with %v", err)
@@ -196,7 +196,7 @@ func TestClusterManager_JobsSurviveCrash(t *testing.T) {
 			}
 
 			select {
-			case <-news:
+			case <-updates:
 			case <-ctx.Done():
 				t.Error("the death of the process was no news")
 			}

@@ -228,7 +228,7 @@ func hashOf(s launch.Spec, env map[string]string) ([]byte, error) {
 	}
 
 	parts := []any{path, file.Size(), file.ModTime().UnixNano(), s.Args, env, config}
-	if written := configjson.Written(s.Config); written != nil { // 3.1 and 3.10 may be different versions
+	if written := configjson.EncodeLossless(s.Config); written != nil { // 3.1 and 3.10 may be different versions
 		parts = append(parts, written)
 	}
 

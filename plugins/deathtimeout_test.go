@@ -63,9 +63,9 @@ func schedulerForNannies(t *testing.T, set *comm.Set) (address string, stop func
 		t.Fatal(err)
 	}
 
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 
 		for {
 			nc, err := l.Accept()
@@ -88,7 +88,7 @@ func schedulerForNannies(t *testing.T, set *comm.Set) (address string, stop func
 
 	stop = func() {
 		_ = l.Close()
-		<-ended
+		<-done
 	}
 	t.Cleanup(stop)
 	return l.ContactAddress(), stop

@@ -59,7 +59,7 @@ func (c *WorkerClasses) DescribeClass(ctx context.Context, class string) (worker
 		}, nil
 	}
 
-	d, err := c.described.of(plugin.Path, plugin.Name, func() (*pluginv1.DescribeResponse, error) {
+	d, err := c.descriptions.of(plugin.Path, plugin.Name, func() (*pluginv1.DescribeResponse, error) {
 		return c.Describe(ctx, plugin)
 	})
 	if err != nil {
@@ -100,7 +100,7 @@ func DescribePythonClass(e catalog.Entry) worker.Description {
 // versionOf returns the version of the named plugin's executable at path. It is used when
 // several files match a plugin's name.
 func (l *launcher[C]) versionOf(name, path string) (string, error) {
-	d, err := l.described.of(path, name, func() (*pluginv1.DescribeResponse, error) {
+	d, err := l.descriptions.of(path, name, func() (*pluginv1.DescribeResponse, error) {
 		spec, err := l.launchSpec(catalog.Entry{Kind: l.catalog.Kind, Name: name, Path: path})
 		if err != nil {
 			return nil, err
@@ -114,12 +114,12 @@ func (l *launcher[C]) versionOf(name, path string) (string, error) {
 
 // descriptions caches the descriptions of plugin executables.
 type descriptions struct {
-	mu    sync.Mutex                     // held while querying a plugin
-	known map[[2]string]knownDescription // by path and name, since arguments differ by name
+	mu    sync.Mutex                      // held while querying a plugin
+	cache map[[2]string]cachedDescription // by path and name, since arguments differ by name
 }
 
-// knownDescription is a cached description, valid until the file changes.
-type knownDescription struct {
+// cachedDescription is a cached description, valid until the file changes.
+type cachedDescription struct {
 	file        os.FileInfo
 	description *pluginv1.DescribeResponse
 }
@@ -137,7 +137,7 @@ func (c *descriptions) of(
 	}
 
 	key := [2]string{path, name}
-	cached, ok := c.known[key]
+	cached, ok := c.cache[key]
 	if ok && os.SameFile(cached.file, info) &&
 		cached.file.ModTime().Equal(info.ModTime()) && cached.file.Size() == info.Size() {
 		return cached.description, nil
@@ -148,9 +148,9 @@ func (c *descriptions) of(
 		return nil, err
 	}
 
-	if c.known == nil {
-		c.known = map[[2]string]knownDescription{}
+	if c.cache == nil {
+		c.cache = map[[2]string]cachedDescription{}
 	}
-	c.known[key] = knownDescription{file: info, description: d}
+	c.cache[key] = cachedDescription{file: info, description: d}
 	return d, nil
 }

@@ -126,9 +126,9 @@ type fetchedClass struct {
 	settings  *Settings
 	installed []string // where this machine may have its own copy
 
-	mu      sync.Mutex // guards the fields below
-	told    *delivery.Plugin
-	current fetchedFile // zero if this machine's own plugin is used, whatever it contains
+	mu        sync.Mutex // guards the fields below
+	announced *delivery.Plugin
+	current   fetchedFile // zero if this machine's own plugin is used, whatever it contains
 }
 
 // fetchedFile is a file that matches the cluster's choice.
@@ -158,9 +158,9 @@ func (f *fetchedClass) pin(spec *launch.Spec) {
 	spec.Mismatch = f.current.path + " changed after it was verified"
 }
 
-// fetchTries is the number of attempts to obtain a file, which can be replaced on the
+// fetchAttempts is the number of attempts to obtain a file, which can be replaced on the
 // cluster's machine at any time.
-const fetchTries = 3
+const fetchAttempts = 3
 
 // update asks the cluster which file to run for the named class, and obtains that file.
 func (f *fetchedClass) update(ctx context.Context, name string) error {
@@ -205,7 +205,7 @@ func (f *fetchedClass) update(ctx context.Context, name string) error {
 		if err == nil {
 			return f.use(file)
 		}
-		if try == fetchTries || plugin.Executable.Size == 0 || ctx.Err() != nil {
+		if try == fetchAttempts || plugin.Executable.Size == 0 || ctx.Err() != nil {
 			return err
 		}
 	}
@@ -216,8 +216,8 @@ func (f *fetchedClass) update(ctx context.Context, name string) error {
 func (f *fetchedClass) remember(plugin *delivery.Plugin) *delivery.Plugin {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.told = cmp.Or(plugin, f.told)
-	return f.told
+	f.announced = cmp.Or(plugin, f.announced)
+	return f.announced
 }
 
 // obtain returns a file on this machine that matches the cluster's choice.

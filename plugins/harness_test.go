@@ -19,7 +19,7 @@ import (
 )
 
 // limit is the timeout for every wait in these tests.
-var limit = testprofile.Patience()
+var limit = testprofile.WaitTimeout()
 
 // fixture provides the external class "mycustom", whose executable is this test binary.
 type fixture struct {
@@ -87,10 +87,10 @@ func (f *fixture) end(t *testing.T) {
 	if err := f.Close(ctx); err != nil {
 		t.Errorf("close: %v", err)
 	}
-	f.nothingLeft(t)
+	f.checkCleanedUp(t)
 }
 
-func (f *fixture) nothingLeft(t *testing.T) {
+func (f *fixture) checkCleanedUp(t *testing.T) {
 	t.Helper()
 	if left, _ := os.ReadDir(f.base); len(left) > 0 {
 		t.Errorf("left %v behind", left)

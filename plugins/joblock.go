@@ -58,10 +58,10 @@ func (s *Settings) notInstalled(kind, name string, dirs []string) string {
 		s.LockFile, pluginhandshake.BinaryName(kind, name), lockfile.Platform(), strings.Join(dirs, ", "))
 }
 
-// lockedElsewhere returns the checksum to enforce in a job whose platform has no entry in
+// fallbackChecksum returns the checksum to enforce in a job whose platform has no entry in
 // the lock file, or "" if the plugin is not locked at all. Only a script can match the
 // entry of another platform.
-func (s *Settings) lockedElsewhere(plugin catalog.Entry) (string, error) {
+func (s *Settings) fallbackChecksum(plugin catalog.Entry) (string, error) {
 	checksums := s.Checksums[lockfile.Key(plugin.Kind, plugin.Name)]
 	if len(checksums) == 0 {
 		return "", nil
@@ -73,11 +73,11 @@ func (s *Settings) lockedElsewhere(plugin catalog.Entry) (string, error) {
 	}
 
 	platforms := slices.Sorted(maps.Keys(checksums))
-	return "", fmt.Errorf("%s plugin %q: %s", plugin.Kind, plugin.Name, s.noBuild(lockfile.Platform(), platforms))
+	return "", fmt.Errorf("%s plugin %q: %s", plugin.Kind, plugin.Name, s.noBuildError(lockfile.Platform(), platforms))
 }
 
-// noBuild explains that a plugin is locked only for other platforms than a job's.
-func (s *Settings) noBuild(platform string, locked []string) string {
+// noBuildError explains that a plugin is locked only for other platforms than a job's.
+func (s *Settings) noBuildError(platform string, locked []string) string {
 	return fmt.Sprintf("this machine is %s, but %s has builds only for %s; "+
 		"on the cluster's machine, run \"%s --platform %[1]s\", "+
 		"adding the file or URL of that build unless the plugin was installed from Go source",

@@ -27,16 +27,16 @@ import (
 // [CommPlugins] and [ClusterManagers] each embed one and add kind-specific behavior. C is
 // the type of the built-in classes.
 type launcher[C builtinClass] struct {
-	settings  Settings
-	environ   environment
-	classes   map[string]classSettings // settings for this kind, by name
-	builtins  map[string]C             // built-in classes, by name
-	catalog   catalog.Catalog
-	printer   *printer.Printer // nil if plugin output is only logged
-	runDir    *runDirectory
-	described *descriptions
-	builds    *builds       // files offered to jobs
-	fetched   *fetchedClass // nil except in a job; see [WorkerClasses.JoinCluster]
+	settings     Settings
+	environ      environment
+	classes      map[string]classSettings // settings for this kind, by name
+	builtins     map[string]C             // built-in classes, by name
+	catalog      catalog.Catalog
+	printer      *printer.Printer // nil if plugin output is only logged
+	runDir       *runDirectory
+	descriptions *descriptions
+	builds       *builds       // files offered to jobs
+	fetched      *fetchedClass // nil except in a job; see [WorkerClasses.JoinCluster]
 
 	frozenAfter time.Duration // see supervise.Settings
 }
@@ -83,13 +83,13 @@ func newLauncher[C builtinClass](
 	}
 
 	l := launcher[C]{
-		settings:  s,
-		environ:   environmentOf(s),
-		classes:   classes,
-		builtins:  map[string]C{},
-		runDir:    &runDirectory{},
-		described: &descriptions{},
-		builds:    &builds{},
+		settings:     s,
+		environ:      environmentOf(s),
+		classes:      classes,
+		builtins:     map[string]C{},
+		runDir:       &runDirectory{},
+		descriptions: &descriptions{},
+		builds:       &builds{},
 	}
 
 	if s.Output != nil && !s.HideOutput {
@@ -104,7 +104,7 @@ func newLauncher[C builtinClass](
 		Versions:     map[string]string{},
 		NotInstalled: map[string]string{},
 		VersionOf:    l.versionOf,
-		Places: catalog.DefaultPlaces(s.Dirs, l.environ.get("GDASK_PLUGIN_PATH"),
+		DirGroups: catalog.DefaultDirGroups(s.Dirs, l.environ.get("GDASK_PLUGIN_PATH"),
 			l.environ.get("XDG_DATA_HOME"), l.environ.get("HOME")),
 	}
 
@@ -262,7 +262,7 @@ func (l *launcher[C]) pin(plugin catalog.Entry, spec *launch.Spec) error {
 	spec.Mismatch = l.settings.Mismatch(plugin.Path)
 
 	if spec.Checksum == "" && l.settings.inJob() {
-		if spec.Checksum, err = l.settings.lockedElsewhere(plugin); err != nil {
+		if spec.Checksum, err = l.settings.fallbackChecksum(plugin); err != nil {
 			return err
 		}
 	}

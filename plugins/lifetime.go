@@ -29,23 +29,23 @@ func (l Lifetime) Within(limit time.Duration) time.Duration {
 	return limit
 }
 
-// workerEnd tracks when a worker will stop, so that each of its processes can tell the scheduler.
-type workerEnd struct {
+// workerDeadline tracks when a worker will stop, so that each of its processes can tell the scheduler.
+type workerDeadline struct {
 	total  time.Duration             // see worker.StartOptions.Lifetime
 	job    time.Time                 // when its job reaches the time limit; zero if unknown
 	length time.Duration             // of its current lifetime
 	expiry atomic.Pointer[time.Time] // when its current lifetime expires; nil if never
 }
 
-// newWorkerEnd returns the end of a worker that starts now, in a job with the given time limit.
-func (c *WorkerClasses) newWorkerEnd(limit time.Duration) *workerEnd {
+// newWorkerDeadline returns the end of a worker that starts now, in a job with the given time limit.
+func (c *WorkerClasses) newWorkerDeadline(limit time.Duration) *workerDeadline {
 	if end, err := strconv.ParseInt(os.Getenv("SLURM_JOB_END_TIME"), 10, 64); err == nil { // since Slurm 23.02
 		if left := time.Until(time.Unix(end, 0)); left > 0 && (limit <= 0 || left < limit) {
 			limit = left
 		}
 	}
 
-	e := &workerEnd{total: c.settings.Lifetime.Within(limit)}
+	e := &workerDeadline{total: c.settings.Lifetime.Within(limit)}
 	if limit > 0 {
 		e.job = time.Now().Add(limit)
 	}
@@ -56,7 +56,7 @@ func (c *WorkerClasses) newWorkerEnd(limit time.Duration) *workerEnd {
 
 // renew begins a new lifetime. It is enforced from when the worker has joined, so the
 // expiry is slightly early.
-func (e *workerEnd) renew(l Lifetime) {
+func (e *workerDeadline) renew(l Lifetime) {
 	if l.Duration > 0 {
 		e.length = l.random(rand.Float64())
 		e.expiry.Store(new(time.Now().Add(e.length)))
@@ -64,7 +64,7 @@ func (e *workerEnd) renew(l Lifetime) {
 }
 
 // addTo returns o with the worker's current end.
-func (e *workerEnd) addTo(o worker.StartOptions) worker.StartOptions {
+func (e *workerDeadline) addTo(o worker.StartOptions) worker.StartOptions {
 	o.Lifetime = e.total
 	o.StopsAt = e.job
 	if expiry := e.expiry.Load(); expiry != nil && (e.job.IsZero() || expiry.Before(e.job)) {
@@ -75,7 +75,7 @@ func (e *workerEnd) addTo(o worker.StartOptions) worker.StartOptions {
 
 // enforceLifetime stops or restarts a worker when its lifetime expires. Its goroutine
 // returns when the worker exits or Close is called.
-func (c *WorkerClasses) enforceLifetime(w worker.Handle, end *workerEnd) {
+func (c *WorkerClasses) enforceLifetime(w worker.Handle, end *workerDeadline) {
 	lifetime := c.settings.Lifetime
 	if lifetime.Duration <= 0 {
 		return
@@ -95,21 +95,21 @@ func (c *WorkerClasses) enforceLifetime(w worker.Handle, end *workerEnd) {
 			}
 
 			end.renew(lifetime) // for the process that a restart launches
-			if !c.endLifetime(w, lifetime.Restart) {
+			if !c.expireWorker(w, lifetime.Restart) {
 				return
 			}
 		}
 	})
 }
 
-// endLifetime stops or restarts an expired worker and reports whether it is still
+// expireWorker stops or restarts an expired worker and reports whether it is still
 // running. Errors during Close are not logged, since Close stops the worker anyway.
-func (c *WorkerClasses) endLifetime(w worker.Handle, restart bool) (running bool) {
-	endTurn, err := c.turns.await(c.closing, 0)
+func (c *WorkerClasses) expireWorker(w worker.Handle, restart bool) (running bool) {
+	unlock, err := c.replacementLock.await(c.closing, 0)
 	if err != nil {
 		return false // Close stops the worker
 	}
-	defer endTurn()
+	defer unlock()
 
 	ctx, cancel := context.WithTimeout(c.closing, retireTimeout)
 	defer cancel()
@@ -126,7 +126,7 @@ func (c *WorkerClasses) endLifetime(w worker.Handle, restart bool) (running bool
 		}
 
 		c.settings.Logger.Warn("failed to restart worker after its lifetime expired", "worker", w.Name(), "error", err)
-		return !hasEnded(w)
+		return !hasExited(w)
 	}
 
 	if err := w.Stop(ctx, "worker-lifetime-reached"); err != nil && c.closing.Err() == nil {

@@ -36,7 +36,7 @@ func TestLifetime_WorkersGetEarliestExpiry(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		o := classes.newWorkerEnd(c.limit).addTo(worker.StartOptions{})
+		o := classes.newWorkerDeadline(c.limit).addTo(worker.StartOptions{})
 		if o.Lifetime.Round(time.Hour) != c.want || max(time.Until(o.StopsAt), 0).Round(time.Hour) != c.want {
 			t.Errorf("%+v: lifetime %v, stops at %v", c, o.Lifetime, o.StopsAt)
 		}
@@ -59,9 +59,9 @@ func TestLifetime_QuietCloseDuringRetirement(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			w := &retiringWorker{asked: make(chan struct{}), fails: make(chan struct{}), done: make(chan struct{})}
-			h.enforceLifetime(w, h.newWorkerEnd(0))
-			<-w.asked
+			w := &retiringWorker{requested: make(chan struct{}), fails: make(chan struct{}), done: make(chan struct{})}
+			h.enforceLifetime(w, h.newWorkerDeadline(0))
+			<-w.requested
 
 			if !closes {
 				close(w.done)
@@ -80,7 +80,7 @@ func TestLifetime_QuietCloseDuringRetirement(t *testing.T) {
 
 // retiringWorker cannot be stopped or restarted. Stop and Restart fail once fails is
 // closed or their context is done.
-type retiringWorker struct{ asked, fails, done chan struct{} }
+type retiringWorker struct{ requested, fails, done chan struct{} }
 
 func (w *retiringWorker) Name() string          { return "old" }
 func (w *retiringWorker) Address() string       { return "tcp://127.0.0.1:1" }
@@ -91,7 +91,7 @@ func (w *retiringWorker) Err() error            { return nil }
 func (w *retiringWorker) Restart(ctx context.Context, _ string) error { return w.Stop(ctx, "") }
 
 func (w *retiringWorker) Stop(ctx context.Context, _ string) error {
-	close(w.asked)
+	close(w.requested)
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)

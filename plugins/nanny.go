@@ -21,9 +21,9 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// lastTry is how long a nanny tries to reach a scheduler that its worker has already
+// finalDialTimeout is how long a nanny tries to reach a scheduler that its worker has already
 // given up on.
-const lastTry = time.Second
+const finalDialTimeout = time.Second
 
 // workerNanny is one worker's nanny. It is nil if the settings have no transports or the
 // worker has an external nanny, in which case its methods do nothing.
@@ -196,7 +196,7 @@ func (n *workerNanny) prepare(
 	deathTimeout := cmp.Or(o.DeathTimeout, worker.DefaultDeathTimeout)
 	registerTimeout := deathTimeout
 	if schedulerLost {
-		registerTimeout = min(registerTimeout, lastTry)
+		registerTimeout = min(registerTimeout, finalDialTimeout)
 	}
 
 	err := n.installPlugins(ctx, registerTimeout)
@@ -219,24 +219,24 @@ func (n *workerNanny) prepare(
 	return spec, nil
 }
 
-// workerIsRegistered reports whether the worker has registered with the scheduler. It may
+// isWorkerRegistered reports whether the worker has registered with the scheduler. It may
 // still be setting up its plugins.
-func (n *workerNanny) workerIsRegistered(ctx context.Context) bool {
+func (n *workerNanny) isWorkerRegistered(ctx context.Context) bool {
 	if n == nil {
 		return false
 	}
 
-	registered, err := n.WorkerIsRegistered(ctx)
+	registered, err := n.IsWorkerRegistered(ctx)
 	if err != nil {
 		n.Logger().Warn("failed to check whether worker has joined", "scheduler", n.Scheduler(), "error", err)
 	}
 	return registered
 }
 
-// longInstall is the install time after which the nanny registers again. By then the
+// slowInstallThreshold is the install time after which the nanny registers again. By then the
 // scheduler may have received more plugins, and may have forgotten the nanny because it
 // has no worker yet.
-const longInstall = 20 * time.Second
+const slowInstallThreshold = 20 * time.Second
 
 // installPlugins registers the nanny and installs the scheduler's nanny plugins. The
 // timeout applies only to registration.
@@ -251,7 +251,7 @@ func (n *workerNanny) installPlugins(ctx context.Context, timeout time.Duration)
 
 		start := time.Now()
 		n.Install(ctx, plugins)
-		if time.Since(start) < longInstall {
+		if time.Since(start) < slowInstallThreshold {
 			return nil
 		}
 	}
@@ -272,7 +272,7 @@ func (c *WorkerClasses) connectNanny(n *workerNanny, w *supervisedWorker, next *
 		return
 	}
 
-	n.Supervise(nannyControl{Supervisor: w.supervisor, nanny: n.Nanny, turns: c.turns, successors: next})
+	n.Supervise(nannyControl{Supervisor: w.supervisor, nanny: n.Nanny, replacementLock: c.replacementLock, successors: next})
 	c.background.Go(func() {
 		<-w.Done()
 		next.close()
@@ -296,9 +296,9 @@ func (n *workerNanny) close(l hclog.Logger) {
 // nannyControl adapts a supervisor to nanny.Control.
 type nannyControl struct {
 	*supervise.Supervisor
-	nanny      *nanny.Nanny
-	turns      turns
-	successors *successors
+	nanny           *nanny.Nanny
+	replacementLock replacementLock
+	successors      *successors
 }
 
 var _ nanny.Control = nannyControl{}

@@ -57,8 +57,8 @@ func (c *WorkerClasses) addPackagedClasses() error {
 	return nil
 }
 
-// probed is the output of findclass.py.
-type probed struct {
+// probeResult is the output of findclass.py.
+type probeResult struct {
 	Python    string
 	Installed []struct{ Name, Target, Version string }
 	Error     string // why the requested class is unusable
@@ -76,7 +76,7 @@ var probeScript = gdasktasks.FindClass + fmt.Sprintf("\nprobe(sys.argv[1])\nprin
 // probe asks the workers' interpreter about the named class, or only for the installed
 // ones if name is empty. It uses the environment of the selected class. If config is not
 // nil, the class checks it.
-func (c *WorkerClasses) probe(ctx context.Context, selected, name string, config []byte) (p probed, err error) {
+func (c *WorkerClasses) probe(ctx context.Context, selected, name string, config []byte) (p probeResult, err error) {
 	env := c.processEnvironment(pythonEntry(selected, catalog.PythonClass{}))
 	if config != nil { // not an argument, which other users could read
 		env = process.WithOverrides(env, map[string]string{classConfigEnv: string(config)})

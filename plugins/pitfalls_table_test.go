@@ -2,11 +2,11 @@ package plugins
 
 // pitfall is a common failure mode of plugin processes.
 type pitfall struct {
-	number int
-	what   string   // what goes wrong in other systems
-	answer string   // how gdask prevents it
-	shown  []string // tests that cover it, as directory.Function
-	absent string   // the cause, as a string that no Go file in the module may contain
+	number   int
+	what     string   // what goes wrong in other systems
+	response string   // how gdask prevents it
+	shown    []string // tests that cover it, as directory.Function
+	absent   string   // the cause, as a string that no Go file in the module may contain
 }
 
 var pitfalls = []pitfall{

@@ -93,8 +93,8 @@ func TestPitfalls_AllCovered(t *testing.T) {
 		if x.number != i+1 {
 			t.Errorf("pitfall %d stands at place %d", x.number, i+1)
 		}
-		if x.what == "" || !strings.HasSuffix(x.answer, ".") || strings.Count(x.answer, ". ") > 0 {
-			t.Errorf("pitfall %d, %q, wants an answer of one sentence: %q", x.number, x.what, x.answer)
+		if x.what == "" || !strings.HasSuffix(x.response, ".") || strings.Count(x.response, ". ") > 0 {
+			t.Errorf("pitfall %d, %q, wants an answer of one sentence: %q", x.number, x.what, x.response)
 		}
 		if len(x.shown) == 0 && x.absent == "" {
 			t.Errorf("pitfall %d: nothing shows that %q does not happen", x.number, x.what)

@@ -47,11 +47,11 @@ func (c nannyControl) replace(ctx context.Context, keepData bool) error {
 	}
 	defer c.successors.replacing.Unlock()
 
-	endTurn, err := c.turns.await(ctx, memoryPatience)
+	unlock, err := c.replacementLock.await(ctx, oomTurnTimeout)
 	if err != nil {
 		return err
 	}
-	defer endTurn()
+	defer unlock()
 
 	isCurrent := func() bool {
 		current := c.Snapshot()
@@ -168,7 +168,7 @@ func (s *successors) prepare(ctx context.Context, needed func() bool) error {
 // after the supervisor has exited.
 func (s *successors) close() {
 	if p := <-s.next; p != nil {
-		supervise.EndProcess(context.Background(), p, "worker is stopping")
+		supervise.StopProcess(context.Background(), p, "worker is stopping")
 		p.Close()
 	}
 }

@@ -10,24 +10,24 @@ import (
 // lifetimes expire together, or whose tasks leak memory at the same rate, could not take
 // over each other's results, or would all need a second process at the same time.
 const (
-	// maxTurn limits how long others wait for one worker, from its stop request until its
+	// maxTurnDuration limits how long others wait for one worker, from its stop request until its
 	// replacement has joined.
-	maxTurn = 30 * time.Second
+	maxTurnDuration = 30 * time.Second
 
-	// memoryPatience limits how long a worker that is out of memory waits for its turn.
+	// oomTurnTimeout limits how long a worker that is out of memory waits for its turn.
 	// It runs no tasks in the meantime.
-	memoryPatience = 20 * time.Second
+	oomTurnTimeout = 20 * time.Second
 )
 
-// turns serializes worker replacement. Create it with newTurns.
-type turns struct{ taken chan struct{} } // semaphore with capacity 1
+// replacementLock serializes worker replacement. Create it with newReplacementLock.
+type replacementLock struct{ taken chan struct{} } // semaphore with capacity 1
 
-func newTurns() turns { return turns{make(chan struct{}, 1)} }
+func newReplacementLock() replacementLock { return replacementLock{make(chan struct{}, 1)} }
 
 // await blocks until it is the caller's turn or timeout has elapsed; zero means no
-// limit. The turn lasts until end is called, or at most maxTurn. await returns an error
+// limit. The turn lasts until end is called, or at most maxTurnDuration. await returns an error
 // only if ctx is done.
-func (t turns) await(ctx context.Context, timeout time.Duration) (end func(), err error) {
+func (t replacementLock) await(ctx context.Context, timeout time.Duration) (end func(), err error) {
 	var expired <-chan time.Time
 	if timeout > 0 {
 		timer := time.NewTimer(timeout)
@@ -44,7 +44,7 @@ func (t turns) await(ctx context.Context, timeout time.Duration) (end func(), er
 	}
 
 	release := sync.OnceFunc(func() { <-t.taken })
-	timer := time.AfterFunc(maxTurn, release)
+	timer := time.AfterFunc(maxTurnDuration, release)
 	return func() {
 		timer.Stop()
 		release()

@@ -12,12 +12,12 @@ import (
 // replacedWorker takes a while to restart, and records when each restart starts and finishes.
 type replacedWorker struct {
 	retiringWorker
-	takes      time.Duration
-	begun, end time.Time
+	takes        time.Duration
+	started, end time.Time
 }
 
 func (w *replacedWorker) Restart(ctx context.Context, _ string) error {
-	w.begun = time.Now()
+	w.started = time.Now()
 	select {
 	case <-time.After(w.takes):
 	case <-ctx.Done():
@@ -43,7 +43,7 @@ func TestReplacement_Sequential(t *testing.T) {
 		for _, takes := range []time.Duration{time.Second, time.Second, time.Minute, time.Second} {
 			w := &replacedWorker{takes: takes, retiringWorker: retiringWorker{done: make(chan struct{})}}
 			workers = append(workers, w)
-			c.enforceLifetime(w, c.newWorkerEnd(0))
+			c.enforceLifetime(w, c.newWorkerDeadline(0))
 		}
 
 		c.background.Wait()
@@ -51,19 +51,19 @@ func TestReplacement_Sequential(t *testing.T) {
 		together := 0
 		last := time.Duration(0)
 		for i, w := range workers {
-			last = max(last, w.begun.Sub(start)-time.Hour)
+			last = max(last, w.started.Sub(start)-time.Hour)
 			for _, other := range workers[:i] {
-				if w.begun.Before(other.end) && other.begun.Before(w.end) {
+				if w.started.Before(other.end) && other.started.Before(w.end) {
 					together++
 				}
 			}
 		}
 
-		// No worker waits longer than maxTurn for the stuck one.
-		if limit := maxTurn + 3*time.Second; together > 3 || last > limit {
+		// No worker waits longer than maxTurnDuration for the stuck one.
+		if limit := maxTurnDuration + 3*time.Second; together > 3 || last > limit {
 			t.Errorf("%d pairs were replaced at the same time, and the last one began after %v", together, last)
 		}
-		if a, b := workers[0], workers[1]; a.begun.Before(b.end) && b.begun.Before(a.end) {
+		if a, b := workers[0], workers[1]; a.started.Before(b.end) && b.started.Before(a.end) {
 			t.Error("two workers that need a second each were replaced at the same time")
 		}
 		if err := c.Close(t.Context()); err != nil {
@@ -74,15 +74,15 @@ func TestReplacement_Sequential(t *testing.T) {
 
 func TestReplacement_OOMTurnTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		turns := newTurns()
+		turns := newReplacementLock()
 		end, err := turns.await(t.Context(), 0)
 		if err != nil {
 			t.Fatal(err)
 		}
 
 		start := time.Now()
-		endOther, err := turns.await(t.Context(), memoryPatience)
-		if took := time.Since(start); err != nil || took != memoryPatience {
+		endOther, err := turns.await(t.Context(), oomTurnTimeout)
+		if took := time.Since(start); err != nil || took != oomTurnTimeout {
 			t.Errorf("waited %v, %v", took, err)
 		}
 		endOther() // a no-op, since it never got a turn

@@ -26,7 +26,7 @@ func (s Settings) MarshalJSON() ([]byte, error) {
 	all := settingsJSON{plainSettings: plainSettings(s), Written: map[string]map[string]any{}}
 	for kind, configs := range s.configs() {
 		for name, config := range configs {
-			written := configjson.Written(config)
+			written := configjson.EncodeLossless(config)
 			if written == nil {
 				continue
 			}
@@ -52,7 +52,7 @@ func (s *Settings) UnmarshalJSON(data []byte) error {
 
 	for kind, configs := range s.configs() {
 		for name, config := range configs {
-			if written, ok := configjson.Read(all.Written[kind][name]).(map[string]any); ok {
+			if written, ok := configjson.DecodeLossless(all.Written[kind][name]).(map[string]any); ok {
 				maps.Copy(config, written) // both have the same keys
 			}
 		}

@@ -77,7 +77,7 @@ func (c *WorkerClasses) StartWorker(
 	}
 	o.Index = index.number
 
-	end := c.newWorkerEnd(o.Lifetime)
+	end := c.newWorkerDeadline(o.Lifetime)
 	w, err := start(ctx, plugin, o, end)
 	if err != nil {
 		index.release()
@@ -92,13 +92,13 @@ func (c *WorkerClasses) StartWorker(
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	c.workers = slices.DeleteFunc(c.workers, hasEnded)
+	c.workers = slices.DeleteFunc(c.workers, hasExited)
 	c.workers = append(c.workers, w)
 	c.enforceLifetime(w, end) //nolint:contextcheck // bound to the worker's lifetime
 	return w, nil
 }
 
-func hasEnded(w worker.Handle) bool {
+func hasExited(w worker.Handle) bool {
 	select {
 	case <-w.Done():
 		return true
@@ -120,7 +120,7 @@ func (c *WorkerClasses) beginStart() error {
 }
 
 func (c *WorkerClasses) startInProcess(
-	ctx context.Context, plugin catalog.Entry, o worker.StartOptions, end *workerEnd,
+	ctx context.Context, plugin catalog.Entry, o worker.StartOptions, end *workerDeadline,
 ) (worker.Handle, error) {
 	class := c.builtins[plugin.Name]
 	class.SetDefaultLogger(c.settings.Logger.Named(plugin.Name))
@@ -138,7 +138,7 @@ func (c *WorkerClasses) startInProcess(
 // startProcess starts a supervised plugin process that runs one worker. See the package
 // comment for the steps.
 func (c *WorkerClasses) startProcess(
-	ctx context.Context, plugin catalog.Entry, o worker.StartOptions, end *workerEnd,
+	ctx context.Context, plugin catalog.Entry, o worker.StartOptions, end *workerDeadline,
 ) (worker.Handle, error) {
 	spec, err := c.launchSpec(plugin)
 	if err != nil {
@@ -185,7 +185,7 @@ func (c *WorkerClasses) startProcess(
 		spec.Env = pluginEnv
 		o.Environment = withEntries(o.Environment, taskEnv)
 
-		w, err := c.launchWorker(ctx, plugin, spec, o, nanny.workerIsRegistered)
+		w, err := c.launchWorker(ctx, plugin, spec, o, nanny.isWorkerRegistered)
 		if err == nil && o.Name == "" {
 			output.setName(w.Address())
 		}

@@ -21,10 +21,10 @@ import (
 type WorkerClasses struct {
 	launcher[*worker.Class]
 
-	closing context.Context // cancelled by Close
-	cancel  context.CancelFunc
-	turns   turns // serializes worker replacement
-	indexes workerIndexes
+	closing         context.Context // cancelled by Close
+	cancel          context.CancelFunc
+	replacementLock replacementLock // serializes worker replacement
+	indexes         workerIndexes
 
 	packaged packagedClasses
 
@@ -65,7 +65,7 @@ func NewWorkerClasses(s Settings) (*WorkerClasses, error) {
 		launcher:         l,
 		localDirectories: map[string]bool{},
 		printed:          map[string]*lastLines{},
-		turns:            newTurns(),
+		replacementLock:  newReplacementLock(),
 	}
 	c.closing, c.cancel = context.WithCancel(context.Background())
 
@@ -136,7 +136,7 @@ func (c *WorkerClasses) Close(ctx context.Context) error {
 	errs := make([]error, len(workers))
 	var stopping sync.WaitGroup
 	for i, w := range workers {
-		if !hasEnded(w) {
+		if !hasExited(w) {
 			stopping.Go(func() { errs[i] = w.Stop(ctx, "cluster is closing") })
 		}
 	}

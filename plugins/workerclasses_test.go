@@ -164,7 +164,7 @@ func TestRestart_FrozenWorker(t *testing.T) {
 // A failing worker is restarted until it reaches the restart limit.
 func TestRestart_OnlyOnFailure(t *testing.T) {
 	f := newFixture(t, func(_ *Settings, c *ClassSettings) { c.Restart.MaxRestarts = 1 })
-	w := f.start(t, "mycustom", fakeclass.Ends)
+	w := f.start(t, "mycustom", fakeclass.ExitsCleanly)
 
 	done(t, w)
 	if w.Err() != nil || len(f.reports) != 0 {
@@ -278,7 +278,7 @@ func TestClose_LeaksNothing(t *testing.T) {
 
 	f := newFixture(t, nil)
 	var pids []int
-	for _, name := range []string{fakeclass.Plain, fakeclass.Deaf, fakeclass.Plain, fakeclass.Ends} {
+	for _, name := range []string{fakeclass.Plain, fakeclass.IgnoresStop, fakeclass.Plain, fakeclass.ExitsCleanly} {
 		w := f.start(t, "mycustom", name)
 		pids = append(pids, w.Pid())
 	}
@@ -298,7 +298,7 @@ func TestClose_LeaksNothing(t *testing.T) {
 		gone(t, pid)
 	}
 
-	f.nothingLeft(t)
+	f.checkCleanedUp(t)
 	if len(f.reports) != 0 {
 		t.Errorf("reported %+v", <-f.reports)
 	}
@@ -316,11 +316,11 @@ func TestRunDir_CreatedLazily(t *testing.T) {
 }
 
 func TestClose_CancelsStarts(t *testing.T) {
-	begun := make(chan struct{})
+	started := make(chan struct{})
 	f := newFixture(t, func(s *Settings, _ *ClassSettings) {
 		s.Logger = hclog.New(&hclog.LoggerOptions{Level: hclog.Debug, Output: lines(func(line string) {
 			if strings.Contains(line, "worker hang of mycustom starts") {
-				close(begun)
+				close(started)
 			}
 		})})
 	})
@@ -332,7 +332,7 @@ func TestClose_CancelsStarts(t *testing.T) {
 	}()
 
 	select {
-	case <-begun:
+	case <-started:
 	case err := <-got:
 		t.Fatal(err)
 	}
@@ -387,7 +387,7 @@ func TestMemoryLimit_WatchesAllProcesses(t *testing.T) {
 			<-ctx.Done()
 		}
 	})
-	f.start(t, "mycustom", fakeclass.Ends) // no memory limit
+	f.start(t, "mycustom", fakeclass.ExitsCleanly) // no memory limit
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 
@@ -399,14 +399,14 @@ func TestMemoryLimit_WatchesAllProcesses(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	announced, ended := f.report(t), f.report(t)
-	if !announced.Ending || !announced.OOM || ended.Ending || !ended.OOM || announced.Pid != ended.Pid {
-		t.Errorf("reported %+v, then %+v", announced, ended)
+	announced, done := f.report(t), f.report(t)
+	if !announced.Ending || !announced.OOM || done.Ending || !done.OOM || announced.Pid != done.Pid {
+		t.Errorf("reported %+v, then %+v", announced, done)
 	}
-	testprofile.Eventually(t, "the restart", func() bool { return w.Pid() != ended.Pid })
+	testprofile.Eventually(t, "the restart", func() bool { return w.Pid() != done.Pid })
 
 	memory := worker.DefaultMemory()
-	for _, pid := range []int{ended.Pid, w.Pid()} {
+	for _, pid := range []int{done.Pid, w.Pid()} {
 		if p := <-watched; p != (WatchedProcess{fakeclass.Plain, pid, 1000, memory.Terminate, memory.Interval}) {
 			t.Errorf("watched %+v, want process %d", p, pid)
 		}

@@ -17,25 +17,25 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// tellingWorker is a worker that records how each of its processes was started.
-type tellingWorker struct {
+// reportingWorker is a worker that records how each of its processes was started.
+type reportingWorker struct {
 	worker.Handle
 	directory string
 }
 
-func (f *fixture) startTelling(t *testing.T, class string, o worker.StartOptions) tellingWorker {
+func (f *fixture) startReporting(t *testing.T, class string, o worker.StartOptions) reportingWorker {
 	t.Helper()
 
-	o.Name = fakeclass.Tells
+	o.Name = fakeclass.ReportsStart
 	o.LocalDirectory = t.TempDir()
 	w, err := f.StartWorker(t.Context(), class, false, o)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return tellingWorker{w, o.LocalDirectory}
+	return reportingWorker{w, o.LocalDirectory}
 }
 
-func (w tellingWorker) told(t *testing.T) (s fakeclass.Start) {
+func (w reportingWorker) reported(t *testing.T) (s fakeclass.Start) {
 	t.Helper()
 
 	b, err := os.ReadFile(filepath.Join(w.directory, strconv.Itoa(w.Pid())))
@@ -63,9 +63,9 @@ func TestEnvironment_SameForAllClasses(t *testing.T) {
 		return withEntries(nil, process.FullEnvironment(process.WithDefaults(s.Own, s.ForTasks), nil))
 	}
 
-	plugin := f.startTelling(t, "mycustom", options("")).told(t)
+	plugin := f.startReporting(t, "mycustom", options("")).reported(t)
 	got := ofTasks(plugin)
-	builtin := ofTasks(f.startTelling(t, worker.Subprocess, options("")).told(t))
+	builtin := ofTasks(f.startReporting(t, worker.Subprocess, options("")).reported(t))
 	for _, name := range slices.Concat(slices.Collect(maps.Keys(got)), slices.Collect(maps.Keys(builtin))) {
 		if got[name] != builtin[name] {
 			t.Errorf("%s differs between the plugin and the built-in class", name)

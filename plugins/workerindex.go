@@ -40,7 +40,7 @@ func (x *workerIndexes) take(ctx context.Context, class string, o worker.StartOp
 
 	x.mu.Lock()
 	for w, index := range x.held {
-		if hasEnded(w) { // its replacement can get here before the goroutine in holdFor wakes up
+		if hasExited(w) { // its replacement can get here before the goroutine in holdFor wakes up
 			index.release()
 		}
 	}
@@ -101,7 +101,7 @@ func schedulerIdentity(ctx context.Context, address string) string {
 		ips[i] = ips[i].Unmap()
 	}
 
-	if slices.ContainsFunc(ips, isOfThisHost) {
+	if slices.ContainsFunc(ips, isLocalIP) {
 		return ":" + port
 	}
 
@@ -109,7 +109,7 @@ func schedulerIdentity(ctx context.Context, address string) string {
 	return net.JoinHostPort(lowest.String(), port)
 }
 
-func isOfThisHost(ip netip.Addr) bool {
+func isLocalIP(ip netip.Addr) bool {
 	if ip.IsLoopback() || ip.IsUnspecified() {
 		return true
 	}

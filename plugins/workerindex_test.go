@@ -24,10 +24,10 @@ func ownScheduler(t *testing.T, address string) worker.StartOptions {
 func TestWorkerIndex_LowestFreeOnHost(t *testing.T) {
 	one, other := newFixture(t, nil), newFixture(t, nil) // they share nothing but the host, not even a run directory
 	o := ownScheduler(t, "tcp://127.0.0.1:1")
-	start := func(f *fixture, class string, o worker.StartOptions, want int) tellingWorker {
+	start := func(f *fixture, class string, o worker.StartOptions, want int) reportingWorker {
 		t.Helper()
-		w := f.startTelling(t, class, o)
-		if got := w.told(t).Index; got != want {
+		w := f.startReporting(t, class, o)
+		if got := w.reported(t).Index; got != want {
 			t.Errorf("%s worker of %s in pool %s has index %d, want %d", class, o.Scheduler, o.Pool, got, want)
 		}
 		return w
@@ -57,7 +57,7 @@ func TestWorkerIndex_LowestFreeOnHost(t *testing.T) {
 		t.Fatal(err)
 	}
 	testprofile.Eventually(t, "the restart", func() bool { return second.Pid() != pid })
-	if got := second.told(t).Index; got != 1 {
+	if got := second.reported(t).Index; got != 1 {
 		t.Errorf("the restarted worker has index %d, want 1", got)
 	}
 	start(one, "mycustom", o, 0)

@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// keptLines is the number of output lines kept per worker, and keptBytes is the
+	// maxTailLines is the number of output lines kept per worker, and maxTailLineBytes is the
 	// maximum length of each.
-	keptLines = 1000
-	keptBytes = 2 << 10
+	maxTailLines     = 1000
+	maxTailLineBytes = 2 << 10
 )
 
 // lastLines holds the most recent output of one worker's processes.
@@ -27,7 +27,7 @@ func (l *lastLines) add(lines []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, line := range lines {
-		l.lines.Add(strings.Clone(line[:min(len(line), keptBytes)]))
+		l.lines.Add(strings.Clone(line[:min(len(line), maxTailLineBytes)]))
 	}
 }
 
@@ -60,7 +60,7 @@ type workerOutput struct {
 // workerOutput returns the output handler for a worker. An unnamed worker is labeled with
 // its class until setName is called.
 func (c *WorkerClasses) workerOutput(class, name string) *workerOutput {
-	o := &workerOutput{printer: c.printer, last: &lastLines{lines: ring.New[string](keptLines)}}
+	o := &workerOutput{printer: c.printer, last: &lastLines{lines: ring.New[string](maxTailLines)}}
 	if name != "" {
 		c.mu.Lock()
 		c.printed[name] = o.last

@@ -61,7 +61,7 @@ func Main(p Plugin, args []string) (code int, err error) {
 		}
 		return exitCode(pluginprocess.Serve(*service))
 	case "":
-		return 2, errStartedByHand(p)
+		return 2, errStartedManually(p)
 	default:
 		return 2, fmt.Errorf("plugin %s is a %s plugin, but gdask started it as a %s plugin; "+
 			"list it under plugins.%s in the configuration", p.Name(), p.Kind(), kind, p.Kind())
@@ -91,8 +91,8 @@ func printDescription(out io.Writer, d Description) error {
 	return enc.Encode(d)
 }
 
-// errStartedByHand returns the explanation shown to a user who runs the plugin directly.
-func errStartedByHand(p Plugin) error {
+// errStartedManually returns the explanation shown to a user who runs the plugin directly.
+func errStartedManually(p Plugin) error {
 	exe := filepath.Base(os.Args[0])
 	return errors.New(exe + " is a gdask " + p.Kind() + " plugin and is started by gdask, not by hand.\n" +
 		"Install it in a plugin directory as " + pluginhandshake.BinaryName(p.Kind(), p.Name()) +

@@ -53,7 +53,7 @@ func (c *child) result(t *testing.T) result {
 
 	select {
 	case <-c.done:
-	case <-time.After(2 * patience):
+	case <-time.After(2 * testTimeout):
 		t.Fatalf("it did not end:\n%s\n%s", c.out, c.err)
 	}
 	return result{c.cmd.ProcessState.ExitCode(), c.out.String(), c.err.String()}
@@ -89,7 +89,7 @@ func (u *backgroundUser) kill() {
 }
 
 func (u *backgroundUser) awaitExit() {
-	ctx, cancel := context.WithTimeout(context.Background(), patience) // also runs during cleanup
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout) // also runs during cleanup
 	defer cancel()
 
 	unlock, err := lockeddir.Lock(ctx, filepath.Join(u.state, "cluster.lock"))
@@ -116,7 +116,7 @@ func (u *backgroundUser) gated() (script string, awaitStart func()) {
 	lines := bufio.NewReader(starts)
 	return "echo >>runs; echo >starts; until test -e open; do sleep 0.05; done", func() {
 		u.t.Helper()
-		_ = starts.SetReadDeadline(time.Now().Add(patience)) // not supported on macOS
+		_ = starts.SetReadDeadline(time.Now().Add(testTimeout)) // not supported on macOS
 		if _, err := lines.ReadString('\n'); err != nil {
 			u.t.Fatal(err)
 		}

@@ -54,7 +54,7 @@ const untilGo = `until [ -e "$D/go" ]; do sleep 0.02; done`
 
 func TestBatch_Commands(t *testing.T) {
 	cluster := begin(t, environ(t), "--n-workers=1", "--threads-per-worker=3", "--dashboard-address=none", "--port=0")
-	c := batchCluster{cluster.says(t, "Scheduler at:")}
+	c := batchCluster{cluster.waitForOutput(t, "Scheduler at:")}
 	for name, test := range map[string]func(*testing.T, string){
 		"output in order": c.testOutputInOrder,
 		"one task":        c.testOneTask,
@@ -64,7 +64,7 @@ func TestBatch_Commands(t *testing.T) {
 		"follow":          c.testFollow,
 		"cut output":      c.testCutOutput,
 		"runtime":         c.testRuntime,
-		"mistakes":        c.testMistakes,
+		"mistakes":        c.testErrors,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, t.TempDir()) })
 	}
@@ -152,7 +152,7 @@ func (c batchCluster) testLimits(t *testing.T, dir string) {
 	wide.err.await(t, "threads", wide.done)
 	c.run(t, dir, "wait", "wide", "--timeout=300ms").want(t, operate.ExitTimeout, "--timeout")
 	c.run(t, dir, "cancel", "wide", "slow").want(t, exitOK, "(wide): 1 task cancelled", "(slow) has no unfinished tasks")
-	wide.awaitEnd(t)
+	wide.waitForExit(t)
 	if wide.code != operate.ExitTasksFailed {
 		t.Errorf("exit code %d after cancel:\n%s", wide.code, wide.err)
 	}
@@ -161,9 +161,9 @@ func (c batchCluster) testLimits(t *testing.T, dir string) {
 func (c batchCluster) testResume(t *testing.T, dir string) {
 	args := []string{"--name=resumed", "--array=1-3", "--limit=1", "--wait", "--shell", "--", `[ {} = 1 ] || ` + untilGo + `; echo {} | tee -a "$D/ran"`}
 	first := begin(t, environ(t, "D="+dir), append([]string{"submit", c.address}, args...)...)
-	first.says(t, "1")
+	first.waitForOutput(t, "1")
 	first.cancel()
-	first.awaitEnd(t)
+	first.waitForExit(t)
 	result{first.code, first.out.String(), first.err.String()}.wantOut(t, operate.ExitInterrupted,
 		"1\n", "continues", "gdask wait "+c.address+" resumed")
 	c.run(t, dir, "output", "resumed").wantOut(t, exitOK, "1\n", "2 tasks not finished")
@@ -183,14 +183,14 @@ func (c batchCluster) testResume(t *testing.T, dir string) {
 func (c batchCluster) testFollow(t *testing.T, dir string) {
 	submit := begin(t, environ(t, "D="+dir), "submit", c.address,
 		"--name=live", "--wait", "--shell", "--", "echo early; "+untilGo+"; printf late")
-	submit.says(t, "early")
+	submit.waitForOutput(t, "early")
 	follow := begin(t, environ(t), "output", c.address, "live", "--follow")
-	follow.says(t, "early")
+	follow.waitForOutput(t, "early")
 	c.run(t, dir, "output", "live").wantOut(t, exitOK, "early\n", "1 task not finished")
 
 	writeIn(t, dir, "go", "")
 	for _, r := range []*running{submit, follow} {
-		r.ends(t)
+		r.expectExit(t)
 		if r.out.String() != "early\nlate" {
 			t.Errorf("standard output is %q", r.out)
 		}
@@ -210,7 +210,7 @@ func (c batchCluster) testCutOutput(t *testing.T, dir string) {
 		t.Fatal(err)
 	}
 	closed := spawnChanged(t, func(cmd *exec.Cmd) { cmd.Stdout, err = write, read.Close() }, "output", c.address, "long")
-	closed.ends(t, -1)
+	closed.expectExit(t, -1)
 	if err := errors.Join(err, write.Close()); err != nil || closed.err.String() != "" ||
 		closed.cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != syscall.SIGPIPE {
 		t.Errorf("with a closed pipe: %v, %v, %s", closed.cmd.ProcessState, err, closed.err)
@@ -225,7 +225,7 @@ func (c batchCluster) testRuntime(t *testing.T, dir string) {
 	writeIn(t, dir, "gdask-plugin-worker-greeter", "#!/bin/sh\n"+greeterEnv+"=1 exec '"+self+"'\n")
 
 	worker := begin(t, environ(t), "worker", c.address, "--worker-class=greeter", "--plugin-dir", dir, "--nthreads=1")
-	worker.says(t, "(process ")
+	worker.waitForOutput(t, "(process ")
 	people := writeIn(t, dir, "people.csv", "who\nAda\nBo\n")
 	c.run(t, dir, "submit", "--runtime=greet", "--csv", people, "--wait", "--", "name={who}").wantOut(t,
 		exitOK, "[\"hello\",\"Ada\"]\n[\"hello\",\"Bo\"]\n")
@@ -235,7 +235,7 @@ func (c batchCluster) testRuntime(t *testing.T, dir string) {
 	worker.close(t)
 }
 
-func (c batchCluster) testMistakes(t *testing.T, dir string) {
+func (c batchCluster) testErrors(t *testing.T, dir string) {
 	c.run(t, dir, "submit").want(t, exitUsage, "command")
 	c.run(t, dir, "submit", "--wiat", "--", "true").want(t, exitUsage, `did you mean "--wait"?`)
 	command(t, environ(t), "submit", "-h").want(t, exitOK, "--each-line")
@@ -259,7 +259,7 @@ func TestSubmit_InsideRun(t *testing.T) {
 	}
 
 	c := spawnRun(t, nil, self, "submit", "--array=1-2", "--wait", "--shell", "--", "echo {}; [ {} = 1 ]")
-	c.ends(t, operate.ExitTasksFailed)
+	c.expectExit(t, operate.ExitTasksFailed)
 	if c.out.String() != "1\n2\n" {
 		t.Errorf("standard output has %q", c.out)
 	}

@@ -84,8 +84,8 @@ func (v batchViews) page(path string, parts ...string) {
 func TestBatch_Views(t *testing.T) {
 	r := begin(t, environ(t, security.TokenEnv+"="+batchViewsToken), "--no-processes", "--n-workers=1", "--threads-per-worker=2",
 		"--dashboard-address=127.0.0.1:0", "--port=0", "--log-level=debug")
-	v := batchViews{t, r.says(t, "Scheduler at:"), strings.TrimSuffix(r.says(t, "Dashboard at:"), "/status")}
-	r.says(t, "Interrupt (Ctrl-C)")
+	v := batchViews{t, r.waitForOutput(t, "Scheduler at:"), strings.TrimSuffix(r.waitForOutput(t, "Dashboard at:"), "/status")}
+	r.waitForOutput(t, "Interrupt (Ctrl-C)")
 
 	submit := func(code int, args ...string) {
 		t.Helper()

@@ -18,7 +18,7 @@ func TestBench_AllTargets(t *testing.T) {
 	for _, workload := range bench.Targets() {
 		t.Run(workload, func(t *testing.T) {
 			c := spawn(t, "bench", "--scale=0.001", "--repeats=1", workload)
-			c.ends(t, exitOK)
+			c.expectExit(t, exitOK)
 
 			targets := 0
 			for line := range strings.Lines(c.out.String()) {
@@ -40,7 +40,7 @@ func TestBench_AllTargets(t *testing.T) {
 
 func TestBench_SaysWhereReferenceWasRecorded(t *testing.T) {
 	c := spawn(t, "bench", "--threads", "--repeats=1", "startup")
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 
 	if !strings.Contains(c.err.String(), "recorded on another machine") {
 		t.Errorf("stderr does not say where Dask's results come from:\n%s", c.err)

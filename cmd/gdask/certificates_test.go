@@ -51,15 +51,15 @@ func TestCertificates_CommandsConnect(t *testing.T) {
 	}
 
 	s := start("scheduler", o.Scheduler, "scheduler", "--port=0", "--dashboard-address=none")
-	address := s.says(t, "Scheduler at:")
+	address := s.waitForOutput(t, "Scheduler at:")
 	if !strings.HasPrefix(address, "tls://127.0.0.1:") {
 		t.Fatalf("the scheduler is at %s", address)
 	}
 
 	w := start("worker", o.Worker, "worker", address, "--nthreads=1", "--memory-limit=0")
-	w.says(t, "Worker at:")
+	w.waitForOutput(t, "Worker at:")
 
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	c, err := gdask.NewClient(ctx, address, gdask.ClientOptions{Security: o.ForClients()})
@@ -104,7 +104,7 @@ func TestCertificates_SingleCertificate(t *testing.T) {
 	tls := []string{"--tls-ca-file", cert, "--tls-cert", cert, "--tls-key", key}
 	for _, args := range [][]string{{"scheduler", "--port=0"}, {"--n-workers=1"}} {
 		c := begin(t, environ(t), append(append(args, "--dashboard-address=none"), tls...)...)
-		address := c.says(t, "Scheduler at:")
+		address := c.waitForOutput(t, "Scheduler at:")
 		command(t, environ(t), "status", address).want(t, exitOK, address)
 		command(t, environ(t), "env", address).want(t, exitOK, "export DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY='"+key+"'")
 		c.close(t)
@@ -219,7 +219,7 @@ func TestCertificates_TemporaryFoundBySameUser(t *testing.T) {
 	environ := func(more ...string) []string { return environ(t, append(more, variables...)...) }
 	r := begin(t, environ("GDASK_SECURITY=true"),
 		"--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none", "--log-level=error")
-	address := r.says(t, "Scheduler at:")
+	address := r.waitForOutput(t, "Scheduler at:")
 	if !strings.HasPrefix(address, "tls://127.0.0.1:") {
 		t.Errorf("the scheduler is at %s", address)
 	}
@@ -228,7 +228,7 @@ func TestCertificates_TemporaryFoundBySameUser(t *testing.T) {
 	command(t, environ(), "programs", address).want(t, exitOK, "no programs")
 
 	w := begin(t, environ(), "worker", address, "--nthreads=1", "--memory-limit=0")
-	w.says(t, "Worker at:")
+	w.waitForOutput(t, "Worker at:")
 	w.close(t)
 	r.close(t)
 }

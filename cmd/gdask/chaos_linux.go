@@ -52,7 +52,7 @@ func (a *app) chaosCommand() *cobra.Command {
 	f.IntVar(&o.Tasks, "tasks", 0, "number of tasks in each graph (default 1000)")
 	f.IntVar(&o.Workers, "workers", 0, "number of worker processes (default 4)")
 	f.StringVar(&o.MemoryLimit, "memory-limit", "", "memory limit of each worker (default 256MiB)")
-	f.DurationVar(&o.Pause, "pause", 0, "average time between faults (default 600ms)")
+	f.DurationVar(&o.FaultInterval, "pause", 0, "average time between faults (default 600ms)")
 	f.StringSliceVar(&o.Faults, "faults", nil,
 		"inject only these faults, such as \"kill program host,freeze worker\" (default all)")
 	f.Uint64Var(&o.Seed, "seed", 0, "random seed; reuse it to repeat the same graphs and faults (default from the clock)")

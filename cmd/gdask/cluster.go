@@ -76,7 +76,7 @@ func (a *app) loadCluster(f *pflag.FlagSet) (*settings.Settings, error) {
 		return nil, err
 	}
 	if noDashboard {
-		if err := switchDashboardOff(f); err != nil {
+		if err := disableDashboard(f); err != nil {
 			return nil, err
 		}
 	}
@@ -143,7 +143,7 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings, started func
 		}
 
 		a.banner(lc, journaled)
-		defer service.FreeMemoryWhenQuiet(ctx)()
+		defer service.FreeMemoryWhenIdle(ctx)()
 
 		select {
 		case <-ctx.Done():
@@ -151,7 +151,7 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings, started func
 				_, _ = fmt.Fprintf(a.err,
 					"gdask: suspending the cluster; run the same command to continue. To shut it down and cancel its jobs, "+
 						"run `gdask stop %s` while it is running\n", lc.SchedulerAddress())
-				a.warnOfRemainingJobs(lc, s)
+				a.warnRemainingJobs(lc, s)
 				return lc.Suspend() //nolint:contextcheck // ctx is done, and Suspend has its own deadline
 			}
 			_, _ = fmt.Fprintln(a.err, "gdask: shutting down; interrupt again to kill")
@@ -163,9 +163,9 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings, started func
 	})
 }
 
-// warnOfRemainingJobs names the setting that keeps jobs running after a signal. It may come
+// warnRemainingJobs names the setting that keeps jobs running after a signal. It may come
 // from a file that was written for `gdask scheduler`.
-func (a *app) warnOfRemainingJobs(lc *cluster.LocalCluster, s *settings.Settings) {
+func (a *app) warnRemainingJobs(lc *cluster.LocalCluster, s *settings.Settings) {
 	timeout := cmp.Or(s.Options.Worker.DeathTimeout, worker.DefaultDeathTimeout)
 	for _, p := range lc.Pools() {
 		// SSH workers exit with their connection.
@@ -205,7 +205,7 @@ func (a *app) runClusterFor(
 	o.Scheduler.DisableJournal = !journaled
 
 	if journaled && s.HasTemporaryCertificates() {
-		if err := keepCertificatesAt(&o, o.Logger, true); err != nil {
+		if err := persistCertificatesAt(&o, o.Logger, true); err != nil {
 			return err
 		}
 	}
@@ -221,7 +221,7 @@ func (a *app) runClusterFor(
 		if ctx.Err() != nil { // the original error only reports the cancellation
 			err = errors.New("interrupted during cluster startup")
 		}
-		return errors.Join(err, closeInTime(ctx, reader.Close))
+		return errors.Join(err, closeWithTimeout(ctx, reader.Close))
 	}
 
 	err = use(lc)
@@ -231,11 +231,11 @@ func (a *app) runClusterFor(
 	if !errors.Is(err, closeErr) {
 		err = errors.Join(err, closeErr)
 	}
-	return errors.Join(err, closeInTime(ctx, reader.Close))
+	return errors.Join(err, closeWithTimeout(ctx, reader.Close))
 }
 
-// closeInTime calls closePart with a timeout of closeTimeout, even if ctx is already done.
-func closeInTime(ctx context.Context, closePart func(context.Context) error) error {
+// closeWithTimeout calls closePart with a timeout of closeTimeout, even if ctx is already done.
+func closeWithTimeout(ctx context.Context, closePart func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	return closePart(ctx)
@@ -282,5 +282,5 @@ func (a *app) banner(c *cluster.LocalCluster, journaled bool) {
 	}
 
 	_, _ = fmt.Fprintf(a.out, "\nRun programs on this cluster %s\nInterrupt (Ctrl-C) to %s.\n",
-		howToConnect(c.Transports(), c.SchedulerAddress(), c.Security(), class), effect)
+		connectInstructions(c.Transports(), c.SchedulerAddress(), c.Security(), class), effect)
 }

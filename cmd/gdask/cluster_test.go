@@ -35,7 +35,7 @@ func connect(t *testing.T, ctx context.Context, address string) *gdask.Client {
 func compute(t *testing.T, address string, workers int) {
 	t.Helper()
 
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	c := connect(t, ctx, address)
@@ -59,12 +59,12 @@ func TestCluster_RunsUntilInterrupt(t *testing.T) {
 			args := append(slices.Clone(flags), "--n-workers=2", "--threads-per-worker=1",
 				"--dashboard-address=127.0.0.1:0", "--name=mine", "--memory-limit=0", "--log-level=error")
 			r := begin(t, environ(t), args...)
-			address := r.says(t, "Scheduler at:")
-			if link := r.says(t, "Dashboard at:"); !strings.HasPrefix(link, "http://127.0.0.1:") {
+			address := r.waitForOutput(t, "Scheduler at:")
+			if link := r.waitForOutput(t, "Dashboard at:"); !strings.HasPrefix(link, "http://127.0.0.1:") {
 				t.Errorf("the dashboard is at %q, which is not loopback", link)
 			}
 
-			r.says(t, "Interrupt (Ctrl-C)")
+			r.waitForOutput(t, "Interrupt (Ctrl-C)")
 			if !strings.HasPrefix(address, "tcp://127.0.0.1:") || !strings.Contains(r.out.String(), "mine") ||
 				strings.Count(r.out.String(), "  Worker ") != 2 {
 				t.Errorf("it says\n%s", r.out)
@@ -93,9 +93,9 @@ func TestCluster_StartError(t *testing.T) {
 
 func TestWorker_JoinsSeparateScheduler(t *testing.T) {
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none")
-	address := s.says(t, "Scheduler at:")
+	address := s.waitForOutput(t, "Scheduler at:")
 	w := begin(t, environ(t), "worker", address, "--nworkers=2", "--nthreads=1", "--name=two", "--memory-limit=0")
-	if at := w.says(t, "Worker at:"); !strings.HasPrefix(at, "tcp://127.0.0.1:") {
+	if at := w.waitForOutput(t, "Worker at:"); !strings.HasPrefix(at, "tcp://127.0.0.1:") {
 		t.Errorf("the worker is at %q, which is not loopback", at)
 	}
 
@@ -135,8 +135,8 @@ func TestWorker_FollowsSchedulerFile(t *testing.T) {
 	}
 
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file)
-	w.says(t, "Worker at:")
-	compute(t, s.says(t, "Scheduler at:"), 1)
+	w.waitForOutput(t, "Worker at:")
+	compute(t, s.waitForOutput(t, "Scheduler at:"), 1)
 	w.close(t)
 	s.close(t)
 }
@@ -147,7 +147,7 @@ func TestWorker_SchedulerFromFile(t *testing.T) {
 	pid := filepath.Join(dir, "pid")
 	w := begin(t, environ(t), "worker", "--scheduler-file", file, "--nthreads=1", "--memory-limit=0") // waits for the file
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file, "--pid-file", pid)
-	address := s.says(t, "Scheduler at:")
+	address := s.waitForOutput(t, "Scheduler at:")
 
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -162,7 +162,7 @@ func TestWorker_SchedulerFromFile(t *testing.T) {
 		t.Errorf("the pid file has %q, %v", b, err)
 	}
 
-	w.says(t, "Worker at:")
+	w.waitForOutput(t, "Worker at:")
 	compute(t, address, 1)
 	w.close(t)
 	s.close(t)
@@ -180,9 +180,9 @@ func TestWorker_SchedulerFromFile(t *testing.T) {
 
 func TestWorker_SchedulerFromEnvironment(t *testing.T) {
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none")
-	address := s.says(t, "Scheduler at:")
+	address := s.waitForOutput(t, "Scheduler at:")
 	w := begin(t, environ(t, "DASK_SCHEDULER_ADDRESS="+address), "worker", "--worker-class=threadpool", "--nthreads=1")
-	w.says(t, "Worker at:")
+	w.waitForOutput(t, "Worker at:")
 	w.close(t)
 	s.close(t)
 }
@@ -190,12 +190,12 @@ func TestWorker_SchedulerFromEnvironment(t *testing.T) {
 // Shutting down a cluster must not leave workers to clean up.
 func TestWorker_ExitsWithCluster(t *testing.T) {
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none")
-	address := s.says(t, "Scheduler at:")
+	address := s.waitForOutput(t, "Scheduler at:")
 	w := begin(t, environ(t), "worker", address, "--worker-class=threadpool", "--nthreads=1")
-	w.says(t, "Worker at:")
+	w.waitForOutput(t, "Worker at:")
 	command(t, environ(t), "stop", address).want(t, exitOK, "stopped "+address+" with 1 worker")
-	s.ends(t)
-	w.ends(t)
+	s.expectExit(t)
+	w.expectExit(t)
 }
 
 func TestWorker_FailsWithoutScheduler(t *testing.T) {
@@ -233,7 +233,7 @@ func TestScheduler_RejectsInproc(t *testing.T) {
 
 func TestScheduler_PortInUse(t *testing.T) {
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none")
-	address := s.says(t, "Scheduler at:")
+	address := s.waitForOutput(t, "Scheduler at:")
 	port := address[strings.LastIndex(address, ":")+1:]
 	command(t, environ(t), "scheduler", "--port", port, "--dashboard-address=none").want(t, exitFailed, port, "in use")
 	s.close(t)
@@ -242,16 +242,16 @@ func TestScheduler_PortInUse(t *testing.T) {
 // The scheduler is stopped by a client request.
 func TestCluster_ExitsWithScheduler(t *testing.T) {
 	r := begin(t, environ(t), "--no-processes", "--n-workers=1", "--dashboard-address=none", "--log-level=error")
-	address := r.says(t, "Scheduler at:")
-	r.says(t, "Interrupt (Ctrl-C)")
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	address := r.waitForOutput(t, "Scheduler at:")
+	r.waitForOutput(t, "Interrupt (Ctrl-C)")
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	if err := connect(t, ctx, address).Admin().Shutdown(ctx); err != nil {
 		t.Error(err)
 	}
 
-	r.ends(t)
+	r.expectExit(t)
 	if got := r.err.String(); got != "gdask: shutting down because the scheduler stopped\n" {
 		t.Errorf("standard error has %q", got)
 	}
@@ -269,10 +269,10 @@ func TestCluster_UnsatisfiableTasks(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := begin(t, environ(t, "GDASK_SCHEDULER__UNSATISFIABLE="+c.choice),
 				"--no-processes", "--n-workers=1", "--dashboard-address=none")
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
 
-			cl := connect(t, ctx, r.says(t, "Scheduler at:"))
+			cl := connect(t, ctx, r.waitForOutput(t, "Scheduler at:"))
 			defer func() { _ = cl.Close() }()
 
 			f := double.With(gdask.Options{Resources: map[string]float64{"GPU": 1}}).Submit(cl, 1)
@@ -308,7 +308,7 @@ or from Python (on other machines, set the same GDASK_TOKEN):
 
   from gdask import Client; client = Client("tcp://10.0.0.7:8786")
 `
-	if got := howToConnect(protocols, "tcp://10.0.0.7:8786", security.Options{Token: "t"}, "gpu"); got != want {
+	if got := connectInstructions(protocols, "tcp://10.0.0.7:8786", security.Options{Token: "t"}, "gpu"); got != want {
 		t.Errorf("it says\n%s, want\n%s", got, want)
 	}
 }
@@ -336,7 +336,7 @@ func TestConnectHint_MatchesSecurity(t *testing.T) {
 		{"secure://10.0.0.7:8786", withToken, false, true},
 		{"secure://10.0.0.7:8786", certificates, false, false},
 	} {
-		got := howToConnect(protocols, c.address, c.security, "")
+		got := connectInstructions(protocols, c.address, c.security, "")
 		shell := "  GDASK_SCHEDULER_ADDRESS=" + c.address + " go run .\n"
 		if c.token {
 			shell = "  GDASK_TOKEN=t" + shell[1:]
@@ -355,10 +355,10 @@ func TestConnectHint_MatchesSecurity(t *testing.T) {
 func TestScheduler_DaskFlags(t *testing.T) {
 	s := begin(t, environ(t), "scheduler", "--port=0", "--no-dashboard", "--no-show", "--use-xheaders", "true",
 		"--no-jupyter", "--preload=true", "--preload-argv=x")
-	s.says(t, "Scheduler at:")
+	s.waitForOutput(t, "Scheduler at:")
 	s.cancel()
 
-	s.awaitEnd(t)
+	s.waitForExit(t)
 	if out := s.out.String(); strings.Contains(out, "Dashboard") {
 		t.Errorf("a dashboard in spite of --no-dashboard:\n%s", out)
 	}
@@ -380,12 +380,12 @@ func TestCommands_ReleaseMemory(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := begin(t, environ(t), args...)
-			r.says(t, "Scheduler at:")
+			r.waitForOutput(t, "Scheduler at:")
 			before := forcedCollections()
 			burst = make([]byte, 64<<20)
 			burst = nil
 
-			deadline := time.After(patience)
+			deadline := time.After(testTimeout)
 			tick := time.NewTicker(100 * time.Millisecond)
 			defer tick.Stop()
 

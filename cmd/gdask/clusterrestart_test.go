@@ -16,7 +16,7 @@ import (
 )
 
 func TestCluster_StateSurvivesSignals(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	defer cancel()
 
 	runtimeDirectory(t)
@@ -53,7 +53,7 @@ func TestCluster_StateSurvivesSignals(t *testing.T) {
 	}
 	g.Await(t)
 	c.signal(t, syscall.SIGTERM)
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 	if !strings.Contains(c.err.String(), "gdask stop") || strings.Contains(c.err.String(), "did not reconnect") {
 		t.Errorf("the cluster waited for its old workers, or did not say how to stop it:\n%s", c.err)
 	}
@@ -67,7 +67,7 @@ func TestCluster_StateSurvivesSignals(t *testing.T) {
 		t.Error(err)
 	}
 	command(t, environ(t, "XDG_RUNTIME_DIR="+os.Getenv("XDG_RUNTIME_DIR")), "stop", address).want(t, exitOK, "stopped ")
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 	if left, err := filepath.Glob(filepath.Join(states, "*", "*.journal", "*")); err != nil || len(left) > 0 {
 		t.Errorf("gdask stop left %v, %v", left, err)
 	}

@@ -137,29 +137,29 @@ func schemaOf(ctx context.Context, known knownPlugins, e catalog.Entry) (schema 
 
 // checkedConfig is the output of `gdask config check --json`.
 type checkedConfig struct {
-	Valid    bool            `json:"valid"`
-	Mistakes []configMistake `json:"mistakes"`
-	Notes    []configMistake `json:"notes"` // problems that do not prevent startup
+	Valid  bool          `json:"valid"`
+	Errors []configError `json:"mistakes"`
+	Notes  []configError `json:"notes"` // problems that do not prevent startup
 }
 
-// configMistake is a configuration error or a note.
-type configMistake struct {
+// configError is a configuration error or a note.
+type configError struct {
 	File string `json:"file"` // empty if the source is not a file
 	Line int    `json:"line"` // 0 if unknown
 	Text string `json:"text"` // human-readable, including the file and line
 }
 
-func configMistakes(errs []error) []configMistake {
-	mistakes := []configMistake{}
+func configErrors(errs []error) []configError {
+	problems := []configError{}
 	for _, err := range errs {
-		m := configMistake{Text: err.Error()}
-		if at, ok := errors.AsType[*config.Mistake](err); ok {
+		m := configError{Text: err.Error()}
+		if at, ok := errors.AsType[*config.Error](err); ok {
 			m.File = at.File
 			m.Line = at.Line
 		}
-		mistakes = append(mistakes, m)
+		problems = append(problems, m)
 	}
-	return mistakes
+	return problems
 }
 
 // checkConfig reports all configuration errors, sorted by line.
@@ -189,9 +189,9 @@ func (a *app) checkConfig(cmd *cobra.Command, asJSON bool) error {
 
 	if asJSON {
 		result := checkedConfig{
-			Valid:    err == nil,
-			Mistakes: configMistakes(config.Split(s.Explain(err))),
-			Notes:    configMistakes(notes),
+			Valid:  err == nil,
+			Errors: configErrors(config.Split(s.Explain(err))),
+			Notes:  configErrors(notes),
 		}
 		writeErr := operate.WriteJSON(a.out, result)
 		return errors.Join(err, writeErr)

@@ -48,7 +48,7 @@ func TestConfigPrint_FlagsOverrideFiles(t *testing.T) {
 func TestConfigCheck_ExplainsErrors(t *testing.T) {
 	command(t, environ(t), "config", "check").want(t, exitOK, "configuration is valid\n")
 
-	for name, c := range map[string]struct{ yaml, says string }{
+	for name, c := range map[string]struct{ yaml, waitForOutput string }{
 		"wrong word":     {"log-level: wran\n", `log-level is "wran"; must be one of trace, debug, info, warn, error, off; did you mean "warn"?`},
 		"unknown key":    {"cluster:\n  n-wrokers: 2\n", `did you mean cluster.n-workers?`},
 		"wrong choice":   {"scheduler:\n  unsatisfiable: wiat\n", `did you mean "wait"?`},
@@ -58,7 +58,7 @@ func TestConfigCheck_ExplainsErrors(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			command(t, environ(t), "config", "check", "--config", write(t, "c.yaml", c.yaml)).want(t,
-				exitFailed, "Error: ", c.says)
+				exitFailed, "Error: ", c.waitForOutput)
 		})
 	}
 
@@ -73,15 +73,15 @@ func TestConfigCheck_QueriesPlugins(t *testing.T) {
 	}
 
 	for config, c := range map[string]struct {
-		code int
-		says string
+		code          int
+		waitForOutput string
 	}{
 		"{model: small}": {exitOK, "configuration is valid"},
 		"{modl: small}":  {exitFailed, `did you mean "model"?`},
 		"{model: [7]}":   {exitFailed, `config.model: a list is not a string`},
 	} {
 		text := "plugins:\n  worker:\n    demo:\n      cmd: " + self + "\n      env: {" + pluginEnv + ": 1.2.3}\n      config: " + config + "\n"
-		command(t, environ(t), "config", "check", "--config", write(t, "c.yaml", text)).want(t, c.code, c.says)
+		command(t, environ(t), "config", "check", "--config", write(t, "c.yaml", text)).want(t, c.code, c.waitForOutput)
 	}
 
 	builtin := "plugins:\n  worker:\n    subprocess:\n      config: {zebra: small}\n"
@@ -157,7 +157,7 @@ func TestPluginConfig_ErrorsHaveLines(t *testing.T) {
 func TestConfig_LogFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "gdask.log")
 	r := begin(t, environ(t), "--no-processes", "--n-workers=1", "--dashboard-address=none", "--log-level=info", "--log-file", path)
-	r.says(t, "Scheduler at:")
+	r.waitForOutput(t, "Scheduler at:")
 
 	r.close(t)
 	if b, err := os.ReadFile(path); err != nil || !bytes.Contains(b, []byte("[INFO]")) {

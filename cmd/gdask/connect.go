@@ -42,17 +42,17 @@ type connection struct {
 	Class           string // --worker-class flag plus a trailing space; empty for the default class
 }
 
-// IsDasks reports whether Dask clients can connect. They need certificates for tls and
+// SupportsDask reports whether Dask clients can connect. They need certificates for tls and
 // wss, and do not support Unix sockets or plugins.
-func (c connection) IsDasks() bool { return c.Scheme == "tcp" || c.Scheme == "ws" }
+func (c connection) SupportsDask() bool { return c.Scheme == "tcp" || c.Scheme == "ws" }
 
 // IsEncrypted reports whether clients need certificates.
 func (c connection) IsEncrypted() bool { return c.Scheme == "tls" || c.Scheme == "wss" }
 
-var connectTexts = template.Must(template.New("").Parse(`
+var connectTemplates = template.Must(template.New("").Parse(`
 {{- define "python"}}  from gdask import Client; client = Client({{printf "%q" .Address}}){{end}}
 
-{{- if and .IsDasks .Token}}from a shell on any machine:
+{{- if and .SupportsDask .Token}}from a shell on any machine:
 
   {{.Token}}GDASK_SCHEDULER_ADDRESS={{.Address}} go run .
   {{.Token}}gdask worker {{.Class}}{{.Address}}  # adds a worker
@@ -61,7 +61,7 @@ or from Python (on other machines, set the same GDASK_TOKEN):
 
 {{template "python" .}}
 
-{{- else if .IsDasks}}from a shell or from Python:
+{{- else if .SupportsDask}}from a shell or from Python:
 
   GDASK_SCHEDULER_ADDRESS={{.Address}} go run .
 {{template "python" .}}
@@ -82,9 +82,9 @@ or from Python (on other machines, set the same GDASK_TOKEN):
 {{- end}}
 `))
 
-// howToConnect returns instructions for connecting to a scheduler that uses the given
+// connectInstructions returns instructions for connecting to a scheduler that uses the given
 // protocols. class is the worker class that additional workers should have, or "".
-func howToConnect(protocols *comm.Set, address string, o security.Options, class string) string {
+func connectInstructions(protocols *comm.Set, address string, o security.Options, class string) string {
 	c := connection{Address: address}
 	if class != "" && class != worker.Subprocess && class != worker.Threadpool {
 		c.Class = "--worker-class=" + class + " "
@@ -96,6 +96,6 @@ func howToConnect(protocols *comm.Set, address string, o security.Options, class
 	}
 
 	var text strings.Builder
-	_ = connectTexts.Execute(&text, c) // writes to a Builder cannot fail
+	_ = connectTemplates.Execute(&text, c) // writes to a Builder cannot fail
 	return text.String()
 }

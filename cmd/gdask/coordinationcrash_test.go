@@ -121,7 +121,7 @@ func (c *contenders) takeTurns(ctx context.Context, client *gdask.Client, kind i
 }
 
 func TestCoordination_SurvivesSchedulerKills(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 4*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 4*testTimeout)
 	defer cancel()
 
 	s := startKillableScheduler(t)
@@ -157,7 +157,7 @@ func TestCoordination_SurvivesSchedulerKills(t *testing.T) {
 }
 
 func TestCoordination_OutageDeadlinesAndLostLocks(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 	check := func(err error) {
 		t.Helper()

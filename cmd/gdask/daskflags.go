@@ -9,17 +9,17 @@ func addNoDashboardFlag(f *pflag.FlagSet, off *bool, usage string) {
 	_ = f.MarkHidden("dashboard") // fails only for unknown flags
 }
 
-// switchDashboardOff implements --no-dashboard by setting --dashboard-address to "none".
-func switchDashboardOff(f *pflag.FlagSet) error {
+// disableDashboard implements --no-dashboard by setting --dashboard-address to "none".
+func disableDashboard(f *pflag.FlagSet) error {
 	if a := f.Lookup("dashboard-address"); a.Changed && a.Value.String() != "none" {
 		return usagef("--no-dashboard conflicts with --dashboard-address %q; remove one of them", a.Value)
 	}
 	return f.Set("dashboard-address", "none")
 }
 
-// addFlagsWithoutEffect adds no-op flags that Dask has deprecated, so that old scripts
+// addIgnoredFlags adds no-op flags that Dask has deprecated, so that old scripts
 // keep working.
-func addFlagsWithoutEffect(f *pflag.FlagSet) {
+func addIgnoredFlags(f *pflag.FlagSet) {
 	f.Bool("show", true, "")
 	f.Bool("no-show", false, "")
 	f.String("use-xheaders", "", "")
@@ -28,7 +28,7 @@ func addFlagsWithoutEffect(f *pflag.FlagSet) {
 	}
 }
 
-// addJupyterFlag adds Dask's --jupyter, which [refuseJupyter] rejects with a hint, and
+// addJupyterFlag adds Dask's --jupyter, which [rejectJupyter] rejects with a hint, and
 // --no-jupyter, which has no effect.
 func addJupyterFlag(f *pflag.FlagSet) {
 	for _, name := range []string{"jupyter", "no-jupyter"} {
@@ -37,7 +37,7 @@ func addJupyterFlag(f *pflag.FlagSet) {
 	}
 }
 
-func refuseJupyter(f *pflag.FlagSet) error {
+func rejectJupyter(f *pflag.FlagSet) error {
 	if on, err := f.GetBool("jupyter"); err != nil || !on {
 		return err
 	}

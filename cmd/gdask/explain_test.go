@@ -47,7 +47,7 @@ func TestCommands_ExplainAndDump(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "scheduler.json")
 	s := begin(t, environ(t), "scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file)
-	address := s.says(t, "Scheduler at:")
+	address := s.waitForOutput(t, "Scheduler at:")
 	command(t, environ(t), "explain", address, "x-1", "x-1").want(t, exitOK, "x-1 is unknown: it was never submitted")
 	command(t, environ(t), "explain", "--scheduler-file", file, "x-2").want(t, exitOK, "x-2 is unknown")
 

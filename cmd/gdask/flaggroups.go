@@ -51,7 +51,7 @@ func flagGroups(f *pflag.FlagSet) string {
 
 		copied := *flag
 		if flag.Value.Type() == "bool" {
-			copied.Value = plainSwitch{flag.Value}
+			copied.Value = boolFlagValue{flag.Value}
 		}
 		if flag.DefValue == "0s" { // the usage text describes the default
 			copied.DefValue = ""
@@ -69,10 +69,10 @@ func flagGroups(f *pflag.FlagSet) string {
 	return strings.Trim(b.String(), "\n")
 }
 
-// plainSwitch makes help show a boolean flag as --wait instead of --wait[=true|false].
-type plainSwitch struct{ pflag.Value }
+// boolFlagValue makes help show a boolean flag as --wait instead of --wait[=true|false].
+type boolFlagValue struct{ pflag.Value }
 
-func (plainSwitch) Type() string { return "boolfunc" }
+func (boolFlagValue) Type() string { return "boolfunc" }
 
 // addTemplateFunctions registers flagGroups with cobra, whose template functions are global.
 var addTemplateFunctions = sync.OnceFunc(func() { cobra.AddTemplateFunc("flagGroups", flagGroups) })

@@ -44,7 +44,7 @@ func TestHangup_GracefulShutdown(t *testing.T) {
 	c.err.await(t, "gdask: shutting down", c.done)
 	_ = c.cmd.Process.Signal(syscall.SIGHUP) // the process may have exited
 
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 	if got := c.err.String(); got != "gdask: shutting down; interrupt again to kill\n" {
 		t.Errorf("standard error has %q", got)
 	}
@@ -68,7 +68,7 @@ func TestHangup_Nohup(t *testing.T) {
 	}
 
 	c.signal(t, syscall.SIGINT)
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 	checkCleanedUp(t, pidFile, worker)
 }
 
@@ -87,8 +87,8 @@ func TestHangup_ClosedOutput(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c.ends(t, exitOK)
-	for end := time.Now().Add(patience); syscall.Kill(worker, 0) == nil && time.Now().Before(end); {
+	c.expectExit(t, exitOK)
+	for end := time.Now().Add(testTimeout); syscall.Kill(worker, 0) == nil && time.Now().Before(end); {
 		<-time.After(10 * time.Millisecond)
 	}
 	checkCleanedUp(t, pidFile, worker)

@@ -46,7 +46,7 @@ func connectTo(t *testing.T, ctx context.Context, c *child) (*gdask.Client, func
 func TestHealth_LeakReplacementKeepsResults(t *testing.T) {
 	t.Parallel() // it mostly waits
 
-	ctx, cancel := context.WithTimeout(t.Context(), 3*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	defer cancel()
 
 	config := write(t, "memory.yaml", "distributed: {worker: {memory: {target: 0.3, spill: 0.35, pause: 0.4}}}")
@@ -83,12 +83,12 @@ func TestHealth_LeakReplacementKeepsResults(t *testing.T) {
 		"of its memory were not results")
 
 	c.signal(t, syscall.SIGINT)
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 }
 
 // The worker runs in the killed process, so no gdask code is left to clean up.
 func TestHealth_KilledWorkerLeavesNoSpillFiles(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 
 	dir := t.TempDir()
@@ -114,7 +114,7 @@ func TestHealth_KilledWorkerLeavesNoSpillFiles(t *testing.T) {
 }
 
 func TestStop_RestartingWorker(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 
 	_, current := connectTo(t, ctx, spawn(t, "scheduler", "--port=0", "--dashboard-address=none"))
@@ -130,5 +130,5 @@ func TestStop_RestartingWorker(t *testing.T) {
 		return !slices.ContainsFunc(current().Workers, func(w status.Worker) bool { return w.Address == first })
 	})
 	command(t, environ(t), "stop", address).want(t, exitOK)
-	w.ends(t, exitOK)
+	w.expectExit(t, exitOK)
 }

@@ -16,8 +16,8 @@ func TestCommands_HistoryErrorsAndCheck(t *testing.T) {
 	logFile := t.TempDir() + "/log"
 	r := begin(t, environ(t), "--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none", "--no-processes",
 		"--log-level=info", "--log-format=json", "--log-file", logFile)
-	address := r.says(t, "Scheduler at:")
-	r.says(t, "Interrupt (Ctrl-C)")
+	address := r.waitForOutput(t, "Scheduler at:")
+	r.waitForOutput(t, "Interrupt (Ctrl-C)")
 	ask := func(code int, line string, parts ...string) string {
 		t.Helper()
 		words := strings.Fields(line)

@@ -68,10 +68,10 @@ func startHostileCluster(t *testing.T) *hostileCluster {
 	t.Helper()
 	h := &hostileCluster{printed: new(transcript)}
 	h.cluster = begin(t, environ(t), "--n-workers=0", "--dashboard-address=127.0.0.1:0", "--log-level=info")
-	h.address = h.cluster.says(t, "Scheduler at:")
-	h.dashboard = strings.TrimSuffix(h.cluster.says(t, "Dashboard at:"), "/status")
+	h.address = h.cluster.waitForOutput(t, "Scheduler at:")
+	h.dashboard = strings.TrimSuffix(h.cluster.waitForOutput(t, "Dashboard at:"), "/status")
 	h.worker = begin(t, environ(t), "worker", h.address, "--nthreads=1", "--name", hostile, "--log-level=info")
-	pid, err := strconv.Atoi(strings.TrimSuffix(h.worker.says(t, "(process "), ")"))
+	pid, err := strconv.Atoi(strings.TrimSuffix(h.worker.waitForOutput(t, "(process "), ")"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +80,7 @@ func startHostileCluster(t *testing.T) *hostileCluster {
 	}
 	h.cluster.err.await(t, "worker lost", h.cluster.done)
 
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	c, err := gdask.NewClient(ctx, h.address,
@@ -202,7 +202,7 @@ func TestCommands_EscapeNames(t *testing.T) {
 
 	for _, c := range calls {
 		if c.command == "stop" {
-			watch.says(t, escapedHostile)
+			watch.waitForOutput(t, escapedHostile)
 			watch.close(t)
 		}
 
@@ -230,7 +230,7 @@ func TestCommands_EscapeNames(t *testing.T) {
 	}
 	h.worker.cancel()
 	for name, r := range map[string]*running{"gdask": h.cluster, "worker": h.worker, "status --watch": watch} {
-		r.awaitEnd(t)
+		r.waitForExit(t)
 		wantSafe(t, name, r.out.String()+r.err.String())
 		if !strings.Contains(r.out.String()+r.err.String(), "FORGED") {
 			t.Errorf("%s shows no name:\n%s%s", name, r.out, r.err)
@@ -242,7 +242,7 @@ func TestCommands_EscapeNames(t *testing.T) {
 func (h *hostileCluster) checkDashboard(t *testing.T) {
 	t.Helper()
 
-	client := http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true}}
+	client := http.Client{Timeout: testTimeout, Transport: &http.Transport{DisableKeepAlives: true}}
 	for _, path := range []string{"/metrics", "/json/status.json", "/info/main/logs.html", "/info/main/exceptions.html"} {
 		response, err := client.Get(h.dashboard + path) //nolint:noctx // the client has a timeout
 		if err != nil {

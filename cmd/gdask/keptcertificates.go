@@ -10,15 +10,15 @@ import (
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// keepCertificates reuses the temporary certificates of the previous scheduler at the
+// persistCertificates reuses the temporary certificates of the previous scheduler at the
 // same address, so that workers and clients can reconnect.
-func keepCertificates(o *cluster.LocalOptions, log hclog.Logger) error {
-	return keepCertificatesAt(o, log, false)
+func persistCertificates(o *cluster.LocalOptions, log hclog.Logger) error {
+	return persistCertificatesAt(o, log, false)
 }
 
-// keepCertificatesAt implements keepCertificates. keepsPort is set for a cluster, which
+// persistCertificatesAt implements persistCertificates. keepsPort is set for a cluster, which
 // remembers a port that it chose itself.
-func keepCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, keepsPort bool) error {
+func persistCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, keepsPort bool) error {
 	scheduler, err := o.SchedulerOptions()
 	if err != nil {
 		return err

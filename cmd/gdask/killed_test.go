@@ -69,7 +69,7 @@ func TestCluster_KillLeaksNothing(t *testing.T) {
 }
 
 func testKilledCluster(t *testing.T, flags []string) {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	private := filepath.Join(runtimeDirectory(t), "gdask")
@@ -145,7 +145,7 @@ func filesBelow(t *testing.T, dir string) (files []string) {
 func parentOf(t *testing.T, pid int) int {
 	t.Helper()
 
-	text, err := programWithin(t, patience, "ps", "-o", "ppid=", "-p", strconv.Itoa(pid)).Output()
+	text, err := programWithin(t, testTimeout, "ps", "-o", "ppid=", "-p", strconv.Itoa(pid)).Output()
 	parent, parseErr := strconv.Atoi(strings.TrimSpace(string(text)))
 	if err = errors.Join(err, parseErr); err != nil || parent <= 1 {
 		t.Fatalf("the process %d has the parent %d, %v", pid, parent, err)
@@ -155,7 +155,7 @@ func parentOf(t *testing.T, pid int) int {
 
 // A job completes correctly if the command is suspended and resumed while it runs.
 func TestCluster_SuspendAndResume(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	c, _, fs, g := busyCluster(t, ctx)
@@ -176,14 +176,14 @@ func TestCluster_SuspendAndResume(t *testing.T) {
 	}
 
 	c.signal(t, syscall.SIGINT)
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 }
 
 // A job completes correctly, and nothing leaks, if both worker processes are killed while
 // it runs.
 func TestCluster_BusyWorkersKilled(t *testing.T) {
 	testprofile.EnablePolicies(t) // replacements steal tasks
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	c, workers, fs, g := busyCluster(t, ctx)
@@ -199,5 +199,5 @@ func TestCluster_BusyWorkersKilled(t *testing.T) {
 	}
 
 	c.signal(t, syscall.SIGINT)
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 }

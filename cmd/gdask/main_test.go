@@ -66,8 +66,8 @@ func (c *pluginConfig) newExecutor() (worker.Executor, error) {
 	return nil, nil
 }
 
-// patience is the timeout for every wait in these tests.
-var patience = testprofile.Patience()
+// testTimeout is the timeout for every wait in these tests.
+var testTimeout = testprofile.WaitTimeout()
 
 // TestMain is also the entry point for worker processes, which re-execute the test binary.
 func TestMain(m *testing.M) {
@@ -131,7 +131,7 @@ type result struct {
 func command(t *testing.T, env []string, args ...string) result {
 	t.Helper()
 	r := begin(t, env, args...)
-	r.awaitEnd(t)
+	r.waitForExit(t)
 	return result{r.code, r.out.String(), r.err.String()}
 }
 
@@ -153,8 +153,8 @@ func (r result) want(t *testing.T, code int, parts ...string) {
 	}
 }
 
-// buildPatience is the timeout for builds, allowing for a busy machine with an empty cache.
-var buildPatience = testprofile.Scale(10 * time.Minute)
+// buildTimeout is the timeout for builds, allowing for a busy machine with an empty cache.
+var buildTimeout = testprofile.Scale(10 * time.Minute)
 
 // offlineBuild returns the environment variables for building a module without downloads.
 // It keeps the caller's build flags, so that the packages compiled for the tests are reused.
@@ -197,10 +197,10 @@ func (w *transcript) String() string {
 
 // await returns the rest of the first line containing text. It fails the test if the
 // command exits first or the wait times out.
-func (w *transcript) await(t *testing.T, text string, ended <-chan struct{}) string {
+func (w *transcript) await(t *testing.T, text string, done <-chan struct{}) string {
 	t.Helper()
 
-	limit := time.After(patience)
+	limit := time.After(testTimeout)
 	for over := false; ; {
 		w.mu.Lock()
 		all := w.data.String()
@@ -217,7 +217,7 @@ func (w *transcript) await(t *testing.T, text string, ended <-chan struct{}) str
 
 		select {
 		case <-changed:
-		case <-ended:
+		case <-done:
 			over = true
 		case <-limit:
 			t.Fatalf("%q did not come:\n%s", text, all)
@@ -245,34 +245,34 @@ func begin(t *testing.T, env []string, args ...string) *running {
 	}()
 	t.Cleanup(func() {
 		cancel()
-		r.awaitEnd(t)
+		r.waitForExit(t)
 	})
 	return r
 }
 
-// awaitEnd waits for the command to exit. On timeout, it fails the test with a goroutine dump.
-func (r *running) awaitEnd(t *testing.T) {
+// waitForExit waits for the command to exit. On timeout, it fails the test with a goroutine dump.
+func (r *running) waitForExit(t *testing.T) {
 	t.Helper()
 
 	select {
 	case <-r.done:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		stacks := make([]byte, 1<<20)
 		stacks = stacks[:runtime.Stack(stacks, true)]
 		t.Fatalf("the command did not end:\n%s\n%s\n%s", r.out, r.err, stacks)
 	}
 }
 
-// says waits for text on stdout and returns the rest of its line.
-func (r *running) says(t *testing.T, text string) string {
+// waitForOutput waits for text on stdout and returns the rest of its line.
+func (r *running) waitForOutput(t *testing.T, text string) string {
 	t.Helper()
 	return r.out.await(t, text, r.done)
 }
 
-// ends waits for the command and checks that it exited cleanly.
-func (r *running) ends(t *testing.T) {
+// expectExit waits for the command and checks that it exited cleanly.
+func (r *running) expectExit(t *testing.T) {
 	t.Helper()
-	r.awaitEnd(t)
+	r.waitForExit(t)
 	if r.code != exitOK || strings.Contains(r.err.String(), "Error") || strings.Contains(r.err.String(), "[ERROR]") {
 		t.Fatalf("exit code %d; standard error:\n%s", r.code, r.err)
 	}
@@ -281,5 +281,5 @@ func (r *running) ends(t *testing.T) {
 func (r *running) close(t *testing.T) {
 	t.Helper()
 	r.cancel()
-	r.ends(t)
+	r.expectExit(t)
 }

@@ -59,7 +59,7 @@ func TestManifests_SchedulerSurvivesPodLoss(t *testing.T) {
 	installCommand(t)
 	k := kubernetestest.Start(t, 4)
 	k.StartControllers()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 
 	const token = "0123456789abcdef0123456789abcdef"

@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-// mistake is a file with one error, and the full expected output of `gdask config check`.
-type mistake struct{ name, file, says string }
+// errorCase is a file with one error, and the full expected output of `gdask config check`.
+type errorCase struct{ name, file, waitForOutput string }
 
-func (m mistake) check(t *testing.T) {
+func (m errorCase) check(t *testing.T) {
 	checked := regexp.MustCompile(`but \S+ has no checksum`)
 	places := regexp.MustCompile(`; searched for .* in .*`)
 	file := write(t, "cluster.yaml", m.file)
@@ -17,13 +17,13 @@ func (m mistake) check(t *testing.T) {
 	r.want(t, exitFailed)
 
 	r.err = checked.ReplaceAllString(places.ReplaceAllString(r.err, ""), "but FILE has no checksum")
-	if got := strings.TrimSuffix(strings.ReplaceAll(strings.TrimPrefix(r.err, "Error: "), file, "cluster.yaml"), "\n"); got != m.says {
-		t.Errorf("%s\ngot  %s\nwant %s", m.file, got, m.says)
+	if got := strings.TrimSuffix(strings.ReplaceAll(strings.TrimPrefix(r.err, "Error: "), file, "cluster.yaml"), "\n"); got != m.waitForOutput {
+		t.Errorf("%s\ngot  %s\nwant %s", m.file, got, m.waitForOutput)
 	}
 }
 
 func TestConfigErrors_Common(t *testing.T) {
-	for _, m := range []mistake{
+	for _, m := range []errorCase{
 		{"a line that is indented too much", "cluster:\n  name: x\n    n-workers: 4\n",
 			`cluster.yaml:3: inconsistent indentation; indent all keys of a mapping by the same number of spaces`},
 		{"a line that is indented too little", "cluster:\n  name: x\n n-workers: 4\n",
@@ -99,7 +99,7 @@ func TestConfigErrors_Common(t *testing.T) {
 func TestConfigErrors_PluginsAndAddresses(t *testing.T) {
 	const noCertificates = "TLS requires certificates, but none are configured; set distributed.comm.tls.ca-file and the related options, " +
 		"or generate certificates for a local cluster with --security, security: true in a config file, or security.Temporary in Go"
-	for _, m := range []mistake{
+	for _, m := range []errorCase{
 		{"an unknown protocol", "protocol: tpc\n", `cluster.yaml:1: protocol: address "tpc://": ` +
 			`protocol is unavailable: no comm plugin "tpc", did you mean "tcp"? Available plugins: inproc, tcp, tls, unix, ws, wss`},
 		{"threads for a class with processes", "worker-class: subprocess\ncluster:\n  processes: false\n",
@@ -175,7 +175,7 @@ func TestConfigErrors_PluginsAndAddresses(t *testing.T) {
 }
 
 func TestConfigErrors_DaskUsers(t *testing.T) {
-	for _, m := range []mistake{
+	for _, m := range []errorCase{
 		{"no colon after a key", "cluster:\n  n-workers 4\n", `cluster.yaml:1: cluster is "n-workers 4"; add a colon after the key, as in n-workers: 4`},
 		{"pools below the cluster", "cluster:\n  pools:\n    gpu: {n-workers: 1}\n",
 			`cluster.yaml:2: cluster.pools is not a gdask key; did you mean pools, without indentation?`},

@@ -32,7 +32,7 @@ func freePort(t *testing.T) string {
 func TestCluster_SinglePortBehindProxy(t *testing.T) {
 	port := freePort(t)
 	s := begin(t, environ(t), "scheduler", "--protocol=ws", "--port="+port, "--dashboard-address=:"+port)
-	if address := s.says(t, "Scheduler at:"); address != "ws://127.0.0.1:"+port {
+	if address := s.waitForOutput(t, "Scheduler at:"); address != "ws://127.0.0.1:"+port {
 		t.Fatalf("the scheduler is at %s", address)
 	}
 
@@ -44,7 +44,7 @@ func TestCluster_SinglePortBehindProxy(t *testing.T) {
 	w := begin(t, environ(t), "worker", address, "--nthreads=1", "--memory-limit=0")
 	compute(t, address, 1)
 
-	page, err := (&http.Client{Timeout: patience}).Get(proxy.URL + "/team/cluster/info/main/workers.html")
+	page, err := (&http.Client{Timeout: testTimeout}).Get(proxy.URL + "/team/cluster/info/main/workers.html")
 	if err != nil {
 		t.Fatal(err)
 	}

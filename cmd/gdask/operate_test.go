@@ -16,8 +16,8 @@ func TestOperate_ByClusterName(t *testing.T) {
 	name := fmt.Sprint("operated-", os.Getpid()) // other tests may be running on this machine
 	r := begin(t, environ(t), "--name", name,
 		"--n-workers=2", "--threads-per-worker=1", "--dashboard-address=none", "--no-processes", "--log-level=error")
-	address := r.says(t, "Scheduler at:")
-	r.says(t, "Interrupt (Ctrl-C)")
+	address := r.waitForOutput(t, "Scheduler at:")
+	r.waitForOutput(t, "Interrupt (Ctrl-C)")
 
 	ask := func(code int, line string, parts ...string) string {
 		t.Helper()

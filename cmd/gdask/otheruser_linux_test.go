@@ -92,7 +92,7 @@ func withDeadline(socket *os.File) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c, c.SetDeadline(time.Now().Add(patience))
+	return c, c.SetDeadline(time.Now().Add(testTimeout))
 }
 
 // Another user can listen on the address of a scheduler that has exited. Workers that
@@ -116,9 +116,9 @@ func TestOtherUser_WorkerDoesNotRegister(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 
 		for {
 			nc, err := acceptAs(otherUser, listener)
@@ -134,7 +134,7 @@ func TestOtherUser_WorkerDoesNotRegister(t *testing.T) {
 	command(t, environ(t), "worker", "tcp://"+l.Addr().String(), "--nthreads=1").want(t, exitFailed, "is run by UID 65534")
 	_ = listener.Close()
 
-	<-ended
+	<-done
 	if received.Len() == 0 || bytes.Contains(received.Bytes(), []byte("register")) {
 		t.Errorf("another user has received %q", &received)
 	}
@@ -222,8 +222,8 @@ func TestOtherUser_CannotUseCluster(t *testing.T) {
 	token := security.Options{Token: "the token of this test"}
 	r := begin(t, environ(t, security.TokenEnv+"="+token.Token),
 		"--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none")
-	scheduler := r.says(t, "Scheduler at:")
-	workerAddress, process, _ := strings.Cut(r.says(t, "Worker 0:"), " ")
+	scheduler := r.waitForOutput(t, "Scheduler at:")
+	workerAddress, process, _ := strings.Cut(r.waitForOutput(t, "Worker 0:"), " ")
 
 	identity, err := ask(t.Context(), os.Getuid(), scheduler, nil, "identity")
 	if err != nil {
@@ -301,7 +301,7 @@ func TestOtherUser_UnmappedUID(t *testing.T) {
 	}
 
 	c.signal(t, syscall.SIGTERM)
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 }
 
 // checkSecrecy checks that the token is not visible to other processes or users.
@@ -326,10 +326,10 @@ func TestToken_FromSchedulerFile(t *testing.T) {
 	file := t.TempDir() + "/scheduler.json"
 	s := begin(t, environ(t, security.TokenEnv+"=the token of this test"),
 		"scheduler", "--port=0", "--dashboard-address=none", "--scheduler-file", file)
-	s.says(t, "Scheduler at:")
+	s.waitForOutput(t, "Scheduler at:")
 
 	w := begin(t, environ(t), "worker", "--scheduler-file", file, "--nthreads=1")
-	address, _, _ := strings.Cut(w.says(t, "Worker at:"), " ")
+	address, _, _ := strings.Cut(w.waitForOutput(t, "Worker at:"), " ")
 	if os.Getuid() == 0 { // the worker requires its scheduler's token
 		if _, err := ask(t.Context(), otherUser, address, &security.Options{Token: "the token of this test"}, "identity"); err != nil {
 			t.Error(err)

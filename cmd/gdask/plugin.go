@@ -138,16 +138,16 @@ func (k knownPlugins) title(kind string) string {
 
 // listedPlugin is an entry in the output of `gdask plugin list --json`.
 type listedPlugin struct {
-	Kind      string   `json:"kind"`
-	Name      string   `json:"name"`
-	Builtin   bool     `json:"builtin"`
-	Path      string   `json:"path"`               // empty if builtin or missing
-	Version   string   `json:"version"`            // empty if the plugin fails to start
-	Problem   string   `json:"problem"`            // why the plugin is unusable, if it is
-	Locked    string   `json:"locked"`             // match with plugins.lock: yes, no (not locked), differs or missing
-	Runtimes  []string `json:"runtimes,omitempty"` // the task runtimes of a worker class
-	Class     string   `json:"class,omitempty"`    // import path, if the plugin is a Python class
-	abilities []string `json:"-"`                  // for example "encrypted"
+	Kind         string   `json:"kind"`
+	Name         string   `json:"name"`
+	Builtin      bool     `json:"builtin"`
+	Path         string   `json:"path"`               // empty if builtin or missing
+	Version      string   `json:"version"`            // empty if the plugin fails to start
+	Problem      string   `json:"problem"`            // why the plugin is unusable, if it is
+	Locked       string   `json:"locked"`             // match with plugins.lock: yes, no (not locked), differs or missing
+	Runtimes     []string `json:"runtimes,omitempty"` // the task runtimes of a worker class
+	Class        string   `json:"class,omitempty"`    // import path, if the plugin is a Python class
+	capabilities []string `json:"-"`                  // for example "encrypted"
 }
 
 func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string, asJSON bool) error {
@@ -156,7 +156,7 @@ func (a *app) listPlugins(ctx context.Context, s *settings.Settings, _ []string,
 		return err
 	}
 
-	a.warnOfSecrets(s.Options.Plugins.LockFile)
+	a.warnSecrets(s.Options.Plugins.LockFile)
 	known, err := a.knownPlugins(s)
 	if err != nil {
 		return err
@@ -214,7 +214,7 @@ func listedPythonClasses(entries []catalog.Entry) (list []listedPlugin) {
 			Class:   e.Python.Target,
 			Version: e.Python.Version,
 			Problem: e.Problem,
-			Locked:  lockNot,
+			Locked:  lockUnlisted,
 		}
 		if e.Problem == "" {
 			p.Runtimes = plugins.DescribePythonClass(e).Runtimes
@@ -240,14 +240,14 @@ func (k knownPlugins) describeAll(ctx context.Context, list []listedPlugin) {
 			wg.Go(func() {
 				d, err := k.describe(ctx, catalog.Entry{Kind: p.Kind, Name: p.Name, Path: p.Path})
 				if err != nil {
-					p.Problem = inOneLine(err)
+					p.Problem = singleLine(err)
 					return
 				}
 
 				p.Version = d.Version
 				p.Runtimes = d.Runtimes
 				isInternal := func(c string) bool { return c == worker.CapabilityPythonNanny }
-				p.abilities = slices.DeleteFunc(d.Capabilities, isInternal)
+				p.capabilities = slices.DeleteFunc(d.Capabilities, isInternal)
 			})
 		}
 	}
@@ -270,8 +270,8 @@ func pluginTable(list []listedPlugin, hasLock bool) [][]string {
 			location = "builtin"
 			locked = "-"
 		}
-		if len(p.abilities) > 0 {
-			version += " (" + strings.Join(p.abilities, ", ") + ")"
+		if len(p.capabilities) > 0 {
+			version += " (" + strings.Join(p.capabilities, ", ") + ")"
 		}
 
 		row := []string{p.Kind, p.Name, location, version}
@@ -285,8 +285,8 @@ func pluginTable(list []listedPlugin, hasLock bool) [][]string {
 	return rows
 }
 
-// inOneLine formats a plugin's startup error as a single line, without the plugin's name.
-func inOneLine(err error) string {
+// singleLine formats a plugin's startup error as a single line, without the plugin's name.
+func singleLine(err error) string {
 	text := err.Error()
 	if failed, ok := errors.AsType[*process.StartError](err); ok {
 		text = failed.Err.Error() + process.QuoteLines(failed.Stderr)

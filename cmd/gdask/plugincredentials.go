@@ -106,9 +106,9 @@ func (in *installation) noteOmitted(b lockfile.Binary, platform string) {
 	}
 }
 
-// warnOfNewContents warns if a URL that was probably passed only for its credentials
+// warnNewContents warns if a URL that was probably passed only for its credentials
 // replaces the locked checksum.
-func (in *installation) warnOfNewContents(old, b lockfile.Binary) {
+func (in *installation) warnNewContents(old, b lockfile.Binary) {
 	if b.Omitted != "" && old.Source == b.Source && old.Checksum != b.Checksum {
 		_, _ = fmt.Fprintf(in.err,
 			"gdask: warning: %s has changed, so %s replaces %s in %s; --locked rejects such changes\n",
@@ -132,8 +132,8 @@ func (a *app) secretNotes(lock *lockfile.File, file string) (notes []error) {
 	return notes
 }
 
-// warnOfSecrets prints the secretNotes of a lock file.
-func (a *app) warnOfSecrets(file string) {
+// warnSecrets prints the secretNotes of a lock file.
+func (a *app) warnSecrets(file string) {
 	if lock, err := lockfile.Read(file); err == nil { // the command reports an invalid file itself
 		for _, note := range a.secretNotes(lock, file) {
 			_, _ = fmt.Fprintf(a.err, "gdask: warning: %v\n", note)

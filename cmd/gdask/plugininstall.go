@@ -82,7 +82,7 @@ func (a *app) pluginInstallCommand() *cobra.Command {
 			if err := in.prepare(s, cmd.Flags().Changed("plugin-dir"), len(args)); err != nil {
 				return err
 			}
-			defer a.warnOfSecrets(s.LockFile) // afterwards, since installing may remove them
+			defer a.warnSecrets(s.LockFile) // afterwards, since installing may remove them
 
 			if len(args) == 0 {
 				return in.installLocked(cmd.Context())
@@ -180,7 +180,7 @@ func (in *installation) installAll(ctx context.Context, sources []string) error 
 
 		for _, p := range files {
 			done = append(done, p)
-			err = errors.Join(err, in.tell(p))
+			err = errors.Join(err, in.printInstalled(p))
 		}
 
 		errs = append(errs, err)
@@ -189,19 +189,19 @@ func (in *installation) installAll(ctx context.Context, sources []string) error 
 		}
 	}
 
-	return in.end(done, errs)
+	return in.finish(done, errs)
 }
 
-// end prints the JSON result, if requested, and returns the joined errors.
-func (in *installation) end(done []installedPlugin, errs []error) error {
+// finish prints the JSON result, if requested, and returns the joined errors.
+func (in *installation) finish(done []installedPlugin, errs []error) error {
 	if in.json {
 		errs = append(errs, operate.WriteJSON(in.out, done))
 	}
 	return errors.Join(errs...)
 }
 
-// tell prints the installed plugin and how to use it.
-func (in *installation) tell(p installedPlugin) error {
+// printInstalled prints the installed plugin and how to use it.
+func (in *installation) printInstalled(p installedPlugin) error {
 	if in.json {
 		return nil
 	}
@@ -276,11 +276,11 @@ func (in *installation) install(
 
 	if p.Version, err = in.check(ctx, p, checked); err != nil {
 		// The staged path no longer exists by the time the error is shown.
-		message := strings.ReplaceAll(inOneLine(err), checked, "the file")
+		message := strings.ReplaceAll(singleLine(err), checked, "the file")
 		return p, withScriptHint(errors.New(message), checked, p.Kind+"."+p.Name)
 	}
 
-	if err := in.place(ctx, &p, checked, e.Binary); err != nil {
+	if err := in.commit(ctx, &p, checked, e.Binary); err != nil {
 		return p, err
 	}
 
@@ -325,11 +325,11 @@ func (in *installation) stage() (dir string, staged *lockeddir.Dir, err error) {
 	return "", nil, fmt.Errorf("no writable plugin directory; specify one with --plugin-dir: %w", errors.Join(errs...))
 }
 
-// place moves a plugin to its final path and updates the lock file.
-func (in *installation) place(ctx context.Context, p *installedPlugin, from string, b lockfile.Binary) error {
-	return in.changeLock(ctx, func(lock *lockfile.File) (place func() error, err error) {
+// commit moves a plugin to its final path and updates the lock file.
+func (in *installation) commit(ctx context.Context, p *installedPlugin, from string, b lockfile.Binary) error {
+	return in.updateLockFile(ctx, func(lock *lockfile.File) (place func() error, err error) {
 		key := lockfile.Key(p.Kind, p.Name)
-		in.warnOfNewContents(lock.Plugins[key].Files[lockfile.Platform()], b)
+		in.warnNewContents(lock.Plugins[key].Files[lockfile.Platform()], b)
 		lock.Set(key, p.Version, b)
 		p.replaced, _ = process.Checksum(p.Path) // empty if the file does not exist
 		p.Changed = p.replaced != p.Checksum
@@ -343,9 +343,9 @@ func (in *installation) place(ctx context.Context, p *installedPlugin, from stri
 	})
 }
 
-// changeLock updates the lock file while excluding other gdask commands. change returns a
+// updateLockFile updates the lock file while excluding other gdask commands. change returns a
 // function to run just before the file is written.
-func (a *app) changeLock(ctx context.Context, change func(*lockfile.File) (before func() error, err error)) error {
+func (a *app) updateLockFile(ctx context.Context, change func(*lockfile.File) (before func() error, err error)) error {
 	if a.settings.LockFile == "" {
 		return errNoLockFile
 	}
@@ -373,9 +373,9 @@ func (a *app) changeLock(ctx context.Context, change func(*lockfile.File) (befor
 	return lock.Write(a.settings.LockFile, before)
 }
 
-// warnOfOtherLock prints a warning if the replaced file is the one required by clusters
+// warnOtherLock prints a warning if the replaced file is the one required by clusters
 // started without --config.
-func (in *installation) warnOfOtherLock(p installedPlugin) {
+func (in *installation) warnOtherLock(p installedPlugin) {
 	userLockFile := filepath.Join(config.FromEnvironment(in.environ).UserDir, lockfile.Name)
 	lock, err := lockfile.Read(userLockFile)
 	if err != nil || userLockFile == p.LockFile {
@@ -392,7 +392,7 @@ func (in *installation) warnOfOtherLock(p installedPlugin) {
 
 // warn prints a warning if a cluster would not use the newly installed plugin.
 func (in *installation) warn(p installedPlugin) error {
-	in.warnOfOtherLock(p)
+	in.warnOtherLock(p)
 	known, err := in.withoutLock()
 	if err != nil {
 		return err

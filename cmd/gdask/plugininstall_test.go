@@ -249,21 +249,21 @@ func TestPluginRemove_UpdatesLockFile(t *testing.T) {
 }
 
 func TestPluginInstall_InterruptedDownload(t *testing.T) {
-	began := make(chan struct{})
+	startTime := make(chan struct{})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "#!/bin/sh\n")
 		w.(http.Flusher).Flush()
-		close(began)
+		close(startTime)
 		<-r.Context().Done()
 	}))
 	defer server.Close()
 
 	env := environ(t)
 	r := begin(t, env, "plugin", "install", server.URL+"/demo")
-	<-began
+	<-startTime
 	r.cancel()
 
-	r.awaitEnd(t)
+	r.waitForExit(t)
 	if got := names(t, filepath.Dir(installedPath(env))); got != "" || r.code != exitFailed {
 		t.Errorf("exit code %d, the plugin directory has %q", r.code, got)
 	}
@@ -303,13 +303,13 @@ func TestPluginInstall_JSONOutput(t *testing.T) {
 	read(&list, "plugin", "list")
 
 	// The first entry is the builtin dask class.
-	if p := list[1]; p.Name != "demo" || p.Version != "1.2.3" || p.Locked != lockAgrees || p.Problem != "" || !list[0].Builtin {
+	if p := list[1]; p.Name != "demo" || p.Version != "1.2.3" || p.Locked != lockMatches || p.Problem != "" || !list[0].Builtin {
 		t.Errorf("%+v", list)
 	}
 
 	var verified verifiedPlugin
 	read(&verified, "plugin", "verify", "demo")
-	if verified.Checksum != sum || verified.Locked != lockAgrees {
+	if verified.Checksum != sum || verified.Locked != lockMatches {
 		t.Errorf("%+v", verified)
 	}
 
@@ -321,8 +321,8 @@ func TestPluginInstall_JSONOutput(t *testing.T) {
 
 	var checked checkedConfig
 	read(&checked, "config", "check", write(t, "bad.yaml", "\nworker-clas: x\n"))
-	if checked.Valid || len(checked.Mistakes) != 1 || checked.Mistakes[0].Line != 2 ||
-		!strings.Contains(checked.Mistakes[0].Text, "worker-clas") {
+	if checked.Valid || len(checked.Errors) != 1 || checked.Errors[0].Line != 2 ||
+		!strings.Contains(checked.Errors[0].Text, "worker-clas") {
 		t.Errorf("%+v", checked)
 	}
 
@@ -337,7 +337,7 @@ func TestPluginInstall_JSONOutput(t *testing.T) {
 func goEnviron(t *testing.T, more ...string) []string {
 	t.Helper()
 
-	out, err := programWithin(t, patience, "go", "env", "GOCACHE").Output()
+	out, err := programWithin(t, testTimeout, "go", "env", "GOCACHE").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -369,7 +369,7 @@ func TestPluginInstall_GoModule(t *testing.T) {
 
 	git := func(args ...string) string {
 		t.Helper()
-		cmd := programWithin(t, patience,
+		cmd := programWithin(t, testTimeout,
 			"git", append([]string{"-c", "user.name=test", "-c", "user.email=test@example.com", "-C", repository}, args...)...)
 		out, err := cmd.CombinedOutput()
 		if err != nil {

@@ -14,23 +14,23 @@ import (
 
 // Results of comparing a plugin's file with the lock file.
 const (
-	lockAgrees  = "yes"
-	lockNot     = "no" // not in the lock file
-	lockDiffers = "differs"
-	lockMissing = "missing" // locked but not installed
+	lockMatches  = "yes"
+	lockUnlisted = "no" // not in the lock file
+	lockDiffers  = "differs"
+	lockMissing  = "missing" // locked but not installed
 )
 
 // compareWithLock compares a plugin's file with the lock file.
 func compareWithLock(lock *lockfile.File, e catalog.Entry) string {
 	want := lock.Checksum(e.Kind, e.Name)
 	if e.Builtin || want == "" {
-		return lockNot
+		return lockUnlisted
 	}
 
 	if sum, err := process.Checksum(e.Path); err != nil || sum != want {
 		return lockDiffers
 	}
-	return lockAgrees
+	return lockMatches
 }
 
 // missingPlugins returns the locked plugins that are not in entries.

@@ -46,7 +46,7 @@ func TestPluginNew_BuildsAndConforms(t *testing.T) {
 			}
 
 			for _, args := range steps {
-				cmd := programWithin(t, buildPatience, "go", args...)
+				cmd := programWithin(t, buildTimeout, "go", args...)
 				cmd.Dir = dir
 				cmd.Env = append(os.Environ(), offlineBuild()...)
 				if out, err := cmd.CombinedOutput(); err != nil {
@@ -76,7 +76,7 @@ func checkStartsWorkers(t *testing.T, binary string) {
 	c.out.await(t, "Worker 1:", c.done)
 	c.out.await(t, "Interrupt (Ctrl-C)", c.done)
 	c.signal(t, syscall.SIGINT)
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 }
 
 // checkNewFiles checks the human-readable files of a new plugin.
@@ -95,7 +95,7 @@ func checkNewFiles(t *testing.T, dir string) {
 	if err != nil || strings.Contains(string(readme), "NAME") || strings.Contains(string(readme), "COMMANDS") {
 		t.Errorf("README.md: %v\n%s", err, readme)
 	}
-	if out, err := programWithin(t, patience, "gofmt", "-l", dir).CombinedOutput(); err != nil || len(out) > 0 {
+	if out, err := programWithin(t, testTimeout, "gofmt", "-l", dir).CombinedOutput(); err != nil || len(out) > 0 {
 		t.Errorf("gofmt: %v %s", err, out)
 	}
 }
@@ -127,8 +127,8 @@ func TestPluginNew_WithoutCheckout(t *testing.T) {
 
 func TestPluginNew_InvalidName(t *testing.T) {
 	for _, c := range []struct {
-		args []string
-		says string
+		args          []string
+		waitForOutput string
 	}{
 		{[]string{"Shout"}, "lowercase letters"},
 		{[]string{"my_class"}, "lowercase letters"},
@@ -148,7 +148,7 @@ func TestPluginNew_InvalidName(t *testing.T) {
 	} {
 		t.Run(strings.Join(c.args, " "), func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "d")
-			command(t, environ(t), append([]string{"plugin", "new", "--dir", dir}, c.args...)...).want(t, exitUsage, c.says)
+			command(t, environ(t), append([]string{"plugin", "new", "--dir", dir}, c.args...)...).want(t, exitUsage, c.waitForOutput)
 			if _, err := os.Stat(dir); err == nil {
 				t.Error("it made the directory all the same")
 			}

@@ -36,8 +36,8 @@ func platformOf(path string) (string, error) {
 	return strings.TrimPrefix(system+"/"+arch, "/"), err
 }
 
-// keptBuilds returns the paths of a plugin's builds for other platforms, by platform.
-func keptBuilds(dirs []string, kind, name string) map[string]string {
+// storedBuilds returns the paths of a plugin's builds for other platforms, by platform.
+func storedBuilds(dirs []string, kind, name string) map[string]string {
 	paths := map[string]string{}
 	for _, dir := range slices.Backward(dirs) {
 		entries, _ := os.ReadDir(dir) // most plugin directories do not exist
@@ -81,7 +81,7 @@ func (in *installation) installSource(ctx context.Context, source install.Source
 	done := []installedPlugin{p}
 	platforms := map[string]string{}
 	if p.Changed && !in.locked {
-		platforms = keptBuilds(in.dirs, p.Kind, p.Name)
+		platforms = storedBuilds(in.dirs, p.Kind, p.Name)
 	}
 	if in.platform != "" {
 		platforms[in.platform] = ""
@@ -155,7 +155,7 @@ func (in *installation) installLockedBuild(
 		return p, nil // scripts run anywhere, and cluster managers run only here
 	}
 
-	if path := keptBuilds(in.dirs, p.Kind, p.Name)[in.platform]; path != "" {
+	if path := storedBuilds(in.dirs, p.Kind, p.Name)[in.platform]; path != "" {
 		if sum, err := process.Checksum(path); err == nil && sum == b.Checksum {
 			p.Path = path
 			p.Source = b.Source
@@ -229,7 +229,7 @@ func (in *installation) installBuild(
 	p.Checksum = e.Checksum
 	p.Changed = replaced != e.Checksum
 
-	err = in.changeLock(ctx, func(lock *lockfile.File) (place func() error, err error) {
+	err = in.updateLockFile(ctx, func(lock *lockfile.File) (place func() error, err error) {
 		current := lock.Plugins[key]
 		if identified {
 			p.Version = current.Version
@@ -238,7 +238,7 @@ func (in *installation) installBuild(
 			return nil, fmt.Errorf("another command changed %s in %s; try again", key, in.settings.LockFile)
 		}
 
-		in.warnOfNewContents(current.Files[platform], e.Binary)
+		in.warnNewContents(current.Files[platform], e.Binary)
 		current.Files[platform] = e.Binary
 
 		err = os.MkdirAll(filepath.Dir(p.Path), 0o755)

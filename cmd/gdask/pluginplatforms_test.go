@@ -43,9 +43,9 @@ plugins:
 	}
 	install("1.0.0")
 	r := begin(t, env, "--config", file, "--security", "--dashboard-address=none")
-	address := r.says(t, "Scheduler at:")
-	r.says(t, "Interrupt (Ctrl-C)")
-	ctx, cancel := context.WithTimeout(t.Context(), 5*patience)
+	address := r.waitForOutput(t, "Scheduler at:")
+	r.waitForOutput(t, "Interrupt (Ctrl-C)")
+	ctx, cancel := context.WithTimeout(t.Context(), 5*testTimeout)
 	defer cancel()
 
 	c := connect(t, ctx, address)

@@ -76,7 +76,7 @@ func (a *app) removePlugin(ctx context.Context, s *settings.Settings, name strin
 		return p, err
 	}
 
-	err = a.changeLock(ctx, func(lock *lockfile.File) (func() error, error) {
+	err = a.updateLockFile(ctx, func(lock *lockfile.File) (func() error, error) {
 		if p, err = known.removable(lock, name); err != nil {
 			return nil, err
 		}
@@ -84,7 +84,7 @@ func (a *app) removePlugin(ctx context.Context, s *settings.Settings, name strin
 		delete(lock.Plugins, lockfile.Key(p.Kind, p.Name))
 
 		return func() error {
-			for _, path := range keptBuilds(known.Directories(), p.Kind, p.Name) {
+			for _, path := range storedBuilds(known.Directories(), p.Kind, p.Name) {
 				if err := os.Remove(path); err != nil {
 					return err
 				}

@@ -39,7 +39,7 @@ func (in *installation) installLocked(ctx context.Context) error {
 
 		if err == nil {
 			done = append(done, p)
-			err = in.tell(p)
+			err = in.printInstalled(p)
 		} else {
 			err = fmt.Errorf("failed to install %s: %w", key, err)
 		}
@@ -50,7 +50,7 @@ func (in *installation) installLocked(ctx context.Context) error {
 		}
 	}
 
-	return in.end(done, errs)
+	return in.finish(done, errs)
 }
 
 // installKey installs a locked plugin unless it is already installed.

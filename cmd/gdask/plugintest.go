@@ -279,7 +279,7 @@ type testReport struct {
 	noted           map[string]bool
 	cases, failures int
 	unchecked       []string // cases that could not check their rule
-	checksNothing   bool     // whether the current case is one of them
+	caseUnchecked   bool     // whether the current case is one of them
 	errors, notes   []string // messages from the current case
 }
 
@@ -305,12 +305,12 @@ func (r *testReport) Run(name string, f func(*testReport)) bool {
 	case len(r.errors) > 0:
 		verdict = "FAIL"
 		r.failures++
-	case r.checksNothing:
+	case r.caseUnchecked:
 		verdict = "-   "
 		r.unchecked = append(r.unchecked, name)
 	}
 
-	r.checksNothing = false
+	r.caseUnchecked = false
 	_, _ = fmt.Fprintf(r.app.out, "%s  %-30s %6.2f s\n", verdict, name, time.Since(start).Seconds())
 	failed := len(r.errors) > 0
 	r.printNotes("      ")
@@ -334,7 +334,7 @@ func (r *testReport) Errorf(format string, args ...any) {
 // Logf prints a note below the current case. Duplicate notes are dropped.
 func (r *testReport) Logf(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	r.checksNothing = r.checksNothing || strings.HasPrefix(text, suite.NotChecked)
+	r.caseUnchecked = r.caseUnchecked || strings.HasPrefix(text, suite.NotChecked)
 	if !r.noted[text] {
 		r.noted[text] = true
 		r.notes = append(r.notes, text)

@@ -29,9 +29,9 @@ func (r portRange) String() string {
 	return fmt.Sprintf("%d:%d", r.first, r.last)
 }
 
-// sharePorts divides the --worker-port and --nanny-port ranges among n workers and their
+// assignPorts divides the --worker-port and --nanny-port ranges among n workers and their
 // nannies.
-func sharePorts(worker, nanny string, n int) ([]portPair, error) {
+func assignPorts(worker, nanny string, n int) ([]portPair, error) {
 	workers, err := parsePorts("--worker-port", worker)
 	if err != nil {
 		return nil, err

@@ -34,7 +34,7 @@ func (a *app) programsCommand() *cobra.Command {
 			return q.Arguments(0, 0, "")(cmd, args)
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return q.Ask(cmd.Context(), args, func(ctx context.Context, admin gdask.Admin, _ []string) error {
+			return q.Run(cmd.Context(), args, func(ctx context.Context, admin gdask.Admin, _ []string) error {
 				list, err := admin.Programs(ctx)
 				if err != nil {
 					return err
@@ -81,7 +81,7 @@ func (a *app) programRemoveCommand() *cobra.Command {
 			"Clients that are allowed to send programs can upload them again.",
 		Args: q.Arguments(1, 100, "program names or IDs"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return q.Ask(cmd.Context(), args, func(ctx context.Context, admin gdask.Admin, names []string) error {
+			return q.Run(cmd.Context(), args, func(ctx context.Context, admin gdask.Admin, names []string) error {
 				for _, name := range names {
 					p, err := admin.RemoveProgram(ctx, name)
 					if err != nil {

@@ -64,13 +64,13 @@ func TestPrograms_RunOnCluster(t *testing.T) {
 	dir := t.TempDir()
 	env := environ(t, program.DirectoryEnv+"="+filepath.Join(dir, "programs"))
 	s := begin(t, env, "scheduler", "--port=0", "--dashboard-address=none")
-	address := s.says(t, "Scheduler at:")
+	address := s.waitForOutput(t, "Scheduler at:")
 	w := begin(t, env, "worker", address, "--nthreads=1")
-	w.says(t, "Worker at:")
+	w.waitForOutput(t, "Worker at:")
 	command(t, env, "programs", address).want(t, exitOK, "no programs")
 
 	runProgram := func(path string) (string, error) {
-		cmd := programWithin(t, patience, path)
+		cmd := programWithin(t, testTimeout, path)
 		cmd.Env = append(slices.Clip(env), clientEnv+"="+address)
 		out, err := cmd.CombinedOutput()
 		return string(out), err

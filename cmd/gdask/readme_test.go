@@ -72,7 +72,7 @@ func TestReadme_FirstProgram(t *testing.T) {
 		filepath.Join(checkout(t), "examples", "worker-minimal"), "mycustom")))
 
 	for _, name := range []string{"GOCACHE", "GOMODCACHE"} {
-		value, err := programWithin(t, patience, "go", "env", name).Output()
+		value, err := programWithin(t, testTimeout, "go", "env", name).Output()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -82,7 +82,7 @@ func TestReadme_FirstProgram(t *testing.T) {
 	runs := func(t *testing.T, line string) {
 		t.Helper()
 
-		cmd := programWithin(t, buildPatience, "sh", "-c", line)
+		cmd := programWithin(t, buildTimeout, "sh", "-c", line)
 		cmd.Dir = dir
 		cmd.Env = slices.Concat(env, offlineBuild())
 		var warnings strings.Builder // for example, dashboard port in use
@@ -100,17 +100,17 @@ func TestReadme_FirstProgram(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := begin(t, env, "--worker-class="+class, "--n-workers=2", "--threads-per-worker=1", "--dashboard-address=none")
 			variable := "GDASK_SCHEDULER_ADDRESS="
-			runs(t, variable+r.says(t, variable))
+			runs(t, variable+r.waitForOutput(t, variable))
 			r.close(t)
 		})
 	}
 
 	t.Run("scheduler and workers", func(t *testing.T) {
 		s := begin(t, env, "scheduler", "--port=0", "--dashboard-address=none")
-		address := s.says(t, "Scheduler at:")
+		address := s.waitForOutput(t, "Scheduler at:")
 		for range 2 {
 			w := begin(t, env, "worker", address, "--nthreads=1")
-			w.says(t, "Worker at:")
+			w.waitForOutput(t, "Worker at:")
 			defer w.close(t)
 		}
 		runs(t, "GDASK_SCHEDULER_ADDRESS="+address+" go run .")

@@ -46,13 +46,13 @@ func TestReadOnlyRoot_NeedsOnlyTMPDIR(t *testing.T) {
 	defer os.RemoveAll(temp)
 
 	c := spawnChanged(t, inContainer(temp), cluster...)
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 	if c.err.String() != "" {
 		t.Errorf("standard error has %q", c.err)
 	}
 
 	nowhere := spawnChanged(t, inContainer(""), cluster...)
-	nowhere.ends(t, exitFailed)
+	nowhere.expectExit(t, exitFailed)
 	if want := fmt.Sprintf("set XDG_RUNTIME_DIR to a short path that the current user (uid %d) can write to",
 		os.Getuid()); !strings.Contains(nowhere.err.String(), want) {
 		t.Errorf("%q lacks %q", nowhere.err, want)

@@ -58,7 +58,7 @@ func (s *session) stopScheduler(t *testing.T) {
 	t.Helper()
 
 	s.scheduler.signal(t, syscall.SIGTERM)
-	s.scheduler.ends(t, exitOK)
+	s.scheduler.expectExit(t, exitOK)
 	for _, want := range []string{"wait for a new scheduler", "gdask stop", "waiting for up to"} {
 		if !strings.Contains(s.scheduler.err.String(), want) {
 			t.Errorf("%q is missing in the log:\n%s", want, s.scheduler.err)
@@ -73,7 +73,7 @@ func (s *session) killScheduler(t *testing.T) {
 }
 
 func TestRestart_LosesNothing(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 
 	s := startSession(ctx, t, "tcp")
@@ -145,7 +145,7 @@ func TestRestart_LosesNothing(t *testing.T) {
 }
 
 func TestRestart_FireAndForgetAndLostState(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 
 	s := startSession(ctx, t, "tcp")
@@ -222,7 +222,7 @@ func (s *session) checkStored(ctx context.Context, t *testing.T, scattered *gdas
 }
 
 func TestRestart_KeepsTemporaryCertificates(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	runtimeDirectory(t)
@@ -249,27 +249,27 @@ func openGate(t *testing.T) string {
 func TestRestart_WorkersExitWithoutSuccessor(t *testing.T) {
 	t.Parallel() // it mostly waits
 
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	s := startSession(ctx, t, "tcp", "--death-timeout=10s") // also applies at startup
 	s.stopScheduler(t)
 
-	s.workers.ends(t, exitFailed)
+	s.workers.expectExit(t, exitFailed)
 	if got := s.workers.err.String(); !strings.Contains(got, "death timeout of 10s") {
 		t.Errorf("the error does not say why:\n%s", got)
 	}
 }
 
 func TestStop_SchedulerAndWorkers(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	s := startSession(ctx, t, "tcp")
 	command(t, environ(t), "stop", s.address).want(t, exitOK, "stopped "+s.address+" with 2 workers")
 
-	s.scheduler.ends(t, exitOK)
-	s.workers.ends(t, exitOK)
+	s.scheduler.expectExit(t, exitOK)
+	s.workers.expectExit(t, exitOK)
 	if files, _ := filepath.Glob(filepath.Join(s.states, "*", "*", "*")); len(files) > 0 {
 		t.Errorf("a cluster that was ended for good leaves %v", files)
 	}
@@ -282,7 +282,7 @@ func TestReport_ExitsWithCluster(t *testing.T) {
 		t.Skip("the command looks for the scheduler for 30 seconds")
 	}
 
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	s := startSession(ctx, t, "tcp")
@@ -290,7 +290,7 @@ func TestReport_ExitsWithCluster(t *testing.T) {
 	report.err.await(t, "recording", report.done)
 	command(t, environ(t), "stop", s.address).want(t, exitOK, "stopped "+s.address)
 
-	report.ends(t, exitFailed)
+	report.expectExit(t, exitFailed)
 	if got := report.err.String(); !strings.Contains(got, "cluster shut down before the report was written") {
 		t.Errorf("the error does not say why:\n%s", got)
 	}

@@ -86,7 +86,7 @@ func (a *app) use(s *settings.Settings) error {
 	s.Options.Plugins.InstallCommand = a.commandLine("plugin install")
 
 	if s.Options.Worker.Tuning.NoSharedMemory {
-		sharedmemory.SwitchOff()
+		sharedmemory.Disable()
 	}
 	if s.Unused != nil {
 		_, _ = fmt.Fprintf(a.err, "gdask: ignoring values in Dask's configuration: %s\n",
@@ -210,7 +210,7 @@ func (a *app) completePlugins(kind string, others ...string) cobra.CompletionFun
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveError
 		}
-		defer func() { _ = closeInTime(cmd.Context(), known.Close) }()
+		defer func() { _ = closeWithTimeout(cmd.Context(), known.Close) }()
 
 		names := slices.Clone(others)
 		for _, k := range known.kinds() {

@@ -9,8 +9,8 @@ import (
 
 func TestRoot_SuggestsForTypos(t *testing.T) {
 	for _, c := range []struct {
-		args []string
-		says string
+		args          []string
+		waitForOutput string
 	}{
 		{[]string{"shceduler"}, `unknown command "shceduler" for gdask; did you mean "scheduler"?`},
 		{[]string{"zebra"}, "available commands: "},
@@ -30,7 +30,7 @@ func TestRoot_SuggestsForTypos(t *testing.T) {
 		{[]string{"bench", "crashes", "--threads"}, "--threads does not apply"},
 	} {
 		t.Run(strings.Join(c.args, " "), func(t *testing.T) {
-			command(t, environ(t), c.args...).want(t, exitUsage, "Error: ", c.says, "--help' for usage.")
+			command(t, environ(t), c.args...).want(t, exitUsage, "Error: ", c.waitForOutput, "--help' for usage.")
 		})
 	}
 }

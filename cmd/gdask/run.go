@@ -142,7 +142,7 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 	signals := catchSignals()
 	startErr := cmd.Start()
 	if startErr == nil {
-		stop := signals.passTo(ctx, cmd.Process)
+		stop := signals.forwardTo(ctx, cmd.Process)
 		_ = cmd.Wait() // ProcessState has the details
 		stop()
 	}
@@ -244,7 +244,7 @@ func (r *programRun) showProgress(ctx context.Context, a gdask.Admin, cmd *exec.
 	return func() {
 		cancel()
 		wg.Wait()
-		d.End(time.Now())
+		d.Finish(time.Now())
 	}
 }
 

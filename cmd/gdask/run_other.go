@@ -14,8 +14,8 @@ func catchSignals() caughtSignals { return caughtSignals{} }
 
 func (caughtSignals) release() {}
 
-// passTo kills the program when ctx is done.
-func (caughtSignals) passTo(ctx context.Context, program *os.Process) (stop func()) {
+// forwardTo kills the program when ctx is done.
+func (caughtSignals) forwardTo(ctx context.Context, program *os.Process) (stop func()) {
 	after := context.AfterFunc(ctx, func() { _ = program.Kill() })
 	return func() { after() }
 }

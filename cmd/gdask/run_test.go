@@ -64,7 +64,7 @@ func TestRun_StartsCluster(t *testing.T) {
 	report := filepath.Join(t.TempDir(), "report.html")
 	c := spawnRun(t, []string{"--progress", "--report", report}, userProgram(t, "7")...)
 
-	c.ends(t, 7)
+	c.expectExit(t, 7)
 	if c.out.String() != "the cluster says 42\n" {
 		t.Errorf("standard output has %q", c.out)
 	}
@@ -78,7 +78,7 @@ func TestRun_StartsCluster(t *testing.T) {
 
 func TestRun_ProgramStopsCluster(t *testing.T) {
 	c := spawnRun(t, nil, userProgram(t, "shutdown")...)
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 	if c.err.String() != "" {
 		t.Errorf("standard error has %q", c.err)
 	}
@@ -90,7 +90,7 @@ func TestRun_ForwardsSignals(t *testing.T) {
 		c.out.await(t, "ready", c.done)
 		c.signal(t, s)
 		c.out.await(t, "end", c.done)
-		c.ends(t, 5)
+		c.expectExit(t, 5)
 	}
 }
 
@@ -103,11 +103,11 @@ func TestRun_SignalsWaitForProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	program := programWithin(t, patience, "sleep", "600")
+	program := programWithin(t, testTimeout, "sleep", "600")
 	if err := program.Start(); err != nil {
 		t.Fatal(err)
 	}
-	defer signals.passTo(t.Context(), program.Process)()
+	defer signals.forwardTo(t.Context(), program.Process)()
 
 	_ = program.Wait() // ProcessState has the details
 	if code := exitCode(program.ProcessState); code != 128+int(syscall.SIGUSR1) {
@@ -122,7 +122,7 @@ func TestRun_ShellExitCodes(t *testing.T) {
 		exitNotExecutable: {t.TempDir()},
 		exitUsage:         {},
 	} {
-		spawnRun(t, nil, program...).ends(t, code)
+		spawnRun(t, nil, program...).expectExit(t, code)
 	}
 }
 
@@ -135,7 +135,7 @@ func TestRun_OrphansDoNotDelayExit(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	c.ends(t, 3)
+	c.expectExit(t, 3)
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		t.Errorf("the process that was left behind: %v", err)
 	}
@@ -145,7 +145,7 @@ func TestRun_OrphansDoNotDelayExit(t *testing.T) {
 func TestRun_PassesCertificates(t *testing.T) {
 	c := spawnRun(t, []string{"--security"}, "sh", "-c", `echo "$DASK_SCHEDULER_ADDRESS `+
 		`$DASK_DISTRIBUTED__COMM__TLS__CA_FILE"; echo "$DASK_DISTRIBUTED__COMM__TLS__CLIENT__CERT $DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY"`)
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 	if out := c.out.String(); !strings.HasPrefix(out, "tls://") || strings.Count(out, "BEGIN CERTIFICATE") != 2 ||
 		!strings.Contains(out, "BEGIN PRIVATE KEY") {
 		t.Errorf("the program has\n%s", out)

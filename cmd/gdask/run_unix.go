@@ -34,9 +34,9 @@ func (c caughtSignals) release() {
 	signal.Stop(c)
 }
 
-// passTo forwards signals to the program until stop is called. Cancellation of ctx is
+// forwardTo forwards signals to the program until stop is called. Cancellation of ctx is
 // forwarded as SIGTERM.
-func (c caughtSignals) passTo(ctx context.Context, program *os.Process) (stop func()) {
+func (c caughtSignals) forwardTo(ctx context.Context, program *os.Process) (stop func()) {
 	done := make(chan struct{})
 	exited := make(chan struct{})
 	go func() {

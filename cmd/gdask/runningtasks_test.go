@@ -14,8 +14,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
-// noteRun creates one file in dir for each execution.
-func noteRun(dir string) error {
+// recordRun creates one file in dir for each execution.
+func recordRun(dir string) error {
 	f, err := os.CreateTemp(dir, "run-")
 	if err != nil {
 		return err
@@ -24,14 +24,14 @@ func noteRun(dir string) error {
 }
 
 var countedAtGate = gdask.Func[int]("cmdtest.countedAtGate", func(ctx context.Context, n int, dir, gate string) (int, error) {
-	if err := noteRun(dir); err != nil {
+	if err := recordRun(dir); err != nil {
 		return 0, err
 	}
 	return n + 1, testgate.Wait(ctx, gate)
 })
 
 var countedParent = gdask.Func[int]("cmdtest.countedParent", func(ctx context.Context, dir, gate string) (int, error) {
-	if err := noteRun(dir); err != nil {
+	if err := recordRun(dir); err != nil {
 		return 0, err
 	}
 
@@ -45,7 +45,7 @@ var countedParent = gdask.Func[int]("cmdtest.countedParent", func(ctx context.Co
 
 func TestRestart_RunningTasksRunOnce(t *testing.T) {
 	testprofile.EnablePolicies(t) // stealing must not repeat a task either
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*testTimeout)
 	defer cancel()
 
 	s := startSession(ctx, t, "tcp")

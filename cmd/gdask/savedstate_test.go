@@ -13,7 +13,7 @@ import (
 func TestSavedState_IsReportedAndManagedByCommands(t *testing.T) {
 	flags := []string{"--state-directory=" + t.TempDir(), "--n-workers=0", "--no-dashboard"}
 	r := begin(t, environ(t), flags...)
-	address := r.says(t, "Scheduler at:")
+	address := r.waitForOutput(t, "Scheduler at:")
 	client, err := gdask.NewClient(t.Context(), address, gdask.ClientOptions{NotDefault: true})
 	if err != nil {
 		t.Fatal(err)
@@ -26,7 +26,7 @@ func TestSavedState_IsReportedAndManagedByCommands(t *testing.T) {
 	r.close(t)
 
 	r = begin(t, environ(t), flags...)
-	r.says(t, "Scheduler at:")
+	r.waitForOutput(t, "Scheduler at:")
 	r.err.await(t, "ago: 1 uploaded file", r.done)
 	command(t, environ(t), "status", address, "--check").want(t, exitOK, "Warnings:", "rates.csv")
 	command(t, environ(t), "uploads", address, "--json").want(t, exitOK, `"file": "rates.csv"`, `"state": "disabled"`)
@@ -35,7 +35,7 @@ func TestSavedState_IsReportedAndManagedByCommands(t *testing.T) {
 	r.close(t)
 
 	r = begin(t, environ(t), append(flags, "--start-empty")...)
-	r.says(t, "Scheduler at:")
+	r.waitForOutput(t, "Scheduler at:")
 	command(t, environ(t), "uploads", address).want(t, exitOK, "no uploaded files")
 	r.close(t)
 
@@ -50,7 +50,7 @@ cluster: {manager: slurm, n-workers: 1}
 plugins: {cluster: {slurm: {config: {partition: closed}}}}
 `, t.TempDir()))
 	r := begin(t, environ(t), "--config", file, "--no-dashboard")
-	r.says(t, "waiting for slurm")
+	r.waitForOutput(t, "waiting for slurm")
 
 	r.close(t)
 	r.err.await(t, "1 job on slurm, because scheduler.state-directory", r.done)

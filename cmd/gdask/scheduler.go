@@ -43,12 +43,12 @@ func (a *app) schedulerCommand() *cobra.Command {
 			"without the saved state.",
 		Args: arguments(0, 0, ""),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := refuseJupyter(cmd.Flags()); err != nil {
+			if err := rejectJupyter(cmd.Flags()); err != nil {
 				return err
 			}
 
 			if noDashboard {
-				if err := switchDashboardOff(cmd.Flags()); err != nil {
+				if err := disableDashboard(cmd.Flags()); err != nil {
 					return err
 				}
 			}
@@ -76,7 +76,7 @@ func (a *app) schedulerCommand() *cobra.Command {
 				return err
 			}
 
-			ctx, stop, err := service.EndWithParent(cmd.Context())
+			ctx, stop, err := service.CancelOnParentExit(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -96,7 +96,7 @@ func (a *app) schedulerCommand() *cobra.Command {
 	settings.AddStateFlags(f, "gdask in the user's cache directory")
 	settings.AddSchedulerFlags(f, strconv.Itoa(defaultPort)+", 0 for a free port")
 	addNoDashboardFlag(f, &noDashboard, "disable the dashboard; same as --dashboard-address=none")
-	addFlagsWithoutEffect(f)
+	addIgnoredFlags(f)
 	addJupyterFlag(f)
 	f.StringSlice("preload", nil,
 		"`name` of an executable or Python module to run at scheduler startup and shutdown; may be repeated")
@@ -117,7 +117,7 @@ func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file str
 
 	log := a.logger(cfg)
 	if cfg.HasTemporaryCertificates() {
-		if err := keepCertificates(&clusterOptions, log); err != nil {
+		if err := persistCertificates(&clusterOptions, log); err != nil {
 			return err
 		}
 	}
@@ -128,13 +128,13 @@ func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file str
 	}
 
 	reader := graphReader(cfg, log)
-	defer func() { err = errors.Join(err, closeInTime(ctx, reader.Close)) }()
+	defer func() { err = errors.Join(err, closeWithTimeout(ctx, reader.Close)) }()
 
 	classes, err := a.newWorkerClasses(cfg)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, closeInTime(ctx, classes.Close)) }()
+	defer func() { err = errors.Join(err, closeWithTimeout(ctx, classes.Close)) }()
 
 	o.GraphReader = reader
 	o.Logger = log.Named("scheduler")
@@ -176,14 +176,14 @@ func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file str
 	_, _ = fmt.Fprintf(a.out, "Scheduler at: %s\n", s.Address())
 	if scheduler.NeedsToken(o.Transports, o.Security, s.Address()) || o.Transports.IsReadable(s.Address()) {
 		_, _ = fmt.Fprintf(a.out, "Run programs on this cluster %s",
-			howToConnect(o.Transports, s.Address(), o.Security, ""))
+			connectInstructions(o.Transports, s.Address(), o.Security, ""))
 	}
 
 	if link := s.DashboardLink(); link != "" {
 		_, _ = fmt.Fprintf(a.out, "Dashboard at: %s\n", link)
 	}
 
-	defer service.FreeMemoryWhenQuiet(ctx)()
+	defer service.FreeMemoryWhenIdle(ctx)()
 	defer service.LimitHeapGrowth(ctx)()
 
 	select {
@@ -198,9 +198,9 @@ func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file str
 // unless there will be none. It has no effect if a client has shut the scheduler down.
 func stopScheduler(ctx context.Context, s *scheduler.Scheduler, deathTimeout time.Duration) error {
 	if errors.Is(context.Cause(ctx), process.ErrParentEnded) {
-		return closeInTime(ctx, s.Close)
+		return closeWithTimeout(ctx, s.Close)
 	}
-	return closeInTime(ctx, func(ctx context.Context) error { return s.Suspend(ctx, deathTimeout) })
+	return closeWithTimeout(ctx, func(ctx context.Context) error { return s.Suspend(ctx, deathTimeout) })
 }
 
 // writeSchedulerFile writes the scheduler file, including the token. It creates the token

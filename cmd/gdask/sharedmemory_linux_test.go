@@ -52,22 +52,22 @@ func TestSharedMemory_DisabledForAllWorkers(t *testing.T) {
 
 			scheduler := cluster.out.await(t, "Scheduler at:", cluster.done)
 			cluster.out.await(t, "Interrupt (Ctrl-C)", cluster.done)
-			if got := readsAtAnotherWorker(t, strings.TrimSpace(scheduler)); got != c.shares {
+			if got := readOnOtherWorker(t, strings.TrimSpace(scheduler)); got != c.shares {
 				t.Errorf("a worker maps files: %v, want %v", got, c.shares)
 			}
 
 			cluster.signal(t, syscall.SIGTERM)
-			cluster.ends(t, exitOK)
+			cluster.expectExit(t, exitOK)
 		})
 	}
 }
 
-// readsAtAnotherWorker makes one worker read a large value from another and reports
+// readOnOtherWorker makes one worker read a large value from another and reports
 // whether it used shared memory.
-func readsAtAnotherWorker(t *testing.T, scheduler string) bool {
+func readOnOtherWorker(t *testing.T, scheduler string) bool {
 	t.Helper()
 
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	client := connect(t, ctx, scheduler)

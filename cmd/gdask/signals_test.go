@@ -81,13 +81,13 @@ func (c *child) signal(t *testing.T, s os.Signal) {
 	}
 }
 
-// ends waits for the command to exit and checks the exit code.
-func (c *child) ends(t *testing.T, code int) {
+// expectExit waits for the command to exit and checks the exit code.
+func (c *child) expectExit(t *testing.T, code int) {
 	t.Helper()
 
 	select {
 	case <-c.done:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatalf("it did not end:\n%s\n%s", c.out, c.err)
 	}
 	if got := c.cmd.ProcessState.ExitCode(); got != code {
@@ -107,7 +107,7 @@ func TestSignals_GracefulSchedulerShutdown(t *testing.T) {
 			}
 
 			c.signal(t, s)
-			c.ends(t, exitOK)
+			c.expectExit(t, exitOK)
 			if _, err := os.Stat(file); !os.IsNotExist(err) {
 				t.Errorf("the scheduler file is still there: %v", err)
 			}
@@ -126,7 +126,7 @@ func TestSignals_InterruptStopsWorkers(t *testing.T) {
 	compute(t, address, 2)
 	c.signal(t, syscall.SIGINT)
 
-	c.ends(t, exitOK)
+	c.expectExit(t, exitOK)
 	if got := c.err.String(); got != "gdask: shutting down; interrupt again to kill\n" {
 		t.Errorf("standard error has %q", got)
 	}
@@ -151,14 +151,14 @@ func TestSignals_SecondInterruptKills(t *testing.T) {
 	}
 	defer func() { _ = ln.Close() }()
 
-	if err := ln.(*net.TCPListener).SetDeadline(time.Now().Add(patience)); err != nil {
+	if err := ln.(*net.TCPListener).SetDeadline(time.Now().Add(testTimeout)); err != nil {
 		t.Fatal(err)
 	}
 
 	c := spawn(t, "--no-processes", "--n-workers=1", "--threads-per-worker=1", "--dashboard-address=none")
 	address := c.out.await(t, "Scheduler at:", c.done)
 	c.out.await(t, "Interrupt (Ctrl-C)", c.done)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 
 	client := connect(t, ctx, address)
@@ -180,7 +180,7 @@ func TestSignals_SecondInterruptKills(t *testing.T) {
 	}
 
 	c.signal(t, syscall.SIGINT)
-	c.ends(t, 130)
+	c.expectExit(t, 130)
 	if !strings.Contains(c.err.String(), "gdask: killed by a second interrupt") {
 		t.Errorf("standard error has %q", c.err)
 	}

@@ -29,8 +29,8 @@ func TestSSH_StartsWorkersOnHosts(t *testing.T) {
 	list := write(t, "hosts", "# more of them\n"+hosts.Names[1]+" # the last\n")
 	c := begin(t, environ(t), "ssh", "--config", file, "--hostfile", list,
 		"--host=127.0.0.1", "--dashboard-address=none", hosts.Names[0])
-	address := c.says(t, "Scheduler at:")
-	c.says(t, "Worker 1:")
+	address := c.waitForOutput(t, "Scheduler at:")
+	c.waitForOutput(t, "Worker 1:")
 	compute(t, address, 1)
 	command(t, environ(t), "workers", address).want(t, exitOK, "running")
 
@@ -62,7 +62,7 @@ func TestSSH_InvalidHosts(t *testing.T) {
 // Multi-line certificates must survive shell quoting.
 func TestEnv_ExportsConnectionSettings(t *testing.T) {
 	c := begin(t, environ(t), "--security", "--n-workers=1", "--no-processes", "--dashboard-address=none")
-	address := c.says(t, "Scheduler at:")
+	address := c.waitForOutput(t, "Scheduler at:")
 	r := command(t, environ(t), "env", address)
 	r.want(t, exitOK, "export GDASK_SCHEDULER_ADDRESS='"+address+"'")
 

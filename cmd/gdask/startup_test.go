@@ -12,7 +12,7 @@ import (
 func TestStartup_PackageInitializationIsSmall(t *testing.T) {
 	const limit = 400 << 10
 
-	cmd := programWithin(t, patience, os.Args[0], "version")
+	cmd := programWithin(t, testTimeout, os.Args[0], "version")
 	cmd.Env = environ(t, commandEnv+"=1", "GODEBUG=inittrace=1")
 	out, err := cmd.CombinedOutput()
 	if err != nil {

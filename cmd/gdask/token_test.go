@@ -23,9 +23,9 @@ func TestToken_ReadOnly(t *testing.T) {
 			r := begin(t, environ(t, security.TokenEnv+"="+token), flag,
 				"--no-processes", "--n-workers=1", "--threads-per-worker=1",
 				"--dashboard-address=127.0.0.1:0", "--log-level=error")
-			address := r.says(t, "Scheduler at:")
-			dashboard := strings.TrimSuffix(r.says(t, "Dashboard at:"), "/status")
-			r.says(t, "Interrupt (Ctrl-C)")
+			address := r.waitForOutput(t, "Scheduler at:")
+			dashboard := strings.TrimSuffix(r.waitForOutput(t, "Dashboard at:"), "/status")
+			r.waitForOutput(t, "Interrupt (Ctrl-C)")
 			owner := connect(t, t.Context(), address)
 			defer owner.Close()
 			failed := leakText.Submit(owner, token)

@@ -45,7 +45,7 @@ func (a *app) workerCommand() *cobra.Command {
 				return err
 			}
 
-			ctx, stop, err := service.EndWithParent(cmd.Context())
+			ctx, stop, err := service.CancelOnParentExit(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -89,11 +89,11 @@ func (a *app) runWorkers(
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, closeInTime(ctx, classes.Close)) }()
-	defer service.FreeMemoryWhenQuiet(ctx)()
+	defer func() { err = errors.Join(err, closeWithTimeout(ctx, classes.Close)) }()
+	defer service.FreeMemoryWhenIdle(ctx)()
 
 	if s.Options.Scheduler.Programs.Senders == options.Nobody {
-		if err := a.refuseClientCode(ctx, classes, plan.class, plan.workers); err != nil {
+		if err := a.rejectClientCode(ctx, classes, plan.class, plan.workers); err != nil {
 			return err
 		}
 	}
@@ -126,8 +126,8 @@ func (a *app) runWorkers(
 	return waitForWorkers(ctx, running)
 }
 
-// refuseClientCode applies programs.senders: nobody to workers, whose scheduler may have another configuration.
-func (a *app) refuseClientCode(
+// rejectClientCode applies programs.senders: nobody to workers, whose scheduler may have another configuration.
+func (a *app) rejectClientCode(
 	ctx context.Context, classes *plugins.WorkerClasses, class string, workers []worker.StartOptions,
 ) error {
 	for i := range workers {

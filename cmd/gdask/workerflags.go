@@ -116,7 +116,7 @@ func (o *workerCommandFlags) findScheduler(
 
 	s.Options.Worker.Security = s.Options.Security.ForWorkers().WithDefaults(f.Security.ForWorkers())
 	if !s.Options.Worker.Security.HasCertificates() {
-		return f, s.RefuseTemporaryCertificates("gdask worker")
+		return f, s.RejectTemporaryCertificates("gdask worker")
 	}
 
 	return f, nil

@@ -41,7 +41,7 @@ func (o *workerCommandFlags) plan(s *settings.Settings, address string, l hclog.
 		return nil, err
 	}
 
-	ports, err := sharePorts(o.ports.worker, o.ports.nanny, n)
+	ports, err := assignPorts(o.ports.worker, o.ports.nanny, n)
 	if err != nil {
 		return nil, err
 	}
@@ -128,9 +128,9 @@ func (o *workerCommandFlags) startOptions(
 		return worker.StartOptions{}, err
 	}
 	if lowered {
-		machine.WarnOfLowered(l, s.Options.MemoryLimit, memory)
+		machine.WarnIfLowered(l, s.Options.MemoryLimit, memory)
 	}
-	m.WarnOfTotal(l, int64(n)*memory)
+	m.WarnIfOvercommitted(l, int64(n)*memory)
 
 	options := s.Options.Worker
 	timeout, err := o.deathTimeout()

@@ -34,7 +34,7 @@ func TestWorkerPlan_SharedPortRanges(t *testing.T) {
 		"backwards":        {"", "9:8", 1, nil, "--nanny-port"},
 		"beyond the last":  {"65535:65536", "", 1, nil, "65535"},
 	} {
-		got, err := sharePorts(c.worker, c.nanny, c.n)
+		got, err := assignPorts(c.worker, c.nanny, c.n)
 		if c.err != "" {
 			if err == nil || !strings.Contains(err.Error(), c.err) {
 				t.Errorf("%s: %v", name, err)

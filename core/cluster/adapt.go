@@ -41,7 +41,7 @@ func (c *LocalCluster) adapt(name string, o *scaling.Adaptive) error {
 		return fmt.Errorf("cluster %s: %w", c.options.Name, err)
 	}
 
-	c.lookAtLoad()
+	c.triggerLoadCheck()
 	return nil
 }
 
@@ -77,8 +77,8 @@ func (p *workerPool) adaptive() *scaling.Adaptive {
 	return p.controller.Options()
 }
 
-// scaleByHand changes the number of workers and disables adaptive scaling.
-func (p *workerPool) scaleByHand(e pool.Scale) {
+// scaleManually changes the number of workers and disables adaptive scaling.
+func (p *workerPool) scaleManually(e pool.Scale) {
 	p.scaling.Lock()
 	defer p.scaling.Unlock()
 	p.controller.Stop()
@@ -86,17 +86,17 @@ func (p *workerPool) scaleByHand(e pool.Scale) {
 	p.apply(e)
 }
 
-// lookAtLoad triggers an immediate load check.
-func (c *LocalCluster) lookAtLoad() {
+// triggerLoadCheck triggers an immediate load check.
+func (c *LocalCluster) triggerLoadCheck() {
 	select {
 	case c.poolsChanged <- struct{}{}:
 	default: // a check is already pending
 	}
 }
 
-// followLoad scales the adaptive pools. Whenever pools or workers change, it also reports
+// runAutoscaler scales the adaptive pools. Whenever pools or workers change, it also reports
 // to the scheduler which workers may still start.
-func (c *LocalCluster) followLoad() {
+func (c *LocalCluster) runAutoscaler() {
 	for {
 		next := c.scaleByLoad()
 		timer := time.NewTimer(time.Until(next))
@@ -150,12 +150,12 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 // describe returns the pool's current and potential workers for the scheduler.
 func (p *workerPool) describe() state.WorkerPool {
 	snapshot := p.snapshot()
-	description := p.settings.described(p.settings.worker.Scheduler)
+	description := p.settings.initialDescription(p.settings.worker.Scheduler)
 	description.Maximum = snapshot.Target
 
 	adopted := map[string]bool{}
-	if p.settings.adopts() {
-		for _, j := range p.settings.earlier.jobs {
+	if p.settings.hasAdoptedJobs() {
+		for _, j := range p.settings.previous.jobs {
 			adopted[j.ID] = true
 		}
 	}
@@ -231,10 +231,10 @@ func (p *workerPool) decide(load *state.PoolLoad) (next time.Time) {
 	}
 
 	p.apply(pool.Scale{
-		Target:    scaling.Target{Workers: step.Target},
-		EndFirst:  step.Close,
-		Reason:    step.Reason,
-		Automatic: true,
+		Target:      scaling.Target{Workers: step.Target},
+		RemoveFirst: step.Close,
+		Reason:      step.Reason,
+		Automatic:   true,
 	})
 
 	if step.Target != current.Target {

@@ -60,7 +60,7 @@ func TestAdapt_FollowsLoad(t *testing.T) {
 
 	for _, manager := range []string{localManagerName, subprocessManagerName} {
 		t.Run(manager, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+			ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 			defer cancel()
 
 			c, err := Local(ctx, withProfile(LocalOptions{
@@ -83,12 +83,12 @@ func TestAdapt_FollowsLoad(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer func() { _ = client.Close() }()
-			testFollowingLoad(ctx, t, c, client)
+			testAutoscaling(ctx, t, c, client)
 		})
 	}
 }
 
-func testFollowingLoad(ctx context.Context, t *testing.T, c *LocalCluster, client *gdask.Client) {
+func testAutoscaling(ctx context.Context, t *testing.T, c *LocalCluster, client *gdask.Client) {
 	gate := testgate.New(t)
 	var results []*gdask.Future[string]
 	for i := range 30 {
@@ -196,7 +196,7 @@ func TestAdapt_WithScale(t *testing.T) {
 // Tasks that require a resource scale up only the pool that provides it, and wait for it
 // even if other workers are available.
 func TestAdapt_PerPool(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 	defer cancel()
 
 	byLoad := &scaling.Adaptive{Maximum: 2, Interval: 50 * time.Millisecond}
@@ -247,7 +247,7 @@ func TestAdapt_WorkersReportTimeLimit(t *testing.T) {
 
 	for _, manager := range []string{localManagerName, subprocessManagerName} {
 		t.Run(manager, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+			ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 			defer cancel()
 
 			options := LocalOptions{Pools: []PoolOptions{{Name: "p", Manager: manager, Workers: 1, Threads: 1, TimeLimit: time.Hour}}}

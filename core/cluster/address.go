@@ -13,8 +13,8 @@ import (
 )
 
 // setAddress sets the scheduler's listen address, unless Scheduler.Listen is already set.
-// inThisProcess is true if all workers run in this process.
-func (o *LocalOptions) setAddress(inThisProcess bool) error {
+// isInProcess is true if all workers run in this process.
+func (o *LocalOptions) setAddress(isInProcess bool) error {
 	if err := o.readAddresses(); err != nil {
 		return err
 	}
@@ -37,7 +37,7 @@ func (o *LocalOptions) setAddress(inThisProcess bool) error {
 		DefaultPort: o.SchedulerPort,
 		Encryption:  o.Security.RequireEncryption || o.Security.HasCertificates(),
 	}
-	if inThisProcess && !hasListenOptions && !args.Encryption {
+	if isInProcess && !hasListenOptions && !args.Encryption {
 		args.Protocol = "inproc"
 	}
 
@@ -113,9 +113,9 @@ func (o *LocalOptions) checkContact(pools []PoolOptions) error {
 	return nil
 }
 
-// checkReach returns an error if worker processes would be unable to connect to the scheduler.
-func (o *LocalOptions) checkReach(inThisProcess bool) error {
-	if inThisProcess || !strings.HasPrefix(o.Scheduler.Listen[0], "inproc:") {
+// checkReachable returns an error if worker processes would be unable to connect to the scheduler.
+func (o *LocalOptions) checkReachable(isInProcess bool) error {
+	if isInProcess || !strings.HasPrefix(o.Scheduler.Listen[0], "inproc:") {
 		return nil
 	}
 	return field.Errorf("cluster: %s uses inproc, which worker processes cannot connect to; "+

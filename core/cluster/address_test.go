@@ -16,7 +16,7 @@ import (
 func TestAddress_FromOptions(t *testing.T) {
 	encrypted := security.Options{RequireEncryption: true}
 	for _, c := range []struct {
-		why     string
+		reason  string
 		options LocalOptions
 		want    string
 	}{
@@ -41,7 +41,7 @@ func TestAddress_FromOptions(t *testing.T) {
 		c.options.Logger = hclog.NewNullLogger()
 		if o, _, err := c.options.withDefaults(machine.Capacity{Cores: 2, Memory: 4 << 30}); err != nil ||
 			o.Scheduler.Listen[0] != c.want {
-			t.Errorf("%s: %q, %v; want %s", c.why, o.Scheduler.Listen, err, c.want)
+			t.Errorf("%s: %q, %v; want %s", c.reason, o.Scheduler.Listen, err, c.want)
 		}
 	}
 

@@ -46,11 +46,11 @@ func (a *attacker) send(b []byte) ([]byte, error) {
 	}
 	_, _ = c.Write(b) // the server may close the connection early
 
-	answer, err := io.ReadAll(c)
+	response, err := io.ReadAll(c)
 	if n, ok := errors.AsType[net.Error](err); ok && n.Timeout() {
-		return answer, errors.New("the server leaves the connection open")
+		return response, errors.New("the server leaves the connection open")
 	}
-	return answer, nil
+	return response, nil
 }
 
 // frames encodes parts as a message.
@@ -85,9 +85,9 @@ func greeting() []byte { return message(map[string]any{"compression": nil, "pick
 // bytesAttack sends raw bytes and expects nothing back except the server's handshake.
 func bytesAttack(b ...[]byte) func(*attacker) error {
 	return func(a *attacker) error {
-		answer, err := a.send(bytes.Join(b, nil))
-		if err == nil && len(answer) > 380 { // the handshake and a verdict
-			err = fmt.Errorf("the server answers %q", answer)
+		response, err := a.send(bytes.Join(b, nil))
+		if err == nil && len(response) > 380 { // the handshake and a verdict
+			err = fmt.Errorf("the server answers %q", response)
 		}
 		return err
 	}
@@ -102,9 +102,9 @@ func request(op string, fields ...any) func(*attacker) error {
 			m[fields[i].(string)] = fields[i+1]
 		}
 
-		answer, err := a.send(append(greeting(), message(m)...))
-		if err == nil && op != "register_nanny" && !bytes.Contains(answer, []byte(a.refusal)) {
-			err = fmt.Errorf("the server answers %q", answer)
+		response, err := a.send(append(greeting(), message(m)...))
+		if err == nil && op != "register_nanny" && !bytes.Contains(response, []byte(a.refusal)) {
+			err = fmt.Errorf("the server answers %q", response)
 		}
 		return err
 	}
@@ -132,10 +132,10 @@ func replay(register wire.Msg) func(*attacker) error {
 			return fmt.Errorf("with the token: %w", err)
 		}
 
-		answer, err := a.send(r.sent.Bytes())
-		if err == nil && (!bytes.Contains(answer, []byte("a different token")) ||
-			bytes.Contains(answer, []byte("stream-start")) || bytes.Contains(answer, []byte("heartbeat-interval"))) {
-			err = fmt.Errorf("the server answers %q", answer)
+		response, err := a.send(r.sent.Bytes())
+		if err == nil && (!bytes.Contains(response, []byte("a different token")) ||
+			bytes.Contains(response, []byte("stream-start")) || bytes.Contains(response, []byte("heartbeat-interval"))) {
+			err = fmt.Errorf("the server answers %q", response)
 		}
 		return err
 	}

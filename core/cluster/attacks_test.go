@@ -25,25 +25,25 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// farTCP is TCP with every peer appearing to be remote, so the kernel cannot authenticate
+// remoteTCP is TCP with every peer appearing to be remote, so the kernel cannot authenticate
 // any of them.
-type farTCP struct{ comm.Transport }
+type remoteTCP struct{ comm.Transport }
 
-func (t farTCP) Listen(ctx context.Context, address string) (net.Listener, error) {
+func (t remoteTCP) Listen(ctx context.Context, address string) (net.Listener, error) {
 	l, err := t.Transport.Listen(ctx, address)
-	return farListener{l}, err
+	return remoteListener{l}, err
 }
 
-type farListener struct{ net.Listener }
+type remoteListener struct{ net.Listener }
 
-func (l farListener) Accept() (net.Conn, error) {
+func (l remoteListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
-	return farConn{c}, err
+	return remoteConn{c}, err
 }
 
-type farConn struct{ net.Conn }
+type remoteConn struct{ net.Conn }
 
-func (farConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
+func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
 
 var (
 	increment = gdask.Func[int]("increment", func(x int) int { return x + 1 })
@@ -78,7 +78,7 @@ func heapBytes() uint64 {
 // its token.
 func attackedCluster(t *testing.T, token security.Options) (*LocalCluster, *gdask.Client) {
 	t.Helper()
-	far, err := comm.NewSet(farTCP{comm.TCP()})
+	far, err := comm.NewSet(remoteTCP{comm.TCP()})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -123,8 +123,8 @@ func clusterWithClient(t *testing.T, protocol string, transports *comm.Set, s se
 	return c, client
 }
 
-// strangers describes unauthenticated peers and how they connect.
-type strangers struct {
+// untrustedPeers describes unauthenticated peers and how they connect.
+type untrustedPeers struct {
 	dial    func(address string) (net.Conn, error)
 	refusal string // expected in responses to their requests
 	attacks map[string]func(*attacker) error
@@ -150,7 +150,7 @@ const noToken = "only accepts local processes of the same user"
 func TestAttacks_TCP(t *testing.T) {
 	token := security.Options{Token: strings.Repeat("t", 20)}
 	c, client := attackedCluster(t, token)
-	survive(t, c, client, token, strangers{dialTCP, noToken, attacks()})
+	survive(t, c, client, token, untrustedPeers{dialTCP, noToken, attacks()})
 }
 
 func TestAttacks_WebSocket(t *testing.T) {
@@ -159,7 +159,7 @@ func TestAttacks_WebSocket(t *testing.T) {
 	}
 	token := security.Options{Token: strings.Repeat("t", 20)}
 	c, client := clusterWithClient(t, "ws", nil, token)
-	survive(t, c, client, token, strangers{dialProxy, noToken, attacks()}, strangers{dialTCP, "", floods(heldFlood)})
+	survive(t, c, client, token, untrustedPeers{dialProxy, noToken, attacks()}, untrustedPeers{dialTCP, "", floods(heldFlood)})
 }
 
 func TestAttacks_TLS(t *testing.T) {
@@ -177,17 +177,17 @@ func TestAttacks_TLS(t *testing.T) {
 		"function":      request("run", "function", []byte("x")),
 		"many requests": many(500, greeting()),
 	}
-	survive(t, c, client, certificates, strangers{dialTLS, "", requests}, strangers{dialTCP, "", floods(rejectedFlood)})
+	survive(t, c, client, certificates, untrustedPeers{dialTLS, "", requests}, untrustedPeers{dialTCP, "", floods(rejectedFlood)})
 }
 
 // survive runs the attacks against the scheduler and a worker. Both must keep serving the
 // client throughout, and must not leak memory or file descriptors.
-func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security.Options, all ...strangers) {
+func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security.Options, all ...untrustedPeers) {
 	t.Helper()
 
 	works := func(x int) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+		ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 		defer cancel()
 		if y, err := incrementElsewhere.Submit(client, x).Result(ctx); err != nil || y != x+1 {
 			t.Fatalf("the client gets %d, %v", y, err)
@@ -200,7 +200,7 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 	memory := heapBytes()
 	servers := map[string]string{"scheduler": c.SchedulerAddress(), "worker": c.Workers()[0].Address}
 	n := 0
-	attackBy := func(s strangers, name string, attack func(*attacker) error) {
+	attackBy := func(s untrustedPeers, name string, attack func(*attacker) error) {
 		for server, address := range servers {
 			if strings.HasPrefix(name, "replayed") && (server == "worker" || s.refusal == "") {
 				continue // no registration to replay
@@ -231,7 +231,7 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 	}
 
 	const pooled = 40 // the client's tasks keep a few connections open; the attacks opened thousands
-	deadline := time.After(testprofile.Patience())
+	deadline := time.After(testprofile.WaitTimeout())
 	for again := time.Tick(10 * time.Millisecond); runtime.NumGoroutine() > goroutines+pooled || openFiles() > files+pooled; {
 		select {
 		case <-again:
@@ -250,7 +250,7 @@ func survive(t *testing.T, c *LocalCluster, client *gdask.Client, token security
 // Retrying would not help, and would hide the cause for minutes.
 func TestToken_MismatchStopsWorkersAndNannies(t *testing.T) {
 	c, _ := attackedCluster(t, security.Options{Token: strings.Repeat("t", 20)})
-	far, err := comm.NewSet(farTCP{comm.TCP()})
+	far, err := comm.NewSet(remoteTCP{comm.TCP()})
 	if err != nil {
 		t.Fatal(err)
 	}

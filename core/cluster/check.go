@@ -34,7 +34,7 @@ func Check(ctx context.Context, o LocalOptions) error {
 	managers := c.managers.(*plugins.ClusterManagers)
 
 	var errs []error
-	check := func(option field.Name, err error) { errs = append(errs, mistakesOf(option, err)...) }
+	check := func(option field.Name, err error) { errs = append(errs, classConfigErrors(option, err)...) }
 	errs = append(errs, c.checkAddresses()...)
 	errs = append(errs, c.checkMachine(ctx)...)
 	errs = append(errs, c.checkPreloads(ctx)...)
@@ -91,17 +91,17 @@ func (c *LocalCluster) checkClass(ctx context.Context, s *poolSettings) error {
 	err := c.classesOf(s).(*plugins.WorkerClasses).Validate(ctx, s.WorkerClass)
 	if err == nil && s.onThisMachine() && s.hasDefaultClass() && slices.Contains(s.Runtimes, pythonRuntime) {
 		option = s.runtimesOption(c.options.Worker.Runtimes)
-		_, err = c.options.askPython(ctx, "")
+		_, err = c.options.runPythonScript(ctx, "")
 	}
 
 	err = s.attribute(err, c.options.Plugins)
-	return errors.Join(mistakesOf(option, err)...)
+	return errors.Join(classConfigErrors(option, err)...)
 }
 
-// mistakesOf splits a plugin's validation error and attributes each part to the option
+// classConfigErrors splits a plugin's validation error and attributes each part to the option
 // that selected or configured the plugin. Errors that already name a field are not
 // prefixed.
-func mistakesOf(option field.Name, err error) []error {
+func classConfigErrors(option field.Name, err error) []error {
 	errs := []error{err}
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		errs = joined.Unwrap()

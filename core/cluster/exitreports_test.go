@@ -16,8 +16,8 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// answered waits for a byte from an address, ignoring cancellation.
-var answered = gdask.Func[int]("clustertest.answered", func(address string) (int, error) {
+// responded waits for a byte from an address, ignoring cancellation.
+var responded = gdask.Func[int]("clustertest.answered", func(address string) (int, error) {
 	c, err := net.Dial("tcp", address)
 	if err != nil {
 		return 0, err
@@ -35,7 +35,7 @@ func TestExitReport_StoppedWorkerBlamesNoTask(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 	defer cancel()
 	defer func() { _ = host.Close(ctx) }()
 
@@ -60,7 +60,7 @@ func TestExitReport_StoppedWorkerBlamesNoTask(t *testing.T) {
 	defer func() { _ = ln.Close() }()
 
 	_ = ln.SetDeadline(time.Now().Add(time.Minute)) // a failed task is not rerun
-	f := answered.With(gdask.Options{Workers: []string{"0"}, AllowOtherWorkers: true}).Submit(c, ln.Addr().String())
+	f := responded.With(gdask.Options{Workers: []string{"0"}, AllowOtherWorkers: true}).Submit(c, ln.Addr().String())
 	first, err := ln.Accept()
 	if err != nil {
 		t.Fatal(err)

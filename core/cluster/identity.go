@@ -38,10 +38,10 @@ func (o *LocalOptions) hasJournal() bool {
 	return o.Scheduler.StateDirectory != "" && !o.Scheduler.DisableJournal
 }
 
-// keepIdentity replaces a random name and an automatic port with those of the previous
+// restoreIdentity replaces a random name and an automatic port with those of the previous
 // cluster in the state directory. o has its defaults, and givenName is the user's name for
 // the cluster, if any.
-func (o *LocalOptions) keepIdentity(givenName string) error {
+func (o *LocalOptions) restoreIdentity(givenName string) error {
 	listen := o.Scheduler.Listen[0]
 	prefix, anyPort := strings.CutSuffix(listen, ":0")
 	if !o.hasJournal() || (givenName != "" && !anyPort) {

@@ -22,7 +22,7 @@ func TestKeepIdentity_ReadsVersion1(t *testing.T) {
 	}
 
 	o := LocalOptions{Name: "new", Scheduler: scheduler.Options{StateDirectory: state, Listen: []string{"tls://127.0.0.1:0"}}}
-	if err := o.keepIdentity(""); err != nil {
+	if err := o.restoreIdentity(""); err != nil {
 		t.Fatal(err)
 	}
 

@@ -149,7 +149,7 @@ func startJobs(
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), testprofile.Patience())
+		ctx, cancel := context.WithTimeout(context.Background(), testprofile.WaitTimeout())
 		defer cancel()
 
 		if err := managers.Close(ctx); err != nil {
@@ -183,15 +183,15 @@ func startJobs(
 func await(t *testing.T, m clustermanager.Manager, what string, done func(jobs []clustermanager.JobStatus) bool) {
 	t.Helper()
 
-	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 	defer cancel()
 
-	news := make(chan struct{}, 1)
+	updates := make(chan struct{}, 1)
 	watched := make(chan error, 1)
 	go func() {
 		watched <- m.(clustermanager.Watcher).Watch(ctx, func() {
 			select {
-			case news <- struct{}{}:
+			case updates <- struct{}{}:
 			default:
 			}
 		})
@@ -211,7 +211,7 @@ func await(t *testing.T, m clustermanager.Manager, what string, done func(jobs [
 		}
 
 		select {
-		case <-news:
+		case <-updates:
 		case <-ctx.Done():
 			t.Fatalf("%s: the jobs are %+v", what, jobs)
 		}
@@ -237,7 +237,7 @@ func TestJob_StartsWorkers(t *testing.T) {
 
 func testJobs(t *testing.T, settings plugins.Settings, class string) {
 	s, m, printed := startJobs(t, settings, jobOptions{Class: class}, newJob("1", "one"), newJob("2", "two"))
-	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 	defer cancel()
 
 	c, err := gdask.NewClient(ctx, s.Address())
@@ -281,7 +281,7 @@ func testJobs(t *testing.T, settings plugins.Settings, class string) {
 func awaitWorker(t *testing.T, address string) error {
 	t.Helper()
 
-	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 	defer cancel()
 
 	c, err := gdask.NewClient(ctx, address)
@@ -371,7 +371,7 @@ var exit = gdask.Func[int]("clustertest.exit", func(code int) int {
 // The worker process is a child of the job, so the job knows its exit status.
 func TestJob_ReportsWorkerExit(t *testing.T) {
 	s, _, _ := startJobs(t, plugins.Settings{}, jobOptions{Class: worker.Subprocess}, newJob("1", "one"))
-	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 	defer cancel()
 
 	c, err := gdask.NewClient(ctx, s.Address())

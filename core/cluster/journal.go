@@ -25,9 +25,9 @@ type poolJournal struct {
 	resumed bool              // an earlier process left the journal
 	contact string            // the address that jobs on other machines connect to
 
-	// earlier holds the pools of the earlier process that no pool has taken over. It is
+	// previous holds the pools of the earlier process that no pool has taken over. It is
 	// used only during startup.
-	earlier []savedPool
+	previous []savedPool
 
 	// stopped is set when shutdown begins, since the next process must find the pools as
 	// they were before.
@@ -57,7 +57,7 @@ func (c clientPools) Recover(j *journal.Journal, r journal.Recovered, apply func
 	}
 
 	for _, e := range record.Pools.All(r.State) {
-		c.journal.earlier = append(c.journal.earlier, savedPool{Pool: e.Value, id: e.Key, jobs: jobs[e.Key]})
+		c.journal.previous = append(c.journal.previous, savedPool{Pool: e.Value, id: e.Key, jobs: jobs[e.Key]})
 	}
 }
 
@@ -151,16 +151,16 @@ func (j *poolJournal) takeOver(s *poolSettings) {
 		return
 	}
 
-	for i, old := range slices.Backward(j.earlier) {
+	for i, old := range slices.Backward(j.previous) {
 		if old.Name != s.Name || old.Manager != s.Manager {
 			continue
 		}
 
 		// Jobs cannot find a scheduler whose address has changed, so only the size carries over.
-		s.earlier = &old
+		s.previous = &old
 		if s.onThisMachine() || old.Scheduler == s.worker.Scheduler {
 			s.id = old.id
-			j.earlier = slices.Delete(j.earlier, i, i+1)
+			j.previous = slices.Delete(j.previous, i, i+1)
 		}
 		return
 	}
@@ -169,7 +169,7 @@ func (j *poolJournal) takeOver(s *poolSettings) {
 // initialSize returns the size that the pool had before the restart, unless the
 // configuration has changed since or no longer allows it.
 func (s *poolSettings) initialSize() (workers int, adapt *scaling.Adaptive) {
-	old := s.earlier
+	old := s.previous
 	configured := sizeOf(s.Workers, s.Adapt)
 	switch {
 	case old == nil:
@@ -210,43 +210,43 @@ func (p *workerPool) firstEvent(workers int) pool.Event {
 		e.Exited = p.settings.onThisMachine()
 	}
 
-	for _, old := range p.journal.earlier {
+	for _, old := range p.journal.previous {
 		if !StartsHere(old.Manager) && old.Scheduler == p.journal.contact {
-			e.Taken = append(e.Taken, old.workerNames()...)
+			e.ReservedNames = append(e.ReservedNames, old.workerNames()...)
 		}
 	}
 	return e
 }
 
-// adopts reports whether the pool has taken over jobs that can outlive their cluster.
-func (s *poolSettings) adopts() bool {
-	return s.earlier != nil && s.earlier.id == s.id && !s.onThisMachine()
+// hasAdoptedJobs reports whether the pool has taken over jobs that can outlive their cluster.
+func (s *poolSettings) hasAdoptedJobs() bool {
+	return s.previous != nil && s.previous.id == s.id && !s.onThisMachine()
 }
 
-// giveUpOnLostWorkers tells the scheduler not to wait for the workers that exited with
+// abandonLostWorkers tells the scheduler not to wait for the workers that exited with
 // the earlier process, or that look for it at another address.
-func (j *poolJournal) giveUpOnLostWorkers() {
+func (j *poolJournal) abandonLostWorkers() {
 	if j == nil {
 		return
 	}
 
-	for _, old := range j.earlier {
+	for _, old := range j.previous {
 		if StartsHere(old.Manager) || old.Scheduler != j.contact {
 			j.apply(state.WorkersGone{Names: old.workerNames()})
 		}
 	}
 }
 
-// removeEarlierPools cancels the jobs of the pools that no pool has taken over. A pool
+// removePreviousPools cancels the jobs of the pools that no pool has taken over. A pool
 // stays in the journal until that has succeeded.
-func (c *LocalCluster) removeEarlierPools() {
+func (c *LocalCluster) removePreviousPools() {
 	if c.journal == nil {
 		return
 	}
 
-	for _, old := range c.journal.earlier {
+	for _, old := range c.journal.previous {
 		c.wg.Go(func() {
-			err := c.cancelEarlierJobs(&old)
+			err := c.cancelPreviousJobs(&old)
 			if err == nil {
 				c.journal.write(&old, nil)
 				return
@@ -260,7 +260,7 @@ func (c *LocalCluster) removeEarlierPools() {
 	}
 }
 
-func (c *LocalCluster) cancelEarlierJobs(old *savedPool) error {
+func (c *LocalCluster) cancelPreviousJobs(old *savedPool) error {
 	if StartsHere(old.Manager) {
 		return nil
 	}

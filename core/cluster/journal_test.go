@@ -173,7 +173,7 @@ func TestJournal_ChangedConfigTakesPrecedence(t *testing.T) {
 		"no longer adapts":  {sizeOf(2, small), sizeOf(4, small), poolSettings{PoolOptions: PoolOptions{Workers: 2}}, sizeOf(2, nil)},
 		"a smaller machine": {sizeOf(2, nil), sizeOf(5, nil), poolSettings{PoolOptions: PoolOptions{Workers: 2}, maximum: 4}, sizeOf(2, nil)},
 	} {
-		c.now.earlier = &savedPool{Pool: record.Pool{Configured: c.before, Size: c.saved}}
+		c.now.previous = &savedPool{Pool: record.Pool{Configured: c.before, Size: c.saved}}
 		if got := sizeOf(c.now.initialSize()); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}

@@ -68,7 +68,7 @@ type signal struct {
 
 func (s *signal) give() { s.once.Do(func() { close(s.c) }) }
 
-var hasInput, mayEnd = signal{c: make(chan struct{})}, signal{c: make(chan struct{})}
+var hasInput, mayFinish = signal{c: make(chan struct{})}, signal{c: make(chan struct{})}
 
 var (
 	largeResult = gdask.Func[largeValue]("clustertest.largeresult", newLargeValue)
@@ -77,7 +77,7 @@ var (
 	// These run concurrently on one worker.
 	checksumLater = gdask.Func[int]("clustertest.checksumlater", func(v largeValue) int {
 		hasInput.give()
-		<-mayEnd.c
+		<-mayFinish.c
 		return v.checksum()
 	})
 	resultMeanwhile = gdask.Func[largeValue]("clustertest.resultmeanwhile", func(kind string, n, size int) largeValue {
@@ -85,7 +85,7 @@ var (
 		return newLargeValue(kind, n, size)
 	})
 	endChecksum = gdask.Func[bool]("clustertest.endchecksum", func(bool) bool {
-		mayEnd.give()
+		mayFinish.give()
 		return true
 	})
 )
@@ -109,7 +109,7 @@ func TestLargeValues_ReadKillsNoWorker(t *testing.T) {
 func testReadingLargeValues(t *testing.T, protocol, kind string) {
 	const limit = 256 << 20
 	const size = limit * 55 / 100 &^ 7
-	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 	defer cancel()
 
 	c, err := Local(ctx, withProfile(LocalOptions{

@@ -58,11 +58,11 @@ type LocalCluster struct {
 	// newClasses creates the worker classes of a pool that overrides its class's settings.
 	newClasses func(p *PoolOptions) (workerClasses, error)
 
-	ctx      context.Context // cancelled when the cluster closes
-	cancel   context.CancelFunc
-	wg       sync.WaitGroup // startup and the goroutine that watches workers
-	withdraw func() error   // undoes publish; nil until then
-	endTurn  func()         // see awaitTurn
+	ctx              context.Context // cancelled when the cluster closes
+	cancel           context.CancelFunc
+	wg               sync.WaitGroup // startup and the goroutine that watches workers
+	withdraw         func() error   // undoes publish; nil until then
+	releaseStartLock func()         // see acquireStartLock
 
 	// releaseOutput undoes process.HangUpWithoutReader. It is nil if that was never called.
 	releaseOutput func()
@@ -73,7 +73,7 @@ type LocalCluster struct {
 	mu       sync.Mutex
 	status   string
 	pools    []*workerPool // empty until the scheduler has started
-	ended    chan struct{} // closed when Close finishes
+	done     chan struct{} // closed when Close finishes
 	closeErr error         // valid once ended is closed
 }
 
@@ -123,15 +123,15 @@ type clusterManagers interface {
 // [LocalCluster.Suspend], Local continues from it, with the same name, port, tasks and
 // pool sizes, and adopts the jobs that are still queued or running.
 func Local(ctx context.Context, o LocalOptions) (*LocalCluster, error) {
-	endTurn := o.awaitTurn(ctx)
-	defer endTurn()
+	releaseStartLock := o.acquireStartLock(ctx)
+	defer releaseStartLock()
 
 	c, err := prepare(o, true) //nolint:contextcheck // requests carry their own contexts
 	if err != nil {
 		return nil, err
 	}
 
-	c.endTurn = endTurn
+	c.releaseStartLock = releaseStartLock
 	if mainCalled.Load() { // Main cancels the program's context on hangup
 		c.releaseOutput = process.HangUpWithoutReader()
 	}
@@ -155,7 +155,7 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 		return nil, err
 	}
 
-	needsProcesses := slices.ContainsFunc(pools, func(p poolSettings) bool { return !p.inThisProcess() })
+	needsProcesses := slices.ContainsFunc(pools, func(p poolSettings) bool { return !p.isInProcess() })
 	if needsProcesses && !mainCalled.Load() {
 		return nil, errors.New("cluster: worker processes re-execute this program, so main must call cluster.Main first; " +
 			"add the call (in tests, call cluster.RunTests from TestMain), " +
@@ -166,7 +166,7 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 		if err := o.chooseStateDirectory(givenName); err != nil {
 			return nil, err
 		}
-		if err := o.keepIdentity(givenName); err != nil {
+		if err := o.restoreIdentity(givenName); err != nil {
 			return nil, err
 		}
 	}
@@ -228,15 +228,15 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 // newCluster assembles a cluster from its components without starting it.
 func newCluster(o LocalOptions, pools []poolSettings, s schedulerServer, classes workerClasses) *LocalCluster {
 	c := &LocalCluster{
-		options:      o,
-		settings:     pools,
-		scheduler:    s,
-		classes:      classes,
-		endTurn:      func() {},
-		status:       created,
-		ended:        make(chan struct{}),
-		poolsChanged: make(chan struct{}, 1),
-		log:          logs.New(o.Logger, "gdask.cluster", logs.DefaultLength, nil),
+		options:          o,
+		settings:         pools,
+		scheduler:        s,
+		classes:          classes,
+		releaseStartLock: func() {},
+		status:           created,
+		done:             make(chan struct{}),
+		poolsChanged:     make(chan struct{}, 1),
+		log:              logs.New(o.Logger, "gdask.cluster", logs.DefaultLength, nil),
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
@@ -263,7 +263,7 @@ func (c *LocalCluster) watchWorkers() {
 		for _, p := range c.allPools() {
 			p.joined(workers)
 		}
-		c.lookAtLoad()
+		c.triggerLoadCheck()
 
 		select {
 		case <-changed:
@@ -303,7 +303,7 @@ func (c *LocalCluster) stop(suspend bool) error {
 	if c.beginClosing() {
 		return c.shutDown(context.Background(), closed, suspend)
 	}
-	<-c.ended
+	<-c.done
 	return c.closeErr
 }
 
@@ -326,7 +326,7 @@ func (c *LocalCluster) shutDown(ctx context.Context, finalStatus string, suspend
 
 	stopComponents := c.endSession
 	if suspend {
-		stopComponents = c.keepSession
+		stopComponents = c.suspendSession
 	}
 
 	stopErr := stopComponents(ctx)
@@ -350,7 +350,7 @@ func (c *LocalCluster) shutDown(ctx context.Context, finalStatus string, suspend
 		c.releaseOutput()
 	}
 
-	close(c.ended)
+	close(c.done)
 	return err
 }
 

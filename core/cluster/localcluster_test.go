@@ -74,7 +74,7 @@ func (s *fakeScheduler) Workers(context.Context) (workers []scheduler.ConnectedW
 	defer s.workers.mu.Unlock()
 
 	for _, w := range s.workers.all {
-		if !hasEnded(w) {
+		if !hasExited(w) {
 			workers = append(workers, scheduler.ConnectedWorker{Name: w.name, Address: w.Address(), Pid: 1, Ready: true})
 		}
 	}
@@ -89,7 +89,7 @@ func (*fakeWorkers) DescribeClass(context.Context, string) (worker.Description, 
 	return worker.Description{}, nil
 }
 
-func hasEnded(w worker.Handle) bool {
+func hasExited(w worker.Handle) bool {
 	select {
 	case <-w.Done():
 		return true
@@ -381,26 +381,26 @@ func TestStart_PortInUse(t *testing.T) {
 // is done and then fails.
 type slowWorkers struct {
 	*fakeWorkers
-	began chan struct{}
+	startTime chan struct{}
 }
 
 func (s *slowWorkers) StartWorker(ctx context.Context, class string, in bool, o worker.StartOptions) (worker.Handle, error) {
 	if o.Name == "1" {
 		return s.fakeWorkers.StartWorker(ctx, class, in, o)
 	}
-	close(s.began)
+	close(s.startTime)
 	<-ctx.Done()
 	return nil, context.Cause(ctx)
 }
 
 func TestClose_DuringStart(t *testing.T) {
-	workers := &slowWorkers{fakeWorkers: newFakeWorkers(), began: make(chan struct{})}
+	workers := &slowWorkers{fakeWorkers: newFakeWorkers(), startTime: make(chan struct{})}
 	s := &fakeScheduler{workers: workers.fakeWorkers}
 	c := fakeCluster(2, s, workers)
 	started := make(chan error, 1)
 	go func() { started <- c.start(context.Background()) }()
 
-	<-workers.began
+	<-workers.startTime
 	if err := c.Close(); err != nil {
 		t.Error(err)
 	}

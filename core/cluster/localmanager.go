@@ -15,11 +15,11 @@ import (
 // localManagerName names the manager that runs workers in this process or as child processes.
 const localManagerName = "local"
 
-// endedJobs is the number of finished jobs kept for their logs after List has reported them.
-const endedJobs = 100
+// maxFinishedJobs is the number of finished jobs kept for their logs after List has reported them.
+const maxFinishedJobs = 100
 
-// keptErrors is the maximum number of worker shutdown errors that Close returns.
-const keptErrors = 10
+// maxCloseErrors is the maximum number of worker shutdown errors that Close returns.
+const maxCloseErrors = 10
 
 // localManager manages a pool of workers that run in this process or as its children.
 type localManager struct {
@@ -31,10 +31,10 @@ type localManager struct {
 	cancel  context.CancelFunc
 	wg      sync.WaitGroup
 
-	mu   sync.Mutex
-	jobs map[string]*localJob
-	told []string // IDs of jobs that List reported as finished, oldest first
-	errs []error  // most recent worker shutdown errors
+	mu       sync.Mutex
+	jobs     map[string]*localJob
+	reported []string // IDs of jobs that List reported as finished, oldest first
+	errs     []error  // most recent worker shutdown errors
 
 	refusedConfig error // most recent configuration error from a plugin
 }
@@ -48,7 +48,7 @@ type localJob struct {
 	cancel   context.CancelFunc // aborts startup
 	grace    time.Duration      // shutdown grace period, set by Cancel
 	stopping bool
-	told     bool // List has reported the job as finished
+	reported bool // List has reported the job as finished
 }
 
 var (
@@ -98,7 +98,7 @@ func (m *localManager) run(ctx context.Context, j *localJob) {
 
 	w, err := m.classes.StartWorker(ctx, m.class, m.class == worker.Threadpool, o)
 	if err != nil {
-		m.ended(j, clustermanager.Failed, m.startFailed(err))
+		m.markFinished(j, clustermanager.Failed, m.startFailed(err))
 		return
 	}
 
@@ -122,13 +122,13 @@ func (m *localManager) run(ctx context.Context, j *localJob) {
 	}
 
 	if err := w.Err(); err != nil {
-		m.ended(j, clustermanager.Failed, err)
+		m.markFinished(j, clustermanager.Failed, err)
 		return
 	}
-	m.ended(j, clustermanager.Succeeded, nil)
+	m.markFinished(j, clustermanager.Succeeded, nil)
 }
 
-func (m *localManager) ended(j *localJob, cause clustermanager.Cause, err error) {
+func (m *localManager) markFinished(j *localJob, cause clustermanager.Cause, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -158,15 +158,15 @@ func (m *localManager) List(ctx context.Context, _ string) ([]clustermanager.Job
 	out := make([]clustermanager.JobStatus, 0, len(m.jobs))
 	for id, j := range m.jobs {
 		out = append(out, j.status)
-		if j.status.State == clustermanager.Ended && !j.told {
-			j.told = true
-			m.told = append(m.told, id)
+		if j.status.State == clustermanager.Ended && !j.reported {
+			j.reported = true
+			m.reported = append(m.reported, id)
 		}
 	}
 
-	for len(m.told) > endedJobs {
-		delete(m.jobs, m.told[0])
-		m.told = m.told[1:]
+	for len(m.reported) > maxFinishedJobs {
+		delete(m.jobs, m.reported[0])
+		m.reported = m.reported[1:]
 	}
 	return out, nil
 }
@@ -203,11 +203,11 @@ func (m *localManager) stop(ctx context.Context, j *localJob) {
 	err := j.worker.Stop(ctx, "no longer needed by the cluster")
 	if err != nil {
 		m.mu.Lock()
-		excess := max(0, len(m.errs)-keptErrors+1)
+		excess := max(0, len(m.errs)-maxCloseErrors+1)
 		m.errs = append(m.errs[excess:], fmt.Errorf("worker %s: %w", j.worker.Name(), err))
 		m.mu.Unlock()
 	}
-	m.ended(j, clustermanager.Cancelled, err)
+	m.markFinished(j, clustermanager.Cancelled, err)
 }
 
 // Logs returns the output of a worker's processes. In-process workers have no separate output.

@@ -20,7 +20,7 @@ func TestLocalManager_ForgetsReportedJobs(t *testing.T) {
 		workers.fail["bad"] = errors.New("crashed")
 		m := newLocalManager(workers, "x", worker.StartOptions{})
 
-		const others = 3 * endedJobs
+		const others = 3 * maxFinishedJobs
 		jobs := []clustermanager.Job{{ID: "first", Worker: "0"}}
 		for i := range others {
 			jobs = append(jobs, clustermanager.Job{ID: fmt.Sprint(i), Worker: "bad"})
@@ -38,14 +38,14 @@ func TestLocalManager_ForgetsReportedJobs(t *testing.T) {
 			t.Error("a list that nobody reads has no error")
 		}
 		checkJobs(t, m, others, 1)
-		checkJobs(t, m, endedJobs, 1)
+		checkJobs(t, m, maxFinishedJobs, 1)
 
 		if err := m.Cancel(t.Context(), "", []string{"first"}, time.Second); err != nil {
 			t.Fatal(err)
 		}
 
 		synctest.Wait()
-		checkJobs(t, m, endedJobs+1, 0)
+		checkJobs(t, m, maxFinishedJobs+1, 0)
 		if err := m.Close(t.Context()); err != nil {
 			t.Error(err)
 		}
@@ -53,7 +53,7 @@ func TestLocalManager_ForgetsReportedJobs(t *testing.T) {
 }
 
 // checkJobs checks the number of finished and running jobs that List returns.
-func checkJobs(t *testing.T, m *localManager, ended, running int) {
+func checkJobs(t *testing.T, m *localManager, done, running int) {
 	t.Helper()
 
 	list, err := m.List(t.Context(), "")
@@ -63,14 +63,14 @@ func checkJobs(t *testing.T, m *localManager, ended, running int) {
 
 	for _, j := range list {
 		if j.State == clustermanager.Ended {
-			ended--
+			done--
 		} else {
 			running--
 		}
 	}
 
-	if ended != 0 || running != 0 {
-		t.Errorf("the list of %d jobs lacks %d that have ended and %d that run", len(list), ended, running)
+	if done != 0 || running != 0 {
+		t.Errorf("the list of %d jobs lacks %d that have ended and %d that run", len(list), done, running)
 	}
 }
 

@@ -86,7 +86,7 @@ func RunTests(m interface{ Run() int }) {
 	Main(func(ctx context.Context) error {
 		stop := context.AfterFunc(ctx, func() { os.Exit(exitInterrupted) }) //nolint:forbidigo // tests do not see ctx
 		defer stop()
-		if code := runAndFindRaces(m, raceDetector); code != 0 {
+		if code := runWithRaceReports(m, raceDetector); code != 0 {
 			os.Exit(code) //nolint:forbidigo // RunTests acts as the test binary's main function
 		}
 		return nil

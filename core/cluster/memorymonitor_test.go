@@ -18,7 +18,7 @@ import (
 
 // watchMemory runs Watch for ten intervals, feeding it the given memory readings or errors. It
 // returns the termination requests and their times.
-func watchMemory(t *testing.T, p plugins.WatchedProcess, l hclog.Logger, amounts ...any) (asked []string) {
+func watchMemory(t *testing.T, p plugins.WatchedProcess, l hclog.Logger, amounts ...any) (requested []string) {
 	t.Helper()
 
 	m := newMemoryMonitor(l)
@@ -49,16 +49,16 @@ func watchMemory(t *testing.T, p plugins.WatchedProcess, l hclog.Logger, amounts
 	p.Pid = 42
 
 	m.Watch(ctx, p, func(kill bool) {
-		asked = append(asked, fmt.Sprintf("%v kill=%v", time.Since(start), kill))
+		requested = append(requested, fmt.Sprintf("%v kill=%v", time.Since(start), kill))
 	})
 
-	return asked
+	return requested
 }
 
 func TestWatch_TerminatesThenKills(t *testing.T) {
 	type process = plugins.WatchedProcess
 
-	ended := errors.New("no such process")
+	done := errors.New("no such process")
 	for name, tt := range map[string]struct {
 		process process
 		amounts []any
@@ -78,7 +78,7 @@ func TestWatch_TerminatesThenKills(t *testing.T) {
 		},
 		"cannot be read for a moment": {
 			process{Limit: 1000, Terminate: 0.95},
-			[]any{ended, 990, ended, 990},
+			[]any{done, 990, done, 990},
 			[]string{"200ms kill=false", "400ms kill=true"},
 		},
 		"killed only once": {
@@ -123,15 +123,15 @@ func TestWatch_CountsChildrenAfterDelay(t *testing.T) {
 			return 400, nil
 		}
 
-		var asked []string
+		var requested []string
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 
 		m.Watch(ctx, plugins.WatchedProcess{Pid: 42, Limit: 1000, Terminate: 0.95}, func(kill bool) {
-			asked = append(asked, fmt.Sprintf("%v kill=%v", time.Since(start).Truncate(time.Second), kill))
+			requested = append(requested, fmt.Sprintf("%v kill=%v", time.Since(start).Truncate(time.Second), kill))
 		})
-		if want := []string{"8s kill=false", "9s kill=true"}; !slices.Equal(asked, want) {
-			t.Errorf("asked %q, want %q", asked, want)
+		if want := []string{"8s kill=false", "9s kill=true"}; !slices.Equal(requested, want) {
+			t.Errorf("asked %q, want %q", requested, want)
 		}
 	})
 }

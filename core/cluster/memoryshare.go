@@ -6,9 +6,9 @@ import (
 	"github.com/gdask/gdask/core/machine"
 )
 
-// shareMemory records how many workers fit in this machine's memory and, unless they have
+// divideMemory records how many workers fit in this machine's memory and, unless they have
 // an explicit limit, how much memory they share.
-func (s *poolSettings) shareMemory(m machine.Capacity) {
+func (s *poolSettings) divideMemory(m machine.Capacity) {
 	if !s.onThisMachine() || m.Memory == 0 {
 		return
 	}
@@ -55,12 +55,12 @@ func (p *workerPool) memoryLimit() int64 {
 	if p.settings.sharedMemory == 0 {
 		return limit
 	}
-	share := p.settings.sharedMemory / int64(max(p.workersHere(), 1))
+	share := p.settings.sharedMemory / int64(max(p.localWorkerCount(), 1))
 	return min(limit, max(share, machine.MinMemoryLimit))
 }
 
-// workersHere returns the target number of workers on this machine.
-func (c *LocalCluster) workersHere() (n int) {
+// localWorkerCount returns the target number of workers on this machine.
+func (c *LocalCluster) localWorkerCount() (n int) {
 	for _, p := range c.allPools() {
 		if p.settings.onThisMachine() {
 			n += p.snapshot().Target

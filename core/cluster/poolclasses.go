@@ -45,7 +45,7 @@ func (c *LocalCluster) resolveClasses(ctx context.Context) []error {
 	}
 	resolving.Wait()
 
-	c.dividePreloads()
+	c.assignPreloads()
 	return errs
 }
 
@@ -75,7 +75,7 @@ func (c *LocalCluster) resolveClass(ctx context.Context, s *poolSettings, python
 	leavesPython := pythonIsOptIn && len(s.Runtimes) == 0 && !c.hasPythonClass(s)
 	switch {
 	case err != nil && (ctx.Err() != nil || (s.Version != "" && s.onThisMachine())):
-		return errors.Join(mistakesOf(s.field("WorkerClass"), s.attribute(err, settings))...)
+		return errors.Join(classConfigErrors(s.field("WorkerClass"), s.attribute(err, settings))...)
 	case err != nil: // its workers report the error, unless their hosts have the class
 		c.log.Debug("cannot describe worker class", "class", s.WorkerClass, "error", err)
 		if leavesPython && !s.onThisMachine() {
@@ -186,9 +186,9 @@ func (s *poolSettings) chooseRuntimes(d worker.Description, leavesPython bool) {
 	}
 }
 
-// described returns the pool as the scheduler must know it before any worker has been
+// initialDescription returns the pool as the scheduler must know it before any worker has been
 // requested. address is the scheduler's.
-func (s *poolSettings) described(address string) state.WorkerPool {
+func (s *poolSettings) initialDescription(address string) state.WorkerPool {
 	d := state.WorkerPool{
 		Name:     s.Name,
 		Maximum:  s.Workers,
@@ -226,7 +226,7 @@ func (c *LocalCluster) declarePools(ctx context.Context) error {
 func (c *LocalCluster) describedPools() []state.WorkerPool {
 	pools := make([]state.WorkerPool, len(c.settings))
 	for i := range c.settings {
-		pools[i] = c.settings[i].described(c.scheduler.Address())
+		pools[i] = c.settings[i].initialDescription(c.scheduler.Address())
 		if c.options.hasJournal() { // it may have been scaled before the restart
 			pools[i].Maximum = max(pools[i].Maximum, 1)
 		}

@@ -35,8 +35,8 @@ type poolSettings struct {
 	redactor configjson.Redactor // for text from the pool's manager
 
 	// Set by poolJournal.takeOver.
-	id      string     // see clustermanager.Pool
-	earlier *savedPool // the pool before the restart; nil if there was none
+	id       string     // see clustermanager.Pool
+	previous *savedPool // the pool before the restart; nil if there was none
 }
 
 // limits returns the worker size and count limit for adaptive scaling.
@@ -82,8 +82,8 @@ func (s *PoolOptions) within(err error) error {
 // isLocal reports whether workers run in this process or as its children.
 func (s *poolSettings) isLocal() bool { return s.Manager == localManagerName }
 
-// inThisProcess reports whether workers run in this process.
-func (s *PoolOptions) inThisProcess() bool {
+// isInProcess reports whether workers run in this process.
+func (s *PoolOptions) isInProcess() bool {
 	return s.Manager == localManagerName && s.WorkerClass == worker.Threadpool
 }
 
@@ -130,7 +130,7 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 		p.WorkerClass, err = o.chooseClass(p)
 		errs = append(errs, err)
 
-		if p.inThisProcess() && len(p.Config) > 0 {
+		if p.isInProcess() && len(p.Config) > 0 {
 			errs = append(errs, field.Errorf("cluster: %s has no effect, because class %s takes no configuration; "+
 				"remove it or set %s",
 				p.field("Config"), p.WorkerClass, p.field("WorkerClass")))
@@ -200,10 +200,10 @@ func (o *LocalOptions) poolSettings(
 			return nil, field.Errorf("cluster: %s: %w", p.field("MemoryLimit"), err)
 		}
 		if lowered {
-			machine.WarnOfLowered(o.Logger, p.MemoryLimit, limit)
+			machine.WarnIfLowered(o.Logger, p.MemoryLimit, limit)
 		}
 		p.worker.MemoryLimit = limit
-		p.shareMemory(m)
+		p.divideMemory(m)
 
 		if _, err := p.size().Workers(scaling.Target{Workers: p.Workers}); err != nil {
 			return nil, field.Errorf("cluster: %s: %w", p.field("Workers"), err)
@@ -223,7 +223,7 @@ func (o *LocalOptions) poolSettings(
 		}
 	}
 
-	m.WarnOfTotal(o.Logger, totalMemoryLimit(settings))
+	m.WarnIfOvercommitted(o.Logger, totalMemoryLimit(settings))
 	return settings, nil
 }
 
@@ -242,7 +242,7 @@ func (s *PoolOptions) setCounts(m machine.Capacity) error {
 		workers = 1
 	}
 
-	counts, err := machine.WorkersFor(cores, workers, s.Threads, !s.inThisProcess())
+	counts, err := machine.WorkersFor(cores, workers, s.Threads, !s.isInProcess())
 	if err != nil {
 		return fmt.Errorf("cluster: %w", s.within(err))
 	}

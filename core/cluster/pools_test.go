@@ -27,14 +27,14 @@ type fakeManager struct {
 
 func (m *fakeManager) Manager(context.Context, string) (clustermanager.Manager, error) { return m, nil }
 
-func (m *fakeManager) answer() {
+func (m *fakeManager) response() {
 	if m.frozen != nil {
 		<-m.frozen
 	}
 }
 
 func (m *fakeManager) Submit(_ context.Context, _ clustermanager.Pool, jobs []clustermanager.Job) error {
-	m.answer()
+	m.response()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -45,14 +45,14 @@ func (m *fakeManager) Submit(_ context.Context, _ clustermanager.Pool, jobs []cl
 }
 
 func (m *fakeManager) List(context.Context, string) ([]clustermanager.JobStatus, error) {
-	m.answer()
+	m.response()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.jobs), nil
 }
 
 func (m *fakeManager) Cancel(_ context.Context, _ string, ids []string, _ time.Duration) error {
-	m.answer()
+	m.response()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.jobs = slices.DeleteFunc(m.jobs, func(j clustermanager.JobStatus) bool { return slices.Contains(ids, j.ID) })
@@ -60,7 +60,7 @@ func (m *fakeManager) Cancel(_ context.Context, _ string, ids []string, _ time.D
 }
 
 func (m *fakeManager) Close(context.Context) error {
-	m.answer()
+	m.response()
 	return nil
 }
 
@@ -135,15 +135,15 @@ func TestPools_FrozenManager(t *testing.T) {
 
 // Tasks must not be blamed when a batch system stops a worker for its own reasons.
 func TestPools_ReportJobExitCause(t *testing.T) {
-	testEndOfAJob(t, clustermanager.Preempted, nil)
+	testJobExit(t, clustermanager.Preempted, nil)
 }
 
 // Losing a machine does not close its worker's connection.
 func TestPools_LostMachines(t *testing.T) {
-	testEndOfAJob(t, clustermanager.NodeLost, []string{"fake://wfar-0"})
+	testJobExit(t, clustermanager.NodeLost, []string{"fake://wfar-0"})
 }
 
-func testEndOfAJob(t *testing.T, cause clustermanager.Cause, removed []string) {
+func testJobExit(t *testing.T, cause clustermanager.Cause, removed []string) {
 	t.Helper()
 
 	synctest.Test(t, func(t *testing.T) {

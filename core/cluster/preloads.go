@@ -85,7 +85,7 @@ func (o *LocalOptions) checkWorkerPreloads(ctx context.Context, offersPython boo
 		}
 	}
 
-	missing, err := o.askPython(ctx, findModules, modules...)
+	missing, err := o.runPythonScript(ctx, findModules, modules...)
 	if err != nil {
 		return fmt.Errorf(notInPython, inPython[0], err)
 	}
@@ -98,8 +98,8 @@ func (o *LocalOptions) checkWorkerPreloads(ctx context.Context, offersPython boo
 	return nil
 }
 
-// askPython runs a script with the interpreter that local workers would use.
-func (o *LocalOptions) askPython(ctx context.Context, script string, args ...string) (string, error) {
+// runPythonScript runs a script with the interpreter that local workers would use.
+func (o *LocalOptions) runPythonScript(ctx context.Context, script string, args ...string) (string, error) {
 	p := &o.Plugins
 	env := p.Environ
 	if env == nil {
@@ -111,9 +111,9 @@ func (o *LocalOptions) askPython(ctx context.Context, script string, args ...str
 	return interpreter.Ask(ctx, p.Classes[worker.Python].Command, interpreter.WorkerKey, env, script, args...)
 }
 
-// dividePreloads removes the Python preloads from local pools without Python if another
+// assignPreloads removes the Python preloads from local pools without Python if another
 // pool runs them, because all pools share one list.
-func (c *LocalCluster) dividePreloads() {
+func (c *LocalCluster) assignPreloads() {
 	offersPython := func(s poolSettings) bool {
 		_, ok := s.runtimes[pythonRuntime]
 		return ok

@@ -20,7 +20,7 @@ type optionsJSON struct {
 // encodeOptions serializes the options for another process. It rejects options that are
 // valid only in this process.
 func encodeOptions(o LocalOptions) ([]byte, error) {
-	if name := partOfProgram("LocalOptions", reflect.ValueOf(o)); name != "" {
+	if name := firstUnserializable("LocalOptions", reflect.ValueOf(o)); name != "" {
 		return nil, fmt.Errorf("cluster: %s cannot be serialized for the scheduler process; "+
 			"leave it unset, or use cluster.Local", name)
 	}
@@ -33,7 +33,7 @@ func encodeOptions(o LocalOptions) ([]byte, error) {
 
 	all := optionsJSON{LocalOptions: o}
 	for _, p := range o.Pools {
-		all.PoolConfigs = append(all.PoolConfigs, configjson.Written(p.Config))
+		all.PoolConfigs = append(all.PoolConfigs, configjson.EncodeLossless(p.Config))
 	}
 
 	text, err := json.Marshal(all)
@@ -52,17 +52,17 @@ func decodeOptions(text []byte) (LocalOptions, error) {
 	}
 
 	for i, written := range o.PoolConfigs {
-		if config, ok := configjson.Read(written).(map[string]any); ok {
+		if config, ok := configjson.DecodeLossless(written).(map[string]any); ok {
 			o.Pools[i].Config = config
 		}
 	}
 	return o.LocalOptions, nil
 }
 
-// partOfProgram returns the name of the first option that cannot be serialized, such as a
+// firstUnserializable returns the name of the first option that cannot be serialized, such as a
 // function, an interface or a struct with unexported fields. It returns "" if there is
 // none.
-func partOfProgram(name string, v reflect.Value) string {
+func firstUnserializable(name string, v reflect.Value) string {
 	switch v.Kind() {
 	case reflect.Func, reflect.Chan, reflect.Interface:
 		isData := v.Kind() == reflect.Interface && v.Type().NumMethod() == 0
@@ -71,17 +71,17 @@ func partOfProgram(name string, v reflect.Value) string {
 		}
 	case reflect.Pointer:
 		if !v.IsNil() {
-			return partOfProgram(name, v.Elem())
+			return firstUnserializable(name, v.Elem())
 		}
 	case reflect.Slice:
 		for i := range v.Len() {
-			if part := partOfProgram(name, v.Index(i)); part != "" {
+			if part := firstUnserializable(name, v.Index(i)); part != "" {
 				return part
 			}
 		}
 	case reflect.Map:
 		for _, value := range v.Seq2() {
-			if part := partOfProgram(name, value); part != "" {
+			if part := firstUnserializable(name, value); part != "" {
 				return part
 			}
 		}
@@ -90,7 +90,7 @@ func partOfProgram(name string, v reflect.Value) string {
 			if !field.IsExported() {
 				return name
 			}
-			if part := partOfProgram(name+"."+field.Name, value); part != "" {
+			if part := firstUnserializable(name+"."+field.Name, value); part != "" {
 				return part
 			}
 		}

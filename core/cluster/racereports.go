@@ -60,9 +60,9 @@ func (r *raceReports) print(w io.Writer) (processes int, err error) {
 	return len(files), nil
 }
 
-// runAndFindRaces runs the tests and returns their exit code, or exitRace if they passed
+// runWithRaceReports runs the tests and returns their exit code, or exitRace if they passed
 // but a worker process had a race.
-func runAndFindRaces(tests interface{ Run() int }, detector bool) int {
+func runWithRaceReports(tests interface{ Run() int }, detector bool) int {
 	reports, err := collectRaceReports(detector)
 	if err != nil {
 		_, _ = fmt.Fprintln(os.Stderr, err)

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// testsThat is a fake testing.M.
-type testsThat func() int
+// testRunnerFunc is a fake testing.M.
+type testRunnerFunc func() int
 
-func (run testsThat) Run() int { return run() }
+func (run testRunnerFunc) Run() int { return run() }
 
 func TestRaceReports_WorkerRaceFails(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
@@ -25,7 +25,7 @@ func TestRaceReports_WorkerRaceFails(t *testing.T) {
 		}
 		return 0
 	}
-	if code := runAndFindRaces(testsThat(race), true); code != exitRace {
+	if code := runWithRaceReports(testRunnerFunc(race), true); code != exitRace {
 		t.Errorf("the exit status is %d", code)
 	}
 	if _, err := os.Stat(filepath.Dir(file)); !os.IsNotExist(err) {
@@ -39,14 +39,14 @@ func TestRaceReports_NoRaceKeepsExitStatus(t *testing.T) {
 
 	for _, detector := range []bool{true, false} {
 		for _, want := range []int{0, 1} {
-			if code := runAndFindRaces(testsThat(func() int { return want }), detector); code != want {
+			if code := runWithRaceReports(testRunnerFunc(func() int { return want }), detector); code != want {
 				t.Errorf("with the detector %v: the exit status is %d, want %d", detector, code, want)
 			}
 		}
 	}
 
 	t.Setenv(raceOptions, "log_path=mine")
-	if code := runAndFindRaces(testsThat(func() int { return len(os.Getenv(raceOptions)) }), true); code != len("log_path=mine") {
+	if code := runWithRaceReports(testRunnerFunc(func() int { return len(os.Getenv(raceOptions)) }), true); code != len("log_path=mine") {
 		t.Error("the user's own file is not used")
 	}
 }

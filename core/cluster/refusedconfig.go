@@ -45,7 +45,7 @@ func (c *LocalCluster) refusedConfig() error {
 
 		if startErr, ok := errors.AsType[*process.StartError](err); ok && p.settings.overridesClass() {
 			attributed := *startErr
-			attributed.Err = p.settings.attribute(mistakesIn(startErr), c.options.Plugins)
+			attributed.Err = p.settings.attribute(configErrors(startErr), c.options.Plugins)
 			return &attributed
 		}
 		if err != nil {
@@ -56,8 +56,8 @@ func (c *LocalCluster) refusedConfig() error {
 	return nil
 }
 
-// mistakesIn returns the errors of the individual fields, if the plugin named any.
-func mistakesIn(start *process.StartError) error {
+// configErrors returns the errors of the individual fields, if the plugin named any.
+func configErrors(start *process.StartError) error {
 	for e := start.Err; e != nil; e = errors.Unwrap(e) {
 		if _, joined := e.(interface{ Unwrap() []error }); joined {
 			return e

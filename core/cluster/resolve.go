@@ -32,13 +32,13 @@ func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSett
 	o.shareSecurity()
 
 	pools, poolsErr := o.pools()
-	inThisProcess := !slices.ContainsFunc(pools, func(p PoolOptions) bool { return !p.inThisProcess() })
+	isInProcess := !slices.ContainsFunc(pools, func(p PoolOptions) bool { return !p.isInProcess() })
 	blockedErr := o.checkBlocked()
-	addressErr := o.setAddress(inThisProcess)
+	addressErr := o.setAddress(isInProcess)
 	if err := errors.Join(deprecatedErr, blockedErr, poolsErr, addressErr); err != nil {
 		return o, nil, err
 	}
-	if err := errors.Join(o.checkReach(inThisProcess), o.checkContact(pools)); err != nil {
+	if err := errors.Join(o.checkReachable(isInProcess), o.checkContact(pools)); err != nil {
 		return o, nil, err
 	}
 

@@ -148,7 +148,7 @@ func TestRole_FromEnvironment(t *testing.T) {
 		{"sdk.Serve", "PLUGIN=comm LIFELINE=3", "mine is a worker plugin, but gdask started it as a comm plugin"},
 	} {
 		wg.Go(func() {
-			if got := whatItIs(t, c.main, strings.Fields(c.start)); !strings.Contains(got, c.want) {
+			if got := describeRole(t, c.main, strings.Fields(c.start)); !strings.Contains(got, c.want) {
 				t.Errorf("%s with %q is %q, want %q", c.main, c.start, got, c.want)
 			}
 		})
@@ -168,8 +168,8 @@ func TestRole_EnvVarsNotInherited(t *testing.T) {
 	}
 }
 
-// whatItIs starts a program and returns its output, or the plugin it identifies as.
-func whatItIs(t *testing.T, main string, start []string) string {
+// describeRole starts a program and returns its output, or the plugin it identifies as.
+func describeRole(t *testing.T, main string, start []string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Scale(5*time.Minute))
 	defer cancel()
 
@@ -207,7 +207,7 @@ func whatItIs(t *testing.T, main string, start []string) string {
 	out := bufio.NewReader(stdout)
 	line, _ := out.ReadString('\n')
 	if parts := strings.Split(line, "|"); len(parts) > 4 {
-		line = askPlugin(ctx, parts[3])
+		line = queryPlugin(ctx, parts[3])
 		_ = cmd.Process.Kill()
 	}
 
@@ -216,8 +216,8 @@ func whatItIs(t *testing.T, main string, start []string) string {
 	return line + string(rest) + stderr.String()
 }
 
-// askPlugin returns the identity of the plugin listening on socket.
-func askPlugin(ctx context.Context, socket string) string {
+// queryPlugin returns the identity of the plugin listening on socket.
+func queryPlugin(ctx context.Context, socket string) string {
 	conn, err := grpc.NewClient("unix:"+socket, grpc.WithTransportCredentials(insecure.NewCredentials()))
 	if err != nil {
 		return err.Error()

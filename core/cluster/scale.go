@@ -69,13 +69,13 @@ func (c *LocalCluster) scaleTo(name string, target scaling.Target) error {
 	}
 
 	othersEmpty := !slices.ContainsFunc(pools, func(o *workerPool) bool { return o != p && o.snapshot().Target > 0 })
-	p.scaleByHand(pool.Scale{
+	p.scaleManually(pool.Scale{
 		Target:      target,
 		DropResults: n == 0 && othersEmpty,
 		Reason:      fmt.Sprintf("manually scaled to %d", n),
 	})
 
-	c.lookAtLoad()
+	c.triggerLoadCheck()
 	return nil
 }
 
@@ -96,12 +96,12 @@ func (c *LocalCluster) Settled(ctx context.Context) error {
 
 // progress compares a cluster's workers with its target.
 type progress struct {
-	target  int
-	running int
-	queued  int   // workers waiting in a batch system's queue
-	ending  int   // workers that are retiring or closing
-	other   int   // all workers that are not running
-	err     error // why the target cannot be reached
+	target   int
+	running  int
+	queued   int   // workers waiting in a batch system's queue
+	stopping int   // workers that are retiring or closing
+	other    int   // all workers that are not running
+	err      error // why the target cannot be reached
 }
 
 func (c *LocalCluster) progress() progress { return progressOf(c.allPools()) }
@@ -118,7 +118,7 @@ func progressOf(pools []*workerPool) (total progress) {
 				total.running++
 				continue
 			case scaling.Retiring, scaling.Closing:
-				total.ending++
+				total.stopping++
 			case scaling.Queued, scaling.Starting:
 			}
 			total.other++
@@ -162,7 +162,7 @@ func (c *LocalCluster) waitUntil(ctx context.Context, done func(progress) (bool,
 			return nil
 		case status != running && status != starting:
 			return fmt.Errorf("cluster %s: cannot wait for workers: cluster is %s", c.options.Name, status)
-		case s.err != nil && s.ending == 0:
+		case s.err != nil && s.stopping == 0:
 			return fmt.Errorf("cluster %s: %w", c.options.Name, s.err)
 		}
 

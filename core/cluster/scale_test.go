@@ -19,9 +19,9 @@ func TestScale_RetiresBeforeStopping(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	var asked []string
+	var requested []string
 	s.retire = func(_ context.Context, names []string) (map[string]string, error) {
-		asked = names
+		requested = names
 		return map[string]string{"2": "it holds x"}, nil
 	}
 
@@ -33,8 +33,8 @@ func TestScale_RetiresBeforeStopping(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "worker 2 cannot be retired: it holds x") {
 		t.Errorf("settled: %v", err)
 	}
-	if !slices.Equal(asked, []string{"1", "2", "3"}) {
-		t.Errorf("asked to retire %q", asked)
+	if !slices.Equal(requested, []string{"1", "2", "3"}) {
+		t.Errorf("asked to retire %q", requested)
 	}
 
 	var left []string
@@ -81,9 +81,9 @@ func TestScale_UpCancelsRetirement(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	began := make(chan struct{})
+	startTime := make(chan struct{})
 	s.retire = func(ctx context.Context, _ []string) (map[string]string, error) {
-		close(began)
+		close(startTime)
 		<-ctx.Done()
 		return nil, context.Cause(ctx)
 	}
@@ -92,7 +92,7 @@ func TestScale_UpCancelsRetirement(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	<-began
+	<-startTime
 	if err := c.Scale(3); err != nil {
 		t.Fatal(err)
 	}
@@ -153,7 +153,7 @@ func TestStart_Cancelled(t *testing.T) {
 }
 
 func TestStart_LogsWait(t *testing.T) {
-	for starting, want := range map[time.Duration]int{slowStart / 2: 0, 3 * slowStart: 1} {
+	for starting, want := range map[time.Duration]int{slowStartThreshold / 2: 0, 3 * slowStartThreshold: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			c, _, workers := newFake(t, 2)
 			workers.slow = starting
@@ -185,8 +185,8 @@ func TestStart_LogsWaitReason(t *testing.T) {
 
 func TestClose_LogsWait(t *testing.T) {
 	for ending, want := range map[time.Duration]string{
-		slowStop / 2: "",
-		3 * slowStop: "[1 with count-1, count-2] at-most=28s",
+		slowStopThreshold / 2: "",
+		3 * slowStopThreshold: "[1 with count-1, count-2] at-most=28s",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, s, workers := newFake(t, 2)
@@ -225,7 +225,7 @@ func TestClose_NoBlameWithoutTasks(t *testing.T) {
 		if err := c.start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		workers.all[0].ending = 2 * slowStop
+		workers.all[0].ending = 2 * slowStopThreshold
 
 		if err := c.Close(); err != nil {
 			t.Fatal(err)

@@ -42,7 +42,7 @@ func schedulerRequested() bool {
 func serveScheduler() error {
 	s := &schedulerProcess{free: make(chan struct{}, 1)}
 	s.free <- struct{}{}
-	s.asked, s.end = context.WithCancel(context.Background())
+	s.shutdownCtx, s.shutdown = context.WithCancel(context.Background())
 
 	return pluginprocess.Serve(pluginprocess.Service{
 		Description: &pluginv1.DescribeResponse{Kind: schedulerKind, Name: schedulerKind},
@@ -54,12 +54,12 @@ func serveScheduler() error {
 
 // schedulerProcess runs one cluster.
 type schedulerProcess struct {
-	logger hclog.Logger
-	asked  context.Context // cancelled when shutdown is requested
-	end    context.CancelFunc
-	closed atomic.Bool   // the request came from SubprocessCluster.Close
-	free   chan struct{} // holds a token while no cluster runs; guards err
-	err    error         // result of closing the cluster
+	logger      hclog.Logger
+	shutdownCtx context.Context // cancelled when shutdown is requested
+	shutdown    context.CancelFunc
+	closed      atomic.Bool   // the request came from SubprocessCluster.Close
+	free        chan struct{} // holds a token while no cluster runs; guards err
+	err         error         // result of closing the cluster
 
 	mu      sync.Mutex
 	options LocalOptions
@@ -93,7 +93,7 @@ func (s *schedulerProcess) register(server *grpc.Server, l hclog.Logger) {
 func (s *schedulerProcess) run(out grpc.ServerStream) error {
 	ctx, cancel := context.WithCancel(out.Context())
 	defer cancel()
-	defer context.AfterFunc(s.asked, cancel)()
+	defer context.AfterFunc(s.shutdownCtx, cancel)()
 
 	select {
 	case <-s.free:
@@ -110,7 +110,7 @@ func (s *schedulerProcess) run(out grpc.ServerStream) error {
 
 	c, err := Local(ctx, o)
 	if err != nil {
-		if s.asked.Err() != nil {
+		if s.shutdownCtx.Err() != nil {
 			return status.Error(codes.Unavailable, "scheduler process is shutting down")
 		}
 		return status.Error(codes.FailedPrecondition, err.Error())
@@ -137,7 +137,7 @@ func (s *schedulerProcess) run(out grpc.ServerStream) error {
 // stop shuts down the cluster, or aborts its startup, and waits for it to finish.
 func (s *schedulerProcess) stop(ctx context.Context, reason string) error {
 	s.closed.Store(reason == closeReason)
-	s.end()
+	s.shutdown()
 	select {
 	case <-s.free:
 		return s.err
@@ -180,13 +180,13 @@ func runScheduler(ctx context.Context, p *launch.Process) (*runningScheduler, er
 	}
 
 	s.address = address.Value
-	go s.awaitEnd(call)
+	go s.waitForStop(call)
 	return s, nil
 }
 
-// awaitEnd waits for the second message. If the stream breaks, the process has exited or
+// waitForStop waits for the second message. If the stream breaks, the process has exited or
 // is unresponsive, and the supervisor detects that itself.
-func (s *runningScheduler) awaitEnd(call grpc.ClientStream) {
+func (s *runningScheduler) waitForStop(call grpc.ClientStream) {
 	defer close(s.called)
 
 	problem := new(wrapperspb.StringValue)

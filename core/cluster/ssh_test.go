@@ -81,7 +81,7 @@ func TestSSH_StartsWorkers(t *testing.T) {
 
 	testResultsOnHosts(ctx, t, c, client)
 	lost := slices.Index(hosts.Names, c.Workers()[0].Host)
-	hosts.SwitchOff(lost)
+	hosts.StopHost(lost)
 
 	awaitPool(ctx, t, c, "another worker", func(p scaling.Pool) bool {
 		return len(p.Workers) == 3 && !slices.ContainsFunc(p.Workers,
@@ -133,7 +133,7 @@ func testResultsOnHosts(ctx context.Context, t *testing.T, c *LocalCluster, clie
 func TestSSH_KilledProgramLeaksNothing(t *testing.T) {
 	hosts := sshtest.Start(t, 2)
 	killProgram(t, onHosts(hosts, 2))
-	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 	defer cancel()
 	awaitNoProcesses(ctx, t, hosts)
 }

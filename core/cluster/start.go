@@ -27,8 +27,8 @@ import (
 // its workers wait for worker.DefaultDeathTimeout.
 const jobDeathTimeout = time.Minute
 
-// slowStart is how long to wait before logging that workers have not started yet.
-const slowStart = 10 * time.Second
+// slowStartThreshold is how long to wait before logging that workers have not started yet.
+const slowStartThreshold = 10 * time.Second
 
 // maxReasons is the maximum number of reasons in that log message.
 const maxReasons = 3
@@ -37,7 +37,7 @@ const maxReasons = 3
 // ready. If anything fails, it shuts everything down and returns the first error.
 func (c *LocalCluster) start(ctx context.Context) error {
 	if c.options.Worker.Tuning.NoSharedMemory {
-		sharedmemory.SwitchOff()
+		sharedmemory.Disable()
 	}
 
 	c.mu.Lock()
@@ -82,7 +82,7 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	if err := c.scheduler.Start(ctx); err != nil {
 		return field.Within("Scheduler", err)
 	}
-	c.endTurn()
+	c.releaseStartLock()
 
 	if err := c.declarePools(ctx); err != nil {
 		return err
@@ -94,9 +94,9 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	}
 
 	c.wg.Go(c.watchWorkers)
-	c.wg.Go(c.followLoad)
+	c.wg.Go(c.runAutoscaler)
 
-	cancelWarning := logs.WhenSlow(slowStart, func() {
+	cancelWarning := logs.WhenSlow(slowStartThreshold, func() {
 		if slices.ContainsFunc(c.allPools(), func(p *workerPool) bool { return p.snapshot().StartProblem != "" }) {
 			return // already logged
 		}
@@ -121,7 +121,7 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	}
 
 	c.status = running
-	c.removeEarlierPools() //nolint:contextcheck // it outlives startup
+	c.removePreviousPools() //nolint:contextcheck // it outlives startup
 	return nil
 }
 
@@ -133,7 +133,7 @@ func (c *LocalCluster) awaitStart(ctx context.Context) error {
 		changed := c.changed.Next()
 		pools := c.allPools()
 		recovering := slices.ContainsFunc(pools, func(p *workerPool) bool { return p.snapshot().Recovering })
-		newPools := slices.DeleteFunc(slices.Clone(pools), func(p *workerPool) bool { return p.settings.adopts() })
+		newPools := slices.DeleteFunc(slices.Clone(pools), func(p *workerPool) bool { return p.settings.hasAdoptedJobs() })
 
 		s := progressOf(newPools)
 		switch {
@@ -194,7 +194,7 @@ func (c *LocalCluster) publish(ctx context.Context) {
 
 // startPools requests the initial workers for all pools.
 func (c *LocalCluster) startPools(ctx context.Context) error {
-	c.journal.giveUpOnLostWorkers()
+	c.journal.abandonLostWorkers()
 
 	var pools []*workerPool
 	for _, s := range c.settings {
@@ -249,7 +249,7 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 	}
 
 	if !s.onThisMachine() {
-		if err := c.admitOtherMachines(s); err != nil {
+		if err := c.addTokenToJobs(s); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -269,10 +269,10 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 	return m, describe, nil
 }
 
-// admitOtherMachines adds the token to a pool's jobs, because remote machines may not
+// addTokenToJobs adds the token to a pool's jobs, because remote machines may not
 // have the user's token file. It logs a warning if the scheduler listens on loopback, the
 // default, where remote workers cannot reach it.
-func (c *LocalCluster) admitOtherMachines(s *poolSettings) (err error) {
+func (c *LocalCluster) addTokenToJobs(s *poolSettings) (err error) {
 	address := c.scheduler.Address()
 	if comm.IsLoopback(address) {
 		c.log.Warn("only workers on this machine can connect to the scheduler; "+

@@ -21,18 +21,18 @@ const (
 	// After that, it is assumed to be staying.
 	handoverTimeout = 3 * time.Second
 
-	// turnTimeout is how long a cluster waits for others that are starting in its state directory.
-	turnTimeout = time.Minute
+	// startLockTimeout is how long a cluster waits for others that are starting in its state directory.
+	startLockTimeout = time.Minute
 )
 
-// awaitTurn keeps clusters that start at the same time from choosing the same journal. The
+// acquireStartLock keeps clusters that start at the same time from choosing the same journal. The
 // turn must last until the scheduler has locked its journal. end may be called repeatedly.
-func (o *LocalOptions) awaitTurn(ctx context.Context) (end func()) {
+func (o *LocalOptions) acquireStartLock(ctx context.Context) (end func()) {
 	if !o.hasJournal() {
 		return func() {}
 	}
 
-	ctx, cancel := context.WithTimeout(ctx, turnTimeout)
+	ctx, cancel := context.WithTimeout(ctx, startLockTimeout)
 	defer cancel()
 
 	directory, _ := statefile.Directory(o.Scheduler.StateDirectory) // fails only for the default directory
@@ -76,7 +76,7 @@ func (o *LocalOptions) chooseStateDirectory(givenName string) error {
 			return err
 		}
 
-		if keepsRunning(handoverCtx, directory, address) {
+		if isStillRunning(handoverCtx, directory, address) {
 			continue
 		}
 		if pathExists(directory) {
@@ -99,9 +99,9 @@ func (o *LocalOptions) chooseStateDirectory(givenName string) error {
 	return nil
 }
 
-// keepsRunning reports whether a cluster has the journal and its port until ctx is done. One
+// isStillRunning reports whether a cluster has the journal and its port until ctx is done. One
 // that is stopping releases its port first, and the scheduler then waits for the journal.
-func keepsRunning(ctx context.Context, journalDirectory, address string) bool {
+func isStillRunning(ctx context.Context, journalDirectory, address string) bool {
 	for journal.IsLocked(journalDirectory) {
 		if !strings.HasSuffix(address, "://") {
 			_, err := tryPort(address)

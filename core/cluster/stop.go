@@ -14,25 +14,25 @@ import (
 )
 
 const (
-	// slowStop is how long to wait before logging which workers have not exited yet.
-	slowStop = 2 * time.Second
+	// slowStopThreshold is how long to wait before logging which workers have not exited yet.
+	slowStopThreshold = 2 * time.Second
 
-	// killTime is the part of closeTimeout reserved for managers to kill workers that did
+	// killTimeout is the part of closeTimeout reserved for managers to kill workers that did
 	// not exit.
-	killTime = 5 * time.Second
+	killTimeout = 5 * time.Second
 )
 
 // endSession stops all workers and then the scheduler.
 func (c *LocalCluster) endSession(ctx context.Context) error {
 	c.scheduler.SkipRetirement()
-	workersErr := c.endWorkers(ctx, c.allPools())
+	workersErr := c.stopWorkers(ctx, c.allPools())
 	schedulerErr := c.scheduler.Close(ctx)
 	return errors.Join(workersErr, schedulerErr)
 }
 
-// keepSession leaves the journal and the jobs on other machines to the next process. The
+// suspendSession leaves the journal and the jobs on other machines to the next process. The
 // scheduler stops first, so that the exit of the local workers changes nothing in the journal.
-func (c *LocalCluster) keepSession(ctx context.Context) error {
+func (c *LocalCluster) suspendSession(ctx context.Context) error {
 	select {
 	case <-c.scheduler.Done(): // a client's request to shut down came first
 		if err := c.scheduler.Close(ctx); err == nil {
@@ -52,19 +52,19 @@ func (c *LocalCluster) keepSession(ctx context.Context) error {
 
 	deathTimeout := cmp.Or(c.options.Worker.DeathTimeout, worker.DefaultDeathTimeout)
 	schedulerErr := c.scheduler.Suspend(ctx, deathTimeout)
-	workersErr := c.endWorkers(ctx, localPools)
+	workersErr := c.stopWorkers(ctx, localPools)
 	return errors.Join(schedulerErr, workersErr)
 }
 
-// endWorkers stops the workers of the pools concurrently, and waits for them and for the
+// stopWorkers stops the workers of the pools concurrently, and waits for them and for the
 // pools' goroutines.
-func (c *LocalCluster) endWorkers(ctx context.Context, pools []*workerPool) error {
+func (c *LocalCluster) stopWorkers(ctx context.Context, pools []*workerPool) error {
 	tasks := c.assignedTasks(ctx) // fetch first: the scheduler forgets workers once they leave
 	for _, p := range pools {
-		p.apply(pool.Close{Grace: closeTimeout - killTime}) //nolint:contextcheck // the calls are bound to the pool's lifetime
+		p.apply(pool.Close{Grace: closeTimeout - killTimeout}) //nolint:contextcheck // the calls are bound to the pool's lifetime
 	}
 
-	slow := time.NewTimer(slowStop)
+	slow := time.NewTimer(slowStopThreshold)
 	defer slow.Stop()
 
 	// Leave time to abandon unresponsive managers.
@@ -73,7 +73,7 @@ func (c *LocalCluster) endWorkers(ctx context.Context, pools []*workerPool) erro
 
 	for waitCtx.Err() == nil {
 		changed := c.changed.Next()
-		remaining := unendedWorkers(pools)
+		remaining := remainingWorkers(pools)
 		if len(remaining) == 0 {
 			break
 		}
@@ -86,7 +86,7 @@ func (c *LocalCluster) endWorkers(ctx context.Context, pools []*workerPool) erro
 		}
 	}
 
-	errs := []error{reportUnended(pools)}
+	errs := []error{reportRemainingWorkers(pools)}
 	for _, p := range pools {
 		p.close()
 		if m, ok := p.manager.(*localManager); ok {
@@ -96,16 +96,16 @@ func (c *LocalCluster) endWorkers(ctx context.Context, pools []*workerPool) erro
 	return errors.Join(errs...)
 }
 
-func unendedWorkers(pools []*workerPool) (remaining []scaling.Worker) {
+func remainingWorkers(pools []*workerPool) (remaining []scaling.Worker) {
 	for _, p := range pools {
 		remaining = append(remaining, p.snapshot().Workers...)
 	}
 	return remaining
 }
 
-// reportUnended returns an error listing the jobs that did not stop in time. It omits
+// reportRemainingWorkers returns an error listing the jobs that did not stop in time. It omits
 // local workers, which Close kills.
-func reportUnended(pools []*workerPool) error {
+func reportRemainingWorkers(pools []*workerPool) error {
 	var errs []error
 	for _, p := range pools {
 		var jobs []string
@@ -122,9 +122,9 @@ func reportUnended(pools []*workerPool) error {
 }
 
 // assignedTasks returns each worker's tasks, keyed by worker address. It returns nil if
-// the scheduler does not respond within slowStop.
+// the scheduler does not respond within slowStopThreshold.
 func (c *LocalCluster) assignedTasks(ctx context.Context) map[string][]string {
-	ctx, cancel := context.WithTimeout(ctx, slowStop)
+	ctx, cancel := context.WithTimeout(ctx, slowStopThreshold)
 	defer cancel()
 	return c.scheduler.Assigned(ctx)
 }

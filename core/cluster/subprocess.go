@@ -47,7 +47,7 @@ type SubprocessCluster struct {
 
 	mu       sync.Mutex
 	status   string
-	ended    chan struct{} // closed when Close finishes
+	done     chan struct{} // closed when Close finishes
 	closeErr error         // valid once ended is closed
 }
 
@@ -84,7 +84,7 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 	if err != nil {
 		return nil, err
 	}
-	if err := resolved.keepIdentity(o.Name); err != nil {
+	if err := resolved.restoreIdentity(o.Name); err != nil {
 		return nil, err
 	}
 	o.Name = resolved.Name
@@ -94,7 +94,7 @@ func startSubprocess(ctx context.Context, o LocalOptions, frozenAfter time.Durat
 		frozenAfter: frozenAfter,
 		transports:  set,
 		status:      starting,
-		ended:       make(chan struct{}),
+		done:        make(chan struct{}),
 	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 
@@ -151,7 +151,7 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 
 	go func() { // Close waits for this goroutine
 		<-c.supervisor.Done()
-		c.cancel(cmp.Or(c.supervisor.Err(), errEnded))
+		c.cancel(cmp.Or(c.supervisor.Err(), errSchedulerExited))
 	}()
 
 	conn := connection{address: c.supervisor.Snapshot().Address, security: c.Security(), transports: c.transports}
@@ -172,8 +172,8 @@ func (c *SubprocessCluster) start(ctx context.Context, o LocalOptions) (err erro
 	return nil
 }
 
-// errEnded is returned by calls made after the scheduler has exited.
-var errEnded = errors.New("scheduler has exited")
+// errSchedulerExited is returned by calls made after the scheduler has exited.
+var errSchedulerExited = errors.New("scheduler has exited")
 
 // connection holds the settings that a client needs to connect to the scheduler.
 type connection struct {
@@ -258,7 +258,7 @@ func (c *SubprocessCluster) Close() error {
 		return c.shutDown(context.Background(), closed)
 	}
 
-	<-c.ended
+	<-c.done
 	return c.closeErr
 }
 
@@ -296,7 +296,7 @@ func (c *SubprocessCluster) shutDown(ctx context.Context, finalStatus string) er
 
 	c.status = finalStatus
 	c.closeErr = err
-	close(c.ended)
+	close(c.done)
 	return err
 }
 

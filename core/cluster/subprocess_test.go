@@ -56,7 +56,7 @@ func startedSubprocess(ctx context.Context, t *testing.T, o LocalOptions, frozen
 }
 
 func TestSubprocessCluster(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 	defer cancel()
 
 	c, client := startedSubprocess(ctx, t, LocalOptions{Name: "mine", Workers: 3}, 0)
@@ -99,7 +99,7 @@ func TestSubprocessCluster(t *testing.T) {
 	if err := c.Close(); err != nil || c.Status() != closed || c.SchedulerAddress() != "" {
 		t.Errorf("%v, the cluster is %s", err, c.Status())
 	}
-	awaitEnd(ctx, t, pids[1:])
+	waitForStop(ctx, t, pids[1:])
 }
 
 func testChangingSubprocess(ctx context.Context, t *testing.T, c *SubprocessCluster) {
@@ -128,8 +128,8 @@ func testChangingSubprocess(ctx context.Context, t *testing.T, c *SubprocessClus
 	}
 }
 
-// awaitEnd waits for the processes to exit.
-func awaitEnd(ctx context.Context, t *testing.T, pids []int) {
+// waitForStop waits for the processes to exit.
+func waitForStop(ctx context.Context, t *testing.T, pids []int) {
 	t.Helper()
 
 	for _, pid := range pids {
@@ -150,7 +150,7 @@ func TestSubprocessCluster_SchedulerDies(t *testing.T) {
 		"frozen": {syscall.SIGSTOP, "exited unexpectedly: process was frozen: process "},
 	} {
 		t.Run(name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+			ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 			defer cancel()
 
 			cluster, _ := startedSubprocess(ctx, t, LocalOptions{
@@ -183,7 +183,7 @@ func TestSubprocessCluster_SchedulerDies(t *testing.T) {
 			if err := cluster.Close(); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("close: %v", err)
 			}
-			awaitEnd(ctx, t, pids)
+			waitForStop(ctx, t, pids)
 		})
 	}
 }
@@ -237,7 +237,7 @@ func TestSubprocessCluster_KillLeaksNothing(t *testing.T) {
 func killProgram(t *testing.T, o LocalOptions) {
 	t.Helper()
 
-	ctx, cancel := context.WithTimeout(t.Context(), testprofile.Patience())
+	ctx, cancel := context.WithTimeout(t.Context(), testprofile.WaitTimeout())
 	defer cancel()
 
 	o.Scheduler.DashboardAddress = ":0"
@@ -273,7 +273,7 @@ func killProgram(t *testing.T, o LocalOptions) {
 
 	_ = parent.Process.Kill()
 	_ = parent.Wait() // killed above
-	awaitEnd(ctx, t, pids)
+	waitForStop(ctx, t, pids)
 }
 
 func TestSubprocessCluster_PassesAllOptions(t *testing.T) {

@@ -18,8 +18,8 @@ const (
 	// requestTimeout limits scheduler requests made by methods that take no context.
 	requestTimeout = 10 * time.Second
 
-	// askInterval is how often the state of the pools is polled.
-	askInterval = 100 * time.Millisecond
+	// pollInterval is how often the state of the pools is polled.
+	pollInterval = 100 * time.Millisecond
 )
 
 // Pools returns the state of all pools, or nil if the scheduler does not respond.
@@ -54,11 +54,11 @@ func (c *SubprocessCluster) Adapt(pool string, o *scaling.Adaptive) error {
 func (c *SubprocessCluster) request(do func(ctx context.Context, a gdask.Admin) error) error {
 	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
 	defer cancel()
-	return c.ask(ctx, do)
+	return c.call(ctx, do)
 }
 
-// ask sends a request to the scheduler. It fails if ctx is done or the scheduler exits.
-func (c *SubprocessCluster) ask(ctx context.Context, do func(ctx context.Context, a gdask.Admin) error) error {
+// call sends a request to the scheduler. It fails if ctx is done or the scheduler exits.
+func (c *SubprocessCluster) call(ctx context.Context, do func(ctx context.Context, a gdask.Admin) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(c.ctx, func() { cancel(context.Cause(c.ctx)) })() //nolint:contextcheck // also cancel the call if the scheduler exits
@@ -74,7 +74,7 @@ func (c *SubprocessCluster) ask(ctx context.Context, do func(ctx context.Context
 
 // JobLogs returns the last lines of a worker's output. See [LocalCluster.JobLogs].
 func (c *SubprocessCluster) JobLogs(ctx context.Context, worker string, lines int) (text []string, err error) {
-	err = c.ask(ctx, func(ctx context.Context, a gdask.Admin) error {
+	err = c.call(ctx, func(ctx context.Context, a gdask.Admin) error {
 		text, err = a.JobLogs(ctx, worker, lines)
 		return err
 	})
@@ -102,7 +102,7 @@ func (c *SubprocessCluster) Settled(ctx context.Context) error {
 
 // waitUntil polls the state of the pools until done returns true.
 func (c *SubprocessCluster) waitUntil(ctx context.Context, done func([]scaling.Pool) bool) error {
-	return c.ask(ctx, func(ctx context.Context, a gdask.Admin) error {
+	return c.call(ctx, func(ctx context.Context, a gdask.Admin) error {
 		for {
 			pools, err := a.Pools(ctx)
 			if err != nil || done(pools) {
@@ -115,7 +115,7 @@ func (c *SubprocessCluster) waitUntil(ctx context.Context, done func([]scaling.P
 				}
 			}
 
-			if err := wait.Sleep(ctx, askInterval); err != nil {
+			if err := wait.Sleep(ctx, pollInterval); err != nil {
 				return ctx.Err()
 			}
 		}

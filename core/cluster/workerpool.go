@@ -48,13 +48,13 @@ type workerPool struct {
 	log       *logs.Logger
 	changed   func() // notifies the cluster of state changes
 
-	describeJobs describeJobs // rebuilds jobs with a different memory limit
-	workersHere  func() int   // target number of workers on this machine
+	describeJobs     describeJobs // rebuilds jobs with a different memory limit
+	localWorkerCount func() int   // target number of workers on this machine
 
 	ctx    context.Context // cancelled once all workers have exited
 	cancel context.CancelFunc
 	wg     sync.WaitGroup // the pool's goroutines
-	woken  chan struct{}  // signals that the machine's wake time changed; capacity 1
+	wakeCh chan struct{}  // signals that the machine's wake time changed; capacity 1
 
 	scaling      sync.Mutex // held during each scaling decision; guards the next two fields
 	controller   *adaptive.Controller
@@ -82,23 +82,23 @@ func (c *LocalCluster) newWorkerPool(
 	}
 
 	p := &workerPool{
-		settings:     s,
-		size:         settings,
-		manager:      m,
-		jobs:         jobs,
-		describeJobs: describe,
-		scheduler:    c.scheduler,
-		journal:      c.journal,
-		log:          c.log,
-		changed:      c.changed.Notify,
-		workersHere:  c.workersHere,
-		woken:        make(chan struct{}, 1),
-		machine:      pool.New(settings),
-		controller:   adaptive.New(s.limits()),
+		settings:         s,
+		size:             settings,
+		manager:          m,
+		jobs:             jobs,
+		describeJobs:     describe,
+		scheduler:        c.scheduler,
+		journal:          c.journal,
+		log:              c.log,
+		changed:          c.changed.Notify,
+		localWorkerCount: c.localWorkerCount,
+		wakeCh:           make(chan struct{}, 1),
+		machine:          pool.New(settings),
+		controller:       adaptive.New(s.limits()),
 	}
 
-	if s.earlier != nil && s.earlier.id == s.id {
-		p.saved = *s.earlier
+	if s.previous != nil && s.previous.id == s.id {
+		p.saved = *s.previous
 	}
 
 	p.ctx, p.cancel = context.WithCancel(context.Background())
@@ -119,7 +119,7 @@ func (p *workerPool) start() error {
 	workers, adapt := p.settings.initialSize()
 	p.setAdapting(adapt)
 	p.apply(p.firstEvent(workers))
-	p.wg.Go(p.keepTime)
+	p.wg.Go(p.runTicker)
 	p.wg.Go(p.checkJobs)
 
 	if w, ok := p.manager.(clustermanager.Watcher); ok {
@@ -170,8 +170,8 @@ func (p *workerPool) checkJobs() {
 	}
 }
 
-// keepTime sends the state machine a Tick at the times it requests.
-func (p *workerPool) keepTime() {
+// runTicker sends the state machine a Tick at the times it requests.
+func (p *workerPool) runTicker() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 
@@ -188,7 +188,7 @@ func (p *workerPool) keepTime() {
 		select {
 		case <-timer.C:
 			p.apply(pool.Tick{})
-		case <-p.woken:
+		case <-p.wakeCh:
 		case <-p.ctx.Done():
 			return
 		}
@@ -209,14 +209,14 @@ func (p *workerPool) apply(e pool.Event) {
 			if m, ok := a.(pool.Log); ok {
 				messages = append(messages, m)
 			} else {
-				p.begin(a)
+				p.startAction(a)
 			}
 		}
 	}
 
 	if !p.machine.Wake().Equal(wake) {
 		select {
-		case p.woken <- struct{}{}:
+		case p.wakeCh <- struct{}{}:
 		default:
 		}
 	}
@@ -244,8 +244,8 @@ func (p *workerPool) logMessage(m pool.Log) {
 	}
 }
 
-// begin starts an action, whose result is delivered as an event. The caller must hold p.mu.
-func (p *workerPool) begin(a pool.Action) {
+// startAction starts an action, whose result is delivered as an event. The caller must hold p.mu.
+func (p *workerPool) startAction(a pool.Action) {
 	switch a := a.(type) {
 	case pool.Submit:
 		jobs := make([]clustermanager.Job, len(a.Jobs))
@@ -300,12 +300,12 @@ func (p *workerPool) begin(a pool.Action) {
 		})
 
 	default:
-		p.beginAtScheduler(a)
+		p.startSchedulerAction(a)
 	}
 }
 
-// beginAtScheduler starts an action that involves the scheduler. The caller must hold p.mu.
-func (p *workerPool) beginAtScheduler(a pool.Action) {
+// startSchedulerAction starts an action that involves the scheduler. The caller must hold p.mu.
+func (p *workerPool) startSchedulerAction(a pool.Action) {
 	switch a := a.(type) {
 	case pool.Choose:
 		var names []string

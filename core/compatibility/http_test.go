@@ -110,19 +110,19 @@ func get(t *testing.T, method, address, name string, l list) []byte {
 	}
 
 	client := http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
-	answer, err := client.Do(r)
+	response, err := client.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = answer.Body.Close() }()
+	defer func() { _ = response.Body.Close() }()
 
-	body, err := io.ReadAll(answer.Body)
+	body, err := io.ReadAll(response.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	contentType, _, _ := strings.Cut(answer.Header.Get("Content-Type"), ";")
-	l[name] = strings.TrimSpace(fmt.Sprint(answer.StatusCode, " ", contentType, " ", answer.Header.Get("Location")))
+	contentType, _, _ := strings.Cut(response.Header.Get("Content-Type"), ";")
+	l[name] = strings.TrimSpace(fmt.Sprint(response.StatusCode, " ", contentType, " ", response.Header.Get("Location")))
 
 	switch {
 	case contentType == "application/json":

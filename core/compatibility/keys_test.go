@@ -88,7 +88,7 @@ func asJSON(t *testing.T, v any) string {
 	return string(text)
 }
 
-var mistakeLine = regexp.MustCompile(`keys\.yaml:(\d+):`)
+var errorLine = regexp.MustCompile(`keys\.yaml:(\d+):`)
 
 // accepted sets every key to value, drops the keys that reject it, and returns the
 // resulting values of the rest.
@@ -106,7 +106,7 @@ func accepted(t *testing.T, binary string, paths []string, value string) map[str
 		}
 
 		before := len(paths)
-		for _, m := range mistakeLine.FindAllStringSubmatch(err.Error(), -1) {
+		for _, m := range errorLine.FindAllStringSubmatch(err.Error(), -1) {
 			line, _ := strconv.Atoi(m[1]) // the pattern matches only digits
 			paths = slices.DeleteFunc(paths, func(p string) bool { return p == pathOf[line] })
 		}

@@ -15,9 +15,9 @@ import (
 	"time"
 )
 
-// patience is the timeout for events that should happen promptly. It allows for a machine
+// timeout is the timeout for events that should happen promptly. It allows for a machine
 // that is busy with other tests.
-const patience = 5 * time.Minute
+const timeout = 5 * time.Minute
 
 // process is a subprocess that runs in the background during a test.
 type process struct {
@@ -45,7 +45,7 @@ func start(t *testing.T, env []string, name string, args ...string) *process {
 	cmd.Stdout = file
 	cmd.Stderr = file
 	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	cmd.WaitDelay = patience
+	cmd.WaitDelay = timeout
 
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -110,7 +110,7 @@ func (p *process) succeeds(t *testing.T) {
 	t.Helper()
 	select {
 	case <-p.ended:
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		t.Fatal("timed out waiting for the process to exit")
 	}
 
@@ -143,17 +143,17 @@ func (p *process) says(t *testing.T, text string) string {
 
 // eventually polls until isTrue returns true. It fails the test on timeout or when ended
 // is closed.
-func eventually(t *testing.T, ended <-chan struct{}, isTrue func() bool) {
+func eventually(t *testing.T, done <-chan struct{}, isTrue func() bool) {
 	t.Helper()
 
 	tick := time.NewTicker(50 * time.Millisecond)
-	tooLate := time.After(patience)
+	tooLate := time.After(timeout)
 	defer tick.Stop()
 
 	for !isTrue() {
 		select {
 		case <-tick.C:
-		case <-ended:
+		case <-done:
 			if !isTrue() {
 				t.Fatal("process exited before the condition was met")
 			}

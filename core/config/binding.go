@@ -16,11 +16,11 @@ type Keys struct {
 
 // node is a key or a mapping of keys.
 type node struct {
-	meaning  string
-	key      *Key // nil for a mapping
-	children map[string]*node
-	named    func(name string) *node             // creates the child for a user-defined name
-	short    func(v any) (map[string]any, error) // expands a shorthand value to a mapping; nil if there is none
+	description string
+	key         *Key // nil for a mapping
+	children    map[string]*node
+	named       func(name string) *node             // creates the child for a user-defined name
+	short       func(v any) (map[string]any, error) // expands a shorthand value to a mapping; nil if there is none
 }
 
 // Key is a configuration key. Its methods add constraints on the value.
@@ -49,8 +49,8 @@ type Key struct {
 
 // Var adds a key. parse converts a value from a file, environment variable or flag, and
 // [Load] stores the result in all targets. The default is the initial value of the first
-// target. meaning is a one-line description of the key, including its unit.
-func Var[T any](k *Keys, name, meaning string, parse func(v any) (T, error), targets ...*T) *Key {
+// target. description is a one-line description of the key, including its unit.
+func Var[T any](k *Keys, name, description string, parse func(v any) (T, error), targets ...*T) *Key {
 	key := &Key{name: k.prefix + name, initial: initial(*targets[0]), accepts: acceptsType(any(*targets[0]))}
 	_, key.isText = any(*targets[0]).(string)
 	key.isNumber = isNumber(*targets[0])
@@ -66,7 +66,7 @@ func Var[T any](k *Keys, name, meaning string, parse func(v any) (T, error), tar
 		key.targets = append(key.targets, t)
 	}
 
-	k.add(name, &node{meaning: meaning, key: key})
+	k.add(name, &node{description: description, key: key})
 	return key
 }
 
@@ -79,29 +79,29 @@ func isNumber(v any) bool {
 }
 
 // Text adds a string key.
-func (k *Keys) Text(name, meaning string, targets ...*string) *Key {
-	return Var(k, name, meaning, Text, targets...)
+func (k *Keys) Text(name, description string, targets ...*string) *Key {
+	return Var(k, name, description, Text, targets...)
 }
 
 // Bool adds a boolean key.
-func (k *Keys) Bool(name, meaning string, targets ...*bool) *Key {
-	return Var(k, name, meaning, Bool, targets...)
+func (k *Keys) Bool(name, description string, targets ...*bool) *Key {
+	return Var(k, name, description, Bool, targets...)
 }
 
 // Int adds an integer key.
-func (k *Keys) Int(name, meaning string, targets ...*int) *Key {
-	return Var(k, name, meaning, Int, targets...)
+func (k *Keys) Int(name, description string, targets ...*int) *Key {
+	return Var(k, name, description, Int, targets...)
 }
 
 // Number adds a floating-point key, which may be infinite.
-func (k *Keys) Number(name, meaning string, targets ...*float64) *Key {
-	return Var(k, name, meaning, Number, targets...)
+func (k *Keys) Number(name, description string, targets ...*float64) *Key {
+	return Var(k, name, description, Number, targets...)
 }
 
 // Fraction adds a key for a fraction of a worker's memory limit, from 0 to 1. false is
 // read as 0, which disables the threshold.
-func (k *Keys) Fraction(name, meaning string, targets ...*float64) *Key {
-	key := Var(k, name, meaning, fraction, targets...)
+func (k *Keys) Fraction(name, description string, targets ...*float64) *Key {
+	key := Var(k, name, description, fraction, targets...)
 	key.Accepts(accepted("", "number", "boolean", "string"))
 	return key.Check(func(v any) string {
 		if f := v.(float64); f >= 0 && f <= 1 {
@@ -113,25 +113,25 @@ func (k *Keys) Fraction(name, meaning string, targets ...*float64) *Key {
 
 // Bytes adds a key for a size such as "64MiB". A bare number means bytes, and null and
 // false mean 0.
-func (k *Keys) Bytes(name, meaning string, targets ...*int64) *Key {
-	return Var(k, name, meaning, Bytes, targets...).Null(0)
+func (k *Keys) Bytes(name, description string, targets ...*int64) *Key {
+	return Var(k, name, description, Bytes, targets...).Null(0)
 }
 
 // Duration adds a key for a duration such as "500ms" or "5 minutes". A bare number means
 // seconds, and null means 0.
-func (k *Keys) Duration(name, meaning string, targets ...*time.Duration) *Key {
-	return Var(k, name, meaning, Duration, targets...).Null(0)
+func (k *Keys) Duration(name, description string, targets ...*time.Duration) *Key {
+	return Var(k, name, description, Duration, targets...).Null(0)
 }
 
 // List adds a key for a list of strings. The string "a,b" is a list of two.
-func (k *Keys) List(name, meaning string, targets ...*[]string) *Key {
-	return Var(k, name, meaning, List, targets...)
+func (k *Keys) List(name, description string, targets ...*[]string) *Key {
+	return Var(k, name, description, List, targets...)
 }
 
 // Map adds a key for a mapping from user-defined names to values of one type.
-func Map[T any](k *Keys, name, meaning string, parse func(v any) (T, error), targets ...*map[string]T) *Key {
+func Map[T any](k *Keys, name, description string, parse func(v any) (T, error), targets ...*map[string]T) *Key {
 	var key *Key
-	key = Var(k, name, meaning,
+	key = Var(k, name, description,
 		func(v any) (map[string]T, error) { return mapping(v, parse, key.nullRemoves) }, targets...)
 	key.mapping = true
 	key.isNumber = isNumber(*new(T))
@@ -141,8 +141,8 @@ func Map[T any](k *Keys, name, meaning string, parse func(v any) (T, error), tar
 
 // Named adds a mapping with user-defined names, such as plugin names. bind is called for
 // each name to add the keys under it.
-func (k *Keys) Named(name, meaning string, bind func(name string, below *Keys)) {
-	k.add(name, &node{meaning: meaning, named: func(child string) *node {
+func (k *Keys) Named(name, description string, bind func(name string, below *Keys)) {
+	k.add(name, &node{description: description, named: func(child string) *node {
 		below := &Keys{prefix: k.prefix + name + "." + child + "."}
 		bind(child, below)
 		return &below.root
@@ -150,12 +150,12 @@ func (k *Keys) Named(name, meaning string, bind func(name string, below *Keys)) 
 }
 
 // Short allows a single value as shorthand for a mapping. expand returns the equivalent mapping.
-func (k *Keys) Short(name, meaning string, expand func(v any) (map[string]any, error)) {
+func (k *Keys) Short(name, description string, expand func(v any) (map[string]any, error)) {
 	n := &k.root
 	for part := range strings.SplitSeq(name, ".") {
 		n = n.children[part]
 	}
-	n.meaning = meaning
+	n.description = description
 	n.short = expand
 }
 

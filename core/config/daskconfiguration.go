@@ -15,31 +15,31 @@ import (
 func (l *Loaded) Unused() error { return l.join(l.unused) }
 
 // DaskKeysIn returns the keys named by an option error whose values come from Dask's
-// configuration. keyOf is as in [Loaded.Explain]. Add the keys to [Sources].WithoutOfDask
+// configuration. keyOf is as in [Loaded.Explain]. Add the keys to [Sources].IgnoredDaskKeys
 // to make Load skip those values.
 func (l *Loaded) DaskKeysIn(err error, keyOf func(field.Name) string) (keys []string) {
 	field.Text(err, func(n field.Name) string {
 		if key := keyOf(n); key != "" {
-			keys = append(keys, l.daskKeysBelow(key)...)
+			keys = append(keys, l.daskKeysUnder(key)...)
 		}
 		return ""
 	})
 	return keys
 }
 
-// daskKeysBelow returns the keys at or under key whose values come from Dask's configuration.
-func (l *Loaded) daskKeysBelow(key string) (keys []string) {
+// daskKeysUnder returns the keys at or under key whose values come from Dask's configuration.
+func (l *Loaded) daskKeysUnder(key string) (keys []string) {
 	for k, o := range l.origin {
-		if o.ofDask && strings.HasPrefix(k+".", key+".") {
+		if o.fromDask && strings.HasPrefix(k+".", key+".") {
 			keys = append(keys, k)
 		}
 	}
 	return keys
 }
 
-// variableInText matches what Python's expandvars replaces. It also matches an unclosed ${,
+// variablePattern matches what Python's expandvars replaces. It also matches an unclosed ${,
 // so that the rest of the text is scanned only once.
-var variableInText = lazyregexp.New(`\$(\w+|\{[^}]*\}?)`)
+var variablePattern = lazyregexp.New(`\$(\w+|\{[^}]*\}?)`)
 
 // expandVariables expands $NAME and ${NAME} in the values of m, which is from Dask's
 // configuration, as Dask does. Unknown variables are left unchanged.
@@ -53,7 +53,7 @@ func expandVariables(m map[string]any, environ []string) error {
 
 	added := 0 // bytes of expanded values
 	replaceStrings(m, func(text string) string {
-		return variableInText().ReplaceAllStringFunc(text, func(found string) string {
+		return variablePattern().ReplaceAllStringFunc(text, func(found string) string {
 			value, known := values[found]
 			added += len(value)
 			if !known || added > maxExpanded {

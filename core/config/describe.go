@@ -27,7 +27,7 @@ func (n *node) describe(path string) (all []Description) {
 	}
 
 	if n.short != nil {
-		all = append(all, Description{Name: path, Meaning: n.meaning, Type: "range"})
+		all = append(all, Description{Name: path, Meaning: n.description, Type: "range"})
 	}
 
 	for _, name := range n.names() {
@@ -40,8 +40,8 @@ func (n *node) describe(path string) (all []Description) {
 
 		d := Description{
 			Name:    childPath,
-			Meaning: c.meaning,
-			Type:    c.key.typeName(c.meaning),
+			Meaning: c.description,
+			Type:    c.key.typeName(c.description),
 			Default: defaultText(c.key.initial),
 		}
 		if c.key.other != "" {
@@ -93,7 +93,7 @@ func DescribeSchema(path string, schema []byte) (all []Description, err error) {
 
 // typeName returns the user-facing type of the key. It lists the allowed values unless
 // meaning already does.
-func (k *Key) typeName(meaning string) string {
+func (k *Key) typeName(description string) string {
 	if types, _ := k.accepts["type"].([]string); slices.Contains(types, "array") {
 		if _, isStrings := k.targets[0].(*[]string); isStrings {
 			return "list of strings"
@@ -104,7 +104,7 @@ func (k *Key) typeName(meaning string) string {
 	if k.mapping {
 		return "mapping"
 	}
-	if slices.ContainsFunc(k.words, func(word string) bool { return !strings.Contains(meaning, word) }) {
+	if slices.ContainsFunc(k.words, func(word string) bool { return !strings.Contains(description, word) }) {
 		return "one of " + strings.Join(k.words, ", ")
 	}
 	if _, isSize := k.initial.(int64); isSize {

@@ -18,7 +18,7 @@ type document struct {
 	lastWins  bool // the last duplicate key wins, as in Dask
 	values    map[string]any
 	lines     map[string]int // line numbers by dotted key
-	mistakes  []*Mistake
+	errs      []*Error
 	firstLine map[string]int // line numbers by key as spelled in the file
 	budget    *budget
 }
@@ -30,7 +30,7 @@ func readDocument(path string, lastWins bool) (*document, error) {
 		if inner, ok := errors.AsType[*os.PathError](err); ok { // PathError repeats the path
 			err = inner.Err
 		}
-		return nil, &Mistake{File: path, text: "cannot read file: " + err.Error(), err: err}
+		return nil, &Error{File: path, text: "cannot read file: " + err.Error(), err: err}
 	}
 	return parseDocument(path, text, lastWins)
 }
@@ -43,9 +43,9 @@ func parseDocument(path string, text []byte, lastWins bool) (*document, error) {
 
 	text, line := toUTF8(text)
 	if line > 0 {
-		return nil, d.mistake(line, "invalid UTF-8; save the file in UTF-8 encoding")
+		return nil, d.errorAt(line, "invalid UTF-8; save the file in UTF-8 encoding")
 	}
-	text = withoutTraces(text)
+	text = stripPasteArtifacts(text)
 
 	isJSON := strings.EqualFold(filepath.Ext(path), ".json")
 	if isJSON {
@@ -57,23 +57,23 @@ func parseDocument(path string, text []byte, lastWins bool) (*document, error) {
 	case line == 0: // YAML parsers do not accept all JSON
 		return d, d.readJSON(text)
 	case isJSON && len(bytes.TrimSpace(text)) > 0:
-		return nil, d.mistake(line, "%s", problem)
+		return nil, d.errorAt(line, "%s", problem)
 	}
 	return d, d.readYAML(text)
 }
 
-func (d *document) mistake(line int, format string, args ...any) *Mistake {
-	return &Mistake{File: d.path, Line: line, text: fmt.Sprintf(format, args...)}
+func (d *document) errorAt(line int, format string, args ...any) *Error {
+	return &Error{File: d.path, Line: line, text: fmt.Sprintf(format, args...)}
 }
 
-// notAMapping returns the error for a file whose top level is not a mapping.
-func (d *document) notAMapping(line int) *Mistake {
-	return d.mistake(line, "the file must contain keys and values, such as\n  cluster:\n    n-workers: 4")
+// notMappingError returns the error for a file whose top level is not a mapping.
+func (d *document) notMappingError(line int) *Error {
+	return d.errorAt(line, "the file must contain keys and values, such as\n  cluster:\n    n-workers: 4")
 }
 
 // exceeds returns the error for a limit that is exceeded at the given line.
-func (d *document) exceeds(line int, limit error) *Mistake {
-	m := d.mistake(line, "%v", limit)
+func (d *document) exceeds(line int, limit error) *Error {
+	m := d.errorAt(line, "%v", limit)
 	m.isLimit = true
 	return m
 }
@@ -84,8 +84,8 @@ func (d *document) set(m map[string]any, prefix, name string, line int, value fu
 	key := join(prefix, name)
 	if old, exists := m[name]; exists {
 		if !d.lastWins {
-			d.mistakes = append(d.mistakes,
-				d.mistake(line, "%s is already defined on line %d; merge the two entries", key, d.firstLine[key]))
+			d.errs = append(d.errs,
+				d.errorAt(line, "%s is already defined on line %d; merge the two entries", key, d.firstLine[key]))
 			return
 		}
 		d.forgetLines(key, old)
@@ -96,12 +96,12 @@ func (d *document) set(m map[string]any, prefix, name string, line int, value fu
 	}
 
 	d.firstLine[key] = line
-	d.noteLine(key, line)
+	d.recordLine(key, line)
 	m[name] = value()
 }
 
-// noteLine records a key's line under both its original and its canonical spelling.
-func (d *document) noteLine(key string, line int) {
+// recordLine records a key's line under both its original and its canonical spelling.
+func (d *document) recordLine(key string, line int) {
 	for _, spelling := range []string{key, canonical(key)} {
 		if d.lines[spelling] == 0 {
 			d.lines[spelling] = line
@@ -131,7 +131,7 @@ func (d *document) forgetLines(key string, old any) {
 func (l *Loaded) ReadMapping(path, key string) (map[string]any, error) {
 	d, err := readDocument(path, false)
 	// An unreadable file is reported as an error in the key that names it.
-	if m, ok := errors.AsType[*Mistake](err); ok && m.err != nil {
+	if m, ok := errors.AsType[*Error](err); ok && m.err != nil {
 		return nil, m.err
 	}
 
@@ -145,7 +145,7 @@ func (l *Loaded) ReadMapping(path, key string) (map[string]any, error) {
 	}
 
 	var errs []error
-	for _, m := range d.mistakes {
+	for _, m := range d.errs {
 		errs = append(errs, m)
 	}
 	return d.values, l.join(errs)

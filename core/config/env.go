@@ -36,7 +36,7 @@ func (k *Keys) variables(
 	names = map[string]string{}
 	b := new(budget)
 	for _, name := range sorted {
-		if !isKey(keyOfVariable(name, prefix)) {
+		if !isKey(keyForVariable(name, prefix)) {
 			continue
 		}
 
@@ -50,19 +50,19 @@ func (k *Keys) variables(
 		}
 
 		if err != nil {
-			errs = append(errs, &Mistake{text: name + ": " + err.Error()})
+			errs = append(errs, &Error{text: name + ": " + err.Error()})
 			continue
 		}
 
 		names[key] = name
-		setBelow(values, path, value)
+		setNested(values, path, value)
 	}
 
 	return values, names, errs
 }
 
-// keyOfVariable returns the lowercase key for an environment variable name.
-func keyOfVariable(name, prefix string) string {
+// keyForVariable returns the lowercase key for an environment variable name.
+func keyForVariable(name, prefix string) string {
 	return canonical(strings.ToLower(strings.ReplaceAll(strings.TrimPrefix(name, prefix), "__", ".")))
 }
 
@@ -97,8 +97,8 @@ func (n *node) pathOf(variable string, fromDask bool) (path []string, key *Key) 
 	return path, n.key
 }
 
-// setBelow sets a value in nested mappings.
-func setBelow(m map[string]any, path []string, value any) {
+// setNested sets a value in nested mappings.
+func setNested(m map[string]any, path []string, value any) {
 	for _, name := range path[:len(path)-1] {
 		nested, ok := mappingOf(m[name])
 		if !ok {

@@ -45,18 +45,18 @@ var (
 	// fence matches the code fences around a file copied from a Markdown page.
 	fence = lazyregexp.New("(?m)^```\\w*[ \t\r]*$")
 
-	// hardBlanks matches the non-breaking spaces that web pages put where YAML requires
+	// nonBreakingSpaces matches the non-breaking spaces that web pages put where YAML requires
 	// plain spaces: before and after a key.
-	hardBlanks = lazyregexp.New(`(?m)^[ \x{a0}\x{2007}\x{202f}\x{3000}]*([-\w]+:[\x{a0}\x{2007}\x{202f}\x{3000}]+)?`)
+	nonBreakingSpaces = lazyregexp.New(`(?m)^[ \x{a0}\x{2007}\x{202f}\x{3000}]*([-\w]+:[\x{a0}\x{2007}\x{202f}\x{3000}]+)?`)
 )
 
-// withoutTraces removes copy-and-paste artifacts from text, preserving line numbers.
-func withoutTraces(text []byte) []byte {
+// stripPasteArtifacts removes copy-and-paste artifacts from text, preserving line numbers.
+func stripPasteArtifacts(text []byte) []byte {
 	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("```")) {
 		text = fence().ReplaceAll(text, nil)
 	}
 
-	return hardBlanks().ReplaceAllFunc(text, func(found []byte) []byte {
+	return nonBreakingSpaces().ReplaceAllFunc(text, func(found []byte) []byte {
 		return bytes.Map(func(r rune) rune {
 			if r > 0x7f {
 				return ' '

@@ -31,7 +31,7 @@ func (l *loader) readInherited(environ []string) map[string]any {
 	}
 
 	if err != nil {
-		l.unused = append(l.unused, &Mistake{
+		l.unused = append(l.unused, &Error{
 			File: inheritedVariable,
 			text: "not a valid serialized Dask configuration",
 			err:  err,

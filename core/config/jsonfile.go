@@ -79,7 +79,7 @@ func (d *document) readJSON(text []byte) error {
 
 	values, ok := v.(map[string]any)
 	if !ok && v != nil {
-		return d.notAMapping(r.line())
+		return d.notMappingError(r.line())
 	}
 
 	d.values = values

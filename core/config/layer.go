@@ -15,15 +15,15 @@ import (
 
 // layer is one source of configuration. Its methods normalize key spelling and collect errors.
 type layer struct {
-	source source
-	file   string            // file path
-	lines  map[string]int    // line numbers by key
-	names  map[string]string // variable or flag names by key
-	ofDask bool              // Dask's configuration, where unknown keys are ignored
-	keys   *Keys
-	errs   []error
-	wrong  []string // keys with an error
-	extra  []unknownKey
+	source   source
+	file     string            // file path
+	lines    map[string]int    // line numbers by key
+	names    map[string]string // variable or flag names by key
+	fromDask bool              // Dask's configuration, where unknown keys are ignored
+	keys     *Keys
+	errs     []error
+	invalid  []string // keys with an error
+	extra    []unknownKey
 }
 
 // unknownKey is a key that its parent mapping does not have.
@@ -36,7 +36,7 @@ type unknownKey struct {
 // originOf returns the origin of a key's value, and the part of the key below the
 // ancestor that has a known line or name.
 func (l *layer) originOf(key string) (o origin, subkey string) {
-	o = origin{source: l.source, name: l.file, ofDask: l.ofDask}
+	o = origin{source: l.source, name: l.file, fromDask: l.fromDask}
 
 	for ancestor := key; ancestor != ""; ancestor = parent(ancestor) { // a variable or flag may hold a whole mapping
 		subkey = strings.TrimPrefix(key[len(ancestor):], ".")
@@ -65,8 +65,8 @@ func (l *layer) nameOf(key string) string {
 // fail records an error whose message starts with the key's name.
 func (l *layer) fail(key, format string, args ...any) {
 	o, _ := l.originOf(key)
-	l.wrong = append(l.wrong, key)
-	l.errs = append(l.errs, o.mistake(l.nameOf(key)+fmt.Sprintf(format, args...)))
+	l.invalid = append(l.invalid, key)
+	l.errs = append(l.errs, o.newError(l.nameOf(key)+fmt.Sprintf(format, args...)))
 }
 
 // failValue records an invalid value for a key.
@@ -74,27 +74,27 @@ func (l *layer) failValue(key string, v any, err error) {
 	if entry, ok := errors.AsType[*entryError](err); ok {
 		l.failValue(join(key, entry.name), entry.value, entry.err)
 	} else if advice, ok := errors.AsType[Advice](err); ok {
-		l.fail(key, " is %s; %s", shown(key, v), advice)
+		l.fail(key, " is %s; %s", displayValue(key, v), advice)
 	} else {
 		l.fail(key, ": %v", err)
 	}
 }
 
-// shown formats a value for an error message, redacting secrets.
-func shown(key string, v any) string {
+// displayValue formats a value for an error message, redacting secrets.
+func displayValue(key string, v any) string {
 	if secrets.IsSecret(key) {
 		return secrets.Redacted
 	}
 
 	v = secrets.Redact(v)
 	if text, ok := v.(string); ok {
-		return fmt.Sprintf("%q", textutil.Shorten(text, maxShown))
+		return fmt.Sprintf("%q", textutil.Shorten(text, maxDisplayLength))
 	}
-	return textutil.Shorten(valueText(v), maxShown)
+	return textutil.Shorten(valueText(v), maxDisplayLength)
 }
 
-// maxShown is the number of bytes of a value that an error quotes.
-const maxShown = 200
+// maxDisplayLength is the number of bytes of a value that an error quotes.
+const maxDisplayLength = 200
 
 // normalize returns m, the mapping for node n, with canonical key spelling and without
 // unknown keys.
@@ -120,7 +120,7 @@ func (l *layer) normalize(prefix string, m map[string]any, n *node) map[string]a
 
 		c := n.child(key)
 		if c == nil {
-			if !l.ofDask && !strings.HasPrefix(path, "x-") { // x- keys hold anchors, as in Docker Compose files
+			if !l.fromDask && !strings.HasPrefix(path, "x-") { // x- keys hold anchors, as in Docker Compose files
 				l.addUnknown(path, n, v)
 			}
 			continue
@@ -250,9 +250,9 @@ func (k *Key) isNone(text string) bool {
 
 // failMapping records an error for a value given where a mapping is expected.
 func (l *layer) failMapping(path string, v any, c *node) {
-	if text, ok := v.(string); ok && missingBlank().MatchString(text) {
+	if text, ok := v.(string); ok && missingSpace().MatchString(text) {
 		l.fail(path, " is %q; add a space after the colon, as in %s",
-			text, missingBlank().ReplaceAllString(text, "$1: $2"))
+			text, missingSpace().ReplaceAllString(text, "$1: $2"))
 		return
 	}
 
@@ -278,7 +278,7 @@ func (l *layer) failMapping(path string, v any, c *node) {
 	if names := c.names(); len(names) > 0 && c.named == nil {
 		example = names[0] + ": ..."
 	}
-	l.fail(path, " is %s, but must be a mapping; indent its keys below it, such as %s", shown(path, v), example)
+	l.fail(path, " is %s, but must be a mapping; indent its keys below it, such as %s", displayValue(path, v), example)
 }
 
 // addUnknown notes a key that node n does not have. A section of Dask's that gdask does not
@@ -313,7 +313,7 @@ func (l *layer) reportUnknown() {
 func (l *layer) unknown(path string, n *node) {
 	c := n.children["config"]
 	inPlugin := c != nil && c.key != nil && c.key.mapping && strings.HasPrefix(path, "plugins.")
-	if inPlugin && !n.isLike(path) {
+	if inPlugin && !n.hasSimilarKey(path) {
 		l.fail(path, " is not a gdask key; if it belongs to the plugin, move it under %s", join(parent(path), "config"))
 		return
 	}
@@ -342,14 +342,16 @@ func (l *layer) unknown(path string, n *node) {
 	l.fail(path, " is not a gdask key%s", advice)
 }
 
-// isLike reports whether the last element of path resembles a key under n.
-func (n *node) isLike(path string) bool { return textutil.Closest(lastName(path), n.names()) != "" }
+// hasSimilarKey reports whether the last element of path resembles a key under n.
+func (n *node) hasSimilarKey(path string) bool {
+	return textutil.Closest(lastSegment(path), n.names()) != ""
+}
 
 // similar returns the key that an unknown path under n was probably meant to be: one with
 // a similar spelling, or one with the same name elsewhere. It returns "" if there is
 // none.
 func (k *Keys) similar(path string, n *node) string {
-	name := lastName(path)
+	name := lastSegment(path)
 	if closest := textutil.Closest(name, n.names()); closest != "" {
 		return join(parent(path), closest)
 	}
@@ -396,8 +398,8 @@ func join(prefix, key string) string {
 	return prefix + "." + key
 }
 
-// lastName returns the last element of a dotted key.
-func lastName(key string) string { return key[strings.LastIndexByte(key, '.')+1:] }
+// lastSegment returns the last element of a dotted key.
+func lastSegment(key string) string { return key[strings.LastIndexByte(key, '.')+1:] }
 
 // parent returns the key of the enclosing mapping, or "" at the top level.
 func parent(key string) string { return key[:max(0, strings.LastIndexByte(key, '.'))] }

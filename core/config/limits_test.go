@@ -84,9 +84,9 @@ func TestLimits_AllSources(t *testing.T) {
 
 	daskFile := func(text string) []string { return []string{write(t, filepath.Join(t.TempDir(), "dask.yaml"), text)} }
 	for _, tt := range []struct {
-		sources Sources
-		ofDask  bool
-		want    string
+		sources  Sources
+		fromDask bool
+		want     string
 	}{
 		{Sources{Env: []string{config + "=" + deep}}, false, config + ": values are nested"},
 		{Sources{Env: []string{config + "__A=" + strings.Repeat("[", 20_000)}}, false, "__A: values are nested"},
@@ -106,9 +106,9 @@ func TestLimits_AllSources(t *testing.T) {
 		},
 	} {
 		l, err := Load(new(sample).keys(), tt.sources)
-		if tt.ofDask && err == nil {
+		if tt.fromDask && err == nil {
 			err = l.Unused()
-		} else if tt.ofDask {
+		} else if tt.fromDask {
 			t.Errorf("Dask's configuration caused an error instead of a warning: %v", err)
 		}
 		if err == nil || !strings.Contains(err.Error(), tt.want) {

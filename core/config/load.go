@@ -16,38 +16,38 @@ import (
 
 // Loaded holds the merged values of all keys, as they were written.
 type Loaded struct {
-	keys   *Keys
-	values *koanf.Koanf
-	origin map[string]origin // source of each key; absent for defaults
-	below  map[string]string // for each mapping, one of the keys under it that are in origin
-	files  []string          // in read order
-	groups map[string]origin // file position of each mapping
-	own    bool              // whether any gdask files were read
-	unused []error           // errors in ignored Dask values
-	flags  map[string]string // flag names by key
-	wrong  map[string]bool   // keys with an error, and the mappings above them
+	keys     *Keys
+	values   *koanf.Koanf
+	origin   map[string]origin // source of each key; absent for defaults
+	childKey map[string]string // for each mapping, one of the keys under it that are in origin
+	files    []string          // in read order
+	groups   map[string]origin // file position of each mapping
+	own      bool              // whether any gdask files were read
+	unused   []error           // errors in ignored Dask values
+	flags    map[string]string // flag names by key
+	invalid  map[string]bool   // keys with an error, and the mappings above them
 }
 
 // loader merges layers and collects all errors.
 type loader struct {
 	Loaded
-	errs          []error
-	withoutOfDask []string // keys to ignore in Dask's configuration
-	inProgram     bool     // a Dask program started this process; its keywords arrive as environment variables
+	errs            []error
+	ignoredDaskKeys []string // keys to ignore in Dask's configuration
+	inProgram       bool     // a Dask program started this process; its keywords arrive as environment variables
 }
 
 // Load reads the sources, validates the values and sets the keys' variables. The error
-// joins every [Mistake] that was found. Invalid values are skipped, and the result holds
+// joins every [Error] that was found. Invalid values are skipped, and the result holds
 // the rest.
 func Load(keys *Keys, s Sources) (*Loaded, error) {
-	l := &loader{withoutOfDask: s.WithoutOfDask, Loaded: Loaded{
-		keys:   keys,
-		values: koanf.New("."),
-		origin: map[string]origin{},
-		groups: map[string]origin{},
-		flags:  map[string]string{},
-		below:  map[string]string{},
-		wrong:  map[string]bool{},
+	l := &loader{ignoredDaskKeys: s.IgnoredDaskKeys, Loaded: Loaded{
+		keys:     keys,
+		values:   koanf.New("."),
+		origin:   map[string]origin{},
+		groups:   map[string]origin{},
+		flags:    map[string]string{},
+		childKey: map[string]string{},
+		invalid:  map[string]bool{},
 	}}
 
 	for flag, names := range s.FlagKeys {
@@ -78,8 +78,8 @@ func (l *loader) merge(top *layer, m map[string]any) {
 	normalized := top.normalize("", m, &l.keys.root)
 	top.reportUnknown()
 
-	if top.ofDask {
-		for _, key := range l.withoutOfDask {
+	if top.fromDask {
+		for _, key := range l.ignoredDaskKeys {
 			remove(normalized, strings.Split(key, "."))
 		}
 	}
@@ -88,16 +88,16 @@ func (l *loader) merge(top *layer, m map[string]any) {
 	// Validate now, since a higher layer may hide the error.
 	l.keys.root.each(normalized, func(k *Key, v any) {
 		// Dask users set some limits to 0 to save memory, so use the lowest valid value.
-		if n, err := Int(v); top.ofDask && k.atLeastOne && n == 0 && err == nil {
-			setBelow(normalized, strings.Split(k.name, "."), 1)
+		if n, err := Int(v); top.fromDask && k.atLeastOne && n == 0 && err == nil {
+			setNested(normalized, strings.Split(k.name, "."), 1)
 			return
 		}
 
 		if _, err := k.read(v); err != nil && v != nil {
-			fromDask := top.ofDask || (top.source == fromVariable && l.inProgram)
+			fromDask := top.fromDask || (top.source == fromVariable && l.inProgram)
 			if valid := k.validItems(v); valid != nil && fromDask {
-				l.unused = append(l.unused, &Mistake{text: "the invalid items of " + k.name + ": " + err.Error()})
-				setBelow(normalized, strings.Split(k.name, "."), valid)
+				l.unused = append(l.unused, &Error{text: "the invalid items of " + k.name + ": " + err.Error()})
+				setNested(normalized, strings.Split(k.name, "."), valid)
 				return
 			}
 			top.failValue(k.name, v, err)
@@ -112,28 +112,28 @@ func (l *loader) merge(top *layer, m map[string]any) {
 	}
 
 	if top.source != fromDefault {
-		l.noteOrigins(top, "", normalized)
+		l.recordOrigins(top, "", normalized)
 	}
 
-	if top.ofDask {
+	if top.fromDask {
 		l.unused = append(l.unused, top.errs...)
 		return
 	}
 
 	l.errs = append(l.errs, top.errs...)
-	for _, key := range top.wrong {
-		for ; key != "" && !l.wrong[key]; key = parent(key) {
-			l.wrong[key] = true
+	for _, key := range top.invalid {
+		for ; key != "" && !l.invalid[key]; key = parent(key) {
+			l.invalid[key] = true
 		}
 	}
 }
 
-// noteOrigins records top as the origin of the values in m, the mapping at prefix.
-func (l *loader) noteOrigins(top *layer, prefix string, m map[string]any) {
+// recordOrigins records top as the origin of the values in m, the mapping at prefix.
+func (l *loader) recordOrigins(top *layer, prefix string, m map[string]any) {
 	for name, v := range m {
 		key := join(prefix, name)
 		if inner, ok := v.(map[string]any); ok && len(inner) > 0 {
-			l.noteOrigins(top, key, inner)
+			l.recordOrigins(top, key, inner)
 			continue
 		}
 		o, _ := top.originOf(key)
@@ -143,24 +143,24 @@ func (l *loader) noteOrigins(top *layer, prefix string, m map[string]any) {
 
 func (l *Loaded) setOrigin(key string, o origin) {
 	l.origin[key] = o
-	for ancestor := parent(key); ancestor != "" && l.below[ancestor] == ""; ancestor = parent(ancestor) {
-		l.below[ancestor] = key
+	for ancestor := parent(key); ancestor != "" && l.childKey[ancestor] == ""; ancestor = parent(ancestor) {
+		l.childKey[ancestor] = key
 	}
 }
 
-// IsWrong reports whether the value of key, or of a key under it, was ignored as invalid.
+// IsInvalid reports whether the value of key, or of a key under it, was ignored as invalid.
 // Callers use it to avoid reporting that value as missing.
-func (l *Loaded) IsWrong(key string) bool { return l.wrong[key] }
+func (l *Loaded) IsInvalid(key string) bool { return l.invalid[key] }
 
-// Given reports whether a file, environment variable or flag sets key or a key under it.
-func (l *Loaded) Given(key string) bool { return l.originOf(key).source != fromDefault }
+// IsSet reports whether a file, environment variable or flag sets key or a key under it.
+func (l *Loaded) IsSet(key string) bool { return l.originOf(key).source != fromDefault }
 
-// GivenValues returns the values that a file, environment variable or flag sets, by key.
+// ExplicitValues returns the values that a file, environment variable or flag sets, by key.
 // They are meant for comparisons, and include secrets.
-func (l *Loaded) GivenValues() map[string]string {
+func (l *Loaded) ExplicitValues() map[string]string {
 	values := map[string]string{}
 	for key, v := range l.values.All() {
-		if l.Given(key) {
+		if l.IsSet(key) {
 			if text, ok := v.(string); ok {
 				v = unquoted.Value{Text: text}
 			}
@@ -170,8 +170,8 @@ func (l *Loaded) GivenValues() map[string]string {
 	return values
 }
 
-// GivenByFlag reports whether a flag sets key.
-func (l *Loaded) GivenByFlag(key string) bool { return l.originOf(key).source == fromFlag }
+// IsSetByFlag reports whether a flag sets key.
+func (l *Loaded) IsSetByFlag(key string) bool { return l.originOf(key).source == fromFlag }
 
 // originOf returns the origin of key's value, or of the values under it.
 func (l *Loaded) originOf(key string) origin {
@@ -179,7 +179,7 @@ func (l *Loaded) originOf(key string) origin {
 		return o
 	}
 
-	o := l.origin[l.below[key]]
+	o := l.origin[l.childKey[key]]
 	if group, ok := l.groups[key]; ok && o.source == fromFile {
 		return group
 	}
@@ -192,7 +192,7 @@ func (l *loader) setVariables() {
 		value, err := k.read(v)
 		if err != nil && v != nil {
 			o := l.originOf(from)
-			l.errs = append(l.errs, o.mistake(k.name+" is "+shown(k.name, v)+"; "+err.Error()))
+			l.errs = append(l.errs, o.newError(k.name+" is "+displayValue(k.name, v)+"; "+err.Error()))
 			return
 		}
 
@@ -220,7 +220,7 @@ func (l *loader) setVariables() {
 func (l *loader) mergeDask(s Sources) {
 	inherited := l.readInherited(s.Env)
 	l.inProgram = inherited != nil
-	l.withoutOfDask = slices.Concat(s.WithoutOfDask, takeNulls("", inherited, &l.keys.root))
+	l.ignoredDaskKeys = slices.Concat(s.IgnoredDaskKeys, takeNulls("", inherited, &l.keys.root))
 
 	for _, dir := range s.DaskDirs {
 		for _, path := range configFiles(dir) {
@@ -228,16 +228,16 @@ func (l *loader) mergeDask(s Sources) {
 		}
 	}
 
-	l.withoutOfDask = s.WithoutOfDask
-	l.merge(&layer{source: fromFile, file: inheritedName, ofDask: true}, inherited)
+	l.ignoredDaskKeys = s.IgnoredDaskKeys
+	l.merge(&layer{source: fromFile, file: inheritedName, fromDask: true}, inherited)
 
 	m, names, errs := l.keys.variables(s.Env, "DASK_", isDaskKey)
 	l.unused = append(l.unused, errs...)
 	if err := expandVariables(m, s.Env); err != nil {
-		l.unused = append(l.unused, &Mistake{text: "DASK_* environment variables: " + err.Error()})
+		l.unused = append(l.unused, &Error{text: "DASK_* environment variables: " + err.Error()})
 		return
 	}
-	l.merge(&layer{source: fromVariable, names: names, ofDask: true}, m)
+	l.merge(&layer{source: fromVariable, names: names, fromDask: true}, m)
 }
 
 func (l *loader) mergeFile(path string, fromDask bool, environ []string) {
@@ -253,7 +253,7 @@ func (l *loader) mergeFile(path string, fromDask bool, environ []string) {
 		return
 	}
 
-	for _, m := range d.mistakes {
+	for _, m := range d.errs {
 		if fromDask {
 			l.unused = append(l.unused, m)
 		} else {
@@ -270,9 +270,9 @@ func (l *loader) mergeFile(path string, fromDask bool, environ []string) {
 	}
 
 	for key, line := range d.lines {
-		l.groups[key] = origin{source: fromFile, name: path, line: line, ofDask: fromDask}
+		l.groups[key] = origin{source: fromFile, name: path, line: line, fromDask: fromDask}
 	}
-	l.merge(&layer{source: fromFile, file: path, lines: d.lines, ofDask: fromDask}, d.values)
+	l.merge(&layer{source: fromFile, file: path, lines: d.lines, fromDask: fromDask}, d.values)
 }
 
 // onlyDistributed returns the part of Dask's configuration that applies to gdask. The
@@ -315,7 +315,7 @@ func (l *loader) mergeFlags(s Sources) {
 		for key := range strings.FieldsSeq(s.FlagKeys[f.Name]) {
 			value, err := flagValue(f, b)
 			if err != nil {
-				l.errs = append(l.errs, &Mistake{text: "--" + f.Name + ": " + err.Error()})
+				l.errs = append(l.errs, &Error{text: "--" + f.Name + ": " + err.Error()})
 				return
 			}
 

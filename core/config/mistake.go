@@ -13,8 +13,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
-// Mistake is a configuration error.
-type Mistake struct {
+// Error is a configuration error.
+type Error struct {
 	File string // as given by the user; empty for a variable or flag
 	Line int    // 0 if unknown
 	text string
@@ -24,13 +24,13 @@ type Mistake struct {
 }
 
 func isLimit(err error) bool {
-	m, ok := errors.AsType[*Mistake](err)
+	m, ok := errors.AsType[*Error](err)
 	return ok && m.isLimit
 }
 
-func (m *Mistake) Unwrap() error { return m.err }
+func (m *Error) Unwrap() error { return m.err }
 
-func (m *Mistake) Error() string {
+func (m *Error) Error() string {
 	switch {
 	case m.File == "":
 		return m.text
@@ -61,7 +61,7 @@ func (l *Loaded) Explain(err error, keyOf func(field.Name) string) error {
 }
 
 func (l *Loaded) explain(err error, keyOf func(field.Name) string) error {
-	if _, ok := errors.AsType[*Mistake](err); ok {
+	if _, ok := errors.AsType[*Error](err); ok {
 		return err
 	}
 
@@ -100,7 +100,7 @@ func (l *Loaded) explain(err error, keyOf func(field.Name) string) error {
 		return err
 	}
 
-	m := where.mistake(packagePrefix().ReplaceAllString(text, "$1"))
+	m := where.newError(packagePrefix().ReplaceAllString(text, "$1"))
 	m.err = err
 	return m
 }
@@ -142,7 +142,7 @@ func (l *Loaded) join(errs []error) error {
 	})
 
 	position := func(err error) (file, line int) {
-		m, ok := errors.AsType[*Mistake](err)
+		m, ok := errors.AsType[*Error](err)
 		if !ok || m.File == "" {
 			return len(l.files), 0
 		}
@@ -177,10 +177,10 @@ func (l *Loaded) join(errs []error) error {
 // maxErrorText is the number of bytes that are kept of one error.
 const maxErrorText = 4000
 
-// Shorten truncates the message of a long [Mistake], and returns other errors unchanged.
+// Shorten truncates the message of a long [Error], and returns other errors unchanged.
 // Redact first: part of a secret cannot be recognized afterward.
 func Shorten(err error) error {
-	m, ok := err.(*Mistake) //nolint:errorlint // a wrapper has its own message
+	m, ok := err.(*Error) //nolint:errorlint // a wrapper has its own message
 	if !ok || len(m.text) <= maxErrorText {
 		return err
 	}

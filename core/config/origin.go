@@ -17,10 +17,10 @@ const (
 
 // origin identifies where a key's value comes from. The zero value means the default.
 type origin struct {
-	source source
-	name   string // file, variable or flag name
-	line   int    // line number in a file
-	ofDask bool   // whether it is Dask's configuration
+	source   source
+	name     string // file, variable or flag name
+	line     int    // line number in a file
+	fromDask bool   // whether it is Dask's configuration
 }
 
 // String formats the origin for the comments in [Loaded.Print].
@@ -34,13 +34,13 @@ func (o origin) String() string {
 	return o.name
 }
 
-// mistake returns an error at this origin's file and line. For variables and flags, text
+// newError returns an error at this origin's file and line. For variables and flags, text
 // already includes the name.
-func (o origin) mistake(text string) *Mistake {
+func (o origin) newError(text string) *Error {
 	if o.source == fromFile {
-		return &Mistake{File: o.name, Line: o.line, text: text}
+		return &Error{File: o.name, Line: o.line, text: text}
 	}
-	return &Mistake{text: text}
+	return &Error{text: text}
 }
 
 // nameOf returns the name that key has in this kind of source.

@@ -54,8 +54,8 @@ func (p *printer) mapping(path string, depth int, m map[string]any, n *node) {
 
 		v, isSet := m[name]
 		isSet = isSet && v != nil && (child == nil || child.named == nil)
-		if child != nil && child.meaning != "" {
-			p.printf("%s# %s\n", indent(depth), child.meaning)
+		if child != nil && child.description != "" {
+			p.printf("%s# %s\n", indent(depth), child.description)
 		}
 
 		childPath := join(path, name)
@@ -63,7 +63,7 @@ func (p *printer) mapping(path string, depth int, m map[string]any, n *node) {
 		if child != nil && child.key != nil && child.key.mapping && child.key.isNumber {
 			inner = maps.Clone(inner)
 			for name := range inner {
-				inner[name] = child.key.understood(inner[name])
+				inner[name] = child.key.parsedValue(inner[name])
 			}
 		}
 
@@ -73,7 +73,7 @@ func (p *printer) mapping(path string, depth int, m map[string]any, n *node) {
 			p.mapping(childPath, depth+1, inner, child)
 		case isSet:
 			if child != nil && child.key != nil && !child.key.mapping {
-				v = child.key.understood(v)
+				v = child.key.parsedValue(v)
 			}
 			p.printf("%-48s # %s\n", indent(depth)+scalarText(name)+": "+p.value(childPath, v), p.origin[childPath])
 		default:
@@ -90,19 +90,19 @@ func (p *printer) mapping(path string, depth int, m map[string]any, n *node) {
 func (p *printer) keysOf(n *node, margin string) {
 	for _, name := range n.names() {
 		c := n.children[name]
-		if c.key == nil && c.named == nil && c.meaning == "" {
+		if c.key == nil && c.named == nil && c.description == "" {
 			p.printf("%s%s:\n", margin, name)
 			p.keysOf(c, margin+"  ")
 			continue
 		}
-		p.printf("%-48s # %s\n", margin+name+":", c.meaning)
+		p.printf("%-48s # %s\n", margin+name+":", c.description)
 	}
 }
 
-// understood returns a number as gdask parsed it, such as 1000 for 1e3. Other values are
+// parsedValue returns a number as gdask parsed it, such as 1000 for 1e3. Other values are
 // returned as written, which keeps sizes and durations readable.
-func (k *Key) understood(v any) any {
-	text, isWritten := written(v)
+func (k *Key) parsedValue(v any) any {
+	text, isWritten := rawInput(v)
 	if !isWritten || !k.isNumber {
 		return v
 	}

@@ -42,8 +42,8 @@ func (n *node) schema(pointer string) map[string]any {
 		s["type"] = []string{"object", "boolean", "string", "null"}
 		s["pattern"] = `^(\s*[0-9]*\s*:\s*[0-9]*\s*|true|false|yes|no|on|off)$`
 	}
-	if n.meaning != "" {
-		s["description"] = n.meaning
+	if n.description != "" {
+		s["description"] = n.description
 	}
 
 	if n.named != nil {
@@ -57,7 +57,7 @@ func (n *node) schema(pointer string) map[string]any {
 		c := n.children[name]
 		at := pointer + "/properties/" + name
 		if c.key != nil {
-			properties[name] = c.key.schema(c.meaning)
+			properties[name] = c.key.schema(c.description)
 		} else {
 			properties[name] = c.schema(at)
 		}
@@ -86,11 +86,11 @@ func withUnderscores(name string) string {
 	return "^(" + strings.Join(spellings, "|") + ")$"
 }
 
-func (k *Key) schema(meaning string) map[string]any {
+func (k *Key) schema(description string) map[string]any {
 	s := maps.Clone(k.accepts)
-	s["description"] = meaning
+	s["description"] = description
 	if k.other != "" {
-		s["description"] = meaning + " (if not set, same as " + k.other + ")"
+		s["description"] = description + " (if not set, same as " + k.other + ")"
 	}
 	if v := schemaDefault(k.initial); v != nil {
 		s["default"] = v
@@ -126,7 +126,7 @@ func AcceptsType[T any]() map[string]any { return acceptsType(*new(T)) }
 func accepted(pattern string, types ...string) map[string]any {
 	s := map[string]any{"type": append(types, "null")}
 	if pattern != "" {
-		s["pattern"] = anyCase(pattern)
+		s["pattern"] = caseInsensitivePattern(pattern)
 	}
 	return s
 }
@@ -234,9 +234,9 @@ func (k *Key) acceptPattern(expression string) {
 	k.restrict("pattern", "^$|"+expression)
 }
 
-// anyCase makes an expression case-insensitive. Editors check patterns with JavaScript,
+// caseInsensitivePattern makes an expression case-insensitive. Editors check patterns with JavaScript,
 // which has no inline flag for that.
-func anyCase(expression string) string {
+func caseInsensitivePattern(expression string) string {
 	inClass := false
 	var b strings.Builder
 	for i, r := range expression {

@@ -22,9 +22,9 @@ type Sources struct {
 	SystemDir string
 	UserDir   string
 
-	// WithoutOfDask lists keys to ignore in Dask's files and environment variables. See
+	// IgnoredDaskKeys lists keys to ignore in Dask's files and environment variables. See
 	// [Loaded.DaskKeysIn].
-	WithoutOfDask []string
+	IgnoredDaskKeys []string
 
 	// Files lists the files specified by the user, which must exist.
 	Files []string

@@ -55,7 +55,7 @@ func (l *loader) misnamedVariables(environ []string) []error {
 		}
 
 		if closest := textutil.Closest(word, words); closest != "" {
-			errs = append(errs, &Mistake{text: fmt.Sprintf("%s is not a gdask environment variable; did you mean %s?",
+			errs = append(errs, &Error{text: fmt.Sprintf("%s is not a gdask environment variable; did you mean %s?",
 				name, variableName(keyByWord[closest]))})
 		}
 	}
@@ -96,7 +96,7 @@ func (k *Keys) withoutServices(environ []string) []string {
 // isService reports whether name_PORT belongs to a service. If it is also a gdask key,
 // other variables of the service must be present.
 func (k *Keys) isService(name string, environ []string) bool {
-	if !k.Has(keyOfVariable(name+"_PORT", "GDASK_")) {
+	if !k.Has(keyForVariable(name+"_PORT", "GDASK_")) {
 		return true
 	}
 	return slices.ContainsFunc(environ, func(e string) bool {

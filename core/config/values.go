@@ -37,7 +37,7 @@ func Bool(v any) (bool, error) {
 		return on, nil
 	}
 
-	if text, ok := written(v); ok {
+	if text, ok := rawInput(v); ok {
 		switch strings.ToLower(strings.TrimSpace(text)) {
 		case "true", "yes", "on":
 			return true, nil
@@ -48,8 +48,8 @@ func Bool(v any) (bool, error) {
 	return false, Advice("must be true or false")
 }
 
-// written returns the original input if v came from the user and is not a program default.
-func written(v any) (string, bool) {
+// rawInput returns the original input if v came from the user and is not a program default.
+func rawInput(v any) (string, bool) {
 	switch x := v.(type) {
 	case string:
 		return x, true
@@ -70,7 +70,7 @@ func Int(v any) (int, error) {
 		}
 	}
 
-	text, ok := written(v)
+	text, ok := rawInput(v)
 	if !ok || !strings.ContainsAny(text, digits) {
 		return 0, Advice("must be an integer")
 	}
@@ -90,7 +90,7 @@ func Number(v any) (float64, error) {
 		return float64(x), nil
 	}
 
-	text, ok := written(v)
+	text, ok := rawInput(v)
 	if !ok {
 		return 0, Advice("must be a number")
 	}

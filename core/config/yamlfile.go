@@ -26,14 +26,14 @@ func (d *document) readYAML(text []byte) error {
 		second := new(yaml.Node)
 		err = decoder.Decode(second)
 		if err == nil {
-			return d.mistake(separatorAbove(text, second.Line),
+			return d.errorAt(separatorAbove(text, second.Line),
 				"multiple YAML documents are not supported; remove the --- line")
 		}
 	}
 
 	if !errors.Is(err, io.EOF) {
 		line, problem := yamlProblem(text, len(text)-rest.Len(), err)
-		return d.mistake(line, "%s", problem)
+		return d.errorAt(line, "%s", problem)
 	}
 
 	top := root.Content[0]
@@ -43,9 +43,9 @@ func (d *document) readYAML(text []byte) error {
 
 	if top.Kind != yaml.MappingNode {
 		if assignment().Match(text) || section().Match(text) {
-			return d.mistake(top.Line, otherFormat)
+			return d.errorAt(top.Line, otherFormat)
 		}
-		return d.notAMapping(top.Line)
+		return d.notMappingError(top.Line)
 	}
 
 	if err := d.checkExpansion(top); err != nil {
@@ -76,7 +76,7 @@ func (d *document) checkExpansion(top *yaml.Node) error {
 			alias = n
 			n = n.Alias
 			if visiting[n] {
-				return d.mistake(alias.Line, "anchor '%s' value contains itself; remove the alias", alias.Value)
+				return d.errorAt(alias.Line, "anchor '%s' value contains itself; remove the alias", alias.Value)
 			}
 		}
 
@@ -140,7 +140,7 @@ func (d *document) yamlMapping(prefix string, n *yaml.Node) map[string]any {
 		key, value := n.Content[i], n.Content[i+1]
 		switch {
 		case key.Kind != yaml.ScalarNode:
-			d.mistakes = append(d.mistakes, d.mistake(key.Line, "a key must be a single name"))
+			d.errs = append(d.errs, d.errorAt(key.Line, "a key must be a single name"))
 		case key.ShortTag() == "!!merge":
 			merged = append(merged, value)
 		default:
@@ -168,8 +168,8 @@ func (d *document) merge(m map[string]any, prefix string, n *yaml.Node) {
 	}
 
 	if n.Kind != yaml.MappingNode {
-		d.mistakes = append(d.mistakes,
-			d.mistake(n.Line, "<< requires a mapping, such as an alias *NAME of an anchor &NAME"))
+		d.errs = append(d.errs,
+			d.errorAt(n.Line, "<< requires a mapping, such as an alias *NAME of an anchor &NAME"))
 		return
 	}
 
@@ -181,7 +181,7 @@ func (d *document) merge(m map[string]any, prefix string, n *yaml.Node) {
 	}
 
 	for key, line := range other.lines {
-		d.noteLine(key, line)
+		d.recordLine(key, line)
 	}
 }
 

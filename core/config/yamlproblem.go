@@ -49,7 +49,7 @@ func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 	problem := strings.TrimPrefix(err.Error(), "yaml: ")
 
 	// The parser notices a missing colon or space only on the next line.
-	if line > 1 && (missingBlank().MatchString(lineAt(line-1)) || noKey().MatchString(lineAt(line-1))) &&
+	if line > 1 && (missingSpace().MatchString(lineAt(line-1)) || noKey().MatchString(lineAt(line-1))) &&
 		!strings.Contains(lineAt(line), "\t") {
 		line--
 	}
@@ -68,13 +68,13 @@ func yamlProblem(text []byte, read int, err error) (line int, advice string) {
 	switch {
 	case strings.Contains(indentation, "\t"):
 		return line, "line is indented with a tab; use spaces"
-	case missingBlank().MatchString(current):
-		return line, "missing space after the colon; write " + missingBlank().ReplaceAllString(current, "$1: $2")
+	case missingSpace().MatchString(current):
+		return line, "missing space after the colon; write " + missingSpace().ReplaceAllString(current, "$1: $2")
 	case assignment().MatchString(current) || section().MatchString(current):
 		return line, otherFormat
-	case beginsWithColon().MatchString(current) && has("expected node content"):
+	case leadingColon().MatchString(current) && has("expected node content"):
 		return line, "a value that starts with a colon must be quoted here; write " +
-			beginsWithColon().ReplaceAllString(current, `$1 "$2"$3`)
+			leadingColon().ReplaceAllString(current, `$1 "$2"$3`)
 	case has("control characters"):
 		return line, "file contains control characters; save it as UTF-8"
 	case has("',' or"):
@@ -106,10 +106,10 @@ const otherFormat = "configuration files must be YAML or JSON, not TOML or INI; 
 	"    n-workers: 4"
 
 var (
-	section         = lazyregexp.New(`(?m)^\s*\[+[\w.-]+\]+\s*$`)           // [cluster]
-	assignment      = lazyregexp.New(`(?m)^\s*[\w.-]+\s*=`)                 // n-workers = 4
-	beginsWithColon = lazyregexp.New(`([{,]\s*[\w-]+:)\s+(:[^\s,}]*)(.*)$`) // {dashboard-address: :8787}
+	section      = lazyregexp.New(`(?m)^\s*\[+[\w.-]+\]+\s*$`)           // [cluster]
+	assignment   = lazyregexp.New(`(?m)^\s*[\w.-]+\s*=`)                 // n-workers = 4
+	leadingColon = lazyregexp.New(`([{,]\s*[\w-]+:)\s+(:[^\s,}]*)(.*)$`) // {dashboard-address: :8787}
 )
 
-// missingBlank matches a key and a value with no space after the colon.
-var missingBlank = lazyregexp.New(`^\s*([A-Za-z][A-Za-z0-9_-]*):([^\s/:][^:]*)$`)
+// missingSpace matches a key and a value with no space after the colon.
+var missingSpace = lazyregexp.New(`^\s*([A-Za-z][A-Za-z0-9_-]*):([^\s/:][^:]*)$`)

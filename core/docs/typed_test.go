@@ -152,7 +152,7 @@ func do(terminal *manual.Terminal, b manual.Block) error {
 	case b.Language != "sh":
 		return nil
 	case b.Background:
-		return terminal.TypeElsewhere(b)
+		return terminal.RunInBackground(b)
 	}
 	return terminal.Type(b)
 }

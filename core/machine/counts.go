@@ -37,7 +37,7 @@ func WorkersFor(cores, workers, threads int, processes bool) (Counts, error) {
 	case threads > 0:
 		return Counts{Workers: 1, Threads: threads}, nil
 	case processes:
-		return nearSquare(cores), nil
+		return splitCores(cores), nil
 	}
 
 	return Counts{Workers: 1, Threads: cores}, nil
@@ -45,10 +45,10 @@ func WorkersFor(cores, workers, threads int, processes bool) (Counts, error) {
 
 func ceilDiv(a, b int) int { return (a + b - 1) / b }
 
-// nearSquare divides n cores among workers. Up to 4 cores, each gets a single-threaded
+// splitCores divides n cores among workers. Up to 4 cores, each gets a single-threaded
 // worker. Above that, the number of workers is the smallest divisor of n that is at least
 // its square root.
-func nearSquare(n int) Counts {
+func splitCores(n int) Counts {
 	if n <= 4 {
 		return Counts{Workers: n, Threads: 1}
 	}

@@ -86,13 +86,13 @@ func checkMinimum(text string, limit int64) error {
 		text, units.FormatBytes(limit), units.FormatBytes(MinMemoryLimit), hint)
 }
 
-// WarnOfLowered logs that a worker's memory limit is lower than the user requested.
-func WarnOfLowered(l hclog.Logger, requested string, limit int64) {
+// WarnIfLowered logs that a worker's memory limit is lower than the user requested.
+func WarnIfLowered(l hclog.Logger, requested string, limit int64) {
 	l.Warn("memory limit capped at the machine's memory", "asked", requested, "limit", units.FormatBytes(limit))
 }
 
-// WarnOfTotal logs a warning if the workers' combined memory limits exceed the machine's memory.
-func (m Capacity) WarnOfTotal(l hclog.Logger, total int64) {
+// WarnIfOvercommitted logs a warning if the workers' combined memory limits exceed the machine's memory.
+func (m Capacity) WarnIfOvercommitted(l hclog.Logger, total int64) {
 	if m.Memory > 0 && total > m.Memory {
 		l.Warn("combined worker memory limits exceed the machine's memory; lower them or start fewer workers to avoid OOM kills",
 			"limits", units.FormatBytes(total), "machine", units.FormatBytes(m.Memory))

@@ -10,7 +10,7 @@ import (
 
 // servePeer starts a fake worker or nanny and returns its address. It replies to each
 // request with the result of answer, or closes the connection if that is nil.
-func servePeer(t *testing.T, s *Scheduler, answer func(op string) any) string {
+func servePeer(t *testing.T, s *Scheduler, response func(op string) any) string {
 	t.Helper()
 
 	l, err := s.options.Transports.Listen(context.Background(), "tcp://127.0.0.1:0")
@@ -38,7 +38,7 @@ func servePeer(t *testing.T, s *Scheduler, answer func(op string) any) string {
 					if err != nil || len(in.Msgs) == 0 {
 						return
 					}
-					if a := answer(in.Msgs[0].Op()); a == nil || c.SendValue(a) != nil {
+					if a := response(in.Msgs[0].Op()); a == nil || c.SendValue(a) != nil {
 						return
 					}
 				}

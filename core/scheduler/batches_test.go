@@ -101,10 +101,10 @@ func TestBatch_WaitsForPreviousWorkers(t *testing.T) {
 			t.Fatalf("a task started before its worker was back: %+v", b)
 		}
 
-		var why []string
-		explain := func() { why = s.loop.Session().Explain(wire.StrKey("a")) }
-		if err := s.loop.Read(t.Context(), explain); err != nil || !strings.Contains(fmt.Sprint(why), "restarted") {
-			t.Errorf("got %q, %v", why, err)
+		var reason []string
+		explain := func() { reason = s.loop.Session().Explain(wire.StrKey("a")) }
+		if err := s.loop.Read(t.Context(), explain); err != nil || !strings.Contains(fmt.Sprint(reason), "restarted") {
+			t.Errorf("got %q, %v", reason, err)
 		}
 
 		back := batchWorker(t, 1)

@@ -86,15 +86,15 @@ func echoWorker(b *testing.B, s *Scheduler, address string) {
 		b.Fatal(err)
 	}
 
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	b.Cleanup(func() {
 		_ = c.Close()
-		<-ended
+		<-done
 	})
 
 	tiny := []wire.StartStop{{Action: "compute", Start: 1, Stop: 1.000001}}
 	go func() {
-		defer close(ended)
+		defer close(done)
 
 		for {
 			in, err := c.Recv()

@@ -14,9 +14,9 @@ const (
 	// closeTimeout limits how long each part of Close or Suspend may take.
 	closeTimeout = 10 * time.Second
 
-	// answersTimeout limits the time spent replying to pending callers that they should
+	// drainTimeout limits the time spent replying to pending callers that they should
 	// retry with the next scheduler.
-	answersTimeout = time.Second
+	drainTimeout = time.Second
 )
 
 // Close shuts down the workers, notifies clients, stops listening, deletes the journal,
@@ -38,7 +38,7 @@ func (s *Scheduler) Suspend(ctx context.Context, waiting time.Duration) error {
 				"stop them too, run `gdask stop` while a scheduler is running, or stop `gdask worker`",
 				"address", s.Address(), "workers", len(workers), "waiting for up to", waiting.String())
 		}
-		return s.keepSession(ctx)
+		return s.suspendSession(ctx)
 	})
 }
 
@@ -88,8 +88,8 @@ func (s *Scheduler) endSession(ctx context.Context) error {
 	return nil
 }
 
-// keepSession tells the workers and clients to wait for the next scheduler.
-func (s *Scheduler) keepSession(ctx context.Context) error {
+// suspendSession tells the workers and clients to wait for the next scheduler.
+func (s *Scheduler) suspendSession(ctx context.Context) error {
 	s.loop.Plugins().BeforeClose(ctx)
 	s.loop.Plugins().Close(ctx)
 	s.preloads.End(ctx, s.info)
@@ -101,9 +101,9 @@ func (s *Scheduler) keepSession(ctx context.Context) error {
 	err := s.loop.Suspend(ctx)
 	s.cancel(loop.ErrClosed)
 
-	answering, stop := context.WithTimeout(ctx, answersTimeout)
+	responding, stop := context.WithTimeout(ctx, drainTimeout)
 	defer stop()
-	s.requests.AwaitAnswers(answering)
+	s.requests.WaitForResponses(responding)
 	return err
 }
 

@@ -474,6 +474,6 @@ func TestHTTP_ListsAndRetiresWorkers(t *testing.T) {
 		if code != http.StatusOK || !strings.Contains(body, `"tcp://127.0.0.1:1001":{`) {
 			t.Errorf("%d %s", code, body)
 		}
-		w.waitEnd()
+		w.waitClosed()
 	})
 }

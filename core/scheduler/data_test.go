@@ -73,10 +73,10 @@ func TestGather_RecomputesLostKeys(t *testing.T) {
 		compute(w, c, "a")
 
 		_, o := gatherOf(t, s, "a", "never heard of")
-		answer, _ := decode(t, o).(map[string]any)
-		keys, _ := answer["keys"].([]any)
-		if answer["status"] != "error" || len(keys) != 2 {
-			t.Fatalf("answer %v", answer)
+		response, _ := decode(t, o).(map[string]any)
+		keys, _ := response["keys"].([]any)
+		if response["status"] != "error" || len(keys) != 2 {
+			t.Fatalf("answer %v", response)
 		}
 		if m := next[*wire.ComputeTask](w); m.Key.String() != "a" {
 			t.Fatalf("computes %v", m.Key)
@@ -91,8 +91,8 @@ func TestGather_UnreachableWorker(t *testing.T) {
 		c := newClient(t, s, "c")
 		compute(w, c, "a")
 		_, o := gatherOf(t, s, "a")
-		if answer, _ := decode(t, o).(map[string]any); answer["status"] != "error" {
-			t.Fatalf("answer %v", answer)
+		if response, _ := decode(t, o).(map[string]any); response["status"] != "error" {
+			t.Fatalf("answer %v", response)
 		}
 	})
 }
@@ -216,7 +216,7 @@ func TestRetire_KeepsLastWorkerWithData(t *testing.T) {
 
 		out, _ := mustRequest(t, s, "retire_workers", "workers", []string{address}, "report", true).(map[string]any)
 		kept, _ := out["kept"].(map[string]any)
-		if why, _ := kept[address].(string); !strings.Contains(why, "it holds results with no other replica (1 in total") {
+		if reason, _ := kept[address].(string); !strings.Contains(reason, "it holds results with no other replica (1 in total") {
 			t.Errorf("answer %v", out)
 		}
 

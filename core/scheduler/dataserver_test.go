@@ -84,13 +84,13 @@ func (d *dataServer) serve(c *wire.Conn) {
 			continue // the "OK" that acknowledges data
 		}
 
-		if err := c.SendValue(d.answer(in.Msgs[0])); err != nil {
+		if err := c.SendValue(d.response(in.Msgs[0])); err != nil {
 			return
 		}
 	}
 }
 
-func (d *dataServer) answer(m wire.Msg) any {
+func (d *dataServer) response(m wire.Msg) any {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -136,7 +136,7 @@ func (d *dataServer) answer(m wire.Msg) any {
 	case "echo":
 		return m.(*wire.UnknownMsg).Map
 	case "profile":
-		return profileAnswer(d.t, m)
+		return profileResponse(d.t, m)
 	case "benchmark_disk", "benchmark_memory", "benchmark_network":
 		d.benchmarks++
 		return message.NewResponse(message.OrderedMap{{"1 kiB", 100.0 * float64(d.benchmarks)}, {"1 MiB", 500.0}})

@@ -101,10 +101,10 @@ func TestFailures_OutliveProgram(t *testing.T) {
 			}
 		}
 		for _, key := range []string{"bad-1", "('read-1a2b', 0)"} {
-			why := fmt.Sprint(mustRequest(t, s, "explain", "keys", []string{key}))
-			if !strings.Contains(why, key+" failed at ") || !strings.Contains(why, "with: bad input") ||
-				!strings.Contains(why, "its program exited (client prog)") {
-				t.Error(why)
+			reason := fmt.Sprint(mustRequest(t, s, "explain", "keys", []string{key}))
+			if !strings.Contains(reason, key+" failed at ") || !strings.Contains(reason, "with: bad input") ||
+				!strings.Contains(reason, "its program exited (client prog)") {
+				t.Error(reason)
 			}
 		}
 	})

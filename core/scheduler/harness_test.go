@@ -192,8 +192,8 @@ func next[T wire.Msg](p *peer) T {
 	}
 }
 
-// waitEnd waits for the scheduler to close the connection.
-func (p *peer) waitEnd() {
+// waitClosed waits for the scheduler to close the connection.
+func (p *peer) waitClosed() {
 	p.t.Helper()
 	select {
 	case <-p.ended:

@@ -15,9 +15,9 @@ import (
 
 const firstWorker = "tcp://127.0.0.1:1001"
 
-// afterAJob returns a scheduler whose only client ran load-1 and its dependent sum-1,
+// startWithFinishedJob returns a scheduler whose only client ran load-1 and its dependent sum-1,
 // then disconnected. sum-1 failed once. No dashboard page has been requested yet.
-func afterAJob(t *testing.T, change func(*Options)) *Scheduler {
+func startWithFinishedJob(t *testing.T, change func(*Options)) *Scheduler {
 	t.Helper()
 
 	s := start(t, change)
@@ -48,7 +48,7 @@ func getJSON[T any](t *testing.T, s *Scheduler, path string) (v T) {
 
 func TestHistory_LateClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := afterAJob(t, withDashboard)
+		s := startWithFinishedJob(t, withDashboard)
 		h := getJSON[status.History](t, s, "/json/history.json")
 		if len(h.Kinds) != 2 || h.Kinds[0].Name != "load" || h.Kinds[0].Runs.ComputeSeconds != 2 ||
 			h.Kinds[1].Runs.Failed != 1 || len(h.Minutes) == 0 ||
@@ -91,7 +91,7 @@ func TestHistory_LateClient(t *testing.T) {
 
 func TestHistory_Search(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := afterAJob(t, withDashboard)
+		s := startWithFinishedJob(t, withDashboard)
 		c := newClient(t, s, "nightly-report")
 		part := wire.TupleKey(wire.StrKey("read-1a2b"), wire.IntKey(0))
 		c.send(&wire.UpdateGraph{
@@ -130,7 +130,7 @@ func TestHistory_Search(t *testing.T) {
 
 func TestHistory_RetiredWorkerPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := afterAJob(t, withDashboard)
+		s := startWithFinishedJob(t, withDashboard)
 		newClient(t, s, "operator")
 		mustRequest(t, s, "retire_workers", "workers", []string{firstWorker}, "stimulus_id", "operator")
 		mustRequest(t, s, "restart", "client", "operator")

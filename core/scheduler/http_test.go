@@ -27,17 +27,17 @@ func requestPage(t *testing.T, method, address string, headers map[string]string
 	}
 
 	client := httpClient()
-	answer, err := client.Do(r)
+	response, err := client.Do(r)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = answer.Body.Close() }()
+	defer func() { _ = response.Body.Close() }()
 
-	text, err := io.ReadAll(answer.Body)
+	text, err := io.ReadAll(response.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return answer.StatusCode, string(text)
+	return response.StatusCode, string(text)
 }
 
 func TestHTTP_ActionsRequireAuth(t *testing.T) {
@@ -50,7 +50,7 @@ func TestHTTP_ActionsRequireAuth(t *testing.T) {
 
 	address := strings.TrimSuffix(s.DashboardLink(), "/status") + "/api/v1/retire_workers"
 	for _, c := range []struct {
-		why     string
+		reason  string
 		headers map[string]string
 		want    int
 	}{
@@ -64,7 +64,7 @@ func TestHTTP_ActionsRequireAuth(t *testing.T) {
 		{"page in the browser of this user", map[string]string{"Origin": "http://evil.example"}, http.StatusForbidden},
 	} {
 		if code, text := requestPage(t, http.MethodPost, address, c.headers); code != c.want {
-			t.Errorf("%s: %d %s, want %d", c.why, code, text, c.want)
+			t.Errorf("%s: %d %s, want %d", c.reason, code, text, c.want)
 		}
 	}
 }

@@ -58,9 +58,9 @@ func (s *Scheduler) prepareToken() {
 	}
 }
 
-// warnOfStrangers logs, once at startup, how the scheduler is exposed to the network and
+// logNetworkExposure logs, once at startup, how the scheduler is exposed to the network and
 // how remote peers authenticate.
-func (s *Scheduler) warnOfStrangers() {
+func (s *Scheduler) logNetworkExposure() {
 	protocols := s.options.Transports
 	o := s.options.Security
 	needsToken := func(address string) bool { return NeedsToken(protocols, o, address) }

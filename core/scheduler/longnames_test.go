@@ -49,10 +49,10 @@ func TestLongNames_KeysTruncatedButFound(t *testing.T) {
 		} {
 			paths = append(paths, info("task", key.Short()))
 			for _, typed := range []string{key.String(), key.Short()} {
-				why := strings.Join(strings.Split(fmt.Sprint(mustRequest(t, s, "explain", "keys", []string{typed})), typed+":"), "")
-				isShort("explain", why)
-				if !strings.Contains(why, key.Short()+" "+want) || len(why) > 20_000 {
-					t.Errorf("explain: got %.3000s, want %q", why, want)
+				reason := strings.Join(strings.Split(fmt.Sprint(mustRequest(t, s, "explain", "keys", []string{typed})), typed+":"), "")
+				isShort("explain", reason)
+				if !strings.Contains(reason, key.Short()+" "+want) || len(reason) > 20_000 {
+					t.Errorf("explain: got %.3000s, want %q", reason, want)
 				}
 			}
 		}
@@ -72,8 +72,8 @@ func TestLongNames_KeysTruncatedButFound(t *testing.T) {
 		}
 
 		// Comparing a mistyped key with the known ones must not take quadratic time.
-		if why := fmt.Sprint(mustRequest(t, s, "explain", "keys", []string{long + "dome"})); !strings.Contains(why, "is unknown") {
-			t.Errorf("%.3000s", why)
+		if reason := fmt.Sprint(mustRequest(t, s, "explain", "keys", []string{long + "dome"})); !strings.Contains(reason, "is unknown") {
+			t.Errorf("%.3000s", reason)
 		}
 	})
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// profileAnswer returns a worker's response to a profile request: a single sample of a
+// profileResponse returns a worker's response to a profile request: a single sample of a
 // function named after the request.
-func profileAnswer(t testing.TB, m wire.Msg) any {
+func profileResponse(t testing.TB, m wire.Msg) any {
 	t.Helper()
 
 	f, err := message.ParseFields(m)
@@ -109,7 +109,7 @@ func TestProfile_SchedulerLoop(t *testing.T) {
 	testprofile.Eventually(t, "a sample of the busy loop", func() bool {
 		got := mustRequest(t, s, "profile", "scheduler", true)
 		n, _ := at(t, got, "count").(int64)
-		return n > 0 && strings.Contains(fmt.Sprint(got), "(*Loop).processBatch")
+		return n > 0 && strings.Contains(fmt.Sprint(got), "(*Loop).processTurn")
 	})
 	cancel()
 
@@ -134,7 +134,7 @@ func TestHardwareBenchmark_AveragesWorkers(t *testing.T) {
 			t.Errorf("%v", got)
 		}
 
-		address, asked := listenFrozen(t, s)
+		address, requested := listenFrozen(t, s)
 		w := newWorker(t, s, address, 1)
 		failed := make(chan error, 1)
 		go func() {
@@ -142,7 +142,7 @@ func TestHardwareBenchmark_AveragesWorkers(t *testing.T) {
 			failed <- err
 		}()
 
-		<-asked
+		<-requested
 		w.stop()
 		if err := <-failed; err == nil || !strings.Contains(err.Error(), "benchmark_disk on worker "+address) {
 			t.Errorf("a worker was lost meanwhile: %v", err)

@@ -61,7 +61,7 @@ func TestTracing_OneTracePerGraph(t *testing.T) {
 	t.Cleanup(collector.Close)
 
 	t.Setenv("OTEL_EXPORTER_OTLP_HEADERS", "x-key=a%20b")
-	afterAJob(t, func(o *Options) { o.OTLPEndpoint = collector.URL })
+	startWithFinishedJob(t, func(o *Options) { o.OTLPEndpoint = collector.URL })
 
 	var all []*tracepb.Span
 	names := map[string]string{} // keyed by ID
@@ -156,7 +156,7 @@ func TestGrafana_MetricsExist(t *testing.T) {
 			t.Fatal("no JSON: ", err)
 		}
 
-		_, metrics := get(t, afterAJob(t, withDashboard), "/metrics")
+		_, metrics := get(t, startWithFinishedJob(t, withDashboard), "/metrics")
 		names := regexp.MustCompile(`g?dask_scheduler_\w+`).FindAllString(string(text), -1)
 		for _, name := range names {
 			if !strings.Contains(metrics, "# TYPE "+name+" ") {

@@ -264,7 +264,7 @@ func TestPerformanceReport_SelfContained(t *testing.T) {
 		c := newClient(t, s, "c")
 		mustRequest(t, s, "get_task_stream", "start", 0, "stop", 0)
 
-		began := message.UnixNow()
+		startTime := message.UnixNow()
 		for i, k := range []string{"inc-1", "<b>bold</b>-2", "dec-3"} {
 			c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop(k)}, Keys: keysOf(k)})
 
@@ -274,18 +274,18 @@ func TestPerformanceReport_SelfContained(t *testing.T) {
 					Key:           m.Key,
 					RunID:         m.RunID,
 					ExceptionText: "boom",
-					StartStops:    []wire.StartStop{{Action: "compute", Start: began, Stop: began + 3}},
+					StartStops:    []wire.StartStop{{Action: "compute", Start: startTime, Stop: startTime + 3}},
 				})
 
 				next[*wire.TaskErred](c)
 				continue
 			}
 
-			w.send(ran(m, began+float64(i), began+float64(i)+2))
+			w.send(ran(m, startTime+float64(i), startTime+float64(i)+2))
 			next[*wire.KeyInMemory](c)
 		}
 
-		html, _ := mustRequest(t, s, "performance_report", "start", began-60, "last_count", 0, "code", "x = <script>", "mode", nil).(string)
+		html, _ := mustRequest(t, s, "performance_report", "start", startTime-60, "last_count", 0, "code", "x = <script>", "mode", nil).(string)
 		for _, want := range []string{
 			"3 task runs (<span class=\"bad\">1 failed</span>)", "Compute time</th><td>7s", "Transfer time</th><td>2s", `"code":"most-time"`,
 			"dec: 1 failure", "<rect x=", "inc-1: compute, 2s",

@@ -71,19 +71,19 @@ func TestDashboard_RejectsOtherUsers(t *testing.T) {
 					r.Header.Set("Authorization", "Bearer "+c.token)
 				}
 
-				answer, err := other.RoundTrip(r)
+				response, err := other.RoundTrip(r)
 				if err != nil {
 					t.Fatal(err)
 				}
 
-				text, err := io.ReadAll(answer.Body)
-				_ = answer.Body.Close()
+				text, err := io.ReadAll(response.Body)
+				_ = response.Body.Close()
 
 				want := !c.open && path != "/health" && path != "/metrics"
-				refused := answer.StatusCode == http.StatusForbidden &&
+				refused := response.StatusCode == http.StatusForbidden &&
 					strings.Contains(string(text), "cluster.dashboard-allow-other-users")
 				if err != nil || refused != want {
-					t.Errorf("%s: %s, %v; refused: %v, want %v", path, answer.Status, err, refused, want)
+					t.Errorf("%s: %s, %v; refused: %v, want %v", path, response.Status, err, refused, want)
 				}
 				if own, _ := get(t, s, path); own == http.StatusForbidden {
 					t.Errorf("%s: its own user is refused", path)

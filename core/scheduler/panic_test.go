@@ -48,16 +48,16 @@ func TestPanic_InUpdateClosesScheduler(t *testing.T) {
 				}
 
 				<-s.Done()
-				w.waitEnd()
+				w.waitClosed()
 
-				c.waitEnd()
+				c.waitClosed()
 				if err := s.Close(t.Context()); err == nil || !strings.Contains(err.Error(), "after a panic") {
 					t.Errorf("Close returns %v", err)
 				}
 
 				logged := false
 				for _, line := range s.log.Newest(0) {
-					logged = logged || (line.Level == "ERROR" && strings.Contains(line.Text, "(*Loop).processBatch"))
+					logged = logged || (line.Level == "ERROR" && strings.Contains(line.Text, "(*Loop).processTurn"))
 				}
 				if !logged {
 					t.Error("the log has no stack")

@@ -512,9 +512,9 @@ func TestBroadcast_CallerDisconnects(t *testing.T) {
 	})
 }
 
-// workerThatDropsRuns starts a fake worker that closes the connection when asked to run a
+// newLossyWorker starts a fake worker that closes the connection when asked to run a
 // function. It returns the address and a counter of those requests.
-func workerThatDropsRuns(t *testing.T, s *Scheduler) (string, *atomic.Int32) {
+func newLossyWorker(t *testing.T, s *Scheduler) (string, *atomic.Int32) {
 	t.Helper()
 
 	runs := new(atomic.Int32)
@@ -532,7 +532,7 @@ func workerThatDropsRuns(t *testing.T, s *Scheduler) (string, *atomic.Int32) {
 func TestBroadcast_NoRetryAfterLostConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
-		address, runs := workerThatDropsRuns(t, s)
+		address, runs := newLossyWorker(t, s)
 		newWorker(t, s, address, 1)
 
 		for _, op := range []string{"ping", "run"} { // ping leaves an open connection in the pool

@@ -101,7 +101,7 @@ func TestPlugins_StartingNanny(t *testing.T) {
 			return map[string]any{"status": "OK"}
 		})
 
-		told := func(what string, want ...string) {
+		reported := func(what string, want ...string) {
 			t.Helper()
 			mu.Lock()
 			defer mu.Unlock()
@@ -114,7 +114,7 @@ func TestPlugins_StartingNanny(t *testing.T) {
 
 		mustRequest(t, s, "register_nanny", "address", nanny)
 		mustRequest(t, s, "register_nanny_plugin", plugin...)
-		told("while it starts", "plugin_add")
+		reported("while it starts", "plugin_add")
 		register(t, s, &wire.RegisterWorker{
 			Address:  "tcp://127.0.0.1:1001",
 			Status:   "running",
@@ -122,7 +122,7 @@ func TestPlugins_StartingNanny(t *testing.T) {
 			Nanny:    wire.StringOpaque(nanny),
 		})
 		mustRequest(t, s, "unregister_nanny_plugin", "name", "p", "gdask", true)
-		told("once its worker is there", "plugin_add", "plugin_remove")
+		reported("once its worker is there", "plugin_add", "plugin_remove")
 	})
 }
 

@@ -13,8 +13,8 @@ import (
 )
 
 var (
-	linkOfPage = regexp.MustCompile(`(?:<a|rel="\w+") href="([^"]+)"| src="([^"]+)"`)
-	baseOfPage = regexp.MustCompile(`<base href="([^"]+)">`)
+	linkPattern = regexp.MustCompile(`(?:<a|rel="\w+") href="([^"]+)"| src="([^"]+)"`)
+	basePattern = regexp.MustCompile(`<base href="([^"]+)">`)
 )
 
 // followLinks crawls all pages reachable from start and returns their URLs.
@@ -38,13 +38,13 @@ func followLinks(t *testing.T, start string) map[string]bool {
 			t.Fatal(err)
 		}
 
-		if m := baseOfPage.FindStringSubmatch(body); m != nil {
+		if m := basePattern.FindStringSubmatch(body); m != nil {
 			if base, err = base.Parse(m[1]); err != nil {
 				t.Fatal(err)
 			}
 		}
 
-		for _, m := range linkOfPage.FindAllStringSubmatch(body, -1) {
+		for _, m := range linkPattern.FindAllStringSubmatch(body, -1) {
 			to, err := base.Parse(m[1] + m[2])
 			if err != nil {
 				t.Fatal(err)

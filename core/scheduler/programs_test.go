@@ -79,9 +79,9 @@ func programClient(t *testing.T, s *Scheduler, pool *wire.Pool, directory string
 		},
 	}
 
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 
 		for {
 			in, err := c.Recv()
@@ -100,7 +100,7 @@ func programClient(t *testing.T, s *Scheduler, pool *wire.Pool, directory string
 	}()
 	t.Cleanup(func() {
 		_ = c.Close()
-		<-ended
+		<-done
 	})
 }
 
@@ -153,9 +153,9 @@ func TestPrograms_ClientToWorker(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if answer, err := pool.CallRaw(t.Context(), s.Address(), request); err != nil ||
-				!strings.Contains(string(answer.Raw), id) {
-				t.Errorf("the list is %s, %v", answer.Raw, err)
+			if response, err := pool.CallRaw(t.Context(), s.Address(), request); err != nil ||
+				!strings.Contains(string(response.Raw), id) {
+				t.Errorf("the list is %s, %v", response.Raw, err)
 			}
 		})
 	}

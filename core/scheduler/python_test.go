@@ -25,7 +25,7 @@ type fakePython struct {
 	finished []string // stopped feeds
 }
 
-func (p *fakePython) SetScheduler(answer func(context.Context, wire.Opaque) any) { p.ask = answer }
+func (p *fakePython) SetScheduler(response func(context.Context, wire.Opaque) any) { p.ask = response }
 
 func (p *fakePython) StartPlugin(_ context.Context, name string, _ wire.Msg) error {
 	p.mu.Lock()
@@ -76,8 +76,8 @@ func (p *fakePython) Call(ctx context.Context, m wire.Msg) (wire.Opaque, error) 
 	return wire.Opaque{}, nil
 }
 
-// askScheduler sends a request to the scheduler on behalf of Python code.
-func (p *fakePython) askScheduler(t *testing.T, op string, fields ...any) any {
+// callScheduler sends a request to the scheduler on behalf of Python code.
+func (p *fakePython) callScheduler(t *testing.T, op string, fields ...any) any {
 	t.Helper()
 
 	m, err := wire.NewRequest(op, fields...)
@@ -124,7 +124,7 @@ func TestPython_PluginEvents(t *testing.T) {
 		s, p := startWithPython(t)
 		mustRequest(t, s, "register_scheduler_plugin", "name", "p", "plugin", []byte("x"))
 		newClient(t, s, "unnoticed")
-		p.askScheduler(t, "plugin_methods", "plugins", 1, "methods", []string{"transition", "add_worker"})
+		p.callScheduler(t, "plugin_methods", "plugins", 1, "methods", []string{"transition", "add_worker"})
 
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
 		if e := <-p.events; e["method"].Text() != "add_worker" {
@@ -152,7 +152,7 @@ func TestPython_PluginEvents(t *testing.T) {
 			t.Errorf("the last transition before the function is %v", last)
 		}
 
-		p.askScheduler(t, "plugin_methods", "plugins", 0, "methods", []string{}, "removed", "p")
+		p.callScheduler(t, "plugin_methods", "plugins", 0, "methods", []string{}, "removed", "p")
 		if want := []string{"p", "not p"}; !reflect.DeepEqual(p.kept, want) {
 			t.Errorf("plugins for the next process: %v, want %v", p.kept, want)
 		}
@@ -177,23 +177,23 @@ func TestPython_ReadsState(t *testing.T) {
 		})
 
 		eventually(t, s, "the tasks are there", func() bool { return len(s.loop.Machine().Keys()) == 3 })
-		if keys := p.askScheduler(t, "state_keys").([]any); len(keys) != 3 {
+		if keys := p.callScheduler(t, "state_keys").([]any); len(keys) != 3 {
 			t.Errorf("keys: %v", keys)
 		}
 
 		for limit, want := range map[int]int{0: 1, 1: 2, 10: 3} {
-			if rows := p.askScheduler(t, "state_tasks", "keys", []string{"c", "unknown"}, "limit", limit).([]any); len(rows) != want {
+			if rows := p.callScheduler(t, "state_tasks", "keys", []string{"c", "unknown"}, "limit", limit).([]any); len(rows) != want {
 				t.Errorf("with %d dependencies: %v", limit, rows)
 			}
 		}
 
-		details := p.askScheduler(t, "state_details", "keys", []string{"b"}).(map[string]any)["b"].(map[string]any)
+		details := p.callScheduler(t, "state_details", "keys", []string{"b"}).(map[string]any)["b"].(map[string]any)
 		if !reflect.DeepEqual(details["dependents"], []any{"c"}) {
 			t.Errorf("details: %v", details)
 		}
 
 		for _, op := range []string{"state_workers", "state_clients", "state_groups", "state_summary"} {
-			if got := p.askScheduler(t, op).(map[string]any); len(got) == 0 {
+			if got := p.callScheduler(t, op).(map[string]any); len(got) == 0 {
 				t.Errorf("%s: %v", op, got)
 			}
 			if _, err := request(t, s, op); err == nil {
@@ -201,7 +201,7 @@ func TestPython_ReadsState(t *testing.T) {
 			}
 		}
 
-		p.askScheduler(t, "client_releases_keys", "client", "c", "keys", []string{"c"})
+		p.callScheduler(t, "client_releases_keys", "client", "c", "keys", []string{"c"})
 		eventually(t, s, "the tasks are forgotten", func() bool { return len(s.loop.Machine().Keys()) == 0 })
 	})
 }

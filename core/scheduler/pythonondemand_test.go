@@ -90,7 +90,7 @@ func TestSendersNobody_NoPythonReachesAPlainWorker(t *testing.T) {
 		{"msg", runPickle, "workers", []string{worker.address}},
 		{"msg", message.OrderedMap{{"op", "upload_file"}}},
 	} {
-		_, err := askAsDask(t, s, "broadcast", fields...)
+		_, err := requestAsDask(t, s, "broadcast", fields...)
 		if err == nil || !strings.Contains(err.Error(), "programs.senders") {
 			t.Errorf("broadcast of %v returned %v", fields, err)
 		}
@@ -126,7 +126,7 @@ func TestStandby_RequestsSkipAPlainWorker(t *testing.T) {
 		p.expect(t, "")
 	}
 
-	targets, err := askAsDask(t, s, "ncores_running")
+	targets, err := requestAsDask(t, s, "ncores_running")
 	if err != nil || len(targets) != 1 || targets[python.address] == nil {
 		t.Errorf("Python data would go to %v, %v", targets, err)
 	}
@@ -141,7 +141,7 @@ func TestStandby_BeginsWhileAPythonWorkerStarts(t *testing.T) {
 	plain, _ := joinWithNanny(t, s, wire.Opaque{})
 	mustRequest(t, s, "register_nanny", "address", "tcp://127.0.0.1:1", wire.WorkerPythonStart, wire.PythonDedicated)
 
-	_, err := askAsDask(t, s, "broadcast", "msg", runPickle)
+	_, err := requestAsDask(t, s, "broadcast", "msg", runPickle)
 	if err == nil || !strings.Contains(err.Error(), "--runtimes") {
 		t.Errorf("got %v", err)
 	}

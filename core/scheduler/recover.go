@@ -44,8 +44,8 @@ func (s *Scheduler) stateAddress() string {
 	return s.Address()
 }
 
-// previousIsRunning reports whether another scheduler has this one's journal open.
-func (s *Scheduler) previousIsRunning() bool {
+// isPreviousRunning reports whether another scheduler has this one's journal open.
+func (s *Scheduler) isPreviousRunning() bool {
 	if s.options.DisableJournal || s.stateAddress() == "" {
 		return false
 	}
@@ -58,7 +58,7 @@ func (s *Scheduler) previousIsRunning() bool {
 func (s *Scheduler) listenAfterPrevious(ctx context.Context, address string) error {
 	deadline := time.Now().Add(portTimeout)
 	for {
-		running := s.previousIsRunning() // checked first, since it may exit at any time
+		running := s.isPreviousRunning() // checked first, since it may exit at any time
 		_, err := s.listenOn(ctx, address)
 		if err == nil || !running || time.Now().After(deadline) {
 			return err
@@ -172,7 +172,7 @@ func (s *Scheduler) cluster() loop.Cluster {
 func (s *Scheduler) recoverBatches(ctx context.Context, journalDirectory string) error {
 	directory := s.options.BatchDirectory
 	if directory == "" && journalDirectory != "" {
-		directory = batchesNextTo(journalDirectory)
+		directory = batchDirectoryFor(journalDirectory)
 		s.wg.Go(func() { s.removeOldBatches(filepath.Dir(journalDirectory)) })
 	}
 	if directory == "" {
@@ -185,7 +185,7 @@ func (s *Scheduler) recoverBatches(ctx context.Context, journalDirectory string)
 	return nil
 }
 
-func batchesNextTo(journalDirectory string) string {
+func batchDirectoryFor(journalDirectory string) string {
 	return strings.TrimSuffix(journalDirectory, ".journal") + ".batches"
 }
 
@@ -198,7 +198,7 @@ func (s *Scheduler) removeOldBatches(parent string) {
 		if _, err := os.Lstat(filepath.Join(parent, address+".journal")); !ok || err == nil {
 			continue
 		}
-		if err := store.RemoveIfOld(filepath.Join(parent, e.Name())); err != nil {
+		if err := store.RemoveIfExpired(filepath.Join(parent, e.Name())); err != nil {
 			s.log.Debug("failed to delete old batches", "error", err)
 		}
 	}
@@ -239,7 +239,7 @@ func (s *Scheduler) reportRestart(found journal.Recovered) {
 	s.log.Warn(fmt.Sprintf("restored state from the previous scheduler, which %s, last written %s ago: %s; %s",
 		how, age, s.describeRestored(found.State), startEmptyAdvice))
 
-	l.Apply(state.Happened{
+	l.Apply(state.RecordEvent{
 		Type:  status.Recovered,
 		By:    "scheduler",
 		Cause: cause,

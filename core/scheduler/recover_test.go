@@ -33,7 +33,7 @@ func suspend(t *testing.T, s *Scheduler) {
 	}
 }
 
-func wantAnswer(t *testing.T, s *Scheduler, want any, op string, fields ...any) {
+func wantResponse(t *testing.T, s *Scheduler, want any, op string, fields ...any) {
 	t.Helper()
 	if got := mustRequest(t, s, op, fields...); !reflect.DeepEqual(got, want) {
 		t.Errorf("%s = %#v, want %#v", op, got, want)
@@ -58,8 +58,8 @@ func TestRecover_AcknowledgedRequests(t *testing.T) {
 		losePower(t, s)
 		s = start(t, next)
 		newClient(t, s, "survivor")
-		wantAnswer(t, s, []any{"kept"}, "publish_list")
-		wantAnswer(t, s, map[string]any{"b": "new", "c": "kept"}, "get_metadata", "keys", keysOf("a"))
+		wantResponse(t, s, []any{"kept"}, "publish_list")
+		wantResponse(t, s, map[string]any{"b": "new", "c": "kept"}, "get_metadata", "keys", keysOf("a"))
 		_, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", NThreads: 1, Runtimes: []string{"go"}})
 		if got := reply["gdask_plugin_programs"]; !reflect.DeepEqual(got, map[string]any{"kept": "id"}) {
 			t.Errorf("a new worker gets the plugins %v", got)
@@ -84,7 +84,7 @@ func TestRecover_FailedStartKeepsState(t *testing.T) {
 		if err := failing.Start(t.Context()); err == nil {
 			t.Fatal("the scheduler started")
 		}
-		wantAnswer(t, start(t, next), []any{"d"}, "publish_list")
+		wantResponse(t, start(t, next), []any{"d"}, "publish_list")
 	})
 }
 
@@ -99,7 +99,7 @@ func TestRecover_WaitsForPreviousScheduler(t *testing.T) {
 		suspended := make(chan error, 1)
 		go func() { suspended <- s.Suspend(context.WithoutCancel(t.Context()), time.Minute) }()
 
-		wantAnswer(t, start(t, next), []any{"d"}, "publish_list")
+		wantResponse(t, start(t, next), []any{"d"}, "publish_list")
 		if err := <-suspended; err != nil {
 			t.Error(err)
 		}

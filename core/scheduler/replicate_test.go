@@ -90,9 +90,9 @@ func TestRetire_CancelledWithRequest(t *testing.T) {
 			t.Errorf("status %s", m.Status)
 		}
 
-		why := errors.New("enough")
-		cancel(why)
-		if err := <-over; !errors.Is(err, why) {
+		reason := errors.New("enough")
+		cancel(reason)
+		if err := <-over; !errors.Is(err, reason) {
 			t.Errorf("error %v", err)
 		}
 		if m := next[*wire.WorkerStatusChange](w); m.Status != "running" {

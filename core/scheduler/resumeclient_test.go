@@ -23,9 +23,9 @@ func TestResume_ReportsLostMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		w := newWorker(t, s, "tcp://127.0.0.1:1001", 1)
-		first, answer := resume(t, s, "c")
-		if answer.Known || answer.Received != 0 {
-			t.Errorf("a new client gets %+v", answer)
+		first, response := resume(t, s, "c")
+		if response.Known || response.Received != 0 {
+			t.Errorf("a new client gets %+v", response)
 		}
 
 		first.send(&wire.HeartbeatClient{},
@@ -48,10 +48,10 @@ func TestResume_ReportsLostMessages(t *testing.T) {
 		if m := next[*wire.KeyInMemory](again); m.Key != wire.StrKey("a") {
 			t.Errorf("the client first learns of %s, want a", m.Key)
 		}
-		answer = next[*wire.ClientResumed](again)
-		if !answer.Known || answer.Received != 1 || !slices.Equal(answer.Unknown, keysOf("lost")) ||
-			!slices.Equal(answer.Unfinished, keysOf("b")) {
-			t.Errorf("the client gets %+v", answer)
+		response = next[*wire.ClientResumed](again)
+		if !response.Known || response.Received != 1 || !slices.Equal(response.Unknown, keysOf("lost")) ||
+			!slices.Equal(response.Unfinished, keysOf("b")) {
+			t.Errorf("the client gets %+v", response)
 		}
 	})
 }
@@ -78,9 +78,9 @@ func TestResume_ExpiredSessionResets(t *testing.T) {
 		_ = c.conn.Close()
 
 		eventually(t, s, "the end of the client", func() bool { return s.loop.Session().Client("c") == nil })
-		if _, answer := resume(t, s, "c", "a"); answer.Known || answer.Received != 0 ||
-			!slices.Equal(answer.Unknown, keysOf("a")) {
-			t.Errorf("the client gets %+v", answer)
+		if _, response := resume(t, s, "c", "a"); response.Known || response.Received != 0 ||
+			!slices.Equal(response.Unknown, keysOf("a")) {
+			t.Errorf("the client gets %+v", response)
 		}
 	})
 }
@@ -97,16 +97,16 @@ func TestResume_DrainsOldConnectionBeforeReply(t *testing.T) {
 		}
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("last")}, Keys: keysOf("last")})
 
-		_, answer := resume(t, s, "c", "last")
-		arrived := answer.Received == messages+1
-		if known := len(answer.Unknown) == 0; known != arrived {
-			t.Errorf("%d of %d messages count, and the task of the last one is known: %t", answer.Received, messages+1, known)
+		_, response := resume(t, s, "c", "last")
+		arrived := response.Received == messages+1
+		if known := len(response.Unknown) == 0; known != arrived {
+			t.Errorf("%d of %d messages count, and the task of the last one is known: %t", response.Received, messages+1, known)
 		}
 
 		var tasks int
 		if err := s.loop.Do(t.Context(), func() { tasks = s.loop.Machine().Counts()[state.NoWorker] }); err != nil ||
 			(tasks == 1) != arrived {
-			t.Errorf("%d tasks, though %d of %d messages count, %v", tasks, answer.Received, messages+1, err)
+			t.Errorf("%d tasks, though %d of %d messages count, %v", tasks, response.Received, messages+1, err)
 		}
 	})
 }
@@ -163,8 +163,8 @@ func TestResume_DropsStaleReplies(t *testing.T) {
 		close(reader)
 
 		m := next[wire.Msg](again)
-		if answer, ok := m.(*wire.ClientResumed); !ok || answer.Received != 1 ||
-			!slices.Equal(answer.Unfinished, keysOf("slow")) {
+		if response, ok := m.(*wire.ClientResumed); !ok || response.Received != 1 ||
+			!slices.Equal(response.Unfinished, keysOf("slow")) {
 			t.Errorf("the first message on the new connection is %#v, want the reply to its resume request", m)
 		}
 	})
@@ -180,9 +180,9 @@ func TestResume_CountSurvivesRestart(t *testing.T) {
 		suspend(t, s)
 
 		s = start(t, after(s, directory))
-		if _, answer := resume(t, s, "c", "a"); !answer.Known || answer.Received != 1 ||
-			!slices.Equal(answer.Unfinished, keysOf("a")) {
-			t.Errorf("the client gets %+v", answer)
+		if _, response := resume(t, s, "c", "a"); !response.Known || response.Received != 1 ||
+			!slices.Equal(response.Unfinished, keysOf("a")) {
+			t.Errorf("the client gets %+v", response)
 		}
 
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)

@@ -51,8 +51,8 @@ func joinWithoutPython(t *testing.T, s *Scheduler) string {
 	return address.Load().(string)
 }
 
-// askAsDask sends a request as a Python client.
-func askAsDask(t *testing.T, s *Scheduler, op string, fields ...any) (map[string]any, error) {
+// requestAsDask sends a request as a Python client.
+func requestAsDask(t *testing.T, s *Scheduler, op string, fields ...any) (map[string]any, error) {
 	t.Helper()
 
 	m, err := wire.NewRequest(op, append(fields, "reply", true)...)
@@ -65,8 +65,8 @@ func askAsDask(t *testing.T, s *Scheduler, op string, fields ...any) (map[string
 		return nil, err
 	}
 
-	answer, _ := decode(t, raw).(map[string]any)
-	return answer, nil
+	response, _ := decode(t, raw).(map[string]any)
+	return response, nil
 }
 
 func TestRuntimes_Request(t *testing.T) {
@@ -143,7 +143,7 @@ func TestRuntimes_BroadcastSkipsWithdrawnWorkers(t *testing.T) {
 				joinWithoutPython(t, s)
 
 				for range 2 { // during and after the withdrawal
-					if _, err := askAsDask(t, s, op, fields...); err == nil ||
+					if _, err := requestAsDask(t, s, op, fields...); err == nil ||
 						!strings.Contains(err.Error(), "could not start it: no python3") {
 						t.Errorf("without Python: %v", err)
 					}
@@ -153,10 +153,10 @@ func TestRuntimes_BroadcastSkipsWithdrawnWorkers(t *testing.T) {
 				able := servePeer(t, s, func(string) any { return map[string]any{"status": "OK"} })
 
 				joinLazily(t, s, able, nil)
-				if got, err := askAsDask(t, s, op, fields...); err != nil || len(got) != 1 || got[able] == nil {
+				if got, err := requestAsDask(t, s, op, fields...); err != nil || len(got) != 1 || got[able] == nil {
 					t.Errorf("with one able worker: %v, %v", got, err)
 				}
-				if got, err := askAsDask(t, s, "ncores_running"); err != nil || len(got) != 1 || got[able] == nil {
+				if got, err := requestAsDask(t, s, "ncores_running"); err != nil || len(got) != 1 || got[able] == nil {
 					t.Errorf("Python data would go to %v, %v", got, err)
 				}
 			})

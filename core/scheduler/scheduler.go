@@ -161,7 +161,7 @@ func (s *Scheduler) Start(ctx context.Context) error {
 		if s.options.DisableJournal {
 			return errors.Join(err, s.Close(ctx))
 		}
-		return errors.Join(err, s.stop(ctx, s.keepSession))
+		return errors.Join(err, s.stop(ctx, s.suspendSession))
 	}
 
 	s.log.Info("scheduler started", "address", s.Address(), "dashboard", s.info.Dashboard.Link(message.Host(s.Address())))
@@ -179,7 +179,7 @@ func (s *Scheduler) serve(ctx context.Context) error {
 
 	s.prepareToken()
 	s.accept()
-	s.warnOfStrangers()
+	s.logNetworkExposure()
 
 	if err := s.info.Dashboard.Start(ctx, s.options.DashboardAddress, s.pageListeners()...); err != nil {
 		return err
@@ -256,7 +256,7 @@ func (s *Scheduler) Identity(ctx context.Context) ([]byte, error) {
 // DashboardLink returns the URL of the status page, or "" if there is no HTTP server. On
 // systems other than Linux, it contains a key that lets its holder view the dashboard.
 func (s *Scheduler) DashboardLink() string {
-	return s.info.Dashboard.OwnersLink(message.Host(s.Address()))
+	return s.info.Dashboard.OwnerLink(message.Host(s.Address()))
 }
 
 // Logs returns the scheduler's most recent log lines, newest first.

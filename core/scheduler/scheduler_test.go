@@ -112,7 +112,7 @@ func TestRegisterWorker_DuplicateName(t *testing.T) {
 			t.Fatalf("reply %v", reply)
 		}
 
-		p.waitEnd()
+		p.waitClosed()
 		eventually(t, s, "only the first is there", func() bool { return s.loop.Session().NumWorkers() == 1 })
 	})
 }
@@ -234,7 +234,7 @@ func TestWorkerTTL_RemovesOnlySilentWorker(t *testing.T) {
 		})
 
 		silent("tcp://127.0.0.1:1001", time.Hour)
-		frozen.waitEnd()
+		frozen.waitClosed()
 		alive.send(finish(next[*wire.ComputeTask](alive)))
 		next[*wire.KeyInMemory](c)
 	})

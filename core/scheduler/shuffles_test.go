@@ -81,17 +81,17 @@ func (f *shuffling) ask(t *testing.T, op string, fields ...any) (status, text st
 		t.Fatal(err)
 	}
 
-	answer, err := message.SplitMap(in.Raw)
+	response, err := message.SplitMap(in.Raw)
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	status = message.Text(answer["status"])
+	status = message.Text(response["status"])
 	if status != "error" {
-		return status, message.Text(answer["run_spec"])
+		return status, message.Text(response["run_spec"])
 	}
 
-	exception := pickle.Inspect([]byte(message.Text(answer["exception"])))
+	exception := pickle.Inspect([]byte(message.Text(response["exception"])))
 	return status, exception.Class + ": " + exception.Text
 }
 
@@ -136,18 +136,18 @@ func TestShuffle_BarrierWaitsForAllWorkers(t *testing.T) {
 		f := startShuffle(t)
 		f.ask(t, "shuffle_get_or_create", "shuffle_id", "s", "key", "in", "worker", f.address(0))
 
-		asked := 0
+		requested := 0
 		f.servers[1].inputsDone = func() any {
-			asked++
-			if asked < 3 { // another worker is unreachable at first
+			requested++
+			if requested < 3 { // another worker is unreachable at first
 				return message.Failure(message.PythonError("OSError", "connection reset"))
 			}
 			return nil
 		}
 
 		mustRequest(t, f.Scheduler, "shuffle_barrier", "id", "s", "run_id", 1, "consistent", true)
-		if asked != 3 {
-			t.Errorf("asked %d times", asked)
+		if requested != 3 {
+			t.Errorf("asked %d times", requested)
 		}
 
 		f.servers[1].inputsDone = func() any { return message.Failure(message.PythonError("ValueError", "broken data")) }

@@ -38,14 +38,14 @@ func dialAsDask(t testing.TB, s *Scheduler) *wire.Conn {
 // mixedCluster has a Go worker, a Dask worker, and a Go worker that also runs Python.
 // Each records the requests it receives.
 type mixedCluster struct {
-	s     *Scheduler
-	mu    sync.Mutex
-	asked map[string][]string // operations received, by worker type
-	kinds map[string]string   // worker type by address
+	s         *Scheduler
+	mu        sync.Mutex
+	requested map[string][]string // operations received, by worker type
+	kinds     map[string]string   // worker type by address
 }
 
 func startMixedCluster(t *testing.T) *mixedCluster {
-	m := &mixedCluster{s: start(t, nil), asked: map[string][]string{}, kinds: map[string]string{}}
+	m := &mixedCluster{s: start(t, nil), requested: map[string][]string{}, kinds: map[string]string{}}
 	register(t, m.s, &wire.RegisterWorker{Address: m.listen(t, "go"), Status: "running", NThreads: 1, Runtimes: []string{"go"}})
 
 	register(t, m.s, &wire.RegisterWorker{
@@ -89,60 +89,60 @@ func (m *mixedCluster) address(kind string) string {
 func (m *mixedCluster) note(kind, op string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.asked[kind] = append(m.asked[kind], op)
+	m.requested[kind] = append(m.requested[kind], op)
 }
 
 // check verifies which workers were queried since the last check and which of them responded.
-func (m *mixedCluster) check(t *testing.T, what, op string, answer any, want ...string) {
+func (m *mixedCluster) check(t *testing.T, what, op string, response any, want ...string) {
 	t.Helper()
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	asked := map[string][]string{}
+	requested := map[string][]string{}
 	for _, kind := range want {
-		asked[kind] = []string{op}
+		requested[kind] = []string{op}
 	}
-	if !reflect.DeepEqual(m.asked, asked) {
-		t.Errorf("%s: asked were %v, want %v", what, m.asked, asked)
-	}
-
-	var answered []string
-	for address := range answer.(map[string]any) {
-		answered = append(answered, m.kinds[address])
+	if !reflect.DeepEqual(m.requested, requested) {
+		t.Errorf("%s: asked were %v, want %v", what, m.requested, requested)
 	}
 
-	slices.Sort(answered)
-	if !slices.Equal(answered, want) {
-		t.Errorf("%s: answers of %q, want %q", what, answered, want)
+	var responded []string
+	for address := range response.(map[string]any) {
+		responded = append(responded, m.kinds[address])
 	}
-	clear(m.asked)
+
+	slices.Sort(responded)
+	if !slices.Equal(responded, want) {
+		t.Errorf("%s: answers of %q, want %q", what, responded, want)
+	}
+	clear(m.requested)
 }
 
 func TestLanguages_RoutePlugins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := startMixedCluster(t)
-		answer := mustRequest(t, m.s, "register_worker_plugin", "name", "p", "plugin", []byte("pickle"))
-		m.check(t, "a plugin of Python", "plugin-add", answer, "both", "dask")
+		response := mustRequest(t, m.s, "register_worker_plugin", "name", "p", "plugin", []byte("pickle"))
+		m.check(t, "a plugin of Python", "plugin-add", response, "both", "dask")
 
-		answer = mustRequest(t, m.s, "register_worker_plugin", "name", "p", hook.PluginField, []byte("call"))
-		m.check(t, "a plugin of Go", "plugin-add", answer, "both", "go")
+		response = mustRequest(t, m.s, "register_worker_plugin", "name", "p", hook.PluginField, []byte("call"))
+		m.check(t, "a plugin of Go", "plugin-add", response, "both", "go")
 
-		answer = mustRequest(t, m.s, "unregister_worker_plugin", "name", "p")
-		m.check(t, "the end of that of Python", "plugin-remove", answer, "both", "dask")
+		response = mustRequest(t, m.s, "unregister_worker_plugin", "name", "p")
+		m.check(t, "the end of that of Python", "plugin-remove", response, "both", "dask")
 
-		answer = mustRequest(t, m.s, "unregister_worker_plugin", "name", "p", "gdask", true)
-		m.check(t, "the end of that of Go", "plugin-remove", answer, "both", "go")
+		response = mustRequest(t, m.s, "unregister_worker_plugin", "name", "p", "gdask", true)
+		m.check(t, "the end of that of Go", "plugin-remove", response, "both", "go")
 	})
 }
 
 func TestLanguages_RouteFunctions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := startMixedCluster(t)
-		answer := mustRequest(t, m.s, "broadcast", "msg", message.OrderedMap{{"op", "run"}, {"function", []byte("pickle")}})
-		m.check(t, "a function of Python", "run", answer, "both", "dask")
-		answer = mustRequest(t, m.s, "broadcast", "msg", message.OrderedMap{{"op", "run"}, {hook.CallField, []byte("call")}})
-		m.check(t, "a function of Go", "run", answer, "both", "go")
+		response := mustRequest(t, m.s, "broadcast", "msg", message.OrderedMap{{"op", "run"}, {"function", []byte("pickle")}})
+		m.check(t, "a function of Python", "run", response, "both", "dask")
+		response = mustRequest(t, m.s, "broadcast", "msg", message.OrderedMap{{"op", "run"}, {hook.CallField, []byte("call")}})
+		m.check(t, "a function of Go", "run", response, "both", "go")
 
 		both := m.address("both")
 		mustRequest(t, m.s, "worker_runtime", "address", both, "runtime", "python", "versions", packages(t, "2026.1.0", "3.12"))

@@ -37,7 +37,7 @@ func (s *Scheduler) moveStateAside(ctx context.Context) ([]record.Record, error)
 		journals = append(journals, directory)
 		state = append(state, directory, statefile.OldPath(filepath.Dir(directory), address))
 
-		batches := cmp.Or(s.options.BatchDirectory, batchesNextTo(directory))
+		batches := cmp.Or(s.options.BatchDirectory, batchDirectoryFor(directory))
 		if !exists(batches) {
 			continue
 		}

@@ -47,8 +47,8 @@ func TestStartEmpty_KeepsEveryJournal(t *testing.T) {
 		o, path := savedSession(t, "")
 		o.StartEmpty = true
 		s := startWithOptions(t, o)
-		wantAnswer(t, s, []any{}, "publish_list")
-		wantAside(t, batchesNextTo(path), 1)
+		wantResponse(t, s, []any{}, "publish_list")
+		wantAside(t, batchDirectoryFor(path), 1)
 		original := wantAside(t, path, 1)[0]
 
 		mustRequest(t, s, "publish_put", "name", "second", "keys", keysOf(), "data", 1)
@@ -63,7 +63,7 @@ func TestStartEmpty_KeepsEveryJournal(t *testing.T) {
 			t.Fatal(err)
 		}
 		o.StartEmpty = false
-		wantAnswer(t, startWithOptions(t, o), []any{"d"}, "publish_list")
+		wantResponse(t, startWithOptions(t, o), []any{"d"}, "publish_list")
 	})
 }
 
@@ -89,7 +89,7 @@ func TestStartEmpty_MovesDamagedState(t *testing.T) {
 				wantMentions(t, newScheduler(t, o).Start(t.Context()), "--start-empty")
 
 				o.StartEmpty = true
-				wantAnswer(t, startWithOptions(t, o), []any{}, "publish_list")
+				wantResponse(t, startWithOptions(t, o), []any{}, "publish_list")
 				wantAside(t, path, 1)
 				wantAside(t, output, 1)
 			})
@@ -109,6 +109,6 @@ func TestStartEmpty_LeavesJournalInUse(t *testing.T) {
 		o.StartEmpty = true
 		wantMentions(t, newScheduler(t, o).Start(t.Context()), "still in use")
 		wantAside(t, path, 0)
-		wantAside(t, batchesNextTo(path), 0)
+		wantAside(t, batchDirectoryFor(path), 0)
 	})
 }

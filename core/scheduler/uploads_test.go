@@ -167,7 +167,7 @@ func TestUploads_DisabledAreReported(t *testing.T) {
 		wantMentions(t, decode(t, next[*wire.Event](c).Event), "model", "gdask uploads enable")
 
 		mustRequest(t, s, "unregister_worker_plugin", "name", "model", "gdask", true)
-		wantAnswer(t, s, "[]", "uploads")
+		wantResponse(t, s, "[]", "uploads")
 	})
 }
 

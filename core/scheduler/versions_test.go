@@ -13,14 +13,14 @@ import (
 )
 
 // versionedReader is a graph reader that reports dask 2026.1.0 and Python 3.12.
-type versionedReader struct{ asked [][]string }
+type versionedReader struct{ requested [][]string }
 
 func (*versionedReader) Read(context.Context, *wire.UpdateGraph) ([]wire.TaskDef, error) {
 	return nil, nil
 }
 
 func (r *versionedReader) PackageVersions(_ context.Context, names []string) (map[string]string, error) {
-	r.asked = append(r.asked, names)
+	r.requested = append(r.requested, names)
 	return map[string]string{"distributed": "2026.1.0", "lz4": "", "python": "3.12"}, nil
 }
 
@@ -57,9 +57,9 @@ func TestVersions_RejectOldPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, nil)
 		old := packages(t, "2024.12.1", "3.12")
-		answer := greet(t, s, "old", old).Error
+		response := greet(t, s, "old", old).Error
 		_, reply := register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Versions: old})
-		for who, text := range map[string]string{"client": answer, "worker": fmt.Sprint(reply["message"])} {
+		for who, text := range map[string]string{"client": response, "worker": fmt.Sprint(reply["message"])} {
 			for _, part := range []string{"this " + who, "2024.12.1", wire.OldestDask, "pip install"} {
 				if !strings.Contains(text, part) {
 					t.Errorf("%s: %q lacks %q", who, text, part)
@@ -106,8 +106,8 @@ func TestVersions_MismatchWarning(t *testing.T) {
 		if !strings.HasPrefix(got.Warning, "Mismatched versions found: this client has distributed 2026.1.0, but the workers have 2031.5.0; older Dask versions") {
 			t.Errorf("the warning does not begin with what the difference does: %s", got.Warning)
 		}
-		if !slices.EqualFunc(reader.asked, [][]string{{"distributed", "lz4", "python"}}, slices.Equal) {
-			t.Errorf("the reader was asked for %v", reader.asked)
+		if !slices.EqualFunc(reader.requested, [][]string{{"distributed", "lz4", "python"}}, slices.Equal) {
+			t.Errorf("the reader was asked for %v", reader.requested)
 		}
 
 		newer := greet(t, s, "newer", packages(t, "2026.1.0", "3.13")).Warning
@@ -137,8 +137,8 @@ func TestVersions_PythonClientWithGoWorkers(t *testing.T) {
 		if got := greet(t, s, "other", packages(t, "2026.1.0", "3.12")); got.Warning != "" {
 			t.Errorf("Go workers have no Python packages that could differ: %s", got.Warning)
 		}
-		if !slices.EqualFunc(reader.asked, [][]string{{"distributed", "lz4", "python"}}, slices.Equal) {
-			t.Errorf("the reader was asked for %v", reader.asked)
+		if !slices.EqualFunc(reader.requested, [][]string{{"distributed", "lz4", "python"}}, slices.Equal) {
+			t.Errorf("the reader was asked for %v", reader.requested)
 		}
 
 		c := newClient(t, s, "c")

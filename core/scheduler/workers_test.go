@@ -40,7 +40,7 @@ func TestRegisterWorker_DuplicateAddress(t *testing.T) {
 			t.Fatalf("the first worker came back and was answered %v", reply)
 		}
 
-		first.waitEnd() // the old connection
+		first.waitClosed() // the old connection
 		c := newClient(t, s, "c")
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
 		back.send(finish(next[*wire.ComputeTask](back)))
@@ -74,7 +74,7 @@ func TestRegisterWorker_ReusesClosingAddress(t *testing.T) {
 		if reply["status"] != "OK" {
 			t.Errorf("the new worker was answered %v", reply)
 		}
-		old.waitEnd()
+		old.waitClosed()
 	})
 }
 

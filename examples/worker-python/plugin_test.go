@@ -131,10 +131,10 @@ func TestCCore_HostUsesGoPlugin(t *testing.T) {
 // checked skips conformance cases that are slow or do not apply to a Python worker class.
 type checked struct{ *testing.T }
 
-var leftOut = regexp.MustCompile("^(bench/.*|lifecycle/cycles|worker/(tasks|error|cancel|result|dependency|large))$")
+var omitted = regexp.MustCompile("^(bench/.*|lifecycle/cycles|worker/(tasks|error|cancel|result|dependency|large))$")
 
 func (t checked) Run(name string, f func(checked)) bool {
-	return leftOut.MatchString(name) || t.T.Run(name, func(t *testing.T) { f(checked{t}) })
+	return omitted.MatchString(name) || t.T.Run(name, func(t *testing.T) { f(checked{t}) })
 }
 
 func TestConformance(t *testing.T) {

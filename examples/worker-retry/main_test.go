@@ -22,9 +22,9 @@ func failing(times int64, text string) (f func() (string, error), calls *atomic.
 
 func TestRetry_TransientErrors(t *testing.T) {
 	for _, c := range []struct {
-		name, error         string
-		fails, calls, again int64
-		succeeds            bool
+		name, error           string
+		fails, calls, retries int64
+		succeeds              bool
 	}{
 		{"once", "dial tcp: connection refused", 1, 2, 1, true},
 		{"as Python spells it", "ConnectionRefusedError(111, 'Connection refused')", 1, 2, 1, true},
@@ -43,7 +43,7 @@ func TestRetry_TransientErrors(t *testing.T) {
 
 			metrics, metricsErr := w.Metrics(t.Context())
 			if (err == nil) != c.succeeds || calls.Load() != c.calls || metricsErr != nil ||
-				metrics[0].Value != float64(c.again) {
+				metrics[0].Value != float64(c.retries) {
 				t.Errorf("after %d calls the error is %v; metrics are %v, %v", calls.Load(), err, metrics, metricsErr)
 			}
 		})

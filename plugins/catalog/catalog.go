@@ -50,9 +50,9 @@ type Catalog struct {
 	// is missing.
 	NotInstalled map[string]string
 
-	// Places lists the plugin directories. A plugin in an earlier place shadows plugins
+	// DirGroups lists the plugin directories. A plugin in an earlier group shadows plugins
 	// of the same name in later ones.
-	Places []Place
+	DirGroups []DirGroup
 
 	// Versions maps plugin names to configured versions, which select among multiple
 	// files with the same name.
@@ -67,9 +67,9 @@ type Catalog struct {
 	FindInPython func(name string) (Entry, error)
 }
 
-// A Place is a group of plugin directories with equal precedence. Two files with the same
+// A DirGroup is a group of plugin directories with equal precedence. Two files with the same
 // name in one place are an error.
-type Place []string
+type DirGroup []string
 
 // Resolve finds the named plugin, trying the configured executable, the plugin
 // directories and the built-in classes. It returns an error if a file has the name of a
@@ -163,15 +163,15 @@ func (c *Catalog) externalEntry(name, path string) (Entry, error) {
 func (c *Catalog) invalidName(name string) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("%s plugin name is empty; available plugins: %s", c.Kind, c.known())
+		return fmt.Errorf("%s plugin name is empty; available plugins: %s", c.Kind, c.listAvailable())
 	case strings.Contains(name, "/"):
 		return fmt.Errorf("%s plugin %q: expected a name, not a path; available plugins: %s; "+
 			"external plugins are executables named %s<name>",
-			c.Kind, name, c.known(), pluginhandshake.BinaryPrefix(c.Kind))
+			c.Kind, name, c.listAvailable(), pluginhandshake.BinaryPrefix(c.Kind))
 	case strings.Contains(name, ".") && c.FindInPython == nil:
 		return fmt.Errorf("%s plugin %q: Python import paths are not supported; available plugins: %s; "+
 			"external plugins are executables named %s<name>",
-			c.Kind, name, c.known(), pluginhandshake.BinaryPrefix(c.Kind))
+			c.Kind, name, c.listAvailable(), pluginhandshake.BinaryPrefix(c.Kind))
 	}
 	return fmt.Errorf("%s plugin %q: %s%s", c.Kind, name, nameRule, c.hint(name, nil))
 }
@@ -193,13 +193,13 @@ func (c *Catalog) notFound(name string, inPython *NotInPythonError) error {
 		known = " Available"
 	}
 
-	searched := strings.Join(slices.Concat(c.Places...), ", ")
+	searched := strings.Join(slices.Concat(c.DirGroups...), ", ")
 	if inPython.Searched != "" {
 		searched += "; " + inPython.Searched
 	}
 
 	return &notFoundError{fmt.Sprintf("no %s plugin %q%s%s plugins: %s; searched for %s in %s",
-		c.Kind, name, hint, known, c.known(inPython.Names...), pluginhandshake.BinaryName(c.Kind, name), searched)}
+		c.Kind, name, hint, known, c.listAvailable(inPython.Names...), pluginhandshake.BinaryName(c.Kind, name), searched)}
 }
 
 // notFoundError wraps ErrNotFound with a message that lists the known names.
@@ -222,7 +222,7 @@ func (c *Catalog) hint(name string, others []string) string {
 	return ""
 }
 
-func (c *Catalog) known(others ...string) string {
+func (c *Catalog) listAvailable(others ...string) string {
 	names := slices.Clone(others)
 	for _, e := range c.List() {
 		if e.Problem == "" {

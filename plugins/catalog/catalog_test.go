@@ -39,11 +39,11 @@ func file(dir, name string) string { return filepath.Join(dir, "gdask-plugin-wor
 // workers returns a catalog with two built-in classes and the given directories.
 func workers(dirs ...string) *Catalog {
 	return &Catalog{
-		Kind:     "worker",
-		Builtins: []string{"subprocess", "threadpool"},
-		Places:   []Place{dirs},
-		Commands: map[string]string{},
-		Override: map[string]bool{},
+		Kind:      "worker",
+		Builtins:  []string{"subprocess", "threadpool"},
+		DirGroups: []DirGroup{dirs},
+		Commands:  map[string]string{},
+		Override:  map[string]bool{},
 	}
 }
 
@@ -169,7 +169,7 @@ func TestResolve_CommandOverridesFiles(t *testing.T) {
 	put(t, file(a, "mycustom"), 0o755)
 	put(t, file(b, "mycustom"), 0o755)
 	named := put(t, filepath.Join(a, "any-name"), 0o755)
-	c.Places = []Place{{a, b}}
+	c.DirGroups = []DirGroup{{a, b}}
 
 	c.Commands["mycustom"] = named
 	if e, err := c.Resolve("mycustom"); err != nil || e.Path != named {
@@ -266,15 +266,15 @@ func TestSearchPath_Order(t *testing.T) {
 	for _, tt := range []struct {
 		given            []string
 		path, data, home string
-		want             []Place
+		want             []DirGroup
 	}{
-		{[]string{"/c"}, "/a:/b", "/data", "/home/u", []Place{{"/c"}, {"/a", "/b"}, {"/data/gdask/plugins", beside}}},
-		{nil, "", "", "/home/u", []Place{nil, nil, {"/home/u/.local/share/gdask/plugins", beside}}},
-		{nil, "rel:/a::./b", "", "", []Place{nil, {"/a"}, {beside}}},
-		{nil, "", "data", "/home/u", []Place{nil, nil, {"/home/u/.local/share/gdask/plugins", beside}}},
-		{nil, "", "data", "home", []Place{nil, nil, {beside}}},
+		{[]string{"/c"}, "/a:/b", "/data", "/home/u", []DirGroup{{"/c"}, {"/a", "/b"}, {"/data/gdask/plugins", beside}}},
+		{nil, "", "", "/home/u", []DirGroup{nil, nil, {"/home/u/.local/share/gdask/plugins", beside}}},
+		{nil, "rel:/a::./b", "", "", []DirGroup{nil, {"/a"}, {beside}}},
+		{nil, "", "data", "/home/u", []DirGroup{nil, nil, {"/home/u/.local/share/gdask/plugins", beside}}},
+		{nil, "", "data", "home", []DirGroup{nil, nil, {beside}}},
 	} {
-		if got := DefaultPlaces(tt.given, tt.path, tt.data, tt.home); !reflect.DeepEqual(got, append(tt.want, Place{filepath.Dir(exe)})) {
+		if got := DefaultDirGroups(tt.given, tt.path, tt.data, tt.home); !reflect.DeepEqual(got, append(tt.want, DirGroup{filepath.Dir(exe)})) {
 			t.Errorf("got %q, want %q and the executable's directory", got, tt.want)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // files returns the named plugin's executables in a place.
-func (c *Catalog) files(name string, p Place) []string {
+func (c *Catalog) files(name string, p DirGroup) []string {
 	var files []string
 	var seen []os.FileInfo
 	for _, dir := range p {
@@ -39,7 +39,7 @@ func (c *Catalog) files(name string, p Place) []string {
 func (c *Catalog) choose(name string, builtin bool) ([]string, error) {
 	var places [][]string // usable files, grouped by place
 	var unusable, all []string
-	for _, p := range c.Places {
+	for _, p := range c.DirGroups {
 		var usable []string
 		for _, path := range c.files(name, p) {
 			if c.checkFile(name, path) == nil {

@@ -16,7 +16,7 @@ func TestSearchPath_EarlierShadowsLater(t *testing.T) {
 	second := put(t, file(installed, "mycustom"), 0o755)
 	c := workers()
 
-	c.Places = []Place{{build}, {installed, other}}
+	c.DirGroups = []DirGroup{{build}, {installed, other}}
 	if e, err := c.Resolve("mycustom"); err != nil || e.Path != first {
 		t.Errorf("%+v, %v", e, err)
 	}
@@ -32,7 +32,7 @@ func TestSearchPath_EarlierShadowsLater(t *testing.T) {
 		t.Errorf("with two in the later place: %+v, %v", e, err)
 	}
 
-	c.Places = c.Places[1:]
+	c.DirGroups = c.DirGroups[1:]
 	if _, err := c.Resolve("mycustom"); err == nil || !strings.Contains(err.Error(), "is ambiguous") {
 		t.Errorf("with two in one place: %v", err)
 	}
@@ -48,7 +48,7 @@ func TestResolve_ConfiguredVersion(t *testing.T) {
 
 	broken := put(t, file(t.TempDir(), "mycustom"), 0o755)
 	c := workers()
-	c.Places = []Place{{a, b, filepath.Dir(broken)}, {later}}
+	c.DirGroups = []DirGroup{{a, b, filepath.Dir(broken)}, {later}}
 
 	c.VersionOf = func(_, path string) (string, error) {
 		if path == broken {

@@ -51,12 +51,12 @@ func (c *Catalog) checkFile(name, path string) error {
 	return err
 }
 
-// DefaultPlaces returns this machine's plugin directories in order of precedence: dirs,
+// DefaultDirGroups returns this machine's plugin directories in order of precedence: dirs,
 // then GDASK_PLUGIN_PATH, then the install locations. Those are gdask/plugins in the
 // user's data directory and the plugins directory next to the running executable. Last
 // comes that executable's own directory, where package managers such as pip put commands.
-func DefaultPlaces(dirs []string, pluginPath, dataHome, home string) []Place {
-	var installed Place
+func DefaultDirGroups(dirs []string, pluginPath, dataHome, home string) []DirGroup {
+	var installed DirGroup
 	switch {
 	case filepath.IsAbs(dataHome):
 		installed = append(installed, filepath.Join(dataHome, "gdask/plugins"))
@@ -66,9 +66,9 @@ func DefaultPlaces(dirs []string, pluginPath, dataHome, home string) []Place {
 
 	exeDir := executableDir()
 	if exeDir == "" {
-		return []Place{dirs, absoluteDirs(pluginPath), installed}
+		return []DirGroup{dirs, absoluteDirs(pluginPath), installed}
 	}
 
 	installed = append(installed, filepath.Join(exeDir, "plugins"))
-	return []Place{dirs, absoluteDirs(pluginPath), installed, {exeDir}}
+	return []DirGroup{dirs, absoluteDirs(pluginPath), installed, {exeDir}}
 }

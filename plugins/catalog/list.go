@@ -50,7 +50,7 @@ func (c *Catalog) List() []Entry {
 // Directories returns the plugin directories in search order, without duplicates.
 func (c *Catalog) Directories() []string {
 	var dirs []string
-	for _, dir := range slices.Concat(c.Places...) {
+	for _, dir := range slices.Concat(c.DirGroups...) {
 		if !slices.Contains(dirs, dir) {
 			dirs = append(dirs, dir)
 		}

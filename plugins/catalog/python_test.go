@@ -8,10 +8,10 @@ import (
 )
 
 func TestPython_OnlyDottedOrUnknownNames(t *testing.T) {
-	var asked []string
+	var requested []string
 	c := Catalog{Kind: "worker", Builtins: []string{"threadpool"}, NotInstalled: map[string]string{"locked": "it is locked"}}
 	c.FindInPython = func(name string) (Entry, error) {
-		asked = append(asked, name)
+		requested = append(requested, name)
 		if name == "timd" {
 			return Entry{}, &NotInPythonError{Names: []string{"timed"}, Searched: "python has no such entry point"}
 		}
@@ -25,8 +25,8 @@ func TestPython_OnlyDottedOrUnknownNames(t *testing.T) {
 		"timed":      true,
 		"my.Class":   true,
 	} {
-		if e, _ := c.Resolve(name); (e.Python != nil) != inPython || slices.Contains(asked, name) != inPython {
-			t.Errorf("%s is %+v, and Python was asked for %q", name, e, asked)
+		if e, _ := c.Resolve(name); (e.Python != nil) != inPython || slices.Contains(requested, name) != inPython {
+			t.Errorf("%s is %+v, and Python was asked for %q", name, e, requested)
 		}
 	}
 

@@ -102,10 +102,10 @@ func (instance) WorkErr() error            { return nil }
 // Pid returns the current process ID.
 func (m *Manager) Pid() int { return m.supervisor.Snapshot().Pid }
 
-// processHasEnded reports whether a call failed because the process exited. Either the
+// isProcessExit reports whether a call failed because the process exited. Either the
 // connection broke, or the supervisor noticed first and closed it, which gRPC reports as
 // Canceled.
-func processHasEnded(ctx context.Context, err error) bool {
+func isProcessExit(ctx context.Context, err error) bool {
 	code := status.Code(err)
 	return code == codes.Unavailable || (code == codes.Canceled && ctx.Err() == nil)
 }
@@ -128,7 +128,7 @@ func call[T any](
 		}
 
 		resp, err := f(ctx, clusterv1.NewClusterClient(p.Conn()))
-		if !processHasEnded(ctx, err) {
+		if !isProcessExit(ctx, err) {
 			return resp, m.failure(op, err)
 		}
 
@@ -281,7 +281,7 @@ func (m *Manager) Watch(ctx context.Context, changed func()) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if !processHasEnded(ctx, err) {
+		if !isProcessExit(ctx, err) {
 			return m.failure("watch", err)
 		}
 

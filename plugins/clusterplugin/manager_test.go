@@ -22,12 +22,12 @@ func TestManager_ClosedConnMeansExit(t *testing.T) {
 	if err := conn.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := client.List(ctx, &clusterv1.ListRequest{}); !processHasEnded(ctx, err) {
+	if _, err := client.List(ctx, &clusterv1.ListRequest{}); !isProcessExit(ctx, err) {
 		t.Errorf("the process still runs, although %v", err)
 	}
 
 	cancel()
-	if _, err := client.List(ctx, &clusterv1.ListRequest{}); processHasEnded(ctx, err) {
+	if _, err := client.List(ctx, &clusterv1.ListRequest{}); isProcessExit(ctx, err) {
 		t.Errorf("the process has ended, although the caller has cancelled the call: %v", err)
 	}
 }

@@ -31,10 +31,10 @@ type instance struct {
 	use    io.ReadCloser   // held open while this program needs the process
 	child  *launch.Process // nil if another program started the process
 
-	ended     chan struct{} // closed when the process exits or this program detaches
-	endedOnce sync.Once
-	left      bool // set before ended is closed
-	watcher   sync.WaitGroup
+	done     chan struct{} // closed when the process exits or this program detaches
+	doneOnce sync.Once
+	left     bool // set before ended is closed
+	watcher  sync.WaitGroup
 }
 
 var _ supervise.Instance = (*instance)(nil)
@@ -63,7 +63,7 @@ func (p *Plugin) join(ctx context.Context) (supervise.Instance, error) {
 			}
 		}
 
-		_ = wait.Sleep(ctx, retryPause) // the next attempt checks ctx
+		_ = wait.Sleep(ctx, retryDelay) // the next attempt checks ctx
 	}
 }
 
@@ -80,7 +80,7 @@ func (p *Plugin) joinAt(ctx context.Context, path string) (*instance, error) {
 		return nil, err
 	}
 
-	i := &instance{socket: path, use: use, ended: make(chan struct{})}
+	i := &instance{socket: path, use: use, done: make(chan struct{})}
 	frozenErr, err := i.check(ctx, p.settings.FrozenAfter)
 	if frozenErr != nil {
 		err = frozenErr
@@ -151,7 +151,7 @@ func (p *Plugin) startProcess(ctx context.Context) (_ supervise.Instance, err er
 		info:   pluginsocket.Info{Name: p.settings.Name, Pid: child.Pid()},
 		use:    use,
 		child:  child,
-		ended:  make(chan struct{}),
+		done:   make(chan struct{}),
 	}
 	i.watcher.Go(i.watch)
 	return i, nil
@@ -162,25 +162,25 @@ func (i *instance) watch() {
 	if i.child != nil {
 		select {
 		case <-i.child.Done():
-		case <-i.ended:
+		case <-i.done:
 		}
 	} else {
 		_, _ = io.Copy(io.Discard, i.use)
 	}
-	i.end(false)
+	i.markDone(false)
 }
 
-func (i *instance) end(left bool) {
-	i.endedOnce.Do(func() {
+func (i *instance) markDone(left bool) {
+	i.doneOnce.Do(func() {
 		if left { // otherwise Close may be reading the field
 			i.left = true
 		}
-		close(i.ended)
+		close(i.done)
 	})
 }
 
 // Done returns a channel that is closed when the process exits or this program detaches.
-func (i *instance) Done() <-chan struct{} { return i.ended }
+func (i *instance) Done() <-chan struct{} { return i.done }
 
 // Pid returns the process ID.
 func (i *instance) Pid() int { return i.info.Pid }
@@ -206,7 +206,7 @@ func (i *instance) WorkErr() error { return nil }
 func (i *instance) Shutdown(ctx context.Context, _ time.Duration, _ string) error {
 	_ = i.use.Close()
 	if i.child == nil {
-		i.end(true)
+		i.markDone(true)
 		return nil
 	}
 
@@ -227,7 +227,7 @@ func (i *instance) Shutdown(ctx context.Context, _ time.Duration, _ string) erro
 		return err
 	}
 
-	i.end(true)
+	i.markDone(true)
 	return nil
 }
 
@@ -241,7 +241,7 @@ func (i *instance) Signal(sig os.Signal) {
 // Close kills the process if it is still running and this instance has not detached.
 func (i *instance) Close() {
 	select {
-	case <-i.ended:
+	case <-i.done:
 	default: // frozen
 		if i.child == nil {
 			_ = killServer(context.Background(), i.socket)

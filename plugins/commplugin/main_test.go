@@ -29,7 +29,7 @@ import (
 )
 
 // limit is the timeout for every wait in these tests.
-var limit = testprofile.Patience()
+var limit = testprofile.WaitTimeout()
 
 // programEnv makes the test binary act as another program using the plugin in the given
 // directory.

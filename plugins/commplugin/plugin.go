@@ -39,12 +39,12 @@ const joinTimeout = time.Minute
 // the socket is tried again, since macOS also refuses connections while the backlog is full.
 const exitTimeout = 250 * time.Millisecond
 
-// retryPause is the delay before retrying a socket that is busy, or whose process belongs to another program.
-const retryPause = 20 * time.Millisecond
+// retryDelay is the delay before retrying a socket that is busy, or whose process belongs to another program.
+const retryDelay = 20 * time.Millisecond
 
-// otherTimeout is how long to wait for another program to restart its process before
+// otherProcessTimeout is how long to wait for another program to restart its process before
 // starting a new one.
-const otherTimeout = 2 * time.Second
+const otherProcessTimeout = 2 * time.Second
 
 // Settings specifies which plugin to run and how.
 type Settings struct {
@@ -101,7 +101,7 @@ func (p *Plugin) Connect(ctx context.Context) (*net.UnixConn, error) {
 
 		timeout := exitTimeout
 		if !isNotServed(err) { // no exit to wait for: the backlog is full, or file descriptors ran out
-			timeout = retryPause
+			timeout = retryDelay
 		}
 		if waitErr := supervisor.AwaitUnready(ctx, current.Pid, timeout); waitErr != nil {
 			return nil, fmt.Errorf("comm: cannot connect to the process for plugin %s: %w",
@@ -141,7 +141,7 @@ func (p *Plugin) awaitReady(ctx context.Context) (*supervise.Supervisor, error) 
 	}
 
 	err = s.supervisor.AwaitReady(ctx)
-	if errors.Is(err, supervise.ErrEnded) {
+	if errors.Is(err, supervise.ErrExited) {
 		return nil, &comm.FatalError{Err: err}
 	}
 	return s.supervisor, err
@@ -220,7 +220,7 @@ func (p *Plugin) Close(ctx context.Context) error {
 func (p *Plugin) launch(ctx context.Context) (supervise.Instance, error) {
 	i, err := p.join(ctx)
 	if i == nil && err == nil && p.joinedOther {
-		i, err = p.awaitOther(ctx)
+		i, err = p.waitForOtherProcess(ctx)
 	}
 	if i != nil || err != nil {
 		return i, err
@@ -244,15 +244,15 @@ func (p *Plugin) launch(ctx context.Context) (supervise.Instance, error) {
 	return p.startProcess(ctx)
 }
 
-// awaitOther waits for the program that owned the exited process to restart it, since
+// waitForOtherProcess waits for the program that owned the exited process to restart it, since
 // only that program knows the settings. It returns nil if no restart happens in time.
-func (p *Plugin) awaitOther(ctx context.Context) (supervise.Instance, error) {
-	timeout := time.NewTimer(otherTimeout)
+func (p *Plugin) waitForOtherProcess(ctx context.Context) (supervise.Instance, error) {
+	timeout := time.NewTimer(otherProcessTimeout)
 	defer timeout.Stop()
 
 	for {
 		select {
-		case <-time.After(retryPause):
+		case <-time.After(retryDelay):
 		case <-timeout.C:
 			return nil, nil //nolint:nilnil // same convention as join
 		case <-ctx.Done():

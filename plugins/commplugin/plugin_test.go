@@ -65,7 +65,7 @@ func killPlugin(t *testing.T, pid int) {
 	}
 }
 
-func awaitEnd(t *testing.T, pid int) {
+func waitForExit(t *testing.T, pid int) {
 	t.Helper()
 	testprofile.Eventually(t, "the end of the plugin's process", func() bool {
 		return errors.Is(syscall.Kill(pid, 0), syscall.ESRCH)
@@ -92,7 +92,7 @@ func TestProcess_SharedByPrograms(t *testing.T) {
 	}
 
 	second.close(t)
-	awaitEnd(t, pid)
+	waitForExit(t, pid)
 	if _, err := second.transport.Dial(t.Context(), "127.0.0.1:1"); !errors.Is(err, errClosed) {
 		t.Errorf("got %v", err)
 	}
@@ -239,7 +239,7 @@ func TestProcess_KeptByRelayedConnections(t *testing.T) {
 	c.check(t)
 
 	_, _ = c.near.Close(), c.far.Close()
-	awaitEnd(t, pid)
+	waitForExit(t, pid)
 }
 
 func TestProcess_Takeover(t *testing.T) {
@@ -274,7 +274,7 @@ func TestProcess_KeepsExistingSettings(t *testing.T) {
 	}
 
 	killPlugin(t, pid)
-	awaitEnd(t, pid)
+	waitForExit(t, pid)
 	if configured.pid(t) != other.pid(t) {
 		t.Error("after the death of the process, each program has started its own")
 	}
@@ -290,7 +290,7 @@ func TestProcess_KillLeaksNothing(t *testing.T) {
 
 	kill(owner)
 	kill(other)
-	awaitEnd(t, pid)
+	waitForExit(t, pid)
 }
 
 func TestProcess_ReplacedIfOwnerAlsoFrozen(t *testing.T) {

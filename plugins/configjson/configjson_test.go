@@ -144,7 +144,7 @@ func TestConfig_StringsSurviveJSON(t *testing.T) {
 		"variable": written("[3.10]", []any{written("3.10", 3.1)}),
 	}
 
-	text, err := json.Marshal(Written(config))
+	text, err := json.Marshal(EncodeLossless(config))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -162,10 +162,10 @@ func TestConfig_StringsSurviveJSON(t *testing.T) {
 		"deep":     map[string]any{"text": []any{"x", written("007", json.Number("7"))}},
 		"variable": written("[3.10]", []any{version}),
 	}
-	if got := Read(v); !reflect.DeepEqual(got, want) {
+	if got := DecodeLossless(v); !reflect.DeepEqual(got, want) {
 		t.Errorf("got  %#v\nwant %#v", got, want)
 	}
-	if plain := Written(map[string]any{"n": written("5", 5), "list": []any{"a", 1}, "on": written("true", true)}); plain != nil {
+	if plain := EncodeLossless(map[string]any{"n": written("5", 5), "list": []any{"a", 1}, "on": written("true", true)}); plain != nil {
 		t.Errorf("plain JSON keeps the texts of all, but there is %v", plain)
 	}
 }

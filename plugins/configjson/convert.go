@@ -125,11 +125,11 @@ func forms(v any) []any {
 	switch x := v.(type) {
 	case unquoted.Value:
 		if _, isBool := x.YAML.(bool); isBool || x.YAML == nil {
-			return append([]any{x, x.Text}, truth(x.Text)...)
+			return append([]any{x, x.Text}, parseBool(x.Text)...)
 		}
 		return append(number(x.Text), x.Text) // not x, because YAML reads 010 as 8
 	case string:
-		return slices.Concat([]any{x}, number(x), truth(x))
+		return slices.Concat([]any{x}, number(x), parseBool(x))
 	case json.Number:
 		return slices.Concat([]any{x}, number(x.String()), []any{x.String()})
 	}
@@ -153,8 +153,8 @@ func number(text string) []any {
 	return nil
 }
 
-// truth returns text as a boolean, if it is one.
-func truth(text string) []any {
+// parseBool returns text as a boolean, if it is one.
+func parseBool(text string) []any {
 	switch strings.ToLower(text) {
 	case "true", "yes", "on":
 		return []any{true}

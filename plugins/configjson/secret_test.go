@@ -16,16 +16,16 @@ func TestSecrets_EncodedOnlyForJobs(t *testing.T) {
 		t.Errorf("%s, %v", all, err)
 	}
 
-	sent, err := viaJSON(Written(config))
+	sent, err := viaJSON(EncodeLossless(config))
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	received, _ := Read(sent).(map[string]any)
+	received, _ := DecodeLossless(sent).(map[string]any)
 	if got, err := Encode(received, nil); string(got) != `{"env":{"KEY":"hunter2"}}` || NewRedactor(received).IsZero() {
 		t.Errorf("the job got %s, %v", got, err)
 	}
-	if got := fmt.Sprint(Written(WithoutSecrets(config))); strings.Contains(got, "hunter2") {
+	if got := fmt.Sprint(EncodeLossless(WithoutSecrets(config))); strings.Contains(got, "hunter2") {
 		t.Errorf("another job got %s", got)
 	}
 }

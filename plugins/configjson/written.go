@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// Field names that [Written] uses for values that are not plain JSON.
+// Field names that [EncodeLossless] uses for values that are not plain JSON.
 const (
 	textName    = "text"    // the text of an unquoted.Value
 	yamlName    = "yaml"    // its YAML interpretation
@@ -17,17 +17,17 @@ const (
 	problemName = "problem" // why a Secret could not be read
 )
 
-// Written encodes a configuration in a form that preserves secrets and input such as 3.10
-// in JSON, for use with [Read]. It returns nil if plain JSON loses nothing.
-func Written(config map[string]any) any {
+// EncodeLossless encodes a configuration in a form that preserves secrets and input such as 3.10
+// in JSON, for use with [DecodeLossless]. It returns nil if plain JSON loses nothing.
+func EncodeLossless(config map[string]any) any {
 	v, err := plain(config)
-	if err != nil || (!losesTexts(config) && !losesTexts(v)) { // package json reports the error
+	if err != nil || (!isLossyInJSON(config) && !isLossyInJSON(v)) { // package json reports the error
 		return nil
 	}
 	return write(v)
 }
 
-func losesTexts(v any) bool {
+func isLossyInJSON(v any) bool {
 	switch x := v.(type) {
 	case Secret, time.Duration:
 		return true
@@ -35,12 +35,12 @@ func losesTexts(v any) bool {
 		return x.YAML == nil || jsonText(x) != x.Text
 	case map[string]any:
 		for name := range x {
-			if losesTexts(x[name]) {
+			if isLossyInJSON(x[name]) {
 				return true
 			}
 		}
 	case []any:
-		return slices.ContainsFunc(x, losesTexts)
+		return slices.ContainsFunc(x, isLossyInJSON)
 	}
 
 	return false
@@ -65,12 +65,12 @@ func write(v any) any {
 	return v
 }
 
-// Read decodes a value encoded by [Written].
-func Read(v any) any {
+// DecodeLossless decodes a value encoded by [EncodeLossless].
+func DecodeLossless(v any) any {
 	switch x := v.(type) {
 	case map[string]any:
 		if text, ok := x[textName].(string); ok {
-			return unquoted.Value{Text: text, YAML: Read(x[yamlName])}
+			return unquoted.Value{Text: text, YAML: DecodeLossless(x[yamlName])}
 		}
 		if value, ok := x[secretName].(string); ok {
 			return NewSecret(func() (string, error) { return value, nil })
@@ -80,10 +80,10 @@ func Read(v any) any {
 		}
 
 		object, _ := x[mappingName].(map[string]any)
-		return eachOf(object, Read)
+		return eachOf(object, DecodeLossless)
 
 	case []any:
-		return eachIn(x, Read)
+		return eachIn(x, DecodeLossless)
 	}
 
 	return v

@@ -14,17 +14,17 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// AnswerFunc handles a call from Python code running in the process. call is a Dask
+// HandlerFunc handles a call from Python code running in the process. call is a Dask
 // scheduler message, with the operation name in its op field. The result must be a value
 // that [wire.EncodeAnswer] accepts.
-type AnswerFunc = func(ctx context.Context, call wire.Opaque) any
+type HandlerFunc = func(ctx context.Context, call wire.Opaque) any
 
 // SetScheduler sets the function that handles calls from Python code. It must be called
 // before the first Call.
-func (r *Reader) SetScheduler(answer AnswerFunc) {
+func (r *Reader) SetScheduler(response HandlerFunc) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.answer = answer
+	r.handler = response
 }
 
 // Call runs a client's Python code in the process, as Dask's scheduler would for the same
@@ -106,7 +106,7 @@ func (r *Reader) connect(p *readerProcess) (*callStream, error) {
 	}
 
 	r.mu.Lock()
-	answer := r.answer
+	response := r.handler
 	r.mu.Unlock()
 
 	ctx, cancel := context.WithCancel(r.ctx)
@@ -120,7 +120,7 @@ func (r *Reader) connect(p *readerProcess) (*callStream, error) {
 	calls := &callStream{
 		ctx:     ctx,
 		stream:  stream,
-		answer:  answer,
+		handler: response,
 		waiting: map[int64]chan [][]byte{},
 		done:    make(chan struct{}),
 	}
@@ -147,10 +147,10 @@ func (r *Reader) connect(p *readerProcess) (*callStream, error) {
 // callStream carries calls in both directions between the scheduler and a process's Python code.
 type callStream struct {
 	ctx      context.Context // cancelled when the stream closes
-	answer   AnswerFunc
+	handler  HandlerFunc
 	sending  sync.Mutex // held while sending a message
 	stream   grpc.BidiStreamingClient[graphv1.SchedulerMessage, graphv1.SchedulerMessage]
-	answered sync.WaitGroup // handlers for calls from Python code
+	handlers sync.WaitGroup // handlers for calls from Python code
 
 	mu      sync.Mutex
 	last    int64                   // number of the last call
@@ -221,7 +221,7 @@ func (s *callStream) receive() {
 			}
 			s.err = err
 			close(s.done)
-			s.answered.Wait()
+			s.handlers.Wait()
 			return
 		}
 
@@ -229,7 +229,7 @@ func (s *callStream) receive() {
 			continue
 		}
 		if !m.Answer {
-			s.answered.Go(func() { s.answerCall(m) })
+			s.handlers.Go(func() { s.handleCall(m) })
 			continue
 		}
 
@@ -244,15 +244,15 @@ func (s *callStream) receive() {
 	}
 }
 
-// answerCall handles one call from Python code.
-func (s *callStream) answerCall(m *graphv1.SchedulerMessage) {
+// handleCall handles one call from Python code.
+func (s *callStream) handleCall(m *graphv1.SchedulerMessage) {
 	var value any = &wire.Failure{Status: "uncaught-error", ExceptionText: errNoScheduler.Error()}
-	if s.answer != nil {
+	if s.handler != nil {
 		call, err := wire.DecodeFrames(m.Frames)
 		if err != nil {
 			value = &wire.Failure{Status: "uncaught-error", ExceptionText: err.Error()}
 		} else {
-			value = s.answer(s.ctx, call)
+			value = s.handler(s.ctx, call)
 		}
 	}
 

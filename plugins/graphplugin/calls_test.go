@@ -25,14 +25,14 @@ type fakeScheduler struct {
 }
 
 func (f *fakeScheduler) Connect(s graphv1.Scheduler_ConnectServer) error {
-	var begun partsByCall
+	var started partsByCall
 	for {
 		m, err := s.Recv()
 		if err != nil {
 			return nil // the client closed the stream
 		}
 
-		m, err = begun.add(m)
+		m, err = started.add(m)
 		if m == nil {
 			if err != nil {
 				return err
@@ -45,14 +45,14 @@ func (f *fakeScheduler) Connect(s graphv1.Scheduler_ConnectServer) error {
 			return err
 		}
 
-		answer := f.answer(s, call)
+		response := f.response(s, call)
 		select {
 		case <-f.blocked:
 			continue
 		default:
 		}
 
-		frames, err := wire.EncodeAnswer(answer)
+		frames, err := wire.EncodeAnswer(response)
 		if err != nil {
 			return err
 		}
@@ -65,7 +65,7 @@ func (f *fakeScheduler) Connect(s graphv1.Scheduler_ConnectServer) error {
 	}
 }
 
-func (f *fakeScheduler) answer(s graphv1.Scheduler_ConnectServer, call wire.Opaque) any {
+func (f *fakeScheduler) response(s graphv1.Scheduler_ConnectServer, call wire.Opaque) any {
 	op, _ := call.Field("op")
 	value, _ := call.Field("value")
 	switch op.Text() {
@@ -248,10 +248,10 @@ func TestPlugins_DeferredUntilStart(t *testing.T) {
 
 func TestPlugins_MemoryLimit(t *testing.T) {
 	r, starts := newReader(t, Settings{})
-	r.plugins = []keptPlugin{{"other", [][]byte{make([]byte, maxPluginBytes-1000)}}, {"same", [][]byte{make([]byte, 900)}}}
+	r.plugins = []storedPlugin{{"other", [][]byte{make([]byte, maxPluginBytes-1000)}}, {"same", [][]byte{make([]byte, 900)}}}
 
 	for name, fits := range map[string]bool{"new": false, "same": true} {
-		err := r.checkPluginSize(&keptPlugin{name, [][]byte{make([]byte, 500)}})
+		err := r.checkPluginSize(&storedPlugin{name, [][]byte{make([]byte, 500)}})
 		if (err == nil) != fits || (!fits && !strings.Contains(err.Error(), "install the files")) {
 			t.Errorf("plugin %s: %v", name, err)
 		}

@@ -17,8 +17,8 @@ const (
 	// only frames are split, not annotations or keys.
 	maxPart = 256 << 20
 
-	// maxRest is an upper bound on frame size, larger than any machine's memory.
-	maxRest = 1 << 46
+	// maxRemaining is an upper bound on frame size, larger than any machine's memory.
+	maxRemaining = 1 << 46
 )
 
 // cut splits frames into parts. It yields each part with the number of bytes of its last
@@ -47,38 +47,38 @@ func cut(frames [][]byte) iter.Seq2[[][]byte, uint64] {
 
 // joiner reassembles parts.
 type joiner struct {
-	frames [][]byte
-	rest   uint64 // bytes missing from the last frame
+	frames    [][]byte
+	remaining uint64 // bytes missing from the last frame
 }
 
 // add appends the next part, whose last frame is missing rest bytes.
 func (j *joiner) add(part [][]byte, rest uint64) error {
 	for _, f := range part {
-		if j.rest == 0 {
+		if j.remaining == 0 {
 			j.frames = append(j.frames, f)
 			continue
 		}
-		if uint64(len(f)) > j.rest {
+		if uint64(len(f)) > j.remaining {
 			return fmt.Errorf("invalid message part: got a %d-byte continuation frame, but only %d bytes remain",
-				len(f), j.rest)
+				len(f), j.remaining)
 		}
 
 		last := &j.frames[len(j.frames)-1]
 		*last = append(*last, f...)
-		j.rest -= uint64(len(f))
+		j.remaining -= uint64(len(f))
 	}
 
 	// Allocate an incomplete frame at its final size, since it may take up most of the memory.
-	if j.rest == 0 && rest > 0 && rest <= maxRest && len(j.frames) > 0 {
-		j.rest = rest
+	if j.remaining == 0 && rest > 0 && rest <= maxRemaining && len(j.frames) > 0 {
+		j.remaining = rest
 		last := &j.frames[len(j.frames)-1]
 		frame := make([]byte, 0, uint64(len(*last))+rest)
 		*last = append(frame, *last...)
 	}
 
-	if j.rest != rest {
+	if j.remaining != rest {
 		return fmt.Errorf("invalid message part: announces %d remaining bytes of its last frame, expected %d",
-			rest, j.rest)
+			rest, j.remaining)
 	}
 
 	return nil
@@ -97,7 +97,7 @@ func (j *taskJoiner) add(part *graphv1.ReadResponse) error {
 			rest = part.Rest
 		}
 
-		if j.spec.rest == 0 {
+		if j.spec.remaining == 0 {
 			j.tasks = append(j.tasks, t)
 			if rest == 0 {
 				continue
@@ -119,13 +119,13 @@ type partsByCall map[callID]*joiner
 
 // callID identifies a call by its number and the side that made it.
 type callID struct {
-	number int64
-	answer bool
+	number     int64
+	isResponse bool
 }
 
 // add returns the complete message if m is its last part, and nil otherwise.
 func (p *partsByCall) add(m *graphv1.SchedulerMessage) (*graphv1.SchedulerMessage, error) {
-	id := callID{number: m.Call, answer: m.Answer}
+	id := callID{number: m.Call, isResponse: m.Answer}
 	partial := (*p)[id]
 	if partial == nil {
 		if m.Rest == 0 {

@@ -65,9 +65,9 @@ func TestParts_Invalid(t *testing.T) {
 }
 
 func TestParts_Interleaved(t *testing.T) {
-	var begun partsByCall
-	add := func(call int64, answer bool, rest uint64, text string) string {
-		m, err := begun.add(&graphv1.SchedulerMessage{Call: call, Answer: answer, Rest: rest, Frames: [][]byte{[]byte(text)}})
+	var started partsByCall
+	add := func(call int64, response bool, rest uint64, text string) string {
+		m, err := started.add(&graphv1.SchedulerMessage{Call: call, Answer: response, Rest: rest, Frames: [][]byte{[]byte(text)}})
 		if err != nil {
 			t.Error(err)
 		}
@@ -80,7 +80,7 @@ func TestParts_Interleaved(t *testing.T) {
 	got := []string{
 		add(1, false, 2, "a"), add(1, true, 1, "x"), add(2, false, 0, "whole"), add(1, false, 1, "b"), add(1, true, 0, "y"), add(1, false, 0, "c"),
 	}
-	if want := []string{"", "", "whole", "", "xy", "abc"}; !slices.Equal(got, want) || len(begun) > 0 {
-		t.Errorf("got %q, want %q; %d messages are left", got, want, len(begun))
+	if want := []string{"", "", "whole", "", "xy", "abc"}; !slices.Equal(got, want) || len(started) > 0 {
+		t.Errorf("got %q, want %q; %d messages are left", got, want, len(started))
 	}
 }

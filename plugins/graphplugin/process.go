@@ -39,7 +39,7 @@ func startProcess(ctx context.Context, s Settings) (*readerProcess, error) {
 	script := func(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
 		path, args, err = s.Script(ctx, dir, env)
 		if err == nil {
-			warnOfAccess(path, s.Logger)
+			warnAccess(path, s.Logger)
 		}
 		return path, args, err
 	}
@@ -59,10 +59,10 @@ func startProcess(ctx context.Context, s Settings) (*readerProcess, error) {
 	return &readerProcess{Process: p, started: time.Now()}, nil
 }
 
-// warnOfAccess logs a warning if other users can modify the chosen Python interpreter.
+// warnAccess logs a warning if other users can modify the chosen Python interpreter.
 // Unlike other plugins, it is not rejected: an administrator often installs it for many
 // users, and its packages contain other modifiable files anyway.
-func warnOfAccess(python string, logger hclog.Logger) {
+func warnAccess(python string, logger hclog.Logger) {
 	f, err := process.OpenExecutable(python, false)
 	if err != nil {
 		logger.Warn("other users can modify the Python interpreter that reads graphs, which lets them run code as this user",
@@ -102,5 +102,5 @@ func (p *readerProcess) stop(ctx context.Context) {
 	defer p.Close()
 	ctx, cancel := context.WithTimeout(ctx, stopTimeout)
 	defer cancel()
-	supervise.EndProcess(ctx, p, "scheduler is closing")
+	supervise.StopProcess(ctx, p, "scheduler is closing")
 }

@@ -21,7 +21,7 @@ func TestProcess_ReportsWritablePython(t *testing.T) {
 		}
 
 		var log bytes.Buffer
-		warnOfAccess(path, hclog.New(&hclog.LoggerOptions{Output: &log}))
+		warnAccess(path, hclog.New(&hclog.LoggerOptions{Output: &log}))
 		if got := log.String(); (got == "") != (want == "") || !strings.Contains(got, want) {
 			t.Errorf("mode %o: logged %q, want %q", mode, got, want)
 		}

@@ -101,8 +101,8 @@ type Reader struct {
 	current  *readerProcess
 	starting chan struct{} // closed when the current startup finishes; nil if none is in progress
 	closed   bool
-	answer   AnswerFunc
-	plugins  []keptPlugin // in registration order
+	handler  HandlerFunc
+	plugins  []storedPlugin // in registration order
 
 	restarts   int             // consecutive restarts made to restore plugins
 	ctx        context.Context // cancelled by Close

@@ -75,9 +75,9 @@ func (fakeReader) Read(s grpc.BidiStreamingServer[graphv1.ReadRequest, graphv1.R
 		}
 	}
 
-	answer, err := answerGraph(request.frames)
+	response, err := replyWithGraph(request.frames)
 	if err == nil {
-		err = s.Send(answer)
+		err = s.Send(response)
 	}
 	if err != nil || expression(request.frames[0]) != "large" {
 		return err
@@ -96,7 +96,7 @@ func (fakeReader) Read(s grpc.BidiStreamingServer[graphv1.ReadRequest, graphv1.R
 	return nil
 }
 
-func answerGraph(frames [][]byte) (*graphv1.ReadResponse, error) {
+func replyWithGraph(frames [][]byte) (*graphv1.ReadResponse, error) {
 	switch order := expression(frames[0]); {
 	case order == "refuse":
 		return &graphv1.ReadResponse{Error: &graphv1.ReadError{Text: "KeyError: 'x'", Exception: []byte("pickle")}}, nil

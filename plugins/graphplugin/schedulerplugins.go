@@ -29,13 +29,13 @@ const (
 	maxRestartDelay = time.Minute
 )
 
-// keptPlugin is a scheduler plugin that is restored in every new process.
-type keptPlugin struct {
+// storedPlugin is a scheduler plugin that is restored in every new process.
+type storedPlugin struct {
 	name   string
 	frames [][]byte // registration message
 }
 
-func (k *keptPlugin) size() (n int) {
+func (k *storedPlugin) size() (n int) {
 	for _, f := range k.frames {
 		n += len(f)
 	}
@@ -98,17 +98,17 @@ func (r *Reader) DeferPlugin(ctx context.Context, name string, m wire.Msg) error
 }
 
 // newPlugin encodes a registration message and checks that it can be kept.
-func (r *Reader) newPlugin(name string, m wire.Msg) (keptPlugin, error) {
+func (r *Reader) newPlugin(name string, m wire.Msg) (storedPlugin, error) {
 	frames, err := wire.EncodeFrames(m)
 	if err != nil {
-		return keptPlugin{}, fmt.Errorf("scheduler plugin %s: %w", name, err)
+		return storedPlugin{}, fmt.Errorf("scheduler plugin %s: %w", name, err)
 	}
 
-	plugin := keptPlugin{name: name, frames: frames}
+	plugin := storedPlugin{name: name, frames: frames}
 	return plugin, r.checkPluginSize(&plugin)
 }
 
-func (r *Reader) checkPluginSize(added *keptPlugin) error {
+func (r *Reader) checkPluginSize(added *storedPlugin) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -135,7 +135,7 @@ func (r *Reader) ForgetPlugin(name string) {
 
 // removePlugin removes a plugin from r.plugins. The caller must hold r.mu.
 func (r *Reader) removePlugin(name string) {
-	r.plugins = slices.DeleteFunc(r.plugins, func(k keptPlugin) bool { return k.name == name })
+	r.plugins = slices.DeleteFunc(r.plugins, func(k storedPlugin) bool { return k.name == name })
 }
 
 // startPlugins restores the plugins in a new process, in registration order. It drops

@@ -64,7 +64,7 @@ func ConfigError(option field.Name, config map[string]any, err error) error {
 	for _, e := range field.Errors(err) {
 		name := option
 		if e.Field != "" {
-			name += field.Name("." + written(config, e.Field))
+			name += field.Name("." + configPath(config, e.Field))
 		}
 		named := field.Errorf("%s: %w", name, redactor.Error(e.Err))
 		errs = append(errs, field.At(option, named))
@@ -72,8 +72,8 @@ func ConfigError(option field.Name, config map[string]any, err error) error {
 	return errors.Join(errs...)
 }
 
-// written returns a field's path as spelled in the configuration.
-func written(config map[string]any, path string) string {
+// configPath returns a field's path as spelled in the configuration.
+func configPath(config map[string]any, path string) string {
 	name, rest, nested := strings.Cut(path, ".")
 	if _, exact := config[name]; !exact {
 		for other := range config {
@@ -88,5 +88,5 @@ func written(config map[string]any, path string) string {
 	}
 
 	inner, _ := config[name].(map[string]any)
-	return name + "." + written(inner, rest)
+	return name + "." + configPath(inner, rest)
 }

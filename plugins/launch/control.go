@@ -113,7 +113,7 @@ func Describe(ctx context.Context, spec Spec) (*pluginv1.DescribeResponse, error
 func (p *Process) Shutdown(ctx context.Context, grace time.Duration, reason string) error {
 	_, err := pluginv1.NewPluginClient(p.conn).Shutdown(ctx,
 		&pluginv1.ShutdownRequest{GraceMs: grace.Milliseconds(), Reason: reason})
-	if err == nil && p.isMadeWithSDK() {
+	if err == nil && p.usesSDK() {
 		p.CloseLifeline() // otherwise it briefly waits for more calls
 	}
 	return err
@@ -143,7 +143,7 @@ func (p *Process) StartFailed(ctx context.Context, reason process.Reason, err er
 	text := strings.Replace(err.Error(), grpcPrefix, "", 1)
 	text = p.Redactor().Text(p.withoutStack(text))
 	if errors.Is(err, context.DeadlineExceeded) || text == context.DeadlineExceeded.Error() {
-		text = lateText(reason, text)
+		text = timeoutMessage(reason, text)
 	}
 
 	startErr := &process.StartError{
@@ -173,9 +173,9 @@ func (p *Process) StartFailed(ctx context.Context, reason process.Reason, err er
 	return startErr
 }
 
-// lateText describes which step timed out. observed is the timeout's cause, or the plain
+// timeoutMessage describes which step timed out. observed is the timeout's cause, or the plain
 // deadline error.
-func lateText(reason process.Reason, observed string) string {
+func timeoutMessage(reason process.Reason, observed string) string {
 	problem := "worker did not start in time"
 	hint := "worker class setup may be too slow"
 	switch reason {

@@ -80,7 +80,7 @@ func TestCall_TimeoutMessage(t *testing.T) {
 		{process.ReasonConfig, silent, "did not accept its configuration in time: " + silent + "; the function"},
 		{process.ReasonHandshake, late, "did not identify itself in time; it may not be"},
 	} {
-		if got := lateText(c.refused, c.seen); !strings.HasPrefix(got, c.want) {
+		if got := timeoutMessage(c.refused, c.seen); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s, %s: %s", c.refused, c.seen, got)
 		}
 	}

@@ -31,11 +31,11 @@ const (
 var ownHandshake = lazyregexp.New(fmt.Sprintf(`%d\|%d\|(unix|tcp)\|`, plugin.CoreProtocolVersion,
 	pluginhandshake.Bootstrap))
 
-// firstOutput reads a process's stdout up to the handshake. Two kinds of process may
+// startupOutput reads a process's stdout up to the handshake. Two kinds of process may
 // print before it: a program that re-executes itself as a worker, whose main may do other
 // work first, and a user-chosen interpreter, which loads its environment at startup. For
 // any other plugin, early output is an error and is quoted in the message.
-type firstOutput struct {
+type startupOutput struct {
 	mayPrint bool
 	print    func(lines []string) // receives the lines before the handshake; may be nil
 
@@ -46,7 +46,7 @@ type firstOutput struct {
 
 // forward copies the handshake from in to out and closes out. It then discards the
 // remaining input so that the process does not block on a full pipe.
-func (o *firstOutput) forward(in io.Reader, out *io.PipeWriter) {
+func (o *startupOutput) forward(in io.Reader, out *io.PipeWriter) {
 	r := bufio.NewReaderSize(in, 4<<10)
 	for {
 		line, err := readLine(r)
@@ -70,7 +70,7 @@ func (o *firstOutput) forward(in io.Reader, out *io.PipeWriter) {
 // split separates a line into the output before the handshake and the handshake itself.
 // For external plugins, the first line is always treated as the handshake, and go-plugin
 // reports any problem with it.
-func (o *firstOutput) split(line []byte) (before, handshake []byte) {
+func (o *startupOutput) split(line []byte) (before, handshake []byte) {
 	match := ownHandshake().FindIndex(line)
 	switch {
 	case match != nil && o.mayPrint:
@@ -85,7 +85,7 @@ func (o *firstOutput) split(line []byte) (before, handshake []byte) {
 
 // read stores the handshake and returns it for go-plugin. The certificate is removed,
 // since [handshakeCredentials] handles it.
-func (o *firstOutput) read(handshake string) string {
+func (o *startupOutput) read(handshake string) string {
 	line, err := pluginhandshake.ParseLine(handshake)
 	if err != nil { // go-plugin reports the error
 		return handshake
@@ -116,7 +116,7 @@ func readLine(r *bufio.Reader) ([]byte, error) {
 	}
 }
 
-func (o *firstOutput) keep(line []byte) {
+func (o *startupOutput) keep(line []byte) {
 	text := strings.TrimRight(string(line), "\r\n")
 	if o.print != nil {
 		o.print([]string{text})
@@ -132,7 +132,7 @@ func (o *firstOutput) keep(line []byte) {
 }
 
 // line returns the handshake, or the zero value if there was none.
-func (o *firstOutput) line() handshakeLine {
+func (o *startupOutput) line() handshakeLine {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.handshake
@@ -172,7 +172,7 @@ func (l handshakeLine) checkVersion() error {
 }
 
 // early returns the output printed before the handshake.
-func (o *firstOutput) early() []string {
+func (o *startupOutput) early() []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return slices.Clone(o.lines)

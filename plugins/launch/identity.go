@@ -17,16 +17,16 @@ import (
 
 // description caches a plugin's Describe response.
 type description struct {
-	mu     sync.Mutex
-	answer *pluginv1.DescribeResponse
+	mu       sync.Mutex
+	response *pluginv1.DescribeResponse
 }
 
 func (p *Process) describe(ctx context.Context) (*pluginv1.DescribeResponse, error) {
-	p.about.mu.Lock()
-	defer p.about.mu.Unlock()
+	p.description.mu.Lock()
+	defer p.description.mu.Unlock()
 
-	if p.about.answer != nil {
-		return p.about.answer, nil
+	if p.description.response != nil {
+		return p.description.response, nil
 	}
 
 	resp, err := pluginv1.NewPluginClient(p.conn).Describe(ctx, &pluginv1.DescribeRequest{})
@@ -38,15 +38,15 @@ func (p *Process) describe(ctx context.Context) (*pluginv1.DescribeResponse, err
 		return nil, fmt.Errorf("describe: %w", err)
 	}
 
-	p.about.answer = resp
+	p.description.response = resp
 	return resp, nil
 }
 
 // Version returns the version that the plugin reported, or "" if the plugin is this program.
 func (p *Process) Version() string {
-	p.about.mu.Lock()
-	defer p.about.mu.Unlock()
-	return p.about.answer.GetVersion()
+	p.description.mu.Lock()
+	defer p.description.mu.Unlock()
+	return p.description.response.GetVersion()
 }
 
 // identify queries the plugin's identity and returns the services that gdask will use. It
@@ -80,12 +80,12 @@ func (p *Process) identify(ctx context.Context) (services []string, err error) {
 	return services, nil
 }
 
-// isMadeWithSDK reports whether the plugin is known to shut down gracefully when its
+// usesSDK reports whether the plugin is known to shut down gracefully when its
 // lifeline closes. For other plugins, closing it could interrupt a shutdown in progress.
-func (p *Process) isMadeWithSDK() bool {
-	p.about.mu.Lock()
-	defer p.about.mu.Unlock()
-	return p.spec.Path == "" || p.about.answer.GetSdkVersion() != ""
+func (p *Process) usesSDK() bool {
+	p.description.mu.Lock()
+	defer p.description.mu.Unlock()
+	return p.spec.Path == "" || p.description.response.GetSdkVersion() != ""
 }
 
 // checkIdentity returns an error if the reported kind, name and version do not match the Spec.

@@ -60,13 +60,13 @@ type Script func(ctx context.Context, dir string, env []string) (path string, ar
 
 // Process is a running plugin process.
 type Process struct {
-	spec     Spec
-	dir      processDir
-	identity *pluginhandshake.Identity // this end's TLS identity; nil without TLS
-	client   *plugin.Client
-	runner   *processRunner
-	conn     *grpc.ClientConn
-	about    description
+	spec        Spec
+	dir         processDir
+	identity    *pluginhandshake.Identity // this end's TLS identity; nil without TLS
+	client      *plugin.Client
+	runner      *processRunner
+	conn        *grpc.ClientConn
+	description description
 
 	*process.Process // set once the handshake completes
 }

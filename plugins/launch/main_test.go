@@ -59,7 +59,7 @@ func helper(mode string) {
 		<-forever
 	case "busy": // like an interpreter importing large packages on a busy machine
 		bursts := time.Tick(500 * time.Millisecond) // 50 ms of CPU time each
-		for begun := time.Now(); time.Since(begun) < busyStartTimeout+time.Second; <-bursts {
+		for started := time.Now(); time.Since(started) < busyStartTimeout+time.Second; <-bursts {
 			for resumed := time.Now(); time.Since(resumed) < 50*time.Millisecond; {
 			}
 		}

@@ -20,7 +20,7 @@ const exitTimeout = 200 * time.Millisecond
 // processRunner runs one plugin process. It implements go-plugin's runner.Runner.
 type processRunner struct {
 	command         process.Command
-	output          firstOutput
+	output          startupOutput
 	handshake       *io.PipeReader // the handshake line, for go-plugin
 	handshakeWriter *io.PipeWriter
 
@@ -34,7 +34,7 @@ var _ runner.Runner = (*processRunner)(nil)
 func newRunner(command process.Command) *processRunner {
 	r := &processRunner{
 		command: command,
-		output:  firstOutput{mayPrint: command.Path == "" || !command.CheckAccess, print: command.Print},
+		output:  startupOutput{mayPrint: command.Path == "" || !command.CheckAccess, print: command.Print},
 	}
 	r.handshake, r.handshakeWriter = io.Pipe()
 	r.command.Stdout = func(in io.Reader) { r.output.forward(in, r.handshakeWriter) }

@@ -113,7 +113,7 @@ func checkFormat(top *yaml.Node) error {
 			return nil
 		}
 		if value.ShortTag() != "!!int" || value.Decode(&format) != nil || format < 1 {
-			return wrongType(value, "format", "a positive integer without quotes, such as 1")
+			return typeMismatch(value, "format", "a positive integer without quotes, such as 1")
 		}
 		return nil
 	})
@@ -173,7 +173,7 @@ func checkBinary(name string, binary *yaml.Node) error {
 
 func checkString(field, value *yaml.Node) error {
 	if value.Kind != yaml.ScalarNode || value.Decode(new(string)) != nil {
-		return wrongType(value, field.Value, "a string")
+		return typeMismatch(value, field.Value, "a string")
 	}
 	return nil
 }
@@ -194,7 +194,7 @@ func only(name string, check entryCheck) entryCheck {
 // eachEntry applies check to each entry of n, which must be a mapping or empty.
 func eachEntry(n *yaml.Node, name string, check entryCheck) error {
 	if n.Kind != yaml.MappingNode && (n.Kind != yaml.ScalarNode || n.ShortTag() != "!!null") {
-		return wrongType(n, name, "a mapping")
+		return typeMismatch(n, name, "a mapping")
 	}
 
 	seen := map[string]int{}
@@ -203,7 +203,7 @@ func eachEntry(n *yaml.Node, name string, check entryCheck) error {
 		var err error
 		switch {
 		case key.Kind != yaml.ScalarNode || key.ShortTag() == "!!binary":
-			err = wrongType(key, "a key", "a name")
+			err = typeMismatch(key, "a key", "a name")
 		case seen[key.Value] != 0:
 			err = fmt.Errorf("line %d: duplicate key %q, first used on line %d",
 				key.Line, shorten(key.Value), seen[key.Value])
@@ -222,7 +222,7 @@ func eachEntry(n *yaml.Node, name string, check entryCheck) error {
 	return nil
 }
 
-func wrongType(n *yaml.Node, name, want string) error {
+func typeMismatch(n *yaml.Node, name, want string) error {
 	got := fmt.Sprintf("%q", shorten(n.Value))
 	switch n.Kind {
 	case yaml.MappingNode:

@@ -27,8 +27,8 @@ const (
 var publicParameter = lazyregexp.New(`^(?i:(raw|inline|download|dl|go-get)(=(true|false|0|1)?)?|alt=media|generation=\d+|` +
 	`(ref|ref_type|at|job|version|versionid|os|arch)=([\w./+-]|%2[0bf]|%3a){1,64})$`)
 
-// laterHost matches an @ followed by a host name and a path.
-var laterHost = lazyregexp.New(`(?i)@((localhost|[\w.-]+\.[a-z]{2,}|\d+(\.\d+){3}|\[[\w:]+\])(:\d+)?|[\w.-]+:\d+)/`)
+// hostAfterAtSign matches an @ followed by a host name and a path.
+var hostAfterAtSign = lazyregexp.New(`(?i)@((localhost|[\w.-]+\.[a-z]{2,}|\d+(\.\d+){3}|\[[\w:]+\])(:\d+)?|[\w.-]+:\d+)/`)
 
 // nestedLogin matches a URL with a login inside another URL's path, where it cannot be left out.
 var nestedLogin = lazyregexp.New(`://[^/]*@`)
@@ -51,7 +51,7 @@ func (s Source) URL() (u *url.URL, ok bool) {
 	isHost := host == "localhost" || net.ParseIP(host) != nil ||
 		(strings.Contains(host, ".") && host == u.Host && u.User == nil)
 	afterLogin := string(s)[len(part[1])+len(part[2]):]
-	if !isHost && laterHost().MatchString(afterLogin) {
+	if !isHost && hostAfterAtSign().MatchString(afterLogin) {
 		return nil, false
 	}
 	return u, true

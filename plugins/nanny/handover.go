@@ -47,7 +47,7 @@ func (n *Nanny) HandOver(ctx context.Context, worker string, step HandOverStep) 
 		if refused || wire.IsFinal(err) || errors.Is(err, errors.ErrUnsupported) {
 			return err
 		}
-		if waitErr := wait.Sleep(ctx, retryPause); waitErr != nil {
+		if waitErr := wait.Sleep(ctx, retryDelay); waitErr != nil {
 			return err
 		}
 	}

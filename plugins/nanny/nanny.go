@@ -69,7 +69,7 @@ type Nanny struct {
 	plugins  *hook.Set[hook.Nanny]
 	python   *python // nil unless the worker runs Python
 
-	olderScheduler atomic.Bool // see SchedulerIsOlder
+	legacyScheduler atomic.Bool // see HasLegacyScheduler
 
 	ctx    context.Context // cancelled by Close
 	cancel context.CancelFunc

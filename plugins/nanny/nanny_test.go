@@ -195,10 +195,10 @@ func TestOperations_Blocked(t *testing.T) {
 	}
 }
 
-// colour is a plugin that sets an environment variable.
-type colour struct{ value string }
+// color is a plugin that sets an environment variable.
+type color struct{ value string }
 
-func (c *colour) Setup(_ context.Context, n hook.Nanny) error {
+func (c *color) Setup(_ context.Context, n hook.Nanny) error {
 	n.Setenv("COLOUR", c.value)
 	if c.value == "none" {
 		return errors.New("no such colour")
@@ -206,17 +206,17 @@ func (c *colour) Setup(_ context.Context, n hook.Nanny) error {
 	return nil
 }
 
-func (c *colour) Teardown(_ context.Context, n hook.Nanny) error {
+func (c *color) Teardown(_ context.Context, n hook.Nanny) error {
 	n.Unsetenv("COLOUR")
 	return nil
 }
-func (c *colour) Restart() bool { return true }
+func (c *color) Restart() bool { return true }
 
-func colours(t *testing.T) (*task.Registry, func(string) []byte) {
+func colors(t *testing.T) (*task.Registry, func(string) []byte) {
 	t.Helper()
 
 	reg := task.NewRegistry()
-	f, err := reg.Add("colour", func(v string) hook.NannyPlugin { return &colour{v} })
+	f, err := reg.Add("colour", func(v string) hook.NannyPlugin { return &color{v} })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -235,19 +235,19 @@ func colours(t *testing.T) (*task.Registry, func(string) []byte) {
 	}
 }
 
-func colourOf(t *testing.T, n *Nanny) string {
+func colorOf(t *testing.T, n *Nanny) string {
 	t.Helper()
 
 	for _, kv := range n.Environ(t.Context(), []string{"COLOUR=none"}) {
-		if colour, ok := strings.CutPrefix(kv, "COLOUR="); ok {
-			return colour
+		if color, ok := strings.CutPrefix(kv, "COLOUR="); ok {
+			return color
 		}
 	}
 	return ""
 }
 
 func TestPlugins_SetEnvironmentAndRestart(t *testing.T) {
-	reg, pack := colours(t)
+	reg, pack := colors(t)
 	n := startNanny(t, Settings{Registry: reg})
 	r := &recorder{}
 	n.Supervise(r)
@@ -261,7 +261,7 @@ func TestPlugins_SetEnvironmentAndRestart(t *testing.T) {
 		s, _ := m["status"].(string)
 		return s
 	}
-	if s := add("red"); s != "OK" || colourOf(t, n) != "red" {
+	if s := add("red"); s != "OK" || colorOf(t, n) != "red" {
 		t.Errorf("%s, %v", s, n.Environ(t.Context(), nil))
 	}
 	if s := add("none"); s != "error" {
@@ -286,9 +286,9 @@ func (endless) Teardown(context.Context, hook.Nanny) error { return nil }
 
 // Otherwise it would block the setup of every other plugin.
 func TestPlugins_SetupCancelledWithClient(t *testing.T) {
-	reg, pack := colours(t)
-	begun := make(endless)
-	f, err := reg.Add("endless", func() hook.NannyPlugin { return begun })
+	reg, pack := colors(t)
+	started := make(endless)
+	f, err := reg.Add("endless", func() hook.NannyPlugin { return started })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -316,14 +316,14 @@ func TestPlugins_SetupCancelledWithClient(t *testing.T) {
 	defer leave()
 
 	go func() {
-		<-begun
+		<-started
 		leave()
 	}()
 	if _, err := pool.CallRaw(ctx, n.Address(), m); !errors.Is(err, context.Canceled) {
 		t.Fatalf("got %v", err)
 	}
 	if _, err := call(t, n, "plugin_add", map[string]any{"name": "p", hook.PluginField: pack("red")}); err != nil ||
-		colourOf(t, n) != "red" {
+		colorOf(t, n) != "red" {
 		t.Errorf("the next plugin: %v", err)
 	}
 }
@@ -371,7 +371,7 @@ func fakeScheduler(t *testing.T, address string, set *comm.Set, plugins wire.Opa
 }
 
 func TestRegister_InstallsPlugins(t *testing.T) {
-	reg, pack := colours(t)
+	reg, pack := colors(t)
 	set := transports(t)
 	free, err := set.Listen(t.Context(), "tcp://127.0.0.1:0")
 	if err != nil {
@@ -403,7 +403,7 @@ func TestRegister_InstallsPlugins(t *testing.T) {
 	if op, status := <-heard, <-heard; op != "register_nanny" || status != "ok" {
 		t.Errorf("the scheduler heard %q and %q", op, status)
 	}
-	if colourOf(t, n) != "green" {
+	if colorOf(t, n) != "green" {
 		t.Errorf("environment %v", n.Environ(t.Context(), nil))
 	}
 }

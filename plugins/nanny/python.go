@@ -132,7 +132,7 @@ func (p *python) start(s *pythonStart) {
 			break
 		}
 
-		alive := p.installAgain(s.process)
+		alive := p.reinstallPlugins(s.process)
 		if alive {
 			break
 		}
@@ -186,9 +186,9 @@ func (p *python) killWhenFrozen(process *launch.Process) {
 	}
 }
 
-// installAgain reinstalls the previous process's plugins in a new one. If a plugin
-// crashes the process, it is dropped and installAgain returns false.
-func (p *python) installAgain(process *pythonProcess) (alive bool) {
+// reinstallPlugins reinstalls the previous process's plugins in a new one. If a plugin
+// crashes the process, it is dropped and reinstallPlugins returns false.
+func (p *python) reinstallPlugins(process *pythonProcess) (alive bool) {
 	p.mu.Lock()
 	plugins := slices.Clone(p.plugins)
 	p.mu.Unlock()
@@ -345,7 +345,7 @@ func (p *python) close(ctx context.Context) {
 		return
 	}
 
-	supervise.EndProcess(ctx, process, "nanny is closing")
+	supervise.StopProcess(ctx, process, "nanny is closing")
 	process.Close()
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// retryPause is the delay between attempts to reach the scheduler.
-const retryPause = 200 * time.Millisecond
+// retryDelay is the delay between attempts to reach the scheduler.
+const retryDelay = 200 * time.Millisecond
 
 // Plugins holds the scheduler's nanny plugins. A Go plugin and a Python plugin may share a name.
 type Plugins struct {
@@ -40,16 +40,16 @@ func (n *Nanny) Register(ctx context.Context) (*Plugins, error) {
 		}
 
 		n.log.Debug("failed to reach scheduler, retrying", "scheduler", n.settings.Scheduler, "error", err)
-		if waitErr := wait.Sleep(ctx, retryPause); waitErr != nil {
+		if waitErr := wait.Sleep(ctx, retryDelay); waitErr != nil {
 			return nil, fmt.Errorf("nanny: register with %s: %w (%w)", n.settings.Scheduler, err, waitErr)
 		}
 	}
 }
 
-// SchedulerIsOlder reports whether the scheduler, as of the last registration, runs an
+// HasLegacyScheduler reports whether the scheduler, as of the last registration, runs an
 // older release that sends Python plugins, functions and shuffles only to Dask's own
 // workers.
-func (n *Nanny) SchedulerIsOlder() bool { return n.olderScheduler.Load() }
+func (n *Nanny) HasLegacyScheduler() bool { return n.legacyScheduler.Load() }
 
 // connect connects to the scheduler.
 func (n *Nanny) connect(ctx context.Context) (*wire.Conn, error) {
@@ -93,7 +93,7 @@ func (n *Nanny) registerOnce(ctx context.Context) (*Plugins, error) {
 
 	goPlugins, _ := resp.Field("nanny-plugins")
 	pythonPlugins, knowsPython := resp.Field(hook.PythonField)
-	n.olderScheduler.Store(runsPython && conn.Peer().GDask > 0 && !knowsPython)
+	n.legacyScheduler.Store(runsPython && conn.Peer().GDask > 0 && !knowsPython)
 	if conn.Peer().GDask == 0 {
 		// Dask's scheduler has only Python plugins, and sends them as nanny-plugins.
 		pythonPlugins = goPlugins
@@ -168,8 +168,8 @@ func (n *Nanny) Install(ctx context.Context, plugins *Plugins) {
 // identityTimeout limits how long the scheduler may take to list its workers.
 const identityTimeout = 10 * time.Second
 
-// WorkerIsRegistered asks the scheduler whether it has a worker with this nanny.
-func (n *Nanny) WorkerIsRegistered(ctx context.Context) (bool, error) {
+// IsWorkerRegistered asks the scheduler whether it has a worker with this nanny.
+func (n *Nanny) IsWorkerRegistered(ctx context.Context) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, identityTimeout)
 	defer cancel()
 

@@ -156,7 +156,7 @@ func TestProcess_StartAndShutdown(t *testing.T) {
 }
 
 func TestProcess_DetectsWorkerExit(t *testing.T) {
-	for name, want := range map[string]error{fakeclass.Ends: nil, fakeclass.Fails: fakeclass.ErrFailed} {
+	for name, want := range map[string]error{fakeclass.ExitsCleanly: nil, fakeclass.Fails: fakeclass.ErrFailed} {
 		v := launched(t, name)
 		await(t, "the end of worker "+name, v.WorkDone())
 

@@ -21,9 +21,9 @@ const DefaultWatchInterval = 2 * time.Second
 // scheduler to detect that the worker is gone.
 const lossReportTimeout = 5 * time.Second
 
-// reachTimeout limits the first attempt to connect to a worker. If it expires, calls are
+// dialTimeout limits the first attempt to connect to a worker. If it expires, calls are
 // proxied through the scheduler.
-const reachTimeout = 3 * time.Second
+const dialTimeout = 3 * time.Second
 
 // A Caller calls actor methods. It caches which workers are reachable, so a process
 // should use one Caller for all calls.
@@ -103,7 +103,7 @@ func (c *Caller) canReach(ctx context.Context, address string) bool {
 		return known == true
 	}
 
-	probeCtx, cancel := context.WithTimeout(ctx, reachTimeout)
+	probeCtx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 
 	_, err := c.Pool.CallRaw(probeCtx, address, &wire.UnknownMsg{Name: "identity"})

@@ -25,13 +25,13 @@ const worker, scheduler = "tcp://worker", "tcp://scheduler"
 // fakeNetwork connects callers to a worker and a scheduler whose responses are scripted
 // by the test.
 type fakeNetwork struct {
-	t      *testing.T
-	closed map[string]bool // unreachable hosts
-	answer map[string]func(o wire.Opaque) any
+	t        *testing.T
+	closed   map[string]bool // unreachable hosts
+	response map[string]func(o wire.Opaque) any
 
-	mu    sync.Mutex
-	asked []string // "host op"
-	wg    sync.WaitGroup
+	mu        sync.Mutex
+	requested []string // "host op"
+	wg        sync.WaitGroup
 }
 
 func (n *fakeNetwork) dial(ctx context.Context, address string) (net.Conn, error) {
@@ -64,11 +64,11 @@ func (n *fakeNetwork) serve(address string, nc net.Conn) {
 		}
 
 		n.mu.Lock()
-		n.asked = append(n.asked, address+" "+m.Name)
+		n.requested = append(n.requested, address+" "+m.Name)
 		n.mu.Unlock()
 
 		var reply any = map[string]any{}
-		if f := n.answer[address+" "+m.Name]; f != nil {
+		if f := n.response[address+" "+m.Name]; f != nil {
 			reply = f(m.Map)
 		}
 		if reply == nil { // simulate a broken connection
@@ -113,7 +113,7 @@ func TestCall_DaskFields(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	n.answer = map[string]func(wire.Opaque) any{worker + " actor_execute": func(o wire.Opaque) any {
+	n.response = map[string]func(wire.Opaque) any{worker + " actor_execute": func(o wire.Opaque) any {
 		for name, want := range map[string]string{"actor": "\xa1a", "function": "\xa3Add", "kwargs": "\x80"} {
 			if f, ok := o.Field(name); !ok || string(f.Raw) != want {
 				t.Errorf("field %s is %q", name, f.Raw)
@@ -136,7 +136,7 @@ func TestCall_DaskFields(t *testing.T) {
 func TestCall_FallsBackToScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &fakeNetwork{t: t, closed: map[string]bool{worker: true}}
-		n.answer = map[string]func(wire.Opaque) any{
+		n.response = map[string]func(wire.Opaque) any{
 			scheduler + " who_has": holders(worker),
 			scheduler + " proxy": func(o wire.Opaque) any {
 				to, _ := o.Field("worker")
@@ -158,26 +158,26 @@ func TestCall_FallsBackToScheduler(t *testing.T) {
 
 func TestCall_LostWorker(t *testing.T) {
 	for name, n := range map[string]*fakeNetwork{
-		"frozen": {answer: map[string]func(wire.Opaque) any{
+		"frozen": {response: map[string]func(wire.Opaque) any{
 			worker + " actor_execute": func(wire.Opaque) any {
 				<-time.After(time.Hour)
 				return nil
 			},
 		}},
-		"ended":    {answer: map[string]func(wire.Opaque) any{worker + " actor_execute": func(wire.Opaque) any { return nil }}},
-		"another":  {answer: map[string]func(wire.Opaque) any{worker + " actor_execute": failure("no actor a lives here")}},
-		"stopping": {answer: map[string]func(wire.Opaque) any{worker + " actor_execute": failure(StoppingText)}},
-		"dropped":  {answer: map[string]func(wire.Opaque) any{worker + " actor_execute": cancelledMethod}},
+		"ended":    {response: map[string]func(wire.Opaque) any{worker + " actor_execute": func(wire.Opaque) any { return nil }}},
+		"another":  {response: map[string]func(wire.Opaque) any{worker + " actor_execute": failure("no actor a lives here")}},
+		"stopping": {response: map[string]func(wire.Opaque) any{worker + " actor_execute": failure(StoppingText)}},
+		"dropped":  {response: map[string]func(wire.Opaque) any{worker + " actor_execute": cancelledMethod}},
 		"away":     {closed: map[string]bool{worker: true}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				n.t = t
-				if n.answer == nil {
-					n.answer = map[string]func(wire.Opaque) any{}
+				if n.response == nil {
+					n.response = map[string]func(wire.Opaque) any{}
 				}
 
-				n.answer[scheduler+" who_has"] = holders("tcp://elsewhere")
+				n.response[scheduler+" who_has"] = holders("tcp://elsewhere")
 				_, err := n.call()
 				if lost, ok := errors.AsType[*LostError](err); !ok || lost.Key != k || lost.Address != worker {
 					t.Errorf("%v", err)
@@ -201,7 +201,7 @@ func failure(text string) func(wire.Opaque) any {
 // The method may already have run.
 func TestCall_NoRetryAfterBrokenConn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n := &fakeNetwork{t: t, answer: map[string]func(wire.Opaque) any{
+		n := &fakeNetwork{t: t, response: map[string]func(wire.Opaque) any{
 			worker + " actor_execute": func(wire.Opaque) any { return nil },
 			scheduler + " who_has":    holders(worker),
 		}}
@@ -212,7 +212,7 @@ func TestCall_NoRetryAfterBrokenConn(t *testing.T) {
 		}
 
 		calls := 0
-		for _, a := range n.asked {
+		for _, a := range n.requested {
 			if a == worker+" actor_execute" {
 				calls++
 			}

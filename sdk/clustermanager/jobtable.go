@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// remembered is how long a JobTable keeps a finished job.
-	remembered = 10 * time.Minute
+	// jobRetention is how long a JobTable keeps a finished job.
+	jobRetention = 10 * time.Minute
 
 	// closeGrace is the delay between SIGTERM and SIGKILL for jobs still running when
 	// their manager closes.
@@ -53,8 +53,8 @@ type TableJob interface {
 type jobKey struct{ pool, id string }
 
 type tableEntry[J TableJob] struct {
-	job   J
-	ended time.Time // when List first reported the job as ended; zero until then
+	job        J
+	finishedAt time.Time // when List first reported the job as ended; zero until then
 }
 
 // Start calls start for each job that is not yet in the table, and adds the result. It
@@ -65,7 +65,7 @@ func (t *JobTable[J]) Start(pool string, jobs []Job, start func(Job) (J, error))
 	t.Lock()
 	defer t.Unlock()
 
-	t.forgetOld()
+	t.pruneFinished()
 	if t.closed {
 		return errors.New("cannot start jobs: manager is closed")
 	}
@@ -106,10 +106,10 @@ func (t *JobTable[J]) Change(f func()) {
 	f()
 }
 
-// forgetOld removes the jobs that were reported as ended long ago.
-func (t *JobTable[J]) forgetOld() {
+// pruneFinished removes the jobs that were reported as ended long ago.
+func (t *JobTable[J]) pruneFinished() {
 	for key, e := range t.jobs {
-		if !e.ended.IsZero() && time.Since(e.ended) > remembered {
+		if !e.finishedAt.IsZero() && time.Since(e.finishedAt) > jobRetention {
 			delete(t.jobs, key)
 		}
 	}
@@ -120,7 +120,7 @@ func (t *JobTable[J]) List(_ context.Context, pool string) ([]JobStatus, error) 
 	t.Lock()
 	defer t.Unlock()
 
-	t.forgetOld()
+	t.pruneFinished()
 
 	var list []JobStatus
 	for key, e := range t.jobs {
@@ -130,8 +130,8 @@ func (t *JobTable[J]) List(_ context.Context, pool string) ([]JobStatus, error) 
 
 		status := e.job.Status()
 		status.ID = key.id
-		if status.State == Ended && e.ended.IsZero() {
-			e.ended = time.Now()
+		if status.State == Ended && e.finishedAt.IsZero() {
+			e.finishedAt = time.Now()
 		}
 		list = append(list, status)
 	}
@@ -159,7 +159,7 @@ func (t *JobTable[J]) Logs(_ context.Context, pool, id string, lines int) ([]str
 
 	j, ok := t.Find(pool, id)
 	if !ok {
-		return nil, fmt.Errorf("job %s not found: it does not exist or finished more than %v ago", id, remembered)
+		return nil, fmt.Errorf("job %s not found: it does not exist or finished more than %v ago", id, jobRetention)
 	}
 
 	last := j.LastLines()

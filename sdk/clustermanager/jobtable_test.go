@@ -23,19 +23,19 @@ func newFakeJob(stubborn bool) *fakeJob {
 	return &fakeJob{status: JobStatus{State: Running}, stubborn: stubborn, done: make(chan struct{})}
 }
 
-func (j *fakeJob) end(why Cause) {
+func (j *fakeJob) end(reason Cause) {
 	if j.status.State != Ended {
-		j.status = JobStatus{State: Ended, Cause: why}
+		j.status = JobStatus{State: Ended, Cause: reason}
 		close(j.done)
 	}
 }
 
 func (j *fakeJob) Status() JobStatus { return j.status }
 
-func (j *fakeJob) End(why Cause, grace time.Duration) {
-	j.calls = append(j.calls, fmt.Sprintf("%s within %v", why, grace))
+func (j *fakeJob) End(reason Cause, grace time.Duration) {
+	j.calls = append(j.calls, fmt.Sprintf("%s within %v", reason, grace))
 	if !j.stubborn {
-		j.end(why)
+		j.end(reason)
 	}
 }
 
@@ -91,13 +91,13 @@ func TestJobTable_PerPool(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		<-time.After(2 * remembered) // the retention period starts only once List reports the job
+		<-time.After(2 * jobRetention) // the retention period starts only once List reports the job
 		check("1 ended", "2 running")
 		if lines, err := table.Logs(t.Context(), "p", "1", 2); err != nil || !slices.Equal(lines, []string{"two", "three"}) {
 			t.Errorf("logs: %q, %v", lines, err)
 		}
 
-		<-time.After(remembered + time.Second)
+		<-time.After(jobRetention + time.Second)
 		check("2 running")
 		if _, err := table.Logs(t.Context(), "p", "1", 2); err == nil ||
 			!strings.Contains(err.Error(), "finished more than 10m0s ago") {

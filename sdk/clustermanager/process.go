@@ -65,14 +65,14 @@ func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
 
 	if pool.TimeLimit > 0 {
 		p.deadline = time.Now().Add(pool.TimeLimit)
-		go p.endInTime() // returns when the process exits
+		go p.enforceTimeLimit() // returns when the process exits
 	}
 
 	return p, nil
 }
 
-// endInTime stops the process when its time limit expires.
-func (p *Process) endInTime() {
+// enforceTimeLimit stops the process when its time limit expires.
+func (p *Process) enforceTimeLimit() {
 	timer := time.NewTimer(time.Until(p.deadline))
 	defer timer.Stop()
 

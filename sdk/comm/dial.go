@@ -20,18 +20,18 @@ const (
 	// a lost packet or slow DNS server leaves time to retry.
 	firstAttemptShare = 5
 
-	// minPause prevents a busy loop when little time is left.
-	minPause = time.Millisecond
+	// minRetryDelay prevents a busy loop when little time is left.
+	minRetryDelay = time.Millisecond
 
-	// filesTime is how long to retry when out of file descriptors, in case some are closed.
-	filesTime = 3 * time.Second
+	// fdRetryTimeout is how long to retry when out of file descriptors, in case some are closed.
+	fdRetryTimeout = 3 * time.Second
 
-	// maxPause caps the retry delay, so that a peer is reached soon after it starts.
-	maxPause = time.Second
+	// maxRetryDelay caps the retry delay, so that a peer is reached soon after it starts.
+	maxRetryDelay = time.Second
 )
 
 // dialBackoff is the upper bound of the random delay between attempts.
-var dialBackoff = retry.Policy{Initial: 10 * time.Millisecond, Max: maxPause}
+var dialBackoff = retry.Policy{Initial: 10 * time.Millisecond, Max: maxRetryDelay}
 
 // Dial connects to "scheme://address", using the default scheme if there is none. It
 // retries like Dask: the first attempt gets a fifth of the available time, followed by
@@ -66,13 +66,13 @@ func (s *Set) Dial(ctx context.Context, address string) (net.Conn, error) {
 		if isFatal(err) {
 			return nil, err
 		}
-		if isOutOfFiles(err) && time.Since(d.start) >= filesTime {
+		if isOutOfFiles(err) && time.Since(d.start) >= fdRetryTimeout {
 			return nil, &DialError{Address: d.address, Attempts: d.attempts, Elapsed: time.Since(d.start), Err: err}
 		}
 
 		d.recordError(err)
 		limit = time.Until(deadline)
-		if !d.pause(ctx, limit) {
+		if !d.waitBackoff(ctx, limit) {
 			return nil, d.timeoutError(ctx)
 		}
 	}
@@ -107,14 +107,14 @@ func (d *dialer) attempt(ctx context.Context, t Transport, rest string, limit ti
 	return t.Dial(ctx, rest)
 }
 
-// pause waits before the next attempt. It returns false if ctx is done.
-func (d *dialer) pause(ctx context.Context, left time.Duration) bool {
+// waitBackoff waits before the next attempt. It returns false if ctx is done.
+func (d *dialer) waitBackoff(ctx context.Context, left time.Duration) bool {
 	bound := min(dialBackoff.Delay(d.attempts-1), left)
 	if ctx.Err() != nil || bound <= 0 {
 		return false
 	}
 
-	delay := max(rand.N(bound), minPause)
+	delay := max(rand.N(bound), minRetryDelay)
 	return wait.Sleep(ctx, delay) == nil
 }
 

@@ -83,14 +83,14 @@ func dialLocal(ctx context.Context, address string) net.Conn {
 	if err != nil {
 		return nil
 	}
-	if !security.IsSameUser(c) || !isGreeted(ctx, c) { // an unrelated process holds the name
+	if !security.IsSameUser(c) || !readGreeting(ctx, c) { // an unrelated process holds the name
 		_ = c.Close()
 		return nil
 	}
 	return c
 }
 
-func isGreeted(ctx context.Context, c net.Conn) bool {
+func readGreeting(ctx context.Context, c net.Conn) bool {
 	stop := context.AfterFunc(ctx, func() { _ = c.Close() })
 	first := []byte{0}
 	_, err := c.Read(first)

@@ -57,7 +57,7 @@ func TestLocalSocket_UsedOnSameHost(t *testing.T) {
 
 // The socket name may be held by a frozen process, or by one unrelated to gdask.
 func TestLocalSocket_FallsBackToTCP(t *testing.T) {
-	for name, answer := range map[string]string{"frozen": "", "another protocol": "hello"} {
+	for name, response := range map[string]string{"frozen": "", "another protocol": "hello"} {
 		tcp, err := TCP().Listen(t.Context(), "127.0.0.1:0")
 		if err != nil {
 			t.Fatal(err)
@@ -70,10 +70,10 @@ func TestLocalSocket_FallsBackToTCP(t *testing.T) {
 		}
 		defer other.Close()
 
-		if answer != "" {
+		if response != "" {
 			go func() {
 				if c, err := other.Accept(); err == nil {
-					_, _ = c.Write([]byte(answer))
+					_, _ = c.Write([]byte(response))
 				}
 			}()
 		}

@@ -194,7 +194,7 @@ func (s *Set) Lookup(address string) (Transport, string, error) {
 		return nil, "", &AddressError{
 			Address: address,
 			Problem: "this is the URL of a web page, such as the dashboard",
-			Fix:     "use the scheduler's address, such as " + schedulerBeside(rest),
+			Fix:     "use the scheduler's address, such as " + exampleSchedulerAddress(rest),
 		}
 	}
 	if err != nil {
@@ -203,8 +203,8 @@ func (s *Set) Lookup(address string) (Transport, string, error) {
 	return nil, "", unknownScheme(address, scheme, s.knownSchemes())
 }
 
-// schedulerBeside returns an example scheduler address on the same host as a web page.
-func schedulerBeside(page string) string {
+// exampleSchedulerAddress returns an example scheduler address on the same host as a web page.
+func exampleSchedulerAddress(page string) string {
 	page, _, _ = strings.Cut(page, "/")
 	host, _, _ := SplitHostPort(page, 0)
 	return Join(DefaultScheme, exampleFor(host))

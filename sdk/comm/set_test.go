@@ -152,7 +152,7 @@ func TestDial_TimeoutReportsLastError(t *testing.T) {
 		s := newSet(t, &fake{scheme: "x", dial: func(context.Context) (net.Conn, error) { return nil, syscall.ECONNREFUSED }})
 		start := time.Now()
 		_, err := s.Dial(t.Context(), "x://a")
-		if d := time.Since(start); d < DefaultConnectTimeout-maxPause || d > DefaultConnectTimeout {
+		if d := time.Since(start); d < DefaultConnectTimeout-maxRetryDelay || d > DefaultConnectTimeout {
 			t.Errorf("took %v", d)
 		}
 
@@ -178,7 +178,7 @@ func TestDial_FileLimitFailsFast(t *testing.T) {
 
 		start := time.Now()
 		_, err := s.Dial(t.Context(), "x://a")
-		if d := time.Since(start); d < filesTime || d > filesTime+maxPause {
+		if d := time.Since(start); d < fdRetryTimeout || d > fdRetryTimeout+maxRetryDelay {
 			t.Errorf("took %v", d)
 		}
 		if !errors.Is(err, syscall.EMFILE) || !strings.Contains(err.Error(), "ulimit -n") ||
@@ -192,7 +192,7 @@ func TestDial_FileLimitFailsFast(t *testing.T) {
 func TestDial_ReportsRefusalOverTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSet(t, &fake{scheme: "x", dial: func(ctx context.Context) (net.Conn, error) {
-			if at, _ := ctx.Deadline(); time.Until(at) > maxPause {
+			if at, _ := ctx.Deadline(); time.Until(at) > maxRetryDelay {
 				return nil, syscall.ECONNREFUSED
 			}
 			<-ctx.Done()

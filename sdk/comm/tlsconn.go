@@ -33,8 +33,8 @@ const (
 // peers do.
 type tlsConn struct {
 	*tls.Conn
-	below     *recordConn
-	handshake chan struct{} // closed once the handshake has finished
+	underlying *recordConn
+	handshake  chan struct{} // closed once the handshake has finished
 
 	writing       sync.Mutex
 	writeDeadline atomic.Int64 // Unix nanoseconds; 0 means no deadline
@@ -43,7 +43,7 @@ type tlsConn struct {
 // newTLSConn wraps nc without performing the handshake. side is tls.Client or tls.Server.
 func newTLSConn(nc net.Conn, config *tls.Config, side func(net.Conn, *tls.Config) *tls.Conn) *tlsConn {
 	below := &recordConn{Conn: nc}
-	return &tlsConn{Conn: side(below, config), below: below, handshake: make(chan struct{})}
+	return &tlsConn{Conn: side(below, config), underlying: below, handshake: make(chan struct{})}
 }
 
 // acceptHandshake performs the handshake on an accepted connection. Reads and writes
@@ -70,20 +70,20 @@ func (c *tlsConn) acceptHandshake() {
 				"\r\n" +
 				"This server requires TLS: use https:// or wss:// in the URL.\n"
 		}
-		_, _ = io.WriteString(c.below.Conn, response)
+		_, _ = io.WriteString(c.underlying.Conn, response)
 	}
 
 	// Drain the connection, since closing it with unread data would reset it and discard
 	// our reply.
-	half, ok := c.below.Conn.(interface{ CloseWrite() error })
+	half, ok := c.underlying.Conn.(interface{ CloseWrite() error })
 	if !ok {
 		return
 	}
 	if err := half.CloseWrite(); err != nil {
 		return
 	}
-	_ = c.below.Conn.SetReadDeadline(time.Now().Add(refusalTimeout))
-	_, _ = io.Copy(io.Discard, c.below.Conn)
+	_ = c.underlying.Conn.SetReadDeadline(time.Now().Add(refusalTimeout))
+	_, _ = io.Copy(io.Discard, c.underlying.Conn)
 }
 
 // HandshakeContext waits for the handshake to finish and returns its error.
@@ -95,7 +95,7 @@ func (c *tlsConn) HandshakeContext(ctx context.Context) error {
 	}
 
 	if err := c.Conn.HandshakeContext(ctx); err != nil {
-		return explainTLS(c.below, err)
+		return explainTLS(c.underlying, err)
 	}
 	return nil
 }
@@ -117,7 +117,7 @@ func (c *tlsConn) Read(p []byte) (int, error) {
 	case errors.Is(err, io.ErrUnexpectedEOF): // no close_notify; safe because messages are length-prefixed
 		err = io.EOF
 	default:
-		err = explainTLS(c.below, err)
+		err = explainTLS(c.underlying, err)
 	}
 	return n, err
 }
@@ -133,7 +133,7 @@ func (c *tlsConn) Write(p []byte) (n int, err error) {
 		if deadline := c.writeDeadline.Load(); deadline != 0 && time.Now().UnixNano() >= deadline {
 			return n, os.ErrDeadlineExceeded
 		}
-		if err := c.below.flush(); err != nil {
+		if err := c.underlying.flush(); err != nil {
 			return n, err
 		}
 		if n == len(p) {
@@ -141,13 +141,13 @@ func (c *tlsConn) Write(p []byte) (n int, err error) {
 		}
 
 		chunk := p[n:min(len(p), n+tlsWriteStep)]
-		c.below.collect(len(chunk) > maxTLSRecord)
+		c.underlying.collect(len(chunk) > maxTLSRecord)
 		written, err := c.Conn.Write(chunk)
-		c.below.collect(false)
+		c.underlying.collect(false)
 		n += written
 
 		if err != nil {
-			return n, explainTLS(c.below, err)
+			return n, explainTLS(c.underlying, err)
 		}
 	}
 }
@@ -160,17 +160,17 @@ func (c *tlsConn) CloseWrite() error {
 
 // SetDeadline implements net.Conn.
 func (c *tlsConn) SetDeadline(t time.Time) error {
-	c.rememberDeadline(t)
+	c.storeDeadline(t)
 	return c.Conn.SetDeadline(t)
 }
 
 // SetWriteDeadline implements net.Conn.
 func (c *tlsConn) SetWriteDeadline(t time.Time) error {
-	c.rememberDeadline(t)
+	c.storeDeadline(t)
 	return c.Conn.SetWriteDeadline(t)
 }
 
-func (c *tlsConn) rememberDeadline(t time.Time) {
+func (c *tlsConn) storeDeadline(t time.Time) {
 	if t.IsZero() {
 		c.writeDeadline.Store(0)
 		return
@@ -183,12 +183,12 @@ func (c *tlsConn) Close() error {
 	select {
 	case <-c.handshake:
 	default:
-		err := c.below.Conn.Close() // aborts the handshake
+		err := c.underlying.Conn.Close() // aborts the handshake
 		<-c.handshake
 		return err
 	}
 
-	timer := time.AfterFunc(tlsCloseTimeout, func() { _ = c.below.Conn.Close() })
+	timer := time.AfterFunc(tlsCloseTimeout, func() { _ = c.underlying.Conn.Close() })
 	defer timer.Stop()
 
 	_ = c.Conn.Close()

@@ -220,13 +220,13 @@ func TestTLS_PlainHTTPBrowser(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	answer, err := new(http.Transport).RoundTrip(request)
+	response, err := new(http.Transport).RoundTrip(request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = answer.Body.Close() }()
+	defer func() { _ = response.Body.Close() }()
 
-	if text, err := io.ReadAll(answer.Body); err != nil || !strings.Contains(string(text), "use https://") {
+	if text, err := io.ReadAll(response.Body); err != nil || !strings.Contains(string(text), "use https://") {
 		t.Errorf("the answer is %q, %v", text, err)
 	}
 }

@@ -78,8 +78,8 @@ func withoutQuotes(text string) string {
 func isInvisible(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
 
 var (
-	blanksAtColon   = lazyregexp.New(` *: *`)
-	blankBeforePort = lazyregexp.New(`^([^: ]+) ([0-9]+)$`)
+	spacesAroundColon = lazyregexp.New(` *: *`)
+	spaceBeforePort   = lazyregexp.New(`^([^: ]+) ([0-9]+)$`)
 )
 
 // readHostPort normalizes s to host:port, a bare host, or a host with a port range. text
@@ -90,8 +90,8 @@ func readHostPort(text, s string) (string, error) {
 		s = cleaned
 	}
 
-	s = blanksAtColon().ReplaceAllString(s, ":")
-	s = blankBeforePort().ReplaceAllString(s, "$1:$2")
+	s = spacesAroundColon().ReplaceAllString(s, ":")
+	s = spaceBeforePort().ReplaceAllString(s, "$1:$2")
 	s = strings.ReplaceAll(s, "%25", "%") // URLs escape the % before an IPv6 zone
 
 	// If cleaning removed the host, the rest must not be taken to mean all interfaces.

@@ -72,8 +72,8 @@ func TestReadAddress_HTTPURLs(t *testing.T) {
 		"::1:8787": "[::1]:8787",
 	} {
 		_, err := ReadWebAddress(in)
-		if wrong := (*AddressError)(nil); !errors.As(err, &wrong) || !strings.Contains(wrong.Reason(), want) ||
-			strings.Contains(wrong.Reason(), "comm:") {
+		if invalid := (*AddressError)(nil); !errors.As(err, &invalid) || !strings.Contains(invalid.Reason(), want) ||
+			strings.Contains(invalid.Reason(), "comm:") {
 			t.Errorf("%q: %v, want an *AddressError with %q", in, err, want)
 		}
 	}

@@ -105,12 +105,12 @@ func TestActors(t *testing.T) {
 			c := newClient(t, ctx, o)
 			t.Run("calls", func(t *testing.T) { testActorCalls(t, ctx, c) })
 			t.Run("failures", func(t *testing.T) { testActorErrors(t, ctx, c) })
-			t.Run("one at a time", func(t *testing.T) { testActorCallsRunOneByOne(t, ctx, c) })
+			t.Run("one at a time", func(t *testing.T) { testActorCallsAreSerial(t, ctx, c) })
 			t.Run("in tasks", func(t *testing.T) { testActorsInTasks(t, ctx, c) })
 			t.Run("call each other", func(t *testing.T) { testActorsCallActors(t, ctx, c) })
 			t.Run("as data", func(t *testing.T) { testActorsAsData(t, ctx, c) })
 			t.Run("spread", func(t *testing.T) { testActorsSpread(t, ctx, c) })
-			t.Run("end", func(t *testing.T) { testEndOfAnActor(t, ctx, c) })
+			t.Run("end", func(t *testing.T) { testActorRelease(t, ctx, c) })
 		})
 	}
 }
@@ -215,7 +215,7 @@ func testActorErrors(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-func testActorCallsRunOneByOne(t *testing.T, ctx context.Context, c *gdask.Client) {
+func testActorCallsAreSerial(t *testing.T, ctx context.Context, c *gdask.Client) {
 	f := newTally.Submit(c, 0)
 	var calls []*gdask.ActorFuture[any]
 	for range 4 {
@@ -341,7 +341,7 @@ func testActorsSpread(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-func testEndOfAnActor(t *testing.T, ctx context.Context, c *gdask.Client) {
+func testActorRelease(t *testing.T, ctx context.Context, c *gdask.Client) {
 	f := newTally.Submit(c, 7)
 	a, err := f.Result(ctx)
 	if err != nil {

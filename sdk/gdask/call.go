@@ -48,7 +48,7 @@ func (f *Function[R]) Call(ctx context.Context, args ...any) (R, error) {
 		return zero, err
 	}
 
-	if staysInProcess(reflect.TypeFor[R]()) {
+	if isPluginType(reflect.TypeFor[R]()) {
 		r, _ := v.(R)
 		return r, nil
 	}

@@ -22,8 +22,8 @@ func TestEndToEnd(t *testing.T) {
 			t.Run("map", func(t *testing.T) { testMap(t, ctx, c) })
 			t.Run("graph", func(t *testing.T) { testTreeOfFutures(t, ctx, c) })
 			t.Run("errors", func(t *testing.T) { testErrors(t, ctx, c) })
-			t.Run("misuse", func(t *testing.T) { testWrongArguments(t, ctx, c) })
-			t.Run("values", func(t *testing.T) { testTypesOfValues(t, ctx, c) })
+			t.Run("misuse", func(t *testing.T) { testInvalidArguments(t, ctx, c) })
+			t.Run("values", func(t *testing.T) { testValueTypes(t, ctx, c) })
 			t.Run("cancel", func(t *testing.T) { testCancel(t, ctx, c) })
 			t.Run("waiting", func(t *testing.T) { testWaiting(t, ctx, c) })
 			t.Run("release", func(t *testing.T) { testRelease(t, ctx, c) })
@@ -135,7 +135,7 @@ func testErrors(t *testing.T, ctx context.Context, c *gdask.Client) {
 }
 
 //lint:ignore gdask the mistakes are what is tested
-func testWrongArguments(t *testing.T, ctx context.Context, c *gdask.Client) {
+func testInvalidArguments(t *testing.T, ctx context.Context, c *gdask.Client) {
 	for name, f := range map[string]*gdask.Future[int]{
 		"wrong type":      add.Submit(c, "a", 1),
 		"too few":         add.Submit(c, 1),
@@ -149,7 +149,7 @@ func testWrongArguments(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-func testTypesOfValues(t *testing.T, ctx context.Context, c *gdask.Client) {
+func testValueTypes(t *testing.T, ctx context.Context, c *gdask.Client) {
 	big := blob.Submit(c, 20<<20, byte('x'))
 	if n, err := length.Submit(c, big).Result(ctx); err != nil || n != 20<<20 {
 		t.Errorf("length of a big value: %d, %v", n, err)

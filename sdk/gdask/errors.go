@@ -162,9 +162,9 @@ type actorCall struct {
 	Method, Message, Stack string
 }
 
-// registerOwnErrors registers this package's errors, which a function may return if it
+// registerBuiltinErrors registers this package's errors, which a function may return if it
 // uses a client or an actor.
-func registerOwnErrors() error {
+func registerBuiltinErrors() error {
 	return errors.Join(
 		knownerrors.Register("gdask.ErrNotFound", ErrNotFound),
 		knownerrors.Register("gdask.ErrExists", ErrExists),

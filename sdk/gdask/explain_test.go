@@ -116,10 +116,10 @@ func testExplain(t *testing.T, ctx context.Context, c *gdask.Client) {
 	defer f.Cancel()
 
 	waitForFile(t, ctx, mark)
-	why, err := c.Admin().Explain(ctx, f, "standsHere-ot")
-	if err != nil || len(why) != 2 || !strings.Contains(why[f.Key()][0], "is processing on") ||
-		!strings.Contains(why["standsHere-ot"][0], "is unknown") {
-		t.Errorf("%v, %v", why, err)
+	reason, err := c.Admin().Explain(ctx, f, "standsHere-ot")
+	if err != nil || len(reason) != 2 || !strings.Contains(reason[f.Key()][0], "is processing on") ||
+		!strings.Contains(reason["standsHere-ot"][0], "is unknown") {
+		t.Errorf("%v, %v", reason, err)
 	}
 }
 

@@ -37,11 +37,11 @@ func RegistrationError(register func()) error {
 	before := registrationErrors.errs
 	defer func() {
 		registrationErrors.errs = before
-		mainBegan.Store(true)
+		mainStarted.Store(true)
 	}()
 
 	registrationErrors.errs = nil
-	mainBegan.Store(false)
+	mainStarted.Store(false)
 	register()
 	return CheckFunctions()
 }

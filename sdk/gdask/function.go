@@ -55,7 +55,7 @@ func checkTypes(f *task.Function, declared reflect.Type) error {
 		}
 	}
 
-	if staysInProcess(declared) {
+	if isPluginType(declared) {
 		return nil
 	}
 
@@ -67,9 +67,9 @@ func checkTypes(f *task.Function, declared reflect.Type) error {
 	return nil
 }
 
-// staysInProcess reports whether t is a plugin type. Plugins never leave the process that
+// isPluginType reports whether t is a plugin type. Plugins never leave the process that
 // creates them.
-func staysInProcess(t reflect.Type) bool {
+func isPluginType(t reflect.Type) bool {
 	switch t {
 	case reflect.TypeFor[WorkerPlugin](), reflect.TypeFor[NannyPlugin](), reflect.TypeFor[SchedulerPlugin]():
 		return true
@@ -113,15 +113,15 @@ const runtimeGo = "go"
 // The functions registered by this program, and all registration errors so far.
 var (
 	functions          = task.NewRegistry()
-	registrationErrors = errorList{errs: []error{registerOwnErrors()}}
+	registrationErrors = errorList{errs: []error{registerBuiltinErrors()}}
 )
 
-// mainBegan is set once Main starts, when package initialization is complete.
-var mainBegan atomic.Bool
+// mainStarted is set once Main starts, when package initialization is complete.
+var mainStarted atomic.Bool
 
 // MainCalled records that Main was called, so workers can start this program to run its
 // functions. It is intended for Main in package core/cluster.
-func MainCalled() { mainBegan.Store(true) }
+func MainCalled() { mainStarted.Store(true) }
 
 // Functions returns the registry of functions registered with [Func]. It is intended for
 // programs that start their own workers.
@@ -142,15 +142,15 @@ func addFunction(name string, fn any) (*task.Function, error) {
 // checkNotRunning returns an error if Main has started. Worker processes never call the
 // function passed to Main, so they would miss anything registered there.
 func checkNotRunning(what string) error {
-	if !mainBegan.Load() {
+	if !mainStarted.Load() {
 		return nil
 	}
 	return fmt.Errorf("gdask: %s was registered at %s after the program started, so workers cannot see it; "+
-		"register it in a package-level variable declaration or an init function", what, callerOfThisPackage())
+		"register it in a package-level variable declaration or an init function", what, externalCaller())
 }
 
-// callerOfThisPackage returns the file and line of the nearest caller outside this package.
-func callerOfThisPackage() string {
+// externalCaller returns the file and line of the nearest caller outside this package.
+func externalCaller() string {
 	callers := make([]uintptr, 16)
 	n := runtime.Callers(2, callers)
 	frames := runtime.CallersFrames(callers[:n])

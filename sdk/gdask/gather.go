@@ -116,7 +116,7 @@ func scatterItem[T any](c *Client, v T, noHash bool) (client.Item, error) {
 	}
 
 	item := client.Item{Nbytes: task.Sizeof(v), Typename: reflect.TypeFor[T]().String()}
-	suffix := randomText()
+	suffix := randomString()
 	if !noHash {
 		call := &task.Call{Name: item.Typename, Args: []task.Arg{{Value: v}}}
 		var err error

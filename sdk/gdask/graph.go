@@ -160,7 +160,7 @@ func Persist[R any](c *Client, ds ...*Delayed[R]) []*Future[R] {
 
 	futures, err := c.persist(tasks, keys)
 	if err != nil && len(ds) > 0 {
-		futures = c.client.RefuseCalls(keys[0].Prefix(), err, keys...)
+		futures = c.client.RejectCalls(keys[0].Prefix(), err, keys...)
 	}
 	return newFutures[R](c, futures)
 }
@@ -196,7 +196,7 @@ func (c *Client) taskDefs(roots []*graphTask) (defs []wire.TaskDef, known map[wi
 		if defs[i], err = t.taskDef(c); err != nil {
 			return nil, nil, fmt.Errorf("gdask: task %s: %w", t.key, err)
 		}
-		c.warnOfMismatches(t.function, t.mismatches)
+		c.warnMismatches(t.function, t.mismatches)
 	}
 	return defs, known, nil
 }

@@ -48,9 +48,9 @@ func TestGraphs(t *testing.T) {
 			c := newClient(t, ctx, o)
 			t.Run("delayed", func(t *testing.T) { testDelayed(t, ctx, c) })
 			t.Run("keys", func(t *testing.T) { testGraphWithKeys(t, ctx, c) })
-			t.Run("mistakes", func(t *testing.T) { testWrongGraphs(t, ctx, c) })
+			t.Run("mistakes", func(t *testing.T) { testInvalidGraphs(t, ctx, c) })
 			t.Run("order", func(t *testing.T) { testGraphOrder(t, ctx, c) })
-			t.Run("inside a task", func(t *testing.T) { testGraphInsideATask(t, ctx, c) })
+			t.Run("inside a task", func(t *testing.T) { testGraphInTask(t, ctx, c) })
 		})
 	}
 }
@@ -123,7 +123,7 @@ func testGraphWithKeys(t *testing.T, ctx context.Context, c *gdask.Client) {
 }
 
 //lint:ignore gdask the mistakes are what is tested
-func testWrongGraphs(t *testing.T, ctx context.Context, c *gdask.Client) {
+func testInvalidGraphs(t *testing.T, ctx context.Context, c *gdask.Client) {
 	circle, twice := gdask.NewGraph(), gdask.NewGraph()
 	circle.Set("p", inc.Delay(gdask.KeyOf[int]("q")))
 	circle.Set("q", inc.Delay(gdask.KeyOf[int]("p")))
@@ -162,7 +162,7 @@ func testGraphOrder(t *testing.T, ctx context.Context, c *gdask.Client) {
 }
 
 // Nested tasks wait for each other on a single-threaded worker.
-func testGraphInsideATask(t *testing.T, ctx context.Context, c *gdask.Client) {
+func testGraphInTask(t *testing.T, ctx context.Context, c *gdask.Client) {
 	if got, err := computed.Submit(c, 5).Result(ctx); err != nil || got != 1+2+3+4+5+6 {
 		t.Errorf("%d, %v", got, err)
 	}

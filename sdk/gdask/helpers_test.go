@@ -89,7 +89,7 @@ func startWorker(t *testing.T, ctx context.Context, s plugins.Settings, o worker
 	w, err := host.StartWorker(ctx, worker.Subprocess, false, o)
 	must(t, err)
 	t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), testprofile.Patience())
+		ctx, cancel := context.WithTimeout(context.Background(), testprofile.WaitTimeout())
 		defer cancel()
 		must(t, errors.Join(w.Stop(ctx, "the test is over"), host.Close(ctx)))
 	})

@@ -22,7 +22,7 @@ var (
 	errEmpty   = gdask.RegisterError("test.empty", errors.New("the file is empty"))
 	failWith   = gdask.Func[int]("failwith", func(which string) (int, error) { return 0, errorNamed(which) })
 	openPicky  = gdask.ActorFunc[*picky]("openpicky", func() *picky { return &picky{} })
-	nestedFail = gdask.Func[int]("nestedfail", askAnother)
+	nestedFail = gdask.Func[int]("nestedfail", callOtherActor)
 	waitForEnd = gdask.Func[int]("waitforend", func(ctx context.Context) (int, error) {
 		<-ctx.Done()
 		return 0, ctx.Err()
@@ -110,8 +110,8 @@ func TestErrors_PackageErrorsRoundTrip(t *testing.T) {
 	}
 }
 
-// askAnother returns another task's error unchanged.
-func askAnother(ctx context.Context, which string) (int, error) {
+// callOtherActor returns another task's error unchanged.
+func callOtherActor(ctx context.Context, which string) (int, error) {
 	c, err := gdask.TaskClient(ctx)
 	if err != nil {
 		return 0, err

@@ -34,8 +34,8 @@ var (
 	longError    = gdask.Func[int]("large.error", func(n int) (int, error) { return 0, errors.New(strings.Repeat("e", n)) })
 )
 
-// checkPassedOn sends a value from the client to one worker, on to the other, and back.
-func checkPassedOn[T any](ctx context.Context, t *testing.T, c *gdask.Client, f *gdask.Function[T], v T) {
+// checkPropagated sends a value from the client to one worker, on to the other, and back.
+func checkPropagated[T any](ctx context.Context, t *testing.T, c *gdask.Client, f *gdask.Function[T], v T) {
 	t.Helper()
 
 	workers := []string{"0", "1"}
@@ -94,15 +94,15 @@ func TestValues_ExceedMessageLimit(t *testing.T) {
 		Pages: []document{page, {Title: "empty"}},
 		More:  map[string]any{"a": text, "b": []any{page.Scan, "c"}},
 	}
-	checkPassedOn(ctx, t, c, sameDocument, book)
-	checkPassedOn(ctx, t, c, sameText, text)
-	checkPassedOn(ctx, t, c, sameTexts, slices.Repeat([]string{"many small texts"}, 1<<17))
+	checkPropagated(ctx, t, c, sameDocument, book)
+	checkPropagated(ctx, t, c, sameText, text)
+	checkPropagated(ctx, t, c, sameTexts, slices.Repeat([]string{"many small texts"}, 1<<17))
 
 	pairs := map[int]string{}
 	for i := range 1 << 17 {
 		pairs[i] = "sixteen characters"
 	}
-	checkPassedOn(ctx, t, c, samePairs, pairs)
+	checkPropagated(ctx, t, c, samePairs, pairs)
 }
 
 // An arbitrarily long error message must not take down the worker.

@@ -20,11 +20,11 @@ import (
 
 // Functions and plugins that the tests run in workers, nannies and the scheduler.
 var (
-	whoami    = gdask.Func[string]("whoami", whereIRun)
+	whoami    = gdask.Func[string]("whoami", currentLocation)
 	ownPid    = gdask.Func[int]("own-pid", os.Getpid)
 	parentPid = gdask.Func[int]("parent-pid", os.Getppid)
 	getenv    = gdask.Func[string]("getenv", os.Getenv)
-	refuse    = gdask.Func[int]("refuse", func(ctx context.Context, name string) (int, error) { return 1, refuseOn(ctx, name) })
+	refuse    = gdask.Func[int]("refuse", func(ctx context.Context, name string) (int, error) { return 1, rejectOn(ctx, name) })
 	notePlug  = gdask.Func[gdask.WorkerPlugin]("note-plugin", func(text string) gdask.WorkerPlugin { return &notePlugin{text} })
 	envPlug   = gdask.Func[gdask.NannyPlugin]("env-plugin", func(name, value string) gdask.NannyPlugin {
 		return &envPlugin{name, value}
@@ -43,7 +43,7 @@ func init() {
 	gdask.InfoFunc("colour", func() string { return "green" })
 }
 
-func whereIRun(ctx context.Context) string {
+func currentLocation(ctx context.Context) string {
 	if w, err := gdask.CurrentWorker(ctx); err == nil {
 		return "worker " + w.Address()
 	}
@@ -58,7 +58,7 @@ func whereIRun(ctx context.Context) string {
 	return "scheduler " + s.Address()
 }
 
-func refuseOn(ctx context.Context, name string) error {
+func rejectOn(ctx context.Context, name string) error {
 	w, err := gdask.CurrentWorker(ctx)
 	if err == nil && w.Name() == name {
 		err = errors.New("not on " + name)
@@ -139,27 +139,27 @@ func TestRun_WorkersNanniesAndScheduler(t *testing.T) {
 		t.Fatalf("workers: %v, %v", got, err)
 	}
 
-	for address, answer := range got {
-		if answer != "worker "+address {
-			t.Errorf("worker %s answers %q", address, answer)
+	for address, response := range got {
+		if response != "worker "+address {
+			t.Errorf("worker %s answers %q", address, response)
 		}
 	}
 	if got, err = gdask.Run(ctx, c, whoami, gdask.RunOptions{Nanny: true, Workers: []string{"0"}}); err != nil || len(got) != 1 {
 		t.Fatalf("nannies: %v, %v", got, err)
 	}
 
-	for address, answer := range got {
-		if answer != "nanny of "+address {
-			t.Errorf("nanny of %s answers %q", address, answer)
+	for address, response := range got {
+		if response != "nanny of "+address {
+			t.Errorf("nanny of %s answers %q", address, response)
 		}
 	}
 
-	answer, err := gdask.RunOnScheduler(ctx, c, whoami)
-	if err != nil || answer != "scheduler "+c.SchedulerAddress() {
-		t.Errorf("the scheduler answers %q, %v", answer, err)
+	response, err := gdask.RunOnScheduler(ctx, c, whoami)
+	if err != nil || response != "scheduler "+c.SchedulerAddress() {
+		t.Errorf("the scheduler answers %q, %v", response, err)
 	}
-	if answer, err = whoami.Submit(c).Result(ctx); err != nil || !strings.HasPrefix(answer, "worker tcp://") {
-		t.Errorf("a task returns %q, %v", answer, err)
+	if response, err = whoami.Submit(c).Result(ctx); err != nil || !strings.HasPrefix(response, "worker tcp://") {
+		t.Errorf("a task returns %q, %v", response, err)
 	}
 }
 
@@ -282,9 +282,9 @@ func TestWorkerPlugins(t *testing.T) {
 			t.Fatalf("%v, %v", got, err)
 		}
 
-		for address, answer := range got {
-			if answer != want {
-				t.Errorf("worker %s has %q, want %q", address, answer, want)
+		for address, response := range got {
+			if response != want {
+				t.Errorf("worker %s has %q, want %q", address, response, want)
 			}
 		}
 	}

@@ -132,16 +132,16 @@ func interruptible() (ctx context.Context, stop func()) {
 	}
 }
 
-var interruptsAreSilent atomic.Bool
+var interruptsSilenced atomic.Bool
 
 // SilenceInterrupts suppresses the message that [Main] prints on an interrupt. It is
 // intended for the gdask command, which prints its own, and for workers that are stopped
 // by their cluster.
-func SilenceInterrupts() { interruptsAreSilent.Store(true) }
+func SilenceInterrupts() { interruptsSilenced.Store(true) }
 
 // announceClosing acknowledges the signal, since some programs take a long time to react to it.
 func announceClosing() {
-	if interruptsAreSilent.Load() {
+	if interruptsSilenced.Load() {
 		return
 	}
 

@@ -24,7 +24,7 @@ func TestNannyPlugin_Unregister(t *testing.T) {
 	const name = "GDASK_TEST_SHADE"
 	ctx := testContext(t, 90*time.Second)
 	c := newClient(t, ctx, oneWorkerProcess())
-	colour := func() (text string) {
+	color := func() (text string) {
 		t.Helper()
 
 		if err := c.WaitForWorkers(ctx, 1); err != nil {
@@ -44,7 +44,7 @@ func TestNannyPlugin_Unregister(t *testing.T) {
 	if err := c.Admin().RegisterNannyPlugin(ctx, envPlug, gdask.PluginOptions{Name: "shade"}, name, "grey"); err != nil {
 		t.Fatal(err)
 	}
-	if got := colour(); got != "grey" {
+	if got := color(); got != "grey" {
 		t.Errorf("with the plugin it is %q", got)
 	}
 	if err := c.Admin().UnregisterNannyPlugin(ctx, "shade"); err != nil {
@@ -53,7 +53,7 @@ func TestNannyPlugin_Unregister(t *testing.T) {
 	if _, err := c.Admin().RestartWorkers(ctx, []string{"0"}, 0); err != nil {
 		t.Fatal(err)
 	}
-	if got := colour(); got != "" {
+	if got := color(); got != "" {
 		t.Errorf("without the plugin it is %q", got)
 	}
 
@@ -218,8 +218,8 @@ var printOut = gdask.Func[int]("print-out", func(text string) int {
 
 func TestSetEnviron(t *testing.T) {
 	ctx, c := twoWorkerProcesses(t)
-	for _, colour := range []string{"blue", "red"} {
-		if err := c.Admin().SetEnviron(ctx, map[string]string{"GDASK_TEST_STOCK": colour}); err != nil {
+	for _, color := range []string{"blue", "red"} {
+		if err := c.Admin().SetEnviron(ctx, map[string]string{"GDASK_TEST_STOCK": color}); err != nil {
 			t.Fatal(err)
 		}
 		if err := c.WaitForWorkers(ctx, 2); err != nil {
@@ -232,8 +232,8 @@ func TestSetEnviron(t *testing.T) {
 		}
 
 		for address, v := range got {
-			if v != colour {
-				t.Errorf("worker %s has %q, want %q", address, v, colour)
+			if v != color {
+				t.Errorf("worker %s has %q, want %q", address, v, color)
 			}
 		}
 	}

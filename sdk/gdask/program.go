@@ -60,7 +60,7 @@ func FuncOf[R any](p *Program, name string) *Function[R] {
 // called, no other process can run them, so the ID is empty and only in-process workers
 // can.
 var thisProgram = &Program{func() (string, error) {
-	if !mainBegan.Load() {
+	if !mainStarted.Load() {
 		return "", nil
 	}
 	return program.Self()

@@ -160,7 +160,7 @@ func (r *TaskRuntime[R]) submission(c *Client, options []Options) *runtimeSubmis
 }
 
 func (s *runtimeSubmission[R]) refused(err error) *Future[R] {
-	return newFutures[R](s.c, s.c.client.RefuseCalls(s.name, err, wire.StrKey(s.name)))[0]
+	return newFutures[R](s.c, s.c.client.RejectCalls(s.name, err, wire.StrKey(s.name)))[0]
 }
 
 // taskDef returns the definition of one task. If key is empty, it generates one.

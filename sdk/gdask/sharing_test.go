@@ -21,9 +21,9 @@ func TestShares_MultiplePrograms(t *testing.T) {
 	defer runtime.KeepAlive(futures) // or their tasks would be cancelled
 	late := futures[n/2]
 	explain := func() string {
-		why, err := large.Admin().Explain(ctx, late)
+		reason, err := large.Admin().Explain(ctx, late)
 		must(t, err)
-		return strings.Join(why[late.Key()], "\n")
+		return strings.Join(reason[late.Key()], "\n")
 	}
 	testprofile.Eventually(t, "the large job is queued", func() bool { return strings.Contains(explain(), "is queued") })
 
@@ -33,8 +33,8 @@ func TestShares_MultiplePrograms(t *testing.T) {
 	for i, c := range []*gdask.Client{small, large} {
 		must(t, errorOf(inc.Submit(c, i).Result(ctx)))
 	}
-	if why := explain(); !strings.Contains(why, "is queued") {
-		t.Fatalf("the small graphs waited for the large one: %s", why)
+	if reason := explain(); !strings.Contains(reason, "is queued") {
+		t.Fatalf("the small graphs waited for the large one: %s", reason)
 	}
 
 	blocking := sleep.Submit(small, 600_000, -1)

@@ -12,10 +12,10 @@ func TestSignals_Coalesced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 2)
 		cancelled := make(chan struct{})
-		ended := make(chan int, 1)
+		done := make(chan int, 1)
 		go func() {
 			_, status := awaitSecondInterrupt(signals, func() { close(cancelled) })
-			ended <- status
+			done <- status
 		}()
 
 		signals <- syscall.SIGTERM
@@ -25,13 +25,13 @@ func TestSignals_Coalesced(t *testing.T) {
 		synctest.Wait()
 
 		select {
-		case <-ended:
+		case <-done:
 			t.Fatal("signals that came together count as two")
 		case <-time.After(secondInterrupt):
 		}
 
 		signals <- syscall.SIGINT
-		if got := <-ended; got != exitInterrupted {
+		if got := <-done; got != exitInterrupted {
 			t.Errorf("a signal after a second has the exit status %d", got)
 		}
 	})
@@ -43,12 +43,12 @@ func TestSignals_HangupGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		signals := make(chan os.Signal, 2)
 		cancelled := make(chan struct{})
-		ended := make(chan int, 1)
+		done := make(chan int, 1)
 		start := time.Now()
 
 		go func() {
 			_, status := awaitSecondInterrupt(signals, func() { close(cancelled) })
-			ended <- status
+			done <- status
 		}()
 
 		signals <- syscall.SIGHUP
@@ -56,7 +56,7 @@ func TestSignals_HangupGracePeriod(t *testing.T) {
 		<-time.After(2 * secondInterrupt)
 
 		signals <- syscall.SIGHUP
-		if got := <-ended; got != exitHungUp || time.Since(start) != hangUpTimeout {
+		if got := <-done; got != exitHungUp || time.Since(start) != hangUpTimeout {
 			t.Errorf("exit status %d after %v", got, time.Since(start))
 		}
 	})

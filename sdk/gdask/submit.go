@@ -107,7 +107,7 @@ func (f *Function[R]) Map(c *Client, slices ...any) []*Future[R] {
 
 // refused returns a failed future for a call that cannot be submitted.
 func (f *Function[R]) refused(c *Client, k wire.Key, err error) *Future[R] {
-	return newFutures[R](c, c.client.RefuseCalls(f.name, err, k))[0]
+	return newFutures[R](c, c.client.RejectCalls(f.name, err, k))[0]
 }
 
 // logRefusedCalls logs that calls to a function were rejected. Their futures might never
@@ -153,7 +153,7 @@ func (f *Function[R]) countedKeys() func() wire.Key {
 		if !f.options.Impure && !f.actor {
 			return nil
 		}
-		prefix = f.name + "-" + randomText()
+		prefix = f.name + "-" + randomString()
 	}
 
 	buf := append([]byte(prefix), '-')
@@ -164,7 +164,7 @@ func (f *Function[R]) countedKeys() func() wire.Key {
 	}
 }
 
-func randomText() string { return strings.ToLower(rand.Text()) }
+func randomString() string { return strings.ToLower(rand.Text()) }
 
 // taskDef returns the task definition for one call. The key comes from nextKey or, if
 // nextKey is nil, from the arguments.
@@ -249,16 +249,16 @@ func (f *Function[R]) call(c *Client, args []any) (*task.Call, error) {
 		return call, err
 	}
 
-	c.warnOfMismatches(f.fn, f.fn.Mismatches(args))
+	c.warnMismatches(f.fn, f.fn.Mismatches(args))
 	return call, nil
 }
 
-// warnedMismatches records the function parameters that warnOfMismatches has already reported.
+// warnedMismatches records the function parameters that warnMismatches has already reported.
 var warnedMismatches sync.Map
 
-// warnOfMismatches warns, once per parameter, about futures whose results may not convert
+// warnMismatches warns, once per parameter, about futures whose results may not convert
 // to the parameter's type.
-func (c *Client) warnOfMismatches(f *task.Function, found []task.Mismatch) {
+func (c *Client) warnMismatches(f *task.Function, found []task.Mismatch) {
 	for _, m := range found {
 		parameter := min(m.Argument, f.NumIn()-1) // variadic arguments share the last parameter
 		id := fmt.Sprint(parameter, f.Name())
@@ -281,7 +281,7 @@ func (f *Function[R]) key(call *task.Call) (wire.Key, error) {
 		return wire.StrKey(f.options.Key), nil
 	}
 	if f.options.Impure || f.actor {
-		return wire.StrKey(f.name + "-" + randomText()), nil
+		return wire.StrKey(f.name + "-" + randomString()), nil
 	}
 
 	program, err := f.program.ID()

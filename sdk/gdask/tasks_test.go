@@ -21,9 +21,9 @@ import (
 )
 
 var (
-	describeTask     = gdask.Func[map[string]any]("inside", lookInside)
+	describeTask     = gdask.Func[map[string]any]("inside", inspectTask)
 	rescheduleOnce   = gdask.Func[string]("again", runAgain)
-	secedeUntilFile  = gdask.Func[int]("stepaside", stepAsideAndBack)
+	secedeUntilFile  = gdask.Func[int]("stepaside", secedeAndRejoin)
 	touchFile        = gdask.Func[int]("touchfile", touch)
 	succeedThirdTime = gdask.Func[int]("thirdtime", failTwice)
 	returnNoFuture   = gdask.Func[*gdask.Future[int]]("returnNoFuture", func(ctx context.Context) (*gdask.Future[int], error) {
@@ -40,8 +40,8 @@ func init() {
 	computed = gdask.Func[int]("computed", computeInside)
 }
 
-// lookInside returns the information available to a task about itself and its worker.
-func lookInside(ctx context.Context) (map[string]any, error) {
+// inspectTask returns the information available to a task about itself and its worker.
+func inspectTask(ctx context.Context) (map[string]any, error) {
 	w, err := gdask.CurrentWorker(ctx)
 	if err != nil {
 		return nil, err
@@ -102,8 +102,8 @@ func runAgain(ctx context.Context, path string) (string, error) {
 	return "", fmt.Errorf("not here: %w", gdask.ErrReschedule)
 }
 
-// stepAsideAndBack secedes and waits for another task on the same worker to write the file.
-func stepAsideAndBack(ctx context.Context, path string) (int, error) {
+// secedeAndRejoin secedes and waits for another task on the same worker to write the file.
+func secedeAndRejoin(ctx context.Context, path string) (int, error) {
 	if err := gdask.Secede(ctx); err != nil {
 		return 0, err
 	}
@@ -132,7 +132,7 @@ func TestTasks(t *testing.T) {
 
 			c := newClient(t, ctx, o)
 			t.Run("annotations", func(t *testing.T) { testAnnotations(t, ctx, c) })
-			t.Run("options", func(t *testing.T) { testWrongOptions(t, ctx, c) })
+			t.Run("options", func(t *testing.T) { testInvalidOptions(t, ctx, c) })
 			t.Run("nesting", func(t *testing.T) { testNestedTasks(t, ctx, c) })
 			t.Run("slots", func(t *testing.T) { testSecedeAndReschedule(t, ctx, c) })
 			t.Run("retries", func(t *testing.T) { testRetries(t, ctx, c) })
@@ -183,7 +183,7 @@ func testAnnotations(t *testing.T, ctx context.Context, c *gdask.Client) {
 	}
 }
 
-func testWrongOptions(t *testing.T, ctx context.Context, c *gdask.Client) {
+func testInvalidOptions(t *testing.T, ctx context.Context, c *gdask.Client) {
 	for want, o := range map[string]gdask.Options{
 		"invalid Retries -1":   {Retries: -1},
 		"invalid Timeout -1s":  {Timeout: -time.Second},

@@ -183,11 +183,11 @@ func TestValues_KeepTypesAndZones(t *testing.T) {
 	}
 
 	for _, kind := range []string{"processes", "other program"} {
-		t.Run(kind, func(t *testing.T) { testAllWays(t, clusterKinds[kind]) })
+		t.Run(kind, func(t *testing.T) { testAllPaths(t, clusterKinds[kind]) })
 	}
 }
 
-func testAllWays(t *testing.T, o cluster.LocalOptions) {
+func testAllPaths(t *testing.T, o cluster.LocalOptions) {
 	ctx := testContext(t, 2*time.Minute)
 	c := newClient(t, ctx, o)
 	actor, err := openMirror.Submit(c).Result(ctx)

@@ -243,8 +243,8 @@ const progressInterval = 100 * time.Millisecond
 func Progress[F AnyFuture](ctx context.Context, w io.Writer, fs ...F) error {
 	done := AsCompleted(fs...)
 	display := progress.New(w, time.Now())
-	kinds := newFutureKinds(fs)
-	defer func() { display.End(time.Now()) }()
+	kinds := newPrefixCounter(fs)
+	defer func() { display.Finish(time.Now()) }()
 
 	for done.Len() > 0 {
 		display.Show(kinds.counts(), time.Now())
@@ -274,34 +274,36 @@ func progressBatch[F AnyFuture](ctx context.Context, done *Completed[F]) ([]F, e
 	return batch, err
 }
 
-// futureKinds counts futures by task prefix, in order of first appearance.
-type futureKinds struct {
-	kinds  []progress.Kind
-	byName map[string]int
+// prefixCounter counts futures by task prefix, in order of first appearance.
+type prefixCounter struct {
+	prefixes []progress.Prefix
+	byName   map[string]int
 }
 
-func newFutureKinds[F AnyFuture](fs []F) *futureKinds {
-	k := &futureKinds{byName: map[string]int{}}
+func newPrefixCounter[F AnyFuture](fs []F) *prefixCounter {
+	k := &prefixCounter{byName: map[string]int{}}
 	for _, f := range fs {
 		name := f.TaskKey().Prefix()
 		i, known := k.byName[name]
 		if !known {
-			i = len(k.kinds)
+			i = len(k.prefixes)
 			k.byName[name] = i
-			k.kinds = append(k.kinds, progress.Kind{Name: name})
+			k.prefixes = append(k.prefixes, progress.Prefix{Name: name})
 		}
-		k.kinds[i].Total++
+		k.prefixes[i].Total++
 	}
 	return k
 }
 
 // add counts a completed future.
-func (k *futureKinds) add(f AnyFuture) {
-	kind := &k.kinds[k.byName[f.TaskKey().Prefix()]]
+func (k *prefixCounter) add(f AnyFuture) {
+	kind := &k.prefixes[k.byName[f.TaskKey().Prefix()]]
 	kind.Done++
 	if f.Status() != Finished {
 		kind.Erred++
 	}
 }
 
-func (k *futureKinds) counts() []progress.Kind { return append([]progress.Kind(nil), k.kinds...) }
+func (k *prefixCounter) counts() []progress.Prefix {
+	return append([]progress.Prefix(nil), k.prefixes...)
+}

@@ -49,7 +49,7 @@ func Run(ctx context.Context, h Host, reg *task.Registry, m wire.Opaque, spawn f
 				h.Logger().Warn("run: background function failed", "function", call.Name, "error", err)
 			}
 		})
-		return answer("OK", wire.Opaque{Raw: msgp.AppendNil(nil)})
+		return newResponse("OK", wire.Opaque{Raw: msgp.AppendNil(nil)})
 	}
 
 	value, err := callFunction(ctx, reg, call)
@@ -59,9 +59,9 @@ func Run(ctx context.Context, h Host, reg *task.Registry, m wire.Opaque, spawn f
 	}
 	if err != nil {
 		h.Logger().Warn("run: function failed", "function", call.Name, "error", err)
-		return errorAnswer(err)
+		return errorResponse(err)
 	}
-	return answer("OK", result)
+	return newResponse("OK", result)
 }
 
 // callFunction calls one of this program's functions. If it is unknown to a scheduler or
@@ -104,7 +104,7 @@ func isFalse(o wire.Opaque) bool {
 	return err == nil && !v
 }
 
-func answer(status string, result wire.Opaque) wire.Opaque {
+func newResponse(status string, result wire.Opaque) wire.Opaque {
 	raw := msgp.AppendMapHeader(nil, 2)
 	raw = msgp.AppendString(raw, "status")
 	raw = msgp.AppendString(raw, status)
@@ -113,8 +113,8 @@ func answer(status string, result wire.Opaque) wire.Opaque {
 	return wire.Opaque{Raw: raw, Frames: result.Frames}
 }
 
-// errorAnswer returns the Dask response for a failure in user code.
-func errorAnswer(err error) any {
+// errorResponse returns the Dask response for a failure in user code.
+func errorResponse(err error) any {
 	f := wire.FailureOf(err)
 	f.Status = "error"
 	if p, ok := errors.AsType[*task.PanicError](err); ok {
@@ -139,7 +139,7 @@ func AddPlugin[H Host](ctx context.Context, s *Set[H], m wire.Opaque) (Plugin[H]
 	p, err := s.Add(ctx, name, constructor)
 	if err != nil {
 		s.server.Logger().Warn("failed to install plugin", "plugin", name, "error", err)
-		return nil, errorAnswer(err)
+		return nil, errorResponse(err)
 	}
 
 	s.server.Logger().Info("plugin installed", "plugin", name)
@@ -151,7 +151,7 @@ func RemovePlugin[H Host](ctx context.Context, s *Set[H], m wire.Opaque) any {
 	name, _ := m.Field("name")
 	if err := s.Remove(ctx, name.Text()); err != nil {
 		s.server.Logger().Warn("failed to remove plugin", "plugin", name.Text(), "error", err)
-		return errorAnswer(err)
+		return errorResponse(err)
 	}
 	return statusOK()
 }

@@ -30,14 +30,14 @@ func awaitExecutable(ctx context.Context, path string) error {
 		if !errors.Is(err, unix.EAGAIN) {
 			return nil // also if leases are unsupported; Close releases the lease
 		}
-		if err := wait.Sleep(ctx, lockPause); err != nil {
+		if err := wait.Sleep(ctx, lockRetryDelay); err != nil {
 			return fmt.Errorf("cannot execute %s: another process is still writing it: %w", path, err)
 		}
 	}
 }
 
-// forbidsPrograms reports whether dir is on a file system mounted with noexec.
-func forbidsPrograms(dir string) bool {
+// isNoexec reports whether dir is on a file system mounted with noexec.
+func isNoexec(dir string) bool {
 	var st unix.Statfs_t
 	return unix.Statfs(dir, &st) == nil && st.Flags&unix.ST_NOEXEC != 0
 }

@@ -7,6 +7,6 @@ import "context"
 // awaitExecutable does nothing, since this platform cannot detect a file's writers.
 func awaitExecutable(context.Context, string) error { return nil }
 
-// forbidsPrograms returns false, since this platform cannot detect noexec mounts.
+// isNoexec returns false, since this platform cannot detect noexec mounts.
 // Starting the program fails instead.
-func forbidsPrograms(string) bool { return false }
+func isNoexec(string) bool { return false }

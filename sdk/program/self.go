@@ -65,14 +65,14 @@ func SetSelf(id string) {
 func Hash(content io.Reader) (string, error) {
 	h := sha256.New()
 	buf := make([]byte, 256<<10)
-	if _, err := io.CopyBuffer(onlyWriter{h}, content, buf); err != nil {
+	if _, err := io.CopyBuffer(writerOnly{h}, content, buf); err != nil {
 		return "", err
 	}
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// onlyWriter hides a writer's other methods so that io.CopyBuffer uses the given buffer.
-type onlyWriter struct{ io.Writer }
+// writerOnly hides a writer's other methods so that io.CopyBuffer uses the given buffer.
+type writerOnly struct{ io.Writer }
 
 // ValidID reports whether id is a well-formed program ID: 64 lowercase hexadecimal digits.
 func ValidID(id string) bool {

@@ -94,7 +94,7 @@ func openDirectory(dir string) (id string, err error) {
 	if err := fsutil.MakePrivateDir(dir); err != nil {
 		return "", err
 	}
-	if forbidsPrograms(dir) {
+	if isNoexec(dir) {
 		return "", fmt.Errorf("cannot execute programs in %s: the file system is mounted with noexec", dir)
 	}
 	return secrets.ReadOrCreateFile(filepath.Join(dir, idFile))
@@ -186,15 +186,15 @@ func (s *Store) openLocked(ctx context.Context, id string) (*os.File, error) {
 		}
 
 		_ = f.Close()
-		if err := wait.Sleep(ctx, lockPause); err != nil {
+		if err := wait.Sleep(ctx, lockRetryDelay); err != nil {
 			return nil, fmt.Errorf("%s is locked by another process; stop that process or remove the file: %w",
 				s.path(id), err)
 		}
 	}
 }
 
-// lockPause is the interval between attempts to lock a file.
-const lockPause = 10 * time.Millisecond
+// lockRetryDelay is the interval between attempts to lock a file.
+const lockRetryDelay = 10 * time.Millisecond
 
 // storedFile is a program, or the partial file of a program that is being written.
 type storedFile struct {
@@ -263,8 +263,8 @@ func (s *Store) remove(name string) error {
 	return os.Remove(f.Name())
 }
 
-// lacksLocks reports whether the store's file system is known to have no locks.
-func (s *Store) lacksLocks() bool {
+// locksUnsupported reports whether the store's file system is known to have no locks.
+func (s *Store) locksUnsupported() bool {
 	f, err := os.Open(s.path(idFile))
 	if err != nil {
 		return false

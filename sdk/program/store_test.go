@@ -378,11 +378,11 @@ func TestStore_NoexecFileSystem(t *testing.T) {
 	}
 
 	for dir, want := range forbids {
-		if forbidsPrograms(dir) != want {
+		if isNoexec(dir) != want {
 			t.Errorf("%s forbids programs: %v, want %v", dir, !want, want)
 		}
 	}
-	if forbidsPrograms(t.TempDir()) { // these tests run programs from here
+	if isNoexec(t.TempDir()) { // these tests run programs from here
 		t.Error("the directory of this test seems to forbid programs")
 	}
 }

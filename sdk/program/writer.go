@@ -85,7 +85,7 @@ func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
 	n := 0
 	for !s.Has(id) {
 		// Check before creating a partial file, which could not be removed safely without locks.
-		if s.lacksLocks() {
+		if s.locksUnsupported() {
 			return nil, fsutil.ErrLockUnsupported
 		}
 
@@ -114,7 +114,7 @@ func (s *Store) createPart(ctx context.Context, id string) (*os.File, error) {
 			n++ // that process is frozen or waiting for data
 			continue
 		}
-		if err := wait.Sleep(ctx, lockPause); err != nil {
+		if err := wait.Sleep(ctx, lockRetryDelay); err != nil {
 			return nil, fmt.Errorf("wait for another process to finish writing %s: %w", path, err)
 		}
 	}

@@ -226,12 +226,12 @@ func TestContract_CoversAllOperations(t *testing.T) {
 			}
 		}
 
-		var answer struct {
+		var response struct {
 			ID   uint64
 			Body any
 		}
-		if err := d.Decode(&answer); *request.ID != 0 && (err != nil || answer.ID != *request.ID) {
-			t.Errorf("%s: the answer is %+v, %v", op, answer, err)
+		if err := d.Decode(&response); *request.ID != 0 && (err != nil || response.ID != *request.ID) {
+			t.Errorf("%s: the answer is %+v, %v", op, response, err)
 		}
 	}
 

@@ -33,10 +33,10 @@ func (o Options) CheckCertificate(role Role) error {
 	}
 
 	switch {
-	case role != Client && !isFor(leaf, x509.ExtKeyUsageServerAuth):
+	case role != Client && !permitsUsage(leaf, x509.ExtKeyUsageServerAuth):
 		return field.Errorf("%s (%s) is a client-only certificate; a %s also accepts connections, "+
 			"so it needs the serverAuth extended key usage or no usage restrictions", name, source, role)
-	case !isFor(leaf, x509.ExtKeyUsageClientAuth):
+	case !permitsUsage(leaf, x509.ExtKeyUsageClientAuth):
 		return field.Errorf("%s (%s) is a server-only certificate; a %s also opens connections, "+
 			"so it needs the clientAuth extended key usage or no usage restrictions", name, source, role)
 	}
@@ -74,9 +74,9 @@ func (o Options) CheckAuthority(role Role) error {
 		fieldOf(role)+".Cert", describe(o.certificateOf(role).Cert), authoritiesField, describe(o.CAFile))
 }
 
-// isFor reports whether c permits the given usage. A certificate with no extended key
+// permitsUsage reports whether c permits the given usage. A certificate with no extended key
 // usages permits all.
-func isFor(c *x509.Certificate, use x509.ExtKeyUsage) bool {
+func permitsUsage(c *x509.Certificate, use x509.ExtKeyUsage) bool {
 	if len(c.ExtKeyUsage) == 0 && len(c.UnknownExtKeyUsage) == 0 {
 		return true
 	}

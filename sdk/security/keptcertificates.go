@@ -13,12 +13,12 @@ import (
 	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
 
-// keptVersion is the format version of the files written by KeptTemporary. Later releases
+// storedFormatVersion is the format version of the files written by KeptTemporary. Later releases
 // must be able to read them.
-const keptVersion = 1
+const storedFormatVersion = 1
 
-// kept is the content of a KeptTemporary file.
-type kept struct {
+// storedCertificates is the content of a KeptTemporary file.
+type storedCertificates struct {
 	Version  int     `json:"version"`
 	Security Options `json:"security"`
 }
@@ -34,7 +34,7 @@ const renewBefore = 24 * time.Hour
 // and renewed reports why. It is nil if the certificates were reused or are being
 // generated for the first time.
 func KeptTemporary(path string) (o Options, renewed, err error) {
-	o, readErr := readKept(path)
+	o, readErr := readStored(path)
 	if readErr == nil {
 		return o, nil, nil
 	}
@@ -42,7 +42,7 @@ func KeptTemporary(path string) (o Options, renewed, err error) {
 	if o, err = Temporary(); err != nil {
 		return o, nil, err
 	}
-	if err = writeKept(path, o); err != nil {
+	if err = writeStored(path, o); err != nil {
 		return o, nil, fmt.Errorf("save certificates: %w", err)
 	}
 
@@ -52,26 +52,26 @@ func KeptTemporary(path string) (o Options, renewed, err error) {
 	return o, renewed, nil
 }
 
-func readKept(path string) (Options, error) {
+func readStored(path string) (Options, error) {
 	f, _, err := fsutil.OpenPrivate(path)
 	if err != nil {
 		return Options{}, err
 	}
 	defer func() { _ = f.Close() }()
 
-	var k kept
+	var k storedCertificates
 	if err := json.NewDecoder(f).Decode(&k); err != nil {
 		return Options{}, fmt.Errorf("file is corrupt: %w", err)
 	}
-	if k.Version != keptVersion {
+	if k.Version != storedFormatVersion {
 		return Options{}, fmt.Errorf("unsupported format version %d: this release reads version %d",
-			k.Version, keptVersion)
+			k.Version, storedFormatVersion)
 	}
-	return k.Security, k.Security.checkKept(time.Now())
+	return k.Security, k.Security.checkStored(time.Now())
 }
 
-// checkKept returns an error if the certificates are invalid or about to expire.
-func (o Options) checkKept(now time.Time) error {
+// checkStored returns an error if the certificates are invalid or about to expire.
+func (o Options) checkStored(now time.Time) error {
 	for role, c := range map[Role]Certificate{Scheduler: o.Scheduler, Worker: o.Worker, Client: o.Client} {
 		block, _ := pem.Decode([]byte(c.Cert))
 		if block == nil || c.Key == "" || o.CAFile == "" {
@@ -91,8 +91,8 @@ func (o Options) checkKept(now time.Time) error {
 	return nil
 }
 
-func writeKept(path string, o Options) error {
+func writeStored(path string, o Options) error {
 	return fsutil.WritePrivate(path, func(w io.Writer) error {
-		return json.NewEncoder(w).Encode(kept{Version: keptVersion, Security: o})
+		return json.NewEncoder(w).Encode(storedCertificates{Version: storedFormatVersion, Security: o})
 	})
 }

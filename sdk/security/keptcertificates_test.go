@@ -43,7 +43,7 @@ func TestKeptTemporary_SurvivesRestart(t *testing.T) {
 		}
 	}
 
-	if err := first.checkKept(time.Now().Add(temporaryLifetime - renewBefore + time.Minute)); err == nil ||
+	if err := first.checkStored(time.Now().Add(temporaryLifetime - renewBefore + time.Minute)); err == nil ||
 		!strings.Contains(err.Error(), "expire at") {
 		t.Errorf("certificates that are about to end: %v", err)
 	}

@@ -91,14 +91,14 @@ func (a *Access) TLSForReaders(t *TLS, role Role) (*TLS, error) {
 	usable := t.Check() == nil
 	switch {
 	case role == Scheduler && usable:
-		return t.admittingReaders(), nil
+		return t.withReadOnlyClients(), nil
 	case role == Client && a.options.Client.Cert == "" && a.ReadOnly():
 		return a.options.anonymousTLS()
 	}
 	return t, nil
 }
 
-func (t *TLS) admittingReaders() *TLS {
+func (t *TLS) withReadOnlyClients() *TLS {
 	clone := *t
 	clone.Server = t.Server.Clone()
 

@@ -43,7 +43,7 @@ func decodeValue(o wire.Opaque, t reflect.Type, plain bool) (any, error) {
 	if i, ok := readPlaceholder(o.Raw); ok && t == anyType {
 		return decodeFrames(o.Frames, i, t)
 	}
-	if isNumber(t.Kind()) && !encodesItself(t) {
+	if isNumber(t.Kind()) && !hasCustomEncoding(t) {
 		return decodeNumber(o, t)
 	}
 

@@ -190,7 +190,7 @@ func (d *decoder) any() (v any, err error) {
 		return d.anyList()
 	case msgp.MapType:
 		if note, value, ok := wire.ReadNote(d.b); ok {
-			return d.noted(string(note), value)
+			return d.decodeWithNote(string(note), value)
 		}
 
 		if i, ok := readPlaceholder(d.b); ok && len(d.frames) > 0 {
@@ -209,14 +209,14 @@ func (d *decoder) any() (v any, err error) {
 
 func asAny[T any](v T, rest []byte, err error) (any, []byte, error) { return v, rest, err }
 
-// noted decodes a value that has a note.
-func (d *decoder) noted(note string, value []byte) (any, error) {
+// decodeWithNote decodes a value that has a note.
+func (d *decoder) decodeWithNote(note string, value []byte) (any, error) {
 	name, hasType := strings.CutPrefix(note, typeNote)
 	switch {
 	case strings.HasPrefix(note, timeNote):
 		return d.time()
 	case hasType && !d.plain:
-		if t, ok := typeNamed(name); ok {
+		if t, ok := typeByName(name); ok {
 			d.b = value
 			v := reflect.New(t).Elem()
 			err := codecOf(t).read(d, v)

@@ -69,7 +69,7 @@ func mismatch(v any, t reflect.Type) (have, want reflect.Type) {
 	case nil, bool, int, float64, string, []byte, []int, []float64:
 		return nil, nil
 	case Reference:
-		if have := v.TaskType(); have != nil && mayNotFit(have, t) {
+		if have := v.TaskType(); have != nil && conversionMayFail(have, t) {
 			return have, t
 		}
 		return nil, nil
@@ -82,7 +82,7 @@ func mismatch(v any, t reflect.Type) (have, want reflect.Type) {
 	if k := t.Kind(); k != reflect.Slice && k != reflect.Array && k != reflect.Map {
 		return nil, nil
 	}
-	if !mayHoldReference(rv.Type().Elem(), nil) {
+	if !mayContainReference(rv.Type().Elem(), nil) {
 		return nil, nil
 	}
 	return mismatchInside(rv, t.Elem())
@@ -111,14 +111,14 @@ func mismatchInside(rv reflect.Value, t reflect.Type) (have, want reflect.Type) 
 	return nil, nil
 }
 
-// mayNotFit reports whether some values of type have do not convert to want. This
+// conversionMayFail reports whether some values of type have do not convert to want. This
 // includes types with a custom encoding: a slog.Level passed for an int, for example,
 // arrives from another process as a string.
-func mayNotFit(have, want reflect.Type) bool {
+func conversionMayFail(have, want reflect.Type) bool {
 	if have == want || have.Kind() == reflect.Interface {
 		return false
 	}
-	return conversion.Between(have, want) == conversion.Some || encodesItself(have) != encodesItself(want)
+	return conversion.Between(have, want) == conversion.Some || hasCustomEncoding(have) != hasCustomEncoding(want)
 }
 
 // decodeConverted decodes a value as type t using the in-process conversion rules, which
@@ -136,8 +136,8 @@ func decodeConverted(o wire.Opaque, t reflect.Type) (any, error) {
 	return asType(v, t)
 }
 
-// holdsFutures reports whether t is a future type, or a list or map of futures.
-func holdsFutures(t reflect.Type) bool {
+// containsFutures reports whether t is a future type, or a list or map of futures.
+func containsFutures(t reflect.Type) bool {
 	for t.Kind() == reflect.Slice || t.Kind() == reflect.Array || t.Kind() == reflect.Map {
 		t = t.Elem()
 	}

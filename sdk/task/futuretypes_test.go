@@ -113,7 +113,7 @@ func TestFutureTypes_RejectIncompatible(t *testing.T) {
 				continue // the element types are unknown
 			}
 
-			if doubtful := arrived[p] > 0 && mayNotFit(p.have, p.want); doubtful != (arrived[p] > 0 && failed[p] > 0) {
+			if doubtful := arrived[p] > 0 && conversionMayFail(p.have, p.want); doubtful != (arrived[p] > 0 && failed[p] > 0) {
 				t.Errorf("a future of %s may not fit %s: %v; but %d values arrive and %d do not",
 					p.have, p.want, doubtful, arrived[p], failed[p])
 			}

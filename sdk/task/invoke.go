@@ -55,7 +55,7 @@ func NewPanicError(r any) *PanicError {
 	e := &PanicError{Value: fmt.Sprint(r)}
 	if fault, ok := r.(interface{ Addr() uintptr }); ok {
 		if !sharedmemory.Contains(fault.Addr()) {
-			repeatFault(fault.Addr())
+			crashOnFault(fault.Addr())
 		}
 		e.ReadError = sharedmemory.ReadError(fault.Addr())
 		e.SharedMemory = e.ReadError == nil
@@ -72,9 +72,9 @@ func NewPanicError(r any) *PanicError {
 	return e
 }
 
-// repeatFault crashes the process with the stack of the fault being recovered. After an
+// crashOnFault crashes the process with the stack of the fault being recovered. After an
 // access to unmapped memory, the process state cannot be trusted.
-func repeatFault(address uintptr) {
+func crashOnFault(address uintptr) {
 	previous := debug.SetPanicOnFault(false)
 	defer debug.SetPanicOnFault(previous)
 

@@ -15,12 +15,12 @@ import (
 // names, and the fields of embedded structs are flattened. The rules follow
 // github.com/vmihailenco/msgpack.
 type layout struct {
-	typ     reflect.Type
-	fields  []structField
-	byName  map[string]int // index in fields, by name or alias
-	asArray bool
-	simple  bool   // no field is omitted or embedded
-	clash   string // error message if two fields have the same name
+	typ          reflect.Type
+	fields       []structField
+	byName       map[string]int // index in fields, by name or alias
+	asArray      bool
+	simple       bool   // no field is omitted or embedded
+	nameConflict string // error message if two fields have the same name
 }
 
 type structField struct {
@@ -105,7 +105,7 @@ func (l *layout) add(types []reflect.Type) {
 	}
 
 	for f := range t.Fields() {
-		if leftOutOnPurpose(&f) || (!f.IsExported() && !f.Anonymous) {
+		if isOmittedField(&f) || (!f.IsExported() && !f.Anonymous) {
 			continue
 		}
 
@@ -131,8 +131,8 @@ func (l *layout) add(types []reflect.Type) {
 }
 
 func (l *layout) addField(f structField) {
-	if other, ok := l.byName[f.name]; ok && l.clash == "" {
-		l.clash = fmt.Sprintf("fields %s and %s have the same encoded name %q; rename one with a `msgpack:\"...\"` tag",
+	if other, ok := l.byName[f.name]; ok && l.nameConflict == "" {
+		l.nameConflict = fmt.Sprintf("fields %s and %s have the same encoded name %q; rename one with a `msgpack:\"...\"` tag",
 			l.typ.FieldByIndex(l.fields[other].index).Name, l.typ.FieldByIndex(f.index).Name, f.name)
 	}
 
@@ -150,7 +150,7 @@ func (l *layout) inline(f *reflect.StructField, declared map[string]bool, outer 
 	if isPointer {
 		t = t.Elem()
 	}
-	if t.Kind() != reflect.Struct || encodesItself(t) || slices.Contains(outer, t) || (isPointer && l.asArray) {
+	if t.Kind() != reflect.Struct || hasCustomEncoding(t) || slices.Contains(outer, t) || (isPointer && l.asArray) {
 		return false
 	}
 
@@ -159,7 +159,7 @@ func (l *layout) inline(f *reflect.StructField, declared map[string]bool, outer 
 		_, ok := l.byName[f.name]
 		return ok || declared[f.name]
 	})
-	if conflicts || len(inner.fields) == 0 || inner.asArray || inner.clash != "" {
+	if conflicts || len(inner.fields) == 0 || inner.asArray || inner.nameConflict != "" {
 		return false
 	}
 
@@ -188,8 +188,8 @@ func (f *structField) value(strct reflect.Value) (reflect.Value, bool) {
 }
 
 func (l *layout) encode(e *encoder, v reflect.Value) error {
-	if l.clash != "" {
-		return &LostDataError{Type: l.typ.String(), Why: l.clash}
+	if l.nameConflict != "" {
+		return &LostDataError{Type: l.typ.String(), Why: l.nameConflict}
 	}
 
 	switch {

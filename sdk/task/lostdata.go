@@ -61,7 +61,7 @@ func checkValue(v any, t reflect.Type, types bool) error {
 // CheckType returns a *LostDataError if no value of type t can be sent to another process
 // intact.
 func CheckType(t reflect.Type) error {
-	reason := lossesOf(t).why
+	reason := lossesOf(t).reason
 	if t.Kind() == reflect.Interface && t.NumMethod() > 0 && t != errType && !t.Implements(refType) {
 		reason = "it is an interface, so the receiver cannot determine the concrete type; " +
 			"use the concrete type, or any for plain values"
@@ -74,7 +74,7 @@ func CheckType(t reflect.Type) error {
 
 // losses is the result of analyzing a type for data loss.
 type losses struct {
-	why        string // what every value would lose; "" if nothing
+	reason     string // what every value would lose; "" if nothing
 	namesField bool   // why names the struct field at fault
 
 	// byValue is set if the type is recursive or contains interfaces, tables or arrays,
@@ -85,7 +85,7 @@ type losses struct {
 // mayLoseData reports whether values of type t must be checked with CheckValue.
 func mayLoseData(t reflect.Type) bool {
 	l := lossesOf(t)
-	return l.byValue || l.why != ""
+	return l.byValue || l.reason != ""
 }
 
 var lossesByType sync.Map // map[reflect.Type]losses
@@ -102,8 +102,8 @@ func lossesOf(t reflect.Type) losses {
 
 // findLosses analyzes t recursively. open holds the enclosing types.
 func findLosses(t reflect.Type, open map[reflect.Type]bool) losses {
-	if reason := leftOutByEmbedded(t); reason != "" || encodesItself(t) {
-		return losses{why: reason}
+	if reason := omittedByEmbedded(t); reason != "" || hasCustomEncoding(t) {
+		return losses{reason: reason}
 	}
 	if open[t] || t == tableType || isArray(t) {
 		return losses{byValue: true}
@@ -120,20 +120,20 @@ func findLosses(t reflect.Type, open map[reflect.Type]bool) losses {
 	case reflect.Map:
 		key := findLosses(t.Key(), open)
 		elem := findLosses(t.Elem(), open)
-		if key.why == "" && holdsPointer(t.Key()) {
-			key.why = fmt.Sprintf("the keys of %s contain pointers, which lose their identity in another process; use the "+
+		if key.reason == "" && containsPointer(t.Key()) {
+			key.reason = fmt.Sprintf("the keys of %s contain pointers, which lose their identity in another process; use the "+
 				"values themselves as keys", withArticle(t))
 		}
-		if key.why != "" {
+		if key.reason != "" {
 			return key
 		}
-		return losses{why: elem.why, namesField: elem.namesField, byValue: key.byValue || elem.byValue}
+		return losses{reason: elem.reason, namesField: elem.namesField, byValue: key.byValue || elem.byValue}
 	case reflect.Struct:
 		return findLostFields(t, open)
 	}
 
 	if hasNoEncoding(t.Kind()) {
-		return losses{why: withArticle(t) + " cannot be serialized"}
+		return losses{reason: withArticle(t) + " cannot be serialized"}
 	}
 
 	return losses{}
@@ -151,7 +151,7 @@ func hasNoEncoding(k reflect.Kind) bool {
 func findLostFields(t reflect.Type, open map[reflect.Type]bool) losses {
 	var all losses
 	for f := range t.Fields() {
-		if leftOutOnPurpose(&f) {
+		if isOmittedField(&f) {
 			continue
 		}
 
@@ -159,35 +159,35 @@ func findLostFields(t reflect.Type, open map[reflect.Type]bool) losses {
 		if !f.IsExported() && !embeddedStruct {
 			reason := fmt.Sprintf("field %s of %s is not exported; export it, tag it `msgpack:\"-\"` to omit it, or "+
 				"implement MarshalBinary and UnmarshalBinary for %s", f.Name, t, t)
-			return losses{why: reason, namesField: true}
+			return losses{reason: reason, namesField: true}
 		}
 		if hasNoEncoding(f.Type.Kind()) {
 			reason := fmt.Sprintf("field %s of %s is %s, which cannot be serialized; tag it `msgpack:\"-\"` to omit "+
 				"it, or implement MarshalBinary and UnmarshalBinary for %s", f.Name, t, withArticle(f.Type), t)
-			return losses{why: reason, namesField: true}
+			return losses{reason: reason, namesField: true}
 		}
 
 		l := findLosses(f.Type, open)
-		if l.why != "" {
+		if l.reason != "" {
 			return l
 		}
 		all.byValue = all.byValue || l.byValue
 	}
 
-	all.why = layoutOf(t).clash
+	all.reason = layoutOf(t).nameConflict
 	return all
 }
 
-// holdsPointer reports whether the map key type t contains pointers.
-func holdsPointer(t reflect.Type) bool {
+// containsPointer reports whether the map key type t contains pointers.
+func containsPointer(t reflect.Type) bool {
 	switch {
-	case encodesItself(t):
+	case hasCustomEncoding(t):
 		return false
 	case t.Kind() == reflect.Array:
-		return holdsPointer(t.Elem())
+		return containsPointer(t.Elem())
 	case t.Kind() == reflect.Struct:
 		for f := range t.Fields() {
-			if holdsPointer(f.Type) {
+			if containsPointer(f.Type) {
 				return true
 			}
 		}
@@ -195,8 +195,8 @@ func holdsPointer(t reflect.Type) bool {
 	return t.Kind() == reflect.Pointer
 }
 
-// leftOutOnPurpose reports whether a field holds no data or is omitted by its tag.
-func leftOutOnPurpose(f *reflect.StructField) bool {
+// isOmittedField reports whether a field holds no data or is omitted by its tag.
+func isOmittedField(f *reflect.StructField) bool {
 	if name, _ := tagOf(f); f.Name == "_" || name == "-" {
 		return true
 	}
@@ -209,12 +209,12 @@ func leftOutOnPurpose(f *reflect.StructField) bool {
 	return !f.IsExported() && f.Type.Size() == 0
 }
 
-// encodesItself reports whether t has custom encoding methods.
-func encodesItself(t reflect.Type) bool { return methodsOf(t) != nil }
+// hasCustomEncoding reports whether t has custom encoding methods.
+func hasCustomEncoding(t reflect.Type) bool { return methodsOf(t) != nil }
 
-// leftOutByEmbedded detects structs that inherit their encoding from an embedded field,
+// omittedByEmbedded detects structs that inherit their encoding from an embedded field,
 // such as struct{ time.Time; Name string }. That encoding would drop all other fields.
-func leftOutByEmbedded(t reflect.Type) string {
+func omittedByEmbedded(t reflect.Type) string {
 	m := findMethods(t)
 	if m == nil || t.Kind() != reflect.Struct || declares(t, m.encoderName) {
 		return ""
@@ -230,7 +230,7 @@ func leftOutByEmbedded(t reflect.Type) string {
 		switch {
 		case f.Anonymous && embedded == "" && findMethods(inner) != nil:
 			embedded = f.Name
-		case !leftOutOnPurpose(&f):
+		case !isOmittedField(&f):
 			omitted = f.Name
 		}
 	}
@@ -272,9 +272,9 @@ type lossFinder struct {
 // inValue describes what v would lose, or returns "". It descends at most depth levels.
 func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 	known := lossesOf(v.Type())
-	if known.why != "" || !known.byValue {
+	if known.reason != "" || !known.byValue {
 		l.namesField = l.namesField || known.namesField
-		return known.why
+		return known.reason
 	}
 
 	if depth == 0 {
@@ -286,7 +286,7 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 	case v.Type() == tableType:
 		return tableProblem(v.Bytes())
 	case isArray(v.Type()):
-		return shapeProblem(partsOfArray(v))
+		return shapeProblem(arrayParts(v))
 	}
 
 	switch v.Kind() {
@@ -304,7 +304,7 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 		}
 	case reflect.Map:
 		for it := v.MapRange(); it.Next(); {
-			if k := it.Key(); k.Kind() == reflect.Interface && !k.IsNil() && holdsPointer(k.Elem().Type()) {
+			if k := it.Key(); k.Kind() == reflect.Interface && !k.IsNil() && containsPointer(k.Elem().Type()) {
 				return fmt.Sprintf("a key of %s contains a pointer, which loses its identity in another process",
 					withArticle(v.Type()))
 			}
@@ -314,7 +314,7 @@ func (l *lossFinder) inValue(v reflect.Value, depth int) string {
 		}
 	case reflect.Struct:
 		for f, field := range v.Fields() {
-			if leftOutOnPurpose(&f) {
+			if isOmittedField(&f) {
 				continue
 			}
 

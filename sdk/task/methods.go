@@ -110,7 +110,7 @@ func hidesFields(t reflect.Type) bool {
 	}
 
 	for f := range t.Fields() {
-		if leftOutOnPurpose(&f) {
+		if isOmittedField(&f) {
 			continue
 		}
 		if (!f.IsExported() && !f.Anonymous) || hasNoEncoding(f.Type.Kind()) {

@@ -73,7 +73,7 @@ func (f *Function) newCall(args []any) (*Call, error) {
 	c.Args = make([]Arg, len(args))
 	for i, v := range args {
 		p := f.param(i)
-		if reflect.TypeOf(v) == p.typ && !p.mayHoldReference {
+		if reflect.TypeOf(v) == p.typ && !p.mayContainReference {
 			c.Args[i].Value = v
 			continue
 		}
@@ -113,7 +113,7 @@ func buildArg(v any, t reflect.Type) (Arg, error) {
 	}
 
 	rv := reflect.ValueOf(v)
-	if !holdsReference(rv) && !holdsFutures(rv.Type()) {
+	if !containsReference(rv) && !containsFutures(rv.Type()) {
 		lit, err := convert(rv, t)
 		return Arg{Value: lit}, err
 	}
@@ -225,7 +225,7 @@ func buildStruct(rv reflect.Value, t reflect.Type) (Arg, error) {
 	n := &Nest{Kind: NestStruct}
 	for i := range t.NumField() {
 		f := t.Field(i)
-		if !holdsReference(rv.Field(i)) {
+		if !containsReference(rv.Field(i)) {
 			continue
 		}
 		if !f.IsExported() {

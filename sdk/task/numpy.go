@@ -53,7 +53,7 @@ func (e *encoder) toNumPy(shape []int, data reflect.Value) {
 	h = appendInts(h, shape)
 
 	h = msgp.AppendString(h, "strides")
-	h = appendInts(h, stepsOf(shape, nil, size))
+	h = appendInts(h, contiguousStrides(shape, nil, size))
 
 	h = msgp.AppendString(h, "writeable")
 	h = msgp.AppendArrayHeader(h, 1)
@@ -70,9 +70,9 @@ func appendInts(b []byte, ns []int) []byte {
 	return b
 }
 
-// stepsOf returns the strides in bytes of a contiguous array. The last dimension in order
+// contiguousStrides returns the strides in bytes of a contiguous array. The last dimension in order
 // varies fastest; a nil order means row-major.
-func stepsOf(shape, order []int, size int) []int {
+func contiguousStrides(shape, order []int, size int) []int {
 	strides := make([]int, len(shape))
 	for i := range slices.Backward(shape) {
 		if order != nil {
@@ -111,7 +111,7 @@ func (e *encoder) fromNumPy(header any, data []byte) error {
 // fromPickledArray re-encodes an array from a pickle.
 func (e *encoder) fromPickledArray(a *pickle.Array) error {
 	_, size := numPyType(a.Type)
-	return e.numbers(a.Type, a.Shape, stepsOf(a.Shape, a.Order, size), a.Data)
+	return e.numbers(a.Type, a.Shape, contiguousStrides(a.Shape, a.Order, size), a.Data)
 }
 
 // numPyType returns the frame type and element size for a NumPy dtype. The size is 0 if
@@ -135,7 +135,7 @@ func (e *encoder) numbers(name string, shape, strides []int, data []byte) error 
 		return errPythonHeader
 	}
 
-	rows, err := inRows(data, shape, strides, size)
+	rows, err := toRowMajor(data, shape, strides, size)
 	if err != nil {
 		return err
 	}
@@ -154,9 +154,9 @@ func (e *encoder) numbers(name string, shape, strides []int, data []byte) error 
 // maxRepeated limits the expanded size in bytes of a broadcast array.
 const maxRepeated = 1 << 32
 
-// inRows returns an array's data in row-major order. strides holds the stride of each
+// toRowMajor returns an array's data in row-major order. strides holds the stride of each
 // dimension in bytes.
-func inRows(data []byte, shape, strides []int, size int) ([]byte, error) {
+func toRowMajor(data []byte, shape, strides []int, size int) ([]byte, error) {
 	if slices.Contains(shape, 0) {
 		return nil, nil
 	}

@@ -32,7 +32,7 @@ func EachReference(v any, f func(Reference)) {
 // findReference calls f for each reference in v until f returns true, and reports whether
 // it did. It descends at most depth levels.
 func findReference(v reflect.Value, depth int, f func(reflect.Value) bool) bool {
-	if depth == 0 || !v.IsValid() || !mayHoldReference(v.Type(), nil) {
+	if depth == 0 || !v.IsValid() || !mayContainReference(v.Type(), nil) {
 		return false
 	}
 	if v.Type().Implements(refType) {
@@ -88,9 +88,9 @@ var (
 	timeType = reflect.TypeFor[time.Time]()
 )
 
-// mayHoldReference reports whether values of type t could contain a Reference. seen
+// mayContainReference reports whether values of type t could contain a Reference. seen
 // breaks the cycles of recursive types.
-func mayHoldReference(t reflect.Type, seen map[reflect.Type]bool) bool {
+func mayContainReference(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if t.Implements(refType) || t.Kind() == reflect.Interface {
 		return true
 	}
@@ -111,11 +111,11 @@ func mayHoldReference(t reflect.Type, seen map[reflect.Type]bool) bool {
 	seen[t] = true
 
 	if t.Kind() != reflect.Struct {
-		return mayHoldReference(t.Elem(), seen)
+		return mayContainReference(t.Elem(), seen)
 	}
 
 	for field := range t.Fields() {
-		if mayHoldReference(field.Type, seen) {
+		if mayContainReference(field.Type, seen) {
 			return true
 		}
 	}
@@ -123,8 +123,8 @@ func mayHoldReference(t reflect.Type, seen map[reflect.Type]bool) bool {
 	return false
 }
 
-// holdsReference reports whether v contains a Reference.
-func holdsReference(v reflect.Value) bool {
+// containsReference reports whether v contains a Reference.
+func containsReference(v reflect.Value) bool {
 	return findReference(v, maxReferenceDepth, func(reflect.Value) bool { return true })
 }
 

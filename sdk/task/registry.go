@@ -111,9 +111,9 @@ type Function struct {
 
 // param describes a function parameter.
 type param struct {
-	typ              reflect.Type
-	mayHoldReference bool // values may contain references to other tasks
-	mayLoseData      bool // values must be checked with CheckValue
+	typ                 reflect.Type
+	mayContainReference bool // values may contain references to other tasks
+	mayLoseData         bool // values must be checked with CheckValue
 }
 
 // Name returns the name under which the function was registered.
@@ -184,9 +184,9 @@ func newFunction(name string, fn any) (*Function, error) {
 		}
 
 		f.params = append(f.params, param{
-			typ:              in,
-			mayHoldReference: mayHoldReference(in, nil),
-			mayLoseData:      mayLoseData(in),
+			typ:                 in,
+			mayContainReference: mayContainReference(in, nil),
+			mayLoseData:         mayLoseData(in),
 		})
 	}
 

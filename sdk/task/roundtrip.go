@@ -81,7 +81,7 @@ func dynamicProblem(v any, depth int) string {
 // roundTripProblem describes the part of t that cannot be encoded, or returns "". open
 // holds the enclosing types.
 func roundTripProblem(t reflect.Type, open []reflect.Type) string {
-	if encodesItself(t) {
+	if hasCustomEncoding(t) {
 		return ""
 	}
 	if slices.Contains(open, t) {

@@ -68,8 +68,8 @@ type Named int
 
 func TestCheckRoundTrip_ExplainsLoss(t *testing.T) {
 	for _, c := range []struct {
-		v   any
-		why string
+		v      any
+		reason string
 	}{
 		{hiddenStruct{1, 2}, "field b of task.hiddenStruct is not exported"},
 		{[]hiddenStruct{}, "not exported"},
@@ -85,7 +85,7 @@ func TestCheckRoundTrip_ExplainsLoss(t *testing.T) {
 	} {
 		err := CheckRoundTrip(c.v)
 		var ce *CodecError
-		if !errors.As(err, &ce) || !strings.Contains(err.Error(), c.why) {
+		if !errors.As(err, &ce) || !strings.Contains(err.Error(), c.reason) {
 			t.Errorf("%T: %v", c.v, err)
 		}
 	}

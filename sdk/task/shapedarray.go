@@ -28,7 +28,7 @@ func isArray(t reflect.Type) bool {
 	return t.Kind() == reflect.Struct && t.PkgPath() == tableType.PkgPath() && strings.HasPrefix(t.Name(), "Array[")
 }
 
-func partsOfArray(v reflect.Value) (shape []int, data reflect.Value) {
+func arrayParts(v reflect.Value) (shape []int, data reflect.Value) {
 	// Read the shape by reflection, since v may be an embedded field.
 	shapeField := v.Field(0)
 	for i := range shapeField.Len() {
@@ -62,7 +62,7 @@ func shapeProblem(shape []int, data reflect.Value) string {
 }
 
 func encodeArray(e *encoder, v reflect.Value) error {
-	shape, data := partsOfArray(v)
+	shape, data := arrayParts(v)
 	if reason := shapeProblem(shape, data); reason != "" {
 		return errors.New(reason)
 	}
@@ -92,7 +92,7 @@ func decodeSmallArray(d *decoder, v reflect.Value) error {
 	if err := layoutOf(v.Type()).decode(d, v); err != nil {
 		return err
 	}
-	if shape, data := partsOfArray(v); v.IsZero() || shapeProblem(shape, data) != "" {
+	if shape, data := arrayParts(v); v.IsZero() || shapeProblem(shape, data) != "" {
 		return fmt.Errorf("value is a map without a matching Shape and Data, expected %s", v.Type())
 	}
 	return nil

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// tableOfPython returns pyarrow.table({"n": [1, 2]}).
-func tableOfPython(t *testing.T) Table {
+// pythonTable returns pyarrow.table({"n": [1, 2]}).
+func pythonTable(t *testing.T) Table {
 	t.Helper()
 
 	v, err := DecodeValue(readPythonValues(t)["table"], nil)
@@ -22,7 +22,7 @@ func tableOfPython(t *testing.T) Table {
 }
 
 func TestTable_MessagesShareMemory(t *testing.T) {
-	table := tableOfPython(t)
+	table := pythonTable(t)
 	messages, err := table.Messages()
 	if err != nil || len(messages) != 2 || len(messages[0].Body) != 0 {
 		t.Fatalf("got %v, %v, want a schema and a batch", messages, err)
@@ -47,7 +47,7 @@ func TestTablesAndArrays_RoundTrip(t *testing.T) {
 		Zero    Array[bool]
 	}
 
-	table := tableOfPython(t)
+	table := pythonTable(t)
 	levels := Array[level]{[]int{2, 1}, []level{-1, 1}}
 	for _, want := range []any{
 		table, levels, Array[bool]{[]int{2}, []bool{true, false}}, Array[float32]{Data: []float32{1.5}}, Array[uint8]{[]int{3, 0}, []uint8{}},
@@ -86,7 +86,7 @@ func TestArray_ZeroCopy(t *testing.T) {
 }
 
 func TestTablesAndArrays_Invalid(t *testing.T) {
-	table := tableOfPython(t)
+	table := pythonTable(t)
 	for want, v := range map[string]any{
 		"no message marker at byte 0 of 8":      Table("ARROW1\x00\x00"),
 		"has no schema":                         table[len(table)-8:],
@@ -119,7 +119,7 @@ func TestTablesAndArrays_InPickles(t *testing.T) {
 
 	v, err = DecodeValue(values["tables in a pickle"], nil)
 	list, _ := v.([]any)
-	if err != nil || len(list) != 3 || !reflect.DeepEqual(list[1], tableOfPython(t)) {
+	if err != nil || len(list) != 3 || !reflect.DeepEqual(list[1], pythonTable(t)) {
 		t.Fatalf("got %v, %v", v, err)
 	}
 	if column, _ := list[2].(Table); !strings.Contains(string(column), "values") {

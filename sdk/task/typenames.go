@@ -24,7 +24,7 @@ func nameForReceiver(t reflect.Type) (string, bool) {
 	}
 
 	name := nameOf(t)
-	if found, ok := typeNamed(name); !ok || found != t {
+	if found, ok := typeByName(name); !ok || found != t {
 		name = ""
 	}
 
@@ -58,14 +58,14 @@ func nameOf(t reflect.Type) string {
 // describe a huge array.
 const maxArraySize = 1 << 20
 
-// typeNamed is the inverse of nameOf.
-func typeNamed(name string) (reflect.Type, bool) {
+// typeByName is the inverse of nameOf.
+func typeByName(name string) (reflect.Type, bool) {
 	if t, ok := predeclared[name]; ok {
 		return t, true
 	}
 
 	if inner, ok := strings.CutPrefix(name, "*"); ok {
-		t, ok := typeNamed(inner)
+		t, ok := typeByName(inner)
 		if !ok {
 			return nil, false
 		}
@@ -73,14 +73,14 @@ func typeNamed(name string) (reflect.Type, bool) {
 	}
 
 	if inner, ok := strings.CutPrefix(name, "map["); ok {
-		return mapNamed(inner)
+		return mapTypeByName(inner)
 	}
 	if !strings.HasPrefix(name, "[") {
 		return declaredType(name)
 	}
 
 	length, inner, _ := strings.Cut(name[1:], "]")
-	t, ok := typeNamed(inner)
+	t, ok := typeByName(inner)
 	n, err := strconv.Atoi(length)
 	switch {
 	case !ok:
@@ -94,8 +94,8 @@ func typeNamed(name string) (reflect.Type, bool) {
 	return nil, false
 }
 
-// mapNamed returns the map type whose name is "map[" followed by text.
-func mapNamed(text string) (reflect.Type, bool) {
+// mapTypeByName returns the map type whose name is "map[" followed by text.
+func mapTypeByName(text string) (reflect.Type, bool) {
 	depth := 1
 	for i, c := range text {
 		switch c {
@@ -109,8 +109,8 @@ func mapNamed(text string) (reflect.Type, bool) {
 			continue
 		}
 
-		key, keyFound := typeNamed(text[:i])
-		elem, elemFound := typeNamed(text[i+1:])
+		key, keyFound := typeByName(text[:i])
+		elem, elemFound := typeByName(text[i+1:])
 		if !keyFound || !elemFound || !key.Comparable() {
 			return nil, false
 		}

@@ -44,8 +44,8 @@ var zones struct {
 // maxZones limits the cache for programs that keep creating new locations.
 const maxZones = 10_000
 
-// rememberZone caches l and returns the canonical location for the description.
-func rememberZone(text string, l *time.Location) *time.Location {
+// cacheZone caches l and returns the canonical location for the description.
+func cacheZone(text string, l *time.Location) *time.Location {
 	canonical, known := zones.byText.LoadOrStore(text, l)
 	if !known && zones.count.Add(1) > maxZones {
 		zones.byText.Clear()
@@ -68,12 +68,12 @@ func zoneOf(t time.Time) string {
 	name, offset := t.Zone()
 	if l != time.Local && name == l.String() && !changes(t) {
 		text := strconv.Itoa(offset) + " " + name
-		rememberZone(text, l)
+		cacheZone(text, l)
 		return text
 	}
 
 	text := describeLocation(l)
-	rememberZone(text, l)
+	cacheZone(text, l)
 	zones.texts.Store(l, text)
 	return text
 }
@@ -175,7 +175,7 @@ func inZone(t time.Time, text string) (time.Time, error) {
 			return t, err
 		}
 
-		l = rememberZone(text, created)
+		l = cacheZone(text, created)
 		if changes(t.In(l)) || strings.HasPrefix(text, localZone) {
 			zones.texts.Store(l, text)
 		}

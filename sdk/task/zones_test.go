@@ -13,8 +13,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// afterTrip encodes and decodes a time with the zone cache cleared, simulating another process.
-func afterTrip(t *testing.T, at time.Time) (time.Time, error) {
+// afterRoundTrip encodes and decodes a time with the zone cache cleared, simulating another process.
+func afterRoundTrip(t *testing.T, at time.Time) (time.Time, error) {
 	t.Helper()
 
 	o, err := EncodeValue(at)
@@ -43,7 +43,7 @@ func TestTimeZone_RoundTrip(t *testing.T) {
 	for _, l := range []*time.Location{own, berlin, time.UTC, time.Local, time.FixedZone("", 17), time.FixedZone("two words", -3600)} {
 		for _, year := range []int{1, 1900, 1945, 1980, 2026, 2040, 2300} {
 			at := time.Date(year, 3, 1, 12, 0, 0, 1, l)
-			got, err := afterTrip(t, at)
+			got, err := afterRoundTrip(t, at)
 			if err != nil || !got.Equal(at) || got.Location().String() != l.String() {
 				t.Errorf("%v in %v came back as %v in %v, %v", at, l, got, got.Location(), err)
 				continue

@@ -31,7 +31,7 @@ func AcceptConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 	c.readers.admits = s.AdmitsReaders && s.Access != nil
 	c.connections = s.Connections
 	if c.connections == nil {
-		c.connections = connectionsOfProcess()
+		c.connections = processConnections()
 	}
 
 	handshakes := &c.connections.handshakes
@@ -45,7 +45,7 @@ func AcceptConn(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
 	}
 
 	c.awaitsFirst = true
-	c.reader.begun = c.requestBegins
+	c.reader.onMessageStart = c.onRequestStart
 	return c, nc.SetReadDeadline(time.Now().Add(firstRequestTimeout))
 }
 
@@ -63,8 +63,8 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 	}
 
 	// Only schedulers offer a proof, since only they are reached through tunnels.
-	c.asksForProof = !access.AdmitsAll()
-	c.serverProof.offers = c.asksForProof && c.readers.admits
+	c.requiresProof = !access.AdmitsAll()
+	c.serverProof.offers = c.requiresProof && c.readers.admits
 
 	var challenge []byte
 	if anonymous || !access.Authenticated(c.nc) {
@@ -75,7 +75,7 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 		return err
 	}
 
-	c.readers.readOnly = anonymous || c.readers.peerAsks
+	c.readers.readOnly = anonymous || c.readers.peerRequested
 	if c.readers.readOnly && !c.readers.admits {
 		return &UnauthenticatedError{Reason: errReader}
 	}
@@ -83,7 +83,7 @@ func (c *Conn) accept(ctx context.Context, access *security.Access) error {
 	if challenge == nil {
 		// The peer needs no token to be admitted. It is challenged anyway if it announced the
 		// read-only token, or if it wants this server to prove the token in return.
-		wantsServerProof := c.serverProof.offers && c.serverProof.peerAsks
+		wantsServerProof := c.serverProof.offers && c.serverProof.peerRequested
 		if !c.readers.readOnly && !wantsServerProof {
 			return nil
 		}
@@ -107,7 +107,7 @@ func (c *Conn) awaitProof(access *security.Access, challenge []byte) error {
 
 	proof, isProof := parseProof(b)
 	if !isProof {
-		return c.refuseRequest(b)
+		return c.rejectRequest(b)
 	}
 
 	confirmation, err := c.checkProof(access, challenge, proof)
@@ -159,10 +159,10 @@ func (c *Conn) checkProof(
 
 // readerHandshake holds what a handshake establishes about the read-only token.
 type readerHandshake struct {
-	readOnly   bool // the client of this connection has only the read-only token
-	admits     bool // this side is a server with Settings.AdmitsReaders
-	peerAsks   bool // the peer sent readOnlyField
-	peerAdmits bool // the peer sent admitsReadersField
+	readOnly      bool // the client of this connection has only the read-only token
+	admits        bool // this side is a server with Settings.AdmitsReaders
+	peerRequested bool // the peer sent readOnlyField
+	peerAdmits    bool // the peer sent admitsReadersField
 }
 
 var errReader = errors.New("the token is read-only, and only the scheduler accepts it")
@@ -209,13 +209,13 @@ func (c *Conn) proveReadOnly(access *security.Access) error {
 const (
 	challengeField = "gdask-challenge" // server handshake
 
-	// asksForProofField, in the server's handshake, indicates that unknown peers must
+	// requiresProofField, in the server's handshake, indicates that unknown peers must
 	// prove that they know the token. Python workers require the same if their scheduler
 	// does.
-	asksForProofField = "gdask-wants-token"
-	randomField       = "gdask-random"  // proof
-	macField          = "gdask-proof"   // proof, and the reply, where it authenticates the server
-	verdictField      = "gdask-verdict" // reply; "" if the proof is valid
+	requiresProofField = "gdask-wants-token"
+	randomField        = "gdask-random"  // proof
+	macField           = "gdask-proof"   // proof, and the reply, where it authenticates the server
+	verdictField       = "gdask-verdict" // reply; "" if the proof is valid
 
 	// readOnlyField, in the client's handshake, announces a read-only token. A server whose
 	// handshake has no challenge then sends one as its next message.
@@ -249,7 +249,7 @@ func (c *Conn) authenticate(access *security.Access, mayBeWorker bool) (err erro
 	challenge := c.challenge
 	address := c.nc.RemoteAddr().String()
 
-	if challenge == nil && c.serverProof.asks && c.serverProof.peerOffers {
+	if challenge == nil && c.serverProof.requested && c.serverProof.peerOffers {
 		if challenge, err = c.readChallenge(); err != nil {
 			return err
 		}
@@ -257,7 +257,7 @@ func (c *Conn) authenticate(access *security.Access, mayBeWorker bool) (err erro
 
 	if challenge != nil {
 		confirmed, err := c.prove(access, challenge)
-		if confirmed && c.serverProof.asks {
+		if confirmed && c.serverProof.requested {
 			provenServers.Store(address, true)
 		}
 		if err != nil || confirmed {
@@ -268,7 +268,7 @@ func (c *Conn) authenticate(access *security.Access, mayBeWorker bool) (err erro
 	err = access.CheckServer(c.nc)
 	other, ok := errors.AsType[*security.OtherUserError](err)
 	unidentified := ok && other.UID == peeruid.Unknown
-	if unidentified && mayBeWorker && c.serverProof.asks {
+	if unidentified && mayBeWorker && c.serverProof.requested {
 		if _, proven := provenServers.Load(address); !proven {
 			return nil
 		}
@@ -291,8 +291,8 @@ func (c *Conn) readChallenge() ([]byte, error) {
 // serverProofHandshake holds the handshake fields with which a client obtains a challenge
 // from a server that would admit it without one.
 type serverProofHandshake struct {
-	asks, peerAsks     bool // wantsProofField
-	offers, peerOffers bool // offersProofField
+	requested, peerRequested bool // wantsProofField
+	offers, peerOffers       bool // offersProofField
 }
 
 // prove responds to a server's challenge and waits for the verdict. The confirmed result
@@ -374,9 +374,9 @@ func (refusalError) Pickle() []byte { return pickle.Error("PermissionError", das
 
 var errNoProof = errors.New("it sent a request instead of a token proof, as Dask clients and workers do")
 
-// refuseRequest rejects an unauthenticated peer's first request in a form that Dask
+// rejectRequest rejects an unauthenticated peer's first request in a form that Dask
 // displays to the user.
-func (c *Conn) refuseRequest(b []byte) error {
+func (c *Conn) rejectRequest(b []byte) error {
 	refused := &UnauthenticatedError{Reason: errNoProof}
 	in, err := c.decoder.incoming(b)
 	if err != nil || len(in.Msgs) == 0 {
@@ -415,21 +415,21 @@ func (c *Conn) WaitForRequest(receive func() (Incoming, error)) (Incoming, error
 	}
 
 	c.waiting.Store(c.connections.idle.enter(c.nc))
-	defer c.endWaiting()
+	defer c.stopWaiting()
 	return receive()
 }
 
-// requestBegins is called when the first bytes of a message arrive. It lifts the idle
+// onRequestStart is called when the first bytes of a message arrive. It lifts the idle
 // limits, since reading a large value can take much longer than they allow.
-func (c *Conn) requestBegins() {
-	c.endWaiting()
+func (c *Conn) onRequestStart() {
+	c.stopWaiting()
 	if c.awaitsFirst {
 		c.awaitsFirst = false
 		_ = c.nc.SetReadDeadline(time.Time{}) // the read reports a closed connection
 	}
 }
 
-func (c *Conn) endWaiting() {
+func (c *Conn) stopWaiting() {
 	if entry := c.waiting.Swap(nil); entry != nil {
 		c.connections.idle.leave(entry)
 	}

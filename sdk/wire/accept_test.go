@@ -236,8 +236,8 @@ func TestAuth_AdvertisesChallengePolicy(t *testing.T) {
 			t.Fatal(serverErr, clientErr)
 		}
 
-		if told := bytes.Contains(recorded.written.Bytes(), []byte(asksForProofField)); told == everybody {
-			t.Errorf("everybody may connect: %v, and the handshake says that others are asked: %v", everybody, told)
+		if reported := bytes.Contains(recorded.written.Bytes(), []byte(requiresProofField)); reported == everybody {
+			t.Errorf("everybody may connect: %v, and the handshake says that others are asked: %v", everybody, reported)
 		}
 	}
 }
@@ -256,17 +256,17 @@ func TestAuth_RejectsReplay(t *testing.T) {
 	}
 
 	client, server = connectTCP(t)
-	var answer []byte
+	var response []byte
 	var replayed sync.WaitGroup
 	replayed.Go(func() {
 		_, _ = client.Write(recorded.written.Bytes())
-		answer, _ = io.ReadAll(client)
+		response, _ = io.ReadAll(client)
 	})
 
 	_, err := AcceptConn(t.Context(), farConn{server}, Settings{Access: token.Access()})
 	replayed.Wait()
-	if !errors.Is(err, security.ErrOtherToken) || bytes.Contains(answer, []byte("pong")) {
-		t.Errorf("the server's error is %v, its answer %q", err, answer)
+	if !errors.Is(err, security.ErrOtherToken) || bytes.Contains(response, []byte("pong")) {
+		t.Errorf("the server's error is %v, its answer %q", err, response)
 	}
 }
 

@@ -53,19 +53,19 @@ type Settings struct {
 // Conn is a connection that has completed its handshake. One goroutine may read while
 // others write; writes are serialized by a lock.
 type Conn struct {
-	nc           net.Conn
-	values       ValueConn // non-nil if messages are passed by reference
-	peer         Peer
-	challenge    []byte // the server's token challenge, or nil
-	asksForProof bool   // this is a server that challenges unknown peers
-	writeTimeout time.Duration
-	reader       *frameReader
-	decoder      *decoder
-	connections  *Connections                 // server-side idle limits; nil on a client
-	awaitsFirst  bool                         // the server has not received a request yet
-	waiting      atomic.Pointer[list.Element] // entry in the idle list; nil if not idle
-	files        *fileSocket                  // nc, if it can pass file descriptors; otherwise nil
-	ahead        chan received                // next request, if EndWithPeer is reading ahead; otherwise nil
+	nc            net.Conn
+	values        ValueConn // non-nil if messages are passed by reference
+	peer          Peer
+	challenge     []byte // the server's token challenge, or nil
+	requiresProof bool   // this is a server that challenges unknown peers
+	writeTimeout  time.Duration
+	reader        *frameReader
+	decoder       *decoder
+	connections   *Connections                 // server-side idle limits; nil on a client
+	awaitsFirst   bool                         // the server has not received a request yet
+	waiting       atomic.Pointer[list.Element] // entry in the idle list; nil if not idle
+	files         *fileSocket                  // nc, if it can pass file descriptors; otherwise nil
+	ahead         chan received                // next request, if EndWithPeer is reading ahead; otherwise nil
 
 	closeOnce sync.Once
 	closeErr  error
@@ -107,7 +107,7 @@ func newConn(ctx context.Context, nc net.Conn, s Settings, mayBeWorker bool) (*C
 
 	c := NewPlainConn(nc, s)
 	c.readers.readOnly = s.Access.ReadOnly()
-	c.serverProof.asks = c.needsServerProof(s.Access)
+	c.serverProof.requested = c.needsServerProof(s.Access)
 
 	err := c.establish(ctx, s.HandshakeTimeout, func(context.Context) error {
 		if err := c.exchangeHandshakes(nil); err != nil {

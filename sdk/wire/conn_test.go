@@ -99,12 +99,12 @@ func TestConn_PreservesPayloadFrames(t *testing.T) {
 	}
 }
 
-// plainAnswer hides a response's type so that it takes the generic encoding path.
-type plainAnswer struct{ *GetDataReply }
+// plainResponse hides a response's type so that it takes the generic encoding path.
+type plainResponse struct{ *GetDataReply }
 
 func TestConn_ZeroCopySend(t *testing.T) {
 	large := BytesOpaque(bytes.Repeat([]byte("0123456789"), 10_000))
-	answer := &GetDataReply{Status: "OK", Data: DataMap{
+	response := &GetDataReply{Status: "OK", Data: DataMap{
 		{StrKey("small"), StringOpaque("x")},
 		{StrKey("large"), large},
 		{StrKey("with frames"), Opaque{
@@ -120,7 +120,7 @@ func TestConn_ZeroCopySend(t *testing.T) {
 	sender, sent := newMemoryConn(nil)
 	other, want := newMemoryConn(nil)
 	for range 2 {
-		if err := errors.Join(sender.SendValue(answer), other.SendValue(plainAnswer{answer})); err != nil {
+		if err := errors.Join(sender.SendValue(response), other.SendValue(plainResponse{response})); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -21,9 +21,9 @@ func NewConnections(handshakes, idle int) *Connections {
 	return &Connections{handshakes: waitingConns{limit: handshakes}, idle: waitingConns{limit: idle}}
 }
 
-// connectionsOfProcess returns the limits shared by all servers in this process, which
+// processConnections returns the limits shared by all servers in this process, which
 // compete for the same file descriptors.
-var connectionsOfProcess = sync.OnceValue(func() *Connections {
+var processConnections = sync.OnceValue(func() *Connections {
 	files := maxOpenFiles()
 	handshakes := min(max(files/8, 16), 1024)
 	idle := min(max(files/4, 32), 8192)
@@ -45,7 +45,7 @@ func (w *waitingConns) enter(c net.Conn) *list.Element {
 
 	if w.queue.Len() >= w.limit {
 		oldest, _ := w.queue.Remove(w.queue.Front()).(net.Conn)
-		_ = oldest.SetReadDeadline(past) // may already be closed
+		_ = oldest.SetReadDeadline(expiredDeadline) // may already be closed
 	}
 	return w.queue.PushBack(c)
 }

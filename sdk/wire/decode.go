@@ -88,7 +88,7 @@ func (d *decoder) detach(o *Opaque) {
 // there were any.
 func (d *decoder) attachFrames(o *Opaque) (bool, error) {
 	if i, mark, ok := onlyPlaceholder(o.Raw); ok {
-		group, err := d.framesOfPlaceholder(i)
+		group, err := d.framesForPlaceholder(i)
 		if err != nil {
 			return false, err
 		}
@@ -112,7 +112,7 @@ func (d *decoder) attachFrames(o *Opaque) (bool, error) {
 	// The placeholders are nested in the value. Collect their frames, and renumber them from 0.
 	var frames [][]byte
 	raw, _, err := rebase(make([]byte, 0, len(o.Raw)), o.Raw, func(i int) (int, error) {
-		group, err := d.framesOfPlaceholder(i)
+		group, err := d.framesForPlaceholder(i)
 		index := len(frames)
 		frames = append(frames, group...)
 		return index, err
@@ -126,9 +126,9 @@ func (d *decoder) attachFrames(o *Opaque) (bool, error) {
 	return true, nil
 }
 
-// framesOfPlaceholder returns a placeholder's header frame and sub-frames. It rejects
+// framesForPlaceholder returns a placeholder's header frame and sub-frames. It rejects
 // frames that are shared between placeholders.
-func (d *decoder) framesOfPlaceholder(i int) ([][]byte, error) {
+func (d *decoder) framesForPlaceholder(i int) ([][]byte, error) {
 	group, err := placeholderFrames(d.frames, i-d.first)
 	if err != nil {
 		return nil, err

@@ -65,7 +65,7 @@ func (c *Conn) establish(ctx context.Context, timeout time.Duration, exchange fu
 		MaxDepth:       16,
 	}
 
-	stop := context.AfterFunc(ctx, func() { _ = c.nc.SetDeadline(past) })
+	stop := context.AfterFunc(ctx, func() { _ = c.nc.SetDeadline(expiredDeadline) })
 	err := exchange(ctx)
 	c.reader.limits = limits
 
@@ -100,8 +100,8 @@ func (e *HandshakeError) Error() string {
 // Unwrap returns the underlying error.
 func (e *HandshakeError) Unwrap() error { return e.Err }
 
-// past is an expired deadline, used to interrupt reads and writes.
-var past = time.Unix(1, 0)
+// expiredDeadline is an expired deadline, used to interrupt reads and writes.
+var expiredDeadline = time.Unix(1, 0)
 
 // IsFinal reports whether an error from a transport or NewConn is permanent, so that
 // retrying is pointless.
@@ -131,8 +131,8 @@ func (c *Conn) exchangeHandshakes(challenge []byte) error {
 	go func() { written <- c.writeHandshake(challenge) }()
 
 	if err := c.readHandshake(); err != nil {
-		_ = c.nc.SetDeadline(past) // interrupt the write
-		<-written                  //nolint:errcheck // the read error is the cause
+		_ = c.nc.SetDeadline(expiredDeadline) // interrupt the write
+		<-written                             //nolint:errcheck // the read error is the cause
 		return err
 	}
 	return <-written
@@ -169,9 +169,9 @@ func (c *Conn) readHandshake() error {
 	c.writer.peer = readerFor(&c.peer, b)
 	c.writer.notes = fieldOf(b, notesField) != nil
 	c.runtimeUpdates = fieldOf(b, runtimeUpdatesField) != nil
-	c.readers.peerAsks = fieldOf(b, readOnlyField) != nil
+	c.readers.peerRequested = fieldOf(b, readOnlyField) != nil
 	c.readers.peerAdmits = fieldOf(b, admitsReadersField) != nil
-	c.serverProof.peerAsks = fieldOf(b, wantsProofField) != nil
+	c.serverProof.peerRequested = fieldOf(b, wantsProofField) != nil
 	c.serverProof.peerOffers = fieldOf(b, offersProofField) != nil
 
 	// A server only sends a challenge if it cannot otherwise authenticate this side.
@@ -188,10 +188,10 @@ func (c *Conn) appendHandshake(b, challenge []byte) []byte {
 	}{
 		{runtimeUpdatesField, !c.refusesRuntimeUpdates},
 		{sharesMemoryField, c.files != nil && canReceiveFiles()},
-		{asksForProofField, c.asksForProof},
+		{requiresProofField, c.requiresProof},
 		{readOnlyField, c.readers.readOnly},
 		{admitsReadersField, c.readers.admits},
-		{wantsProofField, c.serverProof.asks},
+		{wantsProofField, c.serverProof.requested},
 		{offersProofField, c.serverProof.offers},
 	}
 

@@ -65,7 +65,7 @@ const framedHeader = "\x83\xaaserializer\xa5gdask\xa4type\xa7msgpack\xaenum-sub-
 // peer can read.
 func (w *frameWriter) addValue(o *Opaque) {
 	if w.peer != readsAll {
-		w.addWhole(o)
+		w.addTopLevelValue(o)
 		return
 	}
 	if !w.makeReadable(o) {
@@ -89,8 +89,8 @@ func (w *frameWriter) addValue(o *Opaque) {
 	}
 }
 
-// addWhole is like addValue for a value that makes up a whole message, which stays in frame 0.
-func (w *frameWriter) addWhole(o *Opaque) {
+// addTopLevelValue is like addValue for a value that makes up a whole message, which stays in frame 0.
+func (w *frameWriter) addTopLevelValue(o *Opaque) {
 	if !w.makeReadable(o) {
 		return
 	}
@@ -269,7 +269,7 @@ func (p *plainWriter) value(b []byte, frames [][]byte, depth int) (rest []byte, 
 
 	// A placeholder is a map with one entry, from a marker to a frame index.
 	if items == 2 && size == 1 && msgp.NextType(b[1:]) == msgp.StrType {
-		if mark, after, err := msgp.ReadStringZC(b[1:]); err == nil && isMark(mark) {
+		if mark, after, err := msgp.ReadStringZC(b[1:]); err == nil && isPlaceholderKey(mark) {
 			if i, rest, err := msgp.ReadIntBytes(after); err == nil {
 				return rest, p.placeholder(b[:len(b)-len(after)], i, frames, depth)
 			}
@@ -379,7 +379,7 @@ type TooLargeError struct {
 
 // Error implements error.
 func (e *TooLargeError) Error() string {
-	if e.What == whatFrames {
+	if e.What == frameLimitName {
 		return fmt.Sprintf("cannot send a message with %d large parts: the limit is %d; split it into smaller pieces",
 			e.Size/2, e.Limit/2)
 	}
@@ -393,7 +393,7 @@ func (e *TooLargeError) Error() string {
 		e.What, units.FormatBytes(e.Size), units.FormatBytes(e.Limit), advice)
 }
 
-const whatFrames = "frames"
+const frameLimitName = "frames"
 
 // check returns a *TooLargeError if the message exceeds the peer's limits. Frame 0 is at
 // the end of b.
@@ -416,7 +416,7 @@ func (w *frameWriter) check(b []byte) error {
 		}
 	}
 	if n := 1 + len(w.frames); n > w.limits.MaxFrames {
-		return &TooLargeError{What: whatFrames, Size: int64(n), Limit: int64(w.limits.MaxFrames)}
+		return &TooLargeError{What: frameLimitName, Size: int64(n), Limit: int64(w.limits.MaxFrames)}
 	}
 
 	totalBytes := headerBytes

@@ -56,8 +56,8 @@ const KnownErrorsField = "gdask_errors"
 
 // KnownErrors returns the wrapped errors in a failure response, for use with errors.Is
 // and errors.As.
-func KnownErrors(answer Opaque) []error {
-	field, _ := answer.Field(KnownErrorsField)
+func KnownErrors(response Opaque) []error {
+	field, _ := response.Field(KnownErrorsField)
 	b, _, err := msgp.ReadBytesZC(field.Raw)
 	if err != nil {
 		return nil // no known errors

@@ -152,7 +152,7 @@ func rebaseMap(dst, src []byte, f func(int) (int, error), depth int) (out, rest 
 
 	// A placeholder is a map with one entry, from a marker to a frame index.
 	if n == 1 && msgp.NextType(rest) == msgp.StrType {
-		if k, after, err := msgp.ReadStringZC(rest); err == nil && isMark(k) {
+		if k, after, err := msgp.ReadStringZC(rest); err == nil && isPlaceholderKey(k) {
 			if i, tail, err := msgp.ReadIntBytes(after); err == nil {
 				if i, err = f(i); err != nil {
 					return dst, src, err
@@ -172,7 +172,7 @@ func rebaseMap(dst, src []byte, f func(int) (int, error), depth int) (out, rest 
 	return dst, rest, nil
 }
 
-func isMark(k []byte) bool { return string(k) == serializedMark || string(k) == pickledMark }
+func isPlaceholderKey(k []byte) bool { return string(k) == serializedMark || string(k) == pickledMark }
 
 // StringOpaque returns s encoded as a msgpack str.
 func StringOpaque(s string) Opaque { return Opaque{Raw: msgp.AppendString(nil, s)} }

@@ -84,7 +84,7 @@ type server struct {
 	dialed  int
 }
 
-func newServer(t *testing.T, answer func(c *Conn, m Msg) bool) *server {
+func newServer(t *testing.T, response func(c *Conn, m Msg) bool) *server {
 	t.Helper()
 
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -101,7 +101,7 @@ func newServer(t *testing.T, answer func(c *Conn, m Msg) bool) *server {
 			if err != nil {
 				return
 			}
-			wg.Go(func() { serveTest(ctx, nc, answer) })
+			wg.Go(func() { serveTest(ctx, nc, response) })
 		}
 	})
 	t.Cleanup(func() {
@@ -112,7 +112,7 @@ func newServer(t *testing.T, answer func(c *Conn, m Msg) bool) *server {
 	return s
 }
 
-func serveTest(ctx context.Context, nc net.Conn, answer func(c *Conn, m Msg) bool) {
+func serveTest(ctx context.Context, nc net.Conn, response func(c *Conn, m Msg) bool) {
 	c, err := NewConn(ctx, nc, Settings{})
 	if err != nil {
 		return
@@ -124,7 +124,7 @@ func serveTest(ctx context.Context, nc net.Conn, answer func(c *Conn, m Msg) boo
 
 	for {
 		in, err := c.Recv()
-		if err != nil || (len(in.Msgs) > 0 && !answer(c, in.Msgs[0])) {
+		if err != nil || (len(in.Msgs) > 0 && !response(c, in.Msgs[0])) {
 			return
 		}
 	}
@@ -179,9 +179,9 @@ func TestPool_ReusesConnections(t *testing.T) {
 }
 
 func TestPool_SilentPeerHonorsContext(t *testing.T) {
-	asked := make(chan struct{}, 1)
+	requested := make(chan struct{}, 1)
 	s := newServer(t, func(*Conn, Msg) bool {
-		asked <- struct{}{}
+		requested <- struct{}{}
 		return true
 	})
 
@@ -193,7 +193,7 @@ func TestPool_SilentPeerHonorsContext(t *testing.T) {
 		done <- err
 	}()
 
-	<-asked
+	<-requested
 	cancel()
 	if err := <-done; !errors.Is(err, context.Canceled) {
 		t.Fatalf("got %v, want the context's error", err)

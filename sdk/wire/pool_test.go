@@ -15,20 +15,20 @@ import (
 
 // network is a fake network that routes a pool's requests to a handler by address.
 type network struct {
-	ctx    context.Context
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-	answer func(address string, c *Conn, m Msg) bool // returns false to hang up
+	ctx      context.Context
+	cancel   context.CancelFunc
+	wg       sync.WaitGroup
+	response func(address string, c *Conn, m Msg) bool // returns false to hang up
 
 	mu     sync.Mutex
 	dialed []string
 	open   map[*Conn]string
 }
 
-func newNetwork(t *testing.T, answer func(string, *Conn, Msg) bool) *network {
+func newNetwork(t *testing.T, response func(string, *Conn, Msg) bool) *network {
 	t.Helper()
 
-	n := &network{answer: answer, open: make(map[*Conn]string)}
+	n := &network{response: response, open: make(map[*Conn]string)}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	t.Cleanup(func() {
 		n.cancel()
@@ -82,7 +82,7 @@ func (n *network) serve(address string, nc net.Conn) {
 
 	for {
 		in, err := c.Recv()
-		if err != nil || (len(in.Msgs) > 0 && !n.answer(address, c, in.Msgs[0])) {
+		if err != nil || (len(in.Msgs) > 0 && !n.response(address, c, in.Msgs[0])) {
 			return
 		}
 	}
@@ -161,13 +161,13 @@ func TestPool_ReplacesDeadConnections(t *testing.T) {
 // the request.
 func TestPool_NoRetryOnFreshConnection(t *testing.T) {
 	withFakeTime(t, func(t *testing.T) {
-		asked := 0
+		requested := 0
 		n := newNetwork(t, func(string, *Conn, Msg) bool {
-			asked++
+			requested++
 			return false
 		})
-		if err := ping(t.Context(), n.pool(t, 0), "a"); err == nil || asked != 1 {
-			t.Errorf("asked %d times, %v", asked, err)
+		if err := ping(t.Context(), n.pool(t, 0), "a"); err == nil || requested != 1 {
+			t.Errorf("asked %d times, %v", requested, err)
 		}
 	})
 }

@@ -50,16 +50,16 @@ func TestRawSyscalls_WriteBlocksWhenFull(t *testing.T) {
 
 func TestRawSyscalls_DeadlinesAndClose(t *testing.T) {
 	a, b := socketPair(t)
-	ended := make(chan error, 1)
+	done := make(chan error, 1)
 	go func() {
 		_, err := b.Read(make([]byte, 1)) // wait for the write to start
-		ended <- errors.Join(err, a.socket.SetDeadline(time.Now()))
+		done <- errors.Join(err, a.socket.SetDeadline(time.Now()))
 	}()
 	if n, err := a.Write(make([]byte, maxRawCall)); !errors.Is(err, os.ErrDeadlineExceeded) || n == 0 || n == maxRawCall {
 		t.Errorf("a write to a peer that does not read: %d bytes, %v", n, err)
 	}
 
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.Read(make([]byte, 1)); !errors.Is(err, os.ErrDeadlineExceeded) {

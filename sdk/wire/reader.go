@@ -13,10 +13,10 @@ import (
 )
 
 const (
-	// firstBuffer and maxBuffer are the initial and maximum sizes of the read buffer,
+	// initialBufferSize and maxBuffer are the initial and maximum sizes of the read buffer,
 	// which grows whenever a read fills it.
-	firstBuffer = 4 << 10
-	maxBuffer   = 64 << 10
+	initialBufferSize = 4 << 10
+	maxBuffer         = 64 << 10
 
 	// Frames smaller than slabFrame bytes are packed into slabs of up to slabBytes.
 	slabFrame = 4 << 10
@@ -38,16 +38,16 @@ const (
 // region starts after its size and ends on a frame boundary. Python reads the region into
 // one buffer, and each later frame into a separate buffer.
 type frameReader struct {
-	src     io.Reader
-	limits  Limits
-	buf     []byte // buf[r:w] is received but not yet consumed
-	r, w    int
-	first   []byte // frame 0 of a multi-frame message
-	lengths []uint64
-	bytes   int // sum of lengths
-	frames  [][]byte
-	shared  sharedReader
-	begun   func() // if non-nil, called at the start of each message
+	src            io.Reader
+	limits         Limits
+	buf            []byte // buf[r:w] is received but not yet consumed
+	r, w           int
+	first          []byte // frame 0 of a multi-frame message
+	lengths        []uint64
+	bytes          int // sum of lengths
+	frames         [][]byte
+	shared         sharedReader
+	onMessageStart func() // if non-nil, called at the start of each message
 }
 
 // next reads one message. The returned slice is only valid until the next call, as is
@@ -63,25 +63,25 @@ func (fr *frameReader) next() (frames [][]byte, reused bool, err error) {
 		if fr.r == fr.w {
 			return nil, false, err // between messages, so this may be a clean close
 		}
-		if speaksTLS(fr.buf[fr.r:fr.w]) {
-			return nil, false, errSpeaksTLS
+		if looksLikeTLS(fr.buf[fr.r:fr.w]) {
+			return nil, false, errUnexpectedTLS
 		}
 		return nil, false, asUnexpectedEOF(err)
 	}
 
-	if fr.begun != nil {
-		fr.begun()
+	if fr.onMessageStart != nil {
+		fr.onMessageStart()
 	}
 
 	regionBytes := binary.LittleEndian.Uint64(fr.buf[fr.r:])
 	frameCount := binary.LittleEndian.Uint64(fr.buf[fr.r+8:])
 	if frameCount > uint64(fr.limits.MaxFrames) {
 		// An implausible frame count often means that the peer speaks another protocol.
-		if speaksHTTP(fr.buf[fr.r:]) {
-			return nil, false, errSpeaksHTTP
+		if looksLikeHTTP(fr.buf[fr.r:]) {
+			return nil, false, errUnexpectedHTTP
 		}
-		if speaksTLS(fr.buf[fr.r:]) {
-			return nil, false, errSpeaksTLS
+		if looksLikeTLS(fr.buf[fr.r:]) {
+			return nil, false, errUnexpectedTLS
 		}
 	}
 
@@ -102,24 +102,24 @@ func (fr *frameReader) next() (frames [][]byte, reused bool, err error) {
 		return fr.frames, reused, asUnexpectedEOF(err)
 	}
 
-	err = fr.shared.replacePlaces(fr.frames, fr.limits)
+	err = fr.shared.resolveLocations(fr.frames, fr.limits)
 	return fr.frames, reused, asUnexpectedEOF(err)
 }
 
-var errSpeaksHTTP = errors.New("wire: the peer speaks HTTP; use the address that the scheduler prints as " +
+var errUnexpectedHTTP = errors.New("wire: the peer speaks HTTP; use the address that the scheduler prints as " +
 	`"Scheduler at", not the dashboard address`)
 
-// speaksHTTP reports whether b looks like the start of an HTTP request or response.
-func speaksHTTP(b []byte) bool {
+// looksLikeHTTP reports whether b looks like the start of an HTTP request or response.
+func looksLikeHTTP(b []byte) bool {
 	return bytes.HasPrefix(b, []byte("HTTP/1.")) || bytes.HasPrefix(b, []byte("GET /"))
 }
 
-var errSpeaksTLS = &comm.FatalError{
+var errUnexpectedTLS = &comm.FatalError{
 	Err: errors.New("wire: the peer speaks TLS; use tls:// instead of tcp:// in its address"),
 }
 
-// speaksTLS reports whether b looks like the start of a TLS 1.0 to 1.3 alert or handshake.
-func speaksTLS(b []byte) bool {
+// looksLikeTLS reports whether b looks like the start of a TLS 1.0 to 1.3 alert or handshake.
+func looksLikeTLS(b []byte) bool {
 	return len(b) >= 3 && (b[0] == 21 || b[0] == 22) && b[1] == 3 && b[2] <= 4
 }
 
@@ -157,8 +157,8 @@ func (fr *frameReader) readLengths(n uint64) error {
 			fr.r += 8
 
 			// Any frame but the first may have been replaced by its location in shared memory.
-			if size == isPlace|placeBytes && fr.shared.socket != nil && len(fr.lengths) > 0 {
-				size = placeBytes
+			if size == locationFlag|locationSize && fr.shared.socket != nil && len(fr.lengths) > 0 {
+				size = locationSize
 				fr.shared.frames = append(fr.shared.frames, len(fr.lengths))
 			}
 
@@ -306,7 +306,7 @@ func (fr *frameReader) fill(n int) error {
 		fr.r = 0
 	}
 	if len(fr.buf) < n {
-		fr.grow(max(n, firstBuffer))
+		fr.grow(max(n, initialBufferSize))
 	}
 
 	emptyReads := 0

@@ -10,7 +10,7 @@ import (
 func TestReader_DetectsDashboardAddress(t *testing.T) {
 	for _, text := range []string{"HTTP/1.1 400 Bad Request\r\n", "GET /status HTTP/1.1\r\n"} {
 		fr := frameReader{src: strings.NewReader(text), limits: Limits{}.withDefaults()}
-		if _, _, err := fr.next(); !errors.Is(err, errSpeaksHTTP) {
+		if _, _, err := fr.next(); !errors.Is(err, errUnexpectedHTTP) {
 			t.Errorf("%q: %v", text, err)
 		}
 	}

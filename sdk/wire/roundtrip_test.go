@@ -321,9 +321,9 @@ func TestMessages_WrongFieldTypes(t *testing.T) {
 		names, values := fields(t, m)
 		for i := range names {
 			for _, bad := range [][]byte{{0x91, 0xc3}, {0x81, 0xc3, 0xc3}, {0xc3}, {0xa1, 'x'}, {0xd6, 1, 2, 3, 4, 5}, {0xcb, 0x7f, 0xf8, 0, 0, 0, 0, 0, 0}} {
-				wrong := slices.Clone(values)
-				wrong[i] = bad
-				_, _ = ops[op]().UnmarshalMsg(mapOf(names, wrong)) // must not panic
+				invalid := slices.Clone(values)
+				invalid[i] = bad
+				_, _ = ops[op]().UnmarshalMsg(mapOf(names, invalid)) // must not panic
 			}
 		}
 

@@ -14,20 +14,20 @@ import (
 // already there, and attaches the file descriptor to the message. The frame is replaced
 // by its location in the file.
 const (
-	// isPlace is set in the length of a frame that was replaced by its location.
-	isPlace = 1 << 63
+	// locationFlag is set in the length of a frame that was replaced by its location.
+	locationFlag = 1 << 63
 
-	// placeBytes is the size of a location: the frame's offset in its file and its
+	// locationSize is the size of a location: the frame's offset in its file and its
 	// length, 8 bytes each. Each shared frame has its own descriptor, sent in frame
 	// order.
-	placeBytes = 16
+	locationSize = 16
 
 	// MinShared is the minimum size in bytes of a shared frame. Smaller frames are faster
 	// to send through the socket.
 	MinShared = 256 << 10
 
-	// sendingTime is how long sharing is suspended after descriptors were lost.
-	sendingTime = time.Minute
+	// sharingCooldown is how long sharing is suspended after descriptors were lost.
+	sharingCooldown = time.Minute
 )
 
 // ErrFilesLost is returned for a message whose large values did not arrive and must be
@@ -45,7 +45,7 @@ var lastLostFiles atomic.Int64
 // canReceiveFiles reports whether peers may send file descriptors.
 func canReceiveFiles() bool {
 	lostAt := time.Unix(0, lastLostFiles.Load())
-	return time.Since(lostAt) > sendingTime
+	return time.Since(lostAt) > sharingCooldown
 }
 
 // sharedWriter places a message's frames in shared memory.
@@ -59,9 +59,9 @@ func (w *sharedWriter) canShare() bool {
 	return w.socket != nil && time.Now().UnixNano() > w.pausedUntil.Load()
 }
 
-// place shares a frame and returns the location to send instead. If ok is false, the
+// shareFrame shares a frame and returns the location to send instead. If ok is false, the
 // frame itself must be sent.
-func (w *sharedWriter) place(frame []byte) (place []byte, ok bool) {
+func (w *sharedWriter) shareFrame(frame []byte) (place []byte, ok bool) {
 	if len(frame) < MinShared || len(w.files) >= maxFiles || !w.canShare() {
 		return nil, false
 	}
@@ -78,7 +78,7 @@ func (w *sharedWriter) place(frame []byte) (place []byte, ok bool) {
 		return nil, false // fall back to the slower socket
 	}
 
-	place = binary.LittleEndian.AppendUint64(make([]byte, 0, placeBytes), uint64(offset))
+	place = binary.LittleEndian.AppendUint64(make([]byte, 0, locationSize), uint64(offset))
 	place = binary.LittleEndian.AppendUint64(place, uint64(len(frame)))
 	w.files = append(w.files, file)
 	return place, true
@@ -97,11 +97,11 @@ type sharedReader struct {
 	frames []int       // indexes of the shared frames
 }
 
-var errPlace = errors.New("wire: message refers to a range outside its shared memory")
+var errBadLocation = errors.New("wire: message refers to a range outside its shared memory")
 
-// replacePlaces replaces each location with the frame it refers to. If the error is
+// resolveLocations replaces each location with the frame it refers to. If the error is
 // ErrFilesLost, those frames are nil.
-func (r *sharedReader) replacePlaces(frames [][]byte, limits Limits) error {
+func (r *sharedReader) resolveLocations(frames [][]byte, limits Limits) error {
 	if len(r.frames) == 0 {
 		return nil
 	}
@@ -128,7 +128,7 @@ func (r *sharedReader) replacePlaces(frames [][]byte, limits Limits) error {
 
 		switch {
 		case offset > uint64(len(memory)) || length > uint64(len(memory))-offset:
-			err = errPlace
+			err = errBadLocation
 		case length > uint64(limits.MaxFrameBytes) || sum > uint64(limits.MaxBytes):
 			err = &LimitError{What: "bytes", Value: sum, Limit: uint64(min(limits.MaxFrameBytes, limits.MaxBytes))}
 		default:

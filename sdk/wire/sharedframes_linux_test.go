@@ -127,8 +127,8 @@ func TestSharedFrames_FallBackToCopy(t *testing.T) {
 	w := client.writer
 	w.frames = append(w.frames, large, []byte("small"), large[:MinShared])
 
-	answer := &GetDataReply{Status: "OK", Data: DataMap{{StrKey("k"), BytesOpaque(large[:joinBytes])}}}
-	b, err := w.appendData(w.begin(), answer)
+	response := &GetDataReply{Status: "OK", Data: DataMap{{StrKey("k"), BytesOpaque(large[:joinBytes])}}}
+	b, err := w.appendData(w.begin(), response)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -153,7 +153,7 @@ func TestSharedFrames_FallBackToCopy(t *testing.T) {
 	if err := <-written; err != nil {
 		t.Fatal(err)
 	}
-	if want, err := answer.MarshalMsg(nil); err != nil || !bytes.Equal(first, want) {
+	if want, err := response.MarshalMsg(nil); err != nil || !bytes.Equal(first, want) {
 		t.Errorf("frame 0 has %d bytes, want %d, %v", len(first), len(want), err)
 	}
 

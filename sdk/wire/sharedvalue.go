@@ -15,7 +15,7 @@ func (c *Conn) SharesMemory() bool { return c.writer != nil && c.writer.shared.c
 // PauseSharing disables shared memory for one minute. Call it when the peer has too many
 // open files; see [ErrFilesLost].
 func (c *Conn) PauseSharing() {
-	c.writer.shared.pausedUntil.Store(time.Now().Add(sendingTime).UnixNano())
+	c.writer.shared.pausedUntil.Store(time.Now().Add(sharingCooldown).UnixNano())
 }
 
 // Share returns the value with its large frames in shared memory, so that they need not

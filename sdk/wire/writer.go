@@ -24,9 +24,9 @@ const (
 	// mistaken for an unresponsive one.
 	writeStep = 16 << 20
 
-	// keepBuffer is the largest write buffer that is reused, so that one large message
+	// maxRetainedBuffer is the largest write buffer that is reused, so that one large message
 	// does not pin its memory.
-	keepBuffer = 1 << 20
+	maxRetainedBuffer = 1 << 20
 )
 
 // frameWriter assembles a message. Frame 0 and small frames share one buffer; large
@@ -63,9 +63,9 @@ func newFrameWriter() *frameWriter {
 func (w *frameWriter) collect(v any) {
 	switch v := v.(type) {
 	case *UnknownMsg:
-		w.addWhole(&v.Map)
+		w.addTopLevelValue(&v.Map)
 	case *opaqueReply:
-		w.addWhole(&v.o)
+		w.addTopLevelValue(&v.o)
 	case Carrier:
 		v.EachOpaque(w.addFrames)
 	}
@@ -153,10 +153,10 @@ func (w *frameWriter) end(b []byte) {
 	inRegion := true
 	for i, f := range w.frames {
 		length := uint64(len(f))
-		place, isShared := w.shared.place(f)
+		place, isShared := w.shared.shareFrame(f)
 		if isShared {
 			f = place
-			length = uint64(len(place)) | isPlace
+			length = uint64(len(place)) | locationFlag
 		}
 		binary.LittleEndian.PutUint64(b[24+8*i:], length)
 
@@ -194,7 +194,7 @@ func (w *frameWriter) reset() {
 	w.framed = false
 	w.err = nil
 
-	if cap(w.out) > keepBuffer {
+	if cap(w.out) > maxRetainedBuffer {
 		w.out = nil
 	}
 	if max(cap(w.frames), cap(w.large)) > maxBuffer {
@@ -245,7 +245,7 @@ func (w *frameWriter) flushShared(nc net.Conn, timeout time.Duration) error {
 	if n == 0 && err != nil {
 		// Too many descriptors may be in flight, so retry without them. If the connection is
 		// broken, the retry reports that.
-		w.endWithoutFiles()
+		w.rebuildWithoutFiles()
 		return w.flush(nc, timeout)
 	}
 
@@ -253,8 +253,8 @@ func (w *frameWriter) flushShared(nc net.Conn, timeout time.Duration) error {
 	return w.flushPieces(nc, timeout)
 }
 
-// endWithoutFiles rebuilds the message without shared frames.
-func (w *frameWriter) endWithoutFiles() {
+// rebuildWithoutFiles rebuilds the message without shared frames.
+func (w *frameWriter) rebuildWithoutFiles() {
 	w.shared.reset()
 	clear(w.large[w.inFirst:])
 	w.large = w.large[:w.inFirst]

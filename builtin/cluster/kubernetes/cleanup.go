@@ -21,10 +21,10 @@ const (
 	maxWait = 24 * time.Hour
 )
 
-// tidy deletes the objects that a pool no longer needs: its Secret once no pod is
+// prunePool deletes the objects that a pool no longer needs: its Secret once no pod is
 // pending, and pods that finished a while ago. listedAt is when the pod list was requested.
 // Failed deletions are retried on the next call.
-func (m *manager) tidy(ctx context.Context, pool string, listedAt time.Time) {
+func (m *manager) prunePool(ctx context.Context, pool string, listedAt time.Time) {
 	select {
 	case m.submitting <- struct{}{}: // block pod creation
 		defer func() { <-m.submitting }()
@@ -37,10 +37,10 @@ func (m *manager) tidy(ctx context.Context, pool string, listedAt time.Time) {
 	var expired []string
 	removeSecret := s.hasSecret && listedAt.After(s.submitted)
 	for _, j := range s.jobs {
-		if j.status.State != clustermanager.Ended && j.pod.waits() {
+		if j.status.State != clustermanager.Ended && j.pod.isPending() {
 			removeSecret = false
 		}
-		if j.pod.endedBefore(time.Now().Add(-remembered)) && j.seen.After(listedAt) {
+		if j.pod.terminatedBefore(time.Now().Add(-jobRetention)) && j.seen.After(listedAt) {
 			expired = append(expired, j.pod.Metadata.Name)
 		}
 	}
@@ -59,7 +59,7 @@ func (m *manager) tidy(ctx context.Context, pool string, listedAt time.Time) {
 // cleanUp removes objects left behind by killed clusters. Anything it fails to remove is
 // left for the next cluster.
 func (m *manager) cleanUp(ctx context.Context, now time.Time) {
-	selector := ownLabel + "=" + ownValue
+	selector := managedByLabel + "=" + managedByValue
 	pods, err := m.getPods(ctx, selector)
 	if err != nil {
 		return
@@ -92,9 +92,9 @@ func abandoned(pods []pod, now time.Time) (names []string, needed map[string]boo
 
 	for _, p := range pods {
 		switch {
-		case p.endedBefore(now.Add(-abandonedAfter)), p.waits() && p.Metadata.CreationTimestamp.Before(now.Add(-maxWait)):
+		case p.terminatedBefore(now.Add(-abandonedAfter)), p.isPending() && p.Metadata.CreationTimestamp.Before(now.Add(-maxWait)):
 			names = append(names, p.Metadata.Name)
-		case p.waits():
+		case p.isPending():
 			needed[secretName(p.Metadata.Labels[poolLabel])] = true
 		}
 	}

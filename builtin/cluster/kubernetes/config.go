@@ -62,24 +62,24 @@ func (s *jobSettings) check() error {
 	var errs []error
 	for _, part := range slices.Sorted(maps.Keys(s.Pod)) {
 		fields, isObject := s.Pod[part].(map[string]any)
-		remedies, known := reserved[part]
+		hints, known := reserved[part]
 		if !known || !isObject {
 			errs = append(errs, sdk.FieldErrorf("pod."+part,
 				"invalid pod field; only metadata and spec are allowed, and both must be mappings, as in a manifest"))
 			continue
 		}
 
-		for _, name := range slices.Sorted(maps.Keys(remedies)) {
+		for _, name := range slices.Sorted(maps.Keys(hints)) {
 			if _, ok := fields[name]; ok {
 				errs = append(errs, sdk.FieldErrorf("pod."+part+"."+name,
-					"reserved by gdask; remove it: %s", remedies[name]))
+					"reserved by gdask; remove it: %s", hints[name]))
 			}
 		}
 	}
 
 	metadata, _ := s.Pod["metadata"].(map[string]any)
 	labels, _ := metadata["labels"].(map[string]any)
-	for _, name := range []string{ownLabel, poolLabel, jobLabel} {
+	for _, name := range []string{managedByLabel, poolLabel, jobLabel} {
 		if _, ok := labels[name]; ok {
 			errs = append(errs, sdk.FieldErrorf("pod.metadata.labels",
 				"label %s is reserved by gdask to identify its pods; remove it", name))
@@ -89,7 +89,7 @@ func (s *jobSettings) check() error {
 	spec, _ := s.Pod["spec"].(map[string]any)
 	containers, _ := spec["containers"].([]any)
 	isUnnamed := func(c any) bool { return c.(map[string]any)["name"] == nil }
-	if areObjects(containers) && slices.ContainsFunc(containers, isUnnamed) {
+	if allObjects(containers) && slices.ContainsFunc(containers, isUnnamed) {
 		errs = append(errs, sdk.FieldErrorf("pod.spec.containers",
 			"every container must have a name; the gdask container is named %s", container))
 	}
@@ -140,7 +140,7 @@ func merge(base, overlay map[string]any) map[string]any {
 				continue
 			}
 		case []any:
-			if old, ok := merged[name].([]any); ok && areObjects(old) && areObjects(value) {
+			if old, ok := merged[name].([]any); ok && allObjects(old) && allObjects(value) {
 				merged[name] = mergeLists(old, value)
 				continue
 			}
@@ -177,7 +177,7 @@ func mergeLists(base, overlay []any) []any {
 	return merged
 }
 
-func areObjects(list []any) bool {
+func allObjects(list []any) bool {
 	return !slices.ContainsFunc(list, func(item any) bool {
 		_, ok := item.(map[string]any)
 		return !ok

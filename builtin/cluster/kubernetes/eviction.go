@@ -16,12 +16,12 @@ var (
 	shortageMessage = lazyregexp.New(`Threshold quantity: (\S+?), available: (\S+?)\. `)
 )
 
-// evictedFor returns the cause if the kubelet evicted a pod for its worker's own resource
+// evictionReason returns the cause if the kubelet evicted a pod for its worker's own resource
 // usage, or "" if it was evicted to make room for others. Tasks are blamed in the first
 // case; otherwise a task that fills the disk would be retried forever, on one node after
 // another.
-func evictedFor(message string) clustermanager.Cause {
-	if !usedTooMuch(message) {
+func evictionReason(message string) clustermanager.Cause {
+	if !exceededMemory(message) {
 		return ""
 	}
 	if strings.Contains(message, "low on resource: memory") {
@@ -30,7 +30,7 @@ func evictedFor(message string) clustermanager.Cause {
 	return clustermanager.Failed
 }
 
-func usedTooMuch(message string) bool {
+func exceededMemory(message string) bool {
 	if !strings.Contains(message, "low on resource") { // a pod, volume or container limit
 		return strings.Contains(message, "exceed") &&
 			(!strings.HasPrefix(message, "Container ") || strings.HasPrefix(message, "Container "+container+" "))

@@ -78,8 +78,8 @@ func plainText(text string) string {
 	return strings.Join(lines, "; ")
 }
 
-// neededRights lists the Kubernetes permissions that this manager requires.
-const neededRights = "create, get, list, watch and delete pods, to get pods/log, and to create, patch and delete secrets"
+// requiredPermissions lists the Kubernetes permissions that this manager requires.
+const requiredPermissions = "create, get, list, watch and delete pods, to get pods/log, and to create, patch and delete secrets"
 
 // explain converts kubectl's error output to an error, adding a hint where kubectl gives none.
 func explain(text string) error {
@@ -87,13 +87,13 @@ func explain(text string) error {
 		return errNoCluster
 	}
 
-	hints := []struct{ match, remedy string }{
+	hints := []struct{ match, hint string }{
 		{"connection refused", "the API server is down or unreachable from this machine"},
 		{"Unable to connect to the server", "the API server is unreachable from this machine"},
 		{`context "`, "run \"kubectl config get-contexts\" to list the available contexts"},
 		{"must be logged in", "log in to the cluster again and check that \"kubectl get pods\" works"},
 		{"exceeded quota", "reduce the worker count, threads or memory limit, or request a higher quota"},
-		{"is forbidden: User", "gdask needs permission to " + neededRights},
+		{"is forbidden: User", "gdask needs permission to " + requiredPermissions},
 		{`namespaces "`, "create the namespace or choose a different one"},
 		{"strict decoding error", "fix pod in the kubernetes manager's configuration"},
 		{"cannot be handled as a Pod", "fix pod in the kubernetes manager's configuration"},
@@ -101,7 +101,7 @@ func explain(text string) error {
 	}
 	for _, hint := range hints {
 		if strings.Contains(text, hint.match) {
-			return fmt.Errorf("kubectl: %s; %s", text, hint.remedy)
+			return fmt.Errorf("kubectl: %s; %s", text, hint.hint)
 		}
 	}
 

@@ -296,9 +296,9 @@ func TestList_MissingPodFinishesJob(t *testing.T) {
 	at := func(seconds int) time.Time { return start.Add(time.Duration(seconds) * time.Second) }
 	running := parsePod(t, `{"status": {"phase": "Running"}}`)
 	for i, c := range []struct {
-		pods       []pod
-		asked, now int
-		want       clustermanager.JobState
+		pods           []pod
+		requested, now int
+		want           clustermanager.JobState
 	}{
 		{[]pod{running}, 2, 3, clustermanager.Running},
 		{nil, 1, 4, clustermanager.Running}, // created after the list was requested
@@ -309,7 +309,7 @@ func TestList_MissingPodFinishesJob(t *testing.T) {
 		{nil, 9000, 9001, clustermanager.Ended}, // first list in hours
 	} {
 		var got clustermanager.JobState
-		for _, j := range s.update(c.pods, at(c.asked), at(c.now)) {
+		for _, j := range s.update(c.pods, at(c.requested), at(c.now)) {
 			got = j.State
 		}
 		if got != c.want {

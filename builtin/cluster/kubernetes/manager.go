@@ -37,8 +37,8 @@ import (
 // Name is the manager's name in configuration.
 const Name = "kubernetes"
 
-// remembered is how long a finished job stays listed and its pod is kept for inspection.
-const remembered = 10 * time.Minute
+// jobRetention is how long a finished job stays listed and its pod is kept for inspection.
+const jobRetention = 10 * time.Minute
 
 // New returns the manager's class.
 func New() *clustermanager.Class {
@@ -146,14 +146,14 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 			m.cleanUpOnce.Do(func() { m.cleanUp(ctx, time.Now()) })
 			return nil
 		}
-		if attempt == maxTries || !strings.Contains(err.Error(), "(AlreadyExists)") {
+		if attempt == maxAttempts || !strings.Contains(err.Error(), "(AlreadyExists)") {
 			return err
 		}
 	}
 }
 
-// maxTries is the number of attempts to create pods when some already exist.
-const maxTries = 3
+// maxAttempts is the number of attempts to create pods when some already exist.
+const maxAttempts = 3
 
 // applySecret creates the Secret that a pool's pods need in order to start.
 func (m *manager) applySecret(ctx context.Context, pool clustermanager.Pool) error {
@@ -209,7 +209,7 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 	if err != nil {
 		return nil, err
 	}
-	m.tidy(ctx, pool, listedAt)
+	m.prunePool(ctx, pool, listedAt)
 	return jobs, nil
 }
 
@@ -264,7 +264,7 @@ func (s *poolState) update(pods []pod, listedAt, now time.Time) []clustermanager
 		case j.status.State != clustermanager.Ended: // restart the retention period, since the last list may be old
 			j.status = j.pod.deleted()
 			j.seen = now
-		case now.Sub(j.seen) > remembered:
+		case now.Sub(j.seen) > jobRetention:
 			delete(s.jobs, id)
 			continue
 		}

@@ -97,7 +97,7 @@ func await(t *testing.T, m *manager, pool, what string, done func(jobs []cluster
 	}
 }
 
-func areAll(state clustermanager.JobState) func(jobs []clustermanager.JobStatus) bool {
+func allInState(state clustermanager.JobState) func(jobs []clustermanager.JobStatus) bool {
 	return func(jobs []clustermanager.JobStatus) bool {
 		return len(jobs) > 0 && !slices.ContainsFunc(jobs, func(j clustermanager.JobStatus) bool { return j.State != state })
 	}
@@ -107,14 +107,14 @@ func areAll(state clustermanager.JobState) func(jobs []clustermanager.JobStatus)
 func TestManager_RealCluster(t *testing.T) {
 	c := kubernetestest.Start(t, 2)
 	for name, test := range map[string]func(t *testing.T, c *kubernetestest.Cluster, m *manager){
-		"jobs are started once and ended":           testJobsAreStartedOnceAndEnded,
-		"why jobs wait and end":                     testWhyJobsWaitAndEnd,
+		"jobs are started once and ended":           testSubmitAndCancel,
+		"why jobs wait and end":                     testJobReasons,
 		"a worker that is evicted has time":         testEviction,
-		"what ends while a watch begins is news":    testWatchBegins,
+		"what ends while a watch begins is news":    testWatchStart,
 		"a server that hangs starts no job twice":   testHangingServer,
-		"the rights that an error lists are enough": testRights,
+		"the rights that an error lists are enough": testPermissions,
 		"what killed clusters leave is removed":     testCleanUp,
-		"users learn what is wrong":                 testMistakes,
+		"users learn what is wrong":                 testErrors,
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newTestManager(t)
@@ -132,7 +132,7 @@ func TestManager_RealCluster(t *testing.T) {
 }
 
 // Several pools make concurrent calls, and some calls are repeated.
-func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *manager) {
+func testSubmitAndCancel(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
 
 	one := newPool("gdask-1", `trap 'echo "terminated $NAME"; exit 0' TERM; printf %s "$SECRET" | wc -c; while :; do sleep 0.1; done`)
@@ -149,8 +149,8 @@ func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *
 		}
 	}
 
-	await(t, m, one.ID, "the start of two jobs", areAll(clustermanager.Running))
-	await(t, m, two.ID, "the start of one job", areAll(clustermanager.Running))
+	await(t, m, one.ID, "the start of two jobs", allInState(clustermanager.Running))
+	await(t, m, two.ID, "the start of one job", allInState(clustermanager.Running))
 	if pods := c.Kubectl("get", "pods", "--output=name", "--selector=gdask/pool in (gdask-1, gdask-1-x)"); strings.Count(pods, "\n") != 3 {
 		t.Errorf("there are the pods\n%s\nwant 3", pods)
 	}
@@ -176,19 +176,19 @@ func testJobsAreStartedOnceAndEnded(t *testing.T, c *kubernetestest.Cluster, m *
 	if err := other.Submit(t.Context(), one, newJobs(2, 1)); err != nil {
 		t.Error(err)
 	}
-	if jobs, err := other.List(t.Context(), one.ID); err != nil || !areAll(clustermanager.Ended)(jobs[1:]) {
+	if jobs, err := other.List(t.Context(), one.ID); err != nil || !allInState(clustermanager.Ended)(jobs[1:]) {
 		t.Errorf("a job that has ended was started again: %+v, %v", jobs, err)
 	}
 	if err := m.Cancel(t.Context(), two.ID, []string{"job-2"}, time.Second); err != nil {
 		t.Error(err)
 	}
 
-	await(t, m, two.ID, "the end of a job that ignores SIGTERM", areAll(clustermanager.Ended))
+	await(t, m, two.ID, "the end of a job that ignores SIGTERM", allInState(clustermanager.Ended))
 	for _, pool := range []string{one.ID, two.ID} {
 		if err := m.Cancel(t.Context(), pool, []string{"job-1", "job-2"}, time.Second); err != nil {
 			t.Error(err)
 		}
-		await(t, m, pool, "the end of all jobs", areAll(clustermanager.Ended))
+		await(t, m, pool, "the end of all jobs", allInState(clustermanager.Ended))
 	}
 
 	if err := m.Close(t.Context()); err != nil {
@@ -215,27 +215,27 @@ func awaitLine(t *testing.T, m *manager, pool, id, want string) {
 	}
 }
 
-func testWhyJobsWaitAndEnd(t *testing.T, c *kubernetestest.Cluster, m *manager) {
+func testJobReasons(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
 
 	type status = clustermanager.JobStatus
-	const ended = clustermanager.Ended
+	const done = clustermanager.Ended
 	cases := []struct {
 		name   string
 		change func(*clustermanager.Pool)
 		end    string // kubectl command that terminates the job; POD stands for its pod
 		want   status
 	}{
-		{"succeeds", func(p *clustermanager.Pool) { p.Command[2] = "exit 0" }, "", status{State: ended, Cause: clustermanager.Succeeded, Reason: "Completed"}},
-		{"fails", func(p *clustermanager.Pool) { p.Command[2] = "exit 3" }, "", status{State: ended, Cause: clustermanager.Failed, ExitCode: 3, Reason: "Error"}},
+		{"succeeds", func(p *clustermanager.Pool) { p.Command[2] = "exit 0" }, "", status{State: done, Cause: clustermanager.Succeeded, Reason: "Completed"}},
+		{"fails", func(p *clustermanager.Pool) { p.Command[2] = "exit 3" }, "", status{State: done, Cause: clustermanager.Failed, ExitCode: 3, Reason: "Error"}},
 		{"takes-long", func(p *clustermanager.Pool) { p.TimeLimit = time.Second }, "",
-			status{State: ended, Cause: clustermanager.TimeLimit, Reason: "DeadlineExceeded"}},
+			status{State: done, Cause: clustermanager.TimeLimit, Reason: "DeadlineExceeded"}},
 		{"is-missing", func(p *clustermanager.Pool) { p.Name = "no-program" }, "",
-			status{State: ended, Cause: clustermanager.Failed, ExitCode: 128, Reason: "set executable"}},
+			status{State: done, Cause: clustermanager.Failed, ExitCode: 128, Reason: "set executable"}},
 		{"has-no-image", func(p *clustermanager.Pool) { p.Name = "no-image" }, "", status{State: clustermanager.Queued, Reason: "fix image"}},
 		{"is-large", func(p *clustermanager.Pool) { p.Threads = 5 }, "",
 			status{State: clustermanager.Queued, Reason: "Unschedulable: 0/2 nodes are available: 2 Insufficient cpu"}},
-		{"is-deleted", nil, "delete pod POD --grace-period=1", status{State: ended, Cause: clustermanager.Cancelled, Reason: ": deleted"}},
+		{"is-deleted", nil, "delete pod POD --grace-period=1", status{State: done, Cause: clustermanager.Cancelled, Reason: ": deleted"}},
 	}
 
 	m.config.Pools = map[string]jobSettings{"no-program": {Executable: "no-such-program"}, "no-image": {Image: "nowhere/gdask"}}
@@ -253,7 +253,7 @@ func testWhyJobsWaitAndEnd(t *testing.T, c *kubernetestest.Cluster, m *manager) 
 	for _, test := range cases {
 		t.Run(test.name, func(t *testing.T) {
 			if test.end != "" {
-				j := await(t, m, test.name, "the start", areAll(clustermanager.Running))[0]
+				j := await(t, m, test.name, "the start", allInState(clustermanager.Running))[0]
 				c.Kubectl(strings.Fields(strings.ReplaceAll(test.end, "POD", podName(test.name, j.ID)))...)
 			}
 
@@ -291,18 +291,18 @@ func testEviction(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	if err := os.WriteFile(release, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if j := await(t, m, pool.ID, "the end", areAll(clustermanager.Ended))[0]; j.Cause != clustermanager.Preempted {
+	if j := await(t, m, pool.ID, "the end", allInState(clustermanager.Ended))[0]; j.Cause != clustermanager.Preempted {
 		t.Errorf("got %+v, want %s", j, clustermanager.Preempted)
 	}
 }
 
-func testWatchBegins(t *testing.T, c *kubernetestest.Cluster, m *manager) {
+func testWatchStart(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
 	pool := newPool("is-watched", "exec sleep 1000")
 	if err := m.Submit(t.Context(), pool, newJobs(1, 1)); err != nil {
 		t.Fatal(err)
 	}
-	await(t, m, pool.ID, "the start", areAll(clustermanager.Running))
+	await(t, m, pool.ID, "the start", allInState(clustermanager.Running))
 
 	kubectl, err := exec.LookPath("kubectl")
 	if err != nil {
@@ -380,18 +380,18 @@ func testHangingServer(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	}
 
 	await(t, m, pool.ID, "the start of two jobs alone", func(list []clustermanager.JobStatus) bool {
-		return areAll(clustermanager.Running)(list) && len(list) == 2
+		return allInState(clustermanager.Running)(list) && len(list) == 2
 	})
 }
 
 func testCleanUp(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	t.Helper()
 
-	ended := newPool("left-ended", "exit 0")
+	done := newPool("left-ended", "exit 0")
 	waiting := newPool("left-waiting", "exit 0")
 	waiting.Threads = 5 // more than any node has
 
-	for _, pool := range []clustermanager.Pool{ended, waiting} {
+	for _, pool := range []clustermanager.Pool{done, waiting} {
 		if err := errors.Join(m.Submit(t.Context(), pool, newJobs(1, 1)), m.applySecret(t.Context(), pool)); err != nil {
 			t.Fatal(err)
 		}
@@ -419,8 +419,8 @@ func testCleanUp(t *testing.T, c *kubernetestest.Cluster, m *manager) {
 	}
 }
 
-// testRights runs every operation as a user with only the required permissions.
-func testRights(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
+// testPermissions runs every operation as a user with only the required permissions.
+func testPermissions(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 	t.Helper()
 
 	config, err := os.ReadFile(os.Getenv("KUBECONFIG"))
@@ -438,7 +438,7 @@ func testRights(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 
 	t.Setenv("KUBECONFIG", path)
 	if err := m.Check(t.Context(), pool); err == nil ||
-		!strings.Contains(err.Error(), "; gdask needs permission to "+neededRights) {
+		!strings.Contains(err.Error(), "; gdask needs permission to "+requiredPermissions) {
 		t.Errorf("without rights: got %v", err)
 	}
 
@@ -457,7 +457,7 @@ func testRights(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 		t.Fatal(err)
 	}
 
-	await(t, m, pool.ID, "the start", areAll(clustermanager.Running))
+	await(t, m, pool.ID, "the start", allInState(clustermanager.Running))
 	awaitLine(t, m, pool.ID, "job-1", "hello")
 	if secrets := c.Kubectl("--kubeconfig="+admin, "get", "secrets", "--output=name", "--selector=gdask/pool="+pool.ID); secrets != "" {
 		t.Errorf("all pods have started, and there are still\n%s", secrets)
@@ -467,7 +467,7 @@ func testRights(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 	}
 }
 
-func testMistakes(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
+func testErrors(t *testing.T, c *kubernetestest.Cluster, _ *manager) {
 	t.Helper()
 
 	c.Kubectl("create", "namespace", "limited")

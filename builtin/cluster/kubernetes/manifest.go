@@ -20,9 +20,9 @@ const (
 	poolLabel = "gdask/pool"
 	jobLabel  = "gdask/job"
 
-	// ownLabel is set on every object that gdask creates.
-	ownLabel = "app.kubernetes.io/managed-by"
-	ownValue = "gdask"
+	// managedByLabel is set on every object that gdask creates.
+	managedByLabel = "app.kubernetes.io/managed-by"
+	managedByValue = "gdask"
 )
 
 // podName returns the name of a job's pod. Kubernetes requires lowercase names.
@@ -77,7 +77,7 @@ func podManifest(s jobSettings, pool clustermanager.Pool, job clustermanager.Job
 			"labels": map[string]any{
 				"app.kubernetes.io/name":      "gdask",
 				"app.kubernetes.io/component": "worker",
-				ownLabel:                      ownValue,
+				managedByLabel:                managedByValue,
 				poolLabel:                     pool.ID,
 				jobLabel:                      job.ID,
 			},
@@ -100,7 +100,7 @@ func secretManifest(pool clustermanager.Pool) map[string]any {
 		"data":       data,
 		"metadata": map[string]any{
 			"name":   secretName(pool.ID),
-			"labels": map[string]any{ownLabel: ownValue, poolLabel: pool.ID},
+			"labels": map[string]any{managedByLabel: managedByValue, poolLabel: pool.ID},
 		},
 	}
 }

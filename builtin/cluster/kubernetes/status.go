@@ -73,8 +73,8 @@ func (p *pod) worker() containerStatus {
 	return containerStatus{}
 }
 
-// waits reports whether the worker's container has yet to be created.
-func (p *pod) waits() bool { return p.Status.Phase == "Pending" || p.worker().State.Waiting != nil }
+// isPending reports whether the worker's container has yet to be created.
+func (p *pod) isPending() bool { return p.Status.Phase == "Pending" || p.worker().State.Waiting != nil }
 
 // jobStatus converts a pod's status to a job status.
 func (p *pod) jobStatus(now time.Time) clustermanager.JobStatus {
@@ -83,12 +83,12 @@ func (p *pod) jobStatus(now time.Time) clustermanager.JobStatus {
 	switch {
 	case p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed" || exit != nil:
 		s.State = clustermanager.Ended
-		s.Cause, s.ExitCode, s.Reason = p.end()
+		s.Cause, s.ExitCode, s.Reason = p.terminationReason()
 	case !p.Metadata.DeletionTimestamp.IsZero() && now.After(p.Metadata.DeletionTimestamp.Add(deletionDelay)):
 		s.State = clustermanager.Ended
 		s.Cause = clustermanager.NodeLost
 		s.Reason = "node did not delete the pod"
-	case p.waits():
+	case p.isPending():
 		s.State, s.Reason = p.waitReason()
 	default:
 		s.State = clustermanager.Running
@@ -124,7 +124,7 @@ func (p *pod) waitReason() (clustermanager.JobState, string) {
 	// The worker's container waits for the init containers, whose reasons are more specific.
 	for _, c := range slices.Concat(p.Status.InitContainers, p.Status.ContainerStatuses) {
 		if w := c.State.Waiting; w != nil && w.Reason != "PodInitializing" && w.Reason != creating {
-			return clustermanager.Queued, join(w.Reason, w.Message) + remedies[w.Reason]
+			return clustermanager.Queued, join(w.Reason, w.Message) + hints[w.Reason]
 		}
 	}
 
@@ -137,27 +137,27 @@ func (p *pod) waitReason() (clustermanager.JobState, string) {
 // creating is the waiting reason of a container that its node is setting up.
 const creating = "ContainerCreating"
 
-// remedies holds hints for waiting reasons that require user action.
-var remedies = map[string]string{
-	"ErrImagePull":      imageRemedy,
-	"ImagePullBackOff":  imageRemedy,
-	"ErrImageNeverPull": imageRemedy,
-	"InvalidImageName":  imageRemedy,
+// hints holds hints for waiting reasons that require user action.
+var hints = map[string]string{
+	"ErrImagePull":      imageHint,
+	"ImagePullBackOff":  imageHint,
+	"ErrImageNeverPull": imageHint,
+	"InvalidImageName":  imageHint,
 }
 
-const imageRemedy = "; fix image in the kubernetes manager's configuration, or set imagePullSecrets in its pod settings"
+const imageHint = "; fix image in the kubernetes manager's configuration, or set imagePullSecrets in its pod settings"
 
 func join(parts ...string) string {
 	return strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), ": ")
 }
 
-// end reports why a pod terminated.
-func (p *pod) end() (cause clustermanager.Cause, exitCode int, reason string) {
+// terminationReason reports why a pod terminated.
+func (p *pod) terminationReason() (cause clustermanager.Cause, exitCode int, reason string) {
 	exit := cmp.Or(p.worker().State.Terminated, &terminated{ExitCode: -1})
 	reason = join(p.Status.Reason, p.Status.Message)
 	disruption, disruptionReason := p.disruption()
 
-	if cause := evictedFor(p.Status.Message); p.Status.Reason == "Evicted" && cause != "" {
+	if cause := evictionReason(p.Status.Message); p.Status.Reason == "Evicted" && cause != "" {
 		return cause, 0, reason
 	}
 
@@ -204,13 +204,13 @@ func (p *pod) disruption() (cause clustermanager.Cause, reason string) {
 	return "", ""
 }
 
-// endedBefore reports whether the pod terminated before t.
-func (p *pod) endedBefore(t time.Time) bool {
+// terminatedBefore reports whether the pod terminated before t.
+func (p *pod) terminatedBefore(t time.Time) bool {
 	if w := p.worker().State.Terminated; w != nil {
 		return w.FinishedAt.Before(t)
 	}
-	hasEnded := p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed"
-	return hasEnded && p.Metadata.CreationTimestamp.Before(t) // rejected by its node
+	finished := p.Status.Phase == "Succeeded" || p.Status.Phase == "Failed"
+	return finished && p.Metadata.CreationTimestamp.Before(t) // rejected by its node
 }
 
 // deleted returns the status of a job whose pod is gone. The pod must have been deleted,

@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	// watchTime is how long each kubectl watch runs before it is restarted. It also
+	// watchDuration is how long each kubectl watch runs before it is restarted. It also
 	// bounds how long kubectl survives if gdask is killed.
-	watchTime = 5 * time.Minute
+	watchDuration = 5 * time.Minute
 
-	// watchPause is the delay before restarting a failed watch.
-	watchPause = 10 * time.Second
+	// watchRetryDelay is the delay before restarting a failed watch.
+	watchRetryDelay = 10 * time.Second
 )
 
 // Watch implements clustermanager.Watcher.
@@ -34,8 +34,8 @@ func (m *manager) Watch(ctx context.Context, changed func()) error {
 			return err
 		}
 
-		delay := watchPause
-		if time.Since(started) > watchPause {
+		delay := watchRetryDelay
+		if time.Since(started) > watchRetryDelay {
 			delay = 0
 		}
 
@@ -57,8 +57,8 @@ func (m *manager) watchPods(ctx context.Context, changed func()) error {
 		Path:   path,
 		Env:    process.FullEnvironment(os.Environ(), nil),
 		Logger: hclog.NewNullLogger(),
-		Args: m.config.arguments("get", "pods", "--watch", "--output=name", "--selector="+ownLabel+"="+ownValue,
-			fmt.Sprintf("--request-timeout=%v", watchTime), "-v=6"),
+		Args: m.config.arguments("get", "pods", "--watch", "--output=name", "--selector="+managedByLabel+"="+managedByValue,
+			fmt.Sprintf("--request-timeout=%v", watchDuration), "-v=6"),
 		Print: func(log []string) { // -v=6 logs requests; no change is missed after the watch request
 			if slices.ContainsFunc(log, func(line string) bool { return strings.Contains(line, "watch=true") }) {
 				changed() // a pod deleted while kubectl was starting is never printed
@@ -67,7 +67,7 @@ func (m *manager) watchPods(ctx context.Context, changed func()) error {
 		Stdout: func(out io.Reader) {
 			process.ReadOutput(out, hclog.NewNullLogger(), func(lines []string) {
 				for _, line := range lines {
-					if m.isMine(strings.TrimPrefix(line, "pod/")) {
+					if m.ownsPod(strings.TrimPrefix(line, "pod/")) {
 						changed()
 						return
 					}
@@ -89,8 +89,8 @@ func (m *manager) watchPods(ctx context.Context, changed func()) error {
 	return nil
 }
 
-// isMine reports whether a pod belongs to one of this manager's pools.
-func (m *manager) isMine(name string) bool {
+// ownsPod reports whether a pod belongs to one of this manager's pools.
+func (m *manager) ownsPod(name string) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 

@@ -26,7 +26,7 @@ func run(ctx context.Context, env []string, input, name string, args ...string) 
 	}
 	if _, ok := errors.AsType[*exec.ExitError](err); ok {
 		text := plainError(name, err)
-		return "", fmt.Errorf("%s: %s%s", name, text, remedyFor(text))
+		return "", fmt.Errorf("%s: %s%s", name, text, hintFor(text))
 	}
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", name, err)
@@ -49,9 +49,9 @@ func plainError(name string, err error) string {
 	return strings.Join(lines, "; ")
 }
 
-// remedyFor returns a hint for errors where Slurm gives none.
-func remedyFor(text string) string {
-	hints := []struct{ match, remedy string }{
+// hintFor returns a hint for errors where Slurm gives none.
+func hintFor(text string) string {
+	hints := []struct{ match, hint string }{
 		{"Invalid partition", "run sinfo to list partitions, and set partition in the slurm manager's configuration"},
 		{"Invalid account", "set account in the slurm manager's configuration"},
 		{"Invalid qos", "set qos in the slurm manager's configuration"},
@@ -66,7 +66,7 @@ func remedyFor(text string) string {
 	}
 	for _, hint := range hints {
 		if strings.Contains(text, hint.match) {
-			return "; " + hint.remedy
+			return "; " + hint.hint
 		}
 	}
 

@@ -63,8 +63,8 @@ func (s *jobSettings) check() error {
 		}
 
 		for _, parsed := range parseOption(o) {
-			if remedy := remedyForOption(parsed); remedy != "" {
-				errs = append(errs, sdk.FieldErrorf("options", "%q is reserved by gdask; remove it: %s", o, remedy))
+			if hint := hintForOption(parsed); hint != "" {
+				errs = append(errs, sdk.FieldErrorf("options", "%q is reserved by gdask; remove it: %s", o, hint))
 			}
 		}
 	}

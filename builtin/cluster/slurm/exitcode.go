@@ -39,8 +39,8 @@ const (
 	noOutput      = 53 // pseudo-signal: the output file could not be created
 )
 
-// moreMemory is appended to the reason when a job was killed for exceeding its memory.
-const moreMemory = "; increase the workers' memory limit"
+// oomHint is appended to the reason when a job was killed for exceeding its memory.
+const oomHint = "; increase the workers' memory limit"
 
 // stateByReason recovers a job's final state, which Slurm hides during cleanup, from its
 // reason. Jobs that succeeded, were cancelled or were preempted have none of these
@@ -73,7 +73,7 @@ func (j slurmJob) cause() (cause clustermanager.Cause, exitCode int, reason stri
 	case "BOOT_FAIL", "NODE_FAIL":
 		return clustermanager.NodeLost, 0, state
 	case "OUT_OF_MEMORY":
-		return clustermanager.OutOfMemory, 0, state + moreMemory
+		return clustermanager.OutOfMemory, 0, state + oomHint
 	case "PREEMPTED":
 		return clustermanager.Preempted, 0, state
 	}

@@ -96,8 +96,8 @@ func (j slurmJob) jobStatus(now time.Time) clustermanager.JobStatus {
 		s.State = clustermanager.Queued
 		s.Reason = j.describe(cmp.Or(j.knownReason(), j.state))
 		reason, _, _ := strings.Cut(j.reason, ",") // node names may follow
-		if remedy := remedies[reason]; remedy != "" {
-			s.Reason += ": " + remedy
+		if hint := hints[reason]; hint != "" {
+			s.Reason += ": " + hint
 		}
 		return s
 	case "COMPLETING", "STAGE_OUT":
@@ -135,8 +135,8 @@ func (j slurmJob) knownReason() string {
 	return j.reason
 }
 
-// remedies holds hints for pending reasons that require user action.
-var remedies = map[string]string{
+// hints holds hints for pending reasons that require user action.
+var hints = map[string]string{
 	"BadConstraints":     "no node satisfies the job's requirements; change constraint or options",
 	"JobHeldAdmin":       "held by an administrator",
 	"JobHeldUser":        "held by a user; run \"scontrol release\" to release it",

@@ -82,10 +82,10 @@ func (m *manager) Logs(_ context.Context, pool, id string, lines int) ([]string,
 	return nil, nil // the job has not started yet
 }
 
-// lackedMemory returns the line that Slurm wrote to a job's output when it killed the job
+// findOOMMessage returns the line that Slurm wrote to a job's output when it killed the job
 // for exceeding its memory, or "" if there is none. Without cgroups, this line is the
 // only evidence of why the job was killed.
-func (m *manager) lackedMemory(ctx context.Context, pool, id string) string {
+func (m *manager) findOOMMessage(ctx context.Context, pool, id string) string {
 	lines, _ := m.Logs(ctx, pool, id, 10) // without output, the cause stays unknown
 	for _, line := range lines {
 		if strings.HasPrefix(line, "slurmstepd") &&
@@ -161,9 +161,9 @@ func removeLogs(dir string, shouldRemove func(path string) bool) {
 	_ = os.Remove(dir)
 }
 
-// saysNothing reports whether a finished job's output is empty or contains only
+// isEmptyLog reports whether a finished job's output is empty or contains only
 // cancellation notices.
-func saysNothing(path string) bool {
+func isEmptyLog(path string) bool {
 	lines, err := lastLines(path, 3)
-	return err == nil && !slices.ContainsFunc(lines, func(line string) bool { return !isAboutCancelling(line) })
+	return err == nil && !slices.ContainsFunc(lines, func(line string) bool { return !isCancellationNotice(line) })
 }

@@ -104,7 +104,7 @@ func (m *manager) Close(context.Context) error {
 
 	for pool := range m.pools {
 		if !m.alive[pool] { // otherwise the cluster is restarting, and its jobs keep writing
-			removeLogs(filepath.Join(dir, pool), saysNothing)
+			removeLogs(filepath.Join(dir, pool), isEmptyLog)
 		}
 	}
 	return nil
@@ -179,7 +179,7 @@ func (m *manager) submitArray(ctx context.Context, pool clustermanager.Pool, job
 		m.follow(pool.ID, jobs)
 		return nil
 	}
-	if len(jobs) == 1 || !isTooMany(err) {
+	if len(jobs) == 1 || !isSubmitLimitError(err) {
 		return err
 	}
 
@@ -191,8 +191,8 @@ func (m *manager) submitArray(ctx context.Context, pool clustermanager.Pool, job
 	return nil
 }
 
-// isTooMany reports whether a smaller submission might succeed.
-func isTooMany(err error) bool {
+// isSubmitLimitError reports whether a smaller submission might succeed.
+func isSubmitLimitError(err error) bool {
 	return strings.Contains(err.Error(), "Invalid job array specification") ||
 		strings.Contains(err.Error(), "job submit limit")
 }
@@ -262,15 +262,15 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 
 		s := j.jobStatus(now)
 		if s.Cause == clustermanager.Failed && j.exit.signal == int(syscall.SIGKILL) {
-			if line := m.lackedMemory(ctx, pool, j.id); line != "" {
+			if line := m.findOOMMessage(ctx, pool, j.id); line != "" {
 				s.Cause = clustermanager.OutOfMemory
 				s.ExitCode = 0
-				s.Reason = j.describe(line + moreMemory)
+				s.Reason = j.describe(line + oomHint)
 			}
 		}
 
 		if s.State == clustermanager.Ended && m.output != nil {
-			m.output.jobEnded(pool, j.id)
+			m.output.markFinished(pool, j.id)
 		}
 
 		switch {

@@ -77,7 +77,7 @@ func await(t *testing.T, m *manager, pool, what string, done func(jobs []cluster
 	}
 }
 
-func haveEnded(jobs []clustermanager.JobStatus) bool {
+func allFinished(jobs []clustermanager.JobStatus) bool {
 	return len(jobs) > 0 && !slices.ContainsFunc(jobs, func(j clustermanager.JobStatus) bool {
 		return j.State != clustermanager.Ended
 	})
@@ -85,10 +85,10 @@ func haveEnded(jobs []clustermanager.JobStatus) bool {
 
 // Several pools make concurrent calls, and some calls are repeated.
 func TestManager_StartsOnceAndCancels(t *testing.T) {
-	slurmtest.EachRelease(t, testJobsAreStartedOnceAndEnded)
+	slurmtest.EachRelease(t, testSubmitAndCancel)
 }
 
-func testJobsAreStartedOnceAndEnded(t *testing.T) {
+func testSubmitAndCancel(t *testing.T) {
 	slurmtest.Start(t, 2, "KillWait=2")
 	m := newTestManager(t, config{})
 	one := newPool(`trap "echo terminated; exit 0" TERM; echo started; while :; do sleep 0.1; done`)
@@ -178,9 +178,9 @@ func testJobsAreStartedOnceAndEnded(t *testing.T) {
 }
 
 // The test cluster does not accept this many jobs in one submission.
-func TestManager_ManyJobs(t *testing.T) { slurmtest.EachRelease(t, testManyJobsStartTogether) }
+func TestManager_ManyJobs(t *testing.T) { slurmtest.EachRelease(t, testJobArrays) }
 
-func testManyJobsStartTogether(t *testing.T) {
+func testJobArrays(t *testing.T) {
 	slurmtest.Start(t, 4, "MaxArraySize=8")
 	m := newTestManager(t, config{})
 	var printed strings.Builder
@@ -191,7 +191,7 @@ func testManyJobsStartTogether(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	jobs := await(t, m, "gdask-test", "the end of the jobs", haveEnded)
+	jobs := await(t, m, "gdask-test", "the end of the jobs", allFinished)
 	if len(jobs) != count {
 		t.Errorf("there are %d jobs, want %d", len(jobs), count)
 	}
@@ -215,9 +215,9 @@ func testManyJobsStartTogether(t *testing.T) {
 	}
 }
 
-func TestManager_ExitCauses(t *testing.T) { slurmtest.EachRelease(t, testHowJobsEnd) }
+func TestManager_ExitCauses(t *testing.T) { slurmtest.EachRelease(t, testJobExits) }
 
-func testHowJobsEnd(t *testing.T) {
+func testJobExits(t *testing.T) {
 	c := slurmtest.Start(t, 4)
 	m := newTestManager(t, config{})
 
@@ -257,7 +257,7 @@ func testHowJobsEnd(t *testing.T) {
 				c.Run(test.end[0], strings.Split(strings.ReplaceAll(strings.Join(test.end[1:], " "), "HOST", j.Host), " ")...)
 			}
 
-			got := await(t, m, name, "the end", haveEnded)[0]
+			got := await(t, m, name, "the end", allFinished)[0]
 			if got.Cause != test.want.Cause || got.ExitCode != test.want.ExitCode ||
 				!strings.Contains(got.Reason, test.want.Reason) || !strings.HasPrefix(got.Reason, "Slurm job ") {
 				t.Errorf("got %+v, want %+v", got, test.want)
@@ -279,7 +279,7 @@ func TestManager_UnwritableOutput(t *testing.T) {
 		}
 
 		c.Run("scontrol", "release", "jobname=gdask-test.job-1")
-		got := await(t, m, "gdask-test", "the end", haveEnded)[0]
+		got := await(t, m, "gdask-test", "the end", allFinished)[0]
 		if got.Cause != clustermanager.Failed || !strings.Contains(got.Reason, "set log-directory") {
 			t.Errorf("got %+v", got)
 		}
@@ -339,7 +339,7 @@ func TestManager_CauseKnownDuringEpilog(t *testing.T) {
 			})
 
 			m.now = func() time.Time { return time.Now().Add(time.Hour) }
-			if got := await(t, m, name, "the end", haveEnded)[0]; got.Cause != test.want {
+			if got := await(t, m, name, "the end", allFinished)[0]; got.Cause != test.want {
 				t.Errorf("%s: got %+v, want %s", name, got, test.want)
 			}
 		}
@@ -382,10 +382,10 @@ func TestManager_UserOptions(t *testing.T) {
 
 // An abandoned call may still have reached the controller.
 func TestManager_HungControllerNoDuplicates(t *testing.T) {
-	slurmtest.EachRelease(t, testAControllerThatHangsStartsNoJobTwice)
+	slurmtest.EachRelease(t, testHungController)
 }
 
-func testAControllerThatHangsStartsNoJobTwice(t *testing.T) {
+func testHungController(t *testing.T) {
 	c := slurmtest.Start(t, 1)
 	m := newTestManager(t, config{})
 	pool := newPool("exec sleep 1000")

@@ -12,13 +12,13 @@ import (
 // from the same group. Options take precedence over environment variables such as
 // SBATCH_TIMELIMIT, as they do in sbatch itself.
 type optionKind struct {
-	names  []string // long option names
-	remedy string   // hint for the user; set only for options reserved by gdask
+	names []string // long option names
+	hint  string   // hint for the user; set only for options reserved by gdask
 }
 
 var (
 	taskOptions   = optionKind{names: []string{"ntasks"}}
-	cpuOptions    = optionKind{names: []string{"cpus-per-task", "cpus-per-gpu", cpusOfTRES}}
+	cpuOptions    = optionKind{names: []string{"cpus-per-task", "cpus-per-gpu", tresCPUPattern}}
 	memoryOptions = optionKind{names: []string{"mem", "mem-per-cpu", "mem-per-gpu"}}
 	timeOptions   = optionKind{names: []string{"time"}}
 
@@ -33,19 +33,19 @@ var (
 	optionKinds = []optionKind{
 		taskOptions, cpuOptions, memoryOptions, timeOptions, clusterOptions,
 		partitionOptions, accountOptions, qosOptions, constraintOptions,
-		{names: []string{"array"}, remedy: "gdask submits one job per worker"},
-		{names: []string{"output", "error"}, remedy: "use log-directory instead"},
-		{names: []string{"job-name"}, remedy: "gdask identifies its jobs by name"},
-		{names: []string{"export", "export-file"}, remedy: "set environment variables in prologue instead"},
-		{names: []string{"requeue"}, remedy: "gdask replaces workers whose node is lost"},
-		{names: []string{"wait"}, remedy: "gdask waits for its jobs itself"},
-		{names: []string{"wrap"}, remedy: "use prologue instead"},
+		{names: []string{"array"}, hint: "gdask submits one job per worker"},
+		{names: []string{"output", "error"}, hint: "use log-directory instead"},
+		{names: []string{"job-name"}, hint: "gdask identifies its jobs by name"},
+		{names: []string{"export", "export-file"}, hint: "set environment variables in prologue instead"},
+		{names: []string{"requeue"}, hint: "gdask replaces workers whose node is lost"},
+		{names: []string{"wait"}, hint: "gdask waits for its jobs itself"},
+		{names: []string{"wrap"}, hint: "use prologue instead"},
 	}
 )
 
-// cpusOfTRES stands for a --tres-per-task option that requests CPUs, such as cpu:4, as
+// tresCPUPattern stands for a --tres-per-task option that requests CPUs, such as cpu:4, as
 // opposed to only GPUs.
-const cpusOfTRES = "tres-per-task=cpu"
+const tresCPUPattern = "tres-per-task=cpu"
 
 // shortNames maps short options to their long names in optionKinds.
 var shortNames = map[byte]string{
@@ -64,9 +64,9 @@ var shortNames = map[byte]string{
 	'W': "wait",
 }
 
-// lettersAlone lists the short options that take no value and can be combined with others
+// booleanShortOptions lists the short options that take no value and can be combined with others
 // in one argument.
-const lettersAlone = "hHOQsvVW"
+const booleanShortOptions = "hHOQsvVW"
 
 // option is an sbatch option. Options in optionKinds use their long name.
 type option struct{ name, value string }
@@ -78,7 +78,7 @@ func parseOption(text string) []option {
 	if long, ok := strings.CutPrefix(words[0], "--"); ok {
 		name, value, _ := strings.Cut(long, "=")
 		value = cmp.Or(value, words[1])
-		if fullName(name) == cpusOfTRES && !strings.Contains(strings.ToLower(value), "cpu") {
+		if fullName(name) == tresCPUPattern && !strings.Contains(strings.ToLower(value), "cpu") {
 			return nil
 		}
 		return []option{{name: fullName(name), value: value}}
@@ -87,7 +87,7 @@ func parseOption(text string) []option {
 	var options []option
 	for letters := strings.TrimPrefix(words[0], "-"); letters != ""; letters = letters[1:] {
 		name := shortNames[letters[0]]
-		if !strings.Contains(lettersAlone, letters[:1]) {
+		if !strings.Contains(booleanShortOptions, letters[:1]) {
 			return append(options, option{name: name, value: cmp.Or(letters[1:], words[1])})
 		}
 		options = append(options, option{name: name})
@@ -112,14 +112,14 @@ func fullName(name string) string {
 	return cmp.Or(firstMatch, name)
 }
 
-// remedyForOption returns the hint for an option reserved by gdask, or "" if users may
+// hintForOption returns the hint for an option reserved by gdask, or "" if users may
 // set the option.
-func remedyForOption(o option) string {
+func hintForOption(o option) string {
 	i := slices.IndexFunc(optionKinds, func(k optionKind) bool { return slices.Contains(k.names, o.name) })
 	if i < 0 {
 		return ""
 	}
-	return optionKinds[i].remedy
+	return optionKinds[i].hint
 }
 
 // last returns the value of the last option of this kind, which takes precedence.

@@ -18,9 +18,9 @@ const (
 	followInterval = time.Second
 	followShare    = 2 * time.Millisecond
 
-	// lateOutput is how long to keep reading a finished job's output, since writes to
+	// outputGracePeriod is how long to keep reading a finished job's output, since writes to
 	// shared file systems are delayed.
-	lateOutput = time.Minute
+	outputGracePeriod = time.Minute
 
 	// maxRead is the read buffer size for job output.
 	maxRead = 1 << 20
@@ -43,10 +43,10 @@ type jobKey struct{ pool, id string }
 // followedJob tracks one job's output. ended is guarded by the follower's lock; the run
 // goroutine owns the other fields.
 type followedJob struct {
-	file   string
-	print  func(lines []string)
-	offset int64     // bytes printed so far
-	ended  time.Time // when the job was seen to finish; zero until then
+	file       string
+	print      func(lines []string)
+	offset     int64     // bytes printed so far
+	finishedAt time.Time // when the job was seen to finish; zero until then
 }
 
 func newFollower(out io.Writer) *follower {
@@ -65,12 +65,12 @@ func (f *follower) add(pool string, j clustermanager.Job, file string) {
 	f.jobs[jobKey{pool, j.ID}] = &followedJob{file: file, print: clustermanager.JobPrinter(f.out, j.Worker)}
 }
 
-// jobEnded marks a job as finished, so that it is dropped after lateOutput.
-func (f *follower) jobEnded(pool, id string) {
+// markFinished marks a job as finished, so that it is dropped after outputGracePeriod.
+func (f *follower) markFinished(pool, id string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if j := f.jobs[jobKey{pool, id}]; j != nil && j.ended.IsZero() {
-		j.ended = f.now()
+	if j := f.jobs[jobKey{pool, id}]; j != nil && j.finishedAt.IsZero() {
+		j.finishedAt = f.now()
 	}
 }
 
@@ -88,7 +88,7 @@ func (f *follower) run(closed chan<- struct{}) {
 		timer.Stop()
 
 		for _, j := range f.current() {
-			j.printNews()
+			j.printNewLines()
 		}
 	}
 }
@@ -100,7 +100,7 @@ func (f *follower) current() []*followedJob {
 
 	jobs := make([]*followedJob, 0, len(f.jobs))
 	for key, j := range f.jobs {
-		if !j.ended.IsZero() && f.now().Sub(j.ended) > lateOutput {
+		if !j.finishedAt.IsZero() && f.now().Sub(j.finishedAt) > outputGracePeriod {
 			delete(f.jobs, key)
 			continue
 		}
@@ -121,8 +121,8 @@ func (f *follower) close() {
 	}
 }
 
-// printNews prints the complete lines that the job has written since the last call.
-func (j *followedJob) printNews() {
+// printNewLines prints the complete lines that the job has written since the last call.
+func (j *followedJob) printNewLines() {
 	if info, err := os.Stat(j.file); err != nil || info.Size() <= j.offset {
 		return // not started, or no new output
 	}
@@ -146,7 +146,7 @@ func (j *followedJob) printNews() {
 
 		var lines []string
 		for line := range strings.Lines(string(text)) {
-			if !isAboutCancelling(line) {
+			if !isCancellationNotice(line) {
 				lines = append(lines, strings.TrimRight(line, "\r\n"))
 			}
 		}
@@ -161,8 +161,8 @@ func (j *followedJob) printNews() {
 	}
 }
 
-// isAboutCancelling reports whether line is Slurm's cancellation notice, which is noise
+// isCancellationNotice reports whether line is Slurm's cancellation notice, which is noise
 // because gdask cancels jobs routinely.
-func isAboutCancelling(line string) bool {
+func isCancellationNotice(line string) bool {
 	return strings.HasPrefix(line, "slurmstepd") && strings.Contains(line, " CANCELLED AT ")
 }

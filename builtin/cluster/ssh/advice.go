@@ -17,7 +17,7 @@ func (c client) explain(host string, err error) error {
 	}
 
 	server := "the host"
-	causes := slices.DeleteFunc(slices.Clone(lines), isAboutClosing)
+	causes := slices.DeleteFunc(slices.Clone(lines), isConnClosedMessage)
 	if len(causes) > 0 && len(causes) < len(lines) {
 		// The jump host's error caused the disconnect.
 		lines = causes
@@ -53,18 +53,18 @@ func (c client) explain(host string, err error) error {
 		text += "; " + advice
 	}
 
-	return fmt.Errorf("host %s: %s%s", host, text, otherPort(host))
+	return fmt.Errorf("host %s: %s%s", host, text, ipv6PortHint(host))
 }
 
-// isAboutClosing reports whether line says only that the connection was closed. If a jump
+// isConnClosedMessage reports whether line says only that the connection was closed. If a jump
 // host caused that, its own ssh process has printed the reason.
-func isAboutClosing(line string) bool {
+func isConnClosedMessage(line string) bool {
 	return strings.HasPrefix(line, "kex_exchange_identification: ") || strings.Contains(line, "UNKNOWN port 65535")
 }
 
-// otherPort returns a hint in case the last group of an IPv6 address was meant as a port,
+// ipv6PortHint returns a hint in case the last group of an IPv6 address was meant as a port,
 // or "" if it cannot be one.
-func otherPort(host string) string {
+func ipv6PortHint(host string) string {
 	at := strings.IndexByte(host, '@') + 1
 	user, address := host[:at], host[at:]
 	end := strings.LastIndexByte(address, ':')

@@ -14,16 +14,16 @@ import (
 	"github.com/gdask/gdask/sdk/program"
 )
 
-// arrivalTimeout is how long to wait for a copy to complete after the last write. A slow
+// copyDrainTimeout is how long to wait for a copy to complete after the last write. A slow
 // connection may still have megabytes buffered.
-const arrivalTimeout = 5 * time.Minute
+const copyDrainTimeout = 5 * time.Minute
 
-// pathOnHost returns the path of a job's program on the session's host, copying the
+// remotePath returns the path of a job's program on the session's host, copying the
 // program there if necessary.
-func (m *manager) pathOnHost(j *job, s *session, h *host) (string, error) {
+func (m *manager) remotePath(j *job, s *session, h *host) (string, error) {
 	ctx := j.start
 	if j.executable != "" {
-		path, err := s.ask(ctx, askExecutable(j.executable))
+		path, err := s.query(ctx, executableQuery(j.executable))
 		if err == nil && path == "" {
 			err = fmt.Errorf("executable %s not found; install gdask or this program at that path, or omit the executable "+
 				"option to copy this program automatically", j.executable)
@@ -31,7 +31,7 @@ func (m *manager) pathOnHost(j *job, s *session, h *host) (string, error) {
 		return path, err
 	}
 
-	platform, err := s.ask(ctx, askPlatform)
+	platform, err := s.query(ctx, platformQuery)
 	if err != nil {
 		return "", err
 	}
@@ -48,7 +48,7 @@ func (m *manager) pathOnHost(j *job, s *session, h *host) (string, error) {
 		return "", context.Cause(ctx)
 	}
 
-	path, err := s.ask(ctx, askProgram(source.ID, source.Size))
+	path, err := s.query(ctx, programQuery(source.ID, source.Size))
 	if err != nil || path != "" {
 		return path, err
 	}
@@ -56,7 +56,7 @@ func (m *manager) pathOnHost(j *job, s *session, h *host) (string, error) {
 	m.Change(func() { j.status.Reason = "copying this program to " + h.name })
 	copyErr := m.copyProgram(ctx, h, source)
 
-	path, err = s.ask(ctx, askProgram(source.ID, source.Size))
+	path, err = s.query(ctx, programQuery(source.ID, source.Size))
 	if path != "" {
 		return path, err
 	}
@@ -142,11 +142,11 @@ func (m *manager) copyProgram(ctx context.Context, h *host, source *program.Sour
 
 	err = s.send(receiveProgram(source.ID, source.Size))
 	if err == nil {
-		_, err = io.CopyBuffer(patientWriter{s.input}, content, make([]byte, 256<<10))
+		_, err = io.CopyBuffer(deadlineWriter{s.input}, content, make([]byte, 256<<10))
 	}
 	_ = s.input.Close() // signal EOF
 
-	ctx, cancel := context.WithTimeoutCause(ctx, arrivalTimeout, fmt.Errorf("timed out after %v", arrivalTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, copyDrainTimeout, fmt.Errorf("timed out after %v", copyDrainTimeout))
 	defer cancel()
 
 	if reply, replyErr := s.reply(ctx); reply == "" {
@@ -155,11 +155,11 @@ func (m *manager) copyProgram(ctx context.Context, h *host, source *program.Sour
 	return err
 }
 
-// patientWriter resets the write deadline before each write.
-type patientWriter struct{ to *os.File }
+// deadlineWriter resets the write deadline before each write.
+type deadlineWriter struct{ to *os.File }
 
 // Write implements io.Writer.
-func (w patientWriter) Write(b []byte) (int, error) {
+func (w deadlineWriter) Write(b []byte) (int, error) {
 	_ = w.to.SetWriteDeadline(time.Now().Add(writeTimeout))
 	return w.to.Write(b)
 }

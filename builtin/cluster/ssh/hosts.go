@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// avoidTime is how long a host is skipped after failing to start a job, unless all
+	// hostCooldown is how long a host is skipped after failing to start a job, unless all
 	// other hosts have failed too.
-	avoidTime = time.Minute
+	hostCooldown = time.Minute
 
 	// maxLogins limits concurrent logins per host. Many SSH servers start dropping
 	// connections at ten.

@@ -235,7 +235,7 @@ func TestProgram_IncompleteCopyUnused(t *testing.T) {
 
 	s := open()
 	find := func() string {
-		path, err := s.ask(t.Context(), askProgram(source.ID, source.Size))
+		path, err := s.query(t.Context(), programQuery(source.ID, source.Size))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -28,14 +28,14 @@ const (
 // job tracks a remote process from host selection until it exits. Each job is run by one
 // goroutine.
 type job struct {
-	pool       clustermanager.Pool
-	job        clustermanager.Job
-	executable string          // path on the hosts; "" to copy the local program
-	hosts      []*host         // candidate hosts
-	start      context.Context // cancelled when the job is asked to stop
-	cancel     context.CancelFunc
-	asked      chan struct{} // signals a stop request; capacity 1
-	done       chan struct{} // closed when the job finishes
+	pool          clustermanager.Pool
+	job           clustermanager.Job
+	executable    string          // path on the hosts; "" to copy the local program
+	hosts         []*host         // candidate hosts
+	start         context.Context // cancelled when the job is asked to stop
+	cancel        context.CancelFunc
+	stopRequested chan struct{} // signals a stop request; capacity 1
+	done          chan struct{} // closed when the job finishes
 
 	// The table's lock guards the fields below.
 	status  clustermanager.JobStatus
@@ -78,7 +78,7 @@ func (j *job) End(cause clustermanager.Cause, grace time.Duration) {
 	j.cancel()
 
 	select {
-	case j.asked <- struct{}{}:
+	case j.stopRequested <- struct{}{}:
 	default:
 	}
 }
@@ -88,7 +88,7 @@ func (m *manager) run(j *job) {
 	defer close(j.done)
 	defer j.cancel()
 
-	h, s, err := m.startAnywhere(j)
+	h, s, err := m.startOnAnyHost(j)
 	result := clustermanager.JobStatus{Cause: clustermanager.Failed}
 	if err != nil {
 		result.Reason = err.Error()
@@ -103,7 +103,7 @@ func (m *manager) run(j *job) {
 	if h != nil {
 		h.jobs--
 		if result.Cause == clustermanager.NodeLost && j.cause == "" {
-			h.avoidUntil = time.Now().Add(avoidTime)
+			h.avoidUntil = time.Now().Add(hostCooldown)
 		}
 	}
 
@@ -118,13 +118,13 @@ func (m *manager) run(j *job) {
 	m.Notify()
 }
 
-// startAnywhere starts a job's process on the first host that works. On success, the
+// startOnAnyHost starts a job's process on the first host that works. On success, the
 // caller must later decrement the host's job count. On error, the host is nil.
-func (m *manager) startAnywhere(j *job) (*host, *session, error) {
+func (m *manager) startOnAnyHost(j *job) (*host, *session, error) {
 	var tried []*host
 	var reasons []string
 	for len(tried) < maxHosts {
-		h := m.takeHost(j, tried)
+		h := m.acquireHost(j, tried)
 		if h == nil {
 			break
 		}
@@ -134,7 +134,7 @@ func (m *manager) startAnywhere(j *job) (*host, *session, error) {
 			return h, s, nil
 		}
 
-		isNew := m.giveBackHost(h, j.start.Err() == nil)
+		isNew := m.releaseHost(h, j.start.Err() == nil)
 		if j.start.Err() != nil {
 			return nil, nil, errors.New("cancelled before the process started")
 		}
@@ -142,7 +142,7 @@ func (m *manager) startAnywhere(j *job) (*host, *session, error) {
 		err = m.client.explain(h.name, err)
 		if isNew && len(j.hosts) > 1 {
 			m.log.Warn("failed to start worker on host, temporarily preferring other hosts",
-				"for", avoidTime, "error", err)
+				"for", hostCooldown, "error", err)
 		}
 		tried = append(tried, h)
 		reasons = append(reasons, err.Error())
@@ -151,8 +151,8 @@ func (m *manager) startAnywhere(j *job) (*host, *session, error) {
 	return nil, nil, errors.New(strings.Join(reasons, "; "))
 }
 
-// takeHost chooses the next host for a job, or returns nil if none is left.
-func (m *manager) takeHost(j *job, tried []*host) *host {
+// acquireHost chooses the next host for a job, or returns nil if none is left.
+func (m *manager) acquireHost(j *job, tried []*host) *host {
 	m.Lock()
 	defer m.Unlock()
 
@@ -166,16 +166,16 @@ func (m *manager) takeHost(j *job, tried []*host) *host {
 	return h
 }
 
-// giveBackHost releases a host that will not run the job. If hasFailed is set, the host
+// releaseHost releases a host that will not run the job. If hasFailed is set, the host
 // is avoided for a while, and isNew reports whether that is a change.
-func (m *manager) giveBackHost(h *host, hasFailed bool) (isNew bool) {
+func (m *manager) releaseHost(h *host, hasFailed bool) (isNew bool) {
 	m.Lock()
 	defer m.Unlock()
 
 	h.jobs--
 	if hasFailed {
 		isNew = time.Now().After(h.avoidUntil)
-		h.avoidUntil = time.Now().Add(avoidTime)
+		h.avoidUntil = time.Now().Add(hostCooldown)
 	}
 	return isNew
 }
@@ -193,7 +193,7 @@ func (m *manager) startOn(j *job, h *host) (*session, error) {
 	s, err := m.client.open(h.name, logger, printer)
 	if err == nil {
 		m.Change(func() { j.session = s })
-		_, err = s.ask(j.start, askReady)
+		_, err = s.query(j.start, readyQuery)
 	}
 	<-h.logins
 
@@ -209,7 +209,7 @@ func (m *manager) startOn(j *job, h *host) (*session, error) {
 
 // execute starts a job's process in an open session.
 func (m *manager) execute(j *job, h *host, s *session) error {
-	path, err := m.pathOnHost(j, s, h)
+	path, err := m.remotePath(j, s, h)
 	if err != nil {
 		return err
 	}
@@ -222,7 +222,7 @@ func (m *manager) execute(j *job, h *host, s *session) error {
 	s.working.Store(true)
 
 	// From here on, the job is stopped by signaling its process.
-	reply, err := s.ask(context.WithoutCancel(j.start), line)
+	reply, err := s.query(context.WithoutCancel(j.start), line)
 	if err != nil {
 		return err
 	}
@@ -272,7 +272,7 @@ func (m *manager) await(j *job, s *session) clustermanager.JobStatus {
 			return exitStatus(reply, s.process.LastLines())
 		case <-limit.C:
 			m.Change(func() { j.End(clustermanager.TimeLimit, limitGrace) })
-		case <-j.asked:
+		case <-j.stopRequested:
 			if !terminated {
 				_ = s.send(fmt.Sprintf("kill -TERM %d", pid))
 				terminated = true

@@ -89,13 +89,13 @@ func (m *manager) Submit(_ context.Context, pool clustermanager.Pool, jobs []clu
 
 	return m.Start(pool.ID, jobs, func(j clustermanager.Job) (*job, error) { //nolint:contextcheck // a job outlives the call
 		started := &job{
-			pool:       pool,
-			job:        j,
-			executable: settings.Executable,
-			hosts:      m.listHosts(settings.Hosts),
-			asked:      make(chan struct{}, 1),
-			done:       make(chan struct{}),
-			status:     clustermanager.JobStatus{State: clustermanager.Starting},
+			pool:          pool,
+			job:           j,
+			executable:    settings.Executable,
+			hosts:         m.listHosts(settings.Hosts),
+			stopRequested: make(chan struct{}, 1),
+			done:          make(chan struct{}),
+			status:        clustermanager.JobStatus{State: clustermanager.Starting},
 		}
 		started.start, started.cancel = context.WithCancel(context.Background())
 		go m.run(started) // Close waits for it

@@ -226,7 +226,7 @@ func TestManager_LostHost(t *testing.T) {
 	}
 
 	lost := slices.Index(hosts.Names, one.Host)
-	hosts.SwitchOff(lost)
+	hosts.StopHost(lost)
 	if got := await(t, m, "one", clustermanager.Ended); got.Cause != clustermanager.NodeLost ||
 		!strings.Contains(got.Reason, "lost connection to "+one.Host) {
 		t.Errorf("got %+v", got)

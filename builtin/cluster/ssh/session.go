@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	// answerTimeout limits how long a host may take to log in and reply.
-	answerTimeout = 30 * time.Second
+	// responseTimeout limits how long a host may take to log in and reply.
+	responseTimeout = 30 * time.Second
 
 	// writeTimeout limits how long a write to the connection may block.
 	writeTimeout = time.Minute
@@ -187,9 +187,9 @@ func (s *session) send(line string) error {
 	return err
 }
 
-// ask runs a line in the remote shell and returns its reply.
-func (s *session) ask(ctx context.Context, line string) (string, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, answerTimeout, fmt.Errorf("no response within %v", answerTimeout))
+// query runs a line in the remote shell and returns its reply.
+func (s *session) query(ctx context.Context, line string) (string, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, responseTimeout, fmt.Errorf("no response within %v", responseTimeout))
 	defer cancel()
 	_ = s.send(line) // a broken connection terminates the session
 	return s.reply(ctx)

@@ -20,23 +20,23 @@ const remoteShell = `exec /bin/sh -c 'while IFS= read -r line; do eval "$line"; 
 // replyPrefix marks reply lines. Other lines come from the user's login scripts.
 const replyPrefix = "gdask: "
 
-// endGrace is the number of seconds a job has to exit after the connection is lost. It is
+// exitGraceSeconds is the number of seconds a job has to exit after the connection is lost. It is
 // longer than a worker needs to shut down once it notices.
-const endGrace = 10
+const exitGraceSeconds = 10
 
-// askReady requests an empty reply to confirm the login. The first echo is needed because
+// readyQuery requests an empty reply to confirm the login. The first echo is needed because
 // the login shell's output may not end in a newline.
-const askReady = `echo; echo "gdask: "`
+const readyQuery = `echo; echo "gdask: "`
 
-// askPlatform asks for the platform, such as "Linux x86_64".
-const askPlatform = `echo "gdask: $(uname -s) $(uname -m)"`
+// platformQuery asks for the platform, such as "Linux x86_64".
+const platformQuery = `echo "gdask: $(uname -s) $(uname -m)"`
 
 // programs sets $directory to the user's program directory on the host, which on Linux is
 // the store of package program. Workers on the host remove old programs from it.
 const programs = `directory="${XDG_CACHE_HOME:-$HOME/.cache}/gdask/programs"; `
 
-// askProgram asks for the path of a completely copied program. The reply is "" if there is none.
-func askProgram(id string, size int64) string {
+// programQuery asks for the path of a completely copied program. The reply is "" if there is none.
+func programQuery(id string, size int64) string {
 	return programs + fmt.Sprintf(`file="$directory/%s"; if [ -x "$file" ] && [ $(wc -c <"$file") -eq %d ]; `+
 		`then touch -c "$file"; else file=; fi; echo "gdask: $file"`, id, size)
 }
@@ -49,9 +49,9 @@ func receiveProgram(id string, size int64) string {
 		`find "$directory" -type f -mtime +7 ! -name id -exec rm -f {} +; echo "gdask: received"; else rm -f "$new"; fi`, id, size)
 }
 
-// askExecutable asks for the path of a user-specified executable. The reply is "" if
+// executableQuery asks for the path of a user-specified executable. The reply is "" if
 // there is none.
-func askExecutable(name string) string {
+func executableQuery(name string) string {
 	return `file=$(command -v ` + quote(name) + `); [ -f "$file" ] && [ -x "$file" ] || file=; echo "gdask: $file"`
 }
 
@@ -80,7 +80,7 @@ func startJob(path string, pool clustermanager.Pool, j clustermanager.Job) (stri
 	}
 
 	fmt.Fprintf(&b, `{ while IFS= read -r line; do eval "$line"; done; exec >&-; sleep %d; kill -9 -$$ 2>/dev/null; } | `+
-		`{ /bin/sh -c 'echo "gdask: $$"; exec "$0" "$@" 3<&0 </dev/null >&2' %s`, endGrace, quote(path))
+		`{ /bin/sh -c 'echo "gdask: $$"; exec "$0" "$@" 3<&0 </dev/null >&2' %s`, exitGraceSeconds, quote(path))
 	for _, a := range pool.Command[1:] {
 		b.WriteString(" " + quote(a))
 	}

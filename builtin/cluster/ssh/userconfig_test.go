@@ -106,9 +106,9 @@ func TestJumpHost_NoPrompt(t *testing.T) {
 		return
 	}
 
-	asked := filepath.Join(t.TempDir(), "asked")
+	requested := filepath.Join(t.TempDir(), "asked")
 	askpass := filepath.Join(t.TempDir(), "askpass")
-	if err := os.WriteFile(askpass, []byte("#!/bin/sh\n>"+asked+"\n"), 0o700); err != nil {
+	if err := os.WriteFile(askpass, []byte("#!/bin/sh\n>"+requested+"\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 
@@ -125,7 +125,7 @@ func TestJumpHost_NoPrompt(t *testing.T) {
 			t.Errorf("got %+v, want %q", got, want)
 		}
 	}
-	if _, err := os.Stat(asked); err == nil {
+	if _, err := os.Stat(requested); err == nil {
 		t.Error("a window has asked")
 	}
 }

@@ -33,8 +33,8 @@ func start(t *testing.T) (*manager, *testoutput.Buffer) {
 	return m, printed
 }
 
-// awaitEnd waits for a pool's only job to finish.
-func awaitEnd(t *testing.T, m *manager, pool string) clustermanager.JobStatus {
+// waitForExit waits for a pool's only job to finish.
+func waitForExit(t *testing.T, m *manager, pool string) clustermanager.JobStatus {
 	t.Helper()
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -81,7 +81,7 @@ func TestManager_ExitCauses(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			got := awaitEnd(t, m, "p")
+			got := waitForExit(t, m, "p")
 			if got.Pid == 0 || got.Deadline.IsZero() != (c.limit == 0) {
 				t.Errorf("got %+v", got)
 			}
@@ -112,7 +112,7 @@ func TestManager_OutputHasWorkerNames(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	awaitEnd(t, m, "p")
+	waitForExit(t, m, "p")
 	text := printed.String()
 	if !strings.HasPrefix(text, "worker one: from a function\nworker one: from the pool\n{") ||
 		!strings.Contains(text, `"@level":"warn"`) || !strings.Contains(text, `"worker":"one"`) {

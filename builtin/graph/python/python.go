@@ -52,7 +52,7 @@ print(json.dumps({name: version(name) for name in sys.argv[1:]} | own))`
 // environment, and the interpreter's version under "python". A package that is not
 // installed has the version "".
 func (p Program) PackageVersions(ctx context.Context, names []string) (map[string]string, error) {
-	if inherited := p.toldVersions(names); inherited != nil {
+	if inherited := p.parentVersions(names); inherited != nil {
 		return inherited, nil
 	}
 
@@ -75,9 +75,9 @@ func (p Program) PackageVersions(ctx context.Context, names []string) (map[strin
 // [interpreter.PythonEnv].
 const packagesEnv = "GDASK_PYTHON_PACKAGES"
 
-// toldVersions returns the package versions passed by the parent program, or nil if any
+// parentVersions returns the package versions passed by the parent program, or nil if any
 // of names is missing.
-func (p Program) toldVersions(names []string) map[string]string {
+func (p Program) parentVersions(names []string) map[string]string {
 	if p.Python != "" {
 		return nil
 	}

@@ -24,7 +24,7 @@ func retryCommand(p *operate.Program) *cobra.Command {
 	c := newCommand(p, cmd, false)
 	wait := cmd.Flags().Bool("wait", false, "wait for the batch, as gdask wait does")
 	apply := define.AddOptionFlags(cmd.Flags())
-	c.onBatches(cmd, 1, 1, 1, "one batch", resume, func(ctx context.Context, args []string) error {
+	c.setBatchHandler(cmd, 1, 1, 1, "one batch", resume, func(ctx context.Context, args []string) error {
 		b, err := c.get(ctx, args[0])
 		if err != nil {
 			return err
@@ -49,11 +49,11 @@ func retryCommand(p *operate.Program) *cobra.Command {
 			c.notef("%s", message)
 			return c.awaitOne(ctx, &r.Batch, nil)
 		case c.json:
-			return operate.WriteJSON(c.Out, changeOf(&r))
+			return operate.WriteJSON(c.Out, newChangeJSON(&r))
 		}
 
 		_, err = textutil.SafeFprintf(c.Out, "%s\n", message)
-		c.noteObstacle(&r.Batch)
+		c.reportBlocked(&r.Batch)
 		return err
 	})
 
@@ -70,7 +70,7 @@ func cancelCommand(p *operate.Program) *cobra.Command {
 	}
 
 	c := newCommand(p, cmd, false)
-	c.onBatches(cmd, 1, math.MaxInt, math.MaxInt, "at least one batch", resume, func(ctx context.Context, args []string) error {
+	c.setBatchHandler(cmd, 1, math.MaxInt, math.MaxInt, "at least one batch", resume, func(ctx context.Context, args []string) error {
 		all, err := c.session.Batches.Cancel(ctx, args)
 		if err != nil {
 			return err
@@ -80,7 +80,7 @@ func cancelCommand(p *operate.Program) *cobra.Command {
 		var lines []byte
 		for _, r := range all {
 			c.warn(&r)
-			changes = append(changes, changeOf(&r))
+			changes = append(changes, newChangeJSON(&r))
 			if r.Changed > 0 {
 				lines = append(lines, textutil.SafeSprintf("%s: %s cancelled\n", title(&r.Batch), tasks(r.Changed))...)
 			} else {

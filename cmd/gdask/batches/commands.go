@@ -57,9 +57,9 @@ func newCommand(p *operate.Program, cmd *cobra.Command, mayStart bool) *command 
 	return c
 }
 
-// onBatches makes cmd connect and call f with the arguments after the address. It accepts
+// setBatchHandler makes cmd connect and call f with the arguments after the address. It accepts
 // between minArgs and maxArgs of them, which names describes. The first batchArgs refer to batches.
-func (c *command) onBatches(
+func (c *command) setBatchHandler(
 	cmd *cobra.Command, minArgs, maxArgs, batchArgs int, names string,
 	need func() connect.Need, f func(context.Context, []string) error,
 ) {
@@ -200,17 +200,17 @@ func reference(b *batch.Summary) string {
 
 func title(b *batch.Summary) string { return fmt.Sprintf("batch %d (%s)", b.Number, b.Name) }
 
-// thousands formats a count with separators.
-func thousands(n int) string {
+// formatThousands formats a count with separators.
+func formatThousands(n int) string {
 	if n < 1000 {
 		return strconv.Itoa(n)
 	}
-	return fmt.Sprintf("%s,%03d", thousands(n/1000), n%1000)
+	return fmt.Sprintf("%s,%03d", formatThousands(n/1000), n%1000)
 }
 
 func tasks(n int) string {
 	if n == 1 {
 		return "1 task"
 	}
-	return thousands(n) + " tasks"
+	return formatThousands(n) + " tasks"
 }

@@ -16,9 +16,9 @@ import (
 )
 
 const (
-	maxCauses   = 1000 // further failures are grouped by exit code only
-	shownCauses = 10
-	maxExamples = 3
+	maxCauses      = 1000 // further failures are grouped by exit code only
+	maxShownCauses = 10
+	maxExamples    = 3
 )
 
 // cause is a group of tasks that failed in the same way. Its status and detail come from
@@ -52,7 +52,7 @@ func (all causes) add(t *batch.Task) {
 	c.varies = c.varies || c.Status != text(t.Status) || c.Detail != detail
 	c.Count++
 	if len(c.Examples) < maxExamples {
-		c.Examples = append(c.Examples, itemOf(t))
+		c.Examples = append(c.Examples, newItemJSON(t))
 	}
 }
 
@@ -131,12 +131,12 @@ func failure(status, detail string) string {
 // formatCauses returns two lines for each of the largest groups: the cause and its first tasks.
 func formatCauses(list []*cause) string {
 	var b strings.Builder
-	for _, c := range list[:min(len(list), shownCauses)] {
+	for _, c := range list[:min(len(list), maxShownCauses)] {
 		var similar string
 		if c.varies {
 			similar = " (or similar)"
 		}
-		b.WriteString(textutil.SafeSprintf("  %s × %s%s\n", thousands(c.Count),
+		b.WriteString(textutil.SafeSprintf("  %s × %s%s\n", formatThousands(c.Count),
 			failure(string(c.Status), string(c.Detail)), similar))
 
 		var examples []string
@@ -151,19 +151,19 @@ func formatCauses(list []*cause) string {
 		}
 
 		if c.Count > len(c.Examples) {
-			examples = append(examples, "and "+thousands(c.Count-len(c.Examples))+" more")
+			examples = append(examples, "and "+formatThousands(c.Count-len(c.Examples))+" more")
 		}
 		if len(examples) > 0 {
 			b.WriteString(textutil.SafeSprintf("      %s\n", strings.Join(examples, ", ")))
 		}
 	}
 
-	if len(list) > shownCauses {
+	if len(list) > maxShownCauses {
 		rest := 0
-		for _, c := range list[shownCauses:] {
+		for _, c := range list[maxShownCauses:] {
 			rest += c.Count
 		}
-		b.WriteString("  " + thousands(rest) + " × other causes\n")
+		b.WriteString("  " + formatThousands(rest) + " × other causes\n")
 	}
 
 	return b.String()

@@ -28,7 +28,7 @@ type batchJSON struct {
 	Command text `json:"command"`
 }
 
-func batchOf(b *batch.Summary) batchJSON {
+func newBatchJSON(b *batch.Summary) batchJSON {
 	j := batchJSON{Batch: b.Batch, Command: text(b.Command)}
 	j.After = append([]string{}, j.After...) // never null
 	return j
@@ -41,8 +41,8 @@ type changeJSON struct {
 	Changed int  `json:"changed"`
 }
 
-func changeOf(r *batch.Submitted) changeJSON {
-	return changeJSON{batchJSON: batchOf(&r.Batch), Resumed: r.Resumed, Changed: r.Changed}
+func newChangeJSON(r *batch.Submitted) changeJSON {
+	return changeJSON{batchJSON: newBatchJSON(&r.Batch), Resumed: r.Resumed, Changed: r.Changed}
 }
 
 // resultJSON is a batch with the exit code of `gdask wait`, which is null until it is settled.
@@ -57,7 +57,7 @@ type itemJSON struct {
 	Item  []text `json:"item"`
 }
 
-func itemOf(t *batch.Task) itemJSON {
+func newItemJSON(t *batch.Task) itemJSON {
 	j := itemJSON{Index: t.Index, Item: make([]text, len(t.Fields))}
 	for i, f := range t.Fields {
 		j.Item[i] = text(f)
@@ -77,9 +77,9 @@ type taskJSON struct {
 	Detail   text      `json:"detail"`
 }
 
-func taskOf(t *batch.Task) taskJSON {
+func newTaskJSON(t *batch.Task) taskJSON {
 	j := taskJSON{
-		itemJSON: itemOf(t),
+		itemJSON: newItemJSON(t),
 		State:    t.State,
 		Attempts: t.Attempts,
 		Worker:   text(t.Worker),
@@ -126,7 +126,7 @@ func (a *array) add(v any) error {
 	return err
 }
 
-func (a *array) end() error {
+func (a *array) close() error {
 	rest := "]\n"
 	if !a.started {
 		rest = "[]\n"

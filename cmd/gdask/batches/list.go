@@ -31,7 +31,7 @@ func listCommand(p *operate.Program) *cobra.Command {
 	c := newCommand(p, cmd, false)
 	failed := cmd.Flags().Bool("failed", false, "list only the failed tasks of the batch")
 	noTasks := cmd.Flags().Bool("no-tasks", false, "do not list tasks, even for one batch")
-	c.onBatches(cmd, 0, math.MaxInt, math.MaxInt, "", read, func(ctx context.Context, args []string) error {
+	c.setBatchHandler(cmd, 0, math.MaxInt, math.MaxInt, "", read, func(ctx context.Context, args []string) error {
 		withTasks := len(args) == 1 && !*noTasks
 		if *failed && !withTasks {
 			return usagef("--failed requires exactly one batch, and cannot be used with --no-tasks")
@@ -81,10 +81,10 @@ func (c *command) listJSON(ctx context.Context, all []batch.Summary, r *batch.Ta
 	}
 
 	list := array{w: c.Out}
-	if _, err := c.eachTask(ctx, *r, func(t *batch.Task) error { return list.add(taskOf(t)) }); err != nil {
+	if _, err := c.eachTask(ctx, *r, func(t *batch.Task) error { return list.add(newTaskJSON(t)) }); err != nil {
 		return err
 	}
-	if err := list.end(); err != nil {
+	if err := list.close(); err != nil {
 		return err
 	}
 

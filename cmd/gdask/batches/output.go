@@ -41,7 +41,7 @@ func outputCommand(p *operate.Program) *cobra.Command {
 		return connect.Read
 	}
 
-	c.onBatches(cmd, 1, 2, 1, "a batch and optionally a task's index", need, func(ctx context.Context, args []string) error {
+	c.setBatchHandler(cmd, 1, 2, 1, "a batch and optionally a task's index", need, func(ctx context.Context, args []string) error {
 		b, err := c.get(ctx, args[0])
 		if err != nil {
 			return err
@@ -124,7 +124,7 @@ func (p *printer) printAll(ctx context.Context, b *batch.Summary, follow bool) (
 	}
 
 	if p.json {
-		if err := p.array.end(); err != nil {
+		if err := p.array.close(); err != nil {
 			return err
 		}
 	}
@@ -134,7 +134,7 @@ func (p *printer) printAll(ctx context.Context, b *batch.Summary, follow bool) (
 	}
 
 	if b.State == status.BatchBlocked {
-		p.screen.notef("%s", obstacle(b))
+		p.screen.notef("%s", blockedReason(b))
 	} else if p.unfinished > 0 {
 		p.screen.notef("%s: %s not finished yet; use --follow to wait for the output", title(b), tasks(p.unfinished))
 	}
@@ -181,7 +181,7 @@ func (p *printer) begin(index int) {
 	for i := range p.streams {
 		// The scheduler omitted the previous task, so its last attempt printed nothing.
 		if p.run != 0 && p.streams[i].printed > 0 {
-			p.startOver(i)
+			p.resetStream(i)
 		}
 	}
 
@@ -225,7 +225,7 @@ func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 		}
 
 		if o.Size < p.streams[i].printed {
-			p.startOver(i)
+			p.resetStream(i)
 		}
 
 		// Long output is stored as its head and its tail, without the middle.
@@ -242,7 +242,7 @@ func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 
 	if p.json {
 		return p.array.add(outputJSON{
-			taskJSON:   taskOf(t),
+			taskJSON:   newTaskJSON(t),
 			Stdout:     text(t.Stdout.Data),
 			Stderr:     text(t.Stderr.Data),
 			StdoutSize: t.Stdout.Size,
@@ -278,7 +278,7 @@ func (p *printer) printLive(ctx context.Context) error {
 			p.screen.notef("task %d was restarted; output that it repeats is not printed again", p.index)
 			for i := range p.streams {
 				if s := &p.streams[i]; s.printed > int64(len(s.head)) { // too long to compare
-					p.startOver(i)
+					p.resetStream(i)
 				}
 				p.streams[i].next = 0
 			}
@@ -313,7 +313,7 @@ func (p *printer) add(i int, offset int64, data []byte) error {
 		// This attempt differs from the one that was printed, so print it from the start.
 		data = slices.Concat(s.head[:offset], data)
 		offset = 0
-		p.startOver(i)
+		p.resetStream(i)
 	}
 
 	if offset > s.printed {
@@ -339,8 +339,8 @@ func (p *printer) add(i int, offset int64, data []byte) error {
 	return p.screen.write(sinks[i], data)
 }
 
-// startOver forgets what was printed of stream i, because it came from an earlier attempt.
-func (p *printer) startOver(i int) {
+// resetStream forgets what was printed of stream i, because it came from an earlier attempt.
+func (p *printer) resetStream(i int) {
 	p.screen.notef("task %d ran again; its %s so far was from an earlier attempt, and starts over",
 		p.index, streamNames[i])
 	p.streams[i].printed = 0
@@ -348,11 +348,11 @@ func (p *printer) startOver(i int) {
 	p.incomplete = p.incomplete || (p.exact && i == 0)
 }
 
-const shownMissing = 5
+const maxShownMissing = 5
 
 func (p *printer) reportMissing(what string) {
 	p.missing++
-	if p.missing <= shownMissing {
+	if p.missing <= maxShownMissing {
 		p.screen.notef("task %d: %s", p.index, what)
 	}
 	p.incomplete = true
@@ -360,8 +360,8 @@ func (p *printer) reportMissing(what string) {
 
 // noteMissing says how to avoid the missing output, if there was any.
 func (p *printer) noteMissing() {
-	if p.missing > shownMissing {
-		p.screen.notef("output is missing in %s more places", thousands(p.missing-shownMissing))
+	if p.missing > maxShownMissing {
+		p.screen.notef("output is missing in %s more places", formatThousands(p.missing-maxShownMissing))
 	}
 	if p.missing > 0 {
 		p.screen.notef("the output is incomplete; to keep all of it, submit with --stdout FILE and --stderr FILE")

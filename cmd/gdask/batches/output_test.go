@@ -89,7 +89,7 @@ func cutMiddle(s string) string {
 func TestOutput_LiveThenFinal(t *testing.T) {
 	var b strings.Builder
 	for i := 0; b.Len() < 3*wire.KeptOutput; i++ {
-		b.WriteString(thousands(i) + "\n")
+		b.WriteString(formatThousands(i) + "\n")
 	}
 
 	long := b.String()

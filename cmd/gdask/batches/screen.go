@@ -82,9 +82,9 @@ func (s *screen) write(to *sink, data []byte) error {
 }
 
 var (
-	// harmless matches what only affects the current line: colors, erasing and carriage returns.
-	harmless   = lazyregexp.New(`\x1b\[[0-9;:]*[mK]|[\r\x08]`)
-	unfinished = lazyregexp.New(`\x1b(\[[0-9;:]*)?$`)
+	// safeEscapes matches what only affects the current line: colors, erasing and carriage returns.
+	safeEscapes = lazyregexp.New(`\x1b\[[0-9;:]*[mK]|[\r\x08]`)
+	unfinished  = lazyregexp.New(`\x1b(\[[0-9;:]*)?$`)
 )
 
 // forTerminal escapes the control characters that are not harmless. If data ends within a
@@ -98,7 +98,7 @@ func forTerminal(data []byte) (safe, rest []byte) {
 	}
 
 	from := 0
-	for _, match := range harmless().FindAllIndex(data[:end], -1) {
+	for _, match := range safeEscapes().FindAllIndex(data[:end], -1) {
 		safe = append(safe, textutil.Escape(string(data[from:match[0]]))...)
 		safe = append(safe, data[match[0]:match[1]]...)
 		from = match[1]
@@ -148,7 +148,7 @@ func (s *screen) showProgress(all []batch.Summary) {
 	}
 
 	total := batch.Summary{}
-	kind := progress.Kind{Name: all[0].Name}
+	kind := progress.Prefix{Name: all[0].Name}
 	if len(all) > 1 {
 		kind.Name = fmt.Sprint(len(all), " batches")
 	}
@@ -172,7 +172,7 @@ func (s *screen) showProgress(all []batch.Summary) {
 	}
 
 	// A full line could wrap, also when the terminal echoes ^C.
-	line := progress.Bars([]progress.Kind{kind}, time.Since(s.started), width-len(suffix)-3, 1)[0]
+	line := progress.Bars([]progress.Prefix{kind}, time.Since(s.started), width-len(suffix)-3, 1)[0]
 	_, _ = io.WriteString(s.stderr.w, "\r"+line+suffix+"\x1b[K")
 	s.drawn = true
 }

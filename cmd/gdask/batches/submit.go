@@ -191,10 +191,10 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 		p.exact = true
 		return s.awaitOne(ctx, b, p)
 	case s.json:
-		return operate.WriteJSON(s.Out, changeOf(&r))
+		return operate.WriteJSON(s.Out, newChangeJSON(&r))
 	}
 
-	s.noteObstacle(&r.Batch)
+	s.reportBlocked(&r.Batch)
 	_, err = fmt.Fprintln(s.Out, r.Batch.Number)
 	return err
 }

@@ -37,7 +37,7 @@ func waitCommand(p *operate.Program) *cobra.Command {
 	}
 
 	c := newCommand(p, cmd, false)
-	c.onBatches(cmd, 1, math.MaxInt, math.MaxInt, "at least one batch", resume, func(ctx context.Context, args []string) (err error) {
+	c.setBatchHandler(cmd, 1, math.MaxInt, math.MaxInt, "at least one batch", resume, func(ctx context.Context, args []string) (err error) {
 		if c.watched, err = c.session.Batches.List(ctx, batch.ListRequest{Batches: args}); err != nil {
 			return err
 		}
@@ -156,7 +156,7 @@ func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 		}
 
 		for i, b := range c.watched {
-			if o := obstacle(&b); o != "" && o != noted[i] && !b.Settled() {
+			if o := blockedReason(&b); o != "" && o != noted[i] && !b.Settled() {
 				s.notef("%s", o)
 				noted[i] = o
 			}
@@ -177,8 +177,8 @@ func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 	return nil
 }
 
-// obstacle says why a batch's tasks are not running, or returns "".
-func obstacle(b *batch.Summary) string {
+// blockedReason says why a batch's tasks are not running, or returns "".
+func blockedReason(b *batch.Summary) string {
 	switch after := strings.Join(b.After, ", "); {
 	case b.State == status.BatchBlocked:
 		return fmt.Sprintf("%s is blocked by failed or cancelled tasks in batch %s; it starts once they are retried and succeed",
@@ -191,8 +191,8 @@ func obstacle(b *batch.Summary) string {
 	return ""
 }
 
-func (c *command) noteObstacle(b *batch.Summary) {
-	if o := obstacle(b); o != "" {
+func (c *command) reportBlocked(b *batch.Summary) {
+	if o := blockedReason(b); o != "" {
 		c.notef("%s", o)
 	}
 }
@@ -200,7 +200,7 @@ func (c *command) noteObstacle(b *batch.Summary) {
 // result returns a batch's exit code if it is settled, and optionally its failures, which a
 // batch of one task needs for its exit code.
 func (c *command) result(ctx context.Context, b *batch.Summary, withFailures bool) (resultJSON, error) {
-	r := resultJSON{batchJSON: batchOf(b)}
+	r := resultJSON{batchJSON: newBatchJSON(b)}
 	found := causes{}
 	if !b.Settled() {
 		return r, nil
@@ -231,7 +231,7 @@ func (c *command) result(ctx context.Context, b *batch.Summary, withFailures boo
 // summary describes a settled batch.
 func (c *command) summary(b *batch.Summary, failures []*cause) string {
 	lines := textutil.SafeSprintf("%s: %s\n", title(b), counts(b)) + formatCauses(failures)
-	if o := obstacle(b); o != "" {
+	if o := blockedReason(b); o != "" {
 		lines += textutil.SafeSprintf("%s\n", o)
 	}
 	if b.Failed+b.Cancelled > 0 {
@@ -242,10 +242,10 @@ func (c *command) summary(b *batch.Summary, failures []*cause) string {
 
 // counts lists the number of tasks in each state.
 func counts(b *batch.Summary) string {
-	list := []string{thousands(b.Done) + " done"}
+	list := []string{formatThousands(b.Done) + " done"}
 	add := func(n int, state string) {
 		if n > 0 {
-			list = append(list, thousands(n)+" "+state)
+			list = append(list, formatThousands(n)+" "+state)
 		}
 	}
 

@@ -67,13 +67,13 @@ func (r *benchmark) commands() error {
 		return err
 	}
 
-	figures := []samples{
-		{figure: "CPU", unit: "us/task", n: n},
-		{figure: "xargs CPU", unit: "us/task", n: n},
-		{figure: "CPU/xargs", unit: "%", n: n, target: "<= 115"},
+	metrics := []samples{
+		{metric: "CPU", unit: "us/task", n: n},
+		{metric: "xargs CPU", unit: "us/task", n: n},
+		{metric: "CPU/xargs", unit: "%", n: n, target: "<= 115"},
 	}
 
-	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
+	return r.repeat(r.Repeats, metrics, func() ([]float64, error) {
 		xargs, err := r.runCommand(strings.Repeat("1\n", n), "xargs", "-P2", "-I{}", program)
 		if err != nil {
 			return nil, err
@@ -93,12 +93,12 @@ func (r *benchmark) commands() error {
 // array measures the cost of accepting a large batch.
 func (r *benchmark) array() error {
 	n := r.scaled(1_000_000)
-	figures := []samples{
-		{figure: "CPU", unit: "s", n: n, target: "<= 0.2"},
-		{figure: "scheduler memory", unit: "MB", n: n, target: "<= 50"},
+	metrics := []samples{
+		{metric: "CPU", unit: "s", n: n, target: "<= 0.2"},
+		{metric: "scheduler memory", unit: "MB", n: n, target: "<= 50"},
 	}
 
-	return r.repeat(r.Repeats, figures, func() (values []float64, err error) {
+	return r.repeat(r.Repeats, metrics, func() (values []float64, err error) {
 		_, err = r.withBatchCluster(func(c *processCluster) error {
 			before, beforeErr := c.schedulerCPU()
 			client, submitErr := r.submit(c, n, "--", "sleep", "3600")
@@ -116,9 +116,9 @@ func (r *benchmark) array() error {
 func (r *benchmark) commandCrashes() error {
 	n := max(r.scaled(1000), 100)
 	kills := max(r.scaled(10), 3)
-	figures := []samples{{figure: "kills", n: n}, {figure: "not run exactly once", n: n, target: "0"}}
+	metrics := []samples{{metric: "kills", n: n}, {metric: "not run exactly once", n: n, target: "0"}}
 
-	return r.repeat(1, figures, func() ([]float64, error) {
+	return r.repeat(1, metrics, func() ([]float64, error) {
 		_, err := r.withBatchCluster(func(c *processCluster) error {
 			log := filepath.Join(c.directory, "runs")
 			const script = `echo $GDASK_INDEX >>"$0"; echo output; sleep 0.01`

@@ -5,7 +5,7 @@ const rawTCP = "raw TCP"
 
 // measurement is one large-value transfer benchmark. measure returns bytes per second.
 type measurement struct {
-	figure  string
+	metric  string
 	measure func() (float64, error)
 	values  []float64 // in MB/s
 }
@@ -45,24 +45,24 @@ func (r *benchmark) compareTransfers(all []measurement) error {
 			continue
 		}
 
-		figures, err := peer.measure()
+		metrics, err := peer.measure()
 		if err != nil {
 			return err
 		}
 
-		for name, v := range figures {
+		for name, v := range metrics {
 			peerValues[name] = append(peerValues[name], v/1e6)
 		}
 	}
 
 	raw := median(all[0].values)
 	for _, m := range all {
-		record := samples{figure: m.figure, unit: "MB/s", values: m.values}.record(r.name, r.mode())
-		if m.figure != rawTCP {
+		record := samples{metric: m.metric, unit: "MB/s", values: m.values}.record(r.name, r.mode())
+		if m.metric != rawTCP {
 			record.OfRawTCP = round(record.Median / raw)
 		}
 
-		if v := peerValues[m.figure]; len(v) > 0 {
+		if v := peerValues[m.metric]; len(v) > 0 {
 			record.Peer = r.Peer
 			record.PeerMedian = median(v)
 			record.OfPeer = round(record.Median / record.PeerMedian)

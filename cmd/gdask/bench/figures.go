@@ -11,7 +11,7 @@ type Record struct {
 	Workload string  `json:"workload"`
 	Mode     string  `json:"mode"` // processes or threads
 	N        int     `json:"n,omitempty"`
-	Figure   string  `json:"figure"`
+	Result   string  `json:"figure"`
 	Unit     string  `json:"unit"`
 	Median   float64 `json:"median"`
 	Min      float64 `json:"min"`
@@ -39,7 +39,7 @@ type Record struct {
 
 // samples holds the values of one measurement, one per repeat.
 type samples struct {
-	figure, unit string
+	metric, unit string
 	n            int
 	values       []float64
 	target       string
@@ -50,7 +50,7 @@ func (s samples) record(workload, mode string) Record {
 		Workload: workload,
 		Mode:     mode,
 		N:        s.n,
-		Figure:   s.figure,
+		Result:   s.metric,
 		Unit:     s.unit,
 		Repeats:  len(s.values),
 		Target:   s.target,
@@ -59,7 +59,7 @@ func (s samples) record(workload, mode string) Record {
 		Max:      round(slices.Max(s.values)),
 	}
 
-	if ref, ok := daskFigures[figureKey{workload, s.figure, s.n}]; ok {
+	if ref, ok := daskResults[resultKey{workload, s.metric, s.n}]; ok {
 		r.Reference = ref.value
 		r.Ratio = round(r.Median / ref.value)
 		if ref.lowerIsBetter {
@@ -94,7 +94,7 @@ func (r Record) String() string {
 		name = fmt.Sprintf("%s %d", r.Workload, r.N)
 	}
 
-	s := fmt.Sprintf("%-22s %-22s %12.6g %-12s", name, r.Figure, r.Median, r.Unit)
+	s := fmt.Sprintf("%-22s %-22s %12.6g %-12s", name, r.Result, r.Median, r.Unit)
 	if r.Reference > 0 && r.Peer == "" {
 		s += fmt.Sprintf(" %8.4g x Dask's %g", r.Ratio, r.Reference)
 	}
@@ -114,18 +114,18 @@ func (r Record) String() string {
 const ReferenceLabel = "Dask 2026.11.0 (tree, fan and memory: 2026.7.1), recorded on another machine " +
 	"with two cores, using default settings and two single-threaded worker processes"
 
-type figureKey struct {
-	workload, figure string
+type resultKey struct {
+	workload, metric string
 	n                int
 }
 
-type daskFigure struct {
+type daskResult struct {
 	value         float64
 	lowerIsBetter bool
 }
 
-// daskFigures holds Dask's results for the same workloads. See [ReferenceLabel].
-var daskFigures = map[figureKey]daskFigure{
+// daskResults holds Dask's results for the same workloads. See [ReferenceLabel].
+var daskResults = map[resultKey]daskResult{
 	{"startup", "start", 0}:                     {563, true},
 	{"noop", "rate", 10_000}:                    {618, false},
 	{"latency", "p50", 1000}:                    {10_672, true},

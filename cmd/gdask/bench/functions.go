@@ -34,7 +34,7 @@ var (
 	// same name take equally long.
 	produceSmall = gdask.Func[[]byte]("gdask.bench.produce-small", block)
 	consumeSmall = gdask.Func[int]("gdask.bench.consume-small", count)
-	echo         = gdask.Func[int]("gdask.bench.echo", sendBack)
+	echo         = gdask.Func[int]("gdask.bench.echo", runEchoPeer)
 	sleep        = gdask.Func[int]("gdask.bench.sleep", func(ctx context.Context, i, milliseconds int) (int, error) {
 		sleeps.Add(1)
 		return i, wait.Sleep(ctx, time.Duration(milliseconds)*time.Millisecond)
@@ -45,9 +45,9 @@ var (
 // sleeps counts the calls to sleep that started in this process.
 var sleeps atomic.Int64
 
-// sendBack connects to address and echoes what it receives until the peer closes the
+// runEchoPeer connects to address and echoes what it receives until the peer closes the
 // connection. It returns the number of bytes echoed.
-func sendBack(ctx context.Context, address string) (int, error) {
+func runEchoPeer(ctx context.Context, address string) (int, error) {
 	c, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return 0, err

@@ -87,11 +87,11 @@ func (r *benchmark) hosts() error {
 		return nil
 	}
 
-	return r.hostsUnderClass(noops(noop), f)
+	return r.hostsWithClass(noops(noop), f)
 }
 
-// hostsUnderClass compares this cluster's workers with workers of a third-party class.
-func (r *benchmark) hostsUnderClass(inWorker func() (float64, error), f hostedFunctions) (err error) {
+// hostsWithClass compares this cluster's workers with workers of a third-party class.
+func (r *benchmark) hostsWithClass(inWorker func() (float64, error), f hostedFunctions) (err error) {
 	originalClient := r.client
 	c, err := cluster.Local(r.ctx, cluster.LocalOptions{
 		Workers:     2,
@@ -124,13 +124,13 @@ func (r *benchmark) hostsUnderClass(inWorker func() (float64, error), f hostedFu
 
 // compare alternates a measurement between the worker's own process and program hosts.
 func (r *benchmark) compare(name, unit string, n int, inWorker, hosted func() (float64, error)) error {
-	figures := []samples{
-		{figure: name + " in worker", unit: unit, n: n},
-		{figure: name + " in host", unit: unit, n: n},
-		{figure: name + " host/worker", unit: "%", n: n},
+	metrics := []samples{
+		{metric: name + " in worker", unit: unit, n: n},
+		{metric: name + " in host", unit: unit, n: n},
+		{metric: name + " host/worker", unit: "%", n: n},
 	}
 
-	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
+	return r.repeat(r.Repeats, metrics, func() ([]float64, error) {
 		a, err := inWorker()
 		if err != nil {
 			return nil, err

@@ -23,9 +23,9 @@ func (r *benchmark) memory() error {
 	}
 
 	idle := []samples{
-		{figure: "scheduler idle", unit: "MiB"},
-		{figure: "worker idle", unit: "MiB"},
-		{figure: "scheduler per task", unit: "B", n: heldTasks},
+		{metric: "scheduler idle", unit: "MiB"},
+		{metric: "worker idle", unit: "MiB"},
+		{metric: "scheduler per task", unit: "B", n: heldTasks},
 	}
 	return r.repeat(1, idle, r.measureProcesses)
 }
@@ -81,7 +81,7 @@ func (r *benchmark) measureHeap() error {
 		return closeErr
 	}
 
-	s := samples{figure: "all per task", unit: "B", n: heldTasks, values: []float64{held}}
+	s := samples{metric: "all per task", unit: "B", n: heldTasks, values: []float64{held}}
 	return r.emit(s.record(r.name, r.mode()))
 }
 

@@ -57,7 +57,7 @@ func (r *benchmark) networkMeasurements() (ms []measurement, closeAll func(), er
 		conns = append(conns, from, to)
 
 		ms = append(ms, measurement{
-			figure:  "network " + scheme,
+			metric:  "network " + scheme,
 			measure: func() (float64, error) { return sendValues(from, to, value) },
 		})
 	}

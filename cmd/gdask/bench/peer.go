@@ -91,9 +91,9 @@ func (p *peer) measure() (map[string]float64, error) {
 			return nil, fmt.Errorf("%s exited without reporting results: %w", p.name, err)
 		}
 
-		var figures map[string]float64
-		if json.Unmarshal(line, &figures) == nil { // skip unrelated output
-			return figures, nil
+		var metrics map[string]float64
+		if json.Unmarshal(line, &metrics) == nil { // skip unrelated output
+			return metrics, nil
 		}
 	}
 }

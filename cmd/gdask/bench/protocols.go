@@ -82,12 +82,12 @@ func (r *benchmark) protocols() (err error) {
 
 // compareProtocols measures the protocols in turn.
 func (r *benchmark) compareProtocols(all []protocol) error {
-	figures := make([]samples, len(all))
+	metrics := make([]samples, len(all))
 	for i, p := range all {
-		figures[i] = samples{figure: p.name, unit: "MB/s"}
+		metrics[i] = samples{metric: p.name, unit: "MB/s"}
 	}
 
-	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
+	return r.repeat(r.Repeats, metrics, func() ([]float64, error) {
 		values := make([]float64, len(all))
 		for i, p := range all {
 			v, err := r.measureProtocol(p)

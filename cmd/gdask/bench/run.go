@@ -222,18 +222,18 @@ func (r *benchmark) warmUp() error {
 
 // repeat calls f the given number of times and emits the results. f returns one value per
 // element of figures.
-func (r *benchmark) repeat(times int, figures []samples, f func() ([]float64, error)) error {
+func (r *benchmark) repeat(times int, metrics []samples, f func() ([]float64, error)) error {
 	for range times {
 		values, err := f()
 		if err != nil {
 			return err
 		}
-		for i := range figures {
-			figures[i].values = append(figures[i].values, values[i])
+		for i := range metrics {
+			metrics[i].values = append(metrics[i].values, values[i])
 		}
 	}
 
-	for _, s := range figures {
+	for _, s := range metrics {
 		if err := r.emit(s.record(r.name, r.mode())); err != nil {
 			return err
 		}

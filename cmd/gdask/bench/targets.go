@@ -24,14 +24,14 @@ func (r *benchmark) crashes() error {
 	groups := r.scaled(100_000 / groupSize)
 	kills := r.scaled(20)
 	n := groups * groupSize
-	figures := []samples{
-		{figure: "kills", n: n},
-		{figure: "time", unit: "s", n: n},
-		{figure: "run twice", unit: "%", n: n, target: "< 1"},
+	metrics := []samples{
+		{metric: "kills", n: n},
+		{metric: "time", unit: "s", n: n},
+		{metric: "run twice", unit: "%", n: n, target: "< 1"},
 	}
 
 	return r.withProcesses(true, 8, func(c *processCluster) error {
-		return r.repeat(1, figures, func() ([]float64, error) {
+		return r.repeat(1, metrics, func() ([]float64, error) {
 			start := time.Now()
 			sums := make([]*gdask.Future[int], groups)
 			want := make([]int, groups)
@@ -97,23 +97,23 @@ func (r *benchmark) killDuring(c *processCluster, fs []*gdask.Future[int], kills
 func (r *benchmark) journal() error {
 	n := r.scaled(100_000)
 	compared := []samples{
-		{figure: "rate", unit: "tasks/s", n: n, target: ">= 80"},
-		{figure: "latency", unit: "us", n: r.scaled(latencyTasks), target: "<= 110"},
+		{metric: "rate", unit: "tasks/s", n: n, target: ">= 80"},
+		{metric: "latency", unit: "us", n: r.scaled(latencyTasks), target: "<= 110"},
 	}
 
-	var figures []samples
+	var metrics []samples
 	for _, s := range compared {
-		figures = append(figures, samples{figure: s.figure + " with", unit: s.unit, n: s.n},
-			samples{figure: s.figure + " without", unit: s.unit, n: s.n},
-			samples{figure: s.figure + " with/without", unit: "%", n: s.n, target: s.target})
+		metrics = append(metrics, samples{metric: s.metric + " with", unit: s.unit, n: s.n},
+			samples{metric: s.metric + " without", unit: s.unit, n: s.n},
+			samples{metric: s.metric + " with/without", unit: "%", n: s.n, target: s.target})
 	}
 
-	figures = append(figures, samples{figure: "scheduler CPU with", unit: "us/task", n: n},
-		samples{figure: "scheduler CPU without", unit: "us/task", n: n})
+	metrics = append(metrics, samples{metric: "scheduler CPU with", unit: "us/task", n: n},
+		samples{metric: "scheduler CPU without", unit: "us/task", n: n})
 
 	return r.withProcesses(true, 1, func(with *processCluster) error {
 		return r.withProcesses(false, 1, func(without *processCluster) error {
-			return r.repeat(r.Repeats, figures, func() ([]float64, error) {
+			return r.repeat(r.Repeats, metrics, func() ([]float64, error) {
 				a, err := r.measureNoops(with, n)
 				if err != nil {
 					return nil, err
@@ -164,14 +164,14 @@ func (r *benchmark) measureNoops(c *processCluster, n int) (noopCosts, error) {
 // recovery compares the time to recover pending tasks with the time to submit them.
 func (r *benchmark) recovery() error {
 	n := r.scaled(1_000_000)
-	figures := []samples{
-		{figure: "submission", unit: "s", n: n},
-		{figure: "recovery", unit: "s", n: n},
-		{figure: "recovery/submission", unit: "%", n: n, target: "<= 200"},
+	metrics := []samples{
+		{metric: "submission", unit: "s", n: n},
+		{metric: "recovery", unit: "s", n: n},
+		{metric: "recovery/submission", unit: "%", n: n, target: "<= 200"},
 	}
 
 	return r.withProcesses(true, 1, func(c *processCluster) error {
-		return r.repeat(1, figures, func() ([]float64, error) {
+		return r.repeat(1, metrics, func() ([]float64, error) {
 			xs := r.newArguments(n)
 			start := time.Now()
 			fs := sleep.Map(c.client, xs, int(time.Hour.Milliseconds()))
@@ -216,13 +216,13 @@ func (r *benchmark) awaitPending(n int) error {
 func (r *benchmark) journalSize() error {
 	const batches = 100
 	batch := r.scaled(100_000)
-	figures := []samples{
-		{figure: "final", unit: "MB", n: batches * batch, target: "< 150"},
-		{figure: "peak", unit: "MB", n: batches * batch},
+	metrics := []samples{
+		{metric: "final", unit: "MB", n: batches * batch, target: "< 150"},
+		{metric: "peak", unit: "MB", n: batches * batch},
 	}
 
 	return r.withProcesses(true, 1, func(c *processCluster) error {
-		return r.repeat(1, figures, func() (_ []float64, err error) {
+		return r.repeat(1, metrics, func() (_ []float64, err error) {
 			sampleCtx, stop := context.WithCancel(r.ctx)
 			peak := make(chan float64)
 			go func() {
@@ -254,8 +254,8 @@ func (r *benchmark) sharing() error {
 			return err
 		}
 
-		figures := []samples{{figure: "two tasks", unit: "s", n: n, target: "< 0.5"}}
-		err = r.repeat(r.Repeats, figures, func() ([]float64, error) {
+		metrics := []samples{{metric: "two tasks", unit: "s", n: n, target: "< 0.5"}}
+		err = r.repeat(r.Repeats, metrics, func() ([]float64, error) {
 			large := sleep.Map(c.client, r.newArguments(n), 100)
 			defer gdask.Release(large...)
 

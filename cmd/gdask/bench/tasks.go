@@ -18,8 +18,8 @@ const (
 
 // startup measures how long a cluster takes to start and to shut down.
 func (r *benchmark) startup() error {
-	figures := []samples{{figure: "start", unit: "ms"}, {figure: "close", unit: "ms"}}
-	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
+	metrics := []samples{{metric: "start", unit: "ms"}, {metric: "close", unit: "ms"}}
+	return r.repeat(r.Repeats, metrics, func() ([]float64, error) {
 		start := time.Now()
 		if err := r.startCluster(2); err != nil {
 			return nil, err
@@ -44,7 +44,7 @@ func (r *benchmark) noop() error {
 			times = 1
 		}
 
-		err := r.repeat(times, []samples{{figure: "rate", unit: "tasks/s", n: n}}, func() ([]float64, error) {
+		err := r.repeat(times, []samples{{metric: "rate", unit: "tasks/s", n: n}}, func() ([]float64, error) {
 			d, err := r.timeNoops(noop, n)
 			return []float64{rate(n, d)}, err
 		})
@@ -75,14 +75,14 @@ func (r *benchmark) timeNoops(f *gdask.Function[int], n int) (time.Duration, err
 // latency measures the time from submission to result, one task at a time, and compares
 // it with a TCP round trip to a worker.
 func (r *benchmark) latency() error {
-	figures := []samples{
-		{figure: "p50", unit: "us", n: latencyTasks},
-		{figure: "p99", unit: "us", n: latencyTasks},
-		{figure: "raw round trip", unit: "us", n: roundTrips},
-		{figure: "p50 in round trips", unit: "x", n: latencyTasks},
+	metrics := []samples{
+		{metric: "p50", unit: "us", n: latencyTasks},
+		{metric: "p99", unit: "us", n: latencyTasks},
+		{metric: "raw round trip", unit: "us", n: roundTrips},
+		{metric: "p50 in round trips", unit: "x", n: latencyTasks},
 	}
 
-	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
+	return r.repeat(r.Repeats, metrics, func() ([]float64, error) {
 		took, err := r.timeResults(inc, latencyTasks)
 		if err != nil {
 			return nil, err
@@ -113,7 +113,7 @@ func (r *benchmark) timeResults(f *gdask.Function[int], n int) ([]float64, error
 
 // chain measures the time per task when each task depends on the previous one.
 func (r *benchmark) chain() error {
-	return r.repeat(r.Repeats, []samples{{figure: "per task", unit: "us", n: chainTasks}}, func() ([]float64, error) {
+	return r.repeat(r.Repeats, []samples{{metric: "per task", unit: "us", n: chainTasks}}, func() ([]float64, error) {
 		start := time.Now()
 		fs := []*gdask.Future[int]{inc.Submit(r.client, r.newArguments(1)[0])}
 		for len(fs) < chainTasks {
@@ -131,13 +131,13 @@ func (r *benchmark) chain() error {
 // compareWithNoops alternates between graph, which returns its task rate, and the same
 // number of independent no-op tasks.
 func (r *benchmark) compareWithNoops(tasks int, graph func() (float64, error)) error {
-	figures := []samples{
-		{figure: "rate", unit: "tasks/s", n: tasks},
-		{figure: "rate of noop", unit: "tasks/s", n: tasks},
-		{figure: "of noop", unit: "%", n: tasks},
+	metrics := []samples{
+		{metric: "rate", unit: "tasks/s", n: tasks},
+		{metric: "rate of noop", unit: "tasks/s", n: tasks},
+		{metric: "of noop", unit: "%", n: tasks},
 	}
 
-	return r.repeat(r.Repeats, figures, func() ([]float64, error) {
+	return r.repeat(r.Repeats, metrics, func() ([]float64, error) {
 		got, err := graph()
 		if err != nil {
 			return nil, err

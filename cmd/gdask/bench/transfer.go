@@ -67,27 +67,27 @@ func (r *benchmark) use(
 // copy a value to shared memory on creation and others on first use.
 func (r *benchmark) transfer() error {
 	all := []measurement{
-		{figure: rawTCP, measure: func() (float64, error) { return r.measureLoopback(networkValues * bigBlock) }},
-		{figure: "memory copy", measure: r.measureCopy()},
-		{figure: "large", measure: func() (float64, error) {
+		{metric: rawTCP, measure: func() (float64, error) { return r.measureLoopback(networkValues * bigBlock) }},
+		{metric: "memory copy", measure: r.measureCopy()},
+		{metric: "large", measure: func() (float64, error) {
 			d, err := r.move(produce, consume, bigBlock, 1)
 			return rate(bigBlock, d), err
 		}},
-		{figure: "made and used", measure: r.makeAndUse},
-		{figure: "shared", measure: r.measureShared},
-		{figure: "scatter", measure: func() (float64, error) { return r.measureScatter(gdask.ScatterOptions{}) }},
-		{figure: "broadcast", measure: func() (float64, error) {
+		{metric: "made and used", measure: r.produceAndConsume},
+		{metric: "shared", measure: r.measureShared},
+		{metric: "scatter", measure: func() (float64, error) { return r.measureScatter(gdask.ScatterOptions{}) }},
+		{metric: "broadcast", measure: func() (float64, error) {
 			v, err := r.measureScatter(gdask.ScatterOptions{Broadcast: true})
 			return v * transferWorkers, err
 		}},
-		{figure: "gather", measure: func() (float64, error) {
+		{metric: "gather", measure: func() (float64, error) {
 			fs, err := r.scatter(gdask.ScatterOptions{})
 			if err != nil {
 				return 0, err
 			}
 			return r.measureGather(fs)
 		}},
-		{figure: "gather large", measure: func() (float64, error) {
+		{metric: "gather large", measure: func() (float64, error) {
 			return r.measureGather([]*gdask.Future[[]byte]{produce.Submit(r.client, bigBlock, r.newArguments(1)[0])})
 		}},
 	}
@@ -102,14 +102,14 @@ func (r *benchmark) transfer() error {
 		return err
 	}
 
-	return r.repeat(r.Repeats, []samples{{figure: "small", unit: "transfers/s", n: transfers}}, func() ([]float64, error) {
+	return r.repeat(r.Repeats, []samples{{metric: "small", unit: "transfers/s", n: transfers}}, func() ([]float64, error) {
 		d, err := r.move(produceSmall, consumeSmall, smallBlock, transfers)
 		return []float64{rate(transfers, d)}, err
 	})
 }
 
-// makeAndUse creates a value on one worker and consumes it on another.
-func (r *benchmark) makeAndUse() (float64, error) {
+// produceAndConsume creates a value on one worker and consumes it on another.
+func (r *benchmark) produceAndConsume() (float64, error) {
 	start := time.Now()
 	_, err := r.move(produce, consume, bigBlock, 1)
 	return rate(bigBlock, time.Since(start)), err

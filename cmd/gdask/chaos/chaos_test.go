@@ -34,13 +34,13 @@ func TestGraph_Deterministic(t *testing.T) {
 func TestGraph_ValuesDependOnAllInputs(t *testing.T) {
 	in := []Value{{Sum: 1, Pad: []byte{1}}, {Sum: 2}}
 	right := compute(Node{ID: 5, Size: 10}, in)
-	for name, wrong := range map[string][]Value{
+	for name, invalid := range map[string][]Value{
 		"order": {in[1], in[0]},
 		"fewer": in[:1],
 		"sum":   {in[0], {Sum: 3}},
 		"bytes": {{Sum: 1, Pad: []byte{2}}, in[1]},
 	} {
-		if compareValues(5, compute(Node{ID: 5, Size: 10}, wrong), right) == nil {
+		if compareValues(5, compute(Node{ID: 5, Size: 10}, invalid), right) == nil {
 			t.Errorf("%s: the value is the same", name)
 		}
 	}

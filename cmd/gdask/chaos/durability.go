@@ -22,14 +22,14 @@ const queueBacklog = 10
 // checkedQueue checks that each acknowledged item is delivered exactly once. An item whose
 // Put failed may be delivered, but not twice.
 type checkedQueue struct {
-	queue     *gdask.Queue[int]
-	last      int          // the items are 1 to last
-	owed      map[int]bool // acknowledged, but not delivered yet
-	delivered map[int]bool
+	queue       *gdask.Queue[int]
+	last        int          // the items are 1 to last
+	undelivered map[int]bool // acknowledged, but not delivered yet
+	delivered   map[int]bool
 }
 
 func newCheckedQueue(c *gdask.Client) *checkedQueue {
-	return &checkedQueue{queue: gdask.NewQueue[int](c, "chaos", 0), owed: map[int]bool{}, delivered: map[int]bool{}}
+	return &checkedQueue{queue: gdask.NewQueue[int](c, "chaos", 0), undelivered: map[int]bool{}, delivered: map[int]bool{}}
 }
 
 // step puts an item, and gets one if the backlog is full.
@@ -38,9 +38,9 @@ func (q *checkedQueue) step(ctx context.Context) error {
 	if err := q.queue.Put(ctx, q.last); err != nil {
 		return err
 	}
-	q.owed[q.last] = true
+	q.undelivered[q.last] = true
 
-	if len(q.owed) <= queueBacklog {
+	if len(q.undelivered) <= queueBacklog {
 		return nil
 	}
 	return q.get(ctx)
@@ -56,7 +56,7 @@ func (q *checkedQueue) get(ctx context.Context) error {
 	}
 
 	q.delivered[n] = true
-	delete(q.owed, n)
+	delete(q.undelivered, n)
 	return nil
 }
 
@@ -65,7 +65,7 @@ func (q *checkedQueue) drain(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
 
-	for len(q.owed) > 0 {
+	for len(q.undelivered) > 0 {
 		err := q.get(ctx)
 		if err == nil {
 			continue
@@ -75,7 +75,7 @@ func (q *checkedQueue) drain(ctx context.Context) error {
 		isViolation := errors.As(err, new(*violationError))
 		if isViolation || wait.Sleep(ctx, 100*time.Millisecond) != nil {
 			return fmt.Errorf("queue did not deliver the acknowledged items %v: %w",
-				slices.Sorted(maps.Keys(q.owed)), err)
+				slices.Sorted(maps.Keys(q.undelivered)), err)
 		}
 	}
 	return nil
@@ -85,21 +85,21 @@ func (q *checkedQueue) drain(ctx context.Context) error {
 // take it. The lock is held most of the time, and so during most restarts.
 func (b *backgroundWork) holdLock() func(context.Context) error {
 	holder := gdask.NewLock(b.direct[0], "chaos-exclusive")
-	rival := gdask.NewLock(b.direct[1], "chaos-exclusive")
+	competitor := gdask.NewLock(b.direct[1], "chaos-exclusive")
 	return func(ctx context.Context) error {
-		holder, rival = rival, holder
+		holder, competitor = competitor, holder
 		if err := holder.Lock(ctx); err != nil {
 			return violation("lock: %w", err)
 		}
 
 		for range 10 {
 			_ = wait.Sleep(ctx, 20*time.Millisecond)
-			taken, err := rival.TryLock(ctx)
+			taken, err := competitor.TryLock(ctx)
 			if err != nil {
 				return errors.Join(violation("try lock: %w", err), holder.Unlock(ctx))
 			}
 			if taken {
-				return errors.Join(violation("the lock has two holders"), holder.Unlock(ctx), rival.Unlock(ctx))
+				return errors.Join(violation("the lock has two holders"), holder.Unlock(ctx), competitor.Unlock(ctx))
 			}
 		}
 

@@ -106,7 +106,7 @@ func (i *faultInjector) run(ctx context.Context) {
 	}
 
 	for {
-		delay := i.options.Pause/2 + time.Duration(i.random.Int64N(int64(i.options.Pause)))
+		delay := i.options.FaultInterval/2 + time.Duration(i.random.Int64N(int64(i.options.FaultInterval)))
 		if wait.Sleep(ctx, delay) != nil {
 			return
 		}

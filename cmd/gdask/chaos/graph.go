@@ -97,7 +97,7 @@ func (c *chaosRun) runGraph(ctx context.Context, r *rand.Rand, serial int) error
 			continue
 		}
 
-		stop := c.explainLater(ctx, f)
+		stop := c.logWhileStalled(ctx, f)
 		got, err := f.Result(ctx)
 		stop()
 
@@ -112,12 +112,12 @@ func (c *chaosRun) runGraph(ctx context.Context, r *rand.Rand, serial int) error
 	return nil
 }
 
-// patience is how long to wait for a result before logging why it is missing.
-const patience = 3 * time.Second
+// stallTimeout is how long to wait for a result before logging why it is missing.
+const stallTimeout = 3 * time.Second
 
-// explainLater periodically logs why a result is missing until stop is called. It does
+// logWhileStalled periodically logs why a result is missing until stop is called. It does
 // nothing unless worker output is enabled.
-func (c *chaosRun) explainLater(ctx context.Context, f *gdask.Future[Value]) (stop func()) {
+func (c *chaosRun) logWhileStalled(ctx context.Context, f *gdask.Future[Value]) (stop func()) {
 	if c.options.WorkerLog == nil {
 		return func() {}
 	}
@@ -129,7 +129,7 @@ func (c *chaosRun) explainLater(ctx context.Context, f *gdask.Future[Value]) (st
 
 		start := time.Now()
 		for {
-			if wait.Sleep(ctx, patience) != nil {
+			if wait.Sleep(ctx, stallTimeout) != nil {
 				return
 			}
 

@@ -23,17 +23,17 @@ import (
 
 // Options configures a run.
 type Options struct {
-	Duration     time.Duration // how long to start new graphs; default 1m
-	Tasks        int           // per graph; default 1000
-	Workers      int           // two-thread worker processes; default 4
-	MemoryLimit  string        // per worker; default 256MiB
-	Pause        time.Duration // average time between faults; default 600ms
-	Faults       []string      // names of the faults to inject; default all
-	GraphTimeout time.Duration // per graph; default 5m
-	Seed         uint64        // for graphs and faults; default is the current time
-	Executable   string        // path of the gdask command
-	Out          io.Writer     // receives progress messages
-	WorkerLog    io.Writer     // receives worker output; nil discards it
+	Duration      time.Duration // how long to start new graphs; default 1m
+	Tasks         int           // per graph; default 1000
+	Workers       int           // two-thread worker processes; default 4
+	MemoryLimit   string        // per worker; default 256MiB
+	FaultInterval time.Duration // average time between faults; default 600ms
+	Faults        []string      // names of the faults to inject; default all
+	GraphTimeout  time.Duration // per graph; default 5m
+	Seed          uint64        // for graphs and faults; default is the current time
+	Executable    string        // path of the gdask command
+	Out           io.Writer     // receives progress messages
+	WorkerLog     io.Writer     // receives worker output; nil discards it
 }
 
 func (o *Options) logf(format string, args ...any) {
@@ -52,7 +52,7 @@ func (o *Options) setDefaults() {
 	o.Tasks = cmp.Or(o.Tasks, 1000)
 	o.Workers = cmp.Or(o.Workers, 4)
 	o.MemoryLimit = cmp.Or(o.MemoryLimit, "256MiB")
-	o.Pause = cmp.Or(o.Pause, 600*time.Millisecond)
+	o.FaultInterval = cmp.Or(o.FaultInterval, 600*time.Millisecond)
 	o.GraphTimeout = cmp.Or(o.GraphTimeout, 5*time.Minute)
 	o.Seed = cmp.Or(o.Seed, uint64(time.Now().UnixNano()))
 }

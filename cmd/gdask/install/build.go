@@ -83,7 +83,7 @@ func (g *Getter) build(ctx context.Context, from Source, e *Executable, built lo
 		return buildError(from, err)
 	}
 
-	return e.takeFrom(bin, from)
+	return e.moveFrom(bin, from)
 }
 
 // splitGoVersion splits a version such as "go1.26.1-X:nodwarf5" or "go1.26.1-acme X:nodwarf5"
@@ -118,8 +118,8 @@ func (g *Getter) toolchain(ctx context.Context, program string, built lockfile.B
 	return map[string]string{"GOTOOLCHAIN": release, "GOEXPERIMENT": experiment}
 }
 
-// takeFrom moves the only program in bin to e.Path and reads its build information.
-func (e *Executable) takeFrom(bin string, from Source) error {
+// moveFrom moves the only program in bin to e.Path and reads its build information.
+func (e *Executable) moveFrom(bin string, from Source) error {
 	programs, err := os.ReadDir(bin)
 	if err != nil {
 		return err
@@ -146,14 +146,14 @@ func (e *Executable) takeFrom(bin string, from Source) error {
 }
 
 var (
-	urlInText = lazyregexp.New(`[a-zA-Z][a-zA-Z0-9+.-]*://\S*[^\s'":,.)]`)
-	publicURL = lazyregexp.New(`^(file:///|https://(go\.dev|golang\.org)/)`)
+	urlPattern = lazyregexp.New(`[a-zA-Z][a-zA-Z0-9+.-]*://\S*[^\s'":,.)]`)
+	publicURL  = lazyregexp.New(`^(file:///|https://(go\.dev|golang\.org)/)`)
 )
 
 // redactURLs redacts the URLs in the output of go and git, which get credentials from
 // GOPROXY and Git's configuration.
 func redactURLs(text string) string {
-	return urlInText().ReplaceAllStringFunc(text, func(u string) string {
+	return urlPattern().ReplaceAllStringFunc(text, func(u string) string {
 		if publicURL().MatchString(u) {
 			return u
 		}

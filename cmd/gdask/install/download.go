@@ -36,7 +36,7 @@ func (g *Getter) download(ctx context.Context, from lockfile.Source, path string
 		Proxy:               g.proxy(),
 		ForceAttemptHTTP2:   true,
 		DisableCompression:  true, // do not decompress archives
-		TLSHandshakeTimeout: defaultStalled,
+		TLSHandshakeTimeout: defaultStallTimeout,
 		DisableKeepAlives:   true,
 	}
 
@@ -49,9 +49,9 @@ func (g *Getter) download(ctx context.Context, from lockfile.Source, path string
 		return g.checkScheme(next.URL, start)
 	}}
 
-	idleTimeout := g.stalled
+	idleTimeout := g.stallTimeout
 	if idleTimeout <= 0 {
-		idleTimeout = defaultStalled
+		idleTimeout = defaultStallTimeout
 	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -76,7 +76,7 @@ func (g *Getter) download(ctx context.Context, from lockfile.Source, path string
 
 	body := &countingReader{r: response.Body, read: func() { idleTimer.Reset(idleTimeout) }}
 	stopReport := g.report("downloading "+from.String(), func() string {
-		return amount(body.n.Load(), response.ContentLength)
+		return formatProgress(body.n.Load(), response.ContentLength)
 	})
 	defer stopReport()
 
@@ -177,8 +177,8 @@ func (c *countingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// amount formats download progress. total is -1 if unknown.
-func amount(n, total int64) string {
+// formatProgress formats download progress. total is -1 if unknown.
+func formatProgress(n, total int64) string {
 	if total < 0 {
 		return units.FormatBytes(n)
 	}

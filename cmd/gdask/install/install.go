@@ -29,14 +29,14 @@ type Getter struct {
 	Checksum  string    // optional expected "sha256:..." of the file or download
 	Platform  string    // platform to build source code for, such as linux/arm64; default this machine's
 
-	stalled time.Duration // idle timeout for downloads; default 1 minute
-	largest int64         // size limit in bytes for downloads and executables; default 1 GiB
+	stallTimeout time.Duration // idle timeout for downloads; default 1 minute
+	maxSize      int64         // size limit in bytes for downloads and executables; default 1 GiB
 }
 
 // Getter defaults.
 const (
-	defaultStalled = time.Minute
-	defaultLargest = 1 << 30
+	defaultStallTimeout = time.Minute
+	defaultMaxSize      = 1 << 30
 )
 
 // Executable is a fetched file and its lock file entry.
@@ -119,10 +119,10 @@ func (g *Getter) getenv(name string) string {
 }
 
 func (g *Getter) limit() int64 {
-	if g.largest > 0 {
-		return g.largest
+	if g.maxSize > 0 {
+		return g.maxSize
 	}
-	return defaultLargest
+	return defaultMaxSize
 }
 
 func (g *Getter) tooLarge() error {

@@ -178,7 +178,7 @@ func TestUnpack_Formats(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		got, err := get(t, Getter{largest: 1000}, path)
+		got, err := get(t, Getter{maxSize: 1000}, path)
 		if got != c.want || (err == nil) != (c.problem == "") || (err != nil && !strings.Contains(err.Error(), c.problem)) {
 			t.Errorf("%s: %q, %v; want %q, %s", name, got, err, c.want, c.problem)
 		}
@@ -199,7 +199,7 @@ func FuzzUnpack(f *testing.F) {
 			t.Fatal(err)
 		}
 
-		err := (&Getter{largest: 1000}).unpack(t.Context(), Source{address, "https://a.org/x?t=" + secret}, from, to)
+		err := (&Getter{maxSize: 1000}).unpack(t.Context(), Source{address, "https://a.org/x?t=" + secret}, from, to)
 		if text := fmt.Sprint(err); strings.Contains(text, secret) || len(text) > 10000 {
 			t.Error(err)
 		}
@@ -253,12 +253,12 @@ func TestDownload_Errors(t *testing.T) {
 		"/missing": "404 Not Found",
 		"/text":    "plain text",
 	} {
-		if got, err := get(t, Getter{largest: 1000}, server.URL+path); err == nil || !strings.Contains(err.Error(), want) {
+		if got, err := get(t, Getter{maxSize: 1000}, server.URL+path); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %q, %v; want %s", path, got, err, want)
 		}
 	}
 
-	if _, err := get(t, Getter{stalled: 10 * time.Millisecond}, server.URL+"/stalled"); err == nil ||
+	if _, err := get(t, Getter{stallTimeout: 10 * time.Millisecond}, server.URL+"/stalled"); err == nil ||
 		!strings.Contains(err.Error(), "no data received for") {
 		t.Errorf("a server that sends nothing: %v", err)
 	}

@@ -21,7 +21,7 @@ func (q *Query) complete(names func(context.Context, gdask.Admin) ([]string, err
 	return func(cmd *cobra.Command, args []string, _ string) (found []string, _ cobra.ShellCompDirective) {
 		q.others = true
 		q.timeout = completeTimeout
-		q.endless = false
+		q.longRunning = false
 
 		ctx := cmd.Context()
 		if ctx == nil {
@@ -29,7 +29,7 @@ func (q *Query) complete(names func(context.Context, gdask.Admin) ([]string, err
 		}
 
 		// Without a cluster, there are no names to offer.
-		_ = q.Ask(ctx, args, func(ctx context.Context, a gdask.Admin, _ []string) (err error) {
+		_ = q.Run(ctx, args, func(ctx context.Context, a gdask.Admin, _ []string) (err error) {
 			found, err = names(ctx, a)
 			return err
 		})

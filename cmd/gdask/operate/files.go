@@ -79,7 +79,7 @@ func (p *Program) reportCommand() *cobra.Command {
 		return q.print(writtenFile{out}, out+"\n")
 	})
 
-	q.endless = true
+	q.longRunning = true
 	f := cmd.Flags()
 	f.StringVarP(&out, "output", "o", "dask-report.html", "output `file`")
 	flagvalue.DurationVar(f, &duration, "duration", 0, "record for this `duration` (default until Ctrl-C)")

@@ -33,12 +33,12 @@ func (p *Program) historyCommand() *cobra.Command {
 			"and who scaled, retired, restarted or cancelled what.\n" +
 			"If function names or batches are given, only their runs are counted.",
 		Example: "  gdask history\n  gdask history --last 10m train",
-	}, 0, 100, "task prefixes", func(ctx context.Context, a gdask.Admin, kinds []string) error {
+	}, 0, 100, "task prefixes", func(ctx context.Context, a gdask.Admin, prefixes []string) error {
 		h, err := a.History(ctx, last)
 		if err != nil {
 			return err
 		}
-		if err := keepKinds(h, kinds); err != nil {
+		if err := filterPrefixes(h, prefixes); err != nil {
 			return err
 		}
 		return q.print(h, historyText(h))
@@ -50,8 +50,8 @@ func (p *Program) historyCommand() *cobra.Command {
 	return cmd
 }
 
-// keepKinds filters h to the named task prefixes and batches. It does nothing if names is empty.
-func keepKinds(h *status.History, names []string) error {
+// filterPrefixes filters h to the named task prefixes and batches. It does nothing if names is empty.
+func filterPrefixes(h *status.History, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}
@@ -92,11 +92,11 @@ func historyText(h *status.History) string {
 		return text + "No tasks have run.\n" + eventText(h.Events)
 	}
 
-	var kinds, workers, minutes []status.NamedRuns
+	var prefixes, workers, minutes []status.NamedRuns
 	indexes := map[string]int{}
 	for i := range h.Kinds {
 		k := &h.Kinds[i]
-		kinds = append(kinds, status.NamedRuns{Name: k.Name, Runs: k.Runs})
+		prefixes = append(prefixes, status.NamedRuns{Name: k.Name, Runs: k.Runs})
 
 		for _, w := range k.Workers {
 			if _, known := indexes[w.Name]; !known {
@@ -117,14 +117,14 @@ func historyText(h *status.History) string {
 		minutes = append(minutes, sum)
 	}
 
-	return text + runTable("PREFIX", kinds) + "\n" + runTable("WORKER", workers) + "\n" + runTable("MINUTE", minutes) +
-		earlier(len(h.Minutes), "minute") + eventText(h.Events)
+	return text + runTable("PREFIX", prefixes) + "\n" + runTable("WORKER", workers) + "\n" + runTable("MINUTE", minutes) +
+		omittedNote(len(h.Minutes), "minute") + eventText(h.Events)
 }
 
 // compareNames sorts 10 after 9, because most worker names end in a number.
 func compareNames(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b)) }
 
-func earlier(n int, noun string) string {
+func omittedNote(n int, noun string) string {
 	if n <= maxListed {
 		return ""
 	}
@@ -159,7 +159,7 @@ func eventText(events []status.Event) string {
 		}
 		_, _ = textutil.SafeFprintf(&b, "  %s  %s\n", localTime(e.Time), describeEvent(&e))
 	}
-	return "\nEvents:\n" + b.String() + earlier(omitted+maxListed, "event")
+	return "\nEvents:\n" + b.String() + omittedNote(omitted+maxListed, "event")
 }
 
 func describeEvent(e *status.Event) string {

@@ -41,7 +41,7 @@ func (p *Program) logsCommand() *cobra.Command {
 	f.BoolVarP(&l.follow, "follow", "f", false, "stream new lines until Ctrl-C; with --json, print one object per line")
 	flagvalue.IntVar(f, &l.lines, "lines", "n", 100, "maximum `number` of lines to print per log; 0 for all")
 	f.BoolVar(&l.output, "output", false, "print the output of worker processes instead of their logs")
-	cmd.PreRun = func(*cobra.Command, []string) { q.endless = l.follow }
+	cmd.PreRun = func(*cobra.Command, []string) { q.longRunning = l.follow }
 
 	cmd.ValidArgsFunction = q.complete(func(ctx context.Context, a gdask.Admin) ([]string, error) {
 		names, err := workerNames(ctx, a)

@@ -65,6 +65,6 @@ func (q *Query) command(
 	q.AddTo(p, c)
 	c.Args = q.Arguments(minArgs, maxArgs, names)
 	c.ValidArgsFunction = completeCluster
-	c.RunE = func(cmd *cobra.Command, args []string) error { return q.Ask(cmd.Context(), args, run) }
+	c.RunE = func(cmd *cobra.Command, args []string) error { return q.Run(cmd.Context(), args, run) }
 	return c
 }

@@ -24,19 +24,19 @@ import (
 )
 
 const (
-	askTimeout   = 2 * time.Minute // for the scheduler's response
-	reachTimeout = 5 * time.Second // for connecting to the scheduler
+	requestTimeout = 2 * time.Minute // for the scheduler's response
+	connectTimeout = 5 * time.Second // for connecting to the scheduler
 )
 
 // Query holds the flags of commands that query a running cluster.
 type Query struct {
-	program *Program
-	flags   *pflag.FlagSet // the command's flags
-	file    string
-	timeout time.Duration
-	json    bool
-	endless bool // long-running command; the timeout applies to each request
-	others  bool // whether the command takes arguments other than the address
+	program     *Program
+	flags       *pflag.FlagSet // the command's flags
+	file        string
+	timeout     time.Duration
+	json        bool
+	longRunning bool // long-running command; the timeout applies to each request
+	others      bool // whether the command takes arguments other than the address
 }
 
 // AddTo adds the query flags to cmd.
@@ -44,7 +44,7 @@ func (q *Query) AddTo(p *Program, cmd *cobra.Command) {
 	q.program = p
 	q.flags = cmd.Flags()
 	AddSchedulerFile(q.flags, &q.file)
-	flagvalue.DurationVar(q.flags, &q.timeout, "timeout", askTimeout, "give up after this `duration`")
+	flagvalue.DurationVar(q.flags, &q.timeout, "timeout", requestTimeout, "give up after this `duration`")
 }
 
 // AddSchedulerFile adds the --scheduler-file flag.
@@ -105,10 +105,10 @@ func (q *Query) Arguments(minArgs, maxArgs int, names string) cobra.PositionalAr
 	}
 }
 
-// Ask connects to the cluster specified by the flags, the first argument or the
+// Run connects to the cluster specified by the flags, the first argument or the
 // environment, falling back to the user's only cluster on this machine. It calls f with
 // the client and the remaining arguments.
-func (q *Query) Ask(ctx context.Context, args []string, f func(context.Context, gdask.Admin, []string) error) (err error) {
+func (q *Query) Run(ctx context.Context, args []string, f func(context.Context, gdask.Admin, []string) error) (err error) {
 	target, others := q.split(args)
 	timeoutCtx, cancel := context.WithTimeout(ctx, q.timeout)
 	defer cancel()
@@ -137,7 +137,7 @@ func (q *Query) Ask(ctx context.Context, args []string, f func(context.Context, 
 	defer func() { err = errors.Join(err, c.Close()) }()
 
 	runCtx := timeoutCtx
-	if q.endless {
+	if q.longRunning {
 		runCtx = ctx
 	}
 
@@ -184,14 +184,14 @@ func (q *Query) findScheduler(ctx context.Context, target string, o security.Opt
 	if err != nil {
 		return "", o, err
 	}
-	_, err = Reach(ctx, f, o)
+	_, err = Connect(ctx, f, o)
 	return f.Address, f.ForClient(o), err
 }
 
-// Reach checks that a scheduler is listening, and returns the transports for connecting to
+// Connect checks that a scheduler is listening, and returns the transports for connecting to
 // it with o and the credentials in its file.
-func Reach(ctx context.Context, f *schedulerfile.File, o security.Options) (*comm.Set, error) {
-	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
+func Connect(ctx context.Context, f *schedulerfile.File, o security.Options) (*comm.Set, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 
 	set, err := cluster.Transports()
@@ -227,7 +227,7 @@ func Reach(ctx context.Context, f *schedulerfile.File, o security.Options) (*com
 // Locate finds the scheduler specified by an argument, a scheduler file or the environment,
 // falling back to the user's only scheduler on this machine.
 func (p *Program) Locate(ctx context.Context, target, file string) (*schedulerfile.File, error) {
-	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 
 	// An unknown name with a colon is parsed as an address, which gives a better error.

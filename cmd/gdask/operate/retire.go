@@ -111,7 +111,7 @@ func (p *Program) restartCommand() *cobra.Command {
 		var err error
 		switch {
 		case rolling:
-			outcomes, err = restartInTurn(ctx, a, names, q.workerTimeout())
+			outcomes, err = rollingRestart(ctx, a, names, q.workerTimeout())
 		case len(names) == 0:
 			err = a.Restart(ctx, gdask.RestartOptions{Timeout: q.workerTimeout(), NoWait: noWait})
 		default:
@@ -143,7 +143,7 @@ func (p *Program) restartCommand() *cobra.Command {
 		if rolling && noWait {
 			return usagef("--rolling conflicts with --no-wait, because it waits for each worker")
 		}
-		q.endless = rolling
+		q.longRunning = rolling
 		return nil
 	}
 
@@ -151,9 +151,9 @@ func (p *Program) restartCommand() *cobra.Command {
 	return cmd
 }
 
-// restartInTurn restarts the named workers, or all of them, one after another. It stops
+// rollingRestart restarts the named workers, or all of them, one after another. It stops
 // at the first that does not come back, so a bad upgrade costs only one worker.
-func restartInTurn(
+func rollingRestart(
 	ctx context.Context, a gdask.Admin, names []string, timeout time.Duration,
 ) (map[string]gdask.RestartOutcome, error) {
 	if len(names) == 0 {

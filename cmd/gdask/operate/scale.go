@@ -159,7 +159,7 @@ const scaleInterval = 300 * time.Millisecond // polling interval for pools
 // their state before scaling.
 func (p *Program) awaitScale(ctx context.Context, a gdask.Admin, targets []poolTarget, before []scaling.Pool) error {
 	d := progress.New(p.Err, time.Now())
-	defer func() { d.End(time.Now()) }()
+	defer func() { d.Finish(time.Now()) }()
 
 	started := map[string]int{}
 	scaleProgress(before, targets, started)
@@ -177,8 +177,8 @@ func (p *Program) awaitScale(ctx context.Context, a gdask.Admin, targets []poolT
 			return err
 		}
 
-		kinds, latestReason, done := scaleProgress(pools, targets, started)
-		d.Show(kinds, time.Now())
+		prefixes, latestReason, done := scaleProgress(pools, targets, started)
+		d.Show(prefixes, time.Now())
 		if done {
 			return nil
 		}
@@ -195,7 +195,7 @@ func (p *Program) awaitScale(ctx context.Context, a gdask.Admin, targets []poolT
 // which records the initial worker counts in started.
 func scaleProgress(
 	pools []scaling.Pool, targets []poolTarget, started map[string]int,
-) (kinds []progress.Kind, reason string, done bool) {
+) (prefixes []progress.Prefix, reason string, done bool) {
 	done = true
 
 	for _, pool := range pools {
@@ -214,13 +214,13 @@ func scaleProgress(
 			started[pool.Name] = first
 		}
 
-		kind := progress.Kind{
+		kind := progress.Prefix{
 			Name:  strings.TrimSpace(pool.Name + " workers started"),
 			Total: v.Desired - first,
 			Done:  v.Running - first,
 		}
 		if v.Desired < first {
-			kind = progress.Kind{
+			kind = progress.Prefix{
 				Name:  strings.TrimSpace(pool.Name + " workers stopped"),
 				Total: first - v.Desired,
 				Done:  first - v.Running,
@@ -228,7 +228,7 @@ func scaleProgress(
 		}
 
 		kind.Done = min(max(kind.Done, 0), kind.Total)
-		kinds = append(kinds, kind)
+		prefixes = append(prefixes, kind)
 
 		if len(pool.Workers) != v.Desired || v.Running != v.Desired {
 			done = false
@@ -236,7 +236,7 @@ func scaleProgress(
 		}
 	}
 
-	return kinds, reason, done
+	return prefixes, reason, done
 }
 
 func (p *Program) adaptCommand() *cobra.Command {

@@ -55,7 +55,7 @@ func (p *Program) statusCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&check, "check", false, "exit with code 5 if there are problems, for use in monitoring")
 
 	cmd.PreRunE = func(*cobra.Command, []string) error {
-		q.endless = watch
+		q.longRunning = watch
 		if watch && q.json {
 			return usagef("--watch and --json are mutually exclusive")
 		}
@@ -72,7 +72,7 @@ func (p *Program) statusCommand() *cobra.Command {
 func (p *Program) watchTasks(ctx context.Context, a gdask.Admin) error {
 	d := progress.New(p.Out, time.Now())
 	err := ShowTasks(ctx, a, d, false)
-	d.End(time.Now())
+	d.Finish(time.Now())
 	return err
 }
 
@@ -84,7 +84,7 @@ const (
 // ShowTasks shows the progress of a cluster's tasks until ctx is done, and then returns
 // nil. It counts the current work, or all tasks since the scheduler started if all is true.
 func ShowTasks(ctx context.Context, a gdask.Admin, d *progress.Display, all bool) error {
-	k := taskKinds{all: all}
+	k := prefixCounts{all: all}
 	defer func() {
 		finalCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastTasksTimeout)
 		defer cancel()
@@ -114,20 +114,20 @@ func ShowTasks(ctx context.Context, a gdask.Admin, d *progress.Display, all bool
 	}
 }
 
-// taskKinds counts a cluster's tasks by prefix, in order of first appearance.
-type taskKinds struct {
-	kinds []progress.Kind
-	all   bool // include earlier work
+// prefixCounts counts a cluster's tasks by prefix, in order of first appearance.
+type prefixCounts struct {
+	prefixes []progress.Prefix
+	all      bool // include earlier work
 }
 
 // withBatches returns the cluster's prefixes with the progress of its batches. The prefixes
 // alone lack the batches that have not started, and the failures of those that have settled.
-func (k *taskKinds) withBatches(s *status.Cluster) []status.Prefix {
+func (k *prefixCounts) withBatches(s *status.Cluster) []status.Prefix {
 	prefixes := slices.Clone(s.Prefixes)
 	for _, b := range s.Batches {
 		i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == b.Prefix })
-		hasName := func(kind progress.Kind) bool { return kind.Name == b.Prefix }
-		shown := (k.all && i >= 0) || slices.ContainsFunc(k.kinds, hasName)
+		hasName := func(kind progress.Prefix) bool { return kind.Name == b.Prefix }
+		shown := (k.all && i >= 0) || slices.ContainsFunc(k.prefixes, hasName)
 
 		p := status.Prefix{
 			Name:     b.Prefix,
@@ -150,14 +150,14 @@ func (k *taskKinds) withBatches(s *status.Cluster) []status.Prefix {
 
 // update returns the updated counts. The scheduler lists only the largest prefixes, so a
 // prefix that is no longer listed counts as done.
-func (k *taskKinds) update(prefixes []status.Prefix) []progress.Kind {
+func (k *prefixCounts) update(prefixes []status.Prefix) []progress.Prefix {
 	current := map[string]status.Prefix{}
 	for _, p := range prefixes {
 		current[p.Name] = p
 	}
 
-	var next []progress.Kind
-	for _, old := range k.kinds {
+	var next []progress.Prefix
+	for _, old := range k.prefixes {
 		if p, ok := current[old.Name]; ok && k.shows(&p) {
 			old = k.count(&p)
 			delete(current, p.Name)
@@ -173,23 +173,23 @@ func (k *taskKinds) update(prefixes []status.Prefix) []progress.Kind {
 		}
 	}
 
-	k.kinds = next
+	k.prefixes = next
 	return next
 }
 
-func (k *taskKinds) shows(p *status.Prefix) bool {
+func (k *prefixCounts) shows(p *status.Prefix) bool {
 	return k.all || p.Progress.Tasks > 0 || p.Tasks.Unfinished() > 0
 }
 
 // count counts a prefix's part of the current work. With k.all, or if the scheduler is too old
 // to report that, it counts all tasks since the scheduler started.
-func (k *taskKinds) count(p *status.Prefix) progress.Kind {
+func (k *prefixCounts) count(p *status.Prefix) progress.Prefix {
 	if c := p.Progress; !k.all && c.Tasks > 0 {
-		return progress.Kind{Name: p.Name, Total: c.Tasks, Done: c.Done + c.Erred, Erred: c.Erred}
+		return progress.Prefix{Name: p.Name, Total: c.Tasks, Done: c.Done + c.Erred, Erred: c.Erred}
 	}
 	erred := p.Tasks["erred"]
 	done := int(p.Finished) + erred
-	return progress.Kind{Name: p.Name, Total: done + p.Tasks.Unfinished(), Done: done, Erred: erred}
+	return progress.Prefix{Name: p.Name, Total: done + p.Tasks.Unfinished(), Done: done, Erred: erred}
 }
 
 func (p *Program) workersCommand() *cobra.Command {
@@ -203,7 +203,7 @@ func (p *Program) workersCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return q.print(workers, cut(workerTable(workers), widthOf(p.Out)))
+		return q.print(workers, truncate(workerTable(workers), widthOf(p.Out)))
 	})
 	q.addJSON(cmd)
 	return cmd

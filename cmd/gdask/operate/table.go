@@ -31,8 +31,8 @@ func Table(rows [][]string) string {
 	return b.String()
 }
 
-// cut truncates lines to width so that rows do not wrap. A width of 0 disables truncation.
-func cut(text string, width int) string {
+// truncate truncates lines to width so that rows do not wrap. A width of 0 disables truncation.
+func truncate(text string, width int) string {
 	if width == 0 {
 		return text
 	}

@@ -20,13 +20,13 @@ import (
 const (
 	enterScreen = "\x1b[?1049h\x1b[?25l" // alternate screen, hidden cursor
 	leaveScreen = "\x1b[?25h\x1b[?1049l"
-	toTop       = "\x1b[H"
+	cursorHome  = "\x1b[H"
 	clearLine   = "\x1b[K"
 	clearBelow  = "\x1b[J"
 )
 
 func (p *Program) topCommand() *cobra.Command {
-	q := Query{endless: true}
+	q := Query{longRunning: true}
 	return q.command(p, &cobra.Command{
 		Use:   "top [ADDRESS]",
 		Short: "Monitor a cluster live in the terminal",
@@ -80,7 +80,7 @@ func follow(ctx context.Context, screen *os.File, getStatus func(context.Context
 
 		width, height, _ := term.GetSize(int(screen.Fd())) // 0 if unknown
 		text := strings.TrimSuffix(topText(s, max(width-1, 0), height), "\n")
-		frame := toTop + strings.ReplaceAll(text, "\n", clearLine+"\r\n") + clearBelow
+		frame := cursorHome + strings.ReplaceAll(text, "\n", clearLine+"\r\n") + clearBelow
 		if _, err := screen.WriteString(frame); err != nil {
 			return err
 		}

@@ -92,7 +92,7 @@ func topText(s *status.Cluster, width, height int) string {
 
 	blocks := []*block{
 		findings,
-		tableBlock(kindRows(s.Prefixes), "prefixes", 4, width),
+		tableBlock(prefixRows(s.Prefixes), "prefixes", 4, width),
 		tableBlock(workerRows(s.Workers), "workers", 4, width),
 		tableBlock(programRows(s.Programs), "programs", 2, width),
 		tableBlock(eventRows(s.Events), "events", 1, 0),
@@ -110,7 +110,7 @@ func topText(s *status.Cluster, width, height int) string {
 		text += b.text()
 	}
 
-	lines := strings.SplitAfter(cut(text, width), "\n")
+	lines := strings.SplitAfter(truncate(text, width), "\n")
 	if height > 0 && len(lines) > height {
 		lines = lines[:height]
 	}
@@ -155,15 +155,15 @@ func tableBlock(rows [][]string, noun string, weight, width int) *block {
 	}
 }
 
-// kindRows lists the prefixes of the current work first, as the dashboard does.
-func kindRows(kinds []status.Prefix) [][]string {
+// prefixRows lists the prefixes of the current work first, as the dashboard does.
+func prefixRows(prefixes []status.Prefix) [][]string {
 	rows := [][]string{{"PREFIX", "DONE", "RUNNING", "ERRED", "SHARE", "MEAN", "HELD", "LONGEST"}}
 	order := func(a, b status.Prefix) int {
 		return cmp.Or(cmp.Compare(min(b.Progress.Tasks, 1), min(a.Progress.Tasks, 1)),
 			cmp.Compare(b.RecentShare, a.RecentShare))
 	}
 
-	for _, k := range slices.SortedStableFunc(slices.Values(kinds), order) {
+	for _, k := range slices.SortedStableFunc(slices.Values(prefixes), order) {
 		p := k.Progress
 		done := "-"
 		if p.Tasks > 0 {

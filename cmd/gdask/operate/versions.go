@@ -40,9 +40,9 @@ func versionsOf(s *status.Cluster, pools []scaling.Pool) workerVersions {
 	return all
 }
 
-// ofPool returns the versions of a pool's workers, such as " 1.2.0, 1.3.0", or "" if they
+// formatPool returns the versions of a pool's workers, such as " 1.2.0, 1.3.0", or "" if they
 // are unknown.
-func (v workerVersions) ofPool(pool string) string {
+func (v workerVersions) formatPool(pool string) string {
 	var all []string
 	for c, versions := range v {
 		if c.pool == pool {
@@ -61,9 +61,9 @@ func (v workerVersions) ofPool(pool string) string {
 // maxNames is the maximum number of workers listed per version.
 const maxNames = 3
 
-// mixed returns a problem for each pool whose workers run different versions of their
+// mismatches returns a problem for each pool whose workers run different versions of their
 // class, such as after a plugin upgrade.
-func (v workerVersions) mixed() (problems []string) {
+func (v workerVersions) mismatches() (problems []string) {
 	for c, versions := range v {
 		if len(versions) < 2 {
 			continue

@@ -32,7 +32,7 @@ func newClusterView(s *status.Cluster, pools []scaling.Pool) *clusterView {
 		}
 	}
 
-	v.Problems = append(v.Problems, v.versions.mixed()...)
+	v.Problems = append(v.Problems, v.versions.mismatches()...)
 	v.Problems = append(v.Problems, problemsOf(s)...)
 	return v
 }
@@ -106,7 +106,7 @@ func (v *clusterView) text(width int) string {
 		}
 	}
 
-	return cut(b.String(), width) +
+	return truncate(b.String(), width) +
 		section("Problems", v.Problems, width) +
 		section("Warnings", warnings, width) +
 		section("Bottlenecks", bottlenecks, width)
@@ -181,7 +181,7 @@ func (v *clusterView) poolTable() string {
 	for _, p := range v.Pools {
 		rows = append(rows, []string{
 			cmp.Or(p.Name, "-"), fmt.Sprint(p.Running), fmt.Sprint(p.Desired), p.Scaling(), p.Manager,
-			p.WorkerClass + v.versions.ofPool(p.Name), cmp.Or(p.Reason, "-"),
+			p.WorkerClass + v.versions.formatPool(p.Name), cmp.Or(p.Reason, "-"),
 		})
 	}
 	return Table(rows)

@@ -166,7 +166,7 @@ gpu-3:
 		t.Errorf("got\n%s\nwant\n%s", text, want)
 	}
 
-	for line := range strings.Lines(cut(text, 60)) {
+	for line := range strings.Lines(truncate(text, 60)) {
 		if n := len([]rune(strings.TrimSuffix(line, "\n"))); n > 60 {
 			t.Errorf("%d columns on a terminal of 60: %s", n, line)
 		}
@@ -313,39 +313,39 @@ func TestScale_Progress(t *testing.T) {
 	started := map[string]int{}
 	for _, c := range []struct {
 		target, running int
-		want            progress.Kind
+		want            progress.Prefix
 		done            bool
 	}{
-		{5, 1, progress.Kind{Name: "gpu workers started", Total: 4}, false},
-		{5, 3, progress.Kind{Name: "gpu workers started", Total: 4, Done: 2}, false},
-		{5, 5, progress.Kind{Name: "gpu workers started", Total: 4, Done: 4}, true},
-		{0, 0, progress.Kind{Name: "gpu workers stopped", Total: 1, Done: 1}, true},
+		{5, 1, progress.Prefix{Name: "gpu workers started", Total: 4}, false},
+		{5, 3, progress.Prefix{Name: "gpu workers started", Total: 4, Done: 2}, false},
+		{5, 5, progress.Prefix{Name: "gpu workers started", Total: 4, Done: 4}, true},
+		{0, 0, progress.Prefix{Name: "gpu workers stopped", Total: 1, Done: 1}, true},
 	} {
-		kinds, _, done := scaleProgress(pool(c.target, c.running), targets, started)
-		if len(kinds) != 1 || kinds[0] != c.want || done != c.done {
-			t.Errorf("%d of %d: %+v, %v", c.running, c.target, kinds, done)
+		prefixes, _, done := scaleProgress(pool(c.target, c.running), targets, started)
+		if len(prefixes) != 1 || prefixes[0] != c.want || done != c.done {
+			t.Errorf("%d of %d: %+v, %v", c.running, c.target, prefixes, done)
 		}
 	}
 }
 
 // Forgotten tasks still count as done.
 func TestWatch_KeepsForgottenPrefixes(t *testing.T) {
-	var k taskKinds
+	var k prefixCounts
 	k.update([]status.Prefix{{Name: "add", Tasks: status.Tasks{"processing": 2, "memory": 1, "erred": 1}, Finished: 3}})
 	got := k.update([]status.Prefix{{Name: "mul", Tasks: status.Tasks{"waiting": 1}}})
-	want := []progress.Kind{{Name: "add", Total: 6, Done: 6, Erred: 1}, {Name: "mul", Total: 1}}
+	want := []progress.Prefix{{Name: "add", Total: 6, Done: 6, Erred: 1}, {Name: "mul", Total: 1}}
 	if !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
 func TestWatch_OmitsEarlierWork(t *testing.T) {
-	var k taskKinds
+	var k prefixCounts
 	got := k.update([]status.Prefix{
 		{Name: "persisted", Tasks: status.Tasks{"memory": 60}, Finished: 140},
 		{Name: "add", Tasks: status.Tasks{"queued": 6}, Finished: 50, Progress: status.Progress{Tasks: 30, Done: 23, Erred: 1}},
 	})
-	if want := []progress.Kind{{Name: "add", Total: 30, Done: 24, Erred: 1}}; !slices.Equal(got, want) {
+	if want := []progress.Prefix{{Name: "add", Total: 30, Done: 24, Erred: 1}}; !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
@@ -397,7 +397,7 @@ func TestView_ClassVersions(t *testing.T) {
 }
 
 func TestWatch_Batches(t *testing.T) {
-	var k taskKinds
+	var k prefixCounts
 	s := &status.Cluster{Batches: []status.Batch{
 		{Prefix: "scans#2", State: status.BatchWaiting, Tasks: 1000},
 		{Prefix: "old#1", State: status.BatchFailed, Tasks: 2, Failed: 2},

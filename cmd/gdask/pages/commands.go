@@ -16,12 +16,12 @@ var commandOrder = strings.Fields(`run scheduler worker ssh
 	status workers explain logs profile report dump scale adapt retire restart programs env stop
 	plugin config version completion bench chaos`)
 
-const aboutCommands = `Without a command, gdask starts a cluster on this machine. To see a command's section of this page, run it with ` + "`--help`" + `.
+const commandsIntro = `Without a command, gdask starts a cluster on this machine. To see a command's section of this page, run it with ` + "`--help`" + `.
 
 Every command accepts ` + "`--config file`" + `, a YAML or JSON configuration file. It may be repeated, and later files take precedence.
 Many flags also have a [configuration key](configuration-keys.md) and an environment variable.`
 
-const aboutCompletion = "Print a shell completion script for commands, flags and names. SHELL is bash, zsh, fish or " +
+const completionIntro = "Print a shell completion script for commands, flags and names. SHELL is bash, zsh, fish or " +
 	"powershell. Run `gdask completion SHELL --help` for instructions on loading it."
 
 // Commands returns the command reference page.
@@ -30,16 +30,16 @@ func Commands(root *cobra.Command, exitCodes string) string {
 	if completion, _, err := root.Find([]string{"completion"}); err == nil {
 		completion.Use = "completion SHELL"
 		completion.Short = "Print a shell completion script"
-		completion.Long = aboutCompletion
+		completion.Long = completionIntro
 	}
 
 	c := commandsPage{page: newPage("Command reference"), root: root, shared: sharedFlags(root)}
-	c.paragraph(aboutCommands)
+	c.paragraph(commandsIntro)
 
 	commands := slices.DeleteFunc(root.Commands(), func(c *cobra.Command) bool {
 		return !c.IsAvailableCommand() || c.Name() == "help"
 	})
-	slices.SortStableFunc(commands, func(a, b *cobra.Command) int { return cmp.Compare(place(a), place(b)) })
+	slices.SortStableFunc(commands, func(a, b *cobra.Command) int { return cmp.Compare(commandRank(a), commandRank(b)) })
 
 	groups := root.Groups()
 	c.table(commands, groups)
@@ -65,7 +65,7 @@ func Commands(root *cobra.Command, exitCodes string) string {
 	return c.String()
 }
 
-func place(c *cobra.Command) int {
+func commandRank(c *cobra.Command) int {
 	if i := slices.Index(commandOrder, c.Name()); i >= 0 {
 		return i
 	}
@@ -203,7 +203,7 @@ func sameFlag(f, other *pflag.Flag) bool {
 	return other != nil && f.Name == other.Name && f.Usage == other.Usage
 }
 
-const aboutShared = "Select a cluster"
+const sharedFlagsIntro = "Select a cluster"
 
 // sharedFlags returns the flags common to most commands that operate a cluster.
 func sharedFlags(root *cobra.Command) (shared []*pflag.Flag) {
@@ -221,7 +221,7 @@ func sharedFlags(root *cobra.Command) (shared []*pflag.Flag) {
 }
 
 func (c commandsPage) sharedFlags() {
-	c.heading(3, aboutShared)
+	c.heading(3, sharedFlagsIntro)
 	c.paragraph("If only one cluster is running on the machine, these commands find it automatically. Otherwise, pass its " +
 		"address or name as the first argument, or set `GDASK_SCHEDULER_ADDRESS`. They share these flags:")
 	c.flags(c.shared)

@@ -38,17 +38,17 @@ const (
 	Differs     = "differs"
 	Missing     = "missing"
 	OnlyInGdask = "only in gdask"
-	FaultOfDask = "fault of Dask" // a Dask bug that gdask does not have
+	DaskBug     = "fault of Dask" // a Dask bug that gdask does not have
 )
 
 // statusOrder is the sort order of features within a section.
-var statusOrder = []string{Differs, FaultOfDask, Missing, OnlyInGdask, Same}
+var statusOrder = []string{Differs, DaskBug, Missing, OnlyInGdask, Same}
 
 // statusLabels maps each status to its label on the page.
 var statusLabels = map[string]string{
 	Same:        "supported",
 	Differs:     "differs",
-	FaultOfDask: "differs",
+	DaskBug:     "differs",
 	Missing:     "missing",
 	OnlyInGdask: "gdask only",
 }
@@ -64,7 +64,7 @@ func ReadFeatures(text []byte) (f Features, err error) {
 	return f, err
 }
 
-const aboutFeatures = `gdask replaces the Dask scheduler and speaks its protocol. This page compares gdask with Dask's
+const featuresIntro = `gdask replaces the Dask scheduler and speaks its protocol. This page compares gdask with Dask's
 client, scheduler, workers and clusters, using Dask's terminology.
 
 A feature is **supported** if it works as in Dask, **differs** if its behavior or API is different, **missing** if gdask
@@ -74,7 +74,7 @@ and the command line. For the cluster classes in the Python package, see [Use gd
 // FeaturesPage returns the page that lists the differences from Dask.
 func FeaturesPage(f Features) string {
 	p := newPage("Differences from Dask")
-	p.paragraph(aboutFeatures)
+	p.paragraph(featuresIntro)
 	p.heading(2, "Main differences")
 	p.WriteString("\n")
 

@@ -81,7 +81,7 @@ var keyGroups = []keyGroup{
 	{"Deprecated keys", "These keys still work, but print a warning that names the replacement.", "cluster"},
 }
 
-const aboutKeys = `See [Configure gdask](configuration.md) for where to set keys and how to write values. Each entry below lists a key's
+const keysIntro = `See [Configure gdask](configuration.md) for where to set keys and how to write values. Each entry below lists a key's
 description, type, default, flag and environment variable. ` + "`gdask config print`" + ` prints the current value of every key on your machine,
 and ` + "`gdask config schema`" + ` prints a JSON Schema for editors.
 
@@ -94,7 +94,7 @@ instead of ` + "`GDASK_`" + `.`
 func Keys(all []config.Description, flags map[string]string) (string, error) {
 	p := newPage("Configuration reference")
 	flagOf := flagsByKey(flags)
-	p.paragraph(aboutKeys)
+	p.paragraph(keysIntro)
 
 	var sections []string
 	for _, g := range keyGroups {
@@ -102,7 +102,7 @@ func Keys(all []config.Description, flags map[string]string) (string, error) {
 	}
 	p.paragraph("Sections: " + strings.Join(sections, " · "))
 
-	keys := withoutRepetitions(all)
+	keys := deduplicate(all)
 	known := map[string]bool{}
 	for _, k := range all {
 		known[k.Name] = true
@@ -159,15 +159,15 @@ func (p *page) key(k config.Description, flag string, known map[string]bool) {
 	p.item("**"+code(k.Name)+"**: "+withCode(k.Meaning, known), strings.Join(append(facts, code(variable)), " · "))
 }
 
-// codeInText matches possible key names and other literals that users type.
-var codeInText = lazyregexp.New(`""|--[a-z-]+(?:=[a-z0-9:]+)?|G?DASK_[A-Z_]+|[a-z][a-z-]*(?:\.[a-z-]+)+|[a-z]+-[a-z-]+`)
+// codePattern matches possible key names and other literals that users type.
+var codePattern = lazyregexp.New(`""|--[a-z-]+(?:=[a-z0-9:]+)?|G?DASK_[A-Z_]+|[a-z][a-z-]*(?:\.[a-z-]+)+|[a-z]+-[a-z-]+`)
 
 // withCode formats key names and other literals in text as code, leaving existing code
 // spans unchanged.
 func withCode(text string, known map[string]bool) string {
 	parts := strings.Split(text, "`")
 	for i := 0; i < len(parts); i += 2 {
-		parts[i] = codeInText().ReplaceAllStringFunc(parts[i], func(found string) string {
+		parts[i] = codePattern().ReplaceAllStringFunc(parts[i], func(found string) string {
 			if known[found] || found[0] == '-' || found == strings.ToUpper(found) {
 				return code(found)
 			}
@@ -188,8 +188,8 @@ func flagsByKey(flags map[string]string) map[string]string {
 	return byKey
 }
 
-// withoutRepetitions removes keys that are documented once for several mappings.
-func withoutRepetitions(all []config.Description) (keys []config.Description) {
+// deduplicate removes keys that are documented once for several mappings.
+func deduplicate(all []config.Description) (keys []config.Description) {
 	const workerPrefix, anyKindPrefix = "plugins.worker.NAME.", "plugins.KIND.NAME."
 	for _, k := range all {
 		below, isWorker := strings.CutPrefix(k.Name, workerPrefix)

@@ -8,9 +8,9 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// EndWithParent returns a context that is cancelled when the parent process exits, if the
+// CancelOnParentExit returns a context that is cancelled when the parent process exits, if the
 // parent requested this with [process.LifelineEnv], as the Python package does.
-func EndWithParent(ctx context.Context) (_ context.Context, stop func(), err error) {
+func CancelOnParentExit(ctx context.Context) (_ context.Context, stop func(), err error) {
 	line, err := lifeline.Open(os.Getenv(process.LifelineEnv))
 	if err != nil || line == nil {
 		return ctx, func() {}, err

@@ -12,12 +12,12 @@ const (
 	// allocationInterval is how often allocations are sampled.
 	allocationInterval = time.Second
 
-	// quietBytes is the most that an idle process allocates per interval.
-	quietBytes = 4 << 20
+	// idleBytes is the most that an idle process allocates per interval.
+	idleBytes = 4 << 20
 
-	// worthFreeing is how many bytes must be allocated before another garbage collection
+	// minBytesToFree is how many bytes must be allocated before another garbage collection
 	// is worthwhile.
-	worthFreeing = 32 << 20
+	minBytesToFree = 32 << 20
 )
 
 // allocations decides when to return memory to the OS: in the first quiet second after
@@ -33,15 +33,15 @@ type allocations struct {
 func (a *allocations) shouldFree(total uint64) bool {
 	grown := total - a.last
 	a.last = total
-	if grown > quietBytes || (a.freed > 0 && total-a.freed < worthFreeing) {
+	if grown > idleBytes || (a.freed > 0 && total-a.freed < minBytesToFree) {
 		return false
 	}
 	a.freed = total
 	return true
 }
 
-// FreeMemoryWhenQuiet returns memory to the OS after each burst of work, until stop is called.
-func FreeMemoryWhenQuiet(ctx context.Context) (stop func()) {
+// FreeMemoryWhenIdle returns memory to the OS after each burst of work, until stop is called.
+func FreeMemoryWhenIdle(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {

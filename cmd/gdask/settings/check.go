@@ -28,7 +28,7 @@ func (s *Settings) Check(ctx context.Context, found error) (notes []error, err e
 	o, optionsErr := s.ClusterOptions()
 	err = errors.Join(found, optionsErr)
 
-	if incomplete := s.loaded.IsWrong("distributed.comm.tls"); !incomplete {
+	if incomplete := s.loaded.IsInvalid("distributed.comm.tls"); !incomplete {
 		err = errors.Join(err, s.CheckCertificates(security.Client, security.Scheduler, security.Worker))
 	} else if optionsErr == nil {
 		optionsErr = err // the remaining checks need the certificates
@@ -37,7 +37,7 @@ func (s *Settings) Check(ctx context.Context, found error) (notes []error, err e
 	if optionsErr == nil {
 		python := graphplugin.New(graphplugin.Settings{}) // starts no process; needed for Python preloads
 		o.Scheduler.GraphReader = python
-		checkErr := s.withoutFollowing(err, cluster.Check(ctx, o))
+		checkErr := s.dropCascadingErrors(err, cluster.Check(ctx, o))
 		err = errors.Join(err, checkErr, python.Close(ctx))
 	}
 
@@ -58,17 +58,17 @@ func (s *Settings) Check(ctx context.Context, found error) (notes []error, err e
 	return append(notes, s.TimeLimitNotes()...), errors.Join(memoryErr, portsErr)
 }
 
-// withoutFollowing filters follow-on errors out of err. If there are earlier errors, it
+// dropCascadingErrors filters follow-on errors out of err. If there are earlier errors, it
 // drops those that have no file position, because they concern defaults that replaced
 // invalid values.
-func (s *Settings) withoutFollowing(earlier, err error) error {
+func (s *Settings) dropCascadingErrors(earlier, err error) error {
 	if earlier == nil || err == nil {
 		return err
 	}
 
 	var errs []error
 	for _, e := range config.Split(s.Explain(err)) {
-		if m, ok := errors.AsType[*config.Mistake](e); !ok || m.File != "" {
+		if m, ok := errors.AsType[*config.Error](e); !ok || m.File != "" {
 			errs = append(errs, e)
 		}
 	}
@@ -104,7 +104,7 @@ func (s *Settings) memoryNotes(o cluster.LocalOptions) (notes []error, err error
 	if err == nil && workers > available && available > 0 {
 		notes = append(notes, field.Errorf("%s: worker memory limits total %s, but this machine has %s; lower them or start "+
 			"fewer workers, or the system may kill workers",
-			field.Name(s.firstGiven(keys...)), units.FormatBytes(workers), units.FormatBytes(available)))
+			field.Name(s.firstSetKey(keys...)), units.FormatBytes(workers), units.FormatBytes(available)))
 	}
 	return notes, err
 }
@@ -119,9 +119,9 @@ func (s *Settings) portNotes(o cluster.LocalOptions) (notes []error, err error) 
 	if address := scheduler.Listen[0]; inUse(address) {
 		notes = append(notes, field.Errorf(
 			"%s: %s is already in use; stop the other process before starting the cluster, or choose another port",
-			field.Name(s.firstGiven("cluster.scheduler-port", "cluster.host")), address))
+			field.Name(s.firstSetKey("cluster.scheduler-port", "cluster.host")), address))
 	}
-	if key := "cluster.dashboard-address"; s.loaded.Given(key) && inUse(scheduler.DashboardAddress) {
+	if key := "cluster.dashboard-address"; s.loaded.IsSet(key) && inUse(scheduler.DashboardAddress) {
 		notes = append(notes, field.Errorf("%s: %s is already in use; the dashboard will fall back to another port",
 			field.Name(key), scheduler.DashboardAddress))
 	}
@@ -145,8 +145,8 @@ func inUse(address string) bool {
 // Print writes every key with its description, value and source.
 func (s *Settings) Print(w io.Writer) error { return s.loaded.Print(w) }
 
-// Given reports whether the user set key or a key under it.
-func (s *Settings) Given(key string) bool { return s.loaded.Given(key) }
+// IsSet reports whether the user set key or a key under it.
+func (s *Settings) IsSet(key string) bool { return s.loaded.IsSet(key) }
 
-// GivenValues returns the values that the user set; see [config.Loaded.GivenValues].
-func (s *Settings) GivenValues() map[string]string { return s.loaded.GivenValues() }
+// ExplicitValues returns the values that the user set; see [config.Loaded.ExplicitValues].
+func (s *Settings) ExplicitValues() map[string]string { return s.loaded.ExplicitValues() }

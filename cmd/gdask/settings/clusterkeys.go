@@ -33,8 +33,8 @@ func knownOperations(role string) func(v any) string {
 	}
 }
 
-// clusterInPlaceOfClass rejects a cluster type given where a worker class is expected.
-func clusterInPlaceOfClass(v any) string {
+// rejectClusterType rejects a cluster type given where a worker class is expected.
+func rejectClusterType(v any) string {
 	if manager := cluster.ManagerOf(v.(string)); manager != "" {
 		return fmt.Sprintf("this is a cluster type, not a worker class; use --cluster=%s, or cluster.manager in a file",
 			manager)

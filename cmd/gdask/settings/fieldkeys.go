@@ -73,7 +73,7 @@ func (s *Settings) keyOf(n field.Name) string {
 
 	switch name { // options derived from several keys
 	case "Scheduler.Listen":
-		return s.firstGiven("protocol", "cluster.host", "cluster.scheduler-port",
+		return s.firstSetKey("protocol", "cluster.host", "cluster.scheduler-port",
 			"distributed.comm.default-scheme", "distributed.comm.require-encryption")
 	case "Host":
 		if s.hostIsIP {
@@ -82,14 +82,14 @@ func (s *Settings) keyOf(n field.Name) string {
 	case "Security":
 		return "security"
 	case "WorkerClass":
-		return s.firstGiven("worker-class", "cluster.processes")
+		return s.firstSetKey("worker-class", "cluster.processes")
 	case "Scheduler.TaskStreamLength":
-		return s.firstGiven("distributed.scheduler.dashboard.tasks.task-stream-length",
+		return s.firstSetKey("distributed.scheduler.dashboard.tasks.task-stream-length",
 			"distributed.scheduler.dashboard.status.task-stream-length")
 	case "Worker.LocalDirectory":
-		return s.firstGiven("cluster.local-directory", "temporary-directory")
+		return s.firstSetKey("cluster.local-directory", "temporary-directory")
 	case "Security.RequireEncryption":
-		return s.firstGiven("distributed.comm.require-encryption", "security", "distributed.comm.tls")
+		return s.firstSetKey("distributed.comm.require-encryption", "security", "distributed.comm.tls")
 	}
 
 	if member, ok := strings.CutSuffix(name, "].Run"); ok && strings.HasPrefix(member, "Plugins.") {
@@ -112,7 +112,7 @@ func (s *Settings) keyOf(n field.Name) string {
 			return s.configKey(key+plugin, below)
 		}
 		if owner, ok := strings.CutSuffix(member, "]"); ok {
-			if s.isConfiguredAtTop(key + owner) {
+			if s.hasTopLevelConfig(key + owner) {
 				return "worker-class"
 			}
 			return key + owner
@@ -131,8 +131,8 @@ func (s *Settings) isSelected(key string) bool {
 	return key == "plugins.worker."+cluster.WorkerClass(s.Options.WorkerClass)
 }
 
-// isConfiguredAtTop reports whether the class under key has no settings but worker-config.
-func (s *Settings) isConfiguredAtTop(key string) bool {
+// hasTopLevelConfig reports whether the class under key has no settings but worker-config.
+func (s *Settings) hasTopLevelConfig(key string) bool {
 	return s.isSelected(key) && s.classes[cluster.WorkerClass(s.Options.WorkerClass)] == nil
 }
 
@@ -150,18 +150,18 @@ func (s *Settings) configKey(owner, below string) string {
 	// Look for the field itself, then for each mapping or list that contains it.
 	for path := below; path != ""; path = path[:max(0, strings.LastIndexAny(path, ".["))] {
 		for _, key := range slices.Concat(configs[:1], secrets, configs[1:]) {
-			if s.loaded.Given(key + path) {
+			if s.loaded.IsSet(key + path) {
 				return key + below
 			}
 		}
 	}
-	return s.firstGiven(configs...) + below
+	return s.firstSetKey(configs...) + below
 }
 
-// firstGiven returns the first key that the user set, or keys[0] if none is set.
-func (s *Settings) firstGiven(keys ...string) string {
+// firstSetKey returns the first key that the user set, or keys[0] if none is set.
+func (s *Settings) firstSetKey(keys ...string) string {
 	for _, k := range keys {
-		if s.loaded.Given(k) {
+		if s.loaded.IsSet(k) {
 			return k
 		}
 	}

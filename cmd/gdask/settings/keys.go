@@ -43,9 +43,9 @@ const (
 	protocolHint    = "must be tcp, tls, ws, wss, unix, inproc or a comm plugin name of lowercase letters, digits and dashes"
 )
 
-// noTilde rejects paths that need shell expansion, which would otherwise create a
+// rejectTilde rejects paths that need shell expansion, which would otherwise create a
 // directory named ~.
-func noTilde(v any) string {
+func rejectTilde(v any) string {
 	if path := v.(string); strings.HasPrefix(path, "~") || strings.HasPrefix(path, "$") {
 		return "use the full path, because ~ and $ are not expanded"
 	}
@@ -85,7 +85,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		`dask for Dask's own workers, a plugin name, or the dotted name of a Python class; `+
 		`"" means subprocess, or threadpool if cluster.processes is false`,
 		className, &o.WorkerClass).
-		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
+		Check(rejectClusterType).Matches(classPattern, classHint)
 	config.Var(k, "protocol", `connection protocol: tcp, tls, ws, wss, unix, inproc or a comm plugin name; `+
 		`"" means tls if encryption is required, otherwise distributed.comm.default-scheme`, scheme, &o.Protocol).
 		Matches(protocolPattern, protocolHint)
@@ -94,7 +94,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		OneOf(LogLevels()...).AcceptsAlso("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL", "warning", "critical")
 	k.Text("log-format", "log format: text, or json for one object per line", &s.LogFormat).OneOf("text", "json")
 	k.Text("log-file", `log file, which can be moved or removed at any time, for example by logrotate; "" means stderr`, &s.LogFile).
-		Check(noTilde)
+		Check(rejectTilde)
 
 	k.Text("token", "token that authenticates clients and workers from other users or machines; also set by GDASK_TOKEN",
 		&s.Security.Token).AnyText()
@@ -106,7 +106,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 
 	k.Text("temporary-directory",
 		`directory for worker files, unless cluster.local-directory is set; "" means the system temporary directory`,
-		&s.temporaryDirectory).Check(noTilde)
+		&s.temporaryDirectory).Check(rejectTilde)
 
 	k.Text("cluster.name", `cluster name; "" means a random name`, &o.Name).AnyText()
 	config.Var(k, "cluster.n-workers", "number of workers; if not set, based on the number of cores", workerCount,
@@ -172,7 +172,7 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 		&o.Scheduler.DashboardAllowOtherUsers)
 
 	k.Text("cluster.local-directory", `directory for worker files; "" means temporary-directory`, &o.Worker.LocalDirectory).
-		Check(noTilde)
+		Check(rejectTilde)
 }
 
 // The functions below parse keys whose options use a different representation.

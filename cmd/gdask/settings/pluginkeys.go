@@ -34,7 +34,7 @@ func (s *Settings) pluginKeys(k *config.Keys) {
 	config.Map(k, "worker-config",
 		"configuration of the class that worker-class selects, merged over its config under plugins.worker; "+
 			"use it for names such as mypackage.MyClass", config.Any, &s.selected.Config)
-	config.Map(k, "worker-secrets", secretsMeaning("worker-config"), config.Any, &s.selected.secrets)
+	config.Map(k, "worker-secrets", secretsDescription("worker-config"), config.Any, &s.selected.secrets)
 
 	k.Named("plugins.worker", "worker plugins, by name", func(name string, k *config.Keys) {
 		c := new(classSettings)
@@ -109,7 +109,7 @@ func (c *classSettings) keys(k *config.Keys) {
 
 	k.Bool("override", "allow the plugin to replace the built-in class of the same name", &c.Override)
 	config.Map(k, "config", "the plugin's own configuration, validated by the plugin", config.Any, &c.Config)
-	config.Map(k, "secrets", secretsMeaning("config"), config.Any, &c.secrets)
+	config.Map(k, "secrets", secretsDescription("config"), config.Any, &c.secrets)
 	k.Text("config-file", "JSON or YAML file containing the plugin's own configuration, as an alternative to config",
 		&c.configFile)
 }
@@ -149,8 +149,8 @@ func (s *Settings) configureSelectedClass() error {
 	}
 
 	name := cluster.WorkerClass(s.Options.WorkerClass)
-	key := field.Name(s.firstGiven("worker-config", "worker-secrets"))
-	if name == "" && !s.loaded.IsWrong("worker-class") {
+	key := field.Name(s.firstSetKey("worker-config", "worker-secrets"))
+	if name == "" && !s.loaded.IsInvalid("worker-class") {
 		return field.Errorf("%s configures the class that %s selects, but none is selected; set one, or use a pool's config",
 			key, field.Name("worker-class"))
 	}
@@ -179,7 +179,7 @@ func (s *Settings) completeClass(c *classSettings, key, name string) error {
 	} else if c.configFile != "" {
 		var err error
 		if c.Config, err = s.loaded.ReadMapping(c.configFile, key+".config"); err != nil {
-			if _, inFile := errors.AsType[*config.Mistake](err); !inFile {
+			if _, inFile := errors.AsType[*config.Error](err); !inFile {
 				err = field.Errorf("%s: cannot read %s: %w", field.Name(key+".config-file"), c.configFile, err)
 			}
 			errs = append(errs, err)

@@ -87,13 +87,13 @@ func (p *poolSettings) keys(k *config.Keys) {
 
 	config.Var(k, "worker-class", "built-in worker class, plugin, or Python class such as mypackage.MyClass",
 		className, &p.WorkerClass).OrElse("worker-class").
-		Check(clusterInPlaceOfClass).Matches(classPattern, classHint)
+		Check(rejectClusterType).Matches(classPattern, classHint)
 	config.Var(k, "runtimes",
 		"the only runtimes that the pool's workers offer; by default, a pool beside one of class python or dask "+
 			"does not offer python", runtimeNames, &p.Runtimes).OrElse("cluster.runtimes")
 	config.Map(k, "config", "configuration of the pool's worker class, merged over its config under plugins.worker",
 		config.Any, &p.Config)
-	config.Map(k, "secrets", secretsMeaning("config"), config.Any, &p.secrets)
+	config.Map(k, "secrets", secretsDescription("config"), config.Any, &p.secrets)
 	k.Text("version",
 		"required version of the pool's worker class, such as 1.2.0 or 1.2; selects among multiple installed files",
 		&p.Version)
@@ -231,8 +231,8 @@ func (s *Settings) checkPoolFlags() error {
 	var errs []error
 	for _, k := range inherited {
 		pools := slices.Sorted(maps.Keys(s.pools))
-		takesFlag := func(pool string) bool { return !s.loaded.Given("pools." + pool + "." + k.ofPool) }
-		if len(pools) > 0 && s.loaded.GivenByFlag(k.ofCluster) && !slices.ContainsFunc(pools, takesFlag) {
+		takesFlag := func(pool string) bool { return !s.loaded.IsSet("pools." + pool + "." + k.ofPool) }
+		if len(pools) > 0 && s.loaded.IsSetByFlag(k.ofCluster) && !slices.ContainsFunc(pools, takesFlag) {
 			errs = append(errs, field.Errorf("%s has no effect because every pool overrides it; remove it or change %s",
 				field.Name(k.ofCluster), field.Name("pools."+pools[0]+"."+k.ofPool)))
 		}
@@ -247,7 +247,7 @@ func (s *Settings) checkPoolFlags() error {
 func (a *adaptSettings) choose(
 	key string, l *config.Loaded, clusterAdapt *scaling.Adaptive, workers int,
 ) (*scaling.Adaptive, error) {
-	on := clusterAdapt != nil || l.Given(key)
+	on := clusterAdapt != nil || l.IsSet(key)
 	if a.enabled != nil {
 		on = *a.enabled
 	}
@@ -268,32 +268,32 @@ func (a *adaptSettings) choose(
 		if limit.high > 0 && limit.low > limit.high {
 			minimum := key + ".minimum" + limit.name
 			maximum := key + ".maximum" + limit.name
-			if l.GivenByFlag(minimum) && l.GivenByFlag(maximum) {
+			if l.IsSetByFlag(minimum) && l.IsSetByFlag(maximum) {
 				return nil, field.Errorf("%s is %d:%d, but the minimum must come first; use %d:%d", field.Name(minimum),
 					limit.low, limit.high, limit.high, limit.low)
 			}
 
 			return nil, field.Errorf("%s (%d) must not exceed %s (%d)",
-				givenLimit(l, key, ".minimum"+limit.name), limit.low,
-				givenLimit(l, key, ".maximum"+limit.name), limit.high)
+				limitKey(l, key, ".minimum"+limit.name), limit.low,
+				limitKey(l, key, ".maximum"+limit.name), limit.high)
 		}
 	}
 
 	// A pool may inherit the cluster's worker count, which does not have to fit the
 	// pool's limits.
-	if n := strings.TrimSuffix(key, "adapt") + "n-workers"; l.Given(n) && o.Maximum > 0 && workers > o.Maximum {
+	if n := strings.TrimSuffix(key, "adapt") + "n-workers"; l.IsSet(n) && o.Maximum > 0 && workers > o.Maximum {
 		return nil, field.Errorf("%s (%d) must not exceed %s (%d)",
-			field.Name(n), workers, givenLimit(l, key, ".maximum"), o.Maximum)
+			field.Name(n), workers, limitKey(l, key, ".maximum"), o.Maximum)
 	}
 
 	return &o, nil
 }
 
-// givenLimit returns the key that supplied an adaptive scaling limit: the pool's, the
+// limitKey returns the key that supplied an adaptive scaling limit: the pool's, the
 // cluster's or Dask's.
-func givenLimit(l *config.Loaded, key, limit string) field.Name {
+func limitKey(l *config.Loaded, key, limit string) field.Name {
 	for _, place := range []string{key, "cluster.adapt", daskAdaptive} {
-		if l.Given(place + limit) {
+		if l.IsSet(place + limit) {
 			return field.Name(place + limit)
 		}
 	}

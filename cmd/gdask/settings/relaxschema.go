@@ -120,7 +120,7 @@ func (r relaxer) relaxObject(out, s map[string]any, path string) {
 	if _, ok := s["properties"].(map[string]any); ok {
 		properties := r.relaxEach(s, "properties", path)
 		for name := range properties {
-			if otherSpelling().MatchString(name) {
+			if separatorPattern().MatchString(name) {
 				pattern := "^" + regexp.MustCompile(`[-_]`).ReplaceAllString(name, "[-_]") + "$"
 				patterns[pattern] = map[string]any{"$ref": r.pointer + path + "/properties/" + name}
 			}
@@ -144,8 +144,8 @@ func (r relaxer) relaxObject(out, s map[string]any, path string) {
 	}
 }
 
-// otherSpelling matches names that can be written with either - or _.
-var otherSpelling = lazyregexp.New(`^[A-Za-z0-9]+([-_][A-Za-z0-9]+)+$`)
+// separatorPattern matches names that can be written with either - or _.
+var separatorPattern = lazyregexp.New(`^[A-Za-z0-9]+([-_][A-Za-z0-9]+)+$`)
 
 // relaxTypes accepts any value that can be converted to one of types.
 func relaxTypes(out, s map[string]any, types []any) {

@@ -112,13 +112,13 @@ func (s *Settings) CheckJournal(isCluster bool) error {
 	const startEmpty field.Name = "scheduler.start-empty"
 
 	switch o := &s.Options.Scheduler; {
-	case o.StartEmpty && s.loaded.GivenByFlag(string(startEmpty)) &&
+	case o.StartEmpty && s.loaded.IsSetByFlag(string(startEmpty)) &&
 		(o.DisableJournal || (isCluster && o.StateDirectory == "")):
 		return field.Errorf("%s has no effect, because there is no journal; remove it, or check %s and %s",
 			startEmpty, directory, journal)
-	case o.DisableJournal && s.loaded.GivenByFlag(string(directory)):
+	case o.DisableJournal && s.loaded.IsSetByFlag(string(directory)):
 		return field.Errorf("%s has no effect, because %s is false; remove one of them", directory, journal)
-	case isCluster && !o.DisableJournal && o.StateDirectory == "" && s.loaded.Given(string(journal)):
+	case isCluster && !o.DisableJournal && o.StateDirectory == "" && s.loaded.IsSet(string(journal)):
 		return field.Errorf("%s is true, but a cluster needs a directory for its journal; set %s or pass --state-directory",
 			journal, directory)
 	}

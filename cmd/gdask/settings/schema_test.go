@@ -181,15 +181,15 @@ func TestSchema_MatchesLoader(t *testing.T) {
 				break
 			}
 
-			for mistake := range strings.Lines(err.Error()) {
-				more = strings.Contains(mistake, "not shown; fix these first")
+			for configErr := range strings.Lines(err.Error()) {
+				more = strings.Contains(configErr, "not shown; fix these first")
 				if more {
 					break
 				}
 
 				var line int
-				if _, err := fmt.Sscanf(strings.TrimPrefix(mistake, file), ":%d:", &line); err != nil {
-					t.Fatalf("%s has no line: %v", mistake, err)
+				if _, err := fmt.Sscanf(strings.TrimPrefix(configErr, file), ":%d:", &line); err != nil {
+					t.Fatalf("%s has no line: %v", configErr, err)
 				}
 				lines[line-1] = ""
 			}

@@ -12,8 +12,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/unquoted"
 )
 
-// secretsMeaning describes a key that lists secrets for the given configuration key.
-func secretsMeaning(configKey string) string {
+// secretsDescription describes a key that lists secrets for the given configuration key.
+func secretsDescription(configKey string) string {
 	return "fields of " + configKey + " that are read from an environment variable or a file and never printed, such as " +
 		"password: {env: DB_PASSWORD} or key: {file: /run/secrets/key}"
 }

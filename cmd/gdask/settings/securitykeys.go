@@ -84,10 +84,10 @@ func hasClusterCertificates(o security.Options) bool {
 // certificates.
 func (s *Settings) HasTemporaryCertificates() bool { return s.temporaryCertificates }
 
-// RefuseTemporaryCertificates returns an error if the security key is set. It is for
+// RejectTemporaryCertificates returns an error if the security key is set. It is for
 // workers whose scheduler generated no certificates, or whose scheduler file they cannot
 // read.
-func (s *Settings) RefuseTemporaryCertificates(command string) error {
+func (s *Settings) RejectTemporaryCertificates(command string) error {
 	if !s.temporaryCertificates {
 		return nil
 	}

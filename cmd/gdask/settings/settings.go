@@ -113,16 +113,16 @@ func Load(sources config.Sources) (*Settings, error) {
 	var unused []error
 	for { // retry without the Dask values that conflict with others
 		s, err := load(sources)
-		droppedBefore := len(sources.WithoutOfDask)
+		droppedBefore := len(sources.IgnoredDaskKeys)
 
 		for _, e := range config.Split(err) {
-			if found := notIn(sources.WithoutOfDask, s.loaded.DaskKeysIn(e, s.keyOf)); len(found) > 0 {
+			if found := excludeKeys(sources.IgnoredDaskKeys, s.loaded.DaskKeysIn(e, s.keyOf)); len(found) > 0 {
 				unused = append(unused, e)
-				sources.WithoutOfDask = append(sources.WithoutOfDask, found...)
+				sources.IgnoredDaskKeys = append(sources.IgnoredDaskKeys, found...)
 			}
 		}
 
-		if len(sources.WithoutOfDask) == droppedBefore {
+		if len(sources.IgnoredDaskKeys) == droppedBefore {
 			s.Unused = errors.Join(append(unused, s.loaded.Unused())...)
 			s.sources = sources
 			return s, err
@@ -193,16 +193,16 @@ func (s *Settings) complete() error {
 // replaceDeprecated moves the values of deprecated keys to their replacements.
 func (s *Settings) replaceDeprecated() error {
 	o := &s.Options
-	if o.DiagnosticsPort != 0 && !s.loaded.Given("cluster.dashboard-address") { //nolint:staticcheck // backs a deprecated key
+	if o.DiagnosticsPort != 0 && !s.loaded.IsSet("cluster.dashboard-address") { //nolint:staticcheck // backs a deprecated key
 		o.Scheduler.DashboardAddress = "" // the default is not a conflict
 	}
 
 	err := o.ReplaceDeprecated(func(option field.Name, advice error) {
-		if !s.loaded.GivenByFlag(s.keyOf(option)) { // pflag already warns about flags
+		if !s.loaded.IsSetByFlag(s.keyOf(option)) { // pflag already warns about flags
 			s.Deprecated = append(s.Deprecated, field.Text(advice, s.keyOf))
 		}
 	})
-	s.hostIsIP = err == nil && s.loaded.Given("cluster.ip")
+	s.hostIsIP = err == nil && s.loaded.IsSet("cluster.ip")
 	return err
 }
 

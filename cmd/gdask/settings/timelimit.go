@@ -51,16 +51,16 @@ func acceptsTimeLimit() map[string]any {
 func (s *Settings) TimeLimitNotes() (notes []error) {
 	for _, name := range slices.Sorted(maps.Keys(s.pools)) {
 		p := s.pools[name]
-		if other := p.otherReading(); other != "" {
+		if other := p.describeAmbiguity(); other != "" {
 			notes = append(notes, s.Explain(field.Errorf("%s: %s", field.Name("pools."+name+".time-limit"), other)))
 		}
 	}
 	return notes
 }
 
-// otherReading describes how an ambiguous time limit was interpreted and what else it
+// describeAmbiguity describes how an ambiguous time limit was interpreted and what else it
 // could mean. It returns "" if the limit is unambiguous.
-func (p *poolSettings) otherReading() string {
+func (p *poolSettings) describeAmbiguity() string {
 	if m := minutesSeconds().FindStringSubmatch(p.typedLimit); m != nil && len(m[1]) < 3 && p.TimeLimit < 24*time.Minute {
 		hours := m[1] + "h"
 		if m[2] != "00" {

@@ -22,9 +22,9 @@ func (s *Settings) WithoutDask(err error) *Settings {
 	sources := s.sources
 	var unused []error
 	for _, e := range config.Split(err) {
-		if keys := notIn(s.sources.WithoutOfDask, s.droppable(e)); len(keys) > 0 {
+		if keys := excludeKeys(s.sources.IgnoredDaskKeys, s.droppable(e)); len(keys) > 0 {
 			unused = append(unused, e)
-			sources.WithoutOfDask = slices.Concat(sources.WithoutOfDask, keys)
+			sources.IgnoredDaskKeys = slices.Concat(sources.IgnoredDaskKeys, keys)
 		}
 	}
 
@@ -41,9 +41,9 @@ func (s *Settings) WithoutDask(err error) *Settings {
 	return next
 }
 
-// notIn returns the keys that have not been dropped yet. Retrying without new keys would
+// excludeKeys returns the keys that have not been dropped yet. Retrying without new keys would
 // repeat the same error forever.
-func notIn(dropped, keys []string) []string {
+func excludeKeys(dropped, keys []string) []string {
 	return slices.DeleteFunc(keys, func(key string) bool { return slices.Contains(dropped, key) })
 }
 
@@ -51,7 +51,7 @@ func notIn(dropped, keys []string) []string {
 // Encryption keys are dropped only if the cluster listens on loopback.
 func (s *Settings) droppable(err error) []string {
 	keys := s.loaded.DaskKeysIn(err, s.keyOf)
-	if len(keys) == 0 && namesListen(err) { // blame Dask's choice of protocol, not the user's host
+	if len(keys) == 0 && hasListenError(err) { // blame Dask's choice of protocol, not the user's host
 		for _, key := range []string{"distributed.comm.default-scheme", "distributed.comm.require-encryption"} {
 			keys = append(keys, s.loaded.DaskKeysIn(field.Errorf("%s", field.Name(key)), s.keyOf)...)
 		}
@@ -72,7 +72,7 @@ func (s *Settings) droppable(err error) []string {
 
 func isCertificate(key string) bool { return strings.HasPrefix(key, "distributed.comm.tls.") }
 
-func namesListen(err error) (found bool) {
+func hasListenError(err error) (found bool) {
 	field.Text(err, func(n field.Name) string {
 		found = found || strings.HasSuffix(string(n), "Listen")
 		return ""

@@ -14,7 +14,7 @@ func (s *Settings) workerKeys(k *config.Keys) {
 
 	config.Var(k, "cluster.shared-memory",
 		"share large values between processes on the same machine through shared memory; "+
-			"if that causes problems, false copies them instead, which is slower", notBool,
+			"if that causes problems, false copies them instead, which is slower", parseInvertedBool,
 		&o.Tuning.NoSharedMemory).Default(true)
 
 	config.Var(k, "cluster.runtimes",
@@ -36,7 +36,7 @@ func (s *Settings) workerKeys(k *config.Keys) {
 	k.Int(prefix+"connections.outgoing", "maximum number of workers that a worker fetches data from concurrently",
 		&o.Tuning.Outgoing).AtLeast(1)
 	config.Var(k, prefix+"profile.enabled", "profile the functions in which tasks spend their time",
-		notBool, &o.Tuning.NoProfiles).Default(true)
+		parseInvertedBool, &o.Tuning.NoProfiles).Default(true)
 
 	k.Duration(prefix+"profile.interval",
 		"minimum time between profiler samples; increased if sampling would use more than 1% of a CPU",
@@ -57,8 +57,8 @@ func runtimeNames(v any) ([]string, error) {
 	return names, err
 }
 
-// notBool parses a boolean key whose option has the opposite meaning.
-func notBool(v any) (bool, error) {
+// parseInvertedBool parses a boolean key whose option has the opposite meaning.
+func parseInvertedBool(v any) (bool, error) {
 	b, err := config.Bool(v)
 	return !b, err
 }

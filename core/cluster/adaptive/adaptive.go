@@ -100,21 +100,21 @@ func (c *Controller) Decide(o Observation) Step {
 	if len(expiring) > 0 && have <= o.Target { // the next decision starts their replacements
 		text := "replacing " + units.Count(len(expiring), "idle worker") +
 			" with too little time left or too few resources for the waiting tasks"
-		return c.step(o.Target, o.Target-len(expiring), expiring, reason{cause: tooLittleTime, text: text})
+		return c.step(o.Target, o.Target-len(expiring), expiring, reason{cause: causeTimeLimit, text: text})
 	}
 
 	if want >= o.Target {
 		clear(c.unneeded)
 		if want > o.Target {
-			c.waitCount.workersNeeded()
+			c.waitCount.recordDemand()
 		}
-		return c.step(o.Target, want, nil, c.explainEnough(&o.Load, o.Target, want))
+		return c.step(o.Target, want, nil, c.explainTarget(&o.Load, o.Target, want))
 	}
 
 	surplus := o.Target - want
 	missing := min(surplus, max(o.Target-have, 0)) // workers that have not been started yet
-	candidates := unnecessary(&o, surplus-missing)
-	closing := c.mayEnd(candidates)
+	candidates := surplusWorkers(&o, surplus-missing)
+	closing := c.removableWorkers(candidates)
 
 	// Workers above the maximum are removed immediately, even busy ones.
 	if excess := o.Target - missing - c.maximum; len(closing) < excess {
@@ -125,7 +125,7 @@ func (c *Controller) Decide(o Observation) Step {
 		closing = nil // workers from an earlier decision are not closing yet and would be counted twice
 	}
 	if len(closing) > 0 {
-		c.waitCount.workersEnd()
+		c.waitCount.recordScaleDown()
 	}
 
 	target := o.Target - missing - len(closing)
@@ -133,9 +133,9 @@ func (c *Controller) Decide(o Observation) Step {
 	return c.step(o.Target, target, closing, explanation)
 }
 
-// mayEnd updates the count of consecutive decisions in which each worker was unneeded,
+// removableWorkers updates the count of consecutive decisions in which each worker was unneeded,
 // and returns the workers that reached the wait count.
-func (c *Controller) mayEnd(unnecessary []string) (workers []string) {
+func (c *Controller) removableWorkers(unnecessary []string) (workers []string) {
 	counts := make(map[string]int, len(unnecessary))
 	for _, name := range unnecessary {
 		counts[name] = c.unneeded[name] + 1
@@ -166,18 +166,18 @@ func (c *Controller) want(l *state.PoolLoad) int {
 // workersFor returns the number of workers that the load requires, ignoring limits.
 func workersFor(l *state.PoolLoad) int {
 	n := int(min(math.Ceil(l.Workers-1e-6), noMaximum))
-	if memoryIsFull(l) {
+	if isMemoryFull(l) {
 		n = max(n, 2*l.Joined)
 	}
 	return n
 }
 
-func memoryIsFull(l *state.PoolLoad) bool {
+func isMemoryFull(l *state.PoolLoad) bool {
 	return l.MemoryLimit > 0 && float64(l.Nbytes) > fullMemory*float64(l.MemoryLimit)
 }
 
-// unnecessary returns up to n workers that could be removed.
-func unnecessary(o *Observation, n int) (workers []string) {
+// surplusWorkers returns up to n workers that could be removed.
+func surplusWorkers(o *Observation, n int) (workers []string) {
 	for _, pending := range [][]string{o.Queued, o.Starting} {
 		for _, name := range slices.Backward(pending) {
 			workers = append(workers, name)

@@ -173,19 +173,19 @@ func TestAdaptive_ReportsChangedReasons(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	var news []int
+	var updates []int
 	for i := range 10 {
 		load := state.PoolLoad{Workers: float64(20 - i), Waiting: 100 - i, Seconds: 60}
 		if i >= 7 {
 			load = state.PoolLoad{Workers: 2, Running: 2, Seconds: 1}
 		}
 		if s := c.Decide(observe(0, 0, 2, load)); s.Reason != "" {
-			news = append(news, i)
+			updates = append(updates, i)
 		}
 	}
 
-	if !slices.Equal(news, []int{0, 7}) {
-		t.Errorf("news at %d", news)
+	if !slices.Equal(updates, []int{0, 7}) {
+		t.Errorf("news at %d", updates)
 	}
 }
 

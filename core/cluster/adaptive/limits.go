@@ -49,7 +49,7 @@ func Limits(o scaling.Adaptive, w Worker) (minimum, maximum int, err error) {
 	}
 
 	threads := max(w.Threads, 1)
-	minimum = max(o.Minimum, divideUp(int64(o.MinimumCores), int64(threads)))
+	minimum = max(o.Minimum, ceilDiv(int64(o.MinimumCores), int64(threads)))
 
 	maximum = noMaximum
 	if o.Maximum > 0 {
@@ -60,7 +60,7 @@ func Limits(o scaling.Adaptive, w Worker) (minimum, maximum int, err error) {
 	}
 
 	if w.Memory > 0 {
-		minimum = max(minimum, divideUp(o.MinimumMemory, w.Memory))
+		minimum = max(minimum, ceilDiv(o.MinimumMemory, w.Memory))
 		if o.MaximumMemory > 0 {
 			maximum = min(maximum, int(min(o.MaximumMemory/w.Memory, noMaximum)))
 		}
@@ -115,8 +115,8 @@ func checkMemory(o scaling.Adaptive, w Worker) error {
 	return nil
 }
 
-// divideUp returns a/b, rounded up.
-func divideUp(a, b int64) int {
+// ceilDiv returns a/b, rounded up.
+func ceilDiv(a, b int64) int {
 	n := a / b
 	if a%b > 0 {
 		n++

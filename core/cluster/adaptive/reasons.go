@@ -19,42 +19,42 @@ type reason struct {
 type cause string
 
 const (
-	noWork        cause = "no work"
-	forWork       cause = "work"
-	forMemory     cause = "memory"
-	forMinimum    cause = "minimum"
-	atMaximum     cause = "maximum"
-	unsuited      cause = "unsuited tasks"
-	idleForNow    cause = "idle for now"
-	idleForLong   cause = "idle for long"
-	stillBusy     cause = "busy"
-	tooLittleTime cause = "time"
-	holdData      cause = "data"
+	causeNoWork      cause = "no work"
+	causeWork        cause = "work"
+	causeMemory      cause = "memory"
+	causeMinimum     cause = "minimum"
+	causeMaximum     cause = "maximum"
+	causeUnrunnable  cause = "unsuited tasks"
+	causeBrieflyIdle cause = "idle for now"
+	causeLongIdle    cause = "idle for long"
+	causeBusy        cause = "busy"
+	causeTimeLimit   cause = "time"
+	causeData        cause = "data"
 )
 
-// explainEnough explains a decision to keep or increase the worker count.
-func (c *Controller) explainEnough(l *state.PoolLoad, have, want int) reason {
+// explainTarget explains a decision to keep or increase the worker count.
+func (c *Controller) explainTarget(l *state.PoolLoad, have, want int) reason {
 	needed := workersFor(l)
 	switch {
 	case have == want && l.Unsuited != "" && l.Waiting == 0:
-		return reason{unsuited, "no pool can run the waiting tasks: they need " + l.Unsuited}
+		return reason{causeUnrunnable, "no pool can run the waiting tasks: they need " + l.Unsuited}
 	case needed > want:
 		text := fmt.Sprintf("%s; %s would finish it in %s, but the maximum is %d",
-			describeWork(l, have), units.Count(needed, "worker"), timeOn(l, needed), c.maximum)
-		return reason{atMaximum, text}
+			describeWork(l, have), units.Count(needed, "worker"), estimateRunTime(l, needed), c.maximum)
+		return reason{causeMaximum, text}
 	case needed < want:
-		return reason{forMinimum, "the minimum is " + units.Count(want, "worker")}
+		return reason{causeMinimum, "the minimum is " + units.Count(want, "worker")}
 	case want == 0:
-		return reason{noWork, "no pending work"}
-	case memoryIsFull(l) && want == 2*l.Joined:
+		return reason{causeNoWork, "no pending work"}
+	case isMemoryFull(l) && want == 2*l.Joined:
 		percent := 100 * l.Nbytes / l.MemoryLimit
-		return reason{forMemory, fmt.Sprintf("results use %d%% of worker memory; doubling the worker count", percent)}
+		return reason{causeMemory, fmt.Sprintf("results use %d%% of worker memory; doubling the worker count", percent)}
 	case want == have:
-		return reason{forWork, fmt.Sprintf("%s; no more workers needed", describeWork(l, have))}
+		return reason{causeWork, fmt.Sprintf("%s; no more workers needed", describeWork(l, have))}
 	}
 
-	text := fmt.Sprintf("%s; %s can finish it in %s", describeWork(l, have), units.Count(want, "worker"), timeOn(l, want))
-	return reason{forWork, text}
+	text := fmt.Sprintf("%s; %s can finish it in %s", describeWork(l, have), units.Count(want, "worker"), estimateRunTime(l, want))
+	return reason{causeWork, text}
 }
 
 // describeWork returns a summary such as "12 tasks waiting, estimated 40s of work on 2 workers".
@@ -67,11 +67,11 @@ func describeWork(l *state.PoolLoad, workers int) string {
 	if workers == 0 {
 		return text + ", no workers"
 	}
-	return fmt.Sprintf("%s, estimated %s of work on %s", text, timeOn(l, workers), units.Count(workers, "worker"))
+	return fmt.Sprintf("%s, estimated %s of work on %s", text, estimateRunTime(l, workers), units.Count(workers, "worker"))
 }
 
-// timeOn estimates how long the given number of workers would take to run all tasks.
-func timeOn(l *state.PoolLoad, workers int) string {
+// estimateRunTime estimates how long the given number of workers would take to run all tasks.
+func estimateRunTime(l *state.PoolLoad, workers int) string {
 	seconds := l.Seconds / float64(max(workers, 1))
 	d := time.Duration(min(seconds, 1e9) * float64(time.Second))
 	if d > 10*time.Second {
@@ -85,20 +85,20 @@ func (c *Controller) explainSurplus(o *Observation, missing, unnecessary int, cl
 	need := c.describeNeed(&o.Load)
 	switch {
 	case len(closing) > 0 && o.Target > c.maximum:
-		return reason{atMaximum, "the maximum is " + units.Count(c.maximum, "worker")}
+		return reason{causeMaximum, "the maximum is " + units.Count(c.maximum, "worker")}
 	case len(closing) > 0:
 		idleTime := time.Duration(c.waitCount.current) * c.options.Interval
-		return reason{idleForLong, fmt.Sprintf("%s; unneeded for %v: %s", need, idleTime, strings.Join(closing, ", "))}
+		return reason{causeLongIdle, fmt.Sprintf("%s; unneeded for %v: %s", need, idleTime, strings.Join(closing, ", "))}
 	case missing > 0:
-		return reason{idleForLong, fmt.Sprintf("%s; no longer trying to start %s", need, units.Count(missing, "worker"))}
+		return reason{causeLongIdle, fmt.Sprintf("%s; no longer trying to start %s", need, units.Count(missing, "worker"))}
 	case unnecessary > 0:
 		text := fmt.Sprintf("%s; %s will be stopped unless the load increases", need, units.Count(unnecessary, "worker"))
-		return reason{idleForNow, text}
+		return reason{causeBrieflyIdle, text}
 	case o.Load.Idle > len(o.Load.Closable):
-		return reason{holdData, need + ", but the idle workers hold results that do not fit on other workers"}
+		return reason{causeData, need + ", but the idle workers hold results that do not fit on other workers"}
 	}
 
-	return reason{stillBusy, need + ", but the extra workers are busy"}
+	return reason{causeBusy, need + ", but the extra workers are busy"}
 }
 
 // describeNeed describes how many workers are required and why.

@@ -110,12 +110,12 @@ func (s *simulation) deliver(w *simulatedWorker, m wire.Msg) {
 		w.waiting = append(w.waiting, m)
 		s.after(0, func() { s.work(w) })
 	case *wire.StealRequest:
-		answer := wire.StealResponse{Key: m.Key, StimulusID: m.StimulusID, State: "executing"}
+		response := wire.StealResponse{Key: m.Key, StimulusID: m.StimulusID, State: "executing"}
 		if i := slices.IndexFunc(w.waiting, func(c *wire.ComputeTask) bool { return c.Key == m.Key }); i >= 0 {
 			w.waiting = slices.Delete(w.waiting, i, i+1)
-			answer.State = "ready"
+			response.State = "ready"
 		}
-		s.after(0, func() { s.apply(state.StealResponse{Worker: w.name, StealResponse: &answer}) })
+		s.after(0, func() { s.apply(state.StealResponse{Worker: w.name, StealResponse: &response}) })
 	}
 }
 

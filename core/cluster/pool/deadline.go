@@ -11,11 +11,11 @@ import (
 // replacement starts two lead times before the deadline. The old worker retires when the
 // replacement joins, or one lead time before the deadline at the latest.
 
-// maxLead caps the lead time, which is otherwise a tenth of the job's time limit.
-const maxLead = 10 * time.Minute
+// maxLeadTime caps the lead time, which is otherwise a tenth of the job's time limit.
+const maxLeadTime = 10 * time.Minute
 
-// shortTime is the time limit below which workers would be replaced too often to be useful.
-const shortTime = 10 * time.Minute
+// shortTimeLimit is the time limit below which workers would be replaced too often to be useful.
+const shortTimeLimit = 10 * time.Minute
 
 // deadline returns the time at which a worker's job will be terminated, and the lead
 // time. end is zero if there is no deadline.
@@ -27,7 +27,7 @@ func (p *Pool) deadline(w *worker) (end time.Time, lead time.Duration) {
 	if end.IsZero() || w.started.IsZero() {
 		return time.Time{}, 0
 	}
-	lead = min(end.Sub(w.started)/10, maxLead)
+	lead = min(end.Sub(w.started)/10, maxLeadTime)
 
 	// Stagger the retirement of workers that started together. Multiples of the golden
 	// ratio are evenly distributed.
@@ -38,11 +38,11 @@ func (p *Pool) deadline(w *worker) (end time.Time, lead time.Duration) {
 // isExpiring reports whether a worker is close enough to its deadline to need a replacement.
 func (p *Pool) isExpiring(w *worker) bool {
 	end, lead := p.deadline(w)
-	return !end.IsZero() && p.reached(end.Add(-2*lead))
+	return !end.IsZero() && p.isDue(end.Add(-2*lead))
 }
 
-// isOver reports whether a worker's job has reached or nearly reached its deadline.
-func (p *Pool) isOver(w *worker) bool {
+// isExpired reports whether a worker's job has reached or nearly reached its deadline.
+func (p *Pool) isExpired(w *worker) bool {
 	end, lead := p.deadline(w)
 	return !end.IsZero() && !end.Add(-lead/2).After(p.now)
 }
@@ -50,7 +50,7 @@ func (p *Pool) isOver(w *worker) bool {
 // retireBeforeDeadlines retires workers that are close to their deadline.
 func (p *Pool) retireBeforeDeadlines() {
 	connected := 0
-	for _, w := range p.staying() {
+	for _, w := range p.activeWorkers() {
 		if w.connected() {
 			connected++
 		}
@@ -58,17 +58,17 @@ func (p *Pool) retireBeforeDeadlines() {
 
 	var names []string
 	for _, w := range p.workers {
-		if w.stage != needed || !p.isExpiring(w) {
+		if w.stage != stageNeeded || !p.isExpiring(w) {
 			continue
 		}
 
 		end, lead := p.deadline(w)
-		p.warnOfShortTime(end.Sub(w.started))
+		p.warnShortTimeLimit(end.Sub(w.started))
 
 		switch {
 		case !w.connected() && connected >= p.target:
-			p.end(w, "approaching its time limit")
-		case w.connected() && (connected >= p.target || p.reached(end.Add(-lead))) && p.reached(w.retryRetiring):
+			p.stopWorker(w, "approaching its time limit")
+		case w.connected() && (connected >= p.target || p.isDue(end.Add(-lead))) && p.isDue(w.retryRetiring):
 			names = append(names, w.name)
 		}
 	}
@@ -78,13 +78,13 @@ func (p *Pool) retireBeforeDeadlines() {
 	}
 }
 
-// warnOfShortTime warns once if the time limit is very short, which may be a mistake in
+// warnShortTimeLimit warns once if the time limit is very short, which may be a mistake in
 // the unit.
-func (p *Pool) warnOfShortTime(length time.Duration) {
-	if p.warnedOfTime || length >= shortTime {
+func (p *Pool) warnShortTimeLimit(length time.Duration) {
+	if p.warnedTimeLimit || length >= shortTimeLimit {
 		return
 	}
-	p.warnedOfTime = true
+	p.warnedTimeLimit = true
 	p.log(Warn, "workers reach their time limit and are replaced after about %s; "+
 		"if this is unintended, increase the time limit",
 		units.FormatDuration(length.Round(10*time.Second)))

@@ -14,8 +14,8 @@ type Event interface{ apply(p *Pool) }
 type Scale struct {
 	Target scaling.Target
 
-	// EndFirst names the workers to remove first when scaling down.
-	EndFirst []string
+	// RemoveFirst names the workers to remove first when scaling down.
+	RemoveFirst []string
 
 	// DropResults stops workers without transferring their results, for when the whole
 	// cluster scales to zero.

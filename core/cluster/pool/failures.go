@@ -10,7 +10,7 @@ import (
 )
 
 // replaceBackoff is the delay before replacing a worker. It needs no limit, since the pool pauses after maxFailures.
-var replaceBackoff = retry.Policy{Initial: firstDelay}
+var replaceBackoff = retry.Policy{Initial: initialDelay}
 
 // failures tracks consecutive unexpected worker exits. After maxFailures, the pool pauses
 // until it is scaled manually.
@@ -50,8 +50,8 @@ func (p *Pool) countFailure(w *worker, reason string) {
 
 	failure.paused = true
 	for _, w := range p.workers {
-		if !w.submitted && w.stage == needed {
-			p.end(w, "pool is paused")
+		if !w.submitted && w.stage == stageNeeded {
+			p.stopWorker(w, "pool is paused")
 		}
 	}
 
@@ -106,7 +106,7 @@ func (p *Pool) clearFailure() {
 	}
 
 	connected := 0
-	for _, w := range p.staying() {
+	for _, w := range p.activeWorkers() {
 		if w.connected() {
 			connected++
 		}
@@ -117,8 +117,8 @@ func (p *Pool) clearFailure() {
 	}
 }
 
-// describeEnd describes why a job finished.
-func describeEnd(j clustermanager.JobStatus) string {
+// describeExit describes why a job finished.
+func describeExit(j clustermanager.JobStatus) string {
 	text := map[clustermanager.Cause]string{
 		clustermanager.Succeeded:   "exited without error",
 		clustermanager.Cancelled:   "job was cancelled",

@@ -28,20 +28,20 @@ func (p *Pool) listJobs() {
 }
 
 const (
-	// endingInterval is the faster polling interval used while jobs are stopping, since
+	// stoppingPollInterval is the faster polling interval used while jobs are stopping, since
 	// the cluster is waiting for them.
-	endingInterval = 500 * time.Millisecond
+	stoppingPollInterval = 500 * time.Millisecond
 
-	// endingTime is how long a job is assumed to be stopping after its worker disconnects.
-	endingTime = 10 * time.Second
+	// stoppingPeriod is how long a job is assumed to be stopping after its worker disconnects.
+	stoppingPeriod = 10 * time.Second
 )
 
 func (p *Pool) listInterval() time.Duration {
 	isEnding := func(w *worker) bool {
-		return w.stage == ending || (!w.lost.IsZero() && p.now.Sub(w.lost) < endingTime)
+		return w.stage == stageStopping || (!w.lost.IsZero() && p.now.Sub(w.lost) < stoppingPeriod)
 	}
 	if slices.ContainsFunc(p.workers, isEnding) {
-		return min(endingInterval, p.settings.ListInterval)
+		return min(stoppingPollInterval, p.settings.ListInterval)
 	}
 	return p.settings.ListInterval
 }
@@ -54,7 +54,7 @@ func (JobsChanged) apply(p *Pool) {
 }
 
 func (e Listed) apply(p *Pool) {
-	p.list.end(p, e.Err)
+	p.list.finish(p, e.Err)
 	if e.Err != nil { // no new information, so keep the current state
 		p.problems.list = "cluster manager failed to list jobs: " + e.Err.Error()
 		p.list.wanted = true
@@ -62,7 +62,7 @@ func (e Listed) apply(p *Pool) {
 	}
 
 	p.problems.list = ""
-	p.answered = true
+	p.managerReached = true
 	p.unlisted = false
 	p.list.next = p.now.Add(p.listInterval())
 
@@ -77,16 +77,16 @@ func (e Listed) apply(p *Pool) {
 		delete(jobs, w.job.ID)
 
 		switch {
-		case w.stage == ended:
+		case w.stage == stageExited:
 		case ok && j.State == clustermanager.Ended:
-			p.jobEnded(w, j)
+			p.handleFinishedJob(w, j)
 		case ok:
-			p.jobLives(w, j)
-		case w.listed && !p.mayBeUnlisted(w) && (!w.connected() || w.stage == ending):
+			p.handleActiveJob(w, j)
+		case w.listed && !p.mayBeUnlisted(w) && (!w.connected() || w.stage == stageStopping):
 			// A job missing from the list has finished, unless its worker is still
 			// connected. For a cancelled job, ignore the connection: a closing cluster no
 			// longer watches the scheduler.
-			p.jobEnded(w, clustermanager.JobStatus{
+			p.handleFinishedJob(w, clustermanager.JobStatus{
 				ID:     w.job.ID,
 				State:  clustermanager.Ended,
 				Reason: "job is no longer listed by the cluster manager",
@@ -103,7 +103,7 @@ func (e Listed) apply(p *Pool) {
 	}
 }
 
-func (p *Pool) jobLives(w *worker, j clustermanager.JobStatus) {
+func (p *Pool) handleActiveJob(w *worker, j clustermanager.JobStatus) {
 	w.submitted = true
 	w.job = j
 	if j.State != clustermanager.Running && w.started.IsZero() {
@@ -116,50 +116,50 @@ func (p *Pool) jobLives(w *worker, j clustermanager.JobStatus) {
 	}
 }
 
-// jobEnded removes a worker whose job has finished. The worker is replaced unless its
+// handleFinishedJob removes a worker whose job has finished. The worker is replaced unless its
 // exit was requested.
-func (p *Pool) jobEnded(w *worker, j clustermanager.JobStatus) {
-	requested := w.stage == ending
-	staying := w.stage == needed && !p.isExpiring(w)
-	w.stage = ended
-	w.endedAt = p.now
+func (p *Pool) handleFinishedJob(w *worker, j clustermanager.JobStatus) {
+	requested := w.stage == stageStopping
+	staying := w.stage == stageNeeded && !p.isExpiring(w)
+	w.stage = stageExited
+	w.finishedAt = p.now
 
 	if !w.connected() || p.closing {
 		p.remove(w)
 	}
-	if p.isOver(w) && (j.Cause == clustermanager.Succeeded || j.Cause == "") {
+	if p.isExpired(w) && (j.Cause == clustermanager.Succeeded || j.Cause == "") {
 		j.Cause = clustermanager.TimeLimit
 	}
 	if !w.joined.IsZero() {
 		p.do(Report{Worker: w.member, Job: j, Expected: requested || isExpected(j.Cause)})
 	}
-	if w.isAway() {
+	if w.isAwaitingReconnect() {
 		p.do(Gone{Worker: w.name})
 	}
 
 	switch {
 	case requested:
 		p.log(Info, "worker %s exited: %s", w.name, w.reason)
-	case w.isAway():
-		p.log(Info, "worker %s did not survive the restart: %s", w.name, describeEnd(j))
+	case w.isAwaitingReconnect():
+		p.log(Info, "worker %s did not survive the restart: %s", w.name, describeExit(j))
 	case w.joined.IsZero():
-		p.countFailure(w, fmt.Sprintf("worker %s failed to start: %s", w.name, describeEnd(j)))
+		p.countFailure(w, fmt.Sprintf("worker %s failed to start: %s", w.name, describeExit(j)))
 	case j.Cause == clustermanager.Succeeded:
 		if staying {
 			p.setTarget(max(0, p.target-1), fmt.Sprintf("worker %s exited as requested", w.name))
 		}
 		p.log(Info, "worker %s exited as requested", w.name)
 	case isExpected(j.Cause) && p.now.Sub(w.joined) >= stableTime:
-		p.log(Info, "replacing worker %s: %s", w.name, describeEnd(j))
+		p.log(Info, "replacing worker %s: %s", w.name, describeExit(j))
 	default:
-		p.countFailure(w, fmt.Sprintf("worker %s exited and will be replaced: %s", w.name, describeEnd(j)))
+		p.countFailure(w, fmt.Sprintf("worker %s exited and will be replaced: %s", w.name, describeExit(j)))
 	}
 }
 
-// forgetEnded removes exited workers that the scheduler has not dropped within noticeTime.
-func (p *Pool) forgetEnded() {
+// pruneExited removes exited workers that the scheduler has not dropped within removalTimeout.
+func (p *Pool) pruneExited() {
 	for _, w := range p.workers {
-		if w.stage == ended && p.reached(w.endedAt.Add(noticeTime)) {
+		if w.stage == stageExited && p.isDue(w.finishedAt.Add(removalTimeout)) {
 			p.remove(w)
 		}
 	}
@@ -191,13 +191,13 @@ func (p *Pool) replaceUnconnected() {
 		if !since.IsZero() && since.Before(w.restored) {
 			since = w.restored
 		}
-		if w.stage != needed || since.IsZero() || p.preparing[w.name] || !p.reached(since.Add(p.settings.JoinTimeout)) {
+		if w.stage != stageNeeded || since.IsZero() || p.preparing[w.name] || !p.isDue(since.Add(p.settings.JoinTimeout)) {
 			continue
 		}
 
 		reason := fmt.Sprintf("process is running but has not been connected to the scheduler for %v",
 			p.settings.JoinTimeout)
-		p.end(w, reason)
+		p.stopWorker(w, reason)
 		p.countFailure(w, fmt.Sprintf("replacing worker %s: %s", w.name, reason))
 	}
 }
@@ -205,20 +205,20 @@ func (p *Pool) replaceUnconnected() {
 func (e RetiredByClient) apply(p *Pool) {
 	for _, name := range e.Names {
 		w := p.find(name)
-		if w == nil || w.stage != needed {
+		if w == nil || w.stage != stageNeeded {
 			continue
 		}
 
 		if !p.isExpiring(w) {
 			p.setTarget(max(0, p.target-1), fmt.Sprintf("a client retired worker %s", name))
 		}
-		p.end(w, "retired by a client")
+		p.stopWorker(w, "retired by a client")
 	}
 }
 
-// end marks a worker's job for cancellation.
-func (p *Pool) end(w *worker, reason string) {
-	w.stage = ending
+// stopWorker marks a worker's job for cancellation.
+func (p *Pool) stopWorker(w *worker, reason string) {
+	w.stage = stageStopping
 	w.reason = reason
 	if w.attempt == 0 { // never submitted
 		p.remove(w)
@@ -235,11 +235,11 @@ func (p *Pool) cancelJobs() {
 	var ids []string
 	for _, w := range p.workers {
 		submitting := !w.submitted && p.submit.busy // the submission could arrive after the cancellation
-		if w.stage != ending || submitting {
+		if w.stage != stageStopping || submitting {
 			continue
 		}
 
-		if w.cancelled.IsZero() || p.reached(w.cancelled.Add(p.grace+repeatDelay)) {
+		if w.cancelled.IsZero() || p.isDue(w.cancelled.Add(p.grace+repeatDelay)) {
 			w.cancelled = p.now
 			ids = append(ids, w.job.ID)
 		}
@@ -258,14 +258,14 @@ func (p *Pool) cancelJobs() {
 }
 
 func (e Cancelled) apply(p *Pool) {
-	p.cancel.end(p, e.Err)
+	p.cancel.finish(p, e.Err)
 	p.problems.cancel = ""
 
 	if e.Err != nil {
 		p.problems.cancel = "cluster manager failed to cancel jobs: " + e.Err.Error()
-		p.giveUp()
+		p.abandonWorkers()
 	} else {
-		p.answered = true
+		p.managerReached = true
 	}
 
 	for _, w := range p.workers {
@@ -283,12 +283,12 @@ func (e Cancelled) apply(p *Pool) {
 	p.list.next = p.now
 }
 
-// giveUp drops the workers of a closing pool if no call to its manager has ever
+// abandonWorkers drops the workers of a closing pool if no call to its manager has ever
 // succeeded, since the backend is probably unavailable. Any job that started despite the
 // errors exits when its worker cannot reach the scheduler.
-func (p *Pool) giveUp() {
+func (p *Pool) abandonWorkers() {
 	hasJoined := func(w *worker) bool { return !w.joined.IsZero() }
-	if !p.closing || p.answered || slices.ContainsFunc(p.workers, hasJoined) {
+	if !p.closing || p.managerReached || slices.ContainsFunc(p.workers, hasJoined) {
 		return
 	}
 

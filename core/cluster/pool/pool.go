@@ -25,9 +25,9 @@ const (
 	// maxFailures is the number of consecutive worker failures after which the pool pauses.
 	maxFailures = 3
 
-	// firstDelay is the delay before replacing a worker that never joined. It doubles
+	// initialDelay is the delay before replacing a worker that never joined. It doubles
 	// with each failure.
-	firstDelay = time.Second
+	initialDelay = time.Second
 
 	// stableTime is how long a worker must run for its exit to be considered unrelated to
 	// earlier failures.
@@ -42,12 +42,12 @@ const (
 	// retireTimeout is how long workers have to transfer their results and finish their tasks.
 	retireTimeout = time.Minute
 
-	// endGrace is how long a worker has to exit before its manager kills it.
-	endGrace = 30 * time.Second
+	// stopGracePeriod is how long a worker has to exit before its manager kills it.
+	stopGracePeriod = 30 * time.Second
 
-	// noticeTime is how long to wait for the scheduler to notice that a worker is gone.
+	// removalTimeout is how long to wait for the scheduler to notice that a worker is gone.
 	// The worker's name is not reused until then.
-	noticeTime = 5 * time.Second
+	removalTimeout = 5 * time.Second
 
 	// maxDecisions is the number of scaling decisions kept.
 	maxDecisions = 100
@@ -97,7 +97,7 @@ func (s Settings) Workers(t scaling.Target) (int, error) {
 
 	n := int64(t.Workers)
 	if t.Cores > 0 {
-		n = max(n, divideUp(int64(t.Cores), int64(max(s.Threads, 1))))
+		n = max(n, ceilDiv(int64(t.Cores), int64(max(s.Threads, 1))))
 	}
 
 	if t.Memory > 0 {
@@ -105,7 +105,7 @@ func (s Settings) Workers(t scaling.Target) (int, error) {
 			return 0, errors.New("cannot scale by memory because the workers have no memory limit; " +
 				"set a limit, or scale by workers or cores")
 		}
-		n = max(n, divideUp(t.Memory, s.Memory))
+		n = max(n, ceilDiv(t.Memory, s.Memory))
 	}
 
 	if s.Maximum > 0 && n > int64(s.Maximum) {
@@ -117,8 +117,8 @@ func (s Settings) Workers(t scaling.Target) (int, error) {
 	return int(n), nil
 }
 
-// divideUp returns a/b, rounded up. a must not be 0.
-func divideUp(a, b int64) int64 { return (a-1)/b + 1 }
+// ceilDiv returns a/b, rounded up. a must not be 0.
+func ceilDiv(a, b int64) int64 { return (a-1)/b + 1 }
 
 // Pool is the state machine for one pool.
 type Pool struct {
@@ -129,7 +129,7 @@ type Pool struct {
 
 	target      int
 	dropResults bool              // stop workers without transferring their results
-	endFirst    []string          // names of workers to remove first
+	removeFirst []string          // names of workers to remove first
 	workers     []*worker         // ordered by number
 	connected   map[string]Member // all of the scheduler's workers, by name
 	preparing   map[string]bool   // workers still setting up plugins, by name
@@ -151,16 +151,16 @@ type Pool struct {
 	cancelling  []string // job IDs in the in-flight Cancel
 	unknownJobs []string // listed jobs that belong to no worker
 
-	unlisted bool     // the pool was restored, and the manager has not listed its jobs since
-	taken    []string // see Restore
-	awaiting bool     // see State.Recovering
+	unlisted      bool     // the pool was restored, and the manager has not listed its jobs since
+	reservedNames []string // see Restore
+	awaiting      bool     // see State.Recovering
 
-	warnedOfTime bool // the short time limit warning was logged
+	warnedTimeLimit bool // the short time limit warning was logged
 
 	failure          failures
 	scaleDownProblem string // why scale-down is blocked; "" if it is not
 	problems         struct{ list, cancel string }
-	answered         bool // at least one call to the manager succeeded
+	managerReached   bool // at least one call to the manager succeeded
 }
 
 // call tracks one type of action. At most one action of each type is in flight.
@@ -171,10 +171,10 @@ type call struct {
 }
 
 // ready reports whether the call can be made now. If it is too early, ready schedules a wakeup.
-func (c *call) ready(p *Pool) bool { return !c.busy && p.reached(c.next) }
+func (c *call) ready(p *Pool) bool { return !c.busy && p.isDue(c.next) }
 
-// end records the result of the call.
-func (c *call) end(p *Pool, err error) {
+// finish records the result of the call.
+func (c *call) finish(p *Pool, err error) {
 	c.busy = false
 	c.next = time.Time{}
 	if err != nil {
@@ -183,7 +183,9 @@ func (c *call) end(p *Pool, err error) {
 }
 
 // New returns an empty pool.
-func New(s Settings) *Pool { return &Pool{settings: s, grace: endGrace, latest: map[string]string{}} }
+func New(s Settings) *Pool {
+	return &Pool{settings: s, grace: stopGracePeriod, latest: map[string]string{}}
+}
 
 // Apply processes an event and returns the actions to perform.
 func (p *Pool) Apply(now time.Time, e Event) []Action {
@@ -194,10 +196,10 @@ func (p *Pool) Apply(now time.Time, e Event) []Action {
 	e.apply(p)
 	p.awaiting = p.awaitsWorkers()
 
-	p.forgetEnded()
+	p.pruneExited()
 	p.replaceUnconnected()
 	p.replaceMissing()
-	p.endSurplus()
+	p.stopSurplus()
 	p.retireBeforeDeadlines()
 	p.submitJobs()
 	p.cancelJobs()
@@ -209,8 +211,8 @@ func (p *Pool) Apply(now time.Time, e Event) []Action {
 // Wake returns the time at which the next [Tick] is due, or the zero time if none is needed.
 func (p *Pool) Wake() time.Time { return p.wake }
 
-// reached reports whether t has been reached. If not, it schedules a wakeup for t.
-func (p *Pool) reached(t time.Time) bool {
+// isDue reports whether t has been reached. If not, it schedules a wakeup for t.
+func (p *Pool) isDue(t time.Time) bool {
 	if !t.After(p.now) {
 		return true
 	}
@@ -241,31 +243,31 @@ func (e Scale) apply(p *Pool) {
 	}
 
 	p.dropResults = e.DropResults
-	p.endFirst = e.EndFirst
+	p.removeFirst = e.RemoveFirst
 
 	for _, w := range p.workers {
-		if w.byEndAll && w.stage == ending && w.cancelled.IsZero() && !e.DropResults {
+		if w.byStopAll && w.stage == stageStopping && w.cancelled.IsZero() && !e.DropResults {
 			// The cancellation has not been sent yet.
-			w.stage = needed
+			w.stage = stageNeeded
 			w.reason = ""
-			w.byEndAll = false
+			w.byStopAll = false
 		}
 	}
 
 	if n == p.target && e.Automatic && e.Reason != "" {
-		p.decided(n, e.Reason) // also record why the target did not change
+		p.recordDecision(n, e.Reason) // also record why the target did not change
 	}
 	p.setTarget(n, e.Reason)
 }
 
 func (p *Pool) setTarget(n int, reason string) {
 	if n != p.target {
-		p.decided(n, reason)
+		p.recordDecision(n, reason)
 	}
 	p.target = n
 }
 
-func (p *Pool) decided(n int, reason string) {
+func (p *Pool) recordDecision(n int, reason string) {
 	p.decisions = append(p.decisions, scaling.Decision{Time: p.now, From: p.target, To: n, Reason: reason})
 	p.decisions = p.decisions[max(0, len(p.decisions)-maxDecisions):]
 }

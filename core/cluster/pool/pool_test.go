@@ -58,7 +58,7 @@ func TestPool_ReachesTarget(t *testing.T) {
 				running++
 			}
 		}
-		if got := len(w.p.staying()); got != want || w.p.State().Paused || (s.TimeLimit == 0 && running != want) {
+		if got := len(w.p.activeWorkers()); got != want || w.p.State().Paused || (s.TimeLimit == 0 && running != want) {
 			t.Fatalf("seed %d: %d workers and %d jobs, want %d\n%s", seed, got, running, want, w)
 		}
 
@@ -71,10 +71,10 @@ func TestPool_ReachesTarget(t *testing.T) {
 }
 
 // kill terminates a running worker.
-func (w *world) kill(why clustermanager.Cause) {
+func (w *world) kill(reason clustermanager.Cause) {
 	for _, x := range w.p.workers {
 		if j := w.jobs[x.job.ID]; j != nil && j.joined {
-			w.end(j, why)
+			w.end(j, reason)
 			return
 		}
 	}
@@ -82,7 +82,7 @@ func (w *world) kill(why clustermanager.Cause) {
 
 func (w *world) retireByClient() {
 	for _, x := range w.p.workers {
-		if j := w.jobs[x.job.ID]; j != nil && j.joined && x.stage == needed {
+		if j := w.jobs[x.job.ID]; j != nil && j.joined && x.stage == stageNeeded {
 			j.retired = true
 			w.apply(RetiredByClient{Names: []string{x.name}})
 			return

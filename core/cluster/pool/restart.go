@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// returnTime is how long the worker of an adopted job has to reconnect before the pool
+	// rejoinTimeout is how long the worker of an adopted job has to reconnect before the pool
 	// may stop it without moving its results. The scheduler waits equally long.
-	returnTime = 30 * time.Second
+	rejoinTimeout = 30 * time.Second
 
 	// ReconnectTime is how long a healthy worker needs to find a restarted scheduler.
 	ReconnectTime = 5 * time.Second
@@ -25,11 +25,11 @@ const (
 // a restart.
 func (p *Pool) Jobs() (last int, jobs []record.Job) {
 	for _, w := range p.workers {
-		if w.stage == ended {
+		if w.stage == stageExited {
 			continue
 		}
 
-		j := record.Job{ID: w.job.ID, Worker: w.number, Submitted: w.submitted, Ending: w.stage == ending}
+		j := record.Job{ID: w.job.ID, Worker: w.number, Submitted: w.submitted, Ending: w.stage == stageStopping}
 		if !w.started.IsZero() {
 			j.Started = w.started.Unix()
 		}
@@ -52,13 +52,13 @@ type Restore struct {
 	// workers start again immediately, under the same names.
 	Exited bool
 
-	// Taken lists names that workers outside the pool are about to reconnect with.
-	Taken []string
+	// ReservedNames lists names that workers outside the pool are about to reconnect with.
+	ReservedNames []string
 }
 
 func (e Restore) apply(p *Pool) {
 	p.jobs = e.LastJob
-	p.taken = e.Taken
+	p.reservedNames = e.ReservedNames
 	p.setTarget(e.Target, "cluster restarted")
 
 	if !e.Exited {
@@ -87,7 +87,7 @@ func (e Restore) apply(p *Pool) {
 				w.started = time.Unix(j.Started, 0)
 			}
 			if j.Ending {
-				w.stage = ending
+				w.stage = stageStopping
 				w.reason = "cancelled before the cluster restarted"
 			}
 		}
@@ -99,21 +99,21 @@ func (e Restore) apply(p *Pool) {
 	slices.SortFunc(p.workers, func(a, b *worker) int { return cmp.Compare(a.number, b.number) })
 }
 
-// isAway reports whether w's job is from before the restart and its worker has not
+// isAwaitingReconnect reports whether w's job is from before the restart and its worker has not
 // connected since.
-func (w *worker) isAway() bool { return !w.restored.IsZero() && w.joined.IsZero() }
+func (w *worker) isAwaitingReconnect() bool { return !w.restored.IsZero() && w.joined.IsZero() }
 
 // awaitsWorkers reports whether workers that may hold results are still expected to reconnect.
 func (p *Pool) awaitsWorkers() bool {
 	return slices.ContainsFunc(p.workers, func(w *worker) bool {
-		return w.isAway() && w.stage == needed && (w.submitted || p.unlisted) && !p.reached(w.restored.Add(returnTime))
+		return w.isAwaitingReconnect() && w.stage == stageNeeded && (w.submitted || p.unlisted) && !p.isDue(w.restored.Add(rejoinTimeout))
 	})
 }
 
 // mayBeUnlisted reports whether w may be alive although it is not listed. Some managers
 // cannot find the jobs of an earlier process, so only the worker itself can tell.
 func (p *Pool) mayBeUnlisted(w *worker) bool {
-	return w.isAway() && w.stage == needed && p.now.Before(w.restored.Add(ReconnectTime))
+	return w.isAwaitingReconnect() && w.stage == stageNeeded && p.now.Before(w.restored.Add(ReconnectTime))
 }
 
 // skipJobID makes sure that no new job gets the given ID. The manager has jobs that the

@@ -53,7 +53,7 @@ func (w *world) restart(e Restore) {
 	w.apply(e)
 }
 
-func (w *world) living() (ids []string) {
+func (w *world) liveJobs() (ids []string) {
 	for _, j := range w.allJobs() {
 		if j.State != clustermanager.Ended {
 			ids = append(ids, j.ID)
@@ -91,8 +91,8 @@ func TestRestart_NoDuplicateOrLeakedJobs(t *testing.T) {
 		w.apply(scaleTo(want))
 
 		w.run(2 * time.Minute)
-		if s := w.p.State(); len(w.living()) != want || len(s.Workers) != want {
-			t.Fatalf("seed %d: want %d workers, got the jobs %v and %+v\n%s", seed, want, w.living(), s, w)
+		if s := w.p.State(); len(w.liveJobs()) != want || len(s.Workers) != want {
+			t.Fatalf("seed %d: want %d workers, got the jobs %v and %+v\n%s", seed, want, w.liveJobs(), s, w)
 		}
 	}
 }
@@ -136,9 +136,9 @@ func TestRestart_KeepsJobs(t *testing.T) {
 			w.restart(w.synced)
 
 			w.run(time.Hour)
-			if !slices.Equal(w.living(), c.jobs) || (c.gone != nil && !slices.Equal(w.gone, c.gone)) || w.p.failure.count > 0 {
+			if !slices.Equal(w.liveJobs(), c.jobs) || (c.gone != nil && !slices.Equal(w.gone, c.gone)) || w.p.failure.count > 0 {
 				t.Errorf("jobs %v, want %v; gone %v, want %v; %d failures\n%s",
-					w.living(), c.jobs, w.gone, c.gone, w.p.failure.count, w)
+					w.liveJobs(), c.jobs, w.gone, c.gone, w.p.failure.count, w)
 			}
 		})
 	}
@@ -166,7 +166,7 @@ func TestRestart_KeepsUnlistedReconnectingWorkers(t *testing.T) {
 func TestRestart_ReplacesExitedWorkersImmediately(t *testing.T) {
 	jobs := []record.Job{{ID: "job-4", Worker: 2, Submitted: true}, {ID: "job-5", Worker: 3, Ending: true}}
 	actions := New(Settings{Supervised: true}).Apply(time.Unix(1000, 0),
-		Restore{Target: 2, LastJob: 5, Jobs: jobs, Exited: true, Taken: []string{"0"}})
+		Restore{Target: 2, LastJob: 5, Jobs: jobs, Exited: true, ReservedNames: []string{"0"}})
 	if s, ok := actions[0].(Submit); !ok || len(s.Jobs) != 2 || s.Jobs[0].Worker != "1" || s.Jobs[0].ID != "job-6" ||
 		s.Jobs[1].Worker != "2" {
 		t.Errorf("%+v", actions)

@@ -9,22 +9,22 @@ import (
 // replaceMissing adds workers until the pool reaches its target. Workers that are
 // retiring because of a scale-down are kept instead.
 func (p *Pool) replaceMissing() {
-	missing := p.target - len(p.staying())
+	missing := p.target - len(p.activeWorkers())
 	if missing <= 0 || p.closing || p.unlisted {
 		return
 	}
 
 	for _, w := range p.workers {
 		switch {
-		case w.stage == ended:
+		case w.stage == stageExited:
 			missing-- // its replacement will reuse the name
-		case w.stage == retiring && !p.isExpiring(w):
+		case w.stage == stageRetiring && !p.isExpiring(w):
 			missing-- // kept, unless it finishes retiring first
 			p.stopRetiring()
 		}
 	}
 
-	if missing <= 0 || p.failure.paused || !p.reached(p.failure.retry) {
+	if missing <= 0 || p.failure.paused || !p.isDue(p.failure.retry) {
 		return
 	}
 
@@ -33,12 +33,12 @@ func (p *Pool) replaceMissing() {
 	}
 }
 
-// staying returns the workers that count toward the target: those that are neither
+// activeWorkers returns the workers that count toward the target: those that are neither
 // stopping nor about to expire.
-func (p *Pool) staying() []*worker {
+func (p *Pool) activeWorkers() []*worker {
 	var out []*worker
 	for _, w := range p.workers {
-		if w.stage == needed && !p.isExpiring(w) {
+		if w.stage == stageNeeded && !p.isExpiring(w) {
 			out = append(out, w)
 		}
 	}
@@ -54,7 +54,7 @@ func (p *Pool) submitJobs() {
 	var jobs []clustermanager.Job
 	attempt := p.attempt
 	for _, w := range p.workers {
-		if w.submitted || w.stage != needed {
+		if w.submitted || w.stage != stageNeeded {
 			continue
 		}
 
@@ -76,13 +76,13 @@ func (p *Pool) submitJobs() {
 }
 
 func (e Submitted) apply(p *Pool) {
-	p.submit.end(p, e.Err)
+	p.submit.finish(p, e.Err)
 	if e.Err != nil { // the jobs may exist anyway, so retry with the same ones
 		p.countFailure(nil, "cluster manager failed to submit jobs: "+e.Err.Error())
 		return
 	}
 
-	p.answered = true
+	p.managerReached = true
 
 	accepted := make(map[string]bool, len(p.submitting))
 	for _, j := range p.submitting {

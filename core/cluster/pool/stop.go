@@ -6,18 +6,18 @@ import (
 	"strings"
 )
 
-// endSurplus removes excess workers. It stops workers that have not joined first, and
+// stopSurplus removes excess workers. It stops workers that have not joined first, and
 // then retires the ones that the scheduler considers cheapest to close.
-func (p *Pool) endSurplus() {
+func (p *Pool) stopSurplus() {
 	if p.dropResults && p.target == 0 {
-		p.endAll()
+		p.stopAll()
 		return
 	}
 	if p.awaiting { // workers that are not connected would be stopped with their results
 		return
 	}
 
-	staying := p.staying()
+	staying := p.activeWorkers()
 	surplus := len(staying) - p.target
 	if surplus <= 0 {
 		if !p.retire.busy { // otherwise a failed retirement is being retried
@@ -31,7 +31,7 @@ func (p *Pool) endSurplus() {
 		if surplus == 0 || w.connected() {
 			break
 		}
-		p.end(w, "pool was scaled down")
+		p.stopWorker(w, "pool was scaled down")
 		surplus--
 	}
 
@@ -49,7 +49,7 @@ func (p *Pool) endSurplus() {
 	p.do(Choose{Names: names, Count: surplus})
 }
 
-func (p *Pool) endAll() {
+func (p *Pool) stopAll() {
 	p.stopRetiring()
 
 	reason := "stopping all workers"
@@ -58,9 +58,9 @@ func (p *Pool) endAll() {
 	}
 
 	for _, w := range p.workers {
-		if w.stage == needed || w.stage == retiring {
-			w.byEndAll = w.stage == needed
-			p.end(w, reason)
+		if w.stage == stageNeeded || w.stage == stageRetiring {
+			w.byStopAll = w.stage == stageNeeded
+			p.stopWorker(w, reason)
 		}
 	}
 }
@@ -87,15 +87,15 @@ func compareProgress(a, b *worker) int {
 }
 
 // candidates returns the names of the workers that can be retired. The first named
-// entries are those in Scale.EndFirst. Each group is ordered by descending worker number.
+// entries are those in Scale.RemoveFirst. Each group is ordered by descending worker number.
 func (p *Pool) candidates() (names []string, named int) {
 	var first, others []string
-	for _, w := range slices.Backward(p.staying()) {
+	for _, w := range slices.Backward(p.activeWorkers()) {
 		if !w.connected() {
 			continue
 		}
 
-		if slices.Contains(p.endFirst, w.name) {
+		if slices.Contains(p.removeFirst, w.name) {
 			first = append(first, w.name)
 		} else {
 			others = append(others, w.name)
@@ -107,8 +107,8 @@ func (p *Pool) candidates() (names []string, named int) {
 // If the scheduler chose too few workers, for example because some hold actors, the rest
 // are picked by number.
 func (e Chosen) apply(p *Pool) {
-	p.choose.end(p, nil)
-	surplus := len(p.staying()) - p.target
+	p.choose.finish(p, nil)
+	surplus := len(p.activeWorkers()) - p.target
 	if surplus <= 0 || p.retire.busy || p.closing {
 		return
 	}
@@ -128,7 +128,7 @@ func (p *Pool) retireWorkers(names []string) {
 	var found []string
 	for _, w := range p.workers { // ordered by number
 		if slices.Contains(names, w.name) {
-			w.stage = retiring
+			w.stage = stageRetiring
 			w.reason = "transferring results to other workers"
 			found = append(found, w.name)
 		}
@@ -150,24 +150,24 @@ func (p *Pool) stopRetiring() {
 func (e Retired) apply(p *Pool) {
 	interrupted := p.interrupted && e.Err != nil
 	reported := p.scaleDownProblem != ""
-	p.retire.end(p, nil)
+	p.retire.finish(p, nil)
 	p.interrupted = false
 	p.scaleDownProblem = ""
 
 	var names, kept []string
 	for _, w := range p.workers {
-		if w.stage != retiring {
+		if w.stage != stageRetiring {
 			continue
 		}
 
 		names = append(names, w.name)
 		reason, stays := e.Kept[w.name]
 		if e.Err == nil && !stays {
-			p.end(w, "retired")
+			p.stopWorker(w, "retired")
 			continue
 		}
 
-		w.stage = needed
+		w.stage = stageNeeded
 		w.reason = reason
 		w.retryRetiring = p.now.Add(repeatDelay)
 
@@ -183,7 +183,7 @@ func (e Retired) apply(p *Pool) {
 		p.scaleDownProblem = fmt.Sprintf("failed to retire workers %s: %v; retrying every %v",
 			strings.Join(names, ", "), e.Err, retireDelay)
 	case len(kept) > 0:
-		p.scaleDownProblem = describeKept(kept, e.Kept[kept[0]])
+		p.scaleDownProblem = describeRetireFailure(kept, e.Kept[kept[0]])
 	default:
 		return
 	}
@@ -194,9 +194,9 @@ func (e Retired) apply(p *Pool) {
 	}
 }
 
-// describeKept explains why workers could not be retired. reason applies to the first
+// describeRetireFailure explains why workers could not be retired. reason applies to the first
 // worker; the pool's state has the others.
-func describeKept(names []string, reason string) string {
+func describeRetireFailure(names []string, reason string) string {
 	text := "worker " + names[0] + " cannot be retired"
 	if len(names) > 1 {
 		text = fmt.Sprintf("%d workers cannot be retired, including worker %s", len(names), names[0])

@@ -27,19 +27,19 @@ type worker struct {
 	member        Member    // last state reported by the scheduler
 	retryRetiring time.Time // earliest time to retry retirement
 	cancelled     time.Time // when its job was last cancelled
-	endedAt       time.Time // when its job finished
+	finishedAt    time.Time // when its job finished
 	restored      time.Time // when it was restored; zero if its job had not started by then
-	byEndAll      bool      // was in stage needed when endAll stopped it
+	byStopAll     bool      // was in stage needed when stopAll stopped it
 }
 
 // stage is the pool's intended state for a worker.
 type stage int
 
 const (
-	needed   stage = iota
-	retiring       // transferring its results
-	ending         // job is being cancelled
-	ended          // job finished, but the scheduler still lists the worker
+	stageNeeded   stage = iota
+	stageRetiring       // transferring its results
+	stageStopping       // job is being cancelled
+	stageExited         // job finished, but the scheduler still lists the worker
 )
 
 // connected reports whether the worker is connected to the scheduler.
@@ -68,7 +68,7 @@ func (p *Pool) addWorker() {
 func (p *Pool) isFree(number int) bool {
 	name := WorkerName(p.settings.Name, number)
 	_, taken := p.connected[name]
-	return !taken && !slices.Contains(p.taken, name)
+	return !taken && !slices.Contains(p.reservedNames, name)
 }
 
 // jobPrefix precedes the number in a job's ID.
@@ -135,9 +135,9 @@ func (p *Pool) updateMember(w *worker) {
 	case ok && m.Ready && (!p.settings.Supervised || !w.started.IsZero()):
 		if w.joined.IsZero() {
 			w.joined = p.now
-			if w.stage == ending && w.cancelled.IsZero() && !p.closing {
+			if w.stage == stageStopping && w.cancelled.IsZero() && !p.closing {
 				// If it is surplus, it must now be retired first.
-				w.stage = needed
+				w.stage = stageNeeded
 				w.reason = ""
 			}
 			p.log(Info, "worker %s joined at %s", w.name, m.Address)
@@ -152,7 +152,7 @@ func (p *Pool) updateMember(w *worker) {
 		JobsChanged{}.apply(p) // the job has probably finished
 	}
 
-	if w.stage == ended && !ok {
+	if w.stage == stageExited && !ok {
 		p.remove(w)
 	}
 }
@@ -197,7 +197,7 @@ func (p *Pool) State() State {
 		v := w.view()
 		if p.settings.Supervised && v.State == scaling.Queued {
 			v.State = scaling.Starting
-		} else if w.stage == needed && w.isQueued() {
+		} else if w.stage == stageNeeded && w.isQueued() {
 			s.InQueue++
 		}
 		s.Workers = append(s.Workers, v)
@@ -219,16 +219,16 @@ func (w *worker) view() scaling.Worker {
 	}
 
 	switch {
-	case w.stage == retiring:
+	case w.stage == stageRetiring:
 		v.State = scaling.Retiring
-	case w.stage == ending || w.stage == ended:
+	case w.stage == stageStopping || w.stage == stageExited:
 		v.State = scaling.Closing
 	case w.connected():
 		v.State = scaling.Running
 	case !w.joined.IsZero():
 		v.State = scaling.Starting
 		v.Reason = "connection lost; the process may be restarting"
-	case w.isAway() && !w.started.IsZero():
+	case w.isAwaitingReconnect() && !w.started.IsZero():
 		v.State = scaling.Starting
 		v.Reason = "has not reconnected since the cluster restarted"
 	case w.job.State == clustermanager.Running, w.job.State == clustermanager.Starting:

@@ -17,18 +17,18 @@ import (
 // world simulates a cluster manager and a scheduler in virtual time. A seed determines
 // what happens and how long it takes.
 type world struct {
-	t      *testing.T
-	random *rand.Rand
-	p      *Pool
-	start  time.Time
-	now    time.Time
-	todo   []todo
-	jobs   map[string]*fakeJob // jobs the manager has started
-	asked  map[string]string   // worker name for every job ID ever submitted
-	busy   map[string]bool     // action types in flight
-	stop   func()              // interrupts the retirement in flight
-	log    []happened
-	warned []string
+	t         *testing.T
+	random    *rand.Rand
+	p         *Pool
+	start     time.Time
+	now       time.Time
+	todo      []todo
+	jobs      map[string]*fakeJob // jobs the manager has started
+	requested map[string]string   // worker name for every job ID ever submitted
+	busy      map[string]bool     // action types in flight
+	stop      func()              // interrupts the retirement in flight
+	log       []loggedEvent
+	warned    []string
 
 	// faults and listFaults are failure probabilities, in percent.
 	faults, listFaults int
@@ -45,13 +45,13 @@ type world struct {
 	synced  Restore // the journal as of the latest Submit, or later
 }
 
-// happened records an event or an action.
-type happened struct {
+// loggedEvent records an event or an action.
+type loggedEvent struct {
 	at time.Duration
 	x  any
 }
 
-func (h happened) String() string {
+func (h loggedEvent) String() string {
 	x := h.x
 	if l, ok := x.(Listed); ok {
 		var jobs []string
@@ -81,16 +81,16 @@ type fakeJob struct {
 func newWorld(t *testing.T, s Settings, seed uint64) *world {
 	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	return &world{
-		t:      t,
-		random: rand.New(rand.NewPCG(seed, 1)),
-		p:      New(s),
-		start:  start,
-		now:    start,
-		starts: time.Second,
-		jobs:   map[string]*fakeJob{},
-		asked:  map[string]string{},
-		busy:   map[string]bool{},
-		keep:   map[string]string{},
+		t:         t,
+		random:    rand.New(rand.NewPCG(seed, 1)),
+		p:         New(s),
+		start:     start,
+		now:       start,
+		starts:    time.Second,
+		jobs:      map[string]*fakeJob{},
+		requested: map[string]string{},
+		busy:      map[string]bool{},
+		keep:      map[string]string{},
 	}
 }
 
@@ -173,37 +173,37 @@ func (w *world) apply(e Event) {
 	}
 }
 
-func (w *world) note(x any) { w.log = append(w.log, happened{w.now.Sub(w.start), x}) }
+func (w *world) note(x any) { w.log = append(w.log, loggedEvent{w.now.Sub(w.start), x}) }
 
 // act performs an action and passes its result to answer.
-func (w *world) act(a Action, answer func(time.Duration, Event)) {
+func (w *world) act(a Action, response func(time.Duration, Event)) {
 	switch a := a.(type) {
 	case Gone:
 		w.gone = append(w.gone, a.Worker)
 	case Submit:
 		w.sync()
-		answer(w.soon(), Submitted{w.submit(a.Jobs)})
+		response(w.soon(), Submitted{w.submit(a.Jobs)})
 	case List:
 		e := Listed{Jobs: w.list()}
 		if w.fails(w.listFaults) {
 			e = Listed{Err: errors.New("the list is lost")}
 		}
-		answer(w.soon(), e)
+		response(w.soon(), e)
 	case Cancel:
 		for _, id := range a.IDs {
 			w.cancel(id)
 		}
-		answer(w.soon(), Cancelled{})
+		response(w.soon(), Cancelled{})
 	case Choose:
 		names := slices.Clone(a.Names)
 		w.random.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
-		answer(w.soon(), Chosen{names[:w.random.IntN(a.Count+1)]})
+		response(w.soon(), Chosen{names[:w.random.IntN(a.Count+1)]})
 	case Retire:
-		w.retire(a, answer)
+		w.retire(a, response)
 	case StopRetiring:
 		w.stop()
 	case ReadLog:
-		answer(w.soon(), LogRead{[]string{"the last line of " + a.Job}})
+		response(w.soon(), LogRead{[]string{"the last line of " + a.Job}})
 	case Report:
 		w.reports = append(w.reports, a)
 	case Log:
@@ -216,11 +216,11 @@ func (w *world) act(a Action, answer func(time.Duration, Event)) {
 func (w *world) submit(jobs []clustermanager.Job) error {
 	lost := w.fails(w.faults)
 	for _, j := range jobs {
-		if name, ok := w.asked[j.ID]; ok && name != j.Worker {
+		if name, ok := w.requested[j.ID]; ok && name != j.Worker {
 			w.t.Fatalf("job %s was for worker %s and is for %s\n%s", j.ID, name, j.Worker, w)
 		}
 
-		w.asked[j.ID] = j.Worker
+		w.requested[j.ID] = j.Worker
 		if w.jobs[j.ID] != nil || (lost && w.fails(50)) {
 			continue
 		}
@@ -271,14 +271,14 @@ func (w *world) allJobs() []*fakeJob {
 }
 
 // end terminates a job. The scheduler and the manager notice in random order.
-func (w *world) end(j *fakeJob, why clustermanager.Cause) {
+func (w *world) end(j *fakeJob, reason clustermanager.Cause) {
 	if j.State == clustermanager.Ended {
 		return
 	}
 
 	j.State = clustermanager.Ended
-	j.Cause = why
-	if why == clustermanager.Failed {
+	j.Cause = reason
+	if reason == clustermanager.Failed {
 		j.ExitCode = 3
 	}
 
@@ -319,17 +319,17 @@ func (w *world) members() Connected {
 	return e
 }
 
-func (w *world) retire(a Retire, answer func(time.Duration, Event)) {
-	var answered bool
+func (w *world) retire(a Retire, response func(time.Duration, Event)) {
+	var responded bool
 	life := w.lives
 	w.busy["pool.Retire"] = true
 
 	end := func(e Retired) {
-		if answered || life != w.lives {
+		if responded || life != w.lives {
 			return
 		}
 
-		answered = true
+		responded = true
 
 		if e.Err == nil {
 			for _, j := range w.allJobs() {
@@ -338,7 +338,7 @@ func (w *world) retire(a Retire, answer func(time.Duration, Event)) {
 				}
 			}
 		}
-		answer(0, e)
+		response(0, e)
 	}
 
 	w.stop = func() { end(Retired{Err: errors.New("interrupted")}) }
@@ -361,7 +361,7 @@ func (w *world) check() {
 		names[x.name] = true
 	}
 
-	if n := len(w.p.staying()); n > w.p.target && w.p.target == 0 && w.p.dropResults {
+	if n := len(w.p.activeWorkers()); n > w.p.target && w.p.target == 0 && w.p.dropResults {
 		w.t.Fatalf("%d workers stay although all are to end\n%s", n, w)
 	}
 }

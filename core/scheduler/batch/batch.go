@@ -35,14 +35,14 @@ type batch struct {
 	awaits, awaitedBy []*batch // only batches that have not succeeded are awaited
 	settled           bool     // see status.Batch.Settled
 
-	active    map[int]int // serial numbers of the tasks in the scheduler, by index
-	next      int         // no task before this index needs to start, except those in again
-	again     []int
-	backlog   int  // as last reported to the scheduler
-	unsynced  int  // requests that are not on disk yet
-	recovered bool // workers may be running tasks for an earlier scheduler
-	isFeeding bool
-	isWaiting bool // counted in Machine.waiting
+	active     map[int]int // serial numbers of the tasks in the scheduler, by index
+	next       int         // no task before this index needs to start, except those in again
+	retryQueue []int
+	backlog    int  // as last reported to the scheduler
+	unsynced   int  // requests that are not on disk yet
+	recovered  bool // workers may be running tasks for an earlier scheduler
+	isFeeding  bool
+	isWaiting  bool // counted in Machine.waiting
 }
 
 // The states of a task, as stored in record.BatchAttempt.
@@ -190,17 +190,17 @@ func (b *batch) resume(r *record.BatchResume) {
 	b.Options = r.Options
 	b.failedBefore = b.failed
 	b.next = 1
-	b.again = nil
+	b.retryQueue = nil
 }
 
-// singles is the client of all batches with one task, so that they run in order and cost no
+// singleTaskClient is the client of all batches with one task, so that they run in order and cost no
 // more than the tasks of one batch.
-const singles = "batches"
+const singleTaskClient = "batches"
 
 // client returns the ID under which the scheduler knows the batch as a program.
 func (b *batch) client() string {
 	if b.items.Count == 1 {
-		return singles
+		return singleTaskClient
 	}
 	return "batch-" + strconv.FormatInt(b.Number, 10)
 }

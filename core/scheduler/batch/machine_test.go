@@ -285,7 +285,7 @@ func TestMachine_FinishDuringCancel(t *testing.T) {
 func TestMachine_CountsAttemptsWithoutOutcome(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 2, Options{}))
-	r.NoteRuns(r.now, []state.BatchRun{{Task: r.tasks[wire.StrKey("a#1-1")].Task, Attempt: 1}})
+	r.RecordRuns(r.now, []state.BatchRun{{Task: r.tasks[wire.StrKey("a#1-1")].Task, Attempt: 1}})
 	r.drain()
 	r.restart(len(r.records))
 

@@ -19,7 +19,7 @@ import (
 // Scheduler tells what has become of the active tasks. It is nil if no scheduler is running.
 type Scheduler interface {
 	BatchRuns() []state.BatchRun
-	WhyUnrunnable(k wire.Key) string
+	UnrunnableReason(k wire.Key) string
 }
 
 func (m *Machine) find(reference string) (*batch, error) {
@@ -147,7 +147,7 @@ func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
 		r.Reason = b.cancelled
 	} else if s != nil && len(runs) == 0 && len(b.active) > 0 {
 		newest := slices.Max(slices.Collect(maps.Keys(b.active)))
-		r.Reason = s.WhyUnrunnable(b.key(newest, b.active[newest]))
+		r.Reason = s.UnrunnableReason(b.key(newest, b.active[newest]))
 	}
 
 	return r

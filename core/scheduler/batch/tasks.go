@@ -81,9 +81,9 @@ func (m *Machine) HasBacklog() bool { return m.waiting > 0 || m.Starting() }
 func (b *batch) nextIndex() int {
 	for {
 		index := b.next
-		if len(b.again) > 0 {
-			index = b.again[0]
-			b.again = b.again[1:]
+		if len(b.retryQueue) > 0 {
+			index = b.retryQueue[0]
+			b.retryQueue = b.retryQueue[1:]
 		} else {
 			b.next++
 		}
@@ -205,9 +205,9 @@ func (m *Machine) Adopt(runs []wire.RunningTask) (all []state.AddBatchTasks) {
 	return all
 }
 
-// NoteRuns records which attempts are running. It is called periodically rather than for each
+// RecordRuns records which attempts are running. It is called periodically rather than for each
 // task, since most short commands never need it.
-func (m *Machine) NoteRuns(now time.Time, runs []state.BatchRun) {
+func (m *Machine) RecordRuns(now time.Time, runs []state.BatchRun) {
 	for _, r := range runs {
 		if b := m.batches[r.Task.Batch]; b != nil && r.Attempt > int(b.task(r.Task.Index).started) {
 			m.record(b, &record.BatchEvent{
@@ -259,7 +259,7 @@ func (m *Machine) Report(now time.Time, worker string, o *wire.Outcome) {
 		a.Failures = t.failures + uint16(missed) + 1
 		if int(a.Failures) <= b.Options.Retries {
 			a.State = pending
-			b.again = append(b.again, index)
+			b.retryQueue = append(b.retryQueue, index)
 		}
 	}
 
@@ -345,5 +345,5 @@ func (m *Machine) fail(now time.Time, k wire.Key, text string) {
 // IsClient reports whether a client ID belongs to batches.
 func IsClient(id string) bool {
 	number, ok := strings.CutPrefix(id, "batch-")
-	return id == singles || (ok && strings.Trim(number, "0123456789") == "")
+	return id == singleTaskClient || (ok && strings.Trim(number, "0123456789") == "")
 }

@@ -35,7 +35,7 @@ type MultiClaim struct {
 }
 
 func (e SemaphoreJoin) apply(m *Machine) {
-	if e.Max > 0 && m.ended.how[lockID{semaphore: e.Name}] == unknown {
+	if e.Max > 0 && m.released.reasons[lockID{semaphore: e.Name}] == unknown {
 		m.recreateSemaphore(e.Name, e.Max, e.Timeout)
 	}
 	e.SemaphoreAcquire.apply(m)
@@ -67,12 +67,12 @@ func (e SemaphoreClaim) apply(m *Machine) {
 	case l != nil && l.until.IsZero():
 		s.renew(m, l, e.Owner)
 	case l != nil: // only refreshing extends it
-	case m.mayLackGrant(lockID{e.Name, e.Lease}):
+	case m.grantMayBeLost(lockID{e.Name, e.Lease}):
 		l = &lease{id: e.Lease, request: e.Request}
 		m.recreateSemaphore(e.Name, max(e.Max, 0), e.Timeout).addLease(m, l, e.Owner)
 	}
 
-	m.answer(Answer{Ticket: e.Ticket, OK: l != nil && !l.lost})
+	m.reply(Reply{Ticket: e.Ticket, OK: l != nil && !l.lost})
 }
 
 func (e MultiClaim) apply(m *Machine) {
@@ -92,14 +92,14 @@ func (e MultiClaim) apply(m *Machine) {
 		others = append(others, m.locks[l]...)
 	}
 
-	if !m.mayLackGrant(lockID{id: e.ID}) || slices.ContainsFunc(others, func(r *multiLock) bool { return !r.unclaimed }) {
-		m.answer(Answer{Ticket: e.Ticket})
+	if !m.grantMayBeLost(lockID{id: e.ID}) || slices.ContainsFunc(others, func(r *multiLock) bool { return !r.unclaimed }) {
+		m.reply(Reply{Ticket: e.Ticket})
 		return
 	}
 
 	for _, r := range others { // the journal lacks their release
 		if m.multiLocks[r.id] == r {
-			r.end(m)
+			r.unlock(m)
 		}
 	}
 
@@ -107,9 +107,9 @@ func (e MultiClaim) apply(m *Machine) {
 	m.ok(e.Ticket)
 }
 
-// mayLackGrant reports whether an unknown lock may be held, because its grant was not saved.
-func (m *Machine) mayLackGrant(id lockID) bool {
-	return m.recovery.awaitsClaims && m.ended.how[id] == unknown
+// grantMayBeLost reports whether an unknown lock may be held, because its grant was not saved.
+func (m *Machine) grantMayBeLost(id lockID) bool {
+	return m.recovery.awaitsClaims && m.released.reasons[id] == unknown
 }
 
 // settle ends the time for claims, unless holders may have been unable to send them.
@@ -120,8 +120,8 @@ func (m *Machine) settle(e Tick) {
 	}
 
 	r.until = r.until.Add(e.Stopped)
-	if soon := m.now.Add(claimTimeout / 3); len(e.SilentHosts) > 0 && soon.After(r.until) &&
-		m.now.Sub(r.at) < longestClaimTime {
+	if soon := m.now.Add(claimTimeout / 3); len(e.UnresponsiveHosts) > 0 && soon.After(r.until) &&
+		m.now.Sub(r.at) < maxClaimTimeout {
 		r.until = soon
 	}
 	if m.now.Before(r.until) {
@@ -134,14 +134,14 @@ func (m *Machine) settle(e Tick) {
 
 	r.until = time.Time{}
 	r.awaitsClaims = false
-	m.releaseAll(inheritor)
+	m.releaseAll(recoveryClient)
 
 	for _, name := range slices.Sorted(maps.Keys(m.semaphores)) {
 		s := m.semaphores[name]
 		for _, id := range slices.Sorted(maps.Keys(s.leases)) {
 			if l := s.leases[id]; l.unclaimed && l.request != (Request{}) && l.until.IsZero() {
 				m.logf("lease %s of %s was not claimed after the scheduler restarted", id, name)
-				s.endLease(m, id, expired)
+				s.releaseLease(m, id, expired)
 			}
 		}
 		s.grant(m)
@@ -158,15 +158,15 @@ func (m *Machine) settleMultiLocks() {
 		switch {
 		case r.unclaimed && r.Request != (Request{}):
 			m.logf("multi-lock %s was not claimed after the scheduler restarted", r.id)
-			r.end(m)
+			r.unlock(m)
 		case r.wanted != nil:
 			r.enqueue(m)
 		}
 	}
 }
 
-// orLostInCrash returns the possible reasons why something does not exist.
-func (m *Machine) orLostInCrash(usual string) string {
+// withCrashHint returns the possible reasons why something does not exist.
+func (m *Machine) withCrashHint(usual string) string {
 	if m.recovery.incomplete != "" {
 		return fmt.Sprintf("it may have been lost when the scheduler crashed (%s)", m.recovery.incomplete)
 	}
@@ -183,30 +183,30 @@ type lockID struct {
 	id        string
 }
 
-// ending is how a lock ended.
-type ending uint8
+// releaseReason is how a lock ended.
+type releaseReason uint8
 
 const (
-	unknown  ending = iota
-	released        // by its holder
-	expired         // its holder may not know
+	unknown  releaseReason = iota
+	released               // by its holder
+	expired                // its holder may not know
 )
 
-// endedLocks remembers the locks that ended most recently. This tells a late message
+// releasedLocks remembers the locks that ended most recently. This tells a late message
 // about one of them from a message about a lock that another scheduler granted.
-type endedLocks struct {
-	how   map[lockID]ending
-	order fifo[lockID]
+type releasedLocks struct {
+	reasons map[lockID]releaseReason
+	order   fifo[lockID]
 }
 
-const maxEndedLocks = 10_000
+const maxReleasedLocks = 10_000
 
-func (e *endedLocks) add(id lockID, how ending) {
-	if e.how[id] == unknown {
+func (e *releasedLocks) add(id lockID, how releaseReason) {
+	if e.reasons[id] == unknown {
 		e.order.push(id)
 	}
-	e.how[id] = how
-	if e.order.len() > maxEndedLocks {
-		delete(e.how, e.order.pop())
+	e.reasons[id] = how
+	if e.order.len() > maxReleasedLocks {
+		delete(e.reasons, e.order.pop())
 	}
 }

@@ -16,7 +16,7 @@ type program struct {
 	owner   Owner
 	id      Request
 	request func(Caller) Event // nil while idle
-	then    func(Answer)
+	then    func(Reply)
 	ticket  Ticket // zero if the request has to be sent
 	mayQuit bool   // it may abandon the request
 	lock    string // the lock that it holds, if any
@@ -31,9 +31,9 @@ type crashes struct {
 	programs []*program
 	epoch    int64
 	journal  [][]record.Record
-	synced   int      // length of the journal on disk
-	unsent   []Answer // waiting for the sync
-	sent     []Answer
+	synced   int     // length of the journal on disk
+	unsent   []Reply // waiting for the sync
+	sent     []Reply
 	broken   []Caller // requests whose connection has failed without the scheduler noticing
 	lastItem int
 	put, got map[string]int
@@ -45,7 +45,7 @@ func (c *crashes) apply(e Event) {
 	c.m.Apply(c.now, e)
 	out := c.m.Drain()
 	c.journal = append(c.journal, out.Records)
-	c.unsent = append(c.unsent, out.Answers...)
+	c.unsent = append(c.unsent, out.Replies...)
 	mustCheck(c.t, c.m)
 }
 
@@ -95,10 +95,10 @@ func (c *crashes) send(p *program) {
 }
 
 func (c *crashes) deliver() {
-	answers := c.sent
+	responses := c.sent
 	c.sent = nil
 
-	for _, a := range answers {
+	for _, a := range responses {
 		for _, p := range c.programs {
 			if p.ticket != a.Ticket {
 				continue
@@ -121,7 +121,7 @@ func (c *crashes) sync() {
 	c.unsent = nil
 }
 
-func (p *program) start(request func(Caller) Event, then func(Answer)) {
+func (p *program) start(request func(Caller) Event, then func(Reply)) {
 	p.id.Number++
 	p.request = request
 	p.then = then
@@ -132,16 +132,16 @@ func (c *crashes) startPut(p *program) {
 	item := strconv.Itoa(c.lastItem)
 	p.start(func(by Caller) Event {
 		return QueuePut{by, x, Record{Key: wire.StrKey(item)}}
-	}, func(Answer) { c.put[item]++ })
+	}, func(Reply) { c.put[item]++ })
 }
 
 func (c *crashes) startGet(p *program, get QueueGet) {
 	p.start(func(by Caller) Event {
 		get.Caller = by
 		return get
-	}, func(items Answer) {
+	}, func(items Reply) {
 		p.request = func(by Caller) Event { return Confirm{by} }
-		p.then = func(a Answer) {
+		p.then = func(a Reply) {
 			for _, r := range items.Records {
 				if a.OK {
 					c.got[r.Key.String()]++
@@ -166,7 +166,7 @@ func (c *crashes) startLock(p *program, multi bool) {
 		p.claim = func(by Caller) Event { return MultiClaim{by, []wire.Key{x}, p.id.Lane} }
 	}
 
-	p.start(acquire, func(Answer) {
+	p.start(acquire, func(Reply) {
 		if slices.ContainsFunc(c.programs, func(other *program) bool { return other.lock == kind }) {
 			c.t.Fatalf("the %s has two holders", kind)
 		}
@@ -186,7 +186,7 @@ func (c *crashes) startUnlock(p *program) {
 			return MultiRelease{by, p.id.Lane}
 		}
 		return SemaphoreRelease{by, x, lease, true}
-	}, func(Answer) {})
+	}, func(Reply) {})
 }
 
 func (c *crashes) startRequest(p *program) {
@@ -211,7 +211,7 @@ func (c *crashes) breakConnection(p *program) {
 
 func (p *program) quit() {
 	p.request = func(by Caller) Event { return Abandon{by} }
-	p.then = func(Answer) {}
+	p.then = func(Reply) {}
 	p.mayQuit = false
 }
 

@@ -91,7 +91,7 @@ func (e FlagWait) apply(m *Machine) {
 
 func (e FlagIsSet) apply(m *Machine) {
 	f := m.flags[e.Name]
-	m.answer(Answer{Ticket: e.Ticket, OK: f != nil && f.set})
+	m.reply(Reply{Ticket: e.Ticket, OK: f != nil && f.set})
 }
 
 func (f *flag) deleteIfUnused(m *Machine) {

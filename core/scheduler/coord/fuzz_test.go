@@ -102,7 +102,7 @@ func (d *driver) event(op, a, b byte) Event {
 		case 1:
 			return WorkerGone{"h"}
 		}
-		return ConnEnded{fuzzOwners[2+b%2]}
+		return ConnClosed{fuzzOwners[2+b%2]}
 	}
 
 	d.now = d.now.Add(time.Duration(a) * time.Second)
@@ -122,7 +122,7 @@ func (d *driver) recordWait(e Event) {
 }
 
 // checkServedInOrder checks that a granted request was the oldest one waiting for its primitive.
-func (d *driver) checkServedInOrder(t *testing.T, a Answer) {
+func (d *driver) checkServedInOrder(t *testing.T, a Reply) {
 	l := d.waitsFor[a.Ticket]
 	if l == "" || !a.OK || a.Ticket == d.next { // a request granted immediately may already hold it
 		return
@@ -135,12 +135,12 @@ func (d *driver) checkServedInOrder(t *testing.T, a Answer) {
 	}
 }
 
-func (d *driver) readAnswers(t *testing.T) {
+func (d *driver) readReplies(t *testing.T) {
 	out := d.m.Drain()
 	d.records = append(d.records, out.Records...)
 	fmt.Fprintf(&d.history, "%+v\n", out)
 
-	for _, a := range out.Answers {
+	for _, a := range out.Replies {
 		d.checkServedInOrder(t, a)
 		if !d.open[a.Ticket] {
 			t.Fatalf("ticket %d is answered twice, or was never open: %+v", a.Ticket, a)
@@ -188,7 +188,7 @@ func runOnce(t *testing.T, raw []byte) string {
 		e := d.event(raw[0], raw[1], raw[2])
 		d.recordWait(e)
 		d.m.Apply(d.now, e)
-		d.readAnswers(t)
+		d.readReplies(t)
 		mustCheck(t, d.m)
 
 		for ticket := range d.open {
@@ -209,11 +209,11 @@ func (d *driver) removeAllOwners(t *testing.T) {
 			d.m.Apply(d.now, ClientGone{Client: o.Client, Host: o.Host})
 			continue
 		}
-		d.m.Apply(d.now, ConnEnded{o})
+		d.m.Apply(d.now, ConnClosed{o})
 		d.m.Apply(d.now, WorkerGone{o.Host})
 	}
 
-	d.readAnswers(t)
+	d.readReplies(t)
 	mustCheck(t, d.m)
 	if len(d.open) > 0 {
 		t.Fatalf("requests wait although all owners are gone: %v", d.open)

@@ -16,7 +16,7 @@ import (
 // SemaphoreRegister creates a semaphore or joins an existing one. An unnamed owner's
 // lease expires Timeout after its last refresh; 0 means it never expires. Expiry is
 // suspended while the owner's process may be unable to refresh the lease. See
-// Tick.SilentHosts.
+// Tick.UnresponsiveHosts.
 type SemaphoreRegister struct {
 	Caller
 	Name    wire.Key
@@ -83,8 +83,8 @@ type lease struct {
 	unclaimed bool      // recovered, and its holder has not been heard from
 }
 
-// usualLeaseTimeout is Dask's default, which applies until a semaphore's own is known.
-const usualLeaseTimeout = 30 * time.Second
+// defaultLeaseTimeout is Dask's default, which applies until a semaphore's own is known.
+const defaultLeaseTimeout = 30 * time.Second
 
 type waiter struct {
 	Caller
@@ -138,7 +138,7 @@ func (e SemaphoreAcquire) apply(m *Machine) {
 	s := m.semaphores[e.Name]
 	if s == nil || s.max == 0 {
 		m.refuse(e.Ticket, "RuntimeError", "Semaphore or Lock `%s` not known. Create it again: %s",
-			e.Name, m.orLostInCrash("it was closed"))
+			e.Name, m.withCrashHint("it was closed"))
 		return
 	}
 	s.unusedSince = m.now
@@ -146,7 +146,7 @@ func (e SemaphoreAcquire) apply(m *Machine) {
 	l := s.leases[e.Lease]
 	if l != nil && l.unclaimed && m.recovery.awaitsClaims {
 		// The recovered lease may have passed to another holder since it was recorded.
-		s.endLease(m, e.Lease, expired)
+		s.releaseLease(m, e.Lease, expired)
 	} else if l != nil {
 		// The caller is retrying after a lost response.
 		l.ticket = e.Ticket
@@ -155,7 +155,7 @@ func (e SemaphoreAcquire) apply(m *Machine) {
 		return
 	}
 
-	s.cancelEarlierWait(m, e.Lease)
+	s.cancelPreviousWait(m, e.Lease)
 	s.waiting.push(waiter{Caller: e.Caller, lease: e.Lease, since: m.now})
 	s.waitingFor[e.Lease] = e.Ticket
 	m.addHolding(e.Owner, s)
@@ -166,9 +166,9 @@ func (e SemaphoreAcquire) apply(m *Machine) {
 	}
 }
 
-// cancelEarlierWait cancels an earlier request for the same lease, whose caller is no
+// cancelPreviousWait cancels an earlier request for the same lease, whose caller is no
 // longer waiting.
-func (s *semaphore) cancelEarlierWait(m *Machine, id string) {
+func (s *semaphore) cancelPreviousWait(m *Machine, id string) {
 	t, ok := s.waitingFor[id]
 	if !ok {
 		return
@@ -176,7 +176,7 @@ func (s *semaphore) cancelEarlierWait(m *Machine, id string) {
 
 	wasWaiting := m.stopWaiting(t)
 	if wasWaiting {
-		m.answer(Answer{Ticket: t, TimedOut: true})
+		m.reply(Reply{Ticket: t, TimedOut: true})
 	}
 }
 
@@ -241,50 +241,50 @@ func (e SemaphoreRelease) apply(m *Machine) {
 	switch s := m.semaphores[e.Name]; {
 	case s != nil && s.leases[e.Lease] != nil:
 		lost := s.leases[e.Lease].lost
-		s.endLease(m, e.Lease, released)
+		s.releaseLease(m, e.Lease, released)
 		s.grant(m)
 		if lost {
 			m.refuse(e.Ticket, "RuntimeError",
 				"semaphore or lock %s: lease %s was not held all along, so others may have held it too: %s",
-				e.Name, e.Lease, m.orLostInCrash("it expired"))
+				e.Name, e.Lease, m.withCrashHint("it expired"))
 			return
 		}
-	case m.mayLackGrant(id): // nothing has been granted since the restart, so it was held all along
-		m.ended.add(id, released)
-	case e.Strict || m.ended.how[id] == unknown:
+	case m.grantMayBeLost(id): // nothing has been granted since the restart, so it was held all along
+		m.released.add(id, released)
+	case e.Strict || m.released.reasons[id] == unknown:
 		m.refuse(e.Ticket, "RuntimeError", "semaphore or lock %s: lease %s does not exist: %s",
-			e.Name, e.Lease, m.orLostInCrash("it was already released, or its holder was presumed dead"))
+			e.Name, e.Lease, m.withCrashHint("it was already released, or its holder was presumed dead"))
 		return
 	default:
 		m.logf("released unknown lease %s of %s: it was already released, or was not refreshed in time", e.Lease, e.Name)
-		m.ended.add(id, released)
+		m.released.add(id, released)
 	}
 
 	m.ok(e.Ticket)
 }
 
-func (s *semaphore) endLease(m *Machine, id string, how ending) {
+func (s *semaphore) releaseLease(m *Machine, id string, how releaseReason) {
 	m.removeHolding(s.leases[id].owner, s)
 	delete(s.leases, id)
 	remove(m, record.Leases, record.LeaseKey(s.name, id))
-	m.ended.add(lockID{s.name, id}, how)
+	m.released.add(lockID{s.name, id}, how)
 	s.released++
 	s.unusedSince = m.now
 }
 
 func (e SemaphoreRefresh) apply(m *Machine) {
-	a := Answer{Ticket: e.Ticket, OK: true}
+	a := Reply{Ticket: e.Ticket, OK: true}
 	s := m.semaphores[e.Name]
 	if s != nil && m.now.Sub(m.lastTick) < maxTickGap {
-		s.endExpired(m)
+		s.expireLeases(m)
 	}
 
 	for _, id := range e.Leases {
-		switch how := m.ended.how[lockID{e.Name, id}]; {
+		switch how := m.released.reasons[lockID{e.Name, id}]; {
 		case s != nil && s.leases[id] != nil:
 			s.renew(m, s.leases[id], e.Owner)
-		case m.mayLackGrant(lockID{e.Name, id}): // for Dask's clients, a refresh is the claim
-			s = m.recreateSemaphore(e.Name, 0, usualLeaseTimeout)
+		case m.grantMayBeLost(lockID{e.Name, id}): // for Dask's clients, a refresh is the claim
+			s = m.recreateSemaphore(e.Name, 0, defaultLeaseTimeout)
 			s.addLease(m, &lease{id: id}, e.Owner)
 		case s == nil, how == released: // a release can overtake a refresh
 			a.Lost = append(a.Lost, id)
@@ -299,15 +299,15 @@ func (e SemaphoreRefresh) apply(m *Machine) {
 		}
 	}
 
-	m.answer(a)
+	m.reply(a)
 }
 
 func (e SemaphoreValue) apply(m *Machine) {
-	a := Answer{Ticket: e.Ticket, OK: true}
+	a := Reply{Ticket: e.Ticket, OK: true}
 	if s := m.semaphores[e.Name]; s != nil {
 		a.N = len(s.leases)
 	}
-	m.answer(a)
+	m.reply(a)
 }
 
 func (e SemaphoreClose) apply(m *Machine) {
@@ -316,7 +316,7 @@ func (e SemaphoreClose) apply(m *Machine) {
 			m.logf("semaphore %s closed with %d unreleased leases", s.name, n)
 		}
 		s.close(m)
-		m.ended.add(lockID{semaphore: s.name}, released)
+		m.released.add(lockID{semaphore: s.name}, released)
 	}
 	m.ok(e.Ticket)
 }
@@ -329,7 +329,7 @@ func (s *semaphore) close(m *Machine) {
 	}
 
 	for _, id := range slices.Sorted(maps.Keys(s.leases)) {
-		s.endLease(m, id, expired)
+		s.releaseLease(m, id, expired)
 	}
 
 	for _, a := range s.waiting.all() {
@@ -378,7 +378,7 @@ func (s *semaphore) ownerLost(m *Machine, o Owner) {
 		switch l := s.leases[id]; {
 		case l.owner != o:
 		case o.Client != "" || l.until.IsZero():
-			s.endLease(m, id, expired)
+			s.releaseLease(m, id, expired)
 		default:
 			m.addHolding(o, s)
 		}
@@ -400,9 +400,9 @@ func (s *semaphore) extendLeases(d time.Duration) {
 	}
 }
 
-// keepSilentLeases keeps the leases of owners on unresponsive hosts valid for two more
+// extendUnresponsiveLeases keeps the leases of owners on unresponsive hosts valid for two more
 // refresh intervals, so that an owner that recovers has time to refresh them.
-func (s *semaphore) keepSilentLeases(m *Machine, hosts []string) {
+func (s *semaphore) extendUnresponsiveLeases(m *Machine, hosts []string) {
 	soon := m.now.Add(2 * s.timeout / 5)
 	for _, l := range s.leases {
 		_, disconnected := m.disconnected[l.owner]
@@ -415,19 +415,19 @@ func (s *semaphore) keepSilentLeases(m *Machine, hosts []string) {
 // cleanUp releases expired leases and deletes the semaphore if it has been unused for
 // UnusedLifetime.
 func (s *semaphore) cleanUp(m *Machine) {
-	s.endExpired(m)
+	s.expireLeases(m)
 	if s.idle() && m.now.Sub(s.unusedSince) > m.c.UnusedLifetime {
 		s.close(m)
 	}
 }
 
-// endExpired releases the leases that were not refreshed in time and grants them to
+// expireLeases releases the leases that were not refreshed in time and grants them to
 // waiting callers.
-func (s *semaphore) endExpired(m *Machine) {
+func (s *semaphore) expireLeases(m *Machine) {
 	for _, id := range slices.Sorted(maps.Keys(s.leases)) { // sorted for deterministic log output
 		if l := s.leases[id]; !l.until.IsZero() && m.now.After(l.until) {
 			m.logf("lease %s of %s was not refreshed in time", id, s.name)
-			s.endLease(m, id, expired)
+			s.releaseLease(m, id, expired)
 		}
 	}
 	s.grant(m)

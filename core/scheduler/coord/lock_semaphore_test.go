@@ -35,7 +35,7 @@ func TestSemaphore_Fairness(t *testing.T) {
 
 	w.apply(SemaphoreRelease{w.newCaller(ann), x, "a", true})
 	w.expect(again, "ok")
-	if n := w.answers[w.apply(SemaphoreValue{w.newCaller(ann), x})].N; n != 2 {
+	if n := w.replies[w.apply(SemaphoreValue{w.newCaller(ann), x})].N; n != 2 {
 		t.Errorf("%d leases", n)
 	}
 }
@@ -73,7 +73,7 @@ func TestLease_LivesWithHolder(t *testing.T) {
 	w.apply(ClientGone{"ann", "h"})
 	w.expect(waits, "ok")
 
-	a := w.answers[w.apply(SemaphoreRefresh{w.newCaller(ann), x, []string{"a", "b"}})]
+	a := w.replies[w.apply(SemaphoreRefresh{w.newCaller(ann), x, []string{"a", "b"}})]
 	if fmt.Sprint(a.Lost) != "[a]" {
 		t.Errorf("lost %v, want a", a.Lost)
 	}
@@ -95,15 +95,15 @@ func TestLease_UnnamedHolder(t *testing.T) {
 			w.now = w.now.Add(time.Hour)
 			w.apply(Tick{Stopped: time.Hour})
 		}, 29 * time.Second, "waits"},
-		"its connection ended": {func(w *fixture) { w.apply(ConnEnded{eve}) }, 13 * time.Second, "ok"},
+		"its connection ended": {func(w *fixture) { w.apply(ConnClosed{eve}) }, 13 * time.Second, "ok"},
 		"it shows itself again": {func(w *fixture) {
-			w.apply(ConnEnded{eve})
+			w.apply(ConnClosed{eve})
 			w.apply(SemaphoreRefresh{w.newCaller(Owner{Conn: 9, Host: "h"}), x, []string{"a"}})
 		}, 29 * time.Second, "waits"},
 		"another's death": {func(w *fixture) { w.apply(WorkerGone{"h"}) }, 13 * time.Second, "waits"},
 		"its process died": {func(w *fixture) {
 			w.apply(WorkerGone{"h"})
-			w.apply(ConnEnded{eve})
+			w.apply(ConnClosed{eve})
 		}, 13 * time.Second, "ok"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -133,7 +133,7 @@ func TestLease_SilentHostDoesNotExpire(t *testing.T) {
 
 	for range 100 {
 		w.now = w.now.Add(time.Second)
-		w.apply(Tick{SilentHosts: []string{"h"}})
+		w.apply(Tick{UnresponsiveHosts: []string{"h"}})
 	}
 
 	w.advance(11 * time.Second) // the refresh may lag behind the host becoming responsive
@@ -152,11 +152,11 @@ func TestLease_SilentHostDisconnects(t *testing.T) {
 	w.semaphore(1)
 	w.acquire(eve, "a")
 	waits := w.acquire(bob, "b")
-	w.apply(ConnEnded{eve})
+	w.apply(ConnClosed{eve})
 
 	for range 23 {
 		w.now = w.now.Add(time.Second)
-		w.apply(Tick{SilentHosts: []string{"h"}})
+		w.apply(Tick{UnresponsiveHosts: []string{"h"}})
 	}
 	w.expect(waits, "ok")
 }
@@ -173,7 +173,7 @@ func TestLease_LateRefreshWhenFull(t *testing.T) {
 	w.apply(SemaphoreRefresh{w.newCaller(eve), x, []string{"a"}})
 
 	w.expect(second, "ok")
-	if n := w.answers[w.apply(SemaphoreValue{w.newCaller(eve), x})].N; n != 2 {
+	if n := w.replies[w.apply(SemaphoreValue{w.newCaller(eve), x})].N; n != 2 {
 		t.Errorf("%d leases, want both", n)
 	}
 
@@ -189,8 +189,8 @@ func TestLease_LateRefreshWhenFull(t *testing.T) {
 func TestLease_DisconnectExpiresOnlyOwn(t *testing.T) {
 	other := Owner{Conn: 4, Host: eve.Host}
 	for name, end := range map[string][]Event{
-		"its connection ended": {ConnEnded{eve}},
-		"its process died":     {WorkerGone{eve.Host}, ConnEnded{eve}},
+		"its connection ended": {ConnClosed{eve}},
+		"its process died":     {WorkerGone{eve.Host}, ConnClosed{eve}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newFixture(t)
@@ -225,7 +225,7 @@ func TestLease_DisconnectDoesNotExtend(t *testing.T) {
 
 	waits := w.acquire(bob, "b")
 	w.advance(25 * time.Second)
-	w.apply(ConnEnded{eve}) // 5s remain, less than the 12s allowed after a disconnect
+	w.apply(ConnClosed{eve}) // 5s remain, less than the 12s allowed after a disconnect
 	w.advance(10 * time.Second)
 	w.expect(waits, "ok")
 }

@@ -53,7 +53,7 @@ type Machine struct {
 	receipts     map[string]*receipt // by lane
 	openRequests map[Ticket]openRequest
 	openLanes    map[string]Ticket
-	ended        endedLocks
+	released     releasedLocks
 	recovery     recovery
 	journaled    bool
 	lastItem     uint64 // number of the latest queue item in the journal
@@ -93,7 +93,7 @@ func New(c Config) *Machine {
 		receipts:       map[string]*receipt{},
 		openRequests:   map[Ticket]openRequest{},
 		openLanes:      map[string]Ticket{},
-		ended:          endedLocks{how: map[lockID]ending{}},
+		released:       releasedLocks{reasons: map[lockID]releaseReason{}},
 	}
 }
 
@@ -121,9 +121,9 @@ type Record struct {
 	number uint64 // position among the queue items in the journal; 0 if it is not there
 }
 
-// Answer is the response to a request. Apart from Err and TimedOut, only the fields
+// Reply is the response to a request. Apart from Err and TimedOut, only the fields
 // relevant to the request are set.
-type Answer struct {
+type Reply struct {
 	Ticket   Ticket
 	Err      *Error
 	TimedOut bool // the request timed out before it could be granted
@@ -156,7 +156,7 @@ type KeyReference struct {
 type Output struct {
 	References []KeyReference
 	Records    []record.Record
-	Answers    []Answer
+	Replies    []Reply
 	Log        []string // messages to log about conditions that may surprise users
 }
 
@@ -181,15 +181,15 @@ func (m *Machine) Drain() Output {
 	return o
 }
 
-func (m *Machine) answer(a Answer) {
+func (m *Machine) reply(a Reply) {
 	m.closeRequest(a)
-	m.out.Answers = append(m.out.Answers, a)
+	m.out.Replies = append(m.out.Replies, a)
 }
 
-func (m *Machine) ok(t Ticket) { m.answer(Answer{Ticket: t, OK: true}) }
+func (m *Machine) ok(t Ticket) { m.reply(Reply{Ticket: t, OK: true}) }
 
 func (m *Machine) refuse(t Ticket, class, format string, args ...any) {
-	m.answer(Answer{Ticket: t, Err: &Error{Class: class, Text: fmt.Sprintf(format, args...)}})
+	m.reply(Reply{Ticket: t, Err: &Error{Class: class, Text: fmt.Sprintf(format, args...)}})
 }
 
 func (m *Machine) logf(format string, args ...any) {
@@ -211,13 +211,13 @@ type Leave struct{ Ticket Ticket }
 func (e Expire) apply(m *Machine) {
 	wasWaiting := m.stopWaiting(e.Ticket)
 	if wasWaiting {
-		m.answer(Answer{Ticket: e.Ticket, TimedOut: true})
+		m.reply(Reply{Ticket: e.Ticket, TimedOut: true})
 	}
 }
 
 func (e Leave) apply(m *Machine) {
 	m.stopWaiting(e.Ticket)
-	m.closeRequest(Answer{Ticket: e.Ticket})
+	m.closeRequest(Reply{Ticket: e.Ticket})
 }
 
 func (m *Machine) stopWaiting(t Ticket) bool {
@@ -234,7 +234,7 @@ func (m *Machine) stopWaiting(t Ticket) bool {
 func (m *Machine) wait(c Caller, l waitList) {
 	if c.NoWait {
 		l.removeWaiter(m, c.Ticket)
-		m.answer(Answer{Ticket: c.Ticket, TimedOut: true})
+		m.reply(Reply{Ticket: c.Ticket, TimedOut: true})
 		return
 	}
 	m.waiting[c.Ticket] = l
@@ -249,10 +249,10 @@ type Tick struct {
 	// against leases, because their refresh messages may still be unread.
 	Stopped time.Duration
 
-	// SilentHosts lists the hosts with a worker or client that is connected but currently
+	// UnresponsiveHosts lists the hosts with a worker or client that is connected but currently
 	// unresponsive. A task there may be holding the GIL and blocking the rest of its
 	// process, so leases on these hosts do not expire.
-	SilentHosts []string
+	UnresponsiveHosts []string
 }
 
 // maxTickGap is the longest gap between ticks for which the scheduler is known not to
@@ -267,9 +267,9 @@ func (e Tick) apply(m *Machine) {
 	}
 
 	m.lastTick = m.now
-	if len(e.SilentHosts) > 0 {
+	if len(e.UnresponsiveHosts) > 0 {
 		for _, s := range m.semaphores {
-			s.keepSilentLeases(m, e.SilentHosts)
+			s.extendUnresponsiveLeases(m, e.UnresponsiveHosts)
 		}
 	}
 
@@ -289,7 +289,7 @@ func (e Tick) apply(m *Machine) {
 	}
 
 	for host, at := range m.lostHosts {
-		if m.now.Sub(at) > sameDeathWindow {
+		if m.now.Sub(at) > disconnectWindow {
 			delete(m.lostHosts, host)
 		}
 	}

@@ -16,13 +16,13 @@ type fixture struct {
 	m          *Machine
 	now        time.Time
 	next       Ticket
-	answers    map[Ticket]Answer
+	replies    map[Ticket]Reply
 	references []KeyReference
 	records    []record.Record
 }
 
 func newFixture(t *testing.T) *fixture {
-	return &fixture{t: t, m: New(Config{}), now: time.Unix(1e9, 0), answers: map[Ticket]Answer{}}
+	return &fixture{t: t, m: New(Config{}), now: time.Unix(1e9, 0), replies: map[Ticket]Reply{}}
 }
 
 var (
@@ -44,8 +44,8 @@ func (w *fixture) apply(e Event) Ticket {
 
 	w.m.Apply(w.now, e)
 	o := w.m.Drain()
-	for _, a := range o.Answers {
-		w.answers[a.Ticket] = a
+	for _, a := range o.Replies {
+		w.replies[a.Ticket] = a
 	}
 
 	w.references = append(w.references, o.References...)
@@ -61,7 +61,7 @@ func (w *fixture) advance(d time.Duration) {
 
 // state returns "ok", "late", "waits" or the error class of a request.
 func (w *fixture) state(t Ticket) string {
-	a, ok := w.answers[t]
+	a, ok := w.replies[t]
 	switch {
 	case !ok:
 		return "waits"
@@ -78,7 +78,7 @@ func (w *fixture) state(t Ticket) string {
 func (w *fixture) expect(t Ticket, want string) {
 	w.t.Helper()
 	if got := w.state(t); got != want {
-		w.t.Errorf("ticket %d: %s, want %s (%v)", t, got, want, w.answers[t].Err)
+		w.t.Errorf("ticket %d: %s, want %s (%v)", t, got, want, w.replies[t].Err)
 	}
 }
 
@@ -86,7 +86,7 @@ func value(i int) Record { return Record{Value: wire.Opaque{Raw: []byte{byte(i)}
 
 func (w *fixture) expectRecords(t Ticket, want ...Record) {
 	w.t.Helper()
-	if got := w.answers[t].Records; fmt.Sprint(got) != fmt.Sprint(want) {
+	if got := w.replies[t].Records; fmt.Sprint(got) != fmt.Sprint(want) {
 		w.t.Errorf("got %v, want %v", got, want)
 	}
 }
@@ -117,7 +117,7 @@ func TestQueue_Unbounded(t *testing.T) {
 		for i := range 100 {
 			w.expect(w.apply(QueuePut{w.newCaller(ann), x, value(i)}), "ok")
 		}
-		if n := w.answers[w.apply(QueueSize{w.newCaller(ann), x})].N; n != 100 {
+		if n := w.replies[w.apply(QueueSize{w.newCaller(ann), x})].N; n != 100 {
 			t.Errorf("limit %d: %d items", limit, n)
 		}
 	}
@@ -214,7 +214,7 @@ func TestVariable(t *testing.T) {
 		t.Fatal("the future was let go of before its getter had it")
 	}
 
-	w.apply(VariableReceived{w.answers[waiting].Token})
+	w.apply(VariableReceived{w.replies[waiting].Token})
 	if !slices.Contains(w.references, KeyReference{"variable-x", k, false}) {
 		t.Fatal("the future was not let go of")
 	}

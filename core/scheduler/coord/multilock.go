@@ -48,10 +48,10 @@ func (e MultiAcquire) apply(m *Machine) {
 		return
 	case old == nil:
 	case old.unclaimed && m.recovery.awaitsClaims: // the journal may lack its release
-		old.end(m)
+		old.unlock(m)
 	case old.acquired && old.Request == e.Request && e.Request != Request{}:
 		old.renew(m, e.Caller)
-		m.answer(Answer{Ticket: e.Ticket, OK: true, Locks: old.locks})
+		m.reply(Reply{Ticket: e.Ticket, OK: true, Locks: old.locks})
 		return
 	default:
 		m.refuse(e.Ticket, "ValueError", "multi-lock %s is already acquired or waiting; release it first", e.ID)
@@ -134,7 +134,7 @@ func (r *multiLock) grant(m *Machine) {
 	r.locks = keep
 	r.missing = 0
 	r.record(m)
-	m.answer(Answer{Ticket: r.Ticket, OK: true, Locks: keep})
+	m.reply(Reply{Ticket: r.Ticket, OK: true, Locks: keep})
 
 	for _, l := range unneeded {
 		r.leaveLock(m, l)
@@ -180,8 +180,8 @@ func (r *multiLock) release(m *Machine) {
 	}
 }
 
-// end releases r on behalf of an owner that keeps its other holdings.
-func (r *multiLock) end(m *Machine) {
+// unlock releases r on behalf of an owner that keeps its other holdings.
+func (r *multiLock) unlock(m *Machine) {
 	m.removeHolding(r.Owner, r)
 	r.release(m)
 }
@@ -189,20 +189,20 @@ func (r *multiLock) end(m *Machine) {
 func (e MultiRelease) apply(m *Machine) {
 	id := lockID{id: e.ID}
 	if r := m.multiLocks[e.ID]; r != nil && r.acquired {
-		r.end(m)
-	} else if !m.mayLackGrant(id) {
+		r.unlock(m)
+	} else if !m.grantMayBeLost(id) {
 		m.refuse(e.Ticket, "KeyError", "multi-lock %s is not acquired: %s",
-			e.ID, m.orLostInCrash("it was already released, or its holder was presumed dead"))
+			e.ID, m.withCrashHint("it was already released, or its holder was presumed dead"))
 		return
 	}
 
 	if m.recovery.awaitsClaims {
-		m.ended.add(id, released)
+		m.released.add(id, released)
 	}
 	m.ok(e.Ticket)
 }
 
-func (r *multiLock) removeWaiter(m *Machine, _ Ticket) { r.end(m) }
+func (r *multiLock) removeWaiter(m *Machine, _ Ticket) { r.unlock(m) }
 
 func (r *multiLock) ownerLost(m *Machine, _ Owner) {
 	if !r.acquired {

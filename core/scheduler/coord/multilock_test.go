@@ -39,7 +39,7 @@ func TestMultiLock(t *testing.T) {
 	w.expect(w.apply(MultiRelease{w.newCaller(bob), "2"}), "ok")
 	w.expect(w.apply(MultiRelease{w.newCaller(bob), "2"}), "KeyError")
 
-	w.apply(ConnEnded{eve})
+	w.apply(ConnClosed{eve})
 	w.apply(WorkerGone{"h"})
 
 	w.advance(time.Minute)

@@ -33,9 +33,9 @@ type holding interface {
 	sortKey() string
 }
 
-// sameDeathWindow is the window within which an unnamed owner's closed connection and a
+// disconnectWindow is the window within which an unnamed owner's closed connection and a
 // closed session from the same host are attributed to the same process exiting.
-const sameDeathWindow = 5 * time.Second
+const disconnectWindow = 5 * time.Second
 
 func (m *Machine) addHolding(o Owner, h holding) {
 	o = o.identity()
@@ -72,22 +72,22 @@ type ClientGone struct{ Client, Host string }
 // WorkerGone reports that a worker's session closed.
 type WorkerGone struct{ Host string }
 
-// ConnEnded reports that a connection used for requests has closed.
-type ConnEnded struct{ Owner Owner }
+// ConnClosed reports that a connection used for requests has closed.
+type ConnClosed struct{ Owner Owner }
 
 func (e ClientGone) apply(m *Machine) {
 	m.releaseAll(Owner{Client: e.Client})
-	m.sessionEnded(e.Host)
+	m.handleSessionClosed(e.Host)
 }
 
-func (e WorkerGone) apply(m *Machine) { m.sessionEnded(e.Host) }
+func (e WorkerGone) apply(m *Machine) { m.handleSessionClosed(e.Host) }
 
-func (e ConnEnded) apply(m *Machine) {
+func (e ConnClosed) apply(m *Machine) {
 	o := Owner{Conn: e.Owner.Conn, Host: e.Owner.Host}
 	if len(m.holdings[o]) == 0 {
 		return
 	}
-	if at, ok := m.lostHosts[o.Host]; ok && m.now.Sub(at) <= sameDeathWindow {
+	if at, ok := m.lostHosts[o.Host]; ok && m.now.Sub(at) <= disconnectWindow {
 		m.releaseAll(o)
 		return
 	}
@@ -100,9 +100,9 @@ func (e ConnEnded) apply(m *Machine) {
 	}
 }
 
-// sessionEnded releases the holdings of unnamed owners on host whose connections just
+// handleSessionClosed releases the holdings of unnamed owners on host whose connections just
 // closed, on the assumption that they belonged to the same process.
-func (m *Machine) sessionEnded(host string) {
+func (m *Machine) handleSessionClosed(host string) {
 	if host == "" || m.now.Equal(m.recovery.at) { // a session that a restart ended says nothing about its process
 		return
 	}
@@ -110,7 +110,7 @@ func (m *Machine) sessionEnded(host string) {
 	m.lostHosts[host] = m.now
 	var dead []Owner
 	for o, at := range m.disconnected {
-		if o.Host == host && m.now.Sub(at) <= sameDeathWindow {
+		if o.Host == host && m.now.Sub(at) <= disconnectWindow {
 			dead = append(dead, o)
 		}
 	}
@@ -123,7 +123,7 @@ func (m *Machine) sessionEnded(host string) {
 
 // compareAge orders owners by the age of their connections, oldest first.
 func compareAge(a, b Owner) int {
-	return cmp.Or(cmp.Compare(a.Conn^earlierConns, b.Conn^earlierConns),
+	return cmp.Or(cmp.Compare(a.Conn^recoveredConnID, b.Conn^recoveredConnID),
 		strings.Compare(a.Host, b.Host), strings.Compare(a.Client, b.Client))
 }
 

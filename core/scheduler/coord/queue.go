@@ -101,7 +101,7 @@ func (m *Machine) findQueue(c Caller, name wire.Key) *queue {
 	q := m.queues[name]
 	if q == nil {
 		m.refuse(c.Ticket, "KeyError", "queue %s does not exist: %s",
-			name, m.orLostInCrash("it was never created, or its last user closed it"))
+			name, m.withCrashHint("it was never created, or its last user closed it"))
 	}
 	return q
 }
@@ -155,7 +155,7 @@ func (q *queue) getAll(m *Machine, c Caller) {
 		q.items.clear()
 		q.serve(m) // admit waiting putters
 	}
-	q.answerGetter(m, c, got)
+	q.replyToGetter(m, c, got)
 }
 
 // serve satisfies as many waiting getters and putters as possible.
@@ -168,7 +168,7 @@ func (q *queue) serve(m *Machine) {
 			if len(g.got) == g.n {
 				done := q.getters.pop()
 				m.removeHolding(done.Owner, q)
-				q.answerGetter(m, done.Caller, done.got)
+				q.replyToGetter(m, done.Caller, done.got)
 			}
 		case q.putters.len() > 0 && (q.max <= 0 || q.items.len() < q.max):
 			p := q.putters.pop()
@@ -182,13 +182,13 @@ func (q *queue) serve(m *Machine) {
 	}
 }
 
-// answerGetter sends items to a getter. If the request has an ID, its receipt keeps them.
-func (q *queue) answerGetter(m *Machine, c Caller, got []Record) {
+// replyToGetter sends items to a getter. If the request has an ID, its receipt keeps them.
+func (q *queue) replyToGetter(m *Machine, c Caller, got []Record) {
 	if c.Request == (Request{}) {
 		m.deliverItems(q.name, got, c.Owner)
 	}
 	m.doneWaiting(c.Ticket)
-	m.answer(Answer{Ticket: c.Ticket, OK: true, Records: got})
+	m.reply(Reply{Ticket: c.Ticket, OK: true, Records: got})
 }
 
 // deliverItems passes items to o. Futures are retained until o has its own reference.
@@ -248,7 +248,7 @@ func (e QueueReturn) apply(m *Machine) {
 
 func (e QueueSize) apply(m *Machine) {
 	if q := m.findQueue(e.Caller, e.Name); q != nil {
-		m.answer(Answer{Ticket: e.Ticket, OK: true, N: q.items.len()})
+		m.reply(Reply{Ticket: e.Ticket, OK: true, N: q.items.len()})
 	}
 }
 

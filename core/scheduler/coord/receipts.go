@@ -88,7 +88,7 @@ func (m *Machine) admit(o openRequest) bool {
 	case r != nil && r.Request == id && r.outcome == record.Applied:
 		r.ticket = o.Ticket
 		r.used = m.now
-		m.answer(Answer{Ticket: o.Ticket, OK: true, Records: r.items})
+		m.reply(Reply{Ticket: o.Ticket, OK: true, Records: r.items})
 		return false
 	case r != nil:
 		r.deliver(m, o.Owner) // a later request implies the confirmation
@@ -110,7 +110,7 @@ func (m *Machine) cancelOpenRequest(id Request) {
 }
 
 // closeRequest stores the receipt of a request with an ID, if the request took effect.
-func (m *Machine) closeRequest(a Answer) {
+func (m *Machine) closeRequest(a Reply) {
 	o, ok := m.openRequests[a.Ticket]
 	if !ok {
 		return
@@ -175,7 +175,7 @@ func (e Confirm) apply(m *Machine) {
 
 	r.deliver(m, e.Owner)
 	r.used = m.now
-	m.answer(Answer{Ticket: e.Ticket, OK: r.outcome == record.Applied})
+	m.reply(Reply{Ticket: e.Ticket, OK: r.outcome == record.Applied})
 }
 
 func (e Abandon) apply(m *Machine) {
@@ -208,7 +208,7 @@ func (m *Machine) revokeLocks(id Request, matches func(Ticket) bool) {
 	for _, s := range m.semaphores {
 		for _, l := range s.leases {
 			if l.request == id && matches(l.ticket) {
-				s.endLease(m, l.id, released)
+				s.releaseLease(m, l.id, released)
 				s.grant(m)
 				return
 			}
@@ -217,7 +217,7 @@ func (m *Machine) revokeLocks(id Request, matches func(Ticket) bool) {
 
 	for _, r := range m.multiLocks {
 		if r.Request == id && r.acquired && matches(r.Ticket) {
-			r.end(m)
+			r.unlock(m)
 			return
 		}
 	}

@@ -33,21 +33,21 @@ const (
 	// longest pause between Dask's attempts to connect.
 	claimTimeout = 35 * time.Second
 
-	// longestClaimTime limits how far unresponsive hosts can extend claimTimeout.
-	longestClaimTime = 5 * time.Minute
+	// maxClaimTimeout limits how far unresponsive hosts can extend claimTimeout.
+	maxClaimTimeout = 5 * time.Minute
 
-	// earlierConns stands for all connections to earlier schedulers. New IDs start at 1.
-	earlierConns = 1 << 62
+	// recoveredConnID stands for all connections to earlier schedulers. New IDs start at 1.
+	recoveredConnID = 1 << 62
 
 	// tokensPerEpoch keeps the tokens of successive schedulers apart.
 	tokensPerEpoch = 1 << 40
 )
 
-// inheritor owns the futures that were on their way to or from a caller at the restart.
-var inheritor = Owner{Conn: earlierConns + 1}
+// recoveryClient owns the futures that were on their way to or from a caller at the restart.
+var recoveryClient = Owner{Conn: recoveredConnID + 1}
 
 func recoveredOwner(o record.Owner) Owner {
-	return Owner{Client: o.Client, Conn: earlierConns, Host: o.Host}.identity()
+	return Owner{Client: o.Client, Conn: recoveredConnID, Host: o.Host}.identity()
 }
 
 func recoveredItem(i record.Item) Record { return Record{Key: i.Key, Value: i.Value.Opaque()} }
@@ -156,7 +156,7 @@ func (m *Machine) recoverLocks(state *record.State) {
 	}
 
 	for _, x := range record.Leases.All(state) {
-		s := m.recreateSemaphore(x.Value.Semaphore, 0, usualLeaseTimeout)
+		s := m.recreateSemaphore(x.Value.Semaphore, 0, defaultLeaseTimeout)
 		l := &lease{id: x.Value.ID, request: x.Value.Request, lost: x.Value.Lost}
 		s.addLease(m, l, recoveredOwner(x.Value.Owner))
 		l.unclaimed = m.needsClaim(l.owner)
@@ -187,7 +187,7 @@ func (m *Machine) inheritFutures(s *record.State) {
 
 			if _, isClient := record.Clients.Get(s, id); !isClient {
 				m.retainKey(id, t.Key)
-				m.addPendingFuture(pendingFuture{id, t.Key}, inheritor)
+				m.addPendingFuture(pendingFuture{id, t.Key}, recoveryClient)
 			}
 		}
 	}

@@ -58,11 +58,11 @@ func TestRecovery_KeepsClientState(t *testing.T) {
 	f.apply(QueueCreate{f.newCaller(ann), x, 2})
 
 	f.apply(QueueRelease{ann, x}) // eve still uses it
-	if got := f.answers[f.apply(QueueGet{Caller: f.newCaller(ann), Name: x})].Records; len(got) != 1 ||
+	if got := f.replies[f.apply(QueueGet{Caller: f.newCaller(ann), Name: x})].Records; len(got) != 1 ||
 		got[0].Value.Text() != "item" {
 		t.Errorf("the queue returns %+v", got)
 	}
-	if got := f.answers[f.apply(VariableGet{f.newCaller(ann), x})].Records; len(got) != 1 || got[0].Value.Text() != "v" {
+	if got := f.replies[f.apply(VariableGet{f.newCaller(ann), x})].Records; len(got) != 1 || got[0].Value.Text() != "v" {
 		t.Errorf("the variable has %+v", got)
 	}
 	f.expect(f.apply(FlagIsSet{f.newCaller(ann), x}), "ok")
@@ -121,7 +121,7 @@ func TestRecovery_RequeuesItemsOfLostGetter(t *testing.T) {
 		f.restart("")
 		f.advance(time.Minute)
 
-		got := f.answers[f.apply(QueueGet{Caller: f.newCaller(ann), Name: x, All: true})].Records
+		got := f.replies[f.apply(QueueGet{Caller: f.newCaller(ann), Name: x, All: true})].Records
 		if len(got) != 2 || got[0].Value.Raw[0] != 1 || got[1].Value.Raw[0] != 2 {
 			t.Errorf("the queue holds %v", got)
 		}
@@ -170,7 +170,7 @@ func TestRecovery_IncompleteJournal(t *testing.T) {
 	f.restart("the disk was full")
 
 	f.restart("") // before the claims are in
-	if err := f.answers[f.apply(QueuePut{f.newCaller(ann), x, value(0)})].Err; err == nil ||
+	if err := f.replies[f.apply(QueuePut{f.newCaller(ann), x, value(0)})].Err; err == nil ||
 		!strings.Contains(err.Text, "crashed (the disk was full)") {
 		t.Errorf("put: %v", err)
 	}
@@ -214,7 +214,7 @@ func TestRecovery_Invariants(t *testing.T) {
 			}
 
 			d.m.Apply(d.now, d.event(byte(r.IntN(256)), byte(r.IntN(256)), byte(r.IntN(256))))
-			d.readAnswers(t)
+			d.readReplies(t)
 			mustCheck(t, d.m)
 		}
 

@@ -70,7 +70,7 @@ func (e VariableSet) apply(m *Machine) {
 	for _, g := range getters {
 		m.removeHolding(g.Owner, v)
 		m.doneWaiting(g.Ticket)
-		v.answerGetter(m, g)
+		v.replyToGetter(m, g)
 	}
 }
 
@@ -82,8 +82,8 @@ func (v *variable) unset(m *Machine) {
 	v.record = Record{}
 }
 
-func (v *variable) answerGetter(m *Machine, c Caller) {
-	a := Answer{Ticket: c.Ticket, OK: true, Records: []Record{v.record}}
+func (v *variable) replyToGetter(m *Machine, c Caller) {
+	a := Reply{Ticket: c.Ticket, OK: true, Records: []Record{v.record}}
 	if k := v.record.Key; k != "" {
 		m.lastToken++
 		t := futureToken{
@@ -98,13 +98,13 @@ func (v *variable) answerGetter(m *Machine, c Caller) {
 		m.addHolding(c.Owner, t)
 	}
 
-	m.answer(a)
+	m.reply(a)
 }
 
 func (e VariableGet) apply(m *Machine) {
 	v := m.variable(e.Name)
 	if v.set {
-		v.answerGetter(m, e.Caller)
+		v.replyToGetter(m, e.Caller)
 		return
 	}
 

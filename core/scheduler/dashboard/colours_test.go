@@ -31,9 +31,9 @@ var sights = map[string]*matrix{
 
 // oklab converts a color to Björn Ottosson's Oklab space, in which a distance of 0.02 is
 // just noticeable.
-func oklab(colour string, sight *matrix) (v [3]float64) {
+func oklab(color string, sight *matrix) (v [3]float64) {
 	for i := range v {
-		n, _ := strconv.ParseUint(colour[1+2*i:3+2*i], 16, 8)
+		n, _ := strconv.ParseUint(color[1+2*i:3+2*i], 16, 8)
 		v[i] = math.Pow((float64(n)/255+0.055)/1.055, 2.4)
 	}
 
@@ -48,14 +48,14 @@ func oklab(colour string, sight *matrix) (v [3]float64) {
 }
 
 func TestColors_ColorBlindSafe(t *testing.T) {
-	colours := append([]string{failedColour}, kindColours[:]...)
+	colors := append([]string{failedColor}, prefixColors[:]...)
 	for name, sight := range sights {
-		for i, a := range colours {
-			if name != "normal" && i > history.SafeColours {
+		for i, a := range colors {
+			if name != "normal" && i > history.SafeColors {
 				break
 			}
 
-			for _, b := range colours[:i] {
+			for _, b := range colors[:i] {
 				x, y := oklab(a, sight), oklab(b, sight)
 				if d := math.Hypot(math.Hypot(x[0]-y[0], x[1]-y[1]), x[2]-y[2]); d < 0.1 {
 					t.Errorf("%s: %s and %s differ by %.3f", name, a, b, d)
@@ -71,8 +71,8 @@ func TestColors_MatchPages(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	wanted := []string{"--failed: " + failedColour}
-	for i, c := range kindColours {
+	wanted := []string{"--failed: " + failedColor}
+	for i, c := range prefixColors {
 		wanted = append(wanted, fmt.Sprintf("--kind-%d: %s", i, c))
 	}
 

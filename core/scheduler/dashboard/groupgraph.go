@@ -132,7 +132,7 @@ func newTaskGroup(n *state.GroupNode, threads int) taskGroup {
 		ID:         n.ID,
 		Name:       textutil.ShortenName(n.Name, maxTooltip),
 		Prefix:     n.Prefix,
-		Colour:     n.Colour,
+		Colour:     n.Color,
 		Progress:   p,
 		Tasks:      tasks,
 		Inputs:     []uint64{},
@@ -144,8 +144,8 @@ func newTaskGroup(n *state.GroupNode, threads int) taskGroup {
 // few pages show it, but all of them share one graph per second in the same way.
 func (l *live) graphJSON(ctx context.Context, _ *http.Request) (any, error) {
 	select {
-	case l.making <- struct{}{}:
-		defer func() { <-l.making }()
+	case l.buildLock <- struct{}{}:
+		defer func() { <-l.buildLock }()
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}

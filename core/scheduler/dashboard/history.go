@@ -28,7 +28,7 @@ func (d *Dashboard) History(ctx context.Context, last time.Duration) (*status.Hi
 		if start := all.Start(); !start.IsZero() && start.Before(h.Since) {
 			h.Since = start
 		}
-		h.Kinds = all.Kinds(since)
+		h.Kinds = all.Prefixes(since)
 		h.Minutes = all.Minutes(since)
 		h.Events = all.Events(since)
 	})
@@ -71,7 +71,7 @@ func redactErrors(groups []status.ErrorGroup) []status.ErrorGroup {
 }
 
 // sinceLast serves the result of read for the period given in the query, such as ?last=10m.
-func sinceLast[T any](read func(context.Context, time.Duration) (T, error)) jsonMaker {
+func sinceLast[T any](read func(context.Context, time.Duration) (T, error)) jsonFunc {
 	return func(ctx context.Context, r *http.Request) (any, error) {
 		text := r.URL.Query().Get("last")
 		if text == "" {

@@ -11,8 +11,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// kindPage is the template data for a task prefix's detail page.
-type kindPage struct {
+// prefixPage is the template data for a task prefix's detail page.
+type prefixPage struct {
 	status.Prefix
 	States   []stateCount
 	Explain  []string
@@ -40,9 +40,9 @@ type minuteRuns struct {
 // maxMinuteRows is the number of minutes shown on a task prefix's page.
 const maxMinuteRows = 60
 
-func (d *Dashboard) kindPage(ctx context.Context, r pageRequest) (page, error) {
-	var data *kindPage
-	err := d.loop.Read(ctx, func() { data = d.readKind(r.name) })
+func (d *Dashboard) prefixPage(ctx context.Context, r pageRequest) (page, error) {
+	var data *prefixPage
+	err := d.loop.Read(ctx, func() { data = d.readPrefix(r.name) })
 	if err == nil && data == nil {
 		err = &notFoundError{"no task prefix " + r.name +
 			"; if the cluster has had very many, it may be part of " + history.Others}
@@ -50,8 +50,8 @@ func (d *Dashboard) kindPage(ctx context.Context, r pageRequest) (page, error) {
 	return page{template: "kind", title: "Task prefix " + r.name, data: data}, err
 }
 
-// readKind returns the page data for a task prefix, or nil if it is unknown.
-func (d *Dashboard) readKind(name string) *kindPage {
+// readPrefix returns the page data for a task prefix, or nil if it is unknown.
+func (d *Dashboard) readPrefix(name string) *prefixPage {
 	m := d.loop.Machine()
 	tasks := taskStatsOf(d.loop)
 	prefixes := prefixStatuses(m, tasks, latestSteps(m, time.Now()), 0, len(tasks.prefixes))
@@ -60,7 +60,7 @@ func (d *Dashboard) readKind(name string) *kindPage {
 		return nil
 	}
 
-	data := &kindPage{Prefix: prefixes[i]}
+	data := &prefixPage{Prefix: prefixes[i]}
 	for s := range state.Forgotten {
 		if n := data.Tasks[s.String()]; n > 0 {
 			data.States = append(data.States, stateCount{State: s.String(), Count: n})
@@ -78,8 +78,8 @@ func (d *Dashboard) readKind(name string) *kindPage {
 		}
 	}
 
-	data.Workers = d.workersOfKind(name)
-	data.Minutes = minutesOfKind(m.History().Minutes(time.Time{}), name)
+	data.Workers = d.prefixWorkerRows(name)
+	data.Minutes = prefixMinuteRows(m.History().Minutes(time.Time{}), name)
 
 	groups := m.History().Errors(time.Time{})
 	groups = slices.DeleteFunc(groups, func(g status.ErrorGroup) bool { return g.Kind != name })
@@ -88,13 +88,13 @@ func (d *Dashboard) readKind(name string) *kindPage {
 	return data
 }
 
-func (d *Dashboard) workersOfKind(name string) (rows []workerRuns) {
+func (d *Dashboard) prefixWorkerRows(name string) (rows []workerRuns) {
 	addresses := map[string]string{}
 	for w := range d.loop.Session().Workers() {
 		addresses[w.Name] = w.Address
 	}
 
-	for _, k := range d.loop.Machine().History().Kinds(time.Time{}) {
+	for _, k := range d.loop.Machine().History().Prefixes(time.Time{}) {
 		if k.Name != name {
 			continue
 		}
@@ -105,7 +105,7 @@ func (d *Dashboard) workersOfKind(name string) (rows []workerRuns) {
 	return rows
 }
 
-func minutesOfKind(minutes []status.Minute, name string) (rows []minuteRuns) {
+func prefixMinuteRows(minutes []status.Minute, name string) (rows []minuteRuns) {
 	for _, m := range slices.Backward(minutes) {
 		i := slices.IndexFunc(m.Kinds, func(k status.NamedRuns) bool { return k.Name == name })
 		if i >= 0 && len(rows) < maxMinuteRows {

@@ -62,10 +62,10 @@ func (d *Dashboard) withLinkKey(pages http.Handler) http.Handler {
 	})
 }
 
-// OwnersLink is like [Dashboard.Link], but opens without the token on every system. It
+// OwnerLink is like [Dashboard.Link], but opens without the token on every system. It
 // must not be shown to holders of the read-only token. A custom link that does not end in
 // /status is returned unchanged.
-func (d *Dashboard) OwnersLink(host string) string {
+func (d *Dashboard) OwnerLink(host string) string {
 	link := d.Link(host)
 	if root, ok := strings.CutSuffix(link, "/status"); ok {
 		return root + d.linkKey + "/status"

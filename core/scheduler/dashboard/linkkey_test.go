@@ -25,7 +25,7 @@ func TestLinkKey_RequiredIfUsersUnknown(t *testing.T) {
 		}
 
 		plain := strings.TrimSuffix(d.Link(""), "/status")
-		keyed := strings.TrimSuffix(d.OwnersLink(""), "/status")
+		keyed := strings.TrimSuffix(d.OwnerLink(""), "/status")
 		outdated := plain + newLinkKey(d.options)
 		readOnly := security.ReadOnlyToken(clusterToken)
 		for _, k := range []struct {

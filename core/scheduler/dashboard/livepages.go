@@ -21,9 +21,9 @@ const (
 	// last-seen times still need refreshing.
 	idleInterval = 10 * time.Second
 
-	// aliveInterval is the maximum time between messages. Empty messages show the page
+	// keepAliveInterval is the maximum time between messages. Empty messages show the page
 	// that the scheduler is responsive.
-	aliveInterval = 2 * time.Second
+	keepAliveInterval = 2 * time.Second
 
 	// maxLoopShare limits snapshots to 1/maxLoopShare of the loop's time, which matters
 	// with 100,000 task groups.
@@ -42,9 +42,9 @@ const (
 type live struct {
 	d *Dashboard
 
-	making  chan struct{} // held while building a snapshot; guards the fields below
-	current *sharedSnapshot
-	checked int64 // Unix time at which current was last known to be fresh
+	buildLock chan struct{} // held while building a snapshot; guards the fields below
+	current   *sharedSnapshot
+	checked   int64 // Unix time at which current was last known to be fresh
 
 	graph        json.RawMessage // see graphJSON
 	graphExpires time.Time
@@ -58,12 +58,12 @@ type live struct {
 
 // sharedSnapshot is an encoded snapshot. It is immutable.
 type sharedSnapshot struct {
-	text    []byte // JSON
-	reasons []status.Reason
-	made    time.Time
-	pause   time.Duration // minimum time until the next snapshot
-	runs    uint64        // total number of runs so far
-	version version
+	text        []byte // JSON
+	reasons     []status.Reason
+	builtAt     time.Time
+	minInterval time.Duration // minimum time until the next snapshot
+	runs        uint64        // total number of runs so far
+	version     version
 }
 
 // version is compared between snapshots to detect activity.
@@ -74,7 +74,7 @@ type version struct {
 }
 
 func newLive(d *Dashboard) *live {
-	l := &live{d: d, making: make(chan struct{}, 1)}
+	l := &live{d: d, buildLock: make(chan struct{}, 1)}
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	return l
 }
@@ -82,14 +82,14 @@ func newLive(d *Dashboard) *live {
 // latest returns the snapshot for the current second.
 func (l *live) latest(ctx context.Context) (*sharedSnapshot, error) {
 	select {
-	case l.making <- struct{}{}:
-		defer func() { <-l.making }()
+	case l.buildLock <- struct{}{}:
+		defer func() { <-l.buildLock }()
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
 
 	now := time.Now()
-	if s := l.current; s != nil && (l.checked == now.Unix() || now.Sub(s.made) < s.pause) {
+	if s := l.current; s != nil && (l.checked == now.Unix() || now.Sub(s.builtAt) < s.minInterval) {
 		return l.current, nil
 	}
 
@@ -98,7 +98,7 @@ func (l *live) latest(ctx context.Context) (*sharedSnapshot, error) {
 		return nil, err
 	}
 
-	if old := l.current; old == nil || v.working || v != old.version || now.Sub(old.made) >= idleInterval {
+	if old := l.current; old == nil || v.working || v != old.version || now.Sub(old.builtAt) >= idleInterval {
 		if err := l.renew(ctx, v, now); err != nil {
 			return nil, err
 		}
@@ -139,12 +139,12 @@ func (l *live) renew(ctx context.Context, v version, now time.Time) error {
 	}
 
 	l.current = &sharedSnapshot{
-		text:    text,
-		reasons: s.Cluster.Reasons,
-		made:    now,
-		pause:   min(maxLoopShare*s.took, idleInterval),
-		runs:    s.Stream.Total,
-		version: v,
+		text:        text,
+		reasons:     s.Cluster.Reasons,
+		builtAt:     now,
+		minInterval: min(maxLoopShare*s.took, idleInterval),
+		runs:        s.Stream.Total,
+		version:     v,
 	}
 	return nil
 }
@@ -156,7 +156,7 @@ type livePage struct {
 	Reasons  []status.Reason
 }
 
-func (l *live) page(view, title string) pageMaker {
+func (l *live) page(view, title string) pageFunc {
 	return func(ctx context.Context, _ pageRequest) (page, error) {
 		data := livePage{View: view}
 		if s, err := l.latest(ctx); err == nil {
@@ -219,7 +219,7 @@ func (l *live) push(ctx context.Context, conn net.Conn) {
 			return
 		}
 
-		if s != sent || time.Since(sentAt) >= aliveInterval {
+		if s != sent || time.Since(sentAt) >= keepAliveInterval {
 			text := s.text
 			if s == sent {
 				text = nil

@@ -24,7 +24,7 @@ type memoryChart struct {
 // visible on an idle cluster.
 func latestMemory(m *state.Machine, steps []history.Step, now time.Time) []history.MemoryStep {
 	const minAfterWork = 10 // seconds
-	from := now.Add(-chartTime).Unix()
+	from := now.Add(-chartWindow).Unix()
 	to := now.Unix() + 1
 	if len(steps) > 0 {
 		from = steps[0].Start

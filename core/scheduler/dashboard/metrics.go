@@ -181,7 +181,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	e.cluster(s.cluster)
 	e.stealing(&s.stealing)
 	e.semaphores(s.semaphores)
-	e.ofWorkers(s.heartbeats)
+	e.emitWorkerMetrics(s.heartbeats)
 }
 
 // metricsSnapshot holds the scheduler state that the metrics are derived from.
@@ -299,7 +299,7 @@ func (e emitter) cluster(s *status.Cluster) {
 }
 
 func (e emitter) load(l *loop.Load) {
-	e.gauge("dask_scheduler_tick_duration_maximum_seconds", l.LongestLately.Seconds())
+	e.gauge("dask_scheduler_tick_duration_maximum_seconds", l.RecentMax.Seconds())
 	e.gauge("dask_scheduler_loop_saturation_ratio", l.Saturation)
 	e.counter("dask_scheduler_loop_busy_seconds_total", l.Busy.Seconds())
 	e.counter("dask_scheduler_loop_events_total", float64(l.Items))
@@ -363,14 +363,14 @@ func (e emitter) stealing(s *state.StealingStats) {
 	}
 }
 
-// ofWorkers emits the custom metrics of worker classes and programs.
-func (e emitter) ofWorkers(heartbeats map[string]wire.Metrics) {
+// emitWorkerMetrics emits the custom metrics of worker classes and programs.
+func (e emitter) emitWorkerMetrics(heartbeats map[string]wire.Metrics) {
 	byWorker := make(map[string][]usermetrics.Metric, len(heartbeats))
 	for name, m := range heartbeats {
 		byWorker[name] = usermetrics.Of(&m)
 	}
 
-	for _, m := range usermetrics.OnPage(byWorker) {
+	for _, m := range usermetrics.Merge(byWorker) {
 		kind := prometheus.GaugeValue
 		if m.IsCounter() {
 			kind = prometheus.CounterValue

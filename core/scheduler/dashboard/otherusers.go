@@ -25,9 +25,9 @@ If this is your cluster, open the link that "gdask status" prints, or client.das
 scheduler restarts. To allow all local users, start gdask with --dashboard-allow-other-users.
 ` + refusalAdvice
 
-// withoutOtherUsers rejects requests from other local users, except those for the
+// rejectOtherUsers rejects requests from other local users, except those for the
 // monitoring endpoints.
-func (d *Dashboard) withoutOtherUsers(pages http.Handler) http.Handler {
+func (d *Dashboard) rejectOtherUsers(pages http.Handler) http.Handler {
 	if d.options.OtherUsers {
 		return pages
 	}
@@ -44,7 +44,7 @@ func (d *Dashboard) withoutOtherUsers(pages http.Handler) http.Handler {
 		case forAll || hasLinkKey(r.Context()) || d.mayRead(r):
 			pages.ServeHTTP(w, r)
 		case path == "/login" || strings.Contains(r.Header.Get("Accept"), "text/html"): // a browser
-			askForToken(w, text)
+			promptForToken(w, text)
 		default:
 			write(w, http.StatusForbidden, plainText, []byte(text))
 		}

@@ -41,7 +41,7 @@ type pageRequest struct {
 	query url.Values
 }
 
-type pageMaker func(ctx context.Context, r pageRequest) (page, error)
+type pageFunc func(ctx context.Context, r pageRequest) (page, error)
 
 // notFoundError reports that a worker or task does not exist.
 type notFoundError struct{ text string }
@@ -72,7 +72,7 @@ func parseTemplates() (*template.Template, error) {
 			return diagnosis.TasksPage(state.TaskFilter{Prefix: kind, State: in, Worker: worker})
 		},
 		"taskLink":   diagnosis.TaskPage,
-		"kindLink":   diagnosis.KindPage,
+		"prefixLink": diagnosis.PrefixPage,
 		"pluginLink": link("plugin"),
 		"workerLink": link("worker"),
 		"logsLink":   link("logs"),
@@ -82,7 +82,7 @@ func parseTemplates() (*template.Template, error) {
 }
 
 // htmlPage returns a handler that renders the result of makePage as HTML.
-func (d *Dashboard) htmlPage(makePage pageMaker) http.HandlerFunc {
+func (d *Dashboard) htmlPage(makePage pageFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 		defer cancel()

@@ -18,7 +18,7 @@ const rateSteps = 30
 // unfinished tasks come first; ties are broken by compute time during steps, then by
 // number of tasks.
 func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, threads, limit int) []status.Prefix {
-	_, seconds := history.ComputeByKind(steps)
+	_, seconds := history.ComputeByPrefix(steps)
 	allSeconds := 0.0
 	for _, s := range seconds {
 		allSeconds += s
@@ -45,7 +45,7 @@ func prefixStatuses(m *state.Machine, tasks *taskStats, steps []history.Step, th
 			Runs:        totals[p.name],
 			ResultBytes: p.bytes,
 			Inputs:      append([]string{}, p.inputs...),
-			Colour:      m.History().Colour(p.name),
+			Colour:      m.History().Color(p.name),
 		}
 		prefixes[i].Progress = p.progress(threads)
 		prefixes[i].Share = seconds[p.name] / max(allSeconds, 1e-9)
@@ -64,8 +64,8 @@ func prefixSecondsLeft(p *status.Prefix, steps []history.Step, threads int) *flo
 
 	var compute, elapsed float64
 	for i := range steps {
-		for _, k := range steps[i].Kinds {
-			if k.Kind == p.Name {
+		for _, k := range steps[i].Prefixes {
+			if k.Prefix == p.Name {
 				compute += k.Compute
 			}
 		}
@@ -95,7 +95,7 @@ func (p *prefixStats) progress(threads int) status.Progress {
 func setWork(s *status.Cluster, m *state.Machine, tasks *taskStats, now time.Time) {
 	running := map[string][]float64{}
 	for _, r := range m.Running(now) {
-		running[r.Kind] = append(running[r.Kind], r.Seconds)
+		running[r.Prefix] = append(running[r.Prefix], r.Seconds)
 	}
 
 	tracker := m.Work()

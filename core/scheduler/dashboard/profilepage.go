@@ -115,20 +115,20 @@ func (d *Dashboard) profilePage(ctx context.Context, r pageRequest) (page, error
 
 	parts := newProfileParts(tree, empty)
 	if !q.Scheduler {
-		err = d.colourProfile(ctx, parts.Calls, key)
+		err = d.colorProfile(ctx, parts.Calls, key)
 	}
 
 	data := profilePage{Choices: []choice{keys, workers, periods}, profileParts: parts}
 	return page{template: "profile", title: "Profile", data: data}, err
 }
 
-// colourProfile gives top-level functions the color of the given task prefix, or else of
+// colorProfile gives top-level functions the color of the given task prefix, or else of
 // the prefix that they are named after.
-func (d *Dashboard) colourProfile(ctx context.Context, calls []profiledCall, prefix string) error {
+func (d *Dashboard) colorProfile(ctx context.Context, calls []profiledCall, prefix string) error {
 	return d.loop.Read(ctx, func() {
 		for i := range calls {
-			colour := d.loop.Machine().History().Colour(cmp.Or(prefix, calls[i].Name))
-			calls[i].Style += template.CSS(fmt.Sprintf(";--colour:var(--kind-%d)", colour)) //nolint:gosec // numbers only
+			color := d.loop.Machine().History().Color(cmp.Or(prefix, calls[i].Name))
+			calls[i].Style += template.CSS(fmt.Sprintf(";--colour:var(--kind-%d)", color)) //nolint:gosec // numbers only
 		}
 	})
 }
@@ -144,7 +144,7 @@ func newProfileParts(t *profile.Tree, empty string) profileParts {
 	for _, f := range functions[:min(len(functions), maxFunctionRows)] {
 		p.Functions = append(p.Functions, functionRow{
 			Name:       f.Name,
-			Place:      placeOf(f.File),
+			Place:      shortPath(f.File),
 			OwnShare:   share(f.Own, p.Samples),
 			TotalShare: share(f.Total, p.Samples),
 		})
@@ -165,7 +165,7 @@ func profiledCalls(t *profile.Tree, all int64, depth int) (calls []profiledCall)
 		}
 
 		name, file, _ := c.Describe()
-		call := profiledCall{Name: name, Place: placeOf(file), Share: share(c.Count(), all)}
+		call := profiledCall{Name: name, Place: shortPath(file), Share: share(c.Count(), all)}
 		width := 100 * float64(c.Count()) / float64(t.Count())
 		call.Style = template.CSS(fmt.Sprintf("width:%.3f%%", width)) //nolint:gosec // numbers only
 
@@ -181,8 +181,8 @@ func profiledCalls(t *profile.Tree, all int64, depth int) (calls []profiledCall)
 	return calls
 }
 
-// placeOf shortens a path to the file name and its parent directory.
-func placeOf(file string) string {
+// shortPath shortens a path to the file name and its parent directory.
+func shortPath(file string) string {
 	if file == "" {
 		return ""
 	}

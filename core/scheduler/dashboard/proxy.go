@@ -15,8 +15,8 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 )
 
-// toWorkers is the transport for requests to worker dashboards.
-var toWorkers = &http.Transport{
+// workerTransport is the transport for requests to worker dashboards.
+var workerTransport = &http.Transport{
 	DialContext:           (&net.Dialer{Timeout: pageTimeout}).DialContext,
 	ResponseHeaderTimeout: 2 * pageTimeout,
 	DisableKeepAlives:     true,
@@ -77,7 +77,7 @@ func (d *Dashboard) serveWorkerDashboard(w http.ResponseWriter, r *http.Request)
 
 	w.Header().Del("Content-Security-Policy") // worker pages load different scripts
 
-	proxy := httputil.ReverseProxy{Transport: toWorkers, Rewrite: func(p *httputil.ProxyRequest) {
+	proxy := httputil.ReverseProxy{Transport: workerTransport, Rewrite: func(p *httputil.ProxyRequest) {
 		p.Out.URL = &url.URL{Scheme: "http", Host: target, Path: "/" + r.PathValue("path"), RawQuery: p.In.URL.RawQuery}
 		p.Out.Host = target
 		p.Out.Header.Del("Authorization") // meant for the scheduler

@@ -27,7 +27,7 @@ var readOnlyPages = slices.Concat(
 		api/v1 api/v1/get_workers api/v1/adaptive_target api/v1/check_idle
 		workers exceptions graph groups system hardware`),
 	[]string{workersPath, graphPath, errorsPath, eventsPath, programsPath, httpserver.LivePath[1:]},
-	strings.Fields(strings.Join(slices.Collect(maps.Values(morePagesOfDask)), " ")), // redirects
+	strings.Fields(strings.Join(slices.Collect(maps.Values(daskPageAliases)), " ")), // redirects
 	panels, // empty until their script has read the data from another route
 )
 
@@ -41,10 +41,10 @@ func asReadOnly(r *http.Request) *http.Request {
 // isReadOnly reports whether ctx belongs to a request with the read-only token.
 func isReadOnly(ctx context.Context) bool { return ctx.Value(readOnlyKey{}) != nil }
 
-// openToReaders reports whether the read-only token may use the route that matches r.
+// allowsReadOnly reports whether the read-only token may use the route that matches r.
 // Handlers of the embedding program never qualify, even if they replace a built-in page,
 // because their patterns have no method.
-func (m *pageMux) openToReaders(r *http.Request) bool {
+func (m *pageMux) allowsReadOnly(r *http.Request) bool {
 	_, pattern := m.mux.Handler(r)
 	path, builtIn := strings.CutPrefix(pattern, "GET "+m.prefix+"/")
 
@@ -52,7 +52,7 @@ func (m *pageMux) openToReaders(r *http.Request) bool {
 	return pattern == "" || pattern == "GET /{$}" || (builtIn && slices.Contains(readOnlyPages, path))
 }
 
-func refuseReader(w http.ResponseWriter, r *http.Request) {
+func rejectReader(w http.ResponseWriter, r *http.Request) {
 	text := fmt.Sprintf("%s %s is not allowed: the token is read-only. Use the cluster's full token.\n",
 		r.Method, r.URL.Path)
 	write(w, http.StatusForbidden, plainText, []byte(text))
@@ -69,8 +69,8 @@ func presentedToken(r *http.Request) string {
 	return strings.TrimSpace(password)
 }
 
-// askForToken makes a browser prompt for the token and repeat the request.
-func askForToken(w http.ResponseWriter, text string) {
+// promptForToken makes a browser prompt for the token and repeat the request.
+func promptForToken(w http.ResponseWriter, text string) {
 	w.Header().Set("WWW-Authenticate", `Basic realm="gdask: enter the token as the password", charset="UTF-8"`)
 	write(w, http.StatusUnauthorized, plainText, []byte(text))
 }
@@ -81,11 +81,11 @@ func (d *Dashboard) serveLogin(w http.ResponseWriter, r *http.Request) {
 		redirect("status")(w, r)
 		return
 	}
-	askForToken(w, "Enter the cluster's token or its read-only token as the password. The user name is ignored.\n")
+	promptForToken(w, "Enter the cluster's token or its read-only token as the password. The user name is ignored.\n")
 }
 
-// withReaders restricts the requests that present a read-only token, whoever sends them.
-func (d *Dashboard) withReaders(pages http.Handler) http.Handler {
+// withReadOnlyAccess restricts the requests that present a read-only token, whoever sends them.
+func (d *Dashboard) withReadOnlyAccess(pages http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch token := presentedToken(r); {
 		case !security.IsReadOnlyToken(token):
@@ -93,7 +93,7 @@ func (d *Dashboard) withReaders(pages http.Handler) http.Handler {
 		case d.options.Access.CheckReadOnlyToken(token):
 			pages.ServeHTTP(w, asReadOnly(r))
 		default:
-			askForToken(w, "This is not the cluster's read-only token. "+
+			promptForToken(w, "This is not the cluster's read-only token. "+
 				"Ask the cluster's owner for the output of `gdask token --read-only`.\n")
 		}
 	})

@@ -89,11 +89,11 @@ func TestLogin_EitherToken(t *testing.T) {
 		return send(http.MethodGet, path,
 			"Accept", "text/html", "Authorization", "Basic "+base64.StdEncoding.EncodeToString([]byte(":"+password)))
 	}
-	for _, wrong := range []string{"", "another token", security.ReadOnlyToken("another token")} {
+	for _, invalid := range []string{"", "another token", security.ReadOnlyToken("another token")} {
 		for _, path := range []string{"/status", "/login"} {
-			if w := browse(path, wrong); w.Code != http.StatusUnauthorized ||
+			if w := browse(path, invalid); w.Code != http.StatusUnauthorized ||
 				!strings.HasPrefix(w.Header().Get("WWW-Authenticate"), "Basic ") {
-				t.Errorf("%s with %q: %d %v", path, wrong, w.Code, w.Header())
+				t.Errorf("%s with %q: %d %v", path, invalid, w.Code, w.Header())
 			}
 		}
 	}

@@ -67,7 +67,7 @@ func (d *Dashboard) PerformanceReport(ctx context.Context, since time.Time, code
 
 	data.Profile = newProfileParts(tasks, noTaskSamples)
 	data.SchedulerProfile = newProfileParts(scheduler, noSchedulerSamples)
-	if err := d.colourProfile(ctx, data.Profile.Calls, ""); err != nil {
+	if err := d.colorProfile(ctx, data.Profile.Calls, ""); err != nil {
 		return "", err
 	}
 
@@ -104,7 +104,7 @@ func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
 		s.Events = latestEvents(m.History().Events(p.From))
 		p.Errors = redactErrors(m.History().Errors(p.From))
 		p.Bandwidth = bandwidths(d.loop)
-		p.Runs = limitPrefixes(s, m.History().Kinds(p.From))
+		p.Runs = limitPrefixes(s, m.History().Prefixes(p.From))
 		runs.read(m, 0, history.StreamLength, p.To)
 		d.limitRuns(&runs, p.From, recorded)
 	})
@@ -124,18 +124,18 @@ func (d *Dashboard) readReport(ctx context.Context, p *reportPage) error {
 	}
 	p.Snapshot.Memory = newMemoryChart(memory)
 
-	ended := p.Snapshot.Stream.Runs
-	p.Drawing = newTaskStreamPlot(ended[max(len(ended)-maxDrawnRuns, 0):])
+	finished := p.Snapshot.Stream.Runs
+	p.Drawing = newTaskStreamPlot(finished[max(len(finished)-maxDrawnRuns, 0):])
 	return nil
 }
 
 // limitPrefixes restricts each task prefix's runs to the report's period and drops
 // prefixes that were inactive in it. It returns the total over all prefixes.
-func limitPrefixes(s *status.Cluster, kinds []status.KindHistory) (sum status.Runs) {
+func limitPrefixes(s *status.Cluster, prefixes []status.KindHistory) (sum status.Runs) {
 	runs := map[string]status.Runs{}
-	for i := range kinds {
-		runs[kinds[i].Name] = kinds[i].Runs
-		sum.Add(&kinds[i].Runs)
+	for i := range prefixes {
+		runs[prefixes[i].Name] = prefixes[i].Runs
+		sum.Add(&prefixes[i].Runs)
 	}
 
 	for i := range s.Prefixes {
@@ -156,19 +156,19 @@ func limitPrefixes(s *status.Cluster, kinds []status.KindHistory) (sum status.Ru
 // limitRuns keeps only the runs since the given time. It uses the runs recorded for the
 // report if there are more of them than the history retained.
 func (d *Dashboard) limitRuns(s *streamRuns, since time.Time, recorded []state.FinishedRun) {
-	s.ended = slices.DeleteFunc(s.ended, func(r history.StreamRun) bool { return r.Compute[1] < unixSeconds(since) })
-	if len(recorded) <= len(s.ended) {
+	s.finished = slices.DeleteFunc(s.finished, func(r history.StreamRun) bool { return r.Compute[1] < unixSeconds(since) })
+	if len(recorded) <= len(s.finished) {
 		return
 	}
 
-	s.ended = nil
+	s.finished = nil
 	for i := max(len(recorded)-maxReportRuns, 0); i < len(recorded); i++ {
 		r := &recorded[i]
 		w := &history.Worker{Name: d.workerPart(r.Worker).Text, Address: r.Worker}
-		run := &history.Run{Key: r.Key, Kind: history.KindName(r.Key.Prefix()), Phases: r.StartStops, Failed: r.Erred}
-		s.ended = append(s.ended, history.NewStreamRun(r.At, w, run))
+		run := &history.Run{Key: r.Key, Prefix: history.PrefixName(r.Key.Prefix()), Phases: r.StartStops, Failed: r.Erred}
+		s.finished = append(s.finished, history.NewStreamRun(r.At, w, run))
 	}
-	s.readColours(d.loop.Machine())
+	s.readColors(d.loop.Machine())
 }
 
 // bandwidths returns transfer rates: the cluster average, the rate to each worker, and

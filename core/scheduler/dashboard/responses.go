@@ -68,8 +68,8 @@ func writeUnavailable(w http.ResponseWriter, err error) {
 	http.Error(w, "scheduler is busy or shutting down: "+err.Error(), http.StatusServiceUnavailable)
 }
 
-// jsonMaker is an HTTP handler that serves its result as JSON.
-type jsonMaker func(ctx context.Context, r *http.Request) (any, error)
+// jsonFunc is an HTTP handler that serves its result as JSON.
+type jsonFunc func(ctx context.Context, r *http.Request) (any, error)
 
 // badRequestError reports an invalid request URL.
 type badRequestError struct{ text string }
@@ -77,7 +77,7 @@ type badRequestError struct{ text string }
 func (e *badRequestError) Error() string { return e.text }
 
 // ServeHTTP implements http.Handler.
-func (f jsonMaker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (f jsonFunc) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 	defer cancel()
 
@@ -94,14 +94,14 @@ func (f jsonMaker) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // jsonPage serves the result of read, which is called on the loop.
-func (d *Dashboard) jsonPage(read func() any) jsonMaker {
+func (d *Dashboard) jsonPage(read func() any) jsonFunc {
 	return func(ctx context.Context, _ *http.Request) (v any, err error) {
 		err = d.loop.Read(ctx, func() { v = read() })
 		return v, err
 	}
 }
 
-func fixedJSON(v any) jsonMaker {
+func fixedJSON(v any) jsonFunc {
 	return func(context.Context, *http.Request) (any, error) { return v, nil }
 }
 

@@ -132,9 +132,9 @@ func (d *Dashboard) fixedPages() map[string]http.Handler {
 		"json/index.html":       jsonIndex,
 		"json/counts.json":      d.jsonPage(func() any { return countsOf(d.loop) }),
 		"json/identity.json":    d.jsonPage(func() any { return d.requests.Identity() }),
-		"json/status.json":      jsonMaker(func(ctx context.Context, _ *http.Request) (any, error) { return d.Status(ctx) }),
-		"json/programs.json":    jsonMaker(d.programsJSON),
-		"json/exceptions.json":  jsonMaker(d.failedTasksJSON),
+		"json/status.json":      jsonFunc(func(ctx context.Context, _ *http.Request) (any, error) { return d.Status(ctx) }),
+		"json/programs.json":    jsonFunc(d.programsJSON),
+		"json/exceptions.json":  jsonFunc(d.failedTasksJSON),
 		"sitemap.json":          fixedJSON(message.OrderedMap{{"paths", d.sitemap()}}),
 		"individual-plots.json": fixedJSON(panelIndex()),
 	}
@@ -148,7 +148,7 @@ func (d *Dashboard) replaceablePages() map[string]http.Handler {
 		eventsPath:              d.htmlPage(d.eventsPage),
 		"info/main/tasks.html":  d.htmlPage(d.taskListPage),
 		"info/main/search.html": d.htmlPage(d.searchPage),
-		"info/kind/{name}":      d.htmlPage(d.kindPage),
+		"info/kind/{name}":      d.htmlPage(d.prefixPage),
 		"info/plugin/{name}":    d.htmlPage(d.pluginPage),
 		"info/assets/{name}":    http.HandlerFunc(serveAsset),
 		"favicon.ico":           redirect("info/assets/icon.svg"),
@@ -156,14 +156,14 @@ func (d *Dashboard) replaceablePages() map[string]http.Handler {
 		"ready":                 http.HandlerFunc(d.serveReady),
 		"json/history.json":     sinceLast(d.History),
 		"json/errors.json":      sinceLast(d.Errors),
-		"json/snapshot.json":    jsonMaker(d.snapshotJSON),
-		"json/graph.json":       jsonMaker(d.live.graphJSON),
-		"json/taskstream.json":  jsonMaker(d.taskStreamJSON),
+		"json/snapshot.json":    jsonFunc(d.snapshotJSON),
+		"json/graph.json":       jsonFunc(d.live.graphJSON),
+		"json/taskstream.json":  jsonFunc(d.taskStreamJSON),
 		httpserver.LivePath[1:]: http.HandlerFunc(d.live.serve),
 	}
 
 	maps.Copy(pages, d.panelPages())
-	for to, paths := range morePagesOfDask {
+	for to, paths := range daskPageAliases {
 		for path := range strings.FieldsSeq(paths) {
 			pages[path] = redirect(to)
 		}
@@ -172,9 +172,9 @@ func (d *Dashboard) replaceablePages() map[string]http.Handler {
 	return pages
 }
 
-// morePagesOfDask maps each page to the equivalent paths in Dask's dashboard, so that
+// daskPageAliases maps each page to the equivalent paths in Dask's dashboard, so that
 // existing bookmarks keep working.
-var morePagesOfDask = map[string]string{
+var daskPageAliases = map[string]string{
 	eventsPath:       "events individual-events",
 	"status#threads": "individual-fine-performance-metrics",
 	"status":         "individual-scheduler-system individual-contention",
@@ -219,8 +219,8 @@ func (m *pageMux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 
-	if isReadOnly(r.Context()) && !m.openToReaders(r) {
-		refuseReader(w, r)
+	if isReadOnly(r.Context()) && !m.allowsReadOnly(r) {
+		rejectReader(w, r)
 		return
 	}
 	m.mux.ServeHTTP(w, r)

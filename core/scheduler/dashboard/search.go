@@ -26,10 +26,10 @@ type searchResults struct {
 }
 
 type search struct {
-	text  string // lowercased query
-	sorts []*searchResults
-	seen  map[string]bool
-	exact []string // pages of exact matches
+	text       string // lowercased query
+	categories []*searchResults
+	seen       map[string]bool
+	exact      []string // pages of exact matches
 }
 
 // offer adds a result if any of its names contains the query.
@@ -60,19 +60,19 @@ func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error)
 		return page{template: "search", title: "Search"}, nil
 	}
 
-	kinds := &searchResults{Title: "Task prefixes"}
+	prefixes := &searchResults{Title: "Task prefixes"}
 	workers := &searchResults{Title: "Workers"}
 	programs := &searchResults{Title: "Programs"}
 	tasks := &searchResults{Title: "Tasks"}
 	s := &search{
-		text:  strings.ToLower(text),
-		sorts: []*searchResults{kinds, workers, programs, tasks},
-		seen:  map[string]bool{},
+		text:       strings.ToLower(text),
+		categories: []*searchResults{prefixes, workers, programs, tasks},
+		seen:       map[string]bool{},
 	}
 
 	var keys []wire.Key
 	err := d.loop.Read(ctx, func() {
-		d.searchNames(s, kinds, workers, programs)
+		d.searchNames(s, prefixes, workers, programs)
 		keys = rememberedKeys(d.loop.Machine())
 	})
 	if err != nil {
@@ -96,14 +96,14 @@ func (d *Dashboard) searchPage(ctx context.Context, r pageRequest) (page, error)
 	}
 
 	title := fmt.Sprintf("Search results for “%s”", text)
-	results := slices.DeleteFunc(s.sorts, func(r *searchResults) bool { return len(r.Links) == 0 })
+	results := slices.DeleteFunc(s.categories, func(r *searchResults) bool { return len(r.Links) == 0 })
 	return page{template: "search", title: title, data: results}, err
 }
 
-func (d *Dashboard) searchNames(s *search, kinds, workers, programs *searchResults) {
+func (d *Dashboard) searchNames(s *search, prefixes, workers, programs *searchResults) {
 	m := d.loop.Machine()
 	for _, p := range m.Prefixes() {
-		s.offer(kinds, status.Part{Text: p.Name, Page: diagnosis.KindPage(p.Name)}, p.Name)
+		s.offer(prefixes, status.Part{Text: p.Name, Page: diagnosis.PrefixPage(p.Name)}, p.Name)
 	}
 
 	present := map[string]bool{}

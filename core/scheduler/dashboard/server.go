@@ -213,8 +213,8 @@ func (d *Dashboard) handler(address string) (http.Handler, error) {
 	}
 
 	handler := withSecurityHeaders(pages)
-	handler = d.withoutOtherUsers(handler)
-	handler = d.withReaders(handler)
+	handler = d.rejectOtherUsers(handler)
+	handler = d.withReadOnlyAccess(handler)
 	return httpserver.Protect(handler, policy), nil
 }
 

@@ -83,15 +83,15 @@ func (d *Dashboard) newSnapshot(ctx context.Context, n uint64) (*snapshot, error
 // streamRuns is the raw data for a taskStream. It is copied on the loop; the slower
 // conversion happens off the loop.
 type streamRuns struct {
-	total          uint64
-	ended, running []history.StreamRun
-	colours        map[string]int
-	events         []status.Event
-	now            time.Time
+	total             uint64
+	finished, running []history.StreamRun
+	colors            map[string]int
+	events            []status.Event
+	now               time.Time
 }
 
 func (s *streamRuns) read(m *state.Machine, after uint64, limit int, now time.Time) {
-	s.ended, s.total = m.History().Stream(after, limit)
+	s.finished, s.total = m.History().Stream(after, limit)
 	s.events = m.History().Events(time.Time{})
 	s.now = now
 
@@ -100,22 +100,22 @@ func (s *streamRuns) read(m *state.Machine, after uint64, limit int, now time.Ti
 		end := unixSeconds(now)
 		s.running = append(s.running, history.StreamRun{
 			Key:     r.Key,
-			Kind:    r.Kind,
+			Prefix:  r.Prefix,
 			Worker:  r.Worker,
 			Address: r.Address,
 			Compute: [2]float64{end - r.Seconds, end},
 		})
 	}
 
-	s.readColours(m)
+	s.readColors(m)
 }
 
-func (s *streamRuns) readColours(m *state.Machine) {
-	s.colours = map[string]int{}
-	for _, runs := range [][]history.StreamRun{s.ended, s.running} {
+func (s *streamRuns) readColors(m *state.Machine) {
+	s.colors = map[string]int{}
+	for _, runs := range [][]history.StreamRun{s.finished, s.running} {
 		for i := range runs {
-			if _, known := s.colours[runs[i].Kind]; !known {
-				s.colours[runs[i].Kind] = m.History().Colour(runs[i].Kind)
+			if _, known := s.colors[runs[i].Prefix]; !known {
+				s.colors[runs[i].Prefix] = m.History().Color(runs[i].Prefix)
 			}
 		}
 	}
@@ -127,8 +127,8 @@ func (s *streamRuns) describe() taskStream {
 		for i := range runs {
 			r := &runs[i]
 			all[i] = streamRun{
-				Kind:     r.Kind,
-				Colour:   s.colours[r.Kind],
+				Kind:     r.Prefix,
+				Colour:   s.colors[r.Prefix],
 				Worker:   r.Worker,
 				Address:  r.Address,
 				Failed:   r.Failed,
@@ -147,7 +147,7 @@ func (s *streamRuns) describe() taskStream {
 
 	return taskStream{
 		Total:   s.total,
-		Runs:    describe(s.ended),
+		Runs:    describe(s.finished),
 		Running: describe(s.running),
 		Marks:   streamMarks(s.events, s.now),
 	}

@@ -148,7 +148,7 @@ func latestEvents(all []status.Event) []status.Event {
 // workerStatuses returns the status of each worker, ordered as in workersByName.
 func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
 	workers := []status.Worker{}
-	usual := session.UsualSilence(l.Session().NumWorkers())
+	usual := session.UnresponsiveThreshold(l.Session().NumWorkers())
 	for _, w := range workersByName(l) {
 		info, _ := l.Machine().Worker(w.Address)
 		silent := max(0, now.Sub(w.LastSeen()))
@@ -199,7 +199,7 @@ func exitsOf(l *loop.Loop, now time.Time) status.Exits {
 	return exits
 }
 
-func newExit(e *state.WorkerEnd, now time.Time) *status.Exit {
+func newExit(e *state.ExitRecord, now time.Time) *status.Exit {
 	if e == nil {
 		return nil
 	}

@@ -135,7 +135,7 @@ func (p *taskStreamPlot) addBars(phases []phase, firstLane int, start, pixelsPer
 			Width:   max((ph.Stop-ph.Start)*pixelsPerSecond, 0.5),
 			Y:       (firstLane+lane)*laneHeight + 1,
 			Height:  laneHeight - 2,
-			Fill:    ph.colour(),
+			Fill:    ph.color(),
 			Tooltip: fmt.Sprintf("%s: %s, %s", ph.run.Key, ph.Action, formatSeconds(ph.Stop-ph.Start)),
 		})
 	}
@@ -156,23 +156,23 @@ func (p *taskStreamPlot) addTicks(seconds, pixelsPerSecond float64) {
 	}
 }
 
-// kindColours duplicates the palette in ui/src/style.css, since the plot may be embedded
+// prefixColors duplicates the palette in ui/src/style.css, since the plot may be embedded
 // without the stylesheet.
-var kindColours = [history.Colours]string{
+var prefixColors = [history.Colors]string{
 	"#0d49d2", "#d38108", "#008e8d", "#a7d7ff", "#b28bd6", "#f4cb34", "#784586", "#69c48a",
 	"#2288ff", "#77ff88", "#ee5588", "#007700", "#ff9988", "#11bbff", "#8855dd", "#886611",
 }
 
-const failedColour = "#bb2a2a"
+const failedColor = "#bb2a2a"
 
-func (p *phase) colour() string {
+func (p *phase) color() string {
 	switch {
 	case p.Action == "transfer":
 		return "#4d5560"
 	case p.Action == "disk", p.run.Colour < 0:
 		return "#8d939c"
 	case p.run.Failed:
-		return failedColour
+		return failedColor
 	}
-	return kindColours[p.run.Colour]
+	return prefixColors[p.run.Colour]
 }

@@ -51,10 +51,10 @@ func (d *Dashboard) taskPage(ctx context.Context, r pageRequest) (page, error) {
 		runs, _ = d.loop.Machine().History().Stream(0, history.StreamLength)
 		groups = d.loop.Machine().History().Errors(time.Time{})
 	})
-	data.addPast(runs, redactErrors(groups))
+	data.addHistory(runs, redactErrors(groups))
 
 	if err == nil && data.Kind == "" {
-		err = noTask(data.Key)
+		err = taskNotFound(data.Key)
 	}
 	return page{template: "task", title: "Task " + data.Key, data: data}, err
 }
@@ -98,17 +98,17 @@ func (d *Dashboard) readTask(data *taskPage, key wire.Key) {
 		data.Workers = append(data.Workers, link)
 	}
 
-	data.Kind = history.KindName(key.Prefix())
+	data.Kind = history.PrefixName(key.Prefix())
 	data.Explain = d.loop.Session().Explain(key)
 	data.Story = m.Story(key)
 }
 
-// addPast fills in the task's history, which is available even after the task is forgotten.
-func (p *taskPage) addPast(runs []history.StreamRun, groups []status.ErrorGroup) {
+// addHistory fills in the task's history, which is available even after the task is forgotten.
+func (p *taskPage) addHistory(runs []history.StreamRun, groups []status.ErrorGroup) {
 	length := func(phase [2]float64) float64 { return phase[1] - phase[0] }
 	for i := range runs {
 		if r := &runs[i]; r.Key != "" && r.Key.Short() == p.Key {
-			p.Kind = r.Kind
+			p.Kind = r.Prefix
 			p.Runs = append(p.Runs, taskRun{
 				Start:    r.Compute[0],
 				Worker:   status.WorkerPart(r.Worker, r.Address),
@@ -134,7 +134,7 @@ func (p *taskPage) addPast(runs []history.StreamRun, groups []status.ErrorGroup)
 	}
 }
 
-func noTask(name string) error { return &notFoundError{"no task " + name} }
+func taskNotFound(name string) error { return &notFoundError{"no task " + name} }
 
 func (p *taskPage) setTask(t *state.TaskInfo) {
 	p.NDependencies = len(t.Dependencies)
@@ -183,7 +183,7 @@ func (d *Dashboard) taskStackPage(ctx context.Context, r pageRequest) (page, err
 	known := false
 	err = d.loop.Read(ctx, func() { _, known = d.loop.Machine().State(key) })
 	if err == nil && !known {
-		err = noTask(key.Short())
+		err = taskNotFound(key.Short())
 	}
 	if err != nil {
 		return page{}, err

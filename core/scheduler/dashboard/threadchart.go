@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// chartTime is how much recent activity the status page covers.
-	chartTime = 15 * time.Minute
+	// chartWindow is how much recent activity the status page covers.
+	chartWindow = 15 * time.Minute
 
 	// maxPoints is the length of a series, and maxSeries is the number of task prefixes
 	// that get their own.
@@ -22,17 +22,17 @@ const (
 
 // threadChart shows how threads spent each time period. Values are average thread counts.
 type threadChart struct {
-	Start    int64        `json:"start"` // start of the first period, in Unix seconds
-	Step     int64        `json:"step"`  // period length in seconds
-	Kinds    []kindSeries `json:"kinds"` // sorted by total time, descending
-	Transfer []float64    `json:"transfer"`
-	Disk     []float64    `json:"disk"`
-	Idle     []float64    `json:"idle"`
-	Reading  []float64    `json:"reading"`  // the part of Idle in which the scheduler read graphs
-	Reserved []float64    `json:"reserved"` // additional threads of multithreaded tasks
+	Start    int64          `json:"start"` // start of the first period, in Unix seconds
+	Step     int64          `json:"step"`  // period length in seconds
+	Kinds    []prefixSeries `json:"kinds"` // sorted by total time, descending
+	Transfer []float64      `json:"transfer"`
+	Disk     []float64      `json:"disk"`
+	Idle     []float64      `json:"idle"`
+	Reading  []float64      `json:"reading"`  // the part of Idle in which the scheduler read graphs
+	Reserved []float64      `json:"reserved"` // additional threads of multithreaded tasks
 }
 
-type kindSeries struct {
+type prefixSeries struct {
 	Name    string    `json:"name"`
 	Colour  int       `json:"colour"`
 	Threads []float64 `json:"threads"`
@@ -41,8 +41,8 @@ type kindSeries struct {
 // latestSteps returns the timeline leading up to the most recent work, so that it remains
 // visible after the cluster goes idle.
 func latestSteps(m *state.Machine, now time.Time) []history.Step {
-	steps := m.Timeline(m.History().LastWork().Add(-chartTime), now)
-	for len(steps) > 0 && steps[0].Quiet() {
+	steps := m.Timeline(m.History().LastWork().Add(-chartWindow), now)
+	for len(steps) > 0 && steps[0].IsIdle() {
 		steps = steps[1:]
 	}
 	return steps
@@ -56,7 +56,7 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 
 	c := threadChart{
 		Step:     1,
-		Kinds:    []kindSeries{},
+		Kinds:    []prefixSeries{},
 		Transfer: []float64{},
 		Disk:     []float64{},
 		Idle:     []float64{},
@@ -95,9 +95,9 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 			c.Reading[p] += part * min(s.Reading, idle)
 			c.Reserved[p] += part * s.Reserved
 
-			for _, k := range s.Kinds {
+			for _, k := range s.Prefixes {
 				if k.Compute > 0 {
-					series[k.Kind][p] += part * k.Compute
+					series[k.Prefix][p] += part * k.Compute
 				}
 			}
 		}
@@ -109,14 +109,14 @@ func newThreadChart(steps []history.Step, prefixes []status.Prefix, now time.Tim
 
 // addSeries creates the chart's series and maps each task prefix to the one it contributes to.
 func (c *threadChart) addSeries(steps []history.Step, prefixes []status.Prefix, points int) map[string][]float64 {
-	names, _ := history.ComputeByKind(steps)
+	names, _ := history.ComputeByPrefix(steps)
 	series := map[string][]float64{}
 	var others []float64
 	for _, name := range names {
 		i := slices.IndexFunc(prefixes, func(p status.Prefix) bool { return p.Name == name })
 		if i >= 0 && len(c.Kinds) < maxSeries {
 			series[name] = make([]float64, points)
-			c.Kinds = append(c.Kinds, kindSeries{Name: name, Colour: prefixes[i].Colour, Threads: series[name]})
+			c.Kinds = append(c.Kinds, prefixSeries{Name: name, Colour: prefixes[i].Colour, Threads: series[name]})
 			continue
 		}
 
@@ -127,7 +127,7 @@ func (c *threadChart) addSeries(steps []history.Step, prefixes []status.Prefix, 
 	}
 
 	if others != nil {
-		c.Kinds = append(c.Kinds, kindSeries{Name: history.Others, Colour: -1, Threads: others})
+		c.Kinds = append(c.Kinds, prefixSeries{Name: history.Others, Colour: -1, Threads: others})
 	}
 	return series
 }

@@ -14,14 +14,14 @@ func TestThreadChart_Means(t *testing.T) {
 	for second := int64(1001); second < 1901; second++ {
 		s := history.Step{Start: second, End: second + 1, Threads: 16, Disk: 1}
 		for k := range 12 {
-			s.Kinds = append(s.Kinds, history.KindTime{Kind: fmt.Sprint("k", k), Compute: float64(k+1) / 10})
+			s.Prefixes = append(s.Prefixes, history.PrefixTime{Prefix: fmt.Sprint("k", k), Compute: float64(k+1) / 10})
 		}
 		steps = append(steps, s)
 	}
 
 	var prefixes []status.Prefix
 	for k := range 12 {
-		prefixes = append(prefixes, status.Prefix{Name: fmt.Sprint("k", k), Colour: k % history.SafeColours})
+		prefixes = append(prefixes, status.Prefix{Name: fmt.Sprint("k", k), Colour: k % history.SafeColors})
 	}
 
 	c := newThreadChart(steps, prefixes, time.Unix(5000, 0))

@@ -39,12 +39,12 @@ func (d *Dashboard) logLines(since time.Time) (lines []LogLine) {
 func (d *Dashboard) workerLogPage(ctx context.Context, r pageRequest) (page, error) {
 	lines, known, err := d.requests.WorkerLog(ctx, r.name)
 	if !known && err == nil {
-		err = noWorker(r.name)
+		err = workerNotFound(r.name)
 	}
 	return page{template: "logs", title: "Log for " + r.name, data: lines}, err
 }
 
-func noWorker(address string) error { return &notFoundError{"no worker " + address} }
+func workerNotFound(address string) error { return &notFoundError{"no worker " + address} }
 
 // workerPage is the template data for a worker's detail page.
 type workerPage struct {
@@ -53,14 +53,14 @@ type workerPage struct {
 	Reasons                []status.Reason
 	Table                  []status.Worker // this worker only; empty if it has left
 	Facts                  []fact
-	Kinds                  []kindOnWorker
+	Kinds                  []workerPrefixRow
 	Events                 []status.Event // newest first
 	NProcessing, NInMemory int
 	Processing, InMemory   []string // truncated to the first keys
 }
 
-// kindOnWorker compares a task prefix's runs on one worker with its runs on all others.
-type kindOnWorker struct {
+// workerPrefixRow compares a task prefix's runs on one worker with its runs on all others.
+type workerPrefixRow struct {
 	status.NamedRuns
 	Others status.Runs
 }
@@ -69,10 +69,10 @@ func (d *Dashboard) workerPage(ctx context.Context, r pageRequest) (page, error)
 	data := workerPage{Address: r.name}
 	err := d.loop.Read(ctx, func() {
 		d.readWorker(&data)
-		data.addPast(d.loop.Machine().History())
+		data.addHistory(d.loop.Machine().History())
 	})
 	if err == nil && data.Name == "" {
-		err = noWorker(r.name)
+		err = workerNotFound(r.name)
 	}
 	return page{template: "worker", title: "Worker " + data.Name, data: data}, err
 }
@@ -100,9 +100,9 @@ func (d *Dashboard) readWorker(p *workerPage) {
 	p.InMemory = firstKeys(m.HasWhat(p.Address))
 }
 
-// addPast fills in the history of all workers with this name, which is available even
+// addHistory fills in the history of all workers with this name, which is available even
 // after the worker has left.
-func (p *workerPage) addPast(h *history.History) {
+func (p *workerPage) addHistory(h *history.History) {
 	events := h.Events(time.Time{})
 	i := slices.IndexFunc(events, func(e status.Event) bool { return e.Address == p.Address })
 	if i >= 0 && p.Name == "" {
@@ -112,8 +112,8 @@ func (p *workerPage) addPast(h *history.History) {
 	p.Events = redactEvents(slices.DeleteFunc(events, func(e status.Event) bool { return e.Worker != p.Name }))
 	slices.Reverse(p.Events)
 
-	for _, k := range h.Kinds(time.Time{}) {
-		row := kindOnWorker{NamedRuns: status.NamedRuns{Name: k.Name}}
+	for _, k := range h.Prefixes(time.Time{}) {
+		row := workerPrefixRow{NamedRuns: status.NamedRuns{Name: k.Name}}
 		for i := range k.Workers {
 			if k.Workers[i].Name == p.Name {
 				row.Runs = k.Workers[i].Runs
@@ -162,7 +162,7 @@ func (d *Dashboard) workerStacksPage(ctx context.Context, r pageRequest) (page, 
 		}
 	})
 	if err == nil && !known {
-		err = noWorker(address)
+		err = workerNotFound(address)
 	}
 	if err != nil {
 		return page{}, err

@@ -27,8 +27,8 @@ const (
 	// eventTime is how long crashes and failures continue to be reported.
 	eventTime = 10 * time.Minute
 
-	// endedAfter is how long the cluster must be idle before the work is considered finished.
-	endedAfter = 3 * time.Second
+	// idleThreshold is how long the cluster must be idle before the work is considered finished.
+	idleThreshold = 3 * time.Second
 )
 
 // Diagnosis holds the findings for a period of work.
@@ -44,10 +44,10 @@ type facts struct {
 	m           *state.Machine
 	now         time.Time
 	eventsSince time.Time
-	lately      string // eventsSince as a phrase
+	windowText  string // eventsSince as a phrase
 	steps       []history.Step
 	workStart   time.Time // may precede the steps; zero in reports
-	goesOn      bool      // the work is still in progress
+	inProgress  bool      // the work is still in progress
 	workers     []state.WorkerInfo
 	cells       []history.Cell
 	cpu         map[string]float64
@@ -60,18 +60,18 @@ func Latest(m *state.Machine, now time.Time) Diagnosis {
 	steps := m.Timeline(last.Add(-workTime), now)
 	f := newFacts(m, now, afterLastPause(steps))
 	f.eventsSince = now.Add(-eventTime)
-	f.lately = " in the last 10 minutes"
+	f.windowText = " in the last 10 minutes"
 
 	work := m.Work()
 	f.workStart = work.Start()
-	f.goesOn = now.Sub(last) < endedAfter || len(m.History().Reading()) > 0
+	f.inProgress = now.Sub(last) < idleThreshold || len(m.History().Reading()) > 0
 
 	if len(f.steps) > 0 {
 		f.readRuns(time.Unix(f.steps[0].Start, 0))
 	}
 
 	d := f.diagnose()
-	if !f.goesOn && len(f.steps) > 0 {
+	if !f.inProgress && len(f.steps) > 0 {
 		d.Reasons = append(d.Reasons, status.NewReason("ended", status.Note,
 			"the cluster is idle; timings refer to work that finished %v ago",
 			units.FormatDuration(now.Sub(last).Truncate(time.Second))))
@@ -82,7 +82,7 @@ func Latest(m *state.Machine, now time.Time) Diagnosis {
 // Since diagnoses all work since the given time. It is used for reports.
 func Since(m *state.Machine, since, now time.Time) Diagnosis {
 	steps := m.Timeline(since, now)
-	for len(steps) > 0 && steps[0].Quiet() {
+	for len(steps) > 0 && steps[0].IsIdle() {
 		steps = steps[1:]
 	}
 
@@ -107,7 +107,7 @@ func afterLastPause(steps []history.Step) []history.Step {
 	start := len(steps)
 	idleSeconds := 0.0
 	for i := range slices.Backward(steps) {
-		if !steps[i].Quiet() {
+		if !steps[i].IsIdle() {
 			start = i
 			idleSeconds = 0
 			continue
@@ -130,8 +130,8 @@ func (f *facts) diagnose() Diagnosis {
 	Sort(reasons)
 
 	d := Diagnosis{Reasons: reasons, Speeds: speeds, Seconds: whole.span, Shares: map[string]float64{}}
-	for kind, k := range whole.kinds {
-		d.Shares[kind] = fraction(k.Compute, whole.compute)
+	for prefix, k := range whole.prefixes {
+		d.Shares[prefix] = fraction(k.Compute, whole.compute)
 	}
 	return d
 }
@@ -144,22 +144,22 @@ func Sort(reasons []status.Reason) {
 	})
 }
 
-// problemWhileWorking returns the level for a cluster fault that is only observable while
+// activeProblemLevel returns the level for a cluster fault that is only observable while
 // tasks are running.
-func (f *facts) problemWhileWorking() status.Level {
-	if f.goesOn {
+func (f *facts) activeProblemLevel() status.Level {
+	if f.inProgress {
 		return status.Problem
 	}
 	return status.Slow
 }
 
-// maxOfOneSort is the maximum number of reasons reported per category, such as slow workers.
-const maxOfOneSort = 3
+// maxPerCategory is the maximum number of reasons reported per category, such as slow workers.
+const maxPerCategory = 3
 
 // unrunnable reports tasks that no connected worker can run.
 func (f *facts) unrunnable() (reasons []status.Reason) {
-	for _, h := range f.m.HeldBack() {
-		if h.Missing == "" || len(f.workers) == 0 || len(reasons) == maxOfOneSort {
+	for _, h := range f.m.BlockedTasks() {
+		if h.Missing == "" || len(f.workers) == 0 || len(reasons) == maxPerCategory {
 			continue
 		}
 
@@ -194,7 +194,7 @@ func (f *facts) failures() []status.Reason {
 	g := slices.MaxFunc(groups, func(a, b status.ErrorGroup) int { return cmp.Compare(a.Count, b.Count) })
 	const page = "info/main/exceptions.html"
 	r := status.NewReason("failures", status.Slow, "%v tasks failed %v",
-		kindPart(g.Kind), status.Part{Text: units.Count(int(g.Count), "time"), Page: page})
+		prefixPart(g.Kind), status.Part{Text: units.Count(int(g.Count), "time"), Page: page})
 	if g.First.Before(f.eventsSince) { // the count is not limited to the period
 		r = r.And(" in the last %v", units.FormatDuration(f.now.Sub(g.First).Truncate(time.Second)))
 	}
@@ -206,8 +206,8 @@ func (f *facts) failures() []status.Reason {
 	return []status.Reason{r}
 }
 
-// KindPage returns the relative URL of a task prefix's page.
-func KindPage(name string) string { return "info/kind/" + url.PathEscape(name) + ".html" }
+// PrefixPage returns the relative URL of a task prefix's page.
+func PrefixPage(name string) string { return "info/kind/" + url.PathEscape(name) + ".html" }
 
 // TaskPage returns the relative URL of a task's page.
 func TaskPage(key string) string { return "info/task/" + url.PathEscape(key) + ".html" }
@@ -223,7 +223,7 @@ func TasksPage(f state.TaskFilter) string {
 	return strings.TrimSuffix("info/main/tasks.html?"+query.Encode(), "?")
 }
 
-func kindPart(name string) status.Part { return status.Part{Text: name, Page: KindPage(name)} }
+func prefixPart(name string) status.Part { return status.Part{Text: name, Page: PrefixPage(name)} }
 
 // fraction returns part/whole, limited to the range from 0 to 1.
 func fraction(part, whole float64) float64 {

@@ -32,14 +32,14 @@ func TestDiagnosis_HealthyCluster(t *testing.T) {
 	c.submit("load", 400, work{seconds: 0.1, bytes: 1 << 20})
 	c.submit("train", 400, work{seconds: 0.9, bytes: 1 << 10})
 	c.wait(30)
-	c.saysOnly()
+	c.expectOnly()
 	c.says("most-time", "train tasks take the most time: 83%", "averaging 900ms")
 	c.says("most-memory", "load results use the most memory: 400 MiB, or 100%")
 	c.says("all-busy", "tasks waiting for a free thread")
-	c.saysNot("ended")
+	c.expectAbsent("ended")
 	c.wait(600)
-	c.saysOnly()
-	c.saysNot("all-busy")
+	c.expectOnly()
+	c.expectAbsent("all-busy")
 	c.says("most-time", "train tasks take the most time: 90%", "400 runs")
 	c.says("ended", "work that finished 9m")
 }
@@ -47,16 +47,16 @@ func TestDiagnosis_HealthyCluster(t *testing.T) {
 func TestDiagnosis_IgnoresSmallResults(t *testing.T) {
 	c := newCluster(t, 1)
 	c.submit("inc", 10, work{seconds: 0.1, bytes: 28})
-	c.saysNot("most-time")
+	c.expectAbsent("most-time")
 	c.wait(5)
-	c.saysNot("most-memory")
+	c.expectAbsent("most-memory")
 }
 
 func TestSlowWorker_ReportsCause(t *testing.T) {
 	for name, test := range map[string]struct {
 		change func(w *worker)
 		others float64 // cores per task on the other workers
-		why    string
+		reason string
 	}{
 		"shared machine":  {func(w *worker) { w.cores = 0.2 }, 1, "its tasks get 20% of a CPU core each"},
 		"slow processor":  {func(*worker) {}, 1, "its CPU is slower"},
@@ -71,7 +71,7 @@ func TestSlowWorker_ReportsCause(t *testing.T) {
 			c.wait(40)
 
 			r := c.says("slow-worker", "worker w3 takes 5.0 times as long as the others for the same task prefixes (features: typically 1s instead of 200ms)",
-				test.why)
+				test.reason)
 			if r.Level != status.Problem ||
 				!slices.Contains(r.Parts, status.Part{Text: "w3", Page: "info/worker/tcp:%2F%2Fw3.html"}) {
 				t.Errorf("%+v", r)
@@ -90,7 +90,7 @@ func TestSlowWorker_IgnoresLargerTasks(t *testing.T) {
 	c.submit("sort", 100, work{seconds: 0.2, bytes: 1 << 20, on: "w0"})
 	c.submit("sort", 20, work{seconds: 1, bytes: 5 << 20, on: "w1"})
 	c.wait(15)
-	c.saysNot("slow-worker")
+	c.expectAbsent("slow-worker")
 	c.says("uneven-tasks", "worker w1", "its tasks are larger, producing results 5.0 times the size")
 }
 
@@ -112,7 +112,7 @@ func TestIdle_ExcludesGraphReading(t *testing.T) {
 	c.says("ended")
 	c.apply(state.ReadingGraph{Start: c.now})
 	c.wait(10)
-	c.saysNot("ended")
+	c.expectAbsent("ended")
 	c.says("reading-now", "the scheduler is reading and building 1 graph, for 10s so far")
 	c.says("graph-reading", "100% of thread time")
 }
@@ -122,7 +122,7 @@ func TestSlowWorker_IgnoresSlowerPrefixes(t *testing.T) {
 	c.submit("train", 20, work{seconds: 2, on: "w3"})
 	c.submit("load", 1000, work{seconds: 0.1})
 	c.wait(60)
-	c.saysNot("slow-worker")
+	c.expectAbsent("slow-worker")
 }
 
 func TestSlowWorker_IgnoresNoise(t *testing.T) {
@@ -135,7 +135,7 @@ func TestSlowWorker_IgnoresNoise(t *testing.T) {
 
 		for range 5 {
 			c.wait(3)
-			c.saysNot("slow-worker")
+			c.expectAbsent("slow-worker")
 		}
 	}
 }
@@ -156,10 +156,10 @@ func TestFewTasks_SingleTask(t *testing.T) {
 	model := c.submit("train", 1, work{seconds: 600}, parts...)
 	c.submit("predict", 8, work{seconds: 1}, model...)
 	c.wait(19)
-	c.saysOnly()
+	c.expectOnly()
 	c.wait(13)
 	c.says("few-tasks", "32% of thread time in the last 32s is idle because a single train task is running alone; train-160 has been running for 12s on worker w")
-	c.saysOnly("few-tasks")
+	c.expectOnly("few-tasks")
 }
 
 func TestFewTasks_ReportsStragglerEarly(t *testing.T) {
@@ -180,7 +180,7 @@ func TestIdle_ExcludesLongTasks(t *testing.T) {
 	c := newCluster(t, 4)
 	c.submit("fit", 8, work{seconds: 3600})
 	c.wait(100)
-	c.saysOnly()
+	c.expectOnly()
 	c.says("most-time", "fit tasks take the most time: 100%")
 }
 
@@ -197,7 +197,7 @@ func TestMemory_Spilling(t *testing.T) {
 		c.wait(60)
 
 		if !spills {
-			c.saysOnly()
+			c.expectOnly()
 			continue
 		}
 
@@ -209,10 +209,10 @@ func TestMemory_Spilling(t *testing.T) {
 func TestMemory_Unmanaged(t *testing.T) {
 	c := newCluster(t, 4, func(_ int, w *worker) { w.metrics.Memory = 100 << 20 })
 	c.wait(60)
-	c.saysOnly()
+	c.expectOnly()
 	c.workers[3].metrics.Memory = 768 << 20
 	c.wait(10)
-	c.saysOnly() // a task may need it briefly
+	c.expectOnly() // a task may need it briefly
 	c.wait(60)
 	c.says("unmanaged-memory", "worker w3 has 768 MiB of unmanaged memory (75% of its limit)")
 }
@@ -231,7 +231,7 @@ func TestTransfers_DominatePrefix(t *testing.T) {
 
 		c.wait(100)
 		if seconds < 1 {
-			c.saysOnly()
+			c.expectOnly()
 			continue
 		}
 
@@ -239,7 +239,7 @@ func TestTransfers_DominatePrefix(t *testing.T) {
 		if r, _ := c.reason("transfers"); r.Text < "45" || r.Text > "52" {
 			t.Errorf("half of the time is transfers: %s", r.Text)
 		}
-		c.saysOnly("transfers")
+		c.expectOnly("transfers")
 	}
 }
 
@@ -250,12 +250,12 @@ func TestResources_Missing(t *testing.T) {
 	c.wait(10)
 	c.says("no-worker-fits", "3 tasks cannot run on any connected worker: "+
 		"tasks such as render need the resource GPU >= 1, and no worker has the required resources")
-	c.saysOnly("no-worker-fits")
+	c.expectOnly("no-worker-fits")
 
 	c = newCluster(t, 2, func(_ int, w *worker) { w.Resources = wire.Resources{"GPU": 2} })
 	c.submit("render", 100, gpu)
 	c.wait(10)
-	c.saysOnly()
+	c.expectOnly()
 }
 
 func TestResources_InUse(t *testing.T) {
@@ -263,7 +263,7 @@ func TestResources_InUse(t *testing.T) {
 	c.submit("render", 100, work{seconds: 1, resources: wire.Resources{"GPU": 1}})
 	c.wait(10)
 	c.says("restricted-tasks", "tasks such as render wait for the resource GPU >= 1")
-	c.saysOnly("restricted-tasks")
+	c.expectOnly("restricted-tasks")
 }
 
 func TestSlowClient_Detected(t *testing.T) {
@@ -281,12 +281,12 @@ func TestSlowClient_Detected(t *testing.T) {
 			c.wait(60.6)
 
 			if test.says == "" {
-				c.saysOnly()
+				c.expectOnly()
 				return
 			}
 
 			c.says("slow-client", "is idle, probably because the client is submitting slowly", test.says)
-			c.saysOnly("slow-client")
+			c.expectOnly("slow-client")
 		})
 	}
 }
@@ -308,16 +308,16 @@ func TestSlowClient_IgnoresBatchLimit(t *testing.T) {
 	}
 
 	c.says("batch-limit", "is idle because --limit lets scans#3 run only 1 task at a time")
-	c.saysOnly()
+	c.expectOnly()
 }
 
 func TestSlowClient_IgnoresGapBetweenJobs(t *testing.T) {
 	c := newCluster(t, 4)
-	for _, kind := range []string{"first", "second", "third", "fourth"} {
-		c.submit(kind, 80, work{seconds: 1})
+	for _, prefix := range []string{"first", "second", "third", "fourth"} {
+		c.submit(prefix, 80, work{seconds: 1})
 		c.wait(70)
 	}
-	c.saysOnly()
+	c.expectOnly()
 	c.says("most-time", "fourth tasks take the most time: 100%")
 }
 
@@ -329,7 +329,7 @@ func TestDiagnosis_ShortTasks(t *testing.T) {
 		c.wait(10)
 
 		if !short {
-			c.saysOnly()
+			c.expectOnly()
 			continue
 		}
 		c.says("short-tasks", "is lost between tasks, probably because inc tasks take only 3ms on average")
@@ -342,7 +342,7 @@ func TestDiagnosis_SlowStarts(t *testing.T) {
 	c.submit("score", 5000, work{seconds: 0.2})
 	c.wait(60)
 	c.says("slow-starts", "is lost between tasks, 2", "ms per task")
-	c.saysOnly("slow-starts")
+	c.expectOnly("slow-starts")
 }
 
 func TestDeaths_ReportedForTenMinutes(t *testing.T) {
@@ -352,14 +352,14 @@ func TestDeaths_ReportedForTenMinutes(t *testing.T) {
 	c.workers[2].dead = true
 	c.workers[3].dead = true
 	c.apply(state.RemoveWorker{Address: "tcp://w2", Expected: true, Reason: "retired"})
-	c.saysNot("deaths")
+	c.expectAbsent("deaths")
 	c.apply(state.RemoveWorker{Address: "tcp://w3", Reason: "connection closed"})
 	c.apply(state.WorkerExit{Address: "tcp://w3", Signal: "killed", OOM: true})
 	c.wait(120)
 	c.says("deaths", "1 process died in the last 10 minutes; most recently, 2m0s ago: "+
 		"worker w3 died while processing load: terminated by signal SIGKILL, out of memory")
 	c.wait(500)
-	c.saysNot("deaths")
+	c.expectAbsent("deaths")
 }
 
 func TestFailures_Redacted(t *testing.T) {
@@ -369,7 +369,7 @@ func TestFailures_Redacted(t *testing.T) {
 	c.wait(5)
 	c.says("failures", "fetch tasks failed 12 times, most recently with: no answer from redis://me:<redacted>@store (and 1 other error)")
 	c.wait(700)
-	c.saysNot("failures")
+	c.expectAbsent("failures")
 	c.submit("parse", 1, work{seconds: 0.1, error: "empty"})
 	c.wait(1)
 	c.says("failures", "parse tasks failed 2 times in the last 11m4")
@@ -382,7 +382,7 @@ func TestDiagnosis_ReportTimeRange(t *testing.T) {
 	c.workers[3].slowdown = 1
 
 	since := c.now.Add(-time.Millisecond)
-	c.apply(state.ReportBegins{})
+	c.apply(state.StartReport{})
 	c.submit("measured", 80, work{seconds: 0.5})
 	c.wait(10)
 

@@ -77,7 +77,7 @@ func (f *facts) deaths(events []status.Event) []status.Reason {
 	}
 
 	r := status.NewReason("deaths", status.Problem, "%v %v%v",
-		status.Part{Text: countEvents(events, "process"), Page: "info/main/events.html?type=deaths"}, verb, f.lately)
+		status.Part{Text: countEvents(events, "process"), Page: "info/main/events.html?type=deaths"}, verb, f.windowText)
 	if len(events) > 1 {
 		causes := slices.SortedFunc(maps.Keys(counts), func(a, b string) int {
 			return cmp.Or(counts[b]-counts[a], cmp.Compare(a, b))
@@ -102,7 +102,7 @@ func (f *facts) leaks(events []status.Event) []status.Reason {
 	count := status.Part{Text: countEvents(events, "worker replacement"), Page: "info/main/events.html?type=deaths"}
 	r := status.NewReason("memory-leak", status.Problem,
 		"memory is probably leaking, which caused %v%v; most recently, %v: %v",
-		count, f.lately, f.ago(last), secrets.RedactText(last.Text))
+		count, f.windowText, f.ago(last), secrets.RedactText(last.Text))
 	r = r.WithAdvice("Look for caches and global variables that tasks or plugins keep filling, or raise the memory limit.")
 	return []status.Reason{r}
 }
@@ -112,7 +112,7 @@ func (f *facts) schedulerRestarts(crashed, planned []status.Event) (reasons []st
 	when := func(events []status.Event) status.Part {
 		text := f.ago(&events[len(events)-1])
 		if len(events) > 1 {
-			text = fmt.Sprintf("%s%s, most recently %s", countEvents(events, "time"), f.lately, text)
+			text = fmt.Sprintf("%s%s, most recently %s", countEvents(events, "time"), f.windowText, text)
 		}
 		return status.Part{Text: text, Page: changesPage}
 	}
@@ -133,7 +133,7 @@ func (f *facts) schedulerRestarts(crashed, planned []status.Event) (reasons []st
 
 // losses reports what did not survive a recent scheduler restart.
 func (f *facts) losses(events []status.Event) (reasons []status.Reason) {
-	latest := events[max(len(events)-maxOfOneSort, 0):]
+	latest := events[max(len(events)-maxPerCategory, 0):]
 	for _, e := range slices.Backward(latest) {
 		when := status.Part{Text: f.ago(&e), Page: changesPage}
 		r := status.NewReason("state-lost", status.Problem, "%v (%v)", secrets.RedactText(e.Text), when)

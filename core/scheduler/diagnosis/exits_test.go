@@ -26,17 +26,17 @@ func TestDeaths_CountedByCause(t *testing.T) {
 
 	c.says("deaths", "4 processes died in the last 10 minutes (2 killed by a signal, 1 frozen, 1 out of memory)")
 	c.apply(state.RemoveWorker{Address: "tcp://w4"})
-	c.apply(state.Happened{Type: status.WorkerDied, Text: "stored by an earlier release"})
+	c.apply(state.RecordEvent{Type: status.WorkerDied, Text: "stored by an earlier release"})
 	c.says("deaths", "6 processes died or disconnected", "1 disconnected", "1 of unknown cause")
 
 	for range history.MaxEvents {
-		c.apply(state.Happened{Type: status.WorkerDied})
+		c.apply(state.RecordEvent{Type: status.WorkerDied})
 	}
 
 	c.says("deaths", "at least 500 processes died")
-	for _, kind := range failure.Kinds() {
-		if causeNames[kind] == "" && kind != failure.Replaced {
-			t.Errorf("deaths of the kind %s have no name", kind)
+	for _, prefix := range failure.Kinds() {
+		if causeNames[prefix] == "" && prefix != failure.Replaced {
+			t.Errorf("deaths of the kind %s have no name", prefix)
 		}
 	}
 }
@@ -83,20 +83,20 @@ func TestLeak_ReportsReplacementsAndPrefix(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 
-	c.saysNot("deaths")
+	c.expectAbsent("deaths")
 	c.wait(601)
-	c.saysNot("memory-leak")
+	c.expectAbsent("memory-leak")
 }
 
 func TestSchedulerRestart_OnlyUnplanned(t *testing.T) {
 	c := newCluster(t, 1)
-	c.apply(state.Happened{Type: status.Recovered})
+	c.apply(state.RecordEvent{Type: status.Recovered})
 	c.wait(5)
 	c.says("scheduler-restart", "the scheduler restarted after a clean stop 5s ago")
-	c.saysOnly()
+	c.expectOnly()
 
 	for range 2 {
-		c.apply(state.Happened{Type: status.Recovered, Cause: history.Crashed})
+		c.apply(state.RecordEvent{Type: status.Recovered, Cause: history.Crashed})
 		c.wait(5)
 	}
 	if r := c.says("scheduler-crash", "after a crash or kill 2 times in the last 10 minutes, most recently 5s ago"); r.Level != status.Problem {

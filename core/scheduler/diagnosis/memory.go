@@ -16,8 +16,8 @@ const (
 	// default.
 	highMemory = 0.7
 
-	// muchUnmanaged is the fraction of the memory limit at which unmanaged memory is reported.
-	muchUnmanaged = 0.5
+	// highUnmanaged is the fraction of the memory limit at which unmanaged memory is reported.
+	highUnmanaged = 0.5
 
 	// minResults is the total result size at which memory use is reported. minDisk is the
 	// fraction of thread time at which disk I/O is reported.
@@ -49,21 +49,21 @@ func (f *facts) memory() []status.Reason {
 
 	peak, period := f.memoryPeak()
 	reasons := append(f.spilling(spilled, workers, peak.Spilled), f.unmanaged()...)
-	kind, size := largest(sizes)
+	prefix, size := largest(sizes)
 	if total >= minResults {
 		results := status.Part{
 			Text: digits.Bytes(size),
-			Page: TasksPage(state.TaskFilter{Prefix: kind, State: "memory"}),
+			Page: TasksPage(state.TaskFilter{Prefix: prefix, State: "memory"}),
 		}
 		r := status.NewReason("most-memory", status.Note, "%v results use the most memory: %v, or %v of all results",
-			kindPart(kind), results, percent(float64(size), float64(total)))
+			prefixPart(prefix), results, percent(float64(size), float64(total)))
 		if spilled > 0 {
 			r = r.And(", counting those on disk")
 		}
 		reasons = append(reasons, r)
 	}
 
-	if !f.goesOn && peak.Process > 0 && (period >= minPeakTime || peak.Spilled >= minSpilled) {
+	if !f.inProgress && peak.Process > 0 && (period >= minPeakTime || peak.Spilled >= minSpilled) {
 		reasons = append(reasons, peakNote(&peak, period))
 	}
 
@@ -86,7 +86,7 @@ func (f *facts) memoryPeak() (history.Memory, time.Duration) {
 	}
 
 	// The last heartbeats arrive after the last task.
-	measured, peak := f.m.History().MemorySteps(from, to+int64(endedAfter.Seconds()))
+	measured, peak := f.m.History().MemorySteps(from, to+int64(idleThreshold.Seconds()))
 	if len(measured) > 0 {
 		from = min(measured[0].Start, to) // the work may have begun under an earlier scheduler
 	}
@@ -99,8 +99,8 @@ func peakNote(peak *history.Memory, period time.Duration) status.Reason {
 	if peak.Limit > 0 {
 		r = r.And(" of %v", digits.Bytes(peak.Limit))
 	}
-	if peak.Fullest >= highMemory {
-		r = r.And("; worker %v reached %v of its limit", peak.Worker, fmt.Sprintf("%.0f%%", 100*peak.Fullest))
+	if peak.MaxUtilization >= highMemory {
+		r = r.And("; worker %v reached %v of its limit", peak.Worker, fmt.Sprintf("%.0f%%", 100*peak.MaxUtilization))
 	}
 	if peak.Spilled >= minSpilled {
 		r = r.And("; up to %v of results were on disk", digits.Bytes(peak.Spilled))
@@ -136,7 +136,7 @@ func (f *facts) unmanaged() []status.Reason {
 	var worst *state.WorkerInfo
 	for i := range f.workers {
 		w := &f.workers[i]
-		if w.MemoryLimit > 0 && float64(w.Memory.UnmanagedOld) >= muchUnmanaged*float64(w.MemoryLimit) &&
+		if w.MemoryLimit > 0 && float64(w.Memory.UnmanagedOld) >= highUnmanaged*float64(w.MemoryLimit) &&
 			(worst == nil || w.Memory.UnmanagedOld > worst.Memory.UnmanagedOld) {
 			worst = w
 		}

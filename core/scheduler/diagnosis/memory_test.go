@@ -15,10 +15,10 @@ func TestMemory_PeakReportedAfterJob(t *testing.T) {
 	c.workers[1].metrics = wire.Metrics{Memory: 768 << 20, Managed: 900 << 20, SpilledMem: 350 << 20}
 	c.wait(1)
 	c.workers[1].metrics = idle
-	c.saysNot("peak-memory")
+	c.expectAbsent("peak-memory")
 	c.wait(1000)
 	c.says("peak-memory", "in the last 10m", "peaked at 868 MiB of 2.00 GiB; worker w1 reached 75% of its limit; up to 350 MiB of results were on disk")
-	c.saysNot("spilling")
+	c.expectAbsent("spilling")
 
 	c.submit("small", 4, work{seconds: 5})
 	c.wait(20)
@@ -36,7 +36,7 @@ func TestMemory_IgnoresTinySpillAndPartialLimit(t *testing.T) {
 	c.submit("sum", 40, work{seconds: 0.5}, c.submit("load", 4, work{seconds: 0.01, bytes: 28})...)
 	c.wait(60)
 
-	c.saysNot("spilling")
+	c.expectAbsent("spilling")
 	if r := c.says("peak-memory"); !strings.HasSuffix(r.Text, "peaked at 200 MiB") {
 		t.Error(r.Text)
 	}

@@ -65,8 +65,8 @@ type worker struct {
 
 type run struct {
 	*wire.ComputeTask
-	phases []wire.StartStop
-	began  time.Time
+	phases    []wire.StartStop
+	startTime time.Time
 }
 
 // newCluster starts workers named w0, w1 and so on, each with two threads.
@@ -135,15 +135,15 @@ func (c *cluster) wait(seconds float64) {
 }
 
 // submit submits n tasks with the given prefix, each depending on inputs.
-func (c *cluster) submit(kind string, n int, w work, inputs ...wire.Key) []wire.Key {
+func (c *cluster) submit(prefix string, n int, w work, inputs ...wire.Key) []wire.Key {
 	w.inputs = inputs
-	return c.submitEach(kind, slices.Repeat([]work{w}, n))
+	return c.submitEach(prefix, slices.Repeat([]work{w}, n))
 }
 
-func (c *cluster) submitEach(kind string, tasks []work) []wire.Key {
+func (c *cluster) submitEach(prefix string, tasks []work) []wire.Key {
 	g := state.UpdateGraph{Client: c.client}
 	for _, w := range tasks {
-		k := wire.StrKey(fmt.Sprint(kind, "-", len(c.work)))
+		k := wire.StrKey(fmt.Sprint(prefix, "-", len(c.work)))
 		c.work[k] = w
 
 		d := wire.TaskDef{
@@ -257,7 +257,7 @@ func (c *cluster) start(w *worker) {
 		r := w.ready[0]
 		w.ready = w.ready[1:]
 		w.running = append(w.running, r)
-		r.began = c.now
+		r.startTime = c.now
 		disk := 0.0
 		seconds := c.work[r.Key].seconds*w.slowdown + w.warmUp
 
@@ -304,7 +304,7 @@ func (c *cluster) heartbeat(w *worker) {
 	beat := state.Heartbeat{Address: w.Address, Metrics: w.metrics}
 	beat.Metrics.CPU = 100 * w.cores * float64(len(w.running))
 	for _, r := range w.running {
-		beat.Executing = append(beat.Executing, state.KeyDuration{Key: r.Key, Seconds: c.now.Sub(r.began).Seconds()})
+		beat.Executing = append(beat.Executing, state.KeyDuration{Key: r.Key, Seconds: c.now.Sub(r.startTime).Seconds()})
 	}
 	c.apply(beat)
 }
@@ -335,8 +335,8 @@ func (c *cluster) says(code string, words ...string) status.Reason {
 	return r
 }
 
-// saysOnly checks that every reason other than a note has one of the given codes.
-func (c *cluster) saysOnly(codes ...string) {
+// expectOnly checks that every reason other than a note has one of the given codes.
+func (c *cluster) expectOnly(codes ...string) {
 	c.t.Helper()
 	for _, r := range Latest(c.m, c.now).Reasons {
 		if r.Level != status.Note && !slices.Contains(codes, r.Code) {
@@ -345,7 +345,7 @@ func (c *cluster) saysOnly(codes ...string) {
 	}
 }
 
-func (c *cluster) saysNot(code string) {
+func (c *cluster) expectAbsent(code string) {
 	c.t.Helper()
 	if r, found := c.reason(code); found {
 		c.t.Errorf("%s: %s", code, r.Text)

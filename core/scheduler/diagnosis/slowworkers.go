@@ -35,11 +35,11 @@ const (
 	// smallestBytes is the size below which inputs and results say nothing about a task's work.
 	smallestBytes = 10_000
 
-	// noticeable is the ratio from which two sizes or slowdowns differ.
-	noticeable = 1.2
+	// significantRatio is the ratio from which two sizes or slowdowns differ.
+	significantRatio = 1.2
 
-	// maxChance is the highest probability of drawing long tasks at which a worker counts as slow.
-	maxChance = 1e-6
+	// maxPValue is the highest probability of drawing long tasks at which a worker counts as slow.
+	maxPValue = 1e-6
 
 	// margin is the number of runs before and after the compared ones that show the mix of task sizes.
 	margin = 10
@@ -73,14 +73,14 @@ func (p *pairing) seconds(side int) float64 { return math.Exp(p.logs[side] / p.r
 
 func (p *pairing) ratio(logs [2]float64) float64 { return math.Exp((logs[0] - logs[1]) / p.runs) }
 
-// chance estimates the probability that the worker merely drew long tasks, from how often other
+// pValue estimates the probability that the worker merely drew long tasks, from how often other
 // workers ran one as long. Unlike the variance, it holds for any distribution of task sizes.
-func (p *pairing) chance(address string) float64 {
+func (p *pairing) pValue(address string) float64 {
 	var long, all float64
 	for i := range p.nearby {
 		if s := &p.nearby[i]; s.Worker.Address != address {
 			all++
-			if s.Seconds*noticeable >= p.seconds(0) {
+			if s.Seconds*significantRatio >= p.seconds(0) {
 				long++
 			}
 		}
@@ -99,10 +99,10 @@ type comparison struct {
 	taken    float64 // seconds that it needed
 	logs     float64 // weighted sum of the log slowdowns
 	variance float64 // variance of logs
-	mostLost float64 // seconds lost on its worst prefix
+	maxLost  float64 // seconds lost on its worst prefix
 
-	kind  string // task prefix on which it lost the most time
-	worst *pairing
+	prefix string // task prefix on which it lost the most time
+	worst  *pairing
 
 	window    float64 // seconds of recent work compared; 0 for the whole period
 	recovered bool    // its latest runs are not slow
@@ -121,11 +121,11 @@ func (c *comparison) significant() bool {
 // compareWorkers compares the runs that are pinned to workers, or the others. The result is keyed by address.
 func compareWorkers(timings []history.Timing, pinned bool) map[string]*comparison {
 	type process struct {
-		kind   string
+		prefix string
 		worker *history.Worker
 	}
 
-	type group struct{ kind, client string } // programs may use one function for different work
+	type group struct{ prefix, client string } // programs may use one function for different work
 	var groups []group
 	samples := map[group][]sample{}
 	warm := map[process]float64{}
@@ -136,7 +136,7 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 		}
 
 		// Until a worker has finished a task of a prefix, its runs may wait for imports or caches.
-		key := process{kind: t.Kind, worker: t.Worker}
+		key := process{prefix: t.Prefix, worker: t.Worker}
 		since, ok := warm[key]
 		if !ok {
 			warm[key] = t.End
@@ -146,7 +146,7 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 			continue
 		}
 
-		g := group{kind: t.Kind, client: t.Client}
+		g := group{prefix: t.Prefix, client: t.Client}
 		if samples[g] == nil {
 			groups = append(groups, g)
 		}
@@ -186,9 +186,9 @@ func compareWorkers(timings []history.Timing, pinned bool) map[string]*compariso
 			c.longer += expected * p.longer / p.runs
 			c.variance += expected * expected * variance * (1/p.runs + 1/p.peers)
 
-			if taken-expected > c.mostLost {
-				c.mostLost = taken - expected
-				c.kind = g.kind
+			if taken-expected > c.maxLost {
+				c.maxLost = taken - expected
+				c.prefix = g.prefix
 				c.worst = p
 			}
 		}
@@ -276,7 +276,7 @@ func outliers(sums map[string]*comparison) map[string]*comparison {
 	maps.DeleteFunc(slow, func(address string, c *comparison) bool {
 		// Comparing with the median keeps one fast worker from making all others slow.
 		median := all[(len(all)-1)/2]
-		return !c.significant() || c.slowdown() < minSlowdown*median || c.worst.chance(address) > maxChance
+		return !c.significant() || c.slowdown() < minSlowdown*median || c.worst.pValue(address) > maxPValue
 	})
 	return slow
 }
@@ -298,7 +298,7 @@ func compareOverTime(timings []history.Timing, pinned bool) (whole, slow map[str
 
 		recent := compareWorkers(timings[first:], pinned)
 		for address, c := range outliers(recent) {
-			if old := slow[address]; old == nil || c.slowdown() > noticeable*old.slowdown() {
+			if old := slow[address]; old == nil || c.slowdown() > significantRatio*old.slowdown() {
 				c.window = window
 				slow[address] = c
 			}
@@ -306,7 +306,7 @@ func compareOverTime(timings []history.Timing, pinned bool) (whole, slow map[str
 
 		for address, old := range slow {
 			if c := recent[address]; c != nil && c.runs >= 2*minRuns {
-				old.recovered = c.slowdown() < noticeable
+				old.recovered = c.slowdown() < significantRatio
 			}
 		}
 	}
@@ -337,7 +337,7 @@ func (f *facts) slowWorkers(speeds map[string]Speed) []status.Reason {
 		for _, w := range workers {
 			c := found[w.Address]
 			r := c.describe(w)
-			cause := f.whyUneven(w, c, pinned)
+			cause := f.explainImbalance(w, c, pinned)
 			switch {
 			case cause != "":
 				r.Code = "uneven-tasks"
@@ -346,8 +346,8 @@ func (f *facts) slowWorkers(speeds map[string]Speed) []status.Reason {
 			case c.recovered:
 				slow = append(slow, r.And(", but its latest runs were as fast as theirs"))
 			default:
-				cause, advice := f.whySlow(w, c)
-				r.Level = f.problemWhileWorking()
+				cause, advice := f.explainSlowdown(w, c)
+				r.Level = f.activeProblemLevel()
 				slow = append(slow, r.And("%v", cause).WithAdvice(advice))
 				speeds[w.Name] = Speed{Slowdown: c.slowdown(), Slow: true}
 			}
@@ -356,15 +356,15 @@ func (f *facts) slowWorkers(speeds map[string]Speed) []status.Reason {
 
 	Sort(slow)
 
-	if more := len(slow) - maxOfOneSort; more > 0 {
-		slow = slow[:maxOfOneSort]
-		slow[maxOfOneSort-1] = slow[maxOfOneSort-1].And("; also slow: %v", status.Part{
+	if more := len(slow) - maxPerCategory; more > 0 {
+		slow = slow[:maxPerCategory]
+		slow[maxPerCategory-1] = slow[maxPerCategory-1].And("; also slow: %v", status.Part{
 			Text: units.Count(more, "more worker"),
 			Page: "info/main/workers.html",
 		})
 	}
 
-	return append(slow, uneven[:min(len(uneven), maxOfOneSort)]...)
+	return append(slow, uneven[:min(len(uneven), maxPerCategory)]...)
 }
 
 func (c *comparison) describe(w *state.WorkerInfo) status.Reason {
@@ -379,16 +379,16 @@ func (c *comparison) describe(w *state.WorkerInfo) status.Reason {
 	return status.NewReason("slow-worker", status.Slow,
 		"worker %v %v %v times as long as the others for the same task prefixes%v (%v: typically %v instead of %v)",
 		status.WorkerPart(w.Name, w.Address), verb, fmt.Sprintf("%.1f", c.slowdown()), period,
-		kindPart(c.kind), digits.Seconds(c.worst.seconds(0)), digits.Seconds(c.worst.seconds(1)))
+		prefixPart(c.prefix), digits.Seconds(c.worst.seconds(0)), digits.Seconds(c.worst.seconds(1)))
 }
 
-// whyUneven returns a sentence suffix if differences between tasks may explain a worker's longer runs.
-func (f *facts) whyUneven(w *state.WorkerInfo, c *comparison, pinned bool) string {
+// explainImbalance returns a sentence suffix if differences between tasks may explain a worker's longer runs.
+func (f *facts) explainImbalance(w *state.WorkerInfo, c *comparison, pinned bool) string {
 	p := c.worst
 
 	// Run time can grow faster than size, as in sorting or matrix multiplication.
 	explains := func(size float64) bool {
-		return size >= noticeable && p.ratio(p.logs) < minSlowdown*math.Pow(size, 1.5)
+		return size >= significantRatio && p.ratio(p.logs) < minSlowdown*math.Pow(size, 1.5)
 	}
 
 	cores, otherCores, known := f.coresPerTask(w.Name)
@@ -411,9 +411,9 @@ func (f *facts) whyUneven(w *state.WorkerInfo, c *comparison, pinned bool) strin
 // busyCores is the CPU time per second at which a task counts as computing rather than waiting.
 const busyCores = 0.3
 
-// whySlow returns the likely cause of a worker's slowness, as a sentence suffix, and
+// explainSlowdown returns the likely cause of a worker's slowness, as a sentence suffix, and
 // advice for fixing it.
-func (f *facts) whySlow(w *state.WorkerInfo, c *comparison) (cause, advice string) {
+func (f *facts) explainSlowdown(w *state.WorkerInfo, c *comparison) (cause, advice string) {
 	retire := "Run `gdask retire " + w.Name + "` to move its work to the other workers."
 	cores, otherCores, known := f.coresPerTask(w.Name)
 	switch {

@@ -43,24 +43,24 @@ type threadTime struct {
 	compute, reserved, transfer, disk float64
 
 	// Idle time by cause. overhead is the idle time of threads that had a task assigned.
-	client, reading, fewTasks, notForAll, overhead float64
+	client, reading, fewTasks, restricted, overhead float64
 
 	runs                  int64
 	submitted, submitting float64 // tasks and wall time of trickles
-	kinds                 map[string]history.KindTime
+	prefixes              map[string]history.PrefixTime
 
 	// Idle time while there were too few tasks, and the number of tasks weighted by that
 	// time, keyed by the dominant task prefix.
-	idleBeside, tasksBeside map[string]float64
+	idleByPrefix, tasksByPrefix map[string]float64
 }
 
 func sumSteps(steps []history.Step) *threadTime {
 	t := &threadTime{
-		kinds:       map[string]history.KindTime{},
-		idleBeside:  map[string]float64{},
-		tasksBeside: map[string]float64{},
+		prefixes:      map[string]history.PrefixTime{},
+		idleByPrefix:  map[string]float64{},
+		tasksByPrefix: map[string]float64{},
 	}
-	for i, trickle := range trickles(steps) {
+	for i, trickle := range underfedSteps(steps) {
 		t.add(&steps[i], trickle)
 	}
 	return t
@@ -69,7 +69,7 @@ func sumSteps(steps []history.Step) *threadTime {
 func (t *threadTime) add(s *history.Step, trickle bool) {
 	compute, transfer, disk, idle := s.Time()
 	free := fraction(idle, s.Sum()) // sampling misses short tasks
-	few := free * (s.AllRun + s.Waiting)
+	few := free * (s.AllRunning + s.Waiting)
 	pause := free * (s.NoTasks + s.Recovery)
 	if trickle {
 		t.client += few + free*s.NoTasks
@@ -78,8 +78,8 @@ func (t *threadTime) add(s *history.Step, trickle bool) {
 		pause = free * s.Recovery
 	} else if most := dominantPrefix(s); most.Compute > 0 && few > 0 {
 		t.fewTasks += few
-		t.idleBeside[most.Kind] += few
-		t.tasksBeside[most.Kind] += few * (s.Threads - s.Sum() - s.Reserved) / s.Busy
+		t.idleByPrefix[most.Prefix] += few
+		t.tasksByPrefix[most.Prefix] += few * (s.Threads - s.Sum() - s.Reserved) / s.Busy
 	}
 
 	t.span += s.Length()
@@ -90,37 +90,37 @@ func (t *threadTime) add(s *history.Step, trickle bool) {
 	t.transfer += transfer
 	t.disk += disk
 	t.reading += free * s.Reading
-	t.notForAll += free * s.NotForAll
+	t.restricted += free * s.Restricted
 	t.overhead += idle - s.Sum() // signed, so that sampling errors cancel out
 	t.runs += s.Runs
 
-	for _, k := range s.Kinds {
-		sum := t.kinds[k.Kind]
+	for _, k := range s.Prefixes {
+		sum := t.prefixes[k.Prefix]
 		sum.Compute += k.Compute
 		sum.Transfer += k.Transfer
 		sum.Runs += k.Runs
 		sum.RunSeconds += k.RunSeconds
-		t.kinds[k.Kind] = sum
+		t.prefixes[k.Prefix] = sum
 	}
 }
 
-// most returns the task prefix with the largest amount, or nothing if all amounts are 0.
-func (t *threadTime) most(amount func(history.KindTime) float64) (kind string, k history.KindTime, total float64) {
+// topPrefix returns the task prefix with the largest amount, or nothing if all amounts are 0.
+func (t *threadTime) topPrefix(amount func(history.PrefixTime) float64) (prefix string, k history.PrefixTime, total float64) {
 	amounts := map[string]float64{}
-	for name, k := range t.kinds {
+	for name, k := range t.prefixes {
 		total += amount(k)
 		if name != history.Others {
 			amounts[name] = amount(k)
 		}
 	}
 
-	kind, _ = largest(amounts)
-	return kind, t.kinds[kind], total
+	prefix, _ = largest(amounts)
+	return prefix, t.prefixes[prefix], total
 }
 
 // dominantPrefix returns the task prefix with the most compute time in s.
-func dominantPrefix(s *history.Step) (most history.KindTime) {
-	for _, k := range s.Kinds {
+func dominantPrefix(s *history.Step) (most history.PrefixTime) {
+	for _, k := range s.Prefixes {
 		if k.Compute > most.Compute {
 			most = k
 		}
@@ -128,8 +128,8 @@ func dominantPrefix(s *history.Step) (most history.KindTime) {
 	return most
 }
 
-// trickles reports for each step whether clients kept submitting too little to occupy the threads.
-func trickles(steps []history.Step) []bool {
+// underfedSteps reports for each step whether clients kept submitting too little to occupy the threads.
+func underfedSteps(steps []history.Step) []bool {
 	inTrickle := make([]bool, len(steps))
 	first := 0
 	last := 0
@@ -169,7 +169,7 @@ func (f *facts) threadTime(whole *threadTime) (reasons []status.Reason) {
 
 	last := sumSteps(f.steps[recent:])
 	explainers := []func(*threadTime, float64) []status.Reason{
-		f.readGraphs, f.fewTasks, f.transfers, f.slowClient, f.restricted, f.betweenTasks,
+		f.readGraphs, f.fewTasks, f.transfers, f.slowClient, f.restricted, f.taskOverhead,
 	}
 	for _, explain := range explainers {
 		if whole.length < minSeconds {
@@ -177,13 +177,13 @@ func (f *facts) threadTime(whole *threadTime) (reasons []status.Reason) {
 		}
 
 		found := explain(whole, minIdle)
-		if found == nil && f.goesOn && last.length >= minSeconds {
+		if found == nil && f.inProgress && last.length >= minSeconds {
 			found = explain(last, minLastIdle)
 		}
 		reasons = append(reasons, found...)
 	}
 
-	return slices.Concat(reasons, f.readingNow(), f.mostTime(whole), f.allBusy(last))
+	return slices.Concat(reasons, f.activeGraphReads(), f.topTimeConsumers(whole), f.allBusy(last))
 }
 
 func (f *facts) readGraphs(t *threadTime, minShare float64) []status.Reason {
@@ -198,7 +198,7 @@ func (f *facts) readGraphs(t *threadTime, minShare float64) []status.Reason {
 	return []status.Reason{r}
 }
 
-func (f *facts) readingNow() []status.Reason {
+func (f *facts) activeGraphReads() []status.Reason {
 	starts := f.m.History().Reading()
 	if len(starts) == 0 || f.now.Sub(starts[0]) < time.Second {
 		return nil
@@ -211,7 +211,7 @@ func (f *facts) readingNow() []status.Reason {
 // share starts a sentence about a fraction of thread time.
 func (f *facts) share(code string, t *threadTime, part float64) status.Reason {
 	r := status.NewReason(code, status.Slow, "%v of thread time", percent(part, t.all))
-	if f.goesOn {
+	if f.inProgress {
 		r = r.And(" in the last %v", digits.Seconds(t.span))
 	}
 	if t.length < 0.9*t.span {
@@ -225,12 +225,12 @@ func (f *facts) fewTasks(t *threadTime, minShare float64) []status.Reason {
 		return nil
 	}
 
-	kind, idle := largest(t.idleBeside)
+	prefix, idle := largest(t.idleByPrefix)
 	threads := t.all / t.length
-	assigned := t.tasksBeside[kind] / idle
-	if limit := f.m.BatchLimit(kind); limit > 0 && float64(limit) < threads && assigned > 0.75*float64(limit) {
+	assigned := t.tasksByPrefix[prefix] / idle
+	if limit := f.m.BatchLimit(prefix); limit > 0 && float64(limit) < threads && assigned > 0.75*float64(limit) {
 		r := f.share("batch-limit", t, idle).And(" is idle because --limit lets %v run only %v at a time",
-			kindPart(kind), units.Count(limit, "task"))
+			prefixPart(prefix), units.Count(limit, "task"))
 		r.Level = status.Note // the user asked for it
 		return []status.Reason{r}
 	}
@@ -239,16 +239,16 @@ func (f *facts) fewTasks(t *threadTime, minShare float64) []status.Reason {
 	switch n := math.Round(assigned); {
 	case idle < minShare*t.all:
 		r = f.share("few-tasks", t, t.fewTasks).And(" is idle because too few tasks are ready to run, %v of it while %v runs",
-			percent(idle, t.fewTasks), kindPart(kind))
+			percent(idle, t.fewTasks), prefixPart(prefix))
 	case n <= 1:
-		r = f.share("few-tasks", t, idle).And(" is idle because a single %v task is running alone", kindPart(kind))
+		r = f.share("few-tasks", t, idle).And(" is idle because a single %v task is running alone", prefixPart(prefix))
 	default:
 		r = f.share("few-tasks", t, idle).And(" is idle because only about %v tasks run at a time, mostly %v",
-			n, kindPart(kind))
+			n, prefixPart(prefix))
 	}
 
 	running := f.m.Running(f.now)
-	if f.goesOn && len(running) > 0 && running[0].Kind == kind && running[0].Seconds >= minSeconds {
+	if f.inProgress && len(running) > 0 && running[0].Prefix == prefix && running[0].Seconds >= minSeconds {
 		longest := running[0]
 		task := status.Part{Text: longest.Key.Short(), Page: TaskPage(longest.Key.Short())}
 		r = r.And("; %v has been running for %v on worker %v",
@@ -264,9 +264,9 @@ func (f *facts) transfers(t *threadTime, minShare float64) []status.Reason {
 	}
 
 	r := f.share("transfers", t, t.transfer).And(" is spent waiting for transfers between workers")
-	if kind, k, all := t.most(func(k history.KindTime) float64 { return k.Transfer }); kind != "" {
-		r = r.And(", probably %v of it for %v results", percent(k.Transfer, all), kindPart(kind))
-		if runs := f.m.History().Totals()[kind]; runs.Count > runs.Failed {
+	if prefix, k, all := t.topPrefix(func(k history.PrefixTime) float64 { return k.Transfer }); prefix != "" {
+		r = r.And(", probably %v of it for %v results", percent(k.Transfer, all), prefixPart(prefix))
+		if runs := f.m.History().Totals()[prefix]; runs.Count > runs.Failed {
 			r = r.And(" (%v on average)", digits.Bytes(runs.Bytes/(runs.Count-runs.Failed)))
 		}
 	}
@@ -296,23 +296,23 @@ func (f *facts) slowClient(t *threadTime, minShare float64) []status.Reason {
 // restricted reports threads that are idle because restrictions keep them from running
 // the ready tasks.
 func (f *facts) restricted(t *threadTime, minShare float64) []status.Reason {
-	held := f.m.HeldBack()
-	i := slices.IndexFunc(held, func(h state.HeldBack) bool { return h.Missing == "" })
-	if t.notForAll < minShare*t.all || i < 0 {
+	held := f.m.BlockedTasks()
+	i := slices.IndexFunc(held, func(h state.BlockedTasks) bool { return h.Missing == "" })
+	if t.restricted < minShare*t.all || i < 0 {
 		return nil
 	}
 
 	h := held[i]
-	r := f.share("restricted-tasks", t, t.notForAll).
+	r := f.share("restricted-tasks", t, t.restricted).
 		And(" is idle, probably because tasks such as %v wait for %v, which other tasks are using (%v queued)",
-			kindPart(h.Prefix), h.Needs,
+			prefixPart(h.Prefix), h.Needs,
 			status.Part{Text: units.Count(h.Tasks, "task"), Page: TasksPage(state.TaskFilter{State: "queued"})}).
 		WithAdvice("Add workers that can run these tasks.")
 	return []status.Reason{r}
 }
 
-// betweenTasks reports threads that have a task assigned but are not running it.
-func (f *facts) betweenTasks(t *threadTime, minShare float64) []status.Reason {
+// taskOverhead reports threads that have a task assigned but are not running it.
+func (f *facts) taskOverhead(t *threadTime, minShare float64) []status.Reason {
 	// With few runs, the time may belong to tasks or transfers that have not been reported yet.
 	const minRuns, minRunsOfThread = 100, 10
 	if t.overhead < max(minShare, 2/t.length)*t.all || t.runs < minRuns ||
@@ -320,11 +320,11 @@ func (f *facts) betweenTasks(t *threadTime, minShare float64) []status.Reason {
 		return nil
 	}
 
-	kind, k, _ := t.most(func(k history.KindTime) float64 { return float64(k.Runs) })
+	prefix, k, _ := t.topPrefix(func(k history.PrefixTime) float64 { return float64(k.Runs) })
 	if k.RunSeconds < shortTask*float64(k.Runs) && t.compute < shortTask*float64(t.runs) {
 		r := f.share("short-tasks", t, t.overhead).
 			And(" is lost between tasks, probably because %v tasks take only %v on average",
-				kindPart(kind), digits.Seconds(k.RunSeconds/float64(k.Runs))).
+				prefixPart(prefix), digits.Seconds(k.RunSeconds/float64(k.Runs))).
 			WithAdvice("Use fewer, longer tasks.")
 		return []status.Reason{r}
 	}
@@ -335,15 +335,15 @@ func (f *facts) betweenTasks(t *threadTime, minShare float64) []status.Reason {
 	return []status.Reason{r}
 }
 
-func (f *facts) mostTime(t *threadTime) []status.Reason {
-	kind, k, _ := t.most(func(k history.KindTime) float64 { return k.Compute })
-	if kind == "" {
+func (f *facts) topTimeConsumers(t *threadTime) []status.Reason {
+	prefix, k, _ := t.topPrefix(func(k history.PrefixTime) float64 { return k.Compute })
+	if prefix == "" {
 		return nil
 	}
 
 	r := status.NewReason("most-time", status.Note, "%v tasks take the most time: %v of all compute time",
-		kindPart(kind), percent(k.Compute, t.compute))
-	if f.lately != "" { // a report states its own period
+		prefixPart(prefix), percent(k.Compute, t.compute))
+	if f.windowText != "" { // a report states its own period
 		r = r.And(" in the last %v of work", digits.Seconds(t.span))
 	}
 	if k.Runs > 0 {

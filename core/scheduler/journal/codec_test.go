@@ -212,7 +212,7 @@ func FuzzRead(f *testing.F) {
 		for _, data := range [][]byte{input, encoded(t, func(e *encoder) { e.b = append(e.b, input...) })} {
 			if _, r, err := tryOpen(t, memoryfs.New(map[string][]byte{"0000000001.open": data})); err == nil {
 				r.State.Records()
-			} else if !errors.Is(err, errDamaged) && !errors.Is(err, errNewer) {
+			} else if !errors.Is(err, errCorrupt) && !errors.Is(err, errNewerFormat) {
 				t.Fatal(err)
 			}
 		}
@@ -259,12 +259,12 @@ func TestCompaction_WaitsForLargeGraph(t *testing.T) {
 	for _, released := range []bool{false, true} {
 		w := writer{journal: &Journal{}, files: []file{{size: 300 * tasks}}, compactor: compactor{released: released}}
 		w.journal.SetTasks(tasks)
-		if w.compactionIsDue() {
+		if w.isCompactionDue() {
 			t.Error("a compaction is due while the scheduler has the tasks")
 		}
 
 		w.journal.SetTasks(10)
-		if !w.compactionIsDue() {
+		if !w.isCompactionDue() {
 			t.Error("no compaction is due after the tasks were forgotten")
 		}
 	}

@@ -21,10 +21,10 @@ const (
 
 	// A large snapshot may become obsolete through a few small records. So a large journal
 	// is also compacted after any release, but only for a small share of the time.
-	minCompactionPause = 10 * time.Second
-	pausePerDuration   = 50
+	minCompactionInterval    = 10 * time.Second
+	compactionIntervalFactor = 50
 
-	pauseAfterFailure = 30 * time.Second
+	compactionRetryDelay = 30 * time.Second
 )
 
 // compactor decides when the writer's files are folded into a snapshot.
@@ -37,9 +37,9 @@ type compactor struct {
 
 type compaction struct {
 	*job
-	cancel   context.CancelFunc
-	began    time.Time
-	snapshot file // the result
+	cancel    context.CancelFunc
+	startTime time.Time
+	snapshot  file // the result
 }
 
 // close closes the result of a compaction that has finished, or does nothing if c is nil.
@@ -57,7 +57,7 @@ func releases(r record.Record) bool {
 	return false
 }
 
-func (w *writer) compactionIsDue() bool {
+func (w *writer) isCompactionDue() bool {
 	total := totalSize(w.files)
 	snapshot := int64(0)
 	if w.files[0].kind == snapshotFile {
@@ -82,7 +82,7 @@ func (w *writer) compactionIsDue() bool {
 }
 
 func (w *writer) compactIfDue() {
-	if !w.compactionIsDue() {
+	if !w.isCompactionDue() {
 		return
 	}
 
@@ -105,7 +105,7 @@ func (w *writer) compactIfDue() {
 	files := w.files[:n]
 	number := w.files[n].number
 	ctx, cancel := context.WithCancel(w.ctx)
-	c := &compaction{cancel: cancel, began: time.Now()}
+	c := &compaction{cancel: cancel, startTime: time.Now()}
 	c.job = w.spawn(func() error {
 		defer cancel()
 
@@ -131,22 +131,22 @@ func (w *writer) finishCompaction() {
 	w.compaction = nil
 
 	switch {
-	case errors.Is(c.err, errDamaged): // the next scheduler could not start
+	case errors.Is(c.err, errCorrupt): // the next scheduler could not start
 		w.beginOutage(c.err)
 	case c.err != nil:
 		if w.notBefore.IsZero() {
 			w.log.Warn("could not compact the journal; will try again",
 				"directory", w.journal.Status().Directory, "error", c.err)
 		}
-		w.notBefore = time.Now().Add(pauseAfterFailure)
+		w.notBefore = time.Now().Add(compactionRetryDelay)
 		w.released = true
 	default:
 		w.notBefore = time.Time{}
-		delay := max(minCompactionPause, pausePerDuration*time.Since(c.began))
+		delay := max(minCompactionInterval, compactionIntervalFactor*time.Since(c.startTime))
 		w.nextByTime = time.Now().Add(delay)
 
 		replaced := w.disk.adopt(c.snapshot)
-		w.noteFiles()
+		w.recordFiles()
 		w.spawn(func() error { // freeing their blocks takes time
 			closeAll(replaced)
 			return nil

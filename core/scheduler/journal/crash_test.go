@@ -254,7 +254,7 @@ func TestCompaction_ShrinksWithState(t *testing.T) {
 		only(t, m.After(memoryfs.Killed), snapshotFile)
 		save(j, record.SchedulerPlugins.Delete("a"), record.SchedulerPlugins.Delete("b"), record.SchedulerPlugins.Delete("c"))
 
-		pass(2 * minCompactionPause)
+		pass(2 * minCompactionInterval)
 		if s := j.Status(); s.Bytes > 1000 || s.Problem != "" {
 			t.Errorf("%+v", s)
 		}

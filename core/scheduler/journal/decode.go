@@ -189,12 +189,12 @@ func (d *decoder) bytes() []byte {
 	if d.own {
 		return d.data
 	}
-	buf := carve(&d.block, len(d.data), blockSize)
+	buf := allocSlice(&d.block, len(d.data), blockSize)
 	return append(buf[:0], d.data...)
 }
 
-// carve returns n zero values. If they are few, they are taken from a block of the given size.
-func carve[T any](block *[]T, n, size int) []T {
+// allocSlice returns n zero values. If they are few, they are taken from a block of the given size.
+func allocSlice[T any](block *[]T, n, size int) []T {
 	if n == 0 || n > size/8 {
 		return make([]T, n)
 	}
@@ -208,9 +208,9 @@ func carve[T any](block *[]T, n, size int) []T {
 	return c
 }
 
-// place returns a pointer to a copy of v in a block.
-func place[T any](block *[]T, v T) *T {
-	p := &carve(block, 1, 32)[0]
+// allocValue returns a pointer to a copy of v in a block.
+func allocValue[T any](block *[]T, v T) *T {
+	p := &allocSlice(block, 1, 32)[0]
 	*p = v
 	return p
 }
@@ -224,9 +224,9 @@ func (d *decoder) record() {
 	case tagData:
 		r = &record.Data{Keys: d.keyList()}
 	case tagWant:
-		r = place(&d.wants, record.Want{Client: d.name(), Keys: d.keyList()})
+		r = allocValue(&d.wants, record.Want{Client: d.name(), Keys: d.keyList()})
 	case tagRelease:
-		r = place(&d.releases, record.Release{Client: d.name(), Keys: d.keyList()})
+		r = allocValue(&d.releases, record.Release{Client: d.name(), Keys: d.keyList()})
 	case tagAmend:
 		a := &record.Amend{Key: d.key()}
 		d.entry(&a.Amendment)
@@ -254,7 +254,7 @@ func (d *decoder) keyList() (keys []wire.Key) {
 	for d.inRecord() {
 		if d.tag == tagCount && keys == nil {
 			count := int(max(min(d.n, d.size/2), 0)) // not trusted beyond the size of the file
-			keys = carve(&d.keys, count, blockSize/16)[:0]
+			keys = allocSlice(&d.keys, count, blockSize/16)[:0]
 		} else if d.tag == tagKey {
 			keys = append(keys, d.key())
 		}
@@ -306,7 +306,7 @@ func (d *decoder) entry(value any) (key string) {
 
 // graph returns the last part of a graph, and adds the others to the records.
 func (d *decoder) graph() *record.Graph {
-	g := place(&d.graphs, record.Graph{Client: d.name()})
+	g := allocValue(&d.graphs, record.Graph{Client: d.name()})
 	var remaining int64
 	for d.inRecord() && d.tag != tagTask {
 		switch d.tag {
@@ -326,7 +326,7 @@ func (d *decoder) graph() *record.Graph {
 				g = new(*g)
 			}
 			count := int(max(min(remaining, graphPart), 1))
-			g.Tasks = carve(&d.tasks, count, 16)[:0]
+			g.Tasks = allocSlice(&d.tasks, count, 16)[:0]
 		}
 
 		g.Tasks = g.Tasks[:len(g.Tasks)+1]
@@ -401,7 +401,7 @@ func (d *decoder) task(t *wire.TaskDef) {
 	}
 
 	if len(d.deps) > 0 {
-		t.Dependencies = carve(&d.keys, len(d.deps), blockSize/16)[:len(d.deps)]
+		t.Dependencies = allocSlice(&d.keys, len(d.deps), blockSize/16)[:len(d.deps)]
 		copy(t.Dependencies, d.deps)
 	}
 }

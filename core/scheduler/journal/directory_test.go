@@ -132,9 +132,9 @@ func TestDirectory_RejectsWritableByOthers(t *testing.T) {
 		session(t, o, 0)
 		logs, _ := filepath.Glob(filepath.Join(o.Directory, "*."+closedLog))
 
-		refused := func(path, why string) {
-			if _, _, err := Open(t.Context(), o); err == nil || !strings.Contains(err.Error(), path+" "+why) {
-				t.Fatalf("want %s %s, got %v", path, why, err)
+		refused := func(path, reason string) {
+			if _, _, err := Open(t.Context(), o); err == nil || !strings.Contains(err.Error(), path+" "+reason) {
+				t.Fatalf("want %s %s, got %v", path, reason, err)
 			}
 		}
 
@@ -164,7 +164,7 @@ func TestDirectory_RewritesDeletedJournal(t *testing.T) {
 		save(j, step(1)...)
 		must(t, os.RemoveAll(filepath.Dir(o.Directory)))
 
-		pass(2 * choreInterval)
+		pass(2 * maintenanceInterval)
 		if !IsLocked(o.Directory) || j.Status().Problem != "" {
 			t.Errorf("%+v", j.Status())
 		}

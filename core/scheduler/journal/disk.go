@@ -270,8 +270,8 @@ func (d *disk) adopt(snapshot file) (replaced []file) {
 	return replaced
 }
 
-// startOver replaces all files before the last log, which is empty, with a snapshot.
-func (d *disk) startOver(ctx context.Context, records []record.Record) error {
+// reset replaces all files before the last log, which is empty, with a snapshot.
+func (d *disk) reset(ctx context.Context, records []record.Record) error {
 	number := d.current().number
 	snapshot, err := d.writeSnapshot(ctx, &d.progress, number, records)
 	if err != nil {
@@ -284,8 +284,8 @@ func (d *disk) startOver(ctx context.Context, records []record.Record) error {
 	return nil
 }
 
-// prepareToStartOver makes sure that the last log is empty, and that it is this scheduler's.
-func (d *disk) prepareToStartOver(ctx context.Context) error {
+// prepareReset makes sure that the last log is empty, and that it is this scheduler's.
+func (d *disk) prepareReset(ctx context.Context) error {
 	if err := d.claim(); err != nil {
 		return err
 	}
@@ -322,8 +322,8 @@ func (d *disk) unmark(m marker) error {
 	return nil
 }
 
-// forgetLosses deletes the markers of earlier schedulers. One that stays is reported again.
-func (d *disk) forgetLosses() {
+// removeOldMarkers deletes the markers of earlier schedulers. One that stays is reported again.
+func (d *disk) removeOldMarkers() {
 	for _, name := range d.oldMarkers {
 		_ = d.fs.Remove(name)
 	}
@@ -332,7 +332,7 @@ func (d *disk) forgetLosses() {
 
 // finish marks the journal as closed. The records are safe even if that fails.
 func (d *disk) finish() error {
-	d.forgetLosses()
+	d.removeOldMarkers()
 	_ = d.fs.Remove(reserveName) // there may be none
 	if err := d.seal(d.current(), closedLog); err != nil {
 		return err

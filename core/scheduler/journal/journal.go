@@ -40,25 +40,25 @@ type Journal struct {
 	err    error         // the result of Close or Remove, once done
 	tasks  atomic.Int64  // see SetTasks
 
-	mu      sync.Mutex
-	queue   batch
-	writing bool // the writer has taken a batch and not yet called its waiters
-	begun   bool
-	ending  ending
-	stopped bool
-	status  Status
+	mu        sync.Mutex
+	queue     writeGroup
+	writing   bool // the writer has taken a batch and not yet called its waiters
+	started   bool
+	closeMode closeMode
+	stopped   bool
+	status    Status
 }
 
-// batch is what the writer takes from the queue. It is written as one group.
-type batch struct {
+// writeGroup is what the writer takes from the queue. It is written as one group.
+type writeGroup struct {
 	records []record.Record
 	waiters []func()
 }
 
-type ending int
+type closeMode int
 
 const (
-	running ending = iota
+	running closeMode = iota
 	closing
 	removing
 )
@@ -126,8 +126,8 @@ func OpenFS(ctx context.Context, fs FileSystem, o Options) (*Journal, Recovered,
 // Begin starts the next epoch. It must be called once, before Append.
 func (j *Journal) Begin() wire.Epoch {
 	j.mu.Lock()
-	closed := j.ending != running
-	j.begun = true
+	closed := j.closeMode != running
+	j.started = true
 	j.mu.Unlock()
 
 	if closed {
@@ -193,18 +193,18 @@ func (j *Journal) wake() {
 }
 
 // take empties the queue. The caller must pass the batch to acknowledge.
-func (j *Journal) take() (batch, ending) {
+func (j *Journal) take() (writeGroup, closeMode) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 
 	b := j.queue
-	j.queue = batch{}
+	j.queue = writeGroup{}
 	j.writing = true
 	j.due.Stop()
-	return b, j.ending
+	return b, j.closeMode
 }
 
-func (j *Journal) acknowledge(b batch) {
+func (j *Journal) acknowledge(b writeGroup) {
 	for _, fn := range b.waiters {
 		fn()
 	}
@@ -264,7 +264,7 @@ var ErrNotSaved = errors.New("the scheduler's state was not saved")
 // Close syncs the remaining records and unlocks the directory. It deletes a new journal
 // that has no records. If the disk hangs, the lock is held until it responds.
 func (j *Journal) Close(ctx context.Context) error {
-	if !j.end(ctx, closing) {
+	if !j.stop(ctx, closing) {
 		return fmt.Errorf("%w in %s: %w", ErrNotSaved, j.Status().Directory, context.Cause(ctx))
 	}
 	return j.err
@@ -272,19 +272,19 @@ func (j *Journal) Close(ctx context.Context) error {
 
 // Remove deletes the journal and unlocks the directory. It is called instead of Close.
 func (j *Journal) Remove(ctx context.Context) error {
-	if !j.end(ctx, removing) {
+	if !j.stop(ctx, removing) {
 		return fmt.Errorf("delete the journal in %s: %w", j.Status().Directory, context.Cause(ctx))
 	}
 	return j.err
 }
 
-// end tells the writer to exit, and reports whether it did before ctx was done.
-func (j *Journal) end(ctx context.Context, mode ending) bool {
+// stop tells the writer to exit, and reports whether it did before ctx was done.
+func (j *Journal) stop(ctx context.Context, mode closeMode) bool {
 	j.mu.Lock()
-	if j.ending == running {
-		j.ending = mode
-		if !j.begun {
-			go func() { j.exit(j.writer.end(mode)) }()
+	if j.closeMode == running {
+		j.closeMode = mode
+		if !j.started {
+			go func() { j.exit(j.writer.shutdown(mode)) }()
 		}
 	}
 	j.mu.Unlock()

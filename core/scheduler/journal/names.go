@@ -82,7 +82,7 @@ func reasonFor(err error) string {
 	switch {
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT), errors.Is(err, syscall.EFBIG):
 		return "full"
-	case errors.Is(err, errStalled), errors.Is(err, errBehind):
+	case errors.Is(err, errStalled), errors.Is(err, errBacklogFull):
 		return "slow"
 	case errors.Is(err, syscall.EROFS), errors.Is(err, syscall.EACCES), errors.Is(err, syscall.EPERM):
 		return "readonly"

@@ -14,12 +14,12 @@ import (
 
 const (
 	markerTimeout = time.Second
-	minRetryPause = 100 * time.Millisecond
-	maxRetryPause = 5 * time.Second
+	minRetryDelay = 100 * time.Millisecond
+	maxRetryDelay = 5 * time.Second
 )
 
 // outageBackoff is the minimum delay between attempts to write the journal again.
-var outageBackoff = retry.Policy{Initial: minRetryPause, Max: maxRetryPause}
+var outageBackoff = retry.Policy{Initial: minRetryDelay, Max: maxRetryDelay}
 
 // outage is a period in which records are kept in memory. It ends when a snapshot of them
 // has been written. Its jobs run in this order, and start over after a pause if one fails:
@@ -34,16 +34,16 @@ type outage struct {
 
 	// backlog holds the records that the running job does not know: those that are not in
 	// the files that it reads, or in the snapshot that it writes.
-	backlog     []record.Record
-	backlogSize int64
-	collecting  bool
-	hopeless    bool // records were dropped, so nothing can be saved anymore
+	backlog       []record.Record
+	backlogSize   int64
+	collecting    bool
+	unrecoverable bool // records were dropped, so nothing can be saved anymore
 
-	job      *job
-	then     func() error // called on the writer's goroutine if job succeeds
-	began    time.Time    // of the current attempt
-	retry    *time.Timer
-	failures int
+	job       *job
+	onSuccess func() error // called on the writer's goroutine if job succeeds
+	startTime time.Time    // of the current attempt
+	retry     *time.Timer
+	failures  int
 }
 
 func (o *outage) finished() <-chan struct{} {
@@ -68,7 +68,7 @@ func (w *writer) beginOutage(cause error) {
 		marker:     marker{since: time.Now(), epoch: w.disk.epoch, reason: reasonFor(cause)},
 		cause:      cause,
 		collecting: true,
-		retry:      time.NewTimer(maxRetryPause),
+		retry:      time.NewTimer(maxRetryDelay),
 	}
 	o.ctx, o.cancel = context.WithCancel(w.ctx)
 	o.retry.Stop()
@@ -107,11 +107,11 @@ func (w *writer) reportOutage(advice string) {
 	w.log.Error(problem)
 }
 
-// giveUp stops keeping records.
-func (w *writer) giveUp(cause error) {
+// markUnrecoverable stops keeping records.
+func (w *writer) markUnrecoverable(cause error) {
 	o := w.outage
 	o.cause = cause
-	o.hopeless = true
+	o.unrecoverable = true
 	o.job = nil
 
 	o.takeBacklog()
@@ -134,10 +134,10 @@ func (w *writer) keep(records []record.Record) {
 
 	// One large graph must not count as a backlog, and reading a large journal takes time.
 	if len(o.backlog) > 0 && o.backlogSize+memoryOf(records) > maxBacklog+4*totalSize(w.files) &&
-		time.Since(o.began) > stallTicks*tick {
+		time.Since(o.startTime) > stallTicks*tick {
 		o.takeBacklog()
 		if o.state == nil {
-			w.giveUp(fmt.Errorf("%w, and the journal could not be read either", o.cause))
+			w.markUnrecoverable(fmt.Errorf("%w, and the journal could not be read either", o.cause))
 		}
 		return
 	}
@@ -151,7 +151,7 @@ func (w *writer) keep(records []record.Record) {
 // retry starts an attempt to end the outage.
 func (w *writer) retry() {
 	o := w.outage
-	o.began = time.Now()
+	o.startTime = time.Now()
 
 	if o.state != nil {
 		w.createEmptyLog()
@@ -165,7 +165,7 @@ func (w *writer) retry() {
 		return err
 	})
 
-	o.then = func() error {
+	o.onSuccess = func() error {
 		state.Apply(o.takeBacklog()...)
 		o.state = state
 		w.createEmptyLog()
@@ -176,16 +176,16 @@ func (w *writer) retry() {
 func (w *writer) createEmptyLog() {
 	o := w.outage
 	o.job = w.spawnLast(func() error {
-		err := w.disk.prepareToStartOver(w.ctx)
+		err := w.disk.prepareReset(w.ctx)
 		_ = w.disk.mark(o.marker) // in case the first try failed
 		return err
 	})
 
-	o.then = func() error {
+	o.onSuccess = func() error {
 		records := o.state.Records()
 		o.collecting = true
-		o.job = w.spawn(func() error { return w.disk.startOver(o.ctx, records) })
-		o.then = w.endOutage
+		o.job = w.spawn(func() error { return w.disk.reset(o.ctx, records) })
+		o.onSuccess = w.endOutage
 		return nil
 	}
 }
@@ -194,7 +194,7 @@ func (w *writer) createEmptyLog() {
 func (w *writer) endOutage() error {
 	o := w.outage
 	if !o.collecting {
-		return errBehind
+		return errBacklogFull
 	}
 
 	backlog := o.takeBacklog()
@@ -230,15 +230,15 @@ func (w *writer) continueOutage() {
 	err := o.job.err
 	o.job = nil
 	if err == nil {
-		err = o.then()
+		err = o.onSuccess()
 	}
 	if err == nil {
 		return
 	}
 
 	o.cause = err
-	if o.state == nil && errors.Is(err, errDamaged) {
-		w.giveUp(err)
+	if o.state == nil && errors.Is(err, errCorrupt) {
+		w.markUnrecoverable(err)
 		return
 	}
 	if o.state != nil {
@@ -249,16 +249,16 @@ func (w *writer) continueOutage() {
 	o.failures++
 
 	// A large state takes long to write, so leave most of the time to other work.
-	o.retry.Reset(max(delay, min(4*time.Since(o.began), time.Minute)))
+	o.retry.Reset(max(delay, min(4*time.Since(o.startTime), time.Minute)))
 }
 
-// lastTry finishes the running attempt, and makes one more if that fails.
-func (w *writer) lastTry() error {
+// finalAttempt finishes the running attempt, and makes one more if that fails.
+func (w *writer) finalAttempt() error {
 	o := w.outage
 	mayRetry := true
 	for w.outage != nil {
 		if o.job == nil {
-			if !mayRetry || o.hopeless {
+			if !mayRetry || o.unrecoverable {
 				return o.cause
 			}
 			mayRetry = false

@@ -23,9 +23,9 @@ func pass(d time.Duration) {
 }
 
 func timed(fn func()) time.Duration {
-	began := time.Now()
+	startTime := time.Now()
 	fn()
-	return time.Since(began)
+	return time.Since(startTime)
 }
 
 // hang returns a hook that blocks the given operations, or all, until resume is closed.
@@ -103,7 +103,7 @@ func TestOutage_DiskFullAtEveryOffset(t *testing.T) {
 			}
 
 			m.SetFaults(0, nil)
-			pass(maxRetryPause)
+			pass(maxRetryDelay)
 			save(j, step(3)...)
 			wantSaved(t, j, m, 4)
 			must(t, j.Close(t.Context()))
@@ -138,7 +138,7 @@ func TestOutage_LossReportExpires(t *testing.T) {
 			t.Error("another crash would hide the loss")
 		}
 
-		pass(lossReportPeriod + choreInterval)
+		pass(lossReportPeriod + maintenanceInterval)
 		wantSaved(t, j, m, 1)
 		must(t, j.Close(t.Context()))
 	})
@@ -244,7 +244,7 @@ func TestOutage_KeepsRecordsDuringSnapshot(t *testing.T) {
 			return nil
 		})
 
-		pass(maxRetryPause)
+		pass(maxRetryDelay)
 		save(j, step(1)...)
 		close(resume)
 		synctest.Wait()

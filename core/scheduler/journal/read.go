@@ -15,14 +15,14 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// errDamaged is wrapped by errors about files that do not hold what was written.
-var errDamaged = errors.New("damaged")
+// errCorrupt is wrapped by errors about files that do not hold what was written.
+var errCorrupt = errors.New("damaged")
 
-func damaged(name string, offset int64, cause error) error {
-	return fmt.Errorf("%s is %w at offset %d: %w", name, errDamaged, offset, cause)
+func corruptionError(name string, offset int64, cause error) error {
+	return fmt.Errorf("%s is %w at offset %d: %w", name, errCorrupt, offset, cause)
 }
 
-var errNewer = errors.New("use the newer release of gdask that wrote it")
+var errNewerFormat = errors.New("use the newer release of gdask that wrote it")
 
 func checkVersion(name string, f io.ReaderAt) error {
 	b := make([]byte, 32)
@@ -37,9 +37,9 @@ func checkVersion(name string, f io.ReaderAt) error {
 	line, _, _ := strings.Cut(string(b[:n]), "\n")
 	if v, err := strconv.Atoi(strings.TrimPrefix(line, versionPrefix)); err == nil && v > formatVersion {
 		return fmt.Errorf("%s has format version %d, but this release reads up to version %d; %w",
-			name, v, formatVersion, errNewer)
+			name, v, formatVersion, errNewerFormat)
 	}
-	return damaged(name, 0, errors.New("the version line is missing"))
+	return corruptionError(name, 0, errors.New("the version line is missing"))
 }
 
 // read passes each group of f to apply. It returns the epoch that wrote f, and the size of
@@ -76,7 +76,7 @@ func (f file) read(
 		}
 
 		if errors.Is(err, errBadFrame) || errors.Is(err, errMalformed) {
-			err = damaged(f.name(), d.at.offset, err)
+			err = corruptionError(f.name(), d.at.offset, err)
 		}
 
 		if err != nil {
@@ -112,7 +112,7 @@ func (d *disk) load(ctx context.Context) (Recovered, error) {
 	if err != nil {
 		return r, err
 	}
-	if err := d.refuseNewerFormat(entries); err != nil {
+	if err := d.rejectNewerFormat(entries); err != nil {
 		return r, err
 	}
 
@@ -209,9 +209,9 @@ func (d *disk) findFiles(entries []fs.FileInfo) error {
 	return checkSequence(d.files, next)
 }
 
-// refuseNewerFormat looks at every file whose name begins with a digit, since a newer
+// rejectNewerFormat looks at every file whose name begins with a digit, since a newer
 // format may have other kinds of files and other rules.
-func (d *disk) refuseNewerFormat(entries []fs.FileInfo) error {
+func (d *disk) rejectNewerFormat(entries []fs.FileInfo) error {
 	for _, e := range entries {
 		name := e.Name()
 		if name[0] < '0' || name[0] > '9' || !e.Mode().IsRegular() {
@@ -225,7 +225,7 @@ func (d *disk) refuseNewerFormat(entries []fs.FileInfo) error {
 
 		err = checkVersion(name, h)
 		_ = h.Close()
-		if errors.Is(err, errNewer) {
+		if errors.Is(err, errNewerFormat) {
 			return err
 		}
 	}

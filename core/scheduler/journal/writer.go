@@ -23,8 +23,8 @@ const (
 	maxBacklog   = 512 << 20
 	backlogTicks = 60
 
-	// choreInterval is how often an idle journal checks whether it should be compacted.
-	choreInterval = 5 * time.Second
+	// maintenanceInterval is how often an idle journal checks whether it should be compacted.
+	maintenanceInterval = 5 * time.Second
 
 	// lossReportPeriod is how long a scheduler must run for a loss to count as reported.
 	// If it crashes earlier, its clients may not have reconnected, and the next one reports it again.
@@ -32,8 +32,8 @@ const (
 )
 
 var (
-	errStalled = fmt.Errorf("the disk did not respond for %s", stallTicks*tick)
-	errBehind  = errors.New("the disk is too slow for the rate of changes")
+	errStalled     = fmt.Errorf("the disk did not respond for %s", stallTicks*tick)
+	errBacklogFull = errors.New("the disk is too slow for the rate of changes")
 )
 
 // job is I/O on a goroutine of its own.
@@ -59,12 +59,12 @@ type writer struct {
 	disk    *disk
 	log     hclog.Logger
 
-	files   []file // a copy of the disk's files after the last success
-	jobs    []*job // that may still be running
-	began   time.Time
-	used    bool // the journal has records, or is not new
-	suspect bool // a sync of the files may have failed, so they should be rewritten
-	outage  *outage
+	files     []file // a copy of the disk's files after the last success
+	jobs      []*job // that may still be running
+	startTime time.Time
+	used      bool // the journal has records, or is not new
+	suspect   bool // a sync of the files may have failed, so they should be rewritten
+	outage    *outage
 	compactor
 }
 
@@ -114,7 +114,7 @@ func (w *writer) await(j *job) error {
 		}
 
 		if ticks%backlogTicks == 0 && memoryOf(w.journal.queued()) > maxBacklog {
-			return errBehind
+			return errBacklogFull
 		}
 	}
 }
@@ -123,20 +123,20 @@ func (w *writer) await(j *job) error {
 func (w *writer) do(fn func() error) error {
 	err := w.await(w.spawn(fn))
 	if err == nil {
-		w.noteFiles()
+		w.recordFiles()
 	}
 	return err
 }
 
-func (w *writer) noteFiles() {
+func (w *writer) recordFiles() {
 	w.files = slices.Clone(w.disk.files)
 	w.journal.updateStatus(func(s *Status) { s.Bytes = totalSize(w.files) })
 }
 
 func (w *writer) begin() {
-	w.began = time.Now()
-	w.compactor = compactor{nextByTime: w.began.Add(minCompactionPause), released: true}
-	w.noteFiles()
+	w.startTime = time.Now()
+	w.compactor = compactor{nextByTime: w.startTime.Add(minCompactionInterval), released: true}
+	w.recordFiles()
 	if err := w.do(func() error { return w.disk.start(w.ctx) }); err != nil {
 		w.beginOutage(err)
 	}
@@ -144,7 +144,7 @@ func (w *writer) begin() {
 
 // run saves records until the journal is closed or removed.
 func (w *writer) run() error {
-	maintenance := time.NewTicker(choreInterval)
+	maintenance := time.NewTicker(maintenanceInterval)
 	defer maintenance.Stop()
 
 	for {
@@ -175,7 +175,7 @@ func (w *writer) run() error {
 			}
 			continue
 		case <-maintenance.C:
-			w.doChores()
+			w.runMaintenance()
 			continue
 		}
 
@@ -186,7 +186,7 @@ func (w *writer) run() error {
 		w.journal.acknowledge(b)
 
 		if mode != running {
-			return w.end(mode)
+			return w.shutdown(mode)
 		}
 	}
 }
@@ -210,14 +210,14 @@ func (w *writer) save(records []record.Record) {
 	w.keep(records)
 }
 
-func (w *writer) doChores() {
+func (w *writer) runMaintenance() {
 	if w.outage != nil {
 		return
 	}
 
 	err := w.do(func() error {
-		if time.Since(w.began) >= lossReportPeriod {
-			w.disk.forgetLosses()
+		if time.Since(w.startTime) >= lossReportPeriod {
+			w.disk.removeOldMarkers()
 		}
 		return w.disk.checkInPlace()
 	})
@@ -226,8 +226,8 @@ func (w *writer) doChores() {
 	}
 }
 
-// end closes or deletes the journal.
-func (w *writer) end(mode ending) error {
+// shutdown closes or deletes the journal.
+func (w *writer) shutdown(mode closeMode) error {
 	directory := w.journal.Status().Directory
 
 	// A journal without records is deleted too, since no peer depends on its epoch.
@@ -236,13 +236,13 @@ func (w *writer) end(mode ending) error {
 	var unsaved error
 	if o := w.outage; o != nil {
 		if !remove {
-			unsaved = w.lastTry()
+			unsaved = w.finalAttempt()
 		}
 		o.cancel()
 	}
 
 	c := w.abandonCompaction()
-	finish := !w.began.IsZero() && unsaved == nil
+	finish := !w.startTime.IsZero() && unsaved == nil
 	last := w.spawnLast(func() error {
 		defer w.disk.release()
 

@@ -22,7 +22,7 @@ import (
 
 // ServeClient registers a client and reads its stream until the stream closes.
 func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
-	refusal := cmp.Or(l.refuseRelease("client", m.Versions), refuseLongName("client name", m.Client))
+	refusal := cmp.Or(l.rejectRelease("client", m.Versions), rejectLongName("client name", m.Client))
 	if refusal != "" {
 		l.log.Warn("client rejected", "client", loggedName(m.Client),
 			"address", c.NetConn().RemoteAddr(), "reason", refusal)
@@ -33,17 +33,17 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	}
 
 	r := &clientReader{l: l, conn: c, id: m.Client, link: &clientLink{link: link{l: l, conn: c}}}
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	defer func() {
 		r.awaitPrevious()
-		close(ended)
+		close(done)
 	}()
 
 	// Add the client before replying, since its next requests arrive on other connections.
 	var onWorkers []wire.Opaque
 	var uploadsGate gate
 	err := l.Do(l.ctx, func() {
-		r.register(m, ended)
+		r.register(m, done)
 		onWorkers = l.workerVersions()
 		uploadsGate = l.programGate
 	})
@@ -53,7 +53,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 
 	start := &wire.StreamStart{Epoch: l.session.Epoch(), Lost: l.session.Incomplete()}
 	if !r.returns && !m.Versions.IsNil() { // a client that returns has been warned, and must not be delayed
-		start.Warning = l.warnOfVersions(c.Peer(), m.Versions, onWorkers)
+		start.Warning = l.warnVersions(c.Peer(), m.Versions, onWorkers)
 		// That can take seconds. If the scheduler has begun to restart since, it can no longer
 		// tell the client, so the client must keep waiting to connect.
 		if l.Do(l.ctx, func() {}) != nil {
@@ -163,8 +163,8 @@ func (r *clientReader) do(fn func())        { r.items = append(r.items, item{fn:
 // or a resume request would be misread on a later one. It must be called on the loop.
 func (r *clientReader) isCurrent() bool { return r.client.Link() == r.link }
 
-// clientOr returns the client ID named in a message, defaulting to the sender's.
-func (r *clientReader) clientOr(id string) string {
+// clientIDOrSender returns the client ID named in a message, defaulting to the sender's.
+func (r *clientReader) clientIDOrSender(id string) string {
 	if id == "" {
 		return r.id
 	}
@@ -177,9 +177,9 @@ func (r *clientReader) handle(m wire.Msg) {
 	case *wire.UpdateGraph:
 		r.updateGraph(m)
 	case *wire.ClientReleasesKeys:
-		r.apply(state.ClientReleasesKeys{Client: r.clientOr(m.Client), Keys: m.Keys})
+		r.apply(state.ClientReleasesKeys{Client: r.clientIDOrSender(m.Client), Keys: m.Keys})
 	case *wire.ClientDesiresKeys:
-		r.apply(state.ClientDesiresKeys{Client: r.clientOr(m.Client), Keys: m.Keys})
+		r.apply(state.ClientDesiresKeys{Client: r.clientIDOrSender(m.Client), Keys: m.Keys})
 	case *wire.CancelKeys:
 		r.apply(state.CancelKeys{Client: r.id, Keys: m.Keys, Force: m.Force, Reason: m.Reason, Msg: m.Msg})
 	case *wire.ReportKey:
@@ -196,7 +196,7 @@ func (r *clientReader) handle(m wire.Msg) {
 		r.do(func() {
 			if l.session.Client(r.id) != nil { // a removed client's subscription would never be cleaned up
 				l.topics.subscribe(m.Topic, r.id)
-				l.session.WarnOfDisabledUploads(l.session.Client(r.id), m.Topic)
+				l.session.WarnDisabledUploads(l.session.Client(r.id), m.Topic)
 			}
 		})
 	case *wire.UnsubscribeTopic:
@@ -284,10 +284,10 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	}
 
 	if !m.ExprSer.IsNil() || r.conn.Peer().GDask == 0 { // sent by a Python client
-		if len(tasks) >= hugeGraph {
+		if len(tasks) >= largeGraphThreshold {
 			sharedmemory.FreeUnused() // do not cache the message's memory
 			runtime.GC()              // the new tasks can reuse the memory that decoding needed
-			defer r.collectOnceSaved()
+			defer r.gcAfterSync()
 		}
 		stimulus = fmt.Sprintf("update-graph-%f", message.UnixNow())
 		r.recordComputation(m, tasks)
@@ -308,14 +308,14 @@ func (r *clientReader) updateGraph(m *wire.UpdateGraph) {
 	})
 }
 
-// hugeGraph is the number of tasks from which a graph's temporary memory is collected early.
+// largeGraphThreshold is the number of tasks from which a graph's temporary memory is collected early.
 // That takes about 1% of the time in which Python builds the graph.
-const hugeGraph = 250_000
+const largeGraphThreshold = 250_000
 
-// collectOnceSaved collects garbage once the journal has released the latest graph's
+// gcAfterSync collects garbage once the journal has released the latest graph's
 // definitions. If they were live in the last collection, the heap could grow in proportion
 // to the combined size of the definitions and the tasks.
-func (r *clientReader) collectOnceSaved() {
+func (r *clientReader) gcAfterSync() {
 	l := r.l
 	r.do(func() {
 		l.session.AfterSync(func() {

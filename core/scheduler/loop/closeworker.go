@@ -68,9 +68,9 @@ func (l *Loop) closeFlushed(st *wire.Stream) {
 }
 
 // closeAfterWorker closes an exiting worker's stream once the worker has closed its end
-// or endTimeout has passed.
+// or exitTimeout has passed.
 func (l *Loop) closeAfterWorker(st *wire.Stream) {
-	late := time.NewTimer(endTimeout)
+	late := time.NewTimer(exitTimeout)
 	defer late.Stop()
 
 	select {
@@ -81,5 +81,5 @@ func (l *Loop) closeAfterWorker(st *wire.Stream) {
 	st.Abort()
 }
 
-// endTimeout is how long a retired worker may take to exit.
-const endTimeout = time.Minute
+// exitTimeout is how long a retired worker may take to exit.
+const exitTimeout = time.Minute

@@ -17,7 +17,7 @@ import (
 // period, as in Dask's Scheduler.computations.
 type Computation struct {
 	Start       time.Time
-	Groups      map[string]struct{} // names of up to history.MaxKinds task groups
+	Groups      map[string]struct{} // names of up to history.MaxPrefixes task groups
 	Code        []wire.Opaque       // distinct client source locations, pickled
 	Annotations []wire.Opaque       // graph-level annotations, pickled
 }
@@ -36,7 +36,7 @@ func (r *clientReader) recordComputation(m *wire.UpdateGraph, tasks []wire.TaskD
 	groups := map[string]struct{}{}
 	last := ""
 	for i := range tasks {
-		if g := tasks[i].Key.Group(); g != last && len(groups) < history.MaxKinds {
+		if g := tasks[i].Key.Group(); g != last && len(groups) < history.MaxPrefixes {
 			last = g
 			// A substring would keep the whole message alive.
 			groups[strings.Clone(textutil.ShortenName(g, history.MaxName))] = struct{}{}
@@ -55,7 +55,7 @@ func (l *Loop) addToComputation(groups map[string]struct{}, code, annotations wi
 
 	c := l.computations.Newest(1)[0]
 	for g := range groups {
-		if len(c.Groups) < history.MaxKinds {
+		if len(c.Groups) < history.MaxPrefixes {
 			c.Groups[g] = struct{}{}
 		}
 	}

@@ -40,8 +40,8 @@ func (d driver) Notify(n session.Notice) {
 		l.session.SendToClient(n.Client.ID, &wire.Event{Topic: "warn", Event: warning.Encode()})
 
 	case session.AdmissionChanged:
-		l.workerGate.setShut(n.HoldWorkers)
-		l.programGate.setShut(n.HoldPrograms)
+		l.workerGate.setClosed(n.HoldWorkers)
+		l.programGate.setClosed(n.HoldPrograms)
 	case session.BatchSettled:
 		l.batchSettled.Notify()
 	case session.IdleTimeout:

@@ -37,7 +37,7 @@ func (l *Loop) RecordEvent(topic string, msg wire.Opaque) {
 // sendEvent sends an event to the topic's subscribers.
 func (l *Loop) sendEvent(topic string, e Event) {
 	for _, id := range l.topics.subscribers[topic] {
-		if c := l.session.Client(id); c != nil && c.Link() != nil && clientLinkOf(c).keepsUp() {
+		if c := l.session.Client(id); c != nil && c.Link() != nil && clientLinkOf(c).canReceiveEvents() {
 			l.session.SendToClient(id, &wire.Event{Topic: topic, Event: e.Encode()})
 		}
 	}
@@ -47,13 +47,13 @@ func (l *Loop) sendEvent(topic string, e Event) {
 // dropped until it catches up.
 const maxQueuedEvents = 10_000
 
-// keepsUp reports whether a client is reading fast enough to receive events.
-func (k *clientLink) keepsUp() bool {
+// canReceiveEvents reports whether a client is reading fast enough to receive events.
+func (k *clientLink) canReceiveEvents() bool {
 	behind := k.out.waiting() >= maxQueuedEvents
-	if behind && !k.missesEvents { // log once per episode
+	if behind && !k.droppingEvents { // log once per episode
 		k.l.log.Warn("client is reading too slowly, dropping events", "client", k.client.ID, "waiting", maxQueuedEvents)
 	}
-	k.missesEvents = behind
+	k.droppingEvents = behind
 	return !behind
 }
 
@@ -114,9 +114,9 @@ type Topics struct {
 	departures  []departure         // oldest first
 	fullLogged  bool                // the "too many topics" warning was logged
 
-	// isHere reports whether a topic belongs to a connected worker or client, including
+	// isConnected reports whether a topic belongs to a connected worker or client, including
 	// one that left and reconnected.
-	isHere func(topic string) bool
+	isConnected func(topic string) bool
 }
 
 // Event is a recorded event.
@@ -131,7 +131,7 @@ type departure struct {
 	at    time.Time
 }
 
-// newTopics returns an empty Topics. The caller must set isHere.
+// newTopics returns an empty Topics. The caller must set isConnected.
 func newTopics(maxEvents int, delay time.Duration) Topics {
 	return Topics{maxEvents: maxEvents, delay: delay, events: map[string][]Event{}, subscribers: map[string][]string{}}
 }
@@ -223,7 +223,7 @@ func (t *Topics) removeExpired(now time.Time) {
 // have reconnected.
 func (t *Topics) removeOldest(n int) {
 	for _, d := range t.departures[:n] {
-		if !t.isHere(d.topic) {
+		if !t.isConnected(d.topic) {
 			delete(t.events, d.topic)
 		}
 	}

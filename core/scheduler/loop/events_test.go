@@ -11,7 +11,7 @@ import (
 
 func TestTopics_Bounded(t *testing.T) {
 	tp := newTopics(10, time.Hour)
-	tp.isHere = func(topic string) bool { return topic == "client 0" } // it reconnected
+	tp.isConnected = func(topic string) bool { return topic == "client 0" } // it reconnected
 
 	for range 1000 {
 		tp.add("x", Event{})
@@ -69,7 +69,7 @@ func TestTopics_KeptAfterReconnect(t *testing.T) {
 	tp := newTopics(10, time.Hour)
 	tp.add("back", Event{})
 	tp.peerLeft("back", time.Time{})
-	tp.isHere = func(string) bool { return true }
+	tp.isConnected = func(string) bool { return true }
 	tp.removeExpired(time.Time{}.Add(2 * time.Hour))
 	if tp.events["back"] == nil || len(tp.departures) != 0 {
 		t.Error("the topic of a peer that is here was cleaned")

@@ -3,13 +3,13 @@ package loop
 // gate makes goroutines wait while it is shut. The zero value is open.
 type gate struct{ opened chan struct{} }
 
-func (g *gate) isShut() bool { return g.opened != nil }
+func (g *gate) isClosed() bool { return g.opened != nil }
 
-func (g *gate) setShut(shut bool) {
+func (g *gate) setClosed(shut bool) {
 	switch {
-	case shut && !g.isShut():
+	case shut && !g.isClosed():
 		g.opened = make(chan struct{})
-	case !shut && g.isShut():
+	case !shut && g.isClosed():
 		close(g.opened)
 		g.opened = nil
 	}
@@ -17,7 +17,7 @@ func (g *gate) setShut(shut bool) {
 
 // pass waits at a copy of a gate. Ticks open the gates at their deadlines.
 func (l *Loop) pass(g gate) {
-	if !g.isShut() {
+	if !g.isClosed() {
 		return
 	}
 	select {

@@ -17,7 +17,7 @@ type link struct {
 	conn *wire.Conn
 	out  batchedSend
 
-	readsAgain func() // restores the normal timeout once a busy peer responds; nil if not suspended
+	restoreTimeout func() // restores the normal timeout once a busy peer responds; nil if not suspended
 }
 
 // Close implements session.Link.
@@ -45,11 +45,11 @@ const busyAfter = 5 * time.Second
 // bounded by worker-ttl for a worker, and by the length of the stream's queue for a client.
 func (k *link) awaitReader(silent time.Duration) {
 	switch {
-	case silent > busyAfter && k.readsAgain == nil:
-		k.readsAgain = comm.AwaitReader(k.conn.NetConn())
-	case silent <= busyAfter && k.readsAgain != nil:
-		k.readsAgain()
-		k.readsAgain = nil
+	case silent > busyAfter && k.restoreTimeout == nil:
+		k.restoreTimeout = comm.AwaitReader(k.conn.NetConn())
+	case silent <= busyAfter && k.restoreTimeout != nil:
+		k.restoreTimeout()
+		k.restoreTimeout = nil
 	}
 }
 
@@ -84,8 +84,8 @@ func WorkerDisconnected(w *session.Worker) <-chan struct{} { return workerLinkOf
 // clientLink implements session.Link.
 type clientLink struct {
 	link
-	client       *session.Client
-	missesEvents bool // reading too slowly, so events are dropped
+	client         *session.Client
+	droppingEvents bool // reading too slowly, so events are dropped
 }
 
 // clientLinkOf returns nil if the client is disconnected.

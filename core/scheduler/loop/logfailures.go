@@ -36,7 +36,7 @@ func (l *Loop) logFailure(m *failure.Message) {
 	if m.Others {
 		message = "more tasks failed in multiple functions"
 	} else {
-		fields = append(fields, "function", history.KindName(m.Task.Key.Prefix()))
+		fields = append(fields, "function", history.PrefixName(m.Task.Key.Prefix()))
 	}
 
 	l.log.Log(level, message, append(fields, "latest key", m.Task.Name(), "client", client,
@@ -52,7 +52,7 @@ func (l *Loop) logDueFailures() {
 
 // logRemainingFailures flushes the failures that have not been logged yet.
 func (l *Loop) logRemainingFailures() {
-	for _, m := range l.failures.Rest(time.Now()) {
+	for _, m := range l.failures.Flush(time.Now()) {
 		l.logFailure(m)
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
-// refuseLongName returns the reason to reject a peer with the given name, or "" if there is
+// rejectLongName returns the reason to reject a peer with the given name, or "" if there is
 // none. Unlike task keys, these names are stored in every event and metric of the peer, so
 // they are checked once instead of being shortened in each place.
-func refuseLongName(what, name string) string {
+func rejectLongName(what, name string) string {
 	if len(name) <= history.MaxName {
 		return ""
 	}
@@ -20,18 +20,18 @@ func refuseLongName(what, name string) string {
 		what, textutil.ShortenName(name, 60), len(name), history.MaxName)
 }
 
-// refuseLongNames applies refuseLongName to the names that a worker registers with.
-func refuseLongNames(w *session.Worker) string {
+// rejectLongNames applies rejectLongName to the names that a worker registers with.
+func rejectLongNames(w *session.Worker) string {
 	class, version := w.Class()
-	refusal := cmp.Or(refuseLongName("worker address", w.Address),
-		refuseLongName("worker name", w.Name), refuseLongName("nanny address", w.Nanny),
-		refuseLongName("worker class", class), refuseLongName("worker class version", version))
+	refusal := cmp.Or(rejectLongName("worker address", w.Address),
+		rejectLongName("worker name", w.Name), rejectLongName("nanny address", w.Nanny),
+		rejectLongName("worker class", class), rejectLongName("worker class version", version))
 	for name := range w.Registration.Resources {
-		refusal = cmp.Or(refusal, refuseLongName("resource name", name))
+		refusal = cmp.Or(refusal, rejectLongName("resource name", name))
 	}
 
 	for _, name := range w.Registration.Runtimes {
-		refusal = cmp.Or(refusal, refuseLongName("runtime name", name))
+		refusal = cmp.Or(refusal, rejectLongName("runtime name", name))
 	}
 	return refusal
 }

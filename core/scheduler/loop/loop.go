@@ -97,7 +97,7 @@ type environment struct {
 // RequestServer is the part of the scheduler that handles requests.
 type RequestServer interface {
 	// AssignPlugins adds the plugins that a new worker must install to its registration reply.
-	AssignPlugins(w *session.Worker, answer *wire.RegisterWorkerReply)
+	AssignPlugins(w *session.Worker, response *wire.RegisterWorkerReply)
 
 	// StreamReached is called when a client's stream reaches a marker that a request is
 	// waiting for.
@@ -149,7 +149,7 @@ func New(ctx context.Context, background *sync.WaitGroup, o options.Options, log
 	}
 
 	l.session = session.New(time.Now(), sessionConfig(o), driver{l})
-	l.topics.isHere = func(topic string) bool { return l.session.Worker(topic) != nil || l.session.Client(topic) != nil }
+	l.topics.isConnected = func(topic string) bool { return l.session.Worker(topic) != nil || l.session.Client(topic) != nil }
 	return l
 }
 
@@ -206,22 +206,22 @@ func (l *Loop) Run() {
 
 		start := time.Now()
 		l.session.BeginTurn(start)
-		l.processBatch(items)
+		l.processTurn(items)
 		l.commit()
 		if l.suspended {
 			return
 		}
 
-		l.stats.recordBatch(time.Since(start), len(items))
+		l.stats.recordTurn(time.Since(start), len(items))
 		clear(items)
 		spare = items
-		if cap(spare) > maxKeptBatch {
+		if cap(spare) > maxReusedBuffer {
 			spare = nil
 		}
 	}
 }
 
-func (l *Loop) processBatch(items []item) {
+func (l *Loop) processTurn(items []item) {
 	for i := range items {
 		it := &items[i]
 		switch {

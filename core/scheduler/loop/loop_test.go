@@ -168,7 +168,7 @@ func TestSubscribe_SlowClientMissesEvents(t *testing.T) {
 	}
 
 	onLoop(t, l, func() {
-		if !clientLinkOf(l.session.Client("frozen")).missesEvents {
+		if !clientLinkOf(l.session.Client("frozen")).droppingEvents {
 			t.Error("the client is not known to miss events")
 		}
 	})

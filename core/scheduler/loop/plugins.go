@@ -18,9 +18,9 @@ import (
 
 // Limits for scheduler plugins.
 const (
-	maxPluginCalls      = 10_000          // queue length per plugin; a batch of transitions counts as one call
-	pluginAnswerTimeout = time.Second     // for hooks that return a value
-	pluginCloseTimeout  = 2 * time.Second // for before_close and close, shared by all plugins
+	maxPluginCalls        = 10_000          // queue length per plugin; a batch of transitions counts as one call
+	pluginResponseTimeout = time.Second     // for hooks that return a value
+	pluginCloseTimeout    = 2 * time.Second // for before_close and close, shared by all plugins
 )
 
 // pluginsTopic is the event topic for scheduler plugins.
@@ -37,16 +37,16 @@ type SchedulerPlugins struct {
 // PluginRunner calls one plugin's methods in order on a dedicated goroutine, so a slow
 // plugin does not delay anything else.
 type PluginRunner struct {
-	l           *Loop
-	host        hook.Scheduler // scheduler API exposed to the plugin
-	name        string
-	plugin      hook.SchedulerPlugin
-	queue       chan pluginCall
-	stop        chan struct{}
-	done        chan struct{} // closed when the goroutine exits
-	stopped     sync.Once
-	missesCalls bool            // queue is full; owned by the loop
-	failed      map[string]bool // methods that have panicked; owned by the goroutine
+	l             *Loop
+	host          hook.Scheduler // scheduler API exposed to the plugin
+	name          string
+	plugin        hook.SchedulerPlugin
+	queue         chan pluginCall
+	stop          chan struct{}
+	done          chan struct{} // closed when the goroutine exits
+	stopped       sync.Once
+	droppingCalls bool            // queue is full; owned by the loop
+	failed        map[string]bool // methods that have panicked; owned by the goroutine
 }
 
 // pluginCall is a queued call to a plugin method.
@@ -314,10 +314,10 @@ func (l *Loop) WaitForPlugin(ctx context.Context, name string) error {
 func (r *PluginRunner) enqueue(c pluginCall) {
 	select {
 	case r.queue <- c:
-		r.missesCalls = false
+		r.droppingCalls = false
 	default:
-		if !r.missesCalls { // log once per episode
-			r.missesCalls = true
+		if !r.droppingCalls { // log once per episode
+			r.droppingCalls = true
 			r.l.LogPluginError(r.name, c.method,
 				fmt.Errorf("plugin is too slow: %d calls are queued, dropping new ones", maxPluginCalls))
 		}
@@ -441,7 +441,7 @@ func (l *Loop) ApproveScaleDown(ctx context.Context, addresses []string) []strin
 			continue
 		}
 
-		ctx, cancel := context.WithTimeout(ctx, pluginAnswerTimeout)
+		ctx, cancel := context.WithTimeout(ctx, pluginResponseTimeout)
 		var valid []string
 		err := hook.Guard(ctx, "the hook", func(context.Context) error {
 			valid = h.ValidWorkersDownscaling(addresses)

@@ -38,7 +38,7 @@ func (l *Loop) notifyRecoveryProgress(out *state.Output) {
 	}
 
 	progress := recoveryProgress{transitions: l.Machine().Transitions(), awaitsWorkers: l.Machine().AwaitsWorkers()}
-	if finished || progress != l.recovery.last || len(out.EndedShuffles) > 0 {
+	if finished || progress != l.recovery.last || len(out.ClosedShuffles) > 0 {
 		l.recovery.last = progress
 		l.recovery.progressed.Notify()
 	}

@@ -126,13 +126,13 @@ func (b *batchedSend) send() {
 	clear(b.batch)
 
 	b.batch = b.batch[:0]
-	if cap(b.batch) > maxKeptBatch {
+	if cap(b.batch) > maxReusedBuffer {
 		b.batch = nil
 	}
 }
 
-// maxKeptBatch is the capacity, in messages, above which a buffer is not reused.
-const maxKeptBatch = 1 << 14
+// maxReusedBuffer is the capacity, in messages, above which a buffer is not reused.
+const maxReusedBuffer = 1 << 14
 
 // attach sets the stream and sends any buffered messages.
 func (b *batchedSend) attach(st *wire.Stream) {

@@ -14,8 +14,8 @@ type runContext struct {
 	cancel context.CancelCauseFunc
 }
 
-// ErrShuffleEnded is returned for requests that refer to a shuffle run that is no longer active.
-var ErrShuffleEnded = errors.New("shuffle run is no longer active; " +
+// ErrShuffleInactive is returned for requests that refer to a shuffle run that is no longer active.
+var ErrShuffleInactive = errors.New("shuffle run is no longer active; " +
 	"its tasks will be restarted if their results are still needed")
 
 // ShuffleContext returns a context that is cancelled when the shuffle run is over. The
@@ -32,10 +32,10 @@ func (l *Loop) ShuffleContext(runID int64) context.Context {
 // shufflesChanged wakes the requests waiting on runs that are over and, like Dask,
 // records failures as events.
 func (l *Loop) shufflesChanged(out *state.Output) {
-	for _, run := range out.EndedShuffles {
+	for _, run := range out.ClosedShuffles {
 		if r, known := l.shuffleRuns[run]; known {
 			delete(l.shuffleRuns, run)
-			r.cancel(ErrShuffleEnded)
+			r.cancel(ErrShuffleInactive)
 		}
 	}
 

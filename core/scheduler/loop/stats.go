@@ -11,8 +11,8 @@ type Load struct {
 	// single batch.
 	Busy, Longest time.Duration
 
-	// LongestLately is like Longest, but covers only the last 30 to 60 seconds.
-	LongestLately time.Duration
+	// RecentMax is like Longest, but covers only the last 30 to 60 seconds.
+	RecentMax time.Duration
 
 	// Batches is the number of batches since startup. Items is the number of messages and
 	// other work items they contained.
@@ -21,35 +21,35 @@ type Load struct {
 
 // loopStats measures the loop's load.
 type loopStats struct {
-	total Load // LongestLately is not set
+	total Load // RecentMax is not set
 
 	// Longest batch in the current and previous windows. Reading does not reset them, so
 	// multiple monitors can coexist.
-	longestNow, longestBefore time.Duration
-	windowStart               time.Time
+	windowMax, prevWindowMax time.Duration
+	windowStart              time.Time
 
 	// State as of the last call to updateSaturation.
 	sampledAt   time.Time
 	sampledBusy time.Duration
 }
 
-// longestWindow is the length of the window over which the longest batch is tracked.
-const longestWindow = 30 * time.Second
+// recentMaxWindow is the length of the window over which the longest batch is tracked.
+const recentMaxWindow = 30 * time.Second
 
 // Load returns the current measurements.
 func (s *loopStats) Load() Load {
 	load := s.total
-	load.LongestLately = max(s.longestNow, s.longestBefore)
+	load.RecentMax = max(s.windowMax, s.prevWindowMax)
 	return load
 }
 
-// recordBatch records a batch that took d.
-func (s *loopStats) recordBatch(d time.Duration, items int) {
+// recordTurn records a turn that took d.
+func (s *loopStats) recordTurn(d time.Duration, items int) {
 	s.total.Busy += d
 	s.total.Batches++
 	s.total.Items += int64(items)
 	s.total.Longest = max(s.total.Longest, d)
-	s.longestNow = max(s.longestNow, d)
+	s.windowMax = max(s.windowMax, d)
 }
 
 // updateSaturation samples the saturation and starts a new window if the current one has
@@ -62,10 +62,10 @@ func (s *loopStats) updateSaturation(now time.Time) {
 	s.sampledAt = now
 	s.sampledBusy = s.total.Busy
 
-	if now.Sub(s.windowStart) >= longestWindow {
+	if now.Sub(s.windowStart) >= recentMaxWindow {
 		s.windowStart = now
-		s.longestBefore = s.longestNow
-		s.longestNow = 0
+		s.prevWindowMax = s.windowMax
+		s.windowMax = 0
 	}
 }
 

@@ -33,7 +33,7 @@ func (l *Loop) ServeStatusWatcher(c *wire.Conn, identity func() message.OrderedM
 	}
 	defer l.Post(func() { delete(l.statusWatchers, w) })
 
-	if c.SendValue(message.NewResponse(withoutFigures(first))) != nil {
+	if c.SendValue(message.NewResponse(withoutMetrics(first))) != nil {
 		return
 	}
 
@@ -57,8 +57,8 @@ func (l *Loop) ServeStatusWatcher(c *wire.Conn, identity func() message.OrderedM
 	}
 }
 
-// withoutFigures removes the constantly changing worker fields from identity.
-func withoutFigures(identity message.OrderedMap) message.OrderedMap {
+// withoutMetrics removes the constantly changing worker fields from identity.
+func withoutMetrics(identity message.OrderedMap) message.OrderedMap {
 	workers, _ := identity.Get("workers").(message.OrderedMap)
 	plain := make(message.OrderedMap, len(workers))
 	for i, w := range workers {

@@ -12,11 +12,11 @@ func TestTicks_RecentLongestTurn(t *testing.T) {
 	var l loopStats
 	now := time.Unix(1e9, 0)
 	l.updateSaturation(now)
-	l.recordBatch(time.Second, 1)
+	l.recordTurn(time.Second, 1)
 
 	for i, want := range []time.Duration{time.Second, time.Second, time.Second, time.Second, 0} {
 		for range 2 {
-			if got := l.Load().LongestLately; got != want {
+			if got := l.Load().RecentMax; got != want {
 				t.Errorf("after %d quarters of a minute: %v, want %v", i, got, want)
 			}
 		}
@@ -33,8 +33,8 @@ func TestLoad_ReportsBusyTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var l loopStats
 		l.updateSaturation(time.Now())
-		l.recordBatch(100*time.Millisecond, 10)
-		l.recordBatch(25*time.Millisecond, 1)
+		l.recordTurn(100*time.Millisecond, 10)
+		l.recordTurn(25*time.Millisecond, 1)
 		<-time.After(250 * time.Millisecond) // fake time
 
 		l.updateSaturation(time.Now())

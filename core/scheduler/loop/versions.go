@@ -84,9 +84,9 @@ func (l *Loop) PackageVersions(ctx context.Context, of wire.Opaque, more []strin
 	}
 }
 
-// refuseRelease returns the reason a Python client or worker is unsupported, or "" if it
+// rejectRelease returns the reason a Python client or worker is unsupported, or "" if it
 // is supported.
-func (l *Loop) refuseRelease(who string, versions wire.Opaque) string {
+func (l *Loop) rejectRelease(who string, versions wire.Opaque) string {
 	if err := wire.CheckDaskRelease(who, wire.PackageVersions(versions)["distributed"]); err != nil {
 		return err.Error()
 	}
@@ -160,10 +160,10 @@ func explainVersions(client, scheduler map[string]string, workers []wire.Opaque)
 	return ""
 }
 
-// warnOfVersions returns a warning if a client's Python package versions differ from the
+// warnVersions returns a warning if a client's Python package versions differ from the
 // scheduler's or the workers', or "" if they match. The scheduler's versions do not matter
 // to a client that sends tasks.
-func (l *Loop) warnOfVersions(peer wire.Peer, client wire.Opaque, workers []wire.Opaque) string {
+func (l *Loop) warnVersions(peer wire.Peer, client wire.Opaque, workers []wire.Opaque) string {
 	onClient := wire.PackageVersions(client)
 	if len(onClient) == 0 {
 		return ""
@@ -182,7 +182,7 @@ func (l *Loop) StartedRuntime(w *session.Worker, runtime string, versions, extra
 	if !w.Runs(runtime) {
 		return nil
 	}
-	if refusal := l.refuseRelease("worker", versions); refusal != "" {
+	if refusal := l.rejectRelease("worker", versions); refusal != "" {
 		l.session.WithdrawRuntime(w, runtime, refusal)
 		return nil
 	}
@@ -193,14 +193,14 @@ func (l *Loop) StartedRuntime(w *session.Worker, runtime string, versions, extra
 	}
 
 	if w.StartedPython() {
-		l.warnOfLateVersions(w.Registration.Versions)
+		l.warnLateVersions(w.Registration.Versions)
 	}
 	return nil
 }
 
-// warnOfLateVersions warns the connected Python clients whose package versions differ from
+// warnLateVersions warns the connected Python clients whose package versions differ from
 // those of a Python process that has just started.
-func (l *Loop) warnOfLateVersions(started wire.Opaque) {
+func (l *Loop) warnLateVersions(started wire.Opaque) {
 	for k := range l.clientLinks() {
 		c := k.client
 		onClient := wire.PackageVersions(c.Versions)

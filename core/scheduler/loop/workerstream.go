@@ -25,7 +25,7 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	w := session.NewWorker(time.Now(), m, originOf(c), k)
 	k.worker = w
 
-	refusal := cmp.Or(l.refuseRelease("worker", m.Versions), refuseLongNames(w))
+	refusal := cmp.Or(l.rejectRelease("worker", m.Versions), rejectLongNames(w))
 	var interval float64
 	err := l.Do(l.ctx, func() {
 		if refusal == "" {
@@ -37,7 +37,7 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 		return
 	}
 
-	accepted := l.answerRegistration(w, m, refusal, interval)
+	accepted := l.sendRegistrationReply(w, m, refusal, interval)
 	if !accepted {
 		return
 	}
@@ -75,10 +75,10 @@ func (l *Loop) workerJoined(w *session.Worker, st *wire.Stream) {
 	}
 }
 
-// answerRegistration sends the registration reply, which Dask expects as a plain map
+// sendRegistrationReply sends the registration reply, which Dask expects as a plain map
 // before the first batch. It reports whether the worker was accepted and the reply was
 // sent.
-func (l *Loop) answerRegistration(w *session.Worker, m *wire.RegisterWorker, refusal string, interval float64) bool {
+func (l *Loop) sendRegistrationReply(w *session.Worker, m *wire.RegisterWorker, refusal string, interval float64) bool {
 	reply := &wire.RegisterWorkerReply{
 		Status:            "OK",
 		Time:              message.UnixNow(),

@@ -9,48 +9,48 @@ import (
 )
 
 const (
-	// repeatAfter is the interval at which the request is repeated, since some clients
+	// resendInterval is the interval at which the request is repeated, since some clients
 	// may have been reconnecting.
-	repeatAfter = 3 * time.Second
+	resendInterval = 3 * time.Second
 
-	// answerTimeout is how long clients have to respond. It is shorter than findTimeout.
-	answerTimeout = 15 * time.Second
+	// responseTimeout is how long clients have to respond. It is shorter than findTimeout.
+	responseTimeout = 15 * time.Second
 )
 
-// question is a request for a program, broadcast to all clients.
-type question struct {
+// clientRequest is a request for a program, broadcast to all clients.
+type clientRequest struct {
 	first, last time.Time       // when it was first and last sent
 	waitingFor  map[string]bool // clients yet to respond; nil while the request is being sent
 	early       []string        // clients that responded while it was still being sent
 	refusal     error           // why an offer was rejected
 }
 
-// wasAsked reports whether a request for the program was sent at or after since and has
+// wasRequested reports whether a request for the program was sent at or after since and has
 // completed.
-func (p *Programs) wasAsked(id string, since time.Time) bool {
+func (p *Programs) wasRequested(id string, since time.Time) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	e := p.entries[id]
-	return e != nil && e.question == nil && !e.askedAt.Before(since)
+	return e != nil && e.clientRequest == nil && !e.requestedAt.Before(since)
 }
 
-// ask requests a program from the clients, unless a request is pending or an upload is in
+// requestFromClients requests a program from the clients, unless a request is pending or an upload is in
 // progress. It returns an error if no client has the program.
-func (p *Programs) ask(ctx context.Context, id, executable string) error {
-	q, err := p.nextQuestion(id, executable)
+func (p *Programs) requestFromClients(ctx context.Context, id, executable string) error {
+	q, err := p.nextRequest(id, executable)
 	if q == nil || err != nil {
 		return err
 	}
 
-	clients, err := p.cluster.AskClients(ctx, &delivery.Wanted{Program: id})
+	clients, err := p.cluster.BroadcastToClients(ctx, &delivery.Wanted{Program: id})
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	if err != nil { // this worker may have left; let another one retry
-		if e := p.entries[id]; e != nil && e.question == q {
-			e.question = nil
-			e.askedAt = time.Time{}
+		if e := p.entries[id]; e != nil && e.clientRequest == q {
+			e.clientRequest = nil
+			e.requestedAt = time.Time{}
 		}
 	} else {
 		q.sentTo(clients)
@@ -60,8 +60,8 @@ func (p *Programs) ask(ctx context.Context, id, executable string) error {
 	return err
 }
 
-// nextQuestion returns the request to send now, or nil if none is due.
-func (p *Programs) nextQuestion(id, executable string) (*question, error) {
+// nextRequest returns the request to send now, or nil if none is due.
+func (p *Programs) nextRequest(id, executable string) (*clientRequest, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -71,21 +71,21 @@ func (p *Programs) nextQuestion(id, executable string) (*question, error) {
 			"tasks to upload it again", id)
 	}
 
-	if u := p.uploads[executable]; u != nil && time.Since(u.lastPiece) < answerTimeout { // an upload is in progress
+	if u := p.uploads[executable]; u != nil && time.Since(u.lastPiece) < responseTimeout { // an upload is in progress
 		return nil, nil
 	}
 
 	now := time.Now()
-	q := e.question
+	q := e.clientRequest
 	switch {
 	case q == nil:
-		q = &question{first: now}
-		e.question = q
-		e.askedAt = now
-	case q.isAnswered() || now.Sub(q.first) > answerTimeout:
-		e.question = nil
+		q = &clientRequest{first: now}
+		e.clientRequest = q
+		e.requestedAt = now
+	case q.isComplete() || now.Sub(q.first) > responseTimeout:
+		e.clientRequest = nil
 		return nil, q.failure(id)
-	case now.Sub(q.last) < repeatAfter:
+	case now.Sub(q.last) < resendInterval:
 		return nil, nil
 	}
 
@@ -96,7 +96,7 @@ func (p *Programs) nextQuestion(id, executable string) (*question, error) {
 }
 
 // sentTo records which clients were asked.
-func (q *question) sentTo(clients []string) {
+func (q *clientRequest) sentTo(clients []string) {
 	q.waitingFor = make(map[string]bool, len(clients))
 	for _, c := range clients {
 		q.waitingFor[c] = true
@@ -108,13 +108,13 @@ func (q *question) sentTo(clients []string) {
 	q.early = nil
 }
 
-// isAnswered reports whether all clients have responded.
-func (q *question) isAnswered() bool { return q.waitingFor != nil && len(q.waitingFor) == 0 }
+// isComplete reports whether all clients have responded.
+func (q *clientRequest) isComplete() bool { return q.waitingFor != nil && len(q.waitingFor) == 0 }
 
-// answered records that a client will not provide the program, with the reason if its
+// recordDecline records that a client will not provide the program, with the reason if its
 // offer was rejected. The caller must hold the lock.
-func (e *entry) answered(client string, refusal error) {
-	q := e.question
+func (e *entry) recordDecline(client string, refusal error) {
+	q := e.clientRequest
 	if q == nil {
 		return
 	}
@@ -131,7 +131,7 @@ func (e *entry) answered(client string, refusal error) {
 }
 
 // failure returns the error to report when no client provides the program.
-func (q *question) failure(id string) error {
+func (q *clientRequest) failure(id string) error {
 	if q.refusal != nil {
 		return q.refusal
 	}

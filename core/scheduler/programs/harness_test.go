@@ -34,9 +34,9 @@ type cluster struct {
 	connected int      // number of other connected workers
 	used      []string // argument of the last UsePlatforms call
 
-	// beforeAsking, if non-nil, is called before clients are asked.
-	beforeAsking func(context.Context) error
-	answers      sync.WaitGroup
+	// beforeBroadcast, if non-nil, is called before clients are asked.
+	beforeBroadcast func(context.Context) error
+	responses       sync.WaitGroup
 }
 
 type client struct {
@@ -61,7 +61,7 @@ func newCluster(t testing.TB, o options.Programs) *cluster {
 	o.Store.Directory = c.path("scheduler")
 	c.programs = New(o, c, hclog.NewNullLogger())
 	t.Cleanup(func() {
-		c.answers.Wait()
+		c.responses.Wait()
 		c.programs.Close()
 	})
 	return c
@@ -69,10 +69,10 @@ func newCluster(t testing.TB, o options.Programs) *cluster {
 
 func (c *cluster) path(name string) string { return filepath.Join(c.dir, name) }
 
-// AskClients implements Cluster.
-func (c *cluster) AskClients(ctx context.Context, m *delivery.Wanted) (ids []string, err error) {
-	if c.beforeAsking != nil {
-		if err := c.beforeAsking(ctx); err != nil {
+// BroadcastToClients implements Cluster.
+func (c *cluster) BroadcastToClients(ctx context.Context, m *delivery.Wanted) (ids []string, err error) {
+	if c.beforeBroadcast != nil {
+		if err := c.beforeBroadcast(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -80,7 +80,7 @@ func (c *cluster) AskClients(ctx context.Context, m *delivery.Wanted) (ids []str
 	for _, client := range c.clients {
 		ids = append(ids, client.Client)
 		if !client.frozen.Load() {
-			c.answers.Go(func() { client.Answer(c.t.Context(), m.Program) })
+			c.responses.Go(func() { client.Answer(c.t.Context(), m.Program) })
 		}
 	}
 	return ids, nil
@@ -123,17 +123,17 @@ func (c *cluster) addClient(name string) *client {
 // call dispatches a request to its handler. Errors are converted as if they came from
 // another process.
 func (c *cluster) call(ctx context.Context, request wire.Msg, reply wire.Body) error {
-	var answer any
+	var response any
 	var err error
 	switch m := request.(type) {
 	case *delivery.Offer:
-		answer, err = c.programs.Offer(ctx, "10.0.0.5", m)
+		response, err = c.programs.Offer(ctx, "10.0.0.5", m)
 	case *delivery.Upload:
-		answer, err = c.programs.Upload(ctx, m)
+		response, err = c.programs.Upload(ctx, m)
 	case *delivery.Find:
-		answer, err = c.programs.Find(ctx, m)
+		response, err = c.programs.Find(ctx, m)
 	case *delivery.Read:
-		answer, err = c.programs.Read(m)
+		response, err = c.programs.Read(m)
 	}
 
 	if err != nil {
@@ -143,7 +143,7 @@ func (c *cluster) call(ctx context.Context, request wire.Msg, reply wire.Body) e
 		return &wire.RemoteError{Op: request.Op(), ExceptionText: err.Error()}
 	}
 
-	reflect.ValueOf(reply).Elem().Set(reflect.ValueOf(answer).Elem())
+	reflect.ValueOf(reply).Elem().Set(reflect.ValueOf(response).Elem())
 	return nil
 }
 

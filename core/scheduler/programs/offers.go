@@ -22,13 +22,13 @@ func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if e := p.entries[m.Program]; e != nil {
-			e.answered(m.Client, nil)
+			e.recordDecline(m.Client, nil)
 			p.changed.Notify()
 		}
 		return &delivery.OfferReply{}, nil
 	}
 
-	needed, err := p.neededLater(ctx, m)
+	needed, err := p.requiredPlatforms(ctx, m)
 	if err != nil || (m.Leaving && len(needed) == 0) {
 		return &delivery.OfferReply{}, err
 	}
@@ -47,9 +47,9 @@ func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*
 
 	if e := p.entries[m.Program]; e != nil {
 		if err != nil {
-			e.answered(m.Client, err)
+			e.recordDecline(m.Client, err)
 		} else {
-			e.question = nil
+			e.clientRequest = nil
 		}
 		p.changed.Notify()
 	}
@@ -57,9 +57,9 @@ func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*
 	return reply, err
 }
 
-// neededLater returns the platforms on which tasks may need the program after its client
+// requiredPlatforms returns the platforms on which tasks may need the program after its client
 // disconnects. These are the platforms of the workers that run a different executable.
-func (p *Programs) neededLater(ctx context.Context, m *delivery.Offer) ([]string, error) {
+func (p *Programs) requiredPlatforms(ctx context.Context, m *delivery.Offer) ([]string, error) {
 	if !m.Leaving {
 		return nil, nil
 	}
@@ -136,7 +136,7 @@ func (p *Programs) accept(m *delivery.Offer, needed []string) (*delivery.OfferRe
 		if slices.Contains(reply.Missing, x.ID) {
 			reply.Ticket = p.allowUpload(x, reply.Ticket)
 		} else {
-			p.endUpload(x.ID, nil)
+			p.closeUpload(x.ID, nil)
 		}
 	}
 	return reply, nil
@@ -152,7 +152,7 @@ func (p *Programs) add(m *delivery.Offer, needed []string) (wanted []delivery.Ex
 	if e == nil {
 		e = &entry{id: m.Program, waiting: map[string]int{}}
 		p.entries[m.Program] = e
-		p.forgetOldest()
+		p.evictOldest()
 	}
 
 	if e.since.IsZero() {
@@ -178,9 +178,9 @@ func (p *Programs) add(m *delivery.Offer, needed []string) (wanted []delivery.Ex
 	return wanted
 }
 
-// forgetOldest evicts the oldest program if there are more than maxPrograms. Clients
+// evictOldest evicts the oldest program if there are more than maxPrograms. Clients
 // offer it again if it is needed.
-func (p *Programs) forgetOldest() {
+func (p *Programs) evictOldest() {
 	if len(p.entries) <= maxPrograms {
 		return
 	}

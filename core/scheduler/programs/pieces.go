@@ -15,7 +15,7 @@ func (p *Programs) Read(m *delivery.Read) (*delivery.ReadReply, error) {
 		return nil, err
 	}
 
-	data, err := p.pieces.get(pieceName{executable: m.ID, offset: m.Offset}, func() ([]byte, error) {
+	data, err := p.pieces.get(pieceKey{executable: m.ID, offset: m.Offset}, func() ([]byte, error) {
 		return read(m.Offset, delivery.PieceSize)
 	})
 	if err != nil {
@@ -74,12 +74,12 @@ func (p *Programs) mayRead(id string) bool {
 // request a new program at the same time. Each chunk is read and compressed only once.
 type pieceCache struct {
 	mu     sync.Mutex
-	pieces map[pieceName]func() ([]byte, error)
-	order  []pieceName // oldest first
+	pieces map[pieceKey]func() ([]byte, error)
+	order  []pieceKey  // oldest first
 	idle   *time.Timer // clears the cache
 }
 
-type pieceName struct {
+type pieceKey struct {
 	executable string
 	offset     int64
 }
@@ -93,7 +93,7 @@ const (
 )
 
 // get returns a compressed chunk, calling read on a cache miss.
-func (c *pieceCache) get(name pieceName, read func() ([]byte, error)) ([]byte, error) {
+func (c *pieceCache) get(name pieceKey, read func() ([]byte, error)) ([]byte, error) {
 	c.mu.Lock()
 	piece := c.pieces[name]
 	if piece == nil {
@@ -117,9 +117,9 @@ func (c *pieceCache) get(name pieceName, read func() ([]byte, error)) ([]byte, e
 	return data, err
 }
 
-func (c *pieceCache) add(name pieceName, piece func() ([]byte, error)) {
+func (c *pieceCache) add(name pieceKey, piece func() ([]byte, error)) {
 	if c.pieces == nil {
-		c.pieces = make(map[pieceName]func() ([]byte, error))
+		c.pieces = make(map[pieceKey]func() ([]byte, error))
 		c.idle = time.AfterFunc(cacheTimeout, c.clear)
 	}
 

@@ -18,7 +18,7 @@ func TestPieces_ReadOnceForManyWorkers(t *testing.T) {
 
 		var reads atomic.Int32
 		get := func(offset int64, failure error) {
-			data, err := c.get(pieceName{"a", offset}, func() ([]byte, error) {
+			data, err := c.get(pieceKey{"a", offset}, func() ([]byte, error) {
 				reads.Add(1)
 				return []byte("piece"), failure
 			})
@@ -30,10 +30,10 @@ func TestPieces_ReadOnceForManyWorkers(t *testing.T) {
 			}
 		}
 
-		want := func(n int32, why string) {
+		want := func(n int32, reason string) {
 			t.Helper()
 			if got := reads.Swap(0); got != n {
-				t.Errorf("%d reads, want %d: %s", got, n, why)
+				t.Errorf("%d reads, want %d: %s", got, n, reason)
 			}
 		}
 

@@ -20,8 +20,8 @@ import (
 
 // Cluster is the interface from Programs to the rest of the scheduler.
 type Cluster interface {
-	// AskClients sends m to all clients that support it and returns their IDs.
-	AskClients(ctx context.Context, m *delivery.Wanted) ([]string, error)
+	// BroadcastToClients sends m to all clients that support it and returns their IDs.
+	BroadcastToClients(ctx context.Context, m *delivery.Wanted) ([]string, error)
 
 	// WorkerPlatforms returns the platforms, such as "linux/amd64", of the connected
 	// workers whose own executable is not this program. It also returns the total number
@@ -55,16 +55,16 @@ type Programs struct {
 
 // entry is a program that has been accepted, or requested by a worker.
 type entry struct {
-	id          string
-	executables []delivery.Executable // set once accepted
-	since       time.Time             // time of acceptance; zero if not accepted
-	clients     []string              // clients that offered it, most recent last
-	workers     []string              // workers that received it, most recent last
-	waiting     map[string]int        // number of waiting workers by platform
-	question    *question             // pending request to clients, if any
-	askedAt     time.Time             // when the latest request was first sent
-	failure     error                 // error from the last attempt to get an executable
-	failedAt    time.Time
+	id            string
+	executables   []delivery.Executable // set once accepted
+	since         time.Time             // time of acceptance; zero if not accepted
+	clients       []string              // clients that offered it, most recent last
+	workers       []string              // workers that received it, most recent last
+	waiting       map[string]int        // number of waiting workers by platform
+	clientRequest *clientRequest        // pending request to clients, if any
+	requestedAt   time.Time             // when the latest request was first sent
+	failure       error                 // error from the last attempt to get an executable
+	failedAt      time.Time
 }
 
 // maxUsers is the number of clients and workers remembered per program.
@@ -134,8 +134,8 @@ func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindRe
 		changed := p.changed.Next()
 		executable, err := p.accepted(m, start)
 		mismatch, isMismatch := errors.AsType[*PlatformError](err)
-		if isMismatch && p.wasAsked(m.Program, start) {
-			return p.findElsewhere(ctx, m, mismatch)
+		if isMismatch && p.wasRequested(m.Program, start) {
+			return p.findForOtherPlatform(ctx, m, mismatch)
 		}
 		if err != nil && !isMismatch { // on a mismatch, a client may have more executables by now
 			return nil, err
@@ -145,14 +145,14 @@ func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindRe
 			return &delivery.FindReply{Executable: executable}, nil
 		}
 
-		if err := p.ask(ctx, m.Program, executable.ID); err != nil && ctx.Err() == nil {
+		if err := p.requestFromClients(ctx, m.Program, executable.ID); err != nil && ctx.Err() == nil {
 			if isMismatch {
-				return p.findElsewhere(ctx, m, mismatch)
+				return p.findForOtherPlatform(ctx, m, mismatch)
 			}
 			return nil, err
 		}
 
-		timer := time.NewTimer(repeatAfter)
+		timer := time.NewTimer(resendInterval)
 		select {
 		case <-changed:
 		case <-timer.C:
@@ -169,9 +169,9 @@ func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindRe
 	}
 }
 
-// findElsewhere builds the reply for a worker whose platform the program was not built
+// findForOtherPlatform builds the reply for a worker whose platform the program was not built
 // for. It returns an error unless another worker can run the program.
-func (p *Programs) findElsewhere(ctx context.Context, m *delivery.Find, mismatch *PlatformError) (*delivery.FindReply, error) {
+func (p *Programs) findForOtherPlatform(ctx context.Context, m *delivery.Find, mismatch *PlatformError) (*delivery.FindReply, error) {
 	platforms := make([]string, len(mismatch.Program))
 	for i, x := range mismatch.Program {
 		platforms[i] = x.OS + "/" + x.Arch

@@ -159,7 +159,7 @@ func TestFetch_UnavailableProgram(t *testing.T) {
 
 		frozen := c.addClient("b")
 		frozen.frozen.Store(true)
-		if _, err := c.open("worker", id); err == nil || time.Since(start) > 2*answerTimeout {
+		if _, err := c.open("worker", id); err == nil || time.Since(start) > 2*responseTimeout {
 			t.Errorf("with a frozen client, after %v: %v", time.Since(start), err)
 		}
 		if len(c.programs.entries) > 0 {
@@ -194,7 +194,7 @@ func TestFetch_ClientReconnects(t *testing.T) {
 		x := c.addClient("a")
 		x.frozen.Store(true) // the request is lost
 		content, id := provide(t, 100)
-		time.AfterFunc(repeatAfter/2, func() { x.frozen.Store(false) })
+		time.AfterFunc(resendInterval/2, func() { x.frozen.Store(false) })
 		if got, err := c.open("worker", id); err != nil || got != content {
 			t.Errorf("got %q, %v", got, err)
 		}
@@ -207,8 +207,8 @@ func TestFetch_LeavingWorkerFailsNoOthers(t *testing.T) {
 		c.addClient("a")
 		content, id := provide(t, 100)
 
-		c.beforeAsking = func(ctx context.Context) error {
-			c.beforeAsking = nil
+		c.beforeBroadcast = func(ctx context.Context) error {
+			c.beforeBroadcast = nil
 			<-ctx.Done()
 			return ctx.Err()
 		}
@@ -392,9 +392,9 @@ func TestRemove(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	for _, wrong := range []string{"", "abc", "other", id[:3], id + "0"} {
-		if _, err := c.programs.Remove(wrong); err == nil || !strings.Contains(err.Error(), "gdask programs") {
-			t.Errorf("%q: %v", wrong, err)
+	for _, invalid := range []string{"", "abc", "other", id[:3], id + "0"} {
+		if _, err := c.programs.Remove(invalid); err == nil || !strings.Contains(err.Error(), "gdask programs") {
+			t.Errorf("%q: %v", invalid, err)
 		}
 	}
 	if removed, err := c.programs.Remove(id[:12]); err != nil || removed.ID != id {

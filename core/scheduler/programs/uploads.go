@@ -47,7 +47,7 @@ func (p *Programs) allowUpload(x delivery.Executable, ticket string) string {
 	if u == nil {
 		u = &upload{executable: x, tickets: make(map[string]bool)}
 		id := x.ID
-		u.idle = time.AfterFunc(idleTimeout, func() { p.endUpload(id, nil) })
+		u.idle = time.AfterFunc(idleTimeout, func() { p.closeUpload(id, nil) })
 		p.uploads[id] = u
 	}
 
@@ -82,7 +82,7 @@ func (p *Programs) Upload(ctx context.Context, m *delivery.Upload) (*delivery.Up
 
 	reply, err := u.write(ctx, p, m.Offset, piece)
 	if err != nil || reply.Done {
-		p.endUpload(m.ID, err)
+		p.closeUpload(m.ID, err)
 	}
 	return reply, err
 }
@@ -156,10 +156,10 @@ func (u *upload) write(ctx context.Context, p *Programs, offset int64, piece []b
 	return &delivery.UploadReply{Done: true}, nil
 }
 
-// endUpload closes an executable's upload, if any, and wakes the waiting workers.
+// closeUpload closes an executable's upload, if any, and wakes the waiting workers.
 // Incomplete data is discarded. If failure is non-nil, the waiting workers receive it as
 // their error.
-func (p *Programs) endUpload(id string, failure error) {
+func (p *Programs) closeUpload(id string, failure error) {
 	p.mu.Lock()
 	u := p.uploads[id]
 	delete(p.uploads, id)
@@ -198,6 +198,6 @@ func (p *Programs) Close() {
 	p.mu.Unlock()
 
 	for _, id := range ids {
-		p.endUpload(id, nil)
+		p.closeUpload(id, nil)
 	}
 }

@@ -39,12 +39,12 @@ func benchmarkRequest(b *testing.B, m wire.Msg) {
 		if err != nil {
 			b.Fatal(err)
 		}
-		s.answer(conn, m)
+		s.handle(conn, m)
 	}
 
 	b.ReportAllocs()
 	for b.Loop() {
-		if _, undo, _ := s.answer(conn, m); undo != nil {
+		if _, undo, _ := s.handle(conn, m); undo != nil {
 			undo()
 		}
 	}

@@ -16,40 +16,40 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// forReaders lists the operations that the read-only token allows, each with the function
+// readOnlyOps lists the operations that the read-only token allows, each with the function
 // that removes secrets from its response. All others are refused.
 //
 // An operation belongs here only if no value of its fields has a side effect, and if its
 // response holds no user data. For example, profile and get_task_stream start recording,
 // versions can start Python, broadcast forwards any request, call_stack shows arguments,
 // and events holds whatever programs publish.
-var forReaders = map[string]redactor{
-	"status": inJSON, "history": inJSON, "errors": inJSON, "pools": inJSON, "uploads": inJSON,
+var readOnlyOps = map[string]redactor{
+	"status": redactJSON, "history": redactJSON, "errors": redactJSON, "pools": redactJSON, "uploads": redactJSON,
 	"identity": byName,
-	"explain":  inText, "programs": inText, "check_idle": inText,
-	"logs": inText, "get_logs": inText, "worker_logs": inText, "job_logs": inText, "cluster_logs": inText,
-	"ncores": inText, "processing": inText, "has_what": inText, "who_has": inText, "nbytes": inText,
-	"get_task_status": inText, "get_task_prefix_states": inText,
+	"explain":  redactText, "programs": redactText, "check_idle": redactText,
+	"logs": redactText, "get_logs": redactText, "worker_logs": redactText, "job_logs": redactText, "cluster_logs": redactText,
+	"ncores": redactText, "processing": redactText, "has_what": redactText, "who_has": redactText, "nbytes": redactText,
+	"get_task_status": redactText, "get_task_prefix_states": redactText,
 }
 
-// serveReader handles one message on a connection that has only the read-only token, and
+// serveReadOnly handles one message on a connection that has only the read-only token, and
 // reports whether the connection is finished. Such a connection never becomes a stream.
-func (s *Server) serveReader(r *request.Conn, in wire.Incoming) (finished bool) {
+func (s *Server) serveReadOnly(r *request.Conn, in wire.Incoming) (finished bool) {
 	m := in.Msgs[0]
-	redact := forReaders[m.Op()]
+	redact := readOnlyOps[m.Op()]
 	if redact == nil {
-		return s.refuseReader(r, in)
+		return s.rejectReader(r, in)
 	}
 
 	if !in.Reply {
 		return in.Close
 	}
 
-	s.answering.Add(1)
-	defer s.answering.Add(-1)
+	s.inFlight.Add(1)
+	defer s.inFlight.Add(-1)
 
 	r.ReplyExpected = true
-	value, _, _ := s.answer(r, m)
+	value, _, _ := s.handle(r, m)
 	if _, failed := value.(*wire.Failure); !failed {
 		value = redact.response(value)
 	}
@@ -58,8 +58,8 @@ func (s *Server) serveReader(r *request.Conn, in wire.Incoming) (finished bool) 
 	return err != nil || in.Close
 }
 
-// refuseReader tells a peer that its token is read-only, in the form that the peer expects.
-func (s *Server) refuseReader(r *request.Conn, in wire.Incoming) (finished bool) {
+// rejectReader tells a peer that its token is read-only, in the form that the peer expects.
+func (s *Server) rejectReader(r *request.Conn, in wire.Incoming) (finished bool) {
 	op := in.Msgs[0].Op()
 	refusal := readOnlyError{&security.ReadOnlyError{Operation: fmt.Sprintf("operation %.100q", op)}}
 
@@ -87,7 +87,7 @@ func (e readOnlyError) Pickle() []byte { return pickle.Error("PermissionError", 
 // of the map entries that contain the string.
 type redactor func(path []string, text string) string
 
-func inText(_ []string, text string) string { return secrets.RedactText(text) }
+func redactText(_ []string, text string) string { return secrets.RedactText(text) }
 
 // byName also redacts entries with names such as "password", which workers may register.
 func byName(path []string, text string) string {
@@ -99,8 +99,8 @@ func byName(path []string, text string) string {
 
 var jsonString = lazyregexp.New(`"(?:[^"\\]|\\.)*"`)
 
-// inJSON redacts each string of a JSON document separately, so that it remains valid.
-func inJSON(_ []string, document string) string {
+// redactJSON redacts each string of a JSON document separately, so that it remains valid.
+func redactJSON(_ []string, document string) string {
 	done := map[string]string{} // most strings are field names, which repeat
 	return jsonString().ReplaceAllStringFunc(document, func(quoted string) string {
 		if _, known := done[quoted]; !known {

@@ -149,7 +149,7 @@ func TestQueue_RequeuesItemsOfLostCaller(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	_, undo, _ := s.answer(s.scheduler.NewConn(c), m)
+	_, undo, _ := s.handle(s.scheduler.NewConn(c), m)
 	size := func() int {
 		n, _, err := msgp.ReadIntBytes(ask(t, c, "queue_qsize", "name", "q").Raw.Raw)
 		if err != nil {
@@ -170,11 +170,11 @@ func TestQueue_RequeuesItemsOfLostCaller(t *testing.T) {
 func TestServer_WakesAfterLastResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Server
-		s.answering.Add(2)
+		s.inFlight.Add(2)
 
 		returned := make(chan struct{}, 1)
 		go func() {
-			s.AwaitAnswers(t.Context())
+			s.WaitForResponses(t.Context())
 			returned <- struct{}{}
 		}()
 		synctest.Wait()

@@ -45,7 +45,7 @@ type Server struct {
 	code           *usercode.Code
 	handlers       request.Handlers
 	pythonHandlers request.Handlers // available only to Python code running in the scheduler
-	answering      atomic.Int64     // number of requests awaiting a response
+	inFlight       atomic.Int64     // number of requests awaiting a response
 	idle           wait.Notifier    // signaled when that number drops to zero
 }
 
@@ -59,8 +59,8 @@ func New(scheduler *Scheduler) (s *Server, err error) {
 	}
 
 	s.code = usercode.New(scheduler, func(conn *request.Conn, m wire.Msg) any {
-		answer, _, _ := s.answer(conn, m)
-		return answer
+		response, _, _ := s.handle(conn, m)
+		return response
 	})
 
 	s.handlers, err = request.Join(slices.Concat(
@@ -91,12 +91,12 @@ func (s *Server) Recover(ctx context.Context, saved *record.State, needed []*upl
 	return l.Do(ctx, l.Session().AdmitNewWorkers)
 }
 
-// AwaitAnswers waits until all pending responses have been sent or ctx is done. The
+// WaitForResponses waits until all pending responses have been sent or ctx is done. The
 // scheduler must already be rejecting new requests.
-func (s *Server) AwaitAnswers(ctx context.Context) {
+func (s *Server) WaitForResponses(ctx context.Context) {
 	for {
 		idle := s.idle.Next()
-		if s.answering.Load() == 0 {
+		if s.inFlight.Load() == 0 {
 			return
 		}
 
@@ -109,7 +109,7 @@ func (s *Server) AwaitAnswers(ctx context.Context) {
 }
 
 func (s *Server) finishRequest() {
-	remaining := s.answering.Add(-1)
+	remaining := s.inFlight.Add(-1)
 	if remaining == 0 {
 		s.idle.Notify()
 	}
@@ -118,15 +118,15 @@ func (s *Server) finishRequest() {
 // Close releases the handlers' resources. No requests may be served afterward.
 func (s *Server) Close() { s.Programs.Close() }
 
-// answer handles a request and returns the response. If the request acquired something,
+// handle handles a request and returns the response. If the request acquired something,
 // undo releases it. The confirm result reports whether the caller will acknowledge the
 // response.
-func (s *Server) answer(conn *request.Conn, m wire.Msg) (answer any, undo func(), confirm bool) {
+func (s *Server) handle(conn *request.Conn, m wire.Msg) (response any, undo func(), confirm bool) {
 	op := m.Op()
 	defer func() {
 		if r := recover(); r != nil {
 			s.scheduler.Log.Warn("panic while handling request", "op", op, "panic", r, "stack", string(debug.Stack()))
-			answer = message.Failure(fmt.Errorf("operation %s: internal scheduler error: %v", op, r))
+			response = message.Failure(fmt.Errorf("operation %s: internal scheduler error: %v", op, r))
 		}
 	}()
 
@@ -206,7 +206,7 @@ func (s *Server) ServeConn(nc net.Conn) {
 
 	dispatch := s.dispatch
 	if c.ReadOnly() {
-		dispatch = s.serveReader
+		dispatch = s.serveReadOnly
 	}
 
 	r := s.scheduler.NewConn(c)
@@ -279,13 +279,13 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 		return true
 	}
 
-	s.answering.Add(1)
+	s.inFlight.Add(1)
 	defer s.finishRequest()
 
 	r.ReplyExpected = in.Reply
-	value, undo, confirm := s.answer(r, in.Msgs[0])
-	if r.AfterAnswer != nil {
-		defer func() { go r.AfterAnswer() }() // it may wait for this connection to close
+	value, undo, confirm := s.handle(r, in.Msgs[0])
+	if r.AfterResponse != nil {
+		defer func() { go r.AfterResponse() }() // it may wait for this connection to close
 	}
 
 	if !in.Reply {

@@ -27,7 +27,7 @@ func (s *Server) uploadHandlers() request.Handlers {
 }
 
 func listUploads(c *request.Call) (any, error) {
-	list, err := request.Ask(c, func(l *loop.Loop) []status.Upload {
+	list, err := request.Query(c, func(l *loop.Loop) []status.Upload {
 		return uploads.Describe(l.Session().Now(), l.Session().Uploads().All())
 	})
 	if err != nil {

@@ -18,8 +18,8 @@ type BatchStore interface {
 	// Save queues changes. Once they are synced, synced must be called during a later turn.
 	Save(out batch.Output, urgent bool, synced func())
 
-	// Behind reports whether so much is unwritten that no more tasks should start.
-	Behind() bool
+	// IsBacklogged reports whether so much is unwritten that no more tasks should start.
+	IsBacklogged() bool
 
 	// Problem explains why changes are not being saved, or is empty if they are.
 	Problem() string
@@ -120,7 +120,7 @@ func (s *Session) runBatches() {
 }
 
 func (s *Session) startBatchTasks() {
-	if s.batches.refused || s.batches.store.Behind() {
+	if s.batches.refused || s.batches.store.IsBacklogged() {
 		return
 	}
 
@@ -171,7 +171,7 @@ func (s *Session) tickBatches() {
 		return
 	}
 
-	b.machine.NoteRuns(s.now, s.machine.BatchRuns())
+	b.machine.RecordRuns(s.now, s.machine.BatchRuns())
 
 	if s.now.After(b.nextExpiry) {
 		b.machine.Expire(s.now)

@@ -12,7 +12,7 @@ import (
 type discardStore struct{}
 
 func (discardStore) Save(batch.Output, bool, func()) {}
-func (discardStore) Behind() bool                    { return false }
+func (discardStore) IsBacklogged() bool              { return false }
 func (discardStore) Problem() string                 { return "" }
 
 func TestTick_IgnoresSettledBatches(t *testing.T) {

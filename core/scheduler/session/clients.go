@@ -161,7 +161,7 @@ const lostConnection = "lost its connection, or exited without closing it"
 // and the clients of tasks, which disconnect whenever their worker exits.
 func (s *Session) addClientEvent(client *Client, t status.EventType, what string) {
 	if client.IsProgram() {
-		s.Apply(state.Happened{Type: t, Text: "client " + cmp.Or(client.Program, client.ID) + " " + what})
+		s.Apply(state.RecordEvent{Type: t, Text: "client " + cmp.Or(client.Program, client.ID) + " " + what})
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // waiting on them.
 type coordination struct {
 	machine       *coord.Machine
-	waiting       map[coord.Ticket]func(coord.Answer)
+	waiting       map[coord.Ticket]func(coord.Reply)
 	lastTicket    coord.Ticket
 	awaitingTasks []taskRequest
 	unsynced      int // events whose records are not yet synced
@@ -58,7 +58,7 @@ func (s *Session) Coordinate(e coord.Event) {
 		s.AfterSync(func() { s.coordination.unsynced-- })
 	}
 
-	for _, a := range o.Answers {
+	for _, a := range o.Replies {
 		a.Unsynced = s.coordination.unsynced > 0
 		s.coordination.reply(a)
 	}
@@ -69,7 +69,7 @@ func (s *Session) Coordinate(e coord.Event) {
 }
 
 // reply completes a request, unless its caller has left.
-func (c *coordination) reply(a coord.Answer) {
+func (c *coordination) reply(a coord.Reply) {
 	if reply := c.waiting[a.Ticket]; reply != nil {
 		delete(c.waiting, a.Ticket)
 		reply(a)
@@ -105,7 +105,7 @@ type CoordinationRequest struct {
 
 // SubmitRequest applies a request, or defers it until its task is known. The response is
 // passed to reply, to which the rules for a [Driver] apply.
-func (s *Session) SubmitRequest(caller coord.Caller, r CoordinationRequest, reply func(coord.Answer)) coord.Ticket {
+func (s *Session) SubmitRequest(caller coord.Caller, r CoordinationRequest, reply func(coord.Reply)) coord.Ticket {
 	s.coordination.lastTicket++
 	caller.Ticket = s.coordination.lastTicket
 	s.coordination.waiting[caller.Ticket] = reply
@@ -122,7 +122,7 @@ func (s *Session) SubmitRequest(caller coord.Caller, r CoordinationRequest, repl
 // ExpireRequest completes a request that has timed out.
 func (s *Session) ExpireRequest(t coord.Ticket) {
 	if s.coordination.removeAwaitingTask(t) {
-		s.coordination.reply(coord.Answer{Ticket: t, TimedOut: true})
+		s.coordination.reply(coord.Reply{Ticket: t, TimedOut: true})
 		return
 	}
 	s.Coordinate(coord.Expire{Ticket: t})

@@ -20,7 +20,7 @@ func (l *liveness) LastSeen() time.Time { return time.Unix(0, l.unixNanos.Load()
 // SetLastSeen records that the peer is alive. It may be called from any goroutine.
 func (l *liveness) SetLastSeen(t time.Time) { l.unixNanos.Store(t.UnixNano()) }
 
-func (l *liveness) excuseSilence(d time.Duration) { l.unixNanos.Add(int64(d)) }
+func (l *liveness) advanceLastSeen(d time.Duration) { l.unixNanos.Add(int64(d)) }
 
 // Heartbeat records a worker's metrics and running tasks.
 func (s *Session) Heartbeat(w *Worker, metrics wire.Metrics, running []state.KeyDuration) {
@@ -47,10 +47,10 @@ func WorkerHeartbeat(n int) float64 {
 	return float64(n)/200 + 1
 }
 
-// UsualSilence returns how long a worker in a cluster of n may be silent before it is
+// UnresponsiveThreshold returns how long a worker in a cluster of n may be silent before it is
 // shown as unresponsive. It is four heartbeats, but at least 3 seconds because heartbeats
 // are delayed on a busy machine.
-func UsualSilence(n int) time.Duration {
+func UnresponsiveThreshold(n int) time.Duration {
 	return max(time.Duration(4*WorkerHeartbeat(n)*float64(time.Second)), 3*time.Second)
 }
 
@@ -59,9 +59,9 @@ func ClientHeartbeat(n int) float64 { return 10 * WorkerHeartbeat(n) }
 
 func seconds(n float64) time.Duration { return time.Duration(n * float64(time.Second)) }
 
-// silentHosts returns the hosts on which a Dask worker or client has missed several
+// unresponsiveHosts returns the hosts on which a Dask worker or client has missed several
 // heartbeats, or a worker's Python process is unresponsive.
-func (s *Session) silentHosts() []string {
+func (s *Session) unresponsiveHosts() []string {
 	var hosts []string
 
 	late := seconds(4 * WorkerHeartbeat(len(s.workers)))

@@ -8,10 +8,10 @@ import (
 
 // startingNanny is a nanny that has registered but whose worker has not.
 type startingNanny struct {
-	gdask bool
-	both  bool   // see Worker.NannyOfBoth
-	name  string // worker name, if the nanny reported it
-	since time.Time
+	gdask  bool
+	hybrid bool   // see Worker.HybridNanny
+	name   string // worker name, if the nanny reported it
+	since  time.Time
 
 	withheld bool // see WithholdPythonPlugins
 }
@@ -22,7 +22,7 @@ const startingNannyTimeout = time.Minute
 // AddNanny remembers a nanny until its worker joins.
 func (s *Session) AddNanny(address, worker string, gdask, both bool) {
 	_, known := s.startingNannies[address]
-	s.startingNannies[address] = startingNanny{gdask: gdask, both: both, name: worker, since: s.now}
+	s.startingNannies[address] = startingNanny{gdask: gdask, hybrid: both, name: worker, since: s.now}
 	if !known {
 		s.driver.Notify(NanniesChanged{})
 	}
@@ -50,15 +50,15 @@ func (s *Session) PreparingWorkers() (names []string) {
 // NanniesWithoutWorker returns the addresses of nannies whose workers have not joined yet.
 func (s *Session) NanniesWithoutWorker(gdask bool) (addresses []string) {
 	for _, address := range slices.Sorted(maps.Keys(s.startingNannies)) {
-		if n := s.startingNannies[address]; n.gdask == gdask || (n.both && !n.withheld) {
+		if n := s.startingNannies[address]; n.gdask == gdask || (n.hybrid && !n.withheld) {
 			addresses = append(addresses, address)
 		}
 	}
 	return addresses
 }
 
-// removeLateNannies forgets nannies whose workers did not join in time.
-func (s *Session) removeLateNannies() {
+// expireStartingNannies forgets nannies whose workers did not join in time.
+func (s *Session) expireStartingNannies() {
 	for address, n := range s.startingNannies {
 		if s.now.Sub(n.since) > startingNannyTimeout {
 			delete(s.startingNannies, address)

@@ -15,7 +15,7 @@ type pythonAccess struct {
 
 	PythonBanned bool // clients may not run Python code on the worker or its nanny
 	Standby      bool // it gets Python work only if a client selects it; see state.Machine.PythonStandby
-	LacksPlugins bool // Python plugins were withheld, so it needs them when it starts Python
+	NeedsPlugins bool // Python plugins were withheld, so it needs them when it starts Python
 }
 
 // pythonStartOf returns why a new worker starts Python, or "" if it offers none.
@@ -86,6 +86,6 @@ func (w *Worker) setStandby(standby bool) {
 	w.Standby = standby
 	if !w.StartedPython() { // a plugin would start it
 		w.Registration.Python = !standby
-		w.LacksPlugins = w.LacksPlugins || standby
+		w.NeedsPlugins = w.NeedsPlugins || standby
 	}
 }

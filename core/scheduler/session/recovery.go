@@ -104,12 +104,12 @@ func (s *Session) reportRecovery(r *state.Recovery) {
 	var losses []string
 	if n := len(r.AbsentWorkers); n > 0 {
 		losses = append(losses, fmt.Sprintf("%s did not reconnect (%s)",
-			units.Count(n, "worker"), someOf(r.AbsentWorkers)))
+			units.Count(n, "worker"), abbreviateList(r.AbsentWorkers)))
 	}
 	if n := len(r.Lost); n > 0 {
 		losses = append(losses, fmt.Sprintf("%s that cannot be recomputed, "+
 			"such as scattered data or actors, could not be found (%s)",
-			units.Count(n, "value"), someOf(r.Lost)))
+			units.Count(n, "value"), abbreviateList(r.Lost)))
 	}
 	if len(losses) > 0 {
 		s.ReportLoss("after the scheduler restarted, " + strings.Join(losses, ", and "))
@@ -122,7 +122,7 @@ func (s *Session) ReportLoss(text string) {
 	s.Apply(state.Changed{Type: status.StateLost, By: "scheduler", Text: text})
 }
 
-func someOf[T any](all []T) string {
+func abbreviateList[T any](all []T) string {
 	names := make([]string, 0, maxNamed+1)
 	for _, x := range all[:min(len(all), maxNamed)] {
 		names = append(names, fmt.Sprintf("%.100s", fmt.Sprint(x)))

@@ -18,7 +18,7 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 		return "missing worker address"
 	}
 	if old := s.workers[w.Address]; old != nil {
-		refusal = old.refuseReplacement(w)
+		refusal = old.rejectReplacement(w)
 		if refusal != "" {
 			return refusal
 		}
@@ -50,7 +50,7 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 func (s *Session) workerAdded(w *Worker) {
 	info, _ := s.machine.Worker(w.Address)
 	w.Withdrawn = info.Withdrawn // from before it reconnected
-	w.NannyOfBoth = s.startingNannies[w.Nanny].both
+	w.HybridNanny = s.startingNannies[w.Nanny].hybrid
 	delete(s.startingNannies, w.Nanny)
 	s.totals.WorkersAdded++
 

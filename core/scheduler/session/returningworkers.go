@@ -67,11 +67,11 @@ func withdrawnRuntimes(m *wire.RegisterWorker) map[string]string {
 	return reasons
 }
 
-// refuseReplacement returns the reason a new connection with the same address may not
+// rejectReplacement returns the reason a new connection with the same address may not
 // replace w, or "" if it may. A worker can reconnect before the scheduler notices that
 // its old connection is gone, but two different workers with the same address would keep
 // replacing each other.
-func (w *Worker) refuseReplacement(by *Worker) string {
+func (w *Worker) rejectReplacement(by *Worker) string {
 	sameID := w.Registration.ServerID == by.Registration.ServerID
 	involvesDask := !w.GDask || !by.GDask
 	switch {

@@ -59,7 +59,7 @@ func (s *Session) WithdrawRuntime(w *Worker, runtime, reason string) {
 // runtime that started later.
 func (s *Session) StartedRuntime(w *Worker, runtime string, versions, extra wire.Opaque) error {
 	r := *w.Registration // requests may be reading it
-	r.Python = r.Python || (w.LacksPlugins && runtime == runtimes.Python)
+	r.Python = r.Python || (w.NeedsPlugins && runtime == runtimes.Python)
 	if !versions.IsNil() {
 		r.Versions = versions
 	}
@@ -98,8 +98,8 @@ func mergeMaps(all ...wire.Opaque) (wire.Opaque, error) {
 	return wire.OpaqueOf(merged)
 }
 
-// warnOfUnsupported warns a client whose tasks would otherwise wait silently.
-func (s *Session) warnOfUnsupported(u state.UnsupportedTasks) {
+// warnUnsupported warns a client whose tasks would otherwise wait silently.
+func (s *Session) warnUnsupported(u state.UnsupportedTasks) {
 	c := s.clients[u.Client]
 	if c == nil {
 		return

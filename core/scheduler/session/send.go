@@ -20,7 +20,7 @@ func (s *Session) Flush() {
 		s.updateStandby()
 	}
 	for _, u := range out.UnsupportedTasks {
-		s.warnOfUnsupported(u)
+		s.warnUnsupported(u)
 	}
 	for _, change := range out.StatusChanges {
 		if w := s.workers[change.Address]; w != nil {
@@ -71,8 +71,8 @@ func (s *Session) SendToClient(id string, m wire.Msg) {
 	}
 }
 
-// AskClients sends a message to every gdask client and returns their IDs.
-func (s *Session) AskClients(newMessage func() wire.Msg) (ids []string) {
+// BroadcastToClients sends a message to every gdask client and returns their IDs.
+func (s *Session) BroadcastToClients(newMessage func() wire.Msg) (ids []string) {
 	for _, c := range s.selectClients(func(c *Client) bool { return c.GDask }) {
 		s.SendToClient(c.ID, newMessage())
 		ids = append(ids, c.ID)

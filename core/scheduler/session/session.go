@@ -82,7 +82,7 @@ func New(now time.Time, c Config, d Driver) *Session {
 		workers:         map[string]*Worker{},
 		clients:         map[string]*Client{},
 		startingNannies: map[string]startingNanny{},
-		coordination:    coordination{machine: coord.New(c.Coord), waiting: map[coord.Ticket]func(coord.Answer){}},
+		coordination:    coordination{machine: coord.New(c.Coord), waiting: map[coord.Ticket]func(coord.Reply){}},
 		idleTimer:       idleTimer{limit: c.IdleTimeout},
 	}
 	s.Apply(state.AddClient{ID: fireAndForget})

@@ -27,9 +27,9 @@ func (s *Session) Tick() {
 	s.tickUploads()
 
 	s.Apply(state.Tick{BatchBacklog: s.hasBatchBacklog()})
-	s.Coordinate(coord.Tick{Stopped: suspended, SilentHosts: s.silentHosts()})
+	s.Coordinate(coord.Tick{Stopped: suspended, UnresponsiveHosts: s.unresponsiveHosts()})
 
-	s.removeLateNannies()
+	s.expireStartingNannies()
 	s.tickBatches()
 	s.checkIdle()
 }
@@ -38,11 +38,11 @@ func (s *Session) Tick() {
 // Peers could not reconnect then, and the messages that they sent are still unread.
 func (s *Session) extendDeadlines(d time.Duration) {
 	for _, w := range s.workers {
-		w.excuseSilence(d)
+		w.advanceLastSeen(d)
 	}
 
 	for _, c := range s.clients {
-		c.excuseSilence(d)
+		c.advanceLastSeen(d)
 		c.disconnectedAt = c.disconnectedAt.Add(d)
 	}
 	s.uploads.survivorDeadline = s.uploads.survivorDeadline.Add(d)

@@ -161,9 +161,9 @@ func (s *Session) awaitsProgramWithUploads() bool {
 	return false
 }
 
-// WarnOfDisabledUploads is called when a client subscribes to a topic. A warning that arrived
+// WarnDisabledUploads is called when a client subscribes to a topic. A warning that arrived
 // before the subscription would be dropped.
-func (s *Session) WarnOfDisabledUploads(c *Client, topic string) {
+func (s *Session) WarnDisabledUploads(c *Client, topic string) {
 	if topic != "warn" || !c.IsProgram() {
 		return
 	}
@@ -194,6 +194,6 @@ func (s *Session) disabledUploadsWarning() string {
 		return ""
 	}
 
-	return "uploaded files and plugins of an earlier session are disabled: " + someOf(names) +
+	return "uploaded files and plugins of an earlier session are disabled: " + abbreviateList(names) +
 		"; apply them with `gdask uploads enable --disabled`, or delete them with `gdask uploads remove --disabled`"
 }

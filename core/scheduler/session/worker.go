@@ -22,7 +22,7 @@ type Worker struct {
 	Address      string
 	Name         string
 	Nanny        string // nanny address, if any
-	NannyOfBoth  bool   // the nanny runs both Go and Python code
+	HybridNanny  bool   // the nanny runs both Go and Python code
 	Registration *wire.RegisterWorker
 	GDask        bool // supports gdask's protocol extensions and reconnects after a disconnect
 	Joined       time.Time

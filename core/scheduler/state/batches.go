@@ -67,7 +67,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 
 	s := m.shareOf(e.Client)
 	generation := m.nextGeneration(nil, 0)
-	m.placement.joinRivals(s)
+	m.placement.alignUsage(s)
 
 	for i := range slices.Backward(e.Tasks) {
 		d := &e.Tasks[i]
@@ -200,8 +200,8 @@ func (m *Machine) BatchRuns() (runs []BatchRun) {
 	return runs
 }
 
-// WhyUnrunnable explains why no current or expected worker can run a task. It returns "" if one can.
-func (m *Machine) WhyUnrunnable(k wire.Key) string {
+// UnrunnableReason explains why no current or expected worker can run a task. It returns "" if one can.
+func (m *Machine) UnrunnableReason(k wire.Key) string {
 	t := m.tasks.Get(k)
 	if t == nil || (t.state != NoWorker && t.state != Queued) {
 		return ""

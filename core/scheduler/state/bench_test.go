@@ -179,9 +179,9 @@ func (l *large) worker(i int) string { return fmt.Sprint("tcp://w:", i) }
 func (l *large) key(i int) wire.Key { return wire.StrKey(fmt.Sprint("x-", i)) }
 
 func (l *large) do(e Event) Output {
-	began := time.Now()
+	startTime := time.Now()
 	l.m.Apply(l.now, e)
-	l.longest = max(l.longest, time.Since(began))
+	l.longest = max(l.longest, time.Since(startTime))
 	l.watch()
 	return l.m.Drain()
 }
@@ -366,9 +366,9 @@ func largeRebalance() *large {
 func largeToClose() *large {
 	l := newLarge(DefaultConfig())
 	l.run = func(l *large) {
-		began := time.Now()
+		startTime := time.Now()
 		l.m.WorkersToClose(ScaleDown{N: -1})
-		l.longest = time.Since(began)
+		l.longest = time.Since(startTime)
 	}
 	return l
 }

@@ -47,7 +47,7 @@ func (m *Machine) validate() {
 		{"watchdog", m.watchdog.check},
 		{"suspects", checkSuspects},
 	} {
-		part.check(m, func(what string, k wire.Key) { m.reportBroken(part.name+": "+what, k) })
+		part.check(m, func(what string, k wire.Key) { m.reportInvariantViolation(part.name+": "+what, k) })
 	}
 }
 
@@ -218,7 +218,7 @@ func isClose(a, b float64) bool { return math.Abs(a-b) <= 1e-6*max(1, math.Abs(a
 func (ix *shareIndex) check(m *Machine, report reportFunc) {
 	lanes := map[*lane]lane{}
 	tasks := map[*share]int{}
-	lines := map[*worker]line{}
+	lines := map[*worker]runOrder{}
 	for t := range m.tasks.All() {
 		counted := t.state == Processing && !t.is(flagSeceded)
 		if (t.lane != nil) != t.hasRunSpec() || (t.lane != nil && ix.byClient[t.lane.share.client] != t.lane.share) {
@@ -256,7 +256,7 @@ func (ix *shareIndex) check(m *Machine, report reportFunc) {
 	}
 
 	for _, w := range m.workers.list {
-		if lines[w].long != w.line.long || lines[w].short != w.line.short {
+		if lines[w].long != w.runOrder.long || lines[w].short != w.runOrder.short {
 			report("incorrect count of overtaking tasks on "+w.address, "")
 		}
 	}

@@ -8,10 +8,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// damages lists ways to corrupt a machine, each with the violation that the checks must report.
-var damages = map[string]struct {
-	damage func(m *Machine, t func(key string) *task)
-	want   string
+// corruptions lists ways to corrupt a machine, each with the violation that the checks must report.
+var corruptions = map[string]struct {
+	corrupt func(m *Machine, t func(key string) *task)
+	want    string
 }{
 	"a wrong state count":                    {func(m *Machine, _ func(string) *task) { m.tasks.counts[Memory]++ }, "incorrect task count for state memory"},
 	"a wrong count of tasks with waiters":    {func(m *Machine, _ func(string) *task) { m.tasks.needed++ }, "tasks with waiters"},
@@ -94,10 +94,10 @@ var damages = map[string]struct {
 
 // Other tests rely on Config.Validate, so the checks themselves must be tested.
 func TestCheck_DetectsCorruption(t *testing.T) {
-	for name, c := range damages {
+	for name, c := range corruptions {
 		t.Run(name, func(t *testing.T) {
 			s := populated(t)
-			c.damage(s.m, func(k string) *task { return s.m.tasks.Get(wire.StrKey(k)) })
+			c.corrupt(s.m, func(k string) *task { return s.m.tasks.Get(wire.StrKey(k)) })
 			s.m.validate()
 			if said := fmt.Sprint(s.m.output.Errors); !strings.Contains(said, c.want) {
 				t.Errorf("found %q, want %q", said, c.want)
@@ -125,7 +125,7 @@ func populated(t *testing.T) *script {
 func TestCheck_LimitsDefects(t *testing.T) {
 	m := New(DefaultConfig())
 	for range 1000 {
-		m.reportBroken("wrong", "k")
+		m.reportInvariantViolation("wrong", "k")
 	}
 	if n := len(m.Drain().Errors); n != 100 {
 		t.Errorf("%d defects", n)

@@ -36,47 +36,47 @@ func (m *Machine) addJoinEvent(w *worker) {
 func (m *Machine) addStatusEvent(w *worker, next string) {
 	switch {
 	case next == statusPaused:
-		why := "memory usage is " + digits.Bytes(w.memory().Process)
+		reason := "memory usage is " + digits.Bytes(w.memory().Process)
 		if w.silentPython {
-			why = "a task is holding the GIL"
+			reason = "a task is holding the GIL"
 		}
-		m.addWorkerEvent(w, status.WorkerPaused, fmt.Sprintf("worker %s paused: %s", w.registration.Name, why))
+		m.addWorkerEvent(w, status.WorkerPaused, fmt.Sprintf("worker %s paused: %s", w.registration.Name, reason))
 	case w.status == statusPaused && next == statusRunning:
 		m.addWorkerEvent(w, status.WorkerResumed, fmt.Sprintf("worker %s resumed", w.registration.Name))
 	}
 }
 
-// addEndEvent records that a worker left or was lost. correctEndEvent adds the cause
+// addExitEvent records that a worker left or was lost. updateExitEvent adds the cause
 // later if the supervisor reports one.
-func (m *Machine) addEndEvent(w *worker, expected bool) {
-	if expected && !w.death.TakenAway() {
+func (m *Machine) addExitEvent(w *worker, expected bool) {
+	if expected && !w.death.IsHostFailure() {
 		m.addWorkerEvent(w, status.WorkerLeft,
 			fmt.Sprintf("worker %s left: %s", w.registration.Name, cmp.Or(w.death.Disconnected, "it shut down")))
 		return
 	}
 
-	w.death.tasks = w.kindsOfTasks()
+	w.death.tasks = w.taskPrefixes()
 	w.death.event = m.addWorkerEvent(w, status.WorkerLost, "")
-	m.correctEndEvent(w, false)
+	m.updateExitEvent(w, false)
 }
 
-// maxNamedKinds is the maximum number of task prefixes listed in a worker death event.
-const maxNamedKinds = 3
+// maxListedPrefixes is the maximum number of task prefixes listed in a worker death event.
+const maxListedPrefixes = 3
 
-// kindsOfTasks lists the prefixes of the assigned tasks that may have caused the worker's death.
-func (w *worker) kindsOfTasks() string {
+// taskPrefixes lists the prefixes of the assigned tasks that may have caused the worker's death.
+func (w *worker) taskPrefixes() string {
 	var kinds []string
 	for _, t := range w.processing {
-		if len(kinds) < maxNamedKinds && w.death.mayBeCausedBy(t.key) && !slices.Contains(kinds, t.prefix.name) {
+		if len(kinds) < maxListedPrefixes && w.death.mayBeCausedBy(t.key) && !slices.Contains(kinds, t.prefix.name) {
 			kinds = append(kinds, t.prefix.name)
 		}
 	}
 	return strings.Join(kinds, ", ")
 }
 
-// correctEndEvent updates the worker's departure event with the latest information. sure
+// updateExitEvent updates the worker's departure event with the latest information. sure
 // indicates that the worker will not reconnect.
-func (m *Machine) correctEndEvent(w *worker, sure bool) {
+func (m *Machine) updateExitEvent(w *worker, sure bool) {
 	d := w.death
 	t := status.WorkerLost
 	if d.event == nil {
@@ -85,7 +85,7 @@ func (m *Machine) correctEndEvent(w *worker, sure bool) {
 
 	what := "was lost"
 	switch {
-	case d.Reported && d.expected && !d.OutOfMemory && !d.TakenAway():
+	case d.Reported && d.expected && !d.OutOfMemory && !d.IsHostFailure():
 		m.records.history.Correct(d.event, status.WorkerLeft,
 			fmt.Sprintf("worker %s left: it was stopped", w.registration.Name))
 		m.records.history.SetCause(d.event, "")
@@ -103,8 +103,8 @@ func (m *Machine) correctEndEvent(w *worker, sure bool) {
 	m.records.history.SetCause(d.event, d.Kind())
 }
 
-// cameBack updates the departure event of a lost worker that has reconnected.
-func (m *Machine) cameBack(w *worker) {
+// recordReconnect updates the departure event of a lost worker that has reconnected.
+func (m *Machine) recordReconnect(w *worker) {
 	if e := w.death.event; e != nil {
 		m.records.history.Correct(e, status.WorkerLeft,
 			fmt.Sprintf("worker %s was temporarily disconnected: %s", w.registration.Name, w.death.Summary()))
@@ -160,10 +160,10 @@ type ReadingGraph struct {
 
 func (e ReadingGraph) apply(m *Machine) { m.records.history.SetReading(m.event.now, e.Start, e.Done) }
 
-// Happened records an event that nobody requested. The machine sets its time.
-type Happened status.Event
+// RecordEvent records an event that nobody requested. The machine sets its time.
+type RecordEvent status.Event
 
-func (e Happened) apply(m *Machine) {
+func (e RecordEvent) apply(m *Machine) {
 	e.Time = m.event.now
 	m.records.history.AddEvent(status.Event(e))
 }

@@ -104,10 +104,10 @@ func (r *clusterRun) run() time.Duration {
 		g.Keys = append(g.Keys, taskKey(i))
 	}
 
-	began := r.now
+	startTime := r.now
 	r.do(g)
 
-	ended, ticking := r.now, r.now
+	done, ticking := r.now, r.now
 	for r.events.Len() > 0 {
 		e := r.events.Pop()
 		r.now = e.at
@@ -117,7 +117,7 @@ func (r *clusterRun) run() time.Duration {
 		}
 
 		e.do()
-		ended = r.now
+		done = r.now
 	}
 
 	for _, i := range r.wanted {
@@ -126,7 +126,7 @@ func (r *clusterRun) run() time.Duration {
 		}
 	}
 
-	return ended - began
+	return done - startTime
 }
 
 func (r *clusterRun) after(seconds float64, do func()) {
@@ -149,7 +149,7 @@ func (r *clusterRun) do(e Event) {
 				}
 			})
 		case *wire.StealRequest:
-			r.after(0, func() { r.answerSteal(w, x) })
+			r.after(0, func() { r.replyToSteal(w, x) })
 		}
 	}
 }
@@ -196,7 +196,7 @@ func (r *clusterRun) start(w *runWorker) {
 
 		w.running++
 		c.state = "executing"
-		began := r.now.Seconds()
+		startTime := r.now.Seconds()
 		seconds := r.seconds
 		if r.secondsOf != nil {
 			seconds = r.secondsOf(c.Key)
@@ -216,7 +216,7 @@ func (r *clusterRun) start(w *runWorker) {
 					RunID:      c.RunID,
 					Status:     "OK",
 					Nbytes:     r.nbytes,
-					StartStops: []wire.StartStop{{Action: "compute", Start: began, Stop: began + seconds}},
+					StartStops: []wire.StartStop{{Action: "compute", Start: startTime, Stop: startTime + seconds}},
 				},
 			})
 
@@ -227,7 +227,7 @@ func (r *clusterRun) start(w *runWorker) {
 	}
 }
 
-func (r *clusterRun) answerSteal(w *runWorker, x *wire.StealRequest) {
+func (r *clusterRun) replyToSteal(w *runWorker, x *wire.StealRequest) {
 	state := ""
 	if t := w.tasks[x.Key]; t != nil {
 		state = t.state

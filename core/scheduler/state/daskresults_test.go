@@ -247,7 +247,7 @@ func TestTransition_ImpossibleIsDefect(t *testing.T) {
 		m.setState(x, NoWorker)
 	}
 
-	m.reportBroken("wrong", x.key)
+	m.reportInvariantViolation("wrong", x.key)
 	if d := m.Drain().Errors[0]; d.IsTransition() || len(d.Story) != maxDefectStory {
 		t.Errorf("told %v with %d transitions", d, len(d.Story))
 	}

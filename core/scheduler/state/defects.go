@@ -25,9 +25,11 @@ func (d Defect) String() string { return d.What + ": " + d.Key.Short() }
 // IsTransition reports whether d is an impossible transition.
 func (d *Defect) IsTransition() bool { return d.From != d.To }
 
-func (m *Machine) reportBroken(what string, k wire.Key) { m.reportDefect(Defect{What: what, Key: k}) }
+func (m *Machine) reportInvariantViolation(what string, k wire.Key) {
+	m.reportDefect(Defect{What: what, Key: k})
+}
 
-func (m *Machine) reportImpossible(t *task, s State) {
+func (m *Machine) reportInvalidTransition(t *task, s State) {
 	m.reportDefect(Defect{
 		What: "impossible transition from " + t.state.String() + " to " + s.String(),
 		Key:  t.key,

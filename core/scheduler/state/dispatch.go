@@ -21,7 +21,7 @@ func (p *placement) place(t *task) {
 	}
 	p.updateAnyPlatform(l) // the restrictions may be new
 
-	if (t.is(flagShuffleOutput) && !p.rivalsWait(t) && p.placeShuffleOutput(t)) ||
+	if (t.is(flagShuffleOutput) && !p.otherLanesWaiting(t) && p.placeShuffleOutput(t)) ||
 		(p.tasks.unreadable > 0 && p.placeAtReader(t)) {
 		return
 	}
@@ -31,7 +31,7 @@ func (p *placement) place(t *task) {
 			return
 		}
 
-		if p.rivalsQueued(t) || (p.transitions.placing > p.workers.threads && p.hasNeighbours(t)) {
+		if p.otherLanesQueued(t) || (p.transitions.placing > p.workers.threads && p.hasNeighbors(t)) {
 			if now, _ := p.placeable(l); now {
 				p.enqueue(t) // dispatchQueued lets lanes take turns, and sends neighbors to the same worker
 				return
@@ -159,7 +159,7 @@ func (p *placement) dispatchQueued() {
 			p.reserve(t, nil)
 			return
 		}
-		p.assignNeighbours(t, w)
+		p.assignNeighbors(t, w)
 	}
 
 	for !p.dispatchByPriority() {
@@ -198,7 +198,7 @@ func (p *placement) dispatchByPriority() (done bool) {
 		}
 
 		reserved := l.reserved
-		p.assignNeighbours(t, w)
+		p.assignNeighbors(t, w)
 		if l.reserved != reserved {
 			return false
 		}
@@ -263,18 +263,18 @@ func (p *placement) checkQueuesWithoutWorker() {
 // failNoWorkerTimeout fails a task that has had no eligible worker for NoWorkersTimeout.
 func (p *placement) failNoWorkerTimeout(t *task) {
 	l := t.restrictions
-	t.setCause(failure.NoWorkerTimeout(p.whyUnrunnable(t), p.config.NoWorkersTimeout, l.workers,
+	t.setCause(failure.NoWorkerTimeout(p.unrunnableReason(t), p.config.NoWorkersTimeout, l.workers,
 		userResources(l.resources)))
 	p.transitions.recommend(t, Erred)
 }
 
 // failUnrunnable fails a task that no worker can run.
 func (p *placement) failUnrunnable(t *task) {
-	t.setCause(p.whyUnrunnable(t))
+	t.setCause(p.unrunnableReason(t))
 	p.transitions.recommend(t, Erred)
 }
 
-func (p *placement) whyUnrunnable(t *task) *failure.Cause {
+func (p *placement) unrunnableReason(t *task) *failure.Cause {
 	if l := t.restrictions; l.support.problem != "" {
 		return failure.Unsupported(t.key, "the runtime "+l.runtime, l.support.problem)
 	}
@@ -329,7 +329,7 @@ func (p *placement) withRoomFor(t *task) *worker {
 	for _, workers := range p.workers.available[:withPipelineRoom] {
 		for _, w := range workers {
 			if w.running() && t.restrictions.allows(w) && w.accepts(t) &&
-				(w.usedSlots() < w.sharedSlots || !p.hasRivals(t)) {
+				(w.usedSlots() < w.sharedSlots || !p.isContended(t)) {
 				return w
 			}
 		}

@@ -62,7 +62,7 @@ func (p *prefix) correctAssumedDurations(unknown time.Duration) {
 	}
 
 	was := p.assumed.correction
-	p.assumed.correction = p.meanDuration - p.guessDuration(unknown)
+	p.assumed.correction = p.meanDuration - p.estimateDuration(unknown)
 	for w, n := range p.assumed.tasks {
 		w.occupancy = max(w.occupancy+float64(n)*(p.assumed.correction-was), 0)
 	}
@@ -94,16 +94,16 @@ func (p *prefix) addDuration(duration, pipelineLimit float64) {
 	}
 }
 
-// noteRunning records that a task has been running for d seconds. It does not affect a
+// recordRunning records that a task has been running for d seconds. It does not affect a
 // measured mean, since one slow task is a poor predictor of the rest.
-func (p *prefix) noteRunning(d float64) {
+func (p *prefix) recordRunning(d float64) {
 	if p.samples == 0 && d < maxSeconds {
 		p.longestRunning = max(p.longestRunning, d)
 	}
 }
 
-// guessDuration estimates the duration of a run, in seconds, before any run has finished.
-func (p *prefix) guessDuration(unknown time.Duration) float64 {
+// estimateDuration estimates the duration of a run, in seconds, before any run has finished.
+func (p *prefix) estimateDuration(unknown time.Duration) float64 {
 	switch {
 	case p.configuredDuration > 0:
 		return p.configuredDuration

@@ -87,7 +87,7 @@ func (x *explainer) unknown(k wire.Key) {
 		return
 	}
 
-	if x.function(history.KindName(k.String())) {
+	if x.function(history.PrefixName(k.String())) {
 		return
 	}
 
@@ -387,7 +387,7 @@ func (x *explainer) function(name string) bool {
 
 	if p.counts.Total() == 0 {
 		for _, f := range x.m.records.history.FailedTasks() {
-			if history.KindName(f.Key.Prefix()) == name {
+			if history.PrefixName(f.Key.Prefix()) == name {
 				return x.failed(f.Key)
 			}
 		}

@@ -260,7 +260,7 @@ func TestStory_ByEvent(t *testing.T) {
 			s.submit("x", loosely(onWorker("x", "w")))
 			s.status("w", "paused")
 			s.wait(time.Second)
-			s.asked["x"].StimulusID = ""
+			s.requested["x"].StimulusID = ""
 
 			for _, q := range s.m.stealing.inFlight {
 				q.id = ""

@@ -117,11 +117,11 @@ func (x *explainer) failed(k wire.Key) bool {
 
 	x.addLine("%s failed at %s, %v ago%s, with: %s",
 		what, f.At.UTC().Format(time.RFC3339), x.m.event.now.Sub(f.At).Round(time.Second), where, f.Summary())
-	x.addLine("%s, so the task is forgotten: submit it again", f.whyForgotten())
+	x.addLine("%s, so the task is forgotten: submit it again", f.forgottenReason())
 	return true
 }
 
-func (f *FailedTask) whyForgotten() string {
+func (f *FailedTask) forgottenReason() string {
 	switch {
 	case f.Client == "" || f.Client == fireAndForget:
 		return "no client is waiting for it"

@@ -28,7 +28,7 @@ func (m *Machine) toErred(t *task) {
 
 	m.setState(t, Erred)
 	m.recordFailure(t, c)
-	if c != nil && t.failedItself() {
+	if c != nil && t.isRootFailure() {
 		m.journal.amend(t)
 	}
 
@@ -96,7 +96,7 @@ func (m *Machine) memoryErred(t *task) {
 func (m *Machine) erredReleased(t *task) {
 	m.freeErred(t)
 	old := t.cause()
-	recorded := t.failedItself()
+	recorded := t.isRootFailure()
 	t.rare.cause = nil
 
 	if old != nil && old.Key == t.key {
@@ -119,7 +119,7 @@ func (m *Machine) erredReleased(t *task) {
 		}
 	}
 
-	m.blameOthers(t, old)
+	m.reassignBlame(t, old)
 	for i := range t.whoWants.len() {
 		m.output.sendToClient(t.whoWants.at(i), &wire.TaskRetried{Key: t.key})
 	}
@@ -142,9 +142,9 @@ func (t *task) inputErred() *task {
 	return nil
 }
 
-// blameOthers updates the cause of the retried task's dependents that remain erred
+// reassignBlame updates the cause of the retried task's dependents that remain erred
 // because another dependency also failed.
-func (m *Machine) blameOthers(t *task, old *failure.Cause) {
+func (m *Machine) reassignBlame(t *task, old *failure.Cause) {
 	stack := []*task{t}
 	for len(stack) > 0 {
 		t := stack[len(stack)-1]
@@ -246,7 +246,7 @@ func (e TaskErred) apply(m *Machine) {
 
 	t := m.assignedTask(w, e.Key, e.RunID)
 	if t == nil {
-		m.startAgain(w, e.Key)
+		m.rescheduleStale(w, e.Key)
 		m.inputFailed(w, e.TaskErred)
 		return
 	}
@@ -298,7 +298,7 @@ type RetryKeys struct{ Keys []wire.Key }
 func (e RetryKeys) apply(m *Machine) {
 	var stack []*task
 	for _, k := range e.Keys {
-		if t := m.tasks.Get(k); t != nil && (t.state == Erred || t.canRunAgain()) {
+		if t := m.tasks.Get(k); t != nil && (t.state == Erred || t.isRecomputable()) {
 			stack = append(stack, t)
 		}
 	}
@@ -326,8 +326,8 @@ func (e RetryKeys) apply(m *Machine) {
 	}
 }
 
-// canRunAgain reports whether the result can be recomputed. Scattered data cannot be, and
+// isRecomputable reports whether the result can be recomputed. Scattered data cannot be, and
 // an actor would lose its state.
-func (t *task) canRunAgain() bool {
+func (t *task) isRecomputable() bool {
 	return t.state == Memory && t.hasRunSpec() && t.needed() && !t.is(flagActor)
 }

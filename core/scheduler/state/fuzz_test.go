@@ -359,7 +359,7 @@ func (h *eventSequence) apply(t *testing.T, e Event) Output {
 	if len(out.Errors) > 0 {
 		t.Fatalf("%#v: %q", e, out.Errors)
 	}
-	checkReplicaOrders(t, h.m, out)
+	checkReplicaRequests(t, h.m, out)
 
 	for _, d := range out.OperationResults {
 		if h.done[d.ID] || d.ID < 1 || d.ID > h.id {

@@ -32,9 +32,9 @@ func (s *shared) groupOf(k wire.Key) *group {
 	g := s.tasks.groups[name]
 	if g == nil {
 		name = string(append([]byte(nil), name...)) // copy, since the group outlives the key
-		g = &group{name: name, prefix: s.prefixNamed(history.KindName(wire.PrefixOfGroup(name)))}
-		s.tasks.groupsMade++
-		g.node.ID = s.tasks.groupsMade
+		g = &group{name: name, prefix: s.getOrAddPrefix(history.PrefixName(wire.PrefixOfGroup(name)))}
+		s.tasks.groupsCreated++
+		g.node.ID = s.tasks.groupsCreated
 		s.tasks.groups[name] = g
 
 		g.prefix.groups++

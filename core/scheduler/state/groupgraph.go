@@ -51,7 +51,7 @@ type GroupNode struct {
 	groupNode
 	Name, Prefix string
 	Counts       Counts
-	Colour       int
+	Color        int
 }
 
 // GroupNodes returns the task groups except barrierGroup, in no particular order.
@@ -59,7 +59,7 @@ func (m *Machine) GroupNodes() []GroupNode {
 	nodes := make([]GroupNode, 0, len(m.tasks.groups))
 	for _, g := range m.tasks.groups {
 		if g.name != barrierGroup {
-			nodes = append(nodes, GroupNode{g.node, g.name, g.prefix.name, g.counts, m.History().Colour(g.prefix.name)})
+			nodes = append(nodes, GroupNode{g.node, g.name, g.prefix.name, g.counts, m.History().Color(g.prefix.name)})
 		}
 	}
 	return nodes

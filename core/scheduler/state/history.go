@@ -40,7 +40,7 @@ func (m *Machine) recoverHistory(s *record.State, tasks []*task) {
 			continue
 		}
 
-		p := m.prefixNamed(name)
+		p := m.getOrAddPrefix(name)
 		m.tasks.list(p)
 		p.finished += succeeded
 	}
@@ -78,7 +78,7 @@ func (m *Machine) recoverFailures(tasks []*task, hadHistory bool) {
 // addRun adds what is known about t to a run that w reported, and records it. cause is nil if the run succeeded.
 func (m *Machine) addRun(t *task, w *worker, r *history.Run, cause *failure.Cause) {
 	r.Key = t.key
-	r.Kind = t.prefix.name
+	r.Prefix = t.prefix.name
 	r.Failed = cause != nil
 	r.Pinned = t.restrictions != nil && len(t.restrictions.workers) > 0
 
@@ -97,7 +97,7 @@ func (m *Machine) addRun(t *task, w *worker, r *history.Run, cause *failure.Caus
 
 	w.growth.Ran(t.prefix.name)
 	if len(r.Phases) > 1 {
-		r.Fetched = t.fetchedKind(r.Phases)
+		r.Fetched = t.fetchedPrefix(r.Phases)
 	}
 
 	m.records.history.AddRun(m.event.now, w.history, r)
@@ -109,9 +109,9 @@ func (m *Machine) addRun(t *task, w *worker, r *history.Run, cause *failure.Caus
 // maxComparedInputs is the maximum number of inputs that are examined for each run.
 const maxComparedInputs = 64
 
-// fetchedKind returns the task prefix of the largest input fetched from another worker.
+// fetchedPrefix returns the task prefix of the largest input fetched from another worker.
 // The input has to be inferred because workers report only the source of each transfer.
-func (t *task) fetchedKind(phases []wire.StartStop) string {
+func (t *task) fetchedPrefix(phases []wire.StartStop) string {
 	kind := history.Others
 	largest := int64(-1)
 	for i := range min(len(t.dependencies), maxComparedInputs) {
@@ -170,7 +170,7 @@ type programDeath struct {
 	tasks   []wire.Key
 }
 
-func (d *programDeath) isAnother(task wire.Key, program string, now time.Time) bool {
+func (d *programDeath) isDistinct(task wire.Key, program string, now time.Time) bool {
 	const reportTime = 200 * time.Millisecond
 	another := program != d.program || now.Sub(d.at) > reportTime || slices.Contains(d.tasks, task)
 	if another {
@@ -188,7 +188,7 @@ func (m *Machine) programDied(t *task, w *worker, d *failure.Death, failed bool)
 		name = "program " + d.ProgramName
 	}
 
-	if w.lastProgramDeath.isAnother(t.key, d.ProgramName, m.event.now) {
+	if w.lastProgramDeath.isDistinct(t.key, d.ProgramName, m.event.now) {
 		text := fmt.Sprintf("%s died on worker %s while running %v: %s",
 			name, w.registration.Name, t.prefix.name, d.Summary())
 		m.records.history.SetCause(m.addWorkerEvent(w, status.ProgramDied, text), d.Kind())
@@ -245,9 +245,9 @@ func (m *Machine) addHeartbeat(w *worker, e *Heartbeat) {
 
 // RunningTask is an unfinished task that a worker was executing at its last heartbeat.
 type RunningTask struct {
-	Key                   wire.Key
-	Kind, Worker, Address string
-	Seconds               float64
+	Key                     wire.Key
+	Prefix, Worker, Address string
+	Seconds                 float64
 }
 
 // Running returns the tasks that are running at time now, longest-running first.
@@ -277,17 +277,17 @@ func (m *Machine) Timeline(since, now time.Time) []history.Step {
 	for _, r := range m.Running(now) {
 		start := max(end-r.Seconds, first)
 		history.Spread(steps, start, end-start, func(s *history.Step, seconds float64) {
-			s.Of(r.Kind).Compute += seconds
+			s.Of(r.Prefix).Compute += seconds
 		})
 	}
 	return steps
 }
 
-// ReportBegins marks the start of a report, separating earlier runs from the runs that
+// StartReport marks the start of a report, separating earlier runs from the runs that
 // the report covers.
-type ReportBegins struct{}
+type StartReport struct{}
 
-func (ReportBegins) apply(m *Machine) { m.records.history.Cut() }
+func (StartReport) apply(m *Machine) { m.records.history.Cut() }
 
 // CountRecovering returns the number of recovered tasks that are waiting for workers to reconnect.
 func (m *Machine) CountRecovering() int {

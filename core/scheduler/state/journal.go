@@ -85,13 +85,13 @@ func (r *recorder) amend(t *task) {
 	if x.actorHome != nil {
 		a.ActorHome = x.actorHome.address
 	}
-	if t.failedItself() {
+	if t.isRootFailure() {
 		a.Failure = x.cause.Record()
 	}
 	r.add(&record.Amend{Key: t.key, Amendment: a})
 }
 
-// failedItself reports whether t is erred for a reason that its dependencies do not show.
-func (t *task) failedItself() bool {
+// isRootFailure reports whether t is erred for a reason that its dependencies do not show.
+func (t *task) isRootFailure() bool {
 	return t.state == Erred && (t.cause().Key == t.key || t.is(flagLostDependencies))
 }

@@ -16,8 +16,8 @@ const (
 	// largeRatio times the graph's size.
 	minLargeTasks, largeRatio = 16, 8
 
-	// submitPause is the interval after which a graph is no longer taken for the next call of a loop.
-	submitPause = 250 * time.Millisecond
+	// submitGap is the interval after which a graph is no longer taken for the next call of a loop.
+	submitGap = 250 * time.Millisecond
 )
 
 func isLarge(tasks, comparedWith int) bool {
@@ -30,22 +30,22 @@ func isLarge(tasks, comparedWith int) bool {
 func (m *Machine) chooseLane(s *share, parent *task, created []*task, wanted []wire.Key) {
 	main := &s.lanes[mainLane]
 	continues := parent == nil && s.continuesJob(created, m.event.now)
-	mayPass := !continues && s.lanes[smallLane].unfinished+main.unfinished >= minLargeTasks
+	canBackfill := !continues && s.lanes[smallLane].unfinished+main.unfinished >= minLargeTasks
 	if parent != nil {
-		mayPass = parent.lane != main // other nested graphs are already first in the main lane
+		canBackfill = parent.lane != main // other nested graphs are already first in the main lane
 	}
 
 	var needed []*task
-	if (mayPass || (len(m.placement.shares.list) > 1 && main.unfinished <= maxSmallTasks)) &&
+	if (canBackfill || (len(m.placement.shares.list) > 1 && main.unfinished <= maxSmallTasks)) &&
 		max(len(created), len(wanted)) <= maxSmallTasks {
 		needed = m.neededFor(wanted)
 	}
 
 	to := main
-	if mayPass && len(needed) > 0 {
+	if canBackfill && len(needed) > 0 {
 		to = s.laneFor(len(needed), parent != nil)
 	}
-	if to.queued == 0 { // as in joinRivals
+	if to.queued == 0 { // as in alignUsage
 		to.Recent = max(to.Recent, main.Recent)
 	}
 	if parent == nil {
@@ -68,7 +68,7 @@ func (m *Machine) chooseLane(s *share, parent *task, created []*task, wanted []w
 // in a loop or one batch of a map: it follows a graph in the main lane without a pause, and
 // brings no new kind of task. Such pieces stay in order.
 func (s *share) continuesJob(created []*task, now time.Time) bool {
-	return now.Sub(s.lastLarge) < submitPause && !slices.ContainsFunc(created, func(t *task) bool {
+	return now.Sub(s.lastLarge) < submitGap && !slices.ContainsFunc(created, func(t *task) bool {
 		n := &t.prefix.counts
 		return n[Waiting]+n[NoWorker]+n[Queued]+n[Processing] == 0
 	})
@@ -77,7 +77,7 @@ func (s *share) continuesJob(created []*task, now time.Time) bool {
 // trackJob returns the first pieces of a large job to the main lane. They were taken for small
 // graphs, until more tasks of their kind followed than the other lanes have room for.
 func (m *Machine) trackJob(s *share, created []*task, small bool) {
-	if m.event.now.Sub(s.lastSmall) >= submitPause || len(s.recentSmall) > 2*maxSmallTasks {
+	if m.event.now.Sub(s.lastSmall) >= submitGap || len(s.recentSmall) > 2*maxSmallTasks {
 		s.recentSmall = nil
 	}
 

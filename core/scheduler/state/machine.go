@@ -161,10 +161,10 @@ func (m *Machine) Apply(now time.Time, e Event) {
 	if m.operations.mustRun() {
 		m.runOperations()
 	}
-	if len(m.replicas.workersWithOrders) > 0 {
-		m.replicas.sendOrders()
+	if len(m.replicas.workersWithRequests) > 0 {
+		m.replicas.sendRequests()
 	}
-	if len(m.records.traces.ending) > 0 {
+	if len(m.records.traces.finishing) > 0 {
 		m.endGraphSpans()
 	}
 
@@ -183,11 +183,11 @@ type Tick struct {
 func (e Tick) apply(m *Machine) {
 	m.sampleLoad()
 	m.sampleMemory()
-	m.fadeShares()
+	m.decayShares()
 	m.tasks.work.Backlog = e.BatchBacklog
 
 	m.tasks.work.Sample(m.event.now, m.workers.threads)
-	m.workers.countDown(m.event.now)
+	m.workers.updateTimeLeft(m.event.now)
 	m.placement.checkAwaitedDedicated()
 
 	if m.recovery != nil {
@@ -200,7 +200,7 @@ func (e Tick) apply(m *Machine) {
 	m.placement.checkNoWorkerTimeouts()
 	m.failHeldTasks()
 	m.sendPendingErrors()
-	m.countSureExits()
+	m.countConfirmedExits()
 	m.placement.findStalledTasks()
 	m.stealing.run()
 	m.watchdog.run()
@@ -211,7 +211,7 @@ func (e Tick) apply(m *Machine) {
 	if m.event.now.Sub(m.operations.lastCheck) >= time.Second {
 		m.operations.lastCheck = m.event.now
 		if len(m.operations.running) > 0 {
-			m.operations.checkAllSoon()
+			m.operations.scheduleCheckAll()
 		}
 	}
 
@@ -235,8 +235,8 @@ type Output struct {
 	// RejectedWorkers lists the rejected registrations.
 	RejectedWorkers []RejectedWorker
 
-	// EndedShuffles holds the IDs of shuffle runs that are no longer active.
-	EndedShuffles []int64
+	// ClosedShuffles holds the IDs of shuffle runs that are no longer active.
+	ClosedShuffles []int64
 
 	// FailedShuffles lists the shuffles in which a task failed.
 	FailedShuffles []FailedShuffle

@@ -88,7 +88,7 @@ func (m *memoryManager) run() {
 	}
 
 	m.applyPolicies()
-	m.operations.checkSoon()
+	m.operations.scheduleCheck()
 }
 
 func (m *memoryManager) applyPolicies() {
@@ -109,7 +109,7 @@ func (m *memoryManager) applyPolicies() {
 
 		if n := t.whoHas.len() - t.usefulReplicas(); n > 0 {
 			work -= replicaChangeWork + len(t.dependents)/replicaChangeWork
-			m.replicas.dropSome(t, n, func(*worker) bool { return true })
+			m.replicas.dropUpTo(t, n, func(*worker) bool { return true })
 		}
 	}
 }
@@ -120,8 +120,8 @@ func (m *memoryManager) restore(t *task) int {
 	if t.state != Memory || t.whoHas.len() >= t.replicaTarget() {
 		return 0
 	}
-	return m.replicas.requestSome(m.replicas.allRecipients(), t,
-		m.replicas.wanted(t)-t.stayingReplicas()-m.replicas.incomingReplicas(t), nil)
+	return m.replicas.requestUpTo(m.replicas.allRecipients(), t,
+		m.replicas.wanted(t)-t.activeReplicas()-m.replicas.incomingReplicas(t), nil)
 }
 
 // manyWaiters is the waiter count at or above which one replica is kept per waiter,

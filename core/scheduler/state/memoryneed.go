@@ -5,11 +5,11 @@ package state
 // but what a worker has measured dies with it.
 
 const (
-	// firstPatience is the number of tasks per worker that must finish before an estimate is halved.
-	firstPatience = 8
+	// initialDecayAfter is the number of tasks per worker that must finish before an estimate is halved.
+	initialDecayAfter = 8
 
-	// maxPatience limits how far repeated deaths raise that number.
-	maxPatience = firstPatience << 10
+	// maxDecayAfter limits how far repeated deaths raise that number.
+	maxDecayAfter = initialDecayAfter << 10
 
 	// maxHalvings is the number of halvings after which an estimate is dropped.
 	maxHalvings = 4
@@ -24,7 +24,7 @@ type memoryNeed struct {
 	TooSmall int64 // largest memory limit under which a task died alone; 0 if none did
 
 	raisedAfter int64 // ID of the last run that was assigned before Bytes was raised
-	patience    int
+	decayAfter  int
 	finished    int // tasks since Bytes last changed
 	halvings    int
 }
@@ -40,10 +40,10 @@ type oomDeath struct {
 // Raise updates the estimate after a death.
 func (e *memoryNeed) Raise(d oomDeath) {
 	if e.halvings > 0 {
-		e.patience *= 4
+		e.decayAfter *= 4
 	}
 
-	e.patience = min(max(e.patience, firstPatience), maxPatience)
+	e.decayAfter = min(max(e.decayAfter, initialDecayAfter), maxDecayAfter)
 	need := d.Limit - d.Limit/3 // one task at a time, but results can stay in memory
 	if d.Alone || (e.Bytes >= need && d.Run > e.raisedAfter) {
 		need = d.Limit
@@ -68,7 +68,7 @@ func (e *memoryNeed) Finished(workers int) {
 	}
 
 	e.finished++
-	if e.finished < e.patience*workers {
+	if e.finished < e.decayAfter*workers {
 		return
 	}
 

@@ -16,7 +16,7 @@ func TestEstimate_ForgetsSingleDeath(t *testing.T) {
 	var e memoryNeed
 	e.Raise(oomDeath{Limit: 900, Alone: true})
 
-	for range 2 * firstPatience * maxHalvings {
+	for range 2 * initialDecayAfter * maxHalvings {
 		if e.Bytes == 0 {
 			t.Fatal("forgotten too early")
 		}

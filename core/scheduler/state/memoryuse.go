@@ -137,8 +137,8 @@ func (m *Machine) sampleMemory() {
 
 		if limit == 0 {
 			unlimited = true
-		} else if used := float64(process) / float64(limit); used > sum.Fullest {
-			sum.Fullest = used
+		} else if used := float64(process) / float64(limit); used > sum.MaxUtilization {
+			sum.MaxUtilization = used
 			sum.Worker = w.registration.Name
 		}
 	}

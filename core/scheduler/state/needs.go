@@ -117,19 +117,19 @@ func (l *restrictions) hasResourcesLeft(w *worker) bool {
 // accepts reports whether w's resources and its reservation permit assigning t.
 func (w *worker) accepts(t *task) bool {
 	return (len(t.restrictions.requested) == 0 || t.restrictions.hasResourcesLeft(w)) &&
-		(w.reservedFor == nil || w.mayPass(t))
+		(w.reservedFor == nil || w.canBackfill(t))
 }
 
-// mayPass reports whether t may go to w ahead of the task that has reserved it. That is harmless
+// canBackfill reports whether t may go to w ahead of the task that has reserved it. That is harmless
 // if t can start now, and the other task still fits as soon as the tasks that are at least as
 // large as itself have finished.
-func (w *worker) mayPass(t *task) bool {
+func (w *worker) canBackfill(t *task) bool {
 	l := w.reservedFor.restrictions
 	if t.restrictions == l || t.priority[0] < w.reservedFor.priority[0] || !w.canDrainFor(l) {
 		return true
 	}
 
-	return w.usedSlots() < w.nthreads && w.fitsBeside(l, t, func(other *task) bool {
+	return w.usedSlots() < w.nthreads && w.fitsWith(l, t, func(other *task) bool {
 		for name, n := range l.resources {
 			if other.restrictions.amount(name) < n {
 				return true
@@ -142,12 +142,12 @@ func (w *worker) mayPass(t *task) bool {
 // canDrainFor reports whether w can make room for l without waiting for seceded tasks, which
 // may themselves be waiting for tasks that a reservation holds back.
 func (w *worker) canDrainFor(l *restrictions) bool {
-	return w.seceded == 0 || w.fitsBeside(l, nil, func(t *task) bool { return t.is(flagSeceded) })
+	return w.seceded == 0 || w.fitsWith(l, nil, func(t *task) bool { return t.is(flagSeceded) })
 }
 
-// fitsBeside reports whether w has room for a task of l, for added unless it is nil, and for
+// fitsWith reports whether w has room for a task of l, for added unless it is nil, and for
 // the assigned tasks that stay.
-func (w *worker) fitsBeside(l *restrictions, added *task, stays func(*task) bool) bool {
+func (w *worker) fitsWith(l *restrictions, added *task, stays func(*task) bool) bool {
 	fits := func(name string) bool {
 		sum := l.amount(name)
 		if added != nil {
@@ -260,8 +260,8 @@ func (p *placement) checkReservations(report reportFunc) {
 	}
 }
 
-// countDown updates the time that each worker has left.
-func (ix *workerIndex) countDown(now time.Time) {
+// updateTimeLeft updates the time that each worker has left.
+func (ix *workerIndex) updateTimeLeft(now time.Time) {
 	for _, w := range ix.list {
 		if left := w.registration.TimeLeft; left > 0 {
 			w.secondsLeft = max(left-now.Sub(w.registeredAt), 0).Seconds()

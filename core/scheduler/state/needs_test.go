@@ -201,7 +201,7 @@ func TestReservation_Messages(t *testing.T) {
 		w.TimeLeft = time.Hour
 		s.do(w)
 		s.submit("x", requiring("x", needs))
-		held := s.m.HeldBack()[0]
+		held := s.m.BlockedTasks()[0]
 
 		s.contains(held.Needs+": "+held.Missing, want)
 		if text := strings.Join(s.m.Explain(wire.StrKey("x")), "\n"); strings.Contains(text, "gdask-") ||

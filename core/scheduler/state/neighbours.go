@@ -9,15 +9,15 @@ import "slices"
 // ready later run on the worker that holds their inputs.
 
 const (
-	// maxNeighbours is the range length per thread when worker slots are limited. Longer
+	// maxNeighbors is the range length per thread when worker slots are limited. Longer
 	// ranges save transfers. Shorter ranges keep workers close together in graph order,
 	// so fewer results sit in memory waiting for others.
-	maxNeighbours = 64
+	maxNeighbors = 64
 
-	// maxNeighboursSentAtOnce is the range length per thread when slots are unlimited. It
+	// maxNeighborsPerDispatch is the range length per thread when slots are unlimited. It
 	// is larger because all ranges are sent up front, so a worker cannot claim the range
 	// that follows its previous one.
-	maxNeighboursSentAtOnce = 256
+	maxNeighborsPerDispatch = 256
 
 	// minSharedDependents is the number of dependents that a result needs before it may
 	// be copied to every worker when slots are unlimited. Without this threshold, the
@@ -29,9 +29,9 @@ const (
 	maxWaitingAtInputs = 8
 )
 
-// hasNeighbours reports whether a ready task should be placed for the benefit of its
+// hasNeighbors reports whether a ready task should be placed for the benefit of its
 // dependents instead of near its inputs.
-func (p *placement) hasNeighbours(t *task) bool {
+func (p *placement) hasNeighbors(t *task) bool {
 	return len(t.dependents) > 0 && !t.is(flagActor) && t.restrictions.isFree() && !p.shouldRunAtInputs(t)
 }
 
@@ -69,7 +69,7 @@ func (p *placement) placeAtInputs(t *task) bool {
 	c.sumInputs()
 
 	for _, w := range p.holders {
-		if w.running() && w.hasRoomAtInputs() && l.allows(w) && p.mayJoinLine(t, w) {
+		if w.running() && w.hasRoomAtInputs() && l.allows(w) && p.canQueueOn(t, w) {
 			c.compare(w)
 		}
 	}
@@ -99,7 +99,7 @@ func (p *placement) queuedBefore(t *task, w *worker) *task {
 	if next == nil || p.unlimitedSlots() {
 		return nil
 	}
-	if next.lane == t.lane && p.hasNeighbours(next) && slices.Compare(next.priority[:2], t.priority[:2]) >= 0 {
+	if next.lane == t.lane && p.hasNeighbors(next) && slices.Compare(next.priority[:2], t.priority[:2]) >= 0 {
 		q := l.queue.of(t.lane)
 		next = q.firstOf(w.rangeIn(q))
 	}
@@ -132,24 +132,24 @@ func (w *worker) hasRoomAtInputs() bool {
 	return true
 }
 
-// assignNeighbours assigns queued tasks to an available worker: as many from its range as
+// assignNeighbors assigns queued tasks to an available worker: as many from its range as
 // it has room for, or failing that the head of the queue. It assigns only one if other
 // lanes are waiting for their turn.
-func (p *placement) assignNeighbours(first *task, w *worker) {
+func (p *placement) assignNeighbors(first *task, w *worker) {
 	q := first.restrictions.queue.of(first.lane)
 	if q.dispatch != p.dispatches {
 		q.dispatch = p.dispatches
 		p.divideAmongThreads(&q.taskQueue)
 	}
 
-	if !p.hasNeighbours(first) {
+	if !p.hasNeighbors(first) {
 		p.assign(first, w)
 		return
 	}
 
 	r := w.rangeIn(q)
 	if q.firstOf(r) == nil {
-		limit := maxNeighbours * w.nthreads
+		limit := maxNeighbors * w.nthreads
 		if p.unlimitedSlots() {
 			limit = q.length
 		}
@@ -163,7 +163,7 @@ func (p *placement) assignNeighbours(first *task, w *worker) {
 
 	for ; t != nil && (t == first || p.mayPrecede(t, w)); t = q.firstOf(r) {
 		p.assign(t, w)
-		if p.rivalsQueued(t) {
+		if p.otherLanesQueued(t) {
 			return
 		}
 	}
@@ -172,7 +172,7 @@ func (p *placement) assignNeighbours(first *task, w *worker) {
 // rangeIn returns the range that w has claimed in q, which may be empty. A worker that serves
 // several queues keeps its place in each, or it would skip ahead at every turn.
 func (w *worker) rangeIn(q *laneQueue) *queueRange {
-	r := &w.neighbours
+	r := &w.neighbors
 	if old := r.queue; old != q {
 		if old != nil && old.length > 0 && r.next < r.end {
 			if old.parked == nil {
@@ -195,15 +195,15 @@ func (p *placement) mayPrecede(t *task, w *worker) bool {
 	return len(t.dependents) > 0 && !outOfOrder && (p.hasRoom(w, t, p.canPipeline(t)) || p.mayOvertake(t, w))
 }
 
-// giveUpRange releases the range claimed by a stopped worker so that other workers can claim it.
-func (w *worker) giveUpRange() {
-	if q := w.neighbours.queue; q != nil {
+// releaseRange releases the range claimed by a stopped worker so that other workers can claim it.
+func (w *worker) releaseRange() {
+	if q := w.neighbors.queue; q != nil {
 		q.unclaimed = 0
-		w.neighbours = queueRange{}
+		w.neighbors = queueRange{}
 	}
 }
 
-// dropStoppedRanges does the same as giveUpRange for the parked ranges.
+// dropStoppedRanges does the same as releaseRange for the parked ranges.
 func (q *laneQueue) dropStoppedRanges() {
 	for w := range q.parked {
 		if !w.running() {
@@ -223,6 +223,6 @@ func (p *placement) divideAmongThreads(q *taskQueue) {
 		return
 	}
 	if t := q.peek(); t != nil && len(t.dependents) > 1 {
-		q.threadsLeft *= 1 + q.length/(p.workers.threads*maxNeighboursSentAtOnce)
+		q.threadsLeft *= 1 + q.length/(p.workers.threads*maxNeighborsPerDispatch)
 	}
 }

@@ -128,7 +128,7 @@ func (q *operationQueue) finish(op *operation, result OperationResult) {
 
 	q.output.OperationResults = append(q.output.OperationResults, result)
 	q.dirty = true
-	q.checkSoon() // other operations may have relied on this one's replicas
+	q.scheduleCheck() // other operations may have relied on this one's replicas
 }
 
 // exclusiveRunning reports whether a running operation needs exclusive control over
@@ -157,30 +157,30 @@ const (
 	maxPendingReplicas = 5000
 )
 
-// replicaRoom returns the number of replicas that op may request now. To batch requests,
+// replicaBudget returns the number of replicas that op may request now. To batch requests,
 // it returns 0 until at least half of the limit is free.
-func (op *operation) replicaRoom() int {
+func (op *operation) replicaBudget() int {
 	if op.pendingReplicas > maxPendingReplicas/2 {
 		return 0
 	}
 	return maxPendingReplicas - op.pendingReplicas
 }
 
-// checkSoon schedules a recheck of the running operations at the end of the event.
-func (q *operationQueue) checkSoon() {
+// scheduleCheck schedules a recheck of the running operations at the end of the event.
+func (q *operationQueue) scheduleCheck() {
 	if n := len(q.running); n > 0 && n <= maxCheckedOperations {
-		q.checkAllSoon()
+		q.scheduleCheckAll()
 	}
 }
 
-// checkAllSoon is like checkSoon but ignores maxCheckedOperations.
-func (q *operationQueue) checkAllSoon() {
+// scheduleCheckAll is like scheduleCheck but ignores maxCheckedOperations.
+func (q *operationQueue) scheduleCheckAll() {
 	q.dirty = true
 	q.checkAll = true
 }
 
-// checkOneSoon schedules a recheck of op.
-func (q *operationQueue) checkOneSoon(op *operation) {
+// scheduleCheckOne schedules a recheck of op.
+func (q *operationQueue) scheduleCheckOne(op *operation) {
 	q.dirty = true
 	op.needsCheck = true
 }
@@ -193,15 +193,15 @@ func (m *Machine) runOperations() {
 	q := &m.operations
 	for q.mustRun() {
 		q.dirty = false
-		q.passOnFinishedReplicas()
-		q.checkAgain()
+		q.notifyFinishedReplicas()
+		q.runScheduledChecks()
 		q.startWaiting()
 		m.runTransitions()
 	}
 }
 
-// passOnFinishedReplicas notifies operations of their finished replicas.
-func (q *operationQueue) passOnFinishedReplicas() {
+// notifyFinishedReplicas notifies operations of their finished replicas.
+func (q *operationQueue) notifyFinishedReplicas() {
 	for len(q.replicas.finished) > 0 {
 		p := q.replicas.finished[0]
 		q.replicas.finished = q.replicas.finished[1:]
@@ -219,8 +219,8 @@ func (q *operationQueue) passOnFinishedReplicas() {
 	q.replicas.finished = nil
 }
 
-// checkAgain runs the rechecks scheduled by checkAllSoon and checkOneSoon.
-func (q *operationQueue) checkAgain() {
+// runScheduledChecks runs the rechecks scheduled by scheduleCheckAll and scheduleCheckOne.
+func (q *operationQueue) runScheduledChecks() {
 	all := q.checkAll
 	q.checkAll = false
 

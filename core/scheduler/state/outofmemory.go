@@ -53,8 +53,8 @@ func (t *task) isAlone() bool {
 	return t.runID == t.processingOn.aloneRun && t.runID != 0 && !t.is(flagSeceded)
 }
 
-// noteRuns records what a lost worker is known to have been running.
-func (d *workerDeath) noteRuns(w *worker) {
+// recordRuns records what a lost worker is known to have been running.
+func (d *workerDeath) recordRuns(w *worker) {
 	for _, t := range w.processing {
 		if t.isAlone() {
 			d.alone = t.key
@@ -92,9 +92,9 @@ func (m *Machine) recoverSuspects(saved *record.State) {
 	}
 }
 
-// excuse learns from an out-of-memory death, and reports whether the task deserves
+// grantOOMRetry learns from an out-of-memory death, and reports whether the task deserves
 // another attempt that does not count: it was not alone, or a larger worker can try it.
-func (m *Machine) excuse(t *task, w *worker, run int64, alone bool) bool {
+func (m *Machine) grantOOMRetry(t *task, w *worker, run int64, alone bool) bool {
 	s := t.makeSuspect()
 	limit := w.capacity()
 	most := maxExcused
@@ -159,7 +159,7 @@ func (t *task) memoryOn(w *worker) int64 {
 func (p *placement) largestWorker(t *task, w *worker) *worker {
 	best := w
 	for _, c := range p.workers.list {
-		if c.capacity() <= w.capacity() || !c.isStaying() || !t.restrictions.allows(c) ||
+		if c.capacity() <= w.capacity() || !c.isActive() || !t.restrictions.allows(c) ||
 			(p.tasks.unreadable > 0 && t.unsafeInputs(c) > 0) {
 			continue
 		}

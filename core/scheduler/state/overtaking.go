@@ -9,8 +9,8 @@ import "slices"
 // infinite. A lane that uses less than the one in line therefore overtakes: it sends a few tasks
 // to the front, whether or not the worker has a free slot. The line advances whenever it does not.
 
-// line describes the order of the tasks on a worker.
-type line struct {
+// runOrder describes the order of the tasks on a worker.
+type runOrder struct {
 	lane           *lane   // of the task that last joined the line
 	offset         float64 // added to the generations of that lane's tasks
 	last           float64 // highest position in the line
@@ -18,19 +18,19 @@ type line struct {
 	long, short    int     // number of overtaking tasks; short ones can be pipelined
 }
 
-// frontOfLine plus a run ID's low bits is an exact position before every generation.
-const frontOfLine = -(1 << 52)
+// frontPosition plus a run ID's low bits is an exact position before every generation.
+const frontPosition = -(1 << 52)
 
-func (l *line) overtakers(short bool) *int {
+func (l *runOrder) overtakers(short bool) *int {
 	if short {
 		return &l.short
 	}
 	return &l.long
 }
 
-// joinLine returns the position of a task that is about to be assigned to w. It is the task's
+// assignPosition returns the position of a task that is about to be assigned to w. It is the task's
 // generation unless tasks of other lanes have been waiting there.
-func (p *placement) joinLine(t *task, w *worker) float64 {
+func (p *placement) assignPosition(t *task, w *worker) float64 {
 	overtakes := p.mayOvertake(t, w)
 	if overtakes {
 		t.set(flagOvertaking)
@@ -40,10 +40,10 @@ func (p *placement) joinLine(t *task, w *worker) float64 {
 	}
 
 	if overtakes || t.restrictions.threads > 1 { // later tasks must not take the threads that were set aside for t
-		return float64(frontOfLine + t.runID&(1<<50-1))
+		return float64(frontPosition + t.runID&(1<<50-1))
 	}
 
-	l := &w.line
+	l := &w.runOrder
 	if w.usedSlots() < w.nthreads && l.long+l.short == 0 { // nothing is waiting for a thread
 		l.offset = 0
 		l.last = 0
@@ -59,9 +59,9 @@ func (p *placement) joinLine(t *task, w *worker) float64 {
 	return position
 }
 
-// lastInLine returns a recently assigned task that is not overtaking, or nil. If w has a
+// lastInOrder returns a recently assigned task that is not overtaking, or nil. If w has a
 // backlog, the task is usually part of it.
-func (w *worker) lastInLine() *task {
+func (w *worker) lastInOrder() *task {
 	for _, t := range slices.Backward(w.processing) {
 		if !t.is(flagOvertaking | flagSeceded) {
 			return t
@@ -72,44 +72,44 @@ func (w *worker) lastInLine() *task {
 
 // mayOvertake reports whether t can be sent to the front of the line of a busy worker.
 func (p *placement) mayOvertake(t *task, w *worker) bool {
-	if !p.hasRivals(t) || !w.running() || w.usedSlots() < min(w.nthreads, w.slots) || !w.accepts(t) {
+	if !p.isContended(t) || !w.running() || w.usedSlots() < min(w.nthreads, w.slots) || !w.accepts(t) {
 		return false
 	}
 
 	short := p.overtakesInBulk(t)
 	limit := w.sharedSlots
-	if w.usedSlots()-w.line.long-w.line.short > w.sharedSlots {
+	if w.usedSlots()-w.runOrder.long-w.runOrder.short > w.sharedSlots {
 		limit += w.nthreads // a thread takes from the backlog unless its next task is already there
 	}
 	if short {
 		perThread := min(p.config.PipelineDuration.Seconds()/t.prefix.meanDuration, float64(p.config.PipelineTasks))
 		limit += min(int(perThread)*w.nthreads, t.prefix.samples)
 	}
-	if *w.line.overtakers(short) >= limit {
+	if *w.runOrder.overtakers(short) >= limit {
 		return false
 	}
 
-	last := w.lastInLine()
+	last := w.lastInOrder()
 	return last != nil && (t.priority[0] < last.priority[0] || (t.lane != last.lane && p.runsBefore(t, last)))
 }
 
 // overtakesInBulk reports whether t is so short that a thread needs many such tasks to stay busy.
 func (p *placement) overtakesInBulk(t *task) bool { return len(t.dependents) == 0 && p.canPipeline(t) }
 
-// maxSharedLine is the length, as a multiple of a worker's slots, up to which a line does not count
+// maxSharedBacklog is the length, as a multiple of a worker's slots, up to which a line does not count
 // as a backlog. It leaves room for the tasks that wait at their inputs while programs take turns.
-const maxSharedLine = 3
+const maxSharedBacklog = 3
 
-// mayJoinLine reports whether t can wait on w instead of in its queue without ending up behind
+// canQueueOn reports whether t can wait on w instead of in its queue without ending up behind
 // another lane's backlog.
-func (p *placement) mayJoinLine(t *task, w *worker) bool {
+func (p *placement) canQueueOn(t *task, w *worker) bool {
 	if !w.accepts(t) {
 		return false
 	}
-	if !p.rivalsWait(t) || w.usedSlots() < maxSharedLine*w.sharedSlots || p.mayOvertake(t, w) {
+	if !p.otherLanesWaiting(t) || w.usedSlots() < maxSharedBacklog*w.sharedSlots || p.mayOvertake(t, w) {
 		return true
 	}
 
-	last := w.lastInLine()
+	last := w.lastInOrder()
 	return last != nil && last.lane == t.lane
 }

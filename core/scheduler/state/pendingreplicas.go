@@ -15,9 +15,9 @@ const (
 	acquireTimeout = 10 * time.Second
 
 	// A worker is deprioritized if it has sent nothing for unresponsiveAfter, or if it
-	// timed out fetching a replica within the last avoidStalledFor.
+	// timed out fetching a replica within the last stallCooldown.
 	unresponsiveAfter = 10 * time.Second
-	avoidStalledFor   = time.Minute
+	stallCooldown     = time.Minute
 )
 
 // pendingReplica is a replica that a worker has been asked to fetch. It is resolved when
@@ -64,8 +64,8 @@ func (r *replicas) request(t *task, recipient *worker, op *operation) *pendingRe
 		op.pendingReplicas++
 	}
 
-	r.noteOrder(recipient)
-	recipient.orders.acquire = append(recipient.orders.acquire, t)
+	r.markRequestPending(recipient)
+	recipient.replicaRequests.acquire = append(recipient.replicaRequests.acquire, t)
 	return p
 }
 
@@ -151,7 +151,7 @@ func (r *replicas) timeOut() {
 // isUnreliable reports whether w is unresponsive or recently timed out fetching a replica.
 func (r *replicas) isUnreliable(w *worker) bool {
 	return !r.isResponsive(w) ||
-		(!w.lastReplicaTimeout.IsZero() && r.event.now.Sub(w.lastReplicaTimeout) < avoidStalledFor)
+		(!w.lastReplicaTimeout.IsZero() && r.event.now.Sub(w.lastReplicaTimeout) < stallCooldown)
 }
 
 // recipientQueue orders running workers by ascending memory usage. It is filled at most
@@ -203,9 +203,9 @@ func (r *replicas) allRecipients() *recipientQueue {
 	return &r.recipients
 }
 
-// requestSome asks up to n workers from q to fetch a replica of t, skipping workers that
+// requestUpTo asks up to n workers from q to fetch a replica of t, skipping workers that
 // already hold or are fetching one. It returns the number of requests made.
-func (r *replicas) requestSome(q *recipientQueue, t *task, n int, by *operation) (requested int) {
+func (r *replicas) requestUpTo(q *recipientQueue, t *task, n int, by *operation) (requested int) {
 	if !t.canBeCopied() {
 		return 0
 	}

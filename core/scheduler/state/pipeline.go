@@ -7,15 +7,15 @@ func (p *placement) maxPipelinedSeconds(t *task) float64 {
 	return p.config.PipelineDuration.Seconds() / 2 * t.pipelineScale()
 }
 
-// transfersInAdvance is the allowed ratio of transfer time to compute time in a worker's
+// maxTransferRatio is the allowed ratio of transfer time to compute time in a worker's
 // pipeline. Transfers overlap with other tasks, and the more inputs a worker knows about,
 // the more it can fetch in one request.
-const transfersInAdvance = 32
+const maxTransferRatio = 32
 
 // pipelineCost returns a task's contribution to a worker's pipeline, in seconds. The cost
 // is capped at PipelineDuration for each of its threads.
 func (p *placement) pipelineCost(t *task, e expectedTime) float64 {
-	return math.Min(float64(e.compute)/t.pipelineScale()+float64(e.transfer)/transfersInAdvance,
+	return math.Min(float64(e.compute)/t.pipelineScale()+float64(e.transfer)/maxTransferRatio,
 		t.work(p.config.PipelineDuration.Seconds()))
 }
 
@@ -43,7 +43,7 @@ func (p *placement) hasPipelineRoom(w *worker) bool {
 func (p *placement) fitsPipeline(w *worker, t *task, n, slots int) bool {
 	stats := t.prefix
 	isStrict := func() bool {
-		return w.isDasks() || (p.config.WorkerSaturation <= 1 && t.restrictions.runtime == pythonRuntime)
+		return w.isDaskWorker() || (p.config.WorkerSaturation <= 1 && t.restrictions.runtime == pythonRuntime)
 	}
 	return (len(t.dependents) == 0 || !isStrict()) && p.hasPipelineRoom(w) && n < slots+stats.samples &&
 		float64(n+1)*stats.meanBytes <= float64(p.config.PipelineBytes) &&

@@ -100,7 +100,7 @@ func (p *placement) decideWorker(t *task) *worker {
 
 	free := len(p.workers.available[withIdleThread]) + len(p.workers.available[withFreeSlot])
 	canPipeline := c.pipelined && len(p.workers.available[withPipelineRoom]) > 0
-	if free == 0 && !canPipeline && !p.hasRivals(t) {
+	if free == 0 && !canPipeline && !p.isContended(t) {
 		return nil
 	}
 
@@ -115,7 +115,7 @@ func (p *placement) decideWorker(t *task) *worker {
 		c.namedOnly = false // no named worker is available, so fall back to any worker
 		c.considerFree()
 	}
-	if !c.found && p.hasRivals(t) {
+	if !c.found && p.isContended(t) {
 		c.considerOvertaking()
 	}
 
@@ -241,7 +241,7 @@ func (c *workerChoice) compare(w *worker) {
 	n := float64(w.nthreads)
 	x := cost{startSeconds: w.occupancy / n, tasksPerThread: float64(w.usedSlots()) / n, nbytes: w.nbytes}
 	if c.overtaking { // the backlog does not delay the task
-		x.startSeconds = float64(w.line.long) * c.estimateSeconds(c.task) / n
+		x.startSeconds = float64(w.runOrder.long) * c.estimateSeconds(c.task) / n
 	}
 	if c.task.is(flagActor) {
 		x.actors = w.actors
@@ -299,7 +299,7 @@ func (p *placement) hasRoom(w *worker, t *task, pipelined bool) bool {
 
 	n := w.usedSlots()
 	slots := w.slots
-	if slots > w.sharedSlots && p.rivalsWait(t) && t.priority[0] >= w.line.lowestPriority {
+	if slots > w.sharedSlots && p.otherLanesWaiting(t) && t.priority[0] >= w.runOrder.lowestPriority {
 		slots = w.sharedSlots
 	}
 	return n < slots || (pipelined && p.fitsPipeline(w, t, n, slots))
@@ -310,7 +310,7 @@ func (p *placement) estimateSeconds(t *task) float64 {
 	if t.prefix.samples > 0 {
 		return t.prefix.meanDuration
 	}
-	return t.prefix.guessDuration(p.config.UnknownTaskDuration)
+	return t.prefix.estimateDuration(p.config.UnknownTaskDuration)
 }
 
 // assign sends a task to a worker, or to a larger one if it may not fit. It fails the task
@@ -367,7 +367,7 @@ func (p *placement) assignTo(t *task, w *worker, expected expectedTime) {
 	p.lastRunID++
 	t.runID = p.lastRunID
 
-	position := p.joinLine(t, w)
+	position := p.assignPosition(t, w)
 	p.shares.takeTurn(t.lane.share)
 	p.addProcessing(t, w, expected)
 	p.output.sendToWorker(w, p.computeMessage(t, w, position))
@@ -408,7 +408,7 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 
 	if n := len(t.dependencies); n > 0 {
 		c.WhoHas = make(wire.KeyAddresses, n)
-		if w.isDasks() {
+		if w.isDaskWorker() {
 			p.listInputsForDask(t, c)
 		} else {
 			p.listInputsForGDask(t, w, c)

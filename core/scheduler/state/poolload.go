@@ -58,7 +58,7 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 	}
 
 	m.countBacklogs()
-	kinds := m.scaling.waitingKinds()
+	kinds := m.scaling.waitingGroups()
 	for i, p := range m.workers.pools {
 		m.scaling.discountExpiring(p, kinds, &loads[i])
 	}
@@ -80,14 +80,14 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 // discountExpiring finds the pool's workers that lack only the time for waiting tasks, or were
 // adopted and are too small for them. Such a worker is replaced if it is idle, and otherwise
 // counts as fully used.
-func (s *scaling) discountExpiring(p *workerPool, kinds []waitingKind, load *PoolLoad) {
+func (s *scaling) discountExpiring(p *workerPool, kinds []waitingGroup, load *PoolLoad) {
 	for _, name := range p.Workers {
 		w := s.workers.byName[name]
-		needsNew := func(k waitingKind) bool {
+		needsNew := func(k waitingGroup) bool {
 			l := k.restrictions
 			return (l.seconds > w.secondsLeft || (!l.hasResources(w) && slices.Contains(p.Adopted, name))) && p.mayRun(l)
 		}
-		if w == nil || !w.isStaying() || !slices.ContainsFunc(kinds, needsNew) {
+		if w == nil || !w.isActive() || !slices.ContainsFunc(kinds, needsNew) {
 			continue
 		}
 
@@ -104,7 +104,7 @@ func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) 
 	var all, idle []*worker
 	for _, name := range p.Workers {
 		w := s.workers.byName[name]
-		if w == nil || (!w.isStaying() && w.status != statusInit) {
+		if w == nil || (!w.isActive() && w.status != statusInit) {
 			continue
 		}
 
@@ -117,7 +117,7 @@ func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) 
 			load.MemoryLimit += limit
 			load.Nbytes += w.nbytes
 		}
-		if w.isStaying() && len(w.processing) == 0 && w.actors == 0 && w.incomingBytes == 0 &&
+		if w.isActive() && len(w.processing) == 0 && w.actors == 0 && w.incomingBytes == 0 &&
 			!s.shuffles.includes(w) && (mayClose == nil || slices.Contains(mayClose, w.address)) {
 			idle = append(idle, w)
 		}
@@ -200,22 +200,22 @@ func (s *scaling) remaining() []*worker {
 	}
 
 	return slices.DeleteFunc(slices.Clone(s.workers.list), func(w *worker) bool {
-		return !w.isStaying() || ending[w.registration.Name]
+		return !w.isActive() || ending[w.registration.Name]
 	})
 }
 
-// waitingKind is a set of waiting tasks with the same restrictions.
-type waitingKind struct {
+// waitingGroup is a set of waiting tasks with the same restrictions.
+type waitingGroup struct {
 	*restrictions
 	tasks   int
 	seconds float64 // expected duration per task
 	pools   []int   // indexes of the pools that could run the tasks
 }
 
-// waitingKinds groups the tasks that are waiting for a worker by their restrictions.
+// waitingGroups groups the tasks that are waiting for a worker by their restrictions.
 // Groups with the fewest eligible pools come first, because the rest have more
 // alternatives.
-func (s *scaling) waitingKinds() (kinds []waitingKind) {
+func (s *scaling) waitingGroups() (kinds []waitingGroup) {
 	byRestrictions := map[*restrictions]*meanSeconds{}
 	sample := func(t *task) bool {
 		mean := byRestrictions[t.restrictions]
@@ -241,7 +241,7 @@ func (s *scaling) waitingKinds() (kinds []waitingKind) {
 	})
 
 	for l, mean := range byRestrictions {
-		k := waitingKind{
+		k := waitingGroup{
 			restrictions: l,
 			tasks:        l.queue.length + l.unrunnable + l.backlog,
 			seconds:      mean.sum / float64(mean.count),
@@ -254,7 +254,7 @@ func (s *scaling) waitingKinds() (kinds []waitingKind) {
 		kinds = append(kinds, k)
 	}
 
-	slices.SortFunc(kinds, func(a, b waitingKind) int {
+	slices.SortFunc(kinds, func(a, b waitingGroup) int {
 		return cmp.Or(cmp.Compare(len(a.pools), len(b.pools)), strings.Compare(a.id, b.id))
 	})
 
@@ -268,7 +268,7 @@ type meanSeconds struct {
 
 // divideWaiting distributes waiting tasks among their eligible pools. Any overflow is
 // attributed to the first pool.
-func (s *scaling) divideWaiting(k *waitingKind, loads []PoolLoad) {
+func (s *scaling) divideWaiting(k *waitingGroup, loads []PoolLoad) {
 	for _, mayGrow := range []bool{false, true} {
 		for _, i := range k.pools {
 			p := s.workers.pools[i]
@@ -277,29 +277,29 @@ func (s *scaling) divideWaiting(k *waitingKind, loads []PoolLoad) {
 				room = p.Maximum
 			}
 			if free := float64(room) - loads[i].Workers; free > 0 {
-				k.countFor(p, &loads[i], int(min(free/k.partOfWorker(p)+1e-9, float64(k.tasks))))
+				k.countFor(p, &loads[i], int(min(free/k.workerFraction(p)+1e-9, float64(k.tasks))))
 			}
 		}
 	}
 	k.countFor(s.workers.pools[k.pools[0]], &loads[k.pools[0]], k.tasks)
 }
 
-// partOfWorker returns the fraction of a worker needed to finish one task within the
+// workerFraction returns the fraction of a worker needed to finish one task within the
 // target duration.
-func (k *waitingKind) partOfWorker(p *workerPool) float64 {
-	return max(min(k.seconds/p.targetSeconds(), 1), 1e-9) / p.tasksAtATime(k.restrictions)
+func (k *waitingGroup) workerFraction(p *workerPool) float64 {
+	return max(min(k.seconds/p.targetSeconds(), 1), 1e-9) / p.taskConcurrency(k.restrictions)
 }
 
 // countFor moves n tasks from k to the load of pool p.
-func (k *waitingKind) countFor(p *workerPool, load *PoolLoad, n int) {
+func (k *waitingGroup) countFor(p *workerPool, load *PoolLoad, n int) {
 	k.tasks -= n
 	load.Waiting += n
-	load.Workers += float64(n) * k.partOfWorker(p)
-	load.Seconds += float64(n) * k.seconds / p.tasksAtATime(k.restrictions)
+	load.Workers += float64(n) * k.workerFraction(p)
+	load.Seconds += float64(n) * k.seconds / p.taskConcurrency(k.restrictions)
 }
 
 // describeUnsuited describes the first group of tasks that no pool can run.
-func (s *scaling) describeUnsuited(kinds []waitingKind) string {
+func (s *scaling) describeUnsuited(kinds []waitingGroup) string {
 	for _, k := range kinds {
 		if len(k.pools) == 0 && k.tasks > 0 {
 			var next []*worker

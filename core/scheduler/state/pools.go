@@ -83,7 +83,7 @@ func (e SetWorkerPools) apply(m *Machine) {
 		}
 
 		n.learn(&m.workers)
-		changed = changed || j < 0 || !n.suitsSameTasks(old[j])
+		changed = changed || j < 0 || !n.runsSameTasks(old[j])
 		m.workers.pools[i] = n
 	}
 
@@ -199,8 +199,8 @@ func (p *workerPool) maySupport(runtime string) bool {
 	return !p.knowsRuntimes() || p.next.supportsRuntime(runtime)
 }
 
-// suitsSameTasks reports whether new workers from p and o can run the same tasks.
-func (p *workerPool) suitsSameTasks(o *workerPool) bool {
+// runsSameTasks reports whether new workers from p and o can run the same tasks.
+func (p *workerPool) runsSameTasks(o *workerPool) bool {
 	a := &p.next.registration
 	b := &o.next.registration
 	return p.knowsRuntimes() == o.knowsRuntimes() && (p.newest == nil) == (o.newest == nil) &&
@@ -226,9 +226,9 @@ func (p *workerPool) describe() string {
 	return " in pool " + p.Name
 }
 
-// tasksAtATime returns the number of tasks with restrictions l that one worker can run
+// taskConcurrency returns the number of tasks with restrictions l that one worker can run
 // concurrently.
-func (p *workerPool) tasksAtATime(l *restrictions) float64 {
+func (p *workerPool) taskConcurrency(l *restrictions) float64 {
 	n := float64(p.next.nthreads)
 	for r, need := range l.resources {
 		n = min(n, math.Floor(p.next.offers(r)/need+1e-9))

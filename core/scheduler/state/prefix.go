@@ -44,7 +44,7 @@ type prefixTotals struct {
 	finished         int64   // includes the runs before a restart
 	runs, failedRuns int64
 	suspicious       int64 // worker deaths blamed on the tasks
-	acquitted        int64 // those that turned out to have another cause
+	cleared          int64 // those that turned out to have another cause
 }
 
 func (t *prefixTotals) add(o *prefixTotals) {
@@ -59,7 +59,7 @@ func (t *prefixTotals) add(o *prefixTotals) {
 	t.runs += o.runs
 	t.failedRuns += o.failedRuns
 	t.suspicious += o.suspicious
-	t.acquitted += o.acquitted
+	t.cleared += o.cleared
 }
 
 // listedPrefixes holds the prefixes that are reported by name. The rest are reported
@@ -71,8 +71,8 @@ type listedPrefixes struct {
 	uses   uint64
 }
 
-// isIn reports whether p has the given name, or is reported under it.
-func (p *prefix) isIn(name string) bool {
+// matchesName reports whether p has the given name, or is reported under it.
+func (p *prefix) matchesName(name string) bool {
 	return p.name == name || (!p.listed && name == history.Others)
 }
 
@@ -86,8 +86,8 @@ func (ix *taskIndex) list(p *prefix) {
 		return
 	}
 
-	if len(l.all) >= history.MaxKinds-1 { // Others takes the last place
-		ix.unlistHalf()
+	if len(l.all) >= history.MaxPrefixes-1 { // Others takes the last place
+		ix.evictPrefixes()
 	}
 
 	p.prefixTotals = new(prefixTotals)
@@ -95,21 +95,21 @@ func (ix *taskIndex) list(p *prefix) {
 	l.all = append(l.all, p)
 }
 
-// unlistHalf keeps the prefixes with the most tasks and, among equals, the most recently used.
-func (ix *taskIndex) unlistHalf() {
+// evictPrefixes keeps the prefixes with the most tasks and, among equals, the most recently used.
+func (ix *taskIndex) evictPrefixes() {
 	l := &ix.listed
 	slices.SortFunc(l.all, func(a, b *prefix) int {
 		return cmp.Or(cmp.Compare(b.counts.Total(), a.counts.Total()), cmp.Compare(b.lastUse, a.lastUse))
 	})
 
-	for _, p := range l.all[history.MaxKinds/2:] {
+	for _, p := range l.all[history.MaxPrefixes/2:] {
 		l.others.add(p.prefixTotals)
 		p.prefixTotals = &l.others
 		p.listed = false
 		ix.forgetIfUnused(p)
 	}
 
-	l.all = slices.Delete(l.all, history.MaxKinds/2, len(l.all))
+	l.all = slices.Delete(l.all, history.MaxPrefixes/2, len(l.all))
 	l.merged = true
 }
 
@@ -119,8 +119,8 @@ func (ix *taskIndex) forgetIfUnused(p *prefix) {
 	}
 }
 
-// prefixNamed returns a prefix, creating it if necessary. The caller must list it.
-func (s *shared) prefixNamed(name string) *prefix {
+// getOrAddPrefix returns a prefix, creating it if necessary. The caller must list it.
+func (s *shared) getOrAddPrefix(name string) *prefix {
 	p := s.tasks.prefixes[name]
 	if p == nil {
 		name = strings.Clone(name) // the prefix outlives its group, whose name can be huge
@@ -176,7 +176,7 @@ type PrefixInfo struct {
 	Work progress.Tally
 }
 
-// Prefixes returns the statistics of up to history.MaxKinds task prefixes, sorted by name.
+// Prefixes returns the statistics of up to history.MaxPrefixes task prefixes, sorted by name.
 // If there have been more, the rest are combined under the name history.Others. Statistics
 // are retained after the tasks are forgotten.
 func (m *Machine) Prefixes() []PrefixInfo {
@@ -218,7 +218,7 @@ func (p *prefix) info(nbytes int64) PrefixInfo {
 		MeanDuration:  mean,
 		MaxDuration:   seconds(p.maxDuration),
 		Finished:      p.finished,
-		Suspicious:    max(p.suspicious-p.acquitted, 0),
+		Suspicious:    max(p.suspicious-p.cleared, 0),
 		Suspected:     p.suspicious,
 		MeanNbytes:    int64(p.meanBytes),
 		Nbytes:        nbytes,

@@ -36,12 +36,12 @@ func TestPrefixes_BoundedAndMonotonic(t *testing.T) {
 			}
 		}
 
-		if _, big := entered["big"]; len(prefixes) > history.MaxKinds || sum != tasks || !big {
+		if _, big := entered["big"]; len(prefixes) > history.MaxPrefixes || sum != tasks || !big {
 			t.Fatalf("%d prefixes with %d of %d tasks; the largest is listed: %v", len(prefixes), sum, tasks, big)
 		}
 	}
 
-	for i := range 3 * history.MaxKinds {
+	for i := range 3 * history.MaxPrefixes {
 		key := fmt.Sprint("k", i)
 		s.submit(key, key)
 		keys = append(keys, key)
@@ -54,7 +54,7 @@ func TestPrefixes_BoundedAndMonotonic(t *testing.T) {
 	s.release(keys...)
 
 	check(0)
-	if n := len(s.m.tasks.prefixes); n > history.MaxKinds {
+	if n := len(s.m.tasks.prefixes); n > history.MaxPrefixes {
 		t.Errorf("%d prefixes are kept without tasks", n)
 	}
 }

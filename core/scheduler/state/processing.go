@@ -47,7 +47,7 @@ func (m *Machine) removeProcessing(t *task) *worker {
 		delete(w.stalled, t)
 	}
 	if t.is(flagStealing) {
-		m.stealing.end(t)
+		m.stealing.finish(t)
 	}
 
 	if t.is(flagSeceded) {
@@ -70,7 +70,7 @@ func (m *Machine) removeProcessing(t *task) *worker {
 		// Discard floating-point error.
 		w.occupancy = 0
 		w.pipelinedSeconds = 0
-		m.operations.checkRetirementSoon(w)
+		m.operations.scheduleRetirementCheck(w)
 	}
 
 	m.placement.updateAvailability(w)
@@ -158,10 +158,10 @@ func (s *shared) assignedTask(w *worker, k wire.Key, run int64) *task {
 	return t
 }
 
-// startAgain reschedules a task whose worker reported the outcome of a stale run. A
+// rescheduleStale reschedules a task whose worker reported the outcome of a stale run. A
 // Python worker that received the task again during that run considers it done and will
 // not start a new run.
-func (s *shared) startAgain(w *worker, k wire.Key) {
+func (s *shared) rescheduleStale(w *worker, k wire.Key) {
 	if t := s.tasks.Get(k); t != nil && t.processingOn == w {
 		s.transitions.recommend(t, Released)
 	}
@@ -183,7 +183,7 @@ func (e TaskFinished) apply(m *Machine) {
 
 	t := m.assignedTask(w, e.Key, e.RunID)
 	if t == nil {
-		m.startAgain(w, e.Key)
+		m.rescheduleStale(w, e.Key)
 		t = m.tasks.Get(e.Key)
 		if t == nil || (t.processingOn != w && t.whoHas.find(w) == nil) {
 			m.freeKey(w, e.Key)
@@ -220,7 +220,7 @@ func (e LongRunning) apply(m *Machine) {
 		t.prefix.addDuration(e.ComputeDuration, m.placement.maxPipelinedSeconds(t))
 	}
 	if t.is(flagStealing) {
-		m.stealing.end(t) // the task has already started
+		m.stealing.finish(t) // the task has already started
 	}
 
 	m.placement.updateExpectedTime(t)

@@ -7,12 +7,12 @@ import (
 	"github.com/gdask/gdask/sdk/status"
 )
 
-// maxInputKinds is the maximum number of input prefixes recorded per task prefix.
-const maxInputKinds = 32
+// maxInputPrefixes is the maximum number of input prefixes recorded per task prefix.
+const maxInputPrefixes = 32
 
 // addInput records that a task with prefix p depends on a task with prefix input.
 func (p *prefix) addInput(input *prefix) {
-	if input != p && len(p.inputs) < maxInputKinds && !slices.Contains(p.inputs, input.name) {
+	if input != p && len(p.inputs) < maxInputPrefixes && !slices.Contains(p.inputs, input.name) {
 		p.inputs = append(p.inputs, input.name)
 	}
 }

@@ -182,11 +182,11 @@ func (m *Machine) workersWhere(condition func(w *worker, average float64) bool) 
 }
 
 func (w *worker) isIdle(average float64) bool {
-	return hasLittleWork(w, w.occupancy, w.usedSlots(), average)
+	return isUnderloaded(w, w.occupancy, w.usedSlots(), average)
 }
 
-// hasLittleWork reports whether w would be idle with the given occupancy and n used slots.
-func hasLittleWork(w *worker, occupancy float64, n int, average float64) bool {
+// isUnderloaded reports whether w would be idle with the given occupancy and n used slots.
+func isUnderloaded(w *worker, occupancy float64, n int, average float64) bool {
 	return n < w.nthreads || occupancy < float64(w.nthreads)*average/2
 }
 
@@ -486,7 +486,7 @@ type TaskFilter struct {
 }
 
 func (f *TaskFilter) matches(t *task, w *worker) bool {
-	return (f.Prefix == "" || t.prefix.isIn(f.Prefix)) && (f.State == "" || t.state.String() == f.State) &&
+	return (f.Prefix == "" || t.prefix.matchesName(f.Prefix)) && (f.State == "" || t.state.String() == f.State) &&
 		(f.Worker == "" || (w != nil && (t.processingOn == w || t.whoHas.find(w) != nil)))
 }
 

@@ -115,12 +115,12 @@ func TestQuery_Results(t *testing.T) {
 
 func TestQuery_WorkersAndClients(t *testing.T) {
 	s := newScript(t)
-	began := s.now
+	startTime := s.now
 	s.join("b", "a")
 	s.do(AddClient{ID: "b"})
 
 	s.submit("x", "x")
-	if w := s.m.Workers(); len(w) != 2 || w[0].Address != "b" || !w[0].Since.After(began) {
+	if w := s.m.Workers(); len(w) != 2 || w[0].Address != "b" || !w[0].Since.After(startTime) {
 		t.Errorf("workers: %+v", w)
 	}
 	if _, ok := s.m.Worker("nobody"); ok {

@@ -66,7 +66,7 @@ func (w *world) apply(e Event) {
 	if len(out.Errors) > 0 {
 		w.t.Fatalf("event %d, %#v: %q", w.events, e, out.Errors)
 	}
-	checkReplicaOrders(w.t, w.m, out)
+	checkReplicaRequests(w.t, w.m, out)
 
 	for _, m := range out.WorkerMessages {
 		if _, alive := w.held[m.Address]; alive {
@@ -163,17 +163,17 @@ func (w *world) read(a string) {
 		w.running[a] = append(w.running[a], m)
 	case *wire.StealRequest:
 		i := slices.IndexFunc(w.running[a], func(r *wire.ComputeTask) bool { return r.Key == m.Key })
-		answer := &wire.StealResponse{Key: m.Key, StimulusID: m.StimulusID}
+		response := &wire.StealResponse{Key: m.Key, StimulusID: m.StimulusID}
 		switch {
 		case w.held[a][m.Key]:
-			answer.State = "memory"
+			response.State = "memory"
 		case i >= 0 && (w.rng.IntN(3) == 0 || w.seceded[w.running[a][i]]):
-			answer.State = "executing"
+			response.State = "executing"
 		case i >= 0:
-			answer.State = "ready"
+			response.State = "ready"
 			w.running[a] = slices.Delete(w.running[a], i, i+1)
 		}
-		w.apply(StealResponse{Worker: a, StealResponse: answer})
+		w.apply(StealResponse{Worker: a, StealResponse: response})
 	case *wire.AcquireReplicas, *wire.RemoveReplicas:
 		w.copyOrDrop(a, m)
 	case *wire.WorkerStatusChange:
@@ -380,9 +380,9 @@ func TestMachine_RandomHistories(t *testing.T) {
 	}
 }
 
-// checkReplicaOrders checks that the machine never drops the last replica and requests
+// checkReplicaRequests checks that the machine never drops the last replica and requests
 // only missing replicas.
-func checkReplicaOrders(t *testing.T, m *Machine, out Output) {
+func checkReplicaRequests(t *testing.T, m *Machine, out Output) {
 	t.Helper()
 
 	for _, w := range out.WorkerMessages {

@@ -84,7 +84,7 @@ func (r *rebalanceOperation) start(q *operationQueue, op *operation) {
 
 // requestMore requests the next replicas in the plan, up to the operation's limit.
 func (r *rebalanceOperation) requestMore(q *operationQueue, op *operation) {
-	for room := op.replicaRoom(); room > 0 && r.plan != nil; room-- {
+	for room := op.replicaBudget(); room > 0 && r.plan != nil; room-- {
 		move, ok := r.plan.next()
 		if !ok {
 			r.plan = nil

@@ -101,7 +101,7 @@ func (e Recover) apply(m *Machine) {
 	m.recoverHistory(e.State, r.tasks)
 	m.journal = &recorder{}
 	m.workers.era = 1
-	m.workers.succeeds = e.Epoch > 1
+	m.workers.hasPredecessor = e.Epoch > 1
 
 	for _, c := range m.clients.byID {
 		c.journal = m.journal
@@ -164,9 +164,9 @@ func (t *task) reviseWhileRecovering(s State) State {
 	return s
 }
 
-// holdsBack reports whether h is the handle of an actor whose home has not reconnected
+// shouldDefer reports whether h is the handle of an actor whose home has not reconnected
 // yet. Such a handle is adopted at the end of the recovery.
-func (r *recovery) holdsBack(t *task, h heldResult) bool {
+func (r *recovery) shouldDefer(t *task, h heldResult) bool {
 	home, missing := r.actorHomes[t]
 	if missing && home != h.worker.address {
 		r.handles = append(r.handles, h)
@@ -207,7 +207,7 @@ func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 
 func (m *Machine) canAdoptRun(t *task, w *worker) bool {
 	unassigned := t.state == Queued || t.state == NoWorker || (t.state == Released && t.is(flagRecovering))
-	if !unassigned || !t.hasRunSpec() || t.is(flagLostDependencies) || !t.restrictions.suits(w) ||
+	if !unassigned || !t.hasRunSpec() || t.is(flagLostDependencies) || !t.restrictions.isCompatible(w) ||
 		!m.shuffles.continueOn(w, t.barriers()) {
 		return false
 	}

@@ -86,7 +86,7 @@ func (e AddWorker) apply(m *Machine) {
 	m.workerJoined(w)
 	m.addJoinEvent(w)
 
-	outdated := m.definedSinceLossOf(e.Address)
+	outdated := m.definedSinceDisconnect(e.Address)
 	m.workers.lost = slices.DeleteFunc(m.workers.lost, func(x *worker) bool { return x.address == e.Address })
 	m.placement.updateAvailability(w)
 	m.shuffles.workerReturned(w)
@@ -115,12 +115,12 @@ func (s *shared) rejectWorker(e AddWorker, reason string) {
 	s.output.RejectedWorkers = append(s.output.RejectedWorkers, RejectedWorker{e.Address, reason})
 }
 
-// definedSinceLossOf returns a function that reports whether a key was defined after the
+// definedSinceDisconnect returns a function that reports whether a key was defined after the
 // worker at address lost contact with this scheduler or its predecessor. What the worker
 // has under such a key belongs to an earlier task, whose release it missed.
-func (m *Machine) definedSinceLossOf(address string) func(wire.Key) bool {
+func (m *Machine) definedSinceDisconnect(address string) func(wire.Key) bool {
 	era := uint8(1)
-	lost := m.workers.succeeds
+	lost := m.workers.hasPredecessor
 	for _, w := range m.workers.lost {
 		if w.address == address {
 			era = w.lostInEra
@@ -141,7 +141,7 @@ func (m *Machine) adoptReplica(w *worker, h wire.KeySize) {
 	case t == nil || t.state == Erred || (t.state == Released && !t.needed() && !t.is(flagRecovering)) ||
 		!m.shuffles.continueOn(w, t.fedBarriers(nil)):
 		m.freeKey(w, h.Key)
-	case t.is(flagRecovering) && m.recovery.holdsBack(t, heldResult{w, h}):
+	case t.is(flagRecovering) && m.recovery.shouldDefer(t, heldResult{w, h}):
 	case t.state == Memory:
 		m.replicas.add(t, w)
 	default:
@@ -181,7 +181,7 @@ func (e RemoveWorker) apply(m *Machine) {
 		w.death = w.newDeath() // completed later by the supervisor's report
 	}
 
-	w.death.noteRuns(w)
+	w.death.recordRuns(w)
 	if e.Cause != "" {
 		w.death.Cause = e.Cause
 		w.death.ReportExpected = false
@@ -199,7 +199,7 @@ func (e RemoveWorker) apply(m *Machine) {
 		e.Reason = "it was stopped"
 	}
 
-	m.workerEnded(w, expected, e.Reason)
+	m.recordWorkerExit(w, expected, e.Reason)
 	m.replicas.cancelWhere(func(p *pendingReplica) bool { return p.recipient == w })
 	m.shuffles.restartAllOf(w, "left")
 
@@ -220,8 +220,8 @@ func (e RemoveWorker) apply(m *Machine) {
 	}
 
 	m.placement.workersChanged()
-	m.operations.checkRetirementSoon(w)
-	m.operations.checkSoon()
+	m.operations.scheduleRetirementCheck(w)
+	m.operations.scheduleCheck()
 }
 
 // rememberLost retains a lost worker at least long enough for it to reconnect or for its
@@ -247,7 +247,7 @@ type WorkerStatus struct {
 func (e WorkerStatus) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
 	w := m.workers.byAddress[e.Address]
-	if w == nil || w.confirmsOldOrder(e.Status) || w.status == e.Status {
+	if w == nil || w.isStaleStatusAck(e.Status) || w.status == e.Status {
 		return
 	}
 
@@ -256,23 +256,23 @@ func (e WorkerStatus) apply(m *Machine) {
 	w.lastSeen = m.event.now
 	m.placement.updateAvailability(w)
 	m.placement.workersChanged()
-	m.operations.checkSoon()
+	m.operations.scheduleCheck()
 }
 
-// confirmsOldOrder reports whether status merely acknowledges a status change that has
+// isStaleStatusAck reports whether status merely acknowledges a status change that has
 // since been superseded. For example, if a retirement is cancelled immediately, the
 // worker is still instructed to retire and then to run again.
-func (w *worker) confirmsOldOrder(status string) bool {
-	i := slices.Index(w.orderedStatuses, status)
+func (w *worker) isStaleStatusAck(status string) bool {
+	i := slices.Index(w.requestedStatuses, status)
 	if i < 0 {
 		return false
 	}
-	w.orderedStatuses = w.orderedStatuses[i+1:] // workers do not report a status they already have
-	return len(w.orderedStatuses) > 0
+	w.requestedStatuses = w.requestedStatuses[i+1:] // workers do not report a status they already have
+	return len(w.requestedStatuses) > 0
 }
 
-// maxOrderedStatuses is the maximum number of unacknowledged status changes tracked per worker.
-const maxOrderedStatuses = 10
+// maxRequestedStatuses is the maximum number of unacknowledged status changes tracked per worker.
+const maxRequestedStatuses = 10
 
 // setStatus instructs a worker to change its status and reports the change to the caller.
 func (p *placement) setStatus(w *worker, status, stimulus string) {
@@ -284,11 +284,11 @@ func (p *placement) setStatus(w *worker, status, stimulus string) {
 	w.status = status
 	p.updateAvailability(w)
 
-	if len(w.orderedStatuses) == maxOrderedStatuses {
-		w.orderedStatuses = w.orderedStatuses[1:]
+	if len(w.requestedStatuses) == maxRequestedStatuses {
+		w.requestedStatuses = w.requestedStatuses[1:]
 	}
 
-	w.orderedStatuses = append(w.orderedStatuses, status)
+	w.requestedStatuses = append(w.requestedStatuses, status)
 	p.output.sendToWorker(w, &wire.WorkerStatusChange{Status: status, StimulusID: stimulus})
 
 	p.output.StatusChanges = append(p.output.StatusChanges, WorkerStatus{

@@ -12,7 +12,7 @@ type CancelReplacement struct{ Address string }
 func (e CancelReplacement) apply(m *Machine) {
 	if w := m.workers.byAddress[e.Address]; w != nil {
 		w.retirement.replaced = ""
-		m.endReplacement(w)
+		m.finishReplacement(w)
 		m.placement.workersChanged()
 	}
 }
@@ -49,9 +49,9 @@ func (ix *workerIndex) findPredecessor(w *worker) {
 	}
 }
 
-// endReplacement unlinks w from its successor or predecessor, and gives their name to the
+// finishReplacement unlinks w from its successor or predecessor, and gives their name to the
 // one that stays.
-func (m *Machine) endReplacement(w *worker) {
+func (m *Machine) finishReplacement(w *worker) {
 	for _, o := range []*worker{w, w.retirement.successor, w.retirement.predecessor} {
 		if o == nil {
 			continue

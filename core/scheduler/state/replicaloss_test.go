@@ -269,8 +269,8 @@ func TestActor_LostWithWorker(t *testing.T) {
 	s.do(AddWorker{Address: "v", Status: "running"})
 	s.skip()
 	s.lose("w")
-	const told = "RuntimeError: Worker holding Actor was lost: the state of a is gone; create the actor again"
-	s.expect("v: gone w", "c: a erred: "+told, "c: y erred: "+told)
+	const reported = "RuntimeError: Worker holding Actor was lost: the state of a is gone; create the actor again"
+	s.expect("v: gone w", "c: a erred: "+reported, "c: y erred: "+reported)
 
 	s.do(RetryKeys{Keys: ks("y")})
 	s.expect("c: a retried", "c: y retried", "v: compute a")

@@ -21,10 +21,10 @@ type replicas struct {
 	nextTimeout time.Time         // earliest deadline of a pending replica
 	finished    []*pendingReplica // resolved replicas that their operation has not processed yet
 
-	workersWithOrders []*worker      // workers with replicaOrders
-	recipients        recipientQueue // running workers
-	lastHolderMark    uint64         // sequence number of the latest markHolders call
-	scratchWorkers    []*worker      // buffer reused by dropSome
+	workersWithRequests []*worker      // workers with replicaRequests
+	recipients          recipientQueue // running workers
+	lastHolderMark      uint64         // sequence number of the latest markHolders call
+	scratchWorkers      []*worker      // buffer reused by dropUpTo
 }
 
 // add records that w holds t's result.
@@ -211,14 +211,14 @@ func (r *replicas) canDrop(t *task, w *worker) bool {
 // replica keeps it and reports it again.
 func (r *replicas) drop(t *task, w *worker) {
 	r.remove(t, w)
-	r.noteOrder(w)
-	w.orders.remove = append(w.orders.remove, t.key)
+	r.markRequestPending(w)
+	w.replicaRequests.remove = append(w.replicaRequests.remove, t.key)
 }
 
-// dropSome drops up to n replicas from workers that satisfy condition. It prefers workers
+// dropUpTo drops up to n replicas from workers that satisfy condition. It prefers workers
 // that are not running or are unresponsive, followed by those with the highest memory
 // usage.
-func (r *replicas) dropSome(t *task, n int, condition func(*worker) bool) {
+func (r *replicas) dropUpTo(t *task, n int, condition func(*worker) bool) {
 	if t.is(flagActor) {
 		return
 	}
@@ -296,23 +296,23 @@ func (r *replicas) memoryWithIncoming(w *worker) int64 {
 	return w.measure(r.config.MemoryManager.Measure) + w.incomingBytes
 }
 
-// noteOrder schedules w to receive its replica orders at the end of the event. It must be
+// markRequestPending schedules w to receive its replica requests at the end of the event. It must be
 // called before adding an order.
-func (r *replicas) noteOrder(w *worker) {
-	if len(w.orders.remove)+len(w.orders.acquire) == 0 {
-		r.workersWithOrders = append(r.workersWithOrders, w)
+func (r *replicas) markRequestPending(w *worker) {
+	if len(w.replicaRequests.remove)+len(w.replicaRequests.acquire) == 0 {
+		r.workersWithRequests = append(r.workersWithRequests, w)
 	}
 }
 
-// sendOrders sends the accumulated orders, batched into at most one remove-replicas and
+// sendRequests sends the accumulated requests, batched into at most one remove-replicas and
 // one acquire-replicas message per worker.
-func (r *replicas) sendOrders() {
-	for i, w := range r.workersWithOrders {
-		r.workersWithOrders[i] = nil
-		acquire := w.orders.acquire
-		remove := w.orders.remove
-		w.orders.acquire = nil
-		w.orders.remove = nil
+func (r *replicas) sendRequests() {
+	for i, w := range r.workersWithRequests {
+		r.workersWithRequests[i] = nil
+		acquire := w.replicaRequests.acquire
+		remove := w.replicaRequests.remove
+		w.replicaRequests.acquire = nil
+		w.replicaRequests.remove = nil
 
 		if r.workers.byAddress[w.address] != w {
 			continue
@@ -324,7 +324,7 @@ func (r *replicas) sendOrders() {
 		r.sendAcquire(w, acquire)
 	}
 
-	r.workersWithOrders = r.workersWithOrders[:0]
+	r.workersWithRequests = r.workersWithRequests[:0]
 }
 
 // sendAcquire sends w the replicas to fetch and their locations, skipping any that have
@@ -466,12 +466,12 @@ func (r *replicas) check(m *Machine, report reportFunc) {
 		if incoming[w] != w.incomingBytes {
 			report("incorrect incoming byte count on "+w.address, "")
 		}
-		if len(w.orders.acquire)+len(w.orders.remove) > 0 {
+		if len(w.replicaRequests.acquire)+len(w.replicaRequests.remove) > 0 {
 			report("orders for "+w.address+" were not sent", "")
 		}
 	}
 
-	if len(r.workersWithOrders) > 0 {
+	if len(r.workersWithRequests) > 0 {
 		report("orders were not sent", "")
 	}
 	r.checkSets(m, report)

@@ -498,10 +498,10 @@ func TestMemoryManager_ResumesNextTick(t *testing.T) {
 
 func TestSteal_ManyIdleWorkers(t *testing.T) {
 	l := halfBusy(60, 3000)
-	asked := 0
+	requested := 0
 	for range 4 {
 		l.now = l.now.Add(time.Second)
-		asked += len(l.do(Tick{}).WorkerMessages)
+		requested += len(l.do(Tick{}).WorkerMessages)
 	}
 
 	thieves := map[*worker]bool{}
@@ -509,7 +509,7 @@ func TestSteal_ManyIdleWorkers(t *testing.T) {
 		thieves[s.thief] = true
 	}
 	if len(thieves) < 30 {
-		t.Errorf("%d requests are for %d workers, of which 30 are idle", asked, len(thieves))
+		t.Errorf("%d requests are for %d workers, of which 30 are idle", requested, len(thieves))
 	}
 	if e := l.m.Check(); e != nil {
 		t.Error(e)

@@ -74,7 +74,7 @@ func (r *replicateOperation) start(q *operationQueue, op *operation) {
 	for _, t := range r.tasks {
 		q.replicas.setTarget(t, r.N)
 		if surplus := r.replicasOf(t) - r.N; surplus > 0 {
-			q.replicas.dropSome(t, surplus, func(w *worker) bool { return r.isRecipient[w] })
+			q.replicas.dropUpTo(t, surplus, func(w *worker) bool { return r.isRecipient[w] })
 		}
 	}
 	r.requestMore(q, op)
@@ -92,7 +92,7 @@ func (r *replicateOperation) replicasOf(t *task) (n int) {
 
 // requestMore requests the initial replicas of additional tasks, up to the operation's limit.
 func (r *replicateOperation) requestMore(q *operationQueue, op *operation) {
-	for room := op.replicaRoom(); room > 0 && r.next < len(r.tasks); r.next++ {
+	for room := op.replicaBudget(); room > 0 && r.next < len(r.tasks); r.next++ {
 		room -= r.requestNext(q, op, r.tasks[r.next])
 	}
 	r.finishIfDone(q, op)
@@ -117,7 +117,7 @@ func (r *replicateOperation) requestNext(q *operationQueue, op *operation, t *ta
 	}
 
 	r.recipientQueue.refill(q.replicas, r.recipients)
-	return q.replicas.requestSome(&r.recipientQueue, t, n, op)
+	return q.replicas.requestUpTo(&r.recipientQueue, t, n, op)
 }
 
 func (r *replicateOperation) replicaFinished(q *operationQueue, op *operation, p *pendingReplica) {

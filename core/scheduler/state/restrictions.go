@@ -133,11 +133,11 @@ func (p *placement) releaseRestrictions(t *task) {
 
 // allows reports whether w satisfies the restrictions, regardless of its current load.
 func (l *restrictions) allows(w *worker) bool {
-	return l.seconds <= w.secondsLeft && l.suits(w) && !l.skipsStandby(w)
+	return l.seconds <= w.secondsLeft && l.isCompatible(w) && !l.skipsStandby(w)
 }
 
-// suits is like allows, but ignores how much time w has left and whether it is on standby.
-func (l *restrictions) suits(w *worker) bool {
+// isCompatible is like allows, but ignores how much time w has left and whether it is on standby.
+func (l *restrictions) isCompatible(w *worker) bool {
 	return w.supportsRuntime(l.runtime) && (w.registration.RunsBatches || !l.isBatch()) && l.selects(w) &&
 		l.fitsPlatform(w)
 }
@@ -342,8 +342,8 @@ func (m *Machine) restrictWorkers(t *task, workers []string, loose bool) {
 	t.restrictions.tasks++
 }
 
-// HeldBack describes a group of ready tasks that are blocked by their restrictions.
-type HeldBack struct {
+// BlockedTasks describes a group of ready tasks that are blocked by their restrictions.
+type BlockedTasks struct {
 	Tasks   int
 	Example wire.Key
 	Prefix  string // task prefix of Example
@@ -354,9 +354,9 @@ type HeldBack struct {
 	Missing string
 }
 
-// HeldBack returns the tasks that no worker can run and the tasks that are queued for
+// BlockedTasks returns the tasks that no worker can run and the tasks that are queued for
 // specific workers or resources, largest group first.
-func (m *Machine) HeldBack() (all []HeldBack) {
+func (m *Machine) BlockedTasks() (all []BlockedTasks) {
 	m.countBacklogs()
 
 	examples := map[*restrictions]*task{}
@@ -370,7 +370,7 @@ func (m *Machine) HeldBack() (all []HeldBack) {
 	}
 
 	for l, t := range examples {
-		all = append(all, HeldBack{l.unrunnable + l.backlog, t.key, t.prefix.name, l.needs(), m.workers.explainUnrunnable(l)})
+		all = append(all, BlockedTasks{l.unrunnable + l.backlog, t.key, t.prefix.name, l.needs(), m.workers.explainUnrunnable(l)})
 	}
 
 	for _, l := range m.placement.queues {
@@ -378,19 +378,19 @@ func (m *Machine) HeldBack() (all []HeldBack) {
 			continue
 		}
 		for t := range l.queue.eachWhile {
-			all = append(all, HeldBack{l.queue.length + l.backlog, t.key, t.prefix.name, l.needs(), ""})
+			all = append(all, BlockedTasks{l.queue.length + l.backlog, t.key, t.prefix.name, l.needs(), ""})
 			break
 		}
 	}
 
-	slices.SortFunc(all, func(a, b HeldBack) int {
+	slices.SortFunc(all, func(a, b BlockedTasks) int {
 		return cmp.Or(cmp.Compare(b.Tasks, a.Tasks), cmp.Compare(a.Example, b.Example))
 	})
 
 	return all
 }
 
-// maxExamples is the maximum number of no-worker tasks that HeldBack examines.
+// maxExamples is the maximum number of no-worker tasks that BlockedTasks examines.
 const maxExamples = 10_000
 
 // needs describes the user-specified restrictions, or the runtime if there are none.

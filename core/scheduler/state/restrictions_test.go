@@ -168,9 +168,9 @@ func TestUnsatisfiable_FailsWithReason(t *testing.T) {
 			c.task.Runtime = "go"
 			s.submit("x y", c.task, "y<-x")
 
-			told := s.said("c: x erred")
-			s.contains(told, "RuntimeError: ")
-			s.contains(told, c.want...)
+			reported := s.said("c: x erred")
+			s.contains(reported, "RuntimeError: ")
+			s.contains(reported, c.want...)
 			s.said("c: y erred")
 		})
 	}

@@ -103,28 +103,28 @@ func (r *retireOperation) start(q *operationQueue, op *operation) {
 
 	// Defer the check to the end of the event, so that concurrent retirements all see
 	// that their workers cannot take each other's results.
-	q.checkOneSoon(op)
-	q.checkSoon()
+	q.scheduleCheckOne(op)
+	q.scheduleCheck()
 }
 
 func (r *retireOperation) replicaFinished(q *operationQueue, op *operation, p *pendingReplica) {
 	if p.succeeded {
 		r.copied++
 		if q.workers.byAddress[r.Address] == r.worker &&
-			q.replicas.responsiveStaying(p.task) >= q.replicas.wanted(p.task) && q.replicas.canDrop(p.task, r.worker) {
+			q.replicas.responsiveReplicas(p.task) >= q.replicas.wanted(p.task) && q.replicas.canDrop(p.task, r.worker) {
 			q.replicas.drop(p.task, r.worker) // makes room to unspill the remaining results for copying
 		}
 	} else {
 		r.changed = true
 	}
 
-	if op.pendingReplicas == 0 || ((r.changed || r.incomplete) && op.replicaRoom() > 0) {
-		q.checkOneSoon(op)
+	if op.pendingReplicas == 0 || ((r.changed || r.incomplete) && op.replicaBudget() > 0) {
+		q.scheduleCheckOne(op)
 	}
 }
 
-// checkRetirementSoon schedules a recheck of w's retirement at the end of the event.
-func (q *operationQueue) checkRetirementSoon(w *worker) {
+// scheduleRetirementCheck schedules a recheck of w's retirement at the end of the event.
+func (q *operationQueue) scheduleRetirementCheck(w *worker) {
 	if w.retirement.operations == 0 {
 		return
 	}
@@ -132,7 +132,7 @@ func (q *operationQueue) checkRetirementSoon(w *worker) {
 	for _, op := range q.running {
 		if r, ok := op.handler.(*retireOperation); ok && r.worker == w {
 			r.changed = true
-			q.checkOneSoon(op)
+			q.scheduleCheckOne(op)
 		}
 	}
 }
@@ -140,7 +140,7 @@ func (q *operationQueue) checkRetirementSoon(w *worker) {
 // unchanged reports whether a recheck can be skipped because replicas are pending and
 // neither the workers nor this worker's results have changed.
 func (r *retireOperation) unchanged(q *operationQueue, op *operation) bool {
-	same := op.pendingReplicas > 0 && !r.changed && !(r.incomplete && op.replicaRoom() > 0) &&
+	same := op.pendingReplicas > 0 && !r.changed && !(r.incomplete && op.replicaBudget() > 0) &&
 		r.workersVersion == q.workers.version && r.replicasAdded == r.worker.replicasAdded
 	r.workersVersion = q.workers.version
 	r.replicasAdded = r.worker.replicasAdded
@@ -203,13 +203,13 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 // moveReplicas drops the results that other workers hold and copies the rest. It returns
 // the number of results being copied and the keys that no worker can take.
 func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copying int, stuck []wire.Key) {
-	room := op.replicaRoom()
+	room := op.replicaBudget()
 	r.incomplete = false
 
 	for _, t := range slices.Backward(r.worker.hasWhat) { // dropping a replica removes it from hasWhat
 		switch {
 		case t.is(flagActor): // cannot be copied
-		case q.replicas.responsiveStaying(t) >= q.replicas.wanted(t):
+		case q.replicas.responsiveReplicas(t) >= q.replicas.wanted(t):
 			if q.replicas.canDrop(t, r.worker) {
 				q.replicas.drop(t, r.worker)
 			}
@@ -219,11 +219,11 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 			copying++
 			r.incomplete = true
 		case q.replicas.requestFrom(r.worker.retirement.successor, t, op),
-			q.replicas.requestSome(q.replicas.allRecipients(), t, 1, op) > 0,
+			q.replicas.requestUpTo(q.replicas.allRecipients(), t, 1, op) > 0,
 			r.Leaves && q.replicas.requestPaused(t, op):
 			copying++
 			room--
-		case t.stayingReplicas() == 0:
+		case t.activeReplicas() == 0:
 			stuck = append(stuck, t.key)
 		}
 	}
@@ -241,21 +241,21 @@ func (r *replicas) wanted(t *task) int {
 	return n
 }
 
-// responsiveStaying returns the number of replicas on responsive workers that are not leaving.
-func (r *replicas) responsiveStaying(t *task) (n int) {
+// responsiveReplicas returns the number of replicas on responsive workers that are not leaving.
+func (r *replicas) responsiveReplicas(t *task) (n int) {
 	for i := range t.whoHas.len() {
-		if w := t.whoHas.at(i); w.isStaying() && r.isResponsive(w) {
+		if w := t.whoHas.at(i); w.isActive() && r.isResponsive(w) {
 			n++
 		}
 	}
 	return n
 }
 
-// stayingReplicas returns the number of replicas on workers that are not leaving, whether
+// activeReplicas returns the number of replicas on workers that are not leaving, whether
 // or not they are responsive.
-func (t *task) stayingReplicas() (n int) {
+func (t *task) activeReplicas() (n int) {
 	for i := range t.whoHas.len() {
-		if t.whoHas.at(i).isStaying() {
+		if t.whoHas.at(i).isActive() {
 			n++
 		}
 	}
@@ -264,7 +264,7 @@ func (t *task) stayingReplicas() (n int) {
 
 // requestFrom asks w, which may be nil, to fetch a replica of t unless it has one or cannot read it.
 func (r *replicas) requestFrom(w *worker, t *task, op *operation) bool {
-	if w == nil || !w.isStaying() || !t.canBeCopied() {
+	if w == nil || !w.isActive() || !t.canBeCopied() {
 		return false
 	}
 
@@ -294,7 +294,7 @@ func (r *replicas) requestPaused(t *task, op *operation) bool {
 	for _, w := range r.workers.list {
 		limit := w.registration.MemoryLimit
 		hasRoom := limit <= 0 || w.memory().Process+w.incomingBytes+r.sizeOf(t) <= limit/10*9
-		mayFetch := w.status == statusPaused && w.isStaying() && hasRoom && !w.isDasks() &&
+		mayFetch := w.status == statusPaused && w.isActive() && hasRoom && !w.isDaskWorker() &&
 			w.holderMark != r.lastHolderMark && !r.isUnreliable(w)
 		if mayFetch && (best == nil || w.incomingBytes < best.incomingBytes) {
 			best = w
@@ -311,7 +311,7 @@ func (r *replicas) requestPaused(t *task, op *operation) bool {
 func (r *replicas) incomingReplicas(t *task) (n int) {
 	if t.is(flagReplicating) {
 		for _, p := range r.pending[t] {
-			if p.recipient.isStaying() {
+			if p.recipient.isActive() {
 				n++
 			}
 		}
@@ -330,7 +330,7 @@ func (r *retireOperation) timedOut(q *operationQueue, op *operation) {
 
 	var unsaved []wire.Key
 	for _, t := range r.worker.hasWhat {
-		if !t.is(flagActor) && t.stayingReplicas() == 0 {
+		if !t.is(flagActor) && t.activeReplicas() == 0 {
 			unsaved = append(unsaved, t.key)
 		}
 	}

@@ -14,15 +14,15 @@ import (
 // script applies events to a machine and records the output as lines, such as "w1:
 // compute x" or "c: x in memory", for expect to compare.
 type script struct {
-	t      *testing.T
-	m      *Machine
-	now    time.Time
-	lines  []string
-	runs   map[string]*wire.ComputeTask  // latest assignments, keyed by "worker key"
-	last   []Transition                  // transitions caused by the latest event
-	asked  map[string]*wire.StealRequest // latest steal requests, by key
-	ends   []string                      // operation results; see done
-	reason string                        // Reason field of the latest result
+	t         *testing.T
+	m         *Machine
+	now       time.Time
+	lines     []string
+	runs      map[string]*wire.ComputeTask  // latest assignments, keyed by "worker key"
+	last      []Transition                  // transitions caused by the latest event
+	requested map[string]*wire.StealRequest // latest steal requests, by key
+	ends      []string                      // operation results; see done
+	reason    string                        // Reason field of the latest result
 }
 
 func newScript(t *testing.T, change ...func(*Config)) *script {
@@ -37,11 +37,11 @@ func newScript(t *testing.T, change ...func(*Config)) *script {
 	}
 
 	s := &script{
-		t:     t,
-		m:     New(c),
-		now:   time.Unix(1e9, 0),
-		runs:  map[string]*wire.ComputeTask{},
-		asked: map[string]*wire.StealRequest{},
+		t:         t,
+		m:         New(c),
+		now:       time.Unix(1e9, 0),
+		runs:      map[string]*wire.ComputeTask{},
+		requested: map[string]*wire.StealRequest{},
 	}
 	s.do(AddClient{ID: "c"})
 	return s
@@ -82,7 +82,7 @@ func (s *script) note(out Output) {
 			s.runs[m.Address+" "+c.Key.String()] = c
 		}
 		if r, ok := m.Msg.(*wire.StealRequest); ok {
-			s.asked[r.Key.String()] = r
+			s.requested[r.Key.String()] = r
 		}
 		say("%s: %s", m.Address, messageText(m.Msg))
 	}
@@ -342,7 +342,7 @@ func (s *script) replica(worker string, keys ...string) {
 // yields responds to the latest steal request for a key with the given task state.
 func (s *script) yields(worker, key, state string) {
 	s.t.Helper()
-	r := s.asked[wire.StrKey(key).String()]
+	r := s.requested[wire.StrKey(key).String()]
 	if r == nil {
 		s.t.Fatalf("nobody was asked to give up %s", key)
 	}

@@ -27,7 +27,7 @@ type shareIndex struct {
 	queued      int
 	activeLanes int    // number of lanes with queued or assigned tasks
 	lastTurn    uint64 // see share.turn
-	lastFaded   time.Time
+	lastDecay   time.Time
 }
 
 // share is a program's part of the cluster. It covers the tasks that a client submitted and
@@ -105,11 +105,11 @@ func (m *Machine) describeShare(c *client) {
 	}
 }
 
-// fadeShares lets past usage fade, and forgets the shares that no longer matter.
-func (m *Machine) fadeShares() {
+// decayShares lets past usage fade, and forgets the shares that no longer matter.
+func (m *Machine) decayShares() {
 	ix := &m.placement.shares
-	factor := usageDecay(m.event.now.Sub(ix.lastFaded))
-	ix.lastFaded = m.event.now
+	factor := usageDecay(m.event.now.Sub(ix.lastDecay))
+	ix.lastDecay = m.event.now
 
 	ix.list = slices.DeleteFunc(ix.list, func(s *share) bool {
 		s.Recent *= factor
@@ -211,7 +211,7 @@ func (p *placement) countAssigned(t *task, n int) {
 	ix.activeLanes += l.active()
 
 	if overtaking {
-		*t.processingOn.line.overtakers(t.is(flagOvertakingShort)) += n
+		*t.processingOn.runOrder.overtakers(t.is(flagOvertakingShort)) += n
 	}
 	p.rerank(l.share)
 }
@@ -244,27 +244,27 @@ func (p *placement) charge(t *task, times []wire.StartStop) {
 	t.lane.share.Recent += amount
 }
 
-// hasRivals reports whether any lane other than t's has queued or assigned tasks.
-func (p *placement) hasRivals(t *task) bool { return p.shares.activeLanes > t.lane.active() }
+// isContended reports whether any lane other than t's has queued or assigned tasks.
+func (p *placement) isContended(t *task) bool { return p.shares.activeLanes > t.lane.active() }
 
-// rivalsQueued reports whether any lane other than t's has queued tasks.
-func (p *placement) rivalsQueued(t *task) bool { return p.shares.queued > t.lane.queued }
+// otherLanesQueued reports whether any lane other than t's has queued tasks.
+func (p *placement) otherLanesQueued(t *task) bool { return p.shares.queued > t.lane.queued }
 
-// rivalsWait reports whether other lanes have tasks waiting for threads, either in the queues
+// otherLanesWaiting reports whether other lanes have tasks waiting for threads, either in the queues
 // or in a backlog on the workers. If so, t must not be sent far in advance.
-func (p *placement) rivalsWait(t *task) bool {
+func (p *placement) otherLanesWaiting(t *task) bool {
 	slots := p.workers.threads + p.workers.threads/10 + len(p.workers.list) // at least the sum of worker.sharedSlots
-	return p.rivalsQueued(t) || p.shares.all.Assigned-t.lane.Assigned > slots
+	return p.otherLanesQueued(t) || p.shares.all.Assigned-t.lane.Assigned > slots
 }
 
-// maxHandicap is the most, in thread-seconds, that a newcomer starts behind the program
+// maxInitialLag is the most, in thread-seconds, that a newcomer starts behind the program
 // whose turn it is.
-const maxHandicap = 0.05
+const maxInitialLag = 0.05
 
-// joinRivals raises the usage of a program that had nothing waiting to that of the program
+// alignUsage raises the usage of a program that had nothing waiting to that of the program
 // whose turn it is, so that it does not get every thread until it has caught up. It starts a
 // fraction of a task behind, so that a succession of new programs cannot starve an old one.
-func (p *placement) joinRivals(s *share) {
+func (p *placement) alignUsage(s *share) {
 	if len(s.queues) > 0 || s.Assigned > p.workers.threads ||
 		(p.shares.queued == 0 && p.shares.all.Assigned == s.Assigned) {
 		return
@@ -274,7 +274,7 @@ func (p *placement) joinRivals(s *share) {
 	consider := func(t *task) {
 		if t != nil && t.lane.share != s {
 			other := t.lane.share
-			level = min(level, (other.Recent+min(p.claimOf(t).Seconds()/2, maxHandicap))/other.weight)
+			level = min(level, (other.Recent+min(p.claimOf(t).Seconds()/2, maxInitialLag))/other.weight)
 		}
 	}
 	for _, l := range p.queues {
@@ -284,7 +284,7 @@ func (p *placement) joinRivals(s *share) {
 	if p.shares.queued == 0 {
 		for _, w := range p.workers.list[:min(len(p.workers.list), maxComparedWorkers)] {
 			if w.usedSlots() > w.sharedSlots {
-				consider(w.lastInLine())
+				consider(w.lastInOrder())
 			}
 		}
 	}

@@ -76,7 +76,7 @@ func chained(g UpdateGraph, length int) UpdateGraph {
 func (r *sharedRun) runUntil(ok func() bool) float64 {
 	r.t.Helper()
 
-	began := r.now
+	startTime := r.now
 	for !ok() {
 		if r.events.Len() == 0 {
 			r.t.Fatalf("the cluster is idle after finishing %v", r.done)
@@ -96,7 +96,7 @@ func (r *sharedRun) runUntil(ok func() bool) float64 {
 	if broken := r.m.Check(); len(broken) > 0 {
 		r.t.Fatal(broken)
 	}
-	return (r.now - began).Seconds()
+	return (r.now - startTime).Seconds()
 }
 
 func (r *sharedRun) runFor(seconds float64) {

@@ -19,9 +19,9 @@ func (ix *shuffleIndex) recordWorker(s *shuffle, w *worker) {
 	}))
 }
 
-func (ix *shuffleIndex) recordEnd(s *shuffle) {
+func (ix *shuffleIndex) recordClosed(s *shuffle) {
 	ix.journal.add(record.Shuffles.Delete(s.id))
-	for _, address := range slices.Concat(s.workerAddresses(), slices.Sorted(maps.Keys(s.away))) {
+	for _, address := range slices.Concat(s.workerAddresses(), slices.Sorted(maps.Keys(s.disconnected))) {
 		ix.journal.add(record.ShuffleWorkers.Delete(s.id + " " + address))
 	}
 }
@@ -38,21 +38,21 @@ func (ix *shuffleIndex) recover(saved *record.State) {
 			partitionWorkers: e.Value.PartitionWorkers,
 			workers:          map[*worker]bool{},
 			recovered:        true,
-			away:             map[string]string{},
+			disconnected:     map[string]string{},
 		}
 	}
 
 	for _, e := range record.ShuffleWorkers.All(saved) {
 		if s := runs[e.Value.Shuffle]; s != nil {
-			s.away[e.Value.Address] = e.Value.ServerID
+			s.disconnected[e.Value.Address] = e.Value.ServerID
 		}
 	}
 
 	for _, id := range slices.Sorted(maps.Keys(runs)) {
-		if s := runs[id]; s.barrier != nil && len(s.away) > 0 {
+		if s := runs[id]; s.barrier != nil && len(s.disconnected) > 0 {
 			ix.activate(s)
 		} else {
-			ix.recordEnd(s)
+			ix.recordClosed(s)
 		}
 	}
 }
@@ -60,14 +60,14 @@ func (ix *shuffleIndex) recover(saved *record.State) {
 // AwaitsShuffleWorkers reports whether a shuffle has a recovered run whose fate is undecided.
 func (m *Machine) AwaitsShuffleWorkers(id string) bool {
 	s := m.shuffles.active[id]
-	return s != nil && s.away != nil
+	return s != nil && s.disconnected != nil
 }
 
 // ContinuingShuffles returns the recovered runs that a reconnecting worker must keep, and
 // the latest run ID. The worker must drop all other runs up to that ID.
 func (m *Machine) ContinuingShuffles(address, serverID string) (runs []int64, last int64) {
 	for _, s := range m.shuffles.active {
-		if id, away := s.away[address]; away && id == serverID {
+		if id, away := s.disconnected[address]; away && id == serverID {
 			runs = append(runs, s.runID)
 		}
 	}
@@ -78,8 +78,8 @@ func (m *Machine) ContinuingShuffles(address, serverID string) (runs []int64, la
 // workerReturned adds a reconnecting worker to the recovered runs whose shards it has kept.
 func (ix *shuffleIndex) workerReturned(w *worker) {
 	for _, s := range ix.active {
-		if id, away := s.away[w.address]; away && id == w.registration.ServerID && w.registration.KeptShuffles {
-			delete(s.away, w.address)
+		if id, away := s.disconnected[w.address]; away && id == w.registration.ServerID && w.registration.KeptShuffles {
+			delete(s.disconnected, w.address)
 			s.workers[w] = true
 		}
 	}
@@ -90,7 +90,7 @@ func (ix *shuffleIndex) workerReturned(w *worker) {
 func (ix *shuffleIndex) continueOn(w *worker, barriers []*task) bool {
 	return !slices.ContainsFunc(barriers, func(b *task) bool {
 		s := ix.shuffleOf(b)
-		return s == nil || s.away == nil || !s.workers[w]
+		return s == nil || s.disconnected == nil || !s.workers[w]
 	})
 }
 
@@ -102,11 +102,11 @@ func (ix *shuffleIndex) finishRecovery() {
 		switch s := ix.active[id]; {
 		case s == nil: // restarted with another one
 		case !used(s.barrier) && !slices.ContainsFunc(s.barrier.dependencies, transferred):
-			ix.end(s, "none of its results survived the scheduler's restart")
-		case len(s.away) > 0:
+			ix.closeRun(s, "none of its results survived the scheduler's restart")
+		case len(s.disconnected) > 0:
 			ix.restart(s, "a worker did not reconnect with its shards after the scheduler restarted")
 		default:
-			s.away = nil
+			s.disconnected = nil
 		}
 	}
 }

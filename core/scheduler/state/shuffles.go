@@ -23,7 +23,7 @@ type shuffleIndex struct {
 
 	active    map[string]*shuffle // keyed by ID
 	lastRunID int64
-	ended     []*shuffle // shuffles whose output tasks may still be bound to workers; empty between events
+	closed    []*shuffle // shuffles whose output tasks may still be bound to workers; empty between events
 }
 
 // shuffle is one run of a P2P shuffle. Losing a participating worker loses the shards it
@@ -37,8 +37,8 @@ type shuffle struct {
 	workers          map[*worker]bool // past and future participants
 	failed           bool             // one of the shuffle's tasks failed
 
-	recovered bool              // an earlier scheduler started the run
-	away      map[string]string // server IDs of the participants that have not reconnected, by address; nil after the recovery
+	recovered    bool              // an earlier scheduler started the run
+	disconnected map[string]string // server IDs of the participants that have not reconnected, by address; nil after the recovery
 }
 
 // barrierPrefix is prepended to a shuffle ID to form the key of its barrier task.
@@ -264,13 +264,13 @@ func (ix *shuffleIndex) unbindOutputs(s *shuffle) {
 	}
 }
 
-// unbindEnded calls unbindOutputs for every shuffle in ix.ended.
-func (ix *shuffleIndex) unbindEnded() {
-	for _, s := range ix.ended {
+// unbindClosed calls unbindOutputs for every shuffle in ix.ended.
+func (ix *shuffleIndex) unbindClosed() {
+	for _, s := range ix.closed {
 		ix.unbindOutputs(s)
 	}
-	clear(ix.ended)
-	ix.ended = ix.ended[:0]
+	clear(ix.closed)
+	ix.closed = ix.closed[:0]
 }
 
 // placeShuffleOutput assigns an output task even if the worker is busy, and reports
@@ -341,8 +341,8 @@ func (ix *shuffleIndex) restartAllOf(w *worker, what string) {
 // may discard an output partition after it is read once. Nothing is rerun if an output
 // task has failed.
 func (ix *shuffleIndex) restart(s *shuffle, reason string) {
-	ix.end(s, reason)
-	ix.unbindEnded()
+	ix.closeRun(s, reason)
+	ix.unbindClosed()
 
 	for _, output := range s.barrier.dependents {
 		if output.task.state == Erred {
@@ -375,13 +375,13 @@ func (ix *shuffleIndex) restartTask(t *task) {
 	}
 }
 
-// end removes a run and instructs the workers to drop its data. It is called during
+// closeRun removes a run and instructs the workers to drop its data. It is called during
 // transitions, so it must not modify tasks.
-func (ix *shuffleIndex) end(s *shuffle, reason string) {
+func (ix *shuffleIndex) closeRun(s *shuffle, reason string) {
 	delete(ix.active, s.id)
 	s.barrier.clear(flagShuffleBarrier)
-	ix.ended = append(ix.ended, s)
-	ix.recordEnd(s)
+	ix.closed = append(ix.closed, s)
+	ix.recordClosed(s)
 
 	for _, a := range s.workerAddresses() {
 		if w := ix.workers.byAddress[a]; w != nil && s.workers[w] {
@@ -393,7 +393,7 @@ func (ix *shuffleIndex) end(s *shuffle, reason string) {
 		}
 	}
 
-	ix.output.EndedShuffles = append(ix.output.EndedShuffles, s.runID)
+	ix.output.ClosedShuffles = append(ix.output.ClosedShuffles, s.runID)
 }
 
 // barrierChanged stops a shuffle when its barrier is no longer needed, has failed or must
@@ -403,7 +403,7 @@ func (ix *shuffleIndex) barrierChanged(barrier *task, to State) {
 		return
 	}
 	if s := ix.shuffleOf(barrier); s != nil {
-		ix.end(s, "its barrier task is "+to.String())
+		ix.closeRun(s, "its barrier task is "+to.String())
 	}
 }
 

@@ -25,8 +25,8 @@ func TestStalledTasks_TakeNoSlot(t *testing.T) {
 	silentFor("1m5s")
 
 	s.states("x processing", "a processing", "b queued")
-	if why := strings.Join(s.m.Explain(ks("x")[0]), "\n"); !strings.Contains(why, "on u, where a task has held the GIL for 1m5s") {
-		t.Errorf("x waits, because %s", why)
+	if reason := strings.Join(s.m.Explain(ks("x")[0]), "\n"); !strings.Contains(reason, "on u, where a task has held the GIL for 1m5s") {
+		t.Errorf("x waits, because %s", reason)
 	}
 
 	silentFor("")

@@ -59,7 +59,7 @@ func (e StealResponse) apply(m *Machine) {
 		return // duplicate response, or the task was since released or reassigned
 	}
 
-	m.stealing.end(t)
+	m.stealing.finish(t)
 	switch {
 	case notStartedStates[e.State] && s.thief != nil && m.stealing.canTake(s.thief, t):
 		m.moveTask(t, s.thief)
@@ -121,8 +121,8 @@ func (s *stealing) recall(w *worker) {
 	}
 }
 
-// end removes the steal request for t once it has been answered or is obsolete.
-func (s *stealing) end(t *task) {
+// finish removes the steal request for t once it has been answered or is obsolete.
+func (s *stealing) finish(t *task) {
 	old := s.inFlight[t]
 	delete(s.inFlight, t)
 	t.clear(flagStealing)
@@ -131,18 +131,18 @@ func (s *stealing) end(t *task) {
 	thief := old.thief
 	victim.steals.outgoing -= t.restrictions.threads
 	victim.steals.seconds += old.victimSeconds
-	victim.clearRounding()
+	victim.clearRoundingError()
 
 	if thief != nil {
 		thief.steals.incoming -= t.restrictions.threads
 		thief.steals.seconds -= old.thiefSeconds
-		thief.clearRounding()
+		thief.clearRoundingError()
 	}
 }
 
-// clearRounding resets the steal total to 0 when no steals are in flight, discarding
+// clearRoundingError resets the steal total to 0 when no steals are in flight, discarding
 // accumulated floating-point error.
-func (w *worker) clearRounding() {
+func (w *worker) clearRoundingError() {
 	if w.steals.outgoing+w.steals.incoming == 0 {
 		w.steals.seconds = 0
 	}
@@ -224,7 +224,7 @@ func (r *stealRun) findThieves() {
 }
 
 func (r *stealRun) isIdle(w *worker) bool {
-	return hasLittleWork(w, w.expectedOccupancy(), w.expectedSlots(), r.averageOccupancy)
+	return isUnderloaded(w, w.expectedOccupancy(), w.expectedSlots(), r.averageOccupancy)
 }
 
 // findVictims selects the saturated workers, or the busiest workers if none is saturated.

@@ -113,8 +113,8 @@ func TestSteal_Responses(t *testing.T) {
 // the output of that event, and the output after the victim gives up the task.
 func TestSteal_EventsBeforeResponse(t *testing.T) {
 	for name, c := range map[string]struct {
-		event        func(s *script)
-		then, answer []string
+		event          func(s *script)
+		then, response []string
 	}{
 		"the thief is lost": {func(s *script) { s.lose("v") }, []string{"w: gone v"}, []string{"w: free d", "w: compute d"}},
 		"the thief leaves":  {func(s *script) { s.leave("v") }, []string{"w: gone v"}, []string{"w: free d", "w: compute d"}},
@@ -156,7 +156,7 @@ func TestSteal_EventsBeforeResponse(t *testing.T) {
 			s.expect(c.then...)
 
 			s.yields("w", "d", "ready")
-			s.expect(c.answer...)
+			s.expect(c.response...)
 			if n := s.m.StealingStats().InFlight; n != 0 {
 				t.Errorf("%d in flight", n)
 			}

@@ -34,15 +34,15 @@ const (
 // taskIndex holds all known tasks and their counters.
 type taskIndex struct {
 	*keytable.Table[task]
-	prefixes   map[string]*prefix
-	listed     listedPrefixes
-	groups     map[string]*group
-	lastGroup  *group // group of the newest task, cached because the next task usually shares it
-	groupsMade uint64
-	counts     Counts
-	work       progress.Tracker
-	needed     int // number of tasks with waiters
-	unreadable int // number of tasks with flagUnreadable
+	prefixes      map[string]*prefix
+	listed        listedPrefixes
+	groups        map[string]*group
+	lastGroup     *group // group of the newest task, cached because the next task usually shares it
+	groupsCreated uint64
+	counts        Counts
+	work          progress.Tracker
+	needed        int // number of tasks with waiters
+	unreadable    int // number of tasks with flagUnreadable
 
 	generation float64   // priority of the latest graph
 	lastGraph  time.Time // when the current generation started

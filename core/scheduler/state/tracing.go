@@ -17,7 +17,7 @@ import (
 type GraphSpan struct {
 	Number          uint64 // sequence number of the graph
 	Client, Program string
-	Kind            string // prefix of the last task whose result the client wants
+	Prefix          string // prefix of the last task whose result the client wants
 	Start, End      time.Time
 	Tasks, Failed   int
 }
@@ -26,7 +26,7 @@ type GraphSpan struct {
 type RunSpan struct {
 	Graph   uint64 // GraphSpan.Number
 	Key     string
-	Kind    string
+	Prefix  string
 	Worker  string
 	Attempt int
 	Phases  []wire.StartStop // timestamps from the worker's clock
@@ -37,13 +37,13 @@ type RunSpan struct {
 
 type tracedGraph struct {
 	GraphSpan
-	active int  // number of tasks left to run
-	ended  bool // the span has been emitted
+	active  int  // number of tasks left to run
+	emitted bool // the span has been emitted
 }
 
 type traces struct {
-	graphs uint64
-	ending []*tracedGraph // graphs whose active count dropped to zero during this event
+	graphs    uint64
+	finishing []*tracedGraph // graphs whose active count dropped to zero during this event
 }
 
 // traceGraph starts the span for a newly submitted graph.
@@ -54,7 +54,7 @@ func (m *Machine) traceGraph(c *client, created []*task, wanted []wire.Key) {
 
 	kind := created[len(created)-1].prefix.name
 	if len(wanted) > 0 {
-		kind = strings.Clone(history.KindName(wanted[len(wanted)-1].Prefix()))
+		kind = strings.Clone(history.PrefixName(wanted[len(wanted)-1].Prefix()))
 	}
 
 	m.records.traces.graphs++
@@ -63,7 +63,7 @@ func (m *Machine) traceGraph(c *client, created []*task, wanted []wire.Key) {
 		Number:  m.records.traces.graphs,
 		Client:  c.id,
 		Program: c.program,
-		Kind:    kind,
+		Prefix:  kind,
 		Start:   m.event.now,
 		Tasks:   len(created),
 	}}
@@ -83,7 +83,7 @@ func (m *Machine) traceTransition(g *tracedGraph, from, to State) {
 	case from.active() && !to.active():
 		g.active--
 		if g.active == 0 {
-			m.records.traces.ending = append(m.records.traces.ending, g)
+			m.records.traces.finishing = append(m.records.traces.finishing, g)
 		}
 	}
 }
@@ -91,21 +91,21 @@ func (m *Machine) traceTransition(g *tracedGraph, from, to State) {
 // endGraphSpans emits the spans of finished graphs. It runs at the end of an event
 // because a retried task is briefly released during the event.
 func (m *Machine) endGraphSpans() {
-	for _, g := range m.records.traces.ending {
-		if g.active == 0 && !g.ended {
+	for _, g := range m.records.traces.finishing {
+		if g.active == 0 && !g.emitted {
 			g.End = m.event.now
-			g.ended = true
+			g.emitted = true
 			m.output.GraphSpans = append(m.output.GraphSpans, g.GraphSpan)
 		}
 	}
-	m.records.traces.ending = nil
+	m.records.traces.finishing = nil
 }
 
 func (m *Machine) traceRun(t *task, w *worker, r *history.Run, cause *failure.Cause) {
 	s := RunSpan{
 		Graph:   t.rare.graph.Number,
 		Key:     strings.Clone(t.key.Short()),
-		Kind:    r.Kind,
+		Prefix:  r.Prefix,
 		Worker:  w.registration.Name,
 		Attempt: 1 + t.rare.retried + len(t.rare.deaths),
 		Phases:  slices.Clone(r.Phases),

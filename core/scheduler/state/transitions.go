@@ -117,8 +117,8 @@ func (m *Machine) runTransitions() {
 			}
 		}
 
-		if len(m.shuffles.ended) > 0 {
-			m.shuffles.unbindEnded()
+		if len(m.shuffles.closed) > 0 {
+			m.shuffles.unbindClosed()
 			continue
 		}
 
@@ -204,7 +204,7 @@ func (m *Machine) transition(t *task, s State) {
 
 	if t.state == Released || s == Released || m.transitions.table[t.state][Released] == nil ||
 		m.transitions.table[Released][s] == nil {
-		m.reportImpossible(t, s)
+		m.reportInvalidTransition(t, s)
 		return
 	}
 

@@ -26,9 +26,9 @@ const (
 	// its own.
 	maxFetches = 10
 
-	// maxFetchedTogether is the maximum size of a refetch batch. Batches grow to this
+	// maxKeysPerFetch is the maximum size of a refetch batch. Batches grow to this
 	// size as they succeed.
-	maxFetchedTogether = 1024
+	maxKeysPerFetch = 1024
 
 	// fetchTimeout is how long a refetch may take, on top of four times the expected
 	// transfer time, before it is retried.
@@ -54,11 +54,11 @@ type failedInputs struct {
 }
 
 type failedInput struct {
-	key     wire.Key
-	asked   bool            // a refetch is in progress
-	failure *wire.TaskErred // most recent failure
-	alone   *wire.TaskErred // most recent failure of a request for this input alone
-	fetches int             // number of single-input refetches requested
+	key        wire.Key
+	refetching bool            // a refetch is in progress
+	failure    *wire.TaskErred // most recent failure
+	alone      *wire.TaskErred // most recent failure of a request for this input alone
+	fetches    int             // number of single-input refetches requested
 }
 
 // note records a failure report. A request is only known to have been for a single input
@@ -67,7 +67,7 @@ func (f *failedInputs) note(e *wire.TaskErred) {
 	if f.latest != nil && f.latest.StimulusID == e.StimulusID {
 		f.count++
 	} else {
-		if x := f.byKey[f.latestKey()]; x != nil && f.count == 1 && !isOutOfStep(f.latest) {
+		if x := f.byKey[f.latestKey()]; x != nil && f.count == 1 && !isDesyncError(f.latest) {
 			x.alone = f.latest
 		}
 		f.count = 1
@@ -87,7 +87,7 @@ func (f *failedInputs) note(e *wire.TaskErred) {
 	}
 
 	x.failure = e
-	x.asked = false
+	x.refetching = false
 }
 
 func (f *failedInputs) latestKey() wire.Key {
@@ -97,16 +97,16 @@ func (f *failedInputs) latestKey() wire.Key {
 	return f.latest.Key
 }
 
-// isOutOfStep reports whether a request failed only because the previous request on the
+// isDesyncError reports whether a request failed only because the previous request on the
 // same connection did. In that case the holder is still waiting for an acknowledgment of
 // the earlier values, and fails when it receives the new request instead.
-func isOutOfStep(e *wire.TaskErred) bool {
+func isDesyncError(e *wire.TaskErred) bool {
 	return strings.HasPrefix(e.ExceptionText, "AssertionError({'op': ")
 }
 
 // isUnreadable reports whether the failures so far show that the worker cannot read the input.
 func (x *failedInput) isUnreadable() bool {
-	return x.fetches >= maxFetches || (x.fetches > 0 && !x.asked && x.alone != nil && !isOutOfStep(x.failure))
+	return x.fetches >= maxFetches || (x.fetches > 0 && !x.refetching && x.alone != nil && !isDesyncError(x.failure))
 }
 
 // blameInput handles a report that t did not run because w could not read one of its
@@ -144,7 +144,7 @@ func (m *Machine) fetchFailedInputs(w *worker) {
 	}
 
 	f.group = slices.DeleteFunc(f.group, func(x *failedInput) bool {
-		if !x.asked {
+		if !x.refetching {
 			f.waiting = append(f.waiting, x)
 			return true
 		}
@@ -171,7 +171,7 @@ func (m *Machine) fetchFailedInputs(w *worker) {
 		}
 	}
 
-	m.askForGroup(w)
+	m.requestFetch(w)
 }
 
 // isSettled reports whether a failed input has arrived or is no longer needed, and stops
@@ -190,8 +190,8 @@ func (m *Machine) isSettled(w *worker, x *failedInput) bool {
 	return true
 }
 
-// askForGroup asks w to fetch the current batch.
-func (m *Machine) askForGroup(w *worker) {
+// requestFetch asks w to fetch the current batch.
+func (m *Machine) requestFetch(w *worker) {
 	f := &w.failedInputs
 	if len(f.group) == 0 {
 		return
@@ -201,7 +201,7 @@ func (m *Machine) askForGroup(w *worker) {
 	nbytes := int64(0)
 	for _, x := range f.group {
 		t := m.tasks.Get(x.key)
-		x.asked = true
+		x.refetching = true
 		if len(f.group) == 1 {
 			x.fetches++
 		}
@@ -218,7 +218,7 @@ func (m *Machine) askForGroup(w *worker) {
 	m.output.sendToWorker(w, msg)
 	transfer := time.Duration(float64(min(nbytes, maxNbytes)) / m.workers.bandwidth * float64(time.Second))
 	f.deadline = m.event.now.Add(fetchTimeout + 4*min(transfer, time.Hour))
-	f.next = min(2*len(f.group), maxFetchedTogether)
+	f.next = min(2*len(f.group), maxKeysPerFetch)
 }
 
 // markUnreadable records that w cannot read t's result. Dependents assigned to w are
@@ -254,26 +254,26 @@ func (m *Machine) markUnreadable(t *task, w *worker, e *wire.TaskErred) {
 			continue
 		}
 
-		m.taskFailed(d, w, failure.InputUnreadable(d.key, t.key, w.address, d.whyNotAtHolder(t), e))
+		m.taskFailed(d, w, failure.InputUnreadable(d.key, t.key, w.address, d.holderRejectionReason(t), e))
 		m.freeKey(w, d.key) // the task is still waiting on w
 	}
 }
 
-// whyNotAtHolder explains why t cannot run on a worker that holds its unreadable input.
-func (t *task) whyNotAtHolder(input *task) string {
+// holderRejectionReason explains why t cannot run on a worker that holds its unreadable input.
+func (t *task) holderRejectionReason(input *task) string {
 	if input.whoHas.len() == 0 {
 		return "no worker holds the input"
 	}
 
 	holder := input.whoHas.at(0)
-	why := "that worker is " + holder.status
+	reason := "that worker is " + holder.status
 	if i := slices.IndexFunc(t.dependencies, func(e edge) bool { return !holder.canRead(e.task) }); i >= 0 {
-		why = fmt.Sprintf("it also needs %v, which cannot be sent there; create both inputs on the same worker",
+		reason = fmt.Sprintf("it also needs %v, which cannot be sent there; create both inputs on the same worker",
 			t.dependencies[i].task.key)
 	} else if !t.restrictions.allows(holder) {
-		why = "its restrictions exclude that worker; allow that worker, or use an input that can be serialized"
+		reason = "its restrictions exclude that worker; allow that worker, or use an input that can be serialized"
 	}
-	return fmt.Sprintf("the task cannot run on %s, which holds the input, because %s", holder.address, why)
+	return fmt.Sprintf("the task cannot run on %s, which holds the input, because %s", holder.address, reason)
 }
 
 // clearUnreadable clears the read failures of a result that is no longer in memory, since
@@ -326,7 +326,7 @@ func (p *placement) placeAtReader(t *task) bool {
 // readerFor returns the best worker for a task with unreadable inputs, preferring workers
 // that already hold them. It returns nil if no worker can read all of the inputs.
 func (p *placement) readerFor(t *task) *worker {
-	if w := p.bestReader(t, (*worker).isStaying); w != nil {
+	if w := p.bestReader(t, (*worker).isActive); w != nil {
 		return w
 	}
 

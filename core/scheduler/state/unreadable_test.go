@@ -144,19 +144,19 @@ func TestUnreadableInput_IsolatedAmongMany(t *testing.T) {
 	s.inputFails("v", "0", "boom", keys...)
 
 	for ; requests < 1000; requests++ {
-		asked := ""
+		requested := ""
 		for _, l := range s.lines {
 			if strings.HasPrefix(l, "v: fetch ") {
-				asked = l
+				requested = l
 			}
 		}
 
 		s.skip()
-		if asked == "" {
+		if requested == "" {
 			break
 		}
 
-		group := strings.Fields(strings.ReplaceAll(strings.TrimPrefix(asked, "v: fetch "), "=[u]", ""))
+		group := strings.Fields(strings.ReplaceAll(strings.TrimPrefix(requested, "v: fetch "), "=[u]", ""))
 		bad := slices.Contains(group, "k3456")
 		switch {
 		case broken:

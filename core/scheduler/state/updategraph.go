@@ -37,7 +37,7 @@ func (e UpdateGraph) apply(m *Machine) {
 
 	m.linkAllDependencies(created, e.Tasks)
 	m.markCycles(created)
-	m.placement.joinRivals(s)
+	m.placement.alignUsage(s)
 	m.chooseLane(s, parent, created, e.Keys)
 
 	if c.submitted && parent == nil {

@@ -122,15 +122,15 @@ func (d *watchdog) scan() {
 
 // suspect marks t as a suspect, and reports it once it has been one for Config.Watchdog.
 func (d *watchdog) suspect(t *task, format string, a ...any) {
-	s := d.noteSuspect(t, d.event.now)
+	s := d.recordSuspect(t, d.event.now)
 	if s != nil && !s.reported && d.event.now.Sub(s.since) >= d.config.Watchdog {
 		s.reported = d.addAlarm(t, true, s.since, fmt.Sprintf(format, a...))
 	}
 }
 
-// noteSuspect returns the suspect record for t, creating it if necessary. It returns nil
+// recordSuspect returns the suspect record for t, creating it if necessary. It returns nil
 // if there are too many suspects.
-func (d *watchdog) noteSuspect(t *task, since time.Time) *suspect {
+func (d *watchdog) recordSuspect(t *task, since time.Time) *suspect {
 	s := d.suspects[t]
 	if s == nil || s.taskRunID != t.runID {
 		if s == nil && len(d.suspects) >= maxSuspects {
@@ -197,7 +197,7 @@ func (d *watchdog) checkExecutingTask(t *task, duration time.Duration) {
 		return
 	}
 
-	if s := d.noteSuspect(t, d.event.now.Add(-duration)); s != nil && !s.reported {
+	if s := d.recordSuspect(t, d.event.now.Add(-duration)); s != nil && !s.reported {
 		s.reported = d.addAlarm(t, false, s.since, fmt.Sprintf("worker %s has been executing it for %v; the longest previous %q task took %v",
 			t.processingOn.address, duration.Round(time.Millisecond), t.prefix.name, longest.Round(time.Millisecond)))
 	}

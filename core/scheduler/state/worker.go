@@ -26,16 +26,16 @@ type workerIndex struct {
 	runningCount   int // cached number of running workers, as of runningVersion
 	runningVersion uint64
 
-	lost      []*worker          // unexpectedly lost workers that may reconnect, newest last
-	departed  map[string]*worker // for each runtime, the last worker outside the pools that supported it and left
-	standby   standbyState
-	pools     []*workerPool
-	managed   bool  // see ManagedWorkers
-	returning bool  // workers of the previous scheduler are expected to reconnect
-	era       uint8 // advances whenever workers lose contact; see definedSinceLossOf
-	succeeds  bool  // another scheduler came before this one
-	lastJoin  time.Time
-	bandwidth float64 // mean bandwidth between workers, in bytes per second
+	lost           []*worker          // unexpectedly lost workers that may reconnect, newest last
+	departed       map[string]*worker // for each runtime, the last worker outside the pools that supported it and left
+	standby        standbyState
+	pools          []*workerPool
+	managed        bool  // see ManagedWorkers
+	returning      bool  // workers of the previous scheduler are expected to reconnect
+	era            uint8 // advances whenever workers lose contact; see definedSinceDisconnect
+	hasPredecessor bool  // another scheduler came before this one
+	lastJoin       time.Time
+	bandwidth      float64 // mean bandwidth between workers, in bytes per second
 }
 
 // worker is the scheduler's state for a registered worker.
@@ -68,15 +68,15 @@ type worker struct {
 	inPool           bool // it is or was a member of a pool
 
 	availability availability
-	neighbours   queueRange // claimed range of related queued tasks
-	line         line
+	neighbors    queueRange // claimed range of related queued tasks
+	runOrder     runOrder
 	inputs       heldInputs
 	holderMark   uint64 // see markHolders
 
-	steals     stealSums
-	orders     replicaOrders
-	freeKeys   freeKeysMessage
-	retirement retirementStatus
+	steals          stealSums
+	replicaRequests replicaRequests
+	freeKeys        freeKeysMessage
+	retirement      retirementStatus
 
 	metrics         wire.Metrics
 	lastHeartbeat   time.Time     // initially the registration time
@@ -93,7 +93,7 @@ type worker struct {
 	tasksRemoved            uint64 // number of tasks that left processing since registration
 	tasksRemovedAtLastCheck uint64 // value of tasksRemoved at the last watchdog check
 
-	orderedStatuses []string // unacknowledged status changes, oldest first
+	requestedStatuses []string // unacknowledged status changes, oldest first
 
 	lostInEra        uint8 // the era that began when it was lost
 	aloneRun         int64 // ID of the latest run that it started by itself
@@ -123,9 +123,9 @@ type stealSums struct {
 	seconds            float64 // net change in occupancy if all steals succeed
 }
 
-// replicaOrders accumulates replica requests during an event. They are sent at the end of
+// replicaRequests accumulates replica requests during an event. They are sent at the end of
 // the event.
-type replicaOrders struct {
+type replicaRequests struct {
 	acquire []*task
 	remove  []wire.Key
 }
@@ -162,8 +162,8 @@ func (w *worker) running() bool {
 	return w.status == statusRunning && w.retirement.replaced == "" && w.retirement.predecessor == nil
 }
 
-// isStaying reports whether w is running or paused, as opposed to retiring or closing.
-func (w *worker) isStaying() bool {
+// isActive reports whether w is running or paused, as opposed to retiring or closing.
+func (w *worker) isActive() bool {
 	return (w.status == statusRunning || w.status == statusPaused) && w.retirement.replaced == ""
 }
 
@@ -303,7 +303,7 @@ func (p *placement) updateAvailability(w *worker) {
 
 	w.availability.list = want
 	if !w.running() {
-		w.giveUpRange()
+		w.releaseRange()
 	}
 
 	if want >= 0 {
@@ -312,8 +312,8 @@ func (p *placement) updateAvailability(w *worker) {
 	}
 }
 
-// isDasks reports whether w is a Dask worker.
-func (w *worker) isDasks() bool { return !w.registration.GDask }
+// isDaskWorker reports whether w is a Dask worker.
+func (w *worker) isDaskWorker() bool { return !w.registration.GDask }
 
 // Heartbeat carries a worker's metrics and the tasks it is executing.
 type Heartbeat struct {
@@ -341,12 +341,12 @@ func (e Heartbeat) apply(m *Machine) {
 	w.executing = e.Executing
 	w.silentPython = isPythonSilent(&w.metrics)
 	m.recordUnmanagedMemory(w)
-	m.workers.learnBandwidth(e.Metrics.Bandwidth)
+	m.workers.updateBandwidth(e.Metrics.Bandwidth)
 
 	for _, d := range e.Executing {
 		t := m.tasks.Get(d.Key)
 		if t != nil && t.processingOn == w {
-			t.prefix.noteRunning(d.Seconds)
+			t.prefix.recordRunning(d.Seconds)
 			m.placement.updateExpectedTime(t)
 		}
 
@@ -364,9 +364,9 @@ func (e Heartbeat) apply(m *Machine) {
 // maxBandwidth is the largest bandwidth accepted as plausible, in bytes per second.
 const maxBandwidth = 1e15
 
-// learnBandwidth folds a worker's measurement into the mean bandwidth, weighting all
+// updateBandwidth folds a worker's measurement into the mean bandwidth, weighting all
 // workers equally. Workers with no measurement report 0, which is ignored.
-func (ix *workerIndex) learnBandwidth(measured float64) {
+func (ix *workerIndex) updateBandwidth(measured float64) {
 	if measured >= 1 && measured <= maxBandwidth {
 		ix.bandwidth += (measured - ix.bandwidth) / float64(len(ix.list))
 	}
@@ -495,7 +495,7 @@ func (ix *workerIndex) checkLost(report reportFunc) {
 	}
 
 	for _, w := range ix.lost {
-		orders := len(w.orders.acquire) + len(w.orders.remove)
+		orders := len(w.replicaRequests.acquire) + len(w.replicaRequests.remove)
 		if len(w.processing)+len(w.hasWhat)+orders+w.actors+w.steals.outgoing+w.retirement.operations > 0 ||
 			w.incomingBytes != 0 {
 			report(fmt.Sprintf("lost worker %s still has %d tasks, %d results, %d orders, %d actors, %d steals, %d retirements and %d incoming bytes",

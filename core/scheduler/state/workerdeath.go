@@ -41,7 +41,7 @@ func (d *workerDeath) mayBeCausedBy(k wire.Key) bool {
 func (w *worker) newDeath() *workerDeath {
 	return &workerDeath{Death: failure.Death{
 		WorkerDeath:    wire.WorkerDeath{Name: w.registration.Name, Address: w.address, Host: w.registration.Host},
-		ReportExpected: w.exitIsReported(),
+		ReportExpected: w.isExitReported(),
 	}}
 }
 
@@ -82,10 +82,10 @@ func (w *worker) programDeath(d *wire.WorkerDeath) *failure.Death {
 	return death
 }
 
-// exitIsReported reports whether a supervisor will send a WorkerExit for this worker.
+// isExitReported reports whether a supervisor will send a WorkerExit for this worker.
 // gdask supervisors do, but Dask nannies do not.
-func (w *worker) exitIsReported() bool {
-	return w.registration.Nanny != "" && (w.registration.GDaskNanny || !w.isDasks())
+func (w *worker) isExitReported() bool {
+	return w.registration.Nanny != "" && (w.registration.GDaskNanny || !w.isDaskWorker())
 }
 
 // taskLostWorker unassigns t from a lost worker so that it can run elsewhere. The task
@@ -129,17 +129,17 @@ func (m *Machine) blame(t *task, w *worker, death *failure.Death, alone bool) *f
 	t.prefix.suspicious++
 	x := t.rareFields()
 	x.deaths = append(x.deaths, death)
-	return m.judge(t, w, t.runID, alone)
+	return m.applyDeathPolicy(t, w, t.runID, alone)
 }
 
-// judge decides what follows for t from a death during the given run.
-func (m *Machine) judge(t *task, w *worker, run int64, alone bool) *failure.Cause {
+// applyDeathPolicy decides what follows for t from a death during the given run.
+func (m *Machine) applyDeathPolicy(t *task, w *worker, run int64, alone bool) *failure.Cause {
 	x := t.rare
 	allowed := m.config.AllowedFailures
 	defer m.journal.amend(t)
 
 	outOfMemory := w.runsAlone() && x.deaths[len(x.deaths)-1].OutOfMemory
-	if outOfMemory && m.excuse(t, w, run, alone) {
+	if outOfMemory && m.grantOOMRetry(t, w, run, alone) {
 		return nil
 	}
 
@@ -185,10 +185,10 @@ func (e WorkerExit) apply(m *Machine) {
 		// A second report about the same process is more complete than the first.
 		if e.matches(w) && (!w.death.Reported || w.death.pid == e.Pid) {
 			w.setReport(e)
-			m.correctEndEvent(w, false)
+			m.updateExitEvent(w, false)
 			m.reviseBlame(w)
 			m.failHeldTasks()
-			m.countSureExits()
+			m.countConfirmedExits()
 			m.sendPendingErrors()
 			return
 		}
@@ -220,15 +220,15 @@ func (e WorkerExit) matches(w *worker) bool {
 // removed. Tasks that have already failed remain erred.
 func (m *Machine) reviseBlame(w *worker) {
 	d := w.death
-	rejudge := d.OutOfMemory && w.runsAlone()
-	if !rejudge && (!d.expected || d.OutOfMemory) {
+	reevaluate := d.OutOfMemory && w.runsAlone()
+	if !reevaluate && (!d.expected || d.OutOfMemory) {
 		return
 	}
 
 	for _, b := range d.blamedTasks {
 		t := m.tasks.Get(b.key)
 		if t != nil && t.state == Erred && t.isHeld() { // a dependency failed in the meantime
-			m.endHold(t, nil)
+			m.releaseHold(t, nil)
 		}
 		if t == nil || t.state == Erred || t.rare == nil || !slices.Contains(t.rare.deaths, &d.Death) {
 			continue
@@ -239,16 +239,16 @@ func (m *Machine) reviseBlame(w *worker) {
 		t.suspicious--
 
 		var cause *failure.Cause
-		if rejudge && d.mayBeCausedBy(t.key) {
+		if reevaluate && d.mayBeCausedBy(t.key) {
 			x.deaths = append(x.deaths, &d.Death)
-			cause = m.judge(t, w, b.run, d.alone == t.key)
+			cause = m.applyDeathPolicy(t, w, b.run, d.alone == t.key)
 		} else {
-			t.prefix.acquitted++
+			t.prefix.cleared++
 			m.journal.amend(t)
 		}
 
 		if x.heldFor == w {
-			m.endHold(t, cause)
+			m.releaseHold(t, cause)
 		}
 	}
 
@@ -269,8 +269,8 @@ func (m *Machine) hold(t *task) {
 	}
 }
 
-// endHold fails a held task, or lets it run if cause is nil.
-func (m *Machine) endHold(t *task, cause *failure.Cause) {
+// releaseHold fails a held task, or lets it run if cause is nil.
+func (m *Machine) releaseHold(t *task, cause *failure.Cause) {
 	t.rare.heldFor = nil
 	switch {
 	case cause != nil && (t.state == Waiting || t.state == NoWorker):
@@ -298,7 +298,7 @@ func (m *Machine) failHeldTasks() {
 		for _, b := range w.death.blamedTasks {
 			if t := m.tasks.Get(b.key); t != nil && t.rare != nil && t.rare.heldFor == w {
 				deaths := t.rare.deaths
-				m.endHold(t, failure.KilledWorker(t.key, deaths, max(int(t.suspicious), len(deaths)),
+				m.releaseHold(t, failure.KilledWorker(t.key, deaths, max(int(t.suspicious), len(deaths)),
 					m.config.AllowedFailures, w.address))
 			}
 		}

@@ -155,11 +155,11 @@ func TestWorkerDeath_FourthFailsTask(t *testing.T) {
 	s.do(AddWorker{Address: "w4", Status: "running"})
 	s.skip()
 	s.lose("w4")
-	told := s.said("c: x erred")
+	reported := s.said("c: x erred")
 
-	s.contains(told, "KilledWorker", "4 workers died while processing task x", "allowed-failures is 3", "the last one was w4",
+	s.contains(reported, "KilledWorker", "4 workers died while processing task x", "allowed-failures is 3", "the last one was w4",
 		"w1: lost; its exit status is unknown", "w4: lost")
-	if s.said("c: y erred") != strings.Replace(told, "c: x", "c: y", 1) {
+	if s.said("c: y erred") != strings.Replace(reported, "c: x", "c: y", 1) {
 		t.Error("y was not told the reason of x")
 	}
 
@@ -187,8 +187,8 @@ func TestWorkerDeath_RetryResetsCount(t *testing.T) {
 	s.skip()
 
 	s.lose("v")
-	if told := s.said("c: x erred"); strings.Contains(told, "w1") {
-		t.Errorf("a forgiven death is told again: %s", told)
+	if reported := s.said("c: x erred"); strings.Contains(reported, "w1") {
+		t.Errorf("a forgiven death is told again: %s", reported)
 	}
 }
 
@@ -416,10 +416,10 @@ func TestWorkerDeath_ExpectedBlamesNoTask(t *testing.T) {
 			}
 
 			x := s.m.tasks.Get(ks("x")[0])
-			if int(x.suspicious) != c.count || x.prefix.suspicious-x.prefix.acquitted != int64(c.count) ||
+			if int(x.suspicious) != c.count || x.prefix.suspicious-x.prefix.cleared != int64(c.count) ||
 				(x.rare != nil && len(x.rare.deaths) != c.count) {
 				t.Errorf("%d deaths count, %d of its prefix, want %d",
-					x.suspicious, x.prefix.suspicious-x.prefix.acquitted, c.count)
+					x.suspicious, x.prefix.suspicious-x.prefix.cleared, c.count)
 			}
 			s.states("x no-worker")
 		})

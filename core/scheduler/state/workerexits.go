@@ -22,45 +22,45 @@ const (
 // workerExits records unexpected worker exits. A worker that merely lost its connection
 // may reconnect, so an exit is counted only once it is confirmed.
 type workerExits struct {
-	unsure  []*worker // lost workers that may still reconnect or get an exit report
-	awaited []*worker // lost workers whose exit report decides whether a task fails
-	latest  []*WorkerEnd
-	reasons map[string]int64
-	crashed map[string]*crashes // keyed by nanny and by name, which survive a restart
+	unconfirmed []*worker // lost workers that may still reconnect or get an exit report
+	awaited     []*worker // lost workers whose exit report decides whether a task fails
+	latest      []*ExitRecord
+	reasons     map[string]int64
+	crashed     map[string]*crashes // keyed by nanny and by name, which survive a restart
 }
 
 // crashes records the unexpected exits of a worker across restarts.
 type crashes struct {
 	count int
-	last  *WorkerEnd
+	last  *ExitRecord
 }
 
-// WorkerEnd describes an unexpected worker exit.
-type WorkerEnd struct {
+// ExitRecord describes an unexpected worker exit.
+type ExitRecord struct {
 	At time.Time
 	*failure.Death
 }
 
-// WorkerEnds summarizes a worker's unexpected exits.
-type WorkerEnds struct {
+// ExitSummary summarizes a worker's unexpected exits.
+type ExitSummary struct {
 	Count int
-	Last  *WorkerEnd // nil if Count is 0
+	Last  *ExitRecord // nil if Count is 0
 }
 
-// workerEnded records a worker's departure. reason describes why its connection closed,
+// recordWorkerExit records a worker's departure. reason describes why its connection closed,
 // if known.
-func (m *Machine) workerEnded(w *worker, expected bool, reason string) {
+func (m *Machine) recordWorkerExit(w *worker, expected bool, reason string) {
 	w.death.Disconnected = reason
 	if w.retirement.sharesName || w.retirement.predecessor != nil {
-		m.endReplacement(w)
+		m.finishReplacement(w)
 	}
 
-	if why := w.retirement.replaced; why != "" && expected && !w.death.TakenAway() {
+	if cause := w.retirement.replaced; cause != "" && expected && !w.death.IsHostFailure() {
 		w.death.Reported = true
 		w.death.Reason = failure.Replaced
-		w.death.Cause = why
+		w.death.Cause = cause
 
-		Happened{
+		RecordEvent{
 			Type:    status.WorkerLeft,
 			Worker:  w.registration.Name,
 			Address: w.address,
@@ -72,13 +72,13 @@ func (m *Machine) workerEnded(w *worker, expected bool, reason string) {
 		return
 	}
 
-	m.addEndEvent(w, expected)
-	if expected && !w.death.TakenAway() {
+	m.addExitEvent(w, expected)
+	if expected && !w.death.IsHostFailure() {
 		return
 	}
 
-	m.records.exits.unsure = append(m.records.exits.unsure, w)
-	m.countSureExits()
+	m.records.exits.unconfirmed = append(m.records.exits.unconfirmed, w)
+	m.countConfirmedExits()
 }
 
 // workerJoined determines whether w is a lost worker that reconnected or a restarted
@@ -87,38 +87,38 @@ func (m *Machine) workerJoined(w *worker) {
 	m.workers.findPredecessor(w)
 
 	x := &m.records.exits
-	x.unsure = slices.DeleteFunc(x.unsure, func(old *worker) bool {
+	x.unconfirmed = slices.DeleteFunc(x.unconfirmed, func(old *worker) bool {
 		same := old.address == w.address && old.registration.ServerID != "" &&
 			old.registration.ServerID == w.registration.ServerID
 		if !same && slices.ContainsFunc(w.identities(), func(id string) bool { return slices.Contains(old.identities(), id) }) {
 			x.count(old)
-			m.correctEndEvent(old, true)
+			m.updateExitEvent(old, true)
 			return true
 		}
 
 		if same {
-			m.cameBack(old)
+			m.recordReconnect(old)
 		}
 		return same
 	})
 }
 
-// countSureExits counts the exits of lost workers that will not reconnect. Dask workers
+// countConfirmedExits counts the exits of lost workers that will not reconnect. Dask workers
 // never reconnect.
-func (m *Machine) countSureExits() {
+func (m *Machine) countConfirmedExits() {
 	x := &m.records.exits
-	x.unsure = slices.DeleteFunc(x.unsure, func(w *worker) bool {
+	x.unconfirmed = slices.DeleteFunc(x.unconfirmed, func(w *worker) bool {
 		wait := rejoinTimeout
-		if w.isDasks() {
+		if w.isDaskWorker() {
 			wait = exitReportTimeout
 		}
 
 		switch {
-		case w.death.Reported && w.death.expected && !w.death.TakenAway():
+		case w.death.Reported && w.death.expected && !w.death.IsHostFailure():
 			return true
 		case w.death.Reported, m.event.now.Sub(w.lastSeen) >= wait:
 			x.count(w)
-			m.correctEndEvent(w, true)
+			m.updateExitEvent(w, true)
 			return true
 		}
 		return false
@@ -126,7 +126,7 @@ func (m *Machine) countSureExits() {
 }
 
 func (x *workerExits) count(w *worker) {
-	end := &WorkerEnd{w.lastSeen, &w.death.Death}
+	end := &ExitRecord{w.lastSeen, &w.death.Death}
 	x.latest = append(x.latest, end)
 	if len(x.latest) > maxExits {
 		x.latest = slices.Delete(x.latest, 0, 1)
@@ -150,12 +150,12 @@ func (x *workerExits) count(w *worker) {
 	}
 
 	if len(x.crashed) > 2*maxCrashed {
-		x.forgetOldest()
+		x.evictOldest()
 	}
 }
 
-// forgetOldest evicts the half of the entries with the oldest last crash.
-func (x *workerExits) forgetOldest() {
+// evictOldest evicts the half of the entries with the oldest last crash.
+func (x *workerExits) evictOldest() {
 	ids := slices.SortedFunc(maps.Keys(x.crashed), func(a, b string) int {
 		if c := x.crashed[a].last.At.Compare(x.crashed[b].last.At); c != 0 {
 			return c
@@ -197,7 +197,7 @@ const restartTime = 5 * time.Minute
 func (m *Machine) RestartingNannies() (addresses []string) {
 	for _, w := range slices.Concat(m.workers.lost, m.workers.list) {
 		lost := w.status == "closed" && m.event.now.Sub(w.lastSeen) < restartTime
-		if w.exitIsReported() && (lost || w.status == statusInit) {
+		if w.isExitReported() && (lost || w.status == statusInit) {
 			addresses = append(addresses, w.registration.Nanny)
 		}
 	}
@@ -205,27 +205,27 @@ func (m *Machine) RestartingNannies() (addresses []string) {
 }
 
 // RestartsOf returns a summary of the times a worker exited unexpectedly and was restarted.
-func (m *Machine) RestartsOf(address string) WorkerEnds {
+func (m *Machine) RestartsOf(address string) ExitSummary {
 	w := m.workers.byAddress[address]
 	if w == nil {
-		return WorkerEnds{}
+		return ExitSummary{}
 	}
 	if c := m.records.exits.of(w); c != nil {
-		return WorkerEnds{c.count, c.last.clone()}
+		return ExitSummary{c.count, c.last.clone()}
 	}
-	return WorkerEnds{}
+	return ExitSummary{}
 }
 
 // UnexpectedExits returns the cumulative number of unexpected worker exits by reason, and
 // the most recent exits, newest first.
-func (m *Machine) UnexpectedExits() (reasons map[string]int64, latest []*WorkerEnd) {
+func (m *Machine) UnexpectedExits() (reasons map[string]int64, latest []*ExitRecord) {
 	for _, e := range slices.Backward(m.records.exits.latest) {
 		latest = append(latest, e.clone())
 	}
 	return maps.Clone(m.records.exits.reasons), latest
 }
 
-func (e *WorkerEnd) clone() *WorkerEnd {
+func (e *ExitRecord) clone() *ExitRecord {
 	death := *e.Death
-	return &WorkerEnd{e.At, &death}
+	return &ExitRecord{e.At, &death}
 }

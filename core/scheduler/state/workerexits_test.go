@@ -104,8 +104,8 @@ func TestWorkerExits_Bounded(t *testing.T) {
 
 	x := &s.m.records.exits
 	reasons, latest := s.m.UnexpectedExits()
-	if len(x.crashed) > 2*maxCrashed+2 || len(latest) != maxExits || len(x.unsure) != 0 ||
+	if len(x.crashed) > 2*maxCrashed+2 || len(latest) != maxExits || len(x.unconfirmed) != 0 ||
 		reasons["exited"] != 5000 || latest[0].Address != "w4999" {
-		t.Errorf("%d workers, %d ends, %d unsure, %v", len(x.crashed), len(latest), len(x.unsure), reasons)
+		t.Errorf("%d workers, %d ends, %d unsure, %v", len(x.crashed), len(latest), len(x.unconfirmed), reasons)
 	}
 }

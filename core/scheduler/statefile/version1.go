@@ -86,7 +86,7 @@ func read(path string) (s *savedState, sum uint64, err error) {
 	line, err := bufio.NewReader(io.LimitReader(f, 100)).ReadString('\n')
 	version, isState := strings.CutPrefix(strings.TrimSuffix(line, "\n"), magic)
 	if err != nil || !isState {
-		return nil, 0, errDamaged
+		return nil, 0, errCorrupt
 	}
 	if version != "1" {
 		return nil, 0, fmt.Errorf("file was written by a newer release of gdask: "+
@@ -97,25 +97,25 @@ func read(path string) (s *savedState, sum uint64, err error) {
 		return nil, 0, err
 	}
 	if s, err = decode(io.NewSectionReader(f, int64(len(line)), size)); err != nil {
-		return nil, 0, fmt.Errorf("%w: %w", errDamaged, err)
+		return nil, 0, fmt.Errorf("%w: %w", errCorrupt, err)
 	}
 	return s, sum, nil
 }
 
-var errDamaged = errors.New("file is corrupt or truncated")
+var errCorrupt = errors.New("file is corrupt or truncated")
 
 // checkSum verifies the file's content against its trailing checksum, and returns that.
 func checkSum(f *io.SectionReader) (want uint64, err error) {
 	sum := crc64.New(crc64.MakeTable(crc64.ECMA))
 	if _, err := io.CopyN(sum, f, f.Size()-8); err != nil {
-		return 0, errDamaged
+		return 0, errCorrupt
 	}
 
 	if err := binary.Read(f, binary.BigEndian, &want); err != nil {
-		return 0, errDamaged
+		return 0, errCorrupt
 	}
 	if want != sum.Sum64() {
-		return 0, errDamaged
+		return 0, errCorrupt
 	}
 	return want, nil
 }

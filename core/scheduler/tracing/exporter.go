@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	firstBackoff = time.Second
-	maxBackoff   = 30 * time.Second
-	closeTimeout = 2 * time.Second
-	warnInterval = time.Minute
+	initialBackoff = time.Second
+	maxBackoff     = 30 * time.Second
+	closeTimeout   = 2 * time.Second
+	warnInterval   = time.Minute
 )
 
 // exportBackoff is the delay after a request that failed transiently.
-var exportBackoff = retry.Policy{Initial: firstBackoff, Max: maxBackoff, Jitter: 0.25}
+var exportBackoff = retry.Policy{Initial: initialBackoff, Max: maxBackoff, Jitter: 0.25}
 
 // Exporter sends spans in the background.
 type Exporter struct {
@@ -32,12 +32,12 @@ type Exporter struct {
 	queue   queue
 
 	// Only Run uses the remaining fields.
-	encoder    *encoder
-	client     *client
-	failures   int // consecutive requests that failed transiently
-	backoffEnd time.Time
-	throttled  time.Time // end of the collector's Retry-After delay
-	warnings   map[string]*warning
+	encoder      *encoder
+	client       *client
+	failures     int // consecutive requests that failed transiently
+	backoffUntil time.Time
+	throttled    time.Time // end of the collector's Retry-After delay
+	warnings     map[string]*warning
 }
 
 // warning accumulates the occurrences of one log message.
@@ -97,7 +97,7 @@ func (e *Exporter) Run(ctx context.Context) {
 		}
 	}
 
-	e.warnOfFullQueue()
+	e.warnFullQueue()
 	for message, w := range e.warnings {
 		if w.dropped > 0 {
 			e.write(message, w)
@@ -109,7 +109,7 @@ func (e *Exporter) Run(ctx context.Context) {
 func (e *Exporter) waitForBatch(closing <-chan struct{}) {
 	var due <-chan time.Time
 	for n := e.queue.len(); n < e.options.batchSize; n = e.queue.len() {
-		e.warnOfFullQueue()
+		e.warnFullQueue()
 		if n > 0 && due == nil {
 			due = time.After(e.options.delay)
 		}
@@ -152,8 +152,8 @@ func (e *Exporter) flush(ctx context.Context, closing <-chan struct{}) bool {
 func (e *Exporter) deliver(ctx context.Context, closing <-chan struct{}, body []byte, n int) error {
 	var deadline time.Time
 	last := outcome{message: "the collector is slow or unavailable"}
-	for e.pause(ctx, closing) {
-		e.warnOfFullQueue()
+	for e.waitBackoff(ctx, closing) {
+		e.warnFullQueue()
 		if deadline.IsZero() {
 			deadline = time.Now().Add(e.options.exportTimeout)
 		}
@@ -173,13 +173,13 @@ func (e *Exporter) deliver(ctx context.Context, closing <-chan struct{}, body []
 		delay := exportBackoff.Jittered(exportBackoff.Delay(e.failures), rand.Float64())
 		e.failures++
 		e.throttled = time.Now().Add(last.retryAfter)
-		e.backoffEnd = time.Now().Add(max(delay, last.retryAfter))
+		e.backoffUntil = time.Now().Add(max(delay, last.retryAfter))
 
 		if ctx.Err() != nil || (lastAttempt && last.retryAfter == 0) {
 			break
 		}
 
-		if e.backoffEnd.After(deadline) {
+		if e.backoffUntil.After(deadline) {
 			e.warn(warnFailed, fmt.Sprintf("%s; cannot retry within %s (OTEL_BSP_EXPORT_TIMEOUT)",
 				last.message, e.options.exportTimeout), n)
 			return nil
@@ -193,10 +193,10 @@ func (e *Exporter) deliver(ctx context.Context, closing <-chan struct{}, body []
 	return fmt.Errorf("%s; not retrying because the scheduler is shutting down", last.message)
 }
 
-// pause waits until the next request may be sent, and returns false if there is no time
+// waitBackoff waits until the next request may be sent, and returns false if there is no time
 // left for it. Shutdown cuts the backoff short, but not the collector's Retry-After.
-func (e *Exporter) pause(ctx context.Context, closing <-chan struct{}) bool {
-	if d := time.Until(e.backoffEnd); e.failures > 0 && d > 0 {
+func (e *Exporter) waitBackoff(ctx context.Context, closing <-chan struct{}) bool {
+	if d := time.Until(e.backoffUntil); e.failures > 0 && d > 0 {
 		select {
 		case <-time.After(d):
 		case <-closing:
@@ -230,7 +230,7 @@ func (e *Exporter) report(out outcome, n int) {
 	}
 }
 
-func (e *Exporter) warnOfFullQueue() {
+func (e *Exporter) warnFullQueue() {
 	if n := e.queue.takeDropped(); n > 0 {
 		e.warn(warnQueueFull, fmt.Sprintf("limit of %d spans reached; raise OTEL_BSP_MAX_QUEUE_SIZE or set OTEL_TRACES_SAMPLER",
 			e.options.queueSize), n)

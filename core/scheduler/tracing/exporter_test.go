@@ -99,7 +99,7 @@ func TestExporter_BacksOffUntilTimeout(t *testing.T) {
 			s.addRuns(3, time.Hour)
 			s.stop()
 
-			want := firstBackoff
+			want := initialBackoff
 			jittered := false
 			for i := 1; i < len(s.times); i++ {
 				gap := s.times[i].Sub(s.times[i-1])
@@ -254,12 +254,12 @@ func TestExporter_UnusualStrings(t *testing.T) {
 
 		run := state.RunSpan{
 			Key:    odd,
-			Kind:   odd,
+			Prefix: odd,
 			Worker: odd,
 			Error:  "\xff",
 			Phases: slices.Repeat([]wire.StartStop{{Action: odd}}, 1500),
 		}
-		s.Add([]state.GraphSpan{{Kind: odd, Client: odd, Program: odd}}, []state.RunSpan{run})
+		s.Add([]state.GraphSpan{{Prefix: odd, Client: odd, Program: odd}}, []state.RunSpan{run})
 		s.stop()
 
 		spans := slices.Concat(s.requests...)

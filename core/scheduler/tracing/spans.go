@@ -121,7 +121,7 @@ func (e *encoder) graphSpan(g *state.GraphSpan) *tracepb.Span {
 	s := &tracepb.Span{
 		TraceId:           e.ids.trace(g.Number),
 		SpanId:            e.ids.root(g.Number),
-		Name:              valid("graph " + g.Kind),
+		Name:              valid("graph " + g.Prefix),
 		Kind:              tracepb.Span_SPAN_KIND_SERVER,
 		StartTimeUnixNano: uint64(g.Start.UnixNano()),
 		EndTimeUnixNano:   uint64(g.End.UnixNano()),
@@ -149,7 +149,7 @@ func (e *encoder) runSpans(r *state.RunSpan) []*tracepb.Span {
 		TraceId:           e.ids.trace(r.Graph),
 		SpanId:            newSpanID(),
 		ParentSpanId:      e.ids.root(r.Graph),
-		Name:              valid(r.Kind),
+		Name:              valid(r.Prefix),
 		Kind:              tracepb.Span_SPAN_KIND_INTERNAL,
 		StartTimeUnixNano: math.MaxUint64,
 	}

@@ -24,14 +24,14 @@ import (
 
 // Worker names, each of which selects a behavior.
 const (
-	Plain  = "plain"  // runs until stopped
-	Refuse = "refuse" // fails to start
-	Exit   = "exit"   // exits with code 7 during startup
-	Hang   = "hang"   // never finishes starting
-	Ends   = "ends"   // exits immediately without an error
-	Fails  = "fails"  // exits immediately with an error
-	Deaf   = "deaf"   // ignores Stop and SIGTERM
-	Tells  = "tells"  // writes a Start to a file in its local directory, named after its PID
+	Plain        = "plain"  // runs until stopped
+	Refuse       = "refuse" // fails to start
+	Exit         = "exit"   // exits with code 7 during startup
+	Hang         = "hang"   // never finishes starting
+	ExitsCleanly = "ends"   // exits immediately without an error
+	Fails        = "fails"  // exits immediately with an error
+	IgnoresStop  = "deaf"   // ignores Stop and SIGTERM
+	ReportsStart = "tells"  // writes a Start to a file in its local directory, named after its PID
 )
 
 // Start describes how a worker was started. It is encoded with gob.
@@ -98,18 +98,18 @@ func (c *class) StartWorker(ctx context.Context, o worker.StartOptions) (sdk.Run
 	case Hang:
 		<-ctx.Done()
 		return nil, ctx.Err()
-	case Ends:
+	case ExitsCleanly:
 		close(w.done)
 	case Fails:
 		w.err = ErrFailed
 		close(w.done)
-	case Tells:
+	case ReportsStart:
 		var buf bytes.Buffer
 		encodeErr := gob.NewEncoder(&buf).Encode(Start{Index: o.Index, Own: os.Environ(), ForTasks: o.Environment})
 		path := filepath.Join(o.LocalDirectory, strconv.Itoa(os.Getpid()))
 		writeErr := os.WriteFile(path, buf.Bytes(), 0o600)
 		return w, errors.Join(encodeErr, writeErr)
-	case Deaf:
+	case IgnoresStop:
 		signal.Ignore(syscall.SIGTERM)
 	}
 
@@ -133,7 +133,7 @@ func (w *fakeWorker) Drain(context.Context) error { return nil }
 // Stop is called at most once, since the SDK does not stop workers that have already exited.
 func (w *fakeWorker) Stop(ctx context.Context, _ string) error {
 	_, _ = fmt.Fprintln(os.Stdout, "worker stops")
-	if w.name == Deaf {
+	if w.name == IgnoresStop {
 		<-ctx.Done()
 		return ctx.Err()
 	}

@@ -40,7 +40,7 @@ func (s *Server) listen(ctx context.Context, c *net.UnixConn, r *Request, gone <
 	}
 
 	listening, stop := context.WithCancel(s.ctx)
-	out := &answers{conn: c, ctx: listening}
+	out := &responseWriter{conn: c, ctx: listening}
 	defer out.handshakes.Wait()
 	defer stop()
 
@@ -94,8 +94,8 @@ func (s *Server) openListener(ctx context.Context, r *Request) (ln net.Listener,
 	return ln, contact, nil
 }
 
-// answers sends the responses to a listen request.
-type answers struct {
+// responseWriter sends the responses to a listen request.
+type responseWriter struct {
 	ctx        context.Context // cancelled when the listener is closed
 	handshakes sync.WaitGroup  // handshakes in progress on accepted connections
 
@@ -103,7 +103,7 @@ type answers struct {
 	conn *net.UnixConn
 }
 
-func (a *answers) send(response *Answer) error {
+func (a *responseWriter) send(response *Answer) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return send(a.conn, response, -1)
@@ -111,11 +111,11 @@ func (a *answers) send(response *Answer) error {
 
 // prepare performs an accepted connection's handshake, if any, and then hands it off to
 // the client.
-func (s *Server) prepare(conn net.Conn, out *answers) {
+func (s *Server) prepare(conn net.Conn, out *responseWriter) {
 	handOff := func() {
 		out.mu.Lock()
 		defer out.mu.Unlock()
-		if err := s.hand(out.conn, conn); err != nil && s.ctx.Err() == nil {
+		if err := s.sendConn(out.conn, conn); err != nil && s.ctx.Err() == nil {
 			s.logger.Debug("failed to hand off accepted connection", "peer", conn.RemoteAddr(), "error", err)
 		}
 	}
@@ -144,10 +144,10 @@ func (s *Server) prepare(conn net.Conn, out *answers) {
 	})
 }
 
-// hand sends a connection to the client. A plain socket is passed directly, and this
+// sendConn sends a connection to the client. A plain socket is passed directly, and this
 // process closes its copy. Only the concrete types from package net qualify, since a type
 // that embeds one may transform the bytes.
-func (s *Server) hand(to *net.UnixConn, conn net.Conn) error {
+func (s *Server) sendConn(to *net.UnixConn, conn net.Conn) error {
 	switch plain := conn.(type) {
 	case *net.TCPConn:
 		return handOver(to, plain)

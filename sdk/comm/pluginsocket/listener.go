@@ -41,7 +41,7 @@ func (l *listener) listen(ctx context.Context, address string) error {
 		return err
 	}
 
-	response, in, _, err := l.transport.ask(ctx, r)
+	response, in, _, err := l.transport.roundTrip(ctx, r)
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		case lost:
 			return nil, err
 		case err != nil:
-			if err := l.listenAgain(); err != nil && l.ctx.Err() == nil {
+			if err := l.relisten(); err != nil && l.ctx.Err() == nil {
 				return nil, err
 			}
 		case response.Error != nil:
@@ -96,9 +96,9 @@ func (l *listener) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// listenAgain waits for the next plugin process and listens on the same address. If the
+// relisten waits for the next plugin process and listens on the same address. If the
 // plugin refuses, the next call to Accept retries.
-func (l *listener) listenAgain() error {
+func (l *listener) relisten() error {
 	_ = l.in.close()
 	return l.listen(l.ctx, l.address.String())
 }

@@ -12,9 +12,9 @@ const (
 	// to the peer are blocked.
 	hangUpInterval = 10 * time.Second
 
-	// lastBytesTimeout is how long the peer has to read the remaining data after the
+	// drainTimeout is how long the peer has to read the remaining data after the
 	// client closes its end.
-	lastBytesTimeout = 30 * time.Second
+	drainTimeout = 30 * time.Second
 
 	// copyBuffer is the size of the copy buffer in bytes.
 	copyBuffer = 64 << 10
@@ -38,7 +38,7 @@ type halfCloser interface{ CloseWrite() error }
 func (r *relay) run() {
 	defer func() { _ = r.Close() }()
 
-	stopWatching := r.limitLastBytes()
+	stopWatching := r.enforceDrainTimeout()
 	defer stopWatching()
 
 	received := make(chan struct{})
@@ -76,10 +76,10 @@ func copyBytes(to io.Writer, from io.Reader) {
 	_, _ = io.CopyBuffer(to, from, *buffer)
 }
 
-// limitLastBytes periodically checks whether the client has gone, and then gives the peer
-// lastBytesTimeout to read the remaining data. Otherwise a peer that is not reading would
+// enforceDrainTimeout periodically checks whether the client has gone, and then gives the peer
+// drainTimeout to read the remaining data. Otherwise a peer that is not reading would
 // keep the relay alive forever.
-func (r *relay) limitLastBytes() (stop func()) {
+func (r *relay) enforceDrainTimeout() (stop func()) {
 	var mu sync.Mutex
 	var timer *time.Timer
 	stopped := false
@@ -90,7 +90,7 @@ func (r *relay) limitLastBytes() (stop func()) {
 		switch {
 		case stopped:
 		case isHungUp(r.user):
-			_ = r.peer.SetWriteDeadline(time.Now().Add(lastBytesTimeout))
+			_ = r.peer.SetWriteDeadline(time.Now().Add(drainTimeout))
 		default:
 			timer.Reset(hangUpInterval)
 		}

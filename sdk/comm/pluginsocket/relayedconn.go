@@ -31,7 +31,7 @@ func (a *Answer) connection(fd int) (net.Conn, error) {
 	if a.Connection.HalfClose {
 		return &relayedConn{UnixConn: pair, relayed: description}, nil
 	}
-	return &wholeConn{UnixConn: pair, relayed: description}, nil
+	return &noHalfCloseConn{UnixConn: pair, relayed: description}, nil
 }
 
 // relayed holds the plugin's description of a relayed connection.
@@ -56,25 +56,25 @@ func (c *relayedConn) LocalAddr() net.Addr { return c.local }
 // RemoteAddr implements net.Conn.
 func (c *relayedConn) RemoteAddr() net.Addr { return c.remote }
 
-// wholeConn is a relayed connection that does not support half-close.
-type wholeConn struct {
+// noHalfCloseConn is a relayed connection that does not support half-close.
+type noHalfCloseConn struct {
 	*net.UnixConn
 	relayed
 	noCloseWrite //nolint:unused // hides the socket's CloseWrite method
 }
 
-// noCloseWrite removes CloseWrite from the method set of wholeConn by making the selector
+// noCloseWrite removes CloseWrite from the method set of noHalfCloseConn by making the selector
 // ambiguous.
-type noCloseWrite struct{} //nolint:unused // see wholeConn
+type noCloseWrite struct{} //nolint:unused // see noHalfCloseConn
 
 // CloseWrite is never called.
-func (noCloseWrite) CloseWrite() error { return errors.ErrUnsupported } //nolint:unused // see wholeConn
+func (noCloseWrite) CloseWrite() error { return errors.ErrUnsupported } //nolint:unused // see noHalfCloseConn
 
 // LocalAddr implements net.Conn.
-func (c *wholeConn) LocalAddr() net.Addr { return c.local }
+func (c *noHalfCloseConn) LocalAddr() net.Addr { return c.local }
 
 // RemoteAddr implements net.Conn.
-func (c *wholeConn) RemoteAddr() net.Addr { return c.remote }
+func (c *noHalfCloseConn) RemoteAddr() net.Addr { return c.remote }
 
 // parseAddress reconstructs an address of the plugin's connection. TCP addresses keep
 // their type, since they are used to look up the local user at the other end.

@@ -53,8 +53,8 @@ func FormatSockets(byName map[string]string) string {
 
 // Running finds comm plugins started by the current user's other processes. It never starts one.
 type Running struct {
-	told map[string]string // socket paths from SocketsEnv, by name
-	dirs []string          // directories to search for more sockets
+	fromEnv map[string]string // socket paths from SocketsEnv, by name
+	dirs    []string          // directories to search for more sockets
 
 	mu    sync.Mutex
 	found map[string]*Transport
@@ -64,10 +64,10 @@ var _ comm.Finder = (*Running)(nil)
 
 // FindRunning returns a finder for running plugins. getenv looks up environment variables.
 func FindRunning(getenv func(name string) string) *Running {
-	r := &Running{told: map[string]string{}, found: map[string]*Transport{}}
+	r := &Running{fromEnv: map[string]string{}, found: map[string]*Transport{}}
 	for _, pair := range filepath.SplitList(getenv(SocketsEnv)) {
 		if name, path, ok := strings.Cut(pair, "="); ok && filepath.IsAbs(path) {
-			r.told[name] = path
+			r.fromEnv[name] = path
 		}
 	}
 
@@ -81,7 +81,7 @@ func FindRunning(getenv func(name string) string) *Running {
 // instead of one of this program's built-in transports, so does the result.
 func (r *Running) AddTo(set *comm.Set) (*comm.Set, error) {
 	var ts []comm.Transport
-	for name := range r.told {
+	for name := range r.fromEnv {
 		ts = append(ts, r.transport(name))
 	}
 
@@ -102,7 +102,7 @@ func (r *Running) Find(scheme string) (comm.Transport, error) {
 		return t, nil
 	}
 
-	if r.told[scheme] == "" {
+	if r.fromEnv[scheme] == "" {
 		c, err := r.dial(context.Background(), scheme)
 		if err != nil {
 			return nil, nil //nolint:nilerr // the plugin is not running
@@ -126,7 +126,7 @@ func (r *Running) transport(scheme string) *Transport {
 
 // Schemes implements comm.Finder.
 func (r *Running) Schemes() (names []string) {
-	for name := range r.told {
+	for name := range r.fromEnv {
 		names = append(names, name)
 	}
 	for _, path := range r.sockets("*") {
@@ -143,7 +143,7 @@ func (r *Running) connect(ctx context.Context, scheme string) (*net.UnixConn, er
 			return c, nil
 		}
 
-		if wait.Sleep(ctx, retryPause) != nil {
+		if wait.Sleep(ctx, retryDelay) != nil {
 			return nil, fmt.Errorf("comm: plugin %s is not running on this machine: %w (%w); "+
 				"it is started by gdask, gdask scheduler, gdask worker, and programs that call cluster.Main",
 				scheme, ctx.Err(), err)
@@ -164,7 +164,7 @@ func (r *Running) Socket(ctx context.Context, name string) string {
 // dial connects to the socket specified by the parent, falling back to the newest one.
 func (r *Running) dial(ctx context.Context, scheme string) (c *net.UnixConn, err error) {
 	paths := r.sockets(scheme)
-	if inherited := r.told[scheme]; inherited != "" {
+	if inherited := r.fromEnv[scheme]; inherited != "" {
 		paths = append([]string{inherited}, paths...)
 	}
 

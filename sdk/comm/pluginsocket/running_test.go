@@ -24,9 +24,9 @@ func TestRunning_FindsPlugins(t *testing.T) {
 	}
 	defer os.RemoveAll(runtime)
 
-	told := filepath.Join(runtime, "told")
+	reported := filepath.Join(runtime, "told")
 	paths := map[string]string{
-		told: "tcp",
+		reported: "tcp",
 		pluginsocket.SocketPath(filepath.Join(runtime, "gdask"), "my-own", []byte{1, 2, 3, 4}): "my-own",
 	}
 	for path, name := range paths {
@@ -39,7 +39,7 @@ func TestRunning_FindsPlugins(t *testing.T) {
 
 	variables := map[string]string{
 		"XDG_RUNTIME_DIR":       runtime,
-		pluginsocket.SocketsEnv: pluginsocket.FormatSockets(map[string]string{"tcp": told}),
+		pluginsocket.SocketsEnv: pluginsocket.FormatSockets(map[string]string{"tcp": reported}),
 	}
 
 	running := pluginsocket.FindRunning(func(name string) string { return variables[name] })

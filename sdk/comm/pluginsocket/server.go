@@ -24,7 +24,7 @@ import (
 const (
 	requestTimeout   = 10 * time.Second // for a new connection to send its request
 	handshakeTimeout = 10 * time.Second // for an accepted connection's handshake
-	longestRequest   = time.Hour        // for requests without a timeout
+	maxRequestTime   = time.Hour        // for requests without a timeout
 	maxHandshakes    = 500              // concurrent handshakes on accepted connections
 )
 
@@ -50,7 +50,7 @@ type Server struct {
 
 	mu           sync.Mutex             // guards the fields below
 	open         map[io.Closer]struct{} // client connections and relays
-	ended        wait.Notifier          // notified when an entry is removed from open
+	connClosed   wait.Notifier          // notified when an entry is removed from open
 	closed       bool                   // whether new entries are refused
 	certificates map[string]*security.TLS
 }
@@ -144,7 +144,7 @@ func (s *Server) remove(c io.Closer) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.open, c)
-	s.ended.Notify()
+	s.connClosed.Notify()
 }
 
 // AwaitUnused blocks until the plugin has no users or ctx is done. Once it has no users,
@@ -159,7 +159,7 @@ func (s *Server) AwaitUnused(ctx context.Context) {
 			s.mu.Unlock()
 			return
 		}
-		removed := s.ended.Next()
+		removed := s.connClosed.Next()
 		s.mu.Unlock()
 
 		select {
@@ -221,7 +221,7 @@ func (s *Server) handle(c *net.UnixConn) error {
 		return err
 	}
 
-	timeout := longestRequest
+	timeout := maxRequestTime
 	if request.TimeoutMs > 0 {
 		timeout = time.Duration(request.TimeoutMs) * time.Millisecond
 	}
@@ -251,11 +251,11 @@ func (s *Server) handle(c *net.UnixConn) error {
 		}
 	})
 
-	return s.answer(ctx, c, &request)
+	return s.serveUnary(ctx, c, &request)
 }
 
-// answer serves a request that has a single response.
-func (s *Server) answer(ctx context.Context, c *net.UnixConn, r *Request) (err error) {
+// serveUnary serves a request that has a single response.
+func (s *Server) serveUnary(ctx context.Context, c *net.UnixConn, r *Request) (err error) {
 	var response Answer
 	switch r.Operation {
 	case opInfo:
@@ -267,7 +267,7 @@ func (s *Server) answer(ctx context.Context, c *net.UnixConn, r *Request) (err e
 	case opDial:
 		var conn net.Conn
 		if conn, err = s.dial(ctx, r); err == nil {
-			return s.hand(c, conn)
+			return s.sendConn(c, conn)
 		}
 	default:
 		err = &comm.FatalError{Err: fmt.Errorf("plugin %s does not support operation %q; rebuild it with a newer SDK",

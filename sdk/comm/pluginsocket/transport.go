@@ -18,7 +18,7 @@ import (
 
 const (
 	infoTimeout  = 10 * time.Second      // default timeout for info requests
-	retryPause   = 50 * time.Millisecond // delay before retrying the socket
+	retryDelay   = 50 * time.Millisecond // delay before retrying the socket
 	maxHostNames = 4096                  // size of the address-to-host cache
 	maxDeaths    = 3                     // plugin exits tolerated during one request
 )
@@ -31,7 +31,7 @@ type Connect func(ctx context.Context) (*net.UnixConn, error)
 type Transport struct {
 	name     string
 	connect  Connect
-	shared   *known
+	shared   *infoCache
 	security security.Options
 	role     security.Role
 }
@@ -44,11 +44,11 @@ var (
 
 // NewTransport returns a transport for the plugin with the scheme name.
 func NewTransport(name string, connect Connect) *Transport {
-	return &Transport{name: name, connect: connect, shared: &known{hosts: map[string]string{}}}
+	return &Transport{name: name, connect: connect, shared: &infoCache{hosts: map[string]string{}}}
 }
 
-// known caches the plugin's info and its host lookups.
-type known struct {
+// infoCache caches the plugin's info and its host lookups.
+type infoCache struct {
 	mu    sync.Mutex
 	info  *Info
 	hosts map[string]string
@@ -72,7 +72,7 @@ func (t *Transport) Dial(ctx context.Context, address string) (net.Conn, error) 
 		return nil, err
 	}
 
-	response, in, fd, err := t.ask(ctx, r)
+	response, in, fd, err := t.roundTrip(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func (t *Transport) addSecurity(r *Request) error {
 
 // Resolve implements comm.Transport.
 func (t *Transport) Resolve(ctx context.Context, address string) (string, error) {
-	response, in, _, err := t.ask(ctx, &Request{Operation: opResolve, Address: address})
+	response, in, _, err := t.roundTrip(ctx, &Request{Operation: opResolve, Address: address})
 	if err != nil {
 		return "", err
 	}
@@ -138,7 +138,7 @@ func (t *Transport) Host(address string) string {
 	ctx, cancel := context.WithTimeout(context.Background(), hostTimeout)
 	defer cancel()
 
-	response, in, _, err := t.ask(ctx, &Request{Operation: opHost, Address: address})
+	response, in, _, err := t.roundTrip(ctx, &Request{Operation: opHost, Address: address})
 	if err != nil {
 		return address
 	}
@@ -184,7 +184,7 @@ func (t *Transport) Info(ctx context.Context) (Info, error) {
 	ctx, cancel := context.WithTimeout(ctx, infoTimeout)
 	defer cancel()
 
-	response, in, _, err := t.ask(ctx, &Request{Operation: opInfo})
+	response, in, _, err := t.roundTrip(ctx, &Request{Operation: opInfo})
 	if err != nil {
 		return Info{}, err
 	}
@@ -201,10 +201,10 @@ func (t *Transport) Info(ctx context.Context) (Info, error) {
 	return *response.Info, nil
 }
 
-// ask sends a request and returns the first response, the connection, and the attached
+// roundTrip sends a request and returns the first response, the connection, and the attached
 // file descriptor or -1. The caller must close the connection. If the plugin process dies
 // during the request, ask retries with its replacement.
-func (t *Transport) ask(ctx context.Context, r *Request) (response *Answer, in *reader, fd int, err error) {
+func (t *Transport) roundTrip(ctx context.Context, r *Request) (response *Answer, in *reader, fd int, err error) {
 	if !supported {
 		return nil, nil, -1, &comm.FatalError{Err: errUnsupported}
 	}
@@ -229,7 +229,7 @@ func (t *Transport) ask(ctx context.Context, r *Request) (response *Answer, in *
 				t.name, r.Operation, r.Address, err)
 		}
 
-		if wait.Sleep(ctx, retryPause) != nil {
+		if wait.Sleep(ctx, retryDelay) != nil {
 			return nil, nil, -1, ctx.Err()
 		}
 	}

@@ -45,7 +45,7 @@ type conn struct {
 // holds bytes read past the handshake.
 func newConn(nc net.Conn, buffered *bufio.Reader, side ws.State) *conn {
 	c := &conn{Conn: nc, remote: nc.RemoteAddr()}
-	c.in = frameReader{src: nc, state: side, onControl: c.answer, buf: make([]byte, readBuffer)}
+	c.in = frameReader{src: nc, state: side, onControl: c.handleControl, buf: make([]byte, readBuffer)}
 	if buffered != nil && buffered.Buffered() > 0 {
 		early, _ := buffered.Peek(buffered.Buffered()) // cannot fail, since it does no I/O
 		c.in.src = &earlyReader{early: *bytes.NewReader(bytes.Clone(early)), next: nc}
@@ -125,8 +125,8 @@ func (c *conn) sendPings() {
 	})
 }
 
-// answer handles a control frame from the peer.
-func (c *conn) answer(op ws.OpCode, payload []byte) {
+// handleControl handles a control frame from the peer.
+func (c *conn) handleControl(op ws.OpCode, payload []byte) {
 	if op == ws.OpPing {
 		c.sendControl(ws.OpPong, bytes.Clone(payload))
 	}

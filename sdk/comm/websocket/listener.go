@@ -135,7 +135,7 @@ func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 
 	c.sendPings()
-	l.hand(c, handshake.Protocol == subprotocol)
+	l.deliver(c, handshake.Protocol == subprotocol)
 }
 
 // hasCertificate reports whether the client presented a certificate trusted by the
@@ -145,8 +145,8 @@ func hasCertificate(r *http.Request) bool {
 	return ok && len(c.ConnectionState().VerifiedChains) > 0
 }
 
-// hand passes a connection to Accept.
-func (l *listener) hand(c *conn, gdask bool) {
+// deliver passes a connection to Accept.
+func (l *listener) deliver(c *conn, gdask bool) {
 	var nc net.Conn = c
 	if !gdask {
 		nc = newDaskConn(c)

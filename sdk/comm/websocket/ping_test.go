@@ -13,13 +13,13 @@ func TestPing_RepliesToLatest(t *testing.T) {
 	defer far.Close()
 
 	c := newConn(near, nil, ws.StateServerSide)
-	c.answer(ws.OpPing, []byte("1"))
+	c.handleControl(ws.OpPing, []byte("1"))
 	if _, err := far.Read(make([]byte, 1)); err != nil { // the first pong is now in progress
 		t.Fatal(err)
 	}
 
-	c.answer(ws.OpPing, []byte("2"))
-	c.answer(ws.OpPing, []byte("3"))
+	c.handleControl(ws.OpPing, []byte("2"))
+	c.handleControl(ws.OpPing, []byte("3"))
 	c.sendControl(ws.OpPing, nil)
 
 	rest := make([]byte, 5) // each pong is three bytes, including its header

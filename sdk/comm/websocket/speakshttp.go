@@ -36,8 +36,8 @@ func withoutCheck(nc net.Conn) net.Conn {
 	return nc
 }
 
-// expectAnswer makes the handshake fail immediately if the server's response is not HTTP.
-func expectAnswer(nc net.Conn) net.Conn {
+// expectHTTPResponse makes the handshake fail immediately if the server's response is not HTTP.
+func expectHTTPResponse(nc net.Conn) net.Conn {
 	check := func(first []byte) error {
 		const version = "HTTP/"
 		if n := min(len(first), len(version)); !bytes.Equal(first[:n], []byte(version[:n])) {
@@ -48,8 +48,8 @@ func expectAnswer(nc net.Conn) net.Conn {
 	return &httpConn{Conn: nc, check: check}
 }
 
-// beginsRequest reports whether first could be the start of an HTTP method such as GET.
-func beginsRequest(first []byte) bool {
+// isRequestPrefix reports whether first could be the start of an HTTP method such as GET.
+func isRequestPrefix(first []byte) bool {
 	for _, b := range first[:min(len(first), len("GET"))] {
 		if b < 'A' || b > 'Z' {
 			return false
@@ -70,7 +70,7 @@ func (l httpListener) Accept() (net.Conn, error) {
 	}
 
 	check := func(first []byte) error {
-		if beginsRequest(first) {
+		if isRequestPrefix(first) {
 			return nil
 		}
 		_, _ = nc.Write([]byte("HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"))

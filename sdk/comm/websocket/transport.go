@@ -99,7 +99,7 @@ func (t *transport) Dial(ctx context.Context, address string) (net.Conn, error) 
 		NetDial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return t.Transport.Dial(ctx, comm.JoinHostPort(name, port))
 		},
-		WrapConn:      expectAnswer,
+		WrapConn:      expectHTTPResponse,
 		OnStatusError: func(_ int, _ []byte, response io.Reader) { refusal = readRefusal(response) },
 	}
 

@@ -54,12 +54,12 @@ func TestTransport_SharedPortBehindProxy(t *testing.T) {
 	})))
 	defer proxy.Close()
 
-	answer, err := proxy.Client().Get(proxy.URL + "/cluster/status")
+	response, err := proxy.Client().Get(proxy.URL + "/cluster/status")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer answer.Body.Close()
-	if text, err := io.ReadAll(answer.Body); string(text) != "page /status" {
+	defer response.Body.Close()
+	if text, err := io.ReadAll(response.Body); string(text) != "page /status" {
 		t.Errorf("page: %q, %v", text, err)
 	}
 
@@ -161,7 +161,7 @@ func TestTransport_RejectsNonHTTPPeers(t *testing.T) {
 	if _, err := c.Write([]byte("O\x00\x00")); err != nil { // a greeting's length prefix can look like a letter
 		t.Fatal(err)
 	}
-	if answer, err := io.ReadAll(c); err != nil || !strings.HasPrefix(string(answer), "HTTP/1.1 400") {
-		t.Errorf("%q, %v", answer, err)
+	if response, err := io.ReadAll(c); err != nil || !strings.HasPrefix(string(response), "HTTP/1.1 400") {
+		t.Errorf("%q, %v", response, err)
 	}
 }

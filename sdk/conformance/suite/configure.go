@@ -16,35 +16,35 @@ var configRules = []rule{
 	{
 		name:  "config/defaults",
 		check: with((*env).startPlugin, checkDefaults),
-		why: "an empty configuration and the empty object must be valid and select the defaults, unless the suite was " +
+		reason: "an empty configuration and the empty object must be valid and select the defaults, unless the suite was " +
 			"given a configuration for the plugin",
-		remedy: "give every field a default, or pass the suite a configuration if a required field has none: " + howToConfigure,
+		hint: "give every field a default, or pass the suite a configuration if a required field has none: " + configureHint,
 	},
 	{
 		name:  "config/unknown-key",
 		check: with((*env).startPlugin, checkUnknownKey),
-		why: "Validate and Configure must reject an unknown key with an error that names it, so that typos are " +
+		reason: "Validate and Configure must reject an unknown key with an error that names it, so that typos are " +
 			"not silently ignored",
-		remedy: "decode with sdk.DecodeConfig, or reject unknown fields yourself",
+		hint: "decode with sdk.DecodeConfig, or reject unknown fields yourself",
 	},
 	{
 		name:   "config/no-object",
 		check:  with((*env).startPlugin, checkNoObject),
-		why:    "a configuration that is not a JSON object must be rejected",
-		remedy: "check for errors when decoding the configuration",
+		reason: "a configuration that is not a JSON object must be rejected",
+		hint:   "check for errors when decoding the configuration",
 	},
 	{
 		name:  "config/validate-is-pure",
-		check: with((*env).startConfigured, checkValidateChangesNothing),
-		why: "Validate must have no side effects: after it rejects a configuration, the plugin keeps working " +
+		check: with((*env).startConfigured, checkValidateIsPure),
+		reason: "Validate must have no side effects: after it rejects a configuration, the plugin keeps working " +
 			"with its current one",
-		remedy: "decode into a new value in Validate",
+		hint: "decode into a new value in Validate",
 	},
 	{
 		name:   "config/configure-twice",
 		check:  with((*env).startConfigured, checkConfigureTwice),
-		why:    "Configure may be called repeatedly and concurrently, and the last call wins",
-		remedy: "guard the configuration with a lock",
+		reason: "Configure may be called repeatedly and concurrently, and the last call wins",
+		hint:   "guard the configuration with a lock",
 	},
 }
 
@@ -110,7 +110,7 @@ func checkNoObject(ctx context.Context, _ *env, p *plugin) error {
 	return p.health(ctx)
 }
 
-func checkValidateChangesNothing(ctx context.Context, e *env, p *plugin) error {
+func checkValidateIsPure(ctx context.Context, e *env, p *plugin) error {
 	before, err := p.description(ctx)
 	if err != nil {
 		return err

@@ -24,15 +24,15 @@ func connectionRules() []rule {
 		{
 			name:   "connections/socket",
 			check:  with((*env).startConfigured, checkPrivateSocket),
-			why:    "the socket that hands out connections must only be accessible to the plugin's user (mode 0600)",
-			remedy: "set the mode before accepting the first connection (sdk.Serve does this)",
+			reason: "the socket that hands out connections must only be accessible to the plugin's user (mode 0600)",
+			hint:   "set the mode before accepting the first connection (sdk.Serve does this)",
 		},
 		{
 			name:  "connections/used-by-others",
-			check: with((*env).startConfigured, checkUsedByOthers),
-			why: "processes on one machine share the plugin, so after its host exits it must keep running while it " +
+			check: with((*env).startConfigured, checkSharedUse),
+			reason: "processes on one machine share the plugin, so after its host exits it must keep running while it " +
 				"is in use, and then exit",
-			remedy: "count the socket's connections and the relayed connections; exit once there are none and " +
+			hint: "count the socket's connections and the relayed connections; exit once there are none and " +
 				"the lifeline is closed",
 		},
 	}
@@ -40,8 +40,8 @@ func connectionRules() []rule {
 	for _, r := range transportRules {
 		all = append(all, rule{
 			name:   "connections/" + r.Name,
-			why:    r.Why,
-			remedy: "fix Listen, Dial or the connections that they return",
+			reason: r.Why,
+			hint:   "fix Listen, Dial or the connections that they return",
 			check: with((*env).startConfigured, func(ctx context.Context, e *env, p *plugin) error {
 				if err := p.serve(ctx, e); err != nil {
 					return err
@@ -124,7 +124,7 @@ func checkPrivateSocket(ctx context.Context, e *env, p *plugin) error {
 	return nil
 }
 
-func checkUsedByOthers(ctx context.Context, e *env, p *plugin) error {
+func checkSharedUse(ctx context.Context, e *env, p *plugin) error {
 	if err := p.serve(ctx, e); err != nil {
 		return err
 	}

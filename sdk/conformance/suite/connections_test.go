@@ -34,7 +34,7 @@ func (p *protocol) Listen(ctx context.Context, address string) (net.Listener, er
 
 	ln, err := comm.TCP().Listen(ctx, address)
 	if p.mode == "comm-loses-bytes" {
-		return forgetfulListener{ln}, err
+		return lossyListener{ln}, err
 	}
 	return ln, err
 }
@@ -43,17 +43,17 @@ func (p *protocol) Dial(ctx context.Context, address string) (net.Conn, error) {
 	return comm.TCP().Dial(ctx, address)
 }
 
-// forgetfulListener returns connections that drop the first byte of each read.
-type forgetfulListener struct{ net.Listener }
+// lossyListener returns connections that drop the first byte of each read.
+type lossyListener struct{ net.Listener }
 
-func (l forgetfulListener) Accept() (net.Conn, error) {
+func (l lossyListener) Accept() (net.Conn, error) {
 	c, err := l.Listener.Accept()
-	return forgetfulConn{c}, err
+	return lossyConn{c}, err
 }
 
-type forgetfulConn struct{ net.Conn }
+type lossyConn struct{ net.Conn }
 
-func (c forgetfulConn) Read(b []byte) (int, error) {
+func (c lossyConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	return copy(b, b[min(n, 1):n]), err
 }

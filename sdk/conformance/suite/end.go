@@ -8,20 +8,20 @@ import (
 	pluginv1 "github.com/gdask/gdask/sdk/proto/gdask/plugin/v1"
 )
 
-// endRules check how a plugin of any kind shuts down.
-var endRules = []rule{
+// shutdownRules check how a plugin of any kind shuts down.
+var shutdownRules = []rule{
 	{
 		name:  "lifecycle/shutdown",
 		check: checkShutdown,
-		why: "Shutdown must stop the plugin's work within the grace period and respond, and the process must then exit " +
+		reason: "Shutdown must stop the plugin's work within the grace period and respond, and the process must then exit " +
 			"with status 0, whether idle or busy, even if Shutdown is called twice",
-		remedy: "stop the work, respond, stop the server, and return from main",
+		hint: "stop the work, respond, stop the server, and return from main",
 	},
 	{
 		name:   "lifecycle/cycles",
 		check:  checkCycles,
-		why:    "a plugin must not leave any processes, sockets or files behind after it shuts down",
-		remedy: "remove sockets and directories before exiting",
+		reason: "a plugin must not leave any processes, sockets or files behind after it shuts down",
+		hint:   "remove sockets and directories before exiting",
 	},
 }
 

@@ -98,8 +98,8 @@ func lookup(environ []string, name string) string {
 	return ""
 }
 
-// atEnd registers f to be called when the case finishes, in reverse order of registration.
-func (e *env) atEnd(f func() error) { e.cleanup = append(e.cleanup, f) }
+// addCleanup registers f to be called when the case finishes, in reverse order of registration.
+func (e *env) addCleanup(f func() error) { e.cleanup = append(e.cleanup, f) }
 
 // close stops everything that the case started.
 func (e *env) close() error {

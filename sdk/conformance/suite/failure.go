@@ -12,29 +12,29 @@ var failureRules = []rule{
 	{
 		name:  "failure/host-gone",
 		check: with((*env).startWithWorker, checkHostGone),
-		why: "when the host dies, closing the lifeline (file descriptor GDASK_LIFELINE) and the output pipes, " +
+		reason: "when the host dies, closing the lifeline (file descriptor GDASK_LIFELINE) and the output pipes, " +
 			"the plugin, its subprocesses and their workers must exit promptly",
-		remedy: "read the lifeline in the background; on EOF, stop the workers, terminate the process group and " +
+		hint: "read the lifeline in the background; on EOF, stop the workers, terminate the process group and " +
 			"exit; handle SIGPIPE, or a log line will kill the process too early",
 	},
 	{
 		name:   "failure/host-gone-early",
 		check:  checkHostGoneEarly,
-		why:    "a plugin must also exit if its host dies before the first call",
-		remedy: "start reading the lifeline before the handshake",
+		reason: "a plugin must also exit if its host dies before the first call",
+		hint:   "start reading the lifeline before the handshake",
 	},
 	{
 		name:  "failure/sigterm",
 		check: with((*env).startWithWorker, checkSIGTERM),
-		why: "on SIGTERM, which service managers and supervisors send before killing a process, the plugin must " +
+		reason: "on SIGTERM, which service managers and supervisors send before killing a process, the plugin must " +
 			"stop its workers and exit",
-		remedy: "handle SIGTERM: stop the workers, stop the server, and return from main",
+		hint: "handle SIGTERM: stop the workers, stop the server, and return from main",
 	},
 	{
 		name:   "failure/long-line",
 		check:  with((*env).startWithWorker, checkLongLine),
-		why:    "a 70 KiB line in a log or in a task's output must not block the plugin or reach stdout",
-		remedy: "write logs to stderr; let go-plugin or your own goroutine consume task output",
+		reason: "a 70 KiB line in a log or in a task's output must not block the plugin or reach stdout",
+		hint:   "write logs to stderr; let go-plugin or your own goroutine consume task output",
 	},
 }
 
@@ -47,7 +47,7 @@ func checkHostGone(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	if s := p.signalled(); s == "broken pipe" {
 		return errors.New("writing to the host's pipes killed the process (SIGPIPE) before it could stop its workers")
 	}
-	if err := p.session.waitForEnd(ctx); err != nil {
+	if err := p.session.waitForClose(ctx); err != nil {
 		return err
 	}
 
@@ -81,7 +81,7 @@ func checkSIGTERM(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	if s := p.signalled(); s != "" {
 		return fmt.Errorf("the process was killed by signal %q instead of handling SIGTERM", s)
 	}
-	return p.session.waitForEnd(ctx)
+	return p.session.waitForClose(ctx)
 }
 
 func checkLongLine(ctx context.Context, e *env, p *pluginWithWorker) error {

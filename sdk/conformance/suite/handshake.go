@@ -21,38 +21,38 @@ var handshakeRules = []rule{
 	{
 		name:  "handshake/line",
 		check: checkHandshakeLine,
-		why: "the first line on stdout must be the handshake: core version 1, version 1, a unix socket in " +
+		reason: "the first line on stdout must be the handshake: core version 1, version 1, a unix socket in " +
 			"PLUGIN_UNIX_SOCKET_DIR, and grpc",
-		remedy: "do not print anything before the handshake line (sdk.Serve keeps stdout clean)",
+		hint: "do not print anything before the handshake line (sdk.Serve keeps stdout clean)",
 	},
 	{
 		name:  "handshake/version-offer",
 		check: checkVersionOffer,
-		why: "if the host only offers unsupported versions, the handshake must name a version that the plugin " +
+		reason: "if the host only offers unsupported versions, the handshake must name a version that the plugin " +
 			"supports, so that the host can report both",
-		remedy: "choose from the plugin's own versions instead of echoing PLUGIN_PROTOCOL_VERSIONS",
+		hint: "choose from the plugin's own versions instead of echoing PLUGIN_PROTOCOL_VERSIONS",
 	},
 	{
 		name:  "handshake/mtls",
 		check: checkMTLS,
-		why: "a plugin that serves TLS must put its certificate in field 6 of the handshake line, and only accept the " +
+		reason: "a plugin that serves TLS must put its certificate in field 6 of the handshake line, and only accept the " +
 			"client whose certificate is in PLUGIN_CLIENT_CERT",
-		remedy: "generate a P-256 certificate for localhost and make the gRPC server require the certificate in " +
+		hint: "generate a P-256 certificate for localhost and make the gRPC server require the certificate in " +
 			"PLUGIN_CLIENT_CERT (sdk.Serve does this), or serve without TLS",
 	},
 	{
 		name:  "handshake/health",
 		check: with((*env).startPlugin, checkHealth),
-		why: "the standard health service must report SERVING for the service \"plugin\"; hosts poll it every " +
+		reason: "the standard health service must report SERVING for the service \"plugin\"; hosts poll it every " +
 			"few seconds and replace an unresponsive plugin",
-		remedy: "register grpc.health.v1.Health and set the service \"plugin\" to SERVING before " +
+		hint: "register grpc.health.v1.Health and set the service \"plugin\" to SERVING before " +
 			"printing the handshake line",
 	},
 	{
 		name:   "handshake/describe",
 		check:  with((*env).startPlugin, checkDescribeCall),
-		why:    "the Describe call must return the same description as the describe command",
-		remedy: "generate both from a single description",
+		reason: "the Describe call must return the same description as the describe command",
+		hint:   "generate both from a single description",
 	},
 }
 
@@ -61,20 +61,20 @@ var configuredRules = []rule{
 	{
 		name:   "handshake/stdout-clean",
 		check:  with((*env).startConfigured, checkStdoutClean),
-		why:    "nothing may follow the handshake line on stdout: hosts do not read it, and it can disrupt some of them",
-		remedy: "log to stderr",
+		reason: "nothing may follow the handshake line on stdout: hosts do not read it, and it can disrupt some of them",
+		hint:   "log to stderr",
 	},
 	{
 		name:   "handshake/services",
 		check:  with((*env).startConfigured, checkServices),
-		why:    "every service listed in the description must be served",
-		remedy: "list exactly the services that you register",
+		reason: "every service listed in the description must be served",
+		hint:   "list exactly the services that you register",
 	},
 	{
 		name:   "handshake/unknown-call",
 		check:  with((*env).startConfigured, checkUnknownCall),
-		why:    "an unknown call must return Unimplemented and have no effect, since newer hosts may try such calls",
-		remedy: "let the gRPC library handle unknown calls",
+		reason: "an unknown call must return Unimplemented and have no effect, since newer hosts may try such calls",
+		hint:   "let the gRPC library handle unknown calls",
 	},
 }
 
@@ -152,7 +152,7 @@ func checkMTLS(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
-	e.atEnd(conn.Close)
+	e.addCleanup(conn.Close)
 
 	if err := awaitReady(ctx, conn); err != nil {
 		return err
@@ -175,7 +175,7 @@ func (e *env) checkRefusesOthers(ctx context.Context, handshake pluginhandshake.
 	if err != nil {
 		return err
 	}
-	e.atEnd(conn.Close)
+	e.addCleanup(conn.Close)
 
 	if (&plugin{conn: conn}).health(ctx) == nil {
 		return errors.New("the plugin accepted a client whose certificate does not match PLUGIN_CLIENT_CERT")

@@ -20,71 +20,71 @@ var jobRules = []rule{
 	{
 		name:  "jobs/submit",
 		check: with((*env).startConfigured, checkSubmit),
-		why: "Submit must start each job with the pool's command and the environment variables of both the pool " +
+		reason: "Submit must start each job with the pool's command and the environment variables of both the pool " +
 			"and the job, and List must show it",
-		remedy: "merge Pool.Env and Job.Env; store the ID with the job, for example in its name, so " +
+		hint: "merge Pool.Env and Job.Env; store the ID with the job, for example in its name, so " +
 			"that List can find it",
 	},
 	{
 		name:  "jobs/submit-twice",
 		check: with((*env).startConfigured, checkSubmitTwice),
-		why: "a job that is submitted again must not start again, even if it has finished, because gdask retries " +
+		reason: "a job that is submitted again must not start again, even if it has finished, because gdask retries " +
 			"calls whose response was lost",
-		remedy: "check for an existing job with the ID before starting one, while holding a lock; remember finished " +
+		hint: "check for an existing job with the ID before starting one, while holding a lock; remember finished " +
 			"jobs for a few minutes",
 	},
 	{
 		name:   "jobs/pools",
 		check:  with((*env).startConfigured, checkPools),
-		why:    "jobs in different pools may have the same ID, and List and Cancel must only affect one pool",
-		remedy: "identify a job by its pool ID and job ID together",
+		reason: "jobs in different pools may have the same ID, and List and Cancel must only affect one pool",
+		hint:   "identify a job by its pool ID and job ID together",
 	},
 	{
 		name:  "jobs/cancel",
 		check: with((*env).startConfigured, checkCancelJob),
-		why: "Cancel must send SIGTERM (or the system's equivalent) and give the job time to exit, so that " +
+		reason: "Cancel must send SIGTERM (or the system's equivalent) and give the job time to exit, so that " +
 			"workers can transfer their results",
-		remedy: "only kill the job after the grace period",
+		hint: "only kill the job after the grace period",
 	},
 	{
 		name:   "jobs/cancel-by-force",
-		check:  with((*env).startConfigured, checkCancelByForce),
-		why:    "a job that does not exit within the grace period must be killed",
-		remedy: "send SIGKILL to the job's processes after the grace period, or let the system do so",
+		check:  with((*env).startConfigured, checkForcedCancel),
+		reason: "a job that does not exit within the grace period must be killed",
+		hint:   "send SIGKILL to the job's processes after the grace period, or let the system do so",
 	},
 	{
 		name:   "jobs/cancel-unknown",
 		check:  with((*env).startConfigured, checkCancelUnknown),
-		why:    "Cancel must succeed for finished and unknown jobs, since gdask may cancel them late",
-		remedy: "treat missing jobs as finished",
+		reason: "Cancel must succeed for finished and unknown jobs, since gdask may cancel them late",
+		hint:   "treat missing jobs as finished",
 	},
 	{
 		name:  "jobs/exit",
 		check: with((*env).startConfigured, checkExit),
-		why: "a job that exits must be unlisted or listed as ended; if a cause is reported, the cause and exit " +
+		reason: "a job that exits must be unlisted or listed as ended; if a cause is reported, the cause and exit " +
 			"code must be correct",
-		remedy: "leave the cause empty if the system does not report it",
+		hint: "leave the cause empty if the system does not report it",
 	},
 	{
 		name:  "jobs/capabilities",
 		check: with((*env).startConfigured, checkCapabilities),
-		why: "the optional calls Check, Render, Logs and Watch must work if the description lists them, and " +
+		reason: "the optional calls Check, Render, Logs and Watch must work if the description lists them, and " +
 			"return UNIMPLEMENTED otherwise",
-		remedy: "list the optional calls that you implement in capabilities: check, render, logs, watch (in Go, pass " +
+		hint: "list the optional calls that you implement in capabilities: check, render, logs, watch (in Go, pass " +
 			"clustermanager.New a function that returns your concrete type, not an interface)",
 	},
 	{
 		name:   "jobs/sigterm",
 		check:  with((*env).startConfigured, checkManagerSIGTERM),
-		why:    "the plugin must exit on SIGTERM, which service managers and supervisors send before killing a process",
-		remedy: "handle SIGTERM: stop the server and return from main",
+		reason: "the plugin must exit on SIGTERM, which service managers and supervisors send before killing a process",
+		hint:   "handle SIGTERM: stop the server and return from main",
 	},
 	{
 		name:  "jobs/host-gone",
 		check: with((*env).startConfigured, checkManagerHostGone),
-		why: "when the host dies, closing the lifeline (file descriptor GDASK_LIFELINE), the " +
+		reason: "when the host dies, closing the lifeline (file descriptor GDASK_LIFELINE), the " +
 			"plugin must exit promptly",
-		remedy: "read the lifeline in the background; on EOF, terminate the process group and exit",
+		hint: "read the lifeline in the background; on EOF, terminate the process group and exit",
 	},
 }
 
@@ -141,7 +141,7 @@ func checkSubmitTwice(ctx context.Context, e *env, p *plugin) error {
 	if err := j.cancel(ctx, waitTimeout(ctx), "1"); err != nil {
 		return err
 	}
-	if _, err := j.awaitEnd(ctx); err != nil {
+	if _, err := j.waitForExit(ctx); err != nil {
 		return err
 	}
 	if err := j.submit(ctx, "1"); err != nil {
@@ -153,7 +153,7 @@ func checkSubmitTwice(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 
-	lines, err := j.happened()
+	lines, err := j.loggedEvents()
 	starts := slices.DeleteFunc(lines, func(line string) bool { return line != "1 started pool" })
 	if n := len(starts); n != 1 {
 		return fmt.Errorf("a job that was submitted repeatedly was started %d times", n)
@@ -181,7 +181,7 @@ func checkPools(ctx context.Context, e *env, p *plugin) error {
 	if err := one.cancel(ctx, waitTimeout(ctx), "1", "2"); err != nil {
 		return err
 	}
-	if _, err := one.awaitEnd(ctx); err != nil {
+	if _, err := one.waitForExit(ctx); err != nil {
 		return err
 	}
 
@@ -207,7 +207,7 @@ func checkCancelJob(ctx context.Context, e *env, p *plugin) error {
 		return err
 	}
 
-	s, err := j.awaitEnd(ctx)
+	s, err := j.waitForExit(ctx)
 	if err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func checkCancelJob(ctx context.Context, e *env, p *plugin) error {
 	return nil
 }
 
-func checkCancelByForce(ctx context.Context, e *env, p *plugin) error {
+func checkForcedCancel(ctx context.Context, e *env, p *plugin) error {
 	j, err := p.newJobs(e, "pool", map[string]string{"SUITE_STUBBORN": "yes"})
 	if err != nil {
 		return err
@@ -241,7 +241,7 @@ func checkCancelByForce(ctx context.Context, e *env, p *plugin) error {
 		return fmt.Errorf("the job did not receive SIGTERM: %w", err)
 	}
 
-	_, err = j.awaitEnd(ctx)
+	_, err = j.waitForExit(ctx)
 	return err
 }
 
@@ -260,7 +260,7 @@ func checkCancelUnknown(ctx context.Context, e *env, p *plugin) error {
 	if err := j.start(ctx, "1"); err != nil {
 		return err
 	}
-	if _, err := j.awaitEnd(ctx); err != nil {
+	if _, err := j.waitForExit(ctx); err != nil {
 		return err
 	}
 	return j.cancel(ctx, time.Second, "1", "nobody")
@@ -276,7 +276,7 @@ func checkExit(ctx context.Context, e *env, p *plugin) error {
 			return err
 		}
 
-		s, err := j.awaitEnd(ctx)
+		s, err := j.waitForExit(ctx)
 		if err != nil {
 			return err
 		}
@@ -303,7 +303,7 @@ func checkCapabilities(ctx context.Context, e *env, p *plugin) error {
 	checks := map[string]func(context.Context, *jobs) error{
 		"check":  checkAccepts,
 		"render": checkRender,
-		"watch":  checkNews,
+		"watch":  checkJobWatch,
 		"logs":   checkJobLogs,
 	}
 
@@ -349,7 +349,7 @@ func checkRender(ctx context.Context, j *jobs) error {
 	return nil
 }
 
-func checkNews(ctx context.Context, j *jobs) error {
+func checkJobWatch(ctx context.Context, j *jobs) error {
 	stream, err := j.client.Watch(ctx, &clusterv1.WatchRequest{})
 	if err != nil {
 		return fmt.Errorf("calling Watch: %w", err)
@@ -413,7 +413,7 @@ func checkManagerSIGTERM(ctx context.Context, e *env, p *plugin) error {
 	if s := p.signalled(); s != "" {
 		return fmt.Errorf("the process was killed by signal %q instead of handling SIGTERM", s)
 	}
-	return p.checkNothingLeft(ctx)
+	return p.checkNoLeaks(ctx)
 }
 
 func checkManagerHostGone(ctx context.Context, e *env, p *plugin) error {

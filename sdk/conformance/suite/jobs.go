@@ -115,8 +115,8 @@ func (j *jobs) status(ctx context.Context, id string) (*clusterv1.JobStatus, err
 	return found, nil
 }
 
-// happened returns the lines that the jobs have logged so far, such as "1 started pool".
-func (j *jobs) happened() ([]string, error) {
+// loggedEvents returns the lines that the jobs have logged so far, such as "1 started pool".
+func (j *jobs) loggedEvents() ([]string, error) {
 	text, err := os.ReadFile(j.file)
 	return strings.Split(strings.TrimSpace(string(text)), "\n"), err
 }
@@ -124,7 +124,7 @@ func (j *jobs) happened() ([]string, error) {
 // await waits until a job has logged line.
 func (j *jobs) await(ctx context.Context, line string) error {
 	return eventually(ctx, func() error {
-		lines, err := j.happened()
+		lines, err := j.loggedEvents()
 		if err != nil || slices.Contains(lines, line) {
 			return err
 		}
@@ -140,8 +140,8 @@ func (j *jobs) start(ctx context.Context, id string) error {
 	return j.await(ctx, id+" started "+j.pool.Name)
 }
 
-// awaitEnd waits until job 1 is unlisted or listed as ended, and returns its last status.
-func (j *jobs) awaitEnd(ctx context.Context) (last *clusterv1.JobStatus, err error) {
+// waitForExit waits until job 1 is unlisted or listed as ended, and returns its last status.
+func (j *jobs) waitForExit(ctx context.Context) (last *clusterv1.JobStatus, err error) {
 	err = eventually(ctx, func() error {
 		s, err := j.status(ctx, "1")
 		if err == nil && s != nil && s.State != string(clustermanager.Ended) {
@@ -167,6 +167,6 @@ func (p *plugin) runJob(ctx context.Context, e *env) error {
 		return err
 	}
 
-	_, err = j.awaitEnd(ctx)
+	_, err = j.waitForExit(ctx)
 	return errors.Join(err, os.Remove(j.file))
 }

@@ -18,36 +18,36 @@ var lifecycleRules = []rule{
 	{
 		name:  "lifecycle/start",
 		check: with((*env).startConfigured, checkStart),
-		why: "Start must return once the worker has registered with the scheduler under the name and address in the " +
+		reason: "Start must return once the worker has registered with the scheduler under the name and address in the " +
 			"response, and List must show it as running",
-		remedy: "only respond to Start after the scheduler has replied OK to register-worker",
+		hint: "only respond to Start after the scheduler has replied OK to register-worker",
 	},
 	{
 		name:  "lifecycle/watch",
 		check: with((*env).startWithWorker, checkWatch),
-		why: "Watch must send the existing workers, one event with snapshot_end, and then every change; a " +
+		reason: "Watch must send the existing workers, one event with snapshot_end, and then every change; a " +
 			"stopped worker must be reported as exited, without an error",
-		remedy: "send the snapshot first, and the EXITED state when a worker exits",
+		hint: "send the snapshot first, and the EXITED state when a worker exits",
 	},
 	{
 		name:  "lifecycle/order",
 		check: with((*env).startConfigured, checkOrder),
-		why: "calls in an unexpected order must be harmless: Stop succeeds for an unknown or already stopped " +
+		reason: "calls in an unexpected order must be harmless: Stop succeeds for an unknown or already stopped " +
 			"worker, Drain returns NotFound for an unknown worker, and Start fails without a scheduler",
-		remedy: "look up workers by id, and treat missing ones as exited",
+		hint: "look up workers by id, and treat missing ones as exited",
 	},
 	{
 		name:   "lifecycle/drain",
 		check:  with((*env).startWithWorker, checkDrain),
-		why:    "Drain must retire the worker and return once it has exited",
-		remedy: "notify the scheduler that the worker is leaving, finish the running tasks, and stop the worker",
+		reason: "Drain must retire the worker and return once it has exited",
+		hint:   "notify the scheduler that the worker is leaving, finish the running tasks, and stop the worker",
 	},
 	{
 		name:  "lifecycle/unreachable",
 		check: with((*env).startConfigured, checkUnreachable),
-		why: "if the scheduler is unreachable, Start must fail within its deadline, leave no worker behind, and " +
+		reason: "if the scheduler is unreachable, Start must fail within its deadline, leave no worker behind, and " +
 			"not affect the next Start",
-		remedy: "stop trying to register after death_timeout_ms or at the call's deadline",
+		hint: "stop trying to register after death_timeout_ms or at the call's deadline",
 	},
 }
 
@@ -237,7 +237,7 @@ func checkDrain(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	if err := p.noWorkers(ctx, "Drain"); err != nil {
 		return err
 	}
-	return p.session.waitForEnd(ctx)
+	return p.session.waitForClose(ctx)
 }
 
 // unusedAddress returns an address that refuses connections.

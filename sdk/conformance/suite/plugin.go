@@ -61,7 +61,7 @@ func (e *env) connectPlugin(ctx context.Context) (*plugin, error) {
 	if err != nil {
 		return nil, err
 	}
-	e.atEnd(conn.Close)
+	e.addCleanup(conn.Close)
 
 	if err := awaitReady(ctx, conn); err != nil {
 		return nil, err
@@ -98,7 +98,7 @@ func (e *env) drainOutput(ctx context.Context, conn *grpc.ClientConn) error {
 		}
 	}()
 
-	e.atEnd(func() error {
+	e.addCleanup(func() error {
 		cancel()
 		<-done
 		return nil
@@ -115,13 +115,13 @@ func (e *env) startConfigured(ctx context.Context) (*plugin, error) {
 
 	err = p.configure(ctx, e.program.Config)
 	if err != nil && len(e.program.Config) == 0 && !e.progress.configured {
-		err = fmt.Errorf("%w\nif the plugin requires a configuration, provide one: %s", err, howToConfigure)
+		err = fmt.Errorf("%w\nif the plugin requires a configuration, provide one: %s", err, configureHint)
 	}
 	return p, needed(&e.progress.configured, err)
 }
 
-// howToConfigure explains how to pass a plugin configuration to the suite.
-const howToConfigure = "use `gdask --config FILE plugin test NAME`, or set Program.Config in a Go test"
+// configureHint explains how to pass a plugin configuration to the suite.
+const configureHint = "use `gdask --config FILE plugin test NAME`, or set Program.Config in a Go test"
 
 func (p *plugin) configure(ctx context.Context, config []byte) error {
 	ctx, cancel := withTimeout(ctx, "Configure")
@@ -303,11 +303,11 @@ func (p *plugin) shutdown(ctx context.Context) error {
 	if code := p.cmd.ProcessState.ExitCode(); code != 0 {
 		return fmt.Errorf("after Shutdown, the process exited with %s, want exit status 0", p.cmd.ProcessState)
 	}
-	return p.checkNothingLeft(ctx)
+	return p.checkNoLeaks(ctx)
 }
 
-// checkNothingLeft checks that no child processes or sockets remain.
-func (p *plugin) checkNothingLeft(ctx context.Context) error {
+// checkNoLeaks checks that no child processes or sockets remain.
+func (p *plugin) checkNoLeaks(ctx context.Context) error {
 	err := eventually(ctx, func() error {
 		if p.groupAlive() {
 			return errors.New("processes in the plugin's process group outlived the plugin")

@@ -85,7 +85,7 @@ func TestProgramSuite_BrokenHosts(t *testing.T) {
 func TestProgramSuite_RulesHaveReasonAndAdvice(t *testing.T) {
 	var seen []string
 	for _, r := range programRules {
-		if slices.Contains(seen, r.name) || r.check == nil || (!r.measures && (r.why == "" || r.remedy == "")) {
+		if slices.Contains(seen, r.name) || r.check == nil || (!r.measures && (r.reason == "" || r.hint == "")) {
 			t.Errorf("rule %q is there twice or lacks a check, a reason or a remedy", r.name)
 		}
 		seen = append(seen, r.name)

@@ -50,7 +50,7 @@ func (p *startedProgram) cancel(ctx context.Context, run programhost.Run) (progr
 }
 
 func checkCancelledRun(ctx context.Context, _ *env, p *startedProgram) error {
-	for begun := false; !begun; { // the cancellation may arrive before the function starts
+	for started := false; !started; { // the cancellation may arrive before the function starts
 		run, err := p.newRun(waitName)
 		if err != nil {
 			return err
@@ -63,7 +63,7 @@ func checkCancelledRun(ctx context.Context, _ *env, p *startedProgram) error {
 		if err != nil {
 			return err
 		}
-		begun = r.Outcome != programhost.NotBegun
+		started = r.Outcome != programhost.NotBegun
 	}
 
 	if err := checkEarlyCancellation(ctx, p); err != nil {
@@ -90,7 +90,7 @@ func checkEarlyCancellation(ctx context.Context, p *startedProgram) error {
 	if err != nil {
 		return err
 	}
-	if _, err := p.answer(ctx, 1); err != nil {
+	if _, err := p.readResponse(ctx, 1); err != nil {
 		return err
 	}
 	if err := p.send(run); err != nil {

@@ -100,12 +100,12 @@ func handmadeProgram() error {
 			return err
 		}
 
-		answer := &programhost.ToWorker{Values: make([]programhost.Value, len(m.Get))}
+		response := &programhost.ToWorker{Values: make([]programhost.Value, len(m.Get))}
 		for _, r := range m.Runs {
-			answer.Results = append(answer.Results, programhost.Result{Run: r.ID})
+			response.Results = append(response.Results, programhost.Result{Run: r.ID})
 		}
 
-		if err := work.SendValue(answer); err != nil {
+		if err := work.SendValue(response); err != nil {
 			return err
 		}
 	}

@@ -83,15 +83,15 @@ func (e *env) executeProgram(ctx context.Context, shares bool) (*startedProgram,
 	}
 
 	p := &startedProgram{accept: make(chan *hostConnection), shares: shares}
-	ended := make(chan struct{})
+	finished := make(chan struct{})
 	done := make(chan struct{})
 	go func() { // exits when the listener is closed
 		defer close(done)
-		p.acceptAll(listener, ended)
+		p.acceptAll(listener, finished)
 	}()
 
-	e.atEnd(func() error {
-		close(ended)
+	e.addCleanup(func() error {
+		close(finished)
 		err := listener.Close()
 		<-done
 		return err
@@ -103,7 +103,7 @@ func (e *env) executeProgram(ctx context.Context, shares bool) (*startedProgram,
 }
 
 // acceptAll accepts connections, starts reading from them and passes them to nextConnection.
-func (p *startedProgram) acceptAll(listener net.Listener, ended <-chan struct{}) {
+func (p *startedProgram) acceptAll(listener net.Listener, done <-chan struct{}) {
 	var readers []*hostConnection
 	finished := make(chan struct{})
 	for {
@@ -122,7 +122,7 @@ func (p *startedProgram) acceptAll(listener net.Listener, ended <-chan struct{})
 
 		select {
 		case p.accept <- c:
-		case <-ended:
+		case <-done:
 		}
 	}
 
@@ -136,7 +136,7 @@ func (p *startedProgram) acceptAll(listener net.Listener, ended <-chan struct{})
 }
 
 func (c *hostConnection) read(shares bool) {
-	defer c.received.end()
+	defer c.received.close()
 
 	for {
 		m := new(programhost.ToWorker)
@@ -278,7 +278,7 @@ func (p *startedProgram) get(ctx context.Context, handles ...uint64) ([]programh
 // valueOf returns a result's value, fetching it if the program kept it.
 func (p *startedProgram) valueOf(ctx context.Context, r programhost.Result) (wire.Opaque, error) {
 	if r.Outcome != "" {
-		return wire.Opaque{}, fmt.Errorf("run %d has outcome %q%s, want a value", r.Run, r.Outcome, textOfFailure(r))
+		return wire.Opaque{}, fmt.Errorf("run %d has outcome %q%s, want a value", r.Run, r.Outcome, failureMessage(r))
 	}
 	if !r.Kept {
 		return r.Value, nil
@@ -294,7 +294,7 @@ func (p *startedProgram) valueOf(ctx context.Context, r programhost.Result) (wir
 	return values[0].Value, nil
 }
 
-func textOfFailure(r programhost.Result) string {
+func failureMessage(r programhost.Result) string {
 	if r.Failure == nil {
 		return ""
 	}

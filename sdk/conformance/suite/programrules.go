@@ -53,143 +53,143 @@ func hasFunctions(t reporter, p Program) bool {
 			return nil
 		}),
 	}
-	_ = probe.run(quiet{t}, p, &progress{})
+	_ = probe.run(discardReporter{t}, p, &progress{})
 	return has
 }
 
-// quiet is a reporter that discards all output.
-type quiet struct{ reporter }
+// discardReporter is a reporter that discards all output.
+type discardReporter struct{ reporter }
 
-func (quiet) Errorf(string, ...any) {}
-func (quiet) Logf(string, ...any)   {}
+func (discardReporter) Errorf(string, ...any) {}
+func (discardReporter) Logf(string, ...any)   {}
 
 // programRules check a program in the role of a program host.
 var programRules = []rule{
 	{
 		name:   "host/hello",
 		check:  with((*env).startProgram, checkHello),
-		why:    "the program must connect to the worker's socket and report its contract version, language and functions",
-		remedy: "call gdask.Main or cluster.Main at the start of main; for other languages, see package programhost",
+		reason: "the program must connect to the worker's socket and report its contract version, language and functions",
+		hint:   "call gdask.Main or cluster.Main at the start of main; for other languages, see package programhost",
 	},
 	{
 		name:   "host/more-connections",
 		check:  with((*env).startProgram, checkMoreConnections),
-		why:    "the program must open additional work connections when the worker requests them",
-		remedy: "open the number of connections in the connect field, and send a hello on each",
+		reason: "the program must open additional work connections when the worker requests them",
+		hint:   "open the number of connections in the connect field, and send a hello on each",
 	},
 	{
 		name:   "host/unknown-function",
 		check:  with((*env).startProgram, checkUnknownFunction),
-		why:    "a call to an unknown function must fail with an error that names it, and the program must keep running",
-		remedy: "respond with the outcome failed",
+		reason: "a call to an unknown function must fail with an error that names it, and the program must keep running",
+		hint:   "respond with the outcome failed",
 	},
 	{
 		name:   "host/unknown-fields",
 		check:  with((*env).startProgram, checkUnknownFields),
-		why:    "unknown fields must be ignored, because newer workers may send them",
-		remedy: "skip unknown fields when decoding messages",
+		reason: "unknown fields must be ignored, because newer workers may send them",
+		hint:   "skip unknown fields when decoding messages",
 	},
 	{
 		name:   "host/unknown-request",
 		check:  with((*env).startProgram, checkUnknownRequest),
-		why:    "a request for an unknown operation must get an error response",
-		remedy: "respond to every request that has an id",
+		reason: "a request for an unknown operation must get an error response",
+		hint:   "respond to every request that has an id",
 	},
 	{
 		name:   "host/stop",
 		check:  with((*env).startProgram, checkStop),
-		why:    "the program must exit with code 0 when the worker stops it",
-		remedy: "exit when stop arrives",
+		reason: "the program must exit with code 0 when the worker stops it",
+		hint:   "exit when stop arrives",
 	},
 	{
 		name:   "host/worker-gone",
 		check:  with((*env).startProgram, checkWorkerGone),
-		why:    "the program must exit when its worker is gone, since nothing else will stop it",
-		remedy: "exit when the control connection closes",
+		reason: "the program must exit when its worker is gone, since nothing else will stop it",
+		hint:   "exit when the control connection closes",
 	},
 	{
 		name:      "host/environment",
 		functions: true,
 		check:     with((*env).startProgram, checkEnvironment),
-		why: "functions must not see the environment variables that mark a program host, or their subprocesses " +
+		reason: "functions must not see the environment variables that mark a program host, or their subprocesses " +
 			"would act as hosts too",
-		remedy: "remove " + programhost.SocketEnv + " and " + programhost.TokenEnv + " from the environment before running functions",
+		hint: "remove " + programhost.SocketEnv + " and " + programhost.TokenEnv + " from the environment before running functions",
 	},
 	{
 		name:      "host/runs",
 		functions: true,
 		check:     with((*env).startProgram, checkRuns),
-		why:       "each run in a message must get exactly one result, with its value, type, size and times",
-		remedy:    "send a result for each run",
+		reason:    "each run in a message must get exactly one result, with its value, type, size and times",
+		hint:      "send a result for each run",
 	},
 	{
 		name:      "host/error",
 		functions: true,
 		check:     with((*env).startProgram, checkErrors),
-		why: "a failing function must produce the outcome failed with its error message, and the " +
+		reason: "a failing function must produce the outcome failed with its error message, and the " +
 			"program must keep running",
-		remedy: "catch errors raised by functions",
+		hint: "catch errors raised by functions",
 	},
 	{
 		name:      "host/long-run",
 		functions: true,
 		check:     with((*env).startProgram, checkLongRun),
-		why: "if a run takes a long time, earlier results must be sent and later runs returned, so that other " +
+		reason: "if a run takes a long time, earlier results must be sent and later runs returned, so that other " +
 			"slots can execute them",
-		remedy: "shortly after the first run starts, send the results that are ready, and not-begun " +
+		hint: "shortly after the first run starts, send the results that are ready, and not-begun " +
 			"for the remaining runs",
 	},
 	{
 		name:      "host/cancel",
 		functions: true,
 		check:     with((*env).startProgram, checkCancelledRun),
-		why: "a cancelled run must stop promptly, even if the cancellation arrives before the run, and " +
+		reason: "a cancelled run must stop promptly, even if the cancellation arrives before the run, and " +
 			"the next run must work",
-		remedy: "signal cancellation to the function, and remember cancellations of runs that have not arrived yet",
+		hint: "signal cancellation to the function, and remember cancellations of runs that have not arrived yet",
 	},
 	{
 		name:      "host/timeout",
 		functions: true,
 		check:     with((*env).startProgram, checkTimeout),
-		why:       "a run must be cancelled when its timeout expires",
-		remedy:    "start a timer when the function starts",
+		reason:    "a run must be cancelled when its timeout expires",
+		hint:      "start a timer when the function starts",
 	},
 	{
 		name:      "host/inputs",
 		functions: true,
 		check:     with((*env).startProgram, checkInputs),
-		why:       "an input sent with a handle must be kept, since later runs refer to it by handle only",
-		remedy:    "keep these values until their handles are released",
+		reason:    "an input sent with a handle must be kept, since later runs refer to it by handle only",
+		hint:      "keep these values until their handles are released",
 	},
 	{
 		name:      "host/large",
 		functions: true,
 		check:     with((*env).startProgram, checkLargeValue),
-		why: "a large result must stay in the program under its run id, available to later runs and to get, " +
+		reason: "a large result must stay in the program under its run id, available to later runs and to get, " +
 			"until it is released",
-		remedy: "set kept, keep the value, and encode it when get requests it",
+		hint: "set kept, keep the value, and encode it when get requests it",
 	},
 	{
 		name:      "host/shared-memory",
 		functions: true,
 		check:     with((*env).startSharingProgram, checkSharedMemory),
-		why: "a program that sets shared_memory in its hello must read large inputs from the files attached to " +
+		reason: "a program that sets shared_memory in its hello must read large inputs from the files attached to " +
 			"messages, and return results either inline or in files",
-		remedy: "receive file descriptors with recvmsg and map them, or omit shared_memory from hello",
+		hint: "receive file descriptors with recvmsg and map them, or omit shared_memory from hello",
 	},
 	{
 		name:      "host/stop-while-running",
 		functions: true,
 		check:     with((*env).startProgram, checkStopWhileRunning),
-		why:       "the program must exit on stop even if a function is running",
-		remedy:    "cancel running functions when stop arrives, and exit once its patience has elapsed",
+		reason:    "the program must exit on stop even if a function is running",
+		hint:      "cancel running functions when stop arrives, and exit once its patience has elapsed",
 	},
 	{
 		name:      "host/worker-gone-while-running",
 		functions: true,
 		check:     with((*env).startProgram, checkWorkerGoneWhileRunning),
-		why:       "the program must exit when its worker is gone, even if a function is running",
-		remedy:    "cancel running functions when the control connection closes, and exit a few seconds later",
+		reason:    "the program must exit when its worker is gone, even if a function is running",
+		hint:      "cancel running functions when the control connection closes, and exit a few seconds later",
 	},
 	{name: "host/bench", functions: true, measures: true, check: with((*env).startProgram, benchProgram)},
 }
@@ -291,7 +291,7 @@ func checkUnknownFields(ctx context.Context, _ *env, p *startedProgram) error {
 		return err
 	}
 
-	_, err = p.answer(ctx, 7)
+	_, err = p.readResponse(ctx, 7)
 	return err
 }
 
@@ -301,7 +301,7 @@ func checkUnknownRequest(ctx context.Context, _ *env, p *startedProgram) error {
 		return err
 	}
 
-	a, err := p.answer(ctx, 8)
+	a, err := p.readResponse(ctx, 8)
 	if err != nil {
 		return err
 	}
@@ -311,7 +311,7 @@ func checkUnknownRequest(ctx context.Context, _ *env, p *startedProgram) error {
 	return nil
 }
 
-func (p *startedProgram) answer(ctx context.Context, id uint64) (*programhost.Answer, error) {
+func (p *startedProgram) readResponse(ctx context.Context, id uint64) (*programhost.Answer, error) {
 	m, err := p.control.received.find(ctx, "the response to a request", func(m *programhost.ToWorker) bool {
 		return m.Answer != nil && m.Answer.ID == id
 	})

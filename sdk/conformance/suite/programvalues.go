@@ -71,7 +71,7 @@ func checkLargeValue(ctx context.Context, _ *env, p *startedProgram) error {
 	}
 	if r.Outcome != "" || !r.Kept || r.Nbytes < largeSize {
 		return fmt.Errorf("result has kept=%v, %d bytes and outcome %q%s, want a kept result of %d bytes",
-			r.Kept, r.Nbytes, r.Outcome, textOfFailure(r), largeSize)
+			r.Kept, r.Nbytes, r.Outcome, failureMessage(r), largeSize)
 	}
 
 	for range 2 {

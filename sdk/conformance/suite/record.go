@@ -15,7 +15,7 @@ type record[E any] struct {
 	changes wait.Notifier
 	mu      sync.Mutex
 	all     []E  // in arrival order
-	over    bool // no more entries will be added
+	closed  bool // no more entries will be added
 }
 
 func (r *record[E]) add(e E) {
@@ -25,11 +25,11 @@ func (r *record[E]) add(e E) {
 	r.changes.Notify()
 }
 
-// end marks the record as complete.
-func (r *record[E]) end() {
+// close marks the record as complete.
+func (r *record[E]) close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.over = true
+	r.closed = true
 	r.changes.Notify()
 }
 
@@ -43,7 +43,7 @@ func (r *record[E]) find(ctx context.Context, what string, match func(E) bool) (
 		r.mu.Lock()
 		fresh := r.all[seen:]
 		changed := r.changes.Next()
-		over := r.over
+		over := r.closed
 		seen = len(r.all)
 		r.mu.Unlock()
 

@@ -80,7 +80,7 @@ func (e *env) newScheduler(ctx context.Context) (*scheduler, error) {
 
 	s.server = &wire.Server{Settings: settings, Logger: hclog.NewNullLogger(), Handle: s.serveRequest}
 	s.wg.Go(func() { s.server.Serve(context.WithoutCancel(ctx), ln) }) // until the listener is closed
-	e.atEnd(s.close)
+	e.addCleanup(s.close)
 	return s, nil
 }
 
@@ -105,15 +105,15 @@ func (s *scheduler) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool
 		return true
 	}
 
-	answer := s.answer(in.Msgs[0])
+	response := s.respond(in.Msgs[0])
 	if !in.Reply {
 		return false
 	}
-	return c.SendValue(answer) != nil
+	return c.SendValue(response) != nil
 }
 
-// answer returns the response to a request.
-func (s *scheduler) answer(m wire.Msg) any {
+// respond returns the response to a request.
+func (s *scheduler) respond(m wire.Msg) any {
 	switch m := m.(type) {
 	case *wire.HeartbeatWorker:
 		s.mu.Lock()

@@ -18,7 +18,7 @@ type session struct {
 	heartbeats *record[*wire.HeartbeatWorker]
 	runs       int64
 	program    string        // ID of the program that tasks name, if any
-	ended      chan struct{} // closed when the worker's connection closes
+	closed     chan struct{} // closed when the worker's connection closes
 }
 
 // register accepts a registration and reads the worker's messages until the connection closes.
@@ -27,7 +27,7 @@ func (s *scheduler) register(c *wire.Conn, m *wire.RegisterWorker) {
 		s:          s,
 		reg:        m,
 		conn:       c,
-		ended:      make(chan struct{}),
+		closed:     make(chan struct{}),
 		messages:   &record[wire.Msg]{},
 		heartbeats: &record[*wire.HeartbeatWorker]{},
 	}
@@ -42,9 +42,9 @@ func (s *scheduler) register(c *wire.Conn, m *wire.RegisterWorker) {
 		}
 		s.mu.Unlock()
 
-		w.messages.end()
-		w.heartbeats.end()
-		close(w.ended)
+		w.messages.close()
+		w.heartbeats.close()
+		close(w.closed)
 	}()
 
 	reply := encodeMap(map[string]any{
@@ -221,13 +221,13 @@ func (s *scheduler) registered(name string) *session {
 	return nil
 }
 
-// waitForEnd waits for the worker's connection to close.
-func (w *session) waitForEnd(ctx context.Context) error {
+// waitForClose waits for the worker's connection to close.
+func (w *session) waitForClose(ctx context.Context) error {
 	ctx, cancel := withTimeout(ctx, "the worker to close its scheduler stream")
 	defer cancel()
 
 	select {
-	case <-w.ended:
+	case <-w.closed:
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)

@@ -20,9 +20,9 @@ const (
 // that cannot must reject them with an error that names the function.
 type knownSpecs struct {
 	*Specs
-	canRun bool
-	own    bool   // the tasks call the suite's functions, so their results are known
-	whyNot string // why canRun is false
+	canRun     bool
+	own        bool   // the tasks call the suite's functions, so their results are known
+	skipReason string // why canRun is false
 }
 
 // NotChecked is the prefix of the note logged by a case that could not check its rule.
@@ -48,7 +48,7 @@ func (e *env) findSpecs(ctx context.Context, p *pluginWithWorker) (knownSpecs, e
 		return knownSpecs{}, err
 	}
 
-	known := knownSpecs{Specs: s, own: true, whyNot: "the suite has no program with its functions (Program.TaskProgram)"}
+	known := knownSpecs{Specs: s, own: true, skipReason: "the suite has no program with its functions (Program.TaskProgram)"}
 
 	// Try without a program first, since built-in classes have the functions themselves.
 	erred, err := p.session.probe(ctx, "probe", s)
@@ -56,7 +56,7 @@ func (e *env) findSpecs(ctx context.Context, p *pluginWithWorker) (knownSpecs, e
 		if p.session.program, err = e.offerProgram(p.scheduler); err != nil {
 			return knownSpecs{}, err
 		}
-		known.whyNot = "the worker does not run the suite's program"
+		known.skipReason = "the worker does not run the suite's program"
 		erred, err = p.session.probe(forStartup(ctx), "probe-program", s)
 	}
 
@@ -100,7 +100,7 @@ func (e *env) startWithSpecs(ctx context.Context) (*pluginWithWorker, knownSpecs
 	s, err := e.findSpecs(ctx, p)
 	e.progress.tasksFail = err != nil && !errors.Is(err, errNotChecked)
 	if err == nil && !s.canRun {
-		e.logf("%s: %s, so the suite only checks that tasks are rejected", NotChecked, s.whyNot)
+		e.logf("%s: %s, so the suite only checks that tasks are rejected", NotChecked, s.skipReason)
 	}
 	return p, s, err
 }

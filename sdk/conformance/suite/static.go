@@ -23,41 +23,41 @@ var staticRules = []rule{
 		name:  "static/file",
 		file:  true,
 		check: checkFile,
-		why: "hosts find a plugin by its file name, gdask-plugin-<kind>-<name>, and only start it if no " +
+		reason: "hosts find a plugin by its file name, gdask-plugin-<kind>-<name>, and only start it if no " +
 			"other user can modify it",
-		remedy: "build it with go build -o and that file name, where <name> is a lowercase letter followed by up to 62 " +
+		hint: "build it with go build -o and that file name, where <name> is a lowercase letter followed by up to 62 " +
 			"letters, digits and dashes; then chmod 755",
 	},
 	{
 		name:  "static/describe",
 		file:  true,
 		check: checkDescribe,
-		why: "`describe` must print a single JSON object describing the plugin and exit with code 0, without a " +
+		reason: "`describe` must print a single JSON object describing the plugin and exit with code 0, without a " +
 			"host; hosts reject a plugin whose name does not match its file name",
-		remedy: "print kind, name, version and services to stdout, and nothing else (sdk.Serve does this)",
+		hint: "print kind, name, version and services to stdout, and nothing else (sdk.Serve does this)",
 	},
 	{
 		name:  "static/semver",
 		file:  true,
 		check: checkSemver,
-		why: "the version in `describe` must be a semantic version such as 1.4.0, since users see it in " +
+		reason: "the version in `describe` must be a semantic version such as 1.4.0, since users see it in " +
 			"listings and crash reports",
-		remedy: "set it with the Version option of worker.New, comm.New or clustermanager.New",
+		hint: "set it with the Version option of worker.New, comm.New or clustermanager.New",
 	},
 	{
 		name:  "static/no-host",
 		file:  true,
 		check: checkNoHost,
-		why: "when run directly, without GDASK_PLUGIN, a plugin must print an explanation to stderr and exit " +
+		reason: "when run directly, without GDASK_PLUGIN, a plugin must print an explanation to stderr and exit " +
 			"with a nonzero code",
-		remedy: "check GDASK_PLUGIN first (sdk.Serve does this)",
+		hint: "check GDASK_PLUGIN first (sdk.Serve does this)",
 	},
 	{
 		name:  "static/wrong-kind",
 		check: checkWrongKind,
-		why: "when started as the wrong kind of plugin, it must print an error to stderr and exit with a nonzero " +
+		reason: "when started as the wrong kind of plugin, it must print an error to stderr and exit with a nonzero " +
 			"code instead of failing later",
-		remedy: "compare GDASK_PLUGIN with the plugin's kind (sdk.Serve does this)",
+		hint: "compare GDASK_PLUGIN with the plugin's kind (sdk.Serve does this)",
 	},
 }
 

@@ -124,8 +124,8 @@ type Specs struct {
 // rule is one case in the suite.
 type rule struct {
 	name   string
-	why    string // the requirement and its rationale
-	remedy string // how the plugin's author can fix a failure
+	reason string // the requirement and its rationale
+	hint   string // how the plugin's author can fix a failure
 
 	// file marks a rule about the executable file, which does not apply to a Class.
 	file bool
@@ -194,7 +194,7 @@ func Names(kind string) []string {
 // rulesFor returns the rules for a plugin kind.
 func rulesFor(kind string) []rule {
 	// Rules that need no configuration come first.
-	all := slices.Concat(staticRules, handshakeRules, configRules, configuredRules, endRules)
+	all := slices.Concat(staticRules, handshakeRules, configRules, configuredRules, shutdownRules)
 	switch kind {
 	case pluginhandshake.KindComm:
 		return slices.Concat(all, connectionRules(), connectionBenchRules)
@@ -231,7 +231,7 @@ func (r *rule) run(t reporter, p Program, reached *progress) error {
 	case r.measures:
 		t.Logf("not measured: %v", err)
 	default:
-		t.Errorf("%v\nrule: %s\nto fix: %s%s", err, r.why, r.remedy, stderr)
+		t.Errorf("%v\nrule: %s\nto fix: %s%s", err, r.reason, r.hint, stderr)
 		return err
 	}
 
@@ -240,8 +240,8 @@ func (r *rule) run(t reporter, p Program, reached *progress) error {
 
 // canStart is the rule that all cases with a worker depend on.
 var canStart = rule{
-	why:    "a configured class must be able to start a worker on this machine",
-	remedy: "resolve the error above, which usually comes from Setup; if the class needs a configuration, " + howToConfigure,
+	reason: "a configured class must be able to start a worker on this machine",
+	hint:   "resolve the error above, which usually comes from Setup; if the class needs a configuration, " + configureHint,
 	check: func(ctx context.Context, e *env) error {
 		_, err := e.startWorking(ctx)
 		return err

@@ -131,7 +131,7 @@ func TestSuite_RulesHaveReasonAndAdvice(t *testing.T) {
 	for _, rules := range [][]rule{rulesFor(pluginhandshake.KindWorker), rulesFor(pluginhandshake.KindComm), rulesFor(pluginhandshake.KindCluster)} {
 		seen := map[string]bool{}
 		for _, r := range rules {
-			if seen[r.name] || r.check == nil || (!r.measures && (r.why == "" || r.remedy == "")) {
+			if seen[r.name] || r.check == nil || (!r.measures && (r.reason == "" || r.hint == "")) {
 				t.Errorf("rule %q is there twice or lacks a check, a reason or a remedy", r.name)
 			}
 			seen[r.name] = true

@@ -207,7 +207,7 @@ func checkClose(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	if err := p.session.send(&wire.CloseWorker{Reason: "closed by the conformance suite"}); err != nil {
 		return err
 	}
-	if err := p.session.waitForEnd(ctx); err != nil {
+	if err := p.session.waitForClose(ctx); err != nil {
 		return err
 	}
 	if err := p.waitForWorkerExit(ctx); err != nil {
@@ -232,7 +232,7 @@ func (p *pluginWithWorker) waitForWorkerExit(ctx context.Context) error {
 	})
 }
 
-func checkComesBack(ctx context.Context, _ *env, p *pluginWithWorker) error {
+func checkReconnects(ctx context.Context, _ *env, p *pluginWithWorker) error {
 	if err := p.session.conn.Close(); err != nil {
 		return err
 	}

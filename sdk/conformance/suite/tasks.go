@@ -16,77 +16,77 @@ var taskRules = []rule{
 	{
 		name:  "worker/registers",
 		check: with((*env).startWithWorker, checkRegisters),
-		why: "the worker must register with the name and slot count it was started with, the runtimes in the class's " +
+		reason: "the worker must register with the name and slot count it was started with, the runtimes in the class's " +
 			"description (it may omit python), and a reachable address",
-		remedy: "send register-worker with name, nthreads, address and runtimes",
+		hint: "send register-worker with name, nthreads, address and runtimes",
 	},
 	{
 		name:   "worker/heartbeats",
 		check:  with((*env).startWithWorker, checkHeartbeats),
-		why:    "the worker must send heartbeats, or the scheduler considers it dead",
-		remedy: "call heartbeat_worker at the interval given in the scheduler's responses",
+		reason: "the worker must send heartbeats, or the scheduler considers it dead",
+		hint:   "call heartbeat_worker at the interval given in the scheduler's responses",
 	},
 	{
 		name:  "worker/tasks",
 		check: checkTasks,
-		why: "each of many tasks must finish with its own result, or fail with an error that names the function " +
+		reason: "each of many tasks must finish with its own result, or fail with an error that names the function " +
 			"that the worker does not have",
-		remedy: "in Execute, return the result of Task.Run for the same task; without the SDK, respond to every " +
+		hint: "in Execute, return the result of Task.Run for the same task; without the SDK, respond to every " +
 			"compute-task with task-finished or task-erred, including its key and run_id",
 	},
 	{
 		name:  "worker/error",
 		check: checkError,
-		why: "a task that fails or panics must be reported as task-erred with its message, and the " +
+		reason: "a task that fails or panics must be reported as task-erred with its message, and the " +
 			"worker must keep running",
-		remedy: "in Execute, return or wrap the error of Task.Run; without the SDK, send task-erred with " +
+		hint: "in Execute, return or wrap the error of Task.Run; without the SDK, send task-erred with " +
 			"exception and exception_text",
 	},
 	{
 		name:   "worker/cancel",
 		check:  checkCancel,
-		why:    "free-keys must stop a running task and free its slot for the next one",
-		remedy: "in Execute, pass ctx to Task.Run; without the SDK, stop whatever is running the task on free-keys",
+		reason: "free-keys must stop a running task and free its slot for the next one",
+		hint:   "in Execute, pass ctx to Task.Run; without the SDK, stop whatever is running the task on free-keys",
 	},
 	{
 		name:   "worker/result",
 		check:  checkResult,
-		why:    "a result must be kept and returned unchanged for every get_data request from a peer",
-		remedy: "keep results until free-keys releases them, and handle get_data",
+		reason: "a result must be kept and returned unchanged for every get_data request from a peer",
+		hint:   "keep results until free-keys releases them, and handle get_data",
 	},
 	{
 		name:  "worker/dependency",
 		check: checkDependency,
-		why: "before running a task, the worker must fetch its dependencies from the peers that the " +
+		reason: "before running a task, the worker must fetch its dependencies from the peers that the " +
 			"scheduler lists in who_has",
-		remedy: "send get_data to the first address in who_has, and then try the others",
+		hint: "send get_data to the first address in who_has, and then try the others",
 	},
 	{
 		name:   "worker/large",
 		check:  checkLarge,
-		why:    "a 16 MiB result must transfer to a peer just like a small one",
-		remedy: "send data in comm protocol frames, not over the control connection",
+		reason: "a 16 MiB result must transfer to a peer just like a small one",
+		hint:   "send data in comm protocol frames, not over the control connection",
 	},
 	{
 		name:  "worker/python",
 		check: with((*env).startWithWorker, checkPython),
-		why: "a worker that offers the python runtime must run Dask tasks, and deliver their results and " +
+		reason: "a worker that offers the python runtime must run Dask tasks, and deliver their results and " +
 			"exceptions unchanged",
-		remedy: "in Execute, return the result and error of Task.Run for Python tasks too, without decoding the " +
+		hint: "in Execute, return the result and error of Task.Run for Python tasks too, without decoding the " +
 			"value; if the class cannot run them, limit it with worker.Runtimes",
 	},
 	{
 		name:  "worker/close",
 		check: with((*env).startWithWorker, checkClose),
-		why: "the scheduler's close message must stop the worker: its stream closes, and the " +
+		reason: "the scheduler's close message must stop the worker: its stream closes, and the " +
 			"plugin no longer lists it",
-		remedy: "stop the worker when \"close\" arrives, but keep the process running until the host stops it",
+		hint: "stop the worker when \"close\" arrives, but keep the process running until the host stops it",
 	},
 	{
 		name:   "worker/comes-back",
-		check:  with((*env).startWithWorker, checkComesBack),
-		why:    "a worker that loses its connection must either register again under the same name or exit",
-		remedy: "register again and report the held results, or stop the worker and report it as exited",
+		check:  with((*env).startWithWorker, checkReconnects),
+		reason: "a worker that loses its connection must either register again under the same name or exit",
+		hint:   "register again and report the held results, or stop the worker and report it as exited",
 	},
 }
 

@@ -80,7 +80,7 @@ var transportRules = []TransportRule{
 	},
 	{
 		Name:  "many",
-		check: checkMany,
+		check: checkManyConns,
 		Why:   "200 concurrent connections must each carry their own data",
 	},
 }
@@ -276,7 +276,7 @@ func checkDeadlines(s *transportTest) {
 	}
 }
 
-func checkMany(s *transportTest) {
+func checkManyConns(s *transportTest) {
 	const n = 200
 	ln := s.listen()
 	var servers sync.WaitGroup

@@ -30,7 +30,7 @@ var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 // When ctx is done, the group receives SIGTERM, and SIGKILL 10 seconds later. Run then
 // returns the context's error, whatever the command's exit code.
 func (r *Runner) Run(ctx context.Context, c *Command) error {
-	runtime.Gosched()      // a series of short commands never blocks; see awaitBriefly
+	runtime.Gosched()      // a series of short commands never blocks; see rawPoll
 	runtime.LockOSThread() // Linux sends the parent-death signal when the forking thread exits
 	defer runtime.UnlockOSThread()
 
@@ -149,7 +149,7 @@ func (p *running) signal(signal syscall.Signal) {
 // wait copies the command's output until its group is gone. It sends signals only before it
 // reaps the command, because until then no other group can have the same ID.
 func (p *running) wait() (status unix.WaitStatus, terminated bool, err error) {
-	awaitBriefly(p.polled[exited])
+	rawPoll(p.polled[exited])
 	for p.polled[exited].Revents == 0 {
 		p.copyOutput(-1)
 	}

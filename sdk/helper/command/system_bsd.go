@@ -14,7 +14,7 @@ func processAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{} }
 
 var openPidfd = func(int) (int, error) { return -1, errors.ErrUnsupported }
 
-func awaitBriefly(unix.PollFd) {}
+func rawPoll(unix.PollFd) {}
 
 func newPipe(ends []int) error {
 	syscall.ForkLock.RLock() // another command must not inherit the pipe

@@ -16,10 +16,10 @@ func processAttributes() *syscall.SysProcAttr { return &syscall.SysProcAttr{Pdea
 // openPidfd fails before Linux 5.3.
 var openPidfd = func(pid int) (int, error) { return unix.PidfdOpen(pid, 0) }
 
-// awaitBriefly waits up to 2 ms for a file without telling the Go runtime that the thread is
+// rawPoll waits up to 2 ms for a file without telling the Go runtime that the thread is
 // blocked. Handing the processor to another thread and back keeps the runtime's monitor awake,
 // which costs a tenth as much as the shortest commands do.
-func awaitBriefly(fd unix.PollFd) {
+func rawPoll(fd unix.PollFd) {
 	timeout := unix.NsecToTimespec(2e6)
 	_, _, _ = unix.RawSyscall6(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&fd)), 1,
 		uintptr(unsafe.Pointer(&timeout)), 0, 0, 0)

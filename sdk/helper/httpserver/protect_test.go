@@ -27,87 +27,87 @@ func TestProtect_RejectsCrossOrigin(t *testing.T) {
 	}
 
 	for _, c := range []struct {
-		why, method, host, path string
-		headers                 string // semicolon-separated "Name: value" pairs
-		refusal                 string // empty if the request is allowed
+		reason, method, host, path string
+		headers                    string // semicolon-separated "Name: value" pairs
+		refusal                    string // empty if the request is allowed
 	}{
-		{why: "IP address", host: "10.1.2.3:8787"},
-		{why: "IPv6", host: "[::1]:8787"},
-		{why: "IPv6 without port", host: "[::1]"},
-		{why: "localhost", host: "LOCALHOST:8787"},
-		{why: "the machine", host: machine + ":8787"},
-		{why: "configured name", host: "cluster.example:443"},
-		{why: "configured link", host: "proxy.example:8443"},
-		{why: "HTTP/1.0", host: ""},
-		{why: "DNS rebinding to this machine", host: "evil.example:8787", refusal: "cluster.dashboard-hosts"},
-		{why: "name that begins like an own one", host: "localhost.evil.example", refusal: `"localhost.evil.example"`},
+		{reason: "IP address", host: "10.1.2.3:8787"},
+		{reason: "IPv6", host: "[::1]:8787"},
+		{reason: "IPv6 without port", host: "[::1]"},
+		{reason: "localhost", host: "LOCALHOST:8787"},
+		{reason: "the machine", host: machine + ":8787"},
+		{reason: "configured name", host: "cluster.example:443"},
+		{reason: "configured link", host: "proxy.example:8443"},
+		{reason: "HTTP/1.0", host: ""},
+		{reason: "DNS rebinding to this machine", host: "evil.example:8787", refusal: "cluster.dashboard-hosts"},
+		{reason: "name that begins like an own one", host: "localhost.evil.example", refusal: `"localhost.evil.example"`},
 
-		{why: "HTTPS proxy", host: "jupyter.example", headers: "Sec-Fetch-Site: same-origin; X-Forwarded-Proto: https"},
+		{reason: "HTTPS proxy", host: "jupyter.example", headers: "Sec-Fetch-Site: same-origin; X-Forwarded-Proto: https"},
 		{
-			why:     "websocket through Jupyter's proxy",
+			reason:  "websocket through Jupyter's proxy",
 			host:    "jupyter.example",
 			headers: "Origin: https://jupyter.example; X-Forwarded-Context: /proxy/8787",
 		},
 		{
-			why:     "page that poses as a proxy",
+			reason:  "page that poses as a proxy",
 			host:    "evil.example:8787",
 			headers: "Origin: http://evil.example:8787; X-Forwarded-Proto: https; X-Forwarded-Context: /",
 			refusal: "cluster.dashboard-hosts",
 		},
-		{why: "no proxy", host: "evil.example:8787", headers: "Sec-Fetch-Site: same-origin", refusal: "cluster.dashboard-hosts"},
+		{reason: "no proxy", host: "evil.example:8787", headers: "Sec-Fetch-Site: same-origin", refusal: "cluster.dashboard-hosts"},
 		{
-			why:     "other page through an HTTPS proxy",
+			reason:  "other page through an HTTPS proxy",
 			host:    "jupyter.example",
 			headers: "Sec-Fetch-Site: cross-site; X-Forwarded-Proto: https",
 			refusal: "Cross-origin",
 		},
 
 		{
-			why:     "own page",
+			reason:  "own page",
 			host:    "localhost",
 			headers: "Sec-Fetch-Site: same-origin; Sec-Fetch-Mode: cors; Origin: http://localhost",
 		},
 		{
-			why:     "address line of the browser",
+			reason:  "address line of the browser",
 			host:    "localhost",
 			headers: "Sec-Fetch-Site: none; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document",
 		},
 		{
-			why:     "link on another page",
+			reason:  "link on another page",
 			host:    "localhost",
 			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document",
 		},
 		{
-			why:     "frame in another page",
+			reason:  "frame in another page",
 			host:    "localhost",
 			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: iframe",
 			refusal: "Cross-origin",
 		},
 		{
-			why:     "script of another page",
+			reason:  "script of another page",
 			host:    "localhost",
 			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: no-cors; Sec-Fetch-Dest: script",
 			refusal: "Cross-origin",
 		},
 		{
-			why:     "page at another port",
+			reason:  "page at another port",
 			host:    "localhost:8787",
 			headers: "Sec-Fetch-Site: same-site; Sec-Fetch-Mode: cors",
 			refusal: "Cross-origin",
 		},
 		{
-			why:     "other page, seen by Origin alone",
+			reason:  "other page, seen by Origin alone",
 			host:    "10.1.2.3:8787",
 			headers: "Origin: http://10.1.2.3:80",
 			refusal: "Cross-origin",
 		},
-		{why: "hidden origin", host: "10.1.2.3:8787", headers: "Origin: null", refusal: "Cross-origin"},
-		{why: "own page, seen by Origin alone", host: "10.1.2.3:8787", headers: "Origin: http://10.1.2.3:8787"},
+		{reason: "hidden origin", host: "10.1.2.3:8787", headers: "Origin: null", refusal: "Cross-origin"},
+		{reason: "own page, seen by Origin alone", host: "10.1.2.3:8787", headers: "Origin: http://10.1.2.3:8787"},
 
-		{why: "frame that may be allowed", host: "localhost", path: "/panel", headers: frame},
-		{why: "frame of a page", host: "localhost", headers: frame, refusal: "cluster.dashboard-frame-origins"},
+		{reason: "frame that may be allowed", host: "localhost", path: "/panel", headers: frame},
+		{reason: "frame of a page", host: "localhost", headers: frame, refusal: "cluster.dashboard-frame-origins"},
 		{
-			why:     "form that targets a frame",
+			reason:  "form that targets a frame",
 			method:  http.MethodPost,
 			host:    "localhost",
 			path:    "/panel",
@@ -115,7 +115,7 @@ func TestProtect_RejectsCrossOrigin(t *testing.T) {
 			refusal: "Cross-origin",
 		},
 		{
-			why:     "fetch of a panel",
+			reason:  "fetch of a panel",
 			host:    "localhost",
 			path:    "/panel",
 			headers: "Sec-Fetch-Site: same-site; Sec-Fetch-Mode: cors",
@@ -123,52 +123,52 @@ func TestProtect_RejectsCrossOrigin(t *testing.T) {
 		},
 
 		{
-			why:     "Prometheus",
+			reason:  "Prometheus",
 			host:    "Scheduler.team.svc.:8787",
 			path:    "/metrics",
 			headers: "User-Agent: Prometheus/3.5.0; Accept-Encoding: gzip",
 		},
-		{why: "load balancer", host: "gdask.example.org", path: "/health", headers: "User-Agent: Envoy/HC"},
-		{why: "other page under a service name", host: "scheduler.team.svc", refusal: "cluster.dashboard-hosts"},
+		{reason: "load balancer", host: "gdask.example.org", path: "/health", headers: "User-Agent: Envoy/HC"},
+		{reason: "other page under a service name", host: "scheduler.team.svc", refusal: "cluster.dashboard-hosts"},
 		{
-			why:     "path below the metrics",
+			reason:  "path below the metrics",
 			host:    "scheduler.team.svc",
 			path:    "/metrics/../status",
 			refusal: "cluster.dashboard-hosts",
 		},
-		{why: "metrics under a public name", host: "evil.example", path: "/metrics", refusal: "cluster.dashboard-hosts"},
+		{reason: "metrics under a public name", host: "evil.example", path: "/metrics", refusal: "cluster.dashboard-hosts"},
 		{
-			why:     "browser under an internal name",
+			reason:  "browser under an internal name",
 			host:    "evil.local",
 			path:    "/metrics",
 			headers: "User-Agent: Mozilla/5.0",
 			refusal: "cluster.dashboard-hosts",
 		},
 		{
-			why:     "page that poses as Prometheus",
+			reason:  "page that poses as Prometheus",
 			host:    "evil.local",
 			path:    "/metrics",
 			headers: "User-Agent: Prometheus/3.5.0; Accept-Language: ",
 			refusal: "cluster.dashboard-hosts",
 		},
 		{
-			why:     "page that reads the probe",
+			reason:  "page that reads the probe",
 			host:    "evil.example",
 			path:    "/health",
 			headers: "Accept-Language: en",
 			refusal: "cluster.dashboard-hosts",
 		},
 
-		{why: "program", method: http.MethodPost, host: "localhost"},
+		{reason: "program", method: http.MethodPost, host: "localhost"},
 		{
-			why:     "form of another page",
+			reason:  "form of another page",
 			method:  http.MethodPost,
 			host:    "localhost",
 			headers: "Sec-Fetch-Site: cross-site; Sec-Fetch-Mode: navigate; Sec-Fetch-Dest: document",
 			refusal: "Cross-origin",
 		},
 		{
-			why:     "form, seen by Origin alone",
+			reason:  "form, seen by Origin alone",
 			method:  http.MethodPost,
 			host:    "localhost",
 			headers: "Origin: http://evil.example",
@@ -188,7 +188,7 @@ func TestProtect_RejectsCrossOrigin(t *testing.T) {
 		protected.ServeHTTP(w, r)
 		if refused := w.Code == http.StatusForbidden; refused != (c.refusal != "") ||
 			!strings.Contains(w.Body.String(), c.refusal) {
-			t.Errorf("%s: %d %s", c.why, w.Code, w.Body)
+			t.Errorf("%s: %d %s", c.reason, w.Code, w.Body)
 		}
 	}
 }

@@ -28,17 +28,17 @@ func testManyConnections(t *testing.T, request string) {
 		t.Fatal(err)
 	}
 
-	began := make(chan bool, 501)
+	startTime := make(chan bool, 501)
 	s := httpserver.New(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		began <- true
+		startTime <- true
 		_, _ = io.ReadAll(r.Body) // fails when the connection is closed
 	}))
 
 	// So that timeouts do not close the connections.
 	s.ReadHeaderTimeout = 0
 	s.ReadTimeout = 0
-	ended := make(chan error)
-	go func() { ended <- s.Serve(l) }()
+	done := make(chan error)
+	go func() { done <- s.Serve(l) }()
 
 	var conns []net.Conn
 	for range 501 {
@@ -54,7 +54,7 @@ func testManyConnections(t *testing.T, request string) {
 
 		conns = append(conns, c)
 		if request != "" {
-			<-began // ensure that the first connection is the oldest
+			<-startTime // ensure that the first connection is the oldest
 		}
 	}
 
@@ -64,7 +64,7 @@ func testManyConnections(t *testing.T, request string) {
 	}
 
 	_ = s.Close()
-	if err := <-ended; !errors.Is(err, http.ErrServerClosed) {
+	if err := <-done; !errors.Is(err, http.ErrServerClosed) {
 		t.Error(err)
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
-// lockPause is the retry interval for Lock.
-const lockPause = 20 * time.Millisecond
+// lockRetryDelay is the retry interval for Lock.
+const lockRetryDelay = 20 * time.Millisecond
 
 // Lock blocks until it acquires the lock at path, creating the private parent directory
 // if necessary. The lock is released when unlock is called or the process exits.
@@ -36,7 +36,7 @@ func Lock(ctx context.Context, path string) (unlock func(), err error) {
 			return unlock, err
 		}
 
-		if wait.Sleep(ctx, lockPause) != nil {
+		if wait.Sleep(ctx, lockRetryDelay) != nil {
 			return nil, fmt.Errorf("%s: %w: %w", path, err, ctx.Err())
 		}
 	}

@@ -154,9 +154,9 @@ func TestLock_Exclusive(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	ended, cancel := context.WithCancel(t.Context())
+	done, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := Lock(ended, path); !errors.Is(err, fsutil.ErrLocked) || !errors.Is(err, context.Canceled) {
+	if _, err := Lock(done, path); !errors.Is(err, fsutil.ErrLocked) || !errors.Is(err, context.Canceled) {
 		t.Errorf("a second lock: %v", err)
 	}
 
@@ -164,7 +164,7 @@ func TestLock_Exclusive(t *testing.T) {
 	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the file of the lock is left: %v", err)
 	}
-	if unlock, err = Lock(ended, path); err != nil {
+	if unlock, err = Lock(done, path); err != nil {
 		t.Fatalf("after unlock: %v", err)
 	}
 	unlock()

@@ -13,9 +13,9 @@ const (
 	allUsers           = 1<<32 - 1 // number of valid UIDs; the maximum value is reserved
 )
 
-// standsForMany reports whether uid may be the overflow UID, which the kernel reports for
+// isOverflowUID reports whether uid may be the overflow UID, which the kernel reports for
 // all users that are not mapped in this process's namespace. See user_namespaces(7).
-func standsForMany(uid int) bool {
+func isOverflowUID(uid int) bool {
 	overflow := defaultOverflowUID
 	if text, err := os.ReadFile("/proc/sys/kernel/overflowuid"); err == nil {
 		if n, err := strconv.Atoi(strings.TrimSpace(string(text))); err == nil {

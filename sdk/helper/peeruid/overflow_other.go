@@ -2,5 +2,5 @@
 
 package peeruid
 
-// standsForMany returns false, since this platform has no user namespaces.
-func standsForMany(int) bool { return false }
+// isOverflowUID returns false, since this platform has no user namespaces.
+func isOverflowUID(int) bool { return false }

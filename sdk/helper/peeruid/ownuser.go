@@ -9,5 +9,5 @@ const Unknown = -1
 // It rejects [Unknown] and, in a user namespace, the overflow UID, which all unmapped
 // users share.
 func IsOwn(uid int) bool {
-	return uid == 0 || (uid > 0 && uid == os.Getuid() && !standsForMany(uid))
+	return uid == 0 || (uid > 0 && uid == os.Getuid() && !isOverflowUID(uid))
 }

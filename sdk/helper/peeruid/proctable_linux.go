@@ -26,12 +26,12 @@ func ownerInTable(local, peer netip.AddrPort) (int, error) {
 
 		uid, err := readOwner(f, local, peer)
 		_ = f.Close()
-		if !errors.Is(err, errElsewhere) {
+		if !errors.Is(err, errPeerNotLocal) {
 			return uid, err
 		}
 	}
 
-	return 0, errElsewhere
+	return 0, errPeerNotLocal
 }
 
 // readOwner returns the owner of a socket listed in a /proc/net table.
@@ -51,7 +51,7 @@ func readOwner(table io.Reader, local, peer netip.AddrPort) (int, error) {
 	if err := lines.Err(); err != nil {
 		return 0, err
 	}
-	return 0, errElsewhere
+	return 0, errPeerNotLocal
 }
 
 // parseAddress parses an address such as 0100007F:2252, where the IP consists of 32-bit

@@ -10,74 +10,74 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// errNoAnswer indicates that the kernel does not support queries for individual sockets,
+// errDiagUnsupported indicates that the kernel does not support queries for individual sockets,
 // as in some containers.
-var errNoAnswer = errors.New("kernel did not respond to sock_diag request")
+var errDiagUnsupported = errors.New("kernel did not respond to sock_diag request")
 
-// askOwner uses sock_diag(7) to look up the owner of the open socket with the given addresses.
-func askOwner(local, peer netip.AddrPort) (int, error) {
+// queryOwner uses sock_diag(7) to look up the owner of the open socket with the given addresses.
+func queryOwner(local, peer netip.AddrPort) (int, error) {
 	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_RAW|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
 	if err != nil {
-		return 0, errNoAnswer
+		return 0, errDiagUnsupported
 	}
 	defer func() { _ = unix.Close(fd) }()
 
 	timeout := unix.Timeval{Sec: 1} // the kernel replies immediately or not at all
 	if err := unix.SetsockoptTimeval(fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout); err != nil {
-		return 0, errNoAnswer
+		return 0, errDiagUnsupported
 	}
 
-	uid, err := askSocket(fd, local, peer)
+	uid, err := querySocket(fd, local, peer)
 	if !errors.Is(err, syscall.ENOENT) {
 		return uid, err
 	}
 
-	if !knowsTCP.Load() { // probe with our own end, which is known to exist
-		_, _ = askSocket(fd, peer, local)
+	if !diagSupportsTCP.Load() { // probe with our own end, which is known to exist
+		_, _ = querySocket(fd, peer, local)
 	}
 
-	if !knowsTCP.Load() {
-		return 0, errNoAnswer
+	if !diagSupportsTCP.Load() {
+		return 0, errDiagUnsupported
 	}
-	return 0, errElsewhere
+	return 0, errPeerNotLocal
 }
 
-// knowsTCP is set once the kernel has returned a TCP socket. A kernel without TCP support
+// diagSupportsTCP is set once the kernel has returned a TCP socket. A kernel without TCP support
 // in sock_diag reports every socket as not found.
-var knowsTCP atomic.Bool
+var diagSupportsTCP atomic.Bool
 
 // Layout of sock_diag messages. Integers are in native byte order, except for addresses
 // and ports.
 const (
-	headerSize  = unix.SizeofNlMsghdr
-	requestSize = headerSize + 56 // struct inet_diag_req_v2
-	answerSize  = headerSize + 72 // struct inet_diag_msg
-	established = 1               // socket state
+	headerSize   = unix.SizeofNlMsghdr
+	requestSize  = headerSize + 56 // struct inet_diag_req_v2
+	responseSize = headerSize + 72 // struct inet_diag_msg
+	established  = 1               // socket state
 )
 
-// askSocket returns the owner of a socket, or ENOENT if the socket does not exist.
-func askSocket(fd int, local, peer netip.AddrPort) (int, error) {
-	request := appendQuestion(nil, local, peer)
+// querySocket returns the owner of a socket, or ENOENT if the socket does not exist.
+func querySocket(fd int, local, peer netip.AddrPort) (int, error) {
+	request := appendRequest(nil, local, peer)
 	if err := unix.Sendto(fd, request, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
-		return 0, errNoAnswer
+		return 0, errDiagUnsupported
 	}
 
 	var b [1024]byte
 	n, _, err := unix.Recvfrom(fd, b[:], 0)
 	if err != nil || n < headerSize+4 {
-		return 0, errNoAnswer
+		return 0, errDiagUnsupported
 	}
 
 	native := binary.NativeEndian
 	switch kind := native.Uint16(b[4:]); {
 	case kind == unix.NLMSG_ERROR && -int32(native.Uint32(b[headerSize:])) == int32(syscall.ENOENT):
 		return 0, syscall.ENOENT
-	case kind != unix.SOCK_DIAG_BY_FAMILY || n < answerSize:
-		return 0, errNoAnswer
+	case kind != unix.SOCK_DIAG_BY_FAMILY || n < responseSize:
+		return 0, errDiagUnsupported
 	}
 
-	knowsTCP.Store(true)
-	reply := b[headerSize:answerSize]
+	diagSupportsTCP.Store(true)
+	reply := b[headerSize:responseSize]
 
 	state := reply[1]
 	uid := native.Uint32(reply[64:])
@@ -92,8 +92,8 @@ func askSocket(fd int, local, peer netip.AddrPort) (int, error) {
 	return int(uid), nil
 }
 
-// appendQuestion appends a request for the socket with the given addresses.
-func appendQuestion(b []byte, local, peer netip.AddrPort) []byte {
+// appendRequest appends a request for the socket with the given addresses.
+func appendRequest(b []byte, local, peer netip.AddrPort) []byte {
 	native := binary.NativeEndian
 	b = native.AppendUint32(b, requestSize)
 	b = native.AppendUint16(b, unix.SOCK_DIAG_BY_FAMILY)

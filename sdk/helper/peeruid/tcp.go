@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 )
 
-// errElsewhere is returned when no local process has the other end of the connection open.
-var errElsewhere = errors.New("peer is on another machine or in another container")
+// errPeerNotLocal is returned when no local process has the other end of the connection open.
+var errPeerNotLocal = errors.New("peer is on another machine or in another container")
 
 // disabled is set by DisableTCP.
 var disabled atomic.Bool
@@ -32,7 +32,7 @@ func OfTCP(c net.Conn) (int, error) {
 	case IsLocal(c):
 		return Unknown, nil
 	}
-	return 0, errElsewhere
+	return 0, errPeerNotLocal
 }
 
 // IsLocal reports whether both ends of a connection have IP addresses of this machine.

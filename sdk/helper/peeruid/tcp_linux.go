@@ -34,7 +34,7 @@ func tcpOwner(c net.Conn) (int, error) {
 	// connection from the same port, while the old peer's data is still readable. An
 	// empty write fails in that case.
 	if _, err := c.Write(nil); err != nil {
-		return 0, errElsewhere
+		return 0, errPeerNotLocal
 	}
 
 	return uid, nil
@@ -42,8 +42,8 @@ func tcpOwner(c net.Conn) (int, error) {
 
 // findOwner returns the owner of the open local socket with the given addresses.
 func findOwner(local, peer netip.AddrPort) (int, error) {
-	uid, err := askOwner(local, peer)
-	if !errors.Is(err, errNoAnswer) {
+	uid, err := queryOwner(local, peer)
+	if !errors.Is(err, errDiagUnsupported) {
 		return uid, err
 	}
 	return ownerInTable(local, peer)

@@ -72,7 +72,7 @@ func TestTCP_SocketTableOwners(t *testing.T) {
 	scheduler := netip.MustParseAddrPort("127.0.0.1:8786")
 	for port, want := range map[uint16]int{1: 1001, 4: 1002, 2: -1, 3: -1, 5: -1} { // -1 means closed or remote
 		uid, err := readOwner(strings.NewReader(table), netip.AddrPortFrom(scheduler.Addr(), port), scheduler)
-		if errors.Is(err, errElsewhere) {
+		if errors.Is(err, errPeerNotLocal) {
 			uid = -1
 		}
 		if uid != want {
@@ -87,9 +87,9 @@ func TestTCP_LookupMethodsAgree(t *testing.T) {
 	own := client.LocalAddr().(*net.TCPAddr).AddrPort()
 	server := client.RemoteAddr().(*net.TCPAddr).AddrPort()
 	other := netip.AddrPortFrom(netip.MustParseAddr("192.0.2.1"), server.Port()) // same port as the listener
-	for name, ask := range map[string]func(own, peer netip.AddrPort) (int, error){"sock_diag": askOwner, "/proc": ownerInTable} {
+	for name, ask := range map[string]func(own, peer netip.AddrPort) (int, error){"sock_diag": queryOwner, "/proc": ownerInTable} {
 		uid, err := ask(own, server)
-		if errors.Is(err, errNoAnswer) {
+		if errors.Is(err, errDiagUnsupported) {
 			t.Logf("this kernel does not answer by %s", name)
 			continue
 		}

@@ -90,7 +90,7 @@ func unreadableObject(v any) error {
 	case method:
 		return unreadableObject(methodCaller)
 	}
-	return errDamaged
+	return errCorrupt
 }
 
 // call emulates calling f with args.
@@ -152,7 +152,7 @@ func (a *Array) describe(typ, shape any, fortran bool, axes []any) error {
 	t, isType := typ.(*dtype)
 	lengths, isShape := integers(shape)
 	if !isType || !isShape {
-		return errDamaged
+		return errCorrupt
 	}
 
 	a.Type = t.order + t.kind
@@ -173,7 +173,7 @@ func (a *Array) describe(typ, shape any, fortran bool, axes []any) error {
 
 	from, ok := integers(axes[0])
 	if !ok || fortran || !slices.Equal(slices.Sorted(slices.Values(from)), a.Order) {
-		return errDamaged
+		return errCorrupt
 	}
 
 	a.Shape = make([]int, len(lengths))

@@ -77,14 +77,14 @@ func (l *loader) do(op byte, arg []byte) error {
 		return nil
 	case 0x97: // NEXT_BUFFER
 		if len(l.buffers) == 0 {
-			return errDamaged
+			return errCorrupt
 		}
 		l.stack = append(l.stack, l.buffers[0])
 		l.buffers = l.buffers[1:]
 		return nil
 	case 0x94, 'q', 'r': // MEMOIZE, BINPUT, LONG_BINPUT
 		if len(l.stack) == 0 {
-			return errDamaged
+			return errCorrupt
 		}
 
 		i := uint32(len(l.memo))
@@ -97,7 +97,7 @@ func (l *loader) do(op byte, arg []byte) error {
 	case 'h', 'j': // BINGET, LONG_BINGET
 		v, known := l.memo[uint32(littleEndian(arg))]
 		if !known {
-			return errDamaged
+			return errCorrupt
 		}
 		l.stack = append(l.stack, v)
 		return nil
@@ -108,7 +108,7 @@ func (l *loader) do(op byte, arg []byte) error {
 	return l.make(op)
 }
 
-var errDamaged = errors.New("corrupt pickle")
+var errCorrupt = errors.New("corrupt pickle")
 
 // constant returns the value pushed by an opcode that takes nothing from the stack.
 func constant(op byte, arg []byte) (v any, ok bool) {
@@ -166,7 +166,7 @@ func littleEndian(b []byte) uint64 {
 
 func (l *loader) pop() (any, error) {
 	if len(l.stack) == 0 {
-		return nil, errDamaged
+		return nil, errCorrupt
 	}
 	v := l.stack[len(l.stack)-1]
 	l.stack = l.stack[:len(l.stack)-1]
@@ -186,7 +186,7 @@ func (l *loader) take(n int) ([]any, error) {
 	}
 
 	if keep < 0 {
-		return nil, errDamaged
+		return nil, errCorrupt
 	}
 
 	taken := append([]any(nil), l.stack[from:]...)
@@ -206,7 +206,7 @@ func (l *loader) extend(op byte) error {
 
 	items, err := l.take(n)
 	if err != nil || len(l.stack) == 0 {
-		return errDamaged
+		return errCorrupt
 	}
 
 	switch to := l.stack[len(l.stack)-1].(type) {
@@ -215,7 +215,7 @@ func (l *loader) extend(op byte) error {
 	case *dict:
 		to.items = append(to.items, items...)
 	default:
-		return errDamaged
+		return errCorrupt
 	}
 
 	return nil
@@ -299,7 +299,7 @@ func (other AppendFunc) appendValue(b []byte, v any, depth int) ([]byte, error) 
 		items = v.items
 	case *dict:
 		if len(v.items)%2 != 0 {
-			return b, errDamaged
+			return b, errCorrupt
 		}
 		b = msgp.AppendMapHeader(b, uint32(len(v.items)/2))
 		items = v.items

@@ -26,7 +26,7 @@ const (
 	orphanStopTimeout = 1500 * time.Millisecond // for workers to stop after the parent exits
 	orphanKillTimeout = 1900 * time.Millisecond // until the whole process group is killed
 	termStopTimeout   = 10 * time.Second        // for workers to stop after SIGTERM
-	answerDelay       = 200 * time.Millisecond  // for the Shutdown response to be sent
+	responseDelay     = 200 * time.Millisecond  // for the Shutdown response to be sent
 
 	orphanTimeout       = 200 * time.Millisecond // for reparenting after the lifeline closes
 	sharedOrphanTimeout = 20 * time.Millisecond  // likewise, when the parent may be waiting for this process
@@ -47,11 +47,11 @@ type lifecycle struct {
 	stderr   *os.File      // original stderr, for the service's output
 	restored sync.Once     // redirects os.Stdout and os.Stderr to stderr
 
-	mu       sync.Mutex // guards the fields below
-	stopping bool
-	answered bool          // a Shutdown call has stopped the workers
-	stopped  chan struct{} // closed once all workers have stopped
-	err      error         // set before stopped is closed
+	mu              sync.Mutex // guards the fields below
+	stopping        bool
+	shutdownHandled bool          // a Shutdown call has stopped the workers
+	stopped         chan struct{} // closed once all workers have stopped
+	err             error         // set before stopped is closed
 }
 
 func newLifecycle(s Service, logger hclog.Logger) *lifecycle {
@@ -105,7 +105,7 @@ func (l *lifecycle) register(s *grpc.Server) {
 		Class:       l.service.Config,
 		SetLevel:    func(level string) { l.logger.SetLevel(hclog.LevelFromString(level)) },
 		StopAll:     l.stopWorkers,
-		StopServer:  l.stopAfterAnswer,
+		StopServer:  l.stopAfterResponse,
 	})
 	l.service.Register(s, l.logger)
 }
@@ -130,14 +130,14 @@ func (l *lifecycle) stopWorkers(ctx context.Context, reason string) error {
 	}
 }
 
-// stopAfterAnswer stops the server once the Shutdown response has had time to be sent. A
+// stopAfterResponse stops the server once the Shutdown response has had time to be sent. A
 // gdask parent closes the lifeline on receiving the response, so the process usually
 // exits sooner.
-func (l *lifecycle) stopAfterAnswer() {
+func (l *lifecycle) stopAfterResponse() {
 	l.mu.Lock()
-	l.answered = true
+	l.shutdownHandled = true
 	l.mu.Unlock()
-	time.AfterFunc(answerDelay, l.server.Stop)
+	time.AfterFunc(responseDelay, l.server.Stop)
 }
 
 // watchLifeline shuts the process down when the lifeline closes. If the parent died, no
@@ -152,15 +152,15 @@ func (l *lifecycle) watchLifeline(line *os.File) {
 
 		<-l.ready
 		if l.service.AwaitUnused != nil {
-			l.endWhenUnused(directories)
+			l.exitWhenUnused(directories)
 			return
 		}
 
 		l.mu.Lock()
-		answered := l.answered
+		responded := l.shutdownHandled
 		l.mu.Unlock()
 
-		if !answered {
+		if !responded {
 			l.logger.Warn("parent process exited, shutting down")
 			time.AfterFunc(orphanKillTimeout, func() {
 				process.KillOwnGroup()
@@ -176,9 +176,9 @@ func (l *lifecycle) watchLifeline(line *os.File) {
 	}()
 }
 
-// endWhenUnused shuts down a shared process once it has no more users. It is called after
+// exitWhenUnused shuts down a shared process once it has no more users. It is called after
 // the lifeline closes.
-func (l *lifecycle) endWhenUnused(directories leftovers) {
+func (l *lifecycle) exitWhenUnused(directories leftovers) {
 	l.service.AwaitUnused()
 	l.stopWithin(orphanStopTimeout, "no longer in use")
 	if directories.orphaned(sharedOrphanTimeout) { // no parent is left to kill our children

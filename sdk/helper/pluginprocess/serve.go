@@ -61,7 +61,7 @@ func Serve(s Service) error {
 	})
 
 	line, err := lifeline.Open(os.Getenv(process.LifelineEnv))
-	forgetStart()
+	clearStartupState()
 	if err != nil {
 		return err
 	}
@@ -94,11 +94,11 @@ func Serve(s Service) error {
 	return l.finish()
 }
 
-// forgetStart closes the file that this process was executed from and unsets the
+// clearStartupState closes the file that this process was executed from and unsets the
 // environment variables meant only for it, so that its children do not mistake themselves
 // for this plugin. The plugin kind stays set, because workers use it to detect whether
 // they run in a dedicated process.
-func forgetStart() {
+func clearStartupState() {
 	process.CloseExecutable()
 	_ = os.Unsetenv(process.PluginNameEnv)
 	_ = os.Unsetenv(process.LifelineEnv)

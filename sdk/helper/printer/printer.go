@@ -28,7 +28,7 @@ type Printer struct {
 	mu      sync.Mutex    // guards the fields below
 	lines   []byte        // buffered output
 	omitted int           // number of lines dropped after the buffered output
-	taken   wait.Notifier // notified when write takes the buffered output
+	drained wait.Notifier // notified when write takes the buffered output
 	idle    chan struct{} // closed once all output is written; nil if no write is in progress
 }
 
@@ -41,7 +41,7 @@ func (p *Printer) Print(name string, lines []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if !p.awaitRoom() {
+	if !p.waitForSpace() {
 		p.omitted += len(lines)
 		return
 	}
@@ -60,10 +60,10 @@ func (p *Printer) Print(name string, lines []string) {
 	}
 }
 
-// awaitRoom waits for buffer space and reports whether any is available. After a timeout,
+// waitForSpace waits for buffer space and reports whether any is available. After a timeout,
 // later calls do not wait until the writer makes progress. The caller must hold p.mu,
 // which is released while waiting.
-func (p *Printer) awaitRoom() bool {
+func (p *Printer) waitForSpace() bool {
 	if len(p.lines) < maxPrinted {
 		return true
 	}
@@ -77,7 +77,7 @@ func (p *Printer) awaitRoom() bool {
 			return false
 		}
 
-		taken := p.taken.Next()
+		taken := p.drained.Next()
 		p.mu.Unlock()
 
 		select {
@@ -112,7 +112,7 @@ func (p *Printer) write(idle chan struct{}) {
 			p.omitted = 0
 		}
 
-		p.taken.Notify()
+		p.drained.Notify()
 		p.mu.Unlock()
 		_, _ = p.out.Write(lines) // there is nowhere to report the error
 	}

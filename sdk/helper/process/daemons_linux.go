@@ -99,15 +99,15 @@ func (d *descendantSearches) run() {
 		case found:
 			n++
 		case starting:
-			<-time.After(startingPause)
+			<-time.After(startingDelay)
 		default:
 			return
 		}
 	}
 }
 
-// startingPause is how long a search waits for processes whose environment is not yet visible.
-const startingPause = 5 * time.Millisecond
+// startingDelay is how long a search waits for processes whose environment is not yet visible.
+const startingDelay = 5 * time.Millisecond
 
 // killAll scans all processes once. It reports whether it killed any, and whether any
 // could not be classified yet.

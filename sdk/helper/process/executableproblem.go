@@ -49,7 +49,7 @@ func ExecutableProblem(path string, environ []string) string {
 		return "file has a byte order mark before the #! line; save it as UTF-8 without a BOM"
 	}
 
-	if system, machine, ok := builtFor(head); ok {
+	if system, machine, ok := binaryPlatform(head); ok {
 		return binaryProblem(f, system, machine)
 	}
 	if isText(head) {
@@ -153,8 +153,8 @@ func binaryProblem(f io.ReaderAt, system, machine string) string {
 	return ""
 }
 
-// builtFor returns the platform that a binary was built for, as GOOS and GOARCH values.
-func builtFor(head []byte) (system, machine string, ok bool) {
+// binaryPlatform returns the platform that a binary was built for, as GOOS and GOARCH values.
+func binaryPlatform(head []byte) (system, machine string, ok bool) {
 	if s, m, ok := elfTarget(head); ok {
 		return s, m, true
 	}
@@ -278,13 +278,13 @@ type refusedError struct {
 func (e *refusedError) Error() string { return e.text }
 func (e *refusedError) Unwrap() error { return e.err }
 
-// lacks lists the exec errors that are unrelated to the file's contents.
-var lacks = []error{syscall.EAGAIN, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE, syscall.E2BIG, syscall.ETXTBSY}
+// resourceErrors lists the exec errors that are unrelated to the file's contents.
+var resourceErrors = []error{syscall.EAGAIN, syscall.ENOMEM, syscall.EMFILE, syscall.ENFILE, syscall.E2BIG, syscall.ETXTBSY}
 
 // RefusedError wraps an exec error, explaining what is wrong with the file if the file is
 // the cause.
 func RefusedError(path string, environ []string, err error) error {
-	if slices.ContainsFunc(lacks, func(lack error) bool { return errors.Is(err, lack) }) {
+	if slices.ContainsFunc(resourceErrors, func(lack error) bool { return errors.Is(err, lack) }) {
 		return fmt.Errorf("execute %s: %w", path, err)
 	}
 	if problem := ExecutableProblem(path, environ); problem != "" {

@@ -76,12 +76,12 @@ func TestExecutableProblem_OtherPlatform(t *testing.T) {
 		macho:                              "darwin/arm64",
 		"\xca\xfe\xba\xbe\x00\x00\x00\x02": "darwin/" + fatMachine(),
 	} {
-		if system, machine, ok := builtFor([]byte(head)); !ok || system+"/"+machine != want {
+		if system, machine, ok := binaryPlatform([]byte(head)); !ok || system+"/"+machine != want {
 			t.Errorf("%q: %s/%s, want %s", head[:8], system, machine, want)
 		}
 	}
 
-	if _, _, ok := builtFor([]byte("\xca\xfe\xba\xbe\x00\x00\x00\x34")); ok {
+	if _, _, ok := binaryPlatform([]byte("\xca\xfe\xba\xbe\x00\x00\x00\x34")); ok {
 		t.Error("a class of Java is taken for a program")
 	}
 }

@@ -49,9 +49,9 @@ func (e Exit) String() string {
 	return fmt.Sprintf("exit code %d", e.Code)
 }
 
-// fitsPanic reports whether the process exited the way the Go runtime does after a panic.
+// looksLikePanic reports whether the process exited the way the Go runtime does after a panic.
 // The output alone does not tell, since a task can print anything.
-func (e Exit) fitsPanic() bool { return e.Code == 2 || e.Signal == syscall.SIGABRT.String() }
+func (e Exit) looksLikePanic() bool { return e.Code == 2 || e.Signal == syscall.SIGABRT.String() }
 
 // Reason returns the reason that can be inferred from the exit alone.
 func (e Exit) Reason() Reason {

@@ -40,7 +40,7 @@ func LeaveFirstProcess() {
 	}
 
 	signals := catchAllSignals()
-	child, err := startAgain(files)
+	child, err := reexec(files)
 	if err != nil {
 		signal.Reset()
 		_, _ = fmt.Fprintf(os.Stderr, "gdask: failed to re-execute PID 1, "+
@@ -62,7 +62,7 @@ func LeaveFirstProcess() {
 	}()
 
 	debug.FreeOSMemory()
-	os.Exit(collectUntilEnd(child)) //nolint:forbidigo // the real program runs in the child
+	os.Exit(reapUntilExit(child)) //nolint:forbidigo // the real program runs in the child
 }
 
 // noFile marks a descriptor that the new process does not inherit.
@@ -122,9 +122,9 @@ func catchAllSignals() <-chan os.Signal {
 	return signals
 }
 
-// startAgain re-executes this program as a child with the same descriptors. The child
+// reexec re-executes this program as a child with the same descriptors. The child
 // stays in this process group, so that the terminal treats both alike.
-func startAgain(files []uintptr) (pid int, err error) {
+func reexec(files []uintptr) (pid int, err error) {
 	exe, err := ownExecutable()
 	if err != nil {
 		return 0, err
@@ -132,9 +132,9 @@ func startAgain(files []uintptr) (pid int, err error) {
 	return syscall.ForkExec(exe.path, os.Args, &syscall.ProcAttr{Env: os.Environ(), Files: files})
 }
 
-// collectUntilEnd reaps processes until child exits, and returns its exit code as a shell
+// reapUntilExit reaps processes until child exits, and returns its exit code as a shell
 // would report it.
-func collectUntilEnd(child int) int {
+func reapUntilExit(child int) int {
 	for {
 		var status unix.WaitStatus
 		pid, err := unix.Wait4(-1, &status, 0, nil)

@@ -15,7 +15,7 @@ func FuzzExecutableHeader(f *testing.F) {
 	f.Add([]byte("text\xe2\x82"))
 
 	f.Fuzz(func(t *testing.T, head []byte) {
-		system, machine, ok := builtFor(head)
+		system, machine, ok := binaryPlatform(head)
 		if ok && (system == "" || machine == "" || len(binaryProblem(bytes.NewReader(head), system, machine)) > 2*headLength) {
 			t.Errorf("built for %q/%q", system, machine)
 		}

@@ -56,13 +56,13 @@ func (o *output) read(in io.Reader) {
 		long := errors.Is(err, bufio.ErrBufferFull)
 		printed := false
 		if len(line) > 0 {
-			printed = o.handleLine(trimEnd(line))
+			printed = o.handleLine(trimNewline(line))
 		}
 
 		for errors.Is(err, bufio.ErrBufferFull) {
 			line, err = r.ReadSlice('\n')
 			if printed {
-				o.printRest(trimEnd(line))
+				o.printRest(trimNewline(line))
 			}
 		}
 
@@ -103,7 +103,7 @@ func (o *output) printLines() {
 	}
 }
 
-func trimEnd(line []byte) string { return strings.TrimRight(string(line), "\r\n") }
+func trimNewline(line []byte) string { return strings.TrimRight(string(line), "\r\n") }
 
 // handleLine logs or prints a line and retains it for the exit report.
 func (o *output) handleLine(text string) (printed bool) {

@@ -17,7 +17,7 @@ type OutputPipe struct {
 	changed sync.Cond  // signaled when handled or ended changes
 	read    int64      // bytes
 	handled int64      // bytes; each Read call implies that all earlier data was handled
-	ended   bool
+	eof     bool
 	readiness
 }
 
@@ -40,7 +40,7 @@ func (p *OutputPipe) Read(b []byte) (n int, err error) {
 	n, err = p.readCounted(b)
 	if err != nil {
 		p.mu.Lock()
-		p.ended = true
+		p.eof = true
 		p.changed.Broadcast()
 		p.mu.Unlock()
 	}
@@ -58,7 +58,7 @@ func (p *OutputPipe) AwaitRead(limit time.Duration) {
 
 	enough := p.read + maxPipe // anything beyond this was written after the call
 	unhandled := func() bool {
-		return !p.ended && p.handled < enough && (p.handled < p.read || p.isReadable())
+		return !p.eof && p.handled < enough && (p.handled < p.read || p.isReadable())
 	}
 	if !unhandled() {
 		return // avoid the timer, since this runs for every program host result

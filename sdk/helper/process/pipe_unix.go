@@ -65,7 +65,7 @@ type readiness struct {
 	conn  syscall.RawConn
 	poll  func(fd uintptr)
 	files [1]unix.PollFd
-	yes   bool
+	ready bool
 }
 
 // isReadable reports whether the pipe has unread data. The caller must hold p.mu.
@@ -81,11 +81,11 @@ func (p *OutputPipe) isReadable() bool {
 		r.poll = func(fd uintptr) {
 			r.files[0] = unix.PollFd{Fd: int32(fd), Events: unix.POLLIN}
 			n, _ := unix.Poll(r.files[:], 0)
-			r.yes = n > 0 && r.files[0].Revents&unix.POLLIN != 0
+			r.ready = n > 0 && r.files[0].Revents&unix.POLLIN != 0
 		}
 	}
 
-	r.yes = false
+	r.ready = false
 	_ = r.conn.Control(r.poll) // fails if the pipe is closed
-	return r.yes
+	return r.ready
 }

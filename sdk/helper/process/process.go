@@ -145,7 +145,7 @@ func (p *Process) waitForExit(pipes []pipe) {
 
 	p.exit = exitFrom(p.cmd.ProcessState)
 	p.exit.OOMKilled = isOOM && p.exit.Signal == syscall.SIGKILL.String()
-	p.exit.Panicked = p.output.sawPanic() && (p.output.logsText || p.exit.fitsPanic())
+	p.exit.Panicked = p.output.sawPanic() && (p.output.logsText || p.exit.looksLikePanic())
 	p.exit.Stderr = p.output.tail()
 	close(p.done)
 }

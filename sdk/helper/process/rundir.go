@@ -35,7 +35,7 @@ type RunDir struct {
 // used only if /tmp is not writable, as in some containers, because processes with a
 // different TMPDIR, such as jobs, would not find the directory.
 func RunDirBases(runtimeDir string) (bases []string) {
-	if filepath.IsAbs(runtimeDir) && !belongsToOther(runtimeDir) {
+	if filepath.IsAbs(runtimeDir) && !isOwnedByOtherUser(runtimeDir) {
 		bases = append(bases, filepath.Join(runtimeDir, "gdask"))
 	}
 
@@ -55,10 +55,10 @@ func RunDirBases(runtimeDir string) (bases []string) {
 	return bases
 }
 
-// belongsToOther reports whether dir is owned by another user, as the runtime directory
+// isOwnedByOtherUser reports whether dir is owned by another user, as the runtime directory
 // is after sudo -E. That user could replace anything we create there, and would be locked
 // out of their gdask directory.
-func belongsToOther(dir string) bool {
+func isOwnedByOtherUser(dir string) bool {
 	st, err := os.Stat(dir)
 	return err == nil && OwnerUID(st) >= 0 && OwnerUID(st) != os.Getuid()
 }
@@ -71,10 +71,10 @@ func machineID() string {
 	return hex.EncodeToString(hash[:4])
 }
 
-// existingFirst moves the bases that already exist to the front. This keeps a user's
+// preferExistingDirs moves the bases that already exist to the front. This keeps a user's
 // processes agreeing on one base even if another user takes the first name and later
 // frees it.
-func existingFirst(bases []string) []string {
+func preferExistingDirs(bases []string) []string {
 	var existing, others []string
 	for _, base := range bases {
 		if fsutil.CheckPrivateDir(base) == nil {
@@ -91,7 +91,7 @@ func existingFirst(bases []string) []string {
 // created.
 func UserDir(bases ...string) (string, error) {
 	var errs []error
-	for _, base := range existingFirst(bases) {
+	for _, base := range preferExistingDirs(bases) {
 		err := makeBase(base)
 		if err == nil {
 			return base, nil
@@ -117,7 +117,7 @@ func noRunDir(errs []error) error {
 // have exited.
 func NewRunDir(bases ...string) (*RunDir, error) {
 	var errs []error
-	for _, base := range existingFirst(bases) {
+	for _, base := range preferExistingDirs(bases) {
 		d, err := newRunDir(base)
 		if err == nil {
 			return d, nil

@@ -15,11 +15,11 @@ var startedByNohup = signal.Ignored(syscall.SIGHUP)
 // unless the process was started by nohup, SIGHUP, which is sent when the terminal or SSH
 // session closes.
 func EndSignals() []os.Signal {
-	return append([]os.Signal{os.Interrupt, syscall.SIGTERM}, hangUps()...)
+	return append([]os.Signal{os.Interrupt, syscall.SIGTERM}, hangupSignals()...)
 }
 
-// hangUps returns SIGHUP unless it is being ignored, since catching it would undo that.
-func hangUps() []os.Signal {
+// hangupSignals returns SIGHUP unless it is being ignored, since catching it would undo that.
+func hangupSignals() []os.Signal {
 	if startedByNohup {
 		return nil
 	}
@@ -30,7 +30,7 @@ func hangUps() []os.Signal {
 // the signal too and shuts this process down gracefully. Unlike signal.Ignore, it does
 // not affect child processes.
 func LeaveHangUpsToParent() {
-	if c := hangUps(); len(c) > 0 { // Notify with no signals would catch all of them
+	if c := hangupSignals(); len(c) > 0 { // Notify with no signals would catch all of them
 		signal.Notify(make(chan os.Signal, 1), c...)
 	}
 }

@@ -63,7 +63,7 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 	}
 
 	files.keep(ours)
-	files.give(theirs)
+	files.addChildFile(theirs)
 
 	stderr, stderrW, err := files.pipe()
 	if err != nil {
@@ -148,8 +148,8 @@ func withLimit(err error) error {
 
 // Number of attempts and retry interval for starting a busy executable.
 const (
-	busyTries = 100
-	busyPause = 5 * time.Millisecond
+	busyAttempts   = 100
+	busyRetryDelay = 5 * time.Millisecond
 )
 
 // startCommand starts a command, retrying on ETXTBSY. A file that was just written stays
@@ -159,10 +159,10 @@ func startCommand(command func() *exec.Cmd) (*exec.Cmd, error) {
 	for try := 1; ; try++ {
 		cmd := command()
 		err := cmd.Start()
-		if err == nil || !errors.Is(err, unix.ETXTBSY) || try == busyTries {
+		if err == nil || !errors.Is(err, unix.ETXTBSY) || try == busyAttempts {
 			return cmd, err
 		}
-		<-time.After(busyPause)
+		<-time.After(busyRetryDelay)
 	}
 }
 
@@ -170,8 +170,8 @@ func startCommand(command func() *exec.Cmd) (*exec.Cmd, error) {
 // ends after the exec, and its own ends too if the exec failed.
 type pipeEnds struct{ parent, child []*os.File }
 
-func (p *pipeEnds) keep(f *os.File) { p.parent = append(p.parent, f) }
-func (p *pipeEnds) give(f *os.File) { p.child = append(p.child, f) }
+func (p *pipeEnds) keep(f *os.File)         { p.parent = append(p.parent, f) }
+func (p *pipeEnds) addChildFile(f *os.File) { p.child = append(p.child, f) }
 
 func (p *pipeEnds) pipe() (r, w *os.File, err error) {
 	r, w, err = os.Pipe()
@@ -179,7 +179,7 @@ func (p *pipeEnds) pipe() (r, w *os.File, err error) {
 		return nil, nil, fmt.Errorf("create pipe: %w", err)
 	}
 	p.keep(r)
-	p.give(w)
+	p.addChildFile(w)
 	return r, w, nil
 }
 

@@ -27,12 +27,12 @@ type Display struct {
 	size    func() (width, height int) // terminal size; nil if w is not a terminal
 	started time.Time
 
-	mu      sync.Mutex
-	kinds   []Kind
-	shownAt time.Time
-	line    string // last line written, if w is not a terminal
-	bars    int    // lines above the cursor that the next frame overwrites
-	partial []byte // incomplete line buffered by Write
+	mu       sync.Mutex
+	prefixes []Prefix
+	shownAt  time.Time
+	line     string // last line written, if w is not a terminal
+	bars     int    // lines above the cursor that the next frame overwrites
+	partial  []byte // incomplete line buffered by Write
 }
 
 // New returns a display that draws bars if w is a terminal, and otherwise writes a line every few seconds.
@@ -57,11 +57,11 @@ func (d *Display) IsTerminal() bool { return d.size != nil }
 
 // Show updates the task counts and redraws, unless the last draw was too recent. The
 // caller must not modify kinds afterward.
-func (d *Display) Show(kinds []Kind, now time.Time) {
+func (d *Display) Show(prefixes []Prefix, now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
-	d.kinds = kinds
+	d.prefixes = prefixes
 	interval := lineInterval
 	if d.size != nil {
 		interval = barInterval
@@ -71,13 +71,13 @@ func (d *Display) Show(kinds []Kind, now time.Time) {
 	if from.IsZero() && d.size == nil { // short runs print only the final line
 		from = d.started
 	}
-	if len(kinds) > 0 && now.Sub(from) >= interval {
+	if len(prefixes) > 0 && now.Sub(from) >= interval {
 		d.draw(now)
 	}
 }
 
-// End draws the final state and leaves it on screen. The display must not be used afterward.
-func (d *Display) End(now time.Time) {
+// Finish draws the final state and leaves it on screen. The display must not be used afterward.
+func (d *Display) Finish(now time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 
@@ -85,7 +85,7 @@ func (d *Display) End(now time.Time) {
 		d.writeAbove(append(d.partial, '\n'))
 		d.partial = nil
 	}
-	if len(d.kinds) > 0 {
+	if len(d.prefixes) > 0 {
 		d.draw(now)
 	}
 }
@@ -95,10 +95,10 @@ func (d *Display) draw(now time.Time) {
 	d.shownAt = now
 
 	if d.size == nil {
-		state, _, _ := strings.Cut(Line(d.kinds, 0), " after ")
+		state, _, _ := strings.Cut(Line(d.prefixes, 0), " after ")
 		if state != d.line {
 			d.line = state
-			_, _ = fmt.Fprintln(d.w, Line(d.kinds, now.Sub(d.started)))
+			_, _ = fmt.Fprintln(d.w, Line(d.prefixes, now.Sub(d.started)))
 		}
 		return
 	}
@@ -126,8 +126,8 @@ func (d *Display) frame(above []byte, now time.Time) {
 
 	width, height := d.size()
 	var lines []string
-	if len(d.kinds) > 0 {
-		lines = Bars(d.kinds, now.Sub(d.started), width-1, height-1) // a full-width line could wrap
+	if len(d.prefixes) > 0 {
+		lines = Bars(d.prefixes, now.Sub(d.started), width-1, height-1) // a full-width line could wrap
 	}
 
 	for _, line := range lines {

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-var kinds = []Kind{{"parse", 10, 10, 2}, {"add", 1000, 450, 0}, {"a-function-with-a-very-long-name", 3, 0, 0}}
+var prefixes = []Prefix{{"parse", 10, 10, 2}, {"add", 1000, 450, 0}, {"a-function-with-a-very-long-name", 3, 0, 0}}
 
 func TestBars_EscapeNames(t *testing.T) {
-	if lines := Bars([]Kind{{Name: "a\n\x1b[2J", Total: 1}}, 0, 80, 24); !strings.HasPrefix(lines[0], `a\n\x1b[2J [`) {
+	if lines := Bars([]Prefix{{Name: "a\n\x1b[2J", Total: 1}}, 0, 80, 24); !strings.HasPrefix(lines[0], `a\n\x1b[2J [`) {
 		t.Errorf("%q", lines)
 	}
 }
@@ -36,7 +36,7 @@ a-functi… 0/3  12s`},
 add      [############               ]  450/1000
 2 others [################xxxx       ]  10/13, 2 failed  12s`},
 	} {
-		got := Bars(kinds, 12*time.Second, c.width, c.height)
+		got := Bars(prefixes, 12*time.Second, c.width, c.height)
 		if text := "\n" + strings.Join(got, "\n"); text != c.want {
 			t.Errorf("%d columns, %d lines:%s\nwant%s", c.width, c.height, text, c.want)
 		}
@@ -95,18 +95,18 @@ func TestBars_RedrawInPlace(t *testing.T) {
 	start := time.Unix(0, 0)
 	d := New(&out, start)
 	d.size = func() (int, int) { return 41, 24 }
-	d.Show([]Kind{{"add", 10, 1, 0}, {"mul", 2, 0, 0}}, start.Add(time.Second))
+	d.Show([]Prefix{{"add", 10, 1, 0}, {"mul", 2, 0, 0}}, start.Add(time.Second))
 
-	d.Show([]Kind{{"add", 10, 2, 0}, {"mul", 2, 0, 0}}, start.Add(time.Second+barInterval/2)) // too early
+	d.Show([]Prefix{{"add", 10, 2, 0}, {"mul", 2, 0, 0}}, start.Add(time.Second+barInterval/2)) // too early
 	if n := strings.Count(out.String(), "add"); n != 1 {
 		t.Errorf("%d frames", n)
 	}
 
 	_, _ = d.Write([]byte("the program writes a line that is longer\nand hal"))
 	_, _ = d.Write([]byte("f a line\n"))
-	d.Show([]Kind{{"add", 10, 10, 0}}, start.Add(2*time.Second))
+	d.Show([]Prefix{{"add", 10, 10, 0}}, start.Add(2*time.Second))
 	_, _ = d.Write([]byte("no end"))
-	d.End(start.Add(3 * time.Second))
+	d.Finish(start.Add(3 * time.Second))
 
 	want := `the program writes a line that is longer
 and half a line
@@ -123,9 +123,9 @@ func TestLines_Throttled(t *testing.T) {
 	start := time.Unix(0, 0)
 	d := New(&out, start)
 	for i := range 200 { // 20 s
-		d.Show([]Kind{{"add", 100, min(i, 100), min(i, 3)}}, start.Add(time.Duration(i)*100*time.Millisecond))
+		d.Show([]Prefix{{"add", 100, min(i, 100), min(i, 3)}}, start.Add(time.Duration(i)*100*time.Millisecond))
 	}
-	d.End(start.Add(20 * time.Second))
+	d.Finish(start.Add(20 * time.Second))
 
 	want := "add 50/100, 3 failed after 5s\nadd 100/100, 3 failed after 10s\n"
 	if out.String() != want {

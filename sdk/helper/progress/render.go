@@ -13,8 +13,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
-// Kind holds the task counts for one task prefix.
-type Kind struct {
+// Prefix holds the task counts for one task prefix.
+type Prefix struct {
 	Name  string
 	Total int
 	Done  int // completed tasks, including failures
@@ -28,17 +28,17 @@ const (
 
 // Bars returns one line per task prefix, fitted to a terminal of the given size. If there
 // are too many prefixes, the last line aggregates the rest.
-func Bars(kinds []Kind, elapsed time.Duration, width, height int) []string {
-	kinds = limit(kinds, max(1, height))
+func Bars(prefixes []Prefix, elapsed time.Duration, width, height int) []string {
+	prefixes = limit(prefixes, max(1, height))
 
-	names := make([]string, len(kinds))
-	numbers := make([]string, len(kinds))
+	names := make([]string, len(prefixes))
+	numbers := make([]string, len(prefixes))
 	nameWidth := 0
 	numberWidth := 0
-	for i, k := range kinds {
+	for i, k := range prefixes {
 		names[i] = shorten(textutil.EscapeLine(k.Name), max(8, width/3))
 		numbers[i] = k.numbers()
-		if i == len(kinds)-1 {
+		if i == len(prefixes)-1 {
 			numbers[i] += "  " + round(elapsed).String()
 		}
 		nameWidth = max(nameWidth, utf8.RuneCountInString(names[i]))
@@ -46,8 +46,8 @@ func Bars(kinds []Kind, elapsed time.Duration, width, height int) []string {
 	}
 
 	bar := min(maxBar, width-nameWidth-numberWidth-len(" []  "))
-	lines := make([]string, len(kinds))
-	for i, k := range kinds {
+	lines := make([]string, len(prefixes))
+	for i, k := range prefixes {
 		line := names[i] + strings.Repeat(" ", nameWidth-utf8.RuneCountInString(names[i])) + " "
 		if bar >= minBar {
 			line += "[" + k.bar(bar) + "]  "
@@ -58,27 +58,27 @@ func Bars(kinds []Kind, elapsed time.Duration, width, height int) []string {
 }
 
 // limit reduces kinds to n entries by moving unfinished ones to the front and merging the tail.
-func limit(kinds []Kind, n int) []Kind {
-	if len(kinds) <= n {
-		return kinds
+func limit(prefixes []Prefix, n int) []Prefix {
+	if len(prefixes) <= n {
+		return prefixes
 	}
 
-	kinds = slices.Clone(kinds)
-	slices.SortStableFunc(kinds, func(a, b Kind) int {
+	prefixes = slices.Clone(prefixes)
+	slices.SortStableFunc(prefixes, func(a, b Prefix) int {
 		return cmp.Compare(min(b.Total-b.Done, 1), min(a.Total-a.Done, 1))
 	})
 
-	others := Kind{Name: fmt.Sprint(len(kinds)-n+1, " others")}
-	for _, k := range kinds[n-1:] {
+	others := Prefix{Name: fmt.Sprint(len(prefixes)-n+1, " others")}
+	for _, k := range prefixes[n-1:] {
 		others.Total += k.Total
 		others.Done += k.Done
 		others.Erred += k.Erred
 	}
-	return append(kinds[:n-1], others)
+	return append(prefixes[:n-1], others)
 }
 
 // bar draws successful tasks as # and failed tasks as x.
-func (k *Kind) bar(width int) string {
+func (k *Prefix) bar(width int) string {
 	done := width * k.Done / max(k.Total, 1)
 	erred := width * k.Erred / max(k.Total, 1)
 	if k.Erred > 0 && done > 0 {
@@ -87,7 +87,7 @@ func (k *Kind) bar(width int) string {
 	return strings.Repeat("#", done-erred) + strings.Repeat("x", erred) + strings.Repeat(" ", width-done)
 }
 
-func (k *Kind) numbers() string {
+func (k *Prefix) numbers() string {
 	text := fmt.Sprintf("%d/%d", k.Done, k.Total)
 	if k.Erred > 0 {
 		text += fmt.Sprintf(", %d failed", k.Erred)
@@ -96,9 +96,9 @@ func (k *Kind) numbers() string {
 }
 
 // Line formats all task prefixes on one line, for files and pipes.
-func Line(kinds []Kind, elapsed time.Duration) string {
-	parts := make([]string, len(kinds))
-	for i, k := range kinds {
+func Line(prefixes []Prefix, elapsed time.Duration) string {
+	parts := make([]string, len(prefixes))
+	for i, k := range prefixes {
 		parts[i] = textutil.EscapeLine(k.Name) + " " + k.numbers()
 	}
 	return strings.Join(parts, "; ") + " after " + round(elapsed).String()

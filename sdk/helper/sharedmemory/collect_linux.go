@@ -19,9 +19,9 @@ const (
 	// checkInterval is the interval between checks for memory to release.
 	checkInterval = time.Second
 
-	// minTaken is the minimum number of bytes handed out between collections while
+	// minAllocatedBytes is the minimum number of bytes handed out between collections while
 	// callers are active.
-	minTaken = 64 << 20
+	minAllocatedBytes = 64 << 20
 
 	// scanFactor limits the cost of collections: one must cover at least 1 byte of shared
 	// memory for every scanFactor bytes that it scans.
@@ -31,34 +31,34 @@ const (
 // collector decides when to trigger a garbage collection. It is guarded by the pool's lock.
 type collector struct {
 	inUseBytes int // total size of the segments in inUse
-	taken      int // bytes handed out since the last collection
+	allocated  int // bytes handed out since the last collection
 	collecting bool
-	quiet      uint        // number of checks since memory was last handed out
+	idleChecks uint        // number of checks since memory was last handed out
 	check      *time.Timer // active while the process has segments
 }
 
-// countTaken records that memory was handed out. Like the Go runtime, it triggers a
+// recordAllocation records that memory was handed out. Like the Go runtime, it triggers a
 // collection once the amount handed out matches what was in use after the previous
 // collection.
-func (p *pool) countTaken(size int) {
+func (p *pool) recordAllocation(size int) {
 	p.inUseBytes += size
-	p.taken += size
-	p.quiet = 0
+	p.allocated += size
+	p.idleChecks = 0
 
 	if p.check == nil {
 		p.check = time.AfterFunc(checkInterval, p.checkUnused)
 	}
 
-	if !p.collecting && p.taken >= max(minTaken, p.inUseBytes-p.taken) && isWorthCollecting(p.taken) {
-		p.taken = 0
+	if !p.collecting && p.allocated >= max(minAllocatedBytes, p.inUseBytes-p.allocated) && shouldCollect(p.allocated) {
+		p.allocated = 0
 		p.collecting = true
 		go p.collect()
 	}
 }
 
-// isWorthCollecting reports whether size bytes of shared memory justify the cost of a
+// shouldCollect reports whether size bytes of shared memory justify the cost of a
 // collection.
-func isWorthCollecting(size int) bool {
+func shouldCollect(size int) bool {
 	scanned := []metrics.Sample{{Name: "/gc/scan/total:bytes"}}
 	metrics.Read(scanned)
 	return uint64(size) >= scanned[0].Value.Uint64()/scanFactor
@@ -81,12 +81,12 @@ func FreeOSMemory() {
 func FreeUnused() {
 	process.mu.Lock()
 	defer process.mu.Unlock()
-	process.keepNothing()
+	process.freeUnusedLocked()
 }
 
-// keepNothing implements FreeUnused. The caller must hold p.mu.
-func (p *pool) keepNothing() {
-	p.scarceUntil = time.Now().Add(2 * checkInterval)
+// freeUnusedLocked implements FreeUnused. The caller must hold p.mu.
+func (p *pool) freeUnusedLocked() {
+	p.noCacheUntil = time.Now().Add(2 * checkInterval)
 	p.trimFree()
 }
 
@@ -131,13 +131,13 @@ func (p *pool) checkUnused() {
 	defer p.mu.Unlock()
 
 	p.trimFree()
-	if time.Since(p.freeAt) >= keepTime {
+	if time.Since(p.freeAt) >= cacheTTL {
 		p.forgetPages()
 	}
 
-	p.quiet++
-	if !p.collecting && p.inUseBytes > 0 && bits.OnesCount(p.quiet) == 1 && isWorthCollecting(p.inUseBytes) {
-		p.taken = 0
+	p.idleChecks++
+	if !p.collecting && p.inUseBytes > 0 && bits.OnesCount(p.idleChecks) == 1 && shouldCollect(p.inUseBytes) {
+		p.allocated = 0
 		p.collecting = true
 		go p.collect()
 	}

@@ -35,13 +35,13 @@ func CopyPart(b []byte, whole int) ([]byte, error) {
 	p := &process
 
 	p.mu.Lock()
-	s := p.takeAgain(roundUp(len(b)))
+	s := p.takeCached(roundUp(len(b)))
 
 	// Without a cached segment or room for a new one, the copy must replace the pages of b.
 	moves := s == nil && !HasRoom(whole)
 	skipped := 0
 	if moves {
-		p.keepNothing()
+		p.freeUnusedLocked()
 		if _, shared := p.find(addressOf(b)); shared || !isAllocated(b) {
 			p.mu.Unlock()
 			return nil, ErrUnsupported

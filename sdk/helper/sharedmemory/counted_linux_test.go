@@ -16,13 +16,13 @@ import (
 // A worker's memory monitor would kill it if a value were counted twice during a move,
 // even briefly.
 func TestMove_CountsOnce(t *testing.T) {
-	giveAllBack(t)
+	releaseAll(t)
 	const size = 64 << 20
-	others := ofAnotherProcess(t, size)
+	others := foreignSegment(t, size)
 	value := pattern(size)
 
 	charged := func() int64 {
-		elsewhere := CountedElsewhere(os.Getpid()) // read first, so it is never overestimated
+		elsewhere := ExternalBytes(os.Getpid()) // read first, so it is never overestimated
 		status, err := procfs.Self.Status()
 		if err != nil {
 			t.Error(err)

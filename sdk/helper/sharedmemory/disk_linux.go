@@ -27,20 +27,20 @@ func UseDisk(d *Disk) { disk.Store(d) }
 // task finishing.
 var maxRoomWait = 10 * time.Second
 
-// AllocateAnywhere returns n uninitialized bytes for an incoming value that may exceed
+// AllocateSpillable returns n uninitialized bytes for an incoming value that may exceed
 // the process's available memory. In that case the memory is backed by a file on disk,
 // which the kernel pages out as needed. A file is also used if there would be no room for
 // a second value of the same size, because a task may produce one while this value is
 // still being read and cannot be spilled. If the disk is full too, the error is a
-// [*NoRoomError]. If shared memory is unavailable, AllocateAnywhere returns ordinary
+// [*NoRoomError]. If shared memory is unavailable, AllocateSpillable returns ordinary
 // memory.
-func AllocateAnywhere(n int) ([]byte, error) { return AllocatePart(n, n) }
+func AllocateSpillable(n int) ([]byte, error) { return AllocatePart(n, n) }
 
-// AllocatePart is like AllocateAnywhere for one part of a value. whole is the size of the
+// AllocatePart is like AllocateSpillable for one part of a value. whole is the size of the
 // entire value.
 func AllocatePart(n, whole int) ([]byte, error) {
 	d := disk.Load()
-	if d == nil || isOff() || HasRoom(2*min(whole, math.MaxInt/4)) {
+	if d == nil || isDisabled() || HasRoom(2*min(whole, math.MaxInt/4)) {
 		return allocate(n)
 	}
 
@@ -62,7 +62,7 @@ func AllocatePart(n, whole int) ([]byte, error) {
 	}
 }
 
-// Grow returns b with capacity for n more bytes, allocating with AllocateAnywhere. It is
+// Grow returns b with capacity for n more bytes, allocating with AllocateSpillable. It is
 // intended for encoding large values, which doubles their memory use.
 func Grow(b []byte, n int) ([]byte, error) {
 	if n <= cap(b)-len(b) {
@@ -74,12 +74,12 @@ func Grow(b []byte, n int) ([]byte, error) {
 		return slices.Grow(b, size-len(b)), nil
 	}
 
-	grown, err := AllocateAnywhere(size)
+	grown, err := AllocateSpillable(size)
 	copied := copy(grown, b)
 	return grown[:copied], err
 }
 
-// minAnywhere is the smallest buffer size, in bytes, for which Grow uses AllocateAnywhere.
+// minAnywhere is the smallest buffer size, in bytes, for which Grow uses AllocateSpillable.
 const minAnywhere = 1 << 20
 
 func allocate(n int) ([]byte, error) {
@@ -107,9 +107,9 @@ func (p *pool) allocateOnDisk(d *Disk, n int) ([]byte, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	s := &segment{file: file, size: size, pages: p.takePages(size), elsewhere: true, freeDisk: free}
+	s := &segment{file: file, size: size, pages: p.takePages(size), external: true, freeDisk: free}
 	if err := s.mapAll(); err != nil || p.count >= maxSegments() {
-		giveBack(s.pages)
+		restorePages(s.pages)
 		return nil, errors.Join(ErrUnsupported, err, s.close())
 	}
 

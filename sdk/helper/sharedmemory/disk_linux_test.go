@@ -49,7 +49,7 @@ func TestReceive_OnDiskWhenMemoryLow(t *testing.T) {
 		var received []byte
 		var err error
 		more := peak(t, func() {
-			if received, err = AllocateAnywhere(len(want)); err == nil {
+			if received, err = AllocateSpillable(len(want)); err == nil {
 				err = Fill(received, bytes.NewReader(want))
 			}
 		})
@@ -69,7 +69,7 @@ func TestReceive_OnDiskWhenMemoryLow(t *testing.T) {
 
 func TestReceive_InMemory(t *testing.T) {
 	used := useDisk(t)
-	if _, err := AllocateAnywhere(8 << 20); err != nil || used.Load() != 0 {
+	if _, err := AllocateSpillable(8 << 20); err != nil || used.Load() != 0 {
 		t.Errorf("%d bytes on disk, %v", used.Load(), err)
 	}
 }
@@ -77,7 +77,7 @@ func TestReceive_InMemory(t *testing.T) {
 // A task may produce a value of the same size while the received one is still being read.
 func TestReceive_LeavesHeadroom(t *testing.T) {
 	const size = 128 << 20
-	giveAllBack(t)
+	releaseAll(t)
 	FreeOSMemory()
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(size * 5 / 4)) // HasRoom allows 25% more
 
@@ -86,16 +86,16 @@ func TestReceive_LeavesHeadroom(t *testing.T) {
 	}
 
 	UseDisk(&Disk{Reserve: func(int64) (string, error) { return "", errors.New("the disk is full") }})
-	if b, err := AllocateAnywhere(size); err != nil || len(b) != size {
+	if b, err := AllocateSpillable(size); err != nil || len(b) != size {
 		t.Errorf("there is room in memory, but: %v", err)
 	}
 
-	giveAllBack(t)
+	releaseAll(t)
 	used := useDisk(t)
-	if _, err := AllocateAnywhere(size); err != nil || used.Load() != size {
+	if _, err := AllocateSpillable(size); err != nil || used.Load() != size {
 		t.Errorf("%d bytes on disk, %v", used.Load(), err)
 	}
-	giveAllBack(t)
+	releaseAll(t)
 }
 
 func TestReceive_NoSpace(t *testing.T) {
@@ -107,7 +107,7 @@ func TestReceive_NoSpace(t *testing.T) {
 	maxRoomWait = time.Millisecond
 	allowNoMore(t)
 
-	_, err := AllocateAnywhere(8 << 20)
+	_, err := AllocateSpillable(8 << 20)
 	if _, ok := errors.AsType[*NoRoomError](err); !ok || !errors.Is(err, full) || !strings.Contains(err.Error(), "8.00 MiB") {
 		t.Errorf("got %v", err)
 	}
@@ -139,11 +139,11 @@ func TestHasRoom_IgnoresForeignMappings(t *testing.T) {
 	runtime.GC()
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(256 << 20))
 
-	others := ofAnotherProcess(t, 300<<20)
+	others := foreignSegment(t, 300<<20)
 	if !HasRoom(32 << 20) {
 		t.Error("there is no room")
 	}
 
 	runtime.KeepAlive(others)
-	giveAllBack(t)
+	releaseAll(t)
 }

@@ -18,7 +18,7 @@
 // and values are sent instead.
 //
 // The implementation maps files over memory allocated by the Go runtime. This works with
-// the Go releases we test, but is not guaranteed for later ones. [SwitchOff] and the
+// the Go releases we test, but is not guaranteed for later ones. [Disable] and the
 // [Env] environment variable are escape hatches in case it breaks.
 //
 // # Garbage collection
@@ -65,20 +65,20 @@ import (
 // process and its children. It also sets the corresponding configuration key.
 const Env = "GDASK_CLUSTER__SHARED_MEMORY"
 
-// isOff reports whether shared memory is disabled.
-func isOff() bool { return switchedOff.Load() || offByVariable() }
+// isDisabled reports whether shared memory is disabled.
+func isDisabled() bool { return disabled.Load() || disabledByEnv() }
 
-var switchedOff atomic.Bool
+var disabled atomic.Bool
 
-var offByVariable = sync.OnceValue(func() bool {
+var disabledByEnv = sync.OnceValue(func() bool {
 	return slices.Contains([]string{"false", "no", "off", "0"}, strings.ToLower(strings.TrimSpace(os.Getenv(Env))))
 })
 
-// SwitchOff disables shared memory in this process and in any children it starts later,
+// Disable disables shared memory in this process and in any children it starts later,
 // so that they send all values and map no files. It must be called before any memory is
 // shared.
-func SwitchOff() {
-	switchedOff.Store(true)
+func Disable() {
+	disabled.Store(true)
 	_ = os.Setenv(Env, "false") // fails only for invalid names
 }
 

@@ -38,7 +38,7 @@ func mapPath(t *testing.T, path string) ([]byte, error) {
 func TestFiles_Shared(t *testing.T) {
 	want := pattern(32<<20 + 17)
 	path := writeFile(t, want)
-	before := CountedElsewhere(os.Getpid())
+	before := ExternalBytes(os.Getpid())
 	mapped, err := mapPath(t, path)
 	if err != nil {
 		t.Fatal(err)
@@ -53,7 +53,7 @@ func TestFiles_Shared(t *testing.T) {
 		t.Error("the file can be changed")
 	}
 
-	if grown := CountedElsewhere(os.Getpid()) - before; grown < int64(len(want)) {
+	if grown := ExternalBytes(os.Getpid()) - before; grown < int64(len(want)) {
 		t.Errorf("%d bytes of %d are not counted", grown, len(want))
 	}
 	runtime.KeepAlive(mapped)

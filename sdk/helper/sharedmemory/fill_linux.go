@@ -25,7 +25,7 @@ func Fill(b []byte, r io.Reader) error {
 	file := -1
 	offset := 0
 	if len(b) >= fillStep {
-		file, offset = process.fileOfNew(b)
+		file, offset = process.freshBackingFile(b)
 	}
 	if file < 0 {
 		_, err := io.ReadFull(r, b)
@@ -54,9 +54,9 @@ func Fill(b []byte, r io.Reader) error {
 	return nil
 }
 
-// fileOfNew returns the file backing b and the offset of b within it, if the memory has
+// freshBackingFile returns the file backing b and the offset of b within it, if the memory has
 // never been used. Otherwise file is -1.
-func (p *pool) fileOfNew(b []byte) (file, offset int) {
+func (p *pool) freshBackingFile(b []byte) (file, offset int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 

@@ -25,7 +25,7 @@ func newMemory(tb testing.TB, size int) []byte {
 			tb.Fatal(err)
 		}
 
-		if file, _ := process.fileOfNew(b); file >= 0 {
+		if file, _ := process.freshBackingFile(b); file >= 0 {
 			return b
 		}
 		defer runtime.KeepAlive(b) // force the next allocation to use a different segment

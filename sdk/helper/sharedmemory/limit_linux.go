@@ -27,10 +27,10 @@ func SetMemoryLimit(bytes int64) {
 	debug.SetMemoryLimit(bytes + allowance.Load())
 }
 
-// countElsewhere adds n to elsewhere and adjusts the runtime's limit. The caller must
+// addExternal adds n to elsewhere and adjusts the runtime's limit. The caller must
 // hold p.mu.
-func (p *pool) countElsewhere(n int) {
-	needed := elsewhere.Add(int64(n))
+func (p *pool) addExternal(n int) {
+	needed := externalBytes.Add(int64(n))
 	allowed := allowance.Load()
 	if step := p.limit / allowanceSteps; p.limit > 0 && (needed > allowed+step || needed < allowed-step) {
 		debug.SetMemoryLimit(p.limit + needed)

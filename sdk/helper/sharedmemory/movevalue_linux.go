@@ -43,13 +43,13 @@ func HasRoom(n int) bool {
 	if d := disk.Load(); d != nil && d.Room > 0 {
 		room = min(room, d.Room)
 	}
-	return int64(used)+int64(n)-elsewhere.Load() <= room
+	return int64(used)+int64(n)-externalBytes.Load() <= room
 }
 
-// elsewhere is the number of bytes that the Go runtime counts as its own but that use
+// externalBytes is the number of bytes that the Go runtime counts as its own but that use
 // none of this process's memory: other processes' segments, files on disk, cached pages
 // that either were mapped over, and pages replaced by a copy.
-var elsewhere atomic.Int64
+var externalBytes atomic.Int64
 
 // isAllocated reports whether b is on the Go heap, as opposed to static data or memory
 // allocated by C.
@@ -137,24 +137,24 @@ func (r *replacedMemory) add(pages []byte) {
 	r.sizes[addressOf(pages)] = max(size, len(pages))
 
 	growth := int64(max(size, len(pages)) - size)
-	elsewhere.Add(growth)
+	externalBytes.Add(growth)
 	ownLedger()[ledgerMapped].Add(growth)
 
 	if !known {
-		runtime.SetFinalizer(unsafe.SliceData(pages), r.giveBack)
+		runtime.SetFinalizer(unsafe.SliceData(pages), r.restore)
 	}
 }
 
-func (r *replacedMemory) giveBack(first *byte) {
+func (r *replacedMemory) restore(first *byte) {
 	r.mu.Lock()
 	at := uintptr(unsafe.Pointer(first))
 	size := r.sizes[at]
 	delete(r.sizes, at)
-	elsewhere.Add(-int64(size))
+	externalBytes.Add(-int64(size))
 	ownLedger()[ledgerMapped].Add(-int64(size))
 	r.mu.Unlock()
 
 	process.mu.Lock()
 	defer process.mu.Unlock()
-	giveBack(unsafe.Slice(first, size))
+	restorePages(unsafe.Slice(first, size))
 }

@@ -26,13 +26,13 @@ func allowNoMore(t *testing.T) {
 	before := debug.SetMemoryLimit(1)
 	t.Cleanup(func() {
 		debug.SetMemoryLimit(before)
-		giveAllBack(t)
+		releaseAll(t)
 	})
 }
 
-// giveAllBack releases memory left by earlier tests, which would skew measurements of the
+// releaseAll releases memory left by earlier tests, which would skew measurements of the
 // process.
-func giveAllBack(t *testing.T) {
+func releaseAll(t *testing.T) {
 	t.Helper()
 
 	collect(t, "nothing is left", func() bool {
@@ -44,7 +44,7 @@ func giveAllBack(t *testing.T) {
 
 	process.mu.Lock()
 	defer process.mu.Unlock()
-	process.scarceUntil = time.Time{} // later tests also need caching enabled
+	process.noCacheUntil = time.Time{} // later tests also need caching enabled
 }
 
 // peak returns the process's peak memory growth while f runs.
@@ -99,8 +99,8 @@ func TestMove_WhenCopyDoesNotFit(t *testing.T) {
 	runtime.KeepAlive(whole)
 }
 
-// ofAnotherProcess returns memory that this process has mapped but does not own.
-func ofAnotherProcess(t *testing.T, size int) []byte {
+// foreignSegment returns memory that this process has mapped but does not own.
+func foreignSegment(t *testing.T, size int) []byte {
 	t.Helper()
 
 	file, err := unix.MemfdCreate(fileName, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)

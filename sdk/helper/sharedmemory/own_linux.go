@@ -37,7 +37,7 @@ func Own(frames ...[]byte) (free func()) {
 		for _, o := range all {
 			if o.segment.owners.Add(-1) == 0 {
 				runtime.SetFinalizer(&o.pages[0], nil)
-				p.takeBack(o.segment, o.pages, true)
+				p.reclaim(o.segment, o.pages, true)
 			}
 		}
 		all = nil

@@ -12,7 +12,7 @@ import (
 )
 
 func TestOwn_LastOwnerFrees(t *testing.T) {
-	giveAllBack(t)
+	releaseAll(t)
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 
 	want := pattern(1 << 20)
@@ -39,12 +39,12 @@ func TestOwn_LastOwnerFrees(t *testing.T) {
 	runtime.KeepAlive(original)
 	collect(t, "nothing is counted", func() bool { // a finalizer that frees it again would panic or miscount
 		FreeOSMemory()
-		return segmentsInUse() == 0 && elsewhere.Load() == 0
+		return segmentsInUse() == 0 && externalBytes.Load() == 0
 	})
 }
 
 func TestLimit_ExcludesMappedFiles(t *testing.T) {
-	giveAllBack(t)
+	releaseAll(t)
 	FreeOSMemory() // a finalizer may have cached pages since
 	defer func() {
 		process.mu.Lock()
@@ -68,7 +68,7 @@ func TestLimit_ExcludesMappedFiles(t *testing.T) {
 }
 
 func TestLedger_MatchesMappings(t *testing.T) {
-	giveAllBack(t)
+	releaseAll(t)
 	own, err := Copy(pattern(1 << 20))
 	if err != nil {
 		t.Fatal(err)

@@ -33,12 +33,12 @@ var maxSize = sync.OnceValue(func() int64 {
 })
 
 // roundUp returns the segment size for n bytes.
-func roundUp(n int) int { return wholePages(n, os.Getpagesize()) }
+func roundUp(n int) int { return roundUpToPages(n, os.Getpagesize()) }
 
-// wholePages rounds n up to a multiple of the page size, since mapping a file that ends
+// roundUpToPages rounds n up to a multiple of the page size, since mapping a file that ends
 // mid-page would also replace the memory after it. There are up to four size classes per
 // power of two, so that segments can be reused for values of similar size.
-func wholePages(n, page int) int {
+func roundUpToPages(n, page int) int {
 	n = max(n, smallest)
 	step := max(page, 1<<(bits.Len(uint(n-1))-3))
 	return (n + step - 1) / step * step
@@ -60,8 +60,8 @@ func alignedMemory(size int, page uintptr) []byte {
 
 func addressOf(b []byte) uintptr { return uintptr(unsafe.Pointer(unsafe.SliceData(b))) }
 
-// whenUnused arranges for f to be called once pages is unreachable.
-func whenUnused(pages []byte, f func(pages []byte)) {
+// onUnreachable arranges for f to be called once pages is unreachable.
+func onUnreachable(pages []byte, f func(pages []byte)) {
 	size := len(pages)
 	runtime.SetFinalizer(unsafe.SliceData(pages), func(first *byte) { f(unsafe.Slice(first, size)) })
 }
@@ -70,8 +70,8 @@ func whenUnused(pages []byte, f func(pages []byte)) {
 // so that the runtime never reuses them.
 var lost [][]byte
 
-// giveBack restores pages to ordinary Go memory. The caller must hold the pool's lock.
-func giveBack(pages []byte) {
+// restorePages restores pages to ordinary Go memory. The caller must hold the pool's lock.
+func restorePages(pages []byte) {
 	if mapOver(pages, -1, unix.PROT_READ|unix.PROT_WRITE) != nil {
 		lost = append(lost, pages)
 	}

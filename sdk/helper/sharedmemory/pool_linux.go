@@ -12,14 +12,14 @@ import (
 )
 
 const (
-	// keepTime is how long unused memory is cached for reuse. Without the cache, a
+	// cacheTTL is how long unused memory is cached for reuse. Without the cache, a
 	// transfer every few seconds would always need new memory, which can cost ten times
 	// as much as the transfer itself.
-	keepTime = 15 * time.Second
+	cacheTTL = 15 * time.Second
 
-	// mostSegments keeps the process below Linux's limit of 65,530 mappings. Each segment
+	// segmentLimit keeps the process below Linux's limit of 65,530 mappings. Each segment
 	// needs up to four.
-	mostSegments = 4096
+	segmentLimit = 4096
 )
 
 // maxSegments returns the segment limit for this process. Each segment is an open file,
@@ -30,7 +30,7 @@ var maxSegments = sync.OnceValue(func() int {
 	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil {
 		return 0
 	}
-	return int(min(mostSegments, limit.Cur/4))
+	return int(min(segmentLimit, limit.Cur/4))
 })
 
 // pool tracks all of the process's segments.
@@ -42,9 +42,9 @@ type pool struct {
 	count  int                // number of segments in inUse and free
 	freeAt time.Time          // when pages were last added
 
-	// scarceUntil is when caching resumes. See FreeOSMemory.
-	scarceUntil time.Time
-	limit       int64 // see SetMemoryLimit; 0 if it was never called
+	// noCacheUntil is when caching resumes. See FreeOSMemory.
+	noCacheUntil time.Time
+	limit        int64 // see SetMemoryLimit; 0 if it was never called
 	collector
 }
 
@@ -116,7 +116,7 @@ func Map(file int) ([]byte, error) {
 // mapFile maps file. It returns nil if shared memory is disabled or the process has too
 // many segments or mappings.
 func (p *pool) mapFile(file, size int) []byte {
-	if isOff() {
+	if isDisabled() {
 		return nil
 	}
 
@@ -127,10 +127,10 @@ func (p *pool) mapFile(file, size int) []byte {
 		return nil
 	}
 
-	s := &segment{file: file, size: roundUp(size), elsewhere: true}
+	s := &segment{file: file, size: roundUp(size), external: true}
 	s.pages = p.takePages(s.size)
 	if mapOver(s.pages[:size], file, unix.PROT_READ) != nil {
-		giveBack(s.pages)
+		restorePages(s.pages)
 		return nil
 	}
 
@@ -153,14 +153,14 @@ func Contains(address uintptr) bool {
 
 // takeFree returns an unused segment.
 func (p *pool) takeFree(size int) (*segment, error) {
-	if s := p.takeAgain(size); s != nil {
+	if s := p.takeCached(size); s != nil {
 		return s, nil
 	}
 	return p.takeNew(size, false)
 }
 
-// takeAgain returns a cached segment, or nil if none is available.
-func (p *pool) takeAgain(size int) *segment {
+// takeCached returns a cached segment, or nil if none is available.
+func (p *pool) takeCached(size int) *segment {
 	free := p.free[size]
 	for i, s := range slices.Backward(free) {
 		if !s.hasReaders() {
@@ -179,7 +179,7 @@ func (p *pool) takeNew(size int, replaces bool) (*segment, error) {
 	pages := p.takePages(size)
 	s, err := newSegment(size, pages, replaces)
 	if err != nil {
-		giveBack(pages)
+		restorePages(pages)
 		return nil, err
 	}
 
@@ -195,7 +195,7 @@ func (p *pool) takePages(size int) []byte {
 
 	pages := free[len(free)-1]
 	p.pages[size] = slices.Delete(free, len(free)-1, len(free))
-	elsewhere.Add(-int64(size)) // the caller usually adds them again, so the limit stays
+	externalBytes.Add(-int64(size)) // the caller usually adds them again, so the limit stays
 	return pages
 }
 
@@ -207,12 +207,12 @@ func (p *pool) use(s *segment) []byte {
 	i, _ := p.find(s.start)
 	p.inUse = slices.Insert(p.inUse, i, s)
 
-	if s.elsewhere {
-		p.countElsewhere(s.size)
+	if s.external {
+		p.addExternal(s.size)
 	}
 
-	whenUnused(pages, func(pages []byte) { p.takeBack(s, pages, false) })
-	p.countTaken(s.size)
+	onUnreachable(pages, func(pages []byte) { p.reclaim(s, pages, false) })
+	p.recordAllocation(s.size)
 	return pages
 }
 
@@ -230,9 +230,9 @@ func (p *pool) find(address uintptr) (int, bool) {
 	})
 }
 
-// takeBack reclaims a segment that this process no longer uses. If its owners freed
+// reclaim reclaims a segment that this process no longer uses. If its owners freed
 // it, it no longer counts toward the next collection.
-func (p *pool) takeBack(s *segment, pages []byte, freed bool) {
+func (p *pool) reclaim(s *segment, pages []byte, freed bool) {
 	reusable := s.own() && s.freeDisk == nil
 	if !reusable {
 		// Close it after unlocking, since freeing an unlinked file's blocks is slow.
@@ -247,7 +247,7 @@ func (p *pool) takeBack(s *segment, pages []byte, freed bool) {
 	p.inUseBytes -= s.size
 
 	if freed {
-		p.taken = max(0, p.taken-s.size)
+		p.allocated = max(0, p.allocated-s.size)
 	}
 
 	now := time.Now()
@@ -256,31 +256,31 @@ func (p *pool) takeBack(s *segment, pages []byte, freed bool) {
 		s.freeSince = now
 		p.free[s.size] = append(p.free[s.size], s)
 	} else {
-		giveBack(pages) // they still count as elsewhere, since they use no memory
+		restorePages(pages) // they still count as elsewhere, since they use no memory
 		p.count--
 		p.pages[s.size] = append(p.pages[s.size], pages)
 		p.freeAt = now
 	}
 
-	if now.Before(p.scarceUntil) {
+	if now.Before(p.noCacheUntil) {
 		p.trimFree()
 	}
 }
 
-// trimFree releases memory that has been unused for keepTime. The caller must hold p.mu.
+// trimFree releases memory that has been unused for cacheTTL. The caller must hold p.mu.
 func (p *pool) trimFree() {
 	now := time.Now()
-	keepTime := keepTime
-	if now.Before(p.scarceUntil) {
-		keepTime = 0
+	cacheTTL := cacheTTL
+	if now.Before(p.noCacheUntil) {
+		cacheTTL = 0
 	}
 
 	for size, free := range p.free {
 		free = slices.DeleteFunc(free, func(s *segment) bool {
-			if now.Sub(s.freeSince) < keepTime {
+			if now.Sub(s.freeSince) < cacheTTL {
 				return false
 			}
-			giveBack(s.pages)
+			restorePages(s.pages)
 			_ = s.close() // existing readers keep their mappings
 			p.count--
 			return true
@@ -298,7 +298,7 @@ func (p *pool) trimFree() {
 // trigger collections. The caller must hold p.mu.
 func (p *pool) forgetPages() {
 	for size, free := range p.pages {
-		p.countElsewhere(-size * len(free))
+		p.addExternal(-size * len(free))
 	}
 	clear(p.pages)
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
-// CountedElsewhere returns the number of resident bytes that should not be charged to a
+// ExternalBytes returns the number of resident bytes that should not be charged to a
 // process: shared memory created by other processes, duplicate mappings of its segments,
 // and file-backed pages such as values on disk, which belong to the page cache and are
 // evicted under memory pressure. Shared memory that the process has filled without mapping
 // it is subtracted, so the result can be negative. It returns 0 if the process has exited.
-func CountedElsewhere(pid int) int64 {
+func ExternalBytes(pid int) int64 {
 	status, err := procfs.Process(pid).Status()
 	if err != nil {
 		return 0

@@ -2,5 +2,5 @@
 
 package sharedmemory
 
-// CountedElsewhere returns 0, since this platform has no shared memory.
-func CountedElsewhere(int) int64 { return 0 }
+// ExternalBytes returns 0, since this platform has no shared memory.
+func ExternalBytes(int) int64 { return 0 }

@@ -29,9 +29,9 @@ type segment struct {
 	start uintptr // address of the pages returned to callers
 	pages []byte  // set only while unused, since a reference would keep them from being collected
 
-	elsewhere bool         // owned by another process or on disk, so not counted as our memory
-	reported  usage        // its share of the ledger
-	owners    atomic.Int32 // see Own
+	external bool         // owned by another process or on disk, so not counted as our memory
+	reported usage        // its share of the ledger
+	owners   atomic.Int32 // see Own
 
 	// The remaining fields are used only by the owner.
 	window    []byte    // second, writable mapping of the same memory
@@ -47,7 +47,7 @@ const seals = unix.F_SEAL_SHRINK | unix.F_SEAL_GROW | unix.F_SEAL_FUTURE_WRITE |
 
 // CanShare reports whether this process can share memory. Sharing must be enabled, and
 // the kernel must support the required seals (Linux 5.1 or later).
-func CanShare() bool { return !isOff() && hasSeals() }
+func CanShare() bool { return !isDisabled() && hasSeals() }
 
 var hasSeals = sync.OnceValue(func() bool { return canSeal(seals) })
 
@@ -63,7 +63,7 @@ func canSeal(seals int) bool {
 
 // newSegment creates a segment owned by this process. A segment that replaces other
 // memory is initially mapped read-only, because writable mappings are charged to the
-// process (see CountedElsewhere) and the memory being replaced still counts.
+// process (see ExternalBytes) and the memory being replaced still counts.
 func newSegment(size int, pages []byte, replaces bool) (_ *segment, err error) {
 	file, err := unix.MemfdCreate(fileName, unix.MFD_CLOEXEC|unix.MFD_ALLOW_SEALING)
 	if err != nil {
@@ -90,7 +90,7 @@ func newSegment(size int, pages []byte, replaces bool) (_ *segment, err error) {
 
 func (s *segment) openWindow() (err error) {
 	s.window, err = unix.Mmap(s.file, 0, s.size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
-	if err == nil && !s.elsewhere {
+	if err == nil && !s.external {
 		s.report(usage{mapped: s.reported.mapped, own: int64(s.size)})
 	}
 	return err

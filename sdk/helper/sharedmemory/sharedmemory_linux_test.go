@@ -251,7 +251,7 @@ func TestRelease_WithoutGC(t *testing.T) {
 	}
 
 	process.mu.Lock()
-	process.scarceUntil = time.Time{} // set by other tests
+	process.noCacheUntil = time.Time{} // set by other tests
 	process.mu.Unlock()
 
 	collect(t, "nobody uses it", func() bool { return unused() > 0 })
@@ -280,13 +280,13 @@ func TestRelease_UnderMemoryPressure(t *testing.T) {
 
 	process.mu.Lock()
 	process.check.Stop() // the timer would release the memory a second later
-	process.scarceUntil = time.Now().Add(time.Hour)
+	process.noCacheUntil = time.Now().Add(time.Hour)
 	before := process.count
 	process.mu.Unlock()
 	defer func() {
 		process.mu.Lock()
 		defer process.mu.Unlock()
-		process.scarceUntil = time.Time{}
+		process.noCacheUntil = time.Time{}
 		process.check.Reset(checkInterval)
 	}()
 

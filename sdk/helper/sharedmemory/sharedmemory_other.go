@@ -17,8 +17,8 @@ func Allocate(int) ([]byte, error) { return nil, ErrUnsupported }
 // AllocatePart returns ordinary memory.
 func AllocatePart(n, _ int) ([]byte, error) { return make([]byte, n), nil }
 
-// AllocateAnywhere returns ordinary memory.
-func AllocateAnywhere(n int) ([]byte, error) { return make([]byte, n), nil }
+// AllocateSpillable returns ordinary memory.
+func AllocateSpillable(n int) ([]byte, error) { return make([]byte, n), nil }
 
 // Grow calls slices.Grow.
 func Grow(b []byte, n int) ([]byte, error) { return slices.Grow(b, n), nil }

@@ -19,7 +19,7 @@ const offEnv = "TEST_SHARED_MEMORY_IS_OFF"
 func TestSharedMemory_Disabled(t *testing.T) {
 	if by := os.Getenv(offEnv); by != "" {
 		if by == "function" {
-			SwitchOff()
+			Disable()
 		}
 		useWithoutSharing(t)
 		return
@@ -47,9 +47,9 @@ func useWithoutSharing(t *testing.T) {
 		t.Error("Copy: ", err)
 	}
 
-	b, err := AllocateAnywhere(size)
+	b, err := AllocateSpillable(size)
 	if err != nil || len(b) != size {
-		t.Errorf("AllocateAnywhere returned %d bytes, %v", len(b), err)
+		t.Errorf("AllocateSpillable returned %d bytes, %v", len(b), err)
 	}
 
 	file, err := unix.MemfdCreate(fileName, unix.MFD_ALLOW_SEALING)
@@ -90,7 +90,7 @@ func TestSharedMemory_KernelWithoutSeals(t *testing.T) {
 func TestSegments_WholePages(t *testing.T) {
 	for _, page := range []int{4 << 10, 16 << 10, 64 << 10} {
 		for n := 1; n < 64<<20; n += 1 + n/7 {
-			if size := wholePages(n, page); size < n || size%page != 0 || size > max(smallest, n+max(page, n/4)) {
+			if size := roundUpToPages(n, page); size < n || size%page != 0 || size > max(smallest, n+max(page, n/4)) {
 				t.Errorf("%d bytes take %d with pages of %d", n, size, page)
 			}
 		}
@@ -106,7 +106,7 @@ func TestRelease_HugePages(t *testing.T) {
 		if len(b) != smallest || addressOf(b)%page != 0 {
 			t.Fatalf("%d bytes at %#x", len(b), addressOf(b))
 		}
-		whenUnused(b, func(b []byte) { freed <- len(b) })
+		onUnreachable(b, func(b []byte) { freed <- len(b) })
 	}
 
 	for range 20 {

@@ -9,5 +9,5 @@
 // The supervisor reacts to process exits, while components such as the scheduler react to
 // lost connections. Neither calls the other.
 //
-// [EndProcess] and [WaitFrozen] can also be used without a Supervisor.
+// [StopProcess] and [WaitFrozen] can also be used without a Supervisor.
 package supervise

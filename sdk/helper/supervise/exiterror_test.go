@@ -67,7 +67,7 @@ func TestExitReport_WorkError(t *testing.T) {
 				if dies {
 					time.AfterFunc(400*time.Millisecond, func() { f.exitWith(2, "") })
 				}
-				f.endWork(errTest)
+				f.finishWork(errTest)
 			}
 
 			set := n.settings()

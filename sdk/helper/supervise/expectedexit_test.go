@@ -21,8 +21,8 @@ func TestExpectedExit_ReportedFirst(t *testing.T) {
 		"kill, hangs":      {true, kill, true},
 		"restart, hangs":   {true, restart, true},
 		"its last":         {false, func(_ *testing.T, s *Supervisor, _ *fakeProcess) { s.ExpectExit() }, true},
-		"its work is done": {false, func(_ *testing.T, _ *Supervisor, f *fakeProcess) { f.endWork(nil) }, true},
-		"it gave up":       {false, func(_ *testing.T, _ *Supervisor, f *fakeProcess) { f.endWork(errors.New("no")) }, false},
+		"its work is done": {false, func(_ *testing.T, _ *Supervisor, f *fakeProcess) { f.finishWork(nil) }, true},
+		"it gave up":       {false, func(_ *testing.T, _ *Supervisor, f *fakeProcess) { f.finishWork(errors.New("no")) }, false},
 		"it crashed":       {false, func(_ *testing.T, _ *Supervisor, f *fakeProcess) { f.exitWith(-1, "killed") }, false},
 		"it left":          {false, func(_ *testing.T, _ *Supervisor, f *fakeProcess) { f.exitWith(0, "") }, false},
 		"frozen": {false, func(_ *testing.T, _ *Supervisor, f *fakeProcess) {
@@ -56,13 +56,13 @@ func TestExpectedExit_ReportedFirst(t *testing.T) {
 				advance(time.Second)
 
 				n.mu.Lock()
-				asked := slices.Clone(n.expected)
+				requested := slices.Clone(n.expected)
 				n.mu.Unlock()
 
-				if (len(asked) > 0) != c.want || dead {
-					t.Errorf("reported %+v, want a report: %v, before its end: %v", asked, c.want, !dead)
+				if (len(requested) > 0) != c.want || dead {
+					t.Errorf("reported %+v, want a report: %v, before its end: %v", requested, c.want, !dead)
 				}
-				if e := asked; len(e) > 0 && (e[0].Pid != 1 || e[0].Address != "tcp://127.0.0.1:1" || !e[0].Expected) {
+				if e := requested; len(e) > 0 && (e[0].Pid != 1 || e[0].Address != "tcp://127.0.0.1:1" || !e[0].Expected) {
 					t.Errorf("reported %+v", e[0])
 				}
 				_ = s.Stop(timeout(t, time.Minute), "the test is over") // fails in the cases with an unclean exit

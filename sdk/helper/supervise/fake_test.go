@@ -23,13 +23,13 @@ type fakeProcess struct {
 	pid      int
 	done     chan struct{}
 	ended    chan struct{}
-	endErr   error
+	workErr  error
 	stops    atomic.Uint64                       // counts suspends and resumes; odd while suspended
 	shutdown func(ctx context.Context) error     // if nil, the process exits cleanly
 	signal   func(f *fakeProcess, sig os.Signal) // if nil, SIGTERM terminates the process
 	stderr   []string                            // reported by Exit
 	maxRSS   int64                               // reported by Exit
-	begun    time.Time                           // reference time for recorded calls
+	started  time.Time                           // reference time for recorded calls
 	mu       sync.Mutex                          // guards the fields below
 	exit     process.Exit
 	dead     bool
@@ -37,13 +37,13 @@ type fakeProcess struct {
 }
 
 func newFakeProcess(pid int) *fakeProcess {
-	return &fakeProcess{pid: pid, done: make(chan struct{}), ended: make(chan struct{}), begun: time.Now()}
+	return &fakeProcess{pid: pid, done: make(chan struct{}), ended: make(chan struct{}), started: time.Now()}
 }
 
 func (f *fakeProcess) record(format string, args ...any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.recorded = append(f.recorded, fmt.Sprintf("%v ", time.Since(f.begun))+fmt.Sprintf(format, args...))
+	f.recorded = append(f.recorded, fmt.Sprintf("%v ", time.Since(f.started))+fmt.Sprintf(format, args...))
 }
 
 func (f *fakeProcess) calls() []string {
@@ -66,9 +66,9 @@ func (f *fakeProcess) exitWith(code int, sig string) {
 	close(f.done)
 }
 
-// endWork stops the work but leaves the process running.
-func (f *fakeProcess) endWork(err error) {
-	f.endErr = err
+// finishWork stops the work but leaves the process running.
+func (f *fakeProcess) finishWork(err error) {
+	f.workErr = err
 	close(f.ended)
 }
 
@@ -77,7 +77,7 @@ func (f *fakeProcess) Address() string           { return fmt.Sprintf("tcp://127
 func (f *fakeProcess) Done() <-chan struct{}     { return f.done }
 func (f *fakeProcess) Exit() process.Exit        { return f.exit }
 func (f *fakeProcess) WorkDone() <-chan struct{} { return f.ended }
-func (f *fakeProcess) WorkErr() error            { return f.endErr }
+func (f *fakeProcess) WorkErr() error            { return f.workErr }
 
 func (f *fakeProcess) Shutdown(ctx context.Context, grace time.Duration, reason string) error {
 	f.record("shutdown within %v: %s", grace, reason)
@@ -149,8 +149,8 @@ func newFakeLauncher() *fakeLauncher {
 	return &fakeLauncher{launched: make(chan *fakeProcess, 100), processes: map[int]*fakeProcess{}}
 }
 
-// stopOf reports whether a fake process is suspended.
-func (n *fakeLauncher) stopOf(pid int) (number uint64, stopped bool) {
+// suspendState reports whether a fake process is suspended.
+func (n *fakeLauncher) suspendState(pid int) (number uint64, stopped bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 
@@ -202,7 +202,7 @@ func (n *fakeLauncher) settings() Settings {
 		OnExit:           keep(&n.unexpected),
 		OnMemoryExceeded: keep(&n.memoryExceeded),
 		OnExpectedExit:   keep(&n.expected),
-		system:           system{stopOf: n.stopOf, workOf: func(int) work { return work{} }},
+		system:           system{suspendState: n.suspendState, readUsage: func(int) usage { return usage{} }},
 	}
 }
 

@@ -20,7 +20,7 @@ const checksUntilFrozen = 30
 // (default [FrozenAfter]). Unresponsiveness is not enough, since a healthy process can
 // spend a long time computing, sleeping or waiting for a CPU.
 func WaitFrozen(ctx context.Context, p Process, after time.Duration) error {
-	return thisSystem.waitFrozen(ctx, p.Pid, p.Done(), after)
+	return hostSystem.waitFrozen(ctx, p.Pid, p.Done(), after)
 }
 
 // silentError describes a process that is making no progress. It matches
@@ -37,14 +37,14 @@ func (e *silentError) Is(target error) bool { return target == context.DeadlineE
 
 // system abstracts the operating system's process information so that tests can fake it.
 type system struct {
-	// stopOf reports whether a process is suspended. number is different for each suspension.
-	stopOf func(pid int) (number uint64, stopped bool)
+	// suspendState reports whether a process is suspended. number is different for each suspension.
+	suspendState func(pid int) (number uint64, stopped bool)
 
-	// workOf returns a process's resource usage, or the zero value if it is unknown.
-	workOf func(pid int) work
+	// readUsage returns a process's resource usage, or the zero value if it is unknown.
+	readUsage func(pid int) usage
 }
 
-var thisSystem = system{stopOf: stopOf, workOf: workOf}
+var hostSystem = system{suspendState: suspendState, readUsage: readUsage}
 
 func (s system) waitFrozen(ctx context.Context, pid func() int, exited <-chan struct{}, after time.Duration) error {
 	after = cmp.Or(after, FrozenAfter)
@@ -62,7 +62,7 @@ func (s system) waitFrozen(ctx context.Context, pid func() int, exited <-chan st
 			return nil
 		}
 
-		number, stopped := s.stopOf(pid())
+		number, stopped := s.suspendState(pid())
 		switch {
 		case !stopped:
 			checks = 0

@@ -78,7 +78,7 @@ func TestFrozen_ExcludesSupervisorSuspension(t *testing.T) {
 		}
 
 		start := time.Now()
-		err := system{stopOf: slow}.waitFrozen(t.Context(), f.Pid, f.Done(), 0)
+		err := system{suspendState: slow}.waitFrozen(t.Context(), f.Pid, f.Done(), 0)
 		if want := time.Hour + FrozenAfter + time.Second; err == nil || time.Since(start) != want {
 			t.Errorf("got %v after %v, want an error after %v", err, time.Since(start), want)
 		}
@@ -87,7 +87,7 @@ func TestFrozen_ExcludesSupervisorSuspension(t *testing.T) {
 
 func TestWaitFrozen_ExitOrContextDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		sys := system{stopOf: func(int) (uint64, bool) { return 1, true }}
+		sys := system{suspendState: func(int) (uint64, bool) { return 1, true }}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 

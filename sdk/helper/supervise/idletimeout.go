@@ -25,7 +25,7 @@ const checksUntilIdle = 10
 func WithIdleTimeout(
 	ctx context.Context, timeout time.Duration, pid func() int,
 ) (idleCtx context.Context, cancel func()) {
-	return thisSystem.withIdleTimeout(ctx, timeout, pid, nil)
+	return hostSystem.withIdleTimeout(ctx, timeout, pid, nil)
 }
 
 // WithIdleTimeoutUnless is like [WithIdleTimeout], but lets the process stay idle for as
@@ -34,11 +34,11 @@ func WithIdleTimeout(
 func WithIdleTimeoutUnless(
 	ctx context.Context, timeout time.Duration, pid func() int, mayWait func(context.Context) bool,
 ) (idleCtx context.Context, cancel func()) {
-	return thisSystem.withIdleTimeout(ctx, timeout, pid, mayWait)
+	return hostSystem.withIdleTimeout(ctx, timeout, pid, mayWait)
 }
 
-// work is the cumulative resource usage of a process and its children.
-type work struct {
+// usage is the cumulative resource usage of a process and its children.
+type usage struct {
 	threads map[string]time.Duration // time spent running or runnable, by thread ID
 	total   time.Duration            // CPU time, including exited threads and children
 	faults  int                      // major page faults
@@ -49,8 +49,8 @@ type work struct {
 // it.
 const minShare = 0.03
 
-// goneOn reports whether a process has made progress since the last check.
-func (w work) goneOn(last work, interval time.Duration) bool {
+// hasProgressed reports whether a process has made progress since the last check.
+func (w usage) hasProgressed(last usage, interval time.Duration) bool {
 	var busy time.Duration
 	for id, current := range w.threads {
 		busy += current - last.threads[id]
@@ -79,7 +79,7 @@ func (s system) withIdleTimeout(
 }
 
 func (s system) describeIdle(pid int, timeout time.Duration) error {
-	if _, stopped := s.stopOf(pid); stopped {
+	if _, stopped := s.suspendState(pid); stopped {
 		return stoppedError(pid, timeout)
 	}
 	return &silentError{fmt.Sprintf("process %d has been idle for %v and appears to be blocked", pid, timeout)}
@@ -96,7 +96,7 @@ func (s system) waitIdle(ctx context.Context, interval time.Duration, pid func()
 		return false
 	}
 
-	last := s.workOf(pid())
+	last := s.readUsage(pid())
 	idle := 0
 	for idle < checksUntilIdle {
 		select {
@@ -105,9 +105,9 @@ func (s system) waitIdle(ctx context.Context, interval time.Duration, pid func()
 			return false
 		}
 
-		current := s.workOf(pid())
+		current := s.readUsage(pid())
 		idle++
-		if current.goneOn(last, interval) {
+		if current.hasProgressed(last, interval) {
 			idle = 0
 		}
 

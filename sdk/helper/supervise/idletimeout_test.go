@@ -12,25 +12,25 @@ import (
 func TestIdleTimeout_OnlyWithoutActivity(t *testing.T) {
 	const timeout = 20 * time.Second
 	for name, c := range map[string]struct {
-		work func(seconds int) work // cumulative usage at the given time
-		ends time.Duration          // 0 means never
+		work func(seconds int) usage // cumulative usage at the given time
+		ends time.Duration           // 0 means never
 	}{
-		"does nothing":         {func(int) work { return work{} }, timeout},
-		"computes":             {func(s int) work { return work{total: time.Duration(s) * time.Second} }, 0},
-		"gets a core at times": {func(s int) work { return work{total: time.Duration(s/15) * time.Second} }, 0},
-		"a thread is busy":     {func(s int) work { return work{threads: threads("1", 0, "2", s)} }, 0},
-		"new threads are busy": {func(s int) work { return work{threads: threads(string(rune(s)), 1)} }, 0},
-		"reads from its disk":  {func(s int) work { return work{faults: s} }, 0},
-		"has a timer":          {func(s int) work { return work{total: time.Duration(s) * 10 * time.Millisecond} }, timeout},
-		"hangs after a minute": {func(s int) work { return work{total: time.Duration(min(s, 60)) * time.Second} }, time.Minute + timeout},
-		"its thread has ended": {func(s int) work { return work{threads: threads("1", 1+3/(s+1))} }, timeout},
+		"does nothing":         {func(int) usage { return usage{} }, timeout},
+		"computes":             {func(s int) usage { return usage{total: time.Duration(s) * time.Second} }, 0},
+		"gets a core at times": {func(s int) usage { return usage{total: time.Duration(s/15) * time.Second} }, 0},
+		"a thread is busy":     {func(s int) usage { return usage{threads: threads("1", 0, "2", s)} }, 0},
+		"new threads are busy": {func(s int) usage { return usage{threads: threads(string(rune(s)), 1)} }, 0},
+		"reads from its disk":  {func(s int) usage { return usage{faults: s} }, 0},
+		"has a timer":          {func(s int) usage { return usage{total: time.Duration(s) * 10 * time.Millisecond} }, timeout},
+		"hangs after a minute": {func(s int) usage { return usage{total: time.Duration(min(s, 60)) * time.Second} }, time.Minute + timeout},
+		"its thread has ended": {func(s int) usage { return usage{threads: threads("1", 1+3/(s+1))} }, timeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				start := time.Now()
 				s := system{
-					stopOf: func(int) (uint64, bool) { return 0, false },
-					workOf: func(int) work { return c.work(int(time.Since(start).Seconds())) },
+					suspendState: func(int) (uint64, bool) { return 0, false },
+					readUsage:    func(int) usage { return c.work(int(time.Since(start).Seconds())) },
 				}
 
 				ctx, cancel := s.withIdleTimeout(t.Context(), timeout, func() int { return 7 }, nil)
@@ -71,7 +71,7 @@ func threads(idsAndSeconds ...any) map[string]time.Duration {
 
 func TestIdleTimeout_ReportsStoppedProcess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := system{stopOf: func(int) (uint64, bool) { return 1, true }, workOf: func(int) work { return work{} }}
+		s := system{suspendState: func(int) (uint64, bool) { return 1, true }, readUsage: func(int) usage { return usage{} }}
 		ctx, cancel := s.withIdleTimeout(t.Context(), time.Minute, func() int { return 7 }, nil)
 		defer cancel()
 		<-ctx.Done()
@@ -83,18 +83,18 @@ func TestIdleTimeout_ReportsStoppedProcess(t *testing.T) {
 
 func TestIdleTimeout_AllowsWaitingForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := system{stopOf: func(int) (uint64, bool) { return 0, false }, workOf: func(int) work { return work{} }}
-		asked := 0
+		s := system{suspendState: func(int) (uint64, bool) { return 0, false }, readUsage: func(int) usage { return usage{} }}
+		requested := 0
 		ctx, cancel := s.withIdleTimeout(t.Context(), time.Minute, func() int { return 7 }, func(context.Context) bool {
-			asked++
-			return asked < 3
+			requested++
+			return requested < 3
 		})
 		defer cancel()
 
 		begin := time.Now()
 		<-ctx.Done()
-		if waited := time.Since(begin); asked != 3 || waited != 3*time.Minute {
-			t.Errorf("it was asked %d times in %v", asked, waited)
+		if waited := time.Since(begin); requested != 3 || waited != 3*time.Minute {
+			t.Errorf("it was asked %d times in %v", requested, waited)
 		}
 	})
 }

@@ -42,8 +42,8 @@ type history struct {
 	failedStarts int         // consecutive failed starts, regardless of the window
 }
 
-// pastExit records one exit or failed start.
-type pastExit struct {
+// exitRecord records one exit or failed start.
+type exitRecord struct {
 	now         time.Time
 	uptime      time.Duration // 0 for a failed start
 	clean       bool          // work finished without error
@@ -51,7 +51,7 @@ type pastExit struct {
 }
 
 // decide records an exit and returns whether to restart the process, and after what delay.
-func (h *history) decide(p Policy, e pastExit) (restart bool, delay time.Duration) {
+func (h *history) decide(p Policy, e exitRecord) (restart bool, delay time.Duration) {
 	if p.Mode == Never || (p.Mode == OnFailure && e.clean) {
 		return false, 0
 	}

@@ -8,17 +8,17 @@ import (
 // step is one exit and the expected policy decision.
 type step struct {
 	after   time.Duration // time since the previous step
-	end     pastExit
+	end     exitRecord
 	restart bool
 	delay   time.Duration
 }
 
 func TestPolicy_RestartsAndDelays(t *testing.T) {
 	const ms = time.Millisecond
-	crash := pastExit{uptime: time.Second}
-	early := pastExit{beforeReady: true}
-	healthy := pastExit{uptime: time.Minute}
-	clean := pastExit{uptime: time.Second, clean: true}
+	crash := exitRecord{uptime: time.Second}
+	early := exitRecord{beforeReady: true}
+	healthy := exitRecord{uptime: time.Minute}
+	clean := exitRecord{uptime: time.Second, clean: true}
 	tests := []struct {
 		name   string
 		policy Policy

@@ -7,10 +7,10 @@ import (
 	"github.com/gdask/gdask/sdk/helper/sysusage"
 )
 
-// workOf reads the resource usage of a process and its children. macOS reports the sum for
+// readUsage reads the resource usage of a process and its children. macOS reports the sum for
 // all threads of a process, so each process counts as one thread.
-func workOf(pid int) work {
-	w := work{threads: map[string]time.Duration{}}
+func readUsage(pid int) usage {
+	w := usage{threads: map[string]time.Duration{}}
 	if pid == 0 { // not started yet; process 0 is the kernel
 		return w
 	}

@@ -7,9 +7,9 @@ import (
 	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
-// workOf reads the resource usage of a process and its children.
-func workOf(pid int) work {
-	w := work{threads: map[string]time.Duration{}}
+// readUsage reads the resource usage of a process and its children.
+func readUsage(pid int) usage {
+	w := usage{threads: map[string]time.Duration{}}
 
 	root := procfs.Process(pid)
 	stat, err := root.Stat()

@@ -28,11 +28,11 @@ func TestProcessWork_RealProcess(t *testing.T) {
 		pid := child.Process.Pid
 		const pause = 50 * time.Millisecond
 		seen := busy
-		last := workOf(pid)
+		last := readUsage(pid)
 		for range 2000 { // poll until the process settles as busy or idle
 			<-time.After(pause)
-			now := workOf(pid)
-			seen = now.goneOn(last, pause)
+			now := readUsage(pid)
+			seen = now.hasProgressed(last, pause)
 			if seen == busy {
 				break
 			}

@@ -2,5 +2,5 @@
 
 package supervise
 
-// workOf returns no usage on this platform, so an idle timeout acts as a fixed timeout.
-func workOf(int) work { return work{} }
+// readUsage returns no usage on this platform, so an idle timeout acts as a fixed timeout.
+func readUsage(int) usage { return usage{} }

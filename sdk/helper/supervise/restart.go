@@ -13,12 +13,12 @@ import (
 // restartRequest asks the supervisor to stop the process and start a new one. Requested
 // restarts do not count against the policy's limit.
 type restartRequest struct {
-	stop  stopRequest
-	ended chan struct{} // closed once the old process has exited
+	stop   stopRequest
+	exited chan struct{} // closed once the old process has exited
 }
 
-// ErrEnded is returned for requests made after the supervisor's last process has exited.
-var ErrEnded = knownerrors.ErrProcessExited
+// ErrExited is returned for requests made after the supervisor's last process has exited.
+var ErrExited = knownerrors.ErrProcessExited
 
 // errStopped indicates that a start was aborted by Stop.
 var errStopped = errors.New("stopped")
@@ -27,16 +27,16 @@ var errStopped = errors.New("stopped")
 // once it has exited. A new process is started immediately. If a process is currently
 // starting, Kill waits for the start to finish first.
 func (s *Supervisor) Kill(ctx context.Context, reason string) error {
-	request := &restartRequest{stop: stopRequest{ctx: ctx, reason: reason}, ended: make(chan struct{})}
+	request := &restartRequest{stop: stopRequest{ctx: ctx, reason: reason}, exited: make(chan struct{})}
 	select {
 	case s.restarts <- request:
 	case <-s.done:
-		return fmt.Errorf("%s: kill: %w", s.settings.Name, ErrEnded)
+		return fmt.Errorf("%s: kill: %w", s.settings.Name, ErrExited)
 	case <-ctx.Done():
 		return fmt.Errorf("%s: kill: process is in state %s: %w", s.settings.Name, s.Snapshot().State, context.Cause(ctx))
 	}
 
-	if !waitClosed(ctx, request.ended) {
+	if !waitClosed(ctx, request.exited) {
 		return s.reapError(ctx)
 	}
 	return nil
@@ -62,7 +62,7 @@ func (s *Supervisor) AwaitReady(ctx context.Context) error {
 		select {
 		case <-changed:
 		case <-s.done:
-			return fmt.Errorf("%s: restart: %w", s.settings.Name, errors.Join(ErrEnded, s.err))
+			return fmt.Errorf("%s: restart: %w", s.settings.Name, errors.Join(ErrExited, s.err))
 		case <-ctx.Done():
 			return fmt.Errorf("%s: restart: process is in state %s: %w",
 				s.settings.Name, snapshot.State, context.Cause(ctx))
@@ -108,7 +108,7 @@ func (s *Supervisor) ExpectExit() {
 // process is running afterward.
 func (s *Supervisor) restartOnRequest(request *restartRequest, past *history, old Instance) Instance {
 	s.setState(Starting, old) // before Kill returns, so that AwaitReady waits for the new process
-	close(request.ended)
+	close(request.exited)
 
 	p, err := s.relaunch(old)
 	switch {
@@ -119,14 +119,14 @@ func (s *Supervisor) restartOnRequest(request *restartRequest, past *history, ol
 		return nil
 	}
 
-	last := pastExit{now: time.Now(), beforeReady: !diedWhileStarting(err)}
+	last := exitRecord{now: time.Now(), beforeReady: !diedWhileStarting(err)}
 	return s.restartAfterExit(past, last, failedStart(s.settings.Name, err), old)
 }
 
 // restartAfterExit applies the restart policy after an unexpected exit. It returns the
 // new process, or nil if none is running afterward. A failed start counts as another
 // exit.
-func (s *Supervisor) restartAfterExit(past *history, last pastExit, exit *ExitError, old Instance) Instance {
+func (s *Supervisor) restartAfterExit(past *history, last exitRecord, exit *ExitError, old Instance) Instance {
 	for {
 		restart, delay := past.decide(s.settings.Policy, last)
 		if _, permanent := errors.AsType[*PermanentError](exit.Err); permanent {
@@ -139,7 +139,7 @@ func (s *Supervisor) restartAfterExit(past *history, last pastExit, exit *ExitEr
 		}
 
 		if !restart {
-			s.giveUp(past, last, exit, old)
+			s.setFinalState(past, last, exit, old)
 			return nil
 		}
 
@@ -159,7 +159,7 @@ func (s *Supervisor) restartAfterExit(past *history, last pastExit, exit *ExitEr
 		}
 
 		exit = failedStart(s.settings.Name, err)
-		last = pastExit{now: time.Now(), beforeReady: !diedWhileStarting(err)}
+		last = exitRecord{now: time.Now(), beforeReady: !diedWhileStarting(err)}
 	}
 }
 
@@ -173,8 +173,8 @@ func (s *Supervisor) reportExit(exit *ExitError) {
 	}
 }
 
-// giveUp sets the final state and error.
-func (s *Supervisor) giveUp(past *history, last pastExit, exit *ExitError, old Instance) {
+// setFinalState sets the final state and error.
+func (s *Supervisor) setFinalState(past *history, last exitRecord, exit *ExitError, old Instance) {
 	if last.clean {
 		s.setState(Stopped, old)
 		return
@@ -208,7 +208,7 @@ func (s *Supervisor) backOff(delay time.Duration) bool {
 	case <-t.C:
 		return true
 	case request := <-s.restarts:
-		close(request.ended)
+		close(request.exited)
 		return true
 	case <-s.stops:
 		return false
@@ -222,7 +222,7 @@ const abandonedStartTimeout = 500 * time.Millisecond
 // relaunch starts the next process. It returns errStopped if Stop is called during the start.
 func (s *Supervisor) relaunch(old Instance) (Instance, error) {
 	s.setState(Starting, old)
-	s.forgetMemoryReports()
+	s.discardMemoryReports()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 
@@ -250,7 +250,7 @@ func (s *Supervisor) relaunch(old Instance) (Instance, error) {
 		defer stopWatching()
 
 		if r := <-launched; r.err == nil { // it is ready and may hold data
-			s.endProcess(r.p, exitReason{stopped: true, request: request})
+			s.stopProcess(r.p, exitReason{stopped: true, request: request})
 		}
 		return nil, errStopped
 	}

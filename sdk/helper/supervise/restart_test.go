@@ -199,7 +199,7 @@ func TestRestart_CleanExitOnlyWithAlways(t *testing.T) {
 
 				s := n.start(t, set)
 				f := <-n.launched
-				f.endWork(nil)
+				f.finishWork(nil)
 				advance(time.Second)
 
 				checkState(t, s, tt.state, 1+tt.restarts, tt.restarts)
@@ -225,7 +225,7 @@ func TestRestart_EarlyExitZeroIsFailure(t *testing.T) {
 			n := newFakeLauncher()
 			n.setup = func(_ int, f *fakeProcess) {
 				if work {
-					f.endWork(nil)
+					f.finishWork(nil)
 				}
 				f.exitWith(0, "")
 			}

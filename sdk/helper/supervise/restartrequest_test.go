@@ -25,13 +25,13 @@ func TestRestartRequest_ExemptFromLimit(t *testing.T) {
 
 		s := n.start(t, set)
 		for i := range 5 {
-			began := time.Now()
+			startTime := time.Now()
 			if err := s.Restart(timeout(t, time.Minute), "as asked"); err != nil {
 				t.Fatal(err)
 			}
 
 			checkState(t, s, Ready, i+2, i+1)
-			if d := time.Since(began); d != 0 {
+			if d := time.Since(startTime); d != 0 {
 				t.Errorf("took %v: there is nothing to back off from, and nothing to poll", d)
 			}
 
@@ -46,7 +46,7 @@ func TestRestartRequest_ExemptFromLimit(t *testing.T) {
 		}
 
 		stop(t, s)
-		if err := s.Kill(t.Context(), "too late"); !errors.Is(err, ErrEnded) {
+		if err := s.Kill(t.Context(), "too late"); !errors.Is(err, ErrExited) {
 			t.Errorf("a stopped one was killed: %v", err)
 		}
 	})
@@ -62,11 +62,11 @@ func TestKill_FrozenProcess(t *testing.T) {
 		}
 
 		s := n.start(t, n.settings())
-		began := time.Now()
+		startTime := time.Now()
 		if err := s.Kill(timeout(t, 5*time.Second), "restart"); err != nil {
 			t.Fatal(err)
 		}
-		if d := time.Since(began); d > 5*time.Second {
+		if d := time.Since(startTime); d > 5*time.Second {
 			t.Errorf("took %v of 5 s", d)
 		}
 
@@ -109,7 +109,7 @@ func TestRestartRequest_FailureFollowsPolicy(t *testing.T) {
 
 		s := n.start(t, n.settings())
 		err := s.Restart(timeout(t, time.Hour), "as asked")
-		if !errors.Is(err, ErrEnded) || !errors.Is(err, errTest) {
+		if !errors.Is(err, ErrExited) || !errors.Is(err, errTest) {
 			t.Errorf("got %v", err)
 		}
 		checkState(t, s, Failed, 1, 0)

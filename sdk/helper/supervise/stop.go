@@ -33,19 +33,21 @@ type Process interface {
 	Signal(sig os.Signal)
 }
 
-// EndProcess tries to stop a process gracefully before ctx is done. It first calls
+// StopProcess tries to stop a process gracefully before ctx is done. It first calls
 // Shutdown and waits for up to three quarters of the available time, or until the process
 // has responded and then been idle for a second. If the process is still running,
-// EndProcess sends SIGTERM to its group and waits until an eighth of the time is left or
+// StopProcess sends SIGTERM to its group and waits until an eighth of the time is left or
 // the process has been idle for two seconds.
 //
 // This gives a busy process time to finish. A process suspended by SIGSTOP is resumed
 // first so that it can shut down. The caller must kill anything that is still running
 // afterward.
-func EndProcess(ctx context.Context, p Process, reason string) { thisSystem.endProcess(ctx, p, reason) }
+func StopProcess(ctx context.Context, p Process, reason string) {
+	hostSystem.stopProcess(ctx, p, reason)
+}
 
-func (s system) endProcess(ctx context.Context, p Process, reason string) {
-	grace, total := divideTime(ctx)
+func (s system) stopProcess(ctx context.Context, p Process, reason string) {
+	grace, total := splitTimeout(ctx)
 	stopCtx, cancel := context.WithTimeout(ctx, total)
 	defer cancel()
 
@@ -64,8 +66,8 @@ func (s system) endProcess(ctx context.Context, p Process, reason string) {
 	s.awaitExit(stopCtx, p, termTimeout)
 }
 
-// divideTime returns the time allowed for Shutdown and the total time before SIGKILL.
-func divideTime(ctx context.Context) (grace, total time.Duration) {
+// splitTimeout returns the time allowed for Shutdown and the total time before SIGKILL.
+func splitTimeout(ctx context.Context) (grace, total time.Duration) {
 	deadline, ok := ctx.Deadline()
 	if !ok {
 		return defaultStopTimeout, defaultStopTimeout + termTimeout
@@ -101,21 +103,21 @@ func AwaitExit(ctx context.Context, p Process, timeout time.Duration) bool {
 	}
 }
 
-// endProcess stops the process in the way appropriate for reason, and then kills anything
+// stopProcess stops the process in the way appropriate for reason, and then kills anything
 // still running. It reports whether the process had to be killed.
-func (s *Supervisor) endProcess(p Instance, reason exitReason) (killed bool) {
+func (s *Supervisor) stopProcess(p Instance, reason exitReason) (killed bool) {
 	defer p.Close()
 
 	switch {
 	case reason.killNow:
 	case reason.stopped, reason.restart != nil:
 		s.announceExit(p.Address(), p.Pid())
-		s.settings.system.endProcess(reason.request.ctx, p, reason.request.reason)
+		s.settings.system.stopProcess(reason.request.ctx, p, reason.request.reason)
 	case reason.cause == process.ReasonOOM:
-		s.endForMemory(p)
+		s.terminateForMemory(p)
 	case reason.clean:
 		s.announceExit(p.Address(), p.Pid())
-		s.settings.system.endProcess(context.Background(), p, "work finished")
+		s.settings.system.stopProcess(context.Background(), p, "work finished")
 	default:
 		AwaitExit(context.Background(), p, failedExitTimeout) // its exit status may reveal the cause
 	}
@@ -142,11 +144,11 @@ func (s *Supervisor) announceExit(address string, pid int) {
 	}
 }
 
-// endForMemory sends SIGTERM to a process that exceeded its memory limit, and waits until
+// terminateForMemory sends SIGTERM to a process that exceeded its memory limit, and waits until
 // it exits, the memory watcher requests a kill, or the timeout expires. It reports the
 // exit first, because the worker tells the scheduler that it is closing, which would
 // otherwise look like an expected exit.
-func (s *Supervisor) endForMemory(p Instance) {
+func (s *Supervisor) terminateForMemory(p Instance) {
 	if s.settings.OnMemoryExceeded != nil {
 		s.settings.OnMemoryExceeded(&ExitError{
 			Name:    s.settings.Name,

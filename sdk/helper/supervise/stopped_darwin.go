@@ -8,9 +8,9 @@ const (
 	flagTraced   = 0x800 // P_TRACED: stopped by a debugger
 )
 
-// stopOf reports whether a process is suspended. macOS cannot distinguish one suspension
+// suspendState reports whether a process is suspended. macOS cannot distinguish one suspension
 // from the next, so number is always 0.
-func stopOf(pid int) (number uint64, stopped bool) {
+func suspendState(pid int) (number uint64, stopped bool) {
 	info, err := unix.SysctlKinfoProc("kern.proc.pid", pid)
 	return 0, err == nil && info.Proc.P_stat == stateStopped && info.Proc.P_flag&flagTraced == 0
 }

@@ -12,7 +12,7 @@ func awaitStop(t *testing.T, pid int, last uint64) uint64 {
 	t.Helper()
 
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-time.After(time.Millisecond) {
-		if number, stopped := stopOf(pid); stopped && number != last {
+		if number, stopped := suspendState(pid); stopped && number != last {
 			return number
 		}
 	}
@@ -29,7 +29,7 @@ func TestStopped_RealProcess(t *testing.T) {
 	defer func() { _, _ = child.Process.Kill(), child.Wait() }()
 
 	pid := child.Process.Pid
-	if _, stopped := stopOf(pid); stopped {
+	if _, stopped := suspendState(pid); stopped {
 		t.Error("a process that sleeps counts as stopped")
 	}
 
@@ -40,7 +40,7 @@ func TestStopped_RealProcess(t *testing.T) {
 		}
 
 		last = awaitStop(t, pid, last)
-		if again, stopped := stopOf(pid); again != last || !stopped {
+		if again, stopped := suspendState(pid); again != last || !stopped {
 			t.Errorf("the stop %d has the number %d later, stopped %v", last, again, stopped)
 		}
 
@@ -51,7 +51,7 @@ func TestStopped_RealProcess(t *testing.T) {
 
 	_ = child.Process.Kill()
 	_ = child.Wait()
-	if _, stopped := stopOf(pid); stopped {
+	if _, stopped := suspendState(pid); stopped {
 		t.Error("a process that has ended counts as stopped")
 	}
 }

@@ -118,8 +118,8 @@ type stopRequest struct {
 // immediately, without retrying. ctx applies only to the start.
 func Start(ctx context.Context, settings Settings) (*Supervisor, error) {
 	settings.Policy = settings.Policy.withDefaults()
-	if settings.system.stopOf == nil {
-		settings.system = thisSystem
+	if settings.system.suspendState == nil {
+		settings.system = hostSystem
 	}
 
 	s := &Supervisor{
@@ -151,7 +151,7 @@ func (s *Supervisor) run(p Instance) {
 		stopWatching := s.watchMemory(p)
 		reason := s.watch(p)
 		s.setState(Draining, p)
-		reason.killed = s.endProcess(p, reason)
+		reason.killed = s.stopProcess(p, reason)
 		stopWatching()
 
 		switch {
@@ -161,7 +161,7 @@ func (s *Supervisor) run(p Instance) {
 		case reason.restart != nil:
 			p = s.restartOnRequest(reason.restart, &past, p)
 		default:
-			exit := pastExit{now: time.Now(), uptime: time.Since(started), clean: reason.clean}
+			exit := exitRecord{now: time.Now(), uptime: time.Since(started), clean: reason.clean}
 			p = s.restartAfterExit(&past, exit, s.describeExit(p, reason), p)
 		}
 	}

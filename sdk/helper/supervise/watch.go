@@ -43,7 +43,7 @@ func (s *Supervisor) watch(p Instance) exitReason {
 	case <-p.Done():
 		return s.exited(p)
 	case <-p.WorkDone():
-		return workEnded(p)
+		return workExitReason(p)
 	case kill := <-s.memoryExceeded:
 		return exitReason{cause: process.ReasonOOM, killNow: kill}
 	case err := <-frozen:
@@ -86,9 +86,9 @@ func exitedCleanly(p Instance) bool {
 	}
 }
 
-// workEnded distinguishes work that was asked to stop from work that failed. After a
+// workExitReason distinguishes work that was asked to stop from work that failed. After a
 // failure the process may be exiting too, so the cause is left to its exit status.
-func workEnded(p Instance) exitReason {
+func workExitReason(p Instance) exitReason {
 	if err := p.WorkErr(); err != nil {
 		return exitReason{err: err}
 	}
@@ -119,8 +119,8 @@ func (s *Supervisor) watchMemory(p Instance) (stop func()) {
 	}
 }
 
-// forgetMemoryReports discards pending reports about the previous process.
-func (s *Supervisor) forgetMemoryReports() {
+// discardMemoryReports discards pending reports about the previous process.
+func (s *Supervisor) discardMemoryReports() {
 	for {
 		select {
 		case <-s.memoryExceeded:

@@ -31,7 +31,7 @@ func Memory(pid int) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	return n - sharedmemory.CountedElsewhere(pid), nil
+	return n - sharedmemory.ExternalBytes(pid), nil
 }
 
 // CPUTime returns the user and system time that a process has used, excluding its children.

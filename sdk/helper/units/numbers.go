@@ -81,7 +81,7 @@ func ParseFraction(text string) (float64, error) {
 var (
 	infinite    = lazyregexp.New(`(?i)^[-+]?(\.?inf|infinity|∞)$`)
 	otherBase   = lazyregexp.New(`(?i)^[-+]?0(x[0-9a-f_]+|o[0-7_]+|b[01_]+)$`)
-	zeroInFront = lazyregexp.New(`^[-+]?0+([1-7][0-7]+)$`)
+	leadingZero = lazyregexp.New(`^[-+]?0+([1-7][0-7]+)$`)
 
 	// threeDigits matches a number whose period or comma could be either a thousands
 	// separator or a decimal separator.
@@ -158,7 +158,7 @@ func ambiguous(text string, m []string) error {
 
 // octal rejects numbers such as 010, which people read as 10 but many YAML parsers read as 8.
 func octal(text, s string) error {
-	m := zeroInFront().FindStringSubmatch(s)
+	m := leadingZero().FindStringSubmatch(s)
 	if m == nil || len(s) > maxNumber {
 		return nil
 	}

@@ -24,14 +24,14 @@ func TestParseBytes(t *testing.T) {
 		}
 	}
 
-	for text, why := range map[string]string{
+	for text, reason := range map[string]string{
 		"": "must be a number with a unit", "abc": `unknown unit "abc"`, "1XiB": `unknown unit "XiB"`, "-1": "out of range", "1e300": "out of range",
 		"1..2": "must be a number with a unit", "0x": "unknown unit", "9PB9": "must be a number with a unit", "nan": "unknown unit",
 		"1,000 MB": "either 1000 or 1\n", "2,500GB": "either 2500 or 2.5\n", "100 Mbit": "not bits", "100Mbps": "not bits", "8EiB": "out of range",
 		"9223372036854775808": "out of range", "−1 GB": "out of range", "1 GB 5 MB": "must be a number with a unit", "1,5,5 GB": "must be a number with a unit",
 	} {
-		if got, err := ParseBytes(text); err == nil || !strings.Contains(err.Error()+"\n", why) {
-			t.Errorf("%q: %d, %v; want %q", text, got, err, why)
+		if got, err := ParseBytes(text); err == nil || !strings.Contains(err.Error()+"\n", reason) {
+			t.Errorf("%q: %d, %v; want %q", text, got, err, reason)
 		}
 	}
 }
@@ -70,7 +70,7 @@ func TestParseDuration(t *testing.T) {
 		}
 	}
 
-	for text, why := range map[string]string{
+	for text, reason := range map[string]string{
 		"": "such as 30s", "fast": `unknown unit "fast"`, "1 fortnight": "unknown unit", "-3s": "out of range", "1e300w": "out of range",
 		"1..2s": "such as 30s", "ss": "unknown unit", "5 mss": "unknown unit", "5 hs": "unknown unit",
 		"1:30": "either 1h30m or 1m30s\n", "1:75:00": "such as 30s", "1h30": "such as 30s", "1h 5 fast": `unknown unit "fast"`, "1h-30m": "out of range",
@@ -78,8 +78,8 @@ func TestParseDuration(t *testing.T) {
 		"1 month": "months and years", "2 years": "months and years", "P": "such as 30s", "P1": "such as 30s",
 		"PT": "unknown unit", "1,000 ms": "either 1000 or 1\n", "3000000h": "out of range", "2562047h 48m": "out of range", "-1 day, 23:59:59": "out of range",
 	} {
-		if got, err := ParseDuration(text); err == nil || !strings.Contains(err.Error()+"\n", why) {
-			t.Errorf("%q: %v, %v; want %q", text, got, err, why)
+		if got, err := ParseDuration(text); err == nil || !strings.Contains(err.Error()+"\n", reason) {
+			t.Errorf("%q: %v, %v; want %q", text, got, err, reason)
 		}
 	}
 }
@@ -123,15 +123,15 @@ func TestParseInt(t *testing.T) {
 		}
 	}
 
-	for text, why := range map[string]string{
+	for text, reason := range map[string]string{
 		"1,000": "either 1000 or 1\n", "1.000": "either 1000 or 1\n", "-2.500": "either 2500 or 2.5\n",
 		"010": "10, or 8 if read as octal", "0017": "17, or 15 if read as octal",
 		"": "invalid integer", "2.5": "invalid integer", "four": "invalid integer", "1 2": "invalid integer", "1,2,3": "invalid integer",
 		"1__0": "invalid integer", "_1": "invalid integer", "0x": "invalid integer", "inf": "invalid integer", "1,000.000.000": "invalid integer",
 		"- 1,000": "invalid integer", "1/2": "invalid integer", "9223372036854775808": "out of range", "1e19": "out of range",
 	} {
-		if got, err := ParseInt(text); err == nil || !strings.Contains(err.Error()+"\n", why) {
-			t.Errorf("%q: %d, %v; want %q", text, got, err, why)
+		if got, err := ParseInt(text); err == nil || !strings.Contains(err.Error()+"\n", reason) {
+			t.Errorf("%q: %d, %v; want %q", text, got, err, reason)
 		}
 	}
 }
@@ -147,7 +147,7 @@ func TestParseNumber(t *testing.T) {
 		}
 	}
 
-	for text, why := range map[string]string{
+	for text, reason := range map[string]string{
 		"":      "invalid number",
 		"nan":   "invalid number",
 		".nan":  "invalid number",
@@ -158,8 +158,8 @@ func TestParseNumber(t *testing.T) {
 		"010":   "octal",
 		"1e999": "out of range",
 	} {
-		if got, err := ParseNumber(text); err == nil || !strings.Contains(err.Error()+"\n", why) {
-			t.Errorf("%q: %v, %v; want %q", text, got, err, why)
+		if got, err := ParseNumber(text); err == nil || !strings.Contains(err.Error()+"\n", reason) {
+			t.Errorf("%q: %v, %v; want %q", text, got, err, reason)
 		}
 	}
 }
@@ -179,9 +179,9 @@ func TestParseFraction(t *testing.T) {
 		}
 	}
 
-	for text, why := range map[string]string{"%": "invalid percentage", "x%": "invalid percentage", "x": "invalid number"} {
-		if got, err := ParseFraction(text); err == nil || !strings.Contains(err.Error()+"\n", why) {
-			t.Errorf("%q: %v, %v; want %q", text, got, err, why)
+	for text, reason := range map[string]string{"%": "invalid percentage", "x%": "invalid percentage", "x": "invalid number"} {
+		if got, err := ParseFraction(text); err == nil || !strings.Contains(err.Error()+"\n", reason) {
+			t.Errorf("%q: %v, %v; want %q", text, got, err, reason)
 		}
 	}
 }

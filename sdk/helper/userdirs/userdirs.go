@@ -68,7 +68,7 @@ func (b base) find(goos, name string) (string, error) {
 	}
 
 	path := filepath.Join(dir, "gdask", name)
-	dir = b.earlier(goos)
+	dir = b.legacyDir(goos)
 	if filepath.IsAbs(dir) && !exists(path) {
 		if earlier := filepath.Join(dir, "gdask", name); exists(earlier) {
 			return earlier, nil
@@ -92,7 +92,7 @@ func (b base) current() (string, error) {
 	return filepath.Join(home, b.inHome), nil
 }
 
-func (b base) earlier(goos string) string {
+func (b base) legacyDir(goos string) string {
 	if goos == "windows" {
 		return os.Getenv(b.windowsVariable)
 	}

@@ -10,8 +10,8 @@ import (
 // sdk/python/tests/unit/test_token.py has the same cases for Python.
 func TestUserDirs_LegacyFallback(t *testing.T) {
 	for _, k := range []struct {
-		base                        base
-		goos, xdg, earlier, current string
+		base                          base
+		goos, xdg, legacyDir, current string
 	}{
 		{config, "darwin", "", "Library/Application Support", ".config"},
 		{config, "darwin", "xdg", "Library/Application Support", "xdg"},
@@ -29,7 +29,7 @@ func TestUserDirs_LegacyFallback(t *testing.T) {
 			t.Setenv(k.base.variable, filepath.Join(home, k.xdg))
 		}
 
-		earlier := filepath.Join(home, k.earlier, "gdask", "file")
+		earlier := filepath.Join(home, k.legacyDir, "gdask", "file")
 		current := filepath.Join(home, k.current, "gdask", "file")
 
 		check := func(goos, want string) {

@@ -160,10 +160,10 @@ func Of(heartbeat *wire.Metrics) []Metric {
 // IsCounter reports whether the metric is a counter according to Prometheus naming conventions.
 func (m *Metric) IsCounter() bool { return strings.HasSuffix(m.Name, "_total") }
 
-// OnPage merges metrics, keyed by worker name, for serving at one endpoint. The result
+// Merge merges metrics, keyed by worker name, for serving at one endpoint. The result
 // has escaped strings, one help string per metric name, and a worker label. A
 // worker's own endpoint passes its metrics under the key "".
-func OnPage(byWorker map[string][]Metric) []Metric {
+func Merge(byWorker map[string][]Metric) []Metric {
 	help := map[string]string{} // workers may run different versions of a class
 	var all []Metric
 	for worker, metrics := range byWorker {

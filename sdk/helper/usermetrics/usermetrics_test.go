@@ -34,7 +34,7 @@ func TestMetrics_HostileLabelsStayDistinct(t *testing.T) {
 	}
 
 	seen := map[string]bool{}
-	for _, m := range OnPage(map[string][]Metric{"\r": good, `"\r"`: good}) {
+	for _, m := range Merge(map[string][]Metric{"\r": good, `"\r"`: good}) {
 		text := fmt.Sprint(m.Help, m.Labels)
 		if seen[text] || !utf8.ValidString(text) || strings.ContainsAny(text, "\x1b\r") {
 			t.Errorf("duplicate or unsafe series %q", text)
@@ -52,7 +52,7 @@ func TestMetrics_LimitPerWorker(t *testing.T) {
 	for i := range all {
 		all[i].Name = fmt.Sprint("m", i)
 	}
-	if good, wrong := Select(all); len(good) != maxMetrics || len(wrong) != 1 {
-		t.Errorf("%d metrics, %v", len(good), wrong)
+	if good, invalid := Select(all); len(good) != maxMetrics || len(invalid) != 1 {
+		t.Errorf("%d metrics, %v", len(good), invalid)
 	}
 }

@@ -40,7 +40,7 @@ var services = []*grpc.ServiceDesc{
 // exits, so that gdask starts another or reports why it cannot.
 func Forward(socket string, s *pluginprocess.Service) error {
 	lost := make(chan error, 1)
-	if err := forwardTo(socket, s, func() { lost <- errEnded }); err != nil {
+	if err := forwardTo(socket, s, func() { lost <- errExited }); err != nil {
 		return err
 	}
 
@@ -55,7 +55,7 @@ func Forward(socket string, s *pluginprocess.Service) error {
 	}
 }
 
-var errEnded = errors.New("the plugin running in the debugger exited")
+var errExited = errors.New("the plugin running in the debugger exited")
 
 // forwardTo modifies s to delegate its work to the debugged process. It calls onExit if
 // that process exits unexpectedly.
@@ -72,7 +72,7 @@ func forwardTo(socket string, s *pluginprocess.Service, onExit func()) error {
 
 	var stopping atomic.Bool
 	first := make(chan net.Conn, 1)
-	first <- &endingConn{Conn: c, end: sync.OnceFunc(func() {
+	first <- &closeNotifyConn{Conn: c, onClose: sync.OnceFunc(func() {
 		if !stopping.Load() {
 			onExit()
 		}
@@ -83,7 +83,7 @@ func forwardTo(socket string, s *pluginprocess.Service, onExit func()) error {
 		case c := <-first:
 			return c, nil
 		default: // the session does not survive its connection
-			return nil, errEnded
+			return nil, errExited
 		}
 	}
 

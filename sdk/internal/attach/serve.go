@@ -233,7 +233,7 @@ type singleListener struct {
 func newSingleListener(c net.Conn) *singleListener {
 	l := &singleListener{conns: make(chan net.Conn, 1), closed: make(chan struct{}), addr: c.LocalAddr()}
 	l.close = sync.OnceFunc(func() { close(l.closed) })
-	l.conns <- &endingConn{Conn: c, end: l.close}
+	l.conns <- &closeNotifyConn{Conn: c, onClose: l.close}
 	return l
 }
 
@@ -256,14 +256,14 @@ func (l *singleListener) Close() error {
 // Addr implements net.Listener.
 func (l *singleListener) Addr() net.Addr { return l.addr }
 
-// endingConn calls end when it is closed, which gRPC does when the connection breaks.
-type endingConn struct {
+// closeNotifyConn calls end when it is closed, which gRPC does when the connection breaks.
+type closeNotifyConn struct {
 	net.Conn
-	end func()
+	onClose func()
 }
 
 // Close implements net.Conn.
-func (c *endingConn) Close() error {
-	defer c.end()
+func (c *closeNotifyConn) Close() error {
+	defer c.onClose()
 	return c.Conn.Close()
 }

@@ -13,11 +13,11 @@ func BenchmarkTask(b *testing.B) {
 	c := &Client{keys: newKeyStates()}
 	const batch = 1024
 	defs := make([]wire.TaskDef, 0, b.N)
-	news := make([]wire.Msg, 0, b.N)
+	updates := make([]wire.Msg, 0, b.N)
 	for i := range b.N {
 		k := wire.StrKey("noop-" + strconv.Itoa(i))
 		defs = append(defs, wire.TaskDef{Key: k})
-		news = append(news, &wire.KeyInMemory{Key: k, Workers: []string{"inproc://1/2/3"}})
+		updates = append(updates, &wire.KeyInMemory{Key: k, Workers: []string{"inproc://1/2/3"}})
 	}
 
 	var slabs [][]Future
@@ -29,7 +29,7 @@ func BenchmarkTask(b *testing.B) {
 		c.link.outbox.messages = c.link.outbox.messages[:0]
 	}
 
-	for _, m := range news {
+	for _, m := range updates {
 		if err := c.handle(nil, m); err != nil {
 			b.Fatal(err)
 		}

@@ -137,8 +137,8 @@ type Client struct {
 	topics  map[string][]*Subscription
 	cluster clusterInfo
 
-	usedPrograms []string // non-empty program IDs used by submitted tasks
-	tasksOutlive bool     // whether some tasks may be needed after the client closes
+	usedPrograms     []string // non-empty program IDs used by submitted tasks
+	hasDetachedTasks bool     // whether some tasks may be needed after the client closes
 }
 
 // Dial connects to the scheduler at address. The context applies only to connecting; the
@@ -256,9 +256,9 @@ func (c *Client) Err() error {
 // limits the wait. Subsequent calls do nothing.
 func (c *Client) Close(ctx context.Context) error {
 	c.ReportRefusedCalls()
-	leaveErr := c.awaitLasting(ctx)
+	leaveErr := c.waitForDurable(ctx)
 	if leaveErr == nil {
-		leaveErr = c.leavePrograms(ctx)
+		leaveErr = c.uploadDetachedPrograms(ctx)
 	}
 
 	c.mu.Lock()

@@ -30,7 +30,7 @@ func TestSubmit_Result(t *testing.T) {
 		}
 
 		s.send(t, f.inMemory("a"))
-		go func() { f.request("get_data").answer <- dataReply("a", 7) }()
+		go func() { f.request("get_data").response <- dataReply("a", 7) }()
 
 		o, err := fs[0].Result(t.Context())
 		if n, _, _ := msgp.ReadInt64Bytes(o.Raw); err != nil || n != 7 {

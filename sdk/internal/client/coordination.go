@@ -29,9 +29,9 @@ var (
 	ErrNotHeld = errors.New("client: not held")
 )
 
-// lateAnswerTimeout is how long a request keeps waiting for a response after its
+// lateResponseTimeout is how long a request keeps waiting for a response after its
 // deadline, so that an item or lock that is already in flight is not lost.
-const lateAnswerTimeout = time.Second
+const lateResponseTimeout = time.Second
 
 // releaseTimeout is how long the client keeps trying to release a lock or lease in the
 // background, if the scheduler has no journal. Otherwise the lock outlasts any outage, so
@@ -66,7 +66,7 @@ func (c *Client) callNow(ctx context.Context, op string, fields ...any) (wire.Op
 
 // callAndWait sends a request that may block on the scheduler until ctx is done.
 func (c *Client) callAndWait(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
-	return c.perform(ctx, &request{op: op, fields: fields, waits: true})
+	return c.perform(ctx, &request{op: op, fields: fields, blocking: true})
 }
 
 // timeoutError returns the error for a request that timed out on the scheduler, which can
@@ -142,7 +142,7 @@ func (c *Client) release(ctx context.Context, op string, fields ...any) error {
 	if err == nil {
 		return nil
 	}
-	if isAnswer(err) {
+	if isFinalResponse(err) {
 		return fmt.Errorf("%w: %w", ErrNotHeld, err)
 	}
 

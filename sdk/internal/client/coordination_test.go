@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func endedContext(t *testing.T) context.Context {
+func cancelledContext(t *testing.T) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -25,17 +25,17 @@ func TestRelease_AfterContextDone(t *testing.T) {
 		s := c.Semaphore("s", 1)
 		acquired := make(chan error, 1)
 		go func() { acquired <- s.Acquire(t.Context()) }()
-		f.request("semaphore_register").answer <- wire.Opaque{Raw: []byte{0xc0}}
-		f.request("semaphore_acquire").answer <- wire.Opaque{Raw: []byte{0xc3}}
+		f.request("semaphore_register").response <- wire.Opaque{Raw: []byte{0xc0}}
+		f.request("semaphore_acquire").response <- wire.Opaque{Raw: []byte{0xc3}}
 
 		if err := <-acquired; err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Release(endedContext(t)); !errors.Is(err, context.Canceled) {
+		if err := s.Release(cancelledContext(t)); !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v", err)
 		}
 
-		f.request("semaphore_release").answer <- wire.Opaque{Raw: []byte{0xc0}}
+		f.request("semaphore_release").response <- wire.Opaque{Raw: []byte{0xc0}}
 		if err := s.Release(t.Context()); !errors.Is(err, ErrNotHeld) {
 			t.Errorf("released twice: %v", err)
 		}
@@ -49,7 +49,7 @@ func TestLease_LateGrantReleased(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan error, 1)
 		go func() { done <- c.Semaphore("s", 1).Acquire(ctx) }()
-		f.request("semaphore_register").answer <- nil
+		f.request("semaphore_register").response <- nil
 		call := f.request("semaphore_acquire")
 		lease, _ := call.msg.(*wire.UnknownMsg).Map.Field("lease_id")
 
@@ -58,12 +58,12 @@ func TestLease_LateGrantReleased(t *testing.T) {
 			t.Errorf("error %v", err)
 		}
 
-		call.answer <- true
+		call.response <- true
 		back := f.request("semaphore_release")
 		if got, _ := back.msg.(*wire.UnknownMsg).Map.Field("lease_id"); got.Text() != lease.Text() || lease.Text() == "" {
 			t.Errorf("%q was released, want %q", got.Text(), lease.Text())
 		}
-		back.answer <- nil
+		back.response <- nil
 	})
 }
 
@@ -81,18 +81,18 @@ func TestCoordination_FirstRequestHonorsContext(t *testing.T) {
 		go func() { failed <- q.Put(t.Context(), Entry{Value: encodedInt(1)}) }()
 
 		create := f.request("queue_create")
-		if _, err := s.TryAcquire(endedContext(t)); !errors.Is(err, context.Canceled) {
+		if _, err := s.TryAcquire(cancelledContext(t)); !errors.Is(err, context.Canceled) {
 			t.Errorf("acquire: %v", err)
 		}
-		if err := s.Release(endedContext(t)); !errors.Is(err, ErrNotHeld) {
+		if err := s.Release(cancelledContext(t)); !errors.Is(err, ErrNotHeld) {
 			t.Errorf("release: %v", err)
 		}
-		if _, err := q.Get(endedContext(t)); !errors.Is(err, context.Canceled) {
+		if _, err := q.Get(cancelledContext(t)); !errors.Is(err, context.Canceled) {
 			t.Errorf("get: %v", err)
 		}
 
-		register.answer <- wire.FailureOf(errors.New("no"))
-		create.answer <- wire.FailureOf(errors.New("no"))
+		register.response <- wire.FailureOf(errors.New("no"))
+		create.response <- wire.FailureOf(errors.New("no"))
 
 		for range 2 {
 			if err := <-failed; err == nil {
@@ -115,7 +115,7 @@ func TestQueue_CloseDuringCreate(t *testing.T) {
 			t.Fatal(err)
 		}
 
-		create.answer <- wire.Opaque{Raw: []byte{0xc0}}
+		create.response <- wire.Opaque{Raw: []byte{0xc0}}
 		if err := <-put; !errors.Is(err, errQueueClosed) {
 			t.Errorf("got %v", err)
 		}
@@ -215,7 +215,7 @@ func TestQueue_PutNotRetried(t *testing.T) {
 		q := c.Queue("q", 0)
 		put := make(chan error, 1)
 		go func() { put <- q.Put(t.Context(), Entry{Value: encodedInt(1)}) }()
-		f.request("queue_create").answer <- wire.Opaque{Raw: []byte{0xc0}} // leaves a pooled connection
+		f.request("queue_create").response <- wire.Opaque{Raw: []byte{0xc0}} // leaves a pooled connection
 		cut := f.request("queue_put")
 
 		f.mu.Lock()
@@ -230,6 +230,6 @@ func TestQueue_PutNotRetried(t *testing.T) {
 		if n := len(f.calls); n > 0 {
 			t.Errorf("%d more requests were made", n)
 		}
-		close(cut.answer)
+		close(cut.response)
 	})
 }

@@ -46,15 +46,15 @@ func (e *TaskError) Error() string {
 	}
 
 	message := strings.TrimPrefix(e.Message, "task: ") // the package prefix is redundant here
-	if location := panicPlace(e.Stack); location != "" {
+	if location := panicLocation(e.Stack); location != "" {
 		return fmt.Sprintf("task %s: %s (%s)", e.Key, message, location)
 	}
 	return fmt.Sprintf("task %s: %s", e.Key, message)
 }
 
-// panicPlace returns the file and line of the panic in a stack trace, or "" if it is not
+// panicLocation returns the file and line of the panic in a stack trace, or "" if it is not
 // the trace of a Go panic.
-func panicPlace(stack string) string {
+func panicLocation(stack string) string {
 	_, frames, _ := strings.Cut("\n"+stack, "\npanic(") // workers strip the frames above this one
 	_, frames, _ = strings.Cut(frames, "\n\t")          // skip the location of panic itself
 

@@ -20,10 +20,10 @@ import (
 
 // request is a coordination request.
 type request struct {
-	op     string
-	fields []any
-	waits  bool      // it may block on the scheduler, which then enforces the deadline
-	id     requestID // zero unless the scheduler has a journal
+	op       string
+	fields   []any
+	blocking bool      // it may block on the scheduler, which then enforces the deadline
+	id       requestID // zero unless the scheduler has a journal
 
 	// session is the one in which it was last sent to a scheduler with a journal, or 0.
 	session int
@@ -91,7 +91,7 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 		return wire.Opaque{}, context.Cause(ctx)
 	}
 
-	c.noteSharedTasks(r.op)
+	c.recordSharedTasks(r.op)
 	if !c.hasJournal() {
 		o, err := c.sendWithoutJournal(ctx, r)
 		return r.result(ctx, o, err)
@@ -102,11 +102,11 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 			r.id = c.lanes.take()
 		}
 
-		o, err := c.sendUntilAnswered(ctx, r)
+		o, err := c.sendWithRetry(ctx, r)
 		switch {
 		case !needsID[r.op]:
 		// There is no lane to free.
-		case err != nil && !isAnswer(err) && r.session != 0:
+		case err != nil && !isFinalResponse(err) && r.session != 0:
 			// The request was sent, and its outcome is unknown.
 			c.abandon(ctx, r.id)
 			if r.op == "queue_put" {
@@ -134,8 +134,8 @@ func (r *request) result(ctx context.Context, o wire.Opaque, err error) (wire.Op
 	return encodeReference(o)
 }
 
-// isAnswer reports whether err is the scheduler's final response to a request.
-func isAnswer(err error) bool {
+// isFinalResponse reports whether err is the scheduler's final response to a request.
+func isFinalResponse(err error) bool {
 	_, remote := errors.AsType[*wire.RemoteError](err)
 	return remote && !errors.Is(err, knownerrors.ErrNotHandled)
 }
@@ -147,14 +147,14 @@ func (c *Client) sendWithoutJournal(ctx context.Context, r *request) (wire.Opaqu
 	c.mu.Unlock()
 
 	call := c.pool.CallRaw
-	if onlyOnce[r.op] {
+	if nonIdempotentOps[r.op] {
 		call = c.pool.CallOnce
 	} else if confirms { // if the caller stops waiting, the scheduler reclaims the items
 		call = c.pool.CallConfirmed
 		r.fields = append(r.fields, "confirm", true)
 	}
 
-	return c.repeat(ctx, onlyOnce[r.op], func() (wire.Opaque, error) {
+	return c.repeat(ctx, nonIdempotentOps[r.op], func() (wire.Opaque, error) {
 		return c.sendOnce(ctx, r, call)
 	})
 }
@@ -166,8 +166,8 @@ const maxDrops = 8
 // dropBackoff is the delay before repeating a request whose connection broke.
 var dropBackoff = retry.Policy{Initial: 50 * time.Millisecond}
 
-// sendUntilAnswered sends r, and repeats it whenever its connection breaks.
-func (c *Client) sendUntilAnswered(ctx context.Context, r *request) (wire.Opaque, error) {
+// sendWithRetry sends r, and repeats it whenever its connection breaks.
+func (c *Client) sendWithRetry(ctx context.Context, r *request) (wire.Opaque, error) {
 	for drops := 0; ; drops++ {
 		session, err := c.awaitSession(ctx, 0)
 		if err != nil {
@@ -227,12 +227,12 @@ func (c *Client) sendOnce(
 	}
 
 	callCtx := ctx
-	if deadline, ok := ctx.Deadline(); ok && r.waits {
+	if deadline, ok := ctx.Deadline(); ok && r.blocking {
 		timeout := max(time.Until(deadline), time.Millisecond)
 		fields = append(fields, "timeout", timeout.Seconds())
 
 		var cancel context.CancelFunc
-		callCtx, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(lateAnswerTimeout))
+		callCtx, cancel = context.WithDeadline(context.WithoutCancel(ctx), deadline.Add(lateResponseTimeout))
 		defer cancel()
 
 		stop := context.AfterFunc(ctx, func() {
@@ -257,7 +257,7 @@ func (c *Client) confirm(ctx context.Context, id requestID) (kept bool, err erro
 	result := make(chan bool, 1)
 	_, started := c.inBackground(ctx, func(ctx context.Context) {
 		r := &request{op: "coordination_confirm", id: id}
-		o, err := c.sendUntilAnswered(ctx, r)
+		o, err := c.sendWithRetry(ctx, r)
 		kept, err := readBool(r.result(ctx, o, err))
 		c.lanes.put(id) // the lane's next request also confirms this one
 		result <- kept || err != nil
@@ -272,7 +272,7 @@ func (c *Client) confirm(ctx context.Context, id requestID) (kept bool, err erro
 	case <-ctx.Done():
 	}
 
-	timer := time.NewTimer(lateAnswerTimeout)
+	timer := time.NewTimer(lateResponseTimeout)
 	defer timer.Stop()
 
 	select {
@@ -287,7 +287,7 @@ func (c *Client) confirm(ctx context.Context, id requestID) (kept bool, err erro
 func (c *Client) abandon(ctx context.Context, id requestID) {
 	c.inBackground(ctx, func(ctx context.Context) {
 		r := &request{op: "coordination_abandon", id: id}
-		if _, err := c.sendUntilAnswered(ctx, r); err == nil {
+		if _, err := c.sendWithRetry(ctx, r); err == nil {
 			c.lanes.put(id)
 		}
 	})

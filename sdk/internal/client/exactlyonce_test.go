@@ -25,7 +25,7 @@ func TestLock_ReclaimedAfterRestart(t *testing.T) {
 
 		acquire := f.request("multi_lock_acquire")
 		got := wire.Opaque{Raw: []byte("\x91\xa1b")}
-		acquire.answer <- got
+		acquire.response <- got
 
 		if err := <-locked; err != nil {
 			t.Fatal(err)
@@ -37,7 +37,7 @@ func TestLock_ReclaimedAfterRestart(t *testing.T) {
 			string(locks.Raw) != string(got.Raw) {
 			t.Errorf("request %q claims %q, want %q and %q", claim.id(), locks.Raw, acquire.id(), got.Raw)
 		}
-		claim.answer <- true
+		claim.response <- true
 	})
 }
 
@@ -51,19 +51,19 @@ func TestQueue_AbandonsCancelledGet(t *testing.T) {
 			_, err := c.Queue("q", 0).Get(ctx)
 			done <- err
 		}()
-		f.request("queue_create").answer <- true
+		f.request("queue_create").response <- true
 
 		get := f.request("queue_get")
 		cancel()
 		if err := <-done; !errors.Is(err, context.Canceled) {
 			t.Errorf("error %v", err)
 		}
-		get.answer <- true
+		get.response <- true
 
 		abandon := f.request("coordination_abandon")
 		if abandon.id() != get.id() || get.id() == "" {
 			t.Errorf("request %q was abandoned, want %q", abandon.id(), get.id())
 		}
-		abandon.answer <- true
+		abandon.response <- true
 	})
 }

@@ -46,8 +46,8 @@ type fakeStream struct {
 }
 
 type fakeCall struct {
-	msg    wire.Msg
-	answer chan any
+	msg      wire.Msg
+	response chan any
 }
 
 // newFakeScheduler starts a scheduler in memory, for a test in a synctest bubble.
@@ -121,9 +121,9 @@ func (f *fakeScheduler) serve(nc net.Conn) {
 			return
 		}
 
-		call := fakeCall{msg: in.Msgs[0], answer: make(chan any, 1)}
+		call := fakeCall{msg: in.Msgs[0], response: make(chan any, 1)}
 		f.calls <- call
-		if c.SendValue(<-call.answer) != nil {
+		if c.SendValue(<-call.response) != nil {
 			return
 		}
 	}

@@ -92,7 +92,7 @@ func (f *Future) Exception(ctx context.Context) error {
 
 	f.c.mu.Lock()
 	defer f.c.mu.Unlock()
-	return knownToCaller(f.state.err)
+	return markObserved(f.state.err)
 }
 
 // Release signals that the result is no longer needed. Subsequent calls do nothing.
@@ -203,7 +203,7 @@ func (f *Future) SubmitError() error {
 	defer f.c.mu.Unlock()
 
 	if f.state.neverSent {
-		return knownToCaller(f.state.err)
+		return markObserved(f.state.err)
 	}
 	return nil
 }

@@ -30,7 +30,7 @@ func (f *Future) Result(ctx context.Context) (wire.Opaque, error) {
 	if err != nil {
 		return wire.Opaque{}, err
 	}
-	return outcomes[0].Value, knownToCaller(outcomes[0].Err)
+	return outcomes[0].Value, markObserved(outcomes[0].Err)
 }
 
 // cached returns the result or error if the client already has it.
@@ -43,7 +43,7 @@ func (f *Future) cached() (_ wire.Opaque, known bool, _ error) {
 	case s.status == Finished && s.value != nil:
 		return *s.value, true, nil
 	case s.status == Erred || s.status == Cancelled:
-		return wire.Opaque{}, true, knownToCaller(s.err)
+		return wire.Opaque{}, true, markObserved(s.err)
 	}
 	return wire.Opaque{}, false, nil
 }
@@ -65,7 +65,7 @@ var busyBackoff = retry.Policy{Initial: 10 * time.Millisecond, Max: time.Second,
 // errors are reported in the outcomes, and Gather fails only if ctx is done. If a worker
 // is lost, Gather waits for its results to be recomputed.
 func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Outcome, error) {
-	g := &gathering{
+	g := &gatherState{
 		c:         c,
 		futures:   fs,
 		outcomes:  make([]Outcome, len(fs)),
@@ -94,7 +94,7 @@ func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Out
 			continue
 		}
 
-		if err := g.fetchByScheduler(ctx); err != nil {
+		if err := g.fetchViaScheduler(ctx); err != nil {
 			return nil, err
 		}
 		if failFast && g.unreadable != nil {
@@ -110,8 +110,8 @@ func (c *Client) Gather(ctx context.Context, fs []*Future, failFast bool) ([]Out
 	}
 }
 
-// gathering holds the state of one call to Gather.
-type gathering struct {
+// gatherState holds the state of one call to Gather.
+type gatherState struct {
 	c         *Client
 	futures   []*Future
 	outcomes  []Outcome
@@ -124,7 +124,7 @@ type gathering struct {
 	unreadable error         // error for the last result that no worker could send
 }
 
-func (g *gathering) remainingFutures() []*Future {
+func (g *gatherState) remainingFutures() []*Future {
 	if len(g.remaining) == len(g.futures) {
 		return g.futures
 	}
@@ -145,7 +145,7 @@ type fetchBatch struct {
 
 // planFetches records the outcomes that the client already knows, and returns the
 // requests needed to fetch the other finished results.
-func (g *gathering) planFetches(failFast bool) ([]*fetchBatch, error) {
+func (g *gatherState) planFetches(failFast bool) ([]*fetchBatch, error) {
 	g.c.mu.Lock()
 	defer g.c.mu.Unlock()
 
@@ -157,7 +157,7 @@ func (g *gathering) planFetches(failFast bool) ([]*fetchBatch, error) {
 		switch {
 		case s.status == Erred || s.status == Cancelled:
 			if failFast {
-				return nil, knownToCaller(s.err)
+				return nil, markObserved(s.err)
 			}
 			g.outcomes[i].Err = s.err
 			continue
@@ -194,7 +194,7 @@ func addToBatch(batches []*fetchBatch, open map[string]*fetchBatch, s *keyState,
 }
 
 // fetchAll sends the requests, up to 16 concurrently.
-func (g *gathering) fetchAll(ctx context.Context, batches []*fetchBatch) {
+func (g *gatherState) fetchAll(ctx context.Context, batches []*fetchBatch) {
 	g.missing = nil
 
 	if len(batches) == 1 {
@@ -215,7 +215,7 @@ func (g *gathering) fetchAll(ctx context.Context, batches []*fetchBatch) {
 	g.remaining = slices.DeleteFunc(g.remaining, func(i int) bool { return g.fetched[i] })
 }
 
-func (g *gathering) fetch(ctx context.Context, b *fetchBatch) {
+func (g *gatherState) fetch(ctx context.Context, b *fetchBatch) {
 	keys := make(wire.KeySet, len(b.indexes))
 	for i, j := range b.indexes {
 		keys[i] = g.futures[j].state.key
@@ -268,7 +268,7 @@ func (g *gathering) fetch(ctx context.Context, b *fetchBatch) {
 	g.mu.Unlock()
 }
 
-func (g *gathering) refuse(index int, reason error) {
+func (g *gatherState) refuse(index int, reason error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -286,10 +286,10 @@ func valuesByKey(data wire.DataMap) map[wire.Key]wire.Opaque {
 	return m
 }
 
-// fetchByScheduler asks the scheduler for the results that workers did not return. This
+// fetchViaScheduler asks the scheduler for the results that workers did not return. This
 // also lets the scheduler discover lost results and recompute them, in which case their
 // futures are no longer done.
-func (g *gathering) fetchByScheduler(ctx context.Context) error {
+func (g *gatherState) fetchViaScheduler(ctx context.Context) error {
 	keys := make([]wire.Key, len(g.missing))
 	versions := make([]uint32, len(g.missing))
 
@@ -300,7 +300,7 @@ func (g *gathering) fetchByScheduler(ctx context.Context) error {
 	}
 	g.c.mu.Unlock()
 
-	data, err := g.c.gatherByScheduler(ctx, keys)
+	data, err := g.c.gatherViaScheduler(ctx, keys)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -348,7 +348,7 @@ var errWorkerGone = errors.New("client: the scheduler reports that the worker is
 // it fetches them through the scheduler.
 func (c *Client) fetch(ctx context.Context, address string, keys wire.KeySet) (wire.DataMap, error) {
 	if address == "" {
-		return c.gatherByScheduler(ctx, keys)
+		return c.gatherViaScheduler(ctx, keys)
 	}
 
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -410,8 +410,8 @@ func isHolder(holders wire.KeyAddresses, address string) bool {
 	return false
 }
 
-// gatherByScheduler asks the scheduler to fetch results from the workers.
-func (c *Client) gatherByScheduler(ctx context.Context, keys []wire.Key) (wire.DataMap, error) {
+// gatherViaScheduler asks the scheduler to fetch results from the workers.
+func (c *Client) gatherViaScheduler(ctx context.Context, keys []wire.Key) (wire.DataMap, error) {
 	m, err := wire.NewRequest("gather", "keys", keys)
 	if err != nil {
 		return nil, err

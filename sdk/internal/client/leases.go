@@ -28,7 +28,7 @@ type heldLease struct {
 // acquire requests a lease with the given ID and reports whether it succeeded. If wait is
 // true, it blocks until one is available.
 func (l *leases) acquire(ctx context.Context, wait bool, id string, fields ...any) (bool, error) {
-	r := &request{op: l.kind + "_acquire", fields: fields, waits: wait}
+	r := &request{op: l.kind + "_acquire", fields: fields, blocking: wait}
 	if !wait {
 		r.fields = append(slices.Clip(fields), "timeout", 0)
 	}
@@ -68,7 +68,7 @@ func (l *leases) keepClaiming(ctx context.Context, claim *request) {
 			return
 		}
 
-		o, err := l.c.sendUntilAnswered(ctx, claim)
+		o, err := l.c.sendWithRetry(ctx, claim)
 		held, err := readBool(claim.result(ctx, o, err))
 		if err == nil && !held && ctx.Err() == nil {
 			l.c.settings.Logger.Warn("a lock is no longer held after reconnecting to the scheduler; others can acquire it",

@@ -12,7 +12,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-var errSessionEnded = errors.New("the scheduler closed the session")
+var errSessionClosed = errors.New("the scheduler closed the session")
 
 // read handles messages from n until the connection closes.
 func (c *Client) read(n *connection) error {
@@ -76,7 +76,7 @@ func (c *Client) handle(conn *connection, m wire.Msg) error {
 		}
 	case *wire.AdjustHeartbeatInterval:
 		if c.link.current == conn {
-			c.heartbeatAnswered()
+			c.handleHeartbeatReply()
 		} else {
 			c.resume(conn, byHeartbeat, nil)
 		}
@@ -90,7 +90,7 @@ func (c *Client) handle(conn *connection, m wire.Msg) error {
 	case *wire.Error:
 		return fmt.Errorf("scheduler error: %s", m.Message)
 	case *wire.CloseStream:
-		return errSessionEnded
+		return errSessionClosed
 	default:
 		// Other messages, which may come from newer schedulers, are ignored.
 		switch m.Op() {

@@ -43,28 +43,28 @@ func (c *Client) sendProgram(m wire.Msg) error {
 	return nil
 }
 
-// notePrograms records the programs used by a graph's tasks. The caller must hold c.mu.
-func (c *Client) notePrograms(g *Graph) {
-	c.noteProgram(g.Program)
+// recordPrograms records the programs used by a graph's tasks. The caller must hold c.mu.
+func (c *Client) recordPrograms(g *Graph) {
+	c.recordProgram(g.Program)
 	for i := range g.Tasks {
 		if p := g.Tasks[i].Program; p != "" {
-			c.noteProgram(p)
+			c.recordProgram(p)
 		}
 	}
 }
 
-func (c *Client) noteProgram(id string) {
+func (c *Client) recordProgram(id string) {
 	if id != "" && !slices.Contains(c.usedPrograms, id) {
 		c.usedPrograms = append(c.usedPrograms, id)
 	}
 }
 
-// leavePrograms uploads to the scheduler the programs of tasks that outlive this client,
+// uploadDetachedPrograms uploads to the scheduler the programs of tasks that outlive this client,
 // if any worker needs them.
-func (c *Client) leavePrograms(ctx context.Context) error {
+func (c *Client) uploadDetachedPrograms(ctx context.Context) error {
 	c.mu.Lock()
 	programs := c.usedPrograms
-	if !c.tasksOutlive || c.err != nil || c.link.peer.GDask == 0 {
+	if !c.hasDetachedTasks || c.err != nil || c.link.peer.GDask == 0 {
 		programs = nil
 	}
 	c.mu.Unlock()

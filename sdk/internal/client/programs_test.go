@@ -23,7 +23,7 @@ func (f *fakeScheduler) offered() *delivery.Offer {
 		f.t.Fatal(err)
 	}
 
-	r.answer <- &delivery.OfferReply{}
+	r.response <- &delivery.OfferReply{}
 	return offer
 }
 

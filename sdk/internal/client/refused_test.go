@@ -31,11 +31,11 @@ func TestResult_Unencodable(t *testing.T) {
 					m, asksWorker := call.msg.(*wire.GetData)
 					switch {
 					case !asksWorker:
-						call.answer <- map[string]any{"status": "error", "keys": []any{"a"}}
+						call.response <- map[string]any{"status": "error", "keys": []any{"a"}}
 					case slices.Contains(m.Keys, wire.StrKey("a")):
-						call.answer <- wire.FailureOf(errors.New("cannot be encoded"))
+						call.response <- wire.FailureOf(errors.New("cannot be encoded"))
 					default:
-						call.answer <- dataReply("b", 2)
+						call.response <- dataReply("b", 2)
 					}
 				case m := <-s.received:
 					if r, ok := m.(*wire.ReportKey); ok && r.Key == wire.StrKey("a") {

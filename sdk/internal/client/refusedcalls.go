@@ -10,16 +10,16 @@ import (
 )
 
 const (
-	// firstReport is how long a program has to retrieve a rejected call's error before it
+	// initialReportDelay is how long a program has to retrieve a rejected call's error before it
 	// is reported.
-	firstReport = time.Second
+	initialReportDelay = time.Second
 
 	// maxReportInterval caps the interval between reports for the same function.
 	maxReportInterval = 10 * time.Minute
 )
 
 // reportBackoff is the delay before each report about a function.
-var reportBackoff = retry.Policy{Initial: firstReport, Max: maxReportInterval}
+var reportBackoff = retry.Policy{Initial: initialReportDelay, Max: maxReportInterval}
 
 // refusedCalls reports calls that the client rejected without sending, because their
 // futures might never be checked. Errors that the program retrieves promptly are not
@@ -33,28 +33,28 @@ type refusedCalls struct {
 
 // refusals tracks the calls to one function that were rejected since the last report.
 type refusals struct {
-	calls   int
-	reason  error // error of the first call
-	known   *atomic.Bool
-	timer   *time.Timer
-	reports int // reports made so far
+	calls    int
+	reason   error // error of the first call
+	observed *atomic.Bool
+	timer    *time.Timer
+	reports  int // reports made so far
 }
 
 // refusedError is stored in the key state of a rejected call. Callers see only the
-// reason; see knownToCaller.
+// reason; see markObserved.
 type refusedError struct {
-	reason error
-	known  *atomic.Bool // whether the program has seen an error from this batch of calls
+	reason   error
+	observed *atomic.Bool // whether the program has seen an error from this batch of calls
 }
 
 func (e *refusedError) Error() string { return e.reason.Error() }
 func (e *refusedError) Unwrap() error { return e.reason }
 
-// knownToCaller returns the error to give to the caller, and records that the program has
+// markObserved returns the error to give to the caller, and records that the program has
 // seen it.
-func knownToCaller(err error) error {
+func markObserved(err error) error {
 	if refused, ok := err.(*refusedError); ok { //nolint:errorlint // it is never wrapped
-		refused.known.Store(true)
+		refused.observed.Store(true)
 		return refused.reason
 	}
 	return err
@@ -80,12 +80,12 @@ func (r *refusedCalls) add(function string, reason error) error {
 
 	if f.calls == 0 {
 		f.reason = reason
-		f.known = new(atomic.Bool)
+		f.observed = new(atomic.Bool)
 		f.timer = time.AfterFunc(reportBackoff.Delay(f.reports), func() { r.reportFunction(function) })
 	}
 
 	f.calls++
-	return &refusedError{reason: reason, known: f.known}
+	return &refusedError{reason: reason, observed: f.observed}
 }
 
 // reportFunction reports a function's rejected calls, unless the program has seen their error.
@@ -94,11 +94,11 @@ func (r *refusedCalls) reportFunction(function string) {
 	f := r.byFunction[function]
 	calls := f.calls
 	reason := f.reason
-	known := f.known
+	known := f.observed
 
 	f.calls = 0
 	f.reason = nil
-	f.known = nil
+	f.observed = nil
 	if f.timer != nil {
 		f.timer.Stop()
 	}
@@ -128,10 +128,10 @@ func (r *refusedCalls) reportAll() {
 	}
 }
 
-// RefuseCalls returns one failed future per key, for calls that cannot be submitted
+// RejectCalls returns one failed future per key, for calls that cannot be submitted
 // because of err. Unless the program retrieves the error promptly, it is passed to
 // [Settings].CallsRefused.
-func (c *Client) RefuseCalls(function string, err error, keys ...wire.Key) []Future {
+func (c *Client) RejectCalls(function string, err error, keys ...wire.Key) []Future {
 	err = c.refused.add(function, err)
 	futures := make([]Future, len(keys))
 	for i, k := range keys {

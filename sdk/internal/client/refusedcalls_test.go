@@ -39,12 +39,12 @@ func TestRefusedCalls_ReportedIfUnobserved(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			c, reports := refusing()
-			fs := c.RefuseCalls("add", broken, "\xa1a", "\xa1b")
+			fs := c.RejectCalls("add", broken, "\xa1a", "\xa1b")
 			if err := fetch(&fs[1]); err != broken && name != "nobody" { //nolint:errorlint // callers must get the unwrapped error
 				t.Errorf("%s returned %v", name, err)
 			}
 
-			<-time.After(2 * firstReport)
+			<-time.After(2 * initialReportDelay)
 			synctest.Wait()
 
 			var want []string
@@ -62,12 +62,12 @@ func TestRefusedCalls_Grouped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, reports := refusing()
 		for i := range 3600 {
-			c.RefuseCalls("add", fmt.Errorf("wrong %d", i), wire.Key("\xa1a"))
+			c.RejectCalls("add", fmt.Errorf("wrong %d", i), wire.Key("\xa1a"))
 			<-time.After(time.Second)
 			synctest.Wait()
 		}
 
-		c.RefuseCalls("open", errors.New("no such type"), "\xa1o")
+		c.RejectCalls("open", errors.New("no such type"), "\xa1o")
 		c.ReportRefusedCalls()
 		c.ReportRefusedCalls()
 

@@ -38,7 +38,7 @@ func (c *Client) repeat(ctx context.Context, once bool, send func() (wire.Opaque
 		if !c.awaitNextSession(ctx, session) {
 			return o, err
 		}
-		if once && !notHandled && !isNotSent(err) && !c.endedOnPurpose(session) {
+		if once && !notHandled && !isNotSent(err) && !c.closedForRestart(session) {
 			return o, err
 		}
 	}
@@ -64,9 +64,9 @@ func isNotSent(err error) bool {
 	return ok && opErr.Op == "dial"
 }
 
-// endedOnPurpose reports whether the scheduler closed the session with a restart notice,
+// closedForRestart reports whether the scheduler closed the session with a restart notice,
 // which guarantees that it handled only the requests that it responded to.
-func (c *Client) endedOnPurpose(session int) bool {
+func (c *Client) closedForRestart(session int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.link.restarted == session

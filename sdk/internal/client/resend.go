@@ -34,13 +34,13 @@ const confirmEvery = 64
 
 // outbox numbers the client's messages and keeps them until the scheduler confirms them.
 type outbox struct {
-	mode       confirmation
-	confirmed  int64      // number of messages before messages[0]
-	messages   []wire.Msg // in the order sent
-	unsent     int        // number of trailing messages that were never written to a connection
-	backlog    int        // see confirmEvery; counted since the last request
-	asked      bool       // confirm-messages is unanswered
-	heartbeats []int64    // unless mode is byCount, total() at each unanswered heartbeat
+	mode           confirmation
+	confirmed      int64      // number of messages before messages[0]
+	messages       []wire.Msg // in the order sent
+	unsent         int        // number of trailing messages that were never written to a connection
+	backlog        int        // see confirmEvery; counted since the last request
+	confirmPending bool       // confirm-messages is unanswered
+	heartbeats     []int64    // unless mode is byCount, total() at each unanswered heartbeat
 }
 
 func (o *outbox) total() int64 { return o.confirmed + int64(len(o.messages)) }
@@ -102,8 +102,8 @@ func (o *outbox) restart(mode confirmation, count int64, exact bool) []wire.Msg 
 	return missing
 }
 
-// lasting returns the number of unconfirmed messages whose effect outlives the client.
-func (o *outbox) lasting() (n int) {
+// countDurable returns the number of unconfirmed messages whose effect outlives the client.
+func (o *outbox) countDurable() (n int) {
 	for _, m := range o.messages {
 		lasts := m.Op() == "variable_delete" || m.Op() == "queue-future-release"
 		switch m := m.(type) {
@@ -147,10 +147,10 @@ func (c *Client) send(msgs ...wire.Msg) {
 func (c *Client) requestConfirmation() {
 	o := &c.link.outbox
 	switch {
-	case o.asked || len(o.messages) == 0:
+	case o.confirmPending || len(o.messages) == 0:
 	// A request is already pending, or there is nothing to confirm.
 	case o.mode == byCount:
-		o.asked = true
+		o.confirmPending = true
 		o.backlog = 0
 		c.link.current.stream.Send(&wire.ConfirmMessages{})
 	default:
@@ -167,8 +167,8 @@ func (c *Client) sendHeartbeat() {
 	c.link.current.stream.Send(&wire.HeartbeatClient{})
 }
 
-// heartbeatAnswered handles the reply to a heartbeat on the current connection.
-func (c *Client) heartbeatAnswered() {
+// handleHeartbeatReply handles the reply to a heartbeat on the current connection.
+func (c *Client) handleHeartbeatReply() {
 	o := &c.link.outbox
 	if len(o.heartbeats) == 0 {
 		return
@@ -185,7 +185,7 @@ func (c *Client) messagesConfirmed(count int64) {
 	o := &c.link.outbox
 	o.mode = byCount
 	o.heartbeats = nil
-	o.asked = false
+	o.confirmPending = false
 	o.confirm(count)
 	c.link.confirmed.Notify()
 
@@ -194,12 +194,12 @@ func (c *Client) messagesConfirmed(count int64) {
 	}
 }
 
-// awaitLasting waits until the scheduler has confirmed the messages whose effect outlives
+// waitForDurable waits until the scheduler has confirmed the messages whose effect outlives
 // the client, across reconnects if necessary.
-func (c *Client) awaitLasting(ctx context.Context) error {
+func (c *Client) waitForDurable(ctx context.Context) error {
 	for {
 		c.mu.Lock()
-		unconfirmed := c.link.outbox.lasting()
+		unconfirmed := c.link.outbox.countDurable()
 		confirmed := c.link.confirmed.Next()
 		if unconfirmed > 0 && c.link.current != nil {
 			c.requestConfirmation()

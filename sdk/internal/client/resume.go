@@ -40,7 +40,7 @@ func (c *Client) reconnect(timeout time.Duration) (*connection, error) {
 		switch {
 		case err == nil:
 			return n, nil
-		case wire.IsFinal(err) || errors.Is(err, errSessionEnded):
+		case wire.IsFinal(err) || errors.Is(err, errSessionClosed):
 			return nil, fmt.Errorf("could not reconnect: %w", err)
 		case errors.Is(err, errOutdated) && refusal == nil:
 			refusal = err
@@ -143,7 +143,7 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 	if reply != nil {
 		count = reply.Received
 		exact = reply.Known && link.outbox.confirm(reply.Received)
-		c.noteLoss(n, reply, exact)
+		c.recordLoss(n, reply, exact)
 	}
 
 	missing := link.outbox.restart(mode, count, exact)
@@ -202,9 +202,9 @@ func (c *Client) unfinishedKeys(reply *wire.ClientResumed) (keys []wire.Key) {
 	return keys
 }
 
-// noteLoss warns if the scheduler lacks state that the client relied on, and remembers the
+// recordLoss warns if the scheduler lacks state that the client relied on, and remembers the
 // reason for the errors of the affected futures.
-func (c *Client) noteLoss(n *connection, reply *wire.ClientResumed, exact bool) {
+func (c *Client) recordLoss(n *connection, reply *wire.ClientResumed, exact bool) {
 	link := &c.link
 	reason := explainLoss(link.epoch, n.epoch, n.lost, reply.Known, exact, link.outbox.confirmed > 0)
 	if reason != "" {

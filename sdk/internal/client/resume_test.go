@@ -27,7 +27,7 @@ func epoch(cluster string, n int64) wire.StreamStart {
 	return wire.StreamStart{Epoch: wire.Epoch{Cluster: cluster, Number: n}}
 }
 
-func (f *fakeScheduler) becomes(start wire.StreamStart) {
+func (f *fakeScheduler) waitForStatus(start wire.StreamStart) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.start = start
@@ -36,7 +36,7 @@ func (f *fakeScheduler) becomes(start wire.StreamStart) {
 // dialCounting returns a client of a scheduler that counts messages, and confirms only
 // when the test does.
 func (f *fakeScheduler) dialCounting(settings Settings) (*Client, *fakeStream) {
-	f.becomes(epoch("x", 2))
+	f.waitForStatus(epoch("x", 2))
 	settings.Heartbeat = time.Hour
 	c, s := f.dial(settings)
 	receive[*wire.ResumeClient](f.t, s)
@@ -46,7 +46,7 @@ func (f *fakeScheduler) dialCounting(settings Settings) (*Client, *fakeStream) {
 
 // restart breaks the connection and answers the client's request to resume.
 func (f *fakeScheduler) restart(s *fakeStream, start wire.StreamStart, reply *wire.ClientResumed) *fakeStream {
-	f.becomes(start)
+	f.waitForStatus(start)
 	_ = s.conn.Close()
 	s = <-f.streams
 	receive[*wire.ResumeClient](f.t, s)
@@ -217,10 +217,10 @@ func TestResume_RejectsStaleScheduler(t *testing.T) {
 		f := newFakeScheduler(t)
 		c, s := f.dialCounting(Settings{})
 		c.Submit(Graph{Tasks: tasks("a")})
-		f.becomes(epoch("x", 1))
+		f.waitForStatus(epoch("x", 1))
 		_ = s.conn.Close()
 		outdated := <-f.streams
-		f.becomes(epoch("x", 3))
+		f.waitForStatus(epoch("x", 3))
 
 		for s = <-f.streams; s.epoch.Number != 3; {
 			s = <-f.streams
@@ -243,7 +243,7 @@ func TestResume_FollowsSchedulerFile(t *testing.T) {
 
 		published := make(chan error)
 		go func() { published <- c.Publish(t.Context(), "name", Dataset{}, false) }()
-		next.becomes(epoch("x", 3))
+		next.waitForStatus(epoch("x", 3))
 
 		if err := os.WriteFile(file, fmt.Appendf(nil, `{"address": %q}`, next.l.ContactAddress()), 0o600); err != nil {
 			t.Fatal(err)
@@ -258,7 +258,7 @@ func TestResume_FollowsSchedulerFile(t *testing.T) {
 		s = next.restart(s, epoch("x", 4), &wire.ClientResumed{Known: true, Received: 1})
 		s.expect(t, "publish_flush_batched_send") // although it was counted
 
-		call.answer <- nil
+		call.response <- nil
 		if err := <-published; err != nil || c.Address() != next.l.ContactAddress() {
 			t.Errorf("address %s, error %v", c.Address(), err)
 		}

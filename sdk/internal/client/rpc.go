@@ -26,7 +26,7 @@ func (c *Client) callForValue(ctx context.Context, op string, fields ...any) (an
 // Call sends a request to the scheduler and returns the encoded response. The fields are
 // alternating names and values.
 func (c *Client) Call(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
-	if onlyOnce[op] {
+	if nonIdempotentOps[op] {
 		return c.CallOnce(ctx, op, fields...)
 	}
 	return c.callUsing(ctx, false, c.pool.CallRaw, op, fields...)
@@ -40,16 +40,16 @@ func (c *Client) CallOnce(ctx context.Context, op string, fields ...any) (wire.O
 	return c.callUsing(ctx, true, c.pool.CallOnce, op, fields...)
 }
 
-// onlyOnce is the set of operations for which Call uses CallOnce.
-var onlyOnce = map[string]bool{"queue_put": true, "queue_create": true, "run_function": true}
+// nonIdempotentOps is the set of operations for which Call uses CallOnce.
+var nonIdempotentOps = map[string]bool{"queue_put": true, "queue_create": true, "run_function": true}
 
 // sharesTasks is the set of operations that can make tasks outlive this client.
 var sharesTasks = map[string]bool{"publish_put": true, "queue_put": true, "variable_set": true}
 
-func (c *Client) noteSharedTasks(op string) {
+func (c *Client) recordSharedTasks(op string) {
 	if sharesTasks[op] {
 		c.mu.Lock()
-		c.tasksOutlive = true
+		c.hasDetachedTasks = true
 		c.mu.Unlock()
 	}
 }
@@ -63,7 +63,7 @@ func (c *Client) callUsing(
 		return wire.Opaque{}, err
 	}
 
-	c.noteSharedTasks(op)
+	c.recordSharedTasks(op)
 	o, err := c.repeat(ctx, once, func() (wire.Opaque, error) { return call(ctx, c.dialled, m) })
 	if err != nil {
 		return o, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)

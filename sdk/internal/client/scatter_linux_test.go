@@ -29,7 +29,7 @@ func TestScatter_BrokenConnections(t *testing.T) {
 		_, err := c.Scatter(t.Context(), []Item{{Key: wire.StrKey("x"), Value: value, Nbytes: int64(len(text))}}, nil, 1)
 		done <- err
 	}()
-	f.request("ncores_running").answer <- map[string]any{f.l.ContactAddress(): 1}
+	f.request("ncores_running").response <- map[string]any{f.l.ContactAddress(): 1}
 
 	for _, breaks := range []bool{true, false} {
 		toWorker := f.request("update_data")
@@ -41,14 +41,14 @@ func TestScatter_BrokenConnections(t *testing.T) {
 		if breaks {
 			f.breakConnections()
 		}
-		toWorker.answer <- &wire.UpdateDataReply{Status: "OK"}
+		toWorker.response <- &wire.UpdateDataReply{Status: "OK"}
 	}
 
 	toScheduler := f.request("update_data")
 	f.breakConnections()
-	toScheduler.answer <- nil // never delivered
+	toScheduler.response <- nil // never delivered
 
-	f.request("update_data").answer <- map[string]any{"status": "OK"}
+	f.request("update_data").response <- map[string]any{"status": "OK"}
 	if err := <-done; err != nil {
 		t.Error(err)
 	}

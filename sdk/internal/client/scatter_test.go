@@ -18,10 +18,10 @@ func TestScatter_FailureReleasesKeys(t *testing.T) {
 			done <- err
 		}()
 
-		f.request("ncores_running").answer <- map[string]any{f.l.ContactAddress(): 1}
-		f.request("update_data").answer <- &wire.UpdateDataReply{Status: "OK"}
+		f.request("ncores_running").response <- map[string]any{f.l.ContactAddress(): 1}
+		f.request("update_data").response <- &wire.UpdateDataReply{Status: "OK"}
 
-		f.request("update_data").answer <- map[string]any{"status": "uncaught-error", "text": "no"}
+		f.request("update_data").response <- map[string]any{"status": "uncaught-error", "text": "no"}
 		if err := <-done; err == nil {
 			t.Error("the scatter succeeded")
 		}

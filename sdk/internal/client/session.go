@@ -137,7 +137,7 @@ func (c *Client) run(conn *connection) {
 		if c.ctx.Err() != nil || c.Err() != nil {
 			return
 		}
-		if errors.Is(cause, errSessionEnded) { // the scheduler is shutting down, so do not reconnect
+		if errors.Is(cause, errSessionClosed) { // the scheduler is shutting down, so do not reconnect
 			c.fail(cause)
 			return
 		}
@@ -178,7 +178,7 @@ func (c *Client) fail(cause error) {
 	}
 
 	err := &ConnectionError{Address: c.Address(), Err: cause}
-	if n := c.link.outbox.lasting(); n > 0 && !errors.Is(cause, errSessionEnded) {
+	if n := c.link.outbox.countDurable(); n > 0 && !errors.Is(cause, errSessionClosed) {
 		c.link.abandoned = unconfirmedError(n, err)
 	}
 	c.failLocked(err)

@@ -33,18 +33,18 @@ func TestResult_WaitsAgainAfterLoss(t *testing.T) {
 			done <- err
 		}()
 
-		f.request("get_data").answer <- dataReply("a", 1) // b is missing
+		f.request("get_data").response <- dataReply("a", 1) // b is missing
 		gather := f.request("gather")
 
-		gather.answer <- map[string]any{"status": "error", "keys": []any{"b"}}
+		gather.response <- map[string]any{"status": "error", "keys": []any{"b"}}
 		if m := receive[*wire.ReportKey](t, s); m.Key != wire.StrKey("b") {
 			t.Errorf("asked for %q", m.Key)
 		}
 
 		s.send(t, f.inMemory("b"))
-		f.request("get_data").answer <- &wire.GetDataReply{Status: "busy", Data: wire.DataMap{}}
+		f.request("get_data").response <- &wire.GetDataReply{Status: "busy", Data: wire.DataMap{}}
 
-		f.request("get_data").answer <- dataReply("b", 2)
+		f.request("get_data").response <- dataReply("b", 2)
 		if err := <-done; err != nil || len(out) != 2 || out[0].Err != nil || out[1].Err != nil {
 			t.Errorf("%v, %v", out, err)
 		}
@@ -86,10 +86,10 @@ func TestResult_FrozenWorkerUsesScheduler(t *testing.T) {
 				calls[call.msg.Op()] = call
 			}
 
-			calls["who_has"].answer <- map[string]any{}
-			f.request("gather").answer <- dataReply("a", 3)
-			calls["get_data"].answer <- nil                 // the worker was frozen until now
-			f.request("gather").answer <- dataReply("b", 4) // the worker is not asked again
+			calls["who_has"].response <- map[string]any{}
+			f.request("gather").response <- dataReply("a", 3)
+			calls["get_data"].response <- nil                 // the worker was frozen until now
+			f.request("gather").response <- dataReply("b", 4) // the worker is not asked again
 		}()
 
 		for i := range fs {
@@ -251,7 +251,7 @@ func TestFutures_FailOnSchedulerStop(t *testing.T) {
 		s.send(t, &wire.CloseStream{})
 
 		var ce *ConnectionError
-		if _, err := fs[0].Result(t.Context()); !errors.As(err, &ce) || !errors.Is(err, errSessionEnded) {
+		if _, err := fs[0].Result(t.Context()); !errors.As(err, &ce) || !errors.Is(err, errSessionClosed) {
 			t.Errorf("result: %v", err)
 		}
 	})

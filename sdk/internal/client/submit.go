@@ -42,7 +42,7 @@ func (c *Client) Submit(g Graph) []Future {
 	defer c.mu.Unlock()
 
 	if c.link.peer.GDask == 0 {
-		return c.refuseGraph(&g, n)
+		return c.rejectGraph(&g, n)
 	}
 
 	known := 0
@@ -67,8 +67,8 @@ func (c *Client) Submit(g Graph) []Future {
 	return futures
 }
 
-// refuseGraph returns n failed futures for a graph submitted to a Dask scheduler.
-func (c *Client) refuseGraph(g *Graph, n int) []Future {
+// rejectGraph returns n failed futures for a graph submitted to a Dask scheduler.
+func (c *Client) rejectGraph(g *Graph, n int) []Future {
 	if n == 0 {
 		return nil
 	}
@@ -83,7 +83,7 @@ func (c *Client) refuseGraph(g *Graph, n int) []Future {
 		reason = fmt.Errorf("client: connected to a Dask scheduler, which has no runtime %q; run `gdask scheduler` instead",
 			g.Tasks[0].Runtime)
 	}
-	return c.RefuseCalls(keys[0].Prefix(), reason, keys...)
+	return c.RejectCalls(keys[0].Prefix(), reason, keys...)
 }
 
 // errPythonScheduler is returned for tasks submitted to a Dask scheduler, which only
@@ -118,7 +118,7 @@ func (c *Client) newState(k wire.Key) *keyState {
 
 func (c *Client) sendGraph(g Graph) {
 	c.flushReleases()
-	c.notePrograms(&g)
+	c.recordPrograms(&g)
 
 	m := &wire.UpdateGraph{
 		Tasks:          g.Tasks,
@@ -182,7 +182,7 @@ func (c *Client) FireAndForget(f *Future) {
 	defer c.mu.Unlock()
 
 	if !f.state.neverSent {
-		c.tasksOutlive = true
+		c.hasDetachedTasks = true
 		c.send(&wire.ClientDesiresKeys{Keys: []wire.Key{f.state.key}, Client: fireAndForget})
 	}
 }

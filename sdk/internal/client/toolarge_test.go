@@ -51,10 +51,10 @@ func TestResult_TooLarge(t *testing.T) {
 
 		go func() {
 			refusal := wire.FailureOf(errors.New("the value is too large"))
-			f.request("get_data").answer <- refusal // request for both keys
-			f.request("get_data").answer <- dataReply("a", 7)
-			f.request("get_data").answer <- refusal
-			f.request("gather").answer <- &wire.GetDataReply{Status: "error"}
+			f.request("get_data").response <- refusal // request for both keys
+			f.request("get_data").response <- dataReply("a", 7)
+			f.request("get_data").response <- refusal
+			f.request("gather").response <- &wire.GetDataReply{Status: "error"}
 		}()
 
 		out, err := c.Gather(t.Context(), pointers(fs), false)

@@ -90,7 +90,7 @@ func (c *Client) CancelledOrLost(fs []*Future) error {
 	cancelled := &FuturesCancelledError{ByReason: map[string][]wire.Key{}}
 	for _, f := range fs {
 		if f.state.status == Erred && errors.Is(f.state.err, c.err) {
-			return knownToCaller(f.state.err)
+			return markObserved(f.state.err)
 		}
 		if f.state.status != Cancelled {
 			continue

@@ -55,16 +55,16 @@ func DecodeInto(data []byte, cfg any) error {
 	var r reader
 	r.read("", object, v.Elem())
 	if r.more > 0 {
-		r.mistakes = append(r.mistakes, field.MoreErrors(r.more))
+		r.errs = append(r.errs, field.MoreErrors(r.more))
 	}
-	return errors.Join(r.mistakes...)
+	return errors.Join(r.errs...)
 }
 
 // reader decodes a configuration into Go values and collects the errors.
 type reader struct {
-	mistakes []error
-	more     int // number of errors beyond field.MaxErrors
-	depth    int
+	errs  []error
+	more  int // number of errors beyond field.MaxErrors
+	depth int
 }
 
 // maxNesting is the maximum nesting depth of mappings and lists. A recursive type allows any
@@ -72,7 +72,7 @@ type reader struct {
 const maxNesting = 100
 
 func (r *reader) fail(path string, err error) {
-	if len(r.mistakes) == field.MaxErrors {
+	if len(r.errs) == field.MaxErrors {
 		r.more++
 		return
 	}
@@ -83,7 +83,7 @@ func (r *reader) fail(path string, err error) {
 	if path != "" {
 		err = &field.Error{Field: path, Err: err}
 	}
-	r.mistakes = append(r.mistakes, err)
+	r.errs = append(r.errs, err)
 }
 
 // read decodes the field at path into v.
@@ -141,7 +141,7 @@ func (r *reader) read(path string, data json.RawMessage, v reflect.Value) {
 	case reflect.Slice, reflect.Array:
 		r.readList(path, data, v)
 	default:
-		if err := readSingle(data, v); err != nil {
+		if err := readScalar(data, v); err != nil {
 			r.fail(path, err)
 		}
 	}
@@ -154,13 +154,13 @@ func (r *reader) readText(path string, data json.RawMessage, what string, parse 
 	case quoted:
 		_ = json.Unmarshal(data, &text) // already validated
 	case list, mapping:
-		r.fail(path, fmt.Errorf("%s is not %s", shown(data), what))
+		r.fail(path, fmt.Errorf("%s is not %s", displayValue(data), what))
 		return
 	}
 
 	err := parse(text)
 	if err != nil && strings.HasPrefix(strings.TrimSpace(text), "-") && what != "a string" {
-		err = fmt.Errorf("%s is negative; must be %s", shown(data), what)
+		err = fmt.Errorf("%s is negative; must be %s", displayValue(data), what)
 	}
 	if err != nil {
 		r.fail(path, err)
@@ -169,7 +169,7 @@ func (r *reader) readText(path string, data json.RawMessage, what string, parse 
 
 func (r *reader) readStruct(path string, data json.RawMessage, v reflect.Value) {
 	if kindOf(data) != mapping {
-		r.fail(path, fmt.Errorf("%s is not a mapping; use the form {NAME: VALUE}", shown(data)))
+		r.fail(path, fmt.Errorf("%s is not a mapping; use the form {NAME: VALUE}", displayValue(data)))
 		return
 	}
 
@@ -210,7 +210,7 @@ func (known fields) unknown(name string) error {
 
 func (r *reader) readMap(path string, data json.RawMessage, v reflect.Value) {
 	if kindOf(data) != mapping {
-		r.fail(path, fmt.Errorf("%s is not a mapping; use the form {NAME: VALUE}", shown(data)))
+		r.fail(path, fmt.Errorf("%s is not a mapping; use the form {NAME: VALUE}", displayValue(data)))
 		return
 	}
 
@@ -237,7 +237,7 @@ func (r *reader) readMap(path string, data json.RawMessage, v reflect.Value) {
 func (r *reader) readList(path string, data json.RawMessage, v reflect.Value) {
 	if v.Type().Elem().Kind() == reflect.Uint8 {
 		if err := json.Unmarshal(data, v.Addr().Interface()); err != nil {
-			r.fail(path, fmt.Errorf("%s is not base64", shown(data)))
+			r.fail(path, fmt.Errorf("%s is not base64", displayValue(data)))
 		}
 		return
 	}
@@ -255,7 +255,7 @@ func (r *reader) readList(path string, data json.RawMessage, v reflect.Value) {
 		itemReader.read("", item, v.Index(i))
 		r.more += itemReader.more
 
-		for _, err := range itemReader.mistakes {
+		for _, err := range itemReader.errs {
 			if _, isField := errors.AsType[*field.Error](err); isField {
 				err = fmt.Errorf("element %d: %s", i+1, err) //nolint:errorlint // the path must end at the list, which has a line number
 			}

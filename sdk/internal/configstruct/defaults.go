@@ -47,7 +47,7 @@ func setDefault(v reflect.Value, text string) error {
 
 	var r reader
 	r.read("", defaultJSON(v.Type(), text), v)
-	return errors.Join(r.mistakes...)
+	return errors.Join(r.errs...)
 }
 
 // defaultJSON converts a default tag to JSON. In tags, strings and values such as 64KiB

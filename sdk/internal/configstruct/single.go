@@ -15,7 +15,7 @@ type kind int
 const (
 	number kind = iota
 	quoted
-	truth
+	boolean
 	null
 	list
 	mapping
@@ -26,7 +26,7 @@ func kindOf(data json.RawMessage) kind {
 	case '"':
 		return quoted
 	case 't', 'f':
-		return truth
+		return boolean
 	case 'n':
 		return null
 	case '[':
@@ -37,8 +37,8 @@ func kindOf(data json.RawMessage) kind {
 	return number
 }
 
-// shown formats a value for an error message.
-func shown(data json.RawMessage) string {
+// displayValue formats a value for an error message.
+func displayValue(data json.RawMessage) string {
 	switch kindOf(data) {
 	case list:
 		return "a list"
@@ -48,23 +48,23 @@ func shown(data json.RawMessage) string {
 	return string(data)
 }
 
-// readSingle decodes a string, number or boolean.
-func readSingle(data json.RawMessage, v reflect.Value) error {
+// readScalar decodes a string, number or boolean.
+func readScalar(data json.RawMessage, v reflect.Value) error {
 	switch k := kindOf(data); {
 	case v.Kind() == reflect.String:
-		if k == number || k == truth {
+		if k == number || k == boolean {
 			return fmt.Errorf("%s is not a string; put it in quotes", data)
 		}
 		if k != quoted {
-			return fmt.Errorf("%s is not a string", shown(data))
+			return fmt.Errorf("%s is not a string", displayValue(data))
 		}
 	case v.Kind() == reflect.Bool:
-		if k != truth {
-			return fmt.Errorf("%s is not a boolean; must be true or false", shown(data))
+		if k != boolean {
+			return fmt.Errorf("%s is not a boolean; must be true or false", displayValue(data))
 		}
 	case v.CanInt(), v.CanUint(), v.CanFloat():
 		if k != number && k != quoted {
-			return fmt.Errorf("%s is not a number", shown(data))
+			return fmt.Errorf("%s is not a number", displayValue(data))
 		}
 		return readNumber(data, v)
 	}

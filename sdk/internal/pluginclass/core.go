@@ -18,11 +18,11 @@ import (
 // Core builds a class's implementation, such as a comm plugin's protocol, from the
 // class's configuration. It is safe for concurrent use.
 type Core[T any] struct {
-	what     string // description for errors, such as "comm protocol"
-	name     string
-	version  string // set by the class's options before first use
-	schema   json.RawMessage
-	makeWith func(config []byte) (T, error)
+	description string // description for errors, such as "comm protocol"
+	name        string
+	version     string // set by the class's options before first use
+	schema      json.RawMessage
+	factory     func(config []byte) (T, error)
 
 	mu     sync.Mutex // guards config
 	config []byte
@@ -34,14 +34,14 @@ type Core[T any] struct {
 // Each call to build receives a fresh configuration. It is also called to validate a
 // configuration.
 func New[C, T any](what, name string, build func(cfg *C) (T, error)) *Core[T] {
-	makeWith := func(config []byte) (T, error) {
+	factory := func(config []byte) (T, error) {
 		cfg := new(C)
 		decodeErr := configstruct.Decode(config, cfg)
 
 		// Build even if decoding failed, so that the user sees all problems together.
 		impl, err := build(cfg)
 		if decodeErr != nil {
-			err = errors.Join(decodeErr, configstruct.OtherMistakes(config, decodeErr, err))
+			err = errors.Join(decodeErr, configstruct.RemainingErrors(config, decodeErr, err))
 		}
 
 		if err != nil {
@@ -50,7 +50,7 @@ func New[C, T any](what, name string, build func(cfg *C) (T, error)) *Core[T] {
 		}
 		return impl, nil
 	}
-	return &Core[T]{what: what, name: name, schema: configstruct.Schema[C](), makeWith: makeWith}
+	return &Core[T]{description: what, name: name, schema: configstruct.Schema[C](), factory: factory}
 }
 
 // Name returns the name that users select the class by.
@@ -68,7 +68,7 @@ func (c *Core[T]) Schema() json.RawMessage { return c.schema }
 // Validate checks a configuration, given as a JSON object. The returned error joins all
 // problems found, including a [field.Error] for each invalid field.
 func (c *Core[T]) Validate(config []byte) error {
-	_, err := c.makeWith(config)
+	_, err := c.factory(config)
 	return err
 }
 
@@ -91,12 +91,12 @@ func (c *Core[T]) Make() (T, error) {
 	config := c.config
 	c.mu.Unlock()
 
-	impl, err := c.makeWith(config)
+	impl, err := c.factory(config)
 	if err != nil {
-		err = fmt.Errorf("%s %s: %w", c.what, c.name, err)
+		err = fmt.Errorf("%s %s: %w", c.description, c.name, err)
 	}
 	return impl, err
 }
 
 // MakeDefault is like Make, but uses the default configuration.
-func (c *Core[T]) MakeDefault() (T, error) { return c.makeWith(nil) }
+func (c *Core[T]) MakeDefault() (T, error) { return c.factory(nil) }

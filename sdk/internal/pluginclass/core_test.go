@@ -219,13 +219,13 @@ func TestConfig_InvalidDefault(t *testing.T) {
 func TestConfig_CombinesClassErrors(t *testing.T) {
 	c := New("worker class", "c", func(cfg *config) (any, error) {
 		var errs []error
-		for name, isWrong := range map[string]bool{
+		for name, isInvalid := range map[string]bool{
 			"path":         cfg.Path == "relative",
 			"limits.files": cfg.Limits.Files == 16,
 			"Plain":        cfg.Plain == 0,
 			"ratio":        true,
 		} {
-			if isWrong {
+			if isInvalid {
 				errs = append(errs, &field.Error{Field: name, Err: errors.New("wrong")})
 			}
 		}

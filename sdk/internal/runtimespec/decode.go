@@ -61,7 +61,7 @@ func (d decoder) decode(value any, v reflect.Value) error {
 	switch k := t.Kind(); {
 	case k == reflect.Bool || k == reflect.String:
 		if reflect.ValueOf(value).Kind() != k {
-			return wrongType(value, kindOf(reflect.Zero(basicTypes[k]).Interface()))
+			return typeMismatch(value, kindOf(reflect.Zero(basicTypes[k]).Interface()))
 		}
 		v.Set(reflect.ValueOf(value).Convert(t))
 		return nil
@@ -77,7 +77,7 @@ func (d decoder) decode(value any, v reflect.Value) error {
 		return d.object(value, v)
 	}
 
-	return wrongType(value, "a "+t.String())
+	return typeMismatch(value, "a "+t.String())
 }
 
 // rawString converts bytes and numbers to strings, and returns other values unchanged.
@@ -142,7 +142,7 @@ func decodeSpecial(value any, v reflect.Value) (ok bool, err error) {
 	}
 
 	if !isText {
-		return true, wrongType(value, want)
+		return true, typeMismatch(value, want)
 	}
 	if err := parse([]byte(text)); err != nil {
 		return true, fmt.Errorf("is not a valid %s: %w", v.Type(), err)
@@ -151,11 +151,11 @@ func decodeSpecial(value any, v reflect.Value) (ok bool, err error) {
 	return true, nil
 }
 
-// isWhole reports whether f is certain to be an integer that was not rounded.
-func isWhole(f float64) bool { return f == math.Trunc(f) && math.Abs(f) < maxExactFloat }
+// isExactInteger reports whether f is certain to be an integer that was not rounded.
+func isExactInteger(f float64) bool { return f == math.Trunc(f) && math.Abs(f) < maxExactFloat }
 
 func decodeInteger(value any, v reflect.Value) error {
-	if f, ok := value.(float64); ok && isWhole(f) {
+	if f, ok := value.(float64); ok && isExactInteger(f) {
 		value = int(f)
 	}
 
@@ -175,7 +175,7 @@ func decodeInteger(value any, v reflect.Value) error {
 			return nil
 		}
 	default:
-		return wrongType(value, "an integer")
+		return typeMismatch(value, "an integer")
 	}
 
 	return fmt.Errorf("is %v, which does not fit in %s", value, v.Kind())
@@ -194,7 +194,7 @@ func decodeFloat(value any, v reflect.Value) error {
 		v.SetFloat(float64(n))
 		fits = v.Float() < 1<<64 && uint64(v.Float()) == n
 	default:
-		return wrongType(value, "a number")
+		return typeMismatch(value, "a number")
 	}
 
 	if !fits {
@@ -214,7 +214,7 @@ func (d decoder) list(value any, v reflect.Value) error {
 	items, ok := value.([]any)
 	switch {
 	case !ok:
-		return wrongType(value, "a list")
+		return typeMismatch(value, "a list")
 	case v.Kind() == reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), len(items), len(items)))
 	case len(items) != v.Len():
@@ -233,7 +233,7 @@ func decodeBytes(value any, v reflect.Value) error {
 	b, ok := value.([]byte)
 	switch {
 	case !ok:
-		return wrongType(value, "bytes")
+		return typeMismatch(value, "bytes")
 	case v.Kind() == reflect.Slice:
 		v.SetBytes(b)
 	case len(b) != v.Len():
@@ -247,7 +247,7 @@ func decodeBytes(value any, v reflect.Value) error {
 func (d decoder) mapping(value any, v reflect.Value) error {
 	entries := reflect.ValueOf(value)
 	if entries.Kind() != reflect.Map {
-		return wrongType(value, "a mapping")
+		return typeMismatch(value, "a mapping")
 	}
 	v.Set(reflect.MakeMapWithSize(v.Type(), entries.Len()))
 
@@ -269,7 +269,7 @@ func (d decoder) mapping(value any, v reflect.Value) error {
 func (d decoder) object(value any, v reflect.Value) error {
 	entries, ok := value.(map[string]any)
 	if !ok {
-		return wrongType(value, "a mapping with string keys")
+		return typeMismatch(value, "a mapping with string keys")
 	}
 
 	l := layoutOf(v.Type())

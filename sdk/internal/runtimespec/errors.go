@@ -53,8 +53,8 @@ func unknownField(name string, known []string) error {
 
 func missingField(name string) error { return fmt.Errorf("is missing the required field %q", name) }
 
-// wrongType does not show the value, which may be large or secret.
-func wrongType(v any, want string) error { return fmt.Errorf("is %s, expected %s", kindOf(v), want) }
+// typeMismatch does not show the value, which may be large or secret.
+func typeMismatch(v any, want string) error { return fmt.Errorf("is %s, expected %s", kindOf(v), want) }
 
 // kindOf describes the type of a plain value.
 func kindOf(v any) string {

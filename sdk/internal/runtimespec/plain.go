@@ -222,7 +222,7 @@ func (c converter) mapping(v reflect.Value, depth int) (any, error) {
 		case int, uint64:
 			numbered[key] = value
 		default:
-			return nil, fmt.Errorf("has a key that %w", wrongType(key, "a string or an integer"))
+			return nil, fmt.Errorf("has a key that %w", typeMismatch(key, "a string or an integer"))
 		}
 	}
 

@@ -262,7 +262,7 @@ func checkType(value any, s Schema) error {
 	if expected == nil {
 		return nil
 	}
-	return wrongType(value, strings.Join(expected, " or "))
+	return typeMismatch(value, strings.Join(expected, " or "))
 }
 
 func hasType(value any, name, format string) bool {
@@ -274,7 +274,7 @@ func hasType(value any, name, format string) bool {
 	case int, uint64:
 		return name == "integer" || name == "number" || (name == "string" && format == configstruct.Bytes)
 	case float64:
-		return name == "number" || (name == "integer" && isWhole(value))
+		return name == "number" || (name == "integer" && isExactInteger(value))
 	case string:
 		return name == "string" && format != formatBinary
 	case time.Time:

@@ -69,8 +69,8 @@ func unsupported(what string) error {
 	return failure(codes.Unimplemented, ReasonUnsupported, fmt.Errorf("the cluster manager does not support %s", what))
 }
 
-// answer returns response, or converts the manager's error to a gRPC error.
-func answer[T any](response T, err error) (T, error) {
+// toResponse returns response, or converts the manager's error to a gRPC error.
+func toResponse[T any](response T, err error) (T, error) {
 	var zero T
 	switch {
 	case err == nil:
@@ -94,7 +94,7 @@ func (c *ClusterServer) Submit(ctx context.Context, r *clusterv1.SubmitRequest) 
 	}
 
 	err = m.Submit(ctx, r.Pool.Value(), jobs)
-	return answer(&clusterv1.SubmitResponse{}, err)
+	return toResponse(&clusterv1.SubmitResponse{}, err)
 }
 
 // List returns the jobs in a pool.
@@ -109,7 +109,7 @@ func (c *ClusterServer) List(ctx context.Context, r *clusterv1.ListRequest) (*cl
 	for _, j := range jobs {
 		out.Jobs = append(out.Jobs, clusterv1.NewJobStatus(j))
 	}
-	return answer(out, err)
+	return toResponse(out, err)
 }
 
 // Cancel cancels jobs.
@@ -120,7 +120,7 @@ func (c *ClusterServer) Cancel(ctx context.Context, r *clusterv1.CancelRequest) 
 	}
 
 	err = m.Cancel(ctx, r.Pool, r.Jobs, time.Duration(r.GraceMs)*time.Millisecond)
-	return answer(&clusterv1.CancelResponse{}, err)
+	return toResponse(&clusterv1.CancelResponse{}, err)
 }
 
 // Check verifies that the underlying system would accept the pool's jobs.
@@ -131,7 +131,7 @@ func (c *ClusterServer) Check(ctx context.Context, r *clusterv1.CheckRequest) (*
 	}
 
 	err = m.Check(ctx, r.Pool.Value())
-	return answer(&clusterv1.CheckResponse{}, err)
+	return toResponse(&clusterv1.CheckResponse{}, err)
 }
 
 // Render returns the script or manifest that would be submitted for a job.
@@ -141,7 +141,7 @@ func (c *ClusterServer) Render(ctx context.Context, r *clusterv1.RenderRequest) 
 		return nil, err
 	}
 	text, err := m.Render(ctx, r.Pool.Value(), r.Job.Value())
-	return answer(&clusterv1.RenderResponse{Text: text}, err)
+	return toResponse(&clusterv1.RenderResponse{Text: text}, err)
 }
 
 // Logs returns the last lines of a job's output.
@@ -151,7 +151,7 @@ func (c *ClusterServer) Logs(ctx context.Context, r *clusterv1.LogsRequest) (*cl
 		return nil, err
 	}
 	lines, err := m.Logs(ctx, r.Pool, r.Job, int(r.Lines))
-	return answer(&clusterv1.LogsResponse{Lines: lines}, err)
+	return toResponse(&clusterv1.LogsResponse{Lines: lines}, err)
 }
 
 // Watch sends a message whenever the result of List may have changed.
@@ -192,7 +192,7 @@ func (c *ClusterServer) Watch(_ *clusterv1.WatchRequest, out grpc.ServerStreamin
 			if ctx.Err() != nil {
 				return nil
 			}
-			_, err = answer(struct{}{}, err)
+			_, err = toResponse(struct{}{}, err)
 			return err
 		}
 	}

@@ -386,16 +386,16 @@ func TestShutdown_ReportsExitsBeforeReply(t *testing.T) {
 				}
 
 				out := &slowWatcher{watcher{ctx: t.Context()}, make(chan struct{})}
-				answered := make(chan error, 1)
+				responded := make(chan error, 1)
 				done := make(chan error)
 				go func() { done <- w.Watch(nil, out) }()
 				synctest.Wait()
 				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 				defer cancel()
 
-				go func() { answered <- w.StopAll(ctx, "test") }()
+				go func() { responded <- w.StopAll(ctx, "test") }()
 				synctest.Wait()
-				if len(answered) > 0 {
+				if len(responded) > 0 {
 					t.Error("answered before the watcher has been told")
 				}
 
@@ -404,7 +404,7 @@ func TestShutdown_ReportsExitsBeforeReply(t *testing.T) {
 				} else {
 					close(out.take)
 				}
-				if err := <-answered; err != nil || (ctx.Err() != nil) != frozen {
+				if err := <-responded; err != nil || (ctx.Err() != nil) != frozen {
 					t.Errorf("%v; the grace: %v", err, ctx.Err())
 				}
 				if frozen {

@@ -145,7 +145,7 @@ func (w *WorkerServer) Drain(ctx context.Context, r *workerv1.DrainRequest) (*wo
 		return nil, failure(codes.Aborted, ReasonStop, err)
 	}
 
-	w.table.noteEnd(entry)
+	w.table.markExitedIfDone(entry)
 	return &workerv1.DrainResponse{}, nil
 }
 
@@ -163,7 +163,7 @@ func (w *WorkerServer) Stop(ctx context.Context, r *workerv1.StopRequest) (*work
 		return nil, failure(codes.Aborted, ReasonStop, err)
 	}
 
-	w.table.noteEnd(entry)
+	w.table.markExitedIfDone(entry)
 	return &workerv1.StopResponse{}, nil
 }
 

@@ -20,15 +20,15 @@ const maxExited = 256
 // lock, except that worker is set once, before find can return the entry, and may then be
 // read without the lock.
 type workerEntry struct {
-	id            string
-	cancelStart   context.CancelCauseFunc
-	name          string
-	addr          string
-	state         workerv1.WorkerState
-	err           string
-	schedulerLost bool
-	worker        Running
-	joinedTooLate bool // joined during shutdown; Start will stop it
+	id                   string
+	cancelStart          context.CancelCauseFunc
+	name                 string
+	addr                 string
+	state                workerv1.WorkerState
+	err                  string
+	schedulerLost        bool
+	worker               Running
+	joinedDuringShutdown bool // joined during shutdown; Start will stop it
 }
 
 // workerTable tracks the workers in the process.
@@ -94,7 +94,7 @@ func (t *workerTable) setJoined(e *workerEntry, run Running) error {
 	t.changed.Notify()
 
 	if t.closed {
-		e.joinedTooLate = true
+		e.joinedDuringShutdown = true
 		return errClosing
 	}
 	return nil
@@ -116,9 +116,9 @@ func (t *workerTable) follow(e *workerEntry, run Running) {
 	t.setExited(e, run.Err())
 }
 
-// noteEnd marks a worker as exited if it is done. The follow goroutine does the same, but
+// markExitedIfDone marks a worker as exited if it is done. The follow goroutine does the same, but
 // possibly not before gdask's next List call.
-func (t *workerTable) noteEnd(e *workerEntry) {
+func (t *workerTable) markExitedIfDone(e *workerEntry) {
 	select {
 	case <-e.worker.Done():
 		t.setExited(e, e.worker.Err())
@@ -153,7 +153,7 @@ func (t *workerTable) setExited(e *workerEntry, err error) {
 	defer t.mu.Unlock()
 
 	e.state = workerv1.WorkerState_WORKER_STATE_EXITED
-	e.joinedTooLate = false
+	e.joinedDuringShutdown = false
 
 	if err != nil {
 		e.err = err.Error()
@@ -258,18 +258,18 @@ func (t *workerTable) stopAll(ctx context.Context, reason string) error {
 		wg.Go(func() { errs[i] = run.Stop(ctx, reason) })
 	}
 
-	errs[len(runs)] = t.waitForNone(ctx, t.joiningLocked, "still joining")
+	errs[len(runs)] = t.waitUntilZero(ctx, t.joiningLocked, "still joining")
 	wg.Wait()
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
 
-	if err := t.waitForNone(ctx, t.runningLocked, "still running after being stopped"); err != nil {
+	if err := t.waitUntilZero(ctx, t.runningLocked, "still running after being stopped"); err != nil {
 		return err
 	}
 
 	// A timeout is not an error here, since the workers have exited.
-	_ = t.waitForNone(ctx, func() int { return t.watchers }, "watched")
+	_ = t.waitUntilZero(ctx, func() int { return t.watchers }, "watched")
 	return nil
 }
 
@@ -287,16 +287,16 @@ func (t *workerTable) joinedLocked() (runs []Running) {
 // yet to be stopped by Start.
 func (t *workerTable) joiningLocked() (n int) {
 	for _, e := range t.entries {
-		if e.state == workerv1.WorkerState_WORKER_STATE_STARTING || e.joinedTooLate {
+		if e.state == workerv1.WorkerState_WORKER_STATE_STARTING || e.joinedDuringShutdown {
 			n++
 		}
 	}
 	return n
 }
 
-// waitForNone waits until countLocked returns 0. The what argument describes the counted
+// waitUntilZero waits until countLocked returns 0. The what argument describes the counted
 // workers in the error.
-func (t *workerTable) waitForNone(ctx context.Context, countLocked func() int, what string) error {
+func (t *workerTable) waitUntilZero(ctx context.Context, countLocked func() int, what string) error {
 	for {
 		t.mu.Lock()
 		n := countLocked()

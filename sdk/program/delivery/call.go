@@ -21,13 +21,13 @@ const (
 	// lostTimeout is how long a request is retried while the scheduler is unreachable.
 	lostTimeout = 30 * time.Second
 
-	// lostPause is the interval between retries.
-	lostPause = 200 * time.Millisecond
+	// retryDelay is the interval between retries.
+	retryDelay = 200 * time.Millisecond
 )
 
-// untilAnswered sends an idempotent request, retrying while the scheduler is unreachable.
+// retryWhileUnreachable sends an idempotent request, retrying while the scheduler is unreachable.
 // Errors reported by the scheduler are returned without the op and address prefix.
-func (c Call) untilAnswered(ctx context.Context, request wire.Msg, reply wire.Body) error {
+func (c Call) retryWhileUnreachable(ctx context.Context, request wire.Msg, reply wire.Body) error {
 	return c.retry(ctx, lostTimeout, request, reply)
 }
 
@@ -36,7 +36,7 @@ type refusal string
 
 func (r refusal) Error() string { return string(r) }
 
-// retry is like untilAnswered, but gives up once the scheduler has been unreachable for timeout.
+// retry is like retryWhileUnreachable, but gives up once the scheduler has been unreachable for timeout.
 func (c Call) retry(ctx context.Context, timeout time.Duration, request wire.Msg, reply wire.Body) error {
 	start := time.Now()
 	for {
@@ -53,7 +53,7 @@ func (c Call) retry(ctx context.Context, timeout time.Duration, request wire.Msg
 			return fmt.Errorf("request to scheduler failed: %w", err)
 		}
 
-		_ = wait.Sleep(ctx, lostPause) // the next attempt reports cancellation
+		_ = wait.Sleep(ctx, retryDelay) // the next attempt reports cancellation
 	}
 }
 

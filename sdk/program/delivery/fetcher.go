@@ -42,16 +42,16 @@ func (f *Fetcher) Open(ctx context.Context, id string) (*program.Executable, err
 			return executable, nil
 		}
 
-		if attempt == maxTries || ctx.Err() != nil {
+		if attempt == maxAttempts || ctx.Err() != nil {
 			return nil, fmt.Errorf("fetch program %s: %w", found.Name, err)
 		}
 		f.Logger.Warn("failed to open program, fetching it again", "program", found.Name, "id", found.ID, "error", err)
 	}
 }
 
-// maxTries is the number of attempts that Open makes. A program can be removed at any
+// maxAttempts is the number of attempts that Open makes. A program can be removed at any
 // time, from the local store or the scheduler's.
-const maxTries = 3
+const maxAttempts = 3
 
 // FindPlugin asks which file to run for a worker class, retrying for the duration of
 // timeout while the scheduler is unreachable. It returns nil if the scheduler does not
@@ -98,7 +98,7 @@ func (f *Fetcher) find(ctx context.Context, id string) (Executable, error) {
 	for {
 		request := &Find{Program: id, Worker: f.Worker, OS: runtime.GOOS, Arch: runtime.GOARCH}
 		reply := new(FindReply)
-		if err := f.Call.untilAnswered(ctx, request, reply); err != nil {
+		if err := f.Call.retryWhileUnreachable(ctx, request, reply); err != nil {
 			return Executable{}, err
 		}
 		if reply.Elsewhere {
@@ -122,7 +122,7 @@ func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executab
 	start := time.Now()
 	for w.Written() < e.Size {
 		reply := new(ReadReply)
-		if err := f.Call.untilAnswered(ctx, &Read{ID: e.ID, Offset: w.Written()}, reply); err != nil {
+		if err := f.Call.retryWhileUnreachable(ctx, &Read{ID: e.ID, Offset: w.Written()}, reply); err != nil {
 			return fmt.Errorf("download from scheduler: %w", err)
 		}
 

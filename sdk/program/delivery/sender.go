@@ -130,7 +130,7 @@ func find(sources []*program.Source, id string) *program.Source {
 func (s *Sender) sendOffer(ctx context.Context, o *Offer) (*OfferReply, error) {
 	m := *o // sending a message transfers its ownership
 	reply := new(OfferReply)
-	err := s.Call.untilAnswered(ctx, &m, reply)
+	err := s.Call.retryWhileUnreachable(ctx, &m, reply)
 	return reply, err
 }
 
@@ -176,7 +176,7 @@ func (s *Sender) upload(ctx context.Context, source *program.Source, ticket stri
 	for {
 		request := &Upload{ID: source.ID, Ticket: ticket, Offset: offset, Data: data}
 		reply := new(UploadReply)
-		if err := s.Call.untilAnswered(ctx, request, reply); err != nil {
+		if err := s.Call.retryWhileUnreachable(ctx, request, reply); err != nil {
 			return err
 		}
 		if reply.Done {

@@ -42,13 +42,13 @@ type MissingError struct {
 
 // Error implements error.
 func (e *MissingError) Error() string {
-	remedy := "install the packages"
+	hint := "install the packages"
 	if e.Install != "" {
-		remedy = "install the packages with: " + e.Install
+		hint = "install the packages with: " + e.Install
 	}
 	return fmt.Sprintf("no Python interpreter with dask, distributed and grpcio found (%s); %s, or set %s or %s to an "+
 		"interpreter with the same packages as the clients",
-		strings.Join(e.Reasons, "; "), remedy, e.Key, PythonEnv)
+		strings.Join(e.Reasons, "; "), hint, e.Key, PythonEnv)
 }
 
 // OldestPython is the minimum supported Python version, as required by Dask releases

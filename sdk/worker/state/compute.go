@@ -141,7 +141,7 @@ func (m *Machine) startTasks() {
 		if len(m.slots.constrained) > 0 {
 			t, from = m.bestConstrained(t)
 		}
-		if t == nil || m.outcomes.holdsBack(t) {
+		if t == nil || m.outcomes.shouldDelay(t) {
 			return
 		}
 		if m.waitForLostInputs(t) {
@@ -193,12 +193,12 @@ func (m *Machine) handleRevoked(k wire.Key) {
 		m.handleDone(&Done{Key: k, Failure: &Failure{}}) // this run is no longer needed
 		return
 	}
-	m.endRun(t)
+	m.finishRun(t)
 	m.toReady(t)
 }
 
-// endRun frees the slot and resources of a finished run.
-func (m *Machine) endRun(t *Task) {
+// finishRun frees the slot and resources of a finished run.
+func (m *Machine) finishRun(t *Task) {
 	t.Run = nil
 	t.offered = false
 	t.freed = false
@@ -245,11 +245,11 @@ func (m *Machine) handleDone(e *Done) {
 
 	m.learn(t, e)
 	freed := t.freed
-	m.endRun(t)
+	m.finishRun(t)
 	m.handleLost(e.Lost)
 
 	if e.Outcome != nil && !e.Reschedule && len(e.Lost) == 0 {
-		if completed := m.endBatchRun(t, e, freed); completed {
+		if completed := m.finishBatchRun(t, e, freed); completed {
 			return
 		}
 	}

@@ -269,7 +269,7 @@ func (m *Machine) Handle(e Event) error {
 		m.refreshWhoHas(e)
 	case *wire.StealRequest:
 		m.stimulus = cmp.Or(e.StimulusID, "steal-request")
-		m.answerStealRequest(e)
+		m.handleStealRequest(e)
 	case *wire.RemoveWorker:
 		m.stimulus = cmp.Or(e.StimulusID, "remove-worker")
 		m.removePeer(e.Worker)
@@ -346,7 +346,7 @@ func (m *Machine) handleOther(e Event) error {
 func (m *Machine) Schedule() {
 	m.stimulus = "schedule"
 	m.memory.holding = false
-	m.memory.makingRoom = false
+	m.memory.reclaiming = false
 
 	if m.blocked {
 		m.returnReadyTasks()

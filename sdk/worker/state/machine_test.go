@@ -95,7 +95,7 @@ func TestFetch_SplitsSmallInputsOfManyTasks(t *testing.T) {
 	m := New(Config{NThreads: 1})
 	first := task(999, 0, at(0, peerB))
 	var several []Event
-	for i := range maxGatheredTogether + 1 {
+	for i := range maxKeysPerGather + 1 {
 		first.WhoHas = append(first.WhoHas, at(1+i, peerA))
 		several = append(several, task(2000+i, 1, at(1000+i, peerB)))
 	}
@@ -106,7 +106,7 @@ func TestFetch_SplitsSmallInputsOfManyTasks(t *testing.T) {
 
 	apply(t, m, several...)
 	o := apply(t, m, &Gathered{Peer: peerB, Keys: []wire.Key{key(0)}, Items: []Item{{Key: key(0), Data: 1}}})
-	if len(o.Gather) != 1 || len(o.Gather[0].Keys) != maxGatheredTogether {
+	if len(o.Gather) != 1 || len(o.Gather[0].Keys) != maxKeysPerGather {
 		t.Errorf("several tasks: asks %+v", o.Gather)
 	}
 }
@@ -117,9 +117,9 @@ func TestFetch_GroupsInputs(t *testing.T) {
 	c.Nbytes = wire.KeySizes{{Key: key(1), Nbytes: 60}, {Key: key(2), Nbytes: 30}, {Key: key(3), Nbytes: 50}}
 
 	o := apply(t, m, c)
-	asked := slices.Clone(o.Gather)
-	for len(asked) > 0 {
-		g := asked[0]
+	requested := slices.Clone(o.Gather)
+	for len(requested) > 0 {
+		g := requested[0]
 		if len(g.Keys) > 1 && g.Nbytes > 100 {
 			t.Errorf("gather %+v", g)
 		}
@@ -133,7 +133,7 @@ func TestFetch_GroupsInputs(t *testing.T) {
 		if got := sent[*wire.AddKeys](t, o); len(got.Keys) != len(g.Keys) {
 			t.Errorf("add-keys %v", got.Keys)
 		}
-		asked = append(asked[1:], o.Gather...)
+		requested = append(requested[1:], o.Gather...)
 	}
 
 	if len(o.Execute) != 1 || o.Execute[0].Key != key(9) {

@@ -191,7 +191,7 @@ func (m *Machine) untrackRun(t *Task) {
 
 	n := &m.memory.needs
 	r := &n.runs[t.run-1]
-	r.endProbe()
+	r.finishProbe()
 	r.estimate.running--
 	r.estimate.lastUse = m.now
 	n.reserved -= r.need
@@ -208,7 +208,7 @@ func (m *Machine) untrackRun(t *Task) {
 	n.runs = n.runs[:last]
 }
 
-func (r *run) endProbe() {
+func (r *run) finishProbe() {
 	if r.probe {
 		r.probe = false
 		r.estimate.probing = false
@@ -262,7 +262,7 @@ func (m *Machine) observeProbe(r *run) {
 	case mem.now-r.grewAt >= probeTime:
 		r.estimate.known = true
 		r.estimate.long = true
-		r.endProbe()
+		r.finishProbe()
 	}
 }
 

@@ -54,8 +54,8 @@ func (s *outcomes) forget(numbers []uint64) {
 	}
 }
 
-// holdsBack reports whether t must wait until the scheduler has saved some outcomes.
-func (s *outcomes) holdsBack(t *Task) bool { return s.bytes >= maxUnsavedBytes && t.Msg.Item != nil }
+// shouldDelay reports whether t must wait until the scheduler has saved some outcomes.
+func (s *outcomes) shouldDelay(t *Task) bool { return s.bytes >= maxUnsavedBytes && t.Msg.Item != nil }
 
 // UnsavedOutcomes returns the outcomes that no scheduler has confirmed, oldest first. A
 // registration lists them along with the [Machine.Snapshot] taken at the same time.
@@ -96,9 +96,9 @@ func (m *Machine) listOutcomes() {
 	}
 }
 
-// endBatchRun records the outcome of a finished run, and reports whether that
+// finishBatchRun records the outcome of a finished run, and reports whether that
 // completes t. If not, nobody is waiting for this run.
-func (m *Machine) endBatchRun(t *Task, e *Done, freed bool) bool {
+func (m *Machine) finishBatchRun(t *Task, e *Done, freed bool) bool {
 	o := e.Outcome
 	resumed := t.State == Resumed && t.next == Waiting && t.Msg.Item != nil && t.Msg.Item.Task == o.Task
 	if o.Interrupted && (resumed || !freed) { // not cancelled by the user, so it runs again

@@ -88,10 +88,10 @@ func (m *Machine) startCopies() {
 		}
 
 		next := p.nextRequested()
-		if m.paused && !m.takesWhilePaused(next) {
+		if m.paused && !m.fetchesWhilePaused(next) {
 			return
 		}
-		if m.holdsBackFetch(next) {
+		if m.shouldDelayFetch(next) {
 			return
 		}
 		m.startGather(p)
@@ -99,10 +99,10 @@ func (m *Machine) startCopies() {
 	m.copies.replicas = m.copies.replicas && m.copies.fetching > 0
 }
 
-// takesWhilePaused reports whether a paused worker should still fetch t. It does so for
+// fetchesWhilePaused reports whether a paused worker should still fetch t. It does so for
 // replicas that the scheduler is rescuing from a retiring worker, as long as memory use
 // stays below the midpoint between the pause and terminate thresholds.
-func (m *Machine) takesWhilePaused(t *Task) bool {
+func (m *Machine) fetchesWhilePaused(t *Task) bool {
 	used := m.memory.process + m.memory.added + m.copies.inFlightBytes
 	return t.replicaWanted && used+max(t.Nbytes, 1) <= m.config.Memory.Pause/8*9
 }
@@ -171,10 +171,10 @@ func (m *Machine) comparePeers(p, q *peer) int {
 	return p.values - q.values
 }
 
-// maxGatheredTogether is the number of values requested from a peer at a time, so that
+// maxKeysPerGather is the number of values requested from a peer at a time, so that
 // tasks can use one batch while the next is in flight. It is exceeded only if a single
 // task needs more, since that task could not start any sooner.
-const maxGatheredTogether = 128
+const maxKeysPerGather = 128
 
 // startGather requests one batch of p's most urgent values.
 func (m *Machine) startGather(p *peer) {
@@ -192,10 +192,10 @@ func (m *Machine) startGather(p *peer) {
 		}
 
 		forAnotherTask := len(gather.Keys) > 0 && t.priority != last
-		if forAnotherTask && len(gather.Keys) >= maxGatheredTogether {
+		if forAnotherTask && len(gather.Keys) >= maxKeysPerGather {
 			break
 		}
-		if forAnotherTask && size >= orderedSize && m.memoryIsTight(gather.Nbytes+size) {
+		if forAnotherTask && size >= orderedSize && m.isMemoryLow(gather.Nbytes+size) {
 			break
 		}
 

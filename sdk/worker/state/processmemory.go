@@ -35,7 +35,7 @@ const (
 	warningInterval       = 5 * time.Minute
 	minWriteBackoff       = time.Second // delay after a failed write; doubles up to maxWriteBackoff
 	maxWriteBackoff       = 4 * time.Second
-	stuckPauseTimeout     = 5 * time.Second  // before endStuckPause first acts
+	stuckPauseTimeout     = 5 * time.Second  // before resumeIfStuck first acts
 	stuckPauseRepeat      = 30 * time.Second // before it acts again
 
 	// minPause is the minimum length of a pause while memory is above Floor. Without it,
@@ -56,14 +56,14 @@ type monitor struct {
 	written   int64 // total size of the values that were spilled
 	freed     int64 // total size of the values that left memory, including those
 
-	sampled       bool // at least one sample has arrived
-	freesAtOnce   bool // see MemoryLimits.FreesAtOnce
-	starting      bool // see MemorySample.Starting
-	dirty         bool // a task finished or a value was freed since the last collection began
-	holding       bool // the last Schedule held back a task or transfer
-	makingRoom    bool // the last Schedule held back a task to make room for it
-	sampleOrdered bool // MemoryOrders.Sample has not been answered
-	stall         stall
+	sampled         bool // at least one sample has arrived
+	freesAtOnce     bool // see MemoryLimits.FreesAtOnce
+	starting        bool // see MemorySample.Starting
+	dirty           bool // a task finished or a value was freed since the last collection began
+	holding         bool // the last Schedule held back a task or transfer
+	reclaiming      bool // the last Schedule held back a task to make room for it
+	sampleRequested bool // MemoryOrders.Sample has not been answered
+	stall           stall
 
 	nextRelease         time.Duration // earliest time of a collection that avoids a spill
 	spilling            bool          // memory exceeded Spill and is not yet below Floor
@@ -142,7 +142,7 @@ func (m *Machine) sampleMemory(e *MemorySample) {
 		mem.nextRelease = e.Now + (releaseShare-1)*e.Collected
 	}
 
-	if !m.diskIsFull() {
+	if !m.isDiskFull() {
 		mem.awaited = 0
 	}
 
@@ -153,7 +153,7 @@ func (m *Machine) sampleMemory(e *MemorySample) {
 	if mem.awaited > 0 {
 		m.spillBytes(1, nil) // only a write can show that the disk has room again
 	}
-	m.endStuckPause(e)
+	m.resumeIfStuck(e)
 }
 
 // ForceResume resumes a paused worker even though memory is low.
@@ -167,12 +167,12 @@ func (m *Machine) forceResume() {
 	}
 }
 
-// endStuckPause ends a pause that would otherwise last forever, because no running task
+// resumeIfStuck ends a pause that would otherwise last forever, because no running task
 // could free memory, nothing can be spilled, and garbage collection does not help. It
 // requests a restart, unless that would lose values or seceded tasks, in which case the
 // worker resumes in the current process. A worker with a full disk stays paused: more
 // tasks would only get it killed, and a new process could not store its values either.
-func (m *Machine) endStuckPause(e *MemorySample) {
+func (m *Machine) resumeIfStuck(e *MemorySample) {
 	mem := &m.memory
 	canFree := m.slots.executing > 0 || mem.hasSpillable() || mem.writingBytes > 0
 	if e.Status != "paused" || m.config.Memory.Pause <= 0 || m.out.Memory.Status != "" || canFree {
@@ -185,7 +185,7 @@ func (m *Machine) endStuckPause(e *MemorySample) {
 
 	if e.Collected == 0 {
 		mem.nextCollection = e.Now // no task is running, so a last collection slows nothing down
-		m.orderCollection()
+		m.requestGC()
 		return
 	}
 
@@ -211,7 +211,7 @@ func (m *Machine) pauseOrResume(e *MemorySample) {
 	switch {
 	case limits.Pause <= 0:
 	case needed > limits.Pause:
-		m.orderCollection()
+		m.requestGC()
 		if e.Status == "running" && !m.releases(m.garbage(), true) && !m.memory.pauseDisabled {
 			m.out.Memory.Status = "paused"
 			m.memory.pausedSince = e.Now
@@ -219,7 +219,7 @@ func (m *Machine) pauseOrResume(e *MemorySample) {
 	case e.Status == "paused" && recovered:
 		m.out.Memory.Status = "running"
 	case e.Status == "paused":
-		m.orderCollection() // so that garbage does not prolong the pause
+		m.requestGC() // so that garbage does not prolong the pause
 	}
 
 	if e.Status == "running" && needed <= limits.Pause {
@@ -227,9 +227,9 @@ func (m *Machine) pauseOrResume(e *MemorySample) {
 	}
 }
 
-// orderCollection requests a garbage collection unless one ran recently, and reports
+// requestGC requests a garbage collection unless one ran recently, and reports
 // whether it did.
-func (m *Machine) orderCollection() bool {
+func (m *Machine) requestGC() bool {
 	mem := &m.memory
 	if mem.collecting || mem.now < mem.nextCollection {
 		return false
@@ -272,7 +272,7 @@ func (m *Machine) spillForProcess(e *MemorySample) {
 	if !mem.spilling || mem.collecting || mem.writingBytes > 0 {
 		return
 	}
-	if !mem.collectedSinceWrite && m.orderCollection() {
+	if !mem.collectedSinceWrite && m.requestGC() {
 		return
 	}
 	if !mem.collectedSinceWrite || !m.canWrite() {
@@ -321,8 +321,8 @@ func (m *Machine) writeFailed() {
 	mem.pauseDisabled = false // values are piling up, so a pause is useful again
 }
 
-// diskIsFull reports whether values are in memory that the last write failed to make room for.
-func (m *Machine) diskIsFull() bool {
+// isDiskFull reports whether values are in memory that the last write failed to make room for.
+func (m *Machine) isDiskFull() bool {
 	mem := &m.memory
 	return mem.failedWrites > 0 && (mem.hasSpillable() || mem.writingBytes > 0)
 }

@@ -168,8 +168,8 @@ func (m *Machine) removeReplicas(e *wire.RemoveReplicas) {
 	}
 }
 
-// answerStealRequest gives up a task if it has not started, and replies with its state.
-func (m *Machine) answerStealRequest(e *wire.StealRequest) {
+// handleStealRequest gives up a task if it has not started, and replies with its state.
+func (m *Machine) handleStealRequest(e *wire.StealRequest) {
 	response := &wire.StealResponse{Key: e.Key, StimulusID: e.StimulusID}
 	if t := m.tasks.Get(e.Key); t != nil {
 		response.State = t.State.String()

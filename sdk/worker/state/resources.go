@@ -71,7 +71,7 @@ func (m *Machine) bestConstrained(ready *Task) (*Task, *resourceQueue) {
 
 		// Waiting for memory is safe only while tasks are executing. Otherwise seceded tasks
 		// hold it, and they may be waiting for the tasks that would be held back.
-		lacksMemory, lacksOthers := m.lacks(c)
+		lacksMemory, lacksOthers := m.missingResources(c)
 		if !lacksOthers && (!lacksMemory || m.slots.executing > 0) {
 			best = c
 		}
@@ -80,7 +80,7 @@ func (m *Machine) bestConstrained(ready *Task) (*Task, *resourceQueue) {
 	if best == nil || (ready != nil && ready.priority.less(&best.queue.first().priority)) {
 		return ready, nil
 	}
-	if lacksMemory, _ := m.lacks(best); lacksMemory {
+	if lacksMemory, _ := m.missingResources(best); lacksMemory {
 		return ready, nil
 	}
 	if best.threads > m.freeSlots() {
@@ -108,8 +108,8 @@ func (m *Machine) setResources(amounts SetResources) {
 // Resources returns the worker's total resources. The caller must not modify the map.
 func (m *Machine) Resources() map[string]float64 { return m.config.Resources }
 
-// lacks reports whether the tasks in c must wait for memory, and whether for other resources.
-func (m *Machine) lacks(c *resourceQueue) (memory, others bool) {
+// missingResources reports whether the tasks in c must wait for memory, and whether for other resources.
+func (m *Machine) missingResources(c *resourceQueue) (memory, others bool) {
 	for name, n := range c.needs {
 		if m.slots.freeResources[name] < n {
 			memory = memory || name == wire.MemoryResource

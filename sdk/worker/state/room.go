@@ -30,12 +30,12 @@ const (
 
 // A stall is a period in which work is held back and no task finishes.
 type stall struct {
-	began   bool
-	since   time.Duration
-	cpu     time.Duration
-	process int64
-	doubted bool // guessTimeout has passed
-	over    bool // the next task starts without waiting for running tasks
+	active       bool
+	since        time.Duration
+	cpu          time.Duration
+	process      int64
+	guessExpired bool // guessTimeout has passed
+	expired      bool // the next task starts without waiting for running tasks
 }
 
 // thresholds returns the expected process memory above which the worker frees memory, the
@@ -79,21 +79,21 @@ func (m *Machine) measure(e *MemorySample, pending int64) {
 	}
 
 	m.observeRuns(max(e.Peak, e.Process))
-	mem.sampleOrdered = false
+	mem.sampleRequested = false
 
 	switch s := &mem.stall; {
 	case !mem.holding:
 		*s = stall{}
-	case !s.began || e.Process > s.process+m.config.Memory.Limit/runningShare:
-		*s = stall{began: true, since: e.Now, cpu: e.CPU, process: e.Process}
+	case !s.active || e.Process > s.process+m.config.Memory.Limit/runningShare:
+		*s = stall{active: true, since: e.Now, cpu: e.CPU, process: e.Process}
 	case e.Now-s.since >= stallTimeout:
 		idle := e.CPU-s.cpu < stallTimeout/idleShare
-		*s = stall{began: true, since: e.Now, cpu: e.CPU, process: e.Process, doubted: true, over: idle}
+		*s = stall{active: true, since: e.Now, cpu: e.CPU, process: e.Process, guessExpired: true, expired: idle}
 	case e.Now-s.since >= guessTimeout:
-		s.doubted = true
+		s.guessExpired = true
 	}
 
-	if mem.stall.doubted {
+	if mem.stall.guessExpired {
 		for i := range mem.runs {
 			mem.reserve(&mem.runs[i], mem.runs[i].proven)
 		}
@@ -146,7 +146,7 @@ func (m *Machine) admit(t *Task) bool {
 	}
 
 	r := m.planRun(t)
-	if (r.probe && r.estimate.probing) || (mem.alone > 0 && !mem.stall.over) {
+	if (r.probe && r.estimate.probing) || (mem.alone > 0 && !mem.stall.expired) {
 		m.hold()
 		return false
 	}
@@ -156,7 +156,7 @@ func (m *Machine) admit(t *Task) bool {
 		return false
 	}
 
-	mem.stall.over = false
+	mem.stall.expired = false
 	m.trackRun(&r)
 	return true
 }
@@ -172,15 +172,15 @@ func (m *Machine) taskWaits(r *run) bool {
 	}
 
 	resultOverflows := r.estimate.result >= large && mem.process+mem.added+r.estimate.result > hard
-	if m.diskIsFull() && m.config.Memory.Pause > 0 && resultOverflows {
+	if m.isDiskFull() && m.config.Memory.Pause > 0 && resultOverflows {
 		mem.awaited = r.estimate.result // the worker pauses instead of filling up with results
 		return true
 	}
 
 	othersActive := m.slots.executing > 0 || m.copies.inFlightBytes >= large
-	waitsToRunAlone := r.alone && !mem.stall.over && othersActive
-	if waitsToRunAlone || m.waitsForRoom(r.need, r.proven, r.task) {
-		mem.makingRoom = true
+	waitsToRunAlone := r.alone && !mem.stall.expired && othersActive
+	if waitsToRunAlone || m.needsHeadroom(r.need, r.proven, r.task) {
+		mem.reclaiming = true
 		m.hold()
 		return true
 	}
@@ -191,17 +191,17 @@ func (m *Machine) taskWaits(r *run) bool {
 func (m *Machine) hold() {
 	mem := &m.memory
 	mem.holding = true
-	if !mem.sampleOrdered {
-		mem.sampleOrdered = true
+	if !mem.sampleRequested {
+		mem.sampleRequested = true
 		m.out.Memory.Sample = true
 	}
 }
 
-// waitsForRoom frees memory for need more bytes, and reports whether to wait for that or
+// needsHeadroom frees memory for need more bytes, and reports whether to wait for that or
 // for running tasks. The bytes are for t, or for a transfer if t is nil. It returns false
 // once waiting cannot help, whether or not there is room. Only the proven part of need is
 // worth a long wait; a received value that does not fit goes to disk.
-func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
+func (m *Machine) needsHeadroom(need, proven int64, t *Task) bool {
 	mem := &m.memory
 	limits := &m.config.Memory
 
@@ -218,8 +218,8 @@ func (m *Machine) waitsForRoom(need, proven int64, t *Task) bool {
 	// Decide whether the work in progress holds enough memory to be worth waiting for.
 	runsHold := mem.reserved >= limits.Limit/runningShare
 	transfersHold := t != nil && m.copies.inFlightBytes >= limits.Limit/runningShare
-	othersHold := (runsHold || transfersHold) && !mem.stall.over
-	if mem.stall.doubted && (proven < large || expected-need+proven <= hard) {
+	othersHold := (runsHold || transfersHold) && !mem.stall.expired
+	if mem.stall.guessExpired && (proven < large || expected-need+proven <= hard) {
 		othersHold = false
 	}
 
@@ -281,32 +281,32 @@ func (m *Machine) spillInputs(t *Task) {
 	}
 }
 
-// memoryIsTight reports whether more bytes would make the worker spill.
-func (m *Machine) memoryIsTight(more int64) bool {
+// isMemoryLow reports whether more bytes would make the worker spill.
+func (m *Machine) isMemoryLow(more int64) bool {
 	_, floor, _ := m.config.Memory.thresholds()
 	return m.config.Memory.Limit > 0 && m.expected()+more > floor
 }
 
-// holdsBackFetch reports whether to delay fetching d. While memory is tight, inputs are
+// shouldDelayFetch reports whether to delay fetching d. While memory is tight, inputs are
 // fetched only for the task that would run next, since others would just be spilled.
-func (m *Machine) holdsBackFetch(d *Task) bool {
+func (m *Machine) shouldDelayFetch(d *Task) bool {
 	mem := &m.memory
 	if m.config.Memory.Limit <= 0 || m.copies.replicas { // a retiring worker may be waiting for those
 		return false
 	}
-	if mem.alone > 0 && !mem.stall.over {
+	if mem.alone > 0 && !mem.stall.expired {
 		m.hold()
 		return true
 	}
-	if d.Nbytes < orderedSize || (!mem.makingRoom && !m.memoryIsTight(d.Nbytes)) {
+	if d.Nbytes < orderedSize || (!mem.reclaiming && !m.isMemoryLow(d.Nbytes)) {
 		return false
 	}
 
 	next := m.slots.ready.first()
-	if mem.makingRoom || (next != nil && !d.priority.less(&next.priority)) {
+	if mem.reclaiming || (next != nil && !d.priority.less(&next.priority)) {
 		return true
 	}
-	if m.waitsForRoom(d.Nbytes, 0, nil) {
+	if m.needsHeadroom(d.Nbytes, 0, nil) {
 		m.hold()
 		return true
 	}

@@ -247,7 +247,7 @@ func (m *Machine) handleUnspilled(e *Unspilled) {
 		return // it would evict everything else and then be spilled again
 	}
 
-	if t.dependents <= 1 && t.Nbytes >= orderedSize && m.memoryIsTight(0) {
+	if t.dependents <= 1 && t.Nbytes >= orderedSize && m.isMemoryLow(0) {
 		return // no other task is waiting for it, and keeping its file saves writing a value
 	}
 

@@ -15,9 +15,9 @@ func TestSteal_Responses(t *testing.T) {
 	}
 
 	for name, c := range map[string]struct {
-		before []Event
-		answer string
-		after  State
+		before   []Event
+		response string
+		after    State
 	}{
 		"unknown":                    {nil, "", Forgotten},
 		"waiting":                    {[]Event{task(9, 0, at(1, peerA))}, "waiting", Forgotten},
@@ -38,8 +38,8 @@ func TestSteal_Responses(t *testing.T) {
 			apply(t, m, c.before...)
 
 			r := sent[*wire.StealResponse](t, apply(t, m, &wire.StealRequest{Key: key(9), StimulusID: "steal-7"}))
-			if r.Key != key(9) || r.State != c.answer || r.StimulusID != "steal-7" {
-				t.Errorf("answer %+v, want %q", r, c.answer)
+			if r.Key != key(9) || r.State != c.response || r.StimulusID != "steal-7" {
+				t.Errorf("answer %+v, want %q", r, c.response)
 			}
 			if got := state(m, 9); got != c.after {
 				t.Errorf("now %s, want %s", got, c.after)

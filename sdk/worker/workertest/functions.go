@@ -86,7 +86,7 @@ func (h *programHost) call(sent *programhost.Run) programhost.Result {
 		Priority:    sent.Priority,
 		Annotations: sent.Annotations,
 	}
-	run = executor.NewRunOfMessage(msg, len(sent.Inputs))
+	run = executor.NewRunFromMessage(msg, len(sent.Inputs))
 	for _, in := range sent.Inputs {
 		run.AddInput(in.Key, values.NewEncoded(in.Value))
 	}

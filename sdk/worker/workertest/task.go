@@ -183,7 +183,7 @@ func (w *Worker) cancel(tasks []*startedTask) {
 		w.mu.Unlock()
 
 		if run.Revoke() {
-			w.end(t, Outcome{Err: context.Cause(t.ctx)})
+			w.finish(t, Outcome{Err: context.Cause(t.ctx)})
 		} else {
 			running = append(running, run)
 		}
@@ -194,8 +194,8 @@ func (w *Worker) cancel(tasks []*startedTask) {
 	}
 }
 
-// end delivers a task's outcome to the caller of Run.
-func (w *Worker) end(t *startedTask, o Outcome) {
+// finish delivers a task's outcome to the caller of Run.
+func (w *Worker) finish(t *startedTask, o Outcome) {
 	o.Key = t.msg.Key.String()
 
 	w.mu.Lock()
@@ -236,17 +236,17 @@ func (w *Worker) post(event state.Event) {
 		}
 	case *state.Done:
 		if t := w.find(e.Key); t != nil {
-			w.end(t, w.outcomeOf(t, e))
+			w.finish(t, w.outcomeOf(t, e))
 		}
 	case *state.Revoked:
 		if t := w.find(e.Key); t != nil {
-			w.runAgain(t)
+			w.resubmit(t)
 		}
 	}
 }
 
-// runAgain resubmits a task whose function was not called.
-func (w *Worker) runAgain(t *startedTask) {
+// resubmit resubmits a task whose function was not called.
+func (w *Worker) resubmit(t *startedTask) {
 	w.mu.Lock()
 	t.msg.Program = otherProgram
 	run := w.newRun(t)
@@ -319,36 +319,38 @@ type remote struct {
 // NewRun implements exec.Remote.
 func (r *remote) NewRun(msg *wire.ComputeTask) (*exec.Run, exec.RemoteCall) {
 	if msg.Program == busyProgram {
-		return &exec.Run{}, &laterCall{worker: r.worker, key: msg.Key}
+		return &exec.Run{}, &deferredCall{worker: r.worker, key: msg.Key}
 	}
 	return r.Sender.NewRun(msg)
 }
 
 // RunInSlot implements exec.Remote.
 func (r *remote) RunInSlot(run *exec.Run) {
-	if _, ok := run.Remote().(*laterCall); ok {
+	if _, ok := run.Remote().(*deferredCall); ok {
 		run.Execute()
 		return
 	}
 	r.Sender.RunInSlot(run)
 }
 
-// laterCall simulates a call that is deferred because it is queued behind slow functions.
-type laterCall struct {
+// deferredCall simulates a call that is deferred because it is queued behind slow functions.
+type deferredCall struct {
 	worker *Worker
 	key    wire.Key
 }
 
 // Invoke implements exec.RemoteCall.
-func (c *laterCall) Invoke(context.Context) (*exec.Result, error) { return nil, exec.ErrCalledLater }
+func (c *deferredCall) Invoke(context.Context) (*exec.Result, error) { return nil, exec.ErrCalledLater }
 
 // Cancel implements exec.RemoteCall.
-func (c *laterCall) Cancel(error) {}
+func (c *deferredCall) Cancel(error) {}
 
 // Kill implements exec.RemoteCall.
-func (c *laterCall) Kill() bool { return false }
+func (c *deferredCall) Kill() bool { return false }
 
 // Finish implements exec.RemoteCall. It ignores the result of Execute.
-func (c *laterCall) Finish(float64, float64, any, error) { c.worker.post(&state.Revoked{Key: c.key}) }
+func (c *deferredCall) Finish(float64, float64, any, error) {
+	c.worker.post(&state.Revoked{Key: c.key})
+}
 
 var errClosed = errors.New("workertest: worker is closed")

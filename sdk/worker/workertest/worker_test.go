@@ -217,10 +217,10 @@ func TestRun_Cancel(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 
-	ended := make(chan error, 1)
+	done := make(chan error, 1)
 	w := start(t, classOf(&custom{execute: func(ctx context.Context, task worker.Task) (worker.Result, error) {
 		result, err := task.Run(ctx)
-		ended <- ctx.Err()
+		done <- ctx.Err()
 		return result, err
 	}}, worker.OneCallPerThread()), workertest.Options{})
 
@@ -235,8 +235,8 @@ func TestRun_Cancel(t *testing.T) {
 		}
 	}
 
-	if err := <-ended; !errors.Is(err, context.Canceled) || len(ended) > 0 {
-		t.Errorf("the context of Execute ended with %v; %d further calls", err, len(ended))
+	if err := <-done; !errors.Is(err, context.Canceled) || len(done) > 0 {
+		t.Errorf("the context of Execute ended with %v; %d further calls", err, len(done))
 	}
 }
 

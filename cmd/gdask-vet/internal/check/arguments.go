@@ -75,7 +75,7 @@ func (a arguments) typeProblem(t types.Type, want *typeInfo) string {
 		return "" // an interface may hold a future
 	}
 
-	if result, ok := resultOfFuture(t); ok {
+	if result, ok := futureResultType(t); ok {
 		switch {
 		case !a.futures && !isActor(t):
 			return "is a future; pass its result"
@@ -103,9 +103,9 @@ func (a arguments) typeProblem(t types.Type, want *typeInfo) string {
 	return ""
 }
 
-// resultOfFuture returns the result type of a future. The result is nil for future types
+// futureResultType returns the result type of a future. The result is nil for future types
 // defined outside package gdask.
-func resultOfFuture(t types.Type) (result types.Type, isFuture bool) {
+func futureResultType(t types.Type) (result types.Type, isFuture bool) {
 	if types.NewMethodSet(t).Lookup(nil, "TaskKey") == nil {
 		return nil, false
 	}
@@ -146,7 +146,7 @@ func elementType(t types.Type) types.Type {
 // may hold one.
 func mayBeFuture(t types.Type) bool {
 	for range maxElements {
-		if _, ok := resultOfFuture(t); ok || types.IsInterface(t) {
+		if _, ok := futureResultType(t); ok || types.IsInterface(t) {
 			return true
 		}
 		t = elementType(t)

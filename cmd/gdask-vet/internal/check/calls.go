@@ -239,7 +239,7 @@ func (c *checker) checkRegistration(call *ast.CallExpr) {
 			c.reportf(call.Args[1].Pos(), "%s takes a context.Context as parameter %d; it must be the first parameter",
 				name, i+1)
 		}
-		if cannotTravel(p) {
+		if isUnserializable(p) {
 			c.reportf(call.Args[1].Pos(), "parameter %d of %s has type %s, which cannot be sent to a worker",
 				i+1, name, shortText(p))
 		}
@@ -250,8 +250,8 @@ func (c *checker) checkRegistration(call *ast.CallExpr) {
 	}
 }
 
-// cannotTravel reports whether t cannot be serialized as an argument or result.
-func cannotTravel(t types.Type) bool {
+// isUnserializable reports whether t cannot be serialized as an argument or result.
+func isUnserializable(t types.Type) bool {
 	switch kindOf(t.Underlying()) {
 	case reflect.Chan, reflect.Func, reflect.UnsafePointer, reflect.Uintptr:
 		return true

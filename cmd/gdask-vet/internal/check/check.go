@@ -29,17 +29,17 @@ type Package struct {
 // Functions holds a package's registered functions, keyed by exported variable name.
 type Functions map[string]*Signature
 
-// Mistake is a call that would be rejected at run time.
-type Mistake struct {
+// Diagnostic is a call that would be rejected at run time.
+type Diagnostic struct {
 	Pos  token.Pos
 	Text string
 }
 
 // Check returns the mistakes in the package and the registered functions that it exports.
-func (p *Package) Check() ([]Mistake, Functions) {
+func (p *Package) Check() ([]Diagnostic, Functions) {
 	c := &checker{Package: p, functions: findFunctions(p)}
 	for _, file := range p.Files {
-		c.ignored = append(c.ignored, ignoredIn(p.Fset, file)...)
+		c.ignored = append(c.ignored, ignoredSections(p.Fset, file)...)
 	}
 
 	for _, file := range p.Files {
@@ -51,15 +51,15 @@ func (p *Package) Check() ([]Mistake, Functions) {
 	}
 
 	c.checkMain()
-	return c.mistakes, c.functions.exported()
+	return c.diagnostics, c.functions.exported()
 }
 
 // checker checks one package.
 type checker struct {
 	*Package
-	functions *functions
-	ignored   []section
-	mistakes  []Mistake
+	functions   *functions
+	ignored     []section
+	diagnostics []Diagnostic
 }
 
 func (c *checker) reportf(at token.Pos, format string, args ...any) {
@@ -68,7 +68,7 @@ func (c *checker) reportf(at token.Pos, format string, args ...any) {
 			return
 		}
 	}
-	c.mistakes = append(c.mistakes, Mistake{Pos: at, Text: fmt.Sprintf(format, args...)})
+	c.diagnostics = append(c.diagnostics, Diagnostic{Pos: at, Text: fmt.Sprintf(format, args...)})
 }
 
 // calledGdask returns the callee if it is a function or method of package gdask, and nil

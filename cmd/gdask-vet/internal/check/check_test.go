@@ -100,13 +100,13 @@ func (s *sources) find(folder string) {
 
 	p, parsed, info := s.check(reflect.TypeFor[Package]().PkgPath()+"/testdata/"+folder, files...)
 	source := &Package{Fset: s.fset, Files: parsed, Types: p, Info: info, Imported: s.imported}
-	mistakes, exported := source.Check()
+	errs, exported := source.Check()
 	if len(exported) > 0 {
 		s.imported[p.Path()] = exported
 	}
 
 	reported := map[string][]string{} // by line
-	for _, m := range mistakes {
+	for _, m := range errs {
 		at := s.fset.Position(m.Pos)
 		line := filepath.Base(at.Filename) + ":" + strconv.Itoa(at.Line)
 		reported[line] = append(reported[line], m.Text)

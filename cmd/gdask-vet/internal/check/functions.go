@@ -114,17 +114,17 @@ func isFunctionType(t types.Type) bool {
 func (f *functions) resolve(e ast.Expr) *Signature {
 	switch e := ast.Unparen(e).(type) {
 	case *ast.Ident:
-		return f.ofVariable(f.from.Info.Uses[e])
+		return f.resolveVariable(f.from.Info.Uses[e])
 	case *ast.SelectorExpr:
-		return f.ofVariable(f.from.Info.Uses[e.Sel])
+		return f.resolveVariable(f.from.Info.Uses[e.Sel])
 	case *ast.CallExpr:
-		return f.ofCall(e)
+		return f.resolveCall(e)
 	}
 	return nil
 }
 
-// ofCall resolves calls to gdask.Func, ActorFunc and the With method.
-func (f *functions) ofCall(call *ast.CallExpr) *Signature {
+// resolveCall resolves calls to gdask.Func, ActorFunc and the With method.
+func (f *functions) resolveCall(call *ast.CallExpr) *Signature {
 	fn := calledGdask(f.from.Info, call)
 	if fn == nil {
 		return nil
@@ -147,8 +147,8 @@ func (f *functions) ofCall(call *ast.CallExpr) *Signature {
 	return nil
 }
 
-// ofVariable resolves a variable in this package or an imported one.
-func (f *functions) ofVariable(o types.Object) *Signature {
+// resolveVariable resolves a variable in this package or an imported one.
+func (f *functions) resolveVariable(o types.Object) *Signature {
 	if !isFunction(o) || f.open[o] {
 		return nil
 	}
@@ -176,7 +176,7 @@ func (f *functions) exported() Functions {
 	scope := f.from.Types.Scope()
 	for _, name := range scope.Names() {
 		if o := scope.Lookup(name); o.Exported() && isFunction(o) {
-			if s := f.ofVariable(o); s != nil {
+			if s := f.resolveVariable(o); s != nil {
 				found[name] = s
 			}
 		}

@@ -12,9 +12,9 @@ var directive = regexp.MustCompile(`^//lint:(file-)?ignore (?:\S+,)?gdask(?:,\S+
 // section is a range of positions in a file.
 type section struct{ from, to token.Pos }
 
-// ignoredIn returns the sections of f that directives suppress: the whole file, or the
+// ignoredSections returns the sections of f that directives suppress: the whole file, or the
 // nodes that start on a directive's line or the next one.
-func ignoredIn(fset *token.FileSet, f *ast.File) (ignored []section) {
+func ignoredSections(fset *token.FileSet, f *ast.File) (ignored []section) {
 	lines := map[int]bool{}
 	for _, group := range f.Comments {
 		for _, c := range group.List {

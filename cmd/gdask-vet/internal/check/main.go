@@ -19,7 +19,7 @@ func (c *checker) checkMain() {
 		for n := range ast.Preorder(file) {
 			switch n := n.(type) {
 			case *ast.Ident:
-				if beginsMain(c.Info.Uses[n]) {
+				if isEntryPoint(c.Info.Uses[n]) {
 					return
 				}
 			case *ast.CallExpr:
@@ -40,9 +40,9 @@ func (c *checker) checkMain() {
 	}
 }
 
-// beginsMain reports whether o is one of the functions that run the worker when the
+// isEntryPoint reports whether o is one of the functions that run the worker when the
 // program is started as one.
-func beginsMain(o types.Object) bool {
+func isEntryPoint(o types.Object) bool {
 	f, ok := o.(*types.Func)
 	if !ok {
 		return false

@@ -34,7 +34,7 @@ const backgroundName = "background"
 // The files in the background cluster's directory.
 const (
 	launchFile  = "launch"       // see launch
-	startedFile = "cluster.json" // see started
+	startedFile = "cluster.json" // see startupInfo
 	logFile     = "cluster.log"
 	clusterLock = "cluster.lock" // held by the cluster's process
 	commandLock = "command.lock" // held by a command while it probes, starts or replaces the cluster, or adds tasks
@@ -58,7 +58,7 @@ func backgroundDirectory(getenv func(string) string) (string, error) {
 func (s *Session) path(name string) string { return filepath.Join(s.dir, name) }
 
 func (s *Session) lock(ctx context.Context) (unlock func(), err error) {
-	ctx, cancel := context.WithTimeout(ctx, s.patience)
+	ctx, cancel := context.WithTimeout(ctx, s.reconnectTimeout)
 	defer cancel()
 
 	stopWarning := logs.WhenSlow(slowResponse, func() {
@@ -69,14 +69,14 @@ func (s *Session) lock(ctx context.Context) (unlock func(), err error) {
 	return lockeddir.Lock(ctx, s.path(commandLock))
 }
 
-// readStarted returns nil if the cluster has not started or has shut down.
-func (s *Session) readStarted() *started {
+// readStartupInfo returns nil if the cluster has not started or has shut down.
+func (s *Session) readStartupInfo() *startupInfo {
 	b, err := os.ReadFile(s.path(startedFile))
 	if err != nil {
 		return nil
 	}
 
-	c := new(started)
+	c := new(startupInfo)
 	if err := json.Unmarshal(b, c); err != nil {
 		return nil
 	}
@@ -108,7 +108,7 @@ func (s *Session) findRunning(ctx context.Context) (*link, error) {
 		return nil, err
 	}
 
-	c := s.readStarted()
+	c := s.readStartupInfo()
 	if c == nil {
 		return nil, lostError{fmt.Errorf("the background cluster is starting or stopping; see %s", s.path(logFile))}
 	}
@@ -120,7 +120,7 @@ func (s *Session) findRunning(ctx context.Context) (*link, error) {
 // openBackground returns a link for a request that adds no tasks. It starts the cluster only
 // if the stored batches cannot answer the request.
 func (s *Session) openBackground(ctx context.Context, r *request) (*link, error) {
-	if c := s.readStarted(); c != nil { // needs no lock, and so no space on the disk
+	if c := s.readStartupInfo(); c != nil { // needs no lock, and so no space on the disk
 		if f := schedulerfile.Find(c.Address); f != nil && f.ID == c.ID {
 			l, err := s.dial(ctx, f)
 			return l, asLost(err)
@@ -223,7 +223,7 @@ func (s *Session) otherHosts() string {
 	if len(hosts) == 0 {
 		return ""
 	}
-	return "; for batches that you submitted on " + firstFew(hosts) + ", run the command there"
+	return "; for batches that you submitted on " + abbreviateNames(hosts) + ", run the command there"
 }
 
 // launch starts the cluster and connects to it. The caller must hold the lock.
@@ -273,7 +273,7 @@ func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*
 	}()
 
 	for wait.Sleep(waitCtx, 2*time.Millisecond) == nil {
-		if c := s.readStarted(); c != nil {
+		if c := s.readStartupInfo(); c != nil {
 			_, _ = fmt.Fprintln(s.flags.program.Err, announcement, c.Description)
 			l, err := s.dial(ctx, &c.File)
 			return l, asLost(err)
@@ -338,8 +338,8 @@ func (s *Session) command(l *launch) (*exec.Cmd, error) {
 	return cmd, nil
 }
 
-// firstFew lists the first few names.
-func firstFew(names []string) string {
+// abbreviateNames lists the first few names.
+func abbreviateNames(names []string) string {
 	const limit = 5
 	if len(names) > limit {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:limit], ", "), len(names)-limit)

@@ -22,14 +22,14 @@ const probeTimeout = 5 * time.Second
 // most recent batch that r names, the background cluster if it has unfinished batches, and
 // the only other cluster.
 func (s *Session) choose(ctx context.Context, r *request) error {
-	others := otherClusters(s.readStarted())
-	s.looked = "the background cluster"
+	others := otherClusters(s.readStartupInfo())
+	s.searched = "the background cluster"
 	if len(others) == 0 {
 		return nil
 	}
 
 	if r.op == batch.SubmitOp || r.op == runtimesOp {
-		if l, err := s.wanted(nil, false, false); err == nil && l.namesManager() {
+		if l, err := s.wanted(nil, false, false); err == nil && l.specifiesManager() {
 			s.hint = backgroundName
 			return nil
 		}
@@ -44,7 +44,7 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 	for _, f := range candidates {
 		names = append(names, nameOf(f))
 	}
-	s.looked = "cluster " + strings.Join(names, " and in cluster ")
+	s.searched = "cluster " + strings.Join(names, " and in cluster ")
 
 	chosen, found := s.withBatches(ctx, candidates, r.batches)
 	if !found && candidates[0] == nil {
@@ -56,7 +56,7 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 	case len(others) == 1:
 		chosen = others[0]
 	case len(r.batches) > 0 && !r.addsTasks():
-		return fmt.Errorf("no cluster has batch %s; looked in %s", strings.Join(r.batches, " and "), s.looked)
+		return fmt.Errorf("no cluster has batch %s; looked in %s", strings.Join(r.batches, " and "), s.searched)
 	default:
 		return &operate.Error{
 			Code: operate.ExitUsage,
@@ -68,7 +68,7 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 	if len(candidates) > 1 {
 		s.hint = nameOf(chosen)
 		rest := slices.DeleteFunc(names, func(name string) bool { return name == s.hint })
-		s.notef("using cluster %s; to choose another (%s), pass it as the first argument", s.hint, firstFew(rest))
+		s.notef("using cluster %s; to choose another (%s), pass it as the first argument", s.hint, abbreviateNames(rest))
 	}
 
 	if chosen != nil {
@@ -129,7 +129,7 @@ func nameOf(f *schedulerfile.File) string {
 
 // otherClusters returns the user's running clusters, except for background clusters. Those of
 // other state directories are recognized by their name.
-func otherClusters(background *started) []*schedulerfile.File {
+func otherClusters(background *startupInfo) []*schedulerfile.File {
 	return slices.DeleteFunc(schedulerfile.Published(), func(f *schedulerfile.File) bool {
 		return f.Cluster == backgroundName || (background != nil && f.ID == background.ID)
 	})

@@ -126,7 +126,7 @@ func sessionWith(t *testing.T, handlers ...func(*wire.Conn)) *Session {
 		}
 	}()
 
-	s := &Session{flags: &Flags{program: &operate.Program{Err: io.Discard}}, patience: time.Minute, chosen: true}
+	s := &Session{flags: &Flags{program: &operate.Program{Err: io.Discard}}, reconnectTimeout: time.Minute, chosen: true}
 	s.Batches = s.call
 	s.locate = func(context.Context) (*schedulerfile.File, error) {
 		return &schedulerfile.File{Address: "tcp://" + listener.Addr().String()}, nil
@@ -159,7 +159,7 @@ func TestRequest_OlderScheduler(t *testing.T) {
 func TestSession_GivesUp(t *testing.T) {
 	for name, handler := range map[string]func(*wire.Conn){"gone": func(*wire.Conn) {}, "frozen": func(c *wire.Conn) { _, _ = c.Recv() }} {
 		s := sessionWith(t, handler)
-		s.patience = 100 * time.Millisecond
+		s.reconnectTimeout = 100 * time.Millisecond
 		_, err := s.Batches.List(t.Context(), batch.ListRequest{})
 		if e, ok := errors.AsType[*operate.Error](err); !ok || e.Code != operate.ExitNoCluster ||
 			!strings.Contains(err.Error(), "no response") {

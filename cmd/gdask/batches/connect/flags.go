@@ -58,8 +58,8 @@ func (f *Flags) Split(args []string) (address string, others []string) {
 	return "", args
 }
 
-// choosesCluster reports whether the command has --cluster or a configuration file.
-func (f *Flags) choosesCluster() bool { return f.manager != "" || len(f.program.Sources().Files) > 0 }
+// selectsCluster reports whether the command has --cluster or a configuration file.
+func (f *Flags) selectsCluster() bool { return f.manager != "" || len(f.program.Sources().Files) > 0 }
 
 // Open returns a session, which the caller must close. If the user named no cluster, the
 // first request decides which one to use, and starts the background cluster if necessary.
@@ -69,7 +69,7 @@ func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, 
 		return nil, err
 	}
 
-	s := &Session{flags: f, security: o.ForClients(), patience: reconnectTimeout, need: need, hint: address}
+	s := &Session{flags: f, security: o.ForClients(), reconnectTimeout: reconnectTimeout, need: need, hint: address}
 	s.Batches = s.call
 
 	named := f.file != "" || (address != "" && address != backgroundName)
@@ -86,7 +86,7 @@ func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, 
 	inEnvironment := envAddress != "" || envFile != ""
 	if !named && (s.chosen || !inEnvironment) {
 		s.dir, err = backgroundDirectory(f.program.Getenv)
-		if err == nil && f.manager != "" && (inEnvironment || len(otherClusters(s.readStarted())) > 0) {
+		if err == nil && f.manager != "" && (inEnvironment || len(otherClusters(s.readStartupInfo())) > 0) {
 			s.hint = backgroundName
 		}
 		if err == nil || s.chosen || len(schedulerfile.Published()) == 0 {

@@ -127,16 +127,16 @@ func (l *launch) resolve(dir string) (s *settings.Settings, err error) {
 		}
 	}
 
-	l.Values = s.GivenValues()
+	l.Values = s.ExplicitValues()
 	l.BatchDirectory = cmp.Or(s.Options.Scheduler.BatchDirectory, filepath.Join(dir, "batches"))
 	l.Values["cluster.manager"] = cmp.Or(s.Options.Manager, "local")
 	return s, nil
 }
 
-// namesManager reports whether the configuration says where workers run.
-func (l *launch) namesManager() bool {
+// specifiesManager reports whether the configuration says where workers run.
+func (l *launch) specifiesManager() bool {
 	s, err := l.load(nil)
-	return err == nil && (s.Given("cluster.manager") || s.Given("pools"))
+	return err == nil && (s.IsSet("cluster.manager") || s.IsSet("pools"))
 }
 
 // differences returns the keys that have another value in other.
@@ -157,7 +157,7 @@ func (l *launch) usesDirectory() bool {
 // defaults returns environment variables for the keys that the user has not set in s.
 func (l *launch) defaults(s *settings.Settings, dir string) (environ []string) {
 	set := func(key string, value any, unless ...string) {
-		if !slices.ContainsFunc(append(unless, key), s.Given) {
+		if !slices.ContainsFunc(append(unless, key), s.IsSet) {
 			name := "GDASK_" + strings.ToUpper(strings.ReplaceAll(key, ".", "__"))
 			environ = append(environ, fmt.Sprint(name, "=", value))
 		}

@@ -46,7 +46,7 @@ func asLost(err error) error {
 // dial returns a link to a scheduler. It uses request connections, which unlike a client
 // need no registration.
 func (s *Session) dial(ctx context.Context, f *schedulerfile.File) (*link, error) {
-	set, err := operate.Reach(ctx, f, s.security)
+	set, err := operate.Connect(ctx, f, s.security)
 	if err != nil {
 		return nil, err
 	}
@@ -54,7 +54,7 @@ func (s *Session) dial(ctx context.Context, f *schedulerfile.File) (*link, error
 	var dials atomic.Int64
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		if dials.Add(1) > 1 { // Dial would keep trying a scheduler that is gone
-			if _, err := operate.Reach(ctx, f, s.security); err != nil {
+			if _, err := operate.Connect(ctx, f, s.security); err != nil {
 				return nil, err
 			}
 		}

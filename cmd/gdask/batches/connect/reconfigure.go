@@ -109,7 +109,7 @@ func (s *Session) plan(
 		return nil, false, fmt.Errorf(
 			"the background cluster (%s) has unfinished batches, so it cannot restart with a different %s; "+
 				"wait for them or run `gdask cancel %s`, and try again",
-			saved.Values["cluster.manager"], firstFew(changed), strings.Join(busy[:min(len(busy), 20)], " "))
+			saved.Values["cluster.manager"], abbreviateNames(changed), strings.Join(busy[:min(len(busy), 20)], " "))
 	case len(changed) == 0 && inUse:
 		next.Threads = saved.Threads
 		next.Memory = saved.Memory
@@ -131,7 +131,7 @@ func (s *Session) plan(
 		return next, len(changed) > 0, s.checkJobs(ctx, next, defaults)
 	}
 
-	if manager := saved.Values["cluster.manager"]; r.addsTasks() && manager != "local" && !s.flags.choosesCluster() {
+	if manager := saved.Values["cluster.manager"]; r.addsTasks() && manager != "local" && !s.flags.selectsCluster() {
 		s.notef("using the background cluster on %s", manager)
 	}
 
@@ -154,7 +154,7 @@ func (s *Session) wanted(saved *launch, inUse, isRetry bool) (*launch, error) {
 		l.Files = append(l.Files, configFile{Path: path})
 	}
 
-	if inUse && !s.flags.choosesCluster() {
+	if inUse && !s.flags.selectsCluster() {
 		l.Manager = saved.Manager
 		l.Files = saved.Files
 		l.Directory = saved.Directory
@@ -170,7 +170,7 @@ func (s *Session) wanted(saved *launch, inUse, isRetry bool) (*launch, error) {
 	}
 
 	l.Environ = process.FullEnvironment(slices.Concat(saved.Environ, l.Environ), nil)
-	if l.Manager == "" && !l.namesManager() {
+	if l.Manager == "" && !l.specifiesManager() {
 		l.Manager = saved.Manager // retry has no --cluster
 	}
 
@@ -209,7 +209,7 @@ func (s *Session) stop(ctx context.Context, running *link, cancelJobs bool) erro
 		if _, err := running.send(ctx, terminateOp, nil); err != nil {
 			return err
 		}
-	} else if c := s.readStarted(); c != nil {
+	} else if c := s.readStartupInfo(); c != nil {
 		p, err := os.FindProcess(c.Pid)
 		if err == nil {
 			err = p.Signal(syscall.SIGTERM)

@@ -27,8 +27,8 @@ const BackgroundFlag = "background-directory"
 
 const maxLogSize = 4 << 20
 
-// started is the content of startedFile.
-type started struct {
+// startupInfo is the content of startedFile.
+type startupInfo struct {
 	schedulerfile.File
 	Pid         int    `json:"pid"`
 	Description string `json:"description"`
@@ -75,11 +75,11 @@ func ServeInBackground(
 		f := cmp.Or(schedulerfile.Find(c.SchedulerAddress()),
 			&schedulerfile.File{Address: c.SchedulerAddress(), Security: c.Security()})
 		idle := idleTimeout
-		if s.Given("distributed.scheduler.idle-timeout") {
+		if s.IsSet("distributed.scheduler.idle-timeout") {
 			idle = s.Options.Scheduler.IdleTimeout
 		}
 
-		content := started{File: *f, Pid: os.Getpid(), Description: describe(c.Pools(), idle)}
+		content := startupInfo{File: *f, Pid: os.Getpid(), Description: describe(c.Pools(), idle)}
 		saveErr := l.save(dir) // a file may have changed since the last launch
 		writeErr := fsutil.WritePrivate(path, func(w io.Writer) error {
 			return json.NewEncoder(w).Encode(content)

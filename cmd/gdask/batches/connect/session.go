@@ -36,19 +36,19 @@ type Session struct {
 	// Batches sends requests, and repeats them after a lost connection.
 	Batches batch.Client
 
-	flags    *Flags
-	need     Need
-	security security.Options
-	patience time.Duration // reconnectTimeout, except in tests
-	dir      string        // of the background cluster
-	outage   sync.Once
+	flags            *Flags
+	need             Need
+	security         security.Options
+	reconnectTimeout time.Duration // reconnectTimeout, except in tests
+	dir              string        // of the background cluster
+	outage           sync.Once
 
-	mu     sync.Mutex
-	chosen bool                                               // the cluster has been chosen
-	locate func(context.Context) (*schedulerfile.File, error) // nil for the background cluster
-	hint   string
-	looked string // the clusters that were searched, if the user named none
-	link   *link  // nil until the next request
+	mu       sync.Mutex
+	chosen   bool                                               // the cluster has been chosen
+	locate   func(context.Context) (*schedulerfile.File, error) // nil for the background cluster
+	hint     string
+	searched string // the clusters that were searched, if the user named none
+	link     *link  // nil until the next request
 
 	// launches holds the times at which this session recently started the background cluster.
 	launches []time.Time
@@ -136,11 +136,11 @@ func (s *Session) call(ctx context.Context, op string, payload []byte) ([]byte, 
 			return response, s.explain(err)
 		case lostAt.IsZero():
 			lostAt = time.Now()
-		case time.Since(lostAt) > s.patience:
-			return nil, s.giveUp(lost.error)
+		case time.Since(lostAt) > s.reconnectTimeout:
+			return nil, s.reconnectError(lost.error)
 		case time.Since(lostAt) > briefOutage:
 			s.outage.Do(func() {
-				s.notef("lost the connection to the scheduler; trying to reconnect for up to %v", s.patience)
+				s.notef("lost the connection to the scheduler; trying to reconnect for up to %v", s.reconnectTimeout)
 			})
 		}
 
@@ -150,10 +150,10 @@ func (s *Session) call(ctx context.Context, op string, payload []byte) ([]byte, 
 	}
 }
 
-func (s *Session) giveUp(err error) error {
+func (s *Session) reconnectError(err error) error {
 	return &operate.Error{
 		Code: operate.ExitNoCluster,
-		Err:  fmt.Errorf("no response from the scheduler for %v: %w", s.patience, err),
+		Err:  fmt.Errorf("no response from the scheduler for %v: %w", s.reconnectTimeout, err),
 	}
 }
 
@@ -162,21 +162,21 @@ func (s *Session) explain(err error) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.looked == "" || !errors.Is(err, knownerrors.ErrBatchNotFound) {
+	if s.searched == "" || !errors.Is(err, knownerrors.ErrBatchNotFound) {
 		return err
 	}
-	return fmt.Errorf("%w (looked in %s%s)", err, s.looked, s.otherHosts())
+	return fmt.Errorf("%w (looked in %s%s)", err, s.searched, s.otherHosts())
 }
 
 func (s *Session) attempt(ctx context.Context, r *request, payload []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, r.wait+s.patience, errFrozen)
+	ctx, cancel := context.WithTimeoutCause(ctx, r.wait+s.reconnectTimeout, errFrozen)
 	defer cancel()
 
 	l, release, err := s.route(ctx, r)
 	var response []byte
 	if err == nil {
 		done := logs.WhenSlow(r.wait+slowResponse, func() {
-			s.outage.Do(func() { s.notef("the scheduler is not responding; waiting for up to %v", s.patience) })
+			s.outage.Do(func() { s.notef("the scheduler is not responding; waiting for up to %v", s.reconnectTimeout) })
 		})
 		response, err = l.send(ctx, r.op, payload)
 		done()
@@ -189,7 +189,7 @@ func (s *Session) attempt(ctx context.Context, r *request, payload []byte) ([]by
 	_, isLost := errors.AsType[lostError](err)
 	switch {
 	case err != nil && errors.Is(context.Cause(ctx), errFrozen):
-		return nil, s.giveUp(errFrozen)
+		return nil, s.reconnectError(errFrozen)
 	case isLost && s.link == l:
 		s.setLink(nil)
 	}

@@ -62,7 +62,7 @@ func (s *script) within(n int, scan func()) {
 	s.rest = after
 }
 
-func (s *script) refusing(where string, scan func()) {
+func (s *script) withoutPlaceholders(where string, scan func()) {
 	outer := s.refusal
 	s.refusal = where
 	scan()
@@ -104,7 +104,7 @@ func (s *script) commands(nested bool) {
 		case s.accept(" ") || s.accept("\t") || s.accept("\\\n") || s.accept("<<<"):
 		case m != nil:
 			s.heredocs = append(s.heredocs, m)
-			s.refusing("in the delimiter of a here-document", func() { s.within(len(m[0]), s.literal) })
+			s.withoutPlaceholders("in the delimiter of a here-document", func() { s.within(len(m[0]), s.literal) })
 		case s.accept(">&"): // bash expands this word twice
 			s.copy(len(s.rest) - len(strings.TrimLeft(s.rest, " \t")))
 			s.evaluated("after >&", s.scanWord())
@@ -163,7 +163,7 @@ func (s *script) unquoted() {
 		}
 
 		if dollar {
-			s.refusing("inside $'...'", func() { s.within(end, s.literal) })
+			s.withoutPlaceholders("inside $'...'", func() { s.within(end, s.literal) })
 		} else {
 			s.within(end, s.literal)
 		}
@@ -219,7 +219,7 @@ func (s *script) expansion() bool {
 		s.variable(s.rest[1:])
 		s.copy(2)
 
-		s.refusing("inside ${...}", func() {
+		s.withoutPlaceholders("inside ${...}", func() {
 			for s.rest != "" && !s.accept("}") {
 				if s.at("'") && strings.Count(s.rest[:strings.IndexByte(s.rest+"}", '}')], "'")%2 == 1 {
 					s.lost = "after an unpaired quote in ${...}"
@@ -276,7 +276,7 @@ func (s *script) heredocTexts() {
 		if delimiter == m[2] {
 			s.within(textLen, func() { s.quoted("") })
 		} else {
-			s.refusing("in a here-document with a quoted delimiter", func() { s.within(textLen, s.literal) })
+			s.withoutPlaceholders("in a here-document with a quoted delimiter", func() { s.within(textLen, s.literal) })
 		}
 		s.copy(delimiterLen)
 	}

@@ -10,19 +10,19 @@ import (
 // and gdask's warning that the dashboard port is in use.
 var notes = regexp.MustCompile(`(?m)^(?:go: (?:downloading|finding|found|creating) .*|go: to add .*\n\t.*|.*dashboard address already in use.*)\n`)
 
-// Printed compares a command's output with the output shown on a page. In wanted, a line
+// MatchOutput compares a command's output with the output shown on a page. In wanted, a line
 // consisting of "..." matches any number of lines, and "..." within a line matches any
 // text. Port 8787 matches any port, because the dashboard picks another one if 8787 is in
 // use.
-func Printed(wanted, printed string) error {
+func MatchOutput(wanted, printed string) error {
 	if match(wanted, printed, `\s*$`) {
 		return nil
 	}
 	return difference(wanted, printed, "end of output")
 }
 
-// Begins is like [Printed] but allows trailing output, for commands that are still running.
-func Begins(wanted, printed string) error {
+// MatchPrefix is like [MatchOutput] but allows trailing output, for commands that are still running.
+func MatchPrefix(wanted, printed string) error {
 	if match(wanted, printed, `(?:\n|$)`) {
 		return nil
 	}

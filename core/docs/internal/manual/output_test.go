@@ -28,10 +28,10 @@ func TestOutput_EllipsisWildcard(t *testing.T) {
 		{"49\n", "go: creating new go.mod: module example.com/a\ngo: to add module requirements and sums:\n\tgo mod tidy\n49\n", true, true},
 		{"go: no module\n", "go: no module\n", true, true},
 	} {
-		if err := Printed(c.wanted, c.printed); (err == nil) != c.same {
+		if err := MatchOutput(c.wanted, c.printed); (err == nil) != c.same {
 			t.Errorf("Printed(%q, %q) = %v", c.wanted, c.printed, err)
 		}
-		if err := Begins(c.wanted, c.printed); (err == nil) != c.begins {
+		if err := MatchPrefix(c.wanted, c.printed); (err == nil) != c.begins {
 			t.Errorf("Begins(%q, %q) = %v", c.wanted, c.printed, err)
 		}
 	}
@@ -42,7 +42,7 @@ func TestOutput_ReportsFirstDifference(t *testing.T) {
 		"a\n...\nx\n":  `output mismatch: expected "b"`,
 		"a\nb\nc\nd\n": "expected end of output",
 	} {
-		if err := Printed("a\nb\nc\n", printed); err == nil || !strings.Contains(err.Error(), says) {
+		if err := MatchOutput("a\nb\nc\n", printed); err == nil || !strings.Contains(err.Error(), says) {
 			t.Errorf("error %v, want %q", err, says)
 		}
 	}

@@ -12,17 +12,17 @@ import (
 
 // group is a process group: a process and its descendants.
 type group struct {
-	ended  chan struct{} // closed when the leader has exited and err is set
+	exited chan struct{} // closed when the leader has exited and err is set
 	err    error
 	signal string // signal that stops the group
 	guard  *exec.Cmd
 	hold   io.Closer // the guard's stdin
 }
 
-// endGroup is a script that waits for EOF on stdin, which arrives however the test exits,
+// killGroupScript is a script that waits for EOF on stdin, which arrives however the test exits,
 // and then signals a process group. It kills the group if it is still running a minute
 // later.
-const endGroup = `cat >/dev/null
+const killGroupScript = `cat >/dev/null
 kill -s "$2" -- "-$1" 2>/dev/null || exit 0
 for _ in $(seq 600); do
 	sleep 0.1
@@ -38,13 +38,13 @@ func start(cmd *exec.Cmd, signal string) (*group, error) {
 		return nil, err
 	}
 
-	g := &group{ended: make(chan struct{}), signal: signal}
+	g := &group{exited: make(chan struct{}), signal: signal}
 	go func() {
-		defer close(g.ended)
+		defer close(g.exited)
 		g.err = cmd.Wait()
 	}()
 
-	g.guard = exec.Command("bash", "-c", endGroup, "guard", strconv.Itoa(cmd.Process.Pid), signal) //nolint:noctx // exits when its stdin is closed
+	g.guard = exec.Command("bash", "-c", killGroupScript, "guard", strconv.Itoa(cmd.Process.Pid), signal) //nolint:noctx // exits when its stdin is closed
 	g.guard.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 
 	hold, err := g.guard.StdinPipe()
@@ -60,25 +60,25 @@ func start(cmd *exec.Cmd, signal string) (*group, error) {
 	return g, nil
 }
 
-func (g *group) hasEnded() bool {
+func (g *group) hasExited() bool {
 	select {
-	case <-g.ended:
+	case <-g.exited:
 		return true
 	default:
 		return false
 	}
 }
 
-// end stops the group and waits for it to exit. If the leader had already failed, end
+// stop stops the group and waits for it to exit. If the leader had already failed, end
 // returns its error.
-func (g *group) end() error {
-	failed := g.hasEnded()
+func (g *group) stop() error {
+	failed := g.hasExited()
 	_ = g.hold.Close()
 	if err := g.guard.Wait(); err != nil {
 		return fmt.Errorf("process group did not exit after SIG%s and was killed", g.signal)
 	}
 
-	<-g.ended
+	<-g.exited
 	if failed {
 		return g.err
 	}

@@ -20,18 +20,18 @@ import (
 type Terminal struct {
 	Dir string // the shell's working directory
 
-	env     []string
-	files   string // directory for block scripts and their output
-	blocks  int
-	silence time.Duration
-	shell   *group
-	input   io.WriteCloser
-	answers chan answer
-	others  []other // blocks running in other terminals
+	env        []string
+	files      string // directory for block scripts and their output
+	blocks     int
+	silence    time.Duration
+	shell      *group
+	input      io.WriteCloser
+	results    chan blockResult
+	background []backgroundBlock // blocks running in other terminals
 }
 
-// answer is the status that the shell reports after each block.
-type answer struct{ code, dir, failed string }
+// blockResult is the status that the shell reports after each block.
+type blockResult struct{ code, dir, failed string }
 
 // prologue makes the shell exit at the first failing command and report that command.
 const prologue = `set -e
@@ -45,22 +45,22 @@ trap 'typed_answer $?' EXIT
 // Open starts a shell in dir. The files argument is an empty directory for scratch files.
 // A command times out if it produces no output for the duration given by silence.
 func Open(dir, files string, env []string, silence time.Duration) (*Terminal, error) {
-	t := &Terminal{Dir: dir, env: env, files: files, silence: silence, answers: make(chan answer, 2)}
+	t := &Terminal{Dir: dir, env: env, files: files, silence: silence, results: make(chan blockResult, 2)}
 	cmd := t.command("bash")
 	input, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
 	}
 
-	output, answers, err := os.Pipe()
+	output, responses, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
 
-	cmd.Stdout = answers
+	cmd.Stdout = responses
 	t.input = input
 	t.shell, err = start(cmd, "TERM")
-	_ = answers.Close()
+	_ = responses.Close()
 
 	if err != nil {
 		_ = output.Close()
@@ -69,7 +69,7 @@ func Open(dir, files string, env []string, silence time.Duration) (*Terminal, er
 
 	go func() {
 		defer func() { _ = output.Close() }()
-		defer close(t.answers)
+		defer close(t.results)
 
 		for r := bufio.NewReader(output); ; {
 			var parts [3]string
@@ -80,7 +80,7 @@ func Open(dir, files string, env []string, silence time.Duration) (*Terminal, er
 				}
 				parts[i] = strings.TrimSuffix(part, "\x00")
 			}
-			t.answers <- answer{parts[0], parts[1], parts[2]}
+			t.results <- blockResult{parts[0], parts[1], parts[2]}
 		}
 	}()
 
@@ -131,7 +131,7 @@ func (t *Terminal) Type(b Block) error {
 
 	printed, readErr := read(output)
 	if err = errors.Join(err, readErr); err == nil && b.Prints != nil {
-		err = Printed(*b.Prints, printed)
+		err = MatchOutput(*b.Prints, printed)
 	}
 
 	t.Dir = a.dir
@@ -155,15 +155,15 @@ func (t *Terminal) write(text string) (block, output string, err error) {
 
 // await returns the shell's next status, or an error if the command produces no output
 // for too long.
-func (t *Terminal) await(output string) (answer, error) {
+func (t *Terminal) await(output string) (blockResult, error) {
 	for size := int64(0); ; {
 		select {
-		case a := <-t.answers:
+		case a := <-t.results:
 			return a, nil
 		case <-time.After(t.silence):
 			info, err := os.Stat(output)
 			if err != nil || info.Size() == size {
-				return answer{}, errors.Join(fmt.Errorf("command timed out after %v without output", t.silence), err)
+				return blockResult{}, errors.Join(fmt.Errorf("command timed out after %v without output", t.silence), err)
 			}
 			size = info.Size()
 		}
@@ -175,9 +175,9 @@ func read(file string) (string, error) {
 	return string(text), err
 }
 
-// TypeElsewhere starts a block in a separate terminal, where it runs until Close is
+// RunInBackground starts a block in a separate terminal, where it runs until Close is
 // called. It returns once the expected output has appeared.
-func (t *Terminal) TypeElsewhere(b Block) error {
+func (t *Terminal) RunInBackground(b Block) error {
 	block, output, err := t.write(b.Text)
 	if err != nil {
 		return err
@@ -197,7 +197,7 @@ func (t *Terminal) TypeElsewhere(b Block) error {
 	if err != nil {
 		return err
 	}
-	t.others = append(t.others, other{g, b, output})
+	t.background = append(t.background, backgroundBlock{g, b, output})
 
 	if b.Prints == nil {
 		return nil
@@ -207,14 +207,14 @@ func (t *Terminal) TypeElsewhere(b Block) error {
 	defer ticker.Stop()
 
 	for deadline, before := time.Now().Add(t.silence), ""; ; <-ticker.C {
-		last := g.hasEnded() || time.Now().After(deadline) // check first, so that the final read sees all output
+		last := g.hasExited() || time.Now().After(deadline) // check first, so that the final read sees all output
 		printed, err := read(output)
 		if printed != before { // the remaining output should follow shortly
 			before = printed
 			deadline = time.Now().Add(t.silence / 5)
 		}
 		if err == nil {
-			err = Begins(*b.Prints, printed)
+			err = MatchPrefix(*b.Prints, printed)
 		}
 		if err == nil || last {
 			return explain(err, b, printed)
@@ -222,8 +222,8 @@ func (t *Terminal) TypeElsewhere(b Block) error {
 	}
 }
 
-// other is a block running in a separate terminal.
-type other struct {
+// backgroundBlock is a block running in a separate terminal.
+type backgroundBlock struct {
 	group  *group
 	block  Block
 	output string
@@ -233,13 +233,13 @@ type other struct {
 // returns the errors of any background commands that had failed.
 func (t *Terminal) Close() error {
 	var errs []error
-	for _, o := range t.others {
-		err := o.group.end()
+	for _, o := range t.background {
+		err := o.group.stop()
 		printed, readErr := read(o.output)
 		errs = append(errs, explain(errors.Join(err, readErr), o.block, printed))
 	}
 
-	if err := t.shell.end(); !isExit(err) { // Type already reported the command that made the shell exit
+	if err := t.shell.stop(); !isExit(err) { // Type already reported the command that made the shell exit
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)

@@ -73,7 +73,7 @@ func TestTerminal_SilentCommandTimeout(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	<-terminal.answers
+	<-terminal.results
 	err := terminal.Type(Block{Text: "true\n"})
 	for _, part := range []string{"command timed out", "output:\na\n"} {
 		if err == nil || !strings.Contains(err.Error(), part) {
@@ -92,7 +92,7 @@ func TestTerminal_InterruptsBackgroundCommands(t *testing.T) {
 		Text:   "trap 'echo interrupted >end; exit' INT\necho ready\necho more\nwhile true; do sleep 0.1; done\n",
 		Prints: new("ready\n"),
 	}
-	if err := terminal.TypeElsewhere(server); err != nil {
+	if err := terminal.RunInBackground(server); err != nil {
 		t.Fatal(err)
 	}
 
@@ -107,13 +107,13 @@ func TestTerminal_InterruptsBackgroundCommands(t *testing.T) {
 func TestTerminal_ReportsBackgroundFailures(t *testing.T) {
 	terminal := open(t, time.Minute)
 	failing := Block{Text: "echo no port\nfalse\n"}
-	if err := terminal.TypeElsewhere(failing); err != nil {
+	if err := terminal.RunInBackground(failing); err != nil {
 		t.Fatal(err)
 	}
 
-	<-terminal.others[0].group.ended
+	<-terminal.background[0].group.exited
 	failing.Prints = new("ready\n")
-	if err := terminal.TypeElsewhere(failing); err == nil || !strings.Contains(err.Error(), "no port") {
+	if err := terminal.RunInBackground(failing); err == nil || !strings.Contains(err.Error(), "no port") {
 		t.Errorf("error %v", err)
 	}
 	if err := terminal.Close(); err == nil || !strings.Contains(err.Error(), "exit status 1") {

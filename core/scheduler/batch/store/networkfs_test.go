@@ -16,7 +16,7 @@ func TestRemoveIfOld_KeepsBatchesWithoutLocks(t *testing.T) {
 	}
 	testlocks.Unsupported(t, directory)
 
-	if err := RemoveIfOld(directory); err != nil {
+	if err := RemoveIfExpired(directory); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(directory); err != nil {

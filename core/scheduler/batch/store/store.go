@@ -34,7 +34,7 @@ type Store struct {
 	journal   *journal.Journal
 	log       hclog.Logger
 	wake      chan struct{} // the queue is not empty
-	hurry     chan struct{} // a caller is waiting for it
+	flushNow  chan struct{} // a caller is waiting for it
 	done      chan struct{} // closed when the writer has exited
 
 	mu        sync.Mutex
@@ -76,7 +76,7 @@ func Open(ctx context.Context, directory string, log hclog.Logger) (*Store, *bat
 		log:       log,
 		failures:  map[int64]error{},
 		wake:      make(chan struct{}, 1),
-		hurry:     make(chan struct{}, 1),
+		flushNow:  make(chan struct{}, 1),
 		done:      make(chan struct{}),
 	}
 	s.removeStrayOutput(saved)
@@ -120,7 +120,7 @@ func (s *Store) Save(out batch.Output, urgent bool, synced func()) {
 	s.queue = append(s.queue, c)
 	signal(s.wake)
 	if urgent || s.unwritten > maxUnwritten/4 {
-		signal(s.hurry)
+		signal(s.flushNow)
 	}
 }
 
@@ -138,8 +138,8 @@ func (s *Store) appendRecords(c *change) {
 	}
 }
 
-// Behind reports whether the disk is not keeping up with the output.
-func (s *Store) Behind() bool {
+// IsBacklogged reports whether the disk is not keeping up with the output.
+func (s *Store) IsBacklogged() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.unwritten > maxUnwritten
@@ -153,7 +153,7 @@ func (s *Store) run() {
 
 	for range s.wake {
 		select {
-		case <-s.hurry:
+		case <-s.flushNow:
 		case <-time.After(syncInterval):
 		}
 
@@ -188,7 +188,7 @@ func (s *Store) Close(ctx context.Context) error {
 	s.mu.Unlock()
 
 	signal(s.wake)
-	signal(s.hurry)
+	signal(s.flushNow)
 
 	select {
 	case <-s.done:
@@ -230,8 +230,8 @@ func Offline(ctx context.Context, directory string) (c batch.Client, closeStore 
 	}, func() {}, nil
 }
 
-// RemoveIfOld deletes a directory of batches that no scheduler has written to for batch.MaxAge.
-func RemoveIfOld(directory string) error {
+// RemoveIfExpired deletes a directory of batches that no scheduler has written to for batch.MaxAge.
+func RemoveIfExpired(directory string) error {
 	entries, err := os.ReadDir(journalIn(directory))
 	if err != nil || journal.MayBeInUse(journalIn(directory)) {
 		return err

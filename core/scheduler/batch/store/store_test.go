@@ -141,7 +141,7 @@ func TestStore_SavesOutcomesIfOutputFails(t *testing.T) {
 func TestStore_RemovesOnlyOldDirectories(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "batches")
 	fill(t, directory, func() {})
-	check(t, RemoveIfOld(directory))
+	check(t, RemoveIfExpired(directory))
 
 	if !Exists(directory) {
 		t.Fatal("a new directory was removed")
@@ -154,7 +154,7 @@ func TestStore_RemovesOnlyOldDirectories(t *testing.T) {
 		check(t, os.Chtimes(f, time.Time{}, time.Now().Add(-batch.MaxAge-time.Hour)))
 	}
 
-	check(t, RemoveIfOld(directory))
+	check(t, RemoveIfExpired(directory))
 	if Exists(directory) {
 		t.Error("an old directory was kept")
 	}

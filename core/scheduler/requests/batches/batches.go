@@ -231,7 +231,7 @@ func describe(c *request.Call, all []batch.Submitted) error {
 		return err
 	}
 
-	summaries, err := ask(c, func(l *loop.Loop) ([]batch.Summary, error) {
+	summaries, err := query(c, func(l *loop.Loop) ([]batch.Summary, error) {
 		return l.Session().Batches().List(l.Machine(), numbers)
 	})
 	if err != nil {
@@ -271,8 +271,8 @@ func awaitSync(c *request.Call) (problem string, err error) {
 	}
 }
 
-// ask is request.Ask for a function that can fail.
-func ask[T any](c *request.Call, find func(*loop.Loop) (T, error)) (found T, err error) {
+// query is request.Query for a function that can fail.
+func query[T any](c *request.Call, find func(*loop.Loop) (T, error)) (found T, err error) {
 	var failure error
 	err = c.Read(func(l *loop.Loop) { found, failure = find(l) })
 	if err != nil {
@@ -289,7 +289,7 @@ func list(c *request.Call, r batch.ListRequest) ([]batch.Summary, error) {
 	for {
 		var changed <-chan struct{}
 		settled := false
-		all, err := ask(c, func(l *loop.Loop) ([]batch.Summary, error) {
+		all, err := query(c, func(l *loop.Loop) ([]batch.Summary, error) {
 			m := machine(l)
 			settled = r.Wait > 0 && m.Settled(r.Batches)
 			if mayWait && !settled {
@@ -321,7 +321,7 @@ func list(c *request.Call, r batch.ListRequest) ([]batch.Summary, error) {
 func tasks(c *request.Call, r batch.TasksRequest) (batch.TasksPage, error) {
 	var number int64
 	var s *store.Store
-	page, err := ask(c, func(l *loop.Loop) (page batch.TasksPage, err error) {
+	page, err := query(c, func(l *loop.Loop) (page batch.TasksPage, err error) {
 		s = l.BatchStore()
 		page, number, err = machine(l).Tasks(l.Machine(), r)
 		return page, err
@@ -341,7 +341,7 @@ func tasks(c *request.Call, r batch.TasksRequest) (batch.TasksPage, error) {
 // running the task, since its outcome or its loss will follow.
 func live(c *request.Call, r batch.LiveRequest) (out wire.LiveOutput, err error) {
 	var key wire.Key
-	address, err := ask(c, func(l *loop.Loop) (address string, err error) {
+	address, err := query(c, func(l *loop.Loop) (address string, err error) {
 		key, err = machine(l).ActiveKey(r.Batch, r.Index)
 		return l.Machine().CurrentRun(key).Worker, err
 	})

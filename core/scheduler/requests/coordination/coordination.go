@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-var errCallerLeft = errors.New("caller disconnected")
+var errCallerDisconnected = errors.New("caller disconnected")
 
 // Handlers returns the package's request handlers.
 func Handlers() []request.Handlers {
@@ -23,11 +23,11 @@ func Handlers() []request.Handlers {
 
 // submit submits a request and waits until it completes or times out, the caller
 // disconnects, or the scheduler closes.
-func submit(c *request.Call, r session.CoordinationRequest) (a coord.Answer, err error) {
+func submit(c *request.Call, r session.CoordinationRequest) (a coord.Reply, err error) {
 	defer func() { c.AwaitSync = a.Unsynced }()
 
 	c.Conn.MayOwn = true
-	ch := make(chan coord.Answer, 1)
+	ch := make(chan coord.Reply, 1)
 	caller := coord.Caller{Owner: c.Conn.Owner, NoWait: r.Timeout == 0, Request: requestID(c)}
 	caller.Owner.Client = c.Text("client")
 
@@ -38,7 +38,7 @@ func submit(c *request.Call, r session.CoordinationRequest) (a coord.Answer, err
 			unknown = !c.FromDask()
 		}
 		if !unknown {
-			caller.Ticket = l.Session().SubmitRequest(caller, r, func(a coord.Answer) { ch <- a })
+			caller.Ticket = l.Session().SubmitRequest(caller, r, func(a coord.Reply) { ch <- a })
 		}
 	})
 
@@ -48,19 +48,19 @@ func submit(c *request.Call, r session.CoordinationRequest) (a coord.Answer, err
 	}
 
 	if err != nil {
-		return coord.Answer{}, err
+		return coord.Reply{}, err
 	}
 
 	select {
-	case answer := <-ch:
-		return answer, answerError(answer)
+	case response := <-ch:
+		return response, replyError(response)
 	default:
 	}
 
-	return awaitAnswer(c, caller.Ticket, ch, r.Timeout)
+	return waitForReply(c, caller.Ticket, ch, r.Timeout)
 }
 
-func awaitAnswer(c *request.Call, t coord.Ticket, ch chan coord.Answer, timeout time.Duration) (coord.Answer, error) {
+func waitForReply(c *request.Call, t coord.Ticket, ch chan coord.Reply, timeout time.Duration) (coord.Reply, error) {
 	ctx, cancel := c.Conn.CancelOnDisconnect(c.Ctx)
 	defer cancel()
 
@@ -74,36 +74,36 @@ func awaitAnswer(c *request.Call, t coord.Ticket, ch chan coord.Answer, timeout 
 	select {
 	case a := <-ch:
 		c.CallerGone = ctx.Err() != nil
-		return a, answerError(a)
+		return a, replyError(a)
 	case <-over:
 		if err := c.Change(func(l *loop.Loop) { l.Session().ExpireRequest(t) }); err != nil {
-			return coord.Answer{}, err
+			return coord.Reply{}, err
 		}
 		a := <-ch // ExpireRequest guarantees a response
-		return a, answerError(a)
+		return a, replyError(a)
 	case <-ctx.Done():
-		return giveUp(c, t, ch)
+		return abandon(c, t, ch)
 	}
 }
 
-// giveUp cancels a request whose caller has disconnected. If the request was granted in
-// the meantime, the function calling giveUp must undo it.
-func giveUp(c *request.Call, t coord.Ticket, ch chan coord.Answer) (coord.Answer, error) {
+// abandon cancels a request whose caller has disconnected. If the request was granted in
+// the meantime, the function calling abandon must undo it.
+func abandon(c *request.Call, t coord.Ticket, ch chan coord.Reply) (coord.Reply, error) {
 	err := c.Change(func(l *loop.Loop) { l.Session().AbandonRequest(t) })
 	if err == nil {
 		c.CallerGone = true
-		err = errCallerLeft
+		err = errCallerDisconnected
 	}
 
 	select {
 	case a := <-ch: // even if the scheduler closed right afterward
-		return a, answerError(a)
+		return a, replyError(a)
 	default:
-		return coord.Answer{}, err
+		return coord.Reply{}, err
 	}
 }
 
-func answerError(a coord.Answer) error {
+func replyError(a coord.Reply) error {
 	if a.Err != nil {
 		return message.PythonError(a.Err.Class, "%s", a.Err.Text)
 	}
@@ -125,10 +125,10 @@ const noTimeout = time.Duration(-1)
 
 // submitNamed submits a request for the primitive given by the name field and waits for
 // the response.
-func submitNamed(c *request.Call, timeout time.Duration, event func(by coord.Caller, name wire.Key) coord.Event) (coord.Answer, error) {
+func submitNamed(c *request.Call, timeout time.Duration, event func(by coord.Caller, name wire.Key) coord.Event) (coord.Reply, error) {
 	name, err := c.Name()
 	if err != nil {
-		return coord.Answer{}, err
+		return coord.Reply{}, err
 	}
 
 	return submit(c, session.CoordinationRequest{

@@ -149,7 +149,7 @@ func multiLockClaim(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return ask(c, func(by coord.Caller) coord.Event {
+	return submitNoWait(c, func(by coord.Caller) coord.Event {
 		return coord.MultiClaim{Caller: by, Locks: locks, ID: c.Text("id")}
 	})
 }

@@ -13,7 +13,7 @@ import (
 
 // repeatHandlers serve clients that repeat their requests after a restart. See coord.Request.
 var repeatHandlers = request.Handlers{
-	"coordination_epoch":   func(c *request.Call) (any, error) { return request.Ask(c, epochText) },
+	"coordination_epoch":   func(c *request.Call) (any, error) { return request.Query(c, epochText) },
 	"coordination_confirm": withRequestID(func(by coord.Caller) coord.Event { return coord.Confirm{Caller: by} }),
 	"coordination_abandon": withRequestID(func(by coord.Caller) coord.Event { return coord.Abandon{Caller: by} }),
 }
@@ -41,12 +41,12 @@ func withRequestID(event func(coord.Caller) coord.Event) request.Handler {
 			return nil, message.PythonError("ValueError", "%s: missing gdask_lane; specify the ID of the earlier request",
 				c.Operation)
 		}
-		return ask(c, event)
+		return submitNoWait(c, event)
 	}
 }
 
-// ask submits a request that is answered immediately, and returns whether it succeeded.
-func ask(c *request.Call, event func(coord.Caller) coord.Event) (any, error) {
+// submitNoWait submits a request that is answered immediately, and returns whether it succeeded.
+func submitNoWait(c *request.Call, event func(coord.Caller) coord.Event) (any, error) {
 	a, err := submit(c, session.CoordinationRequest{Timeout: noTimeout, Make: event})
 	return a.OK, err
 }
@@ -57,7 +57,7 @@ func undoIfUnsent(c *request.Call, by coord.Caller, undo coord.Event) {
 	if by.Request != (coord.Request{}) {
 		undo = coord.Undo{Caller: by}
 	}
-	c.Undo = func() { c.CoordinateLater(undo) }
+	c.Undo = func() { c.CoordinateAsync(undo) }
 }
 
 // notHandledError tells a Go client that it can repeat the request once it has reconnected.

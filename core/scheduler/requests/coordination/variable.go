@@ -56,7 +56,7 @@ func variableGet(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	c.Undo = func() { c.CoordinateLater(coord.VariableReceived{Token: a.Token}) }
+	c.Undo = func() { c.CoordinateAsync(coord.VariableReceived{Token: a.Token}) }
 	records, err := recordReplies(c, a.Records, a.Token)
 	if err != nil {
 		return nil, err

@@ -11,7 +11,7 @@ func TestStreamMarks_Bounded(t *testing.T) {
 	for i := range 2 * maxStreamMarks {
 		m.reach(fmt.Sprint(i))
 	}
-	if n := len(m.come); n > maxStreamMarks {
+	if n := len(m.arrived); n > maxStreamMarks {
 		t.Errorf("%d marks are remembered", n)
 	}
 	if err := m.await(t.Context(), fmt.Sprint(2*maxStreamMarks-1)); err != nil {

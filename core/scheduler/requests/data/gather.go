@@ -33,7 +33,7 @@ const retryDelay = 50 * time.Millisecond
 var gatherHandlers = request.Handlers{"gather": request.WithKeys(gather)}
 
 func gather(c *request.Call, keys []wire.Key) (_ any, err error) {
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 
 	g := &gatherRun{Call: c, failedWorkers: map[string]bool{}, missingKeys: map[string]map[wire.Key]bool{}}
 	if c.Has("serializers") {
@@ -86,11 +86,11 @@ func (g *gatherRun) run(keys []wire.Key) error {
 			return err
 		}
 
-		answers := g.fetch(plan, ctxs)
+		responses := g.fetch(plan, ctxs)
 		keys = keys[:0:0]
 
 		busy := false
-		for _, a := range answers {
+		for _, a := range responses {
 			busy = busy || a.busy
 			keys = append(keys, a.retry...)
 			g.data = append(g.data, a.data...)
@@ -148,20 +148,20 @@ type gatherReply struct {
 func (g *gatherRun) fetch(plan map[string][]wire.Key, ctxs map[string]context.Context) []gatherReply {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	var answers []gatherReply
+	var responses []gatherReply
 	for address, keys := range plan {
 		wg.Go(func() {
-			ctx, cancel := request.EndWith(g.Ctx, ctxs[address])
+			ctx, cancel := request.MergeCancel(g.Ctx, ctxs[address])
 			defer cancel()
 			reply, err := g.Peers.GetData(ctx, address, &wire.GetData{Keys: keys, Serializers: g.serializers})
 			mu.Lock()
 			defer mu.Unlock()
-			answers = append(answers, g.readReply(address, keys, reply, err))
+			responses = append(responses, g.readReply(address, keys, reply, err))
 		})
 	}
 
 	wg.Wait()
-	return answers
+	return responses
 }
 
 // readReply determines which keys must be retried. The caller must hold fetch's lock.

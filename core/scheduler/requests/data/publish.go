@@ -236,7 +236,7 @@ func (p *published) get(c *request.Call) (any, error) {
 // same marker in its stream and in the request, which arrives on a different connection.
 type streamMarks struct {
 	mu      sync.Mutex
-	come    map[string]chan struct{} // closed once the marker is received on a stream
+	arrived map[string]chan struct{} // closed once the marker is received on a stream
 	reached []string                 // received markers, oldest first
 }
 
@@ -248,14 +248,14 @@ const maxStreamMarks = 10_000
 // the request.
 const publishTimeout = 30 * time.Second
 
-func newStreamMarks() *streamMarks { return &streamMarks{come: map[string]chan struct{}{}} }
+func newStreamMarks() *streamMarks { return &streamMarks{arrived: map[string]chan struct{}{}} }
 
 // channel returns the channel for a marker. The caller must hold the lock.
 func (m *streamMarks) channel(mark string) chan struct{} {
-	if m.come[mark] == nil {
-		m.come[mark] = make(chan struct{})
+	if m.arrived[mark] == nil {
+		m.arrived[mark] = make(chan struct{})
 	}
-	return m.come[mark]
+	return m.arrived[mark]
 }
 
 // reach records that a client's stream has reached a marker.
@@ -273,7 +273,7 @@ func (m *streamMarks) reach(mark string) {
 
 	m.reached = append(m.reached, mark)
 	if len(m.reached) > maxStreamMarks {
-		delete(m.come, m.reached[0])
+		delete(m.arrived, m.reached[0])
 		m.reached = m.reached[1:]
 	}
 }
@@ -293,7 +293,7 @@ func (m *streamMarks) await(ctx context.Context, mark string) error {
 		return nil
 	case <-ctx.Done():
 		m.mu.Lock()
-		delete(m.come, mark)
+		delete(m.arrived, mark)
 		m.mu.Unlock()
 		return fmt.Errorf("the client's earlier messages did not arrive within %v: %w",
 			publishTimeout, context.Cause(ctx))

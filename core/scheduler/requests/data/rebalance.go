@@ -88,7 +88,7 @@ func manageMemory(c *request.Call) (any, error) {
 	case state.ManagerStart, state.ManagerStop, state.ManagerRunOnce:
 		return nil, c.Apply(state.ManageMemory{Method: method})
 	case "running":
-		return request.Ask(c, func(l *loop.Loop) any { return l.Machine().ManagesMemory() })
+		return request.Query(c, func(l *loop.Loop) any { return l.Machine().ManagesMemory() })
 	}
 	return nil, message.PythonError("ValueError", "amm_handler: unknown method %q: must be start, stop, run_once or running", method)
 }

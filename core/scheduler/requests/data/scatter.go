@@ -35,7 +35,7 @@ func scatter(c *request.Call, scattered *atomic.Uint32) (any, error) {
 		return nil, fmt.Errorf("operation scatter: field data: %w", err)
 	}
 
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 
 	workers, err := scatterTargets(c)
 	if err != nil {
@@ -157,15 +157,15 @@ func sendShares(c *request.Call, shares []scatterShare) error {
 }
 
 func sendShare(c *request.Call, s *scatterShare) error {
-	ctx, cancel := request.EndWith(c.Ctx, s.to.Ctx)
+	ctx, cancel := request.MergeCancel(c.Ctx, s.to.Ctx)
 	defer cancel()
 
-	var answer wire.UpdateDataReply
+	var response wire.UpdateDataReply
 	err := request.AwaitBusy(ctx, func() error {
-		return c.Peers.Call(ctx, s.to.Address, &wire.UpdateData{Data: s.data}, &answer)
+		return c.Peers.Call(ctx, s.to.Address, &wire.UpdateData{Data: s.data}, &response)
 	})
 
-	s.sizes = answer.Nbytes
+	s.sizes = response.Nbytes
 	return err
 }
 

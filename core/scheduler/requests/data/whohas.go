@@ -22,7 +22,7 @@ var whoHasHandlers = request.Handlers{
 
 func whoHas(c *request.Call, keys []wire.Key) (_ any, err error) {
 	if !c.Has("keys") {
-		if keys, err = request.Ask(c, func(l *loop.Loop) []wire.Key { return l.Machine().UnsortedKeys() }); err != nil {
+		if keys, err = request.Query(c, func(l *loop.Loop) []wire.Key { return l.Machine().UnsortedKeys() }); err != nil {
 			return nil, err
 		}
 		slices.Sort(keys)
@@ -32,11 +32,11 @@ func whoHas(c *request.Call, keys []wire.Key) (_ any, err error) {
 		return nil, err
 	}
 
-	answer := wire.KeyAddresses{}
+	response := wire.KeyAddresses{}
 	err = c.ReadChunks(keys, func(l *loop.Loop, chunk []wire.Key) {
-		answer = append(answer, l.Machine().WhoHas(chunk)...)
+		response = append(response, l.Machine().WhoHas(chunk)...)
 	})
-	return &answer, err
+	return &response, err
 }
 
 // hasWhat returns the keys held by each worker. The list is empty for an unknown worker.

@@ -117,7 +117,7 @@ func (d *dumps) writeDump(c *request.Call, name, format string) (err error) {
 
 // withClusterState calls use with the cluster state while holding the dump lock.
 func (d *dumps) withClusterState(c *request.Call, use func(state message.OrderedMap) error) error {
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 
 	unlock, err := d.wait(c.Ctx)
 	if err != nil {

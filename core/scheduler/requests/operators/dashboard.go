@@ -89,7 +89,7 @@ func (d dashboardRequests) Profile(ctx context.Context, q dashboard.ProfileQuery
 	defer cancel()
 
 	if q.Prefix == "" {
-		return profileByKind(d.NewCall(ctx), workers, q.Start, fields) //nolint:contextcheck // the call carries ctx
+		return profileByPrefix(d.NewCall(ctx), workers, q.Start, fields) //nolint:contextcheck // the call carries ctx
 	}
 
 	profiles, err := workerProfiles(d.NewCall(ctx), workers, append(fields, "key", q.Prefix)...) //nolint:contextcheck // the call carries ctx
@@ -103,8 +103,8 @@ func (d dashboardRequests) WorkerLog(ctx context.Context, address string) (lines
 		return nil, false, err
 	}
 
-	answers, errs := d.CallAll(ctx, targets, "get_logs", "n", nil)
-	lines = readLogLines(answers[0])
+	responses, errs := d.CallAll(ctx, targets, "get_logs", "n", nil)
+	lines = readLogLines(responses[0])
 	if errs[0] != nil { // show the error instead of the log
 		lines = []dashboard.LogLine{{Level: "ERROR", Text: "worker did not respond: " + errs[0].Error()}}
 	}
@@ -117,14 +117,14 @@ func (d dashboardRequests) WorkerPage(ctx context.Context, address string) (stri
 	if err != nil || len(targets) == 0 {
 		return "", errors.Join(err, errors.New("worker is no longer connected"))
 	}
-	answers, errs := d.CallAll(ctx, targets, wire.WorkerPage)
-	return message.Text(answers[0]), errs[0]
+	responses, errs := d.CallAll(ctx, targets, wire.WorkerPage)
+	return message.Text(responses[0]), errs[0]
 }
 
 // CallStacks implements dashboard.Requests.
 func (d dashboardRequests) CallStacks(ctx context.Context, keys []wire.Key) (stacks []dashboard.CallStack, err error) {
-	answers, err := tasks.CallStacks(d.NewCall(ctx), keys, true) //nolint:contextcheck // the call carries ctx
-	for _, a := range answers {
+	responses, err := tasks.CallStacks(d.NewCall(ctx), keys, true) //nolint:contextcheck // the call carries ctx
+	for _, a := range responses {
 		if b, err := wire.AppendValue(nil, a.Value); err == nil {
 			stacks = append(stacks, readCallStacks(a.Name, b)...)
 		}

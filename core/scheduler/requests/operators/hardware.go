@@ -24,7 +24,7 @@ var hardwareHandlers = request.Handlers{"benchmark_hardware": benchmarkHardware}
 // network bandwidth between pairs of workers. It responds with the mean for each size and
 // takes about 30 seconds.
 func benchmarkHardware(c *request.Call) (any, error) {
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 
 	targets, err := c.FindTargets(nil, false)
 	if err != nil {
@@ -58,8 +58,8 @@ func benchmarkHardware(c *request.Call) (any, error) {
 }
 
 func benchmarkWorkers(c *request.Call, op string, targets []request.Target) (b bandwidths, err error) {
-	answers, errs := c.CallAll(c.Ctx, targets, op)
-	return b, b.addAll(op, targets, answers, errs)
+	responses, errs := c.CallAll(c.Ctx, targets, op)
+	return b, b.addAll(op, targets, responses, errs)
 }
 
 // benchmarkNetwork has pairs of workers exchange data. The pairs are random because
@@ -72,26 +72,26 @@ func benchmarkNetwork(c *request.Call, targets []request.Target) (b bandwidths, 
 	})
 
 	pairs := len(targets) / 2
-	answers := make([]wire.Opaque, pairs)
+	responses := make([]wire.Opaque, pairs)
 	errs := make([]error, pairs)
 	var wg sync.WaitGroup
 	for i := range pairs {
 		wg.Go(func() {
 			one, oneErr := c.CallAll(c.Ctx, targets[i:i+1], op, "address", targets[pairs+i].Address)
-			answers[i] = one[0]
+			responses[i] = one[0]
 			errs[i] = oneErr[0]
 		})
 	}
 
 	wg.Wait()
-	return b, b.addAll(op, targets, answers, errs)
+	return b, b.addAll(op, targets, responses, errs)
 }
 
-func (b *bandwidths) addAll(op string, targets []request.Target, answers []wire.Opaque, errs []error) error {
-	for i := range answers {
+func (b *bandwidths) addAll(op string, targets []request.Target, responses []wire.Opaque, errs []error) error {
+	for i := range responses {
 		err := errs[i]
 		if err == nil {
-			err = b.add(message.Encode(answers[i]))
+			err = b.add(message.Encode(responses[i]))
 		}
 		if err != nil {
 			return fmt.Errorf("%s on worker %s: %w", op, targets[i].Address, err)

@@ -24,13 +24,13 @@ var logHandlers = request.Handlers{
 // WorkerLogs returns the most recent log lines of each worker, newest first, keyed by
 // address. Workers that do not respond before the call's context is done are omitted.
 func WorkerLogs(c *request.Call) map[string][]string {
-	answers, err := callAllWorkers(c, "get_logs", "n", nil)
+	responses, err := callAllWorkers(c, "get_logs", "n", nil)
 	if err != nil {
 		return nil
 	}
 
 	logs := map[string][]string{}
-	for _, a := range answers {
+	for _, a := range responses {
 		if o, ok := a.Value.(*wire.Opaque); ok {
 			lines := []string{}
 			for _, line := range readLogLines(*o) {
@@ -85,16 +85,16 @@ func workerLogs(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 
-	ctx, cancel := c.LimitTime(c.Ctx)
+	ctx, cancel := c.WithRequestTimeout(c.Ctx)
 	defer cancel()
 
-	answers, errs := c.CallAll(ctx, targets, "get_logs", "n", c.Opaque("n"))
+	responses, errs := c.CallAll(ctx, targets, "get_logs", "n", c.Opaque("n"))
 	out := message.OrderedMap{}
 	for i, t := range targets {
 		if errs[i] == nil {
-			out = append(out, message.Entry{t.Name, &answers[i]})
+			out = append(out, message.Entry{t.Name, &responses[i]})
 		}
 	}
 	return message.NewResponse(out), nil
@@ -114,7 +114,7 @@ func logEvent(c *request.Call) (any, error) {
 func events(c *request.Call) (any, error) {
 	topic := c.Text("topic")
 	var notRecorded error
-	known, err := request.Ask(c, func(l *loop.Loop) map[string][]loop.Event {
+	known, err := request.Query(c, func(l *loop.Loop) map[string][]loop.Event {
 		notRecorded = l.Topics().CheckRecorded(topic)
 		return l.Topics().Events(topic)
 	})
@@ -149,14 +149,14 @@ func callAllWorkers(c *request.Call, op string, fields ...any) (message.OrderedM
 		return nil, err
 	}
 
-	ctx, cancel := c.LimitTime(c.Ctx)
+	ctx, cancel := c.WithRequestTimeout(c.Ctx)
 	defer cancel()
 
-	answers, errs := c.CallAll(ctx, targets, op, fields...)
+	responses, errs := c.CallAll(ctx, targets, op, fields...)
 	out := message.OrderedMap{}
 	for i, t := range targets {
 		if errs[i] == nil {
-			o := message.Encode(answers[i])
+			o := message.Encode(responses[i])
 			out = append(out, message.Entry{t.Name, &o})
 			continue
 		}

@@ -20,7 +20,7 @@ func profileHandlers(s *loopSampler) request.Handlers {
 // activity with server=true. With scheduler=true, it profiles the scheduler's loop
 // instead. The start and stop fields are in Unix seconds.
 func requestedProfile(c *request.Call, s *loopSampler) (any, error) {
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 
 	if c.Bool("scheduler", false) {
 		p, err := s.Profile(c, timeOf(c.Float("start", 0)), timeOf(c.Float("stop", 0)))
@@ -36,7 +36,7 @@ func requestedProfile(c *request.Call, s *loopSampler) (any, error) {
 	stop := c.Opaque("stop")
 	key := c.Opaque("key")
 	if !c.FromDask() && key.IsNil() && !c.Bool("server", false) && c.Bool("merge_workers", true) {
-		sum, err := profileByKind(c, names, timeOf(c.Float("start", 0)), []any{"start", &start, "stop", &stop})
+		sum, err := profileByPrefix(c, names, timeOf(c.Float("start", 0)), []any{"start", &start, "stop", &stop})
 		return message.NewResponse(sum), err
 	}
 
@@ -70,15 +70,15 @@ func workerProfiles(c *request.Call, names []string, fields ...any) (message.Ord
 		return nil, err
 	}
 
-	ctx, cancel := c.LimitTime(c.Ctx)
+	ctx, cancel := c.WithRequestTimeout(c.Ctx)
 	defer cancel()
 
-	answers, errs := c.CallAll(ctx, targets, "profile", fields...)
+	responses, errs := c.CallAll(ctx, targets, "profile", fields...)
 	out := message.OrderedMap{}
 	for i, t := range targets {
 		var p *profile.Tree
 		if errs[i] == nil {
-			p, errs[i] = profile.Decode(message.Encode(answers[i]))
+			p, errs[i] = profile.Decode(message.Encode(responses[i]))
 		}
 
 		if errs[i] != nil {
@@ -102,9 +102,9 @@ const (
 	sampleInterval = 10 * time.Millisecond // as in Dask
 
 	// maxShare limits sampling overhead to 1/maxShare of the elapsed time.
-	maxShare    = 100
-	firstTime   = time.Second // how long the first caller waits for samples
-	keptSamples = 50_000
+	maxShare   = 100
+	warmupTime = time.Second // how long the first caller waits for samples
+	maxSamples = 50_000
 
 	// recordingTime is how long sampling continues after the last request.
 	recordingTime = time.Hour
@@ -116,15 +116,15 @@ const (
 type loopSampler struct {
 	function string // fully qualified, as reported by the runtime
 
-	mu       sync.Mutex
-	running  bool
-	until    time.Time
-	began    time.Time
-	first    chan struct{} // closed after the last sample within firstTime
-	endFirst func()        // closes first
-	samples  *profile.Samples
-	records  []runtime.StackRecord
-	belongTo map[uintptr]bool // whether each program counter is inside function
+	mu           sync.Mutex
+	running      bool
+	until        time.Time
+	startTime    time.Time
+	warmedUp     chan struct{} // closed after the last sample within warmupTime
+	finishWarmup func()        // closes first
+	samples      *profile.Samples
+	records      []runtime.StackRecord
+	inFunction   map[uintptr]bool // whether each program counter is inside function
 }
 
 // newLoopSampler returns a sampler for the goroutines running the named function, such as
@@ -132,11 +132,11 @@ type loopSampler struct {
 func newLoopSampler(function string) *loopSampler {
 	first := make(chan struct{})
 	return &loopSampler{
-		function: function,
-		samples:  profile.NewSamples(keptSamples, profile.CallsIfBusy),
-		belongTo: map[uintptr]bool{},
-		first:    first,
-		endFirst: sync.OnceFunc(func() { close(first) }),
+		function:     function,
+		samples:      profile.NewSamples(maxSamples, profile.CallsIfBusy),
+		inFunction:   map[uintptr]bool{},
+		warmedUp:     first,
+		finishWarmup: sync.OnceFunc(func() { close(first) }),
 	}
 }
 
@@ -151,8 +151,8 @@ func (s *loopSampler) Start(c *request.Call) {
 	}
 
 	s.running = true
-	if s.began.IsZero() {
-		s.began = time.Now()
+	if s.startTime.IsZero() {
+		s.startTime = time.Now()
 	}
 	c.Background.Go(func() { s.run(c.Lifetime) })
 }
@@ -162,7 +162,7 @@ func (s *loopSampler) Start(c *request.Call) {
 func (s *loopSampler) Profile(c *request.Call, start, stop time.Time) (*profile.Tree, error) {
 	s.Start(c)
 	select {
-	case <-s.first:
+	case <-s.warmedUp:
 	case <-c.Ctx.Done():
 		return nil, context.Cause(c.Ctx)
 	}
@@ -188,11 +188,11 @@ func (s *loopSampler) run(ctx context.Context) {
 			return
 		}
 
-		pause := max(sampleInterval, maxShare*time.Since(before))
-		if time.Since(s.began)+pause >= firstTime { // after a slow sample, the next one can be minutes away
-			s.endFirst()
+		delay := max(sampleInterval, maxShare*time.Since(before))
+		if time.Since(s.startTime)+delay >= warmupTime { // after a slow sample, the next one can be minutes away
+			s.finishWarmup()
 		}
-		timer.Reset(pause)
+		timer.Reset(delay)
 	}
 }
 
@@ -224,7 +224,7 @@ func (s *loopSampler) sample(now time.Time) bool {
 // only the outermost frames, since there may be thousands of goroutines.
 func (s *loopSampler) runsFunction(stack []uintptr) bool {
 	for _, pc := range stack[max(0, len(stack)-4):] {
-		belongs, known := s.belongTo[pc]
+		belongs, known := s.inFunction[pc]
 		if !known {
 			frames := runtime.CallersFrames([]uintptr{pc})
 			for more := true; more && !belongs; {
@@ -232,7 +232,7 @@ func (s *loopSampler) runsFunction(stack []uintptr) bool {
 				f, more = frames.Next()
 				belongs = f.Function == s.function
 			}
-			s.belongTo[pc] = belongs
+			s.inFunction[pc] = belongs
 		}
 
 		if belongs {

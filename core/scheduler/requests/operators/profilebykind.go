@@ -12,15 +12,15 @@ import (
 	"github.com/gdask/gdask/sdk/helper/profile"
 )
 
-// maxProfiledKinds is the number of task prefixes requested from a Python worker. Each
+// maxProfiledPrefixes is the number of task prefixes requested from a Python worker. Each
 // takes a separate request.
-const maxProfiledKinds = 12
+const maxProfiledPrefixes = 12
 
-// profileByKind returns the merged profile of the named workers, or of all workers, with
+// profileByPrefix returns the merged profile of the named workers, or of all workers, with
 // task prefixes as the root frames. Go profiles already have that shape. In Python, all
 // tasks start in the same Dask function, or in one shared by many prefixes. The fields
 // are forwarded to the workers and must include start as well.
-func profileByKind(c *request.Call, names []string, start time.Time, fields []any) (*profile.Tree, error) {
+func profileByPrefix(c *request.Call, names []string, start time.Time, fields []any) (*profile.Tree, error) {
 	python := []string{}
 	others := []string{}
 	var kinds []string
@@ -34,8 +34,8 @@ func profileByKind(c *request.Call, names []string, start time.Time, fields []an
 		}
 
 		if len(python) > 0 {
-			kinds, _ = history.ComputeByKind(l.Machine().Timeline(start, time.Now()))
-			kinds = kinds[:min(len(kinds), maxProfiledKinds)]
+			kinds, _ = history.ComputeByPrefix(l.Machine().Timeline(start, time.Now()))
+			kinds = kinds[:min(len(kinds), maxProfiledPrefixes)]
 		}
 	})
 	if err != nil {
@@ -60,7 +60,7 @@ func profileByKind(c *request.Call, names []string, start time.Time, fields []an
 
 	rest, sum := trees[len(kinds)], trees[len(kinds)+1]
 	for i, kind := range kinds {
-		sum.Add(trees[i].Below(kind, isDasksCaller))
+		sum.Add(trees[i].Below(kind, isDaskCallerFile))
 		rest.Subtract(trees[i])
 	}
 
@@ -68,7 +68,7 @@ func profileByKind(c *request.Call, names []string, start time.Time, fields []an
 	return sum, nil
 }
 
-// isDasksCaller reports whether file contains the Dask functions that invoke a task's
+// isDaskCallerFile reports whether file contains the Dask functions that invoke a task's
 // function. Dask workers omit the innermost frame, so those wrappers would appear to take
 // all the time.
-func isDasksCaller(file string) bool { return strings.HasSuffix(file, "dask/_task_spec.py") }
+func isDaskCallerFile(file string) bool { return strings.HasSuffix(file, "dask/_task_spec.py") }

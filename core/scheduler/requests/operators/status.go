@@ -67,7 +67,7 @@ func services(s *request.Scheduler) message.OrderedMap {
 // IdentityJSON returns the JSON contents of a scheduler file: the address, ID, services
 // and current workers.
 func IdentityJSON(c *request.Call) ([]byte, error) {
-	o, err := request.Ask(c, func(*loop.Loop) message.OrderedMap { return Identity(c.Scheduler, -1) })
+	o, err := request.Query(c, func(*loop.Loop) message.OrderedMap { return Identity(c.Scheduler, -1) })
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func IdentityJSON(c *request.Call) ([]byte, error) {
 
 func identity(c *request.Call) (any, error) {
 	limit := int(c.Float("n_workers", -1))
-	o, err := request.Ask(c, func(*loop.Loop) message.OrderedMap { return Identity(c.Scheduler, limit) })
+	o, err := request.Query(c, func(*loop.Loop) message.OrderedMap { return Identity(c.Scheduler, limit) })
 	for i := range o {
 		if o[i].Name == "gdask_dashboard" {
 			o[i].Value = dashboardLink(c)
@@ -91,7 +91,7 @@ func dashboardLink(c *request.Call) string {
 	if c.Conn == nil || c.Conn.ReadOnly() {
 		return c.Dashboard.Link(message.Host(c.Address()))
 	}
-	return c.Dashboard.OwnersLink(message.Host(c.Address()))
+	return c.Dashboard.OwnerLink(message.Host(c.Address()))
 }
 
 // echo returns the data field unchanged. It is used to measure the connection.
@@ -110,7 +110,7 @@ func versions(c *request.Call) (any, error) {
 		return message.NewResponse(own), nil
 	}
 
-	known, err := request.Ask(c, pythonVersions)
+	known, err := request.Query(c, pythonVersions)
 	if err != nil {
 		return nil, err
 	}
@@ -123,7 +123,7 @@ func versions(c *request.Call) (any, error) {
 		return known, nil
 	}
 
-	ctx, cancel := c.LimitTime(c.Ctx)
+	ctx, cancel := c.WithRequestTimeout(c.Ctx)
 	defer cancel()
 
 	if found := c.Loop.PackageVersions(ctx, known, names); found != nil {
@@ -171,7 +171,7 @@ func pythonVersions(l *loop.Loop) wire.Opaque {
 
 // checkIdle returns the Unix time since which no task has been running or waiting for a worker.
 func checkIdle(c *request.Call) (any, error) {
-	return request.Ask(c, func(l *loop.Loop) any { return l.Session().IdleSince() })
+	return request.Query(c, func(l *loop.Loop) any { return l.Session().IdleSince() })
 }
 
 // status returns the cluster status as shown on the dashboard.
@@ -210,6 +210,6 @@ func performanceReport(c *request.Call) (any, error) {
 // could drop the response along with the connection.
 func terminate(c *request.Call) (any, error) {
 	c.Log.Info("shutting down at client's request")
-	c.Conn.AfterAnswer = c.Close
+	c.Conn.AfterResponse = c.Close
 	return nil, nil
 }

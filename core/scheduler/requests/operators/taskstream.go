@@ -25,7 +25,7 @@ func taskStream(c *request.Call, s *loopSampler) (any, error) {
 	}
 	if q.none { // a performance report is starting, and it includes the scheduler's profile
 		s.Start(c)
-		c.Loop.Push(state.ReportBegins{})
+		c.Loop.Push(state.StartReport{})
 	}
 
 	runs, err := taskRuns(c, q)
@@ -45,7 +45,7 @@ func taskStreamIndex(c *request.Call) (any, error) {
 	var n int64
 	err := c.Change(func(l *loop.Loop) {
 		l.Machine().StartTaskStream(c.Options.TaskStreamLength)
-		l.Apply(state.ReportBegins{}) // Go clients start a report this way
+		l.Apply(state.StartReport{}) // Go clients start a report this way
 		n = l.Machine().TaskStreamTotal()
 	})
 	return n, err

@@ -16,7 +16,7 @@ type Conn struct {
 	MayOwn        bool          // a request may have acquired a lock or lease for Owner
 	FromPython    bool          // used by Python code running in the scheduler
 	ReplyExpected bool          // the caller is waiting for a response to the current request
-	AfterAnswer   func()        // if non-nil, called after the response is sent
+	AfterResponse func()        // if non-nil, called after the response is sent
 	next          chan received // delivers the next request during read-ahead; otherwise nil
 }
 
@@ -38,7 +38,7 @@ func (s *Scheduler) Finish(c *Conn) {
 		<-c.next
 	}
 	if c.MayOwn {
-		s.CoordinateLater(coord.ConnEnded{Owner: c.Owner})
+		s.CoordinateAsync(coord.ConnClosed{Owner: c.Owner})
 	}
 }
 

@@ -32,9 +32,9 @@ func hasField(m wire.Msg, name string) bool {
 	return found
 }
 
-// RefusePython returns the error for a request that needs Python, if the target is banned from
+// RejectPython returns the error for a request that needs Python, if the target is banned from
 // running it or is on standby. It has the same type as a refusal by the target itself.
-func (t Target) RefusePython(m wire.Msg) error {
+func (t Target) RejectPython(m wire.Msg) error {
 	reason := "leaves Python code to the workers of class python or dask, and none is connected"
 	runtimes := "go,python,command"
 	if t.PythonBanned {

@@ -19,7 +19,7 @@ import (
 type Call struct {
 	*Scheduler
 	message.Fields                 // empty for heartbeats, which are a Go struct in Msg
-	Ctx            context.Context // cancelled when the scheduler closes; see EndWithCaller
+	Ctx            context.Context // cancelled when the scheduler closes; see CancelOnDisconnect
 	Msg            wire.Msg
 	Conn           *Conn  // nil for internal requests
 	Caller         string // describes the caller if Conn is nil; empty for the scheduler itself
@@ -91,18 +91,18 @@ func PerWorker(value func(l *loop.Loop, w *session.Worker) any) Handler {
 // Find returns a handler that runs find on the loop and responds with its result.
 func Find(find func(l *loop.Loop) any) Handler {
 	return func(c *Call) (any, error) {
-		found, err := Ask(c, find)
+		found, err := Query(c, find)
 		return message.NewResponse(found), err
 	}
 }
 
-// Ask runs find on the loop and returns its result. The function must not modify state.
-func Ask[T any](c *Call, find func(l *loop.Loop) T) (found T, err error) {
+// Query runs find on the loop and returns its result. The function must not modify state.
+func Query[T any](c *Call, find func(l *loop.Loop) T) (found T, err error) {
 	err = c.Loop.Read(c.Ctx, func() { found = find(c.Loop) })
 	return found, err
 }
 
-// Read is like Ask, for functions that produce several results.
+// Read is like Query, for functions that produce several results.
 func (c *Call) Read(read func(l *loop.Loop)) error {
 	return c.Loop.Read(c.Ctx, func() { read(c.Loop) })
 }
@@ -132,9 +132,9 @@ func (c *Call) Record(records ...record.Record) error {
 // FromDask reports whether the request came from a Dask peer rather than a gdask peer.
 func (c *Call) FromDask() bool { return c.Conn == nil || c.Conn.Peer().GDask == 0 }
 
-// EndWithCaller arranges for the request's context to be cancelled when the caller
+// CancelOnDisconnect arranges for the request's context to be cancelled when the caller
 // disconnects. Use it for requests that wait on workers, which may hang.
-func (c *Call) EndWithCaller() (stop context.CancelFunc) {
+func (c *Call) CancelOnDisconnect() (stop context.CancelFunc) {
 	if c.Conn == nil || !c.Conn.ReplyExpected {
 		return func() {}
 	}

@@ -40,8 +40,8 @@ func (s *Scheduler) NewCall(ctx context.Context) *Call { return &Call{Scheduler:
 // SetPools lets clients list and scale the worker pools of the scheduler's cluster.
 func (s *Scheduler) SetPools(p options.Pools) { s.pools.Store(&p) }
 
-// CoordinateLater queues an event for the coordination state machine and returns immediately.
-func (s *Scheduler) CoordinateLater(e coord.Event) {
+// CoordinateAsync queues an event for the coordination state machine and returns immediately.
+func (s *Scheduler) CoordinateAsync(e coord.Event) {
 	s.Loop.Post(func() { s.Loop.Session().Coordinate(e) })
 }
 
@@ -61,8 +61,8 @@ func (s *Scheduler) ClusterName() string {
 	return ""
 }
 
-// LimitTime applies Options.RequestTimeout to a worker or nanny request.
-func (s *Scheduler) LimitTime(ctx context.Context) (context.Context, context.CancelFunc) {
+// WithRequestTimeout applies Options.RequestTimeout to a worker or nanny request.
+func (s *Scheduler) WithRequestTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, s.Options.RequestTimeout)
 }
 
@@ -70,7 +70,7 @@ func (s *Scheduler) LimitTime(ctx context.Context) (context.Context, context.Can
 // clients run on the scheduler.
 type PythonProcess interface {
 	// SetScheduler sets the function that handles the code's requests to the scheduler.
-	SetScheduler(answer func(ctx context.Context, call wire.Opaque) any)
+	SetScheduler(response func(ctx context.Context, call wire.Opaque) any)
 
 	// Call runs code and returns the response. Exceptions are returned as a *wire.RemoteError.
 	Call(ctx context.Context, m wire.Msg) (wire.Opaque, error)

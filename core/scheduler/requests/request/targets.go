@@ -42,12 +42,12 @@ func ToWorker(w *session.Worker) Target {
 
 // ToNanny returns the target for a worker's nanny.
 func (s *Scheduler) ToNanny(w *session.Worker) Target {
-	python := !w.GDask || (w.NannyOfBoth && !w.PythonBanned && !w.Standby)
+	python := !w.GDask || (w.HybridNanny && !w.PythonBanned && !w.Standby)
 	return Target{
 		Name:         w.Address,
 		Address:      w.Nanny,
 		Ctx:          s.Lifetime,
-		Go:           w.GDask || w.NannyOfBoth,
+		Go:           w.GDask || w.HybridNanny,
 		Python:       python,
 		PythonBanned: w.PythonBanned,
 		Standby:      w.Standby,
@@ -58,7 +58,7 @@ func (s *Scheduler) ToNanny(w *session.Worker) Target {
 // FindTargets looks up workers, or their nannies, by address, name, host:port or host. If
 // names is nil, it returns all of them.
 func (c *Call) FindTargets(names []string, nanny bool) ([]Target, error) {
-	return Ask(c, func(l *loop.Loop) (targets []Target) {
+	return Query(c, func(l *loop.Loop) (targets []Target) {
 		for _, w := range l.Session().FindWorkers(names) {
 			if !nanny {
 				targets = append(targets, ToWorker(w))
@@ -103,7 +103,7 @@ func (c *Call) TargetsFromFields() ([]Target, error) {
 
 // WorkerAddresses returns the addresses of all workers.
 func (c *Call) WorkerAddresses() ([]string, error) {
-	return Ask(c, func(l *loop.Loop) (addresses []string) {
+	return Query(c, func(l *loop.Loop) (addresses []string) {
 		for _, w := range l.Session().ListWorkers() {
 			addresses = append(addresses, w.Address)
 		}
@@ -116,7 +116,7 @@ func (c *Call) WorkerAddresses() ([]string, error) {
 func (c *Call) StartPython(targets []Target) ([]Target, error) {
 	targets = slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return !t.Python })
 	without := func(drop func(w *session.Worker) bool) ([]Target, error) {
-		return Ask(c, func(l *loop.Loop) []Target {
+		return Query(c, func(l *loop.Loop) []Target {
 			return slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return drop(l.Session().Worker(t.Address)) }) // nil for a nanny
 		})
 	}
@@ -166,7 +166,7 @@ func (s *Scheduler) CallAll(ctx context.Context, targets []Target, op string, fi
 
 // Forward is like CallAll but sends an existing message.
 func (s *Scheduler) Forward(ctx context.Context, targets []Target, m wire.Msg) ([]wire.Opaque, []error) {
-	answers := make([]wire.Opaque, len(targets))
+	responses := make([]wire.Opaque, len(targets))
 	errs := make([]error, len(targets))
 	ask := s.Peers.CallRaw
 	if op := m.Op(); op == "run" || op == "actor_execute" { // do not retry: a function must not run twice
@@ -176,22 +176,22 @@ func (s *Scheduler) Forward(ctx context.Context, targets []Target, m wire.Msg) (
 	var wg sync.WaitGroup
 	for i, t := range targets {
 		if t.PythonBanned && t.NeedsPython(m) {
-			errs[i] = t.RefusePython(m)
+			errs[i] = t.RejectPython(m)
 			continue
 		}
 
 		wg.Go(func() {
-			ctx, cancel := EndWith(ctx, t.Ctx)
+			ctx, cancel := MergeCancel(ctx, t.Ctx)
 			defer cancel()
 			errs[i] = AwaitBusy(ctx, func() (err error) {
-				answers[i], err = ask(ctx, t.Address, m)
+				responses[i], err = ask(ctx, t.Address, m)
 				return err
 			})
 		})
 	}
 
 	wg.Wait()
-	return answers, errs
+	return responses, errs
 }
 
 // AwaitBusy retries call until the worker responds, the call fails, or ctx is done.
@@ -210,9 +210,9 @@ func IsBusy(err error) bool {
 	return connected && errors.Is(err, context.DeadlineExceeded)
 }
 
-// EndWith returns a context that is cancelled when either ctx or other is. It is used to
+// MergeCancel returns a context that is cancelled when either ctx or other is. It is used to
 // abort a request when its worker is removed.
-func EndWith(ctx, other context.Context) (context.Context, context.CancelFunc) {
+func MergeCancel(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
 	return ctx, func() {

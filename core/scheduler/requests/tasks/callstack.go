@@ -16,7 +16,7 @@ var callStackHandlers = request.Handlers{"call_stack": request.WithKeys(callStac
 // dependencies, or of all tasks. If a worker does not respond, its tasks show the error
 // instead of a stack.
 func callStack(c *request.Call, keys []wire.Key) (any, error) {
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 	stacks, err := CallStacks(c, keys, c.Has("keys"))
 	return message.NewResponse(stacks), err
 }
@@ -36,20 +36,20 @@ func CallStacks(c *request.Call, keys []wire.Key, selected bool) (message.Ordere
 		return nil, err
 	}
 
-	answers := make([]any, len(asks))
-	ctx, cancel := c.LimitTime(c.Ctx)
+	responses := make([]any, len(asks))
+	ctx, cancel := c.WithRequestTimeout(c.Ctx)
 	defer cancel()
 
 	var wg sync.WaitGroup
 	for i := range asks {
-		wg.Go(func() { answers[i] = workerStacks(ctx, c, &asks[i]) })
+		wg.Go(func() { responses[i] = workerStacks(ctx, c, &asks[i]) })
 	}
 	wg.Wait()
 
 	out := message.OrderedMap{}
 	for i := range asks {
-		if answers[i] != nil {
-			out = append(out, message.Entry{asks[i].Address, answers[i]})
+		if responses[i] != nil {
+			out = append(out, message.Entry{asks[i].Address, responses[i]})
 		}
 	}
 	return out, nil
@@ -83,7 +83,7 @@ func workerStacks(ctx context.Context, c *request.Call, a *stackRequest) any {
 	m, err := wire.NewRequest("call_stack", "keys", a.keys)
 	var o wire.Opaque
 	if err == nil {
-		ctx, cancel := request.EndWith(ctx, a.Ctx)
+		ctx, cancel := request.MergeCancel(ctx, a.Ctx)
 		defer cancel()
 		o, err = c.Peers.CallRaw(ctx, a.Address, m)
 	}
@@ -99,9 +99,9 @@ func workerStacks(ctx context.Context, c *request.Call, a *stackRequest) any {
 		return nil
 	}
 
-	why := message.KeyMap{}
+	reason := message.KeyMap{}
 	for _, k := range a.running {
-		why = append(why, message.KeyEntry{k, []string{"worker " + a.Address + " did not respond: " + err.Error()}})
+		reason = append(reason, message.KeyEntry{k, []string{"worker " + a.Address + " did not respond: " + err.Error()}})
 	}
-	return why
+	return reason
 }

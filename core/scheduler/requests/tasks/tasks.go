@@ -62,11 +62,11 @@ func explain(c *request.Call, keys []wire.Key) (any, error) {
 			}
 		}
 
-		why, err := request.Ask(c, func(l *loop.Loop) []string { return l.Session().Explain(meant) })
+		reason, err := request.Query(c, func(l *loop.Loop) []string { return l.Session().Explain(meant) })
 		if err != nil {
 			return nil, fmt.Errorf("explain %v: %w", k, err)
 		}
-		out = append(out, message.KeyEntry{k, why})
+		out = append(out, message.KeyEntry{k, reason})
 	}
 
 	return message.NewResponse(out), nil
@@ -99,7 +99,7 @@ func runSpec(c *request.Call) (any, error) {
 
 // errorCause returns the key of the task whose failure caused the given keys to fail.
 func errorCause(c *request.Call, keys []wire.Key) (any, error) {
-	blame, err := request.Ask(c, func(l *loop.Loop) wire.Key { return l.Machine().Blame(keys) })
+	blame, err := request.Query(c, func(l *loop.Loop) wire.Key { return l.Machine().Blame(keys) })
 	if err != nil || blame == "" {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func story(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	story, err := request.Ask(c, func(l *loop.Loop) []state.Transition { return l.Machine().Story(keys...) })
+	story, err := request.Query(c, func(l *loop.Loop) []state.Transition { return l.Machine().Story(keys...) })
 	return message.NewResponse(loop.StoryRows(story)), err
 }
 
@@ -129,16 +129,16 @@ func retry(c *request.Call, keys []wire.Key) (any, error) {
 			return !known || now == state.Memory || now == state.Erred
 		})
 		if mayMissOutcomes {
-			l.Session().AfterSync(func() { reportAgain(l, client, keys) })
+			l.Session().AfterSync(func() { resendOutcomes(l, client, keys) })
 		}
 	})
 	return message.NewResponse(keys), err
 }
 
-// reportAgain repeats the outcomes of retried tasks. The response to retry and the outcomes
+// resendOutcomes repeats the outcomes of retried tasks. The response to retry and the outcomes
 // use different connections, and a Dask client discards an outcome that it reads first.
 // It does not acknowledge the response, so the second attempt is for a busy client.
-func reportAgain(l *loop.Loop, client string, keys []wire.Key) {
+func resendOutcomes(l *loop.Loop, client string, keys []wire.Key) {
 	report := func() {
 		for _, k := range keys {
 			if _, known := l.Machine().State(k); known {

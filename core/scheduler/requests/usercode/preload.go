@@ -20,8 +20,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// preloadsEndTime is the total time allowed for tearing down Python preloads.
-const preloadsEndTime = 5 * time.Second
+// preloadTeardownTimeout is the total time allowed for tearing down Python preloads.
+const preloadTeardownTimeout = 5 * time.Second
 
 // preloads is Options.Preload split by where each entry runs. Functions and executables
 // run from this process; Python modules run in the process that executes clients' Python
@@ -158,7 +158,7 @@ func startPythonPreload(ctx context.Context, s *request.Scheduler, name string, 
 func (r *Preloads) End(ctx context.Context, s *request.Scheduler) {
 	p := splitPreloads(&s.Options)
 	if process, ok := s.Options.GraphReader.(request.PythonProcess); ok && r.python.Load() {
-		ctx, cancel := context.WithTimeout(ctx, preloadsEndTime)
+		ctx, cancel := context.WithTimeout(ctx, preloadTeardownTimeout)
 		defer cancel()
 		if _, err := request.CallPython(ctx, process, "end_preloads"); err != nil {
 			s.Log.Error("failed to tear down preloads", "error", err)

@@ -25,7 +25,7 @@ func (u *Code) runPythonFunction(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 	u.awaitEvents(c.Ctx)
 	return process.Call(c.Ctx, c.Msg)
 }
@@ -89,18 +89,18 @@ func (u *Code) HandlerOf(op string) request.Handler {
 	if names := u.handlers.Load(); names == nil || !slices.Contains(*names, op) {
 		return nil
 	}
-	return u.askPlugin
+	return u.forwardToPlugin
 }
 
-// askPlugin forwards a request to the Python plugin that added the operation.
-func (u *Code) askPlugin(c *request.Call) (any, error) {
-	defer c.EndWithCaller()()
+// forwardToPlugin forwards a request to the Python plugin that added the operation.
+func (u *Code) forwardToPlugin(c *request.Call) (any, error) {
+	defer c.CancelOnDisconnect()()
 	return u.process.Call(c.Ctx, c.Msg)
 }
 
-// answer handles a request from Python code to the scheduler. The code may use any client
+// handlePythonRequest handles a request from Python code to the scheduler. The code may use any client
 // operation, plus those in Code.PythonHandlers.
-func (u *Code) answer(_ context.Context, call wire.Opaque) any {
+func (u *Code) handlePythonRequest(_ context.Context, call wire.Opaque) any {
 	op, _ := call.Field("op")
 	near, far := net.Pipe() // some handlers need a connection
 	conn := u.NewConn(wire.NewPlainConn(near, u.Options.Wire))
@@ -170,7 +170,7 @@ func (u *Code) feed(ctx context.Context, process request.PythonProcess, conn *re
 
 // stopFeed calls the feed's teardown function. The caller is gone, so errors are only logged.
 func (u *Code) stopFeed(process request.PythonProcess, id wire.Opaque) {
-	ctx, cancel := u.LimitTime(u.Lifetime)
+	ctx, cancel := u.WithRequestTimeout(u.Lifetime)
 	defer cancel()
 	if _, err := request.CallPython(ctx, process, "feed_stop", "feed", id); err != nil && u.Lifetime.Err() == nil {
 		u.Log.Warn("failed to tear down feed", "error", err)

@@ -38,7 +38,7 @@ func (u *Code) registerPythonPlugin(c *request.Call) error {
 		return errors.New("missing name or plugin field: a scheduler plugin requires a name and a pickle")
 	}
 
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 	return process.StartPlugin(c.Ctx, c.Text("name"), c.Msg)
 }
 
@@ -49,7 +49,7 @@ func (u *Code) unregisterPythonPlugin(c *request.Call) error {
 			"it was registered with", name)
 	}
 
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 
 	_, err := u.process.Call(c.Ctx, c.Msg)
 	return err
@@ -193,13 +193,13 @@ func (p *pythonPlugins) ValidWorkersDownscaling(workers []string) []string {
 	ctx, cancel := context.WithTimeout(p.code.Lifetime, pythonCallTimeout)
 	defer cancel()
 
-	answer, err := p.send(ctx, "valid_workers_downscaling", "workers", workers)
+	response, err := p.send(ctx, "valid_workers_downscaling", "workers", workers)
 	if err != nil {
 		p.code.Log.Warn("failed to consult Python plugins before scaling down", "error", err)
 		return workers
 	}
 
-	items, err := message.Elements(answer)
+	items, err := message.Elements(response)
 	if err != nil {
 		return workers
 	}

@@ -24,19 +24,19 @@ func (u *Code) schedulerPluginHandlers() request.Handlers {
 }
 
 func (u *Code) registerSchedulerPlugin(c *request.Call) (any, error) {
-	answer, err := u.startSchedulerPlugin(c)
+	response, err := u.startSchedulerPlugin(c)
 	if err != nil {
 		return nil, err
 	}
 	c.Ctx = c.Lifetime // the plugin is running, even if its caller has left
-	return answer, recordPlugin(c)
+	return response, recordPlugin(c)
 }
 
 // startSchedulerPlugin starts a plugin whose constructor is registered in this program.
 func (u *Code) startSchedulerPlugin(c *request.Call) (any, error) {
 	name := c.Text("name")
 	if isUpload(c) {
-		return nil, u.keepUpload(c)
+		return nil, u.storeUpload(c)
 	}
 
 	if !c.Has(hook.PluginField) {
@@ -48,7 +48,7 @@ func (u *Code) startSchedulerPlugin(c *request.Call) (any, error) {
 		return nil, fmt.Errorf("a scheduler plugin requires a name and a constructor call: %w", err)
 	}
 
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 
 	if old := c.Loop.Plugins().Get(name); old != nil {
 		if c.Bool("idempotent", false) {
@@ -87,7 +87,7 @@ func (u *Code) unregisterSchedulerPlugin(c *request.Call) (any, error) {
 	if r == nil || c.Text("name") == pythonPluginsName {
 		return nil, u.unregisterPythonPlugin(c)
 	}
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 	c.Loop.RemoveSchedulerPlugin(c.Ctx, r)
 	return nil, nil
 }

@@ -54,7 +54,7 @@ var errNoShuffle = errors.New("shuffle is not running")
 // shuffleGet returns the run spec of a running shuffle to a participating worker.
 func shuffleGet(c *request.Call) (any, error) {
 	run, err := joinShuffle(c, c.Text("id"), c.Text("worker"))
-	return shuffleAnswer(run, err), nil
+	return shuffleResponse(run, err), nil
 }
 
 // getOrCreate is like shuffleGet, but starts the shuffle if no other worker has.
@@ -69,10 +69,10 @@ func (s *shuffles) getOrCreate(c *request.Call) (any, error) {
 	if errors.Is(err, errNoShuffle) {
 		run, err = s.start(c, id, worker, key)
 	}
-	return shuffleAnswer(run, err), nil
+	return shuffleResponse(run, err), nil
 }
 
-func shuffleAnswer(run state.ShuffleRun, err error) any {
+func shuffleResponse(run state.ShuffleRun, err error) any {
 	if err != nil {
 		return inconsistentShuffle(err)
 	}
@@ -169,23 +169,23 @@ func shuffleRestrictTask(c *request.Call) (any, error) {
 	id := c.Text("id")
 	runID := int64(c.Float("run_id", 0))
 	worker := c.Text("worker")
-	ended := false
+	done := false
 	err = c.Change(func(l *loop.Loop) {
 		run, active := l.Machine().Shuffle(id)
-		ended = !active || run.RunID != runID
-		if !ended {
+		done = !active || run.RunID != runID
+		if !done {
 			l.Apply(state.BindShuffleOutput{Key: key, Worker: worker})
 		}
 	})
 
-	if ended {
-		return inconsistentShuffle(endedRunError(id, runID)), nil
+	if done {
+		return inconsistentShuffle(staleRunError(id, runID)), nil
 	}
 	return message.NewResponse(message.OrderedMap{{"status", "OK"}}), err
 }
 
-func endedRunError(id string, runID int64) error {
-	return fmt.Errorf("shuffle %s, run %d: %w", id, runID, loop.ErrShuffleEnded)
+func staleRunError(id string, runID int64) error {
+	return fmt.Errorf("shuffle %s, run %d: %w", id, runID, loop.ErrShuffleInactive)
 }
 
 // shuffleBarrier is called once all input shards have been sent, and waits until every
@@ -220,15 +220,15 @@ func shuffleBarrier(c *request.Call) (any, error) {
 	case err != nil:
 		return nil, err
 	case runContext == nil:
-		return nil, message.PythonError("ValueError", "%v", endedRunError(id, runID))
+		return nil, message.PythonError("ValueError", "%v", staleRunError(id, runID))
 	case !consistent:
 		return nil, nil
 	}
 
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 
 	var cancel context.CancelFunc
-	c.Ctx, cancel = request.EndWith(c.Ctx, runContext)
+	c.Ctx, cancel = request.MergeCancel(c.Ctx, runContext)
 	defer cancel()
 	return nil, finishInputs(c, id, run)
 }
@@ -286,8 +286,8 @@ func finishInputs(c *request.Call, id string, run state.ShuffleRun) error {
 
 // isConnectionError reports whether a worker was unreachable or could not reach another worker.
 func isConnectionError(err error) bool {
-	remote, answered := errors.AsType[*wire.RemoteError](err)
-	if !answered {
+	remote, responded := errors.AsType[*wire.RemoteError](err)
+	if !responded {
 		return true
 	}
 	class := pickle.Inspect([]byte(message.Text(remote.Exception))).Class

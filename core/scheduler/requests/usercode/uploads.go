@@ -20,9 +20,9 @@ func isUpload(c *request.Call) bool {
 	return uploads.PythonFile(c.Text("name"), c.Raw("plugin")) != ""
 }
 
-// keepUpload keeps an uploaded file for the Python process, if there can ever be one.
-func (u *Code) keepUpload(c *request.Call) error {
-	defer c.EndWithCaller()()
+// storeUpload keeps an uploaded file for the Python process, if there can ever be one.
+func (u *Code) storeUpload(c *request.Call) error {
+	defer c.CancelOnDisconnect()()
 
 	switch process := u.process.(type) {
 	case nil:

@@ -34,7 +34,7 @@ func New(s *request.Scheduler, respond func(*request.Conn, wire.Msg) any) *Code 
 	u.plugins.code = u
 	if process, ok := s.Options.GraphReader.(request.PythonProcess); ok {
 		u.process = process
-		process.SetScheduler(u.answer)
+		process.SetScheduler(u.handlePythonRequest)
 	}
 	return u
 }

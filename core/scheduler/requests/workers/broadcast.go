@@ -33,18 +33,18 @@ func broadcast(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 
 	toAll := !c.Has("workers") && !c.Has("hosts")
 	if m.Name == "run" && toAll {
-		targets = preferAble(targets, m)
+		targets = filterByLanguage(targets, m)
 	}
 
 	if toAll && len(targets) > 0 {
 		first := targets[0]
 		targets = slices.DeleteFunc(targets, func(t request.Target) bool { return t.Standby && t.NeedsPython(m) })
 		if len(targets) == 0 && c.Text("on_error") != "ignore" {
-			return nil, first.RefusePython(m)
+			return nil, first.RejectPython(m)
 		}
 	}
 
@@ -57,7 +57,7 @@ func broadcast(c *request.Call) (any, error) {
 	}
 
 	onError := c.Text("on_error")
-	answers, errs := c.Forward(c.Ctx, targets, m)
+	responses, errs := c.Forward(c.Ctx, targets, m)
 	omitted := make([]bool, len(targets))
 	if _, callsGo := m.Map.Field(hook.CallField); toAll && !callsGo {
 		omitted = withoutPython(c, targets, errs)
@@ -73,7 +73,7 @@ func broadcast(c *request.Call) (any, error) {
 		switch {
 		case omitted[i]:
 		case errs[i] == nil:
-			out = append(out, message.Entry{t.Name, &answers[i]})
+			out = append(out, message.Entry{t.Name, &responses[i]})
 		case onError == "ignore":
 		case onError == "return_text": // for gdask clients, which cannot read pickles
 			out = append(out, message.Entry{t.Name, message.OrderedMap{{"status", "error"}, {"exception_text", errs[i].Error()}}})
@@ -88,9 +88,9 @@ func broadcast(c *request.Call) (any, error) {
 	return message.NewResponse(out), nil
 }
 
-// preferAble drops the targets that cannot run the language of m's function. If none
+// filterByLanguage drops the targets that cannot run the language of m's function. If none
 // would remain, it keeps them all so that their responses explain the problem.
-func preferAble(targets []request.Target, m *wire.UnknownMsg) []request.Target {
+func filterByLanguage(targets []request.Target, m *wire.UnknownMsg) []request.Target {
 	fields, err := message.SplitMap(m.Map)
 	able := targets
 	switch {
@@ -142,10 +142,10 @@ func proxy(c *request.Call) (any, error) {
 		return nil, message.PythonError("OSError", "no worker %q", c.Text("worker"))
 	}
 
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 
-	answers, errs := c.Forward(c.Ctx, targets, m)
-	return answers[0], asCommClosedError(errs[0], targets[0].Address)
+	responses, errs := c.Forward(c.Ctx, targets, m)
+	return responses[0], asCommClosedError(errs[0], targets[0].Address)
 }
 
 // commClosedError is Dask's exception class for a lost connection, a subclass of OSError.
@@ -154,7 +154,7 @@ const commClosedError = "distributed.comm.core.CommClosedError"
 // asCommClosedError converts a connection failure to a CommClosedError, so that clients
 // can distinguish it from an error returned by the worker.
 func asCommClosedError(err error, address string) error {
-	if _, answered := errors.AsType[*wire.RemoteError](err); err == nil || answered {
+	if _, responded := errors.AsType[*wire.RemoteError](err); err == nil || responded {
 		return err
 	}
 	return message.PythonError(commClosedError, "worker %s did not respond: %v", address, err)

@@ -52,20 +52,20 @@ func (p *plugins) registerNanny(c *request.Call) (any, error) {
 	}
 	if unverified {
 		s := c.Scheduler
-		s.Background.Go(func() { p.installOnceVerified(s, address) })
+		s.Background.Go(func() { p.verifyAndInstall(s, address) })
 	}
 
-	answer := message.OrderedMap{{"status", "OK"}, {"nanny-plugins", new(p.forPeers(gdask).message(nil, nil))}}
+	response := message.OrderedMap{{"status", "OK"}, {"nanny-plugins", new(p.forPeers(gdask).message(nil, nil))}}
 	if both {
 		ofPython := p.python.message(nil, func(string) bool { return !withheld })
-		answer = append(answer, message.Entry{hook.PythonField, &ofPython})
+		response = append(response, message.Entry{hook.PythonField, &ofPython})
 	}
-	return message.NewResponse(answer), nil
+	return message.NewResponse(response), nil
 }
 
-// installOnceVerified sends a nanny the Python plugins if its worker turns out to have started with
+// verifyAndInstall sends a nanny the Python plugins if its worker turns out to have started with
 // Python. It records the nanny in p.pythonNannies, because a plugin may make it register again.
-func (p *plugins) installOnceVerified(s *request.Scheduler, nanny string) {
+func (p *plugins) verifyAndInstall(s *request.Scheduler, nanny string) {
 	ctx, cancel := context.WithTimeout(s.Lifetime, verifyTimeout)
 	defer cancel()
 

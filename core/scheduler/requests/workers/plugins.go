@@ -59,22 +59,22 @@ func pickleWithSource(source, class string) []byte {
 
 // AssignPlugins adds the plugins that a new worker must install to its registration
 // reply. Dask workers get some additional ones, such as the peer-to-peer shuffle plugin.
-func (w *Workers) AssignPlugins(worker *session.Worker, answer *wire.RegisterWorkerReply) {
+func (w *Workers) AssignPlugins(worker *session.Worker, response *wire.RegisterWorkerReply) {
 	if !worker.GDask {
 		ours := map[string][]byte{
 			"shuffle":       shufflePlugin,
 			"small-results": smallResultsPlugin(),
 			"returning":     returningPlugin(),
 		}
-		answer.WorkerPlugins = w.plugins.python.message(ours, nil)
+		response.WorkerPlugins = w.plugins.python.message(ours, nil)
 		return
 	}
 
-	answer.WorkerPlugins = w.plugins.golang.message(nil, nil)
-	answer.PluginPrograms = w.plugins.golang.programsByName()
+	response.WorkerPlugins = w.plugins.golang.message(nil, nil)
+	response.PluginPrograms = w.plugins.golang.programsByName()
 
 	if worker.SpeaksPython() {
-		answer.PythonPlugins = w.plugins.python.message(nil, func(name string) bool {
+		response.PythonPlugins = w.plugins.python.message(nil, func(name string) bool {
 			return worker.StartedPython() || !forwardsLogs(name)
 		})
 	}
@@ -85,7 +85,7 @@ type plugins struct {
 	python, golang  pluginList
 	addOp, removeOp string // peer operations that install and remove a plugin
 	nannies         bool
-	pythonNannies   sync.Map // see installOnceVerified
+	pythonNannies   sync.Map // see verifyAndInstall
 }
 
 func (w *Workers) pluginHandlers() request.Handlers {
@@ -125,7 +125,7 @@ func (p *plugins) register(c *request.Call) (any, error) {
 	if added, err := p.forPeers(gdask).register(c, name, plugin.Raw, program, c.Bool("idempotent", false)); err != nil || !added {
 		return message.NewResponse(message.OrderedMap{}), err
 	}
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 
 	if !gdask && !p.nannies {
 		if err := p.forwardLogs(c, name, true); err != nil {
@@ -138,7 +138,7 @@ func (p *plugins) register(c *request.Call) (any, error) {
 		fields = append(fields, hook.ProgramField, program)
 	}
 
-	answers, err := p.sendToPeers(c, peerSet{
+	responses, err := p.sendToPeers(c, peerSet{
 		gdask:   gdask,
 		started: forwardsLogs(name) && !c.FromDask(),
 	}, p.addOp, fields...)
@@ -153,7 +153,7 @@ func (p *plugins) register(c *request.Call) (any, error) {
 		}
 	}
 
-	return answers, err
+	return responses, err
 }
 
 func (p *plugins) unregister(c *request.Call) (any, error) {
@@ -169,7 +169,7 @@ func (p *plugins) unregister(c *request.Call) (any, error) {
 		return nil, message.PythonError("ValueError", "no plugin %q is registered; use the name it was registered with", name)
 	}
 
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 
 	if !gdask && !p.nannies {
 		if err := p.forwardLogs(c, name, false); err != nil {
@@ -204,7 +204,7 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...
 		for _, w := range l.Session().ListWorkers() {
 			switch {
 			case p.nannies && !gdask && (w.PythonBanned || w.Standby):
-			case p.nannies && w.Nanny != "" && (w.GDask == gdask || w.NannyOfBoth):
+			case p.nannies && w.Nanny != "" && (w.GDask == gdask || w.HybridNanny):
 				targets = append(targets, c.ToNanny(w))
 			case !p.nannies && ((gdask && w.GDask) || (!gdask && w.SpeaksPython() && (!to.started || w.StartedPython()))):
 				targets = append(targets, request.ToWorker(w))
@@ -230,14 +230,14 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...
 		targets = slices.DeleteFunc(targets, func(t request.Target) bool { return !to.only[t.Address] })
 	}
 
-	answers, errs := c.CallAll(c.Ctx, targets, op, fields...) // no timeout: plugin setup can be slow
+	responses, errs := c.CallAll(c.Ctx, targets, op, fields...) // no timeout: plugin setup can be slow
 	omitted := withoutPython(c, targets, errs)
 	out := message.OrderedMap{}
 	for i, t := range targets {
 		switch {
 		case (omitted[i] || t.Standby) && !gdask: // a worker on standby may lack the plugin's modules
 		case errs[i] == nil:
-			out = append(out, message.Entry{t.Name, &answers[i]})
+			out = append(out, message.Entry{t.Name, &responses[i]})
 		case t.Ctx.Err() != nil || t.Starting || (p.nannies && hasLeft(c, t, errs[i])):
 		case gdask: // report the error and keep the other responses
 			out = append(out, message.Entry{t.Name, message.OrderedMap{{"status", "error"}, {"exception_text", errs[i].Error()}}})
@@ -251,11 +251,11 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...
 
 // hasLeft reports whether a nanny failed to respond because it exited along with its worker.
 func hasLeft(c *request.Call, t request.Target, err error) bool {
-	if _, answered := errors.AsType[*wire.RemoteError](err); answered || c.Ctx.Err() != nil {
+	if _, responded := errors.AsType[*wire.RemoteError](err); responded || c.Ctx.Err() != nil {
 		return false
 	}
 
-	here, err := request.Ask(c, func(l *loop.Loop) bool {
+	here, err := request.Query(c, func(l *loop.Loop) bool {
 		return slices.ContainsFunc(l.Session().ListWorkers(), func(w *session.Worker) bool {
 			return w.Nanny == t.Address
 		})

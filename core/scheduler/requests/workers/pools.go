@@ -133,7 +133,7 @@ func jobLogs(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	defer c.EndWithCaller()()
+	defer c.CancelOnDisconnect()()
 	lines, err := pools.JobLogs(c.Ctx, c.Text("worker"), lineLimit(c))
 	return message.NewResponse(lines), err
 }

@@ -16,10 +16,10 @@ import (
 // programCluster implements programs.Cluster.
 type programCluster struct{ s *request.Scheduler }
 
-// AskClients implements programs.Cluster.
-func (p programCluster) AskClients(ctx context.Context, m *delivery.Wanted) (ids []string, err error) {
+// BroadcastToClients implements programs.Cluster.
+func (p programCluster) BroadcastToClients(ctx context.Context, m *delivery.Wanted) (ids []string, err error) {
 	err = p.s.NewCall(ctx).Change(func(l *loop.Loop) {
-		ids = l.Session().AskClients(func() wire.Msg { return &delivery.Wanted{Program: m.Program} })
+		ids = l.Session().BroadcastToClients(func() wire.Msg { return &delivery.Wanted{Program: m.Program} })
 	})
 	return ids, err
 }
@@ -64,7 +64,7 @@ func (w *Workers) programHandlers() request.Handlers {
 			if m.Class != "" {
 				return w.findPlugin(c, m), nil
 			}
-			defer c.EndWithCaller()()
+			defer c.CancelOnDisconnect()()
 			return w.Programs.Find(c.Ctx, m)
 		}),
 		"program_read": typed(func(_ *request.Call, m *delivery.Read) (any, error) { return w.Programs.Read(m) }),
@@ -105,7 +105,7 @@ func (w *Workers) findPlugin(c *request.Call, m *delivery.Find) *delivery.FindRe
 func typed[M any, P interface {
 	*M
 	wire.Body
-}](answer func(*request.Call, P) (any, error)) request.Handler {
+}](response func(*request.Call, P) (any, error)) request.Handler {
 	return func(c *request.Call) (any, error) {
 		m := P(new(M))
 		whole, err := wire.MapOf(c.Msg)
@@ -115,7 +115,7 @@ func typed[M any, P interface {
 		if err := wire.DecodeBody(whole, m); err != nil {
 			return nil, err
 		}
-		return answer(c, m)
+		return response(c, m)
 	}
 }
 

@@ -81,11 +81,11 @@ func restartWorkers(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	answer := message.OrderedMap{}
+	response := message.OrderedMap{}
 	for _, a := range slices.Sorted(maps.Keys(out)) {
-		answer = append(answer, message.Entry{a, out[a]})
+		response = append(response, message.Entry{a, out[a]})
 	}
-	return message.NewResponse(answer), nil
+	return message.NewResponse(response), nil
 }
 
 // restartAndWait stops the workers and waits for their replacements, all within the
@@ -198,7 +198,7 @@ func (r *workerRestart) killWorkers(ctx context.Context) error {
 		targets[i] = r.ToNanny(w)
 	}
 
-	killing, cancel := r.LimitTime(ctx) // a nanny responds quickly unless it hangs
+	killing, cancel := r.WithRequestTimeout(ctx) // a nanny responds quickly unless it hangs
 	defer cancel()
 
 	_, errs := r.CallAll(killing, targets, "kill", "reason", "scheduler-restart")
@@ -238,10 +238,10 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 	watching, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	givenUp := make(chan error, len(r.workers))
+	failed := make(chan error, len(r.workers))
 	for _, w := range r.workers {
-		if w.GDask || w.NannyOfBoth { // a Dask nanny would start a second process
-			watchers.Go(func() { r.watchNanny(watching, w, givenUp) })
+		if w.GDask || w.HybridNanny { // a Dask nanny would start a second process
+			watchers.Go(func() { r.watchNanny(watching, w, failed) })
 		}
 	}
 
@@ -264,7 +264,7 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 
 		select {
 		case <-changed:
-		case err := <-givenUp:
+		case err := <-failed:
 			return err
 		case <-ctx.Done():
 			return r.reportMissing(have, nannies)
@@ -272,22 +272,22 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 	}
 }
 
-// watchPause is the delay before asking a nanny again after an inconclusive response.
-const watchPause = time.Second
+// watchInterval is the delay before asking a nanny again after an inconclusive response.
+const watchInterval = time.Second
 
-// watchNanny sends an error to givenUp if a gdask nanny stops trying to start its worker.
-func (r *workerRestart) watchNanny(ctx context.Context, w *session.Worker, givenUp chan<- error) {
-	for pause := time.Duration(0); wait.Sleep(ctx, pause) == nil; pause = watchPause {
+// watchNanny sends an error to failed if a gdask nanny stops trying to start its worker.
+func (r *workerRestart) watchNanny(ctx context.Context, w *session.Worker, failed chan<- error) {
+	for delay := time.Duration(0); wait.Sleep(ctx, delay) == nil; delay = watchInterval {
 		_, errs := r.CallAll(ctx, []request.Target{r.ToNanny(w)}, "instantiate") // only waits for the process
-		remote, answered := errors.AsType[*wire.RemoteError](errs[0])
+		remote, responded := errors.AsType[*wire.RemoteError](errs[0])
 		switch {
 		case errs[0] == nil:
 			return
-		case answered && errors.Is(remote, knownerrors.ErrProcessExited):
-			givenUp <- fmt.Errorf("worker %s did not come back: %s", w.Name, remote.ExceptionText)
+		case responded && errors.Is(remote, knownerrors.ErrProcessExited):
+			failed <- fmt.Errorf("worker %s did not come back: %s", w.Name, remote.ExceptionText)
 			return
 		case errors.Is(errs[0], syscall.ECONNREFUSED), errors.Is(errs[0], fs.ErrNotExist):
-			givenUp <- fmt.Errorf("worker %s did not come back, and its nanny has exited; run \"gdask logs cluster\" or read "+
+			failed <- fmt.Errorf("worker %s did not come back, and its nanny has exited; run \"gdask logs cluster\" or read "+
 				"the output of \"gdask worker\" for the reason", w.Name)
 			return
 		}
@@ -332,7 +332,7 @@ func (w *Workers) ReplaceWorker(silent *session.Worker) {
 	}
 
 	s.Background.Go(func() {
-		ctx, cancel := s.LimitTime(s.Lifetime)
+		ctx, cancel := s.WithRequestTimeout(s.Lifetime)
 		defer cancel()
 		if _, errs := s.CallAll(ctx, []request.Target{s.ToNanny(silent)}, "kill", "reason", "worker-ttl"); errs[0] != nil {
 			s.Log.Warn("nanny failed to replace unresponsive worker",

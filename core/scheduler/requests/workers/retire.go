@@ -49,7 +49,7 @@ func (w *Workers) RetireWorkers(c *request.Call) (any, error) {
 	if !r.close && !r.remove { // sent by a worker that is shutting itself down
 		r.workerLeaves = true
 	} else if p := c.Pools(); p != nil {
-		r.beforeEnd = p.WorkersRetired
+		r.beforeExit = p.WorkersRetired
 	}
 
 	if !r.workerLeaves && len(names) > 0 {
@@ -146,7 +146,7 @@ type retirement struct {
 	close, remove bool
 	workerLeaves  bool                 // requested by the worker, which closes itself
 	byPool        bool                 // requested by a pool, which reports kept workers itself and waits while results are being copied
-	beforeEnd     func(names []string) // if non-nil, called with the workers that are about to exit
+	beforeExit    func(names []string) // if non-nil, called with the workers that are about to exit
 
 	workers       []*session.Worker
 	retired, kept message.OrderedMap // by address: the worker's identity, or the reason it was kept
@@ -195,7 +195,7 @@ func (w *Workers) retire(c *request.Call, r *retirement) (err error) {
 
 	err = c.Change(func(l *loop.Loop) { r.finish(l, ends) })
 	if err == nil && r.close {
-		r.awaitEnd(c.Ctx)
+		r.waitForExit(c.Ctx)
 	}
 	return err
 }
@@ -211,10 +211,10 @@ func (r *retirement) resumeRetired(l *loop.Loop) {
 	})
 }
 
-// awaitEnd waits for Dask workers to exit. They contact their nanny while exiting, and
+// waitForExit waits for Dask workers to exit. They contact their nanny while exiting, and
 // would hang if a cluster manager had already stopped it on receiving the response.
-func (r *retirement) awaitEnd(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, endTimeout)
+func (r *retirement) waitForExit(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, exitTimeout)
 	defer cancel()
 
 	for _, w := range r.workers {
@@ -256,19 +256,19 @@ func (r *retirement) awaitRetiring(c *request.Call) {
 
 const (
 	retiringTimeout = 2 * time.Second // timeout for awaitRetiring
-	endTimeout      = 5 * time.Second // timeout for awaitEnd
+	exitTimeout     = 5 * time.Second // timeout for waitForExit
 )
 
 // finish removes the workers that retired successfully and records events.
 func (r *retirement) finish(l *loop.Loop, ends []state.OperationResult) {
-	if r.beforeEnd != nil {
+	if r.beforeExit != nil {
 		var names []string
 		for i, w := range r.workers {
 			if ends[i].Status == state.OperationOK {
 				names = append(names, w.Name)
 			}
 		}
-		r.beforeEnd(names)
+		r.beforeExit(names)
 	}
 
 	for i, w := range r.workers {
@@ -359,7 +359,7 @@ const maxNamedWorkers = 10
 // recordWorkers records the caller's action on the named workers in the history. Nil
 // names means all workers.
 func recordWorkers(c *request.Call, t status.EventType, verb string, names []string) {
-	found, err := request.Ask(c, func(l *loop.Loop) []*session.Worker { return l.Session().FindWorkers(names) })
+	found, err := request.Query(c, func(l *loop.Loop) []*session.Worker { return l.Session().FindWorkers(names) })
 	if err != nil || len(found) == 0 {
 		return
 	}

@@ -57,7 +57,7 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 			invalid = l.StartedRuntime(worker, runtime, versions, extra)
 			if !before && worker.StartedPython() {
 				started = new(request.ToWorker(worker))
-				if worker.LacksPlugins {
+				if worker.NeedsPlugins {
 					withheld = nil // all
 				}
 			}

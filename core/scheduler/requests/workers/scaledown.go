@@ -157,12 +157,12 @@ func groupByPython(c *request.Call) (func(state.WorkerInfo) string, error) {
 		return nil, err
 	}
 
-	answer, err := request.CallPython(c.Ctx, p, "group_workers", "key", c.Opaque("key"))
+	response, err := request.CallPython(c.Ctx, p, "group_workers", "key", c.Opaque("key"))
 	if err != nil {
 		return nil, err
 	}
 
-	groups, err := message.SplitMap(answer)
+	groups, err := message.SplitMap(response)
 	if err != nil {
 		return nil, fmt.Errorf("decode worker groups: %w", err)
 	}
@@ -191,5 +191,5 @@ func attributeFromPickle(o wire.Opaque) string {
 // adaptiveTarget returns the number of workers needed for the current workload.
 func adaptiveTarget(c *request.Call) (any, error) {
 	duration := c.Duration("target_duration", state.DefaultTargetDuration)
-	return request.Ask(c, func(l *loop.Loop) any { return l.Machine().AdaptiveTarget(duration) })
+	return request.Query(c, func(l *loop.Loop) any { return l.Machine().AdaptiveTarget(duration) })
 }

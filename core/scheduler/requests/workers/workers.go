@@ -124,15 +124,15 @@ func readDurations(o wire.Opaque) []state.KeyDuration {
 
 // unregister handles the message that a closing worker, or its nanny, sends.
 func unregister(c *request.Call) (any, error) {
-	answer := "already-removed"
+	response := "already-removed"
 	err := c.Change(func(l *loop.Loop) {
 		for _, w := range l.Session().FindWorkers([]string{c.Text("address")}) {
 			w.ExpectedExit = true
 			l.Session().RemoveWorker(w, "unregistered")
-			answer = "OK"
+			response = "OK"
 		}
 	})
-	return answer, err
+	return response, err
 }
 
 // workerExited handles a report that a worker process exited. It is sent only by gdask

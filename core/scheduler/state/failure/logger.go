@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// firstPause is the initial interval between messages about failures of the same
-	// kind. The interval doubles with each message, up to longestPause.
-	firstPause   = 2 * time.Second
-	longestPause = 10 * time.Minute
+	// initialLogInterval is the initial interval between messages about failures of the same
+	// kind. The interval doubles with each message, up to maxLogInterval.
+	initialLogInterval = 2 * time.Second
+	maxLogInterval     = 10 * time.Minute
 
 	// maxKinds is the maximum number of failure kinds that are logged separately, and
 	// maxCauses is the maximum per function.
@@ -22,7 +22,7 @@ const (
 // Logger rate-limits log messages about failed tasks. The first failure of each kind is
 // logged immediately, and later ones are summarized periodically. It never reads the
 // clock.
-type Logger struct{ kinds []*kind }
+type Logger struct{ kinds []*logCounter }
 
 // Message describes one failed task, or several failures of the same kind.
 type Message struct {
@@ -43,22 +43,22 @@ type Kind struct {
 func (t *Task) Kind() Kind { return Kind{t.Key.Prefix(), t.Client, withoutNumbers(t.Summary())} }
 
 // logBackoff is the interval between messages about failures of the same kind.
-var logBackoff = retry.Policy{Initial: firstPause, Max: longestPause}
+var logBackoff = retry.Policy{Initial: initialLogInterval, Max: maxLogInterval}
 
-// kind counts the failures of one Kind. Failures over the limits are counted under a Kind
+// logCounter counts the failures of one Kind. Failures over the limits are counted under a Kind
 // with no cause, or under the zero Kind.
-type kind struct {
+type logCounter struct {
 	Kind
-	latest *Task
-	count  int // failures since the last message
-	told   time.Time
-	logged int // messages so far
+	latest   *Task
+	count    int // failures since the last message
+	loggedAt time.Time
+	logged   int // messages so far
 }
 
 // Add records a failure. It returns the message to log now, or nil if the failure will be
 // included in a later summary.
 func (l *Logger) Add(t *Task) *Message {
-	k := l.kindOf(t)
+	k := l.counterFor(t)
 	k.latest = t
 	k.count++
 	if k.logged > 0 {
@@ -72,7 +72,7 @@ func (l *Logger) Due(now time.Time) (due []*Message) {
 	kept := l.kinds[:0]
 	for _, k := range l.kinds {
 		switch {
-		case now.Sub(k.told) < logBackoff.Delay(k.logged-1):
+		case now.Sub(k.loggedAt) < logBackoff.Delay(k.logged-1):
 		case k.count == 0:
 			continue // the next failure is logged immediately
 		default:
@@ -86,8 +86,8 @@ func (l *Logger) Due(now time.Time) (due []*Message) {
 	return due
 }
 
-// Rest returns messages for all failures that have not been logged yet.
-func (l *Logger) Rest(now time.Time) (rest []*Message) {
+// Flush returns messages for all failures that have not been logged yet.
+func (l *Logger) Flush(now time.Time) (rest []*Message) {
 	for _, k := range l.kinds {
 		if k.count > 0 {
 			rest = append(rest, k.message(now))
@@ -97,10 +97,10 @@ func (l *Logger) Rest(now time.Time) (rest []*Message) {
 	return rest
 }
 
-// kindOf returns the counter for a failure. It falls back to a per-function counter if
+// counterFor returns the counter for a failure. It falls back to a per-function counter if
 // the function has too many distinct causes, and to a global counter if there are too
 // many kinds.
-func (l *Logger) kindOf(t *Task) *kind {
+func (l *Logger) counterFor(t *Task) *logCounter {
 	want := t.Kind()
 	causes := 0
 	for _, k := range l.kinds {
@@ -125,20 +125,20 @@ func (l *Logger) kindOf(t *Task) *kind {
 		}
 	}
 
-	added := &kind{Kind: want}
+	added := &logCounter{Kind: want}
 	l.kinds = append(l.kinds, added)
 	return added
 }
 
-func (k *kind) message(now time.Time) *Message {
+func (k *logCounter) message(now time.Time) *Message {
 	m := &Message{Task: k.latest, Count: k.count, Others: k.Kind == Kind{}}
 	if k.logged > 0 {
-		m.Since = now.Sub(k.told)
+		m.Since = now.Sub(k.loggedAt)
 	}
 
 	k.latest = nil
 	k.count = 0
-	k.told = now
+	k.loggedAt = now
 	k.logged++
 	return m
 }

@@ -34,7 +34,7 @@ func TestLog_GroupsEqualFailures(t *testing.T) {
 		}
 	}
 
-	note(l.Rest(time.Unix(101, 0))...)
+	note(l.Flush(time.Unix(101, 0))...)
 	if counted != 100_000 || messages > 10 {
 		t.Errorf("%d messages about %d failures", messages, counted)
 	}
@@ -81,7 +81,7 @@ func TestLog_RateLimited(t *testing.T) {
 			}
 		}
 
-		for _, m := range l.Rest(time.Unix(1, 0)) {
+		for _, m := range l.Flush(time.Unix(1, 0)) {
 			messages++
 			counted += m.Count
 		}

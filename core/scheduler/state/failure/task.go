@@ -106,7 +106,7 @@ func (t *Task) Name() string {
 func oneLine(text string) string {
 	line, _, _ := strings.Cut(strings.TrimSpace(text), "\n")
 	if len(line) > maxSummary {
-		line = beginning(line, maxSummary) + "…"
+		line = truncate(line, maxSummary) + "…"
 	}
 	return line
 }
@@ -116,8 +116,8 @@ func (t *Task) Size() int {
 	return len(t.Key) + len(t.Client) + len(t.ExceptionText) + len(t.TracebackText)
 }
 
-// beginning returns a prefix of text that is at most n bytes long and does not split a rune.
-func beginning(text string, n int) string {
+// truncate returns a prefix of text that is at most n bytes long and does not split a rune.
+func truncate(text string, n int) string {
 	for n > 0 && !utf8.RuneStart(text[n]) {
 		n--
 	}

@@ -10,8 +10,8 @@ import (
 // InputUnreadable returns the cause for a task whose worker could not read an input held
 // by another worker. e is the worker's error report for that input, and why explains why
 // the task cannot run where the input is.
-func InputUnreadable(k, input wire.Key, worker, why string, e *wire.TaskErred) *Cause {
-	note := fmt.Sprintf("worker %s could not read %v, an input of task %v; %s", worker, input, k, why)
+func InputUnreadable(k, input wire.Key, worker, reason string, e *wire.TaskErred) *Cause {
+	note := fmt.Sprintf("worker %s could not read %v, an input of task %v; %s", worker, input, k, reason)
 	return &Cause{
 		Key:           k,
 		Exception:     withNote(e.Exception, note),

@@ -26,9 +26,9 @@ const (
 	Replaced  = "replaced" // it leaked memory; Cause says how much
 )
 
-// TakenAway reports whether the worker's host was lost or preempted, in which case no
+// IsHostFailure reports whether the worker's host was lost or preempted, in which case no
 // task is to blame.
-func (d *Death) TakenAway() bool { return d.Reason == HostLost || d.Reason == Preempted }
+func (d *Death) IsHostFailure() bool { return d.Reason == HostLost || d.Reason == Preempted }
 
 // InferOutOfMemory treats an unexplained SIGKILL as a probable lack of memory if the last
 // measurement was at least 90% of the limit. Not every system counts its OOM kills.
@@ -46,13 +46,13 @@ func Kinds() []string {
 	return []string{"connection-lost", "given-up", "out-of-memory", Frozen, Preempted, "host-lost", "killed", "exited", Replaced}
 }
 
-// givenUp reports whether the scheduler removed the worker because it was unresponsive.
-func (d *Death) givenUp() bool { return !d.Reported && d.Cause != "" }
+// wasEvicted reports whether the scheduler removed the worker because it was unresponsive.
+func (d *Death) wasEvicted() bool { return !d.Reported && d.Cause != "" }
 
 // Kind returns a one-word label for the cause of death.
 func (d *Death) Kind() string {
 	switch {
-	case d.givenUp():
+	case d.wasEvicted():
 		return "given-up"
 	case !d.Reported:
 		return "connection-lost"
@@ -72,14 +72,14 @@ func (d *Death) Kind() string {
 // Summary returns a one-line description of how the process exited.
 func (d *Death) Summary() string {
 	switch {
-	case d.givenUp():
+	case d.wasEvicted():
 		return oneLine("removed because " + d.Cause)
 	case !d.Reported:
 		return cmp.Or(d.Disconnected, "its connection closed")
 	}
 
-	text := d.ending()
-	if d.TakenAway() && len(d.LastLog) > 0 { // the cluster manager's message
+	text := d.describeExit()
+	if d.IsHostFailure() && len(d.LastLog) > 0 { // the cluster manager's message
 		text += ": " + d.LastLog[0]
 	}
 	return oneLine(text)
@@ -88,8 +88,8 @@ func (d *Death) Summary() string {
 // signalNames replaces the system's descriptions of signals that explain nothing.
 var signalNames = map[string]string{"killed": "SIGKILL", "terminated": "SIGTERM"}
 
-// ending describes how the process exited, based on the exit report.
-func (d *Death) ending() string {
+// describeExit describes how the process exited, based on the exit report.
+func (d *Death) describeExit() string {
 	s := fmt.Sprintf("exit code %d", d.ExitCode)
 	switch {
 	case d.Reason == HostLost:
@@ -119,13 +119,13 @@ func (d *Death) ending() string {
 // describe describes how the process exited, including its last lines of output.
 func (d *Death) describe() string {
 	switch {
-	case d.givenUp():
+	case d.wasEvicted():
 		return "removed because " + d.Cause
 	case !d.Reported:
 		return "lost; its exit status is unknown"
 	}
 
-	s := d.ending()
+	s := d.describeExit()
 	if len(d.LastLog) > 0 {
 		s += "; last output:\n  " + strings.Join(d.LastLog, "\n  ")
 	}

@@ -57,7 +57,7 @@ type errorGroups struct {
 }
 
 type errorGroup struct {
-	kind, cause    string
+	prefix, cause  string
 	count, retried int64
 	first          time.Time
 	task           *failure.Task    // most recent failure
@@ -67,7 +67,7 @@ type errorGroup struct {
 
 // AddFailure records a failed attempt. The attempt's key and message are taken from t. final indicates
 // that the task is now erred. A batch may still retry it under another key, in which case a.Retried is set too.
-func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt, final bool) {
+func (h *History) AddFailure(prefix string, t *failure.Task, a status.Attempt, final bool) {
 	h.changes++
 	if h.errors.kept == 0 {
 		return
@@ -82,7 +82,7 @@ func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt, fin
 	a.Client = t.Client
 	a.Message = strings.Clone(t.Summary())
 
-	g := h.errors.take(kind, causeOf(a.Message), &h.journal)
+	g := h.errors.take(prefix, causeOf(a.Message), &h.journal)
 	g.count++
 	if g.count == 1 {
 		g.first = t.At
@@ -102,10 +102,10 @@ func (h *History) AddFailure(kind string, t *failure.Task, a status.Attempt, fin
 
 // take removes the matching group from the list and returns it. If there is none, it
 // makes room for a new group and returns that.
-func (e *errorGroups) take(kind, cause string, j *journal) *errorGroup {
+func (e *errorGroups) take(prefix, cause string, j *journal) *errorGroup {
 	causes := 0
 	for i, g := range slices.Backward(e.groups) {
-		if g.kind != kind {
+		if g.prefix != prefix {
 			continue
 		}
 		if g.cause == cause {
@@ -116,16 +116,16 @@ func (e *errorGroups) take(kind, cause string, j *journal) *errorGroup {
 	}
 
 	if causes >= maxCauses && cause != Others {
-		return e.take(kind, Others, j)
+		return e.take(prefix, Others, j)
 	}
 
 	if len(e.groups) >= maxGroups {
 		if old := e.groups[0]; old.saved {
-			j.add(record.ErrorGroups.Delete(pairKey(old.kind, old.cause)))
+			j.add(record.ErrorGroups.Delete(pairKey(old.prefix, old.cause)))
 		}
 		e.groups = slices.Delete(e.groups, 0, 1)
 	}
-	return &errorGroup{kind: kind, cause: cause}
+	return &errorGroup{prefix: prefix, cause: cause}
 }
 
 // causeOf normalizes a message by removing the words that contain digits, such as
@@ -155,7 +155,7 @@ func (h *History) Errors(since time.Time) []status.ErrorGroup {
 		}
 
 		group := status.ErrorGroup{
-			Kind:       g.kind,
+			Kind:       g.prefix,
 			Count:      g.count,
 			Retried:    g.retried,
 			First:      g.first,

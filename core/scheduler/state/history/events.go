@@ -37,11 +37,11 @@ func newEvents() events {
 func (h *History) AddEvent(e status.Event) *Event {
 	h.changes++
 	added := &Event{Event: e, number: h.changes}
-	h.keepEvent(added)
+	h.storeEvent(added)
 	return added
 }
 
-func (h *History) keepEvent(e *Event) {
+func (h *History) storeEvent(e *Event) {
 	list := &h.events.changes
 	switch {
 	case e.Type.IsDeath():

@@ -15,7 +15,7 @@ import (
 
 // History holds all recorded activity.
 type History struct {
-	kinds    kinds
+	prefixes prefixes
 	minutes  minutes
 	timeline timeline
 	memory   memorySeries
@@ -31,12 +31,12 @@ type History struct {
 // If failures is 0, no errors are recorded.
 func New(failures int) *History {
 	return &History{
-		kinds:   kinds{byName: map[string]*kind{}},
-		minutes: newMinutes(),
-		runs:    runStore{summaries: ring.New[streamRun](StreamLength)},
-		events:  newEvents(),
-		errors:  errorGroups{kept: min(failures, maxAttempts)},
-		failed:  failedTasks{limit: max(failures, 0)},
+		prefixes: prefixes{byName: map[string]*prefix{}},
+		minutes:  newMinutes(),
+		runs:     runStore{summaries: ring.New[streamRun](StreamLength)},
+		events:   newEvents(),
+		errors:   errorGroups{kept: min(failures, maxAttempts)},
+		failed:   failedTasks{limit: max(failures, 0)},
 	}
 }
 
@@ -53,7 +53,7 @@ type Worker struct {
 // Run is a worker's report of a completed run.
 type Run struct {
 	Key    wire.Key
-	Kind   string
+	Prefix string
 	Phases []wire.StartStop
 	Bytes  int64
 	Failed bool
@@ -127,19 +127,19 @@ func (h *History) AddRun(now time.Time, w *Worker, r *Run) {
 	at := s.arrived
 
 	h.advance(now)
-	c := h.cellOf(w, r.Kind, at)
+	c := h.cellOf(w, r.Prefix, at)
 	c.add(r, &s.phases)
-	h.kinds.used[c.kind.colour] += s.phases.compute.seconds
-	h.kinds.ran[c.kind.colour] = at
+	h.prefixes.used[c.prefix.color] += s.phases.compute.seconds
+	h.prefixes.ran[c.prefix.color] = at
 	h.minutes.open.last = at
 	h.timeline.addRun(r, s)
 }
 
 // AddTime records the time spent on a run that will never be reported, because it was
 // cancelled or its worker was lost.
-func (h *History) AddTime(now time.Time, kind string, took float64) {
+func (h *History) AddTime(now time.Time, prefix string, took float64) {
 	h.advance(now)
-	h.timeline.addCompute(kind, seconds(now)-took, took)
+	h.timeline.addCompute(prefix, seconds(now)-took, took)
 }
 
 // advance opens the timeline step and the minute that contain now, if they are not already open.

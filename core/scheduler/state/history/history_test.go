@@ -18,10 +18,10 @@ var start = time.Unix(1_700_000_040, 0)
 func at(seconds float64) time.Time { return start.Add(time.Duration(seconds * 1e9)) }
 
 // ran adds a run that finishes at the given second, on a worker with a skewed clock.
-func ran(h *History, w *Worker, kind string, end, took float64) {
+func ran(h *History, w *Worker, prefix string, end, took float64) {
 	h.AddRun(at(end), w, &Run{
-		Key:    wire.StrKey(fmt.Sprint(kind, "-", end)),
-		Kind:   kind,
+		Key:    wire.StrKey(fmt.Sprint(prefix, "-", end)),
+		Prefix: prefix,
 		Bytes:  10,
 		Phases: []wire.StartStop{{Action: "compute", Start: 1000, Stop: 1000 + took}},
 	})
@@ -37,9 +37,9 @@ func TestRuns_SummedByPrefixWorkerAndMinute(t *testing.T) {
 	ran(h, a, "load", 55, 2)
 	ran(h, a, "train", 130, 20)
 
-	kinds := h.Kinds(time.Time{})
+	prefixes := h.Prefixes(time.Time{})
 	want := "[{train {1 0 20 20 0 0 10} [{a {1 0 20 20 0 0 10}}]} {load {3 0 6 3 0 0 30} [{a {2 0 3 2 0 0 20}} {b {1 0 3 3 0 0 10}}]}]"
-	if got := fmt.Sprint(kinds); got != want {
+	if got := fmt.Sprint(prefixes); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 
@@ -48,7 +48,7 @@ func TestRuns_SummedByPrefixWorkerAndMinute(t *testing.T) {
 		!minutes[1].Start.Equal(at(120)) {
 		t.Errorf("%v", minutes)
 	}
-	if got := h.Kinds(at(52)); len(got) != 2 || got[1].Runs.Count != 1 || len(got[1].Workers) != 1 {
+	if got := h.Prefixes(at(52)); len(got) != 2 || got[1].Runs.Count != 1 || len(got[1].Workers) != 1 {
 		t.Errorf("since the cut: %v", got)
 	}
 }
@@ -120,7 +120,7 @@ func TestHistory_BoundedWithExactTotals(t *testing.T) {
 	}
 
 	for name, size := range map[string][2]int{
-		"kinds":   {len(h.kinds.byName), MaxKinds + 1},
+		"kinds":   {len(h.prefixes.byName), MaxPrefixes + 1},
 		"minutes": {len(h.minutes.closed), maxMinutes},
 		"cells":   {cells, maxCells},
 		"totals":  {len(h.minutes.totals), maxCells},
@@ -161,19 +161,19 @@ func TestStream_KeepsLatestRuns(t *testing.T) {
 
 func TestColors_DistinctForLargePrefixes(t *testing.T) {
 	h := New(100)
-	if h.Colour("large") != -1 {
+	if h.Color("large") != -1 {
 		t.Error("a kind has a colour before it has run")
 	}
 	ran(h, &Worker{}, "large", 1, 1)
 
-	used := map[int]bool{h.Colour("large"): true}
+	used := map[int]bool{h.Color("large"): true}
 	for i := range 100 {
 		name := fmt.Sprint("small", i)
 		ran(h, &Worker{}, name, 2, 0.001)
-		if c := h.Colour(name); c == h.Colour("large") || (i < Colours-1 && used[c]) {
+		if c := h.Color(name); c == h.Color("large") || (i < Colors-1 && used[c]) {
 			t.Fatalf("%s has the colour %d of another kind", name, c)
 		}
-		used[h.Colour(name)] = true
+		used[h.Color(name)] = true
 	}
 }
 
@@ -194,9 +194,9 @@ func TestEvents_BoundedPerType(t *testing.T) {
 	}
 }
 
-func fail(h *History, kind, text string, second int) {
-	h.AddFailure(kind, &failure.Task{
-		Key:           wire.StrKey(fmt.Sprint(kind, "-", second)),
+func fail(h *History, prefix, text string, second int) {
+	h.AddFailure(prefix, &failure.Task{
+		Key:           wire.StrKey(fmt.Sprint(prefix, "-", second)),
 		At:            at(float64(second)),
 		ExceptionText: text,
 	},
@@ -249,16 +249,16 @@ func TestErrors_Bounded(t *testing.T) {
 func TestColors_SharedEvenly(t *testing.T) {
 	h := New(100)
 	users := map[int]int{}
-	for i := range 2 * Colours {
+	for i := range 2 * Colors {
 		name := fmt.Sprint("k", i)
 		took := 0.001
-		if i < Colours-1 {
+		if i < Colors-1 {
 			took = 1
 		}
 
 		ran(h, &Worker{}, name, 2, took)
-		users[h.Colour(name)]++
-		if users[h.Colour(name)] > 2 {
+		users[h.Color(name)]++
+		if users[h.Color(name)] > 2 {
 			t.Fatalf("prefixes by color: %v", users)
 		}
 	}

@@ -31,8 +31,8 @@ type entry struct {
 
 var restored = entry{saved: true, current: true}
 
-// needsSaving reports whether the entry has changed, and assumes that the caller saves it.
-func (e *entry) needsSaving() bool {
+// isDirty reports whether the entry has changed, and assumes that the caller saves it.
+func (e *entry) isDirty() bool {
 	changed := !e.current
 	*e = restored
 	return changed
@@ -57,7 +57,7 @@ func (h *History) TakeRecords() []record.Record {
 
 	for _, list := range h.events.lists() {
 		for e := range list.All() {
-			if e.needsSaving() {
+			if e.isDirty() {
 				j.add(record.HistoryEvents.Put(numberKey(e.number), record.HistoryEvent{
 					Number:  e.number,
 					Time:    e.Time,
@@ -73,8 +73,8 @@ func (h *History) TakeRecords() []record.Record {
 	}
 
 	for _, g := range h.errors.groups {
-		if g.needsSaving() {
-			j.add(record.ErrorGroups.Put(pairKey(g.kind, g.cause), g.record()))
+		if g.isDirty() {
+			j.add(record.ErrorGroups.Put(pairKey(g.prefix, g.cause), g.record()))
 		}
 	}
 
@@ -96,22 +96,22 @@ func (h *History) saveRuns() {
 	j := &h.journal
 	m := &h.minutes
 
-	for _, k := range h.kinds.byName {
-		if k.needsSaving() {
+	for _, k := range h.prefixes.byName {
+		if k.isDirty() {
 			j.add(record.PrefixTotals.Put(k.name, record.Total{
 				Prefix: k.name,
 				Runs:   record.Runs(k.runs),
 				Last:   k.last,
-				Colour: k.colour,
+				Colour: k.color,
 			}))
 		}
 	}
 
 	if j.totalsChanged {
 		for k, t := range m.totals {
-			if t.needsSaving() {
-				j.add(record.WorkerTotals.Put(pairKey(k.kind, k.worker), record.Total{
-					Prefix: k.kind,
+			if t.isDirty() {
+				j.add(record.WorkerTotals.Put(pairKey(k.prefix, k.worker), record.Total{
+					Prefix: k.prefix,
 					Worker: k.worker,
 					Runs:   record.Runs(t.Runs),
 					Last:   t.last,
@@ -121,12 +121,12 @@ func (h *History) saveRuns() {
 	}
 
 	for i := range m.closed {
-		if x := &m.closed[i]; x.needsSaving() {
+		if x := &m.closed[i]; x.isDirty() {
 			j.saveMinute(x)
 		}
 	}
 
-	if len(m.open.cells) > 0 && (m.open.needsSaving() || j.runs != h.runs.summaries.Total()) {
+	if len(m.open.cells) > 0 && (m.open.isDirty() || j.runs != h.runs.summaries.Total()) {
 		j.saveMinute(&m.open)
 	}
 }
@@ -141,23 +141,23 @@ func (j *journal) saveMinute(m *minute) {
 		Number:   m.number,
 		First:    m.first,
 		Last:     m.last,
-		Open:     m.kinds == nil,
-		Prefixes: make([]record.Total, len(m.kinds)),
+		Open:     m.prefixes == nil,
+		Prefixes: make([]record.Total, len(m.prefixes)),
 		Workers:  make([]record.Total, len(m.cells)),
 	}
-	for i, k := range m.kinds {
+	for i, k := range m.prefixes {
 		r.Prefixes[i] = record.Total{Prefix: k.Name, Runs: record.Runs(k.Runs)}
 	}
 
 	for i, c := range m.cells {
-		r.Workers[i] = record.Total{Prefix: c.Kind, Worker: c.Worker, Runs: record.Runs(c.Runs)}
+		r.Workers[i] = record.Total{Prefix: c.Prefix, Worker: c.Worker, Runs: record.Runs(c.Runs)}
 	}
 	j.add(record.Minutes.Put(numberKey(m.number), r))
 }
 
 func (g *errorGroup) record() record.ErrorGroup {
 	r := record.ErrorGroup{
-		Prefix:    g.kind,
+		Prefix:    g.prefix,
 		Cause:     g.cause,
 		Count:     g.count,
 		Retried:   g.retried,
@@ -188,7 +188,7 @@ func (h *History) Restore(s *record.State, now time.Time) (found bool) {
 	for _, e := range sortedValues(record.HistoryEvents, s, func(a, b record.HistoryEvent) int { return cmp.Compare(a.Number, b.Number) }) {
 		h.changes = e.Number
 
-		h.keepEvent(&Event{
+		h.storeEvent(&Event{
 			status.Event{
 				Time:    e.Time,
 				Type:    status.EventType(e.Type),
@@ -228,7 +228,7 @@ func (h *History) restoreErrorGroup(r *record.ErrorGroup) {
 	}
 
 	g := &errorGroup{
-		kind:    r.Prefix,
+		prefix:  r.Prefix,
 		cause:   r.Cause,
 		count:   r.Count,
 		retried: r.Retried,
@@ -250,17 +250,17 @@ func (h *History) restoreRuns(s *record.State) {
 	m := &h.minutes
 	for _, e := range record.PrefixTotals.All(s) {
 		t := &e.Value
-		k := &kind{
-			name:   t.Prefix,
-			colour: max(t.Colour, 0) % Colours,
-			runs:   status.Runs(t.Runs),
-			last:   t.Last,
-			entry:  restored,
+		k := &prefix{
+			name:  t.Prefix,
+			color: max(t.Colour, 0) % Colors,
+			runs:  status.Runs(t.Runs),
+			last:  t.Last,
+			entry: restored,
 		}
-		h.kinds.byName[k.name] = k
-		h.kinds.users[k.colour]++
-		h.kinds.ran[k.colour] = max(h.kinds.ran[k.colour], k.last)
-		h.kinds.aged = max(h.kinds.aged, k.last)
+		h.prefixes.byName[k.name] = k
+		h.prefixes.users[k.color]++
+		h.prefixes.ran[k.color] = max(h.prefixes.ran[k.color], k.last)
+		h.prefixes.aged = max(h.prefixes.aged, k.last)
 	}
 
 	for _, e := range record.WorkerTotals.All(s) {
@@ -271,11 +271,11 @@ func (h *History) restoreRuns(s *record.State) {
 		x := minute{first: r.First, last: r.Last, number: r.Number, entry: restored}
 		h.journal.minutes = r.Number
 		for _, t := range r.Prefixes {
-			x.kinds = append(x.kinds, status.NamedRuns{Name: t.Prefix, Runs: status.Runs(t.Runs)})
+			x.prefixes = append(x.prefixes, status.NamedRuns{Name: t.Prefix, Runs: status.Runs(t.Runs)})
 		}
 
 		for _, t := range r.Workers {
-			x.cells = append(x.cells, &cell{Cell: Cell{Kind: t.Prefix, Worker: t.Worker, Runs: status.Runs(t.Runs)}})
+			x.cells = append(x.cells, &cell{Cell: Cell{Prefix: t.Prefix, Worker: t.Worker, Runs: status.Runs(t.Runs)}})
 		}
 
 		if !r.Open {
@@ -284,7 +284,7 @@ func (h *History) restoreRuns(s *record.State) {
 		}
 
 		for _, c := range x.cells {
-			c.kind = h.kindOf(c.Kind, r.Last)
+			c.prefix = h.getOrAddPrefix(c.Prefix, r.Last)
 		}
 
 		x.cpu = m.open.cpu

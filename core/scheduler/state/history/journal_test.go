@@ -17,7 +17,7 @@ func shown(t *testing.T, h *History) string {
 	t.Helper()
 
 	var all time.Time
-	b, err := json.Marshal([]any{h.Start(), h.Kinds(all), h.Kinds(start), h.Minutes(all), h.Events(all), h.Errors(all)})
+	b, err := json.Marshal([]any{h.Start(), h.Prefixes(all), h.Prefixes(start), h.Minutes(all), h.Events(all), h.Errors(all)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -35,9 +35,9 @@ func TestJournal_BoundedRoundTrip(t *testing.T) {
 		workers := []*Worker{{Name: "a"}, {Name: "b"}}
 		for i := range 1500 {
 			now += float64(random.IntN(24))
-			kind := []string{"common", fmt.Sprint("rare", round, "x", i)}[min(random.IntN(3), 1)]
-			ran(h, workers[random.IntN(2)], kind, now, 1)
-			h.AddFailure(kind, &failure.Task{Key: wire.StrKey(kind), At: at(now + float64(i)/1e4), ExceptionText: "failed"}, status.Attempt{Number: 1}, true)
+			prefix := []string{"common", fmt.Sprint("rare", round, "x", i)}[min(random.IntN(3), 1)]
+			ran(h, workers[random.IntN(2)], prefix, now, 1)
+			h.AddFailure(prefix, &failure.Task{Key: wire.StrKey(prefix), At: at(now + float64(i)/1e4), ExceptionText: "failed"}, status.Attempt{Number: 1}, true)
 			e := h.AddEvent(status.Event{Time: at(now), Type: status.WorkerLost})
 
 			if random.IntN(50) == 0 {
@@ -47,15 +47,15 @@ func TestJournal_BoundedRoundTrip(t *testing.T) {
 		}
 
 		saved.Apply(h.TakeRecords()...)
-		kept := []int{len(h.Events(time.Time{})), len(h.errors.groups), len(h.kinds.byName), len(h.minutes.totals), len(h.minutes.closed) + 1}
+		kept := []int{len(h.Events(time.Time{})), len(h.errors.groups), len(h.prefixes.byName), len(h.minutes.totals), len(h.minutes.closed) + 1}
 
 		stored := []int{
 			len(record.HistoryEvents.All(&saved)), len(record.ErrorGroups.All(&saved)), len(record.PrefixTotals.All(&saved)),
 			len(record.WorkerTotals.All(&saved)), len(record.Minutes.All(&saved)),
 		}
-		if fmt.Sprint(kept) != fmt.Sprint(stored) || len(h.Kinds(start)) > MaxKinds {
+		if fmt.Sprint(kept) != fmt.Sprint(stored) || len(h.Prefixes(start)) > MaxPrefixes {
 			t.Fatalf("round %d: the history has %v entries and %d prefixes, and the journal %v",
-				round, kept, len(h.Kinds(start)), stored)
+				round, kept, len(h.Prefixes(start)), stored)
 		}
 
 		h.Cut()
@@ -77,7 +77,7 @@ func TestTimeline_OmitsTimeBeforeRestart(t *testing.T) {
 	h := New(100)
 	h.Resume(start)
 	ran(h, &Worker{Name: "a"}, "long", 2, 600)
-	if _, seconds := ComputeByKind(h.Steps(time.Time{})); seconds["long"] != 2 || h.Totals()["long"].ComputeSeconds != 600 {
+	if _, seconds := ComputeByPrefix(h.Steps(time.Time{})); seconds["long"] != 2 || h.Totals()["long"].ComputeSeconds != 600 {
 		t.Errorf("timeline: %v, totals: %v", seconds, h.Totals())
 	}
 }

@@ -21,7 +21,7 @@ const (
 type Memory struct {
 	Process, Managed, Spilled int64
 	Limit                     int64   // 0 if any worker has none
-	Fullest                   float64 // the highest fraction of its limit that a worker uses
+	MaxUtilization            float64 // the highest fraction of its limit that a worker uses
 	Worker                    string  // the name of that worker
 }
 
@@ -32,8 +32,8 @@ func (m *Memory) Raise(other *Memory) {
 		m.Process = other.Process
 		m.Limit = other.Limit
 	}
-	if other.Fullest > m.Fullest {
-		m.Fullest = other.Fullest
+	if other.MaxUtilization > m.MaxUtilization {
+		m.MaxUtilization = other.MaxUtilization
 		m.Worker = other.Worker
 	}
 
@@ -45,7 +45,7 @@ func (m *Memory) isNear(other *Memory) bool {
 	change := max(m.Process-other.Process, other.Process-m.Process, m.Managed-other.Managed, other.Managed-m.Managed,
 		m.Spilled-other.Spilled, other.Spilled-m.Spilled)
 	return float64(change) < max(memoryNoise*float64(m.Process), minMemoryChange) && m.Limit == other.Limit &&
-		(m.Spilled == 0) == (other.Spilled == 0) && math.Abs(m.Fullest-other.Fullest) < memoryNoise
+		(m.Spilled == 0) == (other.Spilled == 0) && math.Abs(m.MaxUtilization-other.MaxUtilization) < memoryNoise
 }
 
 // MemoryStep holds the highest values of a period.
@@ -79,7 +79,7 @@ func (h *History) SampleMemory(now time.Time, m *Memory) {
 	}
 
 	if len(s.steps) >= maxMemorySteps {
-		s.thin()
+		s.downsample()
 	}
 
 	s.steps = append(s.steps, MemoryStep{second, second + 1, *m})
@@ -88,9 +88,9 @@ func (h *History) SampleMemory(now time.Time, m *Memory) {
 	s.changes++
 }
 
-// thin merges old steps that lie in the same interval of a grid. Merging pairs instead
+// downsample merges old steps that lie in the same interval of a grid. Merging pairs instead
 // would stretch a short peak over the long idle period next to it.
-func (s *memorySeries) thin() {
+func (s *memorySeries) downsample() {
 	for width := int64(2); len(s.steps) > maxMemorySteps*3/4; width *= 2 {
 		old := len(s.steps) - maxMemorySteps/2
 		kept := 0

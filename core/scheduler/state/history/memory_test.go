@@ -13,7 +13,7 @@ func TestMemory_DownsamplingKeepsPeaks(t *testing.T) {
 		m := Memory{Process: 100 << 20, Limit: 4 << 30}
 		if second == spike { // lasts for one sample, between two long idle periods
 			h.SampleMemory(time.Unix(second, 0),
-				&Memory{Process: 3 << 30, Spilled: 1 << 30, Limit: 8 << 30, Fullest: 0.9, Worker: "a"})
+				&Memory{Process: 3 << 30, Spilled: 1 << 30, Limit: 8 << 30, MaxUtilization: 0.9, Worker: "a"})
 		} else if second >= busy {
 			m.Process += second % 2 << 28
 		}
@@ -21,7 +21,7 @@ func TestMemory_DownsamplingKeepsPeaks(t *testing.T) {
 	}
 
 	steps, peak := h.MemorySteps(0, math.MaxInt64)
-	if want := (Memory{Process: 3 << 30, Spilled: 1 << 30, Limit: 8 << 30, Fullest: 0.9, Worker: "a"}); peak != want || len(steps) > maxMemorySteps {
+	if want := (Memory{Process: 3 << 30, Spilled: 1 << 30, Limit: 8 << 30, MaxUtilization: 0.9, Worker: "a"}); peak != want || len(steps) > maxMemorySteps {
 		t.Errorf("%d steps with the peak %+v", len(steps), peak)
 	}
 

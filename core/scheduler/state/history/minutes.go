@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	// maxMinutes is the maximum number of non-empty minutes kept, and maxMinuteKinds is
+	// maxMinutes is the maximum number of non-empty minutes kept, and maxMinutePrefixes is
 	// the maximum number of per-prefix totals across them.
-	maxMinutes     = 24 * 60
-	maxMinuteKinds = 50_000
+	maxMinutes        = 24 * 60
+	maxMinutePrefixes = 50_000
 
 	// maxCells is the maximum number of cells across all minutes; the oldest minutes lose
 	// their cells first. The same limit applies to the cumulative totals.
@@ -26,15 +26,15 @@ const (
 
 // Cell aggregates the runs of one task prefix on one worker.
 type Cell struct {
-	Kind, Worker string
+	Prefix, Worker string
 	status.Runs
 }
 
-type cellKey struct{ kind, worker string }
+type cellKey struct{ prefix, worker string }
 
 type cell struct {
 	Cell
-	kind   *kind
+	prefix *prefix
 	closed bool // the cell's minute is closed
 }
 
@@ -57,7 +57,7 @@ type minute struct {
 	first, last float64 // completion times of the first and last runs
 	cells       []*cell
 	cpu         map[string]float64 // CPU time in seconds, by worker
-	kinds       []status.NamedRuns // set when the minute is closed
+	prefixes    []status.NamedRuns // set when the minute is closed
 	number      uint64             // key in the journal
 	entry
 }
@@ -82,17 +82,17 @@ func newMinutes() minutes {
 	return minutes{open: minute{cpu: map[string]float64{}}, index: map[cellKey]*cell{}, totals: map[cellKey]*total{}}
 }
 
-func (h *History) cellOf(w *Worker, kind string, now float64) *cell {
-	if c := w.latest; c != nil && !c.closed && c.Kind == kind {
+func (h *History) cellOf(w *Worker, prefix string, now float64) *cell {
+	if c := w.latest; c != nil && !c.closed && c.Prefix == prefix {
 		return c
 	}
 
 	m := &h.minutes
-	key := cellKey{kind, w.Name}
+	key := cellKey{prefix, w.Name}
 	c := m.index[key]
 	if c == nil {
-		if len(h.kinds.byName) >= MaxKinds && h.kinds.byName[kind] == nil {
-			h.makeRoomForKind()
+		if len(h.prefixes.byName) >= MaxPrefixes && h.prefixes.byName[prefix] == nil {
+			h.evictPrefixes()
 		} else if len(m.open.cells) >= maxOpenCells {
 			h.Cut()
 		}
@@ -101,7 +101,7 @@ func (h *History) cellOf(w *Worker, kind string, now float64) *cell {
 			m.open.first = now
 		}
 
-		c = &cell{Cell: Cell{Kind: kind, Worker: w.Name}, kind: h.kindOf(kind, now)}
+		c = &cell{Cell: Cell{Prefix: prefix, Worker: w.Name}, prefix: h.getOrAddPrefix(prefix, now)}
 		m.index[key] = c
 		m.open.cells = append(m.open.cells, c)
 	}
@@ -126,14 +126,14 @@ func (h *History) Cut() {
 		sums := map[string]status.Runs{}
 		for _, c := range m.open.cells {
 			c.closed = true
-			c.kind.current = false
-			c.kind.runs.Add(&c.Runs)
-			addTo(sums, c.Kind, &c.Runs)
-			m.addTotal(cellKey{c.Kind, c.Worker}, &c.Runs, m.open.last)
+			c.prefix.current = false
+			c.prefix.runs.Add(&c.Runs)
+			addTo(sums, c.Prefix, &c.Runs)
+			m.addTotal(cellKey{c.Prefix, c.Worker}, &c.Runs, m.open.last)
 		}
 
-		h.kinds.age(m.open.last)
-		m.open.kinds = longestFirst(sums)
+		h.prefixes.age(m.open.last)
+		m.open.prefixes = longestFirst(sums)
 		m.open.current = false
 		h.journal.totalsChanged = true
 		m.closed = append(m.closed, m.open)
@@ -158,7 +158,7 @@ func (m *minutes) addTotal(key cellKey, r *status.Runs, last float64) {
 }
 
 func (m *minutes) trimMinutes(j *journal) {
-	cells, kinds := 0, 0
+	cells, prefixes := 0, 0
 	for i := range slices.Backward(m.closed) {
 		x := &m.closed[i]
 		cells += len(x.cells) + len(x.cpu)
@@ -168,8 +168,8 @@ func (m *minutes) trimMinutes(j *journal) {
 			x.cpu = nil
 		}
 
-		kinds += len(x.kinds)
-		if kinds > maxMinuteKinds || len(m.closed)-i > maxMinutes {
+		prefixes += len(x.prefixes)
+		if prefixes > maxMinutePrefixes || len(m.closed)-i > maxMinutes {
 			for _, old := range m.closed[:i+1] {
 				if old.saved {
 					j.add(record.Minutes.Delete(numberKey(old.number)))
@@ -181,10 +181,10 @@ func (m *minutes) trimMinutes(j *journal) {
 	}
 }
 
-// mergeKinds moves the runs of the prefixes in gone to Others. The open minute must be empty.
-func (m *minutes) mergeKinds(gone map[string]bool, j *journal) {
+// mergePrefixes moves the runs of the prefixes in gone to Others. The open minute must be empty.
+func (m *minutes) mergePrefixes(gone map[string]bool, j *journal) {
 	for k, t := range m.totals {
-		if gone[k.kind] {
+		if gone[k.prefix] {
 			m.removeTotal(k, j)
 			m.addTotal(cellKey{Others, k.worker}, &t.Runs, t.last)
 		}
@@ -192,12 +192,12 @@ func (m *minutes) mergeKinds(gone map[string]bool, j *journal) {
 
 	for i := range m.closed {
 		x := &m.closed[i]
-		if !slices.ContainsFunc(x.kinds, func(k status.NamedRuns) bool { return gone[k.Name] }) {
+		if !slices.ContainsFunc(x.prefixes, func(k status.NamedRuns) bool { return gone[k.Name] }) {
 			continue
 		}
 
 		sums := map[string]status.Runs{}
-		for _, k := range x.kinds {
+		for _, k := range x.prefixes {
 			if gone[k.Name] {
 				k.Name = Others
 			}
@@ -205,8 +205,8 @@ func (m *minutes) mergeKinds(gone map[string]bool, j *journal) {
 		}
 
 		// Cells are not merged, because workers can only be compared on the same prefix.
-		x.cells = slices.Clone(slices.DeleteFunc(x.cells, func(c *cell) bool { return gone[c.Kind] }))
-		x.kinds = longestFirst(sums)
+		x.cells = slices.Clone(slices.DeleteFunc(x.cells, func(c *cell) bool { return gone[c.Prefix] }))
+		x.prefixes = longestFirst(sums)
 		x.current = false
 	}
 }
@@ -214,7 +214,7 @@ func (m *minutes) mergeKinds(gone map[string]bool, j *journal) {
 func (m *minutes) removeTotal(k cellKey, j *journal) {
 	j.totalsChanged = true
 	if m.totals[k].saved {
-		j.add(record.WorkerTotals.Delete(pairKey(k.kind, k.worker)))
+		j.add(record.WorkerTotals.Delete(pairKey(k.prefix, k.worker)))
 	}
 	delete(m.totals, k)
 }
@@ -227,12 +227,12 @@ func (m *minutes) trimTotals(j *journal) {
 
 	keys := slices.SortedFunc(maps.Keys(m.totals), func(a, b cellKey) int {
 		return cmp.Or(cmp.Compare(m.totals[a].last, m.totals[b].last), cmp.Compare(a.worker, b.worker),
-			cmp.Compare(a.kind, b.kind))
+			cmp.Compare(a.prefix, b.prefix))
 	})
 	for _, k := range keys[:len(keys)/2] {
 		t := m.totals[k]
 		m.removeTotal(k, j)
-		m.addTotal(cellKey{k.kind, Others}, &t.Runs, t.last)
+		m.addTotal(cellKey{k.prefix, Others}, &t.Runs, t.last)
 	}
 }
 
@@ -264,9 +264,9 @@ func (h *History) Cells(since time.Time) (cells []Cell, cpu map[string]float64) 
 		}
 
 		for _, c := range m.cells {
-			i, known := index[cellKey{c.Kind, c.Worker}]
+			i, known := index[cellKey{c.Prefix, c.Worker}]
 			if !known {
-				index[cellKey{c.Kind, c.Worker}] = len(cells)
+				index[cellKey{c.Prefix, c.Worker}] = len(cells)
 				cells = append(cells, c.Cell)
 				continue
 			}
@@ -286,40 +286,40 @@ func (h *History) Minutes(since time.Time) []status.Minute {
 			all = append(all, status.Minute{Start: start})
 			sums = map[string]status.Runs{}
 		}
-		m.addKindsTo(sums)
+		m.addPrefixesTo(sums)
 		all[len(all)-1].Kinds = longestFirst(sums)
 	}
 	return all
 }
 
-func (m *minute) addKindsTo(sums map[string]status.Runs) {
-	for i := range m.kinds {
-		addTo(sums, m.kinds[i].Name, &m.kinds[i].Runs)
+func (m *minute) addPrefixesTo(sums map[string]status.Runs) {
+	for i := range m.prefixes {
+		addTo(sums, m.prefixes[i].Name, &m.prefixes[i].Runs)
 	}
 
-	if m.kinds == nil {
+	if m.prefixes == nil {
 		for _, c := range m.cells {
-			addTo(sums, c.Kind, &c.Runs)
+			addTo(sums, c.Prefix, &c.Runs)
 		}
 	}
 }
 
-// Kinds returns the runs per task prefix since approximately the given time, with a
+// Prefixes returns the runs per task prefix since approximately the given time, with a
 // breakdown by worker. The zero time selects the entire history.
-func (h *History) Kinds(since time.Time) []status.KindHistory {
+func (h *History) Prefixes(since time.Time) []status.KindHistory {
 	sums := map[string]status.Runs{}
 	var cells []Cell
 	if since.IsZero() {
 		sums = h.Totals()
 		for key, t := range h.minutes.totals {
-			cells = append(cells, Cell{Kind: key.kind, Worker: key.worker, Runs: t.Runs})
+			cells = append(cells, Cell{Prefix: key.prefix, Worker: key.worker, Runs: t.Runs})
 		}
 		for _, c := range h.minutes.open.cells {
 			cells = append(cells, c.Cell)
 		}
 	} else {
 		for _, m := range h.minutes.since(since) {
-			m.addKindsTo(sums)
+			m.addPrefixesTo(sums)
 		}
 		cells, _ = h.Cells(since)
 	}
@@ -327,10 +327,10 @@ func (h *History) Kinds(since time.Time) []status.KindHistory {
 	workers := map[string]map[string]status.Runs{}
 	for i := range cells {
 		c := &cells[i]
-		if workers[c.Kind] == nil {
-			workers[c.Kind] = map[string]status.Runs{}
+		if workers[c.Prefix] == nil {
+			workers[c.Prefix] = map[string]status.Runs{}
 		}
-		addTo(workers[c.Kind], c.Worker, &c.Runs)
+		addTo(workers[c.Prefix], c.Worker, &c.Runs)
 	}
 
 	all := []status.KindHistory{}

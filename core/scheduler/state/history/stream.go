@@ -40,14 +40,14 @@ func (s *runStore) add(now time.Time, w *Worker, r *Run) *streamRun {
 // StreamRun is a run in the task stream. Times are in Unix seconds.
 type StreamRun struct {
 	Key                     wire.Key // empty if the key is too long
-	Kind, Worker, Address   string
+	Prefix, Worker, Address string
 	Compute, Transfer, Disk [2]float64 // start and stop times; zero if the phase did not occur
 	Failed                  bool
 }
 
 type streamRun struct {
 	key            []byte // copied, since the key would keep its whole graph message alive
-	kind, client   string
+	prefix, client string
 	worker         *Worker
 	phases         phases
 	arrived        float64
@@ -61,7 +61,7 @@ func (s *streamRun) set(w *Worker, r *Run, now float64) {
 		s.key = append(s.key, r.Key...)
 	}
 
-	s.kind = r.Kind
+	s.prefix = r.Prefix
 	s.worker = w
 	s.phases = phases{}
 	s.arrived = now
@@ -85,7 +85,7 @@ func (s *streamRun) describe() StreamRun {
 		p.toSchedulerClock(s.arrived)
 	}
 
-	r := StreamRun{Key: wire.Key(s.key), Kind: s.kind, Worker: s.worker.Name, Address: s.worker.Address, Failed: s.failed}
+	r := StreamRun{Key: wire.Key(s.key), Prefix: s.prefix, Worker: s.worker.Name, Address: s.worker.Address, Failed: s.failed}
 	r.Compute = [2]float64{p.compute.start, p.compute.stop}
 	if s.phases.compute.stop == 0 {
 		r.Compute = [2]float64{s.arrived, s.arrived}
@@ -108,7 +108,7 @@ func NewStreamRun(at time.Time, w *Worker, r *Run) StreamRun {
 
 // Timing describes a successful run, on the scheduler's clock.
 type Timing struct {
-	Kind, Client      string
+	Prefix, Client    string
 	Worker            *Worker
 	End, Seconds      float64
 	Bytes, InputBytes int64
@@ -122,7 +122,7 @@ func (h *History) Timings(since time.Time) []Timing {
 	timings := make([]Timing, 0, len(kept))
 	for i := range kept {
 		if s := &kept[i]; !s.failed && s.arrived >= from {
-			timings = append(timings, Timing{s.kind, s.client, s.worker, s.arrived, s.phases.compute.seconds, s.bytes, s.inputs, s.pinned})
+			timings = append(timings, Timing{s.prefix, s.client, s.worker, s.arrived, s.phases.compute.seconds, s.bytes, s.inputs, s.pinned})
 		}
 	}
 	return timings

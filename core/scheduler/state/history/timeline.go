@@ -13,8 +13,8 @@ const (
 	// while the last 15 minutes keep one-second resolution.
 	maxSteps = 2048
 
-	// maxStepKinds is the maximum number of task prefixes tracked separately in a step.
-	maxStepKinds = 64
+	// maxStepPrefixes is the maximum number of task prefixes tracked separately in a step.
+	maxStepPrefixes = 64
 )
 
 // Step summarizes thread activity over one second, or over a longer interval for old or
@@ -22,7 +22,7 @@ const (
 type Step struct {
 	Start, End int64   // Unix seconds
 	Threads    float64 // total available thread time
-	Kinds      []KindTime
+	Prefixes   []PrefixTime
 	Disk       float64
 	Reserved   float64 // time of the additional threads that multithreaded tasks hold
 	Runs       int64   // number of completed runs
@@ -38,22 +38,22 @@ type Step struct {
 
 // Free breaks down the time that threads had no task.
 type Free struct {
-	NoTasks   float64 // there were no unfinished tasks
-	AllRun    float64 // all unfinished tasks were running
-	Waiting   float64 // the remaining tasks were waiting for running tasks
-	NotForAll float64 // tasks were ready but needed resources or other workers, or the worker was paused
-	Reading   float64 // the scheduler was reading a graph
-	Recovery  float64 // a restarted scheduler was waiting for its workers
+	NoTasks    float64 // there were no unfinished tasks
+	AllRunning float64 // all unfinished tasks were running
+	Waiting    float64 // the remaining tasks were waiting for running tasks
+	Restricted float64 // tasks were ready but needed resources or other workers, or the worker was paused
+	Reading    float64 // the scheduler was reading a graph
+	Recovery   float64 // a restarted scheduler was waiting for its workers
 }
 
 // Sum returns the total idle time.
 func (f *Free) Sum() float64 {
-	return f.NoTasks + f.AllRun + f.Waiting + f.NotForAll + f.Reading + f.Recovery
+	return f.NoTasks + f.AllRunning + f.Waiting + f.Restricted + f.Reading + f.Recovery
 }
 
-// KindTime is the time spent on one task prefix.
-type KindTime struct {
-	Kind     string
+// PrefixTime is the time spent on one task prefix.
+type PrefixTime struct {
+	Prefix   string
 	Compute  float64
 	Transfer float64 // thread time of workers while they fetched the prefix's results
 
@@ -65,32 +65,34 @@ type KindTime struct {
 // Length returns the wall-clock duration of the step in seconds.
 func (s *Step) Length() float64 { return float64(s.End - s.Start) }
 
-// Quiet reports whether the cluster was idle for the whole step.
-func (s *Step) Quiet() bool { return s.Busy == 0 && s.Runs == 0 && s.Graphs == 0 && len(s.Kinds) == 0 }
+// IsIdle reports whether the cluster was idle for the whole step.
+func (s *Step) IsIdle() bool {
+	return s.Busy == 0 && s.Runs == 0 && s.Graphs == 0 && len(s.Prefixes) == 0
+}
 
 // Of returns the entry for a task prefix, adding it if necessary.
-func (s *Step) Of(kind string) *KindTime {
-	for i := range s.Kinds {
-		if s.Kinds[i].Kind == kind {
-			return &s.Kinds[i]
+func (s *Step) Of(prefix string) *PrefixTime {
+	for i := range s.Prefixes {
+		if s.Prefixes[i].Prefix == prefix {
+			return &s.Prefixes[i]
 		}
 	}
 
-	if len(s.Kinds) >= maxStepKinds && kind != Others {
+	if len(s.Prefixes) >= maxStepPrefixes && prefix != Others {
 		return s.Of(Others)
 	}
 
-	s.Kinds = append(s.Kinds, KindTime{Kind: kind})
-	return &s.Kinds[len(s.Kinds)-1]
+	s.Prefixes = append(s.Prefixes, PrefixTime{Prefix: prefix})
+	return &s.Prefixes[len(s.Prefixes)-1]
 }
 
 // Time breaks down the step's thread time. Transfers do not occupy a thread, so they
 // count only to the extent that threads had a task assigned but not running. Reserved
 // time is in none of the results.
 func (s *Step) Time() (compute, transfer, disk, idle float64) {
-	for i := range s.Kinds {
-		compute += s.Kinds[i].Compute
-		transfer += s.Kinds[i].Transfer
+	for i := range s.Prefixes {
+		compute += s.Prefixes[i].Compute
+		transfer += s.Prefixes[i].Transfer
 	}
 
 	rest := max(s.Threads-compute-s.Reserved, 0)
@@ -109,15 +111,15 @@ func (s *Step) join(next *Step) {
 	s.Submitted += next.Submitted
 	s.Busy += next.Busy
 	s.NoTasks += next.NoTasks
-	s.AllRun += next.AllRun
+	s.AllRunning += next.AllRunning
 	s.Waiting += next.Waiting
-	s.NotForAll += next.NotForAll
+	s.Restricted += next.Restricted
 	s.Reading += next.Reading
 	s.Recovery += next.Recovery
 	s.Reserved += next.Reserved
 
-	for _, k := range next.Kinds {
-		sum := s.Of(k.Kind)
+	for _, k := range next.Prefixes {
+		sum := s.Of(k.Prefix)
 		sum.Compute += k.Compute
 		sum.Transfer += k.Transfer
 		sum.Runs += k.Runs
@@ -144,7 +146,7 @@ func (t *timeline) advance(second int64) {
 		if end := t.steps[n-1].End; end < second {
 			t.steps = append(t.steps, Step{Start: end, End: second})
 		}
-		t.joinQuietSteps()
+		t.mergeIdleSteps()
 	}
 
 	if len(t.steps) >= maxSteps {
@@ -157,10 +159,10 @@ func (t *timeline) advance(second int64) {
 	t.steps = append(t.steps, Step{Start: second, End: second + 1})
 }
 
-// joinQuietSteps collapses an idle period into at most two steps. The last step is kept
+// mergeIdleSteps collapses an idle period into at most two steps. The last step is kept
 // separate because the next sample adds to it.
-func (t *timeline) joinQuietSteps() {
-	for n := len(t.steps); n >= 3 && t.steps[n-2].Quiet() && t.steps[n-3].Quiet(); n-- {
+func (t *timeline) mergeIdleSteps() {
+	for n := len(t.steps); n >= 3 && t.steps[n-2].IsIdle() && t.steps[n-3].IsIdle(); n-- {
 		t.steps[n-3].join(&t.steps[n-2])
 		t.steps = slices.Delete(t.steps, n-2, n-1)
 	}
@@ -184,7 +186,7 @@ func Spread(steps []Step, start, length float64, add func(s *Step, seconds float
 func (t *timeline) addRun(r *Run, run *streamRun) {
 	last := &t.steps[len(t.steps)-1]
 	last.Runs++
-	k := last.Of(r.Kind)
+	k := last.Of(r.Prefix)
 	k.Runs++
 	k.RunSeconds += run.phases.compute.seconds
 
@@ -196,7 +198,7 @@ func (t *timeline) addRun(r *Run, run *streamRun) {
 	p := run.phases
 	threads := run.worker.Threads
 	p.toSchedulerClock(run.arrived)
-	t.addCompute(r.Kind, p.compute.stop-p.compute.seconds, p.compute.seconds)
+	t.addCompute(r.Prefix, p.compute.stop-p.compute.seconds, p.compute.seconds)
 
 	Spread(t.steps, p.transfer.start, p.transfer.seconds, func(s *Step, seconds float64) {
 		s.Of(r.Fetched).Transfer += seconds * float64(threads)
@@ -204,12 +206,12 @@ func (t *timeline) addRun(r *Run, run *streamRun) {
 	Spread(t.steps, p.disk.start, p.disk.seconds, func(s *Step, seconds float64) { s.Disk += seconds })
 }
 
-func (t *timeline) addCompute(kind string, start, length float64) {
+func (t *timeline) addCompute(prefix string, start, length float64) {
 	if first := float64(t.steps[0].Start); t.resumed && start < first {
 		length = start + length - first
 		start = first
 	}
-	Spread(t.steps, start, length, func(s *Step, seconds float64) { s.Of(kind).Compute += seconds })
+	Spread(t.steps, start, length, func(s *Step, seconds float64) { s.Of(prefix).Compute += seconds })
 }
 
 // Resume starts the timeline for tasks that were submitted to an earlier scheduler. The
@@ -276,13 +278,13 @@ func (h *History) Sample(now time.Time, l Load) {
 		case l.Recovering:
 			s.Recovery += free
 		case l.Ready > 0:
-			s.NotForAll += free
+			s.Restricted += free
 		case len(t.reading) > 0:
 			s.Reading += free
 		case l.Waiting > 0:
 			s.Waiting += free
 		case l.Running > 0:
-			s.AllRun += free
+			s.AllRunning += free
 		default:
 			s.NoTasks += free
 			return
@@ -305,7 +307,7 @@ func (h *History) Steps(since time.Time) []Step {
 	steps = slices.Clone(steps[first:])
 
 	for i := range steps {
-		steps[i].Kinds = slices.Clone(steps[i].Kinds)
+		steps[i].Prefixes = slices.Clone(steps[i].Prefixes)
 	}
 	return steps
 }
@@ -323,21 +325,21 @@ func (h *History) LastWork() time.Time {
 // working returns the steps, excluding any trailing idle period.
 func (t *timeline) working() []Step {
 	n := len(t.steps)
-	for n > 0 && t.steps[n-1].Quiet() {
+	for n > 0 && t.steps[n-1].IsIdle() {
 		n--
 	}
 	return t.steps[:n]
 }
 
-// ComputeByKind returns the task prefixes that ran during steps, ordered by descending
+// ComputeByPrefix returns the task prefixes that ran during steps, ordered by descending
 // compute time, along with the compute seconds of each.
-func ComputeByKind(steps []Step) (kinds []string, seconds map[string]float64) {
+func ComputeByPrefix(steps []Step) (prefixes []string, seconds map[string]float64) {
 	seconds = map[string]float64{}
 
 	for i := range steps {
-		for _, k := range steps[i].Kinds {
+		for _, k := range steps[i].Prefixes {
 			if k.Compute > 0 {
-				seconds[k.Kind] += k.Compute
+				seconds[k.Prefix] += k.Compute
 			}
 		}
 	}

@@ -48,7 +48,7 @@ func (s *scheduler) checkOrder(m state.WorkerMessage) {
 	s.world.lastRun = c.RunID
 	model := s.world.oracle.model(c.Key)
 	if model == nil || len(c.WhoHas) > len(model.deps) ||
-		(len(c.WhoHas) < len(model.deps) && !model.mayBeLost && !model.wasGivenUp()) {
+		(len(c.WhoHas) < len(model.deps) && !model.mayBeLost && !model.wasAbandoned()) {
 		s.world.fail(c.Key, "%v is to run with %d inputs", c.Key, len(c.WhoHas))
 	}
 
@@ -65,10 +65,10 @@ type lostInput struct {
 	key wire.Key
 }
 
-// noteLostInputs records the runs that were assigned before the scheduler learned that
+// recordLostInputs records the runs that were assigned before the scheduler learned that
 // their worker lost an input. Their compute messages may still be unsent and claim that
 // the worker holds it.
-func (s *scheduler) noteLostInputs(address string, lost ...wire.Key) {
+func (s *scheduler) recordLostInputs(address string, lost ...wire.Key) {
 	for _, k := range s.machine.Processing(address) {
 		for _, in := range s.world.oracle.model(k).deps {
 			if slices.Contains(lost, in.key) {
@@ -206,8 +206,8 @@ func (w *World) stopFaults() {
 // checkSettled winds down the simulation in two phases. Once everything has settled, the
 // clients leave; once it has settled again, no state may remain.
 func (w *World) checkSettled() (over bool) {
-	why := w.pendingReason()
-	if why == "" {
+	reason := w.pendingReason()
+	if reason == "" {
 		w.settledChecks++
 	} else {
 		w.settledChecks = 0
@@ -231,7 +231,7 @@ func (w *World) checkSettled() (over bool) {
 		w.checkEmpty()
 		return true
 	case w.now > w.deadline:
-		w.fail(w.pendingKey(), "not settled %v after the last fault: %s", settleTimeout, why)
+		w.fail(w.pendingKey(), "not settled %v after the last fault: %s", settleTimeout, reason)
 		return true
 	}
 
@@ -289,9 +289,9 @@ func (w *World) pendingReason() string {
 
 // pendingKey returns a key that the world is still waiting for, or "".
 func (w *World) pendingKey() wire.Key {
-	why := w.pendingReason()
-	if i := strings.LastIndex(why, " waits for "); i >= 0 {
-		return wire.StrKey(why[i+len(" waits for "):])
+	reason := w.pendingReason()
+	if i := strings.LastIndex(reason, " waits for "); i >= 0 {
+		return wire.StrKey(reason[i+len(" waits for "):])
 	}
 
 	for _, n := range w.workers {
@@ -318,7 +318,7 @@ func (w *World) checkOutcomes() {
 			case f.status == cancelled && !c.mayBeCancelled(f):
 				w.fail(f.model.key, "%v was cancelled, which it must not be: %s", f.model.key, f.text)
 			case f.status == finished && f.model.anyAncestor(func(model *taskModel) bool {
-				return model.program.behaviour == fails
+				return model.program.behavior == fails
 			}):
 				w.fail(f.model.key, "%v has a value, though a function that it needs fails", f.model.key)
 			}
@@ -330,8 +330,8 @@ func (w *World) checkOutcomes() {
 func (model *taskModel) explainsFailure(text string) bool {
 	if name, ok := strings.CutPrefix(text, "failure of "); ok {
 		return model.anyAncestor(func(x *taskModel) bool {
-			return x.name == name && (x.program.behaviour == fails || x.program.behaviour == flaky ||
-				x.program.behaviour == failsLater)
+			return x.name == name && (x.program.behavior == fails || x.program.behavior == flaky ||
+				x.program.behavior == failsLater)
 		})
 	}
 
@@ -354,11 +354,11 @@ func (model *taskModel) explainsFailure(text string) bool {
 
 // mayBeCancelled reports whether a future's task could have been cancelled.
 func (c *client) mayBeCancelled(f *future) bool {
-	return f.model.mayBeLost || c.removals > 0 || f.model.wasGivenUp()
+	return f.model.mayBeLost || c.removals > 0 || f.model.wasAbandoned()
 }
 
-// wasGivenUp reports whether a client force-cancelled the task or one of its ancestors.
-func (model *taskModel) wasGivenUp() bool {
+// wasAbandoned reports whether a client force-cancelled the task or one of its ancestors.
+func (model *taskModel) wasAbandoned() bool {
 	return model.anyAncestor(func(x *taskModel) bool { return x.cancelledForAll || x.borrowed })
 }
 
@@ -429,8 +429,8 @@ func firstKey(m *workerstate.Machine) (k wire.Key) {
 
 // checkPriorityOrder verifies that no waiting task has a higher priority than the tasks
 // that just started.
-func (n *worker) checkPriorityOrder(begun []*workerstate.Task) {
-	if len(begun) == 0 || !n.world.chance(10) {
+func (n *worker) checkPriorityOrder(started []*workerstate.Task) {
+	if len(started) == 0 || !n.world.chance(10) {
 		return
 	}
 
@@ -439,7 +439,7 @@ func (n *worker) checkPriorityOrder(begun []*workerstate.Task) {
 			return
 		}
 
-		for _, t := range begun {
+		for _, t := range started {
 			if t.State == workerstate.Executing && len(n.runResources[t.RunID]) == 0 &&
 				runsBefore(n.priorities[r.RunID], n.priorities[t.RunID]) {
 				n.world.fail(t.Key, "%s begins %v while %v waits, which comes before it", n.name, t.Key, r.Key)

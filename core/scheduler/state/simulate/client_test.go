@@ -219,7 +219,7 @@ func (c *client) read(m wire.Msg) {
 	case *wire.KeyInMemory:
 		if f := c.setStatus(m.Key, finished, "", pending, lost, finished); f != nil {
 			f.workers = m.Workers
-			c.fetchSoon(f)
+			c.scheduleFetch(f)
 		}
 	case *wire.TaskErred:
 		from := []status{pending, lost, erred}
@@ -281,9 +281,9 @@ func (c *client) checkAllDone() {
 	c.onAllDone()
 }
 
-// fetchSoon fetches a result after a delay. While faults are active, most results are
+// scheduleFetch fetches a result after a delay. While faults are active, most results are
 // never fetched.
-func (c *client) fetchSoon(f *future) {
+func (c *client) scheduleFetch(f *future) {
 	if f.fetched || f.fetching || c.insideTask() || (!c.world.faultsStopped && c.world.chance(60)) {
 		return
 	}
@@ -294,7 +294,7 @@ func (c *client) fetchSoon(f *future) {
 func (c *client) fetchAll() {
 	for _, f := range c.futureList {
 		if f.status == finished {
-			c.fetchSoon(f)
+			c.scheduleFetch(f)
 		}
 	}
 }
@@ -310,7 +310,7 @@ func (c *client) fetch(f *future) {
 		address = f.workers[c.world.rng.IntN(len(f.workers))]
 	}
 
-	c.world.requestValues(address, []wire.Key{f.model.key}, func(a answer) {
+	c.world.requestValues(address, []wire.Key{f.model.key}, func(a response) {
 		c.post(func() {
 			if len(a.items) == 1 {
 				c.fetched(f, valueForClient(a.items[0], f.model))

@@ -116,7 +116,7 @@ func (c *client) actRandomly() {
 	case n < 62:
 		c.resubmitOld()
 	case n < 70:
-		c.wantTaskOfOther()
+		c.wantForeignTask()
 	case c.world.scenario.locks:
 		c.useLock()
 	}
@@ -182,8 +182,8 @@ func (c *client) resubmitOld() {
 	}
 }
 
-// wantTaskOfOther requests the result of another client's task.
-func (c *client) wantTaskOfOther() {
+// wantForeignTask requests the result of another client's task.
+func (c *client) wantForeignTask() {
 	o := c.world.clients[c.world.rng.IntN(len(c.world.clients))]
 	if o == c || o.gone || len(o.futureList) == 0 {
 		return
@@ -246,16 +246,16 @@ func (s *scheduler) scatter(c *client, model *taskModel) {
 	left := len(targets)
 	for _, ses := range targets {
 		n := ses.worker
-		answered := false
+		responded := false
 		end := func(ok bool) {
-			if answered {
+			if responded {
 				if ok { // too late
 					s.deleteScattered(model, []*workerSession{ses})
 				}
 				return
 			}
 
-			answered = true
+			responded = true
 			if ok {
 				have = append(have, ses)
 			}

@@ -54,7 +54,7 @@ func (j *journal) dropUnsynced() {
 
 // Save, Behind and Problem implement session.BatchStore.
 func (j *journal) Save(out batch.Output, _ bool, synced func()) { j.append(out.Records, synced) }
-func (j *journal) Behind() bool                                 { return false }
+func (j *journal) IsBacklogged() bool                           { return false }
 func (j *journal) Problem() string                              { return "" }
 
 // sync makes all changes so far durable.

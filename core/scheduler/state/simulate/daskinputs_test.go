@@ -38,7 +38,7 @@ func (e unreadInputError) Error() string { return unreadInput + e.key.String() +
 
 // failTogether fails every value in a response that contains an unserializable value, as
 // well as every value in the next response.
-func (d *daskInputs) failTogether(g workerstate.Gather, a *answer) {
+func (d *daskInputs) failTogether(g workerstate.Gather, a *response) {
 	reason := ""
 	if a.err != nil || a.busy {
 		return

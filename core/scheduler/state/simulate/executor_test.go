@@ -99,7 +99,7 @@ func (x *executor) cancel(k wire.Key) {
 	r.cancelled = true
 
 	if slices.Contains(x.running, r) && !x.worker.python && x.worker.world.chance(70) {
-		x.worker.world.after(x.worker.world.between(0, 2*time.Millisecond), func() { x.worker.post(r.endCancelled) })
+		x.worker.world.after(x.worker.world.between(0, 2*time.Millisecond), func() { x.worker.post(r.finishCancelled) })
 	}
 }
 
@@ -142,7 +142,7 @@ func (x *executor) remove(r *taskRun) {
 	x.running = slices.DeleteFunc(x.running, func(other *taskRun) bool { return other == r })
 }
 
-func (r *taskRun) endCancelled() {
+func (r *taskRun) finishCancelled() {
 	r.finish(&workerstate.Done{Failure: &workerstate.Failure{Text: "cancelled"}})
 }
 
@@ -154,7 +154,7 @@ func (r *taskRun) begin() {
 	w.stats.Runs++
 
 	if r.cancelled {
-		r.after(0, r.endCancelled)
+		r.after(0, r.finishCancelled)
 		return
 	}
 	if len(r.lost) > 0 {
@@ -167,25 +167,25 @@ func (r *taskRun) begin() {
 	again := r.model.attempts <= p.times
 	takes := p.duration
 	switch {
-	case p.behaviour == fails, p.behaviour == flaky && again, p.behaviour == failsLater && !again:
+	case p.behavior == fails, p.behavior == flaky && again, p.behavior == failsLater && !again:
 		r.after(takes, r.fail)
-	case p.behaviour == reschedules && again:
+	case p.behavior == reschedules && again:
 		r.after(takes, func() { r.finish(&workerstate.Done{Reschedule: true}) })
-	case p.behaviour == killsWorker && again:
+	case p.behavior == killsWorker && again:
 		r.after(takes, r.killWorker)
-	case p.behaviour == tooLarge, p.behaviour == needsRoom && !r.alone:
+	case p.behavior == tooLarge, p.behavior == needsRoom && !r.alone:
 		r.after(takes, r.runOutOfMemory)
-	case p.behaviour == secedes:
+	case p.behavior == secedes:
 		r.after(takes/2, func() {
 			r.secede()
 			r.after(takes/2, r.succeed)
 		})
-	case p.behaviour == rejoins:
+	case p.behavior == rejoins:
 		r.after(takes/3, func() {
 			r.secede()
 			r.after(takes/3, r.rejoin)
 		})
-	case p.behaviour == submits:
+	case p.behavior == submits:
 		r.after(takes/2, func() {
 			r.secede()
 			r.submitChildren()
@@ -301,8 +301,8 @@ func (w *World) childTasks(parent *taskModel) []*taskModel {
 
 		r[i] = w.defineTask(model, int64(i))
 		r[i].task.Resources = nil
-		if r[i].program.behaviour == submits {
-			r[i].program.behaviour = succeeds
+		if r[i].program.behavior == submits {
+			r[i].program.behavior = succeeds
 		}
 	}
 	return r

@@ -11,14 +11,14 @@ func (w *World) planFaults() {
 		w.afterInBackground(w.between(0, w.Span), func() {
 			if !w.faultsStopped {
 				w.stats.Faults++
-				w.causeFault()
+				w.injectFault()
 			}
 		})
 	}
 }
 
-// causeFault injects one fault or operator action.
-func (w *World) causeFault() {
+// injectFault injects one fault or operator action.
+func (w *World) injectFault() {
 	n := w.workers[w.rng.IntN(len(w.workers))]
 	c := w.currentClient(w.clients[w.rng.IntN(len(w.clients))])
 	slow := w.chance(30) // the scheduler takes seconds to notice a lost connection
@@ -33,7 +33,7 @@ func (w *World) causeFault() {
 	case x < 42:
 		n.freeze(w.freezeTime())
 	case x < 46:
-		n.post(n.endProgram)
+		n.post(n.killProgram)
 	case x < 52:
 		n.pause(w.between(0, 3*time.Second))
 	case x < 58 && slices.Contains(n.runtimes, "rare"):

@@ -52,12 +52,12 @@ func (w *World) defineTask(model *taskModel, order int64) *taskModel {
 	if w.chance(10) {
 		t.Priority = float64(w.rng.IntN(5) - 2)
 	}
-	if w.chance(15) || model.program.behaviour == flaky {
+	if w.chance(15) || model.program.behavior == flaky {
 		t.Retries = 1 + w.rng.IntN(3)
 	}
 
 	model.unsendable = w.scenario.unreliableValues && w.chance(4)
-	switch model.program.behaviour {
+	switch model.program.behavior {
 	case fails, failsLater, killsWorker:
 		model.mayFail = true
 	case flaky:
@@ -65,7 +65,7 @@ func (w *World) defineTask(model *taskModel, order int64) *taskModel {
 	}
 
 	if w.chance(2) || (w.scenario.unreliableValues && w.chance(10)) {
-		model.program.behaviour = succeeds
+		model.program.behavior = succeeds
 		t.Actor = true
 		model.mayFail = true
 	}
@@ -111,7 +111,7 @@ func (w *World) restrictTask(model *taskModel, t *wire.TaskDef) {
 }
 
 func (w *World) randomProgram() program {
-	p := program{behaviour: succeeds, duration: w.between(0, 20*time.Millisecond)}
+	p := program{behavior: succeeds, duration: w.between(0, 20*time.Millisecond)}
 	switch n := w.rng.IntN(100); {
 	case n < 15:
 		p.duration = 0
@@ -123,19 +123,19 @@ func (w *World) randomProgram() program {
 
 	switch n := w.rng.IntN(200); {
 	case n < 2:
-		p.behaviour = fails
+		p.behavior = fails
 	case n < 8:
-		p.behaviour = flaky
+		p.behavior = flaky
 	case n < 11:
-		p.behaviour = reschedules
+		p.behavior = reschedules
 	case n < 16:
-		p.behaviour = secedes
+		p.behavior = secedes
 	case n < 20:
-		p.behaviour = rejoins
+		p.behavior = rejoins
 	case n < 24:
-		p.behaviour = submits
+		p.behavior = submits
 	case n < 25:
-		p.behaviour = killsWorker
+		p.behavior = killsWorker
 		p.times = 1 + w.rng.IntN(6)
 	}
 

@@ -257,16 +257,16 @@ func bugNamed(t *testing.T, name string) *InjectedBug {
 func TestSimulation_FindsInjectedBugs(t *testing.T) {
 	for _, plant := range injectedBugs() {
 		t.Run(plant().Name, func(t *testing.T) {
-			began := time.Now()
+			startTime := time.Now()
 			for n := uint64(1); n <= 400; n++ {
 				s := smallSize().Settings(n)
 				s.Bug = plant()
 				if f := Run(s).Failure; f != nil {
-					t.Logf("found in world %d, after %v: %s", n, time.Since(began).Round(time.Millisecond), f.Message)
+					t.Logf("found in world %d, after %v: %s", n, time.Since(startTime).Round(time.Millisecond), f.Message)
 					return
 				}
 			}
-			t.Errorf("not found in 400 worlds, %v", time.Since(began))
+			t.Errorf("not found in 400 worlds, %v", time.Since(startTime))
 		})
 	}
 }

@@ -76,7 +76,7 @@ func (c *client) requestLock(event func(coord.Caller) coord.Event, then func(ok 
 func (s *scheduler) handleLockRequest(r *lockRequest) {
 	s.lockRequests = append(s.lockRequests, r)
 
-	reply := func(a coord.Answer) {
+	reply := func(a coord.Reply) {
 		respond := func() {
 			s.lockRequests = slices.DeleteFunc(s.lockRequests, func(x *lockRequest) bool { return x == r })
 			r.then(a.OK)
@@ -90,7 +90,7 @@ func (s *scheduler) handleLockRequest(r *lockRequest) {
 
 	s.do("lock request of "+r.client.id, func() {
 		if s.session.Client(r.client.id) == nil {
-			reply(coord.Answer{Unsynced: true}) // a crash could still undo its removal
+			reply(coord.Reply{Unsynced: true}) // a crash could still undo its removal
 			return
 		}
 

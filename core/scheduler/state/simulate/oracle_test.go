@@ -39,25 +39,25 @@ type taskModel struct {
 
 // program describes what a task does when it runs.
 type program struct {
-	behaviour behaviour
-	times     int // number of runs after which the behavior changes
-	duration  time.Duration
+	behavior behavior
+	times    int // number of runs after which the behavior changes
+	duration time.Duration
 }
 
-type behaviour uint8
+type behavior uint8
 
 const (
-	succeeds    behaviour = iota
-	fails                 // always fails
-	flaky                 // fails a few times, then succeeds
-	reschedules           // reschedules a few times, then succeeds
-	secedes               // gives up its slot
-	rejoins               // gives up its slot and reacquires one before finishing
-	submits               // gives up its slot, submits tasks and waits for them
-	killsWorker           // kills its worker a few times, then succeeds
-	failsLater            // succeeds a few times, then always fails
-	needsRoom             // runs out of memory unless it runs alone
-	tooLarge              // always runs out of memory
+	succeeds    behavior = iota
+	fails                // always fails
+	flaky                // fails a few times, then succeeds
+	reschedules          // reschedules a few times, then succeeds
+	secedes              // gives up its slot
+	rejoins              // gives up its slot and reacquires one before finishing
+	submits              // gives up its slot, submits tasks and waits for them
+	killsWorker          // kills its worker a few times, then succeeds
+	failsLater           // succeeds a few times, then always fails
+	needsRoom            // runs out of memory unless it runs alone
+	tooLarge             // always runs out of memory
 )
 
 func newOracle() *oracle { return &oracle{tasks: map[wire.Key]*taskModel{}} }

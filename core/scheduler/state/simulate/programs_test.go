@@ -46,9 +46,9 @@ func (n *worker) free(values []any) {
 	}
 }
 
-// endProgram kills the worker's program host and starts a new one. Its results are lost
+// killProgram kills the worker's program host and starts a new one. Its results are lost
 // and its runs are restarted.
-func (n *worker) endProgram() {
+func (n *worker) killProgram() {
 	if n.dead || n.program == nil {
 		return
 	}
@@ -67,11 +67,11 @@ func (n *worker) endProgram() {
 		n.apply(&workerstate.Revoked{Key: r.model.key})
 	}
 
-	n.world.after(n.world.between(0, 10*time.Millisecond), func() { n.post(n.giveUpLostValues) })
+	n.world.after(n.world.between(0, 10*time.Millisecond), func() { n.post(n.reportLostValues) })
 }
 
-// giveUpLostValues notifies the state machine of values whose program host has exited.
-func (n *worker) giveUpLostValues() {
+// reportLostValues notifies the state machine of values whose program host has exited.
+func (n *worker) reportLostValues() {
 	for _, k := range n.held() {
 		t := n.machine.Task(k.Key)
 		if h, ok := t.Data.(*hostedValue); ok && h.host.ended {

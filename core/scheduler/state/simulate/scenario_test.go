@@ -56,29 +56,29 @@ func (w *World) adaptProgram(p *program) {
 		p.duration = w.between(50*time.Millisecond, 400*time.Millisecond)
 	}
 
-	if w.scenario.frequentRescheduling && p.behaviour == succeeds {
+	if w.scenario.frequentRescheduling && p.behavior == succeeds {
 		switch n := w.rng.IntN(100); {
 		case n < 15:
-			p.behaviour = secedes
+			p.behavior = secedes
 		case n < 35:
-			p.behaviour = rejoins
+			p.behavior = rejoins
 		case n < 50:
-			p.behaviour = reschedules
+			p.behavior = reschedules
 			p.times = 1 + w.rng.IntN(4)
 		}
 	}
 
-	if w.scenario.outOfMemory && p.behaviour == succeeds {
+	if w.scenario.outOfMemory && p.behavior == succeeds {
 		switch n := w.rng.IntN(100); {
 		case n < 8:
-			p.behaviour = needsRoom
+			p.behavior = needsRoom
 		case n < 10:
-			p.behaviour = tooLarge
+			p.behavior = tooLarge
 		}
 	}
 
-	if w.scenario.unreliableValues && p.behaviour == succeeds && w.chance(10) {
-		p.behaviour = failsLater
+	if w.scenario.unreliableValues && p.behavior == succeeds && w.chance(10) {
+		p.behavior = failsLater
 		p.times = 1
 	}
 }

@@ -79,9 +79,9 @@ func (s *scheduler) do(what any, change func()) {
 func (s *scheduler) apply(e state.Event) {
 	switch e := e.(type) {
 	case state.ReleaseWorkerData:
-		s.noteLostInputs(e.Worker, e.Key)
+		s.recordLostInputs(e.Worker, e.Key)
 	case state.MissingData:
-		s.noteLostInputs(e.Worker, e.Keys...)
+		s.recordLostInputs(e.Worker, e.Keys...)
 	}
 
 	s.do(e, func() { s.session.Apply(e) })
@@ -234,7 +234,7 @@ func (s *scheduler) fetch(k wire.Key, then func(any)) {
 	}
 
 	a := holders[s.world.rng.IntN(len(holders))]
-	s.world.requestValues(a, []wire.Key{k}, func(got answer) {
+	s.world.requestValues(a, []wire.Key{k}, func(got response) {
 		if got.err == nil && !got.busy && len(got.items) == 0 && s.sessions[a] != nil {
 			s.apply(state.MissingData{Worker: a, Keys: []wire.Key{k}})
 		}

@@ -34,7 +34,7 @@ func raced() bool {
 // shrinks the settings and prints the history and a command to reproduce it.
 func TestSimulation_ConvergesUnderFaults(t *testing.T) {
 	var sum Stats
-	began := time.Now()
+	startTime := time.Now()
 	worlds := 0
 	want := *events
 	if testing.Short() || raced() {
@@ -50,7 +50,7 @@ func TestSimulation_ConvergesUnderFaults(t *testing.T) {
 		}
 	}
 
-	took := time.Since(began)
+	took := time.Since(startTime)
 	t.Logf("%d worlds, %d events, %.0f events/s: %s", worlds, sum.Events, float64(sum.Events)/took.Seconds(), sum)
 }
 

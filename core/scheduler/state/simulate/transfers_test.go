@@ -20,39 +20,39 @@ var (
 // peerTimeout is how long a caller waits for an unresponsive peer.
 const peerTimeout = 20 * time.Second
 
-// answer is a worker's response to a request for values.
-type answer struct {
+// response is a worker's response to a request for values.
+type response struct {
 	items []workerstate.Item
 	busy  bool
 	err   error
 }
 
 // requestValues requests values from a worker. The callback is called exactly once.
-func (w *World) requestValues(address string, keys []wire.Key, then func(answer)) (cancel func(error)) {
+func (w *World) requestValues(address string, keys []wire.Key, then func(response)) (cancel func(error)) {
 	done := false
-	end := func(a answer) {
+	end := func(a response) {
 		if !done {
 			done = true
 			then(a)
 		}
 	}
-	w.afterInBackground(peerTimeout, func() { end(answer{err: errFrozen}) })
+	w.afterInBackground(peerTimeout, func() { end(response{err: errFrozen}) })
 
 	w.after(w.delay(), func() {
 		peer := w.workersByAddress[address]
 		if peer == nil || peer.dead {
-			w.after(w.delay(), func() { end(answer{err: errRefused}) })
+			w.after(w.delay(), func() { end(response{err: errRefused}) })
 			return
 		}
 		peer.post(func() { peer.serveValues(keys, end) })
 	})
 
-	return func(err error) { end(answer{err: err}) }
+	return func(err error) { end(response{err: err}) }
 }
 
 // serveValues responds with the requested values that the worker holds.
-func (n *worker) serveValues(keys []wire.Key, end func(answer)) {
-	var a answer
+func (n *worker) serveValues(keys []wire.Key, end func(response)) {
+	var a response
 	switch {
 	case n.world.chance(5):
 		a.busy = true
@@ -70,7 +70,7 @@ func (n *worker) serveValues(keys []wire.Key, end func(answer)) {
 }
 
 // serveValue adds a value to a response, or reports that it cannot be read.
-func (n *worker) serveValue(a *answer, t *workerstate.Task) {
+func (n *worker) serveValue(a *response, t *workerstate.Task) {
 	v, ok := n.value(t)
 	if !ok {
 		lost := []workerstate.Lost{{Key: t.Key, From: t.Data}}
@@ -90,7 +90,7 @@ func (n *worker) gather(g workerstate.Gather) {
 	c := &call{}
 	n.calls[g.Peer] = c
 
-	c.cancel = n.world.requestValues(g.Peer, g.Keys, func(a answer) {
+	c.cancel = n.world.requestValues(g.Peer, g.Keys, func(a response) {
 		n.world.after(0, func() {
 			n.post(func() {
 				if n.calls[g.Peer] == c {

@@ -289,11 +289,11 @@ func (n *worker) disconnected(l *link) {
 		return
 	}
 
-	began := n.link == l
+	startTime := n.link == l
 	n.link = nil
 	n.joining = nil
 
-	if n.status == "closing" || n.status == "closing_gracefully" || (n.python && began) {
+	if n.status == "closing" || n.status == "closing_gracefully" || (n.python && startTime) {
 		n.kill(false)
 		n.world.startWorker(n.world.between(0, time.Second))
 		return

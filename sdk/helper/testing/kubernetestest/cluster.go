@@ -26,9 +26,9 @@ import (
 const (
 	startTimeout = time.Minute
 
-	// startTries is the number of attempts to start a cluster, since another program may
+	// startAttempts is the number of attempts to start a cluster, since another program may
 	// take one of the chosen ports.
-	startTries = 3
+	startAttempts = 3
 
 	// commandTimeout is the timeout for kubectl commands.
 	commandTimeout = time.Minute
@@ -85,7 +85,7 @@ func Start(t testing.TB, nodes int) *Cluster {
 	}
 
 	var errs []error
-	for range startTries {
+	for range startAttempts {
 		c := &Cluster{t: t, dir: t.TempDir()}
 		err := c.start()
 		if err == nil {
@@ -248,7 +248,7 @@ func (c *Cluster) startProgram(name string, args ...string) (*os.Process, error)
 	}
 	defer func() { _ = output.Close() }()
 
-	cmd, ended, err := startProcess(name, args, os.Environ(), c.dir, output)
+	cmd, done, err := startProcess(name, args, os.Environ(), c.dir, output)
 	if err != nil {
 		return nil, err
 	}
@@ -257,16 +257,16 @@ func (c *Cluster) startProgram(name string, args ...string) (*os.Process, error)
 			c.t.Logf("%s:\n%s", name, c.log(name))
 		}
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
-		<-ended
+		<-done
 	})
 	return cmd.Process, nil
 }
 
-// startProcess starts a process in its own group. ended is closed once the process has
+// startProcess starts a process in its own group. finished is closed once the process has
 // exited and its group has been killed.
 func startProcess(
 	name string, args, env []string, dir string, output *os.File,
-) (_ *exec.Cmd, ended <-chan struct{}, err error) {
+) (_ *exec.Cmd, finished <-chan struct{}, err error) {
 	theirs, ours, err := os.Pipe()
 	if err != nil {
 		return nil, nil, err

@@ -17,8 +17,8 @@ import (
 // Image is the image that every pod must use. It represents the local file system.
 const Image = "this-machine"
 
-// secretPause is the polling interval for a missing Secret.
-const secretPause = 100 * time.Millisecond
+// secretPollInterval is the polling interval for a missing Secret.
+const secretPollInterval = 100 * time.Millisecond
 
 // pod holds the pod fields that nodes need. Only the first container is run.
 type pod struct {
@@ -133,7 +133,7 @@ func (r *runningPod) runContainer(ctx context.Context) (deleted bool) {
 	for problem != "" {
 		waiting("CreateContainerConfigError", problem)
 		select {
-		case <-time.After(secretPause):
+		case <-time.After(secretPollInterval):
 		case <-r.end:
 			return true
 		case <-ctx.Done():
@@ -150,7 +150,7 @@ func (r *runningPod) runContainer(ctx context.Context) (deleted bool) {
 
 	path, err := exec.LookPath(command[0])
 	if err != nil {
-		r.reportEnd(ctx, 128, "StartError", err.Error(), "")
+		r.reportTerminated(ctx, 128, "StartError", err.Error(), "")
 		return false
 	}
 
@@ -161,19 +161,19 @@ func (r *runningPod) runContainer(ctx context.Context) (deleted bool) {
 	}
 	defer func() { _ = output.Close() }()
 
-	cmd, ended, err := startProcess(path, command[1:], env, r.nodes.dir, output)
+	cmd, done, err := startProcess(path, command[1:], env, r.nodes.dir, output)
 	if err != nil {
 		r.nodes.fail(err)
 		return false
 	}
 
 	r.report(ctx, "Running", "", map[string]any{"running": map[string]any{}})
-	return r.await(ctx, cmd, ended)
+	return r.await(ctx, cmd, done)
 }
 
 // await waits for the process to exit, terminating it if the pod is deleted or its
 // deadline passes.
-func (r *runningPod) await(ctx context.Context, cmd *exec.Cmd, ended <-chan struct{}) (deleted bool) {
+func (r *runningPod) await(ctx context.Context, cmd *exec.Cmd, done <-chan struct{}) (deleted bool) {
 	var deadline, kill <-chan time.Time
 	if s := r.pod.Spec.ActiveDeadlineSeconds; s > 0 {
 		deadline = time.After(time.Duration(s) * time.Second)
@@ -182,7 +182,7 @@ func (r *runningPod) await(ctx context.Context, cmd *exec.Cmd, ended <-chan stru
 	reason := ""
 	for {
 		select {
-		case <-ended:
+		case <-done:
 			code := cmd.ProcessState.ExitCode()
 			if status, ok := cmd.ProcessState.Sys().(syscall.WaitStatus); ok && status.Signaled() {
 				code = 128 + int(status.Signal())
@@ -193,7 +193,7 @@ func (r *runningPod) await(ctx context.Context, cmd *exec.Cmd, ended <-chan stru
 				container = "Completed"
 			}
 
-			r.reportEnd(ctx, code, container, "", reason)
+			r.reportTerminated(ctx, code, container, "", reason)
 			return deleted
 		case grace := <-r.end:
 			deleted = true
@@ -207,13 +207,13 @@ func (r *runningPod) await(ctx context.Context, cmd *exec.Cmd, ended <-chan stru
 			_ = cmd.Process.Kill()
 		case <-ctx.Done():
 			_ = cmd.Process.Kill()
-			<-ended
+			<-done
 			return true
 		}
 	}
 }
 
-func (r *runningPod) reportEnd(ctx context.Context, code int, containerReason, message, reason string) {
+func (r *runningPod) reportTerminated(ctx context.Context, code int, containerReason, message, reason string) {
 	phase := "Succeeded"
 	if code != 0 || reason != "" {
 		phase = "Failed"

@@ -24,9 +24,9 @@ import (
 const (
 	startTimeout = time.Minute
 
-	// startTries is the number of attempts to start a cluster, since another program may
+	// startAttempts is the number of attempts to start a cluster, since another program may
 	// take one of the chosen ports.
-	startTries = 3
+	startAttempts = 3
 
 	// commandTimeout is the timeout for Slurm commands.
 	commandTimeout = time.Minute
@@ -76,7 +76,7 @@ func Start(t testing.TB, nodes int, lines ...string) *Cluster {
 	}
 
 	var errs []error
-	for range startTries {
+	for range startAttempts {
 		c, err := start(t, nodes, lines)
 		if err == nil {
 			t.Setenv("SLURM_CONF", c.dir+"/slurm.conf")

@@ -103,7 +103,7 @@ func Start(t testing.TB, n int) *Hosts {
 				break
 			}
 
-			if try == maxTries {
+			if try == maxAttempts {
 				t.Fatal(err)
 			}
 		}
@@ -113,8 +113,8 @@ func Start(t testing.TB, n int) *Hosts {
 	return h
 }
 
-// maxTries is the number of attempts to start a server, each on a different port.
-const maxTries = 5
+// maxAttempts is the number of attempts to start a server, each on a different port.
+const maxAttempts = 5
 
 func (h *Hosts) path(name string) string { return filepath.Join(h.directory, name) }
 
@@ -171,8 +171,8 @@ SetEnv %s=%s XDG_CACHE_HOME=%s
 	}
 }
 
-// SwitchOn restarts a host after SwitchOff.
-func (h *Hosts) SwitchOn(i int) {
+// StartHost restarts a host after StopHost.
+func (h *Hosts) StartHost(i int) {
 	h.t.Helper()
 	if err := h.startServer(i); err != nil {
 		h.t.Fatal(err)
@@ -201,24 +201,24 @@ func (h *Hosts) startServer(i int) error {
 		return errors.Join(err, ours.Close())
 	}
 
-	ended := make(chan struct{})
+	done := make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 		_ = cmd.Wait() // always killed
 		_ = ours.Close()
 	}()
 
 	h.servers[i] = cmd
 	h.t.Cleanup(func() {
-		h.SwitchOff(i)
-		<-ended
+		h.StopHost(i)
+		<-done
 	})
 
 	deadline := time.Now().Add(startTimeout)
 	for {
 		c, err := net.Dial("tcp", "127.0.0.1:"+h.ports[i])
 		select {
-		case <-ended: // another program took the port and may have accepted our connection
+		case <-done: // another program took the port and may have accepted our connection
 			h.servers[i] = nil
 			return fmt.Errorf("server for host %d exited: %s", i, &log)
 		case <-time.After(10 * time.Millisecond):
@@ -233,8 +233,8 @@ func (h *Hosts) startServer(i int) error {
 	}
 }
 
-// SwitchOff kills everything running on a host, simulating a power failure.
-func (h *Hosts) SwitchOff(i int) {
+// StopHost kills everything running on a host, simulating a power failure.
+func (h *Hosts) StopHost(i int) {
 	h.t.Helper()
 
 	if cmd := h.servers[i]; cmd != nil {
@@ -264,7 +264,7 @@ func (h *Hosts) SwitchOff(i int) {
 	}
 }
 
-// Freeze makes a host ignore new logins until SwitchOff is called.
+// Freeze makes a host ignore new logins until StopHost is called.
 func (h *Hosts) Freeze(i int) {
 	h.t.Helper()
 	if err := h.servers[i].Process.Signal(syscall.SIGSTOP); err != nil {

@@ -85,7 +85,7 @@ func (g *Gate) Await(t *testing.T) {
 	t.Helper()
 	select {
 	case <-g.reached:
-	case <-time.After(testprofile.Patience()):
+	case <-time.After(testprofile.WaitTimeout()):
 		t.Fatal("timed out waiting for a task to reach the gate")
 	}
 }

@@ -34,9 +34,9 @@ const (
 var profileJSON []byte
 
 type profile struct {
-	Policies        map[string]string `json:"policies"`
-	TimeoutSeconds  map[string]int    `json:"timeout_seconds"`
-	PatienceSeconds int               `json:"patience_seconds"`
+	Policies       map[string]string `json:"policies"`
+	TimeoutSeconds map[string]int    `json:"timeout_seconds"`
+	WaitSeconds    int               `json:"patience_seconds"`
 }
 
 var load = sync.OnceValue(func() profile {
@@ -66,8 +66,8 @@ func timeScale() float64 {
 // Scale multiplies a deadline by GDASK_TEST_TIME_SCALE.
 func Scale(d time.Duration) time.Duration { return time.Duration(float64(d) * timeScale()) }
 
-// Patience returns how long a test waits for an event.
-func Patience() time.Duration { return Scale(time.Duration(load().PatienceSeconds) * time.Second) }
+// WaitTimeout returns how long a test waits for an event.
+func WaitTimeout() time.Duration { return Scale(time.Duration(load().WaitSeconds) * time.Second) }
 
 // variables returns the profile's environment variables. It leaves out the timeouts unless
 // they are scaled, so that tests normally cover gdask's defaults.
@@ -116,15 +116,15 @@ func EnablePolicies(t testing.TB) {
 	}
 }
 
-// Eventually polls until condition is true, and fails the test after [Patience]. Use it for
+// Eventually polls until condition is true, and fails the test after [WaitTimeout]. Use it for
 // changes that send no event.
 func Eventually(t testing.TB, what string, condition func() bool) {
 	t.Helper()
 
-	deadline := time.Now().Add(Patience())
+	deadline := time.Now().Add(WaitTimeout())
 	for !condition() {
 		if time.Now().After(deadline) {
-			t.Fatalf("timed out after %v waiting for: %s", Patience(), what)
+			t.Fatalf("timed out after %v waiting for: %s", WaitTimeout(), what)
 		}
 		<-time.After(pollInterval)
 	}

@@ -23,7 +23,7 @@ import (
 // ErrStopping is returned for calls that cannot complete because the worker is shutting down.
 var ErrStopping = knownerrors.Mark(errors.New(actor.StoppingText), knownerrors.ErrWorkerStopping)
 
-var errActorEnded = errors.New("worker: actor was released: no future refers to it anymore")
+var errActorReleased = errors.New("worker: actor was released: no future refers to it anymore")
 
 // Settings configures the actors of a worker.
 type Settings struct {
@@ -56,7 +56,7 @@ type Actor struct {
 	mu        sync.Mutex
 	queue     []*call
 	running   bool // a goroutine is processing the queue
-	ended     bool
+	stopped   bool
 	current   *exec.Run // call in progress
 	closeOnce sync.Once
 }
@@ -85,7 +85,7 @@ func (as *Actors) Create(key wire.Key, object any) (any, error) {
 // needed, Add stops it instead, or leaves that to Close if the worker is shutting down.
 func (as *Actors) Add(a *Actor, needed bool) {
 	if !needed {
-		if stopped := a.end(); stopped {
+		if stopped := a.stop(); stopped {
 			return
 		}
 	}
@@ -102,7 +102,7 @@ func (as *Actors) Add(a *Actor, needed bool) {
 // Remove stops an actor that is no longer needed by any client. If the worker is shutting
 // down, it leaves that to Close.
 func (as *Actors) Remove(a *Actor) {
-	if stopped := a.end(); !stopped {
+	if stopped := a.stop(); !stopped {
 		return
 	}
 
@@ -122,7 +122,7 @@ func (as *Actors) Close() {
 	as.mu.Unlock()
 
 	for _, a := range all {
-		a.end()
+		a.stop()
 		a.closeObject()
 	}
 }
@@ -177,8 +177,8 @@ func (a *Actor) submit(c *call) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 
-	if a.ended {
-		return errActorEnded
+	if a.stopped {
+		return errActorReleased
 	}
 
 	a.queue = append(a.queue, c)
@@ -204,7 +204,7 @@ func (a *Actor) runCalls() {
 			return
 		}
 
-		c.answer(wire.FailureOf(exec.ErrGoexit))
+		c.respond(wire.FailureOf(exec.ErrGoexit))
 		if !a.actors.settings.Executor.Go(a.runCalls) {
 			a.mu.Lock()
 			defer a.mu.Unlock()
@@ -219,11 +219,11 @@ func (a *Actor) runCalls() {
 			a.closeObject()
 			return
 		}
-		c.answer(a.run(c))
+		c.respond(a.run(c))
 	}
 }
 
-func (c *call) answer(reply any) {
+func (c *call) respond(reply any) {
 	c.reply = reply
 	close(c.done)
 }
@@ -260,11 +260,11 @@ func (a *Actor) run(c *call) any {
 	return c.do(r.Context())
 }
 
-// end fails the queued calls, cancels the running one, and closes the object. It returns
+// stop fails the queued calls, cancels the running one, and closes the object. It returns
 // false if the object was left open because the worker is shutting down.
-func (a *Actor) end() bool {
+func (a *Actor) stop() bool {
 	a.mu.Lock()
-	a.ended = true
+	a.stopped = true
 	a.failQueued() // first, or the next call could start when the current one returns
 	if a.current != nil {
 		a.current.Cancel(context.Canceled)
@@ -281,7 +281,7 @@ func (a *Actor) end() bool {
 // failQueued fails all calls that have not started. The caller must hold a.mu.
 func (a *Actor) failQueued() {
 	for _, c := range a.queue {
-		c.answer(wire.FailureOf(errActorEnded))
+		c.respond(wire.FailureOf(errActorReleased))
 	}
 	a.queue = nil
 }
@@ -289,11 +289,11 @@ func (a *Actor) failQueued() {
 // closeObject closes the object if the actor has stopped and the object is an io.Closer.
 func (a *Actor) closeObject() {
 	a.mu.Lock()
-	ended := a.ended
+	done := a.stopped
 	a.mu.Unlock()
 
 	closer, ok := a.object.(io.Closer)
-	if !ok || !ended {
+	if !ok || !done {
 		return
 	}
 

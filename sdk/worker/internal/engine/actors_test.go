@@ -16,9 +16,9 @@ import (
 
 // diary is an actor that records its calls for the test.
 type diary struct {
-	Lines  []string
-	closed chan struct{}
-	begun  chan struct{}
+	Lines   []string
+	closed  chan struct{}
+	started chan struct{}
 }
 
 func (d *diary) Write(s string) int {
@@ -31,7 +31,7 @@ func (d *diary) Quit() { runtime.Goexit() }
 func (d *diary) Broken() (chan int, error) { return nil, errors.New("no") }
 
 func (d *diary) Wait(ctx context.Context) error {
-	d.begun <- struct{}{}
+	d.started <- struct{}{}
 	<-ctx.Done()
 	return ctx.Err()
 }
@@ -41,7 +41,7 @@ func (d *diary) Close() error {
 	return errors.New("cannot be closed")
 }
 
-func newDiary() *diary { return &diary{closed: make(chan struct{}), begun: make(chan struct{}, 1)} }
+func newDiary() *diary { return &diary{closed: make(chan struct{}), started: make(chan struct{}, 1)} }
 
 func actorTask(key string) *wire.ComputeTask {
 	c := compute(key)
@@ -134,7 +134,7 @@ func TestActor_FreeFailsCallsAndCloses(t *testing.T) {
 			running <- err
 		}()
 
-		<-d.begun
+		<-d.started
 		go func() {
 			_, err := callActor(t, w, "Write", "x")
 			queued <- err
@@ -169,7 +169,7 @@ func TestActor_ClosedWithWorker(t *testing.T) {
 			running <- err
 		}()
 
-		<-d.begun
+		<-d.started
 		if err := w.Stop(t.Context(), "test"); err != nil {
 			t.Fatal(err)
 		}

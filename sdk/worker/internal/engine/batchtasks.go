@@ -104,23 +104,23 @@ func (w *Worker) liveOutput(request wire.Opaque) (any, error) {
 
 // awaitSavedOutcomes keeps a stopping worker connected until its batch tasks have stopped and
 // the scheduler has saved their outcomes. A task whose outcome is lost would run again.
-func (w *Worker) awaitSavedOutcomes(tasksEnded <-chan struct{}) {
+func (w *Worker) awaitSavedOutcomes(tasksFinished <-chan struct{}) {
 	ctx, cancel := context.WithTimeout(context.Background(), saveOutcomesTimeout)
 	defer cancel()
 
 	for w.session.stream.Load() != nil {
 		pending := false
-		ended := false
+		done := false
 		select {
-		case <-tasksEnded:
-			ended = true
+		case <-tasksFinished:
+			done = true
 		default:
 		}
 
 		w.inbox.Do(func(s *taskState) {
 			pending = len(s.machine.UnsavedOutcomes()) > 0
 			s.machine.Each(func(t *state.Task) {
-				if r, ok := t.Run.(*exec.Run); ok && !ended && r.Item() != nil {
+				if r, ok := t.Run.(*exec.Run); ok && !done && r.Item() != nil {
 					pending = true
 				}
 			})

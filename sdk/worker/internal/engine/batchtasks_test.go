@@ -290,7 +290,7 @@ func TestBatchTask_StopWaitsForSave(t *testing.T) {
 		<-time.After(saveOutcomesTimeout / 4)
 		ss.Send(&wire.OutcomesSaved{Numbers: []uint64{o.Number}})
 
-		waitEnded(t, w)
+		waitStopped(t, w)
 		if took := time.Since(start); took < saveOutcomesTimeout/2 || took >= saveOutcomesTimeout {
 			t.Errorf("stopped after %v", took)
 		}

@@ -44,8 +44,8 @@ func (w *Worker) schedulerTakesRuntimeUpdates() bool {
 	return c != nil && c.TakesRuntimeUpdates()
 }
 
-// schedulerIsGDask reports whether the most recent scheduler is a gdask scheduler.
-func (w *Worker) schedulerIsGDask() bool {
+// isGDaskScheduler reports whether the most recent scheduler is a gdask scheduler.
+func (w *Worker) isGDaskScheduler() bool {
 	c := w.session.conn.Load()
 	return c == nil || c.Peer().GDask > 0
 }

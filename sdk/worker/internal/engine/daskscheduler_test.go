@@ -13,10 +13,10 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/fakescheduler"
 )
 
-// dasksScheduler starts a server that replays a handshake recorded from distributed. It
+// daskScheduler starts a server that replays a handshake recorded from distributed. It
 // returns the server's address and a channel that yields the bytes received on each
 // connection.
-func dasksScheduler(t *testing.T) (address string, received chan []byte) {
+func daskScheduler(t *testing.T) (address string, received chan []byte) {
 	t.Helper()
 
 	handshake, err := os.ReadFile("../../../wire/testdata/golden/handshake.bin")
@@ -60,7 +60,7 @@ func dasksScheduler(t *testing.T) (address string, received chan []byte) {
 
 // A Dask scheduler would send Python tasks to a Go-only worker, and they would all fail.
 func TestDaskScheduler_PythonWorkersOnly(t *testing.T) {
-	address, received := dasksScheduler(t)
+	address, received := daskScheduler(t)
 	start := func(runtimes ...string) error {
 		ctx, cancel := context.WithTimeout(t.Context(), fakescheduler.Timeout)
 		defer cancel()

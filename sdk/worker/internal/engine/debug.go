@@ -75,7 +75,7 @@ func storyRows(transitions []state.Transition) []any {
 
 // callStacks returns the call stacks of tasks running in this process and in program hosts.
 func (w *Worker) callStacks(request wire.Opaque) (any, error) {
-	local, err := exec.AnswerCallStack(request, w.executor)
+	local, err := exec.HandleCallStack(request, w.executor)
 	if err != nil {
 		return nil, err
 	}

@@ -51,7 +51,7 @@ func (w *Worker) handle(s *taskState, event any) {
 	case func():
 		e()
 	case *state.Revoked:
-		s.prefetch.AddGivenBack()
+		s.prefetch.AddReturned()
 		w.apply(s, e)
 	case *state.Done:
 		s.prefetch.Add(e.Stop - e.Start)
@@ -92,7 +92,7 @@ func (w *Worker) handleMessage(s *taskState, msg wire.Msg) {
 		w.settings.Runtimes.Route(msg)
 	case *wire.AcquireReplicas, *wire.RemoveReplicas, *wire.RefreshWhoHas, *wire.OutcomesSaved:
 	default:
-		w.handleOrder(msg)
+		w.handleControlMessage(msg)
 		return
 	}
 
@@ -137,7 +137,7 @@ func (w *Worker) afterBatch(s *taskState) {
 			s.unsent = append(s.unsent, out.Send...)
 		}
 	} else if len(out.Send)+len(s.held.messages) > 0 {
-		if !w.schedulerIsGDask() {
+		if !w.isGDaskScheduler() {
 			adaptForDask(out.Send)
 		}
 		w.send(s, stream, out.Send)
@@ -174,7 +174,7 @@ func (w *Worker) afterBatch(s *taskState) {
 	if stats := s.machine.Stats(); *w.stats.Load() != stats {
 		changed := stats // copy so that the allocation happens only on a change
 		w.stats.Store(&changed)
-		w.rest.end()
+		w.idleSleep.wakeAll()
 	}
 }
 

@@ -81,8 +81,8 @@ func (s scheduler) start(set Settings) (*Worker, *fakescheduler.Session) {
 	return w, s.NextSession()
 }
 
-// waitEnded waits for the worker to exit.
-func waitEnded(t *testing.T, w *Worker) {
+// waitStopped waits for the worker to exit.
+func waitStopped(t *testing.T, w *Worker) {
 	t.Helper()
 	select {
 	case <-w.Done():

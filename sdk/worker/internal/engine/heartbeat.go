@@ -47,7 +47,7 @@ func (w *Worker) sendHeartbeats() {
 		case <-timer.C:
 		}
 
-		stats = w.restWhileIdle(stats)
+		stats = w.sleepWhileIdle(stats)
 		now := time.Now()
 		if err := files.check(now); err != nil && w.settings.OwnProcess {
 			w.logs.Warn("shutting down worker process", "error", err)

@@ -30,11 +30,11 @@ func TestProgramHost_IdleTimeout(t *testing.T) {
 	}
 	defer func() { _ = unix.Close(process) }()
 
-	ended := []unix.PollFd{{Fd: int32(process), Events: unix.POLLIN}}
+	done := []unix.PollFd{{Fd: int32(process), Events: unix.POLLIN}}
 	for err = unix.EINTR; err == unix.EINTR; { //nolint:errorlint // system calls return unwrapped errors
-		_, err = unix.Poll(ended, 20_000)
+		_, err = unix.Poll(done, 20_000)
 	}
-	if err != nil || ended[0].Revents == 0 {
+	if err != nil || done[0].Revents == 0 {
 		t.Errorf("the program goes on: %v", err)
 	}
 }

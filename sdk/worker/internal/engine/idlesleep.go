@@ -7,17 +7,17 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// restInterval is how often an idle worker with a Python process polls its memory and
+// idlePollInterval is how often an idle worker with a Python process polls its memory and
 // tasks. Polling ten times per second would account for most of its CPU time.
-const restInterval = time.Second
+const idlePollInterval = time.Second
 
-// rest lets the monitoring goroutines sleep until the worker has work.
-type rest struct {
+// idleSleep lets the monitoring goroutines sleep until the worker has work.
+type idleSleep struct {
 	wake atomic.Pointer[chan struct{}] // nil if no goroutine is sleeping
 }
 
-// end wakes all sleeping goroutines.
-func (r *rest) end() {
+// wakeAll wakes all sleeping goroutines.
+func (r *idleSleep) wakeAll() {
 	if r.wake.Load() == nil { // fast path, taken after almost every batch
 		return
 	}
@@ -26,8 +26,8 @@ func (r *rest) end() {
 	}
 }
 
-// woken returns a channel that is closed by the next call to end.
-func (r *rest) woken() <-chan struct{} {
+// wakeChan returns a channel that is closed by the next call to end.
+func (r *idleSleep) wakeChan() <-chan struct{} {
 	for {
 		if wake := r.wake.Load(); wake != nil {
 			return *wake
@@ -45,17 +45,17 @@ func (w *Worker) isIdle(last *state.Stats) bool {
 	return inProgress == 0 && w.memory.used.Load() <= w.settings.MemoryLimit/2
 }
 
-// restWhileIdle sleeps for up to restInterval if the worker is idle. It returns the stats
+// sleepWhileIdle sleeps for up to idlePollInterval if the worker is idle. It returns the stats
 // to pass to the next call.
-func (w *Worker) restWhileIdle(last *state.Stats) *state.Stats {
+func (w *Worker) sleepWhileIdle(last *state.Stats) *state.Stats {
 	if !w.isIdle(last) {
 		return w.stats.Load()
 	}
 
-	wake := w.rest.woken()
+	wake := w.idleSleep.wakeChan()
 
 	// Align the timers so that all goroutines wake up together.
-	wakeAt := time.Now().Truncate(restInterval).Add(restInterval)
+	wakeAt := time.Now().Truncate(idlePollInterval).Add(idlePollInterval)
 	timer := time.NewTimer(time.Until(wakeAt))
 	defer timer.Stop()
 

@@ -47,8 +47,8 @@ func (w *Worker) memoryLimits() state.MemoryLimits {
 	return limits
 }
 
-// memoryIsShort reports whether memory use exceeds the pause threshold.
-func (w *Worker) memoryIsShort() bool {
+// isMemoryLow reports whether memory use exceeds the pause threshold.
+func (w *Worker) isMemoryLow() bool {
 	pause := w.memoryLimits().Pause
 	return pause > 0 && w.memory.used.Load() > pause
 }
@@ -70,9 +70,9 @@ func (w *Worker) heapLimit() int64 {
 	return int64(max(fraction, 0.1) * float64(w.settings.MemoryLimit))
 }
 
-// room returns how much memory the process may use for values that could also be stored
+// headroom returns how much memory the process may use for values that could also be stored
 // elsewhere. The remainder, up to the terminate threshold, is headroom for running tasks.
-func (w *Worker) room() int64 {
+func (w *Worker) headroom() int64 {
 	fraction := 0.85
 	if terminate := w.settings.Memory.Terminate; terminate > 0 {
 		fraction = min(fraction, terminate-0.1)
@@ -82,16 +82,16 @@ func (w *Worker) room() int64 {
 
 // memoryMonitor holds the measurements taken by watchMemory.
 type memoryMonitor struct {
-	used          atomic.Int64  // bytes at the last sample, including program hosts
-	heapRaised    atomic.Bool   // see heapLimit
-	restarting    atomic.Bool   // the nanny has been asked for a new process
-	lastHeapLimit int64         // last limit set on the Go runtime; owned by watchPrograms
-	excessSince   time.Time     // when program hosts exceeded the threshold, or zero; owned by watchPrograms
-	mostValues    int64         // peak bytes of values in memory since hasFreedMuch was true; owned by watchMemory
-	collect       chan struct{} // asks watchMemory to collect garbage
-	sample        chan struct{} // asks watchMemory for a sample within heldInterval
-	start         time.Time     // origin of the samples' times
-	ticks         ticks
+	used           atomic.Int64  // bytes at the last sample, including program hosts
+	heapRaised     atomic.Bool   // see heapLimit
+	restarting     atomic.Bool   // the nanny has been asked for a new process
+	lastHeapLimit  int64         // last limit set on the Go runtime; owned by watchPrograms
+	excessSince    time.Time     // when program hosts exceeded the threshold, or zero; owned by watchPrograms
+	peakValueBytes int64         // peak bytes of values in memory since hasLargeGarbage was true; owned by watchMemory
+	collect        chan struct{} // asks watchMemory to collect garbage
+	sample         chan struct{} // asks watchMemory for a sample within heldInterval
+	start          time.Time     // origin of the samples' times
+	ticks          ticks
 }
 
 func newMemoryMonitor() memoryMonitor {
@@ -112,7 +112,7 @@ const (
 // no attention, since the Go runtime is slow to return memory.
 func (w *Worker) sampleMemory() *state.MemorySample {
 	peakExcess, starting := w.programs.TakePeak()
-	w.settings.Process.usage.forgetMemory()
+	w.settings.Process.usage.invalidateMemory()
 
 	hosts := w.programs.Usage()
 	process := w.settings.Process.memoryOf(w) + hosts.Memory
@@ -161,7 +161,7 @@ func (w *Worker) watchMemory() {
 		if w.isIdle(stats) {
 			w.memory.ticks.interrupt()
 		}
-		stats = w.restWhileIdle(stats)
+		stats = w.sleepWhileIdle(stats)
 
 		var collected time.Duration
 		select {
@@ -198,23 +198,23 @@ func (w *Worker) watchMemory() {
 
 		floor := w.memoryLimits().Floor
 		if sample.Status == "running" && sample.Process < floor && w.bytesInMemory() < floor {
-			w.spiller.ForgetProblem()
+			w.spiller.ClearProblem()
 		}
-		if w.memory.hasFreedMuch(w.bytesInMemory(), sample.Process, w.settings.MemoryLimit) {
-			w.orderCollection()
+		if w.memory.hasLargeGarbage(w.bytesInMemory(), sample.Process, w.settings.MemoryLimit) {
+			w.requestGC()
 		}
 	}
 }
 
-// hasFreedMuch reports whether the process may still hold the memory of large freed
+// hasLargeGarbage reports whether the process may still hold the memory of large freed
 // values. If so, a new value of the same size could exceed the limit before the next
 // garbage collection.
-func (m *memoryMonitor) hasFreedMuch(values, process, limit int64) bool {
-	m.mostValues = max(m.mostValues, values)
-	if process < limit/2 || m.mostValues-values < limit/4 {
+func (m *memoryMonitor) hasLargeGarbage(values, process, limit int64) bool {
+	m.peakValueBytes = max(m.peakValueBytes, values)
+	if process < limit/2 || m.peakValueBytes-values < limit/4 {
 		return false
 	}
-	m.mostValues = values
+	m.peakValueBytes = values
 	return true
 }
 
@@ -232,7 +232,7 @@ func (w *Worker) watchPrograms() {
 
 	var stats *state.Stats
 	for w.settings.MemoryLimit > 0 {
-		stats = w.restWhileIdle(stats)
+		stats = w.sleepWhileIdle(stats)
 		select {
 		case <-w.ctx.Done():
 			return
@@ -249,7 +249,7 @@ func (w *Worker) watchPrograms() {
 			limitHeap(heap)
 		}
 
-		w.endLargestProgramHost(ownBytes, time.Now())
+		w.killLargestProgramHost(ownBytes, time.Now())
 	}
 }
 
@@ -257,11 +257,11 @@ func (w *Worker) watchPrograms() {
 // excess may be garbage, and this allows time to collect it.
 const maxExcess = time.Second
 
-// endLargestProgramHost kills the largest program host if the program hosts and this
+// killLargestProgramHost kills the largest program host if the program hosts and this
 // process, which uses ownBytes, together exceed the terminate threshold. It does so
 // immediately if they also exceed the memory limit, and otherwise only if garbage
 // collection does not help.
-func (w *Worker) endLargestProgramHost(ownBytes int64, now time.Time) {
+func (w *Worker) killLargestProgramHost(ownBytes int64, now time.Time) {
 	m := &w.memory
 	limit := w.settings.MemoryLimit
 	allowed := int64(w.settings.Memory.Terminate * float64(limit))
@@ -273,15 +273,15 @@ func (w *Worker) endLargestProgramHost(ownBytes int64, now time.Time) {
 
 	if m.excessSince.IsZero() {
 		m.excessSince = now
-		w.orderCollection()
+		w.requestGC()
 	}
 	if ownBytes+hostBytes > limit || now.Sub(m.excessSince) >= maxExcess {
-		w.programs.EndLargest(ownBytes, allowed)
+		w.programs.KillLargest(ownBytes, allowed)
 	}
 }
 
-// orderCollection asks watchMemory to collect garbage.
-func (w *Worker) orderCollection() {
+// requestGC asks watchMemory to collect garbage.
+func (w *Worker) requestGC() {
 	select {
 	case w.memory.collect <- struct{}{}:
 	default: // a collection is already pending
@@ -314,7 +314,7 @@ func (w *Worker) applyMemoryOrders(orders *state.MemoryOrders) {
 	}
 
 	if orders.Collect {
-		w.orderCollection()
+		w.requestGC()
 	}
 
 	if orders.Sample {
@@ -325,7 +325,7 @@ func (w *Worker) applyMemoryOrders(orders *state.MemoryOrders) {
 	}
 
 	if orders.Collect || orders.Sample {
-		w.rest.end()
+		w.idleSleep.wakeAll()
 	}
 	if orders.HeapLimit != "" {
 		w.memory.heapRaised.Store(orders.HeapLimit == state.HeapRaised)
@@ -396,7 +396,7 @@ func (w *Worker) requestRestart() error {
 	op := "kill"
 	var dataLossErr error
 	if w.hasScatteredValues() {
-		if others, err := w.otherWorkersRun(); err != nil || !others {
+		if others, err := w.hasRunningPeers(); err != nil || !others {
 			op = "replace" // refused unless a successor can take the values
 			dataLossErr = errors.Join(errNoOtherWorker, err)
 		}
@@ -419,9 +419,9 @@ func (w *Worker) hasScatteredValues() (found bool) {
 	return found
 }
 
-// otherWorkersRun reports whether the scheduler has any running workers. This worker is
+// hasRunningPeers reports whether the scheduler has any running workers. This worker is
 // paused and therefore not counted.
-func (w *Worker) otherWorkersRun() (bool, error) {
+func (w *Worker) hasRunningPeers() (bool, error) {
 	ctx, cancel := context.WithTimeout(w.ctx, heartbeatTimeout)
 	defer cancel()
 

@@ -110,10 +110,10 @@ func TestPause_RequestsRestart(t *testing.T) {
 				s := newScheduler(t, memoryTransport(t))
 				s.OtherWorkers = map[string]any{"mem://another": 1}
 
-				asked := make(chan wire.Msg)
+				requested := make(chan wire.Msg)
 				nanny := fakescheduler.Serve(t, s.set, "mem://127.0.0.1:0", func(_ *wire.Conn, in wire.Incoming) any {
-					asked <- in.Msgs[0]
-					return fakescheduler.NeverAnswer{}
+					requested <- in.Msgs[0]
+					return fakescheduler.NeverReply{}
 				})
 
 				w, ss, _ := startPausedWorker(t, s, nanny.Address)
@@ -121,10 +121,10 @@ func TestPause_RequestsRestart(t *testing.T) {
 					scatter(t, w, "s", "data")
 				}
 
-				began := time.Now()
+				startTime := time.Now()
 				var m *wire.UnknownMsg
 				select {
-				case got := <-asked:
+				case got := <-requested:
 					m, _ = got.(*wire.UnknownMsg)
 				case <-time.After(fakescheduler.Timeout):
 				}
@@ -132,7 +132,7 @@ func TestPause_RequestsRestart(t *testing.T) {
 				if m == nil || m.Name != "kill" || field(t, m.Map, "reason") != "worker-memory" {
 					t.Fatalf("the nanny is asked for %+v", m)
 				}
-				if took := time.Since(began); took < 5*time.Second || took > time.Minute {
+				if took := time.Since(startTime); took < 5*time.Second || took > time.Minute {
 					t.Errorf("asked after %v", took)
 				}
 				if err := w.Stop(t.Context(), "killed by its nanny"); err != nil || w.Err() != nil {
@@ -238,7 +238,7 @@ func TestMemory_CollectsFreedLargeValues(t *testing.T) {
 		{30, 35, false}, {0, 35, false}, // another such value would fit
 		{0, 55, true},
 	} {
-		if got := m.hasFreedMuch(tt.values, tt.process, limit); got != tt.want {
+		if got := m.hasLargeGarbage(tt.values, tt.process, limit); got != tt.want {
 			t.Errorf("measurement %d: %v", i, got)
 		}
 	}

@@ -13,7 +13,7 @@ type collector struct{ worker *Worker }
 
 func (c *collector) collect(out *metricsPage) {
 	custom := map[string][]usermetrics.Metric{"": c.worker.plugins.userMetrics.metrics()}
-	for _, m := range usermetrics.OnPage(custom) {
+	for _, m := range usermetrics.Merge(custom) {
 		out.add(m)
 	}
 

@@ -45,7 +45,7 @@ func TestMetrics_MatchPrometheusFormat(t *testing.T) {
 		metric("a_total", "Hits.", prometheus.CounterValue, 7, prometheus.Labels{"gpu": "0", "cache": "größe"}),
 		metric("a_total", "Hits.", prometheus.CounterValue, 8, prometheus.Labels{"gpu": "1", "cache": "b"}),
 	})
-	answer := func(h http.Handler, accept string) (format, body string) {
+	response := func(h http.Handler, accept string) (format, body string) {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil)
 		r.Header.Set("Accept", accept)
 		w := httptest.NewRecorder()
@@ -54,8 +54,8 @@ func TestMetrics_MatchPrometheusFormat(t *testing.T) {
 	}
 	for _, accept := range []string{"", "text/plain", "application/openmetrics-text;version=1.0.0",
 		"application/vnd.google.protobuf;proto=io.prometheus.client.MetricFamily;encoding=delimited"} {
-		format, got := answer(page, accept)
-		wantFormat, want := answer(promhttp.HandlerFor(registry, promhttp.HandlerOpts{}), accept)
+		format, got := response(page, accept)
+		wantFormat, want := response(promhttp.HandlerFor(registry, promhttp.HandlerOpts{}), accept)
 		if format != wantFormat || got != want {
 			t.Errorf("%s: %s\n%s\nwant %s\n%s", accept, format, got, wantFormat, want)
 		}

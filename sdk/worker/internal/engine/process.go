@@ -93,7 +93,7 @@ func (p *Process) collectGarbage() {
 	p.mu.Unlock()
 
 	p.freeMemory()
-	p.usage.forgetMemory()
+	p.usage.invalidateMemory()
 }
 
 // limitHeap sets the Go runtime's memory limit unless the user has set GOMEMLIMIT.
@@ -148,8 +148,8 @@ func (u *usage) memory() int64 {
 	return u.bytes
 }
 
-// forgetMemory invalidates the cached memory measurement.
-func (u *usage) forgetMemory() {
+// invalidateMemory invalidates the cached memory measurement.
+func (u *usage) invalidateMemory() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.memoryTime = time.Time{}

@@ -47,7 +47,7 @@ func TestProcess_WorkersShareMemory(t *testing.T) {
 	}
 
 	bytes.Store(300)
-	p.usage.forgetMemory()
+	p.usage.invalidateMemory()
 	if x, y := p.memoryOf(a), p.memoryOf(b); x != 100 || y != 200 {
 		t.Errorf("values are estimated to be more than there is: %d, %d", x, y)
 	}

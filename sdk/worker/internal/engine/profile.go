@@ -29,7 +29,7 @@ func (w *Worker) profileTasks() {
 
 	var stats *state.Stats
 	taskprofile.Repeat(w.ctx, func() time.Duration {
-		stats = w.restWhileIdle(stats)
+		stats = w.sleepWhileIdle(stats)
 		return w.settings.Process.sampleTasks(interval)
 	})
 }
@@ -49,9 +49,9 @@ func (p *Process) sampleTasks(interval time.Duration) time.Duration {
 	return p.sampler.Sample(interval, recorders)
 }
 
-// answerProfile returns the combined profile of the tasks in this process and in program hosts.
-func (w *Worker) answerProfile(request wire.Opaque) *profile.Tree {
-	sum := w.profile.Answer(request)
+// handleProfile returns the combined profile of the tasks in this process and in program hosts.
+func (w *Worker) handleProfile(request wire.Opaque) *profile.Tree {
+	sum := w.profile.HandleProfile(request)
 
 	ctx, cancel := context.WithTimeout(w.ctx, callStackTimeout)
 	defer cancel()

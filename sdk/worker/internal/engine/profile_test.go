@@ -73,7 +73,7 @@ func TestProfile_Tasks(t *testing.T) {
 		Execute:      taskFuncs{"wait-1": waits, "work-1": works}.run,
 	})
 
-	began := time.Now()
+	startTime := time.Now()
 	ss.Send(compute("wait-1"), compute("work-1"))
 	awaitFunction(t, w, nil, "waitsInside")
 	awaitFunction(t, w, nil, "worksInside")
@@ -82,9 +82,9 @@ func TestProfile_Tasks(t *testing.T) {
 		fields       map[string]any
 		waits, works bool
 	}{
-		{map[string]any{"key": "wait", "start": float64(began.Unix()), "stop": nil}, true, false},
+		{map[string]any{"key": "wait", "start": float64(startTime.Unix()), "stop": nil}, true, false},
 		{map[string]any{"key": "work"}, false, true},
-		{map[string]any{"start": began.Unix() + 1000}, false, false},
+		{map[string]any{"start": startTime.Unix() + 1000}, false, false},
 		{map[string]any{"server": true}, false, false},
 	} {
 		got := functionsOf(t, w, c.fields)

@@ -28,19 +28,19 @@ func (w *Worker) newPrograms() *parent.Programs {
 
 	security, _ := json.Marshal(w.settings.Security.ForWorkers()) // always representable as JSON
 	return parent.New(parent.Settings{
-		Open:        w.openAnyProgram,
-		Args:        func(string) []string { return w.python.args },
-		Environ:     w.taskEnvironment,
-		Command:     w.settings.ProgramCommand,
-		Slots:       w.settings.NThreads,
-		Answer:      w.answerProgram,
-		Ended:       w.giveUpLostValues,
-		Died:        w.python.died,
-		Blocked:     w.setBlocked,
-		Print:       w.printHosted,
-		Logger:      w.logs,
-		OwnLogger:   w.logs.Relay(),
-		IdleTimeout: w.settings.Tuning.ProgramIdleTimeout,
+		Open:          w.openAnyProgram,
+		Args:          func(string) []string { return w.python.args },
+		Environ:       w.taskEnvironment,
+		Command:       w.settings.ProgramCommand,
+		Slots:         w.settings.NThreads,
+		HandleRequest: w.handleProgramRequest,
+		OnExit:        w.reportLostValues,
+		Died:          w.python.died,
+		Blocked:       w.setBlocked,
+		Print:         w.printHosted,
+		Logger:        w.logs,
+		OwnLogger:     w.logs.Relay(),
+		IdleTimeout:   w.settings.Tuning.ProgramIdleTimeout,
 		Welcome: func() programhost.Welcome {
 			return programhost.Welcome{
 				Worker:          w.address,
@@ -90,9 +90,9 @@ func (w *Worker) openProgram(ctx context.Context, id string) (*program.Executabl
 	return executable, err
 }
 
-// giveUpLostValues reports to the scheduler the results that were lost when a program
+// reportLostValues reports to the scheduler the results that were lost when a program
 // host exited.
-func (w *Worker) giveUpLostValues() {
+func (w *Worker) reportLostValues() {
 	w.inbox.Do(func(s *taskState) {
 		var lost []state.Lost
 		s.machine.Each(func(t *state.Task) {
@@ -148,8 +148,8 @@ func (w *Worker) borrowProgramHost(ctx context.Context, program string, near *pa
 	return conn, nil
 }
 
-// answerProgram handles a request from a program host.
-func (w *Worker) answerProgram(ctx context.Context, program string, r *programhost.Request) (wire.Opaque, error) {
+// handleProgramRequest handles a request from a program host.
+func (w *Worker) handleProgramRequest(ctx context.Context, program string, r *programhost.Request) (wire.Opaque, error) {
 	switch r.Op {
 	case programhost.OpRejoin:
 		return wire.Opaque{}, w.calls.Rejoin(ctx, r.Run)

@@ -151,12 +151,12 @@ func callOther(t *testing.T, w *Worker, function string, args ...any) wire.Opaqu
 		t.Fatal(err)
 	}
 
-	answer := mustRequest(t, w, "run", map[string]any{"gdask_call": o, hook.ProgramField: otherProgram})
-	if status := field(t, answer, "status"); status != "OK" {
-		t.Fatalf("%s failed: %v", function, field(t, answer, "exception_text"))
+	response := mustRequest(t, w, "run", map[string]any{"gdask_call": o, hook.ProgramField: otherProgram})
+	if status := field(t, response, "status"); status != "OK" {
+		t.Fatalf("%s failed: %v", function, field(t, response, "exception_text"))
 	}
 
-	result, _ := answer.Field("result")
+	result, _ := response.Field("result")
 	return result
 }
 
@@ -217,13 +217,13 @@ func TestProgramHost_GCBeforeMemoryKill(t *testing.T) {
 
 			now := time.Now()
 			allowed := int64(memory.Terminate * float64(tt.limit))
-			w.endLargestProgramHost(allowed-1, now.Add(-time.Hour))
-			w.endLargestProgramHost(0, now) // usage briefly dropped below the threshold
+			w.killLargestProgramHost(allowed-1, now.Add(-time.Hour))
+			w.killLargestProgramHost(0, now) // usage briefly dropped below the threshold
 
-			for i, ended := range tt.ended {
-				w.endLargestProgramHost(allowed-1, now.Add(time.Duration(i)*maxExcess/2))
-				if (w.programs.Usage().Memory == 0) != ended {
-					t.Errorf("moment %d: ended is not %v", i, ended)
+			for i, done := range tt.ended {
+				w.killLargestProgramHost(allowed-1, now.Add(time.Duration(i)*maxExcess/2))
+				if (w.programs.Usage().Memory == 0) != done {
+					t.Errorf("moment %d: ended is not %v", i, done)
 				}
 			}
 		})
@@ -425,7 +425,7 @@ func TestProgramHost_KilledOverMemoryLimit(t *testing.T) {
 
 func TestProgramHost_SchedulerPolicy(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
-	s.Answers = map[string]any{"program_find": &delivery.FindReply{Elsewhere: true}}
+	s.Replies = map[string]any{"program_find": &delivery.FindReply{Elsewhere: true}}
 
 	_, ss := s.start(Settings{})
 	if ss.Registration.Platform != runtime.GOOS+"/"+runtime.GOARCH {
@@ -438,7 +438,7 @@ func TestProgramHost_SchedulerPolicy(t *testing.T) {
 	}
 
 	s.Configure(func() {
-		s.Answers["program_find"] = wire.FailureOf(errors.New("this program is refused"))
+		s.Replies["program_find"] = wire.FailureOf(errors.New("this program is refused"))
 	})
 
 	b := computeOther(t, "b", "pid")

@@ -33,7 +33,7 @@ type PythonClass struct {
 // routes all tasks through it.
 func (p *pythonProcess) loadClass(ctx context.Context, class *PythonClass, started *pythonStart) error {
 	w := p.w
-	reply, err := p.ask(ctx, "gdask-load-class", "name", class.Name, "config", string(class.Config),
+	reply, err := p.request(ctx, "gdask-load-class", "name", class.Name, "config", string(class.Config),
 		"pool", w.settings.Pool, "index", w.settings.Index)
 	if err != nil {
 		return err
@@ -67,7 +67,7 @@ func (p *pythonProcess) tearDownClass() {
 	ctx, cancel := context.WithTimeout(context.Background(), classTeardownTimeout)
 	defer cancel()
 
-	if _, err := p.ask(ctx, "gdask-teardown"); err != nil {
+	if _, err := p.request(ctx, "gdask-teardown"); err != nil {
 		p.w.logs.Warn("teardown of the worker class did not finish", "timeout", classTeardownTimeout, "error", err)
 	}
 }
@@ -86,8 +86,8 @@ func adoptEnvironment(reply wire.Opaque) error {
 	return err
 }
 
-// ask sends the process a request with the given fields.
-func (p *pythonProcess) ask(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
+// request sends the process a request with the given fields.
+func (p *pythonProcess) request(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
 	m, err := wire.NewRequest(op, fields...)
 	if err != nil {
 		return wire.Opaque{}, err
@@ -120,7 +120,7 @@ func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
 	}()
 
 	var calls []callOutcome
-	step, err := p.ask(p.w.ctx, "gdask-execute", "id", id, "key", wire.Opaque{Raw: []byte(r.Key())},
+	step, err := p.request(p.w.ctx, "gdask-execute", "id", id, "key", wire.Opaque{Raw: []byte(r.Key())},
 		"runtime", r.Runtime(), "annotations", r.Annotations())
 	for err == nil {
 		if kind, _ := step.Field("step"); kind.Text() != "run" {
@@ -145,7 +145,7 @@ func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
 			text = call.err.Error()
 		}
 
-		step, err = p.ask(p.w.ctx, "gdask-resume", "id", id, "call", len(calls)-1, "failure", failure,
+		step, err = p.request(p.w.ctx, "gdask-resume", "id", id, "call", len(calls)-1, "failure", failure,
 			"text", strings.ToValidUTF8(text, "?"))
 	}
 

@@ -144,14 +144,14 @@ func (p *pythonProcess) silenceLocked(now time.Time) string {
 // died records that the process exited unexpectedly.
 func (p *pythonProcess) died(exit *parent.ExitError) {
 	p.exit.Store(exit)
-	p.endIfExited()
+	p.stopWorkerIfExited()
 }
 
-// endIfExited shuts the worker down if its Python process has died, taking results,
+// stopWorkerIfExited shuts the worker down if its Python process has died, taking results,
 // actors and shuffle partitions with it. Schedulers treat all of these as lost only when
 // the worker itself dies; otherwise a shuffle would continue without its partitions.
 // While the process or the worker is starting, the start fails or calls this again.
-func (p *pythonProcess) endIfExited() {
+func (p *pythonProcess) stopWorkerIfExited() {
 	w := p.w
 	exit := p.exit.Load()
 	if exit == nil || !p.isRunning() || w.Status() == "init" {
@@ -163,7 +163,7 @@ func (p *pythonProcess) endIfExited() {
 
 	// Detach the stream so that this looks like a crash and no per-task errors are sent.
 	stream := w.session.stream.Swap(nil)
-	if stream != nil && w.schedulerIsGDask() && !w.leaving.Load() {
+	if stream != nil && w.isGDaskScheduler() && !w.leaving.Load() {
 		if err := p.reportExit(exit); err != nil {
 			w.logs.Debug("failed to report Python process exit to scheduler", "error", err)
 		}

@@ -21,40 +21,40 @@ type route func(w *Worker, m wire.Msg) bool
 // routes lists the operations that Go implements, fully or in part. All others are
 // specific to Dask workers and go to the Python process.
 var routes = map[string]route{
-	"call_stack":    inGo,
-	"dump_state":    inGo,
-	"echo":          inGo,
-	"free_keys":     inGo,
-	"gather":        inGo,
-	"get_logs":      inGo,
-	"get_story":     inGo,
-	"identity":      inGo,
-	"keys":          inGo,
-	"ping":          inGo,
-	"profile":       inGo,
-	"terminate":     inGo,
-	wire.WorkerPage: inGo,
+	"call_stack":    routeToGo,
+	"dump_state":    routeToGo,
+	"echo":          routeToGo,
+	"free_keys":     routeToGo,
+	"gather":        routeToGo,
+	"get_logs":      routeToGo,
+	"get_story":     routeToGo,
+	"identity":      routeToGo,
+	"keys":          routeToGo,
+	"ping":          routeToGo,
+	"profile":       routeToGo,
+	"terminate":     routeToGo,
+	wire.WorkerPage: routeToGo,
 
-	wire.LiveOutputOp: inGo,
+	wire.LiveOutputOp: routeToGo,
 
-	"run":           inGoIfMarked(hook.CallField),
-	"plugin-add":    inGoIfMarked(hook.PluginField),
-	"plugin-remove": inGoIfMarked(hook.GoField),
+	"run":           routeToGoIfMarked(hook.CallField),
+	"plugin-add":    routeToGoIfMarked(hook.PluginField),
+	"plugin-remove": routeToGoIfMarked(hook.GoField),
 
-	"versions": inPythonOnceRunning,
+	"versions": routeToPythonIfRunning,
 
-	actors.OpExecute:   byActor,
-	actors.OpAttribute: byActor,
+	actors.OpExecute:   routeByActor,
+	actors.OpAttribute: routeByActor,
 }
 
-func inGo(*Worker, wire.Msg) bool { return false }
+func routeToGo(*Worker, wire.Msg) bool { return false }
 
-func inPythonOnceRunning(w *Worker, _ wire.Msg) bool {
+func routeToPythonIfRunning(w *Worker, _ wire.Msg) bool {
 	return w.python.isRunning() && w.python.checkAllowed() == nil
 }
 
-// inGoIfMarked routes by a field that only Go clients set.
-func inGoIfMarked(field string) route {
+// routeToGoIfMarked routes by a field that only Go clients set.
+func routeToGoIfMarked(field string) route {
 	return func(_ *Worker, m wire.Msg) bool {
 		request, err := wire.MapOf(m)
 		if err != nil {
@@ -65,8 +65,8 @@ func inGoIfMarked(field string) route {
 	}
 }
 
-// byActor routes a request to the process that holds its actor.
-func byActor(w *Worker, m wire.Msg) bool {
+// routeByActor routes a request to the process that holds its actor.
+func routeByActor(w *Worker, m wire.Msg) bool {
 	request, err := wire.MapOf(m)
 	if err != nil {
 		return false
@@ -89,8 +89,8 @@ func (p *pythonProcess) handles(m wire.Msg) bool {
 	return !listed || toPython(p.w, m)
 }
 
-// answer passes a request to the process, starting it if necessary, and returns its reply.
-func (p *pythonProcess) answer(ctx context.Context, m wire.Msg) any {
+// forward passes a request to the process, starting it if necessary, and returns its reply.
+func (p *pythonProcess) forward(ctx context.Context, m wire.Msg) any {
 	if err := p.startOrWithdraw(ctx); err != nil {
 		return wire.FailureOf(errors.New(err.Error())) // only tasks can be rescheduled
 	}

@@ -93,16 +93,16 @@ type pythonStart struct {
 // takePreloads removes the preloads that are meant for Python from p. Executables stay in
 // p unless Python is required, because the same name may denote a module.
 func (s *PythonSettings) takePreloads(p *hook.Preload, registry *task.Registry) {
-	var inGo []string
+	var routeToGo []string
 	for _, name := range p.Names {
 		single := hook.Preload{Names: []string{name}}
 		if registry.Lookup(name) != nil || (!s.Required && single.Check(registry) == nil) {
-			inGo = append(inGo, name)
+			routeToGo = append(routeToGo, name)
 		} else {
 			s.preloads = append(s.preloads, name)
 		}
 	}
-	p.Names = inGo
+	p.Names = routeToGo
 }
 
 // isEnabled reports whether the worker has the Python runtime, even if it is broken.
@@ -232,14 +232,14 @@ func (p *pythonProcess) launch(ctx context.Context) error {
 		_ = p.report(ctx, "versions", started.versions, "extra", mapOpaque(started.extra))
 	}
 
-	p.endIfExited() //nolint:contextcheck // shutdown uses its own timeouts
+	p.stopWorkerIfExited() //nolint:contextcheck // shutdown uses its own timeouts
 	return nil
 }
 
 // prepare sends the initial request to the process.
 func (p *pythonProcess) prepare(ctx context.Context) (*pythonStart, error) {
 	s := &p.w.settings
-	reply, err := p.ask(ctx, "gdask-start", "preload", s.Python.preloads, "preload_argv", s.Preload.Args)
+	reply, err := p.request(ctx, "gdask-start", "preload", s.Python.preloads, "preload_argv", s.Preload.Args)
 	if err != nil {
 		return nil, err
 	}

@@ -42,26 +42,26 @@ func runPython() {
 		}
 
 		if r := m.Request; r != nil {
-			answer := &programhost.Answer{ID: r.ID, Body: r.Body}
+			response := &programhost.Answer{ID: r.ID, Body: r.Body}
 			if r.Op == programhost.OpPluginAdd {
-				answer.Body, _ = wire.OpaqueOf(map[string]any{"status": "OK"})
+				response.Body, _ = wire.OpaqueOf(map[string]any{"status": "OK"})
 			}
 			if m, err := wire.DecodeFrames(r.Body.Frames[min(1, len(r.Body.Frames)):]); err == nil {
-				answerInPython(answer, m)
+				handleInPython(response, m)
 			}
-			_ = control.SendValue(&programhost.ToWorker{Answer: answer})
+			_ = control.SendValue(&programhost.ToWorker{Answer: response})
 		}
 	}
 }
 
-// answerInPython reports the preloads in the versions field, and exits on request.
-func answerInPython(answer *programhost.Answer, m wire.Opaque) {
+// handleInPython reports the preloads in the versions field, and exits on request.
+func handleInPython(response *programhost.Answer, m wire.Opaque) {
 	switch op, _ := m.Field("op"); op.Text() {
 	case "gdask-start":
 		preload, _ := m.Field("preload")
 		started, _ := wire.NewRequest("", "status", "OK", "name", 7, "versions", preload,
 			"resources", map[string]float64{"GPU": 1})
-		answer.Body, _ = framesOf(started)
+		response.Body, _ = framesOf(started)
 	case "die":
 		os.Exit(3)
 	}
@@ -167,8 +167,8 @@ func TestPython_ReceivesTasksAndRequests(t *testing.T) {
 	if got := field(t, mustRequest(t, w, "shuffle_receive", map[string]any{"data": []byte("part")}), "data"); string(got.([]byte)) != "part" {
 		t.Errorf("an operation that only Python knows was answered with %v", got)
 	}
-	if answer, err := request(t, w, "run", map[string]any{hook.CallField: []byte("bad")}); err == nil {
-		t.Errorf("a call of a Go function went to Python: %v", decodeAny(t, answer))
+	if response, err := request(t, w, "run", map[string]any{hook.CallField: []byte("bad")}); err == nil {
+		t.Errorf("a call of a Go function went to Python: %v", decodeAny(t, response))
 	}
 }
 
@@ -183,7 +183,7 @@ func TestPython_CrashStopsWorker(t *testing.T) {
 		t.Error("a process that has ended has answered")
 	}
 
-	waitEnded(t, w)
+	waitStopped(t, w)
 	if exit, ok := errors.AsType[*parent.ExitError](w.Err()); !ok || exit.Code != 3 {
 		t.Errorf("the worker has ended with %v", w.Err())
 	}

@@ -130,12 +130,12 @@ func TestReconnect_OtherClusterGetsNoState(t *testing.T) {
 func TestDeathTimeout_StartsAfterLastTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := startOutage(t, Settings{Rejoin: time.Minute})
-		o.restart(func(*wire.RegisterWorker) any { return fakescheduler.NeverAnswer{} })
+		o.restart(func(*wire.RegisterWorker) any { return fakescheduler.NeverReply{} })
 		<-time.After(10 * time.Minute)
 		o.outcome <- nil
 		finished := time.Now()
 
-		waitEnded(t, o.worker)
+		waitStopped(t, o.worker)
 		if waited := time.Since(finished); waited < time.Minute || !errors.Is(o.worker.Err(), knownerrors.ErrSchedulerLost) {
 			t.Errorf("exited after %v with %v", waited, o.worker.Err())
 		}
@@ -149,7 +149,7 @@ func TestReconnect_RereadsSchedulerFile(t *testing.T) {
 		o := startOutage(t, settings)
 		next := newScheduler(t, o.set)
 		next.OnRegister = func(*wire.RegisterWorker) any { return accept("c", 3) }
-		o.restart(func(*wire.RegisterWorker) any { return fakescheduler.NeverAnswer{} })
+		o.restart(func(*wire.RegisterWorker) any { return fakescheduler.NeverReply{} })
 
 		if err := os.WriteFile(settings.SchedulerFile, fmt.Appendf(nil, `{"address": %q}`, next.Address), 0o600); err != nil {
 			t.Fatal(err)

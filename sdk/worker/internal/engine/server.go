@@ -34,7 +34,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 		w.transfers.sent.Add(1)
 
 		var lent loans
-		defer lent.giveBack()
+		defer lent.release()
 
 		var nbytes int64
 		reply, nbytes = w.getData(c, m, &lent)
@@ -53,7 +53,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 
 	default:
 		if w.python.handles(m) {
-			reply = w.python.answer(w.ctx, m)
+			reply = w.python.forward(w.ctx, m)
 			break
 		}
 		if op := m.Op(); op != "plugin-add" && op != "plugin-remove" {
@@ -89,7 +89,7 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 func (w *Worker) maxSending(sameHost bool) int32 {
 	n := int32(min(w.settings.Tuning.Incoming, math.MaxInt32/2))
 	switch {
-	case w.Status() == "paused" || w.memoryIsShort(): // a retiring worker never reports "paused"
+	case w.Status() == "paused" || w.isMemoryLow(): // a retiring worker never reports "paused"
 		return 1
 	case sameHost:
 		return 2 * n
@@ -143,7 +143,7 @@ func (w *Worker) runOperation(op string, request wire.Opaque) (any, error) {
 	case actors.OpExecute, actors.OpAttribute:
 		return w.callActor(op, request), nil
 	case "profile":
-		return w.answerProfile(request), nil
+		return w.handleProfile(request), nil
 	case wire.LiveOutputOp:
 		return w.liveOutput(request)
 	case wire.WorkerPage:
@@ -169,7 +169,7 @@ func (w *Worker) identity() map[string]any {
 		"pid":             os.Getpid(),
 		"nanny":           w.settings.Nanny,
 		"resources":       w.resources(),
-		"listen_address":  w.listenedAddress(),
+		"listen_address":  w.boundAddress(),
 	}
 }
 

@@ -50,7 +50,7 @@ func TestServer_LoopbackIsSameHost(t *testing.T) {
 	near := make(chan bool, 1)
 	s := fakescheduler.Serve(t, set, "tcp://127.0.0.1:0", func(c *wire.Conn, _ wire.Incoming) any {
 		near <- isSameHost(c)
-		return fakescheduler.NeverAnswer{}
+		return fakescheduler.NeverReply{}
 	})
 
 	w := &Worker{settings: Settings{Transports: set}, address: s.Address}
@@ -335,19 +335,19 @@ func TestServer_RequestsDuringStart(t *testing.T) {
 	address := "tcp://" + ln.Addr().String()
 	_ = ln.Close()
 
-	answered := make(chan error, 1)
+	responded := make(chan error, 1)
 	go func() {
 		pool := wire.NewPool(s.set.Dial, wire.Settings{}, 0)
 		defer pool.Close()
 		_, err := pool.GetData(t.Context(), address, &wire.GetData{Keys: wire.KeySet{wire.StrKey("k")}})
-		answered <- err
+		responded <- err
 	}()
 
 	s.start(Settings{StartOptions: options.StartOptions{
 		ListenAddress: address,
 		Options:       options.Options{DashboardAddress: "127.0.0.1:0"},
 	}})
-	if err := <-answered; err != nil {
+	if err := <-responded; err != nil {
 		t.Error(err)
 	}
 }

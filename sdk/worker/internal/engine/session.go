@@ -44,7 +44,7 @@ type refusedError struct{ reason string }
 func (e *refusedError) Error() string { return "registration rejected: " + e.reason }
 
 // joinBackoff is the delay between attempts to register.
-var joinBackoff = retry.Policy{Initial: 50 * time.Millisecond, Max: maxJoinPause, Jitter: 0.5}
+var joinBackoff = retry.Policy{Initial: 50 * time.Millisecond, Max: maxRegisterBackoff, Jitter: 0.5}
 
 // join registers with the scheduler and starts a session. It retries until it succeeds,
 // the scheduler rejects the worker, or ctx is done.
@@ -335,15 +335,15 @@ func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
 	}
 }
 
-// handleOrder handles scheduler messages that concern the worker itself rather than its tasks.
-func (w *Worker) handleOrder(msg wire.Msg) {
+// handleControlMessage handles scheduler messages that concern the worker itself rather than its tasks.
+func (w *Worker) handleControlMessage(msg wire.Msg) {
 	switch msg := msg.(type) {
 	case *wire.CloseWorker:
 		w.logs.Info("scheduler requested shutdown", "reason", msg.Reason)
 		w.startLeaving(nil)
 	case *wire.WorkerStatusChange:
 		if msg.Status == "closing_gracefully" || msg.Status == "running" || msg.Status == "paused" {
-			w.orderStatus(msg.Status)
+			w.requestStatus(msg.Status)
 		}
 	case *wire.CloseStream: // the connection is about to close
 	default:

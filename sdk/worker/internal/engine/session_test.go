@@ -111,9 +111,9 @@ func TestRegister_RejectionNotRetried(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newScheduler(t, memoryTransport(t))
-				asked := 0
+				requested := 0
 				s.OnRegister = func(*wire.RegisterWorker) any {
-					asked++
+					requested++
 					return k.reply
 				}
 
@@ -125,8 +125,8 @@ func TestRegister_RejectionNotRetried(t *testing.T) {
 				if err == nil || !strings.Contains(err.Error(), k.want) || !strings.Contains(err.Error(), s.Address) {
 					t.Errorf("got %v", err)
 				}
-				if asked != 1 || ctx.Err() != nil {
-					t.Errorf("asked %d times for a definite answer", asked)
+				if requested != 1 || ctx.Err() != nil {
+					t.Errorf("asked %d times for a definite answer", requested)
 				}
 				if !isEmpty(t, dir) {
 					t.Error("the local directory was left behind")
@@ -216,7 +216,7 @@ func TestDeathTimeout_LimitsJoin(t *testing.T) {
 	for name, k := range map[string]func(s scheduler) string{
 		"nobody listens": func(scheduler) string { return "mem://nobody" },
 		"frozen": func(s scheduler) string {
-			s.OnRegister = func(*wire.RegisterWorker) any { return fakescheduler.NeverAnswer{} }
+			s.OnRegister = func(*wire.RegisterWorker) any { return fakescheduler.NeverReply{} }
 			return s.Address
 		},
 	} {
@@ -250,7 +250,7 @@ func TestRegister_RetriesWithoutReply(t *testing.T) {
 		s.OnRegister = func(*wire.RegisterWorker) any {
 			if first {
 				first = false
-				return fakescheduler.NeverAnswer{}
+				return fakescheduler.NeverReply{}
 			}
 			return &wire.RegisterWorkerReply{Status: "OK"}
 		}
@@ -288,7 +288,7 @@ func TestReconnect_KeepsData(t *testing.T) {
 			s.Configure(func() {
 				s.OnHeartbeat = func(*wire.HeartbeatWorker) any {
 					if time.Since(start) < 40*time.Second {
-						return fakescheduler.NeverAnswer{}
+						return fakescheduler.NeverReply{}
 					}
 					return &wire.HeartbeatReply{Status: "OK"}
 				}
@@ -301,12 +301,12 @@ func TestReconnect_KeepsData(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newScheduler(t, memoryTransport(t))
-				ended := make(chan error, 1)
+				done := make(chan error, 1)
 				w, ss := s.start(Settings{StartOptions: options.StartOptions{NThreads: 2}, Execute: taskFuncs{
 					"a": returns("kept"),
 					"long": func(ctx context.Context, _ *exec.Run) (any, error) {
 						<-ctx.Done()
-						ended <- ctx.Err()
+						done <- ctx.Err()
 						return nil, ctx.Err()
 					},
 				}.run})
@@ -315,7 +315,7 @@ func TestReconnect_KeepsData(t *testing.T) {
 				end(s, ss)
 
 				back := s.NextSession()
-				if err := <-ended; err == nil {
+				if err := <-done; err == nil {
 					t.Error("a task of the lost session was not cancelled")
 				}
 
@@ -362,7 +362,7 @@ func TestReconnect_ExitsWithoutScheduler(t *testing.T) {
 				start := time.Now()
 				k.end(s)
 
-				waitEnded(t, w)
+				waitStopped(t, w)
 				if took := time.Since(start); took > k.within {
 					t.Errorf("gave up after %v, want %v at most", took, k.within)
 				}
@@ -392,7 +392,7 @@ func TestDeathTimeout_LimitsRejoin(t *testing.T) {
 			start := time.Now()
 			s.Kill()
 
-			waitEnded(t, w)
+			waitStopped(t, w)
 			if took := time.Since(start); took < want || took > want+time.Second {
 				t.Errorf("nanny %q: gave up after %v, want %v", nanny, took, want)
 			}
@@ -408,9 +408,9 @@ func refuse(s scheduler) {
 
 func freeze(s scheduler) {
 	s.Configure(func() {
-		s.OnRegister = func(*wire.RegisterWorker) any { return fakescheduler.NeverAnswer{} }
-		s.OnHeartbeat = func(*wire.HeartbeatWorker) any { return fakescheduler.NeverAnswer{} }
-		s.OnRetire = func(wire.Opaque) any { return fakescheduler.NeverAnswer{} }
+		s.OnRegister = func(*wire.RegisterWorker) any { return fakescheduler.NeverReply{} }
+		s.OnHeartbeat = func(*wire.HeartbeatWorker) any { return fakescheduler.NeverReply{} }
+		s.OnRetire = func(wire.Opaque) any { return fakescheduler.NeverReply{} }
 	})
 }
 
@@ -447,7 +447,7 @@ func TestRetire_ExitsWithScheduler(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		w, ss := s.start(Settings{Execute: taskFuncs{}.run})
-		s.Configure(func() { s.OnRetire = func(wire.Opaque) any { return fakescheduler.NeverAnswer{} } })
+		s.Configure(func() { s.OnRetire = func(wire.Opaque) any { return fakescheduler.NeverReply{} } })
 		ss.Send(compute("a"))
 		waitFinished(t, ss, "a")
 
@@ -456,7 +456,7 @@ func TestRetire_ExitsWithScheduler(t *testing.T) {
 		synctest.Wait()
 		start := time.Now()
 		s.CloseConns()
-		waitEnded(t, w)
+		waitStopped(t, w)
 
 		<-drained
 		if took := time.Since(start); took > closeStreamTimeout {

@@ -85,7 +85,7 @@ const (
 
 	// The delay between registration attempts stays short, because recovered tasks wait for
 	// the slowest worker.
-	maxJoinPause = 500 * time.Millisecond
+	maxRegisterBackoff = 500 * time.Millisecond
 
 	retireTimeout      = 30 * time.Second // for handing off data during Stop
 	restartTimeout     = time.Minute      // for the nanny to stop this process
@@ -94,8 +94,8 @@ const (
 	// A disk that takes longer than this to create a directory is too slow for spilling.
 	slowDirectory = time.Second
 
-	transferTimeout = time.Minute // per fetch, plus the payload's transfer time at slowestTransfer
-	slowestTransfer = 1e6         // bytes per second
+	transferTimeout = time.Minute // per fetch, plus the payload's transfer time at minTransferRate
+	minTransferRate = 1e6         // bytes per second
 
 	callStackTimeout     = 5 * time.Second // for program hosts to return call stacks
 	collectionTimeout    = 5 * time.Second // for program hosts to collect garbage

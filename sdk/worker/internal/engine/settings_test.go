@@ -117,9 +117,9 @@ func TestSettings_Tuning(t *testing.T) {
 			t.Errorf("a peer may read nothing for %v", w.settings.Wire.WriteTimeout)
 		}
 
-		began := time.Now()
-		if _, err := w.dial(t.Context(), "mem://nobody"); err == nil || time.Since(began) > time.Second {
-			t.Errorf("%v after %v", err, time.Since(began))
+		startTime := time.Now()
+		if _, err := w.dial(t.Context(), "mem://nobody"); err == nil || time.Since(startTime) > time.Second {
+			t.Errorf("%v after %v", err, time.Since(startTime))
 		}
 	})
 }

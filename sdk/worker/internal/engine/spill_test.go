@@ -380,13 +380,13 @@ func TestSpill_LargeValueStaysOnDisk(t *testing.T) {
 // file is removed only after the function returns.
 func TestSpill_KeepsFileForTask(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		began := make(chan struct{})
+		startTime := make(chan struct{})
 		freed := make(chan struct{})
 		read := make(chan error)
 		w, ss := startWithSmallMemory(t, taskFuncs{
 			"a": returns(make([]byte, 700)),
 			"uses a": func(_ context.Context, r *exec.Run) (any, error) {
-				close(began)
+				close(startTime)
 				<-freed
 				_, err := loadInput(r, wire.StrKey("a"), reflect.TypeFor[[]byte]())
 				read <- err
@@ -395,7 +395,7 @@ func TestSpill_KeepsFileForTask(t *testing.T) {
 		}, new(atomic.Int64))
 		runTasks(t, ss, "a")
 		ss.Send(compute("uses a", heldBy("a", w.Address())))
-		<-began
+		<-startTime
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("uses a"), wire.StrKey("a")}})
 		synctest.Wait()
 

@@ -12,11 +12,11 @@ import (
 // status tracks the worker's status, using Dask's names: init, running, paused,
 // closing_gracefully, closing or closed.
 type status struct {
-	mu      sync.Mutex
-	current string
-	blocked bool // see setBlocked
-	changes wait.Notifier
-	ordered []string // pending changes requested by the scheduler, oldest first
+	mu        sync.Mutex
+	current   string
+	blocked   bool // see setBlocked
+	changes   wait.Notifier
+	requested []string // pending changes requested by the scheduler, oldest first
 
 	// cancelRetirement permits one transition from closing_gracefully back to an earlier
 	// status. Shutdown is otherwise irreversible.
@@ -42,13 +42,13 @@ func (w *Worker) StatusChange() (string, <-chan struct{}) {
 	return w.status.current, w.status.changes.Next()
 }
 
-// leavingStage returns the position of status in the shutdown sequence, or -1 if it is
+// shutdownStage returns the position of status in the shutdown sequence, or -1 if it is
 // not part of it.
-func leavingStage(status string) int {
+func shutdownStage(status string) int {
 	return slices.Index([]string{"closing_gracefully", "closing", "closed"}, status)
 }
 
-func isLeaving(status string) bool { return leavingStage(status) >= 0 }
+func isLeaving(status string) bool { return shutdownStage(status) >= 0 }
 
 // setStatus updates the status and notifies the scheduler. It ignores changes that would
 // reverse a shutdown.
@@ -89,7 +89,7 @@ func (s *status) set(status string) (previous string, changed bool) {
 	defer s.mu.Unlock()
 
 	previous = s.current
-	reversesShutdown := leavingStage(status) < leavingStage(previous)
+	reversesShutdown := shutdownStage(status) < shutdownStage(previous)
 	mayReverse := s.cancelRetirement && previous == "closing_gracefully"
 	if status == previous || (reversesShutdown && !mayReverse) {
 		return previous, false
@@ -101,26 +101,26 @@ func (s *status) set(status string) (previous string, changed bool) {
 	return previous, true
 }
 
-// orderStatus queues a status change requested by the scheduler. Changes are applied in
+// requestStatus queues a status change requested by the scheduler. Changes are applied in
 // order on a separate goroutine, because the caller must not block.
-func (w *Worker) orderStatus(status string) {
+func (w *Worker) requestStatus(status string) {
 	s := &w.status
 
 	s.mu.Lock()
-	s.ordered = append(s.ordered, status)
-	first := len(s.ordered) == 1
+	s.requested = append(s.requested, status)
+	first := len(s.requested) == 1
 	s.mu.Unlock()
 
 	if first {
-		w.wg.Go(w.applyOrderedStatuses)
+		w.wg.Go(w.applyRequestedStatuses)
 	}
 }
 
-func (w *Worker) applyOrderedStatuses() {
+func (w *Worker) applyRequestedStatuses() {
 	s := &w.status
 	for {
 		s.mu.Lock()
-		next := s.ordered[0]
+		next := s.requested[0]
 
 		// The scheduler can cancel only a retirement that it initiated.
 		s.cancelRetirement = s.current == "closing_gracefully" && s.retiring == nil
@@ -130,8 +130,8 @@ func (w *Worker) applyOrderedStatuses() {
 
 		s.mu.Lock()
 		s.cancelRetirement = false
-		s.ordered = s.ordered[1:]
-		left := len(s.ordered)
+		s.requested = s.requested[1:]
+		left := len(s.requested)
 		s.mu.Unlock()
 
 		if left == 0 {

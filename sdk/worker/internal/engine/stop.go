@@ -27,7 +27,7 @@ func (w *Worker) Stop(ctx context.Context, reason string) error {
 	// A worker that was replaced does not retire. Its results have already been moved, and
 	// retiring would unpause it, so queued tasks would start although memory is low.
 	if reason != "worker-replaced" && w.stats.Load().Tasks > 0 && w.session.stream.Load() != nil {
-		retireCtx, cancel := withHalfTheTime(ctx)
+		retireCtx, cancel := withHalfDeadline(ctx)
 		if err := w.retire(retireCtx); err != nil {
 			w.logs.Warn("failed to hand off some data to other workers", "error", err)
 		}
@@ -36,9 +36,9 @@ func (w *Worker) Stop(ctx context.Context, reason string) error {
 	return w.leave(ctx, nil)
 }
 
-// withHalfTheTime returns a context that expires after half of ctx's remaining time or
+// withHalfDeadline returns a context that expires after half of ctx's remaining time or
 // retireTimeout, whichever is shorter.
-func withHalfTheTime(ctx context.Context) (context.Context, context.CancelFunc) {
+func withHalfDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	d := retireTimeout
 	if deadline, ok := ctx.Deadline(); ok {
 		d = min(d, time.Until(deadline)/2)
@@ -92,7 +92,7 @@ func (w *Worker) requestRetirement(ctx context.Context) error {
 	}
 
 	w.setStatus("closing_gracefully")
-	m, err := retireRequest(ctx, w.address, w.schedulerIsGDask())
+	m, err := retireRequest(ctx, w.address, w.isGDaskScheduler())
 	if err == nil {
 		err = w.pool.Call(ctx, w.settings.Scheduler, m, nil)
 	}
@@ -152,8 +152,8 @@ func (w *Worker) startLeaving(reason error) {
 
 // close shuts down the worker's components in order. It is called only by startLeaving.
 func (w *Worker) close(reason error) {
-	tasksEnded := w.executor.Close(context.Canceled)
-	w.awaitSavedOutcomes(tasksEnded)
+	tasksFinished := w.executor.Close(context.Canceled)
+	w.awaitSavedOutcomes(tasksFinished)
 	w.closePlugins()
 
 	if stream := w.session.stream.Load(); stream != nil {
@@ -170,7 +170,7 @@ func (w *Worker) close(reason error) {
 	w.dashboard.close()
 
 	w.closePrograms()
-	<-tasksEnded
+	<-tasksFinished
 	w.wg.Wait()
 	w.actors.Close()
 	w.settings.Process.remove(w)

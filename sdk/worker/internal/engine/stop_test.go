@@ -110,7 +110,7 @@ func TestDrain_RejectionStopsWorker(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), "nobody to take it") || !strings.Contains(err.Error(), w.Address()) {
 			t.Errorf("got %v", err)
 		}
-		waitEnded(t, w)
+		waitStopped(t, w)
 	})
 }
 
@@ -125,7 +125,7 @@ func TestStop_MeetsDeadline(t *testing.T) {
 					ss.Send(compute("a"))
 					waitFinished(t, ss, "a")
 				}
-				s.Configure(func() { s.OnRetire = func(wire.Opaque) any { return fakescheduler.NeverAnswer{} } })
+				s.Configure(func() { s.OnRetire = func(wire.Opaque) any { return fakescheduler.NeverReply{} } })
 
 				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 				defer cancel()
@@ -150,7 +150,7 @@ func TestStop_DuringDrain(t *testing.T) {
 		w, ss := s.start(Settings{Execute: taskFuncs{}.run})
 		ss.Send(compute("a"))
 		waitFinished(t, ss, "a")
-		s.Configure(func() { s.OnRetire = func(wire.Opaque) any { return fakescheduler.NeverAnswer{} } })
+		s.Configure(func() { s.OnRetire = func(wire.Opaque) any { return fakescheduler.NeverReply{} } })
 
 		drained := make(chan error)
 		go func() {
@@ -182,18 +182,18 @@ func TestStop_DuringDrain(t *testing.T) {
 func TestStop_ReportsHungTasks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		began := make(chan struct{})
+		startTime := make(chan struct{})
 		dir := t.TempDir()
 		inDir := options.StartOptions{Options: options.Options{LocalDirectory: dir}}
 		w, ss := newScheduler(t, memoryTransport(t)).start(Settings{StartOptions: inDir, Execute: taskFuncs{
 			"deaf": func(context.Context, *exec.Run) (any, error) {
-				close(began)
+				close(startTime)
 				<-release
 				return 1, nil
 			},
 		}.run})
 		ss.Send(compute("deaf"))
-		<-began
+		<-startTime
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 
@@ -206,7 +206,7 @@ func TestStop_ReportsHungTasks(t *testing.T) {
 		ss.WaitClosed() // even though the task is still running
 		close(release)
 
-		waitEnded(t, w)
+		waitStopped(t, w)
 		if !isEmpty(t, dir) {
 			t.Error("the local directory was left behind")
 		}
@@ -224,7 +224,7 @@ func TestStop_ByScheduler(t *testing.T) {
 		}.run})
 		ss.Send(compute("long"), &wire.CloseWorker{Reason: "scaled down"})
 
-		waitEnded(t, w)
+		waitStopped(t, w)
 		if w.Err() != nil {
 			t.Errorf("asked to end, yet %v", w.Err())
 		}
@@ -244,7 +244,7 @@ func TestStop_NoRejoinAfterSchedulerShutdown(t *testing.T) {
 			ss.Send(&wire.CloseWorker{Reason: "the scheduler ends"})
 			s.CloseConns()
 
-			waitEnded(t, w)
+			waitStopped(t, w)
 			if w.Err() != nil || warnings.Len() > 0 {
 				t.Errorf("asked to end, yet %v, %s", w.Err(), &warnings)
 			}
@@ -256,7 +256,7 @@ func TestStop_TerminateRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, _ := newScheduler(t, memoryTransport(t)).start(Settings{})
 		_, _ = request(t, w, "terminate", nil) // shutdown may cut off the response
-		waitEnded(t, w)
+		waitStopped(t, w)
 		if w.Err() != nil {
 			t.Errorf("asked to end, yet %v", w.Err())
 		}
@@ -266,7 +266,7 @@ func TestStop_TerminateRequest(t *testing.T) {
 // The scheduler reruns such tasks elsewhere once the worker is gone.
 func TestStop_CancelledTasksDoNotFail(t *testing.T) {
 	failed := errors.New("failed by itself")
-	began := make(chan struct{})
+	startTime := make(chan struct{})
 	w := newWorker(Settings{
 		StartOptions: options.StartOptions{NThreads: 1, Options: options.Options{Memory: &options.Memory{}}},
 		Transports:   memoryTransport(t),
@@ -275,7 +275,7 @@ func TestStop_CancelledTasksDoNotFail(t *testing.T) {
 			if r.Key() == wire.StrKey("bad") {
 				return nil, failed
 			}
-			close(began)
+			close(startTime)
 			<-ctx.Done()
 			return nil, ctx.Err()
 		},
@@ -287,7 +287,7 @@ func TestStop_CancelledTasksDoNotFail(t *testing.T) {
 		return &wire.ComputeTask{Key: wire.StrKey(k), RunID: 1, Priority: wire.Priority{0, 0, 0}}
 	}
 	w.post([]wire.Msg{compute("bad"), compute("running")})
-	<-began // the only slot has finished the first task
+	<-startTime // the only slot has finished the first task
 	<-w.executor.Close(context.Canceled)
 
 	w.inbox.Do(func(ts *taskState) {

@@ -286,22 +286,22 @@ func TestTask_UnsupportedRuntime(t *testing.T) {
 
 func TestTask_CancelReachesContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		began := make(chan struct{})
-		ended := make(chan error)
+		startTime := make(chan struct{})
+		done := make(chan error)
 		_, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"long": func(ctx context.Context, _ *exec.Run) (any, error) {
-			close(began)
+			close(startTime)
 			<-ctx.Done()
 			derived, cancel := context.WithCancel(ctx)
 			defer cancel()
 			<-derived.Done()
-			ended <- derived.Err()
+			done <- derived.Err()
 			return "late", nil
 		}}.run})
 		ss.Send(compute("long"))
-		<-began
+		<-startTime
 
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{wire.StrKey("long")}}, &wire.FreeKeys{Keys: []wire.Key{wire.StrKey("long")}})
-		if err := <-ended; !errors.Is(err, context.Canceled) {
+		if err := <-done; !errors.Is(err, context.Canceled) {
 			t.Errorf("the task saw %v", err)
 		}
 
@@ -388,13 +388,13 @@ func TestSecede_Repeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rounds = 3
 		ask := make(chan int)
-		answered := make(chan struct{})
+		responded := make(chan struct{})
 		_, ss := newScheduler(t, memoryTransport(t)).start(Settings{Execute: taskFuncs{"parent": func(ctx context.Context, r *exec.Run) (any, error) {
 			for i := range rounds {
 				r.Secede()
 				r.Secede()
 				ask <- i
-				<-answered
+				<-responded
 
 				if err := r.Rejoin(ctx); err != nil {
 					return nil, err
@@ -413,7 +413,7 @@ func TestSecede_Repeated(t *testing.T) {
 			child := fmt.Sprintf("child-%d", i)
 			ss.Send(compute(child))
 			waitFinished(t, ss, child)
-			answered <- struct{}{}
+			responded <- struct{}{}
 		}
 		waitFinished(t, ss, "parent")
 	})

@@ -34,7 +34,7 @@ type transfers struct {
 // startGather starts fetching values from a peer. The fetch is cancelled if the scheduler
 // removes the peer, and has a timeout that scales with its size.
 func (w *Worker) startGather(s *taskState, g state.Gather) {
-	payloadTime := time.Duration(float64(g.Nbytes) / slowestTransfer * float64(time.Second))
+	payloadTime := time.Duration(float64(g.Nbytes) / minTransferRate * float64(time.Second))
 	ctx, cancel := context.WithTimeout(w.ctx, transferTimeout+payloadTime)
 	s.gathers[g.Peer] = cancel
 
@@ -95,7 +95,7 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	_, noRoom := errors.AsType[*sharedmemory.NoRoomError](err)
 	switch {
 	case (refused || noRoom) && len(keys) > 1: // find out which key failed
-		return w.gatherOneByOne(ctx, result)
+		return w.gatherIndividually(ctx, result)
 	case refused || noRoom:
 		w.logs.Warn("failed to fetch value from peer", "peer", peer, "key", keys[0].Short(), "error", err)
 		result.Items = []state.Item{{Key: keys[0], Err: err}}
@@ -143,9 +143,9 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	return result
 }
 
-// gatherOneByOne fetches values individually, so that a value the peer cannot send does
+// gatherIndividually fetches values individually, so that a value the peer cannot send does
 // not block the others.
-func (w *Worker) gatherOneByOne(ctx context.Context, result *state.Gathered) *state.Gathered {
+func (w *Worker) gatherIndividually(ctx context.Context, result *state.Gathered) *state.Gathered {
 	for i := range result.Keys {
 		one := w.gather(ctx, result.Peer, result.Keys[i:i+1])
 		result.Items = append(result.Items, one.Items...)
@@ -280,9 +280,9 @@ type storedValue struct {
 // loans holds the functions that free the memory of a reply after it has been sent.
 type loans []func()
 
-func (l *loans) giveBack() {
-	for _, giveBack := range *l {
-		giveBack()
+func (l *loans) release() {
+	for _, release := range *l {
+		release()
 	}
 }
 
@@ -385,10 +385,10 @@ func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn, lent *loans) (o wire
 	lender, lends := v.data.(values.Lender)
 	switch {
 	case lends && !c.ByReference(): // includes spilled values
-		var giveBack func()
-		o, giveBack, err = lender.Lend()
+		var release func()
+		o, release, err = lender.Lend()
 		if err == nil {
-			*lent = append(*lent, giveBack)
+			*lent = append(*lent, release)
 		}
 	case !onDisk && isPlainBytes(v.data):
 		return wire.Opaque{Ref: v.data}, true, nil

@@ -24,8 +24,8 @@ import (
 // peer is a fake worker with scripted responses.
 type peer struct {
 	*fakescheduler.Server
-	mu    sync.Mutex
-	asked []*wire.GetData
+	mu        sync.Mutex
+	requested []*wire.GetData
 }
 
 // newPeer starts a peer that responds to each get_data with the result of reply, where n
@@ -45,8 +45,8 @@ func newPeer(t *testing.T, set *comm.Set, reply func(n int, m *wire.GetData) any
 		}
 
 		p.mu.Lock()
-		p.asked = append(p.asked, m)
-		n := len(p.asked)
+		p.requested = append(p.requested, m)
+		n := len(p.requested)
 		p.mu.Unlock()
 		return reply(n, m)
 	})
@@ -57,7 +57,7 @@ func newPeer(t *testing.T, set *comm.Set, reply func(n int, m *wire.GetData) any
 func (p *peer) requests() []*wire.GetData {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return slices.Clone(p.asked)
+	return slices.Clone(p.requested)
 }
 
 // sendAll replies with every requested key, using the key's string form as its value.
@@ -108,9 +108,9 @@ func TestTransfer_OneRequestPerPeer(t *testing.T) {
 			t.Errorf("got %s", got)
 		}
 
-		asked := p.requests()
-		if len(asked) != 1 || len(asked[0].Keys) != 3 || asked[0].Who != w.Address() {
-			t.Errorf("asked %d times, first %+v", len(asked), asked[0])
+		requested := p.requests()
+		if len(requested) != 1 || len(requested[0].Keys) != 3 || requested[0].Who != w.Address() {
+			t.Errorf("asked %d times, first %+v", len(requested), requested[0])
 		}
 	})
 }
@@ -127,8 +127,8 @@ func TestTransfer_SplitsLargeInputs(t *testing.T) {
 		ss.Send(m)
 
 		waitFinished(t, ss, "sum")
-		if asked := p.requests(); len(asked) != 2 || len(asked[0].Keys) != 2 || len(asked[1].Keys) != 1 {
-			t.Errorf("3 keys of 20 MB were asked for in %d requests", len(asked))
+		if requested := p.requests(); len(requested) != 2 || len(requested[0].Keys) != 2 || len(requested[1].Keys) != 1 {
+			t.Errorf("3 keys of 20 MB were asked for in %d requests", len(requested))
 		}
 	})
 }
@@ -178,7 +178,7 @@ func TestTransfer_Failover(t *testing.T) {
 		"dies":        {func(int, *wire.GetData) any { return context.Canceled }, time.Second},
 		"refuses":     {func(int, *wire.GetData) any { return wire.FailureOf(errors.New("not to you")) }, time.Second},
 		"has nothing": {func(int, *wire.GetData) any { return &wire.GetDataReply{Status: "OK"} }, time.Second},
-		"freezes":     {func(int, *wire.GetData) any { return fakescheduler.NeverAnswer{} }, 2 * time.Minute},
+		"freezes":     {func(int, *wire.GetData) any { return fakescheduler.NeverReply{} }, 2 * time.Minute},
 		"babbles":     {func(int, *wire.GetData) any { return 42 }, time.Second},
 		"gives others": {func(n int, _ *wire.GetData) any {
 			return sendAll(n, &wire.GetData{Keys: wire.KeySet{wire.StrKey("other"), wire.StrKey("other")}})
@@ -235,7 +235,7 @@ func TestTransfer_UnreachablePeer(t *testing.T) {
 func TestTransfer_AbortsOnWorkerRemoval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
-		frozen := newPeer(t, s.set, func(int, *wire.GetData) any { return fakescheduler.NeverAnswer{} })
+		frozen := newPeer(t, s.set, func(int, *wire.GetData) any { return fakescheduler.NeverReply{} })
 		good := newPeer(t, s.set, sendAll)
 		_, ss := s.start(Settings{Execute: returnInputs})
 		ss.Send(compute("sum", heldBy("a", frozen.Address)))

@@ -82,14 +82,14 @@ func TestUserMetrics_HangDoesNotDelayHeartbeats(t *testing.T) {
 func TestUserMetrics_StopLogsNoFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg := task.NewRegistry()
-		asked := make(chan struct{}, 1)
+		requested := make(chan struct{}, 1)
 		calls := 0
 		if err := reg.Register("metric:slow", func(ctx context.Context) (int, error) {
 			calls++
 			if calls == 1 {
 				return 1, nil
 			}
-			asked <- struct{}{}
+			requested <- struct{}{}
 			<-ctx.Done()
 			return 0, ctx.Err()
 		}); err != nil {
@@ -100,7 +100,7 @@ func TestUserMetrics_StopLogsNoFailure(t *testing.T) {
 		s := newScheduler(t, memoryTransport(t))
 		w, _ := s.start(Settings{Registry: reg, Logger: hclog.New(&hclog.LoggerOptions{Output: log, Level: hclog.Warn})})
 
-		<-asked
+		<-requested
 		if err := w.Stop(t.Context(), "test"); err != nil {
 			t.Error(err)
 		}

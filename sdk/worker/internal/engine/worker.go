@@ -66,7 +66,7 @@ type Worker struct {
 	server    *wire.Server
 	transfers transfers
 	memory    memoryMonitor
-	rest      rest
+	idleSleep idleSleep
 	plugins   plugins
 	hostIO    hostIO
 	dashboard *dashboard
@@ -123,7 +123,7 @@ func Start(ctx context.Context, s Settings) (*Worker, error) {
 
 	w.installPlugins()
 	w.setStatus("running")
-	w.python.endIfExited() //nolint:contextcheck // a plugin may have crashed it; shutdown uses its own timeouts
+	w.python.stopWorkerIfExited() //nolint:contextcheck // a plugin may have crashed it; shutdown uses its own timeouts
 	return w, nil
 }
 
@@ -179,7 +179,7 @@ var slowDirectoryWarning sync.Once
 // open sets up everything the worker needs before it registers with the scheduler.
 func (w *Worker) open(ctx context.Context) (err error) {
 	if w.settings.Tuning.NoSharedMemory {
-		sharedmemory.SwitchOff()
+		sharedmemory.Disable()
 	}
 
 	start := time.Now()
@@ -210,7 +210,7 @@ func (w *Worker) open(ctx context.Context) (err error) {
 	}
 	if w.settings.OwnProcess && w.settings.MemoryLimit > 0 {
 		limitHeap(w.heapLimit())
-		sharedmemory.UseDisk(w.spiller.Disk(w.room()))
+		sharedmemory.UseDisk(w.spiller.Disk(w.headroom()))
 		context.AfterFunc(w.ctx, func() { sharedmemory.UseDisk(nil) }) //nolint:contextcheck // ctx covers only startup
 	}
 
@@ -320,9 +320,9 @@ func (w *Worker) listenAddress() (string, error) {
 	return address, nil
 }
 
-// listenedAddress returns the worker's listen address. Go reports the wildcard address as
+// boundAddress returns the worker's listen address. Go reports the wildcard address as
 // [::] even when 0.0.0.0 was requested, so that case is translated back.
-func (w *Worker) listenedAddress() string {
+func (w *Worker) boundAddress() string {
 	if strings.Contains(w.settings.ListenAddress, "0.0.0.0:") {
 		return strings.Replace(w.listener.ListenAddress(), "[::]", "0.0.0.0", 1)
 	}

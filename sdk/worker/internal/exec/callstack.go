@@ -16,9 +16,9 @@ import (
 // maxDumpBytes limits the size of a goroutine dump.
 const maxDumpBytes = 64 << 20
 
-// AnswerCallStack handles Dask's call_stack operation for the tasks running in executors.
+// HandleCallStack handles Dask's call_stack operation for the tasks running in executors.
 // The request's keys field selects tasks; if it is absent, all tasks are included.
-func AnswerCallStack(request wire.Opaque, executors ...*Executor) (wire.Opaque, error) {
+func HandleCallStack(request wire.Opaque, executors ...*Executor) (wire.Opaque, error) {
 	var selected map[wire.Key]bool
 	if field, ok := request.Field("keys"); ok && !field.IsNil() {
 		var keys wire.KeySet

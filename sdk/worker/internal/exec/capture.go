@@ -8,7 +8,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-const kept = wire.KeptOutput
+const captureLimit = wire.KeptOutput
 
 // A capture keeps the start and the end of an output stream.
 type capture struct {
@@ -28,8 +28,8 @@ func (c *capture) Write(p []byte) (int, error) {
 	}
 
 	c.size += int64(len(p))
-	for part := range slices.Chunk(p, kept) {
-		if len(c.data)+len(part) > 3*kept { // the slack amortizes the copy
+	for part := range slices.Chunk(p, captureLimit) {
+		if len(c.data)+len(part) > 3*captureLimit { // the slack amortizes the copy
 			c.trim()
 		}
 		c.data = append(c.data, part...)
@@ -38,8 +38,8 @@ func (c *capture) Write(p []byte) (int, error) {
 }
 
 func (c *capture) trim() {
-	if len(c.data) > 2*kept {
-		c.data = append(c.data[:kept], c.data[len(c.data)-kept:]...)
+	if len(c.data) > 2*captureLimit {
+		c.data = append(c.data[:captureLimit], c.data[len(c.data)-captureLimit:]...)
 	}
 }
 
@@ -82,10 +82,10 @@ func (c *capture) since(offset int64) wire.OutputChunk {
 		return wire.OutputChunk{Offset: offset}
 	case dropped == 0:
 		return wire.OutputChunk{Offset: offset, Data: bytes.Clone(c.data[offset:])}
-	case offset < kept:
-		return wire.OutputChunk{Offset: offset, Data: bytes.Clone(c.data[offset:kept])}
+	case offset < captureLimit:
+		return wire.OutputChunk{Offset: offset, Data: bytes.Clone(c.data[offset:captureLimit])}
 	default:
-		offset = max(offset, kept+dropped)
+		offset = max(offset, captureLimit+dropped)
 		return wire.OutputChunk{Offset: offset, Data: bytes.Clone(c.data[offset-dropped:])}
 	}
 }

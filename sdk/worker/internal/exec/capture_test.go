@@ -7,11 +7,11 @@ import (
 )
 
 func TestCapture_HeadTailAndFollowers(t *testing.T) {
-	stream := make([]byte, 9*kept)
+	stream := make([]byte, 9*captureLimit)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(stream)
 
-	for _, size := range []int{0, 1, kept, 2 * kept, 2*kept + 1, 3 * kept, 3*kept + 1, len(stream)} {
-		for _, step := range []int{30_011, kept, len(stream)} {
+	for _, size := range []int{0, 1, captureLimit, 2 * captureLimit, 2*captureLimit + 1, 3 * captureLimit, 3*captureLimit + 1, len(stream)} {
+		for _, step := range []int{30_011, captureLimit, len(stream)} {
 			var c capture
 			var followed []byte
 			all := stream[:size]
@@ -20,7 +20,7 @@ func TestCapture_HeadTailAndFollowers(t *testing.T) {
 				followed = append(followed, c.since(int64(len(followed))).Data...)
 			}
 
-			if step <= kept && !bytes.Equal(followed, all) {
+			if step <= captureLimit && !bytes.Equal(followed, all) {
 				t.Errorf("size %d, step %d: the follower got %d bytes", size, step, len(followed))
 			}
 
@@ -33,8 +33,8 @@ func TestCapture_HeadTailAndFollowers(t *testing.T) {
 			}
 
 			want := all
-			if size > 2*kept {
-				want = append(bytes.Clone(all[:kept]), all[size-kept:]...)
+			if size > 2*captureLimit {
+				want = append(bytes.Clone(all[:captureLimit]), all[size-captureLimit:]...)
 			}
 
 			got := c.close()

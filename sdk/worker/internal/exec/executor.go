@@ -66,7 +66,7 @@ type Executor struct {
 	running map[*Run]uint64     // goroutine ID of each run's slot
 	actors  map[uint64]wire.Key // actors currently running methods, by goroutine ID
 	awaited int                 // live goroutines, excluding overdue functions
-	ended   chan struct{}       // closed once closed is set and awaited is 0
+	done    chan struct{}       // closed once closed is set and awaited is 0
 
 	finished, failed atomic.Int64
 }
@@ -76,7 +76,7 @@ func New(s Settings) *Executor {
 	if s.Runtimes == nil {
 		s.Runtimes = Runtimes{GoRuntime()}
 	}
-	e := &Executor{settings: s, limit: s.Slots, running: make(map[*Run]uint64, s.Slots), ended: make(chan struct{})}
+	e := &Executor{settings: s, limit: s.Slots, running: make(map[*Run]uint64, s.Slots), done: make(chan struct{})}
 	e.wake.L = &e.mu
 	return e
 }
@@ -227,19 +227,19 @@ func (e *Executor) addAwaited(n int) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.awaited += n
-	e.endLocked()
+	e.signalDoneLocked()
 }
 
-// endLocked closes e.ended once the executor is closed and its last goroutine has exited.
-func (e *Executor) endLocked() {
+// signalDoneLocked closes e.ended once the executor is closed and its last goroutine has exited.
+func (e *Executor) signalDoneLocked() {
 	if !e.closed || e.awaited > 0 {
 		return
 	}
 
 	select {
-	case <-e.ended: // already closed before an overdue function returned
+	case <-e.done: // already closed before an overdue function returned
 	default:
-		close(e.ended)
+		close(e.done)
 	}
 }
 
@@ -320,7 +320,7 @@ func (e *Executor) Close(err error) <-chan struct{} {
 	}
 
 	e.wake.Broadcast()
-	e.endLocked()
+	e.signalDoneLocked()
 	e.mu.Unlock()
 
 	if e.remote != nil {
@@ -330,5 +330,5 @@ func (e *Executor) Close(err error) <-chan struct{} {
 	for _, r := range running {
 		r.Cancel(err)
 	}
-	return e.ended
+	return e.done
 }

@@ -59,8 +59,8 @@ func shortenFailure(f *state.Failure) {
 	}
 }
 
-// cutMark matches the suffix that shorten adds.
-var cutMark = lazyregexp.New(` \.\.\. \(([0-9.]+ [A-Za-z]*B) more\)`)
+// truncationMarker matches the suffix that shorten adds.
+var truncationMarker = lazyregexp.New(` \.\.\. \(([0-9.]+ [A-Za-z]*B) more\)`)
 
 // maxWrapping is how much text may have been added around an already shortened message.
 const maxWrapping = 64 << 10
@@ -81,7 +81,7 @@ func shorten(text string) string {
 	from := maxErrorText - utf8.UTFMax
 	if missing <= maxWrapping {
 		tail := text[from:]
-		if match := cutMark().FindStringSubmatchIndex(tail); match != nil {
+		if match := truncationMarker().FindStringSubmatchIndex(tail); match != nil {
 			earlier, _ := units.ParseBytes(tail[match[2]:match[3]]) // 0 if it only looks like a size
 			markLen := match[1] - match[0]
 			end = min(end, from+match[0])

@@ -49,19 +49,19 @@ func (l *lostInputs) get() []state.Lost {
 // diskRead accumulates the time a run spends reading spilled inputs. It is safe for
 // concurrent use.
 type diskRead struct {
-	began atomic.Int64 // Unix nanoseconds
-	took  atomic.Int64 // nanoseconds
+	startTime atomic.Int64 // Unix nanoseconds
+	took      atomic.Int64 // nanoseconds
 }
 
 func (d *diskRead) add(start time.Time) {
-	d.began.CompareAndSwap(0, start.UnixNano())
+	d.startTime.CompareAndSwap(0, start.UnixNano())
 	d.took.Add(int64(time.Since(start)))
 }
 
 // report moves the read time out of the run's compute time, to match Dask, which unspills
 // inputs before a task starts.
 func (d *diskRead) report(done *state.Done) {
-	startNanos := d.began.Load()
+	startNanos := d.startTime.Load()
 	tookNanos := d.took.Load()
 	if startNanos == 0 {
 		return

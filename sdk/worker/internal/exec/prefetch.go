@@ -32,9 +32,9 @@ func (p *PrefetchTuner) Add(seconds float64) {
 	p.measured++
 }
 
-// AddGivenBack records a task that a program host returned because it waited too long
+// AddReturned records a task that a program host returned because it waited too long
 // behind others. Prefetching stops until subsequent tasks prove short.
-func (p *PrefetchTuner) AddGivenBack() {
+func (p *PrefetchTuner) AddReturned() {
 	p.mean = max(p.mean, 2*p.seconds())
 	p.measured = tasksPerUpdate
 }

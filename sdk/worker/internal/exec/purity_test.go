@@ -29,7 +29,7 @@ func TestPurity_PythonTasks(t *testing.T) {
 		{key: wire.IntKey(1), want: "not derived"},
 	} {
 		msg := &wire.ComputeTask{Key: c.key, Runtime: RuntimePython, RunSpec: wire.Opaque{Frames: [][]byte{[]byte(c.spec)}}}
-		r := New(Settings{}).NewRunOfMessage(msg, 1)
+		r := New(Settings{}).NewRunFromMessage(msg, 1)
 		r.AddInput(wire.StrKey(c.input), 1)
 		if err := r.CheckPure(); (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s with spec %q: got %v, want %q", c.key, c.spec, err, c.want)

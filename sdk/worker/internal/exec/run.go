@@ -296,8 +296,8 @@ func (r *Run) FinishGoexit() { r.finish(time.Unix(0, r.startedAt.Load()), nil, E
 // post to the state machine, or nil if there is none.
 func (r *Run) Complete(start, stop float64, value any, err error) *state.Done {
 	if r.limit != nil {
-		if overdue := r.limit.end(); overdue {
-			r.endOverdue(value, err)
+		if overdue := r.limit.finish(); overdue {
+			r.finishOverdue(value, err)
 			return nil
 		}
 

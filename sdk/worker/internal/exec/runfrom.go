@@ -2,9 +2,9 @@ package exec
 
 import "github.com/gdask/gdask/sdk/wire"
 
-// NewRunOfMessage prepares a run for a task that is not tracked by a state machine, as in
+// NewRunFromMessage prepares a run for a task that is not tracked by a state machine, as in
 // a program host. The inputs argument is the number of AddInput calls to expect.
-func (e *Executor) NewRunOfMessage(msg *wire.ComputeTask, inputs int) *Run {
+func (e *Executor) NewRunFromMessage(msg *wire.ComputeTask, inputs int) *Run {
 	r := &Run{executor: e, key: msg.Key, msg: msg, inputs: make([]input, 0, inputs)}
 	r.ctx.run = r
 	return r

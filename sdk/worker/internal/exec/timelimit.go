@@ -14,18 +14,18 @@ import (
 )
 
 const (
-	// returnTime is the grace period for a function to return after its timeout. The
+	// returnGracePeriod is the grace period for a function to return after its timeout. The
 	// function's own error is more informative than the worker's.
-	returnTime = 200 * time.Millisecond
+	returnGracePeriod = 200 * time.Millisecond
 
-	// stoppedReturnTime is the grace period for Execute to return after StopAwaiting.
-	stoppedReturnTime = 2 * time.Second
+	// stoppedGracePeriod is the grace period for Execute to return after StopAwaiting.
+	stoppedGracePeriod = 2 * time.Second
 
 	// A function that overruns its timeout keeps its slot for another timeout period,
 	// clamped to these bounds. The minimum keeps such functions from piling up on a
 	// worker, and the maximum keeps one that never returns from tying up a slot.
-	minKeptSlot = time.Second
-	maxKeptSlot = time.Minute
+	minSlotHold = time.Second
+	maxSlotHold = time.Minute
 )
 
 // timeLimit enforces a run's timeout in three stages. First it cancels the function's
@@ -39,7 +39,7 @@ type timeLimit struct {
 	deadline  time.Time     // zero if a program host enforces the deadline
 	remaining time.Duration // time left while paused; otherwise 0
 	timer     *time.Timer
-	ended     bool           // the function has returned
+	returned  bool           // the function has returned
 	abandoned bool           // the executor no longer waits for the function
 	overdue   *state.Overdue // set if the task was failed with the function still running
 
@@ -53,7 +53,7 @@ func (r *Run) startTimeLimit(start time.Time) {
 	l := &timeLimit{run: r, timeout: seconds(r.msg.Timeout)}
 	l.deadline = start.Add(l.timeout)
 	r.limit = l
-	l.after(l.timeout, l.endContext)
+	l.after(l.timeout, l.cancelContext)
 }
 
 // AwaitProgramHost fails the task unless its program host reports an outcome in time. The
@@ -63,7 +63,7 @@ func (r *Run) AwaitProgramHost() {
 	if r.msg.Timeout > 0 && r.limit == nil {
 		l := &timeLimit{run: r, timeout: seconds(r.msg.Timeout)}
 		r.limit = l
-		l.after(l.timeout+returnTime, l.failTask)
+		l.after(l.timeout+returnGracePeriod, l.failTask)
 	}
 }
 
@@ -72,15 +72,15 @@ func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Se
 func (l *timeLimit) after(d time.Duration, next func()) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.ended {
+	if !l.returned {
 		l.timer = time.AfterFunc(d, next)
 	}
 }
 
-func (l *timeLimit) endContext() {
+func (l *timeLimit) cancelContext() {
 	l.run.Cancel(context.DeadlineExceeded)
 	if !l.run.executor.settings.AwaitFunctions {
-		l.after(returnTime, l.failTask)
+		l.after(returnGracePeriod, l.failTask)
 	}
 }
 
@@ -92,11 +92,11 @@ func (l *timeLimit) failTask() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if l.ended {
+	if l.returned {
 		return
 	}
-	if l.awaited || time.Since(l.awaitedUntil) < stoppedReturnTime {
-		l.timer = time.AfterFunc(returnTime, l.failTask)
+	if l.awaited || time.Since(l.awaitedUntil) < stoppedGracePeriod {
+		l.timer = time.AfterFunc(returnGracePeriod, l.failTask)
 		return
 	}
 
@@ -112,7 +112,7 @@ func (l *timeLimit) failTask() {
 	r.executor.finished.Add(1)
 	r.executor.failed.Add(1)
 
-	err := r.TimeoutError(errStillRuns)
+	err := r.TimeoutError(errStillRunning)
 	done := &state.Done{
 		Key:     r.key,
 		Start:   float64(r.startedAt.Load()) / 1e9,
@@ -123,8 +123,8 @@ func (l *timeLimit) failTask() {
 	r.addOutcome(done, err)
 	r.executor.settings.Post(done)
 
-	keepSlotFor := min(max(l.timeout, minKeptSlot), maxKeptSlot)
-	l.timer = time.AfterFunc(keepSlotFor, l.giveSlotAway)
+	keepSlotFor := min(max(l.timeout, minSlotHold), maxSlotHold)
+	l.timer = time.AfterFunc(keepSlotFor, l.releaseSlot)
 }
 
 // AwaitAfterTimeout keeps a timeout from failing the task before [Run.StopAwaiting]. It is for
@@ -145,8 +145,8 @@ func (l *timeLimit) setAwaited(awaited bool) {
 	l.awaitedUntil = time.Now()
 }
 
-// giveSlotAway frees the slot, by killing the function's process if possible.
-func (l *timeLimit) giveSlotAway() {
+// releaseSlot frees the slot, by killing the function's process if possible.
+func (l *timeLimit) releaseSlot() {
 	if remote := l.run.remote; remote != nil && remote.Kill() {
 		return // the run completes when the process exits
 	}
@@ -154,7 +154,7 @@ func (l *timeLimit) giveSlotAway() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if l.ended {
+	if l.returned {
 		return
 	}
 
@@ -165,12 +165,12 @@ func (l *timeLimit) giveSlotAway() {
 	}
 }
 
-// end is called when the function returns. It reports whether the task had already been failed.
-func (l *timeLimit) end() (overdue bool) {
+// finish is called when the function returns. It reports whether the task had already been failed.
+func (l *timeLimit) finish() (overdue bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.ended = true
+	l.returned = true
 	l.timer.Stop()
 	if l.abandoned {
 		l.run.executor.addAwaited(1)
@@ -201,7 +201,7 @@ func (r *Run) PauseTimeLimit() {
 	defer l.mu.Unlock()
 
 	left := time.Until(l.deadline)
-	if left <= 0 || l.ended {
+	if left <= 0 || l.returned {
 		return
 	}
 	if stopped := l.timer.Stop(); stopped {
@@ -219,9 +219,9 @@ func (r *Run) ResumeTimeLimit() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	if l.remaining > 0 && !l.ended {
+	if l.remaining > 0 && !l.returned {
 		l.deadline = time.Now().Add(l.remaining)
-		l.timer = time.AfterFunc(l.remaining, l.endContext)
+		l.timer = time.AfterFunc(l.remaining, l.cancelContext)
 	}
 	l.remaining = 0
 }
@@ -241,7 +241,7 @@ func (r *Run) post(event state.Event) {
 
 // GivenBack returns the event to post for a run whose function was not called.
 func (r *Run) GivenBack() state.Event {
-	overdue := r.limit != nil && r.limit.end()
+	overdue := r.limit != nil && r.limit.finish()
 	if !overdue {
 		return &state.Revoked{Key: r.key}
 	}
@@ -252,8 +252,8 @@ func (r *Run) GivenBack() state.Event {
 	return &state.EndOverdue{Function: r.limit.overdue}
 }
 
-// endOverdue cleans up a run whose task has already been failed, discarding its result.
-func (r *Run) endOverdue(value any, err error) {
+// finishOverdue cleans up a run whose task has already been failed, discarding its result.
+func (r *Run) finishOverdue(value any, err error) {
 	r.dropResult(value, err)
 	post := r.executor.settings.Post
 	if lost := r.lostInputs.get(); len(lost) > 0 {

@@ -11,7 +11,7 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-var errStillRuns = errors.New("the function ignored cancellation and is still running")
+var errStillRunning = errors.New("the function ignored cancellation and is still running")
 
 // timeoutError is the error for a run that exceeded its timeout.
 type timeoutError struct {

@@ -31,7 +31,7 @@ type Scheduler struct {
 	RetireRequests []wire.Opaque
 	RuntimeUpdates []wire.Opaque  // worker_runtime requests
 	OtherWorkers   map[string]any // thread counts of running workers, by address
-	Answers        map[string]any // replies to other requests, by op
+	Replies        map[string]any // replies to other requests, by op
 }
 
 // A Session is one worker's stream.
@@ -80,7 +80,7 @@ func (s *Scheduler) request(c *wire.Conn, in wire.Incoming) any {
 
 		if _, stuck := reply.(*AcceptThenFreeze); stuck {
 			_ = c.SendValue(&wire.RegisterWorkerReply{Status: "OK"})
-			return NeverAnswer{}
+			return NeverReply{}
 		}
 		if r, ok := reply.(*wire.RegisterWorkerReply); !ok || r.Status != "OK" {
 			return reply
@@ -131,7 +131,7 @@ func (s *Scheduler) request(c *wire.Conn, in wire.Incoming) any {
 	}
 
 	var reply any
-	s.Configure(func() { reply = s.Answers[in.Msgs[0].Op()] })
+	s.Configure(func() { reply = s.Replies[in.Msgs[0].Op()] })
 	if reply != nil {
 		return reply
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// NeverAnswer is a reply that makes the server hang.
-type NeverAnswer struct{}
+// NeverReply is a reply that makes the server hang.
+type NeverReply struct{}
 
 // Delayed is a reply that is withheld until Until is closed.
 type Delayed struct {
@@ -83,7 +83,7 @@ func (s *Server) serveConn(nc net.Conn) {
 
 		switch reply := s.handle(c, in).(type) {
 		case nil:
-		case NeverAnswer:
+		case NeverReply:
 			<-s.ctx.Done()
 		case error: // close the connection
 			return

@@ -26,7 +26,7 @@
 // # Returning results
 //
 //  6. workConnection.finish (child/results.go) collects the results and sends them once
-//     the whole group has finished. If the group is slow, workConnection.answerEarly
+//     the whole group has finished. If the group is slow, workConnection.flushEarly
 //     sends the results so far and returns the tasks that have not started.
 //  7. In the worker, Connection.Run passes the results to sentGroup.handle
 //     (calls/sentgroup.go), and Sender.finish (calls/call.go) reports them to the state
@@ -37,7 +37,7 @@
 // For these classes, Sender.execute (calls/execute.go) runs before step 3. It calls
 // Execute concurrently for every task in the group, each in a separate goroutine.
 // Task.Run then reaches call.Invoke, which queues the function and blocks. Meanwhile the
-// slot, in Sender.sendFor, sends the queued functions as in step 3, and executions.answer
+// slot, in Sender.sendFor, sends the queued functions as in step 3, and executions.deliver
 // delivers each result to its call.Invoke. The value that Execute finally returns goes to
 // call.Finish, which reports it to the state machine.
 //
@@ -56,7 +56,7 @@
 // (parent/programhost.go) determines how the process exited. Connection.Run returns that
 // error to sentGroup.fail (calls/sentgroup.go). A task that was sent alone is blamed for
 // the crash. Tasks that were sent as a group are retried one per message to identify the
-// culprit. Any hosted results are lost, and Worker.giveUpLostValues (engine/programs.go)
+// culprit. Any hosted results are lost, and Worker.reportLostValues (engine/programs.go)
 // reports them. The next task restarts the program after the delay set by backoff.exited
 // (parent/backoff.go).
 package programhost

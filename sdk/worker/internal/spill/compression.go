@@ -72,7 +72,7 @@ func (s *store) savesSpace() bool {
 	if spilled == 0 { // it may not exist yet
 		dir = filepath.Dir(dir)
 	}
-	return isScarce(dir, spareBytes+spareFactor*spilled)
+	return isLowOnSpace(dir, spareBytes+spareFactor*spilled)
 }
 
 // shouldCompress reports whether samples of data shrink by at least 10%, and by enough to
@@ -160,7 +160,7 @@ func memoryFor(size int) ([]byte, error) {
 	if size < wire.MinShared {
 		return make([]byte, size), nil
 	}
-	return sharedmemory.AllocateAnywhere(size)
+	return sharedmemory.AllocateSpillable(size)
 }
 
 // decompressPart decompresses a sequence of blocks from compressBlock. The size is the

@@ -102,9 +102,9 @@ func (w *fileWriter) write(parts []part, mayCompress bool) (err error) {
 		defer runtime.UnlockOSThread()
 
 		// Subtract the time spent waiting for a CPU, so that a busy machine does not look like a slow disk.
-		before := waitedForCPU()
+		before := cpuWaitTime()
 		defer func() {
-			waited := waitedForCPU() - before
+			waited := cpuWaitTime() - before
 			w.writing = max(0, w.writing-waited)
 		}()
 	}

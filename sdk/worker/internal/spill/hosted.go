@@ -119,7 +119,7 @@ func (w *fileWriter) writeThroughPipe(v values.FileWriter, mayCompress bool) err
 		_ = writeEnd.Close()
 	}()
 
-	path, err := pathOfPipe(writeEnd)
+	path, err := pipePath(writeEnd)
 	if err != nil {
 		return err
 	}

@@ -57,9 +57,9 @@ func hasReaders(file *os.File) bool {
 	return errors.Is(fsutil.TryLock(file, fsutil.Exclusive), fsutil.ErrLocked)
 }
 
-// isScarce reports whether the file system of dir is in memory, or has less than free
+// isLowOnSpace reports whether the file system of dir is in memory, or has less than free
 // bytes available.
-func isScarce(dir string, free int64) bool {
+func isLowOnSpace(dir string, free int64) bool {
 	var stat unix.Statfs_t
 	if err := unix.Statfs(dir, &stat); err != nil {
 		return false
@@ -73,8 +73,8 @@ func isScarce(dir string, free int64) bool {
 // context switches.
 const pipeSize = 1 << 20
 
-// pathOfPipe enlarges a pipe and returns a path at which another process can open it.
-func pathOfPipe(pipe *os.File) (path string, err error) {
+// pipePath enlarges a pipe and returns a path at which another process can open it.
+func pipePath(pipe *os.File) (path string, err error) {
 	self, err := os.Readlink("/proc/self") // differs from our PID if /proc is from another namespace
 	if err != nil {
 		return "", errors.ErrUnsupported
@@ -92,8 +92,8 @@ func pathOfPipe(pipe *os.File) (path string, err error) {
 	return path, err
 }
 
-// waitedForCPU returns how long the calling thread has been runnable without running.
-func waitedForCPU() time.Duration {
+// cpuWaitTime returns how long the calling thread has been runnable without running.
+func cpuWaitTime() time.Duration {
 	_, waited := procfs.ThreadSelf.SchedStat()
 	return waited
 }

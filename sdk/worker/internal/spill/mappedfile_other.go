@@ -14,8 +14,8 @@ func (f *file) mapped() ([]byte, error) { return readFile(f.path, f.size) }
 // hasReaders returns false because files are never mapped.
 func hasReaders(*os.File) bool { return false }
 
-func isScarce(string, int64) bool { return false }
+func isLowOnSpace(string, int64) bool { return false }
 
-func pathOfPipe(*os.File) (string, error) { return "", errors.ErrUnsupported }
+func pipePath(*os.File) (string, error) { return "", errors.ErrUnsupported }
 
-func waitedForCPU() time.Duration { return 0 }
+func cpuWaitTime() time.Duration { return 0 }

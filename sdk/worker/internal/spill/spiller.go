@@ -88,8 +88,8 @@ func (s *Spiller) Problem() string {
 	return ""
 }
 
-// ForgetProblem clears Problem. It is called when nothing needs to be spilled anymore.
-func (s *Spiller) ForgetProblem() { s.problem.Store(nil) }
+// ClearProblem clears Problem. It is called when nothing needs to be spilled anymore.
+func (s *Spiller) ClearProblem() { s.problem.Store(nil) }
 
 // Add queues values to spill and spilled values to delete, without blocking. Values in
 // program hosts are retained until they have been written.
@@ -225,10 +225,10 @@ func (s *Spiller) write(v any, typ string, nbytes int64) (*Value, error) {
 	case *values.Encoded:
 		data, err = v.Encode()
 	case values.Hosted:
-		var giveBack func()
-		data, giveBack, err = borrow(v)
+		var release func()
+		data, release, err = borrow(v)
 		if err == nil {
-			defer giveBack()
+			defer release()
 		} else if v.Lost() == nil {
 			err = &task.CodecError{Type: typ, Why: err.Error()}
 		}
@@ -251,7 +251,7 @@ func (s *Spiller) write(v any, typ string, nbytes int64) (*Value, error) {
 }
 
 // borrow returns the exact encoded form of v. See [values.Lender].
-func borrow(v values.Hosted) (data wire.Opaque, giveBack func(), err error) {
+func borrow(v values.Hosted) (data wire.Opaque, release func(), err error) {
 	if lender, ok := v.(values.Lender); ok {
 		return lender.Lend()
 	}

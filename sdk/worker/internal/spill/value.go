@@ -98,7 +98,7 @@ func (v *Value) Check() error {
 }
 
 // Lend implements [values.Lender].
-func (v *Value) Lend() (data wire.Opaque, giveBack func(), err error) {
+func (v *Value) Lend() (data wire.Opaque, release func(), err error) {
 	data, err = v.file.readAlone()
 	return data, sharedmemory.Own(data.Frames...), err
 }

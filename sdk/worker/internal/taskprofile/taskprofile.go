@@ -27,18 +27,18 @@ const (
 	// idleInterval is how often to check for running tasks while idle.
 	idleInterval = 100 * time.Millisecond
 
-	// keptSamples is the number of stacks kept per worker thread, which covers the last
+	// samplesPerThread is the number of stacks kept per worker thread, which covers the last
 	// few minutes of task activity.
-	keptSamples = 10_000
+	samplesPerThread = 10_000
 )
 
 // A Recorder holds the profile of one worker's tasks.
 type Recorder struct {
 	running func() map[uint64]wire.Key
 
-	mu     sync.Mutex
-	tasks  *profile.Samples
-	beside *profile.Samples // the process's other activity while tasks were running
+	mu      sync.Mutex
+	tasks   *profile.Samples
+	nonTask *profile.Samples // the process's other activity while tasks were running
 }
 
 // NewRecorder returns a Recorder for a worker with the given number of threads. The
@@ -46,15 +46,15 @@ type Recorder struct {
 func NewRecorder(threads int, running func() map[uint64]wire.Key) *Recorder {
 	return &Recorder{
 		running: running,
-		tasks:   profile.NewSamples(keptSamples*max(threads, 1), callsOfTask),
-		beside:  profile.NewSamples(keptSamples, callsBesideTasks),
+		tasks:   profile.NewSamples(samplesPerThread*max(threads, 1), taskFrames),
+		nonTask: profile.NewSamples(samplesPerThread, nonTaskFrames),
 	}
 }
 
-// Answer handles Dask's profile operation. The request fields are start and stop, in Unix
+// HandleProfile handles Dask's profile operation. The request fields are start and stop, in Unix
 // seconds; key, a task prefix; and server, which selects the process's non-task activity
 // while tasks were running.
-func (r *Recorder) Answer(request wire.Opaque) *profile.Tree {
+func (r *Recorder) HandleProfile(request wire.Opaque) *profile.Tree {
 	field := func(name string) any { // nil if absent
 		f, _ := request.Field(name)
 		v, _, _ := msgp.ReadIntfBytes(f.Raw)
@@ -66,7 +66,7 @@ func (r *Recorder) Answer(request wire.Opaque) *profile.Tree {
 
 	start, stop := timeOf(field("start")), timeOf(field("stop"))
 	if server, _ := field("server").(bool); server {
-		return r.beside.Tree(start, stop, "")
+		return r.nonTask.Tree(start, stop, "")
 	}
 
 	prefix, _ := field("key").(string)
@@ -97,21 +97,21 @@ func (r *Recorder) add(now time.Time, all []profile.Goroutines, before map[uint6
 	for i := range all {
 		g := &all[i]
 		if g.Label == "" {
-			r.beside.Add(now, g.Count, "", g.Stack)
+			r.nonTask.Add(now, g.Count, "", g.Stack)
 			continue
 		}
 
 		id, _ := strconv.ParseUint(g.Label, 10, 64) // goroutine IDs are never 0
-		if name, ok := nameOfTask(before[id], after[id]); ok {
+		if name, ok := taskName(before[id], after[id]); ok {
 			r.tasks.Add(now, g.Count, name, g.Stack)
 		}
 	}
 }
 
-// nameOfTask returns the task prefix to attribute a sample to, given the goroutine's task
+// taskName returns the task prefix to attribute a sample to, given the goroutine's task
 // keys before and after it. The name is "" if the prefixes differ, as can happen with
 // short tasks. If no task was running, ok is false.
-func nameOfTask(before, after wire.Key) (name string, ok bool) {
+func taskName(before, after wire.Key) (name string, ok bool) {
 	if before != "" && after != "" && before.Prefix() == after.Prefix() {
 		name = before.Prefix()
 	}
@@ -192,15 +192,15 @@ const (
 	readFunction    = "github.com/gdask/gdask/sdk/helper/profile.(*Reader).Read"
 )
 
-// callsOfTask returns the frames of stack that belong to a task. Goroutines started by
+// taskFrames returns the frames of stack that belong to a task. Goroutines started by
 // tasks count only while they are busy, since many block forever.
-func callsOfTask(stack []uintptr) []profile.Call {
+func taskFrames(stack []uintptr) []profile.Call {
 	calls, waits := profile.Calls(stack)
 	for i := range calls {
 		switch calls[i].Function {
 		case invokeFunction, executeFunction:
 			calls = calls[:i]
-			for len(calls) > 0 && isOfInvoke(calls[len(calls)-1].Function) {
+			for len(calls) > 0 && isInvokeFrame(calls[len(calls)-1].Function) {
 				calls = calls[:len(calls)-1]
 			}
 			return calls
@@ -216,14 +216,14 @@ func callsOfTask(stack []uintptr) []profile.Call {
 	return calls
 }
 
-// isOfInvoke reports whether name is an intermediate frame between [task.Function.Invoke]
+// isInvokeFrame reports whether name is an intermediate frame between [task.Function.Invoke]
 // and the task's function.
-func isOfInvoke(name string) bool {
+func isInvokeFrame(name string) bool {
 	return strings.HasPrefix(name, invokePackage) || strings.HasPrefix(name, "reflect.")
 }
 
-// callsBesideTasks returns the frames of a busy goroutine, unless it is the sampler itself.
-func callsBesideTasks(stack []uintptr) []profile.Call {
+// nonTaskFrames returns the frames of a busy goroutine, unless it is the sampler itself.
+func nonTaskFrames(stack []uintptr) []profile.Call {
 	calls := profile.CallsIfBusy(stack)
 	if slices.ContainsFunc(calls, func(c profile.Call) bool { return c.Function == readFunction }) {
 		return nil

@@ -16,7 +16,7 @@ func TestSample_ShortTaskAttribution(t *testing.T) {
 		name          string
 		ok            bool
 	}{{add1, add1, "add", true}, {add1, add2, "add", true}, {add1, sum, "", true}, {"", sum, "", true}, {add1, "", "", true}, {"", "", "", false}} {
-		if name, ok := nameOfTask(c.before, c.after); name != c.name || ok != c.ok {
+		if name, ok := taskName(c.before, c.after); name != c.name || ok != c.ok {
 			t.Errorf("%s, then %s: got %q, %v, want %q, %v", c.before, c.after, name, ok, c.name, c.ok)
 		}
 	}

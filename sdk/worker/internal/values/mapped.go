@@ -89,7 +89,7 @@ func (m *Mapped) CachedIn(c Cache) {
 }
 
 // Lend implements Lender.
-func (m *Mapped) Lend() (data wire.Opaque, giveBack func(), err error) {
+func (m *Mapped) Lend() (data wire.Opaque, release func(), err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 

@@ -27,7 +27,7 @@ func TestMapped_UnmappedUnlessExposed(t *testing.T) {
 		m.CachedIn(cache)
 		m.CachedIn(cache)
 
-		data, giveBack, err := m.Lend()
+		data, release, err := m.Lend()
 		if exposed && err == nil {
 			_, err = m.Encode()
 		}
@@ -37,7 +37,7 @@ func TestMapped_UnmappedUnlessExposed(t *testing.T) {
 			t.Fatalf("freed while it is lent, %v", err)
 		}
 
-		giveBack()
+		release()
 		if HasSharedFrames(data) != exposed || cache.forgotten != 1 {
 			t.Errorf("exposed: %v, mapped: %v, forgotten %d times", exposed, HasSharedFrames(data), cache.forgotten)
 		}

@@ -49,7 +49,7 @@ type Hosted interface {
 type Lender interface {
 	// Lend returns the encoded value. Unless there is an error, the caller must call
 	// giveBack once, and nothing may use data afterwards.
-	Lend() (data wire.Opaque, giveBack func(), err error)
+	Lend() (data wire.Opaque, release func(), err error)
 }
 
 // A FileWriter is a [Hosted] value whose program host can write it without making a copy.

@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
-import { Bar } from "./colours";
+import { Bar } from "./colors";
 import { count, duration } from "./format";
-import { kindPage, Link } from "./links";
+import { Link, prefixPage } from "./links";
 import { Panel } from "./panel";
 import { type Column, Table } from "./table";
 import type { Batch, Cluster } from "./types";
@@ -11,7 +11,7 @@ type Row = Batch & { page: string };
 
 const reason = (b: Batch): string => b.reason || (b.after.length ? `after ${b.after.join(", ")}` : "");
 
-function figure(title: string, value: (b: Row) => number, text: (n: number) => string): Column<Row> {
+function numberColumn(title: string, value: (b: Row) => number, text: (n: number) => string): Column<Row> {
   return { title, class: "n", value, cell: (b) => (value(b) ? text(value(b)) : "") };
 }
 
@@ -41,16 +41,16 @@ const columns: Column<Row>[] = [
       </span>
     ),
   },
-  figure("Failed", (b) => b.failed, count),
-  figure("Running", (b) => b.running, count),
-  figure("Time left", (b) => Math.ceil(b.seconds_left), duration),
+  numberColumn("Failed", (b) => b.failed, count),
+  numberColumn("Running", (b) => b.running, count),
+  numberColumn("Time left", (b) => Math.ceil(b.seconds_left), duration),
   { title: "Reason", class: "text", value: reason, cell: reason },
 ];
 
 export function Batches({ cluster }: { cluster: Cluster }): JSX.Element | null {
   if (!cluster.batches.length) return null;
   const prefixes = new Set(cluster.prefixes.map((p) => p.name));
-  const rows = cluster.batches.map((b) => ({ ...b, page: prefixes.has(b.prefix) ? kindPage(b.prefix) : "" }));
+  const rows = cluster.batches.map((b) => ({ ...b, page: prefixes.has(b.prefix) ? prefixPage(b.prefix) : "" }));
   return (
     <Panel id="batches" title="Batches" note="up to 20, unfinished first">
       <Table name="batches" columns={columns} rows={rows} id={(b) => String(b.number)} limit={6} />

@@ -4,7 +4,7 @@ import type { Snapshot } from "./types";
 export interface Listener {
   snapshot(snapshot: Snapshot): void;
   /** Reports whether the scheduler is responding. */
-  answers(yes: boolean): void;
+  connected(yes: boolean): void;
 }
 
 const second = 1000;
@@ -14,9 +14,9 @@ const silentChecks = 7;
 const pollsBetweenTries = 30;
 
 export async function getJSON<T>(path: string): Promise<T> {
-  const answer = await fetch(new URL(path, document.baseURI), { signal: AbortSignal.timeout(8 * second) });
-  if (!answer.ok) throw new Error(`${path}: ${answer.status}`);
-  return answer.json();
+  const response = await fetch(new URL(path, document.baseURI), { signal: AbortSignal.timeout(8 * second) });
+  if (!response.ok) throw new Error(`${path}: ${response.status}`);
+  return response.json();
 }
 
 export const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
@@ -51,14 +51,14 @@ function listen(listener: Listener): Promise<boolean> {
     };
     const timer = setInterval(() => {
       if (++silent >= (worked ? silentChecks : 3) || document.hidden) {
-        if (worked && !document.hidden) listener.answers(false);
+        if (worked && !document.hidden) listener.connected(false);
         end();
       }
     }, second);
     socket.onclose = end;
     socket.onmessage = (message: MessageEvent<string>) => {
       [worked, silent] = [true, 0];
-      listener.answers(true);
+      listener.connected(true);
       if (message.data) listener.snapshot(JSON.parse(message.data));
     };
   });
@@ -71,7 +71,7 @@ function listen(listener: Listener): Promise<boolean> {
 async function poll(listener: Listener, times: number): Promise<void> {
   for (let left = times; left > 0 && !document.hidden; left--) {
     const snapshot = await getJSON<Snapshot>("json/snapshot.json").catch(() => undefined);
-    listener.answers(snapshot !== undefined);
+    listener.connected(snapshot !== undefined);
     if (snapshot) listener.snapshot(snapshot);
     else left = 2;
     await sleep(second);

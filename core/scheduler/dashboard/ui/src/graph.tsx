@@ -1,12 +1,12 @@
 import "./graph.css";
 import type { JSX } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { Bar, useAppearance } from "./colours";
+import { Bar, useAppearance } from "./colors";
 import { getJSON, sleep, untilVisible } from "./connection";
 import { count, counted } from "./format";
 import { arrange, type Edge, layOutGraph, nodeHeight, nodeWidth, type Point } from "./graphlayout";
-import { KindName, openStates, progress } from "./kinds";
 import { Panel } from "./panel";
+import { openStates, PrefixName, progress } from "./prefixes";
 import type { GroupGraph, Prefix, TaskGroup } from "./types";
 import { useWindowHeight } from "./windowheight";
 
@@ -47,7 +47,7 @@ function Node({ group, at, inputs }: { group: TaskGroup; at: Point; inputs: stri
   ].filter(Boolean);
   return (
     <li style={box(at.x - nodeWidth / 2, at.y, nodeWidth, nodeHeight)} title={[group.name, ...notes].join("\n")}>
-      <KindName kind={{ name: group.prefix, colour: group.colour }} />
+      <PrefixName prefix={{ name: group.prefix, colour: group.colour }} />
       {inputs.length > 0 && <span class="unseen">depends on {inputs.join(", ")}</span>}
       <span>{`${count(group.progress.done)} of ${count(group.progress.tasks)}`}</span>
       <small class="dim">{notes.join(", ")}</small>
@@ -104,13 +104,13 @@ function Graph({ graph: { groups, total }, live = false }: { graph: GroupGraph; 
 }
 
 /** Draws prefixes for a report, which is usually made after the groups have been forgotten. */
-export function PrefixGraph({ kinds }: { kinds: Prefix[] }): JSX.Element {
-  const ids = new Map(kinds.slice(0, 100).map((k, id) => [k.name, id]));
-  const groups = kinds.slice(0, ids.size).map((k, id) => {
+export function PrefixGraph({ prefixes }: { prefixes: Prefix[] }): JSX.Element {
+  const ids = new Map(prefixes.slice(0, 100).map((k, id) => [k.name, id]));
+  const groups = prefixes.slice(0, ids.size).map((k, id) => {
     const inputs = k.inputs.flatMap((name) => ids.get(name) ?? []);
     return { ...k, id, prefix: k.name, inputs, more_inputs: inputs.length < k.inputs.length };
   });
-  return <Graph graph={{ groups, total: kinds.length }} />;
+  return <Graph graph={{ groups, total: prefixes.length }} />;
 }
 
 /** Polls for the graph, which snapshots do not include. The page's banner reports an unresponsive scheduler. */

@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { Bar } from "./colours";
+import { Bar } from "./colors";
 import { count, counted, duration } from "./format";
 import { Panel } from "./panel";
 import type { Cluster } from "./types";

@@ -9,7 +9,7 @@ export function Link({ to, children }: { to: string; children: ComponentChildren
   return useContext(Linked) && to ? <a href={to}>{children}</a> : <span>{children}</span>;
 }
 
-export const kindPage = (name: string): string => `info/kind/${encodeURIComponent(name)}.html`;
+export const prefixPage = (name: string): string => `info/kind/${encodeURIComponent(name)}.html`;
 export const taskPage = (key: string): string => `info/task/${encodeURIComponent(key)}.html`;
 export const workerPage = (address: string): string => `info/worker/${encodeURIComponent(address)}.html`;
 export const workersPage = "info/main/workers.html";

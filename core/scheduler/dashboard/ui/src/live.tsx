@@ -12,14 +12,14 @@ interface Props {
   withStream: boolean;
 }
 
-export function Banner({ answers }: { answers: boolean }): JSX.Element {
-  return <div role="status">{!answers && <p class="banner">The scheduler is not responding. Reconnecting…</p>}</div>;
+export function Banner({ connected }: { connected: boolean }): JSX.Element {
+  return <div role="status">{!connected && <p class="banner">The scheduler is not responding. Reconnecting…</p>}</div>;
 }
 
 /** Renders a view and updates it with each new snapshot. */
 export function Live({ view: Content, first, withStream }: Props): JSX.Element {
   const [snapshot, setSnapshot] = useState(first);
-  const [answers, setAnswers] = useState(true);
+  const [connected, setConnected] = useState(true);
   useEffect(() => {
     const buffer = new StreamBuffer((after) => getJSON<TaskStream>(`json/taskstream.json?after=${after}`));
     const withRuns = (s: Snapshot): Snapshot => ({ ...s, stream: { ...s.stream, runs: buffer.runs } });
@@ -28,14 +28,14 @@ export function Live({ view: Content, first, withStream }: Props): JSX.Element {
       setSnapshot(withRuns(next));
     };
     if (first) show(first);
-    follow({ answers: setAnswers, snapshot: show });
+    follow({ connected: setConnected, snapshot: show });
   }, []);
   const shown = snapshot !== undefined;
   // The browser tried to scroll to the URL fragment before its target was rendered, so scroll again.
   useEffect(() => document.getElementById(location.hash.slice(1))?.scrollIntoView(), [shown]);
   return (
     <>
-      <Banner answers={answers} />
+      <Banner connected={connected} />
       {snapshot && <Content snapshot={snapshot} />}
     </>
   );

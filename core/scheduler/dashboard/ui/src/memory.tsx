@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { Swatch } from "./colours";
+import { Swatch } from "./colors";
 import { bytes, compareNames, count, sum } from "./format";
 import { Link, workerPage, workersPage } from "./links";
 import { Panel } from "./panel";

@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type uPlot from "uplot";
-import { cssColour, Swatch } from "./colours";
+import { cssColor, Swatch } from "./colors";
 import { bytes, clock, percent } from "./format";
 import { memoryOf, ofLimit } from "./memory";
 import { Panel } from "./panel";
@@ -14,10 +14,10 @@ function options(): { axis: uPlot.Axis; series: uPlot.Series[] } {
   return {
     axis: { size: 66, space: 24, incrs: powersOfTwo, values: (_, sizes) => sizes.map(bytes) },
     series: [
-      { fill: cssColour("unmanaged") },
-      { fill: cssColour("managed") },
-      { stroke: cssColour("kind-4"), width: 2 },
-      { stroke: cssColour("ink"), width: 1.5, dash: [5, 4] },
+      { fill: cssColor("unmanaged") },
+      { fill: cssColor("managed") },
+      { stroke: cssColor("kind-4"), width: 2 },
+      { stroke: cssColor("ink"), width: 1.5, dash: [5, 4] },
     ],
   };
 }

@@ -1,15 +1,15 @@
 // Defines the panels that Dask's JupyterLab extension shows in frames. panels.go lists their paths.
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { Bar, kindColour } from "./colours";
+import { Bar, prefixColor } from "./colors";
 import { sleep, untilVisible } from "./connection";
 import { bytes, compareNames, count, duration, percent } from "./format";
 import { LiveGraph } from "./graph";
-import { KindName, progress, unfinished } from "./kinds";
 import { Banner, Live } from "./live";
 import { Memory, WorkerBars } from "./memory";
 import { MemoryChart, upToNow } from "./memorychart";
 import { Panel } from "./panel";
+import { PrefixName, progress, unfinished } from "./prefixes";
 import { Reasons } from "./reasons";
 import { addFlameGraphZoom, showLocalTimes } from "./serverpages";
 import { Stream } from "./stream";
@@ -62,13 +62,13 @@ function byPrefix(rank: (k: Prefix) => number, row: (k: Prefix) => Row, empty = 
       rows={snapshot.cluster.prefixes
         .filter((k) => rank(k) > 0)
         .sort((a, b) => rank(b) - rank(a) || compareNames(a.name, b.name))
-        .map((k) => ({ id: k.name, name: <KindName kind={k} />, ...row(k) }))}
+        .map((k) => ({ id: k.name, name: <PrefixName prefix={k} />, ...row(k) }))}
     />
   );
 }
 
 function amountByPrefix(amount: (k: Prefix) => number, format: (n: number) => string, empty?: string): View {
-  return byPrefix(amount, (k) => ({ parts: [[kindColour(k.colour), amount(k)]], text: format(amount(k)) }), empty);
+  return byPrefix(amount, (k) => ({ parts: [[prefixColor(k.colour), amount(k)]], text: format(amount(k)) }), empty);
 }
 
 const TaskStream: View = ({ snapshot }) => <Stream stream={snapshot.stream} seconds={60} fill />;
@@ -127,13 +127,13 @@ async function contentsOf(path: string): Promise<Node[]> {
 /** Reloads a page every three seconds, except while the user has zoomed in, expanded or selected something. */
 function ServerPage({ path }: { path: string }): JSX.Element {
   const place = useRef<HTMLDivElement>(null);
-  const [answers, setAnswers] = useState(true);
+  const [connected, setConnected] = useState(true);
   const inUse = () => document.querySelector(".chosen, details[open]") || getSelection()?.type === "Range";
   async function reload(): Promise<never> {
     for (;;) {
       await untilVisible();
       const contents = await contentsOf(path).catch(() => undefined);
-      setAnswers(contents !== undefined);
+      setConnected(contents !== undefined);
       if (contents && !inUse()) {
         place.current?.replaceChildren(...contents);
         showLocalTimes();
@@ -145,7 +145,7 @@ function ServerPage({ path }: { path: string }): JSX.Element {
   useEffect(() => void reload(), []);
   return (
     <>
-      <Banner answers={answers} />
+      <Banner connected={connected} />
       <div ref={place} />
     </>
   );

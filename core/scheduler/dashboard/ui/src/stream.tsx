@@ -1,9 +1,9 @@
 import "./stream.css";
 import type { JSX, RefObject } from "preact";
 import { useContext, useEffect, useMemo, useRef, useState } from "preact/hooks";
-import { kindColour, Swatch, useAppearance } from "./colours";
+import { prefixColor, Swatch, useAppearance } from "./colors";
 import { clock, counted, duration } from "./format";
-import { kindPage, Link, Linked, taskPage } from "./links";
+import { Link, Linked, prefixPage, taskPage } from "./links";
 import { Panel } from "./panel";
 import { axisHeight, type Box, StreamCanvas } from "./streamcanvas";
 import { latestPeriod, layOut, type Period, type PlacedRun, periodOf } from "./streamlayout";
@@ -105,8 +105,8 @@ export function Stream({ stream: latest, seconds, maxHeight, fill }: Props): JSX
 }
 
 function Legend({ runs, marks }: { runs: PlacedRun[]; marks: StreamMark[] }): JSX.Element {
-  const kinds = new Map(runs.map(({ run }) => [run.kind, run.colour]));
-  const shownKinds = 24;
+  const prefixes = new Map(runs.map(({ run }) => [run.kind, run.colour]));
+  const maxPrefixes = 24;
   // The legend may be cut short, so it starts with the prefixes that cover the largest area.
   const area = new Map<string, number>();
   for (const { run, period } of runs) area.set(run.kind, (area.get(run.kind) ?? 0) + period[1] - period[0]);
@@ -118,13 +118,13 @@ function Legend({ runs, marks }: { runs: PlacedRun[]; marks: StreamMark[] }): JS
           {markNames[type]}
         </li>
       ))}
-      {[...kinds]
+      {[...prefixes]
         .sort(([a], [b]) => (area.get(b) ?? 0) - (area.get(a) ?? 0))
-        .slice(0, shownKinds)
+        .slice(0, maxPrefixes)
         .map(([name, colour]) => (
           <li key={name}>
-            <Swatch colour={kindColour(colour)} />
-            <Link to={kindPage(name)}>{name}</Link>
+            <Swatch colour={prefixColor(colour)} />
+            <Link to={prefixPage(name)}>{name}</Link>
           </li>
         ))}
       {["failed", "transfer", "disk"].map((name) => (
@@ -229,7 +229,7 @@ function useInput(drawing: StreamCanvas, choose: DrawingProps["choose"]) {
   const marked = run && drawing.layout.runs.find((r) => r.run === run);
   const open = (chosen: StreamRun | undefined): void => {
     if (chosen && linked)
-      location.href = new URL(chosen.key ? taskPage(chosen.key) : kindPage(chosen.kind), document.baseURI).href;
+      location.href = new URL(chosen.key ? taskPage(chosen.key) : prefixPage(chosen.kind), document.baseURI).href;
   };
   const handlers = {
     onPointerDown: (e: PointerEvent) => setDrag([e.offsetX, e.offsetX]),

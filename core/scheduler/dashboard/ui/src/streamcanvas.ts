@@ -1,5 +1,5 @@
 // Canvas rendering and hit testing for the task stream.
-import { kindColour, type Paints, paintsFor } from "./colours";
+import { type Paints, paintsFor, prefixColor } from "./colors";
 import { clock } from "./format";
 import type { Layout, Period, PlacedRun } from "./streamlayout";
 import type { StreamMark } from "./types";
@@ -104,7 +104,7 @@ export class StreamCanvas {
     const height = lane > 4 ? lane - 1 : lane;
     if (run.transfer) this.drawBar(c, paints("transfer"), run.transfer, transferY, this.layout.transferHeight * 0.6);
     if (run.disk) this.drawBar(c, paints("disk"), run.disk, y, height);
-    const colour = run.failed ? "failed" : kindColour(run.colour);
+    const colour = run.failed ? "failed" : prefixColor(run.colour);
     const alpha = running ? 0.6 : 1;
     c.globalAlpha = alpha;
     const [x, width] = this.drawBar(c, paints(colour), run.compute, y, height, run.failed ? 2 : 0.5);

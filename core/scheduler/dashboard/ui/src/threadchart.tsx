@@ -1,9 +1,9 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type uPlot from "uplot";
-import { kindColour, paintsFor, Swatch } from "./colours";
+import { paintsFor, prefixColor, Swatch } from "./colors";
 import { clock, percent, sum } from "./format";
-import { kindPage, Link } from "./links";
+import { Link, prefixPage } from "./links";
 import { Panel } from "./panel";
 import "./threadchart.css";
 import { TimePlot } from "./timeplot";
@@ -23,7 +23,7 @@ function seriesOf(chart: ThreadChart): Series[] {
     { name: "idle, reading graphs", colour: "reading", page: "", threads: chart.reading },
   ];
   return [
-    ...chart.kinds.map((k) => ({ ...k, colour: kindColour(k.colour), page: k.colour < 0 ? "" : kindPage(k.name) })),
+    ...chart.kinds.map((k) => ({ ...k, colour: prefixColor(k.colour), page: k.colour < 0 ? "" : prefixPage(k.name) })),
     { name: "transfer", colour: "transfer", page: "", threads: chart.transfer },
     { name: "disk", colour: "disk", page: "", threads: chart.disk },
     ...occasional.filter((s) => s.threads.some((n) => n > 0)),

@@ -2,7 +2,7 @@ import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 import uPlot from "uplot";
 import "uplot/dist/uPlot.min.css";
-import { cssColour, useAppearance } from "./colours";
+import { cssColor, useAppearance } from "./colors";
 import { clock } from "./format";
 
 interface Props {
@@ -17,7 +17,7 @@ interface Props {
 
 function optionsFor({ options, point }: Props, width: number, height: number): uPlot.Options {
   const { axis, series } = options();
-  const plain = { stroke: cssColour("dim"), grid: { show: false }, ticks: { stroke: cssColour("line"), size: 4 } };
+  const plain = { stroke: cssColor("dim"), grid: { show: false }, ticks: { stroke: cssColor("line"), size: 4 } };
   const stepped = { width: 0, paths: uPlot.paths.stepped?.({ align: 1 }), points: { show: false } };
   return {
     width,

@@ -211,7 +211,7 @@ export interface MemoryChart {
   limit: number[];
 }
 
-export interface KindSeries {
+export interface PrefixSeries {
   name: string;
   colour: number;
   threads: number[];
@@ -220,7 +220,7 @@ export interface KindSeries {
 export interface ThreadChart {
   start: number;
   step: number;
-  kinds: KindSeries[];
+  kinds: PrefixSeries[];
   transfer: number[];
   disk: number[];
   idle: number[];

@@ -5,9 +5,9 @@ import { Batches } from "./batches";
 import { Events } from "./events";
 import { LiveGraph, PrefixGraph } from "./graph";
 import { Job } from "./job";
-import { Kinds } from "./kinds";
 import { Memory } from "./memory";
 import { MemoryChart, upToNow } from "./memorychart";
+import { Prefixes } from "./prefixes";
 import { Programs } from "./programs";
 import { Reasons } from "./reasons";
 import { Stream } from "./stream";
@@ -32,7 +32,7 @@ function Overview({ snapshot, snapshot: { cluster, stream } }: { snapshot: Snaps
   return (
     <div class="overview" style={{ "--upper": `${upper}px` }}>
       <Stream stream={stream} seconds={60} maxHeight={upper - aroundStream} fill />
-      <Kinds kinds={cluster.prefixes} rows={8} shareSeconds={cluster.share_seconds} />
+      <Prefixes prefixes={cluster.prefixes} rows={8} shareSeconds={cluster.share_seconds} />
       <div class="side">
         <Memory cluster={cluster} rows={Math.floor((upper - aroundWorkers) / workerRow)} />
         <MemoryChart chart={upToNow(snapshot)} />
@@ -63,12 +63,12 @@ export const views: Record<string, View> = {
         <ThreadTime chart={chart} />
         <MemoryChart chart={memory} />
       </div>
-      <Kinds kinds={cluster.prefixes} />
+      <Prefixes prefixes={cluster.prefixes} />
       <Workers cluster={cluster} />
       <Stream stream={stream} seconds={Number.POSITIVE_INFINITY} maxHeight={360} />
       <Events cluster={cluster} />
       <Pools pools={cluster.pools} />
-      <PrefixGraph kinds={cluster.prefixes} />
+      <PrefixGraph prefixes={cluster.prefixes} />
     </>
   ),
   stream: ({ snapshot }) => <Stream stream={snapshot.stream} seconds={900} />,

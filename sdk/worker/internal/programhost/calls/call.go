@@ -23,9 +23,9 @@ type call struct {
 	id         uint64     // run ID in the program host
 	cancelled  string     // cancellation cause, or "" if not cancelled
 
-	secession *secession        // nil unless the function has seceded
-	execution *execution        // nil unless the worker class has an Execute
-	assigned  map[string]string // values from the worker class; see exec.WithAssigned
+	secedeState *secedeState      // nil unless the function has seceded
+	execution   *execution        // nil unless the worker class has an Execute
+	assigned    map[string]string // values from the worker class; see exec.WithAssigned
 }
 
 func callOf(r *exec.Run) *call { return r.Remote().(*call) }
@@ -148,7 +148,7 @@ func (o *outcome) event() state.Event {
 	r := &o.call.run
 	o.call.forgetSeceded()
 
-	if o.notBegun {
+	if o.notStarted {
 		r.ReleaseInputs()
 		return r.GivenBack()
 	}

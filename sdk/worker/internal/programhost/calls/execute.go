@@ -23,16 +23,16 @@ const maxCallDelay = 200 * time.Microsecond
 
 // An execution is a single call to Execute.
 type execution struct {
-	calling  sync.Mutex     // held while Execute is calling the function
-	results  []*exec.Result // results given to Execute; freed unless it returns them
-	group    *executions    // nil if not part of a group
-	asked    bool           // Task.Run was reached; further calls are sent individually
-	answered chan struct{}
-	outcome  outcome // outcome of the latest function call
+	calling sync.Mutex     // held while Execute is calling the function
+	results []*exec.Result // results given to Execute; freed unless it returns them
+	group   *executions    // nil if not part of a group
+	invoked bool           // Task.Run was reached; further calls are sent individually
+	done    chan struct{}
+	outcome outcome // outcome of the latest function call
 
-	// givenBack is set if the program host did not call the function and left it to a
+	// deferred is set if the program host did not call the function and left it to a
 	// later run of the task. The result of this Execute call is then ignored.
-	givenBack bool
+	deferred bool
 }
 
 // executions coordinates concurrent Execute calls for a group of short tasks from one program.
@@ -44,7 +44,7 @@ type executions struct {
 	open      int           // calls that have not returned
 	waiting   []*call       // functions for the slot to send
 	events    []state.Event // results not yet posted
-	hurry     bool          // some calls are slow, so stop waiting for them
+	flushNow  bool          // some calls are slow, so stop waiting for them
 }
 
 // execute calls Execute for each run in a group and waits for all calls to return.
@@ -76,9 +76,9 @@ func (s *Sender) execute(runs []*exec.Run) {
 // callExecute calls Execute for c and then for further calls. Reusing the goroutine
 // avoids growing a new stack for each task.
 func (s *Sender) callExecute(c *call) {
-	answered := make(chan struct{}, 1)
+	responded := make(chan struct{}, 1)
 	for {
-		c.execution.answered = answered
+		c.execution.done = responded
 		c.execution.group.execute(c)
 		select {
 		case c = <-s.executions:
@@ -99,7 +99,7 @@ func (s *Sender) sendFor(g *executions) {
 
 		switch {
 		case len(functions) > 0:
-			s.send(functions[0].run.Context(), functions, g.answer)
+			s.send(functions[0].run.Context(), functions, g.deliver)
 			continue
 		case finished:
 			return
@@ -110,7 +110,7 @@ func (s *Sender) sendFor(g *executions) {
 		case <-g.wake:
 		case <-timer.C:
 			g.mu.Lock()
-			g.hurry = true
+			g.flushNow = true
 			g.mu.Unlock()
 		}
 	}
@@ -121,11 +121,11 @@ func (g *executions) next() (functions []*call, events []state.Event, finished b
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	if g.preparing == 0 || g.hurry {
+	if g.preparing == 0 || g.flushNow {
 		functions = g.waiting
 		g.waiting = nil
 	}
-	if g.open == 0 || g.hurry {
+	if g.open == 0 || g.flushNow {
 		events = g.events
 		g.events = nil
 	}
@@ -135,7 +135,7 @@ func (g *executions) next() (functions []*call, events []state.Event, finished b
 // changedLocked wakes the slot if it has work to do.
 func (g *executions) changedLocked() {
 	readyToSend := g.preparing <= 0 && len(g.waiting) > 0
-	if !g.hurry && g.open > 0 && !readyToSend {
+	if !g.flushNow && g.open > 0 && !readyToSend {
 		return
 	}
 
@@ -157,7 +157,7 @@ func (g *executions) execute(c *call) {
 		defer g.mu.Unlock()
 
 		g.open--
-		if !c.execution.asked {
+		if !c.execution.invoked {
 			g.preparing--
 		}
 		g.changedLocked()
@@ -173,34 +173,34 @@ func (g *executions) call(c *call) bool {
 	x := c.execution
 
 	g.mu.Lock()
-	if x.asked {
+	if x.invoked {
 		g.mu.Unlock()
 		return false
 	}
 
-	x.asked = true
+	x.invoked = true
 	g.preparing--
 	g.waiting = append(g.waiting, c)
 	g.changedLocked()
 	g.mu.Unlock()
 
-	<-x.answered
+	<-x.done
 	return true
 }
 
-// answer delivers outcomes to the waiting calls.
-func (g *executions) answer(outcomes []outcome) {
+// deliver delivers outcomes to the waiting calls.
+func (g *executions) deliver(outcomes []outcome) {
 	for i := range outcomes {
 		o := &outcomes[i]
 		x := o.call.execution
-		if o.notBegun {
+		if o.notStarted {
 			o.err = exec.ErrCalledLater
-			x.givenBack = true
+			x.deferred = true
 			g.add(o.call.run.GivenBack())
 		}
 
 		x.outcome = *o
-		x.answered <- struct{}{}
+		x.done <- struct{}{}
 	}
 }
 
@@ -219,7 +219,7 @@ func (c *call) Invoke(ctx context.Context) (*exec.Result, error) {
 	execution.calling.Lock() // Execute may call the function repeatedly, but not concurrently
 	defer execution.calling.Unlock()
 
-	if execution.givenBack { // the task's next run will call the function
+	if execution.deferred { // the task's next run will call the function
 		return nil, exec.ErrCalledLater
 	}
 
@@ -236,15 +236,15 @@ func (c *call) Invoke(ctx context.Context) (*exec.Result, error) {
 		// Send the call by itself, until a program host starts it.
 		for {
 			c.sender.send(ctx, []*call{c}, func(outcomes []outcome) { execution.outcome = outcomes[0] })
-			if !execution.outcome.notBegun {
+			if !execution.outcome.notStarted {
 				break
 			}
 		}
 	}
 
 	if err := execution.outcome.err; err != nil {
-		if f, ok := errors.AsType[*functionError](err); ok && f.ended == nil {
-			f.ended = ctx.Err()
+		if f, ok := errors.AsType[*functionError](err); ok && f.ctxErr == nil {
+			f.ctxErr = ctx.Err()
 		}
 		return nil, err
 	}
@@ -259,7 +259,7 @@ func (c *call) Finish(start, stop float64, value any, err error) {
 	execution := c.execution
 	c.forgetSeceded()
 
-	if execution.givenBack {
+	if execution.deferred {
 		c.run.ReleaseInputs()
 		return
 	}

@@ -128,7 +128,7 @@ func TestExecute_IgnoresReturnedRun(t *testing.T) {
 }
 
 func TestExecute_ContextCancelsFunction(t *testing.T) {
-	begun := make(chan struct{})
+	started := make(chan struct{})
 	cancelled := make(chan struct{})
 
 	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
@@ -136,7 +136,7 @@ func TestExecute_ContextCancelsFunction(t *testing.T) {
 		defer cancel()
 
 		go func() {
-			<-begun
+			<-started
 			cancel()
 		}()
 
@@ -152,7 +152,7 @@ func TestExecute_ContextCancelsFunction(t *testing.T) {
 	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
 		result := success(&runs[0])
 		if len(f.programHost.messages) == 1 {
-			close(begun)
+			close(started)
 			<-cancelled
 			result = programhost.Result{
 				Run:     runs[0].ID,

@@ -9,7 +9,7 @@ import (
 // functionError is an error returned by a function in a program host.
 type functionError struct {
 	failure *programhost.Failure // nil if the program host gave no details
-	ended   error                // error of the function's context, if it was done
+	ctxErr  error                // error of the function's context, if it was done
 }
 
 // Error implements error.
@@ -27,8 +27,8 @@ func (e *functionError) Unwrap() []error {
 	if e.failure != nil {
 		errs = knownerrors.Decode(e.failure.Errors)
 	}
-	if e.ended != nil {
-		errs = append(errs, e.ended)
+	if e.ctxErr != nil {
+		errs = append(errs, e.ctxErr)
 	}
 	return errs
 }

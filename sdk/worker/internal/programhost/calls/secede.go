@@ -5,21 +5,21 @@ import (
 	"fmt"
 )
 
-// secession holds the state of a function that has seceded. It is guarded by call.mu.
-type secession struct {
+// secedeState holds the state of a function that has seceded. It is guarded by call.mu.
+type secedeState struct {
 	stopRejoin context.CancelFunc // nil unless the function is waiting for a slot
-	gaveUp     bool               // the function stopped waiting
+	abandoned  bool               // the function stopped waiting
 }
 
 // secede handles a function releasing its slot or abandoning its wait for one.
 func (c *call) secede() {
 	c.mu.Lock()
-	if c.secession == nil {
-		c.secession = &secession{}
+	if c.secedeState == nil {
+		c.secedeState = &secedeState{}
 	}
 
-	stop := c.secession.stopRejoin
-	c.secession.gaveUp = stop != nil
+	stop := c.secedeState.stopRejoin
+	c.secedeState.abandoned = stop != nil
 	c.mu.Unlock()
 
 	if stop != nil {
@@ -38,7 +38,7 @@ func (c *call) secede() {
 
 // forgetSeceded removes a finished call from the seceded set.
 func (c *call) forgetSeceded() {
-	if c.secession == nil {
+	if c.secedeState == nil {
 		return
 	}
 
@@ -62,24 +62,24 @@ func (s *Sender) Rejoin(ctx context.Context, id uint64) error {
 	defer cancel()
 
 	c.mu.Lock()
-	secession := c.secession
+	secession := c.secedeState
 	if secession.stopRejoin != nil {
 		c.mu.Unlock()
 		return fmt.Errorf("worker: task %s is already waiting for a slot", c.run.Key())
 	}
 
 	secession.stopRejoin = cancel
-	secession.gaveUp = false
+	secession.abandoned = false
 	c.mu.Unlock()
 
 	err := c.run.Rejoin(ctx)
 
 	c.mu.Lock()
 	secession.stopRejoin = nil
-	gaveUp := secession.gaveUp
+	abandoned := secession.abandoned
 	c.mu.Unlock()
 
-	if gaveUp && err == nil { // the slot was granted too late
+	if abandoned && err == nil { // the slot was granted too late
 		c.run.Secede()
 	}
 

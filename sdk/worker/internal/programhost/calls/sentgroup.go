@@ -16,13 +16,13 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
-// outcome is the result of a call. The result field is valid if err is nil and notBegun
+// outcome is the result of a call. The result field is valid if err is nil and notStarted
 // is false.
 type outcome struct {
 	call        *call
 	result      exec.Result
 	err         error
-	notBegun    bool  // the program host returned the call unstarted
+	notStarted  bool  // the program host returned the call unstarted
 	start, stop int64 // Unix nanoseconds
 }
 
@@ -103,8 +103,8 @@ func (g *sentGroup) fail(calls []*call, err error) {
 
 	now := time.Now().UnixNano()
 	for i, c := range calls {
-		notBegun := i > 0 || culpritUnknown || errors.Is(err, parent.ErrNotBegun)
-		g.outcomes = append(g.outcomes, outcome{call: c, err: err, notBegun: notBegun, start: now, stop: now})
+		notStarted := i > 0 || culpritUnknown || errors.Is(err, parent.ErrNotStarted)
+		g.outcomes = append(g.outcomes, outcome{call: c, err: err, notStarted: notStarted, start: now, stop: now})
 	}
 	g.flush()
 }
@@ -237,12 +237,12 @@ func (g *sentGroup) outcomeOf(c *call, result *programhost.Result) outcome {
 	case programhost.Reschedule:
 		o.err = task.ErrReschedule
 	case programhost.NotBegun, programhost.NotReceived:
-		o.notBegun = !c.isCancelled()
-		if !o.notBegun {
+		o.notStarted = !c.isCancelled()
+		if !o.notStarted {
 			o.err = context.Canceled
 		}
 	default:
-		o.err = &functionError{failure: result.Failure, ended: c.run.Context().Err()}
+		o.err = &functionError{failure: result.Failure, ctxErr: c.run.Context().Err()}
 	}
 
 	return o
@@ -253,7 +253,7 @@ func (g *sentGroup) outcomeOf(c *call, result *programhost.Result) outcome {
 // agree that the call was late, in case the program host's clock was adjusted.
 func (g *sentGroup) checkTime(o *outcome) {
 	limit := time.Duration(o.call.run.Message().Timeout * float64(time.Second))
-	if o.notBegun || time.Duration(o.stop-o.start) < limit || time.Since(g.sentAt) < limit {
+	if o.notStarted || time.Duration(o.stop-o.start) < limit || time.Since(g.sentAt) < limit {
 		return
 	}
 

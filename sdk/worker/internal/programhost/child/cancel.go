@@ -36,7 +36,7 @@ func (w *workConnection) cancelRun(id uint64, cause error) {
 		}
 
 		if r.run.Revoke() {
-			w.endLocked(i, programhost.Result{Outcome: programhost.NotBegun})
+			w.recordResultLocked(i, programhost.Result{Outcome: programhost.NotBegun})
 		} else {
 			r.run.Cancel(cause)
 		}

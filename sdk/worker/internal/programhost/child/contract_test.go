@@ -19,7 +19,7 @@ import (
 )
 
 // contractExample returns the example request and response bodies for op from CONTRACT.md.
-func contractExample(t *testing.T, op string) (request, answer any) {
+func contractExample(t *testing.T, op string) (request, response any) {
 	t.Helper()
 
 	page, err := os.ReadFile("../../../../programhost/CONTRACT.md")
@@ -160,8 +160,8 @@ func TestContract_HostRequests(t *testing.T) {
 			continue
 		}
 
-		answer, err := w.request(op, body)
-		got := decodeExample(t, answer)
+		response, err := w.request(op, body)
+		got := decodeExample(t, response)
 		if op == programhost.OpCallStack { // the example's frames are from another language
 			for _, stacks := range []any{got, want} {
 				lines, _ := stacks.(map[string]any)["sum"].([]any)
@@ -195,13 +195,13 @@ func TestContract_WorkerRequests(t *testing.T) {
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{run}})
 
 	for _, op := range []string{programhost.OpLog, programhost.OpLogEvent, programhost.OpKeys, programhost.OpIdentity} {
-		want, answer := contractExample(t, op)
+		want, response := contractExample(t, op)
 		r := w.nextRequest(op)
 		if got := decodeExample(t, r.Body); !reflect.DeepEqual(got, want) {
 			t.Errorf("the body of %s is %v, and the contract says %v", op, got, want)
 		}
 		if r.ID != 0 {
-			w.send(w.control, &programhost.ToHost{Answer: &programhost.Answer{ID: r.ID, Body: encodeExample(t, answer)}})
+			w.send(w.control, &programhost.ToHost{Answer: &programhost.Answer{ID: r.ID, Body: encodeExample(t, response)}})
 		}
 	}
 

@@ -24,17 +24,17 @@ const testTimeout = 30 * time.Second
 
 // fakeWorker implements the worker's side of the contract for an in-process program host.
 type fakeWorker struct {
-	t        testing.TB
-	registry *task.Registry
-	listener net.Listener
-	control  *wire.Conn
-	work     *wire.Conn
-	hello    *programhost.Hello
-	ended    chan error // receives the result of Serve
-	lastID   uint64
-	requests chan *programhost.Request // requests from the program host
-	answers  chan *programhost.Answer
-	shares   bool // use shared memory for large values, unlike older workers
+	t         testing.TB
+	registry  *task.Registry
+	listener  net.Listener
+	control   *wire.Conn
+	work      *wire.Conn
+	hello     *programhost.Hello
+	ended     chan error // receives the result of Serve
+	lastID    uint64
+	requests  chan *programhost.Request // requests from the program host
+	responses chan *programhost.Answer
+	shares    bool // use shared memory for large values, unlike older workers
 }
 
 // startProgramHost starts a program host with the given functions and stops it when the
@@ -50,12 +50,12 @@ func startProgramHostOf(t testing.TB, functions map[string]any, shares bool) *fa
 	t.Helper()
 
 	w := &fakeWorker{
-		shares:   shares,
-		t:        t,
-		registry: task.NewRegistry(),
-		ended:    make(chan error, 1),
-		requests: make(chan *programhost.Request, 100),
-		answers:  make(chan *programhost.Answer, 100),
+		shares:    shares,
+		t:         t,
+		registry:  task.NewRegistry(),
+		ended:     make(chan error, 1),
+		requests:  make(chan *programhost.Request, 100),
+		responses: make(chan *programhost.Answer, 100),
 	}
 
 	for name, f := range functions {
@@ -156,7 +156,7 @@ func (w *fakeWorker) readControl() {
 			w.requests <- m.Request
 		}
 		if m.Answer != nil {
-			w.answers <- m.Answer
+			w.responses <- m.Answer
 		}
 	}
 }
@@ -236,7 +236,7 @@ func (w *fakeWorker) request(op string, body wire.Opaque) (wire.Opaque, error) {
 	w.send(w.control, &programhost.ToHost{Request: &programhost.Request{ID: w.lastID, Op: op, Body: body}})
 
 	select {
-	case a := <-w.answers:
+	case a := <-w.responses:
 		if a.ID != w.lastID {
 			w.t.Fatalf("got an answer to request %d, want %d", a.ID, w.lastID)
 		}

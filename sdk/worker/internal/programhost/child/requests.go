@@ -70,8 +70,8 @@ func (r *requests) end(id uint64) {
 	delete(r.waiting, id)
 }
 
-// answered delivers a response from the worker to the waiting caller.
-func (r *requests) answered(a *programhost.Answer) {
+// deliver delivers a response from the worker to the waiting caller.
+func (r *requests) deliver(a *programhost.Answer) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -101,7 +101,7 @@ func operations() map[string]func(h *programHost, body wire.Opaque) (any, error)
 		programhost.OpPluginRemove: (*programHost).removePlugin,
 		programhost.OpTransitions:  (*programHost).notifyPlugins,
 		programhost.OpCallStack:    (*programHost).callStack,
-		programhost.OpProfile:      func(h *programHost, b wire.Opaque) (any, error) { return h.profile.Answer(b), nil },
+		programhost.OpProfile:      func(h *programHost, b wire.Opaque) (any, error) { return h.profile.HandleProfile(b), nil },
 		programhost.OpGather:       (*programHost).gather,
 		exec.OpHashCall:            (*programHost).hashCall,
 		programhost.OpCollectGarbage: func(*programHost, wire.Opaque) (any, error) {
@@ -131,15 +131,15 @@ func (h *programHost) handleMessages() {
 	for {
 		select {
 		case r := <-h.messages:
-			h.answer(r)
+			h.handleRequest(r)
 		case <-h.ctx.Done():
 			return
 		}
 	}
 }
 
-// answer handles one request from the worker.
-func (h *programHost) answer(r *programhost.Request) {
+// handleRequest handles one request from the worker.
+func (h *programHost) handleRequest(r *programhost.Request) {
 	a := &programhost.Answer{ID: r.ID}
 	var reply any
 	err := fmt.Errorf("program host: unknown operation %q", r.Op)
@@ -152,10 +152,10 @@ func (h *programHost) answer(r *programhost.Request) {
 	if err != nil {
 		a.Error = err.Error()
 	}
-	h.sendAnswer(a)
+	h.sendResponse(a)
 }
 
-func (h *programHost) sendAnswer(a *programhost.Answer) {
+func (h *programHost) sendResponse(a *programhost.Answer) {
 	if a.ID != 0 {
 		stdstreams.AwaitHandled(printTimeout)
 		_ = h.control.SendValue(&programhost.ToWorker{Answer: a}) // the program host exits if the worker is gone
@@ -272,7 +272,7 @@ func (h *programHost) callStack(request wire.Opaque) (any, error) {
 	for _, w := range h.workConnections() {
 		executors = append(executors, w.executor)
 	}
-	return exec.AnswerCallStack(request, executors...)
+	return exec.HandleCallStack(request, executors...)
 }
 
 // gather fetches a result from another worker.

@@ -55,9 +55,9 @@ func TestRequests_Actors(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	answer, err := w.request(programhost.OpActorExecute, add)
-	if n, _ := answer.Field("result"); err != nil || decode[int](t, n) != 7 {
-		t.Errorf("got %s and %v", answer.Raw, err)
+	response, err := w.request(programhost.OpActorExecute, add)
+	if n, _ := response.Field("result"); err != nil || decode[int](t, n) != 7 {
+		t.Errorf("got %s and %v", response.Raw, err)
 	}
 
 	read, err := wire.OpaqueOf(map[string]any{"actor": create.Key, "attribute": "N"})
@@ -65,9 +65,9 @@ func TestRequests_Actors(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	answer, err = w.request(programhost.OpActorAttribute, read)
-	if n, _ := answer.Field("result"); err != nil || decode[int](t, n) != 7 {
-		t.Errorf("got %s and %v", answer.Raw, err)
+	response, err = w.request(programhost.OpActorAttribute, read)
+	if n, _ := response.Field("result"); err != nil || decode[int](t, n) != 7 {
+		t.Errorf("got %s and %v", response.Raw, err)
 	}
 
 	use := w.run("use", result{create.Key})
@@ -78,9 +78,9 @@ func TestRequests_Actors(t *testing.T) {
 
 	w.send(w.work, &programhost.ToHost{Release: []uint64{create.ID}})
 	<-closed
-	if answer, err = w.request(programhost.OpActorAttribute, read); err != nil ||
-		!strings.Contains(string(answer.Raw), " released") {
-		t.Errorf("got %s and %v for an actor that was released", answer.Raw, err)
+	if response, err = w.request(programhost.OpActorAttribute, read); err != nil ||
+		!strings.Contains(string(response.Raw), " released") {
+		t.Errorf("got %s and %v for an actor that was released", response.Raw, err)
 	}
 }
 
@@ -118,10 +118,10 @@ func TestRequests_RunSeesWorker(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	answer, err := w.request(programhost.OpRun, body)
-	text, _ := answer.Field("result")
+	response, err := w.request(programhost.OpRun, body)
+	text, _ := response.Field("result")
 	if err != nil || text.Text() != "w1 tcp://127.0.0.1:1 tcp://127.0.0.1:2 /tmp/w1" {
-		t.Errorf("got %s and %v", answer.Raw, err)
+		t.Errorf("got %s and %v", response.Raw, err)
 	}
 
 	line := w.nextRequest(programhost.OpLog)
@@ -150,7 +150,7 @@ func TestRequests_FromFunctions(t *testing.T) {
 	run := w.run("ask")
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{run}})
 
-	answer := func(op string, body any, problem string) *programhost.Request {
+	response := func(op string, body any, problem string) *programhost.Request {
 		r := w.nextRequest(op)
 		o, err := wire.OpaqueOf(body)
 		if err != nil {
@@ -159,10 +159,10 @@ func TestRequests_FromFunctions(t *testing.T) {
 		w.send(w.control, &programhost.ToHost{Answer: &programhost.Answer{ID: r.ID, Body: o, Error: problem}})
 		return r
 	}
-	answer(programhost.OpKeys, []wire.Key{wire.StrKey("x")}, "")
-	answer(programhost.OpIdentity, map[string]any{"status": "paused"}, "")
+	response(programhost.OpKeys, []wire.Key{wire.StrKey("x")}, "")
+	response(programhost.OpIdentity, map[string]any{"status": "paused"}, "")
 
-	event := answer(programhost.OpLogEvent, nil, "no scheduler")
+	event := response(programhost.OpLogEvent, nil, "no scheduler")
 	if topic, _ := event.Body.Field("topic"); topic.Text() != "news" {
 		t.Errorf("the event is %s", event.Body.Raw)
 	}
@@ -196,9 +196,9 @@ func TestRequests_Plugins(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	answer, err := w.request(programhost.OpPluginAdd, add)
-	if follows, _ := answer.Field("transitions"); err != nil || !decode[bool](t, follows) {
-		t.Errorf("got %s and %v, want transitions", answer.Raw, err)
+	response, err := w.request(programhost.OpPluginAdd, add)
+	if follows, _ := response.Field("transitions"); err != nil || !decode[bool](t, follows) {
+		t.Errorf("got %s and %v, want transitions", response.Raw, err)
 	}
 
 	want := []string{"setup"}
@@ -242,18 +242,18 @@ func TestCallStacks(t *testing.T) {
 	w.send(w.work, &programhost.ToHost{Runs: []programhost.Run{run}})
 	<-started
 
-	answer, err := w.request(programhost.OpCallStack, wire.Opaque{})
-	if err != nil || !strings.Contains(string(answer.Raw), "TestCallStacks") ||
-		!strings.HasPrefix(string(answer.Raw[1:]), string(run.Key)) {
-		t.Errorf("got %q and %v", answer.Raw, err)
+	response, err := w.request(programhost.OpCallStack, wire.Opaque{})
+	if err != nil || !strings.Contains(string(response.Raw), "TestCallStacks") ||
+		!strings.HasPrefix(string(response.Raw[1:]), string(run.Key)) {
+		t.Errorf("got %q and %v", response.Raw, err)
 	}
 
 	other, err := wire.OpaqueOf(map[string]any{"keys": []wire.Key{wire.StrKey("other")}})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if answer, err = w.request(programhost.OpCallStack, other); err != nil || len(answer.Raw) != 1 {
-		t.Errorf("got %q and %v for another task", answer.Raw, err)
+	if response, err = w.request(programhost.OpCallStack, other); err != nil || len(response.Raw) != 1 {
+		t.Errorf("got %q and %v for another task", response.Raw, err)
 	}
 
 	close(goOn)
@@ -283,12 +283,12 @@ func TestRuns_CurrentTask(t *testing.T) {
 
 // Goroutines left behind by functions exit when the program host stops.
 func TestServe_ExitStopsGoroutines(t *testing.T) {
-	var ended atomic.Bool
+	var done atomic.Bool
 	w := startProgramHost(t, map[string]any{"leave": func(ctx context.Context) bool {
 		worker, ok := exec.FromContext(ctx).Worker().(*Worker)
 		return ok && worker.Go(func() {
 			<-worker.programHost.ctx.Done()
-			ended.Store(true)
+			done.Store(true)
 		})
 	}})
 	if r := w.result(w.run("leave")); !decode[bool](t, r.Value) {
@@ -296,7 +296,7 @@ func TestServe_ExitStopsGoroutines(t *testing.T) {
 	}
 
 	w.send(w.control, &programhost.ToHost{Stop: &programhost.Stop{Patience: 30}})
-	if err := w.wait(); err != nil || !ended.Load() {
-		t.Errorf("the program host ended with %v, and the goroutine had ended: %v", err, ended.Load())
+	if err := w.wait(); err != nil || !done.Load() {
+		t.Errorf("the program host ended with %v, and the goroutine had ended: %v", err, done.Load())
 	}
 }

@@ -42,7 +42,7 @@ func (w *workConnection) finish(d *state.Done) {
 	w.mu.Lock()
 	if i := w.findLocked(d.Key); i >= 0 {
 		result := w.programHost.resultOf(w.runs[i].id, d)
-		w.endLocked(i, result)
+		w.recordResultLocked(i, result)
 	}
 
 	ready := w.unfinished == 0 || w.early
@@ -93,8 +93,8 @@ func (h *programHost) resultOf(id uint64, d *state.Done) programhost.Result {
 
 func nanoseconds(unixSeconds float64) int64 { return int64(unixSeconds * 1e9) }
 
-// endLocked records the result of run i.
-func (w *workConnection) endLocked(i int, r programhost.Result) {
+// recordResultLocked records the result of run i.
+func (w *workConnection) recordResultLocked(i int, r programhost.Result) {
 	r.Run = w.runs[i].id
 	w.runs[i].run = nil
 	w.results = append(w.results, r)
@@ -138,21 +138,21 @@ func (w *workConnection) send() {
 	w.mu.Unlock()
 }
 
-// answerEarly is called when the runs in a message are taking too long.
-func (w *workConnection) answerEarly() {
+// flushEarly is called when the runs in a message are taking too long.
+func (w *workConnection) flushEarly() {
 	w.mu.Lock()
-	due := w.unfinished > 0 && !time.Now().Before(w.answerAt)
+	due := w.unfinished > 0 && !time.Now().Before(w.flushAt)
 	if due { // otherwise the timer belongs to an earlier message
-		w.giveBackLocked()
+		w.returnUnstartedLocked()
 	}
 	w.mu.Unlock()
 
 	w.send()
 }
 
-// giveBackLocked returns unstarted runs to the worker, keeping the next one if none is in
+// returnUnstartedLocked returns unstarted runs to the worker, keeping the next one if none is in
 // progress.
-func (w *workConnection) giveBackLocked() {
+func (w *workConnection) returnUnstartedLocked() {
 	w.early = true
 
 	busy := false
@@ -166,7 +166,7 @@ func (w *workConnection) giveBackLocked() {
 			continue
 		}
 		if r.run.Revoke() {
-			w.endLocked(i, programhost.Result{Outcome: programhost.NotBegun})
+			w.recordResultLocked(i, programhost.Result{Outcome: programhost.NotBegun})
 		}
 	}
 }

@@ -10,7 +10,7 @@ import (
 func (w *workConnection) secede(key wire.Key) {
 	w.mu.Lock()
 	if i := w.findLocked(key); i >= 0 {
-		w.giveBackLocked()
+		w.returnUnstartedLocked()
 		w.runs[i].seceded = true
 		w.runs[i].secessions++
 		w.results = append(w.results, programhost.Result{Run: w.runs[i].id, Outcome: programhost.Seceded})

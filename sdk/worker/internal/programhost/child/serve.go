@@ -44,10 +44,10 @@ type Settings struct {
 const (
 	connectTimeout = 30 * time.Second // per connection, including the response to Hello
 
-	// lostPatience is how long functions get to return after the worker disconnects.
+	// disconnectGracePeriod is how long functions get to return after the worker disconnects.
 	// Their results can no longer be delivered.
-	lostPatience    = 2 * time.Second
-	teardownTimeout = 5 * time.Second // for closing actors and plugins at shutdown
+	disconnectGracePeriod = 2 * time.Second
+	teardownTimeout       = 5 * time.Second // for closing actors and plugins at shutdown
 )
 
 var errStopping = errors.New("worker: program host is shutting down")
@@ -83,7 +83,7 @@ type programHost struct {
 // disconnects, or when ctx is done. Functions may still be running at that point, so the
 // caller must exit the process.
 func Serve(ctx context.Context, s Settings) error {
-	control, err := connect(ctx, s, helloOf(s.Registry))
+	control, err := connect(ctx, s, newHello(s.Registry))
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func connect(ctx context.Context, s Settings, hello *programhost.Hello) (*wire.C
 	return c, nil
 }
 
-func helloOf(registry *task.Registry) *programhost.Hello {
+func newHello(registry *task.Registry) *programhost.Hello {
 	hello := &programhost.Hello{
 		Connection:    programhost.ControlConnection,
 		Version:       programhost.Version,
@@ -230,7 +230,7 @@ func (h *programHost) serveControl() time.Duration {
 		err := h.control.RecvValue(&m)
 		incomplete := errors.Is(err, wire.ErrFilesLost)
 		if err != nil && !incomplete {
-			return lostPatience
+			return disconnectGracePeriod
 		}
 
 		h.values.release(m.Release, h.actors)
@@ -247,17 +247,17 @@ func (h *programHost) serveControl() time.Duration {
 			if incomplete {
 				m.Answer.Error = err.Error()
 			}
-			h.requests.answered(m.Answer)
+			h.requests.deliver(m.Answer)
 		}
 
 		switch r := m.Request; {
 		case r == nil:
 		case incomplete:
-			h.wg.Go(func() { h.sendAnswer(&programhost.Answer{ID: r.ID, Error: err.Error()}) })
+			h.wg.Go(func() { h.sendResponse(&programhost.Answer{ID: r.ID, Error: err.Error()}) })
 		case r.ID == 0:
 			h.queueMessage(r)
 		default:
-			h.wg.Go(func() { h.answer(r) })
+			h.wg.Go(func() { h.handleRequest(r) })
 		}
 
 		if m.Stop != nil {

@@ -71,7 +71,7 @@ func TestHeapLimit_SetByWorker(t *testing.T) {
 
 	w := startProgramHost(t, nil)
 	w.send(w.control, &programhost.ToHost{HeapLimit: 1 << 33, Request: &programhost.Request{ID: 1, Op: "unknown"}})
-	<-w.answers // the request is handled after the limit is set
+	<-w.responses // the request is handled after the limit is set
 	if now := debug.SetMemoryLimit(-1); now != 1<<33 {
 		t.Errorf("the limit is %d bytes", now)
 	}
@@ -83,7 +83,7 @@ func TestHeapLimit_KeepsUserValue(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
 	w := startProgramHost(t, nil)
 	w.send(w.control, &programhost.ToHost{HeapLimit: 1 << 33, Request: &programhost.Request{ID: 1, Op: "unknown"}})
-	<-w.answers
+	<-w.responses
 	if now := debug.SetMemoryLimit(-1); now != before {
 		t.Errorf("the limit is %d bytes, was %d", now, before)
 	}

@@ -56,7 +56,7 @@ func TestRuns_ConcurrentSlots(t *testing.T) {
 
 	stop := make(chan struct{})
 	var control, work sync.WaitGroup
-	control.Go(func() { w.answerRejoins(stop) })
+	control.Go(func() { w.replyToRejoins(stop) })
 
 	errs := make([]error, slots)
 	for i, c := range conns {
@@ -77,8 +77,8 @@ func TestRuns_ConcurrentSlots(t *testing.T) {
 	}
 }
 
-// answerRejoins grants every rejoin request, and requests call stacks in between.
-func (w *fakeWorker) answerRejoins(stop <-chan struct{}) {
+// replyToRejoins grants every rejoin request, and requests call stacks in between.
+func (w *fakeWorker) replyToRejoins(stop <-chan struct{}) {
 	for {
 		select {
 		case r := <-w.requests:
@@ -89,7 +89,7 @@ func (w *fakeWorker) answerRejoins(stop <-chan struct{}) {
 			if w.control.SendValue(m) != nil {
 				return
 			}
-		case <-w.answers:
+		case <-w.responses:
 		case <-stop:
 			return
 		}

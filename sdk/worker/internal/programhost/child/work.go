@@ -12,16 +12,16 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
 
-// answerAfter is how long the runs in one message may take in total before the program
+// flushAfter is how long the runs in one message may take in total before the program
 // host sends the finished results and returns the unstarted runs.
-const answerAfter = 300 * time.Microsecond
+const flushAfter = 300 * time.Microsecond
 
 // A workConnection is a connection on which the worker sends runs. They execute
 // sequentially on the goroutine that reads the messages.
 type workConnection struct {
 	programHost *programHost
 	executor    *exec.Executor
-	timer       *time.Timer       // calls answerEarly
+	timer       *time.Timer       // calls flushEarly
 	received    []programhost.Run // buffer reused for each message; owned by next
 
 	mu         sync.Mutex
@@ -29,7 +29,7 @@ type workConnection struct {
 	runs       []sentRun  // runs from the latest message
 	first      int        // runs[:first] have finished
 	unfinished int
-	answerAt   time.Time            // when answerEarly is due
+	flushAt    time.Time            // when flushEarly is due
 	early      bool                 // the runs are slow, so results are sent individually
 	results    []programhost.Result // results not yet sent
 	spare      []programhost.Result // buffer reused for results
@@ -57,7 +57,7 @@ func newWorkConnection(h *programHost) *workConnection {
 		AwaitFunctions: true,
 	})
 
-	w.timer = time.AfterFunc(time.Hour, w.answerEarly)
+	w.timer = time.AfterFunc(time.Hour, w.flushEarly)
 	w.timer.Stop()
 	return w
 }
@@ -66,7 +66,7 @@ func newWorkConnection(h *programHost) *workConnection {
 func (w *workConnection) open() {
 	c, err := w.connect()
 	if err != nil {
-		w.end(err)
+		w.closeAndRemove(err)
 		return
 	}
 
@@ -82,7 +82,7 @@ func (w *workConnection) open() {
 	w.mu.Unlock()
 
 	if !w.executor.RunFrom(w.next) { // closed in the meantime
-		w.end(c.Close())
+		w.closeAndRemove(c.Close())
 	}
 }
 
@@ -130,7 +130,7 @@ func (w *workConnection) next() ([]*exec.Run, bool) {
 			}
 		}
 		if err != nil {
-			w.end(err)
+			w.closeAndRemove(err)
 			return nil, false
 		}
 
@@ -163,8 +163,8 @@ func (w *workConnection) refuse(runs []programhost.Run, cause error) {
 	w.send()
 }
 
-// end closes the connection and removes it from the program host.
-func (w *workConnection) end(err error) {
+// closeAndRemove closes the connection and removes it from the program host.
+func (w *workConnection) closeAndRemove(err error) {
 	if err != nil && !errors.Is(err, io.EOF) && w.programHost.ctx.Err() == nil {
 		w.programHost.worker.logger.Warn("lost connection to worker", "error", err)
 	}
@@ -219,12 +219,12 @@ func (w *workConnection) prepare(sent []programhost.Run) []*exec.Run {
 			Actor:       s.Actor,
 		}
 
-		r := w.executor.NewRunOfMessage(&messages[i], len(s.Inputs))
+		r := w.executor.NewRunFromMessage(&messages[i], len(s.Inputs))
 		r.SetAssigned(s.Assigned)
 		w.runs = append(w.runs, sentRun{id: s.ID, run: r})
 
 		if err := w.addInputs(r, s.Inputs); err != nil {
-			w.endLocked(len(w.runs)-1, programhost.Result{
+			w.recordResultLocked(len(w.runs)-1, programhost.Result{
 				Outcome: programhost.Failed,
 				Failure: &programhost.Failure{Text: err.Error()},
 			})
@@ -232,15 +232,15 @@ func (w *workConnection) prepare(sent []programhost.Run) []*exec.Run {
 		}
 
 		if w.programHost.cancelled.has(s.ID) {
-			w.endLocked(len(w.runs)-1, programhost.Result{Outcome: programhost.NotBegun})
+			w.recordResultLocked(len(w.runs)-1, programhost.Result{Outcome: programhost.NotBegun})
 			continue
 		}
 		runs = append(runs, r)
 	}
 
 	if len(runs) > 1 {
-		w.answerAt = time.Now().Add(answerAfter)
-		w.timer.Reset(answerAfter)
+		w.flushAt = time.Now().Add(flushAfter)
+		w.timer.Reset(flushAfter)
 	}
 	w.mu.Unlock()
 

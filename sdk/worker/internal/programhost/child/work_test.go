@@ -154,17 +154,17 @@ func TestRuns_GroupShortReplies(t *testing.T) {
 		runs[i] = w.run("next", i)
 	}
 
-	ended := 0
+	done := 0
 	for _, r := range w.results(runs...) {
 		if r.Outcome == "" {
-			ended++
+			done++
 		}
 	}
-	if ended != len(called) {
-		t.Errorf("%d runs have ended, %d functions were called", ended, len(called))
+	if done != len(called) {
+		t.Errorf("%d runs have ended, %d functions were called", done, len(called))
 	}
 
-	for i := range ended {
+	for i := range done {
 		if n := <-called; n != i {
 			t.Fatalf("run %d was called as number %d", n, i)
 		}

@@ -19,9 +19,9 @@ import (
 )
 
 const (
-	// questionTimeout limits requests to the worker from callers that have no context.
-	questionTimeout = 10 * time.Second
-	dialTimeout     = 30 * time.Second // for connections to other workers
+	// requestTimeout limits requests to the worker from callers that have no context.
+	requestTimeout = 10 * time.Second
+	dialTimeout    = 30 * time.Second // for connections to other workers
 )
 
 // Worker is the proxy through which functions in a program host access their worker.
@@ -86,7 +86,7 @@ func (w *Worker) Name() string { return cmp.Or(w.welcome.Name, w.welcome.Worker)
 
 // Scheduler returns the scheduler's contact address, which a restart can change.
 func (w *Worker) Scheduler() string {
-	identity, _ := w.ask(programhost.OpIdentity, wire.Opaque{}) // empty if the worker does not respond
+	identity, _ := w.request(programhost.OpIdentity, wire.Opaque{}) // empty if the worker does not respond
 	address, _ := identity.Field("scheduler")
 	return cmp.Or(address.Text(), w.welcome.Scheduler)
 }
@@ -112,7 +112,7 @@ func (w *Worker) Go(f func()) bool { return w.programHost.executor.Go(f) }
 
 // Status returns the worker's status using Dask's names, or "" if the worker does not respond.
 func (w *Worker) Status() string {
-	identity, err := w.ask(programhost.OpIdentity, wire.Opaque{})
+	identity, err := w.request(programhost.OpIdentity, wire.Opaque{})
 	if err != nil {
 		return ""
 	}
@@ -123,7 +123,7 @@ func (w *Worker) Status() string {
 // Keys returns the keys of the worker's stored results.
 func (w *Worker) Keys() []wire.Key {
 	var keys wire.KeySet
-	reply, err := w.ask(programhost.OpKeys, wire.Opaque{})
+	reply, err := w.request(programhost.OpKeys, wire.Opaque{})
 	if err == nil {
 		_, err = keys.UnmarshalMsg(reply.Raw)
 	}
@@ -134,9 +134,9 @@ func (w *Worker) Keys() []wire.Key {
 	return keys
 }
 
-// ask sends a request on behalf of a caller that has no context.
-func (w *Worker) ask(op string, body wire.Opaque) (wire.Opaque, error) {
-	ctx, cancel := context.WithTimeout(w.programHost.ctx, questionTimeout)
+// request sends a request on behalf of a caller that has no context.
+func (w *Worker) request(op string, body wire.Opaque) (wire.Opaque, error) {
+	ctx, cancel := context.WithTimeout(w.programHost.ctx, requestTimeout)
 	defer cancel()
 	return w.programHost.request(ctx, op, 0, body)
 }
@@ -167,6 +167,6 @@ func (w *Worker) sendEvent(topic, msg wire.Opaque) error {
 	if err != nil {
 		return err
 	}
-	_, err = w.ask(programhost.OpLogEvent, body)
+	_, err = w.request(programhost.OpLogEvent, body)
 	return err
 }

@@ -22,10 +22,10 @@ type Connection struct {
 
 	out     programhost.ToHost
 	in      programhost.ToWorker
-	pending []uint64     // IDs of runs with no final result yet
-	inputs  []*keptInput // inputs that the runs refer to by handle
-	unsent  []*keptInput // subset of inputs whose values go in the next message
-	lent    []func()     // give back the inputs that are borrowed from values.Mapped
+	pending []uint64       // IDs of runs with no final result yet
+	inputs  []*cachedInput // inputs that the runs refer to by handle
+	unsent  []*cachedInput // subset of inputs whose values go in the next message
+	lent    []func()       // give back the inputs that are borrowed from values.Mapped
 
 	// State for threads that have a progress file.
 	progressFile string
@@ -34,9 +34,9 @@ type Connection struct {
 	blocked      bool       // the thread has sent nothing since those reports
 }
 
-// ErrNotBegun is returned for runs that were never delivered because the program host had
+// ErrNotStarted is returned for runs that were never delivered because the program host had
 // already exited.
-var ErrNotBegun = errors.New("worker: program exited before receiving its tasks")
+var ErrNotStarted = errors.New("worker: program exited before receiving its tasks")
 
 // connection returns an idle connection, asking the program host to open one if necessary.
 func (h *programHost) connection(ctx context.Context) (*Connection, error) {
@@ -56,9 +56,9 @@ func (h *programHost) connection(ctx context.Context) (*Connection, error) {
 
 	found := make(chan *Connection, 1)
 	h.waiting = append(h.waiting, found)
-	if len(h.waiting) > h.asked {
-		h.asked++
-		h.control.order(func(m *programhost.ToHost) { m.Connect++ })
+	if len(h.waiting) > h.requestedConns {
+		h.requestedConns++
+		h.control.enqueue(func(m *programhost.ToHost) { m.Connect++ })
 	}
 	p.mu.Unlock()
 
@@ -83,7 +83,7 @@ func (h *programHost) connection(ctx context.Context) (*Connection, error) {
 // awaitConnection waits for the program host to open a requested connection.
 func (h *programHost) awaitConnection(ctx context.Context, found <-chan *Connection) (*Connection, error) {
 	limit := h.programs.settings.StartTimeout
-	mayBeBlocked := h.isWorkers
+	mayBeBlocked := h.permanent
 	for {
 		select {
 		case c := <-found:
@@ -116,22 +116,22 @@ func (h *programHost) addConnection(conn *wire.Conn, progressFile string) error 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if h.asked == 0 {
+	if h.requestedConns == 0 {
 		return errors.New("program host opened more connections than requested")
 	}
 	if h.ctx.Err() != nil {
 		return h.ctx.Err()
 	}
 
-	h.asked--
+	h.requestedConns--
 	c := &Connection{programHost: h, conn: conn, progressFile: progressFile}
 	h.conns[c] = struct{}{}
-	h.giveLocked(c)
+	h.putConnLocked(c)
 	return nil
 }
 
-// giveLocked hands c to the first waiter, or adds it to the idle list.
-func (h *programHost) giveLocked(c *Connection) {
+// putConnLocked hands c to the first waiter, or adds it to the idle list.
+func (h *programHost) putConnLocked(c *Connection) {
 	if len(h.waiting) > 0 {
 		h.waiting[0] <- c
 		h.waiting = slices.Delete(h.waiting, 0, 1)
@@ -154,7 +154,7 @@ func (c *Connection) Return() {
 	}
 
 	c.programHost.lastUse = time.Now()
-	c.programHost.giveLocked(c)
+	c.programHost.putConnLocked(c)
 }
 
 // NewID returns a run ID that is unique within this worker.
@@ -163,7 +163,7 @@ func (c *Connection) NewID() uint64 { return c.programHost.programs.lastID.Add(1
 // Cancel cancels a run's context without waiting for the run to finish. The cause is
 // [programhost.CauseCancelled] or [programhost.CauseTimeout].
 func (c *Connection) Cancel(run uint64, cause string) {
-	c.programHost.control.order(func(m *programhost.ToHost) {
+	c.programHost.control.enqueue(func(m *programhost.ToHost) {
 		m.Cancel = append(m.Cancel, programhost.Cancel{Run: run, Cause: cause})
 	})
 }
@@ -196,7 +196,7 @@ func (c *Connection) IsStarting() bool { return c.programHost.loading.Load() }
 //
 // A *[ExitError] means that the program host exited while executing the first run without
 // a final result, and that later runs did not start. Any other error means that no run
-// started. The error is [ErrNotBegun] if the runs can be retried on the next program
+// started. The error is [ErrNotStarted] if the runs can be retried on the next program
 // host.
 func (c *Connection) Run(runs []programhost.Run, report func([]programhost.Result)) error {
 	defer c.dropInputs()
@@ -296,7 +296,7 @@ func (c *Connection) send(runs []programhost.Run) error {
 	}
 	if _, lost := errors.AsType[*wire.WriteError](err); lost {
 		exitErr := c.programHost.connectionLost(err)
-		return fmt.Errorf("%w: %v", ErrNotBegun, exitErr) //nolint:errorlint // no run is to blame for the exit
+		return fmt.Errorf("%w: %v", ErrNotStarted, exitErr) //nolint:errorlint // no run is to blame for the exit
 	}
 
 	for _, handle := range c.out.Release { // encoding failed, so nothing was sent

@@ -25,15 +25,15 @@ type control struct {
 
 	mu          sync.Mutex            // guards the fields below
 	conn        *wire.Conn            // nil until the hello arrives
-	orders      programhost.ToHost    // releases, cancellations and so on, coalesced into one message
+	pending     programhost.ToHost    // releases, cancellations and so on, coalesced into one message
 	queue       []*programhost.ToHost // other messages, sent after orders
-	answers     map[uint64]chan *programhost.Answer
+	responses   map[uint64]chan *programhost.Answer
 	lastRequest uint64
 	serving     int // requests from the program host in progress
 }
 
 func newControl(h *programHost) *control {
-	return &control{programHost: h, wake: make(chan struct{}, 1), answers: make(map[uint64]chan *programhost.Answer)}
+	return &control{programHost: h, wake: make(chan struct{}, 1), responses: make(map[uint64]chan *programhost.Answer)}
 }
 
 // open starts the read and write loops on conn.
@@ -55,11 +55,11 @@ func (c *control) close() {
 	}
 }
 
-// order applies add to the pending message, which coalesces the orders of all callers
+// enqueue applies add to the pending message, which coalesces the orders of all callers
 // until it is sent.
-func (c *control) order(add func(*programhost.ToHost)) {
+func (c *control) enqueue(add func(*programhost.ToHost)) {
 	c.mu.Lock()
-	add(&c.orders)
+	add(&c.pending)
 	c.mu.Unlock()
 	c.wakeWriter()
 }
@@ -110,9 +110,9 @@ func (c *control) takeMessages() []*programhost.ToHost {
 	messages := c.queue
 	c.queue = nil
 
-	if o := c.orders; len(o.Release) > 0 || len(o.Cancel) > 0 || o.Connect > 0 || o.HeapLimit > 0 {
+	if o := c.pending; len(o.Release) > 0 || len(o.Cancel) > 0 || o.Connect > 0 || o.HeapLimit > 0 {
 		messages = append([]*programhost.ToHost{&o}, messages...)
-		c.orders = programhost.ToHost{}
+		c.pending = programhost.ToHost{}
 	}
 	return messages
 }
@@ -160,8 +160,8 @@ func (c *control) deliver(a *programhost.Answer) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if replyCh := c.answers[a.ID]; replyCh != nil {
-		delete(c.answers, a.ID)
+	if replyCh := c.responses[a.ID]; replyCh != nil {
+		delete(c.responses, a.ID)
 		replyCh <- a
 	}
 }
@@ -171,7 +171,7 @@ func (c *control) deliver(a *programhost.Answer) {
 func (c *control) serve(r *programhost.Request) {
 	h := c.programHost
 	if r.ID == 0 {
-		if _, err := h.programs.settings.Answer(h.ctx, h.program.id, r); err != nil {
+		if _, err := h.programs.settings.HandleRequest(h.ctx, h.program.id, r); err != nil {
 			h.logger.Debug("failed to handle program host message", "program", h.name, "op", r.Op, "error", err)
 		}
 		return
@@ -193,7 +193,7 @@ func (c *control) serve(r *programhost.Request) {
 	}
 
 	h.programs.wg.Go(func() {
-		body, err := h.programs.settings.Answer(h.ctx, h.program.id, r)
+		body, err := h.programs.settings.HandleRequest(h.ctx, h.program.id, r)
 		if err != nil {
 			reply.Error = err.Error()
 		}
@@ -214,7 +214,7 @@ func (c *control) request(ctx context.Context, op string, run uint64, body wire.
 	c.mu.Lock()
 	c.lastRequest++
 	id := c.lastRequest
-	c.answers[id] = replyCh
+	c.responses[id] = replyCh
 	c.mu.Unlock()
 
 	c.send(&programhost.ToHost{Request: &programhost.Request{ID: id, Op: op, Run: run, Body: body}})
@@ -229,7 +229,7 @@ func (c *control) request(ctx context.Context, op string, run uint64, body wire.
 		return wire.Opaque{}, c.programHost.exit
 	case <-ctx.Done():
 		c.mu.Lock()
-		delete(c.answers, id)
+		delete(c.responses, id)
 		c.mu.Unlock()
 		return wire.Opaque{}, context.Cause(ctx)
 	}

@@ -27,7 +27,7 @@ func (p *Programs) countBlocked(blocked bool) {
 	}
 }
 
-var errBlocked = fmt.Errorf("%w: process is blocked", ErrNotBegun)
+var errBlocked = fmt.Errorf("%w: process is blocked", ErrNotStarted)
 
 // connectionForRuns is like connection but does not wait for a blocked process to open a
 // new one. All idle connections may be in use serving results to peers.
@@ -35,7 +35,7 @@ func (h *programHost) connectionForRuns(ctx context.Context) (*Connection, error
 	if err := h.awaitReady(ctx); err != nil {
 		return nil, err
 	}
-	if !h.isWorkers {
+	if !h.permanent {
 		return h.connection(ctx)
 	}
 

@@ -106,9 +106,9 @@ func (e *StartError) Death() *wire.WorkerDeath {
 	}
 }
 
-// mayPass reports whether startErr may be transient, such as a process limit. Tasks then
+// isTransient reports whether startErr may be transient, such as a process limit. Tasks then
 // wait for the next attempt, and each failed attempt counts as a death of the program.
-func mayPass(startErr error) bool {
+func isTransient(startErr error) bool {
 	e, ok := errors.AsType[*StartError](startErr)
 	return ok && e.Death() != nil
 }
@@ -139,7 +139,7 @@ func (h *programHost) describeExit() *ExitError {
 func (h *programHost) reportExit(e *ExitError) {
 	switch {
 	case e.Reason == process.ReasonShutdown:
-	case h.isWorkers && h.programs.settings.Died != nil:
+	case h.permanent && h.programs.settings.Died != nil:
 		h.programs.settings.Died(e)
 	default:
 		h.logger.Warn("program exited unexpectedly; the next task will restart it", "program", h.name, "pid", e.Pid,

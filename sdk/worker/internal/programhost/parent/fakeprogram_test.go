@@ -33,11 +33,11 @@ func TestMain(m *testing.M) {
 // fakeProgramHost implements the contract. Its functions are commands such as "return 5";
 // see call.
 type fakeProgramHost struct {
-	control *wire.Conn
-	shares  bool // large frames use shared memory
-	maxRuns int
-	held    []byte
-	answers chan *programhost.Answer
+	control   *wire.Conn
+	shares    bool // large frames use shared memory
+	maxRuns   int
+	held      []byte
+	responses chan *programhost.Answer
 
 	mu        sync.Mutex
 	values    map[uint64]any
@@ -74,7 +74,7 @@ func runFakeProgramHost() {
 	h := &fakeProgramHost{
 		values:    map[uint64]any{},
 		cancelled: map[uint64]chan string{},
-		answers:   make(chan *programhost.Answer, 1),
+		responses: make(chan *programhost.Answer, 1),
 	}
 	h.maxRuns, _ = strconv.Atoi(os.Getenv(maxRunsEnv))
 
@@ -115,14 +115,14 @@ func runFakeProgramHost() {
 
 		if r := m.Request; r != nil {
 			if r.ID != 0 {
-				h.send(h.control, &programhost.ToWorker{Answer: h.answer(r)})
+				h.send(h.control, &programhost.ToWorker{Answer: h.response(r)})
 			} else {
 				fmt.Println("told", r.Op)
 			}
 		}
 
 		if m.Answer != nil {
-			h.answers <- m.Answer
+			h.responses <- m.Answer
 		}
 		if m.Stop != nil {
 			os.Exit(0)
@@ -130,7 +130,7 @@ func runFakeProgramHost() {
 	}
 }
 
-func (h *fakeProgramHost) answer(r *programhost.Request) *programhost.Answer {
+func (h *fakeProgramHost) response(r *programhost.Request) *programhost.Answer {
 	a := &programhost.Answer{ID: r.ID}
 	switch r.Op {
 	case "echo":
@@ -227,10 +227,10 @@ func (h *fakeProgramHost) work() {
 		}
 		h.release(m.Release)
 
-		answer := &programhost.ToWorker{}
+		response := &programhost.ToWorker{}
 		for _, id := range m.Get {
 			o, _ := task.EncodeValue(h.value(id))
-			answer.Values = append(answer.Values, programhost.Value{Value: o})
+			response.Values = append(response.Values, programhost.Value{Value: o})
 		}
 
 		for i := range m.Runs {
@@ -243,9 +243,9 @@ func (h *fakeProgramHost) work() {
 		}
 
 		for i := range m.Runs {
-			answer.Results = append(answer.Results, h.call(c, &m.Runs[i]))
+			response.Results = append(response.Results, h.call(c, &m.Runs[i]))
 		}
-		h.send(c, answer)
+		h.send(c, response)
 	}
 }
 
@@ -298,7 +298,7 @@ func (h *fakeProgramHost) call(c *wire.Conn, run *programhost.Run) programhost.R
 		h.held = bytes.Repeat([]byte{1}, n<<20)
 	case "ask": // send a request to the worker
 		h.send(h.control, &programhost.ToWorker{Request: &programhost.Request{ID: 7, Op: arg, Run: run.ID}})
-		a := <-h.answers
+		a := <-h.responses
 		r.Value = a.Body
 		if a.Error != "" {
 			r.Outcome = programhost.Failed

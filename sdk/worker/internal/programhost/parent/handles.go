@@ -16,17 +16,17 @@ const (
 	// next batch of runs.
 	releaseDelay = 5 * time.Millisecond
 
-	// minKeptInput is the minimum size in bytes of inputs that a program host caches for
+	// minCachedInputSize is the minimum size in bytes of inputs that a program host caches for
 	// later runs.
-	minKeptInput = 4 << 10
+	minCachedInputSize = 4 << 10
 
-	// unusedInputTime is how long a program host caches an unused input.
-	unusedInputTime = 10 * time.Second
+	// inputTTL is how long a program host caches an unused input.
+	inputTTL = 10 * time.Second
 
-	// unusedSharedTime is the equivalent for inputs in shared memory. It is short because
+	// sharedInputTTL is the equivalent for inputs in shared memory. It is short because
 	// such inputs can be resent without copying, and their owner cannot reuse the memory
 	// while they are cached.
-	unusedSharedTime = time.Second
+	sharedInputTTL = time.Second
 )
 
 // handles tracks the values that a program host holds for the worker.
@@ -37,23 +37,23 @@ type handles struct {
 	mu       sync.Mutex // guards the fields below
 	released []uint64   // released handles not yet sent to the program host
 	timer    *time.Timer
-	inputs   map[values.Convertible]*keptInput
+	inputs   map[values.Convertible]*cachedInput
 }
 
-// A keptInput is an input that is sent to a program host once and then referred to by handle.
-type keptInput struct {
+// A cachedInput is an input that is sent to a program host once and then referred to by handle.
+type cachedInput struct {
 	value    values.Convertible
 	handle   uint64
 	received bool        // the program host has received it
 	sender   *Connection // the only connection that may use the handle until it is received
 	users    int         // number of prepared or running runs that need it
 	lastUse  time.Time
-	keepTime time.Duration // how long to cache it after its last use
+	ttl      time.Duration // how long to cache it after its last use
 }
 
 func (hs *handles) init(h *programHost) {
 	hs.programHost = h
-	hs.inputs = make(map[values.Convertible]*keptInput)
+	hs.inputs = make(map[values.Convertible]*cachedInput)
 	hs.timer = time.AfterFunc(time.Hour, hs.sendReleased)
 	hs.timer.Stop()
 }
@@ -75,7 +75,7 @@ func (c *Connection) Input(key wire.Key, value any) (programhost.Input, error) {
 
 	case *values.Encoded:
 		o, _ := v.Encode() // never fails
-		in.Handle = c.keepInput(v, o)
+		in.Handle = c.cacheInput(v, o)
 		if in.Handle != 0 {
 			return in, nil
 		}
@@ -87,7 +87,7 @@ func (c *Connection) Input(key wire.Key, value any) (programhost.Input, error) {
 		}
 
 		v.CachedIn(&c.programHost.handles)
-		in.Handle = c.keepInput(v, o)
+		in.Handle = c.cacheInput(v, o)
 		if in.Handle == 0 {
 			in.Value = o
 		}
@@ -103,9 +103,9 @@ func (c *Connection) Input(key wire.Key, value any) (programhost.Input, error) {
 // once, for use by all program hosts and peers.
 func (c *Connection) encode(value any) (wire.Opaque, error) {
 	if m, ok := value.(*values.Mapped); ok {
-		o, giveBack, err := m.Lend()
+		o, release, err := m.Lend()
 		if err == nil {
-			c.lent = append(c.lent, giveBack)
+			c.lent = append(c.lent, release)
 		}
 		return o, err
 	}
@@ -116,9 +116,9 @@ func (c *Connection) encode(value any) (wire.Opaque, error) {
 	return values.Encode(value)
 }
 
-// keepInput returns the handle for an input whose encoded form is o, or 0 if it must be
+// cacheInput returns the handle for an input whose encoded form is o, or 0 if it must be
 // sent inline with the run.
-func (c *Connection) keepInput(v values.Convertible, o wire.Opaque) uint64 {
+func (c *Connection) cacheInput(v values.Convertible, o wire.Opaque) uint64 {
 	hs := &c.programHost.handles
 
 	hs.mu.Lock()
@@ -127,13 +127,13 @@ func (c *Connection) keepInput(v values.Convertible, o wire.Opaque) uint64 {
 	in := hs.inputs[v]
 	switch {
 	case in == nil:
-		if o.Nbytes() < minKeptInput {
+		if o.Nbytes() < minCachedInputSize {
 			return 0
 		}
 
-		in = &keptInput{value: v, handle: c.NewID(), sender: c, keepTime: unusedInputTime}
-		if c.conn.SharesMemory() && o.Nbytes() >= wire.MinShared && len(o.Raw) < minKeptInput {
-			in.keepTime = unusedSharedTime
+		in = &cachedInput{value: v, handle: c.NewID(), sender: c, ttl: inputTTL}
+		if c.conn.SharesMemory() && o.Nbytes() >= wire.MinShared && len(o.Raw) < minCachedInputSize {
+			in.ttl = sharedInputTTL
 		}
 
 		hs.inputs[v] = in
@@ -156,7 +156,7 @@ func (c *Connection) attachInputs(runs []programhost.Run) {
 			}
 
 			in := &runs[i].Inputs[j]
-			index := slices.IndexFunc(c.unsent, func(k *keptInput) bool { return k.handle == in.Handle })
+			index := slices.IndexFunc(c.unsent, func(k *cachedInput) bool { return k.handle == in.Handle })
 			if index >= 0 {
 				in.Value, _ = c.encode(c.unsent[index].value) // Input verified that it encodes
 				c.unsent = slices.Delete(c.unsent, index, index+1)
@@ -186,15 +186,15 @@ func (c *Connection) inputsReceived() {
 
 // dropInputs releases this connection's references to inputs.
 func (c *Connection) dropInputs() {
-	c.dropKeptInputs()
-	for _, giveBack := range c.lent {
-		giveBack()
+	c.dropCachedInputs()
+	for _, release := range c.lent {
+		release()
 	}
 	clear(c.lent)
 	c.lent = c.lent[:0]
 }
 
-func (c *Connection) dropKeptInputs() {
+func (c *Connection) dropCachedInputs() {
 	if len(c.inputs) == 0 {
 		return
 	}
@@ -230,13 +230,13 @@ func (hs *handles) Forget(v *values.Mapped) {
 	}
 }
 
-// expireInputs releases inputs that have been unused for their keepTime.
+// expireInputs releases inputs that have been unused for their ttl.
 func (hs *handles) expireInputs(now time.Time) {
 	hs.mu.Lock()
 	defer hs.mu.Unlock()
 
 	for v, in := range hs.inputs {
-		if in.users == 0 && now.Sub(in.lastUse) >= in.keepTime {
+		if in.users == 0 && now.Sub(in.lastUse) >= in.ttl {
 			delete(hs.inputs, v)
 			hs.releaseLocked(in.handle)
 		}
@@ -247,7 +247,7 @@ func (hs *handles) expireInputs(now time.Time) {
 // that a subsequent garbage collection can free their memory.
 func (p *Programs) ReleaseUnusedInputs() {
 	for _, h := range p.programHosts("") {
-		h.handles.expireInputs(time.Now().Add(unusedInputTime))
+		h.handles.expireInputs(time.Now().Add(inputTTL))
 		h.handles.sendReleased()
 	}
 }
@@ -282,6 +282,6 @@ func (hs *handles) takeReleased(free []uint64) []uint64 {
 
 func (hs *handles) sendReleased() {
 	if released := hs.takeReleased(nil); len(released) > 0 {
-		hs.programHost.control.order(func(m *programhost.ToHost) { m.Release = append(m.Release, released...) })
+		hs.programHost.control.enqueue(func(m *programhost.ToHost) { m.Release = append(m.Release, released...) })
 	}
 }

@@ -28,16 +28,16 @@ func (h *programHost) watchIdle() {
 			if !keepInputs {
 				h.handles.expireInputs(now)
 			}
-			h.endIfIdle(now)
+			h.stopIfIdle(now)
 		case <-h.ctx.Done():
 			return
 		}
 	}
 }
 
-// endIfIdle starts shutting down the program host if its idle timeout has expired. It can
+// stopIfIdle starts shutting down the program host if its idle timeout has expired. It can
 // no longer be reserved after that.
-func (h *programHost) endIfIdle(now time.Time) bool {
+func (h *programHost) stopIfIdle(now time.Time) bool {
 	p := h.programs
 
 	p.mu.Lock()
@@ -45,7 +45,7 @@ func (h *programHost) endIfIdle(now time.Time) bool {
 
 	inUse := h.reserved != [2]int{} || len(h.idle) < len(h.conns)
 	busy := inUse || h.handles.results.Load() > 0 || len(h.program.plugins) > 0
-	if busy || h.isWorkers || now.Sub(h.lastUse) < p.settings.IdleTimeout || p.closed {
+	if busy || h.permanent || now.Sub(h.lastUse) < p.settings.IdleTimeout || p.closed {
 		return false
 	}
 
@@ -60,7 +60,7 @@ func (h *programHost) endIfIdle(now time.Time) bool {
 	p.wg.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 		defer cancel()
-		h.end(ctx, "idle timeout")
+		h.stop(ctx, "idle timeout")
 	})
 	return true
 }

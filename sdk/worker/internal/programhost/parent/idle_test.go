@@ -12,9 +12,9 @@ import (
 func TestWatchIdle_ExpiresInputsExceptInTheTestProfile(t *testing.T) {
 	for wantInputs, environ := range [][]string{nil, testprofile.Environ()} {
 		synctest.Test(t, func(t *testing.T) {
-			h := &programHost{ctx: t.Context(), isWorkers: true, program: new(startedProgram)}
+			h := &programHost{ctx: t.Context(), permanent: true, program: new(startedProgram)}
 			h.programs = &Programs{settings: Settings{Environ: func() []string { return environ }}}
-			h.handles.inputs = map[values.Convertible]*keptInput{nil: {lastUse: time.Now(), keepTime: unusedSharedTime}}
+			h.handles.inputs = map[values.Convertible]*cachedInput{nil: {lastUse: time.Now(), ttl: sharedInputTTL}}
 			h.handles.released = []uint64{1} // a release is pending, so none is sent
 			go h.watchIdle()
 

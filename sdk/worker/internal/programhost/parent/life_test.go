@@ -84,22 +84,22 @@ func TestHost_ExitsWhenIdle(t *testing.T) {
 	s := borrow(t, p, "a")
 	h := s.programHost
 	later := time.Now().Add(2 * time.Hour)
-	if h.endIfIdle(later) {
+	if h.stopIfIdle(later) {
 		t.Error("it ends while somebody has borrowed it")
 	}
 
 	v := do(t, s, prepare(t, s, "keep 10"))[0].(*Value)
 	s.Return()
-	if h.endIfIdle(later) {
+	if h.stopIfIdle(later) {
 		t.Error("it ends while it has a value")
 	}
 
 	v.Release()
-	if h.endIfIdle(time.Now()) {
+	if h.stopIfIdle(time.Now()) {
 		t.Error("it ends at once")
 	}
 
-	if !h.endIfIdle(later) {
+	if !h.stopIfIdle(later) {
 		t.Fatal("it does not end")
 	}
 	if got := call(t, p, "a", "return 1"); got[0] != 1 {
@@ -125,13 +125,13 @@ func TestMemory_KillsLargestHost(t *testing.T) {
 	if total < 200<<20 {
 		t.Errorf("the program hosts use %d bytes, want more than 200 MiB", total)
 	}
-	if p.EndLargest(0, total+1<<30) {
+	if p.KillLargest(0, total+1<<30) {
 		t.Error("one is ended although there is enough memory")
 	}
-	if p.EndLargest(2<<30, 1<<30) {
+	if p.KillLargest(2<<30, 1<<30) {
 		t.Error("one is ended although the worker's own process is too large")
 	}
-	if !p.EndLargest(1000, total-100<<20) {
+	if !p.KillLargest(1000, total-100<<20) {
 		t.Fatal("none is ended")
 	}
 
@@ -167,7 +167,7 @@ func TestMemory_HeapLimitsLeaveHeadroom(t *testing.T) {
 }
 
 func TestRequests_Bidirectional(t *testing.T) {
-	p := newPrograms(t, Settings{Answer: func(_ context.Context, program string, r *programhost.Request) (wire.Opaque, error) {
+	p := newPrograms(t, Settings{HandleRequest: func(_ context.Context, program string, r *programhost.Request) (wire.Opaque, error) {
 		if r.Op == "fail" {
 			return wire.Opaque{}, errors.New("it cannot be done")
 		}
@@ -208,8 +208,8 @@ func TestPlugins(t *testing.T) {
 	log, logger := newLines()
 	p := newPrograms(t, Settings{Logger: logger})
 	body := wire.StringOpaque("my plugin")
-	if answer, err := p.AddPlugin(t.Context(), "a", "mine", body); err != nil {
-		t.Fatalf("%v, %v", answer, err)
+	if response, err := p.AddPlugin(t.Context(), "a", "mine", body); err != nil {
+		t.Fatalf("%v, %v", response, err)
 	}
 	if !p.FollowsTasks() {
 		t.Error("the plugin's wish for transitions is unknown")
@@ -219,7 +219,7 @@ func TestPlugins(t *testing.T) {
 	log.await(t, "told transitions", 1)
 
 	h := p.programHosts("a")[0]
-	if h.endIfIdle(time.Now().Add(time.Hour)) {
+	if h.stopIfIdle(time.Now().Add(time.Hour)) {
 		t.Error("a program host with a plugin is idle")
 	}
 
@@ -243,7 +243,7 @@ func TestRuns_NotStartedAfterHostExit(t *testing.T) {
 	waiting := prepare(t, s, "wait")
 	s.programHost.kill(process.ReasonSignal, errors.New("the test wants it"))
 	<-s.programHost.gone
-	if err := run(s, []programhost.Run{waiting}, func(*programhost.Result) {}); !errors.Is(err, ErrNotBegun) {
+	if err := run(s, []programhost.Run{waiting}, func(*programhost.Result) {}); !errors.Is(err, ErrNotStarted) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -256,7 +256,7 @@ func TestRuns_DuringHostKills(t *testing.T) {
 		wg.Go(func() {
 			for i := 0; i < 2000; {
 				s, err := p.Borrow(t.Context(), "a", nil)
-				if _, ended := errors.AsType[*ExitError](err); ended {
+				if _, finished := errors.AsType[*ExitError](err); finished {
 					continue
 				}
 				if err != nil {
@@ -278,7 +278,7 @@ func TestRuns_DuringHostKills(t *testing.T) {
 				})
 
 				i += done
-				if _, ended := errors.AsType[*ExitError](err); err != nil && !ended && !errors.Is(err, ErrNotBegun) {
+				if _, finished := errors.AsType[*ExitError](err); err != nil && !finished && !errors.Is(err, ErrNotStarted) {
 					t.Error(err)
 				}
 				if worker == 0 && i%500 == 0 && err == nil {

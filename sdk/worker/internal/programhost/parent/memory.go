@@ -39,7 +39,7 @@ type meter struct {
 	mu           sync.Mutex // guards the fields below
 	measured     time.Time
 	programHosts map[*programHost]Usage
-	ended        float64 // CPU time of exited program hosts
+	exitedCPU    float64 // CPU time of exited program hosts
 	grouped      time.Time
 	groupedID    uint64        // idleID when groups was built
 	groups       map[int][]int // members of each process group
@@ -56,7 +56,7 @@ func (p *Programs) Usage() Usage {
 	p.meter.mu.Lock()
 	defer p.meter.mu.Unlock()
 
-	total.CPU += p.meter.ended
+	total.CPU += p.meter.exitedCPU
 	return total
 }
 
@@ -109,7 +109,7 @@ func (p *Programs) measure() map[*programHost]Usage {
 
 	for h, u := range last {
 		if _, running := m.programHosts[h]; !running {
-			m.ended += u.CPU
+			m.exitedCPU += u.CPU
 		}
 	}
 
@@ -170,7 +170,7 @@ func (h *programHost) limitHeap(limit int64) {
 	last := h.heapLimit.Load()
 	if change := limit - last; change > last/20 || change < -last/20 {
 		h.heapLimit.Store(limit)
-		h.control.order(func(m *programhost.ToHost) { m.HeapLimit = limit })
+		h.control.enqueue(func(m *programhost.ToHost) { m.HeapLimit = limit })
 	}
 }
 
@@ -184,11 +184,11 @@ func (e *memoryLimitError) Error() string {
 		units.FormatBytes(e.program), units.FormatBytes(e.total), units.FormatBytes(e.limit))
 }
 
-// EndLargest kills the program host that uses the most memory if the combined usage of
+// KillLargest kills the program host that uses the most memory if the combined usage of
 // the program hosts and the worker process exceeds limit. It does nothing if ownBytes, the
 // usage of the worker process, exceeds limit by itself. It reports whether it killed a
 // program host.
-func (p *Programs) EndLargest(ownBytes, limit int64) bool {
+func (p *Programs) KillLargest(ownBytes, limit int64) bool {
 	var largest *programHost
 	programHosts := p.measure()
 	total := ownBytes

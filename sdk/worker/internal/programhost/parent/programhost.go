@@ -45,15 +45,15 @@ type programHost struct {
 	writes    atomic.Bool // it supports opWriteValue
 	gathers   atomic.Bool // it can fetch results from other workers
 	loading   atomic.Bool // see Connection.IsStarting
-	isWorkers bool        // it is part of the worker and never idles out; set before ready is closed
+	permanent bool        // it is part of the worker and never idles out; set before ready is closed
 
 	// The remaining fields are guarded by Programs.mu.
-	reserved [2]int // reservation count, by purpose
-	lastUse  time.Time
-	conns    map[*Connection]struct{} // all work connections
-	idle     []*Connection            // idle connections, most recently used last
-	waiting  []chan *Connection       // callers waiting for a connection
-	asked    int                      // connections requested but not yet opened
+	reserved       [2]int // reservation count, by purpose
+	lastUse        time.Time
+	conns          map[*Connection]struct{} // all work connections
+	idle           []*Connection            // idle connections, most recently used last
+	waiting        []chan *Connection       // callers waiting for a connection
+	requestedConns int                      // connections requested but not yet opened
 }
 
 // hello is a control connection and its first message.
@@ -127,7 +127,7 @@ func (h *programHost) run() {
 
 	h.control.close()
 	if h.handles.results.Load() > 0 {
-		p.settings.Ended()
+		p.settings.OnExit()
 	}
 	h.handles.timer.Stop()
 }
@@ -144,7 +144,7 @@ func (h *programHost) start(token string) (err error) {
 		h.name = exe.Name
 	}
 
-	h.isWorkers = exe.File == nil
+	h.permanent = exe.File == nil
 	h.started = time.Now()
 
 	command, err := h.command(exe, token)
@@ -242,15 +242,15 @@ func (h *programHost) welcome(first hello) error {
 	p := h.programs
 	p.mu.Lock()
 	h.program.maxRuns = max(m.MaxRuns, 0)
-	h.asked = p.settings.Slots
+	h.requestedConns = p.settings.Slots
 	if m.MaxRuns > 0 {
-		h.asked = min(h.asked, m.MaxRuns)
+		h.requestedConns = min(h.requestedConns, m.MaxRuns)
 	}
 
 	welcome := p.settings.Welcome()
 	welcome.Version = version
 	welcome.Threads = p.settings.Slots
-	welcome.Connections = h.asked
+	welcome.Connections = h.requestedConns
 	welcome.SharedMemory = first.conn.CanShareMemory()
 	welcome.LargeValues = true
 	h.program.backoff.started()
@@ -314,8 +314,8 @@ func (h *programHost) connectionLost(cause error) error {
 	return h.exit
 }
 
-// end shuts the program host down gracefully, and kills it if ctx is done first.
-func (h *programHost) end(ctx context.Context, reason string) {
+// stop shuts the program host down gracefully, and kills it if ctx is done first.
+func (h *programHost) stop(ctx context.Context, reason string) {
 	select {
 	case <-h.ready:
 	default:
@@ -325,7 +325,7 @@ func (h *programHost) end(ctx context.Context, reason string) {
 
 	if h.process != nil {
 		h.killedBy.CompareAndSwap(nil, &killCause{reason: process.ReasonShutdown, err: errors.New(reason)})
-		supervise.EndProcess(ctx, h, reason)
+		supervise.StopProcess(ctx, h, reason)
 		h.process.Kill()
 	}
 	<-h.gone

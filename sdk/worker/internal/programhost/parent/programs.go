@@ -41,13 +41,13 @@ type Settings struct {
 	// Welcome returns the worker information sent to program hosts.
 	Welcome func() programhost.Welcome
 
-	// Answer handles a request from a program host in a separate goroutine. The context
+	// HandleRequest handles a request from a program host in a separate goroutine. The context
 	// is cancelled when the program host exits. Requests with ID 0 expect no response;
 	// they are delivered sequentially, and Answer must not block on them.
-	Answer func(ctx context.Context, program string, r *programhost.Request) (wire.Opaque, error)
+	HandleRequest func(ctx context.Context, program string, r *programhost.Request) (wire.Opaque, error)
 
-	// Ended is called when a program host has exited and the values it held are lost.
-	Ended func()
+	// OnExit is called when a program host has exited and the values it held are lost.
+	OnExit func()
 
 	// Died is called when a program that has no File exits unexpectedly. Its runs fail
 	// after Died returns.
@@ -138,8 +138,8 @@ func New(s Settings) *Programs {
 	return p
 }
 
-// maxBorrowTries is the number of consecutive program host exits after which Borrow gives up.
-const maxBorrowTries = 3
+// maxBorrowAttempts is the number of consecutive program host exits after which Borrow gives up.
+const maxBorrowAttempts = 3
 
 // Borrow returns an idle connection to one of the program's hosts, starting one if
 // necessary. If near is non-nil, it is a value that the next runs need, and the program
@@ -158,7 +158,7 @@ func (p *Programs) Borrow(ctx context.Context, program string, near *Value) (*Co
 		}
 
 		p.unreserve(h, forRun)
-		if _, exited := errors.AsType[*ExitError](err); !exited || attempt == maxBorrowTries {
+		if _, exited := errors.AsType[*ExitError](err); !exited || attempt == maxBorrowAttempts {
 			return nil, err
 		}
 	}
@@ -216,7 +216,7 @@ func (p *Programs) tryReserve(
 	}
 
 	if delay := time.Until(prog.backoff.next); delay > 0 {
-		if err := prog.backoff.startErr; err != nil && !mayPass(err) {
+		if err := prog.backoff.startErr; err != nil && !isTransient(err) {
 			return nil, nil, err
 		}
 		return nil, func(ctx context.Context) error { return wait.Sleep(ctx, delay) }, nil
@@ -321,7 +321,7 @@ func (p *Programs) Close(ctx context.Context) {
 
 	var stopping sync.WaitGroup
 	for _, h := range p.programHosts("") {
-		stopping.Go(func() { h.end(ctx, "worker is shutting down") })
+		stopping.Go(func() { h.stop(ctx, "worker is shutting down") })
 	}
 	stopping.Wait()
 	p.cancel(ErrClosed)

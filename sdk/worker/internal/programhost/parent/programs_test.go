@@ -40,14 +40,14 @@ func newPrograms(t *testing.T, s Settings) *Programs {
 	s.Slots = max(s.Slots, 1)
 	s.Welcome = func() programhost.Welcome { return programhost.Welcome{} }
 
-	if s.Answer == nil {
-		s.Answer = func(context.Context, string, *programhost.Request) (wire.Opaque, error) {
+	if s.HandleRequest == nil {
+		s.HandleRequest = func(context.Context, string, *programhost.Request) (wire.Opaque, error) {
 			return wire.Opaque{}, errors.New("no answer")
 		}
 	}
 
-	if s.Ended == nil {
-		s.Ended = func() {}
+	if s.OnExit == nil {
+		s.OnExit = func() {}
 	}
 	if s.Logger == nil {
 		s.Logger = hclog.NewNullLogger()
@@ -242,7 +242,7 @@ func TestInputs_LargeSentOnce(t *testing.T) {
 		t.Errorf("the program host has %v inputs", got)
 	}
 
-	h.handles.expireInputs(time.Now().Add(unusedInputTime))
+	h.handles.expireInputs(time.Now().Add(inputTTL))
 	if got := do(t, first, prepare(t, first, "handles")); got[0] != 0 {
 		t.Errorf("the program host has still %v inputs", got)
 	}

@@ -24,18 +24,18 @@ import (
 
 // Field offsets in a progress file; see CONTRACT.md. Integers are 8 bytes.
 const (
-	begunAt       = 0
-	withdrawnAt   = 8
-	resultsSizeAt = 16
-	keyAt         = 24
-	resultsAt     = 4096
+	startedOffset     = 0
+	withdrawnOffset   = 8
+	resultsSizeOffset = 16
+	keyOffset         = 24
+	resultsOffset     = 4096
 )
 
 // progress is the content of a thread's progress file.
 type progress struct {
-	begun   uint64 // ID of the last run started
-	key     []byte // key of the running task, followed by unspecified bytes
-	results []byte // concatenated results of the runs in the last message
+	lastStarted uint64 // ID of the last run started
+	key         []byte // key of the running task, followed by unspecified bytes
+	results     []byte // concatenated results of the runs in the last message
 }
 
 func readProgress(path string) (p progress, err error) {
@@ -43,15 +43,15 @@ func readProgress(path string) (p progress, err error) {
 	if err != nil {
 		return p, err
 	}
-	if len(data) < resultsAt || binary.NativeEndian.Uint64(data[resultsSizeAt:]) > uint64(len(data)-resultsAt) {
+	if len(data) < resultsOffset || binary.NativeEndian.Uint64(data[resultsSizeOffset:]) > uint64(len(data)-resultsOffset) {
 		return p, fmt.Errorf("progress file %s is truncated", path)
 	}
 
-	resultsSize := binary.NativeEndian.Uint64(data[resultsSizeAt:])
+	resultsSize := binary.NativeEndian.Uint64(data[resultsSizeOffset:])
 	return progress{
-		begun:   binary.NativeEndian.Uint64(data[begunAt:]),
-		key:     data[keyAt:resultsAt],
-		results: data[resultsAt:][:resultsSize],
+		lastStarted: binary.NativeEndian.Uint64(data[startedOffset:]),
+		key:         data[keyOffset:resultsOffset],
+		results:     data[resultsOffset:][:resultsSize],
 	}, nil
 }
 
@@ -63,7 +63,7 @@ func withdraw(path string, last uint64) (progress, error) {
 	}
 	defer func() { _ = f.Close() }()
 
-	if _, err := f.WriteAt(binary.NativeEndian.AppendUint64(nil, last), withdrawnAt); err != nil {
+	if _, err := f.WriteAt(binary.NativeEndian.AppendUint64(nil, last), withdrawnOffset); err != nil {
 		return progress{}, err
 	}
 	return readProgress(path)
@@ -86,7 +86,7 @@ func (p progress) resultsOf(runs []uint64) (results []programhost.Result) {
 	}
 
 	for _, id := range runs {
-		if id > p.begun && !slices.ContainsFunc(results, func(r programhost.Result) bool { return r.Run == id }) {
+		if id > p.lastStarted && !slices.ContainsFunc(results, func(r programhost.Result) bool { return r.Run == id }) {
 			results = append(results, programhost.Result{Run: id, Outcome: programhost.NotBegun})
 		}
 	}
@@ -120,7 +120,7 @@ func (c *Connection) watchProgress(report func([]programhost.Result)) (stop func
 		c.reporting.Lock()
 		defer c.reporting.Unlock()
 		if !stopped && len(c.pending) > 0 {
-			c.takeBack(report)
+			c.reclaimRuns(report)
 		}
 	})
 
@@ -135,9 +135,9 @@ func (c *Connection) watchProgress(report func([]programhost.Result)) (stop func
 	}
 }
 
-// takeBack reports the state of the pending runs from the progress file. Results that the
+// reclaimRuns reports the state of the pending runs from the progress file. Results that the
 // thread later sends for those runs are ignored.
-func (c *Connection) takeBack(report func([]programhost.Result)) {
+func (c *Connection) reclaimRuns(report func([]programhost.Result)) {
 	p, err := withdraw(c.progressFile, slices.Max(c.pending))
 	if err != nil {
 		c.programHost.logger.Warn("failed to withdraw tasks from a possibly blocked thread",

@@ -18,11 +18,11 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-func writeProgress(t *testing.T, path string, begun uint64, key string, finished ...uint64) {
+func writeProgress(t *testing.T, path string, started uint64, key string, finished ...uint64) {
 	t.Helper()
 
-	data := make([]byte, resultsAt)
-	copy(data[keyAt:], key)
+	data := make([]byte, resultsOffset)
+	copy(data[keyOffset:], key)
 
 	for _, id := range finished {
 		var err error
@@ -31,8 +31,8 @@ func writeProgress(t *testing.T, path string, begun uint64, key string, finished
 		}
 	}
 
-	binary.NativeEndian.PutUint64(data[begunAt:], begun)
-	binary.NativeEndian.PutUint64(data[resultsSizeAt:], uint64(len(data)-resultsAt))
+	binary.NativeEndian.PutUint64(data[startedOffset:], started)
+	binary.NativeEndian.PutUint64(data[resultsSizeOffset:], uint64(len(data)-resultsOffset))
 	if err := os.WriteFile(path, append(data, "rest of earlier results"...), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -56,7 +56,7 @@ func TestProgressFile_RunningTasks(t *testing.T) {
 // The thread has runs 5, 6 and 7, and responds only after the worker has read its progress file.
 func TestProgressFile_ReportsBlockedRunsOnce(t *testing.T) {
 	for name, c := range map[string]struct {
-		begun         uint64
+		started       uint64
 		finished      []uint64
 		before, after []string
 	}{
@@ -75,7 +75,7 @@ func TestProgressFile_ReportsBlockedRunsOnce(t *testing.T) {
 
 			thread := wire.NewPlainConn(far, wire.Settings{})
 			path := filepath.Join(t.TempDir(), "progress")
-			writeProgress(t, path, c.begun, "", c.finished...)
+			writeProgress(t, path, c.started, "", c.finished...)
 
 			go func() {
 				defer close(events)
@@ -99,8 +99,8 @@ func TestProgressFile_ReportsBlockedRunsOnce(t *testing.T) {
 					t.Errorf("got %q, want %q", got, want)
 				}
 			}
-			if data, _ := os.ReadFile(path); binary.NativeEndian.Uint64(data[withdrawnAt:]) != 7 {
-				t.Errorf("the thread may still begin runs: % x", data[:keyAt])
+			if data, _ := os.ReadFile(path); binary.NativeEndian.Uint64(data[withdrawnOffset:]) != 7 {
+				t.Errorf("the thread may still begin runs: % x", data[:keyOffset])
 			}
 
 			late := []programhost.Result{{Run: 5, Outcome: "late"}, {Run: 6, Outcome: "late"}, {Run: 7, Outcome: "late"}}
@@ -148,7 +148,7 @@ func TestBlockedProcess_RunsSkipConnectWait(t *testing.T) {
 	_, err := p.Borrow(t.Context(), "python", nil)
 
 	resume()
-	if !errors.Is(err, ErrNotBegun) || !<-blocked || <-blocked {
+	if !errors.Is(err, ErrNotStarted) || !<-blocked || <-blocked {
 		t.Errorf("got %v, and the worker is told that it is blocked and then free in another order", err)
 	}
 }

@@ -60,8 +60,8 @@ func (h *programHost) request(ctx context.Context, op string, run uint64, body w
 	return h.control.request(ctx, op, run, body)
 }
 
-// An Answer is one program host's response to RequestAll.
-type Answer struct {
+// A Response is one program host's response to RequestAll.
+type Response struct {
 	Program string
 	Body    wire.Opaque
 	Err     error
@@ -69,9 +69,9 @@ type Answer struct {
 
 // RequestAll sends a request to every running program host and waits until all have
 // responded or ctx is done. It does not start any program hosts.
-func (p *Programs) RequestAll(ctx context.Context, op string, body wire.Opaque) []Answer {
+func (p *Programs) RequestAll(ctx context.Context, op string, body wire.Opaque) []Response {
 	programHosts := slices.DeleteFunc(p.programHosts(""), func(h *programHost) bool { return h.pid() == 0 })
-	replies := make([]Answer, len(programHosts))
+	replies := make([]Response, len(programHosts))
 	var wg sync.WaitGroup
 	for i, h := range programHosts {
 		wg.Go(func() {

@@ -77,7 +77,7 @@ func TestSharedMemory_InputsExpire(t *testing.T) {
 		do(t, c, prepare(t, c, "lengths", values.NewEncoded(o)))
 	}
 
-	c.programHost.handles.expireInputs(time.Now().Add(unusedSharedTime))
+	c.programHost.handles.expireInputs(time.Now().Add(sharedInputTTL))
 	if got := do(t, c, prepare(t, c, "handles")); got[0] != 1 {
 		t.Errorf("the program host has %v inputs, want the one that was sent", got)
 	}

@@ -129,7 +129,7 @@ func (v *Value) EncodeExact() (wire.Opaque, error) {
 }
 
 // Lend implements [values.Lender].
-func (v *Value) Lend() (data wire.Opaque, giveBack func(), err error) {
+func (v *Value) Lend() (data wire.Opaque, release func(), err error) {
 	data, err = v.EncodeExact()
 	return data, sharedmemory.Own(data.Frames...), err
 }
@@ -167,7 +167,7 @@ func Fetch(vs []*Value, request *wire.GetData) []Fetched {
 
 	for h, positions := range byProgramHost {
 		var template programhost.ToHost
-		if request != nil && h.isWorkers {
+		if request != nil && h.permanent {
 			template.Recipient = request.Who
 			template.Serializers = request.Serializers
 		}
@@ -212,8 +212,8 @@ func (h *programHost) fetch(vs []*Value, template programhost.ToHost) []Fetched 
 	return fetched
 }
 
-// ask sends m and receives its single response.
-func (c *Connection) ask(m *programhost.ToHost) error {
+// roundTrip sends m and receives its single response.
+func (c *Connection) roundTrip(m *programhost.ToHost) error {
 	if err := c.conn.SendValue(m); err != nil {
 		return err
 	}
@@ -231,10 +231,10 @@ func (h *programHost) get(vs []*Value, m *programhost.ToHost) ([]programhost.Val
 		m.Get = append(m.Get, v.handle)
 	}
 
-	err = c.ask(m)
+	err = c.roundTrip(m)
 	if errors.Is(err, wire.ErrFilesLost) {
 		m.NoFiles = true
-		err = c.ask(m)
+		err = c.roundTrip(m)
 	}
 	if errors.Is(err, wire.ErrFilesLost) { // the program predates NoFiles
 		return nil, err

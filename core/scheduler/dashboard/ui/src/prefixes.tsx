@@ -1,16 +1,16 @@
 import type { JSX } from "preact";
-import { Bar, kindColour, Swatch } from "./colours";
+import { Bar, prefixColor, Swatch } from "./colors";
 import { bytes, count, duration, percent, sum } from "./format";
-import { kindPage, Link, tasksPage } from "./links";
+import { Link, prefixPage, tasksPage } from "./links";
 import { Panel } from "./panel";
 import { type Column, Table } from "./table";
 import type { Prefix } from "./types";
 
 const unfinishedStates = ["processing", "queued", "waiting", "no-worker"];
 
-const inState = (kind: Pick<Prefix, "tasks">, state: string): number => kind.tasks[state] ?? 0;
+const inState = (prefix: Pick<Prefix, "tasks">, state: string): number => prefix.tasks[state] ?? 0;
 
-export const unfinished = (kind: Prefix): number => sum(unfinishedStates, (state) => inState(kind, state));
+export const unfinished = (prefix: Prefix): number => sum(unfinishedStates, (state) => inState(prefix, state));
 
 /** Returns the prefix's part of the current work. */
 export function progress({ progress: p }: Pick<Prefix, "progress">): { parts: [string, number][]; whole: number } {
@@ -23,36 +23,36 @@ export function progress({ progress: p }: Pick<Prefix, "progress">): { parts: [s
 }
 
 /** Returns the task count for each unfinished or erred state, omitting empty states. */
-export function openStates(kind: Pick<Prefix, "tasks">): [state: string, tasks: number][] {
+export function openStates(prefix: Pick<Prefix, "tasks">): [state: string, tasks: number][] {
   return [...unfinishedStates, "erred"]
-    .map((state): [string, number] => [state, inState(kind, state)])
+    .map((state): [string, number] => [state, inState(prefix, state)])
     .filter(([, n]) => n > 0);
 }
 
-export function KindName({ kind }: { kind: Pick<Prefix, "name" | "colour"> }): JSX.Element {
+export function PrefixName({ prefix }: { prefix: Pick<Prefix, "name" | "colour"> }): JSX.Element {
   return (
-    <span class="name" title={kind.name}>
-      <Swatch colour={kindColour(kind.colour)} />
-      <Link to={kindPage(kind.name)}>{kind.name}</Link>
+    <span class="name" title={prefix.name}>
+      <Swatch colour={prefixColor(prefix.colour)} />
+      <Link to={prefixPage(prefix.name)}>{prefix.name}</Link>
     </span>
   );
 }
 
-const mean = (kind: Prefix): number => kind.runs.compute_seconds / Math.max(kind.runs.count, 1);
+const mean = (prefix: Prefix): number => prefix.runs.compute_seconds / Math.max(prefix.runs.count, 1);
 
 function numberColumn(title: string, value: (k: Prefix) => number, text: (n: number) => string, hint?: string) {
   return { title, hint, class: "n", value, cell: (k: Prefix) => (value(k) ? text(value(k)) : "") };
 }
 
 const columns: Column<Prefix>[] = [
-  { title: "Task prefix", value: (k) => k.name, cell: (k) => <KindName kind={k} /> },
+  { title: "Task prefix", value: (k) => k.name, cell: (k) => <PrefixName prefix={k} /> },
   {
     title: "Compute share",
     hint: "Share of compute time in the latest work, as in Bottlenecks",
     value: (k) => k.recent_share,
     cell: (k) => (
       <span class="gauge">
-        <Bar parts={[[kindColour(k.colour), k.recent_share]]} whole={1} /> {percent(k.recent_share)}
+        <Bar parts={[[prefixColor(k.colour), k.recent_share]]} whole={1} /> {percent(k.recent_share)}
       </span>
     ),
   },
@@ -84,23 +84,23 @@ const columns: Column<Prefix>[] = [
   numberColumn("Made", (k) => k.runs.bytes, bytes, "Total size of the results of all runs"),
   {
     ...numberColumn("Failed runs", (k) => k.runs.failed, count, "Includes attempts that were retried"),
-    cell: (k) => k.runs.failed > 0 && <Link to={kindPage(k.name)}>{count(k.runs.failed)}</Link>,
+    cell: (k) => k.runs.failed > 0 && <Link to={prefixPage(k.name)}>{count(k.runs.failed)}</Link>,
   },
 ];
 
 const compactColumns = columns.filter((c) => !["Runs", "Longest", "Made"].includes(c.title));
 
-interface KindsProps {
-  kinds: Prefix[];
+interface PrefixesProps {
+  prefixes: Prefix[];
   rows?: number;
   /** The period of the compute shares. Reports omit it, since all their columns cover the report's period. */
   shareSeconds?: number;
 }
 
 /** With `rows`, the table has fewer columns and starts with that many prefixes, current work first. */
-export function Kinds({ kinds, rows, shareSeconds }: KindsProps): JSX.Element {
+export function Prefixes({ prefixes, rows, shareSeconds }: PrefixesProps): JSX.Element {
   const current = (k: Prefix): number => Math.min(k.progress.tasks, 1);
-  const all = kinds
+  const all = prefixes
     .filter((k) => k.runs.count > 0 || current(k))
     .sort((a, b) => current(b) - current(a) || b.recent_share - a.recent_share || unfinished(b) - unfinished(a));
   const limit = rows ?? 12;

@@ -2,7 +2,7 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
-export const kindColour = (colour: number): string => `kind-${colour}`;
+export const prefixColor = (colour: number): string => `kind-${colour}`;
 
 export function Swatch({ colour }: { colour: string }): JSX.Element {
   return <i class={`swatch ${colour}`} />;
@@ -21,7 +21,7 @@ export function Bar({ parts, whole }: { parts: [colour: string, amount: number][
 
 export type Paints = (name: string) => string | CanvasPattern;
 
-export function cssColour(name: string): string {
+export function cssColor(name: string): string {
   return getComputedStyle(document.documentElement).getPropertyValue(`--${name}`).trim();
 }
 
@@ -32,7 +32,7 @@ export function cssColour(name: string): string {
 export function paintsFor(context: CanvasRenderingContext2D): Paints {
   const known = new Map<string, string | CanvasPattern>();
   return (name) => {
-    const paint = known.get(name) ?? pattern(context, name) ?? cssColour(name);
+    const paint = known.get(name) ?? pattern(context, name) ?? cssColor(name);
     known.set(name, paint);
     return paint;
   };
@@ -43,9 +43,9 @@ function pattern(context: CanvasRenderingContext2D, name: string): CanvasPattern
   const size = 6;
   const tile = Object.assign(document.createElement("canvas"), { width: size, height: size }).getContext("2d");
   if (!tile) return null;
-  tile.fillStyle = cssColour(name);
+  tile.fillStyle = cssColor(name);
   tile.fillRect(0, 0, size, size);
-  tile.fillStyle = name === "failed" ? "#fff" : cssColour(name === "disk" ? "ink" : "card");
+  tile.fillStyle = name === "failed" ? "#fff" : cssColor(name === "disk" ? "ink" : "card");
   if (name === "disk") tile.fillRect(2, 2, 1.5, 1.5);
   else for (let i = 0; i < size; i++) tile.fillRect(i, name === "failed" ? i : size - 1 - i, 1, 1);
   return context.createPattern(tile.canvas, "repeat");
