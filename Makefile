@@ -107,7 +107,7 @@ race: ## run the Go tests, including the slow ones, with the race detector, exce
 
 test-long: ## run what test and race leave out: long tests of sequential packages, and memory tests
 	$(GO) test -vet=off -timeout 20m $$(for d in $$($(GO) list -f '{{.Dir}}' $(SEQUENTIAL)); do ! grep -qs 'testing.Short()' $$d/*_test.go || echo $$d; done)
-	$(GO) test -vet=off -run 'TestReadingLargeValues|TestMove_CountsOnce|TestResultsMayTakeMore' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
+	$(GO) test -vet=off -run 'TestLargeValues_ReadKillsNoWorker|TestMove_CountsOnce|TestMemory_ResultsExceedLimit' ./core/cluster ./core/docs ./sdk/helper/sharedmemory
 
 compatible: venv ## check that everything in the released commits still works the same way; RUN selects tests, and CANDIDATE another commit
 	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags compatible -vet=off -count=1 -parallel 3 -timeout 40m ./core/compatibility -run='$(RUN)' -candidate=$(CANDIDATE)

@@ -20,7 +20,7 @@ func TestPanic_InReadFailsOnlyRequest(t *testing.T) {
 		if err := s.loop.Read(t.Context(), func() { panic("odd") }); err == nil || !strings.Contains(err.Error(), "odd") {
 			t.Errorf("the reader got the error %v", err)
 		}
-		expectDefects(t, s, "TestAPanicWhileReadingTheState") // from the stack trace
+		expectDefects(t, s, "TestPanic_InReadFailsOnlyRequest") // from the stack trace
 
 		c.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("x")}, Keys: keysOf("x")})
 		w.send(finish(next[*wire.ComputeTask](w)))

@@ -60,7 +60,7 @@ func TestAccess_RejectsWritableByOthers(t *testing.T) {
 	}
 }
 
-func TestTheGroupsAccessIsRevoked(t *testing.T) {
+func TestAccess_RevokesGroup(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "private", "x.txt")
 	for _, use := range []func() error{
 		func() error { return WritePrivate(path, Content("x")) },
