@@ -3,7 +3,6 @@ package plugins
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"os"
 	"reflect"
@@ -237,47 +236,6 @@ func (l *launcher[C]) relocate(ctx context.Context, plugin catalog.Entry, spec *
 		}
 	}
 	return l.pin(plugin, spec)
-}
-
-// pin sets the path of an external plugin in spec, and the checksum that the file must have.
-func (l *launcher[C]) pin(plugin catalog.Entry, spec *launch.Spec) error {
-	if l.fetched.provides(plugin.Name) {
-		l.fetched.pin(spec)
-		return nil
-	}
-
-	spec.Path = plugin.Path
-	spec.Checksum = l.classes[plugin.Name].Checksum
-	spec.Mismatch = ""
-	if spec.Checksum != "" {
-		return nil
-	}
-
-	locked, err := l.settings.readLock()
-	if err != nil {
-		return err
-	}
-
-	spec.Checksum = locked.Checksum(plugin.Kind, plugin.Name)
-	spec.Mismatch = l.settings.Mismatch(plugin.Path)
-
-	if spec.Checksum == "" && l.settings.inJob() {
-		if spec.Checksum, err = l.settings.fallbackChecksum(plugin); err != nil {
-			return err
-		}
-	}
-
-	if l.settings.Strict && spec.Checksum == "" {
-		return strictError(plugin)
-	}
-
-	return nil
-}
-
-// strictError returns the error for a plugin that plugins.strict rejects.
-func strictError(plugin catalog.Entry) error {
-	return fmt.Errorf("%s plugin %q: plugins.strict is set but %s has no checksum; pin it with: gdask plugin verify %s",
-		plugin.Kind, plugin.Name, plugin.Path, plugin.Name)
 }
 
 // environment returns a plugin's environment, including the variables in extra. A built-in

@@ -10,7 +10,7 @@
 // sdk/python/gdask_graph/scheduler.py. Preloads are treated as plugins, and a restarted
 // process reinstalls all plugins before it reads any graph.
 //
-// Large graphs are sent in parts, because gRPC copies whole messages (messageparts.go).
+// Large graphs are sent in parts, because gRPC copies whole messages (chunking.go).
 package graphplugin
 
 import (

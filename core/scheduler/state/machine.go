@@ -19,13 +19,13 @@
 //
 //   - batches.go: the tasks of batches, which package batch creates and journals
 //   - operations.go: replicate, rebalance and retire, which span many events
-//   - neighbours.go: placing tasks that feed the same dependent on one worker
+//   - neighbors.go: placing tasks that feed the same dependent on one worker
 //   - stalledtasks.go: tasks waiting for results from a process that holds the GIL
 //   - journal.go: what the journal records
 //   - recovery.go: continuing from the journal
 //   - runtimes.go: runtimes that workers withdraw or that the cluster does not support
 //   - shares.go, lanes.go: how programs, and small and large graphs, share the threads
-//   - unreadable.go: inputs that cannot be transferred to a worker
+//   - unreadableinputs.go: inputs that cannot be transferred to a worker
 //   - shuffles.go: P2P shuffles
 //   - workerdeath.go: blame for deaths
 //   - outofmemory.go: running tasks alone after memory ran out

@@ -29,7 +29,7 @@ type restrictions struct {
 	resources      wire.Resources // those that a task holds while it runs
 	threads        int            // at least 1
 	seconds        float64        // see SecondsResource
-	weighted       bool           // see needs.go
+	weighted       bool           // see reservations.go
 	reserved       *worker        // the worker that one of the queued tasks has reserved
 	loose          bool           // workers is only a preference
 	needsDedicated bool           // see standby.go

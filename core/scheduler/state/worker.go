@@ -57,7 +57,7 @@ type worker struct {
 	seceded          int     // number of tasks in processing that have seceded
 	extraSlots       int     // slots that the other tasks in processing occupy beyond one each
 	secondsLeft      float64 // until the worker stops, as of the last tick; +Inf if unknown
-	reservedFor      *task   // see needs.go
+	reservedFor      *task   // see reservations.go
 	actors           int     // number of actors hosted or being created
 	occupancy        float64 // expected seconds of work of the tasks in processing
 	pipelinedSeconds float64 // amount of pipelined work; see pipelineCost

@@ -2,21 +2,14 @@ package process
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"crypto/subtle"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
-
-// ErrChecksum indicates that a file does not match its configured checksum.
-var ErrChecksum = errors.New("checksum mismatch")
 
 // executable identifies a program by path or by open file. An open file cannot be swapped
 // after its checksum has been verified.
@@ -65,38 +58,6 @@ func isScript(f io.ReaderAt) bool {
 	beginning := make([]byte, 2)
 	_, err := f.ReadAt(beginning, 0)
 	return err == nil && string(beginning) == "#!"
-}
-
-// verify returns an error if the checksum of f is not want.
-func verify(f io.Reader, path, want string) error {
-	got, err := digest(f)
-	if err != nil {
-		return fmt.Errorf("read %s: %w", path, err)
-	}
-	if subtle.ConstantTimeCompare([]byte(got), []byte(strings.ToLower(want))) != 1 {
-		return fmt.Errorf("%w for %s: got %s, expected %s; if the change is intended, pin the checksum printed by "+
-			`"gdask plugin verify"`, ErrChecksum, path, got, want)
-	}
-	return nil
-}
-
-// Checksum returns the checksum of a file in the format used in the configuration:
-// "sha256:" followed by 64 hexadecimal digits.
-func Checksum(path string) (string, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = f.Close() }()
-	return digest(f)
-}
-
-func digest(f io.Reader) (string, error) {
-	h := sha256.New()
-	if _, err := io.Copy(h, f); err != nil {
-		return "", err
-	}
-	return "sha256:" + hex.EncodeToString(h.Sum(nil)), nil
 }
 
 // OwnerUID returns the UID of a file's owner, or -1 if the platform has none.

@@ -3,13 +3,8 @@
 package tasks
 
 import (
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
-	"time"
-
-	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
@@ -113,100 +108,4 @@ func story(c *request.Call) (any, error) {
 	}
 	story, err := request.Query(c, func(l *loop.Loop) []state.Transition { return l.Machine().Story(keys...) })
 	return message.NewResponse(loop.StoryRows(story)), err
-}
-
-// retry reruns tasks. The response lists only the keys that are not done, because Dask
-// clients wait for a new result for every key in it.
-func retry(c *request.Call, keys []wire.Key) (any, error) {
-	// gdask.Client names no client, because it sends report-key after the response.
-	client := c.Text("client")
-	mayMissOutcomes := c.FromDask() && client != ""
-
-	err := c.Commit(func(l *loop.Loop) {
-		l.Apply(state.RetryKeys{Keys: keys})
-		keys = slices.DeleteFunc(keys, func(k wire.Key) bool {
-			now, known := l.Machine().State(k)
-			return !known || now == state.Memory || now == state.Erred
-		})
-		if mayMissOutcomes {
-			l.Session().AfterSync(func() { resendOutcomes(l, client, keys) })
-		}
-	})
-	return message.NewResponse(keys), err
-}
-
-// resendOutcomes repeats the outcomes of retried tasks. The response to retry and the outcomes
-// use different connections, and a Dask client discards an outcome that it reads first.
-// It does not acknowledge the response, so the second attempt is for a busy client.
-func resendOutcomes(l *loop.Loop, client string, keys []wire.Key) {
-	report := func() {
-		for _, k := range keys {
-			if _, known := l.Machine().State(k); known {
-				l.Apply(state.ReportKey{Client: client, Key: k})
-			}
-		}
-	}
-	for _, delay := range []time.Duration{500 * time.Millisecond, 15 * time.Second} {
-		time.AfterFunc(delay, func() { l.Post(report) }) // does nothing once the loop is closed
-	}
-}
-
-// setRestrictions changes which workers may run the given tasks. The worker field maps
-// each key to worker or host names, or to nil for any worker.
-func setRestrictions(c *request.Call) (any, error) {
-	e, err := restrictionFields(c)
-	if err != nil {
-		return nil, fmt.Errorf("operation %s: field worker: %w", c.Operation, err)
-	}
-
-	var refusal error
-	err = c.Commit(func(l *loop.Loop) {
-		for k := range e.Workers {
-			if _, known := l.Machine().State(k); !known {
-				refusal = message.PythonError("KeyError", "set_restrictions: unknown key %v; no restrictions were changed", k)
-				return
-			}
-		}
-		l.Apply(e)
-	})
-	return nil, errors.Join(err, refusal)
-}
-
-func restrictionFields(c *request.Call) (e state.SetRestrictions, err error) {
-	e = state.SetRestrictions{Workers: map[wire.Key][]string{}, StimulusID: c.Text("stimulus_id")}
-	n, b, err := msgp.ReadMapHeaderBytes(c.Raw("worker"))
-	if err != nil {
-		return e, err
-	}
-
-	for range n {
-		var k wire.Key
-		var v []byte
-		if k, b, err = wire.ParseKey(b); err != nil {
-			return e, err
-		}
-		if v, b, err = message.NextValue(b); err != nil {
-			return e, err
-		}
-
-		if e.Workers[k], err = workerNamesOf(wire.Opaque{Raw: v}); err != nil {
-			return e, err
-		}
-	}
-
-	return e, nil
-}
-
-// workerNamesOf decodes a list, a set or a single name. Nil decodes to no names.
-func workerNamesOf(o wire.Opaque) ([]string, error) {
-	if o.IsNil() {
-		return nil, nil
-	}
-
-	items, err := message.Elements(o)
-	out := make([]string, len(items))
-	for i := range items {
-		out[i] = message.Text(items[i])
-	}
-	return out, err
 }

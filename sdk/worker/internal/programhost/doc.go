@@ -13,7 +13,7 @@
 //  1. A worker slot dequeues a task (exec/executor.go: Executor.runSlot). Because the
 //     function is in another program, it calls Sender.RunInSlot (calls/sender.go).
 //  2. The slot also claims the short tasks of the same program that are queued behind the
-//     first (exec/remote.go: Executor.TakeWaiting). Together they form a group, which is
+//     first (exec/remotecall.go: Executor.TakeWaiting). Together they form a group, which is
 //     sent in one message.
 //  3. Sender.send (calls/sentgroup.go) borrows a connection from Programs.Borrow
 //     (parent/programs.go). If the program has no program host yet, programHost.run

@@ -1,0 +1,35 @@
+package operate
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gdask/gdask/sdk/gdask"
+)
+
+func (p *Program) workersCommand() *cobra.Command {
+	var q Query
+	cmd := q.command(p, &cobra.Command{
+		Use:   "workers [ADDRESS]",
+		Short: "List a cluster's workers",
+		Long:  "List a cluster's workers, including those that were requested but have not joined yet.",
+	}, 0, 0, "", func(ctx context.Context, a gdask.Admin, _ []string) error {
+		workers, err := listWorkers(ctx, a)
+		if err != nil {
+			return err
+		}
+		return q.print(workers, truncate(workerTable(workers), widthOf(p.Out)))
+	})
+	q.addJSON(cmd)
+	return cmd
+}
+
+func listWorkers(ctx context.Context, a gdask.Admin) ([]workerView, error) {
+	s, err := a.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	pools, err := a.Pools(ctx)
+	return newWorkerViews(s, pools), err
+}

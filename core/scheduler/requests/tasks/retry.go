@@ -1,0 +1,48 @@
+package tasks
+
+import (
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// retry reruns tasks. The response lists only the keys that are not done, because Dask
+// clients wait for a new result for every key in it.
+func retry(c *request.Call, keys []wire.Key) (any, error) {
+	// gdask.Client names no client, because it sends report-key after the response.
+	client := c.Text("client")
+	mayMissOutcomes := c.FromDask() && client != ""
+
+	err := c.Commit(func(l *loop.Loop) {
+		l.Apply(state.RetryKeys{Keys: keys})
+		keys = slices.DeleteFunc(keys, func(k wire.Key) bool {
+			now, known := l.Machine().State(k)
+			return !known || now == state.Memory || now == state.Erred
+		})
+		if mayMissOutcomes {
+			l.Session().AfterSync(func() { resendOutcomes(l, client, keys) })
+		}
+	})
+	return message.NewResponse(keys), err
+}
+
+// resendOutcomes repeats the outcomes of retried tasks. The response to retry and the outcomes
+// use different connections, and a Dask client discards an outcome that it reads first.
+// It does not acknowledge the response, so the second attempt is for a busy client.
+func resendOutcomes(l *loop.Loop, client string, keys []wire.Key) {
+	report := func() {
+		for _, k := range keys {
+			if _, known := l.Machine().State(k); known {
+				l.Apply(state.ReportKey{Client: client, Key: k})
+			}
+		}
+	}
+	for _, delay := range []time.Duration{500 * time.Millisecond, 15 * time.Second} {
+		time.AfterFunc(delay, func() { l.Post(report) }) // does nothing once the loop is closed
+	}
+}

@@ -1,0 +1,168 @@
+package engine
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/gdask/gdask/sdk/helper/sharedmemory"
+	"github.com/gdask/gdask/sdk/task"
+	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
+	"github.com/gdask/gdask/sdk/worker/internal/spill"
+	"github.com/gdask/gdask/sdk/worker/internal/values"
+	"github.com/gdask/gdask/sdk/worker/state"
+)
+
+// storedValue is a value that is about to be sent.
+type storedValue struct {
+	key  wire.Key
+	data any
+}
+
+// loans holds the functions that free the memory of a reply after it has been sent.
+type loans []func()
+
+func (l *loans) release() {
+	for _, release := range *l {
+		release()
+	}
+}
+
+// getData handles get_data. It returns the requested values that the worker holds, and
+// their total size. The reply is valid until lent is given back.
+func (w *Worker) getData(c *wire.Conn, m *wire.GetData, lent *loans) (reply any, nbytes int64) {
+	var found []storedValue
+	w.inbox.Do(func(s *taskState) { found, nbytes = retainValues(s.machine, m.Keys) })
+	defer releaseValues(found)
+
+	hosted := fetchHosted(found, m)
+	for i := range hosted {
+		if frames := hosted[i].Value.Frames; len(frames) > 0 && !c.ByReference() {
+			*lent = append(*lent, sharedmemory.Own(frames...))
+		}
+	}
+
+	out := &wire.GetDataReply{Status: "OK", Data: make(wire.DataMap, 0, len(found))}
+	for _, v := range found {
+		var o wire.Opaque
+		var ok bool
+		var err error
+		if _, inProgramHost := v.data.(*parent.Value); inProgramHost {
+			o, ok, err = w.fetchedForPeer(v, &hosted[0])
+			hosted = hosted[1:]
+		} else {
+			o, ok, err = w.encodeForPeer(v, c, lent)
+		}
+		if err != nil {
+			return wire.FailureOf(fmt.Errorf("worker %s: result of %s: %w", w.address, v.key, err)), 0
+		}
+		if ok {
+			out.Data = append(out.Data, wire.DataItem{Key: v.key, Value: o})
+		}
+	}
+
+	return out, nbytes
+}
+
+// retainValues looks up the values for keys. Those on disk or in program hosts are
+// retained until releaseValues is called.
+func retainValues(m *state.Machine, keys []wire.Key) (found []storedValue, nbytes int64) {
+	found = make([]storedValue, 0, len(keys))
+
+	for _, k := range keys {
+		t := m.Task(k)
+		if t == nil || t.State != state.Memory {
+			continue
+		}
+		m.MarkUsed(t)
+
+		if v, ok := t.Data.(values.Retained); ok {
+			v.Retain()
+		}
+
+		found = append(found, storedValue{key: k, data: t.Data})
+		nbytes += t.Nbytes
+	}
+
+	return found, nbytes
+}
+
+func releaseValues(found []storedValue) {
+	for _, v := range found {
+		if v, ok := v.data.(values.Retained); ok {
+			v.Release()
+		}
+	}
+}
+
+// fetchHosted fetches all values held by program hosts in one batch.
+func fetchHosted(found []storedValue, request *wire.GetData) []parent.Fetched {
+	var hosted []*parent.Value
+	for i := range found {
+		if v, ok := found[i].data.(*parent.Value); ok {
+			hosted = append(hosted, v)
+		}
+	}
+
+	if len(hosted) == 0 {
+		return nil
+	}
+	return parent.Fetch(hosted, request)
+}
+
+// fetchedForPeer returns a value fetched from a program host. If the value was lost with
+// its program host, ok is false and the peer tries other workers.
+func (w *Worker) fetchedForPeer(v storedValue, f *parent.Fetched) (o wire.Opaque, ok bool, err error) {
+	if hosted, ok := v.data.(values.Hosted); ok && f.Err != nil && hosted.Lost() != nil {
+		w.post([]state.Lost{{Key: v.key, From: v.data}})
+		return o, false, nil //nolint:nilerr // reported through ok
+	}
+	return f.Value, true, f.Err
+}
+
+// encodeForPeer encodes v for sending on c. If its spill file is unreadable, ok is false
+// and the peer tries other workers.
+func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn, lent *loans) (o wire.Opaque, ok bool, err error) {
+	spilled, onDisk := v.data.(*spill.Value)
+	lender, lends := v.data.(values.Lender)
+	switch {
+	case lends && !c.ByReference(): // includes spilled values
+		var release func()
+		o, release, err = lender.Lend()
+		if err == nil {
+			*lent = append(*lent, release)
+		}
+	case !onDisk && isPlainBytes(v.data):
+		return wire.Opaque{Ref: v.data}, true, nil
+	case !onDisk && c.SharesMemory():
+		o, err = values.EncodeShared(v.data)
+		return o, true, err
+	case !onDisk && c.ByReference():
+		o, err = values.EncodeByReference(v.data)
+		return o, true, err
+	case !onDisk:
+		o, err = values.Encode(v.data)
+		return o, true, err
+	default:
+		var loaded any
+		loaded, err = spilled.Load()
+		if err == nil {
+			o, err = values.EncodeByReference(loaded)
+		}
+	}
+
+	_, noRoom := errors.AsType[*sharedmemory.NoRoomError](err)
+	if err != nil && onDisk && !noRoom {
+		w.post([]state.Lost{spilled.Lost(v.key, err)})
+		return o, false, nil
+	}
+
+	return o, true, err
+}
+
+// isPlainBytes reports whether v is a byte slice that can be sent without first encoding
+// a copy. Large slices are excluded because they are sent as frames.
+func isPlainBytes(v any) bool {
+	b, ok := v.([]byte)
+	return ok && b != nil && len(b) < task.FrameSize
+}

@@ -1,0 +1,15 @@
+package state
+
+import "github.com/gdask/gdask/sdk/wire"
+
+// handleStealRequest gives up a task if it has not started, and replies with its state.
+func (m *Machine) handleStealRequest(e *wire.StealRequest) {
+	response := &wire.StealResponse{Key: e.Key, StimulusID: e.StimulusID}
+	if t := m.tasks.Get(e.Key); t != nil {
+		response.State = t.State.String()
+		if t.queued() {
+			m.release(t)
+		}
+	}
+	m.out.Send = append(m.out.Send, response)
+}
