@@ -201,10 +201,12 @@ func ask(ctx context.Context, uid int, address string, o *security.Options, op s
 	var c *wire.Conn
 	if o != nil {
 		c, err = wire.NewConn(ctx, nc, wire.Settings{Access: o.Access()})
-	} else if c = wire.NewPlainConn(nc, wire.Settings{}); c.SendValue(map[string]any{"compression": nil}) == nil {
-		_, err = c.Recv() // the handshake
+	} else {
+		c = wire.NewPlainConn(nc, wire.Settings{})
+		if c.SendValue(map[string]any{"compression": nil}) == nil {
+			_, err = c.Recv() // the handshake
+		}
 	}
-
 	if err != nil {
 		return wire.Opaque{}, err
 	}

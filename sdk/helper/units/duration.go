@@ -42,7 +42,8 @@ func ParseDuration(text string) (time.Duration, error) {
 	total := big.NewRat(1, 2) // so that the final truncation rounds to nearest
 	for rest := s; rest != "" || s == ""; rest = strings.TrimPrefix(rest, ",") {
 		m := numberWithUnit().FindStringSubmatch(rest)
-		term, number, unit := m[0], m[1], m[2]
+		term := m[0]
+		number, unit := m[1], m[2]
 
 		// Only a term that stands alone may omit its number or its unit.
 		if term == "" || (term != s && (number == "" || unit == "")) {
