@@ -42,7 +42,7 @@ func (m *Machine) Counts() map[string]Counts {
 		case len(b.awaits) > 0:
 			c.Waiting += b.unfinished()
 		default:
-			c.Queued = c.Queued + b.unfinished() - len(b.active)
+			c.Queued += b.unfinished() - len(b.active)
 			c.Failed = b.failed
 		}
 
@@ -146,7 +146,8 @@ func (b *batch) explain(s *state.Machine) (lines []string) {
 		add("it is waiting for batch %s to succeed (--after)", strings.Join(r.After, " and batch "))
 	case b.unfinished() == len(runs):
 	case b.recovered && s.Recovering():
-		add("the scheduler restarted, and starts no more of its tasks until the workers have reconnected, which takes at most 30 seconds")
+		add("the scheduler restarted, and starts no more of its tasks until the workers have reconnected, " +
+			"which takes at most 30 seconds")
 	case r.Reason != "":
 		add("no worker can run it: %s", r.Reason)
 	case limit > 0 && len(runs) >= limit:
@@ -155,10 +156,11 @@ func (b *batch) explain(s *state.Machine) (lines []string) {
 		add("its next tasks start once the scheduler has written its changes to disk")
 	default:
 		indexes := slices.Sorted(maps.Keys(b.active))
-		next := indexes[slices.IndexFunc(indexes, func(i int) bool {
+		firstWaiting := slices.IndexFunc(indexes, func(i int) bool {
 			_, running := runs[i]
 			return !running
-		})]
+		})
+		next := indexes[firstWaiting]
 		add("it is waiting for free workers, with %s still to start", units.Count(b.unfinished()-len(runs), "task"))
 		lines = append(lines, s.Explain(b.key(next, b.active[next]))...)
 	}

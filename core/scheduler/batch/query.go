@@ -80,7 +80,8 @@ func (m *Machine) Overview(s Scheduler, limit int) []status.Batch {
 
 	var first []*batch
 	for _, b := range m.batches {
-		if i, _ := slices.BinarySearchFunc(first, b, func(x, y *batch) int { return cmp.Compare(rank(x), rank(y)) }); i < limit {
+		i, _ := slices.BinarySearchFunc(first, b, func(x, y *batch) int { return cmp.Compare(rank(x), rank(y)) })
+		if i < limit {
 			first = slices.Insert(first[:min(len(first), limit-1)], i, b)
 		}
 	}
@@ -118,7 +119,7 @@ func summarize(s Scheduler, batches []*batch) []Summary {
 }
 
 func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
-	r := status.Batch{
+	report := status.Batch{
 		Number:      b.Number,
 		Name:        cmp.Or(b.Name, b.Label),
 		Named:       b.Name != "",
@@ -135,22 +136,22 @@ func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
 	}
 
 	for _, p := range b.awaits {
-		r.After = append(r.After, p.reference())
+		report.After = append(report.After, p.reference())
 	}
 
-	r.State = b.state(len(runs))
-	if b.settled && r.State != status.BatchBlocked {
-		r.Finished = b.changed
+	report.State = b.state(len(runs))
+	if b.settled && report.State != status.BatchBlocked {
+		report.Finished = b.changed
 	}
 
-	if r.Cancelled > 0 {
-		r.Reason = b.cancelled
+	if report.Cancelled > 0 {
+		report.Reason = b.cancelled
 	} else if s != nil && len(runs) == 0 && len(b.active) > 0 {
 		newest := slices.Max(slices.Collect(maps.Keys(b.active)))
-		r.Reason = s.UnrunnableReason(b.key(newest, b.active[newest]))
+		report.Reason = s.UnrunnableReason(b.key(newest, b.active[newest]))
 	}
 
-	return r
+	return report
 }
 
 func (b *batch) state(running int) string {
@@ -217,7 +218,9 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 			break
 		}
 
-		if (t.state == failed || !r.Failed) && (t.state != done || t.offset != 0 || !r.Output) {
+		matchesFailed := t.state == failed || !r.Failed
+		matchesOutput := t.state != done || t.offset != 0 || !r.Output
+		if matchesFailed && matchesOutput {
 			page.Tasks = append(page.Tasks, b.describe(page.Next, runs))
 		}
 	}
@@ -228,7 +231,7 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
 	t := b.task(index)
 	c := b.causes.get(t.cause)
-	d := Task{
+	info := Task{
 		Index:    index,
 		Fields:   b.items.Row(index),
 		State:    [...]string{Queued, Done, Failed}[t.state],
@@ -242,22 +245,22 @@ func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
 	}
 
 	if t.start > 0 {
-		d.Started = time.UnixMicro(int64(t.start * 1e6))
+		info.Started = time.UnixMicro(int64(t.start * 1e6))
 	}
 	if t.offset < 0 {
-		d.OutputLost = "the batch's output exceeds " + units.FormatBytes(MaxOutput)
+		info.OutputLost = "the batch's output exceeds " + units.FormatBytes(MaxOutput)
 	}
 
 	if run, ok := runs[index]; ok && t.state == pending {
-		d.State = Running
-		d.Worker = run.Worker
-		d.Started = run.Started
-		d.Duration = time.Duration(run.Seconds * float64(time.Second))
+		info.State = Running
+		info.Worker = run.Worker
+		info.Started = run.Started
+		info.Duration = time.Duration(run.Seconds * float64(time.Second))
 	} else if t.state == pending && b.cancelled != "" {
-		d.State = Cancelled
+		info.State = Cancelled
 	}
 
-	return d
+	return info
 }
 
 // ActiveKey returns the key of a task's current attempt, or "" if the scheduler has none.

@@ -52,7 +52,9 @@ func (r *SubmitRequest) check() error {
 		return fmt.Errorf("runtime %q cannot run batches; use command, or a runtime that a worker class defines",
 			r.Runtime)
 	}
-	if rest, err := msgp.Skip(r.Spec); err != nil || len(rest) > 0 || r.ID == "" { // an invalid spec would break the workers' streams
+
+	// An invalid spec would break the workers' streams.
+	if rest, err := msgp.Skip(r.Spec); err != nil || len(rest) > 0 || r.ID == "" {
 		return errors.New("invalid request: a batch needs an ID, and one msgpack value as its spec")
 	}
 	return checkOptions(&r.Options)
@@ -95,7 +97,8 @@ func (b *batch) checkSame(r *SubmitRequest) error {
 		return nil
 	}
 
-	return fmt.Errorf("batch %d is already named %s, and differs in: %s; choose another --name, or use `gdask wait %[2]s` or `gdask retry %[2]s`",
+	return fmt.Errorf("batch %d is already named %s, and differs in: %s; "+
+		"choose another --name, or use `gdask wait %[2]s` or `gdask retry %[2]s`",
 		b.Number, b.Name, strings.Join(differences, ", "))
 }
 

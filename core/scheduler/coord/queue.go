@@ -338,7 +338,8 @@ func (q *queue) ownerLost(m *Machine, o Owner) {
 
 // cleanUp deletes the queue if it is empty and has been unused for UnusedLifetime.
 func (q *queue) cleanUp(m *Machine) {
-	if len(q.users)+q.items.len()+q.getters.len()+q.putters.len() == 0 && m.now.Sub(q.unusedSince) > m.c.UnusedLifetime {
+	idle := len(q.users)+q.items.len()+q.getters.len()+q.putters.len() == 0
+	if idle && m.now.Sub(q.unusedSince) > m.c.UnusedLifetime {
 		q.close(m)
 	}
 }

@@ -161,7 +161,7 @@ func (e SemaphoreAcquire) apply(m *Machine) {
 	m.addHolding(e.Owner, s)
 	s.grant(m)
 
-	if s.waiting.isLast(func(a waiter) bool { return a.Ticket == e.Ticket }) {
+	if s.waiting.isLast(func(w waiter) bool { return w.Ticket == e.Ticket }) {
 		m.wait(e.Caller, s)
 	}
 }
@@ -183,19 +183,19 @@ func (s *semaphore) cancelPreviousWait(m *Machine, id string) {
 // grant hands out free leases to waiting callers in FIFO order.
 func (s *semaphore) grant(m *Machine) {
 	for s.waiting.len() > 0 && len(s.leases) < s.max && !m.recovery.awaitsClaims {
-		a := s.waiting.pop()
-		delete(s.waitingFor, a.lease)
-		m.removeHolding(a.Owner, s)
-		s.addLease(m, &lease{id: a.lease, request: a.Request, ticket: a.Ticket}, a.Owner)
+		w := s.waiting.pop()
+		delete(s.waitingFor, w.lease)
+		m.removeHolding(w.Owner, s)
+		s.addLease(m, &lease{id: w.lease, request: w.Request, ticket: w.Ticket}, w.Owner)
 		s.acquired++
-		s.recordWait(m, a)
-		m.doneWaiting(a.Ticket)
-		m.ok(a.Ticket)
+		s.recordWait(m, w)
+		m.doneWaiting(w.Ticket)
+		m.ok(w.Ticket)
 	}
 }
 
-func (s *semaphore) recordWait(m *Machine, a waiter) {
-	s.averageWait = (s.averageWait + m.now.Sub(a.since)) / 2
+func (s *semaphore) recordWait(m *Machine, w waiter) {
+	s.averageWait = (s.averageWait + m.now.Sub(w.since)) / 2
 }
 
 func (s *semaphore) addLease(m *Machine, l *lease, o Owner) {
@@ -263,51 +263,51 @@ func (e SemaphoreRelease) apply(m *Machine) {
 	m.ok(e.Ticket)
 }
 
-func (s *semaphore) releaseLease(m *Machine, id string, how releaseReason) {
+func (s *semaphore) releaseLease(m *Machine, id string, reason releaseReason) {
 	m.removeHolding(s.leases[id].owner, s)
 	delete(s.leases, id)
 	remove(m, record.Leases, record.LeaseKey(s.name, id))
-	m.released.add(lockID{s.name, id}, how)
+	m.released.add(lockID{s.name, id}, reason)
 	s.released++
 	s.unusedSince = m.now
 }
 
 func (e SemaphoreRefresh) apply(m *Machine) {
-	a := Reply{Ticket: e.Ticket, OK: true}
+	reply := Reply{Ticket: e.Ticket, OK: true}
 	s := m.semaphores[e.Name]
 	if s != nil && m.now.Sub(m.lastTick) < maxTickGap {
 		s.expireLeases(m)
 	}
 
 	for _, id := range e.Leases {
-		switch how := m.released.reasons[lockID{e.Name, id}]; {
+		switch reason := m.released.reasons[lockID{e.Name, id}]; {
 		case s != nil && s.leases[id] != nil:
 			s.renew(m, s.leases[id], e.Owner)
 		case m.grantMayBeLost(lockID{e.Name, id}): // for Dask's clients, a refresh is the claim
 			s = m.recreateSemaphore(e.Name, 0, defaultLeaseTimeout)
 			s.addLease(m, &lease{id: id}, e.Owner)
-		case s == nil, how == released: // a release can overtake a refresh
-			a.Lost = append(a.Lost, id)
+		case s == nil, reason == released: // a release can overtake a refresh
+			reply.Lost = append(reply.Lost, id)
 		case s.waiting.len() == 0 && len(s.leases) < s.max, e.Owner.Client == "" && s.timeout > 0:
 			// The lease expired. Reinstate it if a lease is still free, or if the holder
 			// is a Dask client, which carries on regardless. Counting that lease blocks
 			// new grants until the total is back under the limit.
-			s.addLease(m, &lease{id: id, lost: how == unknown}, e.Owner)
+			s.addLease(m, &lease{id: id, lost: reason == unknown}, e.Owner)
 		default:
-			a.Lost = append(a.Lost, id)
+			reply.Lost = append(reply.Lost, id)
 			m.logf("lease %s of %s was not refreshed in time and now belongs to another client", id, e.Name)
 		}
 	}
 
-	m.reply(a)
+	m.reply(reply)
 }
 
 func (e SemaphoreValue) apply(m *Machine) {
-	a := Reply{Ticket: e.Ticket, OK: true}
+	reply := Reply{Ticket: e.Ticket, OK: true}
 	if s := m.semaphores[e.Name]; s != nil {
-		a.N = len(s.leases)
+		reply.N = len(s.leases)
 	}
-	m.reply(a)
+	m.reply(reply)
 }
 
 func (e SemaphoreClose) apply(m *Machine) {
@@ -332,10 +332,10 @@ func (s *semaphore) close(m *Machine) {
 		s.releaseLease(m, id, expired)
 	}
 
-	for _, a := range s.waiting.all() {
-		m.removeHolding(a.Owner, s)
-		m.doneWaiting(a.Ticket)
-		m.refuse(a.Ticket, "RuntimeError", "semaphore %s was closed while waiting for a lease", s.name)
+	for _, w := range s.waiting.all() {
+		m.removeHolding(w.Owner, s)
+		m.doneWaiting(w.Ticket)
+		m.refuse(w.Ticket, "RuntimeError", "semaphore %s was closed while waiting for a lease", s.name)
 	}
 
 	s.users = nil
@@ -345,13 +345,13 @@ func (s *semaphore) close(m *Machine) {
 }
 
 func (s *semaphore) removeWaiter(m *Machine, t Ticket) {
-	a, ok := s.waiting.remove(func(a waiter) bool { return a.Ticket == t })
+	w, ok := s.waiting.remove(func(w waiter) bool { return w.Ticket == t })
 	if !ok {
 		return
 	}
-	delete(s.waitingFor, a.lease)
-	s.recordWait(m, a)
-	m.removeHolding(a.Owner, s)
+	delete(s.waitingFor, w.lease)
+	s.recordWait(m, w)
+	m.removeHolding(w.Owner, s)
 }
 
 // ownerLost releases the leases of a closed client session. An unnamed owner's leases are
@@ -363,9 +363,9 @@ func (s *semaphore) ownerLost(m *Machine, o Owner) {
 	}
 
 	var tickets []Ticket
-	for _, a := range s.waiting.all() {
-		if a.Owner.identity() == o {
-			tickets = append(tickets, a.Ticket)
+	for _, w := range s.waiting.all() {
+		if w.Owner.identity() == o {
+			tickets = append(tickets, w.Ticket)
 		}
 	}
 	m.failWaits(tickets)

@@ -64,9 +64,9 @@ func (e VariableSet) apply(m *Machine) {
 	v.record = e.Record
 	put(m, record.Variables, string(v.name), e.Record.recorded())
 	m.ok(e.Ticket)
+
 	getters := v.getters
 	v.getters = nil
-
 	for _, g := range getters {
 		m.removeHolding(g.Owner, v)
 		m.doneWaiting(g.Ticket)
@@ -83,7 +83,7 @@ func (v *variable) unset(m *Machine) {
 }
 
 func (v *variable) replyToGetter(m *Machine, c Caller) {
-	a := Reply{Ticket: c.Ticket, OK: true, Records: []Record{v.record}}
+	reply := Reply{Ticket: c.Ticket, OK: true, Records: []Record{v.record}}
 	if k := v.record.Key; k != "" {
 		m.lastToken++
 		t := futureToken{
@@ -92,13 +92,13 @@ func (v *variable) replyToGetter(m *Machine, c Caller) {
 			key:    k,
 			owner:  c.Owner.identity(),
 		}
-		a.Token = t.token
+		reply.Token = t.token
 		m.tokens[t.token] = t
 		m.retainKey(t.client, k)
 		m.addHolding(c.Owner, t)
 	}
 
-	m.reply(a)
+	m.reply(reply)
 }
 
 func (e VariableGet) apply(m *Machine) {

@@ -95,7 +95,8 @@ func load(ctx context.Context, directory string, logger hclog.Logger) (*journal.
 
 	m, err := batch.New(found.State)
 	if err != nil {
-		return nil, nil, nil, errors.Join(fmt.Errorf("cannot read the batches in %s: %w; move the directory aside", directory, err), j.Close(ctx))
+		err = fmt.Errorf("cannot read the batches in %s: %w; move the directory aside", directory, err)
+		return nil, nil, nil, errors.Join(err, j.Close(ctx))
 	}
 	return j, m, found.State, nil
 }
@@ -103,7 +104,7 @@ func load(ctx context.Context, directory string, logger hclog.Logger) (*journal.
 // Save stores the machine's output, and then calls synced if it is not nil. Calls are made in
 // order, also if the disk fails, and must not block. Set urgent if a caller is waiting.
 func (s *Store) Save(out batch.Output, urgent bool, synced func()) {
-	c := change{out, urgent, synced}
+	c := change{Output: out, urgent: urgent, synced: synced}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,7 +173,7 @@ func (s *Store) run() {
 
 		s.mu.Lock()
 		s.writing = false
-		s.unwritten = s.unwritten - bytes
+		s.unwritten -= bytes
 		s.mu.Unlock()
 
 		if closing {
@@ -210,7 +211,7 @@ func Offline(ctx context.Context, directory string) (c batch.Client, closeStore 
 	m.Expire(time.Now())
 
 	s := &Store{directory: directory}
-	return func(_ context.Context, op string, request []byte) ([]byte, error) {
+	c = func(_ context.Context, op string, request []byte) ([]byte, error) {
 		switch op {
 		case batch.ListOp:
 			return batch.Serve(request, func(r batch.ListRequest) ([]batch.Summary, error) {
@@ -227,7 +228,8 @@ func Offline(ctx context.Context, directory string) (c batch.Client, closeStore 
 		}
 
 		return nil, errors.New("the cluster is not running")
-	}, func() {}, nil
+	}
+	return c, func() {}, nil
 }
 
 // RemoveIfExpired deletes a directory of batches that no scheduler has written to for batch.MaxAge.

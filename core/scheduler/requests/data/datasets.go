@@ -152,8 +152,9 @@ func (p *published) publish(c *request.Call, name wire.Key, d dataset, override 
 		l.Apply(state.AddClient{ID: owner})
 		l.Apply(state.ClientDesiresKeys{Client: owner, Keys: d.keys})
 
-		if gone := slices.DeleteFunc(slices.Clone(old.keys), func(k wire.Key) bool { return slices.Contains(d.keys, k) }); len(gone) > 0 {
-			l.Apply(state.ClientReleasesKeys{Client: owner, Keys: gone})
+		dropped := slices.DeleteFunc(slices.Clone(old.keys), func(k wire.Key) bool { return slices.Contains(d.keys, k) })
+		if len(dropped) > 0 {
+			l.Apply(state.ClientReleasesKeys{Client: owner, Keys: dropped})
 		}
 	})
 	if err != nil {
@@ -263,12 +264,12 @@ func (m *streamMarks) reach(mark string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	come := m.channel(mark)
+	arrived := m.channel(mark)
 	select {
-	case <-come: // already reached
+	case <-arrived: // already reached
 		return
 	default:
-		close(come)
+		close(arrived)
 	}
 
 	m.reached = append(m.reached, mark)
@@ -285,11 +286,11 @@ func (m *streamMarks) await(ctx context.Context, mark string) error {
 	defer cancel()
 
 	m.mu.Lock()
-	come := m.channel(mark)
+	arrived := m.channel(mark)
 	m.mu.Unlock()
 
 	select {
-	case <-come:
+	case <-arrived:
 		return nil
 	case <-ctx.Done():
 		m.mu.Lock()

@@ -90,10 +90,10 @@ func (g *gatherRun) run(keys []wire.Key) error {
 		keys = keys[:0:0]
 
 		busy := false
-		for _, a := range responses {
-			busy = busy || a.busy
-			keys = append(keys, a.retry...)
-			g.data = append(g.data, a.data...)
+		for _, response := range responses {
+			busy = busy || response.busy
+			keys = append(keys, response.retry...)
+			g.data = append(g.data, response.data...)
 		}
 
 		if busy {
@@ -166,43 +166,43 @@ func (g *gatherRun) fetch(plan map[string][]wire.Key, ctxs map[string]context.Co
 
 // readReply determines which keys must be retried. The caller must hold fetch's lock.
 func (g *gatherRun) readReply(address string, keys []wire.Key, reply *wire.GetDataReply, err error) gatherReply {
-	a := gatherReply{}
+	result := gatherReply{}
 	switch {
 	case request.IsBusy(err): // a task or plugin holds the GIL; another worker may have replicas
-		a.busy = true
-		a.retry = keys
-		return a
+		result.busy = true
+		result.retry = keys
+		return result
 	case err != nil:
 		if _, ok := errors.AsType[*wire.RemoteError](err); ok {
 			g.Log.Warn("failed to fetch data from worker", "worker", address, "error", err)
 		}
 		g.failedWorkers[address] = true
-		a.retry = keys
-		return a
+		result.retry = keys
+		return result
 	case reply.Status == "busy":
-		a.busy = true
-		a.retry = keys
-		return a
+		result.busy = true
+		result.retry = keys
+		return result
 	}
 
-	a.data = reply.Data
-	if len(a.data) == len(keys) {
-		return a
+	result.data = reply.Data
+	if len(result.data) == len(keys) {
+		return result
 	}
 
-	received := make(map[wire.Key]bool, len(a.data))
-	for i := range a.data {
-		received[a.data[i].Key] = true
+	received := make(map[wire.Key]bool, len(result.data))
+	for i := range result.data {
+		received[result.data[i].Key] = true
 	}
 
 	for _, k := range keys {
 		if !received[k] {
-			a.retry = append(a.retry, k)
+			result.retry = append(result.retry, k)
 		}
 	}
 
-	g.reportMissing(address, a.retry)
-	return a
+	g.reportMissing(address, result.retry)
+	return result
 }
 
 // reportMissing notifies the state machine that a worker does not have the given keys.

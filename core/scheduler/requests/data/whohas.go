@@ -22,7 +22,8 @@ var whoHasHandlers = request.Handlers{
 
 func whoHas(c *request.Call, keys []wire.Key) (_ any, err error) {
 	if !c.Has("keys") {
-		if keys, err = request.Query(c, func(l *loop.Loop) []wire.Key { return l.Machine().UnsortedKeys() }); err != nil {
+		keys, err = request.Query(c, func(l *loop.Loop) []wire.Key { return l.Machine().UnsortedKeys() })
+		if err != nil {
 			return nil, err
 		}
 		slices.Sort(keys)

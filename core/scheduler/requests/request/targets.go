@@ -117,7 +117,10 @@ func (c *Call) StartPython(targets []Target) ([]Target, error) {
 	targets = slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return !t.Python })
 	without := func(drop func(w *session.Worker) bool) ([]Target, error) {
 		return Query(c, func(l *loop.Loop) []Target {
-			return slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return drop(l.Session().Worker(t.Address)) }) // nil for a nanny
+			return slices.DeleteFunc(slices.Clone(targets), func(t Target) bool {
+				w := l.Session().Worker(t.Address) // nil for a nanny
+				return drop(w)
+			})
 		})
 	}
 
@@ -141,8 +144,9 @@ func (c *Call) MissingPython() (missing error) {
 			}
 
 			if reason := w.Withdrawn[runtimes.Python]; reason != "" {
-				missing = message.PythonError("RuntimeError", "no worker runs Python; fix the following problem and run `gdask restart`: "+
-					"worker %s could not start it: %s", w.Name, reason)
+				missing = message.PythonError("RuntimeError",
+					"no worker runs Python; fix the following problem and run `gdask restart`: "+
+						"worker %s could not start it: %s", w.Name, reason)
 			}
 		}
 	})
@@ -168,9 +172,9 @@ func (s *Scheduler) CallAll(ctx context.Context, targets []Target, op string, fi
 func (s *Scheduler) Forward(ctx context.Context, targets []Target, m wire.Msg) ([]wire.Opaque, []error) {
 	responses := make([]wire.Opaque, len(targets))
 	errs := make([]error, len(targets))
-	ask := s.Peers.CallRaw
+	call := s.Peers.CallRaw
 	if op := m.Op(); op == "run" || op == "actor_execute" { // do not retry: a function must not run twice
-		ask = s.Peers.CallOnce
+		call = s.Peers.CallOnce
 	}
 
 	var wg sync.WaitGroup
@@ -184,7 +188,7 @@ func (s *Scheduler) Forward(ctx context.Context, targets []Target, m wire.Msg) (
 			ctx, cancel := MergeCancel(ctx, t.Ctx)
 			defer cancel()
 			errs[i] = AwaitBusy(ctx, func() (err error) {
-				responses[i], err = ask(ctx, t.Address, m)
+				responses[i], err = call(ctx, t.Address, m)
 				return err
 			})
 		})

@@ -31,43 +31,46 @@ type stackRequest struct {
 // CallStacks returns call stacks grouped by worker. It covers the given keys if selected
 // is true, and all tasks otherwise.
 func CallStacks(c *request.Call, keys []wire.Key, selected bool) (message.OrderedMap, error) {
-	asks, err := stackRequests(c, keys, selected)
+	requests, err := stackRequests(c, keys, selected)
 	if err != nil {
 		return nil, err
 	}
 
-	responses := make([]any, len(asks))
+	responses := make([]any, len(requests))
 	ctx, cancel := c.WithRequestTimeout(c.Ctx)
 	defer cancel()
 
 	var wg sync.WaitGroup
-	for i := range asks {
-		wg.Go(func() { responses[i] = workerStacks(ctx, c, &asks[i]) })
+	for i := range requests {
+		wg.Go(func() { responses[i] = workerStacks(ctx, c, &requests[i]) })
 	}
 	wg.Wait()
 
 	out := message.OrderedMap{}
-	for i := range asks {
+	for i := range requests {
 		if responses[i] != nil {
-			out = append(out, message.Entry{asks[i].Address, responses[i]})
+			out = append(out, message.Entry{requests[i].Address, responses[i]})
 		}
 	}
 	return out, nil
 }
 
-func stackRequests(c *request.Call, keys []wire.Key, selected bool) (asks []stackRequest, err error) {
+func stackRequests(c *request.Call, keys []wire.Key, selected bool) (requests []stackRequest, err error) {
 	var unknown []wire.Key
 	err = c.Read(func(l *loop.Loop) {
-		var on map[string][]wire.Key
+		var byWorker map[string][]wire.Key
 		if selected {
-			on, unknown = l.Machine().ProcessingFor(keys)
+			byWorker, unknown = l.Machine().ProcessingFor(keys)
 		}
 
 		for _, w := range l.Session().ListWorkers() {
 			if !selected {
-				asks = append(asks, stackRequest{request.ToWorker(w), nil, l.Machine().Processing(w.Address)})
-			} else if running := on[w.Address]; len(running) > 0 {
-				asks = append(asks, stackRequest{request.ToWorker(w), running, running})
+				requests = append(requests, stackRequest{
+					Target:  request.ToWorker(w),
+					running: l.Machine().Processing(w.Address),
+				})
+			} else if running := byWorker[w.Address]; len(running) > 0 {
+				requests = append(requests, stackRequest{Target: request.ToWorker(w), keys: running, running: running})
 			}
 		}
 	})
@@ -75,33 +78,33 @@ func stackRequests(c *request.Call, keys []wire.Key, selected bool) (asks []stac
 	if len(unknown) > 0 {
 		return nil, message.PythonError("KeyError", "call_stack: no task %v", unknown[0])
 	}
-	return asks, err
+	return requests, err
 }
 
 // workerStacks returns one worker's response, or nil if it is running none of the tasks.
-func workerStacks(ctx context.Context, c *request.Call, a *stackRequest) any {
-	m, err := wire.NewRequest("call_stack", "keys", a.keys)
-	var o wire.Opaque
+func workerStacks(ctx context.Context, c *request.Call, req *stackRequest) any {
+	m, err := wire.NewRequest("call_stack", "keys", req.keys)
+	var stacks wire.Opaque
 	if err == nil {
-		ctx, cancel := request.MergeCancel(ctx, a.Ctx)
+		ctx, cancel := request.MergeCancel(ctx, req.Ctx)
 		defer cancel()
-		o, err = c.Peers.CallRaw(ctx, a.Address, m)
+		stacks, err = c.Peers.CallRaw(ctx, req.Address, m)
 	}
 
 	if err == nil {
-		o = message.Encode(o)
-		if message.HasEntries(o) {
-			return &o
+		stacks = message.Encode(stacks)
+		if message.HasEntries(stacks) {
+			return &stacks
 		}
 	}
 
-	if err == nil || len(a.running) == 0 {
+	if err == nil || len(req.running) == 0 {
 		return nil
 	}
 
 	reason := message.KeyMap{}
-	for _, k := range a.running {
-		reason = append(reason, message.KeyEntry{k, []string{"worker " + a.Address + " did not respond: " + err.Error()}})
+	for _, k := range req.running {
+		reason = append(reason, message.KeyEntry{k, []string{"worker " + req.Address + " did not respond: " + err.Error()}})
 	}
 	return reason
 }

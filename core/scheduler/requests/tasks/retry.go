@@ -21,8 +21,8 @@ func retry(c *request.Call, keys []wire.Key) (any, error) {
 	err := c.Commit(func(l *loop.Loop) {
 		l.Apply(state.RetryKeys{Keys: keys})
 		keys = slices.DeleteFunc(keys, func(k wire.Key) bool {
-			now, known := l.Machine().State(k)
-			return !known || now == state.Memory || now == state.Erred
+			current, known := l.Machine().State(k)
+			return !known || current == state.Memory || current == state.Erred
 		})
 		if mayMissOutcomes {
 			l.Session().AfterSync(func() { resendOutcomes(l, client, keys) })

@@ -82,11 +82,11 @@ func stopMetadata(c *request.Call) (any, error) {
 	states := make(message.KeyMap, len(finished))
 	for i := range finished {
 		f := &finished[i]
-		var noted any // None if empty, as in Dask
+		var attached any // None if empty, as in Dask
 		if message.HasEntries(f.Metadata) {
-			noted = &f.Metadata
+			attached = &f.Metadata
 		}
-		metadata[i] = message.KeyEntry{f.Key, noted}
+		metadata[i] = message.KeyEntry{f.Key, attached}
 		states[i] = message.KeyEntry{f.Key, f.State.String()}
 	}
 

@@ -46,18 +46,18 @@ func explain(c *request.Call, keys []wire.Key) (any, error) {
 		if seen[k] {
 			continue
 		}
-
 		seen[k] = true
 
-		meant := k
-		if text, _ := k.Str(); strings.HasPrefix(text, "(") || textutil.IsShortenedName(text) { // a tuple key or a long key, as it is displayed
+		// Tuple keys and long keys may be given as they are displayed.
+		resolved := k
+		if text, _ := k.Str(); strings.HasPrefix(text, "(") || textutil.IsShortenedName(text) {
 			var err error
-			if meant, err = c.Loop.FindKey(c.Ctx, text); err != nil {
+			if resolved, err = c.Loop.FindKey(c.Ctx, text); err != nil {
 				return nil, fmt.Errorf("explain %v: %w", k, err)
 			}
 		}
 
-		reason, err := request.Query(c, func(l *loop.Loop) []string { return l.Session().Explain(meant) })
+		reason, err := request.Query(c, func(l *loop.Loop) []string { return l.Session().Explain(resolved) })
 		if err != nil {
 			return nil, fmt.Errorf("explain %v: %w", k, err)
 		}

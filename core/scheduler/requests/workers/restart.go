@@ -158,12 +158,13 @@ func (r *workerRestart) saveResults(ctx context.Context) {
 	defer cancel()
 
 	l := r.Loop
-	copied := time.Now()
-	for again := true; again && time.Since(copied) < r.Options.RequestTimeout; {
-		ends, err := l.RunOperations(ctx, func() (events []func(int64) state.Event) {
-			silence := time.Duration(2*session.WorkerHeartbeat(l.Session().NumWorkers())*float64(time.Second)) + 3*saveRound
+	lastCopy := time.Now()
+	for again := true; again && time.Since(lastCopy) < r.Options.RequestTimeout; {
+		results, err := l.RunOperations(ctx, func() (events []func(int64) state.Event) {
+			heartbeatSeconds := session.WorkerHeartbeat(l.Session().NumWorkers())
+			maxSilence := time.Duration(2*heartbeatSeconds*float64(time.Second)) + 3*saveRound
 			for _, w := range r.workers {
-				if w.GDask && l.Session().NumWorkers() > len(r.workers) && time.Since(w.LastSeen()) < silence {
+				if w.GDask && l.Session().NumWorkers() > len(r.workers) && time.Since(w.LastSeen()) < maxSilence {
 					events = append(events, func(id int64) state.Event {
 						return state.Retire{
 							ID:           id,
@@ -180,12 +181,12 @@ func (r *workerRestart) saveResults(ctx context.Context) {
 			return events
 		})
 
-		again = err == nil && slices.ContainsFunc(ends, func(e state.OperationResult) bool {
+		again = err == nil && slices.ContainsFunc(results, func(e state.OperationResult) bool {
 			return e.Status == state.OperationTimeout && len(e.Keys) > 0
 		})
 
-		if slices.ContainsFunc(ends, func(e state.OperationResult) bool { return e.Copied > 0 }) {
-			copied = time.Now()
+		if slices.ContainsFunc(results, func(e state.OperationResult) bool { return e.Copied > 0 }) {
+			lastCopy = time.Now()
 		}
 	}
 }
@@ -198,10 +199,10 @@ func (r *workerRestart) killWorkers(ctx context.Context) error {
 		targets[i] = r.ToNanny(w)
 	}
 
-	killing, cancel := r.WithRequestTimeout(ctx) // a nanny responds quickly unless it hangs
+	killCtx, cancel := r.WithRequestTimeout(ctx) // a nanny responds quickly unless it hangs
 	defer cancel()
 
-	_, errs := r.CallAll(killing, targets, "kill", "reason", "scheduler-restart")
+	_, errs := r.CallAll(killCtx, targets, "kill", "reason", "scheduler-restart")
 	var failed []error
 	var late []string
 	for i, w := range r.workers {
@@ -223,7 +224,8 @@ func (r *workerRestart) killWorkers(ctx context.Context) error {
 			r.Loop.Session().RemoveWorker(w, "restarted")
 		}
 	})
-	if err = errors.Join(append(failed, err)...); err == nil && len(late) > 0 && r.strict {
+	err = errors.Join(append(failed, err)...)
+	if err == nil && len(late) > 0 && r.strict {
 		err = message.PythonError("TimeoutError", "%d of %d workers did not shut down within %v and were removed: %s; check "+
 			"their nannies' logs", len(late), len(r.workers), r.timeout, strings.Join(late, ", "))
 	}
@@ -235,30 +237,30 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 	var watchers sync.WaitGroup
 	defer watchers.Wait()
 
-	watching, cancel := context.WithCancel(ctx)
+	watchCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
 	failed := make(chan error, len(r.workers))
 	for _, w := range r.workers {
 		if w.GDask || w.HybridNanny { // a Dask nanny would start a second process
-			watchers.Go(func() { r.watchNanny(watching, w, failed) })
+			watchers.Go(func() { r.watchNanny(watchCtx, w, failed) })
 		}
 	}
 
 	var nannies []string // nannies of the connected workers
-	var have int
+	var connected int
 	for {
 		var changed <-chan struct{}
 		err := r.Loop.Do(r.Lifetime, func() { //nolint:contextcheck // must run even after the timeout
 			l := r.Loop
 			changed = l.PeersChanged()
-			have = l.Session().NumWorkers()
+			connected = l.Session().NumWorkers()
 			nannies = nannies[:0]
 			for w := range l.Session().Workers() {
 				nannies = append(nannies, w.Nanny)
 			}
 		})
-		if err != nil || have >= r.expected {
+		if err != nil || connected >= r.expected {
 			return err
 		}
 
@@ -267,7 +269,7 @@ func (r *workerRestart) awaitWorkers(ctx context.Context) error {
 		case err := <-failed:
 			return err
 		case <-ctx.Done():
-			return r.reportMissing(have, nannies)
+			return r.reportMissing(connected, nannies)
 		}
 	}
 }
@@ -296,7 +298,7 @@ func (r *workerRestart) watchNanny(ctx context.Context, w *session.Worker, faile
 
 // reportMissing returns or logs the workers that did not come back in time. Its arguments
 // are the number of connected workers and their nannies.
-func (r *workerRestart) reportMissing(have int, nannies []string) error {
+func (r *workerRestart) reportMissing(connected int, nannies []string) error {
 	var missing []string
 	for _, w := range r.workers {
 		if !slices.Contains(nannies, w.Nanny) {
@@ -306,7 +308,7 @@ func (r *workerRestart) reportMissing(have int, nannies []string) error {
 	}
 
 	text := fmt.Sprintf("Waited for %d workers to come back after the restart, but after %v, %d have not returned",
-		r.expected, r.timeout, r.expected-have)
+		r.expected, r.timeout, r.expected-connected)
 	if len(missing) > 0 {
 		text += ": " + strings.Join(missing, ", ")
 	}
@@ -334,7 +336,8 @@ func (w *Workers) ReplaceWorker(silent *session.Worker) {
 	s.Background.Go(func() {
 		ctx, cancel := s.WithRequestTimeout(s.Lifetime)
 		defer cancel()
-		if _, errs := s.CallAll(ctx, []request.Target{s.ToNanny(silent)}, "kill", "reason", "worker-ttl"); errs[0] != nil {
+		_, errs := s.CallAll(ctx, []request.Target{s.ToNanny(silent)}, "kill", "reason", "worker-ttl")
+		if errs[0] != nil {
 			s.Log.Warn("nanny failed to replace unresponsive worker",
 				"worker", silent.Address, "nanny", silent.Nanny, "error", errs[0])
 		}

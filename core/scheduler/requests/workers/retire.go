@@ -78,7 +78,7 @@ func (w *Workers) handOver(c *request.Call) (any, error) {
 		return nil, c.Change(func(l *loop.Loop) { l.Apply(state.CancelReplacement{Address: address}) })
 	}
 
-	ends, err := c.Loop.RunOperations(c.Ctx, func() []func(int64) state.Event {
+	results, err := c.Loop.RunOperations(c.Ctx, func() []func(int64) state.Event {
 		return []func(int64) state.Event{func(id int64) state.Event {
 			return state.Retire{
 				ID:           id,
@@ -94,7 +94,7 @@ func (w *Workers) handOver(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return message.NewResponse(message.OrderedMap{{"outcome", ends[0].Status}, {"reason", ends[0].Reason}}), nil
+	return message.NewResponse(message.OrderedMap{{"outcome", results[0].Status}, {"reason", results[0].Reason}}), nil
 }
 
 // StopNannies tells nannies that are between two workers that the cluster is shutting down.
@@ -114,10 +114,12 @@ var choiceFields = []string{"memory_ratio", "n", "key", "minimum", "target", "at
 // selects them.
 func retireNames(c *request.Call) ([]string, error) {
 	if c.Has("workers") && c.Has("names") {
-		return nil, message.PythonError("TypeError", "retire_workers: workers and names are mutually exclusive; specify only one")
+		return nil, message.PythonError("TypeError",
+			"retire_workers: workers and names are mutually exclusive; specify only one")
 	}
 
-	others := c.Others("op", "reply", "close", "serializers", "workers", "names", "close_workers", "remove", "stimulus_id", "timeout", "report")
+	others := c.Others("op", "reply", "close", "serializers", "workers", "names", "close_workers", "remove",
+		"stimulus_id", "timeout", "report")
 	for _, name := range others {
 		if !slices.Contains(choiceFields, name) {
 			return nil, message.PythonError("TypeError", "retire_workers got an unexpected keyword argument %q", name)
@@ -167,7 +169,7 @@ func (w *Workers) retire(c *request.Call, r *retirement) (err error) {
 		}
 	}()
 
-	ends, err := c.Loop.RunOperations(c.Ctx, func() (events []func(int64) state.Event) {
+	results, err := c.Loop.RunOperations(c.Ctx, func() (events []func(int64) state.Event) {
 		r.workers = c.Loop.Session().FindWorkers(r.names)
 
 		for _, w := range r.workers {
@@ -185,7 +187,7 @@ func (w *Workers) retire(c *request.Call, r *retirement) (err error) {
 
 		return events
 	})
-	if err != nil || len(ends) == 0 {
+	if err != nil || len(results) == 0 {
 		return err
 	}
 
@@ -193,7 +195,7 @@ func (w *Workers) retire(c *request.Call, r *retirement) (err error) {
 		r.awaitRetiring(c)
 	}
 
-	err = c.Change(func(l *loop.Loop) { r.finish(l, ends) })
+	err = c.Change(func(l *loop.Loop) { r.finish(l, results) })
 	if err == nil && r.close {
 		r.waitForExit(c.Ctx)
 	}
@@ -260,11 +262,11 @@ const (
 )
 
 // finish removes the workers that retired successfully and records events.
-func (r *retirement) finish(l *loop.Loop, ends []state.OperationResult) {
+func (r *retirement) finish(l *loop.Loop, results []state.OperationResult) {
 	if r.beforeExit != nil {
 		var names []string
 		for i, w := range r.workers {
-			if ends[i].Status == state.OperationOK {
+			if results[i].Status == state.OperationOK {
 				names = append(names, w.Name)
 			}
 		}
@@ -272,30 +274,32 @@ func (r *retirement) finish(l *loop.Loop, ends []state.OperationResult) {
 	}
 
 	for i, w := range r.workers {
-		r.finishWorker(l, w, ends[i])
+		r.finishWorker(l, w, results[i])
 	}
 	r.recordEvents(l)
 }
 
 // finishWorker handles the result for one worker.
-func (r *retirement) finishWorker(l *loop.Loop, w *session.Worker, d state.OperationResult) {
-	if d.Status != state.OperationOK && d.Status != state.OperationWorkerGone {
+func (r *retirement) finishWorker(l *loop.Loop, w *session.Worker, result state.OperationResult) {
+	if result.Status != state.OperationOK && result.Status != state.OperationWorkerGone {
 		level := hclog.Warn
 		if r.byPool {
 			level = hclog.Debug
 		}
-		l.Log().Log(level, "failed to retire worker", "address", w.Address, "name", w.Name, "reason", d.Reason)
-		r.kept = append(r.kept, message.Entry{w.Address, d.Reason})
+		l.Log().Log(level, "failed to retire worker", "address", w.Address, "name", w.Name, "reason", result.Reason)
+		r.kept = append(r.kept, message.Entry{w.Address, result.Reason})
 		return
 	}
 
-	if back := l.Session().Worker(w.Address); w.Removed && back != nil && d.Status == state.OperationOK {
-		w = back // the worker reconnected in the meantime; retire it anyway
+	current := l.Session().Worker(w.Address)
+	if w.Removed && current != nil && result.Status == state.OperationOK {
+		w = current // the worker reconnected in the meantime; retire it anyway
 	}
 
 	r.retired = append(r.retired, message.Entry{w.Address, w.Identity()})
 
-	switch _, expires := w.Registration.Extra.Field("gdask_seconds_left"); {
+	_, expires := w.Registration.Extra.Field("gdask_seconds_left")
+	switch {
 	case r.byPool && expires:
 		w.Departure = "its pool was scaled down, or its time limit was near"
 	case r.byPool:
@@ -309,11 +313,16 @@ func (r *retirement) finishWorker(l *loop.Loop, w *session.Worker, d state.Opera
 
 // recordEvents records the outcome as events.
 func (r *retirement) recordEvents(l *loop.Loop) {
-	gone, kept := addressesIn(r.retired), addressesIn(r.kept)
+	retired, kept := addressesIn(r.retired), addressesIn(r.kept)
 	stimulus := message.Entry{"stimulus_id", r.stimulus}
-	l.RecordFields("all", message.OrderedMap{{"action", "retire-workers"}, stimulus, {"retired", gone}, {"could-not-retire", kept}})
+	l.RecordFields("all", message.OrderedMap{
+		{"action", "retire-workers"},
+		stimulus,
+		{"retired", retired},
+		{"could-not-retire", kept},
+	})
 
-	for _, a := range gone {
+	for _, a := range retired {
 		l.RecordFields(a, message.OrderedMap{{"action", "retired"}, stimulus})
 	}
 
@@ -342,7 +351,6 @@ func (w *Workers) Retire(c *request.Call, workers []string, timeout time.Duratio
 	}
 
 	kept = make(map[string]string, len(r.kept))
-
 	for _, f := range r.kept {
 		for _, w := range r.workers {
 			if w.Address == f.Name {
