@@ -24,12 +24,27 @@ import (
 // versions can start Python, broadcast forwards any request, call_stack shows arguments,
 // and events holds whatever programs publish.
 var readOnlyOps = map[string]redactor{
-	"status": redactJSON, "history": redactJSON, "errors": redactJSON, "pools": redactJSON, "uploads": redactJSON,
-	"identity": byName,
-	"explain":  redactText, "programs": redactText, "check_idle": redactText,
-	"logs": redactText, "get_logs": redactText, "worker_logs": redactText, "job_logs": redactText, "cluster_logs": redactText,
-	"ncores": redactText, "processing": redactText, "has_what": redactText, "who_has": redactText, "nbytes": redactText,
-	"get_task_status": redactText, "get_task_prefix_states": redactText,
+	"status":                 redactJSON,
+	"history":                redactJSON,
+	"errors":                 redactJSON,
+	"pools":                  redactJSON,
+	"uploads":                redactJSON,
+	"identity":               byName,
+	"explain":                redactText,
+	"programs":               redactText,
+	"check_idle":             redactText,
+	"logs":                   redactText,
+	"get_logs":               redactText,
+	"worker_logs":            redactText,
+	"job_logs":               redactText,
+	"cluster_logs":           redactText,
+	"ncores":                 redactText,
+	"processing":             redactText,
+	"has_what":               redactText,
+	"who_has":                redactText,
+	"nbytes":                 redactText,
+	"get_task_status":        redactText,
+	"get_task_prefix_states": redactText,
 }
 
 // serveReadOnly handles one message on a connection that has only the read-only token, and
@@ -72,7 +87,11 @@ func (s *Server) rejectReader(r *request.Conn, in wire.Incoming) (finished bool)
 	case *wire.RegisterWorker:
 		_ = r.SendValue(&wire.RegisterWorkerReply{Status: "error", Message: refusal.Error()})
 	default:
-		return !in.Reply || r.SendValue(wire.FailureOf(refusal)) != nil || in.Close
+		if !in.Reply {
+			return true
+		}
+		err := r.SendValue(wire.FailureOf(refusal))
+		return err != nil || in.Close
 	}
 	return true
 }
@@ -134,14 +153,15 @@ func (redact redactor) appendValue(out, b []byte, path []string) (_, rest []byte
 		return msgp.AppendString(out, redact(path, text)), rest, err
 	case msgp.ArrayType:
 		n, b, err = msgp.ReadArrayHeaderBytes(b)
-		for out = msgp.AppendArrayHeader(out, n); n > 0 && err == nil; n-- {
+		out = msgp.AppendArrayHeader(out, n)
+		for ; n > 0 && err == nil; n-- {
 			out, b, err = redact.appendValue(out, b, path)
 		}
 		return out, b, err
 	case msgp.MapType:
 		n, b, err = msgp.ReadMapHeaderBytes(b)
-
-		for out = msgp.AppendMapHeader(out, n); n > 0 && err == nil; n-- {
+		out = msgp.AppendMapHeader(out, n)
+		for ; n > 0 && err == nil; n-- {
 			var key []byte
 			if key, b, err = message.NextValue(b); err == nil {
 				out, b, err = redact.appendValue(append(out, key...), b,

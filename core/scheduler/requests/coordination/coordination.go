@@ -23,8 +23,8 @@ func Handlers() []request.Handlers {
 
 // submit submits a request and waits until it completes or times out, the caller
 // disconnects, or the scheduler closes.
-func submit(c *request.Call, r session.CoordinationRequest) (a coord.Reply, err error) {
-	defer func() { c.AwaitSync = a.Unsynced }()
+func submit(c *request.Call, r session.CoordinationRequest) (reply coord.Reply, err error) {
+	defer func() { c.AwaitSync = reply.Unsynced }()
 
 	c.Conn.MayOwn = true
 	ch := make(chan coord.Reply, 1)
@@ -38,7 +38,7 @@ func submit(c *request.Call, r session.CoordinationRequest) (a coord.Reply, err 
 			unknown = !c.FromDask()
 		}
 		if !unknown {
-			caller.Ticket = l.Session().SubmitRequest(caller, r, func(a coord.Reply) { ch <- a })
+			caller.Ticket = l.Session().SubmitRequest(caller, r, func(reply coord.Reply) { ch <- reply })
 		}
 	})
 
@@ -64,23 +64,23 @@ func waitForReply(c *request.Call, t coord.Ticket, ch chan coord.Reply, timeout 
 	ctx, cancel := c.Conn.CancelOnDisconnect(c.Ctx)
 	defer cancel()
 
-	var over <-chan time.Time
+	var expired <-chan time.Time
 	if timeout >= 0 {
 		timer := time.NewTimer(timeout)
 		defer timer.Stop()
-		over = timer.C
+		expired = timer.C
 	}
 
 	select {
-	case a := <-ch:
+	case reply := <-ch:
 		c.CallerGone = ctx.Err() != nil
-		return a, replyError(a)
-	case <-over:
+		return reply, replyError(reply)
+	case <-expired:
 		if err := c.Change(func(l *loop.Loop) { l.Session().ExpireRequest(t) }); err != nil {
 			return coord.Reply{}, err
 		}
-		a := <-ch // ExpireRequest guarantees a response
-		return a, replyError(a)
+		reply := <-ch // ExpireRequest guarantees a response
+		return reply, replyError(reply)
 	case <-ctx.Done():
 		return abandon(c, t, ch)
 	}
@@ -96,24 +96,24 @@ func abandon(c *request.Call, t coord.Ticket, ch chan coord.Reply) (coord.Reply,
 	}
 
 	select {
-	case a := <-ch: // even if the scheduler closed right afterward
-		return a, replyError(a)
+	case reply := <-ch: // even if the scheduler closed right afterward
+		return reply, replyError(reply)
 	default:
 		return coord.Reply{}, err
 	}
 }
 
-func replyError(a coord.Reply) error {
-	if a.Err != nil {
-		return message.PythonError(a.Err.Class, "%s", a.Err.Text)
+func replyError(reply coord.Reply) error {
+	if reply.Err != nil {
+		return message.PythonError(reply.Err.Class, "%s", reply.Err.Text)
 	}
 	return nil
 }
 
 // timeoutField reads the timeout field, given in seconds or as a string such as "2 s". A
 // negative result means no limit.
-func timeoutField(c *request.Call, absent time.Duration) time.Duration {
-	d := c.Duration("timeout", absent)
+func timeoutField(c *request.Call, fallback time.Duration) time.Duration {
+	d := c.Duration("timeout", fallback)
 	if c.Has("timeout") && c.Float("timeout", 0) < 0 {
 		return 0
 	}
@@ -125,7 +125,9 @@ const noTimeout = time.Duration(-1)
 
 // submitNamed submits a request for the primitive given by the name field and waits for
 // the response.
-func submitNamed(c *request.Call, timeout time.Duration, event func(by coord.Caller, name wire.Key) coord.Event) (coord.Reply, error) {
+func submitNamed(
+	c *request.Call, timeout time.Duration, event func(caller coord.Caller, name wire.Key) coord.Event,
+) (coord.Reply, error) {
 	name, err := c.Name()
 	if err != nil {
 		return coord.Reply{}, err
@@ -133,12 +135,12 @@ func submitNamed(c *request.Call, timeout time.Duration, event func(by coord.Cal
 
 	return submit(c, session.CoordinationRequest{
 		Timeout: timeout,
-		Make:    func(by coord.Caller) coord.Event { return event(by, name) },
+		Make:    func(caller coord.Caller) coord.Event { return event(caller, name) },
 	})
 }
 
 // coordinate is like submitNamed, for requests that return only an error.
-func coordinate(c *request.Call, event func(by coord.Caller, name wire.Key) coord.Event) (any, error) {
+func coordinate(c *request.Call, event func(caller coord.Caller, name wire.Key) coord.Event) (any, error) {
 	_, err := submitNamed(c, noTimeout, event)
 	return nil, err
 }

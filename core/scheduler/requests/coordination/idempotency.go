@@ -14,8 +14,8 @@ import (
 // repeatHandlers serve clients that repeat their requests after a restart. See coord.Request.
 var repeatHandlers = request.Handlers{
 	"coordination_epoch":   func(c *request.Call) (any, error) { return request.Query(c, epochText) },
-	"coordination_confirm": withRequestID(func(by coord.Caller) coord.Event { return coord.Confirm{Caller: by} }),
-	"coordination_abandon": withRequestID(func(by coord.Caller) coord.Event { return coord.Abandon{Caller: by} }),
+	"coordination_confirm": withRequestID(func(caller coord.Caller) coord.Event { return coord.Confirm{Caller: caller} }),
+	"coordination_abandon": withRequestID(func(caller coord.Caller) coord.Event { return coord.Abandon{Caller: caller} }),
 }
 
 // epochText identifies this scheduler among its successors. It is empty without a journal.
@@ -47,15 +47,15 @@ func withRequestID(event func(coord.Caller) coord.Event) request.Handler {
 
 // submitNoWait submits a request that is answered immediately, and returns whether it succeeded.
 func submitNoWait(c *request.Call, event func(coord.Caller) coord.Event) (any, error) {
-	a, err := submit(c, session.CoordinationRequest{Timeout: noTimeout, Make: event})
-	return a.OK, err
+	reply, err := submit(c, session.CoordinationRequest{Timeout: noTimeout, Make: event})
+	return reply.OK, err
 }
 
 // undoIfUnsent gives back what a request acquired if its response cannot be sent. The undo
 // event applies to requests without an ID, which cannot have been repeated in the meantime.
-func undoIfUnsent(c *request.Call, by coord.Caller, undo coord.Event) {
-	if by.Request != (coord.Request{}) {
-		undo = coord.Undo{Caller: by}
+func undoIfUnsent(c *request.Call, caller coord.Caller, undo coord.Event) {
+	if caller.Request != (coord.Request{}) {
+		undo = coord.Undo{Caller: caller}
 	}
 	c.Undo = func() { c.CoordinateAsync(undo) }
 }

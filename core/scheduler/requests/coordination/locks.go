@@ -31,17 +31,17 @@ var lockHandlers = request.Handlers{
 
 // semaphoreLimits reads the fields that describe a semaphore.
 func semaphoreLimits(c *request.Call) (leases int, timeout time.Duration) {
-	var absent time.Duration
+	var fallback time.Duration
 	if !c.FromDask() {
-		absent = c.Options.LeaseTimeout
+		fallback = c.Options.LeaseTimeout
 	}
-	return int(c.Float("max_leases", 0)), c.Duration("lease_timeout", absent)
+	return int(c.Float("max_leases", 0)), c.Duration("lease_timeout", fallback)
 }
 
 func semaphoreRegister(c *request.Call) (any, error) {
 	leases, timeout := semaphoreLimits(c)
-	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event {
-		return coord.SemaphoreRegister{Caller: by, Name: name, Max: leases, Timeout: timeout}
+	return coordinate(c, func(caller coord.Caller, name wire.Key) coord.Event {
+		return coord.SemaphoreRegister{Caller: caller, Name: name, Max: leases, Timeout: timeout}
 	})
 }
 
@@ -61,19 +61,19 @@ func semaphoreAcquire(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	a, err := submitNamed(c, timeoutField(c, noTimeout), func(by coord.Caller, name wire.Key) coord.Event {
-		e.Caller = by
+	reply, err := submitNamed(c, timeoutField(c, noTimeout), func(caller coord.Caller, name wire.Key) coord.Event {
+		e.Caller = caller
 		e.Name = name
 		return e
 	})
-	if a.OK {
+	if reply.OK {
 		undoIfUnsent(c, e.Caller, coord.SemaphoreRelease{
 			Caller: coord.Caller{Owner: e.Owner},
 			Name:   e.Name,
 			Lease:  e.Lease,
 		})
 	}
-	return a.OK, err
+	return reply.OK, err
 }
 
 func semaphoreClaim(c *request.Call) (any, error) {
@@ -82,17 +82,17 @@ func semaphoreClaim(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	a, err := submitNamed(c, noTimeout, func(by coord.Caller, name wire.Key) coord.Event {
-		e.Caller = by
+	reply, err := submitNamed(c, noTimeout, func(caller coord.Caller, name wire.Key) coord.Event {
+		e.Caller = caller
 		e.Name = name
 		return coord.SemaphoreClaim(e)
 	})
-	return a.OK, err
+	return reply.OK, err
 }
 
 func semaphoreRelease(c *request.Call) (any, error) {
-	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event {
-		return coord.SemaphoreRelease{Caller: by, Name: name, Lease: c.Text("lease_id"), Strict: c.Has("client")}
+	return coordinate(c, func(caller coord.Caller, name wire.Key) coord.Event {
+		return coord.SemaphoreRelease{Caller: caller, Name: name, Lease: c.Text("lease_id"), Strict: c.Has("client")}
 	})
 }
 
@@ -101,21 +101,21 @@ func semaphoreRefresh(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event {
-		return coord.SemaphoreRefresh{Caller: by, Name: name, Leases: leases}
+	return coordinate(c, func(caller coord.Caller, name wire.Key) coord.Event {
+		return coord.SemaphoreRefresh{Caller: caller, Name: name, Leases: leases}
 	})
 }
 
 func semaphoreValue(c *request.Call) (any, error) {
-	a, err := submitNamed(c, noTimeout, func(by coord.Caller, name wire.Key) coord.Event {
-		return coord.SemaphoreValue{Caller: by, Name: name}
+	reply, err := submitNamed(c, noTimeout, func(caller coord.Caller, name wire.Key) coord.Event {
+		return coord.SemaphoreValue{Caller: caller, Name: name}
 	})
-	return a.N, err
+	return reply.N, err
 }
 
 func semaphoreClose(c *request.Call) (any, error) {
-	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event {
-		return coord.SemaphoreClose{Caller: by, Name: name}
+	return coordinate(c, func(caller coord.Caller, name wire.Key) coord.Event {
+		return coord.SemaphoreClose{Caller: caller, Name: name}
 	})
 }
 
@@ -126,14 +126,14 @@ func multiLockAcquire(c *request.Call) (any, error) {
 	}
 
 	e := coord.MultiAcquire{Locks: locks, ID: c.Text("id"), Need: int(c.Float("num_locks", float64(len(locks))))}
-	a, err := submit(c, session.CoordinationRequest{
+	reply, err := submit(c, session.CoordinationRequest{
 		Timeout: timeoutField(c, noTimeout),
-		Make: func(by coord.Caller) coord.Event {
-			e.Caller = by
+		Make: func(caller coord.Caller) coord.Event {
+			e.Caller = caller
 			return e
 		},
 	})
-	if !a.OK {
+	if !reply.OK {
 		return false, err
 	}
 
@@ -141,7 +141,7 @@ func multiLockAcquire(c *request.Call) (any, error) {
 	if e.Request == (coord.Request{}) {
 		return true, nil
 	}
-	return message.NewResponse(a.Locks), nil // the holder needs them for its claim
+	return message.NewResponse(reply.Locks), nil // the holder needs them for its claim
 }
 
 func multiLockClaim(c *request.Call) (any, error) {
@@ -149,40 +149,43 @@ func multiLockClaim(c *request.Call) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return submitNoWait(c, func(by coord.Caller) coord.Event {
-		return coord.MultiClaim{Caller: by, Locks: locks, ID: c.Text("id")}
+	return submitNoWait(c, func(caller coord.Caller) coord.Event {
+		return coord.MultiClaim{Caller: caller, Locks: locks, ID: c.Text("id")}
 	})
 }
 
 func multiLockRelease(c *request.Call) (any, error) {
-	_, err := submit(c, session.CoordinationRequest{Timeout: noTimeout, Make: func(by coord.Caller) coord.Event {
-		return coord.MultiRelease{Caller: by, ID: c.Text("id")}
-	}})
+	_, err := submit(c, session.CoordinationRequest{
+		Timeout: noTimeout,
+		Make: func(caller coord.Caller) coord.Event {
+			return coord.MultiRelease{Caller: caller, ID: c.Text("id")}
+		},
+	})
 	return nil, err
 }
 
 func eventSet(c *request.Call) (any, error) {
-	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event {
-		return coord.FlagSet{Caller: by, Name: name}
+	return coordinate(c, func(caller coord.Caller, name wire.Key) coord.Event {
+		return coord.FlagSet{Caller: caller, Name: name}
 	})
 }
 
 func eventClear(c *request.Call) (any, error) {
-	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event {
-		return coord.FlagClear{Caller: by, Name: name}
+	return coordinate(c, func(caller coord.Caller, name wire.Key) coord.Event {
+		return coord.FlagClear{Caller: caller, Name: name}
 	})
 }
 
 func eventWait(c *request.Call) (any, error) {
-	a, err := submitNamed(c, timeoutField(c, noTimeout), func(by coord.Caller, name wire.Key) coord.Event {
-		return coord.FlagWait{Caller: by, Name: name}
+	reply, err := submitNamed(c, timeoutField(c, noTimeout), func(caller coord.Caller, name wire.Key) coord.Event {
+		return coord.FlagWait{Caller: caller, Name: name}
 	})
-	return a.OK, err
+	return reply.OK, err
 }
 
 func eventIsSet(c *request.Call) (any, error) {
-	a, err := submitNamed(c, noTimeout, func(by coord.Caller, name wire.Key) coord.Event {
-		return coord.FlagIsSet{Caller: by, Name: name}
+	reply, err := submitNamed(c, noTimeout, func(caller coord.Caller, name wire.Key) coord.Event {
+		return coord.FlagIsSet{Caller: caller, Name: name}
 	})
-	return a.OK, err
+	return reply.OK, err
 }

@@ -16,8 +16,8 @@ var queueHandlers = request.Handlers{
 }
 
 func queueCreate(c *request.Call) (any, error) {
-	return coordinate(c, func(by coord.Caller, name wire.Key) coord.Event {
-		return coord.QueueCreate{Caller: by, Name: name, Max: int(c.Float("maxsize", 0))}
+	return coordinate(c, func(caller coord.Caller, name wire.Key) coord.Event {
+		return coord.QueueCreate{Caller: caller, Name: name, Max: int(c.Float("maxsize", 0))}
 	})
 }
 
@@ -33,14 +33,14 @@ func queuePut(c *request.Call) (any, error) {
 	}
 
 	timeout := timeoutField(c, noTimeout)
-	a, err := submit(c, session.CoordinationRequest{
+	reply, err := submit(c, session.CoordinationRequest{
 		Key:     r.Key,
 		Timeout: timeout,
-		Make: func(by coord.Caller) coord.Event {
-			return coord.QueuePut{Caller: by, Name: name, Record: r}
+		Make: func(caller coord.Caller) coord.Event {
+			return coord.QueuePut{Caller: caller, Name: name, Record: r}
 		},
 	})
-	if err == nil && a.TimedOut {
+	if err == nil && reply.TimedOut {
 		err = timeoutError(c, timeout, "no room in queue %s", name, r.Key)
 	}
 	return nil, err
@@ -63,24 +63,28 @@ func queueGet(c *request.Call) (any, error) {
 	}
 
 	timeout := timeoutField(c, noTimeout)
-	a, err := submit(c, session.CoordinationRequest{Timeout: timeout, Make: func(by coord.Caller) coord.Event {
-		e.Caller = by
-		return e
-	}})
-	if err == nil && a.TimedOut {
+	reply, err := submit(c, session.CoordinationRequest{
+		Timeout: timeout,
+		Make: func(caller coord.Caller) coord.Event {
+			e.Caller = caller
+			return e
+		},
+	})
+	if err == nil && reply.TimedOut {
 		err = timeoutError(c, timeout, "no item in queue %s", name, "")
 	}
-	if err == nil && single && len(a.Records) == 0 {
-		err = message.PythonError("RuntimeError", "queue_get for queue %s was repeated after its item was confirmed; use a new request number", name)
+	if err == nil && single && len(reply.Records) == 0 {
+		err = message.PythonError("RuntimeError",
+			"queue_get for queue %s was repeated after its item was confirmed; use a new request number", name)
 	}
 	if err != nil {
 		return nil, err
 	}
 
 	c.Confirm = c.Bool("confirm", false)
-	undoIfUnsent(c, e.Caller, coord.QueueReturn{Owner: e.Owner, Name: name, Records: a.Records})
+	undoIfUnsent(c, e.Caller, coord.QueueReturn{Owner: e.Owner, Name: name, Records: reply.Records})
 
-	records, err := recordReplies(c, a.Records, "")
+	records, err := recordReplies(c, reply.Records, "")
 	if err != nil || !single {
 		return message.NewResponse(records), err
 	}
@@ -88,8 +92,8 @@ func queueGet(c *request.Call) (any, error) {
 }
 
 func queueSize(c *request.Call) (any, error) {
-	a, err := submitNamed(c, noTimeout, func(by coord.Caller, name wire.Key) coord.Event {
-		return coord.QueueSize{Caller: by, Name: name}
+	reply, err := submitNamed(c, noTimeout, func(caller coord.Caller, name wire.Key) coord.Event {
+		return coord.QueueSize{Caller: caller, Name: name}
 	})
-	return a.N, err
+	return reply.N, err
 }

@@ -26,14 +26,14 @@ func variableSet(c *request.Call) (any, error) {
 	}
 
 	timeout := timeoutField(c, 30*time.Second)
-	a, err := submit(c, session.CoordinationRequest{
+	reply, err := submit(c, session.CoordinationRequest{
 		Key:     r.Key,
 		Timeout: timeout,
-		Make: func(by coord.Caller) coord.Event {
-			return coord.VariableSet{Caller: by, Name: name, Record: r}
+		Make: func(caller coord.Caller) coord.Event {
+			return coord.VariableSet{Caller: caller, Name: name, Record: r}
 		},
 	})
-	if err == nil && a.TimedOut {
+	if err == nil && reply.TimedOut {
 		err = timeoutError(c, timeout, "variable %s not set", name, r.Key)
 	}
 	return nil, err
@@ -46,18 +46,21 @@ func variableGet(c *request.Call) (any, error) {
 	}
 
 	timeout := timeoutField(c, noTimeout)
-	a, err := submit(c, session.CoordinationRequest{Timeout: timeout, Make: func(by coord.Caller) coord.Event {
-		return coord.VariableGet{Caller: by, Name: name}
-	}})
-	if err == nil && a.TimedOut {
+	reply, err := submit(c, session.CoordinationRequest{
+		Timeout: timeout,
+		Make: func(caller coord.Caller) coord.Event {
+			return coord.VariableGet{Caller: caller, Name: name}
+		},
+	})
+	if err == nil && reply.TimedOut {
 		err = timeoutError(c, timeout, "variable %s was not set", name, "")
 	}
 	if err != nil {
 		return nil, err
 	}
 
-	c.Undo = func() { c.CoordinateAsync(coord.VariableReceived{Token: a.Token}) }
-	records, err := recordReplies(c, a.Records, a.Token)
+	c.Undo = func() { c.CoordinateAsync(coord.VariableReceived{Token: reply.Token}) }
+	records, err := recordReplies(c, reply.Records, reply.Token)
 	if err != nil {
 		return nil, err
 	}

@@ -97,7 +97,9 @@ func (d dashboardRequests) Profile(ctx context.Context, q dashboard.ProfileQuery
 }
 
 // WorkerLog implements dashboard.Requests.
-func (d dashboardRequests) WorkerLog(ctx context.Context, address string) (lines []dashboard.LogLine, known bool, err error) {
+func (d dashboardRequests) WorkerLog(
+	ctx context.Context, address string,
+) (lines []dashboard.LogLine, known bool, err error) {
 	targets, err := d.NewCall(ctx).FindTargets([]string{address}, false)
 	if err != nil || len(targets) == 0 {
 		return nil, false, err
@@ -124,9 +126,9 @@ func (d dashboardRequests) WorkerPage(ctx context.Context, address string) (stri
 // CallStacks implements dashboard.Requests.
 func (d dashboardRequests) CallStacks(ctx context.Context, keys []wire.Key) (stacks []dashboard.CallStack, err error) {
 	responses, err := tasks.CallStacks(d.NewCall(ctx), keys, true) //nolint:contextcheck // the call carries ctx
-	for _, a := range responses {
-		if b, err := wire.AppendValue(nil, a.Value); err == nil {
-			stacks = append(stacks, readCallStacks(a.Name, b)...)
+	for _, response := range responses {
+		if b, err := wire.AppendValue(nil, response.Value); err == nil {
+			stacks = append(stacks, readCallStacks(response.Name, b)...)
 		}
 	}
 	return stacks, err
@@ -158,7 +160,7 @@ func readCallStacks(worker string, b []byte) (stacks []dashboard.CallStack) {
 }
 
 // RetireWorkers implements dashboard.Requests.
-func (d dashboardRequests) RetireWorkers(ctx context.Context, by net.Conn, n int, addresses []string) (any, error) {
+func (d dashboardRequests) RetireWorkers(ctx context.Context, peer net.Conn, n int, addresses []string) (any, error) {
 	field := []any{"workers", addresses}
 	if n > 0 {
 		field = []any{"n", n}
@@ -170,7 +172,7 @@ func (d dashboardRequests) RetireWorkers(ctx context.Context, by net.Conn, n int
 	}
 
 	c := d.NewCall(ctx)
-	c.Caller = "the HTTP API, " + request.DescribePeer(by)
+	c.Caller = "the HTTP API, " + request.DescribePeer(peer)
 	if err := c.Parse(m); err != nil {
 		return nil, err
 	}

@@ -30,13 +30,13 @@ func WorkerLogs(c *request.Call) map[string][]string {
 	}
 
 	logs := map[string][]string{}
-	for _, a := range responses {
-		if o, ok := a.Value.(*wire.Opaque); ok {
+	for _, response := range responses {
+		if o, ok := response.Value.(*wire.Opaque); ok {
 			lines := []string{}
 			for _, line := range readLogLines(*o) {
 				lines = append(lines, line.Text)
 			}
-			logs[a.Name] = lines
+			logs[response.Name] = lines
 		}
 	}
 
@@ -65,11 +65,14 @@ func readLogLines(o wire.Opaque) (lines []dashboard.LogLine) {
 func schedulerLogs(c *request.Call) (any, error) {
 	out := []any{}
 	since := c.Float("start", 0)
-	times := c.Bool("timestamps", false)
+	timestamps := c.Bool("timestamps", false)
 	for _, line := range c.Log.Newest(int(c.Float("n", 0))) {
-		if at := message.UnixSeconds(line.Time); at < since {
+		at := message.UnixSeconds(line.Time)
+		if at < since {
 			break
-		} else if times {
+		}
+
+		if timestamps {
 			out = append(out, []any{at, line.Level, line.String()})
 		} else {
 			out = append(out, []any{line.Level, line.String()})
@@ -118,8 +121,11 @@ func events(c *request.Call) (any, error) {
 		notRecorded = l.Topics().CheckRecorded(topic)
 		return l.Topics().Events(topic)
 	})
-	if err = cmp.Or(err, notRecorded); err != nil {
+	if err != nil {
 		return nil, err
+	}
+	if notRecorded != nil {
+		return nil, notRecorded
 	}
 	if topic != "" {
 		return message.NewResponse(listEvents(known[topic])), nil

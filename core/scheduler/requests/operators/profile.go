@@ -121,7 +121,7 @@ type loopSampler struct {
 	until        time.Time
 	startTime    time.Time
 	warmedUp     chan struct{} // closed after the last sample within warmupTime
-	finishWarmup func()        // closes first
+	finishWarmup func()        // closes warmedUp
 	samples      *profile.Samples
 	records      []runtime.StackRecord
 	inFunction   map[uintptr]bool // whether each program counter is inside function
@@ -130,13 +130,13 @@ type loopSampler struct {
 // newLoopSampler returns a sampler for the goroutines running the named function, such as
 // "example.com/x.(*Server).Run".
 func newLoopSampler(function string) *loopSampler {
-	first := make(chan struct{})
+	warmedUp := make(chan struct{})
 	return &loopSampler{
 		function:     function,
 		samples:      profile.NewSamples(maxSamples, profile.CallsIfBusy),
 		inFunction:   map[uintptr]bool{},
-		warmedUp:     first,
-		finishWarmup: sync.OnceFunc(func() { close(first) }),
+		warmedUp:     warmedUp,
+		finishWarmup: sync.OnceFunc(func() { close(warmedUp) }),
 	}
 }
 

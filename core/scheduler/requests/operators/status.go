@@ -48,11 +48,19 @@ func Identity(s *request.Scheduler, limit int) message.OrderedMap {
 	}
 
 	return message.OrderedMap{
-		{"type", "Scheduler"}, {"id", s.ID}, {"address", s.Address()},
-		{"services", services(s)}, {"started", message.UnixSeconds(s.Started)},
-		{"n_workers", len(workers)}, {"total_threads", threads}, {"total_memory", memory},
-		{"workers", described}, {"gdask_cluster", s.ClusterName()}, {"gdask_dashboard", s.Dashboard.Link(message.Host(s.Address()))},
-		{"gdask_python", s.Loop.WorkerPythons()}, {"gdask_shared_parts", true},
+		{"type", "Scheduler"},
+		{"id", s.ID},
+		{"address", s.Address()},
+		{"services", services(s)},
+		{"started", message.UnixSeconds(s.Started)},
+		{"n_workers", len(workers)},
+		{"total_threads", threads},
+		{"total_memory", memory},
+		{"workers", described},
+		{"gdask_cluster", s.ClusterName()},
+		{"gdask_dashboard", s.Dashboard.Link(message.Host(s.Address()))},
+		{"gdask_python", s.Loop.WorkerPythons()},
+		{"gdask_shared_parts", true},
 	}
 }
 
@@ -105,9 +113,9 @@ func echo(c *request.Call) (any, error) {
 // first Python worker or client. The packages field names additional packages to include.
 // Unless it does, a client that needs no graph reader always receives the fallback.
 func versions(c *request.Call) (any, error) {
-	own := ownVersions(c.Scheduler)
+	goVersions := ownVersions(c.Scheduler)
 	if !c.FromDask() {
-		return message.NewResponse(own), nil
+		return message.NewResponse(goVersions), nil
 	}
 
 	known, err := request.Query(c, pythonVersions)
@@ -135,14 +143,14 @@ func versions(c *request.Call) (any, error) {
 			}
 			packages = append(packages, message.Entry{name, version})
 		}
-		return message.NewResponse(message.OrderedMap{{"host", own.Get("host")}, {"packages", packages}}), nil
+		return message.NewResponse(message.OrderedMap{{"host", goVersions.Get("host")}, {"packages", packages}}), nil
 	}
 
 	if !known.IsNil() {
 		return known, nil
 	}
 
-	return message.NewResponse(own), nil
+	return message.NewResponse(goVersions), nil
 }
 
 // ownVersions returns the versions of this process.

@@ -79,6 +79,7 @@ func (p *pythonPlugins) registered() bool {
 	m := p.methods.Load()
 	return m != nil && m.plugins > 0
 }
+
 func (p *pythonPlugins) wanted() bool {
 	m := p.methods.Load()
 	return m != nil && len(m.names) > 0
@@ -111,7 +112,7 @@ func (u *Code) changeMethods(c *request.Call) (any, error) {
 	if name := c.Text("removed"); name != "" {
 		u.process.ForgetPlugin(name)
 	}
-	return nil, u.setMethods(c.Ctx, &pythonMethods{int(c.Float("plugins", 0)), names})
+	return nil, u.setMethods(c.Ctx, &pythonMethods{plugins: int(c.Float("plugins", 0)), names: names})
 }
 
 func (u *Code) setMethods(ctx context.Context, m *pythonMethods) error {

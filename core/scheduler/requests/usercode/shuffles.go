@@ -19,7 +19,6 @@ import (
 
 // shuffles handles requests from Dask's "shuffle" worker plugin. The plugin dispatches on
 // the exception class, so most errors are sent as P2PConsistencyError.
-
 type shuffles struct {
 	starting chan struct{} // held while a shuffle is starting
 }
@@ -81,7 +80,8 @@ func shuffleResponse(run state.ShuffleRun, err error) any {
 
 // inconsistentShuffle returns a response that makes the worker raise P2PConsistencyError.
 func inconsistentShuffle(err error) any {
-	exception := wire.BytesOpaque(pickle.Call("distributed.shuffle._exceptions", "P2PConsistencyError", pickle.Text(err.Error())).Bytes())
+	pickled := pickle.Call("distributed.shuffle._exceptions", "P2PConsistencyError", pickle.Text(err.Error()))
+	exception := wire.BytesOpaque(pickled.Bytes())
 	return message.NewResponse(message.OrderedMap{
 		{"status", "error"}, {"exception", &exception}, {"traceback", nil},
 		{"exception_text", err.Error()}, {"traceback_text", ""}, {"message", err.Error()},
@@ -91,7 +91,7 @@ func inconsistentShuffle(err error) any {
 // joinShuffle adds a worker to a running shuffle. The journal must hold the run and the
 // participant before the worker uses it, or the next scheduler could overlook shards.
 func joinShuffle(c *request.Call, id, worker string) (run state.ShuffleRun, err error) {
-	failed := c.Commit(func(l *loop.Loop) {
+	loopErr := c.Commit(func(l *loop.Loop) {
 		var active bool
 		run, active = l.Machine().Shuffle(id)
 
@@ -104,7 +104,7 @@ func joinShuffle(c *request.Call, id, worker string) (run state.ShuffleRun, err 
 			l.Apply(state.JoinShuffle{ID: id, Worker: worker})
 		}
 	})
-	return run, errors.Join(failed, err)
+	return run, errors.Join(loopErr, err)
 }
 
 // maxShufflePlans is the number of attempts to plan a run while workers are joining or leaving.
@@ -121,13 +121,14 @@ func (s *shuffles) start(c *request.Call, id, worker string, key wire.Key) (run 
 	}
 
 	for range maxShufflePlans {
-		if run, err = joinShuffle(c, id, worker); !errors.Is(err, errNoShuffle) {
+		run, err = joinShuffle(c, id, worker)
+		if !errors.Is(err, errNoShuffle) {
 			return run, err
 		}
 
 		var plan state.ShufflePlan
-		failed := c.Change(func(l *loop.Loop) { plan, err = l.Machine().PlanShuffle(id, key) })
-		if err = errors.Join(failed, err); err != nil {
+		loopErr := c.Change(func(l *loop.Loop) { plan, err = l.Machine().PlanShuffle(id, key) })
+		if err = errors.Join(loopErr, err); err != nil {
 			return run, err
 		}
 
@@ -169,16 +170,16 @@ func shuffleRestrictTask(c *request.Call) (any, error) {
 	id := c.Text("id")
 	runID := int64(c.Float("run_id", 0))
 	worker := c.Text("worker")
-	done := false
+	stale := false
 	err = c.Change(func(l *loop.Loop) {
 		run, active := l.Machine().Shuffle(id)
-		done = !active || run.RunID != runID
-		if !done {
+		stale = !active || run.RunID != runID
+		if !stale {
 			l.Apply(state.BindShuffleOutput{Key: key, Worker: worker})
 		}
 	})
 
-	if done {
+	if stale {
 		return inconsistentShuffle(staleRunError(id, runID)), nil
 	}
 	return message.NewResponse(message.OrderedMap{{"status", "OK"}}), err
@@ -272,7 +273,8 @@ func finishInputs(c *request.Call, id string, run state.ShuffleRun) error {
 			retries = 0
 		case retries == maxInputsRetries:
 			return message.PythonError("RuntimeError", "shuffle %s: %d workers are unreachable or cannot reach their peers "+
-				"(last error: %v); if the workers are overloaded, try increasing distributed.comm.timeouts.connect", id, len(failed), err)
+				"(last error: %v); if the workers are overloaded, try increasing distributed.comm.timeouts.connect",
+				id, len(failed), err)
 		}
 
 		missing = failed

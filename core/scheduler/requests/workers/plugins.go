@@ -61,12 +61,12 @@ func pickleWithSource(source, class string) []byte {
 // reply. Dask workers get some additional ones, such as the peer-to-peer shuffle plugin.
 func (w *Workers) AssignPlugins(worker *session.Worker, response *wire.RegisterWorkerReply) {
 	if !worker.GDask {
-		ours := map[string][]byte{
+		builtIn := map[string][]byte{
 			"shuffle":       shufflePlugin,
 			"small-results": smallResultsPlugin(),
 			"returning":     returningPlugin(),
 		}
-		response.WorkerPlugins = w.plugins.python.message(ours, nil)
+		response.WorkerPlugins = w.plugins.python.message(builtIn, nil)
 		return
 	}
 
@@ -122,7 +122,8 @@ func (p *plugins) register(c *request.Call) (any, error) {
 	}
 
 	program := c.Text(hook.ProgramField)
-	if added, err := p.forPeers(gdask).register(c, name, plugin.Raw, program, c.Bool("idempotent", false)); err != nil || !added {
+	added, err := p.forPeers(gdask).register(c, name, plugin.Raw, program, c.Bool("idempotent", false))
+	if err != nil || !added {
 		return message.NewResponse(message.OrderedMap{}), err
 	}
 	defer c.CancelOnDisconnect()()
@@ -138,10 +139,11 @@ func (p *plugins) register(c *request.Call) (any, error) {
 		fields = append(fields, hook.ProgramField, program)
 	}
 
-	responses, err := p.sendToPeers(c, peerSet{
+	peers := peerSet{
 		gdask:   gdask,
 		started: forwardsLogs(name) && !c.FromDask(),
-	}, p.addOp, fields...)
+	}
+	responses, err := p.sendToPeers(c, peers, p.addOp, fields...)
 
 	if !gdask && !p.nannies {
 		switch missing := c.MissingPython(); {
@@ -255,12 +257,12 @@ func hasLeft(c *request.Call, t request.Target, err error) bool {
 		return false
 	}
 
-	here, err := request.Query(c, func(l *loop.Loop) bool {
+	connected, err := request.Query(c, func(l *loop.Loop) bool {
 		return slices.ContainsFunc(l.Session().ListWorkers(), func(w *session.Worker) bool {
 			return w.Nanny == t.Address
 		})
 	})
-	return err == nil && !here
+	return err == nil && !connected
 }
 
 // forwardLoggingPrefix is the name prefix of the worker plugins registered by Dask's
@@ -309,7 +311,9 @@ type pluginList struct {
 }
 
 // register is like add, and records the plugin in the journal.
-func (p *pluginList) register(c *request.Call, name string, plugin []byte, program string, idempotent bool) (added bool, err error) {
+func (p *pluginList) register(
+	c *request.Call, name string, plugin []byte, program string, idempotent bool,
+) (added bool, err error) {
 	u := &uploads.Upload{ID: p.id, Plugin: record.Plugin{Program: program, Plugin: slices.Clone(plugin)}}
 	u.Name = name
 

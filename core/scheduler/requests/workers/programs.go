@@ -25,7 +25,9 @@ func (p programCluster) BroadcastToClients(ctx context.Context, m *delivery.Want
 }
 
 // WorkerPlatforms implements programs.Cluster.
-func (p programCluster) WorkerPlatforms(ctx context.Context, program string) (platforms []string, connected int, err error) {
+func (p programCluster) WorkerPlatforms(
+	ctx context.Context, program string,
+) (platforms []string, connected int, err error) {
 	err = p.s.NewCall(ctx).Read(func(l *loop.Loop) {
 		connected = l.Session().NumWorkers()
 		for w := range l.Session().Workers() {
@@ -105,7 +107,7 @@ func (w *Workers) findPlugin(c *request.Call, m *delivery.Find) *delivery.FindRe
 func typed[M any, P interface {
 	*M
 	wire.Body
-}](response func(*request.Call, P) (any, error)) request.Handler {
+}](handle func(*request.Call, P) (any, error)) request.Handler {
 	return func(c *request.Call) (any, error) {
 		m := P(new(M))
 		whole, err := wire.MapOf(c.Msg)
@@ -115,7 +117,7 @@ func typed[M any, P interface {
 		if err := wire.DecodeBody(whole, m); err != nil {
 			return nil, err
 		}
-		return response(c, m)
+		return handle(c, m)
 	}
 }
 

@@ -147,7 +147,8 @@ func groupBy(c *request.Call) (func(state.WorkerInfo) string, error) {
 
 // groupByPython evaluates the key function for each worker in the Python process.
 func groupByPython(c *request.Call) (func(state.WorkerInfo) string, error) {
-	if text, isText := c.Opaque("key").AsString(); isText && !strings.HasPrefix(text, "\x80") { // every pickle starts with this byte
+	// Every pickle starts with the byte 0x80.
+	if text, isText := c.Opaque("key").AsString(); isText && !strings.HasPrefix(text, "\x80") {
 		return nil, message.PythonError("ValueError", "%s: invalid key %q: must be \"host\", \"name\", \"address\", \"nanny\" "+
 			"or a function that takes a worker", c.Operation, text)
 	}
