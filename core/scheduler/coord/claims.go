@@ -120,8 +120,8 @@ func (m *Machine) settle(e Tick) {
 	}
 
 	r.until = r.until.Add(e.Stopped)
-	if soon := m.now.Add(claimTimeout / 3); len(e.UnresponsiveHosts) > 0 && soon.After(r.until) &&
-		m.now.Sub(r.at) < maxClaimTimeout {
+	soon := m.now.Add(claimTimeout / 3)
+	if len(e.UnresponsiveHosts) > 0 && soon.After(r.until) && m.now.Sub(r.at) < maxClaimTimeout {
 		r.until = soon
 	}
 	if m.now.Before(r.until) {
@@ -201,11 +201,11 @@ type releasedLocks struct {
 
 const maxReleasedLocks = 10_000
 
-func (e *releasedLocks) add(id lockID, how releaseReason) {
+func (e *releasedLocks) add(id lockID, reason releaseReason) {
 	if e.reasons[id] == unknown {
 		e.order.push(id)
 	}
-	e.reasons[id] = how
+	e.reasons[id] = reason
 	if e.order.len() > maxReleasedLocks {
 		delete(e.reasons, e.order.pop())
 	}

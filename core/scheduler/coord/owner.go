@@ -132,7 +132,9 @@ func (m *Machine) releaseAll(o Owner) {
 	held := m.holdings[o]
 	delete(m.holdings, o)
 	delete(m.disconnected, o)
-	for _, h := range slices.SortedFunc(maps.Keys(held), func(a, b holding) int { return strings.Compare(a.sortKey(), b.sortKey()) }) {
+
+	bySortKey := func(a, b holding) int { return strings.Compare(a.sortKey(), b.sortKey()) }
+	for _, h := range slices.SortedFunc(maps.Keys(held), bySortKey) {
 		h.ownerLost(m, o)
 	}
 }

@@ -58,10 +58,11 @@ type openRequest struct {
 func openRequestOf(e Event) (o openRequest, ok bool) {
 	switch e := e.(type) {
 	case QueueGet:
-		o = openRequest{e.Caller, true, e.Name}
+		o = openRequest{Caller: e.Caller, needsReceipt: true, queue: e.Name}
 	case QueueCreate, QueuePut, VariableSet, FlagSet, FlagClear, SemaphoreRelease, SemaphoreClose, MultiRelease:
 		o.needsReceipt = true
-	case SemaphoreAcquire, SemaphoreJoin, MultiAcquire: // the lock is its own receipt, and unlike a receipt shows whether it is still held
+	case SemaphoreAcquire, SemaphoreJoin, MultiAcquire:
+		// The lock is its own receipt, and unlike a receipt shows whether it is still held.
 	default:
 		return o, false
 	}
@@ -80,8 +81,8 @@ func (m *Machine) admit(o openRequest) bool {
 	r := m.receipts[id.Lane]
 	earlier, isOpen := m.openRequests[m.openLanes[id.Lane]]
 	switch {
-	case isOpen && earlier.Request.Number > id.Number, r != nil &&
-		(r.Number > id.Number || (r.Request == id && r.outcome == record.Abandoned)):
+	case isOpen && earlier.Request.Number > id.Number,
+		r != nil && (r.Number > id.Number || (r.Request == id && r.outcome == record.Abandoned)):
 		m.refuse(o.Ticket, "RuntimeError", "request %d of lane %s arrived after its sender gave up on it",
 			id.Number, id.Lane)
 		return false
@@ -103,24 +104,30 @@ func (m *Machine) admit(o openRequest) bool {
 // cancelOpenRequest ends the wait of id or an earlier request in its lane. The scheduler
 // has yet to notice that its connection is broken.
 func (m *Machine) cancelOpenRequest(id Request) {
-	if o, ok := m.openRequests[m.openLanes[id.Lane]]; ok && o.Request.Number <= id.Number && m.stopWaiting(o.Ticket) {
+	o, ok := m.openRequests[m.openLanes[id.Lane]]
+	if !ok || o.Request.Number > id.Number {
+		return
+	}
+
+	wasWaiting := m.stopWaiting(o.Ticket)
+	if wasWaiting {
 		m.refuse(o.Ticket, "ConnectionError", "request %d of lane %s was repeated or abandoned by its sender",
 			o.Request.Number, id.Lane)
 	}
 }
 
 // closeRequest stores the receipt of a request with an ID, if the request took effect.
-func (m *Machine) closeRequest(a Reply) {
-	o, ok := m.openRequests[a.Ticket]
+func (m *Machine) closeRequest(reply Reply) {
+	o, ok := m.openRequests[reply.Ticket]
 	if !ok {
 		return
 	}
 
-	delete(m.openRequests, a.Ticket)
+	delete(m.openRequests, reply.Ticket)
 	delete(m.openLanes, o.Request.Lane)
 
-	if a.OK && o.needsReceipt {
-		r := &receipt{Request: o.Request, client: o.Owner.Client, queue: o.queue, items: a.Records, ticket: a.Ticket}
+	if reply.OK && o.needsReceipt {
+		r := &receipt{Request: o.Request, client: o.Owner.Client, queue: o.queue, items: reply.Records, ticket: reply.Ticket}
 		m.storeReceipt(r)
 	}
 }

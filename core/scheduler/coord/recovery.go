@@ -66,17 +66,17 @@ func (e Recover) apply(m *Machine) {
 	m.lastToken = uint64(max(e.Epoch-1, 0)) * tokensPerEpoch
 	m.recoverQueues(e.State)
 
-	for _, x := range record.Variables.All(e.State) {
-		v := m.variable(wire.Key(x.Key))
+	for _, entry := range record.Variables.All(e.State) {
+		v := m.variable(wire.Key(entry.Key))
 		v.set = true
-		v.record = recoveredItem(x.Value)
+		v.record = recoveredItem(entry.Value)
 		if k := v.record.Key; k != "" {
 			m.retainKey(v.client(), k)
 		}
 	}
 
-	for _, x := range record.Events.All(e.State) {
-		m.flag(wire.Key(x.Key)).set = true
+	for _, entry := range record.Events.All(e.State) {
+		m.flag(wire.Key(entry.Key)).set = true
 	}
 
 	m.recoverLocks(e.State)
@@ -94,11 +94,11 @@ func (e Recover) apply(m *Machine) {
 }
 
 func (m *Machine) recoverQueues(s *record.State) {
-	for _, x := range record.Queues.All(s) {
-		q := &queue{name: wire.Key(x.Key), max: x.Value.Max, users: map[Owner]int{}, unusedSince: m.now}
+	for _, entry := range record.Queues.All(s) {
+		q := &queue{name: wire.Key(entry.Key), max: entry.Value.Max, users: map[Owner]int{}, unusedSince: m.now}
 		m.queues[q.name] = q
 
-		for _, u := range x.Value.Users {
+		for _, u := range entry.Value.Users {
 			o := recoveredOwner(u.Owner)
 			for range u.Count {
 				q.users[o]++
@@ -108,15 +108,15 @@ func (m *Machine) recoverQueues(s *record.State) {
 	}
 
 	sent := map[uint64]*receipt{}
-	for _, x := range record.Receipts.All(s) {
+	for _, entry := range record.Receipts.All(s) {
 		r := &receipt{
-			Request: Request{Lane: x.Key, Number: x.Value.Number},
-			client:  x.Value.Client,
-			outcome: x.Value.Outcome,
+			Request: Request{Lane: entry.Key, Number: entry.Value.Number},
+			client:  entry.Value.Client,
+			outcome: entry.Value.Outcome,
 		}
 		m.storeReceipt(r)
 
-		for _, number := range x.Value.Items {
+		for _, number := range entry.Value.Items {
 			sent[number] = r
 		}
 	}
@@ -126,11 +126,11 @@ func (m *Machine) recoverQueues(s *record.State) {
 		return cmp.Compare(a.Value.Number, b.Value.Number)
 	})
 
-	for _, x := range items {
-		item := recoveredItem(x.Value.Item)
-		name := x.Value.Queue
-		item.number = x.Value.Number
-		m.lastItem = x.Value.Number
+	for _, entry := range items {
+		item := recoveredItem(entry.Value.Item)
+		name := entry.Value.Queue
+		item.number = entry.Value.Number
+		m.lastItem = entry.Value.Number
 
 		if r := sent[item.number]; r != nil {
 			r.queue = name
@@ -148,26 +148,26 @@ func (m *Machine) recoverQueues(s *record.State) {
 }
 
 func (m *Machine) recoverLocks(state *record.State) {
-	for _, x := range record.Semaphores.All(state) {
-		s := m.addSemaphore(wire.Key(x.Key), x.Value.Max, x.Value.Timeout)
-		for _, u := range x.Value.Users {
+	for _, entry := range record.Semaphores.All(state) {
+		s := m.addSemaphore(wire.Key(entry.Key), entry.Value.Max, entry.Value.Timeout)
+		for _, u := range entry.Value.Users {
 			s.addUser(m, recoveredOwner(u.Owner))
 		}
 	}
 
-	for _, x := range record.Leases.All(state) {
-		s := m.recreateSemaphore(x.Value.Semaphore, 0, defaultLeaseTimeout)
-		l := &lease{id: x.Value.ID, request: x.Value.Request, lost: x.Value.Lost}
-		s.addLease(m, l, recoveredOwner(x.Value.Owner))
+	for _, entry := range record.Leases.All(state) {
+		s := m.recreateSemaphore(entry.Value.Semaphore, 0, defaultLeaseTimeout)
+		l := &lease{id: entry.Value.ID, request: entry.Value.Request, lost: entry.Value.Lost}
+		s.addLease(m, l, recoveredOwner(entry.Value.Owner))
 		l.unclaimed = m.needsClaim(l.owner)
 		if !l.until.IsZero() { // its holder must reconnect first, and may only notice at the next refresh
 			l.until = m.now.Add(max(s.timeout, claimTimeout+s.timeout/5))
 		}
 	}
 
-	for _, x := range record.MultiLocks.All(state) {
-		by := Caller{Owner: recoveredOwner(x.Value.Owner), Request: x.Value.Request}
-		m.addHeldMultiLock(&multiLock{Caller: by, id: x.Key, locks: x.Value.Locks, unclaimed: m.needsClaim(by.Owner)})
+	for _, entry := range record.MultiLocks.All(state) {
+		by := Caller{Owner: recoveredOwner(entry.Value.Owner), Request: entry.Value.Request}
+		m.addHeldMultiLock(&multiLock{Caller: by, id: entry.Key, locks: entry.Value.Locks, unclaimed: m.needsClaim(by.Owner)})
 	}
 }
 
@@ -180,8 +180,8 @@ func (m *Machine) needsClaim(o Owner) bool { return m.recovery.awaitsClaims || o
 func (m *Machine) inheritFutures(s *record.State) {
 	for _, t := range s.Tasks() {
 		for _, id := range t.Clients {
-			if (!strings.HasPrefix(id, "queue-") && !strings.HasPrefix(id, "variable-")) ||
-				m.retainedKeys[id][t.Key] > 0 {
+			hasPrefix := strings.HasPrefix(id, "queue-") || strings.HasPrefix(id, "variable-")
+			if !hasPrefix || m.retainedKeys[id][t.Key] > 0 {
 				continue
 			}
 

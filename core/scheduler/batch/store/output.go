@@ -37,7 +37,9 @@ type header struct {
 
 func (h header) checksum(stdout, stderr []byte) uint32 {
 	encoded, _ := binary.Append(nil, binary.LittleEndian, h) // cannot fail for this type
-	return crc32.Update(crc32.Update(crc32.Checksum(encoded[4:], castagnoli), castagnoli, stdout), castagnoli, stderr)
+	sum := crc32.Checksum(encoded[4:], castagnoli)
+	sum = crc32.Update(sum, castagnoli, stdout)
+	return crc32.Update(sum, castagnoli, stderr)
 }
 
 func (s *Store) outputPath(number int64) string {
@@ -93,7 +95,13 @@ func (s *Store) appendOutput(number int64, writes []batch.Write) (err error) {
 	for _, w := range writes {
 		stdout := &w.Outcome.Stdout
 		stderr := &w.Outcome.Stderr
-		h := header{0, uint32(w.Outcome.Task.Index), uint32(len(stdout.Data)), uint32(len(stderr.Data)), stdout.Size, stderr.Size}
+		h := header{
+			Index:      uint32(w.Outcome.Task.Index),
+			StdoutKept: uint32(len(stdout.Data)),
+			StderrKept: uint32(len(stderr.Data)),
+			StdoutSize: stdout.Size,
+			StderrSize: stderr.Size,
+		}
 		h.Checksum = h.checksum(stdout.Data, stderr.Data)
 		_ = binary.Write(buffer, binary.LittleEndian, h)
 		_, _ = buffer.Write(stdout.Data)
@@ -134,8 +142,8 @@ func (s *Store) removeStrayOutput(saved *record.State) {
 // ReadOutput adds the output to the tasks of a page, which it shortens if that is large. The
 // output must have been saved.
 func (s *Store) ReadOutput(number int64, page *batch.TasksPage) {
-	f, unusable := s.openOutput(number)
-	if unusable == nil {
+	f, openErr := s.openOutput(number)
+	if openErr == nil {
 		defer func() { _ = f.Close() }()
 	}
 
@@ -153,7 +161,7 @@ func (s *Store) ReadOutput(number int64, page *batch.TasksPage) {
 			continue
 		}
 
-		err := unusable
+		err := openErr
 		if err == nil {
 			err = readAttempt(f, t)
 		}
@@ -186,8 +194,10 @@ func readAttempt(f *os.File, t *batch.Task) error {
 	damaged := func() error { return fmt.Errorf("%s is damaged or incomplete at byte %d", f.Name(), t.Offset) }
 	var encoded [batch.OutputHeaderSize]byte
 	var h header
-	if _, err := f.ReadAt(encoded[:], t.Offset); err != nil ||
-		binary.Read(bytes.NewReader(encoded[:]), binary.LittleEndian, &h) != nil {
+	if _, err := f.ReadAt(encoded[:], t.Offset); err != nil {
+		return damaged()
+	}
+	if err := binary.Read(bytes.NewReader(encoded[:]), binary.LittleEndian, &h); err != nil {
 		return damaged()
 	}
 	if int(h.Index) != t.Index || max(h.StdoutKept, h.StderrKept) > 2*wire.KeptOutput {

@@ -234,8 +234,8 @@ func (m *metadata) getMetadata(c *request.Call, path []wire.Key) (any, error) {
 		return message.NewResponse(v), err
 	}
 
-	fallback, given := c.Lookup("default")
-	if given && !isNoDefault(fallback) {
+	fallback, hasDefault := c.Lookup("default")
+	if hasDefault && !isNoDefault(fallback) {
 		return message.NewResponse(&fallback), nil
 	}
 	return nil, message.PythonError("KeyError", "no metadata at %s", joinKeys(path))

@@ -29,7 +29,7 @@ func rebalance(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	done, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event {
+	result, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event {
 		e.ID = id
 		return e
 	})
@@ -38,11 +38,11 @@ func rebalance(c *request.Call) (any, error) {
 	}
 
 	c.Loop.Post(func() {
-		c.Loop.RecordFields("all", message.OrderedMap{{"action", "rebalance"}, {"moved_keys", fmt.Sprint(done.Copied)}})
+		c.Loop.RecordFields("all", message.OrderedMap{{"action", "rebalance"}, {"moved_keys", fmt.Sprint(result.Copied)}})
 	})
 
-	if done.Status != state.OperationOK && c.Has("keys") {
-		return partialFailReply(done), nil
+	if result.Status != state.OperationOK && c.Has("keys") {
+		return partialFailReply(result), nil
 	}
 
 	return message.NewResponse(message.OrderedMap{{"status", "OK"}}), nil
@@ -90,5 +90,6 @@ func manageMemory(c *request.Call) (any, error) {
 	case "running":
 		return request.Query(c, func(l *loop.Loop) any { return l.Machine().ManagesMemory() })
 	}
-	return nil, message.PythonError("ValueError", "amm_handler: unknown method %q: must be start, stop, run_once or running", method)
+	return nil, message.PythonError("ValueError",
+		"amm_handler: unknown method %q: must be start, stop, run_once or running", method)
 }

@@ -22,7 +22,7 @@ func replicate(c *request.Call) (any, error) {
 	}
 
 	c.AwaitSync = true
-	done, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event {
+	result, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event {
 		e.ID = id
 		return e
 	})
@@ -31,18 +31,22 @@ func replicate(c *request.Call) (any, error) {
 	}
 
 	c.Loop.Post(func() {
-		c.Loop.RecordFields("all", message.OrderedMap{{"action", "replicate"}, {"keys", fmt.Sprint(len(e.Keys))}, {"copies", fmt.Sprint(done.Copied)}})
+		c.Loop.RecordFields("all", message.OrderedMap{
+			{"action", "replicate"},
+			{"keys", fmt.Sprint(len(e.Keys))},
+			{"copies", fmt.Sprint(result.Copied)},
+		})
 	})
 
-	if done.Status == state.OperationOK {
+	if result.Status == state.OperationOK {
 		return nil, nil
 	}
-	return partialFailReply(done), nil
+	return partialFailReply(result), nil
 }
 
 // partialFailReply lists the keys for which an operation failed.
-func partialFailReply(d state.OperationResult) any {
-	return message.NewResponse(message.OrderedMap{{"status", "partial-fail"}, {"keys", d.Keys}})
+func partialFailReply(result state.OperationResult) any {
+	return message.NewResponse(message.OrderedMap{{"status", "partial-fail"}, {"keys", result.Keys}})
 }
 
 // replicateFields reads and validates the fields of a replicate request.
@@ -56,7 +60,8 @@ func replicateFields(c *request.Call) (e state.Replicate, err error) {
 	e.Timeout = c.Duration("timeout", copyTimeout)
 
 	if c.Has("n") && e.N < 1 {
-		return e, message.PythonError("ValueError", "replicate: invalid n %d: must be at least 1; replicate cannot be used to delete data", e.N)
+		return e, message.PythonError("ValueError",
+			"replicate: invalid n %d: must be at least 1; replicate cannot be used to delete data", e.N)
 	}
 	if e.BranchingFactor < 1 {
 		return e, message.PythonError("ValueError", "replicate: invalid branching_factor %d: must be at least 1",
@@ -84,18 +89,19 @@ func replicateFields(c *request.Call) (e state.Replicate, err error) {
 		}
 	})
 	if err == nil && running == 0 {
-		err = message.PythonError("ValueError", "replicate: no running worker matches %q; wait for one to start, or specify other workers", names)
+		err = message.PythonError("ValueError",
+			"replicate: no running worker matches %q; wait for one to start, or specify other workers", names)
 	}
 	return e, err
 }
 
 // copyTo creates n replicas of each key on the given workers.
 func copyTo(c *request.Call, keys []wire.Key, workers []string, n int) error {
-	done, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event {
+	result, err := c.Loop.RunOperation(c.Ctx, func(id int64) state.Event {
 		return state.Replicate{ID: id, Keys: keys, Workers: workers, N: n, Timeout: copyTimeout}
 	})
-	if err == nil && done.Status != state.OperationOK {
-		err = fmt.Errorf("failed to create all replicas: %s", done.Reason)
+	if err == nil && result.Status != state.OperationOK {
+		err = fmt.Errorf("failed to create all replicas: %s", result.Reason)
 	}
 	return err
 }

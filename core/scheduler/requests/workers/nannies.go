@@ -23,12 +23,12 @@ func (p *plugins) registerNanny(c *request.Call) (any, error) {
 
 	address := c.Text("address")
 	gdask := !c.FromDask()
-	both := c.Bool(hook.PythonField, false)
+	hybrid := c.Bool(hook.PythonField, false)
 	start := c.Text(wire.WorkerPythonStart)
 
 	// Nannies of the first release with Python on demand offer it for every worker, without saying why.
 	_, verified := p.pythonNannies.Load(address)
-	unverified := c.Options.Programs.Senders == options.Nobody && gdask && both && start == "" &&
+	unverified := c.Options.Programs.Senders == options.Nobody && gdask && hybrid && start == "" &&
 		c.Conn.TakesRuntimeUpdates() && !verified
 
 	// A Python worker takes seconds to start, in which the others must not take its tasks.
@@ -37,7 +37,7 @@ func (p *plugins) registerNanny(c *request.Call) (any, error) {
 	var withheld bool
 	err := c.Change(func(l *loop.Loop) {
 		if address != "" {
-			l.Session().AddNanny(address, c.Text(hook.WorkerField), gdask, both)
+			l.Session().AddNanny(address, c.Text(hook.WorkerField), gdask, hybrid)
 		}
 		if dedicated {
 			l.Apply(state.AwaitDedicatedPython{})
@@ -56,9 +56,9 @@ func (p *plugins) registerNanny(c *request.Call) (any, error) {
 	}
 
 	response := message.OrderedMap{{"status", "OK"}, {"nanny-plugins", new(p.forPeers(gdask).message(nil, nil))}}
-	if both {
-		ofPython := p.python.message(nil, func(string) bool { return !withheld })
-		response = append(response, message.Entry{hook.PythonField, &ofPython})
+	if hybrid {
+		pythonPlugins := p.python.message(nil, func(string) bool { return !withheld })
+		response = append(response, message.Entry{hook.PythonField, &pythonPlugins})
 	}
 	return message.NewResponse(response), nil
 }
