@@ -247,8 +247,8 @@ func (e CancelKeys) apply(m *Machine) {
 			unfinished++
 		}
 
-		others := t.whoWants.len() > 0 && (c == nil || t.whoWants.len() > 1 || t.whoWants.find(c) == nil)
-		if e.Force || !others {
+		wantedByOthers := t.whoWants.len() > 0 && (c == nil || t.whoWants.len() > 1 || t.whoWants.find(c) == nil)
+		if e.Force || !wantedByOthers {
 			for i := range t.dependents {
 				stack = append(stack, t.dependents[i].task)
 			}
@@ -263,12 +263,12 @@ func (e CancelKeys) apply(m *Machine) {
 // the affected clients.
 func (m *Machine) cancelWants(t *task, c *client, e *CancelKeys) {
 	for i := t.whoWants.len() - 1; i >= 0; i-- {
-		w := t.whoWants.at(i)
-		if w != c && !e.Force {
+		owner := t.whoWants.at(i)
+		if owner != c && !e.Force {
 			continue
 		}
-		w.removeWant(t)
-		m.sendCancelled(w, t.key, e.Reason, e.Msg)
+		owner.removeWant(t)
+		m.sendCancelled(owner, t.key, e.Reason, e.Msg)
 	}
 	m.releaseIfUnneeded(t)
 }

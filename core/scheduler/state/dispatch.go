@@ -21,8 +21,10 @@ func (p *placement) place(t *task) {
 	}
 	p.updateAnyPlatform(l) // the restrictions may be new
 
-	if (t.is(flagShuffleOutput) && !p.otherLanesWaiting(t) && p.placeShuffleOutput(t)) ||
-		(p.tasks.unreadable > 0 && p.placeAtReader(t)) {
+	if t.is(flagShuffleOutput) && !p.otherLanesWaiting(t) && p.placeShuffleOutput(t) {
+		return
+	}
+	if p.tasks.unreadable > 0 && p.placeAtReader(t) {
 		return
 	}
 
@@ -137,8 +139,11 @@ func (p *placement) dispatchQueued() {
 		p.dropEmptyQueues() // some restrictions no longer have tasks
 	}
 
-	if len(p.queues) == 0 || (!p.workers.anyAvailable() && p.shares.activeLanes < 2 &&
-		!slices.ContainsFunc(p.queues, (*restrictions).needsReservation)) {
+	if len(p.queues) == 0 {
+		return
+	}
+	if !p.workers.anyAvailable() && p.shares.activeLanes < 2 &&
+		!slices.ContainsFunc(p.queues, (*restrictions).needsReservation) {
 		return
 	}
 
@@ -184,7 +189,8 @@ func (p *placement) dispatchByPriority() (done bool) {
 
 	var ahead []*task // skipped tasks that cannot reserve a worker
 	anyWeighted := slices.ContainsFunc(p.queues, func(l *restrictions) bool { return l.weighted })
-	for failed := 0; heads.Len() > 0 && (failed < maxFailedOvertakes || p.workers.anyAvailable()); {
+	failed := 0
+	for heads.Len() > 0 && (failed < maxFailedOvertakes || p.workers.anyAvailable()) {
 		l := heads.Pop().restrictions
 		t := l.queue.peek() // an assignment from another queue may have changed whose turn it is
 		w := p.decideWorker(t)

@@ -71,7 +71,8 @@ func (m *Machine) processingErred(t *task) {
 		return
 	}
 
-	if w := m.removeProcessing(t); c.Key != t.key && m.workers.byAddress[w.address] == w {
+	w := m.removeProcessing(t)
+	if c.Key != t.key && m.workers.byAddress[w.address] == w {
 		m.freeKey(w, t.key) // a dependency failed, not the task itself
 	}
 	m.toErred(t)
@@ -202,7 +203,7 @@ func (m *Machine) reportError(t *task) {
 		return
 	}
 	if c := t.cause(); !c.IsComplete() {
-		m.clients.pendingErrors = append(m.clients.pendingErrors, pendingError{t, c, m.event.now})
+		m.clients.pendingErrors = append(m.clients.pendingErrors, pendingError{task: t, cause: c, since: m.event.now})
 		return
 	}
 	m.sendError(t)
@@ -277,17 +278,17 @@ func (e TaskErred) apply(m *Machine) {
 
 // taskFailed handles a failure of t on w. The task runs again if it has retries left.
 func (m *Machine) taskFailed(t *task, w *worker, c *failure.Cause) {
-	x := t.rareFields()
-	if x.retries > 0 {
+	rare := t.rareFields()
+	if rare.retries > 0 {
 		m.addFailure(t, failure.NewTask(c, m.event.now, submitterOf(t), w.addressList), true)
-		x.retries--
-		x.retried++
+		rare.retries--
+		rare.retried++
 		m.journal.amend(t)
 		m.transitions.recommend(t, Released)
 		return
 	}
 
-	x.erredOn = append(x.erredOn, w.address)
+	rare.erredOn = append(rare.erredOn, w.address)
 	t.setCause(c)
 	m.transitions.recommend(t, Erred)
 }

@@ -17,8 +17,8 @@ func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
 	t.claim = p.claimOf(t)
 	p.countAssigned(t, 1)
 
-	if p := t.prefix; p.samples == 0 && p.longestRunning == 0 && t.restrictions.threads == 1 {
-		p.assumeDuration(t)
+	if t.prefix.samples == 0 && t.prefix.longestRunning == 0 && t.restrictions.threads == 1 {
+		t.prefix.assumeDuration(t)
 	}
 
 	w.occupancy += expected.seconds()
@@ -107,15 +107,15 @@ func (p *placement) updateExpectedTime(t *task) {
 
 	t.clear(flagAssumedDuration)
 	w := t.processingOn
-	a := &t.prefix.assumed
-	a.tasks[w]--
-	if a.tasks[w] == 0 {
-		delete(a.tasks, w)
+	assumed := &t.prefix.assumed
+	assumed.tasks[w]--
+	if assumed.tasks[w] == 0 {
+		delete(assumed.tasks, w)
 	}
-	w.occupancy -= a.correction
+	w.occupancy -= assumed.correction
 
 	corrected := t.expected
-	corrected.compute = max(corrected.compute+float32(a.correction), 0)
+	corrected.compute = max(corrected.compute+float32(assumed.correction), 0)
 	p.setExpected(t, corrected)
 	p.updateAvailability(w)
 }
@@ -239,25 +239,27 @@ type Reschedule struct {
 
 func (e Reschedule) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
-
-	if w := m.reportingWorker(e.Worker); w != nil {
-		t := m.assignedTask(w, e.Key, 0)
-		if t == nil {
-			return
-		}
-
-		next := Released
-		if e.Death != nil {
-			death := w.programDeath(e.Death)
-			if cause := m.blame(t, w, death, t.isAlone()); cause != nil {
-				t.setCause(cause)
-				next = Erred
-			}
-			m.programDied(t, w, death, next == Erred)
-		} else if t.item() != nil {
-			t.rare.retried++ // as in taskLostWorker
-		}
-
-		m.transitions.recommend(t, next)
+	w := m.reportingWorker(e.Worker)
+	if w == nil {
+		return
 	}
+
+	t := m.assignedTask(w, e.Key, 0)
+	if t == nil {
+		return
+	}
+
+	next := Released
+	if e.Death != nil {
+		death := w.programDeath(e.Death)
+		if cause := m.blame(t, w, death, t.isAlone()); cause != nil {
+			t.setCause(cause)
+			next = Erred
+		}
+		m.programDied(t, w, death, next == Erred)
+	} else if t.item() != nil {
+		t.rare.retried++ // as in taskLostWorker
+	}
+
+	m.transitions.recommend(t, next)
 }

@@ -424,17 +424,17 @@ func (e RequestRefreshWhoHas) apply(m *Machine) {
 		return
 	}
 
-	r := &wire.RefreshWhoHas{StimulusID: e.StimulusID}
+	reply := &wire.RefreshWhoHas{StimulusID: e.StimulusID}
 	for _, k := range e.Keys {
 		if t := m.tasks.Get(k); t != nil {
-			r.WhoHas = append(r.WhoHas, wire.KeyAddress{Key: k, Addresses: t.addresses()})
+			reply.WhoHas = append(reply.WhoHas, wire.KeyAddress{Key: k, Addresses: t.addresses()})
 		} else {
 			m.freeKey(w, k)
 		}
 	}
 
-	if len(r.WhoHas) > 0 {
-		m.output.sendToWorker(w, r)
+	if len(reply.WhoHas) > 0 {
+		m.output.sendToWorker(w, reply)
 	}
 }
 

@@ -89,23 +89,23 @@ func (m *Machine) moveTask(t *task, to *worker) {
 func (s *stealing) request(t *task, thief *worker, victimSeconds, thiefSeconds float64) {
 	s.lastID++
 
-	x := &steal{
+	req := &steal{
 		id:            "steal-" + strconv.FormatInt(s.lastID, 10),
 		victim:        t.processingOn,
 		thief:         thief,
 		victimSeconds: victimSeconds,
 		thiefSeconds:  thiefSeconds,
 	}
-	s.inFlight[t] = x
+	s.inFlight[t] = req
 	t.set(flagStealing)
-	x.victim.steals.outgoing += t.restrictions.threads
-	x.victim.steals.seconds -= victimSeconds
+	req.victim.steals.outgoing += t.restrictions.threads
+	req.victim.steals.seconds -= victimSeconds
 
 	if thief != nil {
 		thief.steals.incoming += t.restrictions.threads
 		thief.steals.seconds += thiefSeconds
 	}
-	s.output.sendToWorker(x.victim, &wire.StealRequest{Key: t.key, StimulusID: x.id})
+	s.output.sendToWorker(req.victim, &wire.StealRequest{Key: t.key, StimulusID: req.id})
 }
 
 // recall asks w to give up any unstarted tasks that other workers can run.
@@ -123,19 +123,19 @@ func (s *stealing) recall(w *worker) {
 
 // finish removes the steal request for t once it has been answered or is obsolete.
 func (s *stealing) finish(t *task) {
-	old := s.inFlight[t]
+	req := s.inFlight[t]
 	delete(s.inFlight, t)
 	t.clear(flagStealing)
 
-	victim := old.victim
-	thief := old.thief
+	victim := req.victim
+	thief := req.thief
 	victim.steals.outgoing -= t.restrictions.threads
-	victim.steals.seconds += old.victimSeconds
+	victim.steals.seconds += req.victimSeconds
 	victim.clearRoundingError()
 
 	if thief != nil {
 		thief.steals.incoming -= t.restrictions.threads
-		thief.steals.seconds -= old.thiefSeconds
+		thief.steals.seconds -= req.thiefSeconds
 		thief.clearRoundingError()
 	}
 }
@@ -255,9 +255,9 @@ func (r *stealRun) findVictims() {
 	slices.SortStableFunc(all, heaviest)
 
 	for _, w := range all {
+		depth := min(max(maxStealCandidates/len(all), minTasksPerVictim), maxTasksPerVictim)
 		r.victims = append(r.victims, victim{worker: w})
-		r.collectCandidates(&r.victims[len(r.victims)-1],
-			min(max(maxStealCandidates/len(all), minTasksPerVictim), maxTasksPerVictim))
+		r.collectCandidates(&r.victims[len(r.victims)-1], depth)
 	}
 }
 
@@ -362,13 +362,13 @@ func (c *thiefComparison) consider(w *worker) {
 		return
 	}
 
-	x := cost{
+	candidate := cost{
 		startSeconds: w.expectedOccupancy()/float64(w.nthreads) + c.run.transferSeconds(c.task, w),
 		nbytes:       w.nbytes,
 	}
-	if c.best == nil || x.less(c.cost) {
+	if c.best == nil || candidate.less(c.cost) {
 		c.best = w
-		c.cost = x
+		c.cost = candidate
 	}
 }
 

@@ -151,8 +151,8 @@ func (t *task) rareFields() *rareFields {
 // markLostDependencies marks t as unable to ever run. Only the first reason is kept.
 func (t *task) markLostDependencies(reason string) {
 	t.set(flagLostDependencies)
-	if x := t.rareFields(); x.lostReason == "" {
-		x.lostReason = reason
+	if rare := t.rareFields(); rare.lostReason == "" {
+		rare.lostReason = reason
 	}
 }
 
@@ -200,10 +200,10 @@ const maxAddresses = 20
 // slice is shared.
 func (t *task) addresses() []string {
 	n := t.whoHas.len()
-	if n <= 1 {
-		if n == 0 {
-			return nil
-		}
+	if n == 0 {
+		return nil
+	}
+	if n == 1 {
 		return t.whoHas.first.node.addressList
 	}
 
@@ -223,6 +223,7 @@ func (s *shared) newTask(k wire.Key) *task {
 	t.group = s.groupOf(k)
 	t.era = s.workers.era
 	t.prefix = t.group.prefix
+
 	t.group.tasks++
 	s.tasks.counts[Released]++
 	t.prefix.counts[Released]++

@@ -239,14 +239,15 @@ func (s *shared) newWorker(e AddWorker) *worker {
 	w.history = &history.Worker{Name: e.Name, Address: e.Address, Threads: e.NThreads}
 	w.startedPython = wire.PackageVersions(e.Versions)["distributed"] != ""
 	_, w.hostPort, _ = strings.Cut(e.Address, "://")
-	w.slots = math.MaxInt
-	w.secondsLeft = math.Inf(1)
 
+	w.secondsLeft = math.Inf(1)
 	if e.TimeLeft > 0 {
 		w.secondsLeft = e.TimeLeft.Seconds()
 	}
-	if s := math.Ceil(s.config.WorkerSaturation * float64(e.NThreads)); s < math.MaxInt32 {
-		w.slots = max(int(s), 1)
+
+	w.slots = math.MaxInt
+	if slots := math.Ceil(s.config.WorkerSaturation * float64(e.NThreads)); slots < math.MaxInt32 {
+		w.slots = max(int(slots), 1)
 	}
 
 	w.sharedSlots = min(w.slots, e.NThreads+e.NThreads/10+1)
@@ -293,12 +294,12 @@ func (p *placement) updateAvailability(w *worker) {
 	}
 
 	if w.availability.list >= 0 {
-		l := p.workers.available[w.availability.list]
-		end := len(l) - 1
-		l[w.availability.index] = l[end]
-		l[w.availability.index].availability.index = w.availability.index
-		l[end] = nil
-		p.workers.available[w.availability.list] = l[:end]
+		list := p.workers.available[w.availability.list]
+		end := len(list) - 1
+		list[w.availability.index] = list[end]
+		list[w.availability.index].availability.index = w.availability.index
+		list[end] = nil
+		p.workers.available[w.availability.list] = list[:end]
 	}
 
 	w.availability.list = want
@@ -345,19 +346,18 @@ func (e Heartbeat) apply(m *Machine) {
 
 	for _, d := range e.Executing {
 		t := m.tasks.Get(d.Key)
-		if t != nil && t.processingOn == w {
-			t.prefix.recordRunning(d.Seconds)
-			m.placement.updateExpectedTime(t)
-		}
-
-		// Raise the estimate for a task that is running longer than expected.
-		if t == nil || t.processingOn != w || t.is(flagSeceded) ||
-			!(t.work(d.Seconds) > t.expected.seconds() && d.Seconds < maxSeconds) {
+		if t == nil || t.processingOn != w {
 			continue
 		}
 
-		m.placement.setExpected(t, expectedTime{compute: float32(2 * t.work(d.Seconds))})
-		m.placement.updateAvailability(w)
+		t.prefix.recordRunning(d.Seconds)
+		m.placement.updateExpectedTime(t)
+
+		// Raise the estimate for a task that is running longer than expected.
+		if !t.is(flagSeceded) && t.work(d.Seconds) > t.expected.seconds() && d.Seconds < maxSeconds {
+			m.placement.setExpected(t, expectedTime{compute: float32(2 * t.work(d.Seconds))})
+			m.placement.updateAvailability(w)
+		}
 	}
 }
 
@@ -498,8 +498,10 @@ func (ix *workerIndex) checkLost(report reportFunc) {
 		orders := len(w.replicaRequests.acquire) + len(w.replicaRequests.remove)
 		if len(w.processing)+len(w.hasWhat)+orders+w.actors+w.steals.outgoing+w.retirement.operations > 0 ||
 			w.incomingBytes != 0 {
-			report(fmt.Sprintf("lost worker %s still has %d tasks, %d results, %d orders, %d actors, %d steals, %d retirements and %d incoming bytes",
-				w.address, len(w.processing), len(w.hasWhat), orders, w.actors, w.steals.outgoing, w.retirement.operations, w.incomingBytes), "")
+			report(fmt.Sprintf("lost worker %s still has %d tasks, %d results, %d orders, %d actors, "+
+				"%d steals, %d retirements and %d incoming bytes",
+				w.address, len(w.processing), len(w.hasWhat), orders, w.actors,
+				w.steals.outgoing, w.retirement.operations, w.incomingBytes), "")
 		}
 	}
 }
