@@ -165,7 +165,8 @@ func (m *Machine) BatchRuns() (runs []BatchRun) {
 		slices.SortFunc(tasks, func(a, b *task) int {
 			if seen[a.key] == seen[b.key] {
 				return cmp.Compare(a.runID, b.runID)
-			} else if seen[a.key] {
+			}
+			if seen[a.key] {
 				return -1
 			}
 			return 1
@@ -174,8 +175,8 @@ func (m *Machine) BatchRuns() (runs []BatchRun) {
 		for _, t := range tasks {
 			needs := t.restrictions.resources
 			if !t.is(flagSeceded) {
-				threads = threads - max(needs[wire.ThreadsResource], 1)
-				memory = memory - needs[wire.MemoryResource]
+				threads -= max(needs[wire.ThreadsResource], 1)
+				memory -= needs[wire.MemoryResource]
 			}
 
 			if threads < 0 || (memory < 0 && w.registration.MemoryLimit > 0) {

@@ -82,7 +82,8 @@ func (x *explainer) unknown(k wire.Key) {
 	story := x.m.Story(k)
 	if n := len(story); n > 0 {
 		last := story[n-1]
-		x.addLine("%v is forgotten %s after %s: no client holds a future for it, or a dependency was lost and cannot be recomputed; submit it again",
+		x.addLine("%v is forgotten %s after %s: no client holds a future for it, "+
+			"or a dependency was lost and cannot be recomputed; submit it again",
 			k, x.sinceText(last.Time), last.Stimulus)
 		return
 	}
@@ -152,7 +153,8 @@ func (x *explainer) recovering(t *task) {
 		names += fmt.Sprintf(" and %d more", n)
 	}
 
-	x.addLine("%v was recovered after a scheduler restart and is waiting for %s to reconnect (%s), in case it already ran there; the wait ends in at most %v",
+	x.addLine("%v was recovered after a scheduler restart and is waiting for %s to reconnect (%s), "+
+		"in case it already ran there; the wait ends in at most %v",
 		t.key, units.Count(len(absent), "worker"), names,
 		max(recoveryTimeout-x.m.recovery.waited, time.Second).Round(time.Second))
 }
@@ -252,7 +254,7 @@ func (x *explainer) queued(t *task) {
 // programs says whose tasks occupy the workers that t is waiting for, unless they all belong to
 // its own program.
 func (x *explainer) programs(t *task, workers []*worker) {
-	own := t.lane.share
+	taskShare := t.lane.share
 	assigned := map[*share]int{}
 	urgent := map[*share]int{}
 	for _, w := range workers {
@@ -267,7 +269,7 @@ func (x *explainer) programs(t *task, workers []*worker) {
 		}
 	}
 
-	others := slices.DeleteFunc(slices.Collect(maps.Keys(assigned)), func(s *share) bool { return s == own })
+	others := slices.DeleteFunc(slices.Collect(maps.Keys(assigned)), func(s *share) bool { return s == taskShare })
 	if len(others) == 0 {
 		return
 	}
@@ -297,7 +299,7 @@ func (x *explainer) programs(t *task, workers []*worker) {
 	if n := len(others) - maxExplainedPrograms; n > 0 {
 		x.addLine("%v is also waiting for threads used by %s", t.key, units.Count(n, "other program"))
 	}
-	x.addLine("%v belongs to %s; at equal priority, programs share threads by weight", t.key, describe(own))
+	x.addLine("%v belongs to %s; at equal priority, programs share threads by weight", t.key, describe(taskShare))
 }
 
 func (x *explainer) processing(t *task) {

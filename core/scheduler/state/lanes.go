@@ -57,8 +57,12 @@ func (m *Machine) chooseLane(s *share, parent *task, created []*task, wanted []w
 
 	for _, t := range needed {
 		from := t.lane
-		if from != to && (t.state == Released || (from.share == s && from.index > to.index) ||
-			(from.share != s && isLarge(from.unfinished, len(needed)))) {
+		if from == to {
+			continue
+		}
+
+		inLaterLane := from.share == s && from.index > to.index
+		if t.state == Released || inLaterLane || (from.share != s && isLarge(from.unfinished, len(needed))) {
 			m.changeLane(t, to)
 		}
 	}

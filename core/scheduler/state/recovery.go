@@ -221,11 +221,11 @@ func (m *Machine) canAdoptRun(t *task, w *worker) bool {
 // workerReturned stops waiting for the workers that w is or replaces: those with its
 // address, its name or its nanny.
 func (m *Machine) workerReturned(w *worker) {
-	now := &w.registration
+	joined := &w.registration
 	if r := m.recovery; r != nil {
 		for _, address := range slices.Sorted(maps.Keys(r.absent)) {
-			if old := r.absent[address]; address == w.address || old.Name == now.Name ||
-				(old.Nanny != "" && old.Nanny == now.Nanny) {
+			old := r.absent[address]
+			if address == w.address || old.Name == joined.Name || (old.Nanny != "" && old.Nanny == joined.Nanny) {
 				delete(r.absent, address)
 				m.journal.add(record.Workers.Delete(address))
 			}
@@ -233,10 +233,10 @@ func (m *Machine) workerReturned(w *worker) {
 	}
 
 	saved := record.Worker{
-		Name:   now.Name,
-		Nanny:  now.Nanny,
-		Pid:    now.Pid,
-		ID:     now.ServerID,
+		Name:   joined.Name,
+		Nanny:  joined.Nanny,
+		Pid:    joined.Pid,
+		ID:     joined.ServerID,
 		Python: w.isDedicatedToPython(),
 	}
 	m.journal.add(record.Workers.Put(w.address, saved))
@@ -300,7 +300,9 @@ func (m *Machine) finishRecovery() {
 		t := m.tasks.Get(h.Key)
 		if m.workers.byAddress[h.worker.address] != h.worker {
 			continue
-		} else if t != nil && t.state == Memory {
+		}
+
+		if t != nil && t.state == Memory {
 			m.replicas.add(t, h.worker)
 		} else {
 			m.freeKey(h.worker, h.Key)
@@ -329,7 +331,8 @@ func (m *Machine) settleRecovered(t *task, lostActor bool, summary *Recovery) {
 		m.toErred(t)
 	case !t.hasRunSpec():
 		summary.Lost = append(summary.Lost, t.key)
-		t.markLostDependencies(fmt.Sprintf("the scheduler restarted, and no worker that holds %s reconnected; scatter it again", t.key))
+		t.markLostDependencies(fmt.Sprintf("the scheduler restarted, "+
+			"and no worker that holds %s reconnected; scatter it again", t.key))
 		m.transitions.recommend(t, Forgotten)
 	case t.is(flagLostDependencies):
 		m.transitions.recommend(t, Forgotten)

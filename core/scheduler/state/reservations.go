@@ -192,10 +192,10 @@ func (p *placement) workerToReserve(t *task, ahead []*task, limit float64) (best
 			continue
 		}
 
-		if !slices.ContainsFunc(ahead, func(a *task) bool {
-			return a.restrictions.allows(w) &&
-				a.restrictions.hasResourcesLeft(w)
-		}) {
+		wantedAhead := slices.ContainsFunc(ahead, func(a *task) bool {
+			return a.restrictions.allows(w) && a.restrictions.hasResourcesLeft(w)
+		})
+		if !wantedAhead {
 			best = w
 			limit = seconds
 		}
@@ -290,7 +290,8 @@ func describeReserved(name string, n float64) string {
 	case wire.MemoryResource:
 		return units.FormatBytes(int64(min(n, 1<<62))) + " of memory"
 	case SecondsResource:
-		return units.FormatDuration(time.Duration(min(math.Ceil(n), math.MaxInt32))*time.Second) + " of remaining worker lifetime"
+		lifetime := time.Duration(min(math.Ceil(n), math.MaxInt32)) * time.Second
+		return units.FormatDuration(lifetime) + " of remaining worker lifetime"
 	}
 	return ""
 }

@@ -173,13 +173,14 @@ func (p *placement) placeable(l *restrictions) (now, later bool) {
 	if l.checkedVersion != p.workers.version {
 		l.checkedVersion = p.workers.version
 		l.placeableNow, l.placeableLater = p.findPlaceable(l)
-		l.support = (runtimeSupport{})
+		l.support = runtimeSupport{}
 
 		if !l.placeableLater {
 			l.support = p.workers.findSupport(l)
 		}
 		if l.support.problem != "" && l.runtime == pythonRuntime && p.config.RefusesCommands {
-			l.support.problem = "programs.senders: nobody turns Python off on default workers without --runtimes=go,python; " + l.support.problem
+			l.support.problem = "programs.senders: nobody turns Python off on default workers " +
+				"without --runtimes=go,python; " + l.support.problem
 		}
 	}
 	return l.placeableNow, l.placeableLater
@@ -370,7 +371,13 @@ func (m *Machine) BlockedTasks() (all []BlockedTasks) {
 	}
 
 	for l, t := range examples {
-		all = append(all, BlockedTasks{l.unrunnable + l.backlog, t.key, t.prefix.name, l.needs(), m.workers.explainUnrunnable(l)})
+		all = append(all, BlockedTasks{
+			Tasks:   l.unrunnable + l.backlog,
+			Example: t.key,
+			Prefix:  t.prefix.name,
+			Needs:   l.needs(),
+			Missing: m.workers.explainUnrunnable(l),
+		})
 	}
 
 	for _, l := range m.placement.queues {
@@ -378,7 +385,12 @@ func (m *Machine) BlockedTasks() (all []BlockedTasks) {
 			continue
 		}
 		for t := range l.queue.eachWhile {
-			all = append(all, BlockedTasks{l.queue.length + l.backlog, t.key, t.prefix.name, l.needs(), ""})
+			all = append(all, BlockedTasks{
+				Tasks:   l.queue.length + l.backlog,
+				Example: t.key,
+				Prefix:  t.prefix.name,
+				Needs:   l.needs(),
+			})
 			break
 		}
 	}

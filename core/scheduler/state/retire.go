@@ -185,8 +185,11 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 	paused := q.workers.anyWithStatus(statusPaused)
 	mayRunSoon := (paused || q.workers.anyWithStatus(statusInit)) && r.worker.retirement.replaced == ""
 	runsTasks := len(r.worker.processing) > 0 && !(r.Replaced && r.worker.status == statusPaused)
-	switch busy := copying > 0 || runsTasks; {
+	busy := copying > 0 || runsTasks
+
+	switch {
 	case len(stuck) > 0 && mayRunSoon && q.event.now.Sub(r.stuckSince) < maxPauseWait:
+		// Wait for a paused or new worker that can take the results.
 	case len(stuck) > 0 && !(r.Leaves && busy):
 		reason := "no other running worker can take them"
 		if t := q.tasks.Get(stuck[0]); t.is(flagUnreadable) {

@@ -164,7 +164,13 @@ func (p *placement) rankOf(t *task) rank {
 	s := t.lane.share
 	all := &p.shares.all
 	threads := p.workers.threads
-	return rank{t.priority[0], s.Load(all, threads) / s.weight, s.turn, t.lane.Load(all, threads), t.lane.index}
+	return rank{
+		priority:  t.priority[0],
+		shareLoad: s.Load(all, threads) / s.weight,
+		turn:      s.turn,
+		laneLoad:  t.lane.Load(all, threads),
+		lane:      t.lane.index,
+	}
 }
 
 // runsBefore reports whether a should get a thread before b.

@@ -106,8 +106,8 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
 		m.removeProcessing(t)
 		m.addAbandonedRun(t, w)
 	case w.runsAlone() && !cause.IsComplete(): // the report may excuse the task
-		if x := &m.records.exits; !slices.Contains(x.awaited, w) {
-			x.awaited = append(x.awaited, w)
+		if exits := &m.records.exits; !slices.Contains(exits.awaited, w) {
+			exits.awaited = append(exits.awaited, w)
 		}
 		m.addKilledRun(t, w, cause)
 		m.removeProcessing(t)
@@ -127,18 +127,18 @@ func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
 // indicates that the worker had started the task by itself.
 func (m *Machine) blame(t *task, w *worker, death *failure.Death, alone bool) *failure.Cause {
 	t.prefix.suspicious++
-	x := t.rareFields()
-	x.deaths = append(x.deaths, death)
+	rare := t.rareFields()
+	rare.deaths = append(rare.deaths, death)
 	return m.applyDeathPolicy(t, w, t.runID, alone)
 }
 
 // applyDeathPolicy decides what follows for t from a death during the given run.
 func (m *Machine) applyDeathPolicy(t *task, w *worker, run int64, alone bool) *failure.Cause {
-	x := t.rare
+	rare := t.rare
 	allowed := m.config.AllowedFailures
 	defer m.journal.amend(t)
 
-	outOfMemory := w.runsAlone() && x.deaths[len(x.deaths)-1].OutOfMemory
+	outOfMemory := w.runsAlone() && rare.deaths[len(rare.deaths)-1].OutOfMemory
 	if outOfMemory && m.grantOOMRetry(t, w, run, alone) {
 		return nil
 	}
@@ -148,15 +148,15 @@ func (m *Machine) applyDeathPolicy(t *task, w *worker, run int64, alone bool) *f
 	if outOfMemory {
 		s := m.shortageOf(t, w)
 		// Dying alone shows that the task also caused the death that made it a suspect.
-		if (alone && int(t.suspicious)+min(x.suspect.Excused, 1) > allowed) || s.InputBytes > s.Limit {
-			return failure.OutOfMemory(t.key, x.deaths, allowed, s)
+		if (alone && int(t.suspicious)+min(rare.suspect.Excused, 1) > allowed) || s.InputBytes > s.Limit {
+			return failure.OutOfMemory(t.key, rare.deaths, allowed, s)
 		}
 	}
 
 	if int(t.suspicious) <= allowed {
 		return nil
 	}
-	return failure.KilledWorker(t.key, x.deaths, max(int(t.suspicious), len(x.deaths)), allowed, w.address)
+	return failure.KilledWorker(t.key, rare.deaths, max(int(t.suspicious), len(rare.deaths)), allowed, w.address)
 }
 
 // WorkerExit reports how a worker process exited, for use in KilledWorker errors. If
@@ -234,20 +234,23 @@ func (m *Machine) reviseBlame(w *worker) {
 			continue
 		}
 
-		x := t.rare
-		x.deaths = slices.DeleteFunc(slices.Clone(x.deaths), func(other *failure.Death) bool { return other == &d.Death }) // the history shares the slice
+		// Clone the slice, because the history shares it.
+		rare := t.rare
+		rare.deaths = slices.DeleteFunc(slices.Clone(rare.deaths), func(other *failure.Death) bool {
+			return other == &d.Death
+		})
 		t.suspicious--
 
 		var cause *failure.Cause
 		if reevaluate && d.mayBeCausedBy(t.key) {
-			x.deaths = append(x.deaths, &d.Death)
+			rare.deaths = append(rare.deaths, &d.Death)
 			cause = m.applyDeathPolicy(t, w, b.run, d.alone == t.key)
 		} else {
 			t.prefix.cleared++
 			m.journal.amend(t)
 		}
 
-		if x.heldFor == w {
+		if rare.heldFor == w {
 			m.releaseHold(t, cause)
 		}
 	}
@@ -283,12 +286,12 @@ func (m *Machine) releaseHold(t *task, cause *failure.Cause) {
 
 // failHeldTasks fails the held tasks that a report did not excuse, or whose report is overdue.
 func (m *Machine) failHeldTasks() {
-	x := &m.records.exits
-	if len(x.awaited) == 0 {
+	exits := &m.records.exits
+	if len(exits.awaited) == 0 {
 		return
 	}
 
-	x.awaited = slices.DeleteFunc(x.awaited, func(w *worker) bool {
+	exits.awaited = slices.DeleteFunc(exits.awaited, func(w *worker) bool {
 		if !w.death.Reported && m.event.now.Sub(w.lastSeen) < exitReportTimeout {
 			return false
 		}
@@ -298,8 +301,8 @@ func (m *Machine) failHeldTasks() {
 		for _, b := range w.death.blamedTasks {
 			if t := m.tasks.Get(b.key); t != nil && t.rare != nil && t.rare.heldFor == w {
 				deaths := t.rare.deaths
-				m.releaseHold(t, failure.KilledWorker(t.key, deaths, max(int(t.suspicious), len(deaths)),
-					m.config.AllowedFailures, w.address))
+				count := max(int(t.suspicious), len(deaths))
+				m.releaseHold(t, failure.KilledWorker(t.key, deaths, count, m.config.AllowedFailures, w.address))
 			}
 		}
 		return true
