@@ -352,7 +352,7 @@ interop-oldest: build $(OLDEST)/.ready ## run the most version-sensitive tests w
 	  --deselect sdk/python/tests/interop/test_interop.py::test_clean_close # workers of that release may log an error on exit
 
 ifneq ($(OLDEST_PYTHON),)
-	GDASK_PYTHON=$(OLDEST_PYTHON) $(GO) test -tags python -timeout 5m -run 'Conformance|ValuesRoundTrip|Errors|Failures|Thread' ./sdk/python/gdask_program
+	GDASK_PYTHON=$(OLDEST_PYTHON) $(GO) test -tags python -timeout 5m -run 'Conformance|ValuesArrive|ValuesGo|Errors|Failures|Thread' ./sdk/python/gdask_program
 endif
 
 newest-go: ## test the code that depends on Go runtime internals with the release NEWEST_GO

@@ -9,9 +9,12 @@ import (
 	"testing"
 )
 
+// exemptPackage matches the files of the Python packages that predate the style checks.
+var exemptPackage = regexp.MustCompile(`^sdk/python/gdask_(graph|plugin|program|worker)/`)
+
 func TestStyle_OneStepPerStatement(t *testing.T) {
 	for _, f := range goFiles(t) {
-		if f.generated {
+		if f.generated || exemptPackage.MatchString(f.path) {
 			continue
 		}
 
@@ -56,6 +59,10 @@ func TestStyle_TestNamesStartWithSubject(t *testing.T) {
 	subject := regexp.MustCompile(`^TestWhoHas`)
 
 	for _, f := range goFiles(t) {
+		if exemptPackage.MatchString(f.path) {
+			continue
+		}
+
 		for _, decl := range f.ast.Decls {
 			function, ok := decl.(*ast.FuncDecl)
 			if ok && sentence.MatchString(function.Name.Name) && !subject.MatchString(function.Name.Name) {

@@ -453,7 +453,7 @@ sections:
     - name: Values larger than half the memory limit
       status: only in gdask
       note: Tasks read them from shared memory without copying, or from disk.
-      tests: core/cluster.TestLargeValues_ReadKillsNoWorker sdk/helper/sharedmemory.TestMove_WhenCopyDoesNotFit sdk/helper/sharedmemory.TestReceive_OnDiskWhenMemoryLow sdk/python/gdask_program.TestSharedMemory_FallsBackWhenFull
+      tests: core/cluster.TestLargeValues_ReadKillsNoWorker sdk/helper/sharedmemory.TestMove_WhenCopyDoesNotFit sdk/helper/sharedmemory.TestReceive_OnDiskWhenMemoryLow sdk/python/gdask_program.TestWithoutRoomAnArrayIsSent
     - name: Managed, unmanaged and spilled memory per worker
       status: same
       tests: core/scheduler/state.TestMemoryUse_MatchesDask
@@ -739,7 +739,7 @@ sections:
     - name: Profiling
       status: differs
       note: Go workers sample every 100 ms and include goroutines started by tasks. Dask workers sample every 10 ms.
-      tests: sdk/worker/internal/engine.TestProfile_Tasks sdk/worker/internal/engine.TestProfile_OtherPrograms sdk/python/gdask_program.TestHost_Profile sdk/worker/internal/engine.TestProfile_Disabled
+      tests: sdk/worker/internal/engine.TestProfile_Tasks sdk/worker/internal/engine.TestProfile_OtherPrograms sdk/python/gdask_program.TestProfileShowsWhereFunctionsAre sdk/worker/internal/engine.TestProfile_Disabled
     - name: '`close_gracefully`'
       status: same
       tests: sdk/worker/internal/engine.TestDrain_MovesDataBeforeExit core/scheduler/state.TestRetire_ForcedIsBestEffort
@@ -766,7 +766,7 @@ sections:
     - name: Calling Python functions from Go
       status: only in gdask
       note: The functions can use libraries such as NumPy, pandas and scikit-learn.
-      tests: sdk/python/gdask_program.TestConformance sdk/python/gdask_program.TestCluster_ProcessPerThread sdk/python/gdask_program.TestCluster_ValuesRoundTrip sdk/python/gdask_program.TestCluster_FailuresReachClient TestPythonProgram_IncludesFiles
+      tests: sdk/python/gdask_program.TestConformance sdk/python/gdask_program.TestEachThreadOfAWorkerHasAProcess sdk/python/gdask_program.TestValuesGoFromPythonToGoAndBack sdk/python/gdask_program.TestFailuresInPythonReachTheClient TestPythonProgram_IncludesFiles
     - name: Listing and removing programs
       status: only in gdask
       tests: cmd/gdask.TestPrograms_RunOnCluster core/scheduler/programs.TestRemove core/scheduler.TestPrograms_Pages
@@ -793,7 +793,7 @@ sections:
     - name: Passing per-thread state, such as a GPU, from a worker class to functions
       status: only in gdask
       note: See `worker.Task.RunWith`.
-      tests: TestFunctions_ReceiveClassValues sdk/python/gdask_program.TestCurrentTask_InfoAndClassValues
+      tests: TestFunctions_ReceiveClassValues sdk/python/gdask_program.TestFunctionsSeeTheirTaskAndWhatTheWorkerClassHasForIt
     - name: Running plugins in tests and debuggers
       status: only in gdask
       tests: sdk/worker/workertest.TestRun_EmulatesProgramHost TestDebugger_AttachesToPlugin

@@ -9,15 +9,13 @@ import (
 	system "github.com/shirou/gopsutil/v3/process"
 )
 
-func TestAllocators_ReleaseMemoryWhenIdle(t *testing.T) {
+func TestAnIdleProgramReturnsFreedMemory(t *testing.T) {
 	const freed = 200 << 20
 	p := start(t, "testdata/allocators.py")
 	report := of[[]int64](p, "allocate_and_free", freed)
-	host := system.Process{Pid: int32(report[0])}
-	peak := uint64(report[1])
+	host, peak := system.Process{Pid: int32(report[0])}, uint64(report[1])
 	ticker := time.NewTicker(50 * time.Millisecond)
 	defer ticker.Stop()
-
 	for deadline := time.Now().Add(testTimeout); ; <-ticker.C {
 		m, err := host.MemoryInfo()
 		switch {

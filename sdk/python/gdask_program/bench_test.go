@@ -33,19 +33,15 @@ func BenchmarkArrays(b *testing.B) {
 	const length = 100_000_000 / 8
 	ctx, cancel := context.WithTimeout(b.Context(), 10*time.Minute)
 	defer cancel()
-
-	c, err := gdask.NewClient(ctx,
-		cluster.LocalOptions{Workers: 2, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}})
+	c, err := gdask.NewClient(ctx, cluster.LocalOptions{Workers: 2, Threads: 1, Scheduler: scheduler.Options{DashboardAddress: "none"}})
 	if err != nil {
 		b.Fatal(err)
 	}
 	defer c.Close()
-
 	pids, err := gdask.Run(ctx, c, process, gdask.RunOptions{}, 0)
 	if err != nil {
 		b.Fatal(err)
 	}
-
 	workers := slices.Sorted(maps.Keys(pids))
 	on := func(i int) gdask.Options { return gdask.Options{Impure: true, Workers: workers[i : i+1]} }
 	for name, start := range map[string]func() *gdask.Future[[]float64]{
@@ -54,20 +50,17 @@ func BenchmarkArrays(b *testing.B) {
 	} {
 		b.Run(name, func(b *testing.B) {
 			b.SetBytes(8 * length)
-
 			for range b.N {
 				b.StopTimer()
 				made := start()
 				if err := made.Exception(ctx); err != nil {
 					b.Fatal(err)
 				}
-
 				b.StartTimer()
 				read := touch.With(on(1)).Submit(c, made)
 				if _, err := read.Result(ctx); err != nil {
 					b.Fatal(err)
 				}
-
 				gdask.Release(made)
 				gdask.Release(read)
 			}

@@ -69,15 +69,9 @@ func init() { gdask.RegisterErrorType[*noPrices]("cluster.NoPrices") }
 
 func newCluster(t *testing.T, workers, threads int) (context.Context, *gdask.Client) {
 	t.Helper()
-
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	t.Cleanup(cancel)
-
-	c, err := gdask.NewClient(ctx, cluster.LocalOptions{
-		Workers:   workers,
-		Threads:   threads,
-		Scheduler: scheduler.Options{DashboardAddress: "none"},
-	})
+	c, err := gdask.NewClient(ctx, cluster.LocalOptions{Workers: workers, Threads: threads, Scheduler: scheduler.Options{DashboardAddress: "none"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,7 +84,7 @@ func newCluster(t *testing.T, workers, threads int) (context.Context, *gdask.Cli
 }
 
 // A Python interpreter can use only one core, so each worker thread gets its own process.
-func TestCluster_ProcessPerThread(t *testing.T) {
+func TestEachThreadOfAWorkerHasAProcess(t *testing.T) {
 	ctx, c := newCluster(t, 1, 3)
 	seen := map[int]bool{}
 	for calls := 0; len(seen) < 3; calls += 100 { // keep going while the other two processes start
@@ -102,13 +96,12 @@ func TestCluster_ProcessPerThread(t *testing.T) {
 			seen[pid] = true
 		}
 	}
-
 	if len(seen) != 3 {
 		t.Errorf("the tasks ran in %d processes", len(seen))
 	}
 }
 
-func TestCluster_ValuesRoundTrip(t *testing.T) {
+func TestValuesGoFromPythonToGoAndBack(t *testing.T) {
 	ctx, c := newCluster(t, 2, 1)
 	parts := []*gdask.Future[[]float64]{ramp.Submit(c, 100_000), ramp.Submit(c, 10), ramp.Submit(c, 200_000)}
 	all := join.Submit(c, parts) // some parts must be fetched from the other worker
@@ -116,36 +109,31 @@ func TestCluster_ValuesRoundTrip(t *testing.T) {
 	if want := 100_000.0*99_999/2 + 45 + 49_995.0*49_994/2; err != nil || sum != want {
 		t.Errorf("got %v, %v, want %v", sum, err, want)
 	}
-
 	type order struct {
 		Country string
 		Price   float64
 		Pieces  int
 	}
-
 	got, err := revenue.Submit(c, []order{{"fr", 1.5, 2}, {"de", 10, 1}, {"fr", 1, 1}}).Result(ctx)
 	if want := map[string]float64{"fr": 4, "de": 10}; err != nil || !maps.Equal(got, want) {
 		t.Errorf("got %v, %v, want %v", got, err, want)
 	}
 }
 
-func TestCluster_TablesAndArrays(t *testing.T) {
+func TestTablesAndArraysGoFromPythonToGoAndBack(t *testing.T) {
 	ctx, c := newCluster(t, 1, 1)
 	type sales struct {
 		Orders gdask.Table          `msgpack:"orders"`
 		Grid   gdask.Array[float64] `msgpack:"grid"`
 	}
-
 	got, err := gdask.FuncOf[sales](onCluster, "sales").Submit(c).Result(ctx)
 	if err != nil || !slices.Equal(got.Grid.Shape, []int{3, 2}) || !slices.Equal(got.Grid.Data, []float64{0, 3, 1, 4, 2, 5}) {
 		t.Fatalf("got %v, %v", got.Grid, err)
 	}
-
 	byCountry, err := revenue.Submit(c, got.Orders).Result(ctx)
 	if want := map[string]float64{"fr": 4, "de": 10}; err != nil || !maps.Equal(byCountry, want) {
 		t.Errorf("got %v, %v, want %v", byCountry, err, want)
 	}
-
 	text, err := gdask.FuncOf[string](onCluster, "describe").Submit(c, got.Orders, got.Grid).Result(ctx)
 	if want := "Table 3 ndarray [[0.0, 3.0], [1.0, 4.0], [2.0, 5.0]]"; err != nil || text != want {
 		t.Errorf("got %q, %v, want %q", text, err, want)
@@ -156,17 +144,12 @@ func TestCluster_TablesAndArrays(t *testing.T) {
 // directory.
 func newSpillingCluster(t *testing.T) (context.Context, *gdask.Client, string) {
 	t.Helper()
-
 	ctx, cancel := context.WithTimeout(t.Context(), 3*testTimeout)
 	t.Cleanup(cancel)
-
 	memory := worker.DefaultMemory()
-	memory.Target = 0.01
-	memory.Compression = "none"
+	memory.Target, memory.Compression = 0.01, "none"
 	o := cluster.LocalOptions{Workers: 1, Threads: 1, MemoryLimit: "1GiB", Scheduler: scheduler.Options{DashboardAddress: "none"}}
-	o.Worker.Memory = &memory
-	o.Worker.LocalDirectory = t.TempDir()
-
+	o.Worker.Memory, o.Worker.LocalDirectory = &memory, t.TempDir()
 	c, err := gdask.NewClient(ctx, o)
 	if err != nil {
 		t.Fatal(err)
@@ -179,10 +162,8 @@ func newSpillingCluster(t *testing.T) (context.Context, *gdask.Client, string) {
 // wait for.
 func waitForFiles(t *testing.T, ctx context.Context, directory string, n int) {
 	t.Helper()
-
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-
 	for {
 		files, err := filepath.Glob(filepath.Join(directory, "worker-*", "dask-scratch-space", "worker-*", "storage", "*"))
 		if len(files) >= n {
@@ -197,7 +178,7 @@ func waitForFiles(t *testing.T, ctx context.Context, directory string, n int) {
 
 // Reading a truncated part of a mapped file kills the Python process, just as a disk
 // error would.
-func TestCluster_RecomputesAfterDiskFault(t *testing.T) {
+func TestValuesWhoseDiskFailsUnderPythonAreComputedAgain(t *testing.T) {
 	ctx, c, directory := newSpillingCluster(t)
 	const n = 2_000_000
 	numbers := ramp.Submit(c, n)
@@ -205,18 +186,15 @@ func TestCluster_RecomputesAfterDiskFault(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitForFiles(t, ctx, directory, 1)
-
 	pid := process.With(gdask.Options{Impure: true}).Submit(c, 1)
 	cut := filepath.Join(t.TempDir(), "cut")
 	if sum, err := totalOfCutFile.Submit(c, numbers, cut).Result(ctx); sum != n*(n-1)/2 || err != nil {
 		t.Errorf("the sum is %v, %v", sum, err)
 	}
-
 	before, err := pid.Result(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-
 	after, err := process.With(gdask.Options{Impure: true}).Submit(c, 1).Result(ctx)
 	if after == before || err != nil {
 		t.Errorf("the process %d goes on, %v; was the file read?", after, err)
@@ -224,7 +202,7 @@ func TestCluster_RecomputesAfterDiskFault(t *testing.T) {
 }
 
 // Objects that only Python can decode are spilled too.
-func TestCluster_MoreObjectsThanMemory(t *testing.T) {
+func TestMoreObjectsThanMemory(t *testing.T) {
 	ctx, c, directory := newSpillingCluster(t)
 	const tables, rows = 30, 100_000 // 24 MB in total; 10 tables fit in memory
 	all := table.Map(c, slices.Repeat([]int{rows}, tables), numbers(tables))
@@ -233,7 +211,6 @@ func TestCluster_MoreObjectsThanMemory(t *testing.T) {
 		t.Fatal(err)
 	}
 	waitForFiles(t, ctx, directory, tables/2)
-
 	again, err := gdask.Gather(ctx, sumOf.With(gdask.Options{Impure: true}).Map(c, all))
 	if err != nil || !slices.Equal(sums, again) || sums[3] != 3*rows {
 		t.Errorf("got %v and then %v, %v", sums, again, err)
@@ -249,7 +226,7 @@ func numbers(n int) []int {
 }
 
 // A function that runs out of file descriptors must not crash the program and lose its results.
-func TestCluster_SurvivesFileLimit(t *testing.T) {
+func TestAProgramWithoutFreeFilesGoesOn(t *testing.T) {
 	ctx, c := newCluster(t, 1, 1)
 	const n = 100_000
 	kept := ramp.Submit(c, n)
@@ -257,7 +234,6 @@ func TestCluster_SurvivesFileLimit(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-
 	busy := processAfter.Submit(c, 0.3) // occupies the only connection, so sending the result needs a new one
 	if x, err := kept.Result(ctx); len(x) != n || err != nil {
 		t.Errorf("got %d numbers, %v", len(x), err)
@@ -270,24 +246,22 @@ func TestCluster_SurvivesFileLimit(t *testing.T) {
 	}
 }
 
-func TestCluster_RunOnAllWorkers(t *testing.T) {
+func TestRunCallsFunctionsInPythonOnAllWorkers(t *testing.T) {
 	ctx, c := newCluster(t, 2, 1)
 	pids, err := gdask.Run(ctx, c, process, gdask.RunOptions{}, 0)
 	if len(pids) != 2 || err != nil {
 		t.Errorf("got %v, %v", pids, err)
 	}
-	if _, err = gdask.Run(ctx, c, fail, gdask.RunOptions{}); !errors.Is(err, errValue) ||
-		!strings.Contains(err.Error(), "NoPrices: no prices for monday") {
+	if _, err = gdask.Run(ctx, c, fail, gdask.RunOptions{}); !errors.Is(err, errValue) || !strings.Contains(err.Error(), "NoPrices: no prices for monday") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestCluster_FailuresReachClient(t *testing.T) {
+func TestFailuresInPythonReachTheClient(t *testing.T) {
 	ctx, c := newCluster(t, 1, 1)
 	_, err := fail.Submit(c).Result(ctx)
 	failed, ok := errors.AsType[*gdask.TaskError](err)
-	if !ok || !strings.HasSuffix(failed.Message, "NoPrices: no prices for monday") ||
-		!strings.Contains(failed.Stack, `raise NoPrices("monday")`) {
+	if !ok || !strings.HasSuffix(failed.Message, "NoPrices: no prices for monday") || !strings.Contains(failed.Stack, `raise NoPrices("monday")`) {
 		t.Errorf("got %v, %+v", err, failed)
 	}
 	if missing, ok := errors.AsType[*noPrices](err); !ok || missing.Day != "monday" || !errors.Is(err, errValue) {
@@ -296,18 +270,15 @@ func TestCluster_FailuresReachClient(t *testing.T) {
 	if _, err = read.Submit(c, "/does/not/exist").Result(ctx); !errors.Is(err, fs.ErrNotExist) || errors.Is(err, errValue) {
 		t.Errorf("got %v", err)
 	}
-
 	_, err = sleep.With(gdask.Options{Timeout: 50 * time.Millisecond}).Submit(c).Result(ctx)
 	if err == nil || !strings.Contains(err.Error(), "timeout of 0.05 s exceeded") || !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v", err)
 	}
-
 	_, err = die.Submit(c).Result(ctx)
 	if killed, ok := errors.AsType[*gdask.KilledWorkerError](err); !ok ||
 		!strings.Contains(killed.Error(), "exit code 3") || !strings.Contains(killed.Error(), "about to leave") {
 		t.Errorf("got %v", err)
 	}
-
 	waits := sleep.Submit(c)
 	waits.Cancel()
 	if pids, err := gdask.Gather(ctx, process.Map(c, []int{1, 2})); err != nil || slices.Contains(pids, 0) {
@@ -316,7 +287,7 @@ func TestCluster_FailuresReachClient(t *testing.T) {
 }
 
 // The function cannot be interrupted from Python, and blocks everything else in its process.
-func TestCluster_UninterruptibleTimeout(t *testing.T) {
+func TestATimeoutEndsAFunctionThatPythonCannotInterrupt(t *testing.T) {
 	ctx, c := newCluster(t, 1, 1)
 	held := ramp.Submit(c, 10_000) // held by the process that will be killed
 	if _, err := held.Result(ctx); err != nil {

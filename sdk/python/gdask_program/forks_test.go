@@ -4,7 +4,7 @@ package gdaskprogram_test
 
 import "testing"
 
-func TestFork_ChildExitsWithoutReply(t *testing.T) {
+func TestAForkedChildExitsInsteadOfAnswering(t *testing.T) {
 	p := start(t, "testdata/functions.py")
 	for leave, want := range map[string]int{"99": 0, "sys.exit(7)": 7, "1 / 0": 1} {
 		if got := of[int](p, "exit_code_of_child", leave); got != want {

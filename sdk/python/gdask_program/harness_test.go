@@ -50,7 +50,6 @@ func start(t *testing.T, file string) *program {
 // startOf is like start, but disables shared memory on the worker side if sends is true.
 func startOf(t *testing.T, file string, sends bool) *program {
 	t.Helper()
-
 	path := executable(t, file)
 	dir := filepath.Dir(path)
 	socket, err := net.Listen("unix", dir+"/socket")
@@ -58,73 +57,52 @@ func startOf(t *testing.T, file string, sends bool) *program {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = socket.Close() })
-
 	p := &program{T: t, sends: sends, directory: dir, ended: make(chan error, 1)}
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
-
 	context.AfterFunc(ctx, func() { _ = socket.Close() })
 	cmd := exec.CommandContext(ctx, path)
 	cmd.Env = append(os.Environ(), programhost.SocketEnv+"="+dir+"/socket", programhost.TokenEnv+"=secret", "PYTHONPATH="+dir)
-
 	out, in := io.Pipe()
-	cmd.Stdout = in
-	cmd.Stderr = in
+	cmd.Stdout, cmd.Stderr = in, in
 	p.output = bufio.NewReader(out)
-
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-
 	go func() {
 		err := cmd.Wait()
-		// The program can no longer connect.
-		_ = in.CloseWithError(io.EOF)
-		_ = socket.Close()
+		_, _ = in.CloseWithError(io.EOF), socket.Close() // the program can no longer connect
 		p.ended <- err
 	}()
-
 	p.control = p.accept(socket)
 	p.hello = p.greeting(p.control)
-
 	p.send(p.control, &programhost.ToHost{Welcome: &programhost.Welcome{
-		Version:         1,
-		Connections:     1,
-		Threads:         1,
-		SharedMemory:    !sends,
-		LargeValues:     true,
-		ProfileInterval: 0.001,
+		Version: 1, Connections: 1, Threads: 1, SharedMemory: !sends, LargeValues: true, ProfileInterval: 0.001,
 	}})
-
 	p.work = p.accept(socket)
 	if h := p.greeting(p.work); h.Connection != programhost.WorkConnection {
 		t.Fatalf("the second connection is %+v", h)
 	}
-
 	return p
 }
 
 // executable builds a program from a Python file and returns its path.
 func executable(t *testing.T, file string) string {
 	t.Helper()
-
 	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-
 	name := filepath.Base(file)
 	data, err := gdaskprogram.Executable("", strings.TrimSuffix(name, ".py"), map[string][]byte{name: text})
 	if err != nil {
 		t.Fatal(err)
 	}
-
 	dir, err := os.MkdirTemp("", "gdask") // t.TempDir is too long for a socket path
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
-
 	path := filepath.Join(dir, "program")
 	if err := os.WriteFile(path, data, 0o700); err != nil {
 		t.Fatal(err)
@@ -134,7 +112,6 @@ func executable(t *testing.T, file string) string {
 
 func (p *program) accept(l net.Listener) *wire.Conn {
 	p.Helper()
-
 	nc, err := l.Accept()
 	if err != nil {
 		said, _ := io.ReadAll(p.output)
@@ -143,7 +120,6 @@ func (p *program) accept(l net.Listener) *wire.Conn {
 	if err := nc.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
 		p.Fatal(err)
 	}
-
 	c := wire.NewPlainConn(nc, wire.Settings{})
 	p.Cleanup(func() { _ = c.Close() })
 	return c
@@ -151,7 +127,6 @@ func (p *program) accept(l net.Listener) *wire.Conn {
 
 func (p *program) greeting(c *wire.Conn) *programhost.Hello {
 	p.Helper()
-
 	h := p.receive(c).Hello
 	if h == nil || h.Token != "secret" {
 		p.Fatalf("got the greeting %+v", h)
@@ -187,7 +162,6 @@ func (p *program) send(c *wire.Conn, m *programhost.ToHost) {
 // call returns a run that calls the named function. Python ignores the call's signature.
 func (p *program) call(name string, args ...any) programhost.Run {
 	p.Helper()
-
 	c := &task.Call{Name: name}
 	for _, a := range args {
 		if k, ok := a.(wire.Key); ok {
@@ -196,7 +170,6 @@ func (p *program) call(name string, args ...any) programhost.Run {
 		}
 		c.Args = append(c.Args, task.Arg{Value: a})
 	}
-
 	o, err := c.Encode()
 	if err != nil {
 		p.Fatal(err)
@@ -223,16 +196,13 @@ func (p *program) results(n int) []programhost.Result {
 // value returns the value of a result, fetching it from the program if necessary.
 func (p *program) value(r programhost.Result, t reflect.Type) any {
 	p.Helper()
-
 	if r.Outcome != "" {
 		p.Fatalf("the outcome is %q, %+v", r.Outcome, r.Failure)
 	}
-
 	o := r.Value
 	if r.Kept {
 		o = p.encoded(r.Run)
 	}
-
 	v, err := task.DecodeValue(o, t)
 	if err != nil {
 		p.Fatal(err)
@@ -243,7 +213,6 @@ func (p *program) value(r programhost.Result, t reflect.Type) any {
 // encoded fetches a value from the program without decoding it.
 func (p *program) encoded(handle uint64) wire.Opaque {
 	p.Helper()
-
 	p.send(p.work, &programhost.ToHost{Get: []uint64{handle}})
 	v := p.receive(p.work).Values[0]
 	if v.Error != "" {
@@ -262,7 +231,6 @@ func of[R any](p *program, name string, args ...any) R {
 // printed waits until the program prints a line containing text.
 func (p *program) printed(text string) {
 	p.Helper()
-
 	for {
 		line, err := p.output.ReadString('\n')
 		if strings.Contains(line, text) {

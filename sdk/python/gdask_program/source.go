@@ -69,39 +69,30 @@ var moduleName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*$`)
 func Executable(interpreter, main string, files map[string][]byte) ([]byte, error) {
 	begin := ""
 	if interpreter == "" {
-		interpreter = defaultInterpreter
-		begin = start
+		interpreter, begin = defaultInterpreter, start
 	}
-
 	if len(interpreter) > maxInterpreter || strings.ContainsAny(interpreter, "\r\n") {
-		return nil, fmt.Errorf("python: invalid interpreter %q: must be a single line of at most %d bytes",
-			interpreter, maxInterpreter)
+		return nil, fmt.Errorf("python: invalid interpreter %q: must be a single line of at most %d bytes", interpreter, maxInterpreter)
 	}
 	if !moduleName().MatchString(main) {
 		return nil, fmt.Errorf("python: cannot import %s.py: file name must contain only letters, digits and underscores", main)
 	}
-
-	all := map[string][]byte{"__main__.py": fmt.Appendf(nil, "%s%sfrom %s import main\n\nmain(%q)\n",
-		begin, check(), Name, main)}
+	all := map[string][]byte{"__main__.py": fmt.Appendf(nil, "%s%sfrom %s import main\n\nmain(%q)\n", begin, check(), Name, main)}
 	for name, text := range files {
-		if _, taken := all[name]; taken || !fs.ValidPath(name) || strings.HasPrefix(name, Name+"/") ||
-			name == Name+".py" {
+		if _, taken := all[name]; taken || !fs.ValidPath(name) || strings.HasPrefix(name, Name+"/") || name == Name+".py" {
 			return nil, fmt.Errorf("python: file name %s is reserved or invalid; rename the file", name)
 		}
 		all[name] = text
 	}
-
 	own, err := fs.Glob(Source, "*.py")
 	if err != nil {
 		return nil, err
 	}
-
 	for _, name := range own {
 		if all[path.Join(Name, name)], err = Source.ReadFile(name); err != nil {
 			return nil, err
 		}
 	}
-
 	return archive("#!"+interpreter+"\n", all)
 }
 
@@ -113,12 +104,10 @@ func archive(first string, files map[string][]byte) ([]byte, error) {
 		names = append(names, name)
 	}
 	slices.Sort(names)
-
 	var out bytes.Buffer
 	out.WriteString(first)
 	w := zip.NewWriter(&out)
 	w.SetOffset(int64(len(first)))
-
 	for _, name := range names {
 		f, err := w.CreateHeader(&zip.FileHeader{Name: name, Method: zip.Store})
 		if err == nil {
@@ -128,7 +117,6 @@ func archive(first string, files map[string][]byte) ([]byte, error) {
 			return nil, err
 		}
 	}
-
 	err := w.Close()
 	return out.Bytes(), err
 }

@@ -19,7 +19,7 @@ import (
 type withoutTasks struct{ *testing.T }
 
 func (t withoutTasks) Run(name string, f func(withoutTasks)) bool {
-	if (strings.HasPrefix(name, "worker/") && name != "worker/python") || name == "handshake/mtls" {
+	if strings.HasPrefix(name, "worker/") && name != "worker/python" || name == "handshake/mtls" {
 		return true
 	}
 	return t.T.Run(name, func(t *testing.T) { f(withoutTasks{t}) })
@@ -30,12 +30,7 @@ func TestConformance(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-
 	suite.Worker(withoutTasks{t}, suite.Program{
-		Path:  path,
-		Args:  args,
-		Env:   os.Environ(),
-		Class: worker.Dask,
-		Specs: &suite.Specs{Runtime: "python"},
+		Path: path, Args: args, Env: os.Environ(), Class: worker.Dask, Specs: &suite.Specs{Runtime: "python"},
 	})
 }
