@@ -8,7 +8,6 @@ import dask
 import pytest
 from distributed import CancelledError, Client, Lock, get_client, get_worker
 
-import gdask
 import jobs
 from conftest import START, start_scheduler, start_worker, until
 
@@ -39,6 +38,8 @@ def test_retry_reports_outcome_to_dask_client(client, monkeypatch):
 
 
 def test_retry_reports_outcome_to_gdask_client(client, monkeypatch):
+    import gdask  # not at the top, because Dask workers without the package import this module
+
     with gdask.Client(client.scheduler.address, set_as_default=False) as own:
         f = own.submit(jobs.now, pure=False)
         before = f.result(START)
