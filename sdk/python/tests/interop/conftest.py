@@ -6,12 +6,14 @@ GDASK_BIN is the path of the gdask binary. Every wait has a timeout.
 from __future__ import annotations
 
 import collections
+import functools
 import os
 import pathlib
 import re
 import signal
 import subprocess
 import sys
+import tempfile
 import threading
 
 import pytest
@@ -93,9 +95,15 @@ class Process:
         return code
 
 
+@functools.cache
+def state_directory() -> tempfile.TemporaryDirectory:
+    """Return this run's state directory. In the user's, a random port could match the journal of an earlier run."""
+    return tempfile.TemporaryDirectory(prefix="gdask-state-")
+
+
 def start_scheduler(*options: str, **env: str) -> Process:
     binary = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
-    env = {"GDASK_PYTHON": os.environ.get("GDASK_PYTHON", sys.executable)} | env
+    env = {"GDASK_PYTHON": os.environ.get("GDASK_PYTHON", sys.executable), "GDASK_SCHEDULER__STATE_DIRECTORY": state_directory().name} | env
     p = Process("gdask scheduler", binary, "scheduler", "--host", "127.0.0.1", "--port", "0", *options, **env)
     p.address = p.wait_for(r"(tcp|tls|wss?)://127\.0\.0\.1:\d+")
     return p
