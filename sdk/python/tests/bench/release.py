@@ -21,8 +21,12 @@ WORKLOADS = {
 
 
 def measure(executable: str, workload: str) -> dict[str, float]:
-    output = subprocess.check_output([executable, "bench", "--processes", *workload.split()], text=True, timeout=600)
-    records = map(json.loads, output.splitlines())
+    command = [executable, "bench", "--processes", *workload.split()]
+    result = subprocess.run(command, capture_output=True, text=True, timeout=600, check=False)
+    if result.returncode != 0:
+        raise SystemExit(f"{' '.join(command)} exited with code {result.returncode}:\n{result.stderr}")
+
+    records = map(json.loads, result.stdout.splitlines())
     return {record["figure"]: record["median"] for record in records}
 
 
