@@ -29,6 +29,8 @@ func TestMemory_SharedCountsForOwner(t *testing.T) {
 	}
 
 	sharedmemory.FreeOSMemory() // or the garbage of earlier tests is freed while this one measures
+	t.Cleanup(sharedmemory.FreeOSMemory)
+
 	before, err := Memory(os.Getpid())
 	if err != nil {
 		t.Fatal(err)
