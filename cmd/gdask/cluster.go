@@ -133,6 +133,8 @@ func (a *app) runCluster(ctx context.Context, s *settings.Settings, started func
 		return err
 	}
 
+	cluster.MarkStandalone()
+
 	journaled := s.Options.Scheduler.StateDirectory != "" && !s.Options.Scheduler.DisableJournal
 	return a.withCluster(ctx, s, journaled, func(lc *cluster.LocalCluster) error {
 		if started != nil {

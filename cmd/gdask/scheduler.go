@@ -54,6 +54,10 @@ func (a *app) schedulerCommand() *cobra.Command {
 			}
 
 			exitsWithParent := os.Getenv(process.LifelineEnv) != ""
+			if !exitsWithParent {
+				cluster.MarkStandalone()
+			}
+
 			a.complete = func(s *settings.Settings) error {
 				if exitsWithParent {
 					s.Options.Scheduler.DisableJournal = true

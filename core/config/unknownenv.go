@@ -13,8 +13,8 @@ import (
 // otherVariables lists the GDASK_* variables that are not configuration, without the
 // prefix. A trailing * matches any suffix.
 var otherVariables = []string{
-	"BIN", "COMM_PLUGINS", "CONFIG", "DESCENDANT_OF", "EXEC_FD", "GOLDEN_OUT", "INTEROP", "JOB_*", "LIFELINE",
-	"NANNY_CHANGES", "NANNY_DIRECTORY", "PLUGIN", "PLUGIN_NAME",
+	"BACKGROUND_HOST", "BIN", "COMM_PLUGINS", "CONFIG", "DESCENDANT_OF", "EXEC_FD", "GOLDEN_OUT", "INTEROP",
+	"JOB_*", "LIFELINE", "NANNY_CHANGES", "NANNY_DIRECTORY", "PLUGIN", "PLUGIN_NAME",
 	"PLUGIN_PATH", "PRELOAD_*", "PROGRAM_*", "PYTHON", "PYTHON_CLASS_CONFIG", "PYTHON_PACKAGES", "PYTHON_WORKER_*", "RUN_DIR",
 	"SCHEDULER_ADDRESS", "SCHEDULER_FILE", "SSHTEST_*", "TEST_*",
 }

@@ -241,7 +241,15 @@ func (p *Program) Locate(ctx context.Context, target, file string) (*schedulerfi
 			return f, nil
 		}
 	}
-	return choose(schedulerfile.Published(), target)
+
+	// Each job on a node can have its own cluster, even under the same name.
+	running := schedulerfile.Published()
+	job := schedulerfile.CurrentJob(p.Getenv)
+	own := slices.DeleteFunc(slices.Clone(running), func(f *schedulerfile.File) bool { return f.Origin.Job != job })
+	if f, err := choose(own, target); err == nil {
+		return f, nil
+	}
+	return choose(running, target)
 }
 
 // choose returns the scheduler of the named cluster, or the only scheduler if name is empty.

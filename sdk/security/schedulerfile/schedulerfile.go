@@ -28,6 +28,9 @@ type File struct {
 	Cluster string `json:"gdask_cluster"` // cluster name; empty for a standalone scheduler
 	Path    string `json:"-"`             // file path, if given by the user or the environment
 
+	// Origin is set only in published files.
+	Origin Origin `json:"gdask_origin,omitzero"`
+
 	// Security holds the credentials that clients and workers need to connect.
 	Security security.Options `json:"security,omitzero"`
 }
