@@ -11,6 +11,10 @@ import (
 // The requests and responses below are msgpack, named by their Go fields. A batch is
 // referred to by its number or its name.
 
+// Version is the version of these requests. The first schedulers report none, and ignore the
+// fields that they do not know.
+const Version = 2
+
 // SubmitRequest defines a batch.
 type SubmitRequest struct {
 	ID      string // random, so that repeating the request is harmless
@@ -30,6 +34,10 @@ type SubmitRequest struct {
 	Identity map[string]string
 	After    []string // batches that must succeed first
 	Options  Options
+
+	// Needs names the features, such as "--rerun", that a scheduler of an earlier [Version] would
+	// ignore. A client does not send the request to such a scheduler.
+	Needs []string
 }
 
 // Options holds the settings that can change when a batch is retried or resumed.
@@ -49,6 +57,9 @@ type Summary struct {
 	ID      string  `json:"-"` // see SubmitRequest
 	Command string  `json:"command"`
 	Options Options `json:"-"`
+
+	Version  int               `json:"-"` // the scheduler's; if it is 0, the fields below are not set
+	Identity map[string]string `json:"-"`
 }
 
 // ListRequest asks for the state of some batches, or of all if there are none.
@@ -63,6 +74,7 @@ type ListRequest struct {
 type RetryRequest struct {
 	Batch   string
 	Options *Options // replaces the batch's options if set
+	Needs   []string // see SubmitRequest
 }
 
 // TasksRequest asks for a page of a batch's tasks, in order.

@@ -19,6 +19,8 @@ const (
 	RetryOp  = "batch_retry"
 	CancelOp = "batch_cancel"
 
+	VersionOp = "batch_version"
+
 	RequestField = "request"
 )
 
@@ -54,6 +56,11 @@ func (c Client) Retry(ctx context.Context, r RetryRequest) (Submitted, error) {
 // Cancel cancels the unfinished tasks of batches. If one is unknown, it cancels nothing.
 func (c Client) Cancel(ctx context.Context, batches []string) ([]Submitted, error) {
 	return call[[]Submitted](ctx, c, CancelOp, batches)
+}
+
+// Version returns the scheduler's [Version].
+func (c Client) Version(ctx context.Context) (int, error) {
+	return call[int](ctx, c, VersionOp, struct{}{})
 }
 
 func call[R any](ctx context.Context, c Client, op string, request any) (response R, err error) {

@@ -113,7 +113,14 @@ func summarize(s Scheduler, batches []*batch) []Summary {
 	runs := runsOf(s, batches...)
 	all := make([]Summary, len(batches))
 	for i, b := range batches {
-		all[i] = Summary{Batch: b.status(s, runs[b.Number]), ID: b.ID, Command: b.Command, Options: b.Options}
+		all[i] = Summary{
+			Batch:    b.status(s, runs[b.Number]),
+			ID:       b.ID,
+			Command:  b.Command,
+			Options:  b.Options,
+			Version:  Version,
+			Identity: b.Identity,
+		}
 	}
 	return all
 }

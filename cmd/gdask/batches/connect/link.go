@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -30,6 +31,25 @@ type link struct {
 	send   batch.Client
 	close  func()
 	stored bool
+}
+
+// sendIfSupported sends a request, unless the scheduler would ignore a part of it.
+func (l *link) sendIfSupported(ctx context.Context, r *request, payload []byte) ([]byte, error) {
+	if len(r.needs) == 0 || l.stored {
+		return l.send(ctx, r.op, payload)
+	}
+
+	version, err := l.send.Version(ctx)
+	if err != nil && !errors.Is(err, knownerrors.ErrUnknownOperation) {
+		return nil, err
+	}
+	if version < batch.Version {
+		return nil, fmt.Errorf("the cluster runs an earlier release of gdask, which does not support %s; "+
+			"once its batches have finished, stop it with `gdask stop`, and try again with this release",
+			strings.Join(r.needs, ", "))
+	}
+
+	return l.send(ctx, r.op, payload)
 }
 
 // lostError is a failure after which the request should be repeated.
@@ -79,8 +99,9 @@ func (s *Session) dial(ctx context.Context, f *schedulerfile.File) (*link, error
 		reply, err := pool.CallRaw(ctx, f.Address, request)
 		if remote, ok := errors.AsType[*wire.RemoteError](err); ok && !errors.Is(err, knownerrors.ErrNotHandled) {
 			if errors.Is(remote, knownerrors.ErrUnknownOperation) {
-				return nil, fmt.Errorf("the scheduler at %s does not support batches; upgrade it to this release of gdask",
+				err := fmt.Errorf("the scheduler at %s does not support batches; upgrade it to this release of gdask",
 					f.Address)
+				return nil, knownerrors.Mark(err, knownerrors.ErrUnknownOperation)
 			}
 			if errors.Is(remote, knownerrors.ErrBatchNotFound) {
 				return nil, knownerrors.Mark(operate.WithoutRoute(err), knownerrors.ErrBatchNotFound)
@@ -104,6 +125,7 @@ type request struct {
 	batches []string       // the existing batches that it refers to, or may resume
 	options *batch.Options // of the tasks that it adds, if known
 	wait    time.Duration  // how long the scheduler may hold back its response
+	needs   []string       // see batch.SubmitRequest.Needs
 	probe   bool           // the request must not start a cluster
 }
 
@@ -121,6 +143,7 @@ func parseRequest(op string, payload []byte) (*request, error) {
 		Name, Batch    string
 		Batches, After []string
 		Options        *batch.Options
+		Needs          []string
 		Wait           time.Duration
 	}
 
@@ -128,6 +151,7 @@ func parseRequest(op string, payload []byte) (*request, error) {
 	r.batches = slices.Concat(fields.Batches, fields.After)
 	r.options = fields.Options
 	r.wait = fields.Wait
+	r.needs = fields.Needs
 
 	if name := fields.Name + fields.Batch; name != "" && len(r.batches) == 0 {
 		r.batches = []string{name}

@@ -178,7 +178,7 @@ func (s *Session) attempt(ctx context.Context, r *request, payload []byte) ([]by
 		done := logs.WhenSlow(r.wait+slowResponse, func() {
 			s.outage.Do(func() { s.notef("the scheduler is not responding; waiting for up to %v", s.reconnectTimeout) })
 		})
-		response, err = l.send(ctx, r.op, payload)
+		response, err = l.sendIfSupported(ctx, r, payload)
 		done()
 		release()
 	}

@@ -51,6 +51,8 @@ func (b *Batches) Handlers() request.Handlers {
 		batch.ListOp:   handler(list),
 		batch.TasksOp:  handler(tasks),
 		batch.LiveOp:   handler(live),
+
+		batch.VersionOp: handler(version),
 	}
 }
 
@@ -64,6 +66,8 @@ func handler[Q, R any](handle func(*request.Call, Q) (R, error)) request.Handler
 		return wire.BytesOpaque(encoded), err
 	}
 }
+
+func version(*request.Call, struct{}) (int, error) { return batch.Version, nil }
 
 // Recover continues the batches in directory, which is created only with the first batch. It
 // must be called before any peer connects.
