@@ -32,7 +32,10 @@ const fields = "JobArrayID:|,State:|,exit_code:|,EndTime:|,BatchHost:|,Reason:|,
 // job a few minutes after it finishes.
 func (c *config) listJobs(ctx context.Context) ([]slurmJob, error) {
 	clusters := c.clusters()
-	args := []string{"--array", "--states=all", "--user=" + strconv.Itoa(os.Getuid()), "--Format=" + fields + ":|"}
+	args := []string{
+		"--all", // includes hidden partitions
+		"--array", "--states=all", "--user=" + strconv.Itoa(os.Getuid()), "--Format=" + fields + ":|",
+	}
 	if clusters == "" {
 		args = append(args, "--noheader") // with clusters, the headers are needed for the cluster names
 	}

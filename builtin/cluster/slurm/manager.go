@@ -60,6 +60,7 @@ type manager struct {
 	mu    sync.Mutex
 	pools map[string]bool // pools with submitted jobs
 	alive map[string]bool // pools that had unfinished jobs when they were last listed
+	polls map[string]poll // by pool
 }
 
 var (
@@ -81,6 +82,7 @@ func newManager(c *config) (*manager, error) {
 		now:        time.Now,
 		pools:      map[string]bool{},
 		alive:      map[string]bool{},
+		polls:      map[string]poll{},
 	}, nil
 }
 
@@ -120,20 +122,20 @@ func (m *manager) Submit(ctx context.Context, pool clustermanager.Pool, jobs []c
 		return context.Cause(ctx)
 	}
 
-	known, err := m.config.listJobs(ctx)
-	if err != nil {
-		return err
+	known := m.readQueue(ctx, 0)
+	if known.err != nil {
+		return known.err
 	}
-	m.config.removeOldLogs(known, time.Now())
+	m.config.removeOldLogs(known.jobs, time.Now())
 
 	missing := slices.DeleteFunc(slices.Clone(jobs), func(j clustermanager.Job) bool {
-		return slices.ContainsFunc(known, func(k slurmJob) bool { return k.pool == pool.ID && k.id == j.ID })
+		return slices.ContainsFunc(known.jobs, func(k slurmJob) bool { return k.pool == pool.ID && k.id == j.ID })
 	})
 	if len(missing) == 0 {
 		return nil
 	}
 
-	pool, err = m.prepare(ctx, pool)
+	pool, err := m.prepare(ctx, pool)
 	if err != nil {
 		return err
 	}
@@ -176,6 +178,7 @@ func (m *manager) submitArray(ctx context.Context, pool clustermanager.Pool, job
 
 	_, err = run(ctx, jobEnvironment(os.Environ(), pool.Env), s.script(), "sbatch", s.arguments()...)
 	if err == nil {
+		m.expectChange()
 		m.follow(pool.ID, jobs)
 		return nil
 	}
@@ -247,20 +250,19 @@ func (m *manager) Render(_ context.Context, pool clustermanager.Pool, job cluste
 
 // List implements clustermanager.Manager.
 func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobStatus, error) {
-	jobs, err := m.config.listJobs(ctx)
-	if err != nil {
-		return nil, err
+	known := m.pollQueue(ctx, pool)
+	if known.err != nil {
+		return nil, known.err
 	}
 
 	var list []clustermanager.JobStatus
 	var duplicates []slurmJob
-	now := m.now()
-	for _, j := range jobs {
+	for _, j := range known.jobs {
 		if j.pool != pool {
 			continue
 		}
 
-		s := j.jobStatus(now)
+		s := j.jobStatus(known.started)
 		if s.Cause == clustermanager.Failed && j.exit.signal == int(syscall.SIGKILL) {
 			if line := m.findOOMMessage(ctx, pool, j.id); line != "" {
 				s.Cause = clustermanager.OutOfMemory
@@ -289,31 +291,30 @@ func (m *manager) List(ctx context.Context, pool string) ([]clustermanager.JobSt
 
 	// A hung controller may accept a job after the submission was retried. Keep the first
 	// and cancel the duplicates.
-	err = cancelJobs(ctx, duplicates)
-	return list, err
+	return list, m.cancelJobs(ctx, duplicates)
 }
 
 // Cancel implements clustermanager.Manager. Slurm sends SIGTERM, followed by SIGKILL
 // after the cluster-wide KillWait period, so the job is killed even if this process has
 // exited by then.
 func (m *manager) Cancel(ctx context.Context, pool string, ids []string, _ time.Duration) error {
-	jobs, err := m.config.listJobs(ctx)
-	if err != nil {
-		return err
+	known := m.readQueue(ctx, 0)
+	if known.err != nil {
+		return known.err
 	}
 
 	var active []slurmJob
-	for _, j := range jobs {
+	for _, j := range known.jobs {
 		if j.pool == pool && slices.Contains(ids, j.id) && j.state != "COMPLETING" &&
 			j.jobStatus(m.now()).State != clustermanager.Ended {
 			active = append(active, j)
 		}
 	}
-	return cancelJobs(ctx, active)
+	return m.cancelJobs(ctx, active)
 }
 
 // cancelJobs cancels jobs. Jobs that finish concurrently do not cause an error.
-func cancelJobs(ctx context.Context, jobs []slurmJob) error {
+func (m *manager) cancelJobs(ctx context.Context, jobs []slurmJob) error {
 	numbers := map[string][]string{} // by cluster, since Slurm job IDs are unique only within one
 	for _, j := range jobs {
 		numbers[j.cluster] = append(numbers[j.cluster], j.number)
@@ -324,6 +325,7 @@ func cancelJobs(ctx context.Context, jobs []slurmJob) error {
 		args := append([]string{"--quiet"}, jobNumbers...)
 		_, err := run(ctx, queryEnvironment(cluster), "", "scancel", args...)
 		errs = append(errs, err)
+		m.expectChange()
 	}
 	return errors.Join(errs...)
 }
