@@ -28,7 +28,7 @@ func (c *LocalCluster) Pools() []scaling.Pool {
 			Workers:     s.Workers,
 			Decisions:   s.Decisions,
 			Adaptive:    p.adaptive(),
-			Paused:      s.Paused,
+			Paused:      s.Paused || s.Rejected, // clients stop waiting for workers in both cases
 			Problem:     cmp.Or(s.StartProblem, s.ScaleDownProblem, s.ManagerProblem),
 		}
 	}

@@ -21,13 +21,17 @@ type Scale struct {
 	// cluster scales to zero.
 	DropResults bool
 
-	// Automatic is set by adaptive scaling. Only manual scaling resumes a pool that
-	// paused after failures.
+	// Automatic is set by adaptive scaling. Unlike manual scaling, it does not resume a
+	// pool that paused after failures.
 	Automatic bool
 
 	// Reason records the requester or cause in the list of decisions.
 	Reason string
 }
+
+// Revive makes the pool forget its failures, and resumes it if it is paused. Count is reported
+// back as [State.Revivals].
+type Revive struct{ Count int }
 
 // Connected lists all workers connected to the scheduler, including those outside the pool.
 type Connected struct{ Workers []Member }

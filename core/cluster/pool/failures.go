@@ -13,19 +13,27 @@ import (
 var replaceBackoff = retry.Policy{Initial: initialDelay}
 
 // failures tracks consecutive unexpected worker exits. After maxFailures, the pool pauses
-// until it is scaled manually.
+// until it is revived or scaled manually.
 type failures struct {
 	count   int
 	attempt int       // newest attempt at the last failure; workers started by then are not counted again
 	retry   time.Time // earliest start time for the next worker
 	paused  bool
 	text    string // latest reason; "" once all workers have started
+
+	startText string // latest reason if that worker never joined; "" once another has
 }
 
-// countFailure records a worker's unexpected exit. w is nil if the manager rejected the job.
+func (e Revive) apply(p *Pool) {
+	p.revivals = e.Count
+	p.failure = failures{}
+	p.submitSoon()
+}
+
+// countFailure records a worker's unexpected exit.
 func (p *Pool) countFailure(w *worker, reason string) {
 	failure := &p.failure
-	if failure.paused || (w != nil && failure.count > 0 && w.attempt <= failure.attempt) {
+	if failure.paused || (failure.count > 0 && w.attempt <= failure.attempt) {
 		return
 	}
 
@@ -36,9 +44,12 @@ func (p *Pool) countFailure(w *worker, reason string) {
 	failure.count++
 	failure.attempt = p.attempt
 	failure.text = reason
+	if w.joined.IsZero() {
+		failure.startText = reason
+	}
 
 	delay := replaceBackoff.Delay(failure.count - 1)
-	if failure.count == 1 && w != nil && !w.joined.IsZero() {
+	if failure.count == 1 && !w.joined.IsZero() {
 		delay = 0 // the worker had joined, so its replacement should too
 	}
 	failure.retry = p.now.Add(delay)
@@ -55,10 +66,6 @@ func (p *Pool) countFailure(w *worker, reason string) {
 		}
 	}
 
-	if w == nil {
-		p.reportPause()
-		return
-	}
 	if p.readLog.busy {
 		return // the pause is reported when the log arrives
 	}
@@ -78,22 +85,19 @@ func (p *Pool) hasStableWorker(w *worker) bool {
 			return true
 		}
 	}
-	return w != nil && stable(w)
+	return stable(w)
 }
 
 func (e LogRead) apply(p *Pool) {
 	p.readLog.busy = false
 	if !p.failure.paused {
-		return // the pool was scaled in the meantime
+		return // the pool was revived or scaled in the meantime
 	}
 
 	if len(e.Lines) > 0 {
 		p.failure.text += "; last output:\n  " + strings.Join(e.Lines, "\n  ")
 	}
-	p.reportPause()
-}
 
-func (p *Pool) reportPause() {
 	p.failure.text = fmt.Sprintf("stopped starting workers after %d consecutive failures; "+
 		"scale the pool to retry; last failure: %s", maxFailures, p.failure.text)
 	p.log(Error, "%s", p.failure.text)

@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -29,7 +30,7 @@ func (p *Pool) listJobs() {
 
 const (
 	// stoppingPollInterval is the faster polling interval used while jobs are stopping, since
-	// the cluster is waiting for them.
+	// the cluster is waiting for them. The Slurm manager relies on it to refresh its cache.
 	stoppingPollInterval = 500 * time.Millisecond
 
 	// stoppingPeriod is how long a job is assumed to be stopping after its worker disconnects.
@@ -105,6 +106,7 @@ func (e Listed) apply(p *Pool) {
 
 func (p *Pool) handleActiveJob(w *worker, j clustermanager.JobStatus) {
 	w.submitted = true
+	w.acceptedAt = cmp.Or(w.acceptedAt, p.now)
 	w.job = j
 	if j.State != clustermanager.Running && w.started.IsZero() {
 		w.restored = time.Time{} // it has no results, and starts like any other job
@@ -123,11 +125,15 @@ func (p *Pool) handleFinishedJob(w *worker, j clustermanager.JobStatus) {
 	staying := w.stage == stageNeeded && !p.isExpiring(w)
 	w.stage = stageExited
 	w.finishedAt = p.now
+	p.submitSoon() // the job no longer counts toward a submit limit
 
 	if !w.connected() || p.closing {
 		p.remove(w)
 	}
-	if p.isExpired(w) && (j.Cause == clustermanager.Succeeded || j.Cause == "") {
+
+	expired := p.isExpired(w) && (j.Cause == clustermanager.Succeeded || j.Cause == "")
+	replacedEarly := requested && p.isExpiring(w) && (isExpected(j.Cause) || j.Cause == "")
+	if expired || replacedEarly {
 		j.Cause = clustermanager.TimeLimit
 	}
 	if !w.joined.IsZero() {
@@ -149,7 +155,8 @@ func (p *Pool) handleFinishedJob(w *worker, j clustermanager.JobStatus) {
 			p.setTarget(max(0, p.target-1), fmt.Sprintf("worker %s exited as requested", w.name))
 		}
 		p.log(Info, "worker %s exited as requested", w.name)
-	case isExpected(j.Cause) && p.now.Sub(w.joined) >= stableTime:
+	case j.Cause == clustermanager.TimeLimit, j.Cause == clustermanager.Preempted,
+		isExpected(j.Cause) && p.now.Sub(w.joined) >= stableTime:
 		p.log(Info, "replacing worker %s: %s", w.name, describeExit(j))
 	default:
 		p.countFailure(w, fmt.Sprintf("worker %s exited and will be replaced: %s", w.name, describeExit(j)))

@@ -158,6 +158,8 @@ type Pool struct {
 	warnedTimeLimit bool // the short time limit warning was logged
 
 	failure          failures
+	rejection        rejections
+	revivals         int
 	scaleDownProblem string // why scale-down is blocked; "" if it is not
 	problems         struct{ list, cancel string }
 	managerReached   bool // at least one call to the manager succeeded
@@ -205,6 +207,7 @@ func (p *Pool) Apply(now time.Time, e Event) []Action {
 	p.cancelJobs()
 	p.listJobs()
 	p.clearFailure()
+	p.clearRejections()
 	return p.actions
 }
 
@@ -238,6 +241,8 @@ func (e Scale) apply(p *Pool) {
 
 	if !e.Automatic {
 		p.failure = failures{}
+		p.rejection = rejections{}
+		p.submitSoon()
 		p.scaleDownProblem = ""
 		p.retire.next = time.Time{}
 	}

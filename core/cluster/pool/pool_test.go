@@ -28,9 +28,10 @@ func TestPool_ReachesTarget(t *testing.T) {
 		w.faults = w.random.IntN(20)
 		w.listFaults = w.random.IntN(50)
 		w.forgotten = 50
+		w.rejects = func() bool { return w.fails(2 * w.faults) }
 
 		for range 40 {
-			switch w.random.IntN(6) {
+			switch w.random.IntN(7) {
 			case 0, 1:
 				w.apply(scaleTo(w.random.IntN(8)))
 			case 2:
@@ -41,6 +42,8 @@ func TestPool_ReachesTarget(t *testing.T) {
 				w.retireByClient()
 			case 5: // a worker is stopped externally
 				w.kill(clustermanager.Succeeded)
+			case 6:
+				w.apply(Revive{})
 			}
 			w.run(time.Duration(w.random.IntN(int(10 * time.Second))))
 		}

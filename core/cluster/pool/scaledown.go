@@ -65,7 +65,7 @@ func (p *Pool) stopAll() {
 	}
 }
 
-// compareProgress orders workers by startup progress: queued, then starting, then
+// compareProgress orders workers by startup progress: unsubmitted, then queued, then starting, then
 // running. Ties go to the highest number.
 func compareProgress(a, b *worker) int {
 	progress := func(w *worker) int {
@@ -76,6 +76,8 @@ func compareProgress(a, b *worker) int {
 			return 2
 		case !w.started.IsZero():
 			return 1
+		case !w.submitted:
+			return -1
 		}
 		return 0
 	}

@@ -78,11 +78,12 @@ func (p *Pool) submitJobs() {
 func (e Submitted) apply(p *Pool) {
 	p.submit.finish(p, e.Err)
 	if e.Err != nil { // the jobs may exist anyway, so retry with the same ones
-		p.countFailure(nil, "cluster manager failed to submit jobs: "+e.Err.Error())
+		p.countRejection(e.Err)
 		return
 	}
 
 	p.managerReached = true
+	p.rejection = rejections{}
 
 	accepted := make(map[string]bool, len(p.submitting))
 	for _, j := range p.submitting {

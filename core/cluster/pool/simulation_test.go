@@ -32,9 +32,10 @@ type world struct {
 
 	// faults and listFaults are failure probabilities, in percent.
 	faults, listFaults int
-	forgotten          int  // percentage of finished jobs that the manager forgets
-	startFails         bool // no worker ever joins
-	unwatched          bool // the pool gets no Connected events
+	forgotten          int         // percentage of finished jobs that the manager forgets
+	startFails         bool        // no worker ever joins
+	unwatched          bool        // the pool gets no Connected events
+	rejects            func() bool // whether the manager refuses the next job; may be nil
 	starts             time.Duration
 	keep               map[string]string // workers that cannot retire, with the reason
 	reports            []Report
@@ -223,6 +224,10 @@ func (w *world) submit(jobs []clustermanager.Job) error {
 		w.requested[j.ID] = j.Worker
 		if w.jobs[j.ID] != nil || (lost && w.fails(50)) {
 			continue
+		}
+
+		if w.rejects != nil && w.rejects() {
+			return errors.New("job submit limit")
 		}
 
 		job := &fakeJob{JobStatus: clustermanager.JobStatus{ID: j.ID, State: clustermanager.Queued}, worker: j.Worker}

@@ -21,6 +21,7 @@ type worker struct {
 	attempt       int       // first Submit call that included it; 0 if none
 	submitted     bool      // the manager confirmed the job
 	listed        bool      // the in-flight List must include the job
+	acceptedAt    time.Time // when the manager first listed the job
 	started       time.Time // when the manager first reported the job as running
 	joined        time.Time // when it first connected to the scheduler; zero if never
 	lost          time.Time // when it disconnected; zero while connected
@@ -135,6 +136,7 @@ func (p *Pool) updateMember(w *worker) {
 	case ok && m.Ready && (!p.settings.Supervised || !w.started.IsZero()):
 		if w.joined.IsZero() {
 			w.joined = p.now
+			p.failure.startText = ""
 			if w.stage == stageStopping && w.cancelled.IsZero() && !p.closing {
 				// If it is surplus, it must now be retired first.
 				w.stage = stageNeeded
@@ -170,6 +172,15 @@ type State struct {
 	// Paused is set.
 	StartProblem string
 	Paused       bool
+	Revivals     int // see Revive
+
+	// Rejected means that several submissions in a row have failed. The pool keeps retrying, but
+	// callers should stop waiting for it.
+	Rejected bool
+
+	// WaitReason tells users whose tasks have no worker what the pool is waiting for. It is
+	// empty while workers start normally.
+	WaitReason string
 
 	// ScaleDownProblem explains why surplus workers cannot be removed.
 	ScaleDownProblem string
@@ -186,8 +197,11 @@ func (p *Pool) State() State {
 	s := State{
 		Target:           p.target,
 		Decisions:        slices.Clone(p.decisions),
-		StartProblem:     p.failure.text,
+		StartProblem:     cmp.Or(p.rejection.text, p.failure.text),
 		Paused:           p.failure.paused,
+		Revivals:         p.revivals,
+		Rejected:         p.rejection.count >= maxFailures,
+		WaitReason:       p.waitReason(),
 		ScaleDownProblem: p.scaleDownProblem,
 		ManagerProblem:   cmp.Or(p.problems.list, p.problems.cancel),
 		Recovering:       p.awaiting,
