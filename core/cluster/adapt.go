@@ -16,6 +16,9 @@ import (
 // loadTimeout limits how long to wait for the scheduler to report its load.
 const loadTimeout = 10 * time.Second
 
+// shortageInterval is how often a manually scaled pool that lacks workers tells the scheduler why.
+const shortageInterval = time.Second
+
 // Adapt enables adaptive scaling for the named pool, or disables it if o is nil. In a
 // cluster without named pools, name is "". The options replace those from any earlier
 // call; if they are invalid, the earlier ones stay in effect. Scale and ScaleTo also
@@ -101,7 +104,7 @@ func (c *LocalCluster) runAutoscaler() {
 		next := c.scaleByLoad()
 		timer := time.NewTimer(time.Until(next))
 		if next.IsZero() {
-			timer.Stop() // no pool is adaptive
+			timer.Stop() // no pool needs another check
 		}
 
 		select {
@@ -137,8 +140,14 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 		if err == nil {
 			load = &loads[i]
 		}
+		if load != nil && load.Revivals != described[i].Revivals {
+			p.apply(pool.Revive{Count: load.Revivals})
+		}
 
 		at := p.decide(load)
+		if at.IsZero() && p.isShortOfWorkers() {
+			at = time.Now().Add(shortageInterval)
+		}
 		if next.IsZero() || (!at.IsZero() && at.Before(next)) {
 			next = at
 		}
@@ -147,11 +156,19 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 	return next
 }
 
+func (p *workerPool) isShortOfWorkers() bool {
+	s := progressOf([]*workerPool{p})
+	return s.running < s.target
+}
+
 // describe returns the pool's current and potential workers for the scheduler.
 func (p *workerPool) describe() state.WorkerPool {
 	snapshot := p.snapshot()
 	description := p.settings.initialDescription(p.settings.worker.Scheduler)
 	description.Maximum = snapshot.Target
+	description.WaitReason = snapshot.WaitReason
+	description.Paused = snapshot.Paused
+	description.Revivals = snapshot.Revivals
 
 	adopted := map[string]bool{}
 	if p.settings.hasAdoptedJobs() {
@@ -184,7 +201,7 @@ func (p *workerPool) describe() state.WorkerPool {
 		description.TargetDuration = o.TargetDuration
 	}
 	if snapshot.Paused {
-		description.Maximum = joined // no new workers start until the pool is scaled again
+		description.Maximum = joined // no new workers start until the pool is revived or scaled again
 	}
 
 	return description

@@ -22,6 +22,7 @@ type failures struct {
 	text    string // latest reason; "" once all workers have started
 
 	startText string // latest reason if that worker never joined; "" once another has
+	pauseText string // one line about the pause; "" until the log is read
 }
 
 func (e Revive) apply(p *Pool) {
@@ -94,7 +95,10 @@ func (e LogRead) apply(p *Pool) {
 		return // the pool was revived or scaled in the meantime
 	}
 
+	const briefLines = 3
+	p.failure.pauseText = fmt.Sprintf("stopped starting workers after %d failures: %s", maxFailures, p.failure.text)
 	if len(e.Lines) > 0 {
+		p.failure.pauseText += "; last output: " + strings.Join(e.Lines[max(0, len(e.Lines)-briefLines):], " | ")
 		p.failure.text += "; last output:\n  " + strings.Join(e.Lines, "\n  ")
 	}
 

@@ -12,10 +12,7 @@ const briefQueueTime = 5 * time.Second
 func (p *Pool) waitReason() string {
 	switch {
 	case p.failure.paused:
-		if p.readLog.busy {
-			return p.failure.startText // the full message is about to follow
-		}
-		return p.failure.text
+		return cmp.Or(p.failure.pauseText, p.failure.text)
 	case p.problems.list != "":
 		return p.problems.list + "; retrying"
 	}

@@ -197,6 +197,17 @@ func (b *batch) explainTask(s *state.Machine, index int) []string {
 	return lines
 }
 
+// NewestKey returns the key of the last task in a batch's window, or "" if the window is empty.
+func (m *Machine) NewestKey(number int64) wire.Key {
+	b := m.batches[number]
+	if b == nil || len(b.active) == 0 {
+		return ""
+	}
+
+	newest := slices.Max(slices.Collect(maps.Keys(b.active)))
+	return b.key(newest, b.active[newest])
+}
+
 // OutputArguments returns the arguments of `gdask output` for a failed attempt, or "" if it
 // does not belong to a batch.
 func OutputArguments(a status.Attempt) string {

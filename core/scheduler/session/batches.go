@@ -34,6 +34,7 @@ type batches struct {
 	messages    []wire.Msg           // from the task state machine, not handled yet
 	unconfirmed map[*Worker][]uint64 // outcomes that are not in the store yet
 	waiters     []func()
+	requested   []int64 // batches whose submit or retry took effect in this turn
 	nextExpiry  time.Time
 }
 
@@ -54,7 +55,18 @@ func (s *Session) AfterBatchesSync(fn func()) { s.batches.waiters = append(s.bat
 
 // StartBatch lets the tasks of a submitted or retried batch start once that request is on disk.
 func (s *Session) StartBatch(number int64) {
-	s.AfterBatchesSync(func() { s.batches.machine.Synced(number) })
+	s.AfterBatchesSync(func() {
+		s.batches.machine.Synced(number)
+		s.batches.requested = append(s.batches.requested, number)
+	})
+}
+
+// revivePools gives the pools of newly submitted or retried batches another chance to start workers.
+func (s *Session) revivePools() {
+	for _, number := range s.batches.requested {
+		s.Apply(state.RevivePools{Task: s.batches.machine.NewestKey(number)})
+	}
+	s.batches.requested = nil
 }
 
 // reportOutcome passes the outcome of a batch's task, if any, to the batch machine.
@@ -111,6 +123,7 @@ func (s *Session) runBatches() {
 
 		s.saveBatches()
 		s.startBatchTasks()
+		s.revivePools()
 		s.Flush()
 
 		if len(b.messages) == 0 {

@@ -201,13 +201,18 @@ func (m *Machine) BatchRuns() (runs []BatchRun) {
 	return runs
 }
 
-// UnrunnableReason explains why no current or expected worker can run a task. It returns "" if one can.
+// UnrunnableReason explains why no worker can run a batch's task. It returns "" if one can, or soon will.
 func (m *Machine) UnrunnableReason(k wire.Key) string {
 	t := m.tasks.Get(k)
 	if t == nil || (t.state != NoWorker && t.state != Queued) {
 		return ""
 	}
-	if now, later := m.placement.placeable(t.restrictions); now || later {
+
+	now, later := m.placement.placeable(t.restrictions)
+	if text, found := m.workers.explainPools(t); found && !now {
+		return text
+	}
+	if now || later {
 		return ""
 	}
 	return "its tasks need " + t.restrictions.needs() + ", but " + m.workers.explainUnrunnable(t.restrictions)

@@ -46,6 +46,10 @@ type PoolLoad struct {
 
 	// Unsuited describes the waiting tasks that no pool can run. It is empty if there are none.
 	Unsuited string
+
+	// Revivals changes whenever the pool should forget its failures: a batch that it suits was
+	// submitted or retried, or one of its workers died while it had tasks.
+	Revivals int
 }
 
 // PoolLoads returns the load of each pool, in the order of the latest SetWorkerPools
@@ -55,6 +59,7 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 	loads := make([]PoolLoad, len(m.workers.pools))
 	for i, p := range m.workers.pools {
 		loads[i] = m.scaling.runningLoad(p, mayClose)
+		loads[i].Revivals = p.revivals
 	}
 
 	m.countBacklogs()

@@ -48,6 +48,13 @@ type WorkerPool struct {
 	// TargetDuration is how quickly the current workload should finish. Zero means
 	// DefaultTargetDuration.
 	TargetDuration time.Duration
+
+	// WaitReason says what keeps workers from starting, and Paused that the pool has given up.
+	WaitReason string
+	Paused     bool
+
+	// Revivals is the latest PoolLoad.Revivals that the pool has acted on.
+	Revivals int
 }
 
 // SetWorkerPools declares which workers may still be started. It replaces all previous pools.
@@ -61,6 +68,7 @@ type workerPool struct {
 	withdrawn map[string]runtimes.Withdrawal // runtimes that new workers would announce but fail to start
 
 	newestAdopted bool // see WorkerPool.Adopted
+	revivals      int  // see PoolLoad.Revivals
 }
 
 func (e SetWorkerPools) apply(m *Machine) {
@@ -71,6 +79,9 @@ func (e SetWorkerPools) apply(m *Machine) {
 	for i, p := range e.Pools {
 		n := &workerPool{WorkerPool: p, next: m.newWorker(p.Next), withdrawn: map[string]runtimes.Withdrawal{}}
 		j := slices.IndexFunc(old, func(o *workerPool) bool { return o.Name == p.Name })
+		if j >= 0 {
+			n.revivals = old[j].revivals
+		}
 		if j >= 0 && maps.Equal(p.Runtimes, old[j].Runtimes) { // otherwise the class has changed
 			n.newest = old[j].newest
 			n.newestAdopted = old[j].newestAdopted
@@ -211,11 +222,14 @@ func (p *workerPool) runsSameTasks(o *workerPool) bool {
 }
 
 // mayRun reports whether a new worker from the pool could run tasks with restrictions l.
-func (p *workerPool) mayRun(l *restrictions) bool {
+func (p *workerPool) mayRun(l *restrictions) bool { return p.Maximum > 0 && p.suits(l) }
+
+// suits is like mayRun, but also applies to a pool that starts no workers at present.
+func (p *workerPool) suits(l *restrictions) bool {
 	if l.skipsStandby(p.next) {
 		return false
 	}
-	return p.Maximum > 0 && l.seconds <= p.next.secondsLeft && l.selects(p.next) && p.maySupport(l.runtime) &&
+	return l.seconds <= p.next.secondsLeft && l.selects(p.next) && p.maySupport(l.runtime) &&
 		(p.newest == nil || l.fitsPlatform(p.next))
 }
 

@@ -191,6 +191,7 @@ func (e RemoveWorker) apply(m *Machine) {
 	expected := (e.Expected || w.death.expected) && !w.death.OutOfMemory
 	if !expected {
 		m.workers.rememberLost(w)
+		m.workers.revivePoolOf(w)
 	}
 
 	m.workers.rememberRuntimes(w)
