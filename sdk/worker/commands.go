@@ -4,24 +4,15 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"reflect"
 	"sync"
-	"sync/atomic"
-	"syscall"
-	"time"
 
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/internal/runtimespec"
-	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
-
-// stopSignalDelay is how much later than its commands a worker may react to a signal that
-// was sent to all of them.
-const stopSignalDelay = 2 * time.Second
 
 var commandSchema = sync.OnceValue(func() json.RawMessage {
 	schema, _ := runtimespec.SchemaOf(reflect.TypeFor[command.Spec]()) // the type is valid
@@ -33,16 +24,11 @@ type commands struct {
 	runner       command.Runner
 	environments command.Environments
 	wrapper      ProgramCommand // nil unless the executor implements it
-
-	leaving  chan struct{} // closed once the worker is asked to drain or stop
-	leave    func()
-	stopping atomic.Bool
 }
 
 func newCommands(ex Executor, environment map[string]string) *commands {
-	c := &commands{environments: command.Environments{Defaults: environment}, leaving: make(chan struct{})}
+	c := &commands{environments: command.Environments{Defaults: environment}}
 	c.wrapper, _ = ex.(ProgramCommand)
-	c.leave = sync.OnceFunc(func() { close(c.leaving) })
 	return c
 }
 
@@ -69,7 +55,9 @@ func (c *commands) call(ctx context.Context, run *exec.Run) (any, error) {
 
 	cmd.Out, cmd.Err = run.Output()
 	if cmd.Out != nil {
-		return nil, c.run(ctx, cmd)
+		err := c.runner.Run(ctx, cmd)
+		run.SetCommandReport(cmd.Report)
+		return nil, err
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
@@ -80,7 +68,7 @@ func (c *commands) call(ctx context.Context, run *exec.Run) (any, error) {
 	cmd.Out = stdout
 	cmd.Err = stderr
 
-	err := c.run(ctx, cmd)
+	err := c.runner.Run(ctx, cmd)
 	if stdout.err != nil {
 		return nil, stdout.err
 	}
@@ -93,33 +81,6 @@ func (c *commands) call(ctx context.Context, run *exec.Run) (any, error) {
 
 	result := command.Result{Stdout: stdout.data.Bytes(), Stderr: stderr.data.Bytes()}
 	return encodedResult(command.Runtime, run, result)
-}
-
-// run runs a command. Slurm and systemd stop a worker by sending SIGTERM to all of its
-// processes. A command that fails because of that is rescheduled.
-func (c *commands) run(ctx context.Context, cmd *command.Command) error {
-	err := c.runner.Run(ctx, cmd)
-	failure, ok := errors.AsType[*command.Error](err)
-	if !ok {
-		return err
-	}
-
-	// The command may have handled the signal and exited with any code.
-	if c.stopping.Load() {
-		return task.ErrReschedule
-	}
-
-	if failure.ExitCode == 128+int(syscall.SIGTERM) {
-		select {
-		case <-c.leaving:
-			return task.ErrReschedule
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(stopSignalDelay):
-		}
-	}
-
-	return err
 }
 
 // resultStream collects one stream of a [command.Result], and stops a command that exceeds its limit.

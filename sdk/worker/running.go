@@ -257,7 +257,6 @@ func (r *Running) Watch(ctx context.Context) iter.Seq[string] {
 // ctx is done before the handoff completes, the worker still shuts down and Drain returns
 // an error.
 func (r *Running) Drain(ctx context.Context) error {
-	r.commands.leave()
 	drainErr := r.worker.Drain(ctx)
 	waitErr := r.wait(ctx)
 	return errors.Join(drainErr, waitErr)
@@ -266,8 +265,7 @@ func (r *Running) Drain(ctx context.Context) error {
 // Stop shuts the worker down within the deadline of ctx. It spends at most half of that
 // time handing off data that no other worker holds. Stop may be called more than once.
 func (r *Running) Stop(ctx context.Context, reason string) error {
-	r.commands.stopping.Store(true)
-	r.commands.leave()
+	r.commands.runner.BeginShutdown()
 
 	stopErr := r.worker.Stop(ctx, reason)
 	waitErr := r.wait(ctx)

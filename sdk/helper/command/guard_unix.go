@@ -10,11 +10,11 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lifeline"
 )
 
-// A guard is a shell that kills the groups of running commands when this process exits, even
-// if it is killed. The shell sleeps until then, and reads the groups from an anonymous file
+// A guard is a shell that kills the sessions of running commands when this process exits, even
+// if it is killed. The shell sleeps until then, and reads their IDs from an anonymous file
 // with one fixed-width line per running command, so a command costs only two writes.
 //
-// A group's ID is known only once its command runs. Until it is recorded, and on systems
+// A session's ID is known only once its command runs. Until it is recorded, and on systems
 // without /bin/sh, only the parent-death signal of Linux applies, which does not reach the
 // command's children. Closing that gap would take a second exec for every command.
 type guard struct {
@@ -27,7 +27,13 @@ type guard struct {
 	free  []int
 }
 
-const guardScript = `while read -r group; do [ -z "$group" ] || kill -s KILL -- "-$group"; done <&3`
+// guardScript kills each leader's group, and then the other groups that /proc shows in those sessions.
+const guardScript = `while read -r id; do [ -z "$id" ] || { kill -s KILL -- "-$id"; ids="$ids $id "; }; done <&3
+[ -z "$ids" ] || for file in /proc/[0-9]*/stat; do
+	read -r stat <"$file" || continue
+	set -- ${stat##*) }
+	[ -z "$4" ] || case $ids in *" $4 "*) kill -s KILL -- "-$3";; esac
+done`
 
 const blankLine = "           \n"
 
@@ -78,7 +84,7 @@ func (g *guard) write(line int, text []byte) {
 	}
 }
 
-// close has the shell kill any remaining groups, and waits for it to exit.
+// close has the shell kill any remaining sessions, and waits for it to exit.
 func (g *guard) close() {
 	// Wait for a start that is in progress, and prevent a later one.
 	g.once.Do(func() {})

@@ -8,7 +8,13 @@ import (
 	"runtime"
 )
 
-type guard struct{}
+type (
+	guard    struct{}
+	shutdown struct{}
+)
+
+// BeginShutdown does nothing.
+func (r *Runner) BeginShutdown() {}
 
 // Run fails, because this platform has no process groups.
 func (r *Runner) Run(context.Context, *Command) error {

@@ -11,12 +11,10 @@ import (
 	"runtime"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
 
-	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/internal/childexit"
 )
 
@@ -24,10 +22,10 @@ const bufferSize = 64 << 10
 
 var buffers = sync.Pool{New: func() any { return new([bufferSize]byte) }}
 
-// Run runs a command, and returns once no process of its group is left. Those that remain
-// when the command exits are killed. A failure is an *[Error].
+// Run runs a command, and returns once no process of its session is left. Those that outlive
+// the command are killed when they stop making progress. A failure is an *[Error] or [ErrInterrupted].
 //
-// When ctx is done, the group receives SIGTERM, and SIGKILL 10 seconds later. Run then
+// When ctx is done, the session receives SIGTERM, and SIGKILL 10 seconds later. Run then
 // returns the context's error, whatever the command's exit code.
 func (r *Runner) Run(ctx context.Context, c *Command) error {
 	runtime.Gosched()      // a series of short commands never blocks; see rawPoll
@@ -39,12 +37,15 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 	}
 
 	p := &running{polled: [3]unix.PollFd{{Fd: -1}, {Fd: -1}, {Fd: -1}}, writers: [2]io.Writer{c.Out, c.Err}}
-	defer p.closeFiles()
+	defer func() { closeAll(p.files...) }()
 
 	slot := r.guard.reserve()
+	release := sync.OnceFunc(func() { r.guard.release(slot) })
+	defer release()
+
 	oomKills := r.recentOOMKills()
-	started := time.Now()
-	defer r.guard.release(slot)
+	p.sentinelDeaths = r.shutdown.sentinel.arm()
+	p.startedAt = time.Now()
 
 	if err := p.start(c); err != nil {
 		return CannotStart(err)
@@ -58,147 +59,153 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 	stopWatching := context.AfterFunc(ctx, func() { p.terminate(cmp.Or(r.grace, gracePeriod)) })
 	defer stopWatching()
 
-	status, terminated, err := p.wait()
+	status, err := p.wait()
+	exitCode := status.ExitStatus()
+	if status.Signaled() {
+		exitCode = 128 + int(status.Signal())
+	}
+
+	// A shell reports the signal that killed its child as an exit code.
+	outOfMemory := exitCode == 128+int(unix.SIGKILL) && childexit.CountOOMKills() > oomKills
+	sessionErr := r.finishSession(p, c, exitCode != 0)
+	release() // the ID may be reused while the result is held
+
 	switch {
-	case terminated:
+	case p.isTerminated() && ctx.Err() != nil:
 		return ctx.Err()
 	case err != nil:
 		return fmt.Errorf("cannot wait for the command: %w", err)
-	case status.Exited() && status.ExitStatus() == 0:
-		return nil
+	case r.shutdown.interrupted(ctx, p, exitCode):
+		return ErrInterrupted
+	case exitCode != 0:
+		c.Report.OutOfMemory = outOfMemory
+		return p.exitError(status, exitCode, outOfMemory)
 	}
-
-	e := &Error{
-		ExitCode: status.ExitStatus(),
-		Status:   fmt.Sprint("exit code ", status.ExitStatus()),
-		Detail:   p.lastErrorLine(),
-	}
-
-	signal := status.Signal()
-	if status.Signaled() {
-		e.ExitCode = 128 + int(signal)
-		e.Status = "signal " + cmp.Or(strings.TrimPrefix(unix.SignalName(signal), "SIG"), fmt.Sprint(int(signal)))
-
-		if signal == unix.SIGKILL && childexit.CountOOMKills() > oomKills {
-			e.Status += ", "
-			if time.Since(started) > childexit.OOMWindow { // the kill may have hit another process long ago
-				e.Status += "probably "
-			}
-			e.Status += "out of memory"
-		}
-	}
-
-	return e
+	return sessionErr
 }
 
-// Close releases the runner's resources.
-func (r *Runner) Close() { r.guard.close() }
-
-// exited is the index in running.polled of the file that is ready once the command has exited.
-const exited = 2
-
-// running is the state of one command.
-type running struct {
-	pid        int            // also the ID of the process group
-	polled     [3]unix.PollFd // stdout, stderr and exited; -1 if absent
-	writers    [2]io.Writer
-	files      []int // to close at the end
-	stderr     tail
-	stderrFile string
-
-	mu     sync.Mutex
-	killer *time.Timer // set once the group has received SIGTERM
-	reaped bool        // the PID may have been reused
-}
-
-func (p *running) closeFiles() {
-	for _, fd := range p.files {
-		_ = unix.Close(fd)
-	}
-}
-
-// terminate asks the group to exit, and kills it after the grace period.
-func (p *running) terminate(grace time.Duration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
-	if p.reaped {
-		return
+// finishSession waits for the processes that outlived a command, and reads the remaining output.
+// It fails if it had to kill processes whose work was evidently unfinished.
+func (r *Runner) finishSession(p *running, c *Command, failed bool) error {
+	var killed map[int]member
+	var unfinished bool
+	if mayHaveMembers(p.pid, time.Since(p.startedAt)) {
+		killed, unfinished = p.finishBackground(cmp.Or(r.interval, backgroundInterval), failed, c.Err)
 	}
 
-	p.signal(unix.SIGTERM)
-	p.signal(unix.SIGCONT) // a stopped process would not handle it
-
-	p.killer = time.AfterFunc(grace, func() {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if !p.reaped {
-			p.signal(unix.SIGKILL)
-		}
-	})
-}
-
-// signal sends a signal to the group, and to the command if it has moved to another one.
-func (p *running) signal(signal syscall.Signal) {
-	_ = unix.Kill(-p.pid, signal) // fails if nothing is left
-	if group, err := unix.Getpgid(p.pid); err == nil && group != p.pid {
-		_ = unix.Kill(p.pid, signal)
+	if len(killed) > 0 {
+		p.terminate(cmp.Or(r.grace, gracePeriod))
 	}
-}
+	p.awaitTermination()
 
-// wait copies the command's output until its group is gone. It sends signals only before it
-// reaps the command, because until then no other group can have the same ID.
-func (p *running) wait() (status unix.WaitStatus, terminated bool, err error) {
-	rawPoll(p.polled[exited])
-	for p.polled[exited].Revents == 0 {
-		p.copyOutput(-1)
-	}
-
-	p.polled[exited].Fd = -1
-
-	p.mu.Lock()
-	terminated = p.killer != nil
-	if terminated {
-		p.mu.Unlock()
-		p.awaitGroup() // a shell exits immediately, but its children get the grace period too
-		p.mu.Lock()
-		p.killer.Stop()
-	}
-
-	_ = unix.Kill(-p.pid, unix.SIGKILL)
-	p.reaped = true
-	p.mu.Unlock()
-
-	for {
-		_, err = unix.Wait4(p.pid, &status, 0, nil)
-		if !errors.Is(err, unix.EINTR) {
-			break
-		}
-	}
-
-	p.awaitGroup()
-
-	// A daemon that left the group may write forever, so read no more than a pipe can hold.
+	// A daemon that left the session may write forever, so read no more than a pipe can hold.
 	for range (1 << 20) / bufferSize {
 		if !p.copyOutput(0) {
 			break
 		}
 	}
 
-	return status, terminated, err
+	c.Report.PeakMemory = p.peakMemory
+	if len(killed) == 0 {
+		return nil
+	}
+
+	text := "killed background processes that outlived the command (" + listNames(killed) +
+		`); have the script "wait" for them, or stop them itself`
+	c.Warn(text)
+
+	if unfinished {
+		return &Error{ExitCode: 1, Status: "unfinished", Detail: shorten(text)}
+	}
+	return nil
 }
 
-// groupBackoff is the delay between checks for live processes in the group.
-var groupBackoff = retry.Policy{Initial: time.Millisecond, Max: 200 * time.Millisecond}
+func (p *running) exitError(status unix.WaitStatus, exitCode int, outOfMemory bool) *Error {
+	e := &Error{ExitCode: exitCode, Status: fmt.Sprint("exit code ", exitCode), Detail: p.lastErrorLine()}
+	if signal := status.Signal(); status.Signaled() {
+		e.Status = "signal " + cmp.Or(strings.TrimPrefix(unix.SignalName(signal), "SIG"), fmt.Sprint(int(signal)))
+	}
 
-// awaitGroup copies output until the group has no live process.
-func (p *running) awaitGroup() {
-	for attempt := 0; unix.Kill(-p.pid, 0) == nil && hasLiveMember(p.pid); attempt++ {
-		end := time.Now().Add(groupBackoff.Delay(attempt))
-		for time.Now().Before(end) {
-			p.copyOutput(max(1, int(time.Until(end).Milliseconds())))
+	if outOfMemory {
+		e.Status += ", "
+		if time.Since(p.startedAt) > childexit.OOMWindow { // the kill may have hit another process long ago
+			e.Status += "probably "
+		}
+		e.Status += "out of memory"
+	}
+	return e
+}
+
+// Close releases the runner's resources.
+func (r *Runner) Close() {
+	r.guard.close()
+	r.shutdown.sentinel.close()
+}
+
+// exited is the index in running.polled of the file that is ready once the command has exited.
+const exited = 2
+
+// running is the state of one command.
+type running struct {
+	pid        int            // also the ID of its session and process group
+	polled     [3]unix.PollFd // stdout, stderr and exited; -1 if absent
+	writers    [2]io.Writer
+	files      []int // to close at the end
+	stderr     tail
+	stderrFile string
+
+	startedAt      time.Time
+	sentinelDeaths int // before it started
+	peakMemory     int64
+	blocked        time.Duration // spent in the writers, which stalls the processes too
+
+	mu     sync.Mutex
+	killer *time.Timer // set once the session has received SIGTERM
+	gone   bool        // the session is empty, so its ID may be reused
+}
+
+func closeAll(files ...int) {
+	for _, fd := range files {
+		_ = unix.Close(fd)
+	}
+}
+
+// wait copies the command's output until it has exited.
+func (p *running) wait() (unix.WaitStatus, error) {
+	rawPoll(p.polled[exited])
+	for p.polled[exited].Revents == 0 {
+		p.copyOutput(-1)
+	}
+	p.polled[exited].Fd = -1
+
+	var usage unix.Rusage
+	status, err := reap(p.pid, &usage)
+	p.peakMemory = peakMemory(&usage)
+	return status, err
+}
+
+func reap(pid int, usage *unix.Rusage) (status unix.WaitStatus, err error) {
+	for {
+		_, err = unix.Wait4(pid, &status, 0, usage)
+		if !errors.Is(err, unix.EINTR) {
+			return status, err
 		}
 	}
+}
+
+// peakMemory returns a child's peak resident size, or 0 if it is unknown. A child inherits the peak
+// of this process, so only a larger value is its own. The margin is for the kernel's inexact counters.
+func peakMemory(child *unix.Rusage) int64 {
+	var own unix.Rusage
+	if unix.Getrusage(unix.RUSAGE_SELF, &own) != nil || child.Maxrss <= own.Maxrss+own.Maxrss/8 {
+		return 0
+	}
+
+	size := int64(child.Maxrss) //nolint:unconvert // it has 32 bits on some platforms
+	if runtime.GOOS == "darwin" {
+		return size
+	}
+	return size << 10
 }
 
 // copyOutput waits up to timeout milliseconds for output or the command's exit. It reads once
@@ -215,7 +222,10 @@ func (p *running) copyOutput(timeout int) (copied bool) {
 
 		buffer := buffers.Get().(*[bufferSize]byte)
 		if n, _ := unix.Read(int(p.polled[i].Fd), buffer[:]); n > 0 {
+			start := time.Now()
 			_, _ = w.Write(buffer[:n])
+			p.blocked += time.Since(start)
+
 			copied = true
 			if i == 1 {
 				p.stderr.add(buffer[:n])

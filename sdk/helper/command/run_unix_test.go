@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 func newRunner(tb testing.TB) *Runner {
@@ -27,6 +29,8 @@ func newRunner(tb testing.TB) *Runner {
 }
 
 func shell(script string) Spec { return Spec{Args: []string{"sh", "-c", script}} }
+
+func bash(script string) Spec { return Spec{Args: []string{"bash", "-c", script}} }
 
 func newCommand(spec Spec, stdout, stderr io.Writer) *Command {
 	return &Command{Spec: spec, Environment: []string{"PATH=bin:" + os.Getenv("PATH")}, Out: stdout, Err: stderr}
@@ -145,14 +149,7 @@ func (f onWrite) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func isRunning(group int) bool { return unix.Kill(-group, 0) == nil && hasLiveMember(group) }
-
-func TestRun_KillsBackgroundChildren(t *testing.T) {
-	got := outcome(t, newRunner(t), shell("sleep 1000 & printf $$"))
-	if group, err := strconv.Atoi(strings.TrimSuffix(got, "|")); err != nil || isRunning(group) {
-		t.Errorf("got %q, and the group is still running or unknown", got)
-	}
-}
+func isRunning(session int) bool { return len(listMembers(session)) > 0 }
 
 func TestRun_Cancellation(t *testing.T) {
 	const loop = "while :; do sleep 0.05; done"
@@ -162,6 +159,8 @@ func TestRun_Cancellation(t *testing.T) {
 	}{
 		"exit code 0":            {`trap 'echo clean; exit 0' TERM; echo $$; ` + loop, "clean", time.Hour},
 		"child outlives a shell": {`(trap 'sleep 0.2; echo clean; exit' TERM; echo $$; ` + loop + `) & wait`, "clean", time.Hour},
+		"another group":          {`exec bash -c 'set -m; (trap "echo clean; exit" TERM; echo $$; ` + loop + `) & wait'`, "clean", time.Hour},
+		"after its exit":         {`(while kill -0 $$; do :; done; echo $$; ` + loop + `) &`, "", time.Hour},
 		"stopped":                {`(kill -STOP $$; echo $$) & ` + loop, "", time.Hour},
 		"ignored":                {`trap '' TERM; echo $$; ` + loop, "", time.Millisecond},
 		"ignored by a child":     {`(trap '' TERM; echo $$; ` + loop + `) & wait`, "", 50 * time.Millisecond},
@@ -192,7 +191,11 @@ func TestRun_KilledWithParent(t *testing.T) {
 	if os.Getenv("COMMAND_TEST_CHILD") != "" {
 		r := newRunner(t)
 		outcome(t, r, shell("true")) // leaves a free line in the guard's table
-		_ = r.Run(t.Context(), newCommand(shell("sleep 1000 & echo $$; wait"), os.Stdout, os.Stderr))
+		script := "sleep 1000 & echo $$; wait"
+		if len(procfs.PIDs()) > 0 { // the guard finds other groups only in /proc
+			script = "sleep 1000 & set -m; " + script
+		}
+		_ = r.Run(t.Context(), newCommand(bash(script), os.Stdout, os.Stderr))
 		return
 	}
 

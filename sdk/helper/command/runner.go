@@ -3,6 +3,7 @@ package command
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/internal/childexit"
+	"github.com/gdask/gdask/sdk/task"
 )
 
 const (
@@ -26,14 +28,37 @@ type Command struct {
 	Environment []string  // complete, as NAME=VALUE
 	Out, Err    io.Writer // receive the streams that Spec does not redirect; errors are ignored
 	Started     func()    // if not nil, it is called once the process exists
+
+	Report Report // set by Runner.Run
 }
 
-// A Runner runs commands, each in its own process group, and makes sure that the groups do
+// A Report holds what is known about a finished command, other than its exit status.
+type Report struct {
+	PeakMemory  int64  // resident bytes of its largest process; 0 if unknown
+	Warning     string // see Command.Warn
+	OutOfMemory bool
+}
+
+// Warn adds a caveat to the command's report and to its captured stderr.
+func (c *Command) Warn(text string) {
+	_, _ = fmt.Fprintln(c.Err, "gdask:", text)
+	if c.Report.Warning != "" {
+		text += "; " + c.Report.Warning
+	}
+	c.Report.Warning = text
+}
+
+// ErrInterrupted is the error for a command that the shutdown of its worker or job cut short.
+var ErrInterrupted = fmt.Errorf("the command was interrupted by a shutdown: %w", task.ErrReschedule)
+
+// A Runner runs commands, each in its own session, and makes sure that the sessions do
 // not outlive this process. It is safe for concurrent use. The zero value is ready for use,
 // and must be closed after its last command.
 type Runner struct {
-	grace time.Duration // replaces gracePeriod in tests
-	guard guard
+	grace    time.Duration // replaces gracePeriod in tests
+	interval time.Duration // replaces backgroundInterval in tests
+	guard    guard
+	shutdown shutdown
 
 	mu         sync.Mutex
 	oomKills   int

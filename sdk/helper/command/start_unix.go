@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
@@ -17,17 +16,6 @@ import (
 
 	"github.com/gdask/gdask/sdk/internal/childexit"
 )
-
-// hasTerminal reports whether this process has a controlling terminal. A command that
-// prompted on it from a background group would be stopped forever, so commands then get
-// their own sessions, where the prompt fails.
-var hasTerminal = sync.OnceValue(func() bool {
-	fd, err := unix.Open("/dev/tty", unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
-	if err != nil {
-		return false
-	}
-	return unix.Close(fd) == nil
-})
 
 // start starts the command.
 func (p *running) start(c *Command) error {
@@ -56,8 +44,10 @@ func (p *running) start(c *Command) error {
 	}
 
 	attributes := &syscall.ProcAttr{Dir: c.Dir, Env: c.Environment, Files: files, Sys: processAttributes()}
-	attributes.Sys.Setsid = hasTerminal()
-	attributes.Sys.Setpgid = !hasTerminal()
+
+	// A session also holds the descendants that start their own groups. And it has no terminal,
+	// so a prompt fails instead of stopping the command forever.
+	attributes.Sys.Setsid = true
 	p.pid, err = syscall.ForkExec(path, args, attributes)
 
 	// A file that was just written is busy until every process forked meanwhile has called exec.

@@ -29,7 +29,3 @@ func newPipe(ends []int) error {
 }
 
 func anonymousFile() (*os.File, error) { return unlinkedFile() }
-
-// hasLiveMember is true for every group that can be signalled: on macOS, one that has only
-// zombies cannot.
-func hasLiveMember(int) bool { return true }

@@ -6,8 +6,6 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // processAttributes covers the moment before the guard knows about the command.
@@ -33,21 +31,4 @@ func anonymousFile() (*os.File, error) {
 		return unlinkedFile()
 	}
 	return os.NewFile(uintptr(fd), "gdask-commands"), nil
-}
-
-// hasLiveMember reports whether a group that can be signalled has more than zombies, which
-// remain forever in a container without an init process. It searches /proc, but is called
-// only for commands that were cancelled or left processes behind.
-func hasLiveMember(group int) bool {
-	for _, pid := range procfs.PIDs() {
-		if id, err := unix.Getpgid(pid); err != nil || id != group || unix.Kill(pid, 0) != nil {
-			continue
-		}
-
-		stat, err := procfs.Process(pid).Stat()
-		if err == nil && !stat.Exited() {
-			return true
-		}
-	}
-	return false
 }

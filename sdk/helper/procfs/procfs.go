@@ -9,6 +9,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -30,6 +31,23 @@ func Process(pid int) Proc {
 func PIDs() []int {
 	pids, _ := listNumbers("/proc")
 	return pids
+}
+
+// loadFile stays open, because LastPID is called for every command.
+var loadFile = sync.OnceValues(func() (*os.File, error) { return os.Open("/proc/loadavg") })
+
+// LastPID returns the ID of the most recently created process or thread, or 0 if it is unknown.
+func LastPID() int {
+	file, err := loadFile()
+	if err != nil {
+		return 0
+	}
+
+	var buffer [96]byte
+	n, _ := file.ReadAt(buffer[:], 0)
+	text := strings.TrimSpace(string(buffer[:n]))
+	pid, _ := strconv.Atoi(text[strings.LastIndexByte(text, ' ')+1:])
+	return pid
 }
 
 // Path returns the path of a file in the process's directory.

@@ -20,7 +20,7 @@ func processWithFile(t *testing.T, name, content string) Proc {
 func TestStat_NameWithParentheses(t *testing.T) {
 	text := "1 (a) R (b) Z 4 5 6 7 8 9 10 11 12 13 14 15 16 17 18 19 20 21 22 23" + strings.Repeat(" 1", 27) + " 0 52\n"
 	want := Stat{
-		State: "Z", Parent: 4, Group: 5, Threads: 20, MajorFaults: 25,
+		Name: "a) R (b", State: "Z", Parent: 4, Group: 5, Session: 6, Threads: 20, MajorFaults: 25,
 		CPUTime: 620 * time.Millisecond, InExec: true, HasMemory: true,
 	}
 

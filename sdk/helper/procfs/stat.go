@@ -1,7 +1,9 @@
 package procfs
 
 import (
+	"bytes"
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -9,9 +11,11 @@ import (
 
 // Stat holds fields of /proc/PID/stat.
 type Stat struct {
+	Name        string // of the executable, cut to 15 bytes
 	State       string // such as R for running, T for stopped and Z for a zombie
 	Parent      int
 	Group       int
+	Session     int
 	Threads     int
 	MajorFaults int           // including those of reaped children
 	CPUTime     time.Duration // including that of reaped children
@@ -29,6 +33,7 @@ const (
 	fieldState            = 3
 	fieldParent           = 4
 	fieldGroup            = 5
+	fieldSession          = 6
 	fieldMajorFaults      = 12
 	fieldChildMajorFaults = 13
 	fieldUserTime         = 14
@@ -51,7 +56,9 @@ func (p Proc) Stat() (Stat, error) {
 	}
 
 	// The state follows the name, which may itself contain spaces and parentheses.
-	fields := strings.Fields(text[strings.LastIndexByte(text, ')')+1:])
+	nameEnd := strings.LastIndexByte(text, ')')
+	_, name, _ := strings.Cut(text[:max(nameEnd, 0)], "(")
+	fields := strings.Fields(text[nameEnd+1:])
 	field := func(n int) string {
 		if n-fieldState >= len(fields) {
 			return ""
@@ -72,9 +79,11 @@ func (p Proc) Stat() (Stat, error) {
 	hasMemory := field(fieldVirtualSize) != "0"
 
 	return Stat{
+		Name:        name,
 		State:       field(fieldState),
 		Parent:      number(fieldParent),
 		Group:       number(fieldGroup),
+		Session:     number(fieldSession),
 		Threads:     number(fieldThreads),
 		MajorFaults: number(fieldMajorFaults) + number(fieldChildMajorFaults),
 		CPUTime:     time.Duration(ownTicks+childTicks) * clockTick,
@@ -87,4 +96,13 @@ func (p Proc) Stat() (Stat, error) {
 // tell, since it is the main thread's.
 func (s Stat) Exited() bool {
 	return s.State == "Z" && s.Threads <= 1
+}
+
+// IsAwake reports whether the process of an open stat file is neither sleeping nor stopped. It is
+// much cheaper than [Proc.Stat].
+func IsAwake(stat *os.File) bool {
+	var start [32]byte // holds the ID, the name and the state
+	n, _ := stat.ReadAt(start[:], 0)
+	state := bytes.LastIndexByte(start[:n], ')') + len(") ")
+	return state < n && strings.IndexByte("STt", start[state]) < 0
 }

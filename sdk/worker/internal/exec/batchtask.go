@@ -28,6 +28,7 @@ type batchRun struct {
 	skipped        bool         // the run was cancelled before it started
 	calls          atomic.Int64 // to Run.Invoke
 	stdout, stderr capture
+	report         atomic.Pointer[command.Report]
 }
 
 // newBatchRun returns a run whose spec is the batch's template, filled in with the task's item.
@@ -74,6 +75,9 @@ func (r *Run) Output() (stdout, stderr io.Writer) {
 	}
 	return &r.batch.stdout, &r.batch.stderr
 }
+
+// SetCommandReport adds a command's report to the outcome of a batch's task.
+func (r *Run) SetCommandReport(report command.Report) { r.batch.report.Store(&report) }
 
 // LiveOutput returns the output from the given offsets. It is zero unless the run belongs
 // to a batch and has started.
