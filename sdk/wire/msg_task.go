@@ -51,6 +51,10 @@ const (
 // announces that it fills in templates and reports each run as an [Outcome].
 const WorkerRunsBatches = "gdask_batches"
 
+// WorkerReportsStarts is the entry in a registration's extra field with which a worker
+// announces that it honors BatchItem.ReportStart.
+const WorkerReportsStarts = "gdask_reports_starts"
+
 // BatchTask identifies one try of a batch's task.
 type BatchTask struct {
 	Batch  int64  `msg:"batch"` // the batch's number
@@ -68,6 +72,16 @@ type BatchItem struct {
 	// Environment holds the submitter's environment variables as NAME=VALUE, each
 	// terminated by NUL. It is never filled in.
 	Environment []byte `msg:"environment,omitempty,allownil"`
+
+	// ReportStart asks for a [TaskStarted] message.
+	ReportStart bool `msg:"report_start,omitempty"`
+}
+
+// TaskStarted (worker to scheduler, "gdask-started") reports that a batch's task is running. It is
+// omitted if the task succeeds within a few milliseconds.
+type TaskStarted struct {
+	Key   Key   `msg:"key"`
+	RunID int64 `msg:"run_id"`
 }
 
 // KeptOutput is the number of bytes kept from the start of each output stream of a batch's
@@ -104,6 +118,30 @@ type Outcome struct {
 	Interrupted bool           `msg:"interrupted,omitempty"`
 	Stdout      CapturedOutput `msg:"stdout"`
 	Stderr      CapturedOutput `msg:"stderr"`
+
+	// Spill names the scheduler's files that hold the middle of long streams. It is 0 if there are none.
+	Spill int64 `msg:"spill,omitempty"`
+
+	// Shutdown reports that the worker's shutdown, or a signal to its job, interrupted the run.
+	// Interrupted is then set too.
+	Shutdown bool `msg:"shutdown,omitempty"`
+
+	Host       string `msg:"host,omitempty"`
+	Job        string `msg:"job,omitempty"`         // ID of the worker's Slurm job
+	PeakMemory int64  `msg:"peak_memory,omitempty"` // in bytes; 0 if unknown
+	Warning    string `msg:"warning,omitempty"`     // a problem that did not fail the run
+}
+
+// SpillOp is the scheduler operation that stores a [SpillChunk].
+const SpillOp = "batch_write_output"
+
+// SpillChunk is a part of an output stream that is too long for an [Outcome].
+type SpillChunk struct {
+	Task   BatchTask `msg:"task"`
+	Spill  int64     `msg:"spill"`
+	Stream int       `msg:"stream"`
+	Offset int64     `msg:"offset"`
+	Data   []byte    `msg:"data,allownil"`
 }
 
 // OutcomesSaved (scheduler to worker, "gdask-outcomes-saved") lets a worker forget outcomes.
@@ -120,6 +158,7 @@ type LiveOutput struct {
 	Run    int64       `msg:"run"` // the run ID; 0 if the task is not running
 	Stdout OutputChunk `msg:"stdout"`
 	Stderr OutputChunk `msg:"stderr"`
+	Spill  int64       `msg:"spill,omitempty"` // as in Outcome
 }
 
 // OutputChunk is a contiguous part of an output stream. Offset exceeds the requested offset

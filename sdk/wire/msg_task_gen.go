@@ -173,8 +173,8 @@ func (z *AddKeys) Msgsize() (s int) {
 func (z *BatchItem) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.Fields == nil {
 		zb0001Len--
@@ -183,6 +183,10 @@ func (z *BatchItem) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Environment == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.ReportStart == false {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -211,6 +215,11 @@ func (z *BatchItem) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "environment"
 			o = append(o, 0xab, 0x65, 0x6e, 0x76, 0x69, 0x72, 0x6f, 0x6e, 0x6d, 0x65, 0x6e, 0x74)
 			o = msgp.AppendBytes(o, z.Environment)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "report_start"
+			o = append(o, 0xac, 0x72, 0x65, 0x70, 0x6f, 0x72, 0x74, 0x5f, 0x73, 0x74, 0x61, 0x72, 0x74)
+			o = msgp.AppendBool(o, z.ReportStart)
 		}
 	}
 	return
@@ -276,6 +285,12 @@ func (z *BatchItem) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Environment")
 				return
 			}
+		case "report_start":
+			z.ReportStart, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ReportStart")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -294,7 +309,7 @@ func (z *BatchItem) Msgsize() (s int) {
 	for za0001 := range z.Fields {
 		s += msgp.StringPrefixSize + len(z.Fields[za0001])
 	}
-	s += 12 + msgp.BytesPrefixSize + len(z.Environment)
+	s += 12 + msgp.BytesPrefixSize + len(z.Environment) + 13 + msgp.BoolSize
 	return
 }
 
@@ -865,35 +880,53 @@ func (z *FreeKeys) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *LiveOutput) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
-	// map header, size 3
-	// string "run"
-	o = append(o, 0x83, 0xa3, 0x72, 0x75, 0x6e)
-	o = msgp.AppendInt64(o, z.Run)
-	// string "stdout"
-	o = append(o, 0xa6, 0x73, 0x74, 0x64, 0x6f, 0x75, 0x74)
-	// map header, size 2
-	// string "offset"
-	o = append(o, 0x82, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
-	o = msgp.AppendInt64(o, z.Stdout.Offset)
-	// string "data"
-	o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
-	if z.Stdout.Data == nil { // allownil: if nil
-		o = msgp.AppendNil(o)
-	} else {
-		o = msgp.AppendBytes(o, z.Stdout.Data)
+	// check for omitted fields
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
+	_ = zb0001Mask
+	if z.Spill == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
-	// string "stderr"
-	o = append(o, 0xa6, 0x73, 0x74, 0x64, 0x65, 0x72, 0x72)
-	// map header, size 2
-	// string "offset"
-	o = append(o, 0x82, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
-	o = msgp.AppendInt64(o, z.Stderr.Offset)
-	// string "data"
-	o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
-	if z.Stderr.Data == nil { // allownil: if nil
-		o = msgp.AppendNil(o)
-	} else {
-		o = msgp.AppendBytes(o, z.Stderr.Data)
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "run"
+		o = append(o, 0xa3, 0x72, 0x75, 0x6e)
+		o = msgp.AppendInt64(o, z.Run)
+		// string "stdout"
+		o = append(o, 0xa6, 0x73, 0x74, 0x64, 0x6f, 0x75, 0x74)
+		// map header, size 2
+		// string "offset"
+		o = append(o, 0x82, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
+		o = msgp.AppendInt64(o, z.Stdout.Offset)
+		// string "data"
+		o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+		if z.Stdout.Data == nil { // allownil: if nil
+			o = msgp.AppendNil(o)
+		} else {
+			o = msgp.AppendBytes(o, z.Stdout.Data)
+		}
+		// string "stderr"
+		o = append(o, 0xa6, 0x73, 0x74, 0x64, 0x65, 0x72, 0x72)
+		// map header, size 2
+		// string "offset"
+		o = append(o, 0x82, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
+		o = msgp.AppendInt64(o, z.Stderr.Offset)
+		// string "data"
+		o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+		if z.Stderr.Data == nil { // allownil: if nil
+			o = msgp.AppendNil(o)
+		} else {
+			o = msgp.AppendBytes(o, z.Stderr.Data)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "spill"
+			o = append(o, 0xa5, 0x73, 0x70, 0x69, 0x6c, 0x6c)
+			o = msgp.AppendInt64(o, z.Spill)
+		}
 	}
 	return
 }
@@ -1008,6 +1041,12 @@ func (z *LiveOutput) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "spill":
+			z.Spill, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Spill")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1022,7 +1061,7 @@ func (z *LiveOutput) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *LiveOutput) Msgsize() (s int) {
-	s = 1 + 4 + msgp.Int64Size + 7 + 1 + 7 + msgp.Int64Size + 5 + msgp.BytesPrefixSize + len(z.Stdout.Data) + 7 + 1 + 7 + msgp.Int64Size + 5 + msgp.BytesPrefixSize + len(z.Stderr.Data)
+	s = 1 + 4 + msgp.Int64Size + 7 + 1 + 7 + msgp.Int64Size + 5 + msgp.BytesPrefixSize + len(z.Stdout.Data) + 7 + 1 + 7 + msgp.Int64Size + 5 + msgp.BytesPrefixSize + len(z.Stderr.Data) + 6 + msgp.Int64Size
 	return
 }
 
@@ -1113,8 +1152,8 @@ func (z *LongRunning) Msgsize() (s int) {
 func (z *Outcome) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(16)
+	var zb0001Mask uint16 /* 16 bits */
 	_ = zb0001Mask
 	if z.Status == "" {
 		zb0001Len--
@@ -1132,8 +1171,32 @@ func (z *Outcome) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
+	if z.Spill == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.Shutdown == false {
+		zb0001Len--
+		zb0001Mask |= 0x800
+	}
+	if z.Host == "" {
+		zb0001Len--
+		zb0001Mask |= 0x1000
+	}
+	if z.Job == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2000
+	}
+	if z.PeakMemory == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4000
+	}
+	if z.Warning == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8000
+	}
 	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
+	o = msgp.AppendMapHeader(o, zb0001Len)
 
 	// skip if no fields are to be emitted
 	if zb0001Len != 0 {
@@ -1232,6 +1295,36 @@ func (z *Outcome) MarshalMsg(b []byte) (o []byte, err error) {
 				o = append(o, 0xa4, 0x73, 0x69, 0x7a, 0x65)
 				o = msgp.AppendInt64(o, z.Stderr.Size)
 			}
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "spill"
+			o = append(o, 0xa5, 0x73, 0x70, 0x69, 0x6c, 0x6c)
+			o = msgp.AppendInt64(o, z.Spill)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "shutdown"
+			o = append(o, 0xa8, 0x73, 0x68, 0x75, 0x74, 0x64, 0x6f, 0x77, 0x6e)
+			o = msgp.AppendBool(o, z.Shutdown)
+		}
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+			// string "host"
+			o = append(o, 0xa4, 0x68, 0x6f, 0x73, 0x74)
+			o = msgp.AppendString(o, z.Host)
+		}
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+			// string "job"
+			o = append(o, 0xa3, 0x6a, 0x6f, 0x62)
+			o = msgp.AppendString(o, z.Job)
+		}
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
+			// string "peak_memory"
+			o = append(o, 0xab, 0x70, 0x65, 0x61, 0x6b, 0x5f, 0x6d, 0x65, 0x6d, 0x6f, 0x72, 0x79)
+			o = msgp.AppendInt64(o, z.PeakMemory)
+		}
+		if (zb0001Mask & 0x8000) == 0 { // if not omitted
+			// string "warning"
+			o = append(o, 0xa7, 0x77, 0x61, 0x72, 0x6e, 0x69, 0x6e, 0x67)
+			o = msgp.AppendString(o, z.Warning)
 		}
 	}
 	return
@@ -1373,6 +1466,42 @@ func (z *Outcome) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "spill":
+			z.Spill, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Spill")
+				return
+			}
+		case "shutdown":
+			z.Shutdown, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Shutdown")
+				return
+			}
+		case "host":
+			z.Host, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Host")
+				return
+			}
+		case "job":
+			z.Job, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Job")
+				return
+			}
+		case "peak_memory":
+			z.PeakMemory, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "PeakMemory")
+				return
+			}
+		case "warning":
+			z.Warning, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Warning")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1387,7 +1516,7 @@ func (z *Outcome) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Outcome) Msgsize() (s int) {
-	s = 1 + 7 + msgp.Uint64Size + 5 + z.Task.Msgsize() + 6 + msgp.Float64Size + 5 + msgp.Float64Size + 7 + msgp.StringPrefixSize + len(z.Status) + 7 + msgp.StringPrefixSize + len(z.Detail) + 10 + msgp.IntSize + 12 + msgp.BoolSize + 7 + 1 + 5 + msgp.BytesPrefixSize + len(z.Stdout.Data) + 5 + msgp.Int64Size + 7 + 1 + 5 + msgp.BytesPrefixSize + len(z.Stderr.Data) + 5 + msgp.Int64Size
+	s = 3 + 7 + msgp.Uint64Size + 5 + z.Task.Msgsize() + 6 + msgp.Float64Size + 5 + msgp.Float64Size + 7 + msgp.StringPrefixSize + len(z.Status) + 7 + msgp.StringPrefixSize + len(z.Detail) + 10 + msgp.IntSize + 12 + msgp.BoolSize + 7 + 1 + 5 + msgp.BytesPrefixSize + len(z.Stdout.Data) + 5 + msgp.Int64Size + 7 + 1 + 5 + msgp.BytesPrefixSize + len(z.Stderr.Data) + 5 + msgp.Int64Size + 6 + msgp.Int64Size + 9 + msgp.BoolSize + 5 + msgp.StringPrefixSize + len(z.Host) + 4 + msgp.StringPrefixSize + len(z.Job) + 12 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Warning)
 	return
 }
 
@@ -1942,6 +2071,110 @@ func (z *Reschedule) Msgsize() (s int) {
 	} else {
 		s += z.Death.Msgsize()
 	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *SpillChunk) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 5
+	// string "task"
+	o = append(o, 0x85, 0xa4, 0x74, 0x61, 0x73, 0x6b)
+	o, err = z.Task.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Task")
+		return
+	}
+	// string "spill"
+	o = append(o, 0xa5, 0x73, 0x70, 0x69, 0x6c, 0x6c)
+	o = msgp.AppendInt64(o, z.Spill)
+	// string "stream"
+	o = append(o, 0xa6, 0x73, 0x74, 0x72, 0x65, 0x61, 0x6d)
+	o = msgp.AppendInt(o, z.Stream)
+	// string "offset"
+	o = append(o, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
+	o = msgp.AppendInt64(o, z.Offset)
+	// string "data"
+	o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+	if z.Data == nil { // allownil: if nil
+		o = msgp.AppendNil(o)
+	} else {
+		o = msgp.AppendBytes(o, z.Data)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *SpillChunk) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "task":
+			bts, err = z.Task.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Task")
+				return
+			}
+		case "spill":
+			z.Spill, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Spill")
+				return
+			}
+		case "stream":
+			z.Stream, bts, err = readInt(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Stream")
+				return
+			}
+		case "offset":
+			z.Offset, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Offset")
+				return
+			}
+		case "data":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Data = nil
+			} else {
+				z.Data, bts, err = readBytes(bts, z.Data)
+				if err != nil {
+					err = msgp.WrapError(err, "Data")
+					return
+				}
+				if z.Data == nil {
+					z.Data = make([]byte, 0)
+				}
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *SpillChunk) Msgsize() (s int) {
+	s = 1 + 5 + z.Task.Msgsize() + 6 + msgp.Int64Size + 7 + msgp.IntSize + 7 + msgp.Int64Size + 5 + msgp.BytesPrefixSize + len(z.Data)
 	return
 }
 
@@ -2791,6 +3024,71 @@ func (z *TaskFinished) Msgsize() (s int) {
 	} else {
 		s += z.Outcome.Msgsize()
 	}
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *TaskStarted) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 2
+	// string "key"
+	o = append(o, 0x82, 0xa3, 0x6b, 0x65, 0x79)
+	o, err = z.Key.MarshalMsg(o)
+	if err != nil {
+		err = msgp.WrapError(err, "Key")
+		return
+	}
+	// string "run_id"
+	o = append(o, 0xa6, 0x72, 0x75, 0x6e, 0x5f, 0x69, 0x64)
+	o = msgp.AppendInt64(o, z.RunID)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *TaskStarted) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "key":
+			bts, err = z.Key.UnmarshalMsg(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Key")
+				return
+			}
+		case "run_id":
+			z.RunID, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "RunID")
+				return
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *TaskStarted) Msgsize() (s int) {
+	s = 1 + 4 + z.Key.Msgsize() + 7 + msgp.Int64Size
 	return
 }
 

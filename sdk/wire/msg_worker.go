@@ -46,6 +46,9 @@ type RegisterWorker struct {
 
 	// Outcomes lists the outcomes that no scheduler has confirmed. gdask only.
 	Outcomes []*Outcome `msg:"gdask_outcomes,omitempty,allownil"`
+
+	// Stopping lists the tasks of batches that were cancelled but are still running. gdask only.
+	Stopping []Key `msg:"gdask_stopping,omitempty,allownil"`
 }
 
 // RunningTask is a run that began before the worker lost its connection.

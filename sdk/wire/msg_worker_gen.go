@@ -530,8 +530,8 @@ func (z *LogEvent) Msgsize() (s int) {
 func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(24)
-	var zb0001Mask uint32 /* 24 bits */
+	zb0001Len := uint32(25)
+	var zb0001Mask uint32 /* 25 bits */
 	_ = zb0001Mask
 	if z.Runtimes == nil {
 		zb0001Len--
@@ -560,6 +560,10 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Outcomes == nil {
 		zb0001Len--
 		zb0001Mask |= 0x800000
+	}
+	if z.Stopping == nil {
+		zb0001Len--
+		zb0001Mask |= 0x1000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -730,6 +734,18 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 						err = msgp.WrapError(err, "Outcomes", za0003)
 						return
 					}
+				}
+			}
+		}
+		if (zb0001Mask & 0x1000000) == 0 { // if not omitted
+			// string "gdask_stopping"
+			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x73, 0x74, 0x6f, 0x70, 0x70, 0x69, 0x6e, 0x67)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Stopping)))
+			for za0004 := range z.Stopping {
+				o, err = z.Stopping[za0004].MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Stopping", za0004)
+					return
 				}
 			}
 		}
@@ -999,6 +1015,30 @@ func (z *RegisterWorker) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "gdask_stopping":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Stopping = nil
+			} else {
+				var zb0006 uint32
+				zb0006, bts, err = readListHeader(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Stopping")
+					return
+				}
+				if z.Stopping != nil && cap(z.Stopping) >= int(zb0006) {
+					z.Stopping = (z.Stopping)[:zb0006]
+				} else {
+					z.Stopping = make([]Key, zb0006)
+				}
+				for za0004 := range z.Stopping {
+					bts, err = z.Stopping[za0004].UnmarshalMsg(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Stopping", za0004)
+						return
+					}
+				}
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1028,6 +1068,10 @@ func (z *RegisterWorker) Msgsize() (s int) {
 		} else {
 			s += z.Outcomes[za0003].Msgsize()
 		}
+	}
+	s += 15 + msgp.ArrayHeaderSize
+	for za0004 := range z.Stopping {
+		s += z.Stopping[za0004].Msgsize()
 	}
 	return
 }

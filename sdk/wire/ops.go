@@ -54,6 +54,7 @@ var ops = map[string]func() Msg{
 	"log-event":                 func() Msg { return new(LogEvent) },
 	"heartbeat_worker":          func() Msg { return new(HeartbeatWorker) },
 	"get_data":                  func() Msg { return new(GetData) },
+	"gdask-started":             func() Msg { return new(TaskStarted) },
 	"gdask-outcome":             func() Msg { return new(Outcome) },
 	"gdask-outcomes-saved":      func() Msg { return new(OutcomesSaved) },
 }
@@ -90,6 +91,9 @@ func (z *TaskErred) EachOpaque(f func(*Opaque)) {
 	f(&z.Traceback)
 	f(&z.Thread)
 }
+
+// Op implements Msg.
+func (*TaskStarted) Op() string { return "gdask-started" }
 
 // Op implements Msg.
 func (*Outcome) Op() string { return "gdask-outcome" }
