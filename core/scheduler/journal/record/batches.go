@@ -59,6 +59,25 @@ type BatchOptions struct {
 	Limit       int                `msgpack:"limit,omitempty"`
 	Retries     int                `msgpack:"retries,omitempty"`
 	MaxFailures int                `msgpack:"max_failures,omitempty"`
+	Request     BatchRequest       `msgpack:"request,omitempty"`
+}
+
+// BatchRequest says which workers a batch asked for. It contains no secrets.
+type BatchRequest struct {
+	// Group names the background cluster's pools that run the batch. It is empty on other
+	// clusters, and for the batches of releases that had one configuration at a time.
+	Group       string `msgpack:"group,omitempty"`
+	Description string `msgpack:"description,omitempty"` // such as "on slurm with 0 to 10 jobs"
+
+	Manager   string   `msgpack:"manager,omitempty"`   // --cluster
+	Files     []string `msgpack:"files,omitempty"`     // --config, as absolute paths
+	Directory string   `msgpack:"directory,omitempty"` // where these two were given
+
+	Partition   string `msgpack:"partition,omitempty"`
+	Account     string `msgpack:"account,omitempty"`
+	WorkerClass string `msgpack:"worker_class,omitempty"`
+	Jobs        int    `msgpack:"jobs,omitempty"`
+	GPUs        int    `msgpack:"gpus,omitempty"`
 }
 
 // BatchEvent is a change to a batch. Exactly one of the fields after Time is set.
