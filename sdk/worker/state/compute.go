@@ -244,6 +244,12 @@ func (m *Machine) handleDone(e *Done) {
 	m.finishRun(t)
 	m.handleLost(e.Lost)
 
+	// The outcome precedes the request to reschedule, so that the scheduler can count the attempt.
+	if e.Outcome != nil && e.Outcome.Shutdown {
+		m.outcomes.add(e.Outcome)
+		m.out.Send = append(m.out.Send, e.Outcome)
+	}
+
 	if e.Outcome != nil && !e.Reschedule && len(e.Lost) == 0 {
 		if completed := m.finishBatchRun(t, e, freed); completed {
 			return

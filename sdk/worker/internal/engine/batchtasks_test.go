@@ -217,7 +217,7 @@ func TestBatchTask_LiveOutputAndClassRetries(t *testing.T) {
 	})
 }
 
-func TestBatchTask_OnlySchedulerCancelHasOutcome(t *testing.T) {
+func TestBatchTask_CancelDiffersFromShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, w, ss := startBatchWorker(t, Settings{}, untilCancelled)
 		ss.Send(batchTask(1), batchTask(2))
@@ -225,14 +225,47 @@ func TestBatchTask_OnlySchedulerCancelHasOutcome(t *testing.T) {
 
 		ss.Send(&wire.FreeKeys{Keys: []wire.Key{batchTask(1).Key}})
 		if o := fakescheduler.Receive[*wire.Outcome](ss); !o.Interrupted || o.Task.Index != 1 ||
-			o.Status != "cancelled" || o.Stderr.Size > 0 {
+			o.Status != "cancelled" || o.Shutdown || o.Stderr.Size > 0 {
 			t.Errorf("got %+v", o)
 		}
 
 		synctest.Wait()
 		w.startLeaving(nil)
+		if o := fakescheduler.Receive[*wire.Outcome](ss); !o.Interrupted || !o.Shutdown || o.Task.Index != 2 {
+			t.Errorf("got %+v", o)
+		}
 		if left := ss.WaitClosed(); hasOp(left, "gdask-outcome") || hasOp(left, "task-erred") {
 			t.Errorf("the shutdown sent %v", fakescheduler.OpsOf(left))
+		}
+	})
+}
+
+func TestBatchTask_InterruptedCommand(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, _, ss := startBatchWorker(t, Settings{}, printing("saved", nil, command.ErrInterrupted))
+		ss.Send(batchTask(1))
+
+		o := fakescheduler.Receive[*wire.Outcome](ss)
+		if !o.Interrupted || !o.Shutdown || o.Status != "interrupted" || string(o.Stdout.Data) != "saved" {
+			t.Errorf("got %+v", o)
+		}
+		fakescheduler.Receive[*wire.Reschedule](ss)
+	})
+}
+
+func TestBatchTask_CommandReport(t *testing.T) {
+	t.Setenv("SLURM_JOB_ID", "12")
+	synctest.Test(t, func(t *testing.T) {
+		_, _, ss := startBatchWorker(t, Settings{}, func(_ context.Context, r *exec.Run) (any, error) {
+			r.SetCommandReport(command.Report{PeakMemory: 7, Warning: "killed", OutOfMemory: true})
+			return nil, &command.Error{ExitCode: 137, Status: "signal KILL, out of memory"}
+		})
+		ss.Send(batchTask(1))
+
+		o := nextOutcome(ss)
+		if o.Host == "" || o.Job != "12" || o.PeakMemory != 7 || o.Warning != "killed" ||
+			!strings.Contains(o.Detail, "--memory") {
+			t.Errorf("got %+v", o)
 		}
 	})
 }

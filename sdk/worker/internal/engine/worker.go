@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -22,6 +23,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -238,7 +240,12 @@ func (w *Worker) openTasks(directory string) {
 	s.ProgramCommand = withMallocSettings(s.NThreads, s.ProgramCommand)
 	w.programs = w.newPrograms()
 
+	host, _ := os.Hostname() // only for display
+	job := schedulerfile.CurrentJob(func(name string) string { return cmp.Or(os.Getenv(name), s.Environment[name]) })
+
 	w.executor = exec.New(exec.Settings{
+		Host:         host,
+		Job:          job,
 		Slots:        s.NThreads,
 		Registry:     s.Registry,
 		Runtimes:     s.Runtimes,

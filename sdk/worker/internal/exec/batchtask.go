@@ -129,7 +129,18 @@ func (r *Run) addOutcome(d *state.Done, err error) {
 		return
 	}
 
-	outcome := &wire.Outcome{Task: r.msg.Item.Task, Start: d.Start, Stop: d.Stop}
+	settings := &r.executor.settings
+	outcome := &wire.Outcome{Task: r.msg.Item.Task, Start: d.Start, Stop: d.Stop, Host: settings.Host, Job: settings.Job}
+	if r.interruptedByShutdown(d, err) {
+		d.Failure = nil
+		d.Reschedule = true
+
+		outcome.Interrupted = true
+		outcome.Shutdown = true
+		outcome.Status = "interrupted"
+		outcome.ExitCode = 1
+	}
+
 	if f := d.Failure; f != nil {
 		outcome.Interrupted = errors.Is(r.ctx.Err(), context.Canceled)
 
@@ -148,9 +159,29 @@ func (r *Run) addOutcome(d *state.Done, err error) {
 		outcome.Detail = firstLine(cmdErr.Detail)
 	}
 
+	if report := b.report.Load(); report != nil {
+		addCommandReport(outcome, report)
+	}
+
 	outcome.Stdout = b.stdout.close()
 	outcome.Stderr = b.stderr.close()
 	d.Outcome = outcome
+}
+
+// interruptedByShutdown reports whether a signal to the worker's job, or the stopping worker itself, ended the run.
+func (r *Run) interruptedByShutdown(d *state.Done, err error) bool {
+	if d.Reschedule {
+		return errors.Is(err, command.ErrInterrupted)
+	}
+	return d.Failure != nil && errors.Is(r.ctx.Err(), context.Canceled) && r.executor.isClosed()
+}
+
+func addCommandReport(outcome *wire.Outcome, report *command.Report) {
+	outcome.PeakMemory = report.PeakMemory
+	outcome.Warning = firstLine(report.Warning)
+	if report.OutOfMemory && outcome.Status != "" {
+		outcome.Detail = `reserve more for each task with "gdask retry --memory"`
+	}
 }
 
 // commandError returns the description of a time limit or a failed command, and otherwise zero.

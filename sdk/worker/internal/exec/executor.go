@@ -45,6 +45,9 @@ type Settings struct {
 	// timeout. Program hosts set it because their worker enforces the timeout.
 	AwaitFunctions bool
 
+	// Host and Job tell the users of batches where their tasks ran.
+	Host, Job string
+
 	Spiller *spill.Spiller
 	Worker  hook.Worker // the worker as exposed to tasks
 }
