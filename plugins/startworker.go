@@ -76,6 +76,7 @@ func (c *WorkerClasses) StartWorker(
 		index = &workerIndex{release: func() {}}
 	}
 	o.Index = index.number
+	o.Environment = c.withOrigin(plugin, inProcess, o.Environment)
 
 	end := c.newWorkerDeadline(o.Lifetime)
 	w, err := start(ctx, plugin, o, end)

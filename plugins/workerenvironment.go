@@ -2,10 +2,13 @@ package plugins
 
 import (
 	"maps"
+	"os"
+	"slices"
 	"strings"
 
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/sdk/comm/pluginsocket"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
@@ -32,6 +35,37 @@ func (c *WorkerClasses) processEnvironment(plugin catalog.Entry) []string {
 		return !inPreSpawn && !inEnviron
 	})
 	return process.WithDefaults(env, overridden, nanny.PreSpawn, nanny.Environ)
+}
+
+// withOrigin completes the [command.Origin] in the variables of a worker's start options.
+func (c *WorkerClasses) withOrigin(plugin catalog.Entry, inProcess bool, variables map[string]string) map[string]string {
+	origin := command.ParseOrigin(variables[command.OriginEnv])
+	origin.Defaults = withEntries(nil, withHashSeed(nil))
+	origin.Configured = slices.Collect(maps.Keys(variables))
+
+	environ := os.Environ()
+	if !inProcess {
+		nanny := c.settings.Nanny
+		environ = c.environ
+		maps.Copy(origin.Defaults, nanny.Environ)
+		maps.Copy(origin.Defaults, nanny.PreSpawn)
+		origin.Configured = slices.AppendSeq(origin.Configured, maps.Keys(nanny.Env))
+		origin.Configured = slices.AppendSeq(origin.Configured, maps.Keys(c.classes[plugin.Name].Env))
+	}
+
+	slices.Sort(origin.Configured)
+	origin.Configured = slices.Compact(origin.Configured)
+
+	if origin.Kind == command.FromCluster || origin.Kind == command.FromOperator {
+		origin.Inherited = command.NewFingerprint(environ)
+	}
+
+	for name, value := range withEntries(nil, environ) {
+		if !origin.Inherited.Has(name, value) { // the job has set it, even if to the default
+			delete(origin.Defaults, name)
+		}
+	}
+	return origin.AddTo(variables)
 }
 
 // withheldVariables holds the environment variables that a built-in class's process

@@ -19,6 +19,7 @@ import (
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/gdask"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/lifeline"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/process"
@@ -132,11 +133,12 @@ func runJob() error {
 func takeJob() (run func(ctx context.Context) error, err error) {
 	text := os.Getenv(jobOptionsEnv)
 	name := os.Getenv(jobWorkerEnv)
+	origin := command.ParseOrigin(os.Getenv(command.OriginEnv))
 	line, err := lifeline.Open(os.Getenv(process.LifelineEnv))
 	isChild := os.Getenv(process.LifelineEnv) != ""
 	process.CloseExecutable()
 
-	for _, variable := range []string{jobOptionsEnv, jobWorkerEnv, process.LifelineEnv} {
+	for _, variable := range []string{jobOptionsEnv, jobWorkerEnv, command.OriginEnv, process.LifelineEnv} {
 		err = errors.Join(err, os.Unsetenv(variable))
 	}
 
@@ -147,6 +149,7 @@ func takeJob() (run func(ctx context.Context) error, err error) {
 	}
 
 	o.Worker.Name = name
+	o.Worker.Environment = origin.AddTo(o.Worker.Environment)
 	o.Plugins.Logger = logs.NewOutput(hclog.LoggerOptions{
 		Name:       "gdask",
 		Level:      hclog.LevelFromString(cmp.Or(o.LogLevel, "warn")),

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/clustermanager"
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -95,6 +96,7 @@ func (m *localManager) run(ctx context.Context, j *localJob) {
 	o := m.options
 	o.Name = j.name
 	o.MemoryLimit = j.memory
+	o.Environment = command.Origin{Kind: command.FromCluster}.AddTo(o.Environment)
 
 	w, err := m.classes.StartWorker(ctx, m.class, m.class == worker.Threadpool, o)
 	if err != nil {

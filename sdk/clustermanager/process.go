@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
@@ -43,7 +44,7 @@ func StartProcess(pool Pool, job Job, out io.Writer) (*Process, error) {
 		return nil, errors.New("pool " + pool.ID + " has no command")
 	}
 
-	env := map[string]string{}
+	env := command.Origin{Kind: command.FromCluster}.AddTo(nil)
 	maps.Copy(env, pool.Env)
 	maps.Copy(env, job.Env)
 

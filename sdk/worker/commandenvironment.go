@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"fmt"
+	"maps"
 	osexec "os/exec"
 	"path/filepath"
 	"strconv"
@@ -13,11 +14,23 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
 )
 
-// prepare sets the command's environment and applies the class's ProgramCommand.
-func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Command) error {
+// takeOrigin removes the origin from a worker's options, so that tasks do not inherit it.
+func takeOrigin(o *StartOptions) *command.Origin {
+	text, ok := o.Environment[command.OriginEnv]
+	if !ok {
+		return nil
+	}
+
+	o.Environment = maps.Clone(o.Environment)
+	delete(o.Environment, command.OriginEnv)
+	return new(command.ParseOrigin(text))
+}
+
+// prepare gives the command its environment, limits and GPUs. Call release once its processes are gone.
+func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Command) (release func(), err error) {
 	dir, err := filepath.Abs(cmd.Dir)
 	if err != nil {
-		return fmt.Errorf("the worker's directory: %w", err)
+		return nil, fmt.Errorf("the worker's directory: %w", err)
 	}
 
 	var submitted []byte
@@ -30,10 +43,25 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 		taskEnv["GDASK_ATTEMPT"] = strconv.Itoa(item.Attempt)
 	}
 
-	cmd.Environment, err = c.environments.Build(submitted, run.ThreadCount(), cmd.Env, taskEnv, exec.AssignedFrom(ctx))
+	err = c.environments.Apply(cmd, submitted, run.ThreadCount(), cmd.Env, taskEnv, exec.AssignedFrom(ctx))
 	if err != nil {
-		return err
+		return nil, err
 	}
+
+	release, err = c.assignGPUs(ctx, run, cmd)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := c.wrap(cmd, dir); err != nil {
+		release()
+		return nil, err
+	}
+	return release, nil
+}
+
+// wrap applies the class's ProgramCommand.
+func (c *commands) wrap(cmd *command.Command, dir string) (err error) {
 	if c.wrapper == nil || len(cmd.Args) == 0 {
 		return nil
 	}

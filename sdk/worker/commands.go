@@ -2,6 +2,7 @@ package worker
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -24,6 +25,7 @@ type commands struct {
 	runner       command.Runner
 	environments command.Environments
 	wrapper      ProgramCommand // nil unless the executor implements it
+	declaredGPUs float64
 }
 
 func newCommands(ex Executor, environment map[string]string) *commands {
@@ -49,11 +51,14 @@ func (c *commands) call(ctx context.Context, run *exec.Run) (any, error) {
 	if err := runtimespec.Decode(run.Spec(), spec, inputLoader(run)); err != nil {
 		return nil, fmt.Errorf("runtime %s: %w", command.Runtime, err)
 	}
-	if err := c.prepare(ctx, run, cmd); err != nil {
-		return nil, command.CannotStart(err)
-	}
 
 	cmd.Out, cmd.Err = run.Output()
+	release, err := c.prepare(ctx, run, cmd)
+	if err != nil {
+		return nil, cmp.Or[error](ctx.Err(), command.CannotStart(err))
+	}
+	defer release()
+
 	if cmd.Out != nil {
 		err := c.runner.Run(ctx, cmd)
 		run.SetCommandReport(cmd.Report)
@@ -68,7 +73,7 @@ func (c *commands) call(ctx context.Context, run *exec.Run) (any, error) {
 	cmd.Out = stdout
 	cmd.Err = stderr
 
-	err := c.runner.Run(ctx, cmd)
+	err = c.runner.Run(ctx, cmd)
 	if stdout.err != nil {
 		return nil, stdout.err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/comm/transports"
+	"github.com/gdask/gdask/sdk/helper/gpus"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/usermetrics"
 	"github.com/gdask/gdask/sdk/program"
@@ -45,6 +46,7 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 		}
 	}
 
+	origin := takeOrigin(&o)
 	logger := c.logger()
 	info := Info{
 		Name:        o.Name,
@@ -61,6 +63,9 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 
 	settings := c.settings(o, ex)
 	commands := newCommands(ex, o.Environment)
+	commands.environments.Origin = origin
+	commands.declaredGPUs = settings.Resources[gpus.Resource]
+
 	if err := c.chooseRuntimes(&settings, ex, commands); err != nil {
 		return nil, errors.Join(fmt.Errorf("worker class %s: %w", c.Name(), err), teardown(ex))
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/clustermanager"
+	"github.com/gdask/gdask/sdk/helper/command"
 )
 
 const (
@@ -90,7 +91,8 @@ func podManifest(s jobSettings, pool clustermanager.Pool, job clustermanager.Job
 // secretManifest returns the manifest of the Secret that holds a pool's environment variables.
 func secretManifest(pool clustermanager.Pool) map[string]any {
 	data := map[string]any{}
-	for name, value := range pool.Env {
+	origin := command.Origin{Kind: command.FromImage}
+	for name, value := range origin.AddTo(pool.Env) {
 		data[name] = []byte(value) // encoded as base64 in JSON
 	}
 

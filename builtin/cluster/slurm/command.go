@@ -10,7 +10,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/processlimits"
 )
 
 // run runs a Slurm command and returns its output.
@@ -96,7 +98,14 @@ func jobEnvironment(parent []string, extra map[string]string) []string {
 		name, _, _ := strings.Cut(kv, "=")
 		return isLocalVariable(name)
 	})
-	return process.FullEnvironment(kept, maps.Clone(extra))
+	environ := process.FullEnvironment(kept, maps.Clone(extra))
+
+	origin := command.Origin{
+		Kind:      command.FromJob,
+		Inherited: command.NewFingerprint(environ),
+		Limits:    processlimits.Current(),
+	}
+	return process.WithOverrides(environ, origin.AddTo(nil))
 }
 
 func isLocalVariable(name string) bool {

@@ -2,6 +2,7 @@ package command
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -11,12 +12,14 @@ import (
 	"sync/atomic"
 
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/processlimits"
 )
 
 // Environments builds the environments of one worker's commands. It is safe for concurrent use.
 type Environments struct {
 	// Defaults holds the variables of tasks that this process does not have itself.
 	Defaults map[string]string
+	Origin   *Origin // nil if unknown, which makes all of the worker's variables defaults
 	last     atomic.Pointer[inherited]
 }
 
@@ -28,11 +31,14 @@ type inherited struct {
 	variables    []string
 	index        map[string]int // of variables, by name
 	threadLimits []string       // names of those that follow the task's threads
+
+	limits  processlimits.Limits
+	warning string // about limits that are out of reach
 }
 
-// Build returns a command's environment. In order of increasing precedence, its variables are
-// the worker's, the submitter's (see wire.BatchItem), and those of each overlay.
-func (e *Environments) Build(submitted []byte, threads int, overlays ...map[string]string) ([]string, error) {
+// Apply sets a command's Environment and Limits. Its variables are those of the worker and
+// the [Submitter], combined as the [Origin] says, and then those of each overlay.
+func (e *Environments) Apply(c *Command, submitted []byte, threads int, overlays ...map[string]string) error {
 	base := e.last.Load()
 	environ := os.Environ()
 	if base == nil || !slices.Equal(base.process, environ) || !bytes.Equal(base.submitted, submitted) {
@@ -52,7 +58,7 @@ func (e *Environments) Build(submitted []byte, threads int, overlays ...map[stri
 	variables := append(make([]string, 0, len(base.variables)+len(overrides)), base.variables...)
 	for name, value := range overrides {
 		if name == "" || strings.ContainsAny(name, "=\x00") || strings.Contains(value, "\x00") {
-			return nil, fmt.Errorf("invalid environment variable %q: its name must not be empty or contain =, "+
+			return fmt.Errorf("invalid environment variable %q: its name must not be empty or contain =, "+
 				"and it must not contain NUL", name)
 		}
 
@@ -63,34 +69,56 @@ func (e *Environments) Build(submitted []byte, threads int, overlays ...map[stri
 		}
 	}
 
-	return variables, nil
+	c.Environment = variables
+	c.Limits = base.limits
+	if base.warning != "" {
+		c.Warn(base.warning)
+	}
+	return nil
 }
 
+// threadLimits are 1 on workers by default, which is right only for tasks with one thread.
+var threadLimits = []string{"OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS"}
+
 func (e *Environments) inherit(environ []string, submitted []byte) *inherited {
-	all := map[string]string{}
+	worker := map[string]string{}
 	for _, variable := range process.FullEnvironment(process.WithDefaults(environ, e.Defaults), nil) {
 		if name, value, _ := strings.Cut(variable, "="); !configuresWorker(name) {
-			all[name] = value
+			worker[name] = value
 		}
 	}
 
-	// Workers set these to 1 by default, which is right only for tasks with one thread.
-	limits := []string{"OMP_NUM_THREADS", "MKL_NUM_THREADS", "OPENBLAS_NUM_THREADS"}
-	limits = slices.DeleteFunc(limits, func(name string) bool { return all[name] != "1" })
+	in := &inherited{process: environ, submitted: bytes.Clone(submitted), index: map[string]int{}}
+	submitter := ParseSubmitter(submitted)
 
-	for variable := range strings.SplitSeq(string(submitted), "\x00") {
-		if name, value, ok := strings.Cut(variable, "="); ok && name != "" {
-			all[name] = value
-			limits = slices.DeleteFunc(limits, func(limit string) bool { return limit == name })
+	defaults := worker
+	all := submitter.Variables
+	if submitter.Host != "" && e.Origin != nil {
+		defaults = e.Origin.Defaults
+		all = e.Origin.variables(submitter, worker)
+	}
+
+	if len(submitter.Limits) > 0 {
+		origin := cmp.Or(e.Origin, &Origin{})
+		var refused []string
+		in.limits, refused = origin.limits(submitter).Changes(origin.Kind == FromCluster)
+		if len(refused) > 0 {
+			in.warning = "ran with the worker's " + strings.Join(refused, ", ") +
+				"; start the cluster or worker without that restriction"
 		}
 	}
 
-	in := &inherited{
-		process:      environ,
-		submitted:    bytes.Clone(submitted),
-		index:        make(map[string]int, len(all)),
-		threadLimits: limits,
+	for name, value := range defaults {
+		if _, ok := all[name]; ok || configuresWorker(name) {
+			continue
+		}
+
+		all[name] = value
+		if value == "1" && slices.Contains(threadLimits, name) {
+			in.threadLimits = append(in.threadLimits, name)
+		}
 	}
+
 	for i, name := range slices.Sorted(maps.Keys(all)) {
 		in.variables = append(in.variables, name+"="+all[name])
 		in.index[name] = i

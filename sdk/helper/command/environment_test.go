@@ -27,8 +27,9 @@ func TestEnvironment_Precedence(t *testing.T) {
 	check := func(submitted, want string, overlays ...map[string]string) {
 		t.Helper()
 
-		all, err := e.Build([]byte(submitted), 4, overlays...)
-		all = slices.DeleteFunc(all, func(v string) bool {
+		var c Command
+		err := e.Apply(&c, []byte(submitted), 4, overlays...)
+		all := slices.DeleteFunc(c.Environment, func(v string) bool {
 			return !strings.HasPrefix(v, "T_") && !strings.Contains(v, "_NUM_THREADS=") && !strings.HasSuffix(v, "=x")
 		})
 		if got := strings.Join(all, " "); err != nil || got != want {

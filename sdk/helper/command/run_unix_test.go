@@ -238,8 +238,9 @@ func BenchmarkTrue(b *testing.B) {
 	start := cpuTime()
 
 	for b.Loop() {
-		env, _ := environments.Build(nil, 1)
-		if err := r.Run(context.Background(), &Command{Spec: Spec{Args: []string{"true", "x"}}, Environment: env, Out: io.Discard, Err: io.Discard}); err != nil {
+		c := &Command{Spec: Spec{Args: []string{"true", "x"}}, Out: io.Discard, Err: io.Discard}
+		_ = environments.Apply(c, nil, 1)
+		if err := r.Run(context.Background(), c); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/processlimits"
 	"github.com/gdask/gdask/sdk/internal/childexit"
 	"github.com/gdask/gdask/sdk/task"
 )
@@ -28,6 +29,8 @@ type Command struct {
 	Environment []string  // complete, as NAME=VALUE
 	Out, Err    io.Writer // receive the streams that Spec does not redirect; errors are ignored
 	Started     func()    // if not nil, it is called once the process exists
+
+	Limits processlimits.Limits // those that differ from this process's
 
 	Report Report // set by Runner.Run
 }

@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gdask/gdask/sdk/helper/processlimits"
 	"github.com/gdask/gdask/sdk/internal/childexit"
 )
 
@@ -48,16 +49,16 @@ func (p *running) start(c *Command) error {
 	// A session also holds the descendants that start their own groups. And it has no terminal,
 	// so a prompt fails instead of stopping the command forever.
 	attributes.Sys.Setsid = true
-	p.pid, err = syscall.ForkExec(path, args, attributes)
+	p.pid, err = c.Limits.ForkExec(path, args, attributes)
 
 	// A file that was just written is busy until every process forked meanwhile has called exec.
 	for try := 0; errors.Is(err, unix.ETXTBSY) && try < 100; try++ {
 		<-time.After(5 * time.Millisecond)
-		p.pid, err = syscall.ForkExec(path, args, attributes)
+		p.pid, err = c.Limits.ForkExec(path, args, attributes)
 	}
 
 	if errors.Is(err, unix.ENOEXEC) && isText(c.resolve(path)) {
-		p.pid, err = syscall.ForkExec("/bin/sh", append([]string{"sh", "--", path}, args[1:]...), attributes)
+		p.pid, err = c.Limits.ForkExec("/bin/sh", append([]string{"sh", "--", path}, args[1:]...), attributes)
 	}
 
 	switch {
@@ -109,7 +110,7 @@ func (p *running) pipe(i int) (int, error) {
 // openFiles returns the command's stdin, stdout and stderr.
 func (p *running) openFiles(c *Command) ([]uintptr, error) {
 	stdin := c.resolve(cmp.Or(c.Stdin, os.DevNull))
-	in, err := p.open(stdin, unix.O_RDONLY)
+	in, err := p.open(stdin, unix.O_RDONLY, 0)
 	if err == nil && c.Stdin != "" && unix.Access(stdin+"/.", unix.F_OK) == nil {
 		err = unix.EISDIR
 	}
@@ -136,7 +137,7 @@ func (p *running) openFiles(c *Command) ([]uintptr, error) {
 			fd = int(files[1])
 			p.stderrFile = path
 		default:
-			fd, err = p.create(path)
+			fd, err = p.create(path, c.Limits)
 			if i == 1 {
 				p.stderrFile = path
 			}
@@ -151,9 +152,9 @@ func (p *running) openFiles(c *Command) ([]uintptr, error) {
 	return files, nil
 }
 
-func (p *running) open(path string, flags int) (fd int, err error) {
+func (p *running) open(path string, flags int, mode uint32) (fd int, err error) {
 	for {
-		fd, err = unix.Open(path, flags|unix.O_CLOEXEC|unix.O_NOCTTY, 0o666)
+		fd, err = unix.Open(path, flags|unix.O_CLOEXEC|unix.O_NOCTTY, mode)
 		if !errors.Is(err, unix.EINTR) {
 			break
 		}
@@ -166,15 +167,45 @@ func (p *running) open(path string, flags int) (fd int, err error) {
 }
 
 // create creates or truncates a file, and creates its directory if necessary.
-func (p *running) create(path string) (int, error) {
+func (p *running) create(path string, limits processlimits.Limits) (int, error) {
+	umask, hasUmask := limits[processlimits.Umask]
+	mode := 0o666 &^ uint32(umask)
+	needsMode := hasUmask && errors.Is(unix.Access(path, unix.F_OK), unix.ENOENT)
+
 	const flags = unix.O_WRONLY | unix.O_CREAT | unix.O_TRUNC
-	fd, err := p.open(path, flags)
-	if dir, _ := filepath.Split(path); errors.Is(err, unix.ENOENT) && dir != "" {
-		if err = os.MkdirAll(dir, 0o777); err == nil { // the umask applies, as with mkdir -p
-			return p.open(path, flags)
+	fd, err := p.open(path, flags, mode)
+	if errors.Is(err, unix.ENOENT) {
+		if err := createParents(path, limits); err != nil {
+			return 0, err
 		}
+		fd, err = p.open(path, flags, mode)
+	}
+
+	if err == nil && needsMode {
+		_ = unix.Fchmod(fd, mode) // undoes the worker's umask, on file systems that have modes
 	}
 	return fd, err
+}
+
+// createParents creates the missing directories of a file, with the command's umask.
+func createParents(path string, limits processlimits.Limits) error {
+	umask, hasUmask := limits[processlimits.Umask]
+	mode := (os.ModePerm &^ os.FileMode(umask)) | 0o300 // as with mkdir -p
+
+	for i := 1; i < len(path); i++ {
+		dir := path[:i]
+		if path[i] != '/' || unix.Access(dir, unix.F_OK) == nil {
+			continue
+		}
+
+		if err := os.Mkdir(dir, mode); err != nil && !errors.Is(err, os.ErrExist) {
+			return err
+		}
+		if info, err := os.Stat(dir); err == nil && hasUmask {
+			_ = os.Chmod(dir, info.Mode()|mode) // keeps an inherited setgid bit
+		}
+	}
+	return nil
 }
 
 // isSameFile reports whether two paths name the same regular file.

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/command"
 )
 
 // defineIn splits flags at spaces, and passes args unchanged.
@@ -226,7 +227,9 @@ func TestDefine_IdentityAndEnvironment(t *testing.T) {
 
 	base := request("/d", "a", "", "bin/e", "PATH=/bin", "AWS_SECRET_ACCESS_KEY=mine", "GDASK_TOKEN=x", "SLURM_JWT=x", "SLURM_JOB_ID=1",
 		"CUDA_VISIBLE_DEVICES=0", "TMPDIR=/t", "SSH_AUTH_SOCK=s", "GDASK_INDEX=1", "_GDASK_1=x", "DASK_DISTRIBUTED__COMM__TLS__CLIENT__KEY=x")
-	if got := string(base.Environment); got != "AWS_SECRET_ACCESS_KEY=mine\x00PATH=/bin\x00" || base.Label != "e" {
+	submitter := command.ParseSubmitter(base.Environment)
+	const want = "map[AWS_SECRET_ACCESS_KEY:mine PATH:/bin] map[CUDA_VISIBLE_DEVICES:0 SLURM_JOB_ID:1 SSH_AUTH_SOCK:s TMPDIR:/t]"
+	if got := fmt.Sprint(submitter.Variables, submitter.Session); got != want || base.Label != "e" {
 		t.Errorf("environment %q, label %q", got, base.Label)
 	}
 

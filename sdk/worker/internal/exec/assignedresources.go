@@ -23,3 +23,6 @@ func AssignedFrom(ctx context.Context) map[string]string {
 
 // ThreadCount returns the number of threads that the task asked for.
 func (r *Run) ThreadCount() int { return max(1, int(r.msg.ResourceRestrictions[wire.ThreadsResource])) }
+
+// Resource returns the amount of a resource that the task asked for.
+func (r *Run) Resource(name string) float64 { return r.msg.ResourceRestrictions[name] }

@@ -1,0 +1,9 @@
+//go:build !unix
+
+package processlimits
+
+// Current returns nil, because this platform has no such limits.
+func Current() Limits { return nil }
+
+// Changes returns nothing, because this platform cannot run commands.
+func (l Limits) Changes(bool) (changes Limits, refused []string) { return nil, nil }
