@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,9 +21,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/process"
-	"github.com/gdask/gdask/sdk/helper/userdirs"
 	"github.com/gdask/gdask/sdk/helper/wait"
-	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -44,16 +41,6 @@ const (
 	launchTimeout = 3 * time.Minute // longer than the cluster's own limit, whose error says more
 	maxLaunches   = 20              // per minute and command
 )
-
-// backgroundDirectory returns the directory of this host's background cluster. A home
-// directory may be shared between hosts.
-func backgroundDirectory(getenv func(string) string) (string, error) {
-	host, err := os.Hostname()
-	if err != nil {
-		return "", err
-	}
-	return userdirs.State(getenv, filepath.Join(backgroundName, host))
-}
 
 func (s *Session) path(name string) string { return filepath.Join(s.dir, name) }
 
@@ -120,11 +107,9 @@ func (s *Session) findRunning(ctx context.Context) (*link, error) {
 // openBackground returns a link for a request that adds no tasks. It starts the cluster only
 // if the stored batches cannot answer the request.
 func (s *Session) openBackground(ctx context.Context, r *request) (*link, error) {
-	if c := s.readStartupInfo(); c != nil { // needs no lock, and so no space on the disk
-		if f := schedulerfile.Find(c.Address); f != nil && f.ID == c.ID {
-			l, err := s.dial(ctx, f)
-			return l, asLost(err)
-		}
+	if f := s.findPublished(); f != nil { // needs no lock, and so no space on the disk
+		l, err := s.dial(ctx, f)
+		return l, asLost(err)
 	}
 
 	if r.op == runtimesOp {
@@ -135,12 +120,16 @@ func (s *Session) openBackground(ctx context.Context, r *request) (*link, error)
 		}
 	}
 
-	if _, err := os.Stat(s.path(launchFile)); errors.Is(err, fs.ErrNotExist) {
+	if !hasLaunchFile(s.dir) {
 		return nil, &operate.Error{
 			Code: operate.ExitNoCluster,
 			Err: fmt.Errorf("no cluster is running on this machine, and %s has no "+
 				"batches; submit one with `gdask submit`, or specify a scheduler address%s", s.dir, s.otherHosts()),
 		}
+	}
+
+	if refusal := s.checkMayStart(); refusal != nil {
+		return s.openElsewhere(ctx, r, refusal)
 	}
 
 	unlock, err := s.lock(ctx)
@@ -210,22 +199,6 @@ func unfinished(ctx context.Context, c batch.Client, batches []string) (names []
 	return names, err
 }
 
-// otherHosts returns a remark for errors if the user has background clusters on other hosts.
-func (s *Session) otherHosts() string {
-	entries, _ := os.ReadDir(filepath.Dir(s.dir)) // may not exist
-	var hosts []string
-	for _, e := range entries {
-		if e.Name() != filepath.Base(s.dir) {
-			hosts = append(hosts, e.Name())
-		}
-	}
-
-	if len(hosts) == 0 {
-		return ""
-	}
-	return "; for batches that you submitted on " + abbreviateNames(hosts) + ", run the command there"
-}
-
 // launch starts the cluster and connects to it. The caller must hold the lock.
 func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*link, error) {
 	s.launches = slices.DeleteFunc(s.launches, func(t time.Time) bool { return time.Since(t) > time.Minute })
@@ -275,6 +248,11 @@ func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*
 	for wait.Sleep(waitCtx, 2*time.Millisecond) == nil {
 		if c := s.readStartupInfo(); c != nil {
 			_, _ = fmt.Fprintln(s.flags.program.Err, announcement, c.Description)
+			if job := c.Origin.Job; job != "" {
+				s.notef("the cluster is part of job %s, so wait for its batches before the job ends", job)
+				s.removeExpiredJobs(ctx)
+			}
+
 			l, err := s.dial(ctx, &c.File)
 			return l, asLost(err)
 		}

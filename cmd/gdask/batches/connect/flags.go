@@ -86,6 +86,7 @@ func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, 
 	inEnvironment := envAddress != "" || envFile != ""
 	if !named && (s.chosen || !inEnvironment) {
 		s.dir, err = backgroundDirectory(f.program.Getenv)
+		s.ownDir = s.dir
 		if err == nil && f.manager != "" && (inEnvironment || len(otherClusters(s.readStartupInfo())) > 0) {
 			s.hint = backgroundName
 		}

@@ -127,6 +127,8 @@ type request struct {
 	wait    time.Duration  // how long the scheduler may hold back its response
 	needs   []string       // see batch.SubmitRequest.Needs
 	probe   bool           // the request must not start a cluster
+
+	name, directory string // of a submitted batch; the directory is a digest
 }
 
 func parseRequest(op string, payload []byte) (*request, error) {
@@ -141,6 +143,7 @@ func parseRequest(op string, payload []byte) (*request, error) {
 
 	var fields struct {
 		Name, Batch    string
+		Identity       map[string]string
 		Batches, After []string
 		Options        *batch.Options
 		Needs          []string
@@ -151,6 +154,8 @@ func parseRequest(op string, payload []byte) (*request, error) {
 	r.batches = slices.Concat(fields.Batches, fields.After)
 	r.options = fields.Options
 	r.wait = fields.Wait
+	r.name = fields.Name
+	r.directory = fields.Identity["directory"]
 	r.needs = fields.Needs
 
 	if name := fields.Name + fields.Batch; name != "" && len(r.batches) == 0 {

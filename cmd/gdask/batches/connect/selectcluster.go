@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -20,10 +19,22 @@ const probeTimeout = 5 * time.Second
 // choose decides between the background cluster and the user's other clusters on this
 // machine, for a command without an address. It prefers, in this order, the cluster with the
 // most recent batch that r names, the background cluster if it has unfinished batches, and
-// the only other cluster.
+// the only other cluster. New batches never go to the cluster of a program or of another job.
 func (s *Session) choose(ctx context.Context, r *request) error {
 	others := otherClusters(s.readStartupInfo())
 	s.searched = "the background cluster"
+
+	job := s.origin().Job
+	others = slices.DeleteFunc(others, func(f *schedulerfile.File) bool {
+		isUnknown := f.Origin == schedulerfile.Origin{}
+		if isUnknown || (!f.Origin.InProgram && f.Origin.Job == job) {
+			return false
+		}
+
+		// Batches that the user sent there on purpose can still be found.
+		hasBatches := (s.need != Start || len(r.batches) > 0) && len(s.probe(ctx, f, r.batches)) > 0
+		return !hasBatches || (s.need == Start && f.Origin.Job != job)
+	})
 	if len(others) == 0 {
 		return nil
 	}
@@ -36,7 +47,7 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 	}
 
 	candidates := others // nil stands for the background cluster
-	if _, err := os.Stat(s.path(launchFile)); err == nil {
+	if hasLaunchFile(s.dir) {
 		candidates = append([]*schedulerfile.File{nil}, others...)
 	}
 
@@ -69,6 +80,8 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 		s.hint = nameOf(chosen)
 		rest := slices.DeleteFunc(names, func(name string) bool { return name == s.hint })
 		s.notef("using cluster %s; to choose another (%s), pass it as the first argument", s.hint, abbreviateNames(rest))
+	} else if s.need == Start {
+		s.notef("using cluster %s", nameOf(chosen))
 	}
 
 	if chosen != nil {

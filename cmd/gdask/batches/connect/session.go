@@ -40,10 +40,11 @@ type Session struct {
 	need             Need
 	security         security.Options
 	reconnectTimeout time.Duration // reconnectTimeout, except in tests
-	dir              string        // of the background cluster
+	ownDir           string        // of the background cluster of this host and job
 	outage           sync.Once
 
 	mu       sync.Mutex
+	dir      string                                             // ownDir, or the directory in which the batch was found
 	chosen   bool                                               // the cluster has been chosen
 	locate   func(context.Context) (*schedulerfile.File, error) // nil for the background cluster
 	hint     string
@@ -132,6 +133,7 @@ func (s *Session) call(ctx context.Context, op string, payload []byte) ([]byte, 
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return nil, context.Cause(ctx)
+		case !isLost && s.lookElsewhere(ctx, r, err):
 		case !isLost:
 			return response, s.explain(err)
 		case lostAt.IsZero():
@@ -215,7 +217,7 @@ func (s *Session) route(ctx context.Context, r *request) (l *link, release func(
 
 	switch {
 	case s.locate == nil && (r.addsTasks() || (r.op == runtimesOp && s.need != Read)):
-		if release, err = s.lock(ctx); err != nil {
+		if release, err = s.lockDirectory(ctx, r); err != nil {
 			return nil, nil, err
 		}
 		if l, err = s.prepareBackground(ctx, r); err != nil {

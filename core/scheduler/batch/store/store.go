@@ -93,12 +93,19 @@ func load(ctx context.Context, directory string, logger hclog.Logger) (*journal.
 		logger.Warn("some finished commands may run again", "reason", found.Incomplete)
 	}
 
-	m, err := batch.New(found.State)
+	m, err := restore(directory, found.State)
 	if err != nil {
-		err = fmt.Errorf("cannot read the batches in %s: %w; move the directory aside", directory, err)
 		return nil, nil, nil, errors.Join(err, j.Close(ctx))
 	}
 	return j, m, found.State, nil
+}
+
+func restore(directory string, saved *record.State) (*batch.Machine, error) {
+	m, err := batch.New(saved)
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the batches in %s: %w; move the directory aside", directory, err)
+	}
+	return m, nil
 }
 
 // Save stores the machine's output, and then calls synced if it is not nil. Calls are made in
@@ -198,14 +205,16 @@ func (s *Store) Close(ctx context.Context) error {
 	return s.journal.Close(ctx)
 }
 
-// Offline returns a client that lists the batches in a directory and reads their output while
-// no scheduler has it open. The caller must call closeStore.
+// Offline returns a client that lists the batches in a directory and reads their output without
+// a scheduler. It takes no lock and changes nothing. The caller must call closeStore.
 func Offline(ctx context.Context, directory string) (c batch.Client, closeStore func(), err error) {
-	j, m, _, err := load(ctx, directory, hclog.NewNullLogger())
+	saved, err := journal.Read(ctx, journalIn(directory))
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, fmt.Errorf("batches: %w", err)
 	}
-	if err := j.Close(ctx); err != nil { // now, so that a slow reader does not keep a scheduler from starting
+
+	m, err := restore(directory, saved)
+	if err != nil {
 		return nil, nil, err
 	}
 	m.Expire(time.Now())

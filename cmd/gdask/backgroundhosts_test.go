@@ -1,0 +1,121 @@
+//go:build unix
+
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+)
+
+// loginSession is a login or job of a backgroundUser, with its own background cluster.
+type loginSession struct {
+	backgroundUser
+	variable string
+}
+
+func (u *backgroundUser) session(variable, directory string) *loginSession {
+	s := &loginSession{backgroundUser: *u, variable: variable}
+	s.state = filepath.Join(filepath.Dir(u.state), directory)
+	u.t.Cleanup(s.stop)
+	return s
+}
+
+func (u *backgroundUser) job(id string) *loginSession {
+	return u.session("SLURM_JOB_ID="+id, filepath.Base(u.state)+"@"+id)
+}
+
+func (s *loginSession) run(verb string, args ...string) result {
+	s.t.Helper()
+	return spawnChanged(s.t, func(cmd *exec.Cmd) {
+		cmd.Dir = s.home
+		cmd.Env = append(cmd.Env, "HOME="+s.home, s.variable)
+	}, append([]string{verb, "background"}, args...)...).result(s.t)
+}
+
+func TestBackgroundCluster_OnePerJob(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	first := u.job("101")
+	second := u.job("102")
+	first.run("submit", "--wait", "--", "printenv", "SLURM_JOB_ID").wantOut(t, exitOK, "101\n", "part of job 101")
+	second.run("submit", "--wait", "--", "printenv", "SLURM_JOB_ID").wantOut(t, exitOK, "102\n")
+
+	second.run("stop").want(t, exitOK)
+	second.awaitExit()
+	if first.cluster().Pid == 0 {
+		t.Error("one job stopped the cluster of another")
+	}
+}
+
+func TestBackgroundCluster_LaterJobResumes(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	first := u.job("201")
+	second := u.session("SLURM_JOB_ID=202", filepath.Base(first.state))
+	third := u.session("SLURM_JOB_ID=203", filepath.Base(first.state))
+	gate, awaitStart := u.gated()
+	args := []string{
+		"--name=long", "--array=1-2", "--limit=1", "--shell", "--",
+		"if [ {} = 2 ]; then " + gate + "; fi; echo $SLURM_JOB_ID",
+	}
+
+	first.run("submit", args...).want(t, exitOK)
+	awaitStart()
+	second.run("submit", args...).want(t, exitFailed, "in job 201", "still running")
+
+	first.kill()
+	first.awaitExit()
+	u.run("wait", "long").want(t, exitFailed, "run the command in a job")
+
+	second.run("submit", args...).want(t, exitOK, "already exists")
+	second.run("batches", "1").want(t, exitOK, "long")
+	awaitStart()
+	first.kill()
+	first.awaitExit()
+
+	writeIn(t, u.home, "open", "")
+	third.run("wait", "long").want(t, exitOK, "2 done")
+	u.run("output", "long", "2").wantOut(t, exitOK, "203\n")
+}
+
+func TestBackgroundCluster_NameFromAnotherHost(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	other := u.session("GDASK_BACKGROUND_HOST=login1", "login1")
+	args := []string{"--name=scans", "--wait", "--shell", "--", "echo ran | tee -a runs"}
+	other.run("submit", args...).want(t, exitOK)
+	other.stop()
+
+	u.run("submit", args...).want(t, exitFailed, "on login1", "GDASK_BACKGROUND_HOST=login1")
+	u.run("retry", "scans").want(t, exitFailed, "on login1")
+	u.run("output", "scans").wantOut(t, exitOK, "ran\n", "on login1")
+	u.run("wait", "scans").want(t, exitOK, "1 done")
+	if runs, err := os.ReadFile(filepath.Join(u.home, "runs")); string(runs) != "ran\n" {
+		t.Errorf("runs: %q, %v", runs, err)
+	}
+
+	u.run("submit", append([]string{"--dir", t.TempDir()}, args...)...).want(t, exitOK, "from another directory")
+}
+
+func TestSubmit_AvoidsClusterOfProgram(t *testing.T) {
+	t.Parallel()
+
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	// The job hides the clusters of other tests.
+	job := newBackgroundUser(t).job("301")
+	script := `unset GDASK_SCHEDULER_ADDRESS DASK_SCHEDULER_ADDRESS GDASK_SCHEDULER_FILE; "$0" submit -- echo kept`
+	spawnChanged(t, func(cmd *exec.Cmd) {
+		cmd.Env = append(cmd.Env, "HOME="+job.home, job.variable)
+	}, "run", "--n-workers=1", "--no-dashboard", "--", "sh", "-c", script, self).result(t).want(t, exitOK)
+
+	job.run("output", "1", "--follow").wantOut(t, exitOK, "kept\n")
+}
