@@ -31,6 +31,9 @@ type Batch struct {
 	Cancelled int `json:"cancelled"`
 	Running   int `json:"running"`
 
+	// Stopping counts the cancelled or queued tasks whose last run may not be over yet.
+	Stopping int `json:"stopping,omitempty"`
+
 	Submitted time.Time `json:"submitted"`
 	Finished  time.Time `json:"finished,omitzero"`
 

@@ -195,7 +195,7 @@ func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 	p.run = 0
 
 	switch t.State {
-	case batch.Queued, batch.Running:
+	case batch.Queued, batch.Running, batch.Stopping:
 		p.unfinished++
 	case batch.Cancelled:
 		p.cancelled++

@@ -101,6 +101,7 @@ type TasksPage struct {
 const (
 	Queued    = "queued"
 	Running   = "running"
+	Stopping  = "stopping" // its run was cancelled or lost its worker, and may not be over
 	Done      = "done"
 	Failed    = "failed"
 	Cancelled = "cancelled"
@@ -116,7 +117,11 @@ type Task struct {
 	Started  time.Time
 	Duration time.Duration
 
-	ExitCode       int // these three are as in wire.Outcome
+	// These are as in wire.Outcome.
+	Host, Job      string
+	PeakMemory     int64
+	Warning        string
+	ExitCode       int
 	Status, Detail string
 
 	Stdout, Stderr wire.CapturedOutput

@@ -2,6 +2,7 @@ package batch
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,7 +23,7 @@ type batch struct {
 	// These follow from the batch's events.
 	events       int
 	tasks        []task // by index minus 1, as far as tasks have had an attempt
-	workers      names[string]
+	workers      names[location]
 	causes       names[cause]
 	done, failed int
 	seconds      float64 // total duration of the tasks that are done
@@ -32,17 +33,31 @@ type batch struct {
 	round        int    // number of times that it was resumed after a cancellation
 	changed      time.Time
 
+	interruptions map[int]record.BatchInterruptions // of pending tasks, by index
+
 	awaits, awaitedBy []*batch // only batches that have not succeeded are awaited
 	settled           bool     // see status.Batch.Settled
 
-	active     map[int]int // serial numbers of the tasks in the scheduler, by index
-	next       int         // no task before this index needs to start, except those in again
+	active     map[int]attempt // by index
+	stopping   int             // active attempts that were told to stop
+	requeued   bool            // an attempt has ended without a result since tasks were last added
+	next       int             // no task before this index needs to start, except those in retryQueue
 	retryQueue []int
 	backlog    int  // as last reported to the scheduler
 	unsynced   int  // requests that are not on disk yet
 	recovered  bool // workers may be running tasks for an earlier scheduler
 	isFeeding  bool
 	isWaiting  bool // counted in Machine.waiting
+}
+
+// attempt is a try of a task that is queued, running or stopping. A task has at most one, which
+// lasts until its outcome or its [state.BatchEnd].
+type attempt struct {
+	serial   int  // part of its key
+	number   int  // see wire.BatchItem.Attempt
+	stopping bool // the batch has cancelled it
+	reported bool // the outcome of its interrupted run is recorded
+	outdated bool // its outcome does not count
 }
 
 // The states of a task, as stored in record.BatchAttempt.
@@ -57,16 +72,19 @@ type task struct {
 	start         float64
 	seconds       float32
 	offset        int32
-	attempts      uint32 // with an outcome
+	attempts      uint32 // that are over
 	started       uint32 // number of the latest attempt that was seen running
 	worker, cause uint32
+	peakKiB       uint32
 	failures      uint16
 	state         uint8
 }
 
+type location struct{ worker, host, job string }
+
 type cause struct {
-	exitCode       int16
-	status, detail string
+	exitCode                int16
+	status, detail, warning string
 }
 
 // maxCauses is the number of distinct failure messages per batch. Later ones are found only
@@ -117,6 +135,21 @@ func (b *batch) unfinished() int {
 	return b.items.Count - b.done - b.failed
 }
 
+// unstarted returns the number of unfinished tasks that have no attempt.
+func (b *batch) unstarted() int {
+	n := b.unfinished() - len(b.active)
+	if b.stopping == 0 || b.unfinished() == 0 {
+		return max(n, 0)
+	}
+
+	for index := range b.active {
+		if b.task(index).state != pending {
+			n++
+		}
+	}
+	return n
+}
+
 func (b *batch) succeeded() bool { return b.done == b.items.Count && len(b.awaits) == 0 }
 
 // serial returns the serial number of the task's current or next attempt.
@@ -139,9 +172,10 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 		return
 	}
 
-	c := cause{exitCode: a.ExitCode, status: a.Status, detail: a.Detail}
+	c := cause{exitCode: a.ExitCode, status: a.Status, detail: a.Detail, warning: a.Warning}
 	if _, known := b.causes.numbers[c]; !known && len(b.causes.values) >= maxCauses {
 		c.detail = ""
+		c.warning, _, _ = strings.Cut(c.warning, ":")
 	}
 
 	if t.state == failed {
@@ -154,10 +188,19 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 		offset:   a.Offset,
 		attempts: a.Attempts,
 		started:  t.started,
-		worker:   b.workers.add(a.Worker),
+		worker:   b.workers.add(location{worker: a.Worker, host: a.Host, job: a.Job}),
+		peakKiB:  uint32(min(max(a.PeakMemory>>10, 0), math.MaxUint32)),
 		cause:    b.causes.add(c),
 		failures: a.Failures,
 		state:    a.State,
+	}
+
+	delete(b.interruptions, a.Index)
+	if a.State == pending && !a.Interruptions.IsZero() {
+		if b.interruptions == nil {
+			b.interruptions = map[int]record.BatchInterruptions{}
+		}
+		b.interruptions[a.Index] = a.Interruptions
 	}
 
 	switch t.state {
@@ -185,6 +228,10 @@ func (b *batch) resume(r *record.BatchResume) {
 
 	if r.Failed {
 		b.failed = 0
+	}
+
+	if r.Options.Memory != b.Options.Memory || r.Options.TimeLimit != b.Options.TimeLimit {
+		b.interruptions = nil
 	}
 
 	b.Options = r.Options

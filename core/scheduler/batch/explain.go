@@ -42,7 +42,7 @@ func (m *Machine) Counts() map[string]Counts {
 		case len(b.awaits) > 0:
 			c.Waiting += b.unfinished()
 		default:
-			c.Queued += b.unfinished() - len(b.active)
+			c.Queued += b.unstarted()
 			c.Failed = b.failed
 		}
 
@@ -144,6 +144,8 @@ func (b *batch) explain(s *state.Machine) (lines []string) {
 			b.blocker().title(), b.blocker().reference())
 	case r.State == status.BatchWaiting:
 		add("it is waiting for batch %s to succeed (--after)", strings.Join(r.After, " and batch "))
+	case r.Stopping > 0:
+		add("it is waiting for %s to stop", units.Count(r.Stopping, "interrupted run"))
 	case b.unfinished() == len(runs):
 	case b.recovered && s.Recovering():
 		add("the scheduler restarted, and starts no more of its tasks until the workers have reconnected, " +
@@ -162,7 +164,7 @@ func (b *batch) explain(s *state.Machine) (lines []string) {
 		})
 		next := indexes[firstWaiting]
 		add("it is waiting for free workers, with %s still to start", units.Count(b.unfinished()-len(runs), "task"))
-		lines = append(lines, s.Explain(b.key(next, b.active[next]))...)
+		lines = append(lines, s.Explain(b.activeKey(next))...)
 	}
 
 	if r.Failed > 0 {
@@ -178,7 +180,7 @@ func (b *batch) explainTask(s *state.Machine, index int) []string {
 	attempt := fmt.Sprintf("attempt %d, on worker %s", t.Attempts, cmp.Or(t.Worker, "unknown"))
 	output := fmt.Sprintf("to see its output, run `gdask output %s %d`", b.reference(), index)
 	var lines []string
-	switch serial, active := b.active[index]; {
+	switch _, active := b.active[index]; {
 	case t.State == Done:
 		return []string{fmt.Sprintf("%s succeeded in %s (%s)", name, units.FormatSeconds(t.Duration.Seconds()), attempt), output}
 	case t.State == Failed:
@@ -186,7 +188,7 @@ func (b *batch) explainTask(s *state.Machine, index int) []string {
 	case t.State == Cancelled:
 		lines = append([]string{name + " was cancelled"}, b.explain(s)...)
 	case active:
-		lines = append([]string{name + " has not finished"}, s.Explain(b.key(index, serial))...)
+		lines = append([]string{name + " has not finished"}, s.Explain(b.activeKey(index))...)
 	default:
 		lines = append([]string{name + " is waiting for its turn"}, b.explain(s)...)
 	}
@@ -205,7 +207,7 @@ func (m *Machine) NewestKey(number int64) wire.Key {
 	}
 
 	newest := slices.Max(slices.Collect(maps.Keys(b.active)))
-	return b.key(newest, b.active[newest])
+	return b.activeKey(newest)
 }
 
 // OutputArguments returns the arguments of `gdask output` for a failed attempt, or "" if it

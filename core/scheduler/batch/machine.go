@@ -44,7 +44,9 @@ type environment struct {
 
 // Output holds what the caller must do, in the order of the fields.
 type Output struct {
-	Release []Release
+	Stop     []wire.Key // see state.StopBatchTasks
+	Withdraw []wire.Key // see state.WithdrawBatchTasks
+	Release  []Release
 
 	// Writes must be on disk before Records, which must be appended to the journal as one group.
 	Writes  []Write
@@ -53,7 +55,7 @@ type Output struct {
 	Settled bool    // some batch has settled
 }
 
-// Release withdraws tasks from the scheduler.
+// Release removes finished tasks from the scheduler.
 type Release struct {
 	Client string
 	Keys   []wire.Key
@@ -301,12 +303,13 @@ func (m *Machine) apply(b *batch, e *record.BatchEvent) {
 	if e.Cancel != "" {
 		b.cancelled = e.Cancel
 		for _, index := range slices.Sorted(maps.Keys(b.active)) {
-			m.release(b, index)
+			m.stop(b, index)
 		}
 	}
 
 	if e.Resume != nil {
 		b.resume(e.Resume)
+		m.withdraw(b)
 	}
 
 	b.changed = e.Time
@@ -315,7 +318,7 @@ func (m *Machine) apply(b *batch, e *record.BatchEvent) {
 
 // update propagates a change of b to the batches that wait for it.
 func (m *Machine) update(b *batch) {
-	if !b.isFeeding && b.unfinished() > len(b.active) && len(b.awaits) == 0 {
+	if !b.isFeeding && b.unstarted() > 0 && len(b.awaits) == 0 {
 		b.isFeeding = true
 		m.feeding = append(m.feeding, b)
 	}

@@ -23,6 +23,7 @@ type rig struct {
 	now     time.Time
 	records []record.Record
 	tasks   map[wire.Key]*wire.BatchItem // in the scheduler
+	running map[wire.Key]bool            // tasks that do not end as soon as they are stopped or withdrawn
 	writes  []Write
 	backlog int
 }
@@ -57,6 +58,14 @@ func (r *rig) drain() {
 		for _, k := range release.Keys {
 			delete(r.tasks, k)
 		}
+	}
+
+	ended := slices.DeleteFunc(slices.Concat(out.Stop, out.Withdraw), func(k wire.Key) bool { return r.running[k] })
+	for _, k := range ended {
+		r.Ended(r.now, state.BatchEnd{Key: k})
+	}
+	if len(ended) > 0 {
+		r.drain()
 	}
 }
 

@@ -60,6 +60,20 @@ func (m *Machine) Settled(batches []string) bool {
 	return !slices.ContainsFunc(found, func(b *batch) bool { return !b.settled })
 }
 
+// maxStopTime is more than a cancelled command takes to exit.
+const maxStopTime = time.Minute
+
+// MayHaveRuns reports whether workers may be running or stopping tasks for an earlier scheduler.
+func (m *Machine) MayHaveRuns(now time.Time) bool {
+	for _, b := range m.batches {
+		wasCancelled := b.done+b.failed < b.items.Count && len(b.awaits) == 0
+		if !b.settled || (wasCancelled && now.Sub(b.changed) < maxStopTime) {
+			return true
+		}
+	}
+	return false
+}
+
 // List returns the state of the given batches, or of all if there are none.
 func (m *Machine) List(s Scheduler, batches []string) ([]Summary, error) {
 	found, err := m.findAll(batches)
@@ -93,14 +107,27 @@ func (m *Machine) Overview(s Scheduler, limit int) []status.Batch {
 	return all
 }
 
-// runsOf returns the running attempts of the given batches, by batch and index.
+// runsOf returns the running and stopping attempts of the given batches, by batch and index.
 func runsOf(s Scheduler, batches ...*batch) map[int64]map[int]state.BatchRun {
 	if s == nil || !slices.ContainsFunc(batches, func(b *batch) bool { return len(b.active) > 0 }) {
 		return nil
 	}
 
+	active := map[int64]map[int]attempt{}
+	for _, b := range batches {
+		if len(b.active) > 0 {
+			active[b.Number] = b.active
+		}
+	}
+
 	runs := map[int64]map[int]state.BatchRun{}
 	for _, r := range s.BatchRuns() {
+		a, ok := active[r.Task.Batch][r.Task.Index]
+		if !ok || a.serial != r.Task.Serial {
+			continue
+		}
+
+		r.Stopping = r.Stopping || a.stopping
 		if runs[r.Task.Batch] == nil {
 			runs[r.Task.Batch] = map[int]state.BatchRun{}
 		}
@@ -146,7 +173,14 @@ func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
 		report.After = append(report.After, p.reference())
 	}
 
-	report.State = b.state(len(runs))
+	for _, r := range runs {
+		if r.Stopping {
+			report.Running--
+			report.Stopping++
+		}
+	}
+
+	report.State = b.state(report.Running)
 	if b.settled && report.State != status.BatchBlocked {
 		report.Finished = b.changed
 	}
@@ -155,7 +189,7 @@ func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
 		report.Reason = b.cancelled
 	} else if s != nil && len(runs) == 0 && len(b.active) > 0 {
 		newest := slices.Max(slices.Collect(maps.Keys(b.active)))
-		report.Reason = s.UnrunnableReason(b.key(newest, b.active[newest]))
+		report.Reason = s.UnrunnableReason(b.activeKey(newest))
 	}
 
 	return report
@@ -238,17 +272,22 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
 	t := b.task(index)
 	c := b.causes.get(t.cause)
+	where := b.workers.get(t.worker)
 	info := Task{
-		Index:    index,
-		Fields:   b.items.Row(index),
-		State:    [...]string{Queued, Done, Failed}[t.state],
-		Attempts: int(t.attempts),
-		Worker:   b.workers.get(t.worker),
-		Duration: time.Duration(float64(t.seconds) * float64(time.Second)),
-		ExitCode: int(c.exitCode),
-		Status:   c.status,
-		Detail:   c.detail,
-		Offset:   max(int64(t.offset), 0),
+		Index:      index,
+		Fields:     b.items.Row(index),
+		State:      [...]string{Queued, Done, Failed}[t.state],
+		Attempts:   int(t.attempts),
+		Worker:     where.worker,
+		Host:       where.host,
+		Job:        where.job,
+		PeakMemory: int64(t.peakKiB) << 10,
+		Warning:    c.warning,
+		Duration:   time.Duration(float64(t.seconds) * float64(time.Second)),
+		ExitCode:   int(c.exitCode),
+		Status:     c.status,
+		Detail:     c.detail,
+		Offset:     max(int64(t.offset), 0),
 	}
 
 	if t.start > 0 {
@@ -258,8 +297,16 @@ func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
 		info.OutputLost = "the batch's output exceeds " + units.FormatBytes(MaxOutput)
 	}
 
-	if run, ok := runs[index]; ok && t.state == pending {
+	if run, ok := runs[index]; ok {
 		info.State = Running
+		if run.Stopping {
+			info.State = Stopping
+		}
+
+		info.Attempts = max(info.Attempts, run.Attempt-1)
+		info.Host = ""
+		info.Job = ""
+		info.PeakMemory = 0
 		info.Worker = run.Worker
 		info.Started = run.Started
 		info.Duration = time.Duration(run.Seconds * float64(time.Second))
@@ -276,8 +323,8 @@ func (m *Machine) ActiveKey(reference string, index int) (wire.Key, error) {
 	if err != nil {
 		return "", err
 	}
-	if serial, active := b.active[index]; active {
-		return b.key(index, serial), nil
+	if _, active := b.active[index]; active {
+		return b.activeKey(index), nil
 	}
 	return "", nil
 }

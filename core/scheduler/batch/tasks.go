@@ -1,9 +1,7 @@
 package batch
 
 import (
-	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,7 +9,6 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -42,17 +39,18 @@ func (m *Machine) Start(threads int, recovering bool) (all []state.AddBatchTasks
 		limit := b.Options.Limit
 		if limit > 0 && limit <= size {
 			room = limit - len(b.active)
-		} else if room < size/4 { // adding tasks in groups is cheaper
+		} else if room < size/4 && !b.requeued { // adding tasks in groups is cheaper
 			return false
 		}
 
+		b.requeued = false
 		e := b.newTasks()
-		for ; room > 0 && b.unfinished() > len(b.active); room-- {
+		for range min(room, b.unstarted()) {
 			index := b.nextIndex()
 			b.activate(&e, index, b.serial(index))
 		}
 
-		e.Backlog = max(b.unfinished()-len(b.active), 0)
+		e.Backlog = b.unstarted()
 		if limit > 0 {
 			e.Backlog = min(e.Backlog, max(limit-len(b.active), 0))
 		}
@@ -61,7 +59,7 @@ func (m *Machine) Start(threads int, recovering bool) (all []state.AddBatchTasks
 			b.backlog = e.Backlog
 		}
 
-		b.isFeeding = b.unfinished() > len(b.active)
+		b.isFeeding = b.unstarted() > 0
 		return !b.isFeeding
 	})
 
@@ -70,7 +68,7 @@ func (m *Machine) Start(threads int, recovering bool) (all []state.AddBatchTasks
 
 // Starting reports whether some batch has tasks that are ready but not in the scheduler yet.
 func (m *Machine) Starting() bool {
-	return slices.ContainsFunc(m.feeding, func(b *batch) bool { return b.unfinished() > len(b.active) })
+	return slices.ContainsFunc(m.feeding, func(b *batch) bool { return b.unstarted() > 0 })
 }
 
 // HasBacklog reports whether some batch will add more tasks to the scheduler. It is called on every
@@ -96,10 +94,11 @@ func (b *batch) nextIndex() int {
 
 func (b *batch) newTasks() state.AddBatchTasks {
 	e := state.AddBatchTasks{
-		Client:  b.client(),
-		Program: "batches of one task",
-		Batch:   b.reference(),
-		Limit:   b.Options.Limit,
+		Client:        b.client(),
+		Program:       "batches of one task",
+		Batch:         b.reference(),
+		Limit:         b.Options.Limit,
+		Interruptions: b.interruptions,
 	}
 	if b.items.Count > 1 {
 		e.Program = state.BatchProgramPrefix + e.Batch
@@ -109,16 +108,7 @@ func (b *batch) newTasks() state.AddBatchTasks {
 
 // activate adds an attempt to e.
 func (b *batch) activate(e *state.AddBatchTasks, index, serial int) {
-	if b.active == nil {
-		b.active = map[int]int{}
-	}
-
-	b.active[index] = serial
-	attempt := max(serial-b.round+1, int(b.task(index).started))
-	if !e.Running && attempt == int(b.task(index).started) {
-		attempt++
-	}
-
+	number := b.addAttempt(index, serial, e.Running)
 	d := wire.TaskDef{
 		Key:      b.key(index, serial),
 		RunSpec:  wire.Opaque{Raw: b.Spec},
@@ -138,7 +128,8 @@ func (b *batch) activate(e *state.AddBatchTasks, index, serial int) {
 	e.Retried = append(e.Retried, int(b.task(index).failures) < b.Options.Retries)
 	e.Items = append(e.Items, &wire.BatchItem{
 		Task:        wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial},
-		Attempt:     attempt,
+		Attempt:     number,
+		ReportStart: true,
 		Fields:      b.items.Row(index),
 		Environment: b.environment,
 	})
@@ -160,116 +151,6 @@ func needs(o *Options) wire.Resources {
 		return nil
 	}
 	return r
-}
-
-// release withdraws a task's attempt from the scheduler, if it has one.
-func (m *Machine) release(b *batch, index int) {
-	serial, active := b.active[index]
-	if !active {
-		return
-	}
-
-	delete(b.active, index)
-	if len(b.active) == 0 {
-		b.active = nil
-	}
-
-	client := b.client()
-	n := len(m.out.Release)
-	if n == 0 || m.out.Release[n-1].Client != client || m.out.Release[n-1].Last {
-		m.out.Release = append(m.out.Release, Release{Client: client})
-		n++
-	}
-	m.out.Release[n-1].Keys = append(m.out.Release[n-1].Keys, b.key(index, serial))
-}
-
-// Adopt returns the tasks to add for the attempts that a worker is running for an earlier scheduler.
-func (m *Machine) Adopt(runs []wire.RunningTask) (all []state.AddBatchTasks) {
-	for _, run := range runs {
-		b, index, serial := m.parseKey(run.Key)
-		if b == nil || !b.recovered || b.cancelled != "" || len(b.awaits) > 0 {
-			continue
-		}
-		if b.task(index).state != pending || serial < b.serial(index) {
-			continue
-		}
-
-		if _, active := b.active[index]; !active {
-			e := b.newTasks()
-			e.Running = true
-			b.activate(&e, index, serial)
-			all = append(all, e)
-		}
-	}
-
-	return all
-}
-
-// RecordRuns records which attempts are running. It is called periodically rather than for each
-// task, since most short commands never need it.
-func (m *Machine) RecordRuns(now time.Time, runs []state.BatchRun) {
-	for _, r := range runs {
-		if b := m.batches[r.Task.Batch]; b != nil && r.Attempt > int(b.task(r.Task.Index).started) {
-			m.record(b, &record.BatchEvent{
-				Time:    now,
-				Started: []record.BatchStart{{Index: r.Task.Index, Attempt: uint32(r.Attempt)}},
-			})
-		}
-	}
-}
-
-// Report records the outcome of an attempt. Workers repeat outcomes, and report them in any
-// order after a restart. The first success is final, whichever attempt it belongs to.
-func (m *Machine) Report(now time.Time, worker string, o *wire.Outcome) {
-	b := m.batches[o.Task.Batch]
-	index := o.Task.Index
-	if b == nil || b.ID != o.Task.ID || index < 1 || index > b.items.Count || b.task(index).state == done {
-		return
-	}
-
-	t := b.task(index)
-	current := b.serial(index)
-	missed := min(max(o.Task.Serial-current, 0), maxRetries) // failures that were lost with a scheduler
-	a := record.BatchAttempt{
-		Index:    index,
-		State:    done,
-		Attempts: t.attempts + uint32(missed) + 1,
-		Failures: t.failures,
-		Worker:   worker,
-		ExitCode: int16(o.ExitCode),
-		Status:   textutil.Shorten(o.Status, maxDetail),
-		Detail:   textutil.Shorten(o.Detail, maxDetail),
-	}
-
-	if seconds := o.Stop - o.Start; seconds >= 0 && seconds < math.MaxInt32 {
-		a.Start = o.Start
-		a.Seconds = float32(seconds)
-	}
-
-	switch {
-	case o.Status == "": // the attempt succeeded
-	case t.state == failed || o.Task.Serial < max(current, b.active[index]):
-		return
-	case o.Interrupted && b.cancelled == "":
-		return // the scheduler has assigned it elsewhere
-	case o.Interrupted:
-		a.State = pending
-	default:
-		a.State = failed
-		a.Failures = t.failures + uint16(missed) + 1
-		if int(a.Failures) <= b.Options.Retries {
-			a.State = pending
-			b.retryQueue = append(b.retryQueue, index)
-		}
-	}
-
-	m.placeOutput(b, &a, o)
-	m.release(b, index)
-	m.record(b, &record.BatchEvent{Time: now, Attempts: []record.BatchAttempt{a}})
-
-	if limit := b.Options.MaxFailures; a.State == failed && limit > 0 && b.failed-b.failedBefore >= limit {
-		m.cancel(now, b, fmt.Sprintf("the batch reached --max-failures=%d", limit))
-	}
 }
 
 // placeOutput reserves room in the batch's file for the output of an attempt.
@@ -317,7 +198,7 @@ func (m *Machine) attempt(k wire.Key) (*batch, wire.BatchTask) {
 		return nil, wire.BatchTask{}
 	}
 
-	if current, active := b.active[index]; !active || current != serial {
+	if current, active := b.active[index]; !active || current.serial != serial {
 		return nil, wire.BatchTask{}
 	}
 	return b, wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial}
@@ -332,14 +213,21 @@ func (m *Machine) fail(now time.Time, k wire.Key, text string) {
 	detail, _, _ := strings.Cut(text, "\n")
 	detail = strings.ReplaceAll(detail, k.String(), strconv.Itoa(t.Index)) // so that equal causes are grouped
 
-	stderr := []byte("gdask: " + text + "\n")
 	m.Report(now, "", &wire.Outcome{
 		Task:     t,
-		Status:   "not completed",
+		Status:   notCompleted,
 		Detail:   detail,
 		ExitCode: 1,
-		Stderr:   wire.CapturedOutput{Data: stderr, Size: int64(len(stderr))},
+		Stderr:   errorOutput(text),
 	})
+}
+
+// notCompleted is the status of a task that failed without an outcome.
+const notCompleted = "not completed"
+
+func errorOutput(text string) wire.CapturedOutput {
+	data := []byte("gdask: " + text + "\n")
+	return wire.CapturedOutput{Data: data, Size: int64(len(data))}
 }
 
 // IsClient reports whether a client ID belongs to batches.

@@ -81,7 +81,13 @@ func (s *Session) reportOutcome(w *Worker, o *wire.Outcome) {
 		return
 	}
 
-	b.machine.Report(s.now, w.Name, o)
+	if o.Shutdown {
+		s.Apply(state.BatchShutdown{Worker: w.Address})
+	}
+	if !b.machine.IsSuperseded(s.machine, w.Address, o.Task) {
+		b.machine.Report(s.now, w.Name, o)
+	}
+
 	if b.unconfirmed == nil {
 		b.unconfirmed = map[*Worker][]uint64{}
 	}
@@ -89,15 +95,15 @@ func (s *Session) reportOutcome(w *Worker, o *wire.Outcome) {
 }
 
 // adoptBatchTasks takes over what a worker did for batches while it had no scheduler. It must
-// precede the worker's registration with the state machine.
-func (s *Session) adoptBatchTasks(w *Worker, running []wire.RunningTask) {
+// precede the worker's registration with the state machine, and the returned events must follow it.
+func (s *Session) adoptBatchTasks(w *Worker, running []wire.RunningTask) (strays []state.StopStrayRun) {
 	for _, o := range w.Registration.Outcomes {
 		s.reportOutcome(w, o)
 	}
 	w.Registration.Outcomes = nil
 
 	if s.batches.machine == nil {
-		return
+		return nil
 	}
 	s.saveBatches()
 
@@ -106,6 +112,22 @@ func (s *Session) adoptBatchTasks(w *Worker, running []wire.RunningTask) {
 			s.Apply(e)
 		}
 	}
+
+	keys := w.Registration.Stopping
+	for _, run := range w.Registration.Running {
+		if _, known := s.machine.State(run.Key); !known || len(running) == 0 {
+			keys = append(keys, run.Key)
+		}
+	}
+
+	for _, k := range keys {
+		if run, ok := s.batches.machine.AdoptStray(s.machine, k); ok {
+			strays = append(strays, state.StopStrayRun{Worker: w.Address, Key: k, Run: run})
+		}
+	}
+
+	s.saveBatches()
+	return strays
 }
 
 // runBatches exchanges the changes of the current turn between the two machines.
@@ -143,10 +165,32 @@ func (s *Session) startBatchTasks() {
 	}
 }
 
-// saveBatches carries out the batch machine's output.
+// saveBatches carries out the batch machine's output. It leaves no end unhandled, since an attempt
+// that never started passes its key on to the next.
 func (s *Session) saveBatches() {
+	for {
+		s.drainBatches()
+
+		ends := s.machine.TakeBatchEnds()
+		if len(ends) == 0 {
+			return
+		}
+		for _, e := range ends {
+			s.batches.machine.Ended(s.now, e)
+		}
+	}
+}
+
+func (s *Session) drainBatches() {
 	b := &s.batches
 	out := b.machine.Drain()
+
+	if len(out.Stop) > 0 {
+		s.Apply(state.StopBatchTasks{Keys: out.Stop})
+	}
+	if len(out.Withdraw) > 0 {
+		s.Apply(state.WithdrawBatchTasks{Keys: out.Withdraw})
+	}
 
 	for _, r := range out.Release {
 		if r.Last {

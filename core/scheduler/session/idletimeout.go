@@ -41,6 +41,7 @@ func (s *Session) IdleSince() any {
 func (s *Session) CountBusy() int {
 	n := s.machine.Counts()
 	busy := n[state.Processing] + n[state.Queued] + n[state.NoWorker] + s.machine.CountRecovering()
+	busy += s.machine.CountStopping()
 	if s.batches.machine != nil && s.batches.machine.Starting() {
 		busy++
 	}

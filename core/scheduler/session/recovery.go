@@ -38,7 +38,7 @@ func (s *Session) Recover(epoch wire.Epoch, saved Saved) []*uploads.Upload {
 	s.Apply(state.Recover{
 		State:   saved.State,
 		Epoch:   epoch.Number,
-		Batches: s.hasUnfinishedBatches(),
+		Batches: s.batches.machine != nil && s.batches.machine.MayHaveRuns(s.now),
 		Hold:    s.uploads.admission.HoldPrograms,
 	})
 

@@ -33,8 +33,11 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 	event := addWorkerEvent(w)
 	event.GDaskNanny = s.startingNannies[w.Nanny].gdask
 	s.checkLastEpoch(w, &event)
-	s.adoptBatchTasks(w, event.Running)
+	strays := s.adoptBatchTasks(w, event.Running)
 	s.Apply(event)
+	for _, e := range strays {
+		s.Apply(e)
+	}
 	s.Flush()
 
 	if len(s.rejected) > 0 {
@@ -65,6 +68,7 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 	class, _ := w.Class()
 	_, runsAlone := m.Extra.Field("gdask_runs_alone")
 	_, runsBatches := m.Extra.Field(wire.WorkerRunsBatches)
+	_, reportsStarts := m.Extra.Field(wire.WorkerReportsStarts)
 	return state.AddWorker{
 		Address:          m.Address,
 		Name:             w.Name,
@@ -92,6 +96,7 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 		PythonStart:      w.pythonStart,
 		RunsAlone:        runsAlone,
 		RunsBatches:      runsBatches,
+		ReportsStarts:    reportsStarts,
 		ReservableMemory: int64(extraNumber(m, "gdask_reservable_memory", 1)),
 		Lifetime:         time.Duration(extraNumber(m, "gdask_lifetime", 1e9)),
 		TimeLeft:         time.Duration(extraNumber(m, "gdask_seconds_left", 1e9)),

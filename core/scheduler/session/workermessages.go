@@ -16,6 +16,8 @@ func WorkerEvent(address string, m wire.Msg) state.Event {
 		if m.Outcome == nil {
 			return state.TaskFinished{Worker: address, TaskFinished: m}
 		}
+	case *wire.TaskStarted:
+		return state.TaskStarted{Worker: address, TaskStarted: m}
 	case *wire.ReleaseWorkerData:
 		return state.ReleaseWorkerData{Worker: address, ReleaseWorkerData: m}
 	case *wire.AddKeys:

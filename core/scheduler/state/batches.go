@@ -1,10 +1,10 @@
 package state
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -53,6 +53,9 @@ type AddBatchTasks struct {
 	Limit           int               // its --limit
 	Backlog         int               // further tasks that could run now, for adaptive scaling
 
+	// Interruptions describes the tasks whose earlier attempts were interrupted, by their index in the batch.
+	Interruptions map[int]record.BatchInterruptions
+
 	// Running marks tasks that a worker is about to list in its registration. It is valid
 	// only while the machine is recovering.
 	Running bool
@@ -83,7 +86,12 @@ func (e AddBatchTasks) apply(m *Machine) {
 		t.rare.batch = e.Batch
 		t.rare.batchRetries = i < len(e.Retried) && e.Retried[i]
 		t.prefix.batchLimit = e.Limit
+		t.rare.batchClient = c
 		c.addWant(t)
+
+		if n, ok := e.Interruptions[e.Items[i].Task.Index]; ok {
+			t.followInterruptions(n)
+		}
 
 		if e.Running && m.recovery != nil {
 			t.set(flagRecovering)
@@ -94,6 +102,18 @@ func (e AddBatchTasks) apply(m *Machine) {
 	}
 
 	m.records.history.AddWork(m.event.now) // not a graph, or the diagnosis would blame a slow client
+}
+
+// followInterruptions puts t at the front of its batch, where it is likely to get a new job's
+// whole time, and keeps it from killing other tasks.
+func (t *task) followInterruptions(n record.BatchInterruptions) {
+	for _, other := range t.rare.batchClient.wantsWhat {
+		t.priority[1] = min(t.priority[1], other.priority[1])
+	}
+
+	if n.Alone {
+		t.makeSuspect().TooSmall = n.TooSmall
+	}
 }
 
 // countBacklogs adds the backlog of each batch to the restrictions of its tasks.
@@ -136,70 +156,87 @@ func (m *Machine) BatchLimit(prefix string) int {
 // Threads returns the total number of worker threads.
 func (m *Machine) Threads() int { return m.workers.threads }
 
-// BatchRun is a batch's task that is running.
-type BatchRun struct {
-	Task    wire.BatchTask
-	Attempt int
-	Worker  string    // its name
-	Started time.Time // zero until a heartbeat has listed the run
-	Seconds float64
+// TaskStarted reports that a batch's task is running.
+type TaskStarted struct {
+	Worker string
+	*wire.TaskStarted
 }
 
-// BatchRuns returns the running tasks of all batches. Workers do not report when a task starts,
-// so these are the tasks in their last heartbeat, and then the oldest that fit into their threads.
+func (e TaskStarted) apply(m *Machine) {
+	w := m.reportingWorker(e.Worker)
+	if w == nil {
+		return
+	}
+
+	if t := m.assignedTask(w, e.Key, e.RunID); t != nil {
+		t.markStarted(m.event.now)
+	} else if r := m.stops.runs[e.Key]; r != nil && r.worker == w {
+		r.Started = m.event.now
+	}
+}
+
+// markStarted records when a batch's task started, unless an earlier time is known.
+func (t *task) markStarted(at time.Time) {
+	if t.item() != nil && (!t.hasStarted() || at.Before(t.rare.started)) {
+		t.rare.started = at
+	}
+}
+
+func (t *task) hasStarted() bool { return t.rare != nil && !t.rare.started.IsZero() }
+
+// BatchRun is a run of a batch's task.
+type BatchRun struct {
+	Task     wire.BatchTask
+	Attempt  int
+	Worker   string // its name
+	Started  time.Time
+	Seconds  float64
+	Stopping bool // it was cancelled or lost its worker, and may not be over
+}
+
+// batchRun describes a processing task.
+func (m *Machine) batchRun(t *task) BatchRun {
+	r := BatchRun{
+		Task:    t.item().Task,
+		Attempt: t.rare.nextAttempt().Attempt,
+		Worker:  t.processingOn.registration.Name,
+		Started: t.rare.started,
+	}
+	if t.hasStarted() {
+		r.Seconds = m.event.now.Sub(r.Started).Seconds()
+	}
+	return r
+}
+
+// BatchRuns returns the unfinished runs that workers have reported, as a start or in a heartbeat.
 func (m *Machine) BatchRuns() (runs []BatchRun) {
 	for _, w := range m.workers.list {
-		if !slices.ContainsFunc(w.processing, func(t *task) bool { return t.item() != nil }) {
-			continue
-		}
-
-		seen := make(map[wire.Key]bool, len(w.executing))
-		for _, r := range w.executing {
-			seen[r.Key] = true
-		}
-
-		tasks := slices.Clone(w.processing)
-		threads := float64(w.nthreads)
-		memory := float64(w.registration.MemoryLimit)
-
-		slices.SortFunc(tasks, func(a, b *task) int {
-			if seen[a.key] == seen[b.key] {
-				return cmp.Compare(a.runID, b.runID)
-			}
-			if seen[a.key] {
-				return -1
-			}
-			return 1
-		})
-
-		for _, t := range tasks {
-			needs := t.restrictions.resources
-			if !t.is(flagSeceded) {
-				threads -= max(needs[wire.ThreadsResource], 1)
-				memory -= needs[wire.MemoryResource]
-			}
-
-			if threads < 0 || (memory < 0 && w.registration.MemoryLimit > 0) {
-				break
-			}
-
-			if item := t.item(); item != nil {
-				r := BatchRun{
-					Task:    item.Task,
-					Attempt: t.rare.nextAttempt().Attempt,
-					Worker:  w.registration.Name,
-					Seconds: m.runningFor(t, w),
-				}
-				if r.Seconds > 0 {
-					r.Started = m.event.now.Add(-time.Duration(r.Seconds * float64(time.Second)))
-				}
-				runs = append(runs, r)
+		for _, t := range w.processing {
+			if t.hasStarted() {
+				runs = append(runs, m.batchRun(t))
 			}
 		}
 	}
 
+	for _, r := range m.stops.sorted() {
+		if run := r.BatchRun; !run.Started.IsZero() {
+			run.Stopping = true
+			runs = append(runs, run)
+		}
+	}
 	return runs
 }
+
+// BatchWorker returns the address of the worker that may be running a batch's task, or "".
+func (m *Machine) BatchWorker(k wire.Key) string {
+	if r := m.stops.runs[k]; r != nil {
+		return r.worker.address
+	}
+	return m.CurrentRun(k).Worker
+}
+
+// CountStopping returns the number of batch tasks for which a [BatchEnd] is still to come.
+func (m *Machine) CountStopping() int { return len(m.stops.runs) + len(m.stops.ends) }
 
 // UnrunnableReason explains why no worker can run a batch's task. It returns "" if one can, or soon will.
 func (m *Machine) UnrunnableReason(k wire.Key) string {

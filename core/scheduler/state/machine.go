@@ -18,6 +18,7 @@
 // # Further reading
 //
 //   - batches.go: the tasks of batches, which package batch creates and journals
+//   - batchstops.go: runs of those tasks that were cancelled or interrupted
 //   - operations.go: replicate, rebalance and retire, which span many events
 //   - neighbors.go: placing tasks that feed the same dependent on one worker
 //   - stalledtasks.go: tasks waiting for results from a process that holds the GIL
@@ -54,6 +55,7 @@ type Machine struct {
 	memoryManager memoryManager
 	shuffles      shuffleIndex
 	scaling       scaling
+	stops         batchStops
 
 	records  records
 	watchdog watchdog
@@ -111,6 +113,7 @@ func New(c Config) *Machine {
 	}}
 
 	s := &m.shared
+	m.stops.runs = map[wire.Key]*stoppingRun{}
 	m.clients = clientIndex{byID: map[string]*client{}}
 
 	m.placement = placement{
@@ -199,6 +202,7 @@ func (e Tick) apply(m *Machine) {
 
 	m.placement.checkNoWorkerTimeouts()
 	m.failHeldTasks()
+	m.checkStoppingRuns()
 	m.sendPendingErrors()
 	m.countConfirmedExits()
 	m.placement.findStalledTasks()

@@ -25,7 +25,7 @@ func (e RevivePools) apply(m *Machine) {
 // against them, which limits the number of jobs that they can kill.
 func (ix *workerIndex) revivePoolOf(w *worker) {
 	for _, p := range ix.pools {
-		if len(w.processing) > 0 && slices.Contains(p.Workers, w.registration.Name) {
+		if (len(w.processing) > 0 || w.interruptedRun) && slices.Contains(p.Workers, w.registration.Name) {
 			p.revivals++
 		}
 	}

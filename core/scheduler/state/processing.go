@@ -249,6 +249,11 @@ func (e Reschedule) apply(m *Machine) {
 		return
 	}
 
+	if t.item() != nil {
+		m.rescheduleBatchTask(t, w, e.Death)
+		return
+	}
+
 	next := Released
 	if e.Death != nil {
 		death := w.programDeath(e.Death)
@@ -257,8 +262,6 @@ func (e Reschedule) apply(m *Machine) {
 			next = Erred
 		}
 		m.programDied(t, w, death, next == Erred)
-	} else if t.item() != nil {
-		t.rare.retried++ // as in taskLostWorker
 	}
 
 	m.transitions.recommend(t, next)

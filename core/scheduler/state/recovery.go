@@ -195,6 +195,7 @@ func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 	m.setState(t, Processing)
 	expected, _ := m.placement.estimateOn(t, w)
 	t.runID = run.RunID
+	t.markStarted(m.event.now)
 	m.placement.addProcessing(t, w, expected)
 
 	if run.Seceded {
@@ -207,7 +208,10 @@ func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 
 func (m *Machine) canAdoptRun(t *task, w *worker) bool {
 	unassigned := t.state == Queued || t.state == NoWorker || (t.state == Released && t.is(flagRecovering))
-	if !unassigned || !t.hasRunSpec() || t.is(flagLostDependencies) || !t.restrictions.isCompatible(w) ||
+
+	// A batch's limits may have changed since the run started.
+	compatible := t.hasRunSpec() && (t.item() != nil || t.restrictions.isCompatible(w))
+	if !unassigned || !compatible || t.is(flagLostDependencies) ||
 		!m.shuffles.continueOn(w, t.barriers()) {
 		return false
 	}

@@ -55,9 +55,10 @@ type AddWorker struct {
 	// are zero if it does not know when it will stop.
 	Lifetime, TimeLeft time.Duration
 
-	RunsAlone    bool // it honors wire.ComputeTask.Memory and reports StartedAlone
-	RunsBatches  bool // see wire.WorkerRunsBatches
-	KeptShuffles bool // it still has its shards of the previous scheduler's shuffles
+	RunsAlone     bool // it honors wire.ComputeTask.Memory and reports StartedAlone
+	RunsBatches   bool // see wire.WorkerRunsBatches
+	ReportsStarts bool // see wire.WorkerReportsStarts
+	KeptShuffles  bool // it still has its shards of the previous scheduler's shuffles
 }
 
 func (e AddWorker) apply(m *Machine) {
@@ -107,6 +108,7 @@ func (e AddWorker) apply(m *Machine) {
 		}
 	}
 
+	m.resumeStoppingRuns(w)
 	m.workerReturned(w)
 	m.placement.workersChanged()
 }
@@ -204,6 +206,7 @@ func (e RemoveWorker) apply(m *Machine) {
 	m.replicas.cancelWhere(func(p *pendingReplica) bool { return p.recipient == w })
 	m.shuffles.restartAllOf(w, "left")
 
+	m.stopRunsOf(w, expected)
 	for len(w.processing) > 0 {
 		m.taskLostWorker(w.processing[len(w.processing)-1], w, expected)
 	}

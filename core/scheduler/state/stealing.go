@@ -49,6 +49,11 @@ type StealResponse struct {
 func (e StealResponse) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
 	w := m.reportingWorker(e.Worker)
+	if r := m.stops.runs[e.Key]; r != nil && r.worker == w && r.probe == e.StimulusID {
+		m.probeAnswered(r, e.State)
+		return
+	}
+
 	t := m.tasks.Get(e.Key)
 	if w == nil || t == nil {
 		return
@@ -60,8 +65,13 @@ func (e StealResponse) apply(m *Machine) {
 	}
 
 	m.stealing.finish(t)
+	if t.item() != nil && notStartedStates[e.State] {
+		t.rare.started = time.Time{} // it had a slot, but the worker revoked it in time
+	}
+
+	withdrawn := t.item() != nil && t.rare.withdrawn
 	switch {
-	case notStartedStates[e.State] && s.thief != nil && m.stealing.canTake(s.thief, t):
+	case notStartedStates[e.State] && !withdrawn && s.thief != nil && m.stealing.canTake(s.thief, t):
 		m.moveTask(t, s.thief)
 	case notStartedStates[e.State], unknownStates[e.State]:
 		m.transitions.recommend(t, Released) // no worker has the task, so place it again

@@ -86,6 +86,9 @@ type rareFields struct {
 	item            *wire.BatchItem // nil unless the task belongs to a batch
 	batch           string          // name or number of that batch
 	batchRetries    bool            // the batch replaces the task by another if it fails
+	batchClient     *client
+	withdrawn       bool      // the batch wants the task back unless it has started
+	started         time.Time // of its run on processingOn; zero until the worker reports it
 	timeout         float64
 	retries         int            // remaining retries
 	retried         int            // failed attempts, excluding deaths

@@ -366,6 +366,10 @@ func (m *Machine) queuedReleased(t *task) {
 
 // processingReleased cancels a task on its worker.
 func (m *Machine) processingReleased(t *task) {
+	if t.item() != nil {
+		m.dropBatchTask(t)
+	}
+
 	w := m.removeProcessing(t)
 	m.addAbandonedRun(t, w)
 	if m.workers.byAddress[w.address] == w {

@@ -66,6 +66,7 @@ type worker struct {
 	silentPython     bool
 	startedPython    bool // its Python process is known to work
 	inPool           bool // it is or was a member of a pool
+	interruptedRun   bool // see BatchShutdown
 
 	availability availability
 	neighbors    queueRange // claimed range of related queued tasks
@@ -348,6 +349,10 @@ func (e Heartbeat) apply(m *Machine) {
 		t := m.tasks.Get(d.Key)
 		if t == nil || t.processingOn != w {
 			continue
+		}
+
+		if d.Seconds >= 0 && d.Seconds < maxSeconds {
+			t.markStarted(m.event.now.Add(-time.Duration(d.Seconds * float64(time.Second))))
 		}
 
 		t.prefix.recordRunning(d.Seconds)

@@ -14,6 +14,7 @@ type workerDeath struct {
 	failure.Death
 	pid         int
 	expected    bool           // stopped deliberately, or finished its work
+	wasFull     bool           // the tasks that it had reported as started left no room for others
 	blamedTasks []blamedRun    // tasks whose blame a later report may change
 	running     []wire.Key     // tasks that had started, if the worker could tell; no others are blamed
 	alone       wire.Key       // the task that was running by itself, if any
@@ -91,13 +92,17 @@ func (w *worker) isExitReported() bool {
 // taskLostWorker unassigns t from a lost worker so that it can run elsewhere. The task
 // fails instead if too many workers have died while processing it.
 func (m *Machine) taskLostWorker(t *task, w *worker, expected bool) {
+	// Batches judge their started tasks. Another may have killed the worker before its start was reported.
+	excused := t.item() != nil && (t.hasStarted() || t.rare.withdrawn || w.death.wasFull)
+	knowsStarts := expected && w.registration.ReportsStarts
+
 	var cause *failure.Cause
-	if d := w.death; !expected && d.mayBeCausedBy(t.key) {
+	if d := w.death; !expected && !excused && d.mayBeCausedBy(t.key) {
 		if !d.OutOfMemory { // otherwise a later report changes nothing
 			d.blamedTasks = append(d.blamedTasks, blamedRun{t.key, t.runID})
 		}
 		cause = m.blame(t, w, &d.Death, d.alone == t.key)
-	} else if t.item() != nil {
+	} else if t.item() != nil && !knowsStarts {
 		t.rare.retried++ // the command must be able to tell that it may have run before
 	}
 
@@ -181,6 +186,8 @@ type WorkerExit struct {
 // other report concerns a worker that never joined or that left cleanly, so no task was
 // blamed.
 func (e WorkerExit) apply(m *Machine) {
+	defer m.explainLostRuns(e)
+
 	for _, w := range slices.Backward(m.workers.lost) {
 		// A second report about the same process is more complete than the first.
 		if e.matches(w) && (!w.death.Reported || w.death.pid == e.Pid) {

@@ -140,6 +140,11 @@ func (m *Machine) startTasks() {
 		if t == nil || m.outcomes.shouldDelay(t) {
 			return
 		}
+
+		reportStart := t.Msg.Item != nil && t.Msg.Item.ReportStart
+		if reportStart && free <= 0 { // a prefetched task would start unnoticed
+			return
+		}
 		if m.waitForLostInputs(t) {
 			continue
 		}
@@ -156,6 +161,9 @@ func (m *Machine) startTasks() {
 		m.takeSlot(t)
 		m.setState(t, Executing)
 		m.out.Execute = append(m.out.Execute, t)
+		if reportStart {
+			m.out.Send = append(m.out.Send, &wire.TaskStarted{Key: t.Key, RunID: t.RunID})
+		}
 	}
 }
 

@@ -1,6 +1,10 @@
 package state
 
-import "github.com/gdask/gdask/sdk/wire"
+import (
+	"slices"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
 
 // Disconnect reports that the connection to a scheduler with a journal was lost. The
 // machine keeps its values, its failures and the tasks that it has started, since the next
@@ -43,6 +47,19 @@ func (m *Machine) Snapshot() (held wire.KeySizes, running []wire.RunningTask) {
 		}
 	}
 	return held, running
+}
+
+// Stopping returns the batch tasks that were cancelled but are still running. A registration lists
+// them, so that no other attempt starts beside them.
+func (m *Machine) Stopping() (keys []wire.Key) {
+	for t := range m.tasks.All() {
+		if t.Running() && !t.started() && t.Msg != nil && t.Msg.Item != nil {
+			keys = append(keys, t.Key)
+		}
+	}
+
+	slices.Sort(keys)
+	return keys
 }
 
 // started reports whether t is running or has failed, and has not been cancelled.

@@ -116,8 +116,30 @@ type BatchAttempt struct {
 	Status   string  `msgpack:"status,omitempty"`
 	Detail   string  `msgpack:"detail,omitempty"`
 
+	Host       string `msgpack:"host,omitempty"`
+	Job        string `msgpack:"job,omitempty"`
+	PeakMemory int64  `msgpack:"peak_memory,omitempty"`
+	Warning    string `msgpack:"warning,omitempty"`
+
+	Interruptions BatchInterruptions `msgpack:"interruptions,omitempty"`
+
 	// Offset and Length locate the output in the batch's file. Offset is 0 if there was
 	// none, and -1 if the file was full.
 	Offset int32 `msgpack:"offset,omitempty"`
 	Length int32 `msgpack:"length,omitempty"`
 }
+
+// BatchInterruptions counts a task's interrupted attempts since it last failed.
+type BatchInterruptions struct {
+	Total       int `msgpack:"total,omitempty"`
+	LostWorkers int `msgpack:"lost_workers,omitempty"` // includes the next three
+	Outlasted   int `msgpack:"outlasted,omitempty"`    // it ran for most of the worker's life
+	OutOfMemory int `msgpack:"out_of_memory,omitempty"`
+	Crashes     int `msgpack:"crashes,omitempty"`
+
+	Alone    bool  `msgpack:"alone,omitempty"`     // it must have a worker to itself
+	TooSmall int64 `msgpack:"too_small,omitempty"` // the highest memory limit that it exceeded
+}
+
+// IsZero lets the encoder omit n.
+func (n BatchInterruptions) IsZero() bool { return n.Total == 0 }

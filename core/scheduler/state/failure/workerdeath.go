@@ -23,6 +23,7 @@ const (
 	Frozen    = "frozen"
 	HostLost  = "node-lost"
 	Preempted = "preempted"
+	TimeLimit = "time-limit"
 	Replaced  = "replaced" // it leaked memory; Cause says how much
 )
 

@@ -213,6 +213,8 @@ func appendEvent(b []byte, e state.Event) []byte {
 		return on(e.Worker, e.TaskFinished)
 	case state.TaskErred:
 		return on(e.Worker, e.TaskErred)
+	case state.TaskStarted:
+		return on(e.Worker, e.TaskStarted)
 	case state.LongRunning:
 		return on(e.Worker, e.LongRunning)
 	case state.Reschedule:
@@ -289,6 +291,10 @@ func appendMessage(b []byte, m wire.Msg) []byte {
 		return appendKeys(b, m.Keys...)
 	case *wire.ReleaseWorkerData:
 		return appendKeys(b, m.Key)
+	case *wire.TaskStarted:
+		return appendKeys(b, m.Key)
+	case *wire.Outcome:
+		return fmt.Appendf(b, " %v %s", m.Task, m.Status)
 	case *wire.LongRunning:
 		return appendKeys(b, m.Key)
 	case *wire.Reschedule:

@@ -65,6 +65,9 @@ func (w *World) startWorker(d time.Duration) *worker {
 		memoryLimit:  1 << (30 + i%3/2),
 	}
 
+	if w.faultsStopped && w.scenario.batches { // it may replace the last worker that runs commands
+		n.python = false
+	}
 	if w.chance(40) {
 		n.resources = map[string]float64{"GPU": float64(1 + w.rng.IntN(3)), "MEM": 20}
 	}
@@ -213,6 +216,7 @@ func (n *worker) join() {
 
 	m := n.registration()
 	m.Held, m.Running = n.machine.Snapshot()
+	m.Stopping = n.machine.Stopping()
 	m.Outcomes = n.machine.UnsavedOutcomes()
 	slices.SortFunc(m.Held, func(a, b wire.KeySize) int { return cmp.Compare(a.Key, b.Key) })
 	l.send(&l.up, func() { n.world.scheduler.register(n, l, m) })

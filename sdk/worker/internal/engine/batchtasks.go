@@ -16,14 +16,17 @@ import (
 
 const (
 	saveOutcomesTimeout = 2 * time.Second      // for the scheduler to save a stopping worker's outcomes
+	stopCommandsTimeout = 15 * time.Second     // exceeds the grace period of a command
 	maxReportDelay      = 8 * time.Millisecond // see heldReports
 )
 
 // heldReports groups the reports of short batch tasks, because waking the scheduler costs a
 // good part of what starting a command does. Reports wait only while the worker has enough
-// queued tasks to stay busy, and any other message takes them along.
+// queued tasks to stay busy, and any other message takes them along. Starts always wait, because
+// a short task needs no such report.
 type heldReports struct {
 	messages []wire.Msg
+	finished int // successes among the messages
 	timer    *time.Timer
 	due      bool // the first message has waited for maxReportDelay
 }
@@ -31,29 +34,41 @@ type heldReports struct {
 // send sends messages to the scheduler in order, unless they can wait.
 func (w *Worker) send(s *taskState, stream *wire.Stream, messages []wire.Msg) {
 	held := &s.held
-	waiting := len(held.messages)
-	if waiting > 0 {
-		held.messages = append(held.messages, messages...)
+	canWait := !held.due && !slices.ContainsFunc(messages, isUrgent) && !w.leaving.Load()
+	if !canWait && len(held.messages) == 0 {
+		stream.Send(messages...)
+		return
 	}
 
-	canWait := !held.due && !slices.ContainsFunc(messages, isUrgent) && !w.leaving.Load()
+	for _, m := range messages {
+		held.add(m)
+	}
 
 	// Half of the queue is left for the time until the scheduler has refilled it.
-	minReady := max(waiting+len(messages), 2*w.settings.NThreads)
-	hold := canWait && s.machine.Stats().Ready >= minReady
+	minReady := max(held.finished, 2*w.settings.NThreads)
+	hold := canWait && (held.finished == 0 || s.machine.Stats().Ready >= minReady)
 
 	switch {
-	case !hold && waiting > 0:
+	case !hold:
 		stream.Send(held.messages...)
 		held.drop()
-	case !hold:
-		stream.Send(messages...)
-	case waiting == 0:
-		held.messages = append(held.messages, messages...)
+	case held.timer == nil:
 		held.timer = time.AfterFunc(maxReportDelay, func() {
 			w.inbox.Post(func(s *taskState) { s.held.due = len(s.held.messages) > 0 })
 		})
 	}
+}
+
+// add appends m. A success replaces the report of its start.
+func (h *heldReports) add(m wire.Msg) {
+	if f, ok := m.(*wire.TaskFinished); ok {
+		h.finished++
+		h.messages = slices.DeleteFunc(h.messages, func(other wire.Msg) bool {
+			start, ok := other.(*wire.TaskStarted)
+			return ok && start.Key == f.Key
+		})
+	}
+	h.messages = append(h.messages, m)
 }
 
 func (h *heldReports) drop() {
@@ -64,9 +79,13 @@ func (h *heldReports) drop() {
 	*h = heldReports{messages: h.messages[:0]}
 }
 
-// isUrgent reports whether m is anything but the success of a short batch task. A failure
+// isUrgent reports whether m is anything but a start or the success of a short batch task. A failure
 // may stop its batch.
 func isUrgent(m wire.Msg) bool {
+	if _, ok := m.(*wire.TaskStarted); ok {
+		return false
+	}
+
 	f, ok := m.(*wire.TaskFinished)
 	return !ok || f.Outcome == nil || f.Outcome.Stop-f.Outcome.Start > maxReportDelay.Seconds()
 }
@@ -103,28 +122,34 @@ func (w *Worker) liveOutput(request wire.Opaque) (any, error) {
 }
 
 // awaitSavedOutcomes keeps a stopping worker connected until its batch tasks have stopped and
-// the scheduler has saved their outcomes. A task whose outcome is lost would run again.
+// the scheduler has saved their outcomes. Otherwise they would run again, perhaps beside themselves.
 func (w *Worker) awaitSavedOutcomes(tasksFinished <-chan struct{}) {
-	ctx, cancel := context.WithTimeout(context.Background(), saveOutcomesTimeout)
+	w.stayConnected(stopCommandsTimeout, func(s *taskState) (running bool) {
+		select {
+		case <-tasksFinished:
+			return false
+		default:
+		}
+
+		s.machine.Each(func(t *state.Task) {
+			if r, ok := t.Run.(*exec.Run); ok && r.Item() != nil {
+				running = true
+			}
+		})
+		return running
+	})
+
+	w.stayConnected(saveOutcomesTimeout, func(s *taskState) bool { return len(s.machine.UnsavedOutcomes()) > 0 })
+}
+
+// stayConnected waits while the worker is connected and isPending holds, for at most timeout.
+func (w *Worker) stayConnected(timeout time.Duration, isPending func(*taskState) bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 
 	for w.session.stream.Load() != nil {
 		pending := false
-		done := false
-		select {
-		case <-tasksFinished:
-			done = true
-		default:
-		}
-
-		w.inbox.Do(func(s *taskState) {
-			pending = len(s.machine.UnsavedOutcomes()) > 0
-			s.machine.Each(func(t *state.Task) {
-				if r, ok := t.Run.(*exec.Run); ok && !done && r.Item() != nil {
-					pending = true
-				}
-			})
-		})
+		w.inbox.Do(func(s *taskState) { pending = isPending(s) })
 
 		if !pending {
 			return

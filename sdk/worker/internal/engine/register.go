@@ -110,6 +110,7 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 		w.inbox.Do(func(s *taskState) {
 			m.Held, m.Running = s.machine.Snapshot()
 			m.Outcomes = s.machine.UnsavedOutcomes()
+			m.Stopping = s.machine.Stopping()
 			s.registering = true
 		})
 
@@ -190,6 +191,7 @@ func (w *Worker) registration() *wire.RegisterWorker {
 func (w *Worker) startupInformation() map[string]any {
 	info := map[string]any{
 		"gdask_runs_alone":        true,
+		wire.WorkerReportsStarts:  true,
 		wire.WorkerRunsBatches:    true,
 		"gdask_reservable_memory": w.reservableMemory(),
 	}

@@ -1,0 +1,298 @@
+package state
+
+import (
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/state/failure"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Commands have side effects, so a batch's task that is taken from its worker is not placed again.
+// The machine forgets the task, waits until its run is over, and reports a BatchEnd. The batch then
+// decides whether to add another attempt.
+
+// jobReportTimeout is how long a pool has to report why a worker's job ended.
+const jobReportTimeout = 30 * time.Second
+
+// BatchEnd reports that no worker is running a batch's task, or will start it.
+type BatchEnd struct {
+	Key      wire.Key
+	BatchRun // Started is zero unless a start was reported
+
+	// The remaining fields are set if the run ended together with its process.
+	Death           *failure.Death
+	Suspected       bool    // the task may have killed the process
+	Alone           bool    // no other task was running on the worker
+	WorkerSeconds   float64 // how long the worker had been connected when the run stopped
+	MemoryLimit     int64
+	HasLarger       bool // a worker with a higher memory limit could run the task
+	AllowedFailures int
+}
+
+// stoppingRun is a forgotten task whose run may not be over.
+type stoppingRun struct {
+	BatchEnd
+	worker      *worker
+	since       time.Time
+	probe       string // ID of the unanswered request for its state
+	rescheduled bool   // by the worker
+}
+
+// batchStops tracks the stopping runs.
+type batchStops struct {
+	runs map[wire.Key]*stoppingRun
+	ends []BatchEnd
+}
+
+// sorted returns the runs in a reproducible order.
+func (s *batchStops) sorted() (runs []*stoppingRun) {
+	for _, k := range slices.Sorted(maps.Keys(s.runs)) {
+		runs = append(runs, s.runs[k])
+	}
+	return runs
+}
+
+func (s *batchStops) finish(r *stoppingRun) {
+	delete(s.runs, r.Key)
+	s.ends = append(s.ends, r.BatchEnd)
+}
+
+// TakeBatchEnds returns the ends since the previous call.
+func (m *Machine) TakeBatchEnds() []BatchEnd {
+	ends := m.stops.ends
+	m.stops.ends = nil
+	return ends
+}
+
+// StopBatchTasks cancels tasks. A [BatchEnd] follows for each.
+type StopBatchTasks struct{ Keys []wire.Key }
+
+func (e StopBatchTasks) apply(m *Machine) {
+	for _, k := range e.Keys {
+		if t := m.tasks.Get(k); t != nil && t.item() != nil {
+			m.dropBatchTask(t)
+		} else if m.stops.runs[k] == nil {
+			m.stops.ends = append(m.stops.ends, BatchEnd{Key: k})
+		}
+	}
+}
+
+// WithdrawBatchTasks is like [StopBatchTasks], but leaves the tasks that have started.
+type WithdrawBatchTasks struct{ Keys []wire.Key }
+
+func (e WithdrawBatchTasks) apply(m *Machine) {
+	for _, k := range e.Keys {
+		t := m.tasks.Get(k)
+		if t == nil || t.item() == nil || !t.state.active() {
+			continue
+		}
+
+		t.rare.withdrawn = true
+		if t.state != Processing {
+			m.dropBatchTask(t)
+		} else if t.flags&(flagSeceded|flagStealing) == 0 {
+			m.stealing.request(t, nil, 0, 0) // only the worker knows whether it has started by now
+		}
+	}
+}
+
+// StopStrayRun cancels a run that a returning worker has and no task describes. A [BatchEnd] follows.
+type StopStrayRun struct {
+	Worker string
+	Key    wire.Key
+	Run    BatchRun
+}
+
+func (e StopStrayRun) apply(m *Machine) {
+	r := &stoppingRun{BatchEnd: BatchEnd{Key: e.Key, BatchRun: e.Run}, worker: m.workers.byAddress[e.Worker]}
+	if r.worker == nil { // its registration was rejected
+		m.stops.finish(r)
+		return
+	}
+
+	r.Worker = r.worker.registration.Name
+	r.Started = m.event.now
+	m.stops.runs[e.Key] = r
+	m.probe(r)
+}
+
+// BatchShutdown reports that a worker's shutdown has interrupted a run.
+type BatchShutdown struct{ Worker string }
+
+func (e BatchShutdown) apply(m *Machine) {
+	if w := m.reportingWorker(e.Worker); w != nil {
+		w.interruptedRun = true
+	}
+}
+
+// dropBatchTask forgets t. If a worker has it, it becomes a stopping run.
+func (m *Machine) dropBatchTask(t *task) {
+	if t.is(flagLostDependencies) {
+		return
+	}
+
+	t.rare.batchClient.removeWant(t)
+	t.clear(flagRecovering)
+	t.markLostDependencies("its batch withdrew it") // another client must not keep it alive
+	m.transitions.recommend(t, Forgotten)
+
+	w := t.processingOn
+	if w == nil {
+		m.stops.ends = append(m.stops.ends, BatchEnd{Key: t.key})
+		return
+	}
+
+	r := &stoppingRun{worker: w, since: m.event.now}
+	r.BatchEnd = BatchEnd{
+		Key:             t.key,
+		BatchRun:        m.batchRun(t),
+		Alone:           t.isAlone() || w.nthreads <= t.restrictions.threads,
+		WorkerSeconds:   m.event.now.Sub(w.registeredAt).Seconds(),
+		MemoryLimit:     w.registration.MemoryLimit,
+		HasLarger:       t.hasStarted() && m.placement.largestWorker(t, w) != w,
+		AllowedFailures: m.config.AllowedFailures,
+	}
+	m.stops.runs[t.key] = r
+	m.probe(r)
+}
+
+// rescheduleBatchTask handles a task that its worker has given back.
+func (m *Machine) rescheduleBatchTask(t *task, w *worker, death *wire.WorkerDeath) {
+	if !w.registration.ReportsStarts {
+		t.markStarted(m.event.now) // the command must be able to tell that it may have run before
+	}
+
+	m.dropBatchTask(t)
+	r := m.stops.runs[t.key]
+	r.rescheduled = true
+
+	if death != nil {
+		r.Death = w.programDeath(death)
+		r.Suspected = true
+		m.programDied(t, w, r.Death, false)
+	}
+}
+
+// probe cancels r and asks for its state. It uses a steal request, which workers of all versions
+// answer. If the run has an outcome, that precedes the response.
+func (m *Machine) probe(r *stoppingRun) {
+	if !m.isConnected(r.worker) {
+		return
+	}
+
+	m.stealing.lastID++
+	r.probe = "stop-" + strconv.FormatInt(m.stealing.lastID, 10)
+	m.freeKey(r.worker, r.Key)
+	m.output.sendToWorker(r.worker, &wire.StealRequest{Key: r.Key, StimulusID: r.probe})
+}
+
+func (s *shared) isConnected(w *worker) bool { return s.workers.byAddress[w.address] == w }
+
+func (m *Machine) probeAnswered(r *stoppingRun, state string) {
+	r.probe = ""
+
+	// Only the worker's exit tells what interrupted the run.
+	leaving := r.worker.interruptedRun || !r.worker.isActive()
+	awaitsExit := leaving && r.rescheduled && r.Death == nil && !r.Started.IsZero()
+	if awaitsExit && m.event.now.Sub(r.since) < jobReportTimeout {
+		return
+	}
+
+	if unknownStates[state] {
+		m.stops.finish(r)
+	}
+}
+
+// stopRunsOf turns the started tasks of a removed worker into stopping runs.
+func (m *Machine) stopRunsOf(w *worker, expected bool) {
+	running, busyThreads := 0, 0
+	for _, t := range w.processing {
+		if t.item() == nil {
+			running++ // as far as the scheduler knows
+		} else if t.hasStarted() || t.rare.withdrawn {
+			m.dropBatchTask(t)
+		}
+
+		if t.hasStarted() {
+			busyThreads += t.restrictions.threads
+		}
+	}
+	w.death.wasFull = busyThreads >= w.nthreads || w.death.alone != ""
+
+	runs := slices.DeleteFunc(m.stops.sorted(), func(r *stoppingRun) bool { return r.worker != w })
+	for _, r := range runs {
+		if !r.Started.IsZero() {
+			running++
+		}
+	}
+
+	for _, r := range runs {
+		r.Alone = r.Alone || running == 1
+		r.Suspected = !expected
+		m.checkLostRun(r)
+	}
+}
+
+// checkLostRun ends a run on a removed worker, unless the worker may still return with it or a
+// report may still explain the exit.
+func (m *Machine) checkLostRun(r *stoppingRun) {
+	w := r.worker
+	d := w.death
+
+	var timeout time.Duration
+	switch {
+	case d.Reported || d.Cause != "":
+	case w.inPool && !w.isExitReported():
+		timeout = jobReportTimeout
+	case r.Suspected:
+		timeout = exitReportTimeout
+	}
+	if m.event.now.Sub(w.lastSeen) < timeout {
+		return
+	}
+
+	crashed := r.Suspected && !d.expected && !d.IsHostFailure() && d.Reason != failure.TimeLimit
+	r.Suspected = (crashed || d.OutOfMemory) && d.mayBeCausedBy(r.Key)
+	r.Death = &d.Death
+	m.stops.finish(r)
+}
+
+// checkStoppingRuns is called on every tick.
+func (m *Machine) checkStoppingRuns() {
+	for _, r := range m.stops.sorted() {
+		if !m.isConnected(r.worker) {
+			m.checkLostRun(r)
+		} else if r.probe == "" {
+			m.probe(r)
+		}
+	}
+}
+
+// explainLostRuns applies an exit report to the runs of a worker, which may have left cleanly.
+func (m *Machine) explainLostRuns(e WorkerExit) {
+	for _, r := range m.stops.sorted() {
+		if m.isConnected(r.worker) || !e.matches(r.worker) {
+			continue
+		}
+
+		if !r.worker.death.Reported {
+			r.worker.setReport(e)
+		}
+		m.checkLostRun(r)
+	}
+}
+
+// resumeStoppingRuns continues to track the runs of a worker that had only lost its connection.
+func (m *Machine) resumeStoppingRuns(w *worker) {
+	for _, r := range m.stops.sorted() {
+		if r.worker.address == w.address && r.worker.registration.ServerID == w.registration.ServerID {
+			r.Death = &r.worker.death.Death
+			r.Suspected = false
+			r.worker = w
+			m.probe(r)
+		}
+	}
+}
