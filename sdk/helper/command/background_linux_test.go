@@ -72,10 +72,11 @@ func TestRun_FilterOutlivesIdleHelper(t *testing.T) {
 func TestActivity_Thresholds(t *testing.T) {
 	before := map[int]member{1: {cpuTime: time.Second, written: busyBytes}}
 	for after, want := range map[member][2]bool{
-		{cpuTime: 1010 * time.Millisecond, written: busyBytes}: {false, false},
-		{cpuTime: 2 * time.Second, written: busyBytes}:         {true, false},
-		{cpuTime: time.Second, written: busyBytes + 1}:         {false, true},
-		{cpuTime: time.Second, written: 2 * busyBytes}:         {true, true},
+		{cpuTime: 1010 * time.Millisecond, written: busyBytes}:                {false, false},
+		{cpuTime: 2 * time.Second, written: busyBytes}:                        {true, false},
+		{cpuTime: time.Second, written: busyBytes + 1}:                        {false, true},
+		{cpuTime: time.Second, written: 2 * busyBytes}:                        {true, true},
+		{cpuTime: time.Second, written: busyBytes + 1, inputPipe: "pipe:[1]"}: {true, true},
 	} {
 		busy, wrote := activity(before, map[int]member{1: after}, backgroundInterval)
 		if [2]bool{busy, wrote} != want {

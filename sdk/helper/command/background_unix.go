@@ -103,7 +103,8 @@ func (p *running) awaitProgress(interval time.Duration, failed bool, log io.Writ
 	}
 }
 
-// activity compares the members at the start and the end of an interval.
+// activity compares the members at the start and the end of an interval. A filter's input is finite,
+// so it is busy however little it writes.
 func activity(before, after map[int]member, interval time.Duration) (busy, wrote bool) {
 	var cpuTime time.Duration
 	var written int64
@@ -113,7 +114,9 @@ func activity(before, after map[int]member, interval time.Duration) (busy, wrote
 		busy = busy || m.runnable
 	}
 
-	return busy || cpuTime >= interval/busyCPUDivisor || written >= busyBytes, written > 0
+	wrote = written > 0
+	busy = busy || cpuTime >= interval/busyCPUDivisor || written >= busyBytes || (wrote && hasFilter(after))
+	return busy, wrote
 }
 
 // hasFilter reports whether a member reads from a pipe whose writer has exited.
