@@ -2,6 +2,7 @@ package command
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"strconv"
@@ -66,6 +67,16 @@ func TestRun_FilterOutlivesIdleHelper(t *testing.T) {
 	got := outcome(t, r, bash("exec > >(sort); echo b; echo a; sleep 1000 &"))
 	if !strings.HasPrefix(got, "a\nb\n|") || !strings.Contains(got, "the command (sleep)") {
 		t.Errorf("got %q", got)
+	}
+}
+
+func TestRun_IdleHelperWithinTimeLimit(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+	defer cancel()
+
+	cmd := newCommand(shell("sleep 1000 &"), io.Discard, io.Discard)
+	if err := newRunner(t).Run(ctx, cmd); err != nil || cmd.Report.Warning == "" {
+		t.Errorf("got %v with the warning %q", err, cmd.Report.Warning)
 	}
 }
 

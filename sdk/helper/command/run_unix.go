@@ -67,7 +67,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 
 	// A shell reports the signal that killed its child as an exit code.
 	outOfMemory := exitCode == 128+int(unix.SIGKILL) && childexit.CountOOMKills() > oomKills
-	sessionErr := r.finishSession(p, c, exitCode != 0)
+	sessionErr := r.finishSession(ctx, p, c, exitCode != 0)
 	release() // the ID may be reused while the result is held
 
 	switch {
@@ -86,11 +86,15 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 
 // finishSession waits for the processes that outlived a command, and reads the remaining output.
 // It fails if it had to kill processes whose work was evidently unfinished.
-func (r *Runner) finishSession(p *running, c *Command, failed bool) error {
+func (r *Runner) finishSession(ctx context.Context, p *running, c *Command, failed bool) error {
 	var killed map[int]member
 	var unfinished bool
 	if mayHaveMembers(p.pid, time.Since(p.startedAt)) {
-		killed, unfinished = p.finishBackground(cmp.Or(r.interval, backgroundInterval), failed, c.Err)
+		interval := cmp.Or(r.interval, backgroundInterval)
+		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 0 {
+			interval = min(interval, time.Until(deadline)/2) // an idle helper must not make the task time out
+		}
+		killed, unfinished = p.finishBackground(interval, failed, c.Err)
 	}
 
 	if len(killed) > 0 {
