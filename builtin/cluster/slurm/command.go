@@ -57,6 +57,7 @@ func hintFor(text string) string {
 		{"Invalid partition", "run sinfo to list partitions, and set partition in the slurm manager's configuration"},
 		{"Invalid account", "set account in the slurm manager's configuration"},
 		{"Invalid qos", "set qos in the slurm manager's configuration"},
+		{"MaxSubmit", "the limit on submitted jobs is reached; wait for other jobs to finish, or cancel some"},
 		{"ime limit", "set the pool's time-limit to a value that the partition allows"}, // missing or too long
 		{"Invalid feature", "run \"sinfo --Format=nodelist,features\" to list features, " +
 			"and set constraint in the slurm manager's configuration"},
