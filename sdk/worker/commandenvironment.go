@@ -1,9 +1,11 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	osexec "os/exec"
 	"path/filepath"
 	"strconv"
@@ -41,6 +43,14 @@ func (c *commands) prepare(ctx context.Context, run *exec.Run, cmd *command.Comm
 		taskEnv["GDASK_INDEX"] = strconv.Itoa(item.Task.Index)
 		taskEnv["GDASK_ITEM"] = strings.Join(item.Fields, ",")
 		taskEnv["GDASK_ATTEMPT"] = strconv.Itoa(item.Attempt)
+
+		// The client sets the other variables of a job array.
+		if cmd.Env["SLURM_ARRAY_TASK_COUNT"] != "" {
+			taskEnv["SLURM_ARRAY_JOB_ID"] = cmp.Or(cmd.Env["SLURM_ARRAY_JOB_ID"], taskEnv["GDASK_BATCH"])
+
+			const cpus = "SLURM_CPUS_PER_TASK" // srun fails if this contradicts the job's request
+			taskEnv[cpus] = cmp.Or(cmd.Env[cpus], os.Getenv(cpus), taskEnv["GDASK_THREADS"])
+		}
 	}
 
 	err = c.environments.Apply(cmd, submitted, run.ThreadCount(), cmd.Env, taskEnv, exec.AssignedFrom(ctx))

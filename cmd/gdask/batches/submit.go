@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/gdask/gdask/cmd/gdask/batches/connect"
 	"github.com/gdask/gdask/cmd/gdask/batches/define"
@@ -27,15 +28,16 @@ type submission struct {
 
 func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "submit [ADDRESS] [flags] -- COMMAND [ARGUMENTS]",
+		Use:   "submit [ADDRESS] [flags] -- COMMAND [ARGUMENTS] [::: ITEMS]...",
 		Short: "Run a command once, or once for each item of a list",
-		Long: "Submit a batch with one task for each item of --array, --each-line or --csv, or else with a single\n" +
+		Long: "Submit a batch with one task for each item of :::, --array, --each-line or --csv, or else with a single\n" +
 			"task, and print its number. The batch continues after you log out. If no cluster is running, one\n" +
 			"starts in the background. Submitting a named batch again resumes it.\n\n" +
 			"These placeholders are replaced in the command, --env, --dir and file names:\n\n" +
 			"  {}        the item                 {/}       its base name\n" +
 			"  {.}       without its extension    {/.}      its base name without the extension\n" +
 			"  {#}       its position, from 1     {COLUMN}  a column of --csv\n\n" +
+			"Several ::: lists give all combinations, as {1}, {2} and so on; :::+ pairs a list with the previous one.\n\n" +
 			"With --wait, the tasks' stdout and stderr are printed in the order of the items, and the exit code\n" +
 			"is the same as for `gdask wait`, or 1 if output is missing. With --wait and --json, only the summary\n" +
 			"is printed; use `gdask output --json` for the output.",
@@ -49,6 +51,7 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 	s.flags.AddTo(cmd.Flags())
 	cmd.Flags().VarPF(helpFlag{}, "help", "h", "help for submit, or for the runtime of --runtime").NoOptDefVal = "true"
 	cmd.Flags().SetInterspersed(false) // flags after the command's name are the command's
+	cmd.SetFlagErrorFunc(foreignFlagError)
 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		args, err := s.split(cmd, args)
@@ -65,6 +68,16 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 	}
 
 	return cmd
+}
+
+// foreignFlagError adds the remedy to the error for another tool's flag.
+func foreignFlagError(cmd *cobra.Command, err error) error {
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		if remedy := define.FlagRemedy(unknown.GetSpecifiedName()); remedy != "" {
+			return usagef("%w; %s", err, remedy)
+		}
+	}
+	return cmd.Parent().FlagErrorFunc()(cmd, err)
 }
 
 // helpFlag is a --help that cobra never sees as set. The command handles it, because a
@@ -138,6 +151,9 @@ func (s *submission) schema(ctx context.Context) (schema []byte, err error) {
 
 func (s *submission) define(ctx context.Context, args []string) (d *define.Definition, err error) {
 	in := define.Input{Stdin: interruptible{ctx: ctx, r: os.Stdin}, Environ: s.environ}
+	if info, err := os.Stdin.Stat(); err == nil {
+		in.Piped = info.Mode().IsRegular() || info.Mode()&os.ModeNamedPipe != 0
+	}
 	if in.Dir, err = os.Getwd(); err != nil {
 		return nil, fmt.Errorf("cannot determine the working directory: %w", err)
 	}

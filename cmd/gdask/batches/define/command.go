@@ -17,16 +17,24 @@ import (
 
 // commandSpec defines a template of a command.Spec.
 func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (err error) {
+	args = f.appendItems(p, args)
+	p.command = strings.Join(args, " ")
+	f.checkArguments(p, args, in)
+
 	d.identify("command", args...)
 	d.identify("--shell", fmt.Sprint(f.shell))
 	d.Request.Environment = inherited(in.Environ)
 
 	env := f.variables(d, p, in.Environ)
+	scripts := f.readScripts(p, in)
+	d.addArrayVariables(p, env, p.command+scripts, in)
+
 	var argv []any
 	if f.shell {
 		d.Request.Label = "sh"
-		d.Request.Command = strings.Join(args, " ")
-		argv = []any{"/bin/sh", "-c", rewriteScript(p, d.Request.Command, env)}
+		d.Request.Command = p.command
+		s := parseScript(p, p.command)
+		argv = append(s.shell(in, env, scripts), s.rewrite(env))
 	} else {
 		d.Request.Label = filepath.Base(args[0])
 		if strings.ContainsAny(args[0], " \t\n=") {
@@ -42,7 +50,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 		}
 	}
 
-	dir := p.parse(f.dir)
+	dir := p.parse(in.expandHome(f.dir))
 	if f.dir == "" && in.Dir != "" {
 		dir.Parts = []placeholder.Part{{Text: in.Dir}}
 	} else if in.Dir != "" {
@@ -62,7 +70,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 			return usagef("--%s must name a file, because tasks are not connected to this terminal", stream)
 		}
 		if name != "" {
-			files[stream] = p.parse(name)
+			files[stream] = p.parse(in.expandHome(name))
 			spec[stream] = specValue(files[stream])
 		}
 	}

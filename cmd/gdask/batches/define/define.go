@@ -4,11 +4,13 @@ package define
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"io"
+	"os/user"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -24,6 +26,7 @@ import (
 // Input is what a definition depends on, apart from flags and arguments.
 type Input struct {
 	Stdin   io.Reader
+	Piped   bool // whether Stdin is a pipe or a file
 	Environ []string
 	Dir     string // the submitter's working directory, as an absolute path
 	Schema  []byte // JSON Schema of the runtime, if known
@@ -36,14 +39,38 @@ func (in Input) path(name string) string {
 	return in.Dir + "/" + name // filepath.Join would resolve "..", which is wrong after a symbolic link
 }
 
+func (in Input) getenv(name string) string {
+	for _, entry := range in.Environ {
+		if value, ok := strings.CutPrefix(entry, name+"="); ok {
+			return value
+		}
+	}
+	return ""
+}
+
+// expandHome expands a leading ~, which shells leave in a quoted name and after --flag=.
+func (in Input) expandHome(name string) string {
+	first, _, _ := strings.Cut(name, "/")
+	home := ""
+	if first == "~" {
+		home = in.getenv("HOME")
+	} else if strings.HasPrefix(first, "~") {
+		if account, err := user.Lookup(first[1:]); err == nil {
+			home = account.HomeDir
+		}
+	}
+	return cmp.Or(home, first) + name[len(first):]
+}
+
 // A Definition is a batch that is ready to be submitted.
 type Definition struct {
 	Request  batch.SubmitRequest
 	Tasks    int
 	Warnings []string // likely mistakes, to show to the user
 
-	items   *items
-	showDir bool
+	items    *items
+	showDir  bool
+	implicit []string // variables that a dry run omits, because the user did not set them
 }
 
 // Define reads the items and defines the batch. args are the arguments after "--".
@@ -52,6 +79,7 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 		return nil, err
 	}
 
+	args, lists := f.cutLists(args)
 	d := &Definition{showDir: f.dir != "", Request: batch.SubmitRequest{
 		ID:       rand.Text(),
 		Name:     f.name,
@@ -68,19 +96,28 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 	if f.Runtime == command.Runtime {
 		defineSpec = f.commandSpec
 		if len(args) == 0 || args[0] == "" {
-			return nil, usagef("no command given; put it after --, as in: gdask submit --array 1-3 -- echo {}")
+			return nil, usagef("no command given; put it after --, as in: gdask submit --array 1-3 -- echo {}; %s", runItems)
 		}
 	}
 
 	var err error
-	if d.items, err = f.readItems(in); err != nil {
+	if lists != nil {
+		d.items, err = f.combineLists(lists)
+	} else {
+		d.items, err = f.readItems(in)
+	}
+	if err != nil {
 		return nil, err
 	}
 
 	d.Request.Items = d.items.Items
 	d.Tasks = d.items.Count
 
-	p := &parser{items: d.items, used: map[int]bool{}}
+	p := &parser{items: d.items, used: map[int]bool{}, piped: in.Piped}
+	if f.replace != "{}" {
+		p.replace = f.replace
+	}
+
 	specErr := defineSpec(d, p, args, in)
 
 	// The parser's error comes first, because a misspelled placeholder causes other errors.
@@ -90,14 +127,15 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 	if specErr != nil {
 		return nil, specErr
 	}
-
-	d.Warnings = p.warnings
-	if d.ignoresRows() {
-		d.Warnings = append(d.Warnings,
-			"the command has no placeholder such as {}, so it gets the items only as $GDASK_ITEM")
+	if err := f.checkItems(d, p, in); err != nil {
+		return nil, err
 	}
 
+	d.Warnings = p.warnings
 	d.identify("runtime", f.Runtime)
+	if p.replace != "" {
+		d.identify("--replace", p.replace)
+	}
 	d.identify("column names", d.items.names...)
 	d.identify("--after", slices.Compact(slices.Sorted(slices.Values(f.after)))...)
 	return d, nil
@@ -177,6 +215,11 @@ func (d *Definition) DryRun(w io.Writer, asJSON bool) error {
 		spec, _, err := msgp.ReadMapStrIntfBytes(filled, nil)
 		if err != nil {
 			return err
+		}
+
+		env, _ := spec["env"].(map[string]any)
+		for _, name := range d.implicit {
+			delete(env, name)
 		}
 
 		task := map[string]any{"index": index, "spec": spec}

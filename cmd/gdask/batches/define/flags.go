@@ -29,6 +29,7 @@ type Flags struct {
 	set                        *pflag.FlagSet
 	name, array, eachLine, csv string
 	dir, stdin, stdout, stderr string
+	replace                    string
 	null, shell                bool
 	env, after                 []string
 	options                    func(*batch.Options) error
@@ -42,13 +43,14 @@ func (f *Flags) AddTo(set *pflag.FlagSet) {
 	set.BoolVarP(&f.null, "null", "0", false, "the items of --each-line end with NUL, as from find -print0")
 	set.StringVar(&f.csv, "csv", "",
 		"run a task for each row of this `file`, whose first row names the columns; - is standard input")
+	set.StringVarP(&f.replace, "replace", "I", "", "use this `text` as the placeholder for the item, and leave {} unchanged")
 
 	set.StringVar(&f.name, "name", "", "`name` of the batch; submitting the same batch again resumes it")
 	set.StringSliceVar(&f.after, "after", nil, "start when this `batch` has succeeded (repeatable)")
 	flagvalue.BoolVar(set, &f.DryRun, "dry-run", false, "print the commands instead of submitting them")
 
 	flagvalue.BoolVar(set, &f.shell, "shell", false,
-		"run the command as a /bin/sh script; the shell does not parse the values of placeholders")
+		"run the command as a /bin/sh script, or with Bash if it needs that; the shell does not parse the values of placeholders")
 	set.StringArrayVar(&f.env, "env", nil,
 		"set an environment variable, as `NAME=VALUE`, or pass one on, as NAME (repeatable)")
 	set.StringVar(&f.dir, "dir", "", "working `directory` of the tasks (default the current one)")

@@ -45,7 +45,7 @@ func (f *Flags) readItems(in Input) (*items, error) {
 			it.source = "standard input"
 			data, err = readAll(in.Stdin, it.source, batch.MaxItemBytes)
 		} else {
-			data, err = readFile(in.path(name), batch.MaxItemBytes)
+			data, err = readFile(in.path(in.expandHome(name)), batch.MaxItemBytes)
 		}
 
 		if err != nil {

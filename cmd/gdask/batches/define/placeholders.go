@@ -17,6 +17,22 @@ type parser struct {
 	used    map[int]bool // by field
 	unknown []string     // names in braces that are not columns
 	err     error
+
+	replace string // what stands for the item, if not {}
+	command string // the whole command line; empty for other runtimes
+	piped   bool   // see Input
+}
+
+// probe returns a parser whose errors and warnings are discarded.
+func (p *parser) probe() *parser {
+	it := *p.items
+	it.warnings = nil
+	return &parser{items: &it, used: map[int]bool{}, replace: p.replace}
+}
+
+// isCandidate reports whether text may start with a placeholder.
+func (p *parser) isCandidate(text string) bool {
+	return text[0] == '{' || (p.replace != "" && strings.HasPrefix(text, p.replace))
 }
 
 func (p *parser) failf(format string, args ...any) { p.err = cmp.Or(p.err, usagef(format, args...)) }
@@ -29,13 +45,19 @@ func (p *parser) warnf(format string, args ...any) {
 
 var (
 	braces     = lazyregexp.New(`^\{([^{}]*)\}`)
+	pathLike   = lazyregexp.New(`^[\w=/.:-]*\{[^\s{}]*\}[\w/.-]*$`)
 	columnLike = lazyregexp.New(`^(\pL(?:[\pL\pN_ -]*[\pL\pN])?|_\w+)(?:/\.|//|/|\.)?$`)
 )
 
 // match returns the placeholder at the start of text and its length, which is 0 if there is none.
 func (p *parser) match(text string) (placeholder.Part, int) {
 	m := braces().FindStringSubmatch(text)
-	if m == nil {
+	if p.replace != "" && strings.HasPrefix(text, p.replace) {
+		m = []string{p.replace, ""}
+		if p.Columns+len(p.Ranges) == 0 {
+			p.failf("there are no items to replace %s with; add --each-line - or ::: ITEMS", p.replace)
+		}
+	} else if m == nil || (p.replace != "" && m[1] == "") {
 		return placeholder.Part{}, 0
 	}
 
@@ -63,7 +85,7 @@ func (p *parser) match(text string) (placeholder.Part, int) {
 		}
 	}
 
-	if name := columnLike().FindStringSubmatch(m[1]); name != nil && p.names != nil {
+	if name := columnLike().FindStringSubmatch(m[1]); name != nil && p.names != nil && !p.isNumbered() {
 		p.unknown = append(p.unknown, name[1])
 	}
 
@@ -105,16 +127,18 @@ func (p *parser) parse(text string) placeholder.Template {
 	}
 
 	for i := range len(text) {
-		if text[i] != '{' {
+		if i < start || !p.isCandidate(text[i:]) {
 			continue
 		}
 
-		if i > 0 && text[i-1] == '$' && !strings.HasPrefix(text[i:], "{}") {
+		if i > 0 && text[i-1:i+1] == "${" && !strings.HasPrefix(text[i:], "{}") {
 			p.variable(text[i:])
 		} else if part, n := p.match(text[i:]); n > 0 {
 			literal(i)
 			t.Parts = append(t.Parts, part)
 			start = i + n
+		} else {
+			p.checkLiteralBraces(text, i, plainWord().MatchString(text) || strings.HasPrefix(text[i:], "{=") || pathLike().MatchString(text))
 		}
 	}
 

@@ -64,8 +64,10 @@ func (s schema) kind() string {
 // fieldParser converts the value of one FIELD=VALUE argument.
 type fieldParser struct {
 	*parser
-	name     string
-	fromFile bool
+	name      string
+	fromFile  bool
+	hasOthers bool // whether the tasks get their item apart from "key": {}
+	inMapping bool // whether the value is that of a key, where {} often means no options
 }
 
 // runtimeSpec defines a template of the spec for a worker class's runtime.
@@ -93,6 +95,7 @@ func buildSpec(d *Definition, p *parser, args []string, in Input) (err error) {
 			d.Request.Runtime)
 	}
 
+	others := p.probe().parse(emptyValue().ReplaceAllString(strings.Join(args, " "), ""))
 	spec := map[string]any{}
 	identity := []string{}
 	for _, arg := range args {
@@ -105,6 +108,7 @@ func buildSpec(d *Definition, p *parser, args []string, in Input) (err error) {
 		}
 
 		fp := fieldParser{parser: p, name: name, fromFile: strings.HasPrefix(text, "@") && !strings.HasPrefix(text, "@@")}
+		fp.hasOthers = !isConstant(others)
 		text = strings.TrimPrefix(text, "@")
 
 		if fp.fromFile {
@@ -137,7 +141,7 @@ func (p fieldParser) read(in Input, name string, s schema) (string, error) {
 		return "", fmt.Errorf("the file name %s cannot have placeholders, because it is read once for all tasks", name)
 	}
 
-	data, err := readFile(in.path(name), maxFieldFile)
+	data, err := readFile(in.path(in.expandHome(name)), maxFieldFile)
 	if err == nil && s.kind() != placeholder.Bytes {
 		data, err = decodeText(data)
 	}
@@ -148,24 +152,69 @@ var jsonStart = lazyregexp.New(`^\s*(\[|\{\s*")`)
 
 func (p fieldParser) value(text string, s schema) (any, error) {
 	kind := s.kind()
+	marked := p.markNumbers(text)
 	switch {
 	case kind == placeholder.String || kind == placeholder.Bytes:
 	case kind == placeholder.Auto && p.fromFile:
 		kind = placeholder.String
 	case text == "{}" && kind != structured && p.Columns+len(p.Ranges) > 0:
-	case json.Valid([]byte(text)) && utf8.ValidString(text):
+	case json.Valid([]byte(marked)) && utf8.ValidString(text):
 		var value any
-		decoder := json.NewDecoder(strings.NewReader(text))
+		decoder := json.NewDecoder(strings.NewReader(marked))
 		decoder.UseNumber()
 		if err := decoder.Decode(&value); err != nil {
 			return nil, err
 		}
 		return p.convert(value, s)
 	case kind == structured || jsonStart().MatchString(text):
-		return nil, fmt.Errorf(`field %q is not valid JSON; placeholders must be inside quotes, as in '%[1]s=["{}"]'`, p.name)
+		return nil, fmt.Errorf(`field %q is not valid JSON; placeholders for text must be inside quotes, as in '%[1]s=["{}"]'`, p.name)
 	}
 
 	return p.scalar(text, kind)
+}
+
+// numberMark starts a JSON string that stands for an unquoted placeholder.
+const numberMark = "\x00number:"
+
+var emptyValue = lazyregexp.New(`":\s*\{\}`)
+
+var jsonToken = lazyregexp.New(`"(\\.|[^"\\])*"|([^\s"{}\[\],:]|\{[^{}"]*\})+`)
+
+// markNumbers turns the unquoted placeholders in a list or mapping into marked strings.
+func (p fieldParser) markNumbers(text string) string {
+	if p.fromFile || !jsonStart().MatchString(text) {
+		return text
+	}
+
+	return jsonToken().ReplaceAllStringFunc(text, func(token string) string {
+		if token[0] == '"' || isConstant(p.probe().parse(token)) {
+			return token
+		}
+		quoted, _ := json.Marshal(numberMark + token) // cannot fail for a string
+		return string(quoted)
+	})
+}
+
+// number converts an unquoted placeholder.
+func (p fieldParser) number(text string, s schema) (any, error) {
+	kind := s.kind()
+	if text == "{}" && kind == structured {
+		return map[string]any{}, nil
+	}
+	if text == "{}" && kind == placeholder.Auto && p.inMapping && p.hasOthers {
+		p.warnf("{} in field %q is an empty mapping; for the item as a number, choose another placeholder, as in -I %%", p.name)
+		return map[string]any{}, nil
+	}
+
+	if kind != placeholder.Integer {
+		kind = placeholder.Number
+	}
+
+	value, err := p.scalar(text, kind)
+	if err != nil {
+		return nil, fmt.Errorf(`%w; write "%s" for text, or { } for an empty mapping`, err, text)
+	}
+	return value, nil
 }
 
 // convert replaces the strings in a JSON value with templates of the types that the schema expects.
@@ -174,15 +223,20 @@ func (p fieldParser) convert(value any, s schema) (_ any, err error) {
 	case json.Number:
 		return p.scalar(string(v), placeholder.Number)
 	case string:
+		if text, ok := strings.CutPrefix(v, numberMark); ok {
+			return p.number(text, s)
+		}
 		if kind := s.kind(); kind != structured && kind != placeholder.Auto {
 			return p.scalar(v, kind)
 		}
 		return p.scalar(v, placeholder.String)
 	case []any:
+		p.inMapping = false
 		for i := 0; i < len(v) && err == nil; i++ {
 			v[i], err = p.convert(v[i], s.sub("items"))
 		}
 	case map[string]any:
+		p.inMapping = true
 		for _, key := range slices.Sorted(maps.Keys(v)) {
 			if key == placeholder.Mark || (!p.fromFile && !isConstant(p.parse(key))) {
 				return nil, fmt.Errorf("field %q has the key %q, but only values can have placeholders", p.name, key)
@@ -232,8 +286,8 @@ func RuntimeHelp(name string, schemaJSON []byte) string {
 
 	var b bytes.Buffer
 	fmt.Fprintf(&b, "Usage:\n  gdask submit --runtime %s [flags] -- FIELD=VALUE...\n\n"+
-		"Write lists and mappings as JSON, with placeholders inside quotes. FIELD=@FILE reads\n"+
-		"a value from a file, without placeholders. Write @@ for a value that starts with @.\n\n", name)
+		"Write lists and mappings as JSON. A placeholder is text inside quotes, and otherwise a number.\n"+
+		"FIELD=@FILE reads a value from a file, without placeholders. Write @@ for a value that starts with @.\n\n", name)
 
 	properties := s.sub("properties")
 	if len(properties) == 0 {

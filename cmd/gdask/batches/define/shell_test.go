@@ -40,6 +40,11 @@ func TestShell_PassesItemsUnchanged(t *testing.T) {
 		`p \{} "\{}" "\\{}" \${} "${}" '${}' "'"`:                        `[{}][\@][\@][$@][$@][$@][']`,
 		"p a#{} # it's {}\np {}":                                         "[a#@][@]",
 		"cat <<E; cat <<-'F'\n'{}' \"{}\" $(p {})\nE\n\tit's\n\tF\np {}": "'@' \"@\" [@]\nit's\n[@]",
+		`p $'\'' {} "$(case a in a) p {};; esac)"`:                       "['][@][[@]]",
+		`a=({} x); p "${a[0]}" {}{1,2}; cat <(p {}) - <<< {}`:            "[@][@1][@2][@]@\n",
+		`. /dev/null; p é {}`:                                            "[é][@]",
+		"cat <<E | { cat; p {} '{}'; }\n{}\nE":                           "@\n[@][@]",
+		"p \\\n{} a\\\n{}":                                               "[@][a@]",
 		`case {} in x) ;; *) p {};; esac`:                                "[@]",
 		`p $(( $(p {} | wc -c) * 0 << 1 )) {}`:                           "[0][@]",
 		`sh -c 'printf "[%s]" "$1"' sh {} 2>&1`:                          "[@]",
@@ -75,14 +80,52 @@ func TestShell_Rejections(t *testing.T) {
 	for _, script := range []string{
 		"echo $(({}))", `echo "$[{}]"`, "(({}))", "let x={}", "[[ a && {} -eq 1 ]]", "a[{}]=1", "echo >& {}",
 		"if x=1 eval echo '{}'; then :; fi", `echo $(env bash -ec "cat {}")`, "trap 'rm {}' EXIT", `sh -c -- "cat {}"`,
+		"echo ${a[{}]}", "echo ${a:{}}", "a=([{}]=1)", "for ((i={};;)); do :; done", "[[ -v {} ]]", "compgen -W {}", `command "eval" {}`,
 	} {
 		expect(t, script, outcome(define("1\n010\n", "--each-line - --shell", script)),
 			`usage: standard input, line 2: "010" is not a plain integer…`)
 	}
 
 	for _, script := range []string{
-		"echo ${x:-{}}", "echo $'{}'", `echo $'\'' {}`, "cat <<'E'\n{}\nE", "cat <<{}", "echo `echo \\`echo {}\\``", `echo "$(case a in a) echo {};; esac)"`,
+		"echo ${x:-{}}", "echo $'{}'", "cat <<'E'\n{}\nE", "cat <<{}", "echo `echo \\`echo {}\\``",
+		"echo {1..{}}", "echo {{}..9}", "echo {} |",
 	} {
 		expect(t, script, outcome(define("1", "--each-line - --shell", script)), "usage: --shell cannot substitute {}…")
 	}
+}
+
+func TestShell_RefusesIndirectEvaluation(t *testing.T) {
+	for _, script := range []string{
+		"n={}; echo $((n))", "declare -i n={}", "declare {}=1", "f() { [[ $1 -gt 1 ]]; }; f {}", "read {}", "unset {}",
+		"printf -v {} x", "test -v {}", "n={}; echo ${!n}", "n={}; echo ${n@P}", "RANDOM={}", "echo ${a[GDASK_ITEM]}",
+	} {
+		expect(t, script, outcome(define("a[$(echo 1)]", "--each-line - --shell", script)), "usage: …shell substitution")
+		if _, err := define("a[1].txt", "--each-line - --shell", script); err != nil {
+			t.Errorf("%s: %v", script, err)
+		}
+	}
+}
+
+func TestShell_KeepsOutputOfPOSIXScripts(t *testing.T) {
+	for _, script := range []string{
+		`echo 'a\tb' $0`, `. /dev/null; echo 'a\tb' $0`, `eval :; x='a\nb'; echo "$x"`, `GROUPS=a; echo $GROUPS`,
+		`exec 2>/dev/null; . ./missing; echo continued`, `echo '[[ &> {a,b} $RANDOM' source $0 >&2`, "((echo a); echo $0)",
+		`f() { local a=1; export B=$a; }; f; echo $B $((1+1)) $0`,
+	} {
+		d, err := define("", "--shell", script)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		want, _ := exec.CommandContext(t.Context(), "/bin/sh", "-c", script).CombinedOutput()
+		expect(t, script, runDry(t, d, "/bin/sh"), string(want))
+	}
+}
+
+func TestShell_HostWithoutBash(t *testing.T) {
+	d, err := define("", "--shell --env PATH=/nonexistent", ". /dev/null; echo ran")
+	if err != nil {
+		t.Fatal(err)
+	}
+	expect(t, "output", runDry(t, d, "/bin/sh"), "ran\n")
 }

@@ -1,0 +1,46 @@
+package define
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestDefine_Habits(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "job.sh"), []byte("#SBATCH --mem=4G\nsource $SLURM_ARRAY_TASK_ID\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+
+	const lines = "--each-line - "
+	for _, c := range [][4]string{ // standard input, flags, arguments, outcome
+		{"a", "", "find . -exec ls {} ;", "warning: …\nfind . -exec ls {} ';'"},
+		{"", "", "parallel echo {} ::: a b", "parallel echo {} ::: a b"},
+		{"a", "", "tool --json {}", "warning: …\ntool --json {}"},
+		{"a", "", "echo {}", "usage: …--each-line -"},
+		{"a", "-I @", "echo @", "usage: …--each-line -"},
+		{"", "", "echo {}", "warning: …\necho {}"},
+		{"", "", "echo ::: done :::", "warning: …\necho ::: done :::"},
+		{"", "", "grep -c > {} ::: a", "grep -c '>' a"},
+		{"", "", "e ::: --shell", "warning: --shell is an item…"},
+		{"", "", "e {} :::", "usage: …empty"},
+		{"", "", "e" + strings.Repeat(" ::: a b", 70), "usage: …limit"},
+		{"a", lines, "grep -E a{1} {}", "warning: …\ngrep -E a{1} a"},
+		{"a", lines, "echo {} > b", "warning: …--shell"},
+		{"a", lines, "cut -d | {}", "cut -d '|' a"},
+		{"a", lines + "--shell", `echo '{}\t'`, "warning: …echo -e"},
+		{"a", lines + "--stdout ~/{}", "e", "e >/h/a"},
+		{"a.", lines, "e {.}", "warning: …ends with a dot"},
+		{"a\n#b", lines, "e {}", "warning: standard input, line 2 starts with #…"},
+		{"a\nb", "--csv -", "e {}", "warning: the first row…"},
+		{"job.sh\nb", "--csv -", "e {}", "usage: the first row…"},
+		{"", "--array 1", "bash job.sh", "warning: #SBATCH lines are ignored (--mem=4G)…\nbash job.sh"},
+		{"", "", "bash job.sh", "warning: …SLURM_ARRAY_TASK_ID is not set"},
+		{"", "", "./job.sh", "warning: ./job.sh has Bash syntax…"},
+		{"", "", "sbatch job.sh", "sbatch job.sh"},
+	} {
+		in := Input{Stdin: strings.NewReader(c[0]), Piped: c[0] != "", Dir: dir, Environ: []string{"HOME=/h"}}
+		expect(t, c[:3], outcome(defineIn(in, c[1], strings.Fields(c[2])...)), c[3])
+	}
+}

@@ -1,0 +1,112 @@
+package define
+
+import (
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+)
+
+const listSource = "the input after :::"
+
+var (
+	listSeparator = lazyregexp.New(`^::::?\+?$`)
+
+	// takesLists matches the start of a command to which a ::: after it belongs.
+	takesLists = lazyregexp.New(`(^|[\s/|;&(])((env_|rust-)?parallel|parset|gdask submit)(\s|$)|^[efz]?grep( -\S+)*$`)
+)
+
+// cutLists splits args before the first :::, unless that is an argument of the command.
+func (f *Flags) cutLists(args []string) (command, lists []string) {
+	i := slices.IndexFunc(args, listSeparator().MatchString)
+	if i < 0 || f.array+f.eachLine+f.csv != "" {
+		return args, nil
+	}
+
+	text := strings.Join(args[:i], " ")
+	isDecoration := args[len(args)-1] == ":::" && !strings.Contains(text, "{") // echo ::: done :::
+	if isDecoration || takesLists().MatchString(text) {
+		return args, nil
+	}
+	return args[:i:i], args[i:]
+}
+
+// combineLists returns all combinations of the lists, with the last varying fastest. A list
+// after :::+ is paired with the one before it.
+func (f *Flags) combineLists(args []string) (_ *items, err error) {
+	it := &items{source: listSource}
+	var lists [][]string // of encoded fields
+	for len(args) > 0 {
+		separator := args[0]
+		var list []string
+		for args = args[1:]; len(args) > 0 && !listSeparator().MatchString(args[0]); args = args[1:] {
+			list = append(list, args[0]+"\x00")
+			if name, ok := strings.CutPrefix(args[0], "--"); ok && f.set.Lookup(name) != nil {
+				it.warnings = append(it.warnings, args[0]+" is an item here; gdask's flags go before the command")
+			}
+		}
+		it.names = append(it.names, strconv.Itoa(len(it.names)+1))
+
+		switch last := len(lists) - 1; {
+		case strings.HasPrefix(separator, "::::"):
+			return nil, usagef("%s FILE is not supported; use --each-line FILE, or %s $(cat FILE)", separator, separator[1:])
+		case separator == ":::" || last < 0:
+			lists = append(lists, list)
+		case len(list) != len(lists[last]):
+			return nil, usagef(":::+ cannot pair lists of %d and %d items; give them the same length",
+				len(lists[last]), len(list))
+		default:
+			for i, field := range list {
+				lists[last][i] += field
+			}
+		}
+	}
+
+	count, rowBytes := 1.0, 0.0 // integers could overflow
+	for _, list := range lists {
+		if len(list) == 0 {
+			return nil, usagef("a list after ::: is empty; give it items, or use --each-line for a list that may be empty")
+		}
+		count *= float64(len(list))
+		rowBytes += float64(len(strings.Join(list, ""))) / float64(len(list))
+	}
+	if count*rowBytes > batch.MaxItemBytes {
+		return nil, usagef("the %.0f combinations after ::: exceed the limit of %d MiB; split a list",
+			count, batch.MaxItemBytes>>20)
+	}
+
+	rows := appendCombinations(make([]byte, 0, int(count*rowBytes)+1), "", lists)
+	it.ItemList, err = batch.ListItems(batch.Items{Columns: len(it.names), Rows: rows})
+	return it, err
+}
+
+func appendCombinations(rows []byte, prefix string, lists [][]string) []byte {
+	if len(lists) == 0 {
+		return append(rows, prefix...)
+	}
+	for _, fields := range lists[0] {
+		rows = appendCombinations(rows, prefix+fields, lists[1:])
+	}
+	return rows
+}
+
+// appendItems adds placeholders for the lists to a command that would not get their items, as GNU parallel does.
+func (f *Flags) appendItems(p *parser, args []string) []string {
+	text := strings.Join(slices.Concat(args, f.env, []string{f.stdin, f.dir}), " ")
+	if !p.isNumbered() || strings.Contains(text, "GDASK_ITEM") || !isConstant(p.probe().parse(text)) {
+		return args
+	}
+
+	args = slices.Clone(args)
+	for _, name := range p.names {
+		args = append(args, "{"+name+"}")
+	}
+	return args
+}
+
+// isNumbered reports whether the columns are lists after :::. A CSV header cannot have only numbers.
+func (it *items) isNumbered() bool {
+	return len(it.names) > 0 && strings.Trim(strings.Join(it.names, ""), "0123456789") == ""
+}
