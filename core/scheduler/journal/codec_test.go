@@ -182,7 +182,7 @@ func encoded(t testing.TB, write func(*encoder)) []byte {
 	must(t, err)
 
 	e := &encoder{frameWriter: frameWriter{ctx: t.Context(), to: f, progress: new(atomic.Int64), at: position{file: 1}}}
-	e.begin(wire.Epoch{Cluster: "c", Number: 1})
+	e.begin(versionLine, wire.Epoch{Cluster: "c", Number: 1})
 	write(e)
 	e.flush(frameLast, nil)
 	return m.After(memoryfs.Killed)["encoded"]

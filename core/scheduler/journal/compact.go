@@ -49,6 +49,33 @@ func (c *compaction) close() {
 	}
 }
 
+// Compact rewrites the files, so that they no longer hold what the synced records have deleted.
+func (j *Journal) Compact(ctx context.Context) error {
+	reply := make(chan *compaction, 1)
+	select {
+	case j.compactNow <- reply:
+	case <-j.done:
+		return errors.New("the journal is closed")
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+
+	c := <-reply // the writer gives up on a disk that hangs
+	if c == nil {
+		if problem := j.Status().Problem; problem != "" {
+			return errors.New(problem)
+		}
+		return nil
+	}
+
+	select {
+	case <-c.done:
+		return c.err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
 func releases(r record.Record) bool {
 	switch r.(type) {
 	case *record.Release, *record.Delete:

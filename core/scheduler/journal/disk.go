@@ -25,6 +25,7 @@ var errReplaced = errors.New("another scheduler has taken over the directory")
 type disk struct {
 	fs       FileSystem
 	log      hclog.Logger
+	version  string     // the first line of new files
 	epoch    wire.Epoch // constant after Begin
 	progress atomic.Int64
 
@@ -125,7 +126,7 @@ func (d *disk) create(ctx context.Context, progress *atomic.Int64, number uint64
 	f.handle = h
 
 	e := &encoder{frameWriter: frameWriter{ctx: ctx, to: h, progress: progress, at: position{file: number}}}
-	e.begin(d.epoch)
+	e.begin(d.version, d.epoch)
 	return f, e, nil
 }
 

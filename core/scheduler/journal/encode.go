@@ -92,12 +92,12 @@ func idOf(frame []byte) frameID {
 }
 
 // begin writes the version line and the group that identifies the file.
-func (e *encoder) begin(epoch wire.Epoch) {
+func (e *encoder) begin(version string, epoch wire.Epoch) {
 	e.b = make([]byte, headerSize)
 	e.values = msgpack.NewEncoder(&e.value)
 	e.values.UseCompactInts(true)
 
-	e.write([]byte(versionLine))
+	e.write([]byte(version))
 	e.text(tagCluster, epoch.Cluster)
 	e.number(tagEpoch, epoch.Number)
 	e.flush(frameLast, nil)

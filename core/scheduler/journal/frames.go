@@ -20,6 +20,11 @@ const (
 	// Version 1 lacks only the fields for shared frames, so it needs no conversion.
 	version1Line = versionPrefix + "1\n"
 
+	// Version 3 is encoded like version 2. It marks a journal of batches, whose tables earlier
+	// releases would misread.
+	batchesVersion     = 3
+	batchesVersionLine = versionPrefix + "3\n"
+
 	headerSize = 29
 	maxPayload = 1 << 20
 

@@ -29,6 +29,7 @@ const syncDelay = 20 * time.Millisecond
 type Options struct {
 	Directory string // created if necessary; belongs to this journal alone
 	Log       hclog.Logger
+	Batches   bool // the journal holds batches, which have their own format version
 }
 
 // Journal appends records to files. It is safe for concurrent use.
@@ -39,6 +40,9 @@ type Journal struct {
 	done   chan struct{} // closed when the writer has exited
 	err    error         // the result of Close or Remove, once done
 	tasks  atomic.Int64  // see SetTasks
+
+	// compactNow asks the writer for a compaction. The reply is nil if none was started.
+	compactNow chan chan *compaction
 
 	mu        sync.Mutex
 	queue     writeGroup
@@ -104,7 +108,11 @@ func Open(ctx context.Context, o Options) (*Journal, Recovered, error) {
 
 // OpenFS reads a locked directory. ctx must outlive the journal, and o.Log must be set.
 func OpenFS(ctx context.Context, fs FileSystem, o Options) (*Journal, Recovered, error) {
-	d := &disk{fs: fs, log: o.Log}
+	d := &disk{fs: fs, log: o.Log, version: versionLine}
+	if o.Batches {
+		d.version = batchesVersionLine
+	}
+
 	r, err := d.load(ctx)
 	if err != nil {
 		d.release()
@@ -117,6 +125,8 @@ func OpenFS(ctx context.Context, fs FileSystem, o Options) (*Journal, Recovered,
 		urgent: make(chan struct{}, 1),
 		done:   make(chan struct{}),
 		status: Status{Directory: o.Directory, Bytes: totalSize(d.files)},
+
+		compactNow: make(chan chan *compaction),
 	}
 	j.due.Stop()
 	j.writer = writer{ctx: ctx, journal: j, disk: d, log: o.Log, used: r.Found, suspect: r.Incomplete != ""}

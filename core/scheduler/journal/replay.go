@@ -30,14 +30,17 @@ func checkVersion(name string, f io.ReaderAt) error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	if strings.HasPrefix(string(b[:n]), versionLine) || strings.HasPrefix(string(b[:n]), version1Line) {
-		return nil
+
+	for _, known := range []string{version1Line, versionLine, batchesVersionLine} {
+		if strings.HasPrefix(string(b[:n]), known) {
+			return nil
+		}
 	}
 
 	line, _, _ := strings.Cut(string(b[:n]), "\n")
-	if v, err := strconv.Atoi(strings.TrimPrefix(line, versionPrefix)); err == nil && v > formatVersion {
+	if v, err := strconv.Atoi(strings.TrimPrefix(line, versionPrefix)); err == nil && v > batchesVersion {
 		return fmt.Errorf("%s has format version %d, but this release reads up to version %d; %w",
-			name, v, formatVersion, errNewerFormat)
+			name, v, batchesVersion, errNewerFormat)
 	}
 	return corruptionError(name, 0, errors.New("the version line is missing"))
 }

@@ -154,16 +154,25 @@ func (w *writer) run() error {
 
 		var retry <-chan time.Time
 		var finished <-chan struct{}
+		var compactNow <-chan chan *compaction
 		if o := w.outage; o != nil {
 			retry = o.retry.C
 			finished = o.finished()
 		} else if w.compaction != nil {
 			finished = w.compaction.done
+		} else {
+			compactNow = w.journal.compactNow
 		}
 
 		select {
 		case <-w.journal.due.C:
 		case <-w.journal.urgent:
+		case reply := <-compactNow:
+			w.suspect = true
+			w.notBefore = time.Time{}
+			w.compactIfDue()
+			reply <- w.compaction
+			continue
 		case <-retry:
 			w.retry()
 			continue

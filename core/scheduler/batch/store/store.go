@@ -85,7 +85,7 @@ func Open(ctx context.Context, directory string, log hclog.Logger) (*Store, *bat
 }
 
 func load(ctx context.Context, directory string, logger hclog.Logger) (*journal.Journal, *batch.Machine, *record.State, error) {
-	j, found, err := journal.Open(ctx, journal.Options{Directory: journalIn(directory), Log: logger})
+	j, found, err := journal.Open(ctx, journal.Options{Directory: journalIn(directory), Log: logger, Batches: true})
 	if err != nil {
 		return nil, nil, nil, fmt.Errorf("batches: %w", err)
 	}
