@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,7 +24,8 @@ import (
 // Commands returns all commands in this package. Submitted tasks inherit environ.
 func Commands(p *operate.Program, environ []string) []*cobra.Command {
 	return []*cobra.Command{
-		submitCommand(p, environ), listCommand(p), waitCommand(p), outputCommand(p), retryCommand(p), cancelCommand(p),
+		submitCommand(p, environ), listCommand(p), waitCommand(p), outputCommand(p),
+		retryCommand(p, environ), cancelCommand(p), deleteCommand(p),
 	}
 }
 
@@ -43,9 +45,10 @@ type command struct {
 	json    bool
 	timeout time.Duration
 
-	address string
-	session *connect.Session // nil until open succeeds
-	watched []batch.Summary  // the batches that the command waits for
+	address   string
+	session   *connect.Session // nil until open succeeds
+	watched   []batch.Summary  // the batches that the command waits for
+	unprinted []batch.Span     // the tasks to print after the printer's current range
 }
 
 func newCommand(p *operate.Program, cmd *cobra.Command, mayStart bool) *command {
@@ -135,16 +138,20 @@ func (c *command) run(ctx context.Context, f func(context.Context) error) error 
 		return err
 	}
 
-	for _, b := range c.watched {
-		if !b.Settled() {
-			c.notef("%s continues; use `%s` or `%s`", title(&b), c.suggest("wait", &b), c.suggest("cancel", &b))
-		}
-	}
+	c.noteUnfinished()
 
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
 		return &operate.Error{Code: operate.ExitTimeout, Err: fmt.Errorf("timed out after %v (--timeout)", c.timeout)}
 	}
 	return ExitCode(operate.ExitInterrupted)
+}
+
+func (c *command) noteUnfinished() {
+	for _, b := range c.watched {
+		if !b.Settled() {
+			c.notef("%s continues; use `%s` or `%s`", title(&b), c.suggest("wait", &b), c.suggest("cancel", &b))
+		}
+	}
 }
 
 // notef prints a line on stderr, with the arguments escaped.
@@ -157,9 +164,23 @@ func (c *command) suggest(verb string, b *batch.Summary) string {
 	return strings.TrimSpace("gdask "+verb+" "+c.session.Hint()) + " " + reference(b)
 }
 
+// find returns the state of the batches that the user named. All projects share the names, so it
+// points out those that may belong to another.
+func (c *command) find(ctx context.Context, names []string) ([]batch.Summary, error) {
+	found, err := c.session.Batches.List(ctx, batch.ListRequest{Batches: names})
+	here, _ := os.Getwd() // may have been removed
+
+	for _, b := range found {
+		if b.Named && slices.Contains(names, b.Name) && batch.AreUnrelated(here, b.Directory) {
+			c.notef("note: %s was submitted in another directory, %s", title(&b), b.Directory)
+		}
+	}
+	return found, err
+}
+
 // get returns the state of one batch.
 func (c *command) get(ctx context.Context, name string) (*batch.Summary, error) {
-	found, err := c.session.Batches.List(ctx, batch.ListRequest{Batches: []string{name}})
+	found, err := c.find(ctx, []string{name})
 	if err != nil {
 		return nil, err
 	}

@@ -25,11 +25,18 @@ func (t text) MarshalJSON() ([]byte, error) {
 
 type batchJSON struct {
 	status.Batch
-	Command text `json:"command"`
+	Command   text `json:"command"`
+	Directory text `json:"directory"`
+	Workers   text `json:"workers"`
 }
 
 func newBatchJSON(b *batch.Summary) batchJSON {
-	j := batchJSON{Batch: b.Batch, Command: text(b.Command)}
+	j := batchJSON{
+		Batch:     b.Batch,
+		Command:   text(b.Command),
+		Directory: text(b.TaskDirectory),
+		Workers:   text(b.Options.Request.Description),
+	}
 	j.After = append([]string{}, j.After...) // never null
 	return j
 }
@@ -39,10 +46,11 @@ type changeJSON struct {
 	batchJSON
 	Resumed bool `json:"resumed"`
 	Changed int  `json:"changed"`
+	Added   int  `json:"added"`
 }
 
 func newChangeJSON(r *batch.Submitted) changeJSON {
-	return changeJSON{batchJSON: newBatchJSON(&r.Batch), Resumed: r.Resumed, Changed: r.Changed}
+	return changeJSON{batchJSON: newBatchJSON(&r.Batch), Resumed: r.Resumed, Changed: r.Changed, Added: r.Added}
 }
 
 // resultJSON is a batch with the exit code of `gdask wait`, which is null until it is settled.
@@ -75,6 +83,11 @@ type taskJSON struct {
 	ExitCode *int      `json:"exit_code"`
 	Status   text      `json:"status"`
 	Detail   text      `json:"detail"`
+
+	Node       text  `json:"node"`
+	Job        text  `json:"job"`
+	PeakMemory int64 `json:"peak_memory"` // bytes; 0 if unknown
+	Warning    text  `json:"warning"`
 }
 
 func newTaskJSON(t *batch.Task) taskJSON {
@@ -87,6 +100,11 @@ func newTaskJSON(t *batch.Task) taskJSON {
 		Seconds:  t.Duration.Seconds(),
 		Status:   text(t.Status),
 		Detail:   text(t.Detail),
+
+		Node:       text(t.Host),
+		Job:        text(t.Job),
+		PeakMemory: t.PeakMemory,
+		Warning:    text(t.Warning),
 	}
 
 	if t.State == batch.Done || t.State == batch.Failed {

@@ -1,11 +1,13 @@
 package batches
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -110,6 +112,10 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 		case status.BatchBlocked:
 			state = "blocked by " + strings.Join(b.After, ", ")
 		}
+		if b.Stopping > 0 {
+			state += fmt.Sprintf(" (%d stopping)", b.Stopping)
+		}
+
 		rows = append(rows, []string{
 			number(&b), b.Name, state, fmt.Sprintf("%d/%d", b.Done, b.Tasks),
 			strconv.Itoa(b.Failed), strconv.Itoa(b.Running), timeLeft(&b),
@@ -130,7 +136,11 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 		return nil
 	}
 
-	rows = [][]string{{"TASK", "STATE", "ATTEMPTS", "TIME", "WORKER", "ITEM", "FAILURE"}}
+	if _, err := io.WriteString(c.Out, "\n"+details(&all[0])); err != nil {
+		return err
+	}
+
+	rows = [][]string{{"TASK", "STATE", "ATTEMPTS", "TIME", "WORKER", "NODE", "JOB", "PEAK MEMORY", "ITEM", "FAILURE"}}
 
 	flush := func() (err error) {
 		if len(rows) > 1 {
@@ -141,15 +151,7 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 	}
 
 	_, err := c.eachTask(ctx, *r, func(t *batch.Task) error {
-		took := ""
-		if t.Duration > 0 {
-			took = units.FormatSeconds(t.Duration.Seconds())
-		}
-
-		item := strings.Join(t.Fields, ", ")
-		rows = append(rows, []string{
-			strconv.Itoa(t.Index), t.State, strconv.Itoa(t.Attempts), took, t.Worker, item, failure(t.Status, t.Detail),
-		})
+		rows = append(rows, taskRow(t))
 		if len(rows) > tableRows {
 			return flush()
 		}
@@ -160,6 +162,30 @@ func (c *command) listTables(ctx context.Context, all []batch.Summary, r *batch.
 	}
 
 	return flush()
+}
+
+func details(b *batch.Summary) string {
+	rows := [][]string{
+		{"command:", b.Command},
+		{"directory:", b.TaskDirectory},
+		{"workers:", b.Options.Request.Description},
+	}
+	return operate.Table(slices.DeleteFunc(rows, func(row []string) bool { return row[1] == "" }))
+}
+
+func taskRow(t *batch.Task) []string {
+	var took, memory string
+	if t.Duration > 0 {
+		took = units.FormatSeconds(t.Duration.Seconds())
+	}
+	if t.PeakMemory > 0 {
+		memory = units.FormatBytes(t.PeakMemory)
+	}
+
+	return []string{
+		strconv.Itoa(t.Index), t.State, strconv.Itoa(t.Attempts), took, t.Worker, t.Host, t.Job, memory,
+		strings.Join(t.Fields, ", "), cmp.Or(failure(t.Status, t.Detail), t.Warning),
+	}
 }
 
 func timeLeft(b *batch.Summary) string {

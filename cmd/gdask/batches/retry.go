@@ -2,64 +2,168 @@ package batches
 
 import (
 	"context"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/cmd/gdask/batches/define"
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
+	commandruntime "github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 )
 
-func retryCommand(p *operate.Program) *cobra.Command {
+type retrier struct {
+	*command
+	flags                 define.Flags
+	applyOptions          func(*batch.Options) error
+	wait, all, currentEnv bool
+	corrected             []string // the arguments after --
+	environ               []string
+}
+
+func retryCommand(p *operate.Program, environ []string) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "retry [ADDRESS] BATCH",
+		Use:   "retry [ADDRESS] BATCH [flags] [-- COMMAND [ARGUMENTS]]",
 		Short: "Run a batch's failed and cancelled tasks again",
-		Long: "Queue the failed and cancelled tasks of a batch again. Tasks that succeeded do not run again.\n" +
-			"The flags change the batch's settings; those that you omit keep their values.",
-		Example: "  gdask retry scans\n  gdask retry scans --memory 8GiB --wait",
+		Long: "Queue the failed and cancelled tasks of a batch again. Tasks that succeeded run again only with --all.\n" +
+			"The flags and the command replace the batch's; those that you omit keep their values.",
+		Example: "  gdask retry scans\n  gdask retry scans --memory 8GiB --wait\n" +
+			"  gdask retry scans --current-env -- magick {} png/{/.}.png",
 	}
 
-	c := newCommand(p, cmd, false)
-	wait := cmd.Flags().Bool("wait", false, "wait for the batch, as gdask wait does")
-	apply := define.AddOptionFlags(cmd.Flags())
-	c.setBatchHandler(cmd, 1, 1, 1, "one batch", resume, func(ctx context.Context, args []string) error {
-		b, err := c.get(ctx, args[0])
-		if err != nil {
-			return err
-		}
-		if err := apply(&b.Options); err != nil {
-			return usagef("%w", err)
-		}
+	c := &retrier{command: newCommand(p, cmd, false), environ: environ}
+	cmd.Flags().BoolVar(&c.wait, "wait", false, "wait for the batch, as gdask wait does")
+	cmd.Flags().BoolVar(&c.all, "all", false, "run all tasks of a finished batch again, and discard their output")
+	cmd.Flags().BoolVar(&c.currentEnv, "current-env", false, "replace the batch's stored environment with the current one")
+	c.applyOptions = define.AddOptionFlags(cmd.Flags())
+	c.flags.AddCommandFlags(cmd.Flags())
+	c.setBatchHandler(cmd, 1, 1, 1, "one batch", resume, c.retry)
 
-		r, err := c.session.Batches.Retry(ctx, batch.RetryRequest{Batch: number(b), Options: &b.Options})
-		if err != nil {
-			return err
+	run := cmd.RunE
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		dash := max(cmd.ArgsLenAtDash(), 0)
+		if _, before := c.cluster.Split(args[:dash]); len(before) > 0 { // otherwise the batch follows the dashes
+			c.corrected = args[dash:]
+			args = args[:dash]
 		}
-		c.warn(&r)
-
-		message := title(b) + " has no failed or cancelled tasks"
-		if r.Changed > 0 {
-			message = title(b) + ": " + tasks(r.Changed) + " queued again"
-		}
-
-		switch {
-		case *wait:
-			c.notef("%s", message)
-			return c.awaitOne(ctx, &r.Batch, nil)
-		case c.json:
-			return operate.WriteJSON(c.Out, newChangeJSON(&r))
-		}
-
-		_, err = textutil.SafeFprintf(c.Out, "%s\n", message)
-		c.reportBlocked(&r.Batch)
-		return err
-	})
+		return run(cmd, args)
+	}
 
 	return cmd
 }
 
+func (c *retrier) retry(ctx context.Context, args []string) error {
+	b, err := c.get(ctx, args[0])
+	if err != nil {
+		return err
+	}
+	request, err := c.request(ctx, b)
+	if err != nil {
+		return err
+	}
+
+	r, err := c.session.Batches.Retry(ctx, request)
+	if err != nil {
+		return err
+	}
+
+	c.warn(&r)
+	if b.Failed > 0 || c.all {
+		c.noteStoredEnvironment(&r)
+	}
+	if b.Running > 0 && (request.Definition != nil || c.currentEnv) {
+		c.notef("warning: the change does not reach the %s already running", tasks(b.Running))
+	}
+
+	message := title(b) + " has no failed or cancelled tasks"
+	if r.Changed > 0 {
+		message = title(b) + ": " + tasks(r.Changed) + " queued again"
+	} else if b.Done == b.Tasks && !c.all {
+		c.notef("to run all tasks again, add --all")
+	}
+
+	switch {
+	case c.wait:
+		c.notef("%s", message)
+		return c.awaitOne(ctx, &r.Batch, nil)
+	case c.json:
+		return operate.WriteJSON(c.Out, newChangeJSON(&r))
+	}
+
+	_, err = textutil.SafeFprintf(c.Out, "%s\n", message)
+	c.reportBlocked(&r.Batch)
+	return err
+}
+
+func (c *retrier) request(ctx context.Context, b *batch.Summary) (r batch.RetryRequest, err error) {
+	r = batch.RetryRequest{Batch: number(b), Options: &b.Options, ReplaceEnvironment: c.currentEnv}
+	if err := c.applyOptions(r.Options); err != nil {
+		return r, usagef("%w", err)
+	}
+
+	if b.Runtime == commandruntime.Runtime {
+		r.Environment = commandruntime.EncodeSubmitter(c.environ)
+	} else if c.currentEnv {
+		return r, usagef("--current-env applies only to commands, not to runtime %s", b.Runtime)
+	}
+
+	if c.currentEnv {
+		r.Needs = append(r.Needs, "--current-env")
+	}
+	if c.all {
+		r.RerunID = rand.Text()
+		r.Needs = append(r.Needs, "--all")
+	}
+	if len(c.corrected) > 0 || c.flags.ChangesCommand() {
+		r.Needs = append(r.Needs, "changing a batch's command")
+		r.Definition, err = c.redefine(ctx, batch.DefinitionRequest{Batch: r.Batch, Needs: r.Needs})
+	}
+	return r, err
+}
+
+func (c *retrier) redefine(ctx context.Context, r batch.DefinitionRequest) (*batch.Definition, error) {
+	d, err := c.session.Batches.Definition(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+
+	in := define.Input{Stdin: interruptible{ctx: ctx, r: os.Stdin}, Environ: c.environ}
+	if in.Dir, err = os.Getwd(); err != nil {
+		return nil, fmt.Errorf("cannot determine the working directory: %w", err)
+	}
+	if d.Runtime != commandruntime.Runtime {
+		if in.Schema, err = c.session.Schema(ctx, d.Runtime); err != nil {
+			return nil, err
+		}
+	}
+
+	warnings, err := c.flags.Redefine(d, c.corrected, in)
+	if err != nil {
+		return nil, usagef("%w", err)
+	}
+	for _, w := range warnings {
+		c.notef("warning: %s", w)
+	}
+
+	d.Items = batch.Items{} // the scheduler keeps its own
+	return d, nil
+}
+
+func (c *command) noteStoredEnvironment(r *batch.Submitted) {
+	if len(r.OtherPaths) > 0 {
+		c.notef("note: the batch keeps its stored environment, which differs from yours in %s; to use yours: %s --current-env",
+			strings.Join(r.OtherPaths, ", "), c.suggest("retry", &r.Batch))
+	}
+}
+
 func (c *command) warn(r *batch.Submitted) {
+	for _, note := range r.Notes {
+		c.notef("warning: %s", note)
+	}
 	if r.Warning != "" {
 		c.notef("warning: %s", r.Warning)
 	}

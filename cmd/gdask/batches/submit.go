@@ -8,6 +8,8 @@ import (
 	"io"
 	"os"
 	"slices"
+	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -17,12 +19,14 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	commandruntime "github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/lifeline"
 )
 
 type submission struct {
 	*command
 	flags   define.Flags
 	wait    bool
+	rerun   bool
 	environ []string
 }
 
@@ -32,7 +36,7 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 		Short: "Run a command once, or once for each item of a list",
 		Long: "Submit a batch with one task for each item of :::, --array, --each-line or --csv, or else with a single\n" +
 			"task, and print its number. The batch continues after you log out. If no cluster is running, one\n" +
-			"starts in the background. Submitting a named batch again resumes it.\n\n" +
+			"starts in the background. Submitting a named batch again resumes it, and adds its new items.\n\n" +
 			"These placeholders are replaced in the command, --env, --dir and file names:\n\n" +
 			"  {}        the item                 {/}       its base name\n" +
 			"  {.}       without its extension    {/.}      its base name without the extension\n" +
@@ -48,6 +52,7 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 
 	s := &submission{command: newCommand(p, cmd, true), environ: environ}
 	cmd.Flags().BoolVar(&s.wait, "wait", false, "wait for the batch, and print its output and progress")
+	cmd.Flags().BoolVar(&s.rerun, "rerun", false, "replace the finished batch of this --name, and run all items again")
 	s.flags.AddTo(cmd.Flags())
 	cmd.Flags().VarPF(helpFlag{}, "help", "h", "help for submit, or for the runtime of --runtime").NoOptDefVal = "true"
 	cmd.Flags().SetInterspersed(false) // flags after the command's name are the command's
@@ -181,6 +186,12 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 			name)
 	}
 
+	d.Request.ByItem = true
+	if s.rerun && d.Request.Name != "" { // an unnamed batch always runs all items
+		d.Request.Rerun = true
+		d.Request.Needs = append(d.Request.Needs, "--rerun")
+	}
+
 	for _, w := range d.Warnings {
 		s.notef("warning: %s", w)
 	}
@@ -205,7 +216,11 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 		p := s.newPrinter(b)
 		p.live = b.Tasks == 1 && b.Options.Retries == 0
 		p.exact = true
-		return s.awaitOne(ctx, b, p)
+		if r.Resumed && b.Version > 0 {
+			p.request.To = 0
+			s.unprinted = r.Order
+		}
+		return s.printOutput(ctx, b, p)
 	case s.json:
 		return operate.WriteJSON(s.Out, newChangeJSON(&r))
 	}
@@ -215,9 +230,25 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 	return err
 }
 
+// printOutput waits for b. If the reader of its output exits, as head does, it says that b continues.
+func (s *submission) printOutput(ctx context.Context, b *batch.Summary, p *printer) error {
+	restoreSIGPIPE := lifeline.IgnoreBrokenPipes()
+	err := s.awaitOne(ctx, b, p)
+	restoreSIGPIPE()
+
+	if e, ok := errors.AsType[*os.PathError](err); ok && errors.Is(e, syscall.EPIPE) {
+		s.noteUnfinished()
+		_, _ = io.WriteString(s.Out, "\n") // raises SIGPIPE, as a pipeline expects
+	}
+	return err
+}
+
 // announce says what a submit request did.
 func (s *submission) announce(r *batch.Submitted) {
 	switch b := &r.Batch; {
+	case r.Added > 0:
+		s.notef("%s already exists; %s added for new items, and finished tasks do not run again: %s",
+			title(b), tasks(r.Added), counts(b))
 	case r.Resumed && r.Changed > 0:
 		s.notef("%s already exists; %s queued again: %s", title(b), tasks(r.Changed), counts(b))
 	case r.Resumed && b.Failed > 0 && !s.wait:
@@ -230,6 +261,36 @@ func (s *submission) announce(r *batch.Submitted) {
 		s.notef("%s: %s", title(b), tasks(b.Tasks))
 	}
 	s.warn(r)
+
+	if r.Resumed && r.Batch.Version > 0 {
+		s.explainResume(r)
+	}
+	if r.Temporary && !s.wait {
+		s.notef("warning: the batch is lost when this cluster stops; to keep it, use `gdask submit background`, " +
+			"or start the cluster with --state-directory")
+	}
+}
+
+// explainResume says how a resumed batch differs from a new one.
+func (s *submission) explainResume(r *batch.Submitted) {
+	b := &r.Batch
+	if others := b.Tasks - batch.CountTasks(r.Order); others > 0 {
+		s.notef("the batch also has %s for other items; --wait omits their output, but its exit code includes them",
+			tasks(others))
+	}
+
+	if r.Added+r.Changed == 0 && !b.Finished.IsZero() {
+		s.notef("warning: nothing was run, and the output is from an earlier run; to run all items again, add --rerun")
+	}
+	if len(b.Outdated) > 0 {
+		s.notef("%s", s.outdatedWarning(b))
+	}
+
+	if r.Added > 0 && len(r.OtherPaths) > 0 {
+		s.notef("note: the batch now has your current environment, with another %s", strings.Join(r.OtherPaths, ", "))
+	} else if b.Done < b.Tasks {
+		s.noteStoredEnvironment(r)
+	}
 }
 
 // interruptible is a reader that gives up when ctx is done, so that Ctrl-C works while

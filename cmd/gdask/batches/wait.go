@@ -38,7 +38,7 @@ func waitCommand(p *operate.Program) *cobra.Command {
 
 	c := newCommand(p, cmd, false)
 	c.setBatchHandler(cmd, 1, math.MaxInt, math.MaxInt, "at least one batch", resume, func(ctx context.Context, args []string) (err error) {
-		if c.watched, err = c.session.Batches.List(ctx, batch.ListRequest{Batches: args}); err != nil {
+		if c.watched, err = c.find(ctx, args); err != nil {
 			return err
 		}
 
@@ -141,7 +141,7 @@ func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 
 		if p != nil {
 			before := s.written
-			if err := p.printFinished(ctx, &c.watched[0]); err != nil {
+			if err := c.printInOrder(ctx, p); err != nil {
 				return err
 			}
 			if s.written > before {
@@ -167,6 +167,9 @@ func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 		if err != nil {
 			return err
 		}
+		if p != nil && current[0].ID != c.watched[0].ID {
+			return fmt.Errorf("%s was started over while its output was being printed", title(&current[0]))
+		}
 		c.watched = current
 	}
 
@@ -175,6 +178,19 @@ func (c *command) watch(ctx context.Context, s *screen, p *printer) error {
 	}
 
 	return nil
+}
+
+// printInOrder prints output up to the first unfinished task.
+func (c *command) printInOrder(ctx context.Context, p *printer) error {
+	for {
+		if err := p.printFinished(ctx, &c.watched[0]); err != nil || !p.done() || len(c.unprinted) == 0 {
+			return err
+		}
+
+		p.request.From = c.unprinted[0].First
+		p.request.To = c.unprinted[0].Last
+		c.unprinted = c.unprinted[1:]
+	}
 }
 
 // blockedReason says why a batch's tasks are not running, or returns "".
@@ -234,10 +250,21 @@ func (c *command) summary(b *batch.Summary, failures []*cause) string {
 	if o := blockedReason(b); o != "" {
 		lines += textutil.SafeSprintf("%s\n", o)
 	}
+	if b.Warning != "" {
+		lines += textutil.SafeSprintf("warning: %s; `%s` shows the tasks\n", b.Warning, c.suggest("batches", b))
+	}
+	if len(b.Outdated) > 0 {
+		lines += textutil.SafeSprintf("%s\n", c.outdatedWarning(b))
+	}
 	if b.Failed+b.Cancelled > 0 {
 		lines += textutil.SafeSprintf("to retry %s: %s\n", tasks(b.Failed+b.Cancelled), c.suggest("retry", b))
 	}
 	return lines
+}
+
+func (c *command) outdatedWarning(b *batch.Summary) string {
+	return fmt.Sprintf("warning: %s started before the latest tasks of batch %d (--after); to run it again: %s --all",
+		title(b), b.Outdated[0], c.suggest("retry", b))
 }
 
 // counts lists the number of tasks in each state.

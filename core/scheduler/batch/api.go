@@ -30,10 +30,20 @@ type SubmitRequest struct {
 
 	// Identity holds a digest of each part of the definition other than the items, by a
 	// name for error messages such as "command" or "--stdout". A request with the name
-	// of an existing batch resumes it if the items and these digests are equal.
+	// of an existing batch resumes it if these digests are equal.
 	Identity map[string]string
 	After    []string // batches that must succeed first
 	Options  Options
+
+	Directory     string   // the submitter's working directory
+	TaskDirectory string   // for display; may have placeholders
+	ColumnNames   []string // of the items, for the placeholders of a corrected command
+
+	// ByItem lets a batch be resumed with other items. The client must then use Submitted.Order.
+	ByItem bool
+
+	// Rerun replaces a finished batch of the same name, instead of resuming it.
+	Rerun bool
 
 	// Needs names the features, such as "--rerun", that a scheduler of an earlier [Version] would
 	// ignore. A client does not send the request to such a scheduler.
@@ -49,6 +59,14 @@ type Submitted struct {
 	Resumed bool   // the batch already existed under that name
 	Changed int    // tasks that were queued again, or cancelled
 	Warning string // for example, that the batch could not be saved
+
+	Added     int      // tasks for the items that a resumed batch did not have
+	Order     []Span   // the tasks of the submitted items, if the batch was resumed
+	Notes     []string // likely mistakes
+	Temporary bool     // the batch is deleted when the cluster stops
+
+	// OtherPaths names the search paths, such as PATH, that the batch had with another value than the request.
+	OtherPaths []string
 }
 
 // Summary is the state of a batch.
@@ -58,8 +76,12 @@ type Summary struct {
 	Command string  `json:"command"`
 	Options Options `json:"-"`
 
-	Version  int               `json:"-"` // the scheduler's; if it is 0, the fields below are not set
-	Identity map[string]string `json:"-"`
+	Version       int               `json:"-"` // the scheduler's; if it is 0, the fields below are not set
+	Identity      map[string]string `json:"-"`
+	Directory     string            `json:"-"` // see SubmitRequest; may be unknown
+	Warning       string            `json:"-"` // the latest from a task that succeeded
+	TaskDirectory string            `json:"-"` // see SubmitRequest
+	Outdated      []int64           `json:"-"` // the --after batches that got more work after this one had started
 }
 
 // ListRequest asks for the state of some batches, or of all if there are none.
@@ -74,6 +96,44 @@ type ListRequest struct {
 type RetryRequest struct {
 	Batch   string
 	Options *Options // replaces the batch's options if set
+	Needs   []string // see SubmitRequest
+
+	// RerunID, if set, runs all tasks of a finished batch again. It replaces the batch's ID.
+	RerunID string
+
+	// Definition replaces the batch's definition if set, except for its runtime and items.
+	Definition *Definition
+
+	Environment        []byte // the client's
+	ReplaceEnvironment bool   // otherwise Environment is only compared with the batch's
+}
+
+// Definition is what a client needs to correct a batch's command. See SubmitRequest for its fields.
+type Definition struct {
+	Command, Runtime string
+	TaskDirectory    string
+	Spec             []byte
+	Identity         map[string]string
+	Items            Items
+	ColumnNames      []string
+}
+
+// DefinitionRequest asks for a batch's Definition.
+type DefinitionRequest struct {
+	Batch string
+	Needs []string // see SubmitRequest
+}
+
+// CancelTasksRequest cancels some of a batch's tasks.
+type CancelTasksRequest struct {
+	Batch string
+	Tasks []Span
+	Needs []string // see SubmitRequest
+}
+
+// DeleteRequest deletes finished batches. It ignores those that no longer exist.
+type DeleteRequest struct {
+	Numbers []int64
 	Needs   []string // see SubmitRequest
 }
 

@@ -85,10 +85,10 @@ func (m *Machine) release(b *batch, index int) {
 func (m *Machine) Adopt(runs []wire.RunningTask) (all []state.AddBatchTasks) {
 	for _, run := range runs {
 		b, index, serial := m.parseKey(run.Key)
-		if b == nil || !b.recovered || b.cancelled != "" || len(b.awaits) > 0 {
+		if b == nil || !b.recovered || len(b.awaits) > 0 {
 			continue
 		}
-		if b.task(index).state != pending || serial < b.serial(index) {
+		if !b.isUnfinished(index) || serial < b.serial(index) {
 			continue
 		}
 

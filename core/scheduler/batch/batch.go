@@ -31,7 +31,11 @@ type batch struct {
 	outputEnd    int64
 	cancelled    string // why the pending tasks are cancelled; empty if they are not
 	round        int    // number of times that it was resumed after a cancellation
+	warning      string // see Summary.Warning
 	changed      time.Time
+
+	cancelledTasks spanSet // cancelled one by one; only the pending ones count
+	cancelledCount int
 
 	interruptions map[int]record.BatchInterruptions // of pending tasks, by index
 
@@ -132,18 +136,22 @@ func (b *batch) unfinished() int {
 	if b.cancelled != "" {
 		return 0
 	}
-	return b.items.Count - b.done - b.failed
+	return b.items.Count - b.done - b.failed - b.cancelledCount
 }
 
-// unstarted returns the number of unfinished tasks that have no attempt.
+// unstarted returns the number of unfinished tasks that are ready for an attempt.
 func (b *batch) unstarted() int {
+	if len(b.awaits) > 0 {
+		return 0
+	}
+
 	n := b.unfinished() - len(b.active)
 	if b.stopping == 0 || b.unfinished() == 0 {
 		return max(n, 0)
 	}
 
 	for index := range b.active {
-		if b.task(index).state != pending {
+		if !b.isUnfinished(index) {
 			n++
 		}
 	}
@@ -181,6 +189,9 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 	if t.state == failed {
 		b.failed--
 	}
+	if t.state == pending && a.State != pending && b.cancelledTasks.contains(a.Index) {
+		b.cancelledCount--
+	}
 
 	*t = task{
 		start:    a.Start,
@@ -206,6 +217,7 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 	switch t.state {
 	case done:
 		b.done++
+		b.warning = cmp.Or(a.Warning, b.warning)
 		b.seconds += float64(a.Seconds)
 	case failed:
 		b.failed++
@@ -234,6 +246,7 @@ func (b *batch) resume(r *record.BatchResume) {
 		b.interruptions = nil
 	}
 
+	b.setCancelledTasks(r.Except)
 	b.Options = r.Options
 	b.failedBefore = b.failed
 	b.next = 1
@@ -244,9 +257,11 @@ func (b *batch) resume(r *record.BatchResume) {
 // more than the tasks of one batch.
 const singleTaskClient = "batches"
 
+func (b *batch) isSingle() bool { return b.items.Count == 1 || b.WasSingle }
+
 // client returns the ID under which the scheduler knows the batch as a program.
 func (b *batch) client() string {
-	if b.items.Count == 1 {
+	if b.isSingle() {
 		return singleTaskClient
 	}
 	return "batch-" + strconv.FormatInt(b.Number, 10)
@@ -271,7 +286,7 @@ func prefixOf(d *record.Batch, tasks int) string {
 		name = slices.Concat([]rune("batch_"), name)
 	}
 
-	if tasks == 1 {
+	if tasks == 1 || d.WasSingle {
 		return string(name)
 	}
 	return string(name) + "#" + strconv.FormatInt(d.Number, 10)
@@ -280,7 +295,7 @@ func prefixOf(d *record.Batch, tasks int) string {
 // key returns the key of an attempt, such as "scans#3-17", "scans#3-17.1" or "sort-#4-1".
 func (b *batch) key(index, serial int) wire.Key {
 	k := b.prefix
-	if b.items.Count == 1 {
+	if b.isSingle() {
 		k += "-#" + strconv.FormatInt(b.Number, 10)
 	}
 

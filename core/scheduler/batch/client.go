@@ -19,7 +19,10 @@ const (
 	RetryOp  = "batch_retry"
 	CancelOp = "batch_cancel"
 
-	VersionOp = "batch_version"
+	VersionOp     = "batch_version"
+	DefinitionOp  = "batch_definition"
+	CancelTasksOp = "batch_cancel_tasks"
+	DeleteOp      = "batch_delete"
 
 	RequestField = "request"
 )
@@ -56,6 +59,22 @@ func (c Client) Retry(ctx context.Context, r RetryRequest) (Submitted, error) {
 // Cancel cancels the unfinished tasks of batches. If one is unknown, it cancels nothing.
 func (c Client) Cancel(ctx context.Context, batches []string) ([]Submitted, error) {
 	return call[[]Submitted](ctx, c, CancelOp, batches)
+}
+
+// CancelTasks cancels the given tasks, unless they have finished.
+func (c Client) CancelTasks(ctx context.Context, r CancelTasksRequest) ([]Submitted, error) {
+	return call[[]Submitted](ctx, c, CancelTasksOp, r)
+}
+
+// Definition returns a batch's command and items.
+func (c Client) Definition(ctx context.Context, r DefinitionRequest) (*Definition, error) {
+	return call[*Definition](ctx, c, DefinitionOp, r)
+}
+
+// Delete deletes batches. It returns once they are gone from the disk.
+func (c Client) Delete(ctx context.Context, r DeleteRequest) error {
+	_, err := call[struct{}](ctx, c, DeleteOp, r)
+	return err
 }
 
 // Version returns the scheduler's [Version].

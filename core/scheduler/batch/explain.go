@@ -35,7 +35,9 @@ func (m *Machine) Counts() map[string]Counts {
 		}
 
 		c := all[b.prefix]
-		c.Done = b.done
+		if !b.isSingle() { // otherwise other batches may share the prefix
+			c.Done = b.done
+		}
 
 		switch {
 		case b.settled:
@@ -43,7 +45,7 @@ func (m *Machine) Counts() map[string]Counts {
 			c.Waiting += b.unfinished()
 		default:
 			c.Queued += b.unstarted()
-			c.Failed = b.failed
+			c.Failed += b.failed
 		}
 
 		all[b.prefix] = c
@@ -136,7 +138,7 @@ func (b *batch) explain(s *state.Machine) (lines []string) {
 		b.title(), r.State, r.Done, units.Count(r.Tasks, "task"), r.Failed, r.Running)
 
 	switch limit := b.Options.Limit; {
-	case r.Cancelled > 0:
+	case r.Cancelled > 0 && b.unfinished() == 0:
 		add("%s did not finish: %s; to continue, run `gdask retry %s`",
 			units.Count(r.Cancelled, "task"), r.Reason, b.reference())
 	case r.State == status.BatchBlocked:

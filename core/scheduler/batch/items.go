@@ -45,7 +45,11 @@ type ItemList struct {
 	Items
 	Count  int
 	starts []uint32 // offset of each row, and of the end
+	merge  *merge   // see MergeWith
 }
+
+// rawRow returns the NUL-terminated fields of the row at index.
+func (l *ItemList) rawRow(index int) []byte { return l.Rows[l.starts[index-1]:l.starts[index]] }
 
 // ListItems validates items and indexes them.
 func ListItems(items Items) (*ItemList, error) {

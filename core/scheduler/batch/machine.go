@@ -29,7 +29,8 @@ const MaxAge = 7 * 24 * time.Hour
 type Machine struct {
 	batches      map[int64]*batch
 	byName, byID map[string]*batch
-	last         int64 // highest number so far
+	unnamed      map[string]int64 // the latest batch without a name, by the digest of its command
+	last         int64            // highest number so far
 	environments map[string]*environment
 	feeding      []*batch // batches that may have tasks to start
 	waiting      int      // batches whose tasks wait for another batch that can still succeed
@@ -81,6 +82,7 @@ func New(saved *record.State) (*Machine, error) {
 		batches:      map[int64]*batch{},
 		byName:       map[string]*batch{},
 		byID:         map[string]*batch{},
+		unnamed:      map[string]int64{},
 		environments: map[string]*environment{},
 	}
 	m.last, _ = record.LastBatch.Get(saved, "")
@@ -97,6 +99,8 @@ func New(saved *record.State) (*Machine, error) {
 		b := m.add(e.Value, items)
 		b.recovered = true
 	}
+
+	m.awaitDependencies(m.sorted()...)
 
 	for _, e := range record.BatchEvents.All(saved) {
 		if b := m.batches[e.Value.Batch]; b != nil {
@@ -118,44 +122,62 @@ func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Subm
 		return b.submitted(false, 0), nil
 	}
 
-	if b := m.byName[r.Name]; b != nil {
-		if err := b.checkSame(r); err != nil {
+	old := m.byName[r.Name]
+	if old != nil {
+		if err := old.checkSame(r, items); err != nil {
 			return Submitted{}, err
 		}
-		requeued := m.resume(now, b, record.BatchResume{Options: r.Options})
-		return b.submitted(true, requeued), nil
+		if !r.Rerun {
+			return m.resubmit(now, old, r, items)
+		}
 	}
 
-	after, err := m.findAll(r.After)
+	after, err := m.findDependencies(old, r.After)
 	if err != nil {
-		return Submitted{}, fmt.Errorf("--after: %w", err)
+		return Submitted{}, err
+	}
+
+	d := record.Batch{
+		ID:            r.ID,
+		Name:          r.Name,
+		Label:         r.Label,
+		Command:       r.Command,
+		Runtime:       r.Runtime,
+		Spec:          r.Spec,
+		Items:         r.Items,
+		Identity:      r.Identity,
+		After:         after,
+		Options:       r.Options,
+		Submitted:     now,
+		Directory:     r.Directory,
+		TaskDirectory: r.TaskDirectory,
+		ColumnNames:   r.ColumnNames,
+	}
+	if old != nil {
+		return m.startOver(old, d, items, r.Environment)
 	}
 
 	m.last++
-	d := record.Batch{
-		Number:      m.last,
-		ID:          r.ID,
-		Name:        r.Name,
-		Label:       r.Label,
-		Command:     r.Command,
-		Runtime:     r.Runtime,
-		Spec:        r.Spec,
-		Environment: m.shareEnvironment(r.Environment),
-		Items:       r.Items,
-		Identity:    r.Identity,
-		Options:     r.Options,
-		Submitted:   now,
-	}
+	m.out.Records = append(m.out.Records, record.LastBatch.Put("", m.last))
+	d.Number = m.last
 
-	for _, p := range after {
-		d.After = append(d.After, p.Number)
-	}
+	notes := m.likelyMistakes(r)
+	s := m.create(d, items, r.Environment).submitted(false, 0)
+	s.Notes = notes
+	return s, nil
+}
 
-	m.out.Records = append(m.out.Records, record.LastBatch.Put("", m.last),
-		record.Batches.Put(strconv.FormatInt(d.Number, 10), d))
-
+func (m *Machine) create(d record.Batch, items *ItemList, environment []byte) *batch {
+	d.Environment = m.shareEnvironment(environment)
 	b := m.add(d, items)
-	return b.submitted(false, 0), nil
+	m.save(b)
+	m.awaitDependencies(b)
+	return b
+}
+
+// save writes b's definition. After a restart, all of its events apply to the latest one.
+func (m *Machine) save(b *batch) {
+	m.out.Records = append(m.out.Records, record.Batches.Put(strconv.FormatInt(b.Number, 10), b.Batch))
 }
 
 // submitted holds back the batch's tasks until the request is on disk. Otherwise the next
@@ -188,53 +210,36 @@ func (m *Machine) shareEnvironment(data []byte) (digest string) {
 	return digest
 }
 
+func (m *Machine) releaseEnvironment(digest string) {
+	e := m.environments[digest]
+	if e == nil {
+		return
+	}
+
+	e.users--
+	if e.users == 0 {
+		delete(m.environments, digest)
+		m.out.Records = append(m.out.Records, record.BatchEnvironments.Delete(digest))
+	}
+}
+
 func (m *Machine) add(d record.Batch, items *ItemList) *batch {
-	b := &batch{Batch: d, items: items, prefix: prefixOf(&d, items.Count), next: 1, changed: d.Submitted}
+	b := &batch{Batch: d, items: items, next: 1, round: d.FirstSerial, changed: d.Submitted}
+	b.prefix = prefixOf(&d, items.Count)
 	m.batches[d.Number] = b
 	m.byID[d.ID] = b
 
 	if d.Name != "" {
 		m.byName[d.Name] = b
+	} else {
+		m.unnamed[d.Identity["command"]] = d.Number
 	}
 	if e := m.environments[d.Environment]; e != nil {
 		b.environment = e.data
 		e.users++
 	}
 
-	for _, n := range d.After {
-		// A missing dependency has expired, which implies that it succeeded.
-		dependency := m.batches[n]
-		if dependency != nil && !dependency.succeeded() && !slices.Contains(b.awaits, dependency) {
-			b.awaits = append(b.awaits, dependency)
-			dependency.awaitedBy = append(dependency.awaitedBy, b)
-		}
-	}
-
-	m.update(b)
 	return b
-}
-
-// Retry queues the failed and cancelled tasks again. They do not start until [Machine.Synced] is called.
-func (m *Machine) Retry(now time.Time, r RetryRequest) (Submitted, error) {
-	b, err := m.find(r.Batch)
-	if err != nil {
-		return Submitted{}, err
-	}
-
-	o := *cmp.Or(r.Options, &b.Options)
-	if err := checkOptions(&o); err != nil {
-		return Submitted{}, err
-	}
-
-	requeued := m.resume(now, b, record.BatchResume{Options: o, Failed: true})
-	return b.submitted(false, requeued), nil
-}
-
-// resume returns the number of tasks that are queued again.
-func (m *Machine) resume(now time.Time, b *batch, r record.BatchResume) int {
-	before := b.unfinished()
-	m.record(b, &record.BatchEvent{Time: now, Resume: &r})
-	return b.unfinished() - before
 }
 
 // Cancel cancels the unfinished tasks of the given batches.
@@ -244,7 +249,7 @@ func (m *Machine) Cancel(now time.Time, batches []string) ([]Submitted, error) {
 	for i, b := range found {
 		all[i].Batch.Number = b.Number
 		all[i].Changed = b.unfinished()
-		m.cancel(now, b, "cancelled by a user")
+		m.cancel(now, b, cancelledByUser)
 	}
 	return all, err
 }
@@ -307,6 +312,10 @@ func (m *Machine) apply(b *batch, e *record.BatchEvent) {
 		}
 	}
 
+	if e.CancelTasks != nil {
+		m.stopTasks(b, e.CancelTasks)
+	}
+
 	if e.Resume != nil {
 		b.resume(e.Resume)
 		m.withdraw(b)
@@ -318,12 +327,12 @@ func (m *Machine) apply(b *batch, e *record.BatchEvent) {
 
 // update propagates a change of b to the batches that wait for it.
 func (m *Machine) update(b *batch) {
-	if !b.isFeeding && b.unstarted() > 0 && len(b.awaits) == 0 {
+	if !b.isFeeding && b.unstarted() > 0 {
 		b.isFeeding = true
 		m.feeding = append(m.feeding, b)
 	}
 
-	blocked := slices.ContainsFunc(b.awaits, func(p *batch) bool { return p.settled })
+	blocked := len(b.active) == 0 && slices.ContainsFunc(b.awaits, func(p *batch) bool { return p.settled })
 	settled := b.cancelled != "" || blocked || (b.unfinished() == 0 && len(b.awaits) == 0)
 	m.setWaiting(b, !settled && len(b.awaits) > 0 && b.unfinished() > 0)
 
@@ -334,7 +343,7 @@ func (m *Machine) update(b *batch) {
 
 	b.settled = settled
 	m.out.Settled = m.out.Settled || settled
-	if settled && b.items.Count > 1 {
+	if settled && !b.isSingle() {
 		m.out.Release = append(m.out.Release, Release{Client: b.client(), Last: true})
 	}
 
@@ -361,38 +370,6 @@ func (m *Machine) setWaiting(b *batch, waiting bool) {
 		m.waiting--
 	}
 	b.isWaiting = waiting
-}
-
-// Expire forgets the batches that settled more than MaxAge ago. A batch stays for as long as
-// another waits for it.
-func (m *Machine) Expire(now time.Time) {
-	for _, b := range slices.Backward(m.sorted()) {
-		if !b.settled || now.Sub(b.changed) < MaxAge || len(b.awaitedBy) > 0 || b.unsynced > 0 {
-			continue
-		}
-
-		for _, p := range b.awaits {
-			p.awaitedBy = slices.DeleteFunc(p.awaitedBy, func(d *batch) bool { return d == b })
-		}
-
-		delete(m.batches, b.Number)
-		delete(m.byID, b.ID)
-		delete(m.byName, b.Name)
-		m.out.Expired = append(m.out.Expired, b.Number)
-		m.out.Records = append(m.out.Records, record.Batches.Delete(strconv.FormatInt(b.Number, 10)))
-
-		for i := range b.events {
-			m.out.Records = append(m.out.Records, record.BatchEvents.Delete(eventKey(b.Number, i+1)))
-		}
-
-		if e := m.environments[b.Environment]; e != nil {
-			e.users--
-			if e.users == 0 {
-				delete(m.environments, b.Environment)
-				m.out.Records = append(m.out.Records, record.BatchEnvironments.Delete(b.Environment))
-			}
-		}
-	}
 }
 
 func (m *Machine) sorted() []*batch {

@@ -27,7 +27,7 @@ func (m *Machine) find(reference string) (*batch, error) {
 	if n, err := strconv.ParseInt(reference, 10, 64); err == nil {
 		b = m.batches[n]
 		if b == nil && n > 0 && n <= m.last {
-			err := fmt.Errorf("no batch %d: it finished more than %d days ago and was deleted", n, MaxAge/(24*time.Hour))
+			err := fmt.Errorf("no batch %d: it was deleted, or finished more than %d days ago", n, MaxAge/(24*time.Hour))
 			return nil, knownerrors.Mark(err, knownerrors.ErrBatchNotFound)
 		}
 	}
@@ -141,12 +141,16 @@ func summarize(s Scheduler, batches []*batch) []Summary {
 	all := make([]Summary, len(batches))
 	for i, b := range batches {
 		all[i] = Summary{
-			Batch:    b.status(s, runs[b.Number]),
-			ID:       b.ID,
-			Command:  b.Command,
-			Options:  b.Options,
-			Version:  Version,
-			Identity: b.Identity,
+			Batch:         b.status(s, runs[b.Number]),
+			ID:            b.ID,
+			Command:       b.Command,
+			Options:       b.Options,
+			Version:       Version,
+			Identity:      b.Identity,
+			Directory:     b.Directory,
+			Outdated:      b.Outdated,
+			Warning:       b.warning,
+			TaskDirectory: b.TaskDirectory,
 		}
 	}
 	return all
@@ -185,8 +189,8 @@ func (b *batch) status(s Scheduler, runs map[int]state.BatchRun) status.Batch {
 		report.Finished = b.changed
 	}
 
-	if report.Cancelled > 0 {
-		report.Reason = b.cancelled
+	if report.Cancelled > 0 && b.unfinished() == 0 {
+		report.Reason = cmp.Or(b.cancelled, cancelledByUser)
 	} else if s != nil && len(runs) == 0 && len(b.active) > 0 {
 		newest := slices.Max(slices.Collect(maps.Keys(b.active)))
 		report.Reason = s.UnrunnableReason(b.activeKey(newest))
@@ -250,7 +254,7 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 	last := min(cmp.Or(r.To, b.items.Count), b.items.Count)
 	for page.Next = first; page.Next <= last; page.Next++ {
 		t := b.task(page.Next)
-		if r.Finished && t.state == pending && b.cancelled == "" {
+		if r.Finished && b.isUnfinished(page.Next) {
 			break
 		}
 
@@ -310,11 +314,37 @@ func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
 		info.Worker = run.Worker
 		info.Started = run.Started
 		info.Duration = time.Duration(run.Seconds * float64(time.Second))
-	} else if t.state == pending && b.cancelled != "" {
+	} else if t.state == pending && !b.isUnfinished(index) {
 		info.State = Cancelled
 	}
 
 	return info
+}
+
+// Items returns the items of the batch with the given name, or nil. They are never modified.
+func (m *Machine) Items(name string) *ItemList {
+	if b := m.byName[name]; b != nil {
+		return b.items
+	}
+	return nil
+}
+
+// Definition returns a batch's command and items.
+func (m *Machine) Definition(r DefinitionRequest) (*Definition, error) {
+	b, err := m.find(r.Batch)
+	if err != nil {
+		return nil, err
+	}
+
+	return &Definition{
+		Command:       b.Command,
+		Runtime:       b.Runtime,
+		Spec:          b.Spec,
+		Identity:      b.Identity,
+		Items:         b.Items,
+		ColumnNames:   b.ColumnNames,
+		TaskDirectory: b.TaskDirectory,
+	}, nil
 }
 
 // ActiveKey returns the key of a task's current attempt, or "" if the scheduler has none.

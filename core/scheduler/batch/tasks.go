@@ -78,6 +78,7 @@ func (m *Machine) HasBacklog() bool { return m.waiting > 0 || m.Starting() }
 // nextIndex returns the next task to start. There must be one.
 func (b *batch) nextIndex() int {
 	for {
+		b.next = b.cancelledTasks.skip(b.next)
 		index := b.next
 		if len(b.retryQueue) > 0 {
 			index = b.retryQueue[0]
@@ -86,7 +87,7 @@ func (b *batch) nextIndex() int {
 			b.next++
 		}
 
-		if _, active := b.active[index]; !active && b.task(index).state == pending {
+		if _, active := b.active[index]; !active && b.isUnfinished(index) {
 			return index
 		}
 	}
@@ -100,7 +101,7 @@ func (b *batch) newTasks() state.AddBatchTasks {
 		Limit:         b.Options.Limit,
 		Interruptions: b.interruptions,
 	}
-	if b.items.Count > 1 {
+	if !b.isSingle() {
 		e.Program = state.BatchProgramPrefix + e.Batch
 	}
 	return e

@@ -2,6 +2,7 @@ package batch
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -44,20 +45,28 @@ func (r *SubmitRequest) check() error {
 		}
 	}
 
-	if size := len(r.Spec) + len(r.Environment); size > maxSpec {
-		return fmt.Errorf("the command and its environment take %d bytes, and the limit is %d; pass large inputs as files",
-			size, maxSpec)
-	}
 	if r.Runtime == "" || r.Runtime == runtimes.Go || r.Runtime == runtimes.Python {
 		return fmt.Errorf("runtime %q cannot run batches; use command, or a runtime that a worker class defines",
 			r.Runtime)
 	}
 
-	// An invalid spec would break the workers' streams.
-	if rest, err := msgp.Skip(r.Spec); err != nil || len(rest) > 0 || r.ID == "" {
-		return errors.New("invalid request: a batch needs an ID, and one msgpack value as its spec")
+	if r.ID == "" {
+		return errors.New("invalid request: a batch needs an ID")
 	}
-	return checkOptions(&r.Options)
+	return cmp.Or(checkSpec(r.Spec, r.Environment), checkOptions(&r.Options))
+}
+
+func checkSpec(spec, environment []byte) error {
+	if size := len(spec) + len(environment); size > maxSpec {
+		return fmt.Errorf("the command and its environment take %d bytes, and the limit is %d; pass large inputs as files",
+			size, maxSpec)
+	}
+
+	// An invalid spec would break the workers' streams.
+	if rest, err := msgp.Skip(spec); err != nil || len(rest) > 0 {
+		return errors.New("invalid request: a batch needs one msgpack value as its spec")
+	}
+	return nil
 }
 
 func checkOptions(o *Options) error {
@@ -76,8 +85,8 @@ func checkOptions(o *Options) error {
 	return nil
 }
 
-// checkSame returns an error unless r defines the same tasks as b.
-func (b *batch) checkSame(r *SubmitRequest) error {
+// checkSame returns an error unless r may resume or replace b.
+func (b *batch) checkSame(r *SubmitRequest, items *ItemList) error {
 	var differences []string
 	parts := slices.Concat(slices.Collect(maps.Keys(b.Identity)), slices.Collect(maps.Keys(r.Identity)))
 	slices.Sort(parts)
@@ -88,18 +97,27 @@ func (b *batch) checkSame(r *SubmitRequest) error {
 		}
 	}
 
-	if old := &b.Items; old.Columns != r.Items.Columns || !bytes.Equal(old.Rows, r.Items.Rows) ||
-		!slices.Equal(old.Ranges, r.Items.Ranges) {
+	if !r.ByItem && !sameItems(b.Items, r.Items) {
 		differences = append(differences, "items"+b.items.firstDifference(r.Items))
+	} else if !items.isSameKind(b.items) {
+		differences = append(differences, "kind of items")
 	}
 
-	if len(differences) == 0 {
-		return nil
-	}
-
-	return fmt.Errorf("batch %d is already named %s, and differs in: %s; "+
-		"choose another --name, or use `gdask wait %[2]s` or `gdask retry %[2]s`",
+	problem := fmt.Sprintf("batch %d is already named %s, and differs in: %s; choose another --name",
 		b.Number, b.Name, strings.Join(differences, ", "))
+	switch {
+	case slices.Contains(differences, "directory") && b.Directory != r.Directory:
+		return fmt.Errorf("%s, since that batch belongs to %s, or remove it with `gdask delete %s`",
+			problem, cmp.Or(b.Directory, "another directory"), b.Name)
+	case len(differences) > 0 && !r.Rerun:
+		return fmt.Errorf("%s, add --rerun to run all items again, or correct only the unfinished and failed tasks "+
+			"with `gdask retry %s -- COMMAND`", problem, b.Name)
+	}
+	return nil
+}
+
+func sameItems(a, b Items) bool {
+	return a.Columns == b.Columns && bytes.Equal(a.Rows, b.Rows) && slices.Equal(a.Ranges, b.Ranges)
 }
 
 // firstDifference describes how other items differ from l, in parentheses.

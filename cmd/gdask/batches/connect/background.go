@@ -157,7 +157,7 @@ func (s *Session) openBackground(ctx context.Context, r *request) (*link, error)
 	case err != nil:
 		stored.close()
 		return nil, err
-	case r.readsStored() && len(busy) == 0:
+	case r.op == batch.DeleteOp || (r.readsStored() && len(busy) == 0):
 		return stored, nil
 	case r.readsStored() && (r.probe || s.need == Read):
 		if !r.probe {

@@ -167,5 +167,5 @@ func parseRequest(op string, payload []byte) (*request, error) {
 func (r *request) addsTasks() bool { return r.op == batch.SubmitOp || r.op == batch.RetryOp }
 
 func (r *request) readsStored() bool {
-	return r.op == batch.ListOp || r.op == batch.TasksOp || r.op == batch.LiveOp
+	return slices.Contains([]string{batch.ListOp, batch.TasksOp, batch.LiveOp, batch.DefinitionOp}, r.op)
 }

@@ -61,6 +61,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 	}
 
 	d.identify("directory", filepath.Clean(in.path(f.dir)))
+	d.Request.TaskDirectory = filepath.Clean(in.path(in.expandHome(f.dir)))
 
 	spec := map[string]any{"args": argv, "dir": specValue(dir), "env": env}
 	files := map[string]placeholder.Template{}

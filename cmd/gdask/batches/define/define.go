@@ -92,12 +92,8 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 		return nil, err
 	}
 
-	defineSpec := f.runtimeSpec
-	if f.Runtime == command.Runtime {
-		defineSpec = f.commandSpec
-		if len(args) == 0 || args[0] == "" {
-			return nil, usagef("no command given; put it after --, as in: gdask submit --array 1-3 -- echo {}; %s", runItems)
-		}
+	if f.Runtime == command.Runtime && (len(args) == 0 || args[0] == "") {
+		return nil, usagef("no command given; put it after --, as in: gdask submit --array 1-3 -- echo {}; %s", runItems)
 	}
 
 	var err error
@@ -111,24 +107,38 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 	}
 
 	d.Request.Items = d.items.Items
+	d.Request.ColumnNames = d.items.names
+	d.Request.Directory = in.Dir
 	d.Tasks = d.items.Count
 
+	if err := f.defineSpec(d, args, in); err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+// defineSpec completes a definition that has its items.
+func (f *Flags) defineSpec(d *Definition, args []string, in Input) error {
 	p := &parser{items: d.items, used: map[int]bool{}, piped: in.Piped}
 	if f.replace != "{}" {
 		p.replace = f.replace
 	}
 
-	specErr := defineSpec(d, p, args, in)
+	build := f.runtimeSpec
+	if f.Runtime == command.Runtime {
+		build = f.commandSpec
+	}
+	specErr := build(d, p, args, in)
 
 	// The parser's error comes first, because a misspelled placeholder causes other errors.
 	if err := p.finish(); err != nil {
-		return nil, err
+		return err
 	}
 	if specErr != nil {
-		return nil, specErr
+		return specErr
 	}
 	if err := f.checkItems(d, p, in); err != nil {
-		return nil, err
+		return err
 	}
 
 	d.Warnings = p.warnings
@@ -138,7 +148,7 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 	}
 	d.identify("column names", d.items.names...)
 	d.identify("--after", slices.Compact(slices.Sorted(slices.Values(f.after)))...)
-	return d, nil
+	return nil
 }
 
 // ignoresRows reports whether all lines or rows give the same command. Users of xargs expect
@@ -192,11 +202,15 @@ func (f *Flags) check() error {
 
 // identify records a part of the definition that must not change when the batch is resumed.
 func (d *Definition) identify(part string, values ...string) {
+	d.Request.Identity[part] = digest(values...)
+}
+
+func digest(values ...string) string {
 	h := sha256.New()
 	for _, v := range values {
 		_, _ = fmt.Fprintf(h, "%d:%s", len(v), v)
 	}
-	d.Request.Identity[part] = fmt.Sprintf("%x", h.Sum(nil)[:16])
+	return fmt.Sprintf("%x", h.Sum(nil)[:16])
 }
 
 // DryRun prints a shell command for each task, or the spec as JSON for other runtimes. With

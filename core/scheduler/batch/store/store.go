@@ -220,11 +220,17 @@ func Offline(ctx context.Context, directory string) (c batch.Client, closeStore 
 	m.Expire(time.Now())
 
 	s := &Store{directory: directory}
-	c = func(_ context.Context, op string, request []byte) ([]byte, error) {
+	c = func(ctx context.Context, op string, request []byte) ([]byte, error) {
 		switch op {
 		case batch.ListOp:
 			return batch.Serve(request, func(r batch.ListRequest) ([]batch.Summary, error) {
 				return m.List(nil, r.Batches)
+			})
+		case batch.DefinitionOp:
+			return batch.Serve(request, m.Definition)
+		case batch.DeleteOp:
+			return batch.Serve(request, func(r batch.DeleteRequest) (struct{}, error) {
+				return struct{}{}, deleteOffline(ctx, directory, r.Numbers)
 			})
 		case batch.TasksOp:
 			return batch.Serve(request, func(r batch.TasksRequest) (batch.TasksPage, error) {

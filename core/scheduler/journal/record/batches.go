@@ -33,6 +33,27 @@ type Batch struct {
 	After       []int64           `msgpack:"after,omitempty"`
 	Options     BatchOptions      `msgpack:"options"`
 	Submitted   time.Time         `msgpack:"submitted"`
+
+	Directory     string   `msgpack:"directory,omitempty"`      // where it was submitted
+	TaskDirectory string   `msgpack:"task_directory,omitempty"` // for display
+	ColumnNames   []string `msgpack:"column_names,omitempty"`
+
+	// Outdated lists the batches in After that got more work after this one had started. It does
+	// not wait for them again until it gets more work itself.
+	Outdated []int64 `msgpack:"outdated,omitempty"`
+
+	// WasSingle is set if items were added before the batch's only task had finished. Its
+	// tasks keep the keys of such a batch.
+	WasSingle bool `msgpack:"was_single,omitempty"`
+
+	// FirstSerial keeps the keys of a batch that was started over apart from its earlier ones.
+	FirstSerial int `msgpack:"first_serial,omitempty"`
+}
+
+// BatchSpan is an inclusive range of task indexes.
+type BatchSpan struct {
+	First int `msgpack:"first"`
+	Last  int `msgpack:"last"`
 }
 
 // BatchItems holds either ranges of numbers or rows of NUL-terminated fields.
@@ -88,6 +109,8 @@ type BatchEvent struct {
 	Started  []BatchStart   `msgpack:"started,omitempty"`
 	Cancel   string         `msgpack:"cancel,omitempty"` // why the unfinished tasks were cancelled
 	Resume   *BatchResume   `msgpack:"resume,omitempty"`
+
+	CancelTasks []BatchSpan `msgpack:"cancel_tasks,omitempty"`
 }
 
 // BatchStart says that an attempt was seen running, so that a later one gets a higher number
@@ -101,6 +124,7 @@ type BatchStart struct {
 type BatchResume struct {
 	Options BatchOptions `msgpack:"options"`
 	Failed  bool         `msgpack:"failed,omitempty"` // the failed tasks too
+	Except  []BatchSpan  `msgpack:"except,omitempty"` // tasks that stay cancelled
 }
 
 // BatchAttempt is the state of a task after an attempt.

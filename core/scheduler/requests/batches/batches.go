@@ -19,6 +19,8 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/status"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -26,6 +28,7 @@ import (
 const (
 	lockTimeout = 30 * time.Second // for the previous scheduler to release the directory
 	syncTimeout = 30 * time.Second // for an unresponsive disk
+	stopTimeout = 15 * time.Second // for cancelled commands to exit
 	maxWait     = time.Minute
 )
 
@@ -52,7 +55,10 @@ func (b *Batches) Handlers() request.Handlers {
 		batch.TasksOp:  handler(tasks),
 		batch.LiveOp:   handler(live),
 
-		batch.VersionOp: handler(version),
+		batch.VersionOp:     handler(version),
+		batch.DefinitionOp:  handler(definition),
+		batch.CancelTasksOp: handler(cancelTasks),
+		batch.DeleteOp:      handler(deleteBatches),
 	}
 }
 
@@ -143,9 +149,8 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 	if r == nil {
 		return s, errors.New("invalid request: it is empty")
 	}
-	if r.Runtime == command.Runtime && c.Options.Programs.Senders == options.Nobody {
-		return s, fmt.Errorf("this cluster runs no commands, because programs.senders is %s; ask its operator, or use --runtime",
-			options.Nobody)
+	if err := checkRuntime(c, r.Runtime); err != nil {
+		return s, err
 	}
 
 	items, err := batch.ListItems(r.Items)
@@ -156,6 +161,18 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 		return s, err
 	}
 
+	if r.Rerun {
+		awaitStopped(c, r.Name)
+	} else if r.Name != "" {
+		old, err := query(c, func(l *loop.Loop) (*batch.ItemList, error) { return machine(l).Items(r.Name), nil })
+		if err != nil {
+			return s, err
+		}
+		if err := items.MergeWith(old); err != nil {
+			return s, err
+		}
+	}
+
 	s, err = start(c, func(l *loop.Loop) (batch.Submitted, error) {
 		return l.Session().Batches().Submit(l.Session().Now(), r, items)
 	})
@@ -163,15 +180,46 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 		return s, err
 	}
 
+	s.Temporary = b.temporary
 	if s.Resumed {
-		recordChange(c, "resumed", &s, s.Changed)
+		recordChange(c, "resumed", &s, s.Changed+s.Added)
 	} else if s.Batch.Tasks > 1 { // single commands would push everything else out of the history
 		recordChange(c, "submitted", &s, s.Batch.Tasks)
 	}
 	return s, nil
 }
 
+func checkRuntime(c *request.Call, runtime string) error {
+	if runtime == command.Runtime && c.Options.Programs.Senders == options.Nobody {
+		return fmt.Errorf("this cluster runs no commands, because programs.senders is %s; ask its operator, or use --runtime",
+			options.Nobody)
+	}
+	return nil
+}
+
+func definition(c *request.Call, r batch.DefinitionRequest) (*batch.Definition, error) {
+	return query(c, func(l *loop.Loop) (*batch.Definition, error) { return machine(l).Definition(r) })
+}
+
 func retry(c *request.Call, r batch.RetryRequest) (batch.Submitted, error) {
+	if r.Definition != nil || r.ReplaceEnvironment { // either can run other code than was submitted
+		if err := hook.Blocked(batch.SubmitOp, "Scheduler", c.Options.BlockedHandlers); err != nil {
+			return batch.Submitted{}, err
+		}
+
+		d, err := definition(c, batch.DefinitionRequest{Batch: r.Batch})
+		if err != nil {
+			return batch.Submitted{}, err
+		}
+		if err := checkRuntime(c, d.Runtime); err != nil {
+			return batch.Submitted{}, err
+		}
+	}
+
+	if r.RerunID != "" {
+		awaitStopped(c, r.Batch)
+	}
+
 	s, err := start(c, func(l *loop.Loop) (batch.Submitted, error) { return machine(l).Retry(l.Session().Now(), r) })
 	recordChange(c, "retried", &s, s.Changed)
 	return s, err
@@ -207,11 +255,21 @@ func start(c *request.Call, change func(*loop.Loop) (batch.Submitted, error)) (s
 	return all[0], err
 }
 
-func cancel(c *request.Call, batches []string) (all []batch.Submitted, err error) {
+func cancel(c *request.Call, batches []string) ([]batch.Submitted, error) {
+	return stop(c, func(l *loop.Loop) ([]batch.Submitted, error) { return machine(l).Cancel(l.Session().Now(), batches) })
+}
+
+func cancelTasks(c *request.Call, r batch.CancelTasksRequest) ([]batch.Submitted, error) {
+	if err := hook.Blocked(batch.CancelOp, "Scheduler", c.Options.BlockedHandlers); err != nil {
+		return nil, err
+	}
+	return stop(c, func(l *loop.Loop) ([]batch.Submitted, error) { return machine(l).CancelTasks(l.Session().Now(), r) })
+}
+
+// stop makes a change that cancels tasks.
+func stop(c *request.Call, change func(*loop.Loop) ([]batch.Submitted, error)) (all []batch.Submitted, err error) {
 	var refusal error
-	err = c.Change(func(l *loop.Loop) {
-		all, refusal = machine(l).Cancel(l.Session().Now(), batches)
-	})
+	err = c.Change(func(l *loop.Loop) { all, refusal = change(l) })
 	if err != nil || refusal != nil {
 		return nil, errors.Join(err, refusal)
 	}
@@ -221,6 +279,40 @@ func cancel(c *request.Call, batches []string) (all []batch.Submitted, err error
 		recordChange(c, "cancelled", &all[i], all[i].Changed)
 	}
 	return all, err
+}
+
+func deleteBatches(c *request.Call, r batch.DeleteRequest) (none struct{}, err error) {
+	for _, n := range r.Numbers {
+		awaitStopped(c, strconv.FormatInt(n, 10))
+	}
+
+	var s *store.Store
+	var refusal error
+	err = c.Change(func(l *loop.Loop) {
+		s = l.BatchStore()
+		refusal = machine(l).Delete(r.Numbers)
+	})
+	if err != nil || refusal != nil || s == nil {
+		return none, errors.Join(err, refusal)
+	}
+
+	if _, err := awaitSync(c); err != nil {
+		return none, err
+	}
+	return none, s.Purge(c.Ctx)
+}
+
+// awaitStopped gives a batch's cancelled tasks time to exit. If they need longer, the machine refuses the change.
+func awaitStopped(c *request.Call, reference string) {
+	ctx, cancel := context.WithTimeout(c.Ctx, stopTimeout)
+	defer cancel()
+
+	for {
+		stopping, _ := query(c, func(l *loop.Loop) (bool, error) { return machine(l).IsStopping(reference), nil })
+		if !stopping || wait.Sleep(ctx, 20*time.Millisecond) != nil {
+			return
+		}
+	}
 }
 
 // describe waits until the changes to some batches are on disk, and adds their state.

@@ -1,0 +1,127 @@
+//go:build unix
+
+package main
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/gdask/gdask/cmd/gdask/operate"
+)
+
+func TestBatch_Changes(t *testing.T) {
+	state := t.TempDir()
+	cluster := begin(t, environ(t), "--n-workers=1", "--threads-per-worker=3", "--dashboard-address=none", "--port=0",
+		"--state-directory", state)
+	c := batchCluster{cluster.waitForOutput(t, "Scheduler at:")}
+
+	for name, test := range map[string]func(*testing.T, string){
+		"more items":   c.testMoreItems,
+		"corrections":  c.testCorrections,
+		"single tasks": c.testCancelTasks,
+		"closed pipe":  c.testClosedPipe,
+		"delete":       func(t *testing.T, dir string) { c.testDelete(t, dir, state) },
+	} {
+		t.Run(name, func(t *testing.T) { test(t, t.TempDir()) })
+	}
+
+	cluster.close(t)
+}
+
+func (c batchCluster) testMoreItems(t *testing.T, dir string) {
+	submit := func(items, flag string) result {
+		return c.run(t, dir, "submit", "--name=more", "--each-line", writeIn(t, dir, "items", items), "--wait", flag,
+			"--shell", "--", `printf {} >> "$D/ran"; printf {}{#}`)
+	}
+
+	submit("b\nd\n", "--limit=1").wantOut(t, exitOK, "b1d2")
+	submit("d\na\nb\nb\n", "--limit=1").wantOut(t, exitOK, "d2a3b1b4", "2 tasks added")
+	submit("a\n", "--limit=1").wantOut(t, exitOK, "a3", "3 tasks for other items", "nothing was run", "--rerun")
+	submit("a\n", "--rerun").wantOut(t, exitOK, "a1")
+	c.run(t, dir, "retry", "more", "--all", "--wait").want(t, exitOK, "1 task queued again")
+
+	if ran, err := os.ReadFile(dir + "/ran"); string(ran) != "bdabaa" {
+		t.Errorf("these tasks ran: %q, %v", ran, err)
+	}
+}
+
+func (c batchCluster) testCorrections(t *testing.T, dir string) {
+	rows := writeIn(t, dir, "rows.csv", "n,word\n1,one\n2,two\n")
+	writeIn(t, dir, "my-tool", "#!/bin/sh\necho $1 $A $B\n")
+	submit := func(script string) result {
+		return c.run(t, dir, "submit", "--name=typo", "--csv", rows, "--dir", dir, "--env=A=a{n}", "--wait", "--shell", "--", script)
+	}
+
+	submit("test {n} = 1").want(t, operate.ExitTasksFailed)
+	submit("my-tool {word}").want(t, exitFailed, "--rerun", "gdask retry typo -- COMMAND")
+	c.run(t, dir, "retry", "typo", "--", "echo", "a b").want(t, exitUsage, "--shell=false")
+	c.run(t, dir, "retry", "typo", "--wait", "--", "my-tool {word}").want(t, operate.ExitTasksFailed, "not found")
+
+	activated := environ(t, "PATH="+dir)
+	command(t, activated, "retry", c.address, "typo", "--wait").want(t, operate.ExitTasksFailed, "PATH", "--current-env")
+	command(t, activated, "retry", c.address, "typo", "--wait", "--current-env").want(t, exitOK)
+	submit("my-tool {word}").wantOut(t, exitOK, "two a2\n")
+
+	c.run(t, dir, "retry", "typo", "--env=B=b").want(t, exitFailed, "add --all")
+	c.run(t, dir, "retry", "typo", "--env=B=b", "--all", "--wait").want(t, exitOK)
+	c.run(t, dir, "output", "typo").wantOut(t, exitOK, "one a1 b\ntwo a2 b\n")
+	c.run(t, dir, "batches", "typo").want(t, exitOK, "my-tool {word}", dir, "PEAK MEMORY")
+	c.run(t, dir, "batches", "typo", "--json").want(t, exitOK, `"directory":"`+dir, `"node":`, `"peak_memory":`)
+}
+
+func (c batchCluster) testCancelTasks(t *testing.T, dir string) {
+	c.run(t, dir, "submit", "--name=many", "--array=1-40", "--shell", "--", untilGo).want(t, exitOK)
+	c.run(t, dir, "cancel", "many", "39").want(t, exitFailed, "--task 39")
+	c.run(t, dir, "cancel", "many", "--task=41").want(t, exitFailed, "has 40 tasks")
+	c.run(t, dir, "cancel", "many", "--task=1,4-39").want(t, exitOK, "37 tasks cancelled")
+	c.run(t, dir, "batches", "many", "--json").want(t, exitOK, `"cancelled":37`)
+
+	c.run(t, dir, "submit", "--shell", "--", untilGo).want(t, exitOK)
+	twin := c.run(t, dir, "submit", "--shell", "--", untilGo)
+	twin.want(t, exitOK, "is identical and still running")
+
+	writeIn(t, dir, "go", "")
+	c.run(t, dir, "wait", "many", strings.TrimSpace(twin.out)).want(t, operate.ExitTasksFailed, "cancelled")
+	c.run(t, dir, "cancel", "many", strings.TrimSpace(twin.out)).want(t, exitOK, "every argument is a batch")
+}
+
+func (c batchCluster) testClosedPipe(t *testing.T, dir string) {
+	read, write, err := os.Pipe()
+	if err := errors.Join(err, read.Close()); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = write.Close() }()
+
+	submit := spawnChanged(t, func(cmd *exec.Cmd) { cmd.Stdout = write },
+		"submit", c.address, "--name=head", "--env=D="+dir, "--wait", "--shell", "--", "echo first; "+untilGo)
+	submit.expectExit(t, -1)
+	if !strings.Contains(submit.err.String(), "(head) continues") {
+		t.Errorf("standard error has %q", submit.err)
+	}
+
+	c.run(t, dir, "delete", "head").want(t, exitFailed, "gdask cancel head")
+	c.run(t, dir, "cancel", "head").want(t, exitOK)
+	c.run(t, dir, "delete", "head").want(t, exitOK, "(head) deleted")
+}
+
+func (c batchCluster) testDelete(t *testing.T, dir, state string) {
+	filesWithSecret := func() string {
+		out, _ := exec.CommandContext(t.Context(), "grep", "-rl", "hunter2", state).Output() // fails if there are none
+		return string(out)
+	}
+
+	command(t, environ(t, "KEY=hunter2"), "submit", c.address, "--name=secret", "--wait", "--shell",
+		"--each-line", writeIn(t, dir, "items", "hunter2\n"), "--", "echo {} $KEY >&2; exit 3").want(t, 3)
+	if filesWithSecret() == "" {
+		t.Fatal("the batch was not stored")
+	}
+
+	c.run(t, dir, "delete", "secret").want(t, exitOK)
+	c.run(t, dir, "output", "secret").want(t, exitFailed, "no batch")
+	if files := filesWithSecret(); files != "" {
+		t.Errorf("the secret is still in %s", files)
+	}
+}

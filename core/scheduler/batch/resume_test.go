@@ -1,0 +1,199 @@
+package batch
+
+import (
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+func byItem(name string, tasks int, after ...string) *SubmitRequest {
+	q := request(name, tasks, Options{}, after...)
+	q.ByItem = true
+	return q
+}
+
+func itemsAt(l *ItemList, spans ...Span) (values []string) {
+	for _, s := range spans {
+		for index := s.First; index <= s.Last; index++ {
+			values = append(values, l.Row(index)[0])
+		}
+	}
+	return values
+}
+
+func TestMerge_MatchesRandomLists(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	generate := func(asRows bool) (*ItemList, []string) {
+		var items Items
+		for range 1 + random.IntN(4) {
+			r := Range{First: random.Int64N(20) - 10, Step: 1 + random.Int64N(3), Count: 1 + random.IntN(8)}
+			items.Ranges = append(items.Ranges, r)
+		}
+
+		l := must(ListItems(items))
+		values := itemsAt(l, Span{First: 1, Last: l.Count})
+		if asRows {
+			l = must(ListItems(Items{Columns: 1, Rows: []byte(strings.Join(values, "\x00") + "\x00")}))
+		}
+		return l, values
+	}
+
+	for i := range 1000 {
+		old, want := generate(i%2 == 0)
+		l, values := generate(i%2 == 0)
+		unused := slices.Clone(want)
+		for _, v := range values {
+			if j := slices.Index(unused, v); j >= 0 {
+				unused[j] = ""
+			} else {
+				want = append(want, v)
+			}
+		}
+
+		m := must(l, l.MergeWith(old)).merge
+		all := itemsAt(m.all, Span{First: 1, Last: m.all.Count})
+		if !slices.Equal(all, want) || !slices.Equal(itemsAt(m.all, m.order...), values) ||
+			CountTasks(newSpanSet(m.order)) != l.Count {
+			t.Fatalf("adding %v gave %v in the order %v, want %v", values, all, m.order, want)
+		}
+	}
+}
+
+func TestResubmit_LargerArray(t *testing.T) {
+	r := newRig(t)
+	r.submit(byItem("a", 200_000))
+
+	s := r.submit(byItem("a", 1_000_000))
+	if s.Added != 800_000 || len(s.Order) != 1 || len(r.batches[1].Items.Ranges) != 1 {
+		t.Errorf("got %+v", s)
+	}
+}
+
+func TestResubmit_WhileOnlyTaskRuns(t *testing.T) {
+	r := newRig(t)
+	r.submit(byItem("a", 1))
+	r.submit(byItem("a", 3))
+	if runs := r.runAll(); runs != 3 {
+		t.Errorf("%d tasks ran", runs)
+	}
+	r.want("a", status.BatchDone, 3, 0, 0)
+}
+
+func TestResubmit_OmittedItemsStayCancelled(t *testing.T) {
+	r := newRig(t)
+	r.submit(byItem("a", 5))
+	must(r.Cancel(r.now, []string{"a"}))
+	r.turn(false)
+
+	r.submit(byItem("a", 2))
+	r.runAll()
+	r.want("a", status.BatchCancelled, 2, 0, 3)
+}
+
+func TestResubmit_Dependents(t *testing.T) {
+	r := newRig(t)
+	r.submit(byItem("a", 2))
+	r.submit(byItem("early", 1, "a"))
+	r.submit(byItem("other", 3))
+	r.submit(byItem("both", 1, "a", "other"))
+	r.runAll(3)
+
+	r.submit(byItem("a", 4))
+	r.submit(byItem("late", 1, "a"))
+	r.started(r.Retry(r.now, RetryRequest{Batch: "other"}))
+	r.runAll(4)
+	r.want("early", status.BatchDone, 1, 0, 0)
+	r.want("both", status.BatchBlocked, 0, 0, 0)
+	r.want("late", status.BatchBlocked, 0, 0, 0)
+
+	r.submit(byItem("early", 2, "a"))
+	r.want("early", status.BatchBlocked, 1, 0, 0)
+
+	r.started(r.Retry(r.now, RetryRequest{Batch: "a", RerunID: "again"}))
+	r.want("late", status.BatchWaiting, 0, 0, 0)
+	if runs := r.runAll(); runs != 4+3 {
+		t.Errorf("%d tasks ran", runs)
+	}
+
+	cycle := byItem("a", 1, "late")
+	cycle.Rerun = true
+	if _, err := r.Submit(r.now, cycle, must(ListItems(cycle.Items))); err == nil {
+		t.Error("a cycle was accepted")
+	}
+}
+
+func TestRerun_IgnoresRepeatedMessages(t *testing.T) {
+	r := newRig(t)
+	r.submit(byItem("a", 2))
+	old := outcome(r.tasks[wire.StrKey("a#1-1")], false)
+	r.runAll()
+
+	again := RetryRequest{Batch: "a", RerunID: "again"}
+	r.started(r.Retry(r.now, again))
+	r.Report(r.now, "w", old)
+	r.want("a", status.BatchQueued, 0, 0, 0)
+
+	r.runAll()
+	r.started(r.Retry(r.now, again))
+	r.want("a", status.BatchDone, 2, 0, 0)
+}
+
+func TestCancelTasks_OthersContinue(t *testing.T) {
+	r := newRig(t)
+	r.submit(byItem("a", MaxTasks))
+	late := outcome(r.tasks[wire.StrKey("a#1-2")], false)
+
+	spans := []Span{{First: 5, Last: MaxTasks}, {First: 2, Last: 3}, {First: 3, Last: 3}}
+	must(r.CancelTasks(r.now, CancelTasksRequest{Batch: "a", Tasks: spans}))
+	r.Report(r.now, "w", late)
+	r.turn(false)
+	r.runAll()
+	r.want("a", status.BatchCancelled, 3, 0, MaxTasks-3)
+
+	r.started(r.Retry(r.now, RetryRequest{Batch: "a"}))
+	r.want("a", status.BatchQueued, 3, 0, 0)
+}
+
+func TestDelete_KeepsWhatIsNeeded(t *testing.T) {
+	r := newRig(t)
+	r.submit(byItem("a", 2))
+	if r.Delete([]int64{1}) == nil {
+		t.Fatal("an unfinished batch was deleted")
+	}
+
+	r.submit(byItem("b", 1, "a"))
+	r.runAll(1)
+	if r.Delete([]int64{1}) == nil {
+		t.Fatal("an awaited batch was deleted")
+	}
+
+	must(r, r.Delete([]int64{1, 2, 1})).drain()
+	saved := new(record.State)
+	saved.Apply(r.records...)
+	if left := saved.Records(); len(left) != 1 {
+		t.Errorf("more than the last number is left: %v", left)
+	}
+}
+
+func TestSubmit_WarnsOfAnotherProjectsName(t *testing.T) {
+	r := newRig(t)
+	submitIn := func(directory, name string, after ...string) []string {
+		q := byItem(name, 1, after...)
+		q.Directory = directory
+		q.Identity = map[string]string{"directory": directory}
+		return r.submit(q).Notes
+	}
+
+	submitIn("/p", "a")
+	if notes := submitIn("/p/sub", "b", "a"); notes != nil {
+		t.Errorf("in a subdirectory: %q", notes)
+	}
+	if notes := submitIn("/p2", "c", "a"); len(notes) != 1 {
+		t.Errorf("in another project: %q", notes)
+	}
+}
