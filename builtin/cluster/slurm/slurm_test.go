@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/clustermanager"
+	"github.com/gdask/gdask/sdk/helper/command"
 )
 
 func TestConfig_Invalid(t *testing.T) {
@@ -87,7 +88,11 @@ SCRIPT
 func TestSubmit_FiltersEnvironment(t *testing.T) {
 	parent := []string{"HOME=/home/me", "TMPDIR=/tmp/1", "SLURM_JOB_ID=1", "SLURM_CONF=/etc/slurm.conf",
 		"SBATCH_ACCOUNT=physics", "SBATCH_WAIT=1", "SSH_TTY=1", "GDASK_TOKEN=x"}
-	got := strings.Join(jobEnvironment(parent, map[string]string{"A": "b"}), " ")
+	environ := strings.Join(jobEnvironment(parent, map[string]string{"A": "b"}), " ")
+	got, origin, _ := strings.Cut(environ, " "+command.OriginEnv+"=")
+	if !command.ParseOrigin(origin).Inherited.Has("HOME", "/home/me") {
+		t.Errorf("the origin lacks HOME: %s", origin)
+	}
 	if want := "A=b HOME=/home/me SBATCH_ACCOUNT=physics SLURM_CONF=/etc/slurm.conf"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

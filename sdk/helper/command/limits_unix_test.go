@@ -37,6 +37,37 @@ func TestRun_Limits(t *testing.T) {
 	}
 }
 
+func TestRun_UmaskAndNicenessAffectOneCommand(t *testing.T) {
+	r := newRunner(t)
+	run := func(limits processlimits.Limits) string {
+		var output strings.Builder
+		c := newCommand(shell("echo $(umask; ps -o nice= -p $$)"), &output, &output)
+		c.Limits = limits
+		if err := r.Run(t.Context(), c); err != nil {
+			t.Fatal(err)
+		}
+		return output.String()
+	}
+
+	before := run(nil)
+	changed := run(processlimits.Limits{"umask": 0o073, "nice": 19})
+	after := run(nil)
+	if changed != "0073 19\n" || after != before {
+		t.Errorf("got %q, %q and %q", before, changed, after)
+	}
+}
+
+func TestRun_LimitsKeepExportedFunctions(t *testing.T) {
+	var output strings.Builder
+	c := newCommand(Spec{Args: []string{"bash", "-c", "show-limit"}}, &output, &output)
+	c.Environment = append(c.Environment, "BASH_FUNC_show-limit%%=() { ulimit -f; }")
+	c.Limits = processlimits.Limits{"fsize": 1 << 20}
+
+	if err := newRunner(t).Run(t.Context(), c); err != nil || output.String() != "1024\n" {
+		t.Errorf("got %q, %v", &output, err)
+	}
+}
+
 func TestEnvironment_OnlyReachableLimitsThatDiffer(t *testing.T) {
 	var stderr strings.Builder
 	c := Command{Err: &stderr}

@@ -5,121 +5,85 @@ package processlimits
 import (
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math"
-	"os"
 	"runtime"
 	"slices"
-	"strconv"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
-// Go cannot run code between fork and exec, so the child first executes this program again, as a trampoline.
-// A shell could set the limits too, but would alter the environment and hide why a program did not start.
-const (
-	trampolineName = "gdask-set-limits"
-	errorFD        = 3 // receives the errno of exec or a message, and is closed by a successful exec
-)
+var shellVariable = lazyregexp.New(`^[A-Za-z_]\w*=`)
 
-// ForkExec is like [syscall.ForkExec] with three files, and applies l before the program's first instruction.
+// ForkExec is like [syscall.ForkExec], and applies l before the program's first instruction. Go cannot run code
+// between fork and exec, so if necessary, a shell sets the limits and replaces itself with the program.
 func (l Limits) ForkExec(path string, args []string, attributes *syscall.ProcAttr) (pid int, err error) {
 	if len(l) == 0 {
 		return syscall.ForkExec(path, args, attributes)
 	}
 
-	self := "/proc/self/exe" // valid even if the file has been replaced
-	if runtime.GOOS != "linux" {
-		self, _ = os.Executable() // ForkExec reports the failure
+	pid, err = l.forkFromThread(path, args, attributes)
+	if !errors.Is(err, errors.ErrUnsupported) {
+		return pid, err
 	}
 
-	reader, writer, err := os.Pipe()
-	if err != nil {
-		return 0, err
-	}
-	defer func() { _ = reader.Close() }()
-
-	// A resource is set as a pair, and the trampoline cannot read the file limit that it inherited.
-	l = maps.Clone(l)
-	if _, ok := l["nofile"]; !ok {
-		l["nofile"] = current()["nofile"]
+	// Dash drops variables with unusual names, such as exported functions. With -p, Bash passes them on unread.
+	shell, options := "/bin/sh", "-c"
+	isUnusual := func(entry string) bool { return !shellVariable().MatchString(entry) }
+	if slices.ContainsFunc(attributes.Env, isUnusual) && unix.Access("/bin/bash", unix.X_OK) == nil {
+		shell = "/bin/bash"
+		options = "-pc"
 	}
 
-	withPipe := *attributes
-	withPipe.Files = append(slices.Clone(attributes.Files), writer.Fd())
-	pid, err = syscall.ForkExec(self, append([]string{trampolineName, l.encode(), path}, args...), &withPipe)
-	_ = writer.Close()
-	if err != nil {
-		return 0, err
+	if strings.HasPrefix(path, "-") {
+		path = "./" + path
 	}
-
-	failure, _ := io.ReadAll(reader)
-	if len(failure) == 0 {
-		return pid, nil
-	}
-
-	_, _ = syscall.Wait4(pid, nil, 0, nil)
-	if errno, err := strconv.Atoi(string(failure)); err == nil {
-		return 0, syscall.Errno(errno)
-	}
-	return 0, errors.New(string(failure))
+	return syscall.ForkExec(shell, append([]string{"sh", options, l.script(), "gdask", path}, args[1:]...), attributes)
 }
 
-// init is the trampoline. Running this early skips the initialization of most packages, and keeps it on the main
-// thread, which the niceness and the parent-death signal belong to.
-func init() {
-	if len(os.Args) < 3 || os.Args[0] != trampolineName || os.Getuid() != os.Geteuid() || os.Getgid() != os.Getegid() {
-		return
-	}
+// script returns shell commands that apply l and execute their arguments.
+func (l Limits) script() string {
+	own := current()
+	all := maps.Clone(own)
+	maps.Copy(all, l)
 
-	syscall.CloseOnExec(errorFD)
-	report := os.NewFile(errorFD, "errors")
-
-	if err := decode(os.Args[1]).apply(); err != nil {
-		_, _ = fmt.Fprint(report, err)
-	} else {
-		errno, _ := errors.AsType[syscall.Errno](syscall.Exec(os.Args[2], os.Args[3:], os.Environ()))
-		_, _ = fmt.Fprint(report, int(errno))
-	}
-	syscall.Exit(1)
-}
-
-func (l Limits) apply() error {
+	var steps []string
 	if umask, ok := l[Umask]; ok {
-		syscall.Umask(int(umask))
+		steps = append(steps, fmt.Sprintf("umask %04o", umask))
 	}
 
+	for name, r := range resources {
+		hard := all[Hard+name]
+		soft := min(all[name], hard)
+		if hard != own[Hard+name] {
+			steps = append(steps, r.ulimit("", hard), r.ulimit("-S", soft)) // the first sets both
+		} else if soft != own[name] {
+			steps = append(steps, r.ulimit("-S", soft))
+		}
+	}
+
+	execute := `exec "$@"`
 	if nice, ok := l[Nice]; ok {
-		if err := syscall.Setpriority(syscall.PRIO_PROCESS, 0, int(nice)); err != nil {
-			return fmt.Errorf("set niceness %d: %w", nice, err)
-		}
+		execute = fmt.Sprintf(`exec "$(PATH=/usr/bin:/bin:$PATH; command -v nice)" -n %d "$@"`, nice-own[Nice])
 	}
-
-	for name, resource := range resources {
-		var before syscall.Rlimit
-		_ = syscall.Getrlimit(resource, &before) // the resource is valid
-
-		limit := syscall.Rlimit{Cur: rlimit(l, name, before.Cur), Max: rlimit(l, Hard+name, before.Max)}
-		limit.Cur = min(limit.Cur, limit.Max)
-		if err := syscall.Setrlimit(resource, &limit); err != nil && limit != before {
-			return fmt.Errorf("set the %s limit to %d: %w", name, limit.Cur, err)
-		}
-	}
-	return nil
+	return strings.Join(append(steps, execute), " && ")
 }
 
-// rlimit returns a value of l in the system's representation.
-func rlimit[T int64 | uint64](l Limits, name string, fallback T) T {
-	value, ok := l[name]
-	if !ok {
-		return fallback
+func (r resource) ulimit(options string, limit int64) string {
+	unit := r.unit
+	if unit == block && runtime.GOOS == "darwin" { // its Bash predates the POSIX unit
+		unit = kibibyte
+	}
+	if limit != math.MaxInt64 {
+		limit /= unit
 	}
 
-	if value == math.MaxInt64 {
-		infinity := uint64(unix.RLIM_INFINITY)
-		return T(infinity)
+	if r.id == unix.RLIMIT_NPROC { // Dash has another letter
+		return fmt.Sprintf("{ ulimit %s -u %s 2>/dev/null || ulimit %[1]s -p %[2]s; }", options, format(limit))
 	}
-	return T(value)
+	return fmt.Sprintf("ulimit %s -%c %s", options, r.flag, format(limit))
 }

@@ -3,7 +3,6 @@
 package processlimits
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -11,17 +10,34 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-var resources = map[string]int{
-	"as": unix.RLIMIT_AS, "core": unix.RLIMIT_CORE, "cpu": unix.RLIMIT_CPU,
-	"data": unix.RLIMIT_DATA, "fsize": unix.RLIMIT_FSIZE, "memlock": unix.RLIMIT_MEMLOCK,
-	"nofile": unix.RLIMIT_NOFILE, "nproc": unix.RLIMIT_NPROC, "stack": unix.RLIMIT_STACK,
+// A resource is a limit, and how the shell's ulimit command names and counts it.
+type resource struct {
+	id   int
+	flag rune
+	unit int64
+}
+
+const (
+	block    = 512
+	kibibyte = 1024
+)
+
+var resources = map[string]resource{
+	"as":      {unix.RLIMIT_AS, 'v', kibibyte},
+	"core":    {unix.RLIMIT_CORE, 'c', block},
+	"cpu":     {unix.RLIMIT_CPU, 't', 1},
+	"data":    {unix.RLIMIT_DATA, 'd', kibibyte},
+	"fsize":   {unix.RLIMIT_FSIZE, 'f', block},
+	"memlock": {unix.RLIMIT_MEMLOCK, 'l', kibibyte},
+	"nofile":  {unix.RLIMIT_NOFILE, 'n', 1},
+	"nproc":   {unix.RLIMIT_NPROC, 'u', 1},
+	"stack":   {unix.RLIMIT_STACK, 's', kibibyte},
 }
 
 // Current returns the limits that children of this process inherit, as of the first call.
@@ -29,9 +45,9 @@ func Current() Limits { return maps.Clone(current()) }
 
 var current = sync.OnceValue(func() Limits {
 	l := Limits{}
-	for name, resource := range resources {
+	for name, r := range resources {
 		var limit syscall.Rlimit
-		if err := syscall.Getrlimit(resource, &limit); err == nil {
+		if err := syscall.Getrlimit(r.id, &limit); err == nil {
 			l[name] = int64(min(limit.Cur, math.MaxInt64))
 			l[Hard+name] = int64(min(limit.Max, math.MaxInt64))
 		}
@@ -45,9 +61,7 @@ var current = sync.OnceValue(func() Limits {
 
 	// Go raises its own file limit and restores it only in children, and reading the umask would briefly change it
 	// for all threads.
-	shell := exec.Command("/bin/sh", "-c", "umask; ulimit -Sn")
-	shell.Env = []string{}
-	output, _ := shell.Output() // without a shell, the umask is unknown
+	output, _ := runShell("umask; ulimit -Sn") // without a shell, the umask is unknown
 
 	var umask, files int64
 	count, _ := fmt.Sscanf(string(output), "%o\n%d", &umask, &files)
@@ -104,14 +118,21 @@ var probes sync.Map // results of canSet
 
 // canSet tries a value in a child, since the permission depends on capabilities and system settings.
 func canSet(name string, value int64) bool {
-	l := Limits{name: value}
-	allowed, known := probes.Load(l.encode())
+	script := Limits{name: value}.script()
+	allowed, known := probes.Load(script)
 	if !known {
-		_, err := l.ForkExec("", nil, &syscall.ProcAttr{Files: []uintptr{0, 1, 2}})
-		allowed = errors.Is(err, syscall.ENOENT) // it got as far as exec
-		probes.Store(l.encode(), allowed)
+		output, err := runShell(script, "sh", "true")
+		allowed = err == nil && len(output) == 0 // nice only prints a warning
+		probes.Store(script, allowed)
 	}
 	return allowed.(bool)
+}
+
+func runShell(args ...string) ([]byte, error) {
+	shell := exec.Command("/bin/sh", append([]string{"-c"}, args...)...)
+	shell.Env = []string{}
+	shell.Dir = "/"
+	return shell.CombinedOutput()
 }
 
 func format(limit int64) string {
@@ -119,21 +140,4 @@ func format(limit int64) string {
 		return "unlimited"
 	}
 	return strconv.FormatInt(limit, 10)
-}
-
-func (l Limits) encode() string {
-	var entries []string
-	for name, value := range l {
-		entries = append(entries, fmt.Sprint(name, "=", value))
-	}
-	return strings.Join(entries, ",")
-}
-
-func decode(text string) Limits {
-	l := Limits{}
-	for entry := range strings.SplitSeq(text, ",") {
-		name, value, _ := strings.Cut(entry, "=")
-		l[name], _ = strconv.ParseInt(value, 10, 64)
-	}
-	return l
 }
