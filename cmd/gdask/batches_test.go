@@ -62,7 +62,7 @@ func TestBatch_Commands(t *testing.T) {
 		"limits":          c.testLimits,
 		"resume":          c.testResume,
 		"follow":          c.testFollow,
-		"cut output":      c.testCutOutput,
+		"long output":     c.testLongOutput,
 		"runtime":         c.testRuntime,
 		"mistakes":        c.testErrors,
 	} {
@@ -197,13 +197,13 @@ func (c batchCluster) testFollow(t *testing.T, dir string) {
 	}
 }
 
-func (c batchCluster) testCutOutput(t *testing.T, dir string) {
+func (c batchCluster) testLongOutput(t *testing.T, dir string) {
 	r := c.run(t, dir, "submit", "--name=long", "--array=1-2", "--wait", "--", "head", "-c", "1100000", "/dev/zero")
-	if len(r.out) != 2<<20 {
+	if len(r.out) != 2*1100000 {
 		t.Errorf("standard output has %d bytes", len(r.out))
 	}
 	r.out = ""
-	r.want(t, exitFailed, "task 2: 50.22 kiB of its stdout were cut", "--stdout FILE")
+	r.want(t, exitOK, "2 done")
 
 	read, write, err := os.Pipe()
 	if err != nil {

@@ -120,6 +120,7 @@ type outputJSON struct {
 	StdoutSize int64  `json:"stdout_size"` // more than the length of Stdout if it was cut
 	StderrSize int64  `json:"stderr_size"`
 	OutputLost string `json:"output_lost"`
+	StderrFile text   `json:"stderr_file,omitempty"`
 }
 
 // array writes a JSON array with one element per line, without holding it in memory.

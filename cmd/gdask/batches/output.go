@@ -34,6 +34,7 @@ func outputCommand(p *operate.Program) *cobra.Command {
 	c := newCommand(p, cmd, false)
 	failed := cmd.Flags().Bool("failed", false, "print only the output of failed tasks")
 	follow := cmd.Flags().BoolP("follow", "f", false, "keep printing output until the tasks have finished")
+	tagged := cmd.Flags().Bool("tag", false, tagUsage)
 	need := func() connect.Need {
 		if *follow {
 			return connect.Resume
@@ -42,6 +43,10 @@ func outputCommand(p *operate.Program) *cobra.Command {
 	}
 
 	c.setBatchHandler(cmd, 1, 2, 1, "a batch and optionally a task's index", need, func(ctx context.Context, args []string) error {
+		if *tagged && c.json {
+			return usagef("--tag and --json are mutually exclusive")
+		}
+
 		b, err := c.get(ctx, args[0])
 		if err != nil {
 			return err
@@ -59,6 +64,7 @@ func outputCommand(p *operate.Program) *cobra.Command {
 		}
 
 		p.request.Failed = *failed
+		p.tagged = *tagged
 		p.live = !*failed && !c.json
 		if err := p.printAll(ctx, b, *follow); err != nil {
 			return err
@@ -79,10 +85,14 @@ type printer struct {
 	request batch.TasksRequest // From is the next task to print
 	live    bool               // also print the first unfinished task
 	exact   bool               // stdout must hold one attempt of each task
+	remedy  string             // for missing output
+	tagged  bool               // for --tag
 	array   array              // for --json
 
 	index   int   // the task that streams describes
 	run     int64 // its run, if it was seen running
+	spill   int64 // see wire.Outcome.Spill
+	tag     string
 	streams [2]stream
 
 	incomplete            bool // the output is not what the tasks wrote
@@ -95,10 +105,19 @@ type stream struct {
 	next    int64  // offset in the current attempt
 	printed int64  // exceeds next while an attempt repeats an earlier one
 	head    []byte // the first bytes printed, to tell whether it does
+
+	midLine   bool   // for --tag
+	collected []byte // for --json
 }
 
 func (c *command) newPrinter(b *batch.Summary) *printer {
+	remedy := "to run those tasks again: " + c.suggest("retry", b)
+	if b.Version == 0 {
+		remedy = "to keep all of it, submit with --stdout FILE and --stderr FILE"
+	}
+
 	return &printer{
+		remedy:  remedy,
 		command: c,
 		screen:  newScreen(c.Program),
 		array:   array{w: c.Out},
@@ -187,12 +206,18 @@ func (p *printer) begin(index int) {
 
 	p.index = index
 	p.run = 0
+	p.spill = 0
+	p.tag = ""
 	p.streams = [2]stream{}
 }
 
 func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 	p.begin(t.Index)
 	p.run = 0
+	p.tag = tagOf(t)
+
+	isOtherRun := p.spill != 0 && t.Spill != 0 && p.spill != t.Spill
+	p.spill = t.Spill
 
 	switch t.State {
 	case batch.Queued, batch.Running, batch.Stopping:
@@ -215,27 +240,22 @@ func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 	if p.request.Failed && !p.json {
 		p.screen.notef("%s: %s", taskName(t.Index, t.Fields), t.Status)
 	}
+	if t.StderrFile != "" && !p.json {
+		p.screen.notef("  its stderr is in %s", t.StderrFile)
+	}
 	if t.OutputLost != "" {
 		p.reportMissing("its output is missing: " + t.OutputLost)
 	}
 
-	for i, o := range []wire.CapturedOutput{t.Stdout, t.Stderr} {
+	for i, o := range []*wire.CapturedOutput{&t.Stdout, &t.Stderr} {
 		if (t.OutputLost != "" && len(o.Data) == 0) || (t.State == batch.Cancelled && o.Size == 0) {
 			continue
 		}
 
-		if o.Size < p.streams[i].printed {
+		if printed := p.streams[i].printed; o.Size < printed || (isOtherRun && printed > wire.KeptOutput) {
 			p.resetStream(i)
 		}
-
-		// Long output is stored as its head and its tail, without the middle.
-		n := min(len(o.Data), wire.KeptOutput)
-		head, tail := o.Data[:n], o.Data[n:]
-		tailOffset := max(o.Size, int64(len(o.Data))) - int64(len(tail))
-		if err := p.add(i, 0, head); err != nil {
-			return err
-		}
-		if err := p.add(i, tailOffset, tail); err != nil {
+		if err := p.printStream(ctx, i, o); err != nil {
 			return err
 		}
 	}
@@ -248,6 +268,7 @@ func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 			StdoutSize: t.Stdout.Size,
 			StderrSize: t.Stderr.Size,
 			OutputLost: t.OutputLost,
+			StderrFile: text(t.StderrFile),
 		})
 	}
 
@@ -256,6 +277,10 @@ func (p *printer) printTask(ctx context.Context, t *batch.Task) error {
 
 // printLive prints what the current task has written since the last call.
 func (p *printer) printLive(ctx context.Context) error {
+	if err := p.fetchTag(ctx); err != nil {
+		return err
+	}
+
 	for {
 		o, err := p.session.Batches.Live(ctx, batch.LiveRequest{
 			Batch:  p.request.Batch,
@@ -273,6 +298,7 @@ func (p *printer) printLive(ctx context.Context) error {
 
 		restarted := p.run != 0 && p.run != o.Run
 		p.run = o.Run
+		p.spill = o.Spill
 
 		if restarted {
 			p.screen.notef("task %d was restarted; output that it repeats is not printed again", p.index)
@@ -285,13 +311,13 @@ func (p *printer) printLive(ctx context.Context) error {
 			continue
 		}
 
-		stdoutErr := p.add(0, o.Stdout.Offset, o.Stdout.Data)
-		stderrErr := p.add(1, o.Stderr.Offset, o.Stderr.Data)
+		stdoutErr := p.addAfterSpill(ctx, 0, o.Stdout)
+		stderrErr := p.addAfterSpill(ctx, 1, o.Stderr)
 		if err := cmp.Or(stdoutErr, stderrErr); err != nil {
 			return err
 		}
 
-		// Keep up with a task that writes fast, because its worker keeps only the latest bytes.
+		// Keep up with a task that writes fast.
 		if len(o.Stdout.Data)+len(o.Stderr.Data) < 16<<10 ||
 			(p.watched == nil && max(o.Stdout.Offset, o.Stderr.Offset) > 0) {
 			return nil
@@ -332,10 +358,14 @@ func (p *printer) add(i int, offset int64, data []byte) error {
 
 	s.printed = s.next
 	if p.json {
+		s.collected = append(s.collected, data...)
 		return nil
 	}
 
 	sinks := []*sink{&p.screen.stdout, &p.screen.stderr}
+	if p.tagged {
+		return p.writeTagged(sinks[i], s, data)
+	}
 	return p.screen.write(sinks[i], data)
 }
 
@@ -364,6 +394,6 @@ func (p *printer) noteMissing() {
 		p.screen.notef("output is missing in %s more places", formatThousands(p.missing-maxShownMissing))
 	}
 	if p.missing > 0 {
-		p.screen.notef("the output is incomplete; to keep all of it, submit with --stdout FILE and --stderr FILE")
+		p.screen.notef("the output is incomplete; %s", p.remedy)
 	}
 }

@@ -27,6 +27,7 @@ type submission struct {
 	flags   define.Flags
 	wait    bool
 	rerun   bool
+	tagged  bool
 	environ []string
 }
 
@@ -53,6 +54,7 @@ func submitCommand(p *operate.Program, environ []string) *cobra.Command {
 	s := &submission{command: newCommand(p, cmd, true), environ: environ}
 	cmd.Flags().BoolVar(&s.wait, "wait", false, "wait for the batch, and print its output and progress")
 	cmd.Flags().BoolVar(&s.rerun, "rerun", false, "replace the finished batch of this --name, and run all items again")
+	cmd.Flags().BoolVar(&s.tagged, "tag", false, "with --wait, "+tagUsage)
 	s.flags.AddTo(cmd.Flags())
 	cmd.Flags().VarPF(helpFlag{}, "help", "h", "help for submit, or for the runtime of --runtime").NoOptDefVal = "true"
 	cmd.Flags().SetInterspersed(false) // flags after the command's name are the command's
@@ -177,6 +179,10 @@ func (s *submission) define(ctx context.Context, args []string) (d *define.Defin
 }
 
 func (s *submission) submit(ctx context.Context, args []string) error {
+	if s.tagged && (!s.wait || s.json) {
+		return usagef("--tag needs --wait, without --json; to print tagged output later, use `gdask output --tag`")
+	}
+
 	d, err := s.define(ctx, args)
 	if err != nil {
 		return err
@@ -216,6 +222,7 @@ func (s *submission) submit(ctx context.Context, args []string) error {
 		p := s.newPrinter(b)
 		p.live = b.Tasks == 1 && b.Options.Retries == 0
 		p.exact = true
+		p.tagged = s.tagged
 		if r.Resumed && b.Version > 0 {
 			p.request.To = 0
 			s.unprinted = r.Order

@@ -72,6 +72,9 @@ func (c *command) awaitOne(ctx context.Context, b *batch.Summary, p *printer) er
 		}
 	}
 
+	if p != nil && lostOnlyOutput(&results[0]) {
+		return ExitCode(operate.ExitFailed)
+	}
 	if err := exitCodeOf(results); err != nil {
 		return err
 	}

@@ -27,6 +27,7 @@ type SubmitRequest struct {
 	// Environment is passed to the workers as wire.BatchItem.Environment.
 	Environment []byte
 	Items       Items
+	Part        *Part // set by [Client.Submit] for a long list
 
 	// Identity holds a digest of each part of the definition other than the items, by a
 	// name for error messages such as "command" or "--stdout". A request with the name
@@ -55,6 +56,9 @@ type Options = record.BatchOptions
 
 // Submitted is the response to a submit, retry or cancel request, for one batch.
 type Submitted struct {
+	// MissingBytes is how much of a list the scheduler still needs. It is set instead of the other fields.
+	MissingBytes int
+
 	Batch   Summary
 	Resumed bool   // the batch already existed under that name
 	Changed int    // tasks that were queued again, or cancelled
@@ -142,6 +146,7 @@ type TasksRequest struct {
 	Batch    string
 	From, To int  // inclusive range of indexes; 0 means unbounded
 	Failed   bool // only failed tasks
+	Stored   bool // only tasks that are done, and have output on disk
 
 	// Output adds the kept output, and omits tasks that succeeded without any.
 	Output bool
@@ -185,8 +190,18 @@ type Task struct {
 	Status, Detail string
 
 	Stdout, Stderr wire.CapturedOutput
+	Spill          int64  // see wire.Outcome
+	StderrFile     string // from --stderr; set if both Failed and Output were requested
 	OutputLost     string // why the task's output was not kept or cannot be read, if so
 	Offset         int64  `msgpack:"-"` // of the output in the batch's file; 0 if there is none
+}
+
+// SpillRequest asks for bytes between the start and the end of a long stream.
+type SpillRequest struct {
+	Batch         string // its number
+	Index         int
+	Stream        int // 0 for stdout, 1 for stderr
+	Spill, Offset int64
 }
 
 // LiveRequest asks for the output of a running task, from the given offsets. The response

@@ -254,7 +254,13 @@ func (b *batch) countFailure(a *record.BatchAttempt, missed int) {
 func (m *Machine) recordAttempt(now time.Time, b *batch, a record.BatchAttempt) {
 	m.record(b, &record.BatchEvent{Time: now, Attempts: []record.BatchAttempt{a}})
 
-	if limit := b.Options.MaxFailures; a.State == failed && limit > 0 && b.failed-b.failedBefore >= limit {
+	if a.State == failed {
+		m.checkMaxFailures(now, b)
+	}
+}
+
+func (m *Machine) checkMaxFailures(now time.Time, b *batch) {
+	if limit := b.Options.MaxFailures; limit > 0 && b.failed-b.failedBefore >= limit {
 		m.cancel(now, b, fmt.Sprintf("the batch reached --max-failures=%d", limit))
 	}
 }

@@ -42,6 +42,8 @@ type batch struct {
 	awaits, awaitedBy []*batch // only batches that have not succeeded are awaited
 	settled           bool     // see status.Batch.Settled
 
+	storing map[int64]bool // offsets of the successful attempts whose output is not on disk yet
+
 	active     map[int]attempt // by index
 	stopping   int             // active attempts that were told to stop
 	requeued   bool            // an attempt has ended without a result since tasks were last added
@@ -74,8 +76,8 @@ const (
 // task is the outcome of a task's latest attempt. There may be millions, so it has no pointers.
 type task struct {
 	start         float64
+	offset, spill int64
 	seconds       float32
-	offset        int32
 	attempts      uint32 // that are over
 	started       uint32 // number of the latest attempt that was seen running
 	worker, cause uint32
@@ -158,7 +160,9 @@ func (b *batch) unstarted() int {
 	return n
 }
 
-func (b *batch) succeeded() bool { return b.done == b.items.Count && len(b.awaits) == 0 }
+func (b *batch) succeeded() bool {
+	return b.done == b.items.Count && len(b.awaits) == 0 && len(b.storing) == 0
+}
 
 // serial returns the serial number of the task's current or next attempt.
 func (b *batch) serial(index int) int { return b.round + int(b.task(index).attempts) }
@@ -197,6 +201,7 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 		start:    a.Start,
 		seconds:  a.Seconds,
 		offset:   a.Offset,
+		spill:    a.Spill,
 		attempts: a.Attempts,
 		started:  t.started,
 		worker:   b.workers.add(location{worker: a.Worker, host: a.Host, job: a.Job}),
@@ -222,7 +227,7 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 	case failed:
 		b.failed++
 	}
-	b.outputEnd = max(b.outputEnd, int64(a.Offset)+int64(a.Length))
+	b.outputEnd = max(b.outputEnd, a.Offset+int64(a.Length))
 }
 
 func (b *batch) resume(r *record.BatchResume) {

@@ -12,12 +12,13 @@ import (
 // The scheduler's operations on batches. Each has one field, [RequestField], which holds the
 // encoded request as bytes. The response is bytes too.
 const (
-	SubmitOp = "batch_submit"
-	ListOp   = "batches"
-	TasksOp  = "batch_tasks"
-	LiveOp   = "batch_live_output"
-	RetryOp  = "batch_retry"
-	CancelOp = "batch_cancel"
+	SubmitOp    = "batch_submit"
+	ListOp      = "batches"
+	TasksOp     = "batch_tasks"
+	LiveOp      = "batch_live_output"
+	ReadSpillOp = "batch_read_output"
+	RetryOp     = "batch_retry"
+	CancelOp    = "batch_cancel"
 
 	VersionOp     = "batch_version"
 	DefinitionOp  = "batch_definition"
@@ -33,6 +34,9 @@ type Client func(ctx context.Context, op string, request []byte) ([]byte, error)
 
 // Submit creates or resumes a batch. It returns once the batch is on disk.
 func (c Client) Submit(ctx context.Context, r *SubmitRequest) (Submitted, error) {
+	if len(r.Items.Rows) > partSize {
+		return c.submitInParts(ctx, r)
+	}
 	return call[Submitted](ctx, c, SubmitOp, r)
 }
 
@@ -49,6 +53,11 @@ func (c Client) Tasks(ctx context.Context, r TasksRequest) (TasksPage, error) {
 // Live returns what a running task has written so far.
 func (c Client) Live(ctx context.Context, r LiveRequest) (wire.LiveOutput, error) {
 	return call[wire.LiveOutput](ctx, c, LiveOp, r)
+}
+
+// ReadSpill returns at least one byte from the middle of a long stream.
+func (c Client) ReadSpill(ctx context.Context, r SpillRequest) ([]byte, error) {
+	return call[[]byte](ctx, c, ReadSpillOp, r)
 }
 
 // Retry queues a batch's failed and cancelled tasks again.

@@ -83,6 +83,7 @@ func (b *batch) keepReport(a *record.BatchAttempt) {
 	a.Job = where.job
 	a.PeakMemory = int64(t.peakKiB) << 10
 	a.Offset = t.offset
+	a.Spill = t.spill
 }
 
 func countInterruption(n *record.BatchInterruptions, e *state.BatchEnd) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/helper/garbage"
 )
 
 // Limits of a batch's items.
@@ -91,7 +92,7 @@ func ListItems(items Items) (*ItemList, error) {
 }
 
 func (l *ItemList) indexRows() {
-	l.starts = make([]uint32, 1, l.Count+1)
+	l.starts = garbage.Exempt(make([]uint32, 1, l.Count+1))
 	for offset := 0; offset < len(l.Rows); {
 		for range l.Columns {
 			offset += bytes.IndexByte(l.Rows[offset:], 0) + 1

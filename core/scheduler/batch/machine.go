@@ -54,6 +54,7 @@ type Output struct {
 	Records []record.Record
 	Expired []int64 // batches whose output must be deleted
 	Settled bool    // some batch has settled
+	Urgent  bool    // a batch waits only for its Writes; see [Machine.Stored]
 }
 
 // Release removes finished tasks from the scheduler.
@@ -61,12 +62,6 @@ type Release struct {
 	Client string
 	Keys   []wire.Key
 	Last   bool // the client has no further tasks
-}
-
-// Write stores the output of one attempt.
-type Write struct {
-	Batch, Offset int64
-	Outcome       *wire.Outcome
 }
 
 // Drain returns the output produced since the previous call.
@@ -316,6 +311,10 @@ func (m *Machine) apply(b *batch, e *record.BatchEvent) {
 		m.stopTasks(b, e.CancelTasks)
 	}
 
+	if e.Lost != nil {
+		b.applyLoss(e.Lost)
+	}
+
 	if e.Resume != nil {
 		b.resume(e.Resume)
 		m.withdraw(b)
@@ -333,7 +332,7 @@ func (m *Machine) update(b *batch) {
 	}
 
 	blocked := len(b.active) == 0 && slices.ContainsFunc(b.awaits, func(p *batch) bool { return p.settled })
-	settled := b.cancelled != "" || blocked || (b.unfinished() == 0 && len(b.awaits) == 0)
+	settled := b.cancelled != "" || blocked || (b.unfinished() == 0 && len(b.awaits) == 0 && len(b.storing) == 0)
 	m.setWaiting(b, !settled && len(b.awaits) > 0 && b.unfinished() > 0)
 
 	succeeded := b.succeeded()

@@ -320,24 +320,6 @@ func TestMachine_FailuresWithoutOutcome(t *testing.T) {
 	}
 }
 
-func TestMachine_OutputLimit(t *testing.T) {
-	r := newRig(t)
-	r.submit(request("a", 1100, Options{}))
-
-	output := make([]byte, 1<<20)
-	for len(r.tasks) > 0 {
-		for _, item := range r.tasks {
-			r.Report(r.now, "w", &wire.Outcome{Task: item.Task, Stdout: wire.CapturedOutput{Data: output}})
-		}
-		r.turn(false)
-	}
-
-	page, _, _ := r.Tasks(nil, TasksRequest{Batch: "a", Output: true})
-	if lost := slices.DeleteFunc(page.Tasks, func(t Task) bool { return t.OutputLost == "" }); len(r.writes) != 1023 || len(lost) != 1100-1023 {
-		t.Errorf("%d kept, %d lost", len(r.writes), len(lost))
-	}
-}
-
 func TestMachine_ExpiresOldBatches(t *testing.T) {
 	r := newRig(t)
 	r.submit(request("a", 2, Options{}))

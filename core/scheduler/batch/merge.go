@@ -5,6 +5,8 @@ import (
 	"cmp"
 	"errors"
 	"slices"
+
+	"github.com/gdask/gdask/sdk/helper/garbage"
 )
 
 // maxPieces limits how finely two arrays may interleave, since finding an item takes linear time in
@@ -91,7 +93,7 @@ func (m *merge) addRows(l *ItemList) []byte {
 	if len(added) == 0 {
 		return m.old.Rows
 	}
-	return slices.Concat(m.old.Rows, added)
+	return garbage.Exempt(slices.Concat(m.old.Rows, added))
 }
 
 // addRanges matches numbers a chunk at a time, so that it needs only one bit for each task.

@@ -211,7 +211,7 @@ func (b *batch) state(running int) string {
 		return status.BatchCancelled
 	case len(b.awaits) > 0:
 		return status.BatchWaiting
-	case running > 0:
+	case running > 0 || len(b.storing) > 0:
 		return status.BatchRunning
 	}
 
@@ -265,8 +265,15 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 
 		matchesFailed := t.state == failed || !r.Failed
 		matchesOutput := t.state != done || t.offset != 0 || !r.Output
-		if matchesFailed && matchesOutput {
+		matchesStored := (t.state == done && t.offset != 0 && !b.storing[t.offset]) || !r.Stored
+		if matchesFailed && matchesOutput && matchesStored {
 			page.Tasks = append(page.Tasks, b.describe(page.Next, runs))
+		}
+	}
+
+	if r.Failed && r.Output {
+		for i := range page.Tasks {
+			page.Tasks[i].StderrFile = b.stderrFile(&page.Tasks[i])
 		}
 	}
 
@@ -291,14 +298,12 @@ func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
 		ExitCode:   int(c.exitCode),
 		Status:     c.status,
 		Detail:     c.detail,
-		Offset:     max(int64(t.offset), 0),
+		Offset:     t.offset,
+		Spill:      t.spill,
 	}
 
 	if t.start > 0 {
 		info.Started = time.UnixMicro(int64(t.start * 1e6))
-	}
-	if t.offset < 0 {
-		info.OutputLost = "the batch's output exceeds " + units.FormatBytes(MaxOutput)
 	}
 
 	if run, ok := runs[index]; ok {

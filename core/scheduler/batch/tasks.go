@@ -7,16 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
-)
-
-// Layout of a batch's output file; see core/docs/journal-format.md.
-const (
-	OutputVersionLine = "gdask output 1\n"
-	OutputHeaderSize  = 32
-	MaxOutput         = 1 << 30
 )
 
 // maxDetail limits a failure's status and detail, in bytes.
@@ -152,25 +144,6 @@ func needs(o *Options) wire.Resources {
 		return nil
 	}
 	return r
-}
-
-// placeOutput reserves room in the batch's file for the output of an attempt.
-func (m *Machine) placeOutput(b *batch, a *record.BatchAttempt, o *wire.Outcome) {
-	size := int64(len(o.Stdout.Data) + len(o.Stderr.Data))
-	if size == 0 {
-		return
-	}
-
-	offset := max(b.outputEnd, int64(len(OutputVersionLine)))
-	size += OutputHeaderSize
-	if offset+size > MaxOutput {
-		a.Offset = -1
-		return
-	}
-
-	a.Offset = int32(offset)
-	a.Length = int32(size)
-	m.out.Writes = append(m.out.Writes, Write{Batch: b.Number, Offset: offset, Outcome: o})
 }
 
 // Notify handles a message from the scheduler to a batch's client. It concerns a task only if

@@ -211,7 +211,8 @@ func (s *Session) drainBatches() {
 	b.unconfirmed = nil
 	b.waiters = nil
 
-	b.store.Save(out, len(waiters) > 0, func() {
+	b.store.Save(out, out.Urgent || len(waiters) > 0, func() {
+		b.machine.Stored(s.now, out.Writes)
 		for _, w := range slices.SortedFunc(maps.Keys(outcomes), compareWorkers) {
 			s.SendToWorker(w, &wire.OutcomesSaved{Numbers: outcomes[w]})
 		}

@@ -36,8 +36,8 @@ func lock(f *os.File) error {
 		return fsutil.ErrLocked
 	}
 
-	_, err := f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
-	return err
+	_, _ = f.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0) // the lock holds on a full disk too
+	return nil
 }
 
 // holdDir takes a shared lock on a directory until the returned file is closed. It returns

@@ -44,9 +44,10 @@ func (l *link) sendIfSupported(ctx context.Context, r *request, payload []byte) 
 		return nil, err
 	}
 	if version < batch.Version {
-		return nil, fmt.Errorf("the cluster runs an earlier release of gdask, which does not support %s; "+
+		err := fmt.Errorf("the cluster runs an earlier release of gdask, which does not support %s; "+
 			"once its batches have finished, stop it with `gdask stop`, and try again with this release",
 			strings.Join(r.needs, ", "))
+		return nil, knownerrors.Mark(err, knownerrors.ErrUnknownOperation)
 	}
 
 	return l.send(ctx, r.op, payload)
@@ -124,9 +125,10 @@ type request struct {
 	op      string
 	batches []string       // the existing batches that it refers to, or may resume
 	options *batch.Options // of the tasks that it adds, if known
-	wait    time.Duration  // how long the scheduler may hold back its response
-	needs   []string       // see batch.SubmitRequest.Needs
-	probe   bool           // the request must not start a cluster
+	part    batch.Part
+	wait    time.Duration // how long the scheduler may hold back its response
+	needs   []string      // see batch.SubmitRequest.Needs
+	probe   bool          // the request must not start a cluster
 
 	name, directory string // of a submitted batch; the directory is a digest
 }
@@ -147,12 +149,14 @@ func parseRequest(op string, payload []byte) (*request, error) {
 		Batches, After []string
 		Options        *batch.Options
 		Needs          []string
+		Part           batch.Part
 		Wait           time.Duration
 	}
 
 	err := msgpack.Unmarshal(payload, &fields)
 	r.batches = slices.Concat(fields.Batches, fields.After)
 	r.options = fields.Options
+	r.part = fields.Part
 	r.wait = fields.Wait
 	r.name = fields.Name
 	r.directory = fields.Identity["directory"]
@@ -167,5 +171,5 @@ func parseRequest(op string, payload []byte) (*request, error) {
 func (r *request) addsTasks() bool { return r.op == batch.SubmitOp || r.op == batch.RetryOp }
 
 func (r *request) readsStored() bool {
-	return slices.Contains([]string{batch.ListOp, batch.TasksOp, batch.LiveOp, batch.DefinitionOp}, r.op)
+	return slices.Contains([]string{batch.ListOp, batch.TasksOp, batch.LiveOp, batch.ReadSpillOp, batch.DefinitionOp}, r.op)
 }

@@ -216,6 +216,8 @@ func (s *Session) route(ctx context.Context, r *request) (l *link, release func(
 	release = func() {}
 
 	switch {
+	case r.part.IsMiddle() && s.link != nil: // the first part has prepared the cluster
+		return s.link, release, nil
 	case s.locate == nil && (r.addsTasks() || (r.op == runtimesOp && s.need != Read)):
 		if release, err = s.lockDirectory(ctx, r); err != nil {
 			return nil, nil, err

@@ -66,6 +66,12 @@ func (it *items) parseCSV(data []byte) (batch.Items, error) {
 		// A file that has "a, b" as its header also puts spaces before its values.
 		padded := delimiter != '\t' && strings.Contains(header, s) &&
 			strings.Count(header, s) == strings.Count(header, s+" ")
+
+		t.rows = data[:0] // rows never overtake the reader
+		if len(delimiters) > 1 {
+			t.rows = make([]byte, 0, len(data)+1)
+		}
+
 		if err := t.read(data, padded); err != nil {
 			firstErr = cmp.Or(firstErr, err)
 			continue
@@ -106,7 +112,6 @@ func (t *table) read(data []byte, padded bool) error {
 	r.FieldsPerRecord = -1
 	r.ReuseRecord = true
 	r.TrimLeadingSpace = padded
-	t.rows = make([]byte, 0, len(data)+1)
 	t.lines = make([]int32, 0, lineAt(data, len(data)))
 
 	blank := " \t\r\n" + string(t.delimiter)

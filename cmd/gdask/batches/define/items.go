@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/sdk/helper/garbage"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 )
 
@@ -68,17 +70,44 @@ func readFile(name string, limit int) ([]byte, error) {
 	defer func() { _ = file.Close() }()
 
 	if info, err := file.Stat(); err == nil && info.Mode().IsRegular() && info.Size() <= int64(limit) {
-		return os.ReadFile(name) // allocates only once
+		data, err := os.ReadFile(name) // allocates only once
+		return garbage.Exempt(data), err
 	}
 	return readAll(file, name, limit)
 }
 
+// readAll is like io.ReadAll, but does not hold two copies of a long input.
 func readAll(r io.Reader, name string, limit int) ([]byte, error) {
-	data, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
-	if len(data) > limit {
-		return nil, fmt.Errorf("%s exceeds the limit of %d MiB; split it", name, limit>>20)
+	const minBlock, maxBlock = 64 << 10, 8 << 20
+
+	var blocks [][]byte
+	size := 0
+	for {
+		block := garbage.Exempt(make([]byte, min(max(size, minBlock), maxBlock)))
+		n, err := io.ReadFull(r, block)
+		blocks = append(blocks, block[:n])
+		size += n
+
+		if size > limit {
+			return nil, fmt.Errorf("%s exceeds the limit of %d MiB; split it", name, limit>>20)
+		}
+		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
-	return data, err
+
+	data := garbage.Exempt(make([]byte, 0, size+1)) // the last line may lack its terminator
+	for i := range blocks {
+		data = append(data, blocks[i]...)
+		blocks[i] = nil
+		if len(data) > maxBlock {
+			debug.FreeOSMemory()
+		}
+	}
+	return data, nil
 }
 
 // each calls check for the items, and adds the item's location to an error. Numbers in
@@ -170,7 +199,7 @@ func lineAt(data []byte, offset int) int { return 1 + bytes.Count(data[:offset],
 func (it *items) split(data []byte, separator byte) (batch.Items, error) {
 	rows := data[:0]
 	number := int32(0)
-	it.lines = make([]int32, 0, bytes.Count(data, []byte{separator})+1)
+	it.lines = garbage.Exempt(make([]int32, 0, bytes.Count(data, []byte{separator})+1))
 
 	for line := range bytes.SplitSeq(data, []byte{separator}) {
 		number++

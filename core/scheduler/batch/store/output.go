@@ -2,28 +2,29 @@ package store
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
-	"io/fs"
 	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
+	"slices"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
-	"github.com/gdask/gdask/core/scheduler/journal/record"
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-const (
-	outputSuffix = ".output"
-	maxPageBytes = 8 << 20
+const maxPageBytes = 8 << 20
+
+var (
+	errDamaged = errors.New("is damaged or incomplete")
+	errCut     = errors.New("an earlier release of gdask cut it; upgrade the workers and rebuild their plugins, " +
+		"or use --stdout FILE and --stderr FILE")
 )
+
+func damaged(f *os.File) error { return fmt.Errorf("%s %w", f.Name(), errDamaged) }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -42,49 +43,71 @@ func (h header) checksum(stdout, stderr []byte) uint32 {
 	return crc32.Update(sum, castagnoli, stderr)
 }
 
-func (s *Store) outputPath(number int64) string {
-	return filepath.Join(s.directory, strconv.FormatInt(number, 10)+outputSuffix)
+func headerOf(o *wire.Outcome) header {
+	return header{
+		Index:      uint32(o.Task.Index),
+		StdoutKept: uint32(len(o.Stdout.Data)),
+		StderrKept: uint32(len(o.Stderr.Data)),
+		StdoutSize: o.Stdout.Size,
+		StderrSize: o.Stderr.Size,
+	}
 }
 
-// writeOutput writes and deletes output files. A failure loses only that output.
+func (s *Store) outputPath(number int64) string { return s.path(number, outputSuffix) }
+
+// writeOutput writes and deletes output files. A failure fails only the tasks that it affects.
 func (s *Store) writeOutput(changes []change) {
-	byBatch := map[int64][]batch.Write{}
+	byBatch := map[int64][]*batch.Write{}
 	for i := range changes {
-		for _, w := range changes[i].Writes {
+		for j := range changes[i].Writes {
+			w := &changes[i].Writes[j]
 			byBatch[w.Batch] = append(byBatch[w.Batch], w)
 		}
+
 		for _, number := range changes[i].Expired {
-			s.removeOutput(s.outputPath(number))
+			delete(byBatch, number)
+			s.remove(s.outputPath(number))
+			s.remove(s.path(number, spillSuffix))
 		}
 	}
 
 	for number, writes := range byBatch {
-		if err := s.appendOutput(number, writes); err != nil {
-			s.mu.Lock()
-			isFirst := s.failures[number] == nil
-			s.failures[number] = err
-			s.mu.Unlock()
-			if isFirst {
-				s.log.Error("failed to save the output of a batch", "batch", number, "error", err)
+		_, spillErr := os.Lstat(s.path(number, spillSuffix))
+		err := s.appendOutput(number, writes)
+		if err != nil && s.lastFailure != err.Error() {
+			s.lastFailure = err.Error()
+			s.log.Error("failed to save the output of a batch", "batch", number, "error", err)
+		}
+
+		for _, w := range writes {
+			if w.Offset > 0 {
+				w.Err = cmp.Or(err, s.syncSpills(w.Outcome))
+			}
+			if spillErr == nil {
+				s.removeOldSpills(w.Outcome)
 			}
 		}
+	}
+
+	for i := range changes {
+		changes[i].FailUnwritten()
 	}
 }
 
 // appendOutput writes attempts whose offsets are consecutive.
-func (s *Store) appendOutput(number int64, writes []batch.Write) (err error) {
-	f, err := os.OpenFile(s.outputPath(number), os.O_WRONLY|os.O_CREATE, 0o600)
+func (s *Store) appendOutput(number int64, writes []*batch.Write) (err error) {
+	writes = slices.DeleteFunc(slices.Clone(writes), func(w *batch.Write) bool { return w.Offset == 0 })
+	if len(writes) == 0 {
+		return nil
+	}
+
+	f, err := os.OpenFile(s.outputPath(number), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
 
-	info, err := f.Stat()
-	if err != nil {
-		return err
-	}
-
-	isNew := info.Size() < int64(len(batch.OutputVersionLine))
+	isNew := checkVersionLine(f) != nil // a damaged line would hide the new entries too
 	if isNew {
 		if _, err := f.WriteString(batch.OutputVersionLine); err != nil {
 			return err
@@ -93,50 +116,22 @@ func (s *Store) appendOutput(number int64, writes []batch.Write) (err error) {
 
 	buffer := bufio.NewWriterSize(io.NewOffsetWriter(f, writes[0].Offset), 32<<10) // Flush reports all errors
 	for _, w := range writes {
-		stdout := &w.Outcome.Stdout
-		stderr := &w.Outcome.Stderr
-		h := header{
-			Index:      uint32(w.Outcome.Task.Index),
-			StdoutKept: uint32(len(stdout.Data)),
-			StderrKept: uint32(len(stderr.Data)),
-			StdoutSize: stdout.Size,
-			StderrSize: stderr.Size,
-		}
-		h.Checksum = h.checksum(stdout.Data, stderr.Data)
+		h := headerOf(w.Outcome)
+		h.Checksum = h.checksum(w.Outcome.Stdout.Data, w.Outcome.Stderr.Data)
 		_ = binary.Write(buffer, binary.LittleEndian, h)
-		_, _ = buffer.Write(stdout.Data)
-		_, _ = buffer.Write(stderr.Data)
+		_, _ = buffer.Write(w.Outcome.Stdout.Data)
+		_, _ = buffer.Write(w.Outcome.Stderr.Data)
 	}
 
-	if err := errors.Join(buffer.Flush(), f.Sync()); err != nil || !isNew {
+	if err := cmp.Or(buffer.Flush(), f.Sync()); err != nil {
+		_ = f.Truncate(writes[0].Offset) // leaves the space to the journal
 		return err
 	}
 
-	if d, err := os.Open(s.directory); err == nil {
-		// Not every system can sync a directory.
-		_ = d.Sync()
-		_ = d.Close()
+	if isNew {
+		return fsutil.SyncDir(s.directory)
 	}
-
 	return nil
-}
-
-func (s *Store) removeOutput(path string) {
-	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		s.log.Warn("failed to delete the output of an old batch", "error", err)
-	}
-}
-
-// removeStrayOutput deletes the output of batches that are not in the journal, whose numbers
-// may be used again.
-func (s *Store) removeStrayOutput(saved *record.State) {
-	entries, _ := os.ReadDir(s.directory) // the journal reports an unusable directory
-	for _, e := range entries {
-		number, isOutput := strings.CutSuffix(e.Name(), outputSuffix)
-		if _, known := record.Batches.Get(saved, number); isOutput && !known && strings.Trim(number, "0123456789") == "" {
-			s.removeOutput(filepath.Join(s.directory, e.Name()))
-		}
-	}
 }
 
 // ReadOutput adds the output to the tasks of a page, which it shortens if that is large. The
@@ -168,9 +163,7 @@ func (s *Store) ReadOutput(number int64, page *batch.TasksPage) {
 
 		size += len(t.Stdout.Data) + len(t.Stderr.Data)
 		if err != nil {
-			s.mu.Lock()
-			t.OutputLost = cmp.Or(s.failures[number], err).Error()
-			s.mu.Unlock()
+			t.OutputLost = err.Error()
 		}
 	}
 }
@@ -181,36 +174,57 @@ func (s *Store) openOutput(number int64) (*os.File, error) {
 		return nil, err
 	}
 
-	line := make([]byte, len(batch.OutputVersionLine))
-	if _, err := io.ReadFull(f, line); err != nil || string(line) != batch.OutputVersionLine {
+	if err := checkVersionLine(f); err != nil {
 		_ = f.Close()
-		return nil, fmt.Errorf("%s begins with %q instead of %q; it is damaged, or needs a newer gdask",
-			f.Name(), line, batch.OutputVersionLine)
+		return nil, err
 	}
 	return f, nil
 }
 
+func checkVersionLine(f *os.File) error {
+	line := make([]byte, len(batch.OutputVersionLine))
+	err := readAt(f, line, 0)
+	if err == nil && string(line) != batch.OutputVersionLine {
+		return damaged(f)
+	}
+	return err
+}
+
 func readAttempt(f *os.File, t *batch.Task) error {
-	damaged := func() error { return fmt.Errorf("%s is damaged or incomplete at byte %d", f.Name(), t.Offset) }
+	h, err := readHeader(f, t)
+	if err == nil {
+		t.Stdout, t.Stderr, err = readStreams(f, h, t.Offset)
+	}
+	return err
+}
+
+func readHeader(f *os.File, t *batch.Task) (h header, err error) {
+	if t.Offset < 0 {
+		return h, errCut
+	}
+
 	var encoded [batch.OutputHeaderSize]byte
-	var h header
-	if _, err := f.ReadAt(encoded[:], t.Offset); err != nil {
-		return damaged()
-	}
-	if err := binary.Read(bytes.NewReader(encoded[:]), binary.LittleEndian, &h); err != nil {
-		return damaged()
-	}
-	if int(h.Index) != t.Index || max(h.StdoutKept, h.StderrKept) > 2*wire.KeptOutput {
-		return damaged()
+	if err := readAt(f, encoded[:], t.Offset); err != nil {
+		return h, err
 	}
 
+	_, err = binary.Decode(encoded[:], binary.LittleEndian, &h)
+	if err != nil || int(h.Index) != t.Index || max(h.StdoutKept, h.StderrKept) > 2*wire.KeptOutput {
+		return h, damaged(f)
+	}
+	return h, nil
+}
+
+func readStreams(f *os.File, h header, offset int64) (stdout, stderr wire.CapturedOutput, err error) {
 	data := make([]byte, h.StdoutKept+h.StderrKept)
-	stdout, stderr := data[:h.StdoutKept], data[h.StdoutKept:]
-	if _, err := f.ReadAt(data, t.Offset+batch.OutputHeaderSize); err != nil || h.Checksum != h.checksum(stdout, stderr) {
-		return damaged()
+	if err := readAt(f, data, offset+batch.OutputHeaderSize); err != nil {
+		return stdout, stderr, err
+	}
+	if h.Checksum != h.checksum(data[:h.StdoutKept], data[h.StdoutKept:]) {
+		return stdout, stderr, damaged(f)
 	}
 
-	t.Stdout = wire.CapturedOutput{Data: stdout, Size: h.StdoutSize}
-	t.Stderr = wire.CapturedOutput{Data: stderr, Size: h.StderrSize}
-	return nil
+	stdout = wire.CapturedOutput{Data: data[:h.StdoutKept], Size: h.StdoutSize}
+	stderr = wire.CapturedOutput{Data: data[h.StdoutKept:], Size: h.StderrSize}
+	return stdout, stderr, nil
 }

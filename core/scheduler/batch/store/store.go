@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -27,8 +28,8 @@ const (
 	syncInterval = 20 * time.Millisecond
 )
 
-// Store writes what a batch.Machine produces. Its methods never block on the disk, except for
-// Open, ReadOutput and Close, and are safe for concurrent use.
+// Store writes what a batch.Machine produces. Its methods are safe for concurrent use. Save,
+// IsBacklogged and Problem never block on the disk.
 type Store struct {
 	directory string
 	journal   *journal.Journal
@@ -42,7 +43,10 @@ type Store struct {
 	writing   bool
 	unwritten int // bytes of output
 	closing   bool
-	failures  map[int64]error // the latest failure to write each batch's output
+
+	// These belong to the writer.
+	itemFiles   map[string]string // by batch number
+	lastFailure string            // as logged
 }
 
 // change is a unit of work. Its records go to the journal only after its output is on disk,
@@ -74,12 +78,20 @@ func Open(ctx context.Context, directory string, log hclog.Logger) (*Store, *bat
 		directory: directory,
 		journal:   j,
 		log:       log,
-		failures:  map[int64]error{},
+		itemFiles: map[string]string{},
 		wake:      make(chan struct{}, 1),
 		flushNow:  make(chan struct{}, 1),
 		done:      make(chan struct{}),
 	}
-	s.removeStrayOutput(saved)
+
+	for _, e := range record.Batches.All(saved) {
+		s.itemFiles[e.Key] = e.Value.ItemsFile
+	}
+	s.removeStrayFiles(func(number string) bool {
+		_, known := record.Batches.Get(saved, number)
+		return known
+	})
+
 	go s.run()
 	return s, m, nil
 }
@@ -100,8 +112,11 @@ func load(ctx context.Context, directory string, logger hclog.Logger) (*journal.
 	return j, m, found.State, nil
 }
 
-func restore(directory string, saved *record.State) (*batch.Machine, error) {
-	m, err := batch.New(saved)
+func restore(directory string, saved *record.State) (m *batch.Machine, err error) {
+	err = readItems(directory, saved)
+	if err == nil {
+		m, err = batch.New(saved)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the batches in %s: %w; move the directory aside", directory, err)
 	}
@@ -116,7 +131,8 @@ func (s *Store) Save(out batch.Output, urgent bool, synced func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if len(out.Writes)+len(out.Expired)+len(s.queue) == 0 && !s.writing {
+	changesFiles := len(out.Writes)+len(out.Expired) > 0 || slices.ContainsFunc(out.Records, hasLongItems)
+	if !changesFiles && len(s.queue) == 0 && !s.writing {
 		s.appendRecords(&c) // saves waking the writer
 		return
 	}
@@ -175,7 +191,11 @@ func (s *Store) run() {
 
 		s.writeOutput(changes)
 		for i := range changes {
+			obsolete := s.writeItems(changes[i].Records)
 			s.appendRecords(&changes[i])
+			if obsolete {
+				s.removeOldItems()
+			}
 		}
 
 		s.mu.Lock()
@@ -224,7 +244,7 @@ func Offline(ctx context.Context, directory string) (c batch.Client, closeStore 
 		switch op {
 		case batch.ListOp:
 			return batch.Serve(request, func(r batch.ListRequest) ([]batch.Summary, error) {
-				return m.List(nil, r.Batches)
+				return s.listOffline(m, r.Batches)
 			})
 		case batch.DefinitionOp:
 			return batch.Serve(request, m.Definition)
@@ -232,6 +252,8 @@ func Offline(ctx context.Context, directory string) (c batch.Client, closeStore 
 			return batch.Serve(request, func(r batch.DeleteRequest) (struct{}, error) {
 				return struct{}{}, deleteOffline(ctx, directory, r.Numbers)
 			})
+		case batch.ReadSpillOp:
+			return batch.Serve(request, s.ReadSpill)
 		case batch.TasksOp:
 			return batch.Serve(request, func(r batch.TasksRequest) (batch.TasksPage, error) {
 				page, number, err := m.Tasks(nil, r)

@@ -133,7 +133,7 @@ func TestStore_CorruptOutput(t *testing.T) {
 func TestStore_SavesOutcomesIfOutputFails(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "batches")
 	fill(t, directory, func() { check(t, os.Mkdir(filepath.Join(directory, "1.output"), 0o700)) })
-	if tasks := read(t, directory); tasks[0].State != batch.Done || tasks[0].OutputLost == "" {
+	if tasks := read(t, directory); tasks[0].State != batch.Failed || tasks[0].Status != batch.OutputLost {
 		t.Errorf("got %+v", tasks)
 	}
 }

@@ -29,6 +29,7 @@ type Batch struct {
 	Spec        []byte            `msgpack:"spec"`
 	Environment string            `msgpack:"environment,omitempty"` // key in BatchEnvironments
 	Items       BatchItems        `msgpack:"items"`
+	ItemsFile   string            `msgpack:"items_file,omitempty"` // holds Items.Rows, if they are long
 	Identity    map[string]string `msgpack:"identity,omitempty"`
 	After       []int64           `msgpack:"after,omitempty"`
 	Options     BatchOptions      `msgpack:"options"`
@@ -107,6 +108,7 @@ type BatchEvent struct {
 	Time     time.Time      `msgpack:"time"`
 	Attempts []BatchAttempt `msgpack:"attempts,omitempty"`
 	Started  []BatchStart   `msgpack:"started,omitempty"`
+	Lost     *BatchLoss     `msgpack:"lost,omitempty"`
 	Cancel   string         `msgpack:"cancel,omitempty"` // why the unfinished tasks were cancelled
 	Resume   *BatchResume   `msgpack:"resume,omitempty"`
 
@@ -118,6 +120,12 @@ type BatchEvent struct {
 type BatchStart struct {
 	Index   int    `msgpack:"index"`
 	Attempt uint32 `msgpack:"attempt"`
+}
+
+// BatchLoss fails a task that was done, because its output is missing.
+type BatchLoss struct {
+	Index  int    `msgpack:"index"`
+	Reason string `msgpack:"reason"`
 }
 
 // BatchResume queues the cancelled tasks again, with new options.
@@ -148,9 +156,10 @@ type BatchAttempt struct {
 	Interruptions BatchInterruptions `msgpack:"interruptions,omitempty"`
 
 	// Offset and Length locate the output in the batch's file. Offset is 0 if there was
-	// none, and -1 if the file was full.
-	Offset int32 `msgpack:"offset,omitempty"`
+	// none, and -1 if an earlier release dropped it.
+	Offset int64 `msgpack:"offset,omitempty"`
 	Length int32 `msgpack:"length,omitempty"`
+	Spill  int64 `msgpack:"spill,omitempty"` // names the files with the middle of long streams
 }
 
 // BatchInterruptions counts a task's interrupted attempts since it last failed.

@@ -190,6 +190,17 @@ func (t Table[T]) Put(key string, v T) Record { return &Put{Table: t.name, Key: 
 // Delete returns a record that removes key.
 func (t Table[T]) Delete(key string) Record { return &Delete{Table: t.name, Key: key} }
 
+// Name returns the table's name, as in [Put] and [Delete].
+func (t Table[T]) Name() string { return t.name }
+
+// ValueIn returns the value that r puts in the table, or nil if r is another kind of record.
+func (t Table[T]) ValueIn(r Record) *T {
+	if put, ok := r.(*Put); ok && put.Table == t.name {
+		return put.Value.(*T)
+	}
+	return nil
+}
+
 // Entry is a key in a table, and its value.
 type Entry[T any] struct {
 	Key   string

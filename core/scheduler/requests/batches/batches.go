@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 
@@ -35,6 +36,7 @@ const (
 // Batches opens the store of a scheduler's batches, and handles requests for them.
 type Batches struct {
 	scheduler *request.Scheduler
+	uploads   uploads
 	lock      chan struct{} // guards the fields below; held while the store is opened
 	directory string
 	temporary bool
@@ -48,10 +50,13 @@ func New(s *request.Scheduler) *Batches { return &Batches{scheduler: s, lock: ma
 // Handlers returns the handlers, by operation.
 func (b *Batches) Handlers() request.Handlers {
 	return request.Handlers{
+		wire.SpillOp:      writeSpill,
+		batch.ReadSpillOp: handler(readSpill),
+
 		batch.SubmitOp: handler(b.submit),
 		batch.RetryOp:  handler(retry),
 		batch.CancelOp: handler(cancel),
-		batch.ListOp:   handler(list),
+		batch.ListOp:   handler(checkedList),
 		batch.TasksOp:  handler(tasks),
 		batch.LiveOp:   handler(live),
 
@@ -153,6 +158,11 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 		return s, err
 	}
 
+	s.MissingBytes, err = b.uploads.add(r)
+	if err != nil || s.MissingBytes > 0 {
+		return s, err
+	}
+
 	items, err := batch.ListItems(r.Items)
 	if err != nil {
 		return s, err
@@ -170,6 +180,10 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 		}
 		if err := items.MergeWith(old); err != nil {
 			return s, err
+		}
+
+		if old != nil { // finds lost output; its errors recur below
+			_, _ = checkedList(c, batch.ListRequest{Batches: []string{r.Name}})
 		}
 	}
 
@@ -218,6 +232,8 @@ func retry(c *request.Call, r batch.RetryRequest) (batch.Submitted, error) {
 
 	if r.RerunID != "" {
 		awaitStopped(c, r.Batch)
+	} else {
+		checkAllOutput(c, r.Batch)
 	}
 
 	s, err := start(c, func(l *loop.Loop) (batch.Submitted, error) { return machine(l).Retry(l.Session().Now(), r) })
@@ -429,7 +445,11 @@ func tasks(c *request.Call, r batch.TasksRequest) (batch.TasksPage, error) {
 	if _, err := awaitSync(c); err != nil {
 		return page, err
 	}
+
 	s.ReadOutput(number, &page)
+	if slices.ContainsFunc(page.Tasks, func(t batch.Task) bool { return t.State == batch.Done && t.OutputLost != "" }) {
+		checkAllOutput(c, r.Batch)
+	}
 	return page, nil
 }
 

@@ -253,6 +253,7 @@ func (w *Worker) openTasks(directory string) {
 		Post:         w.postFromExecutor,
 		Spiller:      w.spiller,
 		Worker:       w,
+		SpillOutput:  w.spillOutput,
 		SendsResults: w.sendsResults,
 		NewActor:     func(key wire.Key, object any) (any, error) { return w.actors.Create(key, object) },
 	})

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"strings"
 	"sync/atomic"
 
@@ -28,12 +29,16 @@ type batchRun struct {
 	skipped        bool         // the run was cancelled before it started
 	calls          atomic.Int64 // to Run.Invoke
 	stdout, stderr capture
-	report         atomic.Pointer[command.Report]
+
+	spillBase    int64 // random, since a serial number can run more than once
+	spillStopped atomic.Bool
+	spillRefusal atomic.Pointer[string] // the scheduler's reason
+	report       atomic.Pointer[command.Report]
 }
 
 // newBatchRun returns a run whose spec is the batch's template, filled in with the task's item.
 func (e *Executor) newBatchRun(msg *wire.ComputeTask) *Run {
-	b := &batchRun{msg: *msg}
+	b := &batchRun{msg: *msg, spillBase: 1 + int64(rand.Int32())}
 	b.msg.RunSpec.Raw, b.fillErr = placeholder.Fill(msg.RunSpec.Raw, msg.Item.Task.Index, msg.Item.Fields)
 	if b.fillErr != nil {
 		b.msg.Program = "" // fail in the slot, not in a program host
@@ -41,6 +46,8 @@ func (e *Executor) newBatchRun(msg *wire.ComputeTask) *Run {
 
 	r := e.newRun(&b.msg)
 	r.batch = b
+	b.stdout.spill = func(offset int64, chunk []byte) { r.spillOutput(0, offset, chunk) }
+	b.stderr.spill = func(offset int64, chunk []byte) { r.spillOutput(1, offset, chunk) }
 	return r
 }
 
@@ -68,7 +75,8 @@ func (b *batchRun) beginCall() {
 func (r *Run) Item() *wire.BatchItem { return r.msg.Item }
 
 // Output returns the writers that capture the output of a batch's task. They are safe for
-// concurrent use and never fail. Both are nil for other tasks.
+// concurrent use and never fail, but wait for the scheduler to take long output.
+// Both are nil for other tasks.
 func (r *Run) Output() (stdout, stderr io.Writer) {
 	if r.batch == nil {
 		return nil, nil
@@ -91,6 +99,7 @@ func (r *Run) LiveOutput(stdout, stderr int64) wire.LiveOutput {
 	retries := max(b.calls.Load()-1, 0)
 	return wire.LiveOutput{
 		Run:    r.msg.RunID ^ (retries << 48),
+		Spill:  b.spillID(),
 		Stdout: b.stdout.since(stdout),
 		Stderr: b.stderr.since(stderr),
 	}
@@ -163,8 +172,7 @@ func (r *Run) addOutcome(d *state.Done, err error) {
 		addCommandReport(outcome, report)
 	}
 
-	outcome.Stdout = b.stdout.close()
-	outcome.Stderr = b.stderr.close()
+	b.addOutput(outcome)
 	d.Outcome = outcome
 }
 

@@ -10,31 +10,56 @@ import (
 
 const captureLimit = wire.KeptOutput
 
-// A capture keeps the start and the end of an output stream.
+// A capture keeps the start and the end of an output stream, and spills the bytes between them.
+// It spills a chunk as soon as that begins to leave the end, so closing never has to wait.
 type capture struct {
-	mu     sync.Mutex
-	data   []byte // the first kept bytes, followed by at least the last kept bytes
-	size   int64  // bytes written
-	closed bool   // data belongs to an outcome, so further writes are dropped
+	spill   func(offset int64, chunk []byte) // may block; optional
+	writing sync.Mutex                       // keeps the chunks in order, without blocking readers
+
+	mu      sync.Mutex
+	data    []byte // the first kept bytes, followed by at least the last kept bytes
+	size    int64  // bytes written
+	spilled int64  // bytes passed to spill
+	closed  bool   // data belongs to an outcome, so further writes are dropped
 }
 
 // Write implements io.Writer.
 func (c *capture) Write(p []byte) (int, error) {
+	c.writing.Lock()
+	defer c.writing.Unlock()
+
+	for part := range slices.Chunk(p, captureLimit) {
+		offset, chunk := c.add(part)
+		if chunk != nil && c.spill != nil {
+			c.spill(offset, chunk)
+		}
+	}
+	return len(p), nil
+}
+
+// add appends up to captureLimit bytes, and returns the chunk to spill, if any.
+func (c *capture) add(part []byte) (offset int64, chunk []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	if c.closed {
-		return len(p), nil
+		return 0, nil
 	}
 
-	c.size += int64(len(p))
-	for part := range slices.Chunk(p, captureLimit) {
-		if len(c.data)+len(part) > 3*captureLimit { // the slack amortizes the copy
-			c.trim()
-		}
-		c.data = append(c.data, part...)
+	if len(c.data)+len(part) > 3*captureLimit { // the slack amortizes the copy
+		c.trim()
 	}
-	return len(p), nil
+	c.data = append(c.data, part...)
+	c.size += int64(len(part))
+
+	offset = captureLimit + c.spilled
+	unspilled := int(c.size - offset)
+	if unspilled <= captureLimit {
+		return 0, nil
+	}
+
+	c.spilled += captureLimit
+	return offset, bytes.Clone(c.data[len(c.data)-unspilled:][:captureLimit])
 }
 
 func (c *capture) trim() {
@@ -68,6 +93,7 @@ func (c *capture) reset() {
 	defer c.mu.Unlock()
 	c.data = nil
 	c.size = 0
+	c.spilled = 0
 }
 
 // since returns the first contiguous bytes that are kept at or after offset.

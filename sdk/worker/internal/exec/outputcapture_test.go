@@ -12,7 +12,14 @@ func TestCapture_HeadTailAndFollowers(t *testing.T) {
 
 	for _, size := range []int{0, 1, captureLimit, 2 * captureLimit, 2*captureLimit + 1, 3 * captureLimit, 3*captureLimit + 1, len(stream)} {
 		for _, step := range []int{30_011, captureLimit, len(stream)} {
-			var c capture
+			spilledTo := int64(captureLimit)
+			c := capture{spill: func(offset int64, chunk []byte) {
+				if offset != spilledTo || !bytes.Equal(chunk, stream[offset:offset+captureLimit]) {
+					t.Errorf("size %d, step %d: wrong chunk spilled at %d", size, step, offset)
+				}
+				spilledTo += captureLimit
+			}}
+
 			var followed []byte
 			all := stream[:size]
 			for at := 0; at < size; at += step {
@@ -30,6 +37,10 @@ func TestCapture_HeadTailAndFollowers(t *testing.T) {
 					t.Fatalf("size %d, step %d: wrong chunk of %d bytes at %d", size, step, len(chunk.Data), chunk.Offset)
 				}
 				at = chunk.Offset + int64(len(chunk.Data))
+			}
+
+			if int(spilledTo) < size-captureLimit || (size <= 2*captureLimit && spilledTo > captureLimit) {
+				t.Errorf("size %d, step %d: spilled up to %d", size, step, spilledTo)
 			}
 
 			want := all

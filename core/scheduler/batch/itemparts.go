@@ -1,0 +1,52 @@
+package batch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
+)
+
+const (
+	// partSize limits the rows in one request, which both sides copy several times.
+	partSize = 512 << 10
+
+	// maxUploads limits how often a list starts over, because the scheduler restarted.
+	maxUploads = 3
+)
+
+// Part locates the rows of a SubmitRequest in a long list. The last part submits the batch.
+type Part struct{ Offset, Total int }
+
+// IsMiddle reports whether other parts precede and follow p.
+func (p Part) IsMiddle() bool { return p.Offset > 0 && p.Offset+partSize < p.Total }
+
+func (c Client) submitInParts(ctx context.Context, r *SubmitRequest) (Submitted, error) {
+	rows := r.Items.Rows
+	part := Part{Total: len(rows)}
+
+	partial := *r
+	partial.Part = &part
+	partial.Needs = append(slices.Clone(r.Needs), "long lists")
+
+	for uploads := 0; uploads < maxUploads; {
+		partial.Items.Rows = rows[part.Offset:min(part.Offset+partSize, len(rows))]
+		s, err := call[Submitted](ctx, c, SubmitOp, &partial)
+		if errors.Is(err, knownerrors.ErrUnknownOperation) { // an older scheduler needs the whole list
+			return call[Submitted](ctx, c, SubmitOp, r)
+		}
+		if err != nil || s.MissingBytes <= 0 {
+			return s, err
+		}
+
+		next := max(len(rows)-s.MissingBytes, 0)
+		if next <= part.Offset {
+			uploads++
+		}
+		part.Offset = next
+	}
+
+	return Submitted{}, fmt.Errorf("the scheduler lost the list %d times while receiving it; see its log", maxUploads)
+}

@@ -1,0 +1,50 @@
+package engine
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/helper/retry"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+const spillCallTimeout = 30 * time.Second
+
+var spillBackoff = retry.Policy{Initial: 50 * time.Millisecond, Max: 2 * time.Second, Jitter: 0.2}
+
+// spillOutput implements exec.Settings.SpillOutput. It waits for a scheduler that restarts.
+// A worker that gives up on its scheduler cancels its runs, which ends the wait.
+func (w *Worker) spillOutput(ctx context.Context, chunk *wire.SpillChunk) error {
+	encoded, err := wire.BodyOpaque(chunk)
+	if err != nil {
+		return err
+	}
+
+	request, err := wire.NewRequest(wire.SpillOp, "chunk", encoded)
+	if err != nil {
+		return err
+	}
+
+	for attempt := 0; ; attempt++ {
+		// What a cancelled command prints while it exits is stored too.
+		callCtx, cancel := context.WithTimeout(w.ctx, spillCallTimeout)
+		_, err := w.pool.CallRaw(callCtx, w.settings.Scheduler, request) //nolint:contextcheck // see above
+		cancel()
+
+		_, refused := errors.AsType[*wire.RemoteError](err)
+		_, tooLarge := errors.AsType[*wire.TooLargeError](err)
+		if err == nil || tooLarge || (refused && !errors.Is(err, knownerrors.ErrNotHandled)) {
+			return err
+		}
+
+		if attempt == 0 && ctx.Err() == nil {
+			w.logs.Warn("a task is paused until the scheduler takes its output",
+				"batch", chunk.Task.Batch, "index", chunk.Task.Index, "error", err)
+		}
+		if err := spillBackoff.Wait(ctx, attempt); err != nil {
+			return err
+		}
+	}
+}
