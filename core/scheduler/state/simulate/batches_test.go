@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/tinylib/msgp/msgp"
 
@@ -21,10 +22,19 @@ type batchModel struct {
 	name         string // also its ID
 	acknowledged bool
 	items        []itemModel // by index minus 1
+
+	limits        []int // of each revision of its options
+	revision      int   // the latest that was acknowledged
+	cancels       int
+	undoneCancels int // by an acknowledged retry
 }
 
 type itemModel struct {
 	fails     bool
+	kills     bool // its worker
+	endless   bool // it outlasts every job
+	runs      int  // since the last retry
+	disputed  bool // a worker was given up with it, so a success may come too late to count
 	succeeded bool // on some worker
 	confirmed bool // the scheduler has confirmed the success
 }
@@ -39,10 +49,11 @@ func (w *World) orCommandResult(k wire.Key, data any) any {
 	return data
 }
 
-func (w *World) itemOf(t wire.BatchTask) *itemModel {
-	i := slices.IndexFunc(w.batches, func(b *batchModel) bool { return b.name == t.ID })
-	return &w.batches[i].items[t.Index-1]
+func (w *World) batchOf(t wire.BatchTask) *batchModel {
+	return w.batches[slices.IndexFunc(w.batches, func(b *batchModel) bool { return b.name == t.ID })]
 }
+
+func (w *World) itemOf(t wire.BatchTask) *itemModel { return &w.batchOf(t).items[t.Index-1] }
 
 func (w *World) planBatches() {
 	if !w.scenario.batches {
@@ -58,7 +69,13 @@ func (w *World) submitBatch() {
 	for i := range b.items {
 		b.items[i].fails = w.chance(10)
 	}
+	b.items[0].kills = w.chance(5)
+	b.items[0].endless = w.chance(3)
 	w.batches = append(w.batches, b)
+
+	for range w.rng.IntN(4) {
+		w.after(w.between(0, time.Second), func() { w.disturbBatch(b) })
+	}
 
 	request := &batch.SubmitRequest{
 		ID:      b.name,
@@ -66,7 +83,7 @@ func (w *World) submitBatch() {
 		Runtime: commandRuntime,
 		Spec:    msgp.AppendMapHeader(nil, 0),
 		Items:   batch.Items{Ranges: []batch.Range{{First: 1, Step: 1, Count: len(b.items)}}},
-		Options: batch.Options{Retries: w.rng.IntN(3), Limit: w.rng.IntN(3) * (1 + len(b.items)/8)},
+		Options: w.newOptions(b),
 	}
 
 	s := w.scheduler
@@ -99,12 +116,16 @@ func (w *World) checkBatchMessage(n *worker, m wire.Msg) {
 	case *wire.OutcomesSaved:
 		for _, o := range n.machine.UnsavedOutcomes() {
 			if o.Status == "" && slices.Contains(m.Numbers, o.Number) {
-				w.itemOf(o.Task).confirmed = true
+				item := w.itemOf(o.Task)
+				item.confirmed = item.confirmed || !item.disputed
 			}
 		}
 	case *wire.ComputeTask:
 		if m.Item != nil && w.itemOf(m.Item.Task).confirmed {
 			w.fail(m.Key, "%v is to run again after its success was confirmed", m.Key)
+		}
+		if m.Item != nil && revisionOf(m) < w.batchOf(m.Item.Task).revision {
+			w.fail(m.Key, "%v is assigned with limits that have been replaced", m.Key)
 		}
 	}
 }
@@ -119,7 +140,7 @@ func (w *World) checkBatches() {
 
 		for _, t := range page.Tasks {
 			item := b.items[t.Index-1]
-			if !w.explainsState(item, t) {
+			if !w.explainsState(b, item, t) {
 				w.fail("", "task %d of %s is %s (%s), but the oracle has %+v", t.Index, b.name, t.State, t.Detail, item)
 			}
 		}
@@ -132,14 +153,15 @@ func (w *World) checkBatches() {
 	}
 }
 
-func (w *World) explainsState(item itemModel, t batch.Task) bool {
+func (w *World) explainsState(b *batchModel, item itemModel, t batch.Task) bool {
 	switch t.State {
 	case batch.Done:
 		return item.succeeded
 	case batch.Failed:
-		return !item.confirmed && (item.fails || strings.HasPrefix(t.Detail, "KilledWorker: "))
+		killed := strings.HasPrefix(t.Detail, "KilledWorker: ")
+		return !item.confirmed && (item.fails || item.kills || item.endless || killed)
 	case batch.Cancelled:
-		return !item.confirmed && w.restarted
+		return !item.confirmed && (w.restarted || b.cancels > b.undoneCancels)
 	}
 	return false
 }

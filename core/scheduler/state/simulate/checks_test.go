@@ -277,6 +277,9 @@ func (w *World) pendingReason() string {
 	if batches := w.scheduler.session.Batches(); batches != nil && !batches.Settled(nil) {
 		return "a batch has not settled"
 	}
+	if n := w.scheduler.machine.CountStopping(); n > 0 {
+		return fmt.Sprintf("%d attempts are stopping", n)
+	}
 	if w.scheduler.machine.Recovering() {
 		return "the scheduler is recovering"
 	}

@@ -84,6 +84,7 @@ func (s *scheduler) crash() {
 	s.crashAt = 0
 	s.journal.dropUnsynced()
 	s.batchStore.dropUnsynced()
+	s.giveUpUnsavedWorkers()
 
 	for _, ses := range s.list {
 		ses.gone = true

@@ -22,6 +22,8 @@ type taskRun struct {
 	executor  *executor
 	model     *taskModel
 	item      *wire.BatchItem // nil unless the task belongs to a batch
+	revision  int             // of the batch's options
+	givenUp   bool            // see worker.giveUp
 	inputs    []uint64
 	lost      []workerstate.Lost // inputs that could not be read
 	since     time.Duration
@@ -43,7 +45,7 @@ func (x *executor) submit(t *workerstate.Task) {
 		return
 	}
 
-	r := &taskRun{executor: x, model: model, item: t.Msg.Item, alone: x.worker.isAlone(t)}
+	r := &taskRun{executor: x, model: model, item: t.Msg.Item, revision: revisionOf(t.Msg), alone: x.worker.isAlone(t)}
 	for _, in := range t.Deps {
 		if in.State != workerstate.Memory {
 			w.fail(t.Key, "%s runs %v without its input %v, which is %v there", x.worker.name, t.Key, in.Key, in.State)
@@ -99,7 +101,11 @@ func (x *executor) cancel(k wire.Key) {
 	r.cancelled = true
 
 	if slices.Contains(x.running, r) && !x.worker.python && x.worker.world.chance(70) {
-		x.worker.world.after(x.worker.world.between(0, 2*time.Millisecond), func() { x.worker.post(r.finishCancelled) })
+		grace := 2 * time.Millisecond
+		if r.item != nil { // commands clean up
+			grace = 500 * time.Millisecond
+		}
+		x.worker.world.after(x.worker.world.between(0, grace), func() { x.worker.post(r.finishCancelled) })
 	}
 }
 
@@ -129,7 +135,9 @@ func (r *taskRun) finish(done *workerstate.Done) {
 
 	x.remove(r)
 	if r.item != nil {
-		done = &workerstate.Done{Failure: done.Failure, Outcome: r.outcome(done.Failure != nil)}
+		o := r.outcome(done.Failure != nil || done.Reschedule)
+		o.Shutdown = done.Reschedule
+		done = &workerstate.Done{Failure: done.Failure, Reschedule: done.Reschedule, Outcome: o}
 	}
 
 	done.Key = r.model.key
@@ -159,6 +167,11 @@ func (r *taskRun) begin() {
 	}
 	if len(r.lost) > 0 {
 		r.after(0, func() { r.finish(&workerstate.Done{Lost: r.lost}) })
+		return
+	}
+
+	if r.item != nil {
+		r.beginCommand()
 		return
 	}
 

@@ -230,6 +230,8 @@ func injectedBugs() []func() *InjectedBug {
 		func() *InjectedBug { return misdirectTasks(50) },
 		func() *InjectedBug { return repeatOldReports(2) },
 		reportFailuresAsResults,
+		hideStoppingRuns,
+		reportInterruptionsAsSuccesses,
 		disableWorkerTTL,
 		disableClientGrace,
 		func() *InjectedBug { return dropRecords[record.Client]("clients-not-saved") },
@@ -237,6 +239,25 @@ func injectedBugs() []func() *InjectedBug {
 		func() *InjectedBug { return dropRecords[record.BatchEvent]("outcomes-not-saved") },
 		func() *InjectedBug { return dropToWorker[*wire.OutcomesSaved]("outcomes-saved-lost", 5) },
 	}
+}
+
+// hideStoppingRuns makes a cancelled command seem to be over while it is still cleaning up.
+func hideStoppingRuns() *InjectedBug {
+	return &InjectedBug{Name: "stopping-hidden", FromWorker: func(_ *World, m wire.Msg) []wire.Msg {
+		if r, ok := m.(*wire.StealResponse); ok && isBatchKey(r.Key) && r.State == "cancelled" {
+			r.State = ""
+		}
+		return []wire.Msg{m}
+	}}
+}
+
+func reportInterruptionsAsSuccesses() *InjectedBug {
+	return &InjectedBug{Name: "interrupted-is-done", FromWorker: func(_ *World, m wire.Msg) []wire.Msg {
+		if o, ok := m.(*wire.Outcome); ok && o.Interrupted {
+			m = &wire.Outcome{Number: o.Number, Task: o.Task}
+		}
+		return []wire.Msg{m}
+	}}
 }
 
 // bugNamed returns the bug with the given name, for TestReplay.

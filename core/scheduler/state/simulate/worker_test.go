@@ -39,6 +39,8 @@ type worker struct {
 	unflushed     int      // events since the last flush
 	frozen        bool
 	dead          bool
+	givenUp       bool // see giveUp
+	released      bool // it reports no starts
 	memoryLimit   int64
 	outOfMemory   bool // why it is dead
 }
@@ -62,6 +64,7 @@ func (w *World) startWorker(d time.Duration) *worker {
 		priorities:   map[int64][]float64{},
 		runResources: map[int64]wire.Resources{},
 		dask:         newDaskInputs(),
+		released:     i%7 == 5,
 		memoryLimit:  1 << (30 + i%3/2),
 	}
 
@@ -185,6 +188,10 @@ func (n *worker) flush() {
 // send sends a message to the scheduler if the worker is connected. If the message
 // resulted from a single event, it must be consistent with the state machine.
 func (n *worker) send(m wire.Msg, alone bool) {
+	if _, isStart := m.(*wire.TaskStarted); isStart && n.released {
+		return
+	}
+
 	l := n.link
 	if l == nil && n.joining != nil {
 		n.sinceSnapshot = append(n.sinceSnapshot, m)
@@ -244,6 +251,9 @@ func (n *worker) registration() *wire.RegisterWorker {
 	if n.world.scenario.outOfMemory {
 		extra["gdask_runs_alone"] = true
 	}
+	if !n.released {
+		extra[wire.WorkerReportsStarts] = true
+	}
 	if !n.epoch.IsZero() {
 		extra["gdask_last_epoch"] = map[string]any{"cluster": n.epoch.Cluster, "number": n.epoch.Number}
 	}
@@ -270,6 +280,9 @@ func (n *worker) registered(l *link, epoch wire.Epoch) {
 		}
 		n.joining = nil
 		n.link = l
+		if ses := n.world.scheduler.sessions[n.address]; ses != nil && ses.link == l {
+			n.givenUp = false
+		}
 
 		if epoch == n.epoch { // only the connection was lost, so the scheduler has reassigned the tasks
 			n.apply(workerstate.Reset{})

@@ -39,6 +39,7 @@ func (ses *workerSession) Detach(string) {
 	s := n.world.scheduler
 	n.world.record("scheduler", " removes", n.address)
 
+	n.giveUp()
 	ses.gone = true
 	if s.sessions[n.address] == ses {
 		delete(s.sessions, n.address)
