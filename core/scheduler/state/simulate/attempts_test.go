@@ -13,8 +13,9 @@ import (
 // Runs of an item never overlap, and a batch's runs stay within its limit. The exception is a run on
 // a worker that the scheduler has given up, since nothing can tell whether that worker is alive.
 
-// maxRepeats bounds the runs of an item per request: 3 tries of up to 20 lost workers each.
-const maxRepeats = 60
+// maxRepeats bounds the runs of an item per request: 3 tries of up to 20 lost workers each, and
+// some runs whose start the scheduler never heard of.
+const maxRepeats = 3*20 + 15
 
 // beginCommand checks and starts a run of a batch's task.
 func (r *taskRun) beginCommand() {

@@ -116,8 +116,10 @@ func (w *World) checkBatchMessage(n *worker, m wire.Msg) {
 	case *wire.OutcomesSaved:
 		for _, o := range n.machine.UnsavedOutcomes() {
 			if o.Status == "" && slices.Contains(m.Numbers, o.Number) {
+				// After two retries during an outage, the scheduler cannot tell that no other attempt ran.
+				tooOld := w.stats.Crashes > 0 && w.batchOf(o.Task).cancels > 1
 				item := w.itemOf(o.Task)
-				item.confirmed = item.confirmed || !item.disputed
+				item.confirmed = item.confirmed || (!item.disputed && !tooOld)
 			}
 		}
 	case *wire.ComputeTask:
