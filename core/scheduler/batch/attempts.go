@@ -117,9 +117,9 @@ func (m *Machine) AdoptStray(s *state.Machine, k wire.Key) (state.BatchRun, bool
 	m.release(b, index)
 	number := b.addAttempt(index, serial, true)
 
-	// The run does not count if its loss or a later attempt is on record.
+	// The run does not count if a later attempt may have run.
 	t := b.task(index)
-	outdated := t.state != pending || serial < b.serial(index)
+	outdated := t.state != pending || serial < b.serial(index)-1
 	b.active[index] = attempt{serial: serial, number: number, stopping: true, outdated: outdated}
 	b.stopping++
 
