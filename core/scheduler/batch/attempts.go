@@ -119,7 +119,7 @@ func (m *Machine) AdoptStray(s *state.Machine, k wire.Key) (state.BatchRun, bool
 
 	// The run does not count if a later attempt may have run.
 	t := b.task(index)
-	outdated := t.state != pending || serial < b.serial(index)-1
+	outdated := t.state != pending || serial < max(b.serial(index)-1, b.FirstSerial)
 	b.active[index] = attempt{serial: serial, number: number, stopping: true, outdated: outdated}
 	b.stopping++
 
@@ -131,7 +131,8 @@ func (m *Machine) AdoptStray(s *state.Machine, k wire.Key) (state.BatchRun, bool
 // task, since most short commands never need it.
 func (m *Machine) RecordRuns(now time.Time, runs []state.BatchRun) {
 	for _, r := range runs {
-		if b := m.batches[r.Task.Batch]; b != nil && r.Attempt > int(b.task(r.Task.Index).started) {
+		b := m.batches[r.Task.Batch]
+		if b != nil && b.ID == r.Task.ID && r.Attempt > int(b.task(r.Task.Index).started) {
 			m.record(b, &record.BatchEvent{
 				Time:    now,
 				Started: []record.BatchStart{{Index: r.Task.Index, Attempt: uint32(r.Attempt)}},

@@ -21,7 +21,8 @@ const (
 )
 
 // mostOfLife is the share of its worker's life that an attempt must have had to count as too long.
-const mostOfLife = 0.8
+// Pools start a job early to replace another, so a task that moves over may get only 60% of it.
+const mostOfLife = 0.5
 
 // Ended handles the end of an attempt that neither succeeded nor failed.
 func (m *Machine) Ended(now time.Time, e state.BatchEnd) {
@@ -49,7 +50,7 @@ func (m *Machine) recordInterruption(now time.Time, b *batch, id wire.BatchTask,
 	o := &wire.Outcome{Task: id, Start: start, Stop: start + e.Seconds, Status: "interrupted", ExitCode: 1}
 	if e.Death != nil {
 		o.Host = e.Death.Host
-		o.Detail = "its worker stopped: " + e.Death.Summary()
+		o.Detail = describeLoss(e)
 	}
 
 	a := b.newAttempt(e.Worker, o)
@@ -73,6 +74,17 @@ func (m *Machine) recordInterruption(now time.Time, b *batch, id wire.BatchTask,
 
 	m.release(b, id.Index)
 	m.recordAttempt(now, b, a)
+}
+
+func describeLoss(e *state.BatchEnd) string {
+	switch d := e.Death; {
+	case d.Reason == failure.TimeLimit:
+		return "its job reached its time limit"
+	case e.Suspected || d.IsHostFailure():
+		return "its worker was lost: " + d.Summary()
+	default:
+		return "its worker left the cluster"
+	}
 }
 
 // keepReport copies what the worker has already reported about an attempt.

@@ -28,7 +28,7 @@ func TestEnded_BoundsAttemptsAcrossRestarts(t *testing.T) {
 		attempts int
 		detail   string
 	}{
-		"too long":      {state.BatchEnd{Death: timeLimit, WorkerSeconds: 55}, 3, "gdask retry a --time-limit"},
+		"too long":      {state.BatchEnd{Death: timeLimit, WorkerSeconds: 80}, 3, "gdask retry a --time-limit"},
 		"started late":  {state.BatchEnd{Death: timeLimit, WorkerSeconds: 500}, 20, "20 workers stopped"},
 		"preempted":     {state.BatchEnd{Death: preempted}, 20, "20 workers stopped"},
 		"unknown cause": {state.BatchEnd{Death: unknown}, 8, "--time-limit"},

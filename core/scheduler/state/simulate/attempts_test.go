@@ -53,11 +53,13 @@ func (r *taskRun) checkNeighbors() {
 
 	for _, n := range w.workers {
 		for _, other := range n.executor.running {
-			if n.dead || other.givenUp || other.item == nil || other.item.Task.ID != task.ID {
+			if n.dead || other.givenUp || other.item == nil || other.item.Task.Batch != task.Batch {
 				continue
 			}
 
-			running++
+			if other.item.Task.ID == task.ID {
+				running++
+			}
 			if other != r && other.item.Task.Index == task.Index {
 				w.fail(r.model.key, "%v starts while %s still runs %v", r.model.key, n.name, other.model.key)
 			}

@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/tinylib/msgp/msgp"
-
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -19,7 +17,11 @@ const commandRuntime = "command"
 
 // batchModel is what the oracle knows about a batch.
 type batchModel struct {
-	name         string // also its ID
+	name         string
+	id           string // a rerun has the same name and its own model
+	number       int64
+	removed      bool // by a rerun or deletion, unless a crash undid that
+	savedItems   int  // acknowledged
 	acknowledged bool
 	items        []itemModel // by index minus 1
 
@@ -50,7 +52,7 @@ func (w *World) orCommandResult(k wire.Key, data any) any {
 }
 
 func (w *World) batchOf(t wire.BatchTask) *batchModel {
-	return w.batches[slices.IndexFunc(w.batches, func(b *batchModel) bool { return b.name == t.ID })]
+	return w.batches[slices.IndexFunc(w.batches, func(b *batchModel) bool { return b.id == t.ID })]
 }
 
 func (w *World) itemOf(t wire.BatchTask) *itemModel { return &w.batchOf(t).items[t.Index-1] }
@@ -69,29 +71,17 @@ func (w *World) submitBatch() {
 	for i := range b.items {
 		b.items[i].fails = w.chance(10)
 	}
+
+	b.id = b.name
 	b.items[0].kills = w.chance(5)
 	b.items[0].endless = w.chance(3)
 	w.batches = append(w.batches, b)
 
-	for range w.rng.IntN(4) {
+	for range w.rng.IntN(6) {
 		w.after(w.between(0, time.Second), func() { w.disturbBatch(b) })
 	}
 
-	request := &batch.SubmitRequest{
-		ID:      b.name,
-		Name:    b.name,
-		Runtime: commandRuntime,
-		Spec:    msgp.AppendMapHeader(nil, 0),
-		Items:   batch.Items{Ranges: []batch.Range{{First: 1, Step: 1, Count: len(b.items)}}},
-		Options: w.newOptions(b),
-	}
-
-	s := w.scheduler
-	s.do("submit "+b.name, func() {
-		submitted := must(s.session.Batches().Submit(w.clock(), request, must(batch.ListItems(request.Items))))
-		s.session.StartBatch(submitted.Batch.Number)
-		s.session.AfterBatchesSync(func() { b.acknowledged = true })
-	})
+	w.submitItems(b)
 }
 
 // outcome returns the outcome of a finished command.
@@ -135,9 +125,16 @@ func (w *World) checkBatchMessage(n *worker, m wire.Msg) {
 // checkBatches compares the settled batches with what their commands did.
 func (w *World) checkBatches() {
 	for _, b := range w.batches {
+		if !w.isCurrent(b) {
+			if b.acknowledged && !b.removed {
+				w.fail("", "%s was acknowledged, but is lost", b.id)
+			}
+			continue
+		}
+
 		page, _, err := w.scheduler.session.Batches().Tasks(nil, batch.TasksRequest{Batch: b.name})
-		if err != nil && b.acknowledged {
-			w.fail("", "%s was acknowledged, but is lost: %v", b.name, err)
+		if err != nil || len(page.Tasks) < b.savedItems {
+			w.fail("", "%s has %d of %d tasks: %v", b.id, len(page.Tasks), b.savedItems, err)
 		}
 
 		for _, t := range page.Tasks {
