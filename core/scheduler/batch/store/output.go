@@ -162,7 +162,9 @@ func (s *Store) ReadOutput(number int64, page *batch.TasksPage) {
 		}
 
 		size += len(t.Stdout.Data) + len(t.Stderr.Data)
-		if err != nil {
+		if err != nil && t.Status == batch.OutputLost {
+			t.OutputLost = t.Detail // the original cause, such as a full disk
+		} else if err != nil {
 			t.OutputLost = err.Error()
 		}
 	}

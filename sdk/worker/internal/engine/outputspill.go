@@ -10,7 +10,10 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-const spillCallTimeout = 30 * time.Second
+const (
+	spillCallTimeout = 30 * time.Second
+	lastSpillTimeout = 2 * time.Second // for a cancelled run, which must not wait for a restart
+)
 
 var spillBackoff = retry.Policy{Initial: 50 * time.Millisecond, Max: 2 * time.Second, Jitter: 0.2}
 
@@ -27,12 +30,16 @@ func (w *Worker) spillOutput(ctx context.Context, chunk *wire.SpillChunk) error 
 		return err
 	}
 
-	for attempt := 0; ; attempt++ {
-		// What a cancelled command prints while it exits is stored too.
-		callCtx, cancel := context.WithTimeout(w.ctx, spillCallTimeout)
-		_, err := w.pool.CallRaw(callCtx, w.settings.Scheduler, request) //nolint:contextcheck // see above
-		cancel()
+	send := func(ctx context.Context, timeout time.Duration) error {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
 
+		_, err := w.pool.CallRaw(ctx, w.settings.Scheduler, request)
+		return err
+	}
+
+	for attempt := 0; ctx.Err() == nil; attempt++ {
+		err := send(ctx, spillCallTimeout)
 		_, refused := errors.AsType[*wire.RemoteError](err)
 		_, tooLarge := errors.AsType[*wire.TooLargeError](err)
 		if err == nil || tooLarge || (refused && !errors.Is(err, knownerrors.ErrNotHandled)) {
@@ -43,8 +50,9 @@ func (w *Worker) spillOutput(ctx context.Context, chunk *wire.SpillChunk) error 
 			w.logs.Warn("a task is paused until the scheduler takes its output",
 				"batch", chunk.Task.Batch, "index", chunk.Task.Index, "error", err)
 		}
-		if err := spillBackoff.Wait(ctx, attempt); err != nil {
-			return err
-		}
+		_ = spillBackoff.Wait(ctx, attempt) // the loop checks ctx
 	}
+
+	// What a cancelled command prints while it exits is stored too.
+	return send(context.WithoutCancel(ctx), lastSpillTimeout)
 }
