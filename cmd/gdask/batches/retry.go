@@ -75,13 +75,17 @@ func (c *retrier) retry(ctx context.Context, args []string) error {
 	if b.Failed > 0 || c.all {
 		c.noteStoredEnvironment(&r)
 	}
-	if b.Running > 0 && (request.Definition != nil || c.currentEnv) {
+
+	redefined := request.Definition != nil || c.currentEnv
+	if b.Running > 0 && redefined {
 		c.notef("warning: the change does not reach the %s already running", tasks(b.Running))
 	}
 
 	message := title(b) + " has no failed or cancelled tasks"
 	if r.Changed > 0 {
 		message = title(b) + ": " + tasks(r.Changed) + " queued again"
+	} else if redefined {
+		message += "; the change applies to its queued tasks"
 	} else if b.Done == b.Tasks && !c.all {
 		c.notef("to run all tasks again, add --all")
 	}

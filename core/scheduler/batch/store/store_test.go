@@ -14,7 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-var writeSample = flag.Bool("write-sample", false, "write testdata/v1")
+var writeSample = flag.Bool("write-sample", false, "write testdata/v2")
 
 func check(t *testing.T, err error) {
 	t.Helper()
@@ -94,7 +94,7 @@ func TestStore_ReadsWithoutScheduler(t *testing.T) {
 	directory := filepath.Join(t.TempDir(), "batches")
 	fill(t, directory, func() {})
 	if *writeSample {
-		check(t, os.CopyFS("testdata/v1", os.DirFS(directory)))
+		check(t, os.CopyFS("testdata/v2", os.DirFS(directory)))
 	}
 	wantSample(t, directory)
 	wantSample(t, directory) // reading changes nothing
@@ -104,6 +104,12 @@ func TestStore_ReadsWithoutScheduler(t *testing.T) {
 			t.Errorf("%s is not private: %v, %v", name, info, err)
 		}
 	}
+}
+
+func TestStore_ReadsVersion2(t *testing.T) {
+	directory := filepath.Join(t.TempDir(), "batches")
+	check(t, os.CopyFS(directory, os.DirFS("testdata/v2")))
+	wantSample(t, directory)
 }
 
 func TestStore_ReadsVersion1(t *testing.T) {
