@@ -201,6 +201,7 @@ func (l *launcher[C]) launchSpec(plugin catalog.Entry) (launch.Spec, error) {
 		TLSOptional:  class.MTLS != "on",
 		StartTimeout: class.StartTimeout,
 		Env:          l.environment(plugin, class.Env),
+		WorkDir:      l.settings.Directory,
 		Config:       class.Config,
 		ConfigName:   configName(plugin),
 		Dirs:         process.RunDirBases(l.environ.get("XDG_RUNTIME_DIR")),

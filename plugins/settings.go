@@ -89,6 +89,9 @@ type Settings struct {
 	// Environ is this process's environment. If nil, os.Environ is used.
 	Environ []string `json:"-"`
 
+	// Directory is the working directory of plugin and worker processes. If empty, it is this process's.
+	Directory string `json:",omitempty"`
+
 	// Memory monitors worker processes that have a memory limit. If nil, they are not monitored.
 	Memory MemoryWatch `json:"-"`
 

@@ -162,7 +162,8 @@ func TestBackgroundCluster_RestartsOnlyAfterCrash(t *testing.T) {
 	u.run("submit", "--config=cluster.yaml", "--name=long", "--", "sh", "-c", script).want(t, exitOK, "with 3 threads")
 
 	awaitStart()
-	u.run("submit", "--cluster=local", "--", "true").want(t, exitFailed, "different cluster.n-workers", "gdask cancel long")
+	verbose := writeIn(t, u.home, "verbose.yaml", "log-level: info")
+	u.run("submit", "--config", verbose, "--", "true").want(t, exitFailed, "different log-level", "gdask cancel long")
 
 	u.kill()
 	u.awaitExit()
@@ -194,8 +195,9 @@ func TestBackgroundCluster_FollowsConfig(t *testing.T) {
 	}
 	submit("worker-class: missing").want(t, exitFailed, "cannot start the background cluster", "missing")
 	submit("cluster: {n-workers: 1, threads-per-worker: 3}").want(t, exitOK, "started a cluster with 3 threads")
-	submit("cluster: {n-workers: 1, threads-per-worker: 5}").want(t, exitOK, "restarted the background cluster with 5 threads",
-		"batch 2")
+	submit("cluster: {n-workers: 1, threads-per-worker: 5}").want(t, exitOK, "on this machine with 5 threads", "batch 2")
+	submit("worker-class: missing").want(t, exitFailed, "cannot start the batch's workers", "missing")
+	submit("log-level: info").want(t, exitOK, "restarted the background cluster", "batch 3")
 }
 
 func TestBackgroundCluster_AdoptsAndGrowsSlurmJobs(t *testing.T) {

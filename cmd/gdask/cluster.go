@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -39,24 +38,15 @@ func (a *app) clusterCommand() *cobra.Command {
 			"programs, Slurm jobs and pods wait, and the same command continues where it left off. Use\n" +
 			"`gdask stop` to shut such a cluster down.",
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			run := func(defaults []string, started func(*cluster.LocalCluster) error) error {
-				a.environ = slices.Concat(a.environ, defaults)
-				s, err := a.loadCluster(cmd.Flags())
-				if err != nil {
-					return err
-				}
-
-				// Batch commands start a background cluster implicitly, to continue or read its batches.
-				if background != "" {
-					s.Options.Scheduler.StartEmpty = false
-				}
-				return service.WithPidFile(pidFile, func() error { return a.runCluster(cmd.Context(), s, started) })
-			}
-
 			if background != "" {
-				return batchconnect.ServeInBackground(cmd.Context(), background, run)
+				return a.runInBackground(cmd.Context(), background)
 			}
-			return run(nil, nil)
+
+			s, err := a.loadCluster(cmd.Flags())
+			if err != nil {
+				return err
+			}
+			return service.WithPidFile(pidFile, func() error { return a.runCluster(cmd.Context(), s, nil) })
 		},
 	}
 
@@ -66,6 +56,26 @@ func (a *app) clusterCommand() *cobra.Command {
 	cmd.Flags().StringVar(&background, batchconnect.BackgroundFlag, "", "run as the background cluster of `gdask submit`")
 	cmd.Flags().Lookup(batchconnect.BackgroundFlag).Hidden = true
 	return cmd
+}
+
+// runInBackground runs the background cluster of `gdask submit`, whose files are in dir.
+func (a *app) runInBackground(ctx context.Context, dir string) error {
+	run := func(s *settings.Settings, groups *cluster.Groups, started func(*cluster.LocalCluster) error) error {
+		if err := a.use(s); err != nil {
+			return err
+		}
+
+		s, err := a.check(s, checkClusterCertificates)
+		if err != nil {
+			return err
+		}
+
+		// Batch commands start this cluster implicitly, to continue or read its batches.
+		s.Options.Scheduler.StartEmpty = false
+		a.groups = groups
+		return a.runCluster(ctx, s, started)
+	}
+	return batchconnect.ServeInBackground(ctx, dir, run)
 }
 
 // loadCluster loads the configuration for commands that use [addClusterFlags].
@@ -89,9 +99,11 @@ func (a *app) loadCluster(f *pflag.FlagSet) (*settings.Settings, error) {
 		_, _ = fmt.Fprintf(a.err, "gdask: %v\n", note)
 	}
 
-	return a.check(s, func(s *settings.Settings) error {
-		return s.CheckCertificates(security.Scheduler, security.Worker)
-	})
+	return a.check(s, checkClusterCertificates)
+}
+
+func checkClusterCertificates(s *settings.Settings) error {
+	return s.CheckCertificates(security.Scheduler, security.Worker)
 }
 
 // addClusterFlags adds the flags of commands that start a whole cluster.
@@ -217,7 +229,7 @@ func (a *app) runClusterFor(
 	startCtx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
 
-	lc, err := cluster.Local(startCtx, o)
+	lc, err := cluster.LocalWithGroups(startCtx, o, a.groups)
 	if err != nil {
 		if ctx.Err() != nil { // the original error only reports the cancellation
 			err = errors.New("interrupted during cluster startup")

@@ -17,6 +17,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/cmd/gdask/service"
 	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
@@ -37,6 +38,7 @@ type app struct {
 	settings *settings.Settings             // nil until the command loads them
 	complete func(*settings.Settings) error // applies the command's arguments; may be nil
 	log      *service.LogFile               // nil when logging to err
+	groups   *cluster.Groups                // nil except in the background cluster
 }
 
 // getenv returns the value of an environment variable, or "" if it is unset.

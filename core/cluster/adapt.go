@@ -124,6 +124,10 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 	ctx, cancel := context.WithTimeout(c.ctx, loadTimeout)
 	defer cancel()
 
+	// Otherwise an outdated list could replace the one that a new group has just declared.
+	c.loadCheck.Lock()
+	defer c.loadCheck.Unlock()
+
 	pools := c.allPools()
 	described := make([]state.WorkerPool, len(pools))
 	for i, p := range pools {

@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler/programs"
 	"github.com/gdask/gdask/core/scheduler/requests/workers"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/clustermanager"
 	"github.com/gdask/gdask/sdk/gdask"
@@ -233,8 +234,15 @@ var _ workers.PluginSource = clientPools{}
 func (c clientPools) FindPlugin(m *delivery.Find) (*delivery.Plugin, programs.Reader) {
 	runsClassInJobs := func(s poolSettings) bool { return !s.isLocal() && s.WorkerClass == m.Class }
 
-	classes, ok := c.classes.(*plugins.WorkerClasses)
-	if !ok || !slices.ContainsFunc(c.settings, runsClassInJobs) {
+	owner := c.LocalCluster
+	for _, p := range c.allPools() {
+		if p.settings.group == state.GroupOf(m.Worker) {
+			owner = p.owner
+		}
+	}
+
+	classes, ok := owner.classes.(*plugins.WorkerClasses)
+	if !ok || !slices.ContainsFunc(owner.settings, runsClassInJobs) {
 		return nil, nil
 	}
 	return classes.PluginForJob(m)

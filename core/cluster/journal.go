@@ -146,7 +146,7 @@ func sizeOf(workers int, o *scaling.Adaptive) record.PoolSize {
 
 // takeOver sets the pool's ID, and finds its predecessor in the journal.
 func (j *poolJournal) takeOver(s *poolSettings) {
-	s.id = newPoolID(s.Name)
+	s.id = newPoolID(s.configuredName())
 	if j == nil {
 		return
 	}
@@ -224,14 +224,15 @@ func (s *poolSettings) hasAdoptedJobs() bool {
 }
 
 // abandonLostWorkers tells the scheduler not to wait for the workers that exited with
-// the earlier process, or that look for it at another address.
-func (j *poolJournal) abandonLostWorkers() {
+// the earlier process, or that look for it at another address. With mayAddAddress, a group can
+// still make the scheduler listen there.
+func (j *poolJournal) abandonLostWorkers(mayAddAddress bool) {
 	if j == nil {
 		return
 	}
 
 	for _, old := range j.previous {
-		if StartsHere(old.Manager) || old.Scheduler != j.contact {
+		if StartsHere(old.Manager) || (old.Scheduler != j.contact && !mayAddAddress) {
 			j.apply(state.WorkersGone{Names: old.workerNames()})
 		}
 	}
@@ -244,7 +245,10 @@ func (c *LocalCluster) removePreviousPools() {
 		return
 	}
 
-	for _, old := range c.journal.previous {
+	previous := c.journal.previous
+	c.journal.previous = nil // a group that starts later must not take them over
+
+	for _, old := range previous {
 		c.wg.Go(func() {
 			err := c.cancelPreviousJobs(&old)
 			if err == nil {
@@ -261,7 +265,7 @@ func (c *LocalCluster) removePreviousPools() {
 }
 
 func (c *LocalCluster) cancelPreviousJobs(old *savedPool) error {
-	if StartsHere(old.Manager) {
+	if StartsHere(old.Manager) || (c.groups != nil && len(old.jobs) == 0) {
 		return nil
 	}
 

@@ -53,6 +53,8 @@ type LocalCluster struct {
 	classes   workerClasses
 	managers  clusterManagers
 	journal   *poolJournal // set while the scheduler starts
+	groups    *poolGroups  // nil unless pools start on demand
+	isGroup   bool         // see poolGroups
 	log       *logs.Logger
 
 	// newClasses creates the worker classes of a pool that overrides its class's settings.
@@ -67,8 +69,11 @@ type LocalCluster struct {
 	// releaseOutput undoes process.HangUpWithoutReader. It is nil if that was never called.
 	releaseOutput func()
 
-	poolsChanged chan struct{} // requests an immediate load check; capacity 1
-	changed      wait.Notifier // signals pool and status changes
+	poolsChanged  chan struct{}  // requests an immediate load check; capacity 1
+	changed       *wait.Notifier // signals pool and status changes
+	poolsReplaced wait.Notifier  // signals that a group was added or removed
+
+	loadCheck sync.Mutex // held during scaleByLoad
 
 	mu       sync.Mutex
 	status   string
@@ -123,12 +128,22 @@ type clusterManagers interface {
 // [LocalCluster.Suspend], Local continues from it, with the same name, port, tasks and
 // pool sizes, and adopts the jobs that are still queued or running.
 func Local(ctx context.Context, o LocalOptions) (*LocalCluster, error) {
+	return LocalWithGroups(ctx, o, nil)
+}
+
+// LocalWithGroups is like [Local]. Unless groups is nil, they replace the pools in o.
+func LocalWithGroups(ctx context.Context, o LocalOptions, groups *Groups) (*LocalCluster, error) {
 	releaseStartLock := o.acquireStartLock(ctx)
 	defer releaseStartLock()
 
 	c, err := prepare(o, true) //nolint:contextcheck // requests carry their own contexts
 	if err != nil {
 		return nil, err
+	}
+
+	if groups != nil {
+		c.settings = nil
+		c.groups = newPoolGroups(c, groups)
 	}
 
 	c.releaseStartLock = releaseStartLock
@@ -175,11 +190,8 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 		o.Scheduler.Logger = o.Logger.Named("scheduler")
 	}
 
-	settings := o.Plugins
-	if settings.Logger == nil {
-		settings.Logger = o.Logger.Named("plugins")
-	}
-	if settings, err = completeSettings(settings); err != nil {
+	settings, err := o.pluginSettings()
+	if err != nil {
 		return nil, err
 	}
 
@@ -192,6 +204,21 @@ func prepare(o LocalOptions, toStart bool) (*LocalCluster, error) {
 		return nil, field.Within("Scheduler", err)
 	}
 
+	return assemble(o, pools, settings, server)
+}
+
+func (o *LocalOptions) pluginSettings() (plugins.Settings, error) {
+	settings := o.Plugins
+	if settings.Logger == nil {
+		settings.Logger = o.Logger.Named("plugins")
+	}
+	return completeSettings(settings)
+}
+
+// assemble creates the worker classes and managers for the pools of a scheduler.
+func assemble(
+	o LocalOptions, pools []poolSettings, settings plugins.Settings, server schedulerServer,
+) (*LocalCluster, error) {
 	onExit := settings.OnExit
 	settings.OnExit = func(e worker.ExitReport) {
 		server.WorkerExited(workerExit(e))
@@ -234,6 +261,7 @@ func newCluster(o LocalOptions, pools []poolSettings, s schedulerServer, classes
 		classes:          classes,
 		releaseStartLock: func() {},
 		status:           created,
+		changed:          new(wait.Notifier),
 		done:             make(chan struct{}),
 		poolsChanged:     make(chan struct{}, 1),
 		log:              logs.New(o.Logger, "gdask.cluster", logs.DefaultLength, nil),
@@ -255,6 +283,7 @@ func (o LocalOptions) StartCluster(ctx context.Context) (gdask.ClosableCluster, 
 // watchWorkers keeps the pools up to date with the set of connected workers.
 func (c *LocalCluster) watchWorkers() {
 	for {
+		replaced := c.poolsReplaced.Next()
 		workers, changed, err := c.scheduler.Workers(c.ctx)
 		if err != nil {
 			return // the scheduler or the cluster shut down
@@ -267,6 +296,7 @@ func (c *LocalCluster) watchWorkers() {
 
 		select {
 		case <-changed:
+		case <-replaced:
 		case <-c.ctx.Done():
 			return
 		}
@@ -330,12 +360,8 @@ func (c *LocalCluster) shutDown(ctx context.Context, finalStatus string, suspend
 	}
 
 	stopErr := stopComponents(ctx)
-	classesErr := c.closeClasses(ctx)
-	err := errors.Join(withdrawErr, stopErr, classesErr)
-	if c.managers != nil {
-		managersErr := within(ctx, func() error { return c.managers.Close(ctx) })
-		err = errors.Join(err, managersErr)
-	}
+	pluginsErr := c.closePlugins(ctx)
+	err := errors.Join(withdrawErr, stopErr, pluginsErr)
 	if err != nil {
 		err = fmt.Errorf("cluster %s: close: %w", c.options.Name, err)
 	}

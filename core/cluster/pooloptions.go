@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/core/cluster/adaptive"
@@ -29,6 +30,8 @@ type poolSettings struct {
 	lifetime     time.Duration       // how long each worker runs; 0 if unlimited or unknown
 	allCores     bool                // use one thread per core of the worker's machine
 
+	group string // prefix of Name; see Groups
+
 	// Set by resolveClasses.
 	classes  workerClasses       // nil unless the pool has its own settings for its class
 	runtimes map[string]string   // see state.WorkerPool
@@ -37,6 +40,11 @@ type poolSettings struct {
 	// Set by poolJournal.takeOver.
 	id       string     // see clustermanager.Pool
 	previous *savedPool // the pool before the restart; nil if there was none
+}
+
+// configuredName returns the pool's name without that of its group.
+func (s *poolSettings) configuredName() string {
+	return strings.TrimPrefix(s.Name[len(s.group):], "-")
 }
 
 // limits returns the worker size and count limit for adaptive scaling.
@@ -98,6 +106,12 @@ func StartsHere(manager string) bool {
 
 var poolName = lazyregexp.New(`^[a-z][a-z0-9-]*$`)
 
+// ResolvePools fills in the values that the pools inherit. If there are no pools, it adds the unnamed one.
+func (o *LocalOptions) ResolvePools() (err error) {
+	o.Pools, err = o.pools()
+	return err
+}
+
 // pools returns each pool's options with inherited values filled in. Counts and limits
 // may still be zero.
 func (o *LocalOptions) pools() ([]PoolOptions, error) {
@@ -116,7 +130,8 @@ func (o *LocalOptions) pools() ([]PoolOptions, error) {
 	names := map[string]bool{}
 	for i := range pools {
 		p := &pools[i]
-		if len(o.Pools) > 0 && !poolName().MatchString(p.Name) {
+		isResolvedDefault := len(pools) == 1 && p.Name == "" && p.Manager != "" && p.WorkerClass != ""
+		if len(o.Pools) > 0 && !isResolvedDefault && !poolName().MatchString(p.Name) {
 			return nil, field.Errorf("cluster: %s: invalid pool name; use lowercase letters, digits and hyphens, such as gpu",
 				field.Name("Pools["+p.Name+"]"))
 		}

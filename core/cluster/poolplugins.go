@@ -52,6 +52,10 @@ func (s *PoolOptions) forJobs(o LocalOptions) *LocalOptions {
 		p.Managers[name] = manager
 	}
 
+	if !s.onThisMachine() { // the manager chooses a job's directory
+		p.Directory = ""
+	}
+
 	o.Plugins = p
 	return &o
 }

@@ -7,7 +7,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/gdask/gdask/core/cluster/pool"
+	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/sdk/scaling"
 )
@@ -34,6 +37,26 @@ func (c *LocalCluster) Pools() []scaling.Pool {
 	}
 
 	return out
+}
+
+// PlannedPools returns the pools with which a cluster with these options would start.
+func (o LocalOptions) PlannedPools() ([]scaling.Pool, error) {
+	o.Logger = hclog.NewNullLogger()
+	_, settings, err := o.withDefaults(machine.LocalCapacity())
+
+	pools := make([]scaling.Pool, len(settings))
+	for i, s := range settings {
+		pools[i] = scaling.Pool{
+			Name:        s.Name,
+			Manager:     s.Manager,
+			WorkerClass: s.WorkerClass,
+			Threads:     s.knownThreads(),
+			MemoryLimit: s.worker.MemoryLimit,
+			Target:      s.Workers,
+			Adaptive:    s.Adapt,
+		}
+	}
+	return pools, err
 }
 
 // Workers returns the workers that have joined and are not closing, ordered by pool and
@@ -100,7 +123,7 @@ func (c *LocalCluster) findPool(verb, name string) (found *workerPool, all []*wo
 		}
 	}
 
-	if all[0].settings.Name == "" {
+	if len(all) == 1 && all[0].settings.Name == "" {
 		return nil, nil, fmt.Errorf("cluster %s has no pool %q: all workers are in a single unnamed pool",
 			c.options.Name, name)
 	}

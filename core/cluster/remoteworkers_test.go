@@ -57,6 +57,19 @@ func TestRemoteWorkers_Requirements(t *testing.T) {
 	}
 }
 
+func TestRemoteWorkers_TokenForAddedListener(t *testing.T) {
+	c := twoPools(1, &fakeManager{})
+	c.scheduler.(*fakeScheduler).address = "tcp://127.0.0.1:1"
+	c.options.Security = security.Options{TokenFile: filepath.Join(t.TempDir(), "gdask", "token")}
+	c.options.ContactAddress = "tcp://10.0.0.1:1"
+	c.isGroup = true
+
+	s := &c.settings[1]
+	if err := c.addTokenToJobs(s); err != nil || s.worker.Security.Token == "" {
+		t.Errorf("jobs get the token %q, %v", s.worker.Security.Token, err)
+	}
+}
+
 // Cores and memory are known only on the worker's machine.
 func TestRemoteWorkers_FitTheirMachine(t *testing.T) {
 	here := machine.Capacity{Cores: 2, Memory: 4 << 30}

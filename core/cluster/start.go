@@ -89,6 +89,7 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	}
 
 	c.publish(ctx)
+	c.journal.abandonLostWorkers(c.groups != nil)
 	if err := c.startPools(ctx); err != nil {
 		return err
 	}
@@ -109,7 +110,11 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	})
 	defer cancelWarning()
 
-	if err := c.awaitStart(ctx); err != nil {
+	finish := c.awaitStart
+	if c.groups != nil {
+		finish = c.groups.restore
+	}
+	if err := finish(ctx); err != nil {
 		return err
 	}
 
@@ -122,6 +127,9 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 
 	c.status = running
 	c.removePreviousPools() //nolint:contextcheck // it outlives startup
+	if c.groups != nil {
+		c.wg.Go(c.groups.run)
+	}
 	return nil
 }
 
@@ -194,8 +202,6 @@ func (c *LocalCluster) publish(ctx context.Context) {
 
 // startPools requests the initial workers for all pools.
 func (c *LocalCluster) startPools(ctx context.Context) error {
-	c.journal.abandonLostWorkers()
-
 	var pools []*workerPool
 	for _, s := range c.settings {
 		s.worker.Scheduler = c.scheduler.Address()
@@ -264,7 +270,7 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 	describe := func(memoryLimit int64) (clustermanager.Pool, error) {
 		o := o
 		o.Worker.MemoryLimit = memoryLimit
-		return o.pool(id, s.Name, s.TimeLimit)
+		return o.pool(id, s.configuredName(), s.TimeLimit)
 	}
 	return m, describe, nil
 }
@@ -274,6 +280,10 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 // default, where remote workers cannot reach it.
 func (c *LocalCluster) addTokenToJobs(s *poolSettings) (err error) {
 	address := c.scheduler.Address()
+	if c.isGroup { // it may have a listener of its own
+		address = c.contactAddress()
+	}
+
 	if comm.IsLoopback(address) {
 		c.log.Warn("only workers on this machine can connect to the scheduler; "+
 			"to allow remote workers, set the scheduler's host, for example to 0.0.0.0",

@@ -149,3 +149,19 @@ func (c *LocalCluster) logSlowWorkers(ctx context.Context, workers []scaling.Wor
 	}
 	c.log.Warn(message, args...)
 }
+
+// closePlugins closes the worker classes and managers, including those of the groups.
+func (c *LocalCluster) closePlugins(ctx context.Context) error {
+	var errs []error
+	if c.groups != nil {
+		for _, group := range c.groups.running {
+			errs = append(errs, group.closePlugins(ctx))
+		}
+	}
+
+	errs = append(errs, c.closeClasses(ctx))
+	if c.managers != nil {
+		errs = append(errs, within(ctx, func() error { return c.managers.Close(ctx) }))
+	}
+	return errors.Join(errs...)
+}

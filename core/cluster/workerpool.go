@@ -40,6 +40,7 @@ type describeJobs func(memoryLimit int64) (clustermanager.Pool, error)
 // through apply, which never blocks on the manager or the scheduler.
 type workerPool struct {
 	settings  poolSettings
+	owner     *LocalCluster // the cluster or group that started it
 	size      pool.Settings
 	manager   clustermanager.Manager
 	jobs      clustermanager.Pool // job description passed to the manager
@@ -83,6 +84,7 @@ func (c *LocalCluster) newWorkerPool(
 
 	p := &workerPool{
 		settings:         s,
+		owner:            c,
 		size:             settings,
 		manager:          m,
 		jobs:             jobs,

@@ -32,15 +32,16 @@ type Loaded struct {
 type loader struct {
 	Loaded
 	errs            []error
-	ignoredDaskKeys []string // keys to ignore in Dask's configuration
-	inProgram       bool     // a Dask program started this process; its keywords arrive as environment variables
+	contents        map[string][]byte // see Sources
+	ignoredDaskKeys []string          // keys to ignore in Dask's configuration
+	inProgram       bool              // a Dask program started this process; its keywords arrive as environment variables
 }
 
 // Load reads the sources, validates the values and sets the keys' variables. The error
 // joins every [Error] that was found. Invalid values are skipped, and the result holds
 // the rest.
 func Load(keys *Keys, s Sources) (*Loaded, error) {
-	l := &loader{ignoredDaskKeys: s.IgnoredDaskKeys, Loaded: Loaded{
+	l := &loader{contents: s.Contents, ignoredDaskKeys: s.IgnoredDaskKeys, Loaded: Loaded{
 		keys:     keys,
 		values:   koanf.New("."),
 		origin:   map[string]origin{},
@@ -243,7 +244,7 @@ func (l *loader) mergeDask(s Sources) {
 func (l *loader) mergeFile(path string, fromDask bool, environ []string) {
 	l.files = append(l.files, path)
 
-	d, err := readDocument(path, fromDask)
+	d, err := l.readDocument(path, fromDask)
 	if err != nil {
 		if !fromDask {
 			l.errs = append(l.errs, err)
@@ -273,6 +274,13 @@ func (l *loader) mergeFile(path string, fromDask bool, environ []string) {
 		l.groups[key] = origin{source: fromFile, name: path, line: line, fromDask: fromDask}
 	}
 	l.merge(&layer{source: fromFile, file: path, lines: d.lines, fromDask: fromDask}, d.values)
+}
+
+func (l *loader) readDocument(path string, fromDask bool) (*document, error) {
+	if text := l.contents[path]; text != nil {
+		return parseDocument(path, text, fromDask)
+	}
+	return readDocument(path, fromDask)
 }
 
 // onlyDistributed returns the part of Dask's configuration that applies to gdask. The

@@ -29,6 +29,12 @@ type Sources struct {
 	// Files lists the files specified by the user, which must exist.
 	Files []string
 
+	// Contents holds, by path, text to use instead of reading one of the Files.
+	Contents map[string][]byte
+
+	// Directory is what the paths of secrets are relative to, if not the working directory.
+	Directory string
+
 	// Flags holds the command's flags, of which only those that were set are read.
 	// FlagKeys maps each flag name to the space-separated keys that it sets. A "!" before
 	// a key negates the flag's value.

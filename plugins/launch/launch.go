@@ -34,6 +34,7 @@ type Spec struct {
 	Path         string               // executable; "" means this process's executable
 	Args         []string             // arguments, excluding the program name
 	Env          []string             // complete environment; see process.Environment
+	WorkDir      string               // working directory; "" means this process's
 	Checksum     string               // expected "sha256:..." of the file; "" skips the check
 	Mismatch     string               // message for a checksum mismatch; "" if Checksum is from the configuration
 	Version      string               // required version, such as 1.2.0, or 1.2 for any 1.2.x; "" for any
@@ -115,6 +116,7 @@ func Start(ctx context.Context, spec Spec) (*Process, error) {
 		Logger:      spec.Logger,
 		Print:       spec.Print,
 		Env:         env,
+		Dir:         spec.WorkDir,
 		EndDaemons:  spec.Kind != "cluster" && spec.Kind != "scheduler", // jobs outlive their manager's process
 		LogsText:    spec.Kind != pluginhandshake.KindWorker,
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
@@ -22,8 +21,8 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	}
 
 	testArgs := append([]string{"--test-only"}, s.arguments()...)
-	if _, err := run(ctx, jobEnvironment(os.Environ(), nil), s.script(), "sbatch", testArgs...); err != nil {
-		if _, pingErr := run(ctx, queryEnvironment(m.config.clusters()), "", "sinfo"); pingErr != nil {
+	if _, err := run(ctx, jobEnvironment(m.config.environ(), nil), s.script(), "sbatch", testArgs...); err != nil {
+		if _, pingErr := run(ctx, m.config.queryEnvironment(m.config.clusters()), "", "sinfo"); pingErr != nil {
 			return clustermanager.Warning{Err: err}
 		}
 		return err
@@ -33,13 +32,13 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	userOptions := s.settings.allOptions()
 	partition, isSet := partitionOptions.last(userOptions)
 	if !isSet {
-		partition = cmp.Or(s.settings.Partition, os.Getenv("SBATCH_PARTITION"))
+		partition = cmp.Or(s.settings.Partition, m.config.getenv("SBATCH_PARTITION"))
 	}
 	if partition != "" {
 		args = append(args, "--partition="+partition)
 	}
 
-	out, err := run(ctx, queryEnvironment(m.config.clusters()), "", "sinfo", args...)
+	out, err := run(ctx, m.config.queryEnvironment(m.config.clusters()), "", "sinfo", args...)
 	if err != nil {
 		return err
 	}
@@ -47,6 +46,10 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	timeLimit := pool.TimeLimit
 	if text, ok := timeOptions.last(userOptions); ok {
 		timeLimit, _ = units.ParseSlurmTime(text) // already validated by sbatch
+	}
+
+	if m.config.request.NeedsTime && timeLimit > 0 && timeLimit < pool.TimeLimit {
+		return &TimeLimitError{Source: "the configured sbatch option --time", Maximum: timeLimit, Wanted: pool.TimeLimit}
 	}
 
 	var problems []error
@@ -76,8 +79,7 @@ func checkPartition(name, state, limit string, wanted time.Duration) error {
 			name, state)
 	}
 	if maxTime, _ := units.ParseSlurmTime(limit); maxTime > 0 && wanted > maxTime {
-		return fmt.Errorf("partition %s allows at most %v, but the workers' time limit is %v; lower the limit or choose "+
-			"another partition", name, maxTime, wanted)
+		return &TimeLimitError{Source: "partition " + name, Maximum: maxTime, Wanted: wanted}
 	}
 	return nil
 }

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -17,7 +17,7 @@ import (
 
 // run runs a Slurm command and returns its output.
 func run(ctx context.Context, env []string, input, name string, args ...string) (string, error) {
-	cmd := exec.Command(name, args...) //nolint:noctx // process.Output kills more thoroughly than CommandContext
+	cmd := exec.Command(findCommand(env, name), args...) //nolint:noctx // process.Output kills more thoroughly than CommandContext
 	cmd.Env = env
 	cmd.Stdin = strings.NewReader(input)
 
@@ -34,6 +34,16 @@ func run(ctx context.Context, env []string, input, name string, args ...string) 
 		return "", fmt.Errorf("%s: %w", name, err)
 	}
 	return string(out), nil
+}
+
+// findCommand looks for a command in the PATH of env. If it is not there, it returns name.
+func findCommand(env []string, name string) string {
+	for _, dir := range filepath.SplitList(lookup(env, "PATH")) {
+		if path, err := exec.LookPath(filepath.Join(dir, name)); err == nil && filepath.IsAbs(dir) {
+			return path
+		}
+	}
+	return name
 }
 
 // plainError returns an error's message without the prefix that Slurm adds to each line.
@@ -80,8 +90,8 @@ func hintFor(text string) string {
 // drops variables that set the user's own filters and formats. clusters selects the Slurm
 // clusters, with "" meaning the default. It is passed as SLURM_CLUSTERS, the only
 // selection method that every command supports.
-func queryEnvironment(clusters string) []string {
-	env := slices.DeleteFunc(os.Environ(), func(kv string) bool {
+func (c *config) queryEnvironment(clusters string) []string {
+	env := slices.DeleteFunc(c.environ(), func(kv string) bool {
 		return strings.HasPrefix(kv, "SQUEUE_") || strings.HasPrefix(kv, "SINFO_") ||
 			strings.HasPrefix(kv, "SCANCEL_") || strings.HasPrefix(kv, "SLURM_CLUSTERS=")
 	})

@@ -2,7 +2,6 @@ package slurm
 
 import (
 	"cmp"
-	"os"
 	"slices"
 	"strings"
 )
@@ -161,5 +160,5 @@ func (s *jobSettings) allOptions() []option {
 // for the default cluster.
 func (c *config) clusters() string {
 	names, _ := clusterOptions.last(c.allOptions())
-	return cmp.Or(names, os.Getenv("SLURM_CLUSTERS"), os.Getenv("SBATCH_CLUSTERS")) // same precedence as sbatch
+	return cmp.Or(names, c.getenv("SLURM_CLUSTERS"), c.getenv("SBATCH_CLUSTERS")) // same precedence as sbatch
 }

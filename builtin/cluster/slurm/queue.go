@@ -2,7 +2,6 @@ package slurm
 
 import (
 	"context"
-	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,7 +30,7 @@ type listing struct {
 }
 
 func (c *config) queue() *queue {
-	key := [2]string{os.Getenv("SLURM_CONF"), c.clusters()}
+	key := [2]string{c.getenv("SLURM_CONF"), c.clusters()}
 	q, _ := queues.LoadOrStore(key, &queue{reading: make(chan struct{}, 1)})
 	return q.(*queue)
 }

@@ -35,7 +35,7 @@ func retryCommand(p *operate.Program, environ []string) *cobra.Command {
 			"  gdask retry scans --current-env -- magick {} png/{/.}.png",
 	}
 
-	c := &retrier{command: newCommand(p, cmd, false), environ: environ}
+	c := &retrier{command: newCommand(p, cmd, true), environ: environ}
 	cmd.Flags().BoolVar(&c.wait, "wait", false, "wait for the batch, as gdask wait does")
 	cmd.Flags().BoolVar(&c.all, "all", false, "run all tasks of a finished batch again, and discard their output")
 	cmd.Flags().BoolVar(&c.currentEnv, "current-env", false, "replace the batch's stored environment with the current one")

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/gdask"
 	"github.com/gdask/gdask/sdk/helper/progress"
 	"github.com/gdask/gdask/sdk/helper/units"
@@ -42,7 +43,8 @@ func (p *Program) scaleCommand() *cobra.Command {
 			return err
 		}
 
-		for _, t := range targets {
+		for i, t := range targets {
+			targets[i].pool = state.FullPoolName(before, t.pool)
 			if err := checkPoolNamed(before, t.pool, "=10"); err != nil {
 				return err
 			}

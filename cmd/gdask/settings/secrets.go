@@ -3,6 +3,7 @@ package settings
 import (
 	"errors"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -84,10 +85,15 @@ func (s *Settings) secret(key field.Name, source map[string]any) (configjson.Sec
 	}
 
 	secret := configjson.NewSecret(func() (value string, err error) {
+		path := file
+		if s.sources.Directory != "" && !filepath.IsAbs(file) {
+			path = filepath.Join(s.sources.Directory, file)
+		}
+
 		if variable != "" {
 			value, err = configjson.ReadEnv(variable, s.sources.Env)
 		} else {
-			value, err = configjson.ReadFile(file)
+			value, err = configjson.ReadFile(path)
 		}
 
 		if err != nil {

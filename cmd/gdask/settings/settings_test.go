@@ -86,6 +86,7 @@ func TestKeys_CoverAllOptions(t *testing.T) {
 		"Scheduler.DashboardHandlers":    "for programs in Go",
 		"Scheduler.State.Trace":          "follows scheduler.otlp-endpoint",
 		"State.RefusesCommands":          "follows scheduler.programs",
+		"Plugins.Directory":              "the directory of whoever submits a batch",
 		"Plugins.Classes":                "made of the keys below plugins.worker",
 		"Plugins.Protocols":              "made of the keys below plugins.comm",
 		"Plugins.Managers":               "made of the keys below plugins.cluster",

@@ -25,6 +25,8 @@ const (
 	CancelTasksOp = "batch_cancel_tasks"
 	DeleteOp      = "batch_delete"
 
+	StartGroupOp = "batch_start_group"
+
 	RequestField = "request"
 )
 

@@ -91,6 +91,7 @@ func (b *batch) newTasks() state.AddBatchTasks {
 		Program:       "batches of one task",
 		Batch:         b.reference(),
 		Limit:         b.Options.Limit,
+		Group:         b.Options.Request.Group,
 		Interruptions: b.interruptions,
 	}
 	if !b.isSingle() {

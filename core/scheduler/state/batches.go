@@ -2,6 +2,7 @@ package state
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
@@ -10,13 +11,13 @@ import (
 
 // batchProgram stands in for the program of a batch's tasks. It keeps their restrictions apart
 // from those of other tasks, since they need workers that report outcomes, and never fail for
-// lack of one.
+// lack of one. The name of the batch's pool group follows it.
 const batchProgram = "(batch)"
 
 // BatchProgramPrefix precedes the name or number of a batch wherever it is listed as a program.
 const BatchProgramPrefix = "batch "
 
-func (l *restrictions) isBatch() bool { return l.program == batchProgram }
+func (l *restrictions) isBatch() bool { return strings.HasPrefix(l.program, batchProgram) }
 
 // item returns nil unless t belongs to a batch.
 func (t *task) item() *wire.BatchItem {
@@ -51,6 +52,7 @@ type AddBatchTasks struct {
 	Retried         []bool            // for each task, whether the batch retries it if it fails
 	Batch           string            // its name or number
 	Limit           int               // its --limit
+	Group           string            // see GroupOf
 	Backlog         int               // further tasks that could run now, for adaptive scaling
 
 	// Interruptions describes the tasks whose earlier attempts were interrupted, by their index in the batch.
@@ -68,6 +70,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 	c.journal = nil
 	c.backlog = e.Backlog
 
+	program := batchProgram + e.Group
 	s := m.shareOf(e.Client)
 	generation := m.nextGeneration(nil, 0)
 	m.placement.alignUsage(s)
@@ -80,7 +83,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 		}
 
 		t := m.newTask(d.Key)
-		m.defineTask(t, d, batchProgram, generation, s)
+		m.defineTask(t, d, program, generation, s)
 		t.rareFields().item = e.Items[i]
 		t.rare.retried = e.Items[i].Attempt - 1
 		t.rare.batch = e.Batch
@@ -243,6 +246,10 @@ func (m *Machine) UnrunnableReason(k wire.Key) string {
 	t := m.tasks.Get(k)
 	if t == nil || (t.state != NoWorker && t.state != Queued) {
 		return ""
+	}
+
+	if problem := m.workers.groupProblems[t.restrictions.group]; problem != "" {
+		return problem
 	}
 
 	now, later := m.placement.placeable(t.restrictions)

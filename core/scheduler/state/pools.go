@@ -78,6 +78,7 @@ func (e SetWorkerPools) apply(m *Machine) {
 	changed := len(old) != len(e.Pools)
 	for i, p := range e.Pools {
 		n := &workerPool{WorkerPool: p, next: m.newWorker(p.Next), withdrawn: map[string]runtimes.Withdrawal{}}
+		n.next.group = GroupOf(p.Name)
 		j := slices.IndexFunc(old, func(o *workerPool) bool { return o.Name == p.Name })
 		if j >= 0 {
 			n.revivals = old[j].revivals
@@ -99,6 +100,9 @@ func (e SetWorkerPools) apply(m *Machine) {
 	}
 
 	if changed {
+		for _, w := range m.workers.list {
+			m.workers.assignGroup(w)
+		}
 		m.placement.workersChanged()
 	}
 }
@@ -127,6 +131,7 @@ func (e WorkersGone) apply(m *Machine) {
 
 // updatePoolOf updates the pool that w belongs to, if any.
 func (ix *workerIndex) updatePoolOf(w *worker) {
+	ix.assignGroup(w)
 	for _, p := range ix.pools {
 		if slices.Contains(p.Workers, w.registration.Name) {
 			p.learn(ix)
@@ -136,6 +141,11 @@ func (ix *workerIndex) updatePoolOf(w *worker) {
 
 // maxStartup is the most of its lifetime that a worker is assumed to spend before it joins.
 const maxStartup = 5 * time.Minute
+
+// UsableLifetime returns the longest time limit of a task for which a pool starts a worker with the given lifetime.
+func UsableLifetime(lifetime time.Duration) time.Duration {
+	return lifetime - min(lifetime/10, maxStartup)
+}
 
 // learn updates the properties that are only known once a worker has registered. A
 // withdrawal applies to the whole pool, unless another of its workers started the runtime.
@@ -194,7 +204,7 @@ func (p *workerPool) learn(ix *workerIndex) {
 	}
 
 	if next.Lifetime > 0 { // without a margin for startup, every new worker would just miss a long task
-		p.next.secondsLeft = (next.Lifetime - min(next.Lifetime/10, maxStartup)).Seconds()
+		p.next.secondsLeft = UsableLifetime(next.Lifetime).Seconds()
 	}
 
 	next.Runtimes = slices.DeleteFunc(next.Runtimes, func(name string) bool {

@@ -24,6 +24,7 @@ type restrictions struct {
 	id             string
 	runtime        string
 	program        string         // program that defines the tasks' functions; empty for the worker's own process
+	group          string         // pool group of a batch's tasks
 	workers        []string       // addresses, names or hosts; empty allows any worker
 	requested      wire.Resources // as submitted
 	resources      wire.Resources // those that a task holds while it runs
@@ -79,6 +80,7 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 			platforms: p.platforms[program],
 		}
 
+		l.group = GroupOf(strings.TrimPrefix(l.program, batchProgram))
 		l.setNeeds(needs)
 		l.needsDedicated = p.workers.needsDedicated(l)
 		p.restrictions[id] = l
@@ -89,7 +91,9 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 }
 
 // isFree reports whether there are no worker or resource restrictions.
-func (l *restrictions) isFree() bool { return len(l.workers) == 0 && len(l.requested) == 0 }
+func (l *restrictions) isFree() bool {
+	return len(l.workers) == 0 && len(l.requested) == 0 && l.group == ""
+}
 
 // positiveResources returns r without any zero or negative amounts.
 func positiveResources(r wire.Resources) wire.Resources {
@@ -143,7 +147,9 @@ func (l *restrictions) isCompatible(w *worker) bool {
 }
 
 // selects reports whether w satisfies the worker and resource restrictions.
-func (l *restrictions) selects(w *worker) bool { return l.hasResources(w) && (l.loose || l.names(w)) }
+func (l *restrictions) selects(w *worker) bool {
+	return l.fitsGroup(w) && l.hasResources(w) && (l.loose || l.names(w))
+}
 
 // fitsPlatform reports whether the program was built for w's platform. If it was not
 // built for any worker's platform, every worker matches, so that the worker that receives
@@ -227,13 +233,14 @@ func (p *placement) findAllowed(l *restrictions) (now, later bool) {
 
 // explainUnrunnable names the requirement that no worker meets.
 func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
-	none := func(meets func(*worker) bool) bool { return !slices.ContainsFunc(ix.list, meets) }
-	switch shortage := l.describeShortage(ix.list); {
+	workers := slices.DeleteFunc(slices.Clone(ix.list), func(w *worker) bool { return !l.fitsGroup(w) })
+	none := func(meets func(*worker) bool) bool { return !slices.ContainsFunc(workers, meets) }
+	switch shortage := l.describeShortage(workers); {
 	case !none(l.allows):
 		return "all eligible workers are paused or shutting down"
 	case l.support.problem != "":
 		return l.support.problem
-	case len(ix.list) == 0:
+	case len(workers) == 0:
 		return "no worker is connected"
 	case shortage != "":
 		return shortage

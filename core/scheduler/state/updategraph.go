@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
@@ -169,8 +170,8 @@ func (m *Machine) defineTask(t *task, d *wire.TaskDef, program string, generatio
 // programOf returns the program that defines a task's function, given the program of its
 // graph. Only Go tasks have one; workers supply everything that other runtimes need.
 func programOf(d *wire.TaskDef, graphProgram string) string {
-	if graphProgram == batchProgram {
-		return batchProgram
+	if strings.HasPrefix(graphProgram, batchProgram) {
+		return graphProgram
 	}
 	if d.Runtime != runtimes.Go {
 		return ""

@@ -30,10 +30,11 @@ type workerIndex struct {
 	departed       map[string]*worker // for each runtime, the last worker outside the pools that supported it and left
 	standby        standbyState
 	pools          []*workerPool
-	managed        bool  // see ManagedWorkers
-	returning      bool  // workers of the previous scheduler are expected to reconnect
-	era            uint8 // advances whenever workers lose contact; see definedSinceDisconnect
-	hasPredecessor bool  // another scheduler came before this one
+	groupProblems  map[string]string // see SetGroupProblem
+	managed        bool              // see ManagedWorkers
+	returning      bool              // workers of the previous scheduler are expected to reconnect
+	era            uint8             // advances whenever workers lose contact; see definedSinceDisconnect
+	hasPredecessor bool              // another scheduler came before this one
 	lastJoin       time.Time
 	bandwidth      float64 // mean bandwidth between workers, in bytes per second
 }
@@ -50,6 +51,9 @@ type worker struct {
 	sharedSlots  int // the same while several lanes are waiting for threads
 	registeredAt time.Time
 	lastSeen     time.Time
+
+	group           string // see GroupOf
+	servesAllGroups bool   // see assignGroup
 
 	processing       []*task
 	hasWhat          []*task

@@ -43,6 +43,9 @@ type Command struct {
 	// Env is the complete environment. See [Environment].
 	Env []string
 
+	// Dir is the working directory. If empty, it is this process's.
+	Dir string
+
 	// EndDaemons kills descendants in separate sessions when the process exits. It works
 	// only on Linux, and misses descendants that were started with an empty environment.
 	EndDaemons bool

@@ -94,6 +94,7 @@ func (c Command) execute(exe executable) (_ *Process, err error) {
 		cmd := &exec.Cmd{
 			Path:       exe.path,
 			Args:       append([]string{cmp.Or(c.Argv0, exe.name)}, c.Args...),
+			Dir:        c.Dir,
 			Env:        append(slices.Clip(c.Env), LifelineEnv+"="+strconv.Itoa(lifelineFD)),
 			Stdout:     stdoutW,
 			Stderr:     stderrW,

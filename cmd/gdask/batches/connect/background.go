@@ -208,10 +208,9 @@ func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*
 			maxLaunches, s.path(logFile))
 	}
 
-	readErr := l.readFiles(s.dir)
 	saveErr := l.save(s.dir)
 	removeErr := os.RemoveAll(s.path(startedFile))
-	if err := errors.Join(readErr, saveErr, removeErr); err != nil {
+	if err := errors.Join(saveErr, removeErr); err != nil {
 		return nil, err
 	}
 
@@ -274,9 +273,6 @@ func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*
 	}
 }
 
-// sessionVariables belong to a login session, so their saved values may be stale.
-var sessionVariables = []string{"SSH_AUTH_SOCK", "KRB5CCNAME", "TMPDIR"}
-
 // command returns the cluster's command line.
 func (s *Session) command(l *launch) (*exec.Cmd, error) {
 	path, err := os.Executable()
@@ -285,32 +281,17 @@ func (s *Session) command(l *launch) (*exec.Cmd, error) {
 	}
 
 	cmd := exec.Command(path, "--"+BackgroundFlag, s.dir) //nolint:noctx // the cluster outlives this process
-	if l.Manager != "" {
-		cmd.Args = append(cmd.Args, "--cluster", l.Manager)
-	}
-
-	for _, f := range l.Files {
-		cmd.Args = append(cmd.Args, "--config", f.Path)
-	}
-
 	cmd.Dir = s.dir
 	if info, err := os.Stat(l.Directory); err == nil && info.IsDir() {
 		cmd.Dir = l.Directory
 	}
 
-	current := map[string]string{"PWD": cmd.Dir}
-	for _, name := range sessionVariables {
-		if value := s.flags.program.Getenv(name); value != "" {
-			current[name] = value
-		}
-	}
+	// The session and job are the current ones, and the configuration is the saved one.
+	environ := append(withoutPrefixes(s.flags.program.Sources().Env, configVariables), l.Environ...)
 
-	environ := slices.DeleteFunc(slices.Clone(l.Environ), func(entry string) bool {
-		name, _, _ := strings.Cut(entry, "=")
-		// Logout removes the runtime directory, and --config includes $GDASK_CONFIG.
-		return slices.Contains(sessionVariables, name) || name == "XDG_RUNTIME_DIR" || name == "GDASK_CONFIG"
-	})
-	cmd.Env = process.FullEnvironment(environ, current)
+	// Logout removes the runtime directory, and l.Files includes $GDASK_CONFIG.
+	environ = withoutPrefixes(environ, []string{"XDG_RUNTIME_DIR=", "GDASK_CONFIG="})
+	cmd.Env = process.FullEnvironment(environ, map[string]string{"PWD": cmd.Dir})
 
 	detach(cmd)
 	return cmd, nil

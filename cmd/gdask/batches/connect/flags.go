@@ -4,13 +4,14 @@ package connect
 
 import (
 	"context"
-	"errors"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/gdask/gdask/builtin/cluster/slurm"
 	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 )
 
@@ -34,9 +35,11 @@ type Flags struct {
 	flags   *pflag.FlagSet
 	file    string
 	manager string
+
+	partition, account, class string
 }
 
-// AddTo adds --scheduler-file to cmd, and --cluster if the command may start a cluster.
+// AddTo adds --scheduler-file to cmd, and the flags that choose workers if the command adds tasks.
 func (f *Flags) AddTo(p *operate.Program, cmd *cobra.Command, mayStart bool) {
 	f.program = p
 	f.flags = cmd.Flags()
@@ -44,6 +47,9 @@ func (f *Flags) AddTo(p *operate.Program, cmd *cobra.Command, mayStart bool) {
 	if mayStart {
 		f.flags.StringVar(&f.manager, "cluster", "",
 			"run in the background cluster, with workers from this `manager`: local, ssh, slurm, kubernetes or a plugin")
+		f.flags.StringVar(&f.partition, "partition", "", "Slurm `partition` of the batch's jobs")
+		f.flags.StringVar(&f.account, "account", "", "Slurm `account` to charge the batch's jobs to")
+		f.flags.StringVar(&f.class, "worker-class", "", "run the batch on workers of this `class`, in the background cluster")
 	}
 }
 
@@ -61,6 +67,53 @@ func (f *Flags) Split(args []string) (address string, others []string) {
 // selectsCluster reports whether the command has --cluster or a configuration file.
 func (f *Flags) selectsCluster() bool { return f.manager != "" || len(f.program.Sources().Files) > 0 }
 
+// backgroundFlag returns a flag that was given and applies only to the background cluster, or "".
+func (f *Flags) backgroundFlag() string {
+	for _, name := range []string{"cluster", "partition", "account", "worker-class"} {
+		if flag := f.flags.Lookup(name); flag != nil && flag.Value.String() != "" {
+			return "--" + name
+		}
+	}
+	return ""
+}
+
+// selectsWorkers reports whether the configuration asks for workers that another cluster may not have.
+func (f *Flags) selectsWorkers() bool {
+	s := f.program.Settings()
+	return s != nil && (s.IsSet("cluster.manager") || s.IsSet("pools") || (f.selectsCluster() && s.IsSet("worker-class")))
+}
+
+// applyTo sets the fields of r that have flags. A batch keeps its own values for the others.
+func (f *Flags) applyTo(r *record.BatchRequest, from origin) {
+	choose := func(flag, value, stored string) string {
+		if f.flags.Changed(flag) || !from.isOwn {
+			return value
+		}
+		return stored
+	}
+
+	if f.manager != "" && f.manager != slurm.Name {
+		from.Partition = ""
+		from.Account = ""
+	}
+
+	r.Partition = choose("partition", f.partition, from.Partition)
+	r.Account = choose("account", f.account, from.Account)
+	r.WorkerClass = choose("worker-class", f.class, from.WorkerClass)
+}
+
+// isBackgroundAddress reports whether the background cluster listens at address.
+func (f *Flags) isBackgroundAddress(address string) bool {
+	dir, err := backgroundDirectory(f.program.Getenv)
+	if err != nil || address == "" {
+		return false
+	}
+
+	info := (&Session{dir: dir}).readStartupInfo()
+	published := schedulerfile.Find(address)
+	return info != nil && published != nil && published.ID == info.ID
+}
+
 // Open returns a session, which the caller must close. If the user named no cluster, the
 // first request decides which one to use, and starts the background cluster if necessary.
 func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, error) {
@@ -72,27 +125,33 @@ func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, 
 	s := &Session{flags: f, security: o.ForClients(), reconnectTimeout: reconnectTimeout, need: need, hint: address}
 	s.Batches = s.call
 
-	named := f.file != "" || (address != "" && address != backgroundName)
-	if named && f.manager != "" {
-		return nil, &operate.Error{
-			Code: operate.ExitUsage,
-			Err: errors.New("--cluster applies to the background cluster; " +
-				"remove it, or remove the address or --scheduler-file"),
-		}
+	if f.flags.Lookup("cluster") != nil && f.isBackgroundAddress(address) {
+		address = backgroundName
 	}
 
-	s.chosen = address != "" || f.manager != ""
+	flag := f.backgroundFlag()
+	named := f.file != "" || (address != "" && address != backgroundName)
+	if named && flag != "" {
+		return nil, usagef("%s applies to the background cluster; remove it, or remove the address or --scheduler-file", flag)
+	}
+
+	// A retry must find its batch as it would without the flag, since every cluster has a batch 1.
+	s.chosen = address != "" || (flag != "" && need == Start)
 	envAddress, envFile := schedulerfile.FromEnvironment(f.program.Getenv)
 	inEnvironment := envAddress != "" || envFile != ""
 	if !named && (s.chosen || !inEnvironment) {
 		s.dir, err = backgroundDirectory(f.program.Getenv)
 		s.ownDir = s.dir
-		if err == nil && f.manager != "" && (inEnvironment || len(otherClusters(s.readStartupInfo())) > 0) {
+		if err == nil && flag != "" && (inEnvironment || len(otherClusters(s.readStartupInfo())) > 0) {
 			s.hint = backgroundName
 		}
 		if err == nil || s.chosen || len(schedulerfile.Published()) == 0 {
 			return s, err
 		}
+	}
+
+	if need == Start && f.selectsCluster() && f.selectsWorkers() {
+		s.notef("the cluster has its own workers; to use those in the configuration, run `gdask submit background`")
 	}
 
 	if f.file != "" {

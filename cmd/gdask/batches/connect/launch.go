@@ -19,6 +19,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/config"
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/helper/fsutil"
 )
 
@@ -28,20 +29,35 @@ const (
 	idleTimeout   = 10 * time.Minute
 )
 
-// launch holds what is needed to start the background cluster again, also after a reboot.
-// It is stored as msgpack, and may contain secrets.
+// launch holds what is needed to start the background cluster, or one of its pool groups, again,
+// also after a reboot. It is stored as msgpack, and may contain secrets.
 type launch struct {
 	Version   int
 	Manager   string // --cluster
 	Files     []configFile
 	Environ   []string
-	Directory string // working directory; "" if the configuration does not depend on one
-	Threads   int    // the most that a task has needed
+	Directory string // working directory
+	Threads   int    // per task, if it changes the workers
 	Memory    int64
 
 	// Set by resolve.
 	Values         map[string]string // the user's configuration, by key
 	BatchDirectory string
+	Remote         bool // some workers run on other machines
+
+	// For a group.
+	Group          string
+	Class          string // --worker-class
+	Needs          needs
+	JobTime        time.Duration // time limit that suits Needs.TaskTime
+	NeedsDirectory bool
+	Plain          bool // the workers depend on neither Environ nor Directory
+	Description    string
+
+	// For the cluster.
+	HasGroups bool                  // false if an earlier release wrote the file
+	IsNew     bool                  // it has not started yet
+	Choices   []record.BatchRequest // see latestChoice; newest first
 
 	loaded *settings.Settings // the configuration, if the command has already loaded it
 }
@@ -51,8 +67,9 @@ type configFile struct {
 	Content []byte // used if the file has been removed
 }
 
-func readLaunch(dir string) (*launch, error) {
-	path := filepath.Join(dir, launchFile)
+func readLaunch(dir string) (*launch, error) { return readLaunchFile(filepath.Join(dir, launchFile)) }
+
+func readLaunchFile(path string) (*launch, error) {
 	l := new(launch)
 	f, _, err := fsutil.OpenPrivate(path)
 	if err != nil {
@@ -69,24 +86,33 @@ func readLaunch(dir string) (*launch, error) {
 	return l, nil
 }
 
+// save stores the cluster's launch. It outlives the batches, so it omits their environment.
 func (l *launch) save(dir string) error {
+	if err := l.saveLegacyGroup(); err != nil {
+		return err
+	}
+
+	l.HasGroups = true
+	l.Environ = withPrefixes(l.Environ, configVariables)
+	return l.write(filepath.Join(dir, launchFile))
+}
+
+func (l *launch) write(path string) error {
 	l.Version = launchVersion
-	return fsutil.WritePrivate(filepath.Join(dir, launchFile), func(w io.Writer) error {
+	return fsutil.WritePrivate(path, func(w io.Writer) error {
 		return msgpack.NewEncoder(w).Encode(l)
 	})
 }
 
-// readFiles records the current content of the configuration files, and replaces the ones
-// that no longer exist with copies in dir.
-func (l *launch) readFiles(dir string) error {
+// readFiles records the current content of the configuration files that still exist.
+func (l *launch) readFiles() error {
 	l.Files = slices.Clone(l.Files)
 
 	for i, f := range l.Files {
 		info, err := os.Stat(f.Path)
 		switch {
 		case os.IsNotExist(err) && f.Content != nil:
-			l.Files[i].Path = filepath.Join(dir, "config", strconv.Itoa(i)+"-"+filepath.Base(f.Path))
-			err = fsutil.WritePrivate(l.Files[i].Path, fsutil.Content(f.Content))
+			continue
 		case err == nil && !info.Mode().IsRegular():
 			err = fmt.Errorf("the background cluster cannot read its configuration from %s; use a regular file", f.Path)
 		case err == nil:
@@ -105,15 +131,20 @@ func (l *launch) readFiles(dir string) error {
 func (l *launch) load(defaults []string) (*settings.Settings, error) {
 	sources := config.FromEnvironment(slices.Concat(l.Environ, defaults))
 	sources.Files = nil // l.Files includes $GDASK_CONFIG
+	sources.Directory = l.Directory
+	sources.Contents = map[string][]byte{}
 	for _, f := range l.Files {
 		sources.Files = append(sources.Files, f.Path)
+		sources.Contents[f.Path] = f.Content
 	}
 
-	if l.Manager != "" {
-		sources.Flags = pflag.NewFlagSet("", pflag.ContinueOnError)
-		sources.FlagKeys = settings.ClusterFlagKeys()
-		sources.Flags.String("cluster", "", "")
-		_ = sources.Flags.Set("cluster", l.Manager) // any string is valid
+	sources.Flags = pflag.NewFlagSet("", pflag.ContinueOnError)
+	sources.FlagKeys = settings.ClusterFlagKeys()
+	for name, value := range map[string]string{"cluster": l.Manager, "worker-class": l.Class} {
+		if value != "" {
+			sources.Flags.String(name, "", "")
+			_ = sources.Flags.Set(name, value) // any string is valid
+		}
 	}
 	return settings.Load(sources)
 }
@@ -130,13 +161,18 @@ func (l *launch) resolve(dir string) (s *settings.Settings, err error) {
 	l.Values = s.ExplicitValues()
 	l.BatchDirectory = cmp.Or(s.Options.Scheduler.BatchDirectory, filepath.Join(dir, "batches"))
 	l.Values["cluster.manager"] = cmp.Or(s.Options.Manager, "local")
+	l.Remote = isRemote(&s.Options)
 	return s, nil
 }
 
-// specifiesManager reports whether the configuration says where workers run.
-func (l *launch) specifiesManager() bool {
-	s, err := l.load(nil)
-	return err == nil && (s.IsSet("cluster.manager") || s.IsSet("pools"))
+// isRemote reports whether some workers run on other machines.
+func isRemote(o *cluster.LocalOptions) bool {
+	if len(o.Pools) == 0 {
+		return !cluster.StartsHere(o.Manager)
+	}
+	return slices.ContainsFunc(o.Pools, func(p cluster.PoolOptions) bool {
+		return !cluster.StartsHere(cmp.Or(p.Manager, o.Manager))
+	})
 }
 
 // differences returns the keys that have another value in other.
@@ -146,12 +182,19 @@ func (l *launch) differences(other *launch) []string {
 	return slices.DeleteFunc(slices.Compact(keys), func(key string) bool { return l.Values[key] == other.Values[key] })
 }
 
-// usesDirectory reports whether the configuration may depend on the working directory.
-func (l *launch) usesDirectory() bool {
-	return len(l.Files) > 0 || slices.ContainsFunc(slices.Collect(maps.Values(l.Values)), func(value string) bool {
-		_, err := os.Stat(value)
-		return err == nil && !filepath.IsAbs(value)
-	})
+// hasRelativePaths reports whether the workers' configuration may depend on the working directory.
+func (l *launch) hasRelativePaths() bool {
+	for key, value := range l.Values {
+		mayBePath := strings.Contains(key, "config") || strings.Contains(key, "secrets") || strings.Contains(key, "dir")
+		if !mayBePath || filepath.IsAbs(value) {
+			continue
+		}
+
+		if _, err := os.Stat(filepath.Join(l.Directory, value)); err == nil {
+			return true
+		}
+	}
+	return false
 }
 
 // defaults returns environment variables for the keys that the user has not set in s.
@@ -174,7 +217,6 @@ func (l *launch) defaults(s *settings.Settings, dir string) (environ []string) {
 		pools = []cluster.PoolOptions{{}}
 	}
 
-	remote := false
 	for _, p := range pools {
 		key := "cluster."
 		manager := cmp.Or(p.Manager, s.Options.Manager)
@@ -188,7 +230,6 @@ func (l *launch) defaults(s *settings.Settings, dir string) (environ []string) {
 			continue
 		}
 
-		remote = true
 		if manager == ssh.Name { // each worker uses a whole host
 			set(key+"adapt", fmt.Sprint("0:", countHosts(s)), counts...)
 			continue
@@ -203,7 +244,7 @@ func (l *launch) defaults(s *settings.Settings, dir string) (environ []string) {
 		}
 	}
 
-	if remote { // gdask requires a token or certificates at this address
+	if isRemote(&s.Options) { // gdask requires a token or certificates at this address
 		set("cluster.host", "0.0.0.0", "cluster.interface", "cluster.ip")
 	}
 

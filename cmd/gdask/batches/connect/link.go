@@ -162,10 +162,19 @@ func parseRequest(op string, payload []byte) (*request, error) {
 	r.directory = fields.Identity["directory"]
 	r.needs = fields.Needs
 
+	if o := r.options; o != nil && o.Request.Jobs+o.Request.GPUs > 0 {
+		r.needs = append(r.needs, "-j and --gpus")
+	}
+
 	if name := fields.Name + fields.Batch; name != "" && len(r.batches) == 0 {
 		r.batches = []string{name}
 	}
 	return r, err
+}
+
+// isRetry reports whether r retries a batch, or asks about its runtime in order to.
+func (r *request) isRetry() bool {
+	return r.op == batch.RetryOp || (r.op == runtimesOp && len(r.batches) > 0)
 }
 
 func (r *request) addsTasks() bool { return r.op == batch.SubmitOp || r.op == batch.RetryOp }

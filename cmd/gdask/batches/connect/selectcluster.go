@@ -40,7 +40,7 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 	}
 
 	if r.op == batch.SubmitOp || r.op == runtimesOp {
-		if l, err := s.wanted(nil, false, false); err == nil && l.specifiesManager() {
+		if s.flags.selectsWorkers() {
 			s.hint = backgroundName
 			return nil
 		}

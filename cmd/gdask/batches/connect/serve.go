@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/lockeddir"
@@ -35,9 +36,10 @@ type startupInfo struct {
 }
 
 // ServeInBackground is the background cluster's side of a launch. run must run the cluster
-// with the additional environment variables in defaults, and call ready once it has started.
+// with the given settings and groups, and call ready once it has started.
 func ServeInBackground(
-	ctx context.Context, dir string, run func(defaults []string, ready func(*cluster.LocalCluster) error) error,
+	ctx context.Context, dir string,
+	run func(s *settings.Settings, groups *cluster.Groups, ready func(*cluster.LocalCluster) error) error,
 ) error {
 	lockCtx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -54,6 +56,9 @@ func ServeInBackground(
 	}
 
 	s, err := l.resolve(dir)
+	if err == nil {
+		s, err = l.load(l.defaults(s, dir))
+	}
 	if err != nil {
 		return err
 	}
@@ -71,21 +76,37 @@ func ServeInBackground(
 	path := filepath.Join(dir, startedFile)
 	defer func() { _ = os.Remove(path) }() // the next launch removes it too
 
-	return run(l.defaults(s, dir), func(c *cluster.LocalCluster) error {
+	return run(s, l.groups(dir), func(c *cluster.LocalCluster) error {
 		f := cmp.Or(schedulerfile.Find(c.SchedulerAddress()),
 			&schedulerfile.File{Address: c.SchedulerAddress(), Security: c.Security()})
-		idle := idleTimeout
-		if s.IsSet("distributed.scheduler.idle-timeout") {
-			idle = s.Options.Scheduler.IdleTimeout
-		}
+		watcher.Go(func() { l.expireGroups(watchCtx, dir, c) })
 
-		content := startupInfo{File: *f, Pid: os.Getpid(), Description: describe(c.Pools(), idle)}
-		saveErr := l.save(dir) // a file may have changed since the last launch
+		description := describe(c.Pools(), s.Options.Scheduler.IdleTimeout)
+		content := startupInfo{File: *f, Pid: os.Getpid(), Description: description}
+
+		started := *l
+		started.IsNew = false
+		saveErr := started.save(dir)
 		writeErr := fsutil.WritePrivate(path, func(w io.Writer) error {
 			return json.NewEncoder(w).Encode(content)
 		})
 		return errors.Join(saveErr, writeErr)
 	})
+}
+
+// expireGroups removes the requests of expired batches from time to time.
+func (l *launch) expireGroups(ctx context.Context, dir string, c *cluster.LocalCluster) {
+	for wait.Sleep(ctx, time.Minute) == nil {
+		unlock, err := lockeddir.Lock(ctx, filepath.Join(dir, commandLock))
+		if err != nil {
+			continue
+		}
+
+		if used, err := c.BatchGroups(ctx); err == nil {
+			_ = l.removeUnusedGroups(used) // the next round tries again
+		}
+		unlock()
+	}
 }
 
 // rotateLog moves the content of a large log to a second file. The log is this process's
@@ -108,7 +129,7 @@ func describe(pools []scaling.Pool, idle time.Duration) string {
 	for _, p := range pools {
 		size := units.Count(p.Target, "job")
 		switch a := p.Adaptive; {
-		case a == nil && cluster.StartsHere(p.Manager):
+		case p.Target > 0 && cluster.StartsHere(p.Manager):
 			parts = append(parts, "with "+units.Count(p.Target*p.Threads, "thread"))
 			continue
 		case a != nil && a.Maximum > 0:
@@ -126,7 +147,7 @@ func describe(pools []scaling.Pool, idle time.Duration) string {
 		parts = append(parts, "on "+p.Manager+" with "+size)
 	}
 
-	text := strings.Join(parts, ", and ")
+	text := cmp.Or(strings.Join(parts, ", and "), "without workers")
 	switch {
 	case idle == 0:
 		return text

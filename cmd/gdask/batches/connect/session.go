@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
+	"github.com/vmihailenco/msgpack/v5"
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
@@ -42,14 +44,16 @@ type Session struct {
 	reconnectTimeout time.Duration // reconnectTimeout, except in tests
 	ownDir           string        // of the background cluster of this host and job
 	outage           sync.Once
+	announced        sync.Once // where the batch runs
 
-	mu       sync.Mutex
-	dir      string                                             // ownDir, or the directory in which the batch was found
-	chosen   bool                                               // the cluster has been chosen
-	locate   func(context.Context) (*schedulerfile.File, error) // nil for the background cluster
-	hint     string
-	searched string // the clusters that were searched, if the user named none
-	link     *link  // nil until the next request
+	mu        sync.Mutex
+	dir       string                                             // ownDir, or the directory in which the batch was found
+	chosen    bool                                               // the cluster has been chosen
+	locate    func(context.Context) (*schedulerfile.File, error) // nil for the background cluster
+	hint      string
+	redefined []string // the batch whose runtime a retry may ask about
+	searched  string   // the clusters that were searched, if the user named none
+	link      *link    // nil until the next request
 
 	// launches holds the times at which this session recently started the background cluster.
 	launches []time.Time
@@ -180,13 +184,17 @@ func (s *Session) attempt(ctx context.Context, r *request, payload []byte) ([]by
 		done := logs.WhenSlow(r.wait+slowResponse, func() {
 			s.outage.Do(func() { s.notef("the scheduler is not responding; waiting for up to %v", s.reconnectTimeout) })
 		})
-		response, err = l.sendIfSupported(ctx, r, payload)
+		response, err = s.send(ctx, l, r, payload)
 		done()
 		release()
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+
+	if err == nil && r.op == batch.DeleteOp && s.locate == nil {
+		err = s.removeDeletedGroups(ctx, l)
+	}
 
 	_, isLost := errors.AsType[lostError](err)
 	switch {
@@ -197,6 +205,36 @@ func (s *Session) attempt(ctx context.Context, r *request, payload []byte) ([]by
 	}
 
 	return response, err
+}
+
+// send sends a request over l, with the pool group that prepareBackground has chosen for it.
+func (s *Session) send(ctx context.Context, l *link, r *request, payload []byte) (_ []byte, err error) {
+	switch {
+	case r.options == nil || r.options.Request.Group == "":
+	case r.op == runtimesOp:
+		err = l.send.StartGroup(ctx, r.options.Request.Group)
+	case r.addsTasks():
+		payload, err = withOptions(payload, r.options)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	return l.sendIfSupported(ctx, r, payload)
+}
+
+// withOptions replaces the options in an encoded request.
+func withOptions(payload []byte, o *batch.Options) (_ []byte, err error) {
+	var fields map[string]msgpack.RawMessage
+	if err := msgpack.Unmarshal(payload, &fields); err != nil {
+		return nil, err
+	}
+
+	maps.DeleteFunc(fields, func(_ string, value msgpack.RawMessage) bool { return len(value) == 0 }) // nil values
+	if fields["Options"], err = msgpack.Marshal(o); err != nil {
+		return nil, err
+	}
+	return msgpack.Marshal(fields)
 }
 
 var errFrozen = errors.New("it is frozen or overloaded")
@@ -211,6 +249,18 @@ func (s *Session) route(ctx context.Context, r *request) (l *link, release func(
 			return nil, nil, err
 		}
 		s.chosen = true
+	}
+
+	if s.locate != nil && r.addsTasks() && s.flags.backgroundFlag() != "" {
+		return nil, nil, usagef("%s applies to the background cluster, but the batch is on another; "+
+			"remove it, or submit a new batch", s.flags.backgroundFlag())
+	}
+
+	switch r.op {
+	case batch.DefinitionOp:
+		s.redefined = r.batches
+	case runtimesOp:
+		r.batches = s.redefined
 	}
 
 	release = func() {}

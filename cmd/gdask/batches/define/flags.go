@@ -10,8 +10,12 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/gpus"
 	"github.com/gdask/gdask/sdk/helper/units"
 )
+
+// maxJobs limits -j, since a local worker needs threads and file descriptors for each command.
+const maxJobs = 2000
 
 // A UsageError is a mistake in the flags or arguments, as opposed to one in an input file.
 type UsageError struct{ Err error }
@@ -76,6 +80,10 @@ func AddOptionFlags(set *pflag.FlagSet) (apply func(*batch.Options) error) {
 
 	priority := set.String("priority", "", "tasks with a higher `number` run first (default 0)")
 	flagvalue.IntVar(set, &parsed.Limit, "limit", "", 0, "run at most this many tasks at a time")
+	flagvalue.IntVar(set, &parsed.Request.Jobs, "jobs", "j", 0,
+		"run this many tasks at a time, even on fewer cores, or in more jobs than the default")
+	flagvalue.IntVar(set, &parsed.Request.GPUs, "gpus", "", 0,
+		"GPUs that each task gets for itself, from Slurm or from those visible on this machine")
 	flagvalue.IntVar(set, &parsed.Retries, "retries", "", 0, "run a failed task again up to this many times")
 	flagvalue.IntVar(set, &parsed.MaxFailures, "max-failures", "", 0,
 		"cancel the rest of the batch once this many tasks have failed")
@@ -119,8 +127,48 @@ func AddOptionFlags(set *pflag.FlagSet) (apply func(*batch.Options) error) {
 			}
 		})
 
-		return firstErr
+		if firstErr != nil {
+			return firstErr
+		}
+		return applyRequest(set, &parsed, o)
 	}
+}
+
+// applyRequest applies -j and --gpus, which imply --limit and a resource.
+func applyRequest(set *pflag.FlagSet, parsed, o *batch.Options) error {
+	jobs := parsed.Request.Jobs
+	switch {
+	case set.Changed("jobs") && set.Changed("limit"):
+		return usagef("-j and --limit cannot be combined; -j is also an upper bound")
+	case set.Changed("jobs") && (jobs < 1 || jobs > maxJobs):
+		return usagef("invalid -j: got %d, but it must be between 1 and %d", jobs, maxJobs)
+	case set.Changed("jobs"):
+		o.Request.Jobs = jobs
+		o.Limit = jobs
+	case set.Changed("limit"):
+		o.Request.Jobs = 0
+	}
+
+	hasResource := set.Changed("resources") && o.Resources[gpus.Resource] > 0
+	switch {
+	case set.Changed("gpus") && hasResource:
+		return usagef("--gpus and --resources GPU cannot be combined; use --gpus alone")
+	case parsed.Request.GPUs < 0:
+		return usagef("invalid --gpus: %w", atLeast(parsed.Request.GPUs, 0))
+	case set.Changed("gpus"):
+		o.Request.GPUs = parsed.Request.GPUs
+		delete(o.Resources, gpus.Resource)
+	case hasResource:
+		o.Request.GPUs = 0
+	}
+
+	if o.Request.GPUs > 0 {
+		if o.Resources == nil {
+			o.Resources = map[string]float64{}
+		}
+		o.Resources[gpus.Resource] = float64(o.Request.GPUs)
+	}
+	return nil
 }
 
 func atLeast(n, minimum int) error {

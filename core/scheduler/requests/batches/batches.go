@@ -2,6 +2,7 @@
 package batches
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,6 +65,7 @@ func (b *Batches) Handlers() request.Handlers {
 		batch.DefinitionOp:  handler(definition),
 		batch.CancelTasksOp: handler(cancelTasks),
 		batch.DeleteOp:      handler(deleteBatches),
+		batch.StartGroupOp:  handler(startGroup),
 	}
 }
 
@@ -187,6 +189,11 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 		}
 	}
 
+	warning, err := prepareWorkers(c, r.Name, &r.Options)
+	if err != nil {
+		return s, err
+	}
+
 	s, err = start(c, func(l *loop.Loop) (batch.Submitted, error) {
 		return l.Session().Batches().Submit(l.Session().Now(), r, items)
 	})
@@ -195,6 +202,7 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 	}
 
 	s.Temporary = b.temporary
+	s.Warning = cmp.Or(s.Warning, warning)
 	if s.Resumed {
 		recordChange(c, "resumed", &s, s.Changed+s.Added)
 	} else if s.Batch.Tasks > 1 { // single commands would push everything else out of the history
@@ -236,7 +244,13 @@ func retry(c *request.Call, r batch.RetryRequest) (batch.Submitted, error) {
 		checkAllOutput(c, r.Batch)
 	}
 
+	warning, err := prepareWorkers(c, r.Batch, r.Options)
+	if err != nil {
+		return batch.Submitted{}, err
+	}
+
 	s, err := start(c, func(l *loop.Loop) (batch.Submitted, error) { return machine(l).Retry(l.Session().Now(), r) })
+	s.Warning = cmp.Or(s.Warning, warning)
 	recordChange(c, "retried", &s, s.Changed)
 	return s, err
 }

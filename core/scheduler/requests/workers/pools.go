@@ -174,7 +174,7 @@ func findPool(c *request.Call, o any) (pools options.Pools, name string, err err
 		return nil, "", fmt.Errorf("operation %s: options: %w", c.Operation, err)
 	}
 
-	name = c.Text("pool")
+	name = state.FullPoolName(pools.Pools(), c.Text("pool"))
 
 	var names []string
 	for _, p := range pools.Pools() {

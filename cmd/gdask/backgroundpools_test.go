@@ -1,0 +1,106 @@
+//go:build unix
+
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/sdk/helper/testing/slurmtest"
+)
+
+// submitIn submits a batch from a project's directory, with additional environment variables.
+func (u *backgroundUser) submitIn(dir string, environ []string, args ...string) result {
+	u.t.Helper()
+	return spawnChanged(u.t, func(cmd *exec.Cmd) {
+		cmd.Dir = dir
+		cmd.Env = append(cmd.Env, "HOME="+u.home, "GDASK_CLUSTER__HOST=127.0.0.1", "SLURM_CONF="+os.Getenv("SLURM_CONF"))
+		cmd.Env = append(cmd.Env, environ...)
+	}, append([]string{"submit", "background", "--wait"}, args...)...).result(u.t)
+}
+
+func (u *backgroundUser) wantRequests(want int) {
+	u.t.Helper()
+	if got, _ := os.ReadDir(filepath.Join(u.state, "batches", "requests")); len(got) != want {
+		u.t.Errorf("stored requests: got %v, want %d", got, want)
+	}
+}
+
+func TestBackgroundPools_Projects(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	a := t.TempDir()
+	b := t.TempDir()
+	u.submitIn(a, []string{"KEY=secret-of-a"}, "--", "true").want(t, exitOK)
+	u.submitIn(b, []string{"DASK_TEMPORARY_DIRECTORY=" + b}, "--cluster=local", "-j1", "--", "true").want(t, exitOK)
+	u.wantRequests(1)
+
+	if text, _ := os.ReadFile(filepath.Join(u.state, "launch")); strings.Contains(string(text), "secret-of-a") {
+		t.Error("the launch file has the first submitter's environment")
+	}
+
+	writeIn(t, a, "wide.yaml", "pools: {cpu: {n-workers: 1, threads-per-worker: 333}}")
+	u.submitIn(a, nil, "--config=wide.yaml", "--name=wide", "--", "true").want(t, exitOK)
+	spawn(t, "scale", u.cluster().Address, "cpu=1", "--wait").result(t).want(t, exitOK)
+	u.submitIn(a, nil, "--name=next", "--threads=333", "--", "true").want(t, exitOK, "as configured in")
+	if r := u.submitIn(b, nil, "--", "true"); r.code != exitOK || strings.Contains(r.err, "wide.yaml") {
+		t.Errorf("another project's batch: %+v", r)
+	}
+	u.wantRequests(2)
+
+	u.run("delete", "wide").want(t, exitOK)
+	u.wantRequests(2)
+
+	u.stop()
+	u.run("delete", "next").want(t, exitOK)
+	u.wantRequests(1)
+}
+
+func TestBackgroundPools_Flags(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	submit := func(args ...string) result {
+		environ := []string{"GDASK_CLUSTER__N_WORKERS=1", "GDASK_CLUSTER__THREADS_PER_WORKER=2", "CUDA_VISIBLE_DEVICES=5"}
+		return u.submitIn(u.home, environ, args...)
+	}
+
+	const rendezvous = "touch $GDASK_INDEX; until test -e 1 -a -e 2 -a -e 3 -a -e 4; do sleep 0.05; done"
+	submit("-j4", "--array=1-4", "--", "sh", "-c", rendezvous).want(t, exitOK, "4 done")
+	submit("--limit=4", "--array=1-4", "--", "true").want(t, exitOK, "use -j 4")
+
+	submit("--gpus=1", "--", "sh", "-c", "echo device $CUDA_VISIBLE_DEVICES").want(t, exitOK, "device 5")
+	submit("--gpus=1", "-j2", "--", "true").want(t, exitFailed, "lower -j")
+	submit("--gpus=2", "--", "true").want(t, operate.ExitUsage, "shows 1 GPU")
+	submit("--partition=main", "--", "true").want(t, operate.ExitUsage, "add --cluster slurm")
+	submit("--worker-class=missing", "--", "true").want(t, exitFailed, "missing")
+}
+
+func TestBackgroundPools_RetryKeepsSlurmRequest(t *testing.T) {
+	slurmtest.Start(t, 2)
+	u := newBackgroundUser(t)
+	u.run("submit", "--cluster=slurm", "--partition=missing", "--", "true").want(t, exitFailed, "--partition")
+	u.run("submit", "--cluster=slurm", "--partition=short", "--time-limit=8h", "--", "true").want(t,
+		exitFailed, "lower --time-limit")
+	u.run("submit", "--cluster=slurm", "--name=heavy", "--time-limit=8h", "--account=physics", "--",
+		"sh", "-c", `test -e runs && squeue -h -j "$SLURM_JOB_ID" -o '%l %a'`).want(t, exitOK)
+	u.stop()
+
+	script, awaitStart := u.gated()
+	u.run("submit", "--name=local", "--", "sh", "-c", script).want(t, exitOK, "started a cluster with")
+	awaitStart()
+
+	u.run("retry", "heavy", "--wait").want(t, exitOK, "on slurm")
+	u.run("output", "heavy").want(t, exitOK, "9:00:00 physics")
+
+	writeIn(t, u.home, "open", "")
+	u.run("wait", "local").want(t, exitOK)
+	if runs, _ := os.ReadFile(filepath.Join(u.home, "runs")); len(runs) != 1 {
+		t.Errorf("the local command ran %d times", len(runs))
+	}
+}

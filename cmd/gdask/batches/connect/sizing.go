@@ -1,0 +1,364 @@
+package connect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/builtin/all"
+	"github.com/gdask/gdask/builtin/cluster/kubernetes"
+	"github.com/gdask/gdask/builtin/cluster/slurm"
+	"github.com/gdask/gdask/builtin/cluster/ssh"
+	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/machine"
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/sdk/helper/gpus"
+	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/helper/units"
+	"github.com/gdask/gdask/sdk/scaling"
+)
+
+// spareJobTime is how long a job keeps accepting tasks that have a time limit, if Slurm allows it.
+const spareJobTime = time.Hour
+
+// needs holds the options of a batch that change its workers, other than threads and memory.
+type needs struct {
+	Partition, Account string
+	TaskTime           time.Duration
+	Jobs               int
+	GPUs               int      // per Slurm job
+	Devices            []string // the GPUs of a local worker
+}
+
+func usagef(format string, args ...any) error {
+	return &operate.Error{Code: operate.ExitUsage, Err: fmt.Errorf(format, args...)}
+}
+
+// setNeeds records what the configured pools lack for a batch with options o.
+func (l *launch) setNeeds(configured cluster.LocalOptions, o *batch.Options) error {
+	if err := configured.ResolvePools(); err != nil {
+		return err
+	}
+
+	r := &o.Request
+	usesSlurm := false
+	declaresGPUs := false
+	for _, p := range configured.Pools {
+		usesSlurm = usesSlurm || p.Manager == slurm.Name
+		declaresGPUs = declaresGPUs || p.Resources[gpus.Resource] > 0
+		if r.WorkerClass != "" && !strings.EqualFold(p.WorkerClass, cluster.WorkerClass(r.WorkerClass)) {
+			return usagef("--worker-class is %s, but the configuration gives pool %q the class %s; remove one of them",
+				r.WorkerClass, p.Name, p.WorkerClass)
+		}
+	}
+
+	// The request reaches only the built-in manager, in the cluster's process.
+	manager := configured.Plugins.Managers[slurm.Name]
+	usesSlurm = usesSlurm && manager.Run == "" && !manager.Override
+	if !usesSlurm && r.Partition+r.Account != "" {
+		return usagef("--partition and --account apply only to the built-in Slurm manager; " +
+			"add --cluster slurm, or remove them")
+	}
+
+	count := int(math.Ceil(o.Resources[gpus.Resource]))
+	if usesSlurm {
+		l.Needs = needs{Partition: r.Partition, Account: r.Account, TaskTime: o.TimeLimit}
+		if r.GPUs > 0 || !declaresGPUs {
+			l.Needs.GPUs = count
+		}
+	}
+
+	if !l.Remote && count > 0 && !declaresGPUs {
+		l.Needs.Devices = gpus.Visible(l.Environ)
+		if r.GPUs > len(l.Needs.Devices) {
+			return usagef("--gpus is %d, but CUDA_VISIBLE_DEVICES or nvidia-smi shows %s on this machine; "+
+				"lower --gpus, or use --cluster slurm", r.GPUs, units.Count(len(l.Needs.Devices), "GPU"))
+		}
+	}
+
+	// Local batches share one worker, unless -j asks for more than it has.
+	threads := max(o.Threads, 1)
+	p := &configured.Pools[0]
+	if l.Remote || r.Jobs*threads > cmp.Or(p.Threads*max(p.Workers, 1), machine.LocalCapacity().Cores) {
+		l.Needs.Jobs = r.Jobs
+		l.Threads = threads
+	}
+	if l.Remote {
+		l.Memory = o.Memory
+	}
+	return nil
+}
+
+// clusterOptions returns the options of the group's pools, and the settings that explain their errors.
+func (l *launch) clusterOptions(dir string) (o cluster.LocalOptions, s *settings.Settings, err error) {
+	// The manager may have come from a file in the user's configuration directory, which is not stored.
+	pinned := []string{"GDASK_CLUSTER__MANAGER=" + l.Values["cluster.manager"]}
+	if s, err = l.load(pinned); err != nil {
+		return o, nil, err
+	}
+	if l.Remote && !isRemote(&s.Options) {
+		return o, nil, errNoLongerRemote
+	}
+	if s, err = l.load(append(l.defaults(s, dir), pinned...)); err != nil {
+		return o, nil, err
+	}
+
+	if o, err = s.ClusterOptions(); err == nil {
+		err = o.ResolvePools()
+	}
+	if err != nil {
+		return o, nil, s.Explain(err)
+	}
+
+	devices := l.addGPUs(o.Pools)
+	for i := range o.Pools {
+		if p := &o.Pools[i]; p.Manager == slurm.Name && p.TimeLimit == 0 {
+			p.TimeLimit = l.JobTime
+		}
+	}
+	if len(o.Pools) == 1 && l.Group != "" {
+		l.enlarge(&o.Pools[0])
+	}
+
+	if !l.Plain {
+		l.setContext(&o.Plugins, devices)
+	}
+	return o, s, nil
+}
+
+// addGPUs declares the GPUs of the pools that have some, or else of the first that can get them. It
+// returns the number of devices per worker, by pool.
+func (l *launch) addGPUs(pools []cluster.PoolOptions) map[string]int {
+	count := max(l.Needs.GPUs, len(l.Needs.Devices))
+	if count == 0 {
+		return nil
+	}
+
+	devices := map[string]int{}
+	for _, p := range pools {
+		if n := p.Resources[gpus.Resource]; n > 0 {
+			devices[p.Name] = int(math.Ceil(n))
+		}
+	}
+	if len(devices) > 0 {
+		return devices
+	}
+
+	first := slices.IndexFunc(pools, func(p cluster.PoolOptions) bool { return p.Manager == slurm.Name })
+	p := &pools[max(first, 0)]
+	resources := map[string]float64{}
+	maps.Copy(resources, p.Resources)
+	resources[gpus.Resource] = float64(count)
+	p.Resources = resources
+	return map[string]int{p.Name: count}
+}
+
+// enlarge raises the limits of a group's only pool to what its batches need.
+func (l *launch) enlarge(p *cluster.PoolOptions) {
+	jobs := l.Needs.Jobs
+	adapt := *cmp.Or(p.Adapt, &scaling.Adaptive{Minimum: max(p.Workers, 0), Maximum: max(p.Workers, 1)})
+	adapt.TargetDuration = time.Millisecond // -j applies however short the tasks are
+
+	if !l.Remote && jobs > 0 { // a worker for each of the batches that run at the same time
+		adapt.Minimum = 1
+		adapt.Maximum = defaultJobs
+		p.Adapt = &adapt
+		p.Workers = 1
+		p.Threads = jobs * l.Threads
+		if p.MemoryLimit == "auto" {
+			p.MemoryLimit = strconv.FormatInt(machine.LocalCapacity().Memory, 10)
+		}
+		if len(p.Resources) > 0 { // further workers would multiply them
+			adapt.Maximum = 1
+		}
+	}
+	if !l.Remote || p.Manager == ssh.Name {
+		return
+	}
+
+	if p.Threads > 0 {
+		p.Threads = max(p.Threads, l.Threads)
+	}
+	if limit, err := units.ParseBytes(p.MemoryLimit); err == nil && limit > 1 && limit < l.Memory {
+		p.MemoryLimit = strconv.FormatInt(l.Memory, 10)
+	}
+	if state.UsableLifetime(p.TimeLimit) < l.Needs.TaskTime {
+		p.TimeLimit = l.JobTime
+	}
+
+	if jobs > 0 {
+		p.Adapt = &adapt
+		if adapt.Maximum > 0 { // the batch's limit keeps larger jobs from reaching this
+			adapt.Maximum = max(adapt.Maximum, jobs)
+		}
+	}
+}
+
+// setContext makes plugins and managers run with the submitter's environment and directory.
+func (l *launch) setContext(s *plugins.Settings, devices map[string]int) {
+	session := slices.DeleteFunc(os.Environ(), func(entry string) bool { return !isSessionVariable(entry) })
+	submitted := slices.DeleteFunc(slices.Clone(l.Environ), func(entry string) bool {
+		if socket, ok := strings.CutPrefix(entry, "SSH_AUTH_SOCK="); ok {
+			_, err := os.Stat(socket)
+			return err != nil
+		}
+		return isSessionVariable(entry) || (l.Remote && hasAnyPrefix(entry, gpus.Variables))
+	})
+	s.Environ = process.FullEnvironment(withoutPrefixes(append(session, submitted...), []string{"GDASK_CONFIG="}), nil)
+
+	// A group that projects share may outlive the directory of the first.
+	if info, err := os.Stat(l.Directory); err == nil && info.IsDir() && l.NeedsDirectory {
+		s.Directory = l.Directory
+	}
+
+	s.BuiltinManagers = all.Managers()
+	for i, class := range s.BuiltinManagers {
+		if class.Name() == slurm.Name {
+			s.BuiltinManagers[i] = slurm.NewFor(slurm.Request{
+				Environ:   s.Environ,
+				Directory: s.Directory,
+				Partition: l.Needs.Partition,
+				Account:   l.Needs.Account,
+				GPUs:      devices,
+				NeedsTime: l.Needs.TaskTime > 0,
+			})
+		}
+	}
+
+	// These managers use the environment of their process.
+	managers := map[string]plugins.ManagerSettings{}
+	maps.Copy(managers, s.Managers)
+	for _, name := range []string{ssh.Name, kubernetes.Name} {
+		manager := managers[name]
+		manager.Run = plugins.RunProcess
+		managers[name] = manager
+	}
+	s.Managers = managers
+}
+
+// sizeJobs chooses the time limit of the group's jobs, and checks that they would be accepted.
+func (s *Session) sizeJobs(ctx context.Context, l *launch) error {
+	task := l.Needs.TaskTime
+	if task == 0 {
+		return s.checkJobs(ctx, l)
+	}
+
+	shortest := task.Truncate(time.Minute)
+	for state.UsableLifetime(shortest) < task {
+		shortest += time.Minute
+	}
+
+	l.JobTime = task.Truncate(time.Minute) + spareJobTime
+	for _, entry := range withPrefixes(l.Environ, []string{"SBATCH_TIMELIMIT="}) {
+		_, value, _ := strings.Cut(entry, "=")
+		if limit, _ := units.ParseSlurmTime(value); limit >= shortest {
+			l.JobTime = limit
+		}
+	}
+
+	err := s.checkJobs(ctx, l)
+	if err == nil {
+		return nil
+	}
+
+	l.JobTime = shortest // sbatch does not say what a QOS allows
+	if limit, ok := errors.AsType[*slurm.TimeLimitError](err); ok {
+		if limit.Maximum < shortest {
+			return fmt.Errorf("--time-limit is %v, but %s limits jobs to %v, including the worker's startup; "+
+				"lower --time-limit to %v, or choose another --partition",
+				task, limit.Source, limit.Maximum, state.UsableLifetime(limit.Maximum))
+		}
+		l.JobTime = limit.Maximum
+	}
+	return s.checkJobs(ctx, l)
+}
+
+// checkJobs describes the group, and asks its cluster managers whether they would accept the jobs.
+// An adaptive pool would otherwise start, and leave the batch waiting.
+func (s *Session) checkJobs(ctx context.Context, l *launch) error {
+	o, loaded, err := l.clusterOptions(s.dir)
+	if err != nil {
+		return err
+	}
+
+	pools, err := o.PlannedPools()
+	if err != nil {
+		return loaded.Explain(err)
+	}
+
+	l.Description = describe(pools, 0) + l.describeNeeds(&o)
+	if !l.Remote {
+		return nil
+	}
+
+	notes, err := cluster.CheckJobs(ctx, o)
+	if limit, ok := errors.AsType[*slurm.TimeLimitError](err); ok {
+		return limit
+	}
+	if err != nil {
+		return fmt.Errorf("%w%s", loaded.Explain(err), flagHint(err))
+	}
+
+	// The Slurm manager's only warning is that Slurm cannot be reached, which is an error here.
+	if len(notes) > 0 && o.Manager == slurm.Name {
+		return loaded.Explain(notes[0])
+	}
+
+	for _, note := range append(notes, loaded.TimeLimitNotes()...) {
+		s.notef("%v", loaded.Explain(note))
+	}
+	return nil
+}
+
+// flagHint names the flags that could make sbatch accept a job.
+func flagHint(err error) string {
+	hints := []struct{ match, flags string }{
+		{"gres", "--gpus or --partition"},
+		{"ime limit", "--time-limit or --partition"},
+		{"node configuration", "--threads, --memory, --gpus or --partition"},
+		{"account", "--account or --partition"},
+		{"partition", "--partition"},
+		{"sbatch: ", "--threads, --memory, --time-limit, --partition or --account"},
+	}
+	for _, hint := range hints {
+		if strings.Contains(err.Error(), hint.match) {
+			return "; for this batch, change " + hint.flags
+		}
+	}
+	return ""
+}
+
+// describeNeeds returns what describe leaves out.
+func (l *launch) describeNeeds(o *cluster.LocalOptions) string {
+	parts := []string{""}
+	if limit := o.Pools[0].TimeLimit; limit > 0 && len(o.Pools) == 1 {
+		parts = append(parts, units.FormatDuration(limit)+" each")
+	}
+	if n := max(l.Needs.GPUs, len(l.Needs.Devices)); n > 0 {
+		parts = append(parts, units.Count(n, "GPU"))
+	}
+
+	named := [][2]string{{"partition", l.Needs.Partition}, {"account", l.Needs.Account}, {"worker class", o.WorkerClass}}
+	for _, pair := range named {
+		if pair[1] != "" {
+			parts = append(parts, pair[0]+" "+pair[1])
+		}
+	}
+
+	if l.Remote {
+		parts = append(parts, withPrefixes(l.Environ, []string{"SBATCH_PARTITION=", "SBATCH_ACCOUNT="})...)
+	}
+	return strings.Join(parts, ", ")
+}

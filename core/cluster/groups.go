@@ -1,0 +1,330 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/core/machine"
+	"github.com/gdask/gdask/core/scheduler"
+	"github.com/gdask/gdask/core/scheduler/requests/batches"
+	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/wait"
+)
+
+const (
+	groupCheckInterval = 2 * time.Second
+	groupIdleTimeout   = 30 * time.Second // until a group without work is stopped
+	groupRetryDelay    = 30 * time.Second // after a group has failed to start
+	groupStartTimeout  = 2 * time.Minute
+)
+
+// Groups configures a cluster that has no pools of its own. It starts a group of pools for the
+// batches that name it, and stops the group when they have finished.
+type Groups struct {
+	// Load returns a group's options. Of the scheduler's options, only its host applies. explain
+	// rewrites errors that name these options.
+	Load func(name string) (o LocalOptions, explain func(error) error, err error)
+
+	// Default is the group for batches that name none. With StartDefault, it starts with the cluster.
+	Default      string
+	StartDefault bool
+}
+
+// poolGroups runs the groups of a cluster. Each is a LocalCluster with its own pools, worker classes
+// and managers, and with the scheduler and journal of the parent, which also scales the pools.
+type poolGroups struct {
+	*Groups
+	parent    *LocalCluster
+	scheduler *scheduler.Scheduler
+
+	lock     chan struct{} // guards the fields below; held during startup, and while a group starts or stops
+	running  map[string]*LocalCluster
+	usedAt   map[string]time.Time
+	failedAt map[string]time.Time
+	latest   string // the group that was used last
+}
+
+func newPoolGroups(c *LocalCluster, groups *Groups) *poolGroups {
+	g := &poolGroups{
+		Groups:    groups,
+		parent:    c,
+		scheduler: c.scheduler.(*scheduler.Scheduler),
+		lock:      make(chan struct{}, 1),
+		running:   map[string]*LocalCluster{},
+		usedAt:    map[string]time.Time{},
+		failedAt:  map[string]time.Time{},
+	}
+	g.lock <- struct{}{} // released by run
+	return g
+}
+
+var _ batches.GroupStarter = clientPools{}
+
+// DefaultGroup implements batches.GroupStarter.
+func (c clientPools) DefaultGroup() string {
+	if c.groups == nil {
+		return ""
+	}
+	return c.groups.Default
+}
+
+// StartGroup implements batches.GroupStarter.
+func (c clientPools) StartGroup(ctx context.Context, name string) error {
+	if c.groups == nil {
+		return nil
+	}
+	return c.groups.withLock(ctx, func() error { return c.groups.use(c.ctx, name) }) //nolint:contextcheck // Close aborts it
+}
+
+// BatchGroups returns the groups of all stored batches, and for each whether a batch needs it now.
+// The cluster must use [Groups].
+func (c *LocalCluster) BatchGroups(ctx context.Context) (map[string]bool, error) {
+	return c.groups.scheduler.BatchGroups(ctx)
+}
+
+func (g *poolGroups) withLock(ctx context.Context, fn func() error) error {
+	select {
+	case g.lock <- struct{}{}:
+		defer func() { <-g.lock }()
+		return fn()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// restore starts the groups that have work, or jobs from before a restart.
+func (g *poolGroups) restore(ctx context.Context) error {
+	if j := g.parent.journal; j != nil {
+		previous := slices.Clone(j.previous)
+
+		// Until the group "" has started, its workers look like ones that were added by hand.
+		slices.SortFunc(previous, func(a, b savedPool) int {
+			return strings.Compare(state.GroupOf(a.Name), state.GroupOf(b.Name))
+		})
+		for _, old := range previous {
+			if len(old.jobs) > 0 && !StartsHere(old.Manager) {
+				g.useOrReport(ctx, state.GroupOf(old.Name))
+			}
+		}
+	}
+
+	if err := g.reconcile(ctx); err != nil || !g.StartDefault {
+		return err
+	}
+	return g.use(ctx, g.Default)
+}
+
+// run starts and stops groups until the cluster closes. It then keeps the lock, so that no group
+// starts during shutdown.
+func (g *poolGroups) run() {
+	<-g.lock
+	defer func() { g.lock <- struct{}{} }()
+
+	ctx := g.parent.ctx
+	for wait.Sleep(ctx, groupCheckInterval) == nil {
+		_ = g.withLock(ctx, func() error { return g.reconcile(ctx) }) // fails only during shutdown
+	}
+}
+
+// reconcile starts the groups that batches need, and stops idle ones. The latest stays for the next batch.
+func (g *poolGroups) reconcile(ctx context.Context) error {
+	needed, err := g.scheduler.BatchGroups(ctx)
+	if err != nil {
+		return err
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(needed)) {
+		if needed[name] {
+			g.useOrReport(ctx, name)
+		}
+	}
+
+	for name := range g.running {
+		if !needed[name] && name != g.latest && time.Since(g.usedAt[name]) > groupIdleTimeout {
+			g.stop(ctx, name)
+		}
+	}
+	return nil
+}
+
+func (g *poolGroups) useOrReport(ctx context.Context, name string) {
+	if time.Since(g.failedAt[name]) < groupRetryDelay {
+		return
+	}
+
+	if err := g.use(ctx, name); err != nil && ctx.Err() == nil {
+		g.failedAt[name] = time.Now()
+		g.scheduler.SetGroupProblem(name, fmt.Sprintf("%v; trying again every %v", err, groupRetryDelay))
+		g.parent.log.Warn("failed to start the pools of a batch", "group", name, "error", err)
+	}
+}
+
+// use starts a group unless it is running.
+func (g *poolGroups) use(ctx context.Context, name string) error {
+	if g.running[name] == nil {
+		o, explain, err := g.Load(name)
+		if err == nil {
+			err = explain(g.start(ctx, name, o))
+		}
+		if err != nil {
+			g.stop(ctx, name)
+			return fmt.Errorf("cannot start the batch's workers: %w", err)
+		}
+
+		delete(g.failedAt, name)
+		g.scheduler.SetGroupProblem(name, "")
+	}
+
+	g.usedAt[name] = time.Now()
+	g.latest = name
+	return nil
+}
+
+func (g *poolGroups) start(ctx context.Context, name string, o LocalOptions) error {
+	ctx, cancel := context.WithTimeout(ctx, groupStartTimeout)
+	defer cancel()
+
+	group, err := g.assemble(o) //nolint:contextcheck // the group outlives startup
+	if err != nil {
+		return err
+	}
+	g.running[name] = group
+
+	if err := errors.Join(group.resolveClasses(ctx)...); err != nil {
+		return err
+	}
+
+	isRemote := false
+	for i := range group.settings {
+		s := &group.settings[i]
+		s.group = name
+		s.Name = strings.Trim(name+"-"+s.Name, "-")
+		isRemote = isRemote || !s.onThisMachine()
+	}
+
+	if isRemote {
+		if group.options.ContactAddress, err = g.listenForJobs(ctx, group.options.Scheduler.Listen[0]); err != nil {
+			return fmt.Errorf("listen for jobs: %w; set cluster.host or cluster.interface", err)
+		}
+	}
+
+	err = group.startPools(ctx)
+	g.publishPools()
+	if err == nil && !isRemote {
+		err = group.awaitStart(ctx)
+	}
+
+	g.parent.scaleByLoad() //nolint:contextcheck // the scheduler must know the pools before it accepts the batch
+	return err
+}
+
+// assemble creates a group without starting it.
+func (g *poolGroups) assemble(o LocalOptions) (*LocalCluster, error) {
+	c := g.parent
+	o.Name = c.options.Name
+	o.Logger = c.options.Logger
+	o.Security = c.options.Security
+	o.Plugins.Output = c.options.Plugins.Output
+	o.Plugins.Protocols = c.options.Plugins.Protocols
+	o.Scheduler.Transports = c.options.Scheduler.Transports
+	o.Scheduler.Programs = c.options.Scheduler.Programs
+
+	o, pools, err := o.withDefaults(machine.LocalCapacity())
+	if err != nil {
+		return nil, err
+	}
+
+	settings, err := o.pluginSettings()
+	if err != nil {
+		return nil, err
+	}
+
+	group, err := assemble(o, pools, settings, g.scheduler)
+	if err != nil {
+		return nil, err
+	}
+
+	group.isGroup = true
+	group.journal = c.journal
+	group.log = c.log
+	group.changed = c.changed
+	return group, nil
+}
+
+// listenForJobs makes the scheduler reachable at the host of the address wanted, and returns the
+// address for jobs. It uses the scheduler's port, which stays the same after a restart.
+func (g *poolGroups) listenForJobs(ctx context.Context, wanted string) (string, error) {
+	o := &g.parent.options
+	ownHost, _, ownErr := comm.SplitHostPort(o.Scheduler.Listen[0], 0)
+	host, _, wantedErr := comm.SplitHostPort(wanted, 0)
+	isDefault := net.ParseIP(host).IsUnspecified()
+	hasHosts := ownErr == nil && wantedErr == nil
+	if !hasHosts || o.ContactAddress != "" || host == ownHost || (isDefault && !comm.IsLoopback(o.Scheduler.Listen[0])) {
+		return g.parent.contactAddress(), nil
+	}
+
+	if isDefault { // the wildcard would collide with the loopback listener
+		host = comm.RoutableIP()
+	}
+
+	scheme, _ := comm.Split(g.scheduler.Address(), "")
+	_, port, err := comm.SplitHostPort(g.scheduler.Address(), 0)
+	if err != nil {
+		return "", err
+	}
+
+	hostPort := comm.JoinHostPort(host, port)
+	resolved, err := net.ResolveTCPAddr("tcp", hostPort)
+	if err == nil && !net.ParseIP(ownHost).IsUnspecified() {
+		err = g.scheduler.AddListener(ctx, comm.Join(scheme, resolved.String()))
+	}
+	return comm.Join(scheme, hostPort), err
+}
+
+// publishPools passes the pools of all groups to the parent.
+func (g *poolGroups) publishPools() {
+	var pools []*workerPool
+	for _, name := range slices.Sorted(maps.Keys(g.running)) {
+		pools = append(pools, g.running[name].allPools()...)
+	}
+
+	c := g.parent
+	c.mu.Lock()
+	c.pools = pools
+	c.mu.Unlock()
+	c.poolsReplaced.Notify()
+}
+
+// stop stops a group's workers and removes it, if it exists.
+func (g *poolGroups) stop(ctx context.Context, name string) {
+	group := g.running[name]
+	if group == nil {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
+	defer cancel()
+
+	// Jobs that could not be cancelled stay in the journal, for the next process.
+	workersErr := group.stopWorkers(ctx, group.allPools())
+	if workersErr == nil && group.journal != nil {
+		for _, p := range group.allPools() {
+			group.journal.write(&p.saved, nil)
+		}
+	}
+
+	delete(g.running, name)
+	delete(g.usedAt, name)
+	g.publishPools()
+
+	if err := errors.Join(workersErr, group.closePlugins(ctx)); err != nil {
+		g.parent.log.Warn("failed to stop the pools of finished batches", "group", name, "error", err)
+	}
+}

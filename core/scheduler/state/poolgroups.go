@@ -1,0 +1,108 @@
+package state
+
+import (
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+	sdkscaling "github.com/gdask/gdask/sdk/scaling"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// A pool group is the set of pools that a cluster starts for the batches with one request. The
+// names of its pools and workers begin with its own, so workers of any release can be members.
+// All other pools form the group "".
+
+var groupPrefix = lazyregexp.New(`^batches-[0-9a-f]{12}\b`)
+
+// GroupName returns the name of the pool group for a request with the given digest.
+func GroupName(digest [32]byte) string { return fmt.Sprintf("batches-%x", digest[:6]) }
+
+// GroupOf returns the group of the pool or worker with the given name.
+func GroupOf(name string) string { return groupPrefix().FindString(name) }
+
+// fitsGroup keeps a batch's tasks in its own pools.
+func (l *restrictions) fitsGroup(w *worker) bool {
+	return l.group == w.group || w.servesAllGroups || !l.isBatch()
+}
+
+// assignGroup sets the group of a connected worker. One that the user has added by hand runs every
+// batch, provided that it cannot be mistaken for a member of a pool.
+func (ix *workerIndex) assignGroup(w *worker) {
+	hasUnnamedGroup := slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return p.next.group == "" })
+	w.group = GroupOf(w.registration.Name)
+	w.servesAllGroups = w.group == "" && len(ix.pools) > 0 && !hasUnnamedGroup
+}
+
+// SetGroupProblem says why a pool group cannot start. Problem is empty once it has started.
+type SetGroupProblem struct{ Group, Problem string }
+
+func (e SetGroupProblem) apply(m *Machine) {
+	if m.workers.groupProblems == nil {
+		m.workers.groupProblems = map[string]string{}
+	}
+
+	m.workers.groupProblems[e.Group] = e.Problem
+	if e.Problem == "" {
+		delete(m.workers.groupProblems, e.Group)
+	}
+}
+
+// GroupCapacity returns how many tasks with the given needs the group's workers can run at a time,
+// once its pools have grown to their maximum. It returns +Inf if that is not known yet.
+func (m *Machine) GroupCapacity(group string, needs wire.Resources) (tasks float64) {
+	l := &restrictions{program: batchProgram, group: group}
+	l.setNeeds(needs)
+
+	known := false
+	add := func(w *worker, count int) {
+		if count == 0 || !l.fitsGroup(w) {
+			return
+		}
+		known = true
+
+		n := float64(w.registration.NThreads)
+		for name, need := range l.resources {
+			n = min(n, math.Floor(w.offers(name)/need+1e-9))
+		}
+		tasks += n * float64(count)
+	}
+
+	for _, p := range m.workers.pools {
+		add(p.next, p.Maximum)
+	}
+	for _, w := range m.workers.list {
+		if !w.inPool {
+			add(w, 1)
+		}
+	}
+
+	if !known {
+		return math.Inf(1)
+	}
+	return tasks
+}
+
+// LegacyWorkerWith returns the name of a worker in the group that has more than the given amount of
+// a resource, and whose release predates the assignment of GPUs. It returns "" if there is none.
+func (m *Machine) LegacyWorkerWith(group, resource string, amount float64) string {
+	l := &restrictions{program: batchProgram, group: group}
+	for _, w := range m.workers.list {
+		if r := &w.registration; l.fitsGroup(w) && r.RunsBatches && !r.ReportsStarts && w.offers(resource) > amount {
+			return r.Name
+		}
+	}
+	return ""
+}
+
+// FullPoolName returns the name of the only pool that a group's configuration calls name, or else name.
+func FullPoolName(pools []sdkscaling.Pool, name string) string {
+	matches := slices.DeleteFunc(slices.Clone(pools), func(p sdkscaling.Pool) bool {
+		return p.Name != name && p.Name != GroupOf(p.Name)+"-"+name
+	})
+	if len(matches) == 1 {
+		return matches[0].Name
+	}
+	return name
+}
