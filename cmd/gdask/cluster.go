@@ -65,7 +65,7 @@ func (a *app) runInBackground(ctx context.Context, dir string) error {
 			return err
 		}
 
-		s, err := a.check(s, checkClusterCertificates)
+		s, err := a.check(s, checkClusterCertificates) //nolint:contextcheck // it only inspects local files
 		if err != nil {
 			return err
 		}

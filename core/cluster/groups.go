@@ -80,7 +80,7 @@ func (c clientPools) StartGroup(ctx context.Context, name string) error {
 	if c.groups == nil {
 		return nil
 	}
-	return c.groups.withLock(ctx, func() error { return c.groups.use(c.ctx, name) }) //nolint:contextcheck // Close aborts it
+	return c.groups.withLock(ctx, func() error { return c.groups.use(c.ctx, name) }) // Close aborts it
 }
 
 // BatchGroups returns the groups of all stored batches, and for each whether a batch needs it now.
@@ -191,7 +191,7 @@ func (g *poolGroups) start(ctx context.Context, name string, o LocalOptions) err
 	ctx, cancel := context.WithTimeout(ctx, groupStartTimeout)
 	defer cancel()
 
-	group, err := g.assemble(o) //nolint:contextcheck // the group outlives startup
+	group, err := g.assemble(o)
 	if err != nil {
 		return err
 	}

@@ -385,7 +385,8 @@ func (m *Machine) Task(k wire.Key) (TaskInfo, bool) {
 	}
 
 	if l := t.restrictions; l != nil {
-		i.TaskRestrictions = TaskRestrictions{l.runtime, strings.TrimPrefix(l.program, batchProgram+l.group), slices.Clone(l.workers), l.loose, userResources(l.resources)}
+		program := strings.TrimPrefix(l.program, batchProgram+l.group)
+		i.TaskRestrictions = TaskRestrictions{l.runtime, program, slices.Clone(l.workers), l.loose, userResources(l.resources)}
 	}
 
 	for _, d := range t.dependencies {

@@ -3,6 +3,7 @@
 package command
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strings"
@@ -31,8 +32,9 @@ func TestRun_Limits(t *testing.T) {
 		}
 
 		c.Args = []string{"/missing"}
-		if err := newRunner(t).Run(t.Context(), c); err == nil || err.(*Error).ExitCode != 127 {
-			t.Errorf("a missing program: %v", err)
+		startErr := newRunner(t).Run(t.Context(), c)
+		if e, ok := errors.AsType[*Error](startErr); !ok || e.ExitCode != 127 {
+			t.Errorf("a missing program: %v", startErr)
 		}
 	}
 }

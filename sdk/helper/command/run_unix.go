@@ -205,7 +205,7 @@ func peakMemory(child *unix.Rusage) int64 {
 		return 0
 	}
 
-	size := int64(child.Maxrss) //nolint:unconvert // it has 32 bits on some platforms
+	size := int64(child.Maxrss) // it has 32 bits on some platforms
 	if runtime.GOOS == "darwin" {
 		return size
 	}

@@ -73,7 +73,7 @@ func (w *Worker) add(ctx context.Context, submitted Task) (*startedTask, error) 
 
 	w.tasks[submitted.Key] = t
 	t.msg.Key = wire.StrKey(submitted.Key)
-	t.run = w.newRun(t)
+	t.run = w.newRun(t) //nolint:contextcheck // a run has its own context
 	return t, nil
 }
 
