@@ -254,6 +254,11 @@ func (m *Machine) checkLostRun(r *stoppingRun) {
 		return
 	}
 
+	// A worker that knows its time limit leaves ahead of it, so its job ends for another reason.
+	if expired := w.secondsLeft < w.registration.Lifetime.Seconds()/10; expired && !r.Suspected && !d.IsHostFailure() {
+		d.Reason = failure.TimeLimit
+	}
+
 	crashed := r.Suspected && !d.expected && !d.IsHostFailure() && d.Reason != failure.TimeLimit
 	r.Suspected = (crashed || d.OutOfMemory) && d.mayBeCausedBy(r.Key)
 	r.Death = &d.Death

@@ -92,3 +92,14 @@ func TestBatchEnd_AwaitsReportOfPool(t *testing.T) {
 		t.Errorf("after the report: %+v", ends)
 	}
 }
+
+func TestBatchEnd_RecognizesEndOfLifetime(t *testing.T) {
+	r := newBatchRig()
+	r.workers.list[0].registration.Lifetime = time.Hour
+	r.workers.list[0].secondsLeft = 10
+
+	r.Apply(r.now, RemoveWorker{Address: "w", Expected: true})
+	if ends := r.TakeBatchEnds(); len(ends) != 1 || ends[0].Death.Reason != failure.TimeLimit {
+		t.Errorf("got %+v", ends)
+	}
+}

@@ -29,6 +29,7 @@ type taskRun struct {
 	since     time.Duration
 	ended     bool
 	cancelled bool
+	cleansUp  bool // the command has abandoned its work, and will exit
 	alone     bool // the worker reserved all of its memory for the run
 	seceded   bool
 	hasLeft   bool   // the run has seceded at least once
@@ -102,8 +103,9 @@ func (x *executor) cancel(k wire.Key) {
 
 	if slices.Contains(x.running, r) && !x.worker.python && x.worker.world.chance(70) {
 		grace := 2 * time.Millisecond
-		if r.item != nil { // commands clean up
-			grace = 500 * time.Millisecond
+		if r.item != nil {
+			r.cleansUp = true
+			grace = 2 * time.Second
 		}
 		x.worker.world.after(x.worker.world.between(0, grace), func() { x.worker.post(r.finishCancelled) })
 	}
@@ -213,7 +215,7 @@ func (r *taskRun) after(d time.Duration, do func()) {
 	n := r.executor.worker
 	n.world.after(d, func() {
 		n.post(func() {
-			if !r.ended {
+			if !r.ended && !r.cleansUp {
 				do()
 			}
 		})
