@@ -244,10 +244,10 @@ func (m *Machine) checkLostRun(r *stoppingRun) {
 
 	var timeout time.Duration
 	switch {
-	case d.Reported || d.Cause != "":
-	case w.inPool && !w.isExitReported():
+	case d.explained || d.Cause != "":
+	case w.inPool:
 		timeout = jobReportTimeout
-	case r.Suspected:
+	case r.Suspected && !d.Reported:
 		timeout = exitReportTimeout
 	}
 	if m.event.now.Sub(w.lastSeen) < timeout {
@@ -283,7 +283,7 @@ func (m *Machine) explainLostRuns(e WorkerExit) {
 			continue
 		}
 
-		if !r.worker.death.Reported {
+		if !r.worker.death.explained {
 			r.worker.setReport(e)
 		}
 		m.checkLostRun(r)

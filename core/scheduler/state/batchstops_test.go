@@ -83,6 +83,7 @@ func TestBatchEnd_AwaitsReportOfPool(t *testing.T) {
 	r := newBatchRig()
 	r.workers.list[0].inPool = true
 	r.Apply(r.now, RemoveWorker{Address: "w", Expected: true})
+	r.Apply(r.now, WorkerExit{Address: "w", Expected: true, Reason: failure.Shutdown, FromJob: true})
 	if ends := r.answer("", ""); len(ends) > 0 {
 		t.Errorf("before the report: %+v", ends)
 	}

@@ -14,6 +14,7 @@ type workerDeath struct {
 	failure.Death
 	pid         int
 	expected    bool           // stopped deliberately, or finished its work
+	explained   bool           // no report about its job is needed
 	wasFull     bool           // the tasks that it had reported as started left no room for others
 	blamedTasks []blamedRun    // tasks whose blame a later report may change
 	running     []wire.Key     // tasks that had started, if the worker could tell; no others are blamed
@@ -51,6 +52,7 @@ func (w *worker) newDeath() *workerDeath {
 // blame.
 func (w *worker) setReport(e WorkerExit) {
 	d := w.death
+	d.explained = !e.FromJob || e.Reason != failure.Shutdown
 	if d.Cause != "" && !d.Inferred {
 		return
 	}
@@ -176,6 +178,9 @@ type WorkerExit struct {
 	Expected bool   // stopped deliberately, or finished its work; no task is blamed
 	Cause    string // why the supervisor killed the worker; empty if it did not
 	Reason   string // reason given by the supervisor or cluster manager, such as failure.Frozen; may be empty
+
+	// FromJob marks a report by the worker or its nanny, which cannot tell why their job is ending.
+	FromJob bool
 
 	// Running lists the tasks that had started. A worker that outlives its Python process
 	// knows which they are and reports them before it exits.

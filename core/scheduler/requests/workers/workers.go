@@ -94,6 +94,7 @@ func workerExited(c *request.Call) (any, error) {
 		Cause:    c.Text("cause"),
 		Reason:   c.Text("reason"),
 		Running:  running,
+		FromJob:  true,
 	})
 
 	return "OK", nil

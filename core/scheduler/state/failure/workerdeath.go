@@ -18,12 +18,13 @@ type Death struct {
 }
 
 // Exit reasons that are more specific than an exit code. Frozen is reported by
-// supervisors, Replaced by nannies, and the others by cluster managers.
+// supervisors, Replaced and Shutdown by nannies, and the others by cluster managers.
 const (
 	Frozen    = "frozen"
 	HostLost  = "node-lost"
 	Preempted = "preempted"
 	TimeLimit = "time-limit"
+	Shutdown  = "shutdown"
 	Replaced  = "replaced" // it leaked memory; Cause says how much
 )
 
