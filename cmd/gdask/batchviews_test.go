@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 	"github.com/gdask/gdask/sdk/security"
 )
 
@@ -54,6 +55,13 @@ func (v batchViews) shows(line string, code int, parts ...string) {
 	r := v.as(security.ReadOnlyToken(batchViewsToken), words[0], words[1:]...)
 	r.want(v.T, code)
 	v.check("gdask "+line, r.out+r.err, parts)
+}
+
+func (v batchViews) awaitRunning(name string) {
+	v.Helper()
+	testprofile.Eventually(v.T, "the worker reports a start", func() bool {
+		return strings.Contains(v.as(batchViewsToken, "explain", name).out, "and 1 running")
+	})
 }
 
 // page fetches a page with the full token, since no page may show the secret to anyone.
@@ -101,8 +109,11 @@ func TestBatch_Views(t *testing.T) {
 	submit(exitOK, "--name=later", "--array=1-500", "--after=big", "--", "true")
 	submit(exitOK, "--name=gpu", "--array=1-2000", "--resources=GPU=1", "--", "true")
 	submit(127, "--wait", "--", "login --password "+plantedSecret)
+
+	v.awaitRunning("big")
 	v.shows("explain big", exitOK, "batch 3 (big): running", "only 1 task at a time (--limit)")
 	submit(exitOK, "--name=busy", "--array=1-1000", "--shell", "--", forever)
+	v.awaitRunning("busy")
 
 	v.shows("status --check", operate.ExitProblems, "500 waiting, 2000 no-worker",
 		"3 big running 0/1000000 0 1", "4 later waiting 0/500 0 0 - after big",

@@ -255,7 +255,8 @@ func (m *Machine) checkLostRun(r *stoppingRun) {
 	}
 
 	// A worker that knows its time limit leaves ahead of it, so its job ends for another reason.
-	if expired := w.secondsLeft < w.registration.Lifetime.Seconds()/10; expired && !r.Suspected && !d.IsHostFailure() {
+	expired := w.secondsLeft < w.registration.Lifetime.Seconds()/10
+	if expired && !r.Suspected && !d.IsHostFailure() {
 		d.Reason = failure.TimeLimit
 	}
 
