@@ -162,10 +162,11 @@ func (h *hostileCluster) calls(t *testing.T) []hostileCall {
 		{"config print", []string{"--config", config}, true}, {"config check", []string{"--config", hostile}, true},
 		{"config schema", nil, false},
 		{"scheduler", []string{"--config", hostile}, true}, {"run", []string{"--", hostile}, true},
-		{"submit", at("--wait", "--each-line", items, "--null", "--stderr=/dev/null", "--", "{}"), true},
+		{"submit", at("--wait", "--each-line", items, "--null", "--stderr=/dev/null", "--", "./{}"), true},
 		{"submit", at("--resources", "\x1b[2JFORGED=1", "--", hostile), false}, {"submit", at("--after", hostile, "--", "true"), true},
 		{"batches", at(), false}, {"batches", at("1"), true}, {"retry", at("1", "--wait"), true}, {"wait", at("1"), true},
 		{"output", at("1", "--failed"), true}, {"cancel", at("3", "4"), false}, {"cancel", at(hostile), true},
+		{"delete", at(hostile), true},
 		{"scale", at(hostile + "=1"), true}, {"adapt", at(hostile + "=0:1"), true},
 		{"restart", at("nobody"), true}, {"retire", at("nobody"), true}, {"retire", at(hostile), false}, {"stop", at(), false},
 	}
