@@ -151,6 +151,7 @@ export interface Batch {
   failed: number;
   cancelled: number;
   running: number;
+  stopping?: number;
   submitted: string;
   finished: string;
   seconds_left: number;
