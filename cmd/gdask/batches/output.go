@@ -110,10 +110,13 @@ type stream struct {
 	collected []byte // for --json
 }
 
+// cutRemedy is for output that an earlier release has cut. Its task counts as done.
+const cutRemedy = "to keep all of it, submit with --stdout FILE and --stderr FILE"
+
 func (c *command) newPrinter(b *batch.Summary) *printer {
 	remedy := "to run those tasks again: " + c.suggest("retry", b)
 	if b.Version == 0 {
-		remedy = "to keep all of it, submit with --stdout FILE and --stderr FILE"
+		remedy = cutRemedy
 	}
 
 	return &printer{
@@ -343,6 +346,9 @@ func (p *printer) add(i int, offset int64, data []byte) error {
 	}
 
 	if offset > s.printed {
+		if p.spill == 0 {
+			p.remedy = cutRemedy
+		}
 		p.reportMissing(fmt.Sprintf("%s of its %s were cut after byte %d",
 			units.FormatBytes(offset-s.printed), streamNames[i], s.printed))
 	}

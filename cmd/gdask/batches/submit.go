@@ -289,8 +289,8 @@ func (s *submission) explainResume(r *batch.Submitted) {
 	if r.Added+r.Changed == 0 && !b.Finished.IsZero() {
 		s.notef("warning: nothing was run, and the output is from an earlier run; to run all items again, add --rerun")
 	}
-	if len(b.Outdated) > 0 {
-		s.notef("%s", s.outdatedWarning(b))
+	if !s.wait {
+		s.noteCaveats(b)
 	}
 
 	if r.Added > 0 && len(r.OtherPaths) > 0 {

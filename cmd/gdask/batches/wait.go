@@ -113,6 +113,7 @@ func (c *command) await(ctx context.Context, p *printer) (results []resultJSON, 
 			return nil, err
 		}
 		results = append(results, r)
+		c.noteCaveats(&b)
 
 		if c.json || (p != nil && b.Tasks <= 1 && b.State == status.BatchDone) {
 			continue
@@ -253,21 +254,21 @@ func (c *command) summary(b *batch.Summary, failures []*cause) string {
 	if o := blockedReason(b); o != "" {
 		lines += textutil.SafeSprintf("%s\n", o)
 	}
-	if b.Warning != "" {
-		lines += textutil.SafeSprintf("warning: %s; `%s` shows the tasks\n", b.Warning, c.suggest("batches", b))
-	}
-	if len(b.Outdated) > 0 {
-		lines += textutil.SafeSprintf("%s\n", c.outdatedWarning(b))
-	}
 	if b.Failed+b.Cancelled > 0 {
 		lines += textutil.SafeSprintf("to retry %s: %s\n", tasks(b.Failed+b.Cancelled), c.suggest("retry", b))
 	}
 	return lines
 }
 
-func (c *command) outdatedWarning(b *batch.Summary) string {
-	return fmt.Sprintf("warning: %s started before the latest tasks of batch %d (--after); to run it again: %s --all",
-		title(b), b.Outdated[0], c.suggest("retry", b))
+// noteCaveats says why the results of b may not be what they seem.
+func (c *command) noteCaveats(b *batch.Summary) {
+	if b.Warning != "" {
+		c.notef("warning: %s; `%s` shows the tasks", b.Warning, c.suggest("batches", b))
+	}
+	if len(b.Outdated) > 0 {
+		c.notef("warning: %s started before the latest tasks of batch %d (--after); to run it again: %s --all",
+			title(b), b.Outdated[0], c.suggest("retry", b))
+	}
 }
 
 // counts lists the number of tasks in each state.

@@ -83,7 +83,7 @@ type Summary struct {
 	Version       int               `json:"-"` // the scheduler's; if it is 0, the fields below are not set
 	Identity      map[string]string `json:"-"`
 	Directory     string            `json:"-"` // see SubmitRequest; may be unknown
-	Warning       string            `json:"-"` // the latest from a task that succeeded
+	Warning       string            `json:"-"` // the latest from a task
 	TaskDirectory string            `json:"-"` // see SubmitRequest
 	Outdated      []int64           `json:"-"` // the --after batches that got more work after this one had started
 }
@@ -120,12 +120,14 @@ type Definition struct {
 	Identity         map[string]string
 	Items            Items
 	ColumnNames      []string
+	TotalBytes       int // of Items.Rows, of which a response holds one part
 }
 
 // DefinitionRequest asks for a batch's Definition.
 type DefinitionRequest struct {
-	Batch string
-	Needs []string // see SubmitRequest
+	Batch  string
+	Offset int      // in Items.Rows; set by [Client.Definition]
+	Needs  []string // see SubmitRequest
 }
 
 // CancelTasksRequest cancels some of a batch's tasks.
@@ -151,7 +153,7 @@ type TasksRequest struct {
 	// Output adds the kept output, and omits tasks that succeeded without any.
 	Output bool
 
-	// Finished ends the page before the first task that is queued or running.
+	// Finished ends the page before the first task that is queued, running or waiting for the disk.
 	Finished bool
 }
 

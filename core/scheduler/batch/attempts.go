@@ -37,17 +37,16 @@ func (b *batch) requeue(index int) {
 	b.requeued = true
 }
 
-// stop cancels a task's attempt, if it has one. The attempt stays active until it is over.
-func (m *Machine) stop(b *batch, index int) {
-	a, active := b.active[index]
-	if !active || a.stopping {
-		return
+// stopCancelled stops the attempts of cancelled tasks. They stay active until they are over.
+func (m *Machine) stopCancelled(b *batch) {
+	for _, index := range slices.Sorted(maps.Keys(b.active)) {
+		if a := b.active[index]; !a.stopping && !b.isUnfinished(index) {
+			a.stopping = true
+			b.active[index] = a
+			b.stopping++
+			m.out.Stop = append(m.out.Stop, b.activeKey(index))
+		}
 	}
-
-	a.stopping = true
-	b.active[index] = a
-	b.stopping++
-	m.out.Stop = append(m.out.Stop, b.activeKey(index))
 }
 
 // withdraw takes back the attempts that have not started, so that they get the batch's current definition.
@@ -131,8 +130,8 @@ func (m *Machine) AdoptStray(s *state.Machine, k wire.Key) (state.BatchRun, bool
 // task, since most short commands never need it.
 func (m *Machine) RecordRuns(now time.Time, runs []state.BatchRun) {
 	for _, r := range runs {
-		b := m.batches[r.Task.Batch]
-		if b != nil && b.ID == r.Task.ID && r.Attempt > int(b.task(r.Task.Index).started) {
+		b := m.batchOf(r.Task)
+		if b != nil && r.Attempt > int(b.task(r.Task.Index).started) {
 			m.record(b, &record.BatchEvent{
 				Time:    now,
 				Started: []record.BatchStart{{Index: r.Task.Index, Attempt: uint32(r.Attempt)}},
@@ -161,9 +160,9 @@ func (m *Machine) IsSuperseded(s *state.Machine, address string, t wire.BatchTas
 // Report records the outcome of an attempt. Workers repeat outcomes, and report them in any
 // order after a restart.
 func (m *Machine) Report(now time.Time, worker string, o *wire.Outcome) {
-	b := m.batches[o.Task.Batch]
+	b := m.batchOf(o.Task)
 	index := o.Task.Index
-	if b == nil || b.ID != o.Task.ID || index < 1 || index > b.items.Count || !b.accepts(o) {
+	if b == nil || !b.accepts(o) {
 		return
 	}
 

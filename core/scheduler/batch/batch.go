@@ -222,11 +222,11 @@ func (b *batch) setAttempt(a *record.BatchAttempt) {
 	switch t.state {
 	case done:
 		b.done++
-		b.warning = cmp.Or(a.Warning, b.warning)
 		b.seconds += float64(a.Seconds)
 	case failed:
 		b.failed++
 	}
+	b.warning = cmp.Or(a.Warning, b.warning)
 	b.outputEnd = max(b.outputEnd, a.Offset+int64(a.Length))
 }
 

@@ -2,8 +2,6 @@ package batch
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
@@ -34,15 +32,6 @@ func (m *Machine) CancelTasks(now time.Time, r CancelTasksRequest) ([]Submitted,
 	s := Submitted{Changed: before - b.unfinished()}
 	s.Batch.Number = b.Number
 	return []Submitted{s}, nil
-}
-
-func (m *Machine) stopTasks(b *batch, tasks []Span) {
-	b.setCancelledTasks(newSpanSet(b.cancelledTasks, tasks))
-	for _, index := range slices.Sorted(maps.Keys(b.active)) {
-		if b.cancelledTasks.contains(index) {
-			m.stop(b, index)
-		}
-	}
 }
 
 func (b *batch) setCancelledTasks(set spanSet) {

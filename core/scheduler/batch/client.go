@@ -77,11 +77,6 @@ func (c Client) CancelTasks(ctx context.Context, r CancelTasksRequest) ([]Submit
 	return call[[]Submitted](ctx, c, CancelTasksOp, r)
 }
 
-// Definition returns a batch's command and items.
-func (c Client) Definition(ctx context.Context, r DefinitionRequest) (*Definition, error) {
-	return call[*Definition](ctx, c, DefinitionOp, r)
-}
-
 // Delete deletes batches. It returns once they are gone from the disk.
 func (c Client) Delete(ctx context.Context, r DeleteRequest) error {
 	_, err := call[struct{}](ctx, c, DeleteOp, r)

@@ -48,14 +48,17 @@ func (m *Machine) Ended(now time.Time, e state.BatchEnd) {
 func (m *Machine) recordInterruption(now time.Time, b *batch, id wire.BatchTask, e *state.BatchEnd) {
 	start := float64(e.Started.UnixMicro()) / 1e6
 	o := &wire.Outcome{Task: id, Start: start, Stop: start + e.Seconds, Status: "interrupted", ExitCode: 1}
+	o.Host = e.Host
+	o.Job = e.Job
 	if e.Death != nil {
-		o.Host = e.Death.Host
 		o.Detail = describeLoss(e)
 	}
 
 	a := b.newAttempt(e.Worker, o)
-	if b.active[id.Index].reported {
-		b.keepReport(&a)
+	if t := b.task(id.Index); b.active[id.Index].reported { // keep what only the worker knew
+		a.PeakMemory = int64(t.peakKiB) << 10
+		a.Offset = t.offset
+		a.Spill = t.spill
 	}
 
 	if !b.active[id.Index].stopping {
@@ -85,17 +88,6 @@ func describeLoss(e *state.BatchEnd) string {
 	default:
 		return "its worker left the cluster"
 	}
-}
-
-// keepReport copies what the worker has already reported about an attempt.
-func (b *batch) keepReport(a *record.BatchAttempt) {
-	t := b.task(a.Index)
-	where := b.workers.get(t.worker)
-	a.Host = where.host
-	a.Job = where.job
-	a.PeakMemory = int64(t.peakKiB) << 10
-	a.Offset = t.offset
-	a.Spill = t.spill
 }
 
 func countInterruption(n *record.BatchInterruptions, e *state.BatchEnd) {

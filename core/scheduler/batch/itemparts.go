@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/gdask/gdask/sdk/helper/garbage"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 )
 
@@ -49,4 +50,26 @@ func (c Client) submitInParts(ctx context.Context, r *SubmitRequest) (Submitted,
 	}
 
 	return Submitted{}, fmt.Errorf("the scheduler lost the list %d times while receiving it; see its log", maxUploads)
+}
+
+// Definition returns a batch's command and items.
+func (c Client) Definition(ctx context.Context, r DefinitionRequest) (*Definition, error) {
+	var rows []byte
+	for {
+		r.Offset = len(rows)
+		d, err := call[Definition](ctx, c, DefinitionOp, r)
+		if err != nil {
+			return nil, err
+		}
+
+		if rows == nil {
+			rows = garbage.Exempt(make([]byte, 0, d.TotalBytes))
+		}
+		rows = append(rows, d.Items.Rows...)
+
+		if len(d.Items.Rows) < partSize {
+			d.Items.Rows = rows
+			return &d, nil
+		}
+	}
 }

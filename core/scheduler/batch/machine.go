@@ -104,6 +104,14 @@ func New(saved *record.State) (*Machine, error) {
 		}
 	}
 
+	// A batch that succeeded and then lost output has released its dependents in the replay.
+	hasNotSucceeded := func(number int64) bool { return m.batches[number] != nil && !m.batches[number].succeeded() }
+	for _, b := range m.sorted() {
+		if slices.ContainsFunc(b.After, hasNotSucceeded) {
+			m.awaitDependencies(b)
+		}
+	}
+
 	m.out = Output{}
 	return m, nil
 }
@@ -115,6 +123,10 @@ func (m *Machine) Submit(now time.Time, r *SubmitRequest, items *ItemList) (Subm
 	}
 	if b := m.byID[r.ID]; b != nil {
 		return b.submitted(false, 0), nil
+	}
+
+	if merged := items.merge; merged != nil && merged.inPlace && merged.old != m.Items(r.Name) {
+		return Submitted{}, fmt.Errorf("another request changed batch %s at the same time; submit it again", r.Name)
 	}
 
 	old := m.byName[r.Name]
@@ -302,13 +314,12 @@ func (m *Machine) apply(b *batch, e *record.BatchEvent) {
 
 	if e.Cancel != "" {
 		b.cancelled = e.Cancel
-		for _, index := range slices.Sorted(maps.Keys(b.active)) {
-			m.stop(b, index)
-		}
+		m.stopCancelled(b)
 	}
 
 	if e.CancelTasks != nil {
-		m.stopTasks(b, e.CancelTasks)
+		b.setCancelledTasks(newSpanSet(b.cancelledTasks, e.CancelTasks))
+		m.stopCancelled(b)
 	}
 
 	if e.Lost != nil {

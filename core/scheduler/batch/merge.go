@@ -19,10 +19,13 @@ type merge struct {
 	all   *ItemList // the old items, followed by the new ones
 	order []Span    // the tasks of the submitted items, in their order
 	count int       // of all items
+
+	inPlace bool // the submitted rows were overwritten
 }
 
 // MergeWith matches the items to those of an existing batch. An item that is listed twice needs two
 // tasks. [Machine.Submit] reuses the result, so a caller can do this work outside the scheduler's loop.
+// A long list is overwritten, so that memory holds two lists rather than three.
 func (l *ItemList) MergeWith(old *ItemList) (err error) {
 	if old == nil || !l.isSameKind(old) || (l.merge != nil && l.merge.old == old) {
 		return nil
@@ -75,7 +78,12 @@ func (m *merge) addRows(l *ItemList) []byte {
 	}
 	slices.SortFunc(sorted, func(a, b int32) int { return cmp.Or(compare(a, m.old.rawRow(int(b))), int(a-b)) })
 
+	m.inPlace = len(l.Rows) > partSize
 	var added []byte
+	if m.inPlace {
+		added = l.Rows[:0]
+	}
+
 	taken := make([]int32, len(sorted)+1) // of equal rows, at the position of the first
 	for index := 1; index <= l.Count; index++ {
 		row := l.rawRow(index)
@@ -92,6 +100,9 @@ func (m *merge) addRows(l *ItemList) []byte {
 
 	if len(added) == 0 {
 		return m.old.Rows
+	}
+	if len(m.old.Rows)+len(added) <= cap(added) {
+		return slices.Insert(added, 0, m.old.Rows...)
 	}
 	return garbage.Exempt(slices.Concat(m.old.Rows, added))
 }

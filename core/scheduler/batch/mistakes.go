@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // likelyMistakes returns warnings about a new batch.
@@ -29,6 +31,30 @@ func (m *Machine) likelyMistakes(r *SubmitRequest) (notes []string) {
 			"to stop it, run `gdask cancel %d`; a batch with a --name is resumed instead", b.title(), b.Number))
 	}
 	return notes
+}
+
+// WarnOfLegacyWorker adds a warning to a command's outcome from a worker that predates batch contexts.
+func (m *Machine) WarnOfLegacyWorker(o *wire.Outcome) {
+	if b := m.batchOf(o.Task); b != nil && len(b.environment) > 0 {
+		o.Warning = "a worker of an earlier gdask release adds its own variables, ignores your umask and limits, " +
+			"assigns no GPUs and cuts output at 1 MiB; upgrade it or rebuild its plugin"
+	}
+}
+
+// changedArraySize warns if the tasks of an extended array disagree about its size.
+func changedArraySize(oldSpec, newSpec []byte) []string {
+	oldEnv, _ := wire.Opaque{Raw: oldSpec}.Field("env")
+	newEnv, _ := wire.Opaque{Raw: newSpec}.Field("env")
+
+	for _, name := range []string{"SLURM_ARRAY_TASK_COUNT", "SLURM_ARRAY_TASK_MAX"} {
+		before, wasSet := oldEnv.Field(name)
+		after, _ := newEnv.Field(name)
+		if wasSet && before.Text() != after.Text() {
+			return []string{fmt.Sprintf("%s is now %s, but was %s for the tasks that have started; "+
+				"if the command divides its work by it, submit again with --rerun", name, after.Text(), before.Text())}
+		}
+	}
+	return nil
 }
 
 // AreUnrelated reports whether two directories are known, and neither contains the other.

@@ -41,6 +41,10 @@ func TestOutput_DependentWaitsUntilStored(t *testing.T) {
 		t.Fatal("the batch succeeded before its output was stored")
 	}
 
+	if page, _, _ := r.Tasks(nil, TasksRequest{Batch: "a", Finished: true}); page.Next != 1 {
+		t.Errorf("a client would read output that is not stored: %+v", page)
+	}
+
 	r.writes[0].Err = errors.New("no space left on device")
 	saved := Output{Writes: r.writes, Records: r.records}
 	saved.FailUnwritten()
@@ -51,4 +55,15 @@ func TestOutput_DependentWaitsUntilStored(t *testing.T) {
 		r.want("b", status.BatchBlocked, 0, 0, 0)
 		r.restart(len(saved.Records))
 	}
+}
+
+func TestOutput_LossBlocksDependentAfterRestart(t *testing.T) {
+	r := newRig(t)
+	r.submit(request("a", 2, Options{}))
+	first := r.tasks[wire.StrKey("a#1-1")].Task
+	r.runAll()
+
+	r.LoseOutput(r.now, Loss{Task: first, Reason: "removed"})
+	r.submit(request("b", 1, Options{}, "a"))
+	r.want("b", status.BatchBlocked, 0, 0, 0)
 }

@@ -249,12 +249,18 @@ func (m *Machine) Tasks(s Scheduler, r TasksRequest) (page TasksPage, number int
 			b.reference(), r.From, units.Count(b.items.Count, "task"))
 	}
 
-	runs := runsOf(s, b)[b.Number]
+	// A client that waits sees a cancelled task as finished, even while it is stopping.
+	var runs map[int]state.BatchRun
+	if !r.Finished {
+		runs = runsOf(s, b)[b.Number]
+	}
+
 	first := max(r.From, 1)
 	last := min(cmp.Or(r.To, b.items.Count), b.items.Count)
 	for page.Next = first; page.Next <= last; page.Next++ {
 		t := b.task(page.Next)
-		if r.Finished && b.isUnfinished(page.Next) {
+		isStoring := b.storing[t.offset] && !b.settled
+		if r.Finished && (b.isUnfinished(page.Next) || isStoring) {
 			break
 		}
 
@@ -313,8 +319,8 @@ func (b *batch) describe(index int, runs map[int]state.BatchRun) Task {
 		}
 
 		info.Attempts = max(info.Attempts, run.Attempt-1)
-		info.Host = ""
-		info.Job = ""
+		info.Host = run.Host
+		info.Job = run.Job
 		info.PeakMemory = 0
 		info.Worker = run.Worker
 		info.Started = run.Started
@@ -334,19 +340,24 @@ func (m *Machine) Items(name string) *ItemList {
 	return nil
 }
 
-// Definition returns a batch's command and items.
+// Definition returns a batch's command and a part of its items.
 func (m *Machine) Definition(r DefinitionRequest) (*Definition, error) {
 	b, err := m.find(r.Batch)
 	if err != nil {
 		return nil, err
 	}
 
+	items := b.Items
+	rest := items.Rows[min(max(r.Offset, 0), len(items.Rows)):]
+	items.Rows = rest[:min(len(rest), partSize)]
+
 	return &Definition{
 		Command:       b.Command,
 		Runtime:       b.Runtime,
 		Spec:          b.Spec,
 		Identity:      b.Identity,
-		Items:         b.Items,
+		Items:         items,
+		TotalBytes:    len(b.Items.Rows),
 		ColumnNames:   b.ColumnNames,
 		TaskDirectory: b.TaskDirectory,
 	}, nil

@@ -18,6 +18,7 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 	added := merged.all.Count - b.items.Count
 	before := b.unfinished()
 	paths := otherPaths(b.environment, r.Environment)
+	oldSpec := b.Spec
 	if added > 0 {
 		if err := m.extend(b, r, merged.all); err != nil {
 			return Submitted{}, err
@@ -30,6 +31,7 @@ func (m *Machine) resubmit(now time.Time, b *batch, r *SubmitRequest, items *Ite
 	s.Added = added
 	s.Order = merged.order
 	s.OtherPaths = paths
+	s.Notes = changedArraySize(oldSpec, b.Spec)
 	return s, nil
 }
 

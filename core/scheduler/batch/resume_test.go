@@ -3,8 +3,11 @@ package batch
 import (
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/status"
@@ -195,5 +198,20 @@ func TestSubmit_WarnsOfAnotherProjectsName(t *testing.T) {
 	}
 	if notes := submitIn("/p2", "c", "a"); len(notes) != 1 {
 		t.Errorf("in another project: %q", notes)
+	}
+}
+
+func TestResubmit_WarnsOfChangedArraySize(t *testing.T) {
+	r := newRig(t)
+	var notes []string
+	for _, count := range []int{2, 2, 3} {
+		q := byItem("a", count)
+		env := map[string]string{"SLURM_ARRAY_TASK_COUNT": strconv.Itoa(count)}
+		q.Spec = must(msgp.AppendIntf(nil, map[string]any{"env": env}))
+		notes = append(notes, r.submit(q).Notes...)
+	}
+
+	if len(notes) != 1 || !strings.Contains(notes[0], "COUNT is now 3, but was 2") {
+		t.Errorf("got %q", notes)
 	}
 }

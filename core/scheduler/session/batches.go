@@ -84,6 +84,9 @@ func (s *Session) reportOutcome(w *Worker, o *wire.Outcome) {
 	if o.Shutdown {
 		s.Apply(state.BatchShutdown{Worker: w.Address})
 	}
+	if !w.reportsStarts {
+		b.machine.WarnOfLegacyWorker(o)
+	}
 	if !b.machine.IsSuperseded(s.machine, w.Address, o.Task) {
 		b.machine.Report(s.now, w.Name, o)
 	}

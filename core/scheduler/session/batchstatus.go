@@ -36,6 +36,16 @@ func (s *Session) BatchProblems() (problems []status.Reason) {
 	return append(problems, s.batches.machine.Problems()...)
 }
 
+// AddStoreProblem tells the unsettled batches that they may be waiting for the disk.
+func (s *Session) AddStoreProblem(all []batch.Summary) {
+	for i := range all {
+		b := &all[i]
+		if problem := s.batches.store.Problem(); problem != "" && b.Reason == "" && !b.Settled() {
+			b.Reason = "its results are not being saved: " + problem
+		}
+	}
+}
+
 // ExplainBatch explains the batch or the batch's task that k refers to. It returns nil if there is none.
 func (s *Session) ExplainBatch(k wire.Key) []string {
 	if s.batches.machine == nil {

@@ -68,11 +68,12 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 	class, _ := w.Class()
 	_, runsAlone := m.Extra.Field("gdask_runs_alone")
 	_, runsBatches := m.Extra.Field(wire.WorkerRunsBatches)
-	_, reportsStarts := m.Extra.Field(wire.WorkerReportsStarts)
 	return state.AddWorker{
 		Address:          m.Address,
 		Name:             w.Name,
 		Host:             message.Host(m.Address),
+		Hostname:         w.extraText("gdask_hostname"),
+		Job:              w.extraText("gdask_job"),
 		NThreads:         m.NThreads,
 		MemoryLimit:      int64(m.MemoryLimit),
 		Resources:        m.Resources,
@@ -96,7 +97,7 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 		PythonStart:      w.pythonStart,
 		RunsAlone:        runsAlone,
 		RunsBatches:      runsBatches,
-		ReportsStarts:    reportsStarts,
+		ReportsStarts:    w.reportsStarts,
 		ReservableMemory: int64(extraNumber(m, "gdask_reservable_memory", 1)),
 		Lifetime:         time.Duration(extraNumber(m, "gdask_lifetime", 1e9)),
 		TimeLeft:         time.Duration(extraNumber(m, "gdask_seconds_left", 1e9)),

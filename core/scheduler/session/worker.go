@@ -38,8 +38,9 @@ type Worker struct {
 	closing      bool   // reported that it is closing, so a disconnect is expected
 	expiry       string // how it exceeded its TTL, if it did
 
-	link WorkerLink
-	host string // see Origin
+	link          WorkerLink
+	host          string // see Origin
+	reportsStarts bool   // see wire.WorkerReportsStarts
 	liveness
 }
 
@@ -58,6 +59,7 @@ func NewWorker(now time.Time, m *wire.RegisterWorker, from Origin, link WorkerLi
 		host:         from.Host,
 	}
 
+	_, w.reportsStarts = m.Extra.Field(wire.WorkerReportsStarts)
 	w.SetLastSeen(now)
 	return w
 }
@@ -70,11 +72,12 @@ func (w *Worker) isLeaving() bool { return w.closing || w.ExpectedExit }
 // Class returns the name and version of the worker's class. Both are empty if the worker
 // did not report them, as is the case for Dask workers.
 func (w *Worker) Class() (name, version string) {
-	text := func(field string) string {
-		value, _ := w.Registration.Extra.Field(field)
-		return value.Text()
-	}
-	return text(wire.WorkerClass), text(wire.WorkerClassVersion)
+	return w.extraText(wire.WorkerClass), w.extraText(wire.WorkerClassVersion)
+}
+
+func (w *Worker) extraText(field string) string {
+	value, _ := w.Registration.Extra.Field(field)
+	return value.Text()
 }
 
 // Runs reports whether the worker supports the given runtime, such as "go" or "python".

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -189,22 +190,25 @@ func (t *task) hasStarted() bool { return t.rare != nil && !t.rare.started.IsZer
 
 // BatchRun is a run of a batch's task.
 type BatchRun struct {
-	Task     wire.BatchTask
-	Attempt  int
-	Worker   string // its name
-	Started  time.Time
-	Seconds  float64
-	Stopping bool // it was cancelled or lost its worker, and may not be over
+	Task      wire.BatchTask
+	Attempt   int
+	Worker    string // its name
+	Host, Job string
+	Started   time.Time
+	Seconds   float64
+	Stopping  bool // it was cancelled or lost its worker, and may not be over
+}
+
+func (r *BatchRun) setWorker(w *worker) {
+	r.Worker = w.registration.Name
+	r.Host = cmp.Or(w.registration.Hostname, w.registration.Host)
+	r.Job = w.registration.Job
 }
 
 // batchRun describes a processing task.
 func (m *Machine) batchRun(t *task) BatchRun {
-	r := BatchRun{
-		Task:    t.item().Task,
-		Attempt: t.rare.nextAttempt().Attempt,
-		Worker:  t.processingOn.registration.Name,
-		Started: t.rare.started,
-	}
+	r := BatchRun{Task: t.item().Task, Attempt: t.rare.nextAttempt().Attempt, Started: t.rare.started}
+	r.setWorker(t.processingOn)
 	if t.hasStarted() {
 		r.Seconds = m.event.now.Sub(r.Started).Seconds()
 	}

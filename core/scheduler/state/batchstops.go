@@ -113,7 +113,7 @@ func (e StopStrayRun) apply(m *Machine) {
 		return
 	}
 
-	r.Worker = r.worker.registration.Name
+	r.setWorker(r.worker)
 	r.Started = m.event.now
 	m.stops.runs[e.Key] = r
 	m.probe(r)

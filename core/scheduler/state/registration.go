@@ -36,6 +36,7 @@ type AddWorker struct {
 	Held                wire.KeySizes // results that a reconnecting worker still holds
 	Program             string        // ID of the worker's executable; empty if unknown
 	Platform            string        // such as "linux/amd64"; empty if unknown
+	Hostname, Job       string        // for display; empty if unknown
 	StimulusID          string
 
 	GDask     bool               // supports gdask's protocol extensions; implied by any runtime other than Python

@@ -172,14 +172,14 @@ func (s *Session) openBackground(ctx context.Context, r *request) (*link, error)
 
 // openStored reads the batches of a cluster that is not running.
 func openStored(ctx context.Context, l *launch) (*link, error) {
-	c, closeStore, err := store.Offline(ctx, l.BatchDirectory)
+	c, err := store.Offline(ctx, l.BatchDirectory)
 	send := func(ctx context.Context, op string, request []byte) ([]byte, error) {
 		if op == batch.LiveOp { // no task is running
 			return msgpack.Marshal(wire.LiveOutput{})
 		}
 		return c(ctx, op, request)
 	}
-	return &link{send: send, close: closeStore, stored: true}, err
+	return &link{send: send, close: func() {}, stored: true}, err
 }
 
 // unfinished returns the names or numbers of the given batches, or of all, that have not settled.

@@ -82,7 +82,7 @@ func (c *Check) checkPage(b *batch.Summary, tasks []batch.Task) (losses []batch.
 		}
 
 		// Other errors, such as a lack of file descriptors, may pass.
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errDamaged) || errors.Is(err, errCut) {
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errDamaged) || errors.Is(err, errDropped) {
 			task := wire.BatchTask{Batch: b.Number, ID: b.ID, Index: t.Index}
 			losses = append(losses, batch.Loss{Task: task, Offset: t.Offset, Reason: err.Error()})
 		}

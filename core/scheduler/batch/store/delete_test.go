@@ -23,9 +23,8 @@ func TestDelete_OfflineLeavesNothing(t *testing.T) {
 	s.Save(m.Drain(), true, nil)
 	check(t, s.Close(t.Context()))
 
-	c, closeStore, err := Offline(t.Context(), directory)
+	c, err := Offline(t.Context(), directory)
 	check(t, err)
-	defer closeStore()
 	check(t, c.Delete(t.Context(), batch.DeleteRequest{Numbers: []int64{1}}))
 
 	check(t, filepath.WalkDir(directory, func(path string, entry fs.DirEntry, err error) error {

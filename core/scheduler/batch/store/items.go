@@ -70,7 +70,7 @@ func (s *Store) removeOldItems() {
 	s.journal.AfterSync(true, func() { close(synced) })
 	<-synced // the journal gives up on a disk that hangs
 
-	if s.Problem() == "" {
+	if s.journal.Status().Problem == "" {
 		s.removeStrayFiles(func(string) bool { return true })
 	}
 }

@@ -20,8 +20,7 @@ const maxPageBytes = 8 << 20
 
 var (
 	errDamaged = errors.New("is damaged or incomplete")
-	errCut     = errors.New("an earlier release of gdask cut it; upgrade the workers and rebuild their plugins, " +
-		"or use --stdout FILE and --stderr FILE")
+	errDropped = errors.New("an earlier release of gdask dropped it, because the batch had printed over 1 GiB")
 )
 
 func damaged(f *os.File) error { return fmt.Errorf("%s %w", f.Name(), errDamaged) }
@@ -202,7 +201,7 @@ func readAttempt(f *os.File, t *batch.Task) error {
 
 func readHeader(f *os.File, t *batch.Task) (h header, err error) {
 	if t.Offset < 0 {
-		return h, errCut
+		return h, errDropped
 	}
 
 	var encoded [batch.OutputHeaderSize]byte

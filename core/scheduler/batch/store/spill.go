@@ -156,11 +156,8 @@ func readAt(f *os.File, b []byte, position int64) error {
 // eachSpill checks that the spill files of an entry are long enough, and passes each to use.
 func (s *Store) eachSpill(number, spill int64, h header, flags int, use func(f *os.File, size int64) error) error {
 	for stream, printed := range []int64{h.StdoutSize, h.StderrSize} {
-		if printed <= 2*chunkSize {
+		if printed <= 2*chunkSize || spill == 0 { // earlier releases cut long streams, and their tasks succeed
 			continue
-		}
-		if spill == 0 {
-			return errCut
 		}
 
 		f, err := os.OpenFile(s.spillPath(number, int(h.Index), spill, stream), flags, 0)

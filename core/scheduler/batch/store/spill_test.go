@@ -50,7 +50,7 @@ func TestSpill_LostOutputIsNotDone(t *testing.T) {
 		done   int
 	}{
 		"intact":                 {7, keep, 1},
-		"cut by an older worker": {0, keep, 0},
+		"cut by an older worker": {0, keep, 1},
 		"never received":         {9, keep, 0},
 		"removed":                {7, os.Remove, 0},
 		"truncated":              {7, func(path string) error { return os.Truncate(path, chunkSize) }, 0},

@@ -26,6 +26,9 @@ const (
 
 	// syncInterval spaces out the syncs of output files, which cost more than a short command.
 	syncInterval = 20 * time.Millisecond
+
+	// slowWrite is how long a write may take before it is reported.
+	slowWrite = 10 * time.Second
 )
 
 // Store writes what a batch.Machine produces. Its methods are safe for concurrent use. Save,
@@ -40,8 +43,8 @@ type Store struct {
 
 	mu        sync.Mutex
 	queue     []change
-	writing   bool
-	unwritten int // bytes of output
+	busySince time.Time // zero while the writer is idle
+	unwritten int       // bytes of output
 	closing   bool
 
 	// These belong to the writer.
@@ -132,7 +135,7 @@ func (s *Store) Save(out batch.Output, urgent bool, synced func()) {
 	defer s.mu.Unlock()
 
 	changesFiles := len(out.Writes)+len(out.Expired) > 0 || slices.ContainsFunc(out.Records, hasLongItems)
-	if !changesFiles && len(s.queue) == 0 && !s.writing {
+	if !changesFiles && len(s.queue) == 0 && s.busySince.IsZero() {
 		s.appendRecords(&c) // saves waking the writer
 		return
 	}
@@ -170,7 +173,16 @@ func (s *Store) IsBacklogged() bool {
 }
 
 // Problem returns the reason that batches are not being saved, or "".
-func (s *Store) Problem() string { return s.journal.Status().Problem }
+func (s *Store) Problem() string {
+	s.mu.Lock()
+	since := s.busySince
+	s.mu.Unlock()
+
+	if !since.IsZero() && time.Since(since) > slowWrite {
+		return fmt.Sprintf("a write to %s has not finished after %v; check its file system", s.directory, slowWrite)
+	}
+	return s.journal.Status().Problem
+}
 
 func (s *Store) run() {
 	defer close(s.done)
@@ -186,7 +198,7 @@ func (s *Store) run() {
 		bytes := s.unwritten
 		closing := s.closing
 		s.queue = nil
-		s.writing = true
+		s.busySince = time.Now()
 		s.mu.Unlock()
 
 		s.writeOutput(changes)
@@ -199,7 +211,7 @@ func (s *Store) run() {
 		}
 
 		s.mu.Lock()
-		s.writing = false
+		s.busySince = time.Time{}
 		s.unwritten -= bytes
 		s.mu.Unlock()
 
@@ -226,21 +238,21 @@ func (s *Store) Close(ctx context.Context) error {
 }
 
 // Offline returns a client that lists the batches in a directory and reads their output without
-// a scheduler. It takes no lock and changes nothing. The caller must call closeStore.
-func Offline(ctx context.Context, directory string) (c batch.Client, closeStore func(), err error) {
+// a scheduler. Only deleting takes the lock or changes anything.
+func Offline(ctx context.Context, directory string) (batch.Client, error) {
 	saved, err := journal.Read(ctx, journalIn(directory))
 	if err != nil {
-		return nil, nil, fmt.Errorf("batches: %w", err)
+		return nil, fmt.Errorf("batches: %w", err)
 	}
 
 	m, err := restore(directory, saved)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	m.Expire(time.Now())
 
 	s := &Store{directory: directory}
-	c = func(ctx context.Context, op string, request []byte) ([]byte, error) {
+	return func(ctx context.Context, op string, request []byte) ([]byte, error) {
 		switch op {
 		case batch.ListOp:
 			return batch.Serve(request, func(r batch.ListRequest) ([]batch.Summary, error) {
@@ -265,8 +277,7 @@ func Offline(ctx context.Context, directory string) (c batch.Client, closeStore 
 		}
 
 		return nil, errors.New("the cluster is not running")
-	}
-	return c, func() {}, nil
+	}, nil
 }
 
 // RemoveIfExpired deletes a directory of batches that no scheduler has written to for batch.MaxAge.

@@ -67,9 +67,8 @@ func fill(t *testing.T, directory string, beforeOutput func()) *Store {
 func read(t *testing.T, directory string) []batch.Task {
 	t.Helper()
 
-	c, closeStore, err := Offline(t.Context(), directory)
+	c, err := Offline(t.Context(), directory)
 	check(t, err)
-	defer closeStore()
 
 	page, err := c.Tasks(t.Context(), batch.TasksRequest{Batch: "scans", Output: true})
 	check(t, err)
@@ -163,5 +162,12 @@ func TestStore_RemovesOnlyOldDirectories(t *testing.T) {
 	check(t, RemoveIfExpired(directory))
 	if Exists(directory) {
 		t.Error("an old directory was kept")
+	}
+}
+
+func TestStore_ReportsSlowWrite(t *testing.T) {
+	s := &Store{directory: "home", busySince: time.Now().Add(-2 * slowWrite)}
+	if got := s.Problem(); !strings.Contains(got, "a write to home has not finished") {
+		t.Errorf("got %q", got)
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strconv"
 	"time"
 
@@ -175,7 +174,7 @@ func (b *Batches) submit(c *request.Call, r *batch.SubmitRequest) (s batch.Submi
 
 	if r.Rerun {
 		awaitStopped(c, r.Name)
-	} else if r.Name != "" {
+	} else if r.Name != "" && r.ByItem {
 		old, err := query(c, func(l *loop.Loop) (*batch.ItemList, error) { return machine(l).Items(r.Name), nil })
 		if err != nil {
 			return s, err
@@ -241,7 +240,8 @@ func retry(c *request.Call, r batch.RetryRequest) (batch.Submitted, error) {
 	if r.RerunID != "" {
 		awaitStopped(c, r.Batch)
 	} else {
-		checkAllOutput(c, r.Batch)
+		found, _ := list(c, batch.ListRequest{Batches: []string{r.Batch}}) // Retry reports an unknown batch
+		checkOutput(c, found, true)
 	}
 
 	warning, err := prepareWorkers(c, r.Batch, r.Options)
@@ -422,7 +422,10 @@ func list(c *request.Call, r batch.ListRequest) ([]batch.Summary, error) {
 				changed = l.BatchSettled() // in the same turn, so that no change is missed
 				return nil, nil
 			}
-			return m.List(l.Machine(), r.Batches)
+
+			found, err := m.List(l.Machine(), r.Batches)
+			l.Session().AddStoreProblem(found)
+			return found, err
 		})
 		if settled && err == nil {
 			// A script must not learn of an outcome that a crash could undo. The error is
@@ -461,9 +464,6 @@ func tasks(c *request.Call, r batch.TasksRequest) (batch.TasksPage, error) {
 	}
 
 	s.ReadOutput(number, &page)
-	if slices.ContainsFunc(page.Tasks, func(t batch.Task) bool { return t.State == batch.Done && t.OutputLost != "" }) {
-		checkAllOutput(c, r.Batch)
-	}
 	return page, nil
 }
 

@@ -29,20 +29,14 @@ func writeSpill(c *request.Call) (any, error) {
 }
 
 func readSpill(c *request.Call, r batch.SpillRequest) ([]byte, error) {
-	var page batch.TasksPage
-	s, err := query(c, func(l *loop.Loop) (_ *store.Store, err error) {
-		page, _, err = machine(l).Tasks(nil, batch.TasksRequest{Batch: r.Batch, From: r.Index, To: r.Index, Stored: true})
+	s, err := query(c, func(l *loop.Loop) (*store.Store, error) {
+		_, err := machine(l).List(nil, []string{r.Batch}) // there is a store if the batch exists
 		return l.BatchStore(), err
 	})
 	if err != nil {
 		return nil, err
 	}
-
-	data, err := s.ReadSpill(r)
-	if err != nil && len(page.Tasks) > 0 {
-		checkAllOutput(c, r.Batch)
-	}
-	return data, err
+	return s.ReadSpill(r)
 }
 
 // checkedList is like list, but does not report tasks as done whose output is gone.
@@ -59,12 +53,6 @@ func checkedList(c *request.Call, r batch.ListRequest) ([]batch.Summary, error) 
 		return list(c, r)
 	}
 	return all, nil
-}
-
-// checkAllOutput reads a batch's output, and fails the tasks that have lost theirs.
-func checkAllOutput(c *request.Call, reference string) {
-	found, _ := list(c, batch.ListRequest{Batches: []string{reference}}) // the caller reports an unknown batch
-	checkOutput(c, found, true)
 }
 
 func checkOutput(c *request.Call, batches []batch.Summary, thorough bool) (foundLoss bool) {

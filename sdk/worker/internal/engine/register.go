@@ -189,7 +189,10 @@ func (w *Worker) registration() *wire.RegisterWorker {
 // startupInformation returns the extra fields that schedulers display for this worker:
 // its class and the results of the user's startup functions.
 func (w *Worker) startupInformation() map[string]any {
+	host, job := w.location()
 	info := map[string]any{
+		"gdask_hostname":          host,
+		"gdask_job":               job,
 		"gdask_runs_alone":        true,
 		wire.WorkerReportsStarts:  true,
 		wire.WorkerRunsBatches:    true,

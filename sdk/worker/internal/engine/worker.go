@@ -240,9 +240,7 @@ func (w *Worker) openTasks(directory string) {
 	s.ProgramCommand = withMallocSettings(s.NThreads, s.ProgramCommand)
 	w.programs = w.newPrograms()
 
-	host, _ := os.Hostname() // only for display
-	job := schedulerfile.CurrentJob(func(name string) string { return cmp.Or(os.Getenv(name), s.Environment[name]) })
-
+	host, job := w.location()
 	w.executor = exec.New(exec.Settings{
 		Host:         host,
 		Job:          job,
@@ -390,4 +388,11 @@ func (w *Worker) Err() error {
 	default:
 		return nil
 	}
+}
+
+// location returns the host name and the batch system's job ID, for display.
+func (w *Worker) location() (host, job string) {
+	host, _ = os.Hostname()
+	getenv := func(name string) string { return cmp.Or(os.Getenv(name), w.settings.Environment[name]) }
+	return host, schedulerfile.CurrentJob(getenv)
 }
