@@ -188,6 +188,8 @@ func (t *task) markStarted(at time.Time) {
 
 func (t *task) hasStarted() bool { return t.rare != nil && !t.rare.started.IsZero() }
 
+func (t *task) isUnstartedItem() bool { return t.item() != nil && !t.hasStarted() }
+
 // BatchRun is a run of a batch's task.
 type BatchRun struct {
 	Task      wire.BatchTask

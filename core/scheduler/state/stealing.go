@@ -238,16 +238,20 @@ func (r *stealRun) isIdle(w *worker) bool {
 }
 
 // findVictims selects the saturated workers, or the busiest workers if none is saturated.
-// It also selects paused workers, which do not start any of their tasks.
+// It also selects paused workers, which do not start any of their tasks, and those with a batch's
+// task waiting, since the busiest workers may belong to another pool group.
 func (r *stealRun) findVictims() {
-	var saturated, busy, paused []*worker
+	var saturated, busy, always []*worker
 	for _, w := range r.workers.list {
 		switch {
 		case w.status == statusPaused:
 			if w.expectedSlots() > 0 {
-				paused = append(paused, w)
+				always = append(always, w)
 			}
-		case r.isIdle(w) || w.expectedSlots() <= w.nthreads:
+		case w.expectedSlots() <= w.nthreads:
+		case w.group != "" && slices.ContainsFunc(w.processing, (*task).isUnstartedItem):
+			always = append(always, w)
+		case r.isIdle(w):
 		case w.isSaturated(r.averageOccupancy):
 			saturated = append(saturated, w)
 		case w.expectedOccupancy() > minVictimSeconds:
@@ -261,7 +265,7 @@ func (r *stealRun) findVictims() {
 		saturated = busy[:min(len(busy), maxBusyVictims)]
 	}
 
-	all := slices.Concat(saturated, paused)
+	all := slices.Concat(saturated, always)
 	slices.SortStableFunc(all, heaviest)
 
 	for _, w := range all {
@@ -297,14 +301,18 @@ func (r *stealRun) stealFrom(v *victim, level int) {
 		}
 
 		thief := r.chooseThief(t)
-		if thief == nil {
+		if thief == nil || thief == v.worker {
 			continue
 		}
 
 		runSeconds := t.work(r.placement.estimateSeconds(t))
 		victimSeconds := runSeconds + r.transferSeconds(t, v.worker)
 		thiefSeconds := runSeconds + r.transferSeconds(t, thief)
-		if !paused && thief.expectedOccupancy()+thiefSeconds > v.expectedOccupancy()-victimSeconds/2 {
+		savesTime := thief.expectedOccupancy()+thiefSeconds <= v.expectedOccupancy()-victimSeconds/2
+
+		// A batch's task costs nothing to move, and its duration may be unknown for hours.
+		startsNow := t.item() != nil && thief.expectedSlots() < thief.nthreads
+		if !paused && !savesTime && !startsNow {
 			continue
 		}
 
@@ -389,7 +397,7 @@ const stealLevels = 15
 // duration. The level is 0 for tasks with no dependencies, higher for tasks that are more
 // expensive to move, and -1 for tasks that are never stolen.
 func (s *stealing) levelOf(t *task) int {
-	if t.flags&(flagActor|flagSeceded|flagStealing) != 0 {
+	if t.flags&(flagActor|flagSeceded|flagStealing) != 0 || t.hasStarted() {
 		return -1
 	}
 	if len(t.dependencies) == 0 {
