@@ -36,6 +36,7 @@ type BatchEnd struct {
 type stoppingRun struct {
 	BatchEnd
 	worker      *worker
+	threads     int
 	since       time.Time
 	probe       string // ID of the unanswered request for its state
 	rescheduled bool   // by the worker
@@ -145,7 +146,7 @@ func (m *Machine) dropBatchTask(t *task) {
 		return
 	}
 
-	r := &stoppingRun{worker: w, since: m.event.now}
+	r := &stoppingRun{worker: w, threads: t.restrictions.threads, since: m.event.now}
 	r.BatchEnd = BatchEnd{
 		Key:             t.key,
 		BatchRun:        m.batchRun(t),

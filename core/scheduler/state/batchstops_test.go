@@ -104,3 +104,14 @@ func TestBatchEnd_RecognizesEndOfLifetime(t *testing.T) {
 		t.Errorf("got %+v", ends)
 	}
 }
+
+func TestPoolLoads_CountInterruptedRun(t *testing.T) {
+	r := newBatchRig()
+	name := r.workers.list[0].registration.Name
+	r.Apply(r.now, SetWorkerPools{Pools: []WorkerPool{{Name: "cpu", Workers: []string{name}, Next: r.worker, Maximum: 1}}})
+	r.Apply(r.now, RemoveWorker{Address: "w", Expected: true})
+
+	if load := r.PoolLoads(nil)[0]; load.Running != 1 || load.Workers < 0.5 {
+		t.Errorf("got %+v", load)
+	}
+}

@@ -60,6 +60,7 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 	for i, p := range m.workers.pools {
 		loads[i] = m.scaling.runningLoad(p, mayClose)
 		loads[i].Revivals = p.revivals
+		m.addInterruptedRuns(p, &loads[i])
 	}
 
 	m.countBacklogs()
@@ -80,6 +81,34 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 		}
 	}
 	return loads
+}
+
+// addInterruptedRuns counts the batch tasks that are about to need another worker. Otherwise the
+// pool would cancel the job that it has queued for them.
+func (m *Machine) addInterruptedRuns(p *workerPool, load *PoolLoad) {
+	add := func(w *worker, threads int) {
+		if w.inPool && w.poolName == p.Name {
+			load.Running++
+			load.Workers += float64(threads) / float64(w.nthreads)
+		}
+	}
+
+	for _, r := range m.stops.sorted() {
+		if !r.Started.IsZero() {
+			add(r.worker, r.threads)
+		}
+	}
+	for _, w := range m.workers.list {
+		if w.isActive() {
+			continue
+		}
+
+		for _, t := range w.processing {
+			if t.hasStarted() {
+				add(w, t.restrictions.threads)
+			}
+		}
+	}
 }
 
 // discountExpiring finds the pool's workers that lack only the time for waiting tasks, or were

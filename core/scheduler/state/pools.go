@@ -158,6 +158,7 @@ func (p *workerPool) learn(ix *workerIndex) {
 			continue
 		}
 		w.inPool = true
+		w.poolName = p.Name
 
 		if newest == nil || !w.registeredAt.Before(newest.registeredAt) {
 			newest = w

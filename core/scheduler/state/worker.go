@@ -52,6 +52,7 @@ type worker struct {
 	registeredAt time.Time
 	lastSeen     time.Time
 
+	poolName        string // valid if inPool is set
 	group           string // see GroupOf
 	servesAllGroups bool   // see assignGroup
 
