@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"os"
+	"reflect"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -61,6 +62,8 @@ func (c *retrier) retry(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
+
+	oldOptions := b.Options
 	request, err := c.request(ctx, b)
 	if err != nil {
 		return err
@@ -84,7 +87,7 @@ func (c *retrier) retry(ctx context.Context, args []string) error {
 	message := title(b) + " has no failed or cancelled tasks"
 	if r.Changed > 0 {
 		message = title(b) + ": " + tasks(r.Changed) + " queued again"
-	} else if redefined {
+	} else if redefined || (b.Finished.IsZero() && !reflect.DeepEqual(oldOptions, r.Batch.Options)) {
 		message += "; the change applies to its queued tasks"
 	} else if b.Done == b.Tasks && !c.all {
 		c.notef("to run all tasks again, add --all")

@@ -255,9 +255,21 @@ func (c *command) summary(b *batch.Summary, failures []*cause) string {
 		lines += textutil.SafeSprintf("%s\n", o)
 	}
 	if b.Failed+b.Cancelled > 0 {
-		lines += textutil.SafeSprintf("to retry %s: %s\n", tasks(b.Failed+b.Cancelled), c.suggest("retry", b))
+		retry := c.suggest("retry", b) + retryFlags(failures)
+		lines += textutil.SafeSprintf("to retry %s: %s\n", tasks(b.Failed+b.Cancelled), retry)
 	}
 	return lines
+}
+
+// retryFlags returns the flags without which some tasks would fail again.
+func retryFlags(failures []*cause) (flags string) {
+	if slices.ContainsFunc(failures, func(c *cause) bool { return c.Status == batch.OutOfMemory }) {
+		flags += " --memory SIZE"
+	}
+	if slices.ContainsFunc(failures, func(c *cause) bool { return c.Status == batch.OutOfTime }) {
+		flags += " --time-limit DURATION"
+	}
+	return flags
 }
 
 // noteCaveats says why the results of b may not be what they seem.

@@ -11,6 +11,12 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
+// The statuses of tasks that need larger jobs.
+const (
+	OutOfMemory = "out of memory"
+	OutOfTime   = "out of time"
+)
+
 // The numbers of interrupted attempts at which a task fails.
 const (
 	maxOutOfMemory     = 2 // while it had a worker to itself
@@ -129,14 +135,14 @@ func (b *batch) verdict(n record.BatchInterruptions, e *state.BatchEnd) (status,
 		if e.MemoryLimit > 0 {
 			limit += " limit of " + units.FormatBytes(e.MemoryLimit)
 		}
-		return "out of memory", fmt.Sprintf("its workers were killed for exceeding %s; "+
+		return OutOfMemory, fmt.Sprintf("its workers were killed for exceeding %s; "+
 			"to request more, run `%s --memory SIZE`", limit, retry)
 	case crashed:
 		return notCompleted, fmt.Sprintf("KilledWorker: %s died while running it, but allowed-failures is %d; "+
 			"the last one: %s", units.Count(n.Crashes, "worker"), e.AllowedFailures, d.Summary())
 	case n.Outlasted >= maxOutlastedOthers,
 		n.Outlasted >= maxOutlastedJobs && d.Reason == failure.TimeLimit && e.Seconds >= mostOfLife*e.WorkerSeconds:
-		return "out of time", fmt.Sprintf("%d jobs ended before it finished, the last after it had run for %s; "+
+		return OutOfTime, fmt.Sprintf("%d jobs ended before it finished, the last after it had run for %s; "+
 			"to request more time, run `%s --time-limit DURATION`", n.Outlasted, units.FormatSeconds(e.Seconds), retry)
 	case n.LostWorkers >= maxLostWorkers:
 		return notCompleted, fmt.Sprintf("%d workers stopped while running it; to continue, run `%s`, "+
