@@ -97,10 +97,37 @@ func TestBackgroundPools_RetryKeepsSlurmRequest(t *testing.T) {
 
 	u.run("retry", "heavy", "--wait").want(t, exitOK, "on slurm")
 	u.run("output", "heavy").want(t, exitOK, "9:00:00 physics")
+	u.run("submit", "--", "true").want(t, exitOK, "on slurm")
 
 	writeIn(t, u.home, "open", "")
 	u.run("wait", "local").want(t, exitOK)
 	if runs, _ := os.ReadFile(filepath.Join(u.home, "runs")); len(runs) != 1 {
 		t.Errorf("the local command ran %d times", len(runs))
 	}
+}
+
+func TestBackgroundPools_ShareMaximum(t *testing.T) {
+	slurm := slurmtest.Start(t, 2)
+	u := newBackgroundUser(t)
+	script, awaitStart := u.gated()
+	writeIn(t, u.home, "one.yaml", "pools: {cpu: {manager: slurm, n-workers: 1, threads-per-worker: 2}}")
+	submit := func(flag, script string) result {
+		return u.run("submit", "--config=one.yaml", "--partition=short", flag, "--", "sh", "-c", script)
+	}
+
+	submit("--threads=1", script).want(t, exitOK)
+	submit("--threads=2", "true").want(t, exitOK)
+	u.wantRequests(1)
+
+	awaitStart()
+	spawn(t, "workers", u.cluster().Address).result(t).want(t, exitOK, "\ncpu-0 ")
+
+	slurm.Run("scontrol", "update", "partitionname=short", "state=drain")
+	submit("--time-limit=1m", "true").want(t, exitOK, "will wait until Slurm")
+	slurm.Run("scontrol", "update", "partitionname=short", "state=up")
+
+	waiting := u.start("wait", "3")
+	waiting.err.await(t, "maximum number of jobs", waiting.done)
+	spawn(t, "adapt", u.cluster().Address, "cpu=0:2").result(t).want(t, exitOK)
+	waiting.result(t).want(t, exitOK, "1 done")
 }

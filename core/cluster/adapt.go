@@ -36,7 +36,7 @@ func (c *LocalCluster) Adapt(name string, o *scaling.Adaptive) error {
 }
 
 func (c *LocalCluster) adapt(name string, o *scaling.Adaptive) error {
-	p, _, err := c.findPool("adapt", name)
+	p, pools, err := c.findPool("adapt", name)
 	if err != nil {
 		return err
 	}
@@ -44,8 +44,11 @@ func (c *LocalCluster) adapt(name string, o *scaling.Adaptive) error {
 		return fmt.Errorf("cluster %s: %w", c.options.Name, err)
 	}
 
-	c.triggerLoadCheck()
-	return nil
+	defer c.triggerLoadCheck()
+	if o == nil {
+		return nil
+	}
+	return p.scaleFamily(name, pools)
 }
 
 // adapt enables adaptive scaling, or disables it if o is nil. The first decision is made
@@ -132,11 +135,17 @@ func (c *LocalCluster) scaleByLoad() (next time.Time) {
 	described := make([]state.WorkerPool, len(pools))
 	for i, p := range pools {
 		described[i] = p.describe()
+		if p.awaitsFamily {
+			described[i].WaitReason = sharedLimitReason
+		}
 	}
 
 	loads, err := c.scheduler.PoolLoads(ctx, described)
 	if err != nil && c.ctx.Err() == nil {
 		c.log.Warn("failed to get load from scheduler, keeping current worker count", "error", err)
+	}
+	if err == nil && c.groups != nil {
+		shareJobs(pools, described, loads)
 	}
 
 	for i, p := range pools {

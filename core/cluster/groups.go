@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,13 +29,19 @@ const (
 // Groups configures a cluster that has no pools of its own. It starts a group of pools for the
 // batches that name it, and stops the group when they have finished.
 type Groups struct {
-	// Load returns a group's options. Of the scheduler's options, only its host applies. explain
-	// rewrites errors that name these options.
-	Load func(name string) (o LocalOptions, explain func(error) error, err error)
+	Load func(name string) (Group, error)
 
-	// Default is the group for batches that name none. With StartDefault, it starts with the cluster.
+	// Default is the group for batches that name none. The names of its pools have no prefix. With
+	// StartDefault, it starts with the cluster.
 	Default      string
 	StartDefault bool
+}
+
+// Group configures one group of pools.
+type Group struct {
+	Options LocalOptions // of the scheduler's options, only its host applies
+	Sharing Sharing
+	Explain func(error) error // rewrites errors that name the options
 }
 
 // poolGroups runs the groups of a cluster. Each is a LocalCluster with its own pools, worker classes
@@ -48,7 +55,9 @@ type poolGroups struct {
 	running  map[string]*LocalCluster
 	usedAt   map[string]time.Time
 	failedAt map[string]time.Time
-	latest   string // the group that was used last
+	order    []string        // the running groups, oldest first
+	needed   map[string]bool // see BatchGroups
+	latest   string          // the group of the latest submit
 }
 
 func newPoolGroups(c *LocalCluster, groups *Groups) *poolGroups {
@@ -80,7 +89,21 @@ func (c clientPools) StartGroup(ctx context.Context, name string) error {
 	if c.groups == nil {
 		return nil
 	}
-	return c.groups.withLock(ctx, func() error { return c.groups.use(c.ctx, name) }) // Close aborts it
+
+	g := c.groups
+	return g.withLock(ctx, func() error {
+		err := g.use(c.ctx, name) // Close aborts it
+		if err != nil || g.latest == name {
+			return err
+		}
+
+		g.latest = name
+		if g.needed, err = g.scheduler.BatchGroups(ctx); err == nil {
+			g.needed[name] = true
+			g.publishPools()
+		}
+		return err
+	})
 }
 
 // BatchGroups returns the groups of all stored batches, and for each whether a batch needs it now.
@@ -104,13 +127,13 @@ func (g *poolGroups) restore(ctx context.Context) error {
 	if j := g.parent.journal; j != nil {
 		previous := slices.Clone(j.previous)
 
-		// Until the group "" has started, its workers look like ones that were added by hand.
+		// Until the default group has started, its workers look like ones that were added by hand.
 		slices.SortFunc(previous, func(a, b savedPool) int {
 			return strings.Compare(state.GroupOf(a.Name), state.GroupOf(b.Name))
 		})
 		for _, old := range previous {
 			if len(old.jobs) > 0 && !StartsHere(old.Manager) {
-				g.useOrReport(ctx, state.GroupOf(old.Name))
+				g.useOrReport(ctx, old.Group)
 			}
 		}
 	}
@@ -147,10 +170,13 @@ func (g *poolGroups) reconcile(ctx context.Context) error {
 	}
 
 	for name := range g.running {
-		if !needed[name] && name != g.latest && time.Since(g.usedAt[name]) > groupIdleTimeout {
+		if !needed[name] && name != g.latest && len(g.running) > 1 && time.Since(g.usedAt[name]) > groupIdleTimeout {
 			g.stop(ctx, name)
 		}
 	}
+
+	g.needed = needed
+	g.publishPools()
 	return nil
 }
 
@@ -169,9 +195,9 @@ func (g *poolGroups) useOrReport(ctx context.Context, name string) {
 // use starts a group unless it is running.
 func (g *poolGroups) use(ctx context.Context, name string) error {
 	if g.running[name] == nil {
-		o, explain, err := g.Load(name)
+		config, err := g.Load(name)
 		if err == nil {
-			err = explain(g.start(ctx, name, o))
+			err = config.Explain(g.start(ctx, name, config))
 		}
 		if err != nil {
 			g.stop(ctx, name)
@@ -183,19 +209,19 @@ func (g *poolGroups) use(ctx context.Context, name string) error {
 	}
 
 	g.usedAt[name] = time.Now()
-	g.latest = name
 	return nil
 }
 
-func (g *poolGroups) start(ctx context.Context, name string, o LocalOptions) error {
+func (g *poolGroups) start(ctx context.Context, name string, config Group) error {
 	ctx, cancel := context.WithTimeout(ctx, groupStartTimeout)
 	defer cancel()
 
-	group, err := g.assemble(o)
+	group, err := g.assemble(config.Options)
 	if err != nil {
 		return err
 	}
 	g.running[name] = group
+	g.order = append(g.order, name)
 
 	if err := errors.Join(group.resolveClasses(ctx)...); err != nil {
 		return err
@@ -205,7 +231,13 @@ func (g *poolGroups) start(ctx context.Context, name string, o LocalOptions) err
 	for i := range group.settings {
 		s := &group.settings[i]
 		s.group = name
-		s.Name = strings.Trim(name+"-"+s.Name, "-")
+		s.sharing = config.Sharing
+		if name != g.Default {
+			s.prefix = cmp.Or(name, "earlier")
+			s.Name = strings.Trim(s.prefix+"-"+s.Name, "-")
+		}
+
+		s.joinFamily(g.parent.allPools())
 		isRemote = isRemote || !s.onThisMachine()
 	}
 
@@ -288,14 +320,31 @@ func (g *poolGroups) listenForJobs(ctx context.Context, wanted string) (string, 
 	return comm.Join(scheme, hostPort), err
 }
 
-// publishPools passes the pools of all groups to the parent.
+// publishPools passes the pools of all groups to the parent. A name without a group selects the first
+// pool that matches, so those in use come first, and remote ones before local ones.
 func (g *poolGroups) publishPools() {
+	rank := func(name string) int {
+		switch {
+		case g.needed[name] && g.running[name].options.ContactAddress != "":
+			return 0
+		case g.needed[name]:
+			return 1
+		case name == g.latest:
+			return 2
+		}
+		return 3
+	}
+
 	var pools []*workerPool
-	for _, name := range slices.Sorted(maps.Keys(g.running)) {
+	for _, name := range slices.SortedStableFunc(slices.Values(g.order), func(a, b string) int { return rank(a) - rank(b) }) {
 		pools = append(pools, g.running[name].allPools()...)
 	}
 
 	c := g.parent
+	if slices.Equal(pools, c.allPools()) {
+		return
+	}
+
 	c.mu.Lock()
 	c.pools = pools
 	c.mu.Unlock()
@@ -322,6 +371,7 @@ func (g *poolGroups) stop(ctx context.Context, name string) {
 
 	delete(g.running, name)
 	delete(g.usedAt, name)
+	g.order = slices.DeleteFunc(g.order, func(other string) bool { return other == name })
 	g.publishPools()
 
 	if err := errors.Join(workersErr, group.closePlugins(ctx)); err != nil {

@@ -236,7 +236,7 @@ func (c clientPools) FindPlugin(m *delivery.Find) (*delivery.Plugin, programs.Re
 
 	owner := c.LocalCluster
 	for _, p := range c.allPools() {
-		if p.settings.group == state.GroupOf(m.Worker) {
+		if p.settings.Name == state.PoolOf(m.Worker) {
 			owner = p.owner
 		}
 	}

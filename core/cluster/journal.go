@@ -126,6 +126,7 @@ func (p *workerPool) save() {
 	s := &p.settings
 	current := savedPool{id: s.id, Pool: record.Pool{
 		Name:       s.Name,
+		Group:      s.group,
 		Manager:    s.Manager,
 		Scheduler:  s.worker.Scheduler,
 		Size:       sizeOf(p.state.Target, p.adapting),
@@ -152,7 +153,7 @@ func (j *poolJournal) takeOver(s *poolSettings) {
 	}
 
 	for i, old := range slices.Backward(j.previous) {
-		if old.Name != s.Name || old.Manager != s.Manager {
+		if old.Name != s.Name || old.Manager != s.Manager || old.Group != s.group {
 			continue
 		}
 
@@ -172,6 +173,8 @@ func (s *poolSettings) initialSize() (workers int, adapt *scaling.Adaptive) {
 	old := s.previous
 	configured := sizeOf(s.Workers, s.Adapt)
 	switch {
+	case old == nil && s.sharedAdapt != nil:
+		adapt = s.sharedAdapt
 	case old == nil:
 		return s.Workers, s.Adapt
 	case old.Configured == configured:

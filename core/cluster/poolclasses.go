@@ -191,6 +191,7 @@ func (s *poolSettings) chooseRuntimes(d worker.Description, leavesPython bool) {
 func (s *poolSettings) initialDescription(address string) state.WorkerPool {
 	d := state.WorkerPool{
 		Name:     s.Name,
+		Group:    s.group,
 		Maximum:  s.Workers,
 		Runtimes: s.runtimes,
 		Next: state.AddWorker{

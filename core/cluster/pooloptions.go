@@ -30,7 +30,11 @@ type poolSettings struct {
 	lifetime     time.Duration       // how long each worker runs; 0 if unlimited or unknown
 	allCores     bool                // use one thread per core of the worker's machine
 
-	group string // prefix of Name; see Groups
+	// Set for the pools of Groups.
+	group       string
+	prefix      string // of Name
+	sharing     Sharing
+	sharedAdapt *scaling.Adaptive // replaces the configured size; see joinFamily
 
 	// Set by resolveClasses.
 	classes  workerClasses       // nil unless the pool has its own settings for its class
@@ -44,7 +48,7 @@ type poolSettings struct {
 
 // configuredName returns the pool's name without that of its group.
 func (s *poolSettings) configuredName() string {
-	return strings.TrimPrefix(s.Name[len(s.group):], "-")
+	return strings.TrimPrefix(s.Name[len(s.prefix):], "-")
 }
 
 // limits returns the worker size and count limit for adaptive scaling.

@@ -118,7 +118,7 @@ func (c *LocalCluster) findPool(verb, name string) (found *workerPool, all []*wo
 	}
 
 	for _, p := range all {
-		if p.settings.Name == name {
+		if p.settings.Name == name || p.settings.configuredName() == name {
 			return p, all, nil
 		}
 	}

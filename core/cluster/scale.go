@@ -75,8 +75,8 @@ func (c *LocalCluster) scaleTo(name string, target scaling.Target) error {
 		Reason:      fmt.Sprintf("manually scaled to %d", n),
 	})
 
-	c.triggerLoadCheck()
-	return nil
+	defer c.triggerLoadCheck()
+	return p.scaleFamily(name, pools)
 }
 
 // WaitForWorkers blocks until at least n workers have joined. It returns an error if the

@@ -57,6 +57,8 @@ type workerPool struct {
 	wg     sync.WaitGroup // the pool's goroutines
 	wakeCh chan struct{}  // signals that the machine's wake time changed; capacity 1
 
+	awaitsFamily bool // see shareJobs; guarded by LocalCluster.loadCheck
+
 	scaling      sync.Mutex // held during each scaling decision; guards the next two fields
 	controller   *adaptive.Controller
 	nextDecision time.Time // time of the controller's next decision

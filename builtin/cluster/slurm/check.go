@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,14 +22,9 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	}
 
 	testArgs := append([]string{"--test-only"}, s.arguments()...)
-	if _, err := run(ctx, jobEnvironment(m.config.environ(), nil), s.script(), "sbatch", testArgs...); err != nil {
-		if _, pingErr := run(ctx, m.config.queryEnvironment(m.config.clusters()), "", "sinfo"); pingErr != nil {
-			return clustermanager.Warning{Err: err}
-		}
-		return err
-	}
+	_, refusal := run(ctx, jobEnvironment(m.config.environ(), nil), s.script(), "sbatch", testArgs...)
 
-	args := []string{"--noheader", "--format=%P|%a|%l"}
+	args := []string{"--noheader", "--format=%P|%a|%l|%T"}
 	userOptions := s.settings.allOptions()
 	partition, isSet := partitionOptions.last(userOptions)
 	if !isSet {
@@ -39,6 +35,9 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 	}
 
 	out, err := run(ctx, m.config.queryEnvironment(m.config.clusters()), "", "sinfo", args...)
+	if err != nil && refusal != nil {
+		return clustermanager.Warning{Err: refusal}
+	}
 	if err != nil {
 		return err
 	}
@@ -48,14 +47,15 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 		timeLimit, _ = units.ParseSlurmTime(text) // already validated by sbatch
 	}
 
-	if m.config.request.NeedsTime && timeLimit > 0 && timeLimit < pool.TimeLimit {
+	if pool.TimeLimit == m.config.request.JobTime && timeLimit > 0 && timeLimit < pool.TimeLimit {
 		return &TimeLimitError{Source: "the configured sbatch option --time", Maximum: timeLimit, Wanted: pool.TimeLimit}
 	}
 
-	var problems []error
+	problems := []error{refusal}
+	previous := ""
 	for line := range strings.Lines(out) {
 		f := strings.Split(strings.TrimSpace(line), "|")
-		if len(f) != 3 {
+		if len(f) < 3 {
 			continue
 		}
 		name, isDefault := strings.CutSuffix(f[0], "*")
@@ -63,23 +63,43 @@ func (m *manager) Check(ctx context.Context, pool clustermanager.Pool) error {
 			continue
 		}
 
-		problem := checkPartition(name, f[1], f[2], timeLimit)
-		if problem == nil {
-			return nil // one usable partition is enough
+		// There is a line for each state of the nodes. If none is usable, sbatch calls them too small.
+		state := f[1]
+		nodes := f[len(f)-1]
+		isUnusable := strings.HasPrefix(nodes, "drain") || strings.HasPrefix(nodes, "down")
+		if isUnusable && refusal != nil && strings.Contains(refusal.Error(), "node configuration") {
+			state = "all nodes are drained or down"
 		}
-		problems = append(problems, problem)
+
+		problem := checkPartition(name, state, f[2], timeLimit)
+		if problem == nil {
+			return refusal // one usable partition is enough
+		}
+		if name != previous {
+			problems = append(problems, problem)
+		}
+		previous = name
 	}
 
 	return errors.Join(problems...)
 }
 
 func checkPartition(name, state, limit string, wanted time.Duration) error {
+	if maxTime, _ := units.ParseSlurmTime(limit); maxTime > 0 && wanted > maxTime {
+		return &TimeLimitError{Source: "partition " + name, Maximum: maxTime, Wanted: wanted}
+	}
 	if state != "up" {
 		return fmt.Errorf("partition %s is unavailable (%s); choose another partition or wait until it is up",
 			name, state)
 	}
-	if maxTime, _ := units.ParseSlurmTime(limit); maxTime > 0 && wanted > maxTime {
-		return &TimeLimitError{Source: "partition " + name, Maximum: maxTime, Wanted: wanted}
-	}
 	return nil
+}
+
+// IsTemporary reports whether an error of Check passes without a change to the jobs.
+func IsTemporary(err error) bool {
+	causes := []string{
+		"MaxSubmit", "GrpSubmit", "temporarily", "(inactive or drain)", "(down, drained or reserved)",
+		"wait until it is up", "Unable to contact slurm controller", "Socket timed out",
+	}
+	return slices.ContainsFunc(causes, func(cause string) bool { return strings.Contains(err.Error(), cause) })
 }

@@ -105,6 +105,5 @@ func (c *config) settingsOf(pool string) jobSettings {
 	s.Executable = cmp.Or(override.Executable, s.Executable)
 	s.Options = slices.Concat(s.Options, override.Options)
 	s.Prologue = slices.Concat(s.Prologue, override.Prologue)
-	c.request.applyTo(&s, pool)
 	return s
 }

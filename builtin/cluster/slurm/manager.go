@@ -205,6 +205,7 @@ func (m *manager) submission(pool clustermanager.Pool, jobs []clustermanager.Job
 	}
 
 	settings := m.config.settingsOf(pool.Name)
+	m.config.request.applyTo(&settings, pool)
 	if settings.Executable != "" {
 		pool.Command = append([]string{settings.Executable}, pool.Command[1:]...)
 	}

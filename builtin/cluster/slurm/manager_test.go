@@ -461,3 +461,19 @@ func TestManager_HidesSecrets(t *testing.T) {
 		t.Errorf("others can read the output: %v, %v", info, err)
 	}
 }
+
+func TestIsTemporary_DrainedNodes(t *testing.T) {
+	c := slurmtest.Start(t, 1)
+	m := newTestManager(t, config{})
+
+	huge := newPool("true")
+	huge.Threads = 1000
+	if err := m.Check(t.Context(), huge); err == nil || IsTemporary(err) {
+		t.Errorf("a job that is too large: %v", err)
+	}
+
+	c.Run("scontrol", "update", "nodename=ALL", "state=drain", "reason=test")
+	if err := m.Check(t.Context(), newPool("true")); err != nil && !IsTemporary(err) {
+		t.Errorf("drained nodes: %v", err)
+	}
+}

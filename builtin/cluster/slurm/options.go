@@ -46,9 +46,10 @@ var (
 // opposed to only GPUs.
 const tresCPUPattern = "tres-per-task=cpu"
 
-// shortNames maps short options to their long names in optionKinds.
+// shortNames maps short options to their long names.
 var shortNames = map[byte]string{
 	'n': "ntasks",
+	'G': "gpus",
 	'c': "cpus-per-task",
 	't': "time",
 	'M': "clusters",
@@ -123,12 +124,17 @@ func hintForOption(o option) string {
 
 // last returns the value of the last option of this kind, which takes precedence.
 func (k optionKind) last(options []option) (value string, ok bool) {
+	o, ok := k.lastOption(options)
+	return o.value, ok
+}
+
+func (k optionKind) lastOption(options []option) (option, bool) {
 	for _, o := range slices.Backward(options) {
 		if slices.Contains(k.names, o.name) {
-			return o.value, true
+			return o, true
 		}
 	}
-	return "", false
+	return option{}, false
 }
 
 // allOptions returns the user's options, including #SBATCH directives in the prologue.

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -18,11 +17,15 @@ type Request struct {
 
 	Partition, Account string // these override the configuration
 
-	// GPUs holds the devices per job, by pool. It applies unless the options or the environment request GPUs.
-	GPUs map[string]int
+	// What a task needs. Options that request less are overridden.
+	Threads  int
+	Memory   int64
+	TaskTime time.Duration
+	GPUs     map[string]int // by pool
 
-	// NeedsTime makes Check fail if the options request less than the pool's time limit.
-	NeedsTime bool
+	// JobTime is the time limit of the pools that have no configured one. Check fails if the options
+	// request less.
+	JobTime time.Duration
 }
 
 // NewFor returns the class of an in-process manager that serves r.
@@ -46,7 +49,7 @@ func (e *TimeLimitError) Error() string {
 }
 
 // applyTo adds the request to the options of a pool's jobs.
-func (r *Request) applyTo(s *jobSettings, pool string) {
+func (r *Request) applyTo(s *jobSettings, pool clustermanager.Pool) {
 	if r.Directory != "" {
 		s.Options = append([]string{"--chdir=" + r.Directory}, s.Options...)
 	}
@@ -56,23 +59,7 @@ func (r *Request) applyTo(s *jobSettings, pool string) {
 	if r.Account != "" {
 		s.Options = append(s.Options, "--account="+r.Account)
 	}
-	if r.GPUs[pool] == 0 {
-		return
-	}
-
-	// A second --gres would replace the first.
-	gres := lookup(r.Environ, "SBATCH_GRES")
-	hasGPUs := slices.ContainsFunc(r.Environ, func(entry string) bool { return strings.HasPrefix(entry, "SBATCH_GPUS") })
-	for _, o := range s.allOptions() {
-		hasGPUs = hasGPUs || strings.HasPrefix(o.name, "gpus")
-		if o.name == "gres" {
-			gres = o.value
-		}
-	}
-
-	if !hasGPUs && !strings.Contains(gres, "gpu") {
-		s.Options = append(s.Options, "--gres="+strings.TrimPrefix(gres+",gpu:", ",")+strconv.Itoa(r.GPUs[pool]))
-	}
+	s.Options = append(s.Options, r.sizeOptions(s.allOptions(), pool)...)
 }
 
 // environ returns a copy of the submitter's environment.

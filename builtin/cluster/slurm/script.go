@@ -3,7 +3,6 @@ package slurm
 import (
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -41,7 +40,7 @@ func (s submission) arguments() []string {
 		memory = fmt.Sprintf("%dM", s.pool.JobMemory()>>20)
 	}
 	if s.pool.TimeLimit > 0 {
-		timeLimit = strconv.Itoa(int(math.Ceil(s.pool.TimeLimit.Minutes())))
+		timeLimit = strconv.Itoa(wholeMinutes(s.pool.TimeLimit))
 	}
 
 	userOptions := s.settings.allOptions()

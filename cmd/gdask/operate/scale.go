@@ -43,14 +43,14 @@ func (p *Program) scaleCommand() *cobra.Command {
 			return err
 		}
 
-		for i, t := range targets {
-			targets[i].pool = state.FullPoolName(before, t.pool)
+		for _, t := range targets {
 			if err := checkPoolNamed(before, t.pool, "=10"); err != nil {
 				return err
 			}
 		}
 
-		for _, t := range targets {
+		for i, t := range targets {
+			targets[i].pool = state.FullPoolName(before, t.pool)
 			if err := a.Scale(ctx, t.pool, t.target); err != nil {
 				return err
 			}
@@ -73,7 +73,7 @@ func (p *Program) scaleCommand() *cobra.Command {
 	return cmd
 }
 
-// checkPoolNamed returns an error if name is empty and the cluster has several pools.
+// checkPoolNamed returns an error if name is empty and the cluster has several pools, all named.
 // example is appended to a pool name in the message.
 func checkPoolNamed(pools []scaling.Pool, name, example string) error {
 	if name != "" || len(pools) < 2 {
@@ -82,6 +82,9 @@ func checkPoolNamed(pools []scaling.Pool, name, example string) error {
 
 	names := make([]string, len(pools))
 	for i, p := range pools {
+		if p.Name == state.GroupOf(p.Name) {
+			return nil
+		}
 		names[i] = p.Name
 	}
 
@@ -203,7 +206,7 @@ func scaleProgress(
 	for _, pool := range pools {
 		wanted := false
 		for _, t := range targets {
-			wanted = wanted || t.pool == pool.Name || t.pool == ""
+			wanted = wanted || t.pool == pool.Name || len(pools) == 1
 		}
 		if !wanted {
 			continue

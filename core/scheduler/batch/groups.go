@@ -3,6 +3,7 @@ package batch
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/helper/gpus"
@@ -64,4 +65,15 @@ func (m *Machine) KeepRequest(reference string, o *Options) bool {
 func (c Client) StartGroup(ctx context.Context, name string) error {
 	_, err := call[struct{}](ctx, c, StartGroupOp, name)
 	return err
+}
+
+// timeNeeded returns how much time a worker must have left to start a task. If no job is long enough
+// for the time limit, a fresh one will do.
+func timeNeeded(o *Options) time.Duration {
+	if o.Request.JobTime == 0 {
+		return o.TimeLimit
+	}
+
+	reported := state.UsableLifetime(o.Request.JobTime) // a worker's lifetime may exclude the prologue
+	return min(o.TimeLimit, state.UsableLifetime(reported))
 }

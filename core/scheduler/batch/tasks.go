@@ -139,7 +139,7 @@ func needs(o *Options) wire.Resources {
 		r[wire.MemoryResource] = float64(o.Memory)
 	}
 	if o.TimeLimit > 0 {
-		r[state.SecondsResource] = o.TimeLimit.Seconds()
+		r[state.SecondsResource] = timeNeeded(o).Seconds()
 	}
 	if len(r) == 0 {
 		return nil

@@ -3,7 +3,7 @@ package state
 import (
 	"fmt"
 	"math"
-	"slices"
+	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	sdkscaling "github.com/gdask/gdask/sdk/scaling"
@@ -12,14 +12,14 @@ import (
 
 // A pool group is the set of pools that a cluster starts for the batches with one request. The
 // names of its pools and workers begin with its own, so workers of any release can be members.
-// All other pools form the group "".
+// Only the cluster's first group has plain names. The pools of other clusters form the group "".
 
 var groupPrefix = lazyregexp.New(`^batches-[0-9a-f]{12}\b`)
 
 // GroupName returns the name of the pool group for a request with the given digest.
 func GroupName(digest [32]byte) string { return fmt.Sprintf("batches-%x", digest[:6]) }
 
-// GroupOf returns the group of the pool or worker with the given name.
+// GroupOf returns the group that the name of a pool or worker begins with, or "".
 func GroupOf(name string) string { return groupPrefix().FindString(name) }
 
 // fitsGroup keeps a batch's tasks in its own pools.
@@ -30,9 +30,24 @@ func (l *restrictions) fitsGroup(w *worker) bool {
 // assignGroup sets the group of a connected worker. One that the user has added by hand runs every
 // batch, provided that it cannot be mistaken for a member of a pool.
 func (ix *workerIndex) assignGroup(w *worker) {
-	hasUnnamedGroup := slices.ContainsFunc(ix.pools, func(p *workerPool) bool { return p.next.group == "" })
-	w.group = GroupOf(w.registration.Name)
-	w.servesAllGroups = w.group == "" && len(ix.pools) > 0 && !hasUnnamedGroup
+	name := w.registration.Name
+	w.group = GroupOf(name)
+	w.servesAllGroups = w.group == "" && len(ix.pools) > 0
+	if !w.servesAllGroups {
+		return
+	}
+
+	for _, p := range ix.pools {
+		if p.Name == PoolOf(name) {
+			w.group = p.Group
+			w.servesAllGroups = false
+		}
+	}
+}
+
+// PoolOf returns the name of the pool that would give a worker this name.
+func PoolOf(worker string) string {
+	return strings.TrimSuffix(strings.TrimRight(worker, "0123456789"), "-")
 }
 
 // SetGroupProblem says why a pool group cannot start. Problem is empty once it has started.
@@ -96,13 +111,12 @@ func (m *Machine) LegacyWorkerWith(group, resource string, amount float64) strin
 	return ""
 }
 
-// FullPoolName returns the name of the only pool that a group's configuration calls name, or else name.
+// FullPoolName returns the name of the first pool that a group's configuration calls name, or else name.
 func FullPoolName(pools []sdkscaling.Pool, name string) string {
-	matches := slices.DeleteFunc(slices.Clone(pools), func(p sdkscaling.Pool) bool {
-		return p.Name != name && p.Name != GroupOf(p.Name)+"-"+name
-	})
-	if len(matches) == 1 {
-		return matches[0].Name
+	for _, p := range pools {
+		if p.Name == strings.Trim(GroupOf(p.Name)+"-"+name, "-") {
+			return p.Name
+		}
 	}
 	return name
 }

@@ -13,7 +13,8 @@ import (
 
 // WorkerPool describes a set of identical workers that a cluster starts and stops on demand.
 type WorkerPool struct {
-	Name string
+	Name  string
+	Group string // see GroupName
 
 	// Workers holds the names of the pool's workers, including any that have not joined yet.
 	Workers []string
@@ -78,7 +79,7 @@ func (e SetWorkerPools) apply(m *Machine) {
 	changed := len(old) != len(e.Pools)
 	for i, p := range e.Pools {
 		n := &workerPool{WorkerPool: p, next: m.newWorker(p.Next), withdrawn: map[string]runtimes.Withdrawal{}}
-		n.next.group = GroupOf(p.Name)
+		n.next.group = p.Group
 		j := slices.IndexFunc(old, func(o *workerPool) bool { return o.Name == p.Name })
 		if j >= 0 {
 			n.revivals = old[j].revivals

@@ -159,10 +159,8 @@ func (s *Session) openBackground(ctx context.Context, r *request) (*link, error)
 		return nil, err
 	case r.op == batch.DeleteOp || (r.readsStored() && len(busy) == 0):
 		return stored, nil
-	case r.readsStored() && (r.probe || s.need == Read):
-		if !r.probe {
-			s.notef("the background cluster is not running; to continue, run: gdask wait %s", busy[0])
-		}
+	case r.readsStored() && s.need == Read:
+		s.notef("the background cluster is not running; to continue, run: gdask wait %s", busy[0])
 		return stored, nil
 	}
 

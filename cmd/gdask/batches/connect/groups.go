@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/gdask/gdask/cmd/gdask/settings"
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/state"
@@ -64,7 +63,7 @@ func isSessionVariable(entry string) bool {
 	return isLocal && !hasAnyPrefix(entry, managerVariables)
 }
 
-// nameGroup sets l.Group from everything that makes a difference to the workers. Commands bring their
+// nameGroup sets l.Group and l.Sharing from everything that makes a difference to the workers. Commands bring their
 // own environment, so the fewer variables count, the more batches can share workers.
 func (l *launch) nameGroup() {
 	values := maps.Clone(l.Values)
@@ -97,8 +96,18 @@ func (l *launch) nameGroup() {
 	}
 
 	l.Plain = !l.Remote && directory == "" && len(variables) == 0 && len(l.Needs.Devices) == 0
-	identity := fmt.Appendf(nil, "%s %q %q %d %d %+v", text, variables, directory, l.Threads, l.Memory, l.Needs)
-	l.Group = state.GroupName(sha256.Sum256(identity))
+	digest := func(parts ...any) string { return state.GroupName(sha256.Sum256(fmt.Appendf(nil, "%#v", parts))) }
+	l.Group = digest(text, variables, directory, l.Threads, l.Memory, l.Needs)
+	if l.Needs.Jobs > 0 { // -j asks for jobs of its own
+		return
+	}
+
+	// Jobs for another queue may wait for days, so they do not share the maximum.
+	queue := withPrefixes(variables, []string{"SBATCH_PARTITION=", "SLURM_CONF", "SLURM_CLUSTERS=", "KUBECONFIG="})
+	l.Sharing = cluster.Sharing{Family: digest(text, queue, l.Needs.Partition, l.Needs.GPUs > 0), Tenant: l.Group}
+	if strings.Contains(text, "adapt") || strings.Contains(text, "n-workers") { // a project keeps to its own limit
+		l.Sharing.Tenant = digest(variables, directory, l.Needs.Account)
+	}
 }
 
 func (l *launch) groupPath(group string) string {
@@ -149,17 +158,14 @@ func (l *launch) readGroup(name string) (*launch, error) {
 
 // groups returns the configuration with which the cluster that l started finds its groups.
 func (l *launch) groups(dir string) *cluster.Groups {
-	load := func(name string) (o cluster.LocalOptions, explain func(error) error, err error) {
+	load := func(name string) (cluster.Group, error) {
 		group, err := l.readGroup(name)
 		if err != nil {
-			return o, nil, err
+			return cluster.Group{}, err
 		}
 
-		var s *settings.Settings
-		if o, s, err = group.clusterOptions(dir); err != nil {
-			return o, nil, err
-		}
-		return o, s.Explain, nil
+		o, s, err := group.clusterOptions(dir)
+		return cluster.Group{Options: o, Sharing: group.Sharing, Explain: s.Explain}, err
 	}
 	return &cluster.Groups{Load: load, Default: l.Group, StartDefault: l.IsNew}
 }

@@ -50,6 +50,8 @@ type launch struct {
 	Class          string // --worker-class
 	Needs          needs
 	JobTime        time.Duration // time limit that suits Needs.TaskTime
+	LongestJob     time.Duration // see record.BatchRequest.JobTime
+	Sharing        cluster.Sharing
 	NeedsDirectory bool
 	Plain          bool // the workers depend on neither Environ nor Directory
 	Description    string

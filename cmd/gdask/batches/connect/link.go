@@ -128,7 +128,6 @@ type request struct {
 	part    batch.Part
 	wait    time.Duration // how long the scheduler may hold back its response
 	needs   []string      // see batch.SubmitRequest.Needs
-	probe   bool          // the request must not start a cluster
 
 	name, directory string // of a submitted batch; the directory is a digest
 }

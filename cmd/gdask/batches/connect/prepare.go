@@ -6,14 +6,18 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"reflect"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
+
+var errNeedsGroups = errors.New("the running cluster has only one set of pools")
 
 // prepareBackground returns a link to a background cluster that can run r, and adds the request
 // for workers to r's options. The caller must hold the lock until r has been answered, so that no
@@ -35,6 +39,13 @@ func (s *Session) prepareBackground(ctx context.Context, r *request) (*link, err
 	saved = cmp.Or(saved, new(launch))
 	isRunning := current != nil && !current.stored
 	next, err := s.plan(ctx, r, saved, current)
+	if errors.Is(err, errNeedsGroups) {
+		current.close()
+		if err := s.upgrade(ctx, saved); err != nil {
+			return nil, err
+		}
+		return s.prepareBackground(ctx, r)
+	}
 	if err == nil && isRunning && next == saved {
 		return current, nil
 	}
@@ -86,6 +97,7 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 		if replace, err = mustReplace(ctx, l, saved, current, isLegacy); err != nil {
 			return nil, err
 		}
+		replace = replace || (!l.Remote && s.mustChangeCPUs(ctx, current))
 	}
 
 	if isLegacy && !replace {
@@ -101,6 +113,7 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 	}
 	r.options.Request.Group = l.Group
 	r.options.Request.Description = l.Description
+	r.options.Request.JobTime = l.LongestJob
 
 	if r.addsTasks() {
 		s.announced.Do(func() { s.announceGroup(l, from, saved, isNew && !replace) })
@@ -114,7 +127,7 @@ func (s *Session) plan(ctx context.Context, r *request, saved *launch, current *
 		return l, nil
 	}
 
-	if r.op == batch.SubmitOp && s.flags.selectsCluster() && saved.remember(l.choice()) {
+	if r.addsTasks() && (from.isOwn || s.flags.selectsCluster()) && saved.remember(l.choice()) {
 		err = saved.save(s.dir)
 	}
 	return saved, err
@@ -134,19 +147,19 @@ func isInUse(ctx context.Context, current *link) (bool, error) {
 // unfinished batches stays, which is an error if l asks for something that it lacks.
 func mustReplace(ctx context.Context, l, saved *launch, current *link, isLegacy bool) (bool, error) {
 	changed := l.differences(saved)
-	conflicts := changed
-	if isLegacy { // it has one set of pools
-		other := l.Needs
-		other.TaskTime = 0
-		if l.Threads > max(saved.Threads, 1) || l.Memory > saved.Memory || !reflect.ValueOf(other).IsZero() {
+	conflicts := slices.DeleteFunc(withPrefixes(changed, slices.Concat(schedulerKeys, hostKeys)), func(key string) bool {
+		return l.Values[key] == "" || (l.Remote && hasAnyPrefix(key, hostKeys))
+	})
+
+	// Commands in jobs continue while their cluster restarts, but local ones would be interrupted.
+	mayUpgrade := isLegacy && len(conflicts) == 0 && (saved.Remote || (l.Remote && len(changed) == 0))
+	if isLegacy {
+		if l.Threads > max(saved.Threads, 1) || l.Memory > saved.Memory || !reflect.ValueOf(l.Needs).IsZero() {
 			changed = append(changed, "request for workers")
-			conflicts = changed
 		}
+		conflicts = changed
 	} else {
 		changed = withPrefixes(changed, slices.Concat(schedulerKeys, hostKeys))
-		conflicts = slices.DeleteFunc(slices.Clone(changed), func(key string) bool {
-			return l.Values[key] == "" || (l.Remote && hasAnyPrefix(key, hostKeys))
-		})
 	}
 	if len(changed) == 0 {
 		return false, nil
@@ -157,6 +170,9 @@ func mustReplace(ctx context.Context, l, saved *launch, current *link, isLegacy 
 		return true, err
 	}
 
+	if mayUpgrade {
+		return false, errNeedsGroups
+	}
 	if len(conflicts) > 0 {
 		return false, fmt.Errorf(
 			"the background cluster has unfinished batches, so it cannot restart with a different %s; "+
@@ -168,10 +184,27 @@ func mustReplace(ctx context.Context, l, saved *launch, current *link, isLegacy 
 	return false, nil
 }
 
+// mustChangeCPUs reports whether an idle cluster has another CPU affinity than the submitter. Local
+// workers inherit it, so a busy cluster causes a warning.
+func (s *Session) mustChangeCPUs(ctx context.Context, current *link) bool {
+	c := s.readStartupInfo()
+	if current.stored || c == nil || c.CPUs == "" || c.CPUs == allowedCPUs() {
+		return false
+	}
+	if busy, err := unfinished(ctx, current.send, nil); err == nil && len(busy) == 0 {
+		return true
+	}
+
+	s.notef("warning: the background cluster is busy, so tasks run on its CPUs (%s), not on yours (%s); "+
+		"to choose CPUs, put taskset in the command", c.CPUs, allowedCPUs())
+	return false
+}
+
 // storeGroup checks and stores a request, unless an equal one is stored and refresh is false.
 func (s *Session) storeGroup(ctx context.Context, l *launch, refresh bool) (isNew bool, err error) {
 	if stored, err := readLaunchFile(l.groupPath(l.Group)); err == nil && !refresh {
 		l.Description = stored.Description
+		l.LongestJob = stored.LongestJob
 		return false, nil
 	}
 
@@ -183,6 +216,11 @@ func (s *Session) storeGroup(ctx context.Context, l *launch, refresh bool) (isNe
 
 // announceGroup says where a batch runs, if the command line does not.
 func (s *Session) announceGroup(l *launch, from origin, saved *launch, isAdded bool) {
+	if l.LongestJob > 0 && l.LongestJob < l.Needs.TaskTime {
+		s.notef("warning: --time-limit is %v, but jobs last at most %v, so longer tasks will fail; "+
+			"lower --time-limit, or choose another --partition", l.Needs.TaskTime, l.LongestJob)
+	}
+
 	place := l.Description
 	if !l.Remote {
 		place = "on this machine " + place
@@ -205,7 +243,32 @@ func (s *Session) stop(ctx context.Context, running *link) error {
 	if _, err := running.send(ctx, terminateOp, nil); err != nil {
 		return err
 	}
+	return s.awaitExit(ctx)
+}
 
+// upgrade suspends the cluster of an earlier release, and starts one that adopts its jobs.
+func (s *Session) upgrade(ctx context.Context, saved *launch) error {
+	if c := s.readStartupInfo(); c != nil {
+		p, err := os.FindProcess(c.Pid)
+		if err == nil {
+			err = p.Signal(syscall.SIGTERM)
+		}
+		if err != nil {
+			return lostError{fmt.Errorf("suspend the background cluster: %w", err)}
+		}
+	}
+	if err := s.awaitExit(ctx); err != nil {
+		return err
+	}
+
+	l, err := s.launch(ctx, saved, "restarted the background cluster")
+	if err == nil {
+		l.close()
+	}
+	return err
+}
+
+func (s *Session) awaitExit(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, launchTimeout)
 	defer cancel()
 

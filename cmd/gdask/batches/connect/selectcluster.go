@@ -3,6 +3,7 @@ package connect
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -117,19 +118,22 @@ func (s *Session) probe(ctx context.Context, f *schedulerfile.File, batches []st
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
-	var l *link
-	var err error
-	if f == nil {
-		l, err = s.openBackground(ctx, &request{op: batch.ListOp, probe: true})
-	} else {
-		l, err = s.dial(ctx, f)
+	if running := cmp.Or(f, s.findPublished()); running != nil {
+		if l, err := s.dial(ctx, running); err == nil {
+			defer l.close()
+
+			list, err := l.send.List(ctx, batch.ListRequest{Batches: batches})
+			if _, isLost := errors.AsType[lostError](err); !isLost {
+				return list
+			}
+		}
 	}
-	if err != nil {
+	if f != nil {
 		return nil
 	}
-	defer l.close()
 
-	list, _ := l.send.List(ctx, batch.ListRequest{Batches: batches})
+	// The files also answer for a background cluster that is starting, stopping or too slow.
+	list, _ := listStored(context.WithoutCancel(ctx), s.dir, batches)
 	return list
 }
 

@@ -33,6 +33,15 @@ type startupInfo struct {
 	schedulerfile.File
 	Pid         int    `json:"pid"`
 	Description string `json:"description"`
+	CPUs        string `json:"cpus,omitempty"` // see allowedCPUs
+}
+
+// allowedCPUs returns this process's CPU affinity, such as 0-3, or "" if it is unknown.
+func allowedCPUs() string {
+	status, _ := os.ReadFile("/proc/self/status") // exists only on Linux
+	_, rest, _ := strings.Cut(string(status), "Cpus_allowed_list:")
+	list, _, _ := strings.Cut(rest, "\n")
+	return strings.TrimSpace(list)
 }
 
 // ServeInBackground is the background cluster's side of a launch. run must run the cluster
@@ -82,7 +91,7 @@ func ServeInBackground(
 		watcher.Go(func() { l.expireGroups(watchCtx, dir, c) })
 
 		description := describe(c.Pools(), s.Options.Scheduler.IdleTimeout)
-		content := startupInfo{File: *f, Pid: os.Getpid(), Description: description}
+		content := startupInfo{File: *f, Pid: os.Getpid(), Description: description, CPUs: allowedCPUs()}
 
 		started := *l
 		started.IsNew = false

@@ -2,8 +2,6 @@ package connect
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -25,13 +23,11 @@ import (
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/helper/gpus"
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/scaling"
 )
-
-// spareJobTime is how long a job keeps accepting tasks that have a time limit, if Slurm allows it.
-const spareJobTime = time.Hour
 
 // needs holds the options of a batch that change its workers, other than threads and memory.
 type needs struct {
@@ -97,8 +93,42 @@ func (l *launch) setNeeds(configured cluster.LocalOptions, o *batch.Options) err
 	}
 	if l.Remote {
 		l.Memory = o.Memory
+		l.dropMetNeeds(configured.Pools)
 	}
 	return nil
+}
+
+// sizeOption matches the sbatch options that can make a job smaller than its pool says.
+var sizeOption = lazyregexp.New(`[\s"\[:](--(mem|time|cpus)|-[ct] ?\d)`)
+
+// dropMetNeeds forgets the sizes that would change no pool, so that more batches share workers.
+func (l *launch) dropMetNeeds(pools []cluster.PoolOptions) {
+	if sizeOption().MatchString(fmt.Sprint(l.Values)) {
+		return
+	}
+
+	suffices := func(have, need int64) bool { return have >= need || (have > 0 && len(pools) > 1) }
+	hasThreads, hasMemory, hasTime := true, true, true
+	for _, p := range pools {
+		if p.Manager == ssh.Name || cluster.StartsHere(p.Manager) {
+			continue
+		}
+
+		memory, _ := units.ParseBytes(p.MemoryLimit) // may be "auto"
+		hasThreads = hasThreads && suffices(int64(p.Threads), int64(l.Threads))
+		hasMemory = hasMemory && suffices(memory, l.Memory)
+		hasTime = hasTime && state.UsableLifetime(p.TimeLimit) >= l.Needs.TaskTime
+	}
+
+	if hasThreads {
+		l.Threads = 1
+	}
+	if hasMemory {
+		l.Memory = 0
+	}
+	if hasTime {
+		l.Needs.TaskTime = 0
+	}
 }
 
 // clusterOptions returns the options of the group's pools, and the settings that explain their errors.
@@ -232,7 +262,10 @@ func (l *launch) setContext(s *plugins.Settings, devices map[string]int) {
 				Partition: l.Needs.Partition,
 				Account:   l.Needs.Account,
 				GPUs:      devices,
-				NeedsTime: l.Needs.TaskTime > 0,
+				Threads:   l.Threads,
+				Memory:    l.Memory,
+				TaskTime:  l.Needs.TaskTime,
+				JobTime:   l.JobTime,
 			})
 		}
 	}
@@ -246,119 +279,4 @@ func (l *launch) setContext(s *plugins.Settings, devices map[string]int) {
 		managers[name] = manager
 	}
 	s.Managers = managers
-}
-
-// sizeJobs chooses the time limit of the group's jobs, and checks that they would be accepted.
-func (s *Session) sizeJobs(ctx context.Context, l *launch) error {
-	task := l.Needs.TaskTime
-	if task == 0 {
-		return s.checkJobs(ctx, l)
-	}
-
-	shortest := task.Truncate(time.Minute)
-	for state.UsableLifetime(shortest) < task {
-		shortest += time.Minute
-	}
-
-	l.JobTime = task.Truncate(time.Minute) + spareJobTime
-	for _, entry := range withPrefixes(l.Environ, []string{"SBATCH_TIMELIMIT="}) {
-		_, value, _ := strings.Cut(entry, "=")
-		if limit, _ := units.ParseSlurmTime(value); limit >= shortest {
-			l.JobTime = limit
-		}
-	}
-
-	err := s.checkJobs(ctx, l)
-	if err == nil {
-		return nil
-	}
-
-	l.JobTime = shortest // sbatch does not say what a QOS allows
-	if limit, ok := errors.AsType[*slurm.TimeLimitError](err); ok {
-		if limit.Maximum < shortest {
-			return fmt.Errorf("--time-limit is %v, but %s limits jobs to %v, including the worker's startup; "+
-				"lower --time-limit to %v, or choose another --partition",
-				task, limit.Source, limit.Maximum, state.UsableLifetime(limit.Maximum))
-		}
-		l.JobTime = limit.Maximum
-	}
-	return s.checkJobs(ctx, l)
-}
-
-// checkJobs describes the group, and asks its cluster managers whether they would accept the jobs.
-// An adaptive pool would otherwise start, and leave the batch waiting.
-func (s *Session) checkJobs(ctx context.Context, l *launch) error {
-	o, loaded, err := l.clusterOptions(s.dir)
-	if err != nil {
-		return err
-	}
-
-	pools, err := o.PlannedPools()
-	if err != nil {
-		return loaded.Explain(err)
-	}
-
-	l.Description = describe(pools, 0) + l.describeNeeds(&o)
-	if !l.Remote {
-		return nil
-	}
-
-	notes, err := cluster.CheckJobs(ctx, o)
-	if limit, ok := errors.AsType[*slurm.TimeLimitError](err); ok {
-		return limit
-	}
-	if err != nil {
-		return fmt.Errorf("%w%s", loaded.Explain(err), flagHint(err))
-	}
-
-	// The Slurm manager's only warning is that Slurm cannot be reached, which is an error here.
-	if len(notes) > 0 && o.Manager == slurm.Name {
-		return loaded.Explain(notes[0])
-	}
-
-	for _, note := range append(notes, loaded.TimeLimitNotes()...) {
-		s.notef("%v", loaded.Explain(note))
-	}
-	return nil
-}
-
-// flagHint names the flags that could make sbatch accept a job.
-func flagHint(err error) string {
-	hints := []struct{ match, flags string }{
-		{"gres", "--gpus or --partition"},
-		{"ime limit", "--time-limit or --partition"},
-		{"node configuration", "--threads, --memory, --gpus or --partition"},
-		{"account", "--account or --partition"},
-		{"partition", "--partition"},
-		{"sbatch: ", "--threads, --memory, --time-limit, --partition or --account"},
-	}
-	for _, hint := range hints {
-		if strings.Contains(err.Error(), hint.match) {
-			return "; for this batch, change " + hint.flags
-		}
-	}
-	return ""
-}
-
-// describeNeeds returns what describe leaves out.
-func (l *launch) describeNeeds(o *cluster.LocalOptions) string {
-	parts := []string{""}
-	if limit := o.Pools[0].TimeLimit; limit > 0 && len(o.Pools) == 1 {
-		parts = append(parts, units.FormatDuration(limit)+" each")
-	}
-	if n := max(l.Needs.GPUs, len(l.Needs.Devices)); n > 0 {
-		parts = append(parts, units.Count(n, "GPU"))
-	}
-
-	named := [][2]string{{"partition", l.Needs.Partition}, {"account", l.Needs.Account}, {"worker class", o.WorkerClass}}
-	for _, pair := range named {
-		if pair[1] != "" {
-			parts = append(parts, pair[0]+" "+pair[1])
-		}
-	}
-
-	if l.Remote {
-		parts = append(parts, withPrefixes(l.Environ, []string{"SBATCH_PARTITION=", "SBATCH_ACCOUNT="})...)
-	}
-	return strings.Join(parts, ", ")
 }

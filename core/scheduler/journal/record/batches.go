@@ -100,6 +100,9 @@ type BatchRequest struct {
 	WorkerClass string `msgpack:"worker_class,omitempty"`
 	Jobs        int    `msgpack:"jobs,omitempty"`
 	GPUs        int    `msgpack:"gpus,omitempty"`
+
+	// JobTime is the longest time limit of the group's jobs, or 0 if it is unknown.
+	JobTime time.Duration `msgpack:"job_time,omitempty"`
 }
 
 // BatchEvent is a change to a batch. Exactly one of the fields after Time is set.

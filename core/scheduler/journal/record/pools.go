@@ -15,6 +15,8 @@ type Pool struct {
 	Size       PoolSize `msgpack:"size"`
 	Configured PoolSize `msgpack:"configured"`
 	LastJob    int      `msgpack:"last_job"` // number of the most recent job
+
+	Group string `msgpack:"group,omitempty"` // see BatchRequest
 }
 
 // PoolSize says how many workers a pool should have.

@@ -174,11 +174,12 @@ func findPool(c *request.Call, o any) (pools options.Pools, name string, err err
 		return nil, "", fmt.Errorf("operation %s: options: %w", c.Operation, err)
 	}
 
-	name = state.FullPoolName(pools.Pools(), c.Text("pool"))
+	name = c.Text("pool")
+	fullName := state.FullPoolName(pools.Pools(), name)
 
 	var names []string
 	for _, p := range pools.Pools() {
-		if p.Name == name {
+		if p.Name == fullName {
 			return pools, name, nil
 		}
 		names = append(names, p.Name)
