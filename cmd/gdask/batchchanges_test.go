@@ -74,6 +74,7 @@ func (c batchCluster) testCorrections(t *testing.T, dir string) {
 
 func (c batchCluster) testCancelTasks(t *testing.T, dir string) {
 	c.run(t, dir, "submit", "--name=many", "--array=1-40", "--shell", "--", untilGo).want(t, exitOK)
+	c.run(t, dir, "retry", "many", "--retries=1").want(t, exitOK, "the change applies to its queued tasks")
 	c.run(t, dir, "cancel", "many", "39").want(t, exitFailed, "--task 39")
 	c.run(t, dir, "cancel", "many", "--task=41").want(t, exitFailed, "has 40 tasks")
 	c.run(t, dir, "cancel", "many", "--task=1,4-39").want(t, exitOK, "37 tasks cancelled")
