@@ -10,6 +10,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/placeholder"
 	"github.com/gdask/gdask/sdk/helper/textutil"
@@ -23,7 +24,7 @@ func (f *Flags) commandSpec(d *Definition, p *parser, args []string, in Input) (
 
 	d.identify("command", args...)
 	d.identify("--shell", fmt.Sprint(f.shell))
-	d.Request.Environment = inherited(in.Environ)
+	d.Request.Environment = command.EncodeSubmitter(in.Environ)
 
 	env := f.variables(d, p, in.Environ)
 	scripts := f.readScripts(p, in)

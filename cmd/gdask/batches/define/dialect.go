@@ -5,6 +5,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"mvdan.cc/sh/v3/syntax"
 
@@ -20,21 +21,26 @@ const preferBash = `command -v bash >/dev/null || exec /bin/sh -c "$1"; ` +
 // These match what is valid in the POSIX grammar, but has its intended meaning only in Bash.
 var (
 	bashCommand = lazyregexp.New(`(?s)^((source|declare|typeset|shopt|pushd|popd|dirs|mapfile|readarray|disown|compgen|` +
-		`caller|echo( -n)* -[neE]*[eE]n?|(test|\[) (.* ==|(! )?-[avN])|trap .* (ERR|DEBUG|RETURN|SIG\w+))( |$)|` +
-		`set (.*(pipefail|errtrace|functrace)|-\w*[ETBHP])|read( -r)?$|read (.* )?-r?[adeinNstu]|` +
+		`caller|echo( -n)* -[neE]*[eE]n?|(test|\[) (.* (==|-[no]t)|(! )?-[avN]))( |$)|` +
+		`trap .* (ERR|DEBUG|RETURN|SIG\w+)( [A-Z\d]+)*$|` +
+		`set (.*o (pipefail|errtrace|functrace)|-\w*[ETBHP])|read( -r)?$|read (.* )?-r?[adeinNstu]|` +
 		`(export|local|readonly) +-[^p]|(wait|type|exec) -\w|kill (-s |-)SIG|ulimit -\w*u)`)
 	bashHandler   = lazyregexp.New(`echo -e|\[\[|&>|LINENO|SECONDS|BASH|\{\S+,`)
-	bashFormat    = lazyregexp.New(`^-v|%[-\d.]*[q(']|(^|[^\\])\\[xuUeE]`)
+	bashPrintf    = lazyregexp.New(`^printf (-v|.*%b.*\\[xuUE])`)
+	bashFormat    = lazyregexp.New(`(^|[^%])%[-\d.]*[q(']|(^|[^\\])\\[xuUeE]`)
 	bashWord      = lazyregexp.New(`^(\w+=~(/|$)|~[+-]|/dev/(tcp|udp)/)|\[\^`)
-	bashOperator  = lazyregexp.New(`^\$\[|\*\*|\+\+|--|,|\d#`)
+	bashOperator  = lazyregexp.New(`^\$\[|\*\*|\d#`)
+	bashMessage   = lazyregexp.New(`^\$"\pL`)
 	bashVariables = lazyregexp.New(`\b(S?RANDOM|SECONDS|EPOCH(SECONDS|REALTIME)|BASH(PID|_\w+)?|PIPESTATUS|FUNCNAME|` +
 		`LINENO|HOSTNAME|(HOST|OS|MACH)TYPE|E?UID|GROUPS|_)\b`)
 )
 
 var (
-	echoEscape = lazyregexp.New(`\\[abcefnrtv0-7\\]`)
-	identifier = lazyregexp.New(`[\w:.-]+`)
-	descriptor = lazyregexp.New(`^"?(\d|-|\$\w+)"?$`)
+	echoEscape       = lazyregexp.New(`\\[abcefnrtv0-7\\]`)
+	readsText        = lazyregexp.New(`(\$\(|\x60)(cat|jq|curl) |\bread -r`)
+	countsCharacters = lazyregexp.New(`\$\{(#\w|\w+[%#][^}]*\?)`)
+	identifier       = lazyregexp.New(`[\w:.-]+`)
+	descriptor       = lazyregexp.New(`^"?(\d|-|\$\w+|\$\{\w+(:?-\d)?\})"?$`)
 )
 
 // shell returns the command that runs the script, given as one more argument. POSIX scripts get
@@ -45,10 +51,16 @@ func (s *script) shell(in Input, env map[string]any, files string) []any {
 		return bash
 	}
 
-	mayNeedBash := s.err != nil
+	isMultibyte := func(r rune) bool { return r >= utf8.RuneSelf } // dash takes each byte for a character
+	mayNeedBash := s.err != nil || (countsCharacters().MatchString(s.text) && bytes.ContainsFunc(s.Rows, isMultibyte))
+	echoesInput := false
 	usesVariable := false
 	echoDiffers := false
 	for _, node := range s.nodes {
+		if quoted, ok := node.(*syntax.DblQuoted); ok && quoted.Dollar {
+			s.objectf(s.isNumbered(), `only some shells keep the dollar sign of $"..."; remove it, or write \$`)
+		}
+
 		name, args, _ := strings.Cut(s.simpleCommand(node), " ")
 		variable := s.bashVariable(node, env)
 		switch {
@@ -61,16 +73,19 @@ func (s *script) shell(in Input, env map[string]any, files string) []any {
 		case name == "echo":
 			printsItem := strings.ContainsAny(args, "{$") && bytes.IndexByte(s.Rows, '\\') >= 0
 			echoDiffers = echoDiffers || printsItem || echoEscape().MatchString(args)
+			echoesInput = echoesInput || (strings.Contains(args, "$") && readsText().MatchString(s.text))
 		}
 	}
 
-	if echoDiffers {
-		s.warnf(`the echo of /bin/sh may interpret backslashes, unlike that of Bash; ` +
-			`write echo -e to interpret them, or echo -E to print them`)
-	} else if usesVariable || slices.ContainsFunc(identifier().FindAllString(s.text+" "+files, -1), in.hasFunction) {
-		return bash // dash removes exported functions from the environment of its children
+	// Dash removes exported functions from the environment of its children.
+	if !echoDiffers && (usesVariable || slices.ContainsFunc(identifier().FindAllString(s.text+" "+files, -1), in.hasFunction)) {
+		return bash
 	}
 
+	if echoDiffers || echoesInput {
+		s.warnf(`the echo of /bin/sh may interpret backslashes, unlike that of Bash; ` +
+			`write echo -e to interpret them, or echo -E to print them`)
+	}
 	if mayNeedBash || usesVariable {
 		return []any{"/bin/sh", "-c", preferBash, "sh"}
 	}
@@ -115,6 +130,12 @@ func (s *script) isBashOnly(node syntax.Node) bool {
 		return n.Append || n.Index != nil
 	case *syntax.ArithmExp:
 		return bashOperator().MatchString(s.textOf(n))
+	case *syntax.UnaryArithm:
+		return n.Op == syntax.Inc || n.Op == syntax.Dec
+	case *syntax.BinaryArithm:
+		return n.Op == syntax.Comma
+	case *syntax.Word:
+		return bashMessage().MatchString(s.textOf(n))
 	case *syntax.CmdSubst: // $(< file)
 		return len(n.Stmts) == 1 && n.Stmts[0].Cmd == nil
 	case *syntax.CaseItem:
@@ -130,7 +151,9 @@ func (s *script) isBashOnly(node syntax.Node) bool {
 			return true
 		}
 	}
-	return bashCommand().MatchString(s.simpleCommand(node))
+
+	text := s.simpleCommand(node)
+	return bashCommand().MatchString(text) || bashPrintf().MatchString(text)
 }
 
 func isBashWord(word *syntax.Word) bool {

@@ -24,8 +24,13 @@ var (
 	repeatable     = lazyregexp.New(`[[:alnum:]\]).]$`) // in a regular expression
 
 	// shellSyntax matches an argument that is an operator or expansion, or has one next to a placeholder.
-	shellSyntax = lazyregexp.New(`^([|&]{1,2}( \w.*)?|;|<|[12&]?>>?(&\d| ?\S*[./{]\S+)?|\$\(.*|\$\{?[A-Z_]{3}\S*|~/.*)$|` +
+	shellSyntax = lazyregexp.New(`^([|&]{1,2}( \w.*)?|;|<|[12&]?>>?(&\d|\pL+| ?\S*[./{]\S+)?|\$\(.*|\$\{?[A-Z_]{3}\S*|~/.*)$|` +
 		`\{[\d/.]*\}([\w. ]*;$|\S* (\||>>?|&&) |/\S*\*)|(\$\(|\x60)\w+ .*\{[\d/.]*\}`)
+
+	parallelVariable = lazyregexp.New(`\$\{?PARALLEL_(SEQ|JOBSLOT)\b`)
+
+	// nestedQuotes matches an argument that was quoted for a second shell.
+	nestedQuotes = lazyregexp.New(`^([\w-]+=)?('[^']*'|"[^"\\]*")$`)
 
 	// takesSyntax matches the start of a command whose next argument may look like shell syntax.
 	takesSyntax = lazyregexp.New(`(^| )(-(exec|ok)(dir)?|ssh|expr|test|parallel|sqlite3) |` +
@@ -69,6 +74,8 @@ func (p *parser) checkLiteralBraces(text string, i int, bare bool) {
 		}
 	case strings.HasPrefix(rest, "{%}"):
 		objectf(isCertain, "%s is not supported; use {#} for a unique number, or --gpus for a GPU", "{%}")
+	case strings.HasPrefix(rest, "{0}") && (bare || p.isNumbered()): // common in format strings
+		objectf(p.isNumbered(), "%s is not a placeholder; use {} for the item", "{0}")
 	case perlBraces().MatchString(rest):
 		objectf(isCertain, `%s is not supported; use --shell, as in 'f={}; echo "${f/R1/R2}" "${f%%.fq.gz}"'`,
 			perlBraces().FindString(rest))
@@ -92,6 +99,9 @@ func (f *Flags) checkArguments(p *parser, args []string, in Input) {
 		} else if !f.shell && shellSyntax().MatchString(arg) && !takesSyntax().MatchString(before) {
 			p.objectf(p.isNumbered(), "%s is an ordinary argument, because no shell runs the command; for shell syntax, %s",
 				quote(arg), remedy)
+		} else if !f.shell && p.Columns > 0 && nestedQuotes().MatchString(arg) {
+			p.objectf(p.isNumbered(), "the program gets %s with its quotes, because no shell runs the command; "+
+				"remove them, or %s", arg, remedy)
 		}
 	}
 
@@ -124,13 +134,18 @@ const runItems = "to run each item as a command line, use -- bash -c {} without 
 
 // checkItems looks for input that the tasks would miss, and for rows that are not meant as items.
 func (f *Flags) checkItems(d *Definition, p *parser, in Input) error {
-	if p.piped && p.Columns+len(p.Ranges) == 0 && f.stdin == "" {
-		p.objectf(needsItems().MatchString(p.command),
-			"the task does not get gdask's standard input; to read items from it, add --each-line - and {}, or else use --stdin FILE")
+	// Loops and CI jobs also have piped input, so it is evidence only if the command is useless without it.
+	if p.piped && p.Columns+len(p.Ranges) == 0 && f.stdin == "" && needsItems().MatchString(p.command) {
+		p.failf("the task does not get gdask's standard input; to read items from it, add --each-line - and {}, " +
+			"or else use --stdin FILE")
 	}
 	if d.ignoresRows() {
 		p.objectf(f.stdin == "" && needsItems().MatchString(p.command),
 			"the command has no placeholder such as {}, so it gets the items only as $GDASK_ITEM; add {} where they belong")
+	}
+
+	if parallelVariable().MatchString(p.command) && !takesLists().MatchString(p.command) {
+		p.objectf(p.isNumbered(), "gdask does not set the variables of GNU parallel; use {#} for a unique number")
 	}
 
 	if f.csv != "" && len(p.used) == 0 && len(p.names) > 0 {

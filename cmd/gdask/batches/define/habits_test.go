@@ -15,15 +15,21 @@ func TestDefine_Habits(t *testing.T) {
 
 	const lines = "--each-line - "
 	for _, c := range [][4]string{ // standard input, flags, arguments, outcome
-		{"a", "", "find . -exec ls {} ;", "warning: …\nfind . -exec ls {} ';'"},
+		{"a", "", "find . -exec ls {} ;", "find . -exec ls {} ';'"},
 		{"", "", "parallel echo {} ::: a b", "parallel echo {} ::: a b"},
 		{"a", "", "tool --json {}", "warning: …\ntool --json {}"},
+		{"a", "", "tool x", "tool x"},
+		{"a", lines, "tool {0} {}", "warning: {0} …\ntool {0} a"},
+		{"a", lines, "tool '{}'", "warning: …with its quotes"},
+		{"1", lines + "--shell", `echo $"{}"`, "warning: …dollar sign"},
 		{"a", "", "echo {}", "usage: …--each-line -"},
 		{"a", "-I @", "echo @", "usage: …--each-line -"},
 		{"", "", "echo {}", "warning: …\necho {}"},
 		{"", "", "echo ::: done :::", "warning: …\necho ::: done :::"},
 		{"", "", "grep -c > {} ::: a", "grep -c '>' a"},
 		{"", "", "e ::: --shell", "warning: --shell is an item…"},
+		{"", "", "touch :::", "usage: …empty"},
+		{"a", lines + "--shell", `x=$(cat {}); echo "$x"`, "warning: …echo -E"},
 		{"", "", "e {} :::", "usage: …empty"},
 		{"", "", "e" + strings.Repeat(" ::: a b", 70), "usage: …limit"},
 		{"a", lines, "grep -E a{1} {}", "warning: …\ngrep -E a{1} a"},

@@ -26,7 +26,8 @@ func (f *Flags) cutLists(args []string) (command, lists []string) {
 	}
 
 	text := strings.Join(args[:i], " ")
-	isDecoration := args[len(args)-1] == ":::" && !strings.Contains(text, "{") // echo ::: done :::
+	takesText := args[0] == "echo" || args[0] == "printf" || takesSyntax().MatchString(text)
+	isDecoration := takesText && args[len(args)-1] == ":::" && !strings.Contains(text, "{") // echo ::: done :::
 	if isDecoration || takesLists().MatchString(text) {
 		return args, nil
 	}

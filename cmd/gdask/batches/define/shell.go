@@ -22,42 +22,6 @@ type script struct {
 	err      error         // why it is not a Bash script either
 }
 
-func parseScript(p *parser, text string) *script {
-	// Masks have the length of what they hide, so that offsets in the tree apply to text.
-	masked := []byte(text)
-	for i, c := range masked {
-		if c >= 0x80 || c == '\r' { // unlike shells, the parser rejects invalid UTF-8 and skips CR
-			masked[i] = '.'
-		}
-	}
-
-	probe := p.probe() // braces in comments must cause no errors
-	for i := range len(text) {
-		if !isVariable(text, i) {
-			_, n := probe.match(text[i:])
-			copy(masked[i:], strings.Repeat("x", n))
-		}
-	}
-
-	parse := func(language syntax.LangVariant) (*syntax.File, error) {
-		shell := syntax.NewParser(syntax.Variant(language), syntax.KeepComments(true))
-		return shell.Parse(strings.NewReader(string(masked)), "")
-	}
-
-	posix, posixErr := parse(syntax.LangPOSIX)
-	file, err := parse(syntax.LangBash)
-	s := &script{parser: p, text: text, posixErr: posixErr}
-	switch {
-	case err == nil:
-		s.nodes = slices.Collect(syntax.Preorder(file))
-	case posixErr == nil:
-		s.nodes = slices.Collect(syntax.Preorder(posix))
-	default:
-		s.err = err
-	}
-	return s
-}
-
 // isVariable reports whether text[i] is the brace of ${NAME}. ${} is not a valid expansion.
 func isVariable(text string, i int) bool {
 	before, afterDollar := strings.CutSuffix(text[:i], "$")

@@ -111,13 +111,16 @@ func TestShell_KeepsOutputOfPOSIXScripts(t *testing.T) {
 		`echo 'a\tb' $0`, `. /dev/null; echo 'a\tb' $0`, `eval :; x='a\nb'; echo "$x"`, `GROUPS=a; echo $GROUPS`,
 		`exec 2>/dev/null; . ./missing; echo continued`, `echo '[[ &> {a,b} $RANDOM' source $0 >&2`, "((echo a); echo $0)",
 		`f() { local a=1; export B=$a; }; f; echo $B $((1+1)) $0`,
+		`op=+; echo $((1 $op ({} * 2))) '{}' $0`, `n=a; : $(($n = {} + $(echo '{}'))); echo $a $((1--{})) $0`,
+		"cat <<E\n'{}' $0\n", "echo a # \\\nfor i in {}; do echo $i $0; done", `echo $0 >&"${fd:-1}"`,
+		`echo $(($(echo 1,2 | cut -d, -f1) + 1)) $0`, `trap 'echo ERR in $0' EXIT`, `printf '1%%(%s)' $0`,
 	} {
-		d, err := define("", "--shell", script)
+		d, err := define("", "--shell --array 3", script)
 		if err != nil {
 			t.Fatal(err)
 		}
 
-		want, _ := exec.CommandContext(t.Context(), "/bin/sh", "-c", script).CombinedOutput()
+		want, _ := exec.CommandContext(t.Context(), "/bin/sh", "-c", strings.ReplaceAll(script, "{}", "3")).CombinedOutput()
 		expect(t, script, runDry(t, d, "/bin/sh"), string(want))
 	}
 }
