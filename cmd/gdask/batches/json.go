@@ -86,7 +86,7 @@ type taskJSON struct {
 
 	Node       text  `json:"node"`
 	Job        text  `json:"job"`
-	PeakMemory int64 `json:"peak_memory"` // bytes; 0 if unknown
+	PeakMemory int64 `json:"peak_memory"` // bytes; 0 if unknown, and an upper bound if small
 	Warning    text  `json:"warning"`
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/gdask/gdask/cmd/gdask/operate"
 	"github.com/gdask/gdask/core/scheduler/batch"
+	commands "github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/status"
 )
@@ -180,6 +181,9 @@ func taskRow(t *batch.Task) []string {
 	}
 	if t.PeakMemory > 0 {
 		memory = units.FormatBytes(t.PeakMemory)
+	}
+	if t.PeakMemory > 0 && t.PeakMemory < commands.MinExactMemory {
+		memory = "<= " + memory
 	}
 
 	return []string{

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"strconv"
 	"strings"
 	"testing"
@@ -31,14 +32,26 @@ func TestRun_AwaitsBackgroundProcesses(t *testing.T) {
 
 func TestRun_KillsBackgroundProcesses(t *testing.T) {
 	const asleep = `until grep -q '(sleep) S' /proc/$!/stat; do :; done`
+	const childAsleep = `until grep -qs "(sleep) S $! " /proc/[0-9]*/stat; do :; done`
+
+	server, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = server.Close() }()
+	connection := "/dev/tcp/" + strings.Replace(server.Addr().String(), ":", "/", 1)
+
 	for name, c := range map[string]struct {
 		script, killed, status string
 		announced              bool
 	}{
-		"idle helper":    {"sleep 1000 & " + asleep, "(sleep)", "", false},
-		"stalled filter": {"echo > >(exec sleep 1000); " + asleep, "(sleep)", "unfinished", true},
-		"always busy":    {"while :; do :; done &", "(bash)", "unfinished", true},
-		"failed command": {"while :; do :; done & exit 3", "(bash)", "exit code 3", false},
+		"idle helper":      {"sleep 1000 & " + asleep, "(sleep)", "", false},
+		"stalled filter":   {"echo > >(exec sleep 1000); " + asleep, "(sleep)", "unfinished", true},
+		"stalled download": {"sleep 1000 <" + connection + " & " + asleep, "(sleep)", "unfinished", true},
+		"delayed step":     {"(sleep 1000; :) & " + childAsleep, "(bash, sleep)", "unfinished", true},
+		"monitor":          {"while echo >&2; do sleep 1000; done & " + childAsleep, "(bash, sleep)", "", true},
+		"always busy":      {"while :; do :; done &", "(bash)", "unfinished", true},
+		"failed command":   {"while :; do :; done & exit 3", "(bash)", "exit code 3", false},
 	} {
 		r := newRunner(t)
 		r.interval = time.Microsecond
@@ -70,28 +83,27 @@ func TestRun_FilterOutlivesIdleHelper(t *testing.T) {
 	}
 }
 
-func TestRun_IdleHelperWithinTimeLimit(t *testing.T) {
-	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
+func TestRun_MonitorWithinTimeLimit(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Second)
 	defer cancel()
 
-	cmd := newCommand(shell("sleep 1000 &"), io.Discard, io.Discard)
+	cmd := newCommand(shell("while echo; do sleep 1000; done &"), io.Discard, io.Discard)
 	if err := newRunner(t).Run(ctx, cmd); err != nil || cmd.Report.Warning == "" {
 		t.Errorf("got %v with the warning %q", err, cmd.Report.Warning)
 	}
 }
 
-func TestActivity_Thresholds(t *testing.T) {
+func TestIsBusy_Thresholds(t *testing.T) {
 	before := map[int]member{1: {cpuTime: time.Second, written: busyBytes}}
-	for after, want := range map[member][2]bool{
-		{cpuTime: 1010 * time.Millisecond, written: busyBytes}:                {false, false},
-		{cpuTime: 2 * time.Second, written: busyBytes}:                        {true, false},
-		{cpuTime: time.Second, written: busyBytes + 1}:                        {false, true},
-		{cpuTime: time.Second, written: 2 * busyBytes}:                        {true, true},
-		{cpuTime: time.Second, written: busyBytes + 1, inputPipe: "pipe:[1]"}: {true, true},
+	for after, want := range map[member]bool{
+		{cpuTime: 1010 * time.Millisecond, written: busyBytes}:                false,
+		{cpuTime: 2 * time.Second, written: busyBytes}:                        true,
+		{cpuTime: time.Second, written: busyBytes + 1}:                        false,
+		{cpuTime: time.Second, written: 2 * busyBytes}:                        true,
+		{cpuTime: time.Second, written: busyBytes + 1, inputPipe: "pipe:[1]"}: true,
 	} {
-		busy, wrote := activity(before, map[int]member{1: after}, backgroundInterval)
-		if [2]bool{busy, wrote} != want {
-			t.Errorf("%+v: busy %v, wrote %v", after, busy, wrote)
+		if isBusy(before, map[int]member{1: after}, backgroundInterval) != want {
+			t.Errorf("%+v: want %v", after, want)
 		}
 	}
 }
@@ -99,13 +111,19 @@ func TestActivity_Thresholds(t *testing.T) {
 func TestRun_PeakMemory(t *testing.T) {
 	var own unix.Rusage
 	_ = unix.Getrusage(unix.RUSAGE_SELF, &own)
-	large := int(own.Maxrss)*1280 + 16<<20
+	large := int(own.Maxrss)*1280 + MinExactMemory
 
 	for size, want := range map[int]int{1: 0, large: large} {
 		cmd := newCommand(shell("dd if=/dev/zero of=/dev/null count=1 bs="+strconv.Itoa(size)), io.Discard, io.Discard)
 		err := newRunner(t).Run(t.Context(), cmd)
-		if got := int(cmd.Report.PeakMemory); err != nil || got < want*9/10 || got > want*3/2 {
+		if got := int(cmd.Report.PeakMemory); err != nil || got < want*9/10 || got > max(want*3/2, MinExactMemory) {
 			t.Errorf("a buffer of %d bytes: got %d, %v", size, got, err)
 		}
+	}
+}
+
+func TestPeakMemory_UpperBound(t *testing.T) {
+	if got := peakMemory(&unix.Rusage{Maxrss: 1000}); got != 1000<<10 {
+		t.Errorf("got %d", got)
 	}
 }

@@ -11,13 +11,15 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/procfs"
 )
 
 // Processes that outlive their command are examined once per interval. They may be doing its work,
 // like the filter in `> >(gzip >out)`, or be helpers that never exit, like `tail -f log &`.
 const (
 	backgroundInterval = 10 * time.Second
-	maxQuietIntervals  = 6   // in a row, for processes that are neither idle nor busy
+	maxQuietIntervals  = 6   // in a row, for processes that are neither busy nor known helpers
 	maxIntervals       = 360 // for busy ones
 
 	busyCPUDivisor = 50       // using 2% of a CPU is busy
@@ -28,12 +30,15 @@ const (
 // and fields that the system does not provide are zero.
 type member struct {
 	name           string
+	parent         int
 	runnable       bool // or waiting for a disk
 	cpuTime        time.Duration
 	written        int64
 	peakMemory     int64
 	inputPipe      string // empty unless stdin is a pipe
 	stdout, stderr string
+
+	sockets procfs.Sockets // read only at the end of an interval
 }
 
 // finishBackground waits for the processes that outlived the command. It returns those that it gave up
@@ -66,7 +71,7 @@ func (p *running) finishBackground(interval time.Duration, failed bool, log io.W
 
 // awaitProgress copies output while the session's processes make progress. Its results are as for finishBackground.
 func (p *running) awaitProgress(interval time.Duration, failed bool, log io.Writer) (map[int]member, bool) {
-	var before map[int]member
+	var before, first map[int]member
 	quietIntervals := 0
 
 	for n := 1; ; n++ {
@@ -82,17 +87,24 @@ func (p *running) awaitProgress(interval time.Duration, failed bool, log io.Writ
 			return nil, false
 		}
 
-		busy, wrote := activity(before, members, interval)
+		for pid, m := range members {
+			m.sockets = procfs.Process(pid).Sockets()
+			members[pid] = m
+		}
+		if n == 1 {
+			first = members
+		}
+
+		busy := isBusy(before, members, interval)
 		before = members
-		unfinished := busy || hasFilter(members)
+		unfinished := busy || awaitsInput(members) || hasDelayedStep(first, members)
 
 		quietIntervals++
 		if busy {
 			quietIntervals = 0
 		}
 
-		idle := !unfinished && !wrote
-		if idle || failed || quietIntervals == maxQuietIntervals || n == maxIntervals {
+		if (!unfinished && areHelpers(members)) || failed || quietIntervals == maxQuietIntervals || n == maxIntervals {
 			return members, unfinished
 		}
 
@@ -103,9 +115,9 @@ func (p *running) awaitProgress(interval time.Duration, failed bool, log io.Writ
 	}
 }
 
-// activity compares the members at the start and the end of an interval. A filter's input is finite,
-// so it is busy however little it writes.
-func activity(before, after map[int]member, interval time.Duration) (busy, wrote bool) {
+// isBusy compares the members at the start and the end of an interval. The input of a filter or
+// a download is finite, so it is busy however little it writes.
+func isBusy(before, after map[int]member, interval time.Duration) (busy bool) {
 	var cpuTime time.Duration
 	var written int64
 	for pid, m := range after {
@@ -114,13 +126,33 @@ func activity(before, after map[int]member, interval time.Duration) (busy, wrote
 		busy = busy || m.runnable
 	}
 
-	wrote = written > 0
-	busy = busy || cpuTime >= interval/busyCPUDivisor || written >= busyBytes || (wrote && hasFilter(after))
-	return busy, wrote
+	return busy || cpuTime >= interval/busyCPUDivisor || written >= busyBytes || (written > 0 && awaitsInput(after))
 }
 
-// hasFilter reports whether a member reads from a pipe whose writer has exited.
-func hasFilter(members map[int]member) bool {
+// areHelpers reports whether all members are of a kind that has no work to finish.
+func areHelpers(members map[int]member) bool {
+	for _, m := range members {
+		if m.name != "sleep" && m.name != "tail" && m.inputPipe == "" && !m.sockets.Listening {
+			return false
+		}
+	}
+	return true
+}
+
+// hasDelayedStep reports whether a script has written nothing and is still in the same sleep, like
+// `(sleep 100; work) &`. A monitor writes or wakes up.
+func hasDelayedStep(first, members map[int]member) bool {
+	for pid := range first {
+		script, ok := members[members[pid].parent]
+		if ok && members[pid].name == "sleep" && script.written == 0 {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitsInput reports whether a member is a network client, or reads from a pipe whose writer has exited.
+func awaitsInput(members map[int]member) bool {
 	outputs := map[string]bool{}
 	for _, m := range members {
 		outputs[m.stdout] = true
@@ -128,7 +160,7 @@ func hasFilter(members map[int]member) bool {
 	}
 
 	for _, m := range members {
-		if m.inputPipe != "" && !outputs[m.inputPipe] {
+		if (m.sockets.Connected && !m.sockets.Listening) || (m.inputPipe != "" && !outputs[m.inputPipe]) {
 			return true
 		}
 	}

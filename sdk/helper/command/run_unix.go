@@ -75,7 +75,7 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		return ctx.Err()
 	case err != nil:
 		return fmt.Errorf("cannot wait for the command: %w", err)
-	case r.shutdown.interrupted(ctx, p, exitCode):
+	case r.shutdown.interrupted(ctx, p, exitCode, cmp.Or(r.grace, gracePeriod)), p.wasPreempted(ctx, c):
 		return ErrInterrupted
 	case exitCode != 0:
 		c.Report.OutOfMemory = outOfMemory
@@ -92,7 +92,7 @@ func (r *Runner) finishSession(ctx context.Context, p *running, c *Command, fail
 	if mayHaveMembers(p.pid, time.Since(p.startedAt)) {
 		interval := cmp.Or(r.interval, backgroundInterval)
 		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 0 {
-			interval = min(interval, time.Until(deadline)/2) // an idle helper must not make the task time out
+			interval = min(interval, time.Until(deadline)/(maxQuietIntervals+2)) // a monitor must not make the task time out
 		}
 		killed, unfinished = p.finishBackground(interval, failed, c.Err)
 	}
@@ -159,7 +159,8 @@ type running struct {
 	stderrFile string
 
 	startedAt      time.Time
-	sentinelDeaths int // before it started
+	sentinelDeaths int  // before it started
+	stepCancelled  bool // see wasPreempted
 	peakMemory     int64
 	blocked        time.Duration // spent in the writers, which stalls the processes too
 
@@ -197,19 +198,19 @@ func reap(pid int, usage *unix.Rusage) (status unix.WaitStatus, err error) {
 	}
 }
 
-// peakMemory returns a child's peak resident size, or 0 if it is unknown. A child inherits the peak
-// of this process, so only a larger value is its own. The margin is for the kernel's inexact counters.
+// peakMemory returns a child's Report.PeakMemory. A child inherits the peak of this process, so only
+// a larger value is certainly its own. The margin is for the kernel's inexact counters.
 func peakMemory(child *unix.Rusage) int64 {
-	var own unix.Rusage
-	if unix.Getrusage(unix.RUSAGE_SELF, &own) != nil || child.Maxrss <= own.Maxrss+own.Maxrss/8 {
-		return 0
+	size := int64(child.Maxrss) // it has 32 bits on some platforms
+	if runtime.GOOS != "darwin" {
+		size <<= 10
 	}
 
-	size := int64(child.Maxrss) // it has 32 bits on some platforms
-	if runtime.GOOS == "darwin" {
+	var own unix.Rusage
+	if size < MinExactMemory || (unix.Getrusage(unix.RUSAGE_SELF, &own) == nil && child.Maxrss > own.Maxrss+own.Maxrss/8) {
 		return size
 	}
-	return size << 10
+	return 0
 }
 
 // copyOutput waits up to timeout milliseconds for output or the command's exit. It reads once
@@ -231,6 +232,7 @@ func (p *running) copyOutput(timeout int) (copied bool) {
 			p.blocked += time.Since(start)
 
 			copied = true
+			p.stepCancelled = p.stepCancelled || reportsCancelledStep(buffer[:n])
 			if i == 1 {
 				p.stderr.add(buffer[:n])
 			}

@@ -35,6 +35,9 @@ type Command struct {
 	Report Report // set by Runner.Run
 }
 
+// MinExactMemory is the size below which Report.PeakMemory is only an upper bound.
+const MinExactMemory = 64 << 20
+
 // A Report holds what is known about a finished command, other than its exit status.
 type Report struct {
 	PeakMemory  int64  // resident bytes of its largest process; 0 if unknown

@@ -14,8 +14,9 @@ import (
 )
 
 // sentinelScript prints a line for each SIGCONT, and exits at the end of its input. SIGUSR1 and
-// SIGUSR2 ask for a checkpoint, after which a job continues.
+// SIGUSR2 ask for a checkpoint, after which a job continues. The name hides it from `pkill sh`.
 const sentinelScript = `trap '' USR1 USR2; trap 'again=1; echo' CONT
+printf job-sentinel 2>/dev/null >/proc/self/comm
 again=1; while [ "$again" ]; do again=; read -r _; done`
 
 // A sentinel is a sleeping shell in its own process group, so only signals for all of a job's

@@ -7,6 +7,7 @@ import (
 	"os"
 	"strconv"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -33,6 +34,22 @@ func TestRun_Shutdown(t *testing.T) {
 		}
 		if got := outcome(t, r, shell("true")); got != "|" {
 			t.Errorf("%s: the next command returned %q", name, got)
+		}
+	}
+}
+
+func TestRun_SignalsWithoutShutdown(t *testing.T) {
+	for _, script := range []string{
+		"kill %d",
+		"kill -TSTP %d; kill -STOP %[1]d; kill -CONT %[1]d", // Slurm suspends and resumes the job
+		"while grep -q sh /proc/%d/comm; do :; done",
+	} {
+		r := newRunner(t)
+		outcome(t, r, shell("true"))
+		r.grace = 100 * time.Millisecond
+
+		if got := outcome(t, r, shell(fmt.Sprintf(script, r.shutdown.sentinel.pid))); got != "|" {
+			t.Errorf("%s: got %q", script, got)
 		}
 	}
 }
@@ -78,5 +95,25 @@ func TestRun_ShutdownInterruptsJobStep(t *testing.T) {
 	spec := Spec{Args: []string{srun, "-c", "trap 'exit 0' TERM; echo $$; while :; do :; done"}}
 	if err := r.Run(t.Context(), newCommand(spec, stop, io.Discard)); !errors.Is(err, ErrInterrupted) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestRun_PreemptedStep(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	if err := os.Symlink("/bin/echo", dir+"/scontrol"); err != nil {
+		t.Fatal(err)
+	}
+
+	for job, want := range map[string]error{"PreemptTime=None": nil, "PreemptTime=2020": ErrInterrupted} {
+		for _, file := range []string{"", dir + "/stderr"} {
+			cmd := newCommand(shell("echo '*** STEP 1.0 ON a CANCELLED AT 2020 ***' >&2"), io.Discard, io.Discard)
+			cmd.Stderr = file
+			cmd.Environment = []string{"SLURM_JOB_ID=" + job}
+
+			if err := newRunner(t).Run(t.Context(), cmd); !errors.Is(err, want) {
+				t.Errorf("%s, stderr %q: got %v", job, file, err)
+			}
+		}
 	}
 }

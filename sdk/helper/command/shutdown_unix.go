@@ -50,11 +50,12 @@ func (r *Runner) BeginShutdown() {
 }
 
 // interrupted reports whether a shutdown signal reached a command that has exited with the given code.
-func (s *shutdown) interrupted(ctx context.Context, p *running, exitCode int) bool {
+// If the worker does not stop within grace, only the sentinel was killed, as by pkill.
+func (s *shutdown) interrupted(ctx context.Context, p *running, exitCode int, grace time.Duration) bool {
 	exitedAt := time.Now()
 	hold := min(exitedAt.Sub(p.startedAt)/holdDivisor, maxHold)
 
-	limit := maxSignalSkew
+	limit := grace
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)/2) // waiting must not make the task time out
 	}
@@ -70,14 +71,18 @@ func (s *shutdown) interrupted(ctx context.Context, p *running, exitCode int) bo
 			}
 		}
 
-		// Even a certain interruption waits for the worker to stop, or the task would restart here.
-		delay := min(hold, limit)
-		if reached || signalled || exitCode == 128+int(unix.SIGTERM) {
-			delay = limit
+		delay := hold
+		if reached {
+			delay = grace
+		} else if signalled || exitCode == 128+int(unix.SIGTERM) {
+			delay = maxSignalSkew
 		}
 
-		if time.Since(exitedAt)+shutdownPollInterval > delay || ctx.Err() != nil {
+		if ctx.Err() != nil {
 			return reached
+		}
+		if time.Since(exitedAt)+shutdownPollInterval > min(delay, limit) {
+			return reached && limit < min(grace, maxSignalSkew) // too little time to tell
 		}
 		_ = wait.Sleep(ctx, shutdownPollInterval)
 	}

@@ -1,0 +1,51 @@
+//go:build unix
+
+package command
+
+import (
+	"bytes"
+	"context"
+	"os/exec"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+)
+
+const scontrolTimeout = 30 * time.Second
+
+var (
+	cancelledStep = lazyregexp.New(`\*\*\* STEP \S+ ON \S+ CANCELLED AT `)
+	preemptTime   = lazyregexp.New(`\bPreemptTime=\d`)
+)
+
+func reportsCancelledStep(output []byte) bool {
+	return bytes.Contains(output, []byte("*** STEP ")) && cancelledStep().Match(output)
+}
+
+// wasPreempted reports whether preemption ended one of the command's job steps. When a partition's
+// GraceTime begins, Slurm signals only the steps, so its message is the only evidence.
+func (p *running) wasPreempted(ctx context.Context, c *Command) bool {
+	if !p.stepCancelled && (p.stderrFile == "" || !reportsCancelledStep(readPart(p.stderrFile, true))) {
+		return false
+	}
+
+	job := toMap(c.Environment)["SLURM_JOB_ID"]
+	if job == "" {
+		return false
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, scontrolTimeout)
+	defer cancel()
+
+	// A script may also cancel its own step, or print an old log.
+	scontrol := exec.CommandContext(ctx, "scontrol", "show", "job", job)
+	scontrol.Env = append(slices.Clip(c.Environment), "SLURM_TIME_FORMAT=standard")
+	scontrol.WaitDelay = time.Second
+
+	output, err := scontrol.Output()
+	if err != nil {
+		c.Warn("Slurm cancelled a step, and scontrol cannot tell whether the job was preempted: " + err.Error())
+	}
+	return preemptTime().Match(output)
+}
