@@ -92,6 +92,9 @@ type Settings struct {
 	// Directory is the working directory of plugin and worker processes. If empty, it is this process's.
 	Directory string `json:",omitempty"`
 
+	// Group tells apart pools of one scheduler that have the same name, so that each numbers its workers from 0.
+	Group string
+
 	// Memory monitors worker processes that have a memory limit. If nil, they are not monitored.
 	Memory MemoryWatch `json:"-"`
 

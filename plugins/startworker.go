@@ -65,7 +65,7 @@ func (c *WorkerClasses) StartWorker(
 		start = c.startInProcess
 	}
 
-	index, err := c.indexes.take(ctx, plugin.Name, o)
+	index, err := c.indexes.take(ctx, c.settings.Group+plugin.Name, o)
 	if err != nil {
 		if !inProcess {
 			return nil, err

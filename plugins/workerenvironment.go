@@ -43,12 +43,13 @@ func (c *WorkerClasses) withOrigin(plugin catalog.Entry, inProcess bool, variabl
 	origin.Defaults = withEntries(nil, withHashSeed(nil))
 	origin.Configured = slices.Collect(maps.Keys(variables))
 
+	nanny := c.settings.Nanny
+	maps.Copy(origin.Defaults, nanny.Environ)
+	maps.Copy(origin.Defaults, nanny.PreSpawn)
+
 	environ := os.Environ()
 	if !inProcess {
-		nanny := c.settings.Nanny
 		environ = c.environ
-		maps.Copy(origin.Defaults, nanny.Environ)
-		maps.Copy(origin.Defaults, nanny.PreSpawn)
 		origin.Configured = slices.AppendSeq(origin.Configured, maps.Keys(nanny.Env))
 		origin.Configured = slices.AppendSeq(origin.Configured, maps.Keys(c.classes[plugin.Name].Env))
 	}

@@ -30,10 +30,17 @@ func TestBatchContext_LocalWorkers(t *testing.T) {
 	u.submitAfter("export KEY=a DISPLAY=a; umask 027; ulimit -Sn 300", show).want(t, exitOK, "<a|a|0027|300>")
 	u.submitAfter("unset KEY DISPLAY; umask 002; ulimit -Sn 400", show).want(t, exitOK, "<||0002|400>")
 
+	u.submitAfter("unset OMP_NUM_THREADS", `echo "<$OMP_NUM_THREADS>"`, "--worker-class=threadpool").want(t, exitOK, "<1>")
+
 	// Each task waits for the other to open the pipe.
 	const meet = `if [ $GDASK_INDEX = 1 ]; then : <pipe; else : >pipe; fi; echo "<$CUDA_VISIBLE_DEVICES>"`
 	u.submitAfter("mkfifo pipe; export CUDA_VISIBLE_DEVICES=GPU-$$-x,GPU-$$-y", meet, "--array=1-2", "--resources=GPU=1").
 		want(t, exitOK, "-x>", "-y>")
+
+	// The workers declare more GPUs than there are.
+	u.submitAfter("export CUDA_VISIBLE_DEVICES=GPU-$$-x", meet, "--array=1-2", "--resources=GPU=1").want(t, exitOK, "-x>")
+	u.submitAfter("export CUDA_VISIBLE_DEVICES=", "echo ran", "--resources=GPU=1").want(t, exitOK, "ran")
+	u.submitAfter(":", "true", "--gpus=1", "--env=CUDA_VISIBLE_DEVICES=").want(t, 126, "lower --gpus")
 }
 
 func TestBatchContext_SlurmPrologue(t *testing.T) {

@@ -216,6 +216,7 @@ func (g *poolGroups) start(ctx context.Context, name string, config Group) error
 	ctx, cancel := context.WithTimeout(ctx, groupStartTimeout)
 	defer cancel()
 
+	config.Options.Plugins.Group = name
 	group, err := g.assemble(config.Options)
 	if err != nil {
 		return err

@@ -75,6 +75,9 @@ type BatchItem struct {
 
 	// ReportStart asks for a [TaskStarted] message.
 	ReportStart bool `msg:"report_start,omitempty"`
+
+	// OwnGPUs forbids sharing the devices that the task's GPU resource stands for.
+	OwnGPUs bool `msg:"own_gpus,omitempty"`
 }
 
 // TaskStarted (worker to scheduler, "gdask-started") reports that a batch's task is running. It is

@@ -173,8 +173,8 @@ func (z *AddKeys) Msgsize() (s int) {
 func (z *BatchItem) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(5)
-	var zb0001Mask uint8 /* 5 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Fields == nil {
 		zb0001Len--
@@ -187,6 +187,10 @@ func (z *BatchItem) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.ReportStart == false {
 		zb0001Len--
 		zb0001Mask |= 0x10
+	}
+	if z.OwnGPUs == false {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -220,6 +224,11 @@ func (z *BatchItem) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "report_start"
 			o = append(o, 0xac, 0x72, 0x65, 0x70, 0x6f, 0x72, 0x74, 0x5f, 0x73, 0x74, 0x61, 0x72, 0x74)
 			o = msgp.AppendBool(o, z.ReportStart)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "own_gpus"
+			o = append(o, 0xa8, 0x6f, 0x77, 0x6e, 0x5f, 0x67, 0x70, 0x75, 0x73)
+			o = msgp.AppendBool(o, z.OwnGPUs)
 		}
 	}
 	return
@@ -291,6 +300,12 @@ func (z *BatchItem) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "ReportStart")
 				return
 			}
+		case "own_gpus":
+			z.OwnGPUs, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "OwnGPUs")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -309,7 +324,7 @@ func (z *BatchItem) Msgsize() (s int) {
 	for za0001 := range z.Fields {
 		s += msgp.StringPrefixSize + len(z.Fields[za0001])
 	}
-	s += 12 + msgp.BytesPrefixSize + len(z.Environment) + 13 + msgp.BoolSize
+	s += 12 + msgp.BytesPrefixSize + len(z.Environment) + 13 + msgp.BoolSize + 9 + msgp.BoolSize
 	return
 }
 

@@ -3,17 +3,15 @@ package worker
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/helper/gpus"
 	"github.com/gdask/gdask/sdk/helper/process"
-	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
 
@@ -21,20 +19,13 @@ import (
 // taken, so the resources that the host's workers declare are the real limit.
 const undetectedGPUs = 1024
 
-// quietGPUAttempts covers the moment in which another command releases its devices.
-const quietGPUAttempts = 4
-
-var gpuBackoff = retry.Policy{Initial: 10 * time.Millisecond, Max: 250 * time.Millisecond, Jitter: 0.5}
-
-// assignGPUs restricts a command to its own devices, unless it needs none or the class has assigned them.
+// assignGPUs restricts a command to the devices that it needs. Only --gpus promises devices of its own.
+// Otherwise, workers may declare more GPUs than they have in order to share them.
 func (c *commands) assignGPUs(ctx context.Context, run *exec.Run, cmd *command.Command) (release func(), err error) {
 	amount := run.Resource(gpus.Resource)
-	assigned := func(name string) bool { return exec.AssignedFrom(ctx)[name] != "" }
-	if amount <= 0 || slices.ContainsFunc(gpus.Variables, assigned) {
+	exclusive := run.Item() != nil && run.Item().OwnGPUs
+	if amount <= 0 || (!exclusive && choosesDevices(ctx, run)) {
 		return func() {}, nil
-	}
-	if item := run.Item(); item != nil && command.ParseSubmitter(item.Environment).Host == "" {
-		return func() {}, nil // an earlier release submitted the batch, whose commands choose their own devices
 	}
 
 	// A command without a list may use any device, but the worker's list may be what its resource stands for.
@@ -48,15 +39,26 @@ func (c *commands) assignGPUs(ctx context.Context, run *exec.Run, cmd *command.C
 
 	devices := gpus.Visible(source)
 	_, variable := gpus.Listed(source)
-	if variable == "" && len(devices) == 0 {
+	if exclusive && variable == "" && len(devices) == 0 {
 		devices = gpus.Indexes(undetectedGPUs)
 	}
-	if float64(len(devices)) < amount {
-		return nil, fmt.Errorf("the task needs GPU=%v, but %s lists %d; make more devices visible, or lower --gpus",
+	if exclusive && float64(len(devices)) < amount {
+		return nil, fmt.Errorf("--gpus is %v, but %s lists %d; make more devices visible, or lower --gpus",
 			amount, cmp.Or(variable, "nvidia-smi"), len(devices))
 	}
+	if len(devices) == 0 {
+		return func() {}, nil
+	}
 
-	reservation, err := c.awaitGPUs(ctx, run, devices, amount)
+	run.PauseTimeLimit()
+	defer run.ResumeTimeLimit()
+
+	// The devices can be busy if the lists of workers overlap, which the scheduler does not know.
+	count := int(min(math.Ceil(amount), float64(len(devices))))
+	reservation, err := gpus.Await(ctx, devices, count, exclusive, func() {
+		_, _ = fmt.Fprintf(Task{run}.Stderr(), "gdask: waiting for %d of the GPUs %s, which other tasks are using\n",
+			count, strings.Join(devices, ","))
+	})
 	if err != nil {
 		return nil, fmt.Errorf("reserve GPUs: %w", err)
 	}
@@ -65,25 +67,9 @@ func (c *commands) assignGPUs(ctx context.Context, run *exec.Run, cmd *command.C
 	return reservation.Release, nil
 }
 
-// awaitGPUs reserves devices. It has to wait if device lists overlap, which the scheduler does not know.
-func (c *commands) awaitGPUs(
-	ctx context.Context, run *exec.Run, devices []string, amount float64,
-) (*gpus.Reservation, error) {
-	run.PauseTimeLimit()
-	defer run.ResumeTimeLimit()
-
-	for attempt := 0; ; attempt++ {
-		reservation, err := gpus.Reserve(devices, amount)
-		if !errors.Is(err, gpus.ErrBusy) {
-			return reservation, err
-		}
-
-		if attempt == quietGPUAttempts {
-			_, _ = fmt.Fprintf(Task{run}.Stderr(), "gdask: waiting for %v of the GPUs %s, which other tasks are using\n",
-				amount, strings.Join(devices, ","))
-		}
-		if err := gpuBackoff.Wait(ctx, attempt); err != nil {
-			return nil, err
-		}
-	}
+// choosesDevices reports whether the class has assigned devices, or the batch is from a release that assigned none.
+func choosesDevices(ctx context.Context, run *exec.Run) bool {
+	isAssigned := func(name string) bool { return exec.AssignedFrom(ctx)[name] != "" }
+	return slices.ContainsFunc(gpus.Variables, isAssigned) ||
+		(run.Item() != nil && command.ParseSubmitter(run.Item().Environment).Host == "")
 }

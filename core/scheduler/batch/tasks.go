@@ -124,6 +124,7 @@ func (b *batch) activate(e *state.AddBatchTasks, index, serial int) {
 		Task:        wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial},
 		Attempt:     number,
 		ReportStart: true,
+		OwnGPUs:     b.Options.Request.GPUs > 0,
 		Fields:      b.items.Row(index),
 		Environment: b.environment,
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/core/cluster"
 	"github.com/gdask/gdask/core/scheduler/batch"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/gpus"
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
@@ -82,6 +83,7 @@ func (l *launch) nameGroup() {
 		matters := hasPrologue ||
 			(l.Remote && hasAnyPrefix(entry, managerVariables)) ||
 			(hasPlugin && hasAnyPrefix(entry, pluginVariables)) ||
+			(hasPlugin && !l.Remote && hasAnyPrefix(entry, gpus.Variables)) ||
 			(len(name) > 2 && strings.Contains(text, name)) // a secret, or a variable to pass through
 		if matters && !isSessionVariable(entry) {
 			variables = append(variables, entry)

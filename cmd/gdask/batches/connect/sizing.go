@@ -27,6 +27,8 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/units"
 	"github.com/gdask/gdask/sdk/scaling"
+	"github.com/gdask/gdask/sdk/security/schedulerfile"
+	"github.com/gdask/gdask/sdk/worker"
 )
 
 // needs holds the options of a batch that change its workers, other than threads and memory.
@@ -76,7 +78,11 @@ func (l *launch) setNeeds(configured cluster.LocalOptions, o *batch.Options) err
 		}
 	}
 
-	if !l.Remote && count > 0 && !declaresGPUs {
+	// A plugin's class may declare GPUs itself, which a number for its pool would override.
+	hasPlugin := slices.ContainsFunc(configured.Pools, func(p cluster.PoolOptions) bool {
+		return !slices.Contains([]string{"", worker.Subprocess, worker.Threadpool, worker.Python}, p.WorkerClass)
+	})
+	if !l.Remote && count > 0 && !declaresGPUs && (r.GPUs > 0 || !hasPlugin) {
 		l.Needs.Devices = gpus.Visible(l.Environ)
 		if r.GPUs > len(l.Needs.Devices) {
 			return usagef("--gpus is %d, but CUDA_VISIBLE_DEVICES or nvidia-smi shows %s on this machine; "+
@@ -236,15 +242,29 @@ func (l *launch) enlarge(p *cluster.PoolOptions) {
 	}
 }
 
+func (l *launch) getenv(name string) (value string) {
+	for _, entry := range withPrefixes(l.Environ, []string{name + "="}) {
+		_, value, _ = strings.Cut(entry, "=")
+	}
+	return value
+}
+
 // setContext makes plugins and managers run with the submitter's environment and directory.
 func (l *launch) setContext(s *plugins.Settings, devices map[string]int) {
 	session := slices.DeleteFunc(os.Environ(), func(entry string) bool { return !isSessionVariable(entry) })
+
+	// A later job may resume the batch, and has other devices.
+	inOtherJob := schedulerfile.CurrentJob(os.Getenv) != schedulerfile.CurrentJob(l.getenv)
+	if inOtherJob && !l.Remote {
+		session = append(session, withPrefixes(os.Environ(), gpus.Variables)...)
+	}
+
 	submitted := slices.DeleteFunc(slices.Clone(l.Environ), func(entry string) bool {
 		if socket, ok := strings.CutPrefix(entry, "SSH_AUTH_SOCK="); ok {
 			_, err := os.Stat(socket)
 			return err != nil
 		}
-		return isSessionVariable(entry) || (l.Remote && hasAnyPrefix(entry, gpus.Variables))
+		return isSessionVariable(entry) || ((l.Remote || inOtherJob) && hasAnyPrefix(entry, gpus.Variables))
 	})
 	s.Environ = process.FullEnvironment(withoutPrefixes(append(session, submitted...), []string{"GDASK_CONFIG="}), nil)
 
