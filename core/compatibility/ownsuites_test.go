@@ -37,15 +37,29 @@ func TestOwnSuite_Examples(t *testing.T) {
 
 		for _, name := range selected(t, commit, "example") {
 			t.Run(name, func(t *testing.T) {
-				program := filepath.Join(releasedTree(t, commit), "examples", name)
+				env := privateEnv(t, "GDASK_BIN="+listingBinary(t, candidate(t)))
 				if filepath.Ext(name) != ".sh" {
-					program = userBinary(t, candidate(t), commit, "examples/"+name)
+					start(t, env, userBinary(t, candidate(t), commit, "examples/"+name)).succeeds(t)
+					return
 				}
 
-				start(t, privateEnv(t, "GDASK_BIN="+listingBinary(t, candidate(t))), program).succeeds(t)
+				script := filepath.Join(releasedTree(t, commit), "examples", name)
+				start(t, env, "bash", "-c", withoutLogRace(t, script), script).succeeds(t)
 			})
 		}
 	})
+}
+
+// withoutLogRace returns the text of a released script, changed to empty its log before it starts a cluster.
+// The original leaves that to the new process, and can mistake the previous banner for the new one.
+func withoutLogRace(t *testing.T, script string) string {
+	t.Helper()
+
+	text, err := os.ReadFile(script)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return strings.Replace(string(text), "start() {\n", "start() {\n  : >\"$log\"\n", 1)
 }
 
 func TestOwnSuite_Go(t *testing.T) {

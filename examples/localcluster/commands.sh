@@ -9,6 +9,7 @@ trap 'stop; rm -f "$log"' EXIT
 
 # start [FLAGS...] starts a cluster, waits until it is ready, and prints its summary and addresses.
 start() {
+  : >"$log" # or the loop could see the previous cluster's output
   "$gdask" "$@" >"$log" 2>&1 &
   cluster=$!
   for _ in $(seq 600); do
