@@ -48,7 +48,7 @@ func TestRun_KillsBackgroundProcesses(t *testing.T) {
 		"idle helper":      {"sleep 1000 & " + asleep, "(sleep)", "", false},
 		"stalled filter":   {"echo > >(exec sleep 1000); " + asleep, "(sleep)", "unfinished", true},
 		"stalled download": {"sleep 1000 <" + connection + " & " + asleep, "(sleep)", "unfinished", true},
-		"delayed step":     {"(sleep 1000; :) & " + childAsleep, "(bash, sleep)", "unfinished", true},
+		"watchdog":         {"(sleep 1000; kill $$) & " + childAsleep, "(bash, sleep)", "", true},
 		"monitor":          {"while echo >&2; do sleep 1000; done & " + childAsleep, "(bash, sleep)", "", true},
 		"always busy":      {"while :; do :; done &", "(bash)", "unfinished", true},
 		"failed command":   {"while :; do :; done & exit 3", "(bash)", "exit code 3", false},

@@ -30,7 +30,6 @@ const (
 // and fields that the system does not provide are zero.
 type member struct {
 	name           string
-	parent         int
 	runnable       bool // or waiting for a disk
 	cpuTime        time.Duration
 	written        int64
@@ -71,7 +70,7 @@ func (p *running) finishBackground(interval time.Duration, failed bool, log io.W
 
 // awaitProgress copies output while the session's processes make progress. Its results are as for finishBackground.
 func (p *running) awaitProgress(interval time.Duration, failed bool, log io.Writer) (map[int]member, bool) {
-	var before, first map[int]member
+	var before map[int]member
 	quietIntervals := 0
 
 	for n := 1; ; n++ {
@@ -91,13 +90,10 @@ func (p *running) awaitProgress(interval time.Duration, failed bool, log io.Writ
 			m.sockets = procfs.Process(pid).Sockets()
 			members[pid] = m
 		}
-		if n == 1 {
-			first = members
-		}
 
 		busy := isBusy(before, members, interval)
 		before = members
-		unfinished := busy || awaitsInput(members) || hasDelayedStep(first, members)
+		unfinished := busy || awaitsInput(members)
 
 		quietIntervals++
 		if busy {
@@ -137,18 +133,6 @@ func areHelpers(members map[int]member) bool {
 		}
 	}
 	return true
-}
-
-// hasDelayedStep reports whether a script has written nothing and is still in the same sleep, like
-// `(sleep 100; work) &`. A monitor writes or wakes up.
-func hasDelayedStep(first, members map[int]member) bool {
-	for pid := range first {
-		script, ok := members[members[pid].parent]
-		if ok && members[pid].name == "sleep" && script.written == 0 {
-			return true
-		}
-	}
-	return false
 }
 
 // awaitsInput reports whether a member is a network client, or reads from a pipe whose writer has exited.

@@ -64,7 +64,6 @@ func listMembers(session int) map[int]member {
 		status, _ := proc.Status()
 		members[pid] = member{
 			name:       stat.Name,
-			parent:     stat.Parent,
 			runnable:   stat.State == "R" || stat.State == "D",
 			cpuTime:    stat.CPUTime,
 			written:    proc.BytesWritten(),
