@@ -92,7 +92,7 @@ func (c clientPools) StartGroup(ctx context.Context, name string) error {
 
 	g := c.groups
 	return g.withLock(ctx, func() error {
-		err := g.use(c.ctx, name) // Close aborts it
+		err := g.use(c.ctx, name) //nolint:contextcheck // Close aborts it
 		if err != nil || g.latest == name {
 			return err
 		}
@@ -238,7 +238,7 @@ func (g *poolGroups) start(ctx context.Context, name string, config Group) error
 			s.Name = strings.Trim(s.prefix+"-"+s.Name, "-")
 		}
 
-		s.joinFamily(g.parent.allPools())
+		s.joinFamily(g.parent.allPools()) //nolint:contextcheck // pools have their own context
 		isRemote = isRemote || !s.onThisMachine()
 	}
 
