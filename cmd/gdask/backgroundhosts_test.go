@@ -119,3 +119,21 @@ func TestSubmit_AvoidsClusterOfProgram(t *testing.T) {
 
 	job.run("output", "1", "--follow").wantOut(t, exitOK, "kept\n")
 }
+
+func TestSubmit_NameFromAnotherHostBesideCluster(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	other := u.session("GDASK_BACKGROUND_HOST=login1", "login1")
+	other.run("submit", "--name=elsewhere", "--wait", "--", "true").want(t, exitOK)
+	other.stop()
+
+	inJob := func(cmd *exec.Cmd) { // the job hides the clusters of other tests
+		cmd.Dir = u.home
+		cmd.Env = append(cmd.Env, "HOME="+u.home, "SLURM_JOB_ID=401")
+	}
+	cluster := spawnChanged(t, inJob, "--no-processes", "--no-dashboard")
+	cluster.out.await(t, "Scheduler at:", cluster.done)
+
+	spawnChanged(t, inJob, "submit", "--name=elsewhere", "--", "true").result(t).want(t, exitFailed, "on login1")
+}

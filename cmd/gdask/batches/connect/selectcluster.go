@@ -63,6 +63,12 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 		found = slices.ContainsFunc(s.probe(ctx, nil, nil), func(b batch.Summary) bool { return !b.Settled() })
 	}
 
+	if !found && r.op == batch.SubmitOp && r.name != "" {
+		if err := s.findName(ctx, r); err != nil || s.dir != s.ownDir {
+			return err
+		}
+	}
+
 	switch {
 	case found:
 	case len(others) == 1:
