@@ -87,6 +87,7 @@ func TestKeys_CoverAllOptions(t *testing.T) {
 		"Scheduler.State.Trace":          "follows scheduler.otlp-endpoint",
 		"State.RefusesCommands":          "follows scheduler.programs",
 		"Plugins.Directory":              "the directory of whoever submits a batch",
+		"Plugins.Group":                  "set for the pools of a batch request",
 		"Plugins.Classes":                "made of the keys below plugins.worker",
 		"Plugins.Protocols":              "made of the keys below plugins.comm",
 		"Plugins.Managers":               "made of the keys below plugins.cluster",

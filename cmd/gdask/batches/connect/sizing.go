@@ -114,7 +114,9 @@ func (l *launch) dropMetNeeds(pools []cluster.PoolOptions) {
 	}
 
 	suffices := func(have, need int64) bool { return have >= need || (have > 0 && len(pools) > 1) }
-	hasThreads, hasMemory, hasTime := true, true, true
+	hasThreads := true
+	hasMemory := true
+	hasTime := true
 	for _, p := range pools {
 		if p.Manager == ssh.Name || cluster.StartsHere(p.Manager) {
 			continue
