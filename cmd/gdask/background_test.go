@@ -218,3 +218,18 @@ func TestBackgroundCluster_AdoptsAndGrowsSlurmJobs(t *testing.T) {
 		t.Errorf("the command ran %d times", len(runs))
 	}
 }
+
+func TestBackgroundCluster_ChangePrecedesRestoredTasks(t *testing.T) {
+	t.Parallel()
+
+	u := newBackgroundUser(t)
+	gate, awaitStart := u.gated()
+	u.run("submit", "--name=typo", "--shell", "--", gate+"; echo old").want(t, exitOK)
+	awaitStart()
+	u.kill()
+	u.awaitExit()
+
+	writeIn(t, u.home, "open", "")
+	u.run("retry", "typo", "--wait", "--", "echo new").want(t, exitOK)
+	u.run("output", "typo").wantOut(t, exitOK, "new\n")
+}

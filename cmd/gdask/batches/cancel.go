@@ -25,7 +25,7 @@ func cancelCommand(p *operate.Program) *cobra.Command {
 
 	c := newCommand(p, cmd, false)
 	indexes := cmd.Flags().StringArray("task", nil, "cancel only the tasks with these `indexes`, such as 6,8-9")
-	c.setBatchHandler(cmd, 1, math.MaxInt, math.MaxInt, "at least one batch", resume, func(ctx context.Context, args []string) error {
+	c.setBatchHandler(cmd, 1, math.MaxInt, math.MaxInt, "at least one batch", change, func(ctx context.Context, args []string) error {
 		all, err := c.cancel(ctx, args, *indexes)
 		if err != nil {
 			return err

@@ -96,6 +96,7 @@ func (c *command) setBatchHandler(
 
 func read() connect.Need   { return connect.Read }
 func resume() connect.Need { return connect.Resume }
+func change() connect.Need { return connect.Change }
 
 // batchNames returns the names for shell completion, or none if the cluster does not respond.
 func (c *command) batchNames(ctx context.Context) (names []string) {

@@ -42,7 +42,7 @@ func retryCommand(p *operate.Program, environ []string) *cobra.Command {
 	cmd.Flags().BoolVar(&c.currentEnv, "current-env", false, "replace the batch's stored environment with the current one")
 	c.applyOptions = define.AddOptionFlags(cmd.Flags())
 	c.flags.AddCommandFlags(cmd.Flags())
-	c.setBatchHandler(cmd, 1, 1, 1, "one batch", resume, c.retry)
+	c.setBatchHandler(cmd, 1, 1, 1, "one batch", change, c.retry)
 
 	run := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {

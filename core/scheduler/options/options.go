@@ -131,6 +131,10 @@ type Options struct {
 	// next to the journal, or a temporary directory if there is no journal.
 	BatchDirectory string
 
+	// BatchHold is how long restored batches wait for a submit, retry or cancel request before they
+	// start tasks. It is for a scheduler that was started to handle such a request.
+	BatchHold time.Duration
+
 	// Security holds the scheduler's certificates and controls who may connect.
 	Security security.Options
 

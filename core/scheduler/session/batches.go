@@ -34,7 +34,8 @@ type batches struct {
 	messages    []wire.Msg           // from the task state machine, not handled yet
 	unconfirmed map[*Worker][]uint64 // outcomes that are not in the store yet
 	waiters     []func()
-	requested   []int64 // batches whose submit or retry took effect in this turn
+	requested   []int64   // batches whose submit or retry took effect in this turn
+	heldUntil   time.Time // see HoldBatches
 	nextExpiry  time.Time
 }
 
@@ -43,6 +44,9 @@ func (s *Session) OpenBatches(m *batch.Machine, store BatchStore) {
 	s.batches.machine = m
 	s.batches.store = store
 }
+
+// HoldBatches keeps restored batches from starting tasks for d. Zero ends an earlier hold.
+func (s *Session) HoldBatches(d time.Duration) { s.batches.heldUntil = s.now.Add(d) }
 
 // Batches returns the batch machine, or nil before OpenBatches.
 func (s *Session) Batches() *batch.Machine { return s.batches.machine }
@@ -163,7 +167,8 @@ func (s *Session) startBatchTasks() {
 	}
 
 	beforeRecover := s.config.Journaled && !s.journal.enabled
-	for _, e := range s.batches.machine.Start(s.machine.Threads(), beforeRecover || s.machine.Recovering()) {
+	held := beforeRecover || s.machine.Recovering() || s.now.Before(s.batches.heldUntil)
+	for _, e := range s.batches.machine.Start(s.machine.Threads(), held) {
 		s.Apply(e)
 	}
 }

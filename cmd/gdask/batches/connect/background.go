@@ -199,6 +199,8 @@ func unfinished(ctx context.Context, c batch.Client, batches []string) (names []
 
 // launch starts the cluster and connects to it. The caller must hold the lock.
 func (s *Session) launch(ctx context.Context, l *launch, announcement string) (*link, error) {
+	l.AwaitsChange = s.willChange
+
 	s.launches = slices.DeleteFunc(s.launches, func(t time.Time) bool { return time.Since(t) > time.Minute })
 	s.launches = append(s.launches, time.Now())
 	if len(s.launches) > maxLaunches {

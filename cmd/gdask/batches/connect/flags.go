@@ -25,6 +25,9 @@ const (
 	// Resume restarts the background cluster, if there was one.
 	Resume
 
+	// Change is like Resume, for a command that changes a batch.
+	Change
+
 	// Start is for submit, which starts the background cluster.
 	Start
 )
@@ -124,6 +127,7 @@ func (f *Flags) Open(ctx context.Context, address string, need Need) (*Session, 
 
 	s := &Session{flags: f, security: o.ForClients(), reconnectTimeout: reconnectTimeout, need: need, hint: address}
 	s.Batches = s.call
+	s.willChange = need == Change || need == Start
 
 	if f.flags.Lookup("cluster") != nil && f.isBackgroundAddress(address) {
 		address = backgroundName

@@ -40,6 +40,9 @@ type launch struct {
 	Threads   int    // per task, if it changes the workers
 	Memory    int64
 
+	// AwaitsChange keeps tasks from starting with a definition that the launching command will replace.
+	AwaitsChange bool
+
 	// Set by resolve.
 	Values         map[string]string // the user's configuration, by key
 	BatchDirectory string

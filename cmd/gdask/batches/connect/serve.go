@@ -28,6 +28,9 @@ const BackgroundFlag = "background-directory"
 
 const maxLogSize = 4 << 20
 
+// changeTimeout lets restored batches continue if the command that started the cluster fails.
+const changeTimeout = 30 * time.Second
+
 // startupInfo is the content of startedFile.
 type startupInfo struct {
 	schedulerfile.File
@@ -70,6 +73,10 @@ func ServeInBackground(
 	}
 	if err != nil {
 		return err
+	}
+
+	if l.AwaitsChange {
+		s.Options.Scheduler.BatchHold = changeTimeout
 	}
 
 	watchCtx, stop := context.WithCancel(ctx)

@@ -55,6 +55,9 @@ type Session struct {
 	searched  string   // the clusters that were searched, if the user named none
 	link      *link    // nil until the next request
 
+	// willChange is set until the command has submitted or retried its batch.
+	willChange bool
+
 	// launches holds the times at which this session recently started the background cluster.
 	launches []time.Time
 }
@@ -192,6 +195,9 @@ func (s *Session) attempt(ctx context.Context, r *request, payload []byte) ([]by
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	if err == nil && r.addsTasks() {
+		s.willChange = false
+	}
 	if err == nil && r.op == batch.DeleteOp && s.locate == nil {
 		err = s.removeDeletedGroups(ctx, l)
 	}

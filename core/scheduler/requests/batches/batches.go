@@ -121,7 +121,10 @@ func (b *Batches) open(ctx context.Context) (err error) {
 	}
 
 	l := b.scheduler.Loop
-	return l.Do(context.WithoutCancel(ctx), func() { l.OpenBatches(m, b.store) })
+	return l.Do(context.WithoutCancel(ctx), func() {
+		l.Session().HoldBatches(b.scheduler.Options.BatchHold)
+		l.OpenBatches(m, b.store)
+	})
 }
 
 // Close closes the store. The loop must have stopped.
@@ -347,6 +350,12 @@ func awaitStopped(c *request.Call, reference string) {
 
 // describe waits until the changes to some batches are on disk, and adds their state.
 func describe(c *request.Call, all []batch.Submitted) error {
+	if c.Options.BatchHold > 0 {
+		if err := c.Change(func(l *loop.Loop) { l.Session().HoldBatches(0) }); err != nil {
+			return err
+		}
+	}
+
 	numbers := make([]string, len(all))
 	for i := range all {
 		numbers[i] = strconv.FormatInt(all[i].Batch.Number, 10)
