@@ -164,7 +164,8 @@ func (f *Function[R]) countedKeys() func() wire.Key {
 	}
 }
 
-func randomString() string { return strings.ToLower(rand.Text()) }
+// randomString starts with a digit, because a word of only letters would become part of the task prefix.
+func randomString() string { return "0" + strings.ToLower(rand.Text()[1:]) }
 
 // taskDef returns the task definition for one call. The key comes from nextKey or, if
 // nextKey is nil, from the arguments.
