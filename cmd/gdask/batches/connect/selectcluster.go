@@ -27,14 +27,14 @@ func (s *Session) choose(ctx context.Context, r *request) error {
 
 	job := s.origin().Job
 	others = slices.DeleteFunc(others, func(f *schedulerfile.File) bool {
-		isUnknown := f.Origin == schedulerfile.Origin{}
-		if isUnknown || (!f.Origin.InProgram && f.Origin.Job == job) {
+		if !f.Origin.InProgram && f.Origin.Job == job {
 			return false
 		}
 
 		// Batches that the user sent there on purpose can still be found.
 		hasBatches := (s.need != Start || len(r.batches) > 0) && len(s.probe(ctx, f, r.batches)) > 0
-		return !hasBatches || (s.need == Start && f.Origin.Job != job)
+		inOtherJob := f.Origin.Host != "" && f.Origin.Job != job // earlier releases publish no origin
+		return !hasBatches || (s.need == Start && inOtherJob)
 	})
 	if len(others) == 0 {
 		return nil
