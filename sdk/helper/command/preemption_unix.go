@@ -23,16 +23,16 @@ func reportsCancelledStep(output []byte) bool {
 	return bytes.Contains(output, []byte("*** STEP ")) && cancelledStep().Match(output)
 }
 
-// wasPreempted reports whether preemption ended one of the command's job steps. When a partition's
-// GraceTime begins, Slurm signals only the steps, so its message is the only evidence.
-func (p *running) wasPreempted(ctx context.Context, c *Command) bool {
+// checkPreemption returns ErrInterrupted if preemption ended one of the command's job steps. When a
+// partition's GraceTime begins, Slurm signals only the steps, so its message is the only evidence.
+func (p *running) checkPreemption(ctx context.Context, c *Command) error {
 	if !p.stepCancelled && (p.stderrFile == "" || !reportsCancelledStep(readPart(p.stderrFile, true))) {
-		return false
+		return nil
 	}
 
 	job := toMap(c.Environment)["SLURM_JOB_ID"]
 	if job == "" {
-		return false
+		return nil
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, scontrolTimeout)
@@ -45,7 +45,13 @@ func (p *running) wasPreempted(ctx context.Context, c *Command) bool {
 
 	output, err := scontrol.Output()
 	if err != nil {
-		c.Warn("Slurm cancelled a step, and scontrol cannot tell whether the job was preempted: " + err.Error())
+		detail := "Slurm cancelled a job step, and scontrol could not tell whether it was preempted (" +
+			err.Error() + "); retry the task"
+		return &Error{ExitCode: 1, Status: "unfinished", Detail: shorten(detail)}
 	}
-	return preemptTime().Match(output)
+
+	if preemptTime().Match(output) {
+		return ErrInterrupted
+	}
+	return nil
 }

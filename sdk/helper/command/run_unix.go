@@ -75,13 +75,19 @@ func (r *Runner) Run(ctx context.Context, c *Command) error {
 		return ctx.Err()
 	case err != nil:
 		return fmt.Errorf("cannot wait for the command: %w", err)
-	case r.shutdown.interrupted(ctx, p, exitCode, cmp.Or(r.grace, gracePeriod)), p.wasPreempted(ctx, c):
+	case r.shutdown.interrupted(ctx, p, exitCode, cmp.Or(r.grace, gracePeriod)):
 		return ErrInterrupted
+	}
+
+	preemptionErr := p.checkPreemption(ctx, c)
+	switch {
+	case errors.Is(preemptionErr, ErrInterrupted):
+		return preemptionErr
 	case exitCode != 0:
 		c.Report.OutOfMemory = outOfMemory
 		return p.exitError(status, exitCode, outOfMemory)
 	}
-	return sessionErr
+	return cmp.Or(sessionErr, preemptionErr)
 }
 
 // finishSession waits for the processes that outlived a command, and reads the remaining output.
@@ -160,7 +166,7 @@ type running struct {
 
 	startedAt      time.Time
 	sentinelDeaths int  // before it started
-	stepCancelled  bool // see wasPreempted
+	stepCancelled  bool // see checkPreemption
 	peakMemory     int64
 	blocked        time.Duration // spent in the writers, which stalls the processes too
 

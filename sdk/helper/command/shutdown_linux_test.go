@@ -117,3 +117,19 @@ func TestRun_PreemptedStep(t *testing.T) {
 		}
 	}
 }
+
+func TestRun_CancelledStepWithoutController(t *testing.T) {
+	dir := t.TempDir()
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	if err := os.Symlink("/bin/false", dir+"/scontrol"); err != nil {
+		t.Fatal(err)
+	}
+
+	cmd := newCommand(shell("echo '*** STEP 1.0 ON a CANCELLED AT 2020 ***' >&2"), io.Discard, io.Discard)
+	cmd.Environment = []string{"SLURM_JOB_ID=1"}
+
+	err := newRunner(t).Run(t.Context(), cmd)
+	if e, ok := errors.AsType[*Error](err); !ok || e.Status != "unfinished" {
+		t.Errorf("got %v", err)
+	}
+}
