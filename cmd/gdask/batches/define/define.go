@@ -79,7 +79,7 @@ func (f *Flags) Define(args []string, in Input) (*Definition, error) {
 		return nil, err
 	}
 
-	args, lists := f.cutLists(args)
+	args, lists := f.cutLists(args, in)
 	d := &Definition{showDir: f.dir != "", Request: batch.SubmitRequest{
 		ID:       rand.Text(),
 		Name:     f.name,

@@ -27,12 +27,7 @@ func (f *Flags) readScripts(p *parser, in Input) string {
 	var all []byte
 	for i, word := range fileWord().FindAllString(p.command, maxScriptWords) {
 		name := in.path(in.expandHome(os.Expand(word, in.getenv)))
-		info, err := os.Stat(name)
-		if err != nil || !info.Mode().IsRegular() || info.Size() == 0 || info.Size() > maxScriptBytes {
-			continue
-		}
-
-		if data, err := os.ReadFile(name); err == nil && bytes.IndexByte(data, 0) < 0 {
+		if data := readScript(name); data != nil {
 			all = fmt.Appendf(all, "\n%s", data)
 			isProgram := i == 0 && strings.Contains(word, "/")
 			if isProgram && !bytes.HasPrefix(data, []byte("#!")) && parseScript(p, string(data)).needsBash() {
@@ -41,6 +36,20 @@ func (f *Flags) readScripts(p *parser, in Input) string {
 		}
 	}
 	return string(all)
+}
+
+// readScript returns the content of a small text file, or nil for anything else.
+func readScript(path string) []byte {
+	info, err := os.Stat(path)
+	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 || info.Size() > maxScriptBytes {
+		return nil
+	}
+
+	data, err := os.ReadFile(path)
+	if err != nil || bytes.IndexByte(data, 0) >= 0 {
+		return nil
+	}
+	return data
 }
 
 // addArrayVariables gives the tasks of --array the variables of a Slurm job array, unless env has

@@ -1,6 +1,7 @@
 package define
 
 import (
+	"os/exec"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,10 +17,13 @@ var (
 
 	// takesLists matches the start of a command to which a ::: after it belongs.
 	takesLists = lazyregexp.New(`(^|[\s/|;&(])((env_|rust-)?parallel|parset|gdask submit)(\s|$)|^[efz]?grep( -\S+)*$`)
+
+	// forwardsLists matches a script line that passes all arguments to parallel, and has no other source of items.
+	forwardsLists = lazyregexp.New(`(?m)^\s*(exec )?([\w/.]*/|env_)?parallel\s([^:\n]|:[^:\n])*"?\$\{?[@*]\}?"?\s*$`)
 )
 
 // cutLists splits args before the first :::, unless that is an argument of the command.
-func (f *Flags) cutLists(args []string) (command, lists []string) {
+func (f *Flags) cutLists(args []string, in Input) (command, lists []string) {
 	i := slices.IndexFunc(args, listSeparator().MatchString)
 	if i < 0 || f.array+f.eachLine+f.csv != "" {
 		return args, nil
@@ -28,10 +32,26 @@ func (f *Flags) cutLists(args []string) (command, lists []string) {
 	text := strings.Join(args[:i], " ")
 	takesText := args[0] == "echo" || args[0] == "printf" || takesSyntax().MatchString(text)
 	isDecoration := takesText && args[len(args)-1] == ":::" && !strings.Contains(text, "{") // echo ::: done :::
-	if isDecoration || takesLists().MatchString(text) {
+	if isDecoration || takesLists().MatchString(text) || in.wrapsParallel(args[:i]) {
 		return args, nil
 	}
 	return args[:i:i], args[i:]
+}
+
+// wrapsParallel reports whether a command runs a script that passes its arguments to GNU parallel.
+func (in Input) wrapsParallel(command []string) bool {
+	if len(command) > 1 && (command[0] == "sh" || command[0] == "bash") {
+		command = command[1:]
+	}
+	if len(command) == 0 {
+		return false
+	}
+
+	path := in.path(command[0])
+	if !in.isFile(command[0]) {
+		path, _ = exec.LookPath(command[0])
+	}
+	return forwardsLists().Match(readScript(path))
 }
 
 // combineLists returns all combinations of the lists, with the last varying fastest. A list
