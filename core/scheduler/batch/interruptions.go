@@ -143,7 +143,7 @@ func (b *batch) verdict(n record.BatchInterruptions, e *state.BatchEnd) (status,
 	case n.Outlasted >= maxOutlastedOthers,
 		n.Outlasted >= maxOutlastedJobs && d.Reason == failure.TimeLimit && e.Seconds >= mostOfLife*e.WorkerSeconds:
 		return OutOfTime, fmt.Sprintf("%d jobs ended before it finished, the last after it had run for %s; "+
-			"to request more time, run `%s --time-limit DURATION`", n.Outlasted, units.FormatSeconds(e.Seconds), retry)
+			"to request more time, run `%s --time-limit DURATION`", n.LostWorkers, units.FormatSeconds(e.Seconds), retry)
 	case n.LostWorkers >= maxLostWorkers:
 		return notCompleted, fmt.Sprintf("%d workers stopped while running it; to continue, run `%s`, "+
 			"with --time-limit so that it starts only where enough time is left", n.LostWorkers, retry)
