@@ -46,7 +46,7 @@ type poolSettings struct {
 	previous *savedPool // the pool before the restart; nil if there was none
 }
 
-// configuredName returns the pool's name without that of its group.
+// configuredName returns the pool's name without the group prefix.
 func (s *poolSettings) configuredName() string {
 	return strings.TrimPrefix(s.Name[len(s.prefix):], "-")
 }

@@ -280,7 +280,7 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 // default, where remote workers cannot reach it.
 func (c *LocalCluster) addTokenToJobs(s *poolSettings) (err error) {
 	address := c.scheduler.Address()
-	if c.isGroup { // it may have a listener of its own
+	if c.isGroup { // it may have a separate listener
 		address = c.contactAddress()
 	}
 

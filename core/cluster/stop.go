@@ -150,7 +150,7 @@ func (c *LocalCluster) logSlowWorkers(ctx context.Context, workers []scaling.Wor
 	c.log.Warn(message, args...)
 }
 
-// closePlugins closes the worker classes and managers, including those of the groups.
+// closePlugins closes the worker classes and managers of the cluster and its groups.
 func (c *LocalCluster) closePlugins(ctx context.Context) error {
 	var errs []error
 	if c.groups != nil {

@@ -19,7 +19,7 @@ import (
 // taken, so the resources that the host's workers declare are the real limit.
 const undetectedGPUs = 1024
 
-// assignGPUs restricts a command to the devices that it needs. Only --gpus promises devices of its own.
+// assignGPUs restricts a command to the devices that it needs. Only --gpus guarantees exclusive use.
 // Otherwise, workers may declare more GPUs than they have in order to share them.
 func (c *commands) assignGPUs(ctx context.Context, run *exec.Run, cmd *command.Command) (release func(), err error) {
 	amount := run.Resource(gpus.Resource)

@@ -18,9 +18,9 @@ type config struct {
 
 	Pools        map[string]jobSettings `json:"pools" doc:"per-pool settings, keyed by pool name; unset fields inherit the top-level values, and options and prologue are appended to the top-level lists"`
 	LogDirectory string                 `json:"log-directory" doc:"directory for job output, on a file system shared by the nodes and this machine, or /dev/null to discard it; defaults to gdask/slurm in the user's cache directory, such as ~/.cache"`
+	PollInterval time.Duration          `json:"poll-interval" default:"1m" doc:"time between squeue calls while nothing changes; calls are more frequent just after a job is submitted or cancelled, or its worker disconnects"`
 
-	request      Request
-	PollInterval time.Duration `json:"poll-interval" default:"1m" doc:"time between squeue calls while nothing changes; calls are more frequent just after a job is submitted or cancelled, or its worker disconnects"`
+	request Request
 }
 
 // jobSettings holds a pool's job settings that gdask cannot derive from the worker options.

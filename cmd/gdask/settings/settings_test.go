@@ -86,7 +86,7 @@ func TestKeys_CoverAllOptions(t *testing.T) {
 		"Scheduler.DashboardHandlers":    "for programs in Go",
 		"Scheduler.State.Trace":          "follows scheduler.otlp-endpoint",
 		"State.RefusesCommands":          "follows scheduler.programs",
-		"Plugins.Directory":              "the directory of whoever submits a batch",
+		"Plugins.Directory":              "the submitter's directory",
 		"Scheduler.BatchHold":            "set by the command that restarts the background cluster",
 		"Plugins.Group":                  "set for the pools of a batch request",
 		"Plugins.Classes":                "made of the keys below plugins.worker",

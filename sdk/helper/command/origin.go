@@ -15,7 +15,7 @@ import (
 // OriginEnv holds an encoded [Origin], in a job's environment and then in its worker's start options.
 const OriginEnv = "GDASK_JOB_ORIGIN"
 
-// An Origin tells a worker what it merely inherited from whoever started the cluster, which batches must not see.
+// An Origin tells a worker what it merely inherited from the cluster process, which batches must not see.
 // The rest was added by its job, prologue, configuration or class, and overrides the submitter's context.
 type Origin struct {
 	Kind       OriginKind           `json:"kind,omitempty"`

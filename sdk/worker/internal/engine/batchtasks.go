@@ -122,7 +122,7 @@ func (w *Worker) liveOutput(request wire.Opaque) (any, error) {
 }
 
 // awaitSavedOutcomes keeps a stopping worker connected until its batch tasks have stopped and
-// the scheduler has saved their outcomes. Otherwise they would run again, perhaps beside themselves.
+// the scheduler has saved their outcomes. Otherwise they would run again, possibly concurrently.
 func (w *Worker) awaitSavedOutcomes(tasksFinished <-chan struct{}) {
 	w.stayConnected(stopCommandsTimeout, func(s *taskState) (running bool) {
 		select {

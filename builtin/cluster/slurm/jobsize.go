@@ -13,7 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units"
 )
 
-// sizeOptions returns options that override those of the user's that are too small for a task. They
+// sizeOptions returns overrides for the user's options that request too little for a task. They
 // have the same names, because sbatch rejects combinations such as --mem with --mem-per-cpu.
 func (r *Request) sizeOptions(user []option, pool clustermanager.Pool) []string {
 	options, gpus := r.gpuOptions(user, r.GPUs[pool.Name])

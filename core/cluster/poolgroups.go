@@ -26,7 +26,7 @@ const (
 	groupStartTimeout  = 2 * time.Minute
 )
 
-// Groups configures a cluster that has no pools of its own. It starts a group of pools for the
+// Groups configures a cluster without fixed pools. It starts a group of pools for the
 // batches that name it, and stops the group when they have finished.
 type Groups struct {
 	Load func(name string) (Group, error)

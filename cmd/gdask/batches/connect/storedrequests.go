@@ -100,7 +100,7 @@ func (l *launch) nameGroup() {
 	l.Plain = !l.Remote && directory == "" && len(variables) == 0 && len(l.Needs.Devices) == 0
 	digest := func(parts ...any) string { return state.GroupName(sha256.Sum256(fmt.Appendf(nil, "%#v", parts))) }
 	l.Group = digest(text, variables, directory, l.Threads, l.Memory, l.Needs)
-	if l.Needs.Jobs > 0 { // -j asks for jobs of its own
+	if l.Needs.Jobs > 0 { // -j has a separate maximum
 		return
 	}
 
