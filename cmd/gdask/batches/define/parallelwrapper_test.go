@@ -11,9 +11,9 @@ func TestDefine_WrapperOfParallelKeepsLists(t *testing.T) {
 		`exec parallel -j4 "$@"`: 1,
 		`parallel gzip ::: "$@"`: 2,
 		`ls | parallel cmp "$@"`: 2,
-		`# parallel "$@"`: 2,
+		`# parallel "$@"`:        2,
 		`sort --parallel 4 "$@"`: 2,
-		`gzip "$@"`: 2,
+		`gzip "$@"`:              2,
 	} {
 		in := Input{Dir: t.TempDir()}
 		if err := os.WriteFile(filepath.Join(in.Dir, "run"), []byte("#!/bin/sh\n"+script+"\n"), 0o600); err != nil {
