@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/gdask/gdask/sdk/helper/testing/testprofile"
 )
 
 // selected returns the entries of one kind in a release's tests.txt.
@@ -143,5 +145,8 @@ func runPytest(t *testing.T, commit, kind, tree string) {
 	}
 
 	env := privateEnv(t, "GDASK_BIN="+listingBinary(t, candidate(t)), pythonPath(tree))
+
+	// Tests that predate the profile assert where replicas are, which the memory manager changes by the clock.
+	env = append(env, testprofile.Environ()...)
 	start(t, env, python(t), args...).succeeds(t)
 }
