@@ -57,6 +57,7 @@ type fakeScheduler struct {
 	fail     error
 	ending   bool
 	closed   int
+	done     chan struct{}
 	retire   func(ctx context.Context, names []string) (map[string]string, error) // nil lets every worker retire
 	cheapest []string
 	tasks    map[string][]string
@@ -136,7 +137,7 @@ func (s *fakeScheduler) Close(context.Context) error {
 	s.closed++
 	return nil
 }
-func (s *fakeScheduler) Done() <-chan struct{} { return nil }
+func (s *fakeScheduler) Done() <-chan struct{} { return s.done }
 
 type fakeWorker struct {
 	name    string

@@ -152,6 +152,20 @@ func TestStart_Cancelled(t *testing.T) {
 	}
 }
 
+func TestStart_SchedulerShutsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, s, workers := newFake(t, 2)
+		workers.slow = slowStartThreshold
+		s.done = make(chan struct{})
+		close(s.done)
+
+		err := errors.Join(c.start(t.Context()), c.Close())
+		if err == nil || !strings.Contains(err.Error(), "shut down when 0 of 2") {
+			t.Errorf("start: %v", err)
+		}
+	})
+}
+
 func TestStart_LogsWait(t *testing.T) {
 	for starting, want := range map[time.Duration]int{slowStartThreshold / 2: 0, 3 * slowStartThreshold: 1} {
 		synctest.Test(t, func(t *testing.T) {

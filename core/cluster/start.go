@@ -156,6 +156,8 @@ func (c *LocalCluster) awaitStart(ctx context.Context) error {
 		select {
 		case <-changed:
 		case <-ctx.Done():
+		case <-c.scheduler.Done():
+			return fmt.Errorf("the scheduler was shut down when %d of %d workers were ready", s.running, s.target)
 		}
 	}
 }
