@@ -43,7 +43,18 @@ type StreamStart struct {
 
 	// Lost explains why the scheduler may lack changes that its predecessor acknowledged.
 	Lost string `msg:"gdask_lost,omitempty"`
+
+	// LockGrace is for how many seconds the client keeps its locks after its last sign of life. It is
+	// zero if the scheduler makes no such promise.
+	LockGrace float64 `msg:"gdask_lock_grace,omitempty"`
+
+	// Source is the client's address as the scheduler sees it, which reveals a proxy.
+	Source string `msg:"gdask_source,omitempty"`
 }
+
+// RevokeLocksOp (scheduler to client) tells a task's client that its worker has been removed, so it
+// must cancel the holders of its locks.
+const RevokeLocksOp = "revoke-locks"
 
 // UpdateGraph (client to scheduler, "update-graph") submits tasks. Python clients set
 // ExprSer, and Go clients set Tasks.
