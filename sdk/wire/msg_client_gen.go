@@ -1679,8 +1679,8 @@ func (z *ResumeClient) Msgsize() (s int) {
 func (z StreamStart) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Epoch.IsZero() {
 		zb0001Len--
@@ -1689,6 +1689,14 @@ func (z StreamStart) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Lost == "" {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.LockGrace == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.Source == "" {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1716,6 +1724,16 @@ func (z StreamStart) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "gdask_lost"
 			o = append(o, 0xaa, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x6c, 0x6f, 0x73, 0x74)
 			o = msgp.AppendString(o, z.Lost)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "gdask_lock_grace"
+			o = append(o, 0xb0, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x6c, 0x6f, 0x63, 0x6b, 0x5f, 0x67, 0x72, 0x61, 0x63, 0x65)
+			o = msgp.AppendFloat64(o, z.LockGrace)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "gdask_source"
+			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x73, 0x6f, 0x75, 0x72, 0x63, 0x65)
+			o = msgp.AppendString(o, z.Source)
 		}
 	}
 	return
@@ -1792,6 +1810,18 @@ func (z *StreamStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Lost")
 				return
 			}
+		case "gdask_lock_grace":
+			z.LockGrace, bts, err = readNumber(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "LockGrace")
+				return
+			}
+		case "gdask_source":
+			z.Source, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Source")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1806,7 +1836,7 @@ func (z *StreamStart) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z StreamStart) Msgsize() (s int) {
-	s = 1 + 8 + msgp.StringPrefixSize + len(z.Warning) + 6 + msgp.StringPrefixSize + len(z.Error) + 12 + 1 + 8 + msgp.StringPrefixSize + len(z.Epoch.Cluster) + 7 + msgp.Int64Size + 11 + msgp.StringPrefixSize + len(z.Lost)
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.Warning) + 6 + msgp.StringPrefixSize + len(z.Error) + 12 + 1 + 8 + msgp.StringPrefixSize + len(z.Epoch.Cluster) + 7 + msgp.Int64Size + 11 + msgp.StringPrefixSize + len(z.Lost) + 17 + msgp.Float64Size + 13 + msgp.StringPrefixSize + len(z.Source)
 	return
 }
 
