@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
@@ -20,7 +21,7 @@ func checkPrivate(path string, info fs.FileInfo, want fs.FileMode) error {
 		problem = fmt.Sprintf("has the wrong file type (%s)", info.Mode())
 	case owner < 0:
 		return nil
-	case owner != os.Getuid():
+	case !fsutil.IsOwned(path, info):
 		problem = fmt.Sprintf("is owned by another user (uid %d)", owner)
 	case info.Mode().Perm()&0o002 != 0:
 		problem = fmt.Sprintf("is writable by all users (mode %04o)", info.Mode().Perm())

@@ -37,13 +37,12 @@ func CheckPrivateDir(path string) error {
 		return err
 	}
 
-	owner, ok := st.Sys().(*syscall.Stat_t)
 	switch {
 	case !st.IsDir():
 		return fmt.Errorf("%s is not a directory (%s); remove it", path, st.Mode().Type())
 	case st.Mode().Perm()&0o077 != 0:
 		return fmt.Errorf("%s is accessible by other users (mode %04o); run chmod 700 on it", path, st.Mode().Perm())
-	case !ok || int(owner.Uid) != os.Getuid():
+	case !IsOwned(path, st):
 		return fmt.Errorf("%s is owned by another user; remove it", path)
 	}
 

@@ -29,7 +29,7 @@ func WritePrivate(path string, write func(io.Writer) error) error {
 // has gained access. Kubernetes does that to all files whenever it mounts a volume with fsGroup.
 func revokeGroup(path string) {
 	st, err := os.Lstat(path)
-	if err != nil || OwnerUID(st) != os.Getuid() || (!st.IsDir() && !st.Mode().IsRegular()) {
+	if err != nil || (!st.IsDir() && !st.Mode().IsRegular()) || !IsOwned(path, st) {
 		return
 	}
 	if mode := st.Mode().Perm(); mode&0o070 != 0 && mode&0o007 == 0 {
@@ -52,7 +52,7 @@ func OpenPrivate(path string) (f *os.File, size int64, err error) {
 
 	st, err := f.Stat()
 	if err == nil {
-		err = checkPrivateFile(st)
+		err = checkPrivateFile(path, st)
 	}
 	if err != nil {
 		return nil, 0, errors.Join(err, f.Close())
@@ -60,12 +60,12 @@ func OpenPrivate(path string) (f *os.File, size int64, err error) {
 	return f, st.Size(), nil
 }
 
-func checkPrivateFile(st os.FileInfo) error {
+func checkPrivateFile(path string, st os.FileInfo) error {
 	owner := OwnerUID(st)
 	switch {
 	case !st.Mode().IsRegular():
 		return fmt.Errorf("not a regular file (%s)", st.Mode().Type())
-	case owner >= 0 && owner != os.Getuid():
+	case owner >= 0 && !IsOwned(path, st):
 		return fmt.Errorf("file is owned by another user (uid %d)", owner)
 	case owner >= 0 && st.Mode().Perm()&0o077 != 0:
 		return fmt.Errorf("file is accessible by other users (mode %04o, expected 0600)", st.Mode().Perm())

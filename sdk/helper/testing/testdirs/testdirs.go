@@ -36,6 +36,9 @@ func Use() (remove func()) {
 	if err == nil {
 		err = os.Setenv("XDG_CONFIG_HOME", filepath.Join(dir, "config"))
 	}
+	if err == nil {
+		err = os.Unsetenv("XDG_STATE_HOME") // journals then follow XDG_CACHE_HOME
+	}
 	if err != nil {
 		panic(fmt.Sprint("failed to create test directories: ", err)) //nolint:forbidigo // called only from TestMain, which cannot report errors
 	}
