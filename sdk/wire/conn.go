@@ -48,6 +48,8 @@ type Settings struct {
 	// Connections limits the idle connections to a server. If nil, a limit shared by all
 	// servers in the process applies.
 	Connections *Connections
+
+	onBehalfOf *Conn // see Conn.ConnectOnBehalf
 }
 
 // Conn is a connection that has completed its handshake. One goroutine may read while
@@ -66,6 +68,10 @@ type Conn struct {
 	waiting       atomic.Pointer[list.Element] // entry in the idle list; nil if not idle
 	files         *fileSocket                  // nc, if it can pass file descriptors; otherwise nil
 	ahead         chan received                // next request, if EndWithPeer is reading ahead; otherwise nil
+
+	onBehalfOf *Conn           // the other leg, if this is the scheduler's leg of a relay to a worker
+	relayed    bool            // the scheduler relays this connection
+	progress   *progressReader // non-nil if the connection could be replaced by a relay
 
 	closeOnce sync.Once
 	closeErr  error
@@ -142,6 +148,7 @@ func NewPlainConn(nc net.Conn, s Settings) *Conn {
 		writer:       newFrameWriter(),
 
 		refusesRuntimeUpdates: s.RefusesRuntimeUpdates,
+		onBehalfOf:            s.onBehalfOf,
 	}
 	c.writer.limits = c.reader.limits
 

@@ -182,12 +182,16 @@ func (c *Conn) readHandshake() error {
 // appendHandshake appends this side's handshake. It offers no compression, and includes a
 // Python version because Python peers require one.
 func (c *Conn) appendHandshake(b, challenge []byte) []byte {
+	reads := c.advertised()
 	flags := [...]struct {
 		field string
 		set   bool
 	}{
+		{largeValuesField, reads.largeValues},
+		{notesField, reads.notes},
+		{takesTasksField, true},
 		{runtimeUpdatesField, !c.refusesRuntimeUpdates},
-		{sharesMemoryField, c.files != nil && canReceiveFiles()},
+		{sharesMemoryField, c.files != nil && c.onBehalfOf == nil && canReceiveFiles()},
 		{requiresProofField, c.requiresProof},
 		{readOnlyField, c.readers.readOnly},
 		{admitsReadersField, c.readers.admits},
@@ -195,7 +199,7 @@ func (c *Conn) appendHandshake(b, challenge []byte) []byte {
 		{offersProofField, c.serverProof.offers},
 	}
 
-	fields := uint32(8) // those that are always sent
+	fields := uint32(5) // those that are always sent
 	for _, f := range flags {
 		if f.set {
 			fields++
@@ -210,11 +214,8 @@ func (c *Conn) appendHandshake(b, challenge []byte) []byte {
 	b = msgp.AppendArrayHeader(msgp.AppendString(b, "python"), 3)
 	b = msgp.AppendInt(msgp.AppendInt(msgp.AppendInt(b, 3), 11), 0)
 	b = msgp.AppendInt(msgp.AppendString(b, "pickle-protocol"), pickleProtocol)
-	b = msgp.AppendInt(msgp.AppendString(b, "gdask"), protocolVersion)
+	b = msgp.AppendInt(msgp.AppendString(b, "gdask"), reads.version)
 	b = msgp.AppendInt(msgp.AppendString(b, "gdask-oldest"), oldestVersion)
-	b = msgp.AppendBool(msgp.AppendString(b, largeValuesField), true)
-	b = msgp.AppendBool(msgp.AppendString(b, notesField), true)
-	b = msgp.AppendBool(msgp.AppendString(b, takesTasksField), true)
 
 	for _, f := range flags {
 		if f.set {

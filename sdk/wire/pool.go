@@ -20,6 +20,7 @@ type Pool struct {
 	dial     DialFunc
 	settings Settings
 	slots    chan struct{} // semaphore for connections in use
+	router   *router       // nil unless UseRelay was called
 
 	ctx   context.Context // cancelled by Close
 	close context.CancelCauseFunc
@@ -28,6 +29,7 @@ type Pool struct {
 	idle      map[string][]*Conn
 	idleCount int // total connections in idle
 	inUse     map[*Conn]struct{}
+	pending   map[*pendingCall]struct{}
 	closed    bool
 	calls     sync.WaitGroup
 }
@@ -44,6 +46,7 @@ func NewPool(dial DialFunc, s Settings, limit int) *Pool {
 		slots:    make(chan struct{}, orDefault(limit, 512)),
 		idle:     map[string][]*Conn{},
 		inUse:    map[*Conn]struct{}{},
+		pending:  map[*pendingCall]struct{}{},
 	}
 	p.ctx, p.close = context.WithCancelCause(context.Background())
 	return p
@@ -124,6 +127,9 @@ func (p *Pool) withConn(ctx context.Context, address, op string, f func(*Conn) e
 }
 
 func (p *Pool) tryWithConn(ctx context.Context, address, op string, once bool, f func(*Conn) error) error {
+	ctx, done := p.track(ctx, address)
+	defer done()
+
 	for {
 		c, reused, err := p.acquire(ctx, address)
 		if err != nil {
@@ -131,12 +137,15 @@ func (p *Pool) tryWithConn(ctx context.Context, address, op string, once bool, f
 		}
 
 		stop := context.AfterFunc(ctx, func() { _ = c.Close() })
+		stopWatching := p.watchCall(address, c, once)
 		err = f(c)
+		linkBroke := stopWatching()
 		cancelled := !stop()
 
 		var remote *RemoteError
 		healthy := !cancelled && (err == nil || errors.As(err, &remote))
-		p.release(address, c, healthy)
+		wrongRoute := linkBroke || (c.relayed && !p.Relayed(address))
+		p.release(address, c, healthy && !wrongRoute)
 
 		switch {
 		case err == nil:
@@ -150,7 +159,7 @@ func (p *Pool) tryWithConn(ctx context.Context, address, op string, once bool, f
 		if once || healthy {
 			return err
 		}
-		retryable := (reused && isConnectionLost(err)) || errors.Is(err, ErrFilesLost)
+		retryable := linkBroke || (reused && isConnectionLost(err)) || errors.Is(err, ErrFilesLost)
 		if !retryable {
 			return err
 		}
@@ -207,12 +216,7 @@ func (p *Pool) connect(ctx context.Context, address string) (*Conn, error) {
 		}
 	}()
 
-	nc, err := p.dial(ctx, address)
-	if err != nil {
-		return nil, p.orClosed(err)
-	}
-
-	c, err := newConn(ctx, nc, p.settings, !p.settings.OnlySchedulers)
+	c, err := p.Connect(ctx, address)
 	if err != nil {
 		return nil, p.orClosed(err)
 	}

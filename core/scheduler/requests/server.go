@@ -47,6 +47,7 @@ type Server struct {
 	pythonHandlers request.Handlers // available only to Python code running in the scheduler
 	inFlight       atomic.Int64     // number of requests awaiting a response
 	idle           wait.Notifier    // signaled when that number drops to zero
+	relays         atomic.Int64     // number of relayed connections
 }
 
 // New returns a server that handles requests for the given scheduler.
@@ -274,6 +275,9 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 		return true
 	case "feed":
 		s.code.ServeFeed(r, in.Msgs[0])
+		return true
+	case wire.RelayOp:
+		s.serveRelay(r, in.Msgs[0])
 		return true
 	case "close":
 		return true

@@ -61,6 +61,17 @@ func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *stat
 		return nil
 	}
 
+	// Programs built with earlier releases cannot use the relay.
+	if w.pool.Relayed(g.Peer) {
+		return nil
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	stopWatching := w.pool.WatchLink(g.Peer, cancel)
+	defer stopWatching()
+
 	start := time.Now()
 	v, err := w.programs.Gather(ctx, g.Program, g.Peer, g.Keys[0])
 	if err != nil {

@@ -200,6 +200,7 @@ func (w *Worker) open(ctx context.Context) (err error) {
 		return err
 	}
 
+	w.pool.UseRelay(wire.Relay{Scheduler: w.settings.Scheduler, From: w.address, Logger: w.logs})
 	w.openTasks(w.directory.Path())
 
 	w.dashboard, err = w.serveDashboard(ctx)

@@ -48,6 +48,7 @@ func newWorker(h *programHost, welcome *programhost.Welcome) *Worker {
 
 	w.logger = logger
 	w.pool = wire.NewPool(w.dial, wire.Settings{Access: h.settings.Transports.Access()}, 0)
+	w.pool.UseRelay(wire.Relay{Scheduler: welcome.Scheduler, From: welcome.Worker, Logger: logger})
 	w.caller = &actor.Caller{Pool: w.pool, Scheduler: welcome.Scheduler}
 	return w
 }

@@ -1,0 +1,137 @@
+package wire
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync"
+)
+
+// A relay is a connection to a worker whose bytes the scheduler copies. Each of its two legs has its own transport,
+// encryption and authentication. The scheduler tells each end which encodings the other reads, so it never has to
+// decode or buffer a message.
+
+const (
+	// RelayOp turns a connection to the scheduler into a connection to the worker in its "worker" field. A "from"
+	// field reports that the worker with that address has no direct route.
+	RelayOp = "gdask_relay"
+
+	// LinkHealedOp has the same fields, and withdraws that report.
+	LinkHealedOp = "gdask_link_healed"
+)
+
+var errNoRelay = errors.New("wire: only connections between processes can be relayed, and only by a gdask scheduler")
+
+// encodings describes what one end of a connection can read.
+type encodings struct {
+	version            int // see Peer.GDask
+	largeValues, notes bool
+}
+
+// advertised returns the encodings for this side's handshake.
+func (c *Conn) advertised() encodings {
+	if c.onBehalfOf == nil {
+		return encodings{version: protocolVersion, largeValues: true, notes: true}
+	}
+	return c.onBehalfOf.peerEncodings()
+}
+
+func (c *Conn) peerEncodings() encodings {
+	return encodings{version: c.peer.GDask, largeValues: c.writer.peer == readsAll, notes: c.writer.notes}
+}
+
+// requestRelay turns c, a connection to a scheduler, into a connection to a worker.
+func (c *Conn) requestRelay(worker, from string) error {
+	if c.ByReference() || c.peer.GDask == 0 {
+		return errNoRelay
+	}
+
+	request, err := NewRequest(RelayOp, "worker", worker, "from", from)
+	if err != nil {
+		return err
+	}
+
+	reply, err := c.CallRaw(request)
+	if err != nil {
+		return err
+	}
+
+	c.peer, err = parseHandshake(reply.Raw)
+	c.writer.peer = readerFor(&c.peer, reply.Raw)
+	c.writer.notes = c.peer.GDask > 0 // as in newConn
+	c.writer.shared.socket = nil      // file descriptors do not pass through
+	c.reader.shared.socket = nil
+	c.relayed = true
+	return err
+}
+
+// ConnectOnBehalf performs the handshake with a worker on nc, for a peer that sent [RelayOp] on c. The result may only
+// be closed or passed to [Conn.Relay]. On error, nc is closed.
+func (c *Conn) ConnectOnBehalf(ctx context.Context, nc net.Conn, s Settings) (*Conn, error) {
+	if _, byReference := nc.(ValueConn); byReference || c.ByReference() {
+		return nil, errors.Join(errNoRelay, nc.Close())
+	}
+
+	s.onBehalfOf = c
+	return newConn(ctx, nc, s, true)
+}
+
+// Relay responds to [RelayOp], and copies bytes between c and worker until either fails or ctx is done. It closes both.
+func (c *Conn) Relay(ctx context.Context, worker *Conn) {
+	closeBoth := func() {
+		_ = c.Close() // each end reports the failure of its own request
+		_ = worker.Close()
+	}
+	defer closeBoth()
+
+	stop := context.AfterFunc(ctx, closeBoth)
+	defer stop()
+
+	reads := worker.peerEncodings()
+	reply := map[string]any{"status": "OK", "gdask": reads.version}
+	if reads.largeValues {
+		reply[largeValuesField] = true
+	}
+	if err := c.SendValue(reply); err != nil {
+		return
+	}
+
+	var responses sync.WaitGroup
+	responses.Go(func() {
+		worker.copyTo(c)
+		closeBoth()
+	})
+
+	c.copyTo(worker)
+	closeBoth()
+	responses.Wait()
+}
+
+// copyTo copies everything that c receives, until either connection fails.
+func (c *Conn) copyTo(to *Conn) {
+	pending := c.reader.buf[c.reader.r:c.reader.w]
+	buffer := make([]byte, 32<<10)
+
+	var readErr error
+	for {
+		if err := to.writeRaw(pending); err != nil || readErr != nil {
+			return
+		}
+
+		var n int
+		n, readErr = c.nc.Read(buffer)
+		pending = buffer[:n]
+	}
+}
+
+func (c *Conn) writeRaw(b []byte) error {
+	if len(b) == 0 {
+		return nil
+	}
+	if err := c.writer.extendDeadline(c.nc, c.writeTimeout); err != nil {
+		return err
+	}
+
+	_, err := c.nc.Write(b)
+	return err
+}
