@@ -5,6 +5,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 )
 
 // AwaitReader keeps a TCP connection open while its peer is too busy to read. Otherwise
@@ -38,6 +40,7 @@ func AwaitReader(c net.Conn) (undo func()) {
 		}
 
 		err = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, 0)
+		tcpsocket.Warn("TCP timeout", err)
 		changed = err == nil
 	})
 	if err != nil || !changed {
@@ -46,22 +49,19 @@ func AwaitReader(c net.Conn) (undo func()) {
 
 	return func() {
 		_ = raw.Control(func(fd uintptr) {
-			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, timeout)
+			err := unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, timeout)
+			tcpsocket.Warn("TCP timeout", err)
 		})
 	}
 }
 
 // rawConn returns the TCP socket underlying c, or nil if there is none.
 func rawConn(c net.Conn) syscall.RawConn {
-	for {
-		switch inner := c.(type) {
-		case *net.TCPConn:
-			raw, _ := inner.SyscallConn() // fails if the connection is closed
-			return raw
-		case interface{ NetConn() net.Conn }: // TLS
-			c = inner.NetConn()
-		default:
-			return nil
-		}
+	socket := tcpsocket.Of(c)
+	if socket == nil {
+		return nil
 	}
+
+	raw, _ := socket.SyscallConn() // fails if the connection is closed
+	return raw
 }

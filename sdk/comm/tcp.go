@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 )
 
 // DefaultTCPTimeout is how long a TCP peer may ignore keepalive probes or leave data
@@ -60,10 +62,30 @@ func (t *tcp) keepAlive() net.KeepAliveConfig {
 	}
 }
 
-// control sets the socket options that package net does not expose. Options that the
-// kernel does not support are ignored.
-func (t *tcp) control(_, _ string, c syscall.RawConn) error {
-	return c.Control(func(fd uintptr) { setUserTimeout(fd, t.timeout) })
+// configure sets a connection's options. Package net would discard the errors.
+func (t *tcp) configure(c *net.TCPConn, withTimeout bool) {
+	tcpsocket.Warn("TCP keepalive", c.SetKeepAliveConfig(t.keepAlive()))
+	if withTimeout {
+		tcpsocket.SetDefaultTimeout(c, t.timeout)
+	}
+}
+
+// tcpListener configures each connection, since systems differ in the options that it inherits.
+type tcpListener struct {
+	*net.TCPListener
+	transport   *tcp
+	withTimeout bool
+}
+
+// Accept implements net.Listener.
+func (l *tcpListener) Accept() (net.Conn, error) {
+	c, err := l.AcceptTCP()
+	if err != nil {
+		return nil, err
+	}
+
+	l.transport.configure(c, l.withTimeout)
+	return c, nil
 }
 
 // Dial implements Transport.
@@ -81,8 +103,17 @@ func (t *tcp) Dial(ctx context.Context, address string) (net.Conn, error) {
 		}
 	}
 
-	d := net.Dialer{KeepAliveConfig: t.keepAlive(), Control: t.control}
-	return d.DialContext(ctx, "tcp", JoinHostPort(host, port))
+	d := net.Dialer{KeepAlive: -1}
+	d.SetMultipathTCP(false)
+	c, err := tcpsocket.Dial(ctx, func(ctx context.Context) (net.Conn, error) {
+		return d.DialContext(ctx, "tcp", JoinHostPort(host, port))
+	})
+	if err != nil {
+		return nil, err
+	}
+
+	t.configure(c.(*net.TCPConn), true)
+	return c, nil
 }
 
 // Listen implements Transport.
@@ -92,7 +123,7 @@ func (t *tcp) Listen(ctx context.Context, address string) (net.Listener, error) 
 		return nil, err
 	}
 
-	lc := net.ListenConfig{KeepAliveConfig: t.keepAlive(), Control: t.control}
+	withTimeout := tcpsocket.WantsTimeout(ctx) || t.timeout != DefaultTCPTimeout
 	tries := last - first + 1
 	if first == 0 {
 		tries = bindAttempts
@@ -105,9 +136,9 @@ func (t *tcp) Listen(ctx context.Context, address string) (net.Listener, error) 
 		}
 
 		var ln net.Listener
-		ln, err = lc.Listen(ctx, "tcp", JoinHostPort(host, port))
+		ln, err = tcpsocket.Listen(ctx, "tcp", JoinHostPort(host, port))
 		if err == nil {
-			return ln, nil
+			return &tcpListener{TCPListener: ln.(*net.TCPListener), transport: t, withTimeout: withTimeout}, nil
 		}
 		if !errors.Is(err, syscall.EADDRINUSE) {
 			break

@@ -210,6 +210,9 @@ type recordConn struct {
 	collecting bool
 }
 
+// NetConn returns the underlying connection.
+func (c *recordConn) NetConn() net.Conn { return c.Conn }
+
 // collect sets whether Write buffers records until flush is called.
 func (c *recordConn) collect(on bool) {
 	c.mu.Lock()

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
@@ -32,8 +33,7 @@ type connection struct {
 }
 
 func newProxy(ctx context.Context, target string) (*proxy, error) {
-	var c net.ListenConfig
-	ln, err := c.Listen(ctx, "tcp", "127.0.0.1:0")
+	ln, err := tcpsocket.Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ func (x *connection) waitWhileStalled() {
 // cut resets the connection to simulate a network failure.
 func (x *connection) cut() {
 	for _, c := range []*net.TCPConn{x.client, x.server} {
-		_ = c.SetLinger(0) // makes Close reset the connection
+		tcpsocket.Warn("SO_LINGER", c.SetLinger(0)) // makes Close reset the connection
 		_ = c.Close()
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/sdk/helper/httpserver"
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/security"
 )
@@ -98,7 +99,7 @@ func New(l *loop.Loop, requests Requests, o Options) *Dashboard {
 		templates: sync.OnceValues(parseTemplates),
 		server:    httpserver.New(nil),
 		linkKey:   newLinkKey(o),
-		Listen:    new(net.ListenConfig).Listen,
+		Listen:    tcpsocket.Listen,
 	}
 	d.live = newLive(d)
 	return d

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 	"github.com/gdask/gdask/sdk/security"
 )
 
@@ -85,7 +86,9 @@ func (s *Server) openListener(ctx context.Context, r *Request) (ln net.Listener,
 		return nil, "", err
 	}
 
-	if ln, err = t.Listen(ctx, r.Address); err != nil {
+	// The client cannot extend a relayed connection's timeout for a peer that is too busy to read.
+	// It sets the timeout itself on connections that are handed over.
+	if ln, err = t.Listen(tcpsocket.WithoutTimeout(ctx), r.Address); err != nil {
 		return nil, "", err
 	}
 	if contact, err = t.Contact(ln.Addr()); err != nil {

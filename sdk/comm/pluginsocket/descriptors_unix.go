@@ -11,7 +11,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/socketbuffer"
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 )
 
 // supported reports whether processes can pass file descriptors to each other.
@@ -65,6 +67,10 @@ func connectionOf(fd int) (net.Conn, error) {
 	}
 
 	restore(fd)
+	if socket, ok := c.(*net.TCPConn); ok {
+		tcpsocket.SetDefaultTimeout(socket, comm.DefaultTCPTimeout)
+	}
+
 	socketbuffer.Enlarge(c)
 	return c, nil
 }

@@ -1,6 +1,10 @@
 package pluginsocket
 
-import "golang.org/x/sys/unix"
+import (
+	"golang.org/x/sys/unix"
+
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
+)
 
 // keepAliveOf saves the TCP keepalive settings of fd and returns a function that restores
 // them. Package net overwrites them with its defaults when it adopts a connection.
@@ -23,7 +27,7 @@ func keepAliveOf(fd int) (restore func(fd int)) {
 
 	return func(fd int) {
 		for i, o := range options {
-			_ = unix.SetsockoptInt(fd, o.level, o.name, values[i])
+			tcpsocket.Warn("TCP keepalive", unix.SetsockoptInt(fd, o.level, o.name, values[i]))
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/pluginhandshake/peercred"
 	"github.com/gdask/gdask/sdk/security"
@@ -67,6 +68,10 @@ func (t *Transport) Scheme() string { return t.name }
 
 // Dial implements comm.Transport.
 func (t *Transport) Dial(ctx context.Context, address string) (net.Conn, error) {
+	return tcpsocket.Dial(ctx, func(ctx context.Context) (net.Conn, error) { return t.dial(ctx, address) })
+}
+
+func (t *Transport) dial(ctx context.Context, address string) (net.Conn, error) {
 	r := &Request{Operation: opDial, Address: address}
 	if err := t.addSecurity(r); err != nil {
 		return nil, err

@@ -69,6 +69,9 @@ func (r *earlyReader) Read(p []byte) (int, error) {
 	return r.next.Read(p)
 }
 
+// NetConn returns the underlying connection.
+func (c *conn) NetConn() net.Conn { return c.Conn }
+
 // RemoteAddr implements net.Conn. The result is not a *net.TCPAddr if a proxy forwarded
 // the request.
 func (c *conn) RemoteAddr() net.Addr { return c.remote }

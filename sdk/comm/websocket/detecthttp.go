@@ -16,6 +16,9 @@ type httpConn struct {
 	check func(first []byte) error // nil after the first read
 }
 
+// NetConn returns the underlying connection.
+func (c *httpConn) NetConn() net.Conn { return c.Conn }
+
 // Read implements net.Conn.
 func (c *httpConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)

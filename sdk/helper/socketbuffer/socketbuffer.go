@@ -4,6 +4,8 @@ package socketbuffer
 import (
 	"net"
 	"runtime"
+
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 )
 
 // size is well below the 4 MiB or more that macOS allows (kern.ipc.maxsockbuf). The kernel
@@ -15,7 +17,7 @@ const size = 1 << 20
 // large enough. Call it at both ends, since the sender's size limits each direction.
 func Enlarge(c net.Conn) {
 	if socket, ok := c.(*net.UnixConn); ok && runtime.GOOS != "linux" {
-		_ = socket.SetWriteBuffer(size) // a refusal only costs speed
-		_ = socket.SetReadBuffer(size)
+		tcpsocket.Warn("SO_SNDBUF", socket.SetWriteBuffer(size))
+		tcpsocket.Warn("SO_RCVBUF", socket.SetReadBuffer(size))
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"net/http"
 
 	"github.com/gdask/gdask/sdk/helper/httpserver"
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -25,7 +26,7 @@ func (w *Worker) serveDashboard(ctx context.Context) (*dashboard, error) {
 		return nil, nil
 	}
 
-	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", w.settings.DashboardAddress)
+	listener, err := tcpsocket.Listen(ctx, "tcp", w.settings.DashboardAddress)
 	if err != nil {
 		return nil, fmt.Errorf("worker: failed to start dashboard on %s: %w", w.settings.DashboardAddress, err)
 	}
