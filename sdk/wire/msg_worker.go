@@ -49,6 +49,25 @@ type RegisterWorker struct {
 
 	// Stopping lists the tasks of batches that were cancelled but are still running. gdask only.
 	Stopping []Key `msg:"gdask_stopping,omitempty,allownil"`
+
+	// Stream is a unique ID that offers to make the stream resumable. The scheduler accepts by
+	// replying with a grace period. gdask only.
+	Stream string `msg:"gdask_stream,omitempty"`
+}
+
+// ResumeWorker (worker to scheduler, "gdask-resume-worker") continues a worker stream on a new
+// connection. The response is a RegisterWorkerReply. gdask only.
+type ResumeWorker struct {
+	Address  string `msg:"address"`
+	Stream   string `msg:"stream"`   // see RegisterWorker
+	Attempt  int64  `msg:"attempt"`  // increases with each request, since abandoned ones can arrive late
+	Received int64  `msg:"received"` // number of stream messages
+}
+
+// StreamReceived (both directions, "gdask-received") confirms the first Count messages of a
+// resumable stream. It is counted like any other message. gdask only.
+type StreamReceived struct {
+	Count int64 `msg:"count"`
 }
 
 // RunningTask is a run that began before the worker lost its connection.
@@ -76,6 +95,12 @@ type RegisterWorkerReply struct {
 	// workers. It is only sent to workers that registered with Python set. gdask only.
 	PythonPlugins Opaque `msg:"gdask_python,omitzero"`
 	Epoch         Epoch  `msg:"gdask_epoch,omitzero"`
+
+	// Grace is the number of seconds for which the scheduler keeps an absent worker. gdask only.
+	Grace float64 `msg:"gdask_grace,omitempty"`
+
+	// Received is the number of stream messages received, in response to ResumeWorker.
+	Received int64 `msg:"gdask_received,omitempty"`
 }
 
 // WorkerStatusChange (both directions, "worker-status-change") reports or requests a new

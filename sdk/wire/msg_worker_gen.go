@@ -530,8 +530,8 @@ func (z *LogEvent) Msgsize() (s int) {
 func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(25)
-	var zb0001Mask uint32 /* 25 bits */
+	zb0001Len := uint32(26)
+	var zb0001Mask uint32 /* 26 bits */
 	_ = zb0001Mask
 	if z.Runtimes == nil {
 		zb0001Len--
@@ -564,6 +564,10 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Stopping == nil {
 		zb0001Len--
 		zb0001Mask |= 0x1000000
+	}
+	if z.Stream == "" {
+		zb0001Len--
+		zb0001Mask |= 0x2000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -748,6 +752,11 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 					return
 				}
 			}
+		}
+		if (zb0001Mask & 0x2000000) == 0 { // if not omitted
+			// string "gdask_stream"
+			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x73, 0x74, 0x72, 0x65, 0x61, 0x6d)
+			o = msgp.AppendString(o, z.Stream)
 		}
 	}
 	return
@@ -1039,6 +1048,12 @@ func (z *RegisterWorker) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "gdask_stream":
+			z.Stream, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Stream")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1073,6 +1088,7 @@ func (z *RegisterWorker) Msgsize() (s int) {
 	for za0004 := range z.Stopping {
 		s += z.Stopping[za0004].Msgsize()
 	}
+	s += 13 + msgp.StringPrefixSize + len(z.Stream)
 	return
 }
 
@@ -1080,8 +1096,8 @@ func (z *RegisterWorker) Msgsize() (s int) {
 func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(10)
-	var zb0001Mask uint16 /* 10 bits */
+	zb0001Len := uint32(12)
+	var zb0001Mask uint16 /* 12 bits */
 	_ = zb0001Mask
 	if z.Message == "" {
 		zb0001Len--
@@ -1106,6 +1122,14 @@ func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Epoch.IsZero() {
 		zb0001Len--
 		zb0001Mask |= 0x200
+	}
+	if z.Grace == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x400
+	}
+	if z.Received == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x800
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1169,6 +1193,16 @@ func (z *RegisterWorkerReply) MarshalMsg(b []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Epoch")
 				return
 			}
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
+			// string "gdask_grace"
+			o = append(o, 0xab, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x67, 0x72, 0x61, 0x63, 0x65)
+			o = msgp.AppendFloat64(o, z.Grace)
+		}
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
+			// string "gdask_received"
+			o = append(o, 0xae, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x65, 0x63, 0x65, 0x69, 0x76, 0x65, 0x64)
+			o = msgp.AppendInt64(o, z.Received)
 		}
 	}
 	return
@@ -1274,6 +1308,18 @@ func (z *RegisterWorkerReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Epoch")
 				return
 			}
+		case "gdask_grace":
+			z.Grace, bts, err = readNumber(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Grace")
+				return
+			}
+		case "gdask_received":
+			z.Received, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Received")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1295,7 +1341,7 @@ func (z *RegisterWorkerReply) Msgsize() (s int) {
 			s += msgp.StringPrefixSize + len(za0001) + msgp.StringPrefixSize + len(za0002)
 		}
 	}
-	s += 13 + z.PythonPlugins.Msgsize() + 12 + z.Epoch.Msgsize()
+	s += 13 + z.PythonPlugins.Msgsize() + 12 + z.Epoch.Msgsize() + 12 + msgp.Float64Size + 15 + msgp.Int64Size
 	return
 }
 
@@ -1357,6 +1403,85 @@ func (z *RemoveWorker) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z RemoveWorker) Msgsize() (s int) {
 	s = 1 + 7 + msgp.StringPrefixSize + len(z.Worker) + 12 + msgp.StringPrefixSize + len(z.StimulusID)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z *ResumeWorker) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 4
+	// string "address"
+	o = append(o, 0x84, 0xa7, 0x61, 0x64, 0x64, 0x72, 0x65, 0x73, 0x73)
+	o = msgp.AppendString(o, z.Address)
+	// string "stream"
+	o = append(o, 0xa6, 0x73, 0x74, 0x72, 0x65, 0x61, 0x6d)
+	o = msgp.AppendString(o, z.Stream)
+	// string "attempt"
+	o = append(o, 0xa7, 0x61, 0x74, 0x74, 0x65, 0x6d, 0x70, 0x74)
+	o = msgp.AppendInt64(o, z.Attempt)
+	// string "received"
+	o = append(o, 0xa8, 0x72, 0x65, 0x63, 0x65, 0x69, 0x76, 0x65, 0x64)
+	o = msgp.AppendInt64(o, z.Received)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *ResumeWorker) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "address":
+			z.Address, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Address")
+				return
+			}
+		case "stream":
+			z.Stream, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Stream")
+				return
+			}
+		case "attempt":
+			z.Attempt, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Attempt")
+				return
+			}
+		case "received":
+			z.Received, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Received")
+				return
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *ResumeWorker) Msgsize() (s int) {
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.Address) + 7 + msgp.StringPrefixSize + len(z.Stream) + 8 + msgp.Int64Size + 9 + msgp.Int64Size
 	return
 }
 
@@ -1516,6 +1641,58 @@ func (z *ShuffleFail) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z ShuffleFail) Msgsize() (s int) {
 	s = 1 + 11 + msgp.StringPrefixSize + len(z.ShuffleID) + 7 + msgp.Int64Size + 8 + msgp.StringPrefixSize + len(z.Message)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z StreamReceived) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 1
+	// string "count"
+	o = append(o, 0x81, 0xa5, 0x63, 0x6f, 0x75, 0x6e, 0x74)
+	o = msgp.AppendInt64(o, z.Count)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *StreamReceived) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "count":
+			z.Count, bts, err = readInt64(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Count")
+				return
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z StreamReceived) Msgsize() (s int) {
+	s = 1 + 6 + msgp.Int64Size
 	return
 }
 

@@ -57,6 +57,8 @@ var ops = map[string]func() Msg{
 	"gdask-started":             func() Msg { return new(TaskStarted) },
 	"gdask-outcome":             func() Msg { return new(Outcome) },
 	"gdask-outcomes-saved":      func() Msg { return new(OutcomesSaved) },
+	"gdask-resume-worker":       func() Msg { return new(ResumeWorker) },
+	"gdask-received":            func() Msg { return new(StreamReceived) },
 }
 
 // Op implements Msg.
@@ -257,6 +259,12 @@ func (*CloseWorker) Op() string { return "close" }
 
 // Op implements Msg.
 func (*KeepAlive) Op() string { return "keep-alive" }
+
+// Op implements Msg.
+func (*ResumeWorker) Op() string { return "gdask-resume-worker" }
+
+// Op implements Msg.
+func (*StreamReceived) Op() string { return "gdask-received" }
 
 // Op implements Msg.
 func (*RemoveWorker) Op() string { return "remove-worker" }

@@ -22,10 +22,11 @@ const maxBatch = 4096
 // sent immediately; otherwise it is queued and sent with the next batch. There is no
 // timer.
 type Stream struct {
-	c    *Conn
-	done chan struct{}
+	replay *replay // nil unless the stream is resumable
 
 	mu         sync.Mutex
+	c          *Conn // like done, it changes only while there is neither a writer nor a reader
+	done       chan struct{}
 	wake       sync.Cond
 	queue      []Msg
 	closing    bool
@@ -36,11 +37,20 @@ type Stream struct {
 
 // NewStream starts a stream's writer goroutine. The caller remains responsible for
 // reading from c.
-func NewStream(c *Conn) *Stream {
-	s := &Stream{c: c, done: make(chan struct{})}
+func NewStream(c *Conn) *Stream { return newStream(c, nil) }
+
+func newStream(c *Conn, r *replay) *Stream {
+	s := &Stream{replay: r}
 	s.wake.L = &s.mu
-	go s.run()
+	s.start(c)
 	return s
+}
+
+func (s *Stream) start(c *Conn) {
+	s.c = c
+	s.done = make(chan struct{})
+	s.err = nil
+	go s.run()
 }
 
 // OnTooLarge registers f to be called for each message that is dropped because it exceeds
@@ -61,14 +71,18 @@ func (s *Stream) Send(ms ...Msg) {
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.sendLocked(ms...)
+}
 
-	if s.err != nil || s.closing {
+func (s *Stream) sendLocked(ms ...Msg) {
+	if s.closing || (s.err != nil && s.replay == nil) {
 		return
 	}
 
 	if len(s.queue)+len(ms) > maxQueued {
 		s.failLocked(fmt.Errorf("wire: peer is not reading: %d messages are queued, the limit is %d",
 			len(s.queue), maxQueued))
+		s.closing = true // it has a gap, so it cannot be resumed
 		return
 	}
 
@@ -90,7 +104,10 @@ func (s *Stream) Queued() int {
 // the connection is left open so that the peer's last messages can still be read.
 func (s *Stream) failLocked(err error) {
 	s.err = err
-	s.queue = nil
+	if s.replay == nil {
+		s.queue = nil
+	}
+
 	s.wake.Signal()
 	if !isConnectionLost(err) {
 		_ = s.c.Close() // the reader sees the close; err records the cause
@@ -142,7 +159,12 @@ func (s *Stream) write(ms []Msg) error {
 	}
 
 	report(ms[0], err)
-	return nil
+	if s.replay == nil {
+		return nil
+	}
+
+	ms[0] = &StreamReceived{} // has no effect, but keeps the counts of both ends equal
+	return s.c.SendBatch(ms)
 }
 
 // next waits for messages and returns all of them.
@@ -160,6 +182,9 @@ func (s *Stream) next() ([]Msg, bool) {
 
 	ms := s.queue
 	s.queue = nil
+	if s.replay != nil {
+		s.replay.unconfirmed = append(s.replay.unconfirmed, ms)
+	}
 
 	if len(ms) == 0 && s.notifyPeer {
 		s.notifyPeer = false
@@ -203,7 +228,11 @@ func (s *Stream) Abort() {
 }
 
 // Done returns a channel that is closed when the writer exits.
-func (s *Stream) Done() <-chan struct{} { return s.done }
+func (s *Stream) Done() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.done
+}
 
 // Err returns the error that stopped the writer, ErrStreamClosed after Close, or nil.
 func (s *Stream) Err() error {
