@@ -19,6 +19,14 @@ func (r *progressReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// TrackReads returns a function that reports whether any bytes have arrived since it was last called, even
+// within a message. TrackReads must not be called concurrently with reads, or if [Conn.ByReference] is true.
+func (c *Conn) TrackReads() (advanced func() bool) {
+	progress := &progressReader{Reader: c.reader.src}
+	c.reader.src = progress
+	return func() bool { return progress.advanced.Swap(false) }
+}
+
 // WatchLink calls interrupt if the direct link to address is found to be broken before stop is called. It is for
 // transfers that do not use the pool's connections. The pool must use a relay.
 func (p *Pool) WatchLink(address string, interrupt func()) (stop func() (interrupted bool)) {
