@@ -89,6 +89,9 @@ const (
 	BatchChanged  EventType = "batch"      // a batch was submitted, resumed, retried or cancelled
 	Recovered     EventType = "recovered"  // a new scheduler continued from the journal
 	StateLost     EventType = "state-lost" // something did not survive a scheduler restart
+
+	LinkBroken  EventType = "link-broken"  // a worker cannot reach another
+	LinkCleared EventType = "link-cleared" // the link healed, or has not been used for a while
 )
 
 // IsDeath reports whether t indicates that a process exited unexpectedly, or appears to have.

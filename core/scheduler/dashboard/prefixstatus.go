@@ -120,6 +120,13 @@ func setWork(s *status.Cluster, m *state.Machine, tasks *taskStats, now time.Tim
 		})
 	}
 
+	if m.WaitsForTransfers() {
+		for i := range s.Prefixes {
+			s.Prefixes[i].SecondsLeft = nil
+		}
+		return
+	}
+
 	if work.Running > 0 && tasks.states["no-worker"] == 0 {
 		work.SecondsLeft, work.Guess = tracker.SecondsLeft(now, prefixes, s.Threads)
 	}

@@ -125,8 +125,8 @@ func afterLastPause(steps []history.Step) []history.Step {
 func (f *facts) diagnose() Diagnosis {
 	speeds := map[string]Speed{}
 	whole := sumSteps(f.steps)
-	reasons := slices.Concat(f.unrunnable(), f.exits(), f.slowWorkers(speeds), f.threadTime(whole),
-		f.memory(), f.failures())
+	reasons := slices.Concat(f.unrunnable(), f.brokenLinks(), f.exits(), f.slowWorkers(speeds),
+		f.threadTime(whole), f.memory(), f.failures())
 	Sort(reasons)
 
 	d := Diagnosis{Reasons: reasons, Speeds: speeds, Seconds: whole.span, Shares: map[string]float64{}}
@@ -182,6 +182,16 @@ func (f *facts) unrunnable() (reasons []status.Reason) {
 		reasons = append(reasons, r)
 	}
 
+	return reasons
+}
+
+// brokenLinks reports workers that cannot reach each other.
+func (f *facts) brokenLinks() []status.Reason {
+	reasons, others := f.m.BrokenLinks(2 * maxPerCategory) // a cut usually affects both directions
+	if others > 0 {
+		last := &reasons[len(reasons)-1]
+		*last = last.And(" (and %v)", units.Count(others, "other broken link"))
+	}
 	return reasons
 }
 

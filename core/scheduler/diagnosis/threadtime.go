@@ -313,6 +313,10 @@ func (f *facts) restricted(t *threadTime, minShare float64) []status.Reason {
 
 // taskOverhead reports threads that have a task assigned but are not running it.
 func (f *facts) taskOverhead(t *threadTime, minShare float64) []status.Reason {
+	if _, broken := f.m.BrokenLinks(0); broken > 0 {
+		return nil // the more likely cause is already reported
+	}
+
 	// With few runs, the time may belong to tasks or transfers that have not been reported yet.
 	const minRuns, minRunsOfThread = 100, 10
 	if t.overhead < max(minShare, 2/t.length)*t.all || t.runs < minRuns ||

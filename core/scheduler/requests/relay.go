@@ -6,12 +6,19 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
 // maxRelays limits the relayed connections, each of which takes two sockets and 64 KiB of buffers.
 const maxRelays = 2048
+
+var relayHandlers = request.Handlers{
+	wire.LinkHealedOp: func(c *request.Call) (any, error) {
+		return nil, c.Apply(state.LinkReport{From: c.Text("from"), To: c.Text("worker"), Healed: true})
+	},
+}
 
 // serveRelay handles [wire.RelayOp], which takes over the connection.
 func (s *Server) serveRelay(conn *request.Conn, m wire.Msg) {
@@ -58,6 +65,10 @@ func (s *Server) relay(c *request.Call) error {
 	worker, err := connectOnBehalf(ctx, c, address)
 	if err != nil {
 		return message.PythonError("OSError", "the scheduler cannot reach worker %s: %v", address, err)
+	}
+
+	if from := c.Text("from"); from != "" {
+		c.Loop.Post(func() { c.Loop.Apply(state.LinkReport{From: from, To: address}) })
 	}
 
 	c.Conn.Relay(ctx, worker)

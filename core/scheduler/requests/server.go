@@ -67,7 +67,7 @@ func New(scheduler *Scheduler) (s *Server, err error) {
 	s.handlers, err = request.Join(slices.Concat(
 		s.Data.Handlers(), tasks.Handlers(), coordination.Handlers(), s.Workers.Handlers(),
 		operators.New(scheduler, s.Data, s.Workers), s.code.Handlers(),
-		[]request.Handlers{s.Batches.Handlers(), s.uploadHandlers()},
+		[]request.Handlers{s.Batches.Handlers(), s.uploadHandlers(), relayHandlers},
 	)...)
 	if err != nil {
 		return nil, err

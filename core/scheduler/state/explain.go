@@ -315,6 +315,8 @@ func (x *explainer) processing(t *task) {
 	if !x.executing(t, w) && !t.is(flagSeceded) && w.usedSlots() > w.nthreads {
 		x.programs(t, []*worker{w})
 	}
+
+	x.brokenLinks(w)
 	if holder := t.silentHolder(); holder != nil && holder != w {
 		x.addLine("an input of %v is on %s, where a task has held the GIL for %s",
 			t.key, holder.address, holder.metrics.ExtraText(wire.SilentPython))

@@ -27,6 +27,7 @@
 //   - runtimes.go: runtimes that workers withdraw or that the cluster does not support
 //   - shares.go, lanes.go: how programs, and small and large graphs, share the threads
 //   - unreadableinputs.go: inputs that cannot be transferred to a worker
+//   - brokenlinks.go, detours.go: workers that cannot reach each other
 //   - shuffles.go: P2P shuffles
 //   - workerdeath.go: blame for deaths
 //   - outofmemory.go: running tasks alone after memory ran out
@@ -70,6 +71,7 @@ type shared struct {
 	output      outputBuffer
 	tasks       taskIndex
 	workers     workerIndex
+	links       linkTable
 	transitions transitionEngine
 	journal     *recorder
 }
@@ -109,6 +111,7 @@ func New(c Config) *Machine {
 			version:   1,
 			bandwidth: c.Bandwidth,
 		},
+		links:       linkTable{byPair: map[[2]*worker]*peerLink{}, waits: map[*worker]transferWait{}},
 		transitions: transitionEngine{table: newTransitionTable()},
 	}}
 
@@ -206,6 +209,9 @@ func (e Tick) apply(m *Machine) {
 	m.sendPendingErrors()
 	m.countConfirmedExits()
 	m.placement.findStalledTasks()
+	m.checkLinks()
+	m.updateTransferWaits()
+	m.stealing.moveBlockedTasks()
 	m.stealing.run()
 	m.watchdog.run()
 	m.replicas.timeOut()
@@ -258,6 +264,9 @@ type Output struct {
 
 	// Warnings describes client mistakes that the caller should log.
 	Warnings []string
+
+	// BrokenLinks describes the links between workers that were found to be broken, for logging.
+	BrokenLinks []string
 
 	// UnsupportedTasks lists the clients whose tasks are waiting for a runtime that the
 	// cluster does not support. The same client can be listed again later.

@@ -107,6 +107,10 @@ func (m *memoryManager) applyPolicies() {
 			break
 		}
 
+		if m.links.blocked > 0 && (t.waiters > 0 || t.is(flagReplicating)) {
+			continue // a replica may be part of a detour
+		}
+
 		if n := t.whoHas.len() - t.usefulReplicas(); n > 0 {
 			work -= replicaChangeWork + len(t.dependents)/replicaChangeWork
 			m.replicas.dropUpTo(t, n, func(*worker) bool { return true })

@@ -409,7 +409,7 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 	if n := len(t.dependencies); n > 0 {
 		c.WhoHas = make(wire.KeyAddresses, n)
 		if w.isDaskWorker() {
-			p.listInputsForDask(t, c)
+			p.listInputsForDask(t, w, c)
 		} else {
 			p.listInputsForGDask(t, w, c)
 		}
@@ -419,11 +419,11 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 }
 
 // listInputsForDask lists t's inputs in the format that Dask workers expect.
-func (p *placement) listInputsForDask(t *task, c *wire.ComputeTask) {
+func (p *placement) listInputsForDask(t *task, w *worker, c *wire.ComputeTask) {
 	c.Nbytes = make(wire.KeySizes, len(c.WhoHas))
 	for i := range t.dependencies {
 		d := t.dependencies[i].task
-		c.WhoHas[i] = wire.KeyAddress{Key: d.key, Addresses: d.addresses()}
+		c.WhoHas[i] = wire.KeyAddress{Key: d.key, Addresses: p.holdersFor(w, d)}
 		c.Nbytes[i] = wire.KeySize{Key: d.key, Nbytes: p.sizeOf(d)}
 	}
 }
@@ -438,7 +438,7 @@ func (p *placement) listInputsForGDask(t *task, w *worker, c *wire.ComputeTask) 
 		d := t.dependencies[i].task
 		c.WhoHas[i].Key = d.key
 		if d.whoHas.find(w) == nil {
-			c.WhoHas[i].Addresses = d.addresses()
+			c.WhoHas[i].Addresses = p.holdersFor(w, d)
 		}
 		c.InputSizes[i] = p.sizeOf(d)
 	}

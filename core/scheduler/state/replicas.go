@@ -333,7 +333,7 @@ func (r *replicas) sendAcquire(w *worker, ts []*task) {
 	msg := &wire.AcquireReplicas{StimulusID: managerStimulus}
 	for _, t := range ts {
 		if r.pendingOn(t, w) != nil {
-			msg.WhoHas = append(msg.WhoHas, wire.KeyAddress{Key: t.key, Addresses: t.addresses()})
+			msg.WhoHas = append(msg.WhoHas, wire.KeyAddress{Key: t.key, Addresses: r.holdersFor(w, t)})
 			msg.Nbytes = append(msg.Nbytes, wire.KeySize{Key: t.key, Nbytes: r.sizeOf(t)})
 		}
 	}
@@ -362,6 +362,7 @@ func (e AddKeys) apply(m *Machine) {
 	for _, k := range e.Keys {
 		m.operations.confirmDrop(w, k)
 		if t := m.tasks.Get(k); t != nil && t.state == Memory {
+			m.links.fetched(w, t)
 			m.replicas.add(t, w)
 		} else if t == nil || t.processingOn != w {
 			m.freeKey(w, k)
@@ -427,7 +428,7 @@ func (e RequestRefreshWhoHas) apply(m *Machine) {
 	reply := &wire.RefreshWhoHas{StimulusID: e.StimulusID}
 	for _, k := range e.Keys {
 		if t := m.tasks.Get(k); t != nil {
-			reply.WhoHas = append(reply.WhoHas, wire.KeyAddress{Key: k, Addresses: t.addresses()})
+			reply.WhoHas = append(reply.WhoHas, wire.KeyAddress{Key: k, Addresses: m.locate(w, t)})
 		} else {
 			m.freeKey(w, k)
 		}

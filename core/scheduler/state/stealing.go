@@ -83,6 +83,10 @@ func (s *stealing) canTake(w *worker, t *task) bool {
 	if !w.running() || !t.restrictions.allows(w) || !w.accepts(t) || (s.tasks.unreadable > 0 && t.unsafeInputs(w) > 0) {
 		return false
 	}
+	if s.links.blocks(w, t) {
+		return false
+	}
+
 	_, inputBytes := s.placement.estimateOn(t, w)
 	return inputBytes <= w.capacity() && (t.tooSmall() < w.capacity() || t.processingOn.capacity() <= w.capacity())
 }

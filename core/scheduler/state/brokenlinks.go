@@ -1,0 +1,243 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/status"
+)
+
+const (
+	maxPeerLinks = 4096
+
+	// relayedLifetime is how long a report stays valid. Workers repeat it while the link is broken.
+	relayedLifetime = time.Minute
+
+	// blockedLifetime is how long a blocked link is avoided. Only using it can show that it has healed.
+	blockedLifetime = 5 * time.Minute
+
+	// fetchPatience is how long a result may take after a worker had to ask for its holders, on top of four times the
+	// expected transfer time.
+	fetchPatience = 5 * time.Second
+
+	// busyInterval separates the retries after a "busy" response from those after a connect timeout.
+	busyInterval = 750 * time.Millisecond
+
+	// maxLinkEvents keeps a firewall between all workers from flooding the log and the history.
+	maxLinkEvents = 20
+)
+
+// linkTable holds the links between workers that are broken, or suspected to be.
+type linkTable struct {
+	byPair  map[[2]*worker]*peerLink
+	list    []*peerLink // oldest first
+	broken  int         // relayed or blocked, as of the last tick
+	blocked int
+	waits   map[*worker]transferWait
+}
+
+// peerLink is one direction of a link. It is relayed if its worker says so. Dask workers and those of earlier
+// releases neither relay nor report, so their links are inferred to be blocked, and get detours.
+type peerLink struct {
+	from, to         *worker
+	relayed, blocked time.Time // time of the latest evidence; zero if there is none
+	announced        bool
+
+	awaited   *task // a result on to whose holders from has asked for
+	since     time.Time
+	lastAsked time.Time
+	failing   bool // neither a busy holder nor another holder explains the wait
+}
+
+func (l *peerLink) isBlocked() bool { return l != nil && !l.blocked.IsZero() }
+func (l *peerLink) isBroken() bool  { return l.isBlocked() || (l != nil && !l.relayed.IsZero()) }
+
+func (ix *linkTable) get(from, to *worker) *peerLink { return ix.byPair[[2]*worker{from, to}] }
+
+// ensure returns the entry for a link. If the table is full, a new entry is not kept.
+func (ix *linkTable) ensure(from, to *worker) *peerLink {
+	if l := ix.get(from, to); l != nil {
+		return l
+	}
+
+	l := &peerLink{from: from, to: to}
+	if len(ix.list) < maxPeerLinks {
+		ix.byPair[[2]*worker{from, to}] = l
+		ix.list = append(ix.list, l)
+	}
+	return l
+}
+
+// LinkReport reports that the worker at From needs the relay to reach the one at To, or no longer does.
+type LinkReport struct {
+	From, To string
+	Healed   bool
+}
+
+func (e LinkReport) apply(m *Machine) {
+	from, to := m.workers.byAddress[e.From], m.workers.byAddress[e.To]
+	if from == nil || to == nil || from == to {
+		return
+	}
+
+	l := m.links.ensure(from, to)
+	l.relayed = m.event.now
+	if e.Healed {
+		l.relayed = time.Time{}
+		l.blocked = time.Time{}
+	}
+}
+
+// suspectLinks records that w asked for the holders of t, as it does when a fetch fails.
+func (m *Machine) suspectLinks(w *worker, t *task, holders []string) {
+	now := m.event.now
+	for _, address := range holders {
+		if address == w.address {
+			continue
+		}
+
+		l := m.links.ensure(w, m.workers.byAddress[address])
+		switch {
+		case l.awaited == nil:
+			l.awaited = t
+			l.since = now
+			l.failing = len(holders) == 1
+		case l.awaited != t:
+			continue
+		case now.Sub(l.lastAsked) < busyInterval:
+			l.since = now
+			l.failing = false
+		default:
+			l.failing = true
+		}
+		l.lastAsked = now
+	}
+}
+
+// fetched records that w fetched t. It must be called before the replica is added.
+func (ix *linkTable) fetched(w *worker, t *task) {
+	if len(ix.list) == 0 || t.whoHas.len() != 1 { // otherwise the sender is unknown
+		return
+	}
+
+	if l := ix.get(w, t.whoHas.at(0)); l != nil {
+		l.awaited = nil
+		l.blocked = time.Time{}
+	}
+}
+
+// checkLinks confirms suspicions, announces changes, and drops the entries that no longer apply.
+func (m *Machine) checkLinks() {
+	ix := &m.links
+	ix.broken = 0
+	ix.blocked = 0
+
+	ix.list = slices.DeleteFunc(ix.list, func(l *peerLink) bool {
+		if m.isPresent(l.from) && m.isPresent(l.to) {
+			m.checkSuspicion(l)
+			m.updateLink(l)
+			if l.isBroken() || l.awaited != nil {
+				return false
+			}
+		}
+
+		delete(ix.byPair, [2]*worker{l.from, l.to})
+		return true
+	})
+}
+
+func (m *Machine) isPresent(w *worker) bool { return m.workers.byAddress[w.address] == w }
+
+func (m *Machine) checkSuspicion(l *peerLink) {
+	t := l.awaited
+	if t == nil {
+		return
+	}
+
+	holderIsBusy := !m.replicas.isResponsive(l.to) || l.to.silentPython || l.to.status == statusPaused
+	if holderIsBusy || t.whoHas.find(l.to) == nil || t.whoHas.find(l.from) != nil {
+		l.awaited = nil
+		return
+	}
+
+	// Heartbeats after the deadline show that neither worker was dead or frozen.
+	incoming := l.from.metrics.Transfer
+	transfer := float64(max(m.sizeOf(t), incoming.InBytes)) / m.workers.bandwidth
+	deadline := l.since.Add(fetchPatience + seconds(min(4*transfer, time.Hour.Seconds())))
+	overdue := l.from.lastHeartbeat.After(deadline) && l.to.lastHeartbeat.After(deadline)
+
+	switch {
+	case overdue && l.failing && incoming.InCount > 0:
+		l.blocked = m.event.now
+		l.awaited = nil
+	case m.event.now.Sub(deadline) > relayedLifetime:
+		l.awaited = nil
+	}
+}
+
+func (m *Machine) updateLink(l *peerLink) {
+	if m.event.now.Sub(l.relayed) > relayedLifetime {
+		l.relayed = time.Time{}
+	}
+	if m.event.now.Sub(l.blocked) > blockedLifetime {
+		l.blocked = time.Time{}
+	}
+
+	if l.isBlocked() {
+		m.links.blocked++
+	}
+	if l.isBroken() {
+		m.links.broken++
+	}
+
+	switch {
+	case l.isBroken() && !l.announced && m.links.broken <= maxLinkEvents:
+		l.announced = true
+		text := l.reason().Text
+		m.addWorkerEvent(l.from, status.LinkBroken, text)
+		m.output.BrokenLinks = append(m.output.BrokenLinks, text)
+	case !l.isBroken() && l.announced:
+		l.announced = false
+		m.addWorkerEvent(l.from, status.LinkCleared, fmt.Sprintf("the link from worker %s to worker %s is no longer "+
+			"considered broken", l.from.registration.Name, l.to.registration.Name))
+	}
+}
+
+func (l *peerLink) reason() status.Reason {
+	name := func(w *worker) status.Part {
+		if w.registration.Name == w.address {
+			return status.WorkerPart(w.address, w.address)
+		}
+		return status.WorkerPart(fmt.Sprintf("%s (%s)", w.registration.Name, w.address), w.address)
+	}
+
+	r := status.NewReason("broken-link", status.Problem, "worker %v cannot reach worker %v", name(l.from), name(l.to))
+	r = r.WithAdvice("Check the network and the firewalls between these hosts.")
+	if l.isBlocked() {
+		return r.And(", judging by its failed fetches; tasks wait unless another worker can run them or pass on their inputs")
+	}
+	return r.And("; the scheduler relays their traffic")
+}
+
+// BrokenLinks describes the oldest broken links, up to limit, and counts the others.
+func (m *Machine) BrokenLinks(limit int) (reasons []status.Reason, others int) {
+	for _, l := range m.links.list {
+		if l.isBroken() && len(reasons) < limit {
+			reasons = append(reasons, l.reason())
+		}
+	}
+	return reasons, max(m.links.broken-limit, 0)
+}
+
+// brokenLinks names the broken links that may affect a task on w. Shuffles and actor calls use links
+// without being dependencies, so these are all links from w.
+func (x *explainer) brokenLinks(w *worker) {
+	named := 0
+	for _, l := range x.m.links.list {
+		if l.from == w && l.isBroken() && named < maxExplainedWorkers {
+			x.addLine("%s", l.reason().Text)
+			named++
+		}
+	}
+}

@@ -1,0 +1,112 @@
+package state
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+func (s *script) askWhoHas(worker, key string) {
+	s.t.Helper()
+	s.do(RequestRefreshWhoHas{Worker: worker, RequestRefreshWhoHas: &wire.RequestRefreshWhoHas{Keys: ks(key)}})
+}
+
+// keepFetching lets time pass while the workers report a transfer in progress.
+func (s *script) keepFetching(d time.Duration, workers ...string) {
+	s.t.Helper()
+	s.now = s.now.Add(d)
+	for _, w := range workers {
+		s.do(Heartbeat{Address: w, Metrics: wire.Metrics{Transfer: wire.Transfer{InCount: 1}}})
+	}
+	s.wait(0)
+}
+
+func (s *script) expectBrokenLinks(want int) {
+	s.t.Helper()
+	s.wait(0)
+	if got, _ := s.m.BrokenLinks(10); len(got) != want {
+		s.t.Fatalf("broken links: %v, want %d", got, want)
+	}
+}
+
+// failedFetch returns a cluster in which v has just failed to fetch x from u, for y.
+func failedFetch(t *testing.T, allowed ...string) *script {
+	s := newScript(t, func(c *Config) { c.WorkStealing = false })
+	s.join("u", "v")
+	s.data("x", "u", 10)
+	s.submit("y", on("y<-x", allowed...))
+	s.askWhoHas("v", "x")
+	s.skip()
+	return s
+}
+
+func TestBrokenLinks_Cleared(t *testing.T) {
+	for name, end := range map[string]func(*script){
+		"healed":  func(s *script) { s.do(LinkReport{From: "v", To: "u", Healed: true}) },
+		"left":    func(s *script) { s.leave("u") },
+		"expired": func(s *script) { s.wait(2 * relayedLifetime) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := failedFetch(t, "v")
+			s.do(LinkReport{From: "v", To: "u"})
+			s.expectBrokenLinks(1)
+			s.contains(strings.Join(s.m.Explain(ks("y")[0]), "\n"), "worker v cannot reach worker u; the scheduler relays")
+
+			end(s)
+			s.expectBrokenLinks(0)
+		})
+	}
+}
+
+func TestBrokenLinks_BusyOrSilentHolder(t *testing.T) {
+	s := failedFetch(t, "v")
+	for range 100 {
+		s.keepFetching(150*time.Millisecond, "u", "v")
+		s.askWhoHas("v", "x")
+	}
+	s.expectBrokenLinks(0)
+
+	s = failedFetch(t, "v")
+	s.keepFetching(6*time.Second, "v")
+	s.expectBrokenLinks(0)
+}
+
+func TestDetours_MoveTask(t *testing.T) {
+	s := failedFetch(t, "v", "w")
+	s.join("w")
+	s.keepFetching(6*time.Second, "u", "v")
+	s.yields("v", "y", "waiting")
+	s.said("w: compute y")
+}
+
+func TestDetours_ThirdWorker(t *testing.T) {
+	s := failedFetch(t, "v")
+	s.join("w")
+	s.keepFetching(6*time.Second, "u", "v", "w")
+	s.askWhoHas("v", "x")
+	s.expect("v: who has x=[v]", "w: fetch x=[u]")
+
+	s.replica("w", "x")
+	s.runManager()
+	s.askWhoHas("v", "x")
+	s.expect("v: who has x=[w]")
+}
+
+func TestDetours_NoneUntilHealed(t *testing.T) {
+	s := failedFetch(t, "v")
+	s.keepFetching(0, "u", "v")
+	s.keepFetching(4*time.Second, "u", "v")
+	if !s.m.WaitsForTransfers() {
+		t.Error("the time left is estimated for stalled work")
+	}
+
+	s.keepFetching(2*time.Second, "u", "v")
+	s.expectBrokenLinks(1)
+	s.askWhoHas("v", "x")
+	s.expect("v: who has x=[u]")
+
+	s.replica("v", "x")
+	s.expectBrokenLinks(0)
+}

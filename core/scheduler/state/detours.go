@@ -1,0 +1,160 @@
+package state
+
+import (
+	"maps"
+	"slices"
+	"time"
+)
+
+// A task whose input is behind a blocked link moves to a worker that can reach all of its inputs. If there is none, a
+// third worker fetches the input and passes it on. Failing that, its worker keeps trying the link.
+
+// maxDetourComparisons limits the pairs of a task and a worker that are examined per tick.
+const maxDetourComparisons = 20_000
+
+// isCutOff reports whether the links from w to all holders of t are blocked.
+func (ix *linkTable) isCutOff(w *worker, t *task) bool {
+	for i := range t.whoHas.len() {
+		if !ix.get(w, t.whoHas.at(i)).isBlocked() {
+			return false
+		}
+	}
+	return t.whoHas.len() > 0
+}
+
+// blocks reports whether w is cut off from an input of t.
+func (ix *linkTable) blocks(w *worker, t *task) bool {
+	return ix.blocked > 0 && slices.ContainsFunc(t.dependencies, func(e edge) bool { return ix.isCutOff(w, e.task) })
+}
+
+// holdersFor returns the addresses from which w should fetch t.
+func (s *shared) holdersFor(w *worker, t *task) []string {
+	if s.links.broken == 0 {
+		return t.addresses()
+	}
+
+	var direct []string
+	for i := 0; i < t.whoHas.len() && len(direct) < maxAddresses; i++ {
+		holder := t.whoHas.at((i + int(t.waiters)) % t.whoHas.len())
+		if !s.links.get(w, holder).isBroken() {
+			direct = append(direct, holder.address)
+		}
+	}
+
+	switch {
+	case len(direct) > 0:
+		return direct
+	case s.intermediary(w, t) != nil:
+		// A worker ignores its own address and asks again, instead of waiting for a connect timeout.
+		// Dask does not expect an empty list.
+		return w.addressList
+	}
+	return t.addresses()
+}
+
+// intermediary returns a worker that can pass t on to w, or nil if there is none or w needs none.
+func (s *shared) intermediary(w *worker, t *task) *worker {
+	if !s.links.isCutOff(w, t) || !t.canBeCopied() {
+		return nil
+	}
+
+	for _, via := range s.workers.list {
+		if via.running() && via.canRead(t) && !s.links.isCutOff(via, t) && !s.links.get(w, via).isBlocked() {
+			return via
+		}
+	}
+	return nil
+}
+
+// locate responds to w's request for the holders of t.
+func (m *Machine) locate(w *worker, t *task) []string {
+	if via := m.intermediary(w, t); via != nil && m.replicas.pendingOn(t, via) == nil {
+		m.replicas.request(t, via, nil)
+	}
+
+	holders := m.holdersFor(w, t)
+	m.suspectLinks(w, t, holders)
+	return holders
+}
+
+// blockedTasks iterates over the assigned tasks that are cut off from an input.
+func (ix *linkTable) blockedTasks(yield func(*task) bool) {
+	seen := map[*worker]bool{}
+	for _, l := range ix.list {
+		if !l.isBlocked() || seen[l.from] {
+			continue
+		}
+		seen[l.from] = true
+
+		for _, t := range l.from.processing {
+			if ix.blocks(l.from, t) && !yield(t) {
+				return
+			}
+		}
+	}
+}
+
+// moveBlockedTasks uses steal requests, even if stealing is off, since only a worker knows that a task has not started.
+func (s *stealing) moveBlockedTasks() {
+	comparisons := 0
+	for t := range s.links.blockedTasks {
+		if t.flags&(flagActor|flagSeceded|flagStealing) != 0 {
+			continue
+		}
+
+		load := func(w *worker) int { return (w.usedSlots() + w.steals.incoming) / max(w.nthreads, 1) }
+		var best *worker
+		for _, w := range s.workers.list {
+			if s.canTake(w, t) && (best == nil || load(w) < load(best)) {
+				best = w
+			}
+		}
+		if best != nil {
+			s.request(t, best, 0, 0)
+		}
+
+		comparisons += len(s.workers.list)
+		if comparisons > maxDetourComparisons {
+			return
+		}
+	}
+}
+
+// WaitsForTransfers reports whether a task is cut off from an input, or a worker has done nothing but fetch for a
+// while. The time that the work needs is then unknown.
+func (m *Machine) WaitsForTransfers() bool {
+	for range m.links.blockedTasks {
+		return true
+	}
+
+	for w, wait := range m.links.waits {
+		if w.lastHeartbeat.Sub(wait.since) > minTransferWait {
+			return true
+		}
+	}
+	return false
+}
+
+const minTransferWait = 3 * time.Second
+
+// transferWait is a period in which a worker with tasks runs none, and completes none of its fetches.
+type transferWait struct {
+	since         time.Time
+	replicasAdded uint64
+}
+
+func (m *Machine) updateTransferWaits() {
+	isWaiting := func(w *worker) bool {
+		return w.metrics.Transfer.InCount > 0 && len(w.processing) > 0 && len(w.executing) == 0
+	}
+
+	maps.DeleteFunc(m.links.waits, func(w *worker, wait transferWait) bool {
+		return !m.isPresent(w) || !isWaiting(w) || w.replicasAdded != wait.replicasAdded
+	})
+
+	for _, w := range m.workers.list {
+		if isWaiting(w) && m.links.waits[w].since.IsZero() {
+			m.links.waits[w] = transferWait{since: m.event.now, replicasAdded: w.replicasAdded}
+		}
+	}
+}
