@@ -191,10 +191,11 @@ PARTS = {
         """
         distributed.comm: get_address_host
         distributed.comm.addressing: get_address_host get_address_host_port
-        distributed.comm.core: Comm CommClosedError
+        distributed.comm.core: Comm CommClosedError connect
         distributed.comm.core.Comm: abort() close() closed() local_address peer_address read(deserializers)
             write(msg, serializers, on_error)
-        distributed.core: ConnectionPool error_message
+        distributed.core: ConnectionPool PooledRPCCall error_message send_recv
+        distributed.core.ConnectionPool: available occupied connect(addr, timeout) reuse(addr, comm)
         distributed.core.Server: start_unsafe() handle_comm(comm) _status
         distributed.nanny.Nanny: _address _ongoing_background_tasks
         distributed.proctitle: setproctitle
@@ -208,7 +209,7 @@ PARTS = {
             memory_limiter_comms memory_limiter_disk
         distributed.shuffle._worker_plugin._ShuffleRunManager: __init__(plugin) _refresh(shuffle_id, key) fail(shuffle_id, run_id, message)
             _active_runs _stale_run_ids _plugin
-        distributed.shuffle._core.ShuffleRun: _disk_buffer scheduler
+        distributed.shuffle._core.ShuffleRun: _disk_buffer scheduler receive(data) flush_receive() _exception
         distributed.shuffle._disk: DiskShardsBuffer
         distributed.client: ClosedClientError
         distributed.client.Client: _gather(futures, errors, direct, local_worker) _inc_ref(key) _reconnect()

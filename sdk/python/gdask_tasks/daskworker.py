@@ -35,6 +35,7 @@ from gdask_program import forks
 from gdask_tasks import mainthread, outages
 from gdask_tasks.crashsafequeues import wait_through_restarts
 from gdask_tasks.credentials import options_of
+from gdask_tasks.peerlinks import Links
 from gdask_tasks.shuffles import ShufflePlugin
 from gdask_tasks.transitions import Transitions, wants_transitions
 from gdask_tasks.views import Data, ExecutorThreads, FreeResources, Running, TaskStates, Transformed
@@ -83,6 +84,8 @@ class Worker(distributed.Worker):
         self.use_directory(directory)
         wait_through_restarts(self)
         self.install_views()
+        self.links = Links(self)
+        self.links.adopt(self.rpc)
 
     def install_views(self) -> None:
         """Replace the Dask worker's data and task collections with views of the process."""
@@ -165,6 +168,8 @@ class Worker(distributed.Worker):
         if client is not self.watched_client:
             self.watched_client = client
             outages.watch(client, self.process.running)
+            if client.loop is self.loop:
+                self.loop.add_callback(self.links.adopt, client.rpc)
         return client
 
     def use_scheduler(self, address: str) -> None:

@@ -25,7 +25,7 @@ SHARING_CONTEXT = ("run", "plugin-add", "plugin-remove")
 # One-way messages, which are ignored unless the distributed.Worker has been created.
 NOTICES: dict[str, Callable[[Any, dict[str, Any]], None]] = {
     "shuffle-fail": lambda worker, message: worker.stream_handlers["shuffle-fail"](**message),
-    "remove-worker": lambda worker, message: worker.rpc.remove(message["worker"]),  # otherwise shard transfers to it would time out
+    "remove-worker": lambda worker, message: worker.links.remove(message["worker"]),  # otherwise shard transfers to it would time out
     "gdask-scheduler-lost": lambda worker, message: worker.extensions["shuffle"].shuffle_runs.fail_all(),
     "gdask-continue-shuffles": lambda worker, message: worker.extensions["shuffle"].shuffle_runs.keep(message["runs"], message["last"]),
     "gdask-connected": lambda worker, message: worker.use_scheduler(message["scheduler"]),
@@ -109,6 +109,10 @@ def handle(worker: Any, frames: list[bytes]) -> list[bytes]:
     if message["op"] == "gdask-connected":
         outages.end(message["outage"])
         credentials.use_scheduler(worker.process.welcome, message["scheduler"])
+
+    if message["op"] == "actor_execute":  # the Go worker has filtered out repeated calls
+        message.pop("gdask_lane", None)
+        message.pop("gdask_number", None)
 
     if message["op"] in NOTICES:
         if worker.instance is not None:

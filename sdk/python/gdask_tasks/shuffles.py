@@ -5,6 +5,7 @@ Dask workers get Dask's messages, so they can take part in the same shuffle as g
 
 from __future__ import annotations
 
+import asyncio
 import math
 from collections.abc import Collection
 from functools import partial
@@ -81,6 +82,36 @@ class RepeatingScheduler:
         return partial(outages.repeat, attribute) if name.startswith("shuffle_") else attribute
 
 
+def await_receives(run: Any) -> None:
+    """Make a run store all shards that have arrived before it reads an output.
+
+    If a connection breaks, the sender repeats its message. The duplicate is acknowledged immediately, so the
+    barrier can pass while the original is still being stored.
+    """
+    receive = run.receive
+    flush_receive = run.flush_receive
+    storing: set[asyncio.Event] = set()
+
+    async def tracked_receive(data: Any) -> Any:
+        stored = asyncio.Event()
+        storing.add(stored)
+        try:
+            return await receive(data)
+        finally:
+            storing.remove(stored)
+            stored.set()
+
+    async def flush_when_stored() -> None:
+        for stored in list(storing):
+            await stored.wait()
+        if run._exception:  # the reply that reported it may have been lost
+            raise run._exception
+        await flush_receive()
+
+    run.receive = tracked_receive
+    run.flush_receive = flush_when_stored
+
+
 class RunManager(_ShuffleRunManager):
     """A shuffle run manager for a worker that may outlive its scheduler."""
 
@@ -112,4 +143,7 @@ class RunManager(_ShuffleRunManager):
             from gdask_tasks.shards import speed_up
 
             speed_up(run, self._plugin.worker.local_directory, self._plugin.budget)
+
+        if "receive" not in vars(run):  # Dask may return a run that it already had
+            await_receives(run)
         return run
