@@ -8,8 +8,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -20,10 +21,6 @@ const DefaultWatchInterval = 2 * time.Second
 // lossReportTimeout is how long to wait, after a worker's connection breaks, for the
 // scheduler to detect that the worker is gone.
 const lossReportTimeout = 5 * time.Second
-
-// dialTimeout limits the first attempt to connect to a worker. If it expires, calls are
-// proxied through the scheduler.
-const dialTimeout = 3 * time.Second
 
 // A Caller calls actor methods. It caches which workers are reachable, so a process
 // should use one Caller for all calls.
@@ -39,7 +36,20 @@ type Caller struct {
 	// is still alive. If zero, DefaultWatchInterval is used.
 	WatchInterval time.Duration
 
-	reachable sync.Map // maps worker address to whether it can be dialed directly
+	// Router chooses between the worker and the scheduler. If nil, calls are direct until that fails.
+	Router Router
+
+	setup  sync.Once
+	sender actorcall.Sender
+}
+
+// A Router knows whether workers can be reached directly.
+type Router interface {
+	// Direct reports whether to send a request of nbytes directly to a worker.
+	Direct(ctx context.Context, address string, nbytes int64) bool
+
+	// Watch runs a direct request, and cancels it if its route breaks.
+	Watch(ctx context.Context, address string, request func(context.Context) error) error
 }
 
 // A Call describes a method call or, if Attribute is set, a field read.
@@ -57,30 +67,25 @@ type Call struct {
 	Chain []wire.Key
 }
 
-// Do performs a call and returns its encoded result. It never retries, because the call
-// may modify the actor.
+// Do performs a call and returns its encoded result. The method runs at most once: after a
+// broken connection, the call is repeated only if the worker recognizes duplicates.
 //
 // The error is a *CallError if the method failed, or a *LostError if the actor is gone.
 // After any other error, including a context error, the method may or may not have run.
 func (c *Caller) Do(ctx context.Context, call *Call) (wire.Opaque, error) {
-	m := call.message()
+	c.setup.Do(c.setDefaults)
+
 	callCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
 	stop := c.watch(callCtx, cancel, &call.Ref)
 	defer stop()
 
-	address := call.Ref.Address
-	if !c.canReach(callCtx, address) {
-		address = c.Scheduler
-		m = call.proxyMessage(m)
+	attempt := func(m *wire.UnknownMsg, repeatable bool) (wire.Opaque, error) {
+		return c.send(callCtx, call.Ref.Address, m, repeatable)
 	}
 
-	err := context.Cause(callCtx) // the actor may already have been reported lost
-	var reply wire.Opaque
-	if err == nil {
-		reply, err = c.Pool.CallOnce(callCtx, address, m)
-	}
+	reply, err := c.sender.Do(callCtx, call.Ref.Address, call.message(), attempt)
 	if err != nil {
 		if lost, ok := errors.AsType[*LostError](context.Cause(callCtx)); ok {
 			return reply, lost
@@ -96,31 +101,39 @@ func (c *Caller) Do(ctx context.Context, call *Call) (wire.Opaque, error) {
 	return reply, err
 }
 
-// canReach reports whether this process can connect to a worker. It probes each worker
-// once, with a request that has no side effects.
-func (c *Caller) canReach(ctx context.Context, address string) bool {
-	if known, ok := c.reachable.Load(address); ok {
-		return known == true
+func (c *Caller) setDefaults() {
+	if c.Router != nil {
+		return
 	}
 
-	probeCtx, cancel := context.WithTimeout(ctx, dialTimeout)
-	defer cancel()
-
-	_, err := c.Pool.CallRaw(probeCtx, address, &wire.UnknownMsg{Name: "identity"})
-	_, refused := errors.AsType[*wire.RemoteError](err)
-	reached := err == nil || refused
-	timedOut := !reached && probeCtx.Err() != nil && ctx.Err() == nil
-	if reached || timedOut || isAddressError(err) {
-		c.reachable.Store(address, reached)
+	inBackground := func(probe func()) bool {
+		go probe() // ends when the pool closes, at the latest
+		return true
 	}
-	return reached
+	c.Router = &route.Chooser{Pool: c.Pool, Scheduler: c.Scheduler, InCluster: true, Go: inBackground}
 }
 
-// isAddressError reports whether err means that an address is unusable from this process,
-// such as another process's in-process address.
-func isAddressError(err error) bool {
-	_, ok := errors.AsType[*comm.AddressError](err)
-	return ok
+// send makes one attempt, on the route that currently works.
+func (c *Caller) send(ctx context.Context, address string, m *wire.UnknownMsg, repeatable bool) (reply wire.Opaque, err error) {
+	if !c.Router.Direct(ctx, address, m.Map.Nbytes()) {
+		reply, err = c.Pool.CallOnce(ctx, c.Scheduler, route.Proxy(address, m))
+
+		// The scheduler may block the operation.
+		_, refused := errors.AsType[*wire.RemoteError](err)
+		if !refused || !repeatable || !c.Router.Direct(ctx, address, route.Patient) {
+			return reply, err
+		}
+	}
+
+	err = c.Router.Watch(ctx, address, func(watched context.Context) (err error) {
+		if repeatable {
+			reply, err = c.Pool.CallRaw(watched, address, m)
+		} else {
+			reply, err = c.Pool.CallOnce(ctx, address, m) // its only chance is that the link recovers
+		}
+		return err
+	})
+	return reply, err
 }
 
 // watch cancels a long-running call if the scheduler no longer knows the actor's worker,

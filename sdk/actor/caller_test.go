@@ -142,6 +142,9 @@ func TestCall_FallsBackToScheduler(t *testing.T) {
 				to, _ := o.Field("worker")
 				m, _ := o.Field("msg")
 				op, _ := m.Field("op")
+				if op.Text() == "identity" {
+					return map[string]any{"id": "w"}
+				}
 				if to.Text() != worker || op.Text() != "actor_execute" {
 					t.Errorf("passes %s on to %s", op.Text(), to.Text())
 				}

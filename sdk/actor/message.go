@@ -22,12 +22,6 @@ func (c *Call) message() *wire.UnknownMsg {
 	return &wire.UnknownMsg{Name: "actor_execute", Map: o}
 }
 
-// proxyMessage returns a request for the scheduler to forward m to the worker.
-func (c *Call) proxyMessage(m *wire.UnknownMsg) *wire.UnknownMsg {
-	proxy, _ := wire.NewRequest("proxy", "worker", c.Ref.Address, "msg", m.Map) // m is already encoded
-	return proxy
-}
-
 // executeMessage encodes a call as an actor_execute operation.
 type executeMessage struct{ *Call }
 

@@ -50,6 +50,12 @@ type ClientOptions struct {
 	// as `gdask scheduler` does, and otherwise 30 seconds. If negative, futures fail immediately.
 	ReconnectTimeout time.Duration
 
+	// DirectToWorkers chooses the route for results, scattered values and actor calls, like
+	// Dask's direct_to_workers. With new(false), the client connects only to the scheduler.
+	// With new(true), it always dials the workers. If nil, it finds out whether it can reach
+	// them, and uses the scheduler while it cannot.
+	DirectToWorkers *bool
+
 	// SchedulerFile is the path of a file that contains the scheduler's address, along
 	// with the cluster's token and certificates. It is written by a scheduler started
 	// with --scheduler-file, or by [Admin.WriteSchedulerFile]. NewClient waits up to
@@ -285,6 +291,7 @@ func (c *Client) connect(ctx context.Context, transports *comm.Set, address stri
 		ReconnectTimeout: o.ReconnectTimeout,
 		SchedulerFile:    o.SchedulerFile,
 		Weight:           o.Weight,
+		DirectToWorkers:  o.DirectToWorkers,
 		Logger:           c.logger,
 		Report:           func(text string) { c.logger.Warn(text) },
 		CallsRefused:     c.logRefusedCalls,

@@ -20,6 +20,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/actor"
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/wire"
@@ -83,6 +84,9 @@ type Settings struct {
 
 	// ConnectionLimit is the maximum number of open connections to workers. The default is 512.
 	ConnectionLimit int
+
+	// DirectToWorkers fixes the route to workers. If nil, the client finds out which one works.
+	DirectToWorkers *bool
 }
 
 func (s Settings) withDefaults() Settings {
@@ -113,6 +117,7 @@ type Client struct {
 	dialled  string // the scheduler's name in pool; see dial
 	settings Settings
 	pool     *wire.Pool
+	routes   *route.Chooser
 	actors   *actor.Caller
 	programs *delivery.Sender
 
@@ -182,7 +187,7 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	c.pool = wire.NewPool(c.dial, c.settings.Wire, c.settings.ConnectionLimit)
-	c.actors = &actor.Caller{Pool: c.pool, Scheduler: c.dialled, WatchInterval: c.settings.FetchCheckInterval}
+	c.setUpRoutes(conn.conn)
 	c.programs = c.newProgramSender()
 
 	c.link.current = conn
@@ -199,6 +204,21 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 	c.background.Go(c.heartbeats)
 	c.background.Go(c.sendReleases)
 	return c, nil
+}
+
+// setUpRoutes prepares the requests to workers, given a connection to the scheduler.
+func (c *Client) setUpRoutes(conn *wire.Conn) {
+	// A tunnel can forward a port or a socket file, but not the local socket that stands in for a port.
+	sameHost := conn.ByReference() || (conn.CanShareMemory() && !strings.HasPrefix(c.address, "unix://"))
+
+	c.routes = &route.Chooser{
+		Pool:      c.pool,
+		Scheduler: c.dialled,
+		Fixed:     c.settings.DirectToWorkers,
+		InCluster: sameHost || c.settings.Worker != "",
+		Go:        c.Go,
+	}
+	c.actors = &actor.Caller{Pool: c.pool, Scheduler: c.dialled, WatchInterval: c.settings.FetchCheckInterval, Router: c.routes}
 }
 
 func newID(name string) string {

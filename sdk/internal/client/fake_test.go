@@ -212,6 +212,7 @@ func (f *fakeScheduler) dial(s Settings) (*Client, *fakeStream) {
 	f.t.Helper()
 
 	s.Transports = f.set
+	s.DirectToWorkers = cmp.Or(s.DirectToWorkers, new(true))
 	s.FetchCheckInterval = cmp.Or(s.FetchCheckInterval, time.Hour) // avoid unexpected requests on a slow machine
 
 	c, err := Dial(f.t.Context(), f.l.ContactAddress(), s)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/retry"
+	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -221,7 +222,7 @@ func (g *gatherState) fetch(ctx context.Context, b *fetchBatch) {
 		keys[i] = g.futures[j].state.key
 	}
 
-	data, err := g.c.fetch(ctx, b.address, keys)
+	data, err := g.c.fetch(ctx, b.address, keys, b.bytes)
 	if err != nil && ctx.Err() == nil {
 		g.c.settings.Logger.Debug("failed to fetch results", "worker", b.address, "keys", len(keys), "error", err)
 	}
@@ -344,9 +345,12 @@ func (g *gatherState) fetchViaScheduler(ctx context.Context) error {
 // errWorkerGone cancels a request to a worker that no longer has the data.
 var errWorkerGone = errors.New("client: the scheduler reports that the worker is gone")
 
-// fetch requests results from one worker, retrying while it is busy. If address is empty,
+// maxSchedulerFetches is how often the scheduler may fail to fetch a result that a worker still holds.
+const maxSchedulerFetches = 8
+
+// fetch requests results from one worker, on the route that works. If address is empty,
 // it fetches them through the scheduler.
-func (c *Client) fetch(ctx context.Context, address string, keys wire.KeySet) (wire.DataMap, error) {
+func (c *Client) fetch(ctx context.Context, address string, keys wire.KeySet, nbytes int64) (wire.DataMap, error) {
 	if address == "" {
 		return c.gatherViaScheduler(ctx, keys)
 	}
@@ -357,6 +361,43 @@ func (c *Client) fetch(ctx context.Context, address string, keys wire.KeySet) (w
 	watch := time.AfterFunc(c.settings.FetchCheckInterval, func() { c.watchFetch(ctx, cancel, address, keys[0]) })
 	defer watch.Stop()
 
+	for attempt := 0; ; attempt++ {
+		var data wire.DataMap
+		var err error
+		if c.routes.Direct(ctx, address, nbytes) {
+			err = c.routes.Watch(ctx, address, func(ctx context.Context) (err error) {
+				data, err = c.fetchDirectly(ctx, address, keys)
+				return err
+			})
+			if errors.Is(err, route.ErrBroken) {
+				continue
+			}
+			return data, err
+		}
+
+		data, err = c.gatherViaScheduler(ctx, keys)
+		_, refused := errors.AsType[*wire.RemoteError](err)
+		if !refused {
+			return data, err
+		}
+
+		// The scheduler gives the same response for a lost result as for one that cannot be sent.
+		holders, lookupErr := c.WhoHas(ctx, keys[:1])
+		if lookupErr != nil || !isHolder(holders, address) {
+			return nil, lookupErr
+		}
+		if attempt >= maxSchedulerFetches {
+			return nil, err
+		}
+
+		if gatherBackoff.Wait(ctx, attempt) != nil {
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+// fetchDirectly requests results from a worker, retrying while it is busy.
+func (c *Client) fetchDirectly(ctx context.Context, address string, keys wire.KeySet) (wire.DataMap, error) {
 	for attempt := 0; ; attempt++ {
 		reply, err := c.pool.GetData(ctx, address, &wire.GetData{Keys: keys, Who: c.id})
 		if err != nil {
@@ -422,7 +463,8 @@ func (c *Client) gatherViaScheduler(ctx context.Context, keys []wire.Key) (wire.
 		return nil, err
 	}
 	if reply.Status != "OK" {
-		return reply.Data, fmt.Errorf("client: the scheduler failed to fetch some of the %d results", len(keys))
+		const text = "the scheduler could not fetch a result from its worker; see the logs of both"
+		return reply.Data, &wire.RemoteError{Op: "gather", Address: c.Address(), ExceptionText: text}
 	}
 	return reply.Data, nil
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/gdask/gdask/sdk/actor"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -44,7 +43,7 @@ func DialReadOnly(ctx context.Context, address string, s Settings) (*Client, err
 
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
 	c.pool = wire.NewPool(s.Transports.Dial, c.settings.Wire, s.ConnectionLimit)
-	c.actors = &actor.Caller{Pool: c.pool, Scheduler: address, WatchInterval: c.settings.FetchCheckInterval}
+	c.setUpRoutes(conn)
 	c.programs = c.newProgramSender()
 	return c, nil
 }

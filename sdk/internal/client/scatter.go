@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -49,6 +50,10 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 
 		if err == nil {
 			replicas := min(max(copies, 1), len(targets))
+			if replicas > 1 && !c.routes.Direct(ctx, targets[0], items[0].Nbytes) {
+				replicas = 1 // the workers copy it from each other
+			}
+
 			holders := c.assignWorkers(items, targets, replicas)
 			err = c.placeItems(ctx, items, holders)
 		}
@@ -161,11 +166,13 @@ func (c *Client) sendItems(ctx context.Context, items []Item, holders map[string
 	for address, indexes := range holders {
 		go func() { // awaited below
 			m := &wire.UpdateData{Data: make(wire.DataMap, len(indexes))}
+			var nbytes int64
 			for i, j := range indexes {
+				nbytes += items[j].Nbytes
 				m.Data[i] = wire.DataItem{Key: items[j].Key, Value: items[j].Value}
 			}
 
-			err := c.pool.Call(ctx, address, m, nil)
+			err := c.sendToWorker(ctx, address, m, nbytes)
 			if err != nil {
 				err = fmt.Errorf("client: scatter to %s: %w", address, err)
 			}
@@ -178,6 +185,31 @@ func (c *Client) sendItems(ctx context.Context, items []Item, holders map[string
 		all = append(all, <-errs)
 	}
 	return errors.Join(all...)
+}
+
+// sendToWorker stores values on a worker, using the route that works.
+func (c *Client) sendToWorker(ctx context.Context, address string, m *wire.UpdateData, nbytes int64) error {
+	direct := func(ctx context.Context) error { return c.pool.Call(ctx, address, m, nil) }
+	if c.routes.Direct(ctx, address, nbytes) {
+		err := c.routes.Watch(ctx, address, direct)
+		if !errors.Is(err, route.ErrBroken) {
+			return err
+		}
+	}
+
+	body, err := wire.BodyOpaque(m)
+	if err != nil {
+		return err
+	}
+
+	data, _ := body.Field("data")
+	_, err = c.Call(ctx, "scatter", "data", data, "workers", []string{address}, "client", c.id)
+
+	// The scheduler may block the operation, or accept smaller messages than workers do.
+	if err != nil && c.routes.Direct(ctx, address, route.Patient) {
+		return c.routes.Watch(ctx, address, direct)
+	}
+	return err
 }
 
 // reportHolders reports to the scheduler which workers hold each item.

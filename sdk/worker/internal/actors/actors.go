@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/actor"
+	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
@@ -34,6 +35,9 @@ type Settings struct {
 
 // Actors is the set of actors on one worker. It is safe for concurrent use.
 type Actors struct {
+	// Replies also covers the actors in the worker's child processes.
+	Replies actorcall.Replies
+
 	settings Settings
 	ctx      context.Context // cancelled when the worker stops
 

@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 
+	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
@@ -52,6 +53,10 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 		return true
 
 	default:
+		if call, ok := m.(*wire.UnknownMsg); ok && call.Name == actors.OpExecute {
+			reply = w.actors.Replies.Once(call, func() any { return w.executeActorCall(call) })
+			break
+		}
 		if w.python.handles(m) {
 			reply = w.python.forward(w.ctx, m)
 			break
@@ -82,6 +87,13 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	}
 
 	return false
+}
+
+func (w *Worker) executeActorCall(m wire.Msg) any {
+	if w.python.handles(m) {
+		return w.python.forward(w.ctx, m)
+	}
+	return wire.AnswerOperation(m, w.runOperation)
 }
 
 // maxSending returns the maximum number of concurrent outgoing transfers. The limit is
@@ -170,6 +182,8 @@ func (w *Worker) identity() map[string]any {
 		"nanny":           w.settings.Nanny,
 		"resources":       w.resources(),
 		"listen_address":  w.boundAddress(),
+
+		actorcall.IdentityField: true,
 	}
 }
 
