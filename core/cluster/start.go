@@ -24,8 +24,8 @@ import (
 // jobDeathTimeout is the default time that a job's worker keeps trying to reach its
 // scheduler. If the cluster is killed, nothing else cancels its batch jobs, and they
 // would hold on to resources that others need. A cluster with a journal can come back, so
-// its workers wait for worker.DefaultDeathTimeout.
-const jobDeathTimeout = time.Minute
+// its workers wait for worker.DefaultDeathTimeout. It outlasts a scheduler that is paused for two minutes.
+const jobDeathTimeout = 150 * time.Second
 
 // slowStartThreshold is how long to wait before logging that workers have not started yet.
 const slowStartThreshold = 10 * time.Second

@@ -27,8 +27,16 @@ func (s *Cluster) Problems() (problems []Reason) {
 		problems = append(problems, s.Journal.problems()...)
 	}
 
+	var absent []string
 	for i := range s.Workers {
-		problems = append(problems, s.Workers[i].problems()...)
+		if w := &s.Workers[i]; w.Absent {
+			absent = append(absent, w.Name)
+		} else {
+			problems = append(problems, w.problems()...)
+		}
+	}
+	if len(absent) > 0 {
+		problems = append(problems, absentWorkers("contact was lost, and the scheduler is waiting", absent))
 	}
 
 	if s.Saturation > 0.9 {
@@ -47,21 +55,23 @@ func (j *Journal) problems() (problems []Reason) {
 		problems = append(problems, reason)
 	}
 
-	if n := len(j.AbsentWorkers); n > 0 {
-		const maxNamed = 5
-		names := strings.Join(j.AbsentWorkers[:min(n, maxNamed)], ", ")
-		if n > maxNamed {
-			names += ", ..."
-		}
-
-		reason := NewReason("absent-workers", Problem,
-			"the scheduler restarted, and its tasks are waiting up to 30 seconds for %v to reconnect (%v)",
-			units.Count(n, "worker"), names)
-		reason.Advice = "Wait, or start the workers again if they have exited. Missing results are then recomputed."
-		problems = append(problems, reason)
+	if len(j.AbsentWorkers) > 0 {
+		const situation = "the scheduler restarted, and its tasks are waiting up to 30 seconds"
+		problems = append(problems, absentWorkers(situation, j.AbsentWorkers))
 	}
 
 	return problems
+}
+
+func absentWorkers(situation string, all []string) Reason {
+	const maxNamed = 5
+	names := strings.Join(all[:min(len(all), maxNamed)], ", ")
+	if len(all) > maxNamed {
+		names += ", ..."
+	}
+
+	reason := NewReason("absent-workers", Problem, situation+" for %v to reconnect (%v)", units.Count(len(all), "worker"), names)
+	return reason.WithAdvice("Wait, or start the workers again if they have exited. Missing results are then recomputed.")
 }
 
 func (w *Worker) problems() (problems []Reason) {

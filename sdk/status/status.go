@@ -96,6 +96,10 @@ type Worker struct {
 	Restarts     int   `json:"restarts"`  // number of restarts after an unexpected exit
 	LastExit     *Exit `json:"last_exit"` // most recent unexpected exit; null if none
 
+	// Absent is true if the worker's host is silent or its connection has broken. The scheduler keeps its
+	// tasks and results until it returns or scheduler.worker-grace has passed.
+	Absent bool `json:"absent,omitempty"`
+
 	// DiskProblem is the reason the worker cannot spill results, such as a full disk. It
 	// is empty if spilling works.
 	DiskProblem string `json:"disk_problem"`

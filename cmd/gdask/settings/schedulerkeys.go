@@ -15,6 +15,8 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 	w := &s.Options.Worker.Tuning
 	k.Duration("scheduler.client-grace", "how long to keep a disconnected client's results; 0 releases them immediately",
 		&o.ClientGrace)
+	k.Duration("scheduler.worker-grace", "how long to wait for an unreachable worker before its tasks run elsewhere; "+
+		"0 removes it when its connection fails; defaults to distributed.comm.timeouts.tcp if that is set", &o.WorkerGrace)
 
 	k.Text("scheduler.dump-directory",
 		`directory where the scheduler writes cluster dumps requested by clients; "" rejects such requests`,

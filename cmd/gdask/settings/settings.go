@@ -177,6 +177,11 @@ func (s *Settings) complete() error {
 		o.Scheduler.ClientGrace = -1 // zero would select the option's default
 	}
 
+	if s.loaded.IsSet("distributed.comm.timeouts.tcp") && !s.loaded.IsSet("scheduler.worker-grace") {
+		o.Scheduler.WorkerGrace = o.Scheduler.Wire.WriteTimeout
+	}
+	o.Scheduler.WorkerGrace = cmp.Or(o.Scheduler.WorkerGrace, -1)
+
 	o.Scheduler.TaskStreamLength = max(s.taskStreamLengths[0], s.taskStreamLengths[1])
 	o.Worker.LocalDirectory = cmp.Or(o.Worker.LocalDirectory, s.temporaryDirectory)
 

@@ -198,7 +198,7 @@ func (p *Pool) replaceUnconnected() {
 		if !since.IsZero() && since.Before(w.restored) {
 			since = w.restored
 		}
-		if w.stage != stageNeeded || since.IsZero() || p.preparing[w.name] || !p.isDue(since.Add(p.settings.JoinTimeout)) {
+		if w.stage != stageNeeded || since.IsZero() || p.preparing[w.name] || !p.hasWaited(since, p.settings.JoinTimeout) {
 			continue
 		}
 

@@ -125,6 +125,7 @@ type Pool struct {
 	settings Settings
 	now      time.Time
 	wake     time.Time // time of the next Tick; zero if none is needed
+	pauseEnd time.Time // when the process last continued after a suspension
 	actions  []Action
 
 	target      int
@@ -189,8 +190,15 @@ func New(s Settings) *Pool {
 	return &Pool{settings: s, grace: stopGracePeriod, latest: map[string]string{}}
 }
 
+// maxTickDelay is how late a Tick can be before the process is assumed to have been suspended.
+const maxTickDelay = 5 * time.Second
+
 // Apply processes an event and returns the actions to perform.
 func (p *Pool) Apply(now time.Time, e Event) []Action {
+	if !p.wake.IsZero() && now.Sub(p.wake) > maxTickDelay {
+		p.pauseEnd = now
+	}
+
 	p.now = now
 	p.wake = time.Time{}
 	p.actions = nil
@@ -223,6 +231,12 @@ func (p *Pool) isDue(t time.Time) bool {
 		p.wake = t
 	}
 	return false
+}
+
+// hasWaited reports whether a worker has had the given time to connect. No worker can connect
+// during a suspension, so the time starts again afterward.
+func (p *Pool) hasWaited(since time.Time, timeout time.Duration) bool {
+	return p.isDue(since.Add(timeout)) && p.isDue(p.pauseEnd.Add(timeout))
 }
 
 func (p *Pool) do(a Action) { p.actions = append(p.actions, a) }

@@ -106,7 +106,7 @@ func (w *worker) isAwaitingReconnect() bool { return !w.restored.IsZero() && w.j
 // awaitsWorkers reports whether workers that may hold results are still expected to reconnect.
 func (p *Pool) awaitsWorkers() bool {
 	return slices.ContainsFunc(p.workers, func(w *worker) bool {
-		return w.isAwaitingReconnect() && w.stage == stageNeeded && (w.submitted || p.unlisted) && !p.isDue(w.restored.Add(rejoinTimeout))
+		return w.isAwaitingReconnect() && w.stage == stageNeeded && (w.submitted || p.unlisted) && !p.hasWaited(w.restored, rejoinTimeout)
 	})
 }
 

@@ -22,6 +22,7 @@ func (l *Loop) CloseWorker(w *session.Worker, tell, remove bool) {
 
 	w.ExpectedExit = true
 	if tell {
+		l.dismiss(w)
 		l.session.SendToWorker(w, &wire.CloseWorker{Reason: "scheduler-retire"})
 	}
 	l.session.Flush()

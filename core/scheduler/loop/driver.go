@@ -24,6 +24,8 @@ func (d driver) Notify(n session.Notice) {
 	case session.RuntimeWithdrawn:
 		l.workerChanged("withdraw-runtime", n.Worker, message.Entry{"runtime", n.Runtime},
 			message.Entry{"reason", n.Reason})
+	case session.WorkerAbsent, session.WorkerReturned:
+		l.peersChanged.Notify()
 	case session.WorkerRemoved:
 		l.workerRemoved(n.Worker, n.Reason)
 	case session.WorkerExpired:

@@ -63,6 +63,9 @@ type workerLink struct {
 	cancel context.CancelCauseFunc
 	closed chan struct{}
 	joined func() // if non-nil, it is called once messages can be sent
+
+	resumptions chan resumption
+	attempt     int64 // of the latest resumption
 }
 
 func workerLinkOf(w *session.Worker) *workerLink { return w.Link().(*workerLink) }

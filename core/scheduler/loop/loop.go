@@ -77,6 +77,7 @@ type Loop struct {
 // connections holds what the loop knows about connections, apart from the links in the session.
 type connections struct {
 	unsent        []*batchedSend
+	dismissed     []string                   // stream IDs; see dismiss
 	retired       map[string]*wire.Stream    // Dask workers that were asked to exit but are still running, by address
 	clientReaders map[string]<-chan struct{} // by client; closed when its latest connection has been fully read
 
@@ -158,6 +159,7 @@ func sessionConfig(o options.Options) session.Config {
 		State:          *o.State,
 		Coord:          o.Coord,
 		GDaskWorkerTTL: o.GDaskWorkerTTL,
+		WorkerGrace:    o.WorkerGrace,
 		ClientTTL:      o.ClientTTL,
 		ClientGrace:    o.ClientGrace,
 		IdleTimeout:    o.IdleTimeout,

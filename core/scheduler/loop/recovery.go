@@ -15,13 +15,26 @@ import (
 // See [session.Session.Recover].
 func (l *Loop) Recover(j *journal.Journal, epoch wire.Epoch, saved session.Saved) []*uploads.Upload {
 	l.journal = j
-	return l.session.Recover(epoch, saved)
+	needed := l.session.Recover(epoch, saved)
+
+	// A session without work has often ended long ago, and calls to all workers must not wait for it.
+	if !l.Machine().Recovering() {
+		for _, w := range l.session.AbsentWorkers() {
+			l.background.Go(func() {
+				if l.isRefused(l.ctx, w.Address) {
+					l.Push(state.ForgetAwaited{Address: w.Address})
+				}
+			})
+		}
+	}
+	return needed
 }
 
 // recoveryWaiters wakes the requests that wait for the workers of the previous scheduler.
 type recoveryWaiters struct {
 	progressed wait.Notifier
 	last       recoveryProgress // as of the last notification
+	awaited    int              // number of workers, as of the last flush
 }
 
 type recoveryProgress struct {
@@ -32,6 +45,11 @@ type recoveryProgress struct {
 // notifyRecoveryProgress wakes the waiting requests if the recovery has advanced. It must not do so
 // in every turn, because their checks are turns too.
 func (l *Loop) notifyRecoveryProgress(out *state.Output) {
+	if n := l.Machine().CountAwaited(); n != l.recovery.awaited {
+		l.recovery.awaited = n
+		l.peersChanged.Notify()
+	}
+
 	finished := out.Recovery != nil
 	if !finished && !l.Machine().Recovering() {
 		return

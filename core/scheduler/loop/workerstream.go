@@ -11,13 +11,15 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// ServeWorker registers a worker and reads its stream until the stream closes.
+// ServeWorker registers a worker and reads its stream until the stream closes. If the connection
+// breaks, it continues on those that ResumeWorker receives.
 func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	if c.Peer().GDask > 0 { // it forwards arguments to programs, which may be newer
 		c.ReadNotes()
 	}
 
 	k := &workerLink{link: link{l: l, conn: c}, byRef: c.ByReference(), closed: make(chan struct{})}
+	k.resumptions = make(chan resumption)
 	defer close(k.closed)
 	k.ctx, k.cancel = context.WithCancelCause(l.ctx)
 	defer k.cancel(nil)
@@ -26,30 +28,50 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	k.worker = w
 
 	refusal := cmp.Or(l.rejectRelease("worker", m.Versions), rejectLongNames(w))
-	var interval float64
+	var reply *wire.RegisterWorkerReply
 	err := l.Do(l.ctx, func() {
 		if refusal == "" {
 			refusal = l.session.AddWorker(w)
 		}
-		interval = session.WorkerHeartbeat(l.session.NumWorkers())
+		reply = l.registrationReply(w)
 	})
 	if err != nil {
 		return
 	}
 
-	accepted := l.sendRegistrationReply(w, m, refusal, interval)
-	if !accepted {
+	if refusal != "" {
+		reply.Status = "error"
+		reply.Message = refusal
+		l.log.Warn("worker rejected", "address", loggedName(w.Address), "name", loggedName(w.Name), "reason", refusal)
+	}
+
+	err = l.sendRegistrationReply(c, m, reply)
+	if refusal != "" {
 		return
 	}
 
-	c.SetWriteTimeout(l.readTimeout())
-	st := wire.NewStream(c)
+	newStream := wire.NewStream
+	if l.isResumable(m) {
+		newStream = wire.NewResumableStream
+	}
+	st := newStream(c)
 	st.OnTooLarge(func(m wire.Msg, err error) { l.tooLarge(w, m, err) })
 	defer st.Abort()
 	l.Post(func() { l.workerJoined(w, st) })
 
-	reason := l.readWorker(w, c)
-	l.Post(func() { l.session.RemoveWorker(w, reason) })
+	if err == nil {
+		err = l.readWorker(w, st)
+	}
+	for err != nil {
+		r, returned := k.awaitReturn(c, err)
+		if !returned {
+			return
+		}
+
+		c = r.conn
+		err = k.serveResumed(st, r)
+	}
+	l.Post(func() { l.session.RemoveWorker(w, disconnectReason(nil)) })
 }
 
 // readTimeout returns how long a worker may leave a message unread. It matches the
@@ -75,47 +97,43 @@ func (l *Loop) workerJoined(w *session.Worker, st *wire.Stream) {
 	}
 }
 
-// sendRegistrationReply sends the registration reply, which Dask expects as a plain map
-// before the first batch. It reports whether the worker was accepted and the reply was
-// sent.
-func (l *Loop) sendRegistrationReply(w *session.Worker, m *wire.RegisterWorker, refusal string, interval float64) bool {
+func (l *Loop) registrationReply(w *session.Worker) *wire.RegisterWorkerReply {
 	reply := &wire.RegisterWorkerReply{
 		Status:            "OK",
 		Time:              message.UnixNow(),
-		HeartbeatInterval: interval,
+		HeartbeatInterval: session.WorkerHeartbeat(l.session.NumWorkers()),
 		Epoch:             l.session.Epoch(),
 	}
-	if refusal != "" {
-		reply.Status = "error"
-		reply.Message = refusal
-		l.log.Warn("worker rejected", "address", loggedName(w.Address), "name", loggedName(w.Name), "reason", refusal)
+	if w.GDask {
+		reply.Grace = max(l.options.WorkerGrace, 0).Seconds()
 	}
-
-	// Pass a copy, because the loop may already be changing w.
-	l.requests.AssignPlugins(&session.Worker{GDask: w.GDask, Registration: m}, reply)
-	if err := workerLinkOf(w).conn.SendValue(reply); err != nil {
-		if refusal == "" {
-			l.Post(func() { l.session.RemoveWorker(w, "disconnected during registration") })
-		}
-		return false
-	}
-	return refusal == ""
+	return reply
 }
 
-// readWorker reads a worker's stream until it closes, and returns the reason.
-func (l *Loop) readWorker(w *session.Worker, c *wire.Conn) (reason string) {
+// sendRegistrationReply sends the registration reply, which Dask expects as a plain map
+// before the first batch, and prepares the connection for the stream.
+func (l *Loop) sendRegistrationReply(c *wire.Conn, m *wire.RegisterWorker, reply *wire.RegisterWorkerReply) error {
+	// Pass a copy, because the loop may already be changing the worker.
+	l.requests.AssignPlugins(&session.Worker{GDask: c.Peer().GDask > 0, Registration: m}, reply)
+	err := c.SendValue(reply)
+
+	c.SetWriteTimeout(l.readTimeout())
+	return err
+}
+
+// readWorker reads a worker's stream until the connection fails. It returns nil if the worker closes the stream.
+func (l *Loop) readWorker(w *session.Worker, st *wire.Stream) error {
 	var items []item
 	for {
-		in, err := c.Recv()
+		messages, err := st.Recv()
 		if err != nil {
-			l.LogDisconnect(c.NetConn(), err)
-			return disconnectReason(err)
+			return err
 		}
 
 		w.SetLastSeen(time.Now())
 
 		closed := false
-		for _, m := range in.Msgs {
+		for _, m := range messages {
 			if _, ok := m.(*wire.CloseStream); ok {
 				closed = true
 			} else if u, ok := m.(*wire.UnknownMsg); ok && l.requests.HandlesOnStream(u.Name) {
@@ -133,7 +151,7 @@ func (l *Loop) readWorker(w *session.Worker, c *wire.Conn) (reason string) {
 		items = items[:0]
 
 		if closed {
-			return disconnectReason(nil)
+			return nil
 		}
 	}
 }

@@ -95,6 +95,11 @@ type Options struct {
 	// negative value disables the grace period.
 	ClientGrace time.Duration
 
+	// WorkerGrace is how long a worker keeps its results, actors and running tasks after the last sign
+	// of life from its host. Zero means Wire.WriteTimeout if that is set, and otherwise 28 seconds. A
+	// negative value removes a worker as soon as its connection fails.
+	WorkerGrace time.Duration
+
 	// ClientTTL is how long a gdask client may be unresponsive before its connection is
 	// considered lost. Zero means six heartbeats. A negative value means no limit.
 	ClientTTL time.Duration
@@ -206,6 +211,7 @@ func DefaultOptions() Options {
 		State:              new(state.DefaultConfig()),
 		DashboardAddress:   ":8787",
 		ClientGrace:        30 * time.Second,
+		WorkerGrace:        28 * time.Second,
 		RequestTimeout:     30 * time.Second,
 		ConnectTimeout:     5 * time.Second,
 		Wire:               wire.Settings{WriteTimeout: time.Minute},
@@ -250,6 +256,8 @@ func (o Options) WithDefaults() (_ Options, err error) {
 	setDefault(&o.State, d.State)
 	setDefault(&o.DashboardAddress, d.DashboardAddress)
 	setDefault(&o.ClientGrace, d.ClientGrace)
+	setDefault(&o.WorkerGrace, o.Wire.WriteTimeout)
+	setDefault(&o.WorkerGrace, d.WorkerGrace)
 	setDefault(&o.RequestTimeout, d.RequestTimeout)
 	setDefault(&o.ConnectTimeout, d.ConnectTimeout)
 	setDefault(&o.Wire.WriteTimeout, d.Wire.WriteTimeout)

@@ -265,6 +265,8 @@ func (s *Server) dispatch(r *request.Conn, in wire.Incoming) (finished bool) {
 		s.scheduler.Loop.AwaitSurvivors()
 		s.scheduler.Loop.ServeWorker(c, m)
 		return true
+	case *wire.ResumeWorker:
+		return s.scheduler.Loop.ResumeWorker(c, m)
 	case *wire.CloseStream:
 		return true
 	}

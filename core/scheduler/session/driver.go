@@ -45,6 +45,12 @@ type (
 	// WorkerStatusChanged reports a new Worker.Status.
 	WorkerStatusChanged struct{ Worker *Worker }
 
+	// WorkerAbsent reports that contact with a worker was lost. WorkerReturned or WorkerRemoved follows.
+	WorkerAbsent struct{ Worker *Worker }
+
+	// WorkerReturned reports that a worker is no longer absent.
+	WorkerReturned struct{ Worker *Worker }
+
 	// WorkerRemoved reports that a worker has left or was lost.
 	WorkerRemoved struct {
 		Worker *Worker
@@ -94,6 +100,8 @@ type (
 
 func (WorkerAdded) notice()         {}
 func (WorkerStatusChanged) notice() {}
+func (WorkerAbsent) notice()        {}
+func (WorkerReturned) notice()      {}
 func (WorkerRemoved) notice()       {}
 func (WorkerExpired) notice()       {}
 func (RuntimeWithdrawn) notice()    {}

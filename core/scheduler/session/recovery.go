@@ -40,6 +40,7 @@ func (s *Session) Recover(epoch wire.Epoch, saved Saved) []*uploads.Upload {
 		Epoch:   epoch.Number,
 		Batches: s.batches.machine != nil && s.batches.machine.MayHaveRuns(s.now),
 		Hold:    s.uploads.admission.HoldPrograms,
+		Grace:   s.config.WorkerGrace,
 	})
 
 	for _, e := range record.Clients.All(saved.State) {

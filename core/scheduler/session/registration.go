@@ -17,12 +17,24 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 	if w.Address == "" {
 		return "missing worker address"
 	}
+
+	s.removeReplaced(w)
+
+	rejoins := false
 	if old := s.workers[w.Address]; old != nil {
 		refusal = old.rejectReplacement(w)
 		if refusal != "" {
 			return refusal
 		}
-		s.RemoveWorker(old, "registered again")
+
+		rejoins = old.isSameProcess(w) && s.mayReconnect(old)
+		if rejoins { // the state machine replaces it in one step, and its tasks' clients stay
+			s.unlistWorker(old, "registered again")
+			old.link.Close()
+			s.driver.Notify(WorkerRemoved{Worker: old, Reason: "registered again"})
+		} else {
+			s.RemoveWorker(old, "registered again")
+		}
 	}
 
 	s.limitPython(w)
@@ -31,6 +43,7 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 	s.workers[w.Address] = w // the state machine may send to it immediately
 
 	event := addWorkerEvent(w)
+	event.Rejoins = rejoins
 	event.GDaskNanny = s.startingNannies[w.Nanny].gdask
 	s.checkLastEpoch(w, &event)
 	strays := s.adoptBatchTasks(w, event.Running)
@@ -125,14 +138,24 @@ func (s *Session) RemoveWorker(w *Worker, reason string) {
 	w.link.Close()
 }
 
-// DetachWorker is like RemoveWorker but leaves the connection open. The worker must be registered.
-func (s *Session) DetachWorker(w *Worker, reason string) {
+func (s *Session) unlistWorker(w *Worker, reason string) {
 	w.link.Detach(reason)
 	w.Removed = true
+	w.absence = nil
+
 	delete(s.workers, w.Address)
+	delete(s.absent, w.Address)
 	s.totals.WorkersRemoved++
+}
+
+// DetachWorker is like RemoveWorker but leaves the connection open. The worker must be registered.
+func (s *Session) DetachWorker(w *Worker, reason string) {
+	inContact := !w.Absent() && w.expiry == ""
+	w.exited = w.exited || inContact || s.machine.HasExited(w.Address)
+	s.unlistWorker(w, reason)
 
 	removal := state.RemoveWorker{Address: w.Address, Expected: w.isLeaving(), Cause: w.expiry, Reason: reason}
+	removal.GivenUp = w.GivenUp
 	if removal.Expected { // how its connection closed explains nothing
 		removal.Reason = cmp.Or(w.Departure, w.expiry)
 	}

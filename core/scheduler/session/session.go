@@ -32,6 +32,7 @@ type Config struct {
 	Coord coord.Config
 
 	GDaskWorkerTTL time.Duration
+	WorkerGrace    time.Duration // none unless positive
 	ClientTTL      time.Duration
 	ClientGrace    time.Duration
 	IdleTimeout    time.Duration
@@ -48,6 +49,7 @@ type Session struct {
 	now     time.Time // start of the current turn
 
 	workers         map[string]*Worker // by address
+	absent          map[string]*Worker // those of the workers that are absent
 	clients         map[string]*Client // by ID
 	startingNannies map[string]startingNanny
 	rejected        []state.RejectedWorker // by the state machine, during a registration
@@ -64,6 +66,7 @@ type Session struct {
 	journal       journalState
 	idleTimer     idleTimer
 	lastTick      time.Time
+	pauseEnd      time.Time // when the scheduler last continued after a suspension
 }
 
 // Totals holds cumulative counts since startup.
@@ -80,6 +83,7 @@ func New(now time.Time, c Config, d Driver) *Session {
 		machine:         state.New(c.State),
 		now:             now,
 		workers:         map[string]*Worker{},
+		absent:          map[string]*Worker{},
 		clients:         map[string]*Client{},
 		startingNannies: map[string]startingNanny{},
 		coordination:    coordination{machine: coord.New(c.Coord), waiting: map[coord.Ticket]func(coord.Reply){}},

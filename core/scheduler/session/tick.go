@@ -22,6 +22,7 @@ func (s *Session) Tick() {
 	}
 	s.lastTick = s.now
 
+	s.expireAbsences()
 	s.expireWorkers()
 	s.expireClients()
 	s.tickUploads()
@@ -37,8 +38,15 @@ func (s *Session) Tick() {
 // extendDeadlines accounts for time during which the scheduler was suspended or too busy to read.
 // Peers could not reconnect then, and the messages that they sent are still unread.
 func (s *Session) extendDeadlines(d time.Duration) {
+	s.pauseEnd = s.now
+	s.Apply(state.Paused{Duration: d})
+
 	for _, w := range s.workers {
-		w.advanceLastSeen(d)
+		w.advanceLastSeen(min(d, max(s.now.Sub(w.LastSeen()), 0))) // a message may have been read since
+	}
+	for address, n := range s.startingNannies {
+		n.since = n.since.Add(d)
+		s.startingNannies[address] = n
 	}
 
 	for _, c := range s.clients {
@@ -46,4 +54,5 @@ func (s *Session) extendDeadlines(d time.Duration) {
 		c.disconnectedAt = c.disconnectedAt.Add(d)
 	}
 	s.uploads.survivorDeadline = s.uploads.survivorDeadline.Add(d)
+	s.idleTimer.since = s.idleTimer.since.Add(d)
 }

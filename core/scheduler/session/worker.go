@@ -17,7 +17,7 @@ type Origin struct {
 	GDask bool   // it supports gdask's protocol extensions
 }
 
-// Worker is one registration of a worker. A worker that reconnects gets a new one.
+// Worker is one registration of a worker. It lasts as long as the worker can resume its stream.
 type Worker struct {
 	Address      string
 	Name         string
@@ -35,8 +35,11 @@ type Worker struct {
 	ExpectedExit bool   // asked to close or restart, so a disconnect is expected
 	Departure    string // why it was asked to, for the history; may be empty
 	Removed      bool
-	closing      bool   // reported that it is closing, so a disconnect is expected
-	expiry       string // how it exceeded its TTL, if it did
+	closing      bool     // reported that it is closing, so a disconnect is expected
+	expiry       string   // how it exceeded its TTL, if it did
+	absence      *absence // nil unless it is absent
+	GivenUp      bool     // it was removed for being absent too long
+	exited       bool     // it was removed, and is known to have stopped its tasks
 
 	link          WorkerLink
 	host          string // see Origin

@@ -41,7 +41,7 @@ func (m *Machine) AdaptiveTarget(duration time.Duration) int {
 	n := len(m.workers.list)
 	target := max(m.scaling.targetByWork(duration.Seconds()), m.scaling.targetByMemory())
 	if m.recovery != nil { // the workload is unknown until the workers have reported
-		return max(target, n+len(m.recovery.absent))
+		return max(target, n+len(m.workers.awaited))
 	}
 	if target < n {
 		return n - len(m.WorkersToClose(ScaleDown{N: -1}))

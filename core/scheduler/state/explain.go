@@ -156,7 +156,7 @@ func (x *explainer) recovering(t *task) {
 	x.addLine("%v was recovered after a scheduler restart and is waiting for %s to reconnect (%s), "+
 		"in case it already ran there; the wait ends in at most %v",
 		t.key, units.Count(len(absent), "worker"), names,
-		max(recoveryTimeout-x.m.recovery.waited, time.Second).Round(time.Second))
+		max(x.m.workers.maxWait-x.m.workers.waited, time.Second).Round(time.Second))
 }
 
 func (x *explainer) waiting(t *task) {
@@ -204,7 +204,7 @@ func (x *explainer) noWorker(t *task) {
 func (x *explainer) stoppedWorkers(t *task) {
 	for _, w := range x.m.workers.list {
 		if !w.running() && t.restrictions.allows(w) && len(x.lines) < maxExplanationLines {
-			x.addLine("worker %s could run %v, but is %s", w.address, t.key, w.status)
+			x.addLine("worker %s could run %v, but is %s", w.address, t.key, w.statusText())
 		}
 	}
 }
@@ -334,7 +334,7 @@ func (x *explainer) processing(t *task) {
 	}
 
 	if !w.running() {
-		x.addLine("worker %s is %s, so %v will not run unless it has already started", w.address, w.status, t.key)
+		x.addLine("worker %s is %s, so %v will not run unless it has already started", w.address, w.statusText(), t.key)
 	}
 	if silent := x.m.event.now.Sub(w.lastSeen); silent > minSilence {
 		x.addLine("worker %s has been unresponsive %s", w.address, x.sinceText(w.lastSeen))

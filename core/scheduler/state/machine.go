@@ -196,7 +196,7 @@ func (e Tick) apply(m *Machine) {
 	m.workers.updateTimeLeft(m.event.now)
 	m.placement.checkAwaitedDedicated()
 
-	if m.recovery != nil {
+	if m.recovery != nil || len(m.workers.awaited) > 0 {
 		m.checkRecoveryTimeout()
 	}
 	if m.placement.unrunnable.length > 0 || len(m.placement.queues) > 0 {

@@ -151,7 +151,7 @@ func (s *scaling) runningLoad(p *workerPool, mayClose []string) (load PoolLoad) 
 			load.MemoryLimit += limit
 			load.Nbytes += w.nbytes
 		}
-		if w.isActive() && len(w.processing) == 0 && w.actors == 0 && w.incomingBytes == 0 &&
+		if w.isActive() && !w.absent && len(w.processing) == 0 && w.actors == 0 && w.incomingBytes == 0 &&
 			!s.shuffles.includes(w) && (mayClose == nil || slices.Contains(mayClose, w.address)) {
 			idle = append(idle, w)
 		}

@@ -113,19 +113,14 @@ func (e SetWorkerPools) apply(m *Machine) {
 type WorkersGone struct{ Names []string }
 
 func (e WorkersGone) apply(m *Machine) {
-	r := m.recovery
-	if r == nil {
-		return
-	}
-
-	for _, address := range slices.Sorted(maps.Keys(r.absent)) {
-		if slices.Contains(e.Names, r.absent[address].Name) {
-			delete(r.absent, address)
+	for _, address := range slices.Sorted(maps.Keys(m.workers.awaited)) {
+		if slices.Contains(e.Names, m.workers.awaited[address].Name) {
+			delete(m.workers.awaited, address)
 			m.journal.add(record.Workers.Delete(address))
 		}
 	}
 
-	if len(r.absent) == 0 {
+	if m.recovery != nil && len(m.workers.awaited) == 0 {
 		m.finishRecovery()
 	}
 }

@@ -17,12 +17,9 @@ import (
 // released until the workers have reported what they hold. Other tasks are not delayed.
 type recovery struct {
 	tasks      []*task
-	absent     map[string]record.Worker // by address
-	actorHomes map[*task]string         // addresses, until the actor is found there
-	handles    []heldResult             // actor handles that were reported before their actor
-	waited     time.Duration
-	lastTick   time.Time
-	held       bool // see HoldRecovery
+	actorHomes map[*task]string // addresses, until the actor is found there
+	handles    []heldResult     // actor handles that were reported before their actor
+	held       bool             // see HoldRecovery
 }
 
 // HoldRecovery keeps the recovered tasks from starting even if no worker is absent, or lifts
@@ -35,7 +32,7 @@ func (e HoldRecovery) apply(m *Machine) {
 	}
 
 	m.recovery.held = e.Hold
-	if len(m.recovery.absent) == 0 {
+	if len(m.workers.awaited) == 0 {
 		m.finishRecovery()
 	}
 }
@@ -56,8 +53,9 @@ const idsPerEpoch = 1 << 40
 type Recover struct {
 	State   *record.State
 	Epoch   int64
-	Batches bool // some batch is unfinished, so workers may be running its tasks
-	Hold    bool // see HoldRecovery
+	Batches bool          // some batch is unfinished, so workers may be running its tasks
+	Hold    bool          // see HoldRecovery
+	Grace   time.Duration // for absent workers; at least recoveryTimeout applies
 }
 
 func (e Recover) apply(m *Machine) {
@@ -67,12 +65,14 @@ func (e Recover) apply(m *Machine) {
 		ProgramPlatforms{Program: p.Key, Platforms: p.Value}.apply(m)
 	}
 
-	r := &recovery{absent: map[string]record.Worker{}, actorHomes: map[*task]string{}}
+	r := &recovery{actorHomes: map[*task]string{}}
 	m.recovery = r
 	m.workers.returning = true
+	m.workers.maxWait = max(e.Grace, recoveryTimeout)
+	m.workers.awaited = map[string]record.Worker{}
 
 	for _, w := range record.Workers.All(e.State) {
-		r.absent[w.Key] = w.Value
+		m.workers.awaited[w.Key] = w.Value
 		if w.Value.Python {
 			AwaitDedicatedPython{}.apply(m)
 		}
@@ -112,7 +112,7 @@ func (e Recover) apply(m *Machine) {
 
 	hasWork := len(r.tasks) > 0 || e.Batches
 	r.held = e.Hold && hasWork
-	if len(r.absent) == 0 || !hasWork {
+	if len(m.workers.awaited) == 0 || !hasWork {
 		m.finishRecovery()
 	}
 }
@@ -226,13 +226,11 @@ func (m *Machine) canAdoptRun(t *task, w *worker) bool {
 // address, its name or its nanny.
 func (m *Machine) workerReturned(w *worker) {
 	joined := &w.registration
-	if r := m.recovery; r != nil {
-		for _, address := range slices.Sorted(maps.Keys(r.absent)) {
-			old := r.absent[address]
-			if address == w.address || old.Name == joined.Name || (old.Nanny != "" && old.Nanny == joined.Nanny) {
-				delete(r.absent, address)
-				m.journal.add(record.Workers.Delete(address))
-			}
+	for _, address := range slices.Sorted(maps.Keys(m.workers.awaited)) {
+		old := m.workers.awaited[address]
+		if address == w.address || old.Name == joined.Name || (old.Nanny != "" && old.Nanny == joined.Nanny) {
+			delete(m.workers.awaited, address)
+			m.journal.add(record.Workers.Delete(address))
 		}
 	}
 
@@ -245,7 +243,7 @@ func (m *Machine) workerReturned(w *worker) {
 	}
 	m.journal.add(record.Workers.Put(w.address, saved))
 
-	if m.recovery != nil && len(m.recovery.absent) == 0 {
+	if m.recovery != nil && len(m.workers.awaited) == 0 {
 		m.finishRecovery()
 	}
 }
@@ -253,15 +251,22 @@ func (m *Machine) workerReturned(w *worker) {
 // checkRecoveryTimeout gives up on the absent workers once they have had enough time.
 // Time during which the scheduler was too busy to accept them does not count.
 func (m *Machine) checkRecoveryTimeout() {
-	r := m.recovery
-	if !r.lastTick.IsZero() {
-		r.waited += min(m.event.now.Sub(r.lastTick), 2*time.Second)
+	ix := &m.workers
+	if !ix.lastTick.IsZero() {
+		ix.waited += min(m.event.now.Sub(ix.lastTick), 2*time.Second)
 	}
-	r.lastTick = m.event.now
+	ix.lastTick = m.event.now
 
-	if r.waited > recoveryTimeout {
+	if ix.waited <= ix.maxWait {
+		return
+	}
+
+	if m.recovery != nil {
 		m.finishRecovery()
 		m.runTransitions()
+	}
+	if m.recovery == nil { // otherwise it is held
+		ix.awaited = nil
 	}
 }
 
@@ -283,9 +288,9 @@ func (m *Machine) finishRecovery() {
 	m.recovery = nil
 	m.workers.returning = false
 	tasks := slices.DeleteFunc(r.tasks, func(t *task) bool { return t.state == Forgotten || !t.is(flagRecovering) })
-	summary := &Recovery{Tasks: len(tasks), AbsentWorkers: r.absentNames()}
+	summary := &Recovery{Tasks: len(tasks), AbsentWorkers: m.workers.awaitedNames()}
 
-	for _, address := range slices.Sorted(maps.Keys(r.absent)) {
+	for _, address := range slices.Sorted(maps.Keys(m.workers.awaited)) {
 		m.journal.add(record.Workers.Delete(address))
 	}
 
@@ -343,8 +348,8 @@ func (m *Machine) settleRecovered(t *task, lostActor bool, summary *Recovery) {
 	}
 }
 
-func (r *recovery) absentNames() (names []string) {
-	for address, w := range r.absent {
+func (ix *workerIndex) awaitedNames() (names []string) {
+	for address, w := range ix.awaited {
 		names = append(names, cmp.Or(w.Name, address))
 	}
 	slices.Sort(names)
@@ -355,12 +360,12 @@ func (r *recovery) absentNames() (names []string) {
 func (m *Machine) Recovering() bool { return m.recovery != nil }
 
 // AwaitsWorkers reports whether recovered tasks are waiting for a worker to reconnect.
-func (m *Machine) AwaitsWorkers() bool { return m.recovery != nil && len(m.recovery.absent) > 0 }
+func (m *Machine) AwaitsWorkers() bool { return m.recovery != nil && len(m.workers.awaited) > 0 }
 
 // AbsentWorkers returns the names of the workers that recovered tasks are waiting for.
 func (m *Machine) AbsentWorkers() []string {
 	if m.recovery == nil {
 		return nil
 	}
-	return m.recovery.absentNames()
+	return m.workers.awaitedNames()
 }

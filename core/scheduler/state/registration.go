@@ -60,21 +60,28 @@ type AddWorker struct {
 	RunsBatches   bool // see wire.WorkerRunsBatches
 	ReportsStarts bool // see wire.WorkerReportsStarts
 	KeptShuffles  bool // it still has its shards of the previous scheduler's shuffles
+	Rejoins       bool // it is the same process as the worker at its address, which it replaces
 }
 
 func (e AddWorker) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
-	if other := m.workers.byAddress[e.Address]; other != nil {
+	old := m.workers.byAddress[e.Address]
+	if old != nil && !e.Rejoins {
 		m.rejectWorker(e, "a worker with address "+e.Address+" is already connected")
 		return
 	}
 
 	w := m.newWorker(e)
 	name := w.registration.Name
-	if other := m.workers.byName[name]; other != nil {
+	if other := m.workers.byName[name]; other != nil && other != old {
+		RemoveWorker{Address: e.Address, Reason: "registered again", StimulusID: e.StimulusID}.apply(m)
 		m.rejectWorker(e, fmt.Sprintf("name taken, %s: the worker at %s has it; choose another name",
 			name, other.address))
 		return
+	}
+
+	if old != nil {
+		m.takeOver(old, w, e.Held)
 	}
 
 	m.workers.recallWithdrawals(w)
@@ -94,9 +101,11 @@ func (e AddWorker) apply(m *Machine) {
 	m.shuffles.workerReturned(w)
 
 	for _, h := range e.Held {
-		if outdated(h.Key) {
+		switch t := m.tasks.Get(h.Key); {
+		case t != nil && t.whoHas.find(w) != nil: // taken over
+		case outdated(h.Key):
 			m.freeKey(w, h.Key)
-		} else {
+		default:
 			m.adoptReplica(w, h)
 		}
 	}
@@ -124,14 +133,23 @@ func (s *shared) rejectWorker(e AddWorker, reason string) {
 func (m *Machine) definedSinceDisconnect(address string) func(wire.Key) bool {
 	era := uint8(1)
 	lost := m.workers.hasPredecessor
+	var last *worker
 	for _, w := range m.workers.lost {
 		if w.address == address {
 			era = w.lostInEra
 			lost = true
+			last = w
 		}
 	}
 
 	return func(k wire.Key) bool {
+		if last == nil && m.workers.forgotLost {
+			return true
+		}
+		if last != nil && last.absent && !last.lastResults[k] {
+			return true
+		}
+
 		t := m.tasks.Get(k)
 		return lost && t != nil && t.item() == nil && t.era-era <= m.workers.era-era // eras wrap around
 	}
@@ -161,6 +179,9 @@ type RemoveWorker struct {
 	Cause      string // why the scheduler removed the worker; empty if the worker left on its own
 	Reason     string // why the worker left or its connection closed, for operators
 	StimulusID string
+	GivenUp    bool // it was absent for too long, but may be alive
+
+	rejoins bool // see takeOver
 }
 
 func (e RemoveWorker) apply(m *Machine) {
@@ -192,8 +213,13 @@ func (e RemoveWorker) apply(m *Machine) {
 
 	// A worker that is stopped for exceeding its memory limit may still unregister cleanly.
 	expected := (e.Expected || w.death.expected) && !w.death.OutOfMemory
-	if !expected {
+	if e.GivenUp {
+		w.rememberResults()
+	}
+	if !expected || w.absent {
 		m.workers.rememberLost(w)
+	}
+	if !expected {
 		m.workers.revivePoolOf(w)
 	}
 
@@ -209,7 +235,8 @@ func (e RemoveWorker) apply(m *Machine) {
 
 	m.stopRunsOf(w, expected)
 	for len(w.processing) > 0 {
-		m.taskLostWorker(w.processing[len(w.processing)-1], w, expected)
+		t := w.processing[len(w.processing)-1]
+		m.taskLostWorker(t, w, expected || (e.rejoins && t.item() == nil))
 	}
 
 	for len(w.hasWhat) > 0 {
@@ -239,6 +266,7 @@ func (ix *workerIndex) rememberLost(w *worker) {
 	old := 0
 	for len(ix.lost)-old > maxLostWorkers && w.lastSeen.Sub(ix.lost[old].lastSeen) >= rejoinTimeout {
 		old++
+		ix.forgotLost = true
 	}
 	ix.lost = slices.Delete(ix.lost, 0, old)
 }

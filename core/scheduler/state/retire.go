@@ -183,7 +183,8 @@ func (r *retireOperation) check(q *operationQueue, op *operation) {
 	}
 
 	paused := q.workers.anyWithStatus(statusPaused)
-	mayRunSoon := (paused || q.workers.anyWithStatus(statusInit)) && r.worker.retirement.replaced == ""
+	absent := slices.ContainsFunc(q.workers.list, func(w *worker) bool { return w.absent })
+	mayRunSoon := (paused || absent || q.workers.anyWithStatus(statusInit)) && r.worker.retirement.replaced == ""
 	runsTasks := len(r.worker.processing) > 0 && !(r.Replaced && r.worker.status == statusPaused)
 	busy := copying > 0 || runsTasks
 
@@ -258,7 +259,7 @@ func (r *replicas) responsiveReplicas(t *task) (n int) {
 // or not they are responsive.
 func (t *task) activeReplicas() (n int) {
 	for i := range t.whoHas.len() {
-		if t.whoHas.at(i).isActive() {
+		if w := t.whoHas.at(i); w.isActive() && !w.absent {
 			n++
 		}
 	}

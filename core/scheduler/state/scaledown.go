@@ -101,7 +101,7 @@ func (s *scaling) closeGroups(options ScaleDown) []*closeGroup {
 		// one.
 		canEnd := w.isActive() || (w.status == statusInit && options.N > 0)
 		if (options.Valid == nil || valid[w.address] > 0) && w.seceded == 0 && w.actors == 0 &&
-			!s.shuffles.includes(w) && canEnd {
+			!s.shuffles.includes(w) && canEnd && !w.absent {
 			g.add(w)
 		}
 	}

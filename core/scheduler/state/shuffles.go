@@ -147,7 +147,7 @@ func (ix *shuffleIndex) workersFor(l *restrictions, status string) []string {
 	var named, others []string
 	for _, w := range ix.workers.list {
 		switch {
-		case w.status != status || !l.allows(w):
+		case w.effectiveStatus() != status || !l.allows(w):
 		case l.names(w):
 			named = append(named, w.address)
 		default:

@@ -210,9 +210,16 @@ func (t *task) addresses() []string {
 		return t.whoHas.first.node.addressList
 	}
 
-	r := make([]string, min(n, maxAddresses))
-	for i := range r {
-		r[i] = t.whoHas.at((i + int(t.waiters)) % n).address
+	r := make([]string, 0, min(n, maxAddresses))
+	for _, absent := range [...]bool{false, true} { // absent holders are the last resort
+		for i := 0; i < n && len(r) < maxAddresses; i++ {
+			if w := t.whoHas.at((i + int(t.waiters)) % n); w.absent == absent {
+				r = append(r, w.address)
+			}
+		}
+		if len(r) > 0 {
+			break
+		}
 	}
 	return r
 }

@@ -374,6 +374,7 @@ func (m *Machine) processingReleased(t *task) {
 	m.addAbandonedRun(t, w)
 	if m.workers.byAddress[w.address] == w {
 		m.freeKey(w, t.key)
+		w.abandonInputs(t)
 	}
 	m.toReleased(t)
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state/history"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -26,6 +27,12 @@ type workerIndex struct {
 	runningCount   int // cached number of running workers, as of runningVersion
 	runningVersion uint64
 
+	awaited  map[string]record.Worker // absent workers of the previous scheduler, by address
+	waited   time.Duration            // for those, as of lastTick
+	maxWait  time.Duration
+	lastTick time.Time
+
+	forgotLost     bool               // workers were dropped from lost
 	lost           []*worker          // unexpectedly lost workers that may reconnect, newest last
 	departed       map[string]*worker // for each runtime, the last worker outside the pools that supported it and left
 	standby        standbyState
@@ -46,6 +53,7 @@ type worker struct {
 	addressList  []string // address as a one-element slice, shared by messages
 	hostPort     string   // address without the protocol
 	status       string
+	absent       bool // see SetAbsent
 	nthreads     int
 	slots        int // number of queued tasks the worker accepts
 	sharedSlots  int // the same while several lanes are waiting for threads
@@ -101,8 +109,11 @@ type worker struct {
 
 	requestedStatuses []string // unacknowledged status changes, oldest first
 
-	lostInEra        uint8 // the era that began when it was lost
-	aloneRun         int64 // ID of the latest run that it started by itself
+	recent, earlier heartbeatPeriod // since the last heartbeat, and before it
+
+	lastResults      map[wire.Key]bool // see rememberResults
+	lostInEra        uint8             // the era that began when it was lost
+	aloneRun         int64             // ID of the latest run that it started by itself
 	death            *workerDeath
 	lastProgramDeath programDeath
 	history          *history.Worker
@@ -165,7 +176,7 @@ const (
 
 // running reports whether w can receive tasks. It is false for workers that have left.
 func (w *worker) running() bool {
-	return w.status == statusRunning && w.retirement.replaced == "" && w.retirement.predecessor == nil
+	return w.status == statusRunning && !w.absent && w.retirement.replaced == "" && w.retirement.predecessor == nil
 }
 
 // isActive reports whether w is running or paused, as opposed to retiring or closing.
@@ -346,6 +357,7 @@ func (e Heartbeat) apply(m *Machine) {
 	w.lastSeen = m.event.now
 	w.lastHeartbeat = m.event.now
 	w.executing = e.Executing
+	m.beginHeartbeatPeriod(w)
 	w.silentPython = isPythonSilent(&w.metrics)
 	m.recordUnmanagedMemory(w)
 	m.workers.updateBandwidth(e.Metrics.Bandwidth)

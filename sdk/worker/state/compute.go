@@ -123,7 +123,7 @@ func (m *Machine) startTasks() {
 		m.out.Rejoined = append(m.out.Rejoined, t.Key)
 	}
 
-	for !m.paused && !m.blocked {
+	for !m.paused && !m.blocked && !m.offline {
 		// Nothing is prefetched while a task uses several slots. The executor counts one slot
 		// per task, so it would start the prefetched task on one of that task's threads.
 		free := m.freeSlots()

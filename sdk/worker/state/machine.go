@@ -79,6 +79,7 @@ type Machine struct {
 	now             int64  // time of the current events
 	stimulus        string // stimulus of the current event
 	paused          bool
+	offline         bool
 	blocked         bool    // see Blocked
 	reportFreedKeys bool    // see SetReportFreedKeys
 	sequence        float64 // sequence number of the latest task; see Priority
@@ -318,6 +319,8 @@ func (m *Machine) handleOther(e Event) error {
 		m.paused = true
 	case Unpause:
 		m.paused = false
+	case Offline:
+		m.offline = bool(e)
 	case Blocked:
 		m.blocked = bool(e)
 	case ForceResume:

@@ -11,6 +11,10 @@ import (
 // scheduler will ask for the same results. It discards everything else.
 type Disconnect struct{}
 
+// Offline reports whether the worker is waiting to resume its stream. The machine keeps everything
+// but starts no tasks, since the scheduler may have given them to other workers.
+type Offline bool
+
 // Clear reports that the worker has joined a different cluster, in which the same keys may
 // denote other values. The machine discards everything, including the results of the runs
 // and transfers that are still in progress. It keeps outcomes, which identify their batch.

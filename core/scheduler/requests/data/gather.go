@@ -3,7 +3,9 @@ package data
 import (
 	"context"
 	"errors"
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,6 +24,7 @@ type gatherRun struct {
 	*request.Call
 	data          wire.DataMap
 	failed        []wire.Key
+	postponed     []wire.Key                   // until their absent holders return or are removed
 	failedWorkers map[string]bool              // workers whose request failed
 	missingKeys   map[string]map[wire.Key]bool // by worker, keys it turned out not to have
 	serializers   []string                     // see wire.GetData
@@ -87,9 +90,10 @@ func (g *gatherRun) run(keys []wire.Key) error {
 		}
 
 		responses := g.fetch(plan, ctxs)
-		keys = keys[:0:0]
+		keys = g.postponed
+		g.postponed = nil
 
-		busy := false
+		busy := len(keys) > 0
 		for _, response := range responses {
 			busy = busy || response.busy
 			keys = append(keys, response.retry...)
@@ -111,8 +115,14 @@ func (g *gatherRun) plan(keys []wire.Key) (map[string][]wire.Key, map[string]con
 	plan := map[string][]wire.Key{}
 	ctxs := map[string]context.Context{}
 	err := g.Read(func(l *loop.Loop) {
+		maps.DeleteFunc(g.failedWorkers, func(address string, _ bool) bool { return g.isAbsent(address) })
+
 		for _, k := range l.Machine().WhoHas(keys) {
 			holders := g.usableHolders(&k)
+			if len(holders) == 0 && slices.ContainsFunc(k.Addresses, g.isAbsent) {
+				g.postponed = append(g.postponed, k.Key)
+				continue
+			}
 			if len(holders) == 0 {
 				g.failed = append(g.failed, k.Key)
 				continue
@@ -126,11 +136,16 @@ func (g *gatherRun) plan(keys []wire.Key) (map[string][]wire.Key, map[string]con
 	return plan, ctxs, err
 }
 
+func (g *gatherRun) isAbsent(address string) bool {
+	w := g.Loop.Session().Worker(address)
+	return w != nil && w.Absent()
+}
+
 // usableHolders returns the connected workers that hold the key, excluding those that
 // already failed to provide it.
 func (g *gatherRun) usableHolders(k *wire.KeyAddress) (holders []*session.Worker) {
 	for _, a := range k.Addresses {
-		if w := g.Loop.Session().Worker(a); w != nil && !g.failedWorkers[a] && !g.missingKeys[a][k.Key] {
+		if w := g.Loop.Session().Worker(a); w != nil && !w.Absent() && !g.failedWorkers[a] && !g.missingKeys[a][k.Key] {
 			holders = append(holders, w)
 		}
 	}

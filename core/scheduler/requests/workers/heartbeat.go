@@ -31,6 +31,10 @@ func heartbeat(c *request.Call) (any, error) {
 			return
 		}
 
+		if w.Disconnected() { // "missing" makes it reconnect
+			return
+		}
+
 		reply.Status = "OK"
 		l.Session().Heartbeat(w, m.Metrics, running)
 		reply.HeartbeatInterval = session.WorkerHeartbeat(l.Session().NumWorkers())

@@ -131,7 +131,7 @@ func (w *Worker) afterBatch(s *taskState) {
 	w.updateRuns(s, out)
 	out.Send = w.reportAlone(out.Send, out.Execute)
 
-	if stream := w.session.stream.Load(); stream == nil {
+	if stream := w.outgoingStream(); stream == nil {
 		s.held.drop() // the next registration lists their outcomes
 		if s.registering {
 			s.unsent = append(s.unsent, out.Send...)

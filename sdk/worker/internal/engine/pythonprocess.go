@@ -162,6 +162,7 @@ func (p *pythonProcess) stopWorkerIfExited() {
 	}
 
 	// Detach the stream so that this looks like a crash and no per-task errors are sent.
+	w.session.resumable.Store(nil)
 	stream := w.session.stream.Swap(nil)
 	if stream != nil && w.isGDaskScheduler() && !w.leaving.Load() {
 		if err := p.reportExit(exit); err != nil {

@@ -26,14 +26,15 @@ func (w *Worker) lastEpoch() wire.Epoch {
 	return wire.Epoch{}
 }
 
-// handleLostSession reconnects to the scheduler. The worker keeps its values and reports
-// them when it registers again. If the scheduler has a journal, running tasks continue.
+// handleLostSession reconnects to the scheduler. If the stream can be resumed, nothing is lost. Otherwise
+// the worker reports its values when it registers again, and running tasks continue if the scheduler has a journal.
 func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	// Process the messages already received, since one may be a shutdown request.
 	w.inbox.Do(func(*taskState) {})
 	w.session.stream.Store(nil)
 
-	if isLeaving(w.Status()) {
+	resumable := w.session.resumable.Load() != nil
+	if w.leaving.Load() || (isLeaving(w.Status()) && !resumable) {
 		w.startLeaving(nil)
 		return
 	}
@@ -46,7 +47,7 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	w.logs.Warn("lost connection to scheduler; keeping results while reconnecting",
 		"scheduler", w.Scheduler(), "error", cause, "timeout", timeout.String())
 
-	running := w.disconnect()
+	running := w.disconnect(resumable)
 
 	// The timeout starts only once the tasks that kept running are done.
 	ctx, cancel := context.WithCancelCause(w.ctx)
@@ -66,20 +67,24 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	w.installPlugins()
 }
 
-// disconnect cancels the tasks that the next scheduler cannot use, and returns those that
-// continue in a slot.
-func (w *Worker) disconnect() (running []wire.Key) {
-	if w.lastEpoch().IsZero() {
-		w.post(state.Reset{})
-		w.python.notify(&wire.UnknownMsg{Name: "gdask-scheduler-lost"})
+// disconnect begins an outage. It returns the tasks in a slot whose results a later scheduler could use.
+func (w *Worker) disconnect(resumable bool) (running []wire.Key) {
+	journaled := !w.lastEpoch().IsZero()
+	if resumable || journaled {
+		w.session.outageEnd.Store(math.MaxInt64)
+		w.python.notify(&wire.UnknownMsg{Name: "gdask-outage-began"})
+	}
+
+	if resumable {
+		w.post(state.Offline(true))
+	} else {
+		w.dropAssignments()
+	}
+	if !journaled {
 		return nil
 	}
 
-	w.session.outageEnd.Store(math.MaxInt64)
-	w.python.notify(&wire.UnknownMsg{Name: "gdask-outage-began"})
-
 	w.inbox.Do(func(s *taskState) {
-		w.apply(s, state.Disconnect{})
 		s.machine.Each(func(t *state.Task) {
 			if t.State == state.Executing {
 				running = append(running, t.Key)
@@ -88,6 +93,26 @@ func (w *Worker) disconnect() (running []wire.Key) {
 	})
 
 	return running
+}
+
+// dropAssignments cancels the tasks that a new registration cannot offer.
+func (w *Worker) dropAssignments() {
+	if !w.lastEpoch().IsZero() {
+		w.post(state.Disconnect{})
+		return
+	}
+
+	w.post(state.Reset{})
+	w.python.notify(&wire.UnknownMsg{Name: "gdask-scheduler-lost"})
+}
+
+// endOutage is called whenever the worker has connected.
+func (w *Worker) endOutage() {
+	outage := w.session.outageEnd.CompareAndSwap(math.MaxInt64, time.Now().UnixNano())
+	m, err := wire.NewRequest("gdask-connected", "scheduler", w.Scheduler(), "outage", outage)
+	if err == nil {
+		w.python.notify(m)
+	}
 }
 
 // awaitTasks waits until each task has finished or seceded, or ctx is done. Seceded tasks
@@ -112,15 +137,10 @@ func (w *Worker) enterEpoch(s *taskState, epoch wire.Epoch) {
 	last := w.lastEpoch()
 	w.session.epoch.Store(&epoch)
 
-	m, err := wire.NewRequest("gdask-connected", "scheduler", w.Scheduler(), "outage", !last.IsZero())
-	if err == nil {
-		w.python.notify(m)
-	}
+	w.endOutage()
 	if last.IsZero() {
 		return
 	}
-
-	w.session.outageEnd.Store(time.Now().UnixNano())
 
 	switch {
 	case epoch.Cluster != last.Cluster:
@@ -128,7 +148,7 @@ func (w *Worker) enterEpoch(s *taskState, epoch wire.Epoch) {
 		w.apply(s, state.Clear{})
 		w.python.notify(&wire.UnknownMsg{Name: "gdask-scheduler-lost"})
 		s.unsent = nil
-	case epoch == last: // only the connection was lost, so the scheduler has reassigned the tasks
+	case epoch == last: // the stream was not resumed, so the scheduler has reassigned the tasks
 		w.apply(s, state.Reset{})
 	}
 }
@@ -171,7 +191,7 @@ func (w *Worker) moveTo(address string) {
 	})
 }
 
-// hadOutageSince reports whether the worker has been without its journaled scheduler at any
+// hadOutageSince reports whether the worker has been without its scheduler at any
 // time since start, which is in Unix seconds.
 func (w *Worker) hadOutageSince(start float64) bool {
 	end := w.session.outageEnd.Load()

@@ -40,6 +40,9 @@ func (w *Worker) join(ctx context.Context) error {
 			return nil
 		}
 
+		if stream := w.session.resumable.Load(); stream != nil {
+			stream.Interrupt() // the attempt may have failed just after resuming it
+		}
 		w.inbox.Do(func(s *taskState) {
 			s.registering = false
 			s.unsent = nil
@@ -81,7 +84,7 @@ func (w *Worker) register(ctx context.Context) (*wire.Conn, wire.Epoch, error) {
 
 	// Closing the connection is what interrupts the exchange when ctx is done.
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	reply, err := w.sendRegistration(conn)
+	reply, err := w.resumeOrRegister(conn)
 	interrupted := !stop()
 	if interrupted && err == nil {
 		err = context.Cause(ctx)
@@ -94,6 +97,7 @@ func (w *Worker) register(ctx context.Context) (*wire.Conn, wire.Epoch, error) {
 		return nil, wire.Epoch{}, errors.Join(err, conn.Close())
 	}
 
+	w.session.grace.Store(int64(reply.Grace * float64(time.Second)))
 	if reply.HeartbeatInterval > 0 {
 		w.setHeartbeatInterval(reply.HeartbeatInterval)
 	}
@@ -116,6 +120,11 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 
 		m.Program = program.KnownSelf()
 		m.Platform = runtime.GOOS + "/" + runtime.GOARCH
+	}
+
+	if c.Peer().GDask > 0 && !c.ByReference() {
+		w.session.streamID = newID("Stream")
+		m.Stream = w.session.streamID
 	}
 
 	w.python.completeRegistration(m, c)

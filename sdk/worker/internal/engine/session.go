@@ -18,7 +18,14 @@ type session struct {
 	epoch             atomic.Pointer[wire.Epoch] // of the most recent scheduler; nil before the first
 	address           atomic.Pointer[string]     // from the scheduler file; nil until it has been read
 
-	// outageEnd is when the last outage of a scheduler with a journal ended, in Unix
+	resumable atomic.Pointer[wire.Stream] // like stream, but kept while disconnected; nil if it cannot be resumed
+	grace     atomic.Int64                // see Worker.grace
+
+	// These are used only by the goroutine that is joining. See wire.ResumeWorker.
+	streamID string
+	attempts int64
+
+	// outageEnd is when the last outage that tasks ran through ended, in Unix
 	// nanoseconds. It is math.MaxInt64 while the outage lasts.
 	outageEnd atomic.Int64
 }
@@ -27,7 +34,19 @@ func newSession() session { return session{heartbeatInterval: make(chan time.Dur
 
 // beginSession starts streaming on a connection after successful registration.
 func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
-	stream := wire.NewStream(c)
+	if stream := w.session.resumable.Load(); stream != nil {
+		w.resumeSession(c, stream)
+		return
+	}
+
+	var stream, resumable *wire.Stream
+	if w.grace() > 0 && !c.ByReference() {
+		resumable = wire.NewResumableStream(c)
+		stream = resumable
+	} else {
+		stream = wire.NewStream(c)
+	}
+
 	w.inbox.Do(func(s *taskState) {
 		s.machine.SetReportFreedKeys(c.Peer().GDask == 0)
 		w.enterEpoch(s, epoch)
@@ -39,6 +58,7 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 		s.registering = false
 		s.unsent = nil
 		w.session.conn.Store(c)
+		w.session.resumable.Store(resumable)
 		w.session.stream.Store(stream)
 	})
 
@@ -61,13 +81,13 @@ func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
 
 	var err error
 	for {
-		var in wire.Incoming
-		in, err = c.Recv()
+		var messages []wire.Msg
+		messages, err = stream.Recv()
 		if err != nil {
 			break
 		}
-		if len(in.Msgs) > 0 {
-			w.post(in.Msgs)
+		if len(messages) > 0 {
+			w.post(messages)
 		}
 	}
 
@@ -75,7 +95,12 @@ func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
 		err = cause
 	}
 
-	stream.Abort()
+	if w.session.resumable.Load() == stream {
+		stream.Interrupt()
+	} else {
+		stream.Abort()
+	}
+
 	if w.ctx.Err() == nil {
 		w.handleLostSession(c, err)
 	}

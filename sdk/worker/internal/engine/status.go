@@ -79,7 +79,7 @@ func (w *Worker) sendStatus() {
 	if status == "running" && w.status.blocked {
 		status = "paused"
 	}
-	if stream := w.session.stream.Load(); stream != nil && status != "init" && status != "closed" {
+	if stream := w.outgoingStream(); stream != nil && status != "init" && status != "closed" {
 		stream.Send(&wire.WorkerStatusChange{Status: status})
 	}
 }

@@ -1,0 +1,135 @@
+package session
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/core/scheduler/state"
+)
+
+// absence describes a worker whose stream has broken or whose host is silent. The worker stays
+// registered until it returns, its death is confirmed, or Config.WorkerGrace has passed.
+type absence struct {
+	lastSign     time.Time // of life, from its host
+	reason       string
+	disconnected bool // only a new connection ends the absence
+}
+
+// Absent reports whether the scheduler has lost contact with the worker and is waiting for it.
+func (w *Worker) Absent() bool { return w.absence != nil }
+
+// Disconnected reports whether the worker is absent and has no connection.
+func (w *Worker) Disconnected() bool { return w.Absent() && w.absence.disconnected }
+
+// AbsentWorkers returns the workers that may still return, including those of the previous scheduler.
+func (s *Session) AbsentWorkers() []state.AbsentWorker { return s.machine.Absences() }
+
+// HostSilent reports that a worker's host has not answered since lastSign. It may be repeated.
+func (s *Session) HostSilent(w *Worker, lastSign time.Time) {
+	if !w.Removed && s.config.WorkerGrace > 0 {
+		s.beginAbsence(w, lastSign, "its host stopped answering")
+	}
+}
+
+// HostAnswers undoes HostSilent.
+func (s *Session) HostAnswers(w *Worker) {
+	if !w.Disconnected() {
+		s.ResumeWorker(w)
+	}
+}
+
+// DisconnectWorker reports that a worker's stream has broken. The worker is removed unless it may return.
+func (s *Session) DisconnectWorker(w *Worker, lastSign time.Time, reason string) {
+	if !s.mayReconnect(w) {
+		s.RemoveWorker(w, reason)
+		return
+	}
+
+	s.beginAbsence(w, lastSign, reason)
+	w.absence.disconnected = true
+}
+
+func (s *Session) mayReconnect(w *Worker) bool {
+	recognizable := w.GDask && w.Registration.ServerID != ""
+	exits := w.ExpectedExit || w.Status == "closing" || w.Status == "closed" || s.machine.HasExited(w.Address)
+	return s.config.WorkerGrace > 0 && recognizable && !exits && !w.Removed
+}
+
+func (s *Session) beginAbsence(w *Worker, lastSign time.Time, reason string) {
+	if w.Absent() {
+		return
+	}
+
+	w.absence = &absence{lastSign: lastSign, reason: reason}
+	s.absent[w.Address] = w
+	s.Apply(state.SetAbsent{Address: w.Address, Absent: true})
+
+	s.log(hclog.Info, "worker absent", "address", w.Address, "name", w.Name, "reason", reason,
+		"kept for", s.config.WorkerGrace)
+	s.driver.Notify(WorkerAbsent{w})
+}
+
+// ResumeWorker reports that a worker's stream continues, and that no message was lost in either direction.
+func (s *Session) ResumeWorker(w *Worker) {
+	if !w.Absent() {
+		return
+	}
+
+	w.absence = nil
+	delete(s.absent, w.Address)
+	s.Apply(state.SetAbsent{Address: w.Address})
+
+	s.log(hclog.Info, "worker returned", "address", w.Address, "name", w.Name)
+	s.driver.Notify(WorkerReturned{w})
+}
+
+// ConfirmExit removes an absent worker whose process is known to have exited.
+func (s *Session) ConfirmExit(w *Worker) {
+	if w.Absent() {
+		w.exited = true
+		s.RemoveWorker(w, w.absence.reason)
+	}
+}
+
+// expireAbsences removes the absent workers that have exited or whose grace period has passed.
+func (s *Session) expireAbsences() {
+	grace := s.config.WorkerGrace
+	for _, w := range slices.SortedFunc(maps.Values(s.absent), compareWorkers) {
+		// The worker may have been in reach, and renewed its lease, until the end of a pause.
+		silent := min(s.now.Sub(w.absence.lastSign), s.now.Sub(w.LastSeen()), s.now.Sub(s.pauseEnd))
+
+		switch {
+		case s.machine.HasExited(w.Address), w.Disconnected() && w.ExpectedExit:
+			s.RemoveWorker(w, w.absence.reason)
+		case silent >= grace:
+			w.GivenUp = true
+			s.RemoveWorker(w, fmt.Sprintf("%s, and it did not return within scheduler.worker-grace (%v)",
+				w.absence.reason, grace))
+		}
+	}
+}
+
+// removeReplaced removes the absent workers whose address, name or nanny a new process has taken.
+func (s *Session) removeReplaced(by *Worker) {
+	var replaced []*Worker
+	for _, w := range s.absent {
+		sameNanny := w.Nanny != "" && w.Nanny == by.Nanny
+		if (w.Address == by.Address || w.Name == by.Name || sameNanny) && !w.isSameProcess(by) {
+			replaced = append(replaced, w)
+		}
+	}
+
+	slices.SortFunc(replaced, compareWorkers)
+	for _, w := range replaced {
+		w.exited = w.Address == by.Address || (w.Nanny != "" && w.Nanny == by.Nanny) // a name proves nothing
+		s.RemoveWorker(w, w.absence.reason)
+	}
+}
+
+func (w *Worker) isSameProcess(other *Worker) bool {
+	return w.Address == other.Address && w.Registration.ServerID == other.Registration.ServerID
+}

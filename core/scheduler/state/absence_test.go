@@ -1,0 +1,115 @@
+package state
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+func returning(address string, held ...string) AddWorker {
+	e := AddWorker{Address: address, NThreads: 1, Status: "running"}
+	for _, k := range ks(held...) {
+		e.Held = append(e.Held, wire.KeySize{Key: k, Nbytes: 8})
+	}
+	return e
+}
+
+func (s *script) wantState(key string, want State) {
+	s.t.Helper()
+	if got, _ := s.m.State(wire.StrKey(key)); got != want {
+		s.t.Fatalf("%s is %v, want %v", key, got, want)
+	}
+}
+
+func TestAbsence_DefersNewWork(t *testing.T) {
+	s := newScript(t)
+	s.join("w")
+	s.do(SetAbsent{Address: "w", Absent: true})
+	s.submit("a", "a")
+	if keys := s.m.Processing("w"); len(keys) > 0 {
+		t.Fatalf("the absent worker got %v", keys)
+	}
+
+	s.do(SetAbsent{Address: "w"})
+	s.wantState("a", Processing)
+}
+
+func TestAbsence_PrefersAndKeepsReachableReplica(t *testing.T) {
+	s := newScript(t)
+	s.join("v", "w")
+	s.scatter("c", "v", "a")
+	s.replica("w", "a")
+	s.do(SetAbsent{Address: "w", Absent: true})
+
+	a := s.m.tasks.Get(wire.StrKey("a"))
+	if s.m.replicas.canDrop(a, s.m.workers.byAddress["v"]) {
+		t.Error("the only reachable replica can be dropped")
+	}
+	if got := a.addresses(); !slices.Equal(got, []string{"v"}) {
+		t.Errorf("peers would fetch from %v", got)
+	}
+}
+
+func TestAbsence_DropsUnreportedInputs(t *testing.T) {
+	s := newScript(t)
+	s.join("v", "w")
+	s.scatter("c", "v", "a")
+	s.status("v", "paused")
+	b := taskDef("b")
+	b.Dependencies = ks("a")
+	s.submit("b", b)
+	s.release("a", "b")
+
+	s.do(SetAbsent{Address: "w", Absent: true})
+	s.m.Apply(s.m.event.now, SetAbsent{Address: "w"})
+	if sent := s.m.Drain().WorkerMessages; len(sent) != 1 || sent[0].Msg.Op() != "remove-replicas" {
+		t.Errorf("sent %v", sent)
+	}
+}
+
+func TestAbsence_ReturnWithoutStream(t *testing.T) {
+	for _, givenUp := range []bool{false, true} {
+		s := newScript(t)
+		s.join("w")
+		actor := taskDef("actor")
+		actor.Actor = true
+		s.submit("actor", actor)
+		s.finish("w", "actor")
+		for _, key := range []string{"kept", "redefined"} {
+			s.submit(key, key)
+			s.finish("w", key)
+		}
+
+		s.release("redefined")
+		s.submit("redefined", "redefined")
+		s.do(SetAbsent{Address: "w", Absent: true})
+		if givenUp {
+			s.do(RemoveWorker{Address: "w", GivenUp: true})
+		}
+
+		e := returning("w", "actor", "kept", "redefined")
+		e.Rejoins = !givenUp
+		s.do(e)
+
+		s.wantState("kept", Memory)
+		s.wantState("redefined", Processing)
+		if got, _ := s.m.State(actor.Key); (got == Memory) == givenUp {
+			t.Errorf("given up: %t; the actor is %v", givenUp, got)
+		}
+	}
+}
+
+func TestPaused_ExtendsNoWorkersTimeout(t *testing.T) {
+	s := newScript(t, noFailFast, func(c *Config) { c.NoWorkersTimeout = time.Minute })
+	s.submit("a", "a")
+	s.wait(time.Second)
+
+	later := s.m.event.now.Add(time.Hour)
+	s.m.Apply(later, Paused{Duration: time.Hour})
+	s.m.Apply(later, Tick{})
+	if got, _ := s.m.State(wire.StrKey("a")); got == Erred {
+		t.Error("the pause counted against the task")
+	}
+}
