@@ -21,6 +21,9 @@ import (
 // maxCallDelay is how long the first functions in a group wait for the rest.
 const maxCallDelay = 200 * time.Microsecond
 
+// maxHoldTime is how long a running function may hold up the rest of its group.
+const maxHoldTime = 100 * time.Millisecond
+
 // An execution is a single call to Execute.
 type execution struct {
 	calling sync.Mutex     // held while Execute is calling the function
@@ -38,6 +41,7 @@ type execution struct {
 // executions coordinates concurrent Execute calls for a group of short tasks from one program.
 type executions struct {
 	wake chan struct{} // signaled when the slot has work to do
+	post func([]state.Event)
 
 	mu        sync.Mutex
 	preparing int           // calls that have neither reached Task.Run nor returned
@@ -45,6 +49,7 @@ type executions struct {
 	waiting   []*call       // functions for the slot to send
 	events    []state.Event // results not yet posted
 	flushNow  bool          // some calls are slow, so stop waiting for them
+	blocked   bool          // a long function occupied the slot, so nothing waits for the slot anymore
 }
 
 // execute calls Execute for each run in a group and waits for all calls to return.
@@ -55,7 +60,7 @@ func (s *Sender) execute(runs []*exec.Run) {
 		return
 	}
 
-	g := &executions{wake: make(chan struct{}, 1), preparing: len(runs), open: len(runs)}
+	g := &executions{wake: make(chan struct{}, 1), post: s.executor.Post, preparing: len(runs), open: len(runs)}
 	g.waiting = make([]*call, 0, len(runs))
 	g.events = make([]state.Event, 0, len(runs))
 
@@ -99,7 +104,7 @@ func (s *Sender) sendFor(g *executions) {
 
 		switch {
 		case len(functions) > 0:
-			s.send(functions[0].run.Context(), functions, g.deliver)
+			s.sendFunctions(g, functions)
 			continue
 		case finished:
 			return
@@ -113,6 +118,36 @@ func (s *Sender) sendFor(g *executions) {
 			g.flushNow = true
 			g.mu.Unlock()
 		}
+	}
+}
+
+// sendFunctions occupies the slot until the functions have run. One of them may be long, or may even
+// wait for another task of the group.
+func (s *Sender) sendFunctions(g *executions, functions []*call) {
+	released := make(chan struct{})
+	timer := time.AfterFunc(maxHoldTime, func() {
+		defer close(released)
+		g.release()
+	})
+
+	s.send(functions[0].run.Context(), functions, g.deliver)
+	if !timer.Stop() {
+		<-released
+	}
+}
+
+// release posts the buffered events, and gives the unsent functions back to the worker.
+func (g *executions) release() {
+	g.mu.Lock()
+	g.blocked = true
+	functions, events := g.waiting, g.events
+	g.waiting = nil
+	g.events = nil
+	g.mu.Unlock()
+
+	g.post(events)
+	for _, c := range functions {
+		g.deliver([]outcome{{call: c, notStarted: true}})
 	}
 }
 
@@ -182,7 +217,12 @@ func (g *executions) call(c *call) bool {
 	g.preparing--
 	g.waiting = append(g.waiting, c)
 	g.changedLocked()
+	blocked := g.blocked
 	g.mu.Unlock()
+
+	if blocked {
+		g.release()
+	}
 
 	<-x.done
 	return true
@@ -207,8 +247,13 @@ func (g *executions) deliver(outcomes []outcome) {
 // add buffers an event until the other calls return or prove slow.
 func (g *executions) add(event state.Event) {
 	g.mu.Lock()
-	defer g.mu.Unlock()
 	g.events = append(g.events, event)
+	blocked := g.blocked
+	g.mu.Unlock()
+
+	if blocked {
+		g.release()
+	}
 }
 
 // Invoke implements exec.RemoteCall. It backs Task.Run, and cancels the function when ctx

@@ -127,6 +127,34 @@ func TestExecute_IgnoresReturnedRun(t *testing.T) {
 	}
 }
 
+func TestExecute_LongFunctionHoldsUpNoOthers(t *testing.T) {
+	running := make(chan struct{})
+	finish := make(chan struct{})
+	defer close(finish)
+
+	f := newFixture(t, Settings{}, func(ctx context.Context, r *exec.Run) (any, error) {
+		if r.Key() != wire.StrKey("long") {
+			<-running
+		}
+		if r.Key() == wire.StrKey("cached") {
+			return "own result", nil
+		}
+		return r.Invoke(ctx)
+	})
+
+	f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
+		if runs[0].Key == wire.StrKey("long") {
+			close(running)
+			<-finish
+		}
+		report([]programhost.Result{success(&runs[0])})
+		return nil
+	}
+
+	f.submit("long", "late", "cached")
+	f.collect(t, 2)
+}
+
 func TestExecute_ContextCancelsFunction(t *testing.T) {
 	started := make(chan struct{})
 	cancelled := make(chan struct{})
