@@ -3,7 +3,7 @@ version: "2"
 run:
   timeout: 60m # allows for an empty cache on a busy machine
   tests: true
-  build-tags: [compatible, manual]
+  build-tags: [compatible, manual, network]
 
 linters:
   default: none

@@ -53,7 +53,7 @@ PIP_BUILD_TEST := test_pip_builds_from_repository_url
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-python compare-release compare-schedulers compare-workloads chaos fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-python compare-release compare-schedulers compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -282,6 +282,20 @@ compare-schedulers: build venv ## compare the two schedulers, with Dask workers 
 
 chaos: build ## run random graphs for CHAOSTIME (default 60s) while killing the scheduler, and killing, freezing, starving and disconnecting workers
 	$(BIN)/gdask chaos --duration $(CHAOSTIME) $(if $(SEED),--seed $(SEED))
+
+# The scenarios mostly wait, so they all run at once.
+network-test: build plugins venv ## test clusters on separate hosts through vanished hosts, cut links and pauses (Linux, as root); RUN selects tests
+	@$(call network-tests,-parallel 32 -run '$(RUN)' -skip '^TestTarget')
+
+network-bench: build plugins venv ## measure recovery from network faults against its targets, next to Dask (Linux, as root)
+	@$(call network-tests,-parallel 1 -v -run '^TestTarget_$(RUN)')
+
+network-tests = if unshare --net --mount --pid --fork ip link add test type bridge; then \
+	  GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python GDASK_TEST_SOURCE=$(CURDIR) \
+	    $(STATIC) $(GO) test -tags network -vet=off -count=1 -timeout 30m $(1) ./core/networktest; \
+	else \
+	  echo "$(if $(CI),failed,skipped): $@ needs Linux, root, iproute2 and util-linux"; test -z "$(CI)"; \
+	fi
 
 fuzz: ## fuzz every target for FUZZTIME (default 10s)
 	@grep -rl --exclude-dir=bin --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u | while read -r d; do \

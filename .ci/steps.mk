@@ -42,7 +42,7 @@ ci-stages:
 	@$(call stage,$(README))
 	@$(call stage,$(SETUP),--jobs=2)
 	@$(call stage,$(TESTS),--jobs=3 --keep-going PLATFORMS=)
-	@$(call stage,chaos)
+	@$(call stage,network-test chaos)
 
 release-check-stages:
 	@$(call stage,$(RELEASE_SETUP))
@@ -54,7 +54,7 @@ step-dashboard-check: step-generate-check
 step-lint: step-dashboard-check
 step-tour: step-build
 
-# It runs alone, because faults arrive by the clock and a starved cluster never finishes its graph.
+# Like network-test, it runs alone: faults arrive by the clock, and a starved cluster never finishes its graph.
 step-chaos: ARGS = CHAOSTIME=15s SEED=1
 
 # --old-file keeps a step from rebuilding what other steps are using.

@@ -1,0 +1,156 @@
+//go:build network && linux
+
+package networktest
+
+import (
+	"bytes"
+	"os"
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/sdk/gdask"
+)
+
+const (
+	// scenarioTimeout is well below worker-ttl, which would otherwise hide a failure to detect a silent host.
+	scenarioTimeout = 170 * time.Second
+
+	// longFault outlasts the default grace periods, leases and TCP timeout.
+	longFault = 40 * time.Second
+)
+
+func forProtocols(t *testing.T, protocols []string, body func(c *testCluster, protocol string)) {
+	t.Helper()
+	t.Parallel()
+
+	for _, protocol := range protocols {
+		t.Run(protocol, func(t *testing.T) {
+			onHosts(t, scenarioTimeout, func(c *testCluster) { body(c, protocol) })
+		})
+	}
+}
+
+func TestVanishedHost_WorkMoves(t *testing.T) {
+	forProtocols(t, []string{"tcp", "tls", "relayed"}, func(c *testCluster, protocol string) {
+		c.start(protocol)
+		w := c.startWorkload()
+
+		c.workers[0].Vanish()
+		w.continueShuffle()
+		c.waitForEvents("lock", 3)
+
+		w.finishWithoutFirstWorker()
+	})
+}
+
+func TestCutLink_WorkFinishes(t *testing.T) {
+	forProtocols(t, []string{"tcp", "tls"}, func(c *testCluster, protocol string) {
+		c.start(protocol)
+		w := c.startWorkload()
+
+		c.workers[0].DropTo(c.workers[1])
+		if protocol == "tcp" { // the other run covers a one-way cut
+			c.workers[1].DropTo(c.workers[0])
+		}
+		w.continueShuffle()
+		c.waitForBrokenLink(c.workers[0], c.workers[1])
+
+		w.finishIntact()
+	})
+}
+
+func TestPausedScheduler_LosesNothing(t *testing.T) {
+	forProtocols(t, []string{"tcp", "tls"}, func(c *testCluster, protocol string) {
+		c.start(protocol)
+		w := c.startWorkload()
+
+		w.pauseScheduler(longFault)
+		w.finishIntact()
+	})
+}
+
+func TestAbsentWorker_LosesNothing(t *testing.T) {
+	onHosts(t, scenarioTimeout, func(c *testCluster) {
+		os.Setenv("GDASK_SCHEDULER__WORKER_GRACE", "4m")
+		c.start("tcp")
+		w := c.startWorkload()
+
+		w.disconnectFirstWorker(longFault)
+		w.finishIntact()
+	})
+}
+
+func TestStateDirectory_MovesToAnotherHost(t *testing.T) {
+	onHosts(t, scenarioTimeout, func(c *testCluster) {
+		os.Setenv("GDASK_SCHEDULER__WORKER_GRACE", "4m")
+		c.start("tcp")
+		w := c.startWorkload()
+
+		c.scheduler.Vanish()
+		c.scheduler.Kill()
+		c.scheduler.Output(c.ctx, "cp", "-a", stateDirectory, "backup")
+		w.continueShuffle()
+
+		c.scheduler = c.network.AddHost("replacement")
+		c.scheduler.Output(c.ctx, "cp", "-a", "backup", stateDirectory)
+		c.startScheduler()
+
+		w.finishIntact()
+	})
+}
+
+func TestClient_ReachesOnlyScheduler(t *testing.T) {
+	forProtocols(t, []string{"tcp", "tls"}, func(c *testCluster, protocol string) {
+		c.network.Local.Cut(c.workers...)
+		c.start(protocol)
+
+		_, err := gdask.Scatter(c.ctx, c.client, [][]byte{value(1)}, gdask.ScatterOptions{Broadcast: true})
+		c.check(err)
+
+		actor, err := newLedger.Submit(c.client).Result(c.ctx)
+		c.check(err)
+		_, err = gdask.Call[int](c.ctx, actor, "Add", "item").Result(c.ctx)
+		c.check(err)
+
+		c.fetchResults()
+	})
+}
+
+func (w *workload) pauseScheduler(duration time.Duration) {
+	w.scheduler.Pause()
+	w.continueShuffle()
+	<-time.After(duration)
+	w.scheduler.Resume()
+	w.waitForTraffic()
+}
+
+func (w *workload) disconnectFirstWorker(duration time.Duration) {
+	over := time.After(duration)
+	w.workers[0].Vanish()
+	w.continueShuffle()
+	<-over
+	w.network.Heal()
+	w.waitForTraffic()
+}
+
+// waitForTraffic keeps the lock held for some rounds after a fault, in which a wrong handover would show.
+func (w *workload) waitForTraffic() { w.waitForEvents("got", len(recorded("got"))+30) }
+
+// fetchResults returns how long it takes to fetch 100 finished results, one at a time.
+func (c *testCluster) fetchResults() time.Duration {
+	var futures []*gdask.Future[[]byte]
+	for i := range 100 {
+		futures = append(futures, makeValue.Submit(c.client, i))
+	}
+	c.check(gdask.Wait(c.ctx, futures...))
+
+	start := time.Now()
+	for i, future := range futures {
+		got, err := future.Result(c.ctx)
+		c.check(err)
+		if !bytes.Equal(got, value(i)) {
+			c.Errorf("result %d is wrong", i)
+		}
+	}
+	return time.Since(start)
+}
