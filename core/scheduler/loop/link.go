@@ -40,9 +40,8 @@ func originOf(c *wire.Conn) session.Origin {
 // busyAfter is how long a peer must be silent before it is presumed too busy to read.
 const busyAfter = 5 * time.Second
 
-// awaitReader keeps the connection open while the peer is too busy to read pending data,
-// such as the arguments of a worker's next task or a client's small results. The wait is
-// bounded by worker-ttl for a worker, and by the length of the stream's queue for a client.
+// awaitReader keeps the connection open while a client is too busy to read pending data,
+// such as small results. The wait is bounded by the length of the stream's queue.
 func (k *link) awaitReader(silent time.Duration) {
 	switch {
 	case silent > busyAfter && k.restoreTimeout == nil:

@@ -81,6 +81,8 @@ type connections struct {
 	retired       map[string]*wire.Stream    // Dask workers that were asked to exit but are still running, by address
 	clientReaders map[string]<-chan struct{} // by client; closed when its latest connection has been fully read
 
+	heartbeatInterval atomic.Int64 // of workers, for use outside the loop
+
 	workerGate, programGate gate // see session.AdmissionChanged
 }
 

@@ -90,6 +90,9 @@ func (k *workerLink) serveResumed(st *wire.Stream, r resumption) error {
 	}
 
 	l.Post(func() { l.session.ResumeWorker(k.worker) })
+
+	stopWatching := k.watchHost(r.conn, r.registration)
+	defer stopWatching()
 	return l.readWorker(k.worker, st)
 }
 

@@ -29,9 +29,9 @@ func (l *Loop) tick() {
 	l.stats.updateSaturation(now)
 	l.session.Tick()
 
-	for w := range l.session.Workers() {
-		workerLinkOf(w).awaitReader(now.Sub(w.LastSeen()))
-	}
+	heartbeat := session.WorkerHeartbeat(l.session.NumWorkers())
+	l.heartbeatInterval.Store(int64(heartbeat * float64(time.Second)))
+
 	for k := range l.clientLinks() {
 		if !k.client.GDask {
 			k.awaitReader(now.Sub(k.client.LastSeen()))

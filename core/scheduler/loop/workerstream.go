@@ -60,7 +60,9 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 	l.Post(func() { l.workerJoined(w, st) })
 
 	if err == nil {
+		stopWatching := k.watchHost(c, m)
 		err = l.readWorker(w, st)
+		stopWatching()
 	}
 	for err != nil {
 		r, returned := k.awaitReturn(c, err)

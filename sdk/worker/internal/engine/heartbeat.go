@@ -34,7 +34,7 @@ func (w *Worker) sendHeartbeats() {
 
 	var files fileWatch
 	var stats *state.Stats
-	lastReply := time.Now()
+	var unanswered time.Duration
 	lastKeepAlive := time.Now()
 	lastFindMissing := time.Now()
 	for {
@@ -55,15 +55,7 @@ func (w *Worker) sendHeartbeats() {
 			return
 		}
 
-		replied := w.sendHeartbeat(interval)
-		if replied || w.session.stream.Load() == nil {
-			lastReply = time.Now()
-		} else if time.Since(lastReply) > heartbeatTimeout {
-			w.logs.Warn("scheduler is not responding to heartbeats; reconnecting",
-				"silent for", time.Since(lastReply).Round(time.Second))
-			w.closeSession()
-			lastReply = time.Now()
-		}
+		unanswered = w.checkHeartbeat(interval, unanswered)
 
 		if stream := w.session.stream.Load(); stream != nil && now.Sub(lastKeepAlive) >= keepAliveInterval {
 			stream.Send(&wire.KeepAlive{})
@@ -77,14 +69,52 @@ func (w *Worker) sendHeartbeats() {
 	}
 }
 
+// checkHeartbeat sends a heartbeat, and reconnects if the scheduler has not replied for too long.
+// It takes and returns the time spent waiting since the last reply.
+func (w *Worker) checkHeartbeat(interval, unanswered time.Duration) time.Duration {
+	pool := w.pool
+	limit := heartbeatTimeout
+	timeout := max(5*time.Second, 3*interval)
+
+	watch := w.session.watch.Load()
+	if watch != nil {
+		pool = watch.heartbeats
+		limit = w.pauseLimit()
+
+		// Each timeout adds a connection to a paused scheduler's backlog. The interval grows with the cluster.
+		timeout = max(timeout, min(unanswered, 30*interval))
+	}
+
+	start := time.Now()
+	replied := w.sendHeartbeat(pool, interval, timeout)
+	if replied && watch != nil {
+		watch.recordReply(interval)
+	}
+	if replied || w.session.stream.Load() == nil || w.session.watch.Load() != watch {
+		return 0
+	}
+
+	// Any time beyond the timeout is a pause of this process.
+	total := unanswered + interval + min(time.Since(start), timeout)
+	switch {
+	case total > limit:
+		w.logs.Warn("scheduler is not responding to heartbeats; reconnecting", "silent for", total.Round(time.Second))
+		w.closeSession()
+		return 0
+	case total > heartbeatTimeout && unanswered <= heartbeatTimeout:
+		w.logs.Warn("scheduler is not responding to heartbeats, but its host is up; waiting", "timeout", limit)
+	}
+	return total
+}
+
 // sendHeartbeat sends one heartbeat and reports whether the scheduler replied.
-func (w *Worker) sendHeartbeat(interval time.Duration) bool {
+func (w *Worker) sendHeartbeat(pool *wire.Pool, interval, timeout time.Duration) bool {
 	if w.session.stream.Load() == nil {
 		return false
 	}
 
 	now := time.Now()
-	ctx, cancel := context.WithTimeout(w.ctx, max(5*time.Second, 3*interval))
+	ctx, cancel := context.WithTimeout(w.ctx, timeout)
 	defer cancel()
 
 	heartbeat := &wire.HeartbeatWorker{
@@ -95,7 +125,7 @@ func (w *Worker) sendHeartbeat(interval time.Duration) bool {
 		Extensions: mapOpaque(nil),
 	}
 	var reply wire.HeartbeatReply
-	if err := w.pool.Call(ctx, w.settings.Scheduler, heartbeat, &reply); err != nil {
+	if err := pool.Call(ctx, w.settings.Scheduler, heartbeat, &reply); err != nil {
 		w.logs.Debug("heartbeat failed", "error", err)
 		return false
 	}

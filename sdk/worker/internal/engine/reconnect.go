@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
@@ -170,6 +171,9 @@ func (w *Worker) dialScheduler(ctx context.Context) (net.Conn, error) {
 		defer stop()
 	}
 
+	if w.grace() > 0 {
+		ctx = tcpsocket.WithRedial(ctx)
+	}
 	return w.settings.Transports.Dial(ctx, w.Scheduler())
 }
 

@@ -33,6 +33,7 @@ func (w *Worker) resumeOrRegister(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 
 	switch reply.Status {
 	case "OK":
+		c.SetWriteTimeout(w.pauseLimit())
 		err = stream.Resume(c, reply.Received)
 		if err != nil {
 			w.abandonStream(stream)

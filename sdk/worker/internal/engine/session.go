@@ -21,6 +21,9 @@ type session struct {
 	resumable atomic.Pointer[wire.Stream] // like stream, but kept while disconnected; nil if it cannot be resumed
 	grace     atomic.Int64                // see Worker.grace
 
+	watch  atomic.Pointer[schedulerWatch] // nil unless a resumable stream is connected
+	stalls int                            // consecutive connections that stalled; owned by the heartbeat goroutine
+
 	// These are used only by the goroutine that is joining. See wire.ResumeWorker.
 	streamID string
 	attempts int64
@@ -41,6 +44,7 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 
 	var stream, resumable *wire.Stream
 	if w.grace() > 0 && !c.ByReference() {
+		c.SetWriteTimeout(w.pauseLimit())
 		resumable = wire.NewResumableStream(c)
 		stream = resumable
 	} else {
@@ -79,6 +83,7 @@ func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
 	stop := context.AfterFunc(w.ctx, func() { _ = c.Close() })
 	defer stop()
 
+	stopWatching := w.watchScheduler(c)
 	var err error
 	for {
 		var messages []wire.Msg
@@ -90,6 +95,7 @@ func (w *Worker) readStream(c *wire.Conn, stream *wire.Stream) {
 			w.post(messages)
 		}
 	}
+	stopWatching()
 
 	if cause := stream.Err(); cause != nil {
 		err = cause

@@ -72,7 +72,7 @@ type Settings struct {
 
 // Intervals and timeouts that are not configurable.
 const (
-	// A scheduler is considered lost if it stops reading, or stops replying, for this long.
+	// A scheduler without a grace period is considered lost if it stops reading, or stops replying, for this long.
 	schedulerWriteTimeout = 30 * time.Second
 	heartbeatTimeout      = 30 * time.Second
 
