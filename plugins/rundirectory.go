@@ -1,6 +1,9 @@
 package plugins
 
 import (
+	"errors"
+	"io/fs"
+	"os"
 	"sync"
 
 	"github.com/gdask/gdask/sdk/helper/process"
@@ -18,7 +21,10 @@ func (r *runDirectory) get(e environment) (*process.RunDir, error) {
 	defer r.mu.Unlock()
 
 	if r.dir != nil {
-		return r.dir, nil
+		if _, err := os.Lstat(r.dir.Path()); !errors.Is(err, fs.ErrNotExist) {
+			return r.dir, nil
+		}
+		_ = r.dir.Close() // a logout has removed XDG_RUNTIME_DIR, so only the locks are left
 	}
 
 	dir, err := process.NewRunDir(process.RunDirBases(e.get("XDG_RUNTIME_DIR"))...)

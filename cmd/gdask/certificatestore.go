@@ -6,25 +6,26 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/statefile"
 	"github.com/gdask/gdask/sdk/security"
 )
 
-// persistCertificates reuses the temporary certificates of the previous scheduler at the
-// same address, so that workers and clients can reconnect.
+// persistCertificates reuses the temporary certificates of the previous scheduler,
+// so that workers and clients can reconnect.
 func persistCertificates(o *cluster.LocalOptions, log hclog.Logger) error {
 	return persistCertificatesAt(o, log, false)
 }
 
-// persistCertificatesAt implements persistCertificates. keepsPort is set for a cluster, which
+// persistCertificatesAt implements persistCertificates. A cluster, unlike a scheduler,
 // remembers a port that it chose itself.
-func persistCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, keepsPort bool) error {
+func persistCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, isCluster bool) error {
 	scheduler, err := o.SchedulerOptions()
 	if err != nil {
 		return err
 	}
-	if !keepsPort && strings.HasSuffix(scheduler.Listen[0], ":0") {
-		return nil // peers cannot reconnect to a random port
+	if scheduler.StateDirectory == "" && strings.HasSuffix(scheduler.Listen[0], ":0") {
+		return nil // no scheduler will continue this one
 	}
 
 	directory, err := statefile.Directory(o.Scheduler.StateDirectory)
@@ -32,7 +33,20 @@ func persistCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, keepsPort 
 		return err
 	}
 
-	certs, renewed, err := security.KeptTemporary(statefile.CertificatesPath(directory, scheduler.Listen[0]))
+	if isCluster {
+		scheduler.JournalOwner = statefile.Owner{IsCluster: true, GivenName: o.Name}
+	}
+	entry, err := statefile.Choose(options.JournalQuery(&scheduler, scheduler.Listen[0]))
+	if err != nil {
+		return err
+	}
+
+	path := statefile.CertificatesPath(directory, entry.CertificatesAddress(scheduler.Listen[0]))
+	if scheduler.StateDirectory == "" {
+		path = statefile.MigrateCertificates(path)
+	}
+
+	certs, renewed, err := security.KeptTemporary(path)
 	if err != nil {
 		return err
 	}

@@ -72,6 +72,7 @@ func (a *app) runInBackground(ctx context.Context, dir string) error {
 
 		// Batch commands start this cluster implicitly, to continue or read its batches.
 		s.Options.Scheduler.StartEmpty = false
+		s.Options.Scheduler.JournalName = "" // a configured name is another scheduler's
 		a.groups = groups
 		return a.runCluster(ctx, s, started)
 	}

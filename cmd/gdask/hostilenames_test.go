@@ -51,6 +51,7 @@ var withoutHostileNames = map[string]string{
 	"gdask bench":          "prints only measurements of its own tasks",
 	"gdask chaos":          "prints only a report on its own tasks",
 	"gdask certificates":   "is called by other processes, and prints only JSON",
+	"gdask salvage":        "prints only paths and counts",
 	"gdask ssh":            "needs an SSH server; prints with the code of `gdask`",
 	"gdask version":        "prints only build information",
 	"gdask plugin install": "downloads and installs; it refuses invalid plugin names",

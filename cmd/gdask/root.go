@@ -167,7 +167,8 @@ func (a *app) root() *cobra.Command {
 	cmd.PersistentFlags().StringArrayVar(&a.files, "config", nil,
 		"YAML or JSON configuration `file`; may be repeated, with later files taking precedence")
 
-	addCommands(cmd, "start", "Start a cluster:", a.runCommand(), a.schedulerCommand(), a.workerCommand(), a.sshCommand())
+	addCommands(cmd, "start", "Start a cluster:", a.runCommand(), a.schedulerCommand(), a.workerCommand(), a.sshCommand(),
+		a.salvageCommand())
 	addCommands(cmd, "batches", "Run commands as batches:", batches.Commands(a.operator(), a.environ)...)
 	addCommands(cmd, "operate", "Operate a running cluster:",
 		append(a.operator().Commands(), a.programsCommand(), a.envCommand(), a.tokenCommand())...)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strconv"
 	"time"
 
@@ -97,7 +98,7 @@ func (a *app) schedulerCommand() *cobra.Command {
 	f := cmd.Flags()
 	settings.AddListenFlags(f)
 	settings.AddPluginDirFlag(f)
-	settings.AddStateFlags(f, "gdask in the user's cache directory")
+	settings.AddStateFlags(f, "gdask in the user's state directory")
 	settings.AddSchedulerFlags(f, strconv.Itoa(defaultPort)+", 0 for a free port")
 	addNoDashboardFlag(f, &noDashboard, "disable the dashboard; same as --dashboard-address=none")
 	addIgnoredFlags(f)
@@ -117,6 +118,10 @@ func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file str
 	clusterOptions, err := startOptions(cfg)
 	if err != nil {
 		return err
+	}
+
+	if file != "" {
+		clusterOptions.Scheduler.JournalOwner.SchedulerFile, _ = filepath.Abs(file) // writing the file reports an error
 	}
 
 	log := a.logger(cfg)

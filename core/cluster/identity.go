@@ -15,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/statefile"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/field"
@@ -39,30 +40,54 @@ func (o *LocalOptions) hasJournal() bool {
 }
 
 // restoreIdentity replaces a random name and an automatic port with those of the previous
-// cluster in the state directory. o has its defaults, and givenName is the user's name for
+// cluster in the state directory, and selects its journal. o has its defaults, and givenName is the user's name for
 // the cluster, if any.
 func (o *LocalOptions) restoreIdentity(givenName string) error {
 	listen := o.Scheduler.Listen[0]
 	prefix, anyPort := strings.CutSuffix(listen, ":0")
-	if !o.hasJournal() || (givenName != "" && !anyPort) {
+	if !o.hasJournal() {
 		return nil
 	}
 
-	saved, path, err := readIdentity(o.Scheduler.StateDirectory, givenName, listen)
+	var saved identity
+	var path string
+	var err error
+	if o.Scheduler.JournalName == "" && (givenName == "" || anyPort) {
+		saved, path, err = readIdentity(o.Scheduler.StateDirectory, givenName, listen)
+		if err != nil {
+			return err
+		}
+	}
+
+	o.Scheduler.JournalOwner = statefile.Owner{Listen: listen, IsCluster: true, GivenName: givenName}
+	q := options.JournalQuery(&o.Scheduler, cmp.Or(saved.Address, listen))
+	previous, err := statefile.Choose(q)
 	if err != nil {
 		return err
 	}
+	previousAddress := saved.Address
+	if previous.Listen == listen {
+		previousAddress = previous.Address
+	}
 
-	current := identity{Version: identityVersion, Name: cmp.Or(saved.Name, o.Name), Address: listen}
+	name := cmp.Or(givenName, previous.ClusterName, saved.Name, o.Name)
+	current := identity{Version: identityVersion, Name: name, Address: listen}
 	if anyPort {
-		if current.Address, err = o.chooseAddress(prefix, saved.Address); err != nil {
+		if current.Address, err = o.chooseAddress(prefix, previousAddress, previous.Journal()); err != nil {
 			return field.Errorf("cluster: %s: %w", field.Name("Scheduler.Listen"), err)
 		}
 	}
 
+	if previous.IsNew() { // name it after the port that has now been chosen
+		q = statefile.Query{Base: q.Base, Name: q.Name, Addresses: []string{current.Address}, IsRandom: true, NoGuess: true}
+		previous, _ = statefile.Choose(q) // fails only for the default directory
+	}
+
 	o.Name = current.Name
+	o.Scheduler.JournalName = previous.Name
+	o.Scheduler.JournalOwner.ClusterName = current.Name
 	o.Scheduler.Listen[0] = current.Address
-	if current == saved {
+	if path == "" || current == saved {
 		return nil
 	}
 
@@ -101,13 +126,9 @@ func readIdentity(stateDirectory, givenName, listen string) (saved identity, pat
 
 // chooseAddress returns the previous address if it has a journal or is free, and
 // otherwise prefix with a free port.
-func (o *LocalOptions) chooseAddress(prefix, previous string) (string, error) {
+func (o *LocalOptions) chooseAddress(prefix, previous, journalDirectory string) (string, error) {
 	if previous != "" {
-		directory, err := statefile.JournalDirectory(o.Scheduler.StateDirectory, previous)
-		if err != nil {
-			return "", err
-		}
-		if _, err := os.Lstat(directory); err == nil {
+		if pathExists(journalDirectory) {
 			return previous, nil
 		}
 

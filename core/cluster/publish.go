@@ -6,9 +6,12 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/gdask/gdask/core/scheduler"
+	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 )
@@ -42,7 +45,39 @@ func Publish(ctx context.Context, s *scheduler.Scheduler, o security.Options) (w
 	if o.Client == (security.Certificate{}) && o.Scheduler.Cert == o.CAFile {
 		o.Client = o.Scheduler
 	}
-	return schedulerfile.Publish(addresses, identity, o)
+	return keepPublished(context.WithoutCancel(ctx), addresses, identity, o)
+}
+
+const republishInterval = 5 * time.Second
+
+// keepPublished publishes the files again whenever they are gone, as after a logout removes XDG_RUNTIME_DIR.
+func keepPublished(ctx context.Context, addresses []string, identity []byte, o security.Options) (func() error, error) {
+	remove, err := schedulerfile.Publish(addresses, identity, o)
+	if err != nil {
+		return nil, err
+	}
+
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for wait.Sleep(ctx, republishInterval) == nil {
+			if schedulerfile.Find(addresses[0]) != nil {
+				continue
+			}
+
+			removeNew, err := schedulerfile.Publish(addresses, identity, o)
+			if err == nil {
+				_ = remove() // only its locks are left
+				remove = removeNew
+			}
+		}
+	})
+
+	return func() error {
+		cancel()
+		wg.Wait()
+		return remove()
+	}, nil
 }
 
 func withOrigin(identity []byte) ([]byte, error) {

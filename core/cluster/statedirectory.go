@@ -49,7 +49,7 @@ func (o *LocalOptions) acquireStartLock(ctx context.Context) (end func()) {
 func (o *LocalOptions) chooseStateDirectory(givenName string) error {
 	listen := o.Scheduler.Listen[0]
 	automatic := strings.HasSuffix(listen, ":0") || strings.HasSuffix(listen, "://")
-	if !o.hasJournal() || !automatic {
+	if !o.hasJournal() || !automatic || o.Scheduler.JournalName != "" {
 		return nil
 	}
 

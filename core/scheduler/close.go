@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/core/scheduler/statefile"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
@@ -129,7 +130,9 @@ func (s *Scheduler) closeJournal(ctx context.Context) error {
 	defer cancel()
 
 	if s.sessionEnded {
-		return j.Remove(ctx)
+		err := j.Remove(ctx)
+		statefile.RemoveLastOwner(j.Status().Directory)
+		return err
 	}
 	return j.Close(ctx)
 }

@@ -49,8 +49,19 @@ func (s *Scheduler) isPreviousRunning() bool {
 	if s.options.DisableJournal || s.stateAddress() == "" {
 		return false
 	}
-	directory, err := statefile.JournalDirectory(s.options.StateDirectory, s.stateAddress())
-	return err == nil && journal.IsLocked(directory)
+
+	q := s.stateQuery()
+	q.Owner = statefile.Owner{} // only a scheduler at this address can hold the port
+	q.NoGuess = true
+	entry, err := statefile.Choose(q)
+	if err != nil {
+		return false
+	}
+
+	if q.Base == "" && journal.IsLocked(filepath.Join(statefile.LegacyDirectory(), filepath.Base(entry.Journal()))) {
+		return true
+	}
+	return journal.IsLocked(entry.Journal())
 }
 
 // listenAfterPrevious listens on address, giving a scheduler that is stopping there time
@@ -77,22 +88,27 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 		return s.recoverBatches(ctx, "")
 	}
 
+	locking, cancel := context.WithTimeout(ctx, lockTimeout)
+	defer cancel()
+
+	entry, err := statefile.Choose(s.stateQuery())
+	if err == nil && s.options.StateDirectory == "" {
+		err = entry.Migrate(locking, s.log)
+	}
+	if err != nil {
+		return err
+	}
+	s.reportChoice(&entry)
+
 	var pools []record.Record
 	if s.options.StartEmpty {
-		var err error
-		pools, err = s.moveStateAside(ctx)
+		pools, err = s.moveStateAside(locking, &entry)
 		if err != nil {
 			return fmt.Errorf("scheduler: cannot move the saved state aside: %w", err)
 		}
 	}
 
-	directory, err := statefile.JournalDirectory(s.options.StateDirectory, s.stateAddress(), s.Address())
-	if err != nil {
-		return err
-	}
-
-	locking, cancel := context.WithTimeout(ctx, lockTimeout)
-	defer cancel()
+	directory := entry.Journal()
 	j, found, err := s.openJournal(locking, journal.Options{Directory: directory, Log: s.log})
 	if err != nil {
 		return unreadableState(err)
@@ -102,13 +118,16 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	s.mu.Unlock()
 
 	s.awaitOldRelease(locking)
-	old, err := statefile.ReadOld(s.options.StateDirectory, found.State, s.stateAddress(), s.Address())
+	old, err := statefile.ReadOld(found.State, s.oldStatePaths(&entry)...)
 	if err != nil {
 		return unreadableState(err)
 	}
 	if err := s.recoverBatches(ctx, directory); err != nil {
 		return err
 	}
+
+	s.claimState(&entry)
+	s.requests.Programs.SaveIn(filepath.Join(directory, "programs"))
 
 	epoch := j.Begin() //nolint:contextcheck // the journal outlives startup
 	if len(pools) > 0 {
@@ -144,8 +163,13 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 		s.reportRestart(found)
 	})
 	err = errors.Join(err, s.requests.Recover(ctx, found.State, needed))
-	if err != nil || old == nil {
+	if err != nil {
 		return err
+	}
+
+	s.wg.Go(func() { s.sweepPrograms(j) })
+	if old == nil {
+		return nil
 	}
 
 	err = s.loop.Sync() //nolint:contextcheck // the journal limits the wait

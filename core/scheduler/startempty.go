@@ -21,26 +21,17 @@ const startEmptyAdvice = "--start-empty (scheduler.start-empty) moves the saved 
 
 // moveStateAside moves everything that this scheduler would restore. It returns the records of
 // the cluster's pools, which must carry over: nothing else would ever cancel their jobs.
-func (s *Scheduler) moveStateAside(ctx context.Context) ([]record.Record, error) {
-	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
-	defer cancel()
+func (s *Scheduler) moveStateAside(ctx context.Context, entry *statefile.Entry) ([]record.Record, error) {
 	s.awaitOldRelease(ctx)
 
-	var pools []record.Record
-	var journals, state, separateBatches []string
-	for _, address := range slices.Compact([]string{s.stateAddress(), s.Address()}) {
-		directory, err := statefile.JournalDirectory(s.options.StateDirectory, address)
-		if err != nil {
-			return nil, err
-		}
-		pools = append(pools, s.savedPools(ctx, directory)...)
-		journals = append(journals, directory)
-		state = append(state, directory, statefile.OldPath(filepath.Dir(directory), address))
+	directory := entry.Journal()
+	pools := s.savedPools(ctx, directory)
+	journals := []string{directory}
+	state := []string{directory}
 
-		batches := cmp.Or(s.options.BatchDirectory, batchDirectoryFor(directory))
-		if !exists(batches) {
-			continue
-		}
+	var separateBatches []string
+	batches := cmp.Or(s.options.BatchDirectory, batchDirectoryFor(directory))
+	if exists(batches) {
 		batchJournal, outputs, err := store.Files(batches)
 		if err != nil {
 			return nil, err
@@ -56,8 +47,7 @@ func (s *Scheduler) moveStateAside(ctx context.Context) ([]record.Record, error)
 		}
 	}
 
-	slices.Sort(journals)
-	for _, path := range slices.Compact(journals) {
+	for _, path := range journals {
 		if !exists(path) {
 			continue
 		}
@@ -68,7 +58,7 @@ func (s *Scheduler) moveStateAside(ctx context.Context) ([]record.Record, error)
 		defer unlock()
 	}
 
-	err := s.moveAside(separateBatches)
+	err := errors.Join(s.moveAside(separateBatches), s.moveAside(s.oldStatePaths(entry)))
 	if err != nil {
 		return nil, err
 	}

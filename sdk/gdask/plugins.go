@@ -85,6 +85,10 @@ func register[P any](ctx context.Context, c *Client, kind string, f *Function[P]
 	if err != nil {
 		return fmt.Errorf("gdask: %s plugin %q: %w", kind, o.Name, err)
 	}
+
+	if kind != "scheduler" {
+		c.client.UploadPluginProgram(ctx, f.programID())
+	}
 	return nil
 }
 

@@ -49,6 +49,7 @@ func sharedFlagKeys() map[string]string {
 		"resources":                   "distributed.worker.resources",
 		"log-file":                    "log-file",
 		"log-format":                  "log-format",
+		"journal-name":                "scheduler.journal-name",
 		"start-empty":                 "scheduler.start-empty",
 		"security":                    "security",
 		"tls-ca-file":                 "distributed.comm.tls.ca-file",
@@ -128,6 +129,7 @@ func AddSchedulerFlags(f *pflag.FlagSet, port string) {
 func AddStateFlags(f *pflag.FlagSet, otherwise string) {
 	f.String("state-directory", "",
 		"keep a journal in this `directory`, and continue from it after a restart or a crash (default "+otherwise+")")
+	f.String("journal-name", "", "`name` of the journal to continue or create, if the state directory has several")
 	flagvalue.Bool(f, "start-empty", false,
 		"move the journal and the batches aside instead of continuing from them; nothing is deleted")
 }

@@ -23,12 +23,14 @@ func (s *Settings) schedulerKeys(k *config.Keys) {
 		&o.DumpDirectory).AbsolutePath()
 
 	k.Text("scheduler.state-directory", `directory for the journal, from which a scheduler or cluster continues after a restart or a crash; `+
-		`"" means gdask in the user's cache directory for gdask scheduler, and no journal for a whole cluster`, &o.StateDirectory).
+		`"" means gdask in the user's state directory for gdask scheduler, and no journal for a whole cluster`, &o.StateDirectory).
 		AbsolutePath()
 	config.Var(k, "scheduler.journal",
 		"keep a journal in scheduler.state-directory; if not set, gdask scheduler does, and so does a cluster with "+
 			"a state directory; clusters that exit with their program, as in gdask run, never do",
 		negatedBool, &o.DisableJournal).Default(nil)
+	k.Text("scheduler.journal-name", `journal to continue or create in scheduler.state-directory; `+
+		`"" means the one with the same scheduler file, cluster name or address, or else the only one`, &o.JournalName)
 	k.Bool("scheduler.start-empty",
 		"move the journal and the batches aside at every start instead of continuing from them; "+
 			"the background cluster of gdask submit always continues", &o.StartEmpty)
@@ -111,13 +113,16 @@ func negatedBool(v any) (bool, error) {
 // whole cluster, which has no default state directory.
 func (s *Settings) CheckJournal(isCluster bool) error {
 	const journal, directory field.Name = "scheduler.journal", "scheduler.state-directory"
-	const startEmpty field.Name = "scheduler.start-empty"
+	const startEmpty, name field.Name = "scheduler.start-empty", "scheduler.journal-name"
 
 	switch o := &s.Options.Scheduler; {
 	case o.StartEmpty && s.loaded.IsSetByFlag(string(startEmpty)) &&
 		(o.DisableJournal || (isCluster && o.StateDirectory == "")):
 		return field.Errorf("%s has no effect, because there is no journal; remove it, or check %s and %s",
 			startEmpty, directory, journal)
+	case s.loaded.IsSetByFlag(string(name)) && (o.DisableJournal || (isCluster && o.StateDirectory == "")):
+		return field.Errorf("%s has no effect, because there is no journal; remove it, or check %s and %s",
+			name, directory, journal)
 	case o.DisableJournal && s.loaded.IsSetByFlag(string(directory)):
 		return field.Errorf("%s has no effect, because %s is false; remove one of them", directory, journal)
 	case isCluster && !o.DisableJournal && o.StateDirectory == "" && s.loaded.IsSet(string(journal)):

@@ -87,6 +87,7 @@ func TestKeys_CoverAllOptions(t *testing.T) {
 		"Scheduler.State.Trace":          "follows scheduler.otlp-endpoint",
 		"State.RefusesCommands":          "follows scheduler.programs",
 		"Plugins.Directory":              "the submitter's directory",
+		"Scheduler.JournalOwner":         "made of --scheduler-file and cluster.name",
 		"Scheduler.BatchHold":            "set by the command that restarts the background cluster",
 		"Plugins.Group":                  "set for the pools of a batch request",
 		"Plugins.Classes":                "made of the keys below plugins.worker",

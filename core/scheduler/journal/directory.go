@@ -75,7 +75,8 @@ func (d *directory) waitForLock(ctx context.Context) error {
 		}
 
 		if wait.Sleep(ctx, 20*time.Millisecond) != nil {
-			return fmt.Errorf("the journal in %s is still in use by %s; stop that scheduler, or use another state directory: %w",
+			return fmt.Errorf("the journal in %s is still in use by %s; "+
+				"stop that scheduler, or use another state directory or --journal-name: %w",
 				d.path, d.holder(), context.Cause(ctx))
 		}
 	}

@@ -37,6 +37,14 @@ type disk struct {
 	oldMarkers []string
 }
 
+func newDisk(files FileSystem, o Options) *disk {
+	d := &disk{fs: files, log: o.Log, version: versionLine}
+	if o.Batches {
+		d.version = batchesVersionLine
+	}
+	return d
+}
+
 func (d *disk) current() *file { return &d.files[len(d.files)-1] }
 
 // start begins the epoch's first log.
@@ -44,10 +52,15 @@ func (d *disk) start(ctx context.Context) error {
 	if err := d.claim(); err != nil {
 		return err
 	}
-	if h, err := d.fs.Create(spareName); err == nil { // otherwise it exists, or mark tries again
+	if h, err := d.fs.Create(earlySpareName); err == nil { // otherwise it exists, or mark tries again
 		_ = h.Close()
 	}
-	return d.rotate(ctx)
+	if err := d.rotate(ctx); err != nil {
+		return err
+	}
+
+	_ = d.fs.Rename(earlySpareName, spareName) // mark accepts both
+	return nil
 }
 
 // claim makes sure that the directory exists and is locked, and deletes leftovers.
@@ -306,7 +319,11 @@ func (d *disk) mark(m marker) error {
 	}
 
 	// Renaming the spare file works even on a full disk.
-	if err := d.fs.Rename(spareName, m.name()); err != nil {
+	err := d.fs.Rename(spareName, m.name())
+	if err != nil {
+		err = d.fs.Rename(earlySpareName, m.name())
+	}
+	if err != nil {
 		h, err := d.fs.Create(m.name())
 		if err != nil {
 			return err

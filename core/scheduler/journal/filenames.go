@@ -26,6 +26,9 @@ const (
 	// spareName is an empty file that is renamed to a marker, which needs no free space.
 	spareName = "marker"
 
+	// earlySpareName is its name until there is a log, so that spareName without a log shows a loss.
+	earlySpareName = "marker.new"
+
 	// reserveName takes up space that is given back when the disk is full.
 	reserveName = "reserve"
 )
@@ -112,6 +115,11 @@ func parseMarker(name string) (marker, bool) {
 }
 
 func (m marker) explain() string {
+	if m.reason == salvagedReason {
+		return "the journal was damaged and has been salvaged; " +
+			"changes after the damage, such as submitted tasks, queue items and locks, are lost"
+	}
+
 	reason, ok := reasons[m.reason]
 	if !ok {
 		reason = reasons["error"]

@@ -108,16 +108,12 @@ func Open(ctx context.Context, o Options) (*Journal, Recovered, error) {
 
 // OpenFS reads a locked directory. ctx must outlive the journal, and o.Log must be set.
 func OpenFS(ctx context.Context, fs FileSystem, o Options) (*Journal, Recovered, error) {
-	d := &disk{fs: fs, log: o.Log, version: versionLine}
-	if o.Batches {
-		d.version = batchesVersionLine
-	}
-
+	d := newDisk(fs, o)
 	r, err := d.load(ctx)
 	if err != nil {
 		d.release()
-		return nil, Recovered{}, fmt.Errorf("cannot read the journal in %s: %w. "+
-			"Nothing was changed; to start without the saved state, move the directory aside", o.Directory, err)
+		return nil, Recovered{}, fmt.Errorf("cannot read the journal in %s: %w. Nothing was changed%s; "+
+			"to start without the saved state, move the directory aside", o.Directory, err, SalvageAdvice(o.Directory, err))
 	}
 
 	j := &Journal{

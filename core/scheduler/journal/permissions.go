@@ -10,9 +10,9 @@ import (
 	"github.com/gdask/gdask/sdk/helper/process"
 )
 
-// checkPrivate returns an error if another user could have written to a file or directory.
+// CheckPrivate returns an error if another user could have written to a file or directory.
 // The group is trusted, because Kubernetes gives it access whenever it mounts a volume.
-func checkPrivate(path string, info fs.FileInfo, want fs.FileMode) error {
+func CheckPrivate(path string, info fs.FileInfo, want fs.FileMode) error {
 	var problem string
 	switch owner := process.OwnerUID(info); {
 	case info.Mode().Type() == fs.ModeSymlink:
@@ -48,7 +48,7 @@ func ownDirectories(path string) (paths []string, infos []fs.FileInfo) {
 func checkDirectories(path string) error {
 	paths, infos := ownDirectories(path)
 	for i, p := range paths {
-		if err := checkPrivate(p, infos[i], fs.ModeDir); err != nil {
+		if err := CheckPrivate(p, infos[i], fs.ModeDir); err != nil {
 			return err
 		}
 	}
@@ -72,7 +72,7 @@ func (d *directory) checkFiles() (repair func(), err error) {
 			continue
 		}
 
-		if err := checkPrivate(d.join(name), e, 0); err != nil {
+		if err := CheckPrivate(d.join(name), e, 0); err != nil {
 			return nil, err
 		}
 		paths = append(paths, d.join(name))

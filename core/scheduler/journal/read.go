@@ -22,7 +22,7 @@ func Read(ctx context.Context, path string) (state *record.State, err error) {
 			return state, nil
 		}
 	}
-	return nil, fmt.Errorf("cannot read the journal in %s: %w", path, err)
+	return nil, fmt.Errorf("cannot read the journal in %s: %w%s", path, err, SalvageAdvice(path, err))
 }
 
 func readOnce(ctx context.Context, path string) (*record.State, error) {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -209,6 +210,10 @@ func (d *disk) findFiles(entries []fs.FileInfo) error {
 		d.files[i].handle = h
 	}
 
+	hasSpare := slices.ContainsFunc(entries, func(e fs.FileInfo) bool { return e.Name() == spareName })
+	if hasSpare && len(d.files)+len(d.leftovers) == 0 {
+		return errors.New("its log is missing")
+	}
 	return checkSequence(d.files, next)
 }
 

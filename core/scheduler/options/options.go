@@ -11,6 +11,7 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/statefile"
 	"github.com/gdask/gdask/core/scheduler/tracing"
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/field"
@@ -121,9 +122,16 @@ type Options struct {
 	Wire wire.Settings
 
 	// StateDirectory is where the scheduler keeps its journal, from which the next
-	// scheduler at the same address continues after a restart or a crash. If empty, it is
-	// the gdask directory in the user's cache directory.
+	// scheduler continues after a restart or a crash, also at another address. If empty, it is
+	// the gdask directory in the user's state directory, and the address must stay the same.
 	StateDirectory string
+
+	// JournalName selects a journal in the state directory, which is created if necessary. If
+	// empty, the scheduler finds its journal by its address and JournalOwner.
+	JournalName string
+
+	// JournalOwner identifies the scheduler when its address changes. Clusters set it themselves.
+	JournalOwner statefile.Owner
 
 	// DisableJournal keeps the state in memory only, so it does not outlive the scheduler.
 	DisableJournal bool

@@ -36,7 +36,7 @@ func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*
 	var reply *delivery.OfferReply
 	err = p.checkExecutables(m)
 	if err == nil {
-		reply, err = p.accept(m, needed)
+		reply, err = p.accept(ctx, m, needed)
 	}
 	if err != nil {
 		p.log.Warn("client program rejected", "client", m.Client, "host", host, "program", m.Program, "reason", err)
@@ -59,13 +59,14 @@ func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*
 
 // requiredPlatforms returns the platforms on which tasks may need the program after its client
 // disconnects. These are the platforms of the workers that run a different executable.
+// With a journal, tasks can outlive those workers, so all of the program's platforms count.
 func (p *Programs) requiredPlatforms(ctx context.Context, m *delivery.Offer) ([]string, error) {
 	if !m.Leaving {
 		return nil, nil
 	}
 
 	platforms, connected, err := p.cluster.WorkerPlatforms(ctx, m.Program)
-	if err != nil || connected > 0 {
+	if err != nil || (connected > 0 && !p.canSaveAll(m)) {
 		return platforms, err
 	}
 
@@ -118,14 +119,20 @@ func isLabel(s string) bool {
 
 // accept adds a client's program and replies with the executables that are missing. The
 // needed argument lists the platforms of workers that may need the program later.
-func (p *Programs) accept(m *delivery.Offer, needed []string) (*delivery.OfferReply, error) {
+func (p *Programs) accept(ctx context.Context, m *delivery.Offer, needed []string) (*delivery.OfferReply, error) {
 	store, err := p.openStore()
 	if err != nil {
 		return nil, err
 	}
 
 	wanted := p.add(m, needed)
-	reply := &delivery.OfferReply{Store: store.ID()}
+	reply := &delivery.OfferReply{}
+
+	// A client that writes to the store applies the default limit, so with any other it must upload.
+	if size := p.options.Store.Size; size == 0 || size == program.DefaultStoreSize {
+		reply.Store = store.ID()
+	}
+
 	for _, x := range wanted {
 		if !store.Has(x.ID) {
 			reply.Missing = append(reply.Missing, x.ID)
@@ -137,6 +144,7 @@ func (p *Programs) accept(m *delivery.Offer, needed []string) (*delivery.OfferRe
 			reply.Ticket = p.allowUpload(x, reply.Ticket)
 		} else {
 			p.closeUpload(x.ID, nil)
+			p.save(ctx, x.ID)
 		}
 	}
 	return reply, nil
@@ -187,7 +195,7 @@ func (p *Programs) evictOldest() {
 
 	var oldest *entry
 	for _, e := range p.entries {
-		if len(e.waiting) == 0 && !e.since.IsZero() && (oldest == nil || e.since.Before(oldest.since)) {
+		if len(e.waiting) == 0 && !e.needed && !e.since.IsZero() && (oldest == nil || e.since.Before(oldest.since)) {
 			oldest = e
 		}
 	}

@@ -45,6 +45,7 @@ type Programs struct {
 	cluster Cluster
 	log     hclog.Logger
 	pieces  pieceCache
+	durable durable
 	changed wait.Notifier // signaled when waiting workers should check again
 
 	mu      sync.Mutex // guards the fields below and all entries
@@ -65,6 +66,7 @@ type entry struct {
 	requestedAt   time.Time             // when the latest request was first sent
 	failure       error                 // error from the last attempt to get an executable
 	failedAt      time.Time
+	needed        bool // as of the last sweep
 }
 
 // maxUsers is the number of clients and workers remembered per program.
@@ -139,6 +141,10 @@ func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindRe
 		}
 		if err != nil && !isMismatch { // on a mismatch, a client may have more executables by now
 			return nil, err
+		}
+
+		if err := p.restore(ctx, store, executable); err != nil {
+			p.log.Warn("cannot restore a program from the state directory", "program", executable.Name, "error", err)
 		}
 		if executable.ID != "" && store.Has(executable.ID) {
 			p.delivered(m)

@@ -66,6 +66,7 @@ func (p *Programs) Upload(ctx context.Context, m *delivery.Upload) (*delivery.Up
 	if u == nil {
 		store, err := p.openStore()
 		if err == nil && store.Has(m.ID) {
+			p.save(ctx, m.ID)
 			return &delivery.UploadReply{Done: true}, nil // another client finished first
 		}
 		return nil, errors.Join(errors.New("unexpected executable upload; offer the program to the scheduler again"), err)
@@ -83,6 +84,7 @@ func (p *Programs) Upload(ctx context.Context, m *delivery.Upload) (*delivery.Up
 	reply, err := u.write(ctx, p, m.Offset, piece)
 	if err != nil || reply.Done {
 		p.closeUpload(m.ID, err)
+		p.save(ctx, m.ID)
 	}
 	return reply, err
 }

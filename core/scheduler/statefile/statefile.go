@@ -1,11 +1,14 @@
-// Package statefile locates the files that a scheduler leaves to the next one at the same
-// address, and converts the state files of releases that had no journal.
+// Package statefile locates the files that a scheduler leaves to the next one,
+// and converts the state files of releases that had no journal.
 package statefile
 
 import (
+	"crypto/rand"
+	"errors"
 	"net/url"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/process"
@@ -13,19 +16,77 @@ import (
 )
 
 // Directory returns the private directory for schedulers' files, which is a subdirectory of
-// base. If base is empty, it uses the user's cache directory or, if that is not
-// writable (as in many containers), the user's socket directory.
+// base. If base is empty, it uses the user's state directory, cache directory or, if neither is
+// writable (as in many containers), socket directory.
 func Directory(base string) (string, error) {
-	if base == "" {
-		cached, err := userdirs.Cache("schedulers")
-		base = filepath.Dir(cached)
-		if err != nil || !process.CanMake(base) {
-			base, err = process.UserDir(process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))...)
-		}
-		if err != nil {
-			return "", field.Errorf("find a directory for the scheduler state: %w; set %s",
-				err, field.Name("Scheduler.StateDirectory"))
-		}
+	if base != "" {
+		return filepath.Join(base, "schedulers"), nil
+	}
+	if directory := inStateHome(); directory != "" {
+		return directory, nil
+	}
+	return inCache()
+}
+
+// LegacyDirectory returns the default directory of earlier releases, or "" if it is still the default.
+func LegacyDirectory() string {
+	current := inStateHome()
+	legacy, err := inCache()
+	if err != nil || current == "" {
+		return ""
+	}
+
+	currentInfo, _ := os.Stat(current) // it may not exist yet
+	legacyInfo, _ := os.Stat(legacy)
+	if current == legacy || os.SameFile(currentInfo, legacyInfo) {
+		return ""
+	}
+	return legacy
+}
+
+// inStateHome returns the directory in the user's state directory. It returns "" if that is not
+// writable, or if the user has provided only for the cache directory, which may then be the only
+// persistent one.
+func inStateHome() string {
+	directory, err := userdirs.State(os.Getenv, "schedulers")
+	if err != nil || (!exists(directory) && !process.CanMake(directory)) {
+		return ""
+	}
+
+	cached, err := userdirs.Cache("schedulers")
+	if os.Getenv("XDG_STATE_HOME") != "" || err != nil || !process.CanMake(cached) {
+		return directory
+	}
+
+	home, _ := os.UserHomeDir() // State has found it
+	cacheHome := os.Getenv("XDG_CACHE_HOME")
+	isRedirected := cacheHome != "" && filepath.Clean(cacheHome) != filepath.Join(home, ".cache")
+	if isRedirected || (!exists(directory) && isOtherMount(cached, home)) {
+		return ""
+	}
+	return directory
+}
+
+// isOtherMount reports whether path is, or would be created, on another mount than directory. Linux
+// checks that before it looks for the file to rename, and also for bind mounts of one device.
+func isOtherMount(path, directory string) bool {
+	for !exists(path) && path != filepath.Dir(path) {
+		path = filepath.Dir(path)
+	}
+
+	absent := rand.Text()
+	return errors.Is(os.Rename(filepath.Join(path, absent), filepath.Join(directory, absent)), syscall.EXDEV)
+}
+
+func inCache() (string, error) {
+	cached, err := userdirs.Cache("schedulers")
+	base := filepath.Dir(cached)
+	if err != nil || !process.CanMake(base) {
+		base, err = process.UserDir(process.RunDirBases(os.Getenv("XDG_RUNTIME_DIR"))...)
+	}
+	if err != nil {
+		return "", field.Errorf("find a directory for the scheduler state: %w; set %s",
+			err, field.Name("Scheduler.StateDirectory"))
 	}
 	return filepath.Join(base, "schedulers"), nil
 }

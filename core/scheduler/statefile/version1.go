@@ -34,23 +34,17 @@ type Old struct {
 
 // OldPath returns the path of the state file for schedulers at address.
 func OldPath(directory, address string) string {
-	return filepath.Join(directory, url.PathEscape(address)+".state")
+	return filepath.Join(directory, url.PathEscape(address)+oldSuffix)
 }
 
 // magic starts every file. It is followed by the version and a newline.
 const magic = "gdask scheduler state "
 
-// ReadOld converts the state file for the first of the addresses that has one, and returns
+// ReadOld converts the state file at the first of the paths that has one, and returns
 // nil if none does. journal is the state that the records will be added to. The file is
 // never changed.
-func ReadOld(base string, journal *record.State, addresses ...string) (*Old, error) {
-	directory, err := Directory(base)
-	if err != nil {
-		return nil, err
-	}
-
-	for _, address := range addresses {
-		path := OldPath(directory, address)
+func ReadOld(journal *record.State, paths ...string) (*Old, error) {
+	for _, path := range paths {
 		if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
 			continue
 		}

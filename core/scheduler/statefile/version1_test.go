@@ -14,7 +14,7 @@ import (
 )
 
 // install puts the sample state file, in which every field is set, into a new state directory.
-func install(t *testing.T, change func([]byte) []byte) (given, path string) {
+func install(t *testing.T, change func([]byte) []byte) string {
 	t.Helper()
 
 	b, err := os.ReadFile("testdata/version1.state")
@@ -22,8 +22,7 @@ func install(t *testing.T, change func([]byte) []byte) (given, path string) {
 		t.Fatal(err)
 	}
 
-	given = t.TempDir()
-	path = filepath.Join(given, "schedulers", "text.state")
+	path := filepath.Join(t.TempDir(), "schedulers", "text.state")
 	if err := os.Mkdir(filepath.Dir(path), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -31,7 +30,7 @@ func install(t *testing.T, change func([]byte) []byte) (given, path string) {
 	if err := os.WriteFile(path, change(b), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	return given, path
+	return path
 }
 
 // unset returns the paths of the zero values in v.
@@ -52,7 +51,7 @@ func unset(at string, v reflect.Value) (paths []string) {
 }
 
 func TestVersion1_MatchesSample(t *testing.T) {
-	_, path := install(t, bytes.Clone)
+	path := install(t, bytes.Clone)
 	s, _, err := read(path)
 	if err != nil {
 		t.Fatal(err)
@@ -73,9 +72,9 @@ func TestVersion1_MatchesSample(t *testing.T) {
 }
 
 func TestConvert_OnlyOnce(t *testing.T) {
-	given, _ := install(t, bytes.Clone)
+	path := install(t, bytes.Clone)
 	var s record.State
-	old, err := ReadOld(given, &s, "another address", "text")
+	old, err := ReadOld(&s, path+".missing", path)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +103,7 @@ func TestConvert_OnlyOnce(t *testing.T) {
 		}
 	}
 
-	if again, err := ReadOld(given, &s, "text"); err != nil || len(again.Records) > 0 {
+	if again, err := ReadOld(&s, path); err != nil || len(again.Records) > 0 {
 		t.Errorf("second conversion = %+v, %v", again, err)
 	}
 }
@@ -137,9 +136,9 @@ func TestConvert_LeavesRejectedFile(t *testing.T) {
 		"corrupt":       func(b []byte) []byte { return bytes.Replace(b, []byte("text"), []byte("test"), 1) },
 		"truncated":     func(b []byte) []byte { return b[:len(b)/2] },
 	} {
-		given, path := install(t, change)
+		path := install(t, change)
 		before, _ := os.ReadFile(path)
-		_, err := ReadOld(given, &record.State{}, "text")
+		_, err := ReadOld(&record.State{}, path)
 		if after, _ := os.ReadFile(path); err == nil || !strings.Contains(err.Error(), want) || !bytes.Equal(before, after) {
 			t.Errorf("%s: error %v; file has %d of %d bytes", want, err, len(after), len(before))
 		}

@@ -79,3 +79,15 @@ func (c *Client) uploadDetachedPrograms(ctx context.Context) error {
 	}
 	return nil
 }
+
+// UploadPluginProgram leaves a registered plugin's program with a scheduler that has a journal, for
+// workers that join later. The plugin is running regardless, so a failure is only reported.
+func (c *Client) UploadPluginProgram(ctx context.Context, id string) {
+	if id == "" || c.epoch().IsZero() {
+		return
+	}
+
+	if err := c.programs.Leave(ctx, id); err != nil {
+		c.settings.Report("workers that join after this program exits may be unable to start its plugin: " + err.Error())
+	}
+}

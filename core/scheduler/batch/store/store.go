@@ -121,7 +121,8 @@ func restore(directory string, saved *record.State) (m *batch.Machine, err error
 		m, err = batch.New(saved)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the batches in %s: %w; move the directory aside", directory, err)
+		return nil, fmt.Errorf("cannot read the batches in %s: %w; move the directory aside%s",
+			directory, err, journal.SalvageAdvice(directory, err))
 	}
 	return m, nil
 }

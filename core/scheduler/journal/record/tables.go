@@ -91,7 +91,7 @@ type Plugin struct {
 // SchedulerPlugins holds the requests that registered scheduler plugins, by plugin name.
 var SchedulerPlugins = newTable[Value]("scheduler-plugin")
 
-// Programs holds the accepted programs, by ID. Their executables are in the program store.
+// Programs holds the accepted programs, by ID. Their executables are files next to the logs.
 var Programs = newTable[Program]("program")
 
 // Program is an accepted program.

@@ -30,6 +30,7 @@ class Scheduler:
         self.log = directory / "scheduler.log"
         self.options = [f"--port={self.port}", "--host=127.0.0.1", "--dashboard-address=:0", *options]
         self.environment = {**os.environ, "GDASK_PYTHON": python, "XDG_CACHE_HOME": str(directory / "cache")}
+        self.environment.pop("XDG_STATE_HOME", None)
         self.start()
 
     def start(self) -> None:

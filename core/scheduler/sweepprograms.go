@@ -1,0 +1,38 @@
+package scheduler
+
+import (
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/journal"
+	"github.com/gdask/gdask/sdk/helper/wait"
+)
+
+const sweepInterval = 10 * time.Second
+
+// sweepPrograms keeps the programs in the journal's directory in step with the journal, until the scheduler closes.
+func (s *Scheduler) sweepPrograms(j *journal.Journal) {
+	inUse := func() (map[string]bool, bool) {
+		ids := map[string]bool{}
+		err := s.loop.Do(s.ctx, func() {
+			for _, id := range s.loop.Machine().TaskPrograms() {
+				ids[id] = true
+			}
+			for _, c := range s.loop.Machine().Clients() {
+				ids[c.ID] = true
+			}
+			for _, u := range s.loop.Session().Uploads().All() {
+				ids[u.Plugin.Program] = true
+			}
+		})
+
+		// Until the release of a task is on disk, a crash brings the task back.
+		if err == nil {
+			err = s.loop.Sync()
+		}
+		return ids, err == nil && j.Status().Problem == ""
+	}
+
+	for wait.Sleep(s.ctx, sweepInterval) == nil {
+		s.requests.Programs.Sweep(s.ctx, inUse)
+	}
+}
