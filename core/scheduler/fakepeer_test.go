@@ -12,6 +12,12 @@ import (
 // request with the result of answer, or closes the connection if that is nil.
 func servePeer(t *testing.T, s *Scheduler, response func(op string) any) string {
 	t.Helper()
+	return serveMessages(t, s, func(m wire.Msg) any { return response(m.Op()) })
+}
+
+// serveMessages is like servePeer, but passes the whole request.
+func serveMessages(t *testing.T, s *Scheduler, response func(wire.Msg) any) string {
+	t.Helper()
 
 	l, err := s.options.Transports.Listen(context.Background(), "tcp://127.0.0.1:0")
 	if err != nil {
@@ -38,7 +44,7 @@ func servePeer(t *testing.T, s *Scheduler, response func(op string) any) string 
 					if err != nil || len(in.Msgs) == 0 {
 						return
 					}
-					if a := response(in.Msgs[0].Op()); a == nil || c.SendValue(a) != nil {
+					if a := response(in.Msgs[0]); a == nil || c.SendValue(a) != nil {
 						return
 					}
 				}

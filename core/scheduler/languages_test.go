@@ -170,7 +170,7 @@ func TestLanguages_TaskOnlyPythonGetsNoPlugins(t *testing.T) {
 			address := map[bool]string{false: "tcp://127.0.0.1:1001", true: "tcp://127.0.0.1:1002"}[speaks]
 			_, reply := register(t, s, &wire.RegisterWorker{
 				Address:  address,
-				Status:   "running",
+				Status:   "init",
 				NThreads: 1,
 				Runtimes: []string{"go", "python"},
 				Python:   speaks,

@@ -3,6 +3,7 @@ package gdask
 import (
 	"context"
 	"errors"
+	"fmt"
 	"runtime"
 	"runtime/debug"
 
@@ -98,6 +99,11 @@ func (a Admin) Shutdown(ctx context.Context) error {
 	if a.c.ownCluster != nil {
 		return a.c.Close()
 	}
-	_, err := a.c.client.Call(ctx, "terminate", "reply", true)
+
+	reply, err := a.c.client.Call(ctx, "terminate", "reply", true)
+	if missed, ok := reply.Field("missed"); ok {
+		err = fmt.Errorf("gdask: the scheduler has shut down, but had lost contact with these workers, "+
+			"which exit after their death timeout: %s", missed.Text())
+	}
 	return errors.Join(err, a.c.Close())
 }

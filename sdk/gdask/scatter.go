@@ -47,6 +47,7 @@ func Scatter[T any](ctx context.Context, c *Client, values []T, o ScatterOptions
 
 	if o.Broadcast {
 		o.Copies = client.AllWorkers
+		c.awaitWorkers(ctx, o.Workers)
 	}
 
 	futures, err := c.client.Scatter(ctx, items, o.Workers, o.Copies)

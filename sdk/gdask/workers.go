@@ -52,8 +52,24 @@ func (a Admin) changePool(ctx context.Context, op, pool string, o any) error {
 	return err
 }
 
+// awaitWorkers waits for those of the workers that are absent; nil means all.
+func (c *Client) awaitWorkers(ctx context.Context, workers []string) {
+	// Older schedulers lack the operation, and the caller's next request reports any other failure.
+	_, _ = c.client.Call(ctx, "await_workers", optionalField("workers", workers)...)
+}
+
 // addressesOf resolves worker names or addresses to addresses.
 func (c *Client) addressesOf(ctx context.Context, workers []string) ([]string, error) {
+	addresses, err := c.registeredAddresses(ctx, workers)
+	if err == nil {
+		return addresses, nil
+	}
+
+	c.awaitWorkers(ctx, workers) // a restarted scheduler lists only the workers that have returned
+	return c.registeredAddresses(ctx, workers)
+}
+
+func (c *Client) registeredAddresses(ctx context.Context, workers []string) ([]string, error) {
 	info, err := c.client.SchedulerInfo(ctx)
 	if err != nil {
 		return nil, err

@@ -18,13 +18,17 @@ func (d driver) Notify(n session.Notice) {
 
 	switch n := n.(type) {
 	case session.WorkerAdded:
+		l.requests.SyncPlugins(n.Worker, true)
 		l.workerAdded(n.Worker)
 	case session.WorkerStatusChanged:
 		l.workerChanged("worker-status-change", n.Worker, message.Entry{"status", n.Worker.Status})
 	case session.RuntimeWithdrawn:
 		l.workerChanged("withdraw-runtime", n.Worker, message.Entry{"runtime", n.Runtime},
 			message.Entry{"reason", n.Reason})
-	case session.WorkerAbsent, session.WorkerReturned:
+	case session.WorkerAbsent:
+		l.peersChanged.Notify()
+	case session.WorkerReturned:
+		l.requests.SyncPlugins(n.Worker, false)
 		l.peersChanged.Notify()
 	case session.WorkerRemoved:
 		l.workerRemoved(n.Worker, n.Reason)

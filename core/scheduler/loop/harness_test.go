@@ -17,6 +17,7 @@ import (
 // noRequests is a no-op RequestServer.
 type noRequests struct{}
 
+func (noRequests) SyncPlugins(*session.Worker, bool)                        {}
 func (noRequests) AssignPlugins(*session.Worker, *wire.RegisterWorkerReply) {}
 func (noRequests) HandlesOnStream(string) bool                              { return false }
 func (noRequests) HandleOnStream(string, string, *wire.UnknownMsg)          {}

@@ -102,6 +102,10 @@ type RequestServer interface {
 	// AssignPlugins adds the plugins that a new worker must install to its registration reply.
 	AssignPlugins(w *session.Worker, response *wire.RegisterWorkerReply)
 
+	// SyncPlugins gives a worker that has registered or returned exactly the scheduler's plugins. It must
+	// be called on the loop, and holds the worker's messages until it has finished in the background.
+	SyncPlugins(w *session.Worker, registered bool)
+
 	// StreamReached is called when a client's stream reaches a marker that a request is
 	// waiting for.
 	StreamReached(mark string)

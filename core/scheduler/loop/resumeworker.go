@@ -78,7 +78,7 @@ func (k *workerLink) serveResumed(st *wire.Stream, r resumption) error {
 
 	r.conn.ReadNotes()
 	r.reply.Received = st.Interrupt()
-	err := l.sendRegistrationReply(r.conn, r.registration, r.reply)
+	err := l.sendRegistrationReply(r.conn, r.reply)
 	if err != nil {
 		return err
 	}
@@ -164,18 +164,24 @@ func (l *Loop) isRefused(ctx context.Context, address string) bool {
 	ctx, cancel := context.WithTimeout(ctx, l.options.ConnectTimeout)
 	defer cancel()
 
+	_, refused := l.Probe(ctx, address)
+	return refused
+}
+
+// Probe connects to an address once. Both results are false if its host does not answer.
+func (l *Loop) Probe(ctx context.Context, address string) (accepted, refused bool) {
 	transport, rest, err := l.options.Transports.Lookup(address)
 	if err != nil {
-		return false
+		return false, false
 	}
 
 	nc, err := transport.Dial(ctx, rest)
 	if err != nil {
-		return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)
+		return false, errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)
 	}
 
 	_ = nc.Close()
-	return false
+	return true, false
 }
 
 // maxDismissed is the number of closed workers that are remembered.

@@ -19,6 +19,11 @@ func (k *workerLink) Send(m wire.Msg) {
 		}
 	}
 
+	if _, closes := m.(*wire.CloseWorker); closes && k.out.held { // a plugin may be what hangs
+		k.out.held = false
+		k.out.batch = nil
+	}
+
 	k.queue(m)
 }
 
@@ -89,6 +94,7 @@ type batchedSend struct {
 	batch  []wire.Msg
 	listed bool // already in Loop.unsent
 	closed bool // messages are discarded
+	held   bool // see Loop.Hold
 }
 
 // add queues a message. It reports whether the caller must append b to Loop.unsent.
@@ -118,7 +124,7 @@ func (b *batchedSend) waiting() int {
 // send passes the messages to the stream, if there is one.
 func (b *batchedSend) send() {
 	b.listed = false
-	if b.stream == nil || len(b.batch) == 0 {
+	if b.stream == nil || b.held || len(b.batch) == 0 {
 		return
 	}
 

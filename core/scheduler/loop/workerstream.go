@@ -45,7 +45,9 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 		l.log.Warn("worker rejected", "address", loggedName(w.Address), "name", loggedName(w.Name), "reason", refusal)
 	}
 
-	err = l.sendRegistrationReply(c, m, reply)
+	// Pass a copy, because the loop may already be changing the worker.
+	l.requests.AssignPlugins(&session.Worker{GDask: w.GDask, Registration: m}, reply)
+	err = l.sendRegistrationReply(c, reply)
 	if refusal != "" {
 		return
 	}
@@ -114,9 +116,7 @@ func (l *Loop) registrationReply(w *session.Worker) *wire.RegisterWorkerReply {
 
 // sendRegistrationReply sends the registration reply, which Dask expects as a plain map
 // before the first batch, and prepares the connection for the stream.
-func (l *Loop) sendRegistrationReply(c *wire.Conn, m *wire.RegisterWorker, reply *wire.RegisterWorkerReply) error {
-	// Pass a copy, because the loop may already be changing the worker.
-	l.requests.AssignPlugins(&session.Worker{GDask: c.Peer().GDask > 0, Registration: m}, reply)
+func (l *Loop) sendRegistrationReply(c *wire.Conn, reply *wire.RegisterWorkerReply) error {
 	err := c.SendValue(reply)
 
 	c.SetWriteTimeout(l.readTimeout())

@@ -191,6 +191,7 @@ func (s *Server) tearDown(ctx context.Context, u *uploads.Upload) {
 // recognizeSurvivor applies the uploads of the sessions that a registering peer has survived.
 func (s *Server) recognizeSurvivor(p uploads.Peer) {
 	s.continueSession(s.scheduler.Lifetime, func() []*uploads.Upload {
+		s.scheduler.Loop.Session().Uploads().Recognize(p)
 		return s.scheduler.Loop.Session().Uploads().AwaitedBy(p)
 	})
 }
@@ -219,10 +220,14 @@ func (s *Server) continueSession(ctx context.Context, choose func() []*uploads.U
 		"list them with `gdask uploads`")
 	err = s.install(ctx, first)
 	s.reportFailedInstallation(err)
+
+	deliverEvents, err := s.code.QueueEvents(ctx, rest.uploads)
+	s.reportFailedInstallation(err)
 	l.Post(l.Session().AdmitNewWorkers)
 
 	s.scheduler.Background.Go(func() {
 		err := s.install(s.scheduler.Lifetime, rest)
+		deliverEvents()
 		s.reportFailedInstallation(err)
 		l.Post(l.Session().EndInstallation)
 	})

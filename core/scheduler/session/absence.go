@@ -28,6 +28,11 @@ func (w *Worker) Disconnected() bool { return w.Absent() && w.absence.disconnect
 // AbsentWorkers returns the workers that may still return, including those of the previous scheduler.
 func (s *Session) AbsentWorkers() []state.AbsentWorker { return s.machine.Absences() }
 
+// IsAbsent reports whether AbsentWorkers lists an address.
+func (s *Session) IsAbsent(address string) bool {
+	return s.absent[address] != nil || s.machine.Awaits(address)
+}
+
 // HostSilent reports that a worker's host has not answered since lastSign. It may be repeated.
 func (s *Session) HostSilent(w *Worker, lastSign time.Time) {
 	if !w.Removed && s.config.WorkerGrace > 0 {
@@ -80,6 +85,7 @@ func (s *Session) ResumeWorker(w *Worker) {
 	}
 
 	w.absence = nil
+	w.Returns++
 	delete(s.absent, w.Address)
 	s.Apply(state.SetAbsent{Address: w.Address})
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/comm"
 )
@@ -35,7 +36,32 @@ func compareWorkers(a, b *Worker) int {
 // FindWorkers returns the workers that match names, without duplicates. If names is nil,
 // it returns all workers.
 func (s *Session) FindWorkers(names []string) []*Worker {
-	all := s.ListWorkers()
+	return matchWorkers(s.ListWorkers(), names)
+}
+
+// FindAwaited is like FindWorkers, for the previous scheduler's workers that may still return.
+func (s *Session) FindAwaited(names []string) []state.AbsentWorker {
+	return slices.DeleteFunc(s.AbsentWorkers(), func(a state.AbsentWorker) bool {
+		return s.workers[a.Address] != nil || len(matchWorkers([]*Worker{{Address: a.Address, Name: a.Name}}, names)) == 0
+	})
+}
+
+// NotReplaced removes the workers whose address, name or nanny is registered.
+func (s *Session) NotReplaced(workers []state.AbsentWorker) []state.AbsentWorker {
+	if len(workers) == 0 {
+		return nil
+	}
+
+	taken := s.registeredAddresses()
+	for _, w := range s.workers {
+		taken[w.Name] = true
+	}
+	return slices.DeleteFunc(workers, func(w state.AbsentWorker) bool {
+		return taken[w.Address] || taken[w.Name] || (w.Nanny != "" && taken[w.Nanny])
+	})
+}
+
+func matchWorkers(all []*Worker, names []string) []*Worker {
 	if names == nil {
 		return all
 	}

@@ -4,6 +4,8 @@ import (
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 )
 
 // startingNanny is a nanny that has registered but whose worker has not.
@@ -23,9 +25,19 @@ const startingNannyTimeout = time.Minute
 func (s *Session) AddNanny(address, worker string, gdask, both bool) {
 	_, known := s.startingNannies[address]
 	s.startingNannies[address] = startingNanny{gdask: gdask, hybrid: both, name: worker, since: s.now}
+	s.uploads.catalog.SetNanny(address, record.Nanny{Hybrid: both})
 	if !known {
 		s.driver.Notify(NanniesChanged{})
 	}
+}
+
+func (s *Session) hasHybridNanny(w *Worker) bool {
+	if n := s.uploads.catalog.Nanny(w.Nanny); n != nil {
+		return n.Hybrid
+	}
+
+	// It registered with a scheduler that left no record. Only classes that isolate their tasks are an exception.
+	return w.Nanny != "" && w.GDask && w.pythonStart != ""
 }
 
 // WithholdPythonPlugins keeps Python plugins from a nanny until its worker joins.

@@ -66,7 +66,7 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 func (s *Session) workerAdded(w *Worker) {
 	info, _ := s.machine.Worker(w.Address)
 	w.Withdrawn = info.Withdrawn // from before it reconnected
-	w.HybridNanny = s.startingNannies[w.Nanny].hybrid
+	w.HybridNanny = s.hasHybridNanny(w)
 	delete(s.startingNannies, w.Nanny)
 	s.totals.WorkersAdded++
 

@@ -24,6 +24,9 @@ const (
 	// installTimeout is how long programs and recovered tasks wait for uploads to be installed.
 	// It is shorter than the silence after which a client gives up on its connection.
 	installTimeout = 20 * time.Second
+
+	// forgetInterval is how long the plugins of a departed worker are remembered at least.
+	forgetInterval = 30 * time.Minute
 )
 
 // uploadState keeps tasks from running without the uploads that they may need, while it is
@@ -37,6 +40,7 @@ type uploadState struct {
 
 	survivorDeadline time.Time
 	installDeadline  time.Time
+	lastForget       time.Time
 	installations    int // in progress
 }
 
@@ -113,7 +117,10 @@ func (s *Session) BeginInstallation() map[string]bool {
 	s.uploads.installations++
 	s.uploads.installDeadline = s.now.Add(installTimeout)
 	s.updateUploadHolds()
+	return s.registeredAddresses()
+}
 
+func (s *Session) registeredAddresses() map[string]bool {
 	registered := map[string]bool{}
 	for _, w := range s.workers {
 		registered[w.Address] = true
@@ -135,6 +142,11 @@ func (s *Session) EndInstallation() {
 
 // tickUploads enforces the deadlines.
 func (s *Session) tickUploads() {
+	if s.now.Sub(s.uploads.lastForget) > forgetInterval {
+		s.uploads.lastForget = s.now
+		s.uploads.catalog.ForgetDeparted(s.registeredAddresses())
+	}
+
 	if s.uploads.admission.HoldWorkers && s.now.After(s.uploads.survivorDeadline) {
 		s.uploads.catalog.StopExpecting()
 		s.AdmitNewWorkers()

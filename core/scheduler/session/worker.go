@@ -38,6 +38,7 @@ type Worker struct {
 	closing      bool     // reported that it is closing, so a disconnect is expected
 	expiry       string   // how it exceeded its TTL, if it did
 	absence      *absence // nil unless it is absent
+	Returns      int      // number of absences that have ended
 	GivenUp      bool     // it was removed for being absent too long
 	exited       bool     // it was removed, and is known to have stopped its tasks
 

@@ -90,6 +90,12 @@ func (m *Machine) Absences() (absent []AbsentWorker) {
 	return absent
 }
 
+// Awaits reports whether the previous scheduler's worker at an address may still return.
+func (m *Machine) Awaits(address string) bool {
+	_, awaited := m.workers.awaited[address]
+	return awaited
+}
+
 // CountAwaited returns the number of the previous scheduler's workers that may still return.
 func (m *Machine) CountAwaited() int { return len(m.workers.awaited) }
 

@@ -20,6 +20,11 @@ type Catalog struct {
 	sessions []record.Session
 	epoch    wire.Epoch
 	records  []record.Record
+
+	previous    record.Session
+	hasSurvivor bool
+	lastVersion int64
+	recipients  map[string]*recipient // by address
 }
 
 // TakeRecords returns the journal records produced since the previous call.
@@ -46,6 +51,9 @@ func (c *Catalog) Register(now time.Time, u *Upload) {
 	} else {
 		c.records = append(c.records, u.table().Put(u.Name, u.Plugin))
 	}
+
+	c.lastVersion = max(c.lastVersion+1, now.UnixNano())
+	u.state.Version = c.lastVersion
 	u.state.Registered = now
 	c.uploads = append(c.uploads, u)
 	c.setDisabledIn(u, 0)

@@ -13,7 +13,10 @@ import (
 // previous session returns. It returns those. lastWrite stands in for the time of
 // registration where the journal has none.
 func (c *Catalog) Recover(s *record.State, epoch wire.Epoch, lastWrite time.Time, previous record.Session) []*Upload {
+	previous.DisabledIn = epoch.Number
 	c.epoch = epoch
+	c.previous = previous
+	c.recoverRecipients(s)
 
 	// Nanny plugins come first, as they do when a worker starts.
 	for _, id := range []ID{{Role: Nanny, Go: true}, {Role: Nanny}, {Role: Worker, Go: true}, {Role: Worker}} {
@@ -34,12 +37,16 @@ func (c *Catalog) Recover(s *record.State, epoch wire.Epoch, lastWrite time.Time
 		if u.state.Registered.IsZero() {
 			u.state.Registered = lastWrite
 		}
+		if u.Version() == 0 {
+			c.adoptLegacy(u)
+		}
+		c.lastVersion = max(c.lastVersion, u.Version())
+
 		if !u.disabled() {
 			c.setDisabledIn(u, epoch.Number)
 		}
 	}
 
-	previous.DisabledIn = epoch.Number
 	wereActive := c.uploadsOf(previous)
 	if len(wereActive) > 0 {
 		c.sessions = append(c.sessions, previous)
@@ -58,6 +65,12 @@ type Peer struct {
 	ReportsEpoch bool       // false for Dask workers and those of releases without a journal
 	LastEpoch    wire.Epoch // of its previous scheduler
 }
+
+// Recognize records that p has connected.
+func (c *Catalog) Recognize(p Peer) { c.hasSurvivor = c.hasSurvivor || c.survived(p, c.previous) }
+
+// HasSurvivor reports whether a worker or program of the previous scheduler has connected.
+func (c *Catalog) HasSurvivor() bool { return c.hasSurvivor }
 
 // AwaitedBy returns the disabled uploads of the sessions that p has survived.
 func (c *Catalog) AwaitedBy(p Peer) (list []*Upload) {

@@ -75,6 +75,11 @@ func (id ID) table() record.Table[record.Plugin] {
 
 func (u *Upload) disabled() bool { return u.state.DisabledIn != 0 }
 
+// IsPythonSchedulerPlugin reports whether u may observe events in the scheduler's Python process.
+func (u *Upload) IsPythonSchedulerPlugin() bool {
+	return u.Role == Scheduler && !u.Go && u.file() == ""
+}
+
 func (u *Upload) kind() string {
 	if u.file() != "" {
 		return "file"

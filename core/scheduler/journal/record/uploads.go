@@ -10,6 +10,28 @@ var Uploads = newTable[Upload]("upload")
 type Upload struct {
 	Registered time.Time `msgpack:"registered"`
 	DisabledIn int64     `msgpack:"disabled_in,omitempty"` // epoch of the scheduler that disabled it; 0 if it is active
+	Version    int64     `msgpack:"version,omitempty"`     // 0 in the journals of earlier releases
+}
+
+// Installations holds the plugins that were sent to each worker and nanny. The key is the address,
+// a space and the key in Uploads.
+var Installations = newTable[Installation]("installation")
+
+// Installation is a plugin on one worker or nanny.
+type Installation struct {
+	Address string `msgpack:"address"`
+	Role    string `msgpack:"role"`
+	Go      bool   `msgpack:"go,omitempty"`
+	Name    string `msgpack:"name"`
+	Version int64  `msgpack:"version"` // see Upload; -1 if the peer has not confirmed the last change
+}
+
+// Nannies holds the nannies that have registered, by address.
+var Nannies = newTable[Nanny]("nanny")
+
+// Nanny says which plugins a nanny accepts.
+type Nanny struct {
+	Hybrid bool `msgpack:"hybrid,omitempty"` // both Go and Python
 }
 
 // Sessions holds the sessions whose uploads are disabled, by Session.DisabledIn in decimal.

@@ -73,6 +73,12 @@ func replicateFields(c *request.Call) (e state.Replicate, err error) {
 		return e, err
 	}
 
+	if e.N == 0 || names != nil {
+		if _, err := c.AwaitTargets(names, false); err != nil { // a worker that is given up needs no replica
+			return e, err
+		}
+	}
+
 	running := 0
 	err = c.Read(func(l *loop.Loop) {
 		if names != nil {

@@ -118,6 +118,12 @@ func scatterTargets(c *request.Call) ([]request.Target, error) {
 		return nil, err
 	}
 
+	if c.Bool("broadcast", false) || names != nil {
+		if _, err := c.AwaitTargets(names, false); err != nil { // a worker that is given up needs no replica
+			return nil, err
+		}
+	}
+
 	timeout := c.Duration("timeout", scatterTimeout)
 	ctx, cancel := context.WithTimeout(c.Ctx, timeout)
 	defer cancel()

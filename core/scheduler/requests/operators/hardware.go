@@ -26,7 +26,7 @@ var hardwareHandlers = request.Handlers{"benchmark_hardware": benchmarkHardware}
 func benchmarkHardware(c *request.Call) (any, error) {
 	defer c.CancelOnDisconnect()()
 
-	targets, err := c.FindTargets(nil, false)
+	targets, err := c.AwaitTargets(nil, false)
 	if err != nil {
 		return nil, err
 	}

@@ -83,7 +83,7 @@ func schedulerLogs(c *request.Call) (any, error) {
 
 // workerLogs collects logs from workers.
 func workerLogs(c *request.Call) (any, error) {
-	targets, err := c.TargetsFromFields()
+	targets, err := c.TargetsFromFields(c.CurrentTargets)
 	if err != nil {
 		return nil, err
 	}
@@ -98,6 +98,8 @@ func workerLogs(c *request.Call) (any, error) {
 	for i, t := range targets {
 		if errs[i] == nil {
 			out = append(out, message.Entry{t.Name, &responses[i]})
+		} else if t.Absent {
+			out = append(out, message.Entry{t.Name, []any{[]string{"WARNING", errs[i].Error()}}})
 		}
 	}
 	return message.NewResponse(out), nil
@@ -150,7 +152,7 @@ func listEvents(es []loop.Event) []any {
 // callAllWorkers sends the same request to all workers. If a worker fails or does not
 // respond, its entry is the error message.
 func callAllWorkers(c *request.Call, op string, fields ...any) (message.OrderedMap, error) {
-	targets, err := c.FindTargets(nil, false)
+	targets, err := c.CurrentTargets(nil, false)
 	if err != nil {
 		return nil, err
 	}

@@ -65,7 +65,7 @@ func sumOf(profiles message.OrderedMap) *profile.Tree {
 // workerProfiles returns a *profile.Tree for each worker that responds. If names is nil,
 // all workers are queried.
 func workerProfiles(c *request.Call, names []string, fields ...any) (message.OrderedMap, error) {
-	targets, err := c.FindTargets(names, false)
+	targets, err := c.CurrentTargets(names, false)
 	if err != nil {
 		return nil, err
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/dashboard"
@@ -214,10 +215,20 @@ func performanceReport(c *request.Call) (any, error) {
 	return c.Dashboard.PerformanceReport(c.Ctx, since, c.Text("code"))
 }
 
+// terminateTimeout is how long a shutdown waits for absent workers. It covers several attempts to reconnect.
+const terminateTimeout = 3 * time.Second
+
 // terminate shuts down the scheduler after the response is sent. Shutting down earlier
 // could drop the response along with the connection.
 func terminate(c *request.Call) (any, error) {
 	c.Log.Info("shutting down at client's request")
 	c.Conn.AfterResponse = c.Close
-	return nil, nil
+
+	missed, _ := c.AwaitWorkers(nil, terminateTimeout) // fails only if the scheduler is already closing
+	if len(missed) == 0 {
+		return nil, nil
+	}
+
+	c.Log.Warn("absent workers miss the shutdown, and exit after their death timeout", "workers", missed)
+	return message.NewResponse(message.OrderedMap{{"missed", strings.Join(missed, ", ")}}), nil
 }

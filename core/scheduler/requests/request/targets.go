@@ -1,6 +1,7 @@
 package request
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
+	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -24,7 +26,11 @@ type Target struct {
 
 	PythonBanned bool // see session.Worker
 	Standby      bool // see session.Worker
+	Absent       bool // requests fail without being sent
 	nanny        bool
+
+	worker  *session.Worker // nil if it is not registered
+	returns int             // see session.Worker
 }
 
 // ToWorker returns the target for a worker.
@@ -37,6 +43,9 @@ func ToWorker(w *session.Worker) Target {
 		Python:       w.SpeaksPython() && !w.Standby,
 		PythonBanned: w.PythonBanned,
 		Standby:      w.Standby,
+		Absent:       w.GivenUp,
+		worker:       w,
+		returns:      w.Returns,
 	}
 }
 
@@ -51,28 +60,33 @@ func (s *Scheduler) ToNanny(w *session.Worker) Target {
 		Python:       python,
 		PythonBanned: w.PythonBanned,
 		Standby:      w.Standby,
+		Absent:       w.GivenUp,
 		nanny:        true,
+		worker:       w,
+		returns:      w.Returns,
 	}
 }
 
 // FindTargets looks up workers, or their nannies, by address, name, host:port or host. If
 // names is nil, it returns all of them.
 func (c *Call) FindTargets(names []string, nanny bool) ([]Target, error) {
-	return Query(c, func(l *loop.Loop) (targets []Target) {
-		for _, w := range l.Session().FindWorkers(names) {
-			if !nanny {
-				targets = append(targets, ToWorker(w))
-			} else if w.Nanny != "" {
-				targets = append(targets, c.ToNanny(w))
-			}
-		}
-		return targets
-	})
+	return Query(c, func(l *loop.Loop) []Target { return c.toTargets(l.Session().FindWorkers(names), nanny) })
 }
 
-// TargetsFromFields returns the workers selected by the workers and hosts fields, or
+func (s *Scheduler) toTargets(workers []*session.Worker, nanny bool) (targets []Target) {
+	for _, w := range workers {
+		if !nanny {
+			targets = append(targets, ToWorker(w))
+		} else if w.Nanny != "" {
+			targets = append(targets, s.ToNanny(w))
+		}
+	}
+	return targets
+}
+
+// TargetsFromFields calls find for the workers selected by the workers and hosts fields, or
 // their nannies if the nanny field is true.
-func (c *Call) TargetsFromFields() ([]Target, error) {
+func (c *Call) TargetsFromFields(find func(names []string, nanny bool) ([]Target, error)) ([]Target, error) {
 	names, err := c.Texts("workers")
 	if err != nil {
 		return nil, err
@@ -84,21 +98,14 @@ func (c *Call) TargetsFromFields() ([]Target, error) {
 	}
 
 	if !c.Has("workers") && !c.Has("hosts") {
-		return c.FindTargets(nil, c.Bool("nanny", false))
+		return find(nil, c.Bool("nanny", false))
 	}
 
-	err = c.Read(func(l *loop.Loop) {
-		for _, w := range l.Session().ListWorkers() {
-			if slices.Contains(hosts, message.Host(w.Address)) {
-				names = append(names, w.Address)
-			}
-		}
-	})
-	if err != nil || len(names) == 0 {
-		return nil, err
+	names = append(names, hosts...)
+	if len(names) == 0 {
+		return nil, nil
 	}
-
-	return c.FindTargets(names, c.Bool("nanny", false))
+	return find(names, c.Bool("nanny", false))
 }
 
 // WorkerAddresses returns the addresses of all workers.
@@ -170,32 +177,76 @@ func (s *Scheduler) CallAll(ctx context.Context, targets []Target, op string, fi
 
 // Forward is like CallAll but sends an existing message.
 func (s *Scheduler) Forward(ctx context.Context, targets []Target, m wire.Msg) ([]wire.Opaque, []error) {
+	return ForEach(targets, func(t Target) (wire.Opaque, error) { return s.Send(ctx, t, m) })
+}
+
+// ForEach runs call for all targets concurrently.
+func ForEach(targets []Target, call func(Target) (wire.Opaque, error)) ([]wire.Opaque, []error) {
 	responses := make([]wire.Opaque, len(targets))
 	errs := make([]error, len(targets))
-	call := s.Peers.CallRaw
-	if op := m.Op(); op == "run" || op == "actor_execute" { // do not retry: a function must not run twice
-		call = s.Peers.CallOnce
-	}
 
 	var wg sync.WaitGroup
 	for i, t := range targets {
-		if t.PythonBanned && t.NeedsPython(m) {
-			errs[i] = t.RejectPython(m)
-			continue
-		}
-
-		wg.Go(func() {
-			ctx, cancel := MergeCancel(ctx, t.Ctx)
-			defer cancel()
-			errs[i] = AwaitBusy(ctx, func() (err error) {
-				responses[i], err = call(ctx, t.Address, m)
-				return err
-			})
-		})
+		wg.Go(func() { responses[i], errs[i] = call(t) })
 	}
 
 	wg.Wait()
 	return responses, errs
+}
+
+// Send is like Forward, for one target. If the worker's absence makes the request fail, Send
+// repeats it when the worker returns, unless that could run a function twice.
+func (s *Scheduler) Send(ctx context.Context, t Target, m wire.Msg) (response wire.Opaque, err error) {
+	if t.PythonBanned && t.NeedsPython(m) {
+		return response, t.RejectPython(m)
+	}
+	if t.Absent {
+		return response, t.AbsentError()
+	}
+
+	call := s.Peers.CallRaw
+	once := m.Op() == "run" || m.Op() == "actor_execute"
+	if once {
+		call = s.Peers.CallOnce
+	}
+
+	callCtx, cancel := MergeCancel(ctx, t.Ctx)
+	defer cancel()
+
+	if t.nanny { // it outlives a worker that exits, but shares the host of one that is given up
+		stop := context.AfterFunc(loop.WorkerContext(t.worker), func() {
+			if t.worker.GivenUp {
+				cancel()
+			}
+		})
+		defer stop()
+	}
+
+	err = AwaitBusy(callCtx, func() (err error) {
+		response, err = call(callCtx, t.Address, m)
+		return err
+	})
+	if HasResponded(err) || t.worker == nil || ctx.Err() != nil {
+		return response, err
+	}
+
+	returned, missed := s.awaitReturn(ctx, t)
+	if missed != nil || returned == nil || (once && !isUnsent(err)) {
+		return response, cmp.Or(missed, err)
+	}
+	return s.Send(ctx, *returned, m)
+}
+
+// HasResponded reports whether a request succeeded or was rejected by its target.
+func HasResponded(err error) bool {
+	_, rejected := errors.AsType[*wire.RemoteError](err)
+	return err == nil || rejected
+}
+
+func isUnsent(err error) bool {
+	_, dialing := errors.AsType[*comm.DialError](err)
+	_, greeting := errors.AsType[*wire.HandshakeError](err)
+	return dialing || greeting
 }
 
 // AwaitBusy retries call until the worker responds, the call fails, or ctx is done.

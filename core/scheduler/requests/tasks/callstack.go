@@ -64,13 +64,16 @@ func stackRequests(c *request.Call, keys []wire.Key, selected bool) (requests []
 		}
 
 		for _, w := range l.Session().ListWorkers() {
+			target := request.ToWorker(w)
+			target.Absent = w.Absent()
+
 			if !selected {
 				requests = append(requests, stackRequest{
-					Target:  request.ToWorker(w),
+					Target:  target,
 					running: l.Machine().Processing(w.Address),
 				})
 			} else if running := byWorker[w.Address]; len(running) > 0 {
-				requests = append(requests, stackRequest{Target: request.ToWorker(w), keys: running, running: running})
+				requests = append(requests, stackRequest{Target: target, keys: running, running: running})
 			}
 		}
 	})
@@ -86,9 +89,7 @@ func workerStacks(ctx context.Context, c *request.Call, req *stackRequest) any {
 	m, err := wire.NewRequest("call_stack", "keys", req.keys)
 	var stacks wire.Opaque
 	if err == nil {
-		ctx, cancel := request.MergeCancel(ctx, req.Ctx)
-		defer cancel()
-		stacks, err = c.Peers.CallRaw(ctx, req.Address, m)
+		stacks, err = c.Send(ctx, req.Target, m)
 	}
 
 	if err == nil {

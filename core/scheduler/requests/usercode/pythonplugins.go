@@ -58,8 +58,9 @@ func (u *Code) unregisterPythonPlugin(c *request.Call) error {
 // pythonPlugins presents all Python plugins to the loop as a single plugin. It forwards
 // an event only if at least one of them implements the method.
 type pythonPlugins struct {
-	code    *Code
-	methods atomic.Pointer[pythonMethods]
+	code      *Code
+	methods   atomic.Pointer[pythonMethods]
+	restoring atomic.Pointer[chan struct{}] // see QueueEvents
 }
 
 // pythonMethods lists the methods that plugins in the Python process override.
@@ -87,6 +88,10 @@ func (p *pythonPlugins) wanted() bool {
 
 // WantsCalls implements loop.MethodFilter.
 func (p *pythonPlugins) WantsCalls(method string) bool {
+	return p.restoring.Load() != nil || p.overrides(method)
+}
+
+func (p *pythonPlugins) overrides(method string) bool {
 	m := p.methods.Load()
 	return m != nil && slices.Contains(m.names, method)
 }
@@ -119,8 +124,8 @@ func (u *Code) setMethods(ctx context.Context, m *pythonMethods) error {
 	u.registering.Lock()
 	defer u.registering.Unlock()
 
-	if len(m.names) > 0 && u.Loop.Plugins().Get(pythonPluginsName) == nil {
-		if err := u.Loop.AddSchedulerPlugin(ctx, pythonPluginsName, &u.plugins, SchedulerFor(u.Scheduler)); err != nil {
+	if len(m.names) > 0 {
+		if err := u.forwardEvents(ctx); err != nil {
 			return err
 		}
 	}
@@ -131,6 +136,14 @@ func (u *Code) setMethods(ctx context.Context, m *pythonMethods) error {
 		}
 		u.plugins.methods.Store(m)
 	})
+}
+
+// forwardEvents registers u.plugins with the loop. The caller must hold u.registering.
+func (u *Code) forwardEvents(ctx context.Context) error {
+	if u.Loop.Plugins().Get(pythonPluginsName) != nil {
+		return nil
+	}
+	return u.Loop.AddSchedulerPlugin(ctx, pythonPluginsName, &u.plugins, SchedulerFor(u.Scheduler))
 }
 
 // Start implements hook.SchedulerPlugin.
@@ -146,6 +159,17 @@ func (p *pythonPlugins) send(ctx context.Context, method string, fields ...any) 
 func (p *pythonPlugins) notify(method string, fields ...any) {
 	ctx, cancel := context.WithTimeout(p.code.Lifetime, pythonCallTimeout)
 	defer cancel()
+
+	if started := p.restoring.Load(); started != nil {
+		select {
+		case <-*started:
+		case <-ctx.Done():
+		}
+	}
+	if !p.overrides(method) {
+		return
+	}
+
 	if _, err := p.send(ctx, method, fields...); err != nil && p.code.Lifetime.Err() == nil {
 		p.code.Log.Warn("failed to deliver event to Python plugins", "hook", method, "error", err)
 	}
@@ -173,7 +197,7 @@ func (p *pythonPlugins) LogEvent(topic string, msg wire.Opaque) {
 
 // BeforeClose implements hook.BeforeCloser.
 func (p *pythonPlugins) BeforeClose(ctx context.Context) error {
-	if !p.WantsCalls("before_close") {
+	if !p.overrides("before_close") {
 		return nil
 	}
 	_, err := p.send(ctx, "before_close")
@@ -182,7 +206,7 @@ func (p *pythonPlugins) BeforeClose(ctx context.Context) error {
 
 // Close implements hook.Closer.
 func (p *pythonPlugins) Close(ctx context.Context) error {
-	if !p.WantsCalls("close") {
+	if !p.overrides("close") {
 		return nil
 	}
 	_, err := p.send(ctx, "close")

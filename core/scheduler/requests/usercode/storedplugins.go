@@ -3,6 +3,7 @@ package usercode
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
@@ -22,6 +23,27 @@ func recordPlugin(c *request.Call) error {
 
 	plugin := uploads.ForScheduler(c.Text("name"), record.ValueOf(message.Clone(fields)))
 	return c.Commit(func(l *loop.Loop) { l.Session().Uploads().Register(l.Session().Now(), plugin) })
+}
+
+// QueueEvents keeps all events for the Python plugins among restored until deliver is called. They take
+// seconds to start, in which returning workers already finish tasks.
+func (u *Code) QueueEvents(ctx context.Context, restored []*uploads.Upload) (deliver func(), err error) {
+	if !slices.ContainsFunc(restored, (*uploads.Upload).IsPythonSchedulerPlugin) {
+		return func() {}, nil
+	}
+
+	started := make(chan struct{})
+	deliver = func() {
+		u.plugins.restoring.CompareAndSwap(&started, nil)
+		close(started)
+	}
+
+	u.registering.Lock()
+	defer u.registering.Unlock()
+
+	u.plugins.restoring.Store(&started)
+	u.Loop.Post(u.Loop.RecordRuns)
+	return deliver, u.forwardEvents(ctx)
 }
 
 // StartPlugin starts a stored scheduler plugin, and disables it if that fails.

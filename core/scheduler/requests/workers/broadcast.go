@@ -21,6 +21,9 @@ var broadcastHandlers = request.Handlers{
 	"proxy":     proxy,
 }
 
+// diagnostics are the operations that do not wait for absent workers.
+var diagnostics = []string{"call_stack", "dump_state", "get_logs", "get_story", "identity", "profile", "versions"}
+
 // broadcast sends a message to multiple workers and returns their responses.
 func broadcast(c *request.Call) (any, error) {
 	m, err := forwardedMessage(c)
@@ -28,12 +31,17 @@ func broadcast(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	targets, err := c.TargetsFromFields()
+	defer c.CancelOnDisconnect()()
+
+	find := c.AwaitTargets
+	if slices.Contains(diagnostics, m.Name) {
+		find = c.CurrentTargets
+	}
+
+	targets, err := c.TargetsFromFields(find)
 	if err != nil {
 		return nil, err
 	}
-
-	defer c.CancelOnDisconnect()()
 
 	toAll := !c.Has("workers") && !c.Has("hosts")
 	if m.Name == "run" && toAll {
@@ -68,6 +76,7 @@ func broadcast(c *request.Call) (any, error) {
 		}
 	}
 
+	var failures []error
 	out := message.OrderedMap{}
 	for i, t := range targets {
 		switch {
@@ -80,11 +89,16 @@ func broadcast(c *request.Call) (any, error) {
 		case onError == "return" || onError == "return_pickle":
 			o := wire.BytesOpaque(pickle.Error(commClosedError, errs[i].Error()))
 			out = append(out, message.Entry{t.Name, &o})
+		case errors.Is(errs[i], request.ErrAbsent):
+			failures = append(failures, errs[i])
 		default:
 			return nil, asCommClosedError(fmt.Errorf("broadcast of %s to %s: %w", m.Name, t.Address, errs[i]), t.Address)
 		}
 	}
 
+	if len(failures) > 0 {
+		return nil, message.PythonError(commClosedError, "broadcast of %s: %v", m.Name, errors.Join(failures...))
+	}
 	return message.NewResponse(out), nil
 }
 
@@ -133,7 +147,9 @@ func proxy(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	targets, err := c.FindTargets([]string{c.Text("worker")}, false)
+	defer c.CancelOnDisconnect()()
+
+	targets, err := c.AwaitTargets([]string{c.Text("worker")}, false)
 	if err != nil {
 		return nil, err
 	}
@@ -141,8 +157,6 @@ func proxy(c *request.Call) (any, error) {
 		// The worker may have just left. Dask actors hang on any other exception class.
 		return nil, message.PythonError("OSError", "no worker %q", c.Text("worker"))
 	}
-
-	defer c.CancelOnDisconnect()()
 
 	responses, errs := c.Forward(c.Ctx, targets, m)
 	return responses[0], asCommClosedError(errs[0], targets[0].Address)

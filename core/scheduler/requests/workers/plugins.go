@@ -17,6 +17,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/helper/pickle"
+	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/hook"
 	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
 	gdaskworker "github.com/gdask/gdask/sdk/python/gdask_worker"
@@ -59,23 +60,25 @@ func pickleWithSource(source, class string) []byte {
 
 // AssignPlugins adds the plugins that a new worker must install to its registration
 // reply. Dask workers get some additional ones, such as the peer-to-peer shuffle plugin.
+// A returning worker gets the registered ones from SyncPlugins instead.
 func (w *Workers) AssignPlugins(worker *session.Worker, response *wire.RegisterWorkerReply) {
+	isNew := func(string) bool { return !isReturning(worker) }
 	if !worker.GDask {
 		builtIn := map[string][]byte{
 			"shuffle":       shufflePlugin,
 			"small-results": smallResultsPlugin(),
 			"returning":     returningPlugin(),
 		}
-		response.WorkerPlugins = w.plugins.python.message(builtIn, nil)
+		response.WorkerPlugins = w.plugins.python.message(builtIn, isNew)
 		return
 	}
 
-	response.WorkerPlugins = w.plugins.golang.message(nil, nil)
+	response.WorkerPlugins = w.plugins.golang.message(nil, isNew)
 	response.PluginPrograms = w.plugins.golang.programsByName()
 
 	if worker.SpeaksPython() {
 		response.PythonPlugins = w.plugins.python.message(nil, func(name string) bool {
-			return worker.StartedPython() || !forwardsLogs(name)
+			return isNew(name) && (worker.StartedPython() || !forwardsLogs(name))
 		})
 	}
 }
@@ -85,7 +88,9 @@ type plugins struct {
 	python, golang  pluginList
 	addOp, removeOp string // peer operations that install and remove a plugin
 	nannies         bool
-	pythonNannies   sync.Map // see verifyAndInstall
+
+	inFlight  map[string]int // number of unanswered changes, by address; owned by the loop
+	delivered wait.Notifier  // signaled when one of those numbers drops to zero
 }
 
 func (w *Workers) pluginHandlers() request.Handlers {
@@ -121,12 +126,18 @@ func (p *plugins) register(c *request.Call) (any, error) {
 		return nil, errors.New("missing name or plugin field: a plugin requires a name and a pickle")
 	}
 
+	defer c.CancelOnDisconnect()()
+
+	missed, err := p.awaitPeers(c, name, gdask)
+	if err != nil {
+		return nil, err
+	}
+
 	program := c.Text(hook.ProgramField)
 	added, err := p.forPeers(gdask).register(c, name, plugin.Raw, program, c.Bool("idempotent", false))
-	if err != nil || !added {
+	if err != nil || added == nil {
 		return message.NewResponse(message.OrderedMap{}), err
 	}
-	defer c.CancelOnDisconnect()()
 
 	if !gdask && !p.nannies {
 		if err := p.forwardLogs(c, name, true); err != nil {
@@ -134,16 +145,8 @@ func (p *plugins) register(c *request.Call) (any, error) {
 		}
 	}
 
-	fields := []any{"name", name, field, plugin}
-	if program != "" {
-		fields = append(fields, hook.ProgramField, program)
-	}
-
-	peers := peerSet{
-		gdask:   gdask,
-		started: forwardsLogs(name) && !c.FromDask(),
-	}
-	responses, err := p.sendToPeers(c, peers, p.addOp, fields...)
+	peers := peerSet{started: forwardsLogs(name) && !c.FromDask(), missed: missed}
+	responses, err := p.sendToPeers(c, peers, p.setup(added))
 
 	if !gdask && !p.nannies {
 		switch missing := c.MissingPython(); {
@@ -161,6 +164,13 @@ func (p *plugins) register(c *request.Call) (any, error) {
 func (p *plugins) unregister(c *request.Call) (any, error) {
 	name := c.Text("name")
 	gdask := c.Bool("gdask", false)
+	defer c.CancelOnDisconnect()()
+
+	missed, err := p.awaitPeers(c, name, gdask)
+	if err != nil {
+		return nil, err
+	}
+
 	active, disabled, err := p.forPeers(gdask).unregister(c, name)
 	switch {
 	case err != nil:
@@ -171,44 +181,48 @@ func (p *plugins) unregister(c *request.Call) (any, error) {
 		return nil, message.PythonError("ValueError", "no plugin %q is registered; use the name it was registered with", name)
 	}
 
-	defer c.CancelOnDisconnect()()
-
 	if !gdask && !p.nannies {
 		if err := p.forwardLogs(c, name, false); err != nil {
 			return nil, err
 		}
 	}
-	return p.uninstall(c, name, gdask)
+	return p.sendToPeers(c, peerSet{started: forwardsLogs(name), missed: missed}, p.teardown(name, gdask))
 }
 
-// uninstall tears down a plugin on all connected peers.
-func (p *plugins) uninstall(c *request.Call, name string, gdask bool) (any, error) {
-	fields := []any{"name", name}
-	if gdask { // the peer may also have a Python plugin with this name
-		fields = append(fields, hook.GoField, true)
+// awaitPeers waits for the absent workers, so that their responses can be reported, and returns
+// those that were given up. Forwarding logs is not worth the wait.
+func (p *plugins) awaitPeers(c *request.Call, name string, gdask bool) (missed []request.Target, err error) {
+	if forwardsLogs(name) {
+		return nil, nil
 	}
-	return p.sendToPeers(c, peerSet{gdask: gdask, started: forwardsLogs(name)}, p.removeOp, fields...)
+
+	targets, err := c.AwaitTargets(nil, p.nannies)
+	return slices.DeleteFunc(targets, func(t request.Target) bool {
+		return !t.Absent || (gdask && !t.Go) || (!gdask && !t.Python)
+	}), err
 }
 
 // peerSet selects the recipients of a plugin request.
 type peerSet struct {
-	gdask   bool            // peers that accept Go plugins, instead of Python plugins
-	started bool            // skip the workers that would have to start Python for it
-	only    map[string]bool // if not nil, skip the peers with other addresses
+	started bool             // skip the workers that would have to start Python for it
+	present bool             // leave the absent workers to SyncPlugins
+	only    map[string]bool  // if not nil, skip the peers with other addresses
+	missed  []request.Target // see awaitPeers
 }
 
 // sendToPeers sends a request to the selected workers or nannies and returns their
-// responses. Peers that leave in the meantime are omitted.
-func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...any) (any, error) {
-	var targets []request.Target
-	gdask := to.gdask
+// responses. Peers that exit in the meantime are omitted.
+func (p *plugins) sendToPeers(c *request.Call, to peerSet, change pluginChange) (any, error) {
+	targets := to.missed
+	gdask := change.Go
 	err := c.Read(func(l *loop.Loop) {
 		for _, w := range l.Session().ListWorkers() {
 			switch {
-			case p.nannies && !gdask && (w.PythonBanned || w.Standby):
-			case p.nannies && w.Nanny != "" && (w.GDask == gdask || w.HybridNanny):
+			case !p.accepts(w, change.ID):
+			case w.Absent() && (to.present || forwardsLogs(change.Name)):
+			case p.nannies:
 				targets = append(targets, c.ToNanny(w))
-			case !p.nannies && ((gdask && w.GDask) || (!gdask && w.SpeaksPython() && (!to.started || w.StartedPython()))):
+			case gdask || !to.started || w.StartedPython():
 				targets = append(targets, request.ToWorker(w))
 			}
 		}
@@ -232,22 +246,30 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, op string, fields ...
 		targets = slices.DeleteFunc(targets, func(t request.Target) bool { return !to.only[t.Address] })
 	}
 
-	responses, errs := c.CallAll(c.Ctx, targets, op, fields...) // no timeout: plugin setup can be slow
+	responses, errs := p.deliver(c, targets, change) // no timeout: plugin setup can be slow
 	omitted := withoutPython(c, targets, errs)
 	out := message.OrderedMap{}
+	var missed []error
 	for i, t := range targets {
+		absent := errors.Is(errs[i], request.ErrAbsent)
 		switch {
 		case (omitted[i] || t.Standby) && !gdask: // a worker on standby may lack the plugin's modules
 		case errs[i] == nil:
 			out = append(out, message.Entry{t.Name, &responses[i]})
-		case t.Ctx.Err() != nil || t.Starting || (p.nannies && hasLeft(c, t, errs[i])):
+		case !absent && (t.Ctx.Err() != nil || t.Starting || (p.nannies && hasLeft(c, t, errs[i]))):
 		case gdask: // report the error and keep the other responses
 			out = append(out, message.Entry{t.Name, message.OrderedMap{{"status", "error"}, {"exception_text", errs[i].Error()}}})
+		case absent:
+			missed = append(missed, errs[i])
 		default:
 			return nil, errs[i]
 		}
 	}
 
+	if len(missed) > 0 { // not an OSError, which makes clients retry
+		return nil, message.PythonError("RuntimeError", "the change to plugin %s is in effect, "+
+			"but reaches these workers only if they return: %v", change.Name, errors.Join(missed...))
+	}
 	return message.NewResponse(out), nil
 }
 
@@ -280,21 +302,18 @@ func (p *plugins) forwardLogs(c *request.Call, name string, on bool) error {
 		return nil
 	}
 
-	nothing := wire.Opaque{Raw: msgp.AppendBytes(nil, nil)}
-	op := p.removeOp
-	var err error
+	change := p.teardown(name, true)
 	if on {
-		op = p.addOp
-		_, err = p.golang.register(c, name, nothing.Raw, "", false)
-	} else {
-		_, _, err = p.golang.unregister(c, name)
-	}
-
-	if err != nil {
+		added, err := p.golang.register(c, name, msgp.AppendBytes(nil, nil), "", false)
+		if err != nil {
+			return err
+		}
+		change = p.setup(added)
+	} else if _, _, err := p.golang.unregister(c, name); err != nil {
 		return err
 	}
 
-	_, err = p.sendToPeers(c, peerSet{gdask: true}, op, "name", name, hook.PluginField, nothing, hook.GoField, true)
+	_, err := p.sendToPeers(c, peerSet{}, change)
 	return err
 }
 
@@ -310,16 +329,17 @@ type pluginList struct {
 	order    []string          // names in registration order
 }
 
-// register is like add, and records the plugin in the journal.
+// register is like add, and records the plugin in the journal. It returns nil if nothing changed.
 func (p *pluginList) register(
 	c *request.Call, name string, plugin []byte, program string, idempotent bool,
-) (added bool, err error) {
+) (added *uploads.Upload, err error) {
 	u := &uploads.Upload{ID: p.id, Plugin: record.Plugin{Program: program, Plugin: slices.Clone(plugin)}}
 	u.Name = name
 
 	err = c.Commit(func(l *loop.Loop) {
-		added = p.add(name, u.Plugin.Plugin, program, idempotent)
-		if added {
+		changed := p.add(name, u.Plugin.Plugin, program, idempotent)
+		if changed {
+			added = u
 			l.Session().Uploads().Register(l.Session().Now(), u)
 		}
 	})

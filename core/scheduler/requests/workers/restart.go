@@ -42,6 +42,7 @@ type workerRestart struct {
 	strict  bool          // fail if a worker does not stop or start in time
 
 	workers      []*session.Worker // workers with a nanny to restart them
+	nannies      []request.Target  // parallel to workers
 	expected     int               // number of workers before the restart
 	withoutNanny []string          // closed and not restarted
 	outcomes     map[string]string
@@ -101,9 +102,18 @@ func restartAndWait(c *request.Call, names []string, strict bool) (map[string]st
 	ctx, cancel := context.WithTimeout(c.Ctx, r.timeout)
 	defer cancel()
 
+	missed, err := c.AwaitWorkers(names, r.timeout/2)
+	if err != nil {
+		return nil, err
+	}
+	for _, address := range missed {
+		r.outcomes[address] = restartTimedOut
+	}
+
 	if err := c.Loop.Do(ctx, func() { r.selectWorkers(names) }); err != nil {
 		return nil, err
 	}
+	missed = slices.DeleteFunc(missed, func(address string) bool { return r.outcomes[address] == restartRemoved })
 
 	if names != nil {
 		r.saveResults(ctx)
@@ -111,6 +121,10 @@ func restartAndWait(c *request.Call, names []string, strict bool) (map[string]st
 
 	if err := r.killWorkers(ctx); err != nil {
 		return nil, err
+	}
+	if strict && len(missed) > 0 {
+		return nil, message.PythonError("TimeoutError", "these workers have lost contact with the scheduler and "+
+			"were not restarted: %s; restart them if they return", strings.Join(missed, ", "))
 	}
 	if !c.Bool("wait_for_workers", true) {
 		return r.outcomes, nil
@@ -126,12 +140,18 @@ func (r *workerRestart) selectWorkers(names []string) {
 
 	var restarted []string
 	for _, w := range l.Session().FindWorkers(names) {
+		if r.outcomes[w.Address] == restartTimedOut && w.Nanny != "" { // absent; one without a nanny closes if it returns
+			r.expected--
+			continue
+		}
+
 		restarted = append(restarted, w.Address)
 		w.ExpectedExit = true
 		w.Departure = "it was asked to restart"
 
 		if w.Nanny != "" {
 			r.workers = append(r.workers, w)
+			r.nannies = append(r.nannies, r.ToNanny(w))
 			continue
 		}
 
@@ -194,15 +214,10 @@ func (r *workerRestart) saveResults(ctx context.Context) {
 // killWorkers asks the nannies to kill their workers, then removes the workers. In strict
 // mode it fails if a nanny does not confirm in time.
 func (r *workerRestart) killWorkers(ctx context.Context) error {
-	targets := make([]request.Target, len(r.workers))
-	for i, w := range r.workers {
-		targets[i] = r.ToNanny(w)
-	}
-
 	killCtx, cancel := r.WithRequestTimeout(ctx) // a nanny responds quickly unless it hangs
 	defer cancel()
 
-	_, errs := r.CallAll(killCtx, targets, "kill", "reason", "scheduler-restart")
+	_, errs := r.CallAll(killCtx, r.nannies, "kill", "reason", "scheduler-restart")
 	var failed []error
 	var late []string
 	for i, w := range r.workers {

@@ -54,6 +54,10 @@ func (w *Workers) RetireWorkers(c *request.Call) (any, error) {
 
 	if !r.workerLeaves && len(names) > 0 {
 		recordWorkers(c, status.Retired, "asked to retire", names)
+
+		if _, err := c.AwaitWorkers(names, r.timeout); err != nil {
+			return nil, err
+		}
 	}
 
 	if err := w.retire(c, &r); err != nil {

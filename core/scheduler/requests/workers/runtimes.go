@@ -2,7 +2,6 @@ package workers
 
 import (
 	"cmp"
-	"errors"
 	"maps"
 	"slices"
 
@@ -10,7 +9,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state"
-	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/core/scheduler/uploads"
 )
 
 func (w *Workers) runtimeHandlers() request.Handlers {
@@ -45,8 +44,8 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 	versions := message.Clone(c.Opaque("versions"))
 	extra := message.Clone(c.Opaque("extra"))
 	var invalid error
-	var started *request.Target // set if the worker has just started Python
-	withheld := forwardsLogs
+	var started request.Target
+	var withheld []*uploads.Upload // set if the worker has just started Python
 	err := c.Change(func(l *loop.Loop) {
 		switch worker := l.Session().Worker(address); {
 		case worker == nil:
@@ -56,10 +55,10 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 			before := worker.StartedPython()
 			invalid = l.StartedRuntime(worker, runtime, versions, extra)
 			if !before && worker.StartedPython() {
-				started = new(request.ToWorker(worker))
-				if worker.NeedsPlugins {
-					withheld = nil // all
-				}
+				started = request.ToWorker(worker)
+				_, withheld = l.Session().Uploads().Difference(address, func(id uploads.ID) bool {
+					return id.Role == uploads.Worker && !id.Go && (worker.NeedsPlugins || forwardsLogs(id.Name))
+				})
 			}
 		}
 	})
@@ -67,22 +66,11 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	if started != nil { // before responding, since the worker's first task waits for the response
-		if err := w.plugins.installWithheld(c, *started, withheld); err != nil {
+	for _, u := range withheld { // before responding, since the worker's first task waits for the response
+		if err := w.plugins.push(c, started, w.plugins.setup(u)); err != nil {
 			c.Log.Warn("failed to install plugins in a worker's Python process", "worker", address, "error", err)
 		}
 	}
 
 	return "OK", invalid
-}
-
-// installWithheld sends a worker or nanny the Python plugins that it did not get when it
-// registered. If withheld is not nil, it selects them.
-func (p *plugins) installWithheld(c *request.Call, to request.Target, withheld func(name string) bool) error {
-	var errs []error
-	err := p.python.message(nil, withheld).Each(func(name string, plugin wire.Opaque) {
-		_, failed := c.CallAll(c.Ctx, []request.Target{to}, p.addOp, "name", name, "plugin", plugin)
-		errs = append(errs, failed...)
-	})
-	return errors.Join(append(errs, err)...)
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/uploads"
-	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -30,18 +29,9 @@ func (w *Workers) WithdrawPlugin(u *uploads.Upload) {
 
 // InstallPlugin sets up a stored plugin on the workers or nannies with the given addresses.
 func (w *Workers) InstallPlugin(ctx context.Context, u *uploads.Upload, addresses map[string]bool) error {
-	field := "plugin"
-	if u.Go {
-		field = hook.PluginField
-	}
-	fields := []any{"name", u.Name, field, wire.Opaque{Raw: u.Plugin.Plugin}}
-	if u.Plugin.Program != "" {
-		fields = append(fields, hook.ProgramField, u.Plugin.Program)
-	}
-
 	p := w.pluginsOf(u)
-	to := peerSet{gdask: u.Go, started: forwardsLogs(u.Name), only: addresses}
-	responses, err := p.sendToPeers(w.scheduler.NewCall(ctx), to, p.addOp, fields...)
+	to := peerSet{present: true, started: forwardsLogs(u.Name), only: addresses}
+	responses, err := p.sendToPeers(w.scheduler.NewCall(ctx), to, p.setup(u))
 	if err != nil {
 		return err
 	}
@@ -50,7 +40,9 @@ func (w *Workers) InstallPlugin(ctx context.Context, u *uploads.Upload, addresse
 
 // UninstallPlugin tears down a stored plugin on all workers or nannies.
 func (w *Workers) UninstallPlugin(ctx context.Context, u *uploads.Upload) error {
-	_, err := w.pluginsOf(u).uninstall(w.scheduler.NewCall(ctx), u.Name, u.Go)
+	p := w.pluginsOf(u)
+	to := peerSet{present: true, started: forwardsLogs(u.Name)}
+	_, err := p.sendToPeers(w.scheduler.NewCall(ctx), to, p.teardown(u.Name, u.Go))
 	return err
 }
 
@@ -64,11 +56,17 @@ func setupErrors(responses any) error {
 	var failures []error
 	byAddress := wire.Opaque{Raw: encoded}
 	err = byAddress.Each(func(address string, response wire.Opaque) {
-		outcome, _ := response.Field("status")
-		if outcome.Text() == "error" {
-			text, _ := response.Field("exception_text")
-			failures = append(failures, fmt.Errorf("%s: %s", address, message.Text(text)))
-		}
+		failures = append(failures, setupError(address, response))
 	})
 	return errors.Join(append(failures, err)...)
+}
+
+func setupError(address string, response wire.Opaque) error {
+	outcome, _ := response.Field("status")
+	if outcome.Text() != "error" {
+		return nil
+	}
+
+	text, _ := response.Field("exception_text")
+	return fmt.Errorf("%s: %s", address, message.Text(text))
 }

@@ -21,6 +21,7 @@ import (
 type Workers struct {
 	scheduler             *request.Scheduler
 	plugins, nannyPlugins *plugins
+	syncing               map[*session.Worker]bool // see SyncPlugins; owned by the loop
 	Programs              *programs.Programs
 	SkipRetirement        atomic.Bool // all workers are closing, so data need not be moved
 }
@@ -29,8 +30,9 @@ type Workers struct {
 func New(s *request.Scheduler) *Workers {
 	w := &Workers{
 		scheduler:    s,
-		plugins:      &plugins{addOp: "plugin-add", removeOp: "plugin-remove"},
-		nannyPlugins: &plugins{addOp: "plugin_add", removeOp: "plugin_remove", nannies: true},
+		plugins:      &plugins{addOp: "plugin-add", removeOp: "plugin-remove", inFlight: map[string]int{}},
+		nannyPlugins: &plugins{addOp: "plugin_add", removeOp: "plugin_remove", nannies: true, inFlight: map[string]int{}},
+		syncing:      map[*session.Worker]bool{},
 		Programs:     programs.New(s.Options.Programs, programCluster{s}, s.Log),
 	}
 	w.plugins.golang.id = uploads.ID{Role: uploads.Worker, Go: true}
@@ -55,6 +57,19 @@ var workerHandlers = request.Handlers{
 	"set_resources":    setResources,
 	"ncores":           request.PerWorker(ncores),
 	"ncores_running":   runningCores,
+	"await_workers":    awaitWorkers,
+}
+
+// awaitWorkers lets a client wait for absent workers before it selects workers itself.
+func awaitWorkers(c *request.Call) (any, error) {
+	names, err := c.WorkerNames()
+	if err != nil {
+		return nil, err
+	}
+
+	defer c.CancelOnDisconnect()()
+	_, err = c.AwaitTargets(names, false)
+	return nil, err
 }
 
 // unregister handles the message that a closing worker, or its nanny, sends.

@@ -58,11 +58,16 @@ func TestPlugins_StoredByName(t *testing.T) {
 	}
 }
 
+type noPlugins struct{ loop.RequestServer }
+
+func (noPlugins) SyncPlugins(*session.Worker, bool) {}
+
 // A retirement may have to wait for others. A worker that reconnects during the wait is
 // still retired.
 func TestRetire_ReconnectedWorker(t *testing.T) {
 	l := loop.New(t.Context(), new(sync.WaitGroup), options.DefaultOptions(),
 		logs.New(hclog.NewNullLogger(), "test", 100, nil), func() {})
+	l.Attach(noPlugins{}, nil)
 	lost := &session.Worker{Address: "tcp://127.0.0.1:1", Removed: true}
 	back := session.NewWorker(time.Now(), &wire.RegisterWorker{Address: lost.Address}, session.Origin{}, nil)
 	if refusal := l.Session().AddWorker(back); refusal != "" {

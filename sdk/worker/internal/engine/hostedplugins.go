@@ -19,7 +19,8 @@ func (w *Worker) changeHostedPlugin(ctx context.Context, op, name string, reques
 	var err error
 	switch {
 	case op == "plugin-remove":
-		reply, hosted, err = w.programs.RemovePlugin(ctx, name, request)
+		isGo := func(program string) bool { return program != PythonHost }
+		reply, hosted, err = w.programs.RemovePlugin(ctx, isGo, name, request)
 	case isOther:
 		reply, err = w.programs.AddPlugin(ctx, program, name, request)
 		hosted = true

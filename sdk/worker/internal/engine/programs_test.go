@@ -244,6 +244,9 @@ func TestProgramHost_Plugins(t *testing.T) {
 		t.Fatalf("%v: %v", status, field(t, o, "exception_text"))
 	}
 
+	removal, _ := wire.NewRequest("plugin-remove", "name", "p")
+	_, _ = w.python.changePlugin(t.Context(), removal) // concerns only a Python plugin with that name
+
 	w.post([]wire.Msg{compute("a task")})
 	awaitLog(t, w, lines, "plugin follows a task from")
 

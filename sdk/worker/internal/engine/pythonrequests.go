@@ -168,7 +168,8 @@ func (p *pythonProcess) changePlugin(ctx context.Context, m wire.Msg) (wire.Opaq
 		return p.w.programs.AddPlugin(ctx, PythonHost, name.Text(), body)
 	}
 
-	reply, found, err := p.w.programs.RemovePlugin(ctx, name.Text(), body)
+	isPython := func(program string) bool { return program == PythonHost }
+	reply, found, err := p.w.programs.RemovePlugin(ctx, isPython, name.Text(), body)
 	if err == nil && !found { // Dask also keeps plugins whose setup failed
 		return p.send(ctx, m)
 	}

@@ -123,14 +123,15 @@ func (h *programHost) addPlugins() {
 }
 
 // RemovePlugin removes the named worker plugin from all hosts of the program that has it,
-// and reports whether any program did. The body is a plugin-remove request.
+// and reports whether any program did. The body is a plugin-remove request. Only the programs
+// that match are searched, since a Go plugin and a Python plugin may share a name.
 func (p *Programs) RemovePlugin(
-	ctx context.Context, name string, body wire.Opaque,
+	ctx context.Context, match func(program string) bool, name string, body wire.Opaque,
 ) (reply wire.Opaque, found bool, err error) {
 	p.mu.Lock()
 	var programHosts []*programHost
-	for _, prog := range p.started {
-		if slices.ContainsFunc(prog.plugins, func(other plugin) bool { return other.name == name }) {
+	for program, prog := range p.started {
+		if match(program) && slices.ContainsFunc(prog.plugins, func(other plugin) bool { return other.name == name }) {
 			found = true
 			prog.removePlugin(name)
 			programHosts = append(programHosts, prog.programHosts...)

@@ -1,0 +1,21 @@
+package loop
+
+import "github.com/gdask/gdask/core/scheduler/session"
+
+// Hold keeps back the messages for a worker, and with them its new tasks, until release is called on the loop.
+func (l *Loop) Hold(w *session.Worker) (release func()) {
+	out := &workerLinkOf(w).out
+	out.held = true
+
+	return func() {
+		out.held = false
+		out.send()
+		l.peersChanged.Notify()
+	}
+}
+
+// IsHeld reports whether [Loop.Hold] is in effect. It must be called on the loop.
+func (l *Loop) IsHeld(address string) bool {
+	w := l.session.Worker(address)
+	return w != nil && workerLinkOf(w).out.held
+}

@@ -1,0 +1,212 @@
+package workers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/loop"
+	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
+	"github.com/gdask/gdask/core/scheduler/uploads"
+	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// syncTimeout is how long a returning worker may take for each plugin. It allows for installing packages.
+const syncTimeout = 10 * time.Minute
+
+// pluginChange is a request that sets up or tears down a plugin.
+type pluginChange struct {
+	uploads.ID
+	version int64 // that the peer has afterwards
+	op      string
+	fields  []any
+}
+
+func (p *plugins) setup(u *uploads.Upload) pluginChange {
+	field := "plugin"
+	if u.Go {
+		field = hook.PluginField
+	}
+
+	fields := []any{"name", u.Name, field, wire.Opaque{Raw: u.Plugin.Plugin}}
+	if u.Plugin.Program != "" {
+		fields = append(fields, hook.ProgramField, u.Plugin.Program)
+	}
+	return pluginChange{ID: u.ID, version: u.Version(), op: p.addOp, fields: fields}
+}
+
+func (p *plugins) teardown(name string, gdask bool) pluginChange {
+	change := pluginChange{ID: p.forPeers(gdask).id, op: p.removeOp, fields: []any{"name", name}}
+	change.Name = name
+	if gdask { // the peer may also have a Python plugin with this name
+		change.fields = append(change.fields, hook.GoField, true)
+	}
+	return change
+}
+
+// deliver sends a change to the targets, and records which of them have it. A failed setup counts,
+// so that it is not repeated whenever the worker returns.
+func (p *plugins) deliver(c *request.Call, targets []request.Target, change pluginChange) ([]wire.Opaque, []error) {
+	catalog := c.Loop.Session().Uploads()
+	m, invalid := wire.NewRequest(change.op, change.fields...)
+
+	return request.ForEach(targets, func(t request.Target) (wire.Opaque, error) {
+		if invalid != nil {
+			return wire.Opaque{}, invalid
+		}
+		if t.Absent {
+			return wire.Opaque{}, t.AbsentError()
+		}
+
+		c.Loop.Post(func() {
+			p.inFlight[t.Address]++
+			catalog.SetInstalled(t.Address, change.ID, uploads.Unconfirmed)
+		})
+
+		response, err := c.Send(c.Ctx, t, m)
+		c.Loop.Post(func() {
+			if request.HasResponded(err) {
+				catalog.SetInstalled(t.Address, change.ID, change.version)
+			}
+
+			p.inFlight[t.Address]--
+			if p.inFlight[t.Address] == 0 {
+				delete(p.inFlight, t.Address)
+				p.delivered.Notify()
+			}
+		})
+		return response, err
+	})
+}
+
+// accepts reports whether a plugin belongs on a worker or, for nanny plugins, on its nanny.
+func (p *plugins) accepts(w *session.Worker, id uploads.ID) bool {
+	switch {
+	case id.Role != p.python.id.Role:
+		return false
+	case p.nannies && !id.Go && (w.PythonBanned || w.Standby):
+		return false
+	case p.nannies:
+		return w.Nanny != "" && (w.GDask == id.Go || w.HybridNanny)
+	case id.Go:
+		return w.GDask
+	}
+	return w.SpeaksPython()
+}
+
+// assignedTo selects the plugins that a worker must have now. It gets the others when it starts Python.
+func (p *plugins) assignedTo(w *session.Worker) func(uploads.ID) bool {
+	return func(id uploads.ID) bool {
+		withheld := !p.nannies && !id.Go && (forwardsLogs(id.Name) || w.NeedsPlugins) && !w.StartedPython()
+		return p.accepts(w, id) && !withheld
+	}
+}
+
+// isReturning reports whether a worker had finished starting before it registered.
+func isReturning(w *session.Worker) bool {
+	return !slices.Contains([]string{"", "init", "starting"}, w.Registration.Status)
+}
+
+// SyncPlugins implements loop.RequestServer. Workers and nannies compare plugins only by name, so
+// the scheduler tracks what they have and sends them the difference.
+func (w *Workers) SyncPlugins(worker *session.Worker, registered bool) {
+	s := w.scheduler
+	if registered && !isReturning(worker) {
+		if session.WorkerPeer(worker.Registration).LastEpoch.IsZero() { // another process may have had the address
+			s.Loop.Session().Uploads().Forget(worker.Address)
+		}
+		s.Loop.Session().Uploads().Assign(worker.Address, w.plugins.assignedTo(worker))
+	}
+	if w.syncing[worker] || w.nextStep(worker) == nil {
+		return
+	}
+
+	w.syncing[worker] = true
+	release := s.Loop.Hold(worker)
+	s.Log.Info("holding a worker's tasks until its plugins are up to date", "worker", worker.Address)
+
+	s.Background.Go(func() {
+		err := w.runSteps(worker)
+		s.Loop.Post(func() {
+			if err != nil && !worker.Removed {
+				s.Loop.Session().ReportLoss(fmt.Sprintf("failed to update the plugins of worker %s: %v; "+
+					"register them again, or run `gdask restart`", worker.Name, err))
+			}
+			delete(w.syncing, worker)
+			release()
+		})
+	})
+}
+
+// runSteps compares again after each step, since clients may change the plugins meanwhile.
+func (w *Workers) runSteps(worker *session.Worker) error {
+	s := w.scheduler
+	for {
+		step, err := request.Query(s.NewCall(s.Lifetime), func(*loop.Loop) syncStep { return w.nextStep(worker) })
+		if err != nil || step == nil {
+			return err
+		}
+
+		ctx, cancel := context.WithTimeout(s.Lifetime, syncTimeout) // a nanny plugin may replace the worker
+		err = step(s.NewCall(ctx))
+		cancel()
+		if err != nil {
+			return err
+		}
+	}
+}
+
+type syncStep func(*request.Call) error
+
+// nextStep returns nil if a worker and its nanny are up to date. It must be called on the loop.
+func (w *Workers) nextStep(worker *session.Worker) syncStep {
+	if worker.Removed {
+		return nil
+	}
+
+	s := w.scheduler
+	step := w.nannyPlugins.nextStep(s.Loop, worker, s.ToNanny(worker))
+	if step != nil {
+		return step
+	}
+	return w.plugins.nextStep(s.Loop, worker, request.ToWorker(worker))
+}
+
+func (p *plugins) nextStep(l *loop.Loop, worker *session.Worker, to request.Target) syncStep {
+	stale, missing := l.Session().Uploads().Difference(to.Address, p.assignedTo(worker))
+	switch {
+	case p.inFlight[to.Address] > 0:
+		delivered := p.delivered.Next()
+		return func(c *request.Call) error {
+			select {
+			case <-delivered:
+				return nil
+			case <-c.Ctx.Done():
+				return c.Ctx.Err()
+			}
+		}
+	case len(stale) > 0:
+		return func(c *request.Call) error { return p.push(c, to, p.teardown(stale[0].Name, stale[0].Go)) }
+	case len(missing) > 0:
+		return func(c *request.Call) error { return p.push(c, to, p.setup(missing[0])) }
+	}
+	return nil
+}
+
+// push delivers a change that no client is waiting for. As on a new worker, a failed setup is only logged.
+func (p *plugins) push(c *request.Call, to request.Target, change pluginChange) error {
+	responses, errs := p.deliver(c, []request.Target{to}, change)
+	if !request.HasResponded(errs[0]) {
+		return fmt.Errorf("plugin %s: %w", change.Name, errs[0])
+	}
+
+	failure := errors.Join(errs[0], setupError(to.Address, responses[0]))
+	if failure != nil && change.op == p.addOp {
+		c.Log.Warn("plugin failed", "plugin", change.Name, "error", failure)
+	}
+	return nil
+}
