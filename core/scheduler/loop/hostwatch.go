@@ -130,7 +130,7 @@ func (h *hostWatch) checkHost(ctx context.Context) {
 	}
 }
 
-// isRunning reports whether the worker completes a handshake. It tries once for each value of heard.
+// isRunning reports whether the worker starts a handshake. It tries once for each value of heard.
 func (h *hostWatch) isRunning(ctx context.Context, heard time.Time) bool {
 	if heard.Equal(h.checkedAt) {
 		return h.running
@@ -145,15 +145,13 @@ func (h *hostWatch) isRunning(ctx context.Context, heard time.Time) bool {
 	if err != nil {
 		return false
 	}
+	defer func() { _ = nc.Close() }()
+	defer context.AfterFunc(ctx, func() { _ = nc.Close() })()
 
-	c, err := wire.NewConn(ctx, nc, h.link.l.options.Wire)
-	if err != nil {
-		return false
-	}
-
-	_ = c.Close()
-	h.running = true
-	return true
+	// Nothing is sent, since the worker would log an abandoned handshake as a failure to authenticate.
+	n, _ := nc.Read(make([]byte, 1))
+	h.running = n > 0
+	return h.running
 }
 
 // post calls f on the loop, unless the worker has been removed or has a new connection by then.

@@ -12,12 +12,12 @@ from __future__ import annotations
 
 import array
 import collections
-import contextlib
 import io
 import os
 import select
 import socket
 import struct
+import sys
 import threading
 import time
 from typing import Any, Callable, Optional
@@ -102,9 +102,11 @@ class Connection:
         self.socket = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
         self.socket.connect(path)
         for option in (socket.SO_SNDBUF, socket.SO_RCVBUF):
-            with contextlib.suppress(OSError):  # a refusal only costs speed
+            try:
                 if self.socket.getsockopt(socket.SOL_SOCKET, option) < SOCKET_BUFFER // 8:
                     self.socket.setsockopt(socket.SOL_SOCKET, option, SOCKET_BUFFER)
+            except OSError as error:  # a refusal only costs speed
+                print(f"gdask: failed to enlarge socket buffer: {error}", file=sys.stderr)
         self.received = Input(self.socket)
         self.input = io.BufferedReader(self.received, 64 << 10)
         self.shares_memory = False  # the worker can read it

@@ -98,11 +98,12 @@ func (w *Worker) checkHeartbeat(interval, unanswered time.Duration) time.Duratio
 	total := unanswered + interval + min(time.Since(start), timeout)
 	switch {
 	case total > limit:
-		w.logs.Warn("scheduler is not responding to heartbeats; reconnecting", "silent for", total.Round(time.Second))
+		w.logs.Warn("scheduler is not responding to heartbeats; reconnecting",
+			"silent for", total.Round(time.Second).String())
 		w.closeSession()
 		return 0
 	case total > heartbeatTimeout && unanswered <= heartbeatTimeout:
-		w.logs.Warn("scheduler is not responding to heartbeats, but its host is up; waiting", "timeout", limit)
+		w.logs.Warn("scheduler is not responding to heartbeats, but its host is up; waiting", "timeout", limit.String())
 	}
 	return total
 }
