@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -53,6 +54,20 @@ func TestAbsence_RequiresGraceAndGDaskWorker(t *testing.T) {
 		h.DisconnectWorker(w, h.Now(), "connection closed")
 		if !w.Removed {
 			t.Errorf("grace %v, gdask %t: the worker is kept", grace, gdask)
+		}
+	}
+}
+
+func TestAbsence_IncludesWorkersOfIdlePredecessor(t *testing.T) {
+	saved := new(record.State)
+	saved.Apply(record.Workers.Put("w", record.Worker{Name: "w"}))
+	h := newHarness(t, Config{Journaled: true, WorkerGrace: time.Minute})
+	h.Recover(wire.Epoch{Cluster: "a", Number: 2}, Saved{State: saved})
+
+	for _, want := range []int{1, 0} {
+		h.run(50 * time.Second)
+		if absent := h.AbsentWorkers(); len(absent) != want {
+			t.Errorf("absent: %v, want %d", absent, want)
 		}
 	}
 }

@@ -36,7 +36,7 @@ func (s *shared) holdersFor(w *worker, t *task) []string {
 	var direct []string
 	for i := 0; i < t.whoHas.len() && len(direct) < maxAddresses; i++ {
 		holder := t.whoHas.at((i + int(t.waiters)) % t.whoHas.len())
-		if !s.links.get(w, holder).isBroken() {
+		if !holder.absent && !s.links.get(w, holder).isBroken() {
 			direct = append(direct, holder.address)
 		}
 	}

@@ -248,6 +248,7 @@ func (r *stealRun) findVictims() {
 	var saturated, busy, always []*worker
 	for _, w := range r.workers.list {
 		switch {
+		case w.absent: // it cannot answer
 		case w.status == statusPaused:
 			if w.expectedSlots() > 0 {
 				always = append(always, w)

@@ -31,15 +31,15 @@ func (w *Worker) resumeOrRegister(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 		return nil, err
 	}
 
-	switch reply.Status {
-	case "OK":
+	switch {
+	case reply.Status == "OK":
 		c.SetWriteTimeout(w.pauseLimit())
 		err = stream.Resume(c, reply.Received)
 		if err != nil {
 			w.abandonStream(stream)
 		}
 		return reply, err
-	case "closed":
+	case reply.Status == "closed", isLeaving(w.Status()): // no scheduler would complete its retirement
 		w.handleControlMessage(&wire.CloseWorker{Reason: "scheduler-retire"})
 		return nil, &refusedError{"the worker was retired"}
 	}

@@ -65,3 +65,14 @@ func TestResume_ExitsIfRetired(t *testing.T) {
 		}
 	})
 }
+
+func TestResume_RetiringWorkerDoesNotRegister(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := interruptStream(t, "missing")
+		o.NextSession().Send(&wire.WorkerStatusChange{Status: "closing_gracefully"})
+		synctest.Wait()
+
+		o.CloseConns()
+		waitStopped(t, o.worker)
+	})
+}
