@@ -61,7 +61,8 @@ var keyGroups = []keyGroup{
 	{"Failures, restarts and idle clusters",
 		"See [Handle errors](failures.md) and [Restart and upgrade a scheduler](restarts.md).",
 		`distributed.scheduler.allowed-failures distributed.scheduler.worker-ttl cluster.death-timeout
-		scheduler.client-grace scheduler.state-directory scheduler.journal scheduler.journal-name
+		scheduler.worker-grace scheduler.client-grace
+		scheduler.state-directory scheduler.journal scheduler.journal-name
 		scheduler.start-empty scheduler.batch-directory
 		distributed.scheduler.idle-timeout scheduler.watchdog
 		distributed.scheduler.locks distributed.scheduler.events-cleanup-delay distributed.scheduler.validate`},
