@@ -157,6 +157,7 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 			State:        found.State,
 			Last:         found.Last,
 			Incomplete:   found.Incomplete,
+			Address:      s.Address(),
 			OtherWorkers: oldWorkers,
 		}
 		needed = s.loop.Recover(j, epoch, saved)

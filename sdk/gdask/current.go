@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/internal/client"
+	"github.com/gdask/gdask/sdk/internal/lease"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -44,14 +45,13 @@ func TaskClient(ctx context.Context) (*Client, error) {
 		return nil, errors.New("gdask: TaskClient requires the context passed to a task; use NewClient outside tasks")
 	}
 
-	dialCtx, cancel := context.WithTimeout(ctx, 30*time.Second)
-	defer cancel()
-
+	holder, _ := ctx.Value(lease.TaskKey{}).(lease.Task)
 	c := newClient(ClientOptions{})
-	connection, err := client.Dial(dialCtx, scope.Scheduler(), client.Settings{
+	connection, err := dialFromTask(ctx, scope, client.Settings{
 		Transports:       scope.Transports(),
 		Name:             "task",
 		Worker:           scope.Worker(),
+		Task:             holder,
 		CallsRefused:     c.logRefusedCalls,
 		ReconnectTimeout: taskReconnectTimeout,
 	})
@@ -65,6 +65,25 @@ func TaskClient(ctx context.Context) (*Client, error) {
 	c.parentTask = scope.Key()
 	c.afterClose = func() { _ = scope.Rejoin(ctx) }
 	return c, nil
+}
+
+// dialFromTask waits up to 5 minutes for a scheduler that is paused, down or cut off.
+func dialFromTask(ctx context.Context, scope *worker.Scope, settings client.Settings) (*client.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute)
+	defer cancel()
+
+	for {
+		dialCtx, cancel := context.WithTimeout(ctx, 30*time.Second)
+		connection, err := client.Dial(dialCtx, scope.Scheduler(), settings)
+		cancel()
+
+		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+			return connection, err
+		}
+
+		scope.Secede() // a task with a slot would postpone the worker's death timeout
+		scope.Logger().Warn("task is still waiting for the scheduler", "key", scope.Key().Short(), "error", err)
+	}
 }
 
 // Worker gives tasks, actor methods and plugins access to the worker they run on.

@@ -7,6 +7,7 @@ import (
 	"github.com/gdask/gdask/sdk/actor"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/internal/client"
+	"github.com/gdask/gdask/sdk/internal/lease"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -95,6 +96,7 @@ var (
 	ErrNotFound = client.ErrNotFound // no such queue, dataset or metadata
 	ErrExists   = client.ErrExists   // dataset already exists
 	ErrNotHeld  = client.ErrNotHeld  // lock or lease already released, or revoked by the scheduler
+	ErrLockLost = lease.ErrLost      // why the context of a lock's holder was cancelled
 )
 
 // Errors returned by operations on futures.
@@ -169,6 +171,7 @@ func registerBuiltinErrors() error {
 		knownerrors.Register("gdask.ErrNotFound", ErrNotFound),
 		knownerrors.Register("gdask.ErrExists", ErrExists),
 		knownerrors.Register("gdask.ErrNotHeld", ErrNotHeld),
+		knownerrors.Register("gdask.ErrLockLost", ErrLockLost),
 		knownerrors.Register("gdask.ErrReleased", ErrReleased),
 		knownerrors.Register("gdask.ErrNoneLeft", ErrNoneLeft),
 		knownerrors.Register("gdask.ErrReschedule", ErrReschedule),

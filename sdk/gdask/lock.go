@@ -9,8 +9,9 @@ import (
 // A Lock is a distributed lock shared by all Go and Python clients and tasks that use the
 // same name. Waiters acquire it in FIFO order.
 //
-// A client's locks are released when it is closed or lost. If the scheduler mistakes a
-// slow client for a lost one, that client's Unlock fails with [ErrNotHeld].
+// A client's locks are released when it is closed or lost. Before the scheduler gives up on a
+// holder that is still running, the holder's task is cancelled, to run again later, and so is [Lock.Context].
+// Unlock then fails with [ErrNotHeld], but must still be called.
 type Lock struct{ s *client.Semaphore }
 
 // NewLock returns the lock with the given name. If name is empty, a unique name is generated.
@@ -24,6 +25,13 @@ func (l *Lock) Lock(ctx context.Context) error { return l.s.Acquire(ctx) }
 
 // TryLock tries to acquire the lock without waiting and reports whether it succeeded.
 func (l *Lock) TryLock(ctx context.Context) (bool, error) { return l.s.TryAcquire(ctx) }
+
+// Context returns a context for work that needs the lock. Call it after acquiring the lock. It is cancelled
+// with a cause that matches [ErrLockLost] before the scheduler can pass the lock on, and with [ErrNotHeld] by
+// Unlock. Schedulers of earlier releases give no notice, so with them it is cancelled only afterward, if at all.
+func (l *Lock) Context(parent context.Context) (context.Context, context.CancelFunc) {
+	return l.s.Context(parent)
+}
 
 // Unlock releases the lock.
 func (l *Lock) Unlock(ctx context.Context) error { return l.s.Release(ctx) }
@@ -52,6 +60,11 @@ func (m *MultiLock) LockAny(ctx context.Context, n int) error { return m.m.Lock(
 
 // TryLock tries to acquire all of the locks without waiting and reports whether it succeeded.
 func (m *MultiLock) TryLock(ctx context.Context) (bool, error) { return m.m.TryLock(ctx, 0) }
+
+// Context is like [Lock.Context].
+func (m *MultiLock) Context(parent context.Context) (context.Context, context.CancelFunc) {
+	return m.m.Context(parent)
+}
 
 // Unlock releases the locks acquired by Lock, LockAny or TryLock.
 func (m *MultiLock) Unlock(ctx context.Context) error { return m.m.Unlock(ctx) }

@@ -26,6 +26,11 @@ func (s *Semaphore) Acquire(ctx context.Context) error { return s.s.Acquire(ctx)
 // TryAcquire tries to acquire a lease without waiting and reports whether it succeeded.
 func (s *Semaphore) TryAcquire(ctx context.Context) (bool, error) { return s.s.TryAcquire(ctx) }
 
+// Context is like [Lock.Context]. It lasts until a lease acquired through s is lost, or all are released.
+func (s *Semaphore) Context(parent context.Context) (context.Context, context.CancelFunc) {
+	return s.s.Context(parent)
+}
+
 // Release releases the oldest lease that was acquired through s.
 func (s *Semaphore) Release(ctx context.Context) error { return s.s.Release(ctx) }
 

@@ -232,6 +232,9 @@ func (b *batch) newAttempt(worker string, o *wire.Outcome) record.BatchAttempt {
 		Interruptions: b.interruptions[index],
 	}
 
+	if t.state == pending && b.causes.get(t.cause).warning == overlapWarning {
+		a.Warning = overlapWarning
+	}
 	if seconds := o.Stop - o.Start; seconds >= 0 && seconds < math.MaxInt32 {
 		a.Start = o.Start
 		a.Seconds = float32(seconds)

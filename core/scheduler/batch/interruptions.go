@@ -59,6 +59,9 @@ func (m *Machine) recordInterruption(now time.Time, b *batch, id wire.BatchTask,
 	if e.Death != nil {
 		o.Detail = describeLoss(e)
 	}
+	if e.MayContinue {
+		o.Warning = overlapWarning
+	}
 
 	a := b.newAttempt(e.Worker, o)
 	if t := b.task(id.Index); b.active[id.Index].reported { // keep what only the worker knew

@@ -325,6 +325,9 @@ func (m *Machine) apply(b *batch, e *record.BatchEvent) {
 	if e.Lost != nil {
 		b.applyLoss(e.Lost)
 	}
+	if e.Overlap > 0 {
+		b.applyOverlap(e.Overlap)
+	}
 
 	if e.Resume != nil {
 		b.resume(e.Resume)

@@ -253,6 +253,10 @@ type Tick struct {
 	// unresponsive. A task there may be holding the GIL and blocking the rest of its
 	// process, so leases on these hosts do not expire.
 	UnresponsiveHosts []string
+
+	// AbsentHosts has the hosts with a worker or client that is within its grace period. Leases on
+	// these hosts do not expire either, even if their connections have closed.
+	AbsentHosts map[string]bool
 }
 
 // maxTickGap is the longest gap between ticks for which the scheduler is known not to
@@ -267,9 +271,17 @@ func (e Tick) apply(m *Machine) {
 	}
 
 	m.lastTick = m.now
-	if len(e.UnresponsiveHosts) > 0 {
+
+	// The session of an absent peer closes long after its connections.
+	for o, at := range m.disconnected {
+		if e.AbsentHosts[o.Host] && m.now.Sub(at) <= disconnectWindow+e.Stopped {
+			m.disconnected[o] = m.now
+		}
+	}
+
+	if len(e.UnresponsiveHosts)+len(e.AbsentHosts) > 0 {
 		for _, s := range m.semaphores {
-			s.extendUnresponsiveLeases(m, e.UnresponsiveHosts)
+			s.extendUnresponsiveLeases(m, e)
 		}
 	}
 

@@ -139,11 +139,34 @@ func (m *Machine) releaseAll(o Owner) {
 	}
 }
 
+// HoldsLocks reports whether a client holds a lease or a multi-lock.
+func (m *Machine) HoldsLocks(client string) bool {
+	o := Owner{Client: client}
+	for h := range m.holdings[o] {
+		switch h := h.(type) {
+		case *multiLock:
+			if h.acquired {
+				return true
+			}
+		case *semaphore:
+			for _, l := range h.leases {
+				if l.owner == o {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// ErrOwnerLost fails a request that had no effect, so its sender may repeat it after reconnecting.
+var ErrOwnerLost = &Error{Class: "RuntimeError", Text: "the scheduler cancelled this request because its client disconnected"}
+
 // failWaits fails the waiting requests of an owner that has gone away.
 func (m *Machine) failWaits(tickets []Ticket) {
 	for _, t := range tickets {
 		if m.stopWaiting(t) {
-			m.refuse(t, "RuntimeError", "the scheduler cancelled this request because its client disconnected")
+			m.reply(Reply{Ticket: t, Err: ErrOwnerLost})
 		}
 	}
 }

@@ -80,6 +80,7 @@ type lease struct {
 	request   Request   // the request that acquired it
 	ticket    Ticket    // the latest response to that request
 	lost      bool      // its holder carried on while the scheduler did not know of it
+	lapsed    bool      // it expired and was reinstated
 	unclaimed bool      // recovered, and its holder has not been heard from
 }
 
@@ -238,9 +239,11 @@ func (s *semaphore) shortenLeases(m *Machine, o Owner) {
 
 func (e SemaphoreRelease) apply(m *Machine) {
 	id := lockID{e.Name, e.Lease}
+	reportsExpiry := e.Request != Request{} // Dask's own clients expect no error
+
 	switch s := m.semaphores[e.Name]; {
 	case s != nil && s.leases[e.Lease] != nil:
-		lost := s.leases[e.Lease].lost
+		lost := s.leases[e.Lease].lost || (reportsExpiry && s.leases[e.Lease].lapsed)
 		s.releaseLease(m, e.Lease, released)
 		s.grant(m)
 		if lost {
@@ -251,7 +254,8 @@ func (e SemaphoreRelease) apply(m *Machine) {
 		}
 	case m.grantMayBeLost(id): // nothing has been granted since the restart, so it was held all along
 		m.released.add(id, released)
-	case e.Strict || m.released.reasons[id] == unknown:
+	case e.Strict || m.released.reasons[id] == unknown,
+		reportsExpiry && s != nil && m.released.reasons[id] == expired:
 		m.refuse(e.Ticket, "RuntimeError", "semaphore or lock %s: lease %s does not exist: %s",
 			e.Name, e.Lease, m.withCrashHint("it was already released, or its holder was presumed dead"))
 		return
@@ -292,7 +296,7 @@ func (e SemaphoreRefresh) apply(m *Machine) {
 			// The lease expired. Reinstate it if a lease is still free, or if the holder
 			// is a Dask client, which carries on regardless. Counting that lease blocks
 			// new grants until the total is back under the limit.
-			s.addLease(m, &lease{id: id, lost: reason == unknown}, e.Owner)
+			s.addLease(m, &lease{id: id, lost: reason == unknown, lapsed: true}, e.Owner)
 		default:
 			reply.Lost = append(reply.Lost, id)
 			m.logf("lease %s of %s was not refreshed in time and now belongs to another client", id, e.Name)
@@ -402,11 +406,12 @@ func (s *semaphore) extendLeases(d time.Duration) {
 
 // extendUnresponsiveLeases keeps the leases of owners on unresponsive hosts valid for two more
 // refresh intervals, so that an owner that recovers has time to refresh them.
-func (s *semaphore) extendUnresponsiveLeases(m *Machine, hosts []string) {
+func (s *semaphore) extendUnresponsiveLeases(m *Machine, e Tick) {
 	soon := m.now.Add(2 * s.timeout / 5)
 	for _, l := range s.leases {
 		_, disconnected := m.disconnected[l.owner]
-		if !disconnected && !l.until.IsZero() && l.until.Before(soon) && slices.Contains(hosts, l.owner.Host) {
+		isBlocked := !disconnected && slices.Contains(e.UnresponsiveHosts, l.owner.Host)
+		if (isBlocked || e.AbsentHosts[l.owner.Host]) && !l.until.IsZero() && l.until.Before(soon) {
 			l.until = soon
 		}
 	}

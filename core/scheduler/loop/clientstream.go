@@ -17,6 +17,7 @@ import (
 	"github.com/gdask/gdask/sdk/graph"
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -42,16 +43,24 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	// Add the client before replying, since its next requests arrive on other connections.
 	var onWorkers []wire.Opaque
 	var uploadsGate gate
+	var lockGrace time.Duration
 	err := l.Do(l.ctx, func() {
 		r.register(m, done)
 		onWorkers = l.workerVersions()
 		uploadsGate = l.programGate
+		lockGrace = l.session.LockGrace(r.client)
 	})
 	if err != nil {
 		return
 	}
 
 	start := &wire.StreamStart{Epoch: l.session.Epoch(), Lost: l.session.Incomplete()}
+	if c.Peer().GDask > 0 {
+		start.LockGrace = lockGrace.Seconds()
+		if socket := tcpsocket.Of(c.NetConn()); socket != nil {
+			start.Source = socket.RemoteAddr().String()
+		}
+	}
 	if !r.returns && !m.Versions.IsNil() { // a client that returns has been warned, and must not be delayed
 		start.Warning = l.warnVersions(c.Peer(), m.Versions, onWorkers)
 		// That can take seconds. If the scheduler has begun to restart since, it can no longer

@@ -91,7 +91,9 @@ func (s *Session) reportOutcome(w *Worker, o *wire.Outcome) {
 	if !w.reportsStarts {
 		b.machine.WarnOfLegacyWorker(o)
 	}
-	if !b.machine.IsSuperseded(s.machine, w.Address, o.Task) {
+
+	overlaps := o.Status == "" && b.machine.FlagOverlap(s.now, s.machine, w.Address, w.Name, o.Task)
+	if !overlaps && !b.machine.IsSuperseded(s.machine, w.Address, o.Task) {
 		b.machine.Report(s.now, w.Name, o)
 	}
 
@@ -122,6 +124,7 @@ func (s *Session) adoptBatchTasks(w *Worker, running []wire.RunningTask) (strays
 
 	keys := w.Registration.Stopping
 	for _, run := range w.Registration.Running {
+		s.batches.machine.FlagOverlap(s.now, s.machine, w.Address, w.Name, s.batches.machine.TaskOf(run.Key))
 		if _, known := s.machine.State(run.Key); !known || len(running) == 0 {
 			keys = append(keys, run.Key)
 		}

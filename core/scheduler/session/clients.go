@@ -40,6 +40,11 @@ type Client struct {
 	removed        bool
 	liveness
 
+	dialed           string    // address of the last scheduler that it reached
+	orphanOf         *Worker   // its task's worker, once that has been removed
+	revokedAt        time.Time // an orphan's last message that can have renewed its lease
+	newestConnection int       // see AdmitRequest
+
 	resumes  bool  // it numbers its messages, and asked to be kept across disconnects
 	received int64 // numbered messages handled, across all connections
 }
@@ -121,6 +126,7 @@ const maxProcessText = 200
 
 func (s *Session) describeClient(client *Client, m *wire.RegisterClient) {
 	client.Program = textutil.ShortenName(m.Process, maxProcessText)
+	client.dialed = s.coordination.address
 	client.weight = m.Weight
 	s.Apply(state.AddClient{ID: m.Client, Program: client.Program, Weight: m.Weight})
 	s.recordClient(client)
@@ -134,11 +140,11 @@ func (s *Session) ClientDisconnected(c *Client, link Link, closed bool) {
 	}
 	c.link = nil
 
-	if closed || c.closeSent {
+	if closed || c.closeSent || s.isFinishedOrphan(c) {
 		s.removeClient(c, "closed")
 		return
 	}
-	if !c.Reconnects() || s.config.ClientGrace < 0 {
+	if !c.Reconnects() || (s.config.ClientGrace < 0 && !s.holdsLocks(c)) {
 		s.addClientEvent(c, status.ClientLost, lostConnection+s.released(c))
 		s.removeClient(c, "closed")
 		return
@@ -151,7 +157,7 @@ func (s *Session) ClientDisconnected(c *Client, link Link, closed bool) {
 	if s.exitsWithWorker(c) {
 		level = hclog.Debug
 	}
-	s.log(level, "client connection lost", "client", c.ID, "kept for", s.config.ClientGrace)
+	s.log(level, "client connection lost", "client", c.ID, "kept for", s.clientGrace(c))
 }
 
 // lostConnection names both causes, since the scheduler cannot tell them apart.
@@ -191,16 +197,13 @@ func (s *Session) removeClient(c *Client, reason string) {
 
 	s.Record(record.Clients.Delete(c.ID))
 	s.Apply(state.RemoveClient{ID: c.ID})
-	s.Coordinate(coord.ClientGone{Client: c.ID, Host: c.host})
+
+	gone := coord.ClientGone{Client: c.ID, Host: c.host}
+	if s.coordination.absentHosts[c.host] && (c.GDask || !c.resumes) {
+		gone.Host = "" // the host's closed connections may be those of the absent peer
+	}
+	s.Coordinate(gone)
 
 	s.driver.Notify(ClientRemoved{c})
 	s.log(levelFor(c.ID), "client removed", "client", c.ID, "reason", reason)
-}
-
-// removeTaskClients removes the clients created by tasks on a lost worker. The tasks are
-// rerun elsewhere.
-func (s *Session) removeTaskClients(worker string) {
-	for _, c := range s.selectClients(func(c *Client) bool { return c.taskWorker == worker }) {
-		s.removeClient(c, "worker removed")
-	}
 }

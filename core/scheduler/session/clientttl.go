@@ -17,10 +17,17 @@ const restoredGrace = 30 * time.Second
 
 // clientGrace returns how long a disconnected client is kept.
 func (s *Session) clientGrace(c *Client) time.Duration {
+	grace := s.config.ClientGrace
 	if c.restored {
-		return max(s.config.ClientGrace, restoredGrace)
+		grace = max(grace, restoredGrace)
 	}
-	return s.config.ClientGrace
+	if w := s.workers[c.taskWorker]; w != nil && w.Absent() {
+		grace = max(grace, s.config.WorkerGrace)
+	}
+	if s.holdsLocks(c) {
+		grace = max(grace, s.holderGrace(c))
+	}
+	return grace
 }
 
 // clientTTL returns how long a gdask client's connection may be silent. Zero means no limit.
@@ -37,6 +44,10 @@ func (s *Session) clientTTL() time.Duration {
 // expireClients disconnects gdask clients whose heartbeats have timed out, and removes clients
 // whose grace period has passed.
 func (s *Session) expireClients() {
+	for _, c := range s.selectClients(s.isFinishedOrphan) {
+		s.removeClient(c, "worker removed")
+	}
+
 	ttl := s.clientTTL()
 	isOverdue := func(c *Client) bool {
 		if c.link == nil {

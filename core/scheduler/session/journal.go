@@ -80,6 +80,7 @@ func (s *Session) recordClient(c *Client) {
 		Weight:     c.weight,
 		Go:         c.GDask,
 		Resumes:    c.resumes,
+		Scheduler:  c.dialed,
 		Received:   c.received,
 	}))
 }

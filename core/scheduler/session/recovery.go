@@ -1,6 +1,7 @@
 package session
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,6 +23,7 @@ type Saved struct {
 	State        *record.State
 	Last         time.Time                // when it was last written
 	Incomplete   string                   // why acknowledged changes may be missing, if they may
+	Address      string                   // of this scheduler, which may differ from the previous one's
 	OtherWorkers map[string]record.Worker // may reconnect although State does not list them
 }
 
@@ -32,6 +34,7 @@ func (s *Session) Recover(epoch wire.Epoch, saved Saved) []*uploads.Upload {
 	s.journal.enabled = true
 	s.journal.epoch = epoch
 	s.journal.incomplete = saved.Incomplete
+	s.coordination.address = saved.Address
 	s.lastTick = s.now // a slow recovery must not use up the time that peers have to reconnect
 
 	needed := s.recoverUploads(saved)
@@ -64,6 +67,7 @@ func (s *Session) restoreClient(id string, saved record.Client) {
 		weight:         saved.Weight,
 		host:           saved.Host,
 		disconnectedAt: s.now,
+		dialed:         cmp.Or(saved.Scheduler, s.coordination.address),
 		restored:       true,
 		resumes:        saved.Resumes,
 		received:       saved.Received,

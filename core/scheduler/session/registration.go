@@ -160,7 +160,7 @@ func (s *Session) DetachWorker(w *Worker, reason string) {
 		removal.Reason = cmp.Or(w.Departure, w.expiry)
 	}
 	s.Apply(removal)
-	s.removeTaskClients(w.Address)
+	s.removeTaskClients(w)
 	s.Coordinate(coord.WorkerGone{Host: w.host})
 
 	s.driver.Notify(WorkerRemoved{Worker: w, Reason: reason})

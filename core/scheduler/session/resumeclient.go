@@ -74,6 +74,7 @@ func (s *Session) ResumeClient(c *Client, keys []wire.Key) {
 	// This sends the results and errors, which must precede the reply.
 	s.Apply(state.ClientDesiresKeys{Client: c.ID, Keys: known})
 	s.Flush()
+	s.revokeLocks(c)
 	s.SendToClient(c.ID, reply)
 }
 

@@ -28,7 +28,13 @@ func (s *Session) Tick() {
 	s.tickUploads()
 
 	s.Apply(state.Tick{BatchBacklog: s.hasBatchBacklog()})
-	s.Coordinate(coord.Tick{Stopped: suspended, UnresponsiveHosts: s.unresponsiveHosts()})
+
+	s.coordination.absentHosts = s.absentHosts()
+	s.Coordinate(coord.Tick{
+		Stopped:           suspended,
+		UnresponsiveHosts: s.unresponsiveHosts(),
+		AbsentHosts:       s.coordination.absentHosts,
+	})
 
 	s.expireStartingNannies()
 	s.tickBatches()
@@ -52,6 +58,7 @@ func (s *Session) extendDeadlines(d time.Duration) {
 	for _, c := range s.clients {
 		c.advanceLastSeen(d)
 		c.disconnectedAt = c.disconnectedAt.Add(d)
+		c.revokedAt = c.revokedAt.Add(d)
 	}
 	s.uploads.survivorDeadline = s.uploads.survivorDeadline.Add(d)
 	s.idleTimer.since = s.idleTimer.since.Add(d)

@@ -24,6 +24,7 @@ type BatchEnd struct {
 
 	// The remaining fields are set if the run ended together with its process.
 	Death           *failure.Death
+	MayContinue     bool    // the worker was given up, and nothing confirms that it stopped
 	Suspected       bool    // the task may have killed the process
 	Alone           bool    // no other task was running on the worker
 	WorkerSeconds   float64 // how long the worker had been connected when the run stopped
@@ -264,6 +265,7 @@ func (m *Machine) checkLostRun(r *stoppingRun) {
 	crashed := r.Suspected && !d.expected && !d.IsHostFailure() && d.Reason != failure.TimeLimit
 	r.Suspected = (crashed || d.OutOfMemory) && d.mayBeCausedBy(r.Key)
 	r.Death = &d.Death
+	r.MayContinue = d.givenUp && (!d.Reported || d.Reason == failure.HostLost)
 	m.stops.finish(r)
 }
 

@@ -213,6 +213,7 @@ func (e RemoveWorker) apply(m *Machine) {
 
 	// A worker that is stopped for exceeding its memory limit may still unregister cleanly.
 	expected := (e.Expected || w.death.expected) && !w.death.OutOfMemory
+	w.death.givenUp = e.GivenUp || e.Cause != ""
 	if e.GivenUp {
 		w.rememberResults()
 	}

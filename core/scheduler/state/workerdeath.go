@@ -15,6 +15,7 @@ type workerDeath struct {
 	pid         int
 	expected    bool           // stopped deliberately, or finished its work
 	explained   bool           // no report about its job is needed
+	givenUp     bool           // it was unresponsive, and may still be running
 	wasFull     bool           // the tasks that it had reported as started left no room for others
 	blamedTasks []blamedRun    // tasks whose blame a later report may change
 	running     []wire.Key     // tasks that had started, if the worker could tell; no others are blamed

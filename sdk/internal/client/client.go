@@ -22,6 +22,7 @@ import (
 	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/internal/lease"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -43,6 +44,9 @@ type Settings struct {
 	// Worker is the address of the worker whose task created the client, or "" outside
 	// tasks. The scheduler closes the client's session if that worker is lost.
 	Worker string
+
+	// Task is the task that created the client, if any. It holds the locks whose context has no task.
+	Task lease.Task
 
 	// Weight is the client's share of the threads relative to other clients. Zero means 1.
 	Weight float64
@@ -133,6 +137,7 @@ type Client struct {
 	callbacks  callbacks
 	refused    refusedCalls
 	lanes      lanes
+	lease      renewal
 	runtimes   atomic.Pointer[runtimeTable] // nil until first needed
 
 	mu      sync.Mutex // guards the fields below
@@ -191,6 +196,8 @@ func Dial(ctx context.Context, address string, s Settings) (*Client, error) {
 	c.programs = c.newProgramSender()
 
 	c.link.current = conn
+	c.link.latest = conn
+	c.lease.Renew(conn.lastAnswered, conn.leaseDuration())
 	c.link.peer = conn.conn.Peer()
 	c.link.epoch = conn.epoch
 	c.byReference = conn.conn.ByReference() && c.settings.InProcessAddress == ""
@@ -312,6 +319,7 @@ func (c *Client) Close(ctx context.Context) error {
 // failLocked fails the client and all of its pending futures with err. The caller must
 // hold c.mu.
 func (c *Client) failLocked(err error) {
+	c.lease.EndAll(err)
 	c.err = err
 	c.link.current = nil
 	c.link.outbox = outbox{}

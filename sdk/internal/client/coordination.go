@@ -34,7 +34,7 @@ var (
 const lateResponseTimeout = time.Second
 
 // releaseTimeout is how long the client keeps trying to release a lock or lease in the
-// background, if the scheduler has no journal. Otherwise the lock outlasts any outage, so
+// background, if requests have no IDs. Otherwise the lock outlasts any outage, so
 // the client keeps trying until it closes.
 const releaseTimeout = 10 * time.Second
 
@@ -159,7 +159,7 @@ func (c *Client) releaseInBackground(ctx context.Context, op string, fields ...a
 	}
 
 	c.inBackground(ctx, func(ctx context.Context) {
-		if !c.hasJournal() {
+		if !c.recognizesRepeats() {
 			var cancel context.CancelFunc
 			ctx, cancel = context.WithTimeout(ctx, releaseTimeout)
 			defer cancel()

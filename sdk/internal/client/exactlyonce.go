@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -14,7 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/wire"
 )
 
-// A scheduler with a journal recognizes a repeated coordination request by its ID, so
+// The scheduler recognizes a repeated coordination request by its ID, so
 // requests are repeated until they have a response. The protocol is described in
 // core/scheduler/coord/receipts.go.
 
@@ -23,9 +24,9 @@ type request struct {
 	op       string
 	fields   []any
 	blocking bool      // it may block on the scheduler, which then enforces the deadline
-	id       requestID // zero unless the scheduler has a journal
+	id       requestID // zero unless the scheduler recognizes repeats
 
-	// session is the one in which it was last sent to a scheduler with a journal, or 0.
+	// session is the one in which it was last sent to such a scheduler, or 0.
 	session int
 }
 
@@ -77,11 +78,11 @@ func (l *lanes) put(id requestID) {
 	l.free = append(l.free, id)
 }
 
-// hasJournal reports whether the latest scheduler has a journal.
-func (c *Client) hasJournal() bool {
+// recognizesRepeats reports whether requests get IDs. Earlier releases support them only with a journal.
+func (c *Client) recognizesRepeats() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !c.link.epoch.IsZero()
+	return !c.link.epoch.IsZero() || c.link.latest.lockGrace > 0
 }
 
 // perform sends r and returns its response. If ctx ends first, the scheduler gives back
@@ -92,8 +93,8 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 	}
 
 	c.recordSharedTasks(r.op)
-	if !c.hasJournal() {
-		o, err := c.sendWithoutJournal(ctx, r)
+	if !c.recognizesRepeats() {
+		o, err := c.sendWithoutID(ctx, r)
 		return r.result(ctx, o, err)
 	}
 
@@ -140,8 +141,8 @@ func isFinalResponse(err error) bool {
 	return remote && !errors.Is(err, knownerrors.ErrNotHandled)
 }
 
-// sendWithoutJournal sends r to a scheduler that cannot recognize a repeated request.
-func (c *Client) sendWithoutJournal(ctx context.Context, r *request) (wire.Opaque, error) {
+// sendWithoutID sends r to a scheduler that cannot recognize a repeated request.
+func (c *Client) sendWithoutID(ctx context.Context, r *request) (wire.Opaque, error) {
 	c.mu.Lock()
 	confirms := r.op == "queue_get" && c.link.peer.GDask > 0
 	c.mu.Unlock()
@@ -178,7 +179,11 @@ func (c *Client) sendWithRetry(ctx context.Context, r *request) (wire.Opaque, er
 			drops = 0
 		}
 
-		o, err := c.sendOnce(ctx, r, c.pool.CallOnce)
+		o, err := c.sendOnce(ctx, r, c.callInSession)
+		if ctx.Err() == nil && c.waitsForPause(err) {
+			drops--
+			continue
+		}
 		if err == nil || ctx.Err() != nil || drops == maxDrops {
 			return o, err
 		}
@@ -186,11 +191,25 @@ func (c *Client) sendWithRetry(ctx context.Context, r *request) (wire.Opaque, er
 			return o, err
 		}
 
-		c.pool.Forget(c.dialled)
+		if c.latest().ctx.Err() == nil { // otherwise detectExit needs them first
+			c.pool.Forget(c.dialled)
+		}
 		if dropBackoff.Wait(ctx, drops) != nil {
 			return o, err
 		}
 	}
+}
+
+// callInSession gives up on a request when the session's connection ends, since its own may hang for much longer.
+func (c *Client) callInSession(ctx context.Context, address string, m wire.Msg) (wire.Opaque, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+
+	if n := c.latest(); n.lockGrace > 0 {
+		stop := context.AfterFunc(n.ctx, func() { cancel(net.ErrClosed) }) //nolint:contextcheck // either one ends the call
+		defer stop()
+	}
+	return c.pool.CallOnce(ctx, address, m)
 }
 
 // awaitSession waits until the client is connected in a session later than the given one.
@@ -223,7 +242,7 @@ func (c *Client) sendOnce(
 ) (wire.Opaque, error) {
 	fields := append(slices.Clip(r.fields), "client", c.id)
 	if r.id.lane != "" {
-		fields = append(fields, "gdask_lane", r.id.lane, "gdask_number", r.id.number)
+		fields = append(fields, "gdask_lane", r.id.lane, "gdask_number", r.id.number, "gdask_session", r.session)
 	}
 
 	callCtx := ctx

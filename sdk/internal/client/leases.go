@@ -1,12 +1,15 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"sync"
 
 	"github.com/tinylib/msgp/msgp"
+
+	"github.com/gdask/gdask/sdk/internal/lease"
 )
 
 // leases tracks the leases held by a MultiLock or Semaphore, each under a client-generated ID.
@@ -16,18 +19,25 @@ type leases struct {
 	kind   string // the prefix of the operations
 	fields []any  // fields of a release request, followed by the ID
 
-	mu   sync.Mutex
-	held []heldLease // oldest first
+	mu       sync.Mutex
+	held     []heldLease // oldest first
+	contexts *lease.Hold // lasts while any lease is held; nil until context is called
 }
 
 type heldLease struct {
 	id           string
+	hold         *lease.Hold
+	task         lease.Task // nil outside tasks
 	stopClaiming func()
 }
 
 // acquire requests a lease with the given ID and reports whether it succeeded. If wait is
 // true, it blocks until one is available.
 func (l *leases) acquire(ctx context.Context, wait bool, id string, fields ...any) (bool, error) {
+	done := l.c.useLease()
+	defer done()
+
+	original := fields
 	r := &request{op: l.kind + "_acquire", fields: fields, blocking: wait}
 	if !wait {
 		r.fields = append(slices.Clip(fields), "timeout", 0)
@@ -48,50 +58,142 @@ func (l *leases) acquire(ctx context.Context, wait bool, id string, fields ...an
 		return false, err
 	}
 
-	lease := heldLease{id: id, stopClaiming: func() {}}
+	claim := &request{op: l.kind + "_claim", fields: fields, id: r.id, session: r.session}
+	hold, err := l.confirm(ctx, claim)
+	if err != nil {
+		l.c.releaseInBackground(ctx, l.kind+"_release", l.release(id)...)
+		return false, err
+	}
+	if hold == nil {
+		return l.acquire(ctx, wait, id, original...)
+	}
+
+	held := heldLease{id: id, hold: hold, task: l.taskOf(ctx), stopClaiming: func() {}}
+	hold.AfterEnd(l.c.useLease())
+	if held.task != nil {
+		held.task.AddHold(hold)
+	}
 	if r.id.lane != "" {
-		claim := &request{op: l.kind + "_claim", fields: fields, id: r.id, session: r.session}
-		lease.stopClaiming, _ = l.c.inBackground(ctx, func(ctx context.Context) { l.keepClaiming(ctx, claim) })
+		held.stopClaiming, _ = l.c.inBackground(ctx, func(ctx context.Context) { l.keepClaiming(ctx, claim, hold) })
 	}
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.held = append(l.held, lease)
+	l.held = append(l.held, held)
 	return true, nil
 }
 
+// confirm starts the hold of a granted lease. It returns nil if the grant was lost on its way here.
+func (l *leases) confirm(ctx context.Context, claim *request) (*lease.Hold, error) {
+	for {
+		hold, session, err := l.c.awaitLease(ctx)
+		if err != nil || claim.id.lane == "" || session == claim.session {
+			return hold, err
+		}
+		hold.End(ErrNotHeld)
+
+		held, err := l.claim(ctx, claim)
+		if !held {
+			return nil, err
+		}
+	}
+}
+
+func (l *leases) claim(ctx context.Context, claim *request) (held bool, err error) {
+	o, err := l.c.sendWithRetry(ctx, claim)
+	return readBool(claim.result(ctx, o, err))
+}
+
+// taskOf returns the task to cancel if a lease that was acquired with ctx is lost, or nil.
+func (l *leases) taskOf(ctx context.Context) lease.Task {
+	if !l.c.latest().revokes {
+		return nil
+	}
+
+	task, _ := ctx.Value(lease.TaskKey{}).(lease.Task)
+	return cmp.Or(task, l.c.settings.Task)
+}
+
 // keepClaiming asserts a lease in each new session, since the journal may lack it.
-func (l *leases) keepClaiming(ctx context.Context, claim *request) {
+func (l *leases) keepClaiming(ctx context.Context, claim *request, hold *lease.Hold) {
 	for {
 		if _, err := l.c.awaitSession(ctx, claim.session); err != nil {
 			return
 		}
 
-		o, err := l.c.sendWithRetry(ctx, claim)
-		held, err := readBool(claim.result(ctx, o, err))
+		held, err := l.claim(ctx, claim)
 		if err == nil && !held && ctx.Err() == nil {
-			l.c.settings.Logger.Warn("a lock is no longer held after reconnecting to the scheduler; others can acquire it",
-				"lock", l.name)
-			return
+			break
 		}
+	}
+
+	l.c.settings.Logger.Warn("a lock is no longer held after reconnecting to the scheduler; others can acquire it",
+		"lock", l.name)
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	hold.End(lease.ErrLost)
+	l.cancelContextsLocked(lease.ErrLost)
+}
+
+// context returns a context that is cancelled when the leases are lost or all of them are released.
+func (l *leases) context(parent context.Context) (context.Context, context.CancelFunc) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.contexts == nil || l.contexts.Cause() != nil {
+		l.contexts = l.c.lease.Hold()
+	}
+
+	cause := ErrNotHeld
+	for _, held := range l.held {
+		cause = held.hold.Cause()
+		if cause != nil {
+			break
+		}
+	}
+	if cause != nil {
+		l.contexts.End(cause)
+	}
+	return l.contexts.Context(parent)
+}
+
+func (l *leases) cancelContextsLocked(cause error) {
+	if l.contexts != nil {
+		l.contexts.End(cause)
 	}
 }
 
-// releaseOldest releases the oldest lease. If there is none, it returns ErrNotHeld with
-// notHeld as the detail.
+// releaseOldest releases the oldest lease, preferring the calling task's. If there is none, it returns
+// ErrNotHeld with notHeld as the detail.
 func (l *leases) releaseOldest(ctx context.Context, notHeld string) error {
+	task := l.taskOf(ctx)
+
 	l.mu.Lock()
 	if len(l.held) == 0 {
 		l.mu.Unlock()
 		return fmt.Errorf("%w: %s", ErrNotHeld, notHeld)
 	}
 
-	oldest := l.held[0]
-	l.held = l.held[1:]
+	i := max(0, slices.IndexFunc(l.held, func(h heldLease) bool { return h.task == task }))
+	oldest := l.held[i]
+	l.held = slices.Delete(l.held, i, i+1)
+	if len(l.held) == 0 {
+		l.cancelContextsLocked(ErrNotHeld)
+	}
+	hasContext := oldest.task != nil || l.contexts != nil
 	l.mu.Unlock()
 
 	oldest.stopClaiming()
+	defer oldest.hold.End(ErrNotHeld)
+
+	// A holder without a context was not interrupted, and only the scheduler knows whether it kept the lock.
+	if hasContext && oldest.hold.IsLost() {
+		l.c.releaseInBackground(ctx, l.kind+"_release", l.release(oldest.id)...)
+		return fmt.Errorf("%w: %s: %w", ErrNotHeld, l.name, oldest.hold.Cause())
+	}
 	return l.c.release(ctx, l.kind+"_release", l.release(oldest.id)...)
 }
 
@@ -101,8 +203,10 @@ func (l *leases) forgetAll() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	for _, lease := range l.held {
-		lease.stopClaiming()
+	for _, held := range l.held {
+		held.stopClaiming()
+		held.hold.End(ErrNotHeld)
 	}
+	l.cancelContextsLocked(ErrNotHeld)
 	l.held = nil
 }

@@ -72,6 +72,7 @@ func (c *Client) handle(conn *connection, m wire.Msg) error {
 		}
 	case *wire.MessagesConfirmed:
 		if c.link.current == conn {
+			c.countReceived(conn)
 			c.messagesConfirmed(m.Received)
 		}
 	case *wire.AdjustHeartbeatInterval:
@@ -96,6 +97,9 @@ func (c *Client) handle(conn *connection, m wire.Msg) error {
 		switch m.Op() {
 		case wantedOp:
 			return c.sendProgram(m)
+		case wire.RevokeLocksOp:
+			conn.revoked = true
+			c.loseLocks("the task's worker was removed from the cluster")
 		case wire.RestartsOp:
 			if c.link.current == conn {
 				c.link.restarted = c.link.sessions

@@ -39,6 +39,11 @@ func (m *MultiLock) lock(ctx context.Context, n int, wait bool) (bool, error) {
 	return m.held.acquire(ctx, wait, id, "locks", m.names, "id", id, "num_locks", n)
 }
 
+// Context returns a context that is cancelled when the locks are lost or released.
+func (m *MultiLock) Context(parent context.Context) (context.Context, context.CancelFunc) {
+	return m.held.context(parent)
+}
+
 // Unlock releases the locks acquired by the oldest successful Lock or TryLock.
 func (m *MultiLock) Unlock(ctx context.Context) error {
 	return m.held.releaseOldest(ctx, fmt.Sprintf("locks %q; unlock only once for each successful lock", m.names))

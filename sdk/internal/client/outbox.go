@@ -152,7 +152,7 @@ func (c *Client) requestConfirmation() {
 	case o.mode == byCount:
 		o.confirmPending = true
 		o.backlog = 0
-		c.link.current.stream.Send(&wire.ConfirmMessages{})
+		c.link.current.requestCount()
 	default:
 		c.sendHeartbeat()
 	}

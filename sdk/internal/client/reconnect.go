@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/retry"
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -144,11 +145,18 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 		count = reply.Received
 		exact = reply.Known && link.outbox.confirm(reply.Received)
 		c.recordLoss(n, reply, exact)
+
+		acceptsClaims := n.lost != "" && n.epoch != link.epoch
+		if n.revokes && !reply.Known && !acceptsClaims {
+			c.loseLocks("the scheduler no longer knows this client")
+		}
 	}
+	c.lease.Renew(n.lastAnswered, n.leaseDuration())
 
 	missing := link.outbox.restart(mode, count, exact)
 
 	link.current = n
+	link.latest = n
 	link.peer = n.conn.Peer()
 	link.epoch = n.epoch
 	link.sessions++
@@ -284,5 +292,5 @@ func (c *Client) dialWhileOpen(ctx context.Context, n *connection) (net.Conn, er
 	stop := context.AfterFunc(n.ctx, cancel) //nolint:contextcheck // the dial ends with either context
 	defer stop()
 
-	return c.settings.Transports.Dial(ctx, n.address)
+	return c.settings.Transports.Dial(tcpsocket.WithRedial(ctx), n.address)
 }

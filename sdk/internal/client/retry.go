@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -31,6 +32,10 @@ func (c *Client) repeat(ctx context.Context, once bool, send func() (wire.Opaque
 			return o, err
 		}
 
+		if c.waitsForPause(err) {
+			continue
+		}
+
 		notHandled := errors.Is(err, knownerrors.ErrNotHandled)
 		if !notHandled && !isLost(err) {
 			return o, err
@@ -42,6 +47,24 @@ func (c *Client) repeat(ctx context.Context, once bool, send func() (wire.Opaque
 			return o, err
 		}
 	}
+}
+
+// isStalled reports whether a connection was neither established nor refused in time, as happens while the
+// scheduler is paused.
+func isStalled(err error) bool {
+	_, dialing := errors.AsType[*comm.DialError](err)
+	_, greeting := errors.AsType[*wire.HandshakeError](err)
+	return (dialing || greeting) && errors.Is(err, context.DeadlineExceeded) && !isRefusal(err)
+}
+
+// waitsForPause reports whether to repeat a request that could not be sent. The session decides when to give up.
+func (c *Client) waitsForPause(err error) bool {
+	if !isStalled(err) || c.Err() != nil || !c.latest().revokes {
+		return false
+	}
+
+	c.settings.Logger.Warn("scheduler is not accepting connections; still trying", "address", c.Address(), "error", err)
+	return true
 }
 
 // isLost reports whether err means that the request's connection broke or could not be

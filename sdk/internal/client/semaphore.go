@@ -67,10 +67,15 @@ func (s *Semaphore) acquire(ctx context.Context, wait bool) (bool, error) {
 
 	lease := randomName("lease")
 	fields := []any{"name", s.name, "lease_id", lease}
-	if s.c.hasJournal() { // it may lack the registration
+	if s.c.recognizesRepeats() { // it may lack the registration
 		fields = append(fields, "max_leases", s.limit)
 	}
 	return s.held.acquire(ctx, wait, lease, fields...)
+}
+
+// Context returns a context that is cancelled when the leases of s are lost or all released.
+func (s *Semaphore) Context(parent context.Context) (context.Context, context.CancelFunc) {
+	return s.held.context(parent)
 }
 
 // Release releases the oldest lease that was acquired through s.

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -15,6 +17,7 @@ import (
 type schedulerLink struct {
 	peer        wire.Peer
 	current     *connection // nil while disconnected, and until the session is resumed
+	latest      *connection // like current, but never nil
 	outbox      outbox
 	markers     map[string]wire.Msg // stream markers that requests are waiting for; see flushStream
 	epoch       wire.Epoch          // epoch of the latest session
@@ -38,6 +41,18 @@ type connection struct {
 	failure  error         // error in the batch that resumed the session
 	received chan struct{} // capacity 1; signals traffic since the last heartbeat
 
+	lockGrace time.Duration // see wire.StreamStart; 0 in process, where nothing can interrupt the connection
+	revokes   bool          // the scheduler waits until lock holders are cancelled
+	direct    bool          // no proxy is involved
+	paused    atomic.Bool   // closed because the scheduler was silent although its host was not
+	exited    atomic.Bool   // closed by the scheduler's exit
+
+	// These are guarded by Client.mu. The times are those at which requests were sent; see requestCount.
+	revoked      bool
+	lastRequest  time.Time
+	lastAnswered time.Time
+	unanswered   []time.Time
+
 	ctx    context.Context // cancelled by close
 	cancel context.CancelFunc
 }
@@ -50,13 +65,20 @@ func (n *connection) close() {
 	n.stream.Abort()
 }
 
+// latest returns the current connection, or else the previous one.
+func (c *Client) latest() *connection {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.link.latest
+}
+
 var errOutdated = errors.New("the scheduler has been replaced by a later one; " +
 	"stop it, or start it with the current state directory")
 
 // connect dials the scheduler and registers the client.
 func (c *Client) connect(ctx context.Context) (*connection, error) {
 	address := cmp.Or(c.settings.InProcessAddress, c.Address())
-	nc, err := c.settings.Transports.Dial(ctx, address)
+	nc, err := c.settings.Transports.Dial(tcpsocket.WithRedial(ctx), address)
 	if err != nil {
 		return nil, err
 	}
@@ -88,6 +110,7 @@ func (c *Client) register(n *connection) error {
 		m.Weight = c.settings.Weight
 	}
 
+	n.lastRequest = time.Now()
 	if err := conn.Send(m); err != nil {
 		return err
 	}
@@ -117,6 +140,14 @@ func (c *Client) register(n *connection) error {
 	n.epoch = start.Epoch
 	n.lost = start.Lost
 	c.link.newest = cmp.Or(start.Epoch, c.link.newest)
+
+	n.lastAnswered = n.lastRequest
+	n.revokes = start.LockGrace > 0
+	if n.revokes && n.confirms() {
+		n.lockGrace = time.Duration(start.LockGrace * float64(time.Second))
+		n.direct = n.isDirect(start.Source)
+		tcpsocket.Monitor(conn.NetConn(), restartTimeout)
+	}
 
 	if start.Warning != "" {
 		c.settings.Logger.Warn("warning from scheduler", "warning", start.Warning)
@@ -155,11 +186,18 @@ func (c *Client) run(conn *connection) {
 		c.link.changed.Notify()
 		c.mu.Unlock()
 
+		c.detectExit(conn, cause)
 		c.pool.Forget(c.dialled) // pooled connections are dead too
 		c.settings.Logger.Warn("lost connection to the scheduler; reconnecting",
 			"address", c.Address(), "timeout", timeout, "error", cause)
 
 		next, err := c.reconnect(timeout)
+
+		// A paused scheduler needs no journal to continue, so it gets as long as one that restarts.
+		mayResume := conn.paused.Load() && c.settings.ReconnectTimeout == 0
+		for waited := timeout; mayResume && isStalled(err) && waited < restartTimeout; waited += timeout {
+			next, err = c.reconnect(timeout)
+		}
 		if err != nil {
 			c.fail(errors.Join(cause, err))
 			return
@@ -180,6 +218,9 @@ func (c *Client) fail(cause error) {
 	err := &ConnectionError{Address: c.Address(), Err: cause}
 	if n := c.link.outbox.countDurable(); n > 0 && !errors.Is(cause, errSessionClosed) {
 		c.link.abandoned = unconfirmedError(n, err)
+	}
+	if c.link.latest.revokes {
+		c.loseLocks(err.Error())
 	}
 	c.failLocked(err)
 }
@@ -233,8 +274,15 @@ func (c *Client) heartbeat(missed int) int {
 	default:
 	}
 
+	if c.lease.users.Load() > 0 && c.lease.Age() < current.leaseDuration() { // the lease depends on this connection
+		return missed
+	}
+
 	missed++
-	if missed > c.settings.MissedHeartbeats {
+	state, _ := tcpsocket.Inspect(current.conn.NetConn())
+	isCut := current.revokes && state.Retrying && missed > 1 // dialing again is faster than TCP's backoff
+	if isCut || missed > c.settings.MissedHeartbeats {
+		current.recordSilence()
 		c.settings.Logger.Warn("scheduler is unresponsive; closing the connection",
 			"address", c.Address(), "missed heartbeats", missed)
 		_ = current.conn.Close()

@@ -23,7 +23,7 @@ from distributed.core import PooledRPCCall, Status
 from distributed.protocol.core import dumps
 
 import gdask_compat
-from gdask import findscheduler, streamstart
+from gdask import findscheduler, pauses, streamstart
 from gdask.schedulerlink import Epoch, SchedulerLink
 from gdask.sentmessages import Key, Message, SentMessages, outlives_client
 from gdask_compat import coordination  # crashsafequeues.py, by the name that every host has
@@ -71,6 +71,7 @@ class _Scheduler(PooledRPCCall):
         call = super().__getattr__(operation)
 
         async def call_with_retries(**arguments: Any) -> Any:
+            deadline = time.monotonic() + pauses.MAX_PAUSE
             while True:
                 while self.client._link.holding and self.client.status == "connecting":  # the next scheduler may be elsewhere, or outdated
                     await asyncio.sleep(0.02)
@@ -78,7 +79,9 @@ class _Scheduler(PooledRPCCall):
                 connection = self.client._link.connection
                 try:
                     return await call(**arguments)
-                except (OSError, asyncio.TimeoutError):
+                except (OSError, asyncio.TimeoutError) as error:
+                    if pauses.is_stalled(error) and self.client.status == "running" and time.monotonic() < deadline:
+                        continue
                     if not await self.client._connected_after(connection):
                         raise
                     if operation not in REPEATED and self.client._link.restarted_on != connection:  # the request may have been handled
@@ -126,6 +129,7 @@ class ReconnectingClient(distributed.Client):
 
         self._link = SchedulerLink()
         self._counted_at = 0.0  # time of the last heartbeat that counted as missed
+        self._probing = False  # _close_unless_paused is running
         self._in_event_handler = False  # no messages are read until the program's handler returns
         self._stream: Any = None  # the connection on which resume-client was sent; set only with the send lock
         self._outdated = False  # the client has refused a scheduler since it last connected
@@ -248,9 +252,29 @@ class ReconnectingClient(distributed.Client):
 
         self._counted_at = now
         self._link.heartbeat_sent()
-        if self._link.missed_heartbeats > MISSED_HEARTBEATS:
-            logger.warning("Scheduler %s is unresponsive; closing the connection", self._address)
-            self._comm.abort()
+        if self._link.missed_heartbeats > MISSED_HEARTBEATS and not self._probing:
+            self._probing = True
+            loop: Any = self.loop
+            loop.add_callback(self._close_unless_paused, self._comm)
+
+    async def _close_unless_paused(self, stream: Any) -> None:
+        """Close a silent connection. That fails the requests in flight, so it does not help while the scheduler is paused."""
+        logger.warning("Scheduler %s is unresponsive", self._address)
+        since = time.monotonic()
+        try:
+            while self._link.missed_heartbeats > MISSED_HEARTBEATS and not stream.closed():
+                if await self._waits_for_pause(since):
+                    await asyncio.sleep(HEARTBEAT_SPACING)
+                elif self._link.missed_heartbeats > MISSED_HEARTBEATS:
+                    stream.abort()
+                    return
+        finally:
+            self._probing = False
+
+    async def _waits_for_pause(self, since: float) -> bool:
+        if dask.config.get("gdask.client.reconnect-timeout", None) is not None or time.monotonic() > since + pauses.MAX_PAUSE:
+            return False
+        return isinstance(self.scheduler, PooledRPCCall) and await pauses.is_paused(self.scheduler)
 
     def _adjust_heartbeat_intervals(self, interval: float) -> None:
         if self._link.heartbeat_acknowledged():  # older schedulers do not support resume-client
@@ -577,7 +601,7 @@ class ReconnectingClient(distributed.Client):
                 if now > started + timeout + BLOCKED:  # the attempt says nothing about the scheduler
                     deadline = max(deadline, now + BLOCKED)
                     dial_timeout = BLOCKED
-                elif now + delay > deadline:
+                elif now + delay > deadline and not (pauses.is_stalled(error) and await self._waits_for_pause(self._link.lost_at)):
                     return error
                 reached = isinstance(error, asyncio.TimeoutError)  # the scheduler is there, but busy
                 dial_timeout = 2 * dial_timeout if reached else min(2 * dial_timeout, MAX_DIAL_TIMEOUT)

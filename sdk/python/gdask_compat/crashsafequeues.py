@@ -36,10 +36,12 @@ NUMBERED = frozenset([*CHANGES, *CLAIMS, *RELEASES])
 OPERATIONS = NUMBERED | {REFRESH, "queue_qsize", "variable_get", "event_wait", "event_is_set", "semaphore_register", "semaphore_value"}
 FALSE_ON_TIMEOUT = frozenset([*CLAIMS, "event_wait"])
 TIMED = FALSE_ON_TIMEOUT | {"queue_put", "queue_get", "variable_get"}  # the timeout of variable_set applies only to its future
+EPOCH_FIELDS = {"without_journal": True}  # a connection can also break while the scheduler keeps running
 
 WATCH_INTERVAL = 2  # seconds between checks for a new scheduler while locks are held
 MAX_DIAL_TIMEOUT = 16  # seconds after which a scheduler that does not accept a connection counts as unreachable
 MAX_OUTAGE = 3600  # seconds; normally the client or worker gives up first
+MAX_PAUSE = 300  # seconds for which other requests wait for a paused scheduler
 MAX_DROPS = 5  # times in a row that one scheduler may drop a request's connection
 KEPT_LIMITS = 10_000  # semaphores whose limits are remembered
 
@@ -59,6 +61,7 @@ class _Request:
     deadline: float = math.inf
     sent: bool = False  # a scheduler may have applied it
     epoch: str = ""  # the scheduler that it was last sent to
+    comm: Comm | None = None  # the connection that it was last sent on
 
     def current_fields(self) -> Fields:
         """Return the fields, with the time that is left as the timeout."""
@@ -85,7 +88,7 @@ class Coordinator:
         self._rpc = rpc
         self._is_open = is_open
         self._is_connected = is_connected
-        self._epochs: weakref.WeakKeyDictionary[Comm, str] = weakref.WeakKeyDictionary()  # empty for a scheduler without a journal
+        self._epochs: weakref.WeakKeyDictionary[Comm, str] = weakref.WeakKeyDictionary()  # empty if it cannot recognize repeats
         self._free: list[Fields] = []  # the latest request ID of each lane that is not in use
         self._abandoned: list[Fields] = []  # request IDs that the scheduler has yet to be told about
         self._held: dict[str, _Request] = {}  # the claim for each lock that is held, by lease or multi-lock ID
@@ -94,7 +97,7 @@ class Coordinator:
         _send_while_reconnecting()
 
     def method(self, operation: str, plain: Method) -> Method:
-        """Return the RPC method for one of OPERATIONS. It falls back on `plain` if the scheduler has no journal."""
+        """Return the RPC method for one of OPERATIONS. It falls back on `plain` if the scheduler cannot recognize repeats."""
 
         async def send(**fields: Any) -> Any:
             return await self._request(operation, plain, fields)
@@ -158,7 +161,7 @@ class Coordinator:
             return response
 
         fields = request.fields | {"locks": response} if "locks" in request.fields else request.fields
-        self._held[_lock_id(fields)] = _Request(CLAIMS[request.operation], fields, epoch=request.epoch)
+        self._held[_lock_id(fields)] = _Request(CLAIMS[request.operation], fields, epoch=request.epoch, comm=request.comm)
         self._start_watching()
         return True
 
@@ -226,6 +229,7 @@ class Coordinator:
                 self._free.append(number)
 
         request.sent = True
+        request.comm = comm
         request.epoch = self._epochs[comm]
         return await self._call(comm, request.operation, request.current_fields())
 
@@ -233,7 +237,7 @@ class Coordinator:
         if "gdask" not in comm.remote_info:
             return ""
         try:
-            return str(await self._call(comm, "coordination_epoch", {}))
+            return str(await self._call(comm, "coordination_epoch", EPOCH_FIELDS))
         except Exception as error:
             if _is_lost(comm, error):
                 raise
@@ -256,29 +260,51 @@ class Coordinator:
 
             try:
                 with suppress(_NoJournal):
-                    await self._claim(await self._send(_Request("coordination_epoch", {})))
+                    await self._claim(await self._send(_Request("coordination_epoch", EPOCH_FIELDS)))
             except Exception:
                 logger.debug("Failed to claim locks from scheduler %s", self._rpc.addr, exc_info=True)
                 await asyncio.sleep(WATCH_INTERVAL)
 
     async def _claim(self, epoch: str) -> None:
         for key, claim in list(self._held.items()):
-            if claim.epoch != epoch and self._held.get(key) is claim and not await self._send(claim) and self._held.get(key) is claim:
+            is_stale = claim.epoch != epoch or (claim.comm is not None and claim.comm.closed())  # the connection owns the lock
+            if is_stale and self._held.get(key) is claim and not await self._send(claim) and self._held.get(key) is claim:
                 del self._held[key]
                 name = claim.fields.get("name", claim.fields.get("locks"))
-                logger.warning("Lock %r is no longer held after scheduler %s restarted; others can acquire it", name, self._rpc.addr)
+                logger.warning("Lock %r is no longer held after reconnecting to scheduler %s; others can acquire it", name, self._rpc.addr)
 
 
 class WaitingScheduler(PooledRPCCall):
     """A scheduler RPC proxy for tasks, whose coordination requests survive a scheduler restart."""
 
-    def __init__(self, scheduler: PooledRPCCall) -> None:
+    def __init__(self, scheduler: PooledRPCCall, on_lost_lock: Callable[[Exception], None] = lambda error: None) -> None:
         super().__init__(scheduler.addr, scheduler.pool, scheduler.serializers, scheduler.deserializers)
         self._coordinator = Coordinator(self)
+        self._on_lost_lock = on_lost_lock
 
     def __getattr__(self, operation: str) -> Any:
         plain = super().__getattr__(operation)
-        return self._coordinator.method(operation, plain) if operation in OPERATIONS else plain
+        method = self._coordinator.method(operation, plain) if operation in OPERATIONS else plain
+
+        async def call(**fields: Any) -> Any:
+            deadline = time.monotonic() + MAX_PAUSE
+            while True:
+                try:
+                    return await method(**fields)
+                except (RuntimeError, KeyError) as error:
+                    if operation in RELEASES:
+                        self._on_lost_lock(error)
+                    raise
+                except OSError as error:
+                    if not is_stalled(error) or time.monotonic() > deadline:
+                        raise
+
+        return call
+
+
+def is_stalled(error: BaseException) -> bool:
+    """Return whether Dask gave up on a connection that was not refused, as it does with TLS during a pause."""
+    return isinstance(error.__cause__, asyncio.TimeoutError) and str(error).startswith("Timed out trying to connect")
 
 
 def _lock_id(fields: Fields) -> str:

@@ -7,6 +7,7 @@ import time
 from typing import Any
 
 import gdask_compat
+from gdask_tasks import outages
 
 RESTART_TIMEOUT = 300  # seconds to wait for the next scheduler, as workers do by default
 MAX_DIAL_TIMEOUT = 8  # seconds for an attempt to reconnect; within a longer one, Dask pauses for too long
@@ -16,13 +17,21 @@ def wait_through_restarts(worker: Any) -> None:
     """Change the worker's scheduler RPC, which Lock and Semaphore use, and which its client passes to the other objects."""
     if gdask_compat.problem("reconnection"):
         return
-    from gdask_compat.crashsafequeues import WaitingScheduler
+    from gdask_compat.crashsafequeues import WaitingScheduler, is_stalled
 
-    worker.scheduler = WaitingScheduler(worker.scheduler)
+    worker.scheduler = WaitingScheduler(worker.scheduler, outages.note_lost_lock)
     get_client = worker._get_client
 
     def get_reconnecting_client(timeout: float | None = None) -> Any:
-        client = get_client(timeout)
+        deadline = time.monotonic() + RESTART_TIMEOUT
+        while True:
+            try:
+                client = get_client(timeout)
+                break
+            except OSError as error:
+                if not is_stalled(error) or time.monotonic() > deadline:
+                    raise
+
         if client.scheduler is worker.scheduler and "_ensure_connected" not in vars(client):
             _keep_reconnecting(client)
         return client

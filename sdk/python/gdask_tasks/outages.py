@@ -59,8 +59,17 @@ def cancelled_futures(run: Run) -> bool:
     return run.lost_futures and happened_during(run, NOTICE_DELAY)
 
 
+def note_lost_lock(error: Exception) -> None:
+    """Keep the current run from succeeding, since `with lock:` ignores a release that fails."""
+    if run := context_run.get():
+        run.lost_lock = error
+
+
 def caused(error: BaseException, run: Run) -> bool:
     """Return whether an outage may have caused a run's error, as opposed to the task's own code."""
+    if run.lost_lock and happened_during(run, 0):
+        return True
+
     symptoms = [e for e in chain_of(error) if isinstance(e, SYMPTOMS) and raised_by_dask(e)]
     just_broke = any(isinstance(e, CommClosedError) or "scheduler-connection-lost" in str(e) for e in symptoms)
     return cancelled_futures(run) or (bool(symptoms) and happened_during(run, NOTICE_DELAY if just_broke else 0))

@@ -200,6 +200,8 @@ class TaskThread:
 
             if run.lost_futures and outages.cancelled_futures(run):  # the task may have skipped their results
                 raise Reschedule
+            if run.lost_lock:
+                raise run.lost_lock
 
             result = results.describe(run, value, start, self.memory_target)
             if "kept" in result:

@@ -116,6 +116,7 @@ type BatchEvent struct {
 	Resume   *BatchResume   `msgpack:"resume,omitempty"`
 
 	CancelTasks []BatchSpan `msgpack:"cancel_tasks,omitempty"`
+	Overlap     int         `msgpack:"overlap,omitempty"` // index of a task that two workers may have run at once
 }
 
 // BatchStart says that an attempt was seen running, so that a later one gets a higher number

@@ -19,6 +19,7 @@ type Client struct {
 	Go         bool    `msgpack:"go,omitempty"`
 	Resumes    bool    `msgpack:"resumes,omitempty"` // it numbers its messages
 	Received   int64   `msgpack:"received,omitempty"`
+	Scheduler  string  `msgpack:"scheduler,omitempty"` // address of the last scheduler that it reached
 }
 
 // Weights holds the weights of the programs that have tasks, by client ID. They outlast the

@@ -31,9 +31,12 @@ func submit(c *request.Call, r session.CoordinationRequest) (reply coord.Reply, 
 	caller := coord.Caller{Owner: c.Conn.Owner, NoWait: r.Timeout == 0, Request: requestID(c)}
 	caller.Owner.Client = c.Text("client")
 
+	connection := int(c.Float("gdask_session", 0))
 	unknown := false
 	err = c.Change(func(l *loop.Loop) {
-		if n := caller.Owner.Client; n != "" && l.Session().Client(n) == nil {
+		if client := l.Session().Client(caller.Owner.Client); client != nil {
+			unknown = !client.AdmitRequest(connection)
+		} else if caller.Owner.Client != "" {
 			caller.Owner.Client = ""
 			unknown = !c.FromDask()
 		}
@@ -104,10 +107,15 @@ func abandon(c *request.Call, t coord.Ticket, ch chan coord.Reply) (coord.Reply,
 }
 
 func replyError(reply coord.Reply) error {
-	if reply.Err != nil {
-		return message.PythonError(reply.Err.Class, "%s", reply.Err.Text)
+	if reply.Err == nil {
+		return nil
 	}
-	return nil
+
+	err := message.PythonError(reply.Err.Class, "%s", reply.Err.Text)
+	if errors.Is(reply.Err, coord.ErrOwnerLost) {
+		return notHandledError{err}
+	}
+	return err
 }
 
 // timeoutField reads the timeout field, given in seconds or as a string such as "2 s". A

@@ -13,9 +13,18 @@ import (
 
 // repeatHandlers serve clients that repeat their requests after a restart. See coord.Request.
 var repeatHandlers = request.Handlers{
-	"coordination_epoch":   func(c *request.Call) (any, error) { return request.Query(c, epochText) },
+	"coordination_epoch":   coordinationEpoch,
 	"coordination_confirm": withRequestID(func(caller coord.Caller) coord.Event { return coord.Confirm{Caller: caller} }),
 	"coordination_abandon": withRequestID(func(caller coord.Caller) coord.Event { return coord.Abandon{Caller: caller} }),
+}
+
+// coordinationEpoch identifies a scheduler without a journal only to callers that ask for it.
+func coordinationEpoch(c *request.Call) (any, error) {
+	epoch, err := request.Query(c, epochText)
+	if epoch == "" && c.Has("without_journal") {
+		return c.ID, err
+	}
+	return epoch, err
 }
 
 // epochText identifies this scheduler among its successors. It is empty without a journal.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/internal/lease"
 )
 
 // taskContext is the context of a run. Package context would need several allocations per
@@ -33,6 +34,8 @@ func (c *taskContext) Deadline() (time.Time, bool) {
 
 // Done implements context.Context.
 func (c *taskContext) Done() <-chan struct{} {
+	_ = c.run.checkLocks()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -47,6 +50,8 @@ func (c *taskContext) Done() <-chan struct{} {
 
 // Err implements context.Context.
 func (c *taskContext) Err() error {
+	_ = c.run.checkLocks()
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.err
@@ -58,7 +63,7 @@ type runKey struct{}
 // Value implements context.Context.
 func (c *taskContext) Value(key any) any {
 	switch key {
-	case runKey{}:
+	case runKey{}, lease.TaskKey{}:
 		return c.run
 	case assignedKey{}:
 		return c.run.assigned

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"reflect"
 	"runtime/debug"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +43,7 @@ type Run struct {
 	call    atomic.Pointer[task.Call] // decoded run spec; accessed concurrently
 	result  state.Done
 	seceded atomic.Bool
+	holds   atomic.Pointer[sync.Map] // set of *lease.Hold; nil unless the run has acquired a lock
 
 	// returnedNothing is set if the function was called and returned nil or no value.
 	returnedNothing atomic.Bool
@@ -227,7 +229,7 @@ func (r *Run) Invoke(ctx context.Context) (any, error) {
 	if err == nil && value == nil {
 		r.returnedNothing.Store(true)
 	}
-	return value, err
+	return r.unlessLockLost(value, err) // the worker class must not see a success
 }
 
 // ReturnedNothing reports whether [Run.Invoke] called the function and it returned nil or
@@ -270,7 +272,7 @@ func (r *Run) callExecute() (value any, err error) {
 	}
 
 	if execute := r.executor.settings.Execute; execute != nil {
-		return execute(&r.ctx, r)
+		return r.unlessLockLost(execute(&r.ctx, r))
 	}
 	return r.Invoke(&r.ctx)
 }

@@ -1,0 +1,99 @@
+package session
+
+import (
+	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// A Go client cancels the holders of its locks shortly before its lock grace has passed since its last
+// message. Until then, it is removed only if it has closed or is known to be dead.
+
+const (
+	// minLockGrace leaves a client enough time to renew its lease.
+	minLockGrace = 3 * time.Second
+
+	// movedGrace is how long a client takes refused connections as proof that no scheduler is running.
+	movedGrace = 5 * time.Minute
+)
+
+// LockGrace returns how long a Go client keeps its locks after its last message.
+func (s *Session) LockGrace(c *Client) time.Duration {
+	if c.taskWorker != "" {
+		return max(s.config.WorkerGrace, minLockGrace)
+	}
+	return max(s.config.ClientGrace, minLockGrace)
+}
+
+func (s *Session) holdsLocks(c *Client) bool {
+	return c.GDask && s.coordination.machine.HoldsLocks(c.ID)
+}
+
+// holderGrace returns how long a disconnected client that holds locks is kept.
+func (s *Session) holderGrace(c *Client) time.Duration {
+	// The client may be dialing the old address. A worker that found the new one has cancelled its task.
+	if c.restored && c.dialed != s.coordination.address && s.workers[c.taskWorker] == nil {
+		return movedGrace + s.LockGrace(c)
+	}
+	return s.LockGrace(c)
+}
+
+// removeTaskClients removes the clients created by tasks on a lost worker, since the tasks are rerun
+// elsewhere. Those that hold locks may still be running, so they remain as orphans.
+func (s *Session) removeTaskClients(w *Worker) {
+	for _, c := range s.selectClients(func(c *Client) bool { return c.taskWorker == w.Address && c.orphanOf == nil }) {
+		c.orphanOf = w
+		c.revokedAt = c.LastSeen()
+		if c.restored {
+			c.revokedAt = c.disconnectedAt
+		}
+
+		if s.isFinishedOrphan(c) {
+			s.removeClient(c, "worker removed")
+		} else {
+			s.revokeLocks(c)
+		}
+	}
+}
+
+// revokeLocks must precede any reply that would renew an orphan's lease.
+func (s *Session) revokeLocks(c *Client) {
+	m, err := wire.NewRequest(wire.RevokeLocksOp)
+	if err == nil && c.orphanOf != nil {
+		s.SendToClient(c.ID, m)
+	}
+}
+
+// isFinishedOrphan reports whether the client's worker is gone, and its task no longer relies on any lock.
+func (s *Session) isFinishedOrphan(c *Client) bool {
+	if c.orphanOf == nil {
+		return false
+	}
+
+	// Without a grace period, any broken connection counts as an exit. A program host can outlive its worker.
+	isDead := c.orphanOf.exited && s.config.WorkerGrace > 0 && c.link == nil
+	isExpired := s.lastTick.Sub(c.revokedAt) > s.LockGrace(c)
+	return isDead || isExpired || !s.holdsLocks(c)
+}
+
+// absentHosts returns the hosts of the workers and Python clients that are within their grace period.
+func (s *Session) absentHosts() map[string]bool {
+	hosts := map[string]bool{}
+	for _, w := range s.absent {
+		hosts[w.host] = true
+	}
+
+	for _, c := range s.clients {
+		if !c.GDask && c.link == nil && !c.restored {
+			hosts[c.host] = true
+		}
+	}
+	return hosts
+}
+
+// AdmitRequest reports whether a request that the client sent during its nth connection may be applied.
+// A delayed copy from an earlier connection could undo or repeat what the client has done since.
+func (c *Client) AdmitRequest(n int) bool {
+	c.newestConnection = max(c.newestConnection, n)
+	return n == 0 || n == c.newestConnection
+}

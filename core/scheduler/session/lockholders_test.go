@@ -1,0 +1,102 @@
+package session
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/batch"
+	"github.com/gdask/gdask/core/scheduler/coord"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+func (h *harness) connectHolder(worker string) (*Client, *fakeLink) {
+	link := new(fakeLink)
+	c := h.AddClient(&wire.RegisterClient{Client: "c", Worker: worker}, Origin{GDask: true}, link)
+	caller := coord.Caller{Owner: coord.Owner{Client: c.ID}}
+	h.Coordinate(coord.MultiAcquire{Caller: caller, ID: "id", Locks: []wire.Key{wire.StrKey("a")}, Need: 1})
+	return c, link
+}
+
+// keptFor returns how long it takes until c is removed.
+func (h *harness) keptFor(c *Client) (d time.Duration) {
+	for ; !c.removed && d < time.Hour; d += time.Second {
+		h.run(time.Second)
+	}
+	return d
+}
+
+func TestLockHolder_OutlivesWorker(t *testing.T) {
+	for ending, want := range map[string]time.Duration{"exit": 0, "release": time.Second, "cut": 29 * time.Second} {
+		h := newHarness(t, Config{WorkerGrace: 28 * time.Second, ClientGrace: time.Minute})
+		w, _ := h.join(&wire.RegisterWorker{Address: "tcp://w:1", Status: "running", NThreads: 1})
+		c, link := h.connectHolder(w.Address)
+
+		h.RemoveWorker(w, "test")
+		revoked := slices.ContainsFunc(link.sent, func(m wire.Msg) bool { return m.Op() == wire.RevokeLocksOp })
+		if !revoked || !h.holdsLocks(c) {
+			t.Fatalf("revoked: %v, held: %v", revoked, h.holdsLocks(c))
+		}
+
+		w.exited = ending == "exit"
+		if ending == "release" {
+			h.Coordinate(coord.MultiRelease{ID: "id"})
+		} else {
+			h.ClientDisconnected(c, link, false)
+		}
+		if got := h.keptFor(c); got != want {
+			t.Errorf("%s: kept for %v, want %v", ending, got, want)
+		}
+	}
+}
+
+func TestLockHolder_MinimumGrace(t *testing.T) {
+	for moved, want := range map[bool]time.Duration{false: minLockGrace, true: minLockGrace + movedGrace} {
+		h := newHarness(t, Config{ClientGrace: -1})
+		c, link := h.connectHolder("")
+		h.ClientDisconnected(c, link, false)
+		c.restored = moved
+		h.coordination.address = "tcp://elsewhere:1"
+
+		if got := h.keptFor(c); got != want+time.Second {
+			t.Errorf("kept for %v, want %v", got, want)
+		}
+	}
+}
+
+func TestAdmitRequest_RejectsEarlierConnection(t *testing.T) {
+	c := new(Client)
+	got := []bool{c.AdmitRequest(1), c.AdmitRequest(2), c.AdmitRequest(1), c.AdmitRequest(0)}
+	if !slices.Equal(got, []bool{true, true, false, true}) {
+		t.Error(got)
+	}
+}
+
+func TestBatch_IgnoresAndReportsSupersededSuccess(t *testing.T) {
+	h := newBatchHarness(t)
+	w, task := h.assign(map[string]any{wire.WorkerReportsStarts: true})
+	h.reportOutcome(w, &wire.Outcome{Task: task.Item.Task, Status: "exit code 1"})
+
+	late, _ := h.join(&wire.RegisterWorker{Address: "tcp://late:1", Name: wire.StringOpaque("late"), Status: "running", NThreads: 1})
+	h.reportOutcome(late, &wire.Outcome{Task: task.Item.Task})
+	if got := h.summary(); got.Failed != 1 || !strings.Contains(got.Warning, "unreachable worker") {
+		t.Errorf("got %+v", got)
+	}
+}
+
+func TestBatch_WarnsOfAbandonedAttempt(t *testing.T) {
+	h := newBatchHarness(t)
+	w, task := h.assign(map[string]any{wire.WorkerReportsStarts: true})
+	h.Apply(WorkerEvent(w.Address, &wire.TaskStarted{Key: task.Key, RunID: task.RunID}))
+	w.expiry = "it was unreachable"
+	h.RemoveWorker(w, w.expiry)
+	h.FinishTurn()
+
+	w, task = h.assign(map[string]any{wire.WorkerReportsStarts: true})
+	h.reportOutcome(w, &wire.Outcome{Task: task.Item.Task})
+	page, _, _ := h.Batches().Tasks(h.machine, batch.TasksRequest{Batch: "a"})
+	if got := page.Tasks[0]; got.State != batch.Done || !strings.Contains(got.Warning, "unreachable worker") {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -1,0 +1,33 @@
+"""Tell a scheduler that is paused from one that is gone."""
+
+from __future__ import annotations
+
+import asyncio
+
+from distributed.comm import connect, get_address_host_port
+from distributed.core import PooledRPCCall
+
+MAX_PAUSE = 300  # seconds to wait for a paused scheduler, as for one that restarts
+PROBE_TIMEOUT = 2  # seconds
+
+
+async def is_paused(rpc: PooledRPCCall) -> bool:
+    """Return whether the scheduler's host accepts connections on which nothing answers."""
+    try:
+        _, writer = await asyncio.wait_for(asyncio.open_connection(*get_address_host_port(rpc.addr)), PROBE_TIMEOUT)
+        writer.close()
+    except (OSError, ValueError, asyncio.TimeoutError):
+        return False
+
+    try:
+        comm = await asyncio.wait_for(connect(rpc.addr, timeout=MAX_PAUSE, **rpc.pool.connection_args), PROBE_TIMEOUT)
+        comm.abort()
+    except (OSError, asyncio.TimeoutError) as error:
+        return isinstance(error, asyncio.TimeoutError)
+    return False
+
+
+# gdask_compat has the same function, but in a task that package may be from an earlier release.
+def is_stalled(error: BaseException) -> bool:
+    """Return whether Dask gave up on a connection that was not refused, as it does with TLS during a pause."""
+    return isinstance(error.__cause__, asyncio.TimeoutError) and str(error).startswith("Timed out trying to connect")
