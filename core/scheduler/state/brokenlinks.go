@@ -103,6 +103,7 @@ func (m *Machine) suspectLinks(w *worker, t *task, holders []string) {
 			l.awaited = t
 			l.since = now
 			l.failing = len(holders) == 1
+			m.countEarlierWait(l)
 		case l.awaited != t:
 			continue
 		case now.Sub(l.lastAsked) < busyInterval:
@@ -112,6 +113,20 @@ func (m *Machine) suspectLinks(w *worker, t *task, holders []string) {
 			l.failing = true
 		}
 		l.lastAsked = now
+	}
+}
+
+// countEarlierWait blocks a link whose worker has evidently just timed out, to spare it a second timeout.
+func (m *Machine) countEarlierWait(l *peerLink) {
+	wait := m.links.waits[l.from]
+	if l.isBlocked() || wait.workersVersion != m.workers.version || m.event.now.Sub(wait.since) < 3*fetchPatience {
+		return
+	}
+
+	l.since = wait.since
+	m.checkSuspicion(l)
+	if l.isBlocked() {
+		m.updateLink(l)
 	}
 }
 
@@ -162,13 +177,12 @@ func (m *Machine) checkSuspicion(l *peerLink) {
 	}
 
 	// Heartbeats after the deadline show that neither worker was dead or frozen.
-	incoming := l.from.metrics.Transfer
-	transfer := float64(max(m.sizeOf(t), incoming.InBytes)) / m.workers.bandwidth
+	transfer := float64(max(m.sizeOf(t), l.from.metrics.Transfer.InBytes)) / m.workers.bandwidth
 	deadline := l.since.Add(fetchPatience + seconds(min(4*transfer, time.Hour.Seconds())))
 	overdue := l.from.lastHeartbeat.After(deadline) && l.to.lastHeartbeat.After(deadline)
 
 	switch {
-	case overdue && l.failing && incoming.InCount > 0:
+	case overdue && l.failing && l.from.isFetching():
 		l.blocked = m.event.now
 		l.awaited = nil
 	case m.event.now.Sub(deadline) > relayedLifetime:

@@ -94,6 +94,20 @@ func TestDetours_ThirdWorker(t *testing.T) {
 	s.expect("v: who has x=[w]")
 }
 
+func TestDetours_AfterFirstTimeout(t *testing.T) {
+	s := newScript(t)
+	s.join("u", "v", "w")
+	s.data("x", "u", 10)
+	s.submit("y", on("y<-x", "v"))
+	s.keepFetching(0, "u", "v", "w")
+	s.keepFetching(30*time.Second, "u", "v", "w")
+	s.expectBrokenLinks(0) // it may be a slow transfer
+
+	s.skip()
+	s.askWhoHas("v", "x")
+	s.expect("v: who has x=[v]", "w: fetch x=[u]")
+}
+
 func TestDetours_NoneUntilHealed(t *testing.T) {
 	s := failedFetch(t, "v")
 	s.keepFetching(0, "u", "v")

@@ -2,6 +2,7 @@ package state
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"time"
 )
@@ -68,13 +69,12 @@ func (s *shared) intermediary(w *worker, t *task) *worker {
 
 // locate responds to w's request for the holders of t.
 func (m *Machine) locate(w *worker, t *task) []string {
+	m.suspectLinks(w, t, m.holdersFor(w, t))
+
 	if via := m.intermediary(w, t); via != nil && m.replicas.pendingOn(t, via) == nil {
 		m.replicas.request(t, via, nil)
 	}
-
-	holders := m.holdersFor(w, t)
-	m.suspectLinks(w, t, holders)
-	return holders
+	return m.holdersFor(w, t)
 }
 
 // blockedTasks iterates over the assigned tasks that are cut off from an input.
@@ -102,10 +102,16 @@ func (s *stealing) moveBlockedTasks() {
 			continue
 		}
 
-		load := func(w *worker) int { return (w.usedSlots() + w.steals.incoming) / max(w.nthreads, 1) }
+		cost := func(w *worker) int {
+			if s.links.get(t.processingOn, w).isBlocked() {
+				return math.MaxInt // the other direction is probably blocked too
+			}
+			return (w.usedSlots() + w.steals.incoming) / max(w.nthreads, 1)
+		}
+
 		var best *worker
 		for _, w := range s.workers.list {
-			if s.canTake(w, t) && (best == nil || load(w) < load(best)) {
+			if s.canTake(w, t) && (best == nil || cost(w) < cost(best)) {
 				best = w
 			}
 		}
@@ -137,24 +143,28 @@ func (m *Machine) WaitsForTransfers() bool {
 
 const minTransferWait = 3 * time.Second
 
-// transferWait is a period in which a worker with tasks runs none, and completes none of its fetches.
+// transferWait is a period in which a worker with tasks runs none, and completes none of its fetches. A change
+// of workers ends it, since it may have been a wait for one that was lost.
 type transferWait struct {
-	since         time.Time
-	replicasAdded uint64
+	since          time.Time
+	replicasAdded  uint64
+	workersVersion uint64
 }
+
+func (w *worker) isFetching() bool { return w.metrics.Transfer.InCount > 0 || w.metrics.Missing > 0 }
 
 func (m *Machine) updateTransferWaits() {
 	isWaiting := func(w *worker) bool {
-		return w.metrics.Transfer.InCount > 0 && len(w.processing) > 0 && len(w.executing) == 0
+		return w.isFetching() && len(w.processing) > 0 && len(w.executing) == 0
 	}
 
 	maps.DeleteFunc(m.links.waits, func(w *worker, wait transferWait) bool {
-		return !m.isPresent(w) || !isWaiting(w) || w.replicasAdded != wait.replicasAdded
+		return wait.workersVersion != m.workers.version || !isWaiting(w) || w.replicasAdded != wait.replicasAdded
 	})
 
 	for _, w := range m.workers.list {
 		if isWaiting(w) && m.links.waits[w].since.IsZero() {
-			m.links.waits[w] = transferWait{since: m.event.now, replicasAdded: w.replicasAdded}
+			m.links.waits[w] = transferWait{m.event.now, w.replicasAdded, m.workers.version}
 		}
 	}
 }
