@@ -85,6 +85,9 @@ func (l *Loop) deliver(out *state.Output) {
 	for _, w := range out.Warnings {
 		l.log.Warn("problem in submitted graph", "problem", w)
 	}
+	for _, link := range out.BrokenLinks {
+		l.log.Warn("broken link between workers", "problem", link)
+	}
 	for _, t := range out.FailedTasks {
 		l.logFailure(l.failures.Add(t))
 	}

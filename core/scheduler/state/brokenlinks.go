@@ -119,7 +119,7 @@ func (m *Machine) suspectLinks(w *worker, t *task, holders []string) {
 // countEarlierWait blocks a link whose worker has evidently just timed out, to spare it a second timeout.
 func (m *Machine) countEarlierWait(l *peerLink) {
 	wait := m.links.waits[l.from]
-	if l.isBlocked() || wait.workersVersion != m.workers.version || m.event.now.Sub(wait.since) < 3*fetchPatience {
+	if l.isBlocked() || wait.workers != len(m.workers.list) || m.event.now.Sub(wait.since) < 3*fetchPatience {
 		return
 	}
 
@@ -162,7 +162,7 @@ func (m *Machine) checkLinks() {
 	})
 }
 
-func (m *Machine) isPresent(w *worker) bool { return m.workers.byAddress[w.address] == w }
+func (m *Machine) isPresent(w *worker) bool { return m.workers.byAddress[w.address] == w && !w.absent }
 
 func (m *Machine) checkSuspicion(l *peerLink) {
 	t := l.awaited
@@ -170,7 +170,7 @@ func (m *Machine) checkSuspicion(l *peerLink) {
 		return
 	}
 
-	holderIsBusy := !m.replicas.isResponsive(l.to) || l.to.silentPython || l.to.status == statusPaused
+	holderIsBusy := l.to.absent || !m.replicas.isResponsive(l.to) || l.to.silentPython || l.to.status == statusPaused
 	if holderIsBusy || t.whoHas.find(l.to) == nil || t.whoHas.find(l.from) != nil {
 		l.awaited = nil
 		return

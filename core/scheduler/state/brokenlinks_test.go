@@ -106,6 +106,11 @@ func TestDetours_AfterFirstTimeout(t *testing.T) {
 	s.skip()
 	s.askWhoHas("v", "x")
 	s.expect("v: who has x=[v]", "w: fetch x=[u]")
+
+	s.data("z", "v", 10)
+	s.skip()
+	s.askWhoHas("u", "z")
+	s.expect("u: who has z=[u]", "w: fetch z=[v]")
 }
 
 func TestDetours_NoneUntilHealed(t *testing.T) {

@@ -13,10 +13,15 @@ import (
 // maxDetourComparisons limits the pairs of a task and a worker that are examined per tick.
 const maxDetourComparisons = 20_000
 
-// isCutOff reports whether the links from w to all holders of t are blocked.
-func (ix *linkTable) isCutOff(w *worker, t *task) bool {
+func (ix *linkTable) isBlocked(from, to *worker) bool { return ix.get(from, to).isBlocked() }
+
+// isAvoided also considers the other direction: most cuts affect both, and finding out takes a connect timeout.
+func (ix *linkTable) isAvoided(a, b *worker) bool { return ix.isBlocked(a, b) || ix.isBlocked(b, a) }
+
+// isCutOff reports whether the links from w to all holders of t are unusable.
+func isCutOff(w *worker, t *task, unusable func(from, to *worker) bool) bool {
 	for i := range t.whoHas.len() {
-		if !ix.get(w, t.whoHas.at(i)).isBlocked() {
+		if !unusable(w, t.whoHas.at(i)) {
 			return false
 		}
 	}
@@ -25,7 +30,7 @@ func (ix *linkTable) isCutOff(w *worker, t *task) bool {
 
 // blocks reports whether w is cut off from an input of t.
 func (ix *linkTable) blocks(w *worker, t *task) bool {
-	return ix.blocked > 0 && slices.ContainsFunc(t.dependencies, func(e edge) bool { return ix.isCutOff(w, e.task) })
+	return ix.blocked > 0 && slices.ContainsFunc(t.dependencies, func(e edge) bool { return isCutOff(w, e.task, ix.isBlocked) })
 }
 
 // holdersFor returns the addresses from which w should fetch t.
@@ -37,7 +42,7 @@ func (s *shared) holdersFor(w *worker, t *task) []string {
 	var direct []string
 	for i := 0; i < t.whoHas.len() && len(direct) < maxAddresses; i++ {
 		holder := t.whoHas.at((i + int(t.waiters)) % t.whoHas.len())
-		if !holder.absent && !s.links.get(w, holder).isBroken() {
+		if !holder.absent && !s.links.get(w, holder).isBroken() && !s.links.isAvoided(w, holder) {
 			direct = append(direct, holder.address)
 		}
 	}
@@ -55,12 +60,12 @@ func (s *shared) holdersFor(w *worker, t *task) []string {
 
 // intermediary returns a worker that can pass t on to w, or nil if there is none or w needs none.
 func (s *shared) intermediary(w *worker, t *task) *worker {
-	if !s.links.isCutOff(w, t) || !t.canBeCopied() {
+	if !isCutOff(w, t, s.links.isAvoided) || !t.canBeCopied() {
 		return nil
 	}
 
 	for _, via := range s.workers.list {
-		if via.running() && via.canRead(t) && !s.links.isCutOff(via, t) && !s.links.get(w, via).isBlocked() {
+		if via.running() && via.canRead(t) && !isCutOff(via, t, s.links.isAvoided) && !s.links.isAvoided(w, via) {
 			return via
 		}
 	}
@@ -103,8 +108,8 @@ func (s *stealing) moveBlockedTasks() {
 		}
 
 		cost := func(w *worker) int {
-			if s.links.get(t.processingOn, w).isBlocked() {
-				return math.MaxInt // the other direction is probably blocked too
+			if s.links.isAvoided(w, t.processingOn) {
+				return math.MaxInt
 			}
 			return (w.usedSlots() + w.steals.incoming) / max(w.nthreads, 1)
 		}
@@ -146,9 +151,9 @@ const minTransferWait = 3 * time.Second
 // transferWait is a period in which a worker with tasks runs none, and completes none of its fetches. A change
 // of workers ends it, since it may have been a wait for one that was lost.
 type transferWait struct {
-	since          time.Time
-	replicasAdded  uint64
-	workersVersion uint64
+	since         time.Time
+	replicasAdded uint64
+	workers       int
 }
 
 func (w *worker) isFetching() bool { return w.metrics.Transfer.InCount > 0 || w.metrics.Missing > 0 }
@@ -159,12 +164,16 @@ func (m *Machine) updateTransferWaits() {
 	}
 
 	maps.DeleteFunc(m.links.waits, func(w *worker, wait transferWait) bool {
-		return wait.workersVersion != m.workers.version || !isWaiting(w) || w.replicasAdded != wait.replicasAdded
+		return wait.workers != len(m.workers.list) || !isWaiting(w) || w.replicasAdded != wait.replicasAdded
 	})
 
 	for _, w := range m.workers.list {
+		if w.absent {
+			clear(m.links.waits)
+			return
+		}
 		if isWaiting(w) && m.links.waits[w].since.IsZero() {
-			m.links.waits[w] = transferWait{m.event.now, w.replicasAdded, m.workers.version}
+			m.links.waits[w] = transferWait{m.event.now, w.replicasAdded, len(m.workers.list)}
 		}
 	}
 }
