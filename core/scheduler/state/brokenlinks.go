@@ -119,11 +119,11 @@ func (m *Machine) suspectLinks(w *worker, t *task, holders []string) {
 // countEarlierWait blocks a link whose worker has evidently just timed out, to spare it a second timeout.
 func (m *Machine) countEarlierWait(l *peerLink) {
 	wait := m.links.waits[l.from]
-	if l.isBlocked() || wait.workers != len(m.workers.list) || m.event.now.Sub(wait.since) < 3*fetchPatience {
+	if l.isBlocked() || wait.workers != len(m.workers.list) || m.event.now.Sub(wait.attempt) < 3*fetchPatience {
 		return
 	}
 
-	l.since = wait.since
+	l.since = wait.attempt
 	m.checkSuspicion(l)
 	if l.isBlocked() {
 		m.updateLink(l)
@@ -132,13 +132,15 @@ func (m *Machine) countEarlierWait(l *peerLink) {
 
 // fetched records that w fetched t. It must be called before the replica is added.
 func (ix *linkTable) fetched(w *worker, t *task) {
-	if len(ix.list) == 0 || t.whoHas.len() != 1 { // otherwise the sender is unknown
+	if len(ix.list) == 0 || (t.whoHas.len() > 1 && !isCutOff(w, t, ix.isBlocked)) { // it may have used a healthy link
 		return
 	}
 
-	if l := ix.get(w, t.whoHas.at(0)); l != nil {
-		l.awaited = nil
-		l.blocked = time.Time{}
+	for i := range t.whoHas.len() {
+		if l := ix.get(w, t.whoHas.at(i)); l != nil {
+			l.awaited = nil
+			l.blocked = time.Time{}
+		}
 	}
 }
 

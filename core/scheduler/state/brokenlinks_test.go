@@ -107,6 +107,10 @@ func TestDetours_AfterFirstTimeout(t *testing.T) {
 	s.askWhoHas("v", "x")
 	s.expect("v: who has x=[v]", "w: fetch x=[u]")
 
+	s.replica("w", "x")
+	s.askWhoHas("v", "x")
+	s.expectBrokenLinks(1) // the wait does not count against w too
+
 	s.data("z", "v", 10)
 	s.skip()
 	s.askWhoHas("u", "z")

@@ -75,6 +75,10 @@ func (s *shared) intermediary(w *worker, t *task) *worker {
 // locate responds to w's request for the holders of t.
 func (m *Machine) locate(w *worker, t *task) []string {
 	m.suspectLinks(w, t, m.holdersFor(w, t))
+	if wait, ok := m.links.waits[w]; ok {
+		wait.attempt = m.event.now
+		m.links.waits[w] = wait
+	}
 
 	if via := m.intermediary(w, t); via != nil && m.replicas.pendingOn(t, via) == nil {
 		m.replicas.request(t, via, nil)
@@ -152,6 +156,7 @@ const minTransferWait = 3 * time.Second
 // of workers ends it, since it may have been a wait for one that was lost.
 type transferWait struct {
 	since         time.Time
+	attempt       time.Time // when it last asked for holders, or else since
 	replicasAdded uint64
 	workers       int
 }
@@ -173,7 +178,12 @@ func (m *Machine) updateTransferWaits() {
 			return
 		}
 		if isWaiting(w) && m.links.waits[w].since.IsZero() {
-			m.links.waits[w] = transferWait{m.event.now, w.replicasAdded, len(m.workers.list)}
+			m.links.waits[w] = transferWait{
+				since:         m.event.now,
+				attempt:       m.event.now,
+				replicasAdded: w.replicasAdded,
+				workers:       len(m.workers.list),
+			}
 		}
 	}
 }
