@@ -37,7 +37,7 @@ func TestRelay_CarriesCallsAndNamesPair(t *testing.T) {
 			t.Fatalf("got %d bytes, %v", len(reply.Raw), err)
 		}
 
-		time.Sleep(2 * time.Second)
+		<-time.After(2 * time.Second)
 		got := fmt.Sprintf("%s", mustRequest(t, s, "status"))
 		if !strings.Contains(got, "broken-link") || !strings.Contains(got, from+") cannot reach worker name of "+to) {
 			t.Errorf("status: %s", got)

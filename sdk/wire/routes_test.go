@@ -66,7 +66,7 @@ func (n *triangle) serve(cut *atomic.Bool, from time.Time) net.Conn {
 	client, server := net.Pipe()
 	n.servers.Go(func() {
 		defer server.Close()
-		time.Sleep(time.Until(from))
+		<-time.After(time.Until(from))
 
 		c, err := AcceptConn(n.t.Context(), lossyConn{server, cut}, Settings{})
 		for err == nil {
@@ -96,7 +96,7 @@ func (n *triangle) answer(c *Conn) error {
 	case LinkHealedOp:
 		n.reported.Store(false)
 	case "slow":
-		time.Sleep(time.Minute)
+		<-time.After(time.Minute)
 		n.requests.Add(1)
 	default:
 		n.requests.Add(1)
@@ -117,7 +117,7 @@ func (n *triangle) call(op string, limit time.Duration) {
 
 func (n *triangle) expectBroken(want bool) {
 	n.t.Helper()
-	time.Sleep(2 * probeInterval)
+	<-time.After(2 * probeInterval)
 	if n.reported.Load() != want || n.pool.Relayed("worker") != want {
 		n.t.Fatalf("reported: %v, relayed: %v, want %v", n.reported.Load(), n.pool.Relayed("worker"), want)
 	}
