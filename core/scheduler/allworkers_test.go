@@ -240,3 +240,16 @@ func TestPython_RestoredPluginSeesEarlyTransitions(t *testing.T) {
 		wantMentions(t, decode(t, (<-p.events)["transitions"]), "memory")
 	})
 }
+
+func TestSyncPlugins_RetriesBeforeTasks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		mustRequest(t, s, "register_worker_plugin", pluginFields...)
+		submitAsProgram(t, s)
+
+		p := newSlowPeer(t, s)
+		p.drops = true
+		next[*wire.ComputeTask](newWorker(t, s, p.address, 1))
+		p.want(t, "plugin-add p, plugin-remove p, plugin-add p")
+	})
+}

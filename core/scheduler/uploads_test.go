@@ -52,7 +52,7 @@ func publishAndLeave(t *testing.T, s *Scheduler) {
 func publishAndLoseResult(t *testing.T, s *Scheduler) {
 	t.Helper()
 	publishAndLeave(t, s)
-	w := newWorker(t, s, oldWorkerAddress, 1)
+	w := newWorker(t, s, newSlowPeer(t, s).address, 1)
 	w.send(finish(next[*wire.ComputeTask](w)))
 	synctest.Wait()
 	w.send(&wire.CloseStream{})

@@ -21,7 +21,7 @@ var ErrAbsent = errors.New("has lost contact with the scheduler")
 
 // AbsentError returns the error for a target that is Absent.
 func (t Target) AbsentError() error {
-	return fmt.Errorf("worker %s %w, which waits for it for at most scheduler.worker-grace", t.Name, ErrAbsent)
+	return fmt.Errorf("worker %s %w (see scheduler.worker-grace)", t.Name, ErrAbsent)
 }
 
 // AwaitTargets is like FindTargets, but first waits until the absent workers have returned and have
@@ -137,6 +137,13 @@ func (c *Call) toAbsent(workers []state.AbsentWorker, nanny bool) (targets []Tar
 		}
 	}
 	return targets
+}
+
+// awaitDetection gives the scheduler time to notice a silent host, which can take longer than a failed dial.
+func (s *Scheduler) awaitDetection(ctx context.Context, t Target) {
+	ctx, cancel := context.WithTimeout(ctx, s.Options.ConnectTimeout)
+	defer cancel()
+	_ = s.awaitPeers(ctx, func(*session.Session) bool { return t.worker.Absent() || t.worker.Returns != t.returns })
 }
 
 // awaitReturn waits while a target's worker is absent. It returns the new target if the worker came

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"syscall"
 
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
@@ -210,6 +211,11 @@ func (s *Scheduler) Send(ctx context.Context, t Target, m wire.Msg) (response wi
 		call = s.Peers.CallOnce
 	}
 
+	// On a new connection, a cut that nobody has noticed yet fails the request before it is sent.
+	if m.Op() == "run" && !comm.IsLoopback(t.Address) {
+		s.Peers.Forget(t.Address)
+	}
+
 	callCtx, cancel := MergeCancel(ctx, t.Ctx)
 	defer cancel()
 
@@ -228,6 +234,11 @@ func (s *Scheduler) Send(ctx context.Context, t Target, m wire.Msg) (response wi
 	})
 	if HasResponded(err) || t.worker == nil || ctx.Err() != nil {
 		return response, err
+	}
+	s.Peers.Forget(t.Address) // the idle connections have probably failed too
+
+	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, syscall.ECONNREFUSED) {
+		s.awaitDetection(callCtx, t)
 	}
 
 	returned, missed := s.awaitReturn(ctx, t)

@@ -11,12 +11,15 @@ import (
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/uploads"
+	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
 // syncTimeout is how long a returning worker may take for each plugin. It allows for installing packages.
 const syncTimeout = 10 * time.Minute
+
+var syncBackoff = retry.Policy{Initial: 100 * time.Millisecond, Max: 10 * time.Second}
 
 // pluginChange is a request that sets up or tears down a plugin.
 type pluginChange struct {
@@ -115,13 +118,19 @@ func isReturning(w *session.Worker) bool {
 // the scheduler tracks what they have and sends them the difference.
 func (w *Workers) SyncPlugins(worker *session.Worker, registered bool) {
 	s := w.scheduler
+	if !registered || isReturning(worker) { // idle connections rarely survive an outage
+		s.Background.Go(func() {
+			s.Peers.Forget(worker.Address)
+			s.Peers.Forget(worker.Nanny)
+		})
+	}
 	if registered && !isReturning(worker) {
 		if session.WorkerPeer(worker.Registration).LastEpoch.IsZero() { // another process may have had the address
 			s.Loop.Session().Uploads().Forget(worker.Address)
 		}
 		s.Loop.Session().Uploads().Assign(worker.Address, w.plugins.assignedTo(worker))
 	}
-	if w.syncing[worker] || w.nextStep(worker) == nil {
+	if w.syncing[worker] || (w.nannyPlugins.nextStep(s, worker) == nil && w.plugins.nextStep(s, worker) == nil) {
 		return
 	}
 
@@ -130,7 +139,9 @@ func (w *Workers) SyncPlugins(worker *session.Worker, registered bool) {
 	s.Log.Info("holding a worker's tasks until its plugins are up to date", "worker", worker.Address)
 
 	s.Background.Go(func() {
-		err := w.runSteps(worker)
+		err := w.nannyPlugins.runSteps(s, worker, s.Options.RequestTimeout) // a worker can outlive its nanny
+		err = errors.Join(err, w.plugins.runSteps(s, worker, syncTimeout))
+
 		s.Loop.Post(func() {
 			if err != nil && !worker.Removed {
 				s.Loop.Session().ReportLoss(fmt.Sprintf("failed to update the plugins of worker %s: %v; "+
@@ -142,11 +153,12 @@ func (w *Workers) SyncPlugins(worker *session.Worker, registered bool) {
 	})
 }
 
-// runSteps compares again after each step, since clients may change the plugins meanwhile.
-func (w *Workers) runSteps(worker *session.Worker) error {
-	s := w.scheduler
-	for {
-		step, err := request.Query(s.NewCall(s.Lifetime), func(*loop.Loop) syncStep { return w.nextStep(worker) })
+// runSteps compares again after each step, since clients may change the plugins meanwhile. It gives up
+// once the peer has not responded for limit.
+func (p *plugins) runSteps(s *request.Scheduler, worker *session.Worker, limit time.Duration) error {
+	lastResponse := time.Now()
+	for failures := 0; ; {
+		step, err := request.Query(s.NewCall(s.Lifetime), func(*loop.Loop) syncStep { return p.nextStep(s, worker) })
 		if err != nil || step == nil {
 			return err
 		}
@@ -154,30 +166,35 @@ func (w *Workers) runSteps(worker *session.Worker) error {
 		ctx, cancel := context.WithTimeout(s.Lifetime, syncTimeout) // a nanny plugin may replace the worker
 		err = step(s.NewCall(ctx))
 		cancel()
-		if err != nil {
+
+		switch {
+		case err == nil:
+			lastResponse = time.Now()
+		case time.Since(lastResponse) >= limit || s.Lifetime.Err() != nil:
 			return err
+		default:
+			s.Log.Warn("failed to update a worker's plugins; holding its tasks and retrying",
+				"worker", worker.Name, "error", err)
+			_ = syncBackoff.Wait(loop.WorkerContext(worker), failures) // a removed worker has no next step
+			failures++
 		}
 	}
 }
 
 type syncStep func(*request.Call) error
 
-// nextStep returns nil if a worker and its nanny are up to date. It must be called on the loop.
-func (w *Workers) nextStep(worker *session.Worker) syncStep {
+// nextStep returns nil if a worker, or its nanny, is up to date. It must be called on the loop.
+func (p *plugins) nextStep(s *request.Scheduler, worker *session.Worker) syncStep {
 	if worker.Removed {
 		return nil
 	}
 
-	s := w.scheduler
-	step := w.nannyPlugins.nextStep(s.Loop, worker, s.ToNanny(worker))
-	if step != nil {
-		return step
+	to := request.ToWorker(worker)
+	if p.nannies {
+		to = s.ToNanny(worker)
 	}
-	return w.plugins.nextStep(s.Loop, worker, request.ToWorker(worker))
-}
 
-func (p *plugins) nextStep(l *loop.Loop, worker *session.Worker, to request.Target) syncStep {
-	stale, missing := l.Session().Uploads().Difference(to.Address, p.assignedTo(worker))
+	stale, missing := s.Loop.Session().Uploads().Difference(to.Address, p.assignedTo(worker))
 	switch {
 	case p.inFlight[to.Address] > 0:
 		delivered := p.delivered.Next()

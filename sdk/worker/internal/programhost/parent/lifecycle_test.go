@@ -225,12 +225,12 @@ func TestPlugins(t *testing.T) {
 
 	h.kill(process.ReasonSignal, errors.New("the test wants it"))
 	log.await(t, "plugin-add my plugin", 2) // once in each of the two program hosts
-	if _, found, err := p.RemovePlugin(t.Context(), "mine", body); !found || err != nil {
+	if _, found, err := p.RemovePlugin(t.Context(), anyProgram, "mine", body); !found || err != nil {
 		t.Errorf("removed: %v, %v", found, err)
 	}
 
 	log.await(t, "plugin-remove my plugin", 1)
-	if _, found, _ := p.RemovePlugin(t.Context(), "mine", body); found || p.FollowsTasks() {
+	if _, found, _ := p.RemovePlugin(t.Context(), anyProgram, "mine", body); found || p.FollowsTasks() {
 		t.Error("the plugin is still there")
 	}
 }
@@ -355,3 +355,5 @@ func TestHost_KilledIfNotReading(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func anyProgram(string) bool { return true }
