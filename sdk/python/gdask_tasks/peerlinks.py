@@ -185,6 +185,14 @@ class RepeatingCall(PooledRPCCall):
         return await self.repeat("actor_attribute", **message)
 
     async def actor_execute(self, **message: Any) -> Any:
+        try:
+            return await self.execute_once(**message)
+        except OSError as error:  # in a task, Dask would wait forever for the actor's future, or call the method again
+            return {"status": "error", "exception": OSError(f"Unable to contact Actor's worker {self.addr}: {error}")}
+        except Exception as error:  # Dask would never complete the call
+            return {"status": "error", "exception": error}
+
+    async def execute_once(self, **message: Any) -> Any:
         links = self.pool.links
         if self.addr not in links.has_lanes:
             async with links.first_calls[self.addr]:  # wakes the calls in their order

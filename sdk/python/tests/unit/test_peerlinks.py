@@ -77,8 +77,7 @@ def test_call_fails_when_peer_is_removed() -> None:
             call = asyncio.create_task(peer.actor_execute(actor="a"))
             await network.cut.wait()
             network.links.remove(network.address)
-            with pytest.raises(OSError):
-                await call
+            assert isinstance((await call)["exception"], OSError)
 
     asyncio.run(asyncio.wait_for(run(), 60))
 
