@@ -11,6 +11,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/options"
+	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -31,6 +32,7 @@ type Scheduler struct {
 	Dashboard  *dashboard.Dashboard
 
 	pools      atomic.Pointer[options.Pools]
+	actorCalls actorcall.Sender
 	lastConnID atomic.Uint64 // number of connections so far
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/loop"
@@ -251,7 +252,7 @@ func finishInputs(c *request.Call, id string, run state.ShuffleRun) error {
 		}
 
 		var failed []string
-		_, errs := c.CallAll(c.Ctx, targets, "shuffle_inputs_done", "shuffle_id", id, "run_id", run.RunID)
+		errs := sendInputsDone(c, targets, id, run.RunID)
 		for i, e := range errs {
 			if e == nil {
 				continue
@@ -284,6 +285,32 @@ func finishInputs(c *request.Call, id string, run state.ShuffleRun) error {
 	}
 
 	return nil
+}
+
+// slowBarrier is how long a worker may take to send its last shards before users are warned.
+const slowBarrier = 40 * time.Second
+
+// sendInputsDone calls all targets, and warns about the first slow one. Workers without the
+// relay retry a broken link for many minutes, and report nothing.
+func sendInputsDone(c *request.Call, targets []request.Target, id string, runID int64) []error {
+	m, _ := wire.NewRequest("shuffle_inputs_done", "shuffle_id", id, "run_id", runID) // strings and numbers always encode
+	warn := func(address string) {
+		text := fmt.Sprintf("shuffle %s has waited %v for worker %s to send its last shards; "+
+			"check that it can reach the other workers", id, slowBarrier, address)
+		c.Log.Warn(text)
+		c.Loop.Post(func() { c.Loop.RecordEvent("warn", wire.StringOpaque(text)) })
+	}
+
+	var warned sync.Once
+	_, errs := request.ForEach(targets, func(t request.Target) (wire.Opaque, error) {
+		timer := time.AfterFunc(slowBarrier, func() {
+			warned.Do(func() { warn(t.Address) })
+		})
+		defer timer.Stop()
+
+		return c.Send(c.Ctx, t, m)
+	})
+	return errs
 }
 
 // isConnectionError reports whether a worker was unreachable or could not reach another worker.

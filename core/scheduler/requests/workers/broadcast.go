@@ -158,6 +158,11 @@ func proxy(c *request.Call) (any, error) {
 		return nil, message.PythonError("OSError", "no worker %q", c.Text("worker"))
 	}
 
+	if m.Name == "actor_execute" || m.Name == "actor_attribute" {
+		response, err := c.CallActor(targets[0], m)
+		return response, asCommClosedError(err, targets[0].Address)
+	}
+
 	responses, errs := c.Forward(c.Ctx, targets, m)
 	return responses[0], asCommClosedError(errs[0], targets[0].Address)
 }
