@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 
-from distributed.comm import connect, get_address_host_port
+from distributed.comm.addressing import get_address_host_port
+from distributed.comm.core import connect
 from distributed.core import PooledRPCCall
 
 MAX_PAUSE = 300  # seconds to wait for a paused scheduler, as for one that restarts
+REPLY_DELAY = 1  # seconds for a scheduler that has resumed to answer the waiting requests
 PROBE_TIMEOUT = 2  # seconds
 
 

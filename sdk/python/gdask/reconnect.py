@@ -129,7 +129,6 @@ class ReconnectingClient(distributed.Client):
 
         self._link = SchedulerLink()
         self._counted_at = 0.0  # time of the last heartbeat that counted as missed
-        self._probing = False  # _close_unless_paused is running
         self._in_event_handler = False  # no messages are read until the program's handler returns
         self._stream: Any = None  # the connection on which resume-client was sent; set only with the send lock
         self._outdated = False  # the client has refused a scheduler since it last connected
@@ -252,29 +251,9 @@ class ReconnectingClient(distributed.Client):
 
         self._counted_at = now
         self._link.heartbeat_sent()
-        if self._link.missed_heartbeats > MISSED_HEARTBEATS and not self._probing:
-            self._probing = True
-            loop: Any = self.loop
-            loop.add_callback(self._close_unless_paused, self._comm)
-
-    async def _close_unless_paused(self, stream: Any) -> None:
-        """Close a silent connection. That fails the requests in flight, so it does not help while the scheduler is paused."""
-        logger.warning("Scheduler %s is unresponsive", self._address)
-        since = time.monotonic()
-        try:
-            while self._link.missed_heartbeats > MISSED_HEARTBEATS and not stream.closed():
-                if await self._waits_for_pause(since):
-                    await asyncio.sleep(HEARTBEAT_SPACING)
-                elif self._link.missed_heartbeats > MISSED_HEARTBEATS:
-                    stream.abort()
-                    return
-        finally:
-            self._probing = False
-
-    async def _waits_for_pause(self, since: float) -> bool:
-        if dask.config.get("gdask.client.reconnect-timeout", None) is not None or time.monotonic() > since + pauses.MAX_PAUSE:
-            return False
-        return isinstance(self.scheduler, PooledRPCCall) and await pauses.is_paused(self.scheduler)
+        if self._link.missed_heartbeats > MISSED_HEARTBEATS:
+            logger.warning("Scheduler %s is unresponsive; closing the connection", self._address)
+            self._comm.abort()
 
     def _adjust_heartbeat_intervals(self, interval: float) -> None:
         if self._link.heartbeat_acknowledged():  # older schedulers do not support resume-client
@@ -545,12 +524,15 @@ class ReconnectingClient(distributed.Client):
             return
 
         limit = parse_timedelta(dask.config.get("gdask.client.reconnect-timeout", None), "s")
+        may_be_paused = limit is None and link.missed_heartbeats > 1
         if limit is None:
             limit = max(self._timeout, RESTART_TIMEOUT) if link.expects_successor() else self._timeout
 
         address = self._address
         logger.warning("Lost connection to scheduler %s; keeping futures and trying to reconnect for %g s", address, limit)
         self.scheduler_comm = None
+        if may_be_paused:
+            await self._wait_while_paused()
         self.rpc.remove(address, reason="lost connection to the scheduler")
 
         if error := await self._connect_until(link.lost_at + limit):
@@ -562,6 +544,17 @@ class ReconnectingClient(distributed.Client):
                 self._abandon_changes()
             self._cancel_futures(message)
             await self._close()
+
+    async def _wait_while_paused(self) -> None:
+        """Postpone reconnecting, which fails the requests in flight, until a paused scheduler has had time to answer them."""
+        deadline = time.monotonic() + pauses.MAX_PAUSE
+        while self.status == "connecting" and time.monotonic() < deadline and not self._cluster_is_stopping():
+            self._follow_scheduler_file()
+            if not isinstance(self.scheduler, PooledRPCCall) or not await pauses.is_paused(self.scheduler):
+                break
+            self._link.lost_at = time.monotonic()
+
+        await asyncio.sleep(pauses.REPLY_DELAY)
 
     async def _close(self, *args: Any, **options: Any) -> None:
         if self.cluster is not None and self.futures and self._cluster_is_stopping():  # the cluster may notice before the client does
@@ -601,7 +594,7 @@ class ReconnectingClient(distributed.Client):
                 if now > started + timeout + BLOCKED:  # the attempt says nothing about the scheduler
                     deadline = max(deadline, now + BLOCKED)
                     dial_timeout = BLOCKED
-                elif now + delay > deadline and not (pauses.is_stalled(error) and await self._waits_for_pause(self._link.lost_at)):
+                elif now + delay > deadline:
                     return error
                 reached = isinstance(error, asyncio.TimeoutError)  # the scheduler is there, but busy
                 dial_timeout = 2 * dial_timeout if reached else min(2 * dial_timeout, MAX_DIAL_TIMEOUT)

@@ -115,7 +115,8 @@ PARTS = {
         distributed.client: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
         distributed.client.FutureState: cancel(reason, msg)
         distributed.comm: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
-        distributed.comm.core: CommClosedError
+        distributed.comm.addressing: get_address_host_port
+        distributed.comm.core: CommClosedError connect
         distributed.comm.core.Comm: remote_info abort() closed()
         distributed.core: Status send_recv(comm, reply, serializers, deserializers, **kwargs)
         distributed.core.ConnectionPool: remove(addr, reason) connect(addr, timeout) reuse(addr, comm) connection_args

@@ -9,7 +9,7 @@ import dask.dataframe as dd
 import numpy as np
 import pandas as pd
 import pytest
-from distributed import Client, Event, KilledWorker, wait
+from distributed import Client, Event, KilledWorker, Semaphore, get_worker, wait
 
 from conftest import ROOT, START, Process, scaled
 
@@ -89,3 +89,16 @@ def test_shuffle_restarts_after_process_crash(client, tmp_path):
         parts = dd.from_pandas(table, npartitions=10).map_partitions(die_once, meta=table[:0])
         found = client.compute(parts.shuffle("id")).result(timeout=LIMIT)
     assert (tmp_path / "died").exists() and sorted(found.x) == [*range(5000)]
+
+
+def test_task_that_lost_its_lock_fails(client: Client) -> None:
+    def hold_too_long() -> None:
+        with dask.config.set({"distributed.scheduler.locks.lease-timeout": "10ms"}):
+            lock = Semaphore(name="expiring")
+            lock.refresh_leases = False
+            with lock:
+                while lock.get_value():  # any refresh makes the scheduler check the leases
+                    lock.sync(get_worker().scheduler.semaphore_refresh_leases, name=lock.name, lease_ids=[])
+
+    with pytest.raises(RuntimeError, match="presumed dead"):
+        client.submit(hold_too_long).result()

@@ -30,6 +30,7 @@ GUARDS = {
     "gdask.directtcp": ["direct TCP"],
     "gdask.stream": ["direct TCP"],
     "gdask.forks": ["direct TCP"],
+    "gdask.pauses": ["reconnection"],
     "gdask.reconnect": ["reconnection"],
     "gdask.shortcalls": ["short calls"],
     "gdask.runtimetasks": ["short calls"],
