@@ -160,6 +160,11 @@ func proxy(c *request.Call) (any, error) {
 
 	if m.Name == "actor_execute" || m.Name == "actor_attribute" {
 		response, err := c.CallActor(targets[0], m)
+
+		_, isRepeatable := m.Map.Field("gdask_lane")
+		if err != nil && c.Lifetime.Err() != nil && m.Name == "actor_execute" && !isRepeatable {
+			return interruptedCall(), nil
+		}
 		return response, asCommClosedError(err, targets[0].Address)
 	}
 

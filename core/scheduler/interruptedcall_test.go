@@ -1,0 +1,34 @@
+package scheduler
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/gdask/gdask/core/scheduler/message"
+)
+
+func TestProxy_AnswersActorCallBeforeRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		l, err := s.options.Transports.Listen(t.Context(), "tcp://127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = l.Close() }()
+		newWorker(t, s, l.ContactAddress(), 1)
+
+		done := make(chan any, 1)
+		go func() {
+			call := message.OrderedMap{{"op", "actor_execute"}, {"actor", "a"}}
+			response, _ := request(t, s, "proxy", "worker", l.ContactAddress(), "msg", call)
+			done <- response
+		}()
+
+		synctest.Wait()
+		suspend(t, s)
+		response, _ := (<-done).(map[string]any)
+		if response["status"] != "error" {
+			t.Errorf("got %v", response)
+		}
+	})
+}
