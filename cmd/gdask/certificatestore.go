@@ -24,7 +24,7 @@ func persistCertificatesAt(o *cluster.LocalOptions, log hclog.Logger, isCluster 
 	if err != nil {
 		return err
 	}
-	if scheduler.StateDirectory == "" && strings.HasSuffix(scheduler.Listen[0], ":0") {
+	if (scheduler.StateDirectory == "" || scheduler.DisableJournal) && strings.HasSuffix(scheduler.Listen[0], ":0") {
 		return nil // no scheduler will continue this one
 	}
 

@@ -84,6 +84,7 @@ func (o *LocalOptions) restoreIdentity(givenName string) error {
 	}
 
 	o.Name = current.Name
+	o.Scheduler.JournalOwner.ChoseJournal = o.Scheduler.JournalName == ""
 	o.Scheduler.JournalName = previous.Name
 	o.Scheduler.JournalOwner.ClusterName = current.Name
 	o.Scheduler.Listen[0] = current.Address

@@ -74,8 +74,7 @@ func replaceIn(t *testing.T, file, old, with string) {
 }
 
 // privateEnv returns an environment that points a command at temporary directories
-// instead of the user's. XDG_STATE_HOME is not set, because the releases' tests isolate
-// their schedulers by XDG_CACHE_HOME alone.
+// instead of the user's.
 func privateEnv(t *testing.T, more ...string) []string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "gdask") //nolint:usetesting // socket paths must be short
@@ -86,7 +85,7 @@ func privateEnv(t *testing.T, more ...string) []string {
 
 	return append([]string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "XDG_RUNTIME_DIR=" + dir, "XDG_CONFIG_HOME=" + dir + "/config",
-		"XDG_CACHE_HOME=" + dir + "/cache", "XDG_DATA_HOME=" + dir + "/data",
+		"XDG_CACHE_HOME=" + dir + "/cache", "XDG_DATA_HOME=" + dir + "/data", "XDG_STATE_HOME=" + dir + "/state",
 		"GDASK_PYTHON=" + python(t),
 	}, more...)
 }

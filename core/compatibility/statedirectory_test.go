@@ -12,8 +12,8 @@ func TestUpgrade_StateLeavesCacheAndMoves(t *testing.T) {
 		old := releasedTree(t, commit)
 		current := listingBinary(t, candidate(t))
 		cache := t.TempDir()
-		state := t.TempDir()
-		env := privateEnv(t, "XDG_CACHE_HOME="+cache, "XDG_STATE_HOME="+state)
+		home := t.TempDir()
+		env := privateEnv(t, "XDG_CACHE_HOME="+cache, "XDG_STATE_HOME=", "HOME="+home)
 		args := []string{"scheduler", "--dashboard-address=none", "--port=" + freePort(t)}
 
 		scheduler := start(t, env, listingBinary(t, old), args...)
@@ -26,7 +26,7 @@ func TestUpgrade_StateLeavesCacheAndMoves(t *testing.T) {
 		removeAll(t, cache)
 
 		scheduler = start(t, env, current,
-			"scheduler", "--dashboard-address=none", "--port=0", "--state-directory="+filepath.Join(state, "gdask"))
+			"scheduler", "--dashboard-address=none", "--port=0", "--state-directory="+filepath.Join(home, ".local/state/gdask"))
 		address := scheduler.says(t, "Scheduler at:")
 		startWorker(t, env, current, address, "--worker-class=python", "--resources=later=1")
 		runPython(t, env, candidate(t), "check_state", address)

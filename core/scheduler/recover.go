@@ -91,7 +91,9 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	locking, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
 
-	entry, err := statefile.Choose(s.stateQuery())
+	query := s.stateQuery()
+	entry, release, err := statefile.Reserve(locking, query)
+	defer release()
 	if err == nil && s.options.StateDirectory == "" {
 		err = entry.Migrate(locking, s.log)
 	}
@@ -99,6 +101,7 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 		return err
 	}
 	s.reportChoice(&entry)
+	needsBackup := !s.options.StartEmpty && query.Displaces(&entry) // before the journal is created
 
 	var pools []record.Record
 	if s.options.StartEmpty {
@@ -122,11 +125,16 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 	if err != nil {
 		return unreadableState(err)
 	}
+
+	if needsBackup {
+		s.backUpState(&entry)
+	}
 	if err := s.recoverBatches(ctx, directory); err != nil {
 		return err
 	}
 
 	s.claimState(&entry)
+	release()
 	s.requests.Programs.SaveIn(filepath.Join(directory, "programs"))
 
 	epoch := j.Begin() //nolint:contextcheck // the journal outlives startup
@@ -168,12 +176,16 @@ func (s *Scheduler) recoverState(ctx context.Context) error {
 		return err
 	}
 
-	s.wg.Go(func() { s.sweepPrograms(j) })
+	s.startProgramSweeps(j, found.State) //nolint:contextcheck // they outlive startup
 	if old == nil {
 		return nil
 	}
+	return s.removeOldState(j, old) //nolint:contextcheck // the journal limits the wait
+}
 
-	err = s.loop.Sync() //nolint:contextcheck // the journal limits the wait
+// removeOldState deletes a converted state file, once the journal has saved its content.
+func (s *Scheduler) removeOldState(j *journal.Journal, old *statefile.Old) error {
+	err := s.loop.Sync()
 	if err != nil {
 		return err
 	}

@@ -4,13 +4,14 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal"
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/helper/wait"
 )
 
 const sweepInterval = 10 * time.Second
 
-// sweepPrograms keeps the programs in the journal's directory in step with the journal, until the scheduler closes.
-func (s *Scheduler) sweepPrograms(j *journal.Journal) {
+// startProgramSweeps keeps the programs in the journal's directory in step with the journal, until the scheduler closes.
+func (s *Scheduler) startProgramSweeps(j *journal.Journal, saved *record.State) {
 	inUse := func() (map[string]bool, bool) {
 		ids := map[string]bool{}
 		err := s.loop.Do(s.ctx, func() {
@@ -32,7 +33,14 @@ func (s *Scheduler) sweepPrograms(j *journal.Journal) {
 		return ids, err == nil && j.Status().Problem == ""
 	}
 
-	for wait.Sleep(s.ctx, sweepInterval) == nil {
+	// Earlier releases left their programs only in the cache.
+	if len(record.Programs.All(saved)) > 0 {
 		s.requests.Programs.Sweep(s.ctx, inUse)
 	}
+
+	s.wg.Go(func() {
+		for wait.Sleep(s.ctx, sweepInterval) == nil {
+			s.requests.Programs.Sweep(s.ctx, inUse)
+		}
+	})
 }

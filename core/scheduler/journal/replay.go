@@ -46,6 +46,18 @@ func checkVersion(name string, f io.ReaderAt) error {
 	return corruptionError(name, 0, errors.New("the version line is missing"))
 }
 
+// decoder returns a decoder at the first group of f.
+func (f file) decoder(ctx context.Context, progress *atomic.Int64) *decoder {
+	start := int64(len(versionLine))
+	return &decoder{frameReader: frameReader{
+		ctx:      ctx,
+		progress: progress,
+		at:       position{file: f.number, offset: start},
+		size:     f.size,
+		from:     bufio.NewReaderSize(io.NewSectionReader(f.handle, start, f.size-start), int(min(f.size, 64<<10))),
+	}}
+}
+
 // read passes each group of f to apply. It returns the epoch that wrote f, and the size of
 // f without a torn tail, which it accepts only if mayBeTorn is set.
 func (f file) read(
@@ -55,14 +67,8 @@ func (f file) read(
 		return wire.Epoch{}, 0, err
 	}
 
-	end := int64(len(versionLine))
-	d := decoder{frameReader: frameReader{
-		ctx:      ctx,
-		progress: progress,
-		at:       position{file: f.number, offset: end},
-		size:     f.size,
-		from:     bufio.NewReaderSize(io.NewSectionReader(f.handle, end, f.size-end), int(min(f.size, 64<<10))),
-	}}
+	d := f.decoder(ctx, progress)
+	end := d.at.offset
 
 	// Count the groups that must be present. The first is synced before the file gets its name,
 	// and so is a snapshot's content.

@@ -103,8 +103,10 @@ func (d *disk) readUntilDamage(ctx context.Context, entries []fs.FileInfo) (stat
 		}
 
 		_, end, err := f.read(ctx, &d.progress, f.kind == openLog, state.Apply)
-		if err != nil {
-			intact = false
+		intact = err == nil
+		if err != nil && f.kind == snapshotFile {
+			lost = append(lost, fmt.Sprintf("%s, because %v", d.salvageSnapshot(ctx, f, state), err))
+		} else if err != nil {
 			lost = append(lost, fmt.Sprintf("the last %s of %s, because %v",
 				units.FormatBytes(f.size-end), units.FormatBytes(f.size), err))
 		}
@@ -115,4 +117,17 @@ func (d *disk) readUntilDamage(ctx context.Context, entries []fs.FileInfo) (stat
 		}
 	}
 	return state, lost
+}
+
+// salvageSnapshot applies the usable start of a damaged snapshot to state, and describes the rest.
+func (d *disk) salvageSnapshot(ctx context.Context, f file, state *record.State) string {
+	groups := f.decoder(ctx, &d.progress)
+	_, _ = groups.group() // the epoch; after an error, the next group is empty
+	records, _ := groups.group()
+
+	table := state.ApplySnapshotStart(records[:max(len(records)-1, 0)]) // the last record may be cut off
+	if table == "" {
+		return "the whole snapshot"
+	}
+	return fmt.Sprintf("the rest of the table %q, and the tables after it in the alphabet", table)
 }

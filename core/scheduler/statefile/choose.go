@@ -1,17 +1,29 @@
 package statefile
 
 import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"os"
 	"slices"
-	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal"
+	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/lockeddir"
 )
 
-// handoverTimeout is how long a scheduler at another address may take to release its journal.
-// After that, it is assumed to be staying.
-const handoverTimeout = 2 * time.Second
+const (
+	// handoverTimeout is how long a scheduler at another address may take to release its journal.
+	// After that, it is assumed to be staying.
+	handoverTimeout = 2 * time.Second
+
+	// ownerHeadStart lets a journal's own scheduler lock it if another one starts at the same time.
+	ownerHeadStart = time.Second
+)
 
 // Query describes a scheduler that is looking for its state.
 type Query struct {
@@ -22,6 +34,29 @@ type Query struct {
 	Addresses []string // at least one; the first names a new entry
 	IsRandom  bool     // the system chose the port, so the addresses identify nobody
 	NoGuess   bool     // do not take an entry merely because it is the only one
+}
+
+// Reserve is like [Choose], but schedulers that choose the same entry wait until release is called, and
+// choose again if it has been claimed. release may be called repeatedly.
+func Reserve(ctx context.Context, q Query) (e Entry, release func(), err error) {
+	for {
+		e, err = Choose(q)
+		if err != nil || q.Base == "" {
+			return e, func() {}, err
+		}
+
+		unlock, err := lockeddir.Lock(ctx, e.stem+".starting")
+		if err != nil {
+			return e, func() {}, nil //nolint:nilerr // the journal has its own lock, and reports an unusable directory
+		}
+
+		var current Entry
+		hasOwner := readJSON(e.stem+ownerSuffix, &current)
+		if !hasOwner || current.Claimed.Equal(e.Claimed) || ctx.Err() != nil {
+			return e, sync.OnceFunc(unlock), nil
+		}
+		unlock()
+	}
 }
 
 // Choose returns the entry that a scheduler continues, or else a new one. It changes nothing.
@@ -44,32 +79,35 @@ func Choose(q Query) (Entry, error) {
 		entries = filter(entries, func(e Entry) bool { return strings.HasPrefix(e.Name, prefix) })
 	}
 
-	named := func(name string) []Entry { return filter(entries, func(e Entry) bool { return e.Name == name }) }
-	if q.Name != "" {
-		return append(named(prefix+q.Name), newEntry(directory, prefix+q.Name))[0], nil
+	found := filter(entries, func(e Entry) bool { return e.Name == prefix+q.Name })
+	if q.Name == "" {
+		// A journal that the user named is found only by that name.
+		found = q.match(directory, filter(entries, func(e Entry) bool { return strings.Contains(e.Name, ":") && !e.IsBackup }))
+		found = q.preferBackup(found, entries)
+	}
+	if len(found) == 0 {
+		return unusedEntry(directory, prefix+cmp.Or(q.Name, q.Addresses[0]), entries), nil
 	}
 
-	// A journal that the user named is found only by that name.
-	found := q.match(directory, filter(entries, func(e Entry) bool { return strings.Contains(e.Name, ":") }))
-	if len(found) > 0 {
-		return found[0], nil
+	e := found[0]
+	if e.Version > ownerVersion {
+		return Entry{}, fmt.Errorf("%s has format version %d, but this release supports up to %d; use the release that wrote it",
+			e.stem+ownerSuffix, e.Version, ownerVersion)
 	}
+	return e, nil
+}
 
-	name := prefix + q.Addresses[0]
-	for n := 2; len(named(name)) > 0; n++ {
-		name = prefix + q.Addresses[0] + "~" + strconv.Itoa(n)
+// atSameAddress returns the entries that were last used where the scheduler listens, the best first.
+func (q *Query) atSameAddress(entries []Entry) (here []Entry) {
+	for _, address := range q.Addresses {
+		here = append(here, filter(entries, func(e Entry) bool { return !q.IsRandom && e.Address == address })...)
 	}
-	return newEntry(directory, name), nil
+	return append(here, filter(entries, q.isSameCluster)...)
 }
 
 // match returns the entries that belong to the scheduler, the best first.
 func (q *Query) match(directory string, entries []Entry) []Entry {
-	var here []Entry
-	for _, address := range q.Addresses {
-		here = append(here, filter(entries, func(e Entry) bool { return !q.IsRandom && e.Address == address })...)
-	}
-	here = append(here, filter(entries, q.isSameCluster)...)
-
+	here := q.atSameAddress(entries)
 	certain := filter(here, func(e Entry) bool { return q.hasSameLabel(e) || (e.label() == "" && e.HasState()) })
 	if len(certain) > 0 {
 		return certain
@@ -78,14 +116,43 @@ func (q *Query) match(directory string, entries []Entry) []Entry {
 	labeled := filter(entries, q.hasSameLabel)
 	switch {
 	case q.Base == "":
-	case len(labeled) == 1 && len(here) == 0 && q.SchedulerFile != "":
-		return labeled // even if it is in use: its workers would follow the file to an empty scheduler
+	case len(labeled) > 0 && len(here) == 0 && q.SchedulerFile != "":
+		// The lock of a scheduler that is stopping, or whose host is lost, is worth waiting for: its
+		// workers would follow the file to an empty scheduler.
+		if becomesIdle(labeled[0]) || !isServing(q.SchedulerFile) {
+			return labeled
+		}
 	case len(labeled) == 1:
 		return append(filter(labeled, becomesIdle), here...)
 	case len(here) == 0 && len(entries) == 1 && !q.NoGuess && q.mayHaveWritten(directory, entries[0]):
+		if q.Displaces(&entries[0]) && journal.IsIdle(entries[0].Journal()) {
+			time.Sleep(ownerHeadStart)
+		}
 		return filter(entries, becomesIdle)
 	}
 	return here
+}
+
+// isServing reports whether the address in a scheduler file accepts connections. A scheduler that is
+// stopping has removed its file.
+func isServing(schedulerFile string) bool {
+	var content struct{ Address string }
+	if !readJSON(schedulerFile, &content) {
+		return false
+	}
+
+	network, address := comm.Split(content.Address, "")
+	if network != "unix" {
+		network = "tcp"
+	}
+	dialer := net.Dialer{Timeout: handoverTimeout}
+	conn, err := dialer.Dial(network, address)
+	if err != nil {
+		return false
+	}
+
+	_ = conn.Close()
+	return true
 }
 
 // label returns what identifies a scheduler regardless of its address, or "".
@@ -102,6 +169,14 @@ func (q *Query) isSameCluster(e Entry) bool {
 func (q *Query) mayHaveWritten(directory string, e Entry) bool {
 	if e.Listen == "" { // earlier releases wrote an identity file for all other clusters
 		return !q.IsCluster || (q.GivenName != "" && !strings.HasSuffix(q.Listen, ":0"))
+	}
+
+	// A cluster's identity file outlives its journal.
+	files, _ := os.ReadDir(directory) // List has read it
+	for _, owner := range clusterOwners(directory, files) {
+		if q.isSameCluster(Entry{Owner: owner}) && owner.ClusterName != e.ClusterName {
+			return false
+		}
 	}
 
 	// If the directory has another path now, so may the scheduler file.

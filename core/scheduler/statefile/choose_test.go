@@ -4,8 +4,10 @@ package statefile
 
 import (
 	"cmp"
+	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -39,20 +41,21 @@ func TestChoose_Rules(t *testing.T) {
 		query Query // at b:1
 		want  string
 	}{
-		"only":              {[]saved{{name: "a:1"}}, Query{}, "a:1"},
-		"only, released":    {[]saved{{name: "a:1", released: true}}, withFile, "a:1"},
-		"only, running":     {[]saved{{name: "a:1", running: true}}, Query{}, "b:1"},
-		"only, other file":  {[]saved{{name: "a:1", file: "g"}}, withFile, "b:1"},
-		"only, other kind":  {[]saved{{name: "a:1"}}, Query{Owner: Owner{IsCluster: true}}, "b:1"},
-		"only, named":       {[]saved{{name: "mine"}}, Query{}, "b:1"},
-		"start empty":       {[]saved{{name: "a:1"}}, Query{NoGuess: true}, "b:1"},
-		"own was shut down": {[]saved{{name: "a:1"}, {name: "b:1", shutDown: true}}, Query{}, "b:1"},
-		"ambiguous":         {[]saved{{name: "a:1"}, {name: "c:1"}}, Query{}, "b:1"},
-		"chosen":            {[]saved{{name: "a:1"}, {name: "b:1"}}, Query{Name: "a:1"}, "a:1"},
-		"chosen before":     {[]saved{{name: "b:1", released: true}, {name: "c:1", movedTo: "b:1"}}, Query{}, "c:1"},
-		"swapped addresses": {[]saved{{name: "a:1", file: "f"}, {name: "b:1", file: "g"}}, withFile, "a:1"},
-		"still stopping":    {[]saved{{name: "a:1", file: "f", running: true}}, withFile, "a:1"},
-		"moved away":        {[]saved{{name: "b:1", movedTo: "a:1", running: true}}, Query{}, "b:1~2"},
+		"only":               {[]saved{{name: "a:1"}}, Query{}, "a:1"},
+		"only, released":     {[]saved{{name: "a:1", released: true}}, withFile, "a:1"},
+		"only, running":      {[]saved{{name: "a:1", running: true}}, Query{}, "b:1"},
+		"only, other file":   {[]saved{{name: "a:1", file: "g"}}, withFile, "b:1"},
+		"only, other kind":   {[]saved{{name: "a:1"}}, Query{Owner: Owner{IsCluster: true}}, "b:1"},
+		"only, named":        {[]saved{{name: "mine"}}, Query{}, "b:1"},
+		"start empty":        {[]saved{{name: "a:1"}}, Query{NoGuess: true}, "b:1"},
+		"own was shut down":  {[]saved{{name: "a:1"}, {name: "b:1", shutDown: true}}, Query{}, "b:1"},
+		"ambiguous":          {[]saved{{name: "a:1"}, {name: "c:1"}}, Query{}, "b:1"},
+		"chosen":             {[]saved{{name: "a:1"}, {name: "b:1"}}, Query{Name: "a:1"}, "a:1"},
+		"chosen before":      {[]saved{{name: "b:1", released: true}, {name: "c:1", movedTo: "b:1"}}, Query{}, "c:1"},
+		"swapped addresses":  {[]saved{{name: "a:1", file: "f"}, {name: "b:1", file: "g"}}, withFile, "a:1"},
+		"still stopping":     {[]saved{{name: "a:1", file: "f", running: true}}, withFile, "a:1"},
+		"last with the file": {[]saved{{name: "c:1", file: "f"}, {name: "a:1", file: "f"}}, withFile, "a:1"},
+		"moved away":         {[]saved{{name: "b:1", movedTo: "a:1", running: true}}, Query{}, "b:1~2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -100,7 +103,7 @@ func TestChoose_RandomPortStartsEmpty(t *testing.T) {
 	}
 }
 
-func TestDirectory_FollowsRedirectedCache(t *testing.T) {
+func TestDirectory_IgnoresRedirectedCache(t *testing.T) {
 	home := useHome(t)
 	want := func(base string) {
 		t.Helper()
@@ -111,7 +114,74 @@ func TestDirectory_FollowsRedirectedCache(t *testing.T) {
 
 	want(".local/state")
 	t.Setenv("XDG_CACHE_HOME", home+"/volume")
-	want("volume")
+	want(".local/state")
 	t.Setenv("XDG_STATE_HOME", home+"/state")
 	want("state")
+}
+
+func TestDefaultProblem_NamesIgnoredJournal(t *testing.T) {
+	home := useHome(t)
+	q := Query{Addresses: []string{"a:1"}}
+	first, _ := Choose(q)
+	putLog(t, first, "")
+
+	t.Setenv("XDG_STATE_HOME", home+"/state")
+	second, _ := Choose(q)
+	if got := second.DefaultProblem(); !strings.Contains(got, first.Journal()) {
+		t.Errorf("got %q", got)
+	}
+}
+
+func TestChoose_SharesFileWithRunningScheduler(t *testing.T) {
+	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
+	succeed(t, err)
+	defer func() { _ = listener.Close() }()
+
+	q := Query{Base: t.TempDir(), Addresses: []string{"b:1"}}
+	q.SchedulerFile = filepath.Join(q.Base, "scheduler.json")
+	succeed(t, os.WriteFile(q.SchedulerFile, []byte(`{"address": "tcp://`+listener.Addr().String()+`"}`), 0o600))
+
+	running := newEntry(filepath.Join(q.Base, "schedulers"), "a:1")
+	succeed(t, running.Claim(q.Owner, "a:1"))
+	unlock, err := journal.Lock(t.Context(), running.Journal(), hclog.NewNullLogger())
+	succeed(t, err)
+	defer unlock()
+
+	if got, err := Choose(q); err != nil || got.Name != "b:1" {
+		t.Errorf("got %q, %v", got.Name, err)
+	}
+}
+
+func TestChoose_RecognizesShutDownCluster(t *testing.T) {
+	q := Query{Base: t.TempDir(), Addresses: []string{"b:1"}, Owner: Owner{Listen: "b:1", IsCluster: true}}
+	directory := filepath.Join(q.Base, "schedulers")
+	putLog(t, newEntry(directory, "a:1"), "")
+	for _, name := range []string{"a", "b"} {
+		identity := `{"name": "` + name + `", "address": "` + name + `:1"}`
+		succeed(t, os.WriteFile(filepath.Join(directory, "@"+name+":1.cluster.json"), []byte(identity), 0o600))
+	}
+
+	if got, err := Choose(q); err != nil || got.Name != "b:1" {
+		t.Errorf("got %q, %v", got.Name, err)
+	}
+}
+
+func TestOwner_MatchesSample(t *testing.T) {
+	sample, err := os.ReadFile("testdata/version1.owner.json")
+	succeed(t, err)
+	q := Query{Base: t.TempDir(), Name: "sample", Addresses: []string{"a:1"}}
+	path := filepath.Join(q.Base, "schedulers", "sample"+ownerSuffix)
+	succeed(t, fsutil.WritePrivate(path, fsutil.Content(sample)))
+
+	e, err := Choose(q)
+	succeed(t, err)
+	succeed(t, e.writeOwner())
+	if written, _ := os.ReadFile(path); string(written) != string(sample) {
+		t.Errorf("got %s, want %s", written, sample)
+	}
+
+	succeed(t, os.WriteFile(path, []byte(`{"version": 2, "address": []}`), 0o600))
+	if _, err := Choose(q); err == nil || !strings.Contains(err.Error(), "format version 2") {
+		t.Errorf("got %v, want a refusal", err)
+	}
 }

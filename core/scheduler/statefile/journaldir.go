@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -22,6 +23,9 @@ const (
 	ownerSuffix   = ".owner.json"
 )
 
+// ownerVersion is the format version of the owner file.
+const ownerVersion = 1
+
 // Owner describes a scheduler, so that it is recognized at another address.
 type Owner struct {
 	Listen        string `json:"listen"` // as configured, so its port may be 0
@@ -29,6 +33,7 @@ type Owner struct {
 	IsCluster     bool   `json:"is_cluster,omitempty"`
 	GivenName     string `json:"given_name,omitempty"`   // the cluster's name, if the user chose it
 	ClusterName   string `json:"cluster_name,omitempty"` // given or generated
+	ChoseJournal  bool   `json:"-"`                      // the cluster, not the user, set the journal's name
 }
 
 // Entry is one scheduler's part of a state directory. A move changes only its owner file, so it is
@@ -36,11 +41,13 @@ type Owner struct {
 type Entry struct {
 	Owner
 
+	Version      int       `json:"version"`
 	Address      string    `json:"address"` // of its last scheduler
 	Host         string    `json:"host"`
 	Certificates string    `json:"certificates"` // the address in the name of the certificates' file
 	Directory    string    `json:"directory"`    // where it was claimed; a copy is elsewhere
 	Claimed      time.Time `json:"claimed"`
+	IsBackup     bool      `json:"is_backup,omitempty"` // see [Entry.BackUp]
 
 	Name string `json:"-"` // the first scheduler's address, unless the user chose a name
 	stem string // the path of its files, without their suffixes
@@ -49,6 +56,15 @@ type Entry struct {
 func newEntry(directory, name string) Entry {
 	address := strings.TrimPrefix(name, hostPrefix())
 	return Entry{Name: name, Address: address, Certificates: address, stem: filepath.Join(directory, url.PathEscape(name))}
+}
+
+// unusedEntry returns a new entry. It adds a number to name if one of the entries has that name.
+func unusedEntry(directory, name string, entries []Entry) Entry {
+	unused := name
+	for n := 2; slices.ContainsFunc(entries, func(e Entry) bool { return e.Name == unused }); n++ {
+		unused = name + "~" + strconv.Itoa(n)
+	}
+	return newEntry(directory, unused)
 }
 
 // hostPrefix starts the names in the default directory, since hosts often share a home directory
@@ -97,8 +113,14 @@ func (e *Entry) Claim(owner Owner, address string) error {
 		Certificates: e.CertificatesAddress(owner.Listen),
 		Directory:    filepath.Dir(e.stem),
 		Claimed:      time.Now(),
+		stem:         e.stem,
 	}
-	return fsutil.WritePrivate(e.stem+ownerSuffix, func(w io.Writer) error { return json.NewEncoder(w).Encode(claimed) })
+	return claimed.writeOwner()
+}
+
+func (e *Entry) writeOwner() error {
+	e.Version = ownerVersion
+	return fsutil.WritePrivate(e.stem+ownerSuffix, func(w io.Writer) error { return json.NewEncoder(w).Encode(e) })
 }
 
 // RemoveLastOwner deletes the owner file of a deleted journal, if there is no other entry to tell it from.

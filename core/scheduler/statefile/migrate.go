@@ -45,7 +45,7 @@ func (e *Entry) Migrate(ctx context.Context, log hclog.Logger) error {
 			continue
 		}
 
-		err := errors.Join(supersede(to, log), Copy(from, to))
+		err := errors.Join(supersede(to, log), copyAtomically(from, to, true))
 		if err != nil {
 			log.Warn("cannot move the saved state, so it stays in the cache directory", "directory", legacy, "error", err)
 			for made := range copied {
@@ -114,14 +114,17 @@ func lastWrite(path string) (last time.Time) {
 }
 
 // Copy copies a file or directory atomically and durably. It keeps the times of files, which tell the state's age.
-func Copy(from, to string) error {
+func Copy(from, to string) error { return copyAtomically(from, to, false) }
+
+// copyAtomically implements Copy. If link is set, it makes hard links where it can, which take no time or quota.
+func copyAtomically(from, to string, link bool) error {
 	partial := to + partialSuffix
 	if err := errors.Join(os.MkdirAll(filepath.Dir(to), 0o700), os.RemoveAll(partial)); err != nil {
 		return err
 	}
 	defer func() { _ = os.RemoveAll(partial) }() // gone after the rename
 
-	if err := copyTree(from, partial); err != nil {
+	if err := copyTree(from, partial, link); err != nil {
 		return err
 	}
 	if err := os.Rename(partial, to); err != nil {
@@ -130,7 +133,7 @@ func Copy(from, to string) error {
 	return fsutil.SyncDir(filepath.Dir(to))
 }
 
-func copyTree(from, to string) error {
+func copyTree(from, to string, link bool) error {
 	info, err := os.Lstat(from)
 	if err != nil {
 		return err
@@ -139,6 +142,12 @@ func copyTree(from, to string) error {
 	// The copy is private, so it must not be made from files that a scheduler would distrust.
 	if err := journal.CheckPrivate(from, info, info.Mode()&fs.ModeDir); err != nil {
 		return err
+	}
+
+	if link && !info.IsDir() {
+		if err := os.Link(from, to); err == nil {
+			return nil
+		}
 	}
 
 	f, err := os.Open(from)
@@ -161,7 +170,7 @@ func copyTree(from, to string) error {
 		return err
 	}
 	for _, name := range names {
-		if err := copyTree(filepath.Join(from, name), filepath.Join(to, name)); err != nil {
+		if err := copyTree(filepath.Join(from, name), filepath.Join(to, name), link); err != nil {
 			return err
 		}
 	}

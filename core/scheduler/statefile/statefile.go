@@ -28,6 +28,23 @@ func Directory(base string) (string, error) {
 	return inCache()
 }
 
+// DefaultProblem returns a warning about an entry of the default directory, or "".
+func (e *Entry) DefaultProblem() string {
+	home, _ := os.UserHomeDir()
+	for _, base := range []string{".local/state", ".cache"} {
+		other := newEntry(filepath.Join(home, base, "gdask", "schedulers"), e.Name)
+		if home != "" && !exists(e.Journal()) && exists(other.Journal()) {
+			return "ignoring " + other.Journal() + ", because XDG_STATE_HOME or XDG_CACHE_HOME names another directory"
+		}
+	}
+
+	cached, _ := userdirs.Cache("schedulers")
+	if cached == filepath.Dir(e.stem) && inStateHome() == "" {
+		return "the state is kept in " + cached + ", so deleting the cache loses it; set XDG_STATE_HOME to move it"
+	}
+	return ""
+}
+
 // LegacyDirectory returns the default directory of earlier releases, or "" if it is still the default.
 func LegacyDirectory() string {
 	current := inStateHome()
@@ -45,8 +62,7 @@ func LegacyDirectory() string {
 }
 
 // inStateHome returns the directory in the user's state directory. It returns "" if that is not
-// writable, or if the user has provided only for the cache directory, which may then be the only
-// persistent one.
+// writable, or if the cache directory has its own mount, which may be a container's only persistent one.
 func inStateHome() string {
 	directory, err := userdirs.State(os.Getenv, "schedulers")
 	if err != nil || (!exists(directory) && !process.CanMake(directory)) {
@@ -59,9 +75,7 @@ func inStateHome() string {
 	}
 
 	home, _ := os.UserHomeDir() // State has found it
-	cacheHome := os.Getenv("XDG_CACHE_HOME")
-	isRedirected := cacheHome != "" && filepath.Clean(cacheHome) != filepath.Join(home, ".cache")
-	if isRedirected || (!exists(directory) && isOtherMount(cached, home)) {
+	if !exists(directory) && isOtherMount(cached, home) {
 		return ""
 	}
 	return directory

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -58,6 +59,35 @@ func (s *State) Records() []Record {
 	}
 
 	return records
+}
+
+// ApplySnapshotStart applies the first of the records from [State.Records] if they are consistent
+// without the rest. It returns the table in which they end, or "" if it applied nothing.
+func (s *State) ApplySnapshotStart(records []Record) (table string) {
+	hasPlugins := false
+	for _, r := range records {
+		if put, ok := r.(*Put); ok {
+			table = put.Table
+			hasPlugins = hasPlugins || strings.HasSuffix(table, "-plugin")
+		}
+	}
+
+	switch {
+	case table == BatchEvents.name: // the definitions are complete, and the events are in order
+	case table < Queues.name: // tasks would run without their clients, programs or plugins
+		return ""
+	case hasPlugins && table <= Uploads.name: // disabled plugins would apply again
+		return ""
+	case table == Shuffles.name || table == ShuffleWorkers.name:
+		return ""
+	}
+
+	s.Apply(records...)
+	for _, e := range Batches.All(s) {
+		last, _ := LastBatch.Get(s, "")
+		s.Apply(LastBatch.Put("", max(last, e.Value.Number)))
+	}
+	return table
 }
 
 // define returns the record that defines tasks, which all have the same Graph.

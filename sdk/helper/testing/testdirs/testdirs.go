@@ -14,7 +14,7 @@ import (
 
 const prefix = "gdask-test-home-"
 
-// Use gives a test binary and its subprocesses empty cache and configuration directories,
+// Use gives a test binary and its subprocesses empty cache, state and configuration directories,
 // and returns a function that removes them. It must be called before cluster.Main. Both
 // are no-ops in the subprocesses, which either have no go test flags or have inherited
 // the directories.
@@ -37,7 +37,7 @@ func Use() (remove func()) {
 		err = os.Setenv("XDG_CONFIG_HOME", filepath.Join(dir, "config"))
 	}
 	if err == nil {
-		err = os.Unsetenv("XDG_STATE_HOME") // journals then follow XDG_CACHE_HOME
+		err = os.Setenv("XDG_STATE_HOME", filepath.Join(dir, "state"))
 	}
 	if err != nil {
 		panic(fmt.Sprint("failed to create test directories: ", err)) //nolint:forbidigo // called only from TestMain, which cannot report errors

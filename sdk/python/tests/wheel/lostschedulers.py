@@ -30,7 +30,7 @@ class Scheduler:
         self.log = directory / "scheduler.log"
         self.options = [f"--port={self.port}", "--host=127.0.0.1", "--dashboard-address=:0", *options]
         self.environment = {**os.environ, "GDASK_PYTHON": python, "XDG_CACHE_HOME": str(directory / "cache")}
-        self.environment.pop("XDG_STATE_HOME", None)
+        self.environment["XDG_STATE_HOME"] = str(directory / "state")
         self.start()
 
     def start(self) -> None:
@@ -53,7 +53,7 @@ class Scheduler:
     def lose_state(self) -> None:
         """Kill the scheduler and delete its journal."""
         self.end(signal.SIGKILL)
-        shutil.rmtree(self.log.parent / "cache" / "gdask" / "schedulers")
+        shutil.rmtree(self.log.parent / "state" / "gdask" / "schedulers")
 
 
 @contextmanager

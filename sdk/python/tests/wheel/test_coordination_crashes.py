@@ -104,7 +104,7 @@ def test_timeouts_and_lost_locks(scheduler: Scheduler, client: gdask.Client, tmp
     until(is_deleted, what="the deletion of the variable")
 
     scheduler.end(signal.SIGKILL)
-    shutil.rmtree(tmp_path / "cache")
+    shutil.rmtree(tmp_path / "state")
     scheduler.start()
     assert lock.release() is False
     with pytest.raises(KeyError, match="crash or restart of the scheduler"):
