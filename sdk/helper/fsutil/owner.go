@@ -14,9 +14,12 @@ func IsOwned(path string, info fs.FileInfo) bool {
 		return true
 	}
 
-	if !info.IsDir() {
+	// In a shared directory such as /tmp, another user could put a volume of their own at path.
+	parent, err := os.Stat(filepath.Dir(path))
+	if err != nil || !info.IsDir() || parent.Mode()&fs.ModeSticky != 0 {
 		path = filepath.Dir(path)
 	}
+
 	probe, err := os.CreateTemp(path, ".owner-")
 	if err != nil {
 		return false
