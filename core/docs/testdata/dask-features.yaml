@@ -179,7 +179,7 @@ sections:
       tests: TestEndToEnd core/scheduler.TestGather_ForwardsFramesAndRetriesBusy test_interop.py::test_big_results TestValues_ExceedMessageLimit sdk/internal/client.TestResult_TooLarge
     - name: '`direct`'
       status: differs
-      note: Go clients always fetch results directly from workers, and fall back to the scheduler if that fails.
+      note: Go clients find out whether they can reach the workers, unless `ClientOptions.DirectToWorkers` is set.
       tests: sdk/internal/client.TestResult_FrozenWorkerUsesScheduler core/scheduler.TestGather_UnreachableWorker
     - name: '`scatter`'
       status: same
