@@ -48,6 +48,7 @@ func TestChoose_Rules(t *testing.T) {
 		"only, other kind":   {[]saved{{name: "a:1"}}, Query{Owner: Owner{IsCluster: true}}, "b:1"},
 		"only, named":        {[]saved{{name: "mine"}}, Query{}, "b:1"},
 		"start empty":        {[]saved{{name: "a:1"}}, Query{NoGuess: true}, "b:1"},
+		"random port":        {[]saved{{name: "a:1"}}, Query{IsRandom: true}, "b:1"},
 		"own was shut down":  {[]saved{{name: "a:1"}, {name: "b:1", shutDown: true}}, Query{}, "b:1"},
 		"ambiguous":          {[]saved{{name: "a:1"}, {name: "c:1"}}, Query{}, "b:1"},
 		"chosen":             {[]saved{{name: "a:1"}, {name: "b:1"}}, Query{Name: "a:1"}, "a:1"},
