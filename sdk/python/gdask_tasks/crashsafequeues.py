@@ -29,7 +29,8 @@ def wait_through_restarts(worker: Any) -> None:
                 client = get_client(timeout)
                 break
             except OSError as error:
-                if not is_stalled(error) or time.monotonic() > deadline:
+                unanswered = isinstance(error, TimeoutError) or is_stalled(error)  # without and with TLS
+                if not unanswered or time.monotonic() > deadline:
                     raise
 
         if client.scheduler is worker.scheduler and "_ensure_connected" not in vars(client):

@@ -7,11 +7,12 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from distributed.core import ConnectionPool, Server
 
-from gdask_tasks import peerlinks
+from gdask_tasks import crashsafequeues, peerlinks
 from gdask_tasks.shuffles import await_receives
 
 
@@ -80,6 +81,13 @@ def test_call_fails_when_peer_is_removed() -> None:
             assert isinstance((await call)["exception"], OSError)
 
     asyncio.run(asyncio.wait_for(run(), 60))
+
+
+def test_new_client_waits_for_paused_scheduler() -> None:
+    client = Mock()
+    worker = SimpleNamespace(scheduler=ConnectionPool()("tcp://scheduler:1"), _get_client=Mock(side_effect=[TimeoutError, client]))
+    crashsafequeues.wait_through_restarts(worker)
+    assert worker._get_client() is client
 
 
 def test_output_waits_for_shards_being_stored() -> None:
