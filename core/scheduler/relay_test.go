@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -27,7 +29,7 @@ func TestRelay_CarriesCallsAndNamesPair(t *testing.T) {
 			}
 			return s.dial(ctx, address)
 		}, s.options.Wire, 0)
-		pool.UseRelay(wire.Relay{Scheduler: s.Address(), From: from})
+		pool.UseRelay(wire.Relay{Scheduler: s.Address(), From: from, Logger: hclog.NewNullLogger()})
 		defer pool.Close()
 
 		text := strings.Repeat("0123456789", 20_000)

@@ -48,8 +48,6 @@ type Settings struct {
 	// Connections limits the idle connections to a server. If nil, a limit shared by all
 	// servers in the process applies.
 	Connections *Connections
-
-	onBehalfOf *Conn // see Conn.ConnectOnBehalf
 }
 
 // Conn is a connection that has completed its handshake. One goroutine may read while
@@ -84,6 +82,7 @@ type Conn struct {
 	serverProof           serverProofHandshake
 	refusesRuntimeUpdates bool // see Settings.RefusesRuntimeUpdates
 	runtimeUpdates        bool // see TakesRuntimeUpdates
+	stripsNotes           bool // see StripsNotes
 }
 
 // ValueConn is implemented by the net.Conn of an in-process transport, which passes Go
@@ -111,7 +110,11 @@ func newConn(ctx context.Context, nc net.Conn, s Settings, mayBeWorker bool) (*C
 		return &Conn{nc: nc, values: v, peer: Peer{GDask: protocolVersion}}, nil
 	}
 
-	c := NewPlainConn(nc, s)
+	return NewPlainConn(nc, s).greet(ctx, s, mayBeWorker)
+}
+
+// greet performs the client side of the handshake, and returns c. On error, c is closed.
+func (c *Conn) greet(ctx context.Context, s Settings, mayBeWorker bool) (*Conn, error) {
 	c.readers.readOnly = s.Access.ReadOnly()
 	c.serverProof.requested = c.needsServerProof(s.Access)
 
@@ -148,7 +151,6 @@ func NewPlainConn(nc net.Conn, s Settings) *Conn {
 		writer:       newFrameWriter(),
 
 		refusesRuntimeUpdates: s.RefusesRuntimeUpdates,
-		onBehalfOf:            s.onBehalfOf,
 	}
 	c.writer.limits = c.reader.limits
 

@@ -168,6 +168,7 @@ func (c *Conn) readHandshake() error {
 
 	c.writer.peer = readerFor(&c.peer, b)
 	c.writer.notes = fieldOf(b, notesField) != nil
+	c.stripsNotes = !c.writer.notes
 	c.runtimeUpdates = fieldOf(b, runtimeUpdatesField) != nil
 	c.readers.peerRequested = fieldOf(b, readOnlyField) != nil
 	c.readers.peerAdmits = fieldOf(b, admitsReadersField) != nil

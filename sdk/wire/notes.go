@@ -80,6 +80,9 @@ func (o Opaque) WithoutNotes() Opaque {
 	return plain
 }
 
+// StripsNotes reports whether values lose their notes when the peer fetches them from a worker.
+func (c *Conn) StripsNotes() bool { return c.stripsNotes }
+
 // ReadNotes declares that the peer can read notes, or forwards values to peers that can.
 // [NewConn] and [AcceptConn] negotiate this automatically. It must not be called
 // concurrently with writes.

@@ -216,7 +216,7 @@ func (p *Pool) connect(ctx context.Context, address string) (*Conn, error) {
 		}
 	}()
 
-	c, err := p.Connect(ctx, address)
+	c, err := p.connectRouted(ctx, address)
 	if err != nil {
 		return nil, p.orClosed(err)
 	}

@@ -72,8 +72,9 @@ func (c *Conn) ConnectOnBehalf(ctx context.Context, nc net.Conn, s Settings) (*C
 		return nil, errors.Join(errNoRelay, nc.Close())
 	}
 
-	s.onBehalfOf = c
-	return newConn(ctx, nc, s, true)
+	worker := NewPlainConn(nc, s)
+	worker.onBehalfOf = c
+	return worker.greet(ctx, s, true)
 }
 
 // Relay responds to [RelayOp], and copies bytes between c and worker until either fails or ctx is done. It closes both.

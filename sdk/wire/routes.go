@@ -15,9 +15,6 @@ const (
 	// directTimeout is how long a direct connection may take before the link is in doubt. It allows for a lost packet.
 	directTimeout = 2 * time.Second
 
-	// shortHeadStart applies once any worker is relayed, since a firewall rarely blocks only one.
-	shortHeadStart = 20 * time.Millisecond
-
 	stallInterval = time.Second // a call that receives nothing for this long has its link probed
 	probeInterval = 5 * time.Second
 	probeTimeout  = 9 * time.Second // less than a busy worker's handshake may take
@@ -26,10 +23,9 @@ const (
 
 // Relay configures how a [Pool] reaches workers that it cannot connect to directly.
 type Relay struct {
-	Scheduler string        // address of the scheduler that relays
-	From      string        // address of the worker whose broken links are reported; empty for a client
-	Delay     time.Duration // head start of a direct connection; the default is 2 seconds
-	Logger    hclog.Logger  // may be nil
+	Scheduler string // address of the scheduler that relays
+	From      string // address of the worker whose broken links are reported
+	Logger    hclog.Logger
 }
 
 // router chooses between the direct route and the relay for each of a pool's addresses.
@@ -50,10 +46,6 @@ type route struct {
 // UseRelay makes the pool fall back on the scheduler's relay. Calls that stall on a broken link are sent again, except
 // those of [Pool.CallOnce]. It must be called before the pool is used.
 func (p *Pool) UseRelay(r Relay) {
-	r.Delay = orDefault(r.Delay, directTimeout)
-	if r.Logger == nil {
-		r.Logger = hclog.NewNullLogger()
-	}
 	p.router = &router{Relay: r, pool: p, routes: map[string]*route{}}
 }
 
@@ -64,8 +56,8 @@ func (p *Pool) Relayed(address string) bool {
 
 func (p *Pool) isRouted(address string) bool { return p.router != nil && address != p.router.Scheduler }
 
-// Connect returns a new connection over a route that works. The caller must close it.
-func (p *Pool) Connect(ctx context.Context, address string) (*Conn, error) {
+// connectRouted returns a new connection over a route that works. The caller must close it.
+func (p *Pool) connectRouted(ctx context.Context, address string) (*Conn, error) {
 	if !p.isRouted(address) {
 		return p.connectDirect(ctx, address)
 	}
@@ -74,7 +66,12 @@ func (p *Pool) Connect(ctx context.Context, address string) (*Conn, error) {
 	direct := func(ctx context.Context) (*Conn, error) { return p.connectDirect(ctx, address) }
 	relay := func(ctx context.Context) (*Conn, error) { return r.connectRelay(ctx, address, "") }
 
-	c, err := race(ctx, direct, relay, r.headStart(address))
+	headStart := directTimeout
+	if p.Relayed(address) {
+		headStart = 0
+	}
+
+	c, err := race(ctx, direct, relay, headStart)
 	if err != nil {
 		return nil, err
 	}
@@ -156,22 +153,6 @@ func race(ctx context.Context, direct, relay func(context.Context) (*Conn, error
 	return c, err
 }
 
-func (r *router) headStart(address string) time.Duration {
-	if r.use(address).relayed {
-		return 0
-	}
-
-	r.mu.Lock()
-	defer r.mu.Unlock()
-
-	for _, other := range r.routes {
-		if other.relayed {
-			return min(r.Delay, shortHeadStart)
-		}
-	}
-	return r.Delay
-}
-
 // use returns what is known about the link to address, and keeps it from being forgotten.
 func (r *router) use(address string) route {
 	r.mu.Lock()
@@ -222,7 +203,7 @@ func (r *router) monitor(address string, link *route) {
 		if broken || before.relayed {
 			r.pool.Forget(address) // idle connections are on the wrong route, or occupy the scheduler
 		}
-		if err == nil && r.From != "" {
+		if err == nil {
 			r.report(address, before.broken, broken)
 		}
 		if err := wait.Sleep(r.pool.ctx, interval); err != nil {

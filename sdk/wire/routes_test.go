@@ -11,6 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/gdask/gdask/sdk/comm"
 )
 
@@ -44,7 +46,7 @@ func withTriangle(t *testing.T, test func(*testing.T, *triangle)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &triangle{t: t}
 		n.pool = NewPool(n.dial, Settings{}, 0)
-		n.pool.UseRelay(Relay{Scheduler: "scheduler", From: "self"})
+		n.pool.UseRelay(Relay{Scheduler: "scheduler", From: "self", Logger: hclog.NewNullLogger()})
 		defer n.servers.Wait()
 		defer n.pool.Close()
 
@@ -152,7 +154,7 @@ func TestRelay_Refused(t *testing.T) {
 func TestRelay_NotAfterFatalError(t *testing.T) {
 	withTriangle(t, func(t *testing.T, n *triangle) {
 		n.dialErr = &comm.FatalError{Err: errors.New("wrong certificate")}
-		if _, err := n.pool.Connect(t.Context(), "worker"); !errors.Is(err, n.dialErr) {
+		if _, err := n.pool.connectRouted(t.Context(), "worker"); !errors.Is(err, n.dialErr) {
 			t.Errorf("got %v", err)
 		}
 	})
@@ -186,8 +188,9 @@ func TestRelay_CallOnceIsNotRepeated(t *testing.T) {
 }
 
 func TestRelay_AdvertisesEncodingsOfRequester(t *testing.T) {
-	dask := NewPlainConn(nil, Settings{})
-	handshake := NewPlainConn(nil, Settings{onBehalfOf: dask}).appendHandshake(nil, nil)
+	worker := NewPlainConn(nil, Settings{})
+	worker.onBehalfOf = NewPlainConn(nil, Settings{}) // like a Dask peer
+	handshake := worker.appendHandshake(nil, nil)
 
 	peer, err := parseHandshake(handshake)
 	if err != nil || readerFor(&peer, handshake) != readsMsgpack || fieldOf(handshake, notesField) != nil {
