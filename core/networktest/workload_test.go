@@ -59,6 +59,15 @@ func (c *testCluster) startWorkload() *workload {
 		c.waitForEvents("lock", 1)
 	}
 
+	// These must survive every fault, so there is no point in waiting after one has failed.
+	for _, future := range slices.Concat(w.locks[1:], w.traffic[1:]) {
+		future.AddDoneCallback(func(f *gdask.Future[bool]) {
+			if err := f.Exception(c.ctx); err != nil {
+				record("error", err.Error())
+			}
+		})
+	}
+
 	c.waitUntil("two tasks and a command on each worker", func() bool {
 		runs := slices.DeleteFunc(recorded("run"), func(run string) bool { return strings.HasPrefix(run, "partition") })
 		return len(runs) >= 3*len(c.workers)
