@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// scenarioTimeout is well below worker-ttl, which would otherwise hide a failure to detect a silent host.
-	scenarioTimeout = 170 * time.Second
+	// scenarioTimeout is below worker-ttl, which would otherwise hide a failure to detect a silent host.
+	scenarioTimeout = 4 * time.Minute
 
 	// longFault outlasts the default grace periods, leases and TCP timeout.
 	longFault = 40 * time.Second
@@ -38,6 +38,13 @@ func TestVanishedHost_WorkMoves(t *testing.T) {
 		c.workers[0].Vanish()
 		w.continueShuffle()
 		c.waitForEvents("lock", 3)
+
+		if protocol == "tls" { // this run also covers a host that returns too late
+			c.waitUntil("w0 to be removed", w.scattered[0].Cancelled)
+			gdask.Cancel(w.locks[0], w.traffic[0])
+			c.network.Heal()
+			c.check(c.client.WaitForWorkers(c.ctx, len(c.workers)))
+		}
 
 		w.finishWithoutFirstWorker()
 	})

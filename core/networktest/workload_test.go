@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
-	"github.com/gdask/gdask/sdk/task"
 )
 
 const batchScript = `echo run command {} >>history
@@ -93,8 +92,8 @@ func (w *workload) finishWithoutFirstWorker() {
 	w.finish(1)
 	w.checkLock("cancelled")
 
-	if _, err := w.scattered[0].Result(w.ctx); !errors.As(err, new(*task.LostDataError)) {
-		w.Errorf("scattered data on w0: got %v, want a LostDataError", err)
+	if _, err := w.scattered[0].Result(w.ctx); !errors.As(err, new(*gdask.CancelledError)) {
+		w.Errorf("scattered data on w0: got %v, want a CancelledError", err)
 	}
 }
 
@@ -112,11 +111,7 @@ func (w *workload) finish(lost int) {
 	w.check(err)
 	w.checkQueue(lost)
 	w.checkActors(lost)
-
-	w.gdask("wait", "batch")
-	if done := slices.Sorted(slices.Values(recorded("command-done"))); !slices.Equal(done, []string{"1", "2", "3"}) {
-		w.Errorf("completed commands: got %q, want each of three once", done)
-	}
+	w.checkBatch(lost)
 
 	if w.hasShuffle() {
 		w.waitForEvents("shuffle", 2)
@@ -166,6 +161,16 @@ func (w *workload) checkActors(lost int) {
 		w.check(err)
 	} else if !errors.As(err, new(*gdask.ActorLostError)) {
 		w.Errorf("actor on w0: got %v, want an ActorLostError", err)
+	}
+}
+
+func (w *workload) checkBatch(lost int) {
+	w.gdask("wait", "batch")
+
+	// The command on a lost worker keeps running next to its replacement.
+	done := recorded("command-done")
+	if len(without([]string{"1", "2", "3"}, done)) > 0 || len(done) > 3+lost {
+		w.Errorf("completed commands: got %q, want 1 to 3 with at most %d repeated", done, lost)
 	}
 }
 
