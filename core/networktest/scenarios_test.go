@@ -87,11 +87,17 @@ func TestAbsentWorker_LosesNothing(t *testing.T) {
 	})
 }
 
+// The client of a task does not follow the scheduler file, so here the program uses the lock and the queue.
 func TestStateDirectory_MovesToAnotherHost(t *testing.T) {
 	onHosts(t, scenarioTimeout, func(c *testCluster) {
 		os.Setenv("GDASK_SCHEDULER__WORKER_GRACE", "4m")
 		c.start("tcp")
-		w := c.startWorkload()
+		w := c.startJobs()
+
+		lock := gdask.NewLock(c.client, "lock")
+		c.check(lock.Lock(c.ctx))
+		c.check(w.queue.Put(c.ctx, "item"))
+		record("put", "item")
 
 		c.scheduler.Vanish()
 		c.scheduler.Kill()
@@ -102,7 +108,9 @@ func TestStateDirectory_MovesToAnotherHost(t *testing.T) {
 		c.scheduler.Output(c.ctx, "cp", "-a", "backup", stateDirectory)
 		c.startScheduler()
 
-		w.finishIntact()
+		c.check(lock.Unlock(c.ctx))
+		w.finish(0)
+		w.checkUnique("runs", recorded("run"))
 	})
 }
 

@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"errors"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/gdask/gdask/sdk/gdask"
@@ -28,7 +27,8 @@ type workload struct {
 	traffic   []*gdask.Future[bool]
 }
 
-func (c *testCluster) startWorkload() *workload {
+// startJobs starts the part of the workload whose tasks have no clients.
+func (c *testCluster) startJobs() *workload {
 	w := &workload{testCluster: c, queue: gdask.NewQueue[string](c.client, "items", 0)}
 	_, err := w.queue.Len(c.ctx) // keeps the queue after the tasks have finished
 	c.check(err)
@@ -52,6 +52,12 @@ func (c *testCluster) startWorkload() *workload {
 	}
 
 	c.gdask("submit", "--name=batch", "--array=1-3", "--resources=commands=1", "--shell", "--", batchScript)
+	w.waitForRuns("command")
+	return w
+}
+
+func (c *testCluster) startWorkload() *workload {
+	w := c.startJobs()
 	for _, h := range c.workers {
 		w.locks = append(w.locks, lockTask.With(on(h.Name)).Submit(c.client))
 		w.traffic = append(w.traffic, trafficTask.With(on(h.Name)).Submit(c.client, w.actors[1]))
@@ -67,12 +73,12 @@ func (c *testCluster) startWorkload() *workload {
 		})
 	}
 
-	c.waitUntil("two tasks and a command on each worker", func() bool {
-		runs := slices.DeleteFunc(recorded("run"), func(run string) bool { return strings.HasPrefix(run, "partition") })
-		return len(runs) >= 3*len(c.workers)
-	})
+	w.waitForRuns("lock")
+	w.waitForRuns("traffic")
 	return w
 }
+
+func (w *workload) waitForRuns(name string) { w.waitForEvents("run "+name, len(w.workers)) }
 
 // hasShuffle is false for comm plugins, which Python clients cannot use.
 func (w *workload) hasShuffle() bool { return w.protocol != "relayed" }
