@@ -15,11 +15,18 @@ import (
 // regardless of the configured grace period.
 const restoredGrace = 30 * time.Second
 
+// relocatedGrace replaces restoredGrace if the scheduler has a new address. The old host may have vanished
+// without closing its connections, which takes a Python client over 30 seconds to notice.
+const relocatedGrace = 90 * time.Second
+
 // clientGrace returns how long a disconnected client is kept.
 func (s *Session) clientGrace(c *Client) time.Duration {
 	grace := s.config.ClientGrace
 	if c.restored {
 		grace = max(grace, restoredGrace)
+	}
+	if c.restored && c.taskWorker == "" && c.dialed != s.coordination.address {
+		grace = max(grace, relocatedGrace)
 	}
 	if w := s.workers[c.taskWorker]; w != nil && w.Absent() {
 		grace = max(grace, s.config.WorkerGrace)
