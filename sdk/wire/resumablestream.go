@@ -9,9 +9,10 @@ import (
 )
 
 const (
-	// Messages are confirmed after this time or number, since the peer keeps them until then.
+	// Messages are confirmed after this time, number or size, since the peer keeps them until then.
 	confirmDelay = time.Second
 	confirmCount = 1024
+	confirmBytes = 1 << 20
 
 	// maxRepeats keeps a message that breaks every connection from being resent forever.
 	maxRepeats = 10
@@ -27,6 +28,7 @@ type replay struct {
 
 	received   int64
 	unreported int // received messages that need a confirmation
+	bytes      int // their size
 	timer      *time.Timer
 }
 
@@ -56,7 +58,10 @@ func (s *Stream) Recv() ([]Msg, error) {
 	})
 
 	r.unreported += len(messages)
-	if r.unreported >= confirmCount {
+	r.bytes += s.c.reader.bytes
+	large := r.bytes >= confirmBytes || len(s.c.reader.shared.frames) > 0
+
+	if large || r.unreported >= confirmCount {
 		s.confirmLocked()
 	} else if r.unreported > 0 && r.timer == nil {
 		r.timer = time.AfterFunc(confirmDelay, s.confirm)
@@ -74,6 +79,7 @@ func (s *Stream) confirm() {
 
 func (s *Stream) confirmLocked() {
 	s.replay.unreported = 0
+	s.replay.bytes = 0
 	s.sendLocked(&StreamReceived{Count: s.replay.received})
 }
 

@@ -3,6 +3,7 @@ package wire
 import (
 	"net"
 	"strconv"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -81,6 +82,20 @@ func TestResumableStream_ForgetsConfirmedMessages(t *testing.T) {
 		sender.Interrupt()
 		if kept := sender.replay.unconfirmed; len(kept) > 0 {
 			t.Errorf("kept %v", kept)
+		}
+	})
+}
+
+func TestResumableStream_ConfirmsLargeMessageImmediately(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		sender, receiver := resumablePair(t)
+		sender.Send(&CloseWorker{Reason: strings.Repeat("x", confirmBytes)})
+		_, _ = receiver.Recv()
+
+		begin := time.Now()
+		_, err := sender.Recv()
+		if waited := time.Since(begin); err != nil || waited > 0 {
+			t.Errorf("got %v after %v", err, waited)
 		}
 	})
 }
