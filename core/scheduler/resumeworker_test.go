@@ -1,6 +1,7 @@
 package scheduler
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -93,6 +94,28 @@ func TestResumeWorker_LearnsOfMissedClose(t *testing.T) {
 		w.disconnect()
 		mustRequest(t, w.s, "restart_workers", "workers", []string{w.address}, "wait_for_workers", false)
 		w.resume(1, "closed")
+	})
+}
+
+func TestGather_RepeatsInterruptedTransferOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		var requests atomic.Int64
+		address := servePeer(t, s, func(string) any {
+			requests.Add(1)
+			return nil
+		})
+		w, _ := register(t, s, &wire.RegisterWorker{Address: address, Status: "running", NThreads: 1, Runtimes: []string{"go"}})
+
+		client := newClient(t, s, "c")
+		client.send(&wire.UpdateGraph{Tasks: []wire.TaskDef{noop("a")}, Keys: keysOf("a")})
+		w.send(finish(next[*wire.ComputeTask](w)))
+		next[*wire.KeyInMemory](client)
+
+		mustRequest(t, s, "gather", "keys", []string{"a"})
+		if n := requests.Load(); n != 2 {
+			t.Errorf("the worker got %d requests, want 2", n)
+		}
 	})
 }
 

@@ -3,10 +3,12 @@ package data
 import (
 	"context"
 	"errors"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/loop"
@@ -26,6 +28,7 @@ type gatherRun struct {
 	failed        []wire.Key
 	postponed     []wire.Key                   // until their absent holders return or are removed
 	failedWorkers map[string]bool              // workers whose request failed
+	interrupted   map[string]bool              // workers whose response has broken off once
 	missingKeys   map[string]map[wire.Key]bool // by worker, keys it turned out not to have
 	serializers   []string                     // see wire.GetData
 }
@@ -38,7 +41,12 @@ var gatherHandlers = request.Handlers{"gather": request.WithKeys(gather)}
 func gather(c *request.Call, keys []wire.Key) (_ any, err error) {
 	defer c.CancelOnDisconnect()()
 
-	g := &gatherRun{Call: c, failedWorkers: map[string]bool{}, missingKeys: map[string]map[wire.Key]bool{}}
+	g := &gatherRun{
+		Call:          c,
+		failedWorkers: map[string]bool{},
+		interrupted:   map[string]bool{},
+		missingKeys:   map[string]map[wire.Key]bool{},
+	}
 	if c.Has("serializers") {
 		if g.serializers, err = c.Texts("serializers"); err != nil {
 			return nil, err
@@ -187,6 +195,10 @@ func (g *gatherRun) readReply(address string, keys []wire.Key, reply *wire.GetDa
 		result.busy = true
 		result.retry = keys
 		return result
+	case isInterrupted(err) && !g.interrupted[address]: // a worker stops sending to a paused scheduler
+		g.interrupted[address] = true
+		result.retry = keys
+		return result
 	case err != nil:
 		if _, ok := errors.AsType[*wire.RemoteError](err); ok {
 			g.Log.Warn("failed to fetch data from worker", "worker", address, "error", err)
@@ -218,6 +230,10 @@ func (g *gatherRun) readReply(address string, keys []wire.Key, reply *wire.GetDa
 
 	g.reportMissing(address, result.retry)
 	return result
+}
+
+func isInterrupted(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
 // reportMissing notifies the state machine that a worker does not have the given keys.

@@ -63,11 +63,6 @@ func (s *Scheduler) ClusterName() string {
 	return ""
 }
 
-// WithRequestTimeout applies Options.RequestTimeout to a worker or nanny request.
-func (s *Scheduler) WithRequestTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, s.Options.RequestTimeout)
-}
-
 // PythonProcess is a GraphReader whose process also executes the Python code that Dask
 // clients run on the scheduler.
 type PythonProcess interface {
