@@ -22,6 +22,7 @@ type ConnectedWorker struct {
 	Ready         bool // accepting tasks and data
 	Preparing     bool // not connected yet; its nanny is setting up plugins
 	MemoryLimit   int64
+	Disconnected  bool // its connection broke, and the scheduler is waiting for it
 }
 
 // Workers returns the connected workers and a channel that is closed when a worker joins,
@@ -32,11 +33,12 @@ func (s *Scheduler) Workers(ctx context.Context) (workers []ConnectedWorker, cha
 
 		for w := range s.loop.Session().Workers() {
 			workers = append(workers, ConnectedWorker{
-				Name:        w.Name,
-				Address:     w.Address,
-				Pid:         w.Registration.Pid,
-				Ready:       w.Status != "init" && w.Status != "",
-				MemoryLimit: int64(w.Registration.MemoryLimit),
+				Name:         w.Name,
+				Address:      w.Address,
+				Pid:          w.Registration.Pid,
+				Ready:        w.Status != "init" && w.Status != "",
+				MemoryLimit:  int64(w.Registration.MemoryLimit),
+				Disconnected: w.Disconnected(),
 			})
 		}
 

@@ -106,9 +106,9 @@ func TestRegisterWorker_ReadyAfterReport(t *testing.T) {
 			}
 		}
 
-		await("[{memory://late memory://late 0 false false 0}]")
+		await("[{memory://late memory://late 0 false false 0 false}]")
 		w.send(&wire.WorkerStatusChange{Status: "running"})
-		await("[{memory://late memory://late 0 true false 0}]")
+		await("[{memory://late memory://late 0 true false 0 false}]")
 		w.stop()
 		await("[]")
 	})

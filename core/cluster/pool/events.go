@@ -38,12 +38,13 @@ type Connected struct{ Workers []Member }
 
 // Member is a worker that is connected to the scheduler.
 type Member struct {
-	Name        string
-	Address     string
-	Pid         int
-	Ready       bool // accepts tasks and data
-	Preparing   bool // not connected yet: its nanny is setting up plugins, which can be slow
-	MemoryLimit int64
+	Name         string
+	Address      string
+	Pid          int
+	Ready        bool // accepts tasks and data
+	Preparing    bool // not connected yet: its nanny is setting up plugins, which can be slow
+	MemoryLimit  int64
+	Disconnected bool // its connection broke, and the scheduler is waiting for it
 }
 
 // RetiredByClient names workers that the scheduler retired at a client's request. They

@@ -39,7 +39,8 @@ const (
 
 func (p *Pool) listInterval() time.Duration {
 	isEnding := func(w *worker) bool {
-		return w.stage == stageStopping || (!w.lost.IsZero() && p.now.Sub(w.lost) < stoppingPeriod)
+		return w.stage == stageStopping || (w.connected() && w.member.Disconnected) ||
+			(!w.lost.IsZero() && p.now.Sub(w.lost) < stoppingPeriod)
 	}
 	if slices.ContainsFunc(p.workers, isEnding) {
 		return min(stoppingPollInterval, p.settings.ListInterval)
@@ -83,7 +84,7 @@ func (e Listed) apply(p *Pool) {
 			p.handleFinishedJob(w, j)
 		case ok:
 			p.handleActiveJob(w, j)
-		case w.listed && !p.mayBeUnlisted(w) && (!w.connected() || w.stage == stageStopping):
+		case w.listed && !p.mayBeUnlisted(w) && (!w.connected() || w.member.Disconnected || w.stage == stageStopping):
 			// A job missing from the list has finished, unless its worker is still
 			// connected. For a cancelled job, ignore the connection: a closing cluster no
 			// longer watches the scheduler.

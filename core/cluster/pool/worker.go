@@ -145,6 +145,10 @@ func (p *Pool) updateMember(w *worker) {
 			p.log(Info, "worker %s joined at %s", w.name, m.Address)
 		}
 
+		if m.Disconnected && !w.member.Disconnected {
+			JobsChanged{}.apply(p) // the end of its job would end the scheduler's wait
+		}
+
 		w.member = m
 		w.lost = time.Time{}
 		w.submitted = true
