@@ -48,6 +48,9 @@ func TestRemoteWorkers_Requirements(t *testing.T) {
 		if err != nil || o.Worker.Security.Token != want.token {
 			t.Errorf("%s: jobs get the token %q, %v; want %q", address, o.Worker.Security.Token, err, want.token)
 		}
+		if o.Worker.PauseTimeout <= 2*jobDeathTimeout {
+			t.Errorf("%s: jobs wait %v for a paused scheduler", address, o.Worker.PauseTimeout)
+		}
 		if o.Worker.DeathTimeout != jobDeathTimeout {
 			t.Errorf("%s: jobs wait %v for a scheduler that is gone", address, o.Worker.DeathTimeout)
 		}

@@ -24,8 +24,8 @@ import (
 // jobDeathTimeout is the default time that a job's worker keeps trying to reach its
 // scheduler. If the cluster is killed, nothing else cancels its batch jobs, and they
 // would hold on to resources that others need. A cluster with a journal can come back, so
-// its workers wait for worker.DefaultDeathTimeout. It outlasts a scheduler that is paused for two minutes.
-const jobDeathTimeout = 150 * time.Second
+// its workers wait for worker.DefaultDeathTimeout.
+const jobDeathTimeout = time.Minute
 
 // slowStartThreshold is how long to wait before logging that workers have not started yet.
 const slowStartThreshold = 10 * time.Second
@@ -267,7 +267,10 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 	if c.journal != nil {
 		o.Worker.DeathTimeout = cmp.Or(o.Worker.DeathTimeout, worker.DefaultDeathTimeout)
 	}
-	o.Worker.DeathTimeout = cmp.Or(o.Worker.DeathTimeout, jobDeathTimeout)
+	if o.Worker.DeathTimeout == 0 {
+		o.Worker.DeathTimeout = jobDeathTimeout
+		o.Worker.PauseTimeout = worker.DefaultDeathTimeout // a paused cluster can come back too
+	}
 
 	describe := func(memoryLimit int64) (clustermanager.Pool, error) {
 		o := o

@@ -36,6 +36,10 @@ type StartOptions struct {
 	Lifetime time.Duration `json:",omitempty"`
 	StopsAt  time.Time     `json:",omitzero"`
 
+	// PauseTimeout is how long the worker waits for a scheduler that is paused but still connected,
+	// if that is longer than DeathTimeout.
+	PauseTimeout time.Duration `json:",omitempty"`
+
 	Pool  string `json:",omitempty"` // name of the worker's pool; empty if it was not started by a cluster
 	Index int    `json:",omitempty"` // position among the workers of the same pool and class on this host, from 0
 

@@ -100,6 +100,7 @@ func (w *Worker) checkHeartbeat(interval, unanswered time.Duration) time.Duratio
 	case total > limit:
 		w.logs.Warn("scheduler is not responding to heartbeats; reconnecting",
 			"silent for", total.Round(time.Second).String())
+		w.session.pauseExpired.Store(watch != nil)
 		w.closeSession()
 		return 0
 	case total > heartbeatTimeout && unanswered <= heartbeatTimeout:

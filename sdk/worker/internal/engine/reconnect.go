@@ -50,11 +50,18 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 
 	running := w.disconnect(resumable)
 
+	// The wait for a paused scheduler has used up most of the timeout.
+	remaining := timeout
+	pauseExpired := w.session.pauseExpired.Swap(false)
+	if pauseExpired && len(running) == 0 {
+		remaining = min(timeout, heartbeatTimeout)
+	}
+
 	// The timeout starts only once the tasks that kept running are done.
 	ctx, cancel := context.WithCancelCause(w.ctx)
 	w.wg.Go(func() {
 		w.awaitTasks(ctx, running)
-		_ = wait.Sleep(ctx, timeout)
+		_ = wait.Sleep(ctx, remaining)
 		cancel(context.DeadlineExceeded)
 	})
 

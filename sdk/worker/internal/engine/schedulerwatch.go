@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// A stream that has been quiet for pingAfter gets a message, which the scheduler must confirm
-	// within pingTimeout. Only time that is covered by answered heartbeats counts.
-	pingAfter   = 3 * time.Second
+	// A stream that has been quiet for pingAfter heartbeats gets a message, which the scheduler must
+	// confirm within pingTimeout. Only time that is covered by answered heartbeats counts.
+	pingAfter   = 10
 	pingTimeout = 5 * time.Second
 )
 
@@ -43,7 +43,9 @@ type schedulerWatch struct {
 }
 
 // pauseLimit returns how long the worker stays connected to a scheduler that is paused.
-func (w *Worker) pauseLimit() time.Duration { return max(heartbeatTimeout, w.settings.Rejoin) }
+func (w *Worker) pauseLimit() time.Duration {
+	return max(heartbeatTimeout, w.settings.Rejoin, w.settings.PauseTimeout)
+}
 
 // watchScheduler watches c until stop is called. It must be called before reading from c.
 func (w *Worker) watchScheduler(c *wire.Conn) (stop func()) {
@@ -110,6 +112,7 @@ func (s *schedulerWatch) recordReply(interval time.Duration) {
 	// The ping may be queued behind a large message on a slow link, so each stall doubles the timeout.
 	stalls := &s.worker.session.stalls
 	s.quiet += interval
+	socket, _ := tcpsocket.Inspect(s.conn)
 
 	switch {
 	case s.advanced():
@@ -118,7 +121,7 @@ func (s *schedulerWatch) recordReply(interval time.Duration) {
 		}
 		s.quiet = 0
 		s.pinged = false
-	case !s.pinged && s.quiet >= pingAfter:
+	case !s.pinged && (s.quiet >= pingAfter*interval || socket.Retrying):
 		s.stream.Send(&wire.KeepAlive{})
 		s.quiet = 0
 		s.pinged = true

@@ -45,13 +45,35 @@ func TestSchedulerWatch_WaitsForPausedScheduler(t *testing.T) {
 	})
 }
 
+func TestSchedulerWatch_PauseCountsTowardDeathTimeout(t *testing.T) {
+	for _, pauseTimeout := range []time.Duration{0, 5 * time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newScheduler(t, memoryTransport(t))
+			s.OnRegister = func(*wire.RegisterWorker) any { return &wire.RegisterWorkerReply{Status: "OK", Grace: 28} }
+			s.OnHeartbeat = func(*wire.HeartbeatWorker) any { return fakescheduler.NeverReply{} }
+			s.Replies = map[string]any{"gdask-resume-worker": fakescheduler.NeverReply{}}
+
+			settings := Settings{Rejoin: 2 * time.Minute}
+			settings.PauseTimeout = pauseTimeout
+			w, _ := s.start(settings)
+
+			begin := time.Now()
+			<-w.Done()
+			want := max(settings.Rejoin, pauseTimeout) + heartbeatTimeout
+			if waited := time.Since(begin); waited < want || waited > want+heartbeatTimeout {
+				t.Errorf("the worker exited after %v, want %v", waited, want)
+			}
+		})
+	}
+}
+
 func TestSchedulerWatch_ReplacesStalledStream(t *testing.T) {
 	for _, stalled := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			w, original := startWatching(t, nil)
 			watch := &schedulerWatch{worker: w, conn: original.conn, stream: original.stream}
 			watch.advanced = func() bool { return watch.pinged && !stalled }
-			for range (pingAfter + pingTimeout) / time.Second {
+			for range pingAfter + pingTimeout/time.Second {
 				watch.recordReply(time.Second)
 			}
 

@@ -24,6 +24,8 @@ type session struct {
 	watch  atomic.Pointer[schedulerWatch] // nil unless a resumable stream is connected
 	stalls int                            // consecutive connections that stalled; owned by the heartbeat goroutine
 
+	pauseExpired atomic.Bool // the connection was closed because pauseLimit had passed
+
 	// These are used only by the goroutine that is joining. See wire.ResumeWorker.
 	streamID string
 	attempts int64

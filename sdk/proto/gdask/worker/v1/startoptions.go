@@ -21,12 +21,20 @@ type otherOptions struct {
 	SchedulerFile     string        `json:"scheduler_file,omitempty"`
 	Lifetime          time.Duration `json:"lifetime,omitempty"`
 	StopsAt           time.Time     `json:"stops_at,omitzero"`
+	PauseTimeout      time.Duration `json:"pause_timeout,omitempty"`
 }
 
 // NewStartRequest returns the request that starts a worker with the given options. It
 // omits NannyListen, which only the process that starts the nanny needs.
 func NewStartRequest(o worker.StartOptions) (*StartRequest, error) {
-	others := otherOptions{Options: o.Options, SchedulerFile: o.SchedulerFile, Lifetime: o.Lifetime, StopsAt: o.StopsAt}
+	others := otherOptions{
+		Options:       o.Options,
+		SchedulerFile: o.SchedulerFile,
+		Lifetime:      o.Lifetime,
+		StopsAt:       o.StopsAt,
+		PauseTimeout:  o.PauseTimeout,
+	}
+
 	environment := maps.Clone(o.Environment)
 	for name, value := range o.Environment {
 		if entry := name + "=" + value; !utf8.ValidString(entry) {
@@ -103,6 +111,7 @@ func (x *StartRequest) StartOptions() (worker.StartOptions, error) {
 	o.SchedulerFile = others.SchedulerFile
 	o.Lifetime = others.Lifetime
 	o.StopsAt = others.StopsAt
+	o.PauseTimeout = others.PauseTimeout
 
 	for _, entry := range others.BinaryEnvironment {
 		if o.Environment == nil {
