@@ -1,6 +1,7 @@
 package loop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -35,7 +36,7 @@ func runLoop(t *testing.T, o options.Options) (l *Loop, closed chan struct{}) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o.Transports = transports
+	o.Transports = cmp.Or(o.Transports, transports)
 
 	if o, err = o.WithDefaults(); err != nil {
 		t.Fatal(err)
@@ -69,6 +70,12 @@ func connect(t *testing.T) (near, far *wire.Conn) {
 	t.Helper()
 
 	a, b := net.Pipe()
+	return handshake(t, a, b)
+}
+
+func handshake(t *testing.T, a, b net.Conn) (near, far *wire.Conn) {
+	t.Helper()
+
 	ready := make(chan error, 1)
 	go func() {
 		var err error

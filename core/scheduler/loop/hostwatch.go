@@ -46,11 +46,14 @@ func (k *workerLink) watchHost(c *wire.Conn, m *wire.RegisterWorker) (stop func(
 
 	ctx, cancel := context.WithCancel(k.ctx)
 	var wg sync.WaitGroup
+	if k.worker.GDask {
+		wg.Go(func() { k.checkDialable(ctx) })
+	}
 	wg.Go(func() {
 		defer h.host.Close()
 
 		h.findRoute(ctx)
-		for wait.Sleep(ctx, hostwatch.Interval) == nil {
+		for wait.Sleep(ctx, h.untilNextCheck()) == nil {
 			h.checkStream()
 			h.checkHost(ctx)
 		}
@@ -60,6 +63,20 @@ func (k *workerLink) watchHost(c *wire.Conn, m *wire.RegisterWorker) (stop func(
 		cancel()
 		wg.Wait()
 	}
+}
+
+// untilNextCheck skips the checks of a healthy worker until its heartbeat is overdue. It also aligns the
+// checks of all workers, since waking the process costs more than a check.
+func (h *hostWatch) untilNextCheck() time.Duration {
+	l := h.link.l
+	now := time.Now()
+	delay := hostwatch.Interval
+
+	if !h.silent && h.retrying == 0 {
+		due := h.link.worker.LastSeen().Add(time.Duration(l.heartbeatInterval.Load()))
+		delay += max(min(due.Sub(now), l.options.WorkerGrace/3), 0)
+	}
+	return now.Add(delay).Round(hostwatch.Interval).Sub(now)
 }
 
 // findRoute decides which evidence counts. A stream may pass through a proxy unless it comes from the

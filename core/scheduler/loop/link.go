@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"sync/atomic"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/session"
@@ -65,6 +66,9 @@ type workerLink struct {
 
 	resumptions chan resumption
 	attempt     int64 // of the latest resumption
+
+	undialable       atomic.Bool // see checkDialable
+	heartbeatsClosed time.Time   // see Loop.HeartbeatsClosed
 }
 
 func workerLinkOf(w *session.Worker) *workerLink { return w.Link().(*workerLink) }

@@ -2,16 +2,11 @@ package loop
 
 import (
 	"context"
-	"errors"
-	"io/fs"
-	"net"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/session"
-	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -97,7 +92,7 @@ func (k *workerLink) serveResumed(st *wire.Stream, r resumption) error {
 }
 
 // awaitReturn reports that c has failed, and waits until the worker resumes its stream or is removed.
-func (k *workerLink) awaitReturn(c *wire.Conn, cause error) (r resumption, returned bool) {
+func (k *workerLink) awaitReturn(st *wire.Stream, c *wire.Conn, cause error) (r resumption, returned bool) {
 	l := k.l
 	w := k.worker
 	reason := disconnectReason(cause)
@@ -111,7 +106,11 @@ func (k *workerLink) awaitReturn(c *wire.Conn, cause error) (r resumption, retur
 
 	absent := false
 	_ = l.Do(k.ctx, func() { // if it fails, k.ctx ends the wait below
-		if k.conn == c {
+		switch {
+		case k.conn != c:
+		case isProtocolError(cause): // the worker would send the same message again
+			l.session.RemoveWorker(w, reason)
+		default:
 			l.session.DisconnectWorker(w, lastSign, reason)
 			absent = w.Absent()
 		}
@@ -124,7 +123,7 @@ func (k *workerLink) awaitReturn(c *wire.Conn, cause error) (r resumption, retur
 
 	// After a timeout, a refusal is more likely to come from a firewall than from the worker's host.
 	if absent && isClosedByPeer(cause) {
-		probe.Go(func() { k.removeOnExit(ctx, c) })
+		probe.Go(func() { k.removeOnExit(ctx, st, c, cause) })
 	}
 
 	select {
@@ -133,55 +132,6 @@ func (k *workerLink) awaitReturn(c *wire.Conn, cause error) (r resumption, retur
 	case <-ctx.Done():
 		return r, false
 	}
-}
-
-func isClosedByPeer(err error) bool {
-	netErr, ok := errors.AsType[net.Error](err)
-	timedOut := (ok && netErr.Timeout()) || errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH)
-	return !timedOut && !errors.Is(err, net.ErrClosed)
-}
-
-// probeBackoff starts low, because a dying process may close its listener just after its stream.
-var probeBackoff = retry.Policy{Initial: 5 * time.Millisecond, Max: 2 * time.Second}
-
-// removeOnExit removes the worker that lost c as soon as nothing listens at its address.
-func (k *workerLink) removeOnExit(ctx context.Context, c *wire.Conn) {
-	for attempt := 0; !k.l.isRefused(ctx, k.worker.Address); attempt++ {
-		if err := probeBackoff.Wait(ctx, attempt); err != nil {
-			return
-		}
-	}
-
-	k.l.Post(func() {
-		if k.conn == c {
-			k.l.session.ConfirmExit(k.worker)
-		}
-	})
-}
-
-// isRefused reports whether the host of an address says that no process listens there.
-func (l *Loop) isRefused(ctx context.Context, address string) bool {
-	ctx, cancel := context.WithTimeout(ctx, l.options.ConnectTimeout)
-	defer cancel()
-
-	_, refused := l.Probe(ctx, address)
-	return refused
-}
-
-// Probe connects to an address once. Both results are false if its host does not answer.
-func (l *Loop) Probe(ctx context.Context, address string) (accepted, refused bool) {
-	transport, rest, err := l.options.Transports.Lookup(address)
-	if err != nil {
-		return false, false
-	}
-
-	nc, err := transport.Dial(ctx, rest)
-	if err != nil {
-		return false, errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, fs.ErrNotExist)
-	}
-
-	_ = nc.Close()
-	return true, false
 }
 
 // maxDismissed is the number of closed workers that are remembered.

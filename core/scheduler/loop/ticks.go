@@ -29,8 +29,10 @@ func (l *Loop) tick() {
 	l.stats.updateSaturation(now)
 	l.session.Tick()
 
+	// It falls slowly when the cluster shrinks, since workers learn of a change only with their next heartbeat.
 	heartbeat := session.WorkerHeartbeat(l.session.NumWorkers())
-	l.heartbeatInterval.Store(int64(heartbeat * float64(time.Second)))
+	floor := l.heartbeatInterval.Load() - int64(session.TickInterval/10)
+	l.heartbeatInterval.Store(max(int64(heartbeat*float64(time.Second)), floor))
 
 	for k := range l.clientLinks() {
 		if !k.client.GDask {

@@ -67,7 +67,7 @@ func (l *Loop) ServeWorker(c *wire.Conn, m *wire.RegisterWorker) {
 		stopWatching()
 	}
 	for err != nil {
-		r, returned := k.awaitReturn(c, err)
+		r, returned := k.awaitReturn(st, c, err)
 		if !returned {
 			return
 		}

@@ -213,9 +213,13 @@ func (s *Server) ServeConn(nc net.Conn) {
 	r := s.scheduler.NewConn(c)
 	defer s.scheduler.Finish(r)
 
+	var worker string // whose heartbeats the connection carries
 	for {
 		in, err := r.Next()
 		if err != nil {
+			if worker != "" {
+				s.scheduler.Loop.HeartbeatsClosed(worker, err)
+			}
 			s.scheduler.Loop.LogDisconnect(nc, err)
 			return
 		}
@@ -225,6 +229,10 @@ func (s *Server) ServeConn(nc net.Conn) {
 				return
 			}
 			continue
+		}
+
+		if m, ok := in.Msgs[0].(*wire.HeartbeatWorker); ok && !c.ReadOnly() {
+			worker = m.Address
 		}
 
 		finished := dispatch(r, in)

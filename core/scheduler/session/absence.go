@@ -123,17 +123,22 @@ func (s *Session) expireAbsences() {
 func (s *Session) removeReplaced(by *Worker) {
 	var replaced []*Worker
 	for _, w := range s.absent {
-		sameNanny := w.Nanny != "" && w.Nanny == by.Nanny
-		if (w.Address == by.Address || w.Name == by.Name || sameNanny) && !w.isSameProcess(by) {
+		// A name proves nothing, but a container that is restarted at another address needs it back.
+		nameIsFree := w.Name == by.Name && (w.Disconnected() || s.machine.HasExited(w.Address))
+		if (w.sharesAddressOrNanny(by) || nameIsFree) && !w.isSameProcess(by) {
 			replaced = append(replaced, w)
 		}
 	}
 
 	slices.SortFunc(replaced, compareWorkers)
 	for _, w := range replaced {
-		w.exited = w.Address == by.Address || (w.Nanny != "" && w.Nanny == by.Nanny) // a name proves nothing
+		w.exited = w.sharesAddressOrNanny(by)
 		s.RemoveWorker(w, w.absence.reason)
 	}
+}
+
+func (w *Worker) sharesAddressOrNanny(other *Worker) bool {
+	return w.Address == other.Address || (w.Nanny != "" && w.Nanny == other.Nanny)
 }
 
 func (w *Worker) isSameProcess(other *Worker) bool {

@@ -23,7 +23,6 @@ func TestAbsence_Ends(t *testing.T) {
 		"answer":       {(*harness).HostAnswers, time.Minute},
 		"exit report":  {func(h *harness, _ *Worker) { h.Apply(state.WorkerExit{Address: "w"}) }, time.Second},
 		"same address": {replace(wire.RegisterWorker{Address: "w"}), 0},
-		"same name":    {replace(wire.RegisterWorker{Address: "v", Name: wire.StringOpaque("w")}), 0},
 		"same nanny":   {replace(wire.RegisterWorker{Address: "v", Nanny: wire.StringOpaque("n")}), 0},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -42,6 +41,24 @@ func TestAbsence_Ends(t *testing.T) {
 				t.Errorf("the worker lasted %v, want %v; absent: %v", lasted, c.lasts, absent)
 			}
 		})
+	}
+}
+
+func TestAbsence_KeepsNameWhileConnected(t *testing.T) {
+	h := newHarness(t, Config{WorkerGrace: time.Minute})
+	w, link := h.join(&wire.RegisterWorker{Address: "w", ServerID: "1"})
+	namesake := &wire.RegisterWorker{Address: "v", Name: wire.StringOpaque("w")}
+
+	h.HostSilent(w, h.Now())
+	refusal := h.AddWorker(NewWorker(h.Now(), namesake, Origin{GDask: true}, link))
+	if refusal == "" || w.Removed {
+		t.Fatalf("refusal %q, removed = %v", refusal, w.Removed)
+	}
+
+	h.DisconnectWorker(w, h.Now(), "connection closed")
+	h.join(namesake)
+	if !w.Removed || w.exited {
+		t.Errorf("removed = %v, exited = %v", w.Removed, w.exited)
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// Interval is how often to call [Host.LastSign].
+	// Interval is how often to call [Host.LastSign] once a heartbeat is overdue.
 	Interval = time.Second
 
 	// maxAnswerGap is the longest time between the answers of a healthy host.
@@ -53,6 +53,7 @@ type Host struct {
 
 	last       time.Time
 	answersTCP bool
+	healthy    bool     // the kernel was not retrying at the last call
 	probe      net.Conn // kept open, since each new one would add to a stopped process's backlog
 }
 
@@ -67,6 +68,16 @@ func (h *Host) LastSign(ctx context.Context, heard time.Time, heartbeat time.Dur
 func (h *Host) update(ctx context.Context, state tcpsocket.State, known bool, heard time.Time, heartbeat time.Duration) {
 	now := time.Now()
 	h.record(heard)
+
+	// The last call may be long ago. Later packets do not count, since a link can be cut in one direction.
+	if state.Retrying && h.healthy && h.Direct {
+		h.record(now.Add(-state.Silent))
+	}
+	h.healthy = !state.Retrying
+
+	if !h.Direct || !known { // nothing is known of the time before a heartbeat is due
+		h.record(heard.Add(min(heartbeat, now.Sub(heard))))
+	}
 
 	// While the peer's window is full, older kernels probe it too rarely to tell.
 	conclusive := known && (state.Silent < maxAnswerGap || !state.Pending)
@@ -140,13 +151,24 @@ func (h *Host) dialTransport(ctx context.Context) (answered bool) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 
-	c, err := h.Transports.Dial(ctx, h.Address)
+	accepted, _ := Connect(ctx, h.Transports, h.Address)
+	return accepted
+}
+
+// Connect connects to an address once, and disconnects. Both results are false if nothing answers.
+func Connect(ctx context.Context, transports *comm.Set, address string) (accepted, refused bool) {
+	transport, rest, err := transports.Lookup(address)
 	if err != nil {
-		return false
+		return false, false
+	}
+
+	c, err := transport.Dial(ctx, rest)
+	if err != nil {
+		return false, errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, os.ErrNotExist)
 	}
 
 	_ = c.Close()
-	return true
+	return true, false
 }
 
 func isOpen(c net.Conn) bool {

@@ -3,6 +3,7 @@ package hostwatch
 import (
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/sdk/helper/tcpsocket"
@@ -60,6 +61,23 @@ func TestHost_WeighsEvidence(t *testing.T) {
 			h.update(t.Context(), tt.state, !tt.unknown, start.Add(-time.Hour), tt.heartbeat)
 			if alive := !h.last.Before(start); alive != tt.alive {
 				t.Errorf("alive = %v, want %v", alive, tt.alive)
+			}
+		})
+	}
+}
+
+func TestHost_DatesSilenceBetweenRareCalls(t *testing.T) {
+	for _, direct := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			const heartbeat = 6 * time.Second
+			h := &Host{Direct: direct, Reachable: true}
+			heard := time.Now()
+			h.update(t.Context(), tcpsocket.State{}, true, heard, heartbeat)
+
+			<-time.After(heartbeat + 4*time.Second)
+			h.update(t.Context(), tcpsocket.State{Silent: 4 * time.Second, Retrying: direct}, true, heard, heartbeat)
+			if got := h.last.Sub(heard); got != heartbeat {
+				t.Errorf("direct = %v: last sign after %v, want %v", direct, got, heartbeat)
 			}
 		})
 	}

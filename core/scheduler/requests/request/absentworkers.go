@@ -11,6 +11,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/sdk/helper/hostwatch"
 )
 
 // probeTimeout limits the check whether a worker of the previous scheduler still exists.
@@ -116,7 +117,7 @@ func (c *Call) awaitedWorkers(names []string) (awaited []state.AbsentWorker, err
 	var probes sync.WaitGroup
 	for i, w := range awaited {
 		probes.Go(func() {
-			accepted, refused := c.Loop.Probe(ctx, w.Address)
+			accepted, refused := hostwatch.Connect(ctx, c.Options.Transports, w.Address)
 
 			// A silent host is either cut off, or was shut down with the rest of its session.
 			if refused || (!accepted && !continues) {

@@ -1,0 +1,94 @@
+package loop
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"syscall"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/hostwatch"
+	"github.com/gdask/gdask/sdk/helper/retry"
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// exitWindow is the longest time that the connections of an exiting process take to close.
+const exitWindow = 2 * time.Second
+
+// probeBackoff starts low, because a dying process may close its listener just after its stream.
+var probeBackoff = retry.Policy{Initial: 5 * time.Millisecond, Max: 2 * time.Second}
+
+func isEOF(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) }
+
+func isClosedByPeer(err error) bool {
+	return isEOF(err) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||
+		errors.Is(err, io.ErrClosedPipe)
+}
+
+func isProtocolError(err error) bool {
+	_, fromNetwork := errors.AsType[net.Error](err)
+	return !fromNetwork && !isClosedByPeer(err)
+}
+
+// checkDialable finds out whether the worker's address refuses connections although it is running, as
+// behind a tunnel or a firewall. ctx must end with the stream's connection.
+func (k *workerLink) checkDialable(ctx context.Context) {
+	refused := k.l.isRefused(ctx, k.worker.Address)
+
+	if err := wait.Sleep(ctx, exitWindow); err == nil {
+		k.undialable.Store(refused)
+	}
+}
+
+// HeartbeatsClosed reports why the connection that carried a worker's heartbeats was closed. It must
+// not be called on the loop.
+func (l *Loop) HeartbeatsClosed(address string, cause error) {
+	if !isEOF(cause) {
+		return
+	}
+
+	l.Post(func() {
+		if w := l.session.Worker(address); w != nil {
+			workerLinkOf(w).heartbeatsClosed = time.Now()
+		}
+	})
+}
+
+// removeOnExit removes the worker that lost c as soon as it is clear that its process has exited.
+func (k *workerLink) removeOnExit(ctx context.Context, st *wire.Stream, c *wire.Conn, cause error) {
+	if k.undialable.Load() {
+		return
+	}
+
+	lost := time.Now()
+	peer, isTCP := c.NetConn().RemoteAddr().(*net.TCPAddr)
+	remote := isTCP && !peer.IP.IsLoopback()
+
+	// A firewall can reset and refuse connections, but does not close them in order. An exit resets only
+	// those with unread data. The reset goes to either the reader or the writer.
+	confirm := func() {
+		reset := errors.Is(cause, syscall.ECONNRESET) || errors.Is(st.Err(), syscall.ECONNRESET)
+		mayBeFirewall := remote && reset && lost.Sub(k.heartbeatsClosed) > exitWindow
+		if k.conn == c && !mayBeFirewall {
+			k.l.session.ConfirmExit(k.worker)
+		}
+	}
+
+	for attempt := 0; ctx.Err() == nil; attempt++ {
+		if k.l.isRefused(ctx, k.worker.Address) {
+			k.l.Post(confirm)
+		}
+		_ = probeBackoff.Wait(ctx, attempt)
+	}
+}
+
+// isRefused reports whether the host of an address says that no process listens there.
+func (l *Loop) isRefused(ctx context.Context, address string) bool {
+	ctx, cancel := context.WithTimeout(ctx, l.options.ConnectTimeout)
+	defer cancel()
+
+	_, refused := hostwatch.Connect(ctx, l.options.Transports, address)
+	return refused
+}
