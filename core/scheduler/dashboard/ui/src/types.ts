@@ -25,6 +25,7 @@ export interface Worker {
   unresponsive: boolean;
   restarts: number;
   last_exit: Exit | null;
+  absent?: boolean;
   disk_problem: string;
   silent_python: string;
   overdue_functions: string;
