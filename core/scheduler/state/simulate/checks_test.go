@@ -53,16 +53,17 @@ func (s *scheduler) checkOrder(m state.WorkerMessage) {
 	}
 
 	for _, in := range c.WhoHas {
-		if len(in.Addresses) == 0 && !s.mayHave(m.Address, in.Key) && !s.lostInputs[lostInput{c.RunID, in.Key}] {
+		lostSince := c.RunID <= s.lostInputs[lostInput{m.Address, in.Key}]
+		if len(in.Addresses) == 0 && !s.mayHave(m.Address, in.Key) && !lostSince {
 			s.world.fail(c.Key, "%v is to run on %s, which does not learn who has its input %v", c.Key, m.Address, in.Key)
 		}
 	}
 }
 
-// lostInput identifies a run's input that its worker has reported as lost.
+// lostInput identifies a value that a worker has reported as lost.
 type lostInput struct {
-	run int64
-	key wire.Key
+	address string
+	key     wire.Key
 }
 
 // recordLostInputs records the runs that were assigned before the scheduler learned that
@@ -70,11 +71,10 @@ type lostInput struct {
 // the worker holds it.
 func (s *scheduler) recordLostInputs(address string, lost ...wire.Key) {
 	for _, k := range s.machine.Processing(address) {
-		for _, in := range s.world.oracle.model(k).deps {
-			if slices.Contains(lost, in.key) {
-				s.lostInputs[lostInput{s.machine.CurrentRun(k).ID, in.key}] = true
-			}
-		}
+		s.lastAssigned = max(s.lastAssigned, s.machine.CurrentRun(k).ID)
+	}
+	for _, k := range lost {
+		s.lostInputs[lostInput{address, k}] = s.lastAssigned
 	}
 }
 

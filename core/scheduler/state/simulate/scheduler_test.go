@@ -26,8 +26,9 @@ type scheduler struct {
 	list         []*workerSession          // sessions in registration order
 	clients      map[string]*clientSession // the latest connection of each client
 	flushPlanned bool
-	lostInputs   map[lostInput]bool // inputs lost since the last flush
-	lostWorkers  []string           // addresses of the workers removed since the last flush
+	lostInputs   map[lostInput]int64 // lastAssigned at each loss since the last flush
+	lastAssigned int64               // latest run seen at any loss, which may have ended that run
+	lostWorkers  []string            // addresses of the workers removed since the last flush
 
 	operations    []operation
 	lastOperation int64
@@ -38,7 +39,7 @@ func newScheduler(w *World) *scheduler {
 	s := &scheduler{
 		world:      w,
 		config:     session.Config{State: w.schedulerConfig(), ClientGrace: clientGrace, ClientTTL: -1, Journaled: true},
-		lostInputs: map[lostInput]bool{},
+		lostInputs: map[lostInput]int64{},
 	}
 	s.journal.scheduler = s
 	s.batchStore.scheduler = s
