@@ -24,6 +24,7 @@ func (r *taskRun) beginCommand() {
 	item := w.itemOf(r.item.Task)
 
 	item.runs++
+	r.checkRepetition(item.runs)
 	if item.runs > maxRepeats {
 		w.fail(r.model.key, "%v is the item's run number %d", r.model.key, item.runs)
 	}
@@ -115,7 +116,7 @@ func (n *worker) preempt(reason string) {
 
 	w.after(w.between(0, 100*time.Millisecond), func() {
 		n.kill(false)
-		w.scheduler.apply(state.WorkerExit{Address: n.address, Reason: reason})
+		w.scheduler.process.pass(func() { w.scheduler.apply(state.WorkerExit{Address: n.address, Reason: reason}) })
 		w.startWorker(w.between(0, 100*time.Millisecond))
 	})
 }

@@ -41,10 +41,10 @@ func (w *World) disturbBatch(b *batchModel) {
 		w.submitItems(b)
 	case 3:
 		w.cancelBatch(b)
-		w.after(w.between(0, 600*time.Millisecond), func() { w.removeBatch(b) })
+		w.scheduler.after(w.between(0, 600*time.Millisecond), func() { w.removeBatch(b) })
 	default:
 		w.cancelBatch(b)
-		w.after(w.between(0, 200*time.Millisecond), func() { w.retryBatch(b) })
+		w.scheduler.after(w.between(0, 200*time.Millisecond), func() { w.retryBatch(b) })
 	}
 
 	if w.Faults > 0 && w.chance(20) {

@@ -37,6 +37,7 @@ type itemModel struct {
 	endless   bool // it outlasts every job
 	runs      int  // since the last retry
 	disputed  bool // a worker was given up with it, so a success may come too late to count
+	crowded   bool // it ran next to a task that exhausted the memory, which simulated workers do not prevent
 	succeeded bool // on some worker
 	confirmed bool // the scheduler has confirmed the success
 }
@@ -62,23 +63,28 @@ func (w *World) planBatches() {
 		return
 	}
 	for range 1 + w.Graphs/4 {
-		w.after(w.between(0, w.Span), w.submitBatch)
+		w.scheduler.after(w.between(0, w.Span), w.submitBatch)
 	}
 }
 
 func (w *World) submitBatch() {
 	b := &batchModel{name: fmt.Sprint("batch_", len(w.batches)), items: make([]itemModel, 1+w.rng.IntN(w.Tasks))}
+	b.id = b.name
+	w.batches = append(w.batches, b)
+	if w.scenario.harmlessOutages {
+		w.submitItems(b)
+		return
+	}
+
 	for i := range b.items {
 		b.items[i].fails = w.chance(10)
 	}
 
-	b.id = b.name
 	b.items[0].kills = w.chance(5)
 	b.items[0].endless = w.chance(3)
-	w.batches = append(w.batches, b)
 
 	for range w.rng.IntN(6) {
-		w.after(w.between(0, time.Second), func() { w.disturbBatch(b) })
+		w.scheduler.after(w.between(0, time.Second), func() { w.disturbBatch(b) })
 	}
 
 	w.submitItems(b)
@@ -158,7 +164,8 @@ func (w *World) explainsState(b *batchModel, item itemModel, t batch.Task) bool 
 		return item.succeeded
 	case batch.Failed:
 		killed := strings.HasPrefix(t.Detail, "KilledWorker: ")
-		return !item.confirmed && (item.fails || item.kills || item.endless || killed)
+		blamed := item.crowded && strings.Contains(t.Detail, "memory limit")
+		return !item.confirmed && (item.fails || item.kills || item.endless || killed || blamed)
 	case batch.Cancelled:
 		return !item.confirmed && (w.restarted || b.cancels > b.undoneCancels)
 	}

@@ -265,6 +265,8 @@ func (w *World) pendingReason() string {
 			return "worker " + n.name + " is not connected"
 		case s.InFlight > 0 || len(n.executor.running)+len(n.executor.queue) > 0:
 			return "worker " + n.name + " is busy"
+		case s.Missing > 0 && w.clientsLeaving: // its next request shows that the key is forgotten
+			return "worker " + n.name + " is looking for a replica"
 		}
 	}
 

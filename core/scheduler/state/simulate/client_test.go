@@ -14,6 +14,7 @@ type client struct {
 	world       *World
 	id          string
 	worker      *worker // worker whose task acts as this client; nil for a standalone program
+	route       *route
 	link        *link
 	connecting  *link
 	unconfirmed []state.Event // not known to be in the journal, so they are resent after a disconnect
@@ -25,6 +26,7 @@ type client struct {
 	gone        bool
 	removals    int // times that the scheduler removed it, which may cancel any of its tasks
 	usesLock    bool
+	lease       lease
 	onAllDone   func() // called when all futures are done
 	successor   *client
 }
@@ -66,7 +68,12 @@ func (w *World) startClient(n *worker) *client {
 	c := &client{world: w, id: fmt.Sprintf("client-%d", len(w.clients)), worker: n, futures: map[wire.Key]*future{}}
 	w.clients = append(w.clients, c)
 	w.after(w.between(0, 5*time.Millisecond), func() { c.post(c.dial) })
-	if n == nil {
+	w.afterInBackground(renewInterval, c.heartbeat)
+
+	if n != nil {
+		c.route = n.route
+	} else {
+		c.route = &route{}
 		w.afterInBackground(w.between(0, 100*time.Millisecond), c.actPeriodically)
 	}
 	return c
@@ -92,7 +99,12 @@ func (c *client) dial() {
 	if c.gone || c.link != nil || c.connecting != nil {
 		return
 	}
-	l := &link{world: c.world}
+
+	l := &link{world: c.world, route: c.route}
+	l.nodeEnd = func() { c.post(func() { c.disconnected(l) }) }
+	l.schedulerEnd = func() { c.world.scheduler.clientDisconnected(c, l) }
+	c.lease.revoked = false
+	c.lease.unanswered = nil
 	c.connecting = l
 
 	var keys []wire.Key
@@ -101,7 +113,7 @@ func (c *client) dial() {
 			keys = append(keys, f.model.key)
 		}
 	}
-	l.send(&l.up, func() { c.world.scheduler.connectClient(c, l, keys) })
+	l.toScheduler(func() { c.world.scheduler.connectClient(c, l, keys) })
 }
 
 // resumed handles the scheduler's reply to a new connection, and resends the messages that it lacks.
@@ -111,6 +123,14 @@ func (c *client) resumed(m *wire.ClientResumed) {
 	}
 	c.link = c.connecting
 	c.connecting = nil
+
+	if !m.Known {
+		c.lease.sessions++
+		c.loseLock()
+	}
+	if c.insideTask() && c.world.scenario.locks {
+		c.useLock()
+	}
 
 	if c.removals > 0 && m.Received == 0 { // a new session counts from zero
 		c.confirmed = 0
@@ -158,22 +178,20 @@ func (c *client) send(e state.Event) {
 
 	c.write(e)
 	if c.world.chance(20) {
-		c.write(&wire.ConfirmMessages{})
+		c.requestCount()
 	}
 }
 
 func (c *client) write(m any) {
 	l := c.link
-	l.send(&l.up, func() { c.world.scheduler.fromClient(c, l, m) })
+	l.toScheduler(func() { c.world.scheduler.fromClient(c, l, m) })
 }
 
 // disconnect closes the connection. The client then reconnects.
 func (c *client) disconnect(slow bool) {
-	l := c.link
-	if l == nil {
-		return
+	if c.link != nil {
+		c.link.disconnect(slow)
 	}
-	l.disconnect(slow, func() { c.post(func() { c.disconnected(l) }) }, func() { c.world.scheduler.clientDisconnected(c, l) })
 }
 
 // disconnected reconnects, sometimes only after the grace period.
@@ -187,7 +205,12 @@ func (c *client) disconnected(l *link) {
 	for _, f := range c.futureList {
 		f.outOfOrder = true
 	}
-	c.world.after(c.world.between(0, clientGrace*4/3), func() { c.post(c.dial) })
+
+	limit := clientGrace * 4 / 3
+	if c.world.scenario.harmlessOutages {
+		limit = 0
+	}
+	c.world.after(c.world.between(0, limit), func() { c.post(c.dial) })
 }
 
 // leave stops the client. It notifies the scheduler unless killed is true.
@@ -203,7 +226,7 @@ func (c *client) leave(killed bool) {
 	c.gone = true
 	for _, l := range []*link{c.link, c.connecting} {
 		if l != nil && (killed || l == c.connecting) {
-			l.disconnect(c.world.chance(20), func() { c.world.scheduler.clientDisconnected(c, l) })
+			l.disconnect(c.world.chance(20))
 		}
 	}
 }
@@ -211,11 +234,18 @@ func (c *client) leave(killed bool) {
 // read handles a message from the scheduler and verifies that it is valid given the
 // preceding messages.
 func (c *client) read(m wire.Msg) {
+	if m.Op() == wire.RevokeLocksOp {
+		c.lease.revoked = true
+		c.loseLock()
+	}
+
 	switch m := m.(type) {
 	case *wire.ClientResumed:
 		c.resumed(m)
 	case *wire.MessagesConfirmed:
 		c.confirm(m.Received)
+		c.renewLease(c.lease.unanswered[0])
+		c.lease.unanswered = c.lease.unanswered[1:]
 	case *wire.KeyInMemory:
 		if f := c.setStatus(m.Key, finished, "", pending, lost, finished); f != nil {
 			f.workers = m.Workers
@@ -226,6 +256,7 @@ func (c *client) read(m wire.Msg) {
 		if f := c.futures[m.Key]; f != nil && f.model.task.Actor {
 			from = append(from, finished) // the actor was lost with its worker
 		}
+		c.world.reportLoss(m.Key.String() + " fails with " + m.ExceptionText)
 		c.setStatus(m.Key, erred, m.ExceptionText, from...)
 	case *wire.TaskRetried:
 		from := []status{erred}
@@ -234,9 +265,11 @@ func (c *client) read(m wire.Msg) {
 		}
 		c.setStatus(m.Key, pending, "", from...)
 	case *wire.LostData:
+		c.world.reportLoss(m.Key.String() + " is lost")
 		c.setStatus(m.Key, lost, "", finished)
 	case *wire.CancelledKeys:
 		for _, k := range m.Keys {
+			c.world.reportLoss(k.String() + " is cancelled")
 			c.setStatus(k, cancelled, m.Reason+": "+m.Msg, pending, finished, erred, lost)
 		}
 	case *wire.Restart:
@@ -269,7 +302,7 @@ func (c *client) setStatus(k wire.Key, to status, text string, from ...status) *
 }
 
 func (c *client) checkAllDone() {
-	if c.onAllDone == nil {
+	if c.onAllDone == nil || c.usesLock {
 		return
 	}
 

@@ -105,6 +105,10 @@ func (c *client) actRandomly() {
 	}
 
 	switch n := c.world.rng.IntN(100); {
+	case c.world.scenario.harmlessOutages && n < 85: // most other actions cause tasks to run again
+		c.useLock()
+	case c.world.scenario.harmlessOutages:
+		c.scatter()
 	case n < 35:
 		c.release(c.pickFutures(1 + c.world.rng.IntN(4)))
 	case n < 39:
@@ -233,7 +237,7 @@ func (c *client) scatter() {
 		nbytes:    int64(w.rng.IntN(5000)),
 	}
 	w.oracle.add(model)
-	w.after(w.delay(), func() { w.scheduler.scatter(c, model) })
+	w.scheduler.after(w.delay(), func() { w.scheduler.scatter(c, model) })
 }
 
 // scatter sends the value to running workers and registers it for the client.
@@ -266,11 +270,11 @@ func (s *scheduler) scatter(c *client, model *taskModel) {
 			}
 		}
 
-		s.world.after(peerTimeout, func() { end(false) })
+		s.after(peerTimeout, func() { end(false) })
 		s.world.after(s.world.delay(), func() {
 			n.post(func() {
 				took := n.store([]workerstate.Item{{Key: model.key, Data: model.value, Nbytes: model.nbytes}})
-				s.world.after(s.world.delay(), func() { end(took) })
+				s.after(s.world.delay(), func() { end(took) })
 			})
 		})
 	}
@@ -279,7 +283,7 @@ func (s *scheduler) scatter(c *client, model *taskModel) {
 // store stores scattered values. It rejects them while the worker is disconnected, since
 // the scheduler would never learn about them.
 func (n *worker) store(items []workerstate.Item) bool {
-	if n.link == nil {
+	if n.link == nil || n.route.isCut() {
 		return false
 	}
 	n.apply(&workerstate.UpdateData{Items: items})

@@ -12,6 +12,8 @@ import (
 // clientGrace is how long the scheduler keeps a disconnected client's tasks.
 const clientGrace = 3 * time.Second
 
+const clientTTL = 5 * time.Second
+
 // clientSession is the scheduler's end of a client's connection. It implements session.Link.
 type clientSession struct {
 	client     *client
@@ -27,7 +29,7 @@ func (ses *clientSession) Send(m wire.Msg) {
 	for _, m := range c.world.Bug.toClient(c.world, m) {
 		c.world.record("scheduler> ", c.id, m)
 		c.world.stats.Messages++
-		l.send(&l.down, func() {
+		l.toNode(func() {
 			c.post(func() {
 				if c.link == l || c.connecting == l {
 					c.read(m)
@@ -38,8 +40,8 @@ func (ses *clientSession) Send(m wire.Msg) {
 }
 
 func (ses *clientSession) Close() {
-	c := ses.client
-	ses.link.disconnect(false, func() { c.post(func() { c.disconnected(ses.link) }) })
+	ses.link.disconnect(false)
+	ses.client.world.scheduler.after(0, ses.link.schedulerEnd) // even if the route is cut
 }
 
 // currentSession returns nil unless the scheduler still reads l.
@@ -62,6 +64,11 @@ func (s *scheduler) connectClient(c *client, l *link, keys []wire.Key) {
 	s.clients[c.id] = ses
 	s.do(c.id+" connects", func() {
 		ses.registered = s.session.AddClient(m, session.Origin{GDask: true}, ses)
+		c.lease.duration = s.session.LockGrace(ses.registered) * 9 / 10
+		if bug := s.world.Bug; bug != nil {
+			c.lease.duration += bug.ExtraLease
+		}
+
 		s.session.AfterSync(func() {
 			if s.currentSession(c, l) != nil {
 				s.session.ResumeClient(ses.registered, keys)
@@ -91,8 +98,8 @@ func (s *scheduler) clientRemoved(id string) {
 	}
 
 	c.removals++
-	if w.lockHolder == c {
-		w.lockHolder = nil
+	if !c.gone {
+		w.reportLoss(id + " is removed")
 	}
 }
 
@@ -103,6 +110,7 @@ func (s *scheduler) fromClient(c *client, l *link, m any) {
 		return
 	}
 
+	ses.registered.SetLastSeen(s.world.clock())
 	s.do(m, func() {
 		switch m := m.(type) {
 		case state.Event:

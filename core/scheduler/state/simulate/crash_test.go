@@ -28,7 +28,7 @@ func (j *journal) append(records []record.Record, afterSync ...func()) {
 
 	if !j.syncPlanned && len(j.unsynced)+len(j.waiters) > 0 {
 		j.syncPlanned = true
-		w.after(w.between(0, 30*time.Millisecond), j.sync)
+		j.scheduler.after(w.between(0, 30*time.Millisecond), j.sync)
 	}
 }
 
@@ -69,7 +69,7 @@ func (s *scheduler) planCrash() {
 }
 
 func (s *scheduler) crashIfDue() {
-	if at := s.crashAt; at > 0 && s.world.stats.Events >= at && !s.world.faultsStopped {
+	if at := s.crashAt; at > 0 && s.world.stats.Events >= at && !s.world.faultsStopped && !s.process.closed() {
 		s.crash()
 	}
 }
@@ -88,7 +88,7 @@ func (s *scheduler) crash() {
 
 	for _, ses := range s.list {
 		ses.gone = true
-		ses.disconnect(w.chance(10))
+		ses.link.disconnect(w.chance(10))
 	}
 	for _, id := range slices.Sorted(maps.Keys(s.clients)) {
 		s.clients[id].Close()
@@ -109,6 +109,7 @@ func (s *scheduler) recover() {
 	s.list = nil
 	s.operations = nil
 
+	s.lastTick = s.world.now
 	s.epoch++
 	s.session = session.New(s.world.clock(), s.config, s)
 	s.machine = s.session.Machine()

@@ -178,6 +178,7 @@ func (r *taskRun) begin() {
 	}
 
 	r.model.attempts++
+	r.checkRepetition(r.model.attempts)
 
 	again := r.model.attempts <= p.times
 	takes := p.duration

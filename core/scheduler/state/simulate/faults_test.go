@@ -7,6 +7,15 @@ import (
 
 // planFaults schedules the faults at random times within Span.
 func (w *World) planFaults() {
+	if w.scenario.harmlessOutages {
+		w.after(w.between(0, 2*time.Second), w.injectHarmlessOutages)
+		return
+	}
+
+	if w.scenario.brokenLink && w.Workers > 1 {
+		w.cutPeers(w.workers[0], w.workers[1], forever)
+	}
+
 	for range w.Faults {
 		w.afterInBackground(w.between(0, w.Span), func() {
 			if !w.faultsStopped {
@@ -23,6 +32,8 @@ func (w *World) injectFault() {
 	c := w.currentClient(w.clients[w.rng.IntN(len(w.clients))])
 	slow := w.chance(30) // the scheduler takes seconds to notice a lost connection
 	switch x := w.rng.IntN(110); {
+	case w.scenario.outages && w.chance(60):
+		w.injectOutage(n, c)
 	case x >= 100:
 		w.scheduler.planCrash()
 	case x < 14:
@@ -41,7 +52,7 @@ func (w *World) injectFault() {
 	case x < 58:
 		w.startWorker(0)
 	case x < 68:
-		w.scheduler.retire(n, w.chance(50))
+		w.scheduler.process.pass(func() { w.scheduler.retire(n, w.chance(50)) })
 	case x < 78:
 		c.disconnect(slow)
 	case x < 82:
@@ -49,11 +60,11 @@ func (w *World) injectFault() {
 	case x < 87:
 		w.replaceClient(c)
 	case x < 89 && w.chance(20):
-		w.restartCluster()
+		w.scheduler.process.pass(w.restartCluster)
 	case x < 97:
-		w.scheduler.replicateOrRebalance()
+		w.scheduler.process.pass(w.scheduler.replicateOrRebalance)
 	default:
-		w.scheduler.changeRestrictions()
+		w.scheduler.process.pass(w.scheduler.changeRestrictions)
 	}
 }
 
@@ -62,7 +73,7 @@ func (w *World) injectFault() {
 func (n *worker) withdrawRuntime() {
 	n.runtimes = []string{goRuntime}
 
-	n.world.after(n.world.between(0, 10*time.Millisecond), func() {
+	n.world.scheduler.after(n.world.between(0, 10*time.Millisecond), func() {
 		s := n.world.scheduler
 		s.flush()
 		if ses := s.sessions[n.address]; ses != nil {

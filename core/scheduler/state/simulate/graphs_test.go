@@ -88,6 +88,8 @@ const reservableMemory = 6000
 // restrictTask adds restrictions to a random fraction of tasks.
 func (w *World) restrictTask(model *taskModel, t *wire.TaskDef) {
 	switch n := w.rng.IntN(100); {
+	case w.scenario.harmlessOutages: // no task may fail
+		return
 	case n >= 95:
 		t.Resources = wire.Resources{wire.ThreadsResource: float64(2 + n%3)}
 	case n >= 92:

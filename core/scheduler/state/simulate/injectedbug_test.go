@@ -2,6 +2,7 @@ package simulate
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,15 +15,20 @@ import (
 // InjectedBug tampers with messages between the state machines, to verify that the checks
 // detect it. A nil function leaves messages unchanged.
 type InjectedBug struct {
-	Name string
+	Name     string
+	Symptom  string   // part of the message of the check that must find it; empty for any check
+	Scenario scenario // in which it shows soonest; zero for random ones
 
 	// ToWorker, FromWorker and ToClient return the messages to deliver instead of m.
 	ToWorker   func(w *World, to string, m wire.Msg) []state.WorkerMessage
 	FromWorker func(w *World, m wire.Msg) []wire.Msg
 	ToClient   func(w *World, m wire.Msg) []wire.Msg
 
-	Configure   func(*session.Config)
-	DropsRecord func(record.Record) bool // keeps records from the journals
+	Configure    func(*session.Config)
+	DropsRecord  func(record.Record) bool // keeps records from the journals
+	SkipsReplay  bool                     // a resumed stream lacks the messages that were in flight
+	HidesFetches bool                     // heartbeats omit them, so no blocked link gets a detour
+	ExtraLease   time.Duration
 
 	opportunities int // number of calls to Triggers
 }
@@ -211,6 +217,34 @@ func disableClientGrace() *InjectedBug {
 	return &InjectedBug{Name: "no-client-grace", Configure: func(c *session.Config) { c.ClientGrace = -1 }}
 }
 
+func disableDetours() *InjectedBug {
+	return &InjectedBug{Name: "no-detours", Symptom: "not settled", Scenario: scenario{brokenLink: true}, HidesFetches: true}
+}
+
+func extendLeases() *InjectedBug {
+	cuts := scenario{outages: true, locks: true}
+	return &InjectedBug{Name: "long-lease", Symptom: "holds it", Scenario: cuts, ExtraLease: time.Minute}
+}
+
+func shortenLeases() *InjectedBug {
+	cuts := scenario{harmlessOutages: true}
+	return &InjectedBug{Name: "short-lease", Symptom: "loses the lock", Scenario: cuts, ExtraLease: -2 * time.Second}
+}
+
+func changeWorkerGrace(name, symptom string, d time.Duration) *InjectedBug {
+	return &InjectedBug{Name: name, Symptom: symptom, Configure: func(c *session.Config) { c.WorkerGrace = d }}
+}
+
+// rescheduleDuringCuts discards the runs that finish while the first worker is cut off.
+func rescheduleDuringCuts() *InjectedBug {
+	return &InjectedBug{Name: "cut-reschedules", Symptom: "runs twice", FromWorker: func(w *World, m wire.Msg) []wire.Msg {
+		if done, ok := m.(*wire.TaskFinished); ok && w.workers[0].route.isCut() {
+			m = &wire.Reschedule{Key: done.Key}
+		}
+		return []wire.Msg{m}
+	}}
+}
+
 func injectedBugs() []func() *InjectedBug {
 	return []func() *InjectedBug{
 		omitRunNumbers,
@@ -238,6 +272,13 @@ func injectedBugs() []func() *InjectedBug {
 		func() *InjectedBug { return dropRecords[record.Lease]("leases-not-saved") },
 		func() *InjectedBug { return dropRecords[record.BatchEvent]("outcomes-not-saved") },
 		func() *InjectedBug { return dropToWorker[*wire.OutcomesSaved]("outcomes-saved-lost", 5) },
+		func() *InjectedBug { return &InjectedBug{Name: "stream-not-replayed", SkipsReplay: true} },
+		disableDetours,
+		extendLeases,
+		shortenLeases,
+		func() *InjectedBug { return changeWorkerGrace("short-grace", "is removed, though", time.Second) },
+		func() *InjectedBug { return changeWorkerGrace("long-grace", "absent: true; removed: false", time.Hour) },
+		rescheduleDuringCuts,
 	}
 }
 
@@ -282,7 +323,7 @@ func TestSimulation_FindsInjectedBugs(t *testing.T) {
 			for n := uint64(1); n <= 400; n++ {
 				s := smallSize().Settings(n)
 				s.Bug = plant()
-				if f := Run(s).Failure; f != nil {
+				if f := Run(s).Failure; f != nil && strings.Contains(f.Message, s.Bug.Symptom) {
 					t.Logf("found in world %d, after %v: %s", n, time.Since(startTime).Round(time.Millisecond), f.Message)
 					return
 				}

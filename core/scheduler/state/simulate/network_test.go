@@ -5,8 +5,11 @@ import "time"
 // link is a connection between a node and the scheduler, made up of two ordered streams.
 type link struct {
 	world    *World
+	route    *route
 	down, up direction // from and to the scheduler
 	cut      bool
+
+	nodeEnd, schedulerEnd func() // called when that end notices a disconnect
 }
 
 // direction is one of a link's two streams.
@@ -18,8 +21,14 @@ type direction struct {
 // drainTimeout is how long messages keep arriving after a disconnect.
 const drainTimeout = 20 * time.Millisecond
 
+func (l *link) toNode(arrive func()) { l.send(&l.down, &l.route.down, arrive) }
+
+func (l *link) toScheduler(arrive func()) {
+	l.send(&l.up, &l.route.up, func() { l.world.scheduler.process.pass(arrive) })
+}
+
 // send delivers a message, unless the link is disconnected first.
-func (l *link) send(n *direction, arrive func()) {
+func (l *link) send(n *direction, g *gate, arrive func()) {
 	if l.cut {
 		return
 	}
@@ -28,16 +37,17 @@ func (l *link) send(n *direction, arrive func()) {
 	n.last = at
 
 	l.world.after(at-l.world.now, func() {
-		if !l.cut || at <= n.deliverUntil {
-			arrive()
-		}
+		g.pass(func() {
+			if !l.cut || l.world.now <= n.deliverUntil {
+				arrive()
+			}
+		})
 	})
 }
 
-// disconnect cuts the connection. Some in-flight messages still arrive, and then ends is
-// called for both sides. If slow is true, this takes seconds, as it would with packet
-// loss.
-func (l *link) disconnect(slow bool, ends ...func()) {
+// disconnect closes the connection. Some in-flight messages still arrive, and then both ends notice
+// as soon as the route allows. If slow is true, this takes seconds, as it would with packet loss.
+func (l *link) disconnect(slow bool) {
 	if l.cut {
 		return
 	}
@@ -47,6 +57,10 @@ func (l *link) disconnect(slow bool, ends ...func()) {
 		n.deliverUntil = l.world.now + l.world.between(0, drainTimeout)
 	}
 
+	ends := []func(){
+		func() { l.route.down.pass(l.nodeEnd) },
+		func() { l.route.up.pass(func() { l.world.scheduler.process.pass(l.schedulerEnd) }) },
+	}
 	for _, end := range ends {
 		d := drainTimeout + l.world.delay()
 		if slow {

@@ -25,6 +25,12 @@ func (n *worker) reportAlone(started []*workerstate.Task) {
 }
 
 func (r *taskRun) runOutOfMemory() {
+	for _, other := range r.executor.running {
+		if other.item != nil {
+			r.executor.worker.world.itemOf(other.item.Task).crowded = true
+		}
+	}
+
 	r.executor.worker.outOfMemory = true
 	r.killWorker()
 }
@@ -47,7 +53,7 @@ func (s *scheduler) reportOutOfMemory(ses *workerSession) {
 	if s.world.chance(50) {
 		s.step(report, func() { s.session.Apply(report) })
 	} else {
-		s.world.after(s.world.between(0, 500*time.Millisecond), func() { s.apply(report) })
+		s.after(s.world.between(0, 500*time.Millisecond), func() { s.apply(report) })
 	}
 }
 

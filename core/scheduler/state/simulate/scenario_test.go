@@ -17,11 +17,25 @@ type scenario struct {
 	outOfMemory          bool // some tasks kill their worker unless they run alone, and some even then
 	batches              bool // batches run next to the graphs
 	locks                bool // programs compete for a lock
+	outages              bool // most faults are cuts, pauses and vanished hosts
+	harmlessOutages      bool // there are no other faults than outages that must lose nothing
+	brokenLink           bool // the link between the first two workers is always cut, and many workers need detours
+	noGrace              bool // workers have no grace period
 }
 
 // newScenario picks a random scenario for the world.
 func (w *World) newScenario() scenario {
+	if w.Bug != nil && w.Bug.Scenario != (scenario{}) {
+		return w.Bug.Scenario
+	}
+	if w.Faults == 0 && w.chance(60) {
+		return scenario{harmlessOutages: true, unevenLoad: w.chance(50), batches: w.chance(50), locks: true}
+	}
+
 	return scenario{
+		outages:              w.Faults > 0 && w.chance(50),
+		brokenLink:           w.chance(20),
+		noGrace:              w.chance(10),
 		unevenLoad:           w.chance(15),
 		frequentResubmits:    w.chance(15),
 		frequentRescheduling: w.chance(10),
@@ -52,6 +66,16 @@ func (w *World) tickInterval() time.Duration {
 
 // adaptProgram adjusts a random program to fit the scenario.
 func (w *World) adaptProgram(p *program) {
+	if w.scenario.harmlessOutages {
+		p.behavior = succeeds
+	}
+	if (w.scenario.outages || w.scenario.harmlessOutages) && w.chance(20) { // so that outages interrupt work
+		p.duration = w.between(0, 2*time.Second)
+	}
+	if w.scenario.locks && w.chance(5) {
+		p.behavior = submits // its client also uses the lock
+	}
+
 	if w.scenario.unevenLoad && w.chance(50) {
 		p.duration = w.between(50*time.Millisecond, 400*time.Millisecond)
 	}

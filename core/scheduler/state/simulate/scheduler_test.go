@@ -17,6 +17,10 @@ type scheduler struct {
 	session *session.Session
 	machine *state.Machine // the session's
 
+	process  gate // closed during a pause
+	lastTick time.Duration
+	pauseEnd time.Duration
+
 	journal    journal
 	batchStore journal
 	epoch      int64
@@ -38,11 +42,14 @@ type scheduler struct {
 func newScheduler(w *World) *scheduler {
 	s := &scheduler{
 		world:      w,
-		config:     session.Config{State: w.schedulerConfig(), ClientGrace: clientGrace, ClientTTL: -1, Journaled: true},
+		config:     session.Config{State: w.schedulerConfig(), ClientGrace: clientGrace, ClientTTL: clientTTL, Journaled: true},
 		lostInputs: map[lostInput]int64{},
 	}
 	s.journal.scheduler = s
 	s.batchStore.scheduler = s
+	if !w.scenario.noGrace {
+		s.config.WorkerGrace = workerGrace
+	}
 	w.Bug.configure(&s.config)
 
 	s.recover()
@@ -53,6 +60,9 @@ func newScheduler(w *World) *scheduler {
 func (s *scheduler) step(what any, change func()) {
 	s.world.stats.Events++
 	s.world.record("scheduler", " <", what)
+	if s.process.closed() {
+		s.world.fail("", "the simulation runs the scheduler during its pause")
+	}
 
 	s.session.BeginTurn(s.world.clock())
 	change()
@@ -72,7 +82,7 @@ func (s *scheduler) do(what any, change func()) {
 		s.flush()
 	case !s.flushPlanned:
 		s.flushPlanned = true
-		s.world.after(s.world.between(0, 300*time.Microsecond), s.flush)
+		s.after(s.world.between(0, 300*time.Microsecond), s.flush)
 	}
 }
 
@@ -183,7 +193,7 @@ func (s *scheduler) removeRetired(ses *workerSession, tell bool) {
 		s.sendTo(ses, &wire.CloseWorker{Reason: "scheduler-retire"})
 	}
 
-	s.world.after(5*time.Millisecond, func() {
+	s.after(5*time.Millisecond, func() {
 		if !ses.gone {
 			s.removeWorker(ses, "retired")
 		}
@@ -229,6 +239,7 @@ func (s *scheduler) changeRestrictions() {
 // fetch fetches a value for a client and passes it to the callback, or passes nil on failure.
 func (s *scheduler) fetch(k wire.Key, then func(any)) {
 	holders := s.machine.WhoHas([]wire.Key{k})[0].Addresses
+	holders = slices.DeleteFunc(slices.Clone(holders), func(a string) bool { return s.world.workersByAddress[a].route.isCut() })
 	if len(holders) == 0 {
 		s.world.after(s.world.delay(), func() { then(nil) })
 		return
@@ -236,7 +247,7 @@ func (s *scheduler) fetch(k wire.Key, then func(any)) {
 
 	a := holders[s.world.rng.IntN(len(holders))]
 	s.world.requestValues(a, []wire.Key{k}, func(got response) {
-		if got.err == nil && !got.busy && len(got.items) == 0 && s.sessions[a] != nil {
+		if got.err == nil && !got.busy && !s.process.closed() && len(got.items) == 0 && s.sessions[a] != nil {
 			s.apply(state.MissingData{Worker: a, Keys: []wire.Key{k}})
 		}
 

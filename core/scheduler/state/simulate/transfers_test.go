@@ -2,8 +2,10 @@ package simulate
 
 import (
 	"errors"
+	"slices"
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/wire"
 	workerstate "github.com/gdask/gdask/sdk/worker/state"
 )
@@ -40,6 +42,9 @@ func (w *World) requestValues(address string, keys []wire.Key, then func(respons
 
 	w.after(w.delay(), func() {
 		peer := w.workersByAddress[address]
+		if peer != nil && peer.vanished {
+			return
+		}
 		if peer == nil || peer.dead {
 			w.after(w.delay(), func() { end(response{err: errRefused}) })
 			return
@@ -48,6 +53,34 @@ func (w *World) requestValues(address string, keys []wire.Key, then func(respons
 	})
 
 	return func(err error) { end(response{err: err}) }
+}
+
+// connectTimeout is how long a worker tries to connect to a peer directly.
+const connectTimeout = 2 * time.Second
+
+// requestFromPeer is like requestValues, but the link may be cut. A current worker then uses the relay.
+func (n *worker) requestFromPeer(peer *worker, keys []wire.Key, then func(response)) (cancel func(error)) {
+	w := n.world
+
+	// No third worker can pass these on, so without the relay a task may have to wait for a repair.
+	hasNoDetour := func(k wire.Key) bool { return w.oracle.model(k).task.Actor || w.oracle.model(k).unsendable }
+	repaired := w.now > w.Span+time.Minute && slices.ContainsFunc(keys, hasNoDetour)
+	if w.now >= n.cutUntil[peer] || repaired {
+		return w.requestValues(peer.address, keys, then)
+	}
+
+	s := w.scheduler
+	w.after(connectTimeout, func() {
+		relayIsUp := !s.process.closed() && !n.route.isCut() && !peer.route.isCut() && s.sessions[peer.address] != nil
+		if n.python || n.released || !relayIsUp {
+			then(response{err: errFrozen})
+			return
+		}
+
+		s.apply(state.LinkReport{From: n.address, To: peer.address})
+		w.requestValues(peer.address, keys, then)
+	})
+	return func(error) {}
 }
 
 // serveValues responds with the requested values that the worker holds.
@@ -90,7 +123,7 @@ func (n *worker) gather(g workerstate.Gather) {
 	c := &call{}
 	n.calls[g.Peer] = c
 
-	c.cancel = n.world.requestValues(g.Peer, g.Keys, func(a response) {
+	c.cancel = n.requestFromPeer(n.world.workersByAddress[g.Peer], g.Keys, func(a response) {
 		n.world.after(0, func() {
 			n.post(func() {
 				if n.calls[g.Peer] == c {

@@ -28,10 +28,14 @@ type worker struct {
 	prefetch      int
 	bandwidth     float64
 	status        string
-	link          *link      // nil while disconnected
-	joining       *link      // connection with a pending registration
-	epoch         wire.Epoch // of the latest scheduler that accepted it
-	sinceSnapshot []wire.Msg // sent once the registration is answered
+	route         *route
+	cutUntil      map[*worker]time.Duration // when it can connect to a peer again
+	stream        *workerSession            // of its latest registration
+	resumable     bool                      // that stream can continue on a new connection
+	link          *link                     // nil while disconnected
+	joining       *link                     // connection with a pending registration
+	epoch         wire.Epoch                // of the latest scheduler that accepted it
+	sinceSnapshot []wire.Msg                // sent once the registration is answered
 	calls         map[string]*call
 	priorities    map[int64][]float64 // keyed by run ID, like runResources
 	runResources  map[int64]wire.Resources
@@ -39,8 +43,9 @@ type worker struct {
 	unflushed     int      // events since the last flush
 	frozen        bool
 	dead          bool
+	vanished      bool // with its host, so nothing refuses connections
 	givenUp       bool // see giveUp
-	released      bool // it reports no starts
+	released      bool // it reports no starts, and neither resumes its stream nor uses the relay
 	memoryLimit   int64
 	outOfMemory   bool // why it is dead
 }
@@ -64,7 +69,9 @@ func (w *World) startWorker(d time.Duration) *worker {
 		priorities:   map[int64][]float64{},
 		runResources: map[int64]wire.Resources{},
 		dask:         newDaskInputs(),
-		released:     i%7 == 5,
+		released:     w.chance(20) || (w.scenario.brokenLink && w.chance(50)),
+		route:        &route{},
+		cutUntil:     map[*worker]time.Duration{},
 		memoryLimit:  1 << (30 + i%3/2),
 	}
 
@@ -192,11 +199,11 @@ func (n *worker) send(m wire.Msg, alone bool) {
 		return
 	}
 
-	l := n.link
-	if l == nil && n.joining != nil {
+	hasStream := n.link != nil || n.resumable
+	if !hasStream && n.joining != nil {
 		n.sinceSnapshot = append(n.sinceSnapshot, m)
 	}
-	if l == nil || n.dask.hold(m) {
+	if !hasStream || n.dask.hold(m) {
 		return
 	}
 
@@ -207,26 +214,41 @@ func (n *worker) send(m wire.Msg, alone bool) {
 		if alone {
 			n.checkReport(m)
 		}
-		l.send(&l.up, func() { n.world.scheduler.fromWorkerChecked(l, n, m, run) })
+		n.stream.up.send(n.link, func(l *link) {
+			l.toScheduler(func() { n.world.scheduler.fromWorkerChecked(l, n, m, run) })
+		})
 	}
 }
 
-// join registers the worker, along with the values it holds.
+// join resumes the worker's stream, or else registers the worker along with the values it holds.
 func (n *worker) join() {
 	if n.link != nil || n.joining != nil || n.status == "closing" {
 		return
 	}
 
-	l := &link{world: n.world}
+	s := n.world.scheduler
+	if n.route.isCut() || s.process.closed() { // the handshake fails
+		n.joinLater()
+		return
+	}
+
+	l := &link{world: n.world, route: n.route}
+	l.nodeEnd = func() { n.post(func() { n.disconnected(l) }) }
+	l.schedulerEnd = func() { s.workerDisconnected(l, n) }
 	n.joining = l
 	n.sinceSnapshot = nil
+
+	if n.resumable {
+		l.toScheduler(func() { s.resumeWorker(n.stream, l) })
+		return
+	}
 
 	m := n.registration()
 	m.Held, m.Running = n.machine.Snapshot()
 	m.Stopping = n.machine.Stopping()
 	m.Outcomes = n.machine.UnsavedOutcomes()
 	slices.SortFunc(m.Held, func(a, b wire.KeySize) int { return cmp.Compare(a.Key, b.Key) })
-	l.send(&l.up, func() { n.world.scheduler.register(n, l, m) })
+	l.toScheduler(func() { s.register(n, l, m) })
 }
 
 func (n *worker) registration() *wire.RegisterWorker {
@@ -273,14 +295,16 @@ func (n *worker) held() (r wire.KeySizes) {
 }
 
 // registered handles the scheduler's reply to the registration.
-func (n *worker) registered(l *link, epoch wire.Epoch) {
+func (n *worker) registered(ses *workerSession, l *link, epoch wire.Epoch) {
 	n.post(func() {
 		if n.joining != l {
 			return
 		}
 		n.joining = nil
 		n.link = l
-		if ses := n.world.scheduler.sessions[n.address]; ses != nil && ses.link == l {
+		n.stream = ses
+		n.resumable = !n.python && !n.released && !n.world.scenario.noGrace
+		if !ses.gone {
 			n.givenUp = false
 		}
 
@@ -310,20 +334,29 @@ func (n *worker) disconnected(l *link) {
 	n.link = nil
 	n.joining = nil
 
-	if n.status == "closing" || n.status == "closing_gracefully" || (n.python && startTime) {
+	if n.status == "closing" || (n.status == "closing_gracefully" && !n.resumable) || (n.python && startTime) {
 		n.kill(false)
 		n.world.startWorker(n.world.between(0, time.Second))
 		return
 	}
 
-	n.apply(workerstate.Disconnect{})
-	n.world.after(n.world.between(0, 500*time.Millisecond), func() { n.post(n.join) })
+	if n.resumable {
+		n.apply(workerstate.Offline(true))
+	} else {
+		n.apply(workerstate.Disconnect{})
+	}
+	n.joinLater()
+}
+
+func (n *worker) joinLater() {
+	n.world.after(n.world.between(drainTimeout, 500*time.Millisecond), func() { n.post(n.join) })
 }
 
 // receive handles a message from the scheduler.
 func (n *worker) receive(l *link, m wire.Msg) {
 	n.post(func() {
 		if n.link == l {
+			n.stream.down.markRead()
 			n.read(m)
 		}
 	})
@@ -389,7 +422,7 @@ func (n *worker) kill(slow bool) {
 
 	for _, l := range []*link{n.link, n.joining} {
 		if l != nil {
-			l.disconnect(slow, func() { n.world.scheduler.workerDisconnected(l, n) })
+			l.disconnect(slow)
 		}
 	}
 
@@ -434,11 +467,9 @@ func (n *worker) resume() {
 
 // disconnect closes the worker's connection to the scheduler.
 func (n *worker) disconnect(slow bool) {
-	l := n.link
-	if l == nil {
-		return
+	if n.link != nil {
+		n.link.disconnect(slow)
 	}
-	l.disconnect(slow, func() { n.post(func() { n.disconnected(l) }) }, func() { n.world.scheduler.workerDisconnected(l, n) })
 }
 
 // heartbeat periodically sends a heartbeat and looks for missing inputs.
@@ -450,10 +481,21 @@ func (n *worker) heartbeat() {
 	n.post(func() {
 		n.apply(workerstate.FindMissing{})
 
-		if l := n.link; l != nil {
+		if l := n.link; l != nil && n.resumable && n.world.isSilent(n.route) {
+			l.disconnect(false)
+			n.disconnected(l)
+		}
+
+		if l := n.link; l != nil && !n.route.isCut() {
+			s := n.world.scheduler
+			metrics := wire.Metrics{Bandwidth: n.bandwidth, Transfer: wire.Transfer{InCount: len(n.calls)}}
+			if bug := n.world.Bug; bug != nil && bug.HidesFetches {
+				metrics.Transfer.InCount = 0
+			}
+
 			running := n.executor.durations()
 			n.world.afterInBackground(n.world.delay(), func() {
-				if !n.world.scheduler.heartbeat(n, running) && n.link == l {
+				if !s.process.closed() && !s.heartbeat(n, metrics, running) && n.link == l {
 					n.disconnect(false)
 				}
 			})

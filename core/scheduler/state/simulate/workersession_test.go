@@ -15,13 +15,17 @@ type workerSession struct {
 	link       *link
 	registered *session.Worker
 	gone       bool
+	down, up   backlog
 
 	// What the checks know, independently of the session.
 	lastMessage time.Duration
-	expired     bool  // it has exceeded its TTL
-	withdrew    bool  // the worker has withdrawn the rare runtime
-	aloneRun    int64 // latest run that the worker started alone
-	closing     bool  // its status says that it will exit
+	lastSign    time.Duration // of life, when it was lost
+	lost        bool          // its connection has closed, or its host is silent
+	abandoned   bool          // it is lost, and will not return in time
+	expired     bool          // it has exceeded its TTL
+	withdrew    bool          // the worker has withdrawn the rare runtime
+	aloneRun    int64         // latest run that the worker started alone
+	closing     bool          // its status says that it will exit
 }
 
 func (ses *workerSession) Send(m wire.Msg) {
@@ -34,10 +38,16 @@ func (ses *workerSession) Send(m wire.Msg) {
 	}
 }
 
-func (ses *workerSession) Detach(string) {
+func (ses *workerSession) Detach(reason string) {
 	n := ses.worker
 	s := n.world.scheduler
 	n.world.record("scheduler", " removes", n.address)
+
+	if reason == "registered again" {
+		n.world.rejoined = true
+	} else {
+		n.world.reportLoss(n.name + " is removed")
+	}
 
 	n.giveUp()
 	ses.gone = true
@@ -54,12 +64,7 @@ func (ses *workerSession) Detach(string) {
 	}
 }
 
-func (ses *workerSession) Close() { ses.disconnect(false) }
-
-func (ses *workerSession) disconnect(slow bool) {
-	n := ses.worker
-	ses.link.disconnect(slow, func() { n.post(func() { n.disconnected(ses.link) }) })
-}
+func (ses *workerSession) Close() { ses.link.disconnect(false) }
 
 func (s *scheduler) toWorker(address string, m wire.Msg) {
 	ses := s.sessions[address]
@@ -77,9 +82,9 @@ func (s *scheduler) toWorker(address string, m wire.Msg) {
 }
 
 func (s *scheduler) sendTo(ses *workerSession, m wire.Msg) {
-	l := ses.link
-	n := ses.worker
-	l.send(&l.down, func() { n.receive(l, m) })
+	ses.down.send(ses.link, func(l *link) {
+		l.toNode(func() { ses.worker.receive(l, m) })
+	})
 }
 
 // register adds a worker. The reply is the first message that the worker receives.
@@ -90,7 +95,7 @@ func (s *scheduler) register(n *worker, l *link, m *wire.RegisterWorker) {
 	s.list = append(s.list, ses)
 
 	epoch := s.session.Epoch()
-	l.send(&l.down, func() { n.registered(l, epoch) })
+	l.toNode(func() { n.registered(ses, l, epoch) })
 
 	s.do(state.AddWorker{Address: m.Address, Held: m.Held}, func() {
 		refusal := s.session.AddWorker(ses.registered)
@@ -98,13 +103,6 @@ func (s *scheduler) register(n *worker, l *link, m *wire.RegisterWorker) {
 			s.world.fail("", "%s is rejected: %s", n.name, refusal)
 		}
 	})
-}
-
-// workerDisconnected handles a closed worker connection.
-func (s *scheduler) workerDisconnected(l *link, n *worker) {
-	if ses := s.sessions[n.address]; ses != nil && ses.link == l {
-		s.removeWorker(ses, "connection closed")
-	}
 }
 
 func (s *scheduler) removeWorker(ses *workerSession, reason string) {
@@ -173,8 +171,8 @@ func (s *scheduler) fromWorker(l *link, n *worker, m wire.Msg) {
 	if ses == nil || ses.link != l {
 		return // from a closed session
 	}
-	ses.lastMessage = s.world.now
-	ses.registered.SetLastSeen(s.world.clock())
+	ses.markSeen()
+	ses.up.markRead()
 
 	e := session.WorkerEvent(n.address, m)
 	if alone, ok := e.(state.StartedAlone); ok {
@@ -195,37 +193,15 @@ func (s *scheduler) fromWorker(l *link, n *worker, m wire.Msg) {
 
 // heartbeat handles a worker's heartbeat, which may overtake messages on its stream. It
 // reports whether the worker is registered.
-func (s *scheduler) heartbeat(n *worker, running []state.KeyDuration) bool {
+func (s *scheduler) heartbeat(n *worker, metrics wire.Metrics, running []state.KeyDuration) bool {
 	ses := s.sessions[n.address]
-	if ses == nil {
+	if ses == nil || ses.registered.Disconnected() {
 		return false
 	}
 
 	ses.lastMessage = s.world.now
 	s.do(state.Heartbeat{Address: n.address}, func() {
-		s.session.Heartbeat(ses.registered, wire.Metrics{Bandwidth: n.bandwidth}, running)
+		s.session.Heartbeat(ses.registered, metrics, running)
 	})
 	return true
-}
-
-// workerTTL is short enough for frozen workers and slow disconnects to exceed it.
-const workerTTL = 8 * time.Second
-
-// tick verifies that a tick removes exactly the workers that have exceeded their TTL.
-func (s *scheduler) tick() {
-	before := slices.Clone(s.list)
-	ttl := max(workerTTL, 10*time.Duration(session.WorkerHeartbeat(len(before))*float64(time.Second)))
-
-	for _, ses := range before {
-		ses.expired = s.world.now-ses.lastMessage > ttl
-	}
-
-	s.do("Tick", s.session.Tick)
-
-	for _, ses := range before {
-		silent := s.world.now - ses.lastMessage
-		if ses.gone != ses.expired {
-			s.world.fail("", "%s has been silent for %v with a TTL of %v; removed: %t", ses.worker.name, silent, ttl, ses.gone)
-		}
-	}
 }

@@ -6,7 +6,8 @@
 // The simulated network delays messages and drops connections. Workers are killed,
 // frozen, paused, retired and restarted. Clients submit graphs, release and cancel tasks,
 // compete for a lock, and lose their connections. Batches run next to their tasks. The scheduler
-// crashes after any event, and continues from the records that were synced.
+// crashes after any event, and continues from the records that were synced. It also pauses, hosts
+// vanish, and routes are cut in one or both directions.
 //
 // An oracle knows the correct result of every task and which tasks may fail, and the
 // state machines are checked against it after each step. At the end, every future must
@@ -36,7 +37,7 @@ type World struct {
 	workersByAddress map[string]*worker
 	clients          []*client // including clients that have left
 	batches          []*batchModel
-	lockHolder       *client
+	rejoined         bool // a worker registered again, which cancels its runs
 	restarted        bool // the cluster was restarted, which cancels batches
 	graphs           int
 	failed           *Failure
@@ -170,7 +171,9 @@ func Run(s Settings) Result {
 }
 
 func (w *World) tickScheduler() {
-	w.scheduler.tick()
+	if !w.scheduler.process.closed() {
+		w.scheduler.tick()
+	}
 	w.done = w.faultsStopped && w.checkSettled()
 	w.afterInBackground(w.tickInterval(), w.tickScheduler)
 }
