@@ -17,6 +17,24 @@ func (e Paused) apply(m *Machine) {
 	}
 	m.placement.unrunnable.each(func(t *task) { extendStart(&t.rareFields().unrunnableSince) })
 
+	// Removed workers may still return, and the reports of their exits may be unread.
+	removed := map[*worker]bool{}
+	for _, w := range m.workers.lost {
+		removed[w] = true
+	}
+	for _, r := range m.stops.runs {
+		if !m.isConnected(r.worker) {
+			removed[r.worker] = true
+		}
+	}
+
+	for w := range removed {
+		extendStart(&w.lastSeen)
+	}
+	for i := range m.clients.pendingErrors {
+		extendStart(&m.clients.pendingErrors[i].since)
+	}
+
 	for _, op := range m.operations.running {
 		op.deadline = op.deadline.Add(e.Duration)
 	}
