@@ -57,12 +57,25 @@ func TestRelay_OnlyToWorkers(t *testing.T) {
 	})
 }
 
-func TestRelay_BlockedWithProxy(t *testing.T) {
+func TestRelay_BlockedWithEquivalents(t *testing.T) {
+	for _, op := range []string{wire.RelayOp, "proxy", "broadcast", "gather", "scatter"} {
+		synctest.Test(t, func(t *testing.T) {
+			s := start(t, func(o *Options) { o.BlockedHandlers = []string{op} })
+			d, _ := serveData(t, s, nil)
+			_, err := request(t, s, wire.RelayOp, "worker", d.l.ContactAddress())
+			if err == nil || !strings.Contains(err.Error(), "'"+op+"' handler") {
+				t.Errorf("%s: got %v", op, err)
+			}
+		})
+	}
+}
+
+func TestRelay_KeepsPythonBan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := start(t, func(o *Options) { o.BlockedHandlers = []string{"proxy"} })
+		s := start(t, func(o *Options) { o.Programs.Senders = "nobody" })
 		d, _ := serveData(t, s, nil)
 		_, err := request(t, s, wire.RelayOp, "worker", d.l.ContactAddress())
-		if err == nil || !strings.Contains(err.Error(), "proxy") {
+		if err == nil || !strings.Contains(err.Error(), "programs.senders") {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -6,6 +6,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
@@ -13,6 +14,9 @@ import (
 
 // maxRelays limits the relayed connections, each of which takes two sockets and 64 KiB of buffers.
 const maxRelays = 2048
+
+// relayEquivalents are the operations that a relay could stand in for. Blocking any of them blocks it too.
+var relayEquivalents = []string{wire.RelayOp, "proxy", "broadcast", "gather", "scatter"}
 
 var relayHandlers = request.Handlers{
 	wire.LinkHealedOp: func(c *request.Call) (any, error) {
@@ -30,7 +34,7 @@ func (s *Server) serveRelay(conn *request.Conn, m wire.Msg) {
 }
 
 func (s *Server) relay(c *request.Call) error {
-	for _, op := range []string{wire.RelayOp, "proxy"} { // a relay can do everything that proxy can
+	for _, op := range relayEquivalents {
 		if err := hook.Blocked(op, "Scheduler", c.Options.BlockedHandlers); err != nil {
 			return err
 		}
@@ -46,17 +50,9 @@ func (s *Server) relay(c *request.Call) error {
 	}
 
 	address := c.Text("worker")
-	registered, err := request.Query(c, func(l *loop.Loop) context.Context {
-		if w := l.Session().Worker(address); w != nil {
-			return loop.WorkerContext(w)
-		}
-		return nil
-	})
+	registered, err := findRelayTarget(c, address)
 	if err != nil {
 		return err
-	}
-	if registered == nil {
-		return message.PythonError("OSError", "no worker %q", address)
 	}
 
 	ctx, cancel := request.MergeCancel(c.Ctx, registered)
@@ -73,6 +69,31 @@ func (s *Server) relay(c *request.Call) error {
 
 	c.Conn.Relay(ctx, worker)
 	return nil
+}
+
+// findRelayTarget returns a context that ends when the worker at address is removed.
+func findRelayTarget(c *request.Call, address string) (registered context.Context, err error) {
+	loopErr := c.Read(func(l *loop.Loop) {
+		w := l.Session().Worker(address)
+		switch {
+		case w == nil:
+			err = message.PythonError("OSError", "no worker %q", address)
+		case w.PythonBanned && !enforcesPythonBan(w): // the scheduler cannot check relayed requests
+			err = message.PythonError("OSError", "no relay to worker %s, which may not enforce programs.senders: nobody", address)
+		default:
+			registered = loop.WorkerContext(w)
+		}
+	})
+	if loopErr != nil {
+		return nil, loopErr
+	}
+	return registered, err
+}
+
+// enforcesPythonBan reports whether w is known to reject Python code itself. Earlier releases do not send this field.
+func enforcesPythonBan(w *session.Worker) bool {
+	start, _ := w.Registration.Extra.Field(wire.WorkerPythonStart)
+	return start.Text() == wire.PythonOnDemand
 }
 
 func connectOnBehalf(ctx context.Context, c *request.Call, address string) (*wire.Conn, error) {
