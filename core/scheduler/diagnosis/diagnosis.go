@@ -125,7 +125,7 @@ func afterLastPause(steps []history.Step) []history.Step {
 func (f *facts) diagnose() Diagnosis {
 	speeds := map[string]Speed{}
 	whole := sumSteps(f.steps)
-	reasons := slices.Concat(f.unrunnable(), f.brokenLinks(), f.exits(), f.slowWorkers(speeds),
+	reasons := slices.Concat(f.unrunnable(), f.brokenLinks(), f.m.SlowShuffle(), f.exits(), f.slowWorkers(speeds),
 		f.threadTime(whole), f.memory(), f.failures())
 	Sort(reasons)
 

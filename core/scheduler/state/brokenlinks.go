@@ -103,16 +103,19 @@ func (m *Machine) suspectLinks(w *worker, t *task, holders []string) {
 			l.awaited = t
 			l.since = now
 			l.failing = len(holders) == 1
+			l.lastAsked = now
 			m.countEarlierWait(l)
 		case l.awaited != t:
 			continue
 		case now.Sub(l.lastAsked) < busyInterval:
 			l.since = now
 			l.failing = false
+			l.lastAsked = now
 		default:
 			l.failing = true
+			l.lastAsked = now
+			m.confirm(l)
 		}
-		l.lastAsked = now
 	}
 }
 
@@ -124,8 +127,14 @@ func (m *Machine) countEarlierWait(l *peerLink) {
 	}
 
 	l.since = wait.attempt
+	m.confirm(l)
+}
+
+// confirm checks a suspicion before the next tick, so that the response to the worker can avoid the link.
+func (m *Machine) confirm(l *peerLink) {
+	wasBlocked := l.isBlocked()
 	m.checkSuspicion(l)
-	if l.isBlocked() {
+	if l.isBlocked() && !wasBlocked {
 		m.updateLink(l)
 	}
 }
@@ -182,9 +191,10 @@ func (m *Machine) checkSuspicion(l *peerLink) {
 	transfer := float64(max(m.sizeOf(t), l.from.metrics.Transfer.InBytes)) / m.workers.bandwidth
 	deadline := l.since.Add(fetchPatience + seconds(min(4*transfer, time.Hour.Seconds())))
 	overdue := l.from.lastHeartbeat.After(deadline) && l.to.lastHeartbeat.After(deadline)
+	stillAsking := l.lastAsked.After(deadline) // otherwise its retry may be a slow transfer
 
 	switch {
-	case overdue && l.failing && l.from.isFetching():
+	case overdue && stillAsking && l.failing && l.from.isFetching():
 		l.blocked = m.event.now
 		l.awaited = nil
 	case m.event.now.Sub(deadline) > relayedLifetime:
@@ -241,9 +251,11 @@ func (m *Machine) BrokenLinks(limit int) (reasons []status.Reason, others int) {
 	for _, l := range m.links.list {
 		if l.isBroken() && len(reasons) < limit {
 			reasons = append(reasons, l.reason())
+		} else if l.isBroken() {
+			others++
 		}
 	}
-	return reasons, max(m.links.broken-limit, 0)
+	return reasons, others
 }
 
 // brokenLinks names the broken links that may affect a task on w. Shuffles and actor calls use links

@@ -77,6 +77,8 @@ func TestDetours_MoveTask(t *testing.T) {
 	s := failedFetch(t, "v", "w")
 	s.join("w")
 	s.keepFetching(6*time.Second, "u", "v")
+	s.askWhoHas("v", "x")
+	s.wait(0)
 	s.yields("v", "y", "waiting")
 	s.said("w: compute y")
 }
@@ -126,10 +128,37 @@ func TestDetours_NoneUntilHealed(t *testing.T) {
 	}
 
 	s.keepFetching(2*time.Second, "u", "v")
-	s.expectBrokenLinks(1)
+	s.expectBrokenLinks(0) // its retry may be a slow transfer
 	s.askWhoHas("v", "x")
 	s.expect("v: who has x=[u]")
+	s.expectBrokenLinks(1)
 
 	s.replica("v", "x")
 	s.expectBrokenLinks(0)
+}
+
+func TestBrokenLinks_CountedBetweenTicks(t *testing.T) {
+	s := failedFetch(t, "v")
+	s.do(LinkReport{From: "v", To: "u"})
+	s.expectBrokenLinks(1)
+
+	s.do(LinkReport{From: "v", To: "u", Healed: true})
+	if _, others := s.m.BrokenLinks(0); others != 0 {
+		t.Errorf("%d links are still counted", others)
+	}
+}
+
+func TestSlowShuffle_NamesWorker(t *testing.T) {
+	s := newScript(t, noFailFast)
+	s.join("w")
+	s.submit("out1 out2", shuffleTasks...)
+	s.startShuffle("s", "in1")
+
+	for want, elapsed := range []float64{59, 61} {
+		s.do(Heartbeat{Address: "w", Executing: []KeyDuration{{Key: wire.StrKey("in1"), Seconds: elapsed}}})
+		if got := s.m.SlowShuffle(); len(got) != want {
+			t.Fatalf("after %v seconds: %v", elapsed, got)
+		}
+	}
+	s.contains(s.m.SlowShuffle()[0].Text, "worker w has spent over a minute on one input of shuffle s")
 }

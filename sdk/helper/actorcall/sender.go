@@ -12,11 +12,13 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/tinylib/msgp/msgp"
 
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/wire"
@@ -155,8 +157,13 @@ func repeat(ctx context.Context, m *wire.UnknownMsg, repeatable bool, send SendF
 }
 
 func canRepeat(err error, repeatable bool) bool {
-	_, responded := errors.AsType[*wire.RemoteError](err)
-	if responded || (wire.IsFinal(err) && !errors.Is(err, route.ErrBroken)) {
+	if _, responded := errors.AsType[*wire.RemoteError](err); responded {
+		return repeatable && errors.Is(err, knownerrors.ErrNotHandled)
+	}
+
+	// A dial reports a refusal only after the connect timeout, so the process is gone.
+	isFinal := wire.IsFinal(err) || errors.Is(err, syscall.ECONNREFUSED)
+	if isFinal && !errors.Is(err, route.ErrBroken) {
 		return false
 	}
 

@@ -15,15 +15,14 @@ import (
 
 const (
 	stallTime     = 2 * time.Second  // how long a direct request runs before its route is probed
-	probeTimeout  = 3 * time.Second  // for each of the two routes
 	probeInterval = 15 * time.Second // between probes of a route that is not in use
 
-	// detourPerByte is a lower bound on the time that passing through the scheduler costs.
-	detourPerByte = 2 * time.Nanosecond
+	// maxUnprobedBytes is the total that passes through the scheduler to avoid waiting for the first probe.
+	maxUnprobedBytes = 32 << 20
 )
 
-// Patient is a size for which Direct waits as long as it ever does.
-const Patient = int64(time.Second / detourPerByte)
+// Patient is a size for which Direct always waits for the first probe.
+const Patient = maxUnprobedBytes + 1
 
 // ErrBroken means that the scheduler reaches a worker, but this process does not.
 var ErrBroken = errors.New("the worker can be reached only through the scheduler")
@@ -39,6 +38,9 @@ type Chooser struct {
 	// InCluster assumes that workers are reachable until a request shows otherwise.
 	InCluster bool
 
+	// Lossy says that the scheduler may change values, so every request waits for the first probe.
+	Lossy bool
+
 	// Go runs a probe in the background, or returns false if the owner is closed.
 	Go func(func()) bool
 
@@ -48,12 +50,14 @@ type Chooser struct {
 	broken   map[string]bool // by worker address
 }
 
-// A network is a set of addresses that share the outcome of their latest probe.
+// A network is a set of addresses that are assumed to be equally reachable.
 type network struct {
 	known     bool
 	direct    bool
+	failures  int   // workers found to be unreachable since one was reachable
+	unprobed  int64 // bytes requested while the route was not known
 	nextProbe time.Time
-	probed    chan struct{} // closed when the latest background probe has finished
+	probed    chan struct{} // closed when the background probe finishes; nil if none is running
 }
 
 func (c *Chooser) networkOf(address string) *network {
@@ -64,51 +68,71 @@ func (c *Chooser) networkOf(address string) *network {
 }
 
 // Direct reports whether to transfer nbytes directly to or from a worker. If not, it may
-// start a probe. It waits for the first probe only as long as the detour would take.
+// start a probe. Only small transfers proceed while the first probe is running.
 func (c *Chooser) Direct(ctx context.Context, address string, nbytes int64) bool {
 	if c.Fixed != nil {
 		return *c.Fixed
 	}
 
-	direct, firstProbe := c.choose(ctx, address)
-	patience := time.Duration(min(nbytes, Patient)) * detourPerByte
-	if firstProbe == nil || patience < time.Millisecond {
+	direct, firstProbe := c.choose(ctx, address, nbytes)
+	if firstProbe == nil {
 		return direct
 	}
 
 	select {
 	case <-firstProbe:
-	case <-time.After(patience):
 	case <-ctx.Done():
 	}
 
-	direct, _ = c.choose(ctx, address)
-	return direct
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	// A busy worker is no reason for a detour, but a loopback address must be verified.
+	n := c.networkOf(address)
+	return (n.direct && !c.broken[address]) || (!n.known && n == &c.remote)
 }
 
-func (c *Chooser) choose(ctx context.Context, address string) (direct bool, firstProbe <-chan struct{}) {
+// choose returns the route, or a channel to wait for.
+func (c *Chooser) choose(ctx context.Context, address string, nbytes int64) (direct bool, firstProbe <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	n := c.networkOf(address)
-	if (n.direct && !c.broken[address]) || (c.InCluster && !n.known) {
+	if c.isDirect(n) && !c.broken[address] {
 		return true, nil
 	}
 
-	if time.Now().After(n.nextProbe) {
-		probed := make(chan struct{})
-		n.probed = probed
-		n.nextProbe = time.Now().Add(probeInterval)
-		c.Go(func() {
-			defer close(probed)
-			c.probe(context.WithoutCancel(ctx), address)
-		})
+	if n.probed == nil && (!n.known || time.Now().After(n.nextProbe)) {
+		c.startProbe(context.WithoutCancel(ctx), n, address)
 	}
-
 	if n.known {
 		return false, nil
 	}
+
+	n.unprobed += nbytes
+	if n.unprobed <= maxUnprobedBytes && !c.Lossy {
+		return false, nil
+	}
 	return false, n.probed
+}
+
+func (c *Chooser) isDirect(n *network) bool { return n.direct || (c.InCluster && !n.known) }
+
+// startProbe must be called with c.mu held.
+func (c *Chooser) startProbe(ctx context.Context, n *network, address string) {
+	started := c.Go(func() {
+		c.check(ctx, address)
+
+		c.mu.Lock()
+		defer c.mu.Unlock()
+
+		close(n.probed)
+		n.probed = nil
+		n.nextProbe = time.Now().Add(probeInterval)
+	})
+	if started {
+		n.probed = make(chan struct{})
+	}
 }
 
 // Watch runs a direct request. If it stalls or fails because the route is broken, Watch
@@ -123,7 +147,7 @@ func (c *Chooser) Watch(ctx context.Context, address string, request func(contex
 
 	timer := time.AfterFunc(stallTime, func() {
 		for requestCtx.Err() == nil {
-			if broken := c.probe(requestCtx, address); broken {
+			if found := c.check(requestCtx, address); found == broken {
 				cancel(ErrBroken)
 			}
 			_ = wait.Sleep(requestCtx, stallTime)
@@ -137,55 +161,41 @@ func (c *Chooser) Watch(ctx context.Context, address string, request func(contex
 		return err
 	}
 
-	broken := requestCtx.Err() != nil || c.probe(ctx, address)
-	if broken {
+	isBroken := requestCtx.Err() != nil || c.check(ctx, address) == broken
+	if isBroken {
 		return errors.Join(err, ErrBroken)
 	}
 	return err
 }
 
-// probe compares the worker's ID on both routes, since an unrelated server may have its
-// address here. A worker that responds on neither says nothing about the route.
-func (c *Chooser) probe(ctx context.Context, address string) (broken bool) {
-	identity, _ := wire.NewRequest("identity") // has no field that could fail
-	want := c.fetchID(ctx, c.Scheduler, Proxy(address, identity))
-	if want == "" && (c.InCluster || comm.IsLoopback(address)) {
-		return false
-	}
-
-	got := c.fetchID(ctx, address, identity)
-	if ctx.Err() != nil || (want == "" && got == "") {
-		return false
+// check probes a worker and records the outcome.
+func (c *Chooser) check(ctx context.Context, address string) outcome {
+	found := c.probe(ctx, address)
+	if found == unknown {
+		return found
 	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	n := c.networkOf(address)
-	n.known = true
-	n.direct = want == "" || got == want
-	if n.direct {
+	if found == reachable {
+		n.direct = true
+		n.failures = 0
 		delete(c.broken, address)
-		return false
 	}
 
-	if c.broken == nil {
-		c.broken = map[string]bool{}
+	if found == broken && !c.broken[address] {
+		if c.broken == nil {
+			c.broken = map[string]bool{}
+		}
+		c.broken[address] = true
+		n.failures++
 	}
-	c.broken[address] = true
-	return true
-}
 
-// fetchID returns the id field of the response to m, or "" if there is none in time.
-func (c *Chooser) fetchID(ctx context.Context, address string, m wire.Msg) string {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-
-	reply, err := c.Pool.CallRaw(ctx, address, m)
-	if err != nil {
-		return ""
-	}
-	return Field(reply, "id").Text()
+	n.direct = c.isDirect(n) && n.failures < 2 // one cut link says nothing about the others
+	n.known = true
+	return found
 }
 
 // Field returns a field of a worker's response, which may have been passed by reference.

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/retry"
 	"github.com/gdask/gdask/sdk/helper/route"
 	"github.com/gdask/gdask/sdk/helper/wait"
@@ -227,7 +228,7 @@ func (g *gatherState) fetch(ctx context.Context, b *fetchBatch) {
 		g.c.settings.Logger.Debug("failed to fetch results", "worker", b.address, "keys", len(keys), "error", err)
 	}
 
-	if refusal, ok := errors.AsType[*wire.RemoteError](err); ok {
+	if refusal, ok := errors.AsType[*wire.RemoteError](err); ok && !errors.Is(err, knownerrors.ErrNotHandled) {
 		// Retry individually to find the result that cannot be sent.
 		if len(b.indexes) > 1 {
 			for i := range b.indexes {
@@ -345,6 +346,9 @@ func (g *gatherState) fetchViaScheduler(ctx context.Context) error {
 // errWorkerGone cancels a request to a worker that no longer has the data.
 var errWorkerGone = errors.New("client: the scheduler reports that the worker is gone")
 
+// errNotGathered may mean that a result is lost and will be recomputed, so it is not a refusal.
+var errNotGathered = errors.New("the scheduler could not fetch a result from its worker; see the logs of both")
+
 // maxSchedulerFetches is how often the scheduler may fail to fetch a result that a worker still holds.
 const maxSchedulerFetches = 8
 
@@ -377,7 +381,10 @@ func (c *Client) fetch(ctx context.Context, address string, keys wire.KeySet, nb
 
 		data, err = c.gatherViaScheduler(ctx, keys)
 		_, refused := errors.AsType[*wire.RemoteError](err)
-		if !refused {
+		if refused && c.routes.Direct(ctx, address, route.Patient) { // the scheduler may block the operation
+			continue
+		}
+		if !errors.Is(err, errNotGathered) {
 			return data, err
 		}
 
@@ -387,7 +394,7 @@ func (c *Client) fetch(ctx context.Context, address string, keys wire.KeySet, nb
 			return nil, lookupErr
 		}
 		if attempt >= maxSchedulerFetches {
-			return nil, err
+			return nil, &wire.RemoteError{Op: "gather", Address: c.Address(), ExceptionText: err.Error()}
 		}
 
 		if gatherBackoff.Wait(ctx, attempt) != nil {
@@ -463,8 +470,7 @@ func (c *Client) gatherViaScheduler(ctx context.Context, keys []wire.Key) (wire.
 		return nil, err
 	}
 	if reply.Status != "OK" {
-		const text = "the scheduler could not fetch a result from its worker; see the logs of both"
-		return reply.Data, &wire.RemoteError{Op: "gather", Address: c.Address(), ExceptionText: text}
+		return reply.Data, errNotGathered
 	}
 	return reply.Data, nil
 }

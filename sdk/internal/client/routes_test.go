@@ -52,3 +52,33 @@ func TestGather_UnsendableResultThroughScheduler(t *testing.T) {
 		}
 	})
 }
+
+func TestGather_LostResultWithoutKnownWorker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeScheduler(t)
+		c, s := f.dial(Settings{})
+		key := wire.StrKey("x")
+		futures := c.FuturesOf([]wire.Key{key})
+		s.send(t, &wire.KeyInMemory{Key: key})
+
+		done := make(chan error, 1)
+		go func() {
+			_, err := futures[0].Result(t.Context())
+			done <- err
+		}()
+
+		for range 2 {
+			f.request("gather").response <- map[string]any{"status": "error"}
+		}
+		synctest.Wait()
+		if len(done) > 0 {
+			t.Fatalf("the client did not wait for the result to be recomputed: %v", <-done)
+		}
+
+		s.send(t, &wire.KeyInMemory{Key: key})
+		f.request("gather").response <- dataReply("x", 1)
+		if err := <-done; err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -20,6 +20,8 @@ RECHECK_INTERVAL = 15.0  # between probes of a broken link; the scheduler forget
 REPEAT_TIMEOUT = 180.0  # how long a worker keeps the reply to an actor call
 REPEAT_DELAY = 0.2
 
+PROBE_STEPS = 20  # a probe waits in steps, so that a task that holds the GIL does not use up its time
+
 
 class Links:
     """The state of a worker's links, which all of its connection pools share. Only the event loop may change it."""
@@ -73,9 +75,19 @@ class Links:
             del self.watchers[address]
 
     async def is_broken(self, address: str) -> bool:
-        if await self.probe(address) or not await self.probe(self.worker.scheduler.address, op="gdask_relay", worker=address):
-            return False
-        return not await self.probe(address)  # a busy or absent peer may have just returned
+        # This attempt stays pending, so a busy peer responds to it when it responds to the relay.
+        direct = asyncio.create_task(self.probe(address, steps=4 * PROBE_STEPS))
+        try:
+            await asyncio.wait([direct], timeout=PROBE_TIMEOUT)
+            if direct.done() and direct.result():
+                return False
+            if not await self.probe(self.worker.scheduler.address, op="gdask_relay", worker=address):
+                return False
+
+            returned = await self.probe(address)  # an absent peer may have just come back
+            return not (returned or (direct.done() and direct.result()))
+        finally:
+            direct.cancel()
 
     async def relay_until_healed(self, address: str) -> None:
         pair = {"worker": address, "from": self.worker.address}
@@ -94,7 +106,7 @@ class Links:
 
         await self.probe(self.worker.scheduler.address, op="gdask_link_healed", **pair)
 
-    async def probe(self, address: str, **message: Any) -> bool:
+    async def probe(self, address: str, steps: int = PROBE_STEPS, **message: Any) -> bool:
         """Return whether a new connection, and the request on it if there is one, succeeds in time."""
 
         async def attempt() -> bool:
@@ -108,8 +120,8 @@ class Links:
 
         task = asyncio.create_task(attempt())
         try:
-            for _ in range(20):  # in steps, so that a task that holds the GIL does not use up the time
-                await asyncio.wait([task], timeout=PROBE_TIMEOUT / 20)
+            for _ in range(steps):
+                await asyncio.wait([task], timeout=PROBE_TIMEOUT / PROBE_STEPS)
                 if task.done():
                     return task.result()
             return False

@@ -71,6 +71,25 @@ def test_call_is_repeated_over_relay(monkeypatch: pytest.MonkeyPatch) -> None:
     asyncio.run(asyncio.wait_for(run(), 60))
 
 
+def test_late_response_is_no_broken_link(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def run() -> None:
+        first: asyncio.Future[bool] = asyncio.Future()
+
+        async def probe(address: str, **message: Any) -> bool:
+            if message:
+                if "op" in message:  # the peer is free for a moment
+                    first.set_result(True)
+                return await first
+            return await asyncio.to_thread(lambda: False)
+
+        links = peerlinks.Links(Mock())
+        monkeypatch.setattr(peerlinks, "PROBE_TIMEOUT", 0.01)
+        monkeypatch.setattr(links, "probe", probe)
+        assert not await links.is_broken("peer")
+
+    asyncio.run(run())
+
+
 def test_call_fails_when_peer_is_removed() -> None:
     async def run() -> None:
         network = Network()
