@@ -32,3 +32,27 @@ func TestProxy_AnswersActorCallBeforeRestart(t *testing.T) {
 		}
 	})
 }
+
+func TestBroadcast_AnswersRunBeforeRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		l, err := s.options.Transports.Listen(t.Context(), "tcp://127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = l.Close() }()
+		newWorker(t, s, l.ContactAddress(), 1)
+
+		done := make(chan error, 1)
+		go func() {
+			_, err := request(t, s, "broadcast", "msg", message.OrderedMap{{"op", "run"}}, "on_error", "return_pickle")
+			done <- err
+		}()
+
+		synctest.Wait()
+		suspend(t, s)
+		if err := <-done; err != nil {
+			t.Errorf("clients would repeat the request after: %v", err)
+		}
+	})
+}

@@ -3,7 +3,6 @@ package gdask
 import (
 	"context"
 	"errors"
-	"fmt"
 	"runtime"
 	"runtime/debug"
 
@@ -102,8 +101,7 @@ func (a Admin) Shutdown(ctx context.Context) error {
 
 	reply, err := a.c.client.Call(ctx, "terminate", "reply", true)
 	if missed, ok := reply.Field("missed"); ok {
-		err = fmt.Errorf("gdask: the scheduler has shut down, but had lost contact with these workers, "+
-			"which exit after their death timeout: %s", missed.Text())
+		a.c.logger.Warn("absent workers missed the shutdown, and exit after their death timeout", "workers", missed.Text())
 	}
 	return errors.Join(err, a.c.Close())
 }

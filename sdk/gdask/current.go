@@ -52,6 +52,7 @@ func TaskClient(ctx context.Context) (*Client, error) {
 		Name:             "task",
 		Worker:           scope.Worker(),
 		Task:             holder,
+		Locate:           scope.Scheduler,
 		CallsRefused:     c.logRefusedCalls,
 		ReconnectTimeout: taskReconnectTimeout,
 	})

@@ -254,10 +254,19 @@ type Tick struct {
 	// process, so leases on these hosts do not expire.
 	UnresponsiveHosts []string
 
-	// AbsentHosts has the hosts with a worker or client that is within its grace period. Leases on
-	// these hosts do not expire either, even if their connections have closed.
-	AbsentHosts map[string]bool
+	// AbsentHosts has the hosts with a worker or client that is within its grace period.
+	AbsentHosts map[string]Absence
 }
+
+// Absence is how the scheduler lost contact with a peer.
+type Absence int
+
+// Kinds of absence. A host with several peers has the highest.
+const (
+	Present Absence = iota
+	HungUp          // it has probably exited
+	CutOff          // leases on its host do not expire, even if their connections have closed
+)
 
 // maxTickGap is the longest gap between ticks for which the scheduler is known not to
 // have stalled.
@@ -274,7 +283,7 @@ func (e Tick) apply(m *Machine) {
 
 	// The session of an absent peer closes long after its connections.
 	for o, at := range m.disconnected {
-		if e.AbsentHosts[o.Host] && m.now.Sub(at) <= disconnectWindow+e.Stopped {
+		if e.AbsentHosts[o.Host] != Present && m.now.Sub(at) <= disconnectWindow+e.Stopped {
 			m.disconnected[o] = m.now
 		}
 	}

@@ -68,6 +68,7 @@ type semaphore struct {
 	waiting     fifo[waiter]
 	waitingFor  map[string]Ticket // waiting requests, by lease ID
 	unusedSince time.Time
+	vacated     []string // leases that timed out, for as long as nobody has taken their place
 
 	acquired, released int64
 	averageWait        time.Duration // moving average; the latest wait has a weight of one half
@@ -80,7 +81,7 @@ type lease struct {
 	request   Request   // the request that acquired it
 	ticket    Ticket    // the latest response to that request
 	lost      bool      // its holder carried on while the scheduler did not know of it
-	lapsed    bool      // it expired and was reinstated
+	lapsed    bool      // it was reinstated after someone else may have taken its place
 	unclaimed bool      // recovered, and its holder has not been heard from
 }
 
@@ -202,6 +203,19 @@ func (s *semaphore) recordWait(m *Machine, w waiter) {
 func (s *semaphore) addLease(m *Machine, l *lease, o Owner) {
 	s.leases[l.id] = l
 	s.renew(m, l, o)
+
+	if len(s.leases)+len(s.vacated) > s.max {
+		s.vacated = nil
+	}
+}
+
+// takeVacated removes a lease from s.vacated, and reports whether it was there.
+func (s *semaphore) takeVacated(id string) bool {
+	i := slices.Index(s.vacated, id)
+	if i >= 0 {
+		s.vacated = slices.Delete(s.vacated, i, i+1)
+	}
+	return i >= 0
 }
 
 // renew assigns a lease to o and resets its expiry. A lease owned by a client session
@@ -239,9 +253,11 @@ func (s *semaphore) shortenLeases(m *Machine, o Owner) {
 
 func (e SemaphoreRelease) apply(m *Machine) {
 	id := lockID{e.Name, e.Lease}
-	reportsExpiry := e.Request != Request{} // Dask's own clients expect no error
+	s := m.semaphores[e.Name]
+	wasVacant := s != nil && s.takeVacated(e.Lease)
+	reportsExpiry := e.Request != Request{} && !wasVacant // Dask's own clients expect no error
 
-	switch s := m.semaphores[e.Name]; {
+	switch {
 	case s != nil && s.leases[e.Lease] != nil:
 		lost := s.leases[e.Lease].lost || (reportsExpiry && s.leases[e.Lease].lapsed)
 		s.releaseLease(m, e.Lease, released)
@@ -296,7 +312,8 @@ func (e SemaphoreRefresh) apply(m *Machine) {
 			// The lease expired. Reinstate it if a lease is still free, or if the holder
 			// is a Dask client, which carries on regardless. Counting that lease blocks
 			// new grants until the total is back under the limit.
-			s.addLease(m, &lease{id: id, lost: reason == unknown, lapsed: true}, e.Owner)
+			wasVacant := s.takeVacated(id)
+			s.addLease(m, &lease{id: id, lost: reason == unknown, lapsed: !wasVacant}, e.Owner)
 		default:
 			reply.Lost = append(reply.Lost, id)
 			m.logf("lease %s of %s was not refreshed in time and now belongs to another client", id, e.Name)
@@ -411,7 +428,7 @@ func (s *semaphore) extendUnresponsiveLeases(m *Machine, e Tick) {
 	for _, l := range s.leases {
 		_, disconnected := m.disconnected[l.owner]
 		isBlocked := !disconnected && slices.Contains(e.UnresponsiveHosts, l.owner.Host)
-		if (isBlocked || e.AbsentHosts[l.owner.Host]) && !l.until.IsZero() && l.until.Before(soon) {
+		if (isBlocked || e.AbsentHosts[l.owner.Host] == CutOff) && !l.until.IsZero() && l.until.Before(soon) {
 			l.until = soon
 		}
 	}
@@ -433,6 +450,9 @@ func (s *semaphore) expireLeases(m *Machine) {
 		if l := s.leases[id]; !l.until.IsZero() && m.now.After(l.until) {
 			m.logf("lease %s of %s was not refreshed in time", id, s.name)
 			s.releaseLease(m, id, expired)
+			if !l.lapsed && !l.lost {
+				s.vacated = append(s.vacated, id)
+			}
 		}
 	}
 	s.grant(m)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"runtime"
 	"time"
 
@@ -109,6 +110,7 @@ type clientReader struct {
 	link   *clientLink     // owned by the loop
 	items  []item
 	closed bool // the client closed its stream
+	cutOff bool // see session.Client
 	resumedReader
 }
 
@@ -126,6 +128,10 @@ func (r *clientReader) register(m *wire.RegisterClient, done <-chan struct{}) {
 
 // disconnected reports the end of the connection. It must be called on the loop.
 func (r *clientReader) disconnected(closed bool) {
+	if r.isCurrent() {
+		r.client.CutOff = r.cutOff
+	}
+
 	r.link.out.drop()
 	r.l.session.ClientDisconnected(r.client, r.link, closed)
 	r.l.peersChanged.Notify()
@@ -138,6 +144,7 @@ func (l *Loop) readClient(r *clientReader) (closed bool) {
 		in, err := r.conn.Recv()
 		if err != nil {
 			l.LogDisconnect(r.conn.NetConn(), err)
+			r.cutOff = !errors.Is(err, io.EOF) && tcpsocket.Of(r.conn.NetConn()) != nil
 			return false
 		}
 

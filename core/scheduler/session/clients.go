@@ -27,6 +27,7 @@ type Client struct {
 	GDask        bool
 	Versions     wire.Opaque
 	SmallResults bool // Python client that accepts results inlined in Python workers' reports
+	CutOff       bool // its last connection was reset or timed out, which does not show that its process exited
 
 	taskWorker string // if the client was created inside a task, the worker running that task
 	weight     float64
@@ -199,7 +200,7 @@ func (s *Session) removeClient(c *Client, reason string) {
 	s.Apply(state.RemoveClient{ID: c.ID})
 
 	gone := coord.ClientGone{Client: c.ID, Host: c.host}
-	if s.coordination.absentHosts[c.host] && (c.GDask || !c.resumes) {
+	if s.coordination.absentHosts[c.host] != coord.Present && (c.GDask || !c.resumes) {
 		gone.Host = "" // the host's closed connections may be those of the absent peer
 	}
 	s.Coordinate(gone)

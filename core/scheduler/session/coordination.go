@@ -18,9 +18,9 @@ type coordination struct {
 	waiting       map[coord.Ticket]func(coord.Reply)
 	lastTicket    coord.Ticket
 	awaitingTasks []taskRequest
-	absentHosts   map[string]bool // at the last tick
-	address       string          // see Saved.Address
-	unsynced      int             // events whose records are not yet synced
+	absentHosts   map[string]coord.Absence // at the last tick
+	address       string                   // see Saved.Address
+	unsynced      int                      // events whose records are not yet synced
 }
 
 // taskRequest is a request that refers to a task the scheduler does not know yet. The

@@ -3,6 +3,7 @@ package session
 import (
 	"time"
 
+	"github.com/gdask/gdask/core/scheduler/coord"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -31,11 +32,16 @@ func (s *Session) holdsLocks(c *Client) bool {
 
 // holderGrace returns how long a disconnected client that holds locks is kept.
 func (s *Session) holderGrace(c *Client) time.Duration {
-	// The client may be dialing the old address. A worker that found the new one has cancelled its task.
-	if c.restored && c.dialed != s.coordination.address && s.workers[c.taskWorker] == nil {
-		return movedGrace + s.LockGrace(c)
+	if !c.restored || c.dialed == s.coordination.address {
+		return s.LockGrace(c)
 	}
-	return s.LockGrace(c)
+
+	// The client may be dialing the old address, until its worker finds the new one.
+	unaware := movedGrace
+	if w := s.workers[c.taskWorker]; w != nil {
+		unaware = min(unaware, max(w.Joined.Sub(c.disconnectedAt), 0))
+	}
+	return unaware + s.LockGrace(c)
 }
 
 // removeTaskClients removes the clients created by tasks on a lost worker, since the tasks are rerun
@@ -45,7 +51,7 @@ func (s *Session) removeTaskClients(w *Worker) {
 		c.orphanOf = w
 		c.revokedAt = c.LastSeen()
 		if c.restored {
-			c.revokedAt = c.disconnectedAt
+			c.revokedAt = w.Joined // see holderGrace
 		}
 
 		if s.isFinishedOrphan(c) {
@@ -71,21 +77,25 @@ func (s *Session) isFinishedOrphan(c *Client) bool {
 	}
 
 	// Without a grace period, any broken connection counts as an exit. A program host can outlive its worker.
-	isDead := c.orphanOf.exited && s.config.WorkerGrace > 0 && c.link == nil
+	isDead := c.orphanOf.exited && s.config.WorkerGrace > 0 && c.link == nil && !c.CutOff
 	isExpired := s.lastTick.Sub(c.revokedAt) > s.LockGrace(c)
 	return isDead || isExpired || !s.holdsLocks(c)
 }
 
 // absentHosts returns the hosts of the workers and Python clients that are within their grace period.
-func (s *Session) absentHosts() map[string]bool {
-	hosts := map[string]bool{}
+func (s *Session) absentHosts() map[string]coord.Absence {
+	hosts := map[string]coord.Absence{}
 	for _, w := range s.absent {
-		hosts[w.host] = true
+		hosts[w.host] = coord.CutOff
 	}
 
 	for _, c := range s.clients {
-		if !c.GDask && c.link == nil && !c.restored {
-			hosts[c.host] = true
+		switch {
+		case c.GDask || c.link != nil || c.restored:
+		case c.CutOff:
+			hosts[c.host] = coord.CutOff
+		default:
+			hosts[c.host] = max(hosts[c.host], coord.HungUp)
 		}
 	}
 	return hosts

@@ -28,7 +28,8 @@ func (h *harness) keptFor(c *Client) (d time.Duration) {
 }
 
 func TestLockHolder_OutlivesWorker(t *testing.T) {
-	for ending, want := range map[string]time.Duration{"exit": 0, "release": time.Second, "cut": 29 * time.Second} {
+	endings := map[string]time.Duration{"exit": 0, "release": time.Second, "cut": 29 * time.Second, "reset": 29 * time.Second}
+	for ending, want := range endings {
 		h := newHarness(t, Config{WorkerGrace: 28 * time.Second, ClientGrace: time.Minute})
 		w, _ := h.join(&wire.RegisterWorker{Address: "tcp://w:1", Status: "running", NThreads: 1})
 		c, link := h.connectHolder(w.Address)
@@ -39,7 +40,8 @@ func TestLockHolder_OutlivesWorker(t *testing.T) {
 			t.Fatalf("revoked: %v, held: %v", revoked, h.holdsLocks(c))
 		}
 
-		w.exited = ending == "exit"
+		w.exited = ending == "exit" || ending == "reset"
+		c.CutOff = ending == "reset"
 		if ending == "release" {
 			h.Coordinate(coord.MultiRelease{ID: "id"})
 		} else {
@@ -62,6 +64,20 @@ func TestLockHolder_MinimumGrace(t *testing.T) {
 		if got := h.keptFor(c); got != want+time.Second {
 			t.Errorf("kept for %v, want %v", got, want)
 		}
+	}
+}
+
+func TestLockHolder_GraceStartsWhenWorkerFindsMovedScheduler(t *testing.T) {
+	h := newHarness(t, Config{WorkerGrace: 28 * time.Second})
+	c, link := h.connectHolder("tcp://w:1")
+	h.ClientDisconnected(c, link, false)
+	c.restored = true
+	h.coordination.address = "tcp://elsewhere:1"
+
+	h.run(time.Minute)
+	h.join(&wire.RegisterWorker{Address: "tcp://w:1", Status: "running", NThreads: 1})
+	if got := h.keptFor(c); got != 29*time.Second {
+		t.Errorf("kept for %v", got)
 	}
 }
 

@@ -56,7 +56,7 @@ func (s *Session) extendDeadlines(d time.Duration) {
 	}
 
 	for _, c := range s.clients {
-		c.advanceLastSeen(d)
+		c.advanceLastSeen(min(d, max(s.now.Sub(c.LastSeen()), 0)))
 		c.disconnectedAt = c.disconnectedAt.Add(d)
 		c.revokedAt = c.revokedAt.Add(d)
 	}

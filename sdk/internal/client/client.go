@@ -48,6 +48,9 @@ type Settings struct {
 	// Task is the task that created the client, if any. It holds the locks whose context has no task.
 	Task lease.Task
 
+	// Locate, if not nil, returns the scheduler's current address. It takes the place of a scheduler file in tasks.
+	Locate func() string
+
 	// Weight is the client's share of the threads relative to other clients. Zero means 1.
 	Weight float64
 
@@ -307,6 +310,7 @@ func (c *Client) Close(ctx context.Context) error {
 	c.cancel()
 	err = errors.Join(err, c.pool.Close())
 	c.background.Wait()
+	c.closeMovedSession(ctx)
 	c.callbacks.close(ctx)
 
 	if err != nil {

@@ -180,10 +180,11 @@ func (l *leases) releaseOldest(ctx context.Context, notHeld string) error {
 	i := max(0, slices.IndexFunc(l.held, func(h heldLease) bool { return h.task == task }))
 	oldest := l.held[i]
 	l.held = slices.Delete(l.held, i, i+1)
-	if len(l.held) == 0 {
-		l.cancelContextsLocked(ErrNotHeld)
-	}
 	hasContext := oldest.task != nil || l.contexts != nil
+	if len(l.held) == 0 && l.contexts != nil {
+		defer l.contexts.End(ErrNotHeld) // not sooner, because ctx may be one of them
+		l.contexts = nil
+	}
 	l.mu.Unlock()
 
 	oldest.stopClaiming()

@@ -88,6 +88,10 @@ func (c *Client) tryReconnect(ctx context.Context) (*connection, error) {
 
 // locate reads the scheduler file again, because the next scheduler may have another address.
 func (c *Client) locate() *schedulerfile.File {
+	if c.settings.Locate != nil {
+		c.relocated.Store(new(c.settings.Locate()))
+	}
+
 	path := c.settings.SchedulerFile
 	if path == "" {
 		return &schedulerfile.File{}
@@ -101,6 +105,27 @@ func (c *Client) locate() *schedulerfile.File {
 	f.Path = path
 	c.relocated.Store(&f.Address)
 	return f
+}
+
+// closeMovedSession frees the locks of a closed client whose scheduler has moved, such as those of a task
+// that was cancelled for that reason. If it fails, they expire.
+func (c *Client) closeMovedSession(ctx context.Context) {
+	if n := c.latest(); !c.lease.used.Load() || n.lockGrace == 0 || !c.hasMovedFrom(n.address) {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noticeTimeout)
+	defer cancel()
+
+	c.locate()
+	n, err := c.connect(ctx)
+	if err != nil {
+		return
+	}
+	defer n.cancel()
+
+	n.stream.Send(&wire.CloseClient{})
+	_ = n.stream.Close(ctx, true)
 }
 
 // requestResume asks the scheduler what it knows about this client, and in particular

@@ -8,11 +8,11 @@ import (
 	"io/fs"
 	"net"
 	"net/netip"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/gdask/gdask/sdk/comm"
 	"github.com/gdask/gdask/sdk/helper/tcpsocket"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/internal/lease"
@@ -29,7 +29,7 @@ import (
 type renewal struct {
 	lease.Lease
 	users atomic.Int64 // locks that are held or awaited
-	start sync.Once
+	used  atomic.Bool
 }
 
 func (n *connection) leaseDuration() time.Duration { return n.lockGrace - n.lockGrace/10 }
@@ -40,7 +40,10 @@ func (n *connection) isDirect(source string) bool {
 	socket := tcpsocket.Of(n.conn.NetConn())
 	if socket == nil {
 		_, isUnix := n.remote().(*net.UnixAddr) // also for a TCP address on this machine
-		return isUnix
+
+		// The socket may belong to a tunnel to the scheduler's port, or to a comm plugin.
+		scheme, _ := comm.Split(n.address, "tcp")
+		return isUnix && source == "" && (scheme == "tcp" || scheme == "tls" || scheme == "unix")
 	}
 
 	seen, err := netip.ParseAddrPort(source)
@@ -51,7 +54,10 @@ func (n *connection) isDirect(source string) bool {
 // useLease keeps the lease renewed until done is called.
 func (c *Client) useLease() (done func()) {
 	c.lease.users.Add(1)
-	c.lease.start.Do(func() { c.Go(c.renewLease) })
+	isRenewing := c.lease.used.Swap(true)
+	if !isRenewing {
+		c.Go(c.renewLease)
+	}
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -164,8 +170,11 @@ func (n *connection) recordSilence() {
 	n.paused.Store(n.revokes && !state.Retrying)
 }
 
-// hasMovedFrom reports whether the scheduler file names another address.
+// hasMovedFrom reports whether the task's worker or the scheduler file names another address.
 func (c *Client) hasMovedFrom(address string) bool {
+	if c.settings.Locate != nil {
+		return c.settings.Locate() != address
+	}
 	if c.settings.SchedulerFile == "" {
 		return false
 	}

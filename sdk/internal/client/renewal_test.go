@@ -3,12 +3,15 @@ package client
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/sdk/comm"
+	"github.com/gdask/gdask/sdk/helper/testing/memorynet"
 	"github.com/gdask/gdask/sdk/internal/lease"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -109,7 +112,15 @@ func TestIsDirect_SameMachine(t *testing.T) {
 	f := newFakeSchedulerOn(t, comm.TCP())
 	c, _ := f.dial(Settings{})
 	n := c.latest()
-	if !n.isDirect(n.conn.NetConn().LocalAddr().String()) {
+	source := ""
+	if n.remote().Network() == "tcp" {
+		source = n.conn.NetConn().LocalAddr().String()
+	}
+
+	if n.isDirect("127.0.0.1:1") {
+		t.Error("a tunnel counts as a direct route")
+	}
+	if !n.isDirect(source) {
 		t.Errorf("the route to %v counts as a proxy", n.remote())
 	}
 }
@@ -152,4 +163,65 @@ func TestQueue_RepeatsPutWithoutJournal(t *testing.T) {
 			t.Errorf("requests %q and %q: %v", first.id(), second.id(), err)
 		}
 	})
+}
+
+func TestUnlock_AcceptsLockContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeScheduler(t)
+		lock, ctx, _ := f.holdLock()
+
+		go func() { f.request("multi_lock_release").response <- true }()
+		if err := lock.Unlock(ctx); err != nil {
+			t.Error(err)
+		}
+		if ctx.Err() == nil {
+			t.Error("the context outlasts the lock")
+		}
+	})
+}
+
+func TestClose_ReachesMovedScheduler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := memorynet.Transport()
+		old := newFakeSchedulerOn(t, network)
+		moved := newFakeSchedulerOn(t, network)
+
+		old.waitForStatus(withLockGrace)
+		c, _ := old.dial(Settings{Locate: moved.l.ContactAddress})
+		c.useLease()()
+
+		_ = c.Close(t.Context())
+		receive[*wire.CloseClient](t, <-moved.streams)
+	})
+}
+
+// plainTCP never substitutes a local socket.
+type plainTCP struct{ comm.Transport }
+
+func (plainTCP) Dial(ctx context.Context, address string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "tcp", address)
+}
+
+func TestDetectExit_NeedsOrderlyCloseAndRefusal(t *testing.T) {
+	f := newFakeSchedulerOn(t, plainTCP{comm.TCP()})
+	c, _ := f.dial(Settings{})
+	c.useLease()
+
+	exited := func(cause error) bool {
+		n := &connection{conn: c.latest().conn, direct: true, lockGrace: time.Hour}
+		c.detectExit(n, cause)
+		return n.exited.Load()
+	}
+
+	if exited(io.EOF) {
+		t.Error("a scheduler that listens counts as exited")
+	}
+
+	_ = f.l.Close()
+	if exited(syscall.ECONNRESET) {
+		t.Error("a reset, which a firewall can send, counts as an exit")
+	}
+	if !exited(io.EOF) {
+		t.Error("the exit was not detected")
+	}
 }

@@ -38,6 +38,7 @@ HEARTBEAT_SPACING = 4  # minimum seconds between heartbeats that count as missed
 BLOCKED = 5  # seconds by which a timeout must be overrun to conclude that the event loop was blocked
 UNCONFIRMED_SIZE = 16 * 2**20  # bytes sent before the client requests a confirmation
 UNCONFIRMED_MESSAGES = 5000
+DRAIN_TIMEOUT = 12  # seconds within which a restarting scheduler closes its other connections
 NOTICE_TIMEOUT = 2  # seconds allowed after a failed request for the client to detect a lost connection
 
 STOPPED_STATES = (Status.closing, Status.closed, Status.failed)  # cluster states in which the scheduler will not come back
@@ -533,6 +534,8 @@ class ReconnectingClient(distributed.Client):
         self.scheduler_comm = None
         if may_be_paused:
             await self._wait_while_paused()
+        if link.restarted_on == link.connection:
+            await self._wait_for_responses(address)
         self.rpc.remove(address, reason="lost connection to the scheduler")
 
         if error := await self._connect_until(link.lost_at + limit):
@@ -544,6 +547,12 @@ class ReconnectingClient(distributed.Client):
                 self._abandon_changes()
             self._cancel_futures(message)
             await self._close()
+
+    async def _wait_for_responses(self, address: str) -> None:
+        """Let a restarting scheduler answer the requests that it has handled, since the others are sent again."""
+        deadline = time.monotonic() + DRAIN_TIMEOUT
+        while self.status == "connecting" and self.rpc.occupied.get(address) and time.monotonic() < deadline:
+            await asyncio.sleep(0.02)
 
     async def _wait_while_paused(self) -> None:
         """Postpone reconnecting, which fails the requests in flight, until a paused scheduler has had time to answer them."""

@@ -291,8 +291,8 @@ class WaitingScheduler(PooledRPCCall):
             while True:
                 try:
                     return await method(**fields)
-                except (RuntimeError, KeyError) as error:
-                    if operation in RELEASES:
+                except RuntimeError as error:
+                    if operation == "semaphore_release":  # Dask hides this error, but raises that of a MultiLock
                         self._on_lost_lock(error)
                     raise
                 except OSError as error:

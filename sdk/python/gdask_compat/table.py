@@ -119,7 +119,7 @@ PARTS = {
         distributed.comm.core: CommClosedError connect
         distributed.comm.core.Comm: remote_info abort() closed()
         distributed.core: Status send_recv(comm, reply, serializers, deserializers, **kwargs)
-        distributed.core.ConnectionPool: remove(addr, reason) connect(addr, timeout) reuse(addr, comm) connection_args
+        distributed.core.ConnectionPool: remove(addr, reason) connect(addr, timeout) reuse(addr, comm) connection_args occupied
         distributed.core.PooledRPCCall: __init__(addr, pool, serializers, deserializers) __getattr__(key)
         distributed.protocol.core: dumps
         distributed.worker.Worker: _get_client(timeout)

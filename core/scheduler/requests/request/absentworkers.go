@@ -29,9 +29,16 @@ func (t Target) AbsentError() error {
 // the scheduler's plugins. Those that are given up instead are included, and marked as Absent.
 func (c *Call) AwaitTargets(names []string, nanny bool) ([]Target, error) {
 	var workers []*session.Worker
-	err := c.Read(func(l *loop.Loop) { workers = l.Session().FindWorkers(names) })
-	if err != nil {
-		return nil, err
+	ready, err := Query(c, func(l *loop.Loop) []Target {
+		workers = l.Session().FindWorkers(names)
+		isPending := func(w *session.Worker) bool { return w.Absent() || l.IsHeld(w.Address) }
+		if slices.ContainsFunc(workers, isPending) || len(l.Session().FindAwaited(names)) > 0 {
+			return nil
+		}
+		return c.toTargets(workers, nanny)
+	})
+	if err != nil || ready != nil { // every proxied actor call gets here
+		return ready, err
 	}
 
 	awaited, err := c.awaitedWorkers(names)

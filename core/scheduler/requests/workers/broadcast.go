@@ -70,7 +70,8 @@ func broadcast(c *request.Call) (any, error) {
 	if _, callsGo := m.Map.Field(hook.CallField); toAll && !callsGo {
 		omitted = withoutPython(c, targets, errs)
 		if m.Name == "run" && onError != "ignore" && len(errs) > 0 && !slices.Contains(errs, nil) {
-			if missing := c.MissingPython(); missing != nil { // Dask would report it as a lost connection
+			// Dask would report it as a lost connection. ErrClosed would make clients run the function again.
+			if missing := c.MissingPython(); missing != nil && !errors.Is(missing, loop.ErrClosed) {
 				return nil, missing
 			}
 		}

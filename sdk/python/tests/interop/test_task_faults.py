@@ -99,6 +99,7 @@ def test_task_that_lost_its_lock_fails(client: Client) -> None:
             with lock:
                 while lock.get_value():  # any refresh makes the scheduler check the leases
                     lock.sync(get_worker().scheduler.semaphore_refresh_leases, name=lock.name, lease_ids=[])
+                Semaphore(name="expiring").acquire()
 
     with pytest.raises(RuntimeError, match="presumed dead"):
         client.submit(hold_too_long).result()
