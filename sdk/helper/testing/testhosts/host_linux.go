@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"strconv"
 	"strings"
+	"syscall"
 )
 
 // maxLogBytes is how much of the end of each log a failed test prints.
@@ -23,7 +24,11 @@ type Host struct {
 
 func (h *Host) command(ctx context.Context, args ...string) *exec.Cmd {
 	enter := []string{"--target", strconv.Itoa(h.pid), "--net", "--mount", "--uts", "env", "--chdir", Shared}
-	return exec.CommandContext(ctx, "nsenter", append(enter, args...)...)
+	cmd := exec.CommandContext(ctx, "nsenter", append(enter, args...)...)
+
+	// Linux divides the CPU among sessions. Each plugin has its own, and would starve commands that share one.
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	return cmd
 }
 
 // Output runs a command and returns its stdout. If the command fails, so does the test.

@@ -68,7 +68,7 @@ func (n *Network) rerunInside() {
 	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(n.t.Name()), "/", "$/^") + "$"
 
 	cmd := exec.Command("sh", append([]string{"-ec", script, self, localName, filepath.Dir(self)}, n.visible...)...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: hostNamespaces | syscall.CLONE_NEWPID, Pdeathsig: syscall.SIGKILL}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: hostNamespaces | syscall.CLONE_NEWPID, Pdeathsig: syscall.SIGKILL, Setsid: true}
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, "XDG_") })
 	cmd.Env = append(cmd.Env, insideVariable+"="+pattern, "HOME=/tmp/testhosts-home", "TMPDIR=/tmp")
 
