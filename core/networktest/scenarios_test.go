@@ -78,7 +78,7 @@ func TestPausedScheduler_LosesNothing(t *testing.T) {
 
 func TestAbsentWorker_LosesNothing(t *testing.T) {
 	onHosts(t, scenarioTimeout, func(c *testCluster) {
-		os.Setenv("GDASK_SCHEDULER__WORKER_GRACE", "4m")
+		os.Setenv("GDASK_SCHEDULER__WORKER_GRACE", "4m") //nolint:usetesting // the test is parallel, but alone in its process
 		c.start("tcp")
 		w := c.startWorkload()
 
@@ -90,7 +90,7 @@ func TestAbsentWorker_LosesNothing(t *testing.T) {
 // The client of a task does not follow the scheduler file, so here the program uses the lock and the queue.
 func TestStateDirectory_MovesToAnotherHost(t *testing.T) {
 	onHosts(t, scenarioTimeout, func(c *testCluster) {
-		os.Setenv("GDASK_SCHEDULER__WORKER_GRACE", "4m")
+		os.Setenv("GDASK_SCHEDULER__WORKER_GRACE", "4m") //nolint:usetesting // the test is parallel, but alone in its process
 		c.start("tcp")
 		w := c.startJobs()
 

@@ -137,7 +137,7 @@ func (p *Pool) tryWithConn(ctx context.Context, address, op string, once bool, f
 		}
 
 		stop := context.AfterFunc(ctx, func() { _ = c.Close() })
-		stopWatching := p.watchCall(address, c, once)
+		stopWatching := p.watchCall(address, c, once) //nolint:contextcheck // probes outlive the call
 		err = f(c)
 		linkBroke := stopWatching()
 		cancelled := !stop()

@@ -77,7 +77,7 @@ func (p *Pool) connectRouted(ctx context.Context, address string) (*Conn, error)
 	}
 
 	if c.relayed {
-		r.suspect(address, true)
+		r.suspect(address, true) //nolint:contextcheck // probes outlive the call
 	} else if !c.ByReference() && !c.peer.SharesMemory {
 		c.progress = &progressReader{Reader: c.reader.src}
 		c.reader.src = c.progress

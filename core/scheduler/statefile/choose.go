@@ -53,7 +53,7 @@ func Reserve(ctx context.Context, q Query) (e Entry, release func(), err error) 
 		var current Entry
 		hasOwner := readJSON(e.stem+ownerSuffix, &current)
 		if !hasOwner || current.Claimed.Equal(e.Claimed) || ctx.Err() != nil {
-			return e, sync.OnceFunc(unlock), nil
+			return e, sync.OnceFunc(unlock), nil //nolint:nilerr // opening the journal reports an expired context
 		}
 		unlock()
 	}
@@ -127,7 +127,7 @@ func (q *Query) match(directory string, entries []Entry) []Entry {
 	case q.IsRandom: // every start has a new address, so that is no sign of a move
 	case len(here) == 0 && len(entries) == 1 && !q.NoGuess && q.mayHaveWritten(directory, entries[0]):
 		if q.Displaces(&entries[0]) && journal.IsIdle(entries[0].Journal()) {
-			time.Sleep(ownerHeadStart)
+			time.Sleep(ownerHeadStart) //nolint:forbidigo // a process that may be starting sends no event
 		}
 		return filter(entries, becomesIdle)
 	}
@@ -191,7 +191,7 @@ func becomesIdle(e Entry) bool {
 		if time.Now().After(deadline) {
 			return false
 		}
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(20 * time.Millisecond) //nolint:forbidigo // bounded by the deadline
 	}
 	return true
 }

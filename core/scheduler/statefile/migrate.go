@@ -20,7 +20,7 @@ const partialSuffix = ".partial"
 
 // Migrate moves an entry of the default directory out of [LegacyDirectory], once its scheduler has
 // stopped. If it cannot be copied, the entry refers to the old files afterward.
-func (e *Entry) Migrate(ctx context.Context, log hclog.Logger) error {
+func (e *Entry) Migrate(ctx context.Context, logger hclog.Logger) error {
 	legacy := LegacyDirectory()
 	old := newEntry(legacy, e.Name)
 	if legacy == "" || !old.HasState() {
@@ -28,7 +28,7 @@ func (e *Entry) Migrate(ctx context.Context, log hclog.Logger) error {
 	}
 
 	if exists(old.Journal()) {
-		unlock, err := journal.Lock(ctx, old.Journal(), log)
+		unlock, err := journal.Lock(ctx, old.Journal(), logger)
 		if err != nil {
 			return err
 		}
@@ -45,9 +45,9 @@ func (e *Entry) Migrate(ctx context.Context, log hclog.Logger) error {
 			continue
 		}
 
-		err := errors.Join(supersede(to, log), copyAtomically(from, to, true))
+		err := errors.Join(supersede(to, logger), copyAtomically(from, to, true))
 		if err != nil {
-			log.Warn("cannot move the saved state, so it stays in the cache directory", "directory", legacy, "error", err)
+			logger.Warn("cannot move the saved state, so it stays in the cache directory", "directory", legacy, "error", err)
 			for made := range copied {
 				_ = os.RemoveAll(e.stem + made) // otherwise the next start supersedes it
 			}
@@ -63,12 +63,12 @@ func (e *Entry) Migrate(ctx context.Context, log hclog.Logger) error {
 			_ = os.Rename(from, from+partialSuffix) // supersede reports a failure
 			_ = os.RemoveAll(from + partialSuffix)
 		}
-		if err := supersede(from, log); err != nil {
-			log.Warn("cannot remove outdated state from the cache directory; delete it", "error", err)
+		if err := supersede(from, logger); err != nil {
+			logger.Warn("cannot remove outdated state from the cache directory; delete it", "error", err)
 		}
 	}
 
-	log.Warn("moved the saved state out of the cache directory", "from", legacy, "to", filepath.Dir(e.stem))
+	logger.Warn("moved the saved state out of the cache directory", "from", legacy, "to", filepath.Dir(e.stem))
 	return nil
 }
 
@@ -92,13 +92,13 @@ func MigrateCertificates(path string) string {
 }
 
 // supersede sets aside the older of two versions, which a crash or a downgrade leaves.
-func supersede(path string, log hclog.Logger) error {
+func supersede(path string, logger hclog.Logger) error {
 	if !exists(path) {
 		return nil
 	}
 
 	aside := path + ".superseded-" + time.Now().UTC().Format("20060102T150405.000Z")
-	log.Warn("both the cache and the state directory have saved state; continuing the newer one", "older", aside)
+	logger.Warn("both the cache and the state directory have saved state; continuing the newer one", "older", aside)
 	return os.Rename(path, aside)
 }
 

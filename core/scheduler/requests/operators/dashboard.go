@@ -100,7 +100,7 @@ func (d dashboardRequests) Profile(ctx context.Context, q dashboard.ProfileQuery
 func (d dashboardRequests) WorkerLog(
 	ctx context.Context, address string,
 ) (lines []dashboard.LogLine, known bool, err error) {
-	targets, err := d.NewCall(ctx).CurrentTargets([]string{address}, false)
+	targets, err := d.NewCall(ctx).CurrentTargets([]string{address}, false) //nolint:contextcheck // the call has ctx
 	if err != nil || len(targets) == 0 {
 		return nil, false, err
 	}
@@ -115,7 +115,7 @@ func (d dashboardRequests) WorkerLog(
 
 // WorkerPage implements dashboard.Requests.
 func (d dashboardRequests) WorkerPage(ctx context.Context, address string) (string, error) {
-	targets, err := d.NewCall(ctx).CurrentTargets([]string{address}, false)
+	targets, err := d.NewCall(ctx).CurrentTargets([]string{address}, false) //nolint:contextcheck // the call has ctx
 	if err != nil || len(targets) == 0 {
 		return "", errors.Join(err, errors.New("worker is no longer connected"))
 	}

@@ -220,7 +220,7 @@ func (s *Scheduler) Send(ctx context.Context, t Target, m wire.Msg) (response wi
 	defer cancel()
 
 	if t.nanny { // it outlives a worker that exits, but shares the host of one that is given up
-		stop := context.AfterFunc(loop.WorkerContext(t.worker), func() {
+		stop := context.AfterFunc(loop.WorkerContext(t.worker), func() { //nolint:contextcheck // a second reason to cancel
 			if t.worker.GivenUp {
 				cancel()
 			}

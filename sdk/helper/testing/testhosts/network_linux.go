@@ -47,7 +47,7 @@ func Run(t *testing.T, visible []string, body func(*Network)) {
 	}
 
 	n.check(os.Mkdir(Shared, 0o700))
-	n.check(os.Chdir(Shared))
+	n.check(os.Chdir(Shared)) //nolint:usetesting // the test is parallel, but alone in its process
 	n.check(os.WriteFile("hosts", nil, 0o644))
 	n.check(syscall.Mount("hosts", "/etc/hosts", "", syscall.MS_BIND, ""))
 

@@ -84,7 +84,7 @@ func (w *Worker) register(ctx context.Context) (*wire.Conn, wire.Epoch, error) {
 
 	// Closing the connection is what interrupts the exchange when ctx is done.
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
-	reply, err := w.resumeOrRegister(conn)
+	reply, err := w.resumeOrRegister(conn) //nolint:contextcheck // a shutdown outlives the attempt
 	interrupted := !stop()
 	if interrupted && err == nil {
 		err = context.Cause(ctx)

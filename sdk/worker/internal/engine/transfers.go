@@ -69,7 +69,7 @@ func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *stat
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
-	stopWatching := w.pool.WatchLink(g.Peer, cancel)
+	stopWatching := w.pool.WatchLink(g.Peer, cancel) //nolint:contextcheck // probes outlive the transfer
 	defer stopWatching()
 
 	start := time.Now()
