@@ -100,7 +100,7 @@ func (k *workerLink) awaitReturn(st *wire.Stream, c *wire.Conn, cause error) (r 
 	_ = c.Close()
 
 	var lastSign time.Time
-	if isClosedByPeer(cause) {
+	if isSignOfLife(c.NetConn().RemoteAddr(), cause) {
 		lastSign = time.Now()
 	}
 

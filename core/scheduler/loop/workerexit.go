@@ -27,6 +27,13 @@ func isClosedByPeer(err error) bool {
 		errors.Is(err, io.ErrClosedPipe)
 }
 
+// isSignOfLife reports whether the end of a connection shows that the peer's host has just answered. Over
+// UDP, the local comm plugin closes the connection after its own timeout.
+func isSignOfLife(peer net.Addr, cause error) bool {
+	_, usesUDP := peer.(*net.UDPAddr)
+	return isClosedByPeer(cause) && !usesUDP
+}
+
 func isProtocolError(err error) bool {
 	_, fromNetwork := errors.AsType[net.Error](err)
 	return !fromNetwork && !isClosedByPeer(err)

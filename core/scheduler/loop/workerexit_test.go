@@ -75,3 +75,9 @@ func TestWorkerExit_NeedsMoreThanRefusal(t *testing.T) {
 		})
 	}
 }
+
+func TestWorkerExit_PluginTimeoutIsNoSignOfLife(t *testing.T) {
+	if isSignOfLife(&net.UDPAddr{}, io.EOF) || !isSignOfLife(&net.TCPAddr{}, io.EOF) {
+		t.Error("only the end of a TCP connection should start a new grace period")
+	}
+}
