@@ -31,9 +31,9 @@ type Owner struct {
 	Listen        string `json:"listen"` // as configured, so its port may be 0
 	SchedulerFile string `json:"scheduler_file,omitempty"`
 	IsCluster     bool   `json:"is_cluster,omitempty"`
-	GivenName     string `json:"given_name,omitempty"`   // the cluster's name, if the user chose it
-	ClusterName   string `json:"cluster_name,omitempty"` // given or generated
-	ChoseJournal  bool   `json:"-"`                      // the cluster, not the user, set the journal's name
+	GivenName     string `json:"given_name,omitempty"`    // the cluster's name, if the user chose it
+	ClusterName   string `json:"cluster_name,omitempty"`  // given or generated
+	ChoseJournal  bool   `json:"chose_journal,omitempty"` // the cluster, not the user, set the journal's name
 }
 
 // Entry is one scheduler's part of a state directory. A move changes only its owner file, so it is
