@@ -107,8 +107,9 @@ func TestPitfalls_AllCovered(t *testing.T) {
 		}
 
 		for path, text := range tr.sources {
-			// This package starts the commands of tasks, not plugins, and keeps the forking thread alive.
-			startsCommands := x.absent == "Pdeathsig" && strings.HasPrefix(filepath.ToSlash(path), "../sdk/helper/command/")
+			// These packages start commands and tests, not plugins, and keep the forking thread alive.
+			dir := filepath.ToSlash(filepath.Dir(path))
+			startsCommands := x.absent == "Pdeathsig" && (dir == "../sdk/helper/command" || dir == "../sdk/helper/testing/testhosts")
 			if x.absent != "" && strings.Contains(text, x.absent) && !startsCommands {
 				t.Errorf("pitfall %d: %s has %q", x.number, path, x.absent)
 			}

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -71,6 +72,9 @@ func (n *Network) rerunInside() {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: hostNamespaces | syscall.CLONE_NEWPID, Pdeathsig: syscall.SIGKILL, Setsid: true}
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(entry string) bool { return strings.HasPrefix(entry, "XDG_") })
 	cmd.Env = append(cmd.Env, insideVariable+"="+pattern, "HOME=/tmp/testhosts-home", "TMPDIR=/tmp")
+
+	runtime.LockOSThread() // the signal is sent when the forking thread exits
+	defer runtime.UnlockOSThread()
 
 	output, err := cmd.CombinedOutput()
 	n.t.Logf("\n%s", output)
