@@ -9,7 +9,8 @@ import (
 )
 
 func TestSalvage_CopyContinuesAtAnotherAddress(t *testing.T) {
-	for name, args := range map[string][]string{"scheduler": {"scheduler", "--port=0"}, "cluster": {"--n-workers=0"}} {
+	scheduler := []string{"scheduler", "--port=0", "--scheduler-file=" + filepath.Join(t.TempDir(), "scheduler.json")}
+	for name, args := range map[string][]string{"scheduler": scheduler, "cluster": {"--n-workers=0"}} {
 		t.Run(name, func(t *testing.T) {
 			launch := func(state, protocol string) *running {
 				return begin(t, environ(t, "GDASK_SECURITY=true"),

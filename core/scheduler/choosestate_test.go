@@ -78,7 +78,7 @@ func TestSharedDirectory_ConcurrentStarts(t *testing.T) {
 func TestRandomPort_LeavesNoBackup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, path := savedSession(t, "")
-		o.Listen = []string{"tcp://127.0.0.1:0"}
+		o.Listen = []string{"tcp://127.0.0.1:7001"}
 		wantResponse(t, startWithOptions(t, o), []any{"d"}, "publish_list")
 		if entries := statefile.List(filepath.Dir(path)); len(entries) != 1 {
 			t.Errorf("got %+v", entries)

@@ -25,6 +25,7 @@ func TestPrograms_LeaveCacheAtStart(t *testing.T) {
 
 		useDisk(t)
 		o := testOptions(t)
+		o.Listen = []string{"tcp://127.0.0.1:7001"}
 		o.Programs.Store.Directory = filepath.Join(t.TempDir(), "store")
 		s := startWithOptions(t, o)
 
