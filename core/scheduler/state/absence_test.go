@@ -113,3 +113,32 @@ func TestPaused_ExtendsNoWorkersTimeout(t *testing.T) {
 		t.Error("the pause counted against the task")
 	}
 }
+
+func TestAbsence_ReplicateWaits(t *testing.T) {
+	absent := SetAbsent{Address: "w", Absent: true}
+	replicate := Replicate{ID: 1, Keys: ks("x"), Timeout: time.Minute}
+	for _, events := range [][]Event{{absent, replicate}, {replicate, absent}} {
+		for _, returns := range []bool{true, false} {
+			s := newScript(t)
+			s.join("v", "w")
+			s.scatter("c", "v", "x")
+			s.do(events[0])
+			s.do(events[1])
+			if got := s.done(); got != "" {
+				t.Fatalf("ended during the absence: %s", got)
+			}
+
+			if returns {
+				s.skip()
+				s.do(SetAbsent{Address: "w"})
+				s.said("w: fetch x")
+				s.replica("w", "x")
+			} else {
+				s.do(RemoveWorker{Address: "w", GivenUp: true})
+			}
+			if got := s.done(); got != "1 OK" {
+				t.Errorf("returns=%v: ends: %s", returns, got)
+			}
+		}
+	}
+}

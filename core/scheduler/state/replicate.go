@@ -10,7 +10,8 @@ import (
 
 // Replicate sets the number of replicas of each key to N among the given workers,
 // creating missing replicas and dropping surplus ones. The memory manager maintains that
-// number until the key is forgotten or another Replicate resets it to 1.
+// number until the key is forgotten or another Replicate resets it to 1. If it needs an absent
+// worker, it waits until that returns or is removed.
 type Replicate struct {
 	ID      int64
 	Keys    []wire.Key
@@ -47,7 +48,7 @@ func (r *replicateOperation) isShared() bool { return false }
 func (r *replicateOperation) cancel(q *operationQueue, op *operation) { r.timedOut(q, op) }
 
 func (r *replicateOperation) start(q *operationQueue, op *operation) {
-	r.recipients = q.workers.runningAmong(r.Workers)
+	r.recipients = q.workers.matchingAmong(r.Workers, (*worker).runningIfPresent)
 	r.isRecipient = make(map[*worker]bool, len(r.recipients))
 	for _, w := range r.recipients {
 		r.isRecipient[w] = true
@@ -73,6 +74,9 @@ func (r *replicateOperation) start(q *operationQueue, op *operation) {
 
 	for _, t := range r.tasks {
 		q.replicas.setTarget(t, r.N)
+		if surplus := r.replicasOf(t) - r.N; surplus > 0 { // absent holders first, since they may not return
+			q.replicas.dropUpTo(t, surplus, func(w *worker) bool { return r.isRecipient[w] && w.absent })
+		}
 		if surplus := r.replicasOf(t) - r.N; surplus > 0 {
 			q.replicas.dropUpTo(t, surplus, func(w *worker) bool { return r.isRecipient[w] })
 		}
@@ -134,15 +138,32 @@ func (r *replicateOperation) check(q *operationQueue, op *operation) {
 	if (op.pendingReplicas == 0 && r.next == len(r.tasks)) || r.workersVersion != q.workers.version {
 		r.workersVersion = q.workers.version
 		r.next = 0
+		r.followRegistrations(q)
 	}
 	r.requestMore(q, op)
 }
 
-// finishIfDone finishes the operation once there are enough replicas or no running worker
-// can take another.
+// followRegistrations replaces the absent recipients that have returned by registering again.
+func (r *replicateOperation) followRegistrations(q *operationQueue) {
+	for i, old := range r.recipients {
+		if w := q.workers.byAddress[old.address]; old.absent && w != nil {
+			r.recipients[i] = w
+			r.isRecipient[w] = true
+		}
+	}
+}
+
+// finishIfDone finishes the operation once there are enough replicas or no running or absent
+// worker can take another.
 func (r *replicateOperation) finishIfDone(q *operationQueue, op *operation) {
-	if op.pendingReplicas == 0 && r.next == len(r.tasks) && !r.isReplicating() {
-		r.finish(q, op, r.missingReplicas(q), "no other running worker can take a replica")
+	if op.pendingReplicas > 0 || r.next < len(r.tasks) || r.isReplicating() {
+		return
+	}
+
+	missing := r.missingReplicas(q)
+	mayReturn := func(w *worker) bool { return w.absent && w.runningIfPresent() }
+	if len(missing) == 0 || !slices.ContainsFunc(r.recipients, mayReturn) {
+		r.finish(q, op, missing, "no other running worker can take a replica")
 	}
 }
 
@@ -154,7 +175,7 @@ func (r *replicateOperation) isReplicating() bool {
 
 // missingReplicas returns the keys that have too few replicas, excluding forgotten keys.
 func (r *replicateOperation) missingReplicas(q *operationQueue) (keys []wire.Key) {
-	n := min(r.N, len(q.workers.runningAmong(r.Workers)))
+	n := min(r.N, len(q.workers.matchingAmong(r.Workers, (*worker).runningIfPresent)))
 	for _, t := range r.tasks {
 		if t.state != Forgotten && r.replicasOf(t) < n {
 			keys = append(keys, t.key)

@@ -175,8 +175,11 @@ const (
 )
 
 // running reports whether w can receive tasks. It is false for workers that have left.
-func (w *worker) running() bool {
-	return w.status == statusRunning && !w.absent && w.retirement.replaced == "" && w.retirement.predecessor == nil
+func (w *worker) running() bool { return !w.absent && w.runningIfPresent() }
+
+// runningIfPresent is like running, but disregards an absence.
+func (w *worker) runningIfPresent() bool {
+	return w.status == statusRunning && w.retirement.replaced == "" && w.retirement.predecessor == nil
 }
 
 // isActive reports whether w is running or paused, as opposed to retiring or closing.
@@ -186,7 +189,11 @@ func (w *worker) isActive() bool {
 
 // runningAmong returns the running workers with the given addresses, or all running
 // workers if addresses is nil.
-func (ix *workerIndex) runningAmong(addresses []string) (workers []*worker) {
+func (ix *workerIndex) runningAmong(addresses []string) []*worker {
+	return ix.matchingAmong(addresses, (*worker).running)
+}
+
+func (ix *workerIndex) matchingAmong(addresses []string, matches func(*worker) bool) (workers []*worker) {
 	var named map[string]bool
 	if addresses != nil {
 		named = make(map[string]bool, len(addresses))
@@ -197,7 +204,7 @@ func (ix *workerIndex) runningAmong(addresses []string) (workers []*worker) {
 	}
 
 	for _, w := range ix.list {
-		if w.running() && (addresses == nil || named[w.address]) {
+		if matches(w) && (addresses == nil || named[w.address]) {
 			workers = append(workers, w)
 		}
 	}
