@@ -41,6 +41,13 @@ func (a *app) salvageCommand() *cobra.Command {
 // salvageSource finds the state or batch directory that path is part of. It returns the paths to copy,
 // and the setting that selects such a directory.
 func salvageSource(path string) (root string, paths []string, setting string, err error) {
+	info, err := os.Stat(path)
+	parent := filepath.Dir(path)
+	isInStore := filepath.Ext(parent) == ".journal" || filepath.Base(parent) == "journal" || store.Exists(parent)
+	if err == nil && !info.IsDir() && isInStore { // a refusal also names the damaged file
+		path = parent
+	}
+
 	if filepath.Base(path) == "journal" && store.Exists(filepath.Dir(path)) {
 		path = filepath.Dir(path)
 	}
