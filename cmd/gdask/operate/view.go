@@ -73,9 +73,13 @@ func (v *clusterView) text(width int) string {
 	line("Workers", "%d with %s, using %s of memory",
 		len(v.Workers), units.Count(v.Threads, "thread"), memoryOf(used, limit))
 	if v.Exits.Count > 0 && len(v.Exits.Latest) > 0 {
+		exits := units.Count(v.Exits.Count, "unplanned worker exit")
+		if slices.ContainsFunc(v.Exits.Latest, func(e status.Exit) bool { return e.Reason == "connection-lost" }) {
+			exits = units.Count(v.Exits.Count, "worker") + " disconnected or exited"
+		}
+
 		last := v.Exits.Latest[0]
-		line("Restarts", "%s; most recently worker %s, %s ago: %s", units.Count(v.Exits.Count, "unplanned worker exit"),
-			last.Worker, since(last.SecondsAgo), last.Cause)
+		line("Restarts", "%s; most recently worker %s, %s ago: %s", exits, last.Worker, since(last.SecondsAgo), last.Cause)
 	}
 
 	line("Tasks", "%s", v.tasks())

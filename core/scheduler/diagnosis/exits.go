@@ -71,7 +71,7 @@ func (f *facts) deaths(events []status.Event) []status.Reason {
 	counts := map[string]int{}
 	for _, e := range events {
 		counts[cmp.Or(causeNames[e.Cause], "of unknown cause")]++ // earlier releases stored no cause
-		if e.Type == status.WorkerLost {
+		if e.Type == status.WorkerLost || e.Cause == "connection-lost" {
 			verb = "died or disconnected"
 		}
 	}

@@ -103,3 +103,10 @@ func TestSchedulerRestart_OnlyUnplanned(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
+
+func TestDeaths_GivenUpWorkerMayBeAlive(t *testing.T) {
+	c := newCluster(t, 2)
+	c.apply(state.RemoveWorker{Address: "tcp://w0", GivenUp: true})
+	c.wait(300)
+	c.says("deaths", "1 process died or disconnected", "worker w0 was lost")
+}

@@ -201,7 +201,7 @@ func (s *Server) ServeConn(nc net.Conn) {
 
 	c, err := wire.AcceptConn(s.scheduler.Lifetime, nc, settings)
 	if err != nil {
-		wire.LogRefusal(s.scheduler.Log, s.scheduler.Options.Wire.Access, nc.RemoteAddr(), err)
+		logRefusal(s.scheduler.Log, settings.Access, nc.RemoteAddr(), err)
 		return
 	}
 

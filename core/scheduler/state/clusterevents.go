@@ -92,7 +92,9 @@ func (m *Machine) updateExitEvent(w *worker, sure bool) {
 		return
 	case sure || d.Reported || d.Cause != "":
 		t = status.WorkerDied
-		what = "died"
+		if d.Reported || d.Cause != "" || !d.givenUp { // a worker that was cut off may be alive
+			what = "died"
+		}
 	}
 
 	if d.tasks != "" {

@@ -90,6 +90,13 @@ var explanations = map[string]struct {
 		s.submit("x", restricted("x", "nobody"))
 	}, []string{
 		"no worker can run x T: it requires the worker or host nobody, but no such worker is connected"}},
+	"the only worker is absent": {func(s *script) {
+		s.join("w")
+		s.do(SetAbsent{Address: "w", Absent: true})
+		s.submit("x", restricted("x", "w"))
+	}, []string{
+		"no worker can run x T: it requires the worker or host w, but an eligible worker is absent, and the scheduler is waiting for it to reconnect",
+		"worker w could run x, but is absent (the scheduler is waiting for it to reconnect)"}},
 	"the only worker is paused": {func(s *script) {
 		s.join("w")
 		s.status("w", "paused")

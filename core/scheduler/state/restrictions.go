@@ -236,6 +236,8 @@ func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
 	workers := slices.DeleteFunc(slices.Clone(ix.list), func(w *worker) bool { return !l.fitsGroup(w) })
 	none := func(meets func(*worker) bool) bool { return !slices.ContainsFunc(workers, meets) }
 	switch shortage := l.describeShortage(workers); {
+	case !none(func(w *worker) bool { return w.absent && l.allows(w) }):
+		return "an eligible worker is absent, and the scheduler is waiting for it to reconnect"
 	case !none(l.allows):
 		return "all eligible workers are paused or shutting down"
 	case l.support.problem != "":

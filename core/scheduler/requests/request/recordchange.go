@@ -71,7 +71,7 @@ func DescribePeer(c net.Conn) string {
 		uid, err = peeruid.Of(c)
 	}
 	if err != nil || uid < 0 {
-		return "connected from " + where
+		return "a connection from " + where
 	}
 
 	name := strconv.Itoa(uid)
