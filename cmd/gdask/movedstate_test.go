@@ -25,8 +25,8 @@ func TestSalvage_CopyContinuesAtAnotherAddress(t *testing.T) {
 			}
 
 			logs, _ := filepath.Glob(state + "/schedulers/*.batches/journal/*.closed")
-			if len(logs) != 1 || os.Truncate(logs[0], 100) != nil {
-				t.Fatalf("cannot damage one log of %v", logs)
+			if len(logs) == 0 || os.Truncate(logs[len(logs)-1], 100) != nil { // the first remains until it is compacted
+				t.Fatalf("cannot damage the last log of %v", logs)
 			}
 			copied := filepath.Join(t.TempDir(), "copy")
 			command(t, environ(t), "salvage", filepath.Dir(logs[0]), copied).want(t, exitOK, "1 batch", "lost: the last")
