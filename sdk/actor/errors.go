@@ -2,6 +2,7 @@ package actor
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -28,6 +29,8 @@ func (e *LostError) Error() string {
 	if e.Err != nil {
 		text += ": " + e.Err.Error()
 	}
+
+	text = strings.TrimSuffix(text, "; create the actor again") // the scheduler gives the same advice
 	return text + "; recreate the actor"
 }
 

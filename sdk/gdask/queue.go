@@ -53,9 +53,10 @@ func (q *Queue[T]) PutFuture(ctx context.Context, f *Future[T]) error {
 	return nil
 }
 
-// Get removes and returns the first item, blocking until one is available. If the
-// connection breaks just as the client acknowledges an item, that item may be delivered
-// again.
+// Get removes and returns the first item, blocking until one is available. If ctx ends
+// during an outage, before the scheduler has confirmed the removal, Get fails. The item
+// then goes to a later Get on q that is waiting when the outage ends, or else back into the
+// queue, possibly at its end. It can be lost if the client closes or fails before that.
 func (q *Queue[T]) Get(ctx context.Context) (T, error) {
 	e, err := q.q.Get(ctx)
 	if err != nil {

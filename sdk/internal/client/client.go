@@ -140,6 +140,7 @@ type Client struct {
 	callbacks  callbacks
 	refused    refusedCalls
 	lanes      lanes
+	takes      atomic.Int64 // gets that are being settled
 	lease      renewal
 	runtimes   atomic.Pointer[runtimeTable] // nil until first needed
 
@@ -287,6 +288,7 @@ func (c *Client) Err() error {
 // limits the wait. Subsequent calls do nothing.
 func (c *Client) Close(ctx context.Context) error {
 	c.ReportRefusedCalls()
+	takesErr := c.waitForTakes(ctx)
 	leaveErr := c.waitForDurable(ctx)
 	if leaveErr == nil {
 		leaveErr = c.uploadDetachedPrograms(ctx)
@@ -302,7 +304,7 @@ func (c *Client) Close(ctx context.Context) error {
 	c.failLocked(ErrClosed)
 	c.mu.Unlock()
 
-	err := leaveErr
+	err := errors.Join(takesErr, leaveErr)
 	if conn != nil {
 		conn.stream.Send(&wire.CloseClient{})
 		err = errors.Join(err, conn.stream.Close(ctx, true))
@@ -311,7 +313,7 @@ func (c *Client) Close(ctx context.Context) error {
 	c.cancel()
 	err = errors.Join(err, c.pool.Close())
 	c.background.Wait()
-	c.closeMovedSession(ctx)
+	c.closeLostSession(ctx, conn != nil)
 	c.callbacks.close(ctx)
 
 	if err != nil {

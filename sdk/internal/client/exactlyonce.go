@@ -12,6 +12,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/helper/knownerrors"
 	"github.com/gdask/gdask/sdk/helper/retry"
+	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -98,33 +99,27 @@ func (c *Client) perform(ctx context.Context, r *request) (wire.Opaque, error) {
 		return r.result(ctx, o, err)
 	}
 
-	for {
-		if needsID[r.op] {
-			r.id = c.lanes.take()
-		}
-
-		o, err := c.sendWithRetry(ctx, r)
-		switch {
-		case !needsID[r.op]:
-		// There is no lane to free.
-		case err != nil && !isFinalResponse(err) && r.session != 0:
-			// The request was sent, and its outcome is unknown.
-			c.abandon(ctx, r.id)
-			if r.op == "queue_put" {
-				err = fmt.Errorf("the item may or may not have been added: %w", err)
-			}
-		case err == nil && r.op == "queue_get":
-			var kept bool
-			kept, err = c.confirm(ctx, r.id)
-			if err == nil && !kept {
-				continue // the items went back to the queue
-			}
-		default:
-			c.lanes.put(r.id)
-		}
-
-		return r.result(ctx, o, err)
+	if needsID[r.op] {
+		r.id = c.lanes.take()
 	}
+
+	o, err := c.sendWithRetry(ctx, r)
+	switch {
+	case !needsID[r.op]:
+		// There is no lane to free.
+	case err != nil && !isFinalResponse(err) && r.session != 0:
+		// The request was sent, and its outcome is unknown.
+		c.abandon(ctx, r.id)
+		if r.op == "queue_put" {
+			err = fmt.Errorf("the item may or may not have been added: %w", err)
+		}
+	case err == nil && r.op == "queue_get":
+		// The caller frees the lane with confirm.
+	default:
+		c.lanes.put(r.id)
+	}
+
+	return r.result(ctx, o, err)
 }
 
 // result converts the outcome of r to what callers expect.
@@ -270,35 +265,22 @@ func (c *Client) sendOnce(
 }
 
 // confirm acknowledges the items of a get, and reports false if they went back to the
-// queue first. If the scheduler does not respond before ctx ends, the items are still
-// reserved for this client, so the caller keeps them and the confirmation follows later.
+// queue first. It keeps trying for as long as the client is usable.
 func (c *Client) confirm(ctx context.Context, id requestID) (kept bool, err error) {
-	result := make(chan bool, 1)
-	_, started := c.inBackground(ctx, func(ctx context.Context) {
-		r := &request{op: "coordination_confirm", id: id}
+	defer c.lanes.put(id)
+
+	r := &request{op: "coordination_confirm", id: id}
+	for {
 		o, err := c.sendWithRetry(ctx, r)
-		kept, err := readBool(r.result(ctx, o, err))
-		c.lanes.put(id) // the lane's next request also confirms this one
-		result <- kept || err != nil
-	})
-	if !started {
-		return false, ErrClosed
-	}
+		if isFinalResponse(err) { // a successor without receipts does not have the items either
+			return true, nil
+		}
+		if err == nil || c.Err() != nil {
+			return readBool(r.result(ctx, o, err))
+		}
 
-	select {
-	case kept = <-result:
-		return kept, nil
-	case <-ctx.Done():
-	}
-
-	timer := time.NewTimer(lateResponseTimeout)
-	defer timer.Stop()
-
-	select {
-	case kept = <-result:
-		return kept, nil
-	case <-timer.C:
-		return true, nil
+		c.settings.Logger.Warn("failed to confirm a get from a queue; still trying", "error", err)
+		_ = wait.Sleep(ctx, noticeTimeout)
 	}
 }
 

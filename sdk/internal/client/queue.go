@@ -34,9 +34,10 @@ type Queue struct {
 	limit    int
 	creating ctxMutex // held during the first request
 
-	mu      sync.Mutex
-	created bool
-	closed  bool
+	mu          sync.Mutex
+	created     bool
+	closed      bool
+	interrupted []*take // oldest first
 }
 
 // Queue returns the queue with the given name, or with a random name if it is empty. The
@@ -92,7 +93,10 @@ func (q *Queue) Put(ctx context.Context, e Entry) error {
 	if err := q.create(ctx); err != nil {
 		return err
 	}
+	return q.put(ctx, e)
+}
 
+func (q *Queue) put(ctx context.Context, e Entry) error {
 	name, value, err := e.field()
 	if err != nil {
 		return err
@@ -109,7 +113,7 @@ func (q *Queue) Get(ctx context.Context) (Entry, error) {
 		return Entry{}, err
 	}
 
-	o, err := q.c.callAndWait(ctx, "queue_get", "name", q.name)
+	o, err := q.takeItems(ctx, false)
 	if err != nil {
 		return Entry{}, err
 	}
@@ -128,7 +132,7 @@ func (q *Queue) GetBatch(ctx context.Context, n int) ([]Entry, error) {
 		batch = true
 	}
 
-	o, err := q.c.callAndWait(ctx, "queue_get", "name", q.name, "batch", batch)
+	o, err := q.takeItems(ctx, batch)
 	if err != nil {
 		return nil, err
 	}

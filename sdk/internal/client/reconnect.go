@@ -107,14 +107,24 @@ func (c *Client) locate() *schedulerfile.File {
 	return f
 }
 
-// closeMovedSession frees the locks of a closed client whose scheduler has moved, such as those of a task
-// that was cancelled for that reason. If it fails, they expire.
-func (c *Client) closeMovedSession(ctx context.Context) {
-	if n := c.latest(); !c.lease.used.Load() || n.lockGrace == 0 || !c.hasMovedFrom(n.address) {
+// closeLostSession frees the locks of a closed client whose scheduler has moved or is cut off, such as those
+// of a task that was cancelled for that reason. If it fails, they expire.
+func (c *Client) closeLostSession(ctx context.Context, wasConnected bool) {
+	last := c.latest()
+	if !c.lease.used.Load() || last.lockGrace == 0 {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), noticeTimeout)
+	timeout := noticeTimeout
+	age := c.lease.Age()
+	if c.settings.Worker != "" && !wasConnected && age >= last.leaseDuration() {
+		// The locks would outlast the grace if the task's worker returned during the rest of it.
+		timeout += min(max(last.lockGrace-age, 0), lostTimeout)
+	} else if !c.hasMovedFrom(last.address) {
+		return
+	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
 
 	c.locate()

@@ -43,6 +43,9 @@ func (c *Client) CallOnce(ctx context.Context, op string, fields ...any) (wire.O
 // nonIdempotentOps is the set of operations for which Call uses CallOnce.
 var nonIdempotentOps = map[string]bool{"queue_put": true, "queue_create": true, "run_function": true}
 
+// stopsWorkers is the set of operations that would stop more workers if a scheduler handled them twice.
+var stopsWorkers = map[string]bool{"restart": true, "restart_workers": true, "retire_workers": true}
+
 // sharesTasks is the set of operations that can make tasks outlive this client.
 var sharesTasks = map[string]bool{"publish_put": true, "queue_put": true, "variable_set": true}
 
@@ -64,7 +67,15 @@ func (c *Client) callUsing(
 	}
 
 	c.recordSharedTasks(op)
-	o, err := c.repeat(ctx, once, func() (wire.Opaque, error) { return call(ctx, c.dialled, m) })
+	send := func() (wire.Opaque, error) { return call(ctx, c.dialled, m) }
+	o, err := c.repeat(ctx, once, send)
+
+	// Short outages can time out a request's connection, yet spare the session's.
+	repeatable := !once && !stopsWorkers[op]
+	for drops := 0; repeatable && drops < maxDrops && isTimedOut(err) && ctx.Err() == nil && c.Err() == nil; drops++ {
+		c.pool.Forget(c.dialled)
+		o, err = c.repeat(ctx, once, send)
+	}
 	if err != nil {
 		return o, fmt.Errorf("client: %s request to the scheduler failed: %w", op, err)
 	}

@@ -55,7 +55,7 @@ func (c *Client) Scatter(ctx context.Context, items []Item, workers []string, co
 			}
 
 			holders := c.assignWorkers(items, targets, replicas)
-			err = c.placeItems(ctx, items, holders)
+			targets, err = c.placeItems(ctx, items, holders, targets)
 		}
 
 		// The scheduler will soon have a disconnected worker back, or stop listing it.
@@ -96,12 +96,55 @@ func (c *Client) epoch() wire.Epoch {
 	return c.link.epoch
 }
 
-// placeItems sends the items to their workers and registers them with the scheduler.
-func (c *Client) placeItems(ctx context.Context, items []Item, holders map[string][]int) error {
-	if err := c.sendItems(ctx, items, holders); err != nil {
-		return err
+// maxPlacements limits the workers that are tried for an item, since it may be what kills them.
+const maxPlacements = 3
+
+// placeItems sends the items to their workers and registers them with the scheduler. The items of a
+// lost worker go to the other targets. It returns the targets that remain.
+func (c *Client) placeItems(ctx context.Context, items []Item, holders map[string][]int, targets []string) ([]string, error) {
+	unsent := holders
+	for attempt := 1; ; attempt++ {
+		failed, err := c.sendItems(ctx, items, unsent)
+		if err == nil {
+			return targets, c.reportHolders(ctx, items, holders)
+		}
+		if attempt == maxPlacements || len(failed) == len(targets) {
+			return nil, err
+		}
+
+		targets, _ = c.runningWorkers(ctx, targets) // err says more than a second failure
+		isRunning := func(address string) bool { return slices.Contains(targets, address) }
+		if len(targets) == 0 || slices.ContainsFunc(failed, isRunning) {
+			return nil, err
+		}
+		unsent = reassignItems(holders, failed, targets)
 	}
-	return c.reportHolders(ctx, items, holders)
+}
+
+// reassignItems removes the lost workers from holders, and spreads the items that only they had over
+// targets. It returns these new assignments.
+func reassignItems(holders map[string][]int, lost, targets []string) map[string][]int {
+	orphans := map[int]bool{}
+	for _, address := range lost {
+		for _, i := range holders[address] {
+			orphans[i] = true
+		}
+		delete(holders, address)
+	}
+
+	for _, indexes := range holders {
+		for _, i := range indexes {
+			delete(orphans, i)
+		}
+	}
+
+	added := map[string][]int{}
+	for n, i := range slices.Sorted(maps.Keys(orphans)) {
+		address := targets[n%len(targets)]
+		holders[address] = append(holders[address], i)
+		added[address] = append(added[address], i)
+	}
+	return added
 }
 
 // releaseUnconfirmed releases keys that the scheduler may have registered for this client
@@ -122,24 +165,25 @@ func (c *Client) releaseUnconfirmed(keys []wire.Key) {
 // the sorted addresses of those that are.
 func (c *Client) waitForTargets(ctx context.Context, wanted []string) ([]string, error) {
 	for {
-		v, err := c.callForValue(ctx, "ncores_running")
-		if err != nil {
-			return nil, err
-		}
-
-		running, _ := v.(map[string]any)
-		targets := slices.Sorted(maps.Keys(running))
-		if wanted != nil {
-			targets = slices.DeleteFunc(targets, func(a string) bool { return !slices.Contains(wanted, a) })
-		}
-		if len(targets) > 0 {
-			return targets, nil
+		targets, err := c.runningWorkers(ctx, wanted)
+		if err != nil || len(targets) > 0 {
+			return targets, err
 		}
 
 		if err := wait.Sleep(ctx, 100*time.Millisecond); err != nil {
 			return nil, fmt.Errorf("client: no worker to scatter to: %w", context.Cause(ctx))
 		}
 	}
+}
+
+func (c *Client) runningWorkers(ctx context.Context, wanted []string) ([]string, error) {
+	v, err := c.callForValue(ctx, "ncores_running")
+	running, _ := v.(map[string]any)
+	targets := slices.Sorted(maps.Keys(running))
+	if wanted != nil {
+		targets = slices.DeleteFunc(targets, func(a string) bool { return !slices.Contains(wanted, a) })
+	}
+	return targets, err
 }
 
 // assignWorkers returns a map from each worker's address to the indexes of the items that
@@ -160,10 +204,13 @@ func (c *Client) assignWorkers(items []Item, targets []string, copies int) map[s
 	return holders
 }
 
-// sendItems sends the items to their workers concurrently.
-func (c *Client) sendItems(ctx context.Context, items []Item, holders map[string][]int) error {
-	errs := make(chan error, len(holders))
+// sendItems sends the items to their workers concurrently, and returns the workers for which that failed.
+func (c *Client) sendItems(ctx context.Context, items []Item, holders map[string][]int) (failed []string, err error) {
+	results := map[string]chan error{}
 	for address, indexes := range holders {
+		errs := make(chan error, 1)
+		results[address] = errs
+
 		go func() { // awaited below
 			m := &wire.UpdateData{Data: make(wire.DataMap, len(indexes))}
 			var nbytes int64
@@ -181,10 +228,14 @@ func (c *Client) sendItems(ctx context.Context, items []Item, holders map[string
 	}
 
 	var all []error
-	for range holders {
-		all = append(all, <-errs)
+	for address, errs := range results {
+		err := <-errs
+		if err != nil {
+			failed = append(failed, address)
+			all = append(all, err)
+		}
 	}
-	return errors.Join(all...)
+	return failed, errors.Join(all...)
 }
 
 // sendToWorker stores values on a worker, using the route that works.

@@ -34,15 +34,17 @@ func (w *workConnection) rejoin(key wire.Key) {
 	run := w.runs[i].run
 	secessions := w.runs[i].secessions
 	w.programHost.wg.Go(func() {
-		if _, err := w.programHost.request(w.programHost.ctx, programhost.OpRejoin, id, wire.Opaque{}); err != nil {
-			w.programHost.worker.logger.Warn("failed to reacquire slot; task is continuing without one",
-				"key", key.Short(), "error", err)
-		}
+		_, err := w.programHost.request(w.programHost.ctx, programhost.OpRejoin, id, wire.Opaque{})
 
 		w.mu.Lock()
 		defer w.mu.Unlock()
 
 		if i := w.findLocked(key); i >= 0 && w.runs[i].run == run && w.runs[i].secessions == secessions {
+			if err != nil {
+				w.programHost.worker.logger.Warn("failed to reacquire slot; task is continuing without one",
+					"key", key.Short(), "error", err)
+			}
+
 			w.runs[i].seceded = false
 			run.GrantSlot()
 		}
