@@ -68,8 +68,8 @@ func TestResume_ReportsNeededReleasedTasks(t *testing.T) {
 	})
 }
 
-// Once the scheduler has forgotten a client, the message count restarts from zero.
-func TestResume_ExpiredSessionResets(t *testing.T) {
+// Once the scheduler has removed a client, only the message count remains.
+func TestResume_ExpiredSessionKeepsCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := start(t, func(o *Options) { o.ClientGrace = time.Millisecond })
 		c, _ := resume(t, s, "c")
@@ -78,7 +78,7 @@ func TestResume_ExpiredSessionResets(t *testing.T) {
 		_ = c.conn.Close()
 
 		eventually(t, s, "the end of the client", func() bool { return s.loop.Session().Client("c") == nil })
-		if _, response := resume(t, s, "c", "a"); response.Known || response.Received != 0 ||
+		if _, response := resume(t, s, "c", "a"); response.Known || response.Received != 1 ||
 			!slices.Equal(response.Unknown, keysOf("a")) {
 			t.Errorf("the client gets %+v", response)
 		}

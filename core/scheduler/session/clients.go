@@ -112,6 +112,9 @@ func (s *Session) AddClient(m *wire.RegisterClient, from Origin, link Link) *Cli
 
 	c := &Client{ID: m.Client, GDask: from.GDask, Versions: m.Versions, taskWorker: m.Worker, link: link, host: from.Host}
 	c.SetLastSeen(s.now)
+	c.received = s.expiredCounts[c.ID]
+	delete(s.expiredCounts, c.ID)
+
 	s.clients[c.ID] = c
 	s.totals.ClientsAdded++
 	s.describeClient(c, m)
@@ -147,6 +150,7 @@ func (s *Session) ClientDisconnected(c *Client, link Link, closed bool) {
 	}
 	if !c.Reconnects() || (s.config.ClientGrace < 0 && !s.holdsLocks(c)) {
 		s.addClientEvent(c, status.ClientLost, lostConnection+s.released(c))
+		s.rememberCount(c)
 		s.removeClient(c, "closed")
 		return
 	}

@@ -86,5 +86,6 @@ func (s *Session) expireClient(client *Client) {
 		s.addClientEvent(client, status.ClientLost,
 			fmt.Sprintf("did not reconnect within %v%s", s.clientGrace(client), released))
 	}
+	s.rememberCount(client)
 	s.removeClient(client, "did not reconnect in time")
 }

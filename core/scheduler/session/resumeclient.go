@@ -32,6 +32,21 @@ func (s *Session) reconnectClient(c *Client, from Origin, link Link) {
 	s.log(hclog.Info, "client reconnected", "client", c.ID)
 }
 
+const maxExpiredCounts = 1 << 16
+
+// rememberCount lets a removed client that returns continue its numbering. Otherwise it would resend
+// messages that were handled but not confirmed, and its fire-and-forget tasks would run again.
+func (s *Session) rememberCount(c *Client) {
+	if !c.resumes {
+		return
+	}
+
+	if s.expiredCounts == nil || len(s.expiredCounts) >= maxExpiredCounts {
+		s.expiredCounts = map[string]int64{}
+	}
+	s.expiredCounts[c.ID] = c.received
+}
+
 // IsNumbered reports whether a client counts a message. Those that concern only one connection
 // are never resent.
 func IsNumbered(m wire.Msg) bool {

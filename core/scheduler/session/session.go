@@ -51,6 +51,7 @@ type Session struct {
 	workers         map[string]*Worker // by address
 	absent          map[string]*Worker // those of the workers that are absent
 	clients         map[string]*Client // by ID
+	expiredCounts   map[string]int64   // see rememberCount
 	startingNannies map[string]startingNanny
 	rejected        []state.RejectedWorker // by the state machine, during a registration
 	totals          Totals

@@ -178,7 +178,8 @@ func (c *Client) resume(n *connection, mode confirmation, reply *wire.ClientResu
 	exact := false
 	if reply != nil {
 		count = reply.Received
-		exact = reply.Known && link.outbox.confirm(reply.Received)
+		counted := link.outbox.confirm(count) // the count can outlast the client's removal
+		exact = reply.Known && counted
 		c.recordLoss(n, reply, exact)
 
 		acceptsClaims := n.lost != "" && n.epoch != link.epoch

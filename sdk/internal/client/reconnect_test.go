@@ -120,6 +120,20 @@ func TestResume_ResendsInOrderExactlyOnce(t *testing.T) {
 	})
 }
 
+func TestResume_RemovedClientSkipsHandledMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeScheduler(t)
+		c, s := f.dialCounting(Settings{})
+		a := c.Submit(Graph{Tasks: tasks("a")})
+		c.FireAndForget(&a[0])
+		a[0].Release()
+		s.expect(t, "update-graph a", "client-desires-keys a", "client-releases-keys a")
+
+		s = f.restart(s, epoch("x", 2), &wire.ClientResumed{Received: 2})
+		s.expect(t, "client-releases-keys a")
+	})
+}
+
 func TestResume_AcksBacklogBeforeHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeScheduler(t)

@@ -355,12 +355,15 @@ class ReconnectingClient(distributed.Client):
             return
 
         confirmed = self._sent.confirmed > 0
-        loss = self._link.explain_loss(known, known and self._sent.confirm(received), confirmed)
+        counted = self._sent.confirm(received)  # the count can outlast the client's removal
+        only_removed = not known and (received > 0 or self._link.has_same_journal())
+        loss = self._link.explain_loss(known, known and counted, confirmed)
         if known and not loss:
             resend = self._sent.not_received()
         else:
             failed = [key for key, state in list(self.futures.items()) if state.status in ("error", "cancelled")]
-            resend = self._sent.replay(failed, received)
+            handed_over = self._sent.handed_over() if only_removed else set()
+            resend = self._sent.replay(handed_over.union(failed), received)
         if self._link.resending(received):  # no progress: a message may be breaking the connection
             resend = self._without_unsendable(resend)
 

@@ -159,6 +159,22 @@ class SentMessages:
         """Return the messages for a scheduler that has all the confirmed ones."""
         return self._renumber(self.confirmed, [message for message, _ in self.unconfirmed])
 
+    def handed_over(self) -> set[Key]:
+        """Return the keys without a future that a scheduler runs, if they are needed, even after it has removed the client."""
+        missing = [message for message, _ in self.unconfirmed]
+        needed = {*self.wanted, *self.keys_of(missing)}
+        for message in missing:
+            if message["op"] == "client-desires-keys":
+                needed.update(message["keys"])
+
+        keys = self.in_background - needed
+        if not any(message["op"] in GRAPHS for message in missing):
+            for graph in reversed(self.graphs):
+                if not needed.isdisjoint(graph.keys):  # it may depend on any earlier graph
+                    break
+                keys |= graph.keys
+        return keys
+
     def replay(self, done: Collection[Key], received: int) -> list[Message]:
         """Return the messages for a scheduler that may lack any of the graphs.
 

@@ -201,6 +201,17 @@ async def test_resume_resubmits_lost_graphs(scheduler: SilentScheduler, client: 
 
 
 @with_client
+async def test_resume_after_removal_skips_fire_and_forget(scheduler: SilentScheduler, client: Any, _: Any) -> None:
+    held = client.submit(abs, -1)
+    distributed.fire_and_forget(client.submit(abs, client.submit(abs, -2)))
+    await until(lambda: scheduler.operations().count("client-releases-keys") == 2)
+
+    await scheduler.restart(known=False, received=count(scheduler), unknown=[held.key])
+    assert scheduler.operations() == ["resume-client", "update-graph"]
+    assert list(scheduler.received[-1]["keys"]) == [held.key]
+
+
+@with_client
 async def test_reconnect_rejects_outdated_scheduler(scheduler: SilentScheduler, client: Any, _: Any) -> None:
     scheduler.epoch["number"] = 1
     scheduler.received.clear()
