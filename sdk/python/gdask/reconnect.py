@@ -19,11 +19,11 @@ import distributed
 from dask.typing import no_default
 from dask.utils import parse_bytes, parse_timedelta
 from distributed.comm.core import CommClosedError
-from distributed.core import PooledRPCCall, Status
+from distributed.core import ConnectionPool, PooledRPCCall, Status
 from distributed.protocol.core import dumps
 
 import gdask_compat
-from gdask import findscheduler, pauses, streamstart
+from gdask import actorcalls, findscheduler, pauses, streamstart
 from gdask.schedulerlink import Epoch, SchedulerLink
 from gdask.sentmessages import Key, Message, SentMessages, outlives_client
 from gdask_compat import coordination  # crashsafequeues.py, by the name that every host has
@@ -67,6 +67,7 @@ class _Scheduler(PooledRPCCall):
             is_open=lambda: client.status in ("running", "connecting"),
             is_connected=lambda: client.status == "running" and not client._link.holding,
         )
+        self.proxy = actorcalls.Proxy(self.__getattr__("proxy"))
 
     def __getattr__(self, operation: str) -> Any:
         call = super().__getattr__(operation)
@@ -85,7 +86,9 @@ class _Scheduler(PooledRPCCall):
                         continue
                     if not await self.client._connected_after(connection):
                         raise
-                    if operation not in REPEATED and self.client._link.restarted_on != connection:  # the request may have been handled
+
+                    is_repeatable = operation in REPEATED or (operation == "proxy" and actorcalls.is_repeatable(arguments["msg"]))
+                    if not is_repeatable and self.client._link.restarted_on != connection:  # the request may have been handled
                         raise
 
         if operation in coordination.OPERATIONS:
@@ -275,6 +278,8 @@ class ReconnectingClient(distributed.Client):
     async def _ensure_connected(self, timeout: float | None = None) -> None:
         if type(self.scheduler) is PooledRPCCall:
             self.scheduler = _Scheduler(self, self.scheduler)
+        if type(self.rpc) is ConnectionPool:  # Dask creates and starts it in one step
+            self.rpc.__class__ = actorcalls.DirectPool
         if not gdask_compat.problem("short calls"):  # the scheduler need not start Python for this client
             arguments: Any
             for arguments in (self.connection_args, self.rpc.connection_args):

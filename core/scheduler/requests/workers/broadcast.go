@@ -11,6 +11,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
+	"github.com/gdask/gdask/sdk/helper/actorcall"
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
@@ -163,8 +164,14 @@ func proxy(c *request.Call) (any, error) {
 		response, err := c.CallActor(targets[0], m)
 
 		_, isRepeatable := m.Map.Field("gdask_lane")
-		if err != nil && c.Lifetime.Err() != nil && m.Name == "actor_execute" && !isRepeatable {
-			return interruptedCall(), nil
+		if err != nil && c.Lifetime.Err() != nil && m.Name == "actor_execute" && (!isRepeatable || c.FromDask()) {
+			// It looks like an error of the method, because gdask.Client sends failed requests to the next scheduler.
+			const text = "the scheduler stopped during this actor call; the method may still have run"
+			return actorcall.PythonFailure("OSError", text), nil
+		}
+
+		if refusal, ok := errors.AsType[*wire.RemoteError](err); ok && c.FromDask() && m.Name == "actor_execute" {
+			return actorcall.PythonFailure("RuntimeError", refusal.Error()), nil
 		}
 		return response, asCommClosedError(err, targets[0].Address)
 	}

@@ -107,3 +107,11 @@ def test_retire_skips_actor_worker(client):
     [home] = client.who_has([future])[future.key]
     assert client.retire_workers([home]) == {}
     assert counter.increment().result(timeout=LIMIT) == 1
+
+
+def test_missing_actor_raises(cluster):
+    with Client(cluster.address, timeout=START, direct_to_workers=False) as client:
+        counter = client.submit(Counter, actor=True).result(timeout=LIMIT)
+        counter.key = "missing"
+        with pytest.raises(Exception, match="missing"):
+            counter.increment().result(timeout=LIMIT)

@@ -55,6 +55,9 @@ func (w *Worker) serveRequest(c *wire.Conn, in wire.Incoming) (closeConn bool) {
 	default:
 		if call, ok := m.(*wire.UnknownMsg); ok && call.Name == actors.OpExecute {
 			reply = w.actors.Replies.Once(call, func() any { return w.executeActorCall(call) })
+			if f, failed := reply.(*wire.Failure); failed && c.Peer().GDask == 0 {
+				reply = actorcall.PythonFailure("RuntimeError", f.ExceptionText)
+			}
 			break
 		}
 		if w.python.handles(m) {
