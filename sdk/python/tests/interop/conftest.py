@@ -105,7 +105,7 @@ def start_scheduler(*options: str, **env: str) -> Process:
     binary = os.environ.get("GDASK_BIN", ROOT / "bin" / "gdask")
     env = {"GDASK_PYTHON": os.environ.get("GDASK_PYTHON", sys.executable), "GDASK_SCHEDULER__STATE_DIRECTORY": state_directory().name} | env
     p = Process("gdask scheduler", binary, "scheduler", "--host", "127.0.0.1", "--port", "0", *options, **env)
-    p.address = p.wait_for(r"(tcp|tls|wss?)://127\.0\.0\.1:\d+")
+    p.address = p.wait_for(r"(?<=Scheduler at: )(tcp|tls|wss?)://127\.0\.0\.1:\d+")
     return p
 
 
