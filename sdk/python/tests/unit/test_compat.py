@@ -30,6 +30,7 @@ GUARDS = {
     "gdask.directtcp": ["direct TCP"],
     "gdask.stream": ["direct TCP"],
     "gdask.forks": ["direct TCP"],
+    "gdask.actorcalls": ["reconnection"],
     "gdask.pauses": ["reconnection"],
     "gdask.reconnect": ["reconnection"],
     "gdask.shortcalls": ["short calls"],
