@@ -77,7 +77,7 @@ func (c *Chooser) probe(ctx context.Context, address string) outcome {
 func (c *Chooser) awaitID(ctx context.Context, address string, result chan<- string) {
 	for ctx.Err() == nil {
 		id, err := c.fetchID(ctx, address, identityRequest())
-		if wire.IsFinal(err) {
+		if wire.IsFinal(err) || errors.Is(err, wire.ErrPoolClosed) {
 			id = unusableID
 		}
 		if id != "" {
