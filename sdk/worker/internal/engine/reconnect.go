@@ -35,7 +35,7 @@ func (w *Worker) handleLostSession(c *wire.Conn, cause error) {
 	w.session.stream.Store(nil)
 
 	resumable := w.session.resumable.Load() != nil
-	if w.leaving.Load() || (isLeaving(w.Status()) && !resumable) {
+	if w.leaving.Load() || w.askedToRetire() || (isLeaving(w.Status()) && !resumable) {
 		w.startLeaving(nil)
 		return
 	}

@@ -41,6 +41,14 @@ func (w *Worker) retire(ctx context.Context) error {
 	return s.retireErr
 }
 
+// askedToRetire reports whether retire has been called. Such a worker is being stopped, and has no time
+// to wait for a lost scheduler.
+func (w *Worker) askedToRetire() bool {
+	w.status.mu.Lock()
+	defer w.status.mu.Unlock()
+	return w.status.retiring != nil
+}
+
 // waitFor blocks until done is closed or ctx is done, and reports whether done is closed.
 // If both are ready, it returns true.
 func waitFor(ctx context.Context, done <-chan struct{}) bool {
