@@ -11,8 +11,8 @@ func TestUpgrade_StateLeavesCacheAndMoves(t *testing.T) {
 	forReleases(t, firstWithJournal, func(t *testing.T, commit string) {
 		old := releasedTree(t, commit)
 		current := listingBinary(t, candidate(t))
-		cache := t.TempDir()
 		home := t.TempDir()
+		cache := filepath.Join(home, ".cache")
 		env := privateEnv(t, "XDG_CACHE_HOME="+cache, "XDG_STATE_HOME=", "HOME="+home)
 		args := []string{"scheduler", "--dashboard-address=none", "--port=" + freePort(t)}
 

@@ -104,7 +104,7 @@ func TestChoose_RandomPortStartsEmpty(t *testing.T) {
 	}
 }
 
-func TestDirectory_IgnoresRedirectedCache(t *testing.T) {
+func TestDirectory_StaysInRedirectedCache(t *testing.T) {
 	home := useHome(t)
 	want := func(base string) {
 		t.Helper()
@@ -114,8 +114,10 @@ func TestDirectory_IgnoresRedirectedCache(t *testing.T) {
 	}
 
 	want(".local/state")
-	t.Setenv("XDG_CACHE_HOME", home+"/volume")
+	t.Setenv("XDG_CACHE_HOME", home+"/.cache/")
 	want(".local/state")
+	t.Setenv("XDG_CACHE_HOME", home+"/volume")
+	want("volume")
 	t.Setenv("XDG_STATE_HOME", home+"/state")
 	want("state")
 }

@@ -62,7 +62,7 @@ func LegacyDirectory() string {
 }
 
 // inStateHome returns the directory in the user's state directory. It returns "" if that is not
-// writable, or if the cache directory has its own mount, which may be a container's only persistent one.
+// writable, or if the user chose the cache directory's place, which may isolate a run or be a container's only volume.
 func inStateHome() string {
 	directory, err := userdirs.State(os.Getenv, "schedulers")
 	if err != nil || (!exists(directory) && !process.CanMake(directory)) {
@@ -75,6 +75,10 @@ func inStateHome() string {
 	}
 
 	home, _ := os.UserHomeDir() // State has found it
+	cacheHome := os.Getenv("XDG_CACHE_HOME")
+	if cacheHome != "" && filepath.Clean(cacheHome) != filepath.Join(home, ".cache") {
+		return ""
+	}
 	if !exists(directory) && isOtherMount(cached, home) {
 		return ""
 	}
