@@ -52,7 +52,7 @@ func (a Admin) changePool(ctx context.Context, op, pool string, o any) error {
 	return err
 }
 
-// awaitWorkers waits for those of the workers that are absent; nil means all.
+// awaitWorkers waits for any of the given workers that are absent; nil means all.
 func (c *Client) awaitWorkers(ctx context.Context, workers []string) {
 	// Older schedulers lack the operation, and the caller's next request reports any other failure.
 	_, _ = c.client.Call(ctx, "await_workers", optionalField("workers", workers)...)

@@ -80,7 +80,7 @@ func (c *Conn) ConnectOnBehalf(ctx context.Context, nc net.Conn, s Settings) (*C
 // Relay responds to [RelayOp], and copies bytes between c and worker until either fails or ctx is done. It closes both.
 func (c *Conn) Relay(ctx context.Context, worker *Conn) {
 	closeBoth := func() {
-		_ = c.Close() // each end reports the failure of its own request
+		_ = c.Close() // each end reports the failure itself
 		_ = worker.Close()
 	}
 	defer closeBoth()

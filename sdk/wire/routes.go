@@ -44,7 +44,7 @@ type route struct {
 }
 
 // UseRelay makes the pool fall back on the scheduler's relay. Calls that stall on a broken link are sent again, except
-// those of [Pool.CallOnce]. It must be called before the pool is used.
+// with [Pool.CallOnce]. It must be called before the pool is used.
 func (p *Pool) UseRelay(r Relay) {
 	p.router = &router{Relay: r, pool: p, routes: map[string]*route{}}
 }

@@ -66,7 +66,7 @@ func (l *Loop) isResumable(m *wire.RegisterWorker) bool {
 	return m.Stream != "" && l.options.WorkerGrace > 0
 }
 
-// serveResumed reads a worker's stream from a new connection. Its result is that of readWorker.
+// serveResumed reads a worker's stream from a new connection. It returns the reason that the connection ended.
 func (k *workerLink) serveResumed(st *wire.Stream, r resumption) error {
 	defer close(r.done)
 	l := k.l

@@ -25,7 +25,7 @@ func (w *Worker) Absent() bool { return w.absence != nil }
 // Disconnected reports whether the worker is absent and has no connection.
 func (w *Worker) Disconnected() bool { return w.Absent() && w.absence.disconnected }
 
-// AbsentWorkers returns the workers that may still return, including those of the previous scheduler.
+// AbsentWorkers returns the workers that may still return, including the previous scheduler's.
 func (s *Session) AbsentWorkers() []state.AbsentWorker { return s.machine.Absences() }
 
 // IsAbsent reports whether AbsentWorkers lists an address.

@@ -205,7 +205,7 @@ func (s *Session) removeClient(c *Client, reason string) {
 
 	gone := coord.ClientGone{Client: c.ID, Host: c.host}
 	if s.coordination.absentHosts[c.host] != coord.Present && (c.GDask || !c.resumes) {
-		gone.Host = "" // the host's closed connections may be those of the absent peer
+		gone.Host = "" // the host's closed connections may belong to the absent peer
 	}
 	s.Coordinate(gone)
 

@@ -49,7 +49,7 @@ type Session struct {
 	now     time.Time // start of the current turn
 
 	workers         map[string]*Worker // by address
-	absent          map[string]*Worker // those of the workers that are absent
+	absent          map[string]*Worker // a subset of workers
 	clients         map[string]*Client // by ID
 	expiredCounts   map[string]int64   // see rememberCount
 	startingNannies map[string]startingNanny

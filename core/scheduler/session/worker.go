@@ -38,7 +38,7 @@ type Worker struct {
 	closing      bool     // reported that it is closing, so a disconnect is expected
 	expiry       string   // how it exceeded its TTL, if it did
 	absence      *absence // nil unless it is absent
-	Returns      int      // number of absences that have ended
+	Returns      int      // how often it has returned from an absence
 	GivenUp      bool     // it was removed for being absent too long
 	exited       bool     // it was removed, and is known to have stopped its tasks
 

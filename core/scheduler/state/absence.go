@@ -75,7 +75,7 @@ func (m *Machine) dropAbandonedInputs(w *worker) {
 // AbsentWorker identifies a worker that may still return.
 type AbsentWorker struct{ Address, Name, Nanny string }
 
-// Absences returns the absent workers by address, including those of the previous scheduler.
+// Absences returns the absent workers by address, including the previous scheduler's.
 func (m *Machine) Absences() (absent []AbsentWorker) {
 	for address, w := range m.workers.awaited {
 		absent = append(absent, AbsentWorker{Address: address, Name: cmp.Or(w.Name, address), Nanny: w.Nanny})

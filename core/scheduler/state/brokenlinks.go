@@ -37,7 +37,7 @@ type linkTable struct {
 	waits   map[*worker]transferWait
 }
 
-// peerLink is one direction of a link. It is relayed if its worker says so. Dask workers and those of earlier
+// peerLink is one direction of a link. It is relayed if its worker says so. Dask workers and workers from earlier
 // releases neither relay nor report, so their links are inferred to be blocked, and get detours.
 type peerLink struct {
 	from, to         *worker

@@ -11,7 +11,7 @@ import (
 // slowShuffleInput is how long a task may take to send its shards before status mentions it.
 const slowShuffleInput = time.Minute
 
-// SlowShuffle describes the first worker that is slow to send its shards, if there is one. Dask workers and those of
+// SlowShuffle describes the first worker that is slow to send its shards, if there is one. Dask workers and workers from
 // earlier releases give no other sign of a broken link.
 func (m *Machine) SlowShuffle() []status.Reason {
 	for _, id := range slices.Sorted(maps.Keys(m.shuffles.active)) {

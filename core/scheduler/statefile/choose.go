@@ -124,7 +124,7 @@ func (q *Query) match(directory string, entries []Entry) []Entry {
 		}
 	case len(labeled) == 1:
 		return append(filter(labeled, becomesIdle), here...)
-	case q.IsRandom: // every start has a new address, so that is no sign of a move
+	case q.IsRandom: // every start has a new address, which does not indicate a move
 	case len(here) == 0 && len(entries) == 1 && !q.NoGuess && q.mayHaveWritten(directory, entries[0]):
 		if q.Displaces(&entries[0]) && journal.IsIdle(entries[0].Journal()) {
 			time.Sleep(ownerHeadStart) //nolint:forbidigo // a process that may be starting sends no event

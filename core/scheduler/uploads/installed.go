@@ -9,7 +9,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 )
 
-// Versions of a plugin on a worker or nanny, besides those of [Upload.Version].
+// Special values for the [Upload.Version] that a worker or nanny has.
 const (
 	NotInstalled  = 0
 	Unconfirmed   = -1 // a change was sent, and no response has arrived

@@ -34,7 +34,7 @@ type call struct {
 	expiry *time.Timer
 }
 
-// Once returns the result of run, or that of the earlier run if m is a repeated call.
+// Once returns the result of run, or the saved result if m is a repeated call.
 func (r *Replies) Once(m *wire.UnknownMsg, run func() any) any {
 	field, _ := m.Map.Field(numberField)
 	number, _, err := msgp.ReadUint64Bytes(field.Raw)

@@ -14,7 +14,7 @@ func IsOwned(path string, info fs.FileInfo) bool {
 		return true
 	}
 
-	// In a shared directory such as /tmp, another user could put a volume of their own at path.
+	// In a shared directory such as /tmp, another user could mount their own volume at path.
 	parent, err := os.Stat(filepath.Dir(path))
 	if err != nil || !info.IsDir() || parent.Mode()&fs.ModeSticky != 0 {
 		path = filepath.Dir(path)

@@ -87,7 +87,7 @@ func (c *Chooser) Direct(ctx context.Context, address string, nbytes int64) bool
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	// A busy worker is no reason for a detour, but a loopback address must be verified.
+	// A busy worker does not need a detour, but a loopback address must be verified.
 	n := c.networkOf(address)
 	return (n.direct && !c.broken[address]) || (!n.known && n == &c.remote)
 }

@@ -18,7 +18,7 @@ type Task interface{ AddHold(*Hold) }
 // TaskKey is the context key for the running [Task].
 type TaskKey struct{}
 
-// End ends the hold, unless it has ended already. It counts as lost if cause wraps [ErrLost].
+// End ends the hold if it is still active. It counts as lost if cause wraps [ErrLost].
 func (h *Hold) End(cause error) {
 	h.lease.mu.Lock()
 	defer h.lease.mu.Unlock()

@@ -292,7 +292,7 @@ class WaitingScheduler(PooledRPCCall):
                 try:
                     return await method(**fields)
                 except RuntimeError as error:
-                    if operation == "semaphore_release":  # Dask hides this error, but raises that of a MultiLock
+                    if operation == "semaphore_release":  # Dask hides this error, except for a MultiLock
                         self._on_lost_lock(error)
                     raise
                 except OSError as error:

@@ -4,6 +4,6 @@
 // Each host has its own network stack, host name, boot ID, home directory, /tmp and /dev/shm. Other
 // files, process IDs and the clock are shared. No packet can leave the network.
 //
-// A network lives in a PID namespace of its own, and its files are in memory. The kernel therefore
+// A network has its own PID namespace, and its files are in memory. The kernel therefore
 // removes everything when the test exits, even if it is killed.
 package testhosts
