@@ -146,8 +146,8 @@ func runPytest(t *testing.T, commit, kind, tree string) {
 
 	env := privateEnv(t, "GDASK_BIN="+listingBinary(t, candidate(t)), pythonPath(tree))
 
-	// These tests lose a journal by deleting the cache, where it stays if the state directory is unusable.
-	env = append(env, "XDG_STATE_HOME="+os.DevNull)
+	// These tests place their journals with XDG_CACHE_HOME alone.
+	env = append(env, "XDG_STATE_HOME=")
 
 	// Tests that predate the profile assert where replicas are, which the memory manager changes by the clock.
 	env = append(env, testprofile.Environ()...)
