@@ -17,16 +17,17 @@ import (
 	gdaskgraph "github.com/gdask/gdask/sdk/python/gdask_graph"
 	gdaskpickle "github.com/gdask/gdask/sdk/python/gdask_pickle"
 	gdaskplugin "github.com/gdask/gdask/sdk/python/gdask_plugin"
+	gdasktasks "github.com/gdask/gdask/sdk/python/gdask_tasks"
 )
 
 // Plugin installs packages under dir and returns the command that runs a Python plugin by
 // calling main in module. It uses the interpreter chosen by [Find], with the same
 // environment as when the user starts it, including anything set by a wrapper script that
-// loads environment modules.
+// loads environment modules. The process that runs a worker's tasks does not require grpcio.
 func Plugin(
 	ctx context.Context, configured, key string, env []string, dir, module string, packages map[string]fs.FS,
 ) (path string, args []string, err error) {
-	python, err := find(ctx, configured, key, env)
+	python, err := find(ctx, configured, key, env, module != gdasktasks.Name)
 	if err != nil {
 		return "", nil, err
 	}

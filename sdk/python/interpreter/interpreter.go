@@ -65,7 +65,7 @@ if sys.version_info >= (3, 8):
     import importlib.metadata as m, importlib.util as u
     missing = [name for name in ("dask", "distributed", "grpcio") if u.find_spec(name.replace("grpcio", "grpc")) is None]
     print(" ".join(missing))
-    if not missing:
+    if "dask" not in missing and "distributed" not in missing:
         import json, os
         print(m.version("distributed"))
         print(json.dumps(dict(os.environ)))`
@@ -75,7 +75,7 @@ if sys.version_info >= (3, 8):
 // python3 or python from PATH, or else the virtual environment that gdask is installed in.
 // env is the interpreter's environment.
 func Find(ctx context.Context, configured, key string, env []string) (path string, err error) {
-	python, err := find(ctx, configured, key, env)
+	python, err := find(ctx, configured, key, env, true)
 	return python.path, err
 }
 
@@ -85,7 +85,9 @@ type found struct {
 	set  map[string]string // environment variables set by a wrapper script
 }
 
-func find(ctx context.Context, configured, key string, env []string) (found, error) {
+// find prefers an interpreter with all packages, so that the processes of a cluster use the same
+// one. Unless needsGRPC is set, it otherwise accepts one that lacks only grpcio.
+func find(ctx context.Context, configured, key string, env []string, needsGRPC bool) (found, error) {
 	candidates := append([]string{"python3", "python"}, ownEnvironment()...)
 	if selected := cmp.Or(configured, os.Getenv(PythonEnv)); selected != "" {
 		if slices.Contains(env, checkedEnv+"="+selected) {
@@ -95,10 +97,14 @@ func find(ctx context.Context, configured, key string, env []string) (found, err
 	}
 
 	missing := &MissingError{Key: key}
+	var withoutGRPC found
 	for _, candidate := range candidates {
 		python, err := check(ctx, candidate, env)
 		if err == nil {
 			return python, nil
+		}
+		if withoutGRPC.path == "" {
+			withoutGRPC = python
 		}
 
 		missing.Reasons = append(missing.Reasons, candidate+": "+err.Error())
@@ -107,6 +113,9 @@ func find(ctx context.Context, configured, key string, env []string) (found, err
 		}
 	}
 
+	if withoutGRPC.path != "" && !needsGRPC {
+		return withoutGRPC, nil
+	}
 	return found{}, missing
 }
 
@@ -135,7 +144,7 @@ func (e *lackingError) Error() string {
 }
 
 // check returns the interpreter that the named command starts, or an error if it is too
-// old or is missing packages.
+// old or is missing packages. If it lacks only grpcio, check returns both.
 func check(ctx context.Context, name string, env []string) (found, error) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -160,12 +169,19 @@ func check(ctx context.Context, name string, env []string) (found, error) {
 	if isOlder(version) {
 		return found{}, fmt.Errorf("%s is Python %s, but Dask requires %s or newer", executable, version, OldestPython)
 	}
-	if missing != "" {
-		return found{}, &lackingError{python: executable, packages: strings.Fields(missing)}
+	lacking := &lackingError{python: executable, packages: strings.Fields(missing)}
+	if missing != "" && missing != "grpcio" {
+		return found{}, lacking
+	}
+	if err := wire.CheckDaskRelease("Python ("+executable+")", release); err != nil {
+		return found{}, err
 	}
 
 	python := found{path: executable, set: changedVariables(env, environment)}
-	return python, wire.CheckDaskRelease("Python ("+executable+")", release)
+	if missing != "" {
+		return python, lacking
+	}
+	return python, nil
 }
 
 // isOlder reports whether a Python version is older than OldestPython.
@@ -215,9 +231,10 @@ func Output(ctx context.Context, python string, env []string, script string, arg
 	return output, nil
 }
 
-// Ask runs a short script with the interpreter chosen by [Find] and returns its output.
+// Ask runs a short script with the interpreter chosen by [Find] and returns its output. It
+// does not require grpcio.
 func Ask(ctx context.Context, configured, key string, env []string, script string, args ...string) (string, error) {
-	python, err := find(ctx, configured, key, env)
+	python, err := find(ctx, configured, key, env, false)
 	if err != nil {
 		return "", err
 	}

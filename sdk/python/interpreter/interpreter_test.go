@@ -60,6 +60,32 @@ func TestInterpreter_MissingPythonOrPackages(t *testing.T) {
 	}
 }
 
+func TestInterpreter_OnlyPluginsNeedGRPC(t *testing.T) {
+	lacking := fakePython(t, "echo /lacking; echo 3.12.1; echo grpcio")
+	start := func(configured, module string) (string, error) {
+		packages := map[string]fs.FS{"plugin": fstest.MapFS{}}
+		path, _, err := Plugin(t.Context(), configured, "key", os.Environ(), t.TempDir(), module, packages)
+		return path, err
+	}
+
+	if path, err := start(lacking, "gdask_tasks"); err != nil || path != "/lacking" {
+		t.Errorf("task process: got %q, %v", path, err)
+	}
+	if _, err := start(lacking, "gdask_graph.server"); err == nil || !strings.Contains(err.Error(), "/lacking -m pip install grpcio") {
+		t.Errorf("plugin: got %v, want the command that installs grpcio", err)
+	}
+
+	first := filepath.Join(t.TempDir(), "python3")
+	if err := os.Symlink(lacking, first); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv(PythonEnv, "")
+	t.Setenv("PATH", filepath.Dir(first)+":"+filepath.Dir(fakePython(t, "echo /complete; echo")))
+	if path, err := start("", "gdask_tasks"); err != nil || path != "/complete" {
+		t.Errorf("two interpreters: got %q, %v, want the one with grpcio", path, err)
+	}
+}
+
 func TestInterpreter_OnlyPackageSkipsCheck(t *testing.T) {
 	broken := fakePython(t, "exit 1")
 	if path, err := Find(t.Context(), broken, "key", []string{checkedEnv + "=" + broken}); err != nil || path != broken {
