@@ -155,8 +155,8 @@ screenshots: dashboard ## regenerate the manual's screenshots
 dist: ## build self-contained archives for Linux and macOS into dist/
 	VERSION='$(VERSION)' .tools/dist.sh
 
-wheel: ## build Python wheels into dist/, for Linux or for PLATFORMS such as "linux/arm64 darwin/arm64"
-	for platform in $(or $(PLATFORMS),linux/amd64 linux/arm64); do \
+wheel: ## build Python wheels into dist/, for Linux and Windows, or for PLATFORMS such as "linux/arm64 darwin/arm64"
+	for platform in $(or $(PLATFORMS),linux/amd64 linux/arm64 windows/amd64); do \
 	  GDASK_VERSION='$(VERSION)' GOOS=$${platform%/*} GOARCH=$${platform#*/} \
 	    python3 -m pip wheel --quiet --disable-pip-version-check --no-deps --wheel-dir $(WHEELS) ./sdk/python; done
 	@ls -l $(WHEELS)/*.whl

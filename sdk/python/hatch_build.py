@@ -23,8 +23,13 @@ MODULE = IN_SDIST if IN_SDIST.exists() else HERE.parent.parent
 TAGS = {
     "linux": "manylinux_2_17_{0}.manylinux2014_{0}.musllinux_1_1_{0}",
     "darwin": "macosx_{1}_0_{0}",
+    "windows": "win_{0}",
 }
-PROCESSORS = {("linux", "amd64"): "x86_64", ("linux", "arm64"): "aarch64", ("darwin", "amd64"): "x86_64", ("darwin", "arm64"): "arm64"}
+PROCESSORS = {
+    ("linux", "amd64"): "x86_64", ("linux", "arm64"): "aarch64",
+    ("darwin", "amd64"): "x86_64", ("darwin", "arm64"): "arm64",
+    ("windows", "amd64"): "amd64", ("windows", "arm64"): "arm64",
+}
 
 # Files that are not needed to build the command. The Python package is added to the
 # sdist separately.

@@ -73,10 +73,17 @@ def __getattr__(name: str) -> Any:
 
 
 def _module_of(name: str) -> str:
-    import gdask_compat
+    if name != "Scheduler" and not name.endswith("Cluster"):
+        return _MODULES[name]
 
-    starts_scheduler = name == "Scheduler" or name.endswith("Cluster")
-    return "distributed" if starts_scheduler and not gdask_compat.usable("cluster managers") else _MODULES[name]
+    import gdask_compat
+    from gdask import command
+
+    if not gdask_compat.usable("cluster managers"):
+        return "distributed"
+    if command.is_windows() and name != "SubprocessCluster":  # Dask's does not support Windows either
+        return "gdask.windows"
+    return _MODULES[name]
 
 
 def _is_distributed_name(name: str) -> bool:

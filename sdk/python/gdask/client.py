@@ -20,7 +20,7 @@ class Startup(distributed.Client):
     async def _start(self, *args: Any, **options: Any) -> Any:
         await findscheduler.complete(self)
         if self.cluster is None and self.scheduler_file is None and self._start_arg is None and gdask_compat.usable("cluster managers"):
-            from gdask.localcluster import LocalCluster
+            from gdask import LocalCluster
 
             self.cluster = await LocalCluster(loop=self.loop, asynchronous=self._asynchronous, **self._startup_kwargs)
         await super()._start(*args, **options)

@@ -38,8 +38,14 @@ def _installed() -> Iterator[str]:
         yield os.path.join(sysconfig.get_path("scripts", scheme), _NAME)
 
 
+def is_windows() -> bool:
+    """Return whether this is Windows, which lacks the Unix calls that gdask's own cluster processes need."""
+    return not hasattr(os, "register_at_fork")
+
+
 def check_platform(what: str) -> None:
     """Raise NotImplementedError on Windows, where this package cannot start a cluster's processes."""
-    if not hasattr(os, "register_at_fork"):
+    if is_windows():
         raise NotImplementedError(
-            f"{what} needs Linux or macOS; on Windows, connect to a running cluster with gdask.Client(address), or run the program in WSL")
+            f"{what} needs Linux or macOS; on Windows, connect to a running cluster with gdask.Client(address), "
+            "run the program in WSL, or use gdask.LocalCluster, which starts Dask's scheduler and workers there")

@@ -29,6 +29,17 @@ def _has_string_names(worker: type) -> bool:
     return issubclass(worker, PythonWorker) and not worker.runs_python()
 
 
+def client_of(cluster: SpecCluster) -> distributed.Client:
+    """Return the current client if it is connected to the cluster, or else a new `gdask.Client`."""
+    from gdask.client import Client
+
+    with suppress(ValueError):  # no current client
+        current: distributed.Client = distributed.Client.current()
+        if current.cluster == cluster:
+            return current
+    return Client(cluster)
+
+
 class ClusterWithScheduler(SpecCluster):
     """A SpecCluster that runs a gdask scheduler.
 
@@ -60,13 +71,7 @@ class ClusterWithScheduler(SpecCluster):
 
     def get_client(self) -> distributed.Client:
         """Return the current client if it is connected to this cluster, or else a new client."""
-        from gdask.client import Client
-
-        with suppress(ValueError):  # no current client
-            current: distributed.Client = distributed.Client.current()
-            if current.cluster == self:
-                return current
-        return Client(self)
+        return client_of(self)
 
     async def _get_logs(self, cluster: bool = True, scheduler: bool = True, workers: Any = True) -> Logs:
         runs = self.scheduler is not None and self.scheduler.status == Status.running
@@ -93,7 +98,7 @@ class LocalCluster(distributed.LocalCluster, ClusterWithScheduler):
 
     @functools.wraps(distributed.LocalCluster.__init__)  # type: ignore[misc]  # for help(LocalCluster)
     def __init__(self, *arguments: Any, **keywords: Any) -> None:
-        command.check_platform("starting a local cluster")
+        command.check_platform("gdask.localcluster.LocalCluster")
         given = inspect.signature(distributed.LocalCluster).bind(*arguments, **keywords).arguments
         try:
             super().__init__(**_for_dask(given | given.pop("worker_kwargs", {})))

@@ -9,8 +9,6 @@ from importlib.abc import MetaPathFinder
 from importlib.machinery import ModuleSpec
 from types import ModuleType
 
-from gdask import command
-
 _enabled = False
 
 
@@ -22,10 +20,9 @@ def patch_dask() -> None:
     were imported earlier. Running clusters are not affected. Call `unpatch_dask` to undo the patch.
 
     The first three also start workers of the `python` class, like the gdask classes of the same
-    names.
+    names. On Windows, Dask's scheduler and workers are started, with a warning.
     """
     global _enabled
-    command.check_platform("patch_dask")
     _enabled = True
     if "distributed" in sys.modules:
         _replace_classes()

@@ -11,7 +11,7 @@ from typing import Any
 import distributed
 from distributed.deploy import old_ssh, ssh, subprocess
 
-from gdask import sshcluster, workerchoice
+from gdask import command, sshcluster, workerchoice
 from gdask.client import Client
 from gdask.localcluster import LocalCluster
 from gdask.patch import is_patched
@@ -27,6 +27,13 @@ def install() -> None:
     place.
     """
     _replace(distributed.Client, Client)
+    if command.is_windows():
+        from gdask import windows
+
+        _replace(distributed.LocalCluster, windows.LocalCluster)
+        _replace(distributed.Scheduler, windows.Scheduler)
+        return
+
     _replace(distributed.LocalCluster, LocalCluster)
     _replace(distributed.Scheduler, Scheduler, _warn_subclass)
     _replace(subprocess.SubprocessScheduler, _subprocess_scheduler, _warn_subclass)

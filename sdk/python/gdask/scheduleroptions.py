@@ -8,14 +8,15 @@ from typing import Any
 
 from gdask import commandline, security
 
-# Keywords that map directly to a flag of the same name. Keywords that need conversion
-# are handled by the functions below.
-_FLAGS = {
-    "idle_timeout", "interface", "preload", "preload_argv", "scheduler_file",
-    # gdask only
+# Keywords that Dask's scheduler lacks.
+ONLY_FOR_GDASK = {
     "config", "dashboard_allow_other_users", "dashboard_prefix", "log_file", "log_level", "pid_file", "plugin_dir", "tls_ca_file",
     "tls_cert", "tls_key", "worker_saturation",
 }
+
+# Keywords that map directly to a flag of the same name. Keywords that need conversion
+# are handled by the functions below.
+_FLAGS = {"idle_timeout", "interface", "preload", "preload_argv", "scheduler_file"} | ONLY_FOR_GDASK
 
 # Keywords that have no flag and map to a configuration key under distributed.scheduler.
 _KEYS = {"allowed_failures", "blocked_handlers", "validate", "worker_ttl"}

@@ -66,7 +66,7 @@ class SubprocessCluster(ClusterWithScheduler):
         worker_config: dict[str, Any] | None = None,
         **kwargs: Any,
     ) -> None:
-        command.check_platform("starting a local cluster")
+        command.check_platform("SubprocessCluster")
         n_workers, threads_per_worker = _counts(n_workers, threads_per_worker)
         host = host or "127.0.0.1"
 

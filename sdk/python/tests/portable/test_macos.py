@@ -5,8 +5,6 @@ import pathlib
 import resource
 import select
 import socket
-import subprocess
-import sys
 import time
 
 import dask
@@ -132,39 +130,3 @@ def test_plugin_worker_class():
         assert client.submit(worker_executable).result(TIMEOUT).endswith("gdask-plugin-worker-mycustom")
         assert client.submit(np.sum, client.submit(np.ones, 1_000_000)).result(TIMEOUT) == 1_000_000
         assert not linux_features()
-
-
-ON_WINDOWS = """
-import os, select, signal, socket, sys
-
-import dask.array, distributed  # these find out about Windows in other ways
-
-for module in ("fcntl", "resource", "pwd", "grp", "termios"):
-    sys.modules[module] = None
-for module, names in {
-    os: "register_at_fork fork getuid geteuid getpgrp killpg setsid pread pwrite O_CLOEXEC O_NOFOLLOW O_NONBLOCK",
-    select: "poll",
-    signal: "SIGKILL SIGHUP",
-    socket: "CMSG_SPACE",
-}.items():
-    for name in names.split():
-        delattr(module, name)
-
-import gdask
-from gdask import *
-
-with gdask.Client(sys.argv[1]) as client:
-    assert client.gather(client.map(abs, [-1, -2])) == [1, 2]
-    assert dask.array.ones(100, chunks=10).sum().compute() == 100
-for start in (gdask.Client, gdask.LocalCluster, gdask.SubprocessCluster, gdask.SSHCluster, gdask.Scheduler, gdask.patch_dask):
-    try:
-        start()
-    except NotImplementedError as error:
-        assert "on Windows, connect to a running cluster" in str(error), error
-    else:
-        sys.exit(f"{start} did not fail")
-"""
-
-
-def test_client_without_posix_features(client):
-    subprocess.run([sys.executable, "-c", ON_WINDOWS, client.scheduler.address], check=True, timeout=TIMEOUT)

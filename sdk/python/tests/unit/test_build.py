@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import email
+import os
 import pathlib
+import re
+import shutil
 import subprocess
 import sys
 import tarfile
 import zipfile
 
 import pytest
+from packaging.requirements import Requirement
 
 import hatch_build
 
@@ -36,6 +41,7 @@ def test_versions_increase_without_tags(monkeypatch: pytest.MonkeyPatch) -> None
 @pytest.mark.parametrize(("system", "processor", "tag"), [
     ("linux", "amd64", "manylinux_2_17_x86_64.manylinux2014_x86_64.musllinux_1_1_x86_64"),
     ("linux", "arm64", "manylinux_2_17_aarch64.manylinux2014_aarch64.musllinux_1_1_aarch64"),
+    ("windows", "arm64", "win_arm64"),
 ])
 def test_wheel_platform_matches_go_target(monkeypatch: pytest.MonkeyPatch, system: str, processor: str, tag: str) -> None:
     monkeypatch.setenv("GOOS", system)
@@ -71,6 +77,30 @@ def test_sdist_contents(tmp_path: pathlib.Path) -> None:
         names = {name.partition("/")[2] for name in files.getnames()}
     packages = {"gdask/__init__.py", "gdask_compat/__init__.py", "gdask_token/__init__.py"}  # the binary also embeds the last two
     assert packages | {"go/go.mod", "go/VERSION", "go/cmd/gdask/main.go", "go/sdk/python/gdask_token/__init__.py"} <= names
+
+
+def test_windows_wheel_contents(tmp_path: pathlib.Path) -> None:
+    go = tmp_path / "go"  # answers `go env`, but writes the target's name instead of compiling for it
+    go.write_text(f"""#!/bin/sh
+[ "$1" = build ] || exec {shutil.which("go")} "$@"
+while [ "$1" != -o ]; do shift; done
+echo "$GOOS/$GOARCH" > "$2"
+""")
+    go.chmod(0o755)
+    environment = os.environ | {"GOOS": "windows", "GOARCH": "amd64", "PATH": f"{tmp_path}{os.pathsep}{os.environ['PATH']}"}
+    command = [sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", tmp_path]
+    subprocess.run(command, cwd=ROOT / "sdk" / "python", env=environment, check=True)
+
+    (wheel,) = tmp_path.glob("gdask-*-py3-none-win_amd64.whl")
+    with zipfile.ZipFile(wheel) as archive:
+        files = {re.sub(r"^gdask-[^/]*\.", "", name): archive.read(name) for name in archive.namelist()}
+    assert files["data/scripts/gdask.exe"] == b"windows/amd64\n"
+    assert "gdask/windows.py" in files
+
+    requirements = [Requirement(text) for text in email.message_from_bytes(files["dist-info/METADATA"]).get_all("Requires-Dist")]
+    for platform, more in (("win32", set()), ("linux", {"grpcio"}), ("darwin", {"grpcio"})):
+        installed = {r.name for r in requirements if not r.marker or r.marker.evaluate({"sys_platform": platform, "extra": ""})}
+        assert installed == {"dask", "distributed"} | more
 
 
 def test_pip_builds_from_repository_url(tmp_path: pathlib.Path) -> None:

@@ -128,14 +128,6 @@ def test_frozen_program_uses_dask_workers_or_raises(monkeypatch: pytest.MonkeyPa
         programinfo.python()
 
 
-@pytest.mark.parametrize("name", ["LocalCluster", "SubprocessCluster", "SSHCluster", "Scheduler", "patch_dask"])
-def test_windows_unsupported_message(monkeypatch: pytest.MonkeyPatch, name: str) -> None:
-    function = getattr(gdask, name)
-    monkeypatch.delattr(os, "register_at_fork")
-    with pytest.raises(NotImplementedError, match=r"on Windows, connect to a running cluster with gdask.Client\(address\)"):
-        function()
-
-
 def test_dashboard_port_zero() -> None:
     assert "--dashboard-address=:0" in scheduleroptions.arguments({"dashboard_address": 0})
 
