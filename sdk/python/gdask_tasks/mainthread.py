@@ -2,7 +2,8 @@
 
 Some code works only there, such as signal.signal and asyncio.get_event_loop. Dask also unpickles
 every task there. Switching threads twice would take longer than a short task, so task threads
-unpickle for themselves and hand over only what needs the main thread.
+unpickle for themselves, and hand over the whole load only if it needs the main thread. A load never
+continues on another thread, because the code that it runs may hold locks.
 """
 
 from __future__ import annotations
@@ -10,19 +11,23 @@ from __future__ import annotations
 import asyncio
 import atexit
 import contextvars
-import importlib
 import os
+import pickle
+import re
 import signal
 import sys
 import threading
+import traceback
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from typing import Any, NoReturn, TypeVar
 
 from gdask_program import forks
 
 T = TypeVar("T")
+
+MAX_SEARCHED = 1 << 20  # bytes; see _buffers_in
 
 # Each task runs in a copy of task_context. It starts as a copy of startup_context, and
 # collects the context variables that preloads and the modules of tasks set.
@@ -35,7 +40,31 @@ _main = threading.main_thread().ident
 # Dask unpickles in one thread, so user code may rely on it. This also hides partially
 # imported modules from other threads.
 _decoding = threading.RLock()
-_decoder: int | None = None  # ID of the thread that holds _decoding
+
+
+class _Restart(BaseException):
+    """Abandons a load. Handlers for Exception must not take it for a missing module."""
+
+
+class _ImportGuard:
+    """An import hook that abandons a task thread's load before the unpickler imports a module.
+
+    It leaves alone the imports of other code, such as a `__setstate__` method. That code may have set
+    a flag or filled half a cache, and would then skip work when the load is repeated.
+    """
+
+    def __init__(self) -> None:
+        self.thread: int | None = None  # the one that is loading; guarded by _decoding, like the other fields
+        self.arguments: tuple[Any, ...] = ()
+        self.abandoned = False
+
+    def find_spec(self, name: str, path: Any = None, target: Any = None) -> None:
+        if self.thread == threading.get_ident() and not _is_importing() and _refers_to(self.arguments, name):
+            self.abandoned = True
+            raise _Restart
+
+
+_guard = _ImportGuard()
 
 
 def start() -> asyncio.AbstractEventLoop:
@@ -51,7 +80,7 @@ def start() -> asyncio.AbstractEventLoop:
     if signal.getsignal(signal.SIGURG) == signal.SIG_DFL:
         loop.add_signal_handler(signal.SIGURG, lambda: None)
     os.register_at_fork(after_in_child=_abandon_loop)
-    _redirect_imports()
+    sys.meta_path.insert(0, _guard)
     return loop
 
 
@@ -66,20 +95,36 @@ def run(loop: asyncio.AbstractEventLoop) -> NoReturn:
 
 
 def decode(load: Callable[..., T], /, *args: Any) -> T:
-    """Call a function that unpickles. The modules that it is the first to import are imported on the main thread."""
-    global _decoder
+    """Call a function that unpickles. If the pickle refers to a new module, repeat the call on the main thread.
+
+    The pickle must be among `args`, possibly inside lists, tuples and dicts.
+    """
     thread = threading.get_ident()
     if _loop is None or thread == _main:  # the main thread must not wait for the lock, whose holder may be waiting for it
         return load(*args)
+    if thread == _guard.thread:  # part of another load
+        return load(*args)
 
     with _decoding:
-        outer, _decoder = _decoder, thread
+        if sys.meta_path[0] is not _guard:  # another hook could find the module first
+            sys.meta_path = [_guard, *(finder for finder in sys.meta_path if finder is not _guard)]
+
+        _guard.thread = thread
+        _guard.arguments = args
+        _guard.abandoned = False
         try:
-            return load(*args)
+            value = load(*args)
+            if not _guard.abandoned:  # a bare except clause can swallow _Restart
+                return value
         except (ValueError, RuntimeError):  # what signal and asyncio raise in other threads, for example in __setstate__
             pass
+        except BaseException:
+            if not _guard.abandoned:
+                raise
         finally:
-            _decoder = outer
+            _guard.thread = None
+            _guard.arguments = ()
+
         return call(load, *args)
 
 
@@ -99,25 +144,29 @@ def call(function: Callable[..., T], *args: Any) -> T:
     return future.result()
 
 
-def _redirect_imports() -> None:
-    """Move the first imports that `decode` causes to the main thread.
+def _is_importing() -> bool:
+    """Return whether the calling thread is in the middle of running a module's code."""
+    return any(frame.f_code.co_name in ("create_module", "exec_module") for frame, _ in traceback.walk_stack(None))
 
-    Python's public import hooks are too late for this: they run with the module's lock held, which
-    the main thread needs. Every import passes through _find_and_load before it takes that lock.
-    """
-    machinery: Any = importlib._bootstrap
-    original = getattr(machinery, "_find_and_load", None)
-    if original is None:
-        return  # decode still repeats a failed import on the main thread
 
-    def find_and_load(name: str, *args: Any) -> Any:
-        if _decoder == threading.get_ident() and name not in sys.modules:
-            return call(original, name, *args)
-        return original(name, *args)
+def _refers_to(arguments: tuple[Any, ...], module: str) -> bool:
+    """Return whether a pickle among the arguments holds the name of a module, or of one of its submodules."""
+    name = module.encode(errors="surrogatepass")
+    exact = re.escape(bytes([len(name) % 256]) + name)
+    as_string = re.compile(rb"\x8c(?:%b|.%b\.)" % (exact, re.escape(name)), re.DOTALL)  # SHORT_BINUNICODE, in protocols 4 and 5
+    as_global = re.compile(rb"c%b(?:\.[\w.]+)?\n" % re.escape(name))  # GLOBAL, in earlier ones
+    return any(as_string.search(data) or as_global.search(data) for data in _buffers_in(arguments))
 
-    # Tracebacks and the stacklevel of warnings skip the import machinery by its file name.
-    find_and_load.__code__ = find_and_load.__code__.replace(co_filename=original.__code__.co_filename)
-    machinery._find_and_load = find_and_load
+
+def _buffers_in(value: Any) -> Iterator[memoryview]:
+    """Yield the buffers in a value, except large ones that do not begin like a pickle, such as arrays."""
+    if isinstance(value, (list, tuple, dict)):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _buffers_in(item)
+    elif isinstance(value, (bytes, bytearray, memoryview)):
+        view = memoryview(value)
+        if view.c_contiguous and (view.nbytes < MAX_SEARCHED or view[:1].tobytes() == pickle.PROTO):
+            yield view
 
 
 def _abandon_loop() -> None:

@@ -159,6 +159,32 @@ def test_imports_on_main_thread(client, directory, monkeypatch):
     assert method(client, lambda thing: sys.modules[type(thing).__module__].on_main, thing)
 
 
+def test_unpickle_imports_with_lock_held(client, directory):
+    (directory / "takes_lock.py").write_text("import builtins\nacquired = builtins.reentrant.acquire(blocking=False)\n")
+    run(client, importlib.invalidate_caches)
+
+    def load():
+        lock = sys.modules["builtins"].reentrant = threading.RLock()
+        with lock:
+            import takes_lock
+        return takes_lock.acquired
+
+    assert task(client, bool, Loaded(run(client, os.getpid), load))
+
+
+def test_unpickle_does_not_interrupt_user_code(client, directory):
+    (directory / "imported_lazily.py").write_text("")
+    run(client, importlib.invalidate_caches)
+
+    def load(suffix):
+        steps = vars(sys.modules["builtins"]).setdefault("steps", [])
+        steps.append("before")
+        importlib.import_module("imported_" + suffix)
+        return [*steps, "after"]
+
+    assert task(client, list, Loaded(run(client, os.getpid), load, "lazily")) == ["before", "after"]
+
+
 def test_unpickle_on_main_thread(client):
     def ignore():
         signal.signal(signal.SIGUSR1, signal.SIG_IGN)

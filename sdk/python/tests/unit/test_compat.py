@@ -59,7 +59,7 @@ SOURCES = {
 }
 NOT_OF_DASK = {  # of the standard library, dask-jobqueue and gdask_program
     "_current_frames", "_exit", "_getframe", "_inheriting", "_run_exitfuncs", "_run_module_as_main", "_get_worker_security", "_job_kwargs",
-    "_args_from_interpreter_flags", "_bootstrap", "_find_and_load", "_dask_task",
+    "_args_from_interpreter_flags", "_dask_task",
 }  # fmt: skip
 
 
