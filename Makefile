@@ -53,7 +53,7 @@ PIP_BUILD_TEST := test_pip_builds_from_repository_url
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-python compare-release compare-schedulers compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -266,6 +266,9 @@ compare-python: build venv ## compare Dask programs on Dask and on the python wo
 
 compare-workloads: build venv ## compare large DataFrame and array jobs on Dask, gdask and one thread (Linux); WORKLOADS selects
 	GDASK_BIN=$(BIN)/gdask $(VENV)/bin/python sdk/python/tests/bench/workloads.py $(WORKLOADS)
+
+compare-values: build venv ## compare the cost of shared values and of a short script on Dask and gdask (Linux); ROWS selects
+	$(VENV)/bin/python sdk/python/tests/bench/values.py $(BIN)/gdask $(ROWS)
 
 compare-classes: build plugins venv ## compare short Python tasks under custom worker classes and the python class
 	$(VENV)/bin/python sdk/python/tests/bench/classes.py $(BIN)/gdask
