@@ -25,6 +25,8 @@ PACKAGE_NEWEST_PYTHON ?=
 PACKAGE_TESTS ?= test_package.py test_daskpage.py
 # Where released commits are extracted and built.
 export RELEASES ?= $(BIN)/released
+# Where the Dask releases that make fingerprints reads are downloaded.
+DASKRELEASES ?= $(BIN)/dask-releases
 WHEELS  ?= dist
 NEWEST_GO ?= go1.27.3
 PKGS    := ./...
@@ -53,7 +55,7 @@ PIP_BUILD_TEST := test_pip_builds_from_repository_url
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -383,6 +385,9 @@ wire-diff: venv ## show the protocol changes between the installed distributed r
 	@test -n "$(TO)" || { echo "missing release: make wire-diff TO=2027.1.0"; exit 1; }
 	@test -x $(BIN)/distributed-$(TO)/bin/dask || { python3 -m venv $(BIN)/distributed-$(TO) && $(BIN)/distributed-$(TO)/bin/pip install --quiet --disable-pip-version-check distributed==$(TO); }
 	@$(VENV)/bin/python sdk/python/tests/wire/wire_check.py --diff $(BIN)/distributed-$(TO)/bin/python
+
+fingerprints: venv ## regenerate the fingerprints of the tested Dask releases, and print what each release changed
+	PYTHONPATH=sdk/python $(VENV)/bin/python sdk/python/tests/unit/fingerprinting.py $(DASKRELEASES)
 
 tools: $(TOOLS)/golangci-lint ## build the pinned tools (takes minutes the first time)
 

@@ -1,4 +1,4 @@
-"""Check that the installed Dask has the private names that gdask relies on.
+"""Check that the installed Dask has the private names and the code that gdask relies on.
 
 table.py divides gdask's Python code into parts, and lists the names that each part needs. Code asks
 `usable(part)` before it imports or touches them, and otherwise leaves the work to Dask.
@@ -14,16 +14,19 @@ import functools
 import importlib
 import inspect
 import multiprocessing
-import re
+import sys
 import threading
 import warnings
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Any
 
-from gdask_compat.table import NEWEST, OLDEST, PARTS
+from gdask_compat.installed import is_tested_code
+from gdask_compat.recorded import MODULES
+from gdask_compat.table import NEWEST, OLDEST, PARTS, entries, module_of, release_numbers
 
 ACCEPT = "DASK_GDASK__ACCEPT_DASK"  # sets gdask.accept-dask in dask.config: the newest release to treat as tested
 PREFIX = "gdask does not fully support "  # begins every warning, so that clients recognize workers' warnings
+MAX_NAMED = 10  # changed definitions in a warning
 
 _reported: set[str] = set()
 _reporting = threading.Lock()
@@ -38,7 +41,7 @@ def usable(part: str) -> bool:
 
 
 def require(part: str, alternative: str) -> None:
-    """Check a part that the user asked for. Raise ImportError on a mismatch, but only warn of an untested release."""
+    """Check a part that the user asked for. Raise ImportError on a mismatch, but only warn of changed code."""
     if message := _mismatch(part):
         raise ImportError(f"{message} {alternative}")
     usable(part)
@@ -48,7 +51,7 @@ def problem(part: str) -> str:
     """Return why a part is off, or "" if it is usable. This never warns."""
     if part not in PARTS:
         return f"{PREFIX}mixing versions of itself, so {part!r} is off; install the version of the package that `gdask version` prints"
-    return (not PARTS[part].essential and _untested()) or _mismatch(part)
+    return _mismatch(part) or _changes().get(part, "")
 
 
 def is_new(message: str) -> bool:
@@ -65,20 +68,41 @@ def _imports_main() -> bool:
 
 
 @functools.cache
-def _untested() -> str:
+def _changes() -> dict[str, str]:
+    """Return the warning for each part whose Dask code has changed. It is the same for all, so that it appears once."""
+    if is_tested_code() or _is_within(_accepted()):
+        return {}
+
+    from gdask_compat.comparison import changed_definitions
+
+    changed = changed_definitions()
+    if changed is not None:
+        parts = list(changed)
+        names = list(dict.fromkeys(name for names in changed.values() for name in names))
+        others = f" and {len(names) - MAX_NAMED} more" * (len(names) > MAX_NAMED)
+        reason = f"the code of {', '.join(names[:MAX_NAMED])}{others} has changed"
+    else:
+        parts = [] if _is_within(NEWEST) else [name for name, part in PARTS.items() if not part.essential]
+        reason = "its source files cannot be read for a comparison"
+
+    release = max(_releases().values(), key=release_numbers)
+    accept = f", or set {ACCEPT}={release} to use the faster code anyway" * _is_within(release)
+    message = (
+        f"{PREFIX}{_installed()}: it was tested with {OLDEST} to {NEWEST}, and {reason}. Dask's own code is used instead, "
+        f"so {_effects(parts)}. Upgrade gdask, or install dask=={NEWEST} and distributed=={NEWEST}{accept}."
+    )
+    return dict.fromkeys(parts, message)
+
+
+def _accepted() -> str:
     import dask.config
 
-    newest = max(_numbers(NEWEST), _numbers(str(dask.config.get("gdask.accept-dask", ""))))
-    releases = _releases().values()
-    if all(_numbers(OLDEST) <= _numbers(release) <= newest for release in releases):
-        return ""
+    return str(dask.config.get("gdask.accept-dask", ""))
 
-    effects = _effects(name for name, part in PARTS.items() if not part.essential)
-    accept = f", or set {ACCEPT}={max(releases, key=_numbers)} to use the faster code anyway" * (max(map(_numbers, releases)) > newest)
-    return (
-        f"{PREFIX}{_installed()}: it was tested with {OLDEST} to {NEWEST}. Dask's own code is used instead, so {effects}. "
-        f"Upgrade gdask, or install dask=={NEWEST} and distributed=={NEWEST}{accept}."
-    )
+
+def _is_within(newest: str) -> bool:
+    """Return whether the installed releases are between OLDEST and `newest`."""
+    return all(release_numbers(OLDEST) <= release_numbers(release) <= release_numbers(newest) for release in _releases().values())
 
 
 @functools.cache
@@ -97,23 +121,17 @@ def _effects(parts: Iterable[str]) -> str:
     return "; ".join(dict.fromkeys(effect for part in parts for effect in PARTS[part].without.split("; ")))
 
 
-def entries(part: str) -> Iterator[tuple[str, str, str | None]]:
-    """Yield the owner, name and parameters of everything that a part needs, directly or through other parts."""
-    for needed in PARTS[part].needs:
-        yield from entries(needed)
-    _, *sections = re.split(r"([\w.]+):", PARTS[part].names)
-    for owner, names in zip(sections[::2], sections[1::2]):
-        for match in re.finditer(r"(\w+)(?:\(([^)]*)\))?", names):
-            yield owner, match[1], match[2]
-
-
 def find(owner: str) -> Any:
     """Import a module, or a class if the last component is capitalized."""
-    module, _, name = owner.rpartition(".")
-    return getattr(importlib.import_module(module), name) if name.lstrip("_")[0].isupper() else importlib.import_module(owner)
+    module = importlib.import_module(module_of(owner))
+    return module if module_of(owner) == owner else getattr(module, owner.rpartition(".")[2])
 
 
 def _difference(owner: str, name: str, parameters: str | None) -> str:
+    module = module_of(owner)
+    if module not in sys.modules and module in MODULES.split() and is_tested_code():  # importing is slow, and nothing has patched it
+        return ""
+
     try:
         found = find(owner)
         if parameters is None:
@@ -145,9 +163,3 @@ def _releases() -> dict[str, str]:
 
 def _installed() -> str:
     return " with ".join(f"{name} {release}" for name, release in _releases().items())
-
-
-def _numbers(release: str) -> tuple[int, ...]:
-    """Return the year, month and patch number of a release such as "2026.7.1+3.gabc", or () if it has none."""
-    match = re.match(r"(\d+)\.(\d+)\.(\d+)", release)
-    return tuple(map(int, match.groups())) if match else ()

@@ -1,5 +1,5 @@
 // Package gdaskcompat embeds the source of the Python package gdask_compat, which checks
-// that the installed Dask has the private names that gdask relies on.
+// that the installed Dask has the private names and the code that gdask relies on.
 package gdaskcompat
 
 import "embed"
@@ -12,11 +12,24 @@ const Name = "gdask_compat"
 //go:embed *.py
 var Source embed.FS
 
-// Table and Checks are the package's modules, for processes that receive them as text.
+// The modules that check Dask, for processes that receive them as text. Each imports only
+// earlier ones, except that Checks imports Comparison when it meets an untested release.
 var (
 	//go:embed table.py
 	Table string
 
+	//go:embed recorded.py
+	Recorded string
+
+	//go:embed installed.py
+	Installed string
+
 	//go:embed __init__.py
 	Checks string
+
+	//go:embed fingerprints.py
+	Fingerprints string
+
+	//go:embed comparison.py
+	Comparison string
 )

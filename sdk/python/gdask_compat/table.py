@@ -7,12 +7,19 @@ module that distributed does not export. A module or class is followed by a colo
     name(a, *b)   must also have exactly these parameters, apart from self
     name(a, b?)   has the parameter b in only some of the tested releases
 
-To support a new release, compare its implementation of these names with the previous one, because
-behavior can change while a signature does not. Then raise NEWEST and run the tests.
+Behavior can change while a signature does not, so a part is also off if its Dask code differs from
+that of all tested releases. That code consists of the methods that the part overrides, the
+definitions in its `replaces`, and their helpers. Other names in the table are only called, so their
+code may change. Run `make fingerprints` after editing this file or overriding another method.
+
+To support a new release, add it to tests/unit/fingerprinting.py, raise NEWEST and run
+`make fingerprints`. Compare the definitions that it prints with gdask's code, and run the tests.
 """
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterator
 from typing import NamedTuple
 
 OLDEST, NEWEST = "2025.4.0", "2026.11.0"  # the range of tested releases
@@ -24,7 +31,8 @@ class Part(NamedTuple):
     without: str  # what the user notices if it is off; clauses are separated by "; "
     names: str
     needs: tuple[str, ...] = ()  # other parts, without which this one is off too
-    essential: bool = False  # programs would break without it, so it stays on in an untested release whose names match
+    essential: bool = False  # programs would break without it, so it stays on if its names match, whatever their code
+    replaces: str = ""  # what it reimplements, bypasses or hooks into without overriding it; public, or listed in the table
 
 
 PARTS = {
@@ -60,7 +68,6 @@ PARTS = {
         "each call has a higher latency",
         """
         distributed.client.Client: _refcount_lock
-        distributed.comm: Comm
         distributed.comm.core: CommClosedError
         distributed.comm.core.Comm: __init__(deserialize) read(deserializers) write(msg, serializers, on_error) close() abort() closed()
             local_address peer_address allow_offload local_info remote_info handshake_options
@@ -69,6 +76,10 @@ PARTS = {
         distributed.protocol.core: dumps(msg, serializers, on_error, context, frame_split_size) loads(frames, deserialize, deserializers)
         distributed.protocol.utils: host_array(n) pack_frames_prelude(frames) unpack_frames(b, remainder, partial)
         distributed.utils: nbytes
+        """,
+        replaces="""
+        distributed.comm.tcp.TCP: read write
+        distributed.comm.utils: from_frames to_frames
         """,
     ),
     "short calls": Part(
@@ -82,10 +93,10 @@ PARTS = {
                 internal_priority, user_priority, resources, retries, fifo_timeout, actors) _handle_key_in_memory(key, type, workers)
             _gather(futures, errors, direct, local_worker) _send_to_scheduler(msg) _dec_ref(key) _stream_handlers _expand_key(k)
             _get_computation_code(stacklevel, nframes) _deserializers _gather_remote(direct, local_worker) connection_args
-            _scheduler_identity
+            _scheduler_identity _handle_report()
         distributed.client.Future: __init__(key, client, state, _id) _verify_initialized() _client _state _cleared _generation
         distributed.client.FutureState: __init__(key) finish(type) cancel(reason, msg) set_error(exception, traceback) wait(timeout) done()
-            lose() retry() reset() _event
+            _event
         distributed.protocol.pickle: dumps(x, buffer_callback, protocol)
         distributed.protocol.serialize: serialize to_serialize
         distributed.protocol.serialize.Pickled: __init__(header, frames)
@@ -95,6 +106,13 @@ PARTS = {
         distributed.utils_comm: pack_data(o, d, key_types) unpack_remotedata(o, byte_keys)
         """,
         needs=("direct TCP",),
+        replaces="""
+        dask._task_spec.Task: __init__ __getstate__ __setstate__
+        distributed.batched: BatchedSend
+        distributed.client: FutureState
+        distributed.client.Client: _handle_report
+        distributed.protocol.pickle: dumps
+        """,
     ),
     "shuffle plans": Part(
         "shuffles start later",
@@ -102,6 +120,13 @@ PARTS = {
         distributed.shuffle._core.P2PBarrierTask: spec
         distributed.shuffle._core.ShuffleRunSpec: __init__(spec, worker_for, span_id) run_id
         distributed.shuffle._core.ShuffleSpec: output_partitions pick_worker(partition, workers) create_new_run(worker_for, span_id)
+        distributed.shuffle._rechunk.ArrayRechunkSpec: pick_worker(partition, workers)
+        distributed.shuffle._shuffle.DataFrameShuffleSpec: pick_worker(partition, workers)
+        """,
+        replaces="""
+        distributed.shuffle._core: ShuffleRunSpec ShuffleSpec
+        distributed.shuffle._rechunk.ArrayRechunkSpec: pick_worker
+        distributed.shuffle._shuffle.DataFrameShuffleSpec: pick_worker
         """,
     ),
     "reconnection": Part(
@@ -111,7 +136,7 @@ PARTS = {
         distributed.client.Client: _send_to_scheduler(msg) _send_to_scheduler_safe(msg) _ensure_connected(timeout) _reconnect() _close(fast)
             _heartbeat() _adjust_heartbeat_intervals(interval) _handle_restart() _handle_retried_key(key) _retry(futures)
             _handle_cancelled_keys(keys, reason, msg) _handle_event(topic, event) _stream_handlers _timeout connection_args
-            _scatter(data, workers, broadcast, direct, local_worker, timeout, hash)
+            _scatter(data, workers, broadcast, direct, local_worker, timeout, hash) _handle_report()
         distributed.client: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
         distributed.client.FutureState: cancel(reason, msg)
         distributed.comm: connect(addr, timeout, deserialize, handshake_overrides, **connection_args)
@@ -123,6 +148,11 @@ PARTS = {
         distributed.core.PooledRPCCall: __init__(addr, pool, serializers, deserializers) __getattr__(key)
         distributed.protocol.core: dumps
         distributed.worker.Worker: _get_client(timeout)
+        """,
+        replaces="""
+        distributed.client.Client: _handle_report
+        distributed.queues.Queue: close
+        distributed.variable.Variable: delete
         """,
     ),
     "token authentication": Part(
@@ -175,7 +205,6 @@ PARTS = {
         distributed.protocol: deserialize
         distributed.protocol.core: dumps loads
         distributed.protocol.pickle: dumps loads
-        distributed.scheduler: DEFAULT_EXTENSIONS
         distributed.scheduler.TaskGroup: _all_durations_us _duration_us _size _types
         distributed.scheduler.TaskPrefix: _groups
         distributed.scheduler.TaskState: _hash _state state
@@ -227,6 +256,11 @@ PARTS = {
             _listen_address _get_client(timeout) _client thread_id
         distributed.worker_state_machine: SecedeEvent TaskState
         """,
+        replaces="""
+        distributed.worker: get_worker secede
+        distributed.worker.Worker: execute get_data
+        distributed: rejoin
+        """,
     ),
     "batched shards": Part(
         "shuffles are slower",
@@ -246,6 +280,14 @@ PARTS = {
         distributed.shuffle._shuffle.DataFrameShuffleRun: _shard_partition(data, partition_id, **kwargs)
             _get_output_partition(partition_id, key, **kwargs) column drop_column meta partitions_of worker_for
         """,
+        replaces="""
+        distributed.shuffle._arrow: convert_shards serialize_table
+        distributed.shuffle._comms: CommShardsBuffer
+        distributed.shuffle._core: ShuffleRun
+        distributed.shuffle._disk: DiskShardsBuffer
+        distributed.shuffle._rechunk: ArrayRechunkRun
+        distributed.shuffle._shuffle: DataFrameShuffleRun
+        """,
     ),
     # Dask's workers
     "small results": Part(
@@ -254,6 +296,10 @@ PARTS = {
         distributed.batched.BatchedSend: buffer interval next_deadline waker
         distributed.worker.Worker: batched_send(msg) batched_stream
         distributed.worker_state_machine.WorkerState: actors ready
+        """,
+        replaces="""
+        distributed.batched: BatchedSend
+        distributed.worker.Worker: batched_send
         """,
     ),
     "worker reconnection": Part(
@@ -266,10 +312,47 @@ PARTS = {
         distributed.shuffle._worker_plugin._ShuffleRunManager: fail(shuffle_id, run_id, message) _active_runs _stale_run_ids
         distributed.versions: get_versions
         distributed.worker.Worker: handle_scheduler(comm) handle_stream(comm, extra) handle_stimulus(*stims) get_startup_information()
-            plugin_add(plugin, name, catch_errors) batched_stream
+            plugin_add(plugin, name, catch_errors) batched_stream _register_with_scheduler()
         distributed.worker_state_machine.FreeKeysEvent: __init__(stimulus_id, keys)
         distributed.worker_state_machine.TaskState: get_nbytes()
         distributed.worker_state_machine.WorkerState: nthreads tasks total_resources
         """,
+        replaces="""
+        distributed.worker.Worker: handle_scheduler _register_with_scheduler
+        """,
     ),
 }
+
+# Public names that replaced code uses, but that gdask only calls too.
+ONLY_CALLED = """
+    distributed.client.Client: loop
+    distributed.worker: get_client
+    distributed.worker.Worker: close
+"""
+
+
+def entries(part: str) -> Iterator[tuple[str, str, str | None]]:
+    """Yield the owner, name and parameters of everything that a part needs, directly or through other parts."""
+    for needed in PARTS[part].needs:
+        yield from entries(needed)
+    yield from parse_names(PARTS[part].names)
+
+
+def parse_names(text: str) -> Iterator[tuple[str, str, str | None]]:
+    """Yield the owner, name and parameters of each name in the table's notation."""
+    _, *sections = re.split(r"([\w.]+):", text)
+    for owner, names in zip(sections[::2], sections[1::2]):
+        for match in re.finditer(r"(\w+)(?:\(([^)]*)\))?", names):
+            yield owner, match[1], match[2]
+
+
+def module_of(owner: str) -> str:
+    """Return the module of an owner, which is a class if its last component is capitalized."""
+    module, _, name = owner.rpartition(".")
+    return module if name.lstrip("_")[0].isupper() else owner
+
+
+def release_numbers(release: str) -> tuple[int, ...]:
+    """Return the year, month and patch number of a release such as "2026.7.1+3.gabc", or () if it has none."""
+    match = re.match(r"(\d+)\.(\d+)\.(\d+)", release)
+    return tuple(map(int, match.groups())) if match else ()

@@ -36,6 +36,10 @@ var (
 // ownImport matches a Python statement that imports from another gdask module.
 var ownImport = lazyregexp.New(`(?m)^from gdask_\S+ import .*$`)
 
+// deferredImport matches such a statement inside a function. It loads the modules that
+// only untested Dask releases need, which take long to compile.
+var deferredImport = lazyregexp.New(`(?m)^( +)from gdask_\S+ import .*$`)
+
 // pluginWithSource pickles a plugin together with its own source code and the modules
 // it imports, so that Python workers do not need gdask installed. All run in one namespace.
 // The work is deferred, since every process would otherwise do it at startup.
@@ -44,9 +48,11 @@ func pluginWithSource(source, class string) func() []byte {
 }
 
 func pickleWithSource(source, class string) []byte {
-	sources := []string{gdaskcompat.Table, gdaskcompat.Checks, gdaskworker.CheckedPlugin, source}
-	for i := range sources {
-		sources[i] = ownImport().ReplaceAllString(sources[i], "")
+	sources := withoutOwnImports(
+		gdaskcompat.Table, gdaskcompat.Recorded, gdaskcompat.Installed, gdaskcompat.Checks, gdaskworker.CheckedPlugin, source)
+	names := map[string]pickle.Value{
+		"__name__": pickle.Text("gdask_worker_plugin"),
+		"deferred": pickle.List(withoutOwnImports(gdaskcompat.Fingerprints, gdaskcompat.Comparison)),
 	}
 
 	return pickle.Call("builtins", "eval",
@@ -54,8 +60,17 @@ func pickleWithSource(source, class string) []byte {
 		pickle.Dict(map[string]pickle.Value{
 			"sources": pickle.List(sources),
 			"class_":  pickle.Text(class),
-			"names":   pickle.Dict(map[string]pickle.Value{"__name__": pickle.Text("gdask_worker_plugin")}),
+			"names":   pickle.Dict(names),
 		})).Bytes()
+}
+
+// withoutOwnImports prepares the sources of modules to run in one namespace.
+func withoutOwnImports(sources ...string) []string {
+	for i, source := range sources {
+		source = ownImport().ReplaceAllString(source, "")
+		sources[i] = deferredImport().ReplaceAllString(source, "${1}for source in deferred: exec(source, globals())")
+	}
+	return sources
 }
 
 // AssignPlugins adds the plugins that a new worker must install to its registration

@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import ast
-import fnmatch
 import importlib
 import inspect
-import pathlib
 import warnings
 from collections.abc import Iterator
 from typing import Any
@@ -16,47 +14,10 @@ import distributed
 import pytest
 
 import gdask_compat
+from gdask_compat import comparison
 from gdask_compat.table import NEWEST, OLDEST, PARTS
+from guards import ROOT, SOURCES, guards_of, is_dask
 
-ROOT = pathlib.Path(__file__).parents[2]
-
-# The parts that are checked before a module is used. The first match applies.
-GUARDS = {
-    "gdask.client": ["client startup", "in-process workers", "client weights"],
-    "gdask.weight": ["client weights"],
-    "gdask.findscheduler": ["client startup"],
-    "gdask.versions": ["client startup"],
-    "gdask.inprocess": ["in-process workers"],
-    "gdask.directtcp": ["direct TCP"],
-    "gdask.stream": ["direct TCP"],
-    "gdask.forks": ["direct TCP"],
-    "gdask.actorcalls": ["reconnection"],
-    "gdask.pauses": ["reconnection"],
-    "gdask.reconnect": ["reconnection"],
-    "gdask.shortcalls": ["short calls"],
-    "gdask.runtimetasks": ["short calls"],
-    "gdask.functions": ["short calls"],
-    "gdask.futures": ["short calls"],
-    "gdask.task*": ["short calls"],
-    "gdask.graphs": ["short calls"],
-    "gdask.shuffleplan": ["short calls", "shuffle plans"],
-    "gdask.*": ["cluster managers"],
-    "gdask_compat.*": ["reconnection"],
-    "gdask_graph.*": ["graph reader"],
-    "gdask_pickle.*": ["graph reader"],
-    "gdask_tasks.crashsafequeues": ["reconnection"],
-    "gdask_tasks.shards": ["batched shards"],
-    "gdask_tasks.*": ["python workers"],
-    "gdask_token.*": ["token authentication"],
-    "gdask_worker.returning": ["worker reconnection"],
-    "gdask_worker.smallresults": ["small results"],
-    "gdask_worker.*": ["python workers"],
-}
-SOURCES = {
-    f"{path.parent.name}.{path.stem}": ast.parse(path.read_text(encoding="utf-8"))
-    for package in sorted({pattern.partition(".")[0] for pattern in GUARDS})
-    for path in sorted((ROOT / package).glob("*.py"))
-}
 NOT_OF_DASK = {  # of the standard library, dask-jobqueue and gdask_program
     "_current_frames", "_exit", "_getframe", "_inheriting", "_run_exitfuncs", "_run_module_as_main", "_get_worker_security", "_job_kwargs",
     "_args_from_interpreter_flags", "_dask_task",
@@ -65,10 +26,6 @@ NOT_OF_DASK = {  # of the standard library, dask-jobqueue and gdask_program
 
 def is_private(name: str) -> bool:
     return name.startswith("_") and not name.endswith("__")
-
-
-def is_dask(module: str | None) -> bool:
-    return (module or "").partition(".")[0] in ("dask", "distributed")
 
 
 def is_public(module: str, name: str) -> bool:
@@ -120,7 +77,7 @@ def test_table_lists_all_private_names() -> None:
     ours = {name for tree in SOURCES.values() for name in defined(tree)} | NOT_OF_DASK
     missing = set()
     for module, tree in SOURCES.items():
-        parts = next(parts for pattern, parts in GUARDS.items() if fnmatch.fnmatch(module, pattern))
+        parts = guards_of(module)
         listed = [entry for part in parts for entry in gdask_compat.entries(part)]
         paths = [f"{owner}.{name}." for owner, name, _ in listed]
         found = [f"{m}: {name}" for m, name in imported(tree) if not any(path.startswith(f"{m}.{name}.") for path in paths)]
@@ -131,7 +88,7 @@ def test_table_lists_all_private_names() -> None:
             if not any(owner in base.__mro__ and (parameters is not None or not is_method) for owner, parameters in owners):
                 found.append(f"{base.__module__}.{base.__name__}: {name}{'(...)' * is_method}")
         missing.update(f"{parts[0]} | {entry} | {module}" for entry in found)
-    assert not missing, "add these to gdask_compat/table.py, or the module to GUARDS:\n" + "\n".join(sorted(missing))
+    assert not missing, "add these to gdask_compat/table.py, or the module to guards.py:\n" + "\n".join(sorted(missing))
 
 
 def test_release_range_matches_requirements() -> None:
@@ -141,7 +98,7 @@ def test_release_range_matches_requirements() -> None:
 
 def forget() -> None:
     gdask_compat._mismatch.cache_clear()
-    gdask_compat._untested.cache_clear()
+    gdask_compat._changes.cache_clear()
     gdask_compat._reported.clear()
 
 
@@ -201,17 +158,41 @@ def test_mismatch_in_two_parts_warns_once(monkeypatch: pytest.MonkeyPatch) -> No
 
 
 @pytest.mark.parametrize("package", [dask, distributed])
-@pytest.mark.parametrize("release", ["2099.1.0", "2099.1.1.dev3+gabc", "2024.1.0", "0+unknown"])
-def test_untested_release_keeps_essential_parts(package: Any, release: str, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("release", ["2099.1.0", "2099.1.1.dev3+gabc", "0+unknown"])
+def test_version_number_alone_disables_nothing(package: Any, release: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(package, "__version__", release)
+    assert check(PARTS) == (set(), [])
+
+
+def pretend(monkeypatch: pytest.MonkeyPatch, release: str, changes: dict[str, list[str]] | None) -> None:
+    """Make Dask look like a release with changed definitions, or without source files."""
+    monkeypatch.setattr(distributed, "__version__", release)
+    monkeypatch.setattr(gdask_compat, "is_tested_code", lambda: False)
+    monkeypatch.setattr(comparison, "changed_definitions", lambda: changes)
+
+
+@pytest.mark.parametrize("release", [NEWEST, "2099.1.0"])
+def test_changed_code_warns_once(release: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    pretend(monkeypatch, release, {"short calls": ["distributed.a"], "batched shards": ["distributed.a", "distributed.b"]})
     off, (message,) = check(PARTS)
-    assert off == {name for name, part in PARTS.items() if not part.essential} and release in message
-    assert "token authentication" not in off
+    assert off == {"short calls", "batched shards"} and all(PARTS[part].without in message for part in off)
+    assert "the code of distributed.a, distributed.b has changed" in message and f"{gdask_compat.ACCEPT}={release}" in message
 
 
-def test_accepted_release_still_checked(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_without_source_version_number_decides(monkeypatch: pytest.MonkeyPatch) -> None:
+    pretend(monkeypatch, NEWEST, None)
+    assert check(PARTS) == (set(), [])
+
+    for release in "2099.1.0", "2024.1.0", "0+unknown":
+        pretend(monkeypatch, release, None)
+        off, (message,) = check(PARTS)
+        assert off == {name for name, part in PARTS.items() if not part.essential} and "source files" in message
+
+
+@pytest.mark.parametrize("changes", [None, {"short calls": ["distributed.a"]}])
+def test_accepted_release_still_checked(changes: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(dask.config.config, "gdask", dask.config.collect_env({gdask_compat.ACCEPT: "2099.1.0"})["gdask"])
-    monkeypatch.setattr(distributed, "__version__", "2099.1.0")
+    pretend(monkeypatch, "2099.1.0", changes)
     rename(monkeypatch, distributed.Client, "_reconnect")
     assert check(PARTS)[0] == {"reconnection", "python workers"}
     monkeypatch.setattr(distributed, "__version__", "2099.2.0")
@@ -227,7 +208,7 @@ def test_untested_release_python_workers_opt_in(monkeypatch: pytest.MonkeyPatch)
     from gdask.pythonworker import PythonWorker
     from gdask.workerchoice import choose
 
-    monkeypatch.setattr(distributed, "__version__", "2099.1.0")
+    pretend(monkeypatch, "2099.1.0", {"python workers": ["distributed.a"]})
     with pytest.warns(UserWarning, match="2099.1.0"):
         assert choose("python", {}) is PythonWorker
     assert choose(None, {}) is distributed.Nanny

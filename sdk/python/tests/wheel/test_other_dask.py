@@ -1,4 +1,4 @@
-"""Tests against changed copies of distributed, which stand for future releases."""
+"""Tests against other releases of Dask, and changed copies of distributed that stand for future ones."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ import pytest
 import gdask
 import gdask_compat
 from conftest import TEST, WAIT
+from gdask_compat.table import NEWEST, PARTS
 
 PROGRAM = """
 import json, sys, warnings
@@ -52,8 +53,14 @@ def run_with(directory: Path, changes: dict[str, str], processes: bool) -> tuple
                 unused.discard(pattern)
                 path.write_text(text, encoding="utf-8")
     assert not unused
+    return run_program(directory, processes)
+
+
+def run_program(directory: Path, processes: bool) -> tuple[dict[str, Any], list[str]]:
+    """Run PROGRAM with the packages in a directory. Return its results and warnings."""
     (directory / "program.py").write_text(PROGRAM)
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(filter(None, [str(directory), os.environ.get("PYTHONPATH")]))}
+    environment["XDG_CACHE_HOME"] = str(directory / "cache")
     command = [sys.executable, "program.py", str(processes)]
     done = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True, timeout=TEST - 10, check=False)
     assert done.returncode == 0 and gdask_compat.PREFIX not in done.stderr, done.stderr
@@ -75,10 +82,40 @@ def test_changed_methods_fall_back_with_warning(tmp_path: Path) -> None:
     assert "FreeKeysEvent.__init__ is missing" in warnings[2]  # from Dask's workers
 
 
-def test_untested_release_falls_back_with_warning(tmp_path: Path) -> None:
-    found, warnings = run_with(tmp_path, {f"(?<=['\"]){re.escape(distributed.__version__)}(?=['\"])": "2099.1.0"}, processes=False)
-    assert found == RIGHT | {"workers": "Worker"}
-    assert len(warnings) == 1 and "distributed 2099.1.0: it was tested with" in warnings[0], warnings
+def test_new_version_number_disables_nothing(tmp_path: Path) -> None:
+    """The comment makes every process compare fingerprints, including Dask's workers, which get gdask_compat as text."""
+    found, warnings = run_with(tmp_path, {
+        f"(?<=['\"]){re.escape(distributed.__version__)}(?=['\"])": "2099.1.0",
+        r"\nclass Worker\(": r"\n# A comment\g<0>",
+    }, processes=True)  # fmt: skip
+    assert found == RIGHT | {"workers": "PythonWorker"} and not warnings, warnings
+
+
+def test_changed_bodies_fall_back_with_one_warning(tmp_path: Path) -> None:
+    """With gdask's code, the barrier would no longer send the batched shards."""
+    found, warnings = run_with(tmp_path, {r"await self\._flush_comm\(\)": "await self._comm_buffer.flush()"}, processes=True)
+    assert found == RIGHT | {"workers": "PythonWorker"}
+    assert len(warnings) == 1 and "ShuffleRun.inputs_done has changed" in warnings[0], warnings
+
+
+@pytest.mark.parametrize(("earlier", "later", "changed"), [
+    ("2025.11.0", "2025.12.0", "distributed.client.Client.map"),
+    ("2026.8.0", "2026.11.0", None),
+])  # fmt: skip
+def test_real_release_as_unknown(earlier: str, later: str, changed: str | None, tmp_path: Path) -> None:
+    """The program's gdask_compat knows only the releases up to `earlier`."""
+    if later != distributed.__version__:
+        options = ["--quiet", "--disable-pip-version-check", "--no-deps", "--no-compile", "--target", str(tmp_path)]
+        subprocess.run([sys.executable, "-m", "pip", "install", *options, f"dask=={later}", f"distributed=={later}"], check=True)
+
+    table = shutil.copytree(Path(gdask_compat.__file__).parent, tmp_path / "gdask_compat") / "table.py"
+    table.write_text(table.read_text().replace(f'"{NEWEST}"', f'"{earlier}"'))
+    found, warnings = run_program(tmp_path, processes=True)
+
+    assert found == RIGHT | {"workers": "PythonWorker"}
+    assert [f"and the code of {changed} has changed" in warning for warning in warnings] == [True] * bool(changed), warnings
+    assert not any(PARTS["reconnection"].without in warning for warning in warnings)
+    assert list((tmp_path / "cache").rglob("dask-changes/*.json")), "the release was not treated as unknown"
 
 
 @pytest.fixture(scope="module")
