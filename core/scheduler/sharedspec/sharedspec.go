@@ -11,6 +11,12 @@
 // first task that uses a part carries it in the frames after its header, and carried is
 // their number; in later tasks it is 0.
 //
+// Parts may have frames in common, such as an array that tasks combine with different models.
+// Only the first part carries such a frame. Later ones carry an empty frame, and list it in
+// the second field of the header:
+//
+//	"gdask-repeated": [[position, number of the earlier part, position in that part], ...]
+//
 // [Link] makes each task refer to the frames of its part, so a part lives as long as any of
 // its tasks. [Expand] returns the ordinary run spec, which is all that workers and clients see.
 package sharedspec
@@ -29,6 +35,9 @@ import (
 // field is the encoded name of the header field, and the start of its list.
 const field = "\xacgdask-shared\x94"
 
+// repeatedField is the encoded name of the header field that may follow it.
+const repeatedField = "\xaegdask-repeated"
+
 // Is reports whether a run spec has a shared part.
 func Is(spec wire.Opaque) bool {
 	return len(spec.Frames) > 0 && len(spec.Frames[0]) > 0 && bytes.HasPrefix(spec.Frames[0][1:], []byte(field))
@@ -37,6 +46,7 @@ func Is(spec wire.Opaque) bool {
 type reference struct {
 	number, carried, offset int
 	rest                    []byte
+	otherFields             []byte
 }
 
 func parse(spec wire.Opaque) (r reference, err error) {
@@ -47,13 +57,46 @@ func parse(spec wire.Opaque) (r reference, err error) {
 		}
 	}
 
-	if r.rest, _, err = msgp.ReadBytesZC(b); err != nil {
+	if r.rest, r.otherFields, err = msgp.ReadBytesZC(b); err != nil {
 		return r, err
 	}
 	if min(r.number, r.carried, r.offset) < 0 || r.offset > len(r.rest) || r.carried >= len(spec.Frames) {
 		return r, errors.New("a number is out of range")
 	}
 	return r, nil
+}
+
+// fillRepeated replaces the empty frames that a new part carries with those of earlier parts.
+func fillRepeated(fields []byte, part [][]byte, earlier [][][]byte) error {
+	b, ok := bytes.CutPrefix(fields, []byte(repeatedField))
+	if !ok {
+		return nil
+	}
+
+	count, b, err := msgp.ReadArrayHeaderBytes(b)
+	if err != nil {
+		return err
+	}
+
+	for range count {
+		if b, ok = bytes.CutPrefix(b, []byte("\x93")); !ok {
+			return errors.New("a repeated frame is not a list of three numbers")
+		}
+
+		var position, number, source uint
+		for _, n := range []*uint{&position, &number, &source} {
+			if *n, b, err = msgp.ReadUintBytes(b); err != nil {
+				return err
+			}
+		}
+
+		if position >= uint(len(part)) || number >= uint(len(earlier)) || source >= uint(len(earlier[number])) {
+			return fmt.Errorf("frame %d cannot repeat frame %d of part %d: one of them does not exist", position, source, number)
+		}
+		part[position] = earlier[number][source]
+	}
+
+	return nil
 }
 
 // Link adds the frames of the shared parts to the run specs of a graph, without copying them.
@@ -70,7 +113,11 @@ func Link(tasks []wire.TaskDef) error {
 		case err != nil:
 			return fmt.Errorf("task %s has an invalid reference to a shared part: %w", tasks[i].Key, err)
 		case r.carried > 0 && r.number == len(parts):
-			parts = append(parts, spec.Frames[1:1+r.carried])
+			part := spec.Frames[1 : 1+r.carried]
+			if err := fillRepeated(r.otherFields, part, parts); err != nil {
+				return fmt.Errorf("task %s carries an invalid shared part: %w", tasks[i].Key, err)
+			}
+			parts = append(parts, part)
 		case r.carried == 0 && r.number < len(parts):
 			spec.Frames = slices.Concat(spec.Frames[:1], parts[r.number], spec.Frames[1:])
 		default:

@@ -49,6 +49,47 @@ func TestSharedSpec_SharesFramesAndExpands(t *testing.T) {
 	}
 }
 
+// repeating returns the header of a task that carries part 1 with three frames, and repeats one of them.
+func repeating(entry ...byte) string {
+	return "\x83" + field + "\x01\x03\x00\xc4\x01b" + repeatedField + "\x91" + string(entry) + "\xaenum-sub-frames\x03"
+}
+
+func TestSharedSpec_RepeatsFramesOfEarlierParts(t *testing.T) {
+	tasks := []wire.TaskDef{
+		task(header(0, 2, 0, "a"), "P", "array"),
+		task(repeating(0x93, 2, 0, 1), "Q", "model", ""),
+		task(header(1, 0, 0, "c")),
+	}
+	if err := Link(tasks); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, linked := range tasks[1:] {
+		frames := Expand(linked.RunSpec).Frames
+		if len(frames) != 3 || string(frames[1]) != "model" || string(frames[2]) != "array" {
+			t.Fatalf("got %q, want the model and the array", frames)
+		}
+		if &frames[2][0] != &tasks[0].RunSpec.Frames[2][0] {
+			t.Error("the repeated frame was copied")
+		}
+	}
+}
+
+func TestSharedSpec_InvalidRepeatedFrames(t *testing.T) {
+	for name, entry := range map[string][]byte{
+		"unknown position": {0x93, 3, 0, 1},
+		"own part":         {0x93, 2, 1, 1},
+		"unknown source":   {0x93, 2, 0, 2},
+		"negative number":  {0x93, 0xff, 0, 1},
+		"too few numbers":  {0x92, 2, 0},
+	} {
+		tasks := []wire.TaskDef{task(header(0, 2, 0, "a"), "P", "array"), task(repeating(entry...), "Q", "model", "")}
+		if err := Link(tasks); err == nil || !strings.Contains(err.Error(), "shared part") {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
 func TestSharedSpec_InvalidReferences(t *testing.T) {
 	for name, bad := range map[string]wire.TaskDef{
 		"unknown part":    task(header(0, 0, 0, "a")),

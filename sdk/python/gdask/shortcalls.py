@@ -59,6 +59,7 @@ class ShortCalls(distributed.Client):
 
     _takes_tasks = False  # the scheduler accepts this class's encoded tasks
     _takes_shared_parts = False  # and run specs that refer to a part of an earlier one
+    _takes_repeated_frames = False  # and parts that refer to frames of earlier ones
 
     def __init__(self, *args: Any, **options: Any) -> None:
         self._released: deque[tuple[Any, int]] = deque()  # key and client generation of futures whose release is pending
@@ -76,6 +77,7 @@ class ShortCalls(distributed.Client):
         comm: Any = stream.comm
         self._takes_tasks = bool(comm.remote_info.get("gdask-takes-tasks"))
         self._takes_shared_parts = bool(self._scheduler_identity.get("gdask_shared_parts"))
+        self._takes_repeated_frames = bool(self._scheduler_identity.get("gdask_repeated_frames"))
 
         if self._takes_tasks:
             stream.please_stop = True  # it has not started sending yet
@@ -174,7 +176,7 @@ class ShortCalls(distributed.Client):
         with _gc_paused():
             try:  # this can take minutes, so it must not hold a lock that the event loop needs
                 graph = graphs.materialize(expr, keys, options.get("internal_priority"))
-                encoded, large = tasks.encode(graph, annotations, actors, self._takes_shared_parts)
+                encoded, large = tasks.encode(graph, annotations, actors, self._takes_shared_parts, self._takes_repeated_frames)
             except Exception as error:
                 return self._fail_graph(expr, keys, error)
             if large > _large_graph_threshold():

@@ -18,10 +18,9 @@ from gdask import functions, shuffleplan
 from gdask.futures import Future
 from gdask.graphs import Graph
 from gdask_pickle import size_of
-from gdask_pickle.runspecs import BARRIER_PREFIX, RunSpecs
+from gdask_pickle.runspecs import BARRIER_PREFIX, LARGE_TASK, RunSpecs
 from gdask_pickle.single import PLAIN, Call
 
-LARGE_TASK = 10_000  # bytes; a larger task probably embeds data
 MAX_GRAPH_SIZE = 1 << 30  # bytes; the scheduler's limit for the part of a message that it decodes
 TASK_OVERHEAD = 100  # bytes per task in that part, apart from keys
 
@@ -75,20 +74,21 @@ def encode_plain_call(key: str, function: functions.Pickled, args: tuple[Any, ..
     return task if len(data) <= LARGE_TASK else None
 
 
-def encode(graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any], shares: bool = False) -> tuple[list[dict[str, Any]], int]:
+def encode(
+    graph: Graph, annotations: Mapping[str, Any], actors: Collection[Any], shares: bool = False, repeats: bool = False,
+) -> tuple[list[dict[str, Any]], int]:
     """Return the encoded tasks of a graph, and the total size in bytes of the large ones.
 
     `annotations` apply to all tasks, unless a layer overrides them. `shares` says that the scheduler
-    accepts run specs with shared parts.
+    accepts run specs with shared parts, and `repeats` that those may have frames in common.
     """
     varying = bool(graph.annotations) or any(map(callable, annotations.values()))
     common = _fields({} if varying else annotations)
-    specs = RunSpecs(graph.nodes, shares, functions.stateless_pickle)
+    specs = RunSpecs(graph.nodes, shares, repeats, functions.stateless_pickle)
     tasks = []
     large = 0
 
-    for key, node in graph.nodes.items():
-        header, buffers = specs.encode(key, node)
+    for (key, node), (header, buffers) in zip(graph.nodes.items(), specs):
         if (size := size_of(header, buffers)) > LARGE_TASK:
             large += size
         if type(key) is str and key.startswith(BARRIER_PREFIX):

@@ -105,11 +105,11 @@ class Builder:
         self.by_kind, self.general = by_kind, general
         self.actors = actors
         self.packed: dict = {}
-        self.specs = RunSpecs(graph, shares=True)
+        self.specs = RunSpecs(graph, shares=True, repeats=True)
 
     def tasks(self) -> Iterator[Task]:
         """One task after the other, since their run specs may take most of the memory."""
-        return (self.task(key, spec) for key, spec in self.graph.items())
+        return (self.task(key, spec, encoded) for (key, spec), encoded in zip(self.graph.items(), self.specs))
 
     def pack_key(self, key) -> bytes:
         packed = self.packed.get(key)
@@ -117,11 +117,11 @@ class Builder:
             packed = self.packed[key] = msgpack.packb(key, use_bin_type=True)
         return packed
 
-    def task(self, key, spec) -> Task:
+    def task(self, key, spec, encoded) -> Task:
         task = Task(
             key=self.pack_key(key),
             dependencies=[self.pack_key(d) for d in spec.dependencies],
-            run_spec=with_header(*self.specs.encode(key, spec)),
+            run_spec=with_header(*encoded),
             order=int(self.order.get(key, 0)),
             actor=key in self.actors,
         )

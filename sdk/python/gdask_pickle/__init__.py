@@ -1,6 +1,7 @@
 """Pickle the tasks of a graph, for gdask.Client and for the scheduler's graph reader.
 
-`runspecs` is the entry point. It pickles similar tasks with `groups`, and all others with `single`.
+`runspecs` is the entry point. It finds large shared objects with `identity` and pickles them with `pieces`.
+Of the other tasks, it pickles similar ones with `groups`, and the rest with `single`.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 SHARED = "gdask-shared"  # the first field in the header of a run spec that lacks a shared part
+REPEATED = "gdask-repeated"  # the second field, if earlier parts already have some of that part's frames
 
 
 def size_of(header: Mapping[str, Any], frames: list[Any]) -> int:

@@ -1,4 +1,4 @@
-"""Pickle a group of similar tasks, so that the objects that they share are pickled only once.
+"""Pickle a group of similar tasks, so that their common structure, such as functions and options, is pickled only once.
 
 The pickle of each task consists of three consecutive sections:
 
@@ -22,7 +22,7 @@ from typing import Any
 import cloudpickle  # type: ignore[import-untyped]
 from dask._task_spec import Task
 
-from gdask_pickle.single import PLAIN, is_importable
+from gdask_pickle.single import MAX_INLINE, PLAIN, is_importable, size_with
 
 # These opcodes have no effect. They are followed by the size of section 1; see gdask_tasks/constants.py.
 MARK = b"\x80\x05\x8c\x05gdask0J"
@@ -42,7 +42,7 @@ class Template:
         registered = bool(cloudpickle.list_registry_pickle_by_value())
         common = _common_objects(samples, by_value)
         shared = _Output(by_value, in_band=SMALL_BUFFER)
-        constants, _ = shared.dump(tuple(value for value in common if _is_constant(value, registered)))
+        constants, _ = shared.dump(tuple(value for value in common if is_constant(value, registered)))
         others, self.buffers = shared.dump(tuple(common))
         self.data = b"".join((MARK, len(constants).to_bytes(4, "little"), pickle.POP, constants[:-1], pickle.POP, others[:-1], pickle.POP))
 
@@ -62,7 +62,7 @@ class Template:
         if first is None or (not by_value and b"__main__" in self.data):
             raise pickle.PicklingError("the tasks have their own functions or classes, which must be pickled by value")
 
-        references = (_reference(index) for index, value in memo.values() if not _is_negligible(value))
+        references = (reference(index) for index, value in memo.values() if not _is_negligible(value))
         self._references = [reference for reference in references if reference in first[0]]
 
     def dumps(self, node: Any) -> tuple[bytes, list[Any]] | None:
@@ -80,11 +80,11 @@ class Template:
 
 
 def template_of(samples: Sequence[Any], by_value: bool) -> Template | None:
-    """Return a template for tasks like the samples, or None if they share too little or need Dask's serializers."""
+    """Return a template for tasks like the samples, or None if they share too little or too much, or need Dask's serializers."""
     try:
         output = _Output(by_value)
-        alone, after_another = (_size(*output.dump(sample)) for sample in samples[:2])
-        return Template(samples, by_value) if after_another <= MAX_UNSHARED * alone else None
+        alone, after_another = (size_with(*output.dump(sample)) for sample in samples[:2])
+        return Template(samples, by_value) if after_another <= MAX_UNSHARED * alone and alone - after_another <= MAX_INLINE else None
     except Exception:
         return None
 
@@ -131,10 +131,6 @@ def _fast_reducers() -> dict[type, Any]:
 _FAST_REDUCERS = _fast_reducers()
 
 
-def _size(data: bytes, buffers: list[Any]) -> int:
-    return len(data) + sum(memoryview(buffer).nbytes for buffer in buffers)
-
-
 def _common_objects(samples: Sequence[Any], by_value: bool) -> list[Any]:
     """Return the objects that are part of all samples, in the order in which pickle finds them."""
     memos: list[Memo] = []  # they keep temporary objects alive, so that no id is reused
@@ -151,7 +147,7 @@ def _without_main(memo: Memo) -> list[tuple[int, tuple[int, Any]]]:
     return [(id(value), (index, value)) for index, value in entries]
 
 
-def _reference(index: int) -> bytes:
+def reference(index: int) -> bytes:
     """Return the opcode that refers to an entry of the memo."""
     return pickle.BINGET + bytes([index]) if index < 256 else pickle.LONG_BINGET + index.to_bytes(4, "little")
 
@@ -163,15 +159,15 @@ def _is_negligible(value: Any) -> bool:
     return len(value) <= SHORT_TEXT if type(value) in (str, bytes) else type(value) in PLAIN
 
 
-def _is_constant(value: Any, registered: bool) -> bool:
+def is_constant(value: Any, registered: bool) -> bool:
     """Return whether tasks cannot tell if they share an object. `registered` says that some modules are pickled by value."""
     kind = type(value)
     if kind in PLAIN or value is Ellipsis:
         return True
     if kind is types.CodeType:
-        return _is_constant(value.co_consts, registered)
+        return is_constant(value.co_consts, registered)
     if kind is tuple or kind is frozenset:
-        return PLAIN.issuperset(map(type, value)) or all(_is_constant(item, registered) for item in value)
+        return PLAIN.issuperset(map(type, value)) or all(is_constant(item, registered) for item in value)
     if registered:
         return False
     if kind is types.ModuleType:

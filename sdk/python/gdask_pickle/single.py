@@ -16,6 +16,8 @@ from distributed.protocol.pickle import dumps as dask_dumps
 
 PLAIN = frozenset([int, float, complex, bool, str, bytes, type(None)])  # immutable types
 
+MAX_INLINE = 128 << 10  # bytes; a larger shared object is kept out of the tasks' pickles, which the scheduler must copy
+
 # Sharing an object of one of these types has no effect on a task. Anything mutable
 # inside such an object is tracked separately.
 _STATELESS = (str, bytes, tuple, frozenset, type, types.FunctionType, types.BuiltinFunctionType, types.ModuleType)
@@ -27,6 +29,7 @@ class Definition(NamedTuple):
     data: bytes
     mentions_of_main: int
     mutable: dict[int, Any]  # the mutable objects that it refers to, by id
+    buffers: tuple[()] = ()  # its arrays are part of the data
 
 
 class TaskPickler:
@@ -81,9 +84,18 @@ class TaskPickler:
 
     def _define(self, value: Any) -> Definition | None:
         known = self._definitions.get(id(value))
-        if known is None:
-            known = self._definitions[id(value)] = value, None if is_importable(value) else _definition(value, self._cached)
-        return known[1]
+        if known is not None:
+            return known[1]
+
+        definition = None if is_importable(value) else _definition(value, self._cached)
+        if definition is None or len(definition.data) <= MAX_INLINE:  # many functions may refer to the same large object
+            self._definitions[id(value)] = value, definition
+        return definition
+
+
+def size_with(data: bytes, buffers: list[Any]) -> int:
+    """Return the size of a pickle and its out-of-band buffers, in bytes."""
+    return len(data) + sum(memoryview(buffer).nbytes for buffer in buffers)
 
 
 def is_importable(value: Any) -> bool:

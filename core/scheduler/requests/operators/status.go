@@ -62,6 +62,7 @@ func Identity(s *request.Scheduler, limit int) message.OrderedMap {
 		{"gdask_dashboard", s.Dashboard.Link(message.Host(s.Address()))},
 		{"gdask_python", s.Loop.WorkerPythons()},
 		{"gdask_shared_parts", true},
+		{"gdask_repeated_frames", true},
 	}
 }
 

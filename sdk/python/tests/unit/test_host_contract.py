@@ -74,16 +74,14 @@ def test_host_reads_every_version(version, monkeypatch):
     assert ("PYTHONPATH" in os.environ) == (version > 1)
 
 
-@pytest.mark.parametrize("count", [1, 100])
-def test_run_specs_reference_no_gdask_module(count):
-    shared = "x" * 1000
+@pytest.mark.parametrize(("count", "length"), [(1, 1000), (100, 1000), (3, 200_000)])
+def test_run_specs_reference_no_gdask_module(count, length):
+    shared = "x" * length
     nodes = {("t", i): Task(("t", i), lambda i, text: i + len(text), i, shared) for i in range(count)}
-    specs = RunSpecs(nodes, shares=False)
-    for key, node in nodes.items():
-        header, buffers = specs.encode(key, node)
+    for key, (header, buffers) in zip(nodes, RunSpecs(nodes, shares=False)):
         texts = [value for _, value, _ in pickletools.genops(header["pickled-obj"]) if isinstance(value, str)]
         assert not [text for text in texts if text.startswith(("gdask.", "gdask_"))]
-        assert pickle.loads(header["pickled-obj"], buffers=buffers)() == key[1] + 1000
+        assert pickle.loads(header["pickled-obj"], buffers=buffers)() == key[1] + length
 
 
 def test_current_task_fields():

@@ -432,6 +432,25 @@ def test_graph_shared_objects_sent_once(client: gdask.Client, cluster: gdask.Loc
         assert other.compute(blocks + 1).result().tolist() == list(range(2, 42))
 
 
+def test_sweep_sends_each_large_object_once(client: gdask.Client, cluster: gdask.LocalCluster, sent: Sent) -> None:
+    folds = [numpy.full(25_000, n) for n in range(3)]
+    models = [{"name": str(n) * 200_000, "calls": []} for n in range(3)]
+
+    def score(fold: Any, *, model: dict[str, Any]) -> Any:
+        fold += 1  # each task has its own copies
+        model["calls"].append(int(fold[0]))
+        return model["name"][0], model["calls"]
+
+    calls = [dask.delayed(score)(fold, model=model) for fold in folds for model in models]
+    expected = [(str(model), [fold + 1]) for fold in range(3) for model in range(3)]
+    futures = client.compute(calls)
+    assert client.gather(futures) == expected
+    assert sum(size_of(task["run_spec"].header, task["run_spec"].frames) for task in sent.graphs[0]["gdask_tasks"]) < 6.2 * 200_000
+
+    with distributed.Client(cluster, set_as_default=False) as other:  # through the graph reader
+        assert other.gather(other.compute([dask.delayed(score)(fold, model=model) for fold in folds for model in models])) == expected
+
+
 def test_pickle_error_matches_dask(client: gdask.Client, cluster: gdask.LocalCluster) -> None:
     with distributed.Client(cluster, set_as_default=False) as other, socket.socket() as unsendable:
         errors = []
