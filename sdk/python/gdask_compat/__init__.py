@@ -16,6 +16,7 @@ import inspect
 import multiprocessing
 import sys
 import threading
+import types
 import warnings
 from collections.abc import Iterable
 from typing import Any
@@ -129,14 +130,17 @@ def find(owner: str) -> Any:
 
 def _difference(owner: str, name: str, parameters: str | None) -> str:
     module = module_of(owner)
-    if module not in sys.modules and module in MODULES.split() and is_tested_code():  # importing is slow, and nothing has patched it
+    if module not in sys.modules and _is_tested_module(module):  # importing is slow, and nothing has patched it
         return ""
 
     try:
         found = find(owner)
         if parameters is None:
             return "" if hasattr(found, name) or _is_instance_attribute(found, name) else "is missing"
-        signature = inspect.signature(getattr(found, name))
+        function = getattr(found, name)
+        if _is_tested_function(function, module):  # inspect.signature is slow
+            return ""
+        signature = inspect.signature(function)
     except (ImportError, AttributeError):
         return "is missing"
     except (TypeError, ValueError):
@@ -148,10 +152,20 @@ def _difference(owner: str, name: str, parameters: str | None) -> str:
     return "" if actual == expected else f"takes ({', '.join(actual)}) instead of ({', '.join(expected)})"
 
 
+def _is_tested_module(module: str) -> bool:
+    return f"\n{module}\n" in MODULES and is_tested_code()
+
+
+def _is_tested_function(function: Any, module: str) -> bool:
+    """Return whether a function comes from the file of a tested release, and not from a library that patches Dask."""
+    return getattr(function, "__globals__", {}).get("__name__") == module and _is_tested_module(module)
+
+
 def _is_instance_attribute(owner: Any, name: str) -> bool:
     """Return whether a class declares an attribute or its methods use it, without creating an instance."""
     for cls in getattr(owner, "__mro__", ()):
-        functions = (inspect.unwrap(member) for member in vars(cls).values() if inspect.isfunction(member))
+        members = (member for member in vars(cls).values() if isinstance(member, types.FunctionType))
+        functions = (inspect.unwrap(member) if member.__dict__ else member for member in members)  # unwrap is slow
         if name in getattr(cls, "__dataclass_fields__", ()) or any(name in function.__code__.co_names for function in functions):
             return True
     return False

@@ -18,6 +18,7 @@ To support a new release, add it to tests/unit/fingerprinting.py, raise NEWEST a
 
 from __future__ import annotations
 
+import functools
 import re
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -346,6 +347,7 @@ def parse_names(text: str) -> Iterator[tuple[str, str, str | None]]:
             yield owner, match[1], match[2]
 
 
+@functools.cache
 def module_of(owner: str) -> str:
     """Return the module of an owner, which is a class if its last component is capitalized."""
     module, _, name = owner.rpartition(".")

@@ -136,7 +136,10 @@ def add_parameter(patch: pytest.MonkeyPatch, owner: Any, name: str) -> None:
     patch.setattr(owner, name, changed)
 
 
-def test_installed_release_enables_all_parts() -> None:
+def test_installed_release_enables_all_parts(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert check(PARTS) == (set(), [])
+
+    monkeypatch.setattr(gdask_compat, "_is_tested_module", lambda module: False)  # so that every name in the table is checked
     assert check(PARTS) == (set(), [])
 
 
