@@ -51,6 +51,10 @@ func (c *WorkerClasses) StartWorker(
 		}
 	}
 
+	if c.needsProgramID(plugin) {
+		program.PrepareSelf()
+	}
+
 	if err := c.beginStart(); err != nil {
 		return nil, err
 	}
@@ -97,6 +101,12 @@ func (c *WorkerClasses) StartWorker(
 	c.workers = append(c.workers, w)
 	c.enforceLifetime(w, end) //nolint:contextcheck // bound to the worker's lifetime
 	return w, nil
+}
+
+// needsProgramID reports whether a plugin's workers wait for the hash of this executable. Workers
+// for Python rarely need it, and hashing can take half as long as the rest of their startup.
+func (c *WorkerClasses) needsProgramID(plugin catalog.Entry) bool {
+	return plugin.Builtin && !c.hasPythonProcess(plugin)
 }
 
 func hasExited(w worker.Handle) bool {
@@ -245,7 +255,10 @@ func (c *WorkerClasses) launchWorker(
 	defer cancel()
 
 	if plugin.Builtin && spec.Script == nil { // same executable, so the child need not read it again
-		o.Program, _ = program.Self()
+		if c.needsProgramID(plugin) {
+			_, _ = program.Self()
+		}
+		o.Program = program.KnownSelf()
 	}
 
 	w, err := workerplugin.StartWorker(ctx, p, o)

@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/cmd/gdask/bench"
 	"github.com/gdask/gdask/cmd/gdask/flagvalue"
 	"github.com/gdask/gdask/sdk/helper/textutil"
+	"github.com/gdask/gdask/sdk/program"
 )
 
 func (a *app) benchCommand() *cobra.Command {
@@ -38,6 +39,8 @@ func (a *app) benchCommand() *cobra.Command {
 			if err := checkTargetFlags(cmd, args, o.Scale, threads); err != nil {
 				return err
 			}
+
+			program.PrepareSelf() // keeps the hashing out of the first measurement
 
 			var err error
 			if o.Sizes, err = parseSizes(sizes); err != nil {

@@ -28,6 +28,7 @@ const (
 // re-executing this binary.
 func main() {
 	registerFunctions()
+	gdask.DeferProgramID()
 	cluster.Main(func(ctx context.Context) error {
 		os.Exit(run(ctx, os.Args[1:], os.Environ(), os.Stdout, os.Stderr))
 		return nil

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/gdask/gdask/sdk/helper/process"
@@ -57,7 +58,9 @@ func Main(run func(ctx context.Context) error) {
 		err = errors.New("gdask: this program is configured as a plugin but calls gdask.Main; call cluster.Main instead, " +
 			"which includes a worker class")
 	default:
-		program.PrepareSelf()
+		if !programIDDeferred.Load() {
+			program.PrepareSelf()
+		}
 		ctx, stop := interruptible()
 		err = run(ctx)
 		openClients.reportRefusedCalls()
@@ -69,6 +72,12 @@ func Main(run func(ctx context.Context) error) {
 		os.Exit(1) //nolint:forbidigo // Main acts as the program's main function
 	}
 }
+
+var programIDDeferred atomic.Bool
+
+// DeferProgramID keeps [Main] from hashing the executable in advance. Call it before Main in a
+// program that rarely submits or runs its own functions, such as the gdask command.
+func DeferProgramID() { programIDDeferred.Store(true) }
 
 // serveFunctions runs functions for the worker that started this process. Interrupts and
 // SIGHUP are left to the worker, which stops this process when it exits.

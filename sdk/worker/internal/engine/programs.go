@@ -120,7 +120,12 @@ func (w *Worker) closePrograms() {
 func (w *Worker) otherProgram(request wire.Opaque) (id string, other bool) {
 	field, _ := request.Field(hook.ProgramField)
 	id = field.Text()
-	return id, id != "" && id != w.ownProgram()
+	return id, id != "" && !w.isOwnProgram(id)
+}
+
+// isOwnProgram reports whether id is this process's program. It does not hash the executable for Python.
+func (w *Worker) isOwnProgram(id string) bool {
+	return id != PythonHost && id == w.ownProgram()
 }
 
 // ownProgram returns the program ID of this process.

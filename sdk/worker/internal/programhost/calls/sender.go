@@ -83,7 +83,8 @@ func New(e *exec.Executor, s Settings) *Sender {
 
 // NewRun implements exec.Remote.
 func (s *Sender) NewRun(msg *wire.ComputeTask) (*exec.Run, exec.RemoteCall) {
-	if msg.Program == "" || msg.Program == s.settings.Program() {
+	// Python tasks must not wait for the hash of this executable.
+	if msg.Program == "" || (msg.Runtime != exec.RuntimePython && msg.Program == s.settings.Program()) {
 		return nil, nil
 	}
 	c := &call{sender: s} // one allocation for both
