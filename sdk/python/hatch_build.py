@@ -31,6 +31,10 @@ PROCESSORS = {
     ("windows", "amd64"): "amd64", ("windows", "arm64"): "arm64",
 }
 
+# Packages that the command embeds and the wheel does not otherwise install. The wheel holds
+# copies so that their bytecode is cached; see gdask_plugin/bytecode.py.
+EMBEDDED = ("gdask_graph", "gdask_plugin", "gdask_program", "gdask_tasks", "gdask_worker")
+
 # Files that are not needed to build the command. The Python package is added to the
 # sdist separately.
 NOT_BUILT = (
@@ -53,9 +57,17 @@ class CommandHook(BuildHookInterface):  # type: ignore[type-arg]
         command = work / ("gdask.exe" if system == "windows" else "gdask")
         build(system, command)
         build_data.update(pure_python=False, tag=f"py3-none-{tag}", shared_scripts={str(command): command.name})
+        if version != "editable":  # the source tree is on sys.path
+            build_data["force_include"] |= embedded_copies()
 
     def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
         self.temporary.cleanup()
+
+
+def embedded_copies() -> dict[str, str]:
+    """Return the source files of the embedded packages, mapped to their paths in the wheel."""
+    files = (file for package in EMBEDDED for file in sorted((MODULE / "sdk" / "python" / package).glob("*.py")))
+    return {str(file): f"gdask/_embedded/{file.parent.name}/{file.name}" for file in files}
 
 
 def git(*arguments: str) -> str:

@@ -128,8 +128,9 @@ const importInProgram = `import os, sys
 
 if (here := os.path.dirname(__file__)) not in sys.path:
     sys.path.insert(0, here)
-from gdask_plugin import parentprogram
+from gdask_plugin import bytecode, parentprogram
 
+bytecode.use_installed(here)
 with parentprogram.own_modules_first():
     `
 

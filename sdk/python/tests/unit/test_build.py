@@ -95,7 +95,7 @@ echo "$GOOS/$GOARCH" > "$2"
     with zipfile.ZipFile(wheel) as archive:
         files = {re.sub(r"^gdask-[^/]*\.", "", name): archive.read(name) for name in archive.namelist()}
     assert files["data/scripts/gdask.exe"] == b"windows/amd64\n"
-    assert "gdask/windows.py" in files
+    assert {"gdask/windows.py", "gdask/_embedded/gdask_tasks/host.py"} <= set(files)
 
     requirements = [Requirement(text) for text in email.message_from_bytes(files["dist-info/METADATA"]).get_all("Requires-Dist")]
     for platform, more in (("win32", set()), ("linux", {"grpcio"}), ("darwin", {"grpcio"})):

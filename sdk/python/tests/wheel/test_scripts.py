@@ -92,3 +92,26 @@ def test_script_killed_cleans_up(tmp_path: Path, end: int) -> None:
     until(lambda: not any(map(runs, started)), what="the end of all processes")
     if end == signal.SIGINT:
         assert not list((tmp_path / "files").rglob("worker-*"))
+
+
+STARTS = """
+import os, sys
+from gdask import Client
+
+def compiled_again():
+    names = ("gdask_compat", "gdask_program.host", "gdask_tasks.host", "gdask_token", "gdask_worker.changes")
+    return [name for name in names if os.path.exists(sys.modules[name].__cached__)]
+
+if __name__ == "__main__":
+    with Client(n_workers=2, dashboard_address=None) as client:
+        large = client.submit(bytes, 2 << 20, workers=[0])
+        assert client.submit(len, large, workers=[1]).result() == 2 << 20
+        print(client.submit(compiled_again).result())
+"""
+
+
+def test_start_neither_compiles_nor_hashes(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    done = run(tmp_path, STARTS)
+    assert done.stdout == "[]\n", done.stderr
+    assert not (tmp_path / "gdask" / "hashes").exists()
