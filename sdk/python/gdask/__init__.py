@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import importlib
 import importlib.util
+from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, Any
 
 from gdask.generated import SearchPath
@@ -53,6 +54,7 @@ _MODULES = {
     "patch_dask": "gdask.patch",
     "unpatch_dask": "gdask.patch",
 }
+_WITHOUT_DASK = ("gdask.commandtasks", "gdask.customclass", "gdask.patch")
 
 
 def __getattr__(name: str) -> Any:
@@ -61,8 +63,11 @@ def __getattr__(name: str) -> Any:
         value = _version()
     elif name == "__all__":
         value = sorted({*_MODULES, *_distributed_names()})
+    elif _MODULES.get(name) in _WITHOUT_DASK:
+        value = getattr(importlib.import_module(_MODULES[name]), name)
     elif name in _MODULES:
-        value = getattr(importlib.import_module(_module_of(name)), name)
+        with _importing_dask():
+            value = getattr(importlib.import_module(_module_of(name)), name)
     elif _is_distributed_name(name):
         value = getattr(importlib.import_module("distributed"), name)
     else:
@@ -70,6 +75,14 @@ def __getattr__(name: str) -> Any:
 
     globals()[name] = value
     return value
+
+
+def _importing_dask() -> AbstractContextManager[None]:
+    try:
+        from gdask_compat.imports import fast
+    except ImportError:  # in a worker plugin of an earlier release, which brings its own gdask_compat
+        return nullcontext()
+    return fast()
 
 
 def _module_of(name: str) -> str:
@@ -90,13 +103,17 @@ def _is_distributed_name(name: str) -> bool:
     # `from gdask import x` asks for the attribute before it imports the submodule x.
     if name.startswith("_") or not name.isidentifier() or importlib.util.find_spec(f"{__name__}.{name}"):
         return False
-    return bool(importlib.util.find_spec("distributed")) and hasattr(importlib.import_module("distributed"), name)
+    if not importlib.util.find_spec("distributed"):
+        return False
+    with _importing_dask():
+        return hasattr(importlib.import_module("distributed"), name)
 
 
 def _distributed_names() -> list[str]:
     if not importlib.util.find_spec("distributed"):
         return []
-    distributed = importlib.import_module("distributed")
+    with _importing_dask():
+        distributed = importlib.import_module("distributed")
     return getattr(distributed, "__all__", None) or [name for name in dir(distributed) if _is_distributed_name(name)]
 
 

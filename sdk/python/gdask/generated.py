@@ -13,5 +13,8 @@ class SearchPath(list[str]):
     """The package's `__path__`, including directories added to `sys.path` after gdask was imported."""
 
     def __iter__(self) -> Iterator[str]:
-        self[:] = pkgutil.extend_path(self[:], "gdask")
-        return super().__iter__()
+        known = self[:]
+        yield from known  # the import of one of the package's own modules stops here, before the slow search
+
+        self[:] = pkgutil.extend_path(known, "gdask")
+        yield from self[len(known) :]

@@ -183,4 +183,5 @@ def _worker_class(given: dict[str, Any]) -> type:
 def _keywords() -> set[str]:
     """Return the keyword arguments that LocalCluster accepts or forwards to its workers."""
     classes = [distributed.LocalCluster, *distributed.Nanny.__mro__, *distributed.Worker.__mro__]
-    return {name for cls in classes if cls is not object for name in inspect.signature(cls).parameters} | pythonoptions.KEYWORDS
+    signatures = [inspect.signature(cls) for cls in classes if inspect.isfunction(vars(cls).get("__init__"))]  # others are slow to inspect
+    return {name for signature in signatures for name in signature.parameters} | pythonoptions.KEYWORDS

@@ -46,10 +46,11 @@ def main() -> None:
     orphans.kill_at_exit()
     if program := localprogram.find():
         forks.call(program.apply)
-    import gdask_compat
+    import gdask_compat.imports
 
     try:
-        gdask_compat.require("python workers", "To use Dask's workers, pass --worker-class=dask.")  # imports Dask, which is slow
+        with gdask_compat.imports.fast():
+            gdask_compat.require("python workers", "To use Dask's workers, pass --worker-class=dask.")  # imports Dask, which is slow
     except ImportError as e:
         sys.exit(str(e))
     from . import host

@@ -11,6 +11,7 @@ import os
 import sys
 from typing import TYPE_CHECKING, Any
 
+from gdask_compat import imports
 from gdask_plugin import parentprogram
 from gdask_program.logs import WorkerFormat
 
@@ -38,7 +39,8 @@ class LocalProgram:
 
         try:
             self.import_main()
-            self.parent.take_config()
+            with imports.fast():
+                self.parent.take_config()  # imports Dask, unless the main module has
         except BaseException:
             os.dup2(self.log.fileno(), 2)  # lets the worker report why it failed to start
             raise
