@@ -19,6 +19,9 @@ func (m *Machine) returnReadyTasks() {
 	for _, c := range m.slots.constrained {
 		m.returnTasksOf(&c.queue)
 	}
+	for _, h := range m.passing.held {
+		m.returnTasksOf(&h.queue)
+	}
 }
 
 func (m *Machine) returnTasksOf(q *taskQueue) {

@@ -123,6 +123,9 @@ func (m *Machine) startTasks() {
 		m.out.Rejoined = append(m.out.Rejoined, t.Key)
 	}
 
+	// Once a task that needs resources is refused, others must not take those resources.
+	offerResources := len(m.slots.constrained) > 0
+
 	for !m.paused && !m.blocked && !m.offline {
 		// Nothing is prefetched while a task uses several slots. The executor counts one slot
 		// per task, so it would start the prefetched task on one of that task's threads.
@@ -132,10 +135,13 @@ func (m *Machine) startTasks() {
 			return
 		}
 
-		t := m.slots.ready.first()
+		t := m.firstReady()
 		var from *resourceQueue
-		if len(m.slots.constrained) > 0 {
+		if offerResources {
 			t, from = m.bestConstrained(t)
+		}
+		if t == nil && !m.passing.open {
+			m.unblock()
 		}
 		if t == nil || m.outcomes.shouldDelay(t) {
 			return
@@ -149,7 +155,11 @@ func (m *Machine) startTasks() {
 			continue
 		}
 		if !m.admit(t) {
-			return
+			if !m.lookPast(t) {
+				return
+			}
+			offerResources = offerResources && from == nil
+			continue
 		}
 
 		t.queue.remove(t)

@@ -11,4 +11,5 @@
 //     succeeds. Otherwise the task is rerun.
 //   - Tasks may have a timeout. A function that ignores it is tracked as an [Overdue].
 //   - A task starts only after room was made for the memory that its prefix needed before.
+//     While it waits for that, less urgent tasks that fit may pass it.
 package state

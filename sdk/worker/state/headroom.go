@@ -28,12 +28,14 @@ const (
 	guessTimeout = time.Second
 )
 
-// A stall is a period in which work is held back and no task finishes.
+// A stall is a period in which work is held back and no task finishes, except for those
+// that passed it.
 type stall struct {
 	active       bool
 	since        time.Duration
 	cpu          time.Duration
 	process      int64
+	collectedAt  time.Duration
 	guessExpired bool // guessTimeout has passed
 	expired      bool // the next task starts without waiting for running tasks
 }
@@ -72,9 +74,14 @@ func (m *Machine) measure(e *MemorySample, pending int64) {
 		mem.unmanaged = e.Process - m.resident() - pending
 		mem.freesAtOnce = e.FreesAtOnce || m.config.Memory.FreesAtOnce
 
-		if !mem.sampled || e.Collected > 0 || mem.unmanaged < mem.baseline {
+		if !mem.sampled || mem.unmanaged < mem.baseline {
 			mem.sampled = true
 			mem.baseline = max(mem.unmanaged, 0) // views make values look larger than the process
+		}
+
+		// What running tasks hold survives a collection, but may be garbage later.
+		if e.Collected > 0 {
+			mem.baseline = max(mem.baseline, mem.unmanaged-mem.reserved)
 		}
 	}
 
@@ -82,7 +89,7 @@ func (m *Machine) measure(e *MemorySample, pending int64) {
 	mem.sampleRequested = false
 
 	switch s := &mem.stall; {
-	case !mem.holding:
+	case !mem.holding && !mem.isPassing():
 		*s = stall{}
 	case !s.active || e.Process > s.process+m.config.Memory.Limit/runningShare:
 		*s = stall{active: true, since: e.Now, cpu: e.CPU, process: e.Process}
@@ -95,8 +102,24 @@ func (m *Machine) measure(e *MemorySample, pending int64) {
 
 	if mem.stall.guessExpired {
 		for i := range mem.runs {
-			mem.reserve(&mem.runs[i], mem.runs[i].proven)
+			if r := &mem.runs[i]; r.passed == notPassed {
+				mem.reserve(r, r.proven)
+			}
 		}
+	}
+}
+
+// collectIfStalled orders a collection now and then while work waits for long tasks. What
+// they have freed looks as if it were in use until their allocator returns it.
+func (m *Machine) collectIfStalled() {
+	mem := &m.memory
+	s := &mem.stall
+	if !s.active || mem.alone > 0 || mem.reserved < m.config.Memory.Limit/runningShare {
+		return
+	}
+
+	if mem.now-max(s.since, s.collectedAt) >= settleTime && m.requestGC() {
+		s.collectedAt = mem.now
 	}
 }
 
@@ -106,11 +129,7 @@ func (m *Machine) expected() int64 {
 	mem := &m.memory
 	unmanaged := mem.unmanaged
 	if mem.reserved > 0 {
-		before := unmanaged
-		for i := range mem.runs {
-			before = min(before, mem.runs[i].unmanaged)
-		}
-		unmanaged = max(unmanaged, before+mem.reserved)
+		unmanaged = max(unmanaged, mem.unmanagedBeforeRuns()+mem.reserved)
 	}
 	return unmanaged + m.resident() + m.copies.inFlightBytes
 }
@@ -138,7 +157,7 @@ func (m *Machine) releases(garbage int64, urgent bool) bool {
 }
 
 // admit reports whether t may start now, and if so reserves its memory. Otherwise it starts
-// to make room, and no other task may start before t.
+// to make room, and other tasks may start before t only if lookPast says so.
 func (m *Machine) admit(t *Task) bool {
 	mem := &m.memory
 	if m.config.Memory.Limit <= 0 {
@@ -151,9 +170,22 @@ func (m *Machine) admit(t *Task) bool {
 		return false
 	}
 
+	if m.passing.open && !m.mayPass(&r) {
+		return false
+	}
+
 	significant := r.need >= large || r.alone || (r.probe && mem.reserved >= large)
 	if significant && m.taskWaits(&r) {
 		return false
+	}
+
+	// The blocked task starts without room once waiting cannot help. Those that pass it never do.
+	if _, _, hard := m.config.Memory.thresholds(); significant && m.passing.open && m.expected()+r.need > hard {
+		return false
+	}
+
+	if !m.passing.open && !t.priority.less(&m.passing.blocked) {
+		m.unblock()
 	}
 
 	mem.stall.expired = false
@@ -302,8 +334,12 @@ func (m *Machine) shouldDelayFetch(d *Task) bool {
 		return false
 	}
 
-	next := m.slots.ready.first()
-	if mem.reclaiming || (next != nil && !d.priority.less(&next.priority)) {
+	next := m.firstReady()
+	isForNext := next == nil || d.priority.less(&next.priority)
+	if m.passing.open {
+		isForNext = d.priority.less(&m.passing.blocked)
+	}
+	if (mem.reclaiming || !isForNext) && !m.fetchMayPass(d) {
 		return true
 	}
 	if m.needsHeadroom(d.Nbytes, 0, nil) {

@@ -88,6 +88,7 @@ type Machine struct {
 	slots      slots
 	copies     copies
 	memory     memory
+	passing    passing
 	outcomes   outcomes
 	stats      Stats
 	log        ring.Ring[Transition]
@@ -196,6 +197,9 @@ func (m *Machine) Stats() Stats {
 
 	for _, c := range m.slots.constrained {
 		s.Ready += c.queue.len()
+	}
+	for _, h := range m.passing.held {
+		s.Ready += h.queue.len()
 	}
 	return s
 }
@@ -350,6 +354,7 @@ func (m *Machine) Schedule() {
 	m.stimulus = "schedule"
 	m.memory.holding = false
 	m.memory.reclaiming = false
+	m.passing.reset()
 
 	if m.blocked {
 		m.returnReadyTasks()

@@ -46,6 +46,7 @@ type estimate struct {
 	probing  bool  // a probe is running
 	running  int
 	lastUse  int64 // Unix nanoseconds
+	peakTimes
 }
 
 // needFor returns the expected need of a task whose inputs have the given total size.
@@ -82,6 +83,8 @@ type run struct {
 	alone    bool  // nothing else may start
 	probe    bool
 	measured bool // at least one sample was taken during the run
+	passed   passKind
+	usage
 
 	// The memory of the process when the run started.
 	start     int64
@@ -143,6 +146,7 @@ func (m *Machine) estimateFor(t *Task) *estimate {
 func (m *Machine) planRun(t *Task) run {
 	r := run{task: t, estimate: m.estimateFor(t), alone: t.Msg.Memory >= m.config.Memory.Limit}
 	r.probe = !r.estimate.known
+	r.requested = t.Msg.Memory
 
 	for _, d := range t.Deps {
 		r.inputs += d.Nbytes
@@ -232,6 +236,10 @@ func (m *Machine) untrackSeceded(t *Task) {
 func (m *Machine) observeRuns(peak int64) {
 	mem := &m.memory
 	concurrency := int64(min(len(mem.runs), m.config.NThreads))
+	used := max(peak-(mem.process-mem.unmanaged)-mem.unmanagedBeforeRuns(), 0)
+	m.measurePassing(peak)
+	m.restoreReservations(used)
+
 	reserved := mem.reserved
 	for i := range mem.runs {
 		r := &mem.runs[i]
@@ -242,12 +250,17 @@ func (m *Machine) observeRuns(peak int64) {
 		// At a run's first sample, the growth may predate the run.
 		if r.measured {
 			arrived := mem.arrived - r.arrived
-			m.raiseEstimate(r, r.peak-r.start-arrived)
+			need := m.raiseEstimate(r, r.peak-r.start-arrived)
+			mem.raiseReservation(r, need, used)
 		}
 		if r.probe {
 			m.observeProbe(r)
 		}
-		r.measured = true
+	}
+
+	m.lowerReservations(used)
+	for i := range mem.runs {
+		mem.runs[i].measured = true
 	}
 }
 
@@ -266,9 +279,9 @@ func (m *Machine) observeProbe(r *run) {
 	}
 }
 
-// raiseEstimate accounts for growth of the process during r. Concurrent runs share
-// whatever their estimates do not explain.
-func (m *Machine) raiseEstimate(r *run, growth int64) {
+// raiseEstimate accounts for growth of the process during r, and returns r's part of it.
+// Concurrent runs share whatever their estimates do not explain.
+func (m *Machine) raiseEstimate(r *run, growth int64) int64 {
 	e := r.estimate
 	need := growth
 	if r.concurrency > 1 {
@@ -277,7 +290,7 @@ func (m *Machine) raiseEstimate(r *run, growth int64) {
 		case excess > 0:
 			need = expected + excess/r.concurrency
 		case e.finished > 1 && r.inputs <= e.inputs:
-			return
+			return 0
 		default:
 			// The estimates are guesses or lower bounds, so split the growth in proportion to them.
 			need = int64(float64(growth) * float64(r.need) / float64(max(r.need+r.othersNeed, 1)))
@@ -288,10 +301,7 @@ func (m *Machine) raiseEstimate(r *run, growth int64) {
 		e.need = need
 		e.inputs = max(e.inputs, r.inputs)
 	}
-	if need >= large {
-		r.proven = max(r.proven, need)
-		m.memory.reserve(r, max(r.need, need))
-	}
+	return need
 }
 
 func (n *needs) reserve(r *run, need int64) {
@@ -305,8 +315,10 @@ func (m *Machine) learn(t *Task, done *Done) {
 	mem := &m.memory
 	result := done.Nbytes
 	mem.dirty = true
-	mem.stall = stall{}
 	mem.finished++
+	if t.run == 0 || mem.runs[t.run-1].passed == notPassed {
+		mem.stall = stall{}
+	}
 
 	if done.Memory != nil {
 		pending := result
@@ -350,6 +362,10 @@ func (m *Machine) learnFromPeak(r *run, done *Done) {
 	e := r.estimate
 	e.long = true
 
+	if r.passed != notPassed && e.finished == 1 {
+		m.passing.mostPassing = m.config.Memory.Limit // it may have left anything behind
+	}
+
 	rise := r.peak - r.start
 	fall := r.peak - done.Memory.Process + done.Nbytes
 	reused := r.garbage + mem.freed - r.freed // the result may also be a view, which takes no memory
@@ -362,7 +378,9 @@ func (m *Machine) learnFromPeak(r *run, done *Done) {
 	growth := max(rise-arrived, min(least, rise+reused))
 	m.raiseEstimate(r, growth)
 
-	if done.Failure == nil {
+	// Overlapping runs reuse each other's memory, which hides their need. If that made them look
+	// insignificant, they could pass a blocked task forever.
+	if done.Failure == nil && r.passed == notPassed {
 		most := min(max(rise, fall)+r.garbage, rise+reused)
 
 		// The first runs also pay for imports, so the estimate falls faster then.

@@ -136,6 +136,7 @@ func (m *Machine) sampleMemory(e *MemorySample) {
 	m.measure(e, 0)
 
 	if e.Collected > 0 {
+		m.forgetFinishedRuns()
 		mem.collecting = false
 		mem.collectedSinceWrite = true
 		mem.nextCollection = e.Now + max(collectionShare*e.Collected, minCollectionInterval)
@@ -149,6 +150,7 @@ func (m *Machine) sampleMemory(e *MemorySample) {
 	m.pauseOrResume(e)
 	m.spillForProcess(e)
 	m.spillToTarget()
+	m.collectIfStalled()
 
 	if mem.awaited > 0 {
 		m.spillBytes(1, nil) // only a write can show that the disk has room again

@@ -27,13 +27,77 @@ type process struct {
 	written int64 // bytes of spills[0]
 	collect bool
 	most    int // tasks that ran at once
+
+	submitted int
 }
 
 type simulatedTask struct {
-	key                     wire.Key
-	need, result, allocated int64
-	steps                   int // after it has reached its peak
+	key               wire.Key
+	phases            []phase
+	result, allocated int64
+	started           bool
 }
+
+// A phase is a period in which a task holds a constant amount of memory.
+type phase struct {
+	bytes int64
+	steps int // after it has allocated them
+}
+
+func holding(mebibytes int64, d time.Duration) phase {
+	return phase{bytes: mebibytes * mib, steps: int(d / stepTime)}
+}
+
+const stepTime = 10 * time.Millisecond
+
+func newProcess(t *testing.T, threads int, keeps bool) *process {
+	p := &process{t: t, m: New(Config{NThreads: threads, Memory: limitsOf(1000 * mib)}), keeps: keeps, status: "running"}
+	p.tasks = make(map[wire.Key]*simulatedTask)
+	p.apply(p.sample())
+	return p
+}
+
+// submit assigns a task with a new key, which is less urgent than all earlier ones.
+func (p *process) submit(prefix string, phases ...phase) *simulatedTask {
+	p.submitted++
+	c := named(fmt.Sprint(prefix, "-", p.submitted))
+	t := &simulatedTask{key: c.Key, phases: slices.Clone(phases)}
+	p.tasks[c.Key] = t
+	p.apply(c)
+	return t
+}
+
+// runUntil advances until done reports true, and fails the test if that takes longer than limit.
+func (p *process) runUntil(what string, limit time.Duration, done func() bool) {
+	p.t.Helper()
+
+	for deadline := p.now + limit; !done(); p.step() {
+		if p.now > deadline {
+			p.t.Fatalf("waited more than %v for %s", limit, what)
+		}
+	}
+}
+
+func (p *process) runFor(d time.Duration) {
+	for range d / stepTime {
+		p.step()
+	}
+}
+
+func (p *process) finishAll() {
+	p.t.Helper()
+	p.runUntil("all tasks to finish", 10*time.Minute, func() bool { return len(p.tasks) == 0 })
+}
+
+// teach runs one task, so that its prefix has an estimate.
+func (p *process) teach(prefix string, phases ...phase) {
+	p.submit(prefix, phases...)
+	p.finishAll()
+	p.collect = true
+	p.step()
+}
+
+func (t *simulatedTask) hasStarted() bool { return t.started }
 
 func (p *process) size() int64 {
 	size := 120*mib + p.values + p.free
@@ -59,6 +123,7 @@ func (p *process) apply(e Event) {
 	p.m.SetNow(int64(p.now))
 	o := apply(p.t, p.m, e)
 	for _, t := range o.Execute {
+		p.tasks[t.Key].started = true
 		p.running = append(p.running, p.tasks[t.Key])
 	}
 
@@ -73,7 +138,7 @@ func (p *process) apply(e Event) {
 }
 
 func (p *process) step() {
-	p.now += 10 * time.Millisecond
+	p.now += stepTime
 
 	if p.collect {
 		p.collect = false
@@ -105,9 +170,11 @@ func (p *process) step() {
 }
 
 func (p *process) advance(t *simulatedTask) {
-	more := min(t.need-t.allocated, 40*mib)
-	t.allocated = t.allocated + more
-	p.free = max(p.free-more, 0)
+	current := &t.phases[0]
+	more := min(current.bytes-t.allocated, 40*mib)
+	t.allocated += more
+	p.free = max(p.free-max(more, 0), 0)
+	p.release(max(-more, 0))
 
 	p.peak = max(p.peak, p.size())
 	if p.peak > 950*mib {
@@ -118,14 +185,19 @@ func (p *process) advance(t *simulatedTask) {
 		return
 	}
 
-	t.steps--
-	if t.steps > 0 {
+	current.steps--
+	if current.steps > 0 {
+		return
+	}
+
+	t.phases = t.phases[1:]
+	if len(t.phases) > 0 {
 		return
 	}
 
 	p.running = slices.DeleteFunc(p.running, func(other *simulatedTask) bool { return other == t })
 	p.values += t.result
-	p.release(t.need - t.result)
+	p.release(t.allocated - t.result)
 	delete(p.tasks, t.key)
 	p.apply(&Done{Key: t.key, Data: 1, Nbytes: t.result, Memory: p.sample()})
 }
@@ -135,28 +207,15 @@ func runJob(t *testing.T, seed uint64, threads int, need int64) *process {
 	t.Helper()
 
 	rng := rand.New(rand.NewPCG(seed, 3))
-	p := &process{t: t, m: New(Config{NThreads: threads, Memory: limitsOf(1000 * mib)}), keeps: seed%2 == 0, status: "running"}
-	p.tasks = make(map[wire.Key]*simulatedTask)
-	p.apply(p.sample())
+	p := newProcess(t, threads, seed%2 == 0)
 
-	for i := range 40 {
-		c := named(fmt.Sprint("job-", i))
-		p.tasks[c.Key] = &simulatedTask{
-			key:    c.Key,
-			need:   need - rng.Int64N(need/10),
-			result: rng.Int64N(need / 2),
-			steps:  1 + rng.IntN(30),
-		}
-		p.apply(c)
+	for range 40 {
+		bytes := need - rng.Int64N(need/10)
+		result := rng.Int64N(need / 2)
+		p.submit("job", phase{bytes: bytes, steps: 1 + rng.IntN(30)}).result = result
 	}
 
-	for len(p.tasks) > 0 {
-		p.step()
-		if p.now > 5*time.Minute {
-			t.Fatalf("%d tasks never finished", len(p.tasks))
-		}
-	}
-
+	p.finishAll()
 	return p
 }
 
@@ -172,4 +231,42 @@ func TestSimulation_FinishesIfEachTaskFits(t *testing.T) {
 			}
 		}
 	}
+}
+
+// Tasks of several known prefixes arrive in random order. Some reach their peak late, and some
+// keep running long after it.
+func TestSimulation_MixedJobsSurvive(t *testing.T) {
+	for seed := range uint64(40) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			rng := rand.New(rand.NewPCG(seed, 4))
+			p := newProcess(t, 2+rng.IntN(5), seed%2 == 0)
+
+			profiles := make([][]phase, 2+rng.IntN(3))
+			for i := range profiles {
+				profiles[i] = randomProfile(rng)
+				p.teach(fmt.Sprint("kind", i), profiles[i]...)
+			}
+
+			for range 20 {
+				i := rng.IntN(len(profiles))
+				task := p.submit(fmt.Sprint("kind", i), profiles[i]...)
+				task.result = rng.Int64N(profiles[i][len(profiles[i])-1].bytes/4 + 1)
+			}
+			p.finishAll()
+		})
+	}
+}
+
+func randomProfile(rng *rand.Rand) (phases []phase) {
+	if rng.IntN(4) == 0 {
+		phases = append(phases, phase{steps: rng.IntN(500)})
+	}
+
+	peak := []int64{0, 20, 100, 200, 300, 450, 600}[rng.IntN(7)] * mib
+	phases = append(phases, phase{bytes: peak, steps: 1 + rng.IntN(100)})
+
+	if rng.IntN(2) == 0 {
+		phases = append(phases, phase{bytes: rng.Int64N(peak/3 + 1), steps: rng.IntN(1500)})
+	}
+	return phases
 }
