@@ -35,8 +35,6 @@ CHECK_INTERVAL = 0.01  # minimum seconds between checks for freed memory
 CHECK_SHARE = 100  # checking takes at most 1/100 of the time
 RELEASE_SHARE = 20  # releasing takes at most 1/20
 
-YOUNG_OBJECTS = 20_000  # allocations between garbage collections, each of which pauses all threads
-
 _huge_pages = False  # the worker has enabled them for malloc
 
 
@@ -58,13 +56,13 @@ def has_default_thresholds() -> bool:
 
 
 def tune() -> None:
-    """Tune malloc and the garbage collector, unless the user has changed their defaults."""
+    """Tune malloc, unless the user has changed its defaults.
+
+    The garbage collector keeps Python's thresholds. They count objects, and each object in a dead cycle may hold a large array.
+    """
     if (library := allocators.glibc()) and has_default_thresholds():  # Dask's give every block of 128 kB or more fresh pages
         library.mallopt(M_MMAP_THRESHOLD, REUSED)
         library.mallopt(M_TRIM_THRESHOLD, 2 * REUSED)
-    young, *older = gc.get_threshold()
-    if young in (700, 2000):  # Python's defaults
-        gc.set_threshold(YOUNG_OBJECTS, *older)
     gc.freeze()  # imported modules are never collected
 
 

@@ -1,7 +1,9 @@
 """Tests that the process that runs tasks returns the memory that they have freed."""
 
 import ctypes
+import gc
 import os
+import subprocess
 import sys
 
 import cloudpickle
@@ -94,6 +96,11 @@ def test_memory_returned_between_tasks(client):
 
     huge, everything, intact = client.submit(task, pure=False).result(timeout=START)
     assert huge > FREED / 4 and everything > FREED * 3 / 4 and intact
+
+
+def test_cycles_collected_as_in_plain_python(client):
+    plain = subprocess.check_output([sys.executable, "-c", "import gc; print(gc.isenabled(), gc.get_threshold())"], text=True)
+    assert client.submit(lambda: f"{gc.isenabled()} {gc.get_threshold()}").result(timeout=START) == plain.strip()
 
 
 def test_malloc_settings_not_inherited(client):
