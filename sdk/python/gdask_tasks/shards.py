@@ -2,7 +2,8 @@
 
 In Dask's format, the sender splits a partition by worker, and the receiver splits each message again by
 output partition. That suits small shards, which it merges. Large ones are split by output partition at
-the sender, and stay in that form (see shardstore.py) if all workers of the run can read it.
+the sender, and stay in that form (see shardstore.py) if all workers of the run can read it. So do shards
+of any size that Dask's format cannot carry exactly, which are pickled.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ import math
 import pickle
 from collections import defaultdict
 from collections.abc import Hashable, Iterator, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from dask.sizeof import sizeof
 from distributed.shuffle._arrow import _INPUT_PARTITION_ID_COLUMN as INPUT_COLUMN
@@ -31,12 +32,16 @@ from distributed.utils import sync
 
 from gdask_tasks.shardstore import Budget, File, Frames, Segment, Shards, Store, Unreadable, machine
 
+if TYPE_CHECKING:
+    from gdask_tasks import arrowshards, pickledshards
+
 BATCH = 4 << 20  # bytes of shards to send in one batch
 SMALL_SHARD = 32 << 10  # mean size in bytes below which shards are sent in Dask's format
 HANDSHAKE_TIMEOUT = 10.0  # seconds to wait for the other workers to say which format they read; Dask's is used until all have
 
 # Fields in the reply to shuffle_receive
 READS_SEGMENTS = "gdask_segments"  # the value identifies the worker's machine
+READS_PICKLES = "gdask_pickles"  # the worker also reads the segments of pickledshards.py
 UNREADABLE = "gdask_unreadable"  # the worker could not open a file, and needs its content
 
 
@@ -108,19 +113,33 @@ class StoringRun(BatchingRun):
     partitions_of: dict[str, list[Any]]
     store: Store
     machines: dict[str, str]  # of the workers that read segments; "" if they cannot open this process's files
+    reads_pickles: dict[str, bool]  # for the workers that have replied
+    sends_pickles = False
     handshakes: list[asyncio.Task[None]] | None = None
     handshakes_done = False
 
     def all_read_segments(self) -> bool:
         if not self.handshakes_done:
-            sync(self._loop, self.handshake_all)
+            sync(self._loop, self.handshake_all, HANDSHAKE_TIMEOUT)
         return self.machines.keys() >= self.partitions_of.keys()
 
-    async def handshake_all(self) -> None:
+    def may_pickle(self) -> bool:
+        """Return whether to pickle what Dask's format cannot carry.
+
+        The result of the shuffle depends on this, so a slow worker must not change the answer. The wait ends like that
+        for any message: with a reply, with a failed connection, or when the scheduler fails the run.
+        """
+        if not self.sends_pickles:
+            sync(self._loop, self.handshake_all, None)
+            if all(self.reads_pickles.copy().values()):  # `send` asks again if a handshake failed
+                self.sends_pickles = True
+        return self.sends_pickles
+
+    async def handshake_all(self, timeout: float | None) -> None:
         self.raise_if_closed()
         if self.handshakes is None:
             self.handshakes = [asyncio.create_task(self.handshake(address)) for address in self.partitions_of]
-        await asyncio.wait(self.handshakes, timeout=HANDSHAKE_TIMEOUT)
+        await asyncio.wait(self.handshakes, timeout=timeout)
         self.handshakes_done = True
 
     async def handshake(self, address: str) -> None:
@@ -136,6 +155,13 @@ class StoringRun(BatchingRun):
             return {address: (partition_id, self.store.pack(label, own, self.is_local(address))) for address, own in shards.items()}
 
     async def send(self, address: str, shards: list[Any]) -> Any:
+        if shards and self.sends_pickles and not self.reads_pickles.get(address):
+            reply = await self.send(address, [])
+            if reply["status"] != "OK":
+                return reply
+            if READS_PICKLES not in reply:
+                raise RuntimeError(f"{self} pickled its shards while {address} was unreachable, which cannot read them; compute it again")
+
         is_local = self.is_local(address)
         reply = await super().send(address, shards if address == self.local_address else [encode(item, is_local) for item in shards])
         if UNREADABLE in reply:
@@ -143,11 +169,13 @@ class StoringRun(BatchingRun):
             return await self.send(address, shards)
         if READS_SEGMENTS in reply:
             self.machines.setdefault(address, reply[READS_SEGMENTS])
+        if reply["status"] == "OK":
+            self.reads_pickles[address] = READS_PICKLES in reply
         return reply
 
     async def receive(self, data: Any) -> Any:
         try:
-            return {**await super().receive(data), READS_SEGMENTS: machine()}
+            return {**await super().receive(data), READS_SEGMENTS: machine(), READS_PICKLES: True}
         except Unreadable:
             return {"status": "OK", UNREADABLE: True}
 
@@ -233,7 +261,9 @@ class ArrayRun(StoringRun, ArrayRechunkRun):
 
         splits = [axis[i] for axis, i in zip(self.split_axes, partition_id)]
         is_plain = type(data) is numpy.ndarray and not data.dtype.hasobject
-        if not is_plain or data.nbytes < SMALL_SHARD * math.prod(map(len, splits)) or not self.all_read_segments():
+        if not hasattr(data, "base") and self.may_pickle():  # Dask's code fails on such blocks, for example sparse ones
+            data = data.tocsr() if hasattr(data, "tocsr") and data.format not in ("csr", "csc") else data  # others cannot be sliced
+        elif not is_plain or data.nbytes < SMALL_SHARD * math.prod(map(len, splits)) or not self.all_read_segments():
             return super()._shard_partition(data, partition_id)
 
         views: defaultdict[str, list[tuple[Hashable, Any, Any]]] = defaultdict(list)
@@ -242,8 +272,11 @@ class ArrayRun(StoringRun, ArrayRechunkRun):
             views[self.worker_for[output]].append((output, position, data[region]))
 
         def serialize(own: list[tuple[Hashable, Any, Any]]) -> Shards:
-            frames = ((output, pickle_bytelist([(position, numpy.ascontiguousarray(view))])) for output, position, view in own)
-            return Shards(frames, len(own), sum(view.nbytes for _, _, view in own))
+            frames = (
+                (output, pickle_bytelist([(position, numpy.ascontiguousarray(view) if is_plain else view)]))
+                for output, position, view in own
+            )
+            return Shards(frames, len(own), sum(view.nbytes if is_plain else sizeof(view) for _, _, view in own))
 
         return self.pack(partition_id, None, {address: serialize(own) for address, own in views.items()})
 
@@ -260,13 +293,23 @@ class ArrayRun(StoringRun, ArrayRechunkRun):
 
 
 class DataFrameRun(StoringRun, DataFrameShuffleRun):
-    """A DataFrame shuffle whose shards are Arrow streams. Imports are local, because a rechunk needs neither pandas nor Arrow."""
+    """A DataFrame shuffle whose shards are Arrow streams or pickles. Imports are local, because a rechunk needs no pandas."""
 
     keeps_types = True  # column dtypes have survived the Arrow round trip so far
 
     @functools.cached_property
     def empty_output(self) -> Any:
         return self.meta.drop(columns=self.column) if self.drop_column else self.meta
+
+    @functools.cached_property
+    def output_dtypes(self) -> list[Any]:
+        return list(self.empty_output.dtypes)
+
+    @functools.cached_property
+    def template(self) -> arrowshards.Template:
+        from gdask_tasks import arrowshards
+
+        return arrowshards.Template(self.meta, self.column)
 
     @functools.cached_property
     def numpy_columns(self) -> set[Hashable]:
@@ -294,18 +337,17 @@ class DataFrameRun(StoringRun, DataFrameShuffleRun):
 
     def _shard_partition(self, data: Any, partition_id: int, **kwargs: Any) -> dict[str, Any]:
         import numpy
-        import pandas
 
-        from gdask_tasks import arrowshards
+        from gdask_tasks import arrowshards, pickledshards
 
-        # This excludes GPU data frames, and the properties that Dask's code drops.
-        is_plain = type(data) is pandas.DataFrame and len(data) and not data.attrs and data.columns.names == [None]
-        outputs = data[self.column].to_numpy() if is_plain else None
+        outputs = data[self.column].to_numpy() if arrowshards.is_pandas(data) else None
+        if outputs is not None and not len(outputs):
+            return {}
         if outputs is None or outputs.ndim != 1 or outputs.dtype.kind not in "iu" or outputs.min() < 0:
             return super()._shard_partition(data, partition_id, **kwargs)
 
         numbers = self.worker_numbers.take(outputs.astype("intp"), mode="clip")
-        if numbers.min() < 0:  # like Dask, convert only the needed rows, whose values can decide a column's type
+        if numbers.min() < 0:
             needed = numbers >= 0
             data = data[needed]
             outputs = outputs[needed]
@@ -314,33 +356,38 @@ class DataFrameRun(StoringRun, DataFrameShuffleRun):
         if not len(data):
             return {}
 
-        counts = numpy.bincount(outputs.astype("intp"))
-        if arrowshards.estimate_size(data) < SMALL_SHARD * numpy.count_nonzero(counts) or not self.all_read_segments():
-            return self.split_by_worker(data, numbers, partition_id)
-        outputs = outputs.astype(numpy.min_scalar_type(len(counts)))  # NumPy sorts small integers in linear time
-        return self.split_by_output(data, outputs, counts, partition_id)
+        dtypes = arrowshards.dtypes_of(data)
+        fits = self.template.fits(data, dtypes)
+        if not fits and not self.may_pickle():
+            return super()._shard_partition(data, partition_id, **kwargs)
 
-    def split_by_worker(self, data: Any, numbers: Any, partition_id: int) -> dict[str, Any]:
+        counts = numpy.bincount(outputs.astype("intp"))
+        if fits and (arrowshards.estimate_size(data, dtypes) < SMALL_SHARD * numpy.count_nonzero(counts) or not self.all_read_segments()):
+            return self.split_by_worker(data, dtypes, numbers, partition_id)
+
+        outputs = outputs.astype(numpy.min_scalar_type(len(counts)))  # NumPy sorts small integers in linear time
+        if fits:
+            table = self.template.sorted_table(data, dtypes, outputs, self.drop_column)
+            return self.split_by_output(arrowshards.Partition(table, partition_id), counts, partition_id)
+
+        kept = data.drop(columns=self.column) if self.drop_column else data
+        return self.split_by_output(pickledshards.Partition(kept, outputs, partition_id, self.empty_output), counts, partition_id)
+
+    def split_by_worker(self, data: Any, dtypes: list[Any], numbers: Any, partition_id: int) -> dict[str, Any]:
         import numpy
 
         from gdask_tasks import arrowshards
 
-        order = numpy.argsort(numbers, kind="stable")
-        table = arrowshards.to_arrow(data).take(order)
+        table = arrowshards.widen_codes(self.template.sorted_table(data, dtypes, numbers, drop_column=False))
         addresses = self.worker_for.cat.categories
-        starts = numpy.searchsorted(numbers[order], range(len(addresses) + 1))
+        starts = [0, *numpy.bincount(numbers).cumsum()]
         return {
             address: (partition_id, serialize_table(table.slice(start, stop - start)))
             for address, start, stop in zip(addresses, starts, starts[1:])
             if start < stop
         }
 
-    def split_by_output(self, data: Any, outputs: Any, counts: Any, partition_id: int) -> dict[str, Any]:
-        from gdask_tasks import arrowshards
-
-        table = arrowshards.sorted_table(data, outputs, self.column if self.drop_column else None)
-        label = arrowshards.label_of(table, partition_id)
-        table = table.replace_schema_metadata()
+    def split_by_output(self, partition: arrowshards.Partition | pickledshards.Partition, counts: Any, partition_id: int) -> dict[str, Any]:
         addresses = list(self.worker_for.cat.categories)
         counts = counts.tolist()
         slices: defaultdict[str, list[tuple[int, int, int]]] = defaultdict(list)
@@ -348,31 +395,56 @@ class DataFrameRun(StoringRun, DataFrameShuffleRun):
         for output, (count, stop) in enumerate(zip(counts, itertools.accumulate(counts))):
             if count:
                 slices[addresses[self.worker_numbers[output]]].append((output, stop - count, count))
-        row_size = table.get_total_buffer_size() / len(table)
 
         def serialize(own: list[tuple[int, int, int]]) -> Shards:
-            frames = ((output, arrowshards.dump(table.slice(start, count))) for output, start, count in own)
-            return Shards(frames, len(own), int(row_size * sum(count for _, _, count in own)))
+            frames = ((output, partition.dump(start, count)) for output, start, count in own)
+            return Shards(frames, len(own), int(partition.row_size * sum(count for _, _, count in own)))
 
-        return self.pack(partition_id, label, {address: serialize(own) for address, own in slices.items()})
+        return self.pack(partition_id, partition.label, {address: serialize(own) for address, own in slices.items()})
 
     def _get_output_partition(self, partition_id: int, key: Any, **kwargs: Any) -> Any:
+        import numpy
+
+        from gdask_tasks import arrowshards, pickledshards
+
+        stored = self.stored(partition_id)
+        pickled = [(label, view) for label, view in stored if isinstance(label, bytes)]
+        tables = [(label, arrowshards.load(label, view)) for label, view in stored if not isinstance(label, bytes)]
+        if not pickled:
+            return self.join_tables(tables) if tables else self.empty_output.copy()
+
+        parts = pickledshards.load(pickled)
+        if tables:
+            inputs = numpy.concatenate([table[INPUT_COLUMN].to_numpy() for table in to_dask_format(tables)])
+            parts.append(pickledshards.rows_of(self.join_tables(tables), numpy.sort(inputs)))
+        return pickledshards.join(parts, self.empty_output)
+
+    def join_tables(self, shards: list[tuple[Any, Any]]) -> Any:
+        import pyarrow
+
+        from gdask_tasks import arrowshards
+
+        shards = sorted(shards, key=lambda shard: shard[0].partition if shard[0] else -1)
+        try:
+            output = self.to_pandas(shards)
+        except pyarrow.ArrowInvalid:  # too many categories; widening all segments in advance would slow down the rest
+            output = self.to_pandas([(label, arrowshards.widen_codes(table)) for label, table in shards])
+
+        arrowshards.restore_strings(output, shards[0][1].schema.metadata or {})
+        return output
+
+    def to_pandas(self, shards: list[tuple[Any, Any]]) -> Any:
         from dask.dataframe.dispatch import from_pyarrow_table_dispatch
 
         from gdask_tasks import arrowshards
 
-        shards = [(label, arrowshards.load(label, view)) for label, view in self.stored(partition_id)]
-        if not shards:
-            return self.empty_output.copy()
-
-        shards.sort(key=lambda shard: shard[0].partition if shard[0] else -1)
         if self.keeps_types:
             if all(label for label, _ in shards):
                 ordered = arrowshards.detach(concat_tables([table for _, table in shards]), self.numpy_columns)
             else:
                 ordered = concat_tables(to_dask_format(shards)).sort_by(INPUT_COLUMN).drop([INPUT_COLUMN])
             output = from_pyarrow_table_dispatch(self.empty_output, ordered, use_threads=False)
-            if arrowshards.has_types(output, self.empty_output):
+            if arrowshards.has_types(output, self.empty_output.columns, self.output_dtypes):
                 return output
 
             self.keeps_types = False
@@ -407,3 +479,4 @@ def speed_up(run: Any, directory: str, budget: Budget) -> None:
         if isinstance(run, StoringRun):
             run.store = Store(directory, budget)
             run.machines = {}
+            run.reads_pickles = {}

@@ -181,6 +181,7 @@ class Store:
         self.closed = False
         self.overflowed = False  # from then on large shards bypass memory, where they would only wait to be copied again
         self.labels: list[Hashable] = []
+        self.label_numbers: dict[Hashable, int] = {}  # equal labels are kept once, since they may hold many categories
         self.held: defaultdict[Hashable, list[tuple[int, memoryview]]] = defaultdict(list)  # label number and content, by output
         self.held_bytes = 0
 
@@ -238,8 +239,9 @@ class Store:
             if self.closed:
                 return
 
-            label = len(self.labels)
-            self.labels.append(segment.label)
+            label = self.label_numbers.setdefault(segment.label, len(self.labels))
+            if label == len(self.labels):
+                self.labels.append(segment.label)
 
             if isinstance(segment.content, File) and not segment.content.in_memory:
                 self.record(label, segment, segment.content, segment.offset)
@@ -300,7 +302,7 @@ class Store:
             self.closed = True
             self.held_bytes = 0
             self.own_file = None
-            for collection in self.labels, self.held, self.written, self.files, self.opened:
+            for collection in self.labels, self.label_numbers, self.held, self.written, self.files, self.opened:
                 collection.clear()
         with _stores_lock:
             _stores.discard(self)

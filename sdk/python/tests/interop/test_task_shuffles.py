@@ -12,6 +12,7 @@ import dask.array as da
 import dask.dataframe as dd
 import numpy as np
 import pandas as pd
+import pyarrow as pa
 import pytest
 from distributed import Client
 
@@ -58,6 +59,45 @@ def test_shuffle_partitions_match_dask(client, name):
     for workers in ["go", "go-2"], None:
         for found, part in zip(shuffled(workers), expected, strict=True):
             pd.testing.assert_frame_equal(found, part)
+
+
+def odd_partition(number, hashed):
+    """Return columns that Arrow rejects or changes. Dask's `shuffle` method refuses some of them before it builds a graph."""
+    keys = np.arange(number, 60, 3)
+    large = keys + (1 << 53)
+    part = pd.DataFrame({
+        "key": keys,
+        "bin": pd.cut(keys, [-1, 20, 60]),
+        "month": pd.Categorical.from_codes(keys % 3, pd.period_range("2020", periods=3, freq="M")),
+        "mixed": pd.Series([(1, 2), "a", 1 << 70, None, {1}] * 4),
+        "integer": pd.array([None, *large[1:]], "Int64") if number else large,
+        "list": pd.array([[key] for key in keys], pd.ArrowDtype(pa.list_(pa.int64()))),
+    })  # fmt: skip
+    if not hashed:
+        part["complex"] = keys * 1j
+        part["sparse"] = pd.arrays.SparseArray(keys % 2)
+        part[7] = keys
+    return part
+
+
+OPERATIONS = {
+    "shuffle": lambda table: table.shuffle("key") if isinstance(table, dd.DataFrame) else table,
+    "set_index": lambda table: table.set_index("key", drop=False).rename_axis("index"),
+    "sort_values": lambda table: table.sort_values("key"),
+    "merge": lambda table: table.merge(table[["key", "bin"]], on="key"),
+}
+
+
+@pytest.mark.parametrize("name", OPERATIONS)
+def test_any_column_matches_pandas(client, name):
+    parts = [odd_partition(number, name == "shuffle") for number in range(3)]
+    with dask.config.set({"dataframe.convert-string": False}):
+        table = dd.from_delayed([dask.delayed(part) for part in parts], meta=parts[0][:0], verify_meta=False)
+        found = client.gather(client.compute(OPERATIONS[name](table).to_delayed(), workers=["go", "go-2"]))
+
+    expected = OPERATIONS[name](pd.concat(parts))
+    found, expected = (own.sort_values("key", ignore_index=name == "merge") for own in (pd.concat(found), expected))
+    pd.testing.assert_frame_equal(found, expected, check_exact=True)
 
 
 def test_shards_spill_under_memory_pressure(client):

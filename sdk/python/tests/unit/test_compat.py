@@ -18,9 +18,9 @@ from gdask_compat import comparison
 from gdask_compat.table import NEWEST, OLDEST, PARTS
 from guards import ROOT, SOURCES, guards_of, is_dask
 
-NOT_OF_DASK = {  # of the standard library, dask-jobqueue and gdask_program
+NOT_OF_DASK = {  # of the standard library, pandas, dask-jobqueue and gdask_program
     "_current_frames", "_exit", "_getframe", "_inheriting", "_run_exitfuncs", "_run_module_as_main", "_get_worker_security", "_job_kwargs",
-    "_args_from_interpreter_flags", "_dask_task",
+    "_args_from_interpreter_flags", "_dask_task", "_concat_same_type",
 }  # fmt: skip
 
 
