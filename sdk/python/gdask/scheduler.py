@@ -107,6 +107,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
 
         environment = config.environment() | _interpreter() | scheduleroptions.environment(self.options)
         arguments = [command.find(), "scheduler", *scheduleroptions.arguments(self.options)]
+        self._has_dashboard = "--dashboard-address=none" not in arguments
         read = self._in_loop(lambda output: self._read(*output))
         with programinfo.described(config.pickled, {"stdout": 1}) as (variables, files):
             return ChildProcess(arguments, environment | variables, lambda *output: read(output), self._in_loop(self._handle_exit), files)
@@ -138,7 +139,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
 
         if line.startswith("Scheduler at:"):
             self.address = line.split()[-1]
-            self._loop.call_later(_DASHBOARD_TIMEOUT, self._start)
+            self._loop.call_later(_DASHBOARD_TIMEOUT if self._has_dashboard else 0, self._start)
         elif line.startswith("Dashboard at:"):
             self.dashboard_link = line.split()[-1]
             self._start()

@@ -167,3 +167,10 @@ def test_command_missing(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_invalid_setting_fails_start() -> None:
     with pytest.raises(RuntimeError, match="worker-saturation"):
         LocalCluster(**EMPTY, scheduler_kwargs={"worker_saturation": "much"})
+
+
+def test_start_does_not_wait_for_absent_dashboard(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("gdask.scheduler._DASHBOARD_TIMEOUT", 3600)  # longer than the test may take
+    with LocalCluster(n_workers=0, dashboard_address=None) as cluster:
+        assert cluster.status == Status.running
+        assert not cluster.dashboard_link
