@@ -245,6 +245,8 @@ func (e TaskErred) apply(m *Machine) {
 		return
 	}
 
+	m.takeDeferredRun(w, e.Key) // the task runs again after the recovery
+
 	t := m.assignedTask(w, e.Key, e.RunID)
 	if t == nil {
 		m.rescheduleStale(w, e.Key)

@@ -181,6 +181,11 @@ func (e TaskFinished) apply(m *Machine) {
 		return
 	}
 
+	if run, ok := m.takeDeferredRun(w, e.Key); ok && run.RunID == e.RunID {
+		m.adoptReplica(w, wire.KeySize{Key: e.Key, Nbytes: e.Nbytes})
+		return
+	}
+
 	t := m.assignedTask(w, e.Key, e.RunID)
 	if t == nil {
 		m.rescheduleStale(w, e.Key)
@@ -208,6 +213,12 @@ func (e LongRunning) apply(m *Machine) {
 	m.event.stimulus = e.StimulusID
 	w := m.reportingWorker(e.Worker)
 	if w == nil {
+		return
+	}
+
+	if run, ok := m.takeDeferredRun(w, e.Key); ok {
+		run.Seceded = true
+		m.adoptRun(w, run.RunningTask)
 		return
 	}
 
@@ -243,6 +254,8 @@ func (e Reschedule) apply(m *Machine) {
 	if w == nil {
 		return
 	}
+
+	m.takeDeferredRun(w, e.Key) // the task runs again after the recovery
 
 	t := m.assignedTask(w, e.Key, 0)
 	if t == nil {

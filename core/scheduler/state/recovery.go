@@ -19,7 +19,8 @@ type recovery struct {
 	tasks      []*task
 	actorHomes map[*task]string // addresses, until the actor is found there
 	handles    []heldResult     // actor handles that were reported before their actor
-	held       bool             // see HoldRecovery
+	runs       []deferredRun
+	held       bool // see HoldRecovery
 }
 
 // HoldRecovery keeps the recovered tasks from starting even if no worker is absent, or lifts
@@ -179,6 +180,10 @@ func (r *recovery) shouldDefer(t *task, h heldResult) bool {
 // adoptRun handles a task that a reconnecting worker is still running.
 func (m *Machine) adoptRun(w *worker, run wire.RunningTask) {
 	t := m.tasks.Get(run.Key)
+	if t != nil && m.deferRun(w, t, run) {
+		return
+	}
+
 	if t == nil || !m.canAdoptRun(t, w) || (run.Seceded && m.recovery == nil) { // a late task's client may have expired
 		if t == nil || (t.whoHas.find(w) == nil && t.processingOn != w) {
 			m.freeKey(w, run.Key)
@@ -287,6 +292,8 @@ func (m *Machine) finishRecovery() {
 
 	m.recovery = nil
 	m.workers.returning = false
+	m.settleDeferredRuns(r)
+
 	tasks := slices.DeleteFunc(r.tasks, func(t *task) bool { return t.state == Forgotten || !t.is(flagRecovering) })
 	summary := &Recovery{Tasks: len(tasks), AbsentWorkers: m.workers.awaitedNames()}
 

@@ -158,6 +158,51 @@ func TestRecovery_Actors(t *testing.T) {
 	s.contains(s.said("c: x erred"), "Actor was lost")
 }
 
+func TestRecovery_RunWaitsForActor(t *testing.T) {
+	// restart returns a script in which b, which runs y, has reconnected before the home of the actor x.
+	restart := func(t *testing.T) *journaled {
+		s := newJournaled(t, "a")
+		s.submit("x", actorDef("x"))
+		s.finish("a", "x")
+		s.rejoin("b", "")
+
+		y := taskDef("y<-x")
+		y.Workers = []string{"b"}
+		s.submit("y", y)
+		s.crash()
+		s.rejoin("b", "x", "y")
+		s.expect()
+		return s
+	}
+
+	t.Run("running", func(t *testing.T) {
+		s := restart(t)
+		s.rejoin("a", "x")
+		s.expect("c: x in memory")
+		s.has("y", Processing)
+	})
+
+	t.Run("finished", func(t *testing.T) {
+		s := restart(t)
+		s.finish("b", "y")
+		s.rejoin("a", "x")
+		s.has("y", Memory)
+	})
+
+	t.Run("failed", func(t *testing.T) {
+		s := restart(t)
+		s.fail("b", "y")
+		s.rejoin("a", "x")
+		s.said("b: compute y")
+	})
+
+	t.Run("actor lost", func(t *testing.T) {
+		s := restart(t)
+		s.timeOut()
+		s.has("y", Erred)
+	})
+}
+
 func TestRecovery_FailuresAndRetries(t *testing.T) {
 	s := newJournaled(t, "a")
 	x := taskDef("x")

@@ -118,6 +118,10 @@ func (e AddWorker) apply(m *Machine) {
 		}
 	}
 
+	if m.recovery != nil {
+		m.settleDeferredRuns(m.recovery)
+	}
+
 	m.resumeStoppingRuns(w)
 	m.workerReturned(w)
 	m.placement.workersChanged()
