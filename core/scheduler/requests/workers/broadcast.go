@@ -163,11 +163,16 @@ func proxy(c *request.Call) (any, error) {
 	if m.Name == "actor_execute" || m.Name == "actor_attribute" {
 		response, err := c.CallActor(targets[0], m)
 
-		_, isRepeatable := m.Map.Field("gdask_lane")
-		if err != nil && c.Lifetime.Err() != nil && m.Name == "actor_execute" && (!isRepeatable || c.FromDask()) {
+		_, isNumbered := m.Map.Field("gdask_lane")
+		isRepeatable := isNumbered || m.Name == "actor_attribute"
+		isInterrupted := err != nil && c.Lifetime.Err() != nil
+		switch {
+		case isInterrupted && !isRepeatable:
 			// It looks like an error of the method, because gdask.Client sends failed requests to the next scheduler.
 			const text = "the scheduler stopped during this actor call; the method may still have run"
 			return actorcall.PythonFailure("OSError", text), nil
+		case isInterrupted && c.FromDask(): // gdask.Client gets the worker's reply through the next scheduler
+			return nil, message.PythonError(commClosedError, "the scheduler stopped during this actor call: %v", err)
 		}
 
 		if refusal, ok := errors.AsType[*wire.RemoteError](err); ok && c.FromDask() && m.Name == "actor_execute" {
