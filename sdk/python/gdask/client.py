@@ -17,6 +17,8 @@ from gdask import weight as weights
 class Startup(distributed.Client):
     """A client that finds or starts a gdask cluster."""
 
+    _worker: Any = None
+
     async def _start(self, *args: Any, **options: Any) -> Any:
         await findscheduler.complete(self)
         if self.cluster is None and self.scheduler_file is None and self._start_arg is None and gdask_compat.usable("cluster managers"):
@@ -24,7 +26,8 @@ class Startup(distributed.Client):
 
             self.cluster = await LocalCluster(loop=self.loop, asynchronous=self._asynchronous, **self._startup_kwargs)
         await super()._start(*args, **options)
-        await versions.check(self)
+        if self._worker is None:  # the scheduler may not know yet which Python this worker runs
+            await versions.check(self)
         return self
 
 
@@ -42,18 +45,18 @@ class InProcessWorkers(distributed.Client):
 
 
 # The base classes of Client, by the part of gdask_compat's table that they need. The module of a
-# part that is off may fail to import.
+# part that is off may fail to import. The names are relative, because workers rename this package.
 _BASES = {
-    "client startup": "gdask.client.Startup",
-    "in-process workers": "gdask.client.InProcessWorkers",
-    "reconnection": "gdask.reconnect.ReconnectingClient",
-    "short calls": "gdask.runtimetasks.RuntimeTasks",
+    "client startup": ".client.Startup",
+    "in-process workers": ".client.InProcessWorkers",
+    "reconnection": ".reconnect.ReconnectingClient",
+    "short calls": ".runtimetasks.RuntimeTasks",
 }
 
 
 def _usable_bases() -> list[type]:
     paths = (path.rpartition(".") for part, path in _BASES.items() if not gdask_compat.problem(part))
-    return [getattr(importlib.import_module(module), name) for module, _, name in paths]
+    return [getattr(importlib.import_module(module, __package__), name) for module, _, name in paths]
 
 
 if TYPE_CHECKING:
@@ -77,6 +80,7 @@ class Client(_Base, metaclass=abc.ABCMeta):
     """
 
     _weight = 1.0
+    _worker: Any = None  # the distributed.Worker whose tasks use this client; see gdask_worker/taskclient.py
 
     def __init__(self, *args: Any, weight: float | None = None, **options: Any) -> None:
         for part in _BASES:
@@ -88,12 +92,13 @@ class Client(_Base, metaclass=abc.ABCMeta):
             raise error.with_traceback(None) from None  # only the script's own line is of interest
 
     async def _ensure_connected(self, timeout: float | None = None) -> None:
-        with weights.registering(self._weight):
+        worker = (self._worker.contact_address or self._worker.address) if self._worker else ""
+        with weights.registering(self._weight, worker):
             await super()._ensure_connected(timeout=timeout)
 
     @classmethod
     def __subclasshook__(cls, other: type) -> Any:
-        """Make `isinstance(x, Client)` true for the clients that Dask creates, such as the result of `get_client()` in a task."""
+        """Make `isinstance(x, Client)` true for the clients that Dask creates, such as those of workers that gdask did not start."""
         return True if cls is Client and issubclass(other, distributed.Client) else NotImplemented
 
     @property

@@ -52,7 +52,7 @@ def _after_fork() -> None:
 
     for client in list(getattr(distributed.Client, "_instances", ())):
         kind = type(client)
-        if any(base.__module__ == "gdask.client" for base in kind.__mro__) and not isinstance(client, InheritedClient):
+        if any(base.__module__ == f"{__package__}.client" for base in kind.__mro__) and not isinstance(client, InheritedClient):
             _inherited.append(client)
             client.generation += 1  # futures of an earlier generation release nothing
             client._refcount_lock = threading.RLock()  # a thread of the parent may have held it

@@ -10,8 +10,8 @@ import threading
 import time
 import weakref
 from collections import deque
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import dask
@@ -33,6 +33,7 @@ logger = logging.getLogger("distributed.client")  # the logger that programs alr
 RESTART_TIMEOUT = 300  # seconds to wait for a scheduler that has a journal or announced a restart; workers wait equally long
 MAX_DIAL_TIMEOUT = 8  # seconds for an attempt to reach the scheduler; within a longer one, Dask pauses for too long
 KEPT_GRAPHS = "256 MiB"  # default for the gdask.client.kept-graphs setting
+KEPT_GRAPHS_OF_WORKER = "16 MiB"  # it counts toward the memory limit, and tasks can run again
 MISSED_HEARTBEATS = 6  # unanswered heartbeats after which the connection is considered dead
 HEARTBEAT_SPACING = 4  # minimum seconds between heartbeats that count as missed; programs may configure a much shorter interval
 BLOCKED = 5  # seconds by which a timeout must be overrun to conclude that the event loop was blocked
@@ -126,6 +127,10 @@ if threading.main_thread().is_alive():  # also run before thread pools shut down
 class ReconnectingClient(distributed.Client):
     """A client whose futures survive the loss of its connection to a gdask scheduler."""
 
+    # A worker sets these on the client of its tasks.
+    _worker: Any = None
+    _on_handover: Callable[[ReconnectingClient, Message], None] | None = None  # gets the messages that outlive the client
+
     def __init__(self, *args: Any, **options: Any) -> None:
         self._unsent: deque[Message] = deque()  # in submission order across all threads
         self._sending = threading.Lock()  # the holder sends for all threads, and may access _sent
@@ -137,6 +142,7 @@ class ReconnectingClient(distributed.Client):
         self._stream: Any = None  # the connection on which resume-client was sent; set only with the send lock
         self._outdated = False  # the client has refused a scheduler since it last connected
         self._abandoned_changes = False  # the client has given up waiting for a confirmation
+        self._confirmed = asyncio.Event()  # set by each confirmation
 
         self._loss = ""  # why the scheduler lacked the tasks of _resubmitted
         self._resubmitted: set[Key] = set()
@@ -177,6 +183,9 @@ class ReconnectingClient(distributed.Client):
             return
 
         self._unsent.append(msg)
+        if self._on_handover is not None and outlives_client(msg):
+            self._on_handover(self, msg)
+
         if self._threads_send:
             self._send_unsent()
         else:
@@ -246,8 +255,14 @@ class ReconnectingClient(distributed.Client):
         if self._sent is None or self.status != "running" or self._link.holding or self._cluster_is_stopping():
             return
 
+        if self._worker and self._worker.scheduler.address != self._address:  # the old host may not have closed the connection
+            self._comm.abort()
+            return
+
         with self._exclusive_send():
-            self._send_confirmation_request()
+            # Requests for only the count may be pending all the time, and free no graphs.
+            if not any(self._sent.queried) and (confirmation_request := self._sent.confirmation_request()):
+                self._send(confirmation_request)
 
         now = time.monotonic()
         if now - self._counted_at < HEARTBEAT_SPACING or self._in_event_handler:
@@ -320,8 +335,11 @@ class ReconnectingClient(distributed.Client):
         """Send the keys of existing futures. After a reconnect, hold messages until the scheduler replies."""
         sent = self._sent
         if sent is None:
-            sent = SentMessages(parse_bytes(dask.config.get("gdask.client.kept-graphs", KEPT_GRAPHS)))
-            _clients[self] = os.getpid()
+            limit = dask.config.get("gdask.client.kept-graphs", KEPT_GRAPHS_OF_WORKER if self._worker else KEPT_GRAPHS)
+            sent = SentMessages(parse_bytes(limit))
+            if self._worker is None:  # a worker's tasks wait for their own confirmations
+                _clients[self] = os.getpid()
+
             self._stream_handlers = _Handlers(self._stream_handlers, self._link)
             self._stream_handlers.update(
                 {
@@ -391,7 +409,7 @@ class ReconnectingClient(distributed.Client):
         seconds = time.monotonic() - self._link.lost_at
         text = "Reconnected to scheduler %s after %.1f s: %d futures resumed (%d resubmitted), %d lost%s"
         why = f". {loss}; datasets, queues, variables and locks may be lost too" if loss else ""
-        log = logger.warning if lost or loss else logger.info
+        log = logger.warning if lost or (loss and not self._worker) else logger.info
         log(text, self._address, seconds, len(self._kept_keys()), len(self._resubmitted), len(lost), why)
 
     def _cancel_as_lost(self, key: Key) -> None:
@@ -421,6 +439,7 @@ class ReconnectingClient(distributed.Client):
         if self._sent:
             with self._exclusive_send():
                 self._sent.handle_confirmation(received, needed)
+        self._confirmed.set()
 
     def _handle_cancelled_keys(self, keys: list[Key], reason: str | None = None, msg: str | None = None) -> None:
         if reason == "unknown":  # reply to an in-flight gather; keep the more specific reason on lost futures
@@ -488,8 +507,30 @@ class ReconnectingClient(distributed.Client):
 
     def _request_confirmation(self) -> None:
         with self._exclusive_send():
-            if self.status == "running" and not self._link.holding:
-                self._send_confirmation_request()
+            if self.status == "running" and not self._link.holding and self._sent and not self._sent.queried:
+                self._send(self._sent.count_request())
+        if self._threads_send:
+            self._comm.flush()
+
+    async def _wait_for_confirmation(self, message: Message) -> bool:
+        """Wait until the scheduler has saved a message and those before it. Return False if they may be lost."""
+        deadline = time.monotonic() + pauses.MAX_PAUSE
+        while self._is_unconfirmed(message):
+            if self.status == "connecting":  # reconnecting has its own limit
+                deadline = time.monotonic() + pauses.MAX_PAUSE
+            if self.status in ("closing", "closed") or time.monotonic() > deadline:
+                return False
+
+            self._confirmed.clear()
+            self._request_confirmation()
+            with suppress(asyncio.TimeoutError):  # also check for changes of the connection
+                await asyncio.wait_for(self._confirmed.wait(), 0.05)
+        return True
+
+    def _is_unconfirmed(self, message: Message) -> bool:
+        if self._link.connection == 0 or any(other is message for other in list(self._unsent)):
+            return True
+        return self._sent is not None and any(other is message for other, _ in list(self._sent.unconfirmed))
 
     def _abandon_changes(self) -> None:
         self._abandoned_changes = True
@@ -535,10 +576,11 @@ class ReconnectingClient(distributed.Client):
         limit = parse_timedelta(dask.config.get("gdask.client.reconnect-timeout", None), "s")
         may_be_paused = limit is None and link.missed_heartbeats > 1
         if limit is None:
-            limit = max(self._timeout, RESTART_TIMEOUT) if link.expects_successor() else self._timeout
+            limit = max(self._timeout, RESTART_TIMEOUT) if link.expects_successor() or self._worker else self._timeout
 
         address = self._address
-        logger.warning("Lost connection to scheduler %s; keeping futures and trying to reconnect for %g s", address, limit)
+        log = logger.info if self._worker else logger.warning  # a worker reports its own outages
+        log("Lost connection to scheduler %s; keeping futures and trying to reconnect for %g s", address, limit)
         self.scheduler_comm = None
         if may_be_paused:
             await self._wait_while_paused()
@@ -566,7 +608,7 @@ class ReconnectingClient(distributed.Client):
         """Postpone reconnecting, which fails the requests in flight, until a paused scheduler has had time to answer them."""
         deadline = time.monotonic() + pauses.MAX_PAUSE
         while self.status == "connecting" and time.monotonic() < deadline and not self._cluster_is_stopping():
-            self._follow_scheduler_file()
+            self._follow_scheduler()
             if not isinstance(self.scheduler, PooledRPCCall) or not await pauses.is_paused(self.scheduler):
                 break
             self._link.lost_at = time.monotonic()
@@ -598,7 +640,7 @@ class ReconnectingClient(distributed.Client):
             if self.cluster is not None and self._cluster_is_stopping():
                 return self._cluster_stop_reason()
 
-            self._follow_scheduler_file()
+            self._follow_scheduler()
             started = time.monotonic()
             timeout = min(dial_timeout, max(deadline - started, 0.1))
             try:
@@ -620,11 +662,14 @@ class ReconnectingClient(distributed.Client):
             delay = min(2 * delay, 1)
         return None
 
-    def _follow_scheduler_file(self) -> None:
-        """Read the scheduler file again, because the next scheduler may have another address."""
+    def _follow_scheduler(self) -> None:
+        """Ask the worker or read the scheduler file again, because the next scheduler may have another address."""
         before = self._address
         scheduler = self.scheduler
         address = findscheduler.current_address(self.scheduler_file) if self.scheduler_file else None
+        if self._worker:
+            address = self._worker.scheduler.address
+
         if address and address != before and isinstance(scheduler, PooledRPCCall):
             scheduler.addr = address
             self.rpc.remove(before, reason="the scheduler has a new address")

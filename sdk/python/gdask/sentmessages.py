@@ -123,6 +123,11 @@ class SentMessages:
         self.released = []
         return {"op": "confirm-messages", "released": [key for key, _ in self.queried[-1]]}
 
+    def count_request(self) -> Message:
+        """Return a request only for what the scheduler has received. Its size does not depend on the tasks that are waiting."""
+        self.queried.append([])
+        return {"op": "confirm-messages", "released": []}
+
     def handle_confirmation(self, received: int, needed: Collection[Key]) -> None:
         """Drop the messages and graphs confirmed by the reply to the oldest request."""
         self.confirm(received)

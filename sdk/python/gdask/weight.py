@@ -1,4 +1,4 @@
-"""What a client adds to its registration: its weight, which sets its share of the threads, and its program's name."""
+"""What a client adds to its registration: its weight, which sets its share of the threads, its program's name and its worker."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ logger = logging.getLogger("distributed.client")
 
 SETTING = "gdask.client.weight"
 
-_registering: contextvars.ContextVar[float | None] = contextvars.ContextVar("gdask_weight", default=None)
+_registering: contextvars.ContextVar[tuple[float, str] | None] = contextvars.ContextVar("gdask_registering", default=None)
 
 
 def resolve(weight: float | None) -> float:
@@ -64,9 +64,9 @@ def describe_program(client_id: str = "") -> str:
 
 
 @contextmanager
-def registering(weight: float) -> Iterator[None]:
-    """Send the weight with the registrations that the current task makes."""
-    token = _registering.set(weight)
+def registering(weight: float, worker: str = "") -> Iterator[None]:
+    """Send the weight, and the address of the client's worker if it has one, with the registrations that the current task makes."""
+    token = _registering.set((weight, worker))
     try:
         yield
     finally:
@@ -79,9 +79,13 @@ def _extend_registration() -> None:
     module: Any = distributed.client
     connect = module.connect
 
+    @functools.wraps(connect)
     async def connect_with_weight(*args: Any, **options: Any) -> Any:
         comm = await connect(*args, **options)
-        weight = _registering.get()
+        if (registration := _registering.get()) is None:
+            return comm
+
+        weight, worker = registration
         write = comm.write
 
         async def write_first(message: Any, *args: Any, **options: Any) -> Any:
@@ -91,12 +95,13 @@ def _extend_registration() -> None:
                     message = {**message, "gdask_process": describe_program(message["client"])}
                     if weight != 1:
                         message["gdask_weight"] = weight
+                    if worker:  # the scheduler releases the client's futures as soon as it has lost the worker
+                        message["gdask_worker"] = worker
                 elif weight != 1:
                     logger.warning("The weight %g has no effect, because %s is a Dask scheduler", weight, comm.peer_address)
             return await write(message, *args, **options)
 
-        if weight is not None:
-            comm.write = write_first
+        comm.write = write_first
         return comm
 
     module.connect = connect_with_weight

@@ -148,7 +148,8 @@ PARTS = {
         distributed.core.ConnectionPool: remove(addr, reason) connect(addr, timeout) reuse(addr, comm) connection_args occupied
         distributed.core.PooledRPCCall: __init__(addr, pool, serializers, deserializers) __getattr__(key)
         distributed.protocol.core: dumps
-        distributed.worker.Worker: _get_client(timeout)
+        distributed.worker.Worker: _get_client(timeout) _client _initialized_clients
+        distributed.worker_state_machine: RescheduleEvent
         """,
         replaces="""
         distributed.client.Client: _handle_report
@@ -243,8 +244,6 @@ PARTS = {
         distributed.shuffle._core.ShuffleRun: _disk_buffer scheduler receive(data) flush_receive() _exception
         distributed.shuffle._disk: DiskShardsBuffer
         distributed.client: ClosedClientError
-        distributed.client.Client: _gather(futures, errors, direct, local_worker) _inc_ref(key) _reconnect()
-        distributed.utils_comm: unpack_remotedata
         distributed.sizeof: safe_sizeof
         distributed.spill: PickleError
         distributed.threadpoolexecutor: thread_state
@@ -254,7 +253,7 @@ PARTS = {
         distributed.worker: _worker_cvar get_data_from_worker(rpc, keys, worker, who, serializers, deserializers) get_versions logger
         distributed.worker.Worker: start_unsafe() batched_send(msg) handle_stimulus(*stims) update_data(data, stimulus_id)
             set_resources(**resources) get_profile_metadata(start, stop) plugin_add(plugin, name, catch_errors) plugin_remove(name)
-            _listen_address _get_client(timeout) _client thread_id
+            _listen_address _get_client(timeout) _client _initialized_clients
         distributed.worker_state_machine: SecedeEvent TaskState
         """,
         replaces="""

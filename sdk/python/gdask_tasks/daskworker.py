@@ -11,8 +11,6 @@ import contextvars
 import functools
 import os
 import sys
-import threading
-import time
 from collections import ChainMap, deque
 from collections.abc import Collection, Coroutine
 from concurrent.futures import TimeoutError as FutureTimeout
@@ -32,13 +30,15 @@ from distributed.worker_state_machine import SecedeEvent
 from tornado.ioloop import IOLoop, PeriodicCallback
 
 from gdask_program import forks
-from gdask_tasks import mainthread, outages
+from gdask_tasks import mainthread
 from gdask_tasks.crashsafequeues import wait_through_restarts
 from gdask_tasks.credentials import options_of
 from gdask_tasks.peerlinks import Links
+from gdask_tasks.run import context_run
 from gdask_tasks.shuffles import ShufflePlugin
 from gdask_tasks.transitions import Transitions, wants_transitions
 from gdask_tasks.views import Data, ExecutorThreads, FreeResources, Running, TaskStates, Transformed
+from gdask_worker import taskclient
 
 if TYPE_CHECKING:
     from gdask_tasks.processapi import ProcessAPI
@@ -60,7 +60,6 @@ class Worker(distributed.Worker):
     """The worker object returned by `get_worker`."""
 
     stopping = False
-    watched_client: distributed.Client | None = None
     follows_tasks = False  # a plugin subscribes to task transitions
 
     def __init__(self, process: ProcessAPI, preload: list[str], preload_argv: list[Any]) -> None:
@@ -159,23 +158,16 @@ class Worker(distributed.Worker):
 
     def _get_client(self, timeout: float | None = None) -> distributed.Client:
         """Return the client for tasks, replacing one that gave up on the scheduler."""
-        while self._client is not None and self._client.status in ("connecting", "closing") and threading.get_ident() != self.thread_id:
-            time.sleep(outages.RETRY_DELAY)  # it gives up after its own timeout, which would fail a task that started later
-        if self._client is not None and self._client.status == "closed":
-            self._client = None
-
+        taskclient.provide(self, timeout, lambda client: self.links.adopt(client.rpc))
         client = super()._get_client(timeout)
-        if client is not self.watched_client:
-            self.watched_client = client
-            outages.watch(client, self.process.running)
-            if client.loop is self.loop:
-                self.loop.add_callback(self.links.adopt, client.rpc)
+        if run := context_run.get():
+            run.client = client
         return client
 
     def use_scheduler(self, address: str) -> None:
         """Follow the scheduler to a new address."""
         if address != self.scheduler.address:
-            self.scheduler.addr = address  # shared with the client and the shuffle runs
+            self.scheduler.addr = address  # shared with the shuffle runs; the client follows it
 
     def update_data(self, data: dict[Any, object], stimulus_id: str | None = None) -> dict[str, Any]:
         """Store data scattered by a task."""

@@ -1,7 +1,7 @@
 """Keep the outage of a scheduler with a journal from failing the tasks that run through it.
 
-The client that tasks get is Dask's, which cancels its futures when it loses its connection. A task
-that was waiting for one of them, or whose request to the scheduler failed, runs again.
+The client that tasks get waits for the next scheduler. A task runs again if that is not enough: a
+request that cannot be repeated failed, a lock or future was lost, or the client gave up.
 """
 
 from __future__ import annotations
@@ -11,13 +11,12 @@ import math
 import threading
 import time
 import traceback
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from concurrent.futures import CancelledError
 from typing import Any
 
 from distributed.client import ClosedClientError
 from distributed.comm.core import CommClosedError
-from distributed.utils_comm import unpack_remotedata
 
 from gdask_tasks.run import Run, context_run
 
@@ -54,25 +53,20 @@ def happened_during(run: Run, wait: float) -> bool:
         return _changed.wait_for(lambda: _end >= run.start, wait)
 
 
-def cancelled_futures(run: Run) -> bool:
-    """Return whether an outage cancelled futures that a run had not gathered."""
-    return run.lost_futures and happened_during(run, NOTICE_DELAY)
-
-
 def note_lost_lock(error: Exception) -> None:
     """Keep the current run from succeeding, since `with lock:` ignores a release that fails."""
     if run := context_run.get():
-        run.lost_lock = error
+        run.hidden_error = error
 
 
 def caused(error: BaseException, run: Run) -> bool:
     """Return whether an outage may have caused a run's error, as opposed to the task's own code."""
-    if run.lost_lock and happened_during(run, 0):
+    if run.hidden_error and happened_during(run, 0):
         return True
 
     symptoms = [e for e in chain_of(error) if isinstance(e, SYMPTOMS) and raised_by_dask(e)]
     just_broke = any(isinstance(e, CommClosedError) or "scheduler-connection-lost" in str(e) for e in symptoms)
-    return cancelled_futures(run) or (bool(symptoms) and happened_during(run, NOTICE_DELAY if just_broke else 0))
+    return bool(symptoms) and happened_during(run, NOTICE_DELAY if just_broke else 0)
 
 
 def chain_of(error: BaseException | None) -> list[BaseException]:
@@ -86,35 +80,6 @@ def chain_of(error: BaseException | None) -> list[BaseException]:
 def raised_by_dask(error: BaseException) -> bool:
     frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
     return bool(frames) and str(frames[-1].f_globals.get("__name__")).startswith("distributed.")
-
-
-def watch(client: Any, running: Mapping[int, Run]) -> None:
-    """Make a client mark the runs whose futures it cancels before they have been gathered."""
-    inc_ref = client._inc_ref
-    gather = client._gather
-    reconnect = client._reconnect
-
-    def note_future(key: Any) -> None:
-        inc_ref(key)
-        if run := context_run.get():
-            run.futures = run.futures or set()
-            run.futures.add(key)
-
-    async def note_gathered(futures: Any, *args: Any, **kwargs: Any) -> Any:
-        values = await gather(futures, *args, **kwargs)
-        if (run := context_run.get()) and run.futures:
-            run.futures.difference_update(future.key for future in unpack_remotedata(futures)[1])
-        return values
-
-    async def note_loss() -> None:
-        for run in list(running.values()):
-            if any(key in client.futures for key in list(run.futures or ())):
-                run.lost_futures = True
-        await reconnect()
-
-    client._inc_ref = note_future
-    client._gather = note_gathered
-    client._reconnect = note_loss
 
 
 async def repeat(request: Callable[..., Awaitable[Any]], *args: Any, **kwargs: Any) -> Any:

@@ -24,7 +24,7 @@ class RunThread(Protocol):
 class Run:
     """One execution of a task."""
 
-    __slots__ = ("id", "key", "start", "seceded", "thread", "unreadable", "futures", "lost_futures", "lost_lock", "_message", "_frames")
+    __slots__ = ("id", "key", "start", "seceded", "thread", "unreadable", "client", "hidden_error", "_message", "_frames")
 
     unreadable: Any  # the key of an input that could not be decoded; otherwise unset
 
@@ -34,9 +34,8 @@ class Run:
         self.thread = thread
         self.start = 0.0  # Unix time
         self.seceded = False
-        self.futures: set[Any] | None = None  # keys of the futures that the task has created but not gathered
-        self.lost_futures = False  # its client disconnected and cancelled one of them
-        self.lost_lock: Exception | None = None  # why the scheduler refused to release a lock
+        self.client: Any = None  # set by get_client
+        self.hidden_error: Exception | None = None  # why the run must not succeed even if its function returns
         self._message = message
         self._frames = frames
 

@@ -198,10 +198,8 @@ class TaskThread:
                 taskworker.end(process, run)
                 del process.running[ident]
 
-            if run.lost_futures and outages.cancelled_futures(run):  # the task may have skipped their results
-                raise Reschedule
-            if run.lost_lock:
-                raise run.lost_lock
+            if run.hidden_error:
+                raise run.hidden_error
 
             result = results.describe(run, value, start, self.memory_target)
             if "kept" in result:

@@ -22,10 +22,10 @@ from distributed.protocol.serialize import msgpack_encode_default
 from distributed.utils import set_thread_state
 
 import gdask_program
-from gdask_tasks import mainthread
+from gdask_tasks import mainthread, outages
 from gdask_tasks.run import Run, context_run
 from gdask_tasks.seceding import ThreadState
-from gdask_worker import changes
+from gdask_worker import changes, taskclient
 
 if TYPE_CHECKING:
     from gdask_tasks.contract import Result
@@ -157,9 +157,16 @@ def call_as(run: Run, assigned: dict[str, str], function: Callable[..., Any], *a
 
 
 def end(process: ProcessAPI, run: Run) -> None:
-    """Undo the effects of `begin`, in the same thread."""
+    """Undo the effects of `begin`, in the same thread. Wait until the task's fire-and-forget submissions are safe."""
     context_run.set(None)
     del thread_state.key, thread_state.start_time, thread_state.execution_state
+
+    handovers = taskclient.handovers
+    if handovers and (run.key in handovers or None in handovers) and (error := _worker.get().wait_for(taskclient.confirm(run.key))):
+        run.hidden_error = error
+    if run.client is not None and run.client.status in ("closing", "closed") and outages.happened_during(run, 0):
+        # The task may have skipped the results of the futures that were cancelled.
+        run.hidden_error = ConnectionError("the task's client closed during an outage of the scheduler")
 
 
 def finished(run: Run, result: Result, outcome: Any) -> None:

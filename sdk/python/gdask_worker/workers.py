@@ -97,7 +97,9 @@ class Workers:
         import distributed
         from distributed.utils import import_term
 
+        import gdask_compat
         import gdask_token
+        from gdask_worker import taskclient
 
         if token := request.token():
             gdask_token.remember(request.scheduler, token)
@@ -135,6 +137,19 @@ class Workers:
                     workers.change(id, error=f"lost connection to scheduler {request.scheduler}")
                     kwargs["nanny"] = False
                 return await super().close(*args, reason=reason, **kwargs)
+
+            def _get_client(self, *args, **kwargs):
+                if not gdask_compat.problem("reconnection"):
+                    taskclient.provide(self, *args, **kwargs)
+                return super()._get_client(*args, **kwargs)
+
+            async def execute(self, key, *args, **kwargs):
+                outcome = await super().execute(key, *args, **kwargs)
+                if taskclient.handovers and await taskclient.confirm(key):
+                    from distributed.worker_state_machine import RescheduleEvent
+
+                    return RescheduleEvent(key=key, stimulus_id=outcome.stimulus_id)
+                return outcome
 
         dask.config.set(request.config())
         own = {"local_directory": directory, "death_timeout": None}

@@ -18,6 +18,7 @@ import (
 	gdaskpickle "github.com/gdask/gdask/sdk/python/gdask_pickle"
 	gdaskplugin "github.com/gdask/gdask/sdk/python/gdask_plugin"
 	gdasktasks "github.com/gdask/gdask/sdk/python/gdask_tasks"
+	gdaskworker "github.com/gdask/gdask/sdk/python/gdask_worker"
 )
 
 // Plugin installs packages under dir and returns the command that runs a Python plugin by
@@ -148,8 +149,14 @@ func Install(dir, module string, packages map[string]fs.FS) (script string, err 
 	}
 
 	for name, source := range packages {
-		if err := installPackage(filepath.Join(dir, name), source); err != nil {
+		if err := installPackage(filepath.Join(dir, name), source, nil); err != nil {
 			return "", fmt.Errorf("install Python package %s: %w", name, err)
+		}
+	}
+
+	if packages[gdaskworker.Name] != nil {
+		if err := installBundled(dir); err != nil {
+			return "", err
 		}
 	}
 
@@ -166,7 +173,8 @@ func Install(dir, module string, packages map[string]fs.FS) (script string, err 
 	return script, nil
 }
 
-func installPackage(dir string, source fs.FS) error {
+// installPackage writes a package's modules to dir. If edit is not nil, it is applied to their source.
+func installPackage(dir string, source fs.FS, edit *strings.Replacer) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -181,6 +189,10 @@ func installPackage(dir string, source fs.FS) error {
 		if err != nil {
 			return err
 		}
+		if edit != nil {
+			text = []byte(edit.Replace(string(text)))
+		}
+
 		if err := os.WriteFile(filepath.Join(dir, name), text, 0o600); err != nil {
 			return err
 		}

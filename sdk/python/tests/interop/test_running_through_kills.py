@@ -14,7 +14,7 @@ import dask
 import dask.array as da
 import numpy as np
 import pytest
-from distributed import get_client, worker_client
+from distributed import Queue, fire_and_forget, get_client, worker_client
 
 import gdask
 from conftest import ROOT, START, Process, until
@@ -88,13 +88,14 @@ def killed(tmp_path_factory):
         yield cluster
 
 
-def test_scheduler_kill_reruns_only_tasks_with_lost_futures(killed, tmp_path):
+def test_scheduler_kill_reruns_no_task(killed, tmp_path):
     gates, client = Gates(tmp_path), killed.client
 
     def fail():
         raise OSError(gates.pass_through("ordinary", "fail", "outage"))
 
     def nested():
+        gates.pass_through(None, "nested", None)
         with worker_client() as inner:
             child = inner.submit(gates.pass_through, 2, "child", "after")
             return inner.gather([child], errors="skip")
@@ -107,7 +108,7 @@ def test_scheduler_kill_reruns_only_tasks_with_lost_futures(killed, tmp_path):
     until(lambda: gates.runs()["gathered"], timeout=START)
     futures = [first, client.submit(gates.pass_through, 1, "plain", "after"), client.submit(nested)]
     failing = client.submit(fail)
-    until(lambda: len(gates.runs()) == 4, timeout=START)
+    until(lambda: len(gates.runs()) == 5, timeout=START)
     killed.kill()
     gates.open("outage")
     killed.start()
@@ -115,7 +116,74 @@ def test_scheduler_kill_reruns_only_tasks_with_lost_futures(killed, tmp_path):
         failing.result(START)
     gates.open("after")
     assert [f.result(START) for f in futures] == [3, 1, [2]]
-    assert [gates.runs()[name] for name in ("plain", "fail", "gathered")] == [1, 1, 1]
+    assert set(gates.runs().values()) == {1}
+
+
+def test_fire_and_forget_survives_kill(killed, tmp_path):
+    gates, client = Gates(tmp_path), killed.client
+
+    def parent():
+        inner = get_client()
+        gates.pass_through(None, "parent", "paused")
+        fire_and_forget(inner.submit(gates.pass_through, None, "child", None))
+        gates.pass_through(None, "returned", None)
+
+    future = client.submit(parent)
+    until(lambda: gates.runs()["parent"], timeout=START)
+    client.set_metadata("synced", True)
+    killed.scheduler.signal(signal.SIGSTOP)  # it never reads the submission
+    gates.open("paused")
+    until(lambda: gates.runs()["returned"], timeout=START)
+    killed.scheduler.signal(signal.SIGKILL)
+    killed.stop()
+    killed.start()
+
+    future.result(START)
+    until(lambda: gates.runs()["child"], timeout=START)
+    assert set(gates.runs().values()) == {1}
+
+
+def test_objects_in_task_survive_kill(killed, tmp_path):
+    gates, client = Gates(tmp_path), killed.client
+
+    class Counter:
+        count = 0
+
+        def add(self, name, gate):
+            self.count += gates.pass_through(1, name, gate)
+            return self.count
+
+    def use(actor, queue):
+        future = queue.get()
+        first = actor.add("first", "after").result()
+        return first, actor.add("second", None).result(), future.result()
+
+    home, other = client.nthreads()
+    actor = client.submit(Counter, actor=True, workers=home).result(START)
+    queue = Queue(client=client)
+    queue.put(client.submit(gates.pass_through, "value", "queued", "after"))
+    future = client.submit(use, actor, queue, workers=other)
+    until(lambda: len(gates.runs()) == 2, timeout=START)
+    killed.kill()
+    killed.start()
+    gates.open("after")
+
+    assert future.result(START) == (1, 2, "value")
+    assert set(gates.runs().values()) == {1}
+
+
+def test_actor_call_survives_planned_restart(killed, tmp_path):
+    gates = Gates(tmp_path)
+    actor = killed.client.submit(Gates, tmp_path, actor=True).result(START)
+    call = actor.pass_through(7, "call", "after")
+    until(gates.runs, timeout=START)
+    killed.scheduler.signal(signal.SIGTERM)
+    killed.stop()
+    killed.start()
+    gates.open("after")
+
+    assert call.result(START) == 7
+    assert gates.runs() == {"call": 1}
 
 
 @pytest.mark.parametrize("disk", [True, False])

@@ -197,7 +197,7 @@ def test_accepted_release_still_checked(changes: Any, monkeypatch: pytest.Monkey
     monkeypatch.setitem(dask.config.config, "gdask", dask.config.collect_env({gdask_compat.ACCEPT: "2099.1.0"})["gdask"])
     pretend(monkeypatch, "2099.1.0", changes)
     rename(monkeypatch, distributed.Client, "_reconnect")
-    assert check(PARTS)[0] == {"reconnection", "python workers"}
+    assert check(PARTS)[0] == {"reconnection"}
     monkeypatch.setattr(distributed, "__version__", "2099.2.0")
     assert "short calls" in check(PARTS)[0]
 

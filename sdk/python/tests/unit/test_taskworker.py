@@ -28,8 +28,7 @@ class Run:
     annotations: dict = field(default_factory=dict)
     start: float = 0.0
     seceded: bool = False
-    futures: set | None = None
-    lost_futures: bool = False
+    client: object = None
 
 
 class Process:
