@@ -1,6 +1,7 @@
 package state
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -390,6 +391,46 @@ func TestClients_ReceiveInlineResults(t *testing.T) {
 	}
 	if len(got) != 2 || got["d"] != "v" {
 		t.Errorf("clients got %v", got)
+	}
+}
+
+// A dependent may modify a list on the worker, so clients must then fetch it from there.
+func TestClients_KeepNoCopyOfModifiableInput(t *testing.T) {
+	// reports returns whether each report about x that an event causes has a value.
+	reports := func(s *script, e Event) (inlined []bool) {
+		s.m.Apply(s.now, e)
+		for _, m := range s.m.Drain().ClientMessages {
+			if k, ok := m.Msg.(*wire.KeyInMemory); ok && k.Key == wire.StrKey("x") {
+				inlined = append(inlined, k.Value != nil)
+			}
+		}
+		return inlined
+	}
+
+	for _, tt := range []struct {
+		typename       string
+		dependentFirst bool
+		want           []bool
+	}{
+		{"list", true, []bool{false}},
+		{"list", false, []bool{true, false}},
+		{"int", true, []bool{true}},
+		{"int", false, []bool{true}},
+	} {
+		s := newScript(t)
+		s.join("w")
+		s.submit("x", "x")
+
+		value := wire.StringOpaque("v")
+		finished := &wire.TaskFinished{Key: ks("x")[0], Status: "OK", Nbytes: 1, Typename: tt.typename, Value: &value}
+		events := []Event{TaskFinished{Worker: "w", TaskFinished: finished}, graph("y", "y<-x")}
+		if tt.dependentFirst {
+			slices.Reverse(events)
+		}
+
+		if got := append(reports(s, events[0]), reports(s, events[1])...); !slices.Equal(got, tt.want) {
+			t.Errorf("%+v: got %v", tt, got)
+		}
 	}
 }
 

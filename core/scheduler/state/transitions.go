@@ -412,6 +412,10 @@ func (m *Machine) toMemory(t *task, w *worker, value *wire.Opaque) {
 
 	m.releaseDependencies(t)
 
+	if len(t.dependents) > 0 && t.hasSmallMutableResult() {
+		value = nil
+	}
+
 	for i := range t.whoWants.len() {
 		k := m.keyInMemoryMessage(t)
 		if value != nil {
@@ -439,6 +443,30 @@ func (m *Machine) keyInMemoryMessage(t *task) *wire.KeyInMemory {
 		k.Typename = t.resultType.name
 	}
 	return k
+}
+
+// hasSmallMutableResult reports whether Python clients may have received t's result along
+// with its report, although a dependent could modify it on the worker.
+func (t *task) hasSmallMutableResult() bool {
+	const maxInlined = 1 << 10 // bytes
+
+	if t.resultType == nil || t.nbytes > maxInlined {
+		return false
+	}
+	name := t.resultType.name
+	return name == "list" || name == "dict" || name == "numpy.ndarray"
+}
+
+// withdrawInlinedResult makes clients forget their copy of a result that is getting its first
+// dependent. A report without a value has that effect.
+func (m *Machine) withdrawInlinedResult(t *task) {
+	if len(t.dependents) > 0 || t.state != Memory || !t.hasSmallMutableResult() {
+		return
+	}
+
+	for i := range t.whoWants.len() {
+		m.output.sendToClient(t.whoWants.at(i), m.keyInMemoryMessage(t))
+	}
 }
 
 // memoryReleased releases a result that is no longer needed or whose last replica was lost.

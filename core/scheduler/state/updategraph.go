@@ -196,6 +196,7 @@ func (m *Machine) linkDependencies(t *task, dependencies []wire.Key) {
 			t.markLostDependencies(d.lostDependenciesReason())
 		case len(d.dependents) > 0 && d.dependents[len(d.dependents)-1].task == t: // duplicate dependency
 		default:
+			m.withdrawInlinedResult(d)
 			addDependency(t, d)
 			t.prefix.addInput(d.prefix)
 			linkGroups(t, d)

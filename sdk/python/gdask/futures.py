@@ -33,13 +33,8 @@ class State(FutureState):
         self._callbacks: list[Callable[[State], None]] = []
 
     def has_small_result(self) -> bool:
-        """Return whether the result is available from `load`."""
+        """Return whether the result is available in `small_result`."""
         return self.status == "finished" and self.small_result is not None
-
-    def load(self) -> Any:
-        """Unpickle and return the result."""
-        assert self.small_result is not None
-        return pickle.loads(self.small_result)
 
     def finish(self, type: Any = None) -> None:
         """Mark the task as finished, with its result in memory."""
@@ -145,8 +140,10 @@ class Future(distributed.Future):  # type: ignore[type-arg]  # not generic in th
             seconds = parse_timedelta(timeout, "s")
             if not state.wait_in_thread(seconds):
                 raise distributed.TimeoutError(f"timed out after {seconds} s.")
-            if state.has_small_result():
-                return state.load()
+
+            pickled = state.small_result  # read once, because another thread may withdraw it
+            if pickled is not None and state.has_small_result():
+                return pickle.loads(pickled)
         return super().result(timeout)
 
     def release(self) -> None:

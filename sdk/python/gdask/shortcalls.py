@@ -257,6 +257,13 @@ class ShortCalls(distributed.Client):
             state.small_result = None if key in self._abandoned else gdask_value
         super()._handle_key_in_memory(key=key, type=type, workers=workers)
 
+    def run(self, function: Any, *args: Any, **options: Any) -> Any:
+        """Run a function on workers. See `distributed.Client.run`."""
+        for state in list(self.futures.values()):
+            if isinstance(state, State):
+                state.small_result = None  # the function may modify the value through worker.data
+        return super().run(function, *args, **options)
+
     async def _gather(self, futures: Any, errors: str = "raise", direct: bool | None = None, local_worker: Any = None) -> Any:
         is_flat = type(futures) is list and {Future}.issuperset(map(type, futures))  # Dask's traversal is slow
         shape, found = (None, futures) if is_flat else unpack_remotedata(futures)
