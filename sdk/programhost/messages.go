@@ -18,6 +18,10 @@ type ToHost struct {
 	// connections. The program host responds with Results, in one or more messages.
 	Runs []Run `msg:"runs,omitempty,allownil"`
 
+	// Keep lists values to hold under their handles. It is only sent to the program host
+	// for Dask tasks, and has no response.
+	Keep []Input `msg:"keep,omitempty,allownil"`
+
 	// Get requests the values of handles. It is only sent on work connections. The
 	// program host responds with Values, in the same order.
 	Get []uint64 `msg:"get,omitempty,allownil"`

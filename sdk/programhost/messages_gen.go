@@ -1655,8 +1655,8 @@ func (z Stop) Msgsize() (s int) {
 func (z *ToHost) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(14)
-	var zb0001Mask uint16 /* 14 bits */
+	zb0001Len := uint32(15)
+	var zb0001Mask uint16 /* 15 bits */
 	_ = zb0001Mask
 	if z.Welcome == nil {
 		zb0001Len--
@@ -1670,49 +1670,53 @@ func (z *ToHost) MarshalMsg(b []byte) (o []byte, err error) {
 		zb0001Len--
 		zb0001Mask |= 0x4
 	}
-	if z.Get == nil {
+	if z.Keep == nil {
 		zb0001Len--
 		zb0001Mask |= 0x8
 	}
-	if z.Exact == false {
+	if z.Get == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10
 	}
-	if z.NoFiles == false {
+	if z.Exact == false {
 		zb0001Len--
 		zb0001Mask |= 0x20
 	}
-	if z.Recipient == "" {
+	if z.NoFiles == false {
 		zb0001Len--
 		zb0001Mask |= 0x40
 	}
-	if z.Serializers == nil {
+	if z.Recipient == "" {
 		zb0001Len--
 		zb0001Mask |= 0x80
 	}
-	if z.Cancel == nil {
+	if z.Serializers == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100
 	}
-	if z.Connect == 0 {
+	if z.Cancel == nil {
 		zb0001Len--
 		zb0001Mask |= 0x200
 	}
-	if z.HeapLimit == 0 {
+	if z.Connect == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x400
 	}
-	if z.Request == nil {
+	if z.HeapLimit == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x800
 	}
-	if z.Answer == nil {
+	if z.Request == nil {
 		zb0001Len--
 		zb0001Mask |= 0x1000
 	}
-	if z.Stop == nil {
+	if z.Answer == nil {
 		zb0001Len--
 		zb0001Mask |= 0x2000
+	}
+	if z.Stop == nil {
+		zb0001Len--
+		zb0001Mask |= 0x4000
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1753,61 +1757,107 @@ func (z *ToHost) MarshalMsg(b []byte) (o []byte, err error) {
 			}
 		}
 		if (zb0001Mask & 0x8) == 0 { // if not omitted
-			// string "get"
-			o = append(o, 0xa3, 0x67, 0x65, 0x74)
-			o = msgp.AppendArrayHeader(o, uint32(len(z.Get)))
-			for za0003 := range z.Get {
-				o = msgp.AppendUint64(o, z.Get[za0003])
+			// string "keep"
+			o = append(o, 0xa4, 0x6b, 0x65, 0x65, 0x70)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Keep)))
+			for za0003 := range z.Keep {
+				// check for omitted fields
+				zb0002Len := uint32(3)
+				var zb0002Mask uint8 /* 3 bits */
+				_ = zb0002Mask
+				if z.Keep[za0003].Handle == 0 {
+					zb0002Len--
+					zb0002Mask |= 0x2
+				}
+				if z.Keep[za0003].Value.IsZero() {
+					zb0002Len--
+					zb0002Mask |= 0x4
+				}
+				// variable map header, size zb0002Len
+				o = append(o, 0x80|uint8(zb0002Len))
+
+				// skip if no fields are to be emitted
+				if zb0002Len != 0 {
+					// string "key"
+					o = append(o, 0xa3, 0x6b, 0x65, 0x79)
+					o, err = z.Keep[za0003].Key.MarshalMsg(o)
+					if err != nil {
+						err = msgp.WrapError(err, "Keep", za0003, "Key")
+						return
+					}
+					if (zb0002Mask & 0x2) == 0 { // if not omitted
+						// string "handle"
+						o = append(o, 0xa6, 0x68, 0x61, 0x6e, 0x64, 0x6c, 0x65)
+						o = msgp.AppendUint64(o, z.Keep[za0003].Handle)
+					}
+					if (zb0002Mask & 0x4) == 0 { // if not omitted
+						// string "value"
+						o = append(o, 0xa5, 0x76, 0x61, 0x6c, 0x75, 0x65)
+						o, err = z.Keep[za0003].Value.MarshalMsg(o)
+						if err != nil {
+							err = msgp.WrapError(err, "Keep", za0003, "Value")
+							return
+						}
+					}
+				}
 			}
 		}
 		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "get"
+			o = append(o, 0xa3, 0x67, 0x65, 0x74)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Get)))
+			for za0004 := range z.Get {
+				o = msgp.AppendUint64(o, z.Get[za0004])
+			}
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
 			// string "exact"
 			o = append(o, 0xa5, 0x65, 0x78, 0x61, 0x63, 0x74)
 			o = msgp.AppendBool(o, z.Exact)
 		}
-		if (zb0001Mask & 0x20) == 0 { // if not omitted
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
 			// string "no_files"
 			o = append(o, 0xa8, 0x6e, 0x6f, 0x5f, 0x66, 0x69, 0x6c, 0x65, 0x73)
 			o = msgp.AppendBool(o, z.NoFiles)
 		}
-		if (zb0001Mask & 0x40) == 0 { // if not omitted
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
 			// string "recipient"
 			o = append(o, 0xa9, 0x72, 0x65, 0x63, 0x69, 0x70, 0x69, 0x65, 0x6e, 0x74)
 			o = msgp.AppendString(o, z.Recipient)
 		}
-		if (zb0001Mask & 0x80) == 0 { // if not omitted
+		if (zb0001Mask & 0x100) == 0 { // if not omitted
 			// string "serializers"
 			o = append(o, 0xab, 0x73, 0x65, 0x72, 0x69, 0x61, 0x6c, 0x69, 0x7a, 0x65, 0x72, 0x73)
 			o = msgp.AppendArrayHeader(o, uint32(len(z.Serializers)))
-			for za0004 := range z.Serializers {
-				o = msgp.AppendString(o, z.Serializers[za0004])
-			}
-		}
-		if (zb0001Mask & 0x100) == 0 { // if not omitted
-			// string "cancel"
-			o = append(o, 0xa6, 0x63, 0x61, 0x6e, 0x63, 0x65, 0x6c)
-			o = msgp.AppendArrayHeader(o, uint32(len(z.Cancel)))
-			for za0005 := range z.Cancel {
-				// map header, size 2
-				// string "run"
-				o = append(o, 0x82, 0xa3, 0x72, 0x75, 0x6e)
-				o = msgp.AppendUint64(o, z.Cancel[za0005].Run)
-				// string "cause"
-				o = append(o, 0xa5, 0x63, 0x61, 0x75, 0x73, 0x65)
-				o = msgp.AppendString(o, z.Cancel[za0005].Cause)
+			for za0005 := range z.Serializers {
+				o = msgp.AppendString(o, z.Serializers[za0005])
 			}
 		}
 		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "cancel"
+			o = append(o, 0xa6, 0x63, 0x61, 0x6e, 0x63, 0x65, 0x6c)
+			o = msgp.AppendArrayHeader(o, uint32(len(z.Cancel)))
+			for za0006 := range z.Cancel {
+				// map header, size 2
+				// string "run"
+				o = append(o, 0x82, 0xa3, 0x72, 0x75, 0x6e)
+				o = msgp.AppendUint64(o, z.Cancel[za0006].Run)
+				// string "cause"
+				o = append(o, 0xa5, 0x63, 0x61, 0x75, 0x73, 0x65)
+				o = msgp.AppendString(o, z.Cancel[za0006].Cause)
+			}
+		}
+		if (zb0001Mask & 0x400) == 0 { // if not omitted
 			// string "connect"
 			o = append(o, 0xa7, 0x63, 0x6f, 0x6e, 0x6e, 0x65, 0x63, 0x74)
 			o = msgp.AppendInt(o, z.Connect)
 		}
-		if (zb0001Mask & 0x400) == 0 { // if not omitted
+		if (zb0001Mask & 0x800) == 0 { // if not omitted
 			// string "heap_limit"
 			o = append(o, 0xaa, 0x68, 0x65, 0x61, 0x70, 0x5f, 0x6c, 0x69, 0x6d, 0x69, 0x74)
 			o = msgp.AppendInt64(o, z.HeapLimit)
 		}
-		if (zb0001Mask & 0x800) == 0 { // if not omitted
+		if (zb0001Mask & 0x1000) == 0 { // if not omitted
 			// string "request"
 			o = append(o, 0xa7, 0x72, 0x65, 0x71, 0x75, 0x65, 0x73, 0x74)
 			if z.Request == nil {
@@ -1820,33 +1870,33 @@ func (z *ToHost) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x1000) == 0 { // if not omitted
+		if (zb0001Mask & 0x2000) == 0 { // if not omitted
 			// string "answer"
 			o = append(o, 0xa6, 0x61, 0x6e, 0x73, 0x77, 0x65, 0x72)
 			if z.Answer == nil {
 				o = msgp.AppendNil(o)
 			} else {
 				// check for omitted fields
-				zb0003Len := uint32(3)
-				var zb0003Mask uint8 /* 3 bits */
-				_ = zb0003Mask
+				zb0004Len := uint32(3)
+				var zb0004Mask uint8 /* 3 bits */
+				_ = zb0004Mask
 				if z.Answer.Body.IsZero() {
-					zb0003Len--
-					zb0003Mask |= 0x2
+					zb0004Len--
+					zb0004Mask |= 0x2
 				}
 				if z.Answer.Error == "" {
-					zb0003Len--
-					zb0003Mask |= 0x4
+					zb0004Len--
+					zb0004Mask |= 0x4
 				}
-				// variable map header, size zb0003Len
-				o = append(o, 0x80|uint8(zb0003Len))
+				// variable map header, size zb0004Len
+				o = append(o, 0x80|uint8(zb0004Len))
 
 				// skip if no fields are to be emitted
-				if zb0003Len != 0 {
+				if zb0004Len != 0 {
 					// string "id"
 					o = append(o, 0xa2, 0x69, 0x64)
 					o = msgp.AppendUint64(o, z.Answer.ID)
-					if (zb0003Mask & 0x2) == 0 { // if not omitted
+					if (zb0004Mask & 0x2) == 0 { // if not omitted
 						// string "body"
 						o = append(o, 0xa4, 0x62, 0x6f, 0x64, 0x79)
 						o, err = z.Answer.Body.MarshalMsg(o)
@@ -1855,7 +1905,7 @@ func (z *ToHost) MarshalMsg(b []byte) (o []byte, err error) {
 							return
 						}
 					}
-					if (zb0003Mask & 0x4) == 0 { // if not omitted
+					if (zb0004Mask & 0x4) == 0 { // if not omitted
 						// string "error"
 						o = append(o, 0xa5, 0x65, 0x72, 0x72, 0x6f, 0x72)
 						o = msgp.AppendString(o, z.Answer.Error)
@@ -1863,7 +1913,7 @@ func (z *ToHost) MarshalMsg(b []byte) (o []byte, err error) {
 				}
 			}
 		}
-		if (zb0001Mask & 0x2000) == 0 { // if not omitted
+		if (zb0001Mask & 0x4000) == 0 { // if not omitted
 			// string "stop"
 			o = append(o, 0xa4, 0x73, 0x74, 0x6f, 0x70)
 			if z.Stop == nil {
@@ -1962,26 +2012,85 @@ func (z *ToHost) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					}
 				}
 			}
+		case "keep":
+			if msgp.IsNil(bts) {
+				bts = bts[1:]
+				z.Keep = nil
+			} else {
+				var zb0004 uint32
+				zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Keep")
+					return
+				}
+				if z.Keep != nil && cap(z.Keep) >= int(zb0004) {
+					z.Keep = (z.Keep)[:zb0004]
+				} else {
+					z.Keep = make([]Input, zb0004)
+				}
+				for za0003 := range z.Keep {
+					var zb0005 uint32
+					zb0005, bts, err = msgp.ReadMapHeaderBytes(bts)
+					if err != nil {
+						err = msgp.WrapError(err, "Keep", za0003)
+						return
+					}
+					for zb0005 > 0 {
+						zb0005--
+						field, bts, err = msgp.ReadMapKeyZC(bts)
+						if err != nil {
+							err = msgp.WrapError(err, "Keep", za0003)
+							return
+						}
+						switch msgp.UnsafeString(field) {
+						case "key":
+							bts, err = z.Keep[za0003].Key.UnmarshalMsg(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Keep", za0003, "Key")
+								return
+							}
+						case "handle":
+							z.Keep[za0003].Handle, bts, err = msgp.ReadUint64Bytes(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Keep", za0003, "Handle")
+								return
+							}
+						case "value":
+							bts, err = z.Keep[za0003].Value.UnmarshalMsg(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Keep", za0003, "Value")
+								return
+							}
+						default:
+							bts, err = msgp.Skip(bts)
+							if err != nil {
+								err = msgp.WrapError(err, "Keep", za0003)
+								return
+							}
+						}
+					}
+				}
+			}
 		case "get":
 			if msgp.IsNil(bts) {
 				bts = bts[1:]
 				z.Get = nil
 			} else {
-				var zb0004 uint32
-				zb0004, bts, err = msgp.ReadArrayHeaderBytes(bts)
+				var zb0006 uint32
+				zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Get")
 					return
 				}
-				if z.Get != nil && cap(z.Get) >= int(zb0004) {
-					z.Get = (z.Get)[:zb0004]
+				if z.Get != nil && cap(z.Get) >= int(zb0006) {
+					z.Get = (z.Get)[:zb0006]
 				} else {
-					z.Get = make([]uint64, zb0004)
+					z.Get = make([]uint64, zb0006)
 				}
-				for za0003 := range z.Get {
-					z.Get[za0003], bts, err = msgp.ReadUint64Bytes(bts)
+				for za0004 := range z.Get {
+					z.Get[za0004], bts, err = msgp.ReadUint64Bytes(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "Get", za0003)
+						err = msgp.WrapError(err, "Get", za0004)
 						return
 					}
 				}
@@ -2009,21 +2118,21 @@ func (z *ToHost) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				bts = bts[1:]
 				z.Serializers = nil
 			} else {
-				var zb0005 uint32
-				zb0005, bts, err = msgp.ReadArrayHeaderBytes(bts)
+				var zb0007 uint32
+				zb0007, bts, err = msgp.ReadArrayHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Serializers")
 					return
 				}
-				if z.Serializers != nil && cap(z.Serializers) >= int(zb0005) {
-					z.Serializers = (z.Serializers)[:zb0005]
+				if z.Serializers != nil && cap(z.Serializers) >= int(zb0007) {
+					z.Serializers = (z.Serializers)[:zb0007]
 				} else {
-					z.Serializers = make([]string, zb0005)
+					z.Serializers = make([]string, zb0007)
 				}
-				for za0004 := range z.Serializers {
-					z.Serializers[za0004], bts, err = msgp.ReadStringBytes(bts)
+				for za0005 := range z.Serializers {
+					z.Serializers[za0005], bts, err = msgp.ReadStringBytes(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "Serializers", za0004)
+						err = msgp.WrapError(err, "Serializers", za0005)
 						return
 					}
 				}
@@ -2033,48 +2142,48 @@ func (z *ToHost) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				bts = bts[1:]
 				z.Cancel = nil
 			} else {
-				var zb0006 uint32
-				zb0006, bts, err = msgp.ReadArrayHeaderBytes(bts)
+				var zb0008 uint32
+				zb0008, bts, err = msgp.ReadArrayHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Cancel")
 					return
 				}
-				if z.Cancel != nil && cap(z.Cancel) >= int(zb0006) {
-					z.Cancel = (z.Cancel)[:zb0006]
+				if z.Cancel != nil && cap(z.Cancel) >= int(zb0008) {
+					z.Cancel = (z.Cancel)[:zb0008]
 				} else {
-					z.Cancel = make([]Cancel, zb0006)
+					z.Cancel = make([]Cancel, zb0008)
 				}
-				for za0005 := range z.Cancel {
-					var zb0007 uint32
-					zb0007, bts, err = msgp.ReadMapHeaderBytes(bts)
+				for za0006 := range z.Cancel {
+					var zb0009 uint32
+					zb0009, bts, err = msgp.ReadMapHeaderBytes(bts)
 					if err != nil {
-						err = msgp.WrapError(err, "Cancel", za0005)
+						err = msgp.WrapError(err, "Cancel", za0006)
 						return
 					}
-					for zb0007 > 0 {
-						zb0007--
+					for zb0009 > 0 {
+						zb0009--
 						field, bts, err = msgp.ReadMapKeyZC(bts)
 						if err != nil {
-							err = msgp.WrapError(err, "Cancel", za0005)
+							err = msgp.WrapError(err, "Cancel", za0006)
 							return
 						}
 						switch msgp.UnsafeString(field) {
 						case "run":
-							z.Cancel[za0005].Run, bts, err = msgp.ReadUint64Bytes(bts)
+							z.Cancel[za0006].Run, bts, err = msgp.ReadUint64Bytes(bts)
 							if err != nil {
-								err = msgp.WrapError(err, "Cancel", za0005, "Run")
+								err = msgp.WrapError(err, "Cancel", za0006, "Run")
 								return
 							}
 						case "cause":
-							z.Cancel[za0005].Cause, bts, err = msgp.ReadStringBytes(bts)
+							z.Cancel[za0006].Cause, bts, err = msgp.ReadStringBytes(bts)
 							if err != nil {
-								err = msgp.WrapError(err, "Cancel", za0005, "Cause")
+								err = msgp.WrapError(err, "Cancel", za0006, "Cause")
 								return
 							}
 						default:
 							bts, err = msgp.Skip(bts)
 							if err != nil {
-								err = msgp.WrapError(err, "Cancel", za0005)
+								err = msgp.WrapError(err, "Cancel", za0006)
 								return
 							}
 						}
@@ -2121,14 +2230,14 @@ func (z *ToHost) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Answer == nil {
 					z.Answer = new(Answer)
 				}
-				var zb0008 uint32
-				zb0008, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0010 uint32
+				zb0010, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Answer")
 					return
 				}
-				for zb0008 > 0 {
-					zb0008--
+				for zb0010 > 0 {
+					zb0010--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "Answer")
@@ -2173,14 +2282,14 @@ func (z *ToHost) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				if z.Stop == nil {
 					z.Stop = new(Stop)
 				}
-				var zb0009 uint32
-				zb0009, bts, err = msgp.ReadMapHeaderBytes(bts)
+				var zb0011 uint32
+				zb0011, bts, err = msgp.ReadMapHeaderBytes(bts)
 				if err != nil {
 					err = msgp.WrapError(err, "Stop")
 					return
 				}
-				for zb0009 > 0 {
-					zb0009--
+				for zb0011 > 0 {
+					zb0011--
 					field, bts, err = msgp.ReadMapKeyZC(bts)
 					if err != nil {
 						err = msgp.WrapError(err, "Stop")
@@ -2226,13 +2335,17 @@ func (z *ToHost) Msgsize() (s int) {
 	for za0002 := range z.Runs {
 		s += z.Runs[za0002].Msgsize()
 	}
+	s += 5 + msgp.ArrayHeaderSize
+	for za0003 := range z.Keep {
+		s += 1 + 4 + z.Keep[za0003].Key.Msgsize() + 7 + msgp.Uint64Size + 6 + z.Keep[za0003].Value.Msgsize()
+	}
 	s += 4 + msgp.ArrayHeaderSize + (len(z.Get) * (msgp.Uint64Size)) + 6 + msgp.BoolSize + 9 + msgp.BoolSize + 10 + msgp.StringPrefixSize + len(z.Recipient) + 12 + msgp.ArrayHeaderSize
-	for za0004 := range z.Serializers {
-		s += msgp.StringPrefixSize + len(z.Serializers[za0004])
+	for za0005 := range z.Serializers {
+		s += msgp.StringPrefixSize + len(z.Serializers[za0005])
 	}
 	s += 7 + msgp.ArrayHeaderSize
-	for za0005 := range z.Cancel {
-		s += 1 + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.Cancel[za0005].Cause)
+	for za0006 := range z.Cancel {
+		s += 1 + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.Cancel[za0006].Cause)
 	}
 	s += 8 + msgp.IntSize + 11 + msgp.Int64Size + 8
 	if z.Request == nil {

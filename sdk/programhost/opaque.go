@@ -18,6 +18,10 @@ func (m *ToHost) EachOpaque(f func(*wire.Opaque)) {
 		f(&r.Annotations)
 	}
 
+	for i := range m.Keep {
+		f(&m.Keep[i].Value)
+	}
+
 	if m.Request != nil {
 		f(&m.Request.Body)
 	}

@@ -8,6 +8,7 @@ gdask_tasks.process is set to the Process once the worker has replied to its hel
 The main modules import only those below them:
 
     host.py         the Process, which handles the worker's messages and holds the values
+    values.py       those values, each of which is one object; arrived.py decodes them, and comparing.py detects changes
     taskthread.py   the threads that run tasks
     forwarding.py   the Dask operations that the Go worker does not implement
     startup.py      preloads, and loading a gdask.WorkerClass

@@ -85,6 +85,7 @@ class ToHost(TypedDict, total=False):
     welcome: Welcome
     release: tuple[int, ...]
     runs: tuple[RunSpec, ...]
+    keep: tuple[Input, ...]
     get: tuple[int, ...]
     exact: bool
     no_files: bool

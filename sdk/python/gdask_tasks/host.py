@@ -19,7 +19,7 @@ from dask.base import annotate
 from dask.utils import typename
 from distributed.sizeof import safe_sizeof
 
-from gdask_program import forks
+from gdask_program import forks, tables
 from gdask_program.allocators import IdleRelease, collect_garbage
 from gdask_program.failures import text_of
 from gdask_program.frames import FILES_LOST, SENDING_TIME
@@ -27,7 +27,8 @@ from gdask_program.host import VERSION, exit_now, start_thread
 from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 
-from . import mainthread, memory, messages, shardstore, spilling, taskworker
+from . import comparing, mainthread, memory, messages, shardstore, spilling, taskworker
+from .arrived import NOT_LOADED, Arrived
 from .localprogram import LocalProgram
 from .profiles import Profile, call_stacks
 from .run import Run
@@ -35,12 +36,14 @@ from .taskthread import TaskThread
 from .values import Actors, Values
 
 if TYPE_CHECKING:
-    from .contract import Answer, Request, RunSpec, ToHost, Welcome
+    from .contract import Answer, Input, Request, RunSpec, ToHost, Welcome
     from .userclass import UserClass
 
 LOST_WORKER_GRACE = 2.0  # seconds to let running tasks finish after the worker exits
 
 FORWARDED = ("forward", "plugin-add", "plugin-remove")  # requests whose body is a Dask protocol message
+
+COMPARISONS = {"encodes": comparing.encodes, "matches": comparing.matches}  # requests whose body is an encoded value
 
 MAX_CANCELLED = 10_000  # limit on remembered runs that were cancelled before they arrived
 
@@ -122,7 +125,7 @@ class Process:
         self.control = self.connect({
             "connection": "control", "version": VERSION, "oldest_version": VERSION, "pid": os.getpid(), "language": "python",
             "functions": [{"name": "dask", "signature": "any function from a Dask client"}], "max_runs": 0,
-            "operations": [*self.operations, *FORWARDED],
+            "operations": [*self.operations, *FORWARDED, *COMPARISONS],
         })
         message = self.control.receive()
         if message is None:
@@ -181,6 +184,8 @@ class Process:
         for handle in message.get("release") or ():
             self.values.release(handle)
             self.idle.note_activity()
+        for value in message.get("keep") or ():
+            self.receive(value, message["frames"])
         for cancel in message.get("cancel") or ():
             self.cancel(cancel["run"])
 
@@ -240,6 +245,11 @@ class Process:
 
             if request["op"] in FORWARDED:
                 body = self.handle_forwarded(message, request, frames)
+            elif request["op"] in COMPARISONS:
+                value = self.values.stored(request["run"])
+                is_untouched = type(value) is Arrived and value.loaded is NOT_LOADED
+                parts = messages.parts_of(request["body"], frames)
+                body = is_untouched or COMPARISONS[request["op"]](self.values.get_handle(request["run"]), parts)
             elif request["op"] in self.operations:
                 body = self.operations[request["op"]](request.get("body"))
             else:
@@ -292,7 +302,21 @@ class Process:
         for run in runs:
             for i in run.get("inputs") or ():
                 if i.get("handle") and "value" in i:
-                    self.values.add(i["handle"], i["key"], messages.Arrived(i["value"], frames))
+                    self.values.add(i["handle"], i["key"], Arrived(i["value"], frames))
+
+    def receive(self, value: Input, frames: list[Any]) -> None:
+        """Store a value that the worker has moved to this process."""
+        handle = value["handle"]
+        parts = messages.parts_of(value["value"], frames)
+        if any(part is None for part in parts):  # its shared memory could not be opened
+            start_thread(self.request, "resend", None, handle)
+            return
+
+        def report_copy(used: list[int]) -> None:
+            if not self.is_forked():
+                self.request("copied", used, run=handle)
+
+        self.values.receive(handle, value["key"], Arrived({messages.SERIALIZED: 0}, parts, report_copy))
 
     def keep(self, run: Run, value: Any) -> None:
         """Store the result of a run until the worker releases it."""
@@ -323,13 +347,29 @@ class Process:
         for handle in get["get"]:
             count = len(message.frames)
             try:
-                moves = self.shares_memory and not exact and handle not in self.values.actors  # exact values are being spilled
-                replace = functools.partial(self.values.replace, handle) if moves else None
-                encoded.append({"value": message.value(self.input_of(handle), exact, replace)})
+                encoded.append({"value": self.encode_value(message, handle, exact)})
             except Exception as e:
                 del message.frames[count:]
                 encoded.append({"error": text_of(e)})
         return message.pack({"values": encoded})
+
+    def encode_value(self, message: messages.Message, handle: int, exact: bool) -> Any:
+        if handle in self.values.actors:
+            return message.value(self.input_of(handle), exact)
+
+        value, is_unshared = self.values.for_sending(handle)
+        if type(value) is Arrived:
+            parts = value.parts
+            if value.loaded is NOT_LOADED:  # it may be impossible to decode here
+                return message.encoded(parts)
+            value = value.loaded
+            is_unshared = False
+
+        # Whatever else refers to a mutable value would keep using the original. Exact values are being spilled.
+        immutable = tables.is_arrow(value)
+        moves = self.shares_memory and not exact and (is_unshared or immutable)
+        replace = functools.partial(self.values.replace, handle, immutable=immutable) if moves else None
+        return message.value(value, exact, replace)
 
     # Tasks
 

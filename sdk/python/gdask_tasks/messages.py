@@ -60,6 +60,12 @@ class Message:
             replace(value)
         return self.framed(header, parts)
 
+    def encoded(self, parts: list[Any]) -> dict[str, int]:
+        """Add the header and frames of a value that is already encoded."""
+        place = 1 + len(self.frames)
+        self.frames += map(as_bytes, parts)
+        return {SERIALIZED: place}
+
     def framed(self, header: dict[str, Any], parts: list[Any]) -> dict[str, int]:
         header["num-sub-frames"] = len(parts)
         header.setdefault("compression", [None] * len(parts))
@@ -105,17 +111,6 @@ class Connection(frames.Connection):
         return message
 
 
-class Arrived:
-    """A received value that is not decoded until a task needs it."""
-
-    def __init__(self, value: Any, parts: list[Any]) -> None:
-        self.value = value
-        self.parts = parts
-
-    def load(self) -> Any:
-        return load_value(self.value, self.parts)
-
-
 def load_value(value: Any, parts: list[Any]) -> Any:
     """Return a value from a message, with its placeholders replaced by the decoded frames."""
     kind = type(value)
@@ -144,7 +139,25 @@ def load_serialized(parts: list[Any], place: int) -> Any:
 
     if "compression" in header:
         own = decompress(header, own)
-    return decode(merge_and_deserialize, header, own)
+    return decode(deserialize, header, own)
+
+
+def deserialize(header: dict[str, Any], parts: list[Any]) -> Any:
+    if "is-collection" in header:  # Dask removes the keys of a dict from its header, and a load may be repeated
+        header = copy_collection_header(header)
+    return merge_and_deserialize(header, parts)
+
+
+def copy_collection_header(header: dict[str, Any]) -> dict[str, Any]:
+    elements = [copy_collection_header(element) if "is-collection" in element else dict(element) for element in header["sub-headers"]]
+    return {**header, "sub-headers": elements}
+
+
+def parts_of(value: dict[str, int], parts: list[Any]) -> list[Any]:
+    """Return the header and the frames to which a placeholder refers."""
+    place = value[SERIALIZED]
+    count = msgpack.unpackb(parts[place], strict_map_key=False, use_list=False)["num-sub-frames"]
+    return parts[place : place + 1 + count]
 
 
 def load_pickled(parts: list[Any], place: int) -> Any:

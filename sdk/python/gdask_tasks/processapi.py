@@ -18,7 +18,7 @@ class ProcessAPI(Protocol):
 
     welcome: Welcome  # the worker's reply to the hello message
     status: str  # of the Go worker
-    values: Values  # results and fetched inputs; those that were spilled or never needed here are absent
+    values: Values  # results and inputs; the request "hold" adds one that was spilled or never needed here
     actors: Actors
     running: dict[int, Run]  # by thread ID
     actor_calls: dict[int, str]  # names of running actor methods, by thread ID

@@ -57,7 +57,9 @@ class Data(MutableMapping[Any, Any]):
             return self.overrides[key]
         if key not in self:
             raise KeyError(key)
-        with suppress(KeyError):
+
+        self.process.request("hold", {"key": key})
+        with suppress(KeyError):  # numbers and the values of Go tasks stay in the worker
             return self.process.values[key]
         with ThreadPoolExecutor(1) as thread:  # the caller may be running an event loop
             return thread.submit(asyncio.run, self.copy_from_worker(key)).result()

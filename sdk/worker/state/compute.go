@@ -164,9 +164,7 @@ func (m *Machine) startTasks() {
 
 		t.queue.remove(t)
 		m.acquireResources(t, from)
-		for _, d := range t.Deps {
-			m.MarkUsed(d)
-		}
+		m.markInputsUsed(t)
 
 		m.takeSlot(t)
 		m.setState(t, Executing)

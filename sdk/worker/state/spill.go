@@ -53,6 +53,13 @@ type Unspilled struct {
 	Key  wire.Key
 	From any
 	Data any
+
+	// Hosted indicates that Data appears in Output.FreedValues when it is no longer needed,
+	// which is immediately if the value stays on disk.
+	Hosted bool
+
+	// Modified indicates that the file is outdated.
+	Modified bool
 }
 
 // Lost reports that a value is unreadable because its file is corrupt or its program host
@@ -80,8 +87,8 @@ func (m *Machine) addValue(t *Task, diskBytes int64) {
 	}
 
 	m.addToSpillList(t)
-	if target := m.config.Memory.Target; target > 0 && t.Nbytes > target && m.canWrite() {
-		m.spill(t) // otherwise it would evict everything else
+	if m.isOversized(t) && m.canWrite() {
+		m.spill(t)
 	}
 	m.spillToTarget()
 }
@@ -162,6 +169,21 @@ func (m *Machine) MarkUsed(t *Task) {
 	m.stats.ReadBytes += t.Nbytes
 }
 
+// markInputsUsed records that t is about to start. If it may modify an input that is being
+// written, the write is abandoned, since the file would replace the modified value.
+func (m *Machine) markInputsUsed(t *Task) {
+	for _, d := range t.Deps {
+		if d.location == beingWritten && t.mayModifyInputs() && !m.isOversized(d) {
+			m.memory.writingBytes -= d.Nbytes
+			m.addToSpillList(d)
+		}
+		m.MarkUsed(d)
+	}
+}
+
+// mayModifyInputs reports whether t is a Dask task that is waiting or running.
+func (t *Task) mayModifyInputs() bool { return t.Msg != nil && t.Msg.Runtime == "python" }
+
 // bytesInMemory returns the size of the in-memory values that are not being spilled.
 func (m *Machine) bytesInMemory() int64 {
 	return m.stats.Managed - m.stats.SpilledMemory - m.memory.writingBytes
@@ -237,25 +259,50 @@ func (m *Machine) handleSpillFailed(e *SpillFailed) {
 
 func (m *Machine) handleUnspilled(e *Unspilled) {
 	t := m.tasks.Get(e.Key)
-	if t == nil || t.location != onDisk || t.Data != e.From {
+	current := t != nil && t.location == onDisk && t.Data == e.From
+	if current {
+		m.memory.arrived += t.Nbytes
+		m.memory.readBack += t.Nbytes
+	}
+
+	if !current || m.staysOnDisk(t, e) {
+		if e.Hosted {
+			m.out.FreedValues = append(m.out.FreedValues, e.Data)
+		}
 		return
-	}
-
-	m.memory.arrived += t.Nbytes
-	m.memory.readBack += t.Nbytes
-	if target := m.config.Memory.Target; target > 0 && t.Nbytes > target {
-		return // it would evict everything else and then be spilled again
-	}
-
-	if t.dependents <= 1 && t.Nbytes >= orderedSize && m.isMemoryLow(0) {
-		return // no other task is waiting for it, and keeping its file saves writing a value
 	}
 
 	m.memory.added += t.Nbytes
 	m.dropFile(t)
 	t.Data = e.Data
+	t.Hosted = e.Hosted
 	m.addToSpillList(t)
+
+	if m.isOversized(t) && m.canWrite() {
+		m.spill(t)
+	}
 	m.spillToTarget()
+}
+
+// staysOnDisk reports whether to keep the file of a value that was read back, instead of the value.
+func (m *Machine) staysOnDisk(t *Task, e *Unspilled) bool {
+	switch {
+	case e.Modified:
+		return false
+	case m.isOversized(t):
+		return true
+	case e.Hosted:
+		return false // its task may modify it
+	}
+
+	// If no other task is waiting for it, keeping its file saves writing a value.
+	return t.dependents <= 1 && t.Nbytes >= orderedSize && m.isMemoryLow(0)
+}
+
+// isOversized reports whether keeping t's value in memory would evict everything else.
+func (m *Machine) isOversized(t *Task) bool {
+	target := m.config.Memory.Target
+	return target > 0 && t.Nbytes > target
 }
 
 // handleLost reports lost values to the scheduler so that they are recomputed.

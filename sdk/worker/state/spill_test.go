@@ -342,3 +342,45 @@ func TestHosted_RunReturnedAfterCancel(t *testing.T) {
 		t.Errorf("%s, executes %v", state(m, 1), o.Execute)
 	}
 }
+
+// daskTask returns a Dask task, which may modify its input.
+func daskTask(i, input int) *wire.ComputeTask {
+	c := task(i, 0, at(input))
+	c.Runtime = "python"
+	return c
+}
+
+func TestSpill_WriteAbandonedForDaskTask(t *testing.T) {
+	m := targetOf(100)
+	write := storeValues(t, m, 60, 50).Spill[0]
+
+	apply(t, m, daskTask(9, 0))
+	o := apply(t, m, &Spilled{Spill: write, Data: "file", DiskBytes: 1})
+	if !slices.Equal(o.DropFiles, []any{"file"}) || m.Task(key(0)).Data != 0 {
+		t.Errorf("drops %v, has %v", o.DropFiles, m.Task(key(0)).Data)
+	}
+}
+
+func TestSpill_SparesSmallInputOfDaskTask(t *testing.T) {
+	m := New(Config{Memory: MemoryLimits{Limit: 1 << 40, Target: 100}})
+	storeValues(t, m, 40)
+	apply(t, m, daskTask(9, 0))
+
+	wantSpills(t, apply(t, m, &UpdateData{Items: []Item{{Key: key(1), Data: 1, Nbytes: 90}}}), 1)
+}
+
+func TestSpill_OversizedObjectRewrittenOnlyIfModified(t *testing.T) {
+	m := targetOf(100)
+	apply(t, m, &Spilled{Spill: storeValues(t, m, 101).Spill[0], Data: "file", DiskBytes: 1})
+
+	o := apply(t, m, &Unspilled{Key: key(0), From: "file", Data: "object", Hosted: true})
+	if !slices.Equal(o.FreedValues, []any{"object"}) || len(o.DropFiles) > 0 {
+		t.Errorf("frees %v, drops %v", o.FreedValues, o.DropFiles)
+	}
+
+	o = apply(t, m, &Unspilled{Key: key(0), From: "file", Data: "object", Hosted: true, Modified: true})
+	wantSpills(t, o, 0)
+	if o.Spill[0].Data != "object" || !slices.Equal(o.DropFiles, []any{"file"}) || len(o.FreedValues) > 0 {
+		t.Errorf("writes %v, frees %v, drops %v", o.Spill[0].Data, o.FreedValues, o.DropFiles)
+	}
+}

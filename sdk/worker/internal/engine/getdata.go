@@ -15,8 +15,9 @@ import (
 
 // storedValue is a value that is about to be sent.
 type storedValue struct {
-	key  wire.Key
-	data any
+	key    wire.Key
+	data   any
+	hosted *parent.Value // nil unless the value is in a program host
 }
 
 // loans holds the functions that free the memory of a reply after it has been sent.
@@ -35,19 +36,14 @@ func (w *Worker) getData(c *wire.Conn, m *wire.GetData, lent *loans) (reply any,
 	w.inbox.Do(func(s *taskState) { found, nbytes = retainValues(s.machine, m.Keys) })
 	defer releaseValues(found)
 
-	hosted := fetchHosted(found, m)
-	for i := range hosted {
-		if frames := hosted[i].Value.Frames; len(frames) > 0 && !c.ByReference() {
-			*lent = append(*lent, sharedmemory.Own(frames...))
-		}
-	}
+	hosted := fetchHosted(found, c, m, lent)
 
 	out := &wire.GetDataReply{Status: "OK", Data: make(wire.DataMap, 0, len(found))}
 	for _, v := range found {
 		var o wire.Opaque
 		var ok bool
 		var err error
-		if _, inProgramHost := v.data.(*parent.Value); inProgramHost {
+		if v.hosted != nil {
 			o, ok, err = w.fetchedForPeer(v, &hosted[0])
 			hosted = hosted[1:]
 		} else {
@@ -80,7 +76,7 @@ func retainValues(m *state.Machine, keys []wire.Key) (found []storedValue, nbyte
 			v.Retain()
 		}
 
-		found = append(found, storedValue{key: k, data: t.Data})
+		found = append(found, storedValue{key: k, data: t.Data, hosted: hostedForm(t.Data)})
 		nbytes += t.Nbytes
 	}
 
@@ -95,19 +91,35 @@ func releaseValues(found []storedValue) {
 	}
 }
 
-// fetchHosted fetches all values held by program hosts in one batch.
-func fetchHosted(found []storedValue, request *wire.GetData) []parent.Fetched {
+// hostedForm returns the value in a program host that a stored value is or refers to, or
+// nil. It is valid while the caller has retained the stored value.
+func hostedForm(data any) *parent.Value {
+	if indirect, ok := data.(interface{ Object() values.Object }); ok {
+		data = indirect.Object()
+	}
+	v, _ := data.(*parent.Value)
+	return v
+}
+
+// fetchHosted fetches all values held by program hosts in one batch, for sending on c.
+func fetchHosted(found []storedValue, c *wire.Conn, request *wire.GetData, lent *loans) []parent.Fetched {
 	var hosted []*parent.Value
 	for i := range found {
-		if v, ok := found[i].data.(*parent.Value); ok {
-			hosted = append(hosted, v)
+		if found[i].hosted != nil {
+			hosted = append(hosted, found[i].hosted)
 		}
 	}
 
 	if len(hosted) == 0 {
 		return nil
 	}
-	return parent.Fetch(hosted, request)
+	if c.ByReference() { // the peer keeps the memory
+		return parent.Fetch(hosted, request)
+	}
+
+	fetched, release := parent.Borrow(hosted, request)
+	*lent = append(*lent, release)
+	return fetched
 }
 
 // fetchedForPeer returns a value fetched from a program host. If the value was lost with

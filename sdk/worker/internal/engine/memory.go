@@ -293,6 +293,7 @@ func (w *Worker) collectGarbage() {
 	ctx, cancel := context.WithTimeout(w.ctx, collectionTimeout)
 	defer cancel()
 
+	w.spiller.ReleaseObjects(ctx)
 	w.programs.ReleaseUnusedInputs()
 
 	var others sync.WaitGroup

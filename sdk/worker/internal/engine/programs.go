@@ -177,6 +177,10 @@ func (w *Worker) handleProgramRequest(ctx context.Context, program string, r *pr
 		if program == PythonHost {
 			return wire.Opaque{}, w.storeFromPython(r.Run, r.Body)
 		}
+	case opHold:
+		if program == PythonHost {
+			return wire.Opaque{}, w.holdInPython(r.Body)
+		}
 	case programhost.OpChangeWorker:
 		if program == PythonHost {
 			return wire.Opaque{}, w.python.changeWorker(r.Body)

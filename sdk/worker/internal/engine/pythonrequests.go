@@ -11,6 +11,9 @@ import (
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
+	"github.com/gdask/gdask/sdk/worker/internal/programhost/parent"
+	"github.com/gdask/gdask/sdk/worker/internal/spill"
+	"github.com/gdask/gdask/sdk/worker/internal/values"
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
@@ -198,6 +201,40 @@ func (w *Worker) storeFromPython(handle uint64, body wire.Opaque) error {
 	if stored := w.storeItems(items); !stored {
 		v.Release()
 		return errNoScheduler
+	}
+	return nil
+}
+
+// opHold asks the worker to move a value to the Python process, for code that reads
+// worker.data. See sdk/programhost/CONTRACT.md.
+const opHold = "hold"
+
+// holdInPython handles opHold.
+func (w *Worker) holdInPython(body wire.Opaque) error {
+	keyField, _ := body.Field("key")
+	key, _, err := wire.ParseKey(keyField.Raw)
+	if err != nil {
+		return err
+	}
+
+	var found []storedValue
+	w.inbox.Do(func(s *taskState) { found, _ = retainValues(s.machine, []wire.Key{key}) })
+	defer releaseValues(found)
+
+	if len(found) == 0 {
+		return nil
+	}
+
+	value := found[0].data
+	if spilled, ok := value.(*spill.Value); ok {
+		value, _ = spilled.Load() // Python falls back to get_data, which reports the error
+	}
+	if movable, ok := value.(*values.Movable); ok {
+		w.programs.MoveBeforeResponse(PythonHost, parent.Move{Key: key, Value: movable})
+	}
+
+	if hosted := hostedForm(value); hosted != nil {
+		hosted.MarkUsed()
 	}
 	return nil
 }

@@ -123,9 +123,7 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	result.Stop = state.UnixSeconds(start.Add(took))
 	result.Items = make([]state.Item, len(reply.Data))
 
-	// Values for Python tasks only pass through this process. A peer in this process would
-	// still use the memory that it sent.
-	relays := w.settings.OwnProcess && w.python.isRunning() && !strings.HasPrefix(peer, "inproc://")
+	inProcess := strings.HasPrefix(peer, "inproc://")
 
 	var nbytes int64
 	for i := range reply.Data {
@@ -135,12 +133,7 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 			continue
 		}
 
-		item := values.NewItem(received.Key, received.Value)
-		if relays && values.HasSharedFrames(received.Value) {
-			item.Data = values.NewMapped(received.Value)
-			item.Hosted = true
-			item.Mapped = true
-		}
+		item := w.newItem(received, inProcess)
 		result.Items[i] = item
 		nbytes += item.Nbytes
 	}
@@ -148,6 +141,34 @@ func (w *Worker) gather(ctx context.Context, peer string, keys []wire.Key) *stat
 	w.transfers.bandwidth.add(nbytes, took)
 	w.transfers.received.Add(1)
 	return result
+}
+
+// newItem wraps a value that a peer or client sent. A sender in this process may still be
+// using the memory of its frames.
+func (w *Worker) newItem(received *wire.DataItem, inProcess bool) state.Item {
+	data := received.Value
+	item := values.NewItem(received.Key, data)
+	if !w.python.isEnabled() {
+		return item
+	}
+
+	// Values for Python tasks only pass through this process.
+	owned := w.settings.OwnProcess && !inProcess && values.HasSharedFrames(data)
+	movable := values.IsMovable(data)
+	switch {
+	case movable && owned:
+		item.Data = values.NewMovable(values.NewMapped(data))
+	case movable:
+		item.Data = values.NewMovable(values.NewUnowned(data))
+	case owned && w.python.isRunning():
+		item.Data = values.NewMapped(data)
+	default:
+		return item
+	}
+
+	item.Hosted = true
+	item.Mapped = true
+	return item
 }
 
 // gatherIndividually fetches values individually, so that a value the peer cannot send does
@@ -248,11 +269,11 @@ func (w *Worker) gatherWhenFree(ctx context.Context, peer string, keys []wire.Ke
 }
 
 // updateData handles update_data, which stores values scattered by a client.
-func (w *Worker) updateData(data wire.DataMap) any {
+func (w *Worker) updateData(data wire.DataMap, inProcess bool) any {
 	items := make([]state.Item, len(data))
 	reply := &wire.UpdateDataReply{Status: "OK", Nbytes: make(wire.KeySizes, len(data))}
 	for i := range data {
-		items[i] = values.NewItem(data[i].Key, data[i].Value)
+		items[i] = w.newItem(&data[i], inProcess)
 		reply.Nbytes[i] = wire.KeySize{Key: data[i].Key, Nbytes: items[i].Nbytes}
 	}
 

@@ -153,10 +153,27 @@ func (r *Run) readInput(in *input) (any, error) {
 		return nil, fmt.Errorf("worker: input %s of task %s: %w", in.key, r.key, err)
 	}
 
-	if !spilled.StaysOnDisk() {
+	if _, movable := v.(*values.Movable); !movable && !spilled.StaysOnDisk() { // Load reports a Movable itself
 		r.executor.settings.Post(&state.Unspilled{Key: in.key, From: spilled, Data: v})
 	}
 	return v, nil
+}
+
+// EachMovableInput calls f for each input that has yet to move to the Python process, first
+// reading it from disk if necessary. It skips unreadable inputs, which EncodeInput reports.
+func (r *Run) EachMovableInput(f func(key wire.Key, v *values.Movable)) {
+	for i := range r.inputs {
+		value := r.inputs[i].value
+		if spilled, ok := value.(*spill.Value); ok {
+			start := time.Now()
+			value, _ = spilled.Load()
+			r.diskRead.add(start)
+		}
+
+		if v, ok := value.(*values.Movable); ok && v.Object() == nil {
+			f(r.inputs[i].key, v)
+		}
+	}
 }
 
 // addUnreadableInputs marks unreadable spilled inputs as lost if they caused err. They

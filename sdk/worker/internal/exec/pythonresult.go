@@ -50,3 +50,18 @@ func (r *Run) convertForPython() {
 		d.Encoded = &small
 	}
 }
+
+// makeMovable lets Dask tasks share one object for a Python value that the worker class
+// returned in encoded form.
+func (r *Run) makeMovable() {
+	d := &r.result
+	encoded, ok := d.Data.(*values.Encoded)
+	if !ok || r.msg.Runtime != RuntimePython {
+		return
+	}
+
+	if o, _ := encoded.Encode(); values.IsMovable(o) {
+		d.Data = values.NewMovable(values.NewUnowned(o)) // the class may return the same result again
+		d.Hosted = true
+	}
+}

@@ -155,6 +155,7 @@ func (r *Run) setRemoteResult(v *Result) {
 	if v.Run == nil {
 		r.convertForPython()
 		r.spillLarge()
+		r.makeMovable()
 		return
 	}
 

@@ -401,6 +401,7 @@ func (r *Run) setValue(value any) {
 	d.Type = values.TypeName(value)
 	r.convertForPython()
 	r.spillLarge()
+	r.makeMovable()
 }
 
 // spillLarge spills the result if it is too large to keep in memory.

@@ -9,7 +9,8 @@
 // since the kernel can evict its pages. If the disk fails while a function is reading it,
 // the value is recomputed.
 //
-// The Python process writes its large values itself; see hosted.go.
+// The Python process writes its large values itself; see hosted.go. Its tasks may modify
+// the values that they read back; see inplace.go.
 package spill
 
 import (
@@ -53,6 +54,7 @@ type Spiller struct {
 	unneeded    []*Value
 	logged      map[string]bool       // unspillable types that have already been logged
 	undecodable map[reflect.Type]bool // types that could be written but not read back
+	inPlace     map[*Value]bool       // values with a Python object that uses their file; see inplace.go
 }
 
 // New returns a new Spiller. The caller must call Run to start it.
@@ -63,6 +65,7 @@ func New(s Settings) *Spiller {
 		wake:        make(chan struct{}, 1),
 		logged:      make(map[string]bool),
 		undecodable: make(map[reflect.Type]bool),
+		inPlace:     make(map[*Value]bool),
 	}
 }
 
@@ -179,6 +182,7 @@ func (s *Spiller) spill(order *state.Spill) {
 		s.settings.Post([]state.Lost{{Key: order.Key, From: order.Data}})
 		s.settings.Post(&state.SpillFailed{Spill: *order, Permanent: true})
 	case err == nil:
+		v.key = order.Key
 		s.problem.Store(nil)
 		s.settings.Post(&state.Spilled{Spill: *order, Data: v, DiskBytes: v.file.size})
 	case permanent:
@@ -211,6 +215,12 @@ func (s *Spiller) logOnce(order *state.Spill, err error) {
 // write writes v to disk, using typ as its type name in errors. The error is a
 // *task.CodecError if the failure is permanent.
 func (s *Spiller) write(v any, typ string, nbytes int64) (*Value, error) {
+	if movable, ok := v.(*values.Movable); ok {
+		current := movable.Current()
+		defer current.Release()
+		v = current
+	}
+
 	spilled := &Value{spiller: s}
 	var data wire.Opaque
 	var err error
@@ -289,6 +299,7 @@ func (s *Spiller) SpillLarge(d *state.Done) error {
 
 	v, err := s.write(d.Data, d.Type, d.Nbytes)
 	if err == nil {
+		v.key = d.Key
 		d.Data = v
 		d.DiskBytes = v.file.size
 		d.Hosted = false

@@ -20,6 +20,7 @@ import (
 // A Value represents a spilled value. Its file is kept as long as the Value is retained,
 // even after Drop.
 type Value struct {
+	key     wire.Key
 	file    *file
 	typ     reflect.Type // type to decode into; nil if the value arrived encoded
 	spiller *Spiller
@@ -28,10 +29,11 @@ type Value struct {
 
 	mu      sync.Mutex
 	readers int
+	retains uint64 // number of calls to Retain
 	dropped bool
+	loaded  any // nil until loaded, and when there are no readers; but see keepsObjectLocked
 
 	loading sync.Mutex // held while reading the file
-	loaded  any        // cached value; nil until loaded and when there are no readers
 }
 
 var opaqueType = reflect.TypeFor[wire.Opaque]()
@@ -41,6 +43,7 @@ func (v *Value) Retain() {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.readers++
+	v.retains++
 }
 
 // Release undoes a Retain. The last Release also drops the cached value, so that a
@@ -48,31 +51,40 @@ func (v *Value) Retain() {
 func (v *Value) Release() {
 	v.mu.Lock()
 	v.readers--
-	unused := v.readers == 0
-	var mapped *values.Mapped
-	if unused {
-		mapped, _ = v.loaded.(*values.Mapped)
-		v.loaded = nil
-	}
-
-	remove := unused && v.dropped
-	v.mu.Unlock()
-
-	if mapped != nil {
-		mapped.Release()
-	}
-	if remove {
-		v.removeFile()
-	}
+	v.cleanUpAndUnlock()
 }
 
 // Drop removes the file, either immediately or after the last Release.
 func (v *Value) Drop() {
 	v.mu.Lock()
 	v.dropped = true
-	remove := v.readers == 0
+	v.cleanUpAndUnlock()
+}
+
+// cleanUpAndUnlock frees what is no longer needed. The caller must hold v.mu.
+func (v *Value) cleanUpAndUnlock() {
+	if v.readers > 0 {
+		v.mu.Unlock()
+		return
+	}
+
+	keeps := v.keepsObjectLocked()
+	if _, movable := v.loaded.(*values.Movable); movable {
+		v.spiller.setInPlace(v, keeps)
+	}
+	if keeps {
+		v.mu.Unlock()
+		return
+	}
+
+	loaded := v.loaded
+	remove := v.dropped
+	v.loaded = nil
 	v.mu.Unlock()
 
+	if retained, ok := loaded.(values.Retained); ok {
+		retained.Release()
+	}
 	if remove {
 		v.removeFile()
 	}
@@ -109,8 +121,8 @@ func (v *Value) Load() (any, error) {
 	v.loading.Lock()
 	defer v.loading.Unlock()
 
-	if v.loaded != nil {
-		return v.loaded, nil
+	if loaded := v.cached(); loaded != nil {
+		return loaded, nil
 	}
 
 	read := v.file.read
@@ -124,10 +136,24 @@ func (v *Value) Load() (any, error) {
 	}
 
 	loaded, err := v.decode(data)
-	if err == nil {
-		v.loaded = loaded
+	if err != nil {
+		return nil, err
 	}
-	return loaded, err
+
+	v.mu.Lock()
+	v.loaded = loaded
+	v.mu.Unlock()
+
+	if _, movable := loaded.(*values.Movable); movable && !v.StaysOnDisk() {
+		v.returnToMemory(false)
+	}
+	return loaded, nil
+}
+
+func (v *Value) cached() any {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.loaded
 }
 
 func (v *Value) decode(data wire.Opaque) (any, error) {
@@ -135,6 +161,9 @@ func (v *Value) decode(data wire.Opaque) (any, error) {
 	case nil:
 		mapped := isMapped(data)
 		v.mapped.Store(mapped)
+		if values.IsMovable(data) {
+			return v.newMovable(data), nil
+		}
 		if mapped {
 			return values.NewMapped(data), nil
 		}

@@ -40,6 +40,10 @@ func NewMapped(data wire.Opaque) *Mapped {
 	return &Mapped{users: 1, value: NewEncoded(data), unmap: sharedmemory.Own(data.Frames...)}
 }
 
+// NewUnowned is like NewMapped, for frames that other code may also use. They are left to
+// the garbage collector.
+func NewUnowned(data wire.Opaque) *Mapped { return &Mapped{users: 1, value: NewEncoded(data)} }
+
 // HasSharedFrames reports whether any frame of data is in shared memory or a mapped file.
 func HasSharedFrames(data wire.Opaque) bool {
 	return slices.ContainsFunc(data.Frames, func(f []byte) bool {
@@ -90,6 +94,10 @@ func (m *Mapped) CachedIn(c Cache) {
 
 // Lend implements Lender.
 func (m *Mapped) Lend() (data wire.Opaque, release func(), err error) {
+	return m.lend((*Encoded).Encode)
+}
+
+func (m *Mapped) lend(encode func(*Encoded) (wire.Opaque, error)) (data wire.Opaque, release func(), err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
@@ -98,7 +106,7 @@ func (m *Mapped) Lend() (data wire.Opaque, release func(), err error) {
 	}
 
 	m.users++
-	data, err = m.value.Encode()
+	data, err = encode(m.value)
 	return data, m.Release, err
 }
 

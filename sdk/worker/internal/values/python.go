@@ -102,6 +102,22 @@ func isPlainPickle(b []byte) bool {
 	return false
 }
 
+// isSmallScalarPickle reports whether b is the pickle of None, a bool, a number or a short string.
+func isSmallScalarPickle(b []byte) bool {
+	const maxSize = 1 << 10
+	const frameHeader = 9 // FRAME and its length
+
+	if len(b) < 3 || len(b) > maxSize || b[0] != 0x80 || !isPlainPickle(b) {
+		return false
+	}
+
+	first := b[2]
+	if first == 0x95 && len(b) > 2+frameHeader {
+		first = b[2+frameHeader]
+	}
+	return first != ']' && first != '}' // EMPTY_LIST, EMPTY_DICT
+}
+
 // Pickle converts an encoded Go value to a pickle, and returns the name of its Python
 // type. Dask's client would otherwise read every msgpack array as a tuple. Pickle fails
 // for values with a serializer of their own, such as arrays and tables, and for times.

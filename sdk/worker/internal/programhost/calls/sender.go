@@ -51,6 +51,11 @@ type Connection interface {
 	Return()
 }
 
+// A MovingConnection is a [Connection] that can move values to the process for Dask tasks.
+type MovingConnection interface {
+	Move(moves []parent.Move) error
+}
+
 // A Sender sends an executor's calls to program hosts.
 type Sender struct {
 	executor *exec.Executor

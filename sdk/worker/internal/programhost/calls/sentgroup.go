@@ -74,6 +74,11 @@ func (s *Sender) send(ctx context.Context, calls []*call, report func([]outcome)
 	}
 	defer g.connection.Return()
 
+	if err := g.moveInputs(calls); err != nil {
+		g.fail(calls, err)
+		return
+	}
+
 	for _, c := range calls {
 		g.add(c)
 	}
@@ -89,6 +94,22 @@ func (s *Sender) send(ctx context.Context, calls []*call, report func([]outcome)
 	if err := g.connection.Run(g.messages, g.handle); err != nil {
 		g.fail(g.calls, err)
 	}
+}
+
+// moveInputs moves the inputs of Dask tasks to their process, all in one message.
+func (g *sentGroup) moveInputs(calls []*call) error {
+	mover, ok := g.connection.(MovingConnection)
+	if !ok || calls[0].run.Runtime() != exec.RuntimePython {
+		return nil
+	}
+
+	var moves []parent.Move
+	for _, c := range calls {
+		c.run.EachMovableInput(func(key wire.Key, v *values.Movable) {
+			moves = append(moves, parent.Move{Key: key, Value: v})
+		})
+	}
+	return mover.Move(moves)
 }
 
 // fail completes calls that the program host could not run. The first call is blamed and

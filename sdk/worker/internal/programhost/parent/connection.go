@@ -26,6 +26,7 @@ type Connection struct {
 	inputs  []*cachedInput // inputs that the runs refer to by handle
 	unsent  []*cachedInput // subset of inputs whose values go in the next message
 	lent    []func()       // give back the inputs that are borrowed from values.Mapped
+	used    []*Value       // Python objects that the runs may modify
 
 	// State for threads that have a progress file.
 	progressFile string
@@ -208,6 +209,10 @@ func (c *Connection) Run(runs []programhost.Run, report func([]programhost.Resul
 
 	if err := c.send(runs); err != nil {
 		return err
+	}
+
+	if len(c.used) > 0 {
+		report = c.markingUsed(report)
 	}
 
 	if c.progressFile != "" {

@@ -193,7 +193,7 @@ func (c *control) serve(r *programhost.Request) {
 	}
 
 	h.programs.wg.Go(func() {
-		body, err := h.programs.settings.HandleRequest(h.ctx, h.program.id, r)
+		body, err := h.handleRequest(r)
 		if err != nil {
 			reply.Error = err.Error()
 		}

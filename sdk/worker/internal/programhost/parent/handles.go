@@ -38,6 +38,7 @@ type handles struct {
 	released []uint64   // released handles not yet sent to the program host
 	timer    *time.Timer
 	inputs   map[values.Convertible]*cachedInput
+	moved    map[uint64]Move // moved values with large frames, by handle; see opCopied
 }
 
 // A cachedInput is an input that is sent to a program host once and then referred to by handle.
@@ -54,6 +55,7 @@ type cachedInput struct {
 func (hs *handles) init(h *programHost) {
 	hs.programHost = h
 	hs.inputs = make(map[values.Convertible]*cachedInput)
+	hs.moved = make(map[uint64]Move)
 	hs.timer = time.AfterFunc(time.Hour, hs.sendReleased)
 	hs.timer.Stop()
 }
@@ -64,8 +66,16 @@ func (hs *handles) init(h *programHost) {
 func (c *Connection) Input(key wire.Key, value any) (programhost.Input, error) {
 	in := programhost.Input{Key: key}
 	switch v := value.(type) {
+	case *values.Movable:
+		current := v.Current()
+		c.lent = append(c.lent, current.Release)
+		return c.Input(key, current)
+
 	case *Value:
 		if v.programHost == c.programHost {
+			if c.programHost.permanent {
+				c.used = append(c.used, v)
+			}
 			in.Handle = v.handle
 			return in, nil
 		}
@@ -192,6 +202,9 @@ func (c *Connection) dropInputs() {
 	}
 	clear(c.lent)
 	c.lent = c.lent[:0]
+
+	clear(c.used)
+	c.used = c.used[:0]
 }
 
 func (c *Connection) dropCachedInputs() {
@@ -264,6 +277,7 @@ func (hs *handles) releaseLocked(handle uint64) {
 		hs.timer.Reset(releaseDelay)
 	}
 	hs.released = append(hs.released, handle)
+	delete(hs.moved, handle)
 }
 
 // takeReleased returns the handles to release and keeps free as the new buffer.

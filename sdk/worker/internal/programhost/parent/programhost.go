@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +29,7 @@ type programHost struct {
 	cancel    context.CancelCauseFunc
 	control   *control
 	handles   handles
+	snapshots sync.Mutex // guards Value.snapshot and the snapshots' users
 	peak      peakMeter
 	connected atomic.Bool // a control connection exists, so another is refused
 	hellos    chan hello  // receives the control connection

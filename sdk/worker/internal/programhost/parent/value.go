@@ -25,6 +25,9 @@ type Value struct {
 	handle      uint64
 	copy        []byte // encoded value, if it was sent inline with the result; has no frames
 	users       atomic.Int32
+
+	version  atomic.Uint64 // changes whenever Python code may have modified the value
+	snapshot *snapshot     // encoded form that is being sent to peers, or nil
 }
 
 // Stored returns what the worker stores for a successful result: either a small value
