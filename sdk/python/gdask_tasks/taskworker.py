@@ -22,7 +22,7 @@ from distributed.protocol.serialize import msgpack_encode_default
 from distributed.utils import set_thread_state
 
 import gdask_program
-from gdask_tasks import mainthread, outages
+from gdask_tasks import mainthread, outages, semaphores
 from gdask_tasks.run import Run, context_run
 from gdask_tasks.seceding import ThreadState
 from gdask_worker import changes, taskclient
@@ -104,6 +104,7 @@ def started(process: ProcessAPI) -> None:
     """Set up Dask to run tasks in this process. Called once, before the first task."""
     global _worker
     changes.apply()
+    semaphores.free_when_unused()
     _worker = LazyWorker(process)
     dask: Any = distributed.worker
     dask._worker_cvar = WorkerVariable(dask._worker_cvar, _worker)
