@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     from .contract import Failure, Result
     from .run import Run
 
+MAX_CLASSES = 1000  # tasks may create a class for each result
+
 _classes: dict[type, tuple[str, bytes]] = {}  # cached names and pickles of result types
 
 
@@ -47,6 +49,8 @@ def class_of(value: Any) -> tuple[str, bytes]:
             pickled = dask_pickle.dumps(object)
         found = typename(kind), pickled
         if "__main__" not in kind.__module__:  # classes from a client's __main__ are recreated with each function
+            if len(_classes) >= MAX_CLASSES:
+                _classes.clear()
             _classes[kind] = found
     return found
 
