@@ -5,12 +5,13 @@ import gc
 import os
 import subprocess
 import sys
+import weakref
 
 import cloudpickle
 import psutil
 import pyarrow
 import pytest
-from distributed import Client
+from distributed import Client, Lock, Semaphore
 
 from conftest import ROOT, START, Process, until
 
@@ -101,6 +102,38 @@ def test_memory_returned_between_tasks(client):
 def test_cycles_collected_as_in_plain_python(client):
     plain = subprocess.check_output([sys.executable, "-c", "import gc; print(gc.isenabled(), gc.get_threshold())"], text=True)
     assert client.submit(lambda: f"{gc.isenabled()} {gc.get_threshold()}").result(timeout=START) == plain.strip()
+
+
+@pytest.mark.parametrize("kind", [Lock, Semaphore])
+def test_locks_freed_unless_held(client, kind):
+    def task():
+        released, refused, held = (kind(name=f"freed-{kind.__name__}") for _ in range(3))
+        with released:
+            pass
+        assert held.acquire() and not refused.acquire(timeout=0.01)
+        sys.locks = [weakref.ref(lock) for lock in (released, refused, held)]
+
+    def alive():
+        gc.collect()
+        return [lock() is not None for lock in sys.locks]
+
+    client.submit(task, pure=False).result(timeout=START)
+    until(lambda: client.submit(alive, pure=False).result(timeout=START) == [False, False, True], what="the unused locks to be freed")
+
+
+def test_result_classes_freed(client):
+    def task():
+        from gdask_tasks import results
+
+        first = type("Row", (), {"__module__": "rows"})
+        results.class_of(first())
+        first = weakref.ref(first)
+        for _ in range(1000):
+            results.class_of(type("Row", (), {"__module__": "rows"})())
+        gc.collect()
+        return first() is None
+
+    assert client.submit(task, pure=False).result(timeout=START)
 
 
 def test_malloc_settings_not_inherited(client):
