@@ -7,6 +7,7 @@ from collections.abc import Collection, Hashable, Iterator
 from dataclasses import dataclass
 from typing import Any
 
+from gdask.loans import Loan
 from gdask_pickle import size_of
 
 Key = Hashable
@@ -94,7 +95,7 @@ class SentMessages:
             self.wanted.update(dict.fromkeys(keys - self.wanted.keys()))
             return message
 
-        message = with_own_data(message)
+        message = message.kept_for(keys) if isinstance(message, Loan) else with_own_data(message)
         graph = Graph(message, size, keys)
         self.graphs[graph] = None
         self.size += size

@@ -25,7 +25,7 @@ from distributed.protocol.serialize import serialize, to_serialize
 from distributed.utils import nbytes
 from distributed.utils_comm import pack_data, unpack_remotedata
 
-from gdask import functions, graphs, tasks
+from gdask import functions, graphs, loans, tasks
 from gdask.directtcp import DirectTCP
 from gdask.futures import Future, State, all_done
 from gdask.stream import RELEASE_DELAY, Stream
@@ -139,6 +139,20 @@ class ShortCalls(distributed.Client):
         with _gc_paused():
             return super().map(func, *iterables, **options)
 
+    def get(self, dsk: Any, keys: Any, *args: Any, **options: Any) -> Any:
+        """Compute a graph. See `distributed.Client.get`."""
+        is_blocked = not args and options.get("sync", True) and not options.get("asynchronous") and not self.asynchronous
+        completed = False
+        with loans.lending(is_blocked) as lent:
+            try:
+                results = super().get(dsk, keys, *args, **options)
+                completed = True
+                return results
+            finally:
+                for loan in lent:
+                    self._release_now()
+                    loan.end(self.futures, completed)
+
     def _submit_call(self, func: Any, function: functions.Pickled, args: tuple[Any, ...], keywords: dict[str, Any]) -> Any:
         """Submit a call without options. This is the fast path for the most common case."""
         key = function.key(args, keywords)
@@ -183,7 +197,7 @@ class ShortCalls(distributed.Client):
                 _warn_large_graph(expr)
 
             message = tasks.message(encoded, keys, options.get("fifo_timeout", 0), code=self._code(), annotations=annotations)
-            return self._send_tasks(message)
+            return self._send_tasks(loans.lend(message, large))
 
     def _fail_graph(self, expr: Any, keys: Collection[Any], error: Exception) -> dict[Any, Future]:
         """Report an error as Dask does: raise it if the graph cannot be pickled, or else fail the futures."""

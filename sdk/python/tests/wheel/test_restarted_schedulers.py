@@ -9,8 +9,10 @@ import sys
 import threading
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+import dask
 import distributed
 import numpy
 import pytest
@@ -224,6 +226,43 @@ def test_large_arguments_released(client: gdask.Client, scheduler: Scheduler, mo
     assert client.submit(int, small).result(WAIT) == 10_000
     with pytest.raises(FutureCancelledError, match="lost-data"):
         large.result(WAIT)
+
+
+@pytest.mark.parametrize("keeps_journal", [True, False])
+def test_sweep_survives_restart(client: gdask.Client, scheduler: Scheduler, gate: Gate, keeps_journal: bool) -> None:
+    folds = [numpy.full(100_000, n) for n in range(2)]
+    tables = [{"text": str(n) * 200_000} for n in range(2)]
+    score = dask.delayed(lambda fold, table, offset: (fold[0] + offset, table["text"][0]))
+    offset = dask.delayed(gate.task())(5)
+
+    with ThreadPoolExecutor(1) as pool:
+        scores = pool.submit(dask.compute, *[score(fold, table, offset) for fold in folds for table in tables], scheduler=client)
+        try:
+            until(gate.run, what="the start of the first task")
+            [graph] = client._sent.graphs
+            frames = [frame for task in graph.message["gdask_tasks"] for frame in task["run_spec"].frames]
+            assert sum(numpy.shares_memory(numpy.frombuffer(frame, "u1"), fold) for frame in frames for fold in folds) == 2
+
+            if keeps_journal:
+                scheduler.end()
+            else:
+                scheduler.lose_state()
+            scheduler.start()
+        finally:
+            gate.open()
+        assert scores.result(WAIT) == ((10, "0"), (10, "1"), (11, "0"), (11, "1"))
+    assert not graph.keys  # the program may modify the arrays now
+
+
+def test_computed_graph_copied_if_still_needed(client: gdask.Client) -> None:
+    changing = numpy.ones(200_000)
+    total = dask.delayed(numpy.sum)(changing)
+    future = client.compute(total)
+    assert dask.compute(total, dask.delayed(abs)(-1), scheduler=client) == (200_000, 1)
+
+    changing[:] = 2
+    resent = [task["run_spec"].frames for graph in client._sent.graphs if future.key in graph.keys for task in graph.message["gdask_tasks"]]
+    assert {numpy.frombuffer(frames[0])[0] for frames in resent if frames} == {1}
 
 
 def test_dask_scheduler_disables_resume() -> None:
