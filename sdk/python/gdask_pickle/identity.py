@@ -86,6 +86,10 @@ class Search:
         # Sizes depend slightly on the order of the tasks, which varies between processes. Run specs should not.
         return sorted(large, key=lambda one: -one.size.bit_length())
 
+    def functions_among(self, values: Iterable[Any]) -> list[Shared]:
+        """Return the shared functions among `values`."""
+        return [self._measure(value) for value in values if type(value) is types.FunctionType and id(value) in self._repeated]
+
     def separate(self, outer: Shared) -> list[Shared]:
         """Return the shared objects inside another that are worth storing separately."""
         if outer.separate is None:

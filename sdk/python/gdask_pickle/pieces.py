@@ -77,6 +77,9 @@ class Pieces:
         if not loaded:
             return None
 
+        for shared in self._search.functions_among(found):  # even short ones take long to pickle by value
+            self._add(shared, loaded, min_size=0)
+
         own, _ = self._pickle(node, self._used_by(node, loaded))
         buffers: list[Any] = []
         data = pickle.dumps(_Load(own, loaded, {}), 5, buffer_callback=buffers.append)
@@ -84,7 +87,7 @@ class Pieces:
         combination = self._combinations.setdefault(tuple(map(id, shared_buffers)), Combination(shared_buffers))
         return data.removeprefix(combination.data), own.buffers, combination
 
-    def _add(self, shared: Shared, loaded: Loaded) -> None:
+    def _add(self, shared: Shared, loaded: Loaded, min_size: int = MIN_SIZE) -> None:
         """Add the pieces of an object to those that a task loads."""
         if id(shared.value) in loaded:
             return
@@ -98,7 +101,7 @@ class Pieces:
         if overlap := sorted(piece.objects[address] for address in piece.objects.keys() & loaded.keys()):
             piece = self._cached(shared.value, imports + [value for _, value in overlap])
 
-        if size_with(piece.data, piece.buffers) >= MIN_SIZE:  # otherwise it only wraps other pieces
+        if size_with(piece.data, piece.buffers) >= min_size:  # otherwise it only wraps other pieces
             loaded.update(dict.fromkeys(piece.objects, piece))
 
     def _used_by(self, node: Any, loaded: Loaded) -> list[Any]:
