@@ -52,7 +52,14 @@ func canReceiveFiles() bool {
 type sharedWriter struct {
 	socket      *fileSocket // nil if the peer cannot read shared memory
 	files       []int
-	pausedUntil atomic.Int64 // Unix nanoseconds; set when the peer ran out of descriptors
+	copies      map[frameID][]byte // of the message's frames; tasks that share an argument repeat one
+	pausedUntil atomic.Int64       // Unix nanoseconds; set when the peer ran out of descriptors
+}
+
+// frameID identifies the memory of a frame.
+type frameID struct {
+	start *byte
+	size  int
 }
 
 func (w *sharedWriter) canShare() bool {
@@ -69,7 +76,7 @@ func (w *sharedWriter) shareFrame(frame []byte) (place []byte, ok bool) {
 	file, offset, err := sharedmemory.Open(frame)
 	if errors.Is(err, sharedmemory.ErrUnsupported) {
 		// The frame is not in shared memory yet.
-		frame, err = sharedmemory.Copy(frame)
+		frame, err = w.copyOf(frame)
 		if err == nil {
 			file, offset, err = sharedmemory.Open(frame)
 		}
@@ -84,11 +91,31 @@ func (w *sharedWriter) shareFrame(frame []byte) (place []byte, ok bool) {
 	return place, true
 }
 
+// copyOf returns a copy of frame in shared memory, which is made once per message.
+func (w *sharedWriter) copyOf(frame []byte) ([]byte, error) {
+	id := frameID{start: &frame[0], size: len(frame)}
+	if copied, ok := w.copies[id]; ok {
+		return copied, nil
+	}
+
+	copied, err := sharedmemory.Copy(frame)
+	if err != nil {
+		return nil, err
+	}
+
+	if w.copies == nil {
+		w.copies = map[frameID][]byte{}
+	}
+	w.copies[id] = copied
+	return copied, nil
+}
+
 // reset closes this process's descriptors for the message. Descriptors in transit to the
 // peer stay open.
 func (w *sharedWriter) reset() {
 	closeFiles(w.files)
 	w.files = w.files[:0]
+	clear(w.copies)
 }
 
 // sharedReader locates a message's frames in shared memory.

@@ -101,6 +101,30 @@ func TestSharedFrames_MappedOnSameHost(t *testing.T) {
 	}
 }
 
+func TestSharedFrames_RepeatedFrameCopiedOnce(t *testing.T) {
+	client, _ := connect(t, "unix", filepath.Join(t.TempDir(), "s"))
+	w := &client.writer.shared
+	defer w.reset()
+
+	frame := make([]byte, MinShared)
+	inodes := map[uint64]bool{}
+	for i, f := range [][]byte{frame, bytes.Clone(frame), frame, frame} {
+		if _, ok := w.shareFrame(f); !ok {
+			t.Fatalf("frame %d was not shared", i)
+		}
+
+		var stat unix.Stat_t
+		if err := unix.Fstat(w.files[i], &stat); err != nil {
+			t.Fatal(err)
+		}
+		inodes[stat.Ino] = true
+	}
+
+	if len(inodes) != 2 {
+		t.Errorf("got %d copies of two distinct frames", len(inodes))
+	}
+}
+
 // sendAndCompare sends large frames from one end of a connection to the other.
 func sendAndCompare(t *testing.T, from, to *Conn, frames ...[]byte) {
 	t.Helper()
