@@ -93,6 +93,7 @@ distributed.client:Client._gather_remote
 distributed.client:Client._handle_key_in_memory
 distributed.client:Client.get
 distributed.client:Client.map
+distributed.client:Client.run
 distributed.client:Client.sync
 distributed.client:FutureState.cancel
 distributed.client:FutureState.finish
@@ -210,6 +211,7 @@ distributed.client.Client.close 6fabcb1076 2025.4.0
 distributed.client.Client.get f44f1e785e 2025.4.0
 distributed.client.Client.map 3788c8ff5f 2025.4.0
 distributed.client.Client.map f69d9ebbe2 2025.12.0
+distributed.client.Client.run cfce8d88b7 2025.4.0
 distributed.client.Client.submit 01f29db4d7 2026.6.0
 distributed.client.Client.submit 536db95400 2025.5.0
 distributed.client.Client.submit a20ada66b5 2025.4.0
