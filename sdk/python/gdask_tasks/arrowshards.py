@@ -75,6 +75,9 @@ class Template:
         """Return the schema of `meta`, or None if its dtypes and names do not come back from this version of Arrow."""
         try:
             table = to_pyarrow_table_dispatch(self.meta, preserve_index=True, nthreads=1)
+            if all(is_numpy(dtype) or is_arrow_string(dtype) or is_categorical(dtype) for dtype in self.dtypes):
+                return table.schema  # every version returns these
+
             returned = from_pyarrow_table_dispatch(self.meta, table, use_threads=False)
             restore_strings(returned, self.describe_strings(self.dtypes))
         except Exception:  # for example, pandas cannot parse the name of a dtype

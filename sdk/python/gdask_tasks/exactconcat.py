@@ -57,6 +57,8 @@ def concat(pieces: list[Values], declared: Any = None) -> Values:
 
 
 def concat_same_dtype(pieces: list[Values]) -> Values:
+    if len(pieces) == 1:
+        return pieces[0]
     if isinstance(pieces[0], numpy.ndarray):
         return numpy.concatenate(pieces)
     return type(pieces[0])._concat_same_type(pieces)
