@@ -4,6 +4,7 @@ import os
 import signal
 import sys
 import time
+from contextlib import ExitStack
 from pathlib import Path
 
 import dask
@@ -95,3 +96,42 @@ def test_task_waits_for_fire_and_forget(client, scheduler, tmp_path, name):
 
     client.gather(futures)
     until((tmp_path / "child").exists, timeout=START)
+
+
+def test_nested_task_follows_moved_scheduler(tmp_path):
+    file = tmp_path / "scheduler.json"
+    options = "--dashboard-address", "none", "--scheduler-file", file, "--state-directory", tmp_path / "state"
+
+    def record(name):
+        with open(tmp_path / "runs", "a") as runs:
+            runs.write(name + " ")
+
+    def child():
+        record("child")
+        (tmp_path / "started").touch()
+        while not (tmp_path / "moved").exists():
+            time.sleep(0.01)
+
+    def parent():
+        record("parent")
+        with worker_client() as inner:
+            inner.submit(child).result()
+
+    with ExitStack() as schedulers, ExitStack() as stack:
+        first = start_scheduler(*options)
+        schedulers.callback(first.stop)
+        worker = Process("worker", BINARY, "worker", "--scheduler-file", file, "--nthreads", "1", GDASK_PYTHON=sys.executable)
+        stack.callback(worker.stop)
+        client = stack.enter_context(gdask.Client(scheduler_file=str(file), timeout=START))
+
+        future = client.submit(parent)
+        until((tmp_path / "started").exists, timeout=START)
+        first.stop()
+        second = start_scheduler(*options)
+        schedulers.callback(second.stop)
+
+        until(client.nthreads, timeout=START)
+        (tmp_path / "moved").touch()
+        future.result(START)
+        assert (tmp_path / "runs").read_text() == "parent child "
+        assert "cancelled" not in {state for entry in client.story(future.key) for state in entry[2:4]}

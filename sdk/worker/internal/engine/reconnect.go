@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
+	"github.com/gdask/gdask/sdk/worker/internal/exec"
 	"github.com/gdask/gdask/sdk/worker/options"
 	"github.com/gdask/gdask/sdk/worker/state"
 )
@@ -185,7 +186,7 @@ func (w *Worker) dialScheduler(ctx context.Context) (net.Conn, error) {
 }
 
 // moveTo changes the scheduler's address. It cancels the seceded tasks, whose clients would
-// keep waiting at the old one.
+// keep waiting at the old one. The client of Python tasks follows the worker.
 func (w *Worker) moveTo(address string) {
 	w.logs.Info("scheduler file has a new address", "scheduler", address)
 	w.session.address.Store(&address)
@@ -194,7 +195,7 @@ func (w *Worker) moveTo(address string) {
 	w.inbox.Do(func(s *taskState) {
 		seceded := &wire.FreeKeys{}
 		s.machine.Each(func(t *state.Task) {
-			if t.State == state.LongRunning {
+			if t.State == state.LongRunning && t.Msg.Runtime != exec.RuntimePython {
 				seceded.Keys = append(seceded.Keys, t.Key)
 			}
 		})
