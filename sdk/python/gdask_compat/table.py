@@ -263,7 +263,7 @@ PARTS = {
         """,
     ),
     "batched shards": Part(
-        "shuffles are slower",
+        "shuffles are slower, and carry only the data types that Dask's do",
         """
         distributed.shuffle._arrow: _INPUT_PARTITION_ID_COLUMN concat_tables(tables)
             convert_shards(shards, meta, partition_column, drop_column) serialize_table(table)

@@ -25,8 +25,8 @@ class Layout(NamedTuple):
     columns: Any
     index_names: list[Any]
     attrs: dict[Any, Any]
-    dtypes: list[Any]  # of the columns, then of the levels of the index; categoricals travel as codes
-    strings: dict[int, Any]  # the positions of objects that travel as Arrow strings, each with its missing value
+    dtypes: list[Any]  # of the columns, then of the levels of the index; categoricals are sent as codes
+    strings: dict[int, Any]  # the positions of objects that are sent as Arrow strings, each with its missing value
 
 
 class Rows(NamedTuple):

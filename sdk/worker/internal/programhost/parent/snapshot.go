@@ -26,7 +26,7 @@ type snapshot struct {
 // MarkUsed records that Python code may have modified the value.
 func (v *Value) MarkUsed() { v.version.Add(1) }
 
-// markingUsed wraps a function that reports results, so that whoever learns that a task has
+// markingUsed wraps a function that reports results, so that a peer that learns that a task has
 // finished also gets the changes that it made to its inputs.
 func (c *Connection) markingUsed(report func([]programhost.Result)) func([]programhost.Result) {
 	used := slices.Clone(c.used) // c.used may be cleared before the report
