@@ -154,6 +154,9 @@ func (m *Machine) startTasks() {
 		if m.waitForLostInputs(t) {
 			continue
 		}
+		if m.awaitsWrite(t) {
+			return
+		}
 		if !m.admit(t) {
 			if !m.lookPast(t) {
 				return
@@ -164,7 +167,7 @@ func (m *Machine) startTasks() {
 
 		t.queue.remove(t)
 		m.acquireResources(t, from)
-		m.markInputsUsed(t)
+		m.useInputs(t)
 
 		m.takeSlot(t)
 		m.setState(t, Executing)
@@ -214,6 +217,7 @@ func (m *Machine) finishRun(t *Task) {
 	t.Run = nil
 	t.offered = false
 	t.freed = false
+	t.unpinInputs()
 	m.freeSlot(t)
 	m.releaseResources(t)
 	m.untrackRun(t)

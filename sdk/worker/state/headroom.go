@@ -307,7 +307,7 @@ func (m *Machine) spillFor(excess int64, t *Task) {
 // use large ones in their files, whose pages the kernel can evict.
 func (m *Machine) spillInputs(t *Task) {
 	for _, d := range t.Deps {
-		if d.location == spillable && d.Nbytes >= large && m.canWrite() {
+		if d.location == spillable && d.Nbytes >= large && d.pins == 0 && m.canWrite() {
 			m.spill(d)
 		}
 	}

@@ -116,6 +116,8 @@ func (m *Machine) forget(t *Task) {
 // until the scheduler frees them; pending fetches that are no longer needed are
 // abandoned.
 func (m *Machine) dropInputs(t *Task) {
+	t.unpinInputs()
+
 	deps := t.Deps
 	t.Deps = nil
 

@@ -169,21 +169,6 @@ func (m *Machine) MarkUsed(t *Task) {
 	m.stats.ReadBytes += t.Nbytes
 }
 
-// markInputsUsed records that t is about to start. If it may modify an input that is being
-// written, the write is abandoned, since the file would replace the modified value.
-func (m *Machine) markInputsUsed(t *Task) {
-	for _, d := range t.Deps {
-		if d.location == beingWritten && t.mayModifyInputs() && !m.isOversized(d) {
-			m.memory.writingBytes -= d.Nbytes
-			m.addToSpillList(d)
-		}
-		m.MarkUsed(d)
-	}
-}
-
-// mayModifyInputs reports whether t is a Dask task that is waiting or running.
-func (t *Task) mayModifyInputs() bool { return t.Msg != nil && t.Msg.Runtime == "python" }
-
 // bytesInMemory returns the size of the in-memory values that are not being spilled.
 func (m *Machine) bytesInMemory() int64 {
 	return m.stats.Managed - m.stats.SpilledMemory - m.memory.writingBytes
@@ -276,9 +261,10 @@ func (m *Machine) handleUnspilled(e *Unspilled) {
 	m.dropFile(t)
 	t.Data = e.Data
 	t.Hosted = e.Hosted
+	t.mapped = false
 	m.addToSpillList(t)
 
-	if m.isOversized(t) && m.canWrite() {
+	if m.isOversized(t) && t.pins == 0 && m.canWrite() {
 		m.spill(t)
 	}
 	m.spillToTarget()

@@ -369,6 +369,28 @@ func TestSpill_SparesSmallInputOfDaskTask(t *testing.T) {
 	wantSpills(t, apply(t, m, &UpdateData{Items: []Item{{Key: key(1), Data: 1, Nbytes: 90}}}), 1)
 }
 
+func TestSpill_SparesInputOfSecededDaskTaskUntilDone(t *testing.T) {
+	m := New(Config{Memory: MemoryLimits{Limit: 1 << 40, Target: 100}})
+	storeValues(t, m, 40)
+	apply(t, m, daskTask(9, 0))
+	apply(t, m, &Secede{Key: key(9)})
+	wantSpills(t, apply(t, m, &UpdateData{Items: []Item{{Key: key(1), Data: 1, Nbytes: 90}}}), 1)
+
+	wantSpills(t, apply(t, m, &Done{Key: key(9), Data: 9, Nbytes: 90}), 0)
+}
+
+func TestSpill_DaskTaskAwaitsOversizedInput(t *testing.T) {
+	m := targetOf(100)
+	write := storeValues(t, m, 101).Spill[0]
+
+	if o := apply(t, m, daskTask(9, 0)); len(o.Execute) > 0 {
+		t.Fatal("the task started while its input was being written")
+	}
+	if o := apply(t, m, &Spilled{Spill: write, Data: "file", DiskBytes: 1}); len(o.Execute) != 1 {
+		t.Error("the task did not start after the write")
+	}
+}
+
 func TestSpill_OversizedObjectRewrittenOnlyIfModified(t *testing.T) {
 	m := targetOf(100)
 	apply(t, m, &Spilled{Spill: storeValues(t, m, 101).Spill[0], Data: "file", DiskBytes: 1})

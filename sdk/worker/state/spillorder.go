@@ -115,18 +115,10 @@ func (m *Machine) spillBytes(need int64, next *Task) {
 		m.spill(t)
 	}
 
-	var inUse map[*Task]bool
-	isInUse := func(t *Task) bool {
-		if t.dependents > 0 && inUse == nil {
-			inUse = m.inputsInUse(next)
-		}
-		return inUse[t]
-	}
-
 	spillUnneeded := func(includeFresh bool) {
 		for t := mem.tail; t != nil && need > 0 && m.canWrite() && (includeFresh || !m.isFresh(t)); {
 			newer := t.newer
-			if !isInUse(t) {
+			if t.pins == 0 {
 				spill(t)
 			}
 			t = newer
@@ -135,28 +127,31 @@ func (m *Machine) spillBytes(need int64, next *Task) {
 
 	spillUnneeded(false)
 
-	var spared []*Task
-	for need > 0 && mem.needed.Len() > 0 && m.canWrite() {
-		if t := mem.needed.First(); isInUse(t) {
-			spared = append(spared, mem.needed.Pop())
-		} else {
-			spill(t)
+	if need > 0 && mem.needed.Len() > 0 && m.canWrite() {
+		inUse := m.inputsInUse(next)
+		var spared []*Task
+		for need > 0 && mem.needed.Len() > 0 && m.canWrite() {
+			if t := mem.needed.First(); inUse[t] || t.pins > 0 {
+				spared = append(spared, mem.needed.Pop())
+			} else {
+				spill(t)
+			}
 		}
-	}
-	for _, t := range spared {
-		mem.needed.Push(t)
+
+		for _, t := range spared {
+			mem.needed.Push(t)
+		}
 	}
 
 	spillUnneeded(true)
 }
 
-// inputsInUse returns the spillable inputs of the running tasks and of next, which may be
-// nil. Small values are included only if the task may modify them.
+// inputsInUse returns the spillable inputs of the running tasks and of next, which may be nil.
 func (m *Machine) inputsInUse(next *Task) map[*Task]bool {
 	inUse := make(map[*Task]bool)
 	add := func(t *Task) {
 		for _, d := range t.Deps {
-			if d.needed || t.mayModifyInputs() {
+			if d.needed {
 				inUse[d] = true
 			}
 		}

@@ -88,12 +88,14 @@ type Task struct {
 	offered       bool  // the run in progress was listed in a registration; see Snapshot
 	freed         bool  // the scheduler cancelled the run in progress
 	hasOutcome    bool  // in Memory and Error: it belongs to a batch
+	pinsInputs    bool  // the run in progress is counted in the pins of its inputs
 	location      valueLocation
 	sendFailures  uint8          // number of times a holder failed to send it
 	extraSlots    int32          // slots beyond the first that the current run needs
 	epoch         uint32         // incremented on each wait, fetch or spill to invalidate stale list entries
 	missingInputs int32          // number of inputs still needed in Waiting
 	dependents    int32          // number of tasks that list it in Deps
+	pins          int32          // number of those that are running and may modify the value
 	usedResources wire.Resources // resources held while running
 	replacement   *Item          // value scattered by a client while the function was running
 	waiters       []waiter

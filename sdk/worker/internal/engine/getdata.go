@@ -135,6 +135,13 @@ func (w *Worker) fetchedForPeer(v storedValue, f *parent.Fetched) (o wire.Opaque
 // encodeForPeer encodes v for sending on c. If its spill file is unreadable, ok is false
 // and the peer tries other workers.
 func (w *Worker) encodeForPeer(v storedValue, c *wire.Conn, lent *loans) (o wire.Opaque, ok bool, err error) {
+	if movable, ok := v.data.(*values.Movable); ok && c.SharesMemory() && !c.ByReference() {
+		if o, release, err := movable.Original(); err == nil { // otherwise it has just moved
+			*lent = append(*lent, release)
+			return o, true, nil
+		}
+	}
+
 	spilled, onDisk := v.data.(*spill.Value)
 	lender, lends := v.data.(values.Lender)
 	switch {

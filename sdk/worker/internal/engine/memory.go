@@ -293,11 +293,17 @@ func (w *Worker) collectGarbage() {
 	ctx, cancel := context.WithTimeout(w.ctx, collectionTimeout)
 	defer cancel()
 
-	w.spiller.ReleaseObjects(ctx)
 	w.programs.ReleaseUnusedInputs()
 
 	var others sync.WaitGroup
-	others.Go(func() { w.programs.CollectGarbage(ctx) })
+	others.Go(func() {
+		releaseCtx, cancel := context.WithTimeout(ctx, collectionTimeout/2)
+		defer cancel()
+
+		w.spiller.ReleaseObjects(releaseCtx)
+		w.programs.SendReleases()
+		w.programs.CollectGarbage(ctx)
+	})
 	w.settings.Process.collectGarbage()
 	others.Wait()
 }

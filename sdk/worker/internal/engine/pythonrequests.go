@@ -218,7 +218,12 @@ func (w *Worker) holdInPython(body wire.Opaque) error {
 	}
 
 	var found []storedValue
-	w.inbox.Do(func(s *taskState) { found, _ = retainValues(s.machine, []wire.Key{key}) })
+	w.inbox.Do(func(s *taskState) {
+		found, _ = retainValues(s.machine, []wire.Key{key})
+		if len(found) > 0 {
+			s.machine.MarkModified(s.machine.Task(key))
+		}
+	})
 	defer releaseValues(found)
 
 	if len(found) == 0 {

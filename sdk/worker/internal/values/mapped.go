@@ -97,6 +97,12 @@ func (m *Mapped) Lend() (data wire.Opaque, release func(), err error) {
 	return m.lend((*Encoded).Encode)
 }
 
+// LendShared is like Lend, but first moves large frames to shared memory, so that they are
+// copied once for all local processes.
+func (m *Mapped) LendShared() (data wire.Opaque, release func(), err error) {
+	return m.lend((*Encoded).EncodeShared)
+}
+
 func (m *Mapped) lend(encode func(*Encoded) (wire.Opaque, error)) (data wire.Opaque, release func(), err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -49,12 +49,18 @@ var (
 	wholePlaceholder = msgp.AppendInt(msgp.AppendString(msgp.AppendMapHeader(nil, 1), "__Serialized__"), 0)
 
 	goMark = msgp.AppendString(msgp.AppendString(nil, "serializer"), "gdask")
+
+	// goArrayHeader begins the header of an array or table from Go. Python puts the serializer later.
+	goArrayHeader = msgp.AppendString(msgp.AppendString(msgp.AppendMapHeader(nil, 5), "serializer"), "dask")
 )
 
 // IsMovable reports whether an encoded value should be stored as a [Movable]. Go values are
 // excluded because they would lose their types, and Python's scalars because they cannot change.
 func IsMovable(o wire.Opaque) bool {
-	if len(o.Frames) == 0 || !bytes.Equal(o.Raw, wholePlaceholder) || bytes.Contains(o.Frames[0], goMark) {
+	if len(o.Frames) == 0 || !bytes.Equal(o.Raw, wholePlaceholder) {
+		return false
+	}
+	if header := o.Frames[0]; bytes.Contains(header, goMark) || bytes.HasPrefix(header, goArrayHeader) {
 		return false
 	}
 	return len(o.Frames) != 2 || !isSmallScalarPickle(o.Frames[1])
@@ -121,7 +127,7 @@ func (m *Movable) Original() (data wire.Opaque, release func(), err error) {
 	if encoded == nil {
 		return data, nil, errReleased
 	}
-	return encoded.lend((*Encoded).EncodeShared)
+	return encoded.LendShared()
 }
 
 // DropFrames frees the encoded value except for the frames with the given indexes, which

@@ -33,6 +33,11 @@ func TestIsMovable_OnlyMutablePythonValues(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	goArray, err := task.EncodeLarge(task.Array[float64]{Shape: []int{1}, Data: []float64{1}})
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	for name, tt := range map[string]struct {
 		value wire.Opaque
 		want  bool
@@ -44,6 +49,7 @@ func TestIsMovable_OnlyMutablePythonValues(t *testing.T) {
 		"framed string": {pickled("\x80\x05\x95\x05\x00\x00\x00\x00\x00\x00\x00\x8c\x01a\x94."), false},
 		"Go string":     {wire.StringOpaque("text"), false},
 		"Go bytes":      {goBytes, false},
+		"Go array":      {goArray, false},
 	} {
 		if got := IsMovable(tt.value); got != tt.want {
 			t.Errorf("%s: got %v, want %v", name, got, tt.want)

@@ -113,7 +113,12 @@ func (c *Connection) Input(key wire.Key, value any) (programhost.Input, error) {
 // once, for use by all program hosts and peers.
 func (c *Connection) encode(value any) (wire.Opaque, error) {
 	if m, ok := value.(*values.Mapped); ok {
-		o, release, err := m.Lend()
+		lend := m.Lend
+		if c.conn.SharesMemory() {
+			lend = m.LendShared
+		}
+
+		o, release, err := lend()
 		if err == nil {
 			c.lent = append(c.lent, release)
 		}
@@ -261,6 +266,13 @@ func (hs *handles) expireInputs(now time.Time) {
 func (p *Programs) ReleaseUnusedInputs() {
 	for _, h := range p.programHosts("") {
 		h.handles.expireInputs(time.Now().Add(inputTTL))
+	}
+	p.SendReleases()
+}
+
+// SendReleases tells the program hosts about released values now, instead of after releaseDelay.
+func (p *Programs) SendReleases() {
+	for _, h := range p.programHosts("") {
 		h.handles.sendReleased()
 	}
 }
