@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import threading
-import time
 from contextlib import nullcontext
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from gdask_tasks.processapi import ProcessAPI
-
-SECEDE_TIMEOUT = 30  # seconds for the worker to read that a task has seceded
 
 
 class ThreadState(threading.local):
@@ -52,21 +49,9 @@ class Slots:
         run = self.process.current_run()
         assert run is not None
         if run.seceded:
-            self.rejoin(run.id)
+            self.process.request("rejoin", run=run.id)
             run.seceded = False
         waiting[1].set()
-
-    def rejoin(self, run: int) -> None:
-        """Wait for a thread. The request can overtake the report that the run has seceded, which uses another connection."""
-        deadline = time.monotonic() + SECEDE_TIMEOUT
-        while True:
-            try:
-                self.process.request("rejoin", run=run)
-                return
-            except RuntimeError as error:
-                if "has not seceded" not in str(error) or time.monotonic() > deadline:
-                    raise
-            time.sleep(0.001)
 
     def submit(self, function: Any) -> None:
         pass  # Dask calls this only to wake a thread

@@ -6,7 +6,6 @@ import json
 import threading
 import warnings
 from dataclasses import dataclass, field
-from unittest.mock import Mock
 
 import dask
 import distributed
@@ -155,13 +154,6 @@ def test_worker_client_shared_and_secedes(process):
         assert [run for op, _, run in process.requests if op == "rejoin"] == [process.last_id]
     assert [value for value, _ in results] == [3, 7, 11]
     assert len({client for _, client in results}) == 1
-
-
-def test_rejoin_overtakes_secede(process, monkeypatch):
-    request = Mock(side_effect=[RuntimeError("worker: run 1 cannot rejoin: it has not seceded or has already finished"), None])
-    monkeypatch.setattr(process, "request", request)
-    process.call(lambda: (distributed.secede(), distributed.rejoin()))
-    assert request.call_count == 2
 
 
 def test_client_run_passes_worker(process):

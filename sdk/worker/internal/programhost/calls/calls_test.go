@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gdask/gdask/sdk/programhost"
@@ -438,4 +439,32 @@ func TestCalls_SecedeAndRejoin(t *testing.T) {
 	if len(f.sender.seceded) != 0 {
 		t.Errorf("%d have seceded", len(f.sender.seceded))
 	}
+}
+
+func TestRejoin_OvertakesSecede(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, Settings{}, nil)
+		rejoined := make(chan error, 1)
+		f.programHost.do = func(runs []programhost.Run, report func([]programhost.Result)) error {
+			report([]programhost.Result{{Run: runs[0].ID, Outcome: programhost.Seceded}})
+			if err := <-rejoined; err != nil {
+				t.Error(err)
+			}
+			report([]programhost.Result{success(&runs[0])})
+			return nil
+		}
+
+		go func() { rejoined <- f.sender.Rejoin(t.Context(), 1) }()
+		synctest.Wait()
+
+		run := f.submit("first")[0]
+		f.next(t) // it has seceded
+		f.next(t)[0].(func())()
+		if _, ok := f.next(t)[0].(*state.Rejoin); !ok {
+			t.Error("does not ask for a slot")
+		}
+
+		run.GrantSlot()
+		f.next(t)
+	})
 }

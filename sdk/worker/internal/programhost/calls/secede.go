@@ -3,6 +3,7 @@ package calls
 import (
 	"context"
 	"fmt"
+	"time"
 )
 
 // secedeState holds the state of a function that has seceded. It is guarded by call.mu.
@@ -27,13 +28,42 @@ func (c *call) secede() {
 		return
 	}
 
-	s := c.sender
+	c.run.Secede()
 
+	s := c.sender
 	s.mu.Lock()
 	s.seceded[c.id] = c
 	s.mu.Unlock()
 
-	c.run.Secede()
+	s.secessions.Notify()
+}
+
+// secedeTimeout is how long a request to rejoin waits for the report that the run has seceded.
+const secedeTimeout = 10 * time.Second
+
+// awaitSeceded returns the seceded call with the given run ID, or nil. A request to rejoin
+// can overtake the report, because it uses another connection.
+func (s *Sender) awaitSeceded(ctx context.Context, id uint64) *call {
+	ctx, cancel := context.WithTimeout(ctx, secedeTimeout)
+	defer cancel()
+
+	for {
+		next := s.secessions.Next()
+
+		s.mu.Lock()
+		c := s.seceded[id]
+		s.mu.Unlock()
+
+		if c != nil {
+			return c
+		}
+
+		select {
+		case <-next:
+		case <-ctx.Done():
+			return nil
+		}
+	}
 }
 
 // forgetSeceded removes a finished call from the seceded set.
@@ -50,10 +80,7 @@ func (c *call) forgetSeceded() {
 // Rejoin waits for a slot on behalf of the seceded function with the given program host
 // run ID. See [exec.Run.Rejoin].
 func (s *Sender) Rejoin(ctx context.Context, id uint64) error {
-	s.mu.Lock()
-	c := s.seceded[id]
-	s.mu.Unlock()
-
+	c := s.awaitSeceded(ctx, id)
 	if c == nil {
 		return fmt.Errorf("worker: run %d cannot rejoin: it has not seceded or has already finished", id)
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -64,6 +65,7 @@ type Sender struct {
 	executions chan *call      // hands calls to idle callExecute goroutines
 	ctx        context.Context // cancelled by Close
 	cancel     context.CancelFunc
+	secessions wait.Notifier // notified when a call is added to seceded
 
 	mu      sync.Mutex
 	seceded map[uint64]*call // seceded functions, by program host run ID
