@@ -59,6 +59,16 @@ def test_fetched_value_is_one_object(client, workers):
     assert [run_on(client, workers[1], append, value) for _ in range(3)] == [1, 2, 3]
 
 
+@pytest.mark.parametrize(("counter", "key"), [([0], 0), ({"n": 0}, "n")])
+def test_scattered_container_of_one_number_is_one_object(client, workers, counter, key):
+    def increment(counter):
+        counter[key] += 1
+        return counter[key]
+
+    [value] = client.scatter([counter], workers=workers[:1], hash=False)
+    assert [run_on(client, workers[0], increment, value) for _ in range(3)] == [1, 2, 3]
+
+
 def test_concurrent_fetches_serialize_once(client, workers, tmp_path):
     calls, gate = tmp_path / "calls", tmp_path / "gate"
 

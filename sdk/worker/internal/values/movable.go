@@ -60,10 +60,16 @@ func IsMovable(o wire.Opaque) bool {
 	if len(o.Frames) == 0 || !bytes.Equal(o.Raw, wholePlaceholder) {
 		return false
 	}
-	if header := o.Frames[0]; bytes.Contains(header, goMark) || bytes.HasPrefix(header, goArrayHeader) {
+
+	header := o.Frames[0]
+	if bytes.Contains(header, goMark) || bytes.HasPrefix(header, goArrayHeader) {
 		return false
 	}
-	return len(o.Frames) != 2 || !isSmallScalarPickle(o.Frames[1])
+
+	// The only element of a list or dict has the same frames as a scalar.
+	serializer, _ := wire.Opaque{Raw: header}.Field("serializer")
+	isScalar := len(o.Frames) == 2 && serializer.Text() == "pickle" && isSmallScalarPickle(o.Frames[1])
+	return !isScalar
 }
 
 // Retain implements Retained.

@@ -5,6 +5,8 @@ import (
 	"context"
 	"testing"
 
+	"github.com/tinylib/msgp/msgp"
+
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -38,12 +40,22 @@ func TestIsMovable_OnlyMutablePythonValues(t *testing.T) {
 		t.Fatal(err)
 	}
 
+	listOfNumber := pickled("\x80\x05K\x01.")
+	listOfNumber.Frames[0], err = msgp.AppendIntf(nil, map[string]any{
+		"is-collection": true,
+		"sub-headers":   []any{map[string]any{"serializer": "pickle"}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+
 	for name, tt := range map[string]struct {
 		value wire.Opaque
 		want  bool
 	}{
 		"list":          {pickled(emptyList), true},
 		"framed dict":   {pickled("\x80\x05\x95\x0a\x00\x00\x00\x00\x00\x00\x00}\x94\x8c\x01a\x94K\x01s."), true},
+		"list of one":   {listOfNumber, true},
 		"set":           {pickled("\x80\x05\x8f\x94."), true},
 		"number":        {pickled("\x80\x05K\x01."), false},
 		"framed string": {pickled("\x80\x05\x95\x05\x00\x00\x00\x00\x00\x00\x00\x8c\x01a\x94."), false},
