@@ -130,7 +130,7 @@ def test_client_with_part_disabled(part: str, address: str, monkeypatch: pytest.
 
     monkeypatch.setattr(gdask_compat, "_reported", set())
     monkeypatch.setattr(gdask_compat, "problem", lambda asked: "is off" * (asked == part))
-    client_class = runpy.run_path(str(Path(gdask.__file__).with_name("client.py")))["Client"]
+    client_class = runpy.run_path(str(Path(gdask.__file__).with_name("client.py")), run_name="gdask.client")["Client"]
     with pytest.warns(UserWarning, match="is off"), client_class(address, timeout=WAIT) as client:
         assert client.submit(sum, [client.scatter(1), client.submit(abs, -2)]).result(WAIT) == 3
         assert client.gather(client.map(abs, [-1, -2])) == [1, 2]
