@@ -10,6 +10,7 @@ import time
 import dask
 import dask.array as da
 import dask.dataframe as dd
+import distributed  # noqa: F401  # its defaults would be lost if it were first imported inside dask.config.set
 import numpy as np
 import pandas as pd
 import psutil
