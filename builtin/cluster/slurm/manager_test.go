@@ -323,7 +323,8 @@ func TestManager_CauseKnownDuringEpilog(t *testing.T) {
 		}
 
 		for name, test := range cases {
-			m.now = time.Now
+			// The job must count as recently finished, however long the other cases took.
+			m.now = func() time.Time { return time.Now().Add(-time.Hour) }
 
 			if test.want == clustermanager.Cancelled {
 				// Slurm reports a job as running before its node has launched it.
