@@ -113,4 +113,6 @@ def test_pip_builds_from_repository_url(tmp_path: pathlib.Path) -> None:
         (tmp_path / "gdask").write_bytes(files.read(command))
     (tmp_path / "gdask").chmod(0o755)
     printed = subprocess.run([tmp_path / "gdask", "version"], check=True, capture_output=True, text=True).stdout
-    assert printed.startswith(f"gdask {hatch_build.git('describe', '--tags', '--always')} ")
+    # Git abbreviates a commit to a length that depends on how many objects each clone has.
+    version = printed.split()[1]
+    assert hatch_build.git("rev-parse", f"{version}^{{commit}}") == hatch_build.git("rev-parse", "HEAD")
