@@ -217,8 +217,8 @@ var singleByteValues = func() []byte {
 	return b
 }()
 
-// internBytes is the maximum length of an interned string.
-const internBytes = 64
+// internBytes is the maximum length of an interned string. A PythonProgram fits.
+const internBytes = 80
 
 // intern returns the canonical string for b. It copies b only the first time it sees the value.
 func intern(b []byte) string {

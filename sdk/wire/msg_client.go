@@ -17,6 +17,10 @@ type RegisterClient struct {
 
 	// Weight is the client's share of the threads relative to other clients. Zero means 1.
 	Weight float64 `msg:"gdask_weight,omitempty"`
+
+	// Environment is the ID of the environment in which the client's Python tasks run. It is empty
+	// for the workers' own.
+	Environment string `msg:"gdask_environment,omitempty"`
 }
 
 // Epoch identifies one of the successive schedulers that share a journal. It is zero for

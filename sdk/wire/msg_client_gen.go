@@ -1285,8 +1285,8 @@ func (z *MessagesConfirmed) Msgsize() (s int) {
 func (z *RegisterClient) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Worker == "" {
 		zb0001Len--
@@ -1299,6 +1299,10 @@ func (z *RegisterClient) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Weight == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.Environment == "" {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1332,6 +1336,11 @@ func (z *RegisterClient) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "gdask_weight"
 			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x77, 0x65, 0x69, 0x67, 0x68, 0x74)
 			o = msgp.AppendFloat64(o, z.Weight)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "gdask_environment"
+			o = append(o, 0xb1, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x65, 0x6e, 0x76, 0x69, 0x72, 0x6f, 0x6e, 0x6d, 0x65, 0x6e, 0x74)
+			o = msgp.AppendString(o, z.Environment)
 		}
 	}
 	return
@@ -1391,6 +1400,12 @@ func (z *RegisterClient) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Weight")
 				return
 			}
+		case "gdask_environment":
+			z.Environment, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Environment")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1405,7 +1420,7 @@ func (z *RegisterClient) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *RegisterClient) Msgsize() (s int) {
-	s = 1 + 7 + msgp.StringPrefixSize + len(z.Client) + 9 + z.Versions.Msgsize() + 6 + msgp.BoolSize + 13 + msgp.StringPrefixSize + len(z.Worker) + 14 + msgp.StringPrefixSize + len(z.Process) + 13 + msgp.Float64Size
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Client) + 9 + z.Versions.Msgsize() + 6 + msgp.BoolSize + 13 + msgp.StringPrefixSize + len(z.Worker) + 14 + msgp.StringPrefixSize + len(z.Process) + 13 + msgp.Float64Size + 18 + msgp.StringPrefixSize + len(z.Environment)
 	return
 }
 

@@ -21,7 +21,7 @@ type ComputeTask struct {
 	Runtime string `msg:"runtime,omitempty"`
 
 	// Program is the hex-encoded SHA-256 of the executable that contains the function.
-	// Empty means the worker's own process. gdask only.
+	// Empty means the worker's own process. For a Python task it is a PythonProgram. gdask only.
 	Program string `msg:"program,omitempty"`
 
 	// Timeout limits each run of the task, in seconds. Zero means no timeout. gdask only.

@@ -53,6 +53,25 @@ type RegisterWorker struct {
 	// Stream is a unique ID that offers to make the stream resumable. The scheduler accepts by
 	// replying with a grace period. gdask only.
 	Stream string `msg:"gdask_stream,omitempty"`
+
+	// Environments reports that the worker checks the PythonProgram of its tasks, and can run
+	// them in an environment that their client sent. gdask only.
+	Environments bool `msg:"gdask_environments,omitempty"`
+
+	// Binding is the environment that the worker's Python process serves or will serve: an ID or
+	// OwnEnvironment. It is empty if the first task decides. gdask only.
+	Binding string `msg:"gdask_binding,omitempty"`
+
+	// Refused is the ID of an environment that the worker was started for but cannot use, and
+	// Refusal is the reason. gdask only.
+	Refused string `msg:"gdask_refused,omitempty"`
+	Refusal string `msg:"gdask_refusal,omitempty"`
+}
+
+// SwitchEnvironment (scheduler to worker, "gdask-switch-environment") asks a worker to have its
+// nanny replace it with one that is bound to another environment. gdask only.
+type SwitchEnvironment struct {
+	Binding string `msg:"binding"` // see RegisterWorker
 }
 
 // ResumeWorker (worker to scheduler, "gdask-resume-worker") continues a worker stream on a new

@@ -530,8 +530,8 @@ func (z *LogEvent) Msgsize() (s int) {
 func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(26)
-	var zb0001Mask uint32 /* 26 bits */
+	zb0001Len := uint32(30)
+	var zb0001Mask uint32 /* 30 bits */
 	_ = zb0001Mask
 	if z.Runtimes == nil {
 		zb0001Len--
@@ -568,6 +568,22 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Stream == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2000000
+	}
+	if z.Environments == false {
+		zb0001Len--
+		zb0001Mask |= 0x4000000
+	}
+	if z.Binding == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8000000
+	}
+	if z.Refused == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10000000
+	}
+	if z.Refusal == "" {
+		zb0001Len--
+		zb0001Mask |= 0x20000000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -757,6 +773,26 @@ func (z *RegisterWorker) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "gdask_stream"
 			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x73, 0x74, 0x72, 0x65, 0x61, 0x6d)
 			o = msgp.AppendString(o, z.Stream)
+		}
+		if (zb0001Mask & 0x4000000) == 0 { // if not omitted
+			// string "gdask_environments"
+			o = append(o, 0xb2, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x65, 0x6e, 0x76, 0x69, 0x72, 0x6f, 0x6e, 0x6d, 0x65, 0x6e, 0x74, 0x73)
+			o = msgp.AppendBool(o, z.Environments)
+		}
+		if (zb0001Mask & 0x8000000) == 0 { // if not omitted
+			// string "gdask_binding"
+			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x62, 0x69, 0x6e, 0x64, 0x69, 0x6e, 0x67)
+			o = msgp.AppendString(o, z.Binding)
+		}
+		if (zb0001Mask & 0x10000000) == 0 { // if not omitted
+			// string "gdask_refused"
+			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x65, 0x66, 0x75, 0x73, 0x65, 0x64)
+			o = msgp.AppendString(o, z.Refused)
+		}
+		if (zb0001Mask & 0x20000000) == 0 { // if not omitted
+			// string "gdask_refusal"
+			o = append(o, 0xad, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x72, 0x65, 0x66, 0x75, 0x73, 0x61, 0x6c)
+			o = msgp.AppendString(o, z.Refusal)
 		}
 	}
 	return
@@ -1054,6 +1090,30 @@ func (z *RegisterWorker) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Stream")
 				return
 			}
+		case "gdask_environments":
+			z.Environments, bts, err = readBool(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Environments")
+				return
+			}
+		case "gdask_binding":
+			z.Binding, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Binding")
+				return
+			}
+		case "gdask_refused":
+			z.Refused, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Refused")
+				return
+			}
+		case "gdask_refusal":
+			z.Refusal, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Refusal")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -1088,7 +1148,7 @@ func (z *RegisterWorker) Msgsize() (s int) {
 	for za0004 := range z.Stopping {
 		s += z.Stopping[za0004].Msgsize()
 	}
-	s += 13 + msgp.StringPrefixSize + len(z.Stream)
+	s += 13 + msgp.StringPrefixSize + len(z.Stream) + 19 + msgp.BoolSize + 14 + msgp.StringPrefixSize + len(z.Binding) + 14 + msgp.StringPrefixSize + len(z.Refused) + 14 + msgp.StringPrefixSize + len(z.Refusal)
 	return
 }
 
@@ -1693,6 +1753,58 @@ func (z *StreamReceived) UnmarshalMsg(bts []byte) (o []byte, err error) {
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z StreamReceived) Msgsize() (s int) {
 	s = 1 + 6 + msgp.Int64Size
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z SwitchEnvironment) MarshalMsg(b []byte) (o []byte, err error) {
+	o = b
+	// map header, size 1
+	// string "binding"
+	o = append(o, 0x81, 0xa7, 0x62, 0x69, 0x6e, 0x64, 0x69, 0x6e, 0x67)
+	o = msgp.AppendString(o, z.Binding)
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *SwitchEnvironment) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "binding":
+			z.Binding, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Binding")
+				return
+			}
+		default:
+			bts, err = skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z SwitchEnvironment) Msgsize() (s int) {
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.Binding)
 	return
 }
 

@@ -59,6 +59,7 @@ var ops = map[string]func() Msg{
 	"gdask-outcomes-saved":      func() Msg { return new(OutcomesSaved) },
 	"gdask-resume-worker":       func() Msg { return new(ResumeWorker) },
 	"gdask-received":            func() Msg { return new(StreamReceived) },
+	"gdask-switch-environment":  func() Msg { return new(SwitchEnvironment) },
 }
 
 // Op implements Msg.
@@ -265,6 +266,9 @@ func (*ResumeWorker) Op() string { return "gdask-resume-worker" }
 
 // Op implements Msg.
 func (*StreamReceived) Op() string { return "gdask-received" }
+
+// Op implements Msg.
+func (*SwitchEnvironment) Op() string { return "gdask-switch-environment" }
 
 // Op implements Msg.
 func (*RemoveWorker) Op() string { return "remove-worker" }
