@@ -80,6 +80,7 @@ class Client(_Base, metaclass=abc.ABCMeta):
     """
 
     _weight = 1.0
+    _environment = ""  # the ID of the environment in which its tasks run; empty for the workers' own Python
     _worker: Any = None  # the distributed.Worker whose tasks use this client; see gdask_worker/taskclient.py
 
     def __init__(self, *args: Any, weight: float | None = None, **options: Any) -> None:
