@@ -1,0 +1,218 @@
+"""List this program's installed packages, to send them to workers with one layer per distribution.
+
+Files are named as in a virtual environment. The main site directory becomes lib/pythonX.Y/site-packages,
+and any others keep their own directories, so that two versions of a package never mix.
+"""
+
+from __future__ import annotations
+
+import csv
+import os
+import re
+import site
+import sys
+import sysconfig
+from collections.abc import Iterator
+from typing import Any
+
+from gdask import installedconda, installedpython
+from gdask.installedfiles import Layers, is_hidden, is_module, read_text, walk
+
+_METADATA = (".dist-info", ".egg-info")
+
+# These say where and how a distribution was installed, and can hold an index's credentials.
+_INSTALLER_FILES = {"direct_url.json", "INSTALLER", "REQUESTED", "uv_build.json", "uv_cache.json", "installed-files.txt"}
+
+# Applied to files that no index has published.
+_PRIVATE = re.compile(
+    r"secret|credential|password|service.?account|^token|^id_[a-z0-9]+$|^(pip|uv)\.(conf|ini|toml)$"
+    r"|\.(env|ipynb|jks|key|keytab|p12|pem|pfx|ppk)$",
+    re.IGNORECASE,
+)
+
+_OLD_WHEEL_TAGS = {"1": "2_5", "2010": "2_12", "2014": "2_17"}
+
+
+def describe(send: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
+    """Return the description of this Python, and the layers of packages and interpreter that `send` needs."""
+    python: dict[str, Any] = {"version": installedpython.VERSION}
+    if send != "environment":
+        return python, []
+    if os.name == "nt":
+        raise NotImplementedError('send="environment" cannot send Windows packages, which no worker can run; use send="code"')
+
+    layers = Layers()
+    sites = _name_sites(site_directories())
+    python.update(installedpython.describe_platform())
+    python["sites"] = list(sites.values())
+    python["path"] = list(_search_path(sites))
+
+    if installedconda.is_needed(sites):
+        python["conda"] = installedconda.add(layers, sites)
+    else:
+        python["interpreter"] = installedpython.add(layers)
+
+    for directory, name in sites.items():
+        _Site(directory, name, layers).add()
+
+    if layers.glibc:
+        python["glibc"], python["glibc_for"] = layers.glibc
+    return python, layers.result()
+
+
+def site_directories() -> list[str]:
+    """Return the entries of sys.path that hold installed packages, in order of precedence."""
+    known = {os.path.realpath(path) for path in site.getsitepackages()}
+    entries = dict.fromkeys(os.path.realpath(entry) for entry in sys.path if os.path.isdir(entry))
+    return [entry for entry in entries if entry in known or os.path.basename(entry) in ("site-packages", "dist-packages")]
+
+
+def _name_sites(directories: list[str]) -> dict[str, str]:
+    """Return the name that each site directory has on workers."""
+    # Conda's packages find their libraries by relative paths, so its directory must be the main one.
+    preferred = (installedconda.site_directory(), os.path.realpath(sysconfig.get_path("purelib")), *directories)
+    main = next((directory for directory in preferred if directory in directories), None)
+
+    return {
+        directory: installedpython.SITE if directory == main else f"sites/{number}/{installedpython.SITE}"
+        for number, directory in enumerate(directories)
+    }
+
+
+def _search_path(sites: dict[str, str]) -> Iterator[str]:
+    """Yield the names of the entries of sys.path that are in a site directory."""
+    for entry in dict.fromkeys(os.path.realpath(entry) for entry in sys.path if entry):
+        for directory, name in sites.items():
+            if entry == directory or entry.startswith(directory + "/"):
+                yield name + entry.removeprefix(directory)
+                break
+
+
+class _Site:
+    """Assigns the files of a site directory to layers.
+
+    It lists the files that exist rather than those that were installed, since users patch, add and delete them.
+    """
+
+    def __init__(self, directory: str, name: str, layers: Layers) -> None:
+        self.directory = directory
+        self.name = name
+        self.layers = layers
+        self.owners: dict[str, str] = {}  # the layer of each recorded file
+        self.top_owners: dict[str, str] = {}  # the layer of each top-level name, for distributions without a RECORD
+        self.local: set[str] = set()  # layers that were built from a directory or a repository
+        self.editable: set[str] = set()
+        self.built_here: set[str] = set()  # layers whose tags do not say which glibc they need
+
+    def add(self) -> None:
+        for entry in sorted(os.listdir(self.directory)):
+            if entry.endswith(_METADATA):
+                self._read_distribution(entry)
+
+        files = list(walk(self.directory, self.owners))
+        recorded_directories = {path.rpartition("/")[0] for path in self.owners}
+        importable = {path.partition("/")[0] for path in files if is_module(path)}
+        extensions: dict[str, list[str]] = {}
+
+        for path in files:
+            layer = self.owners.get(path)
+            if layer is None:
+                layer = self._adopt(path, importable, recorded_directories)
+            if layer is None or self._is_left_out(path, layer):
+                continue
+
+            source = f"{self.directory}/{path}"
+            added = self.layers.add(layer, f"{self.name}/{path}", source)
+            if added and path.endswith(".so") and layer in self.built_here:
+                extensions.setdefault(layer, []).append(path)
+
+        for layer, paths in extensions.items():
+            self.layers.need_glibc(installedpython.glibc_needed_by(self.directory, paths), layer)
+
+    def _read_distribution(self, metadata: str) -> None:
+        layer = " ".join(metadata.rpartition(".")[0].split("-")[:2])
+        self.top_owners[metadata] = layer
+        self._read_tags(layer, read_text(f"{self.directory}/{metadata}/WHEEL"))
+
+        origin = read_text(f"{self.directory}/{metadata}/direct_url.json")
+        if '"dir_info"' in origin or '"vcs_info"' in origin:
+            self.local.add(layer)
+        if re.search(r'"editable":\s*true', origin):
+            self.editable.add(layer)
+
+        record = read_text(f"{self.directory}/{metadata}/RECORD")
+        if not record:
+            for top in read_text(f"{self.directory}/{metadata}/top_level.txt").split():
+                self.top_owners[top] = self.top_owners[top + ".py"] = layer
+            return
+
+        for row in csv.reader(record.splitlines()):
+            if row and row[0].startswith("../"):
+                self._add_outside(layer, row[0])
+            elif row:
+                self.owners[row[0]] = layer
+
+        # The hashes of scripts depend on the environment's location. Apart from them, environments share the layer.
+        if origin or "../" in record:
+            self.owners[f"{metadata}/RECORD"] = f"{layer} record"
+
+    def _read_tags(self, layer: str, wheel: str) -> None:
+        tags = [_OLD_WHEEL_TAGS.get(tag, tag) for tag in re.findall(r"manylinux_?(2_\d+|2010|2014|1)_", wheel)]
+        if tags:
+            oldest = min(int(tag.partition("_")[2]) for tag in tags)
+            self.layers.need_glibc(f"2.{oldest}", layer)
+        else:
+            self.built_here.add(layer)
+
+    def _add_outside(self, layer: str, path: str) -> None:
+        """Add a file that was installed elsewhere in the environment, such as an executable."""
+        name = os.path.normpath(f"{self.name}/{path}")
+        source = os.path.normpath(f"{self.directory}/{path}")
+        if is_hidden(name) or name.endswith(".pyc") or name == "bin/gdask" or not os.path.isfile(source):
+            return
+        if layer in self.local and _is_private(name):
+            return
+
+        # A Python script names the client's interpreter.
+        if "bin" in name.split("/") and re.match(r"#!.*(python|\n'''exec')", read_text(source, 512)):
+            return
+        self.layers.add(layer, name, source)
+
+    def _adopt(self, path: str, importable: set[str], recorded_directories: set[str]) -> str | None:
+        """Return the layer for a file that no RECORD lists, or None if it is not part of a package."""
+        top = path.partition("/")[0]
+        if top in self.top_owners:
+            return None if _is_private(path) and not path.endswith("/cacert.pem") else self.top_owners[top]
+
+        is_code = is_module(path) or (path == top and path.endswith((".pth", ".egg")))
+        is_resource = top in importable and top not in recorded_directories and not _is_private(path)
+        if not is_code and not is_resource:
+            return None
+
+        layer = f"{top} (unrecorded)"
+        self.built_here.add(layer)
+        return layer
+
+    def _is_left_out(self, path: str, layer: str) -> bool:
+        directory, _, name = path.rpartition("/")
+        if directory.endswith(_METADATA):
+            return name in _INSTALLER_FILES
+        if directory:
+            return layer in self.local and _is_private(name)
+
+        # The code of editable packages is sent with the project's. Their import hooks point to the client's disk.
+        if name.startswith("__editable__"):
+            return True
+        if layer in self.editable:
+            return name.endswith(".pth") or "editable" in name
+        return name.endswith(".pth") and _names_other_directories(f"{self.directory}/{name}")
+
+
+def _is_private(path: str) -> bool:
+    return not is_module(path) and _PRIVATE.search(path.rpartition("/")[2]) is not None
+
+
+def _names_other_directories(pth: str) -> bool:
+    """Return whether a .pth file has a path that would mean something else on a worker."""
+    lines = [line for line in read_text(pth).splitlines() if not line.startswith("#")]
+    return any(os.path.normpath(line).startswith(("/", "..")) or re.search(r"addsitedir\(r?['\"]/", line) for line in lines)
