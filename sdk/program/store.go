@@ -29,6 +29,7 @@ type Store struct {
 	dir   string
 	limit int64 // total size limit in bytes
 	id    string
+	data  bool // see ForData
 }
 
 // DefaultStoreSize is the default size limit of a store, in bytes.
@@ -147,7 +148,7 @@ func (s *Store) Open(ctx context.Context, id string) (*Executable, error) {
 	if _, err := f.Seek(0, io.SeekStart); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	system, _, err := Platform(f)
+	system, err := s.systemOf(f)
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
@@ -196,7 +197,8 @@ func (s *Store) openLocked(ctx context.Context, id string) (*os.File, error) {
 // lockRetryDelay is the interval between attempts to lock a file.
 const lockRetryDelay = 10 * time.Millisecond
 
-// storedFile is a program, or the partial file of a program that is being written.
+// storedFile is a program, the partial file of a program that is being written, a note, or the
+// lock file of a [Directory].
 type storedFile struct {
 	name     string
 	size     int64     // bytes
@@ -218,13 +220,14 @@ func (s *Store) files() ([]storedFile, error) {
 		}
 
 		switch {
-		case ValidID(entry.Name()):
+		case ValidID(strings.TrimSuffix(entry.Name(), noteSuffix)):
 			files = append(files, storedFile{name: entry.Name(), size: info.Size(), lastUsed: info.ModTime()})
 		case strings.HasSuffix(entry.Name(), partSuffix):
 			files = append(files, storedFile{name: entry.Name(), size: info.Size()})
 		}
 	}
 
+	files = append(files, s.directories()...)
 	slices.SortFunc(files, func(a, b storedFile) int { return a.lastUsed.Compare(b.lastUsed) })
 	return files, nil
 }
@@ -260,6 +263,9 @@ func (s *Store) remove(name string) error {
 		return ErrInUse
 	}
 
+	if filepath.Base(name) == useFile {
+		return discard(filepath.Dir(f.Name()))
+	}
 	return os.Remove(f.Name())
 }
 
@@ -279,14 +285,14 @@ const maxUnused = 7 * 24 * time.Hour
 
 // makeRoom removes abandoned partial files and programs that have been unused for
 // maxUnused, and then evicts further programs until the store is within its size limit.
-// added is the size of the new program, whose file must already be in the store.
-func (s *Store) makeRoom(added int64) error {
+// added is the size of the new program, of which pending bytes are not yet in the store.
+func (s *Store) makeRoom(added, pending int64) error {
 	files, err := s.files()
 	if err != nil {
 		return err
 	}
 
-	total := int64(0)
+	total := pending
 	for _, f := range files {
 		total += f.size
 	}

@@ -53,6 +53,28 @@ func (s *Store) Create(ctx context.Context, id string, size int64) (*Writer, err
 		return nil, s.fullError(size, 0)
 	}
 
+	w, err := s.newWriter(ctx, id, size)
+	if w == nil || err != nil {
+		return nil, err
+	}
+
+	// Discard any earlier contents, and let other processes see the full size immediately.
+	clearErr := w.file.Truncate(0)
+	growErr := w.file.Truncate(size)
+	if err := errors.Join(clearErr, growErr); err != nil {
+		return nil, errors.Join(err, w.Close())
+	}
+
+	if !w.unlocked && !s.data {
+		if err := s.makeRoom(size, 0); err != nil {
+			return nil, errors.Join(err, w.Close())
+		}
+	}
+	return w, nil
+}
+
+// newWriter returns a Writer with a partial file, or nil if the program is already in the store.
+func (s *Store) newWriter(ctx context.Context, id string, size int64) (*Writer, error) {
 	f, err := s.createPart(ctx, id)
 	unlocked := errors.Is(err, fsutil.ErrLockUnsupported)
 	if unlocked {
@@ -61,22 +83,7 @@ func (s *Store) Create(ctx context.Context, id string, size int64) (*Writer, err
 	if f == nil || err != nil {
 		return nil, err
 	}
-
-	w := &Writer{store: s, file: f, id: id, size: size, hash: sha256.New(), unlocked: unlocked}
-
-	// Discard any earlier contents, and let other processes see the full size immediately.
-	clearErr := f.Truncate(0)
-	growErr := f.Truncate(size)
-	if err := errors.Join(clearErr, growErr); err != nil {
-		return nil, errors.Join(err, w.Close())
-	}
-
-	if !unlocked {
-		if err := s.makeRoom(size); err != nil {
-			return nil, errors.Join(err, w.Close())
-		}
-	}
-	return w, nil
+	return &Writer{store: s, file: f, id: id, size: size, hash: sha256.New(), unlocked: unlocked}, nil
 }
 
 // createPart creates and locks a partial file for a program. It returns nil if the
@@ -150,11 +157,11 @@ func (w *Writer) Commit(ctx context.Context) error {
 }
 
 func (w *Writer) commit(ctx context.Context) error {
-	if _, _, err := Platform(w.file); err != nil {
+	if _, err := w.store.systemOf(w.file); err != nil {
 		return errors.Join(fmt.Errorf("program %s: %w", w.id, err), w.Close())
 	}
 
-	if w.unlocked && w.store.Has(w.id) { // another writer was first, and its file may be in use
+	if (w.unlocked || w.store.data) && w.store.Has(w.id) { // another writer was first, and its file may be in use
 		return w.Close()
 	}
 
@@ -166,7 +173,7 @@ func (w *Writer) commit(ctx context.Context) error {
 	}
 
 	w.closed = true
-	if err := w.file.Close(); err != nil {
+	if err := w.file.Close(); err != nil || w.store.data {
 		return err
 	}
 	return awaitExecutable(ctx, w.store.path(w.id))

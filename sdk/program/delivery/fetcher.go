@@ -31,7 +31,7 @@ var ErrElsewhere = errors.New("program was built for the platforms of other work
 // executable.
 func (f *Fetcher) Open(ctx context.Context, id string) (*program.Executable, error) {
 	for attempt := 1; ; attempt++ {
-		found, err := f.find(ctx, id)
+		found, err := f.find(ctx, id, false)
 		if err != nil {
 			return nil, err
 		}
@@ -81,22 +81,39 @@ func (f *Fetcher) OpenFound(ctx context.Context, x Executable) (*program.Executa
 	if err != nil {
 		return nil, err
 	}
+	return f.openIn(ctx, store, x, false)
+}
 
+// FindEnvironment waits until the scheduler has all of an environment, and describes its manifest.
+func (f *Fetcher) FindEnvironment(ctx context.Context, id string) (Executable, error) {
+	return f.find(ctx, id, true)
+}
+
+// OpenData is like OpenFound for an environment's manifest or layer.
+func (f *Fetcher) OpenData(ctx context.Context, x Executable) (*program.Executable, error) {
+	store, err := program.OpenStore(f.Store)
+	if err != nil {
+		return nil, err
+	}
+	return f.openIn(ctx, store.ForData(), x, true)
+}
+
+func (f *Fetcher) openIn(ctx context.Context, store *program.Store, x Executable, raw bool) (*program.Executable, error) {
 	e, err := store.Open(ctx, x.ID)
 	if !errors.Is(err, program.ErrNotStored) {
 		return e, err
 	}
 
-	if err := f.download(ctx, store, x); err != nil {
+	if err := f.download(ctx, store, x, raw); err != nil {
 		return nil, err
 	}
 	return store.Open(ctx, x.ID)
 }
 
 // find waits until the scheduler has the program.
-func (f *Fetcher) find(ctx context.Context, id string) (Executable, error) {
+func (f *Fetcher) find(ctx context.Context, id string, environment bool) (Executable, error) {
 	for {
-		request := &Find{Program: id, Worker: f.Worker, OS: runtime.GOOS, Arch: runtime.GOARCH}
+		request := &Find{Program: id, Worker: f.Worker, OS: runtime.GOOS, Arch: runtime.GOARCH, Environment: environment}
 		reply := new(FindReply)
 		if err := f.Call.retryWhileUnreachable(ctx, request, reply); err != nil {
 			return Executable{}, err
@@ -112,7 +129,7 @@ func (f *Fetcher) find(ctx context.Context, id string) (Executable, error) {
 
 // download copies an executable from the scheduler into the store. If another worker on
 // this host is already downloading it, download waits for that worker instead.
-func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executable) error {
+func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executable, raw bool) error {
 	w, err := store.Create(ctx, e.ID, e.Size)
 	if w == nil || err != nil {
 		return err
@@ -122,11 +139,14 @@ func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executab
 	start := time.Now()
 	for w.Written() < e.Size {
 		reply := new(ReadReply)
-		if err := f.Call.retryWhileUnreachable(ctx, &Read{ID: e.ID, Offset: w.Written()}, reply); err != nil {
+		if err := f.Call.retryWhileUnreachable(ctx, &Read{ID: e.ID, Offset: w.Written(), Raw: raw}, reply); err != nil {
 			return fmt.Errorf("download from scheduler: %w", err)
 		}
 
-		chunk, err := Decompress(reply.Data)
+		chunk := reply.Data
+		if !raw {
+			chunk, err = Decompress(chunk)
+		}
 		if err != nil {
 			return fmt.Errorf("download from scheduler: %w", err)
 		}
@@ -142,7 +162,9 @@ func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executab
 		return err
 	}
 
-	f.Logger.Info("downloaded program from scheduler",
-		"program", e.Name, "id", e.ID, "bytes", e.Size, "took", time.Since(start))
+	if !raw { // an environment has too many files to log each
+		f.Logger.Info("downloaded program from scheduler",
+			"program", e.Name, "id", e.ID, "bytes", e.Size, "took", time.Since(start))
+	}
 	return nil
 }

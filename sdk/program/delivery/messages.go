@@ -30,6 +30,14 @@ type Offer struct {
 
 	// Leaving asks the scheduler to keep the program for tasks that outlive the client.
 	Leaving bool `msg:"leaving,omitempty"`
+
+	// ManifestSize is set instead of Executables if Program is the ID of a Python environment. The
+	// client repeats the offer until nothing is missing: first the manifest, then its layers.
+	ManifestSize int64 `msg:"manifest_size,omitempty"`
+
+	// Base marks the environment that the cluster's workers start with. The scheduler keeps it
+	// until another one takes its place.
+	Base bool `msg:"base,omitempty"`
 }
 
 // OfferReply is the response to Offer.
@@ -40,6 +48,9 @@ type OfferReply struct {
 	Missing []string `msg:"missing,omitempty,allownil"`
 	Store   string   `msg:"store,omitempty"`
 	Ticket  string   `msg:"ticket,omitempty"` // passed to Upload
+
+	// Environment confirms the offer of an environment. Older schedulers ignore such offers.
+	Environment bool `msg:"environment,omitempty"`
 }
 
 // Upload (client to scheduler, "program_upload") carries one chunk of an executable. The
@@ -48,7 +59,10 @@ type Upload struct {
 	ID     string `msg:"id"`
 	Ticket string `msg:"ticket"`
 	Offset int64  `msg:"offset"`
-	Data   []byte `msg:"data"` // s2-compressed
+	Data   []byte `msg:"data"`
+
+	// Encoding is the compression of Data: empty for s2, or, for environments, Raw or Zlib.
+	Encoding string `msg:"encoding,omitempty"`
 }
 
 // UploadReply is the response to Upload.
@@ -66,6 +80,9 @@ type Find struct {
 	Arch    string `msg:"arch"`
 	Class   string `msg:"class,omitempty"`
 	Version string `msg:"version,omitempty"` // the version of Class that the job's pool requires, if any
+
+	// Environment indicates that Program is a Python environment. The response describes its manifest.
+	Environment bool `msg:"environment,omitempty"`
 }
 
 // FindReply is the response to Find. At most one field is set.
@@ -103,11 +120,12 @@ type Plugin struct {
 type Read struct {
 	ID     string `msg:"id"`
 	Offset int64  `msg:"offset"`
+	Raw    bool   `msg:"raw,omitempty"` // asks for no compression; only for environments
 }
 
 // ReadReply is the response to Read.
 type ReadReply struct {
-	Data []byte `msg:"data"` // s2-compressed
+	Data []byte `msg:"data"` // s2-compressed, unless the request was Raw
 }
 
 // Info describes a program that the scheduler has accepted.

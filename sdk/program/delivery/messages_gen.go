@@ -98,8 +98,8 @@ func (z *Executable) Msgsize() (s int) {
 func (z *Find) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Class == "" {
 		zb0001Len--
@@ -108,6 +108,10 @@ func (z *Find) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Version == "" {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.Environment == false {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -135,6 +139,11 @@ func (z *Find) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "version"
 			o = append(o, 0xa7, 0x76, 0x65, 0x72, 0x73, 0x69, 0x6f, 0x6e)
 			o = msgp.AppendString(o, z.Version)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "environment"
+			o = append(o, 0xab, 0x65, 0x6e, 0x76, 0x69, 0x72, 0x6f, 0x6e, 0x6d, 0x65, 0x6e, 0x74)
+			o = msgp.AppendBool(o, z.Environment)
 		}
 	}
 	return
@@ -194,6 +203,12 @@ func (z *Find) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Version")
 				return
 			}
+		case "environment":
+			z.Environment, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Environment")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -208,7 +223,7 @@ func (z *Find) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Find) Msgsize() (s int) {
-	s = 1 + 8 + msgp.StringPrefixSize + len(z.Program) + 7 + msgp.StringPrefixSize + len(z.Worker) + 3 + msgp.StringPrefixSize + len(z.OS) + 5 + msgp.StringPrefixSize + len(z.Arch) + 6 + msgp.StringPrefixSize + len(z.Class) + 8 + msgp.StringPrefixSize + len(z.Version)
+	s = 1 + 8 + msgp.StringPrefixSize + len(z.Program) + 7 + msgp.StringPrefixSize + len(z.Worker) + 3 + msgp.StringPrefixSize + len(z.OS) + 5 + msgp.StringPrefixSize + len(z.Arch) + 6 + msgp.StringPrefixSize + len(z.Class) + 8 + msgp.StringPrefixSize + len(z.Version) + 12 + msgp.BoolSize
 	return
 }
 
@@ -700,12 +715,20 @@ func (z *InfoList) Msgsize() (s int) {
 func (z *Offer) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(6)
+	var zb0001Mask uint8 /* 6 bits */
 	_ = zb0001Mask
 	if z.Leaving == false {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.ManifestSize == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	if z.Base == false {
+		zb0001Len--
+		zb0001Mask |= 0x20
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -736,6 +759,16 @@ func (z *Offer) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "leaving"
 			o = append(o, 0xa7, 0x6c, 0x65, 0x61, 0x76, 0x69, 0x6e, 0x67)
 			o = msgp.AppendBool(o, z.Leaving)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "manifest_size"
+			o = append(o, 0xad, 0x6d, 0x61, 0x6e, 0x69, 0x66, 0x65, 0x73, 0x74, 0x5f, 0x73, 0x69, 0x7a, 0x65)
+			o = msgp.AppendInt64(o, z.ManifestSize)
+		}
+		if (zb0001Mask & 0x20) == 0 { // if not omitted
+			// string "base"
+			o = append(o, 0xa4, 0x62, 0x61, 0x73, 0x65)
+			o = msgp.AppendBool(o, z.Base)
 		}
 	}
 	return
@@ -801,6 +834,18 @@ func (z *Offer) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Leaving")
 				return
 			}
+		case "manifest_size":
+			z.ManifestSize, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "ManifestSize")
+				return
+			}
+		case "base":
+			z.Base, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Base")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -819,7 +864,7 @@ func (z *Offer) Msgsize() (s int) {
 	for za0001 := range z.Executables {
 		s += z.Executables[za0001].Msgsize()
 	}
-	s += 8 + msgp.BoolSize
+	s += 8 + msgp.BoolSize + 14 + msgp.Int64Size + 5 + msgp.BoolSize
 	return
 }
 
@@ -827,8 +872,8 @@ func (z *Offer) Msgsize() (s int) {
 func (z *OfferReply) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(3)
-	var zb0001Mask uint8 /* 3 bits */
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
 	_ = zb0001Mask
 	if z.Missing == nil {
 		zb0001Len--
@@ -841,6 +886,10 @@ func (z *OfferReply) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Ticket == "" {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.Environment == false {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -864,6 +913,11 @@ func (z *OfferReply) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "ticket"
 			o = append(o, 0xa6, 0x74, 0x69, 0x63, 0x6b, 0x65, 0x74)
 			o = msgp.AppendString(o, z.Ticket)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "environment"
+			o = append(o, 0xab, 0x65, 0x6e, 0x76, 0x69, 0x72, 0x6f, 0x6e, 0x6d, 0x65, 0x6e, 0x74)
+			o = msgp.AppendBool(o, z.Environment)
 		}
 	}
 	return
@@ -923,6 +977,12 @@ func (z *OfferReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Ticket")
 				return
 			}
+		case "environment":
+			z.Environment, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Environment")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -941,7 +1001,7 @@ func (z *OfferReply) Msgsize() (s int) {
 	for za0001 := range z.Missing {
 		s += msgp.StringPrefixSize + len(z.Missing[za0001])
 	}
-	s += 6 + msgp.StringPrefixSize + len(z.Store) + 7 + msgp.StringPrefixSize + len(z.Ticket)
+	s += 6 + msgp.StringPrefixSize + len(z.Store) + 7 + msgp.StringPrefixSize + len(z.Ticket) + 12 + msgp.BoolSize
 	return
 }
 
@@ -1043,13 +1103,31 @@ func (z *Plugin) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z Read) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 2
-	// string "id"
-	o = append(o, 0x82, 0xa2, 0x69, 0x64)
-	o = msgp.AppendString(o, z.ID)
-	// string "offset"
-	o = append(o, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
-	o = msgp.AppendInt64(o, z.Offset)
+	// check for omitted fields
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
+	_ = zb0001Mask
+	if z.Raw == false {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "id"
+		o = append(o, 0xa2, 0x69, 0x64)
+		o = msgp.AppendString(o, z.ID)
+		// string "offset"
+		o = append(o, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
+		o = msgp.AppendInt64(o, z.Offset)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "raw"
+			o = append(o, 0xa3, 0x72, 0x61, 0x77)
+			o = msgp.AppendBool(o, z.Raw)
+		}
+	}
 	return
 }
 
@@ -1083,6 +1161,12 @@ func (z *Read) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Offset")
 				return
 			}
+		case "raw":
+			z.Raw, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Raw")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1097,7 +1181,7 @@ func (z *Read) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z Read) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.Int64Size
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.Int64Size + 4 + msgp.BoolSize
 	return
 }
 
@@ -1156,19 +1240,37 @@ func (z *ReadReply) Msgsize() (s int) {
 // MarshalMsg implements msgp.Marshaler
 func (z *Upload) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
-	// map header, size 4
-	// string "id"
-	o = append(o, 0x84, 0xa2, 0x69, 0x64)
-	o = msgp.AppendString(o, z.ID)
-	// string "ticket"
-	o = append(o, 0xa6, 0x74, 0x69, 0x63, 0x6b, 0x65, 0x74)
-	o = msgp.AppendString(o, z.Ticket)
-	// string "offset"
-	o = append(o, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
-	o = msgp.AppendInt64(o, z.Offset)
-	// string "data"
-	o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
-	o = msgp.AppendBytes(o, z.Data)
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Encoding == "" {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "id"
+		o = append(o, 0xa2, 0x69, 0x64)
+		o = msgp.AppendString(o, z.ID)
+		// string "ticket"
+		o = append(o, 0xa6, 0x74, 0x69, 0x63, 0x6b, 0x65, 0x74)
+		o = msgp.AppendString(o, z.Ticket)
+		// string "offset"
+		o = append(o, 0xa6, 0x6f, 0x66, 0x66, 0x73, 0x65, 0x74)
+		o = msgp.AppendInt64(o, z.Offset)
+		// string "data"
+		o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+		o = msgp.AppendBytes(o, z.Data)
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "encoding"
+			o = append(o, 0xa8, 0x65, 0x6e, 0x63, 0x6f, 0x64, 0x69, 0x6e, 0x67)
+			o = msgp.AppendString(o, z.Encoding)
+		}
+	}
 	return
 }
 
@@ -1214,6 +1316,12 @@ func (z *Upload) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Data")
 				return
 			}
+		case "encoding":
+			z.Encoding, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Encoding")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1228,7 +1336,7 @@ func (z *Upload) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Upload) Msgsize() (s int) {
-	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.StringPrefixSize + len(z.Ticket) + 7 + msgp.Int64Size + 5 + msgp.BytesPrefixSize + len(z.Data)
+	s = 1 + 3 + msgp.StringPrefixSize + len(z.ID) + 7 + msgp.StringPrefixSize + len(z.Ticket) + 7 + msgp.Int64Size + 5 + msgp.BytesPrefixSize + len(z.Data) + 9 + msgp.StringPrefixSize + len(z.Encoding)
 	return
 }
 

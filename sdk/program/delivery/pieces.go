@@ -1,7 +1,10 @@
 package delivery
 
 import (
+	"bytes"
+	"compress/zlib"
 	"fmt"
+	"io"
 
 	"github.com/klauspost/compress/s2"
 )
@@ -9,6 +12,35 @@ import (
 // PieceSize is the uncompressed size in bytes of the chunks in which executables are
 // sent. The last chunk may be smaller.
 const PieceSize = 4 << 20
+
+// Values of [Upload.Encoding].
+const (
+	Raw  = "raw"  // for layers, which are already compressed
+	Zlib = "zlib" // for clients that lack s2
+)
+
+// Piece returns the decompressed chunk.
+func (m *Upload) Piece() ([]byte, error) {
+	switch {
+	case len(m.Data) == 0 || m.Encoding == Raw:
+		return m.Data, nil
+	case m.Encoding == "":
+		return Decompress(m.Data)
+	case m.Encoding != Zlib:
+		return nil, fmt.Errorf("program chunk has the unknown encoding %.20q; upgrade the scheduler", m.Encoding)
+	}
+
+	r, err := zlib.NewReader(bytes.NewReader(m.Data))
+	if err != nil {
+		return nil, fmt.Errorf("decompress program chunk: %w", err)
+	}
+
+	piece, err := io.ReadAll(io.LimitReader(r, PieceSize+1))
+	if len(piece) > PieceSize {
+		return nil, fmt.Errorf("program chunk exceeds the limit of %d bytes", PieceSize)
+	}
+	return piece, err
+}
 
 // Compress compresses a chunk for sending.
 func Compress(piece []byte) []byte { return s2.Encode(nil, piece) }

@@ -57,6 +57,46 @@ func (s *Sender) reportOnce(text string) {
 // Leave delivers a program that tasks will still need after this client closes.
 func (s *Sender) Leave(ctx context.Context, id string) error { return s.offer(ctx, id, true) }
 
+// SendBaseEnvironment delivers a Python environment that has been packed into the sender's store,
+// as the one that the cluster's workers start with. The scheduler keeps it even while no client or
+// task uses it. Client may be empty.
+func (s *Sender) SendBaseEnvironment(ctx context.Context, id string) error {
+	store, err := program.OpenStore(s.Store)
+	if err != nil {
+		return err
+	}
+	manifest, err := store.Source(id)
+	if err != nil {
+		return err
+	}
+
+	// The scheduler asks for the manifest, then for the layers, and then for nothing.
+	offer := &Offer{Client: s.Client, Program: id, ManifestSize: manifest.Size, Base: true}
+	for range 2 + maxAttempts {
+		reply, err := s.sendOffer(ctx, offer)
+		switch {
+		case err != nil:
+			return err
+		case !reply.Environment:
+			return errors.New("the scheduler is too old to receive Python environments; upgrade it")
+		case len(reply.Missing) == 0:
+			return nil
+		}
+
+		for _, missing := range reply.Missing {
+			source, err := store.Source(missing)
+			if err == nil {
+				err = s.upload(ctx, source, reply.Ticket, Raw)
+			}
+			if err != nil {
+				return fmt.Errorf("upload environment %.12s to scheduler: %w", id, err)
+			}
+		}
+	}
+
+	return fmt.Errorf("the scheduler keeps evicting parts of environment %.12s; increase programs.store-size", id)
+}
+
 func (s *Sender) begin(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -110,7 +150,7 @@ func (s *Sender) offer(ctx context.Context, id string, leaving bool) error {
 		if source == nil {
 			continue
 		}
-		if err := s.upload(ctx, source, reply.Ticket); err != nil {
+		if err := s.upload(ctx, source, reply.Ticket, ""); err != nil {
 			return fmt.Errorf("upload program %s to scheduler: %w", source.Name, err)
 		}
 	}
@@ -160,7 +200,7 @@ const reportAfter = 3 * time.Second
 
 // upload sends an executable in chunks. The scheduler chooses each offset, so several
 // clients can cooperate on the same program and an interrupted upload can resume.
-func (s *Sender) upload(ctx context.Context, source *program.Source, ticket string) error {
+func (s *Sender) upload(ctx context.Context, source *program.Source, ticket, encoding string) error {
 	content, err := source.Open()
 	if err != nil {
 		return err
@@ -170,11 +210,10 @@ func (s *Sender) upload(ctx context.Context, source *program.Source, ticket stri
 	// The first request has no data. It only asks where to start.
 	var offset int64
 	var data []byte
-	chunk := make([]byte, PieceSize)
 	lastReport := time.Now()
 
 	for {
-		request := &Upload{ID: source.ID, Ticket: ticket, Offset: offset, Data: data}
+		request := &Upload{ID: source.ID, Ticket: ticket, Offset: offset, Data: data, Encoding: encoding}
 		reply := new(UploadReply)
 		if err := s.Call.retryWhileUnreachable(ctx, request, reply); err != nil {
 			return err
@@ -198,10 +237,15 @@ func (s *Sender) upload(ctx context.Context, source *program.Source, ticket stri
 			return err
 		}
 
+		chunk := make([]byte, min(PieceSize, source.Size-offset)) // a sent message owns its data
 		n, err := io.ReadFull(content, chunk)
 		if n == 0 || (err != nil && !errors.Is(err, io.ErrUnexpectedEOF)) {
 			return fmt.Errorf("read executable: %w", err)
 		}
-		data = Compress(chunk[:n])
+
+		data = chunk[:n]
+		if encoding != Raw {
+			data = Compress(data)
+		}
 	}
 }

@@ -1,0 +1,175 @@
+package environment
+
+import (
+	"archive/tar"
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+const (
+	// maxWindow limits the memory that decompressing a layer takes.
+	maxWindow = 64 << 20
+
+	bufferSize = 256 << 10
+)
+
+// writeArchive writes files without their times and owners, and returns their total size.
+func writeArchive(ctx context.Context, w io.Writer, files []file) (unpacked int64, err error) {
+	archive := tar.NewWriter(w)
+	buffer := make([]byte, bufferSize)
+
+	for _, f := range files {
+		if ctx.Err() != nil {
+			return 0, context.Cause(ctx)
+		}
+
+		if f.target != "" {
+			err = archive.WriteHeader(&tar.Header{Typeflag: tar.TypeSymlink, Name: f.name, Linkname: f.target})
+		} else {
+			err = writeFile(archive, f, buffer)
+		}
+		if err != nil {
+			return 0, err
+		}
+		unpacked += f.size
+	}
+	return unpacked, archive.Close()
+}
+
+func writeFile(archive *tar.Writer, f file, buffer []byte) error {
+	source, err := os.Open(f.source)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = source.Close() }()
+
+	header := &tar.Header{Typeflag: tar.TypeReg, Name: f.name, Size: f.size, Mode: 0o644}
+	if f.executable {
+		header.Mode = 0o755
+	}
+	if err := archive.WriteHeader(header); err != nil {
+		return err
+	}
+
+	n, err := io.CopyBuffer(archive, io.LimitReader(source, f.size+1), buffer)
+	if errors.Is(err, tar.ErrWriteTooLong) || (err == nil && n != f.size) {
+		return fmt.Errorf("%s changed while it was being read; try again", f.source)
+	}
+	return err
+}
+
+// checkLink returns an error if a symbolic link could lead out of its directory tree. In a clean
+// target, ".." comes only first, so it applies to the link's parents, which are never links.
+func checkLink(name, target string) error {
+	isRelative := !path.IsAbs(target) && !strings.ContainsAny(target, `\:`)
+	if !isRelative || path.Clean(target) != target || !filepath.IsLocal(path.Join(path.Dir(name), target)) {
+		return fmt.Errorf("symbolic link %q points to %q, outside the environment", name, target)
+	}
+	return nil
+}
+
+// modTime returns the modification time of a layer's files, between 2004 and 2021. Python trusts
+// bytecode if the source has the same time and size, so the time depends on the contents.
+func (l *Layer) modTime() time.Time {
+	n, _ := strconv.ParseInt(l.ID[:8], 16, 64) // the ID is valid
+	return time.Unix(1<<30+(n>>4)*2, 0)        // some file systems store only even seconds
+}
+
+// extract unpacks a layer's archive into an empty directory.
+func extract(ctx context.Context, compressed io.Reader, l Layer, dir string) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = root.Close() }()
+
+	decoder, err := zstd.NewReader(bufio.NewReaderSize(compressed, bufferSize),
+		zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
+	if err != nil {
+		return err
+	}
+	defer decoder.Close()
+
+	archive := tar.NewReader(decoder)
+	buffer := make([]byte, bufferSize)
+	parents := map[string]bool{}
+	var links []*tar.Header
+
+	for files, bytes := l.Files, l.Unpacked; ctx.Err() == nil; files-- {
+		header, err := archive.Next()
+		switch {
+		case errors.Is(err, io.EOF) && files == 0 && bytes == 0:
+			return createLinks(root, links)
+		case err != nil:
+			return fmt.Errorf("incomplete archive: %w", err)
+		case files <= 0 || header.Size < 0 || header.Size > bytes:
+			return fmt.Errorf("archive exceeds the %d files and %d bytes that its manifest declares", l.Files, l.Unpacked)
+		case !isLocalName(header.Name):
+			return fmt.Errorf("file name %q is outside the environment", header.Name)
+		}
+		bytes -= header.Size
+
+		if parent := path.Dir(header.Name); !parents[parent] {
+			parents[parent] = true
+			if err := root.MkdirAll(parent, 0o755); err != nil {
+				return err
+			}
+		}
+
+		switch header.Typeflag {
+		case tar.TypeSymlink:
+			links = append(links, header)
+		case tar.TypeReg:
+			if err := extractFile(root, header, archive, buffer, l.modTime()); err != nil {
+				return err
+			}
+		default:
+			return fmt.Errorf("%q is neither a file nor a symbolic link", header.Name)
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// extractFile creates a file that is read-only, since other environments will share it.
+func extractFile(root *os.Root, header *tar.Header, content io.Reader, buffer []byte, modTime time.Time) error {
+	mode := fs.FileMode(0o444)
+	if header.Mode&0o100 != 0 {
+		mode = 0o555
+	}
+
+	f, err := root.OpenFile(header.Name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if err != nil {
+		return err
+	}
+
+	_, err = io.CopyBuffer(struct{ io.Writer }{f}, content, buffer) // hides ReadFrom, which allocates its own buffer
+	if err := errors.Join(err, f.Close()); err != nil {
+		return err
+	}
+	return root.Chtimes(header.Name, time.Time{}, modTime)
+}
+
+// createLinks runs after all files and directories exist, so that nothing is written through a link.
+func createLinks(root *os.Root, links []*tar.Header) error {
+	for _, link := range links {
+		if err := checkLink(link.Name, link.Linkname); err != nil {
+			return err
+		}
+		if err := root.Symlink(link.Linkname, link.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
