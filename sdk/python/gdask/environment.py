@@ -1,0 +1,116 @@
+"""Describe what a client sends to the cluster. `python -m gdask.environment` lists it without sending anything."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import sys
+import warnings
+import zlib
+from collections import defaultdict
+from pathlib import Path
+from typing import Any
+
+from gdask import coderoots, installedpackages, pathpatterns, projectcode
+
+MODES = ("code", "environment")
+LAYER_SIZE = 256_000  # bytes of code per layer, so that an edit sends little
+MAX_CODE_LAYERS = 32  # each adds to the manifest
+
+
+def describe(send: str) -> dict[str, Any]:
+    """Return the spec of this program's environment, which `gdask environment pack` reads."""
+    loaded = coderoots.loaded_files()
+    script = loaded.pop("__main__", None)
+    loaded.pop("__mp_main__", None)
+    path = [entry for entry in sys.path if isinstance(entry, str)]
+
+    code = projectcode.select(path, script, list(loaded.values()))
+    for message in code.warnings:
+        warnings.warn(message, stacklevel=2)
+    return _spec(send, code, os.path.dirname(script) if script and "ipykernel" not in loaded else "")
+
+
+def _spec(send: str, code: projectcode.Code, directory: str) -> dict[str, Any]:
+    if send not in MODES:
+        raise ValueError(f'send must be "code" or "environment", got {send!r}')
+
+    start = Path(directory).resolve()
+    name = (pathpatterns.project_of(start) or start).name or "project"
+    python, layers = installedpackages.describe(send)
+    return {"send": send, "name": name, "python": python, "path": code.path, "layers": [*_code_layers(code), *layers]}
+
+
+def _code_layers(code: projectcode.Code) -> list[dict[str, Any]]:
+    """Divide the files among layers by a hash of their names, so that changing, adding or removing one affects one layer."""
+    size = sum(size for size in code.sizes.values() if size <= LAYER_SIZE)
+    count = min(1 << (size // LAYER_SIZE).bit_length(), MAX_CODE_LAYERS)
+
+    layers = defaultdict(list)
+    for name, source in sorted(code.files.items()):
+        number = zlib.crc32(name.encode()) % count + 1
+        layer = "code, large files" if code.sizes[name] > LAYER_SIZE else f"code {number}"
+        layers[layer].append([name, os.path.realpath(source)])
+    return [{"name": name, "role": "code", "files": files} for name, files in sorted(layers.items())]
+
+
+def main() -> None:
+    """Run the command."""
+    parser = argparse.ArgumentParser(prog="python -m gdask.environment", description="List the files that a client would send.")
+    parser.add_argument("script", nargs="?", metavar="SCRIPT", help="the program; by default, one in the working directory")
+    parser.add_argument("--send", choices=MODES, default="code", help="what the client sends (default: code)")
+    parser.add_argument("--left-out", action="store_true", help="also list what is not sent, with the reason")
+    parser.add_argument("--spec", action="store_true", help="print every file as JSON, including those of packages")
+    options = parser.parse_args()
+    if options.script and not os.path.exists(options.script):
+        parser.error(f"{options.script} does not exist")
+
+    start = os.path.realpath(options.script or ".")
+    script = None if os.path.isdir(start) else start
+    directory = os.path.dirname(start) if script else start
+    others = sys.path[1:] if sys.path[0] == os.getcwd() else sys.path  # `python -m` adds the working directory
+    sys.path[:] = [directory, *filter(None, others)]
+
+    try:
+        code = projectcode.select(sys.path, script, [])
+        if script is None or script.endswith(".ipynb"):  # the program may import any of the files
+            code = projectcode.select(sys.path, None, [str(file) for file in code.files.values()])
+        spec = _spec(options.send, code, directory)
+    except (ValueError, OSError, RuntimeError) as error:
+        sys.exit(str(error))
+
+    for message in code.warnings:
+        print(f"warning: {message}", file=sys.stderr)
+    if options.spec:
+        print(json.dumps(spec))
+    else:
+        _print_listing(spec, code, options.left_out)
+
+
+def _print_listing(spec: dict[str, Any], code: projectcode.Code, left_out: bool) -> None:
+    def shown(path: Path) -> str:
+        text = str(path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path)
+        return text if text.isprintable() else ascii(text)
+
+    for name, source in sorted(code.files.items()):
+        note = f"  ({code.notes[source]})" if source in code.notes else ""
+        print(f"{code.sizes[name]:>13,}  {shown(source)}{note}")
+
+    sizes = list(code.sizes.values())
+    for layer in spec["layers"]:
+        if layer["role"] != "code":
+            found = [os.lstat(source).st_size for _, source, *_ in layer["files"]]
+            print(f"{sum(found):>13,}  {layer['name']} ({layer['role']}, {len(found):,} files)")
+            sizes += found
+    print(f"{sum(sizes):>13,}  bytes in {len(sizes):,} files would be sent, before compression")
+
+    if left_out:
+        for path, reason in sorted(code.left_out.items()):
+            print(f"{'left out':>13}  {shown(path)}  ({reason})")
+    elif code.left_out:
+        print(f"Add --left-out to list the {len(code.left_out):,} files and directories that are not sent.")
+
+
+if __name__ == "__main__":
+    main()

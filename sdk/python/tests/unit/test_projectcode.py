@@ -1,0 +1,162 @@
+"""Tests of which files count as a program's code."""
+
+import json
+import os
+import subprocess
+import sys
+import types
+from pathlib import Path
+
+import pytest
+
+from gdask import environment, pathpatterns, projectcode
+
+PEM = "-----BEGIN PRIVATE KEY-----\nMIIE\n"
+
+
+@pytest.fixture
+def project(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    monkeypatch.delenv("XDG_CONFIG_HOME", raising=False)
+    return write(tmp_path / "project", {"main.py": ""})
+
+
+def write(directory, files):
+    for name, content in files.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(content)
+    return directory
+
+
+def select(*path, loaded=()):
+    return projectcode.select(list(map(str, path)), str(path[0] / "main.py"), list(map(str, loaded)))
+
+
+def names(code):
+    return {name.partition("/")[2] for name in code.files}
+
+
+def test_only_code_is_selected(project):
+    code = {
+        "main.py": "", "tokens.py": "", "plain/helper.py": "", "pkg/__init__.py": "", "pkg/fast.abi3.so": "", "pkg/my-sql/a.sql": "",
+        "pkg/migrations/0001_start.py": "", "pkg/rates.json": '{"max_tokens": 5, "token": null}', "pkg/app.yaml": "password: ${PASSWORD}",
+    }  # fmt: skip
+    others = {
+        ".gitignore": "*.so\n/ignored/\nsite_*.py\n", ".env": "", "pkg/.env": "", "pkg/prod.env": "", ".git/hooks/a.py": "",
+        "id_rsa": "", "pkg/server.pem": "", "pkg/notes.txt": PEM, "config.yaml": "", "pkg/credentials.json": "", "pkg/secrets.toml": "",
+        "pkg/secrets/db.yaml": "", "pkg/db.yaml": "db:\n  password: hunter2", "pkg/db.ini": "url = postgres://me:hunter2@db/x",
+        "pkg/cloud.json": '{"apiKey": "abcdef"}', "site_settings.py": "", "credentials.py": "", "deploy.py": 'DB_PASSWORD = "hunter2"',
+        "a.ipynb": "", "pkg/a.csv": "", "pkg/a.parquet": "", "pkg/large.json": " " * 1_000_001, "data/a.json": "", "ignored/a.py": "",
+        "venv/pyvenv.cfg": "", "venv/a.py": "", "pkg/env/conda-meta/history": "", "pkg/env/a.py": "", "node_modules/a/b.py": "",
+        "build/lib/a.py": "", "other/pyproject.toml": "", "other/a.py": "", "old-copy/a.py": "", "gdask_compat/__init__.py": "",
+    }  # fmt: skip
+    write(project, code | others)
+    write(project.parent, {"outside/a.py": ""})
+    links = {"a.py": "../outside/a.py", "out": "../outside", "pkg/b.json": "../.env", "pkg/c.json": "credentials.json", "pkg/loop": ".."}
+    for name, target in (links | {"alias.py": "ignored/a.py"}).items():
+        (project / name).symlink_to(target)
+    os.mkfifo(project / "pipe.py")
+
+    assert names(select(project)) == set(code)
+
+
+def test_doubtful_module_is_sent_if_imported(project):
+    write(project, {
+        ".gitignore": "local.py\nloaded.py\nconfig.py\ngenerated/\n_version.py", "main.py": "from dask import config\nimport pkg.a as b",
+        "pkg/__init__.py": "from ._version import v", "pkg/_version.py": "", "pkg/a.py": "def f():\n    from generated import (\n x,\n)",
+        "generated/x.py": "", "generated/y.py": "", "loaded.py": "", "config.py": "", "local.py": "", "unused.py": "import local",
+    })  # fmt: skip
+
+    code = select(project, loaded=[project / "loaded.py"])
+    assert set(code.notes) == {project / name for name in ("pkg/_version.py", "generated/x.py", "loaded.py")}
+    assert set(code.notes) < set(code.files.values())
+    assert names(code).isdisjoint({"generated/y.py", "config.py", "local.py"})
+
+
+def test_include_and_exclude(project):
+    settings = '[tool.gdask]\ninclude = ["data/*", "pkg/tokens.json", "absent"]\nexclude = ["tests/", "data/b.csv"]'
+    never = {"data/b.csv": "", "data/.env": "", "data/a.key": "", "data/secrets.json": "", "tests/a.py": ""}
+    write(project, {"pyproject.toml": settings, ".gitignore": "data", "data/a.csv": "", "pkg/tokens.json": ""} | never)
+
+    code = select(project)
+    assert names(code) == {"main.py", "data/a.csv", "pkg/tokens.json"}
+    assert len(code.warnings) == 1 and "'absent'" in code.warnings[0]
+
+    write(project, {"pyproject.toml": '[tool.gdask]\nexcludes = ["a"]'})
+    with pytest.raises(ValueError, match="pyproject.toml: got excludes"):
+        select(project)
+
+
+def test_settings_without_tomllib():
+    text = '[project]\nname = "gdask"\n[tool.gdask] # ours\nexclude = [\n  "a#[bc]", # why\n  \'d\',\n]\n[tool.other]\ninclude = ["x"]'
+    assert pathpatterns._parse_plain_table(text) == {"exclude": ["a#[bc]", "d"]}
+    assert pathpatterns._parse_plain_table('[tool.uv.sources]\ngdask = { path = "x" }') == {}
+
+    for other in '[tool]\ngdask.exclude = ["a"]', 'tool.gdask.exclude = ["a"]', '[tool.gdask]\nexclude = "a"':
+        with pytest.raises(ValueError, match="Python 3.10"):
+            pathpatterns._parse_plain_table(other)
+
+
+def test_home_directory_is_not_walked(project):
+    home = write(project.parent / "home", {"main.py": "import used", "used/__init__.py": "", "used/late.py": "", "Documents/a.py": ""})
+    assert names(select(home)) == {"main.py", "used/__init__.py", "used/late.py"}
+
+
+def test_roots_keep_order_and_precedence(project):
+    write(project, {"src/a.py": ""})
+    site = write(project.parent / "site-packages", {"pandas/__init__.py": ""})
+    added = write(project.parent / "added", {"b.py": "", "pandas.py": "", "six.py": "", "six-1.dist-info/RECORD": "six.py,,"})
+
+    code = select(project, site, added, project / "src")
+    assert code.path == ["0", "1", "0/src"]
+    assert set(code.files) == {"0/main.py", "0/src/a.py", "1/b.py"}
+
+
+def test_editable_packages(project, monkeypatch):
+    source = write(project.parent / "source", {"lib/__init__.py": "", "lib/a.json": "", "one.py": "", "flat/__init__.py": "", "x.py": ""})
+    origin = json.dumps({"dir_info": {"editable": True}})
+    site = write(project.parent / "site-packages", {"flat-1.dist-info/direct_url.json": origin, "flat-1.dist-info/METADATA": ""})
+    (site / "flat").symlink_to(source / "flat")  # as flit does
+    monkeypatch.syspath_prepend(site)
+
+    mapping = {"acme.renamed": str(source / "lib"), "single": str(source / "one")}
+    finder = type("Finder", (), {"__module__": "__editable___acme_finder", "find_spec": lambda *args: None})
+    monkeypatch.setitem(sys.modules, finder.__module__, types.SimpleNamespace(MAPPING=mapping))
+    monkeypatch.setattr(sys, "meta_path", [*sys.meta_path, finder])
+
+    code = select(project, site)
+    assert code.path == ["0", "editable"]
+    expected = {"acme/renamed/__init__.py", "acme/renamed/a.json", "single.py", "flat/__init__.py", "flat-1.dist-info/METADATA"}
+    assert names(code) == {"main.py", *expected}
+
+
+def test_oversized_code_names_largest_files(project):
+    write(project, {"pkg/__init__.py": "", "pkg/huge.so": "", "zzz/later.py": ""})
+    os.truncate(project / "pkg/huge.so", 60_000_000)
+    with pytest.raises(ValueError, match=r"(?s)in 3 files so far.*limit is 50 MB.*are:\s+60.0 MB  \S+pkg/huge.so"):
+        select(project)
+
+
+def test_edit_changes_one_small_layer(project):
+    write(project, {f"m{i}.py": "#" * 20_000 for i in range(100)})
+    before = environment._code_layers(select(project))
+    write(project, {"new.py": ""})
+    (changed,) = (layer for layer in environment._code_layers(select(project)) if layer not in before)
+    assert len(changed["files"]) < 25
+
+
+def test_command(project):
+    write(project, {"main.py": "import local", "local.py": "", ".gitignore": "local.py", ".env": ""})
+
+    def run(*arguments, cwd):
+        command = [sys.executable, "-m", "gdask.environment", *arguments]
+        env = os.environ | {"PYTHONPATH": str(Path(environment.__file__).parents[1])}
+        return subprocess.run(command, cwd=cwd, env=env, capture_output=True, text=True, check=True, timeout=60).stdout
+
+    listing = run(cwd=project)
+    assert "local.py  (ignored by Git, but imported)" in listing and ".env" not in listing
+    assert ".env  (a dot file)" in run("--left-out", cwd=project)
+
+    spec = json.loads(run("--spec", str(project / "main.py"), cwd=write(project.parent / "elsewhere", {"stray.py": ""})))
+    files = {name for layer in spec["layers"] for name, _ in layer["files"]}
+    assert {name for name in files if not name.startswith("1/gdask/")} == {"0/main.py", "0/local.py"}
