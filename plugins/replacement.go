@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gdask/gdask/plugins/nanny"
@@ -28,6 +29,34 @@ const (
 // the same rate, the new process starts first and takes them. If that is impossible too,
 // the results are lost, unless keepData is set, in which case the worker is kept.
 func (c nannyControl) replace(ctx context.Context, keepData bool) error {
+	if !c.successors.replacing.TryLock() {
+		return nil // workers of older releases repeat the request
+	}
+	defer c.successors.replacing.Unlock()
+
+	return c.replaceProcess(ctx, func(ctx context.Context, worker string, isCurrent func() bool) (string, error) {
+		return c.moveResults(ctx, worker, keepData, isCurrent)
+	})
+}
+
+// SwitchEnvironment implements nanny.Switcher.
+func (c nannyControl) SwitchEnvironment(ctx context.Context, binding string) error {
+	if !c.successors.replacing.TryLock() {
+		return errors.New("the worker is already being replaced")
+	}
+	defer c.successors.replacing.Unlock()
+
+	c.successors.binding.Store(&binding)
+	defer c.successors.binding.Store(nil)
+
+	c.replacementLock = newReplacementLock() // switches need not take turns
+	return c.replaceProcess(ctx, c.moveAllResults)
+}
+
+// replaceProcess restarts the worker after calling move, which returns the reason to stop it with.
+func (c nannyControl) replaceProcess(
+	ctx context.Context, move func(ctx context.Context, worker string, isCurrent func() bool) (string, error),
+) error {
 	old := c.Snapshot()
 
 	// The caller's deadline allows time only for the exit, not for moving results.
@@ -41,11 +70,6 @@ func (c nannyControl) replace(ctx context.Context, keepData bool) error {
 		case <-ctx.Done():
 		}
 	}()
-
-	if !c.successors.replacing.TryLock() {
-		return nil // workers of older releases repeat the request
-	}
-	defer c.successors.replacing.Unlock()
 
 	unlock, err := c.replacementLock.await(ctx, oomTurnTimeout)
 	if err != nil {
@@ -61,7 +85,7 @@ func (c nannyControl) replace(ctx context.Context, keepData bool) error {
 		return nil
 	}
 
-	reason, err := c.moveResults(ctx, old.Address, keepData, isCurrent)
+	reason, err := move(ctx, old.Address, isCurrent)
 	if err != nil || !isCurrent() {
 		return err
 	}
@@ -110,20 +134,49 @@ func (c nannyControl) moveResults(
 	return replacedReason, nil
 }
 
+// moveAllResults is like moveResults, but returns the worker to service if any result cannot move.
+func (c nannyControl) moveAllResults(ctx context.Context, worker string, isCurrent func() bool) (string, error) {
+	err := c.nanny.HandOver(ctx, worker, nanny.Move)
+	if errors.Is(err, nanny.ErrResultsRemain) {
+		err = c.successors.prepare(ctx, isCurrent)
+		if err == nil {
+			err = c.nanny.HandOver(ctx, worker, nanny.Move)
+		}
+	}
+	if err == nil {
+		return replacedReason, nil
+	}
+
+	// The successor retires in the usual way, and so returns the results that it has taken.
+	cancelErr := c.nanny.HandOver(ctx, worker, nanny.Cancel)
+	c.successors.discard(ctx, "its predecessor stays")
+	return "", errors.Join(err, cancelErr)
+}
+
 // successors starts a worker's processes, possibly before the previous one has exited.
 type successors struct {
-	launch    func(ctx context.Context) (supervise.Instance, error)
+	launch    func(ctx context.Context, binding string) (supervise.Instance, error)
 	replacing sync.Mutex // set by TryLock during a replacement; never waited for
+
+	// binding is the Python environment of the processes that start during a switch.
+	binding atomic.Pointer[string]
 
 	// next holds the process that was started ahead, or nil. It is empty while a process
 	// is starting, so that only one starts at a time.
 	next chan supervise.Instance
 }
 
-func newSuccessors(launch func(ctx context.Context) (supervise.Instance, error)) *successors {
+func newSuccessors(launch func(ctx context.Context, binding string) (supervise.Instance, error)) *successors {
 	s := &successors{launch: launch, next: make(chan supervise.Instance, 1)}
 	s.next <- nil
 	return s
+}
+
+func (s *successors) start(ctx context.Context) (supervise.Instance, error) {
+	if binding := s.binding.Load(); binding != nil {
+		return s.launch(ctx, *binding)
+	}
+	return s.launch(ctx, "")
 }
 
 // take returns the process that was started ahead, or else starts one.
@@ -134,7 +187,7 @@ func (s *successors) take(ctx context.Context) (supervise.Instance, error) {
 		if p != nil {
 			return p, nil
 		}
-		return s.launch(ctx)
+		return s.start(ctx)
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -153,7 +206,7 @@ func (s *successors) prepare(ctx context.Context, needed func() bool) error {
 			return nil
 		}
 
-		started, err := s.launch(ctx)
+		started, err := s.start(ctx)
 		if err != nil {
 			return err
 		}
@@ -161,6 +214,23 @@ func (s *successors) prepare(ctx context.Context, needed func() bool) error {
 		return nil
 	case <-ctx.Done():
 		return context.Cause(ctx)
+	}
+}
+
+// discard stops the process that was started ahead, if any.
+func (s *successors) discard(ctx context.Context, reason string) {
+	select {
+	case p := <-s.next:
+		defer func() { s.next <- nil }()
+		if p == nil {
+			return
+		}
+
+		ctx, cancel := context.WithTimeout(ctx, replacedStopTimeout)
+		defer cancel()
+		supervise.StopProcess(ctx, p, reason)
+		p.Close()
+	case <-ctx.Done(): // close stops it
 	}
 }
 

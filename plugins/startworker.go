@@ -181,7 +181,7 @@ func (c *WorkerClasses) startProcess(
 
 	report := func(e *supervise.ExitError, ending bool) { c.reportExit(nanny, plugin.Name, e, ending) } //nolint:contextcheck // reports are sent in the background
 
-	next := newSuccessors(func(ctx context.Context) (supervise.Instance, error) {
+	next := newSuccessors(func(ctx context.Context, binding string) (supervise.Instance, error) {
 		spec, err := nanny.prepare(ctx, spec, o, schedulerLost.Load())
 		if err != nil {
 			return nil, err
@@ -195,6 +195,11 @@ func (c *WorkerClasses) startProcess(
 		pluginEnv, taskEnv := withheld.split(spec.Env)
 		spec.Env = pluginEnv
 		o.Environment = withEntries(o.Environment, taskEnv)
+
+		delete(o.Environment, worker.BindingEnv)
+		if binding != "" {
+			o.Environment[worker.BindingEnv] = binding
+		}
 
 		w, err := c.launchWorker(ctx, plugin, spec, o, nanny.isWorkerRegistered)
 		if err == nil && o.Name == "" {

@@ -70,6 +70,8 @@ func (n *Nanny) execute(ctx context.Context, op string, m wire.Opaque) (any, err
 		return n.addPlugin(ctx, m)
 	case "plugin_remove":
 		return n.removePlugin(ctx, m)
+	case "switch_environment":
+		return nil, n.switchEnvironment(m) //nolint:contextcheck // the caller disconnects when it is replaced
 	case "kill", "replace", "restart", "instantiate", "close_gracefully", "terminate":
 		return n.controlWorker(op, m) //nolint:contextcheck // stop the worker even if the caller disconnects
 	}
@@ -88,6 +90,28 @@ func (n *Nanny) identity() map[string]any {
 		"worker":    n.Worker(),
 		"pid":       n.Pid(),
 	}
+}
+
+// A Switcher is a Control that can replace its worker with one that is bound to another Python
+// environment. It keeps the worker rather than lose a result.
+type Switcher interface {
+	SwitchEnvironment(ctx context.Context, binding string) error
+}
+
+func (n *Nanny) switchEnvironment(m wire.Opaque) error {
+	control, err := n.currentControl()
+	if err != nil {
+		return err
+	}
+
+	binding, _ := m.Field("binding")
+	switcher, ok := control.(Switcher)
+	if !ok || binding.Text() == "" {
+		return fmt.Errorf("nanny: cannot switch to environment %q", binding.Text())
+	}
+
+	n.log.Info("replacing worker for another Python environment", "environment", binding.Text(), "worker", control.Worker())
+	return switcher.SwitchEnvironment(n.ctx, binding.Text())
 }
 
 // controlWorker forwards an operation to the supervisor.

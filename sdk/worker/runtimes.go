@@ -24,6 +24,10 @@ import (
 // where it applies.
 const CapabilityPythonNanny = "python-nanny"
 
+// BindingEnv is the entry in StartOptions.Environment with which a nanny binds a new worker's Python
+// process to an environment. Tasks do not see it.
+const BindingEnv = engine.BindingEnv
+
 // CapabilityPythonTasks marks a class that was created with [PythonTasks].
 const CapabilityPythonTasks = "python-tasks"
 

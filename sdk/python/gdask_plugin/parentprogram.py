@@ -83,6 +83,8 @@ def own_modules_first() -> Iterator[None]:
     """
     program = find()
     path = program.described["path"] if program else []
+    if json.loads(os.environ.get("GDASK_PYTHON_WORKER_SENT", "{}")).get("isolated"):  # a client sent all packages
+        path = []
     sys.path += [directory for directory in path if directory not in sys.path]
     yield
     sys.path[:] = [*(directory for directory in sys.path if directory not in path), *path]

@@ -12,6 +12,7 @@ The main modules import only those below them:
     taskthread.py   the threads that run tasks
     forwarding.py   the Dask operations that the Go worker does not implement
     startup.py      preloads, and loading a gdask.WorkerClass
+    sentenvironment.py  the module path of an environment that a client sent
     userclass.py    passes every task through that class
     taskworker.py   the worker API that tasks see, such as distributed.get_worker, and the hooks around each task
     daskworker.py   the distributed.Worker behind that API
@@ -41,8 +42,9 @@ def main() -> None:
         stream.reconfigure(line_buffering=True)
     from gdask_program import forks, orphans
 
-    from . import localprogram, memory
+    from . import localprogram, memory, sentenvironment
 
+    sentenvironment.apply()
     memory.prepare()
     orphans.kill_at_exit()
     if program := localprogram.find():

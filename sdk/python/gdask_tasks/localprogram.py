@@ -15,6 +15,8 @@ from gdask_compat import imports
 from gdask_plugin import parentprogram
 from gdask_program.logs import WorkerFormat
 
+from . import sentenvironment
+
 if TYPE_CHECKING:
     from .contract import Welcome
 
@@ -48,7 +50,7 @@ class LocalProgram:
     def import_main(self) -> None:
         """Import the program's main module. Tasks may rely on its side effects, such as pandas accessors."""
         main = self.parent.described["main"]
-        if not main:
+        if not main or sentenvironment.is_in_use():  # that environment may be another program's
             return
         from multiprocessing import process, spawn
 

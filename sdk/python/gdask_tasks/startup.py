@@ -14,7 +14,7 @@ from distributed.core import error_message
 
 import gdask_token
 from gdask_program.failures import sendable
-from gdask_tasks import credentials, findclass, mainthread
+from gdask_tasks import credentials, findclass, mainthread, sentenvironment
 from gdask_worker.options import NUMBERED
 
 if TYPE_CHECKING:
@@ -35,7 +35,8 @@ def start(worker: LazyWorker, preload: list[str], preload_argv: list[Any]) -> di
 
     if set(preload) - {gdask_token.__name__}:  # gdask_token is already imported and needs no worker
         try:
-            response |= worker.get().registration()
+            with sentenvironment.operator_code():
+                response |= worker.get().registration()
             mainthread.task_context = worker.get().preloaded_context
         except Exception as e:
             return {"status": "error", "exception_text": f"preloads {preload}: {error_message(e)['exception_text']}"}
@@ -49,13 +50,15 @@ def load_class(process: ClassHost, worker: LazyWorker, request: dict[str, Any]) 
     before = dict(os.environ)
     stage = f"cannot be loaded by {sys.executable} on {socket.gethostname()}"
     try:
-        cls, version = mainthread.call(findclass.find, request["name"])
+        with sentenvironment.operator_code():
+            cls, version = mainthread.call(findclass.find, request["name"])
         if not findclass.is_gdask_class(cls):
             raise findclass.ClassError(f"{cls.__name__} is not a subclass of gdask.WorkerClass")
         from gdask_tasks.userclass import UserClass
 
         stage = "setup failed"
-        resources = mainthread.call(UserClass(process).setup, cls, request)
+        with sentenvironment.operator_code():
+            resources = mainthread.call(UserClass(process).setup, cls, request)
     except BaseException as e:  # includes SystemExit
         text = str(e) if hasattr(e, "problems") else f"{stage}: {findclass.explain(e)}"  # a ConfigError says it all
         return {"status": "error", "exception_text": sendable(text)}

@@ -30,7 +30,7 @@ func (w *Worker) checkScheduler(ctx context.Context, peer wire.Peer) error {
 	}
 
 	err := w.python.start(ctx)
-	if w.python.hasFailed() {
+	if w.python.failure() != nil {
 		err = fmt.Errorf("the scheduler is a Dask scheduler, which supports only Python tasks: %w", err)
 		return &comm.FatalError{Err: err}
 	}

@@ -89,7 +89,7 @@ func (w *Worker) handleMessage(s *taskState, msg wire.Msg) {
 		w.pool.Forget(msg.Worker)
 		w.python.notify(msg)
 	case *wire.ComputeTask:
-		w.settings.Runtimes.Route(msg)
+		w.python.route(msg)
 	case *wire.AcquireReplicas, *wire.RemoveReplicas, *wire.RefreshWhoHas, *wire.OutcomesSaved:
 	default:
 		w.handleControlMessage(msg)

@@ -29,7 +29,8 @@ func (w *Worker) newPrograms() *parent.Programs {
 	security, _ := json.Marshal(w.settings.Security.ForWorkers()) // always representable as JSON
 	return parent.New(parent.Settings{
 		Open:          w.openAnyProgram,
-		Args:          func(string) []string { return w.python.args },
+		Args:          w.python.args,
+		OwnEnviron:    w.python.environ,
 		Environ:       w.taskEnvironment,
 		Command:       w.settings.ProgramCommand,
 		Slots:         w.settings.NThreads,
@@ -73,7 +74,16 @@ func (w *Worker) openAnyProgram(ctx context.Context, id string) (*program.Execut
 // openProgram opens the executable of a client program that the scheduler has accepted.
 // The caller must close it.
 func (w *Worker) openProgram(ctx context.Context, id string) (*program.Executable, error) {
-	fetcher := delivery.Fetcher{
+	start := time.Now()
+	executable, err := w.newFetcher().Open(ctx, id)
+	if errors.Is(err, delivery.ErrElsewhere) || (err != nil && w.hadOutageSince(state.UnixSeconds(start))) {
+		err = fmt.Errorf("%w: %w", task.ErrReschedule, err)
+	}
+	return executable, err
+}
+
+func (w *Worker) newFetcher() *delivery.Fetcher {
+	return &delivery.Fetcher{
 		Worker: w.address,
 		Store:  w.settings.Programs,
 		Logger: w.logs,
@@ -81,13 +91,6 @@ func (w *Worker) openProgram(ctx context.Context, id string) (*program.Executabl
 			return w.pool.Call(ctx, w.settings.Scheduler, request, reply)
 		},
 	}
-
-	start := time.Now()
-	executable, err := fetcher.Open(ctx, id)
-	if errors.Is(err, delivery.ErrElsewhere) || (err != nil && w.hadOutageSince(state.UnixSeconds(start))) {
-		err = fmt.Errorf("%w: %w", task.ErrReschedule, err)
-	}
-	return executable, err
 }
 
 // reportLostValues reports to the scheduler the results that were lost when a program
@@ -112,6 +115,7 @@ func (w *Worker) closePrograms() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeProgramsTimeout)
 	defer cancel()
 	w.programs.Close(ctx)
+	w.python.closeEnvironment()
 	w.output.printer.Flush(ctx)
 }
 
@@ -140,10 +144,16 @@ func (w *Worker) ownProgram() string {
 
 // borrowProgramHost returns a connection for calling functions in a program host.
 func (w *Worker) borrowProgramHost(ctx context.Context, program string, near *parent.Value) (calls.Connection, error) {
-	if program == PythonHost {
-		if err := w.python.startOrWithdraw(ctx); err != nil {
+	switch {
+	case program == PythonHost:
+		if err := w.python.checkAllowed(); err != nil {
 			return nil, err
 		}
+	case isPythonProgram(program):
+		if err := w.python.admit(ctx, program); err != nil {
+			return nil, err
+		}
+		program = PythonHost
 	}
 
 	conn, err := w.programs.Borrow(ctx, program, near)

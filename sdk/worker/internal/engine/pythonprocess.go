@@ -25,10 +25,24 @@ func (p *pythonProcess) completeRegistration(m *wire.RegisterWorker, scheduler *
 	if started := p.started.Load(); started != nil && p.checkAllowed() == nil {
 		m.Versions = started.versions
 		m.Name = started.name
-	} else if p.hasFailed() || !scheduler.TakesRuntimeUpdates() {
+	} else if p.failure() != nil || !scheduler.TakesRuntimeUpdates() {
 		m.Runtimes = slices.DeleteFunc(m.Runtimes, func(name string) bool { return name == exec.RuntimePython })
 	}
 	m.Python = slices.Contains(m.Runtimes, exec.RuntimePython)
+
+	if !p.isEnabled() || scheduler.Peer().GDask == 0 {
+		return
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	m.Environments = true
+	m.Binding = p.bound
+	if p.refusal != nil && time.Since(p.refusal.at) < time.Minute {
+		m.Refused = p.refusal.environment
+		m.Refusal = p.refusal.Error()
+	}
 }
 
 // startupInformation returns the results of the Python startup functions.

@@ -94,7 +94,7 @@ func (p *pythonProcess) handles(m wire.Msg) bool {
 
 // forward passes a request to the process, starting it if necessary, and returns its reply.
 func (p *pythonProcess) forward(ctx context.Context, m wire.Msg) any {
-	if err := p.startOrWithdraw(ctx); err != nil {
+	if err := p.bind(ctx, ""); err != nil {
 		return wire.FailureOf(errors.New(err.Error())) // only tasks can be rescheduled
 	}
 
@@ -283,7 +283,7 @@ func (p *pythonProcess) installPlugins() {
 }
 
 func (p *pythonProcess) installPlugin(name string, pickled []byte) error {
-	if err := p.startOrWithdraw(p.w.ctx); err != nil {
+	if err := p.bind(p.w.ctx, ""); err != nil {
 		return err
 	}
 

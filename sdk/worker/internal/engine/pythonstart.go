@@ -11,6 +11,7 @@ import (
 
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/program"
+	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
@@ -35,11 +36,17 @@ const pythonPrefetch = 2e-3
 // reportTimeout limits the calls that report the state of the Python process to the scheduler.
 const reportTimeout = 5 * time.Second
 
+// A PythonCommand writes the source of the Python process under dir, and returns the command that
+// starts it with the environment variables env.
+type PythonCommand = func(ctx context.Context, dir string, env []string) (path string, args []string, err error)
+
 // PythonSettings configures the process that runs Python tasks.
 type PythonSettings struct {
-	// Command writes the source of the process under dir and returns the command that
-	// starts it in the environment env.
-	Command func(ctx context.Context, dir string, env []string) (path string, args []string, err error)
+	// Command starts the process in the worker's own environment.
+	Command PythonCommand
+
+	// OpenEnvironment fetches an environment that a client sent. It is nil if the process cannot serve one.
+	OpenEnvironment func(ctx context.Context, fetcher *delivery.Fetcher, id string, env []string) (*SentEnvironment, error)
 
 	// Required makes the process start before the worker registers, so that a broken
 	// interpreter fails startup. Otherwise it starts when a task or request needs it.
@@ -55,30 +62,38 @@ type PythonSettings struct {
 	preloads []string
 }
 
-// pythonProcess is a worker's Python process. It starts at most once: a second process
-// would be missing the preloads, plugins and values of the first. Its methods may be
+// pythonProcess is a worker's Python process. Once it has run, it never starts again: a second
+// process would be missing the preloads, plugins and values of the first. Its methods may be
 // called in any state, and on workers without the Python runtime.
 type pythonProcess struct {
 	w *Worker
 
-	once       sync.Once
-	launched   atomic.Bool
-	attempted  chan struct{} // closed when the start has succeeded or failed
-	err        error         // why the start failed; valid once attempted is closed
-	executable program.Executable
-	args       []string
-	started    atomic.Pointer[pythonStart]      // nil until the process is ready for tasks
-	exit       atomic.Pointer[parent.ExitError] // nil until the process dies
-	follows    atomic.Bool                      // a Python plugin observes task transitions
+	attempt   atomic.Pointer[pythonAttempt] // the start that is in progress or has succeeded
+	sent      atomic.Pointer[SentEnvironment]
+	command   atomic.Pointer[pythonCommandLine]
+	started   atomic.Pointer[pythonStart]      // nil until the process is ready for requests
+	ready     atomic.Pointer[pythonStart]      // nil until it is ready for tasks too
+	exit      atomic.Pointer[parent.ExitError] // nil until the process dies
+	follows   atomic.Bool                      // a Python plugin observes task transitions
+	switching atomic.Bool
 
 	allowedOnDemand atomic.Bool // by the most recent scheduler
 
 	lastExecution atomic.Int64 // identifies calls to the execute method of a PythonClass
 
 	mu      sync.Mutex
+	bound   string         // see binding
+	ownErr  error          // why the process cannot start in the worker's own environment
+	refusal *refusalError  // the last environment that failed
 	plugins wire.Opaque    // Python plugins assigned at the last registration
 	metrics map[string]any // latest metrics reported by Python code
 	pinged  time.Time      // when the outstanding ping was sent, or zero
+}
+
+// pythonCommandLine is the result of a PythonCommand.
+type pythonCommandLine struct {
+	path string
+	args []string
 }
 
 // pythonStart holds the registration data that the Python process reports after running
@@ -88,6 +103,16 @@ type pythonStart struct {
 	name     wire.Opaque    // worker name; Dask allows a number
 	config   wire.Opaque    // Dask configuration, for state dumps
 	extra    map[string]any // Dask's startup information
+
+	version     string // of Python, such as "3.13"
+	environment string // ID; empty for the worker's own
+	isolated    bool   // see SentEnvironment
+	program     string // version and environment as a wire.PythonProgram
+}
+
+// reportFields returns the fields that tell the scheduler about the start.
+func (s *pythonStart) reportFields() []any {
+	return []any{"versions", s.versions, "extra", mapOpaque(s.extra)}
 }
 
 // takePreloads removes the preloads that are meant for Python from p. Executables stay in
@@ -115,17 +140,19 @@ func (p *pythonProcess) isRunning() bool { return p.started.Load() != nil }
 
 // isStarting reports whether the process is being started.
 func (p *pythonProcess) isStarting() bool {
-	return p.launched.Load() && !p.isRunning() && !p.hasFailed()
+	return p.attempt.Load() != nil && !p.isRunning()
 }
 
-// hasFailed reports whether the process failed to start.
-func (p *pythonProcess) hasFailed() bool {
-	select {
-	case <-p.attempted:
-		return p.err != nil
-	default:
-		return false
+// failure returns why the process cannot start in the worker's own environment, or nil if that is
+// not known or it serves another.
+func (p *pythonProcess) failure() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.bound != "" {
+		return nil
 	}
+	return p.ownErr
 }
 
 // startReason returns the value of [wire.WorkerPythonStart].
@@ -170,6 +197,10 @@ func (p *pythonProcess) startIfRequired(ctx context.Context) error {
 	}
 
 	err := p.start(ctx)
+	if _, refused := errors.AsType[*refusalError](err); refused {
+		p.w.logs.Warn("starting in the worker's own Python environment instead of a client's", "error", err)
+		err = p.start(ctx)
+	}
 	if err != nil && !s.Required {
 		return fmt.Errorf("preloads %q are neither registered functions nor executables, and Python could not load them: %w",
 			s.preloads, err)
@@ -177,45 +208,29 @@ func (p *pythonProcess) startIfRequired(ctx context.Context) error {
 	return err
 }
 
-// start waits until the process is ready, starting it if necessary. The start continues
-// if ctx is done, since other callers may need it.
-func (p *pythonProcess) start(ctx context.Context) error {
-	if p.isRunning() {
-		return nil
-	}
+// start waits until the process is ready, starting it if necessary, in any environment.
+func (p *pythonProcess) start(ctx context.Context) error { return p.startIn(ctx, "") }
 
-	p.once.Do(func() {
-		p.launched.Store(true)
-		p.w.wg.Go(func() {
-			defer close(p.attempted)
-			p.err = p.launch(p.w.ctx)
-		})
-	})
-
-	select {
-	case <-p.attempted:
-		return p.err
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}
-
-// launch starts the process and runs its preloads.
-func (p *pythonProcess) launch(ctx context.Context) error {
+// launch starts the process with the given binding, and runs its preloads.
+func (p *pythonProcess) launch(ctx context.Context, binding string) error {
 	w := p.w
-	dir := filepath.Join(w.directory.Path(), pythonDirectory)
-	path, args, err := w.settings.Python.Command(ctx, dir, w.taskEnvironment())
-	if err != nil {
-		return fmt.Errorf("worker: failed to prepare Python process: %w", err)
+	if err := p.install(ctx, binding); err != nil {
+		return err
 	}
-
-	p.executable = program.Executable{ID: PythonHost, Name: "python", Path: path}
-	p.args = args
 
 	started, err := p.prepare(ctx)
 	if err != nil {
 		return fmt.Errorf("worker: failed to start Python process: %w", err)
 	}
+
+	if sent := p.sent.Load(); sent != nil {
+		if err := p.checkVersion(started, sent.Version); err != nil {
+			return err
+		}
+		started.environment = binding
+		started.isolated = sent.Isolated
+	}
+	started.program = wire.PythonProgram{Version: started.version, Environment: started.environment}.String()
 
 	if class := w.settings.Python.Class; class != nil {
 		if err := p.loadClass(ctx, class, started); err != nil {
@@ -229,10 +244,34 @@ func (p *pythonProcess) launch(ctx context.Context) error {
 
 	if w.schedulerTakesRuntimeUpdates() {
 		// The report is only informational, and logs its own failure.
-		_ = p.report(ctx, "versions", started.versions, "extra", mapOpaque(started.extra))
+		_ = p.report(ctx, started.reportFields()...)
 	}
+	p.ready.Store(started)
 
 	p.stopWorkerIfExited() //nolint:contextcheck // shutdown uses its own timeouts
+	return nil
+}
+
+// install puts the files of the process on disk, and records the command that starts it.
+func (p *pythonProcess) install(ctx context.Context, binding string) error {
+	w := p.w
+	command := w.settings.Python.Command
+	if binding != wire.OwnEnvironment {
+		sent, err := p.openEnvironment(ctx, binding)
+		if err != nil {
+			return err
+		}
+		p.sent.Store(sent)
+		command = sent.Command
+	}
+
+	dir := filepath.Join(w.directory.Path(), pythonDirectory)
+	path, args, err := command(ctx, dir, p.environ(w.taskEnvironment()))
+	if err != nil {
+		return fmt.Errorf("worker: failed to prepare Python process: %w", err)
+	}
+
+	p.command.Store(&pythonCommandLine{path: path, args: args})
 	return nil
 }
 
@@ -249,6 +288,7 @@ func (p *pythonProcess) prepare(ctx context.Context) (*pythonStart, error) {
 
 	started := &pythonStart{}
 	started.versions, _ = reply.Field("versions")
+	started.version = minorVersion(started.versions)
 	started.config, _ = reply.Field("config")
 	started.name, _ = reply.Field("name")
 	started.extra, err = mapField(reply, "extra")
@@ -262,43 +302,25 @@ func (p *pythonProcess) prepare(ctx context.Context) (*pythonStart, error) {
 
 // open returns the executable of the process.
 func (p *pythonProcess) open() (*program.Executable, error) {
-	if p.exit.Load() != nil || p.hasFailed() {
+	command := p.command.Load()
+	if command == nil || p.exit.Load() != nil {
 		return nil, parent.ErrClosed
 	}
-	executable := p.executable
-	return &executable, nil
+	return &program.Executable{ID: PythonHost, Name: "python", Path: command.path}, nil
 }
 
-// startOrWithdraw is like start. If the process cannot start, it also asks the scheduler
-// to stop sending Python work here, and then returns an error that reschedules the task.
-func (p *pythonProcess) startOrWithdraw(ctx context.Context) error {
-	if err := p.checkAllowed(); err != nil {
-		return err
+// args returns the arguments of the process.
+func (p *pythonProcess) args(string) []string {
+	if command := p.command.Load(); command != nil {
+		return command.args
 	}
-
-	err := p.start(ctx)
-	if err == nil || !p.hasFailed() || p.w.leaving.Load() || !p.w.schedulerTakesRuntimeUpdates() {
-		return err
-	}
-
-	// While the worker is disconnected, a failed report is harmless: the next registration
-	// withdraws the runtime.
-	reportErr := p.report(ctx, "error", err.Error())
-	if reportErr != nil && p.w.session.stream.Load() != nil {
-		return err
-	}
-	return &withdrawnError{err}
+	return nil
 }
 
-// withdrawnError is the error for a task whose runtime the worker no longer offers.
-type withdrawnError struct{ error }
-
-func (e *withdrawnError) Unwrap() []error { return []error{e.error, task.ErrReschedule} }
-
-// report tells the scheduler the outcome of a start that happened after registration.
+// report tells the scheduler the binding, and what has happened to the process since registration.
 func (p *pythonProcess) report(ctx context.Context, fields ...any) error {
 	w := p.w
-	fields = append([]any{"address", w.address, "runtime", exec.RuntimePython}, fields...)
+	fields = append([]any{"address", w.address, "runtime", exec.RuntimePython, "binding", p.binding()}, fields...)
 	m, err := wire.NewRequest("worker_runtime", fields...)
 	if err == nil {
 		ctx, cancel := context.WithTimeout(ctx, reportTimeout)

@@ -238,8 +238,8 @@ func (w *Worker) startupInformation() map[string]any {
 	if w.python.isEnabled() {
 		info[wire.WorkerPythonStart] = w.python.startReason()
 	}
-	if w.python.isEnabled() && w.python.hasFailed() {
-		info["gdask_withdrawn"] = map[string]any{exec.RuntimePython: w.python.err.Error()}
+	if err := w.python.failure(); err != nil && w.python.isEnabled() {
+		info["gdask_withdrawn"] = map[string]any{exec.RuntimePython: err.Error()}
 	}
 
 	maps.Copy(info, w.plugins.userMetrics.startup)

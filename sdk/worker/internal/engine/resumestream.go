@@ -96,7 +96,7 @@ func (w *Worker) resumeSession(c *wire.Conn, stream *wire.Stream) {
 	w.wg.Go(func() { w.readStream(c, stream) })
 
 	// This report is not part of the stream, so it may have been lost.
-	if w.python.isEnabled() && w.python.hasFailed() {
-		_ = w.python.report(w.ctx, "error", w.python.err.Error()) // it logs its failure
+	if err := w.python.failure(); err != nil && w.python.isEnabled() {
+		_ = w.python.report(w.ctx, "error", err.Error()) // it logs its failure
 	}
 }

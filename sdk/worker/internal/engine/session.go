@@ -124,6 +124,8 @@ func (w *Worker) handleControlMessage(msg wire.Msg) {
 		if msg.Status == "closing_gracefully" || msg.Status == "running" || msg.Status == "paused" {
 			w.requestStatus(msg.Status)
 		}
+	case *wire.SwitchEnvironment:
+		w.python.beginSwitch(msg.Binding)
 	case *wire.CloseStream: // the connection is about to close
 	default:
 		if w.python.isEnabled() {

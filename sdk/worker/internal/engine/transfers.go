@@ -57,7 +57,10 @@ const minGatheredByProgramHost = 1 << 20
 // need it. If that is not possible it returns nil, and the worker performs the fetch
 // itself and diagnoses any failure.
 func (w *Worker) gatherToProgramHost(ctx context.Context, g *state.Gather) *state.Gathered {
-	if g.Program == "" || g.Nbytes < minGatheredByProgramHost || w.isOwnProgram(g.Program) {
+	if g.Program == "" || g.Nbytes < minGatheredByProgramHost {
+		return nil
+	}
+	if isPythonProgram(g.Program) || w.isOwnProgram(g.Program) { // a Python program has not been admitted yet
 		return nil
 	}
 

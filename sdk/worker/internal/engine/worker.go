@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -147,7 +148,12 @@ func newWorker(s Settings) *Worker {
 	w.logs = logs.New(s.Logger, cmp.Or(s.Logger.Name(), "gdask.worker"), s.Tuning.LogLength, w.forwardLine)
 	w.plugins = newPlugins(w)
 	w.python.w = w
-	w.python.attempted = make(chan struct{})
+
+	w.python.bound = s.Environment[BindingEnv]
+	if w.python.bound != "" {
+		w.settings.Environment = maps.Clone(s.Environment)
+		delete(w.settings.Environment, BindingEnv)
+	}
 
 	w.stats.Store(&state.Stats{})
 	w.pool = wire.NewPool(w.dial, s.Wire, 0)
@@ -254,6 +260,7 @@ func (w *Worker) openTasks(directory string) {
 		Worker:       w,
 		SpillOutput:  w.spillOutput,
 		SendsResults: w.sendsResults,
+		Environment:  w.python.environmentID,
 		NewActor:     func(key wire.Key, object any) (any, error) { return w.actors.Create(key, object) },
 	})
 

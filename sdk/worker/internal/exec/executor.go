@@ -41,6 +41,9 @@ type Settings struct {
 	// them a fetch. If nil, it never does.
 	SendsResults func() bool
 
+	// Environment returns the ID of the environment that the Python process serves, or "". It may be nil.
+	Environment func() string
+
 	// AwaitFunctions makes a task complete only when its function returns, even after a
 	// timeout. Program hosts set it because their worker enforces the timeout.
 	AwaitFunctions bool

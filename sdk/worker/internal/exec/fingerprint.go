@@ -15,18 +15,29 @@ import (
 	"github.com/gdask/gdask/sdk/worker/internal/values"
 )
 
-// Program returns the ID of the executable that contains the task's function, or "" for
-// a Python task or if this executable cannot be read.
+// Program returns the ID of the executable that contains the task's function, or of the
+// environment that a Python task's client sent. It is "" if there is none or it cannot be read.
 func (r *Run) Program() string {
 	switch {
 	case r.msg.Runtime == RuntimePython:
-		return ""
+		return r.environment()
 	case r.msg.Runtime == RuntimeGo && r.msg.Program != "":
 		return r.msg.Program
 	}
 
 	id, _ := program.Self()
 	return id
+}
+
+// environment returns the ID of a Python task's environment, or "" for the worker's own.
+func (r *Run) environment() string {
+	if program, ok := wire.ParsePythonProgram(r.msg.Program); ok {
+		return program.Environment
+	}
+	if served := r.executor.settings.Environment; served != nil {
+		return served()
+	}
+	return ""
 }
 
 // Fingerprint returns a hash of everything that determines the result of a pure task.

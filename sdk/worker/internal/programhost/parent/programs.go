@@ -31,6 +31,9 @@ type Settings struct {
 	// Environ returns the environment of program hosts. The default is os.Environ.
 	Environ func() []string
 
+	// OwnEnviron, if non-nil, adapts that environment for a program that has no File.
+	OwnEnviron func(env []string) []string
+
 	// Command, if non-nil, may modify the path, arguments and environment used to start a
 	// program.
 	Command func(*exec.Cmd) error
@@ -310,6 +313,18 @@ func (p *Programs) programHosts(program string) (programHosts []*programHost) {
 		}
 	}
 	return programHosts
+}
+
+// Forget shuts down a program's hosts and discards its plugins and failed starts, so that its ID can
+// stand for another command. The program must not be in use.
+func (p *Programs) Forget(ctx context.Context, program string) {
+	for _, h := range p.programHosts(program) {
+		h.stop(ctx, "program failed to start")
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.started, program)
 }
 
 // Close shuts down all program hosts, killing any that are still running when ctx is

@@ -16,12 +16,17 @@ import (
 // command returns the command that starts the program.
 func (h *programHost) command(exe *program.Executable, token string) (process.Command, error) {
 	variables := map[string]string{programhost.SocketEnv: h.programs.socket.path, programhost.TokenEnv: token}
+	env := h.programs.settings.Environ()
+	if adapt := h.programs.settings.OwnEnviron; exe.File == nil && adapt != nil {
+		env = adapt(env)
+	}
+
 	c := process.Command{
 		Name:         "program " + strconv.Quote(h.name),
 		Path:         exe.Path,
 		File:         exe.File,
 		Logger:       h.logger,
-		Env:          process.FullEnvironment(h.programs.settings.Environ(), variables),
+		Env:          process.FullEnvironment(env, variables),
 		EndDaemons:   true,
 		EndWithGroup: true,
 	}

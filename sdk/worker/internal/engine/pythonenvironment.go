@@ -1,0 +1,148 @@
+package engine
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// Environment variables of the Python process; see sdk/python/CONTRACT.md.
+const (
+	environmentEnv = "GDASK_PYTHON_WORKER_ENVIRONMENT"
+	sentEnv        = "GDASK_PYTHON_WORKER_SENT"
+)
+
+// BindingEnv is the entry in a worker's start options with which a nanny binds a successor.
+const BindingEnv = "GDASK_PYTHON_WORKER_BINDING"
+
+// A SentEnvironment is an environment that a client sent, unpacked on this host.
+type SentEnvironment struct {
+	Version   string   // of the client's Python, such as "3.13"
+	Path      []string // directories of the client's code
+	Isolated  bool     // the worker's packages are hidden
+	Command   PythonCommand
+	Variables func(env []string) []string // adapts the process's environment variables
+	Close     func() error
+}
+
+// openEnvironment fetches an environment. The caller must close it.
+func (p *pythonProcess) openEnvironment(ctx context.Context, id string) (*SentEnvironment, error) {
+	open := p.w.settings.Python.OpenEnvironment
+	if open == nil {
+		return nil, errors.New("its worker class starts Python in its own way; use another class, or do not pass send")
+	}
+	return open(ctx, p.w.newFetcher(), id, p.w.taskEnvironment())
+}
+
+// closeEnvironment lets the host's cache evict the environment of a process that has exited.
+func (p *pythonProcess) closeEnvironment() {
+	if sent := p.sent.Swap(nil); sent != nil {
+		p.release(sent)
+	}
+}
+
+func (p *pythonProcess) release(sent *SentEnvironment) {
+	if err := sent.Close(); err != nil {
+		p.w.logs.Warn("failed to release Python environment", "error", err)
+	}
+}
+
+// environmentID returns the ID of the environment that the running process serves, or "" for its own.
+func (p *pythonProcess) environmentID() string {
+	if started := p.started.Load(); started != nil {
+		return started.environment
+	}
+	return ""
+}
+
+// environ adapts the environment variables of tasks to the Python process.
+func (p *pythonProcess) environ(env []string) []string {
+	// A worker that a task started must not inherit that task's environment.
+	env = slices.DeleteFunc(slices.Clone(env), func(entry string) bool {
+		return strings.HasPrefix(entry, environmentEnv+"=") || strings.HasPrefix(entry, sentEnv+"=")
+	})
+
+	sent := p.sent.Load()
+	if sent == nil {
+		return env
+	}
+
+	ownPath := []string{}
+	for _, entry := range env {
+		if list, ok := strings.CutPrefix(entry, "PYTHONPATH="); ok && list != "" {
+			ownPath = filepath.SplitList(list)
+		}
+	}
+
+	described, _ := json.Marshal(map[string]any{ // always representable as JSON
+		"path":     append([]string{}, sent.Path...),
+		"isolated": sent.Isolated,
+		"own_path": ownPath,
+	})
+	return process.WithOverrides(sent.Variables(env), map[string]string{
+		environmentEnv: p.binding(),
+		sentEnv:        string(described),
+	})
+}
+
+// beginSwitch handles [wire.SwitchEnvironment].
+func (p *pythonProcess) beginSwitch(binding string) {
+	if p.switching.Swap(true) {
+		return
+	}
+
+	w := p.w
+	w.wg.Go(func() {
+		err := p.switchTo(w.ctx, binding)
+		p.switching.Store(false)
+		if err == nil || w.leaving.Load() {
+			return
+		}
+
+		w.logs.Warn("failed to switch Python environment", "environment", binding, "error", err)
+		if refusal, ok := errors.AsType[*refusalError](err); ok {
+			_ = p.report(w.ctx, p.explain(refusal)...) // it logs its failure
+		}
+		_ = p.report(w.ctx, "switch_failed", err.Error())
+	})
+}
+
+// switchTo has the nanny replace this worker. It returns once the nanny has refused or the worker stops.
+func (p *pythonProcess) switchTo(ctx context.Context, binding string) error {
+	w := p.w
+	if w.settings.Nanny == "" {
+		return errNoNanny
+	}
+
+	// Fetching first keeps this process if the environment cannot work here, and keeps a long
+	// download out of the successor's time limits.
+	if binding != wire.OwnEnvironment {
+		sent, err := p.openEnvironment(ctx, binding)
+		if err != nil {
+			return &refusalError{environment: binding, err: err}
+		}
+		defer p.release(sent)
+
+		if started := p.started.Load(); started != nil && !started.isolated && !sent.Isolated {
+			if err := p.checkVersion(started, sent.Version); err != nil {
+				return &refusalError{environment: binding, err: err}
+			}
+		}
+	}
+
+	request, err := wire.NewRequest("switch_environment", "binding", binding)
+	if err != nil {
+		return err
+	}
+	if _, err := w.pool.CallRaw(ctx, w.settings.Nanny, request); err != nil {
+		return fmt.Errorf("its nanny did not replace it: %w", err)
+	}
+	return nil
+}
