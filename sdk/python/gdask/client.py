@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import distributed
 
 import gdask_compat
-from gdask import commandtasks, dashboardlink, findscheduler, inprocess, programinfo, versions
+from gdask import commandtasks, dashboardlink, findscheduler, inprocess, programinfo, sending, versions
 from gdask import weight as weights
 
 
@@ -65,7 +65,7 @@ else:
     _Base = type("_Base", (*_usable_bases(), distributed.Client), {})
 
 
-class Client(_Base, metaclass=abc.ABCMeta):
+class Client(sending.Sending, _Base, metaclass=abc.ABCMeta):
     """A drop-in `distributed.Client` that uses the extensions of the gdask scheduler.
 
     If no address is given, the client starts a `gdask.LocalCluster`, passes it any extra keyword
@@ -77,15 +77,21 @@ class Client(_Base, metaclass=abc.ABCMeta):
 
     `weight` is the program's share of the threads relative to other programs whose tasks have the
     same priority. It defaults to `gdask.client.weight` in Dask's configuration, or 1.
+
+    `send="code"` sends the program's modules and editable packages to the cluster, and its tasks run
+    with exactly that code. `send="environment"` adds the installed packages, and the interpreter if
+    needed. Files are read when the client connects; `python -m gdask.environment` lists them. It
+    defaults to `gdask.client.send` in Dask's configuration, or False, which sends nothing.
     """
 
     _weight = 1.0
-    _environment = ""  # the ID of the environment in which its tasks run; empty for the workers' own Python
     _worker: Any = None  # the distributed.Worker whose tasks use this client; see gdask_worker/taskclient.py
 
-    def __init__(self, *args: Any, weight: float | None = None, **options: Any) -> None:
+    def __init__(self, *args: Any, weight: float | None = None, send: str | bool | None = None, **options: Any) -> None:
         for part in _BASES:
             gdask_compat.usable(part)
+        self._send_mode = sending.resolve(send)
+        self._inherits = send is None
         self._weight = weights.resolve(weight)
         try:
             super().__init__(*args, **options)
@@ -93,9 +99,16 @@ class Client(_Base, metaclass=abc.ABCMeta):
             raise error.with_traceback(None) from None  # only the script's own line is of interest
 
     async def _ensure_connected(self, timeout: float | None = None) -> None:
+        has_sent = self._spec is not None
+        if not has_sent:
+            await self._choose_environment(timeout)
+
         worker = (self._worker.contact_address or self._worker.address) if self._worker else ""
-        with weights.registering(self._weight, worker):
+        with weights.registering(self._weight, worker, self._environment):
             await super()._ensure_connected(timeout=timeout)
+
+        if has_sent:
+            await self._offer_again()
 
     @classmethod
     def __subclasshook__(cls, other: type) -> Any:

@@ -16,6 +16,7 @@ from dask.base import normalize_token, tokenize
 from dask.utils import funcname
 from distributed.protocol.pickle import dumps
 
+from gdask import keysalt
 from gdask_pickle.single import PLAIN, Loaded
 
 _CONSTANTS = PLAIN | {types.EllipsisType}
@@ -31,7 +32,7 @@ class Pickled:
         self._snapshot = _Snapshot(function, {})
         self._function = weakref.ref(function)
         self.name = funcname(function)
-        self.token = _deterministic_token(function)  # used to derive task keys
+        self.token = _deterministic_token(function)  # used to derive task keys, and salted only then
         self.data = dumps(function)
         self._loaded = None if len(self.data) < 200 and b"cloudpickle" not in self.data else Loaded(self.data)
         self._call_token = _token_prefix(self.token)
@@ -239,7 +240,7 @@ def _token_prefix(function: Any) -> str:
 
 def _token(start: str, args: tuple[Any, ...]) -> str:
     text = f"{start}{''.join([f', {value!r}' for value in args])})"
-    return hashlib.md5(text.encode(), usedforsecurity=False).hexdigest()
+    return keysalt.apply(hashlib.md5(text.encode(), usedforsecurity=False).hexdigest())
 
 
 # Other Dask versions may compute tokens differently.

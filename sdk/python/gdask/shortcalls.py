@@ -25,7 +25,7 @@ from distributed.protocol.serialize import serialize, to_serialize
 from distributed.utils import nbytes
 from distributed.utils_comm import pack_data, unpack_remotedata
 
-from gdask import functions, graphs, loans, tasks
+from gdask import functions, graphs, keysalt, loans, tasks
 from gdask.directtcp import DirectTCP
 from gdask.futures import Future, State, all_done
 from gdask.stream import RELEASE_DELAY, Stream
@@ -57,6 +57,7 @@ class ShortCalls(distributed.Client):
     With a Dask scheduler, it sends expressions, as `distributed.Client` does.
     """
 
+    _environment = ""  # the salt of its keys
     _takes_tasks = False  # the scheduler accepts this class's encoded tasks
     _takes_shared_parts = False  # and run specs that refer to a part of an earlier one
     _takes_repeated_frames = False  # and parts that refer to frames of earlier ones
@@ -125,6 +126,10 @@ class ShortCalls(distributed.Client):
 
     def submit(self, func: Any, *args: Any, **options: Any) -> Any:
         """Submit a function call. See `distributed.Client.submit`."""
+        if self._environment != keysalt.current():  # another client of this process has sent an environment
+            with keysalt.using(self._environment):
+                return ShortCalls.submit(self, func, *args, **options)
+
         self._release_now()  # otherwise the call could get the result of an identical, released one
         if self._takes_tasks and (function := functions.pickled(func)):
             if SUBMIT_OPTIONS.isdisjoint(options) and not get_annotations() and not _recorded_frames():
@@ -136,7 +141,7 @@ class ShortCalls(distributed.Client):
 
     def map(self, func: Any, *iterables: Any, **options: Any) -> Any:
         """Submit a function call for each element. See `distributed.Client.map`."""
-        with _gc_paused():
+        with _gc_paused(), keysalt.using(self._environment):
             return super().map(func, *iterables, **options)
 
     def get(self, dsk: Any, keys: Any, *args: Any, **options: Any) -> Any:

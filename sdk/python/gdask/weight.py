@@ -1,4 +1,4 @@
-"""What a client adds to its registration: its weight, which sets its share of the threads, its program's name and its worker."""
+"""What a client adds to its registration: its weight, which sets its share of the threads, its program, worker and environment."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ logger = logging.getLogger("distributed.client")
 
 SETTING = "gdask.client.weight"
 
-_registering: contextvars.ContextVar[tuple[float, str] | None] = contextvars.ContextVar("gdask_registering", default=None)
+_registering: contextvars.ContextVar[tuple[float, str, str] | None] = contextvars.ContextVar("gdask_registering", default=None)
 
 
 def resolve(weight: float | None) -> float:
@@ -64,9 +64,9 @@ def describe_program(client_id: str = "") -> str:
 
 
 @contextmanager
-def registering(weight: float, worker: str = "") -> Iterator[None]:
-    """Send the weight, and the address of the client's worker if it has one, with the registrations that the current task makes."""
-    token = _registering.set((weight, worker))
+def registering(weight: float, worker: str = "", environment: str = "") -> Iterator[None]:
+    """Send the weight, and the client's worker and environment if it has them, with the registrations that the current task makes."""
+    token = _registering.set((weight, worker, environment))
     try:
         yield
     finally:
@@ -85,7 +85,7 @@ def _extend_registration() -> None:
         if (registration := _registering.get()) is None:
             return comm
 
-        weight, worker = registration
+        weight, worker, environment = registration
         write = comm.write
 
         async def write_first(message: Any, *args: Any, **options: Any) -> Any:
@@ -97,6 +97,8 @@ def _extend_registration() -> None:
                         message["gdask_weight"] = weight
                     if worker:  # the scheduler releases the client's futures as soon as it has lost the worker
                         message["gdask_worker"] = worker
+                    if environment:
+                        message["gdask_environment"] = environment
                 elif weight != 1:
                     logger.warning("The weight %g has no effect, because %s is a Dask scheduler", weight, comm.peer_address)
             return await write(message, *args, **options)

@@ -53,6 +53,13 @@ PARTS = {
         """,
         essential=True,
     ),
+    "sent environments": Part(
+        "clients cannot send code or environments",
+        """
+        dask.tokenize: _tokenize(*args, **kwargs)
+        """,
+        essential=True,
+    ),
     "in-process workers": Part(
         "workers with processes=False copy objects instead of sharing them",
         """
@@ -222,7 +229,7 @@ PARTS = {
         "tasks take longer on Dask's workers than with the python worker class",
         """
         distributed.comm: get_address_host
-        distributed.comm.addressing: get_address_host get_address_host_port
+        distributed.comm.addressing: get_address_host_port
         distributed.comm.core: Comm CommClosedError connect
         distributed.comm.core.Comm: abort() close() closed() local_address peer_address read(deserializers)
             write(msg, serializers, on_error)

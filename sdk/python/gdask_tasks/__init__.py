@@ -56,7 +56,11 @@ def main() -> None:
             gdask_compat.require("python workers", "To use Dask's workers, pass --worker-class=dask.")  # imports Dask, which is slow
     except ImportError as e:
         sys.exit(str(e))
+    from gdask_worker import taskclient
+
     from . import host
+
+    taskclient.salt_tokens()
 
     global process
     process = host.Process(path, token, program)

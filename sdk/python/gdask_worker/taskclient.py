@@ -10,6 +10,7 @@ import asyncio
 import functools
 import importlib
 import importlib.util
+import os
 import threading
 from collections.abc import Callable
 from contextlib import suppress
@@ -102,7 +103,7 @@ def _client_of(worker: Any, cls: Any, timeout: float | None, prepare: Callable[[
 
     client = cls(
         worker.scheduler.address, name="worker", loop=worker.loop, asynchronous=True, security=worker.security,
-        direct_to_workers=True, timeout=no_default if timeout is None else timeout, weight=1,
+        direct_to_workers=True, timeout=no_default if timeout is None else timeout, weight=1, send=False,
     )  # fmt: skip
     client.scheduler = client.rpc(worker.scheduler.address)  # asynchronous tasks may use it before they await the client
     client._worker = worker
@@ -115,11 +116,21 @@ def _client_of(worker: Any, cls: Any, timeout: float | None, prepare: Callable[[
     return client
 
 
-@functools.cache
+def salt_tokens() -> None:
+    """Give a process that serves a sent environment the same tokens as the program that sent it."""
+    if environment := os.environ.get("GDASK_PYTHON_WORKER_ENVIRONMENT"):
+        importlib.import_module(f"{_client_package()}.keysalt").add("worker", environment)
+
+
 def _client_class() -> Any:
+    return importlib.import_module(f"{_client_package()}.client").Client
+
+
+@functools.cache
+def _client_package() -> str:
     bundled = Path(__file__).parents[1] / BUNDLED  # missing in a source checkout
     is_installed = not bundled.is_dir() or all(map(_is_installed, bundled.glob("gdask*")))
-    return importlib.import_module("gdask.client" if is_installed else f"{BUNDLED}.gdask.client").Client
+    return "gdask" if is_installed else f"{BUNDLED}.gdask"
 
 
 def _is_installed(package: Path) -> bool:

@@ -12,6 +12,8 @@ ROOT = pathlib.Path(__file__).parents[2]
 GUARDS = {
     "gdask.client": ["client startup", "in-process workers", "client weights"],
     "gdask.weight": ["client weights"],
+    "gdask.keysalt": ["sent environments"],
+    "gdask.sending": ["client startup", "in-process workers", "client weights", "reconnection"],
     "gdask.findscheduler": ["client startup"],
     "gdask.versions": ["client startup"],
     "gdask.inprocess": ["in-process workers"],

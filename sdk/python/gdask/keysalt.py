@@ -1,0 +1,91 @@
+"""Mix an environment's ID into Dask's tokens, so that equal calls in different environments have different keys.
+
+Submitted calls and scattered values use their client's salt. Collections belong to no client, and use
+that of the process: the newest open client's that sent an environment. The scheduler rejects the
+collisions that remain.
+"""
+
+from __future__ import annotations
+
+import contextvars
+import functools
+import hashlib
+import importlib
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+_salts: dict[str, str] = {}  # by owner, oldest first
+_process_salt = ""
+_call_salt: contextvars.ContextVar[str] = contextvars.ContextVar("gdask_salt")
+
+
+def current() -> str:
+    """Return the salt in effect, or "" if tokens are Dask's."""
+    return _call_salt.get(_process_salt)
+
+
+def apply(token: str) -> str:
+    """Return the salted form of one of Dask's tokens."""
+    if salt := _call_salt.get(_process_salt):
+        return hashlib.md5(f"{salt}{token}".encode(), usedforsecurity=False).hexdigest()
+    return token
+
+
+def add(owner: str, salt: str) -> None:
+    """Salt this process's tokens until `remove` is called.
+
+    A worker must do this before its first task and never again: a bag's groupby assigns elements to
+    partitions by their tokens, so all tasks of an environment must compute the same ones.
+    """
+    global _process_salt
+    _wrap_tokenize()
+    _wrap_bag_range()
+    _salts[owner] = salt
+    _process_salt = salt
+
+
+def remove(owner: str) -> None:
+    """Undo `add`, if it was called."""
+    global _process_salt
+    _salts.pop(owner, None)
+    _process_salt = ["", *_salts.values()][-1]
+
+
+@contextmanager
+def using(salt: str) -> Iterator[None]:
+    """Use another salt, or none, in the current thread or coroutine."""
+    token = _call_salt.set(salt)
+    try:
+        yield
+    finally:
+        _call_salt.reset(token)
+
+
+@functools.cache
+def _wrap_tokenize() -> None:
+    module: Any = importlib.import_module("dask.tokenize")
+    unsalted = module._tokenize  # many modules hold a reference to the public function, which calls this one
+
+    @functools.wraps(unsalted)
+    def salted(*args: Any, **keywords: Any) -> str:
+        return apply(unsalted(*args, **keywords))
+
+    module._tokenize = salted
+
+
+@functools.cache
+def _wrap_bag_range() -> None:
+    """Salt the only collection whose name has no token."""
+    module: Any = importlib.import_module("dask.bag")
+    unsalted = module.range
+
+    @functools.wraps(unsalted)
+    def salted(*args: Any, **keywords: Any) -> Any:
+        bag = unsalted(*args, **keywords)
+        if not current():
+            return bag
+        name = f"range-{apply(bag.name)}"
+        return module.Bag({(name, i): task for (_, i), task in bag.dask.items()}, name, bag.npartitions)
+
+    module.range = salted

@@ -1,0 +1,124 @@
+"""A client that sends its code or environment to the cluster."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import os
+from contextlib import suppress
+from typing import Any
+
+import dask.config
+import distributed
+
+import gdask_compat
+from gdask import inprocess, keysalt
+
+logger = logging.getLogger("distributed.client")
+
+SETTING = "gdask.client.send"
+INHERITED = "GDASK_PYTHON_WORKER_ENVIRONMENT"  # set in a worker's Python process that serves a sent environment
+
+_PARTS = ("sent environments", "client startup", "client weights", "short calls", "reconnection")
+_DASK_WORKERS = (distributed.Nanny, distributed.Worker)
+
+
+def resolve(send: str | bool | None) -> str:
+    """Return what a new client sends: "code", "environment" or "". Raise an error if it cannot."""
+    name = "send"
+    is_in_task = _is_in_task()
+    if send is None and not is_in_task:
+        name = SETTING
+        send = dask.config.get(SETTING, None)
+    if send is None or send is False or send == "none":
+        return ""
+
+    if send not in ("code", "environment"):
+        raise ValueError(f'{name} must be "code", "environment" or "none", got {send!r}')
+    if is_in_task:  # it would change the tokens of the worker's other tasks
+        raise ValueError(f"a task cannot use send={send!r}; remove it, since its clients use the environment in which it runs")
+    for part in _PARTS:
+        if problem := gdask_compat.problem(part):
+            raise ImportError(f"{name}={send!r} does not work with this version of Dask: {problem}")
+    return str(send)
+
+
+def _is_in_task() -> bool:
+    with suppress(ValueError):
+        return distributed.get_worker() is not None
+    return INHERITED in os.environ
+
+
+class Sending(distributed.Client):
+    """A client that uploads an environment before it registers, and salts its keys with the ID."""
+
+    _send_mode = ""
+    _inherits = True  # in a task, it uses the task's environment
+    _environment = ""  # the ID of the environment in which its tasks run; empty for the workers' own Python
+    _spec: Any = None  # what it has sent
+    _watcher: Any = None
+    _worker: Any = None
+
+    async def _choose_environment(self, timeout: float | None) -> None:
+        if self._send_mode:
+            try:
+                await self._send_environment(timeout)
+            except BaseException:
+                await self._close()
+                raise
+        elif self._worker or (self._inherits and self.cluster is None):  # a cluster that a task starts lacks its environment
+            self._environment = os.environ.get(INHERITED, "")
+
+    async def _send_environment(self, timeout: float | None) -> None:
+        if not await self._needs_code(timeout):
+            logger.info("Nothing to send, because the workers run in this process")
+            return
+
+        from gdask import environment, sentmodules, upload
+
+        spec = await asyncio.to_thread(environment.describe, self._send_mode)
+        self._watcher = sentmodules.Watcher(source for layer in spec["layers"] if layer["role"] == "code" for _, source in layer["files"])
+        self._watcher.start()
+
+        self._environment = await upload.send(self, spec)
+        self._spec = spec
+        keysalt.add(self.id, self._environment)
+
+    async def _needs_code(self, timeout: float | None) -> bool:
+        """Return whether the workers lack this program's code. Raise RuntimeError if they cannot receive it."""
+        scheduler: Any = self.scheduler
+        worker = (getattr(self.cluster, "new_spec", None) or {}).get("cls")
+        if isinstance(self.cluster, distributed.LocalCluster) and isinstance(worker, type) and issubclass(worker, distributed.Worker):
+            return False
+
+        problem = f"send={self._send_mode!r} does not work with the cluster at {scheduler.address}"
+        if inprocess.belong_to(scheduler.address) or (isinstance(worker, type) and issubclass(worker, _DASK_WORKERS)):
+            raise RuntimeError(f"{problem}, because it has Dask's workers; use gdask's, or pass send=False")
+
+        comm = await self.rpc.connect(scheduler.address, timeout=timeout)  # before the slow packing
+        self.rpc.reuse(scheduler.address, comm)
+        if "gdask" not in comm.remote_info:
+            raise RuntimeError(f"{problem}, because it has Dask's scheduler; use gdask's, or pass send=False")
+        return True
+
+    async def _offer_again(self) -> None:
+        """Send the same snapshot to a scheduler that may be new. The client holds its tasks until this returns."""
+        from gdask import upload
+
+        try:
+            await upload.send(self, self._spec)
+        except OSError:
+            if self.scheduler_comm is not None:
+                self.scheduler_comm.abort()  # so that the client reconnects, and tries again
+        except RuntimeError as error:
+            raise ImportError(str(error)) from None  # Dask's error for a rejected client, which is not retried
+
+    async def _scatter(self, *args: Any, **options: Any) -> Any:
+        with keysalt.using(self._environment):
+            return await super()._scatter(*args, **options)
+
+    async def _close(self, *args: Any, **options: Any) -> None:
+        keysalt.remove(self.id)
+        if self._watcher is not None:
+            self._watcher.stop()
+        await super()._close(*args, **options)
