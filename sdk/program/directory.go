@@ -136,7 +136,8 @@ func (d *Directory) isIntact() bool {
 }
 
 // lockBuild waits until no other process is building the contents, or that process is frozen.
-func (d *Directory) lockBuild(ctx context.Context) (unlock func(), err error) {
+func (d *Directory) lockBuild(ctx context.Context) (release func(), err error) {
+	var unlock func()
 	path := d.sibling(buildFile)
 
 	var heartbeat time.Time // only compared with itself, since the builder may have another clock
