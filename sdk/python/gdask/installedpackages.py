@@ -7,6 +7,7 @@ and any others keep their own directories, so that two versions of a package nev
 from __future__ import annotations
 
 import csv
+import glob
 import os
 import re
 import site
@@ -42,9 +43,9 @@ def describe(send: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
         raise NotImplementedError('send="environment" cannot send Windows packages, which no worker can run; use send="code"')
 
     layers = Layers()
-    sites = _name_sites(site_directories())
+    sites = _name_sites(_package_directories())
     python.update(installedpython.describe_platform())
-    python["sites"] = list(sites.values())
+    python["sites"] = [name for directory, name in sites.items() if _is_site(directory)]
     python["path"] = list(_search_path(sites))
 
     if installedconda.is_needed(sites):
@@ -60,17 +61,26 @@ def describe(send: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
     return python, layers.result()
 
 
-def site_directories() -> list[str]:
+def _package_directories() -> list[str]:
     """Return the entries of sys.path that hold installed packages, in order of precedence."""
-    known = {os.path.realpath(path) for path in site.getsitepackages()}
-    entries = dict.fromkeys(os.path.realpath(entry) for entry in sys.path if os.path.isdir(entry))
-    return [entry for entry in entries if entry in known or os.path.basename(entry) in ("site-packages", "dist-packages")]
+    entries = dict.fromkeys(os.path.realpath(entry) for entry in sys.path if os.path.isdir(entry or "."))
+    sites = [entry for entry in entries if _is_site(entry)]
+
+    def is_target(entry: str) -> bool:  # of `pip install --target`
+        is_vendored = any(entry.startswith(directory + "/") for directory in sites)
+        return not is_vendored and bool(glob.glob(f"{glob.escape(entry)}/*.dist-info/RECORD"))
+
+    return [entry for entry in entries if entry in sites or is_target(entry)]
+
+
+def _is_site(directory: str) -> bool:
+    return os.path.basename(directory) in ("site-packages", "dist-packages") or directory in map(os.path.realpath, site.getsitepackages())
 
 
 def _name_sites(directories: list[str]) -> dict[str, str]:
     """Return the name that each site directory has on workers."""
     # Conda's packages find their libraries by relative paths, so its directory must be the main one.
-    preferred = (installedconda.site_directory(), os.path.realpath(sysconfig.get_path("purelib")), *directories)
+    preferred = (installedconda.site_directory(), os.path.realpath(sysconfig.get_path("purelib")), *filter(_is_site, directories))
     main = next((directory for directory in preferred if directory in directories), None)
 
     return {
@@ -81,9 +91,9 @@ def _name_sites(directories: list[str]) -> dict[str, str]:
 
 def _search_path(sites: dict[str, str]) -> Iterator[str]:
     """Yield the names of the entries of sys.path that are in a site directory."""
-    for entry in dict.fromkeys(os.path.realpath(entry) for entry in sys.path if entry):
+    for entry in dict.fromkeys(os.path.realpath(entry) for entry in sys.path):
         for directory, name in sites.items():
-            if entry == directory or entry.startswith(directory + "/"):
+            if entry == directory or (entry.startswith(directory + "/") and _is_site(directory)):
                 yield name + entry.removeprefix(directory)
                 break
 
@@ -98,6 +108,7 @@ class _Site:
         self.directory = directory
         self.name = name
         self.layers = layers
+        self.is_site = _is_site(directory)
         self.owners: dict[str, str] = {}  # the layer of each recorded file
         self.top_owners: dict[str, str] = {}  # the layer of each top-level name, for distributions without a RECORD
         self.local: set[str] = set()  # layers that were built from a directory or a repository
@@ -105,11 +116,14 @@ class _Site:
         self.built_here: set[str] = set()  # layers whose tags do not say which glibc they need
 
     def add(self) -> None:
-        for entry in sorted(os.listdir(self.directory)):
+        entries = sorted(os.listdir(self.directory))
+        for entry in entries:
             if entry.endswith(_METADATA):
                 self._read_distribution(entry)
 
-        files = list(walk(self.directory, self.owners))
+        # The rest of any other directory is the project's own, and may be large or private.
+        others = set() if self.is_site else set(entries) - {path.partition("/")[0] for path in self.owners}
+        files = list(walk(self.directory, self.owners, skip=others))
         recorded_directories = {path.rpartition("/")[0] for path in self.owners}
         importable = {path.partition("/")[0] for path in files if is_module(path)}
         extensions: dict[str, list[str]] = {}
@@ -168,9 +182,9 @@ class _Site:
         """Add a file that was installed elsewhere in the environment, such as an executable."""
         name = os.path.normpath(f"{self.name}/{path}")
         source = os.path.normpath(f"{self.directory}/{path}")
-        if is_hidden(name) or name.endswith(".pyc") or name == "bin/gdask" or not os.path.isfile(source):
+        if not self.is_site or not os.path.isfile(source):
             return
-        if layer in self.local and _is_private(name):
+        if is_hidden(name) or name.endswith((".pyc", "bin/gdask")) or (layer in self.local and _is_private(name)):
             return
 
         # A Python script names the client's interpreter.

@@ -6,6 +6,7 @@ import importlib.util
 import os
 import platform
 import re
+import ssl
 import subprocess
 import sys
 import sysconfig
@@ -66,7 +67,8 @@ def add(layers: Layers) -> dict[str, Any] | None:
         if not _GLIBC_LIBRARY.match(name):
             layers.add(f"{layer} libraries", f"lib/{name}", os.path.realpath(path), "interpreter")
 
-    return {"glibc": _newest_glibc(trace)}
+    defaults = ssl.get_default_verify_paths()
+    return {"glibc": _newest_glibc(trace), "certificates": [defaults.openssl_cafile, defaults.openssl_capath]}
 
 
 def glibc_needed_by(directory: str, extensions: list[str]) -> str:
