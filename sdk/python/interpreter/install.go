@@ -73,13 +73,15 @@ func flagsOf(path string, env []string) []string {
 
 // launcherText returns a shell script that starts an interpreter with its environment variables.
 func launcherText(python found) string {
-	quote := func(s string) string { return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'" }
-
 	var text strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(python.set)) {
-		text.WriteString("export " + name + "=" + quote(python.set[name]) + "\n")
+		text.WriteString("export " + name + "=" + shellQuote(python.set[name]) + "\n")
 	}
-	return text.String() + "exec " + quote(python.path) + ` "$@"` + "\n"
+	return text.String() + "exec " + shellQuote(python.path) + ` "$@"` + "\n"
+}
+
+func shellQuote(s string) string {
+	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
 // variableName matches valid shell variable names.

@@ -1,0 +1,110 @@
+//go:build python && linux
+
+package interpreter
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/program"
+	"github.com/gdask/gdask/sdk/program/delivery"
+	"github.com/gdask/gdask/sdk/program/environment"
+)
+
+// describeScript installs modules in two site directories, and prints the spec. The virtual
+// environment has no Dask, so it bypasses the package's __init__.py.
+const describeScript = `
+import json, pathlib, site, sys, sysconfig, types
+source, work = map(pathlib.Path, sys.argv[1:])
+first, second = pathlib.Path(sysconfig.get_path("purelib")), work / "user" / "site-packages"
+second.mkdir(parents=True)
+for path in (first / "both.py", second / "both.py", second / "only.py", work / "mine.py"):
+    path.write_text(f"WHERE = {path.parent.parent.name!r}")
+sys.path.insert(sys.path.index(str(first)), str(second))
+
+sys.modules["gdask"] = types.ModuleType("gdask")
+sys.modules["gdask"].__path__ = [str(source)]
+from gdask import installedpackages
+python, layers = installedpackages.describe("environment")
+layers.append({"name": "code", "role": "code", "files": [["0/mine.py", str(work / "mine.py")]]})
+print(json.dumps({"send": "environment", "python": python, "path": ["0"], "layers": layers}))
+`
+
+// taskScript checks what a task would see, and prints the interpreter's prefix.
+const taskScript = `
+import ctypes, importlib.util, multiprocessing, os, sqlite3, ssl, subprocess, sys
+import both, only
+assert both.WHERE == "user", both
+assert not importlib.util.find_spec("dask") and not importlib.util.find_spec("of_worker")
+assert subprocess.check_output(["/bin/sh", "-c", "echo $LD_LIBRARY_PATH,$PYTHONHOME"]) == b"/of/worker,\n"
+subprocess.run([sys.executable, "-c", "import mine, only, ssl"], check=True)
+subprocess.run(["python", "-c", "import only"], check=True)
+with multiprocessing.get_context("spawn").Pool(1) as pool:
+    assert pool.apply(eval, ["__import__('only').WHERE"]) == "user"
+print(sys.base_prefix)
+`
+
+func TestOpenEnvironment_OwnAndSentInterpreter(t *testing.T) {
+	work := t.TempDir()
+	python, err := Find(t.Context(), "", "key", os.Environ())
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	run := func(env []string, args ...string) string {
+		cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
+		cmd.Env = env
+		cmd.Stderr = t.Output()
+
+		out, err := cmd.Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(out)
+	}
+
+	run(nil, python, "-m", "venv", "--without-pip", work+"/venv")
+	described := run(nil, work+"/venv/bin/python", "-I", "-B", "-c", describeScript, "../gdask", work)
+	if !strings.Contains(described, `"interpreter": {`) {
+		t.Skip("this interpreter is not sent as layers of its own")
+	}
+
+	spec := new(environment.Spec)
+	if err := json.Unmarshal([]byte(described), spec); err != nil {
+		t.Fatal(err)
+	}
+	fetcher := &delivery.Fetcher{Store: program.StoreOptions{Directory: filepath.Join(work, "it's a store")}, Logger: hclog.NewNullLogger()}
+	packed, err := environment.Pack(t.Context(), fetcher.Store, spec, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	os.WriteFile(work+"/of_worker.py", nil, 0o644)
+	env := []string{"PYTHONPATH=" + work, "PYTHONHOME=/of/worker", "LD_LIBRARY_PATH=/of/worker"}
+	t.Setenv("PATH", work)
+
+	for _, own := range []string{python, ""} {
+		t.Setenv(PythonEnv, own)
+
+		var usesSent bool
+		e, err := openManifest(t.Context(), packed.Manifest, env, func(role environment.Role, o environment.UnpackOptions) (*environment.Directory, error) {
+			usesSent = usesSent || role == environment.Interpreter
+			return environment.Unpack(t.Context(), fetcher, packed.Manifest.LayersOf(role), o)
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer e.Close()
+
+		prefix := run(e.Variables(env), e.Python, "-c", taskScript)
+		if want := own == ""; usesSent != want || strings.HasPrefix(prefix, fetcher.Store.Directory) != want {
+			t.Errorf("with own Python %q: unpacked the interpreter: %t, and ran in %s", own, usesSent, prefix)
+		}
+	}
+}
