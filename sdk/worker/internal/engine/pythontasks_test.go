@@ -58,8 +58,12 @@ func runPython() {
 func handleInPython(response *programhost.Answer, m wire.Opaque) {
 	switch op, _ := m.Field("op"); op.Text() {
 	case "gdask-start":
-		preload, _ := m.Field("preload")
-		started, _ := wire.NewRequest("", "status", "OK", "name", 7, "versions", preload,
+		versions, _ := m.Field("preload")
+		if version := os.Getenv(fakeVersionEnv); version != "" {
+			versions, _ = wire.OpaqueOf(map[string]any{"packages": map[string]any{"python": version}})
+		}
+
+		started, _ := wire.NewRequest("", "status", "OK", "name", 7, "versions", versions,
 			"resources", map[string]float64{"GPU": 1})
 		response.Body, _ = framesOf(started)
 	case "die":
