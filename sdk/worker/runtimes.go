@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/program/delivery"
 	gdaskcompat "github.com/gdask/gdask/sdk/python/gdask_compat"
 	gdaskplugin "github.com/gdask/gdask/sdk/python/gdask_plugin"
 	gdaskprogram "github.com/gdask/gdask/sdk/python/gdask_program"
@@ -147,21 +148,39 @@ func (c *Class) chooseRuntimes(s *engine.Settings, ex Executor, commands *comman
 	s.Python = c.opts.python
 	s.Python.Required = s.Python.Required || slices.Contains(wanted, exec.RuntimePython)
 	if s.Python.Command == nil {
-		s.Python.Command = pythonCommand
+		s.Python.Command = pythonCommand("")
+		s.Python.OpenEnvironment = openEnvironment
 	}
 
 	return nil
 }
 
-// pythonCommand installs the packages of the Python process under dir and returns the
-// command that starts it.
-func pythonCommand(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
-	return interpreter.Plugin(ctx, "", interpreter.WorkerKey, env, dir, gdasktasks.Name, map[string]fs.FS{
-		gdasktasks.Name:   gdasktasks.Source,
-		gdaskprogram.Name: gdaskprogram.Source,
-		gdaskworker.Name:  gdaskworker.Source,
-		gdaskplugin.Name:  gdaskplugin.Source,
-		gdasktoken.Name:   gdasktoken.Source,
-		gdaskcompat.Name:  gdaskcompat.Source,
-	})
+// pythonCommand starts the Python process with the given interpreter, or the worker's own if that is empty.
+func pythonCommand(python string) engine.PythonCommand {
+	return func(ctx context.Context, dir string, env []string) (path string, args []string, err error) {
+		return interpreter.Plugin(ctx, python, interpreter.WorkerKey, env, dir, gdasktasks.Name, map[string]fs.FS{
+			gdasktasks.Name:   gdasktasks.Source,
+			gdaskprogram.Name: gdaskprogram.Source,
+			gdaskworker.Name:  gdaskworker.Source,
+			gdaskplugin.Name:  gdaskplugin.Source,
+			gdasktoken.Name:   gdasktoken.Source,
+			gdaskcompat.Name:  gdaskcompat.Source,
+		})
+	}
+}
+
+func openEnvironment(ctx context.Context, fetcher *delivery.Fetcher, id string, env []string) (*engine.SentEnvironment, error) {
+	e, err := interpreter.OpenEnvironment(ctx, fetcher, id, env)
+	if err != nil {
+		return nil, err
+	}
+
+	return &engine.SentEnvironment{
+		Version:   e.Version,
+		Path:      e.Path,
+		Isolated:  e.Isolated,
+		Command:   pythonCommand(e.Python),
+		Variables: e.Variables,
+		Close:     e.Close,
+	}, nil
 }
