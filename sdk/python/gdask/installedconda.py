@@ -6,6 +6,7 @@ import glob
 import json
 import os
 import re
+import stat
 import sys
 import sysconfig
 from collections.abc import Collection
@@ -85,14 +86,19 @@ def _is_script(root: str, name: str, prefix: str) -> bool:
 def _add_file(layers: Layers, layer: str, root: str, name: str) -> bool:
     """Add a file or symlink if it still exists, and return whether a regular file was added."""
     source = f"{root}/{name}"
-    if ("/." in source and is_hidden(name)) or not os.path.exists(source):
+    try:
+        mode = os.lstat(source).st_mode
+    except (FileNotFoundError, NotADirectoryError):
         return False
-    if not os.path.islink(source):
-        return os.path.isfile(source) and layers.add(layer, name, source)
 
-    target = os.path.realpath(source)
+    if "/." in f"/{name}" and is_hidden(name):
+        return False
+    if not stat.S_ISLNK(mode):
+        return stat.S_ISREG(mode) and layers.add(layer, name, source)
+
+    link = os.readlink(source)
+    target = os.path.normpath(os.path.join(os.path.dirname(source), link))
     if target.startswith(root + "/"):
-        layers.add(layer, name, source, link=os.path.relpath(target, os.path.dirname(source)))
-    elif os.path.isfile(target):  # conda can link to its package cache instead of copying
-        return layers.add(layer, name, target)
-    return False
+        layers.add(layer, name, source, link=os.path.relpath(target, os.path.dirname(source)) if link[0] == "/" else link)
+        return False
+    return os.path.isfile(source) and layers.add(layer, name, os.path.realpath(source))  # conda can link to its cache instead of copying

@@ -59,13 +59,16 @@ def walk(root: str, recorded: Container[str] = (), skip: Container[str] = ()) ->
 
 
 def _may_follow(root: str, link: str, recorded: Container[str]) -> bool:
+    if link in recorded and os.path.isfile(f"{root}/{link}"):
+        return True
+
     target = os.path.realpath(f"{root}/{link}")
-    if not os.path.isdir(target):
-        return link in recorded or (target.startswith(root + "/") and not is_hidden(target.removeprefix(root)))
+    if not target.startswith(root + "/") or is_hidden(target.removeprefix(root)):
+        return False
 
     # Following at most one link to a directory on any path rules out cycles.
     parent = os.path.dirname(f"{root}/{link}")
-    return target.startswith(root + "/") and os.path.realpath(parent) == parent and not (parent + "/").startswith(target + "/")
+    return os.path.isfile(target) or (os.path.realpath(parent) == parent and not (parent + "/").startswith(target + "/"))
 
 
 def is_hidden(path: str) -> bool:

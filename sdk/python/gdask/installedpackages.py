@@ -14,22 +14,16 @@ import site
 import sys
 import sysconfig
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
-from gdask import installedconda, installedpython
+from gdask import installedconda, installedpython, secretfiles
 from gdask.installedfiles import Layers, is_hidden, is_module, read_text, walk
 
 _METADATA = (".dist-info", ".egg-info")
 
 # These say where and how a distribution was installed, and can hold an index's credentials.
 _INSTALLER_FILES = {"direct_url.json", "INSTALLER", "REQUESTED", "uv_build.json", "uv_cache.json", "installed-files.txt"}
-
-# Applied to files that no index has published.
-_PRIVATE = re.compile(
-    r"secret|credential|password|service.?account|^token|^id_[a-z0-9]+$|^(pip|uv)\.(conf|ini|toml)$"
-    r"|\.(env|ipynb|jks|key|keytab|p12|pem|pfx|ppk)$",
-    re.IGNORECASE,
-)
 
 _OLD_WHEEL_TAGS = {"1": "2_5", "2010": "2_12", "2014": "2_17"}
 
@@ -52,6 +46,7 @@ def describe(send: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
         python["conda"] = installedconda.add(layers, sites)
     else:
         python["interpreter"] = installedpython.add(layers)
+        installedpython.add_time_zones(layers)
 
     for directory, name in sites.items():
         _Site(directory, name, layers).add()
@@ -111,7 +106,7 @@ class _Site:
         self.is_site = _is_site(directory)
         self.owners: dict[str, str] = {}  # the layer of each recorded file
         self.top_owners: dict[str, str] = {}  # the layer of each top-level name, for distributions without a RECORD
-        self.local: set[str] = set()  # layers that were built from a directory or a repository
+        self.local: set[str] = set()  # layers that were built from a directory of the user's
         self.editable: set[str] = set()
         self.built_here: set[str] = set()  # layers whose tags do not say which glibc they need
 
@@ -149,7 +144,7 @@ class _Site:
         self._read_tags(layer, read_text(f"{self.directory}/{metadata}/WHEEL"))
 
         origin = read_text(f"{self.directory}/{metadata}/direct_url.json")
-        if '"dir_info"' in origin or '"vcs_info"' in origin:
+        if '"dir_info"' in origin:
             self.local.add(layer)
         if re.search(r'"editable":\s*true', origin):
             self.editable.add(layer)
@@ -196,7 +191,8 @@ class _Site:
         """Return the layer for a file that no RECORD lists, or None if it is not part of a package."""
         top = path.partition("/")[0]
         if top in self.top_owners:
-            return None if _is_private(path) and not path.endswith("/cacert.pem") else self.top_owners[top]
+            is_published = self.directory.startswith("/usr/lib")  # by a Linux distribution
+            return self.top_owners[top] if is_published or not _is_private(path) else None
 
         is_code = is_module(path) or (path == top and path.endswith((".pth", ".egg")))
         is_resource = top in importable and top not in recorded_directories and not _is_private(path)
@@ -212,7 +208,7 @@ class _Site:
         if directory.endswith(_METADATA):
             return name in _INSTALLER_FILES
         if directory:
-            return layer in self.local and _is_private(name)
+            return layer in self.local and _is_private(path)
 
         # The code of editable packages is sent with the project's. Their import hooks point to the client's disk.
         if name.startswith("__editable__"):
@@ -223,7 +219,10 @@ class _Site:
 
 
 def _is_private(path: str) -> bool:
-    return not is_module(path) and _PRIVATE.search(path.rpartition("/")[2]) is not None
+    """Return whether to leave out a file that no index has published."""
+    if is_module(path):
+        return False
+    return path.endswith(".ipynb") or secretfiles.is_key(Path(path), b"") or secretfiles.in_resource(path, b"")
 
 
 def _names_other_directories(pth: str) -> bool:

@@ -30,6 +30,8 @@ _GLIBC_LIBRARY = re.compile(r"ld[-.6]|lib(anl|c|dl|m|mvec|pthread|resolv|rt|util
 # Wheels may assume that every host has these, but small images do not.
 _WHEEL_LIBRARIES = ("libgcc_s.so.1", "libstdc++.so.6", "libz.so.1")
 
+_TIME_ZONES = "/usr/share/zoneinfo"
+
 
 def describe_platform() -> dict[str, Any]:
     """Return what a worker and its interpreter must have in common with this one. The names are Go's."""
@@ -69,6 +71,14 @@ def add(layers: Layers) -> dict[str, Any] | None:
 
     defaults = ssl.get_default_verify_paths()
     return {"glibc": _newest_glibc(trace), "certificates": [defaults.openssl_cafile, defaults.openssl_capath]}
+
+
+def add_time_zones(layers: Layers) -> None:
+    """Add the system's time zones, unless a package has them. pandas needs them, and small images lack them."""
+    if importlib.util.find_spec("tzdata") is None and os.path.isdir(_TIME_ZONES):
+        root = os.path.realpath(_TIME_ZONES)
+        for path in walk(root, skip=("posix", "right")):
+            layers.add("time zones", f"share/zoneinfo/{path}", f"{root}/{path}")
 
 
 def glibc_needed_by(directory: str, extensions: list[str]) -> str:

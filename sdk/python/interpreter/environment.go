@@ -112,6 +112,11 @@ func (e *Environment) openPackages(ctx context.Context, manifest *environment.Ma
 	e.Python = filepath.Join(prefix, "bin", "python")
 	e.variables = append(e.variables, "VIRTUAL_ENV="+prefix, codeEnv+"="+strings.Join(e.Path, string(os.PathListSeparator)))
 
+	zones := filepath.Join(packages, "share", "zoneinfo")
+	if exists(zones) && !exists("/usr/share/zoneinfo/UTC") && lookup(env, "PYTHONTZPATH") == "" {
+		e.variables = append(e.variables, "PYTHONTZPATH="+zones)
+	}
+
 	// The client has Dask, so only this package can be missing.
 	if exists(filepath.Join(packages, client.mainSite(), "grpc")) {
 		e.variables = append(e.variables, checkedEnv+"="+e.Python)

@@ -107,14 +107,15 @@ type hostPython struct {
 	Glibc      string `json:"glibc"`
 }
 
-// probeScript describes the interpreter if it has the given version, ABI and modules.
+// probeScript describes the interpreter. It fails unless that has the given version, ABI and modules.
 const probeScript = `
 import importlib.util, json, os, sys, sysconfig
 name, version, abi = sys.argv[1:4]
 if "%d.%d" % sys.version_info[:2] != version or sysconfig.get_config_var("EXT_SUFFIX") != abi:
     sys.exit(1)
-if not all(map(importlib.util.find_spec, sys.argv[4:])):
-    sys.exit(1)
+for module in sys.argv[4:]:
+    if importlib.util.find_spec(module).origin.endswith(".so"):
+        importlib.import_module(module)  # its shared libraries may be missing
 try:
     glibc = os.confstr("CS_GNU_LIBC_VERSION").split()[1]
 except (AttributeError, OSError, ValueError):

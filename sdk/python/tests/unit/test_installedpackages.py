@@ -25,10 +25,11 @@ def install(site, distribution, files, **metadata):
 
 
 @pytest.fixture
-def describe(monkeypatch):
+def describe(monkeypatch, tmp_path):
     def describe(*path, conda=None):
         with monkeypatch.context() as patch:
             patch.setattr(sys, "path", [str(entry) for entry in path])
+            patch.setattr(installedpython, "_TIME_ZONES", str(tmp_path / "zoneinfo"))
             if conda:
                 patch.setattr(sys, "base_prefix", str(conda))
                 patch.setitem(installedconda.sysconfig.get_config_vars(), "BINDIR", f"{conda}/bin")
@@ -110,6 +111,13 @@ def test_directories_keep_their_order_and_stay_apart(tmp_path, describe):
     assert python["path"] == [f"sites/0/{SITE}", SITE, f"{SITE}/plugins", f"sites/2/{SITE}"]
     assert python["sites"] == [SITE, f"sites/2/{SITE}"]
     assert {name: min(files, key=len) for name, files in layers.items()} == {"a 0": "sites/0/a.py", "a 1": "a.py", "a 2": "sites/2/a.py"}
+
+
+def test_time_zones(tmp_path, describe, monkeypatch):
+    write(tmp_path, {"zoneinfo/Europe/Paris": "", "zoneinfo/right/Europe/Paris": ""})
+    monkeypatch.setitem(sys.modules, "tzdata", None)
+
+    assert describe()[1] == {"time zones": {"share/zoneinfo/Europe/Paris"}}
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="conda environments are sent only from Linux")
