@@ -17,13 +17,13 @@ _IMPORT = re.compile(r"(?m)(?:^|[:;])[ \t]*(?:from[ \t]+([\w.]+)[ \t]+)?import[ 
 
 
 def is_installed(path: Path) -> bool:
-    """Return whether a path belongs to the standard library or the installed packages."""
+    """Return whether a path belongs to the standard library, the installed packages or their commands."""
     base = {"base": sys.base_prefix, "platbase": sys.base_exec_prefix}
     libraries = [sysconfig.get_path("stdlib"), sysconfig.get_path("platstdlib", vars=base), os.path.join(sys.base_prefix, "DLLs")]
     return (
         not {"site-packages", "dist-packages"}.isdisjoint(path.parts)
         or any(path.is_relative_to(os.path.realpath(library)) for library in libraries)
-        or str(path) in map(os.path.realpath, site.getsitepackages())  # on Windows, this includes the prefix
+        or str(path) in map(os.path.realpath, [*site.getsitepackages(), sysconfig.get_path("scripts")])
     )
 
 
@@ -46,7 +46,7 @@ def mapped_modules(metadata: Iterable[Path], roots: list[Path]) -> dict[str, Pat
         for name in filter(str.isidentifier, names):
             with suppress(ImportError, ValueError):
                 spec = importlib.util.find_spec(name)
-                if spec and spec.origin and spec.has_location and not any(Path(spec.origin).parents[1] == root for root in roots):
+                if spec and spec.origin and spec.has_location and not any(Path(spec.origin).parent.parent == root for root in roots):
                     found[name] = spec.origin
 
     for finder in sys.meta_path:

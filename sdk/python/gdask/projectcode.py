@@ -21,6 +21,7 @@ MAX_CODE = 50_000_000  # bytes
 MAX_FILES = 50_000
 MAX_RESOURCE = 1_000_000  # bytes; a larger file is data
 MAX_OTHER_ENTRIES = 20_000  # entries in a row without any code, after which a directory counts as data
+MAX_LISTED = 200  # entries of a directory; beyond that, other files than code are only counted
 
 _RESOURCE = re.compile(r".*\.(json|ya?ml|toml|ini|cfg|txt|sql|j2|jinja2?|tmpl|html|css|xml|xsd|proto|graphql|lark|pyi|typed)|VERSION")
 _BINARY = re.compile(r".*\.(so(\.\d+)*|pyd|dylib|dll)")
@@ -144,20 +145,28 @@ class _Selection:
             else:
                 self._add(entry, f"{name}/{entry.name}", place)
 
-    def _entries(self, directory: Path) -> list[Path]:
+    def _entries(self, directory: Path, in_package: bool = False) -> list[Path]:
+        """Return a directory's entries, modules first. Of a data directory, it returns only those that may be code."""
         try:
-            names = os.listdir(directory)
+            with os.scandir(directory) as found:
+                is_directory = {entry.name: entry.is_dir(follow_symlinks=False) for entry in found if entry.name != "__pycache__"}
         except OSError as error:
             self.code.left_out[directory] = f"unreadable: {error.strerror}"
             return []
 
-        if len(names) > MAX_OTHER_ENTRIES:
-            names = [name for name in names if name.endswith(".py") or name.isidentifier()]
-            self.code.left_out[directory / "*"] = "data: very many files"
-        return [directory / name for name in sorted(names, key=lambda name: (not name.endswith(".py"), name)) if name != "__pycache__"]
+        names = list(is_directory)
+        self.other_entries += len(names)
+        if len(names) > MAX_LISTED:
+            prefix = directory.as_posix() + "/"
+            names = [
+                name for name in names
+                if is_directory[name] or _is_code(name, in_package) or (self.include and pathpatterns.match(self.include, prefix + name))
+            ]  # fmt: skip
+        if len(names) < len(is_directory):
+            self.code.left_out[directory / "*"] = f"{len(is_directory) - len(names):,} files that are not code"
+        return [directory / name for name in sorted(names, key=lambda name: (not name.endswith(".py"), name))]
 
     def _add(self, path: Path, name: str, place: _Place) -> None:
-        self.other_entries += 1
         is_directory = os.path.isdir(path)
         text = path.as_posix() + "/" * is_directory
         if path.name.startswith(".") or not path.name.isprintable():
@@ -190,7 +199,7 @@ class _Selection:
         reason = ""
         if is_ignored:
             reason = "ignored by Git"
-        elif self.other_entries > MAX_OTHER_ENTRIES:
+        elif self.other_entries > MAX_OTHER_ENTRIES and not has("__init__.py"):
             reason = "data: very many files"
         elif not in_package and (path.name in ("build", "dist") or has(".git", "pyproject.toml") or _is_shared(path)):
             reason = "build output or another project"
@@ -200,7 +209,7 @@ class _Selection:
             return reason
 
         inner = _Place(place.root, place.ignored + pathpatterns.ignored_in(path), in_package, is_importable, is_ignored)
-        for entry in self._entries(path):
+        for entry in self._entries(path, in_package):
             self._add(entry, f"{name}/{entry.name}", inner)
         return ""
 
@@ -216,8 +225,7 @@ class _Selection:
         self.unused -= {pattern for pattern in self.unused if pattern.matches(text)}
         is_module = path.suffix == ".py"
         is_binary = bool(_BINARY.fullmatch(path.name))
-        is_resource = place.in_package and _RESOURCE.fullmatch(path.name)
-        if not included and not (is_module or is_binary or is_resource):
+        if not included and not _is_code(path.name, place.in_package):
             return "not code" if place.in_package else "not code, and outside of packages"
         if not os.path.isfile(path):
             return "not a regular file"
@@ -273,6 +281,10 @@ class _Selection:
                 f"{MAX_CODE // 10**6} MB or {MAX_FILES:,} files; add patterns to exclude under [tool.gdask] in pyproject.toml. "
                 f"The largest files are:{lines}"
             )
+
+
+def _is_code(name: str, in_package: bool) -> bool:
+    return bool(name.endswith(".py") or _BINARY.fullmatch(name) or (in_package and _RESOURCE.fullmatch(name)))
 
 
 def _contains(root: Path, path: Path) -> bool:

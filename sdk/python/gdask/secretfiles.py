@@ -14,12 +14,12 @@ _MODULE_NAME = re.compile(r"(?i)secret|credential|passwords?$|api_?keys?$|^creds
 _DIRECTORY_NAME = re.compile(r"(?i)secrets?|credentials?|keys")
 
 _PRIVATE_KEY = re.compile(rb"PRIVATE KEY( BLOCK)?-----(\s|\\n)+[\w+/]")
-_WORDS = rb"(?:secret|passw(?:or)?d|passphrase|token|credentials?|(?:api|access|account|private|secret)[_-]?key)"
+_WORDS = rb"(?:secret|passw(?:or)?d|passphrase|pwd|_pass|token|credentials?|(?:api|access|account|private|secret)[_-]?key)"
 _SETTING = re.compile(  # a value that is neither empty, a placeholder, a number nor a nested table
     rb"(?i:" + _WORDS + rb"""["']?[ \t]*[:=>][ \t]*["']?(?!null\b|none\b|true\b|false\b|\d{1,4}\b)[^\s"'$%{\[<:?,])"""
     rb"|://[^\s/:@]*:[^\s/@${]+@|\b(?:AKIA[0-9A-Z]{16}|gh[pos]_\w{30}|xox[abp]-\d|sk-[\w-]{20})"
 )
-_CONSTANT = re.compile(rb"(?im)^(?:\w*_)?" + _WORDS + rb"""(?: *: *str)? *= *b?["'][^"'\s]{6}""")
+_CONSTANT = re.compile(rb"(?i)\n(?=\w+[ :=])(?:\w*_)?" + _WORDS + rb"""(?: *: *str)? *= *b?["'][^"'\s]{6}""")
 
 
 def is_key(file: Path, content: bytes) -> bool:
@@ -30,7 +30,7 @@ def is_key(file: Path, content: bytes) -> bool:
 def in_module(file: Path, content: bytes) -> bool:
     """Return whether a Python file seems to hold secrets."""
     is_named = _MODULE_NAME.search(file.stem) or _DIRECTORY_NAME.fullmatch(file.parent.name)
-    return bool(is_named or _CONSTANT.search(content) or _PRIVATE_KEY.search(content))
+    return bool(is_named or _CONSTANT.search(b"\n" + content) or _PRIVATE_KEY.search(content))
 
 
 def in_resource(name: str, content: bytes) -> bool:

@@ -58,7 +58,7 @@ class Watcher:
             if self._has_changed(file) and directory in (os.path.realpath(str(entry)) for entry in path or sys.path):
                 self._warn(name)
 
-    def _check_loaded(self, *_: Any) -> None:
+    def _check_loaded(self, *cell: Any) -> None:
         for name, _ in self._loaded(set(filter(self._has_changed, self._stamps))):
             self._warn(name)
 

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 
 import distributed
 import msgpack
-from distributed.comm import get_address_host
+from distributed.comm import get_address_host  # type: ignore[attr-defined]
 from distributed.comm.addressing import get_address_host_port
 from distributed.core import Server, Status
 from distributed.diagnostics.plugin import WorkerPlugin
