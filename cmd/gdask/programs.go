@@ -26,7 +26,8 @@ func (a *app) programsCommand() *cobra.Command {
 		Use:   "programs [ADDRESS]",
 		Short: "List the client programs that run on a scheduler's workers",
 		Long: "List the client programs that workers have requested, and the clients and workers using them.\n" +
-			"A program is not listed if every worker is already an instance of it.",
+			"A program is not listed if every worker is already an instance of it. Python environments that\n" +
+			"clients have sent are listed with a platform such as python3.13/code.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && !operate.IsCluster(args[0]) {
 				return unknownCommand(cmd, args[0])

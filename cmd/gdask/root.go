@@ -174,7 +174,7 @@ func (a *app) root() *cobra.Command {
 		append(a.operator().Commands(), a.programsCommand(), a.envCommand(), a.tokenCommand())...)
 	addCommands(cmd, "configure", "Plugins and configuration:", a.pluginCommand(), a.configCommand())
 	addCommands(cmd, "develop", "For developers:", append(a.systemCommands(), a.benchCommand())...)
-	cmd.AddCommand(a.versionCommand(), a.certificatesCommand(), operate.ExitCodesHelp())
+	cmd.AddCommand(a.versionCommand(), a.certificatesCommand(), a.environmentCommand(), operate.ExitCodesHelp())
 
 	completions := map[string]cobra.CompletionFunc{
 		"worker-class": a.completePlugins(pluginhandshake.KindWorker),

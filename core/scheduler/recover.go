@@ -85,6 +85,7 @@ func (s *Scheduler) listenAfterPrevious(ctx context.Context, address string) err
 // before any peer connects.
 func (s *Scheduler) recoverState(ctx context.Context) error {
 	if s.options.DisableJournal {
+		s.startProgramSweeps(nil, nil) //nolint:contextcheck // they outlive startup
 		return s.recoverBatches(ctx, "")
 	}
 

@@ -11,6 +11,7 @@ import (
 const sweepInterval = 10 * time.Second
 
 // startProgramSweeps keeps the programs in the journal's directory in step with the journal, until the scheduler closes.
+// Without a journal, j is nil, and the sweeps only release unused environments.
 func (s *Scheduler) startProgramSweeps(j *journal.Journal, saved *record.State) {
 	inUse := func() (map[string]bool, bool) {
 		ids := map[string]bool{}
@@ -26,6 +27,10 @@ func (s *Scheduler) startProgramSweeps(j *journal.Journal, saved *record.State) 
 			}
 		})
 
+		if j == nil {
+			return ids, err == nil
+		}
+
 		// Until the release of a task is on disk, a crash brings the task back.
 		if err == nil {
 			err = s.loop.Sync()
@@ -34,7 +39,7 @@ func (s *Scheduler) startProgramSweeps(j *journal.Journal, saved *record.State) 
 	}
 
 	// Earlier releases left their programs only in the cache.
-	if len(record.Programs.All(saved)) > 0 {
+	if j != nil && len(record.Programs.All(saved)) > 0 {
 		s.requests.Programs.Sweep(s.ctx, inUse)
 	}
 

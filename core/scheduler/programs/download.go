@@ -15,6 +15,11 @@ func (p *Programs) Read(m *delivery.Read) (*delivery.ReadReply, error) {
 		return nil, err
 	}
 
+	if m.Raw {
+		data, err := read(m.Offset, delivery.PieceSize)
+		return &delivery.ReadReply{Data: data}, err
+	}
+
 	data, err := p.pieces.get(pieceKey{executable: m.ID, offset: m.Offset}, func() ([]byte, error) {
 		return read(m.Offset, delivery.PieceSize)
 	})

@@ -45,6 +45,10 @@ func (p *Programs) List() []delivery.Info {
 			info.Stored = info.Stored || p.durable.has(x.ID) || (err == nil && store.Has(x.ID))
 		}
 
+		if e.environment { // its layers are parts, not alternatives
+			info.Platforms = info.Platforms[:1]
+		}
+
 		list = append(list, info)
 	}
 
@@ -90,6 +94,7 @@ func (p *Programs) Remove(name string) (delivery.Info, error) {
 		return found[0], nil
 	}
 
+	p.releaseUnneeded() // layers that other environments need stay locked
 	for _, x := range e.executables {
 		removeErr := store.Remove(x.ID)
 		if removeErr != nil && !errors.Is(removeErr, program.ErrNotStored) && !errors.Is(removeErr, program.ErrInUse) {

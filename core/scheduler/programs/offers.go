@@ -18,6 +18,14 @@ import (
 
 // Offer handles a program offer from a client on the given host.
 func (p *Programs) Offer(ctx context.Context, host string, m *delivery.Offer) (*delivery.OfferReply, error) {
+	if m.ManifestSize != 0 {
+		reply, err := p.offerEnvironment(ctx, m)
+		if err != nil {
+			p.log.Warn("client environment rejected", "client", m.Client, "host", host, "environment", m.Program, "reason", err)
+		}
+		return reply, err
+	}
+
 	if len(m.Executables) == 0 {
 		p.mu.Lock()
 		defer p.mu.Unlock()
@@ -141,7 +149,7 @@ func (p *Programs) accept(ctx context.Context, m *delivery.Offer, needed []strin
 
 	for _, x := range wanted {
 		if slices.Contains(reply.Missing, x.ID) {
-			reply.Ticket = p.allowUpload(x, reply.Ticket)
+			reply.Ticket = p.allowUpload(x, reply.Ticket, false)
 		} else {
 			p.closeUpload(x.ID, nil)
 			p.save(ctx, x.ID)
@@ -156,13 +164,7 @@ func (p *Programs) add(m *delivery.Offer, needed []string) (wanted []delivery.Ex
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	e := p.entries[m.Program]
-	if e == nil {
-		e = &entry{id: m.Program, waiting: map[string]int{}}
-		p.entries[m.Program] = e
-		p.evictOldest()
-	}
-
+	e := p.entryOf(m.Program)
 	if e.since.IsZero() {
 		e.since = time.Now()
 		p.log.Info("program accepted", "program", m.Executables[0].Name, "id", m.Program, "client", m.Client)
@@ -184,6 +186,17 @@ func (p *Programs) add(m *delivery.Offer, needed []string) (wanted []delivery.Ex
 	}
 
 	return wanted
+}
+
+// entryOf returns a program's entry, adding it if necessary. The caller must hold the lock.
+func (p *Programs) entryOf(id string) *entry {
+	e := p.entries[id]
+	if e == nil {
+		e = &entry{id: id, waiting: map[string]int{}}
+		p.entries[id] = e
+		p.evictOldest()
+	}
+	return e
 }
 
 // evictOldest evicts the oldest program if there are more than maxPrograms. Clients

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -50,8 +51,9 @@ type Programs struct {
 
 	mu      sync.Mutex // guards the fields below and all entries
 	entries map[string]*entry
-	uploads map[string]*upload // keyed by executable ID
-	plugins map[string]Reader  // worker plugins that jobs were told to run, by executable ID
+	uploads map[string]*upload  // keyed by executable ID
+	plugins map[string]Reader   // worker plugins that jobs were told to run, by executable ID
+	held    map[string]*os.File // files of environments that must not be evicted, by ID
 }
 
 // entry is a program that has been accepted, or requested by a worker.
@@ -67,6 +69,11 @@ type entry struct {
 	failure       error                 // error from the last attempt to get an executable
 	failedAt      time.Time
 	needed        bool // as of the last sweep
+
+	// The executables of a Python environment are its manifest and then its layers.
+	environment bool
+	base        bool // the cluster's workers start with it
+	offeredAt   time.Time
 }
 
 // maxUsers is the number of clients and workers remembered per program.
@@ -101,6 +108,8 @@ func New(o options.Programs, cluster Cluster, log hclog.Logger) *Programs {
 		entries: make(map[string]*entry),
 		uploads: make(map[string]*upload),
 		plugins: make(map[string]Reader),
+		held:    make(map[string]*os.File),
+		durable: durable{lock: make(chan struct{}, 1), failed: map[string]bool{}},
 	}
 }
 
@@ -122,6 +131,10 @@ func (p *Programs) Find(ctx context.Context, m *delivery.Find) (*delivery.FindRe
 	store, err := p.openStore()
 	if err != nil {
 		return nil, err
+	}
+
+	if m.Environment {
+		return p.findEnvironment(ctx, m)
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, findTimeout)

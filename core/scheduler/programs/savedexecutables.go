@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/gdask/gdask/sdk/helper/fsutil"
 	"github.com/gdask/gdask/sdk/program"
@@ -40,24 +41,28 @@ func (d *durable) change(ctx context.Context, fn func()) {
 	}
 }
 
-func (d *durable) write(ctx context.Context, store *program.Store, id string) error {
-	x, err := store.Open(ctx, id)
+func (d *durable) write(ctx context.Context, store *program.Store, id string, link bool) error {
+	x, err := store.ForData().Open(ctx, id)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = x.Close() }()
 
 	_ = os.Mkdir(d.directory, 0o700) // it exists, or the write fails
-	err = fsutil.WriteAtomic(d.path(id), fsutil.WriteOptions{Sync: true}, func(w io.Writer) error {
-		_, err := io.Copy(w, x.File)
-		return err
-	})
+
+	// Layers are large, and are saved again for each run of a client, so they share the store's file if possible.
+	if !link || x.File.Sync() != nil || os.Link(x.Path, d.path(id)) != nil {
+		err = fsutil.WriteAtomic(d.path(id), fsutil.WriteOptions{Sync: true}, func(w io.Writer) error {
+			_, err := io.Copy(w, x.File)
+			return err
+		})
+	}
 	return errors.Join(err, fsutil.SyncDir(d.directory), fsutil.SyncDir(filepath.Dir(d.directory)))
 }
 
 // SaveIn makes executables durable in a directory. It must be called before any request is served.
 func (p *Programs) SaveIn(directory string) {
-	p.durable = durable{directory: directory, lock: make(chan struct{}, 1), failed: map[string]bool{}}
+	p.durable.directory = directory
 }
 
 // save makes an executable durable if it is in the store. As with the journal, a failure does not stop the work.
@@ -67,13 +72,17 @@ func (p *Programs) save(ctx context.Context, id string) {
 		return
 	}
 
+	p.mu.Lock()
+	isLayer := p.held[id] != nil
+	p.mu.Unlock()
+
 	d.change(ctx, func() {
 		store, err := p.openStore()
 		if err != nil || d.has(id) || !store.Has(id) {
 			return
 		}
 
-		err = d.write(ctx, store, id)
+		err = d.write(ctx, store, id, isLayer)
 		if err != nil && !d.failed[id] {
 			d.failed[id] = true
 			p.log.Warn("cannot save a program in the state directory; until a retry succeeds, "+
@@ -94,26 +103,40 @@ func (p *Programs) restore(ctx context.Context, store *program.Store, x delivery
 	}
 	defer func() { _ = f.Close() }()
 
+	return copyToStore(ctx, store, x, f)
+}
+
+func copyToStore(ctx context.Context, store *program.Store, x delivery.Executable, content io.Reader) error {
 	w, err := store.Create(ctx, x.ID, x.Size)
 	if w == nil || err != nil {
 		return err
 	}
-	if _, err := io.Copy(w, f); err != nil {
+	if _, err := io.Copy(w, content); err != nil {
 		return errors.Join(err, w.Close())
 	}
 	return w.Commit(ctx)
 }
 
-// Sweep saves the programs that are needed, and deletes the durable copies of the others. inUse
-// returns the IDs of the programs that the journal on disk refers to, and of the clients.
+// Sweep saves the programs that are needed, and deletes the durable copies of the others. It also
+// keeps needed environments in the store. inUse returns the IDs of the programs that the journal
+// on disk refers to, and of the clients.
 func (p *Programs) Sweep(ctx context.Context, inUse func() (ids map[string]bool, ok bool)) {
+	p.mu.Lock()
+	idle := p.durable.directory == "" && len(p.entries) == 0 && len(p.held) == 0
+	p.mu.Unlock()
+	if idle {
+		return
+	}
+
 	var needed []string
+	var layers []delivery.Executable
 	p.durable.change(ctx, func() { // a program that is saved after inUse must not be deleted
 		ids, ok := inUse()
 		if !ok {
 			return
 		}
-		needed = p.markNeeded(ids)
+		needed, layers = p.markNeeded(ids)
+		p.releaseUnneeded()
 
 		files, _ := os.ReadDir(p.durable.directory) // the next sweep tries again
 		for _, f := range files {
@@ -123,25 +146,35 @@ func (p *Programs) Sweep(ctx context.Context, inUse func() (ids map[string]bool,
 		}
 	})
 
+	p.holdAll(ctx, layers)
 	for _, id := range needed {
 		p.save(ctx, id)
 	}
 }
 
 // markNeeded returns the executables of the programs that are in use, or whose clients may use them again.
-func (p *Programs) markNeeded(inUse map[string]bool) (executables []string) {
+// layers has those that belong to environments.
+func (p *Programs) markNeeded(inUse map[string]bool) (executables []string, layers []delivery.Executable) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	for _, e := range p.entries {
 		e.needed = inUse[e.id] || slices.ContainsFunc(e.clients, func(id string) bool { return inUse[id] })
+		if e.environment {
+			uploading := slices.ContainsFunc(e.executables, func(x delivery.Executable) bool { return p.uploads[x.ID] != nil })
+			e.needed = e.needed || e.base || uploading || time.Since(e.offeredAt) < offerGrace
+		}
+
+		if e.needed && e.environment {
+			layers = append(layers, e.executables...)
+		}
 		if e.needed {
 			for _, x := range e.executables {
 				executables = append(executables, x.ID)
 			}
 		}
 	}
-	return executables
+	return executables, layers
 }
 
 // canSaveAll reports whether there is a journal, and all executables of an offer are acceptable.

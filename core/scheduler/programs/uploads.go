@@ -19,6 +19,7 @@ import (
 // concurrently.
 type upload struct {
 	executable delivery.Executable
+	data       bool            // the file is part of an environment
 	tickets    map[string]bool // tickets that authorize the upload
 	lastPiece  time.Time       // time of the last chunk, or of the authorization
 
@@ -39,13 +40,13 @@ const (
 
 // allowUpload returns a ticket that authorizes a client to upload x. If ticket is
 // non-empty, that existing ticket is extended to cover x.
-func (p *Programs) allowUpload(x delivery.Executable, ticket string) string {
+func (p *Programs) allowUpload(x delivery.Executable, ticket string, data bool) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
 	u := p.uploads[x.ID]
 	if u == nil {
-		u = &upload{executable: x, tickets: make(map[string]bool)}
+		u = &upload{executable: x, data: data, tickets: make(map[string]bool)}
 		id := x.ID
 		u.idle = time.AfterFunc(idleTimeout, func() { p.closeUpload(id, nil) })
 		p.uploads[id] = u
@@ -57,6 +58,7 @@ func (p *Programs) allowUpload(x delivery.Executable, ticket string) string {
 
 	u.tickets[ticket] = true
 	u.lastPiece = time.Now()
+	u.idle.Reset(idleTimeout)
 	return ticket
 }
 
@@ -72,16 +74,15 @@ func (p *Programs) Upload(ctx context.Context, m *delivery.Upload) (*delivery.Up
 		return nil, errors.Join(errors.New("unexpected executable upload; offer the program to the scheduler again"), err)
 	}
 
-	piece, err := delivery.Decompress(m.Data)
-	if len(m.Data) == 0 {
-		piece = nil
-		err = nil
-	}
+	piece, err := m.Piece()
 	if err != nil {
 		return nil, err
 	}
 
 	reply, err := u.write(ctx, p, m.Offset, piece)
+	if err == nil && reply.Done && u.data {
+		p.holdAll(ctx, []delivery.Executable{u.executable})
+	}
 	if err != nil || reply.Done {
 		p.closeUpload(m.ID, err)
 		p.save(ctx, m.ID)
@@ -110,7 +111,11 @@ func (p *Programs) findUpload(m *delivery.Upload) *upload {
 	}
 
 	u.lastPiece = time.Now()
-	u.idle.Reset(idleTimeout)
+	for _, other := range p.uploads { // the layers of an environment wait for their turn
+		if other == u || other.tickets[m.Ticket] {
+			other.idle.Reset(idleTimeout)
+		}
+	}
 	return u
 }
 
@@ -127,6 +132,10 @@ func (u *upload) write(ctx context.Context, p *Programs, offset int64, piece []b
 		store, err := p.openStore()
 		if err != nil {
 			return nil, err
+		}
+
+		if u.data {
+			store = store.ForData()
 		}
 
 		ctx, cancel := context.WithTimeout(ctx, storeTimeout)
@@ -197,6 +206,9 @@ func (p *Programs) Close() {
 
 	p.mu.Lock()
 	ids := slices.Collect(maps.Keys(p.uploads))
+	for _, f := range p.held {
+		_ = f.Close() // only read
+	}
 	p.mu.Unlock()
 
 	for _, id := range ids {

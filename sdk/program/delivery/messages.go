@@ -50,7 +50,9 @@ type OfferReply struct {
 	Ticket  string   `msg:"ticket,omitempty"` // passed to Upload
 
 	// Environment confirms the offer of an environment. Older schedulers ignore such offers.
+	// New indicates that this offer made the scheduler accept it.
 	Environment bool `msg:"environment,omitempty"`
+	New         bool `msg:"new,omitempty"`
 }
 
 // Upload (client to scheduler, "program_upload") carries one chunk of an executable. The

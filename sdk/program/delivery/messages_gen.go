@@ -872,8 +872,8 @@ func (z *Offer) Msgsize() (s int) {
 func (z *OfferReply) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
 	_ = zb0001Mask
 	if z.Missing == nil {
 		zb0001Len--
@@ -890,6 +890,10 @@ func (z *OfferReply) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Environment == false {
 		zb0001Len--
 		zb0001Mask |= 0x8
+	}
+	if z.New == false {
+		zb0001Len--
+		zb0001Mask |= 0x10
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -918,6 +922,11 @@ func (z *OfferReply) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "environment"
 			o = append(o, 0xab, 0x65, 0x6e, 0x76, 0x69, 0x72, 0x6f, 0x6e, 0x6d, 0x65, 0x6e, 0x74)
 			o = msgp.AppendBool(o, z.Environment)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "new"
+			o = append(o, 0xa3, 0x6e, 0x65, 0x77)
+			o = msgp.AppendBool(o, z.New)
 		}
 	}
 	return
@@ -983,6 +992,12 @@ func (z *OfferReply) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Environment")
 				return
 			}
+		case "new":
+			z.New, bts, err = msgp.ReadBoolBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "New")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1001,7 +1016,7 @@ func (z *OfferReply) Msgsize() (s int) {
 	for za0001 := range z.Missing {
 		s += msgp.StringPrefixSize + len(z.Missing[za0001])
 	}
-	s += 6 + msgp.StringPrefixSize + len(z.Store) + 7 + msgp.StringPrefixSize + len(z.Ticket) + 12 + msgp.BoolSize
+	s += 6 + msgp.StringPrefixSize + len(z.Store) + 7 + msgp.StringPrefixSize + len(z.Ticket) + 12 + msgp.BoolSize + 4 + msgp.BoolSize
 	return
 }
 

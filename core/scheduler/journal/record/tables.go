@@ -100,6 +100,11 @@ type Program struct {
 	Executables []Executable `msgpack:"executables"`
 	Since       time.Time    `msgpack:"since"`
 	Clients     []string     `msgpack:"clients"`
+
+	// Environment marks a Python environment, whose executables are its manifest and then its
+	// layers. Base marks the one that the cluster's workers start with.
+	Environment bool `msgpack:"environment,omitempty"`
+	Base        bool `msgpack:"base,omitempty"`
 }
 
 // Executable is the build of a program for one platform.
