@@ -39,7 +39,12 @@ func fullGraph() *record.Graph {
 }
 
 func TestCodec_SampleCoversGraphFields(t *testing.T) {
-	for _, v := range []reflect.Value{reflect.ValueOf(*fullGraph()), reflect.ValueOf(fullGraph().Tasks[0])} {
+	g := fullGraph()
+	g.Python = "python:3.13:1f9" // newer than the files in testdata
+	records := append(sample(), g, record.Platforms.Delete("z"))
+	wantState(t, recovered(t, stored(t, records...)).State, records...)
+
+	for _, v := range []reflect.Value{reflect.ValueOf(*g), reflect.ValueOf(g.Tasks[0])} {
 		for field, value := range v.Fields() {
 			if value.IsZero() {
 				t.Errorf("%s.%s needs a tag in the journal's format", v.Type(), field.Name)

@@ -312,6 +312,8 @@ func (d *decoder) graph() *record.Graph {
 		switch d.tag {
 		case tagGraphProgram:
 			g.Program = d.name()
+		case tagGraphPython:
+			g.Python = d.name()
 		case tagGeneration:
 			g.Generation = d.float()
 		case tagCount:

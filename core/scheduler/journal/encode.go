@@ -34,6 +34,7 @@ const (
 	tagKey          = 16
 	tagValue        = 17
 	tagGraphProgram = 18
+	tagGraphPython  = 19
 
 	tagTask            = 32 // key; begins a task of a graph
 	tagRunSpec         = 33
@@ -237,6 +238,7 @@ func (e *encoder) marshal(what string, v any) {
 func (e *encoder) graph(g *record.Graph) {
 	e.text(tagGraph, g.Client)
 	e.optionalText(tagGraphProgram, g.Program)
+	e.optionalText(tagGraphPython, g.Python)
 	e.float(tagGeneration, g.Generation)
 	e.number(tagCount, int64(len(g.Tasks)))
 

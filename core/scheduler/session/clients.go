@@ -29,6 +29,10 @@ type Client struct {
 	SmallResults bool // Python client that accepts results inlined in Python workers' reports
 	CutOff       bool // its last connection was reset or timed out, which does not show that its process exited
 
+	// Python is the version and environment of its Python tasks. It is zero for a Go client.
+	Python        wire.PythonProgram
+	pythonProgram string // Python as a string
+
 	taskWorker string // if the client was created inside a task, the worker running that task
 	weight     float64
 	warned     map[string]bool // subjects of the warnings it has received
@@ -132,7 +136,10 @@ func (s *Session) describeClient(client *Client, m *wire.RegisterClient) {
 	client.Program = textutil.ShortenName(m.Process, maxProcessText)
 	client.dialed = s.coordination.address
 	client.weight = m.Weight
-	s.Apply(state.AddClient{ID: m.Client, Program: client.Program, Weight: m.Weight})
+	client.Python = wire.PythonProgram{Version: state.PythonVersion(m.Versions), Environment: m.Environment}
+	client.pythonProgram = client.Python.String()
+
+	s.Apply(state.AddClient{ID: m.Client, Program: client.Program, Weight: m.Weight, Python: client.Python})
 	s.recordClient(client)
 }
 

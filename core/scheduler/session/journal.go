@@ -82,5 +82,6 @@ func (s *Session) recordClient(c *Client) {
 		Resumes:    c.resumes,
 		Scheduler:  c.dialed,
 		Received:   c.received,
+		Python:     c.pythonProgram,
 	}))
 }

@@ -59,10 +59,13 @@ func (s *Session) Recover(epoch wire.Epoch, saved Saved) []*uploads.Upload {
 }
 
 func (s *Session) restoreClient(id string, saved record.Client) {
+	python, _ := wire.ParsePythonProgram(saved.Python)
 	s.clients[id] = &Client{
 		ID:             id,
 		Program:        saved.Process,
 		GDask:          saved.Go,
+		Python:         python,
+		pythonProgram:  saved.Python,
 		taskWorker:     saved.TaskWorker,
 		weight:         saved.Weight,
 		host:           saved.Host,
@@ -72,7 +75,7 @@ func (s *Session) restoreClient(id string, saved record.Client) {
 		resumes:        saved.Resumes,
 		received:       saved.Received,
 	}
-	s.Apply(state.AddClient{ID: id, Program: saved.Process, Weight: saved.Weight})
+	s.Apply(state.AddClient{ID: id, Program: saved.Process, Weight: saved.Weight, Python: python})
 }
 
 // Epoch identifies the scheduler, or is zero if it has no journal. It does not change after Recover,

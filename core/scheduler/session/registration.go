@@ -40,6 +40,7 @@ func (s *Session) AddWorker(w *Worker) (refusal string) {
 	s.limitPython(w)
 	s.Flush() // messages for an earlier worker at this address must not reach w
 	s.rejected = s.rejected[:0]
+	w.machine = s.machine
 	s.workers[w.Address] = w // the state machine may send to it immediately
 
 	event := addWorkerEvent(w)
@@ -108,6 +109,10 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 		Schemas:          runtimeSchemas(m),
 		Withdrawn:        withdrawnRuntimes(m),
 		PythonStart:      w.pythonStart,
+		Environments:     m.Environments,
+		Binding:          m.Binding,
+		Refused:          m.Refused,
+		Refusal:          m.Refusal,
 		RunsAlone:        runsAlone,
 		RunsBatches:      runsBatches,
 		ReportsStarts:    w.reportsStarts,

@@ -111,3 +111,13 @@ func (s *Session) warnUnsupported(u state.UnsupportedTasks) {
 			"client", u.Client, "problem", u.Problem)
 	}
 }
+
+// warnWaiting tells the clients of an environment why no worker has switched to it, once for each obstacle.
+func (s *Session) warnWaiting(wait state.EnvironmentWait) {
+	for _, id := range wait.Clients {
+		c := s.clients[id]
+		if c != nil && s.WarnOnce(c, "environment "+wait.Obstacle, "This client's tasks are waiting for a worker: "+wait.Reason) {
+			s.log(hclog.Warn, "tasks are waiting for a worker to switch environments", "client", id, "reason", wait.Reason)
+		}
+	}
+}

@@ -22,6 +22,9 @@ func (s *Session) Flush() {
 	for _, u := range out.UnsupportedTasks {
 		s.warnUnsupported(u)
 	}
+	for _, wait := range out.EnvironmentWaits {
+		s.warnWaiting(wait)
+	}
 	for _, change := range out.StatusChanges {
 		if w := s.workers[change.Address]; w != nil {
 			s.statusChanged(w, change.Status)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/message"
+	"github.com/gdask/gdask/core/scheduler/state"
 	"github.com/gdask/gdask/core/scheduler/state/runtimes"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -42,6 +43,7 @@ type Worker struct {
 	GivenUp      bool     // it was removed for being absent too long
 	exited       bool     // it was removed, and is known to have stopped its tasks
 
+	machine       *state.Machine // nil until it is added
 	link          WorkerLink
 	host          string // see Origin
 	reportsStarts bool   // see wire.WorkerReportsStarts
@@ -104,6 +106,15 @@ func (w *Worker) SpeaksPython() bool { return !w.GDask || w.Registration.Python 
 // start theirs only when it is first needed, and report Go's versions until then.
 func (w *Worker) StartedPython() bool {
 	return !w.GDask || (w.Runs(runtimes.Python) && wire.PackageVersions(w.Registration.Versions)["distributed"] != "")
+}
+
+// Binding returns the environment that the worker's Python process serves: an ID, wire.OwnEnvironment,
+// or "" if it is unbound. switchingTo is its next binding if it is draining or being replaced for one.
+func (w *Worker) Binding() (binding, switchingTo string) {
+	if w.machine == nil || w.Removed {
+		return w.Registration.Binding, ""
+	}
+	return w.machine.Binding(w.Address)
 }
 
 // Identity describes the worker using Dask's field names.

@@ -40,6 +40,7 @@ func (m *Machine) AdaptiveTarget(duration time.Duration) int {
 	m.countBacklogs()
 	n := len(m.workers.list)
 	target := max(m.scaling.targetByWork(duration.Seconds()), m.scaling.targetByMemory())
+	target = max(target, m.scaling.countEnvironments(m.workers.list, func(*restrictions) bool { return true }))
 	if m.recovery != nil { // the workload is unknown until the workers have reported
 		return max(target, n+len(m.workers.awaited))
 	}

@@ -84,7 +84,7 @@ func (e AddBatchTasks) apply(m *Machine) {
 		}
 
 		t := m.newTask(d.Key)
-		m.defineTask(t, d, program, generation, s)
+		m.defineTask(t, d, graphPrograms{executable: program}, generation, s)
 		t.rareFields().item = e.Items[i]
 		t.rare.retried = e.Items[i].Attempt - 1
 		t.rare.batch = e.Batch

@@ -27,6 +27,10 @@ type client struct {
 	cancelled   cancellation
 	journal     *recorder
 	backlog     int // see AddBatchTasks
+
+	python        wire.PythonProgram
+	pythonProgram string                // python as a string
+	conflicts     map[wire.Key]wire.Key // its rejected keys, with the key that another environment held
 }
 
 func (m *Machine) getOrAddClient(id string) *client {
@@ -93,12 +97,17 @@ type AddClient struct {
 	ID      string
 	Program string  // human-readable description of the client process, if provided
 	Weight  float64 // share of the threads relative to other clients; 1 unless positive
+
+	// Python is the program of the client's Python tasks. It is zero for a Go client.
+	Python wire.PythonProgram
 }
 
 func (e AddClient) apply(m *Machine) {
 	c := m.getOrAddClient(e.ID)
 	c.program = e.Program
 	c.weight = e.Weight
+	c.python = e.Python
+	c.pythonProgram = e.Python.String()
 	m.describeShare(c)
 }
 
@@ -112,9 +121,14 @@ func (e RemoveClient) apply(m *Machine) {
 	}
 	m.removeAllWants(c)
 	delete(m.clients.byID, e.ID)
+	m.placement.environments.changed = true
 }
 
 func (m *Machine) removeAllWants(c *client) {
+	for _, k := range slices.Sorted(maps.Keys(c.conflicts)) {
+		c.removeConflict(k)
+	}
+
 	for len(c.wantsWhat) > 0 {
 		t := c.wantsWhat[len(c.wantsWhat)-1]
 		c.removeWant(t)
@@ -158,6 +172,10 @@ type ClientDesiresKeys struct {
 func (e ClientDesiresKeys) apply(m *Machine) {
 	c := m.getOrAddClient(e.Client)
 	for _, k := range e.Keys {
+		if m.reportConflict(c, k) {
+			continue
+		}
+
 		t := m.tasks.Get(k)
 		if t == nil {
 			m.sendCancelled(c, k, "unknown", "the key is not known to the scheduler")
@@ -186,6 +204,7 @@ func (e ClientReleasesKeys) apply(m *Machine) {
 	}
 
 	for _, k := range e.Keys {
+		c.removeConflict(k)
 		if t := m.tasks.Get(k); t != nil && c.removeWant(t) {
 			m.releaseIfUnneeded(t)
 		}
@@ -200,7 +219,7 @@ type ReportKey struct {
 
 func (e ReportKey) apply(m *Machine) {
 	c := m.clients.byID[e.Client]
-	if c == nil {
+	if c == nil || m.reportConflict(c, e.Key) {
 		return
 	}
 
@@ -224,7 +243,8 @@ func (e CancelKeys) apply(m *Machine) {
 	c := m.clients.byID[e.Client]
 	var stack []*task
 	for _, k := range e.Keys {
-		if t := m.tasks.Get(k); t != nil {
+		rejected := c != nil && c.conflicts[k] != "" // the task is another environment's
+		if t := m.tasks.Get(k); t != nil && !rejected {
 			stack = append(stack, t)
 		} else if c != nil {
 			m.sendCancelled(c, k, e.Reason, e.Msg)
@@ -323,13 +343,14 @@ type ClientInfo struct {
 	Program string // see AddClient
 	Wants   int
 	Since   time.Time
+	Python  wire.PythonProgram
 }
 
 // Clients returns all clients, sorted by ID.
 func (m *Machine) Clients() []ClientInfo {
 	r := make([]ClientInfo, 0, len(m.clients.byID))
 	for _, c := range m.clients.byID {
-		r = append(r, ClientInfo{ID: c.id, Program: c.program, Wants: len(c.wantsWhat), Since: c.connectedAt})
+		r = append(r, ClientInfo{ID: c.id, Program: c.program, Wants: len(c.wantsWhat), Since: c.connectedAt, Python: c.python})
 	}
 	slices.SortFunc(r, func(a, b ClientInfo) int { return strings.Compare(a.ID, b.ID) })
 	return r

@@ -79,6 +79,9 @@ func (p *placement) failsFast(l *restrictions, later bool) bool {
 	if l.isBatch() {
 		return false
 	}
+	if l.support.rejected {
+		return p.config.UnsupportedTasks != AwaitUnsupported && p.event.now.Sub(p.workers.lastJoin) >= p.config.FailFastGrace
+	}
 	if l.support.problem != "" && !l.support.expected && p.failsUnsupported(l.runtime) {
 		return true
 	}
@@ -103,6 +106,7 @@ func (p *placement) addUnrunnable(t *task) {
 	t.restrictions.unrunnable++
 	p.unrunnableRestrictions[t.restrictions] = true
 	t.rareFields().unrunnableSince = p.event.now
+	p.environments.changed = p.environments.changed || (t.restrictions.mayGetWorker && t.restrictions.unrunnable == 1)
 }
 
 func (p *placement) enqueue(t *task) {
@@ -246,7 +250,7 @@ func (p *placement) workersChanged() {
 func (p *placement) checkQueuesWithoutWorker() {
 	for _, l := range p.queues {
 		now, later := p.placeable(l)
-		if now {
+		if now || l.mayGetWorker {
 			l.noWorkerSince = time.Time{}
 			continue
 		}
@@ -321,6 +325,10 @@ func (p *placement) checkNoWorkerTimeouts() {
 	p.nextNoWorkerTimeout = p.event.now.Add(limit)
 
 	p.unrunnable.each(func(t *task) {
+		if p.awaitsSwitch(t.restrictions) {
+			return
+		}
+
 		due := t.rareFields().unrunnableSince.Add(limit)
 		if p.event.now.After(due) {
 			p.failNoWorkerTimeout(t)

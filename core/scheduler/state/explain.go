@@ -185,7 +185,7 @@ func (x *explainer) waiting(t *task) {
 
 func (x *explainer) noWorker(t *task) {
 	x.addLine("no worker can run %v %s: it requires %s, but %s",
-		t.key, x.sinceText(t.rare.unrunnableSince), t.restrictions.needs(), x.m.workers.explainUnrunnable(t.restrictions))
+		t.key, x.sinceText(t.rare.unrunnableSince), t.restrictions.needs(), x.m.explainUnrunnable(t.restrictions))
 	x.stoppedWorkers(t)
 
 	for _, p := range x.m.workers.pools {
@@ -210,6 +210,11 @@ func (x *explainer) stoppedWorkers(t *task) {
 }
 
 func (x *explainer) queued(t *task) {
+	if x.m.placement.awaitsSwitch(t.restrictions) {
+		x.addLine("%v is queued%s: %s", t.key, x.enteredText(t), x.m.explainUnrunnable(t.restrictions))
+		return
+	}
+
 	before := 0
 	t.restrictions.queue.each(func(other *task) {
 		if other.priority[0] < t.priority[0] || (other.lane == t.lane && comparePriority(other, t) < 0) {

@@ -39,6 +39,7 @@ func (m *Machine) validate() {
 		{"clients", m.clients.check},
 		{"transitions", m.transitions.check},
 		{"placement", m.placement.check},
+		{"environments", m.placement.environments.check},
 		{"shares", m.placement.shares.check},
 		{"stealing", m.stealing.check},
 		{"replicas", m.replicas.check},

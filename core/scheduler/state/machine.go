@@ -25,6 +25,7 @@
 //   - journal.go: what the journal records
 //   - recovery.go: continuing from the journal
 //   - runtimes.go: runtimes that workers withdraw or that the cluster does not support
+//   - environments.go, switches.go, switchplan.go: which Python environment each worker serves
 //   - shares.go, lanes.go: how programs, and small and large graphs, share the threads
 //   - unreadableinputs.go: inputs that cannot be transferred to a worker
 //   - brokenlinks.go, detours.go: workers that cannot reach each other
@@ -126,6 +127,7 @@ func New(c Config) *Machine {
 		restrictions:           map[string]*restrictions{},
 		unrunnable:             newTaskQueue(),
 		unrunnableRestrictions: map[*restrictions]bool{},
+		environments:           environmentIndex{byID: map[string]*environment{}, requests: map[int64]*restrictions{}},
 	}
 
 	m.stealing = stealing{shared: s, placement: &m.placement, inFlight: map[*task]*steal{}}
@@ -164,6 +166,9 @@ func (m *Machine) Apply(now time.Time, e Event) {
 	e.apply(m)
 	m.runTransitions()
 
+	if m.placement.environments.changed && m.reviewEnvironments() {
+		m.runTransitions()
+	}
 	if m.operations.mustRun() {
 		m.runOperations()
 	}
@@ -203,6 +208,7 @@ func (e Tick) apply(m *Machine) {
 		m.placement.workersChanged() // lost workers may no longer be expected to reconnect
 	}
 
+	m.checkEnvironments()
 	m.placement.checkNoWorkerTimeouts()
 	m.failHeldTasks()
 	m.checkStoppingRuns()
@@ -271,6 +277,10 @@ type Output struct {
 	// UnsupportedTasks lists the clients whose tasks are waiting for a runtime that the
 	// cluster does not support. The same client can be listed again later.
 	UnsupportedTasks []UnsupportedTasks
+
+	// EnvironmentWaits lists the environments whose clients should learn why their tasks have long
+	// been waiting. The same environment can be listed again later.
+	EnvironmentWaits []EnvironmentWait
 
 	// StandbyChanged is set when workers have gone on or off standby; see Machine.PythonStandby.
 	StandbyChanged bool

@@ -18,6 +18,8 @@ type placement struct {
 	queues           []*restrictions          // restrictions that have queued tasks
 	platforms        map[string][]string      // build platforms of the programs that were not built for every worker
 
+	environments environmentIndex
+
 	shares     shareIndex
 	dispatches uint64  // sequence number of the latest dispatch
 	lastFreed  *worker // the worker that a task most recently left
@@ -60,6 +62,7 @@ type cost struct {
 	actors            int
 	startSeconds      float64
 	tasksPerThread    float64
+	binds             bool // the worker would be lost to other environments
 	nbytes            int64
 }
 
@@ -75,6 +78,9 @@ func (a cost) less(b cost) bool {
 	}
 	if a.tasksPerThread != b.tasksPerThread {
 		return a.tasksPerThread < b.tasksPerThread
+	}
+	if a.binds != b.binds {
+		return b.binds
 	}
 	return a.nbytes < b.nbytes
 }
@@ -243,6 +249,9 @@ func (c *workerChoice) compare(w *worker) {
 	if c.overtaking { // the backlog does not delay the task
 		x.startSeconds = float64(w.runOrder.long) * c.estimateSeconds(c.task) / n
 	}
+	if w.registration.Binding == "" && c.task.restrictions.environment != nil {
+		x.binds = c.environments.anySent()
+	}
 	if c.task.is(flagActor) {
 		x.actors = w.actors
 	}
@@ -279,7 +288,7 @@ func (c *workerChoice) considerBusyHolders() {
 	}
 
 	for _, w := range c.holders {
-		if !w.running() || w.reservedFor != nil {
+		if !w.running() || w.reservedFor != nil || w.python.switching != nil {
 			continue
 		}
 
@@ -393,7 +402,9 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 		c.Runtime = t.restrictions.runtime
 	}
 
-	c.Program = t.restrictions.program
+	if t.restrictions.environment == nil || w.registration.Environments { // others would look for an executable
+		c.Program = t.restrictions.program
+	}
 	c.ResourceRestrictions = t.restrictions.resources
 	c.Memory = t.memoryOn(w)
 

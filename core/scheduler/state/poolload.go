@@ -75,6 +75,15 @@ func (m *Machine) PoolLoads(mayClose []string) []PoolLoad {
 		}
 	}
 
+	for i, p := range m.workers.pools {
+		isFirstChoice := func(l *restrictions) bool {
+			return slices.IndexFunc(m.workers.pools, func(o *workerPool) bool { return o.mayRun(l) }) == i
+		}
+		if n := m.scaling.countEnvironments(p.members, isFirstChoice); n > 1 {
+			loads[i].Workers = max(loads[i].Workers, float64(n))
+		}
+	}
+
 	if text := m.scaling.describeUnsuited(kinds); text != "" {
 		for i := range loads {
 			loads[i].Unsuited = text

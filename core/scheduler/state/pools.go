@@ -65,6 +65,7 @@ type SetWorkerPools struct{ Pools []WorkerPool }
 type workerPool struct {
 	WorkerPool
 	next      *worker                        // stands for the workers that have not started
+	members   []*worker                      // those that have joined
 	newest    *AddWorker                     // registration of the most recent worker; nil if none has joined
 	withdrawn map[string]runtimes.Withdrawal // runtimes that new workers would announce but fail to start
 
@@ -78,6 +79,7 @@ func (e SetWorkerPools) apply(m *Machine) {
 
 	changed := len(old) != len(e.Pools)
 	for i, p := range e.Pools {
+		p.Next.Environments = true // until a member shows otherwise
 		n := &workerPool{WorkerPool: p, next: m.newWorker(p.Next), withdrawn: map[string]runtimes.Withdrawal{}}
 		n.next.group = p.Group
 		j := slices.IndexFunc(old, func(o *workerPool) bool { return o.Name == p.Name })
@@ -148,6 +150,7 @@ func UsableLifetime(lifetime time.Duration) time.Duration {
 func (p *workerPool) learn(ix *workerIndex) {
 	var newest *worker
 	startedPython := false
+	p.members = nil
 	for _, name := range p.Workers {
 		w := ix.byName[name]
 		if w == nil {
@@ -155,6 +158,7 @@ func (p *workerPool) learn(ix *workerIndex) {
 		}
 		w.inPool = true
 		w.poolName = p.Name
+		p.members = append(p.members, w)
 
 		if newest == nil || !w.registeredAt.Before(newest.registeredAt) {
 			newest = w
@@ -193,6 +197,7 @@ func (p *workerPool) learn(ix *workerIndex) {
 		next.Program = r.Program
 		next.Platform = r.Platform
 		next.PythonStart = r.PythonStart
+		next.Environments = r.Environments
 		next.Lifetime = cmp.Or(r.Lifetime, next.Lifetime)
 
 		if !p.newestAdopted || next.MemoryLimit <= 0 {
@@ -236,8 +241,20 @@ func (p *workerPool) suits(l *restrictions) bool {
 	if l.skipsStandby(p.next) {
 		return false
 	}
-	return l.seconds <= p.next.secondsLeft && l.selects(p.next) && p.maySupport(l.runtime) &&
+	return l.seconds <= p.next.secondsLeft && l.selects(p.next) && p.maySupportPythonOf(l) &&
 		(p.newest == nil || l.fitsPlatform(p.next))
+}
+
+// maySupportPythonOf is like maySupport for the runtime of l. A new worker is unbound, but is
+// assumed to reject a Python version or environment that all of the pool's workers reject.
+func (p *workerPool) maySupportPythonOf(l *restrictions) bool {
+	if l.environment == nil {
+		return p.maySupport(l.runtime)
+	}
+
+	_, lacksOwnPython := p.withdrawn[pythonRuntime]
+	accepted := len(p.members) == 0 || slices.ContainsFunc(p.members, func(w *worker) bool { return !l.rulesOut(w) })
+	return accepted && (p.maySupport(l.runtime) || (lacksOwnPython && l.environment.isSent()))
 }
 
 func (p *workerPool) describe() string {

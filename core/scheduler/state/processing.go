@@ -16,6 +16,7 @@ func (p *placement) addProcessing(t *task, w *worker, expected expectedTime) {
 	t.expected = expected
 	t.claim = p.claimOf(t)
 	p.countAssigned(t, 1)
+	p.bind(w, t.restrictions.environment)
 
 	if t.prefix.samples == 0 && t.prefix.longestRunning == 0 && t.restrictions.threads == 1 {
 		t.prefix.assumeDuration(t)
@@ -62,6 +63,9 @@ func (m *Machine) removeProcessing(t *task) *worker {
 	m.placement.lastFreed = w
 	w.useResources(t, -1)
 
+	if t.restrictions.environment != nil {
+		w.python.lastUsed = m.event.now
+	}
 	if t.is(flagActor) {
 		w.actors--
 	}
@@ -71,6 +75,7 @@ func (m *Machine) removeProcessing(t *task) *worker {
 		w.occupancy = 0
 		w.pipelinedSeconds = 0
 		m.operations.scheduleRetirementCheck(w)
+		m.placement.environments.changed = m.placement.environments.changed || w.python.switching != nil
 	}
 
 	m.placement.updateAvailability(w)

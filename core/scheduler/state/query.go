@@ -330,7 +330,7 @@ type TaskInfo struct {
 // TaskRestrictions describes which workers can run a task.
 type TaskRestrictions struct {
 	Runtime    string
-	Program    string   // program that defines the function; empty for the worker's own process
+	Program    string   // program or environment that defines the function; empty for the worker's own process
 	Workers    []string // addresses, names or hosts; empty allows any worker
 	AllowOther bool     // Workers is only a preference
 	Resources  wire.Resources
@@ -360,6 +360,9 @@ type WorkerInfo struct {
 	Memory     MemoryUse
 	OnDisk     int64         // portion of Nbytes that is spilled; the files may be smaller
 	Executing  []KeyDuration // tasks that were running at the last heartbeat
+
+	// SwitchingTo is the binding for which the worker is draining or being replaced; empty if there is none.
+	SwitchingTo string
 }
 
 // Task returns the details of a task, or false if the key is unknown.
@@ -385,7 +388,7 @@ func (m *Machine) Task(k wire.Key) (TaskInfo, bool) {
 	}
 
 	if l := t.restrictions; l != nil {
-		program := strings.TrimPrefix(l.program, batchProgram+l.group)
+		program := strings.TrimPrefix(l.storedProgram(), batchProgram+l.group)
 		i.TaskRestrictions = TaskRestrictions{l.runtime, program, slices.Clone(l.workers), l.loose, userResources(l.resources)}
 	}
 
@@ -476,6 +479,7 @@ func (w *worker) info() WorkerInfo {
 
 	i.Status = w.status
 	i.Held = nil
+	i.SwitchingTo = w.switchingTo()
 	return i
 }
 

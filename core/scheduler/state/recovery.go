@@ -99,6 +99,10 @@ func (e Recover) apply(m *Machine) {
 		}
 	}
 
+	for _, c := range record.KeyConflicts.All(e.State) {
+		m.getOrAddClient(c.Value.Client).addConflict(c.Value.Key, c.Value.Origin)
+	}
+
 	m.recoverHistory(e.State, r.tasks)
 	m.journal = &recorder{}
 	m.workers.era = 1
@@ -122,7 +126,7 @@ func (e Recover) apply(m *Machine) {
 func (m *Machine) recoverTask(s *record.Task) *task {
 	t := m.newTask(s.Key)
 	if s.Definition != nil {
-		m.defineTask(t, s.Definition, s.Graph.Program, s.Graph.Generation, m.shareOf(s.Graph.Client))
+		m.defineTask(t, s.Definition, graphPrograms{s.Graph.Program, s.Graph.Python}, s.Graph.Generation, m.shareOf(s.Graph.Client))
 		m.tasks.generation = max(m.tasks.generation, s.Graph.Generation)
 	}
 	t.set(flagRecovering)
@@ -239,18 +243,24 @@ func (m *Machine) workerReturned(w *worker) {
 		}
 	}
 
-	saved := record.Worker{
-		Name:   joined.Name,
-		Nanny:  joined.Nanny,
-		Pid:    joined.Pid,
-		ID:     joined.ServerID,
-		Python: w.isDedicatedToPython(),
-	}
-	m.journal.add(record.Workers.Put(w.address, saved))
+	m.recordWorker(w)
 
 	if m.recovery != nil && len(m.workers.awaited) == 0 {
 		m.finishRecovery()
 	}
+}
+
+// recordWorker journals what the next scheduler cannot learn from w or its successor.
+func (m *Machine) recordWorker(w *worker) {
+	m.journal.add(record.Workers.Put(w.address, record.Worker{
+		Name:        w.registration.Name,
+		Nanny:       w.registration.Nanny,
+		Pid:         w.registration.Pid,
+		ID:          w.registration.ServerID,
+		Python:      w.isDedicatedToPython(),
+		Switching:   w.python.askedFor,
+		FormerNames: slices.Sorted(maps.Keys(w.python.formerNames)),
+	}))
 }
 
 // checkRecoveryTimeout gives up on the absent workers once they have had enough time.

@@ -48,6 +48,10 @@ type AddWorker struct {
 	// PythonStart is a value of wire.WorkerPythonStart, or empty if the worker offers no Python.
 	PythonStart string
 
+	// These are as in wire.RegisterWorker. A worker without Environments is bound to wire.OwnEnvironment.
+	Environments              bool
+	Binding, Refused, Refusal string
+
 	// ReservableMemory is the number of bytes that tasks can reserve. It is zero if the worker
 	// supports neither wire.MemoryResource nor wire.ThreadsResource.
 	ReservableMemory int64
@@ -93,6 +97,7 @@ func (e AddWorker) apply(m *Machine) {
 
 	m.workers.updatePoolOf(w)
 	m.workerJoined(w)
+	m.pythonWorkerJoined(w)
 	m.addJoinEvent(w)
 
 	outdated := m.definedSinceDisconnect(e.Address)
@@ -234,6 +239,7 @@ func (e RemoveWorker) apply(m *Machine) {
 		e.Reason = "it was stopped"
 	}
 
+	m.placement.environments.switchingWorkerLeft(w)
 	m.recordWorkerExit(w, expected, e.Reason)
 	m.replicas.cancelWhere(func(p *pendingReplica) bool { return p.recipient == w })
 	m.shuffles.restartAllOf(w, "left")

@@ -23,11 +23,7 @@ func (q *operationQueue) beginReplacement(w *worker) {
 		return
 	}
 
-	w.retirement.replaced = digits.Bytes(w.memory().Unmanaged()) + " of its memory were not results"
-	if suspects := w.growth.Suspects(); suspects != nil {
-		w.retirement.replaced += "; that memory grew mostly while it ran " + strings.Join(suspects, ", ")
-	}
-
+	w.retirement.replaced = w.replacementCause()
 	w.retirement.sharesName = true
 	if q.workers.byName[w.registration.Name] == w {
 		delete(q.workers.byName, w.registration.Name)
@@ -35,6 +31,20 @@ func (q *operationQueue) beginReplacement(w *worker) {
 
 	q.placement.updateAvailability(w)
 	q.placement.workersChanged()
+}
+
+const switchCause = "it was replaced to serve another Python environment"
+
+func (w *worker) replacementCause() string {
+	if w.python.askedFor != "" {
+		return switchCause
+	}
+
+	cause := digits.Bytes(w.memory().Unmanaged()) + " of its memory were not results"
+	if suspects := w.growth.Suspects(); suspects != nil {
+		cause += "; that memory grew mostly while it ran " + strings.Join(suspects, ", ")
+	}
+	return cause
 }
 
 // findPredecessor links a new worker to the one that it replaces, if that is still connected.

@@ -114,10 +114,10 @@ func (l *restrictions) hasResourcesLeft(w *worker) bool {
 	return true
 }
 
-// accepts reports whether w's resources and its reservation permit assigning t.
+// accepts reports whether w's resources, its reservation and a switch permit assigning t.
 func (w *worker) accepts(t *task) bool {
 	return (len(t.restrictions.requested) == 0 || t.restrictions.hasResourcesLeft(w)) &&
-		(w.reservedFor == nil || w.canBackfill(t))
+		(w.reservedFor == nil || w.canBackfill(t)) && !w.drainsPast(t)
 }
 
 // canBackfill reports whether t may go to w ahead of the task that has reserved it. That is harmless

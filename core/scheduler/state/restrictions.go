@@ -46,6 +46,12 @@ type restrictions struct {
 	placeableNow   bool           // a running worker can run the tasks, as of checkedVersion
 	placeableLater bool           // a stopped, lost or not yet started worker could run the tasks
 	support        runtimeSupport // as of checkedVersion
+	mayGetWorker   bool           // a worker could run them after a switch, as of checkedVersion
+
+	environment   *environment // nil unless they are Python tasks
+	pythonVersion string       // of their client; empty if any will do
+	unservedSince time.Time    // see demand; zero unless that applies
+	shortSince    time.Time
 }
 
 // restrictionsOf returns the shared restrictions for task d, whose function is defined in
@@ -82,6 +88,9 @@ func (p *placement) restrictionsOf(d *wire.TaskDef, program string) *restriction
 
 		l.group = GroupOf(strings.TrimPrefix(l.program, batchProgram))
 		l.setNeeds(needs)
+		if runtime == pythonRuntime {
+			p.environments.use(l)
+		}
 		l.needsDedicated = p.workers.needsDedicated(l)
 		p.restrictions[id] = l
 	}
@@ -129,6 +138,7 @@ func (p *placement) releaseRestrictions(t *task) {
 	l.tasks--
 	if l.tasks == 0 && l.queue.length == 0 {
 		delete(p.restrictions, l.id)
+		l.environment.release()
 		if p.lastRestrictions == l {
 			p.lastRestrictions = nil
 		}
@@ -143,7 +153,7 @@ func (l *restrictions) allows(w *worker) bool {
 // isCompatible is like allows, but ignores how much time w has left and whether it is on standby.
 func (l *restrictions) isCompatible(w *worker) bool {
 	return w.supportsRuntime(l.runtime) && (w.registration.RunsBatches || !l.isBatch()) && l.selects(w) &&
-		l.fitsPlatform(w)
+		l.fitsPlatform(w) && l.fitsPython(w)
 }
 
 // selects reports whether w satisfies the worker and resource restrictions.
@@ -166,7 +176,7 @@ func (l *restrictions) names(w *worker) bool {
 	}
 
 	for _, n := range l.workers {
-		if n == w.address || n == w.registration.Name || n == w.registration.Host || n == w.hostPort {
+		if n == w.address || n == w.registration.Name || n == w.registration.Host || n == w.hostPort || w.python.formerNames[n] {
 			return true
 		}
 	}
@@ -179,6 +189,8 @@ func (p *placement) placeable(l *restrictions) (now, later bool) {
 	if l.checkedVersion != p.workers.version {
 		l.checkedVersion = p.workers.version
 		l.placeableNow, l.placeableLater = p.findPlaceable(l)
+		l.mayGetWorker = !l.placeableNow && p.mayGetWorker(l)
+		l.placeableLater = l.placeableLater || l.mayGetWorker
 		l.support = runtimeSupport{}
 
 		if !l.placeableLater {
@@ -187,6 +199,12 @@ func (p *placement) placeable(l *restrictions) (now, later bool) {
 		if l.support.problem != "" && l.runtime == pythonRuntime && p.config.RefusesCommands {
 			l.support.problem = "programs.senders: nobody turns Python off on default workers " +
 				"without --runtimes=go,python; " + l.support.problem
+		}
+
+		if !l.placeableLater && !l.support.expected {
+			if rejection := p.findRejection(l); rejection != "" {
+				l.support = runtimeSupport{problem: rejection, rejected: true}
+			}
 		}
 	}
 	return l.placeableNow, l.placeableLater
@@ -222,7 +240,7 @@ func (p *placement) findAllowed(l *restrictions) (now, later bool) {
 	}
 
 	for _, w := range p.workers.lost {
-		if p.event.now.Sub(w.lastSeen) < rejoinTimeout && l.allows(w) {
+		if p.event.now.Sub(w.lastSeen) < rejoinTimeout && l.allowsAfterSwitch(w) {
 			later = true
 		}
 	}
@@ -232,6 +250,15 @@ func (p *placement) findAllowed(l *restrictions) (now, later bool) {
 }
 
 // explainUnrunnable names the requirement that no worker meets.
+func (m *Machine) explainUnrunnable(l *restrictions) string {
+	if m.placement.awaitsSwitch(l) {
+		_, reason := m.explainWait(l)
+		return reason
+	}
+	return m.workers.explainUnrunnable(l)
+}
+
+// explainUnrunnable is like the Machine's method, for tasks that no switch can help.
 func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
 	workers := slices.DeleteFunc(slices.Clone(ix.list), func(w *worker) bool { return !l.fitsGroup(w) })
 	none := func(meets func(*worker) bool) bool { return !slices.ContainsFunc(workers, meets) }
@@ -250,6 +277,8 @@ func (ix *workerIndex) explainUnrunnable(l *restrictions) string {
 		return "no worker has the required resources"
 	case !l.loose && none(l.names):
 		return "no such worker is connected"
+	case l.environment != nil && !none(l.allowsApartFromPython):
+		return l.describeRejection(workers[slices.IndexFunc(workers, l.allowsApartFromPython)])
 	case none(func(w *worker) bool { return w.supportsRuntime(l.runtime) }):
 		return "no connected worker supports the runtime " + l.runtime
 	case l.isBatch() && none(func(w *worker) bool { return w.registration.RunsBatches }):
@@ -385,20 +414,25 @@ func (m *Machine) BlockedTasks() (all []BlockedTasks) {
 			Example: t.key,
 			Prefix:  t.prefix.name,
 			Needs:   l.needs(),
-			Missing: m.workers.explainUnrunnable(l),
+			Missing: m.explainUnrunnable(l),
 		})
 	}
 
 	for _, l := range m.placement.queues {
-		if len(l.resources) == 0 && (len(l.workers) == 0 || l.loose) {
+		missing := ""
+		if m.placement.awaitsSwitch(l) {
+			missing = m.explainUnrunnable(l)
+		} else if len(l.resources) == 0 && (len(l.workers) == 0 || l.loose) {
 			continue
 		}
+
 		for t := range l.queue.eachWhile {
 			all = append(all, BlockedTasks{
 				Tasks:   l.queue.length + l.backlog,
 				Example: t.key,
 				Prefix:  t.prefix.name,
 				Needs:   l.needs(),
+				Missing: missing,
 			})
 			break
 		}

@@ -36,7 +36,7 @@ type Retire struct {
 	WhileCopying bool
 
 	// Replaced indicates that the worker's nanny is about to replace it because it leaks
-	// memory. The worker stays paused, so its queued tasks are not awaited, and neither are
+	// memory or switches environments. A leaking worker stays paused, so its queued tasks are not awaited, and neither are
 	// paused peers, which probably leak too. If its results have nowhere to go, the nanny
 	// starts a successor under the same name and retires the worker again. The successor
 	// receives no tasks until the worker has left, so that it has room for the results.
@@ -44,7 +44,13 @@ type Retire struct {
 	StimulusID string
 }
 
-func (e Retire) apply(m *Machine) { m.operations.add(e.ID, e.Timeout, &retireOperation{Retire: e}) }
+func (e Retire) apply(m *Machine) {
+	r := &retireOperation{Retire: e}
+	if w := m.workers.byAddress[e.Address]; w != nil && e.Replaced && !e.Leaves {
+		r.refusal = m.resumeSwitch(w)
+	}
+	m.operations.add(e.ID, e.Timeout, r)
+}
 
 // ResumeRetired returns a successfully retired worker to service when it will not be
 // closed after all.
@@ -63,6 +69,7 @@ func (e ResumeRetired) apply(m *Machine) {
 type retireOperation struct {
 	Retire
 	worker         *worker
+	refusal        string // why it must not start
 	copied         int
 	copiedBefore   int  // value of copied when the deadline was last extended
 	incomplete     bool // more replicas are needed than the operation could request
@@ -86,6 +93,11 @@ func (r *retireOperation) start(q *operationQueue, op *operation) {
 	r.worker = q.workers.byAddress[r.Address]
 	if r.worker == nil {
 		q.finish(op, OperationResult{Status: OperationWorkerGone, Reason: "no worker with address " + r.Address})
+		return
+	}
+
+	if r.refusal != "" {
+		q.finish(op, OperationResult{Status: OperationNoRecipients, Reason: r.refusal})
 		return
 	}
 

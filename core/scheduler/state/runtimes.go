@@ -43,8 +43,11 @@ func (e StartedRuntime) apply(m *Machine) {
 
 	w.registration.Versions = e.Versions
 	w.startedPython = w.startedPython || e.Runtime == pythonRuntime
-	m.workers.updatePoolOf(w)
-	m.placement.workersChanged()
+	if e.Runtime == pythonRuntime {
+		m.placement.bind(w, m.placement.environments.get(wire.OwnEnvironment)) // unless it has reported a binding
+		w.learnPython(m.event.now)
+	}
+	m.pythonChanged(w)
 }
 
 // WithdrawRuntime reports that a worker cannot run the tasks of a runtime that it
@@ -107,6 +110,7 @@ func (ix *workerIndex) rememberRuntimes(w *worker) {
 type runtimeSupport struct {
 	problem  string // what the cluster supports instead, and the fix; empty if the runtime is not the obstacle
 	expected bool   // a worker that left, or a pool that is scaled to zero by hand, may support it
+	rejected bool   // the workers have Python, but not the version or environment that the tasks need
 }
 
 // findSupport checks the runtime of tasks that no present or upcoming worker can run. If
@@ -234,6 +238,9 @@ type UnsupportedTasks struct {
 func (p *placement) warnIfUnsupported(t *task) {
 	l := t.restrictions
 	if l.support.problem == "" || l.checkedVersion != p.workers.version || p.failsUnsatisfiable(l, false) {
+		return
+	}
+	if l.support.rejected && p.config.UnsupportedTasks != AwaitUnsupported {
 		return
 	}
 

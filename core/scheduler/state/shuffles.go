@@ -144,10 +144,12 @@ func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error
 // The list is rotated for each run so that small shuffles do not all land on the same
 // worker.
 func (ix *shuffleIndex) workersFor(l *restrictions, status string) []string {
-	var named, others []string
+	var named, others, draining []string
 	for _, w := range ix.workers.list {
 		switch {
-		case w.effectiveStatus() != status || !l.allows(w):
+		case w.effectiveStatus() != status || !l.allows(w) || w.retirement.replaced == switchCause:
+		case w.python.switching != nil || w.retirement.predecessor != nil: // a shuffle would prevent its switch
+			draining = append(draining, w.address)
 		case l.names(w):
 			named = append(named, w.address)
 		default:
@@ -157,6 +159,9 @@ func (ix *shuffleIndex) workersFor(l *restrictions, status string) []string {
 
 	if len(named) == 0 {
 		named = others
+	}
+	if len(named) == 0 {
+		named = draining
 	}
 
 	if len(named) == 0 {
@@ -195,7 +200,7 @@ func (e StartShuffle) apply(m *Machine) {
 
 	for _, a := range e.OutputWorkers {
 		w := m.workers.byAddress[a]
-		if w == nil || w.hasWithdrawn(pythonRuntime) {
+		if w == nil || w.hasWithdrawn(pythonRuntime) || !barrier.fitsPython(w) || w.retirement.replaced == switchCause {
 			return
 		}
 		s.workers[w] = true
@@ -211,7 +216,11 @@ func (e StartShuffle) apply(m *Machine) {
 	}))
 
 	for _, a := range s.workerAddresses() {
-		m.shuffles.recordWorker(s, m.workers.byAddress[a])
+		w := m.workers.byAddress[a]
+		m.shuffles.recordWorker(s, w)
+		if barrier.restrictions != nil {
+			m.placement.bind(w, barrier.restrictions.environment)
+		}
 	}
 }
 
@@ -298,7 +307,7 @@ func (p *placement) placeShuffleOutput(t *task) bool {
 
 	if best == nil {
 		for _, w := range p.workers.list {
-			if w.running() && l.allows(w) && (best == nil || w.usedSlots()*best.nthreads < best.usedSlots()*w.nthreads) {
+			if w.running() && l.allows(w) && !w.drainsPast(t) && (best == nil || w.usedSlots()*best.nthreads < best.usedSlots()*w.nthreads) {
 				best = w
 			}
 		}

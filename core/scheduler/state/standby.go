@@ -61,6 +61,9 @@ func (ix *workerIndex) needsDedicated(l *restrictions) bool {
 	if !ix.standby.active || l.runtime != pythonRuntime {
 		return false
 	}
+	if l.environment.isSent() { // their interpreter and modules are of no use if they cannot receive it
+		return ix.anyDedicated(func(w *worker) bool { return w.registration.Environments && l.selects(w) })
+	}
 	return l.isFree() || ix.anyDedicated(l.selects)
 }
 

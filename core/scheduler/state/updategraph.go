@@ -32,9 +32,18 @@ func (e UpdateGraph) apply(m *Machine) {
 	}
 
 	parent, s := m.submitter(&e)
+	programs := graphPrograms{executable: e.Program, python: c.pythonProgramUnder(parent)}
+	e = m.rejectConflicts(c, e, programs)
+
 	generation := m.nextGeneration(parent, e.FifoTimeout)
-	created := m.createTasks(e.Tasks, e.Program, generation, s)
-	m.journal.graph(record.Graph{Client: s.client, Program: e.Program, Generation: generation, Tasks: e.Tasks}, created)
+	created := m.createTasks(e.Tasks, programs, generation, s)
+	m.journal.graph(record.Graph{
+		Client:     s.client,
+		Program:    programs.executable,
+		Python:     programs.python,
+		Generation: generation,
+		Tasks:      e.Tasks,
+	}, created)
 
 	m.linkAllDependencies(created, e.Tasks)
 	m.markCycles(created)
@@ -118,8 +127,8 @@ func (m *Machine) wantKeys(c *client, keys []wire.Key, created []*task) (unfinis
 }
 
 // createTasks creates and returns the tasks that do not exist yet. Existing tasks keep
-// their definition. program is the default for tasks that do not specify one.
-func (m *Machine) createTasks(defs []wire.TaskDef, program string, generation float64, s *share) []*task {
+// their definition.
+func (m *Machine) createTasks(defs []wire.TaskDef, programs graphPrograms, generation float64, s *share) []*task {
 	created := make([]*task, 0, len(defs))
 	for i := range defs {
 		d := &defs[i]
@@ -128,11 +137,11 @@ func (m *Machine) createTasks(defs []wire.TaskDef, program string, generation fl
 			t = m.newTask(d.Key)
 		}
 		if t.hasRunSpec() || t.state != Released {
-			m.warnIfRedefined(t, d, programOf(d, program))
+			m.warnIfRedefined(t, d, programs.of(d))
 			continue
 		}
 
-		m.defineTask(t, d, program, generation, s)
+		m.defineTask(t, d, programs, generation, s)
 		t.set(flagNewInGraph)
 		created = append(created, t)
 	}
@@ -141,11 +150,11 @@ func (m *Machine) createTasks(defs []wire.TaskDef, program string, generation fl
 }
 
 // defineTask copies a definition into t, except for the dependencies.
-func (m *Machine) defineTask(t *task, d *wire.TaskDef, program string, generation float64, s *share) {
+func (m *Machine) defineTask(t *task, d *wire.TaskDef, programs graphPrograms, generation float64, s *share) {
 	t.set(flagRunSpec)
 	t.setLane(&s.lanes[mainLane])
 	t.runSpec = d.RunSpec
-	t.restrictions = m.placement.restrictionsOf(d, programOf(d, program))
+	t.restrictions = m.placement.restrictionsOf(d, programs.of(d))
 	t.restrictions.tasks++
 
 	t.priority = [3]float64{-d.Priority, generation, float64(d.Order)}
@@ -167,16 +176,34 @@ func (m *Machine) defineTask(t *task, d *wire.TaskDef, program string, generatio
 	}
 }
 
-// programOf returns the program that defines a task's function, given the program of its
-// graph. Only Go tasks have one; workers supply everything that other runtimes need.
-func programOf(d *wire.TaskDef, graphProgram string) string {
-	if strings.HasPrefix(graphProgram, batchProgram) {
-		return graphProgram
+// graphPrograms holds the programs that define the functions of a graph.
+type graphPrograms struct {
+	executable string // default for Go tasks, or the mark of a batch
+	python     string // a wire.PythonProgram
+}
+
+// of returns a task's program. Workers supply everything that runtimes other than Go and Python need.
+func (g graphPrograms) of(d *wire.TaskDef) string {
+	switch {
+	case strings.HasPrefix(g.executable, batchProgram):
+		return g.executable
+	case d.Runtime == runtimes.Go:
+		return cmp.Or(d.Program, g.executable)
+	case isPythonTask(d):
+		return g.python
 	}
-	if d.Runtime != runtimes.Go {
-		return ""
+	return ""
+}
+
+func isPythonTask(d *wire.TaskDef) bool { return d.Runtime == "" || d.Runtime == pythonRuntime }
+
+// pythonProgramUnder returns the program of the Python tasks that c submits from parent, which may be nil.
+func (c *client) pythonProgramUnder(parent *task) string {
+	// Dask's client does not know that the task that created it runs in a sent environment.
+	if parent != nil && c.python.Environment == "" && parent.restrictions.environment.isSent() {
+		return parent.restrictions.program
 	}
-	return cmp.Or(d.Program, graphProgram)
+	return c.pythonProgram
 }
 
 // linkDependencies links a new task to its dependencies. A task with an unknown dependency
@@ -221,7 +248,8 @@ func (m *Machine) warnIfRedefined(t *task, d *wire.TaskDef, program string) {
 		return
 	}
 
-	if t.restrictions != nil && t.restrictions.program != program {
+	l := t.restrictions
+	if l != nil && l.program != program && (l.environment == nil || !isPythonTask(d)) { // Python versions share results
 		m.output.Warnings = append(m.output.Warnings, fmt.Sprintf(
 			"key %s was resubmitted by a different program or build; keeping the first definition: release its futures first, "+
 				"or let gdask generate the key", t.key))

@@ -81,6 +81,8 @@ type worker struct {
 	inPool           bool // it is or was a member of a pool
 	interruptedRun   bool // see BatchShutdown
 
+	python workerPython
+
 	availability availability
 	neighbors    queueRange // claimed range of related queued tasks
 	runOrder     runOrder
@@ -159,7 +161,7 @@ type retirementStatus struct {
 	operations   int    // number of running retire operations for this worker
 	statusBefore string // restored if the retirement does not succeed
 
-	// A worker that leaks memory is replaced by a new process; see Retire.Replaced.
+	// A worker that leaks memory or switches environments is replaced by a new process; see Retire.Replaced.
 	replaced    string  // why the worker is being replaced; empty if it is not
 	sharesName  bool    // its name may be indexed under another worker, or not at all
 	successor   *worker // new process that takes over its results
@@ -246,6 +248,9 @@ func (s *shared) newWorker(e AddWorker) *worker {
 	}
 
 	e.NThreads = max(e.NThreads, 1)
+	if !e.Environments {
+		e.Binding = wire.OwnEnvironment
+	}
 
 	w := &worker{
 		registration:  e,
@@ -262,6 +267,8 @@ func (s *shared) newWorker(e AddWorker) *worker {
 	w.registration.Running = nil
 	w.history = &history.Worker{Name: e.Name, Address: e.Address, Threads: e.NThreads}
 	w.startedPython = wire.PackageVersions(e.Versions)["distributed"] != ""
+	w.learnPython(s.event.now)
+	w.python.lastUsed = s.event.now
 	_, w.hostPort, _ = strings.Cut(e.Address, "://")
 
 	w.secondsLeft = math.Inf(1)

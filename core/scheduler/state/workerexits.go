@@ -55,7 +55,9 @@ func (m *Machine) recordWorkerExit(w *worker, expected bool, reason string) {
 		m.finishReplacement(w)
 	}
 
-	if cause := w.retirement.replaced; cause != "" && expected && !w.death.IsHostFailure() {
+	if w.retirement.replaced == switchCause && expected {
+		w.death.Disconnected = switchCause
+	} else if cause := w.retirement.replaced; cause != "" && expected && !w.death.IsHostFailure() {
 		w.death.Reported = true
 		w.death.Reason = failure.Replaced
 		w.death.Cause = cause

@@ -20,6 +20,7 @@ type Record interface{ apply(s *State) }
 type Graph struct {
 	Client     string  // the program that the tasks belong to
 	Program    string  // default for Go tasks that name no program
+	Python     string  // the wire.PythonProgram of Python tasks
 	Generation float64 // earlier graphs have lower values and run first
 
 	// Tasks may hold run specs by reference. A task whose run spec cannot be encoded is

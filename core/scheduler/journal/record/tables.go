@@ -20,6 +20,18 @@ type Client struct {
 	Resumes    bool    `msgpack:"resumes,omitempty"` // it numbers its messages
 	Received   int64   `msgpack:"received,omitempty"`
 	Scheduler  string  `msgpack:"scheduler,omitempty"` // address of the last scheduler that it reached
+
+	Python string `msgpack:"python,omitempty"` // the wire.PythonProgram of its Python tasks
+}
+
+// KeyConflicts holds the keys that clients have futures for but could not submit, by client ID and key.
+var KeyConflicts = newTable[KeyConflict]("key-conflict")
+
+// KeyConflict is a key that was rejected because another environment held it, or a key that it depends on.
+type KeyConflict struct {
+	Client string   `msgpack:"client"`
+	Key    wire.Key `msgpack:"key"`
+	Origin wire.Key `msgpack:"origin"` // the key that was held
 }
 
 // Weights holds the weights of the programs that have tasks, by client ID. They outlast the
@@ -38,6 +50,11 @@ type Worker struct {
 
 	// Python is set if the worker's class exists to run Python tasks.
 	Python bool `msgpack:"python,omitempty"`
+
+	// Switching is the Python environment that the worker was asked to switch to, if any. FormerNames
+	// holds the addresses of the workers that it replaced in such switches.
+	Switching   string   `msgpack:"switching,omitempty"`
+	FormerNames []string `msgpack:"former_names,omitempty"`
 }
 
 // Platforms holds the platforms that programs were built for, by program ID.

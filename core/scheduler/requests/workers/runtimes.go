@@ -33,7 +33,7 @@ func listRuntimes(l *loop.Loop) any {
 }
 
 // workerRuntime handles a worker's report that it started a runtime after registering, or
-// failed to. A report from a disconnected worker succeeds too, since that worker's next
+// failed to, or of its binding. A report from a disconnected worker succeeds too, since that worker's next
 // registration carries the outcome.
 func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 	address, runtime := c.Text("address"), c.Text("runtime")
@@ -47,11 +47,21 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 	var started request.Target
 	var withheld []*uploads.Upload // set if the worker has just started Python
 	err := c.Change(func(l *loop.Loop) {
+		if c.Has("binding") {
+			l.Apply(state.ReportBinding{
+				Worker:        address,
+				Binding:       c.Text("binding"),
+				Refused:       c.Text("refused"),
+				Refusal:       c.Text("reason"),
+				SwitchFailure: c.Text("switch_failed"),
+			})
+		}
+
 		switch worker := l.Session().Worker(address); {
 		case worker == nil:
 		case c.Has("error"):
 			l.Session().WithdrawRuntime(worker, runtime, cmp.Or(c.Text("error"), "no reason given"))
-		default:
+		case c.Has("versions") || !c.Has("binding"):
 			before := worker.StartedPython()
 			invalid = l.StartedRuntime(worker, runtime, versions, extra)
 			if !before && worker.StartedPython() {

@@ -1,0 +1,429 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// A worker's Python process serves one environment, its binding: the worker's own, or one that a
+// client sent. An unbound worker suits any environment, and its first Python task binds it. The
+// worker has the last word, and returns the tasks that do not suit it; see ReportBinding. To serve
+// another environment, it must be replaced; see switches.go.
+
+// environmentIndex holds the environments that are in use, and the switches between them.
+type environmentIndex struct {
+	byID     map[string]*environment
+	requests map[int64]*restrictions // see RequestEnvironment
+	switches []*environmentSwitch
+	changed  bool // reviewEnvironments must run at the end of the event
+}
+
+// environment is a set of code and packages in which Python tasks run.
+type environment struct {
+	id       string            // an ID, or wire.OwnEnvironment
+	users    int               // number of restrictions and requests
+	refusals map[string]string // why workers cannot use it, by seat; kept while it has users
+	evicted  bool              // it has lost a worker to a switch
+	waiting  time.Time         // since when some of its tasks have had no worker; zero if all have one
+	warned   time.Time         // when its clients were last told why
+}
+
+func (e *environment) isSent() bool { return e != nil && e.id != wire.OwnEnvironment }
+
+// workerPython is what the scheduler knows about a worker's Python, besides AddWorker.Binding.
+type workerPython struct {
+	ownVersion string    // of the worker's own Python; empty if unknown
+	boundAt    time.Time // when its binding became usable
+	lastUsed   time.Time // when a Python task or request last left it
+	switching  *environmentSwitch
+	askedFor   string // binding of a requested switch that the worker may still make, even if it has timed out
+	switchHistory
+}
+
+// get returns the environment with an ID, creating it if necessary.
+func (ix *environmentIndex) get(id string) *environment {
+	e := ix.byID[id]
+	if e == nil {
+		e = &environment{id: strings.Clone(id)}
+		ix.byID[e.id] = e
+	}
+	return e
+}
+
+// anySent reports whether a client's environment is in use.
+func (ix *environmentIndex) anySent() bool {
+	return len(ix.byID) > 1 || (len(ix.byID) == 1 && ix.byID[wire.OwnEnvironment] == nil)
+}
+
+// use makes l, the restrictions of Python tasks, a user of its program's environment.
+func (ix *environmentIndex) use(l *restrictions) {
+	python, _ := wire.ParsePythonProgram(l.program)
+	l.pythonVersion = python.Version
+	l.environment = ix.get(python.Binding())
+	l.environment.users++
+}
+
+// release undoes environmentIndex.use. e may be nil.
+func (e *environment) release() {
+	if e == nil {
+		return
+	}
+
+	e.users--
+	if e.users == 0 {
+		e.refusals = nil
+	}
+}
+
+// sentID returns the ID of the environment that the tasks' client sent, or "".
+func (l *restrictions) sentID() string {
+	if l.environment.isSent() {
+		return l.environment.id
+	}
+	return ""
+}
+
+// seat identifies a worker together with its successors.
+func (w *worker) seat() string { return cmp.Or(w.registration.Nanny, w.address) }
+
+// fitsPython reports whether w's Python process can run the tasks without a switch.
+func (l *restrictions) fitsPython(w *worker) bool {
+	if l.environment == nil {
+		return true
+	}
+
+	binding := w.registration.Binding
+	return (binding == l.environment.id || binding == "") && !l.rulesOut(w)
+}
+
+// rulesOut reports whether w cannot run the Python tasks whatever it is bound to.
+func (l *restrictions) rulesOut(w *worker) bool {
+	e := l.environment
+	if len(e.refusals) > 0 && e.refusals[w.seat()] != "" {
+		return true
+	}
+	if e.isSent() { // it may bring an interpreter, so only the worker can judge the version
+		return !w.registration.Environments
+	}
+	return w.python.ownVersion != l.pythonVersion && w.python.ownVersion != "" && l.pythonVersion != ""
+}
+
+// allowsApartFromPython is like allows for Python tasks, but ignores everything that fitsPython checks.
+func (l *restrictions) allowsApartFromPython(w *worker) bool {
+	offersPython := w.supportsRuntime(pythonRuntime) || (l.environment.isSent() && w.hasWithdrawn(pythonRuntime))
+	return offersPython && l.seconds <= w.secondsLeft && l.selects(w) && !l.skipsStandby(w)
+}
+
+// allowsAfterSwitch reports whether w's successor could run the tasks.
+func (l *restrictions) allowsAfterSwitch(w *worker) bool {
+	if l.environment == nil {
+		return l.allows(w)
+	}
+	return l.allowsApartFromPython(w) && !l.rulesOut(w)
+}
+
+// bind binds an unbound worker. Other environments lose it, which is handled at the end of the event.
+func (p *placement) bind(w *worker, e *environment) {
+	if e == nil || w.registration.Binding != "" {
+		return
+	}
+
+	w.registration.Binding = e.id
+	w.python.boundAt = p.event.now
+	w.python.lastUsed = p.event.now
+	p.workers.version++
+	p.environments.changed = p.environments.changed || p.environments.anySent()
+}
+
+// learnPython records the version of a Python process that has started.
+func (w *worker) learnPython(now time.Time) {
+	w.python.boundAt = now // a download must not use up its turn
+	if w.registration.Binding == wire.OwnEnvironment && w.startedPython {
+		w.python.ownVersion = PythonVersion(w.registration.Versions)
+	}
+}
+
+// PythonVersion returns the major and minor Python version in a peer's versions field, or "".
+func PythonVersion(versions wire.Opaque) string {
+	parts := strings.SplitN(wire.PackageVersions(versions)["python"], ".", 3)
+	if len(parts) < 2 {
+		return ""
+	}
+	return parts[0] + "." + parts[1]
+}
+
+// refuse records that w and its successors cannot use an environment. id may be empty.
+func (ix *environmentIndex) refuse(w *worker, id, reason string) {
+	if id == "" {
+		return
+	}
+
+	e := ix.get(id)
+	if e.refusals == nil {
+		e.refusals = map[string]string{}
+	}
+	e.refusals[w.seat()] = cmp.Or(reason, "no reason given")
+}
+
+// ReportBinding corrects the machine's idea of a worker's binding. The worker's tasks that no
+// longer suit it are placed again, and none is blamed.
+type ReportBinding struct {
+	Worker, Binding  string
+	Refused, Refusal string // an environment that the worker cannot use, and why
+	SwitchFailure    string // why the worker has not been replaced as it was asked to
+}
+
+func (e ReportBinding) apply(m *Machine) {
+	w := m.workers.byAddress[e.Worker]
+	if w == nil || !w.registration.Environments {
+		return
+	}
+
+	m.placement.environments.refuse(w, e.Refused, e.Refusal)
+	if e.Binding != w.registration.Binding {
+		w.registration.Binding = ""
+		if e.Binding != "" {
+			m.placement.bind(w, m.placement.environments.get(e.Binding))
+		}
+	}
+
+	if s := w.python.switching; s != nil && s.to.id == e.Refused {
+		s.refused = true
+	}
+	if e.SwitchFailure != "" {
+		m.failSwitch(w, e.SwitchFailure)
+		w.python.askedFor = ""
+		m.recordWorker(w)
+	}
+	m.pythonChanged(w)
+}
+
+// pythonChanged takes from w the tasks and shuffles that its Python process cannot run.
+func (m *Machine) pythonChanged(w *worker) {
+	for _, t := range w.processing {
+		if t.restrictions.fitsPython(w) {
+			m.placement.bind(w, t.restrictions.environment) // a report can be older than an assignment
+		} else {
+			m.transitions.recommend(t, Released)
+		}
+	}
+
+	for _, s := range m.shuffles.active {
+		if s.workers[w] && !s.barrier.fitsPython(w) {
+			m.shuffles.restartAllOf(w, "has another Python environment")
+			break
+		}
+	}
+
+	m.workers.updatePoolOf(w)
+	m.placement.workersChanged()
+	m.placement.environments.changed = true
+}
+
+func (t *task) fitsPython(w *worker) bool {
+	return t.restrictions == nil || t.restrictions.fitsPython(w)
+}
+
+// mayGetWorker reports whether some worker could run the tasks after a switch.
+func (p *placement) mayGetWorker(l *restrictions) bool {
+	if !p.environments.anySent() {
+		return false
+	}
+
+	return slices.ContainsFunc(p.environments.switches, func(s *environmentSwitch) bool {
+		return s.requested() && l.allowsAfterSwitch(s.worker)
+	}) || slices.ContainsFunc(p.workers.list, func(w *worker) bool {
+		return !l.allows(w) && l.allowsAfterSwitch(w)
+	})
+}
+
+// findRejection explains why the workers that meet the other restrictions of some Python tasks
+// cannot run them. It returns "" if there are no such workers, or if a pool's may be about to join.
+func (p *placement) findRejection(l *restrictions) string {
+	if l.environment == nil {
+		return ""
+	}
+
+	var reasons []string
+	for _, w := range p.workers.list {
+		if l.allowsApartFromPython(w) && l.rulesOut(w) {
+			reasons = append(reasons, l.describeRejection(w))
+		}
+	}
+
+	starting := slices.ContainsFunc(p.workers.pools, func(pool *workerPool) bool {
+		return l.selects(pool.next) && len(pool.members) < len(pool.Workers)
+	})
+	if len(reasons) == 0 || (starting && p.event.now.Sub(p.workers.lastJoin) < rejoinTimeout) {
+		return ""
+	}
+
+	if len(reasons) > 1 {
+		return fmt.Sprintf("none of the %d eligible workers can; for example, %s", len(reasons), reasons[0])
+	}
+	return reasons[0]
+}
+
+// describeRejection explains the result of rulesOut, and names the fix.
+func (l *restrictions) describeRejection(w *worker) string {
+	name := w.registration.Name
+	switch refusal := l.environment.refusals[w.seat()]; {
+	case refusal != "":
+		return fmt.Sprintf("worker %s cannot use %s: %s", name, DescribeEnvironment(l.environment.id), refusal)
+	case !l.environment.isSent():
+		return fmt.Sprintf(`this program runs Python %s, but worker %s runs Python %s and cannot run its functions; `+
+			`use the same version on both, or send this program's Python with gdask.Client(..., send="environment")`,
+			l.pythonVersion, name, w.python.ownVersion)
+	case w.isDaskWorker():
+		return fmt.Sprintf("worker %s is a Dask worker, which cannot receive a client's code or packages; "+
+			"start workers with `gdask worker`, or connect without send", name)
+	}
+	return fmt.Sprintf("worker %s is of an earlier release, which cannot receive a client's code or packages; "+
+		"upgrade it or rebuild its plugin with the current SDK, or connect without send", name)
+}
+
+// DescribeEnvironment names a binding for a user.
+func DescribeEnvironment(id string) string {
+	if id == wire.OwnEnvironment {
+		return "the workers' own environment"
+	}
+	return fmt.Sprintf("environment %.12s", id)
+}
+
+// RequestEnvironment asks for workers on which a request, such as Client.run, can use a Python
+// program. It binds the unbound ones. Until FinishEnvironmentRequest, the workers with that binding
+// keep it, and one is switched to it if there is none.
+type RequestEnvironment struct {
+	ID      int64 // chosen by the caller
+	Program wire.PythonProgram
+	Workers []string // addresses, names or hosts; empty selects all
+}
+
+func (e RequestEnvironment) apply(m *Machine) {
+	p := &m.placement
+	FinishEnvironmentRequest{ID: e.ID}.apply(m)
+
+	l := &restrictions{id: fmt.Sprint("request ", e.ID), runtime: pythonRuntime, program: e.Program.String(), workers: e.Workers}
+	l.setNeeds(nil)
+	p.environments.use(l)
+	l.needsDedicated = len(e.Workers) == 0 && p.workers.needsDedicated(l)
+	p.environments.requests[e.ID] = l
+
+	for _, w := range p.workers.list {
+		if l.allows(w) {
+			p.bind(w, l.environment)
+		}
+	}
+	p.environments.changed = true
+}
+
+// FinishEnvironmentRequest undoes the RequestEnvironment with the same ID.
+type FinishEnvironmentRequest struct{ ID int64 }
+
+func (e FinishEnvironmentRequest) apply(m *Machine) {
+	ix := &m.placement.environments
+	l := ix.requests[e.ID]
+	if l == nil {
+		return
+	}
+
+	for _, w := range m.workers.list {
+		if l.allows(w) {
+			w.python.lastUsed = m.event.now
+		}
+	}
+
+	delete(ix.requests, e.ID)
+	l.environment.release()
+	ix.changed = true
+}
+
+// EnvironmentRequest returns the addresses of the workers that can serve a RequestEnvironment now.
+// If there are none, reason says why, and final whether waiting is pointless.
+func (m *Machine) EnvironmentRequest(id int64) (workers []string, reason string, final bool) {
+	p := &m.placement
+	l := p.environments.requests[id]
+	if l == nil {
+		return nil, "the request has finished", true
+	}
+
+	for _, w := range p.workers.list {
+		if l.allows(w) && w.retirement.replaced == "" && w.retirement.predecessor == nil {
+			workers = append(workers, w.address)
+		}
+	}
+
+	switch {
+	case len(workers) > 0:
+		return workers, "", false
+	case p.mayGetWorker(l):
+		obstacle, reason := m.explainWait(l)
+		return nil, reason, obstacle == WaitNoNanny
+	}
+	return nil, cmp.Or(p.findRejection(l), "no eligible worker is connected"), true
+}
+
+// Binding returns a worker's AddWorker.Binding and WorkerInfo.SwitchingTo.
+func (m *Machine) Binding(address string) (binding, switchingTo string) {
+	w := m.workers.byAddress[address]
+	if w == nil {
+		return "", ""
+	}
+	return w.registration.Binding, w.switchingTo()
+}
+
+func (w *worker) switchingTo() string {
+	if s := w.python.switching; s != nil {
+		return s.to.id
+	}
+	return ""
+}
+
+// forgetEnvironments drops the environments that no task, request, worker or client uses.
+func (m *Machine) forgetEnvironments() {
+	ix := &m.placement.environments
+	for id, e := range ix.byID {
+		isUsed := e.users > 0 || m.hasClients(id) ||
+			slices.ContainsFunc(m.workers.list, func(w *worker) bool { return w.registration.Binding == id }) ||
+			slices.ContainsFunc(ix.switches, func(s *environmentSwitch) bool { return s.to == e || s.from == id })
+		if !isUsed {
+			delete(ix.byID, id)
+		}
+	}
+}
+
+// hasClients reports whether a program that uses an environment is connected. The clients of tasks
+// do not count, since they last as long as their worker.
+func (m *Machine) hasClients(id string) bool {
+	for _, c := range m.clients.byID {
+		if c.pythonProgram != "" && c.python.Binding() == id && !strings.HasPrefix(c.id, "Client-worker-") {
+			return true
+		}
+	}
+	return false
+}
+
+// check verifies that Python tasks run only where they may, and that workers and switches agree.
+func (ix *environmentIndex) check(m *Machine, report reportFunc) {
+	for _, w := range m.workers.list {
+		for _, t := range w.processing {
+			if l := t.restrictions; l.environment != nil && (!l.fitsPython(w) || w.registration.Binding == "") {
+				report("assigned to "+w.address+", which is not bound to its environment", t.key)
+			}
+		}
+		if s := w.python.switching; s != nil && (s.worker != w || !slices.Contains(ix.switches, s)) {
+			report("stale switch of "+w.address, "")
+		}
+	}
+
+	for _, l := range m.placement.restrictions {
+		if e := l.environment; e != nil && (e.users <= 0 || ix.byID[e.id] != e) {
+			report("the environment of restrictions "+l.id+" was forgotten", "")
+		}
+	}
+}

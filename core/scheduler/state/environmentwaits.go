@@ -1,0 +1,195 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Values of EnvironmentWait.Obstacle, from the mildest to the most lasting.
+const (
+	WaitSwitching    = "switching"
+	WaitTurn         = "turn"
+	WaitShuffle      = "shuffle"
+	WaitFailedSwitch = "failed-switch"
+	WaitActors       = "actors"
+	WaitNoNanny      = "no-nanny"
+)
+
+var obstacles = []string{WaitSwitching, WaitTurn, WaitShuffle, WaitFailedSwitch, WaitActors, WaitNoNanny}
+
+// Clients are warned when an obstacle has lasted for blockedWarningTime, or a turn for turnWarningTime.
+const blockedWarningTime, turnWarningTime = 5 * time.Second, 4 * minTurn
+
+// EnvironmentWait describes the ready tasks of an environment that wait for a worker to switch to it.
+type EnvironmentWait struct {
+	Environment string // an ID, or wire.OwnEnvironment
+	Tasks       int
+	Clients     []string // IDs of the environment's clients that have unfinished tasks
+	Since       time.Time
+	Obstacle    string // such as WaitActors
+	Reason      string // for a user, with the fix
+}
+
+// EnvironmentWaits returns the environments whose tasks wait for a switch, ordered by ID.
+func (m *Machine) EnvironmentWaits() (waits []EnvironmentWait) {
+	p := &m.placement
+	if !p.environments.anySent() {
+		return nil
+	}
+
+	byID := map[string]*EnvironmentWait{}
+	for _, id := range slices.Sorted(maps.Keys(p.restrictions)) {
+		l := p.restrictions[id]
+		if l.queue.length+l.unrunnable == 0 || !p.awaitsSwitch(l) {
+			continue
+		}
+
+		e := l.environment
+		if byID[e.id] == nil {
+			wait := &EnvironmentWait{Environment: e.id, Clients: m.busyClients(e.id), Since: cmp.Or(e.waiting, m.event.now)}
+			wait.Obstacle, wait.Reason = m.explainWait(l)
+			byID[e.id] = wait
+		}
+		byID[e.id].Tasks += l.queue.length + l.unrunnable
+	}
+
+	for _, id := range slices.Sorted(maps.Keys(byID)) {
+		waits = append(waits, *byID[id])
+	}
+	return waits
+}
+
+// awaitsSwitch reports whether Python tasks have no worker, but could get one through a switch.
+func (p *placement) awaitsSwitch(l *restrictions) bool {
+	if l.environment == nil || !p.environments.anySent() {
+		return false
+	}
+	now, _ := p.placeable(l)
+	return !now && l.mayGetWorker
+}
+
+func (m *Machine) busyClients(environment string) (ids []string) {
+	for id, c := range m.clients.byID {
+		s := m.placement.shares.byClient[id]
+		if s != nil && c.pythonProgram != "" && c.python.Binding() == environment &&
+			s.lanes[tinyLane].unfinished+s.lanes[smallLane].unfinished+s.lanes[mainLane].unfinished > 0 {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// explainWait returns the mildest obstacle among the workers that could switch for l, and describes it.
+func (m *Machine) explainWait(l *restrictions) (obstacle, reason string) {
+	wanted := DescribeEnvironment(l.environment.id)
+	for _, s := range m.placement.environments.switches {
+		if s.to != l.environment || !l.allowsAfterSwitch(s.worker) {
+			continue
+		}
+		if s.requested() {
+			return WaitSwitching, fmt.Sprintf("worker %s is switching to %s", s.worker.registration.Name, wanted)
+		}
+		return WaitSwitching, fmt.Sprintf("worker %s will switch to %s once its running tasks have finished",
+			s.worker.registration.Name, wanted)
+	}
+
+	var example *worker
+	for _, w := range m.workers.list {
+		if l.allows(w) || !l.allowsAfterSwitch(w) {
+			continue
+		}
+
+		found := cmp.Or(m.obstacleTo(w), WaitTurn)
+		if example == nil || slices.Index(obstacles, found) < slices.Index(obstacles, obstacle) {
+			example = w
+			obstacle = found
+		}
+	}
+
+	if example == nil { // the only candidate is being switched to a third environment
+		return WaitTurn, "the workers serve other environments, and " + wanted + " is waiting for its turn; add workers to run both at once"
+	}
+	return obstacle, fmt.Sprintf("no worker serves %s, and worker %s %s", wanted, example.registration.Name, example.describeObstacle(obstacle))
+}
+
+func (w *worker) describeObstacle(obstacle string) string {
+	switch obstacle {
+	case WaitShuffle:
+		return "cannot switch to it until another program's shuffle has finished; wait, or add workers"
+	case WaitFailedSwitch:
+		return "failed to switch to it and will try again: " + strings.TrimSpace(w.python.failure)
+	case WaitActors:
+		return "cannot switch to it while it hosts actors; release them, or add workers"
+	case WaitNoNanny:
+		return "cannot switch to it because it has no nanny; restart it, add workers, or use a worker class that runs in its own process"
+	}
+	return fmt.Sprintf("keeps another one for at least %v while it is in use; add workers to run both at once", minTurn)
+}
+
+// checkEnvironments runs on each tick.
+func (m *Machine) checkEnvironments() {
+	ix := &m.placement.environments
+	if !ix.anySent() {
+		return
+	}
+
+	m.expireSwitches()
+	m.forgetEnvironments()
+	ix.changed = true
+
+	now := m.event.now
+	waits := m.EnvironmentWaits()
+	for id, e := range ix.byID {
+		isWaiting := slices.ContainsFunc(waits, func(w EnvironmentWait) bool { return w.Environment == id })
+		e.waiting = since(isWaiting, e.waiting, now)
+	}
+
+	for _, wait := range waits {
+		limit := blockedWarningTime
+		if wait.Obstacle == WaitTurn || wait.Obstacle == WaitSwitching {
+			limit = turnWarningTime
+		}
+
+		if e := ix.byID[wait.Environment]; now.Sub(wait.Since) >= limit && now.Sub(e.warned) >= blockedWarningTime {
+			e.warned = now
+			m.output.EnvironmentWaits = append(m.output.EnvironmentWaits, wait)
+		}
+	}
+}
+
+// countEnvironments returns the number of workers needed so that no environment has to take turns:
+// one for each that has ready tasks among groups, or that keeps one of the workers from switching.
+func (s *scaling) countEnvironments(workers []*worker, waiting func(*restrictions) bool) int {
+	if !s.placement.environments.anySent() {
+		return 0
+	}
+
+	busy := map[string]bool{}
+	for _, l := range s.placement.restrictions {
+		if l.environment != nil && l.queue.length+l.unrunnable > 0 && !l.support.rejected && waiting(l) {
+			busy[l.environment.id] = true
+		}
+	}
+
+	stuck := map[string]bool{}
+	for _, w := range workers {
+		binding := w.registration.Binding
+		switch {
+		case binding == "":
+		case len(w.processing) > 0:
+			busy[binding] = true
+		case w.actors > 0 || w.registration.Nanny == "":
+			stuck[binding] = true
+		}
+	}
+
+	if len(busy) > 0 {
+		maps.Copy(busy, stuck)
+	}
+	return len(busy)
+}

@@ -1,0 +1,286 @@
+package state
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/gdask/gdask/sdk/helper/retry"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+// A switch gives a worker's place to a successor with another binding. The worker first drains: it
+// finishes its started tasks and gets no others. Then it is asked to have its nanny replace it,
+// which moves its results as for a memory leak. switchplan.go decides which workers switch.
+
+const (
+	// minDrainTime is how long a worker's first drain may take. Its tasks may be waiting for others
+	// that it no longer accepts, so it then works for as long again. Each further drain may take
+	// twice as long.
+	minDrainTime = 10 * time.Second
+
+	// switchTimeout is how long a requested switch may take, apart from moving results.
+	switchTimeout = 2 * time.Minute
+
+	// maxFormerNames limits the addresses of its predecessors that a worker answers to.
+	maxFormerNames = 4096
+)
+
+// switchBackoff spaces the attempts to switch a worker that has failed to.
+var switchBackoff = retry.Policy{Initial: 5 * time.Second, Max: 5 * time.Minute}
+
+// environmentSwitch is a switch in progress. Once requested, it outlasts its worker until the successor joins.
+type environmentSwitch struct {
+	worker      *worker
+	from        string
+	to          *environment
+	since       time.Time
+	deadline    time.Time
+	wasSent     bool
+	refused     bool // the environment is at fault, not the worker
+	takesNested bool // no other worker would run the tasks that the worker's tasks submit
+}
+
+func (s *environmentSwitch) requested() bool { return s != nil && s.wasSent }
+
+// switchHistory records the switches of a worker and its predecessors.
+type switchHistory struct {
+	formerNames map[string]bool // addresses of its predecessors, by which tasks may name it
+
+	slowDrains int       // drains that took too long
+	nextDrain  time.Time // until then, it switches only if it has no tasks
+
+	failures    int
+	failure     string    // why the last switch failed
+	nextAttempt time.Time // after that failure
+	heldResults bool      // it had results then, which are the usual cause
+}
+
+// drainsPast reports whether w must not get t because it is draining.
+func (w *worker) drainsPast(t *task) bool {
+	s := w.python.switching
+	if s == nil {
+		return false
+	}
+
+	isNested := t.priority[1] < 0 // see nextGeneration
+	return !isNested || len(w.processing) == 0 || (!s.takesNested && t.restrictions.isFree())
+}
+
+// beginDrain starts to switch w to an environment.
+func (m *Machine) beginDrain(w *worker, to *environment) {
+	limit := max(minDrainTime<<min(w.python.slowDrains, 20), 2*m.placement.longestTask(w))
+	s := &environmentSwitch{worker: w, from: w.registration.Binding, to: to, since: m.event.now, deadline: m.event.now.Add(limit)}
+
+	w.python.switching = s
+	m.placement.environments.switches = append(m.placement.environments.switches, s)
+	m.stealing.recall(w)
+}
+
+// longestTask returns the expected duration of w's longest task that has not seceded.
+func (p *placement) longestTask(w *worker) time.Duration {
+	longest := 0.0
+	for _, t := range w.processing {
+		if !t.is(flagSeceded) {
+			longest = max(longest, p.estimateSeconds(t))
+		}
+	}
+	return seconds(min(longest, maxSeconds))
+}
+
+// continueDrain requests the switch once its worker has nothing left to do.
+func (m *Machine) continueDrain(s *environmentSwitch) {
+	w := s.worker
+	s.takesNested = !slices.ContainsFunc(m.workers.list, func(o *worker) bool {
+		return o.running() && o.python.switching == nil && o.registration.Binding == s.from
+	})
+
+	if len(w.processing) > 0 || m.placement.servesRequest(w) {
+		return
+	}
+
+	s.wasSent = true
+	s.deadline = m.event.now.Add(switchTimeout)
+	if from := m.placement.environments.byID[s.from]; from != nil {
+		from.evicted = true
+	}
+
+	w.python.askedFor = s.to.id
+	m.recordWorker(w)
+	m.operations.beginReplacement(w)
+	m.output.sendToWorker(w, &wire.SwitchEnvironment{Binding: s.to.id})
+}
+
+// resumeSwitch handles a worker that goes ahead with a switch after the machine, or its predecessor,
+// has given up on it. It returns why the worker must stay, or "".
+func (m *Machine) resumeSwitch(w *worker) (refusal string) {
+	if w.python.askedFor == "" || w.python.switching.requested() {
+		return ""
+	}
+	if w.actors > 0 || m.shuffles.includes(w) {
+		return "it has received actors or a shuffle since it was asked to switch"
+	}
+
+	ix := &m.placement.environments
+	if s := w.python.switching; s != nil {
+		ix.endSwitch(s)
+	}
+
+	w.python.switching = &environmentSwitch{
+		worker:   w,
+		from:     w.registration.Binding,
+		to:       ix.get(w.python.askedFor),
+		deadline: m.event.now.Add(switchTimeout),
+		wasSent:  true,
+	}
+	ix.switches = append(ix.switches, w.python.switching)
+	return ""
+}
+
+// servesRequest reports whether a RequestEnvironment may be using w's Python process.
+func (p *placement) servesRequest(w *worker) bool {
+	for _, l := range p.environments.requests {
+		if l.allows(w) {
+			return true
+		}
+	}
+	return false
+}
+
+// endSwitch forgets a switch, whether or not it has succeeded.
+func (ix *environmentIndex) endSwitch(s *environmentSwitch) {
+	s.worker.python.switching = nil
+	ix.switches = slices.DeleteFunc(ix.switches, func(o *environmentSwitch) bool { return o == s })
+	ix.changed = true
+}
+
+// failSwitch returns w to service, and leaves it alone for a while.
+func (m *Machine) failSwitch(w *worker, reason string) {
+	s := w.python.switching
+	if s != nil {
+		m.placement.environments.endSwitch(s)
+	}
+	if s.requested() && m.workers.byAddress[w.address] == w {
+		CancelReplacement{Address: w.address}.apply(m)
+	}
+	if s != nil && s.refused {
+		return
+	}
+
+	h := &w.python.switchHistory
+	h.failures++
+	h.failure = reason
+	h.nextAttempt = m.event.now.Add(switchBackoff.Delay(h.failures))
+	h.heldResults = len(w.hasWhat) > 0
+
+	m.output.Warnings = append(m.output.Warnings,
+		fmt.Sprintf("worker %s could not switch to another Python environment: %s", w.registration.Name, reason))
+}
+
+// backsOff reports whether w has failed to switch too recently to try again.
+func (w *worker) backsOff(now time.Time) bool {
+	h := &w.python.switchHistory
+	return now.Before(h.nextAttempt) && (!h.heldResults || len(w.hasWhat) > 0)
+}
+
+// expireSwitches gives up on the drains and switches that have taken too long.
+func (m *Machine) expireSwitches() {
+	now := m.event.now
+	for _, s := range slices.Clone(m.placement.environments.switches) {
+		w := s.worker
+		switch {
+		case s.requested() && w.retirement.operations > 0: // moving results has its own timeout
+			s.deadline = now.Add(switchTimeout)
+		case now.Before(s.deadline):
+		case s.requested():
+			m.failSwitch(w, fmt.Sprintf("it was not replaced within %v; it may be frozen, or still downloading", switchTimeout))
+		default:
+			w.python.slowDrains++
+			w.python.nextDrain = now.Add(now.Sub(s.since))
+			m.placement.environments.endSwitch(s)
+		}
+	}
+}
+
+// switchingWorkerLeft ends the switch of a worker that has left, unless its successor is still to come.
+func (ix *environmentIndex) switchingWorkerLeft(w *worker) {
+	if s := w.python.switching; s != nil && (!s.requested() || w.retirement.successor != nil) {
+		ix.endSwitch(s)
+	}
+}
+
+// pythonWorkerJoined notes a new worker's binding, and what it inherits if it is the successor in a switch.
+func (m *Machine) pythonWorkerJoined(w *worker) {
+	ix := &m.placement.environments
+	r := &w.registration
+	ix.refuse(w, r.Refused, r.Refusal)
+	if r.Binding != "" {
+		ix.get(r.Binding)
+	}
+
+	for _, o := range m.workers.list { // ports are reused
+		delete(o.python.formerNames, w.address)
+		delete(o.python.formerNames, w.hostPort)
+	}
+
+	for _, address := range slices.Sorted(maps.Keys(m.workers.awaited)) {
+		if old := m.workers.awaited[address]; r.Nanny != "" && old.Nanny == r.Nanny {
+			w.inheritNames(old.FormerNames...)
+			if address == w.address && old.ID == r.ServerID {
+				w.python.askedFor = old.Switching // its nanny may continue
+			} else if old.Switching != "" {
+				w.inheritNames(address)
+			}
+		}
+	}
+
+	i := slices.IndexFunc(ix.switches, func(s *environmentSwitch) bool { return s.worker.seat() == w.seat() && s.requested() })
+	if i >= 0 {
+		m.succeed(ix.switches[i], w)
+	}
+	ix.changed = ix.changed || ix.anySent()
+}
+
+// succeed handles the worker that the nanny of a requested switch has started.
+func (m *Machine) succeed(s *environmentSwitch, w *worker) {
+	ix := &m.placement.environments
+	old := s.worker
+	if id := w.registration.ServerID; id != "" && id == old.registration.ServerID { // it has only reconnected
+		ix.endSwitch(s)
+		w.python.switchHistory = old.python.switchHistory
+		w.python.askedFor = s.to.id
+		return
+	}
+
+	if w.python.ownVersion == "" {
+		w.python.ownVersion = old.python.ownVersion
+	}
+	if old.hasWithdrawn(pythonRuntime) {
+		ix.refuse(w, wire.OwnEnvironment, old.registration.Withdrawn[pythonRuntime])
+	}
+
+	w.inheritNames(slices.Collect(maps.Keys(old.python.formerNames))...)
+	w.inheritNames(old.address, old.hostPort)
+
+	if m.workers.byAddress[old.address] != old { // otherwise its results are still to be moved
+		ix.endSwitch(s)
+	}
+
+	if r := &w.registration; r.Binding != s.to.id && r.Refused != s.to.id {
+		w.python.failures = old.python.failures
+		m.failSwitch(w, "it started again without "+DescribeEnvironment(s.to.id))
+	}
+}
+
+func (w *worker) inheritNames(names ...string) {
+	if w.python.formerNames == nil || len(w.python.formerNames) >= maxFormerNames {
+		w.python.formerNames = map[string]bool{}
+	}
+
+	for _, name := range names {
+		if name != "" {
+			w.python.formerNames[name] = true
+		}
+	}
+}

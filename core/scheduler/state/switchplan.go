@@ -1,0 +1,321 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Workers switch only for tasks that are waiting. Idle bindings go first. A busy binding lasts at
+// least minTurn, and then yields to tasks that have no worker, or to an environment with at least
+// two workers fewer. The plan is made from scratch each time, so a drain ends with its reason.
+
+const (
+	// minTurn is how long a busy binding is kept. A switch and its imports take seconds.
+	minTurn = 30 * time.Second
+
+	// idleGrace is how long a binding must be unused to be idle while its clients are connected. It
+	// spans the pauses of a submit-and-wait loop. evictedGrace applies to an environment that has
+	// lost a worker before, and has therefore been mistaken for idle or is competing.
+	idleGrace, evictedGrace = 500 * time.Millisecond, 3 * time.Second
+
+	// minShortage is how long tasks that have some workers wait before they ask for others that are in use.
+	minShortage = time.Second
+)
+
+// demand describes Python tasks with the same restrictions that could use more threads, or a request.
+type demand struct {
+	*restrictions
+	threads  int  // that it lacks, apart from those of the workers that are about to serve it
+	unserved bool // no worker serves it, or is about to
+}
+
+// switchPlan holds the state of one review.
+type switchPlan struct {
+	*Machine
+	targets map[*worker]*environment // of the workers that are to drain
+	counts  map[string]int           // workers by binding, once all switches are complete
+	clients map[string]bool          // caches hasClients
+}
+
+// reviewEnvironments starts, continues and abandons switches. It reports whether tasks may have
+// to be placed as a result.
+func (m *Machine) reviewEnvironments() bool {
+	ix := &m.placement.environments
+	if !ix.anySent() || m.recovery != nil { // recovered tasks, actors and shuffles are not known yet
+		ix.changed = false
+		return false
+	}
+
+	plan := switchPlan{Machine: m, targets: map[*worker]*environment{}, counts: map[string]int{}, clients: map[string]bool{}}
+	plan.make()
+
+	for _, w := range m.workers.list {
+		switch s, to := w.python.switching, plan.targets[w]; {
+		case s.requested():
+		case s == nil && to != nil:
+			m.beginDrain(w, to)
+		case s != nil && to == nil:
+			ix.endSwitch(s)
+		case s != nil:
+			s.to = to
+		}
+	}
+
+	for _, s := range ix.switches {
+		if !s.requested() {
+			m.continueDrain(s)
+		}
+	}
+
+	m.placement.workersChanged()
+	ix.changed = false
+	return true
+}
+
+// make chooses one worker at a time for the neediest demand that can get one.
+func (p *switchPlan) make() {
+	for _, w := range p.placement.currentAndSwitching() {
+		p.counts[w.nextBinding()]++
+	}
+
+	demands := p.findDemands()
+	for len(demands) > 0 {
+		d := slices.MinFunc(demands, p.compareNeed)
+		w := p.chooseWorker(d)
+		if w == nil {
+			d.threads = 0
+		} else {
+			p.plan(w, d.environment, demands)
+		}
+		demands = slices.DeleteFunc(demands, func(d *demand) bool { return d.threads <= 0 })
+	}
+}
+
+// plan adds a switch to the plan, and credits it to the demands that it will serve.
+func (p *switchPlan) plan(w *worker, to *environment, demands []*demand) {
+	p.targets[w] = to
+	p.counts[w.registration.Binding]--
+	p.counts[to.id]++
+
+	for _, d := range demands {
+		if d.environment == to && d.allowsAfterSwitch(w) {
+			d.threads -= w.nthreads
+			d.unserved = false
+		}
+	}
+}
+
+// currentAndSwitching returns the workers that run tasks or are about to. A worker that is being
+// switched stands for its successor. Paused and absent workers may never continue, so they do not count.
+func (p *placement) currentAndSwitching() (workers []*worker) {
+	for _, w := range p.workers.list {
+		if w.running() || (w.status == statusInit && !w.absent && w.retirement.predecessor == nil) {
+			workers = append(workers, w)
+		}
+	}
+
+	for _, s := range p.environments.switches {
+		if s.requested() && !s.worker.absent && !s.worker.running() {
+			workers = append(workers, s.worker)
+		}
+	}
+	return workers
+}
+
+// nextBinding returns the binding that w has, or that its successor will have.
+func (w *worker) nextBinding() string {
+	if s := w.python.switching; s.requested() {
+		return s.to.id
+	}
+	return w.registration.Binding
+}
+
+// findDemands returns the demands, and updates how long they have existed.
+func (p *switchPlan) findDemands() (demands []*demand) {
+	assigned := map[*restrictions]int{}
+	for _, w := range p.workers.list {
+		for _, t := range w.processing {
+			if !t.is(flagSeceded) {
+				assigned[t.restrictions]++
+			}
+		}
+	}
+
+	workers := p.placement.currentAndSwitching()
+	add := func(l *restrictions, waiting int) {
+		d := l.demandOn(workers, waiting, assigned[l])
+		l.unservedSince = since(d.unserved, l.unservedSince, p.event.now)
+		l.shortSince = since(d.threads > 0, l.shortSince, p.event.now)
+		if d.threads > 0 {
+			demands = append(demands, &d)
+		}
+	}
+
+	for _, l := range p.placement.restrictions {
+		if l.environment != nil {
+			add(l, l.queue.length+l.unrunnable)
+		}
+	}
+	for _, l := range p.placement.environments.requests {
+		if !slices.ContainsFunc(p.workers.list, func(w *worker) bool { return w.isActive() && l.allows(w) }) {
+			add(l, 1)
+		}
+	}
+	return demands
+}
+
+// since returns when a condition began to hold, given the previous result. It is zero unless it holds.
+func since(holds bool, previous, now time.Time) time.Time {
+	if !holds {
+		return time.Time{}
+	}
+	return cmp.Or(previous, now)
+}
+
+// demandOn compares numbers of waiting and assigned tasks with the workers that serve them.
+func (l *restrictions) demandOn(workers []*worker, waiting, assigned int) demand {
+	if waiting+assigned == 0 {
+		return demand{restrictions: l}
+	}
+
+	present, coming := 0, 0
+	for _, w := range workers {
+		switch binding := w.nextBinding(); {
+		case (binding != l.environment.id && binding != "") || !l.allowsAfterSwitch(w):
+		case !w.running():
+			coming += w.nthreads
+		case l.allows(w):
+			present += w.nthreads
+		}
+	}
+
+	lacking := waiting*l.threads + max(assigned*l.threads-present, 0) - coming
+	return demand{restrictions: l, threads: lacking, unserved: waiting > 0 && present+coming == 0}
+}
+
+// compareNeed puts the demands without a worker first, oldest first, and then the smallest environments.
+func (p *switchPlan) compareNeed(a, b *demand) int {
+	order := compareFlags(b.unserved, a.unserved)
+	if a.unserved && b.unserved {
+		order = a.unservedSince.Compare(b.unservedSince)
+	}
+
+	return cmp.Or(order, cmp.Compare(p.counts[a.environment.id], p.counts[b.environment.id]),
+		a.shortSince.Compare(b.shortSince), strings.Compare(a.id, b.id))
+}
+
+// compareFlags orders false before true.
+func compareFlags(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case b:
+		return -1
+	}
+	return 1
+}
+
+// switchCost is the harm of switching a worker. Fields are compared in order.
+type switchCost struct {
+	hasTasks bool
+	notBegun bool // it is not draining yet
+	inUse    bool // its binding is not idle
+	slow     bool // its drain may take longer than a turn
+	count    int  // of its binding; higher is better
+	boundAt  time.Time
+}
+
+func (a *switchCost) compare(b *switchCost) int {
+	return cmp.Or(compareFlags(a.hasTasks, b.hasTasks), compareFlags(a.notBegun, b.notBegun), compareFlags(a.inUse, b.inUse),
+		compareFlags(a.slow, b.slow), cmp.Compare(b.count, a.count), a.boundAt.Compare(b.boundAt))
+}
+
+// chooseWorker returns the best worker to switch for d, or nil if d is not entitled to any.
+func (p *switchPlan) chooseWorker(d *demand) (best *worker) {
+	var lowest switchCost
+	for _, w := range p.workers.list {
+		if !w.running() || p.targets[w] != nil || d.allows(w) || !d.allowsAfterSwitch(w) || p.obstacleTo(w) != "" {
+			continue
+		}
+
+		cost := p.costOf(w)
+		if p.isEntitled(d, w, &cost) && (best == nil || cost.compare(&lowest) < 0) {
+			best = w
+			lowest = cost
+		}
+	}
+	return best
+}
+
+func (p *switchPlan) costOf(w *worker) switchCost {
+	usesPython := func(t *task) bool { return t.restrictions.environment != nil }
+	isOpenEnded := func(t *task) bool { return t.is(flagSeceded) || t.item() != nil }
+
+	return switchCost{
+		hasTasks: len(w.processing) > 0,
+		notBegun: w.python.switching == nil,
+		inUse: p.event.now.Sub(w.python.lastUsed) < p.graceOf(w.registration.Binding) ||
+			slices.ContainsFunc(w.processing, usesPython) || p.placement.servesRequest(w) || p.hasTasksFor(w),
+		slow:    slices.ContainsFunc(w.processing, isOpenEnded) || p.placement.longestTask(w) > minTurn,
+		count:   p.counts[w.registration.Binding],
+		boundAt: w.python.boundAt,
+	}
+}
+
+// hasTasksFor reports whether queued Python tasks are waiting for w, as they do while it drains.
+func (p *switchPlan) hasTasksFor(w *worker) bool {
+	return slices.ContainsFunc(p.placement.queues, func(l *restrictions) bool {
+		return l.environment != nil && l.queue.length > 0 && l.allows(w)
+	})
+}
+
+// graceOf returns how long a binding must be unused to be idle.
+func (p *switchPlan) graceOf(binding string) time.Duration {
+	connected, known := p.clients[binding]
+	if !known {
+		connected = p.hasClients(binding)
+		p.clients[binding] = connected
+	}
+
+	switch e := p.placement.environments.byID[binding]; {
+	case !connected:
+		return 0
+	case e != nil && e.evicted:
+		return evictedGrace
+	}
+	return idleGrace
+}
+
+// isEntitled reports whether d may take w from its binding.
+func (p *switchPlan) isEntitled(d *demand, w *worker, cost *switchCost) bool {
+	now := p.event.now
+	if (cost.inUse && now.Sub(w.python.boundAt) < minTurn) || (cost.hasTasks && now.Before(w.python.nextDrain)) {
+		return false
+	}
+
+	abandoned := !cost.inUse && !cost.hasTasks && p.graceOf(w.registration.Binding) == 0
+	if d.unserved || abandoned {
+		return true
+	}
+
+	runsBatch := slices.ContainsFunc(w.processing, func(t *task) bool { return t.item() != nil })
+	aboveShare := cost.count >= p.counts[d.environment.id]+2
+	return now.Sub(d.shortSince) >= minShortage && !runsBatch && (!cost.inUse || aboveShare)
+}
+
+// obstacleTo returns what keeps a worker from switching whatever the demand is, or "".
+func (m *Machine) obstacleTo(w *worker) string {
+	switch {
+	case w.registration.Nanny == "" || !w.registration.Environments:
+		return WaitNoNanny
+	case w.actors > 0:
+		return WaitActors
+	case m.shuffles.includes(w):
+		return WaitShuffle
+	case w.backsOff(m.event.now):
+		return WaitFailedSwitch
+	}
+	return ""
+}
