@@ -168,26 +168,11 @@ func (f *fetchedClass) update(ctx context.Context, name string) error {
 		return nil
 	}
 
-	transports, err := f.settings.Transports.WithSecurity(f.worker.Security, security.Worker)
+	fetcher, closeFetcher, err := f.settings.newFetcher(f.worker)
 	if err != nil {
 		return err
 	}
-
-	pool := wire.NewPool(transports.Dial, wire.Settings{
-		WriteTimeout:   time.Minute,
-		Access:         transports.Access(),
-		OnlySchedulers: true,
-	}, 1)
-	defer func() { _ = pool.Close() }()
-
-	fetcher := &delivery.Fetcher{
-		Worker: f.worker.Name,
-		Store:  f.worker.Programs,
-		Logger: f.settings.Logger,
-		Call: func(ctx context.Context, request wire.Msg, reply wire.Body) error {
-			return pool.Call(ctx, f.worker.Scheduler, request, reply)
-		},
-	}
+	defer closeFetcher()
 
 	timeout := cmp.Or(f.worker.DeathTimeout, worker.DefaultDeathTimeout)
 	for try := 1; ; try++ {
@@ -209,6 +194,40 @@ func (f *fetchedClass) update(ctx context.Context, name string) error {
 			return err
 		}
 	}
+}
+
+// NewFetcher returns a fetcher that connects to the scheduler as the worker described by o.
+func (c *WorkerClasses) NewFetcher(o worker.StartOptions) (fetcher *delivery.Fetcher, closeFetcher func(), err error) {
+	if o, err = o.WithReadAddresses(); err != nil {
+		return nil, nil, err
+	}
+	return c.settings.newFetcher(o)
+}
+
+// fetchConnections limits the concurrent requests of a fetcher, which downloads several layers at a time.
+const fetchConnections = 10
+
+func (s *Settings) newFetcher(o worker.StartOptions) (fetcher *delivery.Fetcher, closeFetcher func(), err error) {
+	transports, err := s.Transports.WithSecurity(o.Security, security.Worker)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	pool := wire.NewPool(transports.Dial, wire.Settings{
+		WriteTimeout:   time.Minute,
+		Access:         transports.Access(),
+		OnlySchedulers: true,
+	}, fetchConnections)
+
+	fetcher = &delivery.Fetcher{
+		Worker: o.Name,
+		Store:  o.Programs,
+		Logger: s.Logger,
+		Call: func(ctx context.Context, request wire.Msg, reply wire.Body) error {
+			return pool.Call(ctx, o.Scheduler, request, reply)
+		},
+	}
+	return fetcher, func() { _ = pool.Close() }, nil
 }
 
 // remember returns the cluster's latest choice. plugin is nil if a scheduler that knows

@@ -77,13 +77,12 @@ var probeScript = gdasktasks.FindClass + fmt.Sprintf("\nprobe(sys.argv[1])\nprin
 // ones if name is empty. It uses the environment of the selected class. If config is not
 // nil, the class checks it.
 func (c *WorkerClasses) probe(ctx context.Context, selected, name string, config []byte) (p probeResult, err error) {
-	env := c.processEnvironment(pythonEntry(selected, catalog.PythonClass{}))
+	env := c.withPython(c.processEnvironment(pythonEntry(selected, catalog.PythonClass{})), false)
 	if config != nil { // not an argument, which other users could read
 		env = process.WithOverrides(env, map[string]string{classConfigEnv: string(config)})
 	}
 
-	python := cmp.Or(c.interpreter(), environment(env).get(interpreter.PythonEnv))
-	out, err := interpreter.Ask(ctx, python, interpreter.WorkerKey, env, probeScript, name)
+	out, err := interpreter.Ask(ctx, "", interpreter.WorkerKey, env, probeScript, name)
 	if err != nil {
 		return p, err
 	}

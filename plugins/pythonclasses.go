@@ -1,6 +1,7 @@
 package plugins
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -59,11 +60,12 @@ func (c *WorkerClasses) interpreter() string {
 
 // withInterpreter adds the user's chosen interpreter if the plugin needs one.
 func (c *WorkerClasses) withInterpreter(plugin catalog.Entry, spec launch.Spec) launch.Spec {
-	if python := c.interpreter(); python != "" {
-		spec.Env = process.WithOverrides(spec.Env, map[string]string{interpreter.PythonEnv: python})
-	}
+	spec.Env = c.withPython(spec.Env, false)
 
 	if !plugin.Builtin {
+		if python := interpreter.Fallback(); python != "" {
+			spec.Env = process.WithOverrides(spec.Env, map[string]string{interpreter.FallbackEnv: python})
+		}
 		return spec
 	}
 	if plugin.Python != nil {
@@ -79,11 +81,12 @@ func (c *WorkerClasses) withScript(class string, spec launch.Spec) launch.Spec {
 		return spec
 	}
 
-	if class == worker.Dask { // a command for the dask class would name a plugin
-		class = worker.Python
+	command := c.classes[class].Command
+	if class == worker.Dask || class == worker.Python { // a command for the dask class would name a plugin
+		command = cmp.Or(environment(spec.Env).get(interpreter.PythonEnv), c.classes[worker.Python].Command)
 	}
 
-	spec.Script = script(c.classes[class].Command)
+	spec.Script = script(command)
 	spec.AnyName = true
 	return spec
 }

@@ -136,8 +136,7 @@ func (c *WorkerClasses) startInProcess(
 	class := c.builtins[plugin.Name]
 	class.SetDefaultLogger(c.settings.Logger.Named(plugin.Name))
 
-	spec := c.withInterpreter(plugin, launch.Spec{Env: withHashSeed(nil)})
-	o.Environment = withEntries(o.Environment, spec.Env)
+	o.Environment = withEntries(o.Environment, c.withPython(withHashSeed(nil), true))
 
 	w, err := class.Start(ctx, end.addTo(o))
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/gdask/gdask/plugins/catalog"
 	"github.com/gdask/gdask/plugins/launch"
@@ -26,7 +27,8 @@ type WorkerClasses struct {
 	replacementLock replacementLock // serializes worker replacement
 	indexes         workerIndexes
 
-	packaged packagedClasses
+	packaged     packagedClasses
+	choosePython atomic.Pointer[func(env []string) []string] // see UsePython
 
 	mu               sync.Mutex // guards the fields below
 	workers          []worker.Handle

@@ -121,7 +121,10 @@ func addClusterFlags(f *pflag.FlagSet, pidFile *string) {
 		flagvalue.Bool(f, "no-processes", false, "run all workers in this process")
 	})
 
-	addGroup(f, "Workers", settings.AddWorkerFlags)
+	addGroup(f, "Workers", settings.AddWorkerFlags, func(f *pflag.FlagSet) {
+		f.String("send", "", "`what` workers receive of this machine's Python before they start: code for the project's "+
+			"modules, or environment for the installed packages and the interpreter too (default nothing)")
+	})
 	addGroup(f, "Scheduler and dashboard", func(f *pflag.FlagSet) {
 		f.String("name", "", "`name` of the cluster (default random)")
 		settings.AddSchedulerFlags(f, "a free port")
@@ -224,13 +227,18 @@ func (a *app) runClusterFor(
 		}
 	}
 
-	reader := graphReader(s, o.Logger)
+	reader := a.graphReader(s, o.Logger)
 	o.Scheduler.GraphReader = reader
 
-	startCtx, cancel := context.WithTimeout(ctx, startTimeout)
+	startCtx, cancel := withStartTimeout(ctx, o.Send)
 	defer cancel()
 
-	lc, err := cluster.LocalWithGroups(startCtx, o, a.groups)
+	var lc *cluster.LocalCluster
+	if a.program != nil {
+		lc, err = a.program.startCluster(startCtx, o)
+	} else {
+		lc, err = cluster.LocalWithGroups(startCtx, o, a.groups)
+	}
 	if err != nil {
 		if ctx.Err() != nil { // the original error only reports the cancellation
 			err = errors.New("interrupted during cluster startup")
@@ -246,6 +254,15 @@ func (a *app) runClusterFor(
 		err = errors.Join(err, closeErr)
 	}
 	return errors.Join(err, closeWithTimeout(ctx, reader.Close))
+}
+
+// withStartTimeout limits the start of a cluster. Sending Python to its workers can take any time, so
+// then only each step is limited, and the pools give up on jobs that stop making progress.
+func withStartTimeout(ctx context.Context, send string) (context.Context, context.CancelFunc) {
+	if send != "" {
+		return context.WithCancel(ctx)
+	}
+	return context.WithTimeout(ctx, startTimeout)
 }
 
 // closeWithTimeout calls closePart with a timeout of closeTimeout, even if ctx is already done.

@@ -39,6 +39,7 @@ type app struct {
 	complete func(*settings.Settings) error // applies the command's arguments; may be nil
 	log      *service.LogFile               // nil when logging to err
 	groups   *cluster.Groups                // nil except in the background cluster
+	program  *programRun                    // nil except in `gdask run`, for a program that may start Python
 }
 
 // getenv returns the value of an environment variable, or "" if it is unset.

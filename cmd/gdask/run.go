@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"debug/buildinfo"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,6 +24,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/progress"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/helper/textutil"
+	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -54,6 +57,7 @@ func (a *app) runCommand() *cobra.Command {
 			"The cluster keeps no journal, even if the configuration names a state directory.\n\n" +
 			"The scheduler address is passed in GDASK_SCHEDULER_ADDRESS and, for Python, DASK_SCHEDULER_ADDRESS.\n" +
 			"Certificates are passed in Dask's environment variables. Signals are forwarded to the program.\n" +
+			"Workers on this machine use a Python program's interpreter and sys.path.\n" +
 			"Processes that the program leaves behind lose access to the cluster but are not terminated.",
 		Example: "  gdask run --n-workers 4 -- go run .\n  gdask run --progress -- ./analysis",
 		Args:    arguments(1, 1000, "a program"),
@@ -79,6 +83,10 @@ func (a *app) runCommand() *cobra.Command {
 			r.path = path
 			r.args = args
 			r.showsOutput = showsOutput(&s.Options)
+			if _, err := buildinfo.ReadFile(path); err != nil { // a Go program, or the go command, has no Python
+				r.python.Store(r.expectedPython(cmd.Context()))
+				a.program = &r
+			}
 
 			return service.WithPidFile(pidFile, func() error {
 				return a.withCluster(cmd.Context(), s, false, func(lc *cluster.LocalCluster) error {
@@ -104,6 +112,10 @@ type programRun struct {
 	progress bool
 	report   string
 
+	cluster *cluster.ProgramCluster             // nil for a Go program
+	send    string                              // see cluster.LocalOptions
+	python  atomic.Pointer[interpreter.Program] // as reported, or else as expected; nil if unknown
+
 	// showsOutput is true if the cluster already writes task output to this terminal, so
 	// the program does not have to.
 	showsOutput bool
@@ -117,6 +129,14 @@ func showsOutput(o *cluster.LocalOptions) bool {
 		!slices.ContainsFunc(o.Pools, func(p cluster.PoolOptions) bool { return isRemote(p.Manager) })
 }
 
+func (r *programRun) startCluster(ctx context.Context, o cluster.LocalOptions) (_ *cluster.LocalCluster, err error) {
+	r.send = o.Send
+	if r.cluster, err = cluster.LocalForProgram(ctx, o, r.python.Load()); err != nil {
+		return nil, err
+	}
+	return r.cluster.LocalCluster, nil
+}
+
 func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 	address := lc.SchedulerAddress()
 	cmd := &exec.Cmd{
@@ -128,25 +148,31 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 		WaitDelay: outputDelay,
 	}
 
-	env := clientVariables(address, lc.Security())
-	if r.showsOutput {
-		env[wire.OutputShownEnv] = address
-	}
-	cmd.Env = process.WithOverrides(r.app.environ, env)
-
 	finish, err := r.observe(ctx, lc, cmd)
 	if err != nil {
 		return err
 	}
 
+	programCtx, abort := context.WithCancel(ctx)
+	defer abort()
+	invitation, stopServing := r.servePython(ctx, abort)
+
+	env := clientVariables(address, lc.Security())
+	env[runEnv] = invitation
+	if r.showsOutput {
+		env[wire.OutputShownEnv] = address
+	}
+	cmd.Env = process.WithOverrides(r.app.environ, env)
+
 	signals := catchSignals()
 	startErr := cmd.Start()
 	if startErr == nil {
-		stop := signals.forwardTo(ctx, cmd.Process)
+		stop := signals.forwardTo(programCtx, cmd.Process)
 		_ = cmd.Wait() // ProcessState has the details
 		stop()
 	}
 	signals.release()
+	workersErr := stopServing()
 
 	if err := finish(); err != nil {
 		_, _ = textutil.SafeFprintf(r.app.err, "gdask: %v\n", err)
@@ -155,6 +181,9 @@ func (r *programRun) run(ctx context.Context, lc *cluster.LocalCluster) error {
 	if startErr != nil {
 		_, _ = textutil.SafeFprintf(r.app.err, "gdask: %v\n", startErr)
 		return &programEnd{exitNotExecutable}
+	}
+	if workersErr != nil {
+		return fmt.Errorf("cluster %s failed to start: %w", lc.Name(), workersErr)
 	}
 	if code := exitCode(cmd.ProcessState); code != exitOK {
 		return &programEnd{code}
@@ -207,6 +236,10 @@ func (r *programRun) observe(ctx context.Context, lc *cluster.LocalCluster, cmd 
 	})
 	if err != nil {
 		return nil, err
+	}
+
+	if r.cluster != nil {
+		r.cluster.Observer = c.ID()
 	}
 
 	if r.report != "" {

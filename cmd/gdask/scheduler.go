@@ -21,6 +21,7 @@ import (
 	"github.com/gdask/gdask/plugins/graphplugin"
 	"github.com/gdask/gdask/sdk/helper/field"
 	"github.com/gdask/gdask/sdk/helper/process"
+	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/security"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/worker"
@@ -75,7 +76,8 @@ func (a *app) schedulerCommand() *cobra.Command {
 			}
 
 			s, err = a.check(s, func(s *settings.Settings) error {
-				return errors.Join(s.CheckCertificates(security.Scheduler), s.CheckJournal(false))
+				sendErr := s.Options.RejectSend("gdask scheduler starts no workers")
+				return errors.Join(s.CheckCertificates(security.Scheduler), s.CheckJournal(false), sendErr)
 			})
 			if err != nil {
 				return err
@@ -136,7 +138,7 @@ func (a *app) runScheduler(ctx context.Context, cfg *settings.Settings, file str
 		return err
 	}
 
-	reader := graphReader(cfg, log)
+	reader := a.graphReader(cfg, log)
 	defer func() { err = errors.Join(err, closeWithTimeout(ctx, reader.Close)) }()
 
 	classes, err := a.newWorkerClasses(cfg)
@@ -230,12 +232,18 @@ func writeSchedulerFile(ctx context.Context, s *scheduler.Scheduler, file string
 
 // graphReader returns the reader for graphs sent by Python clients. It starts Python when
 // the first graph arrives.
-func graphReader(s *settings.Settings, l hclog.Logger) *graphplugin.Reader {
+func (a *app) graphReader(s *settings.Settings, l hclog.Logger) *graphplugin.Reader {
 	program := python.Program{Python: s.Python}
+	script, versions := program.Script, program.PackageVersions
+	if a.program != nil {
+		reader := programReader{run: a.program, selected: cmp.Or(s.Python, a.getenv(interpreter.PythonEnv))}
+		script, versions = reader.script, reader.packageVersions
+	}
+
 	return graphplugin.New(graphplugin.Settings{
-		Script:          program.Script,
+		Script:          script,
 		Env:             python.Environment(os.Environ()),
-		PackageVersions: program.PackageVersions,
+		PackageVersions: versions,
 		Logger:          l.Named("graph"),
 	})
 }

@@ -40,7 +40,9 @@ func (a *app) workerCommand() *cobra.Command {
 				return err
 			}
 
-			s, err = a.check(s, func(s *settings.Settings) error { return s.CheckCertificates(security.Worker) })
+			s, err = a.check(s, func(s *settings.Settings) error {
+				return errors.Join(s.CheckCertificates(security.Worker), s.Options.RejectSend("gdask worker runs on this machine's Python"))
+			})
 			if err != nil {
 				return err
 			}

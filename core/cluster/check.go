@@ -132,7 +132,7 @@ func (c *LocalCluster) checkPreloads(ctx context.Context) (errs []error) {
 	if err := usercode.CheckPreloads(&c.options.Scheduler); err != nil {
 		errs = append(errs, field.Within("Scheduler", err))
 	}
-	if err := c.options.CheckPreloads(ctx); err != nil {
+	if err := c.withProgramPython().CheckPreloads(ctx); err != nil {
 		errs = append(errs, splitErrors(err)...)
 	}
 	return errs

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/gdask/gdask/core/cluster/pool"
 	"github.com/gdask/gdask/core/machine"
 	"github.com/gdask/gdask/core/scheduler/programs"
 	"github.com/gdask/gdask/core/scheduler/requests/workers"
@@ -25,6 +26,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/program/delivery"
+	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/worker"
 )
@@ -47,6 +49,10 @@ type jobOptions struct {
 	Plugins  plugins.Settings    // excludes in-process values
 	LogLevel string              // minimum log level; "" means warn
 
+	// The workers' own Python; see workersPython.
+	Program     *interpreter.Program `json:",omitempty"` // only for jobs on the cluster's machine
+	Environment string               `json:",omitempty"`
+
 	// Settings that can be resolved only on the job's machine.
 	AllCores   bool // use one thread per core
 	AutoMemory bool // limit memory in proportion to the thread count
@@ -55,12 +61,13 @@ type jobOptions struct {
 // jobOptionsOf returns the job options for a pool.
 func jobOptionsOf(s *poolSettings, o *LocalOptions) jobOptions {
 	return jobOptions{
-		Class:      s.WorkerClass,
-		Worker:     s.worker,
-		AllCores:   s.allCores,
-		AutoMemory: s.hasAutoMemory() && !s.onThisMachine(),
-		Plugins:    o.Plugins,
-		LogLevel:   o.Logger.GetLevel().String(),
+		Class:       s.WorkerClass,
+		Worker:      s.worker,
+		AllCores:    s.allCores,
+		AutoMemory:  s.hasAutoMemory() && !s.onThisMachine(),
+		Environment: s.environment,
+		Plugins:     o.Plugins,
+		LogLevel:    o.Logger.GetLevel().String(),
 	}
 }
 
@@ -193,13 +200,15 @@ func (o jobOptions) run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+
+	python := &workersPython{program: o.Program}
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 		defer cancel()
-		err = errors.Join(err, classes.Close(ctx))
+		err = errors.Join(err, classes.Close(ctx), python.close())
 	}()
 
-	w, err := o.start(ctx, classes)
+	w, err := o.start(ctx, classes, python)
 	if err != nil {
 		if ctx.Err() != nil { // cancelled before the worker joined
 			return nil
@@ -215,11 +224,16 @@ func (o jobOptions) run(ctx context.Context) (err error) {
 	}
 }
 
-// start obtains the job's worker class and starts its worker.
-func (o jobOptions) start(ctx context.Context, classes *plugins.WorkerClasses) (worker.Handle, error) {
+// start obtains the job's worker class and Python, and starts its worker.
+func (o jobOptions) start(ctx context.Context, classes *plugins.WorkerClasses, python *workersPython) (worker.Handle, error) {
 	if err := classes.JoinCluster(ctx, o.Class, o.Worker); err != nil {
 		return nil, err
 	}
+
+	if err := o.receiveEnvironment(ctx, classes, python); err != nil {
+		return nil, err
+	}
+	python.applyTo(classes)
 
 	e, err := classes.Resolve(o.Class)
 	if err != nil {
@@ -232,6 +246,13 @@ var _ workers.PluginSource = clientPools{}
 
 // FindPlugin tells a job which file to run for its worker class.
 func (c clientPools) FindPlugin(m *delivery.Find) (*delivery.Plugin, programs.Reader) {
+	if m.Class == receivingClass {
+		for _, p := range c.allPools() {
+			p.apply(pool.Receiving{Name: m.Worker})
+		}
+		return nil, nil
+	}
+
 	runsClassInJobs := func(s poolSettings) bool { return !s.isLocal() && s.WorkerClass == m.Class }
 
 	owner := c.LocalCluster

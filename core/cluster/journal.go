@@ -125,12 +125,13 @@ func (p *workerPool) save() {
 
 	s := &p.settings
 	current := savedPool{id: s.id, Pool: record.Pool{
-		Name:       s.Name,
-		Group:      s.group,
-		Manager:    s.Manager,
-		Scheduler:  s.worker.Scheduler,
-		Size:       sizeOf(p.state.Target, p.adapting),
-		Configured: sizeOf(s.Workers, s.Adapt),
+		Name:        s.Name,
+		Group:       s.group,
+		Manager:     s.Manager,
+		Scheduler:   s.worker.Scheduler,
+		Environment: s.environment,
+		Size:        sizeOf(p.state.Target, p.adapting),
+		Configured:  sizeOf(s.Workers, s.Adapt),
 	}}
 	current.LastJob, current.jobs = p.machine.Jobs()
 
@@ -157,9 +158,10 @@ func (j *poolJournal) takeOver(s *poolSettings) {
 			continue
 		}
 
-		// Jobs cannot find a scheduler whose address has changed, so only the size carries over.
+		// Jobs cannot find a scheduler whose address has changed, and would run outdated code if the
+		// environment has. Then only the size carries over.
 		s.previous = &old
-		if s.onThisMachine() || old.Scheduler == s.worker.Scheduler {
+		if s.onThisMachine() || (old.Scheduler == s.worker.Scheduler && old.Environment == s.environment) {
 			s.id = old.id
 			j.previous = slices.Delete(j.previous, i, i+1)
 		}
@@ -273,7 +275,7 @@ func (c *LocalCluster) cancelPreviousJobs(old *savedPool) error {
 	}
 
 	c.log.Warn("cancelling the jobs of a pool from before the restart, "+
-		"because its name, its manager or the scheduler's address has changed",
+		"because its name, its manager or the scheduler's address has changed, or what is sent to its workers",
 		"pool", old.Name, "manager", old.Manager, "jobs", len(old.jobs))
 
 	ctx, cancel := context.WithTimeoutCause(c.ctx, managerTimeout, fmt.Errorf("no response within %v", managerTimeout))

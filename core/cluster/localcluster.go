@@ -57,6 +57,9 @@ type LocalCluster struct {
 	isGroup   bool         // see poolGroups
 	log       *logs.Logger
 
+	python        workersPython
+	delaysWorkers func(context.Context) bool // see ProgramCluster; nil for other clusters
+
 	// newClasses creates the worker classes of a pool that overrides its class's settings.
 	newClasses func(p *PoolOptions) (workerClasses, error)
 
@@ -133,6 +136,19 @@ func Local(ctx context.Context, o LocalOptions) (*LocalCluster, error) {
 
 // LocalWithGroups is like [Local]. Unless groups is nil, they replace the pools in o.
 func LocalWithGroups(ctx context.Context, o LocalOptions, groups *Groups) (*LocalCluster, error) {
+	if groups == nil {
+		return startLocal(ctx, o, func(*LocalCluster) {})
+	}
+
+	o.Send = "" // each group reports it
+	return startLocal(ctx, o, func(c *LocalCluster) {
+		c.settings = nil
+		c.groups = newPoolGroups(c, groups)
+	})
+}
+
+// startLocal starts a cluster, after customize has changed it.
+func startLocal(ctx context.Context, o LocalOptions, customize func(*LocalCluster)) (*LocalCluster, error) {
 	releaseStartLock := o.acquireStartLock(ctx)
 	defer releaseStartLock()
 
@@ -140,11 +156,7 @@ func LocalWithGroups(ctx context.Context, o LocalOptions, groups *Groups) (*Loca
 	if err != nil {
 		return nil, err
 	}
-
-	if groups != nil {
-		c.settings = nil
-		c.groups = newPoolGroups(c, groups)
-	}
+	customize(c)
 
 	c.releaseStartLock = releaseStartLock
 	if mainCalled.Load() { // Main cancels the program's context on hangup
@@ -246,6 +258,8 @@ func assemble(
 		if err != nil {
 			return nil, err // avoid a typed nil in the interface
 		}
+
+		c.python.applyTo(classes)
 		return classes, nil
 	}
 

@@ -16,6 +16,12 @@ import (
 // [LocalCluster.Scale] to add them later.
 const NoWorkers = -1
 
+// Values of [LocalOptions].Send.
+const (
+	SendCode        = "code"
+	SendEnvironment = "environment"
+)
+
 // LocalOptions configures a cluster on this machine. The zero value derives the number of
 // worker processes and threads from the number of usable cores.
 type LocalOptions struct {
@@ -58,6 +64,12 @@ type LocalOptions struct {
 	// Pools defines groups of workers with different settings, for example with and
 	// without GPUs. If it is set, the options above are the defaults for each pool.
 	Pools []PoolOptions
+
+	// Send gives the workers a snapshot of this machine's Python before they start, as
+	// their own: [SendCode] for the modules of the project in the working directory, or
+	// [SendEnvironment] for the installed packages too, and the interpreter if needed. By
+	// default nothing is sent.
+	Send string
 
 	// Host is the host name or IP address that the scheduler listens on. It may include a
 	// protocol and port, as in "tls://10.0.0.1:8786". The default is loopback; use

@@ -248,7 +248,7 @@ func (g *poolGroups) start(ctx context.Context, name string, config Group) error
 		}
 	}
 
-	err = group.startPools(ctx)
+	err = group.startPools(ctx, group.settings)
 	g.publishPools()
 	if err == nil && !isRemote {
 		err = group.awaitStart(ctx)
@@ -260,6 +260,10 @@ func (g *poolGroups) start(ctx context.Context, name string, config Group) error
 
 // assemble creates a group without starting it.
 func (g *poolGroups) assemble(o LocalOptions) (*LocalCluster, error) {
+	if err := o.RejectSend("batches run in the directory and environment that they were submitted from"); err != nil {
+		return nil, err
+	}
+
 	c := g.parent
 	o.Name = c.options.Name
 	o.Logger = c.options.Logger

@@ -41,6 +41,8 @@ type poolSettings struct {
 	runtimes map[string]string   // see state.WorkerPool
 	redactor configjson.Redactor // for text from the pool's manager
 
+	environment string // ID of the Python environment that the workers receive, or ""; set by startPools
+
 	// Set by poolJournal.takeOver.
 	id       string     // see clustermanager.Pool
 	previous *savedPool // the pool before the restart; nil if there was none

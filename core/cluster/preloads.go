@@ -37,10 +37,10 @@ func (o LocalOptions) CheckPreloads(ctx context.Context) error {
 	}
 
 	var errs []error
-	offersPython := slices.ContainsFunc(pools, func(p PoolOptions) bool {
+	hasPython := slices.ContainsFunc(pools, func(p PoolOptions) bool {
 		return len(p.Runtimes) == 0 || slices.Contains(p.Runtimes, pythonRuntime)
 	})
-	if err := o.checkWorkerPreloads(ctx, offersPython); err != nil {
+	if err := o.checkWorkerPreloads(ctx, hasPython); err != nil {
 		errs = append(errs, field.Errorf("%s: %w", field.Name("Worker.Preload.Names"), err))
 	}
 	if err := o.Plugins.Nanny.Preload.Check(gdask.Functions()); err != nil {
@@ -60,14 +60,14 @@ func isGoPreload(name string) bool {
 }
 
 // checkWorkerPreloads asks Python about the preloads that Go cannot run, if there are any.
-func (o *LocalOptions) checkWorkerPreloads(ctx context.Context, offersPython bool) error {
+func (o *LocalOptions) checkWorkerPreloads(ctx context.Context, hasPython bool) error {
 	inPython := slices.DeleteFunc(slices.Clone(o.Worker.Preload.Names), isGoPreload)
 	if len(inPython) == 0 {
 		return nil
 	}
 
 	const notInGo = "%q is neither a registered function nor an executable, and "
-	if !offersPython {
+	if !hasPython {
 		return fmt.Errorf(notInGo+"the workers' runtimes do not include python", inPython[0])
 	}
 
@@ -100,6 +100,11 @@ func (o *LocalOptions) checkWorkerPreloads(ctx context.Context, offersPython boo
 
 // runPythonScript runs a script with the interpreter that local workers would use.
 func (o *LocalOptions) runPythonScript(ctx context.Context, script string, args ...string) (string, error) {
+	return interpreter.Ask(ctx, "", interpreter.WorkerKey, o.pythonEnviron(), script, args...)
+}
+
+// pythonEnviron returns the environment variables of local workers. GDASK_PYTHON is the configured interpreter.
+func (o *LocalOptions) pythonEnviron() []string {
 	p := &o.Plugins
 	env := p.Environ
 	if env == nil {
@@ -107,17 +112,21 @@ func (o *LocalOptions) runPythonScript(ctx context.Context, script string, args 
 	}
 
 	env = process.WithOverrides(env, p.Nanny.Env)
-	env = process.WithDefaults(env, p.Nanny.PreSpawn, p.Nanny.Environ)
-	return interpreter.Ask(ctx, p.Classes[worker.Python].Command, interpreter.WorkerKey, env, script, args...)
+	if python := p.Classes[worker.Python].Command; python != "" {
+		env = process.WithOverrides(env, map[string]string{interpreter.PythonEnv: python})
+	}
+	return process.WithDefaults(env, p.Nanny.PreSpawn, p.Nanny.Environ)
+}
+
+// offersPython reports whether the pool is known to run Python tasks.
+func offersPython(s poolSettings) bool {
+	_, ok := s.runtimes[pythonRuntime]
+	return ok
 }
 
 // assignPreloads removes the Python preloads from local pools without Python if another
 // pool runs them, because all pools share one list.
 func (c *LocalCluster) assignPreloads() {
-	offersPython := func(s poolSettings) bool {
-		_, ok := s.runtimes[pythonRuntime]
-		return ok
-	}
 	if !slices.ContainsFunc(c.settings, offersPython) {
 		return
 	}

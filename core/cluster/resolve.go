@@ -38,7 +38,7 @@ func (o LocalOptions) withDefaults(m machine.Capacity) (LocalOptions, []poolSett
 	if err := errors.Join(deprecatedErr, blockedErr, poolsErr, addressErr); err != nil {
 		return o, nil, err
 	}
-	if err := errors.Join(o.checkReachable(isInProcess), o.checkContact(pools)); err != nil {
+	if err := errors.Join(o.checkReachable(isInProcess), o.checkContact(pools), o.checkSend()); err != nil {
 		return o, nil, err
 	}
 

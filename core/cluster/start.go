@@ -51,11 +51,10 @@ func (c *LocalCluster) start(ctx context.Context) error {
 		return nil
 	}
 
-	causes := append(c.checkMachine(ctx), c.checkPreloads(ctx)...)
-	if len(causes) > 0 && ctx.Err() == nil {
+	if causes := c.checkMachine(ctx); len(causes) > 0 && ctx.Err() == nil {
 		err = causes[0] // unlike the component's error, this one names the option
-	} else if refused := c.refusedConfig(); refused != nil {
-		err = refused
+	} else {
+		err = c.explainStart(ctx, err)
 	}
 
 	err = fmt.Errorf("cluster %s failed to start: %w", c.options.Name, err)
@@ -65,6 +64,17 @@ func (c *LocalCluster) start(ctx context.Context) error {
 		_ = c.shutDown(context.WithoutCancel(ctx), failed, suspend)
 	}
 	return err
+}
+
+// explainStart replaces a component's error with one that names the option at fault, if there is one.
+func (c *LocalCluster) explainStart(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	if causes := c.checkPreloads(ctx); len(causes) > 0 && ctx.Err() == nil {
+		return causes[0]
+	}
+	return cmp.Or(c.refusedConfig(), err)
 }
 
 // startSchedulerAndWorkers implements start. It fails if the cluster is closed in the meantime.
@@ -90,7 +100,34 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 
 	c.publish(ctx)
 	c.journal.abandonLostWorkers(c.groups != nil)
-	if err := c.startPools(ctx); err != nil {
+
+	if c.delaysWorkers == nil || !c.delaysWorkers(ctx) {
+		if err := c.startWorkers(ctx, nil); err != nil {
+			return err
+		}
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.status != starting {
+		return errors.New("cluster was closed during startup")
+	}
+
+	c.status = running
+	c.removePreviousPools() //nolint:contextcheck // it outlives startup
+	if c.groups != nil {
+		c.wg.Go(c.groups.run)
+	}
+	return nil
+}
+
+// startWorkers starts the pools and waits for their workers. See sendEnvironment for spec.
+func (c *LocalCluster) startWorkers(ctx context.Context, spec []byte) error {
+	if err := c.sendEnvironment(ctx, spec); err != nil {
+		return err
+	}
+	if err := c.startPools(ctx, c.settings); err != nil {
 		return err
 	}
 
@@ -110,27 +147,10 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	})
 	defer cancelWarning()
 
-	finish := c.awaitStart
 	if c.groups != nil {
-		finish = c.groups.restore
+		return c.groups.restore(ctx)
 	}
-	if err := finish(ctx); err != nil {
-		return err
-	}
-
-	c.mu.Lock()
-	defer c.mu.Unlock()
-
-	if c.status != starting {
-		return errors.New("cluster was closed during startup")
-	}
-
-	c.status = running
-	c.removePreviousPools() //nolint:contextcheck // it outlives startup
-	if c.groups != nil {
-		c.wg.Go(c.groups.run)
-	}
-	return nil
+	return c.awaitStart(ctx)
 }
 
 // awaitStart blocks until every worker is either ready or queued in a batch system. A pool
@@ -202,10 +222,14 @@ func (c *LocalCluster) publish(ctx context.Context) {
 	c.withdraw = withdraw
 }
 
-// startPools requests the initial workers for all pools.
-func (c *LocalCluster) startPools(ctx context.Context) error {
+// startPools requests the initial workers for pools. They replace stopped pools of the same names.
+func (c *LocalCluster) startPools(ctx context.Context, settings []poolSettings) error {
 	var pools []*workerPool
-	for _, s := range c.settings {
+	for _, s := range settings {
+		if s.mayRunPython() {
+			s.environment = c.python.sentID
+		}
+
 		s.worker.Scheduler = c.scheduler.Address()
 		if !s.onThisMachine() {
 			s.worker.Scheduler = c.contactAddress()
@@ -227,7 +251,16 @@ func (c *LocalCluster) startPools(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock() // no request may reach a pool before its first event
 
-	c.pools = pools
+	c.pools = slices.Clone(c.pools) // callers of allPools may still have the slice
+	for _, p := range pools {
+		i := slices.IndexFunc(c.pools, func(old *workerPool) bool { return old.settings.Name == p.settings.Name })
+		if i < 0 {
+			c.pools = append(c.pools, p)
+		} else {
+			c.pools[i] = p
+		}
+	}
+
 	for _, p := range pools {
 		if err := p.start(); err != nil { //nolint:contextcheck // the pool outlives startup
 			return err
@@ -264,6 +297,9 @@ func (c *LocalCluster) managerOf(ctx context.Context, s *poolSettings) (clusterm
 
 	id := s.id
 	o := jobOptionsOf(s, s.forJobs(c.options))
+	if s.onThisMachine() {
+		o.Program = c.python.program
+	}
 	if c.journal != nil {
 		o.Worker.DeathTimeout = cmp.Or(o.Worker.DeathTimeout, worker.DefaultDeathTimeout)
 	}

@@ -160,6 +160,7 @@ func (c *LocalCluster) closePlugins(ctx context.Context) error {
 	}
 
 	errs = append(errs, c.closeClasses(ctx))
+	errs = append(errs, c.python.close())
 	if c.managers != nil {
 		errs = append(errs, within(ctx, func() error { return c.managers.Close(ctx) }))
 	}

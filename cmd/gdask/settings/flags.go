@@ -60,6 +60,7 @@ func sharedFlagKeys() map[string]string {
 // apply to both the scheduler and the workers.
 func ClusterFlagKeys() map[string]string {
 	k := sharedFlagKeys()
+	k["send"] = "cluster.send"
 	k["tls-cert"] = "distributed.comm.tls.scheduler.cert distributed.comm.tls.worker.cert"
 	k["tls-key"] = "distributed.comm.tls.scheduler.key distributed.comm.tls.worker.key"
 	return k

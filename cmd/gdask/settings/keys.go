@@ -122,6 +122,10 @@ func (s *Settings) clusterKeys(k *config.Keys) {
 			"the machine's memory up to 1, or a size such as 2GiB; at least 64MiB",
 		memoryLimit, &o.MemoryLimit).Null("0")
 
+	k.Text("cluster.send", `what workers receive of this machine's Python before they start: code for the project's `+
+		`modules, or environment for the installed packages and the interpreter too; "" means nothing`, &o.Send).
+		OneOf(cluster.SendCode, cluster.SendEnvironment)
+
 	k.Text("cluster.host", `address to listen on; "" means 127.0.0.1`, &o.Host)
 	k.Text("cluster.interface", "network interface, such as eth0, whose address is used instead of cluster.host",
 		&o.Interface)

@@ -47,6 +47,10 @@ type Member struct {
 	Disconnected bool // its connection broke, and the scheduler is waiting for it
 }
 
+// Receiving signals that a worker's job is still receiving its Python environment, which can take
+// longer than the join timeout.
+type Receiving struct{ Name string }
+
 // RetiredByClient names workers that the scheduler retired at a client's request. They
 // are not replaced.
 type RetiredByClient struct{ Names []string }

@@ -199,6 +199,9 @@ func (p *Pool) replaceUnconnected() {
 		if !since.IsZero() && since.Before(w.restored) {
 			since = w.restored
 		}
+		if !since.IsZero() && since.Before(w.receiving) {
+			since = w.receiving
+		}
 		if w.stage != stageNeeded || since.IsZero() || p.preparing[w.name] || !p.hasWaited(since, p.settings.JoinTimeout) {
 			continue
 		}
@@ -207,6 +210,12 @@ func (p *Pool) replaceUnconnected() {
 			p.settings.JoinTimeout)
 		p.stopWorker(w, reason)
 		p.countFailure(w, fmt.Sprintf("replacing worker %s: %s", w.name, reason))
+	}
+}
+
+func (e Receiving) apply(p *Pool) {
+	if w := p.find(e.Name); w != nil {
+		w.receiving = p.now
 	}
 }
 

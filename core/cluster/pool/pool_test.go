@@ -294,6 +294,27 @@ func TestPool_PreparingJob(t *testing.T) {
 	}
 }
 
+func TestPool_SlowEnvironment(t *testing.T) {
+	p := New(Settings{ListInterval: 24 * time.Hour, JoinTimeout: time.Minute})
+	now := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	p.Apply(now, scaleTo(1))
+	p.Apply(now, Submitted{})
+	p.Apply(now, Listed{Jobs: []clustermanager.JobStatus{{ID: "job-1", State: clustermanager.Running}}})
+
+	for range 10 {
+		now = now.Add(30 * time.Second)
+		p.Apply(now, Receiving{Name: "0"})
+	}
+	if s := p.State(); s.StartProblem != "" || s.Workers[0].State != scaling.Starting {
+		t.Errorf("while the job receives its environment: %+v", s)
+	}
+
+	p.Apply(now.Add(time.Minute), Tick{})
+	if s := p.State(); s.StartProblem == "" {
+		t.Errorf("after the job has frozen: %+v", s)
+	}
+}
+
 // Queued jobs are cancelled before running ones, so no worker has to retire.
 func TestPool_CancelsQueuedJobsFirst(t *testing.T) {
 	w := newWorld(t, Settings{ListInterval: time.Second}, 1)

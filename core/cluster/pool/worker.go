@@ -23,6 +23,7 @@ type worker struct {
 	listed        bool      // the in-flight List must include the job
 	acceptedAt    time.Time // when the manager first listed the job
 	started       time.Time // when the manager first reported the job as running
+	receiving     time.Time // see Receiving; zero if never
 	joined        time.Time // when it first connected to the scheduler; zero if never
 	lost          time.Time // when it disconnected; zero while connected
 	member        Member    // last state reported by the scheduler
@@ -253,6 +254,9 @@ func (w *worker) view() scaling.Worker {
 		v.State = scaling.Starting
 	}
 
+	if v.Reason == "" && w.joined.IsZero() && !w.receiving.IsZero() {
+		v.Reason = "receiving and starting the Python that the cluster sends"
+	}
 	if v.Reason == "" && (w.isQueued() || w.job.State != clustermanager.Queued) {
 		v.Reason = w.job.Reason
 	}

@@ -21,6 +21,7 @@ class Startup(distributed.Client):
 
     async def _start(self, *args: Any, **options: Any) -> Any:
         await findscheduler.complete(self)
+        await programinfo.report_to_run(self._start_arg)
         if self.cluster is None and self.scheduler_file is None and self._start_arg is None and gdask_compat.usable("cluster managers"):
             from gdask import LocalCluster
 

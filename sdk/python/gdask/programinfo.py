@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import json
 import os
 import pickle
+import socket
 import subprocess
 import sys
 import tempfile
@@ -16,6 +18,9 @@ from typing import Any
 
 _FIRST_FILE = 100  # intermediate processes use low descriptor numbers for the files they pass on
 _MAX_VARIABLE = (128 << 10) - 64  # bytes; Linux limits an environment variable, with its name, to 128 KiB
+_STARTUP_VARIABLES = ("PYTHONHOME", "LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH")  # as in cmd/gdask/expectedpython.go
+
+_reported = False
 
 
 class MissingGuardError(RuntimeError):
@@ -43,6 +48,42 @@ def interpreter(checked: bool = True) -> dict[str, str]:
         "GDASK_PYTHON": words[0], "GDASK_PYTHON_WORKER_COMMAND": json.dumps(words),
         "GDASK_PYTHON_WORKER_CHECKED": words[0] if checked else "",
     }
+
+
+async def report_to_run(address: Any) -> None:
+    """If `gdask run` started this program and the cluster at `address`, wait until its workers use this Python.
+
+    Only the first client of a process reports, so that workers keep their state between its clients.
+    """
+    global _reported
+    invitation = json.loads(os.environ.get("GDASK_PYTHON_WORKER_RUN") or "{}")
+    if _reported or not invitation or address != invitation["address"] or is_frozen() or not hasattr(socket, "AF_UNIX"):
+        return
+
+    report: dict[str, Any] = {
+        "command": python(),
+        "path": [os.path.abspath(entry) if os.path.exists(entry or ".") else entry for entry in sys.path if isinstance(entry, str)],
+        "startup": {name: os.environ[name] for name in _STARTUP_VARIABLES if name in os.environ},
+    }
+    if invitation["send"]:
+        from gdask import environment
+
+        report["spec"] = environment.describe(invitation["send"])
+
+    try:
+        reader, writer = await asyncio.open_unix_connection(invitation["socket"])
+    except OSError:  # the program runs in a container or on another machine, so its paths mean nothing to the workers
+        return
+
+    try:
+        writer.write(json.dumps(report).encode())
+        problem = await reader.read()  # the command limits the wait, and closes the socket if it exits
+    finally:
+        writer.close()
+
+    if problem:
+        raise RuntimeError(f"the workers of `gdask run` cannot start with this program's Python: {problem.decode(errors='replace')}")
+    _reported = True
 
 
 def unnamed_file() -> int:

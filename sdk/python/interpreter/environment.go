@@ -156,7 +156,7 @@ func (e *Environment) Variables(env []string) []string {
 
 // withoutPythonSettings returns a copy of env without the variables that describe the worker's own Python.
 func withoutPythonSettings(env []string) []string {
-	names := []string{"PYTHONPATH", "PYTHONHOME", "PYTHONPLATLIBDIR", "PYTHONEXECUTABLE", "CONDA_PREFIX", codeEnv}
+	names := []string{"PYTHONPATH", "PYTHONHOME", "PYTHONPLATLIBDIR", "PYTHONEXECUTABLE", "CONDA_PREFIX", codeEnv, overridesEnv}
 
 	return slices.DeleteFunc(slices.Clone(env), func(entry string) bool {
 		name, _, _ := strings.Cut(entry, "=")

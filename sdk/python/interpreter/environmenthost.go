@@ -127,7 +127,7 @@ print("\n" + json.dumps({"executable": executable, "glibc": glibc}))
 
 // findHostPython returns an interpreter of this host that can replace the client's.
 func (c *clientPython) findHostPython(ctx context.Context, env []string) (hostPython, bool) {
-	candidates := append([]string{c.Name, "python3", "python"}, ownEnvironment()...)
+	candidates := append([]string{c.Name, "python3", "python"}, ownEnvironment(env)...)
 	if selected := cmp.Or(lookup(env, PythonEnv), os.Getenv(PythonEnv)); selected != "" {
 		candidates = append([]string{selected}, candidates...)
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/gdask/gdask/sdk/helper/process"
 	"github.com/gdask/gdask/sdk/helper/textutil"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -88,8 +90,14 @@ type found struct {
 // find prefers an interpreter with all packages, so that the processes of a cluster use the same
 // one. Unless needsGRPC is set, it otherwise accepts one that lacks only grpcio.
 func find(ctx context.Context, configured, key string, env []string, needsGRPC bool) (found, error) {
-	candidates := append([]string{"python3", "python"}, ownEnvironment()...)
-	if selected := cmp.Or(configured, os.Getenv(PythonEnv)); selected != "" {
+	if overrides := overridesIn(env); overrides != nil {
+		python, err := find(ctx, configured, key, process.WithOverrides(env, overrides), needsGRPC)
+		maps.Copy(overrides, python.set)
+		return found{path: python.path, set: overrides}, err
+	}
+
+	candidates := append([]string{"python3", "python"}, ownEnvironment(env)...)
+	if selected := cmp.Or(configured, lookup(env, PythonEnv), os.Getenv(PythonEnv)); selected != "" {
 		if slices.Contains(env, checkedEnv+"="+selected) {
 			return found{path: selected}, nil
 		}
@@ -119,17 +127,27 @@ func find(ctx context.Context, configured, key string, env []string, needsGRPC b
 	return found{}, missing
 }
 
-// ownEnvironment returns the interpreter of the virtual environment that contains this
-// executable, if there is one.
-func ownEnvironment() []string {
+// ownEnvironment returns the interpreter of the virtual environment that gdask is installed in, if there is one.
+func ownEnvironment(env []string) []string {
+	if python := cmp.Or(lookup(env, FallbackEnv), Fallback()); python != "" {
+		return []string{python}
+	}
+	return nil
+}
+
+// FallbackEnv passes the result of [Fallback] to a plugin, which is installed elsewhere.
+const FallbackEnv = "GDASK_PYTHON_WORKER_FALLBACK"
+
+// Fallback returns the interpreter of the virtual environment that contains this executable, or "".
+func Fallback() string {
 	exe, err := os.Executable()
 	if err != nil {
-		return nil
+		return ""
 	}
 	if _, err := os.Stat(filepath.Join(exe, "..", "..", "pyvenv.cfg")); err != nil {
-		return nil
+		return ""
 	}
-	return []string{filepath.Join(filepath.Dir(exe), "python")}
+	return filepath.Join(filepath.Dir(exe), "python")
 }
 
 // lackingError indicates that an interpreter is missing required packages.
@@ -247,7 +265,7 @@ func Ask(ctx context.Context, configured, key string, env []string, script strin
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 
-	out, err := Output(ctx, python.path, env, script, args...)
+	out, err := Output(ctx, python.path, env, useProgramPath+script, args...)
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", python.path, err)
 	}

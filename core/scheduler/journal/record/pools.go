@@ -17,6 +17,8 @@ type Pool struct {
 	LastJob    int      `msgpack:"last_job"` // number of the most recent job
 
 	Group string `msgpack:"group,omitempty"` // see BatchRequest
+
+	Environment string `msgpack:"environment,omitempty"` // ID of the Python environment that its jobs start with
 }
 
 // PoolSize says how many workers a pool should have.

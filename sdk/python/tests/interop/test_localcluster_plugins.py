@@ -3,8 +3,11 @@
 import json
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
+import sysconfig
+import venv
 
 import pytest
 
@@ -92,3 +95,18 @@ with cluster, Client(cluster) as client:
     assert list(cluster.workers) == ["0"]
     assert "python" in str(client.submit(pow, 3, 2).exception(timeout=60)).lower()
 """)
+
+
+def test_plugin_class_finds_environment_of_command(tmp_path):
+    venv.create(tmp_path, symlinks=True)
+    (site,) = tmp_path.glob("lib/python*/site-packages")
+    (site / "packages.pth").write_text(sysconfig.get_path("purelib"))
+    command = shutil.copy(BINARY, tmp_path / "bin")
+
+    # Without the variable, the program does not report its Python.
+    client = "import gdask, sys; print(gdask.Client().submit(lambda: sys.prefix).result())"
+    program = ["/bin/sh", "-c", f"GDASK_PYTHON_WORKER_RUN= exec {sys.executable} -c '{client}'"]
+    env = {"PATH": "/nonexistent", "HOME": str(tmp_path), "PYTHONPATH": str(ROOT / "sdk" / "python")}
+    options = ["--n-workers=1", "--no-dashboard", "--worker-class=mycustom", f"--plugin-dir={PLUGIN.parent}"]
+    done = subprocess.run([command, "run", *options, "--", *program], env=env, capture_output=True, text=True, timeout=110, check=False)
+    assert done.stdout.strip() == str(tmp_path), done.stderr

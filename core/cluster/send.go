@@ -1,0 +1,242 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/gdask/gdask/core/scheduler/options"
+	"github.com/gdask/gdask/plugins"
+	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/program/delivery"
+	"github.com/gdask/gdask/sdk/program/environment"
+	"github.com/gdask/gdask/sdk/python/interpreter"
+	"github.com/gdask/gdask/sdk/worker"
+)
+
+// workersPython is the own Python of the workers that this process starts, as far as their settings
+// do not determine it.
+type workersPython struct {
+	program *interpreter.Program     // nil unless the cluster is for one program
+	sentID  string                   // the environment that [LocalOptions].Send has sent, or ""
+	sent    *interpreter.Environment // that environment; nil unless this process starts workers
+	opened  []*interpreter.Environment
+}
+
+// applyTo makes it the Python of the workers that classes starts from now on.
+func (p *workersPython) applyTo(classes workerClasses) {
+	program, sent := p.program, p.sent
+	host, ok := classes.(*plugins.WorkerClasses)
+	if !ok || (program == nil && sent == nil) {
+		return
+	}
+
+	host.UsePython(func(env []string) []string {
+		if sent == nil {
+			return program.Variables(env)
+		}
+
+		// The snapshot takes the place of the program's modules.
+		return sent.AsOwn(program.Interpreter(env))
+	})
+}
+
+// open makes an environment the workers' own. Earlier ones stay, since their workers may still run.
+func (p *workersPython) open(ctx context.Context, fetcher *delivery.Fetcher, id string, env []string) error {
+	sent, err := interpreter.OpenEnvironment(ctx, fetcher, id, p.program.Interpreter(env))
+	if err != nil {
+		return err
+	}
+
+	p.sent = sent
+	p.opened = append(p.opened, sent)
+	return nil
+}
+
+// close allows the environments to be evicted. Their workers must have exited.
+func (p *workersPython) close() (err error) {
+	for _, e := range p.opened {
+		err = errors.Join(err, e.Close())
+	}
+	return err
+}
+
+// useProgram makes the program's Python that of the workers that start on this machine from now on.
+func (c *LocalCluster) useProgram(program *interpreter.Program) {
+	c.python.program = program
+	c.applyPython()
+}
+
+func (c *LocalCluster) applyPython() {
+	c.python.applyTo(c.classes)
+	for i := range c.settings {
+		c.python.applyTo(c.settings[i].classes)
+	}
+}
+
+// withProgramPython returns the options, changed so that their checks use the program's Python.
+func (c *LocalCluster) withProgramPython() *LocalOptions {
+	o := c.options
+	o.Plugins.Environ = c.python.program.Variables(o.pythonEnviron())
+	return &o
+}
+
+// checkSend returns an error if Send is invalid, or the scheduler would refuse what it sends.
+func (o *LocalOptions) checkSend() error {
+	const send field.Name = "Send"
+	switch {
+	case o.Send == "":
+		return nil
+	case o.Send != SendCode && o.Send != SendEnvironment:
+		return field.Errorf("cluster: %s is %q; must be %q or %q", send, o.Send, SendCode, SendEnvironment)
+	case o.Scheduler.Programs.Senders == options.Nobody:
+		return field.Errorf("cluster: %s conflicts with %s: %s, which forbids sending code; remove one of them",
+			send, field.Name("Scheduler.Programs.Senders"), options.Nobody)
+	}
+	return nil
+}
+
+// RejectSend returns an error if Send is set. It is for programs that start only a part of a cluster.
+func (o *LocalOptions) RejectSend(reason string) error {
+	if o.Send == "" {
+		return nil
+	}
+	return field.Errorf(`%s has no effect here, because %s; remove it, and pass send=%q to gdask.Client instead`,
+		field.Name("Send"), reason, o.Send)
+}
+
+// sendEnvironment takes the snapshot for [LocalOptions].Send and gives it to the scheduler, from
+// which jobs fetch it. spec describes it, or is nil if no program has.
+func (c *LocalCluster) sendEnvironment(ctx context.Context, spec []byte) error {
+	if c.options.Send == "" {
+		return nil
+	}
+
+	packed, err := c.packEnvironment(ctx, spec)
+	if err == nil && packed.ID != c.python.sentID {
+		err = c.deliverEnvironment(ctx, packed)
+	}
+	if err != nil {
+		return field.Errorf("%s: %w", field.Name("Send"), err)
+	}
+	return nil
+}
+
+func (c *LocalCluster) packEnvironment(ctx context.Context, text []byte) (_ *environment.Packed, err error) {
+	program := c.python.program
+	env := c.options.pythonEnviron()
+	path := os.Getenv(interpreter.SpecEnv)
+
+	var warnings []string
+	switch {
+	case text != nil && !program.IsOverruled(env):
+	case path != "" && c.delaysWorkers == nil:
+		text, err = os.ReadFile(path)
+	default:
+		text, warnings, err = interpreter.Describe(ctx, c.options.Send, program, env)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	for _, warning := range warnings {
+		c.log.Warn(strings.TrimPrefix(warning, "warning: "))
+	}
+
+	var spec environment.Spec
+	if err := json.Unmarshal(text, &spec); err != nil {
+		return nil, fmt.Errorf("invalid description of what to send: %w", err)
+	}
+	if spec.Send != c.options.Send {
+		return nil, fmt.Errorf("%s describes %q instead of %q; unset %s", path, spec.Send, c.options.Send, interpreter.SpecEnv)
+	}
+	return environment.Pack(ctx, c.options.Scheduler.Programs.Store, &spec, nil)
+}
+
+func (c *LocalCluster) deliverEnvironment(ctx context.Context, packed *environment.Packed) error {
+	o := worker.StartOptions{Options: c.options.Worker}
+	o.Scheduler = c.scheduler.InProcessAddress()
+	fetcher, closeFetcher, err := c.classes.(*plugins.WorkerClasses).NewFetcher(o)
+	if err != nil {
+		return err
+	}
+	defer closeFetcher()
+
+	sender := &delivery.Sender{
+		Call:   fetcher.Call,
+		Store:  c.options.Scheduler.Programs.Store,
+		Report: func(text string) { c.log.Info(text) },
+	}
+	if err := sender.SendBaseEnvironment(ctx, packed.ID); err != nil {
+		return err
+	}
+
+	if slices.ContainsFunc(c.settings, func(s poolSettings) bool { return s.isLocal() && s.mayRunPython() }) {
+		if err := c.python.open(ctx, fetcher, packed.ID, c.options.pythonEnviron()); err != nil {
+			return err
+		}
+		c.applyPython()
+	}
+
+	c.python.sentID = packed.ID
+	c.log.Info("sending Python to the workers", "send", c.options.Send, "project", packed.Manifest.Name, "id", packed.ID)
+	return nil
+}
+
+// mayRunPython reports whether the pool's workers can need Python. Others may be on another platform.
+func (s *poolSettings) mayRunPython() bool {
+	limit := s.worker.Runtimes
+	return len(limit) == 0 || slices.Contains(limit, pythonRuntime) || strings.ContainsAny(s.WorkerClass, ".:")
+}
+
+const (
+	// receivingClass is the class that a job asks for to show that it is still receiving its
+	// environment. No plugin can have this name.
+	receivingClass = "Python environment"
+
+	receivingInterval = joinTimeout / 6
+)
+
+// receiveEnvironment fetches the environment that the cluster sends, if there is one.
+func (o jobOptions) receiveEnvironment(ctx context.Context, classes *plugins.WorkerClasses, python *workersPython) error {
+	if o.Environment == "" {
+		return nil
+	}
+
+	fetcher, closeFetcher, err := classes.NewFetcher(o.Worker)
+	if err != nil {
+		return err
+	}
+	defer closeFetcher()
+
+	// A job can start while its scheduler restarts, and waits as long as its worker would.
+	timeout := cmp.Or(o.Worker.DeathTimeout, worker.DefaultDeathTimeout)
+	if _, err := fetcher.FindPlugin(ctx, receivingClass, "", timeout); err != nil {
+		return err
+	}
+
+	var reporting sync.WaitGroup
+	defer reporting.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	reporting.Go(func() {
+		for wait.Sleep(ctx, receivingInterval) == nil {
+			_, _ = fetcher.FindPlugin(ctx, receivingClass, "", time.Second) // the download notices a lost scheduler
+		}
+	})
+
+	env := (&LocalOptions{Plugins: o.Plugins}).pythonEnviron()
+	if err := python.open(ctx, fetcher, o.Environment, env); err != nil {
+		return fmt.Errorf("cannot use the Python that the cluster sends: %w", err)
+	}
+	return nil
+}

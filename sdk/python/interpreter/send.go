@@ -1,0 +1,71 @@
+package interpreter
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/gdask/gdask/sdk/helper/process"
+	gdaskclient "github.com/gdask/gdask/sdk/python/gdask"
+)
+
+// SpecEnv names a file with the spec of what a cluster sends to its workers. A Python program sets it
+// for the cluster that it starts, because only the program knows its script and sys.path.
+const SpecEnv = "GDASK_PYTHON_WORKER_SPEC"
+
+// describeScript runs `python -m gdask.environment` from the directory in its first argument, which
+// must not count as the project's code. Warnings precede the spec.
+const describeScript = `import contextlib
+sys.path.insert(0, sys.argv.pop(1))
+from gdask import environment
+del sys.path[0]
+with contextlib.redirect_stderr(sys.stdout):
+    environment.main()`
+
+// Describe returns the JSON spec of what to send of the Python that env selects, and warnings for the
+// user. The project is the program's, or if that is nil, the one in the working directory. The
+// package gdask need not be installed.
+func Describe(ctx context.Context, send string, program *Program, env []string) (spec []byte, warnings []string, err error) {
+	dir, err := os.MkdirTemp("", "gdask-describe-")
+	if err != nil {
+		return nil, nil, err
+	}
+	defer func() { _ = os.RemoveAll(dir) }()
+
+	if err := installPackage(filepath.Join(dir, gdaskclient.Name), gdaskclient.Source, nil); err != nil {
+		return nil, nil, err
+	}
+
+	args := []string{dir, "--spec", "--send=" + send}
+	if program != nil && len(program.ownDirectories()) > 0 {
+		args = append(args, program.ownDirectories()[0])
+	}
+
+	out, err := Ask(ctx, "", WorkerKey, program.Variables(env), describeScript, args...)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	lines := strings.Split(strings.TrimSpace(out), "\n")
+	return []byte(lines[len(lines)-1]), lines[:len(lines)-1], nil
+}
+
+// AsOwn returns env, changed so that a worker and its nanny take the environment for their own Python.
+func (e *Environment) AsOwn(env []string) []string {
+	env = e.Variables(env)
+
+	path := slices.Clone(e.Path)
+	if inherited := lookup(env, "PYTHONPATH"); inherited != "" {
+		path = append(path, inherited)
+	}
+
+	return process.WithOverrides(env, map[string]string{
+		PythonEnv:    cmp.Or(e.Python, lookup(env, PythonEnv)),
+		"PYTHONPATH": strings.Join(path, string(os.PathListSeparator)),
+		commandEnv:   "", // flags such as -I would hide the code
+		SpecEnv:      "", // clusters that tasks start must not send it
+	})
+}
