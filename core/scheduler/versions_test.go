@@ -121,6 +121,42 @@ func TestVersions_MismatchWarning(t *testing.T) {
 	})
 }
 
+func TestVersions_SentEnvironmentsAreNotCompared(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t, nil)
+		ours := packages(t, "2026.1.0", "3.12")
+		other := packages(t, "2031.5.0", "3.13")
+		environment := strings.Repeat("a", 64)
+
+		register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:1", Status: "running", NThreads: 1, Versions: other,
+			Runtimes: []string{"python"}, Environments: true, Binding: environment})
+		if got := greet(t, s, "plain", ours).Warning; got != "" {
+			t.Errorf("a worker of another environment: %s", got)
+		}
+		if got := mustRequest(t, s, "identity").(map[string]any)["gdask_python"]; len(got.([]any)) > 0 {
+			t.Errorf("the identity has the Python versions %v", got)
+		}
+
+		register(t, s, &wire.RegisterWorker{Address: "tcp://127.0.0.1:2", Status: "running", NThreads: 1, Versions: other})
+		if got := greet(t, s, "later", ours).Warning; !strings.Contains(got, `send="environment"`) {
+			t.Errorf("a worker with its own Python: %q", got)
+		}
+
+		c := dial(t, s)
+		if err := c.Send(&wire.RegisterClient{Client: "sender", Versions: ours, Environment: environment}); err != nil {
+			t.Fatal(err)
+		}
+
+		in, err := c.Recv()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := in.Msgs[0].(*wire.StreamStart); got.Warning != "" || got.Error != "" {
+			t.Errorf("a client that sends its environment: %+v", got)
+		}
+	})
+}
+
 func TestVersions_PythonClientWithGoWorkers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reader := &versionedReader{}

@@ -48,6 +48,7 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 	err := l.Do(l.ctx, func() {
 		r.register(m, done)
 		onWorkers = l.workerVersions()
+		r.link.noteWarned(onWorkers)
 		uploadsGate = l.programGate
 		lockGrace = l.session.LockGrace(r.client)
 	})
@@ -62,7 +63,10 @@ func (l *Loop) ServeClient(c *wire.Conn, m *wire.RegisterClient) {
 			start.Source = socket.RemoteAddr().String()
 		}
 	}
-	if !r.returns && !m.Versions.IsNil() { // a client that returns has been warned, and must not be delayed
+
+	// A client that returns has been warned, and must not be delayed. One that sends code
+	// compares packages itself, once it is known which workers serve it.
+	if !r.returns && !m.Versions.IsNil() && m.Environment == "" {
 		start.Warning = l.warnVersions(c.Peer(), m.Versions, onWorkers)
 		// That can take seconds. If the scheduler has begun to restart since, it can no longer
 		// tell the client, so the client must keep waiting to connect.
@@ -210,7 +214,9 @@ func (r *clientReader) handle(m wire.Msg) {
 		})
 	case *wire.SubscribeTopic:
 		r.do(func() {
-			if l.session.Client(r.id) != nil { // a removed client's subscription would never be cleaned up
+			if m.Topic == importsTopic {
+				r.link.imports = &importSubscription{r.link}
+			} else if l.session.Client(r.id) != nil { // a removed client's subscription would never be cleaned up
 				l.topics.subscribe(m.Topic, r.id)
 				l.session.WarnDisabledUploads(l.session.Client(r.id), m.Topic)
 			}

@@ -67,6 +67,9 @@ type workerLink struct {
 	resumptions chan resumption
 	attempt     int64 // of the latest resumption
 
+	hasLoader bool          // see guardedHeader
+	imports   *importReport // nil until the worker sends one
+
 	undialable       atomic.Bool // see checkDialable
 	heartbeatsClosed time.Time   // see Loop.HeartbeatsClosed
 }
@@ -92,6 +95,9 @@ type clientLink struct {
 	link
 	client         *session.Client
 	droppingEvents bool // reading too slowly, so events are dropped
+
+	imports        *importSubscription // nil unless it has subscribed to importsTopic
+	warnedPackages map[string]bool     // those that a table of versions has shown to differ on workers
 }
 
 // clientLinkOf returns nil if the client is disconnected.

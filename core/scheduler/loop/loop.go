@@ -235,6 +235,9 @@ func (l *Loop) processTurn(items []item) {
 		switch {
 		case it.from != nil && it.from.Removed: // dropped; see item.from
 		case it.ev != nil:
+			if finished, ok := it.ev.(state.TaskFinished); ok && it.from != nil {
+				l.reportImports(it.from, finished.Key)
+			}
 			l.session.Apply(it.ev)
 		default:
 			it.fn()

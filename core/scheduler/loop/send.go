@@ -29,6 +29,10 @@ func (k *workerLink) Send(m wire.Msg) {
 
 // Send implements session.Link.
 func (k *clientLink) Send(m wire.Msg) {
+	if result, ok := m.(*wire.KeyInMemory); ok && k.imports != nil {
+		k.reportHolderImports(result.Key)
+	}
+
 	dropClientExtensions(k.client, m)
 	k.queue(m)
 }
@@ -44,11 +48,12 @@ func (l *Loop) sendQueued() {
 
 // prepareTask converts a task into the form that the worker can read.
 func (k *workerLink) prepareTask(ct *wire.ComputeTask) error {
+	ct.RunSpec = sharedspec.Expand(ct.RunSpec)
 	if !k.worker.GDask {
 		dropWorkerExtensions(ct)
+		k.guardPickles(ct)
 	}
 
-	ct.RunSpec = sharedspec.Expand(ct.RunSpec)
 	if k.byRef || ct.RunSpec.Ref == nil || len(ct.RunSpec.Raw) > 0 {
 		return nil
 	}

@@ -93,12 +93,12 @@ func (l *Loop) rejectRelease(who string, versions wire.Opaque) string {
 	return ""
 }
 
-// workerVersions returns the distinct versions fields of all Python workers.
+// workerVersions returns the distinct versions fields of the workers that use their own Python.
 func (l *Loop) workerVersions() (different []wire.Opaque) {
 	seen := map[string]bool{}
 	for w := range l.session.Workers() {
 		v := w.Registration.Versions
-		if seen[string(v.Raw)] {
+		if seen[string(v.Raw)] || !isOwnEnvironment(w) {
 			continue
 		}
 		seen[string(v.Raw)] = true
@@ -192,49 +192,80 @@ func (l *Loop) StartedRuntime(w *session.Worker, runtime string, versions, extra
 		return err
 	}
 
-	if w.StartedPython() {
-		l.warnLateVersions(w.Registration.Versions)
+	for k := range l.clientLinks() {
+		k.warnWorkerVersions(w)
 	}
 	return nil
 }
 
-// warnLateVersions warns the connected Python clients whose package versions differ from
-// those of a Python process that has just started.
-func (l *Loop) warnLateVersions(started wire.Opaque) {
-	for k := range l.clientLinks() {
-		c := k.client
-		onClient := wire.PackageVersions(c.Versions)
-		if c.GDask || len(onClient) == 0 {
-			continue
-		}
-
-		peer := k.conn.Peer()
-		mismatch := describeMismatch(peer, onClient, nil, []wire.Opaque{started})
-		if mismatch == "" || c.WasWarned(mismatch) {
-			continue
-		}
-
-		var scheduler map[string]string
-		select {
-		case <-l.packages.known:
-			if !peer.SendsTasks {
-				scheduler = l.packages.versions
-			}
-		default: // the loop must not wait for the graph reader
-		}
-		l.session.WarnOnce(c, mismatch, describeMismatch(peer, onClient, scheduler, l.workerVersions()))
+// noteWarned records the packages whose versions on workers differ from the client's, and
+// reports whether any of them is new.
+func (k *clientLink) noteWarned(workers []wire.Opaque) (isNew bool) {
+	if k.client.GDask || k.client.Python.Environment != "" {
+		return false
 	}
+
+	if k.warnedPackages == nil {
+		k.warnedPackages = map[string]bool{}
+	}
+	for name, version := range wire.PackageVersions(k.client.Versions) {
+		if !k.warnedPackages[name] && !allMatch(versionsOn(workers, name), cmp.Or(version, "None")) {
+			k.warnedPackages[name] = true
+			isNew = true
+		}
+	}
+	return isNew
+}
+
+// warnWorkerVersions warns a connected Python client if a worker differs from it in a
+// package that no earlier warning has named.
+func (k *clientLink) warnWorkerVersions(w *session.Worker) {
+	l := k.l
+	if !hasOwnPython(w) || !k.noteWarned([]wire.Opaque{w.Registration.Versions}) {
+		return
+	}
+
+	peer := k.conn.Peer()
+	var scheduler map[string]string
+	select {
+	case <-l.packages.known:
+		if !peer.SendsTasks {
+			scheduler = l.packages.versions
+		}
+	default: // the loop must not wait for the graph reader
+	}
+
+	workers := l.workerVersions()
+	k.noteWarned(workers)
+	mismatch := describeMismatch(peer, wire.PackageVersions(k.client.Versions), scheduler, workers)
+	l.session.WarnOnce(k.client, mismatch, mismatch)
+}
+
+// hasOwnPython reports whether a worker has reported the versions of its own Python, which
+// runs the tasks of clients that send no environment.
+func hasOwnPython(w *session.Worker) bool {
+	return isOwnEnvironment(w) && wire.PackageVersions(w.Registration.Versions)["distributed"] != ""
+}
+
+func isOwnEnvironment(w *session.Worker) bool {
+	binding, _ := w.Binding()
+	return binding == "" || binding == wire.OwnEnvironment
+}
+
+func allMatch(versions []string, want string) bool {
+	return len(versions) == 0 || (len(versions) == 1 && versions[0] == want)
 }
 
 // describeMismatch returns a table of the packages whose versions differ, or "" if there
 // are none. scheduler is nil if its versions are unknown or do not matter.
 func describeMismatch(peer wire.Peer, onClient, scheduler map[string]string, workers []wire.Opaque) string {
 	missing := "not used"
-	advice := "Install the same versions on the workers and on this client."
+	advice := `Install the same versions on the workers and on this client, or connect with send="environment".`
 	if !peer.SendsTasks {
 		missing = "None"
 		advice = "The scheduler reads graphs with its own Python interpreter, which you can select with " +
-			"GDASK_PYTHON. Install the same versions there, on the workers and on this client."
+			"GDASK_PYTHON. Install the same versions there, on the workers and on this client, " +
+			`or connect with gdask.Client(..., send="environment").`
 		if scheduler == nil {
 			missing = "unknown"
 		}
@@ -247,8 +278,7 @@ func describeMismatch(peer wire.Peer, onClient, scheduler map[string]string, wor
 		onWorkers := versionsOn(workers, name)
 
 		schedulerMatches := scheduler == nil || onScheduler == here
-		workersMatch := len(onWorkers) == 0 || (len(onWorkers) == 1 && onWorkers[0] == here)
-		if schedulerMatches && workersMatch {
+		if schedulerMatches && allMatch(onWorkers, here) {
 			continue
 		}
 		rows = append(rows, [4]string{name, here, onScheduler, strings.Join(onWorkers, ", ")})

@@ -170,12 +170,21 @@ func (l *Loop) workerItem(w *session.Worker, m wire.Msg) item {
 	case *wire.KeepAlive:
 	case *wire.LogEvent:
 		msg := message.Clone(m.Msg)
+		if message.Text(m.Topic) == importsTopic {
+			it.fn = func() { storeImports(w, msg) }
+			break
+		}
+
 		if !w.GDask && message.Text(m.Topic) != w.Address { // as in Dask; Go programs expect to decode the type they logged
 			msg = message.WithText(msg, "worker", w.Address)
 		}
 		it.fn = func() { l.RecordEventIn(m.Topic, msg) }
 	default:
 		it.fn = func() {
+			if erred, ok := m.(*wire.TaskErred); ok {
+				l.reportImports(w, erred.Key)
+			}
+
 			known := l.session.HandleWorkerMessage(w, m)
 			if !known {
 				l.log.Warn("ignoring unknown message from worker", "worker", w.Address, "op", m.Op())

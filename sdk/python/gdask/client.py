@@ -209,6 +209,13 @@ class Client(sending.Sending, _Base, metaclass=abc.ABCMeta):
         assert isinstance(self, runtimetasks.RuntimeTasks)
         return self._submit_spec(runtime, spec, options)
 
+    def get_versions(self, check: bool = False, packages: Sequence[str] | None = None) -> Any:
+        """Return the versions on the scheduler, the workers and this client. See `distributed.Client.get_versions`.
+
+        With `check=True`, it also compares the modules and packages that this program has imported.
+        """
+        return self.sync(versions.get, self, super().get_versions, check, packages)
+
     def subscribe_topic(self, topic: str, handler: Callable[..., Any]) -> None:
         """Subscribe to a topic. See `distributed.Client.subscribe_topic`."""
 

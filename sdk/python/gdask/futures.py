@@ -49,6 +49,7 @@ class State(FutureState):
     def set_error(self, exception: Any, traceback: Any) -> None:
         """Mark the task as failed."""
         super().set_error(exception, traceback)
+        self._client._comparison.explain(self.exception)
         self._run_callbacks()
 
     def when_done(self, callback: Callable[[State], None]) -> None:

@@ -25,7 +25,7 @@ from distributed.protocol.serialize import serialize, to_serialize
 from distributed.utils import nbytes
 from distributed.utils_comm import pack_data, unpack_remotedata
 
-from gdask import functions, graphs, keysalt, loans, tasks
+from gdask import functions, graphs, keysalt, loans, mismatches, tasks
 from gdask.directtcp import DirectTCP
 from gdask.futures import Future, State, all_done
 from gdask.stream import RELEASE_DELAY, Stream
@@ -66,6 +66,7 @@ class ShortCalls(distributed.Client):
         self._released: deque[tuple[Any, int]] = deque()  # key and client generation of futures whose release is pending
         self._abandoned: set[Any] = set()  # keys released before they finished, whose results may be in flight
         self._release_scheduled = False
+        self._comparison = mismatches.Comparison()
         super().__init__(*args, **options)
 
     async def _ensure_connected(self, timeout: Any = None) -> None:
@@ -163,6 +164,8 @@ class ShortCalls(distributed.Client):
         key = function.key(args, keywords)
         with self._refcount_lock:
             if key in self.futures:
+                if self._comparison.subscribe(self):  # the result may be from before a module was reloaded
+                    self._send_to_scheduler({"op": "report-key", "key": key})
                 return Future(key, self)
 
         if not keywords and (task := tasks.encode_plain_call(key, function, args)):
@@ -225,6 +228,7 @@ class ShortCalls(distributed.Client):
     def _send_tasks(self, message: dict[str, Any]) -> dict[Any, Future]:
         with self._refcount_lock:
             self._release_now()
+            self._comparison.subscribe(self)
             futures = self._new_futures(message["keys"])
             self._send_to_scheduler(message)
         return futures
@@ -294,12 +298,14 @@ class ShortCalls(distributed.Client):
             small = {state.key: data for state in states if state.status == "finished" and (data := state.small_result) is not None}
             others = [future for future in found if future.key not in small or future._state.status != "finished"]
             if not others or (small and errors == "raise"):
-                fetched = await super()._gather(others, direct=direct, local_worker=local_worker) if others else []
+                with self._comparison.explaining():
+                    fetched = await super()._gather(others, direct=direct, local_worker=local_worker) if others else []
                 results = {key: pickle.loads(data) for key, data in small.items()}
                 results.update(zip([future.key for future in others], fetched))
                 return [results[future.key] for future in found] if is_flat else pack_data(shape, results)
 
-        return await super()._gather(futures, errors=errors, direct=direct, local_worker=local_worker)
+        with self._comparison.explaining():
+            return await super()._gather(futures, errors=errors, direct=direct, local_worker=local_worker)
 
 
 def annotations_of(options: Mapping[str, Any]) -> dict[str, Any]:

@@ -1,9 +1,12 @@
-"""Detect a Python version mismatch between a client and the cluster's workers."""
+"""Detect a version mismatch between a client and the cluster's workers."""
 
 from __future__ import annotations
 
 import sys
+from collections.abc import Callable, Sequence
 from typing import Any
+
+from gdask import mismatches
 
 
 class PythonVersionError(ImportError):
@@ -22,10 +25,20 @@ async def check(client: Any) -> None:
     """
     here = f"{sys.version_info.major}.{sys.version_info.minor}"
     there = client._scheduler_identity.get("gdask_python")
-    if there and here not in there:
+    if there and here not in there and not mismatches.sends_packages(client):
         address = client.scheduler.address
         await client._close()
         raise PythonVersionError(
             f"this program runs Python {here}, but the workers of the cluster at {address} run Python {' and '.join(there)} "
-            f"and cannot run its functions; start this program with Python {there[-1]}, or the workers with Python {here}"
+            f"and cannot run its functions; start this program with Python {there[-1]}, or the workers with Python {here}, "
+            'or connect with send="environment"'
         )
+
+
+async def get(client: Any, get_versions: Callable[..., Any], check: bool, packages: Sequence[str] | None) -> Any:
+    """Return the result of Dask's `get_versions`, and extend its check to everything that the program has imported."""
+    check = check and not mismatches.sends_packages(client)
+    result = await get_versions(check, packages)
+    if check and getattr(client, "_takes_tasks", False):
+        await client._comparison.check(client, result)
+    return result

@@ -33,3 +33,11 @@ var (
 	//go:embed comparison.py
 	Comparison string
 )
+
+// ImportedCode is the source of the module that records what a process has imported.
+//
+//go:embed importedcode.py
+var ImportedCode string
+
+// ImportsTopic is the topic of the events that carry that module's reports.
+const ImportsTopic = "gdask-imports"

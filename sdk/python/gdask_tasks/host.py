@@ -26,8 +26,9 @@ from gdask_program.frames import FILES_LOST, SENDING_TIME
 from gdask_program.host import VERSION, exit_now, start_thread
 from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
+from gdask_worker import unpickling
 
-from . import comparing, mainthread, memory, messages, shardstore, spilling, taskworker
+from . import comparing, importreports, mainthread, memory, messages, shardstore, spilling, taskworker
 from .arrived import NOT_LOADED, Arrived
 from .localprogram import LocalProgram
 from .profiles import Profile, call_stacks
@@ -79,6 +80,7 @@ class Process:
         self.request_ids = itertools.count(1)
         self.pending_replies: dict[int, concurrent.futures.Future[Any]] = {}
         self.pid = os.getpid()
+        self.imports = importreports.Reporter(self)
 
     # API for tasks, documented in processapi.py
 
@@ -375,13 +377,19 @@ class Process:
 
     def call(self, run: Run) -> Any:
         """Call a task's function and return its result."""
-        task = messages.load_value(run._message["call"], run._frames)
+        try:
+            task = messages.load_value(run._message["call"], run._frames)
+        except Exception as e:
+            unpickling.mark(e)
+            raise
+
         inputs = {}
         for i in run._message.get("inputs") or ():
             handle = i.get("handle")
             try:
                 inputs[i["key"]] = self.input_of(handle) if handle else messages.load_value(i.get("value"), run._frames)
-            except Exception:
+            except Exception as e:
+                unpickling.mark(e)
                 run.unreadable = i["key"]
                 raise
 

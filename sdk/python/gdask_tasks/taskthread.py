@@ -15,7 +15,7 @@ from distributed.exceptions import Reschedule
 from gdask_program import forks
 from gdask_program.frames import FILES_LOST
 
-from . import messages, outages, results, taskworker
+from . import importreports, messages, outages, results, taskworker
 from .processapi import ProcessAPI
 from .progressfile import ProgressFile
 from .run import Run
@@ -44,6 +44,7 @@ class ThreadHost(ProcessAPI, Protocol):
 
     heap: Heap
     idle: IdleRelease
+    imports: importreports.Reporter
     groups: SimpleQueue[tuple[TaskThread, int, float]]
     cancelled: dict[int, None]
 
@@ -197,6 +198,7 @@ class TaskThread:
             finally:
                 taskworker.end(process, run)
                 del process.running[ident]
+                process.imports.update()
 
             if run.hidden_error:
                 raise run.hidden_error
@@ -206,6 +208,7 @@ class TaskThread:
                 process.keep(run, value)
             taskworker.finished(run, result, value)
         except BaseException as e:  # includes SystemExit, which must only fail the task
+            importreports.explain(e, process.welcome["worker"])
             result = results.describe_error(run.id, Reschedule() if outages.caused(e, run) else e, start)
             if "failure" in result and hasattr(run, "unreadable"):
                 result["failure"]["input"] = run.unreadable

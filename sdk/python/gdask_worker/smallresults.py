@@ -8,6 +8,7 @@ from __future__ import annotations
 import pickle
 from typing import Any
 
+from gdask_compat.importedcode import IMPORTS_TOPIC, tracker
 from gdask_worker.checkedplugin import CheckedPlugin
 
 LARGEST = 1000  # bytes of a result that travels with its report
@@ -34,6 +35,8 @@ class SmallResults(CheckedPlugin):
 
     Dask's workers send all that has come within 2 ms. That is long for a client that waits for one result, and short for
     thousands of tasks, which take less time if their reports and the tasks after them travel together.
+
+    It also reports what the worker has imported, which must precede the results that depend on it.
     """
 
     name, part = "small-results", "small results"
@@ -42,8 +45,19 @@ class SmallResults(CheckedPlugin):
         """Change what the worker does with a message for the scheduler."""
         send, state, stream = worker.batched_send, worker.state, worker.batched_stream
         stream.interval = LONGEST_DELAY
+        imports = tracker()
+        reported: Any = None
+
+        def report_imports() -> None:
+            nonlocal reported
+            if reported != (imports.state(), worker.batched_stream):  # a new stream may lead to a new scheduler
+                imports.scan()
+                reported = imports.state(), worker.batched_stream
+                send({"op": "log-event", "topic": IMPORTS_TOPIC, "msg": imports.report()})
 
         def send_with_result(message: dict[str, Any]) -> None:
+            if message["op"] in ("task-finished", "task-erred"):
+                report_imports()
             if message["op"] == "task-finished" and message["nbytes"] <= LARGEST and not state.actors:
                 data = getattr(worker.data, "fast", worker.data)  # what is on disk stays there
                 value = data.get(message["key"], NOTHING)

@@ -28,3 +28,9 @@ var SmallResults string
 //
 //go:embed returning.py
 var Returning string
+
+// Unpickling is the source of the module with which Dask workers survive tasks that they
+// cannot unpickle.
+//
+//go:embed unpickling.py
+var Unpickling string

@@ -29,8 +29,11 @@ var shufflePlugin = pickle.Call("distributed.shuffle._worker_plugin", "ShuffleWo
 
 // Built-in plugins for Python workers.
 var (
-	smallResultsPlugin = pluginWithSource(gdaskworker.SmallResults, "SmallResults") // inlines small results in task reports
-	returningPlugin    = pluginWithSource(gdaskworker.Returning, "Returning")       // reconnects the worker after a lost connection
+	// smallResultsPlugin inlines small results in task reports, and reports imports before them.
+	smallResultsPlugin = pluginWithSource("SmallResults", gdaskcompat.ImportedCode, gdaskworker.SmallResults)
+
+	// returningPlugin reconnects the worker after a lost connection.
+	returningPlugin = pluginWithSource("Returning", gdaskworker.Returning)
 )
 
 // ownImport matches a Python statement that imports from another gdask module.
@@ -43,13 +46,14 @@ var deferredImport = lazyregexp.New(`(?m)^( +)from gdask_\S+ import .*$`)
 // pluginWithSource pickles a plugin together with its own source code and the modules
 // it imports, so that Python workers do not need gdask installed. All run in one namespace.
 // The work is deferred, since every process would otherwise do it at startup.
-func pluginWithSource(source, class string) func() []byte {
-	return sync.OnceValue(func() []byte { return pickleWithSource(source, class) })
+func pluginWithSource(class string, modules ...string) func() []byte {
+	return sync.OnceValue(func() []byte { return pickleWithSource(class, modules) })
 }
 
-func pickleWithSource(source, class string) []byte {
+func pickleWithSource(class string, modules []string) []byte {
 	sources := withoutOwnImports(
-		gdaskcompat.Table, gdaskcompat.Recorded, gdaskcompat.Installed, gdaskcompat.Checks, gdaskworker.CheckedPlugin, source)
+		gdaskcompat.Table, gdaskcompat.Recorded, gdaskcompat.Installed, gdaskcompat.Checks, gdaskworker.CheckedPlugin)
+	sources = append(sources, withoutOwnImports(modules...)...)
 	names := map[string]pickle.Value{
 		"__name__": pickle.Text("gdask_worker_plugin"),
 		"deferred": pickle.List(withoutOwnImports(gdaskcompat.Fingerprints, gdaskcompat.Comparison)),

@@ -40,6 +40,7 @@ GUARDS = {
     "gdask_token.*": ["token authentication"],
     "gdask_worker.returning": ["worker reconnection"],
     "gdask_worker.smallresults": ["small results"],
+    "gdask_worker.unpickling": ["graph reader"],
     "gdask_worker.workers": ["reconnection", "python workers"],
     "gdask_worker.*": ["python workers"],
 }

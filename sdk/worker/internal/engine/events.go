@@ -20,6 +20,7 @@ type taskState struct {
 	gathers  map[string]context.CancelFunc // cancels in-flight fetches, by peer
 	prefetch exec.PrefetchTuner
 	held     heldReports
+	imports  *wire.LogEvent // the latest report of the Python process; see reportImports
 
 	registering bool       // a registration is in progress
 	unsent      []wire.Msg // messages since that registration's snapshot

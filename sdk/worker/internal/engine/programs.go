@@ -187,6 +187,9 @@ func (w *Worker) handleProgramRequest(ctx context.Context, program string, r *pr
 		if program == PythonHost {
 			return wire.Opaque{}, w.storeFromPython(r.Run, r.Body)
 		}
+	case opImports:
+		w.reportImports(r.Body)
+		return wire.Opaque{}, nil
 	case opHold:
 		if program == PythonHost {
 			return wire.Opaque{}, w.holdInPython(r.Body)

@@ -60,6 +60,9 @@ func (w *Worker) beginSession(c *wire.Conn, epoch wire.Epoch) {
 			s.unsent = s.machine.UnlistedOutcomes()
 		}
 
+		if s.imports != nil && c.Peer().GDask > 0 {
+			stream.Send(s.imports)
+		}
 		stream.Send(s.unsent...)
 		s.registering = false
 		s.unsent = nil

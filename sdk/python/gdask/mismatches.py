@@ -1,0 +1,236 @@
+"""Warn if the workers that run a program's tasks have imported other modules or packages than the program has.
+
+The scheduler sends a worker's report before that worker's next result; see core/scheduler/loop/imports.go.
+"""
+
+from __future__ import annotations
+
+import importlib.util
+import os
+import sys
+import time
+import traceback
+import warnings
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from importlib.machinery import ModuleSpec
+from typing import Any, NamedTuple
+
+try:
+    from gdask_compat import importedcode
+
+    _tracker = importedcode.tracker()
+    _AVAILABLE = True
+except ImportError:  # in a worker plugin of an earlier release, which brings its own gdask_compat
+    _AVAILABLE = False
+
+MAX_LISTED = 20  # modules or packages in one message
+CHECK_SHARE = 0.002  # of the time that submitting may spend on looking for edited files
+
+# An expression for Client.run that needs no gdask package, and no bytecode of a particular Python version.
+_REPORT = """next((finder.report() for finder in __import__("sys").meta_path if hasattr(finder, "gdask_tracker")), {}), {
+    other.name: other.version for name in %r for other in list(__import__("importlib.metadata").metadata.distributions(name=name))[:1]}"""
+
+
+class MismatchWarning(UserWarning):
+    """A worker has other code than this program, so its results may differ."""
+
+
+class Mismatch(NamedTuple):
+    """A module or package that differs."""
+
+    name: str
+    is_module: bool
+    here: str  # this program's hash or version; after another edit, the mismatch is a new one
+    text: str
+
+
+class Comparison:
+    """Compares the reports of a client's workers with this process."""
+
+    def __init__(self) -> None:
+        self._known: dict[tuple[Any, ...], Mismatch] = {}  # by all fields but the text
+        self._compares_modules = True
+        self._is_subscribed = False
+        self._last_report: Any = None  # since the last subscription
+        self._changes = -1  # of the tracker, at the last subscription
+        self._files: dict[str, Any] = {}  # stamps of compared files that this process has not imported
+        self._path: list[str] = []
+        self._next_check = 0.0
+
+    def subscribe(self, client: Any) -> bool:
+        """Ask for reports, and ask again if this program's code has changed. Return whether it did. Call this before submitting."""
+        if not _AVAILABLE or (self._changes == _tracker.changes and (time.monotonic() < self._next_check or not self._files_changed())):
+            return False
+
+        self._changes = _tracker.changes
+        self._last_report = None
+        self._files = {}
+        self._path = list(sys.path)
+        if client._worker is not None or sends_packages(client) or client.status in ("closing", "closed"):
+            return False
+
+        self._compares_modules = not client._environment
+        if self._is_subscribed:  # subscribe_topic would log that it replaces the handler
+            client._send_to_scheduler({"op": "subscribe-topic", "topic": importedcode.IMPORTS_TOPIC, "client": client.id})
+        else:
+            client.subscribe_topic(importedcode.IMPORTS_TOPIC, self._receive)
+        self._is_subscribed = True
+        return True
+
+    def _files_changed(self) -> bool:
+        start = time.monotonic()
+        changed = self._path != sys.path or any(_stamp(path) != stamp for path, stamp in self._files.copy().items())
+        self._next_check = start + (time.monotonic() - start) / CHECK_SHARE
+        return changed
+
+    def _receive(self, event: tuple[float, Mapping[str, Any]]) -> None:
+        message = event[1]
+        if "report" not in message:  # schedulers of earlier releases forward every worker's event as it is
+            return
+        if message["report"] == self._last_report:  # most workers are alike
+            return
+
+        self._last_report = message["report"]
+        new = self._compare(message["worker"], message["report"])
+        _warn([mismatch for mismatch in new if mismatch.is_module or mismatch.name not in message["warned"]])
+
+    async def check(self, client: Any, versions: Mapping[str, Any]) -> None:
+        """Warn of the mismatches on all of a client's workers, except those that Dask has found in `versions`."""
+        if not _AVAILABLE:
+            return
+
+        self._compares_modules = not client._environment
+        imported = sorted(_tracker.report()["packages"])
+        replies = await client.run(eval, _REPORT % imported, {}, on_error="ignore")
+
+        found = []
+        self._known = {}  # the caller has asked, so earlier warnings are repeated
+        for worker, (report, installed) in replies.items():
+            packages = {importedcode.normalized(name): version for name, version in installed.items()} | report.get("packages", {})
+            new = self._compare(worker, {"modules": report.get("modules", {}), "packages": packages})
+            compared = versions["workers"].get(worker, {}).get("packages", ())
+            found += [mismatch for mismatch in new if mismatch.is_module or mismatch.name not in compared]
+        _warn(found)
+
+    def _compare(self, worker: str, report: Mapping[str, Mapping[str, str]]) -> list[Mismatch]:
+        """Return the mismatches that are new."""
+        imported = _tracker.report()["packages"]
+        installed = {name: other.version for path in reversed(sys.path) for name, other in importedcode.distributions_in(path).items()}
+        found = []
+
+        for name, there in report["packages"].items():
+            here = imported.get(name) or installed.get(name, there)  # a task may import what the program itself does not
+            if here != there:
+                text = f"package {name.replace('_', '-')} is {here} here, but {there} on worker {worker}"
+                found.append(Mismatch(name, False, here, text))
+
+        for name, here in self._digests(report) if self._compares_modules else ():
+            if here and here != report["modules"][name]:
+                text = f"module {name} differs on worker {worker}"
+                if name in sys.modules and here != _current_digest(name):
+                    text += " (its file has changed since this program imported it)"
+                found.append(Mismatch(name, True, here, text))
+
+        return [mismatch for mismatch in found if self._known.setdefault(mismatch[:3], mismatch) is mismatch]
+
+    def _digests(self, report: Mapping[str, Mapping[str, str]]) -> Iterator[tuple[str, str]]:
+        """Yield this program's hashes of the reported modules, except for those that both sides installed from an index."""
+        distributions: dict[str, importedcode.Distribution | None] = {}  # by module
+        for name in sorted(report["modules"]):
+            module = _tracker.modules.get(name) if name in sys.modules else None
+            parent = name.rpartition(".")[0]
+            if module:
+                distribution = module.distribution
+            elif parent in distributions:
+                distribution = distributions[parent]
+            elif spec := _find(name):
+                distribution = importedcode.distribution_of(spec)
+            else:
+                continue
+
+            distributions[name] = distribution
+            if distribution and distribution.name in report["packages"] and not importedcode.is_editable(distribution):
+                continue
+
+            if module and module.digest:
+                yield name, module.digest
+            elif (spec := _find(name)) and spec.origin:
+                self._files[spec.origin] = _stamp(spec.origin)
+                yield name, importedcode.digest_of(spec)
+
+    @contextmanager
+    def explaining(self) -> Iterator[None]:
+        """Pass an error in a with block to `explain`."""
+        try:
+            yield
+        except Exception as error:
+            self.explain(error)
+            raise
+
+    def explain(self, error: BaseException) -> None:
+        """Add the known mismatches to an error that they may have caused."""
+        if not self._known or not (isinstance(error, ImportError) or _is_from_unpickling(error)):
+            return
+
+        note = "This may be the cause: " + _describe(list(self._known.values()))
+        with suppress(Exception):  # a frozen dataclass, for example
+            notes = list(getattr(error, "__notes__", ()))
+            error.__notes__ = notes if note in notes else [*notes, note]  # add_note needs Python 3.11
+
+
+def _is_from_unpickling(error: BaseException) -> bool:
+    """Return whether an error occurred while a worker or this process unpickled something."""
+    modules = (frame.f_globals.get("__name__") for frame, _ in traceback.walk_tb(error.__traceback__))
+    return hasattr(error, "gdask_unpickling") or "distributed.protocol.pickle" in modules
+
+
+def sends_packages(client: Any) -> bool:
+    """Return whether a client's tasks run with its own packages and Python version, so that nothing can differ."""
+    return getattr(client, "_send_mode", None) == "environment"
+
+
+def _warn(mismatches: Collection[Mismatch]) -> None:
+    if mismatches:
+        warnings.warn(MismatchWarning(f"Results may differ from this program's: {_describe(mismatches)}"), stacklevel=1)
+
+
+def _describe(mismatches: Collection[Mismatch]) -> str:
+    texts = [mismatch.text for mismatch in mismatches]
+    if len(texts) > MAX_LISTED:
+        texts[MAX_LISTED:] = ["so do " + ", ".join(mismatch.name for mismatch in list(mismatches)[MAX_LISTED:])]
+
+    return " ".join(["; ".join(texts) + ".", *_fixes(mismatches)])
+
+
+def _fixes(mismatches: Collection[Mismatch]) -> Iterator[str]:
+    if any(mismatch.is_module for mismatch in mismatches):
+        yield 'To run this program\'s modules, connect with send="code", or call client.restart() if the workers read the same files.'
+    if not all(mismatch.is_module for mismatch in mismatches):
+        yield 'To use this program\'s packages, connect with send="environment", or install the same versions and call client.restart().'
+
+
+def _find(name: str) -> ModuleSpec | None:
+    """Return the spec that this program would import a module from, without importing its packages."""
+    top, *rest = name.split(".")
+    with suppress(Exception):  # other import hooks can raise anything
+        spec = sys.modules[top].__spec__ if top in sys.modules else _tracker.find(top)
+        if spec is None or not rest:
+            return spec
+
+        for directory in spec.submodule_search_locations or ():
+            for path in (os.path.join(directory, *rest, "__init__.py"), os.path.join(directory, *rest) + ".py"):
+                if os.path.isfile(path):
+                    return importlib.util.spec_from_file_location(name, path)
+    return None
+
+
+def _current_digest(name: str) -> str:
+    return importedcode.digest_of(spec) if (spec := _find(name)) else ""
+
+
+def _stamp(path: str) -> tuple[int, int] | None:
+    with suppress(OSError):
+        status = os.stat(path)
+        return status.st_mtime_ns, status.st_size
+    return None
