@@ -28,6 +28,10 @@ const (
 
 	// builderStalled is how long a builder may be frozen before other processes do the work themselves.
 	builderStalled = 30 * time.Second
+
+	// abandonedAfter is the age at which an unfinished build is removed. Locks do not tell, since
+	// on some shared file systems they cover only one host.
+	abandonedAfter = 6 * time.Hour
 )
 
 // Directory is a cached directory tree. It counts toward its store's size limit, and is not
@@ -90,18 +94,20 @@ func (d *Directory) Ensure(ctx context.Context, build func(dir string) error) er
 	}
 	defer unlock()
 
-	if d.isIntact() {
-		return nil
-	}
-	if err := discard(d.Path); err != nil {
-		return err
+	if _, err := os.Stat(d.Path); err == nil {
+		if d.isIntact() {
+			return nil
+		}
+		if err := discard(d.Path); err != nil {
+			return err
+		}
 	}
 
 	dir, err := os.MkdirTemp(filepath.Dir(d.Path), temporaryPrefix)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = os.RemoveAll(dir) }() // otherwise the next builder does
+	defer func() { _ = os.RemoveAll(dir) }() // otherwise a later eviction does
 
 	if err := build(dir); err != nil {
 		return err
@@ -157,13 +163,6 @@ func (d *Directory) lockBuild(ctx context.Context) (release func(), err error) {
 				return func() {}, nil
 			}
 			heartbeat = info.ModTime()
-		}
-	}
-
-	entries, _ := os.ReadDir(filepath.Dir(path)) // eviction removes leftovers too
-	for _, entry := range entries {
-		if strings.HasPrefix(entry.Name(), temporaryPrefix) {
-			_ = discard(d.sibling(entry.Name()))
 		}
 	}
 
@@ -239,7 +238,7 @@ func readUsage(path string) (u usage, err error) {
 	return u, err
 }
 
-// directories lists the store's directories by their lock files, and finishes interrupted removals.
+// directories lists the store's directories by their lock files, and removes what interrupted processes left.
 func (s *Store) directories() (files []storedFile) {
 	entries, _ := os.ReadDir(s.path(directoriesName)) // most stores have none
 	for _, entry := range entries {
@@ -248,6 +247,8 @@ func (s *Store) directories() (files []storedFile) {
 			_ = os.RemoveAll(s.path(name))
 			continue
 		}
+
+		removeAbandoned(s.path(name))
 
 		file := storedFile{name: filepath.Join(name, useFile)}
 		size, sizeErr := readUsage(s.path(filepath.Join(name, sizeFile)))
@@ -258,4 +259,16 @@ func (s *Store) directories() (files []storedFile) {
 		files = append(files, file)
 	}
 	return files
+}
+
+func removeAbandoned(dir string) {
+	entries, _ := os.ReadDir(dir) // a later call tries again
+	for _, entry := range entries {
+		if !strings.HasPrefix(entry.Name(), temporaryPrefix) {
+			continue
+		}
+		if info, err := entry.Info(); err == nil && time.Since(info.ModTime()) > abandonedAfter {
+			_ = discard(filepath.Join(dir, entry.Name()))
+		}
+	}
 }

@@ -41,23 +41,28 @@ func (d *durable) change(ctx context.Context, fn func()) {
 	}
 }
 
-func (d *durable) write(ctx context.Context, store *program.Store, id string, link bool) error {
+// write saves a file of the store. layer is the open file if it belongs to an environment.
+func (d *durable) write(ctx context.Context, store *program.Store, id string, layer *os.File) (err error) {
+	_ = os.Mkdir(d.directory, 0o700) // it exists, or the write fails
+
+	// Layers are large, and are saved again for each run of a client, so they share the store's file if possible.
+	if layer == nil || layer.Sync() != nil || os.Link(layer.Name(), d.path(id)) != nil {
+		err = d.copyFrom(ctx, store, id)
+	}
+	return errors.Join(err, fsutil.SyncDir(d.directory), fsutil.SyncDir(filepath.Dir(d.directory)))
+}
+
+func (d *durable) copyFrom(ctx context.Context, store *program.Store, id string) error {
 	x, err := store.ForData().Open(ctx, id)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = x.Close() }()
 
-	_ = os.Mkdir(d.directory, 0o700) // it exists, or the write fails
-
-	// Layers are large, and are saved again for each run of a client, so they share the store's file if possible.
-	if !link || x.File.Sync() != nil || os.Link(x.Path, d.path(id)) != nil {
-		err = fsutil.WriteAtomic(d.path(id), fsutil.WriteOptions{Sync: true}, func(w io.Writer) error {
-			_, err := io.Copy(w, x.File)
-			return err
-		})
-	}
-	return errors.Join(err, fsutil.SyncDir(d.directory), fsutil.SyncDir(filepath.Dir(d.directory)))
+	return fsutil.WriteAtomic(d.path(id), fsutil.WriteOptions{Sync: true}, func(w io.Writer) error {
+		_, err := io.Copy(w, x.File)
+		return err
+	})
 }
 
 // SaveIn makes executables durable in a directory. It must be called before any request is served.
@@ -73,7 +78,7 @@ func (p *Programs) save(ctx context.Context, id string) {
 	}
 
 	p.mu.Lock()
-	isLayer := p.held[id] != nil
+	layer := p.held[id]
 	p.mu.Unlock()
 
 	d.change(ctx, func() {
@@ -82,7 +87,7 @@ func (p *Programs) save(ctx context.Context, id string) {
 			return
 		}
 
-		err = d.write(ctx, store, id, isLayer)
+		err = d.write(ctx, store, id, layer)
 		if err != nil && !d.failed[id] {
 			d.failed[id] = true
 			p.log.Warn("cannot save a program in the state directory; until a retry succeeds, "+

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"runtime"
 	"time"
 
@@ -81,7 +82,22 @@ func (f *Fetcher) OpenFound(ctx context.Context, x Executable) (*program.Executa
 	if err != nil {
 		return nil, err
 	}
-	return f.openIn(ctx, store, x, false)
+
+	e, err := store.Open(ctx, x.ID)
+	if !errors.Is(err, program.ErrNotStored) {
+		return e, err
+	}
+
+	start := time.Now()
+	downloaded, err := f.download(ctx, store, x, false)
+	if err != nil {
+		return nil, err
+	}
+	if downloaded {
+		f.Logger.Info("downloaded program from scheduler",
+			"program", x.Name, "id", x.ID, "bytes", x.Size, "took", time.Since(start))
+	}
+	return store.Open(ctx, x.ID)
 }
 
 // FindEnvironment waits until the scheduler has all of an environment, and describes its manifest.
@@ -90,24 +106,30 @@ func (f *Fetcher) FindEnvironment(ctx context.Context, id string) (Executable, e
 }
 
 // OpenData is like OpenFound for an environment's manifest or layer.
-func (f *Fetcher) OpenData(ctx context.Context, x Executable) (*program.Executable, error) {
+func (f *Fetcher) OpenData(ctx context.Context, x Executable) (*os.File, error) {
 	store, err := program.OpenStore(f.Store)
 	if err != nil {
 		return nil, err
 	}
-	return f.openIn(ctx, store.ForData(), x, true)
-}
+	store = store.ForData()
 
-func (f *Fetcher) openIn(ctx context.Context, store *program.Store, x Executable, raw bool) (*program.Executable, error) {
-	e, err := store.Open(ctx, x.ID)
-	if !errors.Is(err, program.ErrNotStored) {
-		return e, err
-	}
+	for attempt := 1; ; attempt++ {
+		downloaded, err := f.download(ctx, store, x, true)
+		if err != nil {
+			return nil, err
+		}
+		if downloaded { // it has just been verified
+			return store.Hold(ctx, x.ID, x.Size)
+		}
 
-	if err := f.download(ctx, store, x, raw); err != nil {
-		return nil, err
+		e, err := store.Open(ctx, x.ID)
+		if err == nil {
+			return e.File, nil
+		}
+		if !errors.Is(err, program.ErrNotStored) || attempt == maxAttempts {
+			return nil, err
+		}
 	}
-	return store.Open(ctx, x.ID)
 }
 
 // find waits until the scheduler has the program.
@@ -129,18 +151,17 @@ func (f *Fetcher) find(ctx context.Context, id string, environment bool) (Execut
 
 // download copies an executable from the scheduler into the store. If another worker on
 // this host is already downloading it, download waits for that worker instead.
-func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executable, raw bool) error {
+func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executable, raw bool) (downloaded bool, err error) {
 	w, err := store.Create(ctx, e.ID, e.Size)
 	if w == nil || err != nil {
-		return err
+		return false, err
 	}
 	defer func() { _ = w.Close() }()
 
-	start := time.Now()
 	for w.Written() < e.Size {
 		reply := new(ReadReply)
 		if err := f.Call.retryWhileUnreachable(ctx, &Read{ID: e.ID, Offset: w.Written(), Raw: raw}, reply); err != nil {
-			return fmt.Errorf("download from scheduler: %w", err)
+			return false, fmt.Errorf("download from scheduler: %w", err)
 		}
 
 		chunk := reply.Data
@@ -148,23 +169,15 @@ func (f *Fetcher) download(ctx context.Context, store *program.Store, e Executab
 			chunk, err = Decompress(chunk)
 		}
 		if err != nil {
-			return fmt.Errorf("download from scheduler: %w", err)
+			return false, fmt.Errorf("download from scheduler: %w", err)
 		}
 		if len(chunk) == 0 {
-			return fmt.Errorf("download from scheduler: the scheduler has only %d of %d bytes", w.Written(), e.Size)
+			return false, fmt.Errorf("download from scheduler: the scheduler has only %d of %d bytes", w.Written(), e.Size)
 		}
 		if _, err := w.Write(chunk); err != nil {
-			return fmt.Errorf("download from scheduler: %w", err)
+			return false, fmt.Errorf("download from scheduler: %w", err)
 		}
 	}
 
-	if err := w.Commit(ctx); err != nil {
-		return err
-	}
-
-	if !raw { // an environment has too many files to log each
-		f.Logger.Info("downloaded program from scheduler",
-			"program", e.Name, "id", e.ID, "bytes", e.Size, "took", time.Since(start))
-	}
-	return nil
+	return true, w.Commit(ctx)
 }

@@ -96,7 +96,7 @@ func extract(ctx context.Context, compressed io.Reader, l Layer, dir string) err
 	defer func() { _ = root.Close() }()
 
 	decoder, err := zstd.NewReader(bufio.NewReaderSize(compressed, bufferSize),
-		zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow))
+		zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxWindow(maxWindow), zstd.WithDecoderLowmem(false))
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,8 @@ func extract(ctx context.Context, compressed io.Reader, l Layer, dir string) err
 
 	archive := tar.NewReader(decoder)
 	buffer := make([]byte, bufferSize)
-	parents := map[string]bool{}
+	parent := parentDir{root: root}
+	defer parent.close()
 	var links []*tar.Header
 
 	for files, bytes := l.Files, l.Unpacked; ctx.Err() == nil; files-- {
@@ -121,18 +122,15 @@ func extract(ctx context.Context, compressed io.Reader, l Layer, dir string) err
 		}
 		bytes -= header.Size
 
-		if parent := path.Dir(header.Name); !parents[parent] {
-			parents[parent] = true
-			if err := root.MkdirAll(parent, 0o755); err != nil {
-				return err
-			}
+		if err := parent.enter(path.Dir(header.Name)); err != nil {
+			return err
 		}
 
 		switch header.Typeflag {
 		case tar.TypeSymlink:
 			links = append(links, header)
 		case tar.TypeReg:
-			if err := extractFile(root, header, archive, buffer, l.modTime()); err != nil {
+			if err := extractFile(parent.dir, header, archive, buffer, l.modTime()); err != nil {
 				return err
 			}
 		default:
@@ -142,14 +140,42 @@ func extract(ctx context.Context, compressed io.Reader, l Layer, dir string) err
 	return context.Cause(ctx)
 }
 
+// parentDir keeps the directory of successive entries open, because a Root resolves a path one
+// element at a time.
+type parentDir struct {
+	root, dir *os.Root
+	name      string
+}
+
+func (p *parentDir) enter(name string) (err error) {
+	if name == p.name {
+		return nil
+	}
+	if err := p.root.MkdirAll(name, 0o755); err != nil {
+		return err
+	}
+
+	p.close()
+	p.name = name
+	p.dir, err = p.root.OpenRoot(name)
+	return err
+}
+
+func (p *parentDir) close() {
+	if p.dir != nil {
+		_ = p.dir.Close() // a directory has nothing to flush
+	}
+}
+
 // extractFile creates a file that is read-only, since other environments will share it.
-func extractFile(root *os.Root, header *tar.Header, content io.Reader, buffer []byte, modTime time.Time) error {
+func extractFile(parent *os.Root, header *tar.Header, content io.Reader, buffer []byte, modTime time.Time) error {
 	mode := fs.FileMode(0o444)
 	if header.Mode&0o100 != 0 {
 		mode = 0o555
 	}
 
-	f, err := root.OpenFile(header.Name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	name := path.Base(header.Name)
+	f, err := parent.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
 	}
@@ -158,7 +184,7 @@ func extractFile(root *os.Root, header *tar.Header, content io.Reader, buffer []
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	return root.Chtimes(header.Name, time.Time{}, modTime)
+	return parent.Chtimes(name, time.Time{}, modTime)
 }
 
 // createLinks runs after all files and directories exist, so that nothing is written through a link.

@@ -26,7 +26,7 @@ func Fetch(ctx context.Context, fetcher *delivery.Fetcher, id string) (*Manifest
 	}
 	defer func() { _ = manifest.Close() }()
 
-	return ReadManifest(manifest.File)
+	return ReadManifest(manifest)
 }
 
 // UnpackOptions customizes a directory.
@@ -143,7 +143,7 @@ func unpackLayers(ctx context.Context, fetcher *delivery.Fetcher, store *program
 			}
 			defer func() { _ = archive.Close() }()
 
-			if err := extract(ctx, archive.File, l.Layer, dir); err != nil {
+			if err := extract(ctx, archive, l.Layer, dir); err != nil {
 				return fmt.Errorf("unpack %s: %w", l.Name, err)
 			}
 			return nil

@@ -140,7 +140,7 @@ func (p *packer) isRecent(f file) bool {
 func (p *packer) pack(ctx context.Context, l *Layer, files []file) (err error) {
 	encoder, ok := p.encoders.Get().(*zstd.Encoder)
 	if !ok {
-		encoder, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false))
+		encoder, err = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false))
 		if err != nil {
 			return err
 		}
