@@ -17,6 +17,8 @@ DASK_REPOSITORY ?= https://github.com/dask/distributed
 OLDEST  ?= $(CURDIR)/.venv-oldest
 ECOSYSTEM ?= $(CURDIR)/.venv-ecosystem
 JUPYTERLAB ?= $(CURDIR)/.venv-jupyterlab
+# The environment that make compare-environments sends.
+SENT    ?= $(CURDIR)/.venv-sent
 # A Python interpreter of version gdaskprogram.OldestPython, with NumPy and pandas. If empty, its tests are skipped.
 OLDEST_PYTHON ?=
 # Interpreters that test the package in addition to python3, and the tests they run.
@@ -55,7 +57,7 @@ PIP_BUILD_TEST := test_pip_builds_from_repository_url
 # The example plugins are separate modules. In a workspace with gdask, they share its compiled packages.
 WORKSPACE := GOWORK=$(CURDIR)/.tools/examples.work
 
-.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
+.PHONY: always help build plugins demo tour test test-go test-python race compatible compatible-lists simulate conformance sql-example lint lint-python vet format-check fmt generate generate-check tidy-check cross portable portable-test bench bench-targets compare compare-classes compare-client compare-environments compare-python compare-release compare-schedulers compare-values compare-workloads chaos network-test network-bench fuzz golden interop interop-oldest newest-go wire-check wire-diff fingerprints manual pages dashboard dashboard-check dashboard-test jupyterlab-test screenshots dist wheel package-test ecosystem dask-tests dask-tests-quick dask-tests-table dask-tests-select tools venv clean ci release-check test-long package-test-default package-test-oldest package-test-newest package-test-wheel dask-tests-reachable
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  %-19s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -275,12 +277,24 @@ compare-values: build venv ## compare the cost of shared values and of a short s
 compare-classes: build plugins venv ## compare short Python tasks under custom worker classes and the python class
 	$(VENV)/bin/python sdk/python/tests/bench/classes.py $(BIN)/gdask
 
-compare-release: RELEASED ?= $(shell tail -n 1 core/compatibility/testdata/released.txt)
+# Builds the commit RELEASED in $(RELEASES)/$$commit.
+build-released = commit=$$(git rev-parse --short=8 '$(RELEASED)'); \
+  .tools/extract-commit.sh $$commit $(RELEASES)/$$commit; \
+  $(STATIC) $(GO) -C $(RELEASES)/$$commit build -buildvcs=false -ldflags "-X main.version=$$commit" -o bin/ ./cmd/gdask
+
+compare-release compare-environments: RELEASED ?= $(shell tail -n 1 core/compatibility/testdata/released.txt)
 compare-release: build ## compare task rate, latency, startup and idle memory with the latest release, or with the commit RELEASED
-	commit=$$(git rev-parse --short=8 '$(RELEASED)'); \
-	.tools/extract-commit.sh $$commit $(RELEASES)/$$commit; \
-	$(STATIC) $(GO) -C $(RELEASES)/$$commit build -buildvcs=false -ldflags "-X main.version=$$commit" -o bin/ ./cmd/gdask; \
+	$(build-released); \
 	python3 sdk/python/tests/bench/release.py $(RELEASES)/$$commit/bin/gdask $(BIN)/gdask $(if $(ROUNDS),--rounds=$(ROUNDS))
+
+compare-environments: build $(SENT)/.ready ## check the bytes and time that send="environment" costs against their targets (Linux)
+	$(build-released); \
+	$(SENT)/bin/python sdk/python/tests/bench/environments.py $(CURDIR) $(RELEASES)/$$commit $(if $(ROUNDS),--rounds=$(ROUNDS))
+
+$(SENT)/.ready: sdk/python/requirements.txt
+	python3 -m venv $(SENT)
+	$(SENT)/bin/pip install --quiet --disable-pip-version-check -c $< dask distributed grpcio pandas pyarrow scikit-learn
+	touch $@
 
 compare-schedulers: build venv ## compare the two schedulers, with Dask workers on both sides
 	$(VENV)/bin/python sdk/python/tests/bench/schedulers.py $(BIN)/gdask
@@ -403,5 +417,5 @@ release-check: ## run what a release must pass in addition: other Python, Dask a
 	@$(MAKE) --no-print-directory --file .ci/steps.mk release-check
 
 clean: ## remove build output and environments
-	rm -rf $(BIN) $(VENV) $(OLDEST) $(ECOSYSTEM) $(JUPYTERLAB) $(UI)/node_modules dist
+	rm -rf $(BIN) $(VENV) $(OLDEST) $(ECOSYSTEM) $(JUPYTERLAB) $(SENT) $(UI)/node_modules dist
 	$(GO) clean -testcache
