@@ -18,6 +18,10 @@ type Reason struct {
 	Advice string `json:"advice"` // suggested fix, if any
 }
 
+// WaitingForEnvironment is the code of the [Reason] that reports tasks that wait for a worker to switch
+// to their Python environment.
+const WaitingForEnvironment = "waiting-for-environment"
+
 // Level is the severity of a Reason.
 type Level string
 

@@ -2,6 +2,8 @@
 // and to operators.
 package status
 
+import "fmt"
+
 // CommandClient is the client name used by commands such as `gdask status`. It appears in
 // their client IDs.
 const CommandClient = "command"
@@ -117,6 +119,12 @@ type Worker struct {
 	// It is empty if there are none.
 	RuntimeProblem string `json:"runtime_problem"`
 
+	// Environment is what the worker's Python process serves: "own", or the ID of an environment that a
+	// client sent. It is empty until the first Python task. SwitchingTo is its next value, if that is decided.
+	Environment     string `json:"environment,omitempty"`
+	EnvironmentName string `json:"environment_name,omitempty"` // the project of a sent environment, if known
+	SwitchingTo     string `json:"switching_to,omitempty"`
+
 	// Managed is the size of the results in memory, and Unmanaged is the rest of Memory.
 	// Spilled is the in-memory size of the results that were spilled to disk.
 	Managed   int64   `json:"managed_bytes"`
@@ -129,6 +137,18 @@ type Worker struct {
 	// significant.
 	Slowdown float64 `json:"slowdown"`
 	Slow     bool    `json:"slow"`
+}
+
+// DescribeEnvironment returns the worker's environment for display, or "" if it has none yet.
+func (w *Worker) DescribeEnvironment() string {
+	text := fmt.Sprintf("%.12s", w.Environment)
+	if w.EnvironmentName != "" {
+		text = fmt.Sprintf("%s (%s)", w.EnvironmentName, text)
+	}
+	if w.SwitchingTo != "" {
+		text += fmt.Sprintf(", switching to %.12s", w.SwitchingTo)
+	}
+	return text
 }
 
 // Prefix is the state of a task prefix: all tasks whose keys start with the same name,

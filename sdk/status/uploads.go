@@ -11,6 +11,9 @@ type Upload struct {
 	State      string    `json:"state"` // active, disabled or, in the response to a removal, removed
 	Registered time.Time `json:"registered"`
 	AgeSeconds float64   `json:"age_seconds"`
+
+	// Environment is the ID of the sent environment whose workers get it. It is empty for the workers' own.
+	Environment string `json:"environment,omitempty"`
 }
 
 // UploadSelection selects the uploads to enable or remove.

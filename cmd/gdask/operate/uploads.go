@@ -3,6 +3,7 @@ package operate
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -82,6 +83,9 @@ func uploadTable(list []status.Upload, ifEmpty string) string {
 
 	rows := [][]string{{"KIND", "LANGUAGE", "STATE", "AGE", "FILE", "NAME"}}
 	for _, u := range list {
+		if u.Environment != "" {
+			u.Language += fmt.Sprintf(" (environment %.12s)", u.Environment)
+		}
 		rows = append(rows, []string{u.Kind, u.Language, u.State, since(u.AgeSeconds), cmp.Or(u.File, "-"), u.Name})
 	}
 	return Table(rows)

@@ -13,6 +13,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/units/digits"
 	"github.com/gdask/gdask/sdk/scaling"
 	"github.com/gdask/gdask/sdk/status"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // clusterView is the output of `gdask status`. Its JSON field names are stable.
@@ -103,7 +104,7 @@ func (v *clusterView) text(width int) string {
 	var warnings, bottlenecks []string
 	for _, r := range v.Reasons {
 		switch {
-		case r.Code == status.DisabledUploads:
+		case r.Code == status.DisabledUploads || (r.Code == status.WaitingForEnvironment && r.Level != status.Problem):
 			warnings = append(warnings, r.Text)
 		case r.Level == status.Slow || r.Level == status.Note:
 			bottlenecks = append(bottlenecks, r.Text)
@@ -270,7 +271,18 @@ func workerTable(workers []workerView) string {
 		})
 	}
 
+	if slices.ContainsFunc(workers, usesSentEnvironment) {
+		const column = 3 // before those that a narrow terminal cuts off
+		rows[0] = slices.Insert(rows[0], column, "ENVIRONMENT")
+		for i := range workers {
+			rows[i+1] = slices.Insert(rows[i+1], column, cmp.Or(workers[i].DescribeEnvironment(), "-"))
+		}
+	}
 	return Table(rows) + reasonText(long)
+}
+
+func usesSentEnvironment(w workerView) bool {
+	return w.SwitchingTo != "" || (w.Environment != "" && w.Environment != wire.OwnEnvironment)
 }
 
 // maxReason is the longest reason that fits in the worker table.

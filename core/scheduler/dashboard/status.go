@@ -37,7 +37,27 @@ func (d *Dashboard) Status(ctx context.Context) (s *status.Cluster, err error) {
 		s = d.status(now, latestSteps(d.loop.Machine(), now), maxPrefixes)
 		s.Pools = pools
 	})
+	if err == nil {
+		d.nameEnvironments(ctx, s.Workers)
+	}
 	return s, err
+}
+
+// nameEnvironments adds the names of sent environments. It must not be called on the loop.
+func (d *Dashboard) nameEnvironments(ctx context.Context, workers []status.Worker) {
+	isSent := func(w status.Worker) bool { return cmp.Or(w.Environment, wire.OwnEnvironment) != wire.OwnEnvironment }
+	if !slices.ContainsFunc(workers, isSent) {
+		return
+	}
+
+	programs, _ := d.requests.Programs(ctx) // the IDs suffice
+	names := map[string]string{}
+	for _, p := range programs {
+		names[p.ID] = p.Name
+	}
+	for i := range workers {
+		workers[i].EnvironmentName = names[workers[i].Environment]
+	}
 }
 
 // status builds the cluster status, including a diagnosis of the most recent work. It
@@ -154,6 +174,12 @@ func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
 		silent := max(0, now.Sub(w.LastSeen()))
 		restarts := l.Machine().RestartsOf(w.Address)
 		class, version := w.Class()
+
+		binding, next := w.Binding()
+		if !w.Runs(runtimes.Python) && binding == wire.OwnEnvironment {
+			binding = ""
+		}
+
 		workers = append(workers, status.Worker{
 			Address:          w.Address,
 			Name:             w.Name,
@@ -173,6 +199,8 @@ func workerStatuses(l *loop.Loop, now time.Time) []status.Worker {
 			Silent:           silent.Seconds(),
 			Unresponsive:     silent > usual || w.Absent(),
 			Absent:           w.Absent(),
+			Environment:      binding,
+			SwitchingTo:      next,
 			Restarts:         restarts.Count,
 			LastExit:         newExit(restarts.Last, now),
 			DiskProblem:      w.Metrics.ExtraText(wire.DiskProblem),

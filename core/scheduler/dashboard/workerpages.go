@@ -71,6 +71,10 @@ func (d *Dashboard) workerPage(ctx context.Context, r pageRequest) (page, error)
 		d.readWorker(&data)
 		data.addHistory(d.loop.Machine().History())
 	})
+	if err == nil && len(data.Table) > 0 {
+		d.nameEnvironments(ctx, data.Table)
+		data.Facts = slices.Insert(data.Facts, 1, fact{"Python environment", data.Table[0].DescribeEnvironment()})
+	}
 	if err == nil && data.Name == "" {
 		err = workerNotFound(r.name)
 	}

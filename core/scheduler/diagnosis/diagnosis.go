@@ -125,8 +125,8 @@ func afterLastPause(steps []history.Step) []history.Step {
 func (f *facts) diagnose() Diagnosis {
 	speeds := map[string]Speed{}
 	whole := sumSteps(f.steps)
-	reasons := slices.Concat(f.unrunnable(), f.brokenLinks(), f.m.SlowShuffle(), f.exits(), f.slowWorkers(speeds),
-		f.threadTime(whole), f.memory(), f.failures())
+	reasons := slices.Concat(f.unrunnable(), f.environmentWaits(), f.brokenLinks(), f.m.SlowShuffle(), f.exits(),
+		f.slowWorkers(speeds), f.threadTime(whole), f.memory(), f.failures())
 	Sort(reasons)
 
 	d := Diagnosis{Reasons: reasons, Speeds: speeds, Seconds: whole.span, Shares: map[string]float64{}}
@@ -159,7 +159,7 @@ const maxPerCategory = 3
 // unrunnable reports tasks that no connected worker can run.
 func (f *facts) unrunnable() (reasons []status.Reason) {
 	for _, h := range f.m.BlockedTasks() {
-		if h.Missing == "" || len(f.workers) == 0 || len(reasons) == maxPerCategory {
+		if h.Missing == "" || h.AwaitsSwitch || len(f.workers) == 0 || len(reasons) == maxPerCategory {
 			continue
 		}
 
@@ -183,6 +183,33 @@ func (f *facts) unrunnable() (reasons []status.Reason) {
 	}
 
 	return reasons
+}
+
+// environmentWaits reports the programs whose tasks wait for a worker to switch to their Python environment.
+func (f *facts) environmentWaits() (reasons []status.Reason) {
+	for _, wait := range f.m.EnvironmentWaits() {
+		level := status.Slow
+		if wait.Obstacle == state.WaitActors || wait.Obstacle == state.WaitNoNanny || wait.Obstacle == state.WaitFailedSwitch {
+			level = status.Problem // waiting alone does not solve it
+		}
+
+		r := status.NewReason(status.WaitingForEnvironment, level, "waiting for an environment: %v", units.Count(wait.Tasks, "task"))
+		if programs := f.programsOf(wait.Clients); len(programs) > 0 {
+			r = r.And(" of %v", strings.Join(programs[:min(len(programs), maxPerCategory)], ", "))
+		}
+		reasons = append(reasons, r.And(", for %v: %v", units.FormatDuration(f.now.Sub(wait.Since).Truncate(time.Second)), wait.Reason))
+	}
+	return reasons
+}
+
+// programsOf describes the processes of some clients.
+func (f *facts) programsOf(ids []string) (programs []string) {
+	for _, c := range f.m.Clients() {
+		if slices.Contains(ids, c.ID) {
+			programs = append(programs, cmp.Or(c.Program, c.ID))
+		}
+	}
+	return programs
 }
 
 // brokenLinks reports workers that cannot reach each other.

@@ -391,6 +391,8 @@ type BlockedTasks struct {
 	// Missing explains why no worker can run the tasks. It is empty if eligible workers
 	// exist but are busy.
 	Missing string
+
+	AwaitsSwitch bool // a worker could run them after a switch; see EnvironmentWaits
 }
 
 // BlockedTasks returns the tasks that no worker can run and the tasks that are queued for
@@ -415,6 +417,8 @@ func (m *Machine) BlockedTasks() (all []BlockedTasks) {
 			Prefix:  t.prefix.name,
 			Needs:   l.needs(),
 			Missing: m.explainUnrunnable(l),
+
+			AwaitsSwitch: m.placement.awaitsSwitch(l),
 		})
 	}
 
@@ -433,6 +437,8 @@ func (m *Machine) BlockedTasks() (all []BlockedTasks) {
 				Prefix:  t.prefix.name,
 				Needs:   l.needs(),
 				Missing: missing,
+
+				AwaitsSwitch: missing != "",
 			})
 			break
 		}

@@ -39,9 +39,9 @@ func (c *Catalog) TakeRecords() []record.Record {
 func (c *Catalog) Register(now time.Time, u *Upload) {
 	c.Remove(u.ID) // this also moves it to the end of its table
 
-	file := u.file()
+	file := u.File()
 	for _, old := range slices.Clone(c.uploads) {
-		if file != "" && old.disabled() && old.Go == u.Go && old.file() == file {
+		if file != "" && old.disabled() && old.Go == u.Go && old.Environment == u.Environment && old.File() == file {
 			c.Remove(old.ID)
 		}
 	}
@@ -49,7 +49,7 @@ func (c *Catalog) Register(now time.Time, u *Upload) {
 	if u.Role == Scheduler {
 		c.records = append(c.records, record.SchedulerPlugins.Put(u.Name, u.Request))
 	} else {
-		c.records = append(c.records, u.table().Put(u.Name, u.Plugin))
+		c.records = append(c.records, u.table().Put(u.entry(), u.Plugin))
 	}
 
 	c.lastVersion = max(c.lastVersion+1, now.UnixNano())
@@ -72,7 +72,7 @@ func (c *Catalog) Remove(id ID) (wasDisabled bool) {
 	if id.Role == Scheduler {
 		c.records = append(c.records, record.SchedulerPlugins.Delete(id.Name))
 	} else {
-		c.records = append(c.records, id.table().Delete(id.Name))
+		c.records = append(c.records, id.table().Delete(id.entry()))
 	}
 	c.records = append(c.records, record.Uploads.Delete(id.key()))
 	c.forgetUnusedSessions()

@@ -157,3 +157,27 @@ func TestCatalog_Select(t *testing.T) {
 		}
 	}
 }
+
+func TestCatalog_EnvironmentsKeepTheirPluginsApart(t *testing.T) {
+	var j journaled
+	for _, environment := range []string{"", "a", "b"} {
+		j.Register(time.Now(), &Upload{ID: ID{Role: Worker, Name: "x/p", Environment: environment}})
+	}
+
+	inA := func(id ID) bool { return id.Environment == "a" }
+	j.Assign("worker", inA)
+	j.Remove(ID{Role: Worker, Name: "x/p", Environment: "b"})
+	j.restart(record.Session{Clients: []string{"alive"}})
+	j.Enable(j.Disabled())
+
+	wantUploads(t, j.All(), "active worker-plugin x/p", "active worker-plugin x/p")
+	if stale, missing := j.Difference("worker", inA); len(stale)+len(missing) > 0 {
+		t.Errorf("the worker must remove %v and install %v", stale, missing)
+	}
+	if _, missing := j.Difference("new worker", inA); len(missing) != 1 {
+		t.Errorf("a new worker must install %v", missing)
+	}
+	if own := record.PythonWorkerPlugins.All(&j.saved); len(own) != 1 {
+		t.Errorf("an earlier release would install %v", own)
+	}
+}

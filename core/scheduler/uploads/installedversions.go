@@ -51,7 +51,13 @@ func (c *Catalog) SetInstalled(address string, id ID, version int64) {
 
 	c.recipientAt(address).versions[id] = version
 	saved := record.Installation{Address: address, Role: string(id.Role), Go: id.Go, Name: id.Name, Version: version}
+	saved.Environment = id.Environment
 	c.records = append(c.records, record.Installations.Put(key, saved))
+}
+
+// IsUnconfirmed reports whether a change to a plugin was sent to a peer that has not responded.
+func (c *Catalog) IsUnconfirmed(address string, id ID) bool {
+	return c.recipientAt(address).versions[id] == Unconfirmed
 }
 
 // Assign records the plugins in a registration reply. Peers skip the names that they already have.
@@ -109,6 +115,15 @@ func (c *Catalog) Forget(address string) {
 	delete(c.recipients, address)
 }
 
+// ForgetEnvironment records that a worker has none of a sent environment's plugins. id may be empty.
+func (c *Catalog) ForgetEnvironment(address, id string) {
+	for _, u := range c.uploads {
+		if id != "" && u.Environment == id {
+			c.SetInstalled(address, u.ID, NotInstalled)
+		}
+	}
+}
+
 // ForgetDeparted forgets excess peers that are registered neither now nor at the previous call.
 func (c *Catalog) ForgetDeparted(registered map[string]bool) {
 	for _, address := range slices.Sorted(maps.Keys(c.recipients)) {
@@ -125,7 +140,7 @@ func (c *Catalog) recoverRecipients(s *record.State) {
 		c.recipientAt(e.Key).nanny = &e.Value
 	}
 	for _, e := range record.Installations.All(s) {
-		id := ID{Role: Role(e.Value.Role), Go: e.Value.Go, Name: e.Value.Name}
+		id := ID{Role: Role(e.Value.Role), Go: e.Value.Go, Name: e.Value.Name, Environment: e.Value.Environment}
 		c.recipientAt(e.Value.Address).versions[id] = e.Value.Version
 	}
 }

@@ -35,14 +35,15 @@ func (c *Catalog) Select(s status.UploadSelection) ([]*Upload, error) {
 	return selected, nil
 }
 
-func (u *Upload) hasName(name string) bool { return name != "" && (name == u.Name || name == u.file()) }
+func (u *Upload) hasName(name string) bool { return name != "" && (name == u.Name || name == u.File()) }
 
 // Describe returns uploads as users see them, with one entry for both plugins of a Python file.
 func Describe(now time.Time, list []*Upload) []status.Upload {
 	described := []status.Upload{}
 	seen := map[status.Upload]bool{}
 	for _, u := range list {
-		d := status.Upload{Kind: u.kind(), Language: u.language(), Name: u.Name, File: u.file(), State: "active"}
+		d := status.Upload{Kind: u.kind(), Language: u.language(), Name: u.Name, File: u.File(), State: "active"}
+		d.Environment = u.Environment
 		if u.disabled() {
 			d.State = "disabled"
 		}

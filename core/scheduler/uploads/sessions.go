@@ -3,6 +3,7 @@ package uploads
 import (
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/journal/record"
@@ -24,6 +25,10 @@ func (c *Catalog) Recover(s *record.State, epoch wire.Epoch, lastWrite time.Time
 			id.Name = e.Key
 			c.uploads = append(c.uploads, &Upload{ID: id, Plugin: e.Value})
 		}
+	}
+	for _, e := range record.PythonEnvironmentPlugins.All(s) {
+		environment, name, _ := strings.Cut(e.Key, "/")
+		c.uploads = append(c.uploads, &Upload{ID: ID{Role: Worker, Name: name, Environment: environment}, Plugin: e.Value})
 	}
 	for _, e := range record.SchedulerPlugins.All(s) {
 		c.uploads = append(c.uploads, ForScheduler(e.Key, e.Value))

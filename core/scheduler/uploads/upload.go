@@ -9,6 +9,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/sdk/helper/lazyregexp"
 	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // Role says where a plugin runs.
@@ -26,6 +27,10 @@ type ID struct {
 	Role Role
 	Go   bool
 	Name string
+
+	// Environment is the ID of the environment that a Python worker plugin belongs to. It is empty
+	// for the workers' own.
+	Environment string
 }
 
 // Upload is a registered plugin. Files are plugins too: a worker plugin and, in Python, a
@@ -57,7 +62,18 @@ func (id ID) key() string {
 	if id.Role == Scheduler {
 		return key
 	}
+	if id.Environment != "" {
+		return "python-environment-plugin/" + id.entry()
+	}
 	return id.language() + "-" + key
+}
+
+// entry returns the key in the plugin's table.
+func (id ID) entry() string {
+	if id.Environment != "" {
+		return id.Environment + "/" + id.Name
+	}
+	return id.Name
 }
 
 // table returns the table of a worker or nanny plugin.
@@ -69,26 +85,33 @@ func (id ID) table() record.Table[record.Plugin] {
 		return record.PythonNannyPlugins
 	case id.Go:
 		return record.GoWorkerPlugins
+	case id.Environment != "":
+		return record.PythonEnvironmentPlugins
 	}
 	return record.PythonWorkerPlugins
+}
+
+// PythonProgram returns the Python that a worker or nanny plugin in Python needs.
+func (u *Upload) PythonProgram() wire.PythonProgram {
+	return wire.PythonProgram{Version: u.Plugin.Python, Environment: u.Environment}
 }
 
 func (u *Upload) disabled() bool { return u.state.DisabledIn != 0 }
 
 // IsPythonSchedulerPlugin reports whether u may observe events in the scheduler's Python process.
 func (u *Upload) IsPythonSchedulerPlugin() bool {
-	return u.Role == Scheduler && !u.Go && u.file() == ""
+	return u.Role == Scheduler && !u.Go && u.File() == ""
 }
 
 func (u *Upload) kind() string {
-	if u.file() != "" {
+	if u.File() != "" {
 		return "file"
 	}
 	return string(u.Role) + "-plugin"
 }
 
-// file returns the base name of an uploaded file, or "" for any other plugin.
-func (u *Upload) file() string {
+// File returns the base name of an uploaded file, or "" for any other plugin.
+func (u *Upload) File() string {
 	switch {
 	case u.Go:
 		name, isFile := strings.CutPrefix(u.Name, "upload-file-")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import distributed
 
 import gdask_compat
-from gdask import commandtasks, dashboardlink, findscheduler, inprocess, programinfo, sending, versions
+from gdask import commandtasks, dashboardlink, findscheduler, inprocess, programinfo, scopedrequests, sending, versions
 from gdask import weight as weights
 
 
@@ -63,7 +63,7 @@ def _usable_bases() -> list[type]:
 if TYPE_CHECKING:
     _Base = distributed.Client
 else:
-    _Base = type("_Base", (*_usable_bases(), distributed.Client), {})
+    _Base = type("_Base", (*_usable_bases(), scopedrequests.ScopedRequests), {})
 
 
 class Client(sending.Sending, _Base, metaclass=abc.ABCMeta):

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import contextvars
 import functools
 import inspect
 import itertools
@@ -32,6 +33,9 @@ from gdask_graph import plugins, state
 from gdask_graph.calls import Calls
 
 log = logging.getLogger("gdask_graph")
+
+# The Python of the client whose code is running, if it sent an environment. That code reaches only the environment's workers.
+caller_program: contextvars.ContextVar[str] = contextvars.ContextVar("caller_program", default="")
 
 # Methods of Dask's scheduler that only read what a Scheduler has, too.
 READING = {
@@ -155,6 +159,7 @@ class Scheduler:
 
     async def answer(self, message: dict):
         op = message.pop("op")
+        caller_program.set(message.pop("gdask_program", ""))
         if op not in ("run_function", "preload", "end_preloads", "register_scheduler_plugin", "unregister_scheduler_plugin", "plugin_event",
                       "feed_start", "feed_next", "feed_stop", "group_workers", "stream_message", "ping"):
             if op in self.handlers:
@@ -377,6 +382,8 @@ class Scheduler:
         bound = inspect.signature(method).bind(self, *args, **kwargs).arguments
         fields = bound | bound.pop("kwargs", {}) | bound.pop("storage_options", {})
         fields = {k: v for k, v in fields.items() if k not in ("self", "comm")}
+        if program := caller_program.get():
+            fields["gdask_program"] = program
         self.forget_snapshot()
         if inspect.iscoroutinefunction(method):
             return self.calls.ask_async(op, **fields)

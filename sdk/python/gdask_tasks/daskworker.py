@@ -16,6 +16,7 @@ from collections.abc import Collection, Coroutine
 from concurrent.futures import TimeoutError as FutureTimeout
 from contextlib import suppress
 from inspect import isawaitable
+from pathlib import Path
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
@@ -55,6 +56,15 @@ def start_worker(process: ProcessAPI, preload: list[str], preload_argv: list[Any
         return worker
 
     return mainthread.startup_context.copy().run(asyncio.run_coroutine_threadsafe, start(), process.event_loop()).result()
+
+
+def forget_archive(path: str) -> None:
+    """Make Python import all modules from an archive again."""
+    for name, module in list(sys.modules.items()):
+        with suppress(AttributeError):  # attribute access would load a lazy module
+            origin = getattr(object.__getattribute__(module, "__spec__"), "origin", None)
+            if isinstance(origin, str) and origin.startswith(path + os.sep):
+                del sys.modules[name]
 
 
 class Worker(distributed.Worker):
@@ -229,6 +239,13 @@ class Worker(distributed.Worker):
                 return forks.call(task, inputs)
 
         return executor.submit(contextvars.copy_context().run, call).result()
+
+    async def upload_file(self, filename: str, data: str | bytes, load: bool = True) -> dict[str, Any]:
+        """Save a file and import it. Dask reloads only the top-level modules of an archive that has changed."""
+        path = os.path.join(self.local_directory, filename)
+        if os.path.isfile(path) and Path(path).read_bytes() != data:
+            forget_archive(path)
+        return await super().upload_file(filename, data, load)
 
     async def plugin_add(self, plugin: WorkerPlugin | bytes, name: str | None = None, catch_errors: bool = True) -> Any:
         response = await super().plugin_add(plugin, name, catch_errors)

@@ -87,6 +87,8 @@ def handle(worker: Any, frames: list[bytes]) -> list[bytes]:
     except Exception as e:
         return encode(error_message(e, status="uncaught-error"))
 
+    message.pop("gdask_program", None)  # the Go worker has checked it
+
     if message["op"] == "gdask-start":
         return encode(startup.start(worker, list(message["preload"] or ()), list(message["preload_argv"] or ())))
     if message["op"] == "gdask-load-class":

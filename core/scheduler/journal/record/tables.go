@@ -100,10 +100,16 @@ var (
 	PythonNannyPlugins  = newTable[Plugin]("python-nanny-plugin")
 )
 
+// PythonEnvironmentPlugins holds the worker plugins of sent environments, by the environment's ID, a
+// slash and the name. They have their own table, since earlier releases would install them everywhere.
+var PythonEnvironmentPlugins = newTable[Plugin]("python-environment-plugin")
+
 // Plugin is a worker or nanny plugin.
 type Plugin struct {
 	Program string `msgpack:"program,omitempty"`
 	Plugin  []byte `msgpack:"plugin"`
+	Python  string `msgpack:"python,omitempty"` // the version that pickled it, if known
+	Client  string `msgpack:"client,omitempty"` // the client that registered it, if known
 }
 
 // SchedulerPlugins holds the requests that registered scheduler plugins, by plugin name.

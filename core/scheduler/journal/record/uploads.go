@@ -24,6 +24,8 @@ type Installation struct {
 	Go      bool   `msgpack:"go,omitempty"`
 	Name    string `msgpack:"name"`
 	Version int64  `msgpack:"version"` // see Upload; -1 if the peer has not confirmed the last change
+
+	Environment string `msgpack:"environment,omitempty"`
 }
 
 // Nannies holds the nannies that have registered, by address.

@@ -3,12 +3,15 @@ package operators
 import (
 	"context"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
 	"github.com/gdask/gdask/sdk/helper/profile"
+	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 func profileHandlers(s *loopSampler) request.Handlers {
@@ -68,6 +71,12 @@ func workerProfiles(c *request.Call, names []string, fields ...any) (message.Ord
 	targets, err := c.CurrentTargets(names, false)
 	if err != nil {
 		return nil, err
+	}
+
+	if names == nil && c.Conn != nil && c.FromDask() { // other environments have other code under the same names
+		program, _ := wire.ParsePythonProgram(c.Text(hook.ProgramField))
+		program.Version = ""
+		targets = slices.DeleteFunc(targets, func(t request.Target) bool { return !t.Serves(program) })
 	}
 
 	ctx, cancel := c.WithRequestTimeout(c.Ctx)

@@ -14,6 +14,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/requests/request"
+	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -120,7 +121,8 @@ func versions(c *request.Call) (any, error) {
 		return message.NewResponse(goVersions), nil
 	}
 
-	known, err := request.Query(c, pythonVersions)
+	program, _ := wire.ParsePythonProgram(c.Text(hook.ProgramField))
+	known, err := request.Query(c, func(l *loop.Loop) wire.Opaque { return pythonVersions(l, program) })
 	if err != nil {
 		return nil, err
 	}
@@ -164,15 +166,18 @@ func ownVersions(s *request.Scheduler) message.OrderedMap {
 	}
 }
 
-func pythonVersions(l *loop.Loop) wire.Opaque {
+// pythonVersions returns the versions of a worker or client in the program's environment.
+func pythonVersions(l *loop.Loop, program wire.PythonProgram) wire.Opaque {
 	for _, w := range l.Session().ListWorkers() {
-		if v := w.Registration.Versions; wire.PackageVersions(v)["distributed"] != "" {
+		v := w.Registration.Versions
+		if request.ToWorker(w).Serves(wire.PythonProgram{Environment: program.Environment}) &&
+			wire.PackageVersions(v)["distributed"] != "" {
 			return v
 		}
 	}
 
 	for c := range l.Session().Clients() {
-		if !c.GDask && message.HasEntries(c.Versions) {
+		if !c.GDask && c.Python.Environment == program.Environment && message.HasEntries(c.Versions) {
 			return c.Versions
 		}
 	}

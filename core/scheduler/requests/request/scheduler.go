@@ -34,6 +34,8 @@ type Scheduler struct {
 	pools      atomic.Pointer[options.Pools]
 	actorCalls actorcall.Sender
 	lastConnID atomic.Uint64 // number of connections so far
+
+	lastReservation atomic.Int64
 }
 
 // NewCall returns an internal request made by the scheduler itself.

@@ -30,12 +30,18 @@ type Target struct {
 	Absent       bool // requests fail without being sent
 	nanny        bool
 
+	Binding       string      // see session.Worker
+	Switching     bool        // it is about to be replaced for another environment
+	versions      wire.Opaque // of its Python, if that has started
+	checksProgram bool        // it accepts hook.ProgramField in Python requests
+
 	worker  *session.Worker // nil if it is not registered
 	returns int             // see session.Worker
 }
 
-// ToWorker returns the target for a worker.
+// ToWorker returns the target for a worker. It must be called on the loop.
 func ToWorker(w *session.Worker) Target {
+	binding, next := w.Binding()
 	return Target{
 		Name:         w.Address,
 		Address:      w.Address,
@@ -47,12 +53,23 @@ func ToWorker(w *session.Worker) Target {
 		Absent:       w.GivenUp,
 		worker:       w,
 		returns:      w.Returns,
+
+		Binding:       binding,
+		Switching:     next != "",
+		versions:      w.Registration.Versions,
+		checksProgram: w.Registration.Environments,
 	}
 }
 
-// ToNanny returns the target for a worker's nanny.
+// ToNanny returns the target for a worker's nanny. It must be called on the loop.
 func (s *Scheduler) ToNanny(w *session.Worker) Target {
 	python := !w.GDask || (w.HybridNanny && !w.PythonBanned && !w.Standby)
+
+	var versions wire.Opaque // a nanny runs the worker's own Python
+	if binding, _ := w.Binding(); binding == wire.OwnEnvironment {
+		versions = w.Registration.Versions
+	}
+
 	return Target{
 		Name:         w.Address,
 		Address:      w.Nanny,
@@ -63,6 +80,8 @@ func (s *Scheduler) ToNanny(w *session.Worker) Target {
 		Standby:      w.Standby,
 		Absent:       w.GivenUp,
 		nanny:        true,
+		Binding:      wire.OwnEnvironment,
+		versions:     versions,
 		worker:       w,
 		returns:      w.Returns,
 	}
@@ -120,7 +139,7 @@ func (c *Call) WorkerAddresses() ([]string, error) {
 }
 
 // StartPython has the targets that support Python start their process if they have not
-// yet, and returns those where it is running.
+// yet, and returns those where it is running. Each starts the environment that it is bound to.
 func (c *Call) StartPython(targets []Target) ([]Target, error) {
 	targets = slices.DeleteFunc(slices.Clone(targets), func(t Target) bool { return !t.Python })
 	without := func(drop func(w *session.Worker) bool) ([]Target, error) {
@@ -137,7 +156,18 @@ func (c *Call) StartPython(targets []Target) ([]Target, error) {
 		return nil, err
 	}
 
-	c.CallAll(c.Ctx, idle, "gdask-ping") // a worker that fails withdraws the runtime before it responds
+	ping, err := wire.NewRequest("gdask-ping")
+	if err != nil {
+		return nil, err
+	}
+
+	ForEach(idle, func(t Target) (wire.Opaque, error) { // a worker that fails withdraws the runtime before it responds
+		var program wire.PythonProgram
+		if t.Binding != wire.OwnEnvironment {
+			program.Environment = t.Binding
+		}
+		return c.SendScoped(t, ping, program)
+	})
 	return without(func(w *session.Worker) bool { return w != nil && !w.SpeaksPython() })
 }
 

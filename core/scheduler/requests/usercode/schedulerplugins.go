@@ -24,6 +24,10 @@ func (u *Code) schedulerPluginHandlers() request.Handlers {
 }
 
 func (u *Code) registerSchedulerPlugin(c *request.Call) (any, error) {
+	if isUpload(c) && c.Has(hook.ProgramField) { // it would replace a module of the programs that send no environment
+		return nil, nil
+	}
+
 	response, err := u.startSchedulerPlugin(c)
 	if err != nil {
 		return nil, err

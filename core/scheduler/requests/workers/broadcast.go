@@ -34,12 +34,20 @@ func broadcast(c *request.Call) (any, error) {
 
 	defer c.CancelOnDisconnect()()
 
+	scope, err := newScope(c, m)
+	if err != nil {
+		return nil, err
+	}
+	defer scope.reservation.Release()
+
 	find := c.AwaitTargets
 	if slices.Contains(diagnostics, m.Name) {
 		find = c.CurrentTargets
 	}
 
-	targets, err := c.TargetsFromFields(find)
+	targets, err := c.TargetsFromFields(func(names []string, nanny bool) ([]request.Target, error) {
+		return find(scope.withSuccessors(names), nanny)
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -47,6 +55,12 @@ func broadcast(c *request.Call) (any, error) {
 	toAll := !c.Has("workers") && !c.Has("hosts")
 	if m.Name == "run" && toAll {
 		targets = filterByLanguage(targets, m)
+	}
+	if scope.applies && toAll {
+		targets, err = scope.filter(targets, m)
+		if err != nil {
+			return nil, err
+		}
 	}
 
 	if toAll && len(targets) > 0 {
@@ -66,10 +80,16 @@ func broadcast(c *request.Call) (any, error) {
 	}
 
 	onError := c.Text("on_error")
-	responses, errs := c.Forward(c.Ctx, targets, m)
+	responses, errs := request.ForEach(targets, func(t request.Target) (wire.Opaque, error) {
+		if scope.applies {
+			return c.SendScoped(t, m, scope.program)
+		}
+		return c.Send(c.Ctx, t, m)
+	})
+
 	omitted := make([]bool, len(targets))
 	if _, callsGo := m.Map.Field(hook.CallField); toAll && !callsGo {
-		omitted = withoutPython(c, targets, errs)
+		omitted = withoutPython(c, targets, errs, scope.program)
 		if m.Name == "run" && onError != "ignore" && len(errs) > 0 && !slices.Contains(errs, nil) {
 			// Dask would report it as a lost connection. ErrClosed would make clients run the function again.
 			if missing := c.MissingPython(); missing != nil && !errors.Is(missing, loop.ErrClosed) {
@@ -89,8 +109,7 @@ func broadcast(c *request.Call) (any, error) {
 		case onError == "return_text": // for gdask clients, which cannot read pickles
 			out = append(out, message.Entry{t.Name, message.OrderedMap{{"status", "error"}, {"exception_text", errs[i].Error()}}})
 		case onError == "return" || onError == "return_pickle":
-			o := wire.BytesOpaque(pickle.Error(commClosedError, errs[i].Error()))
-			out = append(out, message.Entry{t.Name, &o})
+			out = append(out, message.Entry{t.Name, returnedError(m, errs[i])})
 		case errors.Is(errs[i], request.ErrAbsent):
 			failures = append(failures, errs[i])
 		default:
@@ -102,6 +121,18 @@ func broadcast(c *request.Call) (any, error) {
 		return nil, message.PythonError(commClosedError, "broadcast of %s: %v", m.Name, errors.Join(failures...))
 	}
 	return message.NewResponse(out), nil
+}
+
+// returnedError returns the entry for a worker that did not handle a broadcast.
+func returnedError(m *wire.UnknownMsg, err error) any {
+	// A function that could not be loaded looks like one that failed. Go workers send only a text.
+	remote, responded := errors.AsType[*wire.RemoteError](err)
+	if responded && m.Name == "run" && !remote.Exception.IsNil() && msgp.NextType(remote.Exception.Raw) != msgp.StrType {
+		return message.OrderedMap{
+			{"status", "error"}, {"exception", &remote.Exception}, {"exception_text", remote.ExceptionText},
+		}
+	}
+	return new(wire.BytesOpaque(pickle.Error(commClosedError, err.Error())))
 }
 
 // filterByLanguage drops the targets that cannot run the language of m's function. If none
@@ -124,9 +155,9 @@ func filterByLanguage(targets []request.Target, m *wire.UnknownMsg) []request.Ta
 }
 
 // withoutPython reports which targets rejected a request because they could not start
-// Python. Like workers that never supported it, they are left out of the response. If no
+// the program's Python. Like workers that never supported it, they are left out of the response. If no
 // other worker responded, it reports none, so that the client learns the reason.
-func withoutPython(c *request.Call, targets []request.Target, errs []error) []bool {
+func withoutPython(c *request.Call, targets []request.Target, errs []error, program wire.PythonProgram) []bool {
 	omitted := make([]bool, len(targets))
 	if !slices.Contains(errs, nil) || errors.Join(errs...) == nil {
 		return omitted
@@ -136,7 +167,12 @@ func withoutPython(c *request.Call, targets []request.Target, errs []error) []bo
 		for i, t := range targets {
 			_, rejected := errors.AsType[*wire.RemoteError](errs[i])
 			w := l.Session().Worker(t.Address)
-			omitted[i] = rejected && w != nil && w.Withdrawn[runtimes.Python] != ""
+			if w != nil {
+				t = request.ToWorker(w) // it has reported its Python before responding
+			}
+
+			isWithdrawn := w != nil && w.Withdrawn[runtimes.Python] != ""
+			omitted[i] = rejected && (isWithdrawn || !t.Serves(program))
 		}
 	})
 	return omitted

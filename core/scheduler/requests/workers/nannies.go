@@ -50,9 +50,9 @@ func (p *plugins) registerNanny(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	response := message.OrderedMap{{"status", "OK"}, {"nanny-plugins", new(p.forPeers(gdask).message(nil, nil))}}
+	response := message.OrderedMap{{"status", "OK"}, {"nanny-plugins", new(encodePlugins(nil, p.forPeers(gdask).list(nil)))}}
 	if hybrid {
-		pythonPlugins := p.python.message(nil, func(string) bool { return !withheld })
+		pythonPlugins := encodePlugins(nil, p.python.list(func(*uploads.Upload) bool { return !withheld }))
 		response = append(response, message.Entry{hook.PythonField, &pythonPlugins})
 	}
 	return message.NewResponse(response), nil

@@ -2,7 +2,6 @@ package workers
 
 import (
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -77,29 +76,46 @@ func withoutOwnImports(sources ...string) []string {
 	return sources
 }
 
+// pythonPluginPrefix marks the names of Python plugins in RegisterWorkerReply.PluginPrograms.
+const pythonPluginPrefix = "python:"
+
 // AssignPlugins adds the plugins that a new worker must install to its registration
 // reply. Dask workers get some additional ones, such as the peer-to-peer shuffle plugin.
 // A returning worker gets the registered ones from SyncPlugins instead.
 func (w *Workers) AssignPlugins(worker *session.Worker, response *wire.RegisterWorkerReply) {
-	isNew := func(string) bool { return !isReturning(worker) }
+	isNew := func(*uploads.Upload) bool { return !isReturning(worker) }
+	python := w.plugins.python.list(func(u *uploads.Upload) bool {
+		return isNew(u) && request.WillServe(worker.Registration, u.PythonProgram()) && !startsNoPython(worker, u.ID)
+	})
+
 	if !worker.GDask {
 		builtIn := map[string][]byte{
 			"shuffle":       shufflePlugin,
 			"small-results": smallResultsPlugin(),
 			"returning":     returningPlugin(),
 		}
-		response.WorkerPlugins = w.plugins.python.message(builtIn, isNew)
+		response.WorkerPlugins = encodePlugins(builtIn, python)
 		return
 	}
 
-	response.WorkerPlugins = w.plugins.golang.message(nil, isNew)
-	response.PluginPrograms = w.plugins.golang.programsByName()
-
-	if worker.SpeaksPython() {
-		response.PythonPlugins = w.plugins.python.message(nil, func(name string) bool {
-			return isNew(name) && (worker.StartedPython() || !forwardsLogs(name))
-		})
+	response.WorkerPlugins = encodePlugins(nil, w.plugins.golang.list(isNew))
+	response.PluginPrograms = map[string]string{}
+	for _, u := range w.plugins.golang.list(func(u *uploads.Upload) bool { return u.Plugin.Program != "" }) {
+		response.PluginPrograms[u.Name] = u.Plugin.Program
 	}
+	if !worker.SpeaksPython() {
+		return
+	}
+
+	response.PythonPlugins = encodePlugins(nil, python)
+	for _, u := range python {
+		response.PluginPrograms[pythonPluginPrefix+u.Name] = request.ProgramText(u.PythonProgram())
+	}
+}
+
+// startsNoPython reports whether a Python plugin is withheld from a worker until it has started Python.
+func startsNoPython(w *session.Worker, id uploads.ID) bool {
+	return id.Environment == "" && (forwardsLogs(id.Name) || w.NeedsPlugins) && !w.StartedPython()
 }
 
 // plugins holds either the worker plugins or the nanny plugins.
@@ -147,14 +163,31 @@ func (p *plugins) register(c *request.Call) (any, error) {
 
 	defer c.CancelOnDisconnect()()
 
+	program, err := p.programOf(c, gdask)
+	if err != nil {
+		return nil, err
+	}
+	if !gdask && !p.nannies && !forwardsLogs(name) {
+		reservation, err := c.Reserve(program, nil)
+		if err != nil {
+			return nil, err
+		}
+		defer reservation.Release()
+	}
+
 	missed, err := p.awaitPeers(c, name, gdask)
 	if err != nil {
 		return nil, err
 	}
 
-	program := c.Text(hook.ProgramField)
-	added, err := p.forPeers(gdask).register(c, name, plugin.Raw, program, c.Bool("idempotent", false))
-	if err != nil || added == nil {
+	u := &uploads.Upload{ID: p.forPeers(gdask).idOf(name, program.Environment)}
+	u.Plugin = record.Plugin{Plugin: slices.Clone(plugin.Raw), Python: program.Version, Client: c.Text(request.ClientField)}
+	if gdask {
+		u.Plugin.Program = c.Text(hook.ProgramField)
+	}
+
+	added, err := p.forPeers(gdask).register(c, u, c.Bool("idempotent", false))
+	if err != nil || !added {
 		return message.NewResponse(message.OrderedMap{}), err
 	}
 
@@ -165,7 +198,7 @@ func (p *plugins) register(c *request.Call) (any, error) {
 	}
 
 	peers := peerSet{started: forwardsLogs(name) && !c.FromDask(), missed: missed}
-	responses, err := p.sendToPeers(c, peers, p.setup(added))
+	responses, err := p.sendToPeers(c, peers, p.setup(u))
 
 	if !gdask && !p.nannies {
 		switch missing := c.MissingPython(); {
@@ -180,6 +213,14 @@ func (p *plugins) register(c *request.Call) (any, error) {
 	return responses, err
 }
 
+// programOf returns the Python that the caller's plugins need, or the zero value for Go plugins.
+func (p *plugins) programOf(c *request.Call, gdask bool) (wire.PythonProgram, error) {
+	if gdask {
+		return wire.PythonProgram{}, nil
+	}
+	return c.CallerProgram(p.nannies)
+}
+
 func (p *plugins) unregister(c *request.Call) (any, error) {
 	name := c.Text("name")
 	gdask := c.Bool("gdask", false)
@@ -190,7 +231,13 @@ func (p *plugins) unregister(c *request.Call) (any, error) {
 		return nil, err
 	}
 
-	active, disabled, err := p.forPeers(gdask).unregister(c, name)
+	program, err := p.programOf(c, gdask)
+	if err != nil {
+		return nil, err
+	}
+
+	id := p.forPeers(gdask).idOf(name, program.Environment)
+	active, disabled, err := p.forPeers(gdask).unregister(c, id)
 	switch {
 	case err != nil:
 		return nil, err
@@ -205,7 +252,7 @@ func (p *plugins) unregister(c *request.Call) (any, error) {
 			return nil, err
 		}
 	}
-	return p.sendToPeers(c, peerSet{started: forwardsLogs(name), missed: missed}, p.teardown(name, gdask))
+	return p.sendToPeers(c, peerSet{started: forwardsLogs(name), missed: missed}, p.teardown(id))
 }
 
 // awaitPeers waits for the absent workers, so that their responses can be reported, and returns
@@ -232,8 +279,11 @@ type peerSet struct {
 // sendToPeers sends a request to the selected workers or nannies and returns their
 // responses. Peers that exit in the meantime are omitted.
 func (p *plugins) sendToPeers(c *request.Call, to peerSet, change pluginChange) (any, error) {
-	targets := to.missed
 	gdask := change.Go
+	targets := slices.DeleteFunc(slices.Clone(to.missed), func(t request.Target) bool {
+		return !gdask && !t.Serves(change.program)
+	})
+
 	err := c.Read(func(l *loop.Loop) {
 		for _, w := range l.Session().ListWorkers() {
 			switch {
@@ -241,7 +291,7 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, change pluginChange) 
 			case w.Absent() && (to.present || forwardsLogs(change.Name)):
 			case p.nannies:
 				targets = append(targets, c.ToNanny(w))
-			case gdask || !to.started || w.StartedPython():
+			case gdask || !to.started || w.StartedPython() || change.Environment != "":
 				targets = append(targets, request.ToWorker(w))
 			}
 		}
@@ -266,7 +316,7 @@ func (p *plugins) sendToPeers(c *request.Call, to peerSet, change pluginChange) 
 	}
 
 	responses, errs := p.deliver(c, targets, change) // no timeout: plugin setup can be slow
-	omitted := withoutPython(c, targets, errs)
+	omitted := withoutPython(c, targets, errs, change.program)
 	out := message.OrderedMap{}
 	var missed []error
 	for i, t := range targets {
@@ -321,123 +371,18 @@ func (p *plugins) forwardLogs(c *request.Call, name string, on bool) error {
 		return nil
 	}
 
-	change := p.teardown(name, true)
+	id := p.golang.idOf(name, "")
+	change := p.teardown(id)
 	if on {
-		added, err := p.golang.register(c, name, msgp.AppendBytes(nil, nil), "", false)
-		if err != nil {
+		u := &uploads.Upload{ID: id, Plugin: record.Plugin{Plugin: msgp.AppendBytes(nil, nil)}}
+		if _, err := p.golang.register(c, u, false); err != nil {
 			return err
 		}
-		change = p.setup(added)
-	} else if _, _, err := p.golang.unregister(c, name); err != nil {
+		change = p.setup(u)
+	} else if _, _, err := p.golang.unregister(c, id); err != nil {
 		return err
 	}
 
 	_, err := p.sendToPeers(c, peerSet{}, change)
 	return err
-}
-
-// pluginList holds the plugins that clients registered for workers or nannies: pickles
-// for Python peers, and encoded constructor calls for Go peers. As in Dask, peers that
-// join later also receive them.
-type pluginList struct {
-	id uploads.ID // of its plugins, without a name
-
-	mu       sync.Mutex
-	byName   map[string][]byte // msgpack-encoded pickle or call
-	programs map[string]string // program of each call; see hook.ProgramField
-	order    []string          // names in registration order
-}
-
-// register is like add, and records the plugin in the journal. It returns nil if nothing changed.
-func (p *pluginList) register(
-	c *request.Call, name string, plugin []byte, program string, idempotent bool,
-) (added *uploads.Upload, err error) {
-	u := &uploads.Upload{ID: p.id, Plugin: record.Plugin{Program: program, Plugin: slices.Clone(plugin)}}
-	u.Name = name
-
-	err = c.Commit(func(l *loop.Loop) {
-		changed := p.add(name, u.Plugin.Plugin, program, idempotent)
-		if changed {
-			added = u
-			l.Session().Uploads().Register(l.Session().Now(), u)
-		}
-	})
-	return added, err
-}
-
-// unregister removes a plugin from the list and the journal, and reports the state it had.
-func (p *pluginList) unregister(c *request.Call, name string) (active, disabled bool, err error) {
-	id := p.id
-	id.Name = name
-
-	err = c.Commit(func(l *loop.Loop) {
-		active = p.remove(name)
-		disabled = l.Session().Uploads().Remove(id)
-	})
-	return active, disabled, err
-}
-
-// add adds or replaces a plugin. It returns false if the plugin is idempotent and already
-// exists, in which case peers need not be notified.
-func (p *pluginList) add(name string, plugin []byte, program string, idempotent bool) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
-	if _, known := p.byName[name]; known && idempotent {
-		return false
-	}
-
-	if p.byName == nil {
-		p.byName = map[string][]byte{}
-		p.programs = map[string]string{}
-	}
-
-	p.delete(name)
-	p.byName[name] = plugin
-	if program != "" {
-		p.programs[name] = program
-	}
-
-	p.order = append(p.order, name)
-	return true
-}
-
-// remove removes a plugin and reports whether it existed.
-func (p *pluginList) remove(name string) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	_, known := p.byName[name]
-	p.delete(name)
-	return known
-}
-
-func (p *pluginList) delete(name string) {
-	delete(p.byName, name)
-	delete(p.programs, name)
-	p.order = slices.DeleteFunc(p.order, func(n string) bool { return n == name })
-}
-
-// message encodes the plugins by name, starting with those in first. If keep is not nil,
-// it selects the registered plugins.
-func (p *pluginList) message(first map[string][]byte, keep func(name string) bool) wire.Opaque {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-
-	names := slices.DeleteFunc(slices.Clone(p.order), func(name string) bool { return keep != nil && !keep(name) })
-	b := msgp.AppendMapHeader(nil, uint32(len(names)+len(first)))
-	for _, name := range slices.Sorted(maps.Keys(first)) {
-		b = msgp.AppendBytes(msgp.AppendString(b, name), first[name])
-	}
-
-	for _, name := range names {
-		b = append(msgp.AppendString(b, name), p.byName[name]...)
-	}
-	return wire.Opaque{Raw: b}
-}
-
-// programsByName maps each plugin that is defined in a client program to that program.
-func (p *pluginList) programsByName() map[string]string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return maps.Clone(p.programs)
 }

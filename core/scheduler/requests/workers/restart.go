@@ -294,8 +294,9 @@ const watchInterval = time.Second
 
 // watchNanny sends an error to failed if a gdask nanny stops trying to start its worker.
 func (r *workerRestart) watchNanny(ctx context.Context, w *session.Worker, failed chan<- error) {
+	nanny := r.nannies[slices.Index(r.workers, w)]
 	for delay := time.Duration(0); wait.Sleep(ctx, delay) == nil; delay = watchInterval {
-		_, errs := r.CallAll(ctx, []request.Target{r.ToNanny(w)}, "instantiate") // only waits for the process
+		_, errs := r.CallAll(ctx, []request.Target{nanny}, "instantiate") // only waits for the process
 		remote, responded := errors.AsType[*wire.RemoteError](errs[0])
 		switch {
 		case errs[0] == nil:
@@ -348,10 +349,11 @@ func (w *Workers) ReplaceWorker(silent *session.Worker) {
 		return
 	}
 
+	nanny := s.ToNanny(silent)
 	s.Background.Go(func() {
 		ctx, cancel := s.WithRequestTimeout(s.Lifetime)
 		defer cancel()
-		_, errs := s.CallAll(ctx, []request.Target{s.ToNanny(silent)}, "kill", "reason", "worker-ttl")
+		_, errs := s.CallAll(ctx, []request.Target{nanny}, "kill", "reason", "worker-ttl")
 		if errs[0] != nil {
 			s.Log.Warn("nanny failed to replace unresponsive worker",
 				"worker", silent.Address, "nanny", silent.Nanny, "error", errs[0])

@@ -48,6 +48,7 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 	var withheld []*uploads.Upload // set if the worker has just started Python
 	err := c.Change(func(l *loop.Loop) {
 		if c.Has("binding") {
+			l.Session().Uploads().ForgetEnvironment(address, c.Text("refused"))
 			l.Apply(state.ReportBinding{
 				Worker:        address,
 				Binding:       c.Text("binding"),
@@ -66,9 +67,7 @@ func (w *Workers) workerRuntime(c *request.Call) (any, error) {
 			invalid = l.StartedRuntime(worker, runtime, versions, extra)
 			if !before && worker.StartedPython() {
 				started = request.ToWorker(worker)
-				_, withheld = l.Session().Uploads().Difference(address, func(id uploads.ID) bool {
-					return id.Role == uploads.Worker && !id.Go && (worker.NeedsPlugins || forwardsLogs(id.Name))
-				})
+				withheld = w.plugins.withheldFrom(l.Session().Uploads(), worker)
 			}
 		}
 	})

@@ -19,12 +19,12 @@ func (w *Workers) pluginsOf(u *uploads.Upload) *plugins {
 
 // OfferPlugin gives a stored plugin to the workers or nannies that register from now on.
 func (w *Workers) OfferPlugin(u *uploads.Upload) {
-	w.pluginsOf(u).forPeers(u.Go).add(u.Name, u.Plugin.Plugin, u.Plugin.Program, false)
+	w.pluginsOf(u).forPeers(u.Go).add(u, false)
 }
 
 // WithdrawPlugin undoes OfferPlugin.
 func (w *Workers) WithdrawPlugin(u *uploads.Upload) {
-	w.pluginsOf(u).forPeers(u.Go).remove(u.Name)
+	w.pluginsOf(u).forPeers(u.Go).remove(u.ID)
 }
 
 // InstallPlugin sets up a stored plugin on the workers or nannies with the given addresses.
@@ -42,7 +42,7 @@ func (w *Workers) InstallPlugin(ctx context.Context, u *uploads.Upload, addresse
 func (w *Workers) UninstallPlugin(ctx context.Context, u *uploads.Upload) error {
 	p := w.pluginsOf(u)
 	to := peerSet{present: true, started: forwardsLogs(u.Name)}
-	_, err := p.sendToPeers(w.scheduler.NewCall(ctx), to, p.teardown(u.Name, u.Go))
+	_, err := p.sendToPeers(w.scheduler.NewCall(ctx), to, p.teardown(u.ID))
 	return err
 }
 

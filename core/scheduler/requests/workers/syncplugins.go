@@ -25,6 +25,7 @@ var syncBackoff = retry.Policy{Initial: 100 * time.Millisecond, Max: 10 * time.S
 type pluginChange struct {
 	uploads.ID
 	version int64 // that the peer has afterwards
+	program wire.PythonProgram
 	op      string
 	fields  []any
 }
@@ -39,13 +40,13 @@ func (p *plugins) setup(u *uploads.Upload) pluginChange {
 	if u.Plugin.Program != "" {
 		fields = append(fields, hook.ProgramField, u.Plugin.Program)
 	}
-	return pluginChange{ID: u.ID, version: u.Version(), op: p.addOp, fields: fields}
+	return pluginChange{ID: u.ID, version: u.Version(), program: u.PythonProgram(), op: p.addOp, fields: fields}
 }
 
-func (p *plugins) teardown(name string, gdask bool) pluginChange {
-	change := pluginChange{ID: p.forPeers(gdask).id, op: p.removeOp, fields: []any{"name", name}}
-	change.Name = name
-	if gdask { // the peer may also have a Python plugin with this name
+func (p *plugins) teardown(id uploads.ID) pluginChange {
+	change := pluginChange{ID: id, op: p.removeOp, fields: []any{"name", id.Name}}
+	change.program.Environment = id.Environment
+	if id.Go { // the peer may also have a Python plugin with this name
 		change.fields = append(change.fields, hook.GoField, true)
 	}
 	return change
@@ -70,10 +71,15 @@ func (p *plugins) deliver(c *request.Call, targets []request.Target, change plug
 			catalog.SetInstalled(t.Address, change.ID, uploads.Unconfirmed)
 		})
 
-		response, err := c.Send(c.Ctx, t, m)
+		response, err := c.SendScoped(t, m, change.program)
 		c.Loop.Post(func() {
 			if request.HasResponded(err) {
 				catalog.SetInstalled(t.Address, change.ID, change.version)
+			}
+
+			// A worker that could not start the environment needs the plugin if it is bound to it again.
+			if w := c.Loop.Session().Worker(t.Address); w != nil && change.Environment != "" && !p.accepts(w, change.ID) {
+				catalog.SetInstalled(t.Address, change.ID, uploads.NotInstalled)
 			}
 
 			p.inFlight[t.Address]--
@@ -98,15 +104,28 @@ func (p *plugins) accepts(w *session.Worker, id uploads.ID) bool {
 	case id.Go:
 		return w.GDask
 	}
-	return w.SpeaksPython()
+
+	// The environment's tasks may be restricted to a worker on standby.
+	serves := request.ToWorker(w).Serves(wire.PythonProgram{Environment: id.Environment})
+	return serves && (w.SpeaksPython() || id.Environment != "")
 }
 
 // assignedTo selects the plugins that a worker must have now. It gets the others when it starts Python.
 func (p *plugins) assignedTo(w *session.Worker) func(uploads.ID) bool {
 	return func(id uploads.ID) bool {
-		withheld := !p.nannies && !id.Go && (forwardsLogs(id.Name) || w.NeedsPlugins) && !w.StartedPython()
+		withheld := !p.nannies && !id.Go && startsNoPython(w, id)
 		return p.accepts(w, id) && !withheld
 	}
+}
+
+// withheldFrom returns the plugins that a worker lacks when it has just started Python.
+func (p *plugins) withheldFrom(catalog *uploads.Catalog, w *session.Worker) []*uploads.Upload {
+	_, missing := catalog.Difference(w.Address, func(id uploads.ID) bool {
+		wasWithheld := id.Environment != "" || w.NeedsPlugins || forwardsLogs(id.Name)
+		isOnItsWay := p.inFlight[w.Address] > 0 && catalog.IsUnconfirmed(w.Address, id) // it may be what started Python
+		return !id.Go && wasWithheld && !isOnItsWay && p.accepts(w, id)
+	})
+	return missing
 }
 
 // isReturning reports whether a worker had finished starting before it registered.
@@ -128,7 +147,12 @@ func (w *Workers) SyncPlugins(worker *session.Worker, registered bool) {
 		if session.WorkerPeer(worker.Registration).LastEpoch.IsZero() { // another process may have had the address
 			s.Loop.Session().Uploads().Forget(worker.Address)
 		}
-		s.Loop.Session().Uploads().Assign(worker.Address, w.plugins.assignedTo(worker))
+
+		isAssigned := w.plugins.assignedTo(worker)
+		s.Loop.Session().Uploads().Assign(worker.Address, func(id uploads.ID) bool {
+			isInReply := id.Environment == "" || (id.Environment == worker.Registration.Binding && worker.SpeaksPython())
+			return isInReply && isAssigned(id)
+		})
 	}
 	if w.syncing[worker] || (w.nannyPlugins.nextStep(s, worker) == nil && w.plugins.nextStep(s, worker) == nil) {
 		return
@@ -207,7 +231,7 @@ func (p *plugins) nextStep(s *request.Scheduler, worker *session.Worker) syncSte
 			}
 		}
 	case len(stale) > 0:
-		return func(c *request.Call) error { return p.push(c, to, p.teardown(stale[0].Name, stale[0].Go)) }
+		return func(c *request.Call) error { return p.push(c, to, p.teardown(stale[0])) }
 	case len(missing) > 0:
 		return func(c *request.Call) error { return p.push(c, to, p.setup(missing[0])) }
 	}

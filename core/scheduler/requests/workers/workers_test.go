@@ -8,11 +8,13 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/core/scheduler/journal/record"
 	"github.com/gdask/gdask/core/scheduler/loop"
 	"github.com/gdask/gdask/core/scheduler/message"
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/core/scheduler/session"
 	"github.com/gdask/gdask/core/scheduler/state"
+	"github.com/gdask/gdask/core/scheduler/uploads"
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/wire"
 )
@@ -37,23 +39,25 @@ func TestHeartbeat_IgnoresInvalidDurations(t *testing.T) {
 
 func TestPlugins_StoredByName(t *testing.T) {
 	var p pluginList
-	pickle := func(s string) []byte { return msgp.AppendBytes(nil, []byte(s)) }
-	if !p.add("b", pickle("1"), "", false) || !p.add("a", pickle("2"), "", true) {
+	plugin := func(name, pickle string) *uploads.Upload {
+		return &uploads.Upload{ID: p.idOf(name, ""), Plugin: record.Plugin{Plugin: msgp.AppendBytes(nil, []byte(pickle))}}
+	}
+	if !p.add(plugin("b", "1"), false) || !p.add(plugin("a", "2"), true) {
 		t.Error("a new plugin is not sent to the peers")
 	}
-	if p.add("a", pickle("3"), "", true) {
+	if p.add(plugin("a", "3"), true) {
 		t.Error("an idempotent plugin that is known is sent again")
 	}
-	if !p.add("b", pickle("4"), "", false) {
+	if !p.add(plugin("b", "4"), false) {
 		t.Error("a plugin that replaces another is not sent")
 	}
 
-	got, err := message.SplitMap(p.message(map[string][]byte{"shuffle": []byte("s")}, nil))
+	got, err := message.SplitMap(encodePlugins(map[string][]byte{"shuffle": []byte("s")}, p.list(nil)))
 	if err != nil || len(got) != 3 || message.Text(got["a"]) != "2" || message.Text(got["b"]) != "4" ||
 		message.Text(got["shuffle"]) != "s" {
 		t.Errorf("a new worker gets %v", got)
 	}
-	if !p.remove("a") || p.remove("a") {
+	if !p.remove(p.idOf("a", "")) || p.remove(p.idOf("a", "")) {
 		t.Error("a plugin must be removed exactly once")
 	}
 }

@@ -15,6 +15,7 @@ GUARDS = {
     "gdask.keysalt": ["sent environments"],
     "gdask.sending": ["client startup", "in-process workers", "client weights", "reconnection"],
     "gdask.findscheduler": ["client startup"],
+    "gdask.scopedrequests": ["client startup"],
     "gdask.versions": ["client startup"],
     "gdask.inprocess": ["in-process workers"],
     "gdask.directtcp": ["direct TCP"],

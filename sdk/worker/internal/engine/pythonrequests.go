@@ -7,6 +7,7 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/programhost"
 	"github.com/gdask/gdask/sdk/wire"
@@ -94,8 +95,13 @@ func (p *pythonProcess) handles(m wire.Msg) bool {
 
 // forward passes a request to the process, starting it if necessary, and returns its reply.
 func (p *pythonProcess) forward(ctx context.Context, m wire.Msg) any {
-	if err := p.bind(ctx, ""); err != nil {
-		return wire.FailureOf(errors.New(err.Error())) // only tasks can be rescheduled
+	program := requestedProgram(m)
+	if err := p.bind(ctx, program); err != nil {
+		failure := wire.FailureOf(errors.New(err.Error())) // only tasks can be rescheduled
+		if program != "" {
+			failure.Exception = wire.BytesOpaque(pickle.Error("RuntimeError", err.Error()))
+		}
+		return failure
 	}
 
 	send := p.send
@@ -108,6 +114,17 @@ func (p *pythonProcess) forward(ctx context.Context, m wire.Msg) any {
 		return wire.FailureOf(err)
 	}
 	return reply
+}
+
+// requestedProgram returns the wire.PythonProgram that a request needs, or "" if any will do.
+func requestedProgram(m wire.Msg) string {
+	request, err := wire.MapOf(m)
+	if err != nil {
+		return "" // the process reports the problem
+	}
+
+	program, _ := request.Field(hook.ProgramField)
+	return program.Text()
 }
 
 // send sends m to the process and returns the reply. Neither is modified.
@@ -250,6 +267,7 @@ func (p *pythonProcess) assignPlugins(scheduler wire.Peer, reply *wire.RegisterW
 	defer p.mu.Unlock()
 
 	p.plugins = reply.PythonPlugins
+	p.pluginPrograms = reply.PluginPrograms
 	if scheduler.GDask == 0 { // Dask has only Python plugins
 		p.plugins = reply.WorkerPlugins
 	}
@@ -259,12 +277,16 @@ func (p *pythonProcess) assignPlugins(scheduler wire.Peer, reply *wire.RegisterW
 // load, so the Python process installs it on demand.
 const shufflePlugin = "shuffle"
 
+// pythonPluginPrefix marks the names of Python plugins in RegisterWorkerReply.PluginPrograms.
+const pythonPluginPrefix = "python:"
+
 // installPlugins installs the assigned Python plugins, skipping any installed in an
 // earlier session. Failures are logged and do not stop the worker.
 func (p *pythonProcess) installPlugins() {
 	p.mu.Lock()
 	w := p.w
 	assigned := p.plugins
+	programs := p.pluginPrograms
 	p.mu.Unlock()
 
 	names, pickled, err := hook.DecodePlugins(assigned)
@@ -276,14 +298,14 @@ func (p *pythonProcess) installPlugins() {
 		if !p.isEnabled() || name == shufflePlugin || w.programs.HasPlugin(PythonHost, name) {
 			continue
 		}
-		if err := p.installPlugin(name, pickled[i]); err != nil {
+		if err := p.installPlugin(name, pickled[i], programs[pythonPluginPrefix+name]); err != nil {
 			w.logs.Error("plugin failed", "plugin", name, "error", err)
 		}
 	}
 }
 
-func (p *pythonProcess) installPlugin(name string, pickled []byte) error {
-	if err := p.bind(p.w.ctx, ""); err != nil {
+func (p *pythonProcess) installPlugin(name string, pickled []byte, program string) error {
+	if err := p.bind(p.w.ctx, program); err != nil {
 		return err
 	}
 

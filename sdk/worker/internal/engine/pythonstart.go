@@ -36,6 +36,10 @@ const pythonPrefetch = 2e-3
 // reportTimeout limits the calls that report the state of the Python process to the scheduler.
 const reportTimeout = 5 * time.Second
 
+// pluginsTimeout limits the report of a sent environment's start, during which the scheduler installs
+// that environment's plugins.
+const pluginsTimeout = 10 * time.Minute
+
 // A PythonCommand writes the source of the Python process under dir, and returns the command that
 // starts it with the environment variables env.
 type PythonCommand = func(ctx context.Context, dir string, env []string) (path string, args []string, err error)
@@ -81,13 +85,14 @@ type pythonProcess struct {
 
 	lastExecution atomic.Int64 // identifies calls to the execute method of a PythonClass
 
-	mu      sync.Mutex
-	bound   string         // see binding
-	ownErr  error          // why the process cannot start in the worker's own environment
-	refusal *refusalError  // the last environment that failed
-	plugins wire.Opaque    // Python plugins assigned at the last registration
-	metrics map[string]any // latest metrics reported by Python code
-	pinged  time.Time      // when the outstanding ping was sent, or zero
+	mu             sync.Mutex
+	bound          string            // see binding
+	ownErr         error             // why the process cannot start in the worker's own environment
+	refusal        *refusalError     // the last environment that failed
+	plugins        wire.Opaque       // Python plugins assigned at the last registration
+	pluginPrograms map[string]string // see pythonPluginPrefix
+	metrics        map[string]any    // latest metrics reported by Python code
+	pinged         time.Time         // when the outstanding ping was sent, or zero
 }
 
 // pythonCommandLine is the result of a PythonCommand.
@@ -243,8 +248,11 @@ func (p *pythonProcess) launch(ctx context.Context, binding string) error {
 	p.notifyStatus()
 
 	if w.schedulerTakesRuntimeUpdates() {
-		// The report is only informational, and logs its own failure.
-		_ = p.report(ctx, started.reportFields()...)
+		timeout := reportTimeout
+		if started.environment != "" {
+			timeout = pluginsTimeout
+		}
+		_ = p.reportWithin(ctx, timeout, started.reportFields()...) // it logs its own failure
 	}
 	p.ready.Store(started)
 
@@ -319,11 +327,15 @@ func (p *pythonProcess) args(string) []string {
 
 // report tells the scheduler the binding, and what has happened to the process since registration.
 func (p *pythonProcess) report(ctx context.Context, fields ...any) error {
+	return p.reportWithin(ctx, reportTimeout, fields...)
+}
+
+func (p *pythonProcess) reportWithin(ctx context.Context, timeout time.Duration, fields ...any) error {
 	w := p.w
 	fields = append([]any{"address", w.address, "runtime", exec.RuntimePython, "binding", p.binding()}, fields...)
 	m, err := wire.NewRequest("worker_runtime", fields...)
 	if err == nil {
-		ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		err = w.pool.Call(ctx, w.settings.Scheduler, m, nil)
 	}

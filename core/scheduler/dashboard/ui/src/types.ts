@@ -30,6 +30,9 @@ export interface Worker {
   silent_python: string;
   overdue_functions: string;
   runtime_problem: string;
+  environment?: string;
+  environment_name?: string;
+  switching_to?: string;
   managed_bytes: number;
   unmanaged_bytes: number;
   spilled_bytes: number;
