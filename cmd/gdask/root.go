@@ -31,6 +31,8 @@ type app struct {
 	environ []string
 	files   []string // --config
 
+	keywords string // file with the settings of a Python program; see pythoncluster.go
+
 	// out receives command output, and err diagnostics. Both escape everything unsafe but
 	// newlines and tabs, so print names with [textutil.SafeFprintf] or [operate.Table].
 	out, err io.Writer
@@ -56,6 +58,7 @@ func (a *app) getenv(name string) string {
 func (a *app) sources() config.Sources {
 	sources := config.FromEnvironment(a.environ)
 	sources.Files = append(sources.Files, a.files...)
+	sources.Overrides = a.keywords
 	return sources
 }
 
@@ -176,6 +179,7 @@ func (a *app) root() *cobra.Command {
 	addCommands(cmd, "configure", "Plugins and configuration:", a.pluginCommand(), a.configCommand())
 	addCommands(cmd, "develop", "For developers:", append(a.systemCommands(), a.benchCommand())...)
 	cmd.AddCommand(a.versionCommand(), a.certificatesCommand(), a.environmentCommand(), operate.ExitCodesHelp())
+	cmd.AddCommand(a.pythonClusterCommand())
 
 	completions := map[string]cobra.CompletionFunc{
 		"worker-class": a.completePlugins(pluginhandshake.KindWorker),

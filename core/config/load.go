@@ -68,6 +68,9 @@ func Load(keys *Keys, s Sources) (*Loaded, error) {
 	}
 
 	l.mergeVariables(keys.withoutServices(s.Env))
+	if s.Overrides != "" {
+		l.mergeFile(s.Overrides, false, nil)
+	}
 	l.mergeFlags(s)
 	l.setVariables()
 	return &l.Loaded, l.join(l.errs)

@@ -29,6 +29,9 @@ type Sources struct {
 	// Files lists the files specified by the user, which must exist.
 	Files []string
 
+	// Overrides is a file that takes precedence over the environment, or "".
+	Overrides string
+
 	// Contents holds, by path, text to use instead of reading one of the Files.
 	Contents map[string][]byte
 

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from distributed import *  # type: ignore[assignment, has-type]
     from gdask.customclass import Task as Task, WorkerClass as WorkerClass, WorkerInfo as WorkerInfo, current_task as current_task
     from gdask.client import Client as Client
+    from gdask.cluster import Cluster as Cluster
     from gdask.commandtasks import CommandError as CommandError
     from gdask.localcluster import LocalCluster as LocalCluster
     from gdask.scheduler import Scheduler as Scheduler
@@ -42,6 +43,7 @@ __path__ = SearchPath(__path__)
 # environment variables first, and plugins that import gdask.plugin.v1 do not need Dask.
 _MODULES = {
     "Client": "gdask.client",
+    "Cluster": "gdask.cluster",
     "CommandError": "gdask.commandtasks",
     "LocalCluster": "gdask.localcluster",
     "SSHCluster": "gdask.sshcluster",
@@ -62,7 +64,7 @@ def __getattr__(name: str) -> Any:
     if name == "__version__":
         value = _version()
     elif name == "__all__":
-        value = sorted({*_MODULES, *_distributed_names()})
+        value = sorted({*_MODULES, *_distributed_names()} - {"Cluster"})  # it would replace an imported distributed.deploy.Cluster
     elif _MODULES.get(name) in _WITHOUT_DASK:
         value = getattr(importlib.import_module(_MODULES[name]), name)
     elif name in _MODULES:
@@ -86,7 +88,7 @@ def _importing_dask() -> AbstractContextManager[None]:
 
 
 def _module_of(name: str) -> str:
-    if name != "Scheduler" and not name.endswith("Cluster"):
+    if name not in ("LocalCluster", "SSHCluster", "Scheduler", "SubprocessCluster"):  # only these can fall back to Dask's
         return _MODULES[name]
 
     import gdask_compat

@@ -34,7 +34,7 @@ _DASHBOARD_TIMEOUT = 0.1  # seconds to wait for the dashboard URL after the sche
 # them although Python runs them.
 _PRELOADS = [f"distributed.{server}.{key}" for server in ("worker", "nanny") for key in ("preload", "preload-argv")]
 
-_LEVELS = {"TRACE": logging.DEBUG, "DEBUG": logging.DEBUG, "INFO": logging.INFO, "WARN": logging.WARNING, "ERROR": logging.ERROR}
+LEVELS = {"TRACE": logging.DEBUG, "DEBUG": logging.DEBUG, "INFO": logging.INFO, "WARN": logging.WARNING, "ERROR": logging.ERROR}
 
 
 class ClosesWithCluster(ProcessInterface):
@@ -146,7 +146,7 @@ class Scheduler(ClosesWithCluster, ServerProcess):
         elif stream == 2 and self._in_note:
             logger.warning(line.removeprefix(NOTE))
         elif message := MESSAGE.match(line):
-            logger.log(_LEVELS[message[1]], message[2])
+            logger.log(LEVELS[message[1]], message[2])
 
     def _start(self) -> None:
         if not self._started.done():

@@ -12,14 +12,14 @@ from distributed.deploy.spec import ProcessInterface
 
 from gdask.childprocess import ChildProcess
 
-_EXIT_TIMEOUT = 20  # seconds to wait for a graceful exit before killing the process
-
 
 class ServerProcess(ProcessInterface):
     """A scheduler or worker process for a SpecCluster.
 
     Subclasses start the process, set `_loop`, and complete `_exited` when the process exits.
     """
+
+    _exit_timeout = 20  # seconds to wait for a graceful exit before killing the process
 
     _loop: asyncio.AbstractEventLoop
     _exited: asyncio.Future[int]
@@ -33,7 +33,7 @@ class ServerProcess(ProcessInterface):
         if self.process and self.status != Status.closed:
             self.status = Status.closing
             self.process.stop()
-            await asyncio.wait([self._exited], timeout=_EXIT_TIMEOUT)
+            await asyncio.wait([self._exited], timeout=self._exit_timeout)
             if not self._exited.done():
                 self.process.kill()
                 await self._exited

@@ -1,0 +1,127 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/gdask/gdask/builtin/cluster/ssh"
+	"github.com/gdask/gdask/cmd/gdask/service"
+	"github.com/gdask/gdask/cmd/gdask/settings"
+	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/sdk/helper/textutil"
+	"github.com/gdask/gdask/sdk/security"
+)
+
+// orphanedClusterTimeout is how long a cluster has to exit after its Python program. Cancelling
+// jobs can take all of closeTimeout, and so can closing the graph reader.
+const orphanedClusterTimeout = 2*closeTimeout + 10*time.Second
+
+// pythonClusterReply tells gdask.Cluster how to connect.
+type pythonClusterReply struct {
+	Name      string           `json:"name"`
+	Address   string           `json:"address"`
+	Dashboard string           `json:"dashboard"`
+	Security  security.Options `json:"security"`
+}
+
+// pythonClusterCommand is the process behind gdask.Cluster; see sdk/python/gdask/clusterprocess.py.
+// Keywords that may contain secrets are passed in files, because other users can read arguments and
+// jobs inherit environment variables.
+func (a *app) pythonClusterCommand() *cobra.Command {
+	var pidFile string
+	cmd := &cobra.Command{
+		Use:    "python-cluster KEYS VARIABLES",
+		Short:  "Run a cluster until the Python program that started it exits",
+		Hidden: true,
+		Args:   arguments(2, 2, "a configuration file and a JSON file with the workers' environment variables"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ctx, stop, err := service.CancelOnParentExitWithin(cmd.Context(), orphanedClusterTimeout)
+			if err != nil {
+				return err
+			}
+			defer stop()
+
+			if err := a.useKeywords(args[0], args[1]); err != nil {
+				return err
+			}
+
+			s, err := a.loadCluster(cmd.Flags())
+			if err != nil {
+				return err
+			}
+
+			return service.WithPidFile(pidFile, func() error {
+				return a.withCluster(ctx, s, false, func(lc *cluster.LocalCluster) error { return a.servePython(ctx, lc) })
+			})
+		},
+	}
+
+	addClusterFlags(cmd.Flags(), &pidFile)
+	return cmd
+}
+
+// useKeywords applies the command's files to the settings that are loaded later.
+func (a *app) useKeywords(keysFile, variablesFile string) error {
+	text, err := os.ReadFile(variablesFile)
+	if err != nil {
+		return err
+	}
+
+	var variables map[string]string
+	if err := json.Unmarshal(text, &variables); err != nil {
+		return fmt.Errorf("invalid environment variables in %s: %w", variablesFile, err)
+	}
+
+	a.keywords = keysFile
+	a.complete = func(s *settings.Settings) error {
+		s.Options.Plugins.Nanny.Env = variables
+		setRemoteDefaults(&s.Options)
+		return nil
+	}
+	return nil
+}
+
+// setRemoteDefaults lets workers on other machines connect, and starts one on each SSH host, as
+// `gdask ssh` does.
+func setRemoteDefaults(o *cluster.LocalOptions) {
+	isRemote := func(p cluster.PoolOptions) bool { return !cluster.StartsHere(p.Manager) }
+	hasRemoteWorkers := !cluster.StartsHere(o.Manager) || slices.ContainsFunc(o.Pools, isRemote)
+	if hasRemoteWorkers && o.Host == "" && o.Interface == "" {
+		o.Host = "0.0.0.0"
+	}
+
+	if o.Manager == ssh.Name && o.Workers == 0 && o.Adapt == nil && len(o.Pools) <= 1 {
+		hosts, _ := o.Plugins.Managers[ssh.Name].Config["hosts"].([]any) // the manager reports other values
+		o.Workers = len(hosts)
+	}
+}
+
+// servePython prints a [pythonClusterReply] as one line, and waits until the cluster should close.
+func (a *app) servePython(ctx context.Context, lc *cluster.LocalCluster) error {
+	reply, err := json.Marshal(pythonClusterReply{
+		Name:      lc.Name(),
+		Address:   lc.SchedulerAddress(),
+		Dashboard: lc.DashboardLink(),
+		Security:  lc.Security().WithAbsolutePaths(),
+	})
+	if err != nil {
+		return err
+	}
+
+	if _, err := fmt.Fprintf(textutil.RawWriter(a.out), "Cluster: %s\n", reply); err != nil {
+		return err
+	}
+	defer service.FreeMemoryWhenIdle(ctx)()
+
+	select {
+	case <-ctx.Done():
+	case <-lc.Done():
+	}
+	return nil
+}
