@@ -5,6 +5,7 @@ The scheduler sends a worker's report before that worker's next result; see core
 
 from __future__ import annotations
 
+import asyncio
 import importlib.util
 import os
 import sys
@@ -101,8 +102,12 @@ class Comparison:
             return
 
         self._compares_modules = not client._environment
-        imported = sorted(_tracker.report()["packages"])
-        replies = await client.run(eval, _REPORT % imported, {}, on_error="ignore")
+        expression = _REPORT % sorted(_tracker.report()["packages"])
+
+        # The scheduler would refuse a single request if one of its workers may not run Python code.
+        calls = (client.run(eval, expression, {}, workers=[worker]) for worker in versions["workers"])
+        answers = await asyncio.gather(*calls, return_exceptions=True)
+        replies = {worker: reply for answer in answers if isinstance(answer, dict) for worker, reply in answer.items()}
 
         found = []
         self._known = {}  # the caller has asked, so earlier warnings are repeated
@@ -192,7 +197,8 @@ def sends_packages(client: Any) -> bool:
 
 def _warn(mismatches: Collection[Mismatch]) -> None:
     if mismatches:
-        warnings.warn(MismatchWarning(f"Results may differ from this program's: {_describe(mismatches)}"), stacklevel=1)
+        message = f"Results may differ from this program's: {_describe(mismatches)}"
+        warnings.warn(message, MismatchWarning, stacklevel=1)
 
 
 def _describe(mismatches: Collection[Mismatch]) -> str:

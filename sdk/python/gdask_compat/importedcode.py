@@ -153,7 +153,7 @@ def _was_edited(spec: Any) -> bool:
             uses_hash, *stamp = struct.unpack("<4xIII", file.read(16))
 
         if not uses_hash and not sys.dont_write_bytecode and stamp != [int(source.st_mtime) & 0xFFFFFFFF, source.st_size]:
-            import psutil  # type: ignore[import-untyped]
+            import psutil
 
             return bool(source.st_mtime > psutil.Process().create_time())  # otherwise the .pyc file is read-only
     return False

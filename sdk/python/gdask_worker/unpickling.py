@@ -38,7 +38,7 @@ def load(data: bytes, buffers: tuple[Any, ...], worker: str) -> Any:
 def mark(error: BaseException) -> None:
     """Tell the client that an error occurred during unpickling, so that it adds the mismatches that it knows."""
     with suppress(Exception):  # a frozen dataclass, for example
-        error.gdask_unpickling = True  # type: ignore[attr-defined]
+        error.gdask_unpickling = True
 
 
 def explain_missing_module(error: BaseException, worker: str, fix: str) -> None:

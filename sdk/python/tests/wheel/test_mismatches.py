@@ -200,6 +200,19 @@ def test_package_version_warns_and_explains_unpickling(cluster, client, warned, 
             metadata.rename(metadata.with_suffix(".removed"))
 
 
+def test_identical_code_subscribes_only_after_changes(cluster, client, name, monkeypatch):
+    write(cluster.shared, name, 2)
+    for _ in range(3):
+        client.submit(importing(name), pure=False).result(WAIT)
+
+    sent = []
+    send = client._send_to_scheduler
+    monkeypatch.setattr(client, "_send_to_scheduler", lambda message: sent.append(message["op"]) or send(message))
+    for _ in range(20):
+        client.submit(importing(name), pure=False).result(WAIT)
+    assert "update-graph" in sent and "subscribe-topic" not in sent
+
+
 def test_missing_module_fails_only_its_task(cluster, client, name, on):
     write(cluster.ours, name, 1)
     module = importlib.import_module(name)
