@@ -56,6 +56,8 @@ var withoutHostileNames = map[string]string{
 	"gdask version":        "prints only build information",
 	"gdask plugin install": "downloads and installs; it refuses invalid plugin names",
 	"gdask plugin remove":  "prints only the names of installed plugins",
+
+	"gdask environment pack": "is called by other processes, and prints only JSON",
 }
 
 // hostileCluster is a running cluster in which every name that users choose is hostile.

@@ -50,7 +50,7 @@ func (c *cluster) unpack(id string) string {
 
 // sweepAndEvict sweeps after the offers' grace period, and then evicts all that the store allows.
 func (c *cluster) sweepAndEvict(inUse string) {
-	time.Sleep(offerGrace)
+	<-time.After(offerGrace) // the clock is synctest's
 	c.programs.Sweep(c.t.Context(), func() (map[string]bool, bool) { return map[string]bool{inUse: true}, true })
 	store, _ := program.OpenStore(program.StoreOptions{Directory: c.path("scheduler"), Size: 1})
 	store.MakeRoom(0)

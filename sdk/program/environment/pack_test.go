@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -71,10 +70,6 @@ func TestPack_IDDependsOnlyOnContents(t *testing.T) {
 }
 
 func TestPack_ReadsOnlyChangedLayers(t *testing.T) {
-	if runtime.GOOS != "linux" && runtime.GOOS != "darwin" {
-		t.Skip("no cache on this platform")
-	}
-
 	store := newStore(t)
 	spec := newSpec(newLayer(t, Code, "a.py", "RATE = 2"), newLayer(t, Package, "big.py", "a package's file"))
 	pack := func(now time.Time) (id string, read int64) {
