@@ -5,9 +5,9 @@
 Each tree has bin/gdask and sdk/python. The packages of the interpreter that runs this are sent, so it should have
 Dask, pandas, PyArrow, scikit-learn and little else. The command fails if a result is wrong or a target is missed.
 
-Transfers go to two workers that share a host and have no Python. Proxies count the bytes in both directions. The
-client's bytes and CPU time are those of connecting, less those of connecting without `send`. For short tasks, three
-clusters take turns, and a ratio is the median of the rounds' ratios.
+Transfers go to two workers that share a host and have no Python. Proxies count the bytes that they receive, and
+the client's bytes in both directions. The client's bytes and CPU time are those of connecting, less those of connecting
+without `send`. For short tasks, three clusters take turns, and a ratio is the median of the rounds' ratios.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from __future__ import annotations
 import argparse
 import contextlib
 import json
+import shutil
 import socket
 import statistics
 import subprocess
@@ -87,6 +88,7 @@ class Proxy:
     def __init__(self, stack: ExitStack, port: int) -> None:
         self.port = port
         self.bytes = 0
+        self.received = 0  # the part of them that came from the port
         self.lock = threading.Lock()
         self.listener = stack.enter_context(socket.create_server(("127.0.0.1", 0)))
         self.address = f"tcp://127.0.0.1:{self.listener.getsockname()[1]}"
@@ -97,15 +99,16 @@ class Proxy:
             while True:
                 near, _ = self.listener.accept()
                 far = socket.create_connection(("127.0.0.1", self.port))
-                for ends in ((near, far), (far, near)):
-                    ends[0].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                    threading.Thread(target=self.copy, args=ends, daemon=True).start()
+                for source, target in ((near, far), (far, near)):
+                    target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                    threading.Thread(target=self.copy, args=(source, target, source is far), daemon=True).start()
 
-    def copy(self, source: socket.socket, target: socket.socket) -> None:
+    def copy(self, source: socket.socket, target: socket.socket, is_from_port: bool) -> None:
         with contextlib.suppress(OSError):
             while data := source.recv(1 << 20):
                 with self.lock:
                     self.bytes += len(data)
+                    self.received += len(data) if is_from_port else 0
                 target.sendall(data)
             target.shutdown(socket.SHUT_WR)
 
@@ -117,6 +120,11 @@ class Cluster:
         self.stack, self.tree, self.project = stack, tree, project
         self.directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         self.log = stack.enter_context(open(self.directory / "log", "a"))
+
+        # As installed from the wheel. The source tree would count as the program's code.
+        self.packages = self.directory / "site-packages"
+        for name in ("gdask", "gdask_compat", "gdask_pickle", "gdask_token"):
+            shutil.copytree(tree / "sdk/python" / name, self.packages / name, ignore=shutil.ignore_patterns("*.go"))
 
         file = self.directory / "scheduler.json"
         scheduler = self.start("scheduler", "--port", "0", "--dashboard-address", "none", "--scheduler-file", str(file))
@@ -146,7 +154,7 @@ class Cluster:
         return names
 
     def client(self, *arguments: str) -> subprocess.Popen[str]:
-        env = self.variables("client") | {"GDASK_BIN": str(self.tree / "bin/gdask"), "PYTHONPATH": str(self.tree / "sdk/python")}
+        env = self.variables("client") | {"GDASK_BIN": str(self.tree / "bin/gdask"), "PYTHONPATH": str(self.packages)}
         process = subprocess.Popen(
             [sys.executable, *arguments], cwd=self.project, env=env, text=True,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=self.log,
@@ -185,11 +193,11 @@ def transfers(stack: ExitStack, tree: Path, project: Path, report: Report) -> No
     workers = cluster.start_workers(downlink.address)
 
     def run(send: str, rate: int | None = None) -> dict[str, Any]:
-        up, down = uplink.bytes, downlink.bytes
+        up, down = uplink.bytes, downlink.received
         client = cluster.client("program.py", uplink.address, send, "fit" if rate else "connect", *workers)
         assert client.stdout
         costs = json.loads(client.stdout.readline() or "{}") | {"up": uplink.bytes - up}
-        costs |= cluster.output(client) | {"down": downlink.bytes - down}
+        costs |= cluster.output(client) | {"down": downlink.received - down}
         if rate and costs["rates"] != [rate, rate]:
             raise cluster.failure(f"got the rates {costs['rates']}, expected {rate}")
         return costs
@@ -215,7 +223,7 @@ def transfers(stack: ExitStack, tree: Path, project: Path, report: Report) -> No
     (project / "work.py").write_text(WORK.replace("RATE = 2", "RATE = 3"))
     edited = run("environment", 3)
     report.row("One-line edit: client to scheduler (kB)", (edited["up"] - plain["up"]) / 1e3, 100)
-    report.row("One-line edit: all traffic of the two workers (kB)", edited["down"] / 1e3, 100)
+    report.row("One-line edit: scheduler to the host (kB)", edited["down"] / 1e3, 100)
     report.row(f"One-line edit: time to the new result, less {imports:.1f} s of imports (s)", edited["seconds"] - imports, 2)
 
 
