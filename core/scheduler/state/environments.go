@@ -249,24 +249,30 @@ func (p *placement) findRejection(l *restrictions) string {
 		return ""
 	}
 
-	var reasons []string
+	var example *worker
+	count := 0
 	for _, w := range p.workers.list {
-		if l.allowsApartFromPython(w) && l.rulesOut(w) {
-			reasons = append(reasons, l.describeRejection(w))
+		if !l.allowsApartFromPython(w) || !l.rulesOut(w) {
+			continue
+		}
+
+		count++
+		if example == nil || (w.registration.Environments && !example.registration.Environments) {
+			example = w // it has the more specific reason
 		}
 	}
 
 	starting := slices.ContainsFunc(p.workers.pools, func(pool *workerPool) bool {
 		return l.selects(pool.next) && len(pool.members) < len(pool.Workers)
 	})
-	if len(reasons) == 0 || (starting && p.event.now.Sub(p.workers.lastJoin) < rejoinTimeout) {
+	if count == 0 || (starting && p.event.now.Sub(p.workers.lastJoin) < rejoinTimeout) {
 		return ""
 	}
 
-	if len(reasons) > 1 {
-		return fmt.Sprintf("none of the %d eligible workers can; for example, %s", len(reasons), reasons[0])
+	if count > 1 {
+		return fmt.Sprintf("none of the %d eligible workers can; for example, %s", count, l.describeRejection(example))
 	}
-	return reasons[0]
+	return l.describeRejection(example)
 }
 
 // describeRejection explains the result of rulesOut, and names the fix.
@@ -382,6 +388,17 @@ func (w *worker) switchingTo() string {
 		return s.to.id
 	}
 	return ""
+}
+
+// RejectsTasks reports whether a worker's own Python has another version than some of the known tasks need.
+func (m *Machine) RejectsTasks(address string) bool {
+	w := m.workers.byAddress[address]
+	for _, l := range m.placement.restrictions {
+		if w != nil && l.environment != nil && !l.environment.isSent() && l.rulesOut(w) {
+			return true
+		}
+	}
+	return false
 }
 
 // forgetEnvironments drops the environments that no task, request, worker or client uses.

@@ -249,7 +249,7 @@ func (p *placement) findAllowed(l *restrictions) (now, later bool) {
 		slices.ContainsFunc(p.workers.pools, func(p *workerPool) bool { return p.mayRun(l) })
 }
 
-// explainUnrunnable names the requirement that no worker meets.
+// explainUnrunnable names the requirement that no worker meets, or what delays a switch.
 func (m *Machine) explainUnrunnable(l *restrictions) string {
 	if m.placement.awaitsSwitch(l) {
 		_, reason := m.explainWait(l)

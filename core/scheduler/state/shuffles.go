@@ -140,6 +140,20 @@ func (m *Machine) PlanShuffle(id string, key wire.Key) (p ShufflePlan, err error
 	return p, nil
 }
 
+// UnstartedWorkers returns the workers among addresses whose Python process must be started for the
+// program of a shuffle. A peer's shards would otherwise start it in the worker's own environment.
+func (m *Machine) UnstartedWorkers(shuffle string, addresses []string) (unstarted []string, program string) {
+	barrier := m.tasks.Get(barrierKey(shuffle))
+	if barrier == nil || barrier.restrictions == nil || !barrier.restrictions.environment.isSent() {
+		return nil, ""
+	}
+
+	for _, w := range m.workers.matchingAmong(addresses, func(w *worker) bool { return !w.startedPython }) {
+		unstarted = append(unstarted, w.address)
+	}
+	return unstarted, barrier.restrictions.program
+}
+
 // workersFor returns the workers with the given status that can run a shuffle's tasks.
 // The list is rotated for each run so that small shuffles do not all land on the same
 // worker.

@@ -145,7 +145,11 @@ func (p *switchPlan) findDemands() (demands []*demand) {
 
 	workers := p.placement.currentAndSwitching()
 	add := func(l *restrictions, waiting int) {
-		d := l.demandOn(workers, waiting, assigned[l])
+		d := demand{restrictions: l}
+		if waiting+assigned[l] > 0 && p.counts[l.environment.id] < len(workers) { // otherwise there is nothing to gain
+			d = l.demandOn(workers, waiting, assigned[l])
+		}
+
 		l.unservedSince = since(d.unserved, l.unservedSince, p.event.now)
 		l.shortSince = since(d.threads > 0, l.shortSince, p.event.now)
 		if d.threads > 0 {
@@ -176,10 +180,6 @@ func since(holds bool, previous, now time.Time) time.Time {
 
 // demandOn compares numbers of waiting and assigned tasks with the workers that serve them.
 func (l *restrictions) demandOn(workers []*worker, waiting, assigned int) demand {
-	if waiting+assigned == 0 {
-		return demand{restrictions: l}
-	}
-
 	present, coming := 0, 0
 	for _, w := range workers {
 		switch binding := w.nextBinding(); {

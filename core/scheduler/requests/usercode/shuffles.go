@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/sdk/graph"
 	"github.com/gdask/gdask/sdk/helper/pickle"
 	"github.com/gdask/gdask/sdk/helper/wait"
+	"github.com/gdask/gdask/sdk/hook"
 	"github.com/gdask/gdask/sdk/wire"
 )
 
@@ -133,6 +134,10 @@ func (s *shuffles) start(c *request.Call, id, worker string, key wire.Key) (run 
 			return run, err
 		}
 
+		if err = startPython(c, id, plan.Workers); err != nil {
+			return run, err
+		}
+
 		planner, err := plannerFor(plan.BarrierRunSpec, c.Options.GraphReader)
 		if err != nil {
 			return run, err
@@ -159,6 +164,24 @@ func (s *shuffles) start(c *request.Call, id, worker string, key wire.Key) (run 
 	}
 
 	return run, fmt.Errorf("failed to start shuffle %s: workers kept leaving during planning", id)
+}
+
+// startPython binds the workers of a planned run to its environment. Those that cannot use it tell
+// the scheduler, which makes the plan stale.
+func startPython(c *request.Call, id string, workers []string) error {
+	var targets []request.Target
+	var program string
+	err := c.Change(func(l *loop.Loop) {
+		workers, program = l.Machine().UnstartedWorkers(id, workers)
+		for _, address := range workers {
+			targets = append(targets, request.ToWorker(l.Session().Worker(address)))
+		}
+	})
+
+	if len(targets) > 0 {
+		c.CallAll(c.Ctx, targets, "versions", hook.ProgramField, program)
+	}
+	return err
 }
 
 // shuffleRestrictTask pins an output task to the worker that holds its partition.

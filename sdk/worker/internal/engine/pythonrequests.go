@@ -53,8 +53,9 @@ var routes = map[string]route{
 
 func routeToGo(*Worker, wire.Msg) bool { return false }
 
-func routeToPythonIfRunning(w *Worker, _ wire.Msg) bool {
-	return w.python.isRunning() && w.python.checkAllowed() == nil
+// routeToPythonIfRunning also starts the process for a request that names its program.
+func routeToPythonIfRunning(w *Worker, m wire.Msg) bool {
+	return (w.python.isRunning() || requestedProgram(m) != "") && w.python.checkAllowed() == nil
 }
 
 // routeToGoIfMarked routes by a field that only Go clients set.
