@@ -71,9 +71,7 @@ func TestOpenEnvironment_OwnAndSentInterpreter(t *testing.T) {
 
 	run(nil, python, "-m", "venv", "--without-pip", work+"/venv")
 	described := run(nil, work+"/venv/bin/python", "-I", "-B", "-c", describeScript, "../gdask", work)
-	if !strings.Contains(described, `"interpreter": {`) {
-		t.Skip("this interpreter is not sent as layers of its own")
-	}
+	isConda := strings.Contains(described, `"conda": {`) // its interpreter is one of the packages
 
 	spec := new(environment.Spec)
 	if err := json.Unmarshal([]byte(described), spec); err != nil {
@@ -103,7 +101,8 @@ func TestOpenEnvironment_OwnAndSentInterpreter(t *testing.T) {
 		defer e.Close()
 
 		prefix := run(e.Variables(env), e.Python, "-c", taskScript)
-		if want := own == ""; usesSent != want || strings.HasPrefix(prefix, fetcher.Store.Directory) != want {
+		wantSent := own == "" && !isConda
+		if usesSent != wantSent || strings.HasPrefix(prefix, fetcher.Store.Directory) != (wantSent || isConda) {
 			t.Errorf("with own Python %q: unpacked the interpreter: %t, and ran in %s", own, usesSent, prefix)
 		}
 	}
