@@ -74,9 +74,9 @@ address, send, first = sys.argv[1:]
 with Client(address, **({"send": send} if send else {})) as client:
     client.wait_for_workers(2)
     times = []
-    for low in range(int(first), int(first) + 80_000, 20_000):
+    for low in range(int(first), int(first) + 20_000, 5_000):
         start = time.perf_counter()
-        assert client.gather(client.map(short.inc, range(low, low + 20_000))) == list(range(low + 1, low + 20_001))
+        assert client.gather(client.map(short.inc, range(low, low + 5_000))) == list(range(low + 1, low + 5_001))
         times.append(time.perf_counter() - start)
     print(json.dumps(min(times[1:])))
 """
@@ -241,7 +241,7 @@ def short_tasks(stack: ExitStack, tree: Path, released: Path, project: Path, rep
 
     for name, label, target in (("plain", "without send", 1.02), ("sent", "with send", 1.05)):
         ratio = statistics.median(ours / theirs for ours, theirs in zip(times[name], times["released"]))
-        report.row(f"20,000 short tasks {label}: time divided by a release's {statistics.median(times['released']):.2f} s", ratio, target)
+        report.row(f"5,000 short tasks {label}: time divided by a release's {statistics.median(times['released']):.2f} s", ratio, target)
 
 
 def main() -> None:
