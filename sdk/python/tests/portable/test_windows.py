@@ -94,6 +94,7 @@ def test_unmodified_program(run):
 OPTIONS = """
 import distributed, pytest
 from gdask import *
+from gdask import Cluster
 
 class Custom(WorkerClass):
     pass
@@ -109,6 +110,7 @@ for start, options, named in [
     (SSHCluster, {"worker_options": {"plugin_dir": "."}}, "plugin_dir"),
     (SSHCluster, {"scheduler_options": {"log_level": "debug"}}, "log_level"),
     (SubprocessCluster, {}, "use gdask.LocalCluster"),
+    (Cluster, {}, "gdask.Cluster needs Linux or macOS"),
 ]:
     with pytest.raises(NotImplementedError, match=named):
         start(**options)
