@@ -173,6 +173,21 @@ gpu-3:
 	}
 }
 
+func TestView_Environments(t *testing.T) {
+	s, pools := example()
+	s.Workers[0].Environment = "own"
+	if text := workerTable(newWorkerViews(s, pools)); strings.Contains(text, "ENVIRONMENT") {
+		t.Errorf("no environment was sent, but got\n%s", text)
+	}
+
+	s.Workers[1].Environment = "0123456789abcdef"
+	s.Workers[1].EnvironmentName = "sales"
+	s.Workers[1].SwitchingTo = "own"
+	if text := workerTable(newWorkerViews(s, pools)); !strings.Contains(text, "sales (0123456789ab), switching to own") {
+		t.Errorf("got\n%s", text)
+	}
+}
+
 func TestView_DecisionReasons(t *testing.T) {
 	_, pools := example()
 	v := status.NewPool(pools[1])

@@ -258,6 +258,24 @@ func TestResources_Missing(t *testing.T) {
 	c.expectOnly()
 }
 
+func TestEnvironments_NamesWaitingProgram(t *testing.T) {
+	for binding, want := range map[string][]string{"mine": nil, "other": {status.WaitingForEnvironment}} {
+		c := newCluster(t, 1, func(_ int, w *worker) {
+			w.Environments = true
+			w.Binding = binding
+		})
+		c.apply(state.AddClient{ID: c.client, Program: "main.py", Python: wire.PythonProgram{Environment: "mine"}})
+		c.submit("render", 20, work{seconds: 1})
+		c.wait(5)
+
+		c.expectOnly(want...)
+		if want != nil {
+			c.says(status.WaitingForEnvironment, "20 tasks of main.py")
+			c.says(status.WaitingForEnvironment, "worker w0 cannot switch to it because it has no nanny")
+		}
+	}
+}
+
 func TestResources_InUse(t *testing.T) {
 	c := newCluster(t, 4, lastWorker(func(w *worker) { w.Resources = wire.Resources{"GPU": 1} }))
 	c.submit("render", 100, work{seconds: 1, resources: wire.Resources{"GPU": 1}})

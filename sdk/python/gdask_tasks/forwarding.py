@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextvars
 import os
+import pickle
 from collections.abc import Callable
 from concurrent.futures import Future
 from typing import Any
@@ -15,7 +16,7 @@ from distributed.protocol.core import dumps, loads
 from distributed.versions import get_versions
 
 from gdask_program import forks
-from gdask_tasks import credentials, mainthread, outages, startup
+from gdask_tasks import credentials, importreports, mainthread, outages, startup
 
 UNCOMPRESSED = {"compression": None}  # replies only go to the local Go worker, which sends them on
 
@@ -132,7 +133,18 @@ def call_handler(worker: Any, message: dict[str, Any]) -> tuple[Any, Any]:
     worker.process.idle.note_activity()
     if shares_context and comm.context is not None:
         worker.handler_context = comm.context
+    if shares_context and isinstance(reply[0], dict):
+        explain_missing_module(reply[0], worker.address)
     return reply
+
+
+def explain_missing_module(reply: dict[str, Any], address: str) -> None:
+    """Add the note that tasks get to a ModuleNotFoundError in a handler's reply."""
+    pickled = getattr(reply.get("exception"), "data", None)
+    if isinstance(pickled, bytes) and str(reply.get("exception_text")).startswith("ModuleNotFoundError"):
+        error = pickle.loads(pickled)
+        importreports.explain(error, address)
+        reply["exception"] = error_message(error)["exception"]
 
 
 def encode(message: Any, serializers: Any = None) -> list[bytes]:

@@ -8,6 +8,7 @@ This module also contains the hooks that the process calls.
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
@@ -22,7 +23,7 @@ from distributed.protocol.serialize import msgpack_encode_default
 from distributed.utils import set_thread_state
 
 import gdask_program
-from gdask_tasks import mainthread, outages, semaphores
+from gdask_tasks import mainthread, outages, semaphores, sentenvironment
 from gdask_tasks.run import Run, context_run
 from gdask_tasks.seceding import ThreadState
 from gdask_worker import changes, taskclient
@@ -103,6 +104,8 @@ _worker: LazyWorker
 def started(process: ProcessAPI) -> None:
     """Set up Dask to run tasks in this process. Called once, before the first task."""
     global _worker
+    if sentenvironment.is_in_use():  # nanny plugins belong to other programs, whose directories would hide the sent code
+        os.environ.pop(changes.DIRECTORY, None)
     changes.apply()
     semaphores.free_when_unused()
     _worker = LazyWorker(process)

@@ -6,6 +6,7 @@ import sys
 import warnings
 import zipfile
 
+import distributed
 import pytest
 
 import gdask
@@ -63,8 +64,9 @@ def test_changed_archive_replaces_submodules(address, tmp_path):
 def test_run_raises_missing_module(address, tmp_path, monkeypatch):
     (tmp_path / "only_here.py").write_text("def f(): pass")
     monkeypatch.syspath_prepend(tmp_path)
-    with gdask.Client(address) as client, pytest.raises(ModuleNotFoundError, match="only_here"):
+    with gdask.Client(address) as client, pytest.raises(ModuleNotFoundError, match="only_here") as raised:
         client.run(__import__("only_here").f)
+    assert "send=" in raised.value.__notes__[0]
 
 
 PROGRAM = """
@@ -91,6 +93,15 @@ def test_functions_and_plugins_stay_in_their_environment(address, tmp_path):
         (project / "utils.py").write_text(f"NAME = {name!r}")
         (project / "main.py").write_text(PROGRAM)
         return subprocess.check_output([sys.executable, "main.py", address, *args], cwd=project, text=True)
+
+    class PrependPath(distributed.NannyPlugin):
+        def setup(self, nanny):
+            sys.path.insert(0, str(tmp_path / "other"))
+
+    (tmp_path / "other").mkdir()
+    (tmp_path / "other" / "utils.py").write_text("NAME = 'other'")
+    with gdask.Client(address) as client:
+        client.register_plugin(PrependPath())
 
     assert run("a", "register") == "('a', ['a'])\n['a']\n"
     assert run("b", "register") == "('b', ['b'])\n['b']\n"
