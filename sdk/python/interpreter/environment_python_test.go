@@ -17,9 +17,9 @@ import (
 	"github.com/gdask/gdask/sdk/program/environment"
 )
 
-// describeScript installs modules in two site directories, and prints the spec. The virtual
+// specScript installs modules in two site directories, and prints the spec. The virtual
 // environment has no Dask, so it bypasses the package's __init__.py.
-const describeScript = `
+const specScript = `
 import json, pathlib, site, sys, sysconfig, types
 source, work = map(pathlib.Path, sys.argv[1:])
 first, second = pathlib.Path(sysconfig.get_path("purelib")), work / "user" / "site-packages"
@@ -70,7 +70,7 @@ func TestOpenEnvironment_OwnAndSentInterpreter(t *testing.T) {
 	}
 
 	run(nil, python, "-m", "venv", "--without-pip", work+"/venv")
-	described := run(nil, work+"/venv/bin/python", "-I", "-B", "-c", describeScript, "../gdask", work)
+	described := run(nil, work+"/venv/bin/python", "-I", "-B", "-c", specScript, "../gdask", work)
 	isConda := strings.Contains(described, `"conda": {`) // its interpreter is one of the packages
 
 	spec := new(environment.Spec)
