@@ -95,7 +95,9 @@ func (w *Worker) hasName(name string) bool {
 // Python client it omits those that could not start Python, and those on standby that it did
 // not name, unless no others remain.
 func (s *Session) ScatterTargets(names []string, python bool) []*Worker {
-	running := slices.DeleteFunc(s.FindWorkers(names), func(w *Worker) bool { return w.Status != "running" })
+	running := slices.DeleteFunc(s.FindWorkers(names), func(w *Worker) bool {
+		return w.Status != "running" || s.machine.IsSwitching(w.Address)
+	})
 	able := slices.DeleteFunc(slices.Clone(running), func(w *Worker) bool {
 		return python && (w.Withdrawn[runtimes.Python] != "" || (w.Standby && names == nil))
 	})

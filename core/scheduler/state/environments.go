@@ -28,6 +28,7 @@ type environment struct {
 	id       string            // an ID, or wire.OwnEnvironment
 	users    int               // number of restrictions and requests
 	refusals map[string]string // why workers cannot use it, by seat; kept while it has users
+	refused  time.Time         // since when it has had refusals and no worker
 	evicted  bool              // it has lost a worker to a switch
 	waiting  time.Time         // since when some of its tasks have had no worker; zero if all have one
 	warned   time.Time         // when its clients were last told why
@@ -168,6 +169,23 @@ func (ix *environmentIndex) refuse(w *worker, id, reason string) {
 		e.refusals = map[string]string{}
 	}
 	e.refusals[w.seat()] = cmp.Or(reason, "no reason given")
+}
+
+// refusalTime is how long an environment that no worker serves is not offered again. The cause of a
+// refusal, such as a full disk, may pass while its client holds on to the failed tasks.
+const refusalTime = time.Minute
+
+func (m *Machine) expireRefusals() {
+	for id, e := range m.placement.environments.byID {
+		isServed := func(w *worker) bool { return w.registration.Binding == id }
+		isStuck := len(e.refusals) > 0 && !slices.ContainsFunc(m.workers.list, isServed)
+
+		e.refused = since(isStuck, e.refused, m.event.now)
+		if isStuck && m.event.now.Sub(e.refused) >= refusalTime {
+			e.refusals = nil
+			m.placement.workersChanged()
+		}
+	}
 }
 
 // ReportBinding corrects the machine's idea of a worker's binding. The worker's tasks that no

@@ -240,6 +240,58 @@ func TestEnvironments_SwitchRespectsRestrictions(t *testing.T) {
 	}
 }
 
+func TestEnvironments_WithdrawalAfterBinding(t *testing.T) {
+	s := newScript(t)
+	s.do(unbound("w"))
+	s.senders("a")
+	s.submitAs("a", "y", "y")
+
+	s.do(WithdrawRuntime{Worker: "w", Runtime: "python", Reason: "no interpreter"})
+	s.wait(time.Second)
+	s.bindings("a>a")
+}
+
+func TestEnvironments_RefusalExpires(t *testing.T) {
+	s := newScript(t)
+	s.do(unbound("w"))
+	s.senders("a")
+	s.submitAs("a", "x", "x")
+	s.do(ReportBinding{Worker: "w", Refused: "a", Refusal: "disk full"})
+	s.wait(time.Second)
+	s.contains(s.said("a: x erred"), "disk full")
+
+	s.wait(time.Second)
+	s.wait(refusalTime)
+	s.submitAs("a", "y", "y")
+	s.run("w", "y")
+}
+
+func TestEnvironments_SwitchKeepsCopiedResults(t *testing.T) {
+	s := newScript(t)
+	s.do(boundTo("a", unbound("w")))
+	s.senders("a", "b")
+	s.scatter("a", "w", "data")
+	s.submitAs("b", "y", "y")
+	s.wait(time.Second)
+	if !s.m.IsSwitching("w") {
+		t.Fatal("the worker was not asked to switch")
+	}
+
+	successor := boundTo("b", unbound("w"))
+	successor.Address = "w2"
+	s.do(successor)
+	s.do(Retire{ID: 1, Address: "w", Replaced: true})
+	s.replica("w2", "data")
+	if got := s.holding("data"); got != "w w2" {
+		t.Errorf("the result is on %q", got)
+	}
+
+	s.leave("w")
+	if s.m.IsSwitching("w") || !s.m.HasSwitched("w") {
+		t.Error("the switch is not reported as complete")
+	}
+}
+
 func TestEnvironments_LateSwitchSparesActors(t *testing.T) {
 	s := newScript(t)
 	s.do(boundTo("a", unbound("w")))

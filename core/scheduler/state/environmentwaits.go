@@ -139,6 +139,7 @@ func (m *Machine) checkEnvironments() {
 	}
 
 	m.expireSwitches()
+	m.expireRefusals()
 	m.forgetEnvironments()
 	ix.changed = true
 

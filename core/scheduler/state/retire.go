@@ -122,7 +122,7 @@ func (r *retireOperation) start(q *operationQueue, op *operation) {
 func (r *retireOperation) replicaFinished(q *operationQueue, op *operation, p *pendingReplica) {
 	if p.succeeded {
 		r.copied++
-		if q.workers.byAddress[r.Address] == r.worker &&
+		if q.workers.byAddress[r.Address] == r.worker && r.dropsCopied() &&
 			q.replicas.responsiveReplicas(p.task) >= q.replicas.wanted(p.task) && q.replicas.canDrop(p.task, r.worker) {
 			q.replicas.drop(p.task, r.worker) // makes room to unspill the remaining results for copying
 		}
@@ -134,6 +134,10 @@ func (r *retireOperation) replicaFinished(q *operationQueue, op *operation, p *p
 		q.scheduleCheckOne(op)
 	}
 }
+
+// dropsCopied reports whether the worker gives up the results that others have taken. In a switch it
+// keeps them, because a failed switch stops the successor.
+func (r *retireOperation) dropsCopied() bool { return r.worker.retirement.replaced != switchCause }
 
 // scheduleRetirementCheck schedules a recheck of w's retirement at the end of the event.
 func (q *operationQueue) scheduleRetirementCheck(w *worker) {
@@ -226,7 +230,7 @@ func (r *retireOperation) moveReplicas(q *operationQueue, op *operation) (copyin
 		switch {
 		case t.is(flagActor): // cannot be copied
 		case q.replicas.responsiveReplicas(t) >= q.replicas.wanted(t):
-			if q.replicas.canDrop(t, r.worker) {
+			if r.dropsCopied() && q.replicas.canDrop(t, r.worker) {
 				q.replicas.drop(t, r.worker)
 			}
 		case q.replicas.incomingReplicas(t) > 0:

@@ -44,6 +44,19 @@ type environmentSwitch struct {
 
 func (s *environmentSwitch) requested() bool { return s != nil && s.wasSent }
 
+// IsSwitching reports whether a worker has been asked to switch. Values that it receives now may be lost.
+func (m *Machine) IsSwitching(address string) bool {
+	return slices.ContainsFunc(m.placement.environments.switches, func(s *environmentSwitch) bool {
+		return s.requested() && s.worker.address == address
+	})
+}
+
+// HasSwitched is like IsSwitching, but is also true once the worker has been replaced.
+func (m *Machine) HasSwitched(address string) bool {
+	isSuccessor := func(w *worker) bool { return w.python.formerNames[address] }
+	return m.IsSwitching(address) || slices.ContainsFunc(m.workers.list, isSuccessor)
+}
+
 // switchHistory records the switches of a worker and its predecessors.
 type switchHistory struct {
 	formerNames map[string]bool // addresses of its predecessors, by which tasks may name it

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/gdask/gdask/sdk/wire"
 )
 
 // Workers switch only for tasks that are waiting. Idle bindings go first. A busy binding lasts at
@@ -96,7 +98,7 @@ func (p *switchPlan) make() {
 // plan adds a switch to the plan, and credits it to the demands that it will serve.
 func (p *switchPlan) plan(w *worker, to *environment, demands []*demand) {
 	p.targets[w] = to
-	p.counts[w.registration.Binding]--
+	p.counts[w.nextBinding()]--
 	p.counts[to.id]++
 
 	for _, d := range demands {
@@ -128,6 +130,9 @@ func (p *placement) currentAndSwitching() (workers []*worker) {
 func (w *worker) nextBinding() string {
 	if s := w.python.switching; s.requested() {
 		return s.to.id
+	}
+	if w.hasWithdrawn(pythonRuntime) { // only its successor is offered Python tasks
+		return wire.OwnEnvironment
 	}
 	return w.registration.Binding
 }

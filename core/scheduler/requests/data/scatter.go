@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,28 +38,44 @@ func scatter(c *request.Call, scattered *atomic.Uint32) (any, error) {
 
 	defer c.CancelOnDisconnect()()
 
-	workers, err := scatterTargets(c)
-	if err != nil {
-		return nil, err
-	}
-
-	shares := distribute(values, workers, nextWorker(scattered, len(values)))
-	if err := sendShares(c, shares); err != nil {
-		undoScatter(c, shares)
-		return nil, err
-	}
-
 	keys := make([]wire.Key, len(values))
 	for i := range values {
 		keys[i] = values[i].Key
 	}
 
-	if err := registerScattered(c, shares); err != nil {
-		undoScatter(c, shares)
-		return nil, err
-	}
+	first := nextWorker(scattered, len(values))
+	for attempt := 1; ; attempt++ {
+		workers, err := scatterTargets(c)
+		if err != nil {
+			return nil, err
+		}
 
-	return message.NewResponse(keys), copyScattered(c, keys, workers)
+		shares := distribute(values, workers, first)
+		err = sendShares(c, shares)
+		if err == nil {
+			err = registerScattered(c, shares)
+		}
+		if err == nil {
+			return message.NewResponse(keys), copyScattered(c, keys, workers)
+		}
+
+		undoScatter(c, shares)
+		if attempt == maxScatterAttempts || !anySwitched(c, shares) {
+			return nil, err
+		}
+	}
+}
+
+// maxScatterAttempts limits how often values are sent again because a worker switched environments.
+const maxScatterAttempts = 5
+
+// anySwitched reports whether a recipient was replaced for another Python environment.
+func anySwitched(c *request.Call, shares []scatterShare) bool {
+	switched := false
+	err := c.Loop.Do(c.Ctx, func() {
+		switched = slices.ContainsFunc(shares, func(s scatterShare) bool { return c.Loop.Machine().HasSwitched(s.to.Address) })
+	})
+	return err == nil && switched
 }
 
 // scatterShare is the subset of values sent to one worker.
@@ -217,8 +234,13 @@ func registerScattered(c *request.Call, shares []scatterShare) error {
 	var lost error
 	err := c.Commit(func(l *loop.Loop) {
 		for i := range shares {
-			if to := shares[i].to; to.Ctx.Err() != nil {
+			to := shares[i].to
+			if to.Ctx.Err() != nil {
 				lost = fmt.Errorf("scatter to %s: %w; scatter the values again", to.Address, context.Cause(to.Ctx))
+				return
+			}
+			if l.Machine().IsSwitching(to.Address) {
+				lost = fmt.Errorf("scatter to %s: it is switching to another Python environment; scatter the values again", to.Address)
 				return
 			}
 		}
