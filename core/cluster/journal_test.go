@@ -179,3 +179,19 @@ func TestJournal_ChangedConfigTakesPrecedence(t *testing.T) {
 		}
 	}
 }
+
+// Adopted jobs would keep running the code from before the restart.
+func TestTakeOver_OtherEnvironment(t *testing.T) {
+	for environment, adopts := range map[string]bool{"before": true, "after": false, "": false} {
+		old := savedPool{id: "old"}
+		old.Manager = "slurm"
+		old.Environment = "before"
+		j := &poolJournal{previous: []savedPool{old}}
+
+		s := &poolSettings{PoolOptions: PoolOptions{Manager: "slurm"}, environment: environment}
+		j.takeOver(s)
+		if s.hasAdoptedJobs() != adopts {
+			t.Errorf("with environment %q, adopted is %v", environment, !adopts)
+		}
+	}
+}

@@ -15,6 +15,7 @@ import (
 	"github.com/gdask/gdask/core/scheduler/options"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/helper/field"
+	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/program/delivery"
 	"github.com/gdask/gdask/sdk/program/environment"
@@ -119,6 +120,11 @@ func (c *LocalCluster) sendEnvironment(ctx context.Context, spec []byte) error {
 	if c.options.Send == "" {
 		return nil
 	}
+
+	cancelWarning := logs.WhenSlow(slowStartThreshold, func() {
+		c.log.Warn("still packing the Python that the cluster sends; unchanged files are packed only once")
+	})
+	defer cancelWarning()
 
 	packed, err := c.packEnvironment(ctx, spec)
 	if err == nil && packed.ID != c.python.sentID {

@@ -177,7 +177,8 @@ type State struct {
 	// Paused is set.
 	StartProblem string
 	Paused       bool
-	Revivals     int // see Revive
+	ReadingLog   bool // StartProblem is about to get the failed job's output
+	Revivals     int  // see Revive
 
 	// Rejected means that several submissions in a row have failed. The pool keeps retrying, but
 	// callers should stop waiting for it.
@@ -204,6 +205,7 @@ func (p *Pool) State() State {
 		Decisions:        slices.Clone(p.decisions),
 		StartProblem:     cmp.Or(p.rejection.text, p.failure.text),
 		Paused:           p.failure.paused,
+		ReadingLog:       p.readLog.busy,
 		Revivals:         p.revivals,
 		Rejected:         p.rejection.count >= maxFailures,
 		WaitReason:       p.waitReason(),

@@ -4,7 +4,6 @@ import getpass
 import json
 import os
 import subprocess
-import sys
 import sysconfig
 import venv
 
@@ -76,7 +75,7 @@ def test_selected_python_wins(run, tmp_path):
     assert run(main, "--", ".venv/bin/python", "src/main.py", GDASK_PYTHON=str(other)) == [str(tmp_path / "other")]
 
 
-def test_send_gives_every_pool_a_snapshot(run, tmp_path, gdask_command, monkeypatch):
+def test_send_gives_every_pool_a_snapshot(run, tmp_path, gdask_command):
     (tmp_path / "src" / "timed.py").write_text(TIMED)
     (tmp_path / "src" / "rates.py").write_text("RATE = 2")
     main = """
@@ -86,11 +85,10 @@ def rate():
     return rates.RATE, gdask.current_task().assigned["by"]
 with gdask.Client() as c:
     pathlib.Path("src/rates.py").write_text("RATE = 30")
-    subprocess.run([sys.argv[1], "scale", "far=1"], check=True, stdout=sys.stderr)
+    subprocess.run([sys.argv[1], "scale", "--wait", "far=1"], check=True, stdout=sys.stderr)
     for name in "near-0", "far-0":
         print(*c.submit(rate, workers=[name], pure=False).result())
 """
-    monkeypatch.setenv("PATH", os.pathsep.join([os.path.dirname(sys.executable), os.environ["PATH"]]))  # the host's own Python
     (tmp_path / ".ssh").mkdir()
     with sshserver.start(tmp_path / ".ssh") as login:
         options = {"IdentityFile": login["client_keys"][0], "UserKnownHostsFile": login["known_hosts"], "IdentityAgent": "none"}
@@ -99,7 +97,7 @@ with gdask.Client() as c:
             "cluster": {"send": "code", "threads-per-worker": 1},
             "worker-class": "timed.Timed",
             "pools": {"near": {}, "far": {"manager": "ssh", "n-workers": 0}},
-            "plugins": {"cluster": {"ssh": {"config": ssh}}},
+            "plugins": {"cluster": {"ssh": {"config": ssh}}, "worker": {"python": {"cmd": str(tmp_path / ".venv" / "bin" / "python")}}},
         }
         (tmp_path / "gdask.json").write_text(json.dumps(config))
 
