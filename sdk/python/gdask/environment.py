@@ -9,6 +9,7 @@ import sys
 import warnings
 import zlib
 from collections import defaultdict
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +18,9 @@ from gdask import coderoots, installedpackages, pathpatterns, projectcode
 MODES = ("code", "environment")
 LAYER_SIZE = 256_000  # bytes of code per layer, so that an edit sends little
 MAX_CODE_LAYERS = 32  # each adds to the manifest
+MAX_NAMED = 10  # files in one sentence of a warning
+
+_GENERATED = "_version.py"  # build tools write it, so it is no surprise that Git ignores it
 
 
 def describe(send: str) -> dict[str, Any]:
@@ -27,19 +31,51 @@ def describe(send: str) -> dict[str, Any]:
     path = [entry for entry in sys.path if isinstance(entry, str)]
 
     code = projectcode.select(path, script, list(loaded.values()))
+    spec = _spec(send, code, os.path.dirname(script) if script and "ipykernel" not in loaded else "")
     for message in code.warnings:
-        warnings.warn(message, stacklevel=2)
-    return _spec(send, code, os.path.dirname(script) if script and "ipykernel" not in loaded else "")
+        warnings.warn(message, stacklevel=1)  # the caller is a thread pool
+    return spec
 
 
 def _spec(send: str, code: projectcode.Code, directory: str) -> dict[str, Any]:
+    """Return the spec, and add the warning about doubtful files to `code`."""
     if send not in MODES:
         raise ValueError(f'send must be "code" or "environment", got {send!r}')
 
     start = Path(directory).resolve()
     name = (pathpatterns.project_of(start) or start).name or "project"
-    python, layers = installedpackages.describe(send)
+    withheld: list[Path] = []
+    python, layers = installedpackages.describe(send, withheld)
+    if doubts := " ".join(_doubts(code, withheld)):
+        code.warnings.append(doubts)
     return {"send": send, "name": name, "python": python, "path": code.path, "layers": [*_code_layers(code), *layers]}
+
+
+def _doubts(code: projectcode.Code, installed: list[Path]) -> Iterator[str]:
+    """Yield sentences about the files that are sent although they may be private, and those that tasks may miss."""
+    own = Path(__file__).resolve().parent  # sent if gdask is an editable package
+    secret = [path for path, note in code.notes.items() if note.startswith(projectcode.SECRET) and path.parent != own]
+    if secret:
+        yield f"Sent because they are imported, although they may hold secrets: {_names(secret)}."
+
+    ignored = [path for path, note in code.notes.items() if note.startswith(projectcode.IGNORED) and path.name != _GENERATED]
+    if ignored:
+        yield f"Sent because they are imported, although Git ignores them: {_names(ignored)}."
+
+    resources = [path for path, reason in code.left_out.items() if reason == projectcode.SECRET and path.suffix != ".py"]
+    if resources:
+        yield f"Not sent, because they may hold secrets: {_names(resources)}."
+    if secret or ignored or resources:
+        yield "To decide, name each file without wildcards in include or exclude under [tool.gdask] in pyproject.toml."
+
+    if installed:
+        yield f"Files of installed packages that are not sent, because their names suggest secrets: {_names(installed)}."
+        yield "If tasks need them, install their package with `pip install -e` and name them in include, or give them to the workers."
+
+
+def _names(paths: list[Path]) -> str:
+    more = f" and {len(paths) - MAX_NAMED:,} more" if len(paths) > MAX_NAMED else ""
+    return ", ".join(map(str, sorted(paths)[:MAX_NAMED])) + more
 
 
 def _code_layers(code: projectcode.Code) -> list[dict[str, Any]]:

@@ -28,8 +28,11 @@ _INSTALLER_FILES = {"direct_url.json", "INSTALLER", "REQUESTED", "uv_build.json"
 _OLD_WHEEL_TAGS = {"1": "2_5", "2010": "2_12", "2014": "2_17"}
 
 
-def describe(send: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
-    """Return the description of this Python, and the layers of packages and interpreter that `send` needs."""
+def describe(send: str, withheld: list[Path] | None = None) -> tuple[dict[str, Any], list[dict[str, Any]]]:
+    """Return the description of this Python, and the layers of packages and interpreter that `send` needs.
+
+    Files that are left out because they may hold secrets are appended to `withheld`.
+    """
     python: dict[str, Any] = {"version": installedpython.VERSION}
     if send != "environment":
         return python, []
@@ -49,7 +52,7 @@ def describe(send: str) -> tuple[dict[str, Any], list[dict[str, Any]]]:
         installedpython.add_time_zones(layers)
 
     for directory, name in sites.items():
-        _Site(directory, name, layers).add()
+        _Site(directory, name, layers, [] if withheld is None else withheld).add()
 
     if layers.glibc:
         python["glibc"], python["glibc_for"] = layers.glibc
@@ -99,10 +102,11 @@ class _Site:
     It lists the files that exist rather than those that were installed, since users patch, add and delete them.
     """
 
-    def __init__(self, directory: str, name: str, layers: Layers) -> None:
+    def __init__(self, directory: str, name: str, layers: Layers, withheld: list[Path]) -> None:
         self.directory = directory
         self.name = name
         self.layers = layers
+        self.withheld = withheld
         self.is_site = _is_site(directory)
         self.owners: dict[str, str] = {}  # the layer of each recorded file
         self.top_owners: dict[str, str] = {}  # the layer of each top-level name, for distributions without a RECORD
@@ -179,7 +183,7 @@ class _Site:
         source = os.path.normpath(f"{self.directory}/{path}")
         if not self.is_site or not os.path.isfile(source):
             return
-        if is_hidden(name) or name.endswith((".pyc", "bin/gdask")) or (layer in self.local and _is_private(name)):
+        if is_hidden(name) or name.endswith((".pyc", "bin/gdask")) or (layer in self.local and self._withhold(path)):
             return
 
         # A Python script names the client's interpreter.
@@ -192,10 +196,10 @@ class _Site:
         top = path.partition("/")[0]
         if top in self.top_owners:
             is_published = self.directory.startswith("/usr/lib")  # by a Linux distribution
-            return self.top_owners[top] if is_published or not _is_private(path) else None
+            return self.top_owners[top] if is_published or not self._withhold(path) else None
 
         is_code = is_module(path) or (path == top and path.endswith((".pth", ".egg")))
-        is_resource = top in importable and top not in recorded_directories and not _is_private(path)
+        is_resource = top in importable and top not in recorded_directories and not self._withhold(path)
         if not is_code and not is_resource:
             return None
 
@@ -208,7 +212,7 @@ class _Site:
         if directory.endswith(_METADATA):
             return name in _INSTALLER_FILES
         if directory:
-            return layer in self.local and _is_private(path)
+            return layer in self.local and self._withhold(path)
 
         # The code of editable packages is sent with the project's. Their import hooks point to the client's disk.
         if name.startswith("__editable__"):
@@ -217,12 +221,15 @@ class _Site:
             return name.endswith(".pth") or "editable" in name
         return name.endswith(".pth") and _names_other_directories(f"{self.directory}/{name}")
 
+    def _withhold(self, path: str) -> bool:
+        """Return whether to leave out a file that no index has published, and record it if it may hold secrets."""
+        if is_module(path):
+            return False
 
-def _is_private(path: str) -> bool:
-    """Return whether to leave out a file that no index has published."""
-    if is_module(path):
-        return False
-    return path.endswith(".ipynb") or secretfiles.is_key(Path(path), b"") or secretfiles.in_resource(path, b"")
+        is_secret = secretfiles.is_key(Path(path), b"") or secretfiles.in_resource(path, b"")
+        if is_secret:
+            self.withheld.append(Path(os.path.normpath(f"{self.directory}/{path}")))
+        return is_secret or path.endswith(".ipynb")
 
 
 def _names_other_directories(pth: str) -> bool:

@@ -51,7 +51,8 @@ class Comparison:
 
     def __init__(self) -> None:
         self._known: dict[tuple[Any, ...], Mismatch] = {}  # by all fields but the text
-        self._compares_modules = True
+        self._sends_code = False
+        self._sent: frozenset[str] = frozenset()  # files that sentmodules.py watches instead
         self._is_subscribed = False
         self._last_report: Any = None  # since the last subscription
         self._changes = -1  # of the tracker, at the last subscription
@@ -71,7 +72,8 @@ class Comparison:
         if client._worker is not None or sends_packages(client) or client.status in ("closing", "closed"):
             return False
 
-        self._compares_modules = not client._environment
+        self._sends_code = bool(client._environment)
+        self._sent = getattr(client, "_sent_files", self._sent)
         if self._is_subscribed:  # subscribe_topic would log that it replaces the handler
             client._send_to_scheduler({"op": "subscribe-topic", "topic": importedcode.IMPORTS_TOPIC, "client": client.id})
         else:
@@ -94,14 +96,15 @@ class Comparison:
 
         self._last_report = message["report"]
         new = self._compare(message["worker"], message["report"])
-        _warn([mismatch for mismatch in new if mismatch.is_module or mismatch.name not in message["warned"]])
+        _warn([mismatch for mismatch in new if mismatch.is_module or mismatch.name not in message["warned"]], self._sends_code)
 
     async def check(self, client: Any, versions: Mapping[str, Any]) -> None:
         """Warn of the mismatches on all of a client's workers, except those that Dask has found in `versions`."""
         if not _AVAILABLE:
             return
 
-        self._compares_modules = not client._environment
+        self._sends_code = bool(client._environment)
+        self._sent = getattr(client, "_sent_files", self._sent)
         expression = _REPORT % sorted(_tracker.report()["packages"])
 
         # The scheduler would refuse a single request if one of its workers may not run Python code.
@@ -116,7 +119,7 @@ class Comparison:
             new = self._compare(worker, {"modules": report.get("modules", {}), "packages": packages})
             compared = versions["workers"].get(worker, {}).get("packages", ())
             found += [mismatch for mismatch in new if mismatch.is_module or mismatch.name not in compared]
-        _warn(found)
+        _warn(found, self._sends_code)
 
     def _compare(self, worker: str, report: Mapping[str, Mapping[str, str]]) -> list[Mismatch]:
         """Return the mismatches that are new."""
@@ -130,14 +133,18 @@ class Comparison:
                 text = f"package {name.replace('_', '-')} is {here} here, but {there} on worker {worker}"
                 found.append(Mismatch(name, False, here, text))
 
-        for name, here in self._digests(report) if self._compares_modules else ():
-            if here and here != report["modules"][name]:
+        for name, here in self._digests(report):
+            if here and here != report["modules"][name] and not self._is_sent(name):
                 text = f"module {name} differs on worker {worker}"
                 if name in sys.modules and here != _current_digest(name):
                     text += " (its file has changed since this program imported it)"
                 found.append(Mismatch(name, True, here, text))
 
         return [mismatch for mismatch in found if self._known.setdefault(mismatch[:3], mismatch) is mismatch]
+
+    def _is_sent(self, name: str) -> bool:
+        spec = _find(name) if self._sent else None
+        return bool(spec and spec.origin and os.path.realpath(spec.origin) in self._sent)
 
     def _digests(self, report: Mapping[str, Mapping[str, str]]) -> Iterator[tuple[str, str]]:
         """Yield this program's hashes of the reported modules, except for those that both sides installed from an index."""
@@ -178,10 +185,20 @@ class Comparison:
         if not self._known or not (isinstance(error, ImportError) or _is_from_unpickling(error)):
             return
 
-        note = "This may be the cause: " + _describe(list(self._known.values()))
+        note = "This may be the cause: " + _describe(list(self._known.values()), self._sends_code)
         with suppress(Exception):  # a frozen dataclass, for example
             notes = list(getattr(error, "__notes__", ()))
-            error.__notes__ = notes if note in notes else [*notes, note]  # add_note needs Python 3.11
+            if note not in notes:
+                error.__notes__ = [*notes, note]  # add_note needs Python 3.11
+                _show_note(error, note)
+
+
+def _show_note(error: BaseException, note: str) -> None:
+    """Append a note to an error's message on Python 3.10, which does not print notes."""
+    if sys.version_info < (3, 11) and error.args == (str(error),):  # other arguments are data, such as a KeyError's
+        error.args = (f"{error}\n{note}",)
+        if isinstance(error, ImportError):
+            error.msg = error.args[0]
 
 
 def _is_from_unpickling(error: BaseException) -> bool:
@@ -195,22 +212,24 @@ def sends_packages(client: Any) -> bool:
     return getattr(client, "_send_mode", None) == "environment"
 
 
-def _warn(mismatches: Collection[Mismatch]) -> None:
+def _warn(mismatches: Collection[Mismatch], sends_code: bool) -> None:
     if mismatches:
-        message = f"Results may differ from this program's: {_describe(mismatches)}"
+        message = f"Results may differ from this program's: {_describe(mismatches, sends_code)}"
         warnings.warn(message, MismatchWarning, stacklevel=1)
 
 
-def _describe(mismatches: Collection[Mismatch]) -> str:
+def _describe(mismatches: Collection[Mismatch], sends_code: bool) -> str:
     texts = [mismatch.text for mismatch in mismatches]
     if len(texts) > MAX_LISTED:
         texts[MAX_LISTED:] = ["so do " + ", ".join(mismatch.name for mismatch in list(mismatches)[MAX_LISTED:])]
 
-    return " ".join(["; ".join(texts) + ".", *_fixes(mismatches)])
+    return " ".join(["; ".join(texts) + ".", *_fixes(mismatches, sends_code)])
 
 
-def _fixes(mismatches: Collection[Mismatch]) -> Iterator[str]:
-    if any(mismatch.is_module for mismatch in mismatches):
+def _fixes(mismatches: Collection[Mismatch], sends_code: bool) -> Iterator[str]:
+    if sends_code and any(mismatch.is_module for mismatch in mismatches):
+        yield 'send="code" leaves out installed modules and archives: connect with send="environment", and unpack archives on sys.path.'
+    elif any(mismatch.is_module for mismatch in mismatches):
         yield 'To run this program\'s modules, connect with send="code", or call client.restart() if the workers read the same files.'
     if not all(mismatch.is_module for mismatch in mismatches):
         yield 'To use this program\'s packages, connect with send="environment", or install the same versions and call client.restart().'

@@ -25,10 +25,12 @@ MAX_LISTED = 200  # entries of a directory; beyond that, other files than code a
 
 _RESOURCE = re.compile(r".*\.(json|ya?ml|toml|ini|cfg|txt|sql|j2|jinja2?|tmpl|html|css|xml|xsd|proto|graphql|lark|pyi|typed)|VERSION")
 _BINARY = re.compile(r".*\.(so(\.\d+)*|pyd|dylib|dll)")
-_EMBEDDED = re.compile(r"gdask_(autoload|bundled|compat|graph|pickle|plugin|program|tasks|token|worker)(\.py)?")
+_EMBEDDED = re.compile(r"gdask_(autoload|bundled|compat|graph|plugin|program|tasks|token|worker)(\.py)?")
 _MAPPED = "editable"  # the directory for packages that are not on sys.path
 
 LEAVES_ROOT = "a link that leaves the directory"
+SECRET = "may hold secrets"
+IGNORED = "ignored by Git"
 
 
 @dataclass(frozen=True)
@@ -136,7 +138,7 @@ class _Selection:
 
         for entry in self._entries(root):
             self.other_entries = 0
-            if _EMBEDDED.fullmatch(entry.name) or (is_gdask and entry.name != "gdask"):
+            if _EMBEDDED.fullmatch(entry.name) or (is_gdask and entry.name not in ("gdask", "gdask_pickle")):
                 self.code.left_out[entry] = "part of gdask, which workers have"
             elif entry.name in installed or _is_hidden(entry, earlier):
                 self.code.left_out[entry] = "an installed package has this name"
@@ -198,7 +200,7 @@ class _Selection:
         is_importable = place.is_importable and (in_package or path.name.isidentifier())
         reason = ""
         if is_ignored:
-            reason = "ignored by Git"
+            reason = IGNORED
         elif self.other_entries > MAX_OTHER_ENTRIES and not has("__init__.py"):
             reason = "data: very many files"
         elif not in_package and (path.name in ("build", "dist") or has(".git", "pyproject.toml") or _is_shared(path)):
@@ -246,11 +248,11 @@ class _Selection:
         else:
             is_secret = any(secretfiles.in_resource(other, content) for other in {name, target.name})
         if is_secret and not (included and included.is_literal and included.text.endswith(path.name)):
-            doubt = "may hold secrets"
+            doubt = SECRET
         elif included:
             pass
         elif not is_binary and (place.is_ignored or _is_ignored(path, place)):  # Git ignores all compiled files
-            doubt = "ignored by Git"
+            doubt = IGNORED
         elif not place.is_importable:
             doubt = "not importable"
         elif not is_module and not is_binary and (len(content) > MAX_RESOURCE or target.suffix != path.suffix):

@@ -56,6 +56,7 @@ class Sending(distributed.Client):
     _inherits = True  # in a task, it uses the task's environment
     _environment = ""  # the ID of the environment in which its tasks run; empty for the workers' own Python
     _spec: Any = None  # what it has sent
+    _sent_files: frozenset[str] = frozenset()  # the real paths of its code
     _watcher: Any = None
     _worker: Any = None
 
@@ -66,8 +67,29 @@ class Sending(distributed.Client):
             except BaseException:
                 await self._close()
                 raise
-        elif self._worker or (self._inherits and self.cluster is None):  # a cluster that a task starts lacks its environment
+        elif self._worker:
             self._environment = os.environ.get(INHERITED, "")
+        elif self._inherits and self.cluster is None and (inherited := os.environ.get(INHERITED)):
+            self._environment = inherited if await self._scheduler_has(inherited, timeout) else ""
+            self._inherits = False  # a reconnection must not change the environment
+
+    async def _scheduler_has(self, environment: str, timeout: float | None) -> bool:
+        """Return whether the scheduler has an environment. Its address cannot tell, since a scheduler has many."""
+        scheduler: Any = self.scheduler
+        if not await self._scheduler_is_gdask(timeout):
+            return False
+
+        try:
+            reply = await asyncio.wait_for(self.rpc(scheduler.address).programs(), timeout)
+        except asyncio.TimeoutError:
+            raise OSError(f"scheduler {scheduler.address} has not listed its environments within {timeout} s") from None
+        return any(program["id"] == environment for program in reply["programs"] or ())
+
+    async def _scheduler_is_gdask(self, timeout: float | None) -> bool:
+        scheduler: Any = self.scheduler
+        comm = await self.rpc.connect(scheduler.address, timeout=timeout)
+        self.rpc.reuse(scheduler.address, comm)
+        return "gdask" in comm.remote_info
 
     async def _send_environment(self, timeout: float | None) -> None:
         if not await self._needs_code(timeout):
@@ -77,7 +99,8 @@ class Sending(distributed.Client):
         from gdask import environment, sentmodules, upload
 
         spec = await asyncio.to_thread(environment.describe, self._send_mode)
-        self._watcher = sentmodules.Watcher(source for layer in spec["layers"] if layer["role"] == "code" for _, source in layer["files"])
+        self._sent_files = frozenset(source for layer in spec["layers"] if layer["role"] == "code" for _, source in layer["files"])
+        self._watcher = sentmodules.Watcher(self._sent_files)
         self._watcher.start()
 
         self._environment = await upload.send(self, spec)
@@ -95,9 +118,7 @@ class Sending(distributed.Client):
         if inprocess.belong_to(scheduler.address) or (isinstance(worker, type) and issubclass(worker, _DASK_WORKERS)):
             raise RuntimeError(f"{problem}, because it has Dask's workers; use gdask's, or pass send=False")
 
-        comm = await self.rpc.connect(scheduler.address, timeout=timeout)  # before the slow packing
-        self.rpc.reuse(scheduler.address, comm)
-        if "gdask" not in comm.remote_info:
+        if not await self._scheduler_is_gdask(timeout):  # before the slow packing
             raise RuntimeError(f"{problem}, because it has Dask's scheduler; use gdask's, or pass send=False")
         return True
 

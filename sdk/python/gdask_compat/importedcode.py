@@ -12,6 +12,7 @@ import os
 import re
 import struct
 import sys
+import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from importlib.machinery import ModuleSpec
@@ -55,6 +56,7 @@ class Tracker:
         self.changes = 0  # of `modules`
         self._skipped = set(_NEVER_COMPARED)  # top-level packages whose submodules need no record
         self._scanned: set[str] = set()
+        self._searches: set[tuple[int, str]] = set()  # in progress, by thread and module
 
     def find_spec(self, name: str, path: Sequence[str] | None = None, target: Any = None) -> ModuleSpec | None:
         top = name.partition(".")[0]
@@ -69,6 +71,17 @@ class Tracker:
 
     def find(self, name: str, path: Sequence[str] | None = None, target: Any = None) -> ModuleSpec | None:
         """Return the spec that the hooks after this one find, without recording it."""
+        search = (threading.get_ident(), name)
+        if search in self._searches:  # a later hook is asking all the others
+            return None
+
+        self._searches.add(search)
+        try:
+            return self._ask_later_hooks(name, path, target)
+        finally:
+            self._searches.discard(search)
+
+    def _ask_later_hooks(self, name: str, path: Sequence[str] | None, target: Any) -> ModuleSpec | None:
         finders: list[Any] = list(sys.meta_path)
         for finder in finders[finders.index(self) + 1 :] if self in finders else ():
             if not hasattr(finder, "find_spec"):  # only Python itself knows how to call a legacy finder

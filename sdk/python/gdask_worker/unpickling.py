@@ -48,3 +48,6 @@ def explain_missing_module(error: BaseException, worker: str, fix: str) -> None:
         if not any("cannot import" in str(note) for note in notes):
             note = f"Worker {worker} on {socket.gethostname()} cannot import {error.name!r} with {sys.executable}. {fix}"
             error.__notes__ = [*notes, note]  # add_note needs Python 3.11
+            if sys.version_info < (3, 11) and error.args == (error.msg,):  # which is also the first to print notes
+                error.msg = f"{error.msg}\n{note}"
+                error.args = (error.msg,)

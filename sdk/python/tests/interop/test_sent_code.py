@@ -40,6 +40,11 @@ def nested(x):
         future = client.submit(scale, x)
         return future.result(), before.compute(), future.key, before.key, client is get_client()
 
+def environment_of(address):
+    import gdask
+    with gdask.Client(address, set_as_default=False) as client:
+        return client._environment
+
 def sent_files():
     import pathlib
     code = pathlib.Path(__file__).parents[1]
@@ -149,6 +154,16 @@ def test_secrets_stay_at_home(first):
 def test_nested_tasks_have_the_same_keys(first):
     keys = first("client.submit(utils.scale, 7).key, dask.delayed(utils.scale, pure=True)(7).key")
     assert first("client.submit(utils.nested, 7).result()") == [14, 14, *keys, True]
+
+
+def test_task_client_inherits_only_where_the_environment_is(first, address):
+    assert first(f"client.submit(utils.environment_of, {address!r}).result()") == first("client._environment")
+
+    other = start_scheduler("--dashboard-address", "none")
+    try:
+        assert first(f"client.submit(utils.environment_of, {other.address!r}).result()") == ""
+    finally:
+        other.stop()
 
 
 def test_projects_and_edits_share_a_worker(first, start, address):

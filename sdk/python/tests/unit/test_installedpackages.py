@@ -26,7 +26,7 @@ def install(site, distribution, files, **metadata):
 
 @pytest.fixture
 def describe(monkeypatch, tmp_path):
-    def describe(*path, conda=None):
+    def describe(*path, conda=None, withheld=None):
         with monkeypatch.context() as patch:
             patch.setattr(sys, "path", [str(entry) for entry in path])
             patch.setattr(installedpython, "_TIME_ZONES", str(tmp_path / "zoneinfo"))
@@ -35,7 +35,7 @@ def describe(monkeypatch, tmp_path):
                 patch.setitem(installedconda.sysconfig.get_config_vars(), "BINDIR", f"{conda}/bin")
             else:
                 patch.setattr(installedconda, "site_directory", lambda: None)
-            python, layers = installedpackages.describe("environment")
+            python, layers = installedpackages.describe("environment", withheld)
 
         packages = [layer for layer in layers if layer["role"] == "package"]
         return python, {layer["name"]: {" -> ".join(file[::2]).replace(f"{SITE}/", "") for file in layer["files"]} for layer in packages}
@@ -76,8 +76,10 @@ def test_local_and_editable_projects(tmp_path, describe):
     hooks = {"_e.pth": "import _e_editable_loader", "_e_editable_loader.py": "", "__editable___e_finder.py": ""}
     install(site, "e-1", hooks, direct_url_json='{"dir_info": {"editable": true}}', METADATA="")
 
-    _, layers = describe(site)
+    withheld = []
+    _, layers = describe(site, withheld=withheld)
 
+    assert withheld == [site / "built/credentials.json"]
     assert layers["built 1"] == {"built/credentials.py"}
     assert layers["e 1"] == {"e-1.dist-info/METADATA"}
 

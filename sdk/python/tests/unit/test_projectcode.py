@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from gdask import environment, pathpatterns, projectcode
+from gdask import environment, pathpatterns, projectcode, secretfiles
 
 PEM = "-----BEGIN PRIVATE KEY-----\nMIIE\n"
 
@@ -71,6 +71,37 @@ def test_doubtful_module_is_sent_if_imported(project):
     assert set(code.notes) == {project / name for name in ("pkg/_version.py", "generated/x.py", "loaded.py")}
     assert set(code.notes) < set(code.files.values())
     assert names(code).isdisjoint({"generated/y.py", "config.py", "local.py"})
+
+
+def test_secrets_in_modules():
+    secrets = [
+        'DATABASE_URL = "postgres://u:hunter22@db/x"', 'CONF = {"password": "hunter2222"}', 'def f():\n    password = "hunter2222"',
+        f'K = "AKIA{"A" * 16}"', f'K = "sk-{"a1" * 12}"', 'TOKEN = "abcdefgh"', 'f(token="abc123def")', 'env["DB_PASS"] = "hunter2"',
+    ]  # fmt: skip
+    others = [
+        'URL = f"postgres://{user}:{password}@db/x"', 'password = os.environ["PASSWORD"]', 'if password == "expected": pass',
+        'x.map_blocks(f, token="from-array")', 'eos_token = "<|endoftext|>"', f'key = "task-{"a1" * 12}"', 'password = f"{prefix}abc"',
+    ]  # fmt: skip
+    assert [text for text in secrets + others if secretfiles.in_module(Path("a.py"), text.encode())] == secrets
+
+
+def test_one_warning_names_doubtful_files(project):
+    write(project, {
+        "main.py": "import db, local", "db.py": 'password = "hunter2222"', "local.py": "", ".gitignore": "local.py", "pkg/__init__.py": "",
+        "pkg/q.sql": "WHERE token = t.id", "pkg/vocab.json": '{"pad_token": "PAD"}', "pkg/user.sql": "SET password = 'hunter2222'",
+    })  # fmt: skip
+    code = select(project)
+    environment._spec("code", code, str(project))
+
+    [text] = code.warnings
+    assert {"pkg/q.sql", "pkg/vocab.json"} < names(code)
+    assert f"although they may hold secrets: {project / 'db.py'}." in text and f"Git ignores them: {project / 'local.py'}." in text
+    assert f"because they may hold secrets: {project / 'pkg/user.sql'}." in text and "hunter" not in text
+
+    write(project, {"pyproject.toml": '[tool.gdask]\ninclude = ["db.py", "local.py"]\nexclude = ["user.sql"]'})
+    code = select(project)
+    environment._spec("code", code, str(project))
+    assert not code.warnings
 
 
 def test_include_and_exclude(project):
@@ -159,4 +190,4 @@ def test_command(project):
 
     spec = json.loads(run("--spec", str(project / "main.py"), cwd=write(project.parent / "elsewhere", {"stray.py": ""})))
     files = {name for layer in spec["layers"] for name, _ in layer["files"]}
-    assert {name for name in files if not name.startswith("1/gdask/")} == {"0/main.py", "0/local.py"}
+    assert {name for name in files if not name.startswith(("1/gdask/", "1/gdask_pickle/"))} == {"0/main.py", "0/local.py"}

@@ -1,0 +1,61 @@
+"""Tests of the import tracker and of the messages about mismatches, without a cluster."""
+
+import importlib
+import pickle
+import sys
+import types
+import zipfile
+
+import pytest
+
+from gdask import mismatches
+from gdask_compat import importedcode
+from gdask_worker import unpickling
+
+
+def test_hook_that_asks_all_others(tmp_path, monkeypatch):
+    class Hook:
+        def find_spec(self, *args):
+            return next(filter(None, (finder.find_spec(*args) for finder in sys.meta_path if finder is not self)), None)
+
+    tracker = importedcode.tracker()
+    (tmp_path / "hooked_module.py").touch()
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(sys, "meta_path", [tracker, Hook(), importlib.machinery.PathFinder])
+
+    importlib.import_module("hooked_module")
+    del sys.modules["hooked_module"]
+    assert tracker.modules["hooked_module"].digest
+
+
+def test_modules_that_are_not_sent_are_compared(tmp_path, monkeypatch):
+    (tmp_path / "was_sent.py").touch()
+    with zipfile.ZipFile(tmp_path / "a.zip", "w") as archive:
+        archive.writestr("was_zipped.py", "")
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path / "a.zip")
+
+    handlers = {}
+    client = types.SimpleNamespace(_worker=None, status="running", subscribe_topic=handlers.__setitem__)
+    client._environment = "a"
+    client._sent_files = {str(tmp_path.resolve() / "was_sent.py")}
+    mismatches.Comparison().subscribe(client)
+
+    report = {"modules": {"was_sent": "other", "was_zipped": "other"}, "packages": {}}
+    with pytest.warns(mismatches.MismatchWarning, match='was_zipped differs.*connect with send="environment"') as caught:
+        handlers[importedcode.IMPORTS_TOPIC]((0, {"worker": "w", "report": report, "warned": []}))
+    assert "was_sent" not in str(caught[0].message)
+
+
+def test_hints_are_in_the_message_on_python_310(monkeypatch):
+    for module in (unpickling, mismatches):
+        monkeypatch.setattr(module, "sys", types.SimpleNamespace(version_info=(3, 10), executable="python"))
+    comparison = mismatches.Comparison()
+    comparison._known = {(): mismatches.Mismatch("a", True, "", "module a differs")}
+
+    error = ModuleNotFoundError("No module named 'a'", name="a")
+    for _ in range(2):
+        unpickling.explain_missing_module(error, "w", "The fix.")
+        error = pickle.loads(pickle.dumps(error))
+        comparison.explain(error)
+    assert [str(error).count(part) for part in ("No module named", "The fix.", "module a differs")] == [1, 1, 1]
