@@ -190,7 +190,7 @@ func (t Task) Args() ([]any, error) {
 // Program identifies the build that contains the task's function, as the hexadecimal
 // SHA-256 hash of an executable. For a Go function it is the user's program. For a
 // function or runtime of the class, it is the worker's own executable. For a Python task it
-// is the ID of the environment that its client sent, or "" if it sent none.
+// is the ID of the environment that its client or its cluster sent, or "" if neither did.
 func (t Task) Program() string { return t.run.Program() }
 
 // Pure reports whether the client submitted the task as a pure call: one whose key is a

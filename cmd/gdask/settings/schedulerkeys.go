@@ -191,7 +191,7 @@ func (s *Settings) programKeys(k *config.Keys) {
 		"which clients may send programs to workers: authenticated (every client that can connect) or nobody",
 		&p.Senders).OneOf(scheduler.SendersOfPrograms()...)
 
-	k.Bytes("programs.max-size", "maximum size of an executable that the scheduler accepts from a client", &p.MaxSize).
+	k.Bytes("programs.max-size", "maximum size of an executable, or of a compressed Python package, that the scheduler accepts", &p.MaxSize).
 		AtLeast(1)
 	k.Text("programs.directory", `private directory where schedulers and workers store client programs; `+
 		`"" means gdask/programs in the user's cache directory`, &p.Store.Directory, &w.Directory).AbsolutePath()

@@ -24,6 +24,7 @@ type Environment struct {
 	Path     []string // absolute code directories, for the front of sys.path
 	Isolated bool     // whether the worker's own packages are hidden
 
+	id        string
 	variables []string // set for Python, in addition to PATH
 	held      []*environment.Directory
 }
@@ -37,9 +38,15 @@ func OpenEnvironment(ctx context.Context, fetcher *delivery.Fetcher, id string, 
 		return nil, err
 	}
 
-	return openManifest(ctx, manifest, env, func(role environment.Role, o environment.UnpackOptions) (*environment.Directory, error) {
+	e, err := openManifest(ctx, manifest, env, func(role environment.Role, o environment.UnpackOptions) (*environment.Directory, error) {
 		return environment.Unpack(ctx, fetcher, manifest.LayersOf(role), o)
 	})
+	if err != nil {
+		return nil, err
+	}
+
+	e.id = id
+	return e, nil
 }
 
 // unpackFunc returns a directory with an environment's layers of one role.

@@ -53,6 +53,9 @@ func Describe(ctx context.Context, send string, program *Program, env []string) 
 	return []byte(lines[len(lines)-1]), lines[:len(lines)-1], nil
 }
 
+// BaseEnv holds the ID of the environment that is a worker's own Python, if its cluster sent one.
+const BaseEnv = "GDASK_PYTHON_WORKER_BASE"
+
 // AsOwn returns env, changed so that a worker and its nanny take the environment for their own Python.
 func (e *Environment) AsOwn(env []string) []string {
 	env = e.Variables(env)
@@ -64,6 +67,7 @@ func (e *Environment) AsOwn(env []string) []string {
 
 	return process.WithOverrides(env, map[string]string{
 		PythonEnv:    cmp.Or(e.Python, lookup(env, PythonEnv)),
+		BaseEnv:      e.id,
 		"PYTHONPATH": strings.Join(path, string(os.PathListSeparator)),
 		commandEnv:   "", // flags such as -I would hide the code
 		SpecEnv:      "", // clusters that tasks start must not send it

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/gdask/gdask/sdk/program/delivery"
+	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
 	"github.com/gdask/gdask/sdk/worker/internal/fakescheduler"
@@ -113,6 +114,13 @@ func TestBinding_FirstTaskDecides(t *testing.T) {
 func TestBinding_OtherPythonVersion(t *testing.T) {
 	s := newScheduler(t, tcpTransport(t))
 	settings, _ := withEnvironments(nil)
+	settings.Environment[interpreter.BaseEnv] = "base"
+	settings.Execute = func(ctx context.Context, r *exec.Run) (any, error) {
+		if r.Program() != "base" {
+			t.Errorf("the program of a task in the cluster's environment is %q", r.Program())
+		}
+		return r.Invoke(ctx)
+	}
 	_, session := s.start(settings)
 
 	expectReturned(t, session, "before the start", "python:3.12")

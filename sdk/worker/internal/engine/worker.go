@@ -24,6 +24,7 @@ import (
 	"github.com/gdask/gdask/sdk/helper/logs"
 	"github.com/gdask/gdask/sdk/helper/sharedmemory"
 	"github.com/gdask/gdask/sdk/hook"
+	"github.com/gdask/gdask/sdk/python/interpreter"
 	"github.com/gdask/gdask/sdk/security/schedulerfile"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
@@ -261,7 +262,9 @@ func (w *Worker) openTasks(directory string) {
 		SpillOutput:  w.spillOutput,
 		SendsResults: w.sendsResults,
 		Environment:  w.python.environmentID,
-		NewActor:     func(key wire.Key, object any) (any, error) { return w.actors.Create(key, object) },
+
+		BaseEnvironment: cmp.Or(os.Getenv(interpreter.BaseEnv), s.Environment[interpreter.BaseEnv]),
+		NewActor:        func(key wire.Key, object any) (any, error) { return w.actors.Create(key, object) },
 	})
 
 	w.calls = calls.New(w.executor, calls.Settings{

@@ -41,8 +41,10 @@ type Settings struct {
 	// them a fetch. If nil, it never does.
 	SendsResults func() bool
 
-	// Environment returns the ID of the environment that the Python process serves, or "". It may be nil.
-	Environment func() string
+	// Environment returns the ID of the environment that the Python process serves, or "" for the
+	// worker's own. It may be nil. BaseEnvironment is the ID of the worker's own, if its cluster sent that.
+	Environment     func() string
+	BaseEnvironment string
 
 	// AwaitFunctions makes a task complete only when its function returns, even after a
 	// timeout. Program hosts set it because their worker enforces the timeout.

@@ -29,15 +29,14 @@ func (r *Run) Program() string {
 	return id
 }
 
-// environment returns the ID of a Python task's environment, or "" for the worker's own.
+// environment returns the ID of a Python task's environment, or "" if that was not sent.
 func (r *Run) environment() string {
-	if program, ok := wire.ParsePythonProgram(r.msg.Program); ok {
-		return program.Environment
+	s := &r.executor.settings
+	program, isNamed := wire.ParsePythonProgram(r.msg.Program)
+	if !isNamed && s.Environment != nil {
+		program.Environment = s.Environment()
 	}
-	if served := r.executor.settings.Environment; served != nil {
-		return served()
-	}
-	return ""
+	return cmp.Or(program.Environment, s.BaseEnvironment)
 }
 
 // Fingerprint returns a hash of everything that determines the result of a pure task.
