@@ -148,6 +148,7 @@ distributed.worker:Worker.handle_stimulus
 distributed.worker:Worker.plugin_add
 distributed.worker:Worker.plugin_remove
 distributed.worker:Worker.start_unsafe
+distributed.worker:Worker.upload_file
 """),
     "batched shards": ("""
 distributed.shuffle._core:ShuffleRun._write_to_comm
@@ -277,6 +278,7 @@ distributed.core.Server.digest_metric 0f615852e5 2025.4.0
 distributed.core.Server.listener 7078925be1 2025.4.0
 distributed.core.Server.port 28f9d6e94b 2025.4.0
 distributed.core.Server.status 5aa6a13fef 2025.4.0
+distributed.core.Server.upload_file 0e757e00e4 2025.4.0
 distributed.core.Status.closed 24d1383abb 2025.4.0
 distributed.core.Status.closing 58629f84da 2025.4.0
 distributed.core.Status.closing_gracefully dca71d13c7 2025.4.0
