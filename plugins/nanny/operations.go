@@ -71,7 +71,7 @@ func (n *Nanny) execute(ctx context.Context, op string, m wire.Opaque) (any, err
 	case "plugin_remove":
 		return n.removePlugin(ctx, m)
 	case "switch_environment":
-		return nil, n.switchEnvironment(m) //nolint:contextcheck // the caller disconnects when it is replaced
+		return nil, n.switchEnvironment(m)
 	case "kill", "replace", "restart", "instantiate", "close_gracefully", "terminate":
 		return n.controlWorker(op, m) //nolint:contextcheck // stop the worker even if the caller disconnects
 	}

@@ -115,13 +115,11 @@ func (c *client) addConflict(k, origin wire.Key) {
 	c.journal.add(record.KeyConflicts.Put(c.id+" "+string(k), record.KeyConflict{Client: c.id, Key: k, Origin: origin}))
 }
 
-// removeConflict reports whether c had a conflict for k.
-func (c *client) removeConflict(k wire.Key) bool {
+func (c *client) removeConflict(k wire.Key) {
 	if len(c.conflicts) == 0 || c.conflicts[k] == "" {
-		return false
+		return
 	}
 
 	delete(c.conflicts, k)
 	c.journal.add(record.KeyConflicts.Delete(c.id + " " + string(k)))
-	return true
 }

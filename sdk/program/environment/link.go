@@ -27,7 +27,7 @@ func linkLayers(ctx context.Context, layers []cachedLayer, dir string) error {
 			to := dir + strings.TrimPrefix(from, l.dir.Path)
 			switch {
 			case entry.IsDir():
-				return os.MkdirAll(to, 0o755)
+				return os.MkdirAll(to, 0o755) //nolint:gosec // dir is private, and gets its symbolic links last
 			case entry.Type() == fs.ModeSymlink:
 				symlinks = append(symlinks, [2]string{from, to})
 				return nil

@@ -30,9 +30,9 @@ func TestSwitching_BusyEnvironmentsShareWorkers(t *testing.T) {
 			w.run(span)
 
 			fair := int(span/time.Second) * c.workers / c.environments
-			turns := time.Duration((c.environments + c.workers - 1) / c.workers)
+			turns := (c.environments + c.workers - 1) / c.workers
 			for i, l := range loads {
-				if l.finished < fair*7/10 || l.gap(w) > (turns+1)*36*time.Second {
+				if l.finished < fair*7/10 || l.gap(w) > time.Duration(turns+1)*36*time.Second {
 					t.Errorf("environment %d finished %d tasks of a fair %d, and once waited %v", i, l.finished, fair, l.gap(w))
 				}
 			}
