@@ -62,7 +62,7 @@ def _forget_shadowed(names: set[str]) -> None:
 def _is_shadowed(name: str) -> bool:
     """Return whether the client has its own version of a loaded top-level module."""
     sent = PathFinder.find_spec(name, _code)
-    if sent is None:
+    if sent is None or name.partition("_")[0] == "gdask":  # a worker class must keep its base class
         return False
 
     loaded = getattr(sys.modules[name], "__file__", None)
