@@ -153,7 +153,7 @@ func TestWithdrawal_LastWorkerFailsTasks(t *testing.T) {
 	s.submit("x y z pinned", restricted("pinned", "a"), "x", "y", "z<-y")
 	s.withdraw("a")
 	s.states("pinned erred", "x processing", "y queued")
-	s.contains(s.said("c: pinned erred"), "among the eligible workers", "worker a could not start it: no python3")
+	s.contains(s.said("c: pinned erred"), "among the eligible workers", `send="environment"`, "worker a could not start it: no python3")
 	s.withdraw("b")
 	s.states("x erred", "y erred", "z erred")
 	s.contains(s.said("c: z erred"), "runtime python", "class threadpool supports go", "`gdask restart`", "no python3")

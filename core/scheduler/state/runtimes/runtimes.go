@@ -74,7 +74,11 @@ func Explain(runtime string, providers []Provider) string {
 
 	found += " (" + strings.Join(offers, "; ") + ")"
 	if withdrawal != (Withdrawal{}) {
-		return fmt.Sprintf("%s; fix the following problem and run `gdask restart`: worker %s could not start it: %s",
+		found += "; "
+		if runtime == Python {
+			found += `pass send="environment" to gdask.Client, or `
+		}
+		return fmt.Sprintf("%sfix the following problem and run `gdask restart`: worker %s could not start it: %s",
 			found, withdrawal.Worker, withdrawal.Reason)
 	}
 	return found + advise(runtime, distinct(classes), distinct(known))
