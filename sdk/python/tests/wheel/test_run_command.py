@@ -24,7 +24,7 @@ def make_venv(directory):
     """Return the interpreter of a virtual environment that has this one's packages."""
     venv.create(directory, symlinks=True)
     (site,) = directory.glob("lib/python*/site-packages")
-    (site / "packages.pth").write_text(sysconfig.get_path("purelib"))
+    (site / "packages.pth").write_text(f"import site; site.addsitedir({sysconfig.get_path('purelib')!r})")  # with its own .pth files
     return directory / "bin" / "python"
 
 
