@@ -92,7 +92,8 @@ def test_functions_and_plugins_stay_in_their_environment(address, tmp_path):
         project.mkdir(exist_ok=True)
         (project / "utils.py").write_text(f"NAME = {name!r}")
         (project / "main.py").write_text(PROGRAM)
-        return subprocess.check_output([sys.executable, "main.py", address, *args], cwd=project, text=True)
+        variables = os.environ | {"PYTHONPATH": os.path.dirname(os.path.dirname(gdask.__file__))}
+        return subprocess.check_output([sys.executable, "main.py", address, *args], cwd=project, env=variables, text=True)
 
     class PrependPath(distributed.NannyPlugin):
         def setup(self, nanny):
