@@ -53,7 +53,7 @@ var withoutHostileNames = map[string]string{
 	"gdask certificates":   "is called by other processes, and prints only JSON",
 	"gdask salvage":        "prints only paths and counts",
 	"gdask ssh":            "needs an SSH server; prints with the code of `gdask`",
-	"gdask python-cluster": "needs an SSH server; prints with the code of `gdask`",
+	"gdask python-cluster": "is called by the Python package; prints with the code of `gdask`",
 	"gdask version":        "prints only build information",
 	"gdask plugin install": "downloads and installs; it refuses invalid plugin names",
 	"gdask plugin remove":  "prints only the names of installed plugins",

@@ -219,7 +219,7 @@ const printTimeout = 2 * time.Second
 
 // awaitOutput waits until the program host's output so far has been passed to Print.
 func (h *programHost) awaitOutput() {
-	if h.programs.settings.Print != nil {
+	if h.programs.settings.Print != nil && h.process != nil { // there is no process if its executable could not be opened
 		h.process.AwaitOutput(cmp.Or(h.programs.settings.printTimeout, printTimeout))
 	}
 }
