@@ -70,7 +70,7 @@ func (p *workersPython) close() (err error) {
 	return err
 }
 
-// useProgram makes the program's Python that of the workers that start on this machine from now on.
+// useProgram makes new workers on this machine use the program's Python.
 func (c *LocalCluster) useProgram(program *interpreter.Program) {
 	c.python.program = program
 	c.applyPython()

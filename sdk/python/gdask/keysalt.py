@@ -1,7 +1,7 @@
 """Mix an environment's ID into Dask's tokens, so that equal calls in different environments have different keys.
 
 Submitted calls and scattered values use their client's salt. Collections belong to no client, and use
-that of the process: the newest open client's that sent an environment. The scheduler rejects the
+the salt of the newest open client that sent an environment. The scheduler rejects the
 collisions that remain.
 """
 

@@ -125,7 +125,7 @@ func broadcast(c *request.Call) (any, error) {
 
 // returnedError returns the entry for a worker that did not handle a broadcast.
 func returnedError(m *wire.UnknownMsg, err error) any {
-	// A function that could not be loaded looks like one that failed. Go workers send only a text.
+	// A function that could not be loaded looks like one that failed. Go workers send only a message.
 	remote, responded := errors.AsType[*wire.RemoteError](err)
 	if responded && m.Name == "run" && !remote.Exception.IsNil() && msgp.NextType(remote.Exception.Raw) != msgp.StrType {
 		return message.OrderedMap{
