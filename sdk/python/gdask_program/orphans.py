@@ -7,6 +7,7 @@ import os
 import select
 import signal
 import sys
+import time
 from contextlib import suppress
 
 
@@ -28,19 +29,35 @@ def _kill_descendants(pid: int, lifeline: int, mark: str | None) -> None:
     with suppress(OSError, ValueError):  # nobody reads them anymore
         sys.stdout.flush()
         sys.stderr.flush()
-    for _ in range(10):  # a process may have forked during the previous round
-        if not mark or not _kill_marked(f"GDASK_DESCENDANT_OF={mark}".encode()):
-            break
+    deadline = time.monotonic() + 5
+    while mark and _kill_marked(f"GDASK_DESCENDANT_OF={mark}".encode()) and time.monotonic() < deadline:
+        time.sleep(0.005)  # a process may have forked during the previous round
     if os.getpgrp() == pid:
         os.killpg(0, signal.SIGKILL)
 
 
 def _kill_marked(variable: bytes) -> bool:
-    """Kill the other processes that have the environment variable, and return whether there were any."""
+    """Kill the other processes that have the environment variable, and return whether any may be left."""
     found = False
     for name in filter(str.isdecimal, os.listdir("/proc") if os.path.isdir("/proc") else ()):
-        with suppress(OSError), open(f"/proc/{name}/environ", "rb") as environ:
-            if int(name) != os.getpid() and variable in environ.read().split(b"\0"):
+        with suppress(OSError):
+            environ = _read(name, "environ")
+            if int(name) != os.getpid() and variable in environ.split(b"\0"):
                 os.kill(int(name), signal.SIGKILL)
                 found = True
+            elif not environ and _is_starting(name):
+                found = True
     return found
+
+
+def _is_starting(pid: str) -> bool:
+    """Report whether a process showed no environment because it was in the middle of an exec."""
+    fields = _read(pid, "stat").rpartition(b")")[2].split()
+    has_memory = fields[20] != b"0"  # unlike kernel threads and zombies
+    has_no_environment_yet = fields[48:49] == [b"0"]
+    return has_memory and (has_no_environment_yet or bool(_read(pid, "environ")))
+
+
+def _read(pid: str, name: str) -> bytes:
+    with open(f"/proc/{pid}/{name}", "rb") as file:
+        return file.read()

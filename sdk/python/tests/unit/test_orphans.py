@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 import gdask_program
+from gdask_program import orphans
 
 HOST = """
 import subprocess, sys
@@ -34,3 +35,15 @@ def test_subprocesses_exit_with_killed_worker() -> None:
     ) as host:
         worker.close()
         assert host.communicate(timeout=120)[0] == b"started\n"  # the subprocesses hold the pipe open while they run
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="processes are found in /proc")
+@pytest.mark.parametrize(("memory", "environment_end", "again"), [(4096, 0, True), (4096, 1, False), (0, 0, False)])
+def test_search_repeats_for_process_in_exec(monkeypatch, memory, environment_end, again) -> None:
+    fields = [1] * 50
+    fields[20] = memory
+    fields[48] = environment_end
+    files = {"environ": b"", "stat": b"1 (a) b) " + " ".join(map(str, fields)).encode()}
+
+    monkeypatch.setattr(orphans, "_read", lambda pid, name: files[name])
+    assert orphans._kill_marked(b"MARK=1") == again
