@@ -39,7 +39,16 @@ type ComputeTask struct {
 	// Item is set if the task belongs to a batch. RunSpec is then the batch's template,
 	// which the worker fills in. gdask only.
 	Item *BatchItem `msg:"gdask_item,omitempty"`
+
+	// Client is the ID of the client that submitted the task. EarlierAttempts counts its runs
+	// that failed or died with a worker. They are sent only with [WorkerWantsOrigins]. gdask only.
+	Client          string `msg:"gdask_client,omitempty"`
+	EarlierAttempts int    `msg:"gdask_earlier_attempts,omitempty"`
 }
+
+// WorkerWantsOrigins is the entry in a registration's extra field with which a worker asks
+// for the client, earlier attempts and batch name of each task, which its class may read.
+const WorkerWantsOrigins = "gdask_task_origins"
 
 // Reserved resource names. Every gdask worker offers them implicitly.
 const (
@@ -78,6 +87,9 @@ type BatchItem struct {
 
 	// OwnGPUs forbids sharing the devices that the task's GPU resource stands for.
 	OwnGPUs bool `msg:"own_gpus,omitempty"`
+
+	// BatchName is sent only with [WorkerWantsOrigins].
+	BatchName string `msg:"batch_name,omitempty"`
 }
 
 // TaskStarted (worker to scheduler, "gdask-started") reports that a batch's task is running. It is

@@ -173,8 +173,8 @@ func (z *AddKeys) Msgsize() (s int) {
 func (z *BatchItem) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Fields == nil {
 		zb0001Len--
@@ -191,6 +191,10 @@ func (z *BatchItem) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.OwnGPUs == false {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.BatchName == "" {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -229,6 +233,11 @@ func (z *BatchItem) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "own_gpus"
 			o = append(o, 0xa8, 0x6f, 0x77, 0x6e, 0x5f, 0x67, 0x70, 0x75, 0x73)
 			o = msgp.AppendBool(o, z.OwnGPUs)
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "batch_name"
+			o = append(o, 0xaa, 0x62, 0x61, 0x74, 0x63, 0x68, 0x5f, 0x6e, 0x61, 0x6d, 0x65)
+			o = msgp.AppendString(o, z.BatchName)
 		}
 	}
 	return
@@ -306,6 +315,12 @@ func (z *BatchItem) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "OwnGPUs")
 				return
 			}
+		case "batch_name":
+			z.BatchName, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "BatchName")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -324,7 +339,7 @@ func (z *BatchItem) Msgsize() (s int) {
 	for za0001 := range z.Fields {
 		s += msgp.StringPrefixSize + len(z.Fields[za0001])
 	}
-	s += 12 + msgp.BytesPrefixSize + len(z.Environment) + 13 + msgp.BoolSize + 9 + msgp.BoolSize
+	s += 12 + msgp.BytesPrefixSize + len(z.Environment) + 13 + msgp.BoolSize + 9 + msgp.BoolSize + 11 + msgp.StringPrefixSize + len(z.BatchName)
 	return
 }
 
@@ -493,8 +508,8 @@ func (z *CapturedOutput) Msgsize() (s int) {
 func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 	o = b
 	// check for omitted fields
-	zb0001Len := uint32(17)
-	var zb0001Mask uint32 /* 17 bits */
+	zb0001Len := uint32(19)
+	var zb0001Mask uint32 /* 19 bits */
 	_ = zb0001Mask
 	if z.Runtime == "" {
 		zb0001Len--
@@ -519,6 +534,14 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Item == nil {
 		zb0001Len--
 		zb0001Mask |= 0x10000
+	}
+	if z.Client == "" {
+		zb0001Len--
+		zb0001Mask |= 0x20000
+	}
+	if z.EarlierAttempts == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x40000
 	}
 	// variable map header, size zb0001Len
 	o = msgp.AppendMapHeader(o, zb0001Len)
@@ -630,6 +653,16 @@ func (z *ComputeTask) MarshalMsg(b []byte) (o []byte, err error) {
 					return
 				}
 			}
+		}
+		if (zb0001Mask & 0x20000) == 0 { // if not omitted
+			// string "gdask_client"
+			o = append(o, 0xac, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x63, 0x6c, 0x69, 0x65, 0x6e, 0x74)
+			o = msgp.AppendString(o, z.Client)
+		}
+		if (zb0001Mask & 0x40000) == 0 { // if not omitted
+			// string "gdask_earlier_attempts"
+			o = append(o, 0xb6, 0x67, 0x64, 0x61, 0x73, 0x6b, 0x5f, 0x65, 0x61, 0x72, 0x6c, 0x69, 0x65, 0x72, 0x5f, 0x61, 0x74, 0x74, 0x65, 0x6d, 0x70, 0x74, 0x73)
+			o = msgp.AppendInt(o, z.EarlierAttempts)
 		}
 	}
 	return
@@ -784,6 +817,18 @@ func (z *ComputeTask) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "gdask_client":
+			z.Client, bts, err = readText(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Client")
+				return
+			}
+		case "gdask_earlier_attempts":
+			z.EarlierAttempts, bts, err = readInt(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "EarlierAttempts")
+				return
+			}
 		default:
 			bts, err = skip(bts)
 			if err != nil {
@@ -804,6 +849,7 @@ func (z *ComputeTask) Msgsize() (s int) {
 	} else {
 		s += z.Item.Msgsize()
 	}
+	s += 13 + msgp.StringPrefixSize + len(z.Client) + 23 + msgp.IntSize
 	return
 }
 
