@@ -2,7 +2,9 @@ package sdk
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/hashicorp/go-hclog"
@@ -106,12 +108,31 @@ func serviceOf(p Plugin) (Description, *pluginprocess.Service) {
 			Register: func(s *grpc.Server, _ hclog.Logger) { clusterv1.RegisterClusterServer(s, manager) },
 		}
 	case *worker.Class:
-		return serveWorkers(runtimeClass{c})
+		return serveWorkersOrLayer(c)
 	case WorkerClass:
 		return serveWorkers(c)
 	}
 
 	return Description{}, nil
+}
+
+// serveWorkersOrLayer lets gdask choose whether the class starts a worker or runs as a layer.
+func serveWorkersOrLayer(c *worker.Class) (Description, *pluginprocess.Service) {
+	description, workers := serveWorkers(runtimeClass{c})
+	layer := service.NewLayerServer(c.ServeLayer)
+
+	return description, &pluginprocess.Service{
+		Config: workers.Config,
+		Stop: func(ctx context.Context, reason string) error {
+			workersErr := workers.Stop(ctx, reason)
+			layerErr := layer.Stop(ctx)
+			return errors.Join(workersErr, layerErr)
+		},
+		Register: func(s *grpc.Server, l hclog.Logger) {
+			workers.Register(s, l)
+			workerv1.RegisterLayerServer(s, layer)
+		},
+	}
 }
 
 func serveWorkers(c WorkerClass) (Description, *pluginprocess.Service) {

@@ -2,6 +2,7 @@ package sdk
 
 import (
 	"context"
+	"slices"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -56,7 +57,7 @@ func (c runtimeClass) Describe() Description {
 	d := c.Class.Describe()
 	return Description{
 		Version:        d.Version,
-		Capabilities:   d.Capabilities,
+		Capabilities:   slices.Concat(d.Capabilities, c.PluginCapabilities()),
 		Runtimes:       d.Runtimes,
 		RuntimeSchemas: d.RuntimeSchemas,
 		ConfigSchema:   d.ConfigSchema,

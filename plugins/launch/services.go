@@ -25,11 +25,15 @@ type service struct {
 	method   string   // a method present in every version
 }
 
-// servicesOf returns the services that gdask uses for a plugin kind.
-func servicesOf(kind string) []service {
+// servicesOf returns the services that gdask uses for a plugin of the given kind, which lists offered.
+func servicesOf(kind string, offered []string) []service {
 	base := service{versions: []string{pluginhandshake.PluginV1}, method: "Configure"}
 	switch kind {
 	case pluginhandshake.KindWorker:
+		isOnlyLayer := slices.Contains(offered, pluginhandshake.LayerV1) && !slices.Contains(offered, pluginhandshake.WorkerV1)
+		if isOnlyLayer {
+			return []service{base, {versions: []string{pluginhandshake.LayerV1}, method: "Listen"}}
+		}
 		return []service{base, {versions: []string{pluginhandshake.WorkerV1}, method: "Start"}}
 	case pluginhandshake.KindComm:
 		return []service{base, {versions: []string{pluginhandshake.CommV1}, method: "Serve"}}
@@ -45,7 +49,7 @@ func servicesOf(kind string) []service {
 // inaccurate. An unlisted service is treated as missing only if probing for it also
 // fails.
 func (p *Process) chooseServices(ctx context.Context, d *pluginv1.DescribeResponse) (chosen []string, err error) {
-	for _, s := range servicesOf(p.spec.Kind) {
+	for _, s := range servicesOf(p.spec.Kind, d.Services) {
 		best := slices.IndexFunc(s.versions, func(name string) bool { return slices.Contains(d.Services, name) })
 		if best < 0 {
 			best = slices.IndexFunc(s.versions, func(name string) bool { return p.serves(ctx, name, s.method) })

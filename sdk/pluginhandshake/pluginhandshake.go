@@ -56,6 +56,7 @@ const Bootstrap = 1
 const (
 	PluginV1  = "gdask.plugin.v1.Plugin"
 	WorkerV1  = "gdask.worker.v1.Worker"
+	LayerV1   = "gdask.worker.v1.Layer"
 	CommV1    = "gdask.comm.v1.Comm"
 	ClusterV1 = "gdask.cluster.v1.Cluster"
 )

@@ -1,9 +1,7 @@
 package worker
 
 import (
-	"context"
 	"encoding/json"
-	"fmt"
 	"slices"
 	"sync"
 
@@ -56,6 +54,7 @@ type Class struct {
 	configured Executor        // nil pointer to the configuration struct, if that is an Executor
 	process    *engine.Process // shared by all workers in this process
 	lossy      lossyCopies
+	chained    []*Class // see Chain
 
 	mu sync.Mutex // guards opts.logger
 }
@@ -68,6 +67,8 @@ type classOptions struct {
 	functions     []*runtimeFunction
 	err           error // mistakes in the options
 	oneCall       bool
+	noExecute     bool
+	ownEngine     bool
 	python        engine.PythonSettings
 	registry      *task.Registry
 	transports    *comm.Set
@@ -93,6 +94,17 @@ func Functions(reg *task.Registry) ClassOption { return func(o *classOptions) { 
 // per-thread resource, such as a GPU. It makes short tasks several times slower, at about
 // 0.1 ms each.
 func OneCallPerThread() ClassOption { return func(o *classOptions) { o.oneCall = true } }
+
+// NoExecute declares that Execute only calls [Task.Run], as that of [Passthrough] does, so
+// the worker never calls it. A class that only prepares workers then costs nothing per task,
+// and one that implements [Observe] costs less.
+func NoExecute() ClassOption { return func(o *classOptions) { o.noExecute = true } }
+
+// OwnEngine declares that the class cannot run as a layer, because it must be in the worker's
+// process: for example, its Setup changes the limits or the directory that tasks inherit. A
+// list can contain only one such class. [Functions], [Transports] and [PythonTasks] with a
+// script imply it.
+func OwnEngine() ClassOption { return func(o *classOptions) { o.ownEngine = true } }
 
 // Transports sets the comm protocols that workers can use. The default is the set
 // provided by package transports.
@@ -158,8 +170,8 @@ type Description struct {
 
 // Describe returns the description of the class.
 func (c *Class) Describe() Description {
-	ex, known := c.sampleExecutor()
-	runtimes := c.runtimes(ex, nil)
+	parts, known := c.sampleParts()
+	runtimes, _ := runtimesOf(parts) // Validate reports conflicts
 	d := Description{
 		Kind:           Kind,
 		Name:           c.Name(),
@@ -170,7 +182,7 @@ func (c *Class) Describe() Description {
 		ConfigSchema:   c.core.Schema(),
 	}
 
-	_, wrapsPrograms := ex.(ProgramCommand)
+	wrapsPrograms := slices.ContainsFunc(parts, part.wrapsPrograms)
 	if known && !wrapsPrograms && slices.Contains(d.Runtimes, exec.RuntimePython) {
 		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonNanny)
 	}
@@ -187,21 +199,6 @@ func (c *Class) Validate(config []byte) error { return c.core.Validate(config) }
 // Configure sets the configuration for workers started after the call. The config must be
 // a JSON object, or empty to use the defaults.
 func (c *Class) Configure(config []byte) error { return c.core.Configure(config) }
-
-// executor builds the executor for one worker and calls its Setup method.
-func (c *Class) executor(ctx context.Context) (Executor, error) {
-	ex, err := c.core.Make()
-	if err != nil {
-		return nil, err
-	}
-
-	if s, ok := ex.(Setup); ok {
-		if err := s.Setup(ctx); err != nil {
-			return nil, fmt.Errorf("worker class %s: setup: %w", c.Name(), err)
-		}
-	}
-	return ex, nil
-}
 
 // SetDefaultLogger sets the logger unless the class was created with one. Plugin
 // processes use it to forward worker logs to gdask. It must be called before the first

@@ -78,7 +78,7 @@ func (c *commands) wrap(cmd *command.Command, dir string) (err error) {
 
 	program := cmd.Args[0] // not looked up, since it may exist only in a container
 	wrapped := &osexec.Cmd{Path: program, Args: cmd.Args, Env: cmd.Environment, Dir: dir}
-	if err := parent.ApplyProgramCommand(wrapped, c.wrapper.ProgramCommand); err != nil {
+	if err := parent.ApplyProgramCommand(wrapped, c.wrapper); err != nil {
 		return err
 	}
 

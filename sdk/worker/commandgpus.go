@@ -56,7 +56,7 @@ func (c *commands) assignGPUs(ctx context.Context, run *exec.Run, cmd *command.C
 	// The devices can be busy if the lists of workers overlap, which the scheduler does not know.
 	count := int(min(math.Ceil(amount), float64(len(devices))))
 	reservation, err := gpus.Await(ctx, devices, count, exclusive, func() {
-		_, _ = fmt.Fprintf(Task{run}.Stderr(), "gdask: waiting for %d of the GPUs %s, which other tasks are using\n",
+		_, _ = fmt.Fprintf(Task{run: run}.Stderr(), "gdask: waiting for %d of the GPUs %s, which other tasks are using\n",
 			count, strings.Join(devices, ","))
 	})
 	if err != nil {

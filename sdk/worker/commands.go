@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	osexec "os/exec"
 	"reflect"
 	"sync"
 
@@ -24,14 +25,8 @@ var commandSchema = sync.OnceValue(func() json.RawMessage {
 type commands struct {
 	runner       command.Runner
 	environments command.Environments
-	wrapper      ProgramCommand // nil unless the executor implements it
+	wrapper      func(*osexec.Cmd) error // nil unless a class implements ProgramCommand
 	declaredGPUs float64
-}
-
-func newCommands(ex Executor, environment map[string]string) *commands {
-	c := &commands{environments: command.Environments{Defaults: environment}}
-	c.wrapper, _ = ex.(ProgramCommand)
-	return c
 }
 
 // runtime returns the table entry. A class that lists the runtime may predate the built-in

@@ -11,8 +11,8 @@ import (
 )
 
 func TestRuntimes_DefaultsByClass(t *testing.T) {
-	isolating := func(*struct{}) (Executor, error) { return gpuExecutor{}, nil }
-	unconfigured := func(*gpuExecutor) (Executor, error) { return nil, errors.New("missing image") }
+	isolating := func(*struct{}) (Executor, error) { return wrapper{}, nil }
+	unconfigured := func(*wrapper) (Executor, error) { return nil, errors.New("missing image") }
 	opaque := func(*struct{}) (Executor, error) { panic("missing image") }
 	for name, c := range map[string]struct {
 		class *Class

@@ -11,6 +11,9 @@ type (
 	// the defaults.
 	Options = options.Options
 
+	// Layer is one of the classes of a worker that has several.
+	Layer = options.Layer
+
 	// Memory configures how a worker responds to memory pressure.
 	Memory = options.Memory
 

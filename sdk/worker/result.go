@@ -25,6 +25,30 @@ type Result struct {
 	Value any
 }
 
+// resultOf converts a value from the engine to a Result.
+func resultOf(value any) Result {
+	if result, ok := value.(*exec.Result); ok {
+		return Result{&HostedValue{result}}
+	}
+	return Result{value}
+}
+
+// forEngine reverses resultOf.
+func (r Result) forEngine() any {
+	if hosted, ok := r.Value.(*HostedValue); ok && hosted != nil {
+		return hosted.result
+	}
+	return r.Value
+}
+
+// describe returns the type and in-memory size of the value.
+func (r Result) describe() (typ string, nbytes int64) {
+	if hosted, ok := r.Value.(*HostedValue); ok && hosted != nil {
+		return hosted.Type(), hosted.Nbytes()
+	}
+	return values.TypeName(r.Value), task.Sizeof(r.Value)
+}
+
 // MarshalBinary returns the result as opaque bytes, which [Result.UnmarshalBinary]
 // restores in any worker, including those of later releases. It supports every Go or
 // Python value that can be sent to another worker, including nil and None. The bytes
@@ -33,18 +57,19 @@ type Result struct {
 // It returns an error for an actor or a value that cannot be serialized. Execute can
 // still return such a result.
 func (r Result) MarshalBinary() ([]byte, error) {
-	value := r.Value
-	typ := values.TypeName(r.Value)
-	if hosted, ok := value.(*HostedValue); ok && hosted != nil {
-		value = hosted.result
-		typ = hosted.Type()
-	}
-
-	data, err := exec.SaveResult(value)
+	data, err := saveResult(r.forEngine())
 	if err != nil {
+		typ, _ := r.describe()
 		return nil, fmt.Errorf("worker: cannot marshal result of type %s: %w", typ, err)
 	}
 	return data, nil
+}
+
+func saveResult(value any) ([]byte, error) {
+	if inEngine := engineValueOf(value); inEngine != nil {
+		return inEngine.marshal()
+	}
+	return exec.SaveResult(value)
 }
 
 // UnmarshalBinary restores the output of [Result.MarshalBinary] as a *[HostedValue].
@@ -92,6 +117,14 @@ func (v *HostedValue) Decode(into any) error {
 	target := reflect.ValueOf(into)
 	if target.Kind() != reflect.Pointer || target.IsNil() {
 		return fmt.Errorf("worker: Decode requires a non-nil pointer, got %T", into)
+	}
+
+	if inEngine := engineValueOf(v.result); inEngine != nil {
+		copied, err := inEngine.load()
+		if err != nil {
+			return fmt.Errorf("worker: cannot decode result of type %s: %w", v.Type(), err)
+		}
+		v = &HostedValue{copied}
 	}
 
 	encoded, err := values.Encode(v.result.Data)

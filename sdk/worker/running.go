@@ -1,36 +1,29 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"os"
-	"time"
+	"slices"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/gdask/gdask/sdk/comm/transports"
 	"github.com/gdask/gdask/sdk/helper/gpus"
 	"github.com/gdask/gdask/sdk/helper/process"
-	"github.com/gdask/gdask/sdk/helper/usermetrics"
 	"github.com/gdask/gdask/sdk/program"
-	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/worker/internal/engine"
-	"github.com/gdask/gdask/sdk/worker/internal/exec"
 )
-
-// teardownTimeout limits how long an executor's Teardown may take.
-const teardownTimeout = 10 * time.Second
 
 // Running is a worker started in this process. It implements [Handle].
 type Running struct {
-	worker   *engine.Worker
-	executor Executor
-	commands *commands
-	done     chan struct{}
-	err      error
+	worker *engine.Worker
+	stack  *stack
+	done   chan struct{}
+	err    error
 }
 
 var _ Handle = (*Running)(nil)
@@ -48,37 +41,33 @@ func (c *Class) Start(ctx context.Context, o StartOptions) (*Running, error) {
 
 	origin := takeOrigin(&o)
 	logger := c.logger()
-	info := Info{
+	ctx = WithInfo(ctx, Info{
 		Name:        o.Name,
 		Pool:        o.Pool,
 		Index:       o.Index,
 		Threads:     max(o.NThreads, 1),
 		Logger:      logger,
 		Environment: o.Environment,
+	})
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+
+	s := newStack(o.Environment)
+	s.commands.environments.Origin = origin
+	s.failure.cancelStart = cancel
+	if err := s.setUp(ctx, c, o.Layers); err != nil {
+		return nil, errors.Join(err, s.teardown())
 	}
-	ex, err := c.executor(WithInfo(ctx, info))
+
+	w, err := c.startEngine(ctx, s, engine.Settings{StartOptions: o, Transports: set, Logger: logger})
+	lost := s.failure.started(w)
 	if err != nil {
-		return nil, err
+		err = fmt.Errorf("worker class %s: %w", s.name, cmp.Or(lost, err))
+		return nil, errors.Join(err, s.teardown())
 	}
 
-	settings := c.settings(o, ex)
-	commands := newCommands(ex, o.Environment)
-	commands.environments.Origin = origin
-	commands.declaredGPUs = settings.Resources[gpus.Resource]
-
-	if err := c.chooseRuntimes(&settings, ex, commands); err != nil {
-		return nil, errors.Join(fmt.Errorf("worker class %s: %w", c.Name(), err), teardown(ex))
-	}
-
-	settings.Transports = set
-	settings.Logger = logger
-
-	r := &Running{executor: ex, commands: commands, done: make(chan struct{})}
-	r.worker, err = engine.Start(ctx, settings)
-	if err != nil {
-		return nil, errors.Join(fmt.Errorf("worker class %s: %w", c.Name(), err), teardown(ex))
-	}
-
+	r := &Running{worker: w, stack: s, done: make(chan struct{})}
 	go r.followStatus() // returns when the worker exits
 	return r, nil
 }
@@ -89,140 +78,69 @@ func (c *Class) logger() hclog.Logger {
 	return c.opts.logger
 }
 
-func (c *Class) settings(o StartOptions, ex Executor) engine.Settings {
-	ownProcess := os.Getenv(process.PluginEnv) == Kind // a plugin process runs exactly one worker
-	if ownProcess {
-		program.SetSelf(o.Program)
+// startEngine completes the settings from the worker's classes, and starts its engine.
+func (c *Class) startEngine(ctx context.Context, classes *stack, s engine.Settings) (*engine.Worker, error) {
+	s.OwnProcess = os.Getenv(process.PluginEnv) == Kind // a plugin process runs exactly one worker
+	if s.OwnProcess {
+		program.SetSelf(s.Program)
 	}
 
-	s := engine.Settings{
-		StartOptions: o,
-		Registry:     c.opts.registry,
-		Class:        c.Name(),
-		ClassVersion: c.core.Version(),
-		OwnProcess:   ownProcess,
-		Process:      c.process,
-	}
-	s.Resources = resources(o, ex)
-	s.OneCallPerThread = c.opts.oneCall
+	s.Process = c.process
+	s.Class = classes.name
+	s.ClassVersion = classes.version
 
-	if p, ok := ex.(ProgramCommand); ok {
-		s.ProgramCommand = p.ProgramCommand
-	}
-	if p, ok := ex.(Page); ok {
-		s.Page = p.Page
-	}
-	if m, ok := ex.(Metrics); ok {
-		s.Metrics = func(ctx context.Context) []usermetrics.Metric { return metricsOf(ctx, m) }
-	}
-	if ex != nil {
-		s.Execute = func(ctx context.Context, run *exec.Run) (any, error) { return c.execute(ctx, ex, run) }
+	// The executable of a built-in engine may be the user's program, whose functions must not
+	// escape the layers' variables and sandboxes.
+	s.HostsAllFunctions = len(s.Layers) > 0 && !slices.ContainsFunc(s.Layers, func(l Layer) bool { return l.HasEngine })
+	if !s.HostsAllFunctions {
+		s.Registry = c.opts.registry
 	}
 
-	return s
+	s.Execute = classes.executeFunc()
+	s.ExecuteLatency = classes.latency()
+	s.OneCallPerThread = classes.oneCallPerThread()
+	s.ProgramCommand = classes.commands.wrapper
+	s.Page = classes.pageFunc()
+	s.Metrics = classes.metricsFunc()
+
+	var err error
+	if s.Resources, err = classes.resources(s.Resources); err != nil {
+		return nil, err
+	}
+	classes.commands.declaredGPUs = s.Resources[gpus.Resource]
+
+	runtimes, err := combineRuntimes(classes.members)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.chooseRuntimes(&s, runtimes); err != nil {
+		return nil, err
+	}
+
+	return engine.Start(ctx, s)
 }
 
-// execute runs a task through the executor. It rejects a result that Execute forgot to
-// set, which the client would otherwise mistake for the zero value of its type.
-func (c *Class) execute(ctx context.Context, ex Executor, run *exec.Run) (any, error) {
-	r, err := ex.Execute(ctx, Task{run})
-	if err == nil && run.Runtime() == exec.RuntimePython {
-		r, err = c.lossy.check(run, r)
-	}
-
-	if hosted, ok := r.Value.(*HostedValue); ok && hosted != nil {
-		return hosted.result, err
-	}
-
-	if err == nil && r.Value == nil && !run.ReturnedNothing() && run.CallsFunction() {
-		kind := fmt.Sprintf("runtime %q", run.Runtime())
-		if run.Runtime() == exec.RuntimeGo {
-			kind = fmt.Sprintf("function %q", Task{run}.Function())
-		}
-		return nil, fmt.Errorf("worker class %s: Execute returned an empty Result for task %s (%s); return the result of "+
-			"Task.Run or Result.UnmarshalBinary, or set Result.Value", c.Name(), run.Key(), kind)
-	}
-
-	return r.Value, err
-}
-
-func metricsOf(ctx context.Context, ex Metrics) []usermetrics.Metric {
-	var all []usermetrics.Metric
-	for _, m := range ex.Metrics(ctx) {
-		all = append(all, usermetrics.Metric(m))
-	}
-	return all
-}
-
-func resources(o StartOptions, ex Executor) map[string]float64 {
-	r, ok := ex.(Resources)
-	if !ok {
-		return o.Resources
-	}
-
-	all := maps.Clone(r.Resources())
-	if all == nil {
-		all = make(map[string]float64)
-	}
-
-	maps.Copy(all, o.Resources)
-	return all
-}
-
-// followStatus notifies the executor when the worker pauses or resumes, and calls
+// followStatus notifies the classes when the worker pauses or resumes, and calls
 // Teardown when the worker exits.
 func (r *Running) followStatus() {
 	defer close(r.done)
 
-	listener, _ := r.executor.(Pause)
 	wasPaused := false
 	for {
 		status, changed := r.worker.StatusChange()
 		paused := status == "paused"
-		if listener != nil && paused != wasPaused {
+		if paused != wasPaused {
 			wasPaused = paused
-			r.notifyPause(listener, paused)
+			r.stack.pause(paused, r.worker.Logger().With("worker", r.Name()))
 		}
 
 		select {
 		case <-changed:
 		case <-r.worker.Done():
-			r.commands.runner.Close()
-			r.err = errors.Join(r.worker.Err(), teardown(r.executor))
+			r.err = errors.Join(r.worker.Err(), r.stack.teardown())
 			return
 		}
 	}
-}
-
-// notifyPause calls Pause, recovering from any panic so that it cannot crash the process.
-func (r *Running) notifyPause(p Pause, paused bool) {
-	defer func() {
-		if v := recover(); v != nil {
-			r.worker.Logger().Error("executor panicked in Pause",
-				"worker", r.Name(), "paused", paused, "error", task.NewPanicError(v))
-		}
-	}()
-	p.Pause(paused)
-}
-
-func teardown(ex Executor) (err error) {
-	t, ok := ex.(Teardown)
-	if !ok {
-		return nil
-	}
-
-	ctx, cancel := context.WithTimeout(context.Background(), teardownTimeout)
-	defer cancel()
-	defer func() {
-		if p := recover(); p != nil {
-			err = task.NewPanicError(p)
-		}
-	}()
-
-	if err := t.Teardown(ctx); err != nil {
-		return fmt.Errorf("worker: teardown: %w", err)
-	}
-	return nil
 }
 
 // Name returns the worker's name.
@@ -270,7 +188,7 @@ func (r *Running) Drain(ctx context.Context) error {
 // Stop shuts the worker down within the deadline of ctx. It spends at most half of that
 // time handing off data that no other worker holds. Stop may be called more than once.
 func (r *Running) Stop(ctx context.Context, reason string) error {
-	r.commands.runner.BeginShutdown()
+	r.stack.commands.runner.BeginShutdown()
 
 	stopErr := r.worker.Stop(ctx, reason)
 	waitErr := r.wait(ctx)

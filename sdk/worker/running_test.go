@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os/exec"
 	"reflect"
 	"slices"
 	"strings"
@@ -195,7 +194,7 @@ func TestStart_CleansUpOnFailure(t *testing.T) {
 		"build":        {"build", "", "build", "worker class everything: on purpose"},
 		"setup":        {"setup", "", "build, setup", "worker class everything: setup: on purpose"},
 		"join":         {"", "no room", "build, setup, teardown", "no room"},
-		"join and end": {"teardown", "no room", "build, setup, teardown", "worker: teardown: on purpose"},
+		"join and end": {"teardown", "no room", "build, setup, teardown", "worker class everything: teardown: on purpose"},
 	} {
 		s := newScheduler(t)
 		e := newRecordingExecutor()
@@ -357,26 +356,6 @@ func TestLogger_SetDuringStart(t *testing.T) {
 }
 
 // gpuExecutor adds an environment variable when starting programs.
-type gpuExecutor struct{ Executor }
-
-func (gpuExecutor) ProgramCommand(c *exec.Cmd) error {
-	c.Env = append(c.Env, "CUDA_VISIBLE_DEVICES=1")
-	return nil
-}
-
-func TestExecutor_ChangesProgramCommand(t *testing.T) {
-	c := New[struct{}]("c", nil)
-	if s := c.settings(StartOptions{}, newRecordingExecutor()); s.ProgramCommand != nil {
-		t.Error("an executor changes the command without the method for it")
-	}
-
-	var cmd exec.Cmd
-	if err := c.settings(StartOptions{}, gpuExecutor{}).ProgramCommand(&cmd); err != nil ||
-		!slices.Equal(cmd.Env, []string{"CUDA_VISIBLE_DEVICES=1"}) {
-		t.Errorf("the command has %q, %v", cmd.Env, err)
-	}
-}
-
 func TestStart_MissingPreload(t *testing.T) {
 	t.Setenv("GDASK_PYTHON", "/no/such/python")
 	o := StartOptions{

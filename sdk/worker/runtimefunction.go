@@ -49,7 +49,8 @@ func Runtime(name string, fn any) ClassOption {
 }
 
 // Passthrough is an [Executor] that runs each task unchanged. Embed it in an executor that
-// exists only for its other methods, such as [Setup] or the function of a [Runtime].
+// exists only for its other methods, such as [Setup] or the function of a [Runtime], and
+// consider [NoExecute].
 type Passthrough struct{}
 
 // Execute calls [Task.Run].
@@ -157,7 +158,7 @@ func (f *runtimeFunction) call(ctx context.Context, ex Executor, run *exec.Run) 
 	}
 
 	spec := reflect.New(f.spec).Elem()
-	if err := runtimespec.Decode(run.Spec(), spec, inputLoader(run)); err != nil {
+	if err := runtimespec.Decode(sourceOf(run).Spec(), spec, inputLoader(run)); err != nil {
 		return nil, fmt.Errorf("runtime %s: %w", f.name, err)
 	}
 
@@ -191,9 +192,13 @@ func encodedResult(runtime string, run *exec.Run, value any) (any, error) {
 
 // inputLoader returns a function that loads the result of one of run's dependencies.
 func inputLoader(run *exec.Run) func(wire.Key) (any, error) {
-	inputs := make(map[wire.Key]func(reflect.Type) (any, error), run.NumInputs())
-	run.Inputs(func(key wire.Key, decode func(reflect.Type) (any, error)) { inputs[key] = decode })
+	var inputs map[wire.Key]func(reflect.Type) (any, error)
 	return func(key wire.Key) (any, error) {
+		if inputs == nil { // in a layer, listing the inputs costs a request
+			inputs = map[wire.Key]func(reflect.Type) (any, error){}
+			sourceOf(run).Inputs(func(key wire.Key, decode func(reflect.Type) (any, error)) { inputs[key] = decode })
+		}
+
 		if decode := inputs[key]; decode != nil {
 			return decode(reflect.TypeFor[any]())
 		}

@@ -69,19 +69,42 @@ func (c *Class) RequiresPython() bool { return c.opts.python.Required }
 
 // runtimes returns the table of runtimes for a worker whose executor is ex.
 func (c *Class) runtimes(ex Executor, commands *commands) exec.Runtimes {
-	names := c.opts.runtimes
 	_, isolates := ex.(ProgramCommand)
+	names := c.opts.runtimes
 	if names == nil {
-		names = []string{exec.RuntimeGo, exec.RuntimePython}
-		if isolates {
-			names = names[:1]
-		}
-	}
-
-	if !isolates && !c.opts.listsRuntimes {
+		names = defaultRuntimes(isolates)
+	} else if !isolates && !c.opts.listsRuntimes {
 		names = append(slices.Clip(names), command.Runtime)
 	}
 
+	table := newRuntimes(names, commands, c.opts.listsRuntimes)
+	for _, f := range c.opts.functions {
+		table = withRuntime(table, f.runtime(ex))
+	}
+	return table
+}
+
+// defaultRuntimes returns the runtimes of a class that lists none.
+func defaultRuntimes(isolates bool) []string {
+	if isolates {
+		return []string{exec.RuntimeGo}
+	}
+	return []string{exec.RuntimeGo, exec.RuntimePython, command.Runtime}
+}
+
+// withRuntime adds an entry to a table, or replaces the one of the same name.
+func withRuntime(table exec.Runtimes, runtime exec.Runtime) exec.Runtimes {
+	listed := table.Find(runtime.Name)
+	if listed == nil {
+		return append(table, runtime)
+	}
+
+	*listed = runtime
+	return table
+}
+
+// newRuntimes returns the table for a list of names; see [commands.runtime] for listed.
+func newRuntimes(names []string, commands *commands, listed bool) exec.Runtimes {
 	var table exec.Runtimes
 	for _, name := range names {
 		switch {
@@ -91,17 +114,9 @@ func (c *Class) runtimes(ex Executor, commands *commands) exec.Runtimes {
 		case name == exec.RuntimePython:
 			table = append(table, exec.Runtime{Name: name, Host: engine.PythonHost})
 		case name == command.Runtime:
-			table = append(table, commands.runtime(c.opts.listsRuntimes))
+			table = append(table, commands.runtime(listed))
 		default:
 			table = append(table, exec.Runtime{Name: name})
-		}
-	}
-
-	for _, f := range c.opts.functions {
-		if listed := table.Find(f.name); listed != nil {
-			*listed = f.runtime(ex)
-		} else {
-			table = append(table, f.runtime(ex))
 		}
 	}
 
@@ -123,9 +138,8 @@ func (c *Class) sampleExecutor() (ex Executor, known bool) {
 	return ex, known
 }
 
-// chooseRuntimes sets the runtimes of one worker: the class's, limited by its options.
-func (c *Class) chooseRuntimes(s *engine.Settings, ex Executor, commands *commands) error {
-	all := c.runtimes(ex, commands)
+// chooseRuntimes sets the runtimes of one worker: those of its classes, limited by its options.
+func (c *Class) chooseRuntimes(s *engine.Settings, all exec.Runtimes) error {
 	wanted := s.Options.Runtimes
 	for _, name := range wanted {
 		if all.Find(name) == nil {
@@ -143,6 +157,11 @@ func (c *Class) chooseRuntimes(s *engine.Settings, ex Executor, commands *comman
 		if err := s.Preload.Check(s.Registry); err != nil {
 			return fmt.Errorf("preload %w", err)
 		}
+	}
+
+	if c.opts.python.Class != nil && all.Find(exec.RuntimePython) == nil {
+		return fmt.Errorf("a Python class needs the runtime \"python\", but the other classes allow only %s; "+
+			"remove one of them from the list", strings.Join(all.Names(), ", "))
 	}
 
 	s.Python = c.opts.python

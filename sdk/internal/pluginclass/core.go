@@ -50,8 +50,16 @@ func New[C, T any](what, name string, build func(cfg *C) (T, error)) *Core[T] {
 		}
 		return impl, nil
 	}
-	return &Core[T]{description: what, name: name, schema: configstruct.Schema[C](), factory: factory}
+	return NewWithSchema(what, name, configstruct.Schema[C](), factory)
 }
+
+// NewWithSchema is like [New] for a class that decodes its configuration itself.
+func NewWithSchema[T any](what, name string, schema json.RawMessage, factory func(config []byte) (T, error)) *Core[T] {
+	return &Core[T]{description: what, name: name, schema: schema, factory: factory}
+}
+
+// MakeWith is like [Core.Make], but uses the given configuration.
+func (c *Core[T]) MakeWith(config []byte) (T, error) { return c.factory(config) }
 
 // Name returns the name that users select the class by.
 func (c *Core[T]) Name() string { return c.name }

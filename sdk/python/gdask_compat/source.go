@@ -2,7 +2,10 @@
 // that the installed Dask has the private names and the code that gdask relies on.
 package gdaskcompat
 
-import "embed"
+import (
+	"embed"
+	"strings"
+)
 
 // Name is the name of the Python package.
 const Name = "gdask_compat"
@@ -41,3 +44,10 @@ var ImportedCode string
 
 // ImportsTopic is the topic of the events that carry that module's reports.
 const ImportsTopic = "gdask-imports"
+
+// NewestRelease returns the latest Dask release whose code is recorded, such as "2026.1.0".
+func NewestRelease() string {
+	_, checksums, _ := strings.Cut(Recorded, "\nCHECKSUMS = {")
+	checksums, _, _ = strings.Cut(checksums, "\",\n}")
+	return checksums[strings.LastIndex(checksums, `"`)+1:]
+}

@@ -47,7 +47,24 @@ type StartOptions struct {
 	// the worker's process. A plugin's own environment is minimal.
 	Environment map[string]string `json:",omitempty"`
 
+	// Layers lists the worker's classes, outermost first, if it has several or its only class
+	// runs in another process. gdask sets it after it has started those processes.
+	Layers []Layer `json:",omitempty"`
+
 	Options
+}
+
+// A Layer is one of a worker's classes. If it has neither Socket nor HasEngine, it is
+// built in or written in Python.
+type Layer struct {
+	Name    string `json:"name"`
+	Version string `json:"version,omitempty"`
+
+	// Socket is the path of the Unix socket on which the class's process waits for the engine.
+	Socket string `json:"socket,omitempty"`
+
+	// HasEngine marks the class that is asked to start the worker, if it is a plugin.
+	HasEngine bool `json:"has_engine,omitempty"`
 }
 
 // Options holds the settings shared by all workers in a cluster. The zero value uses the

@@ -26,7 +26,6 @@ import (
 func (w *Worker) newPrograms() *parent.Programs {
 	w.output = newHostedOutput(w)
 
-	security, _ := json.Marshal(w.settings.Security.ForWorkers()) // always representable as JSON
 	return parent.New(parent.Settings{
 		Open:          w.openAnyProgram,
 		Args:          w.python.args,
@@ -42,19 +41,24 @@ func (w *Worker) newPrograms() *parent.Programs {
 		Logger:        w.logs,
 		OwnLogger:     w.logs.Relay(),
 		IdleTimeout:   w.settings.Tuning.ProgramIdleTimeout,
-		Welcome: func() programhost.Welcome {
-			return programhost.Welcome{
-				Worker:          w.address,
-				Name:            w.name,
-				Scheduler:       w.Scheduler(),
-				LocalDirectory:  w.directory.Path(),
-				LogLevel:        w.logs.GetLevel().String(),
-				Security:        security,
-				ProfileInterval: w.profileInterval().Seconds(),
-				MemoryTarget:    w.memoryLimits().Target,
-			}
-		},
+		Welcome:       w.Welcome,
 	})
+}
+
+// Welcome describes the worker to a program host or layer.
+func (w *Worker) Welcome() programhost.Welcome {
+	security, _ := json.Marshal(w.settings.Security.ForWorkers()) // always representable as JSON
+	return programhost.Welcome{
+		Worker:          w.address,
+		Name:            w.name,
+		Scheduler:       w.Scheduler(),
+		LocalDirectory:  w.directory.Path(),
+		Threads:         w.settings.NThreads,
+		LogLevel:        w.logs.GetLevel().String(),
+		Security:        security,
+		ProfileInterval: w.profileInterval().Seconds(),
+		MemoryTarget:    w.memoryLimits().Target,
+	}
 }
 
 // taskEnvironment returns the environment of the processes that run tasks. It is read
@@ -132,8 +136,12 @@ func (w *Worker) isOwnProgram(id string) bool {
 	return id != PythonHost && id == w.ownProgram()
 }
 
-// ownProgram returns the program ID of this process.
+// ownProgram returns the ID of the program whose functions run in this process, if any.
 func (w *Worker) ownProgram() string {
+	if w.settings.HostsAllFunctions {
+		return ""
+	}
+
 	id, err := program.Self()
 	if err != nil && !w.programUnknown.Swap(true) { // log only once
 		w.logs.Warn("failed to identify the worker's own program; running all program functions in separate processes",
@@ -161,6 +169,11 @@ func (w *Worker) borrowProgramHost(ctx context.Context, program string, near *pa
 		return nil, err // avoid a non-nil interface holding a nil *Connection
 	}
 	return conn, nil
+}
+
+// HandleLayerRequest handles a request that a layer makes in the manner of a program host.
+func (w *Worker) HandleLayerRequest(op string, body wire.Opaque) (wire.Opaque, error) {
+	return w.handleProgramRequest(w.ctx, "", &programhost.Request{Op: op, Body: body})
 }
 
 // handleProgramRequest handles a request from a program host.

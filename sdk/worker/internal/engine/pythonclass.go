@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"runtime/debug"
 	"strings"
@@ -45,8 +46,10 @@ func (p *pythonProcess) loadClass(ctx context.Context, class *PythonClass, start
 	if started.extra == nil {
 		started.extra = map[string]any{}
 	}
-	version, _ := reply.Field("version")
-	started.extra[wire.WorkerClassVersion] = version.Text()
+	if len(w.settings.Layers) == 0 { // otherwise the nanny has listed all versions
+		version, _ := reply.Field("version")
+		started.extra[wire.WorkerClassVersion] = version.Text()
+	}
 
 	w.calls.ExecuteExcept(PythonHost, p.execute)
 
@@ -171,6 +174,7 @@ func callFor(ctx context.Context, r *exec.Run, step wire.Opaque) (call callOutco
 
 	if len(values) > 0 {
 		assigned := make(map[string]string, len(values))
+		maps.Copy(assigned, exec.AssignedFrom(ctx)) // from outer classes
 		for name, value := range values {
 			assigned[name], _ = value.(string) // Python has checked the type
 		}

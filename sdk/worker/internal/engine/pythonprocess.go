@@ -175,19 +175,7 @@ func (p *pythonProcess) stopWorkerIfExited() {
 		w.logs.Warn("Python process exited; shutting down worker", "error", exit)
 	}
 
-	// Detach the stream so that this looks like a crash and no per-task errors are sent.
-	w.session.resumable.Store(nil)
-	stream := w.session.stream.Swap(nil)
-	if stream != nil && w.isGDaskScheduler() && !w.leaving.Load() {
-		if err := p.reportExit(exit); err != nil {
-			w.logs.Debug("failed to report Python process exit to scheduler", "error", err)
-		}
-	}
-
-	w.startLeaving(exit)
-	if stream != nil {
-		stream.Abort()
-	}
+	w.crash(exit, func() error { return p.reportExit(exit) })
 }
 
 // reportExit sends the scheduler the exit report that a nanny would send for a Dask

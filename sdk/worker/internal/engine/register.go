@@ -121,8 +121,10 @@ func (w *Worker) sendRegistration(c *wire.Conn) (*wire.RegisterWorkerReply, erro
 			s.registering = true
 		})
 
-		m.Program = program.KnownSelf()
 		m.Platform = runtime.GOOS + "/" + runtime.GOARCH
+		if !w.settings.HostsAllFunctions {
+			m.Program = program.KnownSelf()
+		}
 	}
 
 	if c.Peer().GDask > 0 && !c.ByReference() {
@@ -219,6 +221,9 @@ func (w *Worker) startupInformation() map[string]any {
 	if w.settings.Class != "" {
 		info[wire.WorkerClass] = w.settings.Class
 		info[wire.WorkerClassVersion] = w.settings.ClassVersion
+	}
+	if w.settings.Execute != nil || w.settings.Python.Class != nil {
+		info[wire.WorkerWantsOrigins] = true
 	}
 	if w.settings.Page != nil {
 		info[wire.WorkerPage] = true

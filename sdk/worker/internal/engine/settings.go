@@ -56,6 +56,13 @@ type Settings struct {
 	// OneCallPerThread limits concurrent Execute calls to the number of threads.
 	OneCallPerThread bool
 
+	// ExecuteLatency is how long Execute may spend consulting layers before it runs a task.
+	ExecuteLatency time.Duration
+
+	// HostsAllFunctions runs the functions of this executable in a program host too, like
+	// those of any other program, so that ProgramCommand and variables apply to them.
+	HostsAllFunctions bool
+
 	// Rejoin is how long the worker tries to reconnect after losing its scheduler. If
 	// negative, the worker exits immediately. The default is the death timeout.
 	Rejoin time.Duration

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 
+	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/actors"
 )
 
@@ -32,6 +34,43 @@ func (w *Worker) Stop(ctx context.Context, reason string) error {
 		cancel()
 	}
 	return w.leave(ctx, nil)
+}
+
+// Abort shuts the worker down because a process that it depends on has died. Once it returns,
+// no outcome of a task reaches the scheduler, which runs those tasks again.
+func (w *Worker) Abort(cause error) {
+	if !w.leaving.Load() {
+		w.logs.Error("shutting down worker", "error", cause)
+	}
+
+	w.crash(cause, func() error {
+		m, err := wire.NewRequest("worker_exited", "address", w.address, "pid", os.Getpid(), "code", 1, "cause", cause.Error())
+		if err != nil {
+			return err
+		}
+
+		ctx, cancel := context.WithTimeout(w.ctx, reportTimeout)
+		defer cancel()
+		return w.pool.Call(ctx, w.settings.Scheduler, m, nil)
+	})
+	w.executor.Close(context.Canceled)
+}
+
+// crash leaves the cluster like a worker whose process died. report tells the scheduler why.
+func (w *Worker) crash(cause error, report func() error) {
+	// Detach the stream so that no per-task errors are sent.
+	w.session.resumable.Store(nil)
+	stream := w.session.stream.Swap(nil)
+	if stream != nil && w.isGDaskScheduler() && !w.leaving.Load() {
+		if err := report(); err != nil {
+			w.logs.Debug("failed to report exit to scheduler", "error", err)
+		}
+	}
+
+	w.startLeaving(cause)
+	if stream != nil {
+		stream.Abort()
+	}
 }
 
 // leave shuts the worker down and waits until it has exited or ctx is done.

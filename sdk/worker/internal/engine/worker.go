@@ -271,6 +271,7 @@ func (w *Worker) openTasks(directory string) {
 		Program:        w.ownProgram,
 		Borrow:         w.borrowProgramHost,
 		OneCallPerSlot: s.OneCallPerThread,
+		ExecuteLatency: s.ExecuteLatency,
 	})
 
 	tasks := newTaskState(state.Config{

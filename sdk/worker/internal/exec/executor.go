@@ -64,7 +64,8 @@ type Settings struct {
 // Slots are started on demand and then kept.
 type Executor struct {
 	settings Settings
-	remote   Remote // nil if all functions are in this process
+	remote   Remote                                         // nil if all functions are in this process
+	inner    func(ctx context.Context, r *Run) (any, error) // see SetInnerExecute
 
 	mu      sync.Mutex
 	wake    sync.Cond

@@ -13,6 +13,12 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
+// A Describer is an error from another process, which adds that process's details to a failure.
+type Describer interface {
+	error
+	Describe(f *state.Failure)
+}
+
 // NewFailure converts err to a Failure with a human-readable message and encodings for Go
 // and Python clients.
 func NewFailure(text string, err error) *state.Failure {
@@ -21,12 +27,7 @@ func NewFailure(text string, err error) *state.Failure {
 		f.TracebackText = p.Stack
 	}
 
-	// An error from a program host describes itself.
-	type describer interface {
-		error
-		Describe(f *state.Failure)
-	}
-	if e, ok := errors.AsType[describer](err); ok {
+	if e, ok := errors.AsType[Describer](err); ok {
 		e.Describe(f)
 	}
 

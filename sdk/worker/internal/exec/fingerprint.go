@@ -25,6 +25,10 @@ func (r *Run) Program() string {
 		return r.msg.Program
 	}
 
+	if runtime := r.executor.settings.Runtimes.Find(r.msg.Runtime); runtime != nil && runtime.Program != "" {
+		return runtime.Program
+	}
+
 	id, _ := program.Self()
 	return id
 }

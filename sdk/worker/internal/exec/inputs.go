@@ -216,6 +216,9 @@ func (r *Run) inputError(in *input, err error) error {
 // NumInputs returns the number of dependencies.
 func (r *Run) NumInputs() int { return len(r.inputs) }
 
+// InputKey returns the key of the i'th dependency.
+func (r *Run) InputKey(i int) wire.Key { return r.inputs[i].key }
+
 // StoredInput returns the i'th dependency in its stored form, which may be in memory, on
 // disk or in a program host.
 func (r *Run) StoredInput(i int) any { return r.inputs[i].value }

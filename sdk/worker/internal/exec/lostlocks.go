@@ -45,6 +45,9 @@ func (r *Run) checkLocks() error {
 	return err
 }
 
+// HasLocks reports whether the run has acquired a lock, whose loss would cancel it.
+func (r *Run) HasLocks() bool { return r.holds.Load() != nil }
+
 // unlessLockLost returns the given outcome, or reschedules a run that lost a lock, since its work may be incomplete.
 func (r *Run) unlessLockLost(value any, err error) (any, error) {
 	lost := r.checkLocks()

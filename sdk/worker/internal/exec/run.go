@@ -45,6 +45,8 @@ type Run struct {
 	seceded atomic.Bool
 	holds   atomic.Pointer[sync.Map] // set of *lease.Hold; nil unless the run has acquired a lock
 
+	secedeHooks atomic.Pointer[[]*SecedeHooks] // outermost first; nil if there are none
+
 	// returnedNothing is set if the function was called and returned nil or no value.
 	returnedNothing atomic.Bool
 
@@ -173,6 +175,15 @@ func (r *Run) Call() (*task.Call, error) {
 	c, err := task.DecodeCall(r.msg.RunSpec)
 	r.call.Store(c)
 	return c, err
+}
+
+// Function returns the name of the task's Go function, or "" if it uses another runtime.
+func (r *Run) Function() string {
+	c, err := r.Call()
+	if err != nil {
+		return ""
+	}
+	return c.Name
 }
 
 // Args returns the arguments to be passed to the function. If the function is in another

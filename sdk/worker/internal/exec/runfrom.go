@@ -10,6 +10,10 @@ func (e *Executor) NewRunFromMessage(msg *wire.ComputeTask, inputs int) *Run {
 	return r
 }
 
+// SetRemote makes call run the function and report the outcome. It must be called before
+// the run starts.
+func (r *Run) SetRemote(call RemoteCall) { r.remote = call }
+
 // SetAssigned sets the values that the worker class assigned to the run. It must be
 // called before the run is submitted.
 func (r *Run) SetAssigned(values map[string]string) { r.assigned = values }

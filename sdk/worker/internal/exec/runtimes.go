@@ -30,6 +30,9 @@ type Runtime struct {
 	// if the worker class's Execute interprets the run specs itself.
 	Call func(ctx context.Context, r *Run) (any, error)
 
+	// Program identifies the executable that contains Call, if that is not this one.
+	Program string
+
 	// CallIsOptional is set if Execute may interpret the run specs itself, although there is a Call.
 	CallIsOptional bool
 }

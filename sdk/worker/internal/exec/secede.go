@@ -8,10 +8,23 @@ import (
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
+// A SlotHolder is a RemoteCall whose run has its slot in another process.
+type SlotHolder interface {
+	Secede()
+	Rejoin(ctx context.Context) error
+}
+
 // Secede releases the task's slot while the task keeps running, for example to wait for
 // tasks it submitted. It does nothing if the task has already seceded, or for actor
 // calls, which hold no slot.
 func (r *Run) Secede() {
+	r.NotifySeceded()
+
+	if holder, ok := r.remote.(SlotHolder); ok {
+		holder.Secede()
+		return
+	}
+
 	if r.callChain != nil || r.seceded.Swap(true) {
 		return
 	}
@@ -23,6 +36,19 @@ func (r *Run) Secede() {
 // Rejoin waits to reacquire a slot after Secede. If ctx or the task's context is done
 // first, Rejoin returns its error and the task continues without a slot.
 func (r *Run) Rejoin(ctx context.Context) error {
+	// The slot comes first, as it does when a task starts. Otherwise two tasks could each hold
+	// one of a slot and a class's resource, and wait for the other.
+	if err := r.reacquireSlot(ctx); err != nil {
+		return err
+	}
+	return r.NotifyRejoined()
+}
+
+func (r *Run) reacquireSlot(ctx context.Context) error {
+	if holder, ok := r.remote.(SlotHolder); ok {
+		return holder.Rejoin(ctx)
+	}
+
 	if !r.seceded.Load() {
 		return nil
 	}

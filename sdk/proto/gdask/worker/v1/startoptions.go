@@ -17,11 +17,12 @@ type otherOptions struct {
 
 	// BinaryEnvironment holds the NAME=VALUE entries that are not valid UTF-8, which a
 	// protobuf string must be.
-	BinaryEnvironment [][]byte      `json:"binary_environment,omitempty"`
-	SchedulerFile     string        `json:"scheduler_file,omitempty"`
-	Lifetime          time.Duration `json:"lifetime,omitempty"`
-	StopsAt           time.Time     `json:"stops_at,omitzero"`
-	PauseTimeout      time.Duration `json:"pause_timeout,omitempty"`
+	BinaryEnvironment [][]byte       `json:"binary_environment,omitempty"`
+	SchedulerFile     string         `json:"scheduler_file,omitempty"`
+	Lifetime          time.Duration  `json:"lifetime,omitempty"`
+	StopsAt           time.Time      `json:"stops_at,omitzero"`
+	PauseTimeout      time.Duration  `json:"pause_timeout,omitempty"`
+	Layers            []worker.Layer `json:"layers,omitempty"`
 }
 
 // NewStartRequest returns the request that starts a worker with the given options. It
@@ -33,6 +34,7 @@ func NewStartRequest(o worker.StartOptions) (*StartRequest, error) {
 		Lifetime:      o.Lifetime,
 		StopsAt:       o.StopsAt,
 		PauseTimeout:  o.PauseTimeout,
+		Layers:        o.Layers,
 	}
 
 	environment := maps.Clone(o.Environment)
@@ -112,6 +114,7 @@ func (x *StartRequest) StartOptions() (worker.StartOptions, error) {
 	o.Lifetime = others.Lifetime
 	o.StopsAt = others.StopsAt
 	o.PauseTimeout = others.PauseTimeout
+	o.Layers = others.Layers
 
 	for _, entry := range others.BinaryEnvironment {
 		if o.Environment == nil {

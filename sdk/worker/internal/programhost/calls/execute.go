@@ -95,7 +95,8 @@ func (s *Sender) callExecute(c *call) {
 
 // sendFor sends a group's functions and posts its results until every Execute call has returned.
 func (s *Sender) sendFor(g *executions) {
-	timer := time.NewTimer(maxCallDelay)
+	delay := maxCallDelay + s.settings.ExecuteLatency
+	timer := time.NewTimer(delay)
 	defer timer.Stop()
 
 	for {
@@ -110,7 +111,7 @@ func (s *Sender) sendFor(g *executions) {
 			return
 		}
 
-		timer.Reset(maxCallDelay)
+		timer.Reset(delay)
 		select {
 		case <-g.wake:
 		case <-timer.C:

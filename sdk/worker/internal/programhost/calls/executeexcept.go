@@ -10,6 +10,11 @@ import (
 // whose host wraps them itself. Each slot calls execute for one task at a time, so it
 // never sees [exec.ErrCalledLater]. ExecuteExcept must be called before the first run.
 func (s *Sender) ExecuteExcept(program string, execute func(ctx context.Context, r *exec.Run) (any, error)) {
+	if s.executor.HasExecute() {
+		s.executor.SetInnerExecute(execute)
+		return
+	}
+
 	s.executor.SetExecute(execute)
 	s.executor.SetRemote(exceptProgram{Sender: s, program: program})
 }

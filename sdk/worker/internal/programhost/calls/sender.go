@@ -5,6 +5,7 @@ package calls
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/gdask/gdask/sdk/helper/wait"
 	"github.com/gdask/gdask/sdk/programhost"
@@ -26,6 +27,10 @@ type Settings struct {
 	// OneCallPerSlot makes each slot call the worker class's Execute sequentially. By
 	// default, Execute is called concurrently for short tasks to save messages.
 	OneCallPerSlot bool
+
+	// ExecuteLatency is how much longer than usual Execute may take to reach Task.Run,
+	// because it consults other processes. A group waits that long before it is split.
+	ExecuteLatency time.Duration
 }
 
 // Connection is implemented by [parent.Connection] and by test fakes.
@@ -101,7 +106,8 @@ func (s *Sender) NewRun(msg *wire.ComputeTask) (*exec.Run, exec.RemoteCall) {
 // RunInSlot implements exec.Remote.
 func (s *Sender) RunInSlot(r *exec.Run) {
 	runs := []*exec.Run{r}
-	if !s.settings.OneCallPerSlot && !s.nextIsAlone(r.Message().Program) {
+	mayGroup := !s.settings.OneCallPerSlot && !r.HasInnerExecute()
+	if mayGroup && !s.nextIsAlone(r.Message().Program) {
 		runs = s.executor.TakeWaiting(r)
 	}
 

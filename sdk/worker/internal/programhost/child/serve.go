@@ -103,7 +103,7 @@ func Serve(ctx context.Context, s Settings) error {
 		control.ReadLargeValues()
 	}
 
-	s.Transports, err = withSecurityOf(welcome, s.Transports)
+	s.Transports, err = WithSecurityOf(welcome, s.Transports)
 	if err != nil {
 		return err
 	}
@@ -194,8 +194,8 @@ func receiveWelcome(c *wire.Conn) (*programhost.Welcome, error) {
 	return w, nil
 }
 
-// withSecurityOf returns transports configured with the worker's certificates and token.
-func withSecurityOf(welcome *programhost.Welcome, transports *comm.Set) (*comm.Set, error) {
+// WithSecurityOf returns transports configured with the worker's certificates and token.
+func WithSecurityOf(welcome *programhost.Welcome, transports *comm.Set) (*comm.Set, error) {
 	var o security.Options
 	if len(welcome.Security) > 0 {
 		if err := json.Unmarshal(welcome.Security, &o); err != nil {
@@ -214,7 +214,7 @@ func newProgramHost(s Settings, control *wire.Conn, welcome *programhost.Welcome
 		messages: make(chan *programhost.Request, maxQueuedMessages),
 	}
 	h.ctx, h.cancel = context.WithCancelCause(context.Background())
-	h.worker = newWorker(h, welcome)
+	h.worker = NewWorker(h.link(), welcome)
 	h.executor = exec.New(exec.Settings{Registry: s.Registry, Worker: h.worker})
 	h.actors = actors.New(h.ctx, actors.Settings{Address: welcome.Worker, Executor: h.executor, Logger: h.worker.logger})
 	h.profile = taskprofile.NewRecorder(welcome.Threads, h.runningTasks)
@@ -334,7 +334,7 @@ func (h *programHost) close(grace time.Duration) error {
 	return hook.Guard(ctx, "program host: shutdown", func(ctx context.Context) error {
 		h.actors.Close()
 		pluginsErr := h.plugins.Close(ctx)
-		poolErr := h.worker.pool.Close()
+		poolErr := h.worker.Close()
 		h.wg.Wait()
 		return errors.Join(pluginsErr, poolErr)
 	})

@@ -24,19 +24,51 @@ const (
 	dialTimeout    = 30 * time.Second // for connections to other workers
 )
 
-// Worker is the proxy through which functions in a program host access their worker.
+// A Link connects a [Worker] to the worker's process.
+type Link struct {
+	Transports *comm.Set // with the worker's security; see [WithSecurityOf]
+
+	// Request sends one of package programhost's requests, and waits for at most the timeout.
+	Request func(timeout time.Duration, op string, body wire.Opaque) (wire.Opaque, error)
+
+	// Notify sends a request that has no response.
+	Notify func(op string, body wire.Opaque)
+
+	// Go implements [Worker.Go].
+	Go func(f func()) bool
+}
+
+// Worker is the proxy through which a program host's functions, and layers, access their worker.
 type Worker struct {
-	programHost *programHost
-	welcome     *programhost.Welcome
-	logger      hclog.Logger
-	pool        *wire.Pool
-	caller      *actor.Caller
+	link    Link
+	welcome *programhost.Welcome
+	logger  hclog.Logger
+	pool    *wire.Pool
+	caller  *actor.Caller
 }
 
 var _ hook.Worker = (*Worker)(nil)
 
-func newWorker(h *programHost, welcome *programhost.Welcome) *Worker {
-	w := &Worker{programHost: h, welcome: welcome}
+// link returns the program host's link to its worker.
+func (h *programHost) link() Link {
+	return Link{
+		Transports: h.settings.Transports,
+		Go:         func(f func()) bool { return h.executor.Go(f) },
+		Request: func(timeout time.Duration, op string, body wire.Opaque) (wire.Opaque, error) {
+			ctx, cancel := context.WithTimeout(h.ctx, timeout)
+			defer cancel()
+			return h.request(ctx, op, 0, body)
+		},
+		Notify: func(op string, body wire.Opaque) {
+			request := &programhost.Request{Op: op, Body: body} // no ID, so there is no response
+			_ = h.control.SendValue(&programhost.ToWorker{Request: request})
+		},
+	}
+}
+
+// NewWorker returns the proxy for the worker that sent welcome. The caller must close it.
+func NewWorker(link Link, welcome *programhost.Welcome) *Worker {
+	w := &Worker{link: link, welcome: welcome}
 	logger := hclog.NewInterceptLogger(&hclog.LoggerOptions{Output: io.Discard, Level: hclog.Off})
 
 	// Workers retain info and above, regardless of their log level.
@@ -44,10 +76,10 @@ func newWorker(h *programHost, welcome *programhost.Welcome) *Worker {
 	if level == hclog.NoLevel || level > hclog.Info {
 		level = hclog.Info
 	}
-	logger.RegisterSink(&workerLog{programHost: h, level: level})
+	logger.RegisterSink(&workerLog{notify: link.Notify, level: level})
 
 	w.logger = logger
-	w.pool = wire.NewPool(w.dial, wire.Settings{Access: h.settings.Transports.Access()}, 0)
+	w.pool = wire.NewPool(w.dial, wire.Settings{Access: link.Transports.Access()}, 0)
 	w.pool.UseRelay(wire.Relay{Scheduler: welcome.Scheduler, From: welcome.Worker, Logger: logger})
 	w.caller = &actor.Caller{Pool: w.pool, Scheduler: welcome.Scheduler}
 	return w
@@ -56,13 +88,13 @@ func newWorker(h *programHost, welcome *programhost.Welcome) *Worker {
 func (w *Worker) dial(ctx context.Context, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	return w.programHost.settings.Transports.Dial(ctx, address)
+	return w.link.Transports.Dial(ctx, address)
 }
 
 // workerLog forwards log lines to the worker.
 type workerLog struct {
-	programHost *programHost
-	level       hclog.Level // minimum level to forward
+	notify func(op string, body wire.Opaque)
+	level  hclog.Level // minimum level to forward
 }
 
 // Accept implements hclog.SinkAdapter.
@@ -75,9 +107,11 @@ func (l *workerLog) Accept(_ string, level hclog.Level, msg string, args ...any)
 	if err != nil {
 		return
 	}
-	line := &programhost.Request{Op: programhost.OpLog, Body: body} // no ID, so there is no response
-	_ = l.programHost.control.SendValue(&programhost.ToWorker{Request: line})
+	l.notify(programhost.OpLog, body)
 }
+
+// Close closes the connections to other workers.
+func (w *Worker) Close() error { return w.pool.Close() }
 
 // Address returns the worker's contact address.
 func (w *Worker) Address() string { return w.welcome.Worker }
@@ -102,14 +136,14 @@ func (w *Worker) NThreads() int { return w.welcome.Threads }
 func (w *Worker) Logger() hclog.Logger { return w.logger }
 
 // Transports returns the comm protocols that functions can dial.
-func (w *Worker) Transports() *comm.Set { return w.programHost.settings.Transports }
+func (w *Worker) Transports() *comm.Set { return w.link.Transports }
 
 // Actors returns the Caller used to invoke actor methods from this process.
 func (w *Worker) Actors() *actor.Caller { return w.caller }
 
-// Go runs f in a goroutine that the program host waits for during shutdown. If shutdown
+// Go runs f in a goroutine that this process waits for during shutdown. If shutdown
 // has already started, Go returns false without running f.
-func (w *Worker) Go(f func()) bool { return w.programHost.executor.Go(f) }
+func (w *Worker) Go(f func()) bool { return w.link.Go(f) }
 
 // Status returns the worker's status using Dask's names, or "" if the worker does not respond.
 func (w *Worker) Status() string {
@@ -137,9 +171,7 @@ func (w *Worker) Keys() []wire.Key {
 
 // request sends a request on behalf of a caller that has no context.
 func (w *Worker) request(op string, body wire.Opaque) (wire.Opaque, error) {
-	ctx, cancel := context.WithTimeout(w.programHost.ctx, requestTimeout)
-	defer cancel()
-	return w.programHost.request(ctx, op, 0, body)
+	return w.link.Request(requestTimeout, op, body)
 }
 
 // LogEvent implements hook.Worker.

@@ -72,7 +72,7 @@ func change(c *process.Command, programCommand func(*exec.Cmd) error) error {
 	return nil
 }
 
-// ApplyProgramCommand calls a worker class's ProgramCommand and checks its changes.
+// ApplyProgramCommand is like [CallProgramCommand], with an error that tasks can report.
 func ApplyProgramCommand(cmd *exec.Cmd, programCommand func(*exec.Cmd) error) (err error) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -80,19 +80,24 @@ func ApplyProgramCommand(cmd *exec.Cmd, programCommand func(*exec.Cmd) error) (e
 		}
 	}()
 
+	if err := CallProgramCommand(cmd, programCommand); err != nil {
+		return fmt.Errorf("worker class rejected the command: %w", err)
+	}
+	return nil
+}
+
+// CallProgramCommand calls a worker class's ProgramCommand and checks its changes.
+func CallProgramCommand(cmd *exec.Cmd, programCommand func(*exec.Cmd) error) error {
 	dir := cmd.Dir
 	if err := programCommand(cmd); err != nil {
-		return fmt.Errorf("worker class rejected the command: %w", err)
+		return err
 	}
 
 	// A directory that the worker set itself is not a change.
 	if cmd.Dir == dir {
 		cmd.Dir = ""
 	}
-	if err := checkCommand(cmd); err != nil {
-		return fmt.Errorf("worker class rejected the command: %w", err)
-	}
-	return nil
+	return checkCommand(cmd)
 }
 
 // checkCommand returns an error if cmd sets a field that would be ignored.

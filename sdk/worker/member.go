@@ -1,0 +1,201 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	osexec "os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/gdask/gdask/sdk/task"
+	"github.com/gdask/gdask/sdk/worker/internal/exec"
+)
+
+// teardownTimeout limits how long an executor's Teardown may take.
+const teardownTimeout = 10 * time.Second
+
+// A member is one class's share of a worker, whether the class is in this process or is a
+// layer. A function is nil if the class does not implement it.
+type member struct {
+	name    string
+	next    *member
+	isLayer bool
+
+	runtimes  exec.Runtimes
+	defines   []string // the runtimes whose functions it provides
+	resources map[string]float64
+	filter    TaskFilter
+	oneCall   bool
+
+	execute        func(ctx context.Context, t Task) (Result, error)
+	observe        func(o Outcome) error
+	programCommand func(cmd *osexec.Cmd) error
+	metrics        func(ctx context.Context) []Metric
+	page           func(ctx context.Context) (string, error)
+	pause          func(paused bool)
+	teardown       func(ctx context.Context) error
+}
+
+// describe returns a member with only what is known without calling the executor.
+func (p part) describe(commands *commands) *member {
+	m := &member{name: p.class.Name(), runtimes: p.class.runtimes(p.ex, commands), oneCall: p.class.opts.oneCall}
+	for _, f := range p.class.opts.functions {
+		m.defines = append(m.defines, f.name)
+	}
+
+	if p.wrapsPrograms() {
+		m.programCommand = func(cmd *osexec.Cmd) error { return p.ex.(ProgramCommand).ProgramCommand(cmd) }
+	}
+	return m
+}
+
+// setUp calls the executor's Setup method and returns its member.
+func (p part) setUp(ctx context.Context, commands *commands) (*member, error) {
+	if s, ok := p.ex.(Setup); ok {
+		if err := s.Setup(ctx); err != nil {
+			return nil, inClass(p.class.Name(), "setup", err)
+		}
+	}
+
+	m := p.describe(commands)
+	if p.ex != nil && !p.class.opts.noExecute {
+		m.execute = p.execute
+	}
+
+	if ex, ok := p.ex.(Resources); ok {
+		m.resources = ex.Resources()
+	}
+	if ex, ok := p.ex.(Filter); ok {
+		m.filter = ex.Filter()
+	}
+	if ex, ok := p.ex.(Observe); ok {
+		m.observe = ex.Observe
+	}
+	if ex, ok := p.ex.(Metrics); ok {
+		m.metrics = ex.Metrics
+	}
+	if ex, ok := p.ex.(Page); ok {
+		m.page = ex.Page
+	}
+	if ex, ok := p.ex.(Pause); ok {
+		m.pause = ex.Pause
+	}
+	if ex, ok := p.ex.(Teardown); ok {
+		m.teardown = ex.Teardown
+	}
+
+	return m, nil
+}
+
+func (p part) execute(ctx context.Context, t Task) (Result, error) {
+	r, err := p.ex.Execute(ctx, t)
+	if err == nil && t.Runtime() == exec.RuntimePython {
+		return p.class.lossy.check(t.run, r)
+	}
+	return r, err
+}
+
+// seesTasks reports whether any task passes through the member.
+func (m *member) seesTasks() bool { return m.execute != nil || m.observe != nil }
+
+// sees reports whether t passes through the member.
+func (m *member) sees(t Task) bool { return m.seesTasks() && m.filter.matches(t.Runtime(), t.Prefix) }
+
+func (f *TaskFilter) matches(runtime string, prefix func() string) bool {
+	if len(f.Runtimes) > 0 && !slices.Contains(f.Runtimes, runtime) {
+		return false
+	}
+	return len(f.Prefixes) == 0 || slices.Contains(f.Prefixes, prefix())
+}
+
+// run passes a task through the member, and through the inner ones if it calls Task.Run.
+func (m *member) run(ctx context.Context, t Task) (Result, error) {
+	if m.observe == nil {
+		return m.callExecute(ctx, t)
+	}
+
+	start := time.Now()
+	r, err := m.callExecute(ctx, t)
+
+	if observeErr := m.callObserve(t.outcome(time.Since(start), err)); observeErr != nil {
+		return Result{}, errors.Join(err, observeErr)
+	}
+	return r, err
+}
+
+// callExecute turns a panic into an error, so that outer classes see it. It also rejects a result
+// that Execute forgot to set, which the client would mistake for the zero value of its type.
+func (m *member) callExecute(ctx context.Context, t Task) (r Result, err error) {
+	defer recoverInto(&err)
+
+	if m.execute == nil {
+		return t.Run(ctx)
+	}
+
+	r, err = m.execute(ctx, t)
+	if err != nil || r.Value != nil || t.run.ReturnedNothing() || !t.run.CallsFunction() {
+		return r, err
+	}
+
+	kind := fmt.Sprintf("runtime %q", t.Runtime())
+	if t.Runtime() == exec.RuntimeGo {
+		kind = fmt.Sprintf("function %q", t.Function())
+	}
+	return Result{}, fmt.Errorf("worker class %s: Execute returned an empty Result for task %s (%s); return the result of "+
+		"Task.Run or Result.UnmarshalBinary, or set Result.Value", m.name, t, kind)
+}
+
+func (m *member) callObserve(o Outcome) (err error) {
+	defer recoverInto(&err)
+	return m.observe(o)
+}
+
+func (m *member) callPause(paused bool) (err error) {
+	defer recoverInto(&err)
+	m.pause(paused)
+	return nil
+}
+
+func (m *member) callTeardown() (err error) {
+	defer recoverInto(&err)
+
+	ctx, cancel := context.WithTimeout(context.Background(), teardownTimeout)
+	defer cancel()
+
+	if err := m.teardown(ctx); err != nil {
+		return inClass(m.name, "teardown", err)
+	}
+	return nil
+}
+
+// inClass says in which class and step err occurred, unless a layer already has.
+func inClass(class, step string, err error) error {
+	prefix := fmt.Sprintf("worker class %s: %s", class, step)
+	if strings.HasPrefix(err.Error(), prefix) {
+		return err
+	}
+	return fmt.Errorf("%s: %w", prefix, err)
+}
+
+// recoverInto stores a panic as an error. It must be deferred directly.
+func recoverInto(err *error) {
+	if p := recover(); p != nil {
+		*err = task.NewPanicError(p)
+	}
+}
+
+func (t Task) outcome(duration time.Duration, err error) Outcome {
+	return Outcome{
+		Key:         t.Key(),
+		Prefix:      t.Prefix(),
+		Runtime:     t.Runtime(),
+		Client:      t.Client(),
+		Attempt:     t.Attempt(),
+		Batch:       t.Batch(),
+		Annotations: t.Annotations(),
+		Duration:    duration,
+		Err:         err,
+	}
+}

@@ -1,0 +1,275 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"html"
+	"maps"
+	osexec "os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/gdask/gdask/sdk/helper/command"
+	"github.com/gdask/gdask/sdk/helper/usermetrics"
+	"github.com/gdask/gdask/sdk/worker/internal/exec"
+)
+
+// A stack holds the classes of one worker, and presents them to the engine as one.
+type stack struct {
+	name, version string    // of all classes, separated by commas
+	members       []*member // those that are set up, outermost first
+	commands      *commands
+	failure       layerFailure
+}
+
+func newStack(environment map[string]string) *stack {
+	return &stack{
+		commands: &commands{environments: command.Environments{Defaults: environment}},
+		failure:  layerFailure{aborted: make(chan struct{})},
+	}
+}
+
+// setUp sets up the layers in order, with c in its place among them or else innermost. After
+// an error, the caller must still call teardown.
+func (s *stack) setUp(ctx context.Context, c *Class, layers []Layer) error {
+	s.setName(c, layers)
+	original := currentVariables()
+
+	hasEngine := func(l Layer) bool { return l.HasEngine }
+	if !slices.ContainsFunc(layers, hasEngine) {
+		layers = append(slices.Clip(layers), Layer{HasEngine: true})
+	}
+
+	for _, l := range layers {
+		var err error
+		switch {
+		case l.HasEngine:
+			err = s.addClass(ctx, c)
+		case l.Socket != "":
+			err = s.addLayer(ctx, l, original)
+		}
+		if err != nil {
+			return err
+		}
+	}
+
+	if s.any(func(m *member) bool { return m.programCommand != nil }) {
+		s.commands.wrapper = s.programCommand
+	}
+	return nil
+}
+
+func (s *stack) setName(c *Class, layers []Layer) {
+	if len(layers) == 0 {
+		layers = []Layer{{Name: c.Name(), Version: c.core.Version()}}
+	}
+
+	var names, versions []string
+	for _, l := range layers {
+		names = append(names, l.Name)
+		versions = append(versions, l.Version)
+	}
+
+	s.name = strings.Join(names, ",")
+	s.version = strings.Join(versions, ",")
+}
+
+// addClass builds the executors of a class in this process, and sets them up.
+func (s *stack) addClass(ctx context.Context, c *Class) error {
+	ex, err := c.core.Make()
+	if err != nil {
+		return err
+	}
+
+	for _, p := range c.partsOf(ex) {
+		m, err := p.setUp(ctx, s.commands)
+		if err != nil {
+			return err
+		}
+		s.add(m)
+	}
+	return nil
+}
+
+func (s *stack) add(m *member) {
+	if n := len(s.members); n > 0 {
+		s.members[n-1].next = m
+	}
+	s.members = append(s.members, m)
+}
+
+func (s *stack) any(f func(*member) bool) bool { return slices.ContainsFunc(s.members, f) }
+
+// those returns the members for which f is true.
+func (s *stack) those(f func(*member) bool) []*member {
+	return slices.DeleteFunc(slices.Clone(s.members), func(m *member) bool { return !f(m) })
+}
+
+// teardown tears the members down, innermost first.
+func (s *stack) teardown() error {
+	s.commands.runner.Close()
+
+	var errs []error
+	for _, m := range slices.Backward(s.members) {
+		if m.teardown != nil {
+			errs = append(errs, m.callTeardown())
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// executeFunc returns the function that passes a task through the members, or nil if none needs it.
+func (s *stack) executeFunc() func(ctx context.Context, run *exec.Run) (any, error) {
+	if !s.any((*member).seesTasks) {
+		return nil
+	}
+
+	return func(ctx context.Context, run *exec.Run) (any, error) {
+		r, err := Task{run: run, next: s.members[0]}.Run(ctx)
+
+		// An outer class may have replaced the error of a dead layer with a result.
+		if lost := s.failure.wait(); lost != nil {
+			return nil, lost
+		}
+		return r.forEngine(), err
+	}
+}
+
+// layerLatency allows for a layer's process to be scheduled on a busy machine.
+const layerLatency = 2 * time.Millisecond
+
+// latency returns how long a short task may spend in layers before it reaches its function.
+func (s *stack) latency() time.Duration {
+	layers := s.those(func(m *member) bool { return m.isLayer && m.seesTasks() })
+	return time.Duration(len(layers)) * layerLatency
+}
+
+func (s *stack) oneCallPerThread() bool { return s.any(func(m *member) bool { return m.oneCall }) }
+
+// resources returns the members' resources, overridden by the configured ones.
+func (s *stack) resources(configured map[string]float64) (map[string]float64, error) {
+	if !s.any(func(m *member) bool { return len(m.resources) > 0 }) {
+		return configured, nil
+	}
+
+	all := map[string]float64{}
+	providers := map[string]string{}
+	for _, m := range s.members {
+		for name, amount := range m.resources {
+			_, isConfigured := configured[name]
+			if earlier, ok := all[name]; ok && earlier != amount && !isConfigured {
+				return nil, fmt.Errorf("class %s provides %v of resource %q, but class %s provides %v; "+
+					"set the amount in the workers' resources", providers[name], earlier, name, m.name, amount)
+			}
+
+			all[name] = amount
+			providers[name] = m.name
+		}
+	}
+
+	maps.Copy(all, configured)
+	return all, nil
+}
+
+// programCommand nests the members' wrappers, so that the outermost class's runs first.
+func (s *stack) programCommand(cmd *osexec.Cmd) error {
+	var wrapper *member // the latest to change the command line
+	for _, m := range slices.Backward(s.members) {
+		if m.programCommand == nil {
+			continue
+		}
+
+		// The next wrapper starts Args[0], which must not be looked up in another PATH.
+		if wrapper != nil {
+			cmd.Args = commandLine(cmd)
+		}
+
+		before := commandLine(cmd)
+		if err := m.programCommand(cmd); err != nil {
+			return err
+		}
+		after := commandLine(cmd)
+
+		if wrapper != nil && !mentionsInOrder(after, before) {
+			return fmt.Errorf("class %s changed the command line %q, which class %s had wrapped; "+
+				"it may only add to it, or must come after %[3]s in the list", m.name, before, wrapper.name)
+		}
+		if !slices.Equal(before, after) {
+			wrapper = m
+		}
+	}
+	return nil
+}
+
+// commandLine returns the path and the arguments of cmd.
+func commandLine(cmd *osexec.Cmd) []string {
+	return append([]string{cmd.Path}, cmd.Args[min(1, len(cmd.Args)):]...)
+}
+
+// mentionsInOrder reports whether line contains all words, also if it quotes them for a shell.
+func mentionsInOrder(line, words []string) bool {
+	rest := strings.Join(line, " ")
+	for _, word := range words {
+		var found bool
+		if _, rest, found = strings.Cut(rest, word); !found {
+			return false
+		}
+	}
+	return true
+}
+
+// metricsFunc returns the function that collects the members' metrics, or nil if they have none.
+func (s *stack) metricsFunc() func(ctx context.Context) []usermetrics.Metric {
+	members := s.those(func(m *member) bool { return m.metrics != nil })
+	if len(members) == 0 {
+		return nil
+	}
+
+	return func(ctx context.Context) []usermetrics.Metric {
+		var all []usermetrics.Metric
+		for _, m := range members {
+			for _, metric := range m.metrics(ctx) {
+				all = append(all, usermetrics.Metric(metric))
+			}
+		}
+		return all
+	}
+}
+
+// pageFunc returns the function that renders the members' pages as one, or nil if they have none.
+func (s *stack) pageFunc() func(ctx context.Context) (string, error) {
+	members := s.those(func(m *member) bool { return m.page != nil })
+	switch len(members) {
+	case 0:
+		return nil
+	case 1:
+		return members[0].page
+	}
+
+	return func(ctx context.Context) (string, error) {
+		var page strings.Builder
+		for _, m := range members {
+			fragment, err := m.page(ctx)
+			if err != nil {
+				fragment = "<p>" + html.EscapeString(err.Error()) + "</p>"
+			}
+			fmt.Fprintf(&page, "<h2>%s</h2>\n%s\n", html.EscapeString(m.name), fragment)
+		}
+		return page.String(), nil
+	}
+}
+
+func (s *stack) pause(paused bool, logger hclog.Logger) {
+	for _, m := range s.members {
+		if m.pause == nil {
+			continue
+		}
+		if err := m.callPause(paused); err != nil {
+			logger.Error("executor panicked in Pause", "class", m.name, "paused", paused, "error", err)
+		}
+	}
+}

@@ -1,0 +1,277 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"reflect"
+
+	"github.com/gdask/gdask/sdk/wire"
+	workerexec "github.com/gdask/gdask/sdk/worker/internal/exec"
+)
+
+// A Task represents a single run of a task. It is valid only until Execute returns.
+type Task struct {
+	run  *workerexec.Run
+	next *member // first of the classes that Run passes through; nil if there are none
+
+	// Pointers keep Task comparable.
+	assigned *map[string]string
+	onSecede *secedeFuncs
+}
+
+type secedeFuncs struct {
+	seceded  func()
+	rejoined func() error
+}
+
+// A taskSource provides the parts of a task that only the engine's process has.
+type taskSource interface {
+	Function() string
+	Args() ([]any, error)
+	Program() string
+	CheckPure() error
+	Fingerprint() (string, error)
+	Spec() wire.Opaque
+	Output() (stdout, stderr io.Writer)
+	Inputs(f func(key wire.Key, decode func(reflect.Type) (any, error)))
+}
+
+func sourceOf(run *workerexec.Run) taskSource {
+	if inLayer, ok := run.Remote().(*layerTask); ok {
+		return inLayer
+	}
+	return run
+}
+
+// Key returns the task's key.
+func (t Task) Key() wire.Key { return t.run.Key() }
+
+// String returns the task's key formatted for logging.
+func (t Task) String() string { return t.run.Key().String() }
+
+// Prefix returns the part of the task's key that names its kind, as shown on the
+// dashboard. It is the function's name unless the client chose the key. Every runtime has
+// prefixes, so use it to label logs and metrics.
+func (t Task) Prefix() string { return t.run.Key().Prefix() }
+
+// Client returns the ID of the client that submitted the task. It is "" for a task of a
+// batch, and under a scheduler that does not report it, such as Dask's.
+func (t Task) Client() string { return t.run.Message().Client }
+
+// Attempt returns 1 for the task's first run, and counts each run after a failure or after the
+// death of its worker. Repeated calls to [Task.Run] belong to the same attempt.
+func (t Task) Attempt() int {
+	if item := t.run.Item(); item != nil {
+		return item.Attempt
+	}
+	return t.run.Message().EarlierAttempts + 1
+}
+
+// A Batch identifies a task that was submitted with "gdask submit".
+type Batch struct {
+	Number int64
+	Name   string
+	Index  int // the task's position in the batch, from 1
+}
+
+// Batch returns the task's batch, which is zero if it has none.
+func (t Task) Batch() Batch {
+	item := t.run.Item()
+	if item == nil {
+		return Batch{}
+	}
+	return Batch{Number: item.Task.Batch, Name: item.BatchName, Index: item.Task.Index}
+}
+
+// Function returns the name of the task's Go function, or "" if the task uses another
+// runtime. A Python task is a pickle that may call many functions; see [Task.Prefix].
+func (t Task) Function() string { return sourceOf(t.run).Function() }
+
+// Args returns the arguments that will be passed to the function. The values are shared
+// and must not be modified.
+//
+// If the function runs in a program host, the worker does not know the argument types:
+// lists are returned as []any, structs as map[string]any keyed by field name, and
+// integers possibly as int64. Results of other tasks are copied out of the program host,
+// so avoid calling Args unnecessarily.
+//
+// Args returns an error for tasks of other runtimes. The arguments of a Python task are
+// pickled; to pass settings to the class, use [Task.Annotations].
+func (t Task) Args() ([]any, error) {
+	if t.Runtime() == workerexec.RuntimePython {
+		return nil, fmt.Errorf("worker: the arguments of Python task %s are pickled, so Go cannot read them; "+
+			"use Task.Prefix, Task.Inputs, Task.Annotations or Task.Fingerprint instead", t)
+	}
+	return sourceOf(t.run).Args()
+}
+
+// Program identifies the build that contains the task's function, as the hexadecimal
+// SHA-256 hash of an executable. For a Go function it is the user's program. For a
+// function or runtime of the class, it is the worker's own executable. For a Python task it
+// is the ID of the environment that its client or its cluster sent, or "" if neither did.
+func (t Task) Program() string { return sourceOf(t.run).Program() }
+
+// Pure reports whether the client submitted the task as a pure call: one whose key is a
+// hash of its function and arguments. It is false for gdask.Options.Impure, pure=False,
+// dask.delayed without pure=True, keys chosen by the user, actors and calls that take
+// their handles, P2P shuffles, and Dask's tasks that write files. Tasks of a class's own
+// runtime are pure only if the client says so. Pure is false whenever the worker cannot
+// tell.
+//
+// The worker verifies the hash, which may start the program host of a Go function. The
+// exception is Python: the worker cannot recompute Dask's tokens, so it trusts a key that
+// ends in "-" and 32 hexadecimal digits.
+//
+// The key of a pure task does not identify its result, because its dependencies may be
+// impure. Use [Task.Fingerprint] for that.
+func (t Task) Pure() bool { return sourceOf(t.run).CheckPure() == nil }
+
+// Fingerprint returns 64 hexadecimal digits that identify the result of a pure task,
+// across workers and cluster restarts. It is a hash of the runtime, the program, the key,
+// the function and its arguments, and the values of all inputs, which are copied out of
+// the process that holds them. If the result must not be reused, the error says why; the
+// task can still run.
+//
+// Tasks with equal fingerprints have the same result, unless it depends on something that
+// the worker cannot see:
+//
+//   - files, databases, clocks or environment variables that the function reads
+//   - the source of a Python function that is pickled by reference because workers can
+//     import its module, and the versions of Python packages
+//   - the class's configuration, and values that it passes with [Task.RunWith]
+//
+// Equal calls can have different fingerprints if they are not serialized
+// deterministically. Examples are inputs that are Go maps without string keys, and Python
+// classes defined in __main__. Dask tasks with several inputs are pickled in set order,
+// so set PYTHONHASHSEED for the process that expands the graph: the program if it uses
+// gdask.Client, and otherwise the scheduler.
+func (t Task) Fingerprint() (string, error) {
+	fingerprint, err := sourceOf(t.run).Fingerprint()
+	if err != nil {
+		return "", fmt.Errorf("worker: task %s has no fingerprint: %w", t, err)
+	}
+	return fingerprint, nil
+}
+
+// Run calls the task's function in the current goroutine. If the function belongs to
+// another program or the task is a Python task, Run calls it in that process, blocks
+// until it returns, and yields a *[HostedValue]. Run may be called more than once, for
+// example to retry after an error, but calls must not overlap.
+//
+// If the worker has several classes, Run calls the Execute method of the next one instead.
+func (t Task) Run(ctx context.Context) (Result, error) {
+	if f := t.onSecede; f != nil {
+		remove := t.run.AddSecedeHooks(&workerexec.SecedeHooks{Seceded: f.seceded, Rejoined: f.rejoined})
+		defer remove()
+	}
+	if t.assigned != nil {
+		ctx = workerexec.WithAssigned(ctx, *t.assigned)
+	}
+
+	for m := t.next; m != nil; m = m.next {
+		if m.sees(t) {
+			return m.run(ctx, Task{run: t.run, next: m.next, assigned: t.assigned})
+		}
+	}
+
+	v, err := t.run.InvokeInner(ctx)
+	return resultOf(v), err
+}
+
+// RunWith is like [Task.Run] but also passes the function values assigned to this call,
+// such as a GPU or an account reserved for the task. The class defines the keys. Go
+// functions read the values from the TaskInfo.Assigned field returned by
+// gdask.CurrentTask, and Python tasks from gdask.current_task().assigned.
+//
+// A command receives the values as environment variables, which take precedence over all
+// others. A function does not, because several may run concurrently in one process. A
+// function that starts a command can set the variable itself:
+//
+//	cmd.Env = append(os.Environ(), "CUDA_VISIBLE_DEVICES="+task.Assigned["gpu"])
+//
+// The values of several classes are merged. For the same key, the inner class takes precedence.
+func (t Task) RunWith(ctx context.Context, assigned map[string]string) (Result, error) {
+	return t.with(assigned).Run(ctx)
+}
+
+// with returns t with more assigned values.
+func (t Task) with(assigned map[string]string) Task {
+	if len(assigned) == 0 {
+		return t
+	}
+
+	merged := make(map[string]string, len(assigned))
+	if t.assigned != nil {
+		maps.Copy(merged, *t.assigned)
+	}
+	maps.Copy(merged, assigned)
+
+	t.assigned = &merged
+	return t
+}
+
+// OnSecede returns a copy of t whose Run and RunWith report when the task gives up its
+// thread, as it does to wait for tasks that it submitted. A class that holds something for
+// the task, such as a license, must release it in seceded, or those tasks may wait forever.
+//
+// Once the task has a thread again, it waits for rejoined, which may block to take the
+// resource back. An error from rejoined becomes that of the task's call to rejoin. A task may
+// finish without rejoining. Neither function is called concurrently or after Run returns,
+// and seceded must not block.
+func (t Task) OnSecede(seceded func(), rejoined func() error) Task {
+	t.onSecede = &secedeFuncs{seceded: seceded, rejoined: rejoined}
+	return t
+}
+
+// Runtime returns the task's runtime, which is "go", "python", "command" or one that the
+// class defines.
+func (t Task) Runtime() string { return t.run.Runtime() }
+
+// Spec returns the specification of a non-Go task, in the encoding used by its runtime.
+// For a Python task, it is a pickle. In a batch, the placeholders are already filled in.
+func (t Task) Spec() wire.Opaque { return sourceOf(t.run).Spec() }
+
+// Stdout returns the task's standard output, which is safe for concurrent use. For a task
+// in a batch, it keeps the first and last 512 KiB for "gdask output", and is emptied when
+// [Task.Run] is called again. For other tasks, it is the worker's standard output.
+func (t Task) Stdout() io.Writer {
+	if stdout, _ := sourceOf(t.run).Output(); stdout != nil {
+		return stdout
+	}
+	return os.Stdout
+}
+
+// Stderr is like [Task.Stdout], for standard error.
+func (t Task) Stderr() io.Writer {
+	if _, stderr := sourceOf(t.run).Output(); stderr != nil {
+		return stderr
+	}
+	return os.Stderr
+}
+
+// Annotations returns the annotations that the client attached to the task with
+// gdask.Options.Annotations or dask.annotate. Look one up with [wire.Opaque.Field], and
+// decode it with task.DecodeValue.
+func (t Task) Annotations() wire.Opaque { return t.run.Annotations() }
+
+// Inputs returns the results of the task's dependencies, by key. They are decoded without
+// type information; see task.DecodeValue. Results held by program hosts are copied out,
+// so avoid calling Inputs unnecessarily.
+//
+// Python tuples and NumPy arrays are converted to slices. An input that Go cannot read,
+// such as a DataFrame, is nil in the map, and the error describes the first such input.
+func (t Task) Inputs() (map[wire.Key]any, error) {
+	inputs := make(map[wire.Key]any)
+	var firstErr error
+	sourceOf(t.run).Inputs(func(k wire.Key, decode func(reflect.Type) (any, error)) {
+		v, err := decode(reflect.TypeFor[any]())
+		if err != nil && firstErr == nil {
+			firstErr = fmt.Errorf("worker: cannot decode input %s of task %s: %w", k, t, err)
+		}
+		inputs[k] = v
+	})
+	return inputs, firstErr
+}
