@@ -187,6 +187,8 @@ func buildError(from Source, err error) error {
 	case from.kind == module && mentions("replace directives", "exclude directives"):
 		return errors.New("its go.mod has replace or exclude directives, which apply only in the main module; clone the " +
 			"repository and run `gdask plugin install ./DIRECTORY`")
+	case from.kind == folder && mentions("no main packages", "no Go files"):
+		return fmt.Errorf("%s is not a Go main package; specify the directory that has the plugin's main function", from)
 	case from.kind == folder && mentions("go mod tidy", "go.sum", "no required module", "go get "):
 		return fmt.Errorf("module has missing dependencies; run `go -C %s mod tidy` and try again:\n%s", from.text, text)
 	}

@@ -319,7 +319,7 @@ func TestDownload_RequiresTLSOrLoopback(t *testing.T) {
 
 func TestSource_Classification(t *testing.T) {
 	dir := t.TempDir()
-	for _, name := range []string{"gdask-plugin-worker-mine", "module/go.mod", "empty/x", "example.com/file"} {
+	for _, name := range []string{"gdask-plugin-worker-mine", "module/go.mod", "module/cmd/mine/main.go", "empty/x", "example.com/file"} {
 		if err := os.MkdirAll(filepath.Join(dir, filepath.Dir(name)), 0o700); err != nil {
 			t.Fatal(err)
 		}
@@ -331,6 +331,7 @@ func TestSource_Classification(t *testing.T) {
 	for text, want := range map[string]Source{
 		"gdask-plugin-worker-mine":     {file, lockfile.Source(dir + "/gdask-plugin-worker-mine")},
 		"./module":                     {folder, lockfile.Source(dir + "/module")},
+		"./module/cmd/mine":            {folder, lockfile.Source(dir + "/module/cmd/mine")},
 		"example.com/file":             {file, lockfile.Source(dir + "/example.com/file")},
 		"example.com/other":            {module, "example.com/other@latest"},
 		"example.com/a/b@v1.2.0":       {module, "example.com/a/b@v1.2.0"},

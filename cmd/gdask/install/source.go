@@ -21,7 +21,7 @@ type kind int
 
 const (
 	file    kind = iota // an executable or an archive
-	folder              // a directory containing a Go module
+	folder              // the directory of a Go main package
 	address             // the URL of an executable or an archive
 	module              // a Go package at a version
 )
@@ -68,7 +68,7 @@ func ParseSource(source lockfile.Source, dir string) (Source, error) {
 			"invalid URL: expected https://[USER:PASSWORD@]HOST[:PORT]/PATH; percent-encode special characters " +
 				"in the password and path, such as / (%2F), ? (%3F), # (%23), @ (%40), % (%25) and space (%20)")
 	case err == nil && info.IsDir():
-		if _, err := os.Stat(filepath.Join(path, "go.mod")); err != nil {
+		if !isInModule(path) {
 			return Source{}, fmt.Errorf(
 				"%s is a directory without a Go module; build the plugin and pass the path to its executable", source)
 		}
@@ -87,6 +87,25 @@ func ParseSource(source lockfile.Source, dir string) (Source, error) {
 
 const sourceHint = "specify the path to an executable, a URL such as https://example.org/gdask-plugin-worker-mine, or a Go " +
 	"module with a version, such as example.com/gdask-plugin-worker-mine@latest"
+
+// isInModule reports whether a directory or one of its parents has a go.mod file.
+func isInModule(dir string) bool {
+	if resolved, err := filepath.EvalSymlinks(dir); err == nil { // the go command sees the real parents
+		dir = resolved
+	}
+
+	for {
+		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
+			return true
+		}
+
+		parent := filepath.Dir(dir)
+		if parent == dir {
+			return false
+		}
+		dir = parent
+	}
+}
 
 // isPath reports whether text is unambiguously a path.
 func isPath(text string) bool {
