@@ -122,6 +122,7 @@ func (b *batch) activate(e *state.AddBatchTasks, index, serial int) {
 	e.Retried = append(e.Retried, int(b.task(index).failures) < b.Options.Retries)
 	e.Items = append(e.Items, &wire.BatchItem{
 		Task:        wire.BatchTask{Batch: b.Number, ID: b.ID, Index: index, Serial: serial},
+		BatchName:   b.Name,
 		Attempt:     number,
 		ReportStart: true,
 		OwnGPUs:     b.Options.Request.GPUs > 0,

@@ -81,6 +81,7 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 	m := w.Registration
 	class, _ := w.Class()
 	_, runsAlone := m.Extra.Field("gdask_runs_alone")
+	_, wantsOrigins := m.Extra.Field(wire.WorkerWantsOrigins)
 	_, runsBatches := m.Extra.Field(wire.WorkerRunsBatches)
 	return state.AddWorker{
 		Address:          m.Address,
@@ -114,6 +115,7 @@ func addWorkerEvent(w *Worker) state.AddWorker {
 		Refused:          m.Refused,
 		Refusal:          m.Refusal,
 		RunsAlone:        runsAlone,
+		WantsOrigins:     wantsOrigins,
 		RunsBatches:      runsBatches,
 		ReportsStarts:    w.reportsStarts,
 		ReservableMemory: int64(extraNumber(m, "gdask_reservable_memory", 1)),

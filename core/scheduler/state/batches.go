@@ -40,7 +40,7 @@ func (t *task) pipelineScale() float64 {
 // nextAttempt returns the item for the task's current or next run, counting the runs lost with workers.
 func (x *rareFields) nextAttempt() *wire.BatchItem {
 	item := *x.item
-	item.Attempt = x.retried + len(x.deaths) + 1
+	item.Attempt = x.earlierAttempts() + 1
 	return &item
 }
 

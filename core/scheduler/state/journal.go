@@ -74,6 +74,8 @@ func (r *recorder) amend(t *task) {
 
 	x := t.rareFields()
 	a := record.Amendment{Retries: x.retries, Deaths: int(t.suspicious), Replicas: x.replicaTarget, Lost: x.lostReason}
+	a.Attempts = x.earlierAttempts()
+
 	if u := x.unbound; u != nil {
 		a.Workers = u.workers
 		a.AllowOther = u.loose

@@ -177,6 +177,10 @@ func (t *task) setLane(to *lane) {
 // changeLane moves a task in any state to another lane. If the task is in a worker's backlog,
 // the worker is asked to return it.
 func (m *Machine) changeLane(t *task, to *lane) {
+	if t.lane.share != to.share {
+		t.rareFields().origin = t.origin()
+	}
+
 	p := &m.placement
 	switch {
 	case t.state == Queued:

@@ -417,6 +417,12 @@ func (p *placement) computeMessage(t *task, w *worker, position float64) *wire.C
 		}
 	}
 
+	if w.registration.WantsOrigins {
+		t.addOrigin(c)
+	} else if c.Item != nil {
+		c.Item.BatchName = ""
+	}
+
 	if n := len(t.dependencies); n > 0 {
 		c.WhoHas = make(wire.KeyAddresses, n)
 		if w.isDaskWorker() {

@@ -15,3 +15,37 @@ func (m *Machine) Provenance(k wire.Key) (client, holder string) {
 	}
 	return t.lane.share.client, holder
 }
+
+// origin returns the ID of the client that submitted t or, if t is nested, its outermost parent.
+func (t *task) origin() string {
+	if t.rare != nil && t.rare.origin != "" {
+		return t.rare.origin
+	}
+	return t.lane.share.client
+}
+
+// inheritOrigin gives nested tasks the origin of their parent, which may be nil.
+func inheritOrigin(created []*task, parent *task) {
+	if parent == nil || parent.origin() == parent.lane.share.client {
+		return
+	}
+
+	for _, t := range created {
+		t.rareFields().origin = parent.origin()
+	}
+}
+
+// earlierAttempts counts the runs of a task that failed or were blamed for a worker's death.
+func (x *rareFields) earlierAttempts() int { return x.retried + len(x.deaths) }
+
+// addOrigin completes the message for a worker with wire.WorkerWantsOrigins.
+func (t *task) addOrigin(c *wire.ComputeTask) {
+	if c.Item != nil { // it has the batch's name and the attempt
+		return
+	}
+
+	c.Client = t.origin()
+	if t.rare != nil {
+		c.EarlierAttempts = t.rare.earlierAttempts()
+	}
+}

@@ -139,6 +139,7 @@ func (m *Machine) recoverTask(s *record.Task) *task {
 
 func (m *Machine) recoverAmendment(t *task, a *record.Amendment) {
 	t.rareFields().retries = a.Retries
+	t.rare.retried = a.Attempts
 	t.suspicious = uint8(min(a.Deaths, 255))
 	m.replicas.setTarget(t, a.Replicas)
 

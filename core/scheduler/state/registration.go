@@ -63,6 +63,7 @@ type AddWorker struct {
 	RunsAlone     bool // it honors wire.ComputeTask.Memory and reports StartedAlone
 	RunsBatches   bool // see wire.WorkerRunsBatches
 	ReportsStarts bool // see wire.WorkerReportsStarts
+	WantsOrigins  bool // see wire.WorkerWantsOrigins
 	KeptShuffles  bool // it still has its shards of the previous scheduler's shuffles
 	Rejoins       bool // it is the same process as the worker at its address, which it replaces
 }

@@ -87,6 +87,7 @@ type rareFields struct {
 	batch           string          // name or number of that batch
 	batchRetries    bool            // the batch replaces the task by another if it fails
 	batchClient     *client
+	origin          string    // see task.origin; empty while that is the client of the lane
 	withdrawn       bool      // the batch wants the task back unless it has started
 	started         time.Time // of its run on processingOn; zero until the worker reports it
 	timeout         float64

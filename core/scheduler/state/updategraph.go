@@ -37,6 +37,7 @@ func (e UpdateGraph) apply(m *Machine) {
 
 	generation := m.nextGeneration(parent, e.FifoTimeout)
 	created := m.createTasks(e.Tasks, programs, generation, s)
+	inheritOrigin(created, parent)
 	m.journal.graph(record.Graph{
 		Client:     s.client,
 		Program:    programs.executable,

@@ -51,8 +51,9 @@ type Amend struct {
 
 // Amendment is what has changed about a task since its definition.
 type Amendment struct {
-	Retries    int      `msgpack:"retries,omitempty"` // remaining
-	Deaths     int      `msgpack:"deaths,omitempty"`  // worker deaths blamed on the task
+	Retries    int      `msgpack:"retries,omitempty"`  // remaining
+	Deaths     int      `msgpack:"deaths,omitempty"`   // worker deaths blamed on the task
+	Attempts   int      `msgpack:"attempts,omitempty"` // earlier runs that failed or died
 	Workers    []string `msgpack:"workers,omitempty"`
 	AllowOther bool     `msgpack:"allow_other,omitempty"`
 	Replicas   int      `msgpack:"replicas,omitempty"`
