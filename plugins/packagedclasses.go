@@ -25,30 +25,56 @@ import (
 // it for a class that it has already checked, which may exist only in its main module.
 const classConfigEnv = "GDASK_PYTHON_CLASS_CONFIG"
 
+// classConfigsEnv is like classConfigEnv for a list of classes. Its object is keyed by their names.
+const classConfigsEnv = "GDASK_PYTHON_CLASS_CONFIGS"
+
 // entryPointGroup is the group of the entry points that name worker classes.
 const entryPointGroup = "gdask.worker_classes"
 
 // packagedClasses holds what is known about worker classes in Python packages and modules.
 type packagedClasses struct {
-	checkedConfig map[string]any // from classConfigEnv; nil if it is not set
+	checkedConfig  map[string]any            // from classConfigEnv; nil if it is not set
+	checkedConfigs map[string]map[string]any // from classConfigsEnv
 
 	mu    sync.Mutex               // held while Python runs, so that concurrent starts share one probe
 	found map[string]catalog.Entry // by name
 }
 
-// addPackagedClasses makes the catalog ask Python for the names that it does not know.
-func (c *WorkerClasses) addPackagedClasses() error {
-	if text := c.environ.get(classConfigEnv); text != "" {
+// checked returns the configuration of a class, if the Python package has checked it.
+func (p *packagedClasses) checked(name string) (config map[string]any, ok bool) {
+	if !catalog.IsDotted(name) {
+		return nil, false
+	}
+	if config, ok := p.checkedConfigs[name]; ok {
+		return config, true
+	}
+	return p.checkedConfig, p.checkedConfig != nil
+}
+
+// takeObject decodes an environment variable into object if it is set, and hides it from workers.
+func (c *WorkerClasses) takeObject(variable string, object any) error {
+	if text := c.environ.get(variable); text != "" {
 		d := json.NewDecoder(strings.NewReader(text))
 		d.UseNumber()
-		if err := d.Decode(&c.packaged.checkedConfig); err != nil {
-			return fmt.Errorf("%s is not a JSON object: %w", classConfigEnv, err)
+		if err := d.Decode(object); err != nil {
+			return fmt.Errorf("%s is not a JSON object: %w", variable, err)
 		}
 	}
 
 	c.environ = slices.DeleteFunc(slices.Clone(c.environ), func(e string) bool {
-		return strings.HasPrefix(e, classConfigEnv+"=")
+		return strings.HasPrefix(e, variable+"=")
 	})
+	return nil
+}
+
+// addPackagedClasses makes the catalog ask Python for the names that it does not know.
+func (c *WorkerClasses) addPackagedClasses() error {
+	if err := c.takeObject(classConfigEnv, &c.packaged.checkedConfig); err != nil {
+		return err
+	}
+	if err := c.takeObject(classConfigsEnv, &c.packaged.checkedConfigs); err != nil {
+		return err
+	}
 
 	if c.settings.Scripts[worker.Dask] != nil { // otherwise this program has no Python classes at all
 		c.packaged.found = map[string]catalog.Entry{}
@@ -93,7 +119,7 @@ func (c *WorkerClasses) probe(ctx context.Context, selected, name string, config
 
 // findInPython implements catalog.Catalog.FindInPython.
 func (c *WorkerClasses) findInPython(name string) (catalog.Entry, error) {
-	if c.packaged.checkedConfig != nil && catalog.IsDotted(name) {
+	if _, ok := c.packaged.checked(name); ok {
 		return pythonEntry(name, catalog.PythonClass{Target: name}), nil
 	}
 
@@ -203,21 +229,11 @@ func (c *WorkerClasses) ListPythonClasses(ctx context.Context) ([]catalog.Entry,
 // is a subclass of that, and otherwise with the Go worker.
 func (c *WorkerClasses) withPythonClass(plugin catalog.Entry, spec launch.Spec) launch.Spec {
 	class := plugin.Python
-	spec.Version = "" // checked when the class was found
-
 	if class.Dask == "" {
-		if c.packaged.checkedConfig != nil && catalog.IsDotted(plugin.Name) {
-			spec.Config = c.packaged.checkedConfig
-		}
-
-		// Encoding cannot fail, because the schema is valid JSON.
-		described, _ := json.Marshal(interpreter.Class{Name: plugin.Name, Version: class.Version, Schema: class.Schema})
-		spec.Env = process.WithOverrides(spec.Env, map[string]string{
-			pluginhandshake.NameEnv: interpreter.ClassPlugin,
-			interpreter.ClassEnv:    string(described),
-		})
-		return spec
+		return c.withPythonClasses([]catalog.Entry{plugin}, spec)
 	}
+
+	spec.Version = "" // checked when the class was found
 
 	config := map[string]any{"class": class.Dask}
 	if len(spec.Config) > 0 {
@@ -226,14 +242,74 @@ func (c *WorkerClasses) withPythonClass(plugin catalog.Entry, spec launch.Spec) 
 	spec.Config = config
 
 	if class.Directory != "" {
-		const pathEnv = "PYTHONPATH"
-		const separator = string(os.PathListSeparator)
-		inherited := environment(spec.Env).get(pathEnv)
-		path := strings.TrimPrefix(inherited+separator+class.Directory, separator)
-		spec.Env = process.WithOverrides(spec.Env, map[string]string{pathEnv: path})
+		spec.Env = withModulePath(spec.Env, class.Directory)
 	}
 
 	return c.withScript(worker.Dask, spec)
+}
+
+const modulePathEnv = "PYTHONPATH"
+
+// withModulePath appends directories to Python's module path.
+func withModulePath(env []string, directories string) []string {
+	const separator = string(os.PathListSeparator)
+	inherited := environment(env).get(modulePathEnv)
+	path := strings.TrimPrefix(inherited+separator+directories, separator)
+	return process.WithOverrides(env, map[string]string{modulePathEnv: path})
+}
+
+// withPythonClasses makes the spec of a built-in engine serve subclasses of gdask.WorkerClass,
+// outermost first, each with its own configuration and environment variables.
+func (c *WorkerClasses) withPythonClasses(entries []catalog.Entry, spec launch.Spec) launch.Spec {
+	var classes []interpreter.Class
+	configs := map[string]any{}
+
+	for _, e := range entries {
+		classes = append(classes, interpreter.Class{Name: e.Name, Version: e.Python.Version, Schema: e.Python.Schema})
+
+		config, ok := c.packaged.checked(e.Name)
+		if !ok {
+			config = c.classes[e.Name].Config
+		}
+		if len(config) > 0 {
+			configs[e.Name] = config
+		}
+
+		if e.Name != spec.Name { // otherwise spec has them already
+			spec.Env = c.withClassVariables(e.Name, spec.Env)
+		}
+	}
+
+	served := classes[0]
+	spec.Config, _ = configs[served.Name].(map[string]any)
+	spec.ConfigName = configName(entries[0])
+	if len(classes) > 1 {
+		served = interpreter.ClassList(classes)
+		spec.Config = configs
+	}
+
+	described, _ := json.Marshal(served) // cannot fail, because the schemas are valid JSON
+	spec.Version = ""                    // checked when the classes were found
+	spec.Env = process.WithOverrides(spec.Env, map[string]string{
+		pluginhandshake.NameEnv: interpreter.ClassPlugin,
+		interpreter.ClassEnv:    string(described),
+	})
+	return spec
+}
+
+// withClassVariables adds the environment variables that are configured for a Python class. The
+// classes share a process, so their module paths add up.
+func (c *WorkerClasses) withClassVariables(class string, env []string) []string {
+	for name, value := range c.classes[class].Env {
+		switch _, isOverridden := c.settings.Nanny.Env[name]; {
+		case isOverridden:
+		case name == modulePathEnv:
+			env = withModulePath(env, value)
+		default:
+			env = process.WithOverrides(env, map[string]string{name: value})
+		}
+	}
+	return env
 }
 
 // validatePythonClass asks a subclass of gdask.WorkerClass to check its configuration. A
