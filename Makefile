@@ -195,7 +195,8 @@ $(ECOSYSTEM)/.ready: sdk/python/tests/ecosystem/requirements.txt
 simulate: ## simulate clusters under faults for EVENTS events (default 10 million), seeded with today's date
 	$(GO) test -count=1 -timeout 60m -run 'TestSimulation_ConvergesUnderFaults' -v ./core/scheduler/state/simulate -events=$(EVENTS) -first=$$(date +%Y%m%d0000)
 
-conformance: build plugins sql-example ## run the conformance suites on the example and built-in plugins
+conformance: build plugins sql-example ## install the example plugins, and run the conformance suites on them and on the built-in ones
+	$(WORKSPACE) $(STATIC) .tools/install-examples.sh $(BIN)/gdask
 	$(BIN)/gdask plugin test mycustom
 	$(BIN)/gdask plugin test threadpool
 	$(BIN)/gdask plugin test quic
@@ -204,7 +205,7 @@ conformance: build plugins sql-example ## run the conformance suites on the exam
 
 # SQLite takes a minute to compile, so only this target builds it, and go vet does not analyze it.
 sql-example: venv ## test examples/worker-sql from Go and from Python
-	$(WORKSPACE) $(STATIC) GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -vet=off -timeout 15m ./examples/worker-sql
+	$(WORKSPACE) $(STATIC) GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -vet=off -timeout 15m ./examples/worker-sql/...
 
 lint: $(TOOLS)/golangci-lint ## run golangci-lint and gdask-vet
 	$(TOOLS)/golangci-lint run $(PKGS)
@@ -344,7 +345,7 @@ golden: venv ## regenerate the wire protocol's golden vectors with distributed, 
 	@git diff --exit-code --stat -- sdk/wire/testdata/golden || { echo "the golden vectors changed; review the difference and commit it"; exit 1; }
 
 interop: build plugins venv golden ## test against unmodified Dask workers and clients, and test Python program hosts
-	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -timeout 15m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python ./examples/worker-cache
+	GDASK_PYTHON=$(VENV)/bin/python $(GO) test -tags python -timeout 15m ./sdk/python/... ./sdk/proto ./examples/python-digits ./examples/worker-python ./examples/worker-cache/...
 	GDASK_BIN=$(BIN)/gdask GDASK_PYTHON=$(VENV)/bin/python timeout 4500 $(VENV)/bin/python -m pytest -q --durations=25 sdk/python/tests/interop
 
 dask-tests: build $(DASKTESTS)/.ready ## run distributed's own tests and compare with sdk/python/tests/upstream/results.txt; WORKERS=1 tests the python class

@@ -35,6 +35,8 @@ func (a *app) workerCommand() *cobra.Command {
 			"scheduler is shut down with `gdask stop`, they exit immediately.",
 		Args: arguments(0, 1, "a scheduler address"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			o.hasWorkers = cmd.Flags().Changed("nworkers")
+
 			s, err := a.load(cmd.Flags(), settings.WorkerFlagKeys())
 			if err != nil {
 				return err
@@ -93,6 +95,10 @@ func (a *app) runWorkers(
 	}
 	defer func() { err = errors.Join(err, closeWithTimeout(ctx, classes.Close)) }()
 	defer service.FreeMemoryWhenIdle(ctx)()
+
+	if plan, err = a.withSuggestedWorkers(ctx, s, classes, *o, plan); err != nil {
+		return err
+	}
 
 	if s.Options.Scheduler.Programs.Senders == options.Nobody {
 		if err := a.rejectClientCode(ctx, classes, plan.class, plan.workers); err != nil {

@@ -19,6 +19,7 @@ import (
 // workerCommandFlags holds the `gdask worker` flags that have no configuration key.
 type workerCommandFlags struct {
 	workers         string // a number or "auto"; -1 is one per core, -2 is one fewer
+	hasWorkers      bool   // whether the user set workers
 	threads         int
 	name            string
 	file            string
@@ -35,7 +36,8 @@ type workerCommandFlags struct {
 func (o *workerCommandFlags) addTo(f *pflag.FlagSet) {
 	addAliases(f, map[string]string{"n-workers": "nworkers", "n-threads": "nthreads"})
 	f.StringVar(&o.workers, "nworkers", "1",
-		"`number` of workers; auto chooses based on the cores, -1 means one per core, -2 one fewer")
+		"`number` of workers; auto chooses based on the cores, -1 means one per core, -2 one fewer; "+
+			"a worker class can change the default and auto")
 	flagvalue.IntVar(f, &o.threads, "nthreads", "", 0,
 		"number of tasks each worker runs concurrently (default its share of the cores)")
 	f.StringVar(&o.name, "name", "",

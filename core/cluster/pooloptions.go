@@ -41,6 +41,8 @@ type poolSettings struct {
 	runtimes map[string]string   // see state.WorkerPool
 	redactor configjson.Redactor // for text from the pool's manager
 
+	suggestsWorkers bool // the class has worker.CapabilitySuggestsWorkers; set by resolveClasses
+
 	environment string // ID of the Python environment that the workers receive, or ""; set by startPools
 
 	// Set by poolJournal.takeOver.

@@ -86,6 +86,9 @@ func (c *LocalCluster) startSchedulerAndWorkers(ctx context.Context) error {
 	if err := errors.Join(c.resolveClasses(ctx)...); err != nil {
 		return err
 	}
+	if err := c.applySuggestedWorkers(ctx); err != nil {
+		return err
+	}
 
 	// Set the pools first: the scheduler recovers them as it starts, and jobs may connect immediately.
 	c.scheduler.SetPools(clientPools{c})

@@ -1,5 +1,5 @@
 // Command gdask-plugin-worker-mycustom is a minimal worker class in a separate Go module.
-// It runs Go functions from any program, and Python tasks.
+// Install it with "gdask plugin install ./examples/worker-minimal".
 package main
 
 import (

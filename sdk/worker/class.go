@@ -186,6 +186,9 @@ func (c *Class) Describe() Description {
 	if known && !wrapsPrograms && slices.Contains(d.Runtimes, exec.RuntimePython) {
 		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonNanny)
 	}
+	if slices.ContainsFunc(parts, part.suggestsWorkers) {
+		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilitySuggestsWorkers)
+	}
 	if c.RequiresPython() {
 		d.Capabilities = append(slices.Clip(d.Capabilities), CapabilityPythonTasks)
 	}

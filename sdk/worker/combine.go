@@ -43,6 +43,7 @@ func Combine(classes []Description) (Description, error) {
 	var members []*member
 	allowsPythonNanny := true
 	requiresPython := false
+	suggestsWorkers := false
 
 	for _, d := range classes {
 		names = append(names, d.Name)
@@ -51,6 +52,7 @@ func Combine(classes []Description) (Description, error) {
 
 		allowsPythonNanny = allowsPythonNanny && slices.Contains(d.Capabilities, CapabilityPythonNanny)
 		requiresPython = requiresPython || slices.Contains(d.Capabilities, CapabilityPythonTasks)
+		suggestsWorkers = suggestsWorkers || slices.Contains(d.Capabilities, CapabilitySuggestsWorkers)
 	}
 
 	runtimes, err := combineRuntimes(members)
@@ -67,6 +69,9 @@ func Combine(classes []Description) (Description, error) {
 	}
 	if requiresPython {
 		combined.Capabilities = append(combined.Capabilities, CapabilityPythonTasks)
+	}
+	if suggestsWorkers {
+		combined.Capabilities = append(combined.Capabilities, CapabilitySuggestsWorkers)
 	}
 	return combined, err
 }

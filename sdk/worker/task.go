@@ -135,12 +135,16 @@ func (t Task) Pure() bool { return sourceOf(t.run).CheckPure() == nil }
 // the process that holds them. If the result must not be reused, the error says why; the
 // task can still run.
 //
+// For a Python task, it also covers the interpreter, the versions of all installed packages,
+// and the source of other modules that the task names, directly or through such modules. It
+// fails if the process has loaded other code than those files have now. A task can import more
+// than is known beforehand, so store its result only if the fingerprint is the same after Run.
+//
 // Tasks with equal fingerprints have the same result, unless it depends on something that
 // the worker cannot see:
 //
 //   - files, databases, clocks or environment variables that the function reads
-//   - the source of a Python function that is pickled by reference because workers can
-//     import its module, and the versions of Python packages
+//   - edits inside an installed Python package, and modules whose names are computed
 //   - the class's configuration, and values that it passes with [Task.RunWith]
 //
 // Equal calls can have different fingerprints if they are not serialized

@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"strings"
 	"sync"
 	"time"
 
@@ -18,6 +19,11 @@ type Configurable interface {
 
 	// Configure stores a configuration for anything started afterward.
 	Configure(json []byte) error
+}
+
+// workerSuggester is implemented by worker classes; see worker.Class.SuggestWorkers.
+type workerSuggester interface {
+	SuggestWorkers(ctx context.Context, config []byte, environment map[string]string) (int, error)
 }
 
 // PluginServer implements the gdask.plugin.v1.Plugin service, which is common to all plugins.
@@ -50,12 +56,28 @@ func (p *PluginServer) Describe(context.Context, *pluginv1.DescribeRequest) (*pl
 
 // Validate checks a configuration and lists any problems in the response. An error means
 // that the check could not be performed.
-func (p *PluginServer) Validate(_ context.Context, r *pluginv1.ValidateRequest) (*pluginv1.ValidateResponse, error) {
+func (p *PluginServer) Validate(ctx context.Context, r *pluginv1.ValidateRequest) (*pluginv1.ValidateResponse, error) {
 	out := &pluginv1.ValidateResponse{}
-	for _, e := range field.Errors(p.Class.Validate(r.ConfigJson)) {
+	err := p.Class.Validate(r.ConfigJson)
+	if class, ok := p.Class.(workerSuggester); ok && r.SuggestWorkers && err == nil {
+		var n int
+		n, err = class.SuggestWorkers(ctx, r.ConfigJson, variablesOf(r.TaskEnvironment))
+		out.SuggestedWorkers = int32(n)
+	}
+
+	for _, e := range field.Errors(err) {
 		out.Errors = append(out.Errors, &pluginv1.FieldError{Field: e.Field, Message: e.Err.Error()})
 	}
 	return out, nil
+}
+
+func variablesOf(environment [][]byte) map[string]string {
+	variables := make(map[string]string, len(environment))
+	for _, entry := range environment {
+		name, value, _ := strings.Cut(string(entry), "=")
+		variables[name] = value
+	}
+	return variables
 }
 
 // Configure sets the configuration and the log level.

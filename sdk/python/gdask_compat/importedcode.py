@@ -24,7 +24,7 @@ EDITED = "edited"  # replaces the hash of a module whose file has changed since 
 # Small distributions are hashed too, since one may be a copy of the project that a client is editing.
 SMALL_RECORD = 64 << 10  # bytes
 
-_NEVER_COMPARED = sys.stdlib_module_names | {
+NEVER_COMPARED = sys.stdlib_module_names | {
     "sitecustomize", "usercustomize", "_distutils_hack", "_virtualenv", "gdask", "gdask_autoload", "gdask_bundled", "gdask_compat",
     "gdask_graph", "gdask_pickle", "gdask_plugin", "gdask_program", "gdask_tasks", "gdask_token", "gdask_worker",
 }  # fmt: skip
@@ -54,13 +54,14 @@ class Tracker:
     def __init__(self) -> None:
         self.modules: dict[str, Imported] = {}
         self.changes = 0  # of `modules`
-        self._skipped = set(_NEVER_COMPARED)  # top-level packages whose submodules need no record
+        self.versions: dict[str, list[int]] = {}  # the value of `changes` for each version of a module
+        self._skipped = set(NEVER_COMPARED)  # top-level packages whose submodules need no record
         self._scanned: set[str] = set()
         self._searches: set[tuple[int, str]] = set()  # in progress, by thread and module
 
     def find_spec(self, name: str, path: Sequence[str] | None = None, target: Any = None) -> ModuleSpec | None:
         top = name.partition(".")[0]
-        if top in (_NEVER_COMPARED if top == name else self._skipped):
+        if top in (NEVER_COMPARED if top == name else self._skipped):
             return None
 
         spec = self.find(name, path, target)
@@ -134,6 +135,7 @@ class Tracker:
         if self.modules.get(spec.name) != (module := Imported(digest, distribution)):
             self.modules[spec.name] = module
             self.changes += 1
+            self.versions.setdefault(spec.name, []).append(self.changes)
 
 
 def tracker() -> Tracker:

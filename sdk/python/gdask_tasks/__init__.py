@@ -11,6 +11,7 @@ The main modules import only those below them:
     values.py       those values, each of which is one object; arrived.py decodes them, and comparing.py detects changes
     taskthread.py   the threads that run tasks
     importreports.py  tells clients which modules and packages their tasks ran with
+    codeidentity.py  hashes the code that a task can reach, for worker classes that cache results
     forwarding.py   the Dask operations that the Go worker does not implement
     startup.py      preloads, and loading a gdask.WorkerClass
     sentenvironment.py  the module path of an environment that a client sent

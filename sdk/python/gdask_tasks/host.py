@@ -28,7 +28,7 @@ from gdask_program.logs import log_to_worker
 from gdask_program.sharedmemory import AVAILABLE, pool
 from gdask_worker import unpickling
 
-from . import comparing, importreports, mainthread, memory, messages, shardstore, spilling, taskworker
+from . import codeidentity, comparing, importreports, mainthread, memory, messages, shardstore, spilling, taskworker
 from .arrived import NOT_LOADED, Arrived
 from .localprogram import LocalProgram
 from .profiles import Profile, call_stacks
@@ -73,6 +73,7 @@ class Process:
             "call_stack": lambda request: call_stacks(self.work(), request or {}),
             "profile": lambda request: self.profile.answer(request or {}),
             "collect-garbage": self.release_memory,
+            "identify-code": lambda request: codeidentity.identify(request["names"] or ()),
             "write-value": lambda request: spilling.write_value(self.encode_values, request),
             "transitions": lambda changes: taskworker.transitions(self, changes),
         }

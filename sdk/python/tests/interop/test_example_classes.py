@@ -17,7 +17,7 @@ PYTHON = os.environ.get("GDASK_PYTHON", sys.executable)
 @pytest.fixture(scope="module")
 def plugins(tmp_path_factory):
     directory = tmp_path_factory.mktemp("plugins")
-    names = ["worker-gpu", "worker-retry", "worker-container"]
+    names = ["worker-cache", "worker-gpu", "worker-retry", "worker-container"]
     as_make = {"CGO_ENABLED": "0"} | os.environ  # same as make, to reuse its build cache
     subprocess.run(["go", "build", "-o", f"{directory}/", *(f"./examples/{name}" for name in names)], cwd=ROOT, check=True, env=as_make)
     for name in names:
@@ -39,9 +39,41 @@ def cluster_of(plugins, worker_class, workers=1, **env):
 
 
 def test_gpu_class_assigns_distinct_devices(plugins):
-    with cluster_of(plugins, "gpu", workers=2, CUDA_VISIBLE_DEVICES="5,7") as client:
+    with cluster_of(plugins, "gpu", workers=2, CUDA_VISIBLE_DEVICES="5,7,9") as client:
+        assert len(client.nthreads()) == 2  # an explicit number takes precedence
         futures = [client.submit(os.getenv, "CUDA_VISIBLE_DEVICES", workers=name, resources={"GPU": 1}, pure=False) for name in "01"]
         assert sorted(future.result(timeout=START) for future in futures) == ["5", "7"]
+
+
+def test_gpu_class_sizes_worker_command(plugins):
+    with cluster_of(plugins, "gpu", workers=0, CUDA_VISIBLE_DEVICES="") as client:
+        command = BINARY, "worker", client.scheduler.address, "--worker-class", "gpu", "--plugin-dir", plugins
+        workers = Process("workers", *command, CUDA_VISIBLE_DEVICES="5,6,7")
+        try:
+            client.wait_for_workers(3, timeout=START)
+        finally:
+            workers.stop()
+
+
+CACHED_PROGRAM = """
+import dask, gdask, shop
+with gdask.Client() as client:
+    with dask.annotate(cache=True):
+        print("price", client.submit(shop.price, 100).result())
+    client.submit(shop.price, 1).result()
+"""
+
+
+def test_cache_class_follows_edits(plugins, tmp_path):
+    (tmp_path / "shop.py").write_text("def price(x):\n    import rates\n    return x * rates.RATE\n")
+    variables = {"GDASK_PYTHON": PYTHON, "XDG_CACHE_HOME": str(tmp_path / "cache"), "PYTHONDONTWRITEBYTECODE": "1"}
+    variables["PYTHONPATH"] = os.pathsep.join([str(tmp_path), str(ROOT / "sdk" / "python")])
+    command = [BINARY, "run", "--worker-class", "cache", "--plugin-dir", plugins, "--n-workers", "1", "--", PYTHON, "-c", CACHED_PROGRAM]
+
+    for rate, hits in [(2, 0), (2, 1), (30, 0)]:
+        (tmp_path / "rates.py").write_text(f"RATE = {rate}")
+        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, env=os.environ | variables, check=False, timeout=START)
+        assert f"price {100 * rate}\n" in done.stdout and f"cache: {hits} hits, {1 - hits} misses" in done.stderr, done
 
 
 def test_retry_class_transient_errors(plugins, tmp_path):

@@ -46,6 +46,10 @@ type Settings struct {
 	Environment     func() string
 	BaseEnvironment string
 
+	// PythonCode identifies the code that a task of a program can reach from the names in its
+	// pickles. It is nil if there is no Python process.
+	PythonCode func(ctx context.Context, program string, names []string) (string, error)
+
 	// AwaitFunctions makes a task complete only when its function returns, even after a
 	// timeout. Program hosts set it because their worker enforces the timeout.
 	AwaitFunctions bool

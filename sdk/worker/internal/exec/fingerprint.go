@@ -53,9 +53,16 @@ func (r *Run) Fingerprint() (string, error) {
 	h := sha256.New()
 	hashParts(h, []byte(r.msg.Runtime), []byte(r.Program()), []byte(r.key))
 
+	var names pickledNames // nil unless the task is for Python
+
 	// Only Python's run spec is hashed. The keys of other runtimes are verified hashes of theirs.
 	if r.msg.Runtime == RuntimePython {
 		hashParts(h, partsOf(r.msg.RunSpec)...)
+
+		names = pickledNames{}
+		if err := names.add(r.msg.RunSpec); err != nil {
+			return "", err
+		}
 	} else if r.Program() == "" {
 		_, err := program.Self()
 		return "", err
@@ -67,17 +74,25 @@ func (r *Run) Fingerprint() (string, error) {
 	}
 	slices.SortFunc(order, func(a, b int) int { return cmp.Compare(r.inputs[a].key, r.inputs[b].key) })
 
-	addToHash := func(key wire.Key, value any) error { return hashInput(h, key, value) }
+	addToHash := func(key wire.Key, value any) error { return hashInput(h, names, key, value) }
 	for _, i := range order {
 		if err := r.EncodeInput(i, addToHash); err != nil {
 			return "", fmt.Errorf("input %s: %w", r.inputs[i].key, err)
 		}
 	}
 
+	if names != nil {
+		code, err := r.pythonCode(names)
+		if err != nil {
+			return "", fmt.Errorf("its code cannot be identified: %w", err)
+		}
+		hashParts(h, []byte(code))
+	}
+
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
-func hashInput(h hash.Hash, key wire.Key, value any) error {
+func hashInput(h hash.Hash, names pickledNames, key wire.Key, value any) error {
 	return sharedmemory.CatchReadError(func() error {
 		o, err := values.Export(value)
 		if err != nil {
@@ -85,6 +100,12 @@ func hashInput(h hash.Hash, key wire.Key, value any) error {
 		}
 		hashParts(h, []byte(key))
 		hashParts(h, partsOf(o)...)
+
+		if names != nil { // the methods of an input are code too
+			if err := names.add(o); err != nil {
+				return err
+			}
+		}
 		return checkStateless(o)
 	})
 }

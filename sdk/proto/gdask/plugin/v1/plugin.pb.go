@@ -191,9 +191,15 @@ func (x *DescribeResponse) GetRuntimeSchemas() map[string]string {
 type ValidateRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Configuration as a JSON object; empty means all defaults.
-	ConfigJson    []byte `protobuf:"bytes,1,opt,name=config_json,json=configJson,proto3" json:"config_json,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ConfigJson []byte `protobuf:"bytes,1,opt,name=config_json,json=configJson,proto3" json:"config_json,omitempty"`
+	// Asks for ValidateResponse.suggested_workers. It is set only for a worker class with the
+	// capability "suggests-workers", on the host where its workers will run.
+	SuggestWorkers bool `protobuf:"varint,2,opt,name=suggest_workers,json=suggestWorkers,proto3" json:"suggest_workers,omitempty"`
+	// With suggest_workers, the environment variables that tasks get but the plugin's
+	// process does not, as NAME=VALUE.
+	TaskEnvironment [][]byte `protobuf:"bytes,3,rep,name=task_environment,json=taskEnvironment,proto3" json:"task_environment,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ValidateRequest) Reset() {
@@ -233,15 +239,31 @@ func (x *ValidateRequest) GetConfigJson() []byte {
 	return nil
 }
 
+func (x *ValidateRequest) GetSuggestWorkers() bool {
+	if x != nil {
+		return x.SuggestWorkers
+	}
+	return false
+}
+
+func (x *ValidateRequest) GetTaskEnvironment() [][]byte {
+	if x != nil {
+		return x.TaskEnvironment
+	}
+	return nil
+}
+
 // ValidateResponse lists the findings. The configuration is valid if there are no errors.
 type ValidateResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Warnings that do not prevent the configuration from being used.
 	Notes []string `protobuf:"bytes,1,rep,name=notes,proto3" json:"notes,omitempty"`
 	// All errors in the configuration.
-	Errors        []*FieldError `protobuf:"bytes,2,rep,name=errors,proto3" json:"errors,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Errors []*FieldError `protobuf:"bytes,2,rep,name=errors,proto3" json:"errors,omitempty"`
+	// Number of workers to start on this host if the user sets none; 0 means no preference.
+	SuggestedWorkers int32 `protobuf:"varint,3,opt,name=suggested_workers,json=suggestedWorkers,proto3" json:"suggested_workers,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ValidateResponse) Reset() {
@@ -286,6 +308,13 @@ func (x *ValidateResponse) GetErrors() []*FieldError {
 		return x.Errors
 	}
 	return nil
+}
+
+func (x *ValidateResponse) GetSuggestedWorkers() int32 {
+	if x != nil {
+		return x.SuggestedWorkers
+	}
+	return 0
 }
 
 // FieldError describes one error in a configuration.
@@ -565,13 +594,16 @@ const file_gdask_plugin_v1_plugin_proto_rawDesc = "" +
 	"\x0fruntime_schemas\x18\t \x03(\v25.gdask.plugin.v1.DescribeResponse.RuntimeSchemasEntryR\x0eruntimeSchemas\x1aA\n" +
 	"\x13RuntimeSchemasEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"2\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x86\x01\n" +
 	"\x0fValidateRequest\x12\x1f\n" +
 	"\vconfig_json\x18\x01 \x01(\fR\n" +
-	"configJson\"]\n" +
+	"configJson\x12'\n" +
+	"\x0fsuggest_workers\x18\x02 \x01(\bR\x0esuggestWorkers\x12)\n" +
+	"\x10task_environment\x18\x03 \x03(\fR\x0ftaskEnvironment\"\x8a\x01\n" +
 	"\x10ValidateResponse\x12\x14\n" +
 	"\x05notes\x18\x01 \x03(\tR\x05notes\x123\n" +
-	"\x06errors\x18\x02 \x03(\v2\x1b.gdask.plugin.v1.FieldErrorR\x06errors\"<\n" +
+	"\x06errors\x18\x02 \x03(\v2\x1b.gdask.plugin.v1.FieldErrorR\x06errors\x12+\n" +
+	"\x11suggested_workers\x18\x03 \x01(\x05R\x10suggestedWorkers\"<\n" +
 	"\n" +
 	"FieldError\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x18\n" +

@@ -1,4 +1,4 @@
-package main
+package sql
 
 import (
 	"context"
@@ -45,7 +45,7 @@ func clusterOptions(t *testing.T) cluster.LocalOptions {
 		Threads:     1,
 		Scheduler:   scheduler.Options{DashboardAddress: "none"},
 		Plugins: plugins.Settings{
-			Dirs:    []string{filepath.Dir(conformance.Build(t, ".", "sql"))},
+			Dirs:    []string{filepath.Dir(conformance.Build(t, "..", "sql"))},
 			Classes: map[string]plugins.ClassSettings{"sql": settings},
 		},
 	}

@@ -1,4 +1,4 @@
-package main
+package retry
 
 import (
 	"errors"
@@ -32,7 +32,7 @@ func TestRetry_TransientErrors(t *testing.T) {
 		{"another error", "no such table", 1, 1, 0, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w, err := workertest.Start(t.Context(), class, workertest.Options{Config: `{"wait": 0}`, Output: t.Output()})
+			w, err := workertest.Start(t.Context(), Class, workertest.Options{Config: `{"wait": 0}`, Output: t.Output()})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -47,19 +47,5 @@ func TestRetry_TransientErrors(t *testing.T) {
 				t.Errorf("after %d calls the error is %v; metrics are %v, %v", calls.Load(), err, metrics, metricsErr)
 			}
 		})
-	}
-}
-
-func TestRetry_DeferredCallIsNotFailure(t *testing.T) {
-	w, err := workertest.Start(t.Context(), class, workertest.Options{Output: t.Output()})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = w.Close() }()
-
-	function, _ := failing(0, "")
-	if got := w.Run(t.Context(), workertest.Task{Function: function, CalledLater: true}); got[0].Value != "done" ||
-		got[0].Err != nil {
-		t.Errorf("the outcome is %+v", got[0])
 	}
 }

@@ -2,7 +2,7 @@
 
 // This test requires GDASK_PYTHON to point to a Python with Dask and pytest; see make sql-example.
 
-package main
+package sql
 
 import (
 	"os"

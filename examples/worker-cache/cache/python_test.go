@@ -3,7 +3,7 @@
 // This test requires GDASK_PYTHON to point to a Python with Dask, pandas and PyArrow. Run
 // it with "make interop".
 
-package main
+package cache
 
 import (
 	"context"
@@ -82,7 +82,7 @@ func (p probe) Execute(ctx context.Context, t worker.Task) (worker.Result, error
 func TestCache_PythonResultsSurviveRestart(t *testing.T) {
 	options := cachedCluster(t, "probe", 2)
 	directory := t.TempDir()
-	packages, err := filepath.Abs("../../sdk/python")
+	packages, err := filepath.Abs("../../../sdk/python")
 	if err != nil {
 		t.Fatal(err)
 	}

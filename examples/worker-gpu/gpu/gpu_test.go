@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package gpu
 
 import (
 	"os"
@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/gdask/gdask/core/cluster"
+	"github.com/gdask/gdask/examples/worker-retry/retry"
 	"github.com/gdask/gdask/plugins"
 	"github.com/gdask/gdask/sdk/conformance"
 	"github.com/gdask/gdask/sdk/gdask"
@@ -65,9 +66,20 @@ func TestDevice_Selection(t *testing.T) {
 
 func TestDevice_Invalid(t *testing.T) {
 	for _, config := range []string{`{"devices": ["0,1"]}`, `{"devices": ["0", "0"]}`, `{"devices": [""]}`} {
-		if err := class.Validate([]byte(config)); err == nil {
+		if err := Class.Validate([]byte(config)); err == nil {
 			t.Errorf("%s was accepted", config)
 		}
+	}
+}
+
+func TestDevice_SuggestsWorkersInChain(t *testing.T) {
+	chain := worker.Chain("stack", []*worker.Class{retry.Class, Class})
+	n, err := chain.SuggestWorkers(t.Context(), []byte(`{"gpu": {"devices": ["0", "1", "2"]}}`), nil)
+	if n != 3 || err != nil || !slices.Contains(chain.Describe().Capabilities, worker.CapabilitySuggestsWorkers) {
+		t.Errorf("got %d, %v and the capabilities %v", n, err, chain.Describe().Capabilities)
+	}
+	if slices.Contains(retry.Class.Describe().Capabilities, worker.CapabilitySuggestsWorkers) {
+		t.Error("a class without the method has the capability")
 	}
 }
 
@@ -75,20 +87,29 @@ var getenv = gdask.Func[string]("getenv", os.Getenv)
 
 // sdk/python/tests/interop/test_example_classes.py has the same test for Python tasks.
 func TestDevice_VisibleToTasksAndCommands(t *testing.T) {
-	t.Setenv(visibleDevices, "5,7")
-	client, err := gdask.NewClient(t.Context(), cluster.LocalOptions{
+	t.Setenv(visibleDevices, "5,7,9")
+	c, err := cluster.Local(t.Context(), cluster.LocalOptions{
 		WorkerClass: "gpu",
-		Workers:     2,
 		Threads:     1,
-		Plugins:     plugins.Settings{Dirs: []string{filepath.Dir(conformance.Build(t, ".", "gpu"))}},
+		Plugins:     plugins.Settings{Dirs: []string{filepath.Dir(conformance.Build(t, "..", "gpu"))}},
 	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+
+	client, err := gdask.NewClient(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer client.Close()
 
+	if workers := c.Workers(); len(workers) != 3 {
+		t.Fatalf("the workers are %v; want one per device", workers)
+	}
+
 	var got []string
-	for _, name := range []string{"0", "1"} {
+	for _, name := range []string{"0", "1", "2"} {
 		there := getenv.With(gdask.Options{Workers: []string{name}, Resources: map[string]float64{"GPU": 1}, Impure: true})
 		device, err := there.Submit(client, visibleDevices).Result(t.Context())
 		if err != nil {
@@ -103,7 +124,7 @@ func TestDevice_VisibleToTasksAndCommands(t *testing.T) {
 	}
 
 	slices.Sort(got)
-	if !slices.Equal(got, []string{"5", "7"}) {
-		t.Errorf("the workers have devices %q, want 5 and 7", got)
+	if !slices.Equal(got, []string{"5", "7", "9"}) {
+		t.Errorf("the workers have devices %q, want 5, 7 and 9", got)
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package cache
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 )
 
 // served holds the classes that a copy of the test binary can serve, by name.
-var served = map[string]*worker.Class{"cache": class}
+var served = map[string]*worker.Class{"cache": Class}
 
 const pluginPrefix = "gdask-plugin-worker-"
 
@@ -55,7 +55,8 @@ func cachedCluster(t *testing.T, name string, workers int) cluster.LocalOptions 
 		t.Fatal(err)
 	}
 
-	settings := plugins.ClassSettings{Config: map[string]any{"directory": directory, "min-duration": "0s"}}
+	prefixes := []string{"sample", "no-value", "identity", "total", "input"}
+	settings := plugins.ClassSettings{Config: map[string]any{"directory": directory, "prefixes": prefixes}}
 	return cluster.LocalOptions{
 		WorkerClass: name,
 		Workers:     workers,

@@ -1,6 +1,6 @@
 //go:build !unix
 
-package main
+package cache
 
 // checkPrivate does nothing, because the directory inherits its parent's access list.
 func checkPrivate(string) error { return nil }

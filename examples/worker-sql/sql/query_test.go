@@ -1,4 +1,4 @@
-package main
+package sql
 
 import (
 	"context"
@@ -18,7 +18,7 @@ const endless = "WITH RECURSIVE c(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM c)
 func startWorker(t *testing.T, path, settings string) *workertest.Worker {
 	t.Helper()
 
-	w, err := workertest.Start(t.Context(), class, workertest.Options{Config: fmt.Sprintf(`{"path": %q, %s}`, path, settings)})
+	w, err := workertest.Start(t.Context(), Class, workertest.Options{Config: fmt.Sprintf(`{"path": %q, %s}`, path, settings)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestStatements_Cancel(t *testing.T) {
 
 func TestReadOnly_MissingDatabase(t *testing.T) {
 	config := fmt.Sprintf(`{"path": %q, "read-only": true}`, filepath.Join(t.TempDir(), "missing.db"))
-	if _, err := workertest.Start(t.Context(), class, workertest.Options{Config: config}); err == nil ||
+	if _, err := workertest.Start(t.Context(), Class, workertest.Options{Config: config}); err == nil ||
 		!strings.Contains(err.Error(), "missing.db") {
 		t.Errorf("got %v, want an error that names the file", err)
 	}

@@ -1,4 +1,4 @@
-package main
+package cache
 
 import (
 	"bytes"
@@ -13,15 +13,15 @@ import (
 	"github.com/gdask/gdask/sdk/worker/workertest"
 )
 
-// start starts a worker that caches every result in directory. The settings are JSON fields.
+// start starts a worker that caches squares in directory. The settings are JSON fields.
 func start(t *testing.T, directory, settings string) *workertest.Worker {
 	t.Helper()
 
-	if !strings.Contains(settings, "min-duration") {
-		settings += `"min-duration": 0,`
+	if !strings.Contains(settings, "prefixes") {
+		settings += `"prefixes": ["square"],`
 	}
 
-	w, err := workertest.Start(t.Context(), class, workertest.Options{
+	w, err := workertest.Start(t.Context(), Class, workertest.Options{
 		Config: fmt.Sprintf(`{%s "directory": %q}`, settings, directory),
 		Output: t.Output(),
 	})
@@ -71,10 +71,8 @@ func entries(t *testing.T, directory string) []string {
 func TestCache_RequiresPurityAndSameVersion(t *testing.T) {
 	directory := t.TempDir()
 	s := &squares{}
-	later := s.task(3)
-	later.CalledLater = true
 	first := start(t, directory, "")
-	s.expect(t, first, later, 1)
+	s.expect(t, first, s.task(3), 1)
 
 	second := start(t, directory, "")
 	s.expect(t, second, s.task(3), 1)
@@ -91,13 +89,16 @@ func TestCache_RequiresPurityAndSameVersion(t *testing.T) {
 	s.expect(t, start(t, directory, `"version": "2",`), s.task(3), 5)
 }
 
-func TestCache_SkipsFastResults(t *testing.T) {
-	directory := t.TempDir()
+func TestCache_StoresOnlySelectedTasks(t *testing.T) {
 	s := &squares{}
-	s.expect(t, start(t, directory, `"min-duration": "1h",`), s.task(3), 1)
-	if found := entries(t, directory); len(found) > 0 {
-		t.Errorf("the cache has %v", found)
-	}
+	w := start(t, t.TempDir(), `"prefixes": [], "min-duration": "1h",`)
+	annotated := s.task(3)
+	annotated.Annotations = map[string]any{"cache": true}
+
+	s.expect(t, w, s.task(3), 1)
+	s.expect(t, w, annotated, 2)
+	s.expect(t, w, annotated, 2)
+	s.expect(t, w, s.task(3), 3)
 }
 
 func TestCache_ErrorsDoNotFailTasks(t *testing.T) {

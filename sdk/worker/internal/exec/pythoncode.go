@@ -1,0 +1,70 @@
+package exec
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/gdask/gdask/sdk/helper/lazyregexp"
+	"github.com/gdask/gdask/sdk/wire"
+)
+
+const (
+	// shortString is the pickle opcode that precedes the length and the bytes of a name.
+	shortString = 0x8c
+
+	// maxPickledNames limits the modules that Python looks for.
+	maxPickledNames = 50_000
+)
+
+var dottedName = lazyregexp.New(`^[\pL_][\pL\pN_.:]*$`)
+
+// pickledNames holds the strings in a task's pickles that may name modules. They are found
+// without parsing, because pickles nest, so some are only data.
+type pickledNames map[string]bool
+
+func (names pickledNames) add(o wire.Opaque) error {
+	for _, part := range partsOf(o) {
+		if isCompressionHeader(part) {
+			return errors.New("its pickle is compressed, which hides the modules that it uses; turn off distributed.comm.compression")
+		}
+
+		for {
+			_, part, _ = bytes.Cut(part, []byte{shortString})
+			if len(part) == 0 {
+				break
+			}
+
+			end := 1 + int(part[0])
+			if end <= len(part) && dottedName().Match(part[1:end]) {
+				names[string(part[1:end])] = true
+			}
+		}
+	}
+
+	if len(names) > maxPickledNames {
+		return fmt.Errorf("it has %d strings that may name modules, and the limit is %d", len(names), maxPickledNames)
+	}
+	return nil
+}
+
+// isCompressionHeader reports whether part is a msgpack header that names one of Dask's codecs.
+func isCompressionHeader(part []byte) bool {
+	has := func(text string) bool { return bytes.Contains(part, []byte(text)) }
+	return has("\xabcompression") && slices.ContainsFunc([]string{"\xa3lz4", "\xa4zlib", "\xa4zstd", "\xa6snappy"}, has)
+}
+
+// pythonCode returns the identity of the code that a Python task can reach from names.
+func (r *Run) pythonCode(names pickledNames) (string, error) {
+	identify := r.executor.settings.PythonCode
+	if identify == nil {
+		return "", nil
+	}
+
+	r.PauseTimeLimit() // the process may have to start
+	defer r.ResumeTimeLimit()
+
+	return identify(&r.ctx, r.msg.Program, slices.Collect(maps.Keys(names)))
+}
