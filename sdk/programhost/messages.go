@@ -185,6 +185,20 @@ type Run struct {
 	// Assigned holds the resources that the worker class reserved for this run, such as a
 	// GPU index. Functions can query it.
 	Assigned map[string]string `msg:"assigned,omitempty,allownil"`
+
+	// Origin is sent only to a program host in which worker classes run.
+	Origin *Origin `msg:"origin,omitempty"`
+}
+
+// Origin says who submitted a task, and how often it has run.
+type Origin struct {
+	Client  string `msg:"client"`
+	Attempt int    `msg:"attempt"` // from 1
+
+	// These are zero unless the task is part of a batch.
+	Batch      int64  `msg:"batch,omitempty"`
+	BatchName  string `msg:"batch_name,omitempty"`
+	BatchIndex int    `msg:"batch_index,omitempty"`
 }
 
 // Input is the result of a task that the call depends on.

@@ -873,6 +873,121 @@ func (z *Input) Msgsize() (s int) {
 }
 
 // MarshalMsg implements msgp.Marshaler
+func (z *Origin) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(5)
+	var zb0001Mask uint8 /* 5 bits */
+	_ = zb0001Mask
+	if z.Batch == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x4
+	}
+	if z.BatchName == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8
+	}
+	if z.BatchIndex == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x10
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+
+	// skip if no fields are to be emitted
+	if zb0001Len != 0 {
+		// string "client"
+		o = append(o, 0xa6, 0x63, 0x6c, 0x69, 0x65, 0x6e, 0x74)
+		o = msgp.AppendString(o, z.Client)
+		// string "attempt"
+		o = append(o, 0xa7, 0x61, 0x74, 0x74, 0x65, 0x6d, 0x70, 0x74)
+		o = msgp.AppendInt(o, z.Attempt)
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "batch"
+			o = append(o, 0xa5, 0x62, 0x61, 0x74, 0x63, 0x68)
+			o = msgp.AppendInt64(o, z.Batch)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "batch_name"
+			o = append(o, 0xaa, 0x62, 0x61, 0x74, 0x63, 0x68, 0x5f, 0x6e, 0x61, 0x6d, 0x65)
+			o = msgp.AppendString(o, z.BatchName)
+		}
+		if (zb0001Mask & 0x10) == 0 { // if not omitted
+			// string "batch_index"
+			o = append(o, 0xab, 0x62, 0x61, 0x74, 0x63, 0x68, 0x5f, 0x69, 0x6e, 0x64, 0x65, 0x78)
+			o = msgp.AppendInt(o, z.BatchIndex)
+		}
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *Origin) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "client":
+			z.Client, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Client")
+				return
+			}
+		case "attempt":
+			z.Attempt, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Attempt")
+				return
+			}
+		case "batch":
+			z.Batch, bts, err = msgp.ReadInt64Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Batch")
+				return
+			}
+		case "batch_name":
+			z.BatchName, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "BatchName")
+				return
+			}
+		case "batch_index":
+			z.BatchIndex, bts, err = msgp.ReadIntBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "BatchIndex")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z *Origin) Msgsize() (s int) {
+	s = 1 + 7 + msgp.StringPrefixSize + len(z.Client) + 8 + msgp.IntSize + 6 + msgp.Int64Size + 11 + msgp.StringPrefixSize + len(z.BatchName) + 12 + msgp.IntSize
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
 func (z *Request) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
@@ -1266,8 +1381,8 @@ func (z *Result) Msgsize() (s int) {
 func (z *Run) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(9)
-	var zb0001Mask uint16 /* 9 bits */
+	zb0001Len := uint32(10)
+	var zb0001Mask uint16 /* 10 bits */
 	_ = zb0001Mask
 	if z.Inputs == nil {
 		zb0001Len--
@@ -1292,6 +1407,10 @@ func (z *Run) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Assigned == nil {
 		zb0001Len--
 		zb0001Mask |= 0x100
+	}
+	if z.Origin == nil {
+		zb0001Len--
+		zb0001Mask |= 0x200
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1395,6 +1514,19 @@ func (z *Run) MarshalMsg(b []byte) (o []byte, err error) {
 			for za0003, za0004 := range z.Assigned {
 				o = msgp.AppendString(o, za0003)
 				o = msgp.AppendString(o, za0004)
+			}
+		}
+		if (zb0001Mask & 0x200) == 0 { // if not omitted
+			// string "origin"
+			o = append(o, 0xa6, 0x6f, 0x72, 0x69, 0x67, 0x69, 0x6e)
+			if z.Origin == nil {
+				o = msgp.AppendNil(o)
+			} else {
+				o, err = z.Origin.MarshalMsg(o)
+				if err != nil {
+					err = msgp.WrapError(err, "Origin")
+					return
+				}
 			}
 		}
 	}
@@ -1571,6 +1703,23 @@ func (z *Run) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					z.Assigned[za0003] = za0004
 				}
 			}
+		case "origin":
+			if msgp.IsNil(bts) {
+				bts, err = msgp.ReadNilBytes(bts)
+				if err != nil {
+					return
+				}
+				z.Origin = nil
+			} else {
+				if z.Origin == nil {
+					z.Origin = new(Origin)
+				}
+				bts, err = z.Origin.UnmarshalMsg(bts)
+				if err != nil {
+					err = msgp.WrapError(err, "Origin")
+					return
+				}
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1595,6 +1744,12 @@ func (z *Run) Msgsize() (s int) {
 			_ = za0004
 			s += msgp.StringPrefixSize + len(za0003) + msgp.StringPrefixSize + len(za0004)
 		}
+	}
+	s += 7
+	if z.Origin == nil {
+		s += msgp.NilSize
+	} else {
+		s += z.Origin.Msgsize()
 	}
 	return
 }

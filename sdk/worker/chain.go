@@ -69,7 +69,9 @@ func (o *classOptions) inherit(inner *classOptions) error {
 	return nil
 }
 
-func (o *classOptions) hasPythonSetup() bool { return o.python.Command != nil || o.python.Class != nil }
+func (o *classOptions) hasPythonSetup() bool {
+	return o.python.Command != nil || o.python.Classes != nil
+}
 
 func chainSchema(classes []*Class) json.RawMessage {
 	properties := map[string]json.RawMessage{}

@@ -103,6 +103,8 @@ func (c *Class) startEngine(ctx context.Context, classes *stack, s engine.Settin
 	s.Page = classes.pageFunc()
 	s.Metrics = classes.metricsFunc()
 
+	s.ResourceProviders = classes.resourceProviders(s.Resources)
+
 	var err error
 	if s.Resources, err = classes.resources(s.Resources); err != nil {
 		return nil, err

@@ -159,7 +159,7 @@ func (c *Class) chooseRuntimes(s *engine.Settings, all exec.Runtimes) error {
 		}
 	}
 
-	if c.opts.python.Class != nil && all.Find(exec.RuntimePython) == nil {
+	if c.opts.python.Classes != nil && all.Find(exec.RuntimePython) == nil {
 		return fmt.Errorf("a Python class needs the runtime \"python\", but the other classes allow only %s; "+
 			"remove one of them from the list", strings.Join(all.Names(), ", "))
 	}

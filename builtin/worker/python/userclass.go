@@ -17,15 +17,16 @@ import (
 	"github.com/gdask/gdask/sdk/worker"
 )
 
-// userClass serves a subclass of Python's gdask.WorkerClass. Python validates its
-// configuration, when a worker starts.
+// userClass serves a subclass of Python's gdask.WorkerClass, or a list of them. Python
+// validates the configuration, when a worker starts.
 type userClass struct {
 	interpreter.Class
 	options []worker.ClassOption
 
-	mu     sync.Mutex // guards the fields below
-	config []byte
-	logger hclog.Logger
+	mu      sync.Mutex // guards the fields below
+	config  []byte
+	configs map[string]json.RawMessage // of the members of a list
+	logger  hclog.Logger
 }
 
 // RequestedClass returns the Python worker class that this process was started for; see
@@ -56,8 +57,13 @@ func (c *userClass) Validate([]byte) error { return nil }
 func (c *userClass) Configure(config []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+
 	c.config = config
-	return nil
+	c.configs = nil
+	if len(c.Members) == 0 || len(config) == 0 {
+		return nil
+	}
+	return json.Unmarshal(config, &c.configs)
 }
 
 // SetDefaultLogger sets the logger of the workers.
@@ -70,7 +76,13 @@ func (c *userClass) SetDefaultLogger(l hclog.Logger) {
 // StartWorker implements sdk.WorkerClass.
 func (c *userClass) StartWorker(ctx context.Context, o worker.StartOptions) (sdk.RunningWorker, error) {
 	c.mu.Lock()
-	options := append(slices.Clip(c.options), worker.PythonClass(c.Class.Name, c.config), worker.Logger(c.logger))
+	options := append(slices.Clip(c.options), worker.Logger(c.logger))
+	if len(c.Members) == 0 {
+		options = append(options, worker.PythonClass(c.Class.Name, c.config))
+	}
+	for _, name := range c.Members {
+		options = append(options, worker.PythonClass(name, c.configs[name]))
+	}
 	c.mu.Unlock()
 
 	w, err := worker.New[struct{}](c.Class.Name, nil, options...).Start(ctx, o)

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from gdask.subprocesscluster import SubprocessCluster as SubprocessCluster
     from distributed import *  # type: ignore[assignment, has-type]
     from gdask.customclass import Task as Task, WorkerClass as WorkerClass, WorkerInfo as WorkerInfo, current_task as current_task
+    from gdask.customclass import Batch as Batch, get_worker_class as get_worker_class
     from gdask.client import Client as Client
     from gdask.cluster import Cluster as Cluster
     from gdask.commandtasks import CommandError as CommandError
@@ -42,6 +43,7 @@ __path__ = SearchPath(__path__)
 # two reasons: Dask reads its configuration at import time, so a program may need to set
 # environment variables first, and plugins that import gdask.plugin.v1 do not need Dask.
 _MODULES = {
+    "Batch": "gdask.customclass",
     "Client": "gdask.client",
     "Cluster": "gdask.cluster",
     "CommandError": "gdask.commandtasks",
@@ -53,6 +55,7 @@ _MODULES = {
     "WorkerClass": "gdask.customclass",
     "WorkerInfo": "gdask.customclass",
     "current_task": "gdask.customclass",
+    "get_worker_class": "gdask.customclass",
     "patch_dask": "gdask.patch",
     "unpatch_dask": "gdask.patch",
 }

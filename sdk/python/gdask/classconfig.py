@@ -14,7 +14,7 @@ import typing
 from collections import abc
 from typing import Annotated, Any, ClassVar, Literal, NamedTuple, Union
 
-RESERVED = ("worker", "setup", "execute", "resources", "teardown")
+RESERVED = ("worker", "startup_variables", "setup", "execute", "resources", "teardown")
 
 SCALARS: dict[Any, tuple[str, str]] = {  # the JSON type and its description
     bool: ("boolean", "true or false"), int: ("integer", "an integer"), float: ("number", "a number"), str: ("string", "a string"),

@@ -10,10 +10,11 @@ import functools
 import inspect
 import logging
 import sys
-from collections.abc import Callable, Mapping
+import warnings
+from collections.abc import Callable, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar, overload
 
 from gdask import classconfig
 
@@ -45,7 +46,18 @@ class CurrentTask(NamedTuple):
     assigned: dict[str, str]  # what the worker class passed to this run, such as a GPU
 
 
+class Batch(NamedTuple):
+    """The place of a task that was submitted with `gdask submit`."""
+
+    number: int
+    name: str
+    index: int  # type: ignore[assignment]  # the task's position in the batch, from 1
+
+
 _tested: ContextVar[CurrentTask | None] = ContextVar("gdask_tested_task", default=None)
+_tested_classes: ContextVar[Sequence[WorkerClass]] = ContextVar("gdask_tested_classes", default=())
+
+_Class = TypeVar("_Class", bound="WorkerClass")
 
 
 def current_task() -> CurrentTask:
@@ -68,14 +80,46 @@ def current_task() -> CurrentTask:
     return CurrentTask(state.key, list(state.priority or ()), dict(state.annotations or {}), {})
 
 
+@overload
+def get_worker_class(wanted: type[_Class], /) -> _Class: ...
+@overload
+def get_worker_class(wanted: str, /) -> Any: ...
+def get_worker_class(wanted: type[WorkerClass] | str, /) -> Any:
+    """Return this worker's instance of a worker class, to reach what its `setup` loaded.
+
+    `wanted` is the class or one of its bases, the name by which it was selected, or its dotted name. Raises ValueError
+    if the worker has no such class.
+    """
+    instances = {_dotted_name(type(instance)): instance for instance in _tested_classes.get()}
+    instances = instances or getattr(sys.modules.get("gdask_tasks.userclass"), "instances", {})  # provided by gdask's workers
+
+    # Classes are compared by name, because a task brings its own copy of one that was pickled by value.
+    name = wanted if isinstance(wanted, str) else _dotted_name(wanted)
+    exact = [instance for key, instance in instances.items() if name in (key, _dotted_name(type(instance)))]
+    derived = [instance for instance in instances.values() if name in map(_dotted_name, type(instance).__mro__)]
+    if found := exact or derived:
+        return found[0]
+
+    present = f"this worker has {', '.join(instances)}" if instances else "this process has none that is set up"
+    raise ValueError(f"no Python worker class {name}: {present}; call get_worker_class in a task, on a worker that has the class")
+
+
+def _dotted_name(cls: type) -> str:
+    module = "__main__" if cls.__module__ == "__mp_main__" else cls.__module__  # a script's name in a worker
+    return f"{module}.{cls.__qualname__}"
+
+
 class Task:
     """One run of a task, as passed to `WorkerClass.execute`. It is valid until `execute` returns."""
 
     __slots__ = ()
 
     key: Any  # a string or a tuple
-    runtime: str  # "python", or "go" for the functions of Go programs
+    runtime: str  # "python", "command", or "go" for the functions of Go programs
     annotations: dict[str, Any]  # what the client attached to the task
+    client: str  # ID of the client that submitted it; empty in a batch, and under Dask's scheduler
+    attempt: int  # 1 for the first run; counts each run after a failure or the death of its worker
+    batch: Batch | None
 
     @property
     def prefix(self) -> str:
@@ -88,12 +132,24 @@ class Task:
         """Call the task's function and return its result, or raise its exception.
 
         The function reads `assigned` from `gdask.current_task().assigned`. Call this again to retry.
+        If the worker has several classes, this calls the `execute` method of the next one.
         """
         raise NotImplementedError("use Task.of to create a task")
 
+    def on_secede(self, seceded: Callable[[], object], rejoined: Callable[[], object]) -> Task:
+        """Make `run` report when the task gives up its thread, as it does to wait for other tasks, and return the task.
+
+        A class that holds something for the task, such as a license, must release it in `seceded`, which must not block.
+        Once the task has a thread again, it waits for `rejoined`, whose exception it gets. It may finish without rejoining.
+        """
+        raise NotImplementedError("this worker's gdask is too old for on_secede; upgrade it")
+
     @staticmethod
-    def of(func: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Task:
-        """Return a task that calls `func`, to test `execute` without a cluster. Its attributes can be set."""
+    def of(func: Callable[..., Any], /, *args: Any, **kwargs: Any) -> _LocalTask:
+        """Return a task that calls `func`, to test `execute` without a cluster. Its attributes can be set.
+
+        `func` can call the task's `secede` and `rejoin` methods, and get the instances in its `classes` from `get_worker_class`.
+        """
         return _LocalTask(f"{getattr(func, '__name__', 'call').strip('<>')}-0", functools.partial(func, *args, **kwargs))
 
     @staticmethod
@@ -113,14 +169,62 @@ class _LocalTask(Task):
         self.key = key
         self.runtime = "python"
         self.annotations = {}
+        self.client = ""
+        self.attempt = 1
+        self.batch = None
+        self.classes: Sequence[WorkerClass] = ()
         self._call = call
+        self._on_secede: tuple[Callable[[], object], Callable[[], object]] | None = None
+        self._is_away = False
+
+    def on_secede(self, seceded: Callable[[], object], rejoined: Callable[[], object]) -> Task:
+        self._on_secede = seceded, rejoined
+        return self
+
+    def secede(self) -> None:
+        """Act as if the function had given up its thread."""
+        if self._on_secede and not self._is_away:
+            self._is_away = True
+            self._on_secede[0]()
+
+    def rejoin(self) -> None:
+        """Act as if the function had a thread again."""
+        if self._on_secede and self._is_away:
+            self._on_secede[1]()
+            self._is_away = False
 
     def run(self, assigned: Mapping[str, str] | None = None) -> Any:
+        self._is_away = False
         token = _tested.set(CurrentTask(self.key, [], self.annotations, self._checked(assigned)))
+        classes = _tested_classes.set(self.classes)
         try:
             return self._call()
         finally:
+            _tested_classes.reset(classes)
             _tested.reset(token)
+
+
+_METHODS = ("startup_variables", "setup", "execute", "resources", "teardown")
+
+
+def _warn_of_hidden_methods(cls: type[WorkerClass]) -> None:
+    """Warn if a class inherits a method from several worker classes, of which Python calls only the first."""
+    bases = [base for base in cls.__mro__ if issubclass(base, WorkerClass) and base is not WorkerClass]
+    for name in _METHODS:
+        owners = [base for base in bases if name in vars(base)]
+        while owners and _calls_super(getattr(owners[0], name)):
+            del owners[0]
+
+        if hidden := [owner.__name__ for owner in owners if not issubclass(owners[0], owner)]:
+            first = owners[0].__name__
+            warnings.warn(
+                f"{cls.__name__} runs {first}.{name} but not {hidden[0]}.{name}; to use both classes, "
+                f"list them instead of inheriting: worker_class=[{first}, {hidden[0]}]", stacklevel=3)
+
+
+def _calls_super(method: Callable[..., Any]) -> bool:
+    code = getattr(inspect.unwrap(method), "__code__", None)
+    return code is not None and "super" in code.co_names
 
 
 class _Attached:
@@ -140,15 +244,23 @@ class WorkerClass(_Attached):
 
     def __init_subclass__(cls, **kwargs: Any) -> None:
         super().__init_subclass__(**kwargs)
-        for name in ("setup", "execute", "resources", "teardown"):
+        for name in _METHODS:
             method = getattr(cls, name)
             if inspect.iscoroutinefunction(method) or inspect.isgeneratorfunction(method) or not callable(method):
                 raise TypeError(f"{cls.__name__}.{name} must be a regular method, without async or yield")
 
     def __init__(self, /, **config: Any) -> None:
+        _warn_of_hidden_methods(type(self))  # not when it is defined, since cloudpickle adds a class's methods afterwards
         fields = classconfig.fields_of(type(self))
         values = {name: copy.deepcopy(field.default) for name, field in fields.items() if not field.required}
         vars(self).update(values | classconfig.convert(type(self), config))
+
+    def startup_variables(self) -> dict[str, str]:
+        """Return environment variables that the worker's Python starts with, for libraries that read them at import.
+
+        This is called on a separate instance, in a process that then exits.
+        """
+        return {}
 
     def setup(self) -> None:
         """Prepare the worker before it joins the cluster. An exception fails its start."""
@@ -177,7 +289,7 @@ def _register_released_name() -> None:
     sys.modules["gdask.classes"] = module
     vars(sys.modules["gdask"])["classes"] = module
 
-    for member in (WorkerInfo, CurrentTask, current_task, Task, _LocalTask, _Attached, WorkerClass):
+    for member in (WorkerInfo, CurrentTask, Batch, current_task, get_worker_class, Task, _LocalTask, _Attached, WorkerClass):
         member.__module__ = "gdask.classes"
 
 

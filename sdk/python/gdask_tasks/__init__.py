@@ -13,9 +13,9 @@ The main modules import only those below them:
     importreports.py  tells clients which modules and packages their tasks ran with
     codeidentity.py  hashes the code that a task can reach, for worker classes that cache results
     forwarding.py   the Dask operations that the Go worker does not implement
-    startup.py      preloads, and loading a gdask.WorkerClass
+    startup.py      preloads, and loading the subclasses of gdask.WorkerClass
     sentenvironment.py  the module path of an environment that a client sent
-    userclass.py    passes every task through that class
+    userclass.py    the instances of those classes; classtasks.py passes every task through them
     taskworker.py   the worker API that tasks see, such as distributed.get_worker, and the hooks around each task
     daskworker.py   the distributed.Worker behind that API
     processapi.py   the part of the Process that these modules use
@@ -39,6 +39,7 @@ def main() -> None:
     # Remove these from the environment so that subprocesses of tasks do not inherit them.
     path = os.environ.pop("GDASK_PROGRAM_SOCKET")
     token = os.environ.pop("GDASK_PROGRAM_TOKEN")
+    first_class = os.environ.pop("GDASK_PYTHON_WORKER_FIRST_CLASS", "")
     stream: Any  # an io.TextIOWrapper, which typeshed declares as TextIO
     for stream in (sys.stdout, sys.stderr):
         stream.reconfigure(line_buffering=True)
@@ -50,7 +51,7 @@ def main() -> None:
     memory.prepare()
     orphans.kill_at_exit()
     if program := localprogram.find():
-        forks.call(program.apply)
+        forks.call(program.apply, bool(first_class) and not localprogram.is_in_main(first_class))
     import gdask_compat.imports
 
     try:

@@ -34,6 +34,13 @@ var (
 	})
 	inProgram = gdask.FuncOf[string](gdask.PythonProgram("program.py", gdask.PythonOptions{Files: os.DirFS("testdata")}), "attempt")
 
+	secede = gdask.Func[bool]("secede", func(ctx context.Context) (bool, error) {
+		if err := gdask.Secede(ctx); err != nil {
+			return false, err
+		}
+		return true, gdask.Rejoin(ctx)
+	})
+
 	block = gdask.Func[bool]("block", func(ctx context.Context) (bool, error) {
 		<-ctx.Done()
 		return false, ctx.Err()
@@ -94,6 +101,9 @@ func TestPythonClass_RunsGoTasks(t *testing.T) {
 	}
 	if err := inWorker.Submit(c, "3").Exception(ctx); !errors.Is(err, errTooEarly) {
 		t.Errorf("the function's own error became %v", err)
+	}
+	if _, err := secede.With(gdask.Options{Annotations: map[string]any{"action": "secede"}}).Submit(c).Result(ctx); err != nil {
+		t.Errorf("a task that secedes failed with %v", err)
 	}
 	if err := c.Close(); err != nil {
 		t.Error(err)

@@ -35,6 +35,16 @@ class Input(TypedDict, total=False):
     value: Any
 
 
+class Origin(TypedDict, total=False):
+    """Who submitted a task, and how often it has run."""
+
+    client: str
+    attempt: int
+    batch: int
+    batch_name: str
+    batch_index: int
+
+
 class RunSpec(TypedDict, total=False):
     """A request to run a task once."""
 
@@ -47,6 +57,7 @@ class RunSpec(TypedDict, total=False):
     annotations: Any
     actor: bool
     assigned: dict[str, str]
+    origin: Origin
 
 
 class Cancel(TypedDict):

@@ -92,12 +92,12 @@ def handle(worker: Any, frames: list[bytes]) -> list[bytes]:
 
     if message["op"] == "gdask-start":
         return encode(startup.start(worker, list(message["preload"] or ()), list(message["preload_argv"] or ())))
-    if message["op"] == "gdask-load-class":
-        return encode(startup.load_class(worker.process, worker, message))
-    if message["op"] in ("gdask-execute", "gdask-resume", "gdask-abandon"):
-        return encode(worker.process.user_class.step(message))
+    if message["op"] in ("gdask-class-variables", "gdask-load-classes"):
+        return encode(startup.handle_classes(worker, worker.process, message))
+    if message["op"] in ("gdask-execute", "gdask-resume", "gdask-abandon", "gdask-seceded", "gdask-rejoined"):
+        return encode(worker.process.user_classes.step(message))
     if message["op"] == "gdask-teardown":
-        return encode(worker.process.user_class.close())
+        return encode(worker.process.user_classes.close())
     if message["op"] == "versions":  # does not need the distributed.Worker
         return encode(get_versions(message.get("packages")))
     if message["op"] == "gdask-ping":  # probes the event loop, which refreshes lock leases

@@ -13,6 +13,7 @@ import queue
 import sys
 import threading
 import time
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from dask.base import annotate
@@ -38,7 +39,7 @@ from .values import Actors, Values
 
 if TYPE_CHECKING:
     from .contract import Answer, Input, Request, RunSpec, ToHost, Welcome
-    from .userclass import UserClass
+    from .userclass import UserClasses
 
 LOST_WORKER_GRACE = 2.0  # seconds to let running tasks finish after the worker exits
 
@@ -65,7 +66,7 @@ class Process:
         self.cancelling = threading.Lock()  # guards changes to cancelled
         self.groups: queue.SimpleQueue[tuple[TaskThread, int, float]] = queue.SimpleQueue()  # batches of several runs; see watch_groups
         self.actor_calls: dict[int, str] = {}  # names of running actor methods, by thread ID
-        self.user_class: UserClass | None = None  # set once its setup has returned
+        self.user_classes: UserClasses | None = None
         self.idle = IdleRelease()
         self.status = "running"  # status of the Go worker
         self.profile = Profile(self.work)
@@ -285,8 +286,8 @@ class Process:
     def stop(self, grace: float) -> None:
         """Exit once no tasks are running, or after `grace` seconds."""
         deadline = time.monotonic() + grace
-        if self.user_class is not None:
-            self.user_class.close(grace)  # the worker has already asked for this, unless it failed to start or was killed
+        if self.user_classes is not None:
+            self.user_classes.close(grace)  # the worker has already asked for this, unless it failed to start or was killed
         while self.running and time.monotonic() < deadline:
             time.sleep(0.01)
         taskworker.stop(self, max(0.1, deadline - time.monotonic()))
@@ -378,6 +379,26 @@ class Process:
 
     def call(self, run: Run) -> Any:
         """Call a task's function and return its result."""
+        if self.user_classes is None:
+            function = self.load(run)
+            return taskworker.new_context(run).run(function)  # after unpickling, since a module may set context variables
+
+        try:
+            function = self.load(run)
+        except BaseException as e:  # the classes get it from task.run
+            function = functools.partial(self.fail_then_reload, run, [e])
+        return taskworker.new_context(run).run(self.user_classes.execute, run, function)
+
+    def fail_then_reload(self, run: Run, errors: list[BaseException]) -> Any:
+        """Stand in for a function that could not be unpickled. A class that retries may have removed the cause."""
+        if errors:
+            raise errors.pop()
+        if hasattr(run, "unreadable"):
+            del run.unreadable
+        return self.load(run)()
+
+    def load(self, run: Run) -> Callable[[], Any]:
+        """Unpickle a task and its inputs, and return a function that runs it."""
         try:
             task = messages.load_value(run._message["call"], run._frames)
         except Exception as e:
@@ -395,11 +416,8 @@ class Process:
                 raise
 
         annotations = run.annotations if run._message.get("annotations") else None
-        context = taskworker.new_context(run)  # after unpickling, since a module may set context variables when it is imported
         execute: Any = self.execute_in_span if annotations and "span" in annotations else self.execute
-        if self.user_class is not None:
-            return context.run(self.user_class.execute, run, execute, task, inputs, annotations)
-        return context.run(execute, task, inputs, annotations)
+        return functools.partial(execute, task, inputs, annotations)
 
     def execute_in_span(self, task: Any, inputs: dict[Any, Any], annotations: dict[str, Any]) -> Any:
         with annotate(span=annotations["span"]):  # tasks submitted by this one join its span

@@ -28,11 +28,13 @@ class LocalProgram:
         self.parent = parent
         self.files = parent.files
         self.log = os.fdopen(os.dup(2), "w", encoding="utf-8")  # read by the Go worker
+        self.postponed: list[tuple[str, bytes]] | None = None  # if the main module is still due, the configuration that needs it
 
-    def apply(self) -> None:
+    def apply(self, postpone_main: bool) -> None:
         """Adopt the program's output streams, main module and configuration.
 
-        This runs the program's main module, so it must be called from the main thread.
+        This runs the program's main module, so it must be called from the main thread. If postpone_main is set, that is
+        left to import_postponed, so that worker classes can first set the variables that its imports read.
         """
         for name, number in (("stdout", 1), ("stderr", 2)):
             if name in self.files:
@@ -40,12 +42,47 @@ class LocalProgram:
                 os.close(self.files[name])
 
         try:
-            self.import_main()
+            if postpone_main and self.parent.described["main"]:
+                self.postpone()
+            else:
+                self.import_main()
             with imports.fast():
                 self.parent.take_config()  # imports Dask, unless the main module has
         except BaseException:
             os.dup2(self.log.fileno(), 2)  # lets the worker report why it failed to start
             raise
+
+    def postpone(self) -> None:
+        described = self.parent.described
+        self.postponed = [section for section in described["config"] if b"__main__" in section[1]]
+        described["config"] = [section for section in described["config"] if section not in self.postponed]
+
+        if not sentenvironment.is_in_use():
+            sys.argv = described["main"].get("sys_argv", sys.argv)
+
+    def import_postponed(self) -> None:
+        """Import the main module if that is still due. Must be called from the event loop."""
+        if self.postponed is None:
+            return
+        import asyncio
+
+        import dask.config
+
+        config = dask.config.merge(dask.config.config)
+        loop = asyncio.get_running_loop()
+        asyncio._set_running_loop(None)  # a script may run an event loop of its own
+        asyncio.set_event_loop(asyncio.new_event_loop())
+        try:
+            self.import_main()
+        finally:
+            asyncio.set_event_loop(loop)
+            asyncio._set_running_loop(loop)
+
+        dask.config.config.update(config)  # the program may have changed what the script sets
+        self.parent.described["config"] = self.postponed
+        self.parent.take_config()
+        self.postponed = None
+        self.close_report()
 
     def import_main(self) -> None:
         """Import the program's main module. Tasks may rely on its side effects, such as pandas accessors."""
@@ -81,9 +118,19 @@ class LocalProgram:
 
     def report(self, fields: dict[str, Any]) -> None:
         """Write the report that gdask/pythonworker.py reads."""
-        if (number := self.files.pop("report", None)) is not None:
-            os.pwrite(number, json.dumps(fields).encode() + b"\n", 0)
-            os.close(number)
+        if "report" in self.files:
+            os.pwrite(self.files["report"], json.dumps(fields).encode() + b"\n", 0)
+        if self.postponed is None:  # otherwise the main module may turn out to be unguarded
+            self.close_report()
+
+    def close_report(self) -> None:
+        if "report" in self.files:
+            os.close(self.files.pop("report"))
+
+
+def is_in_main(name: str) -> bool:
+    """Return whether a dotted name is defined in the program's main module."""
+    return name.startswith(("__main__.", "__main__:"))
 
 
 def find() -> LocalProgram | None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+from collections.abc import Callable, Sequence
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Protocol
 
@@ -21,10 +23,34 @@ class RunThread(Protocol):
     def return_unstarted(self) -> None: ...
 
 
+class SecedeHooks:
+    """The functions that a class passed to on_secede, for one call of run. Calls alternate, starting with secede."""
+
+    def __init__(self, seceded: Callable[[], object], rejoined: Callable[[], object]) -> None:
+        self.seceded = seceded
+        self.rejoined = rejoined
+        self.is_away = False
+
+    def secede(self) -> None:
+        if self.is_away:
+            return
+
+        self.is_away = True
+        try:
+            self.seceded()
+        except Exception:  # the task secedes anyway, and the other classes must learn of it
+            logging.getLogger("gdask.worker").exception("the seceded function of a worker class failed")
+
+    def rejoin(self) -> None:
+        if self.is_away:
+            self.rejoined()
+            self.is_away = False
+
+
 class Run:
     """One execution of a task."""
 
-    __slots__ = ("id", "key", "start", "seceded", "thread", "unreadable", "client", "hidden_error", "_message", "_frames")
+    __slots__ = ("id", "key", "start", "seceded", "secede_hooks", "thread", "unreadable", "client", "hidden_error", "_message", "_frames")
 
     unreadable: Any  # the key of an input that could not be decoded; otherwise unset
 
@@ -34,6 +60,7 @@ class Run:
         self.thread = thread
         self.start = 0.0  # Unix time
         self.seceded = False
+        self.secede_hooks: Sequence[SecedeHooks] = ()  # of the worker classes, outermost first
         self.client: Any = None  # set by get_client
         self.hidden_error: Exception | None = None  # why the run must not succeed even if its function returns
         self._message = message

@@ -37,6 +37,9 @@ class Slots:
         """Secede, so that the worker can run another task."""
         run = self.process.current_run()
         assert run is not None  # ThreadState returns the Slots only during a run
+        for hooks in reversed(run.secede_hooks):  # even if it has seceded, since a class may have run the function again
+            hooks.secede()
+
         if run.seceded:
             raise KeyError(thread)  # signals to Dask that the task already seceded
         self.process.secede()
@@ -51,6 +54,9 @@ class Slots:
         if run.seceded:
             self.process.request("rejoin", run=run.id)
             run.seceded = False
+
+        for hooks in run.secede_hooks:  # after the thread, which a task that is starting also takes first
+            hooks.rejoin()
         waiting[1].set()
 
     def submit(self, function: Any) -> None:

@@ -18,6 +18,11 @@ class Guard(gdask.WorkerClass):
             raise PermissionError(f"{task.runtime} task {task.prefix} is not allowed")
         if action == "replace":
             return 1
+        if action == "secede":
+            calls = []
+            result = task.on_secede(lambda: calls.append("seceded"), lambda: calls.append("rejoined")).run()
+            assert calls == ["seceded", "rejoined"], calls
+            return result
         try:
             return task.run({"attempt": "1"})
         except Exception:

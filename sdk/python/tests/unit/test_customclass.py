@@ -81,7 +81,47 @@ def test_class_runs_without_cluster():
         gdask.current_task()
 
 
+def test_task_of_secedes_and_has_classes():
+    def function():
+        task.rejoin()
+        task.secede()
+        task.secede()
+        task.rejoin()
+        return gdask.get_worker_class(Configured).account
+
+    calls = []
+    task = gdask.Task.of(function)
+    task.classes = [Configured(account="a")]
+
+    assert task.on_secede(lambda: calls.append("seceded"), lambda: calls.append("rejoined")).run() == "a"
+    assert calls == ["seceded", "rejoined"]
+    assert (task.client, task.attempt, task.batch) == ("", 1, None)
+    with pytest.raises(ValueError, match="no Python worker class absent"):
+        gdask.get_worker_class("absent")
+
+
+@pytest.mark.filterwarnings("error")
+def test_hidden_execute_warns():
+    class Plain(gdask.WorkerClass):
+        def execute(self, task):
+            return task.run()
+
+    class Cooperative(gdask.WorkerClass):
+        def execute(self, task):
+            return super().execute(task)
+
+    class Chained(Cooperative, Plain):
+        pass
+
+    class Both(Plain, Cooperative):
+        pass
+
+    Chained()
+    with pytest.warns(UserWarning, match=r"Both runs Plain.execute but not Cooperative.execute.*\[Plain, Cooperative\]"):
+        Both()
+
+
 def test_exports_do_not_shadow_or_import_dask():
-    assert not {"Task", "WorkerClass", "WorkerInfo", "current_task"} & set(dir(distributed))
+    assert not {"Batch", "Task", "WorkerClass", "WorkerInfo", "current_task", "get_worker_class"} & set(dir(distributed))
     script = "import gdask, sys; gdask.WorkerClass(); assert 'dask' not in sys.modules"
     subprocess.run([sys.executable, "-c", script], cwd=Path(gdask.__file__).parents[1], check=True)

@@ -31,6 +31,39 @@ if __name__ == "__main__":
             assert "hidden" not in str(psutil.Process(cluster.workers[0].process.pid).cmdline())
 """
 
+EARLY = """
+import asyncio, os
+import dask, gdask, devices
+
+AT_IMPORT = os.environ.get("DEVICE")
+dask.config.set(team="script")
+asyncio.run(asyncio.sleep(0))
+
+class Model(gdask.WorkerClass):
+    def startup_variables(self):
+        return {"DEVICE": f"hook-{self.worker.index}"}
+
+    def setup(self):
+        self.device = AT_IMPORT
+
+def look(cls):
+    return gdask.get_worker_class(cls).device, __import__("__main__").AT_IMPORT, dask.config.get("team")
+
+if __name__ == "__main__":
+    dask.config.set(team="program")
+    for cls in devices.Device, Model:
+        with gdask.Client(n_workers=1, dashboard_address=None, worker_class=cls) as client:
+            print(*client.submit(look, cls).result())
+"""
+
+DEVICES = """
+import os, gdask
+
+class Device(gdask.WorkerClass):
+    def setup(self):
+        self.device = os.environ["DEVICE"] = "setup"
+"""
+
 
 class Sized(WorkerClass):
     size: int = 1
@@ -40,6 +73,13 @@ def test_class_in_script_wraps_tasks(tmp_path: Path) -> None:
     (tmp_path / "main.py").write_text(SCRIPT)
     done = subprocess.run([sys.executable, tmp_path / "main.py"], capture_output=True, text=True, timeout=TEST, check=False)
     assert (done.returncode, done.stdout) == (0, "hidden b 0 9\n" * 2), done.stderr
+
+
+def test_class_sets_variables_before_script(tmp_path: Path) -> None:
+    (tmp_path / "main.py").write_text(EARLY)
+    (tmp_path / "devices.py").write_text(DEVICES)
+    done = subprocess.run([sys.executable, tmp_path / "main.py"], capture_output=True, text=True, timeout=TEST, check=False)
+    assert (done.returncode, done.stdout) == (0, "setup setup program\nhook-0 hook-0 program\n"), done.stderr
 
 
 @pytest.mark.parametrize("start", [LocalCluster, SubprocessCluster])

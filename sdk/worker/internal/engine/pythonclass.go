@@ -12,34 +12,81 @@ import (
 
 	"github.com/tinylib/msgp/msgp"
 
+	"github.com/gdask/gdask/sdk/helper/command"
 	"github.com/gdask/gdask/sdk/task"
 	"github.com/gdask/gdask/sdk/wire"
 	"github.com/gdask/gdask/sdk/worker/internal/exec"
+	"github.com/gdask/gdask/sdk/worker/internal/programhost/calls"
 	"github.com/gdask/gdask/sdk/worker/state"
 )
 
 // A PythonClass is a worker class written in Python, which lives in the Python process;
-// see sdk/python/gdask_tasks/userclass.py.
+// see sdk/python/gdask_tasks/classtasks.py.
 //
 // That process passes its own tasks through the class's execute method. For other tasks,
 // the two sides take turns: the worker sends gdask-execute, and each reply says what
 // execute did next. If it called task.run, the worker calls the function in the task's
-// slot and reports the outcome with gdask-resume.
+// slot and reports the outcome with gdask-resume. Several classes take their turns as one.
 type PythonClass struct {
 	Name   string // dotted name or entry point
 	Config []byte // JSON object
 }
 
-// loadClass sets up the worker's Python class, applies its effects on the worker, and
-// routes all tasks through it.
-func (p *pythonProcess) loadClass(ctx context.Context, class *PythonClass, started *pythonStart) error {
-	w := p.w
-	reply, err := p.request(ctx, "gdask-load-class", "name", class.Name, "config", string(class.Config),
-		"pool", w.settings.Pool, "index", w.settings.Index)
+// requestForClasses sends the process a request that describes the worker's Python classes.
+func (p *pythonProcess) requestForClasses(ctx context.Context, op string, fields ...any) (wire.Opaque, error) {
+	s := &p.w.settings
+
+	var names, configs []string
+	for _, class := range s.Python.Classes {
+		names = append(names, class.Name)
+		configs = append(configs, string(class.Config))
+	}
+
+	fields = append(fields, "names", names, "configs", configs, "pool", s.Pool, "index", s.Index)
+	reply, err := p.request(ctx, op, fields...)
+	if err != nil {
+		return reply, fmt.Errorf("worker: failed to start Python process: %w", err)
+	}
+	return reply, pluginError(reply)
+}
+
+// setStartupVariables asks the classes for the variables that Python must start with. Importing
+// them to ask may load libraries too early. The process then says so, and another takes its place.
+func (p *pythonProcess) setStartupVariables(ctx context.Context) error {
+	s := &p.w.settings.Python
+	if s.Classes == nil || p.hasVariables.Load() {
+		return nil
+	}
+
+	reply, err := p.requestForClasses(ctx, "gdask-class-variables", "preload", s.preloads)
 	if err != nil {
 		return err
 	}
-	if err := pluginError(reply); err != nil {
+	if err := adoptEnvironment(reply); err != nil {
+		return fmt.Errorf("startup_variables returned a variable that cannot be set: %w", err)
+	}
+	p.hasVariables.Store(true)
+
+	if isTrue(reply, "restart") {
+		ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+		defer cancel()
+		p.w.programs.Forget(ctx, PythonHost)
+	}
+	return nil
+}
+
+func isTrue(body wire.Opaque, name string) bool {
+	field, _ := body.Field(name)
+	value, _, _ := msgp.ReadBoolBytes(field.Raw) // false if it is missing
+	return value
+}
+
+// loadClasses sets up the worker's Python classes, applies their effects on the worker, and
+// routes all tasks through them.
+func (p *pythonProcess) loadClasses(ctx context.Context, started *pythonStart) error {
+	w := p.w
+	reply, err := p.requestForClasses(ctx, "gdask-load-classes", "providers", w.settings.ResourceProviders)
+	if err != nil {
 		return err
 	}
 
@@ -51,27 +98,31 @@ func (p *pythonProcess) loadClass(ctx context.Context, class *PythonClass, start
 		started.extra[wire.WorkerClassVersion] = version.Text()
 	}
 
-	w.calls.ExecuteExcept(PythonHost, p.execute)
+	if isTrue(reply, "executes") {
+		w.calls.ExecuteExcept(PythonHost, p.execute)
+	}
 
 	envErr := adoptEnvironment(reply)
 	resourcesErr := w.setResources(reply)
 	return errors.Join(envErr, resourcesErr)
 }
 
-// classTeardownTimeout limits the teardown of a Python class, as for a class in Go.
+// classTeardownTimeout limits the teardown of each Python class, as for a class in Go.
 const classTeardownTimeout = 10 * time.Second
 
-// tearDownClass waits for the teardown of the worker's Python class, if it has one.
+// tearDownClass waits for the teardown of the worker's Python classes, if it has any.
 func (p *pythonProcess) tearDownClass() {
-	if p.w.settings.Python.Class == nil || !p.isRunning() || p.exit.Load() != nil {
+	classes := p.w.settings.Python.Classes
+	if classes == nil || !p.isRunning() || p.exit.Load() != nil {
 		return
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), classTeardownTimeout)
+	timeout := time.Duration(len(classes)) * classTeardownTimeout
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 
 	if _, err := p.request(ctx, "gdask-teardown"); err != nil {
-		p.w.logs.Warn("teardown of the worker class did not finish", "timeout", classTeardownTimeout, "error", err)
+		p.w.logs.Warn("teardown of the worker class did not finish", "timeout", timeout, "error", err)
 	}
 }
 
@@ -122,45 +173,67 @@ func (p *pythonProcess) execute(ctx context.Context, r *exec.Run) (any, error) {
 		}
 	}()
 
-	var calls []callOutcome
+	var outcomes []callOutcome
 	step, err := p.request(p.w.ctx, "gdask-execute", "id", id, "key", wire.Opaque{Raw: []byte(r.Key())},
-		"runtime", r.Runtime(), "annotations", r.Annotations())
+		"runtime", r.Runtime(), "annotations", r.Annotations(), "origin", calls.OriginOf(r))
 	for err == nil {
 		if kind, _ := step.Field("step"); kind.Text() != "run" {
 			returned = true
-			return outcomeOf(kind.Text(), step, calls)
+			return outcomeOf(kind.Text(), step, outcomes)
 		}
 
-		call := callFor(ctx, r, step)
-		calls = append(calls, call)
+		call := p.callFor(ctx, id, r, step)
+		fields := append([]any{"id", id, "call", len(outcomes)}, failureFields(ctx, call.err)...)
+		outcomes = append(outcomes, call)
 
-		var failure, text string
-		switch {
-		case call.err == nil:
-		case ctx.Err() != nil:
-			failure = "cancelled"
-			text = call.err.Error()
-		case errors.Is(call.err, task.ErrReschedule):
-			failure = "reschedule"
-			text = call.err.Error()
-		default:
-			failure = "error"
-			text = call.err.Error()
-		}
-
-		step, err = p.request(p.w.ctx, "gdask-resume", "id", id, "call", len(calls)-1, "failure", failure,
-			"text", strings.ToValidUTF8(text, "?"))
+		step, err = p.request(p.w.ctx, "gdask-resume", fields...)
 	}
 
 	return nil, err
 }
 
+// failureFields returns the fields of gdask-resume that tell which exception task.run raises.
+func failureFields(ctx context.Context, err error) []any {
+	if err == nil {
+		return []any{"failure", ""}
+	}
+
+	valid := func(text string) string { return strings.ToValidUTF8(text, "?") }
+	fields := []any{"text", valid(err.Error())}
+
+	switch e, isCommand := errors.AsType[*command.Error](err); {
+	case ctx.Err() != nil:
+		return append(fields, "failure", "cancelled")
+	case errors.Is(err, task.ErrReschedule):
+		return append(fields, "failure", "reschedule")
+	case isCommand:
+		return append(fields, "failure", "command", "code", e.ExitCode, "status", valid(e.Status), "detail", valid(e.Detail))
+	}
+	return append(fields, "failure", "error")
+}
+
+// secedeHooks returns hooks that call those that the classes passed to on_secede for an execution.
+func (p *pythonProcess) secedeHooks(id int64) *exec.SecedeHooks {
+	return &exec.SecedeHooks{
+		Seceded: func() {
+			_, _ = p.request(p.w.ctx, "gdask-seceded", "id", id) // fails only if the worker is stopping
+		},
+		Rejoined: func() error {
+			reply, err := p.request(p.w.ctx, "gdask-rejoined", "id", id)
+			if kind, _ := reply.Field("step"); err == nil && kind.Text() == "fail" {
+				return &classError{reply}
+			}
+			return err
+		},
+	}
+}
+
 // callFor calls a task's function with the values that step assigns to it.
-func callFor(ctx context.Context, r *exec.Run, step wire.Opaque) (call callOutcome) {
+func (p *pythonProcess) callFor(ctx context.Context, id int64, r *exec.Run, step wire.Opaque) (call callOutcome) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true)) // see task.NewPanicError
 	defer func() {
-		if p := recover(); p != nil {
-			call = callOutcome{err: task.NewPanicError(p)}
+		if value := recover(); value != nil {
+			call = callOutcome{err: task.NewPanicError(value)}
 		}
 	}()
 
@@ -181,17 +254,22 @@ func callFor(ctx context.Context, r *exec.Run, step wire.Opaque) (call callOutco
 		ctx = exec.WithAssigned(ctx, assigned)
 	}
 
+	if isTrue(step, "has_hooks") {
+		remove := r.AddSecedeHooks(p.secedeHooks(id)) //nolint:contextcheck // see execute
+		defer remove()
+	}
+
 	call.value, call.err = r.Invoke(ctx)
 	return call
 }
 
 // outcomeOf returns the task's result, given the last step of execute.
-func outcomeOf(kind string, step wire.Opaque, calls []callOutcome) (any, error) {
+func outcomeOf(kind string, step wire.Opaque, outcomes []callOutcome) (any, error) {
 	switch kind {
 	case "return":
 		field, _ := step.Field("call")
-		if i, _, err := msgp.ReadIntBytes(field.Raw); err == nil && i >= 0 && i < len(calls) {
-			return calls[i].value, calls[i].err
+		if i, _, err := msgp.ReadIntBytes(field.Raw); err == nil && i >= 0 && i < len(outcomes) {
+			return outcomes[i].value, outcomes[i].err
 		}
 	case "reschedule":
 		return nil, task.ErrReschedule

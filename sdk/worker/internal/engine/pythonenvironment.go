@@ -17,6 +17,7 @@ import (
 const (
 	environmentEnv = "GDASK_PYTHON_WORKER_ENVIRONMENT"
 	sentEnv        = "GDASK_PYTHON_WORKER_SENT"
+	firstClassEnv  = "GDASK_PYTHON_WORKER_FIRST_CLASS"
 )
 
 // BindingEnv is the entry in a worker's start options with which a nanny binds a successor.
@@ -68,6 +69,10 @@ func (p *pythonProcess) environ(env []string) []string {
 	env = slices.DeleteFunc(slices.Clone(env), func(entry string) bool {
 		return strings.HasPrefix(entry, environmentEnv+"=") || strings.HasPrefix(entry, sentEnv+"=")
 	})
+
+	if classes := p.w.settings.Python.Classes; classes != nil {
+		env = process.WithOverrides(env, map[string]string{firstClassEnv: classes[0].Name})
+	}
 
 	sent := p.sent.Load()
 	if sent == nil {

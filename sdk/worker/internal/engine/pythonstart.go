@@ -59,9 +59,9 @@ type PythonSettings struct {
 	// Dedicated is set if the worker class requires the process, whatever the options are.
 	Dedicated bool
 
-	// Class, if non-nil, wraps the tasks of every runtime. It requires the process even if
-	// the worker does not offer the "python" runtime.
-	Class *PythonClass
+	// Classes wrap the tasks of every runtime, outermost first. They require the process even
+	// if the worker does not offer the "python" runtime.
+	Classes []PythonClass
 
 	preloads []string
 }
@@ -84,6 +84,7 @@ type pythonProcess struct {
 	allowedOnDemand atomic.Bool // by the most recent scheduler
 
 	lastExecution atomic.Int64 // identifies calls to the execute method of a PythonClass
+	hasVariables  atomic.Bool  // the startup variables of the classes are set
 
 	mu             sync.Mutex
 	bound          string            // see binding
@@ -164,7 +165,7 @@ func (p *pythonProcess) failure() error {
 func (p *pythonProcess) startReason() string {
 	s := &p.w.settings.Python
 	switch {
-	case s.Class != nil:
+	case s.Classes != nil:
 		return wire.PythonConfigured
 	case s.Dedicated:
 		return wire.PythonDedicated
@@ -196,7 +197,7 @@ func (p *pythonProcess) checkAllowed() error {
 // startIfRequired starts the process if the worker must not register without it.
 func (p *pythonProcess) startIfRequired(ctx context.Context) error {
 	s := &p.w.settings.Python
-	required := s.Class != nil || (p.isEnabled() && (s.Required || len(s.preloads) > 0))
+	required := s.Classes != nil || (p.isEnabled() && (s.Required || len(s.preloads) > 0))
 	if !required {
 		return nil
 	}
@@ -223,6 +224,10 @@ func (p *pythonProcess) launch(ctx context.Context, binding string) error {
 		return err
 	}
 
+	if err := p.setStartupVariables(ctx); err != nil {
+		return err
+	}
+
 	started, err := p.prepare(ctx)
 	if err != nil {
 		return fmt.Errorf("worker: failed to start Python process: %w", err)
@@ -237,8 +242,8 @@ func (p *pythonProcess) launch(ctx context.Context, binding string) error {
 	}
 	started.program = wire.PythonProgram{Version: started.version, Environment: started.environment}.String()
 
-	if class := w.settings.Python.Class; class != nil {
-		if err := p.loadClass(ctx, class, started); err != nil {
+	if w.settings.Python.Classes != nil {
+		if err := p.loadClasses(ctx, started); err != nil {
 			return err
 		}
 	}

@@ -63,6 +63,9 @@ type Settings struct {
 	// those of any other program, so that ProgramCommand and variables apply to them.
 	HostsAllFunctions bool
 
+	// ResourceProviders names the class that provides each of the Resources, unless it is configured.
+	ResourceProviders map[string]string
+
 	// Rejoin is how long the worker tries to reconnect after losing its scheduler. If
 	// negative, the worker exits immediately. The default is the death timeout.
 	Rejoin time.Duration

@@ -10,6 +10,7 @@ import (
 // whose host wraps them itself. Each slot calls execute for one task at a time, so it
 // never sees [exec.ErrCalledLater]. ExecuteExcept must be called before the first run.
 func (s *Sender) ExecuteExcept(program string, execute func(ctx context.Context, r *exec.Run) (any, error)) {
+	s.sendsOrigins = true
 	if s.executor.HasExecute() {
 		s.executor.SetInnerExecute(execute)
 		return
@@ -28,9 +29,9 @@ type exceptProgram struct {
 // RunInSlot implements exec.Remote.
 func (s exceptProgram) RunInSlot(r *exec.Run) {
 	switch {
-	case r.Message().Program != s.program:
+	case r.Message().Program != s.program && r.Runtime() != exec.RuntimePython: // it may name an environment
 		s.execute([]*exec.Run{r})
-	case s.nextIsAlone(s.program):
+	case s.nextIsAlone(r.Message().Program):
 		s.call([]*exec.Run{r})
 	default:
 		s.call(s.executor.TakeWaiting(r))

@@ -67,6 +67,8 @@ type Sender struct {
 	executor *exec.Executor
 	settings Settings
 
+	sendsOrigins bool // to the Python process; see ExecuteExcept
+
 	executions chan *call      // hands calls to idle callExecute goroutines
 	ctx        context.Context // cancelled by Close
 	cancel     context.CancelFunc

@@ -172,6 +172,10 @@ func (c *call) message() (m programhost.Run, err error) {
 		Assigned:    c.assigned,
 	}
 
+	if c.sender.sendsOrigins && msg.Runtime == exec.RuntimePython {
+		m.Origin = OriginOf(&c.run)
+	}
+
 	if call, ok := m.Call.Ref.(*task.Call); ok {
 		if m.Call, err = call.Encode(); err != nil {
 			return m, err
